@@ -23,8 +23,11 @@ ETCD_VERSION       := 3.4.16
 OPENKRUISE_VERSION := v1.8.0
 KUBERNETES_DIR     := $(TOOLS)/kubernetes-$(KUBERNETES_VERSION)
 
-# What the demonstration and the tests need of Debian.
-PACKAGES := containerd runc containernetworking-plugins busybox-static iptables nftables iproute2 systemd groff-base
+# Debian packages. The tests also build an image from PostgreSQL's programs.
+DEMO_PACKAGES := containerd runc containernetworking-plugins busybox-static iptables nftables iproute2 systemd groff-base
+PACKAGES      := $(DEMO_PACKAGES) postgresql
+# While this file exists, installing PostgreSQL creates no database, and so starts none.
+NO_DATABASE   := /etc/postgresql-common/createcluster.d/nodelet-deps.conf
 
 # Where `make install` puts things, below DESTDIR.
 DESTDIR ?=
@@ -46,6 +49,8 @@ SEED    ?= 0
 FUZZTIME ?= 30s
 
 ## First steps
+
+demo demo-hot: PACKAGES := $(DEMO_PACKAGES)
 
 demo: deps build ## start a private containerd and nodelet with some pods, and show them
 	go run ./internal/testenv/demo up $(DEMO_DIR) $(BIN)/nodelet $(CURDIR)/testdata/examples
@@ -137,28 +142,49 @@ lean: ## see that the linker can leave out the methods that nothing calls
 
 ## Tests, tier by tier
 
-# The race detector makes tests several times slower, most of all those that start the
-# program hundreds of times. These are played without it, and with it by test-race: the
-# program from outside, and what has no goroutines.
+MODULE = $(shell go list -m)
+# -e keeps a broken package in the list, so that go test reports it.
+golist   = $(patsubst $(MODULE)/%,./%,$(or $(shell go list -e $(1) ./...),$(error go list found no packages)))
+ALL      = $(call golist)
+SYNCTEST = $(call golist,-f '{{range .TestImports}}$(if-synctest){{end}} {{range .XTestImports}}$(if-synctest){{end}}')
+if-synctest = {{if eq . "testing/synctest"}}{{$$.ImportPath}}{{end}}
+# Go 1.26 runs the timers of a synctest bubble in one race context from several threads, which
+# crashes the race detector (compare golang/go#78156). These packages get -race on one core.
+ONE_CORE = $(if $(filter go1.26%,$(shell go env GOVERSION)),$(SYNCTEST))
+# The race detector slows these down the most. test-unit runs them without it, test-race with it.
 CALM := ./cmd/nodelet ./internal/plan ./internal/sidecarset ./internal/sim
-REST  = $$(go list ./... | grep -vxFf <(go list $(CALM)))
-# Arguments for the test runner, such as --rerun-fails=1.
+# A busy machine cannot explain a failure of these, so they are never rerun.
+DETERMINISTIC = internal/sim internal/pod internal/apis internal/spelling internal/tomledit internal/arch \
+	$(shell sed -n 's/^| `\([^`]*\)` | Pure.*/\1/p' internal/README.md)
+
+# Arguments for gotestsum, such as --format testname.
 RUNNER ?=
+# RERUN=1 runs a failed test once more, where internal/testenv/rerun allows it.
+RERUN ?=
 SUM   = $(TOOLS)/gotestsum --format pkgname --hide-summary=skipped $(RUNNER)
 UNIT  = -shuffle=on -timeout 15m -skip '^TestReal'
 
+# $(call gotest,PACKAGES,FLAGS) tests the packages, if there are any.
+gotest = $(if $(1),rm -f $(BIN)/$@.json; $(SUM) --jsonfile $(BIN)/$@.json --packages='$(1)' -- $(2) $(if $(filter 1,$(RERUN)),|| { $(rerun) $(2); }))
+rerun  = [ $$? = 1 ] && go run ./internal/testenv/rerun -never '$(addprefix $(MODULE)/,$(DETERMINISTIC))' $(BIN)/$@.json
+define gotest-race
+$(call gotest,$(filter-out $(ONE_CORE),$(1)),$(2) -race)
+$(call gotest,$(filter $(ONE_CORE),$(1)),$(2) -race -cpu 1)
+endef
+
 test-unit: $(TOOLS)/gotestsum ## the pure core, the simulator, the shell in bubbles, gRPC against fakecri
-	go test -count=1 -timeout 10m -run '^TestWeekOfRestarts$$' ./internal/agent # a whole week; with -race it is a day
-	$(SUM) --packages="$(CALM)" -- $(UNIT)
-	$(SUM) --packages="$(REST)" -- $(UNIT) -race
+	$(call gotest,$(sort $(CALM) $(SYNCTEST)),$(UNIT))
+	$(call gotest-race,$(filter-out $(CALM),$(ALL)),$(UNIT))
 
-test-race: $(TOOLS)/gotestsum ## with the race detector what test-unit plays without
-	$(SUM) --packages="$(filter-out ./cmd/nodelet,$(CALM))" -- $(UNIT) -race
-	$(SUM) --packages=./cmd/nodelet -- $(UNIT) -race -run '^TestScripts$$' # the others start the program as it is built for use
+# The other tests of cmd/nodelet start a release build, which has no race detector.
+test-race: $(TOOLS)/gotestsum ## with the race detector, the packages that test-unit runs only without it
+	$(call gotest-race,$(filter-out ./cmd/nodelet,$(CALM)),$(UNIT))
+	$(call gotest-race,./cmd/nodelet,$(UNIT) -run '^TestScripts$$')
 
+test-real: export TEST_HALF = $(HALF)
 test-real: deps containerd $(TOOLS)/gotestsum build ## whole-agent scenarios on real containerds, as root; HALF=1 or 2: on one of the two
-	@$(MAKE) controlplane || echo "tests with a control plane are skipped"
-	TEST_HALF=$(HALF) $(SUM) --packages="$(PKG)" -- -count=1 -p 1 -parallel 4 -timeout 40m -run '^TestReal'
+	@$(MAKE) controlplane || { [ "$(CI)" != true ] && echo "tests with a control plane are skipped"; }
+	$(call gotest,$(PKG),-count=1 -p 1 -parallel 4 -timeout 40m -run '^TestReal')
 
 test-cluster: deps containerd controlplane $(TOOLS)/gotestsum ## nodelet as a node of a real control plane, as root
 	$(SUM) --packages='./cmd/nodelet ./internal/certificates' -- -count=1 -p 1 -parallel 4 -timeout 20m -run '^TestReal(Cluster|Certificates)$$'
@@ -193,6 +219,8 @@ golden: ## rewrite the transcripts
 deps: ## install the Debian packages that are missing
 	@missing=""; for p in $(PACKAGES); do dpkg-query -W -f='$${Status}' $$p 2>/dev/null | grep -q 'ok installed' || missing="$$missing $$p"; done; \
 	if [ -n "$$missing" ]; then echo "==> installing$$missing"; \
+		if [[ $$missing == *postgresql* ]]; then trap 'rm -f $(NO_DATABASE)' EXIT; \
+			mkdir -p $(dir $(NO_DATABASE)); echo 'create_main_cluster = false' > $(NO_DATABASE); fi; \
 		apt-get update -q && DEBIAN_FRONTEND=noninteractive apt-get install -q -y --no-install-recommends $$missing; fi
 
 tools: $(TOOLS)/golangci-lint $(TOOLS)/deadcode $(TOOLS)/gotestsum containerd ## build the pinned tools

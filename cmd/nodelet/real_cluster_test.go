@@ -24,10 +24,7 @@ import (
 // TestRealCluster: nodelet is the only node of a cluster, whose control plane is a real one. What users do, they do
 // with kubectl.
 func TestRealCluster(t *testing.T) {
-	tools, err := controlplane.Find("../..")
-	if err != nil {
-		t.Skip(err)
-	}
+	tools := controlplane.FindForTest(t, "../..")
 	if !inOwnNetwork(t) {
 		return
 	}

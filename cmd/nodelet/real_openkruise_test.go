@@ -38,10 +38,7 @@ spec:
 
 // TestRealOpenKruise: OpenKruise changes images in pods that run. They are replaced in place, and it learns of it.
 func TestRealOpenKruise(t *testing.T) {
-	tools, err := controlplane.Find("../..")
-	if err != nil {
-		t.Skip(err)
-	}
+	tools := controlplane.FindForTest(t, "../..")
 	kruise, err := filepath.Abs("../../bin/tools/openkruise")
 	require.NoError(t, err)
 	manager := filepath.Join(kruise, "manager")

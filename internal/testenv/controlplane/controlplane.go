@@ -64,6 +64,17 @@ func Find(root string) (string, error) {
 	return dir, nil
 }
 
+// FindForTest is Find for a test. Without a control plane the test is skipped, or fails if CI=true.
+func FindForTest(tb testing.TB, root string) string {
+	tb.Helper()
+	dir, err := Find(root)
+	if err != nil && os.Getenv("CI") != "true" {
+		tb.Skip(err)
+	}
+	require.NoError(tb, err)
+	return dir
+}
+
 // ForTest starts a control plane for a test, and ends it with the test.
 func ForTest(tb testing.TB, o Options) *ControlPlane {
 	tb.Helper()
