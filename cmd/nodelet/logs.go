@@ -55,7 +55,7 @@ across rotations and restarts, until the container ends for good.`,
 	flags.Int64Var(&f.limitBytes, "limit-bytes", 0, "the most to show of each log; 0 for all")
 	completeFlags(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		key, err := f.take(args)
+		key, err := f.take(cmd, args)
 		if err != nil {
 			return &exitError{exitUsage, err}
 		}
@@ -73,8 +73,8 @@ across rotations and restarts, until the container ends for good.`,
 }
 
 // take takes the arguments over into the flags and returns the pod.
-func (f *logFlags) take(args []string) (podName, error) {
-	key, err := parsePodName(args[0], f.namespace)
+func (f *logFlags) take(cmd *cobra.Command, args []string) (podName, error) {
+	key, err := resolvePodName(cmd, args[0], f.namespace)
 	if err != nil {
 		return podName{}, fmt.Errorf("cannot show logs: %w", err)
 	}

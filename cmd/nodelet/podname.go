@@ -4,10 +4,13 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/spf13/cobra"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"nodelet.dev/nodelet/internal/apis"
+	"nodelet.dev/nodelet/internal/server"
+	"nodelet.dev/nodelet/internal/workload"
 )
 
 // podName is the name of a pod with its namespace.
@@ -32,6 +35,43 @@ func parsePodName(text, namespace string) (podName, error) {
 		in = metav1.NamespaceDefault
 	}
 	return podName{in, name}, nil
+}
+
+// resolvePodName is parsePodName, but also accepts an existing pod whose namespace is
+// named like a workload kind, such as job/w.
+func resolvePodName(cmd *cobra.Command, text, namespace string) (podName, error) {
+	if key, found := podInKindNamespace(cmd, text, namespace); found {
+		return key, nil
+	}
+	return parsePodName(text, namespace)
+}
+
+// resolveWorkload is parseWorkload, but is false if no such workload exists and text names a pod.
+func resolveWorkload(cmd *cobra.Command, text, namespace string) (workload.Key, bool) {
+	key, is := parseWorkload(text, namespace)
+	if _, found := podInKindNamespace(cmd, text, namespace); !found {
+		return key, is
+	}
+	var st server.Status
+	if agentOf(cmd).get(cmd.Context(), "/status", &st) != nil {
+		return key, is // never fall back on a guess; the caller's request reports the error
+	}
+	_, err := workloadCalled(st.Workloads, key)
+	return key, err == nil
+}
+
+// podInKindNamespace asks the agent whether KIND/NAME is also the NAMESPACE/POD of a pod.
+func podInKindNamespace(cmd *cobra.Command, text, namespace string) (key podName, found bool) {
+	key.namespace, key.name, _ = strings.Cut(text, "/")
+	if key.name == "" || apis.WorkloadKind(key.namespace) == "" || namespace != "" && namespace != key.namespace {
+		return key, false
+	}
+	var list corev1.PodList
+	if agentOf(cmd).get(cmd.Context(), "/pods", &list) != nil {
+		return key, false
+	}
+	_, err := podCalled(list.Items, key)
+	return key, err == nil
 }
 
 // podCalled finds a pod by its name: the newest, if one is on its way out.

@@ -34,7 +34,7 @@ of a workload, such as deployment/web, restart as few at once as an update allow
 	f.add(cmd, "do not wait until they are ready again")
 	cmd.ValidArgsFunction = completePodOrWorkload
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		if key, is := parseWorkload(args[0], f.namespace); is {
+		if key, is := resolveWorkload(cmd, args[0], f.namespace); is {
 			if len(containers) > 0 {
 				return &exitError{exitUsage, errors.New("cannot restart: --container is for a pod, not for a workload")}
 			}

@@ -33,7 +33,7 @@ func (f *changeFlags) add(cmd *cobra.Command, noWait string) {
 
 // ask asks the agent to change the pod that an argument names, and returns which one that is.
 func (f *changeFlags) ask(cmd *cobra.Command, verb, arg string, query url.Values, answer any) (podName, error) {
-	key, err := parsePodName(arg, f.namespace)
+	key, err := resolvePodName(cmd, arg, f.namespace)
 	if err != nil {
 		return key, &exitError{exitUsage, fmt.Errorf("cannot %s: %w", verb, err)}
 	}
