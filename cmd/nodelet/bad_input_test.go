@@ -192,7 +192,7 @@ func newerState(t *testing.T, bin string) {
 	require.NoError(t, db.Update(func(tx *bbolt.Tx) error { return tx.Bucket([]byte("meta")).Put([]byte("format"), []byte("7")) }))
 	require.NoError(t, db.Close())
 	before, calls := cri.Snapshot().String(), len(cri.Calls())
-	const why = "state format 7 is newer than supported 1; pods were not touched"
+	const why = "state format 7 is newer than supported 2; pods were not touched"
 	n.start()
 	n.eventually("readyz says why", func() bool {
 		_, text := n.ask("/readyz")

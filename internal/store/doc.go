@@ -7,7 +7,7 @@
 // else after some seconds. A write that returned without an error is on disk, unless it
 // was one of Store.Soon. Whoever reads sees what is staged.
 //
-// Layout, format 1:
+// Layout:
 //
 //	meta       format -> decimal number; other keys are the caller's, with a prefix
 //	instances  UID -> {"user": Pod, "pod": Pod}
@@ -16,4 +16,7 @@
 //
 // The record is apart from the specs because it is written often and they are
 // not. A file of a newer format is refused and left as it is.
+//
+// Format 2 has the layout of format 1. The number locks out agents of format 1, which
+// erase the data of every claim that no manifest declares.
 package store

@@ -20,8 +20,8 @@ import (
 	"nodelet.dev/nodelet/internal/readlimit"
 )
 
-// Format is the version of the layout that this package reads and writes.
-const Format = 1
+// Format is the version of the layout that this package writes. Open migrates older files.
+const Format = 2
 
 // lockTimeout is how long to wait for a foreign lock on the file itself. An
 // agent that holds the state is found by the lock file, without waiting.
@@ -222,9 +222,10 @@ func openError(path string, err error) error {
 	return &CorruptError{Path: path, Err: err}
 }
 
-// prepare checks the format and the content, and lays out an empty file.
+// prepare checks the format and the content, then initializes an empty file or migrates an
+// older one. Both are one flushed transaction, so the format is durable before any other write.
 func prepare(path string, db *bbolt.DB) error {
-	empty := false
+	found := 0
 	err := db.View(func(tx *bbolt.Tx) error {
 		info, err := os.Stat(path)
 		if err != nil {
@@ -238,10 +239,9 @@ func prepare(path string, db *bbolt.DB) error {
 			if name, _ := tx.Cursor().First(); name != nil {
 				return &CorruptError{Path: path, Err: errors.New("it is a database of another program")}
 			}
-			empty = true
 			return nil
 		}
-		found, err := strconv.Atoi(string(meta.Get([]byte(keyFormat))))
+		found, err = strconv.Atoi(string(meta.Get([]byte(keyFormat))))
 		switch {
 		case err != nil || found < 1:
 			return &CorruptError{Path: path, Err: errors.New("it has no format version")}
@@ -250,7 +250,7 @@ func prepare(path string, db *bbolt.DB) error {
 		}
 		return readAll(path, tx)
 	})
-	if err != nil || !empty {
+	if err != nil || found == Format {
 		return err
 	}
 	return classify(path, db.Update(func(tx *bbolt.Tx) error {

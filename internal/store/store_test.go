@@ -3,7 +3,6 @@ package store
 import (
 	"bufio"
 	"errors"
-	"flag"
 	"fmt"
 	"io/fs"
 	"os"
@@ -26,8 +25,6 @@ import (
 
 	"nodelet.dev/nodelet/internal/pod"
 )
-
-var rewrite = flag.Bool("rewrite", false, "write the fixture of the current format, for a new format only")
 
 // childEnv makes the test binary a writer that is killed by its parent.
 const childEnv = "NODELET_STORE_CHILD"
@@ -229,7 +226,7 @@ func TestNewerFormat(t *testing.T) {
 	var newer *NewerFormatError
 	require.ErrorAs(t, err, &newer)
 	require.Nil(t, salvage)
-	require.Equal(t, "cannot use "+path+": state format 7 is newer than supported 1; pods were not touched", newer.Error())
+	require.Equal(t, "cannot use "+path+": state format 7 is newer than supported 2; pods were not touched", newer.Error())
 	after, err := os.ReadFile(path)
 	require.NoError(t, err)
 	require.Equal(t, before, after)
@@ -417,20 +414,6 @@ func TestKill(t *testing.T) {
 // A file of format 1 stays readable for ever.
 func TestFormat1(t *testing.T) {
 	fixture := filepath.Join("testdata", "format1.db")
-	if *rewrite {
-		_ = os.Remove(fixture)
-		s, err := Open(fixture)
-		require.NoError(t, err)
-		i := instance("0b0c7f3e-format-1")
-		i.Record.Containers = map[string]pod.ContainerRecord{
-			"c": {Attempts: 4, Exit: &pod.Exit{ContainerID: "id", Attempt: 3, ExitCode: 137, Reason: "OOMKilled"}},
-		}
-		require.NoError(t, s.Put(i))
-		require.NoError(t, s.KeepObjects("ConfigMap", "/etc/m.yaml", map[string][]byte{"default/m": []byte(`{"data":{"a":"b"}}`)}))
-		require.NoError(t, s.PutMeta("node", []byte("n1")))
-		require.NoError(t, s.Close())
-		require.NoError(t, os.Remove(filepath.Join("testdata", "lock")))
-	}
 	data, err := os.ReadFile(fixture)
 	require.NoError(t, err)
 	path := filepath.Join(t.TempDir(), "state.db")
