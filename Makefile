@@ -104,7 +104,8 @@ uninstall: tree ## remove what install put there, but for configuration and stat
 	find $(DESTDIR)$(PREFIX)/share/doc/nodelet -type d -empty -delete
 	if $(HAS_SYSTEMD); then systemctl daemon-reload; fi
 	if [ -z "$(DESTDIR)" ] && command -v nft >/dev/null; then nft delete table ip nodelet 2>/dev/null || true; fi # of Services
-	@echo "nodelet is removed. Pods run on. Left in place: $(DESTDIR)$(ETC) and $(DESTDIR)$(STATE)"
+	@echo "nodelet is removed. Pods keep running. Left in place: $(DESTDIR)$(ETC) and $(DESTDIR)$(STATE)"
+	@[ ! -d $(DESTDIR)$(STATE)/claims ] || echo "The data of PersistentVolumeClaims is kept in $(DESTDIR)$(STATE)/claims"
 
 packages: $(TOOLS)/nfpm ## build .deb, .rpm and .tar.gz for amd64 and arm64 into bin/packages
 	internal/packaging/packages.sh $(TOOLS)/nfpm $(VERSION) $(BIN)/packages

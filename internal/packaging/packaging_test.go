@@ -56,6 +56,7 @@ var kept = []string{
 	"-rw-r----- /etc/nodelet/config.yaml",
 	"drwx------ /etc/nodelet/manifests",
 	"drwx------ /var/lib/nodelet",
+	"drwx------ /var/lib/nodelet/claims",
 	"drwxr-xr-x /etc/nodelet",
 	"drwxr-xr-x /etc/nodelet/config.d",
 }
@@ -109,7 +110,10 @@ func TestInstall(t *testing.T) {
 	require.Equal(t, "mine", string(text), "what people wrote is kept")
 	require.Equal(t, list, listing(t, dest))
 
+	claims := filepath.Join(dest, "var/lib/nodelet/claims")
+	require.NoError(t, os.Mkdir(claims, 0o700))
 	out = command(t, "make", "--no-print-directory", "uninstall", "DESTDIR="+dest, "BIN="+bin)
+	require.Contains(t, out, "is kept in "+claims)
 	require.Contains(t, out, "Left in place: "+dest+"/etc/nodelet and "+dest+"/var/lib/nodelet")
 	require.Equal(t, kept, listing(t, dest))
 }

@@ -169,9 +169,11 @@ fi
 step remove
 on 'nodelet drain'
 on 'nodelet setup --undo --yes'
-on 'DEBIAN_FRONTEND=noninteractive apt-get purge -y nodelet'
+on 'find /var/lib/nodelet/claims -type f -exec md5sum {} + > /var/tmp/claims'
+on 'DEBIAN_FRONTEND=noninteractive apt-get purge -y nodelet' | grep 'is kept in /var/lib/nodelet/claims'
+on 'md5sum --check --quiet /var/tmp/claims'
 # The group of nodelet stays, as groups of packages do.
 on 'find /etc -type f | sort | xargs md5sum > /var/tmp/after; for f in before after; do grep -Ev "nodelet|/g(roup|shadow)-?$" /var/tmp/$f > /var/tmp/$f.etc; done; diff /var/tmp/*.etc'
-on 'test ! -e /var/lib/nodelet && test -z "$(find /etc -name "*nodelet*")" && ! nft list tables | grep nodelet'
+on 'test "$(ls -A /var/lib/nodelet)" = claims && test -z "$(find /etc -name "*nodelet*")" && ! nft list tables | grep nodelet'
 
 step passed
