@@ -18,8 +18,7 @@ func TestClaimsOfAnyClass(t *testing.T) {
 	const size = "spec.resources.requests has no effect: a claim is a directory, whose size nobody enforces"
 	require.Equal(t, []string{size}, notes("accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}}"))
 	require.Equal(t, []string{
-		"spec.accessModes has no effect: nobody keeps other pods from the directory of a ReadWriteOncePod claim", size,
-		"spec.storageClassName has no effect: claims of every class are directories on this machine",
+		"spec.accessModes has no effect: ReadWriteOncePod is not enforced", size,
 	}, notes("accessModes: [ReadWriteOncePod], resources: {requests: {storage: 1Gi}}, storageClassName: longhorn"))
 }
 
@@ -35,7 +34,7 @@ func TestClaims(t *testing.T) {
 		{name: "its class", spec: plain + ", storageClassName: nodelet.dev/local, volumeMode: Filesystem"},
 		{name: "another class", spec: plain + ", storageClassName: fast"},
 		{name: "no class at all", spec: plain + `, storageClassName: ""`},
-		{name: "a volume", spec: plain + ", volumeName: pv1, selector: {matchLabels: {a: b}}", want: []string{"spec.selector", "spec.volumeName"}},
+		{name: "a volume", spec: plain + ", volumeName: pv1, selector: {matchLabels: {a: b}}"},
 		{name: "a source", spec: plain + ", dataSource: {kind: PersistentVolumeClaim, name: x}", want: []string{"spec.dataSource"}},
 		{name: "block", spec: plain + ", volumeMode: Block", want: []string{"spec.volumeMode"}},
 		{name: "one pod", spec: "accessModes: [ReadWriteOncePod], resources: {requests: {storage: 1Gi}}"},

@@ -17,9 +17,7 @@ import (
 type Document struct {
 	// Kind is one of the Kind constants.
 	Kind string
-	// Object is *corev1.Pod, *corev1.ConfigMap, *corev1.Secret,
-	// *corev1.PersistentVolumeClaim, *schedulingv1.PriorityClass, *corev1.Service, or
-	// *sidecarset.SidecarSet: one of version v1alpha1 has become one of v1beta1.
+	// Object has the type that New returns for Kind. A v1alpha1 SidecarSet is converted to v1beta1.
 	Object runtime.Object
 	// Line is the first line of the object in its file, from 1.
 	Line int
@@ -53,7 +51,7 @@ func Decode(data []byte) iter.Seq2[Document, *Error] {
 
 // header is what every object and every list starts with.
 type header struct {
-	apiVersion, kind, namespace, name string
+	apiVersion, kind, namespace, name, generateName string
 }
 
 type decoder struct {
@@ -114,6 +112,8 @@ func (d *decoder) header(n *yaml3.Node) header {
 					text(&h.namespace, f.value)
 				case "name":
 					text(&h.name, f.value)
+				case "generateName":
+					text(&h.generateName, f.value)
 				}
 			}
 		}
@@ -183,6 +183,9 @@ func (d *decoder) object(n *yaml3.Node, h header) {
 		return
 	}
 	if field, reason, detail := checkKind(h); detail != "" {
+		if reason == ReasonNeedsCluster && KindCalled(h.kind) != "" {
+			h.kind += "." + groupOf(h.apiVersion) // a Knative Service is not the Service of the same name
+		}
 		d.report(h, []Error{{Line: d.tree.first + lineOf(n, field) - 1, Field: field, Reason: reason, Detail: detail}})
 		return
 	}

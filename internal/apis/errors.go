@@ -13,6 +13,10 @@ const (
 	ReasonNotRun = "NotRun"
 	// ReasonWithoutEffect is that of an object which is of no use on a single node.
 	ReasonWithoutEffect = "WithoutEffect"
+	// ReasonNeedsCluster marks an ignored object or field that would have changed behaviour in a cluster.
+	ReasonNeedsCluster = "NeedsCluster"
+	// ReasonSkipped marks an object of a supported kind that must not run, such as a Helm test hook.
+	ReasonSkipped = "Skipped"
 )
 
 // Error is one thing that is wrong with one object of a file.
@@ -27,10 +31,15 @@ type Error struct {
 	Detail    string // what is wrong, in words
 }
 
+// Skipped reports whether the object is valid and merely not run.
+func (e *Error) Skipped() bool {
+	return e.Reason == ReasonWithoutEffect || e.Reason == ReasonNeedsCluster || e.Reason == ReasonSkipped
+}
+
 // Error names the object, the line, the field and the reason.
 func (e *Error) Error() string {
 	var b strings.Builder
-	if e.Reason != ReasonNotRun && e.Reason != ReasonWithoutEffect {
+	if !e.Skipped() {
 		b.WriteString("cannot decode ")
 	}
 	b.WriteString(e.Object())

@@ -114,7 +114,7 @@ func (k kind) row(path string, t reflect.Type, r rule) FieldSupport {
 	row := FieldSupport{Kind: k.name, Field: path, Support: SupportHonoured, Reason: r.reason, Accepts: r.accepts.what}
 	switch r.support {
 	case honoured:
-		if t == reflect.TypeFor[corev1.ResourceList]() {
+		if t == reflect.TypeFor[corev1.ResourceList]() && k.name != KindPersistentVolume {
 			row.Reason = otherResources + " are rejected"
 		}
 	case refused:

@@ -54,6 +54,7 @@ func TestExplainIsComplete(t *testing.T) {
 	visit(reflect.TypeFor[corev1.ConfigMap](), "ConfigMap")
 	visit(reflect.TypeFor[corev1.Secret](), "Secret")
 	visit(reflect.TypeFor[corev1.PersistentVolumeClaim](), "PersistentVolumeClaim")
+	visit(reflect.TypeFor[corev1.PersistentVolume](), "PersistentVolume")
 	visit(reflect.TypeFor[corev1.Service](), "Service")
 	visit(reflect.TypeFor[schedulingv1.PriorityClass](), "PriorityClass")
 	visit(reflect.TypeFor[sidecarset.SidecarSet](), "SidecarSet")
@@ -79,7 +80,7 @@ func TestExplain(t *testing.T) {
 		"what is below shares its lot")
 	require.Equal(t, FieldSupport{Kind: "ConfigMap", Field: "data", Support: SupportHonoured}, one("cm.data"))
 	require.Equal(t, FieldSupport{
-		Kind: "PersistentVolumeClaim", Field: "spec.accessModes[]", Support: SupportNone, Reason: "nobody keeps other pods from the directory of a ReadWriteOncePod claim", Accepts: "ReadWriteOnce, ReadOnlyMany, ReadWriteMany",
+		Kind: "PersistentVolumeClaim", Field: "spec.accessModes[]", Support: SupportNone, Reason: "ReadWriteOncePod is not enforced", Accepts: "ReadWriteOnce, ReadOnlyMany, ReadWriteMany",
 	}, one("pvc.spec.accessModes"))
 	require.Equal(t, FieldSupport{Kind: "SidecarSet", Field: "spec.containers[].upgradeStrategy.upgradeType", Support: SupportHonoured}, one("sidecarsets.spec.containers.upgradeStrategy.upgradeType"))
 	require.Equal(t, SupportRejected, one("sidecarset.spec.containers.volumeDevices").Support)
@@ -98,8 +99,8 @@ func TestExplain(t *testing.T) {
 		require.True(t, strings.HasPrefix(row.Field, "spec.securityContext"), row.Field)
 	}
 	for path, want := range map[string]string{
-		"pood":                           `cannot explain "pood": the kinds are Pod, ConfigMap, Secret, Service, PersistentVolumeClaim, PriorityClass, SidecarSet, Deployment, ReplicaSet, StatefulSet, DaemonSet, Job, CronJob; did you mean Pod?`,
-		"ingress":                        `cannot explain "ingress": the kinds are Pod, ConfigMap, Secret, Service, PersistentVolumeClaim, PriorityClass, SidecarSet, Deployment, ReplicaSet, StatefulSet, DaemonSet, Job, CronJob`,
+		"pood":                           `cannot explain "pood": the kinds are Pod, ConfigMap, Secret, Service, PersistentVolumeClaim, PersistentVolume, PriorityClass, SidecarSet, Deployment, ReplicaSet, StatefulSet, DaemonSet, Job, CronJob; did you mean Pod?`,
+		"ingress":                        `cannot explain "ingress": the kinds are Pod, ConfigMap, Secret, Service, PersistentVolumeClaim, PersistentVolume, PriorityClass, SidecarSet, Deployment, ReplicaSet, StatefulSet, DaemonSet, Job, CronJob`,
 		"pod.spec.contaners.image":       `cannot explain Pod.spec.contaners.image: Pod.spec has no field "contaners"; did you mean containers?`,
 		"pod.spec.containers.imag":       `cannot explain Pod.spec.containers.imag: Pod.spec.containers has no field "imag"; did you mean image?`,
 		"pod.spek":                       `cannot explain Pod.spek: Pod has no field "spek"; did you mean spec?`,

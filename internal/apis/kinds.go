@@ -11,13 +11,13 @@ import (
 	"k8s.io/apimachinery/pkg/runtime"
 
 	"nodelet.dev/nodelet/internal/sidecarset"
-	"nodelet.dev/nodelet/internal/spelling"
 )
 
 // The kinds that nodelet takes.
 const (
 	KindPod                   = "Pod"
 	KindConfigMap             = "ConfigMap"
+	KindPersistentVolume      = "PersistentVolume"
 	KindPersistentVolumeClaim = "PersistentVolumeClaim"
 	KindPriorityClass         = "PriorityClass"
 	KindSecret                = "Secret"
@@ -45,6 +45,10 @@ func kinds() []kind {
 		{
 			name: KindPersistentVolumeClaim, others: []string{"persistentvolumeclaims", "pvc"}, versions: core,
 			object: &corev1.PersistentVolumeClaim{},
+		},
+		{
+			name: KindPersistentVolume, others: []string{"persistentvolumes", "pv"}, versions: core,
+			object: &corev1.PersistentVolume{}, ofNode: true,
 		},
 		{
 			name: KindPriorityClass, others: []string{"priorityclasses", "pc"}, versions: []string{schedulingv1.SchemeGroupVersion.String()},
@@ -104,35 +108,3 @@ func KindOf(o runtime.Object) string {
 
 // OfNode reports whether the objects of a kind have no namespace.
 func OfNode(kind string) bool { return kindNamed(kind).ofNode }
-
-// checkKind returns why an object cannot be taken: its field, a reason and words, or "".
-// Objects of other kinds are in many manifests, and nothing is wrong with them.
-func checkKind(h header) (field, reason, detail string) {
-	versions := kindNamed(h.kind).versions
-	if slices.Contains(versions, h.apiVersion) {
-		return "", "", ""
-	}
-	var names []string
-	for _, k := range kinds() {
-		names = append(names, k.name)
-	}
-	near := spelling.Nearest(h.kind, names)
-	if h.kind == "PersistentVolume" {
-		near = ""
-	}
-	switch {
-	case h.kind == "":
-		return "kind", "Kind", "must be set, for example to Pod"
-	case versions == nil && near != "":
-		return "kind", "Kind", fmt.Sprintf("%s is not a kind that this node takes; did you mean %q?", h.kind, near)
-	case h.apiVersion == "" && versions == nil:
-		return "apiVersion", "Kind", "must be set"
-	case h.kind == "ReplicationController":
-		return "", ReasonNotRun, "is not run; write a Deployment instead"
-	case versions == nil:
-		return "", ReasonWithoutEffect, "has no effect on a single node"
-	case h.apiVersion == "":
-		return "apiVersion", "Kind", fmt.Sprintf("must be set to %s", strings.Join(versions, " or "))
-	}
-	return "apiVersion", "Kind", fmt.Sprintf("%s has no version %q here; use %s", h.kind, h.apiVersion, strings.Join(versions, " or "))
-}

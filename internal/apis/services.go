@@ -37,7 +37,7 @@ func serviceTable() map[string]rules {
 		"ServiceSpec": merge(
 			honours("ports", "selector", "clusterIP", "clusterIPs", "type", "sessionAffinity", "externalName",
 				"publishNotReadyAddresses", "allocateLoadBalancerNodePorts"),
-			ignores(machine, "externalIPs", "loadBalancerIP"),
+			warns(machine, "externalIPs", "loadBalancerIP"),
 			quiet(machine, "loadBalancerClass"),
 			quiet(oneNode, "externalTrafficPolicy", "internalTrafficPolicy", "trafficDistribution", "healthCheckNodePort"),
 			quiet("a client stays with its pod while that is ready", "sessionAffinityConfig"),

@@ -33,6 +33,8 @@ type rule struct {
 	accepts acceptance
 	// ofCluster says that the field is refused only without a cluster, which has what it takes.
 	ofCluster bool
+	// warns selects the values of a pointless field that would have changed behaviour in a cluster; nil for none.
+	warns func(parent, value reflect.Value) bool
 }
 
 // acceptance is a choice of values. The zero value chooses none.
@@ -89,6 +91,30 @@ func WithoutEffect(object runtime.Object) []string {
 	return notes
 }
 
+// IgnoredField is a field that an object sets and nodelet ignores.
+type IgnoredField struct {
+	Field   string
+	Reason  string // ReasonNeedsCluster or ReasonWithoutEffect
+	Message string
+}
+
+// IgnoredFields returns what to report when a manifest is read. Harmless fields of pods, pod templates
+// and SidecarSets are left out: the agent reports those with WithoutEffect when it uses them.
+func IgnoredFields(object runtime.Object) []IgnoredField {
+	var out []IgnoredField
+	k := kindNamed(KindOf(object))
+	walk(supportTable(), reflect.ValueOf(object), nil, func(path *field.Path, r rule) {
+		switch at := path.String(); {
+		case r.support != pointless:
+		case r.warns != nil:
+			out = append(out, IgnoredField{at, ReasonNeedsCluster, at + " is ignored and needs a cluster: " + r.reason})
+		case k.name != KindPod && k.name != KindSidecarSet && !strings.HasPrefix(at, k.template+"."):
+			out = append(out, IgnoredField{at, ReasonWithoutEffect, at + " has no effect: " + r.reason})
+		}
+	})
+	return out
+}
+
 // otherResources is why a resource is refused that is not in the list of those that
 // are done.
 const otherResources = "resources other than cpu, memory, ephemeral-storage and hugepages"
@@ -122,7 +148,7 @@ func walkField(table map[string]rules, parent reflect.Value, f jsonField, r rule
 	if unset(value) {
 		return
 	}
-	if list, ok := reflect.TypeAssert[corev1.ResourceList](value); ok && r.support == honoured {
+	if list, ok := reflect.TypeAssert[corev1.ResourceList](value); ok && r.support == honoured && f.name != "capacity" {
 		for name := range list {
 			switch _, huge := pod.HugepagesOf(name); {
 			case huge, name == corev1.ResourceCPU, name == corev1.ResourceMemory, name == corev1.ResourceEphemeralStorage:
@@ -138,6 +164,9 @@ func walkField(table map[string]rules, parent reflect.Value, f jsonField, r rule
 	}
 	if r.accepts.passes != nil && r.accepts.passes(parent, value) {
 		return
+	}
+	if r.warns != nil && !r.warns(parent, value) {
+		r.warns = nil
 	}
 	report(path, r)
 }

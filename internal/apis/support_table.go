@@ -13,6 +13,7 @@ import (
 // that is missing here, so a new release of the API cannot slip one past us.
 func supportTable() map[string]rules {
 	table := claimTable()
+	maps.Copy(table, volumeTable())
 	maps.Copy(table, podTable())
 	maps.Copy(table, affinityTable())
 	maps.Copy(table, sidecarSetTable())
@@ -24,8 +25,9 @@ func supportTable() map[string]rules {
 // affinityTable is the part of where a pod may run.
 func affinityTable() map[string]rules {
 	return map[string]rules{
-		"Affinity": merge(honours("nodeAffinity"), ignores("a single node has no other place for a pod", "podAffinity",
-			"podAntiAffinity")),
+		"Affinity": merge(honours("nodeAffinity"), each(
+			rule{support: pointless, reason: "a single node has no other place for a pod", warns: hasRequiredTerms},
+			[]string{"podAffinity", "podAntiAffinity"})),
 		"NodeAffinity": merge(honours("requiredDuringSchedulingIgnoredDuringExecution"),
 			ignores("a single node has no other place for a pod", "preferredDuringSchedulingIgnoredDuringExecution")),
 		"NodeSelector":            honours("nodeSelectorTerms"),
@@ -129,11 +131,11 @@ func podSpecRules() rules {
 		rules{"schedulerName": {support: pointless, reason: placed, accepts: only(corev1.DefaultSchedulerName)}},
 		ignores("a single node has no taints", "tolerations"),
 		rules{
-			"automountServiceAccountToken": {support: pointless, reason: noAccounts, accepts: only("false")},
-			"serviceAccount":               {support: pointless, reason: noAccounts, accepts: sameAccount()},
+			"automountServiceAccountToken": {support: pointless, reason: noAccounts, accepts: only("false"), warns: always},
+			"serviceAccount":               {support: pointless, reason: noAccounts, accepts: sameAccount(), warns: expectsToken},
+			"serviceAccountName":           {support: pointless, reason: noAccounts, warns: expectsToken},
 			"os":                           {support: refused, reason: "operating systems other than linux", accepts: linux()},
 		},
-		ignores(noAccounts, "serviceAccountName"),
 		needsCluster("overhead that is not that of a runtime class, which runtimeClasses of the configuration says", "overhead"),
 		needsCluster("scheduling gates, which would never be lifted here", "schedulingGates"),
 		refuses("dynamic resource allocation", "resourceClaims"),
@@ -219,6 +221,24 @@ func needsCluster(reason string, names ...string) rules {
 
 func ignores(reason string, names ...string) rules {
 	return each(rule{support: pointless, reason: reason}, names)
+}
+
+// warns is ignores for fields that would have changed behaviour in a cluster.
+func warns(reason string, names ...string) rules {
+	return each(rule{support: pointless, reason: reason, warns: always}, names)
+}
+
+func always(_, _ reflect.Value) bool { return true }
+
+// expectsToken selects pods with their own service account. An explicit automountServiceAccountToken
+// either declines the token or has its own warning.
+func expectsToken(spec, account reflect.Value) bool {
+	return account.String() != "default" && spec.FieldByName("AutomountServiceAccountToken").IsNil()
+}
+
+// hasRequiredTerms selects pod affinities that could keep a pod from being scheduled.
+func hasRequiredTerms(_, affinity reflect.Value) bool {
+	return affinity.Elem().FieldByName("RequiredDuringSchedulingIgnoredDuringExecution").Len() > 0
 }
 
 func each(r rule, names []string) rules {

@@ -85,7 +85,7 @@ func copyOf[T interface {
 	return out
 }
 
-// DefaultObject returns a copy of a ConfigMap, Secret, claim, PriorityClass, Service or SidecarSet
+// DefaultObject returns a copy of a ConfigMap, Secret, claim, volume, PriorityClass, Service or SidecarSet
 // with the defaults of the API server; stringData of a Secret is folded into data. Other
 // objects are returned as they are.
 func DefaultObject(object runtime.Object) runtime.Object {
@@ -112,6 +112,10 @@ func DefaultObject(object runtime.Object) runtime.Object {
 			out.Spec.StorageClassName = new(ClaimClass)
 		}
 		return out
+	case *corev1.PersistentVolume:
+		out := o.DeepCopy()
+		corev1api.SetObjectDefaults_PersistentVolume(out)
+		return out
 	case *schedulingv1.PriorityClass:
 		out := o.DeepCopy()
 		schedulingapi.SetDefaults_PriorityClass(out)
@@ -128,7 +132,7 @@ func DefaultObject(object runtime.Object) runtime.Object {
 }
 
 // ValidateObject applies the rules of the API server to a defaulted ConfigMap,
-// Secret, claim, PriorityClass, Service or SidecarSet.
+// Secret, claim, volume, PriorityClass, Service or SidecarSet.
 func ValidateObject(object runtime.Object) field.ErrorList {
 	switch o := object.(type) {
 	case *corev1.ConfigMap:
@@ -138,6 +142,8 @@ func ValidateObject(object runtime.Object) field.ErrorList {
 	case *corev1.PersistentVolumeClaim:
 		errs := judge(o, corev1api.Convert_v1_PersistentVolumeClaim_To_core_PersistentVolumeClaim, validateClaim)
 		return append(errs, unsupported(reflect.ValueOf(o))...)
+	case *corev1.PersistentVolume:
+		return validateVolume(o)
 	case *schedulingv1.PriorityClass:
 		return judge(o, schedulingapi.Convert_v1_PriorityClass_To_scheduling_PriorityClass, schedulingvalidation.ValidatePriorityClass)
 	case *corev1.Service:
@@ -151,10 +157,15 @@ func ValidateObject(object runtime.Object) field.ErrorList {
 	return nil
 }
 
-func validateClaim(c *core.PersistentVolumeClaim) field.ErrorList {
+// dropClaimClass hides ClaimClass from upstream validation, which refuses its slash.
+func dropClaimClass(c *core.PersistentVolumeClaim) {
 	if name := c.Spec.StorageClassName; name != nil && *name == ClaimClass {
-		c.Spec.StorageClassName = nil // no object has it for a name, so it may have a slash
+		c.Spec.StorageClassName = nil
 	}
+}
+
+func validateClaim(c *core.PersistentVolumeClaim) field.ErrorList {
+	dropClaimClass(c)
 	return validation.ValidatePersistentVolumeClaim(c, validation.ValidationOptionsForPersistentVolumeClaim(c, nil))
 }
 

@@ -115,6 +115,9 @@ func validateWorkload(object runtime.Object) field.ErrorList {
 		})
 	case *appsv1.StatefulSet:
 		errs = judge(o, appsapi.Convert_v1_StatefulSet_To_apps_StatefulSet, func(s *apps.StatefulSet) field.ErrorList {
+			for i := range s.Spec.VolumeClaimTemplates {
+				dropClaimClass(&s.Spec.VolumeClaimTemplates[i])
+			}
 			return appsvalidation.ValidateStatefulSet(s, appsvalidation.StatefulSetValidationOptions{},
 				podapi.GetValidationOptionsFromPodTemplate(&s.Spec.Template, nil))
 		})
@@ -162,7 +165,7 @@ func workloadTable() map[string]rules {
 			"updateStrategy", "minReadySeconds", "ordinals"),
 			quiet("the manifest is the only version that is kept", "revisionHistoryLimit"),
 			rules{"persistentVolumeClaimRetentionPolicy": {
-				support: refused, reason: "claims that are deleted with their pods",
+				support: pointless, reason: "claims are always retained; only `nodelet claims delete` deletes their data",
 				accepts: retained(),
 			}}),
 		"StatefulSetUpdateStrategy":        honours("type", "rollingUpdate"),
@@ -185,12 +188,12 @@ func workloadTable() map[string]rules {
 }
 
 func workloadRules() rules {
-	return merge(honours("apiVersion", "kind", "metadata", "spec"), ignores("the node reports it", "status"))
+	return merge(honours("apiVersion", "kind", "metadata", "spec"), quiet("the node reports it", "status"))
 }
 
 // quiet is ignores for fields that every manifest from a cluster has: nobody is told of them.
 func quiet(reason string, names ...string) rules {
-	r := rule{support: pointless, reason: reason, accepts: acceptance{"any value", func(_, _ reflect.Value) bool { return true }}}
+	r := rule{support: pointless, reason: reason, accepts: acceptance{"any value", always}}
 	return each(r, names)
 }
 

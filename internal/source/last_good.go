@@ -99,7 +99,7 @@ func (h *lastGoodStore) replace(name string, now parsed) {
 		if p.Object == (types.NamespacedName{}) {
 			kept = now.unknown && len(o.items) > 0
 		}
-		if kept && p.Reason != ReasonDuplicate && p.Reason != "More" && !p.Note() {
+		if kept && p.Reason != ReasonDuplicate && p.Reason != reasonMore && !p.Note() {
 			p.KeptLastGood = true
 			p.Message += "; the last good version stays in force"
 		}
@@ -169,6 +169,8 @@ func (s *Set) add(it item) {
 		s.Secrets = append(s.Secrets, o)
 	case *corev1.PersistentVolumeClaim:
 		s.Claims = append(s.Claims, o)
+	case *corev1.PersistentVolume:
+		s.Volumes = append(s.Volumes, o)
 	case *schedulingv1.PriorityClass:
 		s.PriorityClasses = append(s.PriorityClasses, o)
 	case *corev1.Service:
@@ -187,6 +189,7 @@ func (s *Set) sort() {
 	slices.SortFunc(s.ConfigMaps, byName[*corev1.ConfigMap])
 	slices.SortFunc(s.Secrets, byName[*corev1.Secret])
 	slices.SortFunc(s.Claims, byName[*corev1.PersistentVolumeClaim])
+	slices.SortFunc(s.Volumes, byName[*corev1.PersistentVolume])
 	slices.SortFunc(s.PriorityClasses, byName[*schedulingv1.PriorityClass])
 	slices.SortFunc(s.Services, byName[*corev1.Service])
 	slices.SortFunc(s.SidecarSets, byName[*sidecarset.SidecarSet])

@@ -45,13 +45,13 @@ type item struct {
 type parsed struct {
 	items    []item
 	problems []Problem
-	untold   int  // problems that are counted only
+	skipped  []id // objects that are recognised but not run
 	broken   []id // objects that cannot be accepted and whose name is known
 	unknown  bool // something is broken that has no known name
-}
 
-// problemsMax is how many problems of an origin are told. Further ones are counted.
-const problemsMax = 100
+	groups                  []skipGroup
+	errors, warnings, notes tally
+}
 
 // parse decodes, defaults and checks all objects of one origin. Objects stay as
 // written, apart from the namespace and the marks of the source; SidecarSets have their
@@ -59,10 +59,9 @@ const problemsMax = 100
 func parse(source, origin string, data []byte) parsed {
 	var out parsed
 	seen := map[id]int{}
-	var idle []*apis.Error // objects without an effect here
 	for d, err := range apis.Decode(data) {
-		if err != nil && err.Reason == apis.ReasonWithoutEffect {
-			idle = append(idle, err)
+		if err != nil && err.Skipped() {
+			out.skip(idOf(err), err.Line, err.Reason, err.Detail)
 			continue
 		}
 		if err != nil {
@@ -83,51 +82,14 @@ func parse(source, origin string, data []byte) parsed {
 			seen[it.id] = d.Line
 			out.items = append(out.items, it)
 		}
-		out.tell(problems...)
+		out.report(problems...)
 	}
-	if len(idle) > 0 {
-		out.tell(withoutEffect(origin, idle))
-	}
-	if out.untold > 0 {
-		out.problems = append(out.problems, Problem{
-			Origin: origin, Line: out.problems[len(out.problems)-1].Line + 1, Reason: "More",
-			Message: fmt.Sprintf("%s: and %d more problems", origin, out.untold),
-		})
-	}
+	out.summarize(origin)
 	return out
 }
 
-// idleMax is how many objects without an effect are named.
-const idleMax = 20
-
-// withoutEffect names the objects of an origin that mean nothing on one node, in one line: an
-// application for a cluster has many.
-func withoutEffect(origin string, idle []*apis.Error) Problem {
-	var names []string
-	for _, e := range idle[:min(len(idle), idleMax)] {
-		names = append(names, strings.TrimSpace(e.Kind+" "+e.Name))
-	}
-	text := strings.Join(names, ", ")
-	if more := len(idle) - len(names); more > 0 {
-		text += fmt.Sprintf(" and %d more", more)
-	}
-	return Problem{
-		Origin: origin, Line: idle[0].Line, Reason: apis.ReasonWithoutEffect, Message: origin + ": no effect on one node: " + text,
-	}
-}
-
-func (p *parsed) tell(problems ...Problem) {
-	for _, problem := range problems {
-		switch {
-		case len(p.problems) < problemsMax:
-			p.problems = append(p.problems, problem)
-		case !problem.Note():
-			p.untold++
-		}
-	}
-}
-
-func (p *parsed) reject(origin string, e *apis.Error) {
+// idOf identifies the object of an error. The key is zero if the object has no name.
+func idOf(e *apis.Error) id {
 	key := types.NamespacedName{Namespace: e.Namespace, Name: e.Name}
 	switch {
 	case apis.OfNode(e.Kind):
@@ -138,18 +100,17 @@ func (p *parsed) reject(origin string, e *apis.Error) {
 	if e.Name == "" {
 		key = types.NamespacedName{}
 	}
-	problem := Problem{Origin: origin, Line: e.Line, Object: key, Kind: e.Kind, Field: e.Field, Reason: e.Reason}
-	switch {
-	case len(p.problems) >= problemsMax: // nobody reads the words
-	case e.Reason == apis.ReasonEmpty:
-		problem.Message = "cannot find any object in " + origin
-	default:
-		problem.Message = fmt.Sprintf("%s: %s", origin, e)
+	return id{kind: e.Kind, key: key}
+}
+
+func (p *parsed) reject(origin string, e *apis.Error) {
+	key := idOf(e).key
+	message := fmt.Sprintf("%s: %s", origin, e)
+	if e.Reason == apis.ReasonEmpty {
+		message = "cannot find any object in " + origin
 	}
-	p.tell(problem)
+	p.report(Problem{Origin: origin, Line: e.Line, Object: key, Kind: e.Kind, Field: e.Field, Reason: e.Reason, Message: message})
 	switch {
-	case problem.Note():
-		// It was never one of ours, so nothing is missing.
 	case e.Name == "" || e.Reason == "Kind" || e.Reason == apis.ReasonEmpty:
 		// Whoever means "nothing" removes the file or sends an empty list; a file without
 		// objects is most likely being written.
@@ -185,27 +146,29 @@ func accept(source, origin string, d apis.Document) (item, []Problem) {
 	if p, ok := d.Object.(*corev1.Pod); ok {
 		report("Invalid", apis.Validate(apis.Default(p)))
 		report("Unsupported", apis.Unsupported(p))
-		return it, problems
+		return it, append(problems, ignoredFields(origin, it.id, d)...)
 	}
 	full := apis.DefaultObject(d.Object)
-	// The agent tells of each pod or version of a SidecarSet what of it has no effect.
-	toldLater := apis.TemplateOf(full) != nil || d.Kind == apis.KindSidecarSet
-	if toldLater {
+	if apis.TemplateOf(full) != nil || d.Kind == apis.KindSidecarSet {
 		it.value = full
 	}
 	report("Invalid", apis.ValidateObject(full))
 	if it.key.Name == "" && len(problems) == 0 {
 		report("Invalid", field.ErrorList{field.Required(field.NewPath("metadata", "name"), "")})
 	}
-	if !toldLater {
-		for _, note := range apis.WithoutEffect(d.Object) {
-			problems = append(problems, Problem{
-				Origin: origin, Line: d.Line, Object: it.key, Kind: it.kind, Reason: apis.ReasonWithoutEffect,
-				Message: fmt.Sprintf("%s: %s: %s", origin, it.id, note),
-			})
-		}
+	return it, append(problems, ignoredFields(origin, it.id, d)...)
+}
+
+// ignoredFields returns the warnings and notes about the fields of an object.
+func ignoredFields(origin string, i id, d apis.Document) []Problem {
+	var problems []Problem
+	for _, f := range apis.IgnoredFields(d.Object) {
+		problems = append(problems, Problem{
+			Origin: origin, Line: d.LineOf(f.Field), Object: i.key, Kind: i.kind, Field: f.Field, Reason: f.Reason,
+			Message: fmt.Sprintf("%s: %s: %s", origin, i, f.Message),
+		})
 	}
-	return it, problems
+	return problems
 }
 
 // adopt gives an object its namespace and the marks of its source, and takes
@@ -233,6 +196,11 @@ func adopt(object metav1.Object, kind, source, origin string) {
 		o.Status = corev1.PersistentVolumeClaimStatus{}
 		if o.Annotations[boundByController] != "" {
 			o.Spec.VolumeName = ""
+		}
+	case *corev1.PersistentVolume:
+		o.Status = corev1.PersistentVolumeStatus{}
+		if ref := o.Spec.ClaimRef; ref != nil {
+			ref.UID, ref.ResourceVersion = "", ""
 		}
 	case *sidecarset.SidecarSet:
 		o.Status = sidecarset.Status{}

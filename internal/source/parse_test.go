@@ -60,7 +60,7 @@ func TestManyProblems(t *testing.T) {
 	require.True(t, out.unknown, "any pod may be among them")
 	services := parse(FileName, "/m", []byte(strings.Repeat("---\n{apiVersion: networking.k8s.io/v1, kind: Ingress, metadata: {name: web}}\n", 300)))
 	require.Len(t, services.problems, 1, "one line names them")
-	require.True(t, strings.HasSuffix(services.problems[0].Message, ", Ingress web and 280 more"), services.problems[0].Message)
+	require.Contains(t, services.problems[0].Message, ", Ingress web and 280 more")
 	require.False(t, services.unknown)
 }
 

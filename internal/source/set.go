@@ -24,6 +24,8 @@ type Set struct {
 	ConfigMaps []*corev1.ConfigMap
 	Secrets    []*corev1.Secret
 	Claims     []*corev1.PersistentVolumeClaim
+	// Volumes have no namespace.
+	Volumes []*corev1.PersistentVolume
 	// PriorityClasses have no namespace.
 	PriorityClasses []*schedulingv1.PriorityClass
 	Services        []*corev1.Service
@@ -57,11 +59,14 @@ type Problem struct {
 // Note reports whether nothing is wrong, though the author may like to know it.
 func (p Problem) Note() bool {
 	switch p.Reason {
-	case apis.ReasonNotRun, apis.ReasonWithoutEffect, ReasonIgnored:
+	case apis.ReasonNeedsCluster, apis.ReasonSkipped, apis.ReasonWithoutEffect, ReasonIgnored:
 		return true
 	}
 	return false
 }
+
+// Warning reports whether the problem is a note about something ignored that would have changed behaviour.
+func (p Problem) Warning() bool { return p.Reason == apis.ReasonNeedsCluster }
 
 func (p Problem) compare(other Problem) int {
 	return cmp.Or(

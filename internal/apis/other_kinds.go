@@ -1,0 +1,97 @@
+package apis
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+
+	"nodelet.dev/nodelet/internal/spelling"
+)
+
+// checkKind returns the field, reason and detail for an object that is not decoded, or empty strings.
+// A typo must be an error: ignoring the object would stop the pods of its previous version.
+func checkKind(h header) (field, reason, detail string) {
+	versions := kindNamed(h.kind).versions
+	switch {
+	case slices.Contains(versions, h.apiVersion):
+		return "", "", ""
+	case h.kind == "":
+		return "kind", "Kind", "must be set, for example to Pod"
+	case versions == nil || !mayMean(h.apiVersion, h.kind):
+		return checkOtherKind(h)
+	case h.apiVersion == "":
+		return "apiVersion", "Kind", fmt.Sprintf("must be set to %s", strings.Join(versions, " or "))
+	}
+	return "apiVersion", "Kind", fmt.Sprintf("%s has no version %q here; use %s", h.kind, h.apiVersion, strings.Join(versions, " or "))
+}
+
+// checkOtherKind is checkKind for a kind that nodelet does not run.
+func checkOtherKind(h header) (field, reason, detail string) {
+	reason, detail = ignoredKind(h.kind)
+	near := cmp.Or(KindCalled(h.kind), spelling.Nearest(h.kind, Kinds()))
+	switch group := groupOf(h.apiVersion); {
+	case h.kind == "Status" && group == "":
+		return "kind", "Kind", "a Status is an API server's response, not a manifest"
+	case reason == "" && near != "" && mayMean(h.apiVersion, near):
+		return "kind", "Kind", fmt.Sprintf("%s is not a kind that this node takes; did you mean %q?", h.kind, near)
+	case reason == "" && (group == "apps" || group == "batch"):
+		return "kind", "Kind", fmt.Sprintf("%s has no kind %s", h.apiVersion, h.kind)
+	case h.apiVersion == "":
+		return "apiVersion", "Kind", "must be set"
+	case h.kind == "Kustomization" && group == "kustomize.config.k8s.io":
+		return "kind", "Kind", "a Kustomization is not a manifest; use: kubectl kustomize DIR | nodelet apply -f -"
+	case h.name == "" && h.generateName == "":
+		return "metadata.name", "Kind", "must be set; a document without a name is not a manifest"
+	case reason == "":
+		return "", ReasonNeedsCluster, "ignored: custom resources and other API objects need a cluster"
+	}
+	return "", reason, detail
+}
+
+// groupOf returns the API group of an apiVersion, empty for the core group.
+func groupOf(apiVersion string) string {
+	if group, _, found := strings.Cut(apiVersion, "/"); found {
+		return group
+	}
+	return ""
+}
+
+// mayMean reports whether apiVersion may be intended for a supported kind, as opposed to a custom
+// resource with a similar name. Custom groups contain a dot, and k8s.io is reserved.
+func mayMean(apiVersion, kind string) bool {
+	group, own := groupOf(apiVersion), groupOf(kindNamed(kind).versions[0])
+	return !strings.Contains(group, ".") || group == own || group == cmp.Or(own, "core")+".k8s.io" ||
+		spelling.Nearest(group, []string{own}) != ""
+}
+
+// ignoredKind returns the consequence of ignoring a well-known kind, or empty strings for other kinds.
+func ignoredKind(kind string) (reason, detail string) {
+	switch kind {
+	case "Namespace", "ServiceAccount", "Role", "ClusterRole", "PodDisruptionBudget", "IngressClass", "ControllerRevision",
+		"PodTemplate", "Event", "Lease", "Node":
+		return ReasonWithoutEffect, "has no effect on a single node"
+	case "NetworkPolicy":
+		detail = "not enforced, all traffic is allowed: network policies need a cluster"
+	case "Ingress", "Gateway", "HTTPRoute", "GRPCRoute", "TLSRoute", "TCPRoute", "UDPRoute":
+		detail = "not served: ingresses and gateways need a cluster; use a Service of type LoadBalancer or NodePort"
+	case "RoleBinding", "ClusterRoleBinding":
+		detail = "ignored: pods that use the Kubernetes API need a cluster"
+	case "CustomResourceDefinition", "APIService":
+		detail = "ignored: API extensions need a cluster"
+	case "HorizontalPodAutoscaler", "VerticalPodAutoscaler":
+		detail = "ignored: autoscalers need a cluster"
+	case "ResourceQuota", "LimitRange":
+		detail = "not enforced: quotas and limit ranges need a cluster"
+	case "MutatingWebhookConfiguration", "ValidatingWebhookConfiguration", "ValidatingAdmissionPolicy", "ValidatingAdmissionPolicyBinding",
+		"MutatingAdmissionPolicy", "MutatingAdmissionPolicyBinding", "PodSecurityPolicy":
+		detail = "not enforced: admission webhooks and policies need a cluster"
+	case "Endpoints", "EndpointSlice":
+		detail = "ignored: manually managed endpoints need a cluster"
+	case "StorageClass", "CSIDriver":
+		detail = "ignored: storage provisioners need a cluster; a claim without a PersistentVolume is a directory on this machine"
+	default:
+		return "", ""
+	}
+	return ReasonNeedsCluster, detail
+}
