@@ -7,6 +7,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/printable"
 )
 
 // Row is a pod in one line of a table, in the words that kubectl uses.
@@ -45,6 +46,7 @@ func RowOf(p *corev1.Pod) Row {
 	if p.DeletionTimestamp != nil && !Terminal(p.Status.Phase) {
 		r.Status = "Terminating"
 	}
+	r.Why = printable.Line(r.Why) // containers write their own termination messages
 	return r
 }
 
