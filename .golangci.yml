@@ -95,6 +95,7 @@ linters:
         pure:
           list-mode: lax
           files:
+            - "**/internal/claims/*.go"
             - "**/internal/pod/*.go"
             - "**/internal/plan/*.go"
             - "**/internal/status/*.go"
@@ -156,7 +157,7 @@ linters:
       - linters: [lll]
         source: //nolint
       # Only the pure packages are denied the clock.
-      - path-except: (internal/pod|internal/plan|internal/status|runtime/convert|internal/sidecarset)/
+      - path-except: (internal/claims|internal/pod|internal/plan|internal/status|runtime/convert|internal/sidecarset)/
         linters: [forbidigo]
         text: the decision core takes now
 

@@ -1,0 +1,168 @@
+// Package claims decides where each standalone PersistentVolumeClaim keeps its data: in a directory of its own, or on a
+// PersistentVolume. It is pure. No decision moves a claim away from its data (INV-31).
+package claims
+
+import (
+	"fmt"
+	"slices"
+
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/types"
+
+	"nodelet.dev/nodelet/internal/pod"
+)
+
+// VolumesMax is the number of PersistentVolumes up to which new claims are bound: each is compared with each claim.
+const VolumesMax = 1000
+
+// Manifests is the storage that the sources declare, with defaults.
+type Manifests struct {
+	Claims  []*corev1.PersistentVolumeClaim
+	Volumes []*corev1.PersistentVolume
+	Refused []Refused
+}
+
+// Refused is a PersistentVolume that a source did not accept.
+type Refused struct{ Name, Origin string }
+
+// Input is what a binding depends on.
+type Input struct {
+	Manifests
+	Node *corev1.Node
+	// Bound holds the earlier bindings to volumes, including those of released claims.
+	Bound map[types.NamespacedName]Volume
+	// Occupied holds the claims whose own directory has data or is used by a pod.
+	Occupied map[types.NamespacedName]bool
+}
+
+// Binding is the storage of one claim. The zero value is the claim's own directory.
+type Binding struct {
+	Volume Volume
+	// Pending is the reason why the claim has no storage yet.
+	Pending string
+	// Warning describes how the binding differs from what the manifests request.
+	Warning string
+}
+
+// Bind returns the binding of each declared claim.
+func Bind(in Input) map[types.NamespacedName]Binding {
+	b := newBinder(in)
+	out := make(map[types.NamespacedName]Binding, len(in.Claims))
+	var occupied []*corev1.PersistentVolumeClaim
+	for _, c := range in.Claims {
+		key := pod.KeyOf(c)
+		switch v, bound := in.Bound[key]; {
+		case bound:
+			out[key] = b.keepVolume(c, v)
+		case c.Annotations[pod.VolumePathAnnotation] != "": // earlier releases stored the data of such a claim there
+			out[key] = Binding{Volume: Volume{Path: c.Annotations[pod.VolumePathAnnotation]}}
+		case in.Occupied[key]:
+			occupied = append(occupied, c)
+		default:
+			out[key] = b.choose(c)
+			if name := out[key].Volume.Name; name != "" {
+				b.holders[name] = key
+			}
+		}
+	}
+	for _, c := range occupied { // last, so that they warn only about volumes that stay unused
+		out[pod.KeyOf(c)] = b.keepDirectory(c)
+	}
+	return out
+}
+
+type binder struct {
+	Input
+	byName map[string]*corev1.PersistentVolume
+	// holders maps the name of a volume to its claim, and requested to a claim that names it in volumeName.
+	holders, requested map[string]types.NamespacedName
+}
+
+func newBinder(in Input) *binder {
+	b := &binder{
+		Input: in, byName: map[string]*corev1.PersistentVolume{},
+		holders: map[string]types.NamespacedName{}, requested: map[string]types.NamespacedName{},
+	}
+	b.Volumes = slices.SortedFunc(slices.Values(in.Volumes), compareCapacity)
+	for _, v := range b.Volumes {
+		b.byName[v.Name] = v
+	}
+	undeclared := map[string]types.NamespacedName{} // by path
+	for key, v := range in.Bound {
+		b.holders[v.Name] = key
+		if b.byName[v.Name] == nil {
+			undeclared[v.Path] = key
+		}
+	}
+	for _, v := range b.Volumes { // a renamed volume still holds the data of its claim
+		if key, renamed := undeclared[VolumeOf(v).Path]; renamed {
+			b.holders[v.Name] = key
+		}
+	}
+	for _, c := range in.Claims {
+		b.requested[c.Spec.VolumeName] = pod.KeyOf(c)
+	}
+	return b
+}
+
+// keepVolume returns the binding of a claim that is already bound. The path follows the manifest of the volume.
+func (b *binder) keepVolume(c *corev1.PersistentVolumeClaim, bound Volume) Binding {
+	v := b.byName[bound.Name]
+	if v == nil {
+		return Binding{Volume: bound, Warning: fmt.Sprintf("still uses %s, although no manifest declares its PersistentVolume %s",
+			bound.Path, bound.Name)}
+	}
+	out := Binding{Volume: VolumeOf(v)}
+	switch {
+	case c.Spec.VolumeName != "" && c.Spec.VolumeName != v.Name:
+		out.Warning = fmt.Sprintf("stays bound to PersistentVolume %s: spec.volumeName cannot change", v.Name)
+	case b.Occupied[pod.KeyOf(c)]:
+		out.Warning = fmt.Sprintf("is bound to PersistentVolume %s and does not use the files in its own directory", v.Name)
+	}
+	return out
+}
+
+// keepDirectory returns the binding of a claim that has data in its own directory.
+func (b *binder) keepDirectory(c *corev1.PersistentVolumeClaim) Binding {
+	const keeps = "keeps its own directory, which has data or is in use, and is not bound to %s; see nodelet help storage"
+	switch otherwise := b.choose(c); {
+	case otherwise.Volume.Name != "":
+		return Binding{Warning: fmt.Sprintf(keeps, "PersistentVolume "+otherwise.Volume.Name)}
+	case otherwise.Pending != "":
+		return Binding{Warning: fmt.Sprintf(keeps, "a PersistentVolume")}
+	}
+	return Binding{}
+}
+
+// choose returns the binding of a claim without data. A claim that is meant for a volume waits for one: with an empty
+// directory instead, a database would initialize itself in the wrong place.
+func (b *binder) choose(c *corev1.PersistentVolumeClaim) Binding {
+	if len(b.Volumes) > VolumesMax {
+		return Binding{Pending: fmt.Sprintf("the manifests declare %d PersistentVolumes; the limit is %d", len(b.Volumes), VolumesMax)}
+	}
+	v, why := b.match(c)
+	if v != nil {
+		return Binding{Volume: VolumeOf(v)}
+	}
+	for _, r := range b.Refused {
+		if why == "" && mayMean(c, r) {
+			why = fmt.Sprintf("PersistentVolume %s in %s is refused; correct or remove it", r.Name, r.Origin)
+		}
+	}
+	switch {
+	case why != "":
+	case c.Spec.VolumeName != "":
+		why = fmt.Sprintf("spec.volumeName: no manifest declares PersistentVolume %s", c.Spec.VolumeName)
+	case c.Spec.Selector != nil:
+		why = "spec.selector: no available PersistentVolume matches"
+	}
+	return Binding{Pending: why}
+}
+
+// mayMean reports whether a claim may be meant for a volume of which only the name and the file are known.
+func mayMean(c *corev1.PersistentVolumeClaim, r Refused) bool {
+	if c.Spec.VolumeName != "" {
+		return c.Spec.VolumeName == r.Name
+	}
+	return namesClass(c) || c.Annotations[pod.OriginAnnotation] == r.Origin
+}
