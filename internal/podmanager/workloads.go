@@ -123,8 +123,7 @@ func (m *Manager) planWorkloads() (duplicates []source.Problem) {
 		m.sources[name] = set
 	}
 	if m.complete() {
-		maps.DeleteFunc(w.states, func(key workload.Key, _ workload.State) bool { return holder[key] == "" })
-		maps.DeleteFunc(w.last, func(key workload.Key, _ decided) bool { return holder[key] == "" })
+		w.forgetUndeclared(holder, m.now)
 	}
 	m.saveWorkloads()
 	if !slices.Equal(shown, w.shown) {

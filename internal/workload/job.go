@@ -20,10 +20,11 @@ const (
 	retryDelayMax = 10 * time.Minute
 )
 
-// decideJob returns the pods of a Job. Its run is remembered for as long as there is the Job, so
-// that it never runs again. One whose template was changed is another Job.
+// decideJob returns the pods of a Job. Its run is remembered, so that it never runs again.
+// One whose template was changed is another Job.
 func decideJob(in Input, o *batchv1.Job) Decision {
 	d := Decision{State: in.State}
+	d.State.Absent = pod.Timestamp{}
 	run, began := in.State.Runs[o.Name]
 	if !began || !apiequality.Semantic.DeepEqual(run.Spec.Template, o.Spec.Template) {
 		run = Run{Started: in.Now}
@@ -35,6 +36,9 @@ func decideJob(in Input, o *batchv1.Job) Decision {
 	j := newJob(&in, &d, o, run)
 	j.decide()
 	d.State.Runs, d.Status = map[string]Run{o.Name: j.run}, j.status()
+	if r := j.run.Result; r != nil && r.Complete && len(j.pods) == 0 { // the result outlives the pods
+		d.Status.Succeeded = d.Status.Completions
+	}
 	return d
 }
 

@@ -18,6 +18,8 @@ type State struct {
 	// Since is when a CronJob was first seen, and Scheduled the newest time for which it ran.
 	Since     time.Time `json:"since,omitzero"`
 	Scheduled time.Time `json:"scheduled,omitzero"`
+	// Absent is when the manifest of a finished Job disappeared, zero while a source declares the Job.
+	Absent pod.Timestamp `json:"absent,omitzero"`
 }
 
 // Run is one run of a Job.
