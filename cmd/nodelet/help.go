@@ -129,7 +129,7 @@ func helpCommand(root *cobra.Command) *cobra.Command {
 				}
 			}
 			found, rest, err := root.Find(args)
-			if err != nil || len(rest) > 0 && found.HasSubCommands() {
+			if err != nil || len(rest) > 0 {
 				return unknown(root, "command or topic", args[len(args)-max(len(rest), 1)])
 			}
 			found.InitDefaultHelpFlag()
