@@ -106,6 +106,7 @@ metadata: {name: on-claim}
 spec:
   nodeName: edge # the scheduler would wait
   terminationGracePeriodSeconds: 0
+  securityContext: {runAsUser: 1000, fsGroup: 4242}
   volumes: [{name: data, persistentVolumeClaim: {claimName: records}}]
   containers:
   - {name: main, image: "nodelet.local/busybox:1", command: [sleep, infinity], volumeMounts: [{name: data, mountPath: /data}]}
@@ -118,7 +119,8 @@ metadata: {name: records}
 spec:
   capacity: {storage: 1Gi}
   accessModes: [ReadWriteOnce]
-  hostPath: {path: OUT}
+  local: {path: OUT/disk}
+  nodeAffinity: {required: {nodeSelectorTerms: [{matchExpressions: [{key: kubernetes.io/hostname, operator: In, values: [edge]}]}]}}
 `
 
 // testClaims: a pod waits for the volume of its claim, says so, and starts when it is there.
@@ -129,9 +131,13 @@ func testClaims(u *user) {
 			"PersistentVolumeClaim claims/records has no volume yet")
 	})
 	u.apply(records)
+	u.eventually("the missing path is reported", func() bool {
+		return strings.Contains(u.kubectl("get", "events", "--field-selector=involvedObject.name=on-claim,reason=FailedMount"), "is the disk mounted?")
+	})
+	require.NoError(u.t, os.Mkdir(filepath.Join(u.node.out, "disk"), 0o700)) // writable only through fsGroup
 	u.kubectl("wait", "--for=condition=Ready", "pod/on-claim")
 	u.kubectl("exec", "on-claim", "--", "touch", "/data/written")
-	require.FileExists(u.t, filepath.Join(u.node.out, "written"))
+	require.FileExists(u.t, filepath.Join(u.node.out, "disk", "written"))
 }
 
 // testDrain: the pods of a drained node end, and others are not sent there until it is open again.

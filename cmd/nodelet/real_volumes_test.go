@@ -238,7 +238,7 @@ func TestRealMounts(t *testing.T) {
 			n.awaitRan("surely.stat", "2770:0:4242", "surely", "from_a_file", "end")
 		}
 		restartsOnChange(n)
-		claims(n)
+		keepsClaim(n)
 	})
 }
 
@@ -310,9 +310,9 @@ spec:
     volumeMounts: [{name: out, mountPath: /out}, {name: data, mountPath: /data}]
 `
 
-// claims: a pod waits for its claim, finds what the pod before it left there, and the
-// directory goes with the claim when no pod uses it any more.
-func claims(n *node) {
+// keepsClaim: a pod waits for its claim, finds what the pod before it left there, and the
+// directory stays until a command deletes it.
+func keepsClaim(n *node) {
 	n.t.Helper()
 	require.NoError(n.t, os.Chmod(n.out, 0o777))
 	dir := filepath.Join(n.dir, "root", "claims", "default", "data")
@@ -322,7 +322,6 @@ func claims(n *node) {
 		return n.shows("events", "PersistentVolumeClaim default/data is not there; the pod starts when it is")
 	})
 	n.apply("data", claim)
-	n.eventually("the class is told to have no effect", func() bool { return n.shows("events", "spec.storageClassName has no effect") })
 	n.awaitReady("keeps")
 	n.awaitRan("keeps", "2777:0:4242", "1")
 	n.remove("keeps")
@@ -339,10 +338,10 @@ func claims(n *node) {
 	n.awaitRan("keeps", "2777:0:4242", "1", "2777:0:4242", "2", "2777:0:4242", "3")
 	require.DirExists(n.t, dir)
 	n.remove("keeps")
-	n.eventually("the claim's directory is gone", func() bool {
-		_, err := os.Stat(dir)
-		return os.IsNotExist(err)
-	})
+	n.awaitGone("keeps")
+	require.FileExists(n.t, filepath.Join(dir, "runs"))
+	n.output("claims", "delete", "data", "--yes")
+	require.NoDirExists(n.t, dir)
 }
 
 // TestRealHeldVolume: a process of the machine holds a file in a volume of a pod. The next

@@ -41,7 +41,7 @@ a container runtime such as containerd. It needs no control plane.`,
 		applyCommand(), diffCommand(), deleteCommand(), statusCommand(), eventsCommand(), logsCommand(),
 		stopCommand(), startCommand(), restartCommand(), drainCommand(), undrainCommand(),
 		configCommand(), imagesCommand(), sidecarSetsCommand(), servicesCommand(), explainSupportCommand(), versionCommand(), completionCommand(),
-		docsCommand(),
+		claimsCommand(), docsCommand(),
 	)
 	noFiles(cmd)
 	return cmd

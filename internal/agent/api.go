@@ -25,6 +25,8 @@ type api struct {
 	*nodestatus.View
 	loop    *syncLoop
 	runtime *podruntime.Runtime
+	// stateLost is the warning of an agent that found claims but no state.
+	stateLost string
 }
 
 var _ server.Agent = api{}

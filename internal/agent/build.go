@@ -70,6 +70,7 @@ func build(cfg config.Configuration, version string, m machine) (*Agent, error) 
 	}
 	counts := metrics.New(metrics.Options{Node: facts.Name, Version: version})
 	db.Observe(func(took time.Duration, err error) { counts.Written(took, err != nil) })
+	fresh := loadMeta(db, metaBoot, "") == "" // newEvents stores it
 	a := &Agent{cfg: cfg, store: db, events: newEvents(facts, version, db, counts.Event), outer: newGroup(), inner: newGroup()}
 	if salvage != nil {
 		recordProblem(a.events, source.Problem{
@@ -88,6 +89,9 @@ func build(cfg config.Configuration, version string, m machine) (*Agent, error) 
 	})
 	a.member = membership.New(a.runtime)
 	a.buildLoop(m, guard)
+	if fresh {
+		a.stateLost = recordStateLost(a.events, a.runtime.Volumes.Claims)
+	}
 	return a, nil
 }
 

@@ -8,55 +8,123 @@ import (
 
 	"github.com/stretchr/testify/require"
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 
 	"nodelet.dev/nodelet/internal/apis"
-	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/server"
 	"nodelet.dev/nodelet/internal/source"
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
 
-// TestClaimsStay: what a claim holds is kept until the claim is deleted and no pod uses
-// it. That its document is broken, or that the directory of the manifests is not there,
-// does not delete it (INV-25).
-func TestClaimsStay(t *testing.T) {
-	onStage(t, fakecri.Options{}, file, func(s *stage) {
-		claim := &corev1.PersistentVolumeClaim{ObjectMeta: metav1.ObjectMeta{
-			Namespace: "shop", Name: "data", Annotations: map[string]string{pod.SourceAnnotation: "file", pod.OriginAnnotation: "/m/claim.yaml"},
-		}}
-		user := changed(newPod("a"), func(p *corev1.Pod) {
-			p.Spec.Volumes = []corev1.Volume{{Name: "data", VolumeSource: corev1.VolumeSource{
-				PersistentVolumeClaim: &corev1.PersistentVolumeClaimVolumeSource{ClaimName: claim.Name},
-			}}}
-		})
-		with := []*corev1.PersistentVolumeClaim{claim}
-		s.sendSet(source.Set{Source: "file", Pods: []*corev1.Pod{user}, Claims: with})
-		require.Equal(s, []string{"a main"}, s.running())
-		precious := filepath.Join(s.cfg.RootDirectory, "claims", "shop", "data", "precious")
-		require.NoError(s, os.WriteFile(precious, nil, 0o600))
+var dataKey = types.NamespacedName{Namespace: "shop", Name: "data"}
 
-		broken := source.Problem{Origin: "/m/claim.yaml", Kind: apis.KindPersistentVolumeClaim, Object: types.NamespacedName{Namespace: "shop", Name: "data"}, Reason: "Invalid"}
+// podWithClaim returns a set with pod a and its claim.
+func podWithClaim(name string) source.Set {
+	user := newPod("a")
+	user.Spec.Volumes = []corev1.Volume{{Name: "data", VolumeSource: corev1.VolumeSource{
+		PersistentVolumeClaim: &corev1.PersistentVolumeClaimVolumeSource{ClaimName: name},
+	}}}
+	return source.Set{Source: "file", Pods: []*corev1.Pod{user}, Claims: []*corev1.PersistentVolumeClaim{{ObjectMeta: metaOf(name)}}}
+}
+
+func claimStates(s *stage) map[string]string {
+	s.Helper()
+	list, err := s.a.Claims(s.Context(), false)
+	require.NoError(s, err)
+	states := map[string]string{}
+	for _, c := range list.Items {
+		states[c.Name] = c.State
+	}
+	return states
+}
+
+// writeBelowClaims creates a file below the claims of namespace shop.
+func writeBelowClaims(s *stage, name string) string {
+	s.Helper()
+	path := filepath.Join(s.cfg.RootDirectory, "claims", "shop", name)
+	require.NoError(s, os.MkdirAll(filepath.Dir(path), 0o700))
+	require.NoError(s, os.WriteFile(path, nil, 0o600))
+	return path
+}
+
+// TestOnlyCommandDeletesClaims lets housekeeping run after each slip (INV-25, INV-31).
+func TestOnlyCommandDeletesClaims(t *testing.T) {
+	onStage(t, fakecri.Options{}, file, func(s *stage) {
+		// A backup is restored before its manifest, beside copies.
+		files := []string{writeBelowClaims(s, "data/rows"), writeBelowClaims(s, "data.bak/rows"), writeBelowClaims(s, "data.tgz")}
+		broken := source.Problem{Origin: "/file/data", Kind: apis.KindPersistentVolumeClaim, Object: dataKey, Reason: "Invalid"}
 		for _, set := range []source.Set{
-			{Claims: with},
+			{},
+			{Pods: podWithClaim("data").Pods},
+			podWithClaim("renamed"),
 			{Problems: []source.Problem{broken}},
-			{Problems: []source.Problem{{Origin: "/m", Reason: source.ReasonMissing}}},
-			{Unknown: []string{"/m/claim.yaml"}},
+			{Problems: []source.Problem{{Origin: "/file", Reason: source.ReasonMissing}}},
+			{Unknown: []string{"/file/data"}},
+			{},
 		} {
 			set.Source = "file"
 			s.sendSet(set)
 			s.after(time.Minute)
-			require.FileExists(s, precious, "%v", set.Problems)
 			s.restart()
 			s.after(time.Minute)
-			require.FileExists(s, precious, "no source has spoken")
+			s.sendSet(set)
+			s.after(time.Minute)
+			require.Equal(s, server.ClaimReleased, claimStates(s)["data"])
+			s.sendSet(podWithClaim("data"))
+			s.after(time.Minute)
+			require.Equal(s, []string{"a main"}, s.running())
+			require.Equal(s, server.ClaimBound, claimStates(s)["data"])
+			require.FileExists(s, files[0])
 		}
-		s.sendSet(source.Set{Source: "file", Pods: []*corev1.Pod{user}})
+		require.NotContains(s, s.reasons("edge"), "StateLost")
+		require.ErrorContains(s, s.a.DeleteClaim(s.Context(), dataKey), "in use by pod a")
+		s.send("file")
 		s.after(time.Minute)
-		require.FileExists(s, precious, "a pod uses it")
-		s.sendSet(source.Set{Source: "file"})
+		require.NoError(s, s.a.DeleteClaim(s.Context(), dataKey))
 		s.after(time.Minute)
-		require.NoFileExists(s, precious)
-		require.Contains(s, s.events("edge"), "ClaimRemoved PersistentVolumeClaim shop/data is deleted and no pod uses it, so its directory is removed")
+		require.NoFileExists(s, files[0])
+		require.FileExists(s, files[1])
+		require.FileExists(s, files[2])
+		require.Equal(s, map[string]string{"data.bak": server.ClaimReleased, "renamed": server.ClaimReleased}, claimStates(s))
+	})
+}
+
+func TestClaimsSurviveStateLoss(t *testing.T) {
+	for name, lose := range map[string]func(string) error{
+		"deleted":   os.Remove,
+		"emptied":   func(path string) error { return os.Truncate(path, 0) },
+		"truncated": func(path string) error { return os.Truncate(path, 5000) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			onStage(t, fakecri.Options{}, file, func(s *stage) {
+				s.sendSet(podWithClaim("data"))
+				rows := writeBelowClaims(s, "data/rows")
+				s.stop()
+				require.NoError(s, lose(filepath.Join(s.cfg.RootDirectory, stateFile)))
+				s.start()
+				require.ErrorContains(s, s.a.DeleteClaim(s.Context(), dataKey), "has not identified all running pods")
+				s.send("file")
+				s.after(time.Minute)
+				require.FileExists(s, rows)
+				require.Equal(s, 1, s.reasons("edge")["StateLost"])
+			})
+		})
+	}
+}
+
+func TestPendingClaimUsesRestoredDirectory(t *testing.T) {
+	onStage(t, fakecri.Options{}, file, func(s *stage) {
+		set := podWithClaim("data")
+		set.Claims[0].Spec.VolumeName = "disk"
+		s.sendSet(set)
+		s.restart() // the stored claim gets no directory either
+		s.after(time.Minute)
+		s.sendSet(set)
+		require.Empty(s, s.running())
+		require.Equal(s, server.ClaimPending, claimStates(s)["data"])
+		writeBelowClaims(s, "data/rows")
+		s.after(11 * time.Second)
+		require.Equal(s, []string{"a main"}, s.running())
+		require.Contains(s, s.reasons("data"), "VolumeMismatch")
 	})
 }

@@ -87,6 +87,9 @@ func (l *syncLoop) run(ctx context.Context) error {
 			l.workers.Poke()
 		case <-sweep.C:
 			l.housekeeper.Round(ctx, l.manager)
+			if l.runtime.Volumes.Claims.Pending() { // a restored backup, free disk space or a new node label may help
+				l.rebindClaims()
+			}
 		}
 		l.health.Beat()
 		l.serveWaiting()
@@ -117,6 +120,9 @@ func (l *syncLoop) handleConfig(set source.Set) {
 	klog.V(2).InfoS("SyncLoop SET", "source", set.Source, "pods", len(set.Pods), "problems", len(set.Problems))
 	others := slices.DeleteFunc(slices.Clone(l.pods.Sources().Missing), func(name string) bool { return name == set.Source })
 	set, changed := l.objects.Keep(set, len(others) == 0)
+	if set.Source != pod.ClusterSource {
+		changed = append(changed, l.bindClaims()...)
+	}
 	l.runtime.Services.Set(l.objects.Services())
 	l.handle(podmanager.Delivered{Set: set, Changed: changed, PriorityClasses: l.objects.PriorityClasses(), Whitelist: l.objects.Whitelist()})
 	l.publishSources()

@@ -11,6 +11,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"nodelet.dev/nodelet/internal/apis"
+	"nodelet.dev/nodelet/internal/claims"
 	"nodelet.dev/nodelet/internal/kubeclient"
 	"nodelet.dev/nodelet/internal/pod"
 )
@@ -56,10 +57,11 @@ func findVolume(
 		return nil, never, fmt.Errorf("cannot read PersistentVolume %s of claim %s: %w", claim.Spec.VolumeName, key, err)
 	}
 	switch s := volume.Spec.PersistentVolumeSource; {
-	case s.HostPath != nil:
-		return answer(path, "%s", s.HostPath.Path), never, nil
-	case s.Local != nil:
-		return answer(path, "%s", s.Local.Path), never, nil
+	case s.HostPath != nil, s.Local != nil:
+		v := claims.VolumeOf(&volume)
+		found = answer(path, "%s", v.Path)
+		found.Annotations[pod.VolumeTypeAnnotation] = v.Type
+		return found, never, nil
 	case s.CSI != nil:
 		return answer(problem, "PersistentVolume %s is of the CSI driver %s; nodelet has only volumes of kind hostPath and local",
 			volume.Name, s.CSI.Driver), never, nil

@@ -69,12 +69,12 @@ func (h *Housekeeper) Round(ctx context.Context, m *podmanager.Manager) {
 	if err := h.Store.RemoveDamaged(time.Now()); err != nil {
 		klog.V(2).InfoS("Cannot tidy up the state directory", "err", err)
 	}
+	h.SweepClaims(ctx)
 	if !h.Pods.Sources().Complete() {
 		return
 	}
 	h.Runtime.EndLeftShims()
 	h.sweepCgroups(ctx, m)
-	h.sweepClaims(ctx, m)
 	bound, done := context.WithTimeout(ctx, sweepTime)
 	defer done()
 	h.removeLeftovers(bound, m)
@@ -148,52 +148,13 @@ func (h *Housekeeper) removeLeftovers(ctx context.Context, m *podmanager.Manager
 	h.stuck = stuck
 }
 
-// sweepClaims removes the directories of claims whose documents are deleted and that
-// no pod uses. A claim of a source that is not configured any more stays: nobody said
-// that it is not wanted.
-func (h *Housekeeper) sweepClaims(ctx context.Context, m *podmanager.Manager) {
-	keys, err := h.Volumes.Claims()
-	if err != nil {
-		klog.ErrorS(err, "Cannot look for claims that are deleted")
-		return
-	}
-	if len(keys) > 0 {
-		keep, ok := h.claimsToKeep(m)
-		for _, key := range keys {
-			if !ok || keep[key] {
-				continue
-			}
-			if err := h.Volumes.RemoveClaim(key); err != nil {
-				h.Events.Node(corev1.EventTypeWarning, "VolumeFailedDelete", err.Error())
-				continue
-			}
-			h.Events.Node(corev1.EventTypeNormal, "ClaimRemoved",
-				"PersistentVolumeClaim "+key.String()+" is deleted and no pod uses it, so its directory is removed")
-		}
-	}
+// SweepClaims erases the data of explicitly deleted claims for a short time; the next round continues.
+func (h *Housekeeper) SweepClaims(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, sweepTime)
 	defer cancel()
-	if err := h.Volumes.SweepClaims(ctx); err != nil {
-		klog.ErrorS(err, "Cannot remove what is left of claims")
+	if err := h.Volumes.Claims.Sweep(ctx); err != nil {
+		h.Events.Node(corev1.EventTypeWarning, "VolumeFailedDelete", err.Error())
 	}
-}
-
-// claimsToKeep returns the claims that exist or are used; ok is false while that
-// cannot be told.
-func (h *Housekeeper) claimsToKeep(m *podmanager.Manager) (keep map[types.NamespacedName]bool, ok bool) {
-	keep, ok = m.ClaimsInUse()
-	if !ok {
-		return nil, false
-	}
-	stored, err := h.Store.Objects("PersistentVolumeClaim")
-	if err != nil {
-		klog.ErrorS(err, "Cannot read the claims")
-		return nil, false
-	}
-	for _, s := range stored {
-		keep[s.Key] = true
-	}
-	return keep, true
 }
 
 // Processes are those of pods.

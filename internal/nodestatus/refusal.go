@@ -128,3 +128,16 @@ func (r *Refusal) Status(context.Context) server.Status {
 		Runtime: server.RuntimeState{Endpoint: r.config.ContainerRuntimeEndpoint, Problem: "not used"}, Sources: []server.SourceState{},
 	}
 }
+
+// Claims implements server.Storage.
+func (r *Refusal) Claims(context.Context, bool) (server.ClaimList, error) {
+	return server.ClaimList{}, r.unknown()
+}
+
+// DeleteClaim implements server.Storage.
+func (r *Refusal) DeleteClaim(context.Context, types.NamespacedName) error { return r.unknown() }
+
+// ForgetJob implements server.Storage.
+func (r *Refusal) ForgetJob(context.Context, types.NamespacedName) (server.ForgottenJob, error) {
+	return server.ForgottenJob{}, r.unknown()
+}

@@ -7,7 +7,6 @@ import (
 	"maps"
 	"slices"
 
-	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
 	schedulingv1 "k8s.io/api/scheduling/v1"
 	"k8s.io/apimachinery/pkg/runtime"
@@ -35,6 +34,8 @@ type Store struct {
 	// retained are the claims that StatefulSets made for their pods, with defaults. They stay when these are
 	// gone, and whoever made them.
 	retained map[types.NamespacedName]*corev1.PersistentVolumeClaim
+	// standalone holds the newest set of each source except the cluster, which binds its own claims.
+	standalone map[string]source.Set
 }
 
 // retainedSource is the name under which such claims are held and stored.
@@ -43,7 +44,9 @@ const retainedSource = "StatefulSet"
 // Open returns a Store that has taken up the objects of the last agent. They are in held from
 // then on.
 func Open(disk *store.Store, held *objects.Holder) *Store {
-	s := &Store{disk: disk, held: held, retained: map[types.NamespacedName]*corev1.PersistentVolumeClaim{}}
+	s := &Store{
+		disk: disk, held: held, retained: map[types.NamespacedName]*corev1.PersistentVolumeClaim{}, standalone: map[string]source.Set{},
+	}
 	claims := defaulted(load[*corev1.PersistentVolumeClaim](disk, apis.KindPersistentVolumeClaim))
 	for _, c := range claims {
 		if c.Annotations[pod.SourceAnnotation] == retainedSource {
@@ -171,7 +174,7 @@ func unusable(s *sidecarset.SidecarSet) bool {
 	return s.APIVersion != sidecarset.V1Beta1 || len(apis.ValidateObject(apis.DefaultObject(s))) > 0
 }
 
-// Keep stores the ConfigMaps, Secrets, claims, PriorityClasses, Services and SidecarSets of a set for those
+// Keep stores the ConfigMaps, Secrets, claims, volumes, PriorityClasses, Services and SidecarSets of a set for those
 // that use them, and forgets those of the source that are gone. last says that all other sources
 // have delivered. It returns the set with immutable objects as they were, and the objects that
 // changed.
@@ -180,6 +183,9 @@ func unusable(s *sidecarset.SidecarSet) bool {
 // set too: nothing of what it had is forgotten then.
 func (s *Store) Keep(set source.Set, last bool) (kept source.Set, changed []objects.Ref) {
 	set = s.keepImmutable(set)
+	if set.Source != pod.ClusterSource {
+		s.standalone[set.Source] = set
+	}
 	if set.Source == pod.ClusterSource && len(set.Unknown) > 0 {
 		set.ConfigMaps = withStored(s.disk, apis.KindConfigMap, set.Source, set.ConfigMaps)
 		set.Secrets = withStored(s.disk, apis.KindSecret, set.Source, set.Secrets)
@@ -189,35 +195,14 @@ func (s *Store) Keep(set source.Set, last bool) (kept source.Set, changed []obje
 	for _, kind := range storedKinds() {
 		keep[kind] = map[string][]byte{}
 	}
-	add := func(kind, namespace, name string, object any) {
-		raw, err := json.Marshal(object)
-		if err != nil {
-			klog.ErrorS(err, "Cannot encode an object", "kind", kind, "namespace", namespace, "name", name)
-			return
-		}
-		keep[kind][types.NamespacedName{Namespace: namespace, Name: name}.String()] = raw
-	}
-	for _, o := range set.ConfigMaps {
-		add("ConfigMap", o.Namespace, o.Name, o)
-	}
-	for _, o := range set.Secrets {
-		add("Secret", o.Namespace, o.Name, o)
-	}
-	for _, o := range set.Claims {
-		add("PersistentVolumeClaim", o.Namespace, o.Name, o)
-	}
-	for _, o := range set.PriorityClasses {
-		add("PriorityClass", "", o.Name, o)
-	}
-	for _, o := range set.Services {
-		add("Service", o.Namespace, o.Name, o)
-	}
-	for _, o := range set.SidecarSets {
-		add("SidecarSet", o.GetNamespace(), o.GetName(), o)
-	}
-	for _, o := range set.Workloads {
-		add(workload.KeyOf(o).Kind, o.GetNamespace(), o.GetName(), o)
-	}
+	encode(keep, set.ConfigMaps)
+	encode(keep, set.Secrets)
+	encode(keep, set.Claims)
+	encode(keep, set.Volumes)
+	encode(keep, set.PriorityClasses)
+	encode(keep, set.Services)
+	encode(keep, set.SidecarSets)
+	encode(keep, set.Workloads)
 	changed = s.retain(set.Workloads)
 	changed = append(changed, s.held.Replace(set.Source, objects.All{
 		ConfigMaps: defaulted(set.ConfigMaps), Secrets: defaulted(set.Secrets), Claims: defaulted(set.Claims),
@@ -234,6 +219,19 @@ func (s *Store) Keep(set source.Set, last bool) (kept source.Set, changed []obje
 	return set, changed
 }
 
+// encode adds the stored form of objects to a map by kind and key.
+func encode[T source.Object](into map[string]map[string][]byte, list []T) {
+	for _, o := range list {
+		kind, key := apis.KindOf(o), pod.KeyOf(o)
+		raw, err := json.Marshal(o)
+		if err != nil {
+			klog.ErrorS(err, "Cannot encode an object", "kind", kind, "object", key)
+			continue
+		}
+		into[kind][key.String()] = raw
+	}
+}
+
 // withStored returns the objects of a kind that a source delivered, and those that are stored of it beside them.
 func withStored[T source.Object](disk *store.Store, kind, from string, delivered []T) []T {
 	has := map[types.NamespacedName]bool{}
@@ -247,17 +245,9 @@ func withStored[T source.Object](disk *store.Store, kind, from string, delivered
 // retain makes the claims that StatefulSets have for their pods, and returns those that are new.
 func (s *Store) retain(workloads []workload.Object) []objects.Ref {
 	before := len(s.retained)
-	for _, o := range workloads {
-		set, is := o.(*appsv1.StatefulSet)
-		if !is {
-			continue
-		}
-		for _, c := range defaulted(workload.Claims(set)) {
-			key := pod.KeyOf(c)
-			if _, there := s.retained[key]; !there {
-				c.Annotations[pod.SourceAnnotation] = retainedSource
-				s.retained[key] = c
-			}
+	for _, c := range templateClaims(workloads) {
+		if key := pod.KeyOf(c); s.retained[key] == nil {
+			s.retained[key] = c
 		}
 	}
 	if len(s.retained) == before {

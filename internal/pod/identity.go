@@ -25,6 +25,8 @@ const (
 	// VolumeProblemAnnotation why that cannot be mounted.
 	VolumePathAnnotation    = "nodelet.dev/volume-path"
 	VolumeProblemAnnotation = "nodelet.dev/volume-problem"
+	// VolumeTypeAnnotation is, on a PersistentVolumeClaim, the type of the volume at that path.
+	VolumeTypeAnnotation = "nodelet.dev/volume-type"
 )
 
 // ClusterSource is the source whose pods the API server of a cluster has.

@@ -109,6 +109,7 @@ func Handler(a Agent) http.Handler {
 	mux.HandleFunc("GET /sidecarsets", func(w http.ResponseWriter, _ *http.Request) { WriteJSON(w, a.SidecarSets()) })
 	mux.HandleFunc("GET /services", func(w http.ResponseWriter, _ *http.Request) { WriteJSON(w, a.Services()) })
 	changeRoutes(mux, a)
+	storageRoutes(mux, a)
 	debugHandlers(mux, a.Debug())
 	return mux
 }

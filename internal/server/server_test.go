@@ -30,6 +30,8 @@ import (
 
 // agent is what a server shows.
 type agent struct {
+	server.Storage // tested with the commands
+
 	live   error
 	checks []server.Check
 	debug  server.Debug

@@ -2,165 +2,113 @@ package volumes
 
 import (
 	"context"
-	"errors"
-	"fmt"
+	"crypto/sha256"
+	"encoding/hex"
 	"io/fs"
 	"os"
 	"path/filepath"
-	"strconv"
-	"time"
+	"slices"
 
-	"golang.org/x/sys/unix"
 	corev1 "k8s.io/api/core/v1"
-	"k8s.io/apimachinery/pkg/types"
 
+	"nodelet.dev/nodelet/internal/claims"
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// removedDir holds what is being removed of claims. No namespace has this name.
-const removedDir = ".removed"
+// marksDir holds, below the volumes of a pod, a directory for each claim that is set up.
+const marksDir = "nodelet.dev~local"
 
-// claimDir returns the directory of a claim.
-func (m *Manager) claimDir(key types.NamespacedName) string {
-	return filepath.Join(m.claims, key.Namespace, key.Name)
-}
-
-// claimPath returns where the volume of a claim is: a cluster says so of its own.
-func (m *Manager) claimPath(key pod.ObjectKey) string {
-	if o, ok := m.objects.Claim(key); ok && o.Annotations[pod.VolumePathAnnotation] != "" {
-		return o.Annotations[pod.VolumePathAnnotation]
+// setUpClaim prepares the storage of a claim and returns its host path. It also runs before each container is created:
+// the disk may have been unmounted since, and the runtime would create the missing path.
+func (m *Manager) setUpClaim(ctx context.Context, p *corev1.Pod, v *corev1.Volume) (string, error) {
+	key := pod.Refer(p, v.PersistentVolumeClaim.ClaimName)
+	mark := filepath.Join(m.PodDir(p.UID), volumesDir, marksDir, v.Name)
+	first := !exists(mark)
+	volume, problem := m.locate(key, first)
+	if problem != "" {
+		return "", pod.Errorf(pod.ClassMissing, ReasonFailedMount, "cannot set up volume %q: %s", v.Name, problem)
 	}
-	return m.claimDir(key.NamespacedName)
-}
-
-func claimOf(p *corev1.Pod, v *corev1.Volume) pod.ObjectKey {
-	return pod.Refer(p, v.PersistentVolumeClaim.ClaimName)
-}
-
-// setUpClaim makes the directory of a claim for its first pod, and gives it to the
-// group of this one. A pod that was set up before keeps it, also when the claim is
-// deleted meanwhile: the mark in the pod's own directory tells.
-func (m *Manager) setUpClaim(ctx context.Context, p *corev1.Pod, v *corev1.Volume) error {
-	key := claimOf(p, v)
-	dir, mark := m.claimDir(key.NamespacedName), filepath.Join(m.PodDir(p.UID), volumesDir, "nodelet.dev~local", v.Name)
-	_, errMark := os.Lstat(mark)
-	o, ok := m.objects.Claim(key)
-	if ok && pod.FromCluster(p) { // whose volume is somebody else's
-		if problem := o.Annotations[pod.VolumeProblemAnnotation]; problem != "" {
-			return pod.Errorf(pod.ClassMissing, ReasonFailedMount, "cannot set up volume %q: %s", v.Name, problem)
+	// fsGroup applies once per pod, so that modes set by its containers survive: databases and ssh refuse keys that a
+	// group can read. As with the kubelet, it never applies to a hostPath volume, or to a local one that another pod uses.
+	path, applyGroup := volume.Path, false
+	if path == "" {
+		path = m.Claims.dir(key.NamespacedName)
+		created, err := m.Claims.createDir(path)
+		if err != nil {
+			return "", failed(v.Name, "cannot create its directory: %w", err)
 		}
-		return nil
+		applyGroup = first || created
+	} else if err := checkVolume(v.Name, volume); err != nil {
+		return "", err
 	}
-	if !ok && errMark != nil {
-		return pod.Errorf(pod.ClassMissing, ReasonFailedMount,
-			"cannot set up volume %q: PersistentVolumeClaim %s is not there; the pod starts when it is", v.Name, key)
+	if volume.Type == claims.TypeLocal {
+		applyGroup = first && !m.usedByOthers(p, path)
+		mark = filepath.Join(mark, digest(path), digest(pod.KeyOf(p).String()))
 	}
-	made, err := m.makeClaim(dir)
-	if err != nil {
-		return failed(v.Name, "cannot make its directory: %w", err)
-	}
-	// Once for each pod, and not again after the agent was restarted: what the containers
-	// did to the modes since has to stay. Databases and ssh refuse keys that a group may
-	// read.
-	given := errMark == nil && !made
-	if group := fsGroup(p); group != nil && !given && !v.PersistentVolumeClaim.ReadOnly {
-		if err := giveToGroup(ctx, dir, *group, p.Spec.SecurityContext.FSGroupChangePolicy); err != nil {
-			return failed(v.Name, "cannot give it to group %d: %w", *group, err)
+	if group := fsGroup(p); group != nil && applyGroup && !v.PersistentVolumeClaim.ReadOnly {
+		if err := giveToGroup(ctx, path, *group, p.Spec.SecurityContext.FSGroupChangePolicy); err != nil {
+			return "", failed(v.Name, "cannot give it to group %d: %w", *group, err)
 		}
 	}
 	if err := os.MkdirAll(mark, dirMode); err != nil {
-		return failed(v.Name, "cannot note that it is set up: %w", err)
+		return "", failed(v.Name, "cannot record that it is set up: %w", err)
+	}
+	return path, nil
+}
+
+// locate returns the volume of a claim, which is zero for its own directory, or why the pod must wait. first is false for
+// a pod that already uses the claim.
+func (m *Manager) locate(key pod.ObjectKey, first bool) (volume claims.Volume, problem string) {
+	o, held := m.objects.Claim(key)
+	if key.Cluster && held {
+		kind, known := o.Annotations[pod.VolumeTypeAnnotation]
+		if !known {
+			kind = claims.TypeUnknown
+		}
+		return claims.Volume{Path: o.Annotations[pod.VolumePathAnnotation], Type: kind}, o.Annotations[pod.VolumeProblemAnnotation]
+	}
+	if !key.Cluster {
+		// An undeclared claim stays available to its current pods, and to all while the object is held: that of a
+		// scaled-down StatefulSet, or of a source that has not delivered yet. It never gets new storage.
+		switch c, found := m.Claims.Get(key.NamespacedName); {
+		case c.Pending != "":
+			return volume, "PersistentVolumeClaim " + key.String() + " is pending: " + c.Pending
+		case c.Declared, found && (held || !first):
+			return c.Volume, ""
+		}
+	}
+	return volume, "PersistentVolumeClaim " + key.String() + " is not there; the pod starts when it is"
+}
+
+// checkVolume checks the path of a PersistentVolume as the kubelet does.
+func checkVolume(name string, v claims.Volume) error {
+	if v.Type != claims.TypeLocal && v.Type != claims.TypeUnknown {
+		return checkHostPath(name, &corev1.HostPathVolumeSource{Path: v.Path, Type: new(corev1.HostPathType(v.Type))})
+	}
+	info, err := os.Stat(v.Path)
+	if err != nil {
+		return failed(name, "cannot use path %q of its PersistentVolume: %w; is the disk mounted?", v.Path, withoutPath(err))
+	}
+	if v.Type == claims.TypeLocal && !info.IsDir() {
+		return failed(name, "path %q of its local PersistentVolume must be a directory, but is %s", v.Path, nameOfMode(info.Mode()))
 	}
 	return nil
 }
 
-// makeClaim makes the directory of a claim, complete from the first moment, unless
-// there is one. Pods that share the claim may be set up at the same time.
-func (m *Manager) makeClaim(dir string) (made bool, err error) {
-	if _, err := os.Lstat(dir); err == nil {
-		return false, nil
-	}
-	aside := filepath.Join(m.claims, removedDir)
-	for _, d := range []string{filepath.Dir(dir), aside} {
-		if err := os.MkdirAll(d, dirMode); err != nil {
-			return false, err
-		}
-	}
-	fresh, err := os.MkdirTemp(aside, "new-*") // what stays there is removed
-	if err != nil {
-		return false, err
-	}
-	if err := unix.Chmod(fresh, 0o777); err != nil {
-		return false, err
-	}
-	err = unix.Renameat2(unix.AT_FDCWD, fresh, unix.AT_FDCWD, dir, unix.RENAME_NOREPLACE)
-	if errors.Is(err, fs.ErrExist) {
-		return false, nil
-	}
-	return err == nil, err
+// usedByOthers reports whether a pod of another name has set up a local volume. An earlier pod of the same name has
+// stopped, even if its directory is still there.
+func (m *Manager) usedByOthers(p *corev1.Pod, path string) bool {
+	marks, _ := fs.Glob(os.DirFS(m.pods), filepath.Join("*", volumesDir, marksDir, "*", digest(path), "*")) // the pattern is valid
+	return slices.ContainsFunc(marks, func(mark string) bool { return filepath.Base(mark) != digest(pod.KeyOf(p).String()) })
 }
 
-// Claims returns the claims that have a directory.
-func (m *Manager) Claims() ([]types.NamespacedName, error) {
-	var keys []types.NamespacedName
-	namespaces, err := os.ReadDir(m.claims)
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil, nil
-	}
-	if err != nil {
-		return nil, fmt.Errorf("cannot list the directories of claims: %w", err)
-	}
-	for _, ns := range namespaces {
-		if !ns.IsDir() || ns.Name() == removedDir {
-			continue
-		}
-		names, err := os.ReadDir(filepath.Join(m.claims, ns.Name()))
-		if err != nil {
-			return nil, fmt.Errorf("cannot list the directories of claims: %w", err)
-		}
-		for _, name := range names {
-			keys = append(keys, types.NamespacedName{Namespace: ns.Name(), Name: name.Name()})
-		}
-	}
-	return keys, nil
+// digest turns any text into a file name.
+func digest(text string) string {
+	sum := sha256.Sum256([]byte(text))
+	return hex.EncodeToString(sum[:8])
 }
 
-// RemoveClaim takes the directory of a claim out of use. That takes no time: what is
-// in it is removed by SweepClaims, and a claim of the same name starts empty. Nothing
-// is done while something is mounted in there (INV-15).
-func (m *Manager) RemoveClaim(key types.NamespacedName) error {
-	dir := m.claimDir(key)
-	points, err := mountsBelow(dir)
-	if err == nil && len(points) > 0 {
-		err = fmt.Errorf("%s is mounted", points[0])
-	}
-	if err == nil {
-		err = os.MkdirAll(filepath.Join(m.claims, removedDir), dirMode)
-	}
-	if err == nil {
-		name := key.Namespace + "_" + key.Name + "_" + strconv.FormatInt(time.Now().UnixNano(), 10)
-		err = os.Rename(dir, filepath.Join(m.claims, removedDir, name))
-	}
-	if err != nil {
-		return fmt.Errorf("cannot remove the directory of PersistentVolumeClaim %s: %w", key, err)
-	}
-	return nil
-}
-
-// SweepClaims removes what is left of claims until ctx ends; the next call goes on.
-func (m *Manager) SweepClaims(ctx context.Context) error {
-	dir := filepath.Join(m.claims, removedDir)
-	entries, err := os.ReadDir(dir)
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil
-	}
-	for _, e := range entries {
-		if err = errors.Join(err, removeTree(ctx, filepath.Join(dir, e.Name()))); ctx.Err() != nil {
-			return nil //nolint:nilerr // the time is over
-		}
-	}
-	if err != nil {
-		return fmt.Errorf("cannot remove what is left of claims: %w", err)
-	}
-	return nil
+func exists(path string) bool {
+	_, err := os.Lstat(path)
+	return err == nil
 }

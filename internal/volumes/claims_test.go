@@ -11,31 +11,31 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
 
+	"nodelet.dev/nodelet/internal/claims"
 	"nodelet.dev/nodelet/internal/pod"
 )
 
 // TestClaims: a claim has one directory, which outlives its pods, and goes when
 // somebody says so.
 func TestClaims(t *testing.T) {
-	objects := newHeld()
-	m := contentManager(t, objects)
+	m := contentManager(t, newHeld())
 	key := types.NamespacedName{Namespace: "n", Name: "data"}
 	v := volumeOf(t, `persistentVolumeClaim: {claimName: data}`)
 	p := testPod([]corev1.Volume{v}, corev1.VolumeMount{Name: "v", MountPath: "/v"})
-	left, err := m.Claims()
+	left, err := m.Claims.List()
 	require.NoError(t, err)
 	require.Empty(t, left)
 	err = m.SetUp(t.Context(), p)
 	require.Equal(t, pod.ClassMissing, pod.ClassOf(err))
 	require.ErrorContains(t, err, `cannot set up volume "v": PersistentVolumeClaim n/data is not there; the pod starts when it is`)
-	require.NoDirExists(t, m.claimDir(key))
+	require.NoDirExists(t, m.Claims.dir(key))
 
-	objects.claims = map[string]*corev1.PersistentVolumeClaim{"n/data": {}}
+	declare(m.Claims, dataClaim())
 	require.NoError(t, m.SetUp(t.Context(), p))
-	require.Equal(t, fs.ModeDir|0o777, modeOf(t, m.claimDir(key)))
+	require.Equal(t, fs.ModeDir|0o777, modeOf(t, m.Claims.dir(key)))
 	mounts, err := m.Mounts(t.Context(), Request{Pod: p, Container: "c"})
 	require.NoError(t, err)
-	require.Equal(t, m.claimDir(key), mounts[0].HostPath)
+	require.Equal(t, m.Claims.dir(key), mounts[0].HostPath)
 	require.False(t, mounts[0].ReadOnly)
 	p.Spec.Volumes[0].PersistentVolumeClaim.ReadOnly = true
 	mounts, err = m.Mounts(t.Context(), Request{Pod: p, Container: "c"})
@@ -43,44 +43,43 @@ func TestClaims(t *testing.T) {
 	require.True(t, mounts[0].ReadOnly)
 	p.Spec.Volumes[0].PersistentVolumeClaim.ReadOnly = false
 
-	file := filepath.Join(m.claimDir(key), "file")
+	file := filepath.Join(m.Claims.dir(key), "file")
 	require.NoError(t, os.WriteFile(file, []byte("x"), 0o600))
-	delete(objects.claims, "n/data")
+	declare(m.Claims, claims.Manifests{})
 	require.NoError(t, m.SetUp(t.Context(), p), "who has it keeps it")
 	require.NoError(t, m.TearDown(t.Context(), uid))
 	require.FileExists(t, file, "it outlives its pods")
 	require.Equal(t, pod.ClassMissing, pod.ClassOf(m.SetUp(t.Context(), p)), "another pod does not get it")
-	left, err = m.Claims()
+	left, err = m.Claims.List()
 	require.NoError(t, err)
-	require.Equal(t, []types.NamespacedName{key}, left)
+	require.Equal(t, []Claim{{Key: key, Path: m.Claims.dir(key)}}, left)
 
 	// Nothing is removed below a mount.
-	require.NoError(t, os.Mkdir(filepath.Join(m.claimDir(key), "mnt"), 0o700))
-	require.NoError(t, unix.Mount("tmpfs", filepath.Join(m.claimDir(key), "mnt"), "tmpfs", 0, ""))
-	require.ErrorContains(t, m.RemoveClaim(key), "is mounted")
-	require.NoError(t, unix.Unmount(filepath.Join(m.claimDir(key), "mnt"), 0))
-	require.NoError(t, m.RemoveClaim(key))
-	require.NoDirExists(t, m.claimDir(key))
-	objects.claims["n/data"] = &corev1.PersistentVolumeClaim{}
+	require.NoError(t, os.Mkdir(filepath.Join(m.Claims.dir(key), "mnt"), 0o700))
+	require.NoError(t, unix.Mount("tmpfs", filepath.Join(m.Claims.dir(key), "mnt"), "tmpfs", 0, ""))
+	require.ErrorContains(t, m.Claims.Delete(left[0]), "is mounted")
+	require.NoError(t, unix.Unmount(filepath.Join(m.Claims.dir(key), "mnt"), 0))
+	require.NoError(t, m.Claims.Delete(left[0]))
+	require.NoDirExists(t, m.Claims.dir(key))
+	declare(m.Claims, dataClaim())
 	require.NoError(t, m.SetUp(t.Context(), p))
 	require.NoFileExists(t, file, "a claim of the same name starts empty")
-	require.NoError(t, m.SweepClaims(t.Context()))
-	entries, err := os.ReadDir(filepath.Join(m.claims, removedDir))
+	require.NoError(t, m.Claims.Sweep(t.Context()))
+	entries, err := os.ReadDir(filepath.Join(m.Claims.root, removedDir))
 	require.NoError(t, err)
 	require.Empty(t, entries)
-	require.DirExists(t, m.claimDir(key))
+	require.DirExists(t, m.Claims.dir(key))
 }
 
 // A pod gives a claim to its group once. What its containers do to the modes
 // then is theirs, also when the agent is started anew.
 func TestClaimGivenOnce(t *testing.T) {
-	objects := newHeld()
-	objects.claims = map[string]*corev1.PersistentVolumeClaim{"n/data": {}}
-	m := contentManager(t, objects)
+	m := contentManager(t, newHeld())
+	declare(m.Claims, dataClaim())
 	p := testPod([]corev1.Volume{volumeOf(t, `persistentVolumeClaim: {claimName: data}`)})
 	p.Spec.SecurityContext = &corev1.PodSecurityContext{FSGroup: new(int64(77))}
 	require.NoError(t, m.SetUp(t.Context(), p))
-	dir := m.claimDir(types.NamespacedName{Namespace: "n", Name: "data"})
+	dir := m.Claims.dir(types.NamespacedName{Namespace: "n", Name: "data"})
 	require.Equal(t, fs.ModeDir|fs.ModeSetgid|0o777, modeOf(t, dir))
 	key := filepath.Join(dir, "key")
 	require.NoError(t, os.WriteFile(key, nil, 0o600))

@@ -1,6 +1,7 @@
 package volumes
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -35,11 +36,12 @@ type Options struct {
 	Resource func(p *corev1.Pod, ref *corev1.ResourceFieldSelector) (string, error)
 }
 
-// Manager sets up and tears down. It has no state of its own. It is large because it has a method
-// for each type of volume.
+// Manager sets up and tears down. It is large because it has a method for each type of volume.
 type Manager struct {
+	// Claims is the storage of standalone claims.
+	Claims *ClaimStore
+
 	pods        string
-	claims      string
 	memoryBytes int64
 	objects     Objects
 	resource    func(p *corev1.Pod, ref *corev1.ResourceFieldSelector) (string, error)
@@ -48,7 +50,7 @@ type Manager struct {
 // New returns a manager. Nothing is created before the first SetUp.
 func New(o Options) *Manager {
 	return &Manager{
-		pods: filepath.Join(o.Root, "pods"), claims: filepath.Join(o.Root, "claims"), memoryBytes: o.MemoryBytes,
+		pods: filepath.Join(o.Root, "pods"), Claims: newClaimStore(filepath.Join(o.Root, "claims")), memoryBytes: o.MemoryBytes,
 		objects: o.Objects, resource: o.Resource,
 	}
 }
@@ -97,8 +99,8 @@ func findVolume(spec *corev1.PodSpec, name string) (*corev1.Volume, bool) {
 	return nil, false
 }
 
-// source returns the host path of a volume.
-func (m *Manager) source(p *corev1.Pod, v *corev1.Volume) (string, error) {
+// source returns the host path of a volume. It sets up a claim, whose path is known only then.
+func (m *Manager) source(ctx context.Context, p *corev1.Pod, v *corev1.Volume) (string, error) {
 	switch {
 	case v.HostPath != nil:
 		return v.HostPath.Path, nil
@@ -107,7 +109,7 @@ func (m *Manager) source(p *corev1.Pod, v *corev1.Volume) (string, error) {
 	case hasContent(v):
 		return m.contentDir(p.UID, v), nil
 	case v.PersistentVolumeClaim != nil:
-		return m.claimPath(claimOf(p, v)), nil
+		return m.setUpClaim(ctx, p, v)
 	}
 	return "", pod.Errorf(pod.ClassInvalid, ReasonFailedMount, "cannot set up volume %q: its kind is not supported", v.Name)
 }

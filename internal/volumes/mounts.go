@@ -50,7 +50,7 @@ func (m *Manager) Mounts(ctx context.Context, r Request) ([]pod.Mount, error) {
 		if err := ctx.Err(); err != nil {
 			return nil, pod.Errorf(pod.ClassCancelled, ReasonFailedMount, "cannot mount for container %q: %w", r.Container, err)
 		}
-		mount, err := m.volumeMount(r, c, i)
+		mount, err := m.volumeMount(ctx, r, c, i)
 		if err != nil {
 			return nil, err
 		}
@@ -76,7 +76,7 @@ func (m *Manager) Mounts(ctx context.Context, r Request) ([]pod.Mount, error) {
 
 // volumeMount resolves one volume mount. A path without a leading slash is
 // taken from the root of the container, as the runtime would.
-func (m *Manager) volumeMount(r Request, c *corev1.Container, index int) (pod.Mount, error) {
+func (m *Manager) volumeMount(ctx context.Context, r Request, c *corev1.Container, index int) (pod.Mount, error) {
 	p, vm := r.Pod, &c.VolumeMounts[index]
 	subPath := vm.SubPath
 	if r.SubPaths != nil {
@@ -90,7 +90,7 @@ func (m *Manager) volumeMount(r Request, c *corev1.Container, index int) (pod.Mo
 	if v.Image != nil {
 		return imageMount(v.Image, vm, subPath), nil
 	}
-	source, err := m.source(p, v)
+	source, err := m.source(ctx, p, v)
 	if err != nil {
 		return pod.Mount{}, err
 	}

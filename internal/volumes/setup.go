@@ -40,13 +40,11 @@ func (m *Manager) SetUp(ctx context.Context, p *corev1.Pod) error {
 		if v.Image != nil {
 			continue // it comes with the images of the containers that mount it
 		}
-		_, err := m.source(p, v)
+		_, err := m.source(ctx, p, v)
 		switch {
-		case err != nil:
+		case err != nil, v.PersistentVolumeClaim != nil:
 		case v.HostPath != nil:
 			err = checkHostPath(v.Name, v.HostPath)
-		case v.PersistentVolumeClaim != nil:
-			err = m.setUpClaim(ctx, p, v)
 		case hasContent(v):
 			var kept bool
 			kept, err = m.setUpContent(ctx, p, v)

@@ -1,5 +1,5 @@
-# A PersistentVolumeClaim: a directory on this machine that outlives the pod. nodelet
-# deletes it when you delete the claim and no pod uses it any more.
+# A PersistentVolumeClaim: a directory on this machine that outlives the pod and this
+# file. `nodelet claims` shows it, and only `nodelet claims delete` erases it.
 #
 # `nodelet logs counter` prints how often the container has started. Delete the Pod from
 # this file, but keep the claim, and add the Pod again: it goes on counting.

@@ -1,0 +1,172 @@
+package main
+
+import (
+	"cmp"
+	"fmt"
+	"io"
+	"slices"
+	"strconv"
+	"strings"
+	"text/tabwriter"
+	"unicode"
+
+	"github.com/spf13/cobra"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"nodelet.dev/nodelet/internal/server"
+)
+
+func claimsCommand() *cobra.Command {
+	var namespace string
+	cmd := &cobra.Command{
+		Use:     "claims",
+		Aliases: []string{"claim", "pvc"},
+		Short:   "Show the PersistentVolumeClaims and where their data is",
+		Long: `Show the PersistentVolumeClaims with their state, size, pods and path. A Released claim
+has no manifest; its data stays until you run nodelet claims delete.`,
+		Example: `  nodelet claims
+  nodelet claims -n shop -o yaml`,
+		Args: noArgs,
+	}
+	addRunDir(cmd)
+	cmd.Flags().StringVarP(&namespace, "namespace", "n", "", "show only this namespace")
+	out := addOutput(cmd)
+	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		var list server.ClaimList
+		if err := agentOf(cmd).get(cmd.Context(), "/claims", &list); err != nil {
+			return err
+		}
+		list.Items = slices.DeleteFunc(list.Items, func(c server.ClaimState) bool { return namespace != "" && c.Namespace != namespace })
+		if out.machine() {
+			return out.print(cmd.OutOrStdout(), list)
+		}
+		return printClaims(cmd.OutOrStdout(), list)
+	}
+	cmd.AddCommand(claimsDeleteCommand())
+	return cmd
+}
+
+func printClaims(w io.Writer, list server.ClaimList) error {
+	table := tabwriter.NewWriter(w, 0, 8, 3, ' ', 0)
+	if len(list.Items) == 0 {
+		fmt.Fprintln(table, "there are no claims")
+	} else {
+		fmt.Fprintln(table, "NAMESPACE\tNAME\tSTATE\tSIZE\tUSERS\tVOLUME\tPATH")
+	}
+	warnings := []string{list.Warning}
+	for i := range list.Items {
+		c := &list.Items[i]
+		fmt.Fprintf(table, "%s\t%s\t%s\t%s\t%s\t%s\t%s\n", c.Namespace, c.Name, c.State, claimSize(c),
+			orNone(strings.Join(c.Users, ",")), orNone(c.Volume), orNone(pathText(c.Path)))
+		warnings = append(warnings, c.Message)
+	}
+	for _, text := range warnings {
+		if text != "" {
+			fmt.Fprintln(table, "Warning:", pathText(text))
+		}
+	}
+	return table.Flush()
+}
+
+func claimSize(c *server.ClaimState) string {
+	if c.SizeBytes == nil {
+		return "<unknown>"
+	}
+	return size(*c.SizeBytes)
+}
+
+// pathText quotes text with control characters, which a path can contain, so that it stays on one line.
+func pathText(text string) string {
+	if strings.ContainsFunc(text, unicode.IsControl) {
+		return strconv.Quote(text)
+	}
+	return text
+}
+
+func claimsDeleteCommand() *cobra.Command {
+	var namespace string
+	var yes bool
+	cmd := &cobra.Command{
+		Use:   "delete [NAMESPACE/]NAME ...",
+		Short: "Erase the data of claims that no pod uses",
+		Long: `Erase the data of claims that no pod uses. This cannot be undone. A claim on a
+PersistentVolume is only unbound: the files of the volume are never erased.`,
+		Example: `  sudo nodelet claims delete data-db-2
+  sudo nodelet claims delete shop/uploads --yes`,
+		Args: cobra.ArbitraryArgs,
+	}
+	addRunDir(cmd)
+	cmd.Flags().StringVarP(&namespace, "namespace", "n", "", "namespace of the claims")
+	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "do not ask")
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		if len(args) == 0 {
+			return &exitError{exitUsage, fmt.Errorf("which claim? see %s --help", cmd.CommandPath())}
+		}
+		var list server.ClaimList
+		if err := agentOf(cmd).get(cmd.Context(), "/claims?size="+strconv.FormatBool(!yes), &list); err != nil {
+			return err
+		}
+		selected, err := selectUnusedClaims(list.Items, args, namespace)
+		if err != nil {
+			return fmt.Errorf("nothing was deleted: %w", err)
+		}
+		return deleteClaims(cmd, selected, yes)
+	}
+	return cmd
+}
+
+// selectUnusedClaims returns the named claims, or an error if any of them cannot be deleted.
+func selectUnusedClaims(all []server.ClaimState, args []string, namespace string) (selected []*server.ClaimState, err error) {
+	for _, arg := range args {
+		in, name, qualified := strings.Cut(arg, "/")
+		if !qualified {
+			in, name = cmp.Or(namespace, metav1.NamespaceDefault), arg
+		}
+		i := slices.IndexFunc(all, func(c server.ClaimState) bool { return c.Namespace == in && c.Name == name })
+		switch {
+		case namespace != "" && namespace != in:
+			return nil, &exitError{exitUsage, fmt.Errorf("%s and --namespace %s are two namespaces", arg, namespace)}
+		case i < 0:
+			return nil, fmt.Errorf("claim %q does not exist in namespace %q; nodelet claims lists all", name, in)
+		case len(all[i].Users) > 0:
+			return nil, fmt.Errorf("claim %s/%s is in use by pod %s; delete the pod or its workload, and wait until it has stopped",
+				in, name, strings.Join(all[i].Users, ", "))
+		case all[i].State == server.ClaimPending:
+			return nil, fmt.Errorf("claim %s/%s is pending and has no data; nodelet delete removes its manifest", in, name)
+		case !slices.Contains(selected, &all[i]):
+			selected = append(selected, &all[i])
+		}
+	}
+	return selected, nil
+}
+
+func deleteClaims(cmd *cobra.Command, selected []*server.ClaimState, yes bool) error {
+	out, c := cmd.OutOrStdout(), agentOf(cmd)
+	if !yes {
+		for _, s := range selected {
+			if s.Volume != "" {
+				fmt.Fprintf(out, "Unbind claim %s/%s from PersistentVolume %s, keeping its files\n", s.Namespace, s.Name, s.Volume)
+			} else {
+				fmt.Fprintf(out, "Permanently erase claim %s/%s: %s in %s\n", s.Namespace, s.Name, claimSize(s), pathText(s.Path))
+			}
+		}
+		if agreed, err := confirm(cmd.Context(), cmd.InOrStdin(), out); err != nil || !agreed {
+			return err
+		}
+	}
+	for _, s := range selected {
+		name := s.Namespace + "/" + s.Name
+		if err := c.post(cmd.Context(), "delete claim "+name, "/delete/claim/"+name, &struct{}{}); err != nil {
+			return err
+		}
+		line := "claim " + name + " deleted"
+		if s.Volume != "" {
+			line += "; kept the files in " + pathText(s.Path)
+		}
+		if s.State == server.ClaimBound {
+			line += "; a manifest still declares it, so it is bound again as a new claim"
+		}
+		fmt.Fprintln(out, line)
+	}
+	return nil
+}

@@ -1,0 +1,110 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/url"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+	appsv1 "k8s.io/api/apps/v1"
+	batchv1 "k8s.io/api/batch/v1"
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/types"
+
+	"nodelet.dev/nodelet/internal/agent"
+	"nodelet.dev/nodelet/internal/claims"
+	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/server"
+	"nodelet.dev/nodelet/internal/source"
+)
+
+// forgetTimeout is how long the agent has to notice that the manifest of a Job is gone.
+const forgetTimeout = 30 * time.Second
+
+// afterDelete handles what outlives deleted manifests: it prints which data is kept, and forgets the results of Jobs.
+func afterDelete(cmd *cobra.Command, deleted []source.Object) error {
+	errs := []error{printKept(cmd, deleted)}
+	for _, o := range deleted {
+		if _, is := o.(*batchv1.Job); is {
+			_, err := forgetJob(cmd, pod.KeyOf(o))
+			errs = append(errs, err)
+		}
+	}
+	return errors.Join(errs...)
+}
+
+// printKept prints where the data of deleted objects stays.
+func printKept(cmd *cobra.Command, deleted []source.Object) error {
+	out, hasClaims := cmd.OutOrStdout(), false
+	for _, o := range deleted {
+		switch o := o.(type) {
+		case *corev1.PersistentVolume:
+			fmt.Fprintf(out, "kept the files of persistentvolume/%s in %s\n", o.Name, pathText(claims.VolumeOf(o).Path))
+		case *corev1.PersistentVolumeClaim:
+			hasClaims = true
+		case *appsv1.StatefulSet:
+			hasClaims = hasClaims || len(o.Spec.VolumeClaimTemplates) > 0
+		}
+	}
+	if !hasClaims {
+		return nil
+	}
+	l, err := loadConfig(cmd)
+	if err != nil {
+		return err
+	}
+	var list server.ClaimList
+	if newClient(l.Config.RunDirectory).get(cmd.Context(), "/claims?size=false", &list) != nil {
+		fmt.Fprintln(out, "kept the data of all claims; nodelet claims lists them when the agent is running")
+	}
+	for i := range list.Items {
+		if c := &list.Items[i]; c.Path != "" && slices.ContainsFunc(deleted, func(o source.Object) bool { return declares(o, c) }) {
+			fmt.Fprintf(out, "kept the data of claim %s/%s in %s; see nodelet claims\n", c.Namespace, c.Name, pathText(c.Path))
+		}
+	}
+	return nil
+}
+
+// declares reports whether an object is a claim, or the StatefulSet that created it at any scale.
+func declares(o source.Object, c *server.ClaimState) bool {
+	switch o := o.(type) {
+	case *corev1.PersistentVolumeClaim:
+		return o.Namespace == c.Namespace && o.Name == c.Name
+	case *appsv1.StatefulSet:
+		return o.Namespace == c.Namespace && slices.ContainsFunc(o.Spec.VolumeClaimTemplates, func(t corev1.PersistentVolumeClaim) bool {
+			ordinal, found := strings.CutPrefix(c.Name, t.Name+"-"+o.Name+"-")
+			_, err := strconv.ParseUint(ordinal, 10, 32)
+			return found && err == nil
+		})
+	}
+	return false
+}
+
+// forgetJob drops the result of a Job whose manifest is gone, so that the Job runs when it is applied again.
+func forgetJob(cmd *cobra.Command, key types.NamespacedName) (remembered bool, err error) {
+	l, err := loadConfig(cmd)
+	if err != nil {
+		return false, err
+	}
+	c := newClient(l.Config.RunDirectory)
+	var answer server.ForgottenJob
+	err = waitFor(cmd.Context(), forgetTimeout, func(ctx context.Context) (bool, error) {
+		err := c.post(ctx, "update the state", "/forget/job/"+url.PathEscape(key.Namespace)+"/"+url.PathEscape(key.Name), &answer)
+		return !answer.Declared, err
+	})
+	if e, is := errors.AsType[*exitError](err); is && e.code == exitUnavailable {
+		answer.Forgotten, err = agent.ForgetStoredJob(l.Config.RootDirectory, key)
+	}
+	if errors.Is(err, errTimeout) && answer.Declared {
+		err = errors.New("a source still declares it; see nodelet status")
+	}
+	if err != nil {
+		return false, fmt.Errorf("cannot forget the result of Job %s, so applying it again may not run it: %w", key, err)
+	}
+	return answer.Forgotten, nil
+}

@@ -1,0 +1,159 @@
+package agent
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+	"strings"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/types"
+	"k8s.io/klog/v2"
+
+	"nodelet.dev/nodelet/internal/events"
+	"nodelet.dev/nodelet/internal/objects"
+	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/podmanager"
+	"nodelet.dev/nodelet/internal/server"
+	"nodelet.dev/nodelet/internal/volumes"
+)
+
+// measureTimeout bounds the time that one request spends measuring claims, and measureOneTimeout the share of one claim.
+const (
+	measureTimeout    = 15 * time.Second
+	measureOneTimeout = 5 * time.Second
+)
+
+// bindClaims assigns storage to the declared claims, records what changed and returns it.
+func (l *syncLoop) bindClaims() (changed []objects.Ref) {
+	store := l.runtime.Volumes.Claims
+	node := &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: l.runtime.Facts.Name, Labels: l.config().Labels}}
+	for _, key := range store.Bind(l.objects.Storage(), node, l.manager.ClaimUsers().InUse) {
+		changed = append(changed, objects.Ref{Kind: objects.Claim, NamespacedName: key})
+		switch c, found := store.Get(key); {
+		case !found:
+		case !c.Declared:
+			l.recordClaim(key, corev1.EventTypeNormal, "ClaimReleased", "No manifest declares the claim; its data stays in "+c.Path)
+		case c.Pending != "":
+			l.recordClaim(key, corev1.EventTypeWarning, "FailedBinding", claimMessage(c))
+		case c.Warning != "":
+			l.recordClaim(key, corev1.EventTypeWarning, "VolumeMismatch", claimMessage(c))
+		case c.Volume.Name != "":
+			l.recordClaim(key, corev1.EventTypeNormal, "ClaimBound", "Bound to PersistentVolume "+c.Volume.Name+" at "+c.Path)
+		}
+	}
+	return changed
+}
+
+// rebindClaims is bindClaims outside a delivery.
+func (l *syncLoop) rebindClaims() { l.handle(podmanager.ObjectsChanged{Changed: l.bindClaims()}) }
+
+func (l *syncLoop) recordClaim(key types.NamespacedName, kind, reason, message string) {
+	ref := corev1.ObjectReference{APIVersion: "v1", Kind: string(objects.Claim), Namespace: key.Namespace, Name: key.Name}
+	l.runtime.Events.Add(ref, kind, reason, message)
+}
+
+func claimMessage(c volumes.Claim) string {
+	switch {
+	case c.Pending != "":
+		return fmt.Sprintf("PersistentVolumeClaim %s is pending: %s", c.Key, c.Pending)
+	case c.Warning != "":
+		return fmt.Sprintf("PersistentVolumeClaim %s %s", c.Key, c.Warning)
+	}
+	return ""
+}
+
+// recordStateLost records and returns a warning if claims exist although the state file is new.
+func recordStateLost(log *events.Log, store *volumes.ClaimStore) string {
+	list, err := store.List()
+	if err != nil {
+		klog.ErrorS(err, "Cannot check for claims that are older than the state file")
+	}
+	if len(list) == 0 {
+		return ""
+	}
+	warning := fmt.Sprintf("The agent's state was lost: %s was missing, empty or damaged. The data of all claims (%d) is kept",
+		stateFile, len(list))
+	log.Node(corev1.EventTypeWarning, "StateLost", warning)
+	return warning
+}
+
+// Claims implements server.Storage.
+func (a api) Claims(ctx context.Context, measure bool) (server.ClaimList, error) {
+	out := server.ClaimList{Warning: a.stateLost, Items: []server.ClaimState{}}
+	var users podmanager.ClaimUsers
+	if err := a.loop.in(ctx, func() error { users = a.loop.manager.ClaimUsers(); return nil }); err != nil {
+		return out, err
+	}
+	if why := a.loop.undelivered(); why != "" {
+		out.Warning = strings.TrimPrefix(out.Warning+"; "+why+", so its claims are shown as Released", "; ")
+	}
+	list, err := a.runtime.Volumes.Claims.List()
+	ctx, cancel := context.WithTimeout(ctx, measureTimeout)
+	defer cancel()
+	for _, c := range list {
+		item := server.ClaimState{
+			Namespace: c.Key.Namespace, Name: c.Key.Name, State: server.ClaimBound, Volume: c.Volume.Name, Path: c.Path,
+			Users: users.Pods[c.Key], Message: claimMessage(c),
+		}
+		switch {
+		case c.Pending != "":
+			item.State = server.ClaimPending
+		case !c.Declared:
+			item.State = server.ClaimReleased
+		}
+		if measure && c.Path != "" {
+			item.SizeBytes = sizeOf(ctx, c)
+		}
+		out.Items = append(out.Items, item)
+	}
+	return out, err
+}
+
+func sizeOf(ctx context.Context, c volumes.Claim) *int64 {
+	ctx, cancel := context.WithTimeout(ctx, measureOneTimeout)
+	defer cancel()
+	size, err := c.Size(ctx)
+	if err != nil {
+		klog.V(2).InfoS("Cannot measure a claim", "claim", c.Key, "err", err)
+		return nil
+	}
+	return &size
+}
+
+// undelivered names a standalone source whose claims and pods are still unknown, or returns "".
+func (l *syncLoop) undelivered() string {
+	for _, name := range l.pods.Sources().Missing {
+		if name != pod.ClusterSource {
+			return "the " + name + " source has not been read yet"
+		}
+	}
+	return ""
+}
+
+// DeleteClaim implements server.Storage. It runs on the sync loop, so no pod can start between the check and the deletion.
+func (a api) DeleteClaim(ctx context.Context, key types.NamespacedName) error {
+	l, store := a.loop, a.runtime.Volumes.Claims
+	return l.in(ctx, func() error {
+		c, found := store.Get(key)
+		switch users := l.manager.ClaimUsers(); {
+		case !found:
+			return server.Refuse(http.StatusNotFound, "claim %q does not exist in namespace %q", key.Name, key.Namespace)
+		case len(users.Pods[key]) > 0:
+			return server.Refuse(http.StatusConflict, "it is in use by pod %s", strings.Join(users.Pods[key], ", "))
+		case !users.Complete:
+			return server.Refuse(http.StatusConflict, "it may be in use: the agent has not identified all running pods; see nodelet status")
+		case l.undelivered() != "":
+			return server.Refuse(http.StatusConflict, "it may be in use: %s", l.undelivered())
+		}
+		if err := store.Delete(c); err != nil {
+			return server.Refuse(http.StatusConflict, "%v", err)
+		}
+		l.recordClaim(key, corev1.EventTypeNormal, "ClaimRemoved", "Deleted by nodelet claims delete")
+		l.housekeeper.SweepClaims(ctx)
+		l.rebindClaims()
+		return nil
+	})
+}

@@ -1,0 +1,50 @@
+package agent
+
+import (
+	"context"
+	"errors"
+	"io/fs"
+	"os"
+	"path/filepath"
+
+	"k8s.io/apimachinery/pkg/types"
+
+	"nodelet.dev/nodelet/internal/podmanager"
+	"nodelet.dev/nodelet/internal/server"
+	"nodelet.dev/nodelet/internal/store"
+	"nodelet.dev/nodelet/internal/workload"
+)
+
+// ForgetJob implements server.Storage.
+func (a api) ForgetJob(ctx context.Context, name types.NamespacedName) (server.ForgottenJob, error) {
+	key := workload.Key{Kind: "Job", NamespacedName: name}
+	var out server.ForgottenJob
+	err := a.loop.Do(ctx, func(m *podmanager.Manager) (podmanager.Event, error) {
+		if out.Declared = m.Workload(key) != nil; out.Declared { // forgetting it now would run it again
+			return nil, nil
+		}
+		out.Forgotten = m.Remembers(key)
+		return podmanager.ForgetJob{Key: key}, a.Store.SaveNotes(noteWorkload, nil, []string{key.String()})
+	})
+	if err != nil {
+		return server.ForgottenJob{}, err
+	}
+	return out, nil
+}
+
+// ForgetStoredJob drops the result of a Job from the state of an agent that is not running.
+func ForgetStoredJob(rootDir string, name types.NamespacedName) (forgotten bool, err error) {
+	path, key := filepath.Join(rootDir, stateFile), workload.Key{Kind: "Job", NamespacedName: name}.String()
+	if _, err := os.Stat(path); errors.Is(err, fs.ErrNotExist) {
+		return false, nil
+	}
+	db, err := store.Open(path)
+	if err != nil {
+		return false, err
+	}
+	states, err := db.LoadNotes(noteWorkload)
+	if _, forgotten = states[key]; forgotten {
+		err = db.SaveNotes(noteWorkload, nil, []string{key})
+	}
+	return forgotten, errors.Join(err, db.Close())
+}

@@ -1,0 +1,60 @@
+package agent
+
+import (
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/server"
+	"nodelet.dev/nodelet/internal/source"
+	"nodelet.dev/nodelet/internal/workload"
+	"nodelet.dev/nodelet/runtime/fakecri"
+)
+
+func TestFinishedJobIsRememberedForSevenDays(t *testing.T) {
+	onStage(t, fakecri.Options{}, file, func(s *stage) {
+		const day = 24 * time.Hour
+		job := jobOf("fill", "app:1")
+		runsAfterReturn := func() int {
+			s.sendSet(source.Set{Source: "file", Workloads: []workload.Object{job}})
+			s.after(time.Minute)
+			return len(s.calls("CreateContainer", ""))
+		}
+		absentFor := func(d time.Duration) {
+			s.send("file")
+			s.stop()
+			s.after(d)
+			s.start()
+			s.send("file")
+		}
+		forget := func() server.ForgottenJob {
+			answer, err := s.a.ForgetJob(s.Context(), pod.KeyOf(job))
+			require.NoError(s, err)
+			return answer
+		}
+		require.Equal(s, 1, runsAfterReturn())
+		s.send("file") // for half a second
+		require.Equal(s, 1, runsAfterReturn())
+		for range 2 { // each absence counts by itself
+			absentFor(7*day - time.Hour)
+			require.Equal(s, 1, runsAfterReturn())
+		}
+		absentFor(7 * day)
+		require.Equal(s, 2, runsAfterReturn())
+
+		require.Equal(s, server.ForgottenJob{Declared: true}, forget())
+		require.Equal(s, 2, runsAfterReturn())
+		s.send("file")
+		require.Equal(s, server.ForgottenJob{Forgotten: true}, forget())
+		require.Equal(s, 3, runsAfterReturn())
+
+		s.stop()
+		forgotten, err := ForgetStoredJob(s.cfg.RootDirectory, pod.KeyOf(job))
+		require.NoError(s, err)
+		require.True(s, forgotten)
+		s.start()
+		require.Equal(s, 4, runsAfterReturn())
+	})
+}

@@ -1,0 +1,66 @@
+package objectstore
+
+import (
+	"maps"
+	"slices"
+
+	appsv1 "k8s.io/api/apps/v1"
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/types"
+
+	"nodelet.dev/nodelet/internal/apis"
+	"nodelet.dev/nodelet/internal/claims"
+	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/source"
+	"nodelet.dev/nodelet/internal/workload"
+)
+
+// Storage returns the claims and volumes of the standalone sources that have delivered.
+func (s *Store) Storage() claims.Manifests {
+	var sets []source.Set
+	for _, name := range slices.Sorted(maps.Keys(s.standalone)) {
+		sets = append(sets, s.standalone[name])
+	}
+	return StorageOf(sets...)
+}
+
+// StorageOf returns the claims and volumes that sets declare. The first object of a name counts, and a claim with a
+// manifest of its own takes precedence over the template of a StatefulSet.
+func StorageOf(sets ...source.Set) claims.Manifests {
+	var out claims.Manifests
+	var templated []*corev1.PersistentVolumeClaim
+	for i := range sets {
+		set := &sets[i]
+		out.Claims, out.Volumes = append(out.Claims, defaulted(set.Claims)...), append(out.Volumes, defaulted(set.Volumes)...)
+		templated = append(templated, templateClaims(set.Workloads)...)
+		for _, p := range set.Problems {
+			if p.Kind == apis.KindPersistentVolume && !p.Note() && !p.KeptLastGood && p.Reason != source.ReasonDuplicate {
+				out.Refused = append(out.Refused, claims.Refused{Name: p.Object.Name, Origin: p.Origin})
+			}
+		}
+	}
+	out.Claims, out.Volumes = firstOfName(append(out.Claims, templated...)), firstOfName(out.Volumes)
+	return out
+}
+
+// templateClaims returns the claims of the current replicas of StatefulSets.
+func templateClaims(workloads []workload.Object) (out []*corev1.PersistentVolumeClaim) {
+	for _, o := range workloads {
+		if set, is := o.(*appsv1.StatefulSet); is {
+			for _, c := range defaulted(workload.Claims(set)) {
+				c.Annotations[pod.SourceAnnotation], c.Annotations[pod.OriginAnnotation] = retainedSource, set.Annotations[pod.OriginAnnotation]
+				out = append(out, c)
+			}
+		}
+	}
+	return out
+}
+
+func firstOfName[T source.Object](list []T) []T {
+	seen := map[types.NamespacedName]bool{}
+	return slices.DeleteFunc(list, func(o T) bool {
+		again := seen[pod.KeyOf(o)]
+		seen[pod.KeyOf(o)] = true
+		return again
+	})
+}

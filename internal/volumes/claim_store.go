@@ -1,0 +1,227 @@
+package volumes
+
+import (
+	"cmp"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"sync/atomic"
+
+	"golang.org/x/sys/unix"
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/types"
+
+	"nodelet.dev/nodelet/internal/atomicfile"
+	"nodelet.dev/nodelet/internal/claims"
+	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/readlimit"
+)
+
+// bindingsFile records which claim is bound to which PersistentVolume. It is kept with the data and not in the state
+// file, whose loss must not give a claim the volume of another.
+const (
+	bindingsFile     = ".bindings.json"
+	bindingsBytesMax = 16 << 20
+)
+
+// ClaimStore manages the storage of standalone claims. Only Delete removes data (INV-31). Bind and Delete belong to one
+// goroutine; the other methods are safe for concurrent use.
+type ClaimStore struct {
+	root  string
+	state atomic.Pointer[claimState]
+}
+
+// claimState is immutable once published.
+type claimState struct {
+	declared map[types.NamespacedName]claims.Binding
+	bound    map[types.NamespacedName]claims.Volume
+}
+
+// Claim is a claim that is declared, has storage, or both.
+type Claim struct {
+	claims.Binding
+	Key      types.NamespacedName
+	Declared bool
+	// Path is the location of the data, empty while the claim is pending.
+	Path string
+}
+
+func newClaimStore(root string) *ClaimStore {
+	s := &ClaimStore{root: root}
+	bound, _ := s.readBindings() // Bind reports the error
+	s.state.Store(&claimState{bound: bound})
+	return s
+}
+
+// Get returns a claim. found is false if it is neither declared nor has storage.
+func (s *ClaimStore) Get(key types.NamespacedName) (c Claim, found bool) {
+	state := s.state.Load()
+	c.Key = key
+	if c.Binding, c.Declared = state.declared[key]; !c.Declared {
+		c.Volume, found = state.bound[key]
+	}
+	if c.Pending == "" {
+		c.Path = cmp.Or(c.Volume.Path, s.dir(key))
+	}
+	return c, c.Declared || found || s.hasDir(key)
+}
+
+// List returns all claims, ordered by namespace and name.
+func (s *ClaimStore) List() ([]Claim, error) {
+	keys, err := s.entries()
+	if err != nil {
+		return nil, fmt.Errorf("cannot list the directories of claims: %w", err)
+	}
+	state := s.state.Load()
+	keys = slices.AppendSeq(slices.AppendSeq(keys, maps.Keys(state.declared)), maps.Keys(state.bound))
+	slices.SortFunc(keys, pod.CompareKeys)
+	var list []Claim
+	for _, key := range slices.Compact(keys) {
+		if c, found := s.Get(key); found {
+			list = append(list, c)
+		}
+	}
+	return list, nil
+}
+
+// Pending reports whether a claim waits for storage.
+func (s *ClaimStore) Pending() bool {
+	for _, b := range s.state.Load().declared {
+		if b.Pending != "" {
+			return true
+		}
+	}
+	return false
+}
+
+// Bind assigns storage to the declared claims and releases the others. It returns the claims that changed. A binding to a
+// volume is on disk before any pod can use it. inUse reports whether a pod may be using a claim.
+func (s *ClaimStore) Bind(m claims.Manifests, node *corev1.Node, inUse func(types.NamespacedName) bool) []types.NamespacedName {
+	before := s.state.Load()
+	onDisk, err := s.readBindings() // again, because a backup may have been restored
+	in := claims.Input{Manifests: m, Node: node, Bound: maps.Clone(before.bound), Occupied: map[types.NamespacedName]bool{}}
+	maps.Copy(in.Bound, onDisk)
+	for _, c := range m.Claims {
+		key := pod.KeyOf(c)
+		was, found := s.Get(key)
+		in.Occupied[key] = mayHaveData(s.dir(key)) || found && was.Path == s.dir(key) && inUse(key)
+	}
+	next := &claimState{declared: claims.Bind(in), bound: maps.Clone(in.Bound)}
+	for key, b := range next.declared {
+		if b.Volume.Name != "" {
+			next.bound[key] = b.Volume
+		}
+	}
+	if err == nil && !maps.Equal(next.bound, onDisk) {
+		err = s.writeBindings(next.bound)
+	}
+	if err != nil {
+		next.withholdNew(in, err)
+	}
+	s.state.Store(next)
+	return next.changedSince(before)
+}
+
+// withholdNew makes the claims without earlier storage wait, because bindings cannot be read or recorded.
+func (c *claimState) withholdNew(in claims.Input, err error) {
+	c.bound = in.Bound
+	for key := range c.declared {
+		if v, bound := in.Bound[key]; bound {
+			c.declared[key] = claims.Binding{Volume: v, Warning: "keeps its last binding: " + err.Error()}
+		} else if !in.Occupied[key] {
+			c.declared[key] = claims.Binding{Pending: err.Error()}
+		}
+	}
+}
+
+func (c *claimState) changedSince(before *claimState) (keys []types.NamespacedName) {
+	for key, b := range c.declared {
+		if old, known := before.declared[key]; !known || old != b {
+			keys = append(keys, key)
+		}
+	}
+	for key := range before.declared {
+		if _, still := c.declared[key]; !still {
+			keys = append(keys, key)
+		}
+	}
+	slices.SortFunc(keys, pod.CompareKeys)
+	return keys
+}
+
+// Delete discards the claim's own directory, or unbinds its PersistentVolume, whose files it never touches. The caller
+// ensures that no pod uses the claim.
+func (s *ClaimStore) Delete(c Claim) error {
+	if c.Volume.Path != "" {
+		return s.unbind(c.Key)
+	}
+	if !s.hasDir(c.Key) {
+		return nil
+	}
+	dir := s.dir(c.Key)
+	others, err := s.List()
+	if err != nil {
+		return err
+	}
+	for _, other := range others { // a volume or a symbolic link may lead into it
+		if rel, err := filepath.Rel(resolved(dir), resolved(other.Path)); other.Key != c.Key && err == nil && filepath.IsLocal(rel) {
+			return fmt.Errorf("%s holds the data of claim %s", dir, other.Key)
+		}
+	}
+	return s.discard(dir)
+}
+
+func (s *ClaimStore) unbind(key types.NamespacedName) error {
+	onDisk, err := s.readBindings()
+	if err != nil {
+		return err
+	}
+	before := s.state.Load()
+	next := &claimState{declared: maps.Clone(before.declared), bound: maps.Clone(before.bound)}
+	maps.Copy(next.bound, onDisk)
+	delete(next.bound, key)
+	delete(next.declared, key)
+	if err := s.writeBindings(next.bound); err != nil {
+		return err
+	}
+	s.state.Store(next)
+	_ = unix.Rmdir(s.dir(key)) // an empty directory from before the binding would be listed as the claim
+	return nil
+}
+
+// readBindings never returns a nil map.
+func (s *ClaimStore) readBindings() (map[types.NamespacedName]claims.Volume, error) {
+	path, bound := filepath.Join(s.root, bindingsFile), map[types.NamespacedName]claims.Volume{}
+	var stored map[string]claims.Volume
+	raw, err := readlimit.File(path, bindingsBytesMax)
+	if err == nil {
+		err = json.Unmarshal(raw, &stored)
+	}
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return bound, fmt.Errorf("cannot read %s: %w; restore it, or remove it to bind all volumes again", path, withoutPath(err))
+	}
+	for key, v := range stored {
+		bound[pod.ParseKey(key)] = v
+	}
+	return bound, nil
+}
+
+func (s *ClaimStore) writeBindings(bound map[types.NamespacedName]claims.Volume) error {
+	path, stored := filepath.Join(s.root, bindingsFile), map[string]claims.Volume{}
+	for key, v := range bound {
+		stored[key.String()] = v
+	}
+	raw, err := json.MarshalIndent(stored, "", "  ")
+	if err = errors.Join(err, os.MkdirAll(s.root, dirMode)); err == nil {
+		err = atomicfile.Replace(path, append(raw, '\n'), 0o600)
+	}
+	if err != nil {
+		return fmt.Errorf("cannot write %s: %w", path, withoutPath(err))
+	}
+	return nil
+}
