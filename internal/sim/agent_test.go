@@ -78,6 +78,7 @@ func (w *world) startAgent() {
 		descriptions: map[types.UID]podmanager.Description{},
 	}
 	w.agent = a
+	w.storage.agentStarts()
 	w.logf("agent %d starts", w.gen)
 	a.manager = podmanager.New(podmanager.Settings{NodeName: "node", Sources: []string{source.FileName}, NewUID: w.user.newUID, Guard: guard()})
 	room := corev1.ResourceList{corev1.ResourceCPU: resource.MustParse("1000"), corev1.ResourceMemory: resource.MustParse("1Ti")}
@@ -114,7 +115,8 @@ func (a *agent) deliver() {
 	for _, key := range sortedByKey(a.w.user.wanted) {
 		set.Pods = append(set.Pods, a.w.user.wanted[key].pod)
 	}
-	a.handle(podmanager.Delivered{Set: set})
+	changed := a.w.storage.deliver(&set)
+	a.handle(podmanager.Delivered{Set: set, Changed: changed})
 	if !a.alive() {
 		return
 	}

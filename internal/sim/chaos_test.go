@@ -201,11 +201,14 @@ func (c *chaos) prune() {
 	}
 }
 
-func (c *chaos) crash() {
+func (c *chaos) crash() { c.crashLosingState(0.1) }
+
+// crashLosingState kills the agent, and loses the state file with probability p.
+func (c *chaos) crashLosingState(p float64) {
 	w := c.w
 	w.killAgent()
 	w.truth.faultedAll(2 * time.Minute)
-	if w.chance(0.1) {
+	if w.chance(p) {
 		w.logf("the state file is lost")
 		w.disk.lose()
 		w.rollouts.stateLost()

@@ -41,7 +41,7 @@ func (w *world) goals() {
 	}
 	for _, uid := range sortedKeys(w.agent.workers) {
 		k := w.agent.workers[uid]
-		if w.agent.current(pod.KeyOf(k.pod())) != k || w.user.wanted[pod.KeyOf(k.pod())] == nil && !w.workloads.owns(pod.KeyOf(k.pod())) {
+		if w.agent.current(pod.KeyOf(k.pod())) != k || w.user.wanted[pod.KeyOf(k.pod())] == nil && !w.workloads.owns(pod.KeyOf(k.pod())) && !w.storage.owns(pod.KeyOf(k.pod())) {
 			w.violate("INV-22", "%s is wanted by nobody and is still there in phase %v:\n%v", uid, k.rec().Phase, k.newest)
 		}
 	}

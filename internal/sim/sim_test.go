@@ -160,11 +160,13 @@ func (w *world) play() {
 	w.sets.start()
 	w.rollouts.start()
 	w.workloads.start()
+	w.storage.start()
 	w.run(w.between(3*time.Minute, 25*time.Minute))
 	w.chaos.stop()
 	w.run(w.now + calmBound)
 	w.goals()
 	w.workloads.remove()
+	w.storage.finish()
 	for _, key := range sortedByKey(w.user.wanted) {
 		w.user.remove(key, nil)
 	}

@@ -95,7 +95,7 @@ func (k *worker) perform(s *scope, a plan.Action, done func(error)) {
 				done(callError(pod.ClassUnknown, a.Op.String()))
 				return
 			}
-			done(nil)
+			done(k.w.storage.perform(k, a.Op))
 		})
 	case plan.OpCreateSandbox:
 		m.createSandbox(s, k.inWave, k.specHash, a.Attempt, done)

@@ -50,6 +50,7 @@ type world struct {
 	sets      *sets      // likewise
 	rollouts  *rollouts  // likewise
 	workloads *workloads // likewise
+	storage   *storage   // likewise
 
 	lines []string
 }

@@ -1,0 +1,218 @@
+package sim
+
+import (
+	"context"
+	"math/rand/v2"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/types"
+
+	"nodelet.dev/nodelet/internal/objects"
+	"nodelet.dev/nodelet/internal/objectstore"
+	"nodelet.dev/nodelet/internal/plan"
+	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/source"
+	"nodelet.dev/nodelet/internal/volumes"
+)
+
+// TestClaims runs histories in which the manifests of claims, volumes and their pods are edited, moved and removed
+// between crashes, reboots and losses of the state file. The volume manager is the real one, on real files. Until a claim
+// is deleted by command, its data stays and every pod of the claim gets that data (INV-31). See TestSimulator.
+func TestClaims(t *testing.T) {
+	playHistories(t, defaultSeeds/2, "testdata/claims/*.txt", func(w *world, seed uint64) {
+		w.storage = &storage{w: w, rng: rand.New(rand.NewPCG(seed, 0x31)), root: t.TempDir(), absent: map[string]bool{}, data: map[string]string{}}
+	})
+}
+
+var (
+	claimNames  = []string{"db", "db.bak", "logs", "cache"}
+	volumeNames = []string{"disk-a", "disk-b"}
+)
+
+// storage models the author of the manifests and the data that pods have written.
+type storage struct {
+	w       *world
+	rng     *rand.Rand
+	root    string
+	manager *volumes.Manager
+
+	absent map[string]bool // manifests that are moved away, by object name
+	class  string          // of the volumes
+	file   string          // that holds the manifests
+	gone   bool
+	data   map[string]string // the directory that has the data of each claim
+}
+
+func (s *storage) must(err error) {
+	if err != nil {
+		s.w.violate("INV-31", "%v", err)
+	}
+}
+
+func (s *storage) agentStarts() {
+	if s != nil {
+		s.manager = volumes.New(volumes.Options{Root: s.root, Objects: objects.NewHolder()})
+	}
+}
+
+// start edits until the last fault, and then restores all manifests.
+func (s *storage) start() {
+	if s == nil {
+		return
+	}
+	s.w.after(time.Duration(s.rng.Int64N(int64(30*time.Second))), func() {
+		if s.w.chaos.on {
+			s.edit()
+			s.start()
+		} else {
+			clear(s.absent)
+		}
+		s.w.user.tell()
+	})
+}
+
+func (s *storage) edit() {
+	claim := claimNames[s.rng.IntN(len(claimNames))]
+	toggle := func(name string) { s.absent[name] = !s.absent[name] }
+	switch s.rng.IntN(10) {
+	case 0:
+		toggle(claim)
+	case 1, 2:
+		toggle("uses-" + claim)
+	case 3:
+		toggle(volumeNames[s.rng.IntN(len(volumeNames))])
+	case 4:
+		for _, name := range slices.Concat(claimNames, volumeNames) {
+			s.absent[name], s.absent["uses-"+name] = true, true
+		}
+	case 5:
+		clear(s.absent)
+	case 6:
+		s.class, s.file = []string{"", "other"}[s.rng.IntN(2)], claim+".yaml"
+	case 7:
+		if s.w.agent != nil {
+			s.w.chaos.crashLosingState(0.5)
+		}
+	default:
+		s.deleteByCommand(claim)
+	}
+	s.w.logf("absent manifests: %v", s.absent)
+}
+
+func (s *storage) deleteByCommand(name string) {
+	key := types.NamespacedName{Namespace: "default", Name: name}
+	c, found := s.manager.Claims.Get(key)
+	if !found || s.w.agent == nil || s.w.agent.manager.ClaimUsers().InUse(key) {
+		return
+	}
+	s.w.logf("claim %s is deleted", name)
+	for _, x := range s.w.machine.containers {
+		if x.alive && !x.intruder && x.key.Name == "uses-"+name {
+			s.w.violate("INV-31", "claim %s is deleted while %s uses it", name, x.ID)
+		}
+	}
+	s.must(s.manager.Claims.Delete(c))
+	if dir := s.data[name]; dir != "" && c.Volume.Name != "" {
+		s.must(os.Remove(filepath.Join(dir, name))) // the command left the files of the volume
+	}
+	delete(s.data, name)
+}
+
+// deliver adds the manifests to a set and binds the claims, as the agent does.
+func (s *storage) deliver(set *source.Set) (changed []objects.Ref) {
+	if s == nil {
+		return nil
+	}
+	meta := func(name string) (metav1.ObjectMeta, bool) {
+		marks := map[string]string{pod.SourceAnnotation: source.FileName, pod.OriginAnnotation: s.file}
+		return metav1.ObjectMeta{Namespace: "default", Name: name, Annotations: marks}, !s.gone && !s.absent[name]
+	}
+	for _, name := range volumeNames {
+		if m, there := meta(name); there {
+			v := &corev1.PersistentVolume{ObjectMeta: m, Spec: corev1.PersistentVolumeSpec{StorageClassName: s.class}}
+			v.Spec.HostPath = &corev1.HostPathVolumeSource{Path: filepath.Join(s.root, name), Type: new(corev1.HostPathDirectoryOrCreate)}
+			set.Volumes = append(set.Volumes, v)
+		}
+	}
+	for _, name := range claimNames {
+		if m, there := meta(name); there {
+			set.Claims = append(set.Claims, &corev1.PersistentVolumeClaim{ObjectMeta: m})
+		}
+		if m, there := meta("uses-" + name); there {
+			set.Pods = append(set.Pods, &corev1.Pod{ObjectMeta: m, Spec: corev1.PodSpec{
+				TerminationGracePeriodSeconds: new(int64(30)),
+				Containers:                    []corev1.Container{{Name: "main", Image: "good-1", Args: []string{"forever~20s"}, VolumeMounts: []corev1.VolumeMount{{Name: "v", MountPath: "/v"}}}},
+				Volumes:                       []corev1.Volume{{Name: "v", VolumeSource: corev1.VolumeSource{PersistentVolumeClaim: &corev1.PersistentVolumeClaimVolumeSource{ClaimName: name}}}},
+			}})
+		}
+	}
+	for _, key := range s.manager.Claims.Bind(objectstore.StorageOf(*set), &corev1.Node{}, s.w.agent.manager.ClaimUsers().InUse) {
+		changed = append(changed, objects.Ref{Kind: objects.Claim, NamespacedName: key})
+	}
+	s.check()
+	return changed
+}
+
+// perform runs a volume operation of a worker. The first pod of a claim writes a file that is named after the claim.
+func (s *storage) perform(k *worker, op plan.Op) error {
+	p := k.pod()
+	name, uses := strings.CutPrefix(p.Name, "uses-")
+	if s == nil || !uses || !k.alive() {
+		return nil
+	}
+	defer s.check()
+	if op == plan.OpTearDownVolumes {
+		return s.manager.TearDown(context.Background(), p.UID)
+	}
+	if err := s.manager.SetUp(context.Background(), p); err != nil {
+		return err
+	}
+	mounts, err := s.manager.Mounts(context.Background(), volumes.Request{Pod: p, Container: "main"})
+	s.must(err)
+	switch dir := mounts[0].HostPath; s.data[name] {
+	case dir:
+	case "":
+		s.data[name] = dir
+		s.must(os.WriteFile(filepath.Join(dir, name), nil, 0o600))
+	default:
+		s.w.violate("INV-31", "%s gets %s, but its data is in %s", p.Name, dir, s.data[name])
+	}
+	return nil
+}
+
+// check verifies that each claim has its own data and no other.
+func (s *storage) check() {
+	s.must(s.manager.Claims.Sweep(context.Background()))
+	for _, name := range sortedKeys(s.data) {
+		if files, err := os.ReadDir(s.data[name]); err != nil || len(files) != 1 || files[0].Name() != name {
+			s.w.violate("INV-31", "claim %s has %v in %s: %v", name, files, s.data[name], err)
+		}
+	}
+}
+
+func (s *storage) owns(key types.NamespacedName) bool {
+	return s != nil && !s.gone && strings.HasPrefix(key.Name, "uses-")
+}
+
+// finish checks that every pod runs on its claim, and removes all manifests.
+func (s *storage) finish() {
+	if s == nil {
+		return
+	}
+	for _, name := range claimNames {
+		k := s.w.agent.current(types.NamespacedName{Namespace: "default", Name: "uses-" + name})
+		if k == nil || s.data[name] == "" {
+			s.w.violate("INV-31", "claim %s is not in use although its manifests are back", name)
+		}
+		s.w.goal(k)
+	}
+	s.gone = true
+	s.w.user.tell()
+}
