@@ -5,6 +5,7 @@ import (
 	goruntime "runtime"
 
 	corev1 "k8s.io/api/core/v1"
+	kubeletapis "k8s.io/kubelet/pkg/apis"
 
 	"nodelet.dev/nodelet/internal/config"
 	"nodelet.dev/nodelet/internal/node"
@@ -50,7 +51,8 @@ func Pods(c *config.Configuration, facts node.Facts) podmanager.Config {
 
 // labels are the labels of the node. Those that say what it is cannot be changed.
 func labels(configured map[string]string, name string) map[string]string {
-	out := map[string]string{}
+	// The kubelet still sets the beta labels, and older manifests select them.
+	out := map[string]string{kubeletapis.LabelOS: goruntime.GOOS, kubeletapis.LabelArch: goruntime.GOARCH}
 	maps.Copy(out, configured)
 	out[corev1.LabelHostname] = name
 	out[corev1.LabelOSStable] = goruntime.GOOS

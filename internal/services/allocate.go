@@ -144,10 +144,17 @@ func (a *allocator) takePort(s *Service, i int, port int32) bool {
 	return true
 }
 
+// requestsIP reports whether a Service names an address in this node's range. Any other address comes
+// from a cluster's export and is reallocated.
+func (a *allocator) requestsIP(s *corev1.Service) bool {
+	ip, err := netip.ParseAddr(s.Spec.ClusterIP)
+	return err == nil && a.ClusterIPs.Contains(ip)
+}
+
 // keep gives a Service again what it had, unless it asks for something else now.
 func (a *allocator) keep(s *Service, asked *corev1.Service, stored Allocation) {
 	if ip, err := netip.ParseAddr(stored.ClusterIP); err == nil && wantsIP(asked) &&
-		(asked.Spec.ClusterIP == "" || asked.Spec.ClusterIP == stored.ClusterIP) {
+		(!a.requestsIP(asked) || asked.Spec.ClusterIP == stored.ClusterIP) {
 		a.takeIP(s, ip)
 	}
 	for i := range asked.Spec.Ports {
@@ -160,15 +167,12 @@ func (a *allocator) keep(s *Service, asked *corev1.Service, stored Allocation) {
 
 // request gives a Service what its manifest asks for, or says why not.
 func (a *allocator) request(s *Service, asked *corev1.Service, _ Allocation) {
-	if text := asked.Spec.ClusterIP; wantsIP(asked) && text != "" && !s.hasIP() {
-		ip, err := netip.ParseAddr(text)
-		switch holder, taken := a.ips[ip]; {
-		case err == nil && a.takeIP(s, ip):
-		case taken:
-			s.problem("spec.clusterIP %s belongs to Service %s; leave it out to get another one", text, holder)
-		default:
-			s.problem("spec.clusterIP %s is not in %s; leave it out, or set services.clusterIPRange in the configuration", text, a.ClusterIPs)
-		}
+	switch ip, err := netip.ParseAddr(asked.Spec.ClusterIP); {
+	case err != nil || !wantsIP(asked):
+	case !a.requestsIP(asked):
+		s.problem("spec.clusterIP %s is not in services.clusterIPRange %s; another address is allocated", ip, a.ClusterIPs)
+	case !s.hasIP() && !a.takeIP(s, ip):
+		s.problem("spec.clusterIP %s belongs to Service %s; leave it out to get another one", ip, a.ips[ip])
 	}
 	for i := range asked.Spec.Ports {
 		p := &asked.Spec.Ports[i]
@@ -187,7 +191,7 @@ func (a *allocator) request(s *Service, asked *corev1.Service, _ Allocation) {
 // choose gives a Service what it needs and does not name. Where the search begins follows from its
 // name, so that a node which lost its state most likely chooses the same.
 func (a *allocator) choose(s *Service, asked *corev1.Service, _ Allocation) {
-	if wantsIP(asked) && asked.Spec.ClusterIP == "" && !s.hasIP() && !a.chooseIP(s) {
+	if wantsIP(asked) && !a.requestsIP(asked) && !s.hasIP() && !a.chooseIP(s) {
 		s.problem("no address is free in %s; set a larger services.clusterIPRange in the configuration", a.ClusterIPs)
 	}
 	for i := range asked.Spec.Ports {

@@ -58,9 +58,12 @@ func TestAllocate(t *testing.T) {
 	require.Empty(t, got[0].Problems)
 	require.Equal(t, []string{"spec.clusterIP 10.96.0.9 belongs to Service shop/a; leave it out to get another one"}, got[1].Problems)
 	require.Equal(t, []string{
-		"spec.clusterIP 192.168.1.1 is not in 10.96.0.0/12; leave it out, or set services.clusterIPRange in the configuration",
+		"spec.clusterIP 192.168.1.1 is not in services.clusterIPRange 10.96.0.0/12; another address is allocated",
 		"nodePort 80 is not between 30000 and 32767; type LoadBalancer gives a Service its own port on the machine",
 	}, got[2].Problems)
+	require.True(t, ranges.ClusterIPs.Contains(netip.MustParseAddr(got[2].Spec.ClusterIP)))
+	stored := map[types.NamespacedName]Allocation{{Namespace: "shop", Name: "c"}: {ClusterIP: "10.96.7.7"}}
+	require.Equal(t, "10.96.7.7", Allocate(list, stored, ranges)[2].Spec.ClusterIP, "a reallocated address is stable")
 	require.EqualValues(t, 30002, got[2].Spec.Ports[1].NodePort)
 	require.Equal(t, []string{"nodePort 30002 belongs to Service shop/c; leave it out to get another one"}, got[3].Problems)
 	require.Zero(t, got[4].Spec.Ports[0].NodePort)
