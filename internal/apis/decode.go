@@ -2,6 +2,7 @@ package apis
 
 import (
 	"cmp"
+	"fmt"
 	"iter"
 	"slices"
 	"strings"
@@ -37,7 +38,7 @@ func (d Document) LineOf(path string) int { return d.first + lineOf(d.node, path
 // come. Objects are as written: not defaulted, not validated.
 func Decode(data []byte) iter.Seq2[Document, *Error] {
 	return func(yield func(Document, *Error) bool) {
-		d := decoder{yield: yield}
+		d := decoder{yield: yield, bytes: len(data)}
 		for c := range split(data) {
 			if d.chunk(c); d.done {
 				return
@@ -52,6 +53,9 @@ func Decode(data []byte) iter.Seq2[Document, *Error] {
 // header is what every object and every list starts with.
 type header struct {
 	apiVersion, kind, namespace, name, generateName string
+
+	hook     string // value of hookAnnotation
+	hasItems bool
 }
 
 type decoder struct {
@@ -60,10 +64,12 @@ type decoder struct {
 	any   bool // there was a document
 	tree  tree
 	index int
+	bytes int   // size of the file with the aliases expanded so far
+	sizes sizer // of the current document
 }
 
 func (d *decoder) fail(e Error) {
-	e.Index = d.index
+	e.Index, d.any = d.index, true
 	d.done = d.done || !d.yield(Document{}, &e)
 }
 
@@ -75,16 +81,11 @@ func (d *decoder) chunk(c chunk) {
 		if d.done {
 			return
 		}
-		d.any = true
-		h := d.header(root)
-		if item, ok := strings.CutSuffix(h.kind, "List"); ok {
-			d.list(root, h, item)
-			continue
+		if d.charge(root) {
+			d.document(root, d.header(root))
 		}
-		d.object(root, h)
 	}
 	if fault != nil && !d.done {
-		d.any = true
 		d.fail(*fault)
 		d.index++
 	}
@@ -105,6 +106,8 @@ func (d *decoder) header(n *yaml3.Node) header {
 			text(&h.apiVersion, f.value)
 		case "kind":
 			text(&h.kind, f.value)
+		case "items":
+			h.hasItems = true
 		case "metadata":
 			for _, f := range d.tree.fields(f.value, 1) {
 				switch f.name {
@@ -112,6 +115,8 @@ func (d *decoder) header(n *yaml3.Node) header {
 					text(&h.namespace, f.value)
 				case "name":
 					text(&h.name, f.value)
+				case "annotations":
+					h.hook = d.hook(f.value)
 				case "generateName":
 					text(&h.generateName, f.value)
 				}
@@ -121,9 +126,50 @@ func (d *decoder) header(n *yaml3.Node) header {
 	return h
 }
 
+// hook returns the value of hookAnnotation among annotations, or "".
+func (d *decoder) hook(annotations *yaml3.Node) string {
+	for _, f := range d.tree.fields(annotations, 2) {
+		if f.name != hookAnnotation {
+			continue
+		}
+		if n := d.tree.enter(f.value, 3); n != nil && n.Tag == "!!str" {
+			return n.Value
+		}
+	}
+	return ""
+}
+
+// isList distinguishes a list from a custom resource whose kind ends in List.
+func (h header) isList() bool {
+	return strings.HasSuffix(h.kind, "List") && (h.hasItems || h.name == "" || !strings.Contains(groupOf(h.apiVersion), "."))
+}
+
+// document decodes an object or a list.
+func (d *decoder) document(n *yaml3.Node, h header) {
+	if h.isList() {
+		d.list(n, h, strings.TrimSuffix(h.kind, "List"))
+	} else {
+		d.object(n, h)
+	}
+}
+
 // list decodes the items of a List, PodList and so on. Items of a typed list
 // may leave out apiVersion and kind.
 func (d *decoder) list(root *yaml3.Node, h header, itemKind string) {
+	for _, item := range d.items(root, h) {
+		ih := d.header(item)
+		if ih.kind == "" && itemKind != "" {
+			ih.kind = itemKind
+			ih.apiVersion = cmp.Or(ih.apiVersion, h.apiVersion)
+		}
+		if d.document(item, ih); d.done {
+			return
+		}
+	}
+}
+
+// items checks the fields of a list and returns its items.
+func (d *decoder) items(root *yaml3.Node, h header) []*yaml3.Node {
 	var items *yaml3.Node
 	c := checker{tree: &d.tree}
 	c.fields(root, "", 0, func(f member) {
@@ -137,22 +183,19 @@ func (d *decoder) list(root *yaml3.Node, h header, itemKind string) {
 			c.add(f.key, f.name, "UnknownField", unknownField(f.name, names))
 		}
 	})
+	if !h.hasItems {
+		c.add(root, "items", "Type", "must be set; an empty list has items: []")
+	}
+	// A file that ends after "items:" is truncated, not an explicit empty list.
+	d.any = d.any || items != nil && (items.Kind == yaml3.SequenceNode || items.Value != "")
+	h.name = "" // a broken list may have held any object
 	if d.report(h, c.found) {
 		d.index++
 	}
 	if items == nil || items.Kind != yaml3.SequenceNode {
-		return
+		return nil
 	}
-	for _, item := range items.Content {
-		ih := d.header(item)
-		if ih.kind == "" && itemKind != "" {
-			ih.kind = itemKind
-			ih.apiVersion = cmp.Or(ih.apiVersion, h.apiVersion)
-		}
-		if d.object(item, ih); d.done {
-			return
-		}
-	}
+	return items.Content
 }
 
 // report tells what is wrong with an object, and whether anything is.
@@ -171,6 +214,7 @@ func (d *decoder) report(h header, found []Error) bool {
 // object decodes one object of a known kind.
 func (d *decoder) object(n *yaml3.Node, h header) {
 	defer func() { d.index++ }()
+	d.any = true
 	if n.Kind == yaml3.AliasNode {
 		n = n.Alias
 	}
@@ -179,7 +223,8 @@ func (d *decoder) object(n *yaml3.Node, h header) {
 		d.report(h, nil)
 		return
 	case n.Kind != yaml3.MappingNode:
-		d.report(h, []Error{{Line: d.tree.line(n), Reason: "Syntax", Detail: "the document is not an object with apiVersion and kind"}})
+		detail := cmp.Or(invisibleCharacter(n.Value), "the document is not an object with apiVersion and kind")
+		d.report(h, []Error{{Line: d.tree.line(n), Reason: "Syntax", Detail: detail}})
 		return
 	}
 	if field, reason, detail := checkKind(h); detail != "" {
@@ -187,6 +232,11 @@ func (d *decoder) object(n *yaml3.Node, h header) {
 			h.kind += "." + groupOf(h.apiVersion) // a Knative Service is not the Service of the same name
 		}
 		d.report(h, []Error{{Line: d.tree.first + lineOf(n, field) - 1, Field: field, Reason: reason, Detail: detail}})
+		return
+	}
+	if d.sizes.size(n) > objectBytesMax {
+		d.report(h, []Error{{Line: d.tree.line(n), Reason: "TooLarge", Detail: fmt.Sprintf(
+			"the object is larger than %d MiB, counting aliases (*) and %d bytes for each key and value", objectBytesMax>>20, nodeBytes)}})
 		return
 	}
 	object := kindNamed(h.kind).object

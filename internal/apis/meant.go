@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"path/filepath"
 	"strings"
+	"unicode"
 
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/util/validation/field"
@@ -15,7 +16,7 @@ const memoryMin = 1 << 20
 // validateMeant finds values that the API server lets pass and with which no container
 // can start: they are slips, and the runtime does not say which.
 func validateMeant(p *corev1.Pod) field.ErrorList {
-	var all field.ErrorList
+	all := validateDNSOptions(p.Spec.DNSConfig)
 	spec := field.NewPath("spec")
 	for i := range p.Spec.Volumes {
 		v, path := &p.Spec.Volumes[i], spec.Child("volumes").Index(i)
@@ -44,6 +45,25 @@ func validateMeant(p *corev1.Pod) field.ErrorList {
 	}
 	if p.Spec.Resources != nil {
 		limits(spec, p.Spec.Resources)
+	}
+	return all
+}
+
+// validateDNSOptions refuses options that would add lines to resolv.conf.
+func validateDNSOptions(config *corev1.PodDNSConfig) field.ErrorList {
+	if config == nil {
+		return nil
+	}
+	var all field.ErrorList
+	for i, option := range config.Options {
+		check := func(name string, text *string) {
+			if text != nil && strings.ContainsFunc(*text, unicode.IsControl) {
+				all = append(all, field.Invalid(field.NewPath("spec", "dnsConfig", "options").Index(i).Child(name), *text,
+					"must not contain a line break or another control character"))
+			}
+		}
+		check("name", &option.Name)
+		check("value", option.Value)
 	}
 	return all
 }

@@ -6,6 +6,9 @@ import (
 	"slices"
 	"strings"
 
+	"k8s.io/apimachinery/pkg/api/validate/content"
+	"k8s.io/apimachinery/pkg/util/validation"
+
 	"nodelet.dev/nodelet/internal/spelling"
 )
 
@@ -13,7 +16,9 @@ import (
 // A typo must be an error: ignoring the object would stop the pods of its previous version.
 func checkKind(h header) (field, reason, detail string) {
 	versions := kindNamed(h.kind).versions
-	switch {
+	switch install, upgrade := hookEvents(h.hook); {
+	case !install && !upgrade:
+		return "", ReasonSkipped, "skipped: Helm test, delete and rollback hooks are not run"
 	case slices.Contains(versions, h.apiVersion):
 		return "", "", ""
 	case h.kind == "":
@@ -41,12 +46,27 @@ func checkOtherKind(h header) (field, reason, detail string) {
 		return "apiVersion", "Kind", "must be set"
 	case h.kind == "Kustomization" && group == "kustomize.config.k8s.io":
 		return "kind", "Kind", "a Kustomization is not a manifest; use: kubectl kustomize DIR | nodelet apply -f -"
-	case h.name == "" && h.generateName == "":
-		return "metadata.name", "Kind", "must be set; a document without a name is not a manifest"
-	case reason == "":
-		return "", ReasonNeedsCluster, "ignored: custom resources and other API objects need a cluster"
 	}
-	return "", reason, detail
+	if path, problems := checkNames(h); len(problems) > 0 {
+		return path, "Invalid", problems[0]
+	}
+	return "", cmp.Or(reason, ReasonNeedsCluster), cmp.Or(detail, "ignored: custom resources and other API objects need a cluster")
+}
+
+// checkNames applies the rules for names that all kinds share.
+func checkNames(h header) (field string, problems []string) {
+	if problems := validation.IsDNS1123Label(h.namespace); h.namespace != "" && len(problems) > 0 {
+		return "metadata.namespace", problems
+	}
+	switch {
+	case h.name == "" && h.generateName == "":
+		problems = []string{"must be set; a document without a name is not a manifest"}
+	case h.kind == "Namespace" && h.name != "":
+		problems = validation.IsDNS1123Label(h.name)
+	default:
+		problems = content.IsPathSegmentName(h.name)
+	}
+	return "metadata.name", problems
 }
 
 // groupOf returns the API group of an apiVersion, empty for the core group.

@@ -113,7 +113,11 @@ func (c *checker) leaf(at, n *yaml3.Node, t reflect.Type, path string, depth int
 		return
 	}
 	if kjson.UnmarshalCaseSensitivePreserveInts(raw.Bytes(), reflect.New(t).Interface()) != nil {
-		c.add(at, path, "Type", c.detail(t, raw.Bytes()))
+		detail := c.detail(t, raw.Bytes())
+		if found := invisibleCharacter(n.Value); found != "" {
+			at, detail = n, found+" ("+detail+")"
+		}
+		c.add(at, path, "Type", detail)
 	}
 }
 

@@ -16,7 +16,7 @@ import (
 // Limits of what a file can grow to by references: a few lines of them can stand for
 // more than a machine can hold.
 const (
-	visitsMax = 16 << 20
+	visitsMax = 4 * BytesMax // a node is visited several times; sizer enforces the exact limit
 	depthMax  = 100
 )
 
@@ -79,7 +79,7 @@ func (c chunk) syntaxFault(err error) *Error {
 	for decoder := yaml3.NewDecoder(reader); ; {
 		var ignored yaml3.Node
 		if decoder.Decode(&ignored) != nil {
-			return &Error{Line: c.line + max(reader.lines, 1) - 1, Reason: "Syntax", Detail: text}
+			return c.blameCharacter(&Error{Line: c.line + max(reader.lines, 1) - 1, Reason: "Syntax", Detail: text})
 		}
 	}
 }
@@ -127,7 +127,7 @@ func (t *tree) enter(n *yaml3.Node, depth int) *yaml3.Node {
 	case depth > depthMax:
 		t.fail(n, "the fields are nested more than %d deep, or a reference (*) is part of what it refers to", depthMax)
 	case t.visits > visitsMax:
-		t.fail(n, "with its references (*) written out, the file is larger than %d MiB", visitsMax>>20)
+		t.fail(n, "%s", expansionTooLarge())
 	}
 	if t.fault != nil {
 		return nil
@@ -204,6 +204,9 @@ func (t *tree) name(key *yaml3.Node, depth int) string {
 	if n.Kind != yaml3.ScalarNode || n.Tag == "!!null" {
 		t.fail(key, "the name of a field must be text; a template that is not filled in looks like this")
 		return ""
+	}
+	if found := invisibleCharacter(n.Value); found != "" && n.Style == 0 { // YAML reads such indentation as part of the key
+		t.fail(key, "%s", found)
 	}
 	return cmp.Or(string(t.literal(n)), n.Value)
 }

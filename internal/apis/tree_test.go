@@ -153,12 +153,12 @@ func TestReferencesAreBounded(t *testing.T) {
 		}
 		return b.String()
 	}
-	const tooLarge = "with its references (*) written out, the file is larger than 16 MiB"
+	const tooLarge = "with its aliases (*) expanded, the file is larger than 10 MiB"
 	require.Contains(t, described([]byte(laughs("NEXT: &NEXT [*LAST, *LAST, *LAST]\n"))), tooLarge)
-	require.Contains(t, described([]byte(laughs("NEXT: &NEXT {<<: [*LAST, *LAST, *LAST]}\n"))), "l0: unknown field")
+	require.Contains(t, described([]byte(laughs("NEXT: &NEXT {<<: [*LAST, *LAST, *LAST]}\n"))), tooLarge)
 	const nested = "the fields are nested more than 100 deep, or a reference (*) is part of what it refers to"
-	require.Contains(t, described([]byte("apiVersion: v1\nkind: Pod\na: &a [*a]\n")), nested)
-	require.Contains(t, described([]byte("apiVersion: v1\nkind: Pod\na: &a {<<: *a}\n")), nested)
+	require.Contains(t, described([]byte("apiVersion: v1\nkind: Pod\na: &a [*a]\n")), tooLarge)
+	require.Contains(t, described([]byte("apiVersion: v1\nkind: Pod\na: &a {<<: *a}\n")), tooLarge)
 	require.Contains(t, described([]byte("apiVersion: v1\nkind: Pod\na: "+strings.Repeat("[", 9000)+strings.Repeat("]", 9000))), nested)
 }
 

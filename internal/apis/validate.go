@@ -31,9 +31,7 @@ func Default(p *corev1.Pod) *corev1.Pod {
 // Validate applies the rules of the API server for a new pod to a defaulted
 // pod. The node itself makes up no names, so generateName is not enough.
 func Validate(p *corev1.Pod) field.ErrorList {
-	// Upstream keeps this in a global that the first call settles: this one, as
-	// nothing else imports it.
-	capabilities.Setup(true, 0)
+	allowPrivileged()
 	var internal core.Pod
 	// The conversion writes into shared parts of its input.
 	if err := corev1api.Convert_v1_Pod_To_core_Pod(p.DeepCopy(), &internal, nil); err != nil {
@@ -48,6 +46,10 @@ func Validate(p *corev1.Pod) field.ErrorList {
 	options.ResourceIsPod = true
 	return slices.Concat(errs, validateCreate(&internal, options), validateMeant(p), validateAnnotations(p))
 }
+
+// allowPrivileged must precede all upstream validation: the policy is a global that its first reader
+// fixes for the life of the process, by default to "disallowed".
+func allowPrivileged() { capabilities.Setup(true, 0) }
 
 // validateCreate lets a new pod have ephemeral containers, which the API server
 // takes only through a subresource of a pod that exists: in a manifest there is
@@ -173,6 +175,7 @@ func validateClaim(c *core.PersistentVolumeClaim) field.ErrorList {
 func judge[T interface{ DeepCopy() T }, Internal any](
 	o T, convert func(T, *Internal, conversion.Scope) error, validate func(*Internal) field.ErrorList,
 ) field.ErrorList {
+	allowPrivileged()
 	var internal Internal
 	if err := convert(o.DeepCopy(), &internal, nil); err != nil { // it writes into shared parts of its input
 		return field.ErrorList{field.InternalError(nil, err)}

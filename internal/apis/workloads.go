@@ -2,10 +2,12 @@ package apis
 
 import (
 	"reflect"
+	"slices"
 
 	appsv1 "k8s.io/api/apps/v1"
 	batchv1 "k8s.io/api/batch/v1"
 	corev1 "k8s.io/api/core/v1"
+	apivalidation "k8s.io/apimachinery/pkg/api/validation"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/apimachinery/pkg/util/validation/field"
@@ -16,6 +18,9 @@ import (
 	"k8s.io/kubernetes/pkg/apis/batch"
 	batchapi "k8s.io/kubernetes/pkg/apis/batch/v1"
 	batchvalidation "k8s.io/kubernetes/pkg/apis/batch/validation"
+	"k8s.io/kubernetes/pkg/apis/core"
+	corev1api "k8s.io/kubernetes/pkg/apis/core/v1"
+	"k8s.io/kubernetes/pkg/apis/core/validation"
 )
 
 // workloadKinds are those from which pods are made.
@@ -30,6 +35,10 @@ func workloadKinds() []kind {
 		{
 			name: "CronJob", others: []string{"cronjobs", "cj"}, versions: batch, object: &batchv1.CronJob{},
 			template: "spec.jobTemplate.spec.template",
+		},
+		{
+			name: "ReplicationController", others: []string{"replicationcontrollers", "rc"}, versions: []string{"v1"},
+			object: &corev1.ReplicationController{}, template: "spec.template",
 		},
 	}
 }
@@ -50,6 +59,11 @@ func TemplateOf(object runtime.Object) *corev1.PodTemplateSpec {
 		return &o.Spec.Template
 	case *appsv1.ReplicaSet:
 		return &o.Spec.Template
+	case *corev1.ReplicationController:
+		if o.Spec.Template == nil {
+			return &corev1.PodTemplateSpec{} // still a workload; validation refuses it
+		}
+		return o.Spec.Template
 	case *appsv1.StatefulSet:
 		return &o.Spec.Template
 	case *appsv1.DaemonSet:
@@ -85,6 +99,8 @@ func defaultWhole(object runtime.Object) runtime.Object {
 		appsapi.SetObjectDefaults_Deployment(o)
 	case *appsv1.ReplicaSet:
 		appsapi.SetObjectDefaults_ReplicaSet(o)
+	case *corev1.ReplicationController:
+		corev1api.SetObjectDefaults_ReplicationController(o)
 	case *appsv1.StatefulSet:
 		appsapi.SetObjectDefaults_StatefulSet(o)
 	case *appsv1.DaemonSet:
@@ -113,6 +129,8 @@ func validateWorkload(object runtime.Object) field.ErrorList {
 		errs = judge(o, appsapi.Convert_v1_ReplicaSet_To_apps_ReplicaSet, func(s *apps.ReplicaSet) field.ErrorList {
 			return appsvalidation.ValidateReplicaSet(s, podapi.GetValidationOptionsFromPodTemplate(&s.Spec.Template, nil))
 		})
+	case *corev1.ReplicationController:
+		errs = judge(o, corev1api.Convert_v1_ReplicationController_To_core_ReplicationController, validateReplicationController)
 	case *appsv1.StatefulSet:
 		errs = judge(o, appsapi.Convert_v1_StatefulSet_To_apps_StatefulSet, func(s *apps.StatefulSet) field.ErrorList {
 			for i := range s.Spec.VolumeClaimTemplates {
@@ -121,6 +139,7 @@ func validateWorkload(object runtime.Object) field.ErrorList {
 			return appsvalidation.ValidateStatefulSet(s, appsvalidation.StatefulSetValidationOptions{},
 				podapi.GetValidationOptionsFromPodTemplate(&s.Spec.Template, nil))
 		})
+		errs = append(errs, validateClaimTemplateNames(o)...)
 	case *appsv1.DaemonSet:
 		errs = judge(o, appsapi.Convert_v1_DaemonSet_To_apps_DaemonSet, func(s *apps.DaemonSet) field.ErrorList {
 			return appsvalidation.ValidateDaemonSet(s, podapi.GetValidationOptionsFromPodTemplate(&s.Spec.Template, nil))
@@ -131,6 +150,7 @@ func validateWorkload(object runtime.Object) field.ErrorList {
 			return batchvalidation.ValidateJobTemplateSpec(&batch.JobTemplateSpec{Spec: j.Spec}, nil, nil,
 				podapi.GetValidationOptionsFromPodTemplate(&j.Spec.Template, nil))
 		})
+		errs = append(errs, validateJobMetadata(o)...)
 	case *batchv1.CronJob:
 		errs = judge(o, batchapi.Convert_v1_CronJob_To_batch_CronJob, func(j *batch.CronJob) field.ErrorList {
 			return batchvalidation.ValidateCronJobCreate(j, podapi.GetValidationOptionsFromPodTemplate(&j.Spec.JobTemplate.Spec.Template, nil))
@@ -143,6 +163,34 @@ func validateWorkload(object runtime.Object) field.ErrorList {
 		errs = append(errs, e)
 	}
 	return append(errs, unsupported(reflect.ValueOf(object))...)
+}
+
+// validateReplicationController adds the rules that upstream has moved to declarative validation.
+func validateReplicationController(c *core.ReplicationController) field.ErrorList {
+	if errs := slices.Concat(
+		validation.ValidateObjectMeta(&c.ObjectMeta, true, apivalidation.NameIsDNSSubdomain, field.NewPath("metadata")),
+		apivalidation.ValidateNonnegativeField(int64(*c.Spec.Replicas), field.NewPath("spec", "replicas")),
+		apivalidation.ValidateNonnegativeField(int64(c.Spec.MinReadySeconds), field.NewPath("spec", "minReadySeconds")),
+	); len(errs) > 0 {
+		return errs
+	}
+	return validation.ValidateReplicationController(c, podapi.GetValidationOptionsFromPodTemplate(c.Spec.Template, nil))
+}
+
+// validateJobMetadata is separate because upstream's ValidateJob expects a server-generated selector.
+func validateJobMetadata(j *batchv1.Job) field.ErrorList {
+	return validation.ValidateObjectMeta(&j.ObjectMeta, true, apivalidation.NameIsDNSSubdomain, field.NewPath("metadata"))
+}
+
+// validateClaimTemplateNames checks names that become directories. A cluster checks them only when it
+// creates the claims.
+func validateClaimTemplateNames(s *appsv1.StatefulSet) field.ErrorList {
+	var errs field.ErrorList
+	for i := range s.Spec.VolumeClaimTemplates {
+		path := field.NewPath("spec", "volumeClaimTemplates").Index(i).Child("metadata", "name")
+		errs = append(errs, validation.ValidateDNS1123Label(s.Spec.VolumeClaimTemplates[i].Name, path)...)
+	}
+	return errs
 }
 
 // workloadTable is the part of the support table about workloads.
@@ -160,7 +208,9 @@ func workloadTable() map[string]rules {
 		"DeploymentStrategy": honours("type", "rollingUpdate"),
 		"RollingUpdateDeployment": merge(honours("maxUnavailable"),
 			quiet("pods have steady names, so none is made beside the others", "maxSurge")),
-		"ReplicaSetSpec": honours("replicas", "selector", "template", "minReadySeconds"),
+		"ReplicationController":     workloadRules(),
+		"ReplicationControllerSpec": honours("replicas", "selector", "template", "minReadySeconds"),
+		"ReplicaSetSpec":            honours("replicas", "selector", "template", "minReadySeconds"),
 		"StatefulSetSpec": merge(honours("replicas", "selector", "template", "volumeClaimTemplates", "serviceName", "podManagementPolicy",
 			"updateStrategy", "minReadySeconds", "ordinals"),
 			quiet("the manifest is the only version that is kept", "revisionHistoryLimit"),

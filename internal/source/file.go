@@ -255,7 +255,7 @@ func (s *scanner) scan(now time.Time) (bool, error) {
 	}
 	s.links, s.absent, s.young, s.notes = l.links, l.missing, false, nil
 	for _, name := range l.ignored {
-		s.notes = append(s.notes, Problem{Origin: name, Reason: ReasonIgnored, Message: "ignoring " + name + ": its name is that of a copy"})
+		s.notes = append(s.notes, ignoredNote(name, ignoredName(filepath.Base(name))))
 	}
 	settled, parsing := true, false
 	for name, file := range l.files {
@@ -349,6 +349,9 @@ func (s *scanner) take(name string, known *followed, patience time.Duration) boo
 	select {
 	case objects := <-known.objects:
 		known.objects = nil
+		if objects.unrelated && !isUsual(name) && name != s.path && len(s.held.origin(name).items) == 0 {
+			objects = parsed{problems: []Problem{ignoredNote(name, "it is not a manifest")}}
+		}
 		s.held.replace(name, objects)
 		return true
 	case <-time.After(patience):

@@ -401,7 +401,7 @@ func TestUnfit(t *testing.T) {
 	require.NoError(t, syscall.Mkfifo(filepath.Join(dir, "pipe.yaml"), 0o600))
 	s := <-start(t, &File{Path: dir})
 	require.Equal(t, "!Unreadable !Unreadable", summary(s))
-	require.Contains(t, s.Problems[0].Message, "is larger than 4 MiB; put its objects into several files")
+	require.Contains(t, s.Problems[0].Message, "is larger than 10 MiB; put its objects into several files")
 	require.Contains(t, s.Problems[1].Message, "a pipe")
 }
 

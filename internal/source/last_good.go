@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 
 	corev1 "k8s.io/api/core/v1"
 	schedulingv1 "k8s.io/api/scheduling/v1"
@@ -27,10 +28,13 @@ type lastGoodStore struct {
 	// owner is the origin that delivers an object in the last set; it keeps the
 	// object while it holds it, however the files are named.
 	owner map[id]string
+	// admitted are the workloads of the last set.
+	admitted map[workload.Key]workload.Object
 }
 
 type origin struct {
 	items    map[id]item
+	skipped  []id
 	problems []Problem
 	unknown  bool
 }
@@ -44,11 +48,17 @@ type Object interface {
 // newHeld returns what a source holds that delivered some objects from each origin before
 // the agent was started again.
 func newHeld(source string, lastGood map[string][]Object) *lastGoodStore {
-	h := &lastGoodStore{source: source, origins: map[string]*origin{}, owner: map[id]string{}}
+	h := &lastGoodStore{source: source, origins: map[string]*origin{}, owner: map[id]string{}, admitted: map[workload.Key]workload.Object{}}
 	for name, good := range lastGood {
 		o := h.origin(name)
 		for _, value := range good {
 			i := id{kind: apis.KindOf(value), key: pod.KeyOf(value)}
+			if apis.TemplateOf(value) != nil {
+				if strings.Contains(i.key.Namespace+i.key.Name, "/") {
+					continue // an earlier release stored Jobs whose names escape the log directory
+				}
+				h.admitted[workload.KeyOf(value)] = value
+			}
 			o.items[i] = item{id: i, value: value}
 			h.owner[i] = name
 		}
@@ -71,7 +81,7 @@ func (h *lastGoodStore) origin(name string) *origin {
 func (h *lastGoodStore) replace(name string, now parsed) {
 	o := h.origin(name)
 	next := map[id]item{}
-	for _, it := range now.items {
+	for _, it := range slices.Concat(now.items, o.dueHooks(&now)) {
 		if old, ok := o.items[it.id]; ok && apiequality.Semantic.DeepEqual(old.value, it.value) {
 			it.value = old.value // share: equal sets then compare by pointer
 		}
@@ -104,7 +114,7 @@ func (h *lastGoodStore) replace(name string, now parsed) {
 			p.Message += "; the last good version stays in force"
 		}
 	}
-	o.items, o.problems, o.unknown = next, problems, now.unknown
+	o.items, o.skipped, o.problems, o.unknown = next, now.skipped, problems, now.unknown
 }
 
 // fail notes that an origin exists and could not be read.
@@ -145,6 +155,12 @@ func (h *lastGoodStore) set(extra ...Problem) Set {
 			s.Unknown = append(s.Unknown, name)
 		}
 		for _, it := range o.items {
+			if h.controlled(it) {
+				s.Problems = append(s.Problems, Problem{
+					Origin: name, Line: it.line, Reason: apis.ReasonSkipped, Message: fmt.Sprintf("%s: %s: %s", name, it.id, skippedControlled),
+				})
+				continue
+			}
 			if owner[it.id] == name {
 				s.add(it)
 				continue
@@ -156,6 +172,9 @@ func (h *lastGoodStore) set(extra ...Problem) Set {
 		}
 	}
 	s.sort()
+	h.limit(&s)
+	slices.SortFunc(s.Problems, Problem.compare)
+	s.Problems = slices.Compact(s.Problems)
 	return s
 }
 
@@ -196,6 +215,4 @@ func (s *Set) sort() {
 	slices.SortFunc(s.Workloads, func(a, b workload.Object) int {
 		return cmp.Compare(workload.KeyOf(a).String(), workload.KeyOf(b).String())
 	})
-	slices.SortFunc(s.Problems, Problem.compare)
-	s.Problems = slices.Compact(s.Problems)
 }

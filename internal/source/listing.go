@@ -6,17 +6,18 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"syscall"
 	"time"
 
+	"nodelet.dev/nodelet/internal/apis"
 	"nodelet.dev/nodelet/internal/readlimit"
 )
 
-// bytesMax is the size that a file or body may have. One object of Kubernetes has at
-// most 1.5 MiB, and what is read takes up to a hundred times its size in memory.
-const bytesMax = 4 << 20
+// bytesMax is the size limit of a file or body.
+const bytesMax = apis.BytesMax
 
 // ReasonIgnored is the reason of the note that a file is not read for its name.
 const ReasonIgnored = "Ignored"
@@ -44,7 +45,7 @@ type listing struct {
 	missing bool
 	// links are the manifests that are symbolic links.
 	links []string
-	// ignored are copies that somebody left beside them.
+	// ignored are the files that ignoredName excludes.
 	ignored []string
 }
 
@@ -79,7 +80,7 @@ func list(path string) (listing, error) {
 		switch {
 		case strings.HasPrefix(entry.Name(), "."):
 			continue
-		case isCopy(entry.Name()):
+		case ignoredName(entry.Name()) != "":
 			l.ignored = append(l.ignored, name)
 			continue
 		}
@@ -124,6 +125,27 @@ func kindOf(mode fs.FileMode) string {
 	return "something else"
 }
 
+// renamedManifest matches a name with a suffix after its manifest extension, such as web.yaml.2024.
+var renamedManifest = regexp.MustCompile(`(?i)\.(ya?ml|json|manifest)[^a-z]`)
+
+// ignoredName returns why a file is not read, or "". Any other name is read, as by the kubelet;
+// that includes web.yaml.txt, as browsers and Notepad save it.
+func ignoredName(name string) string {
+	switch ending := strings.ToLower(filepath.Ext(name)); {
+	case isUsual(name):
+	case isCopy(name), renamedManifest.MatchString(name) && ending != ".txt":
+		return "its name is that of a copy"
+	case slices.Contains([]string{".md", ".markdown", ".rst", ".adoc", ".html", ".sh"}, ending),
+		strings.TrimSuffix(strings.ToLower(name), ending) == "readme":
+		return "it is documentation or a script"
+	}
+	return ""
+}
+
+func ignoredNote(path, why string) Problem {
+	return Problem{Origin: path, Reason: ReasonIgnored, Message: "ignoring " + path + ": " + why}
+}
+
 // isCopy reports whether a name is one that editors and package managers give to another
 // version of a file, or that people give to a file which is not to be read.
 func isCopy(name string) bool {
@@ -132,7 +154,7 @@ func isCopy(name string) bool {
 	return strings.HasSuffix(name, "~") || (strings.HasPrefix(name, "#") && strings.HasSuffix(name, "#")) ||
 		strings.HasPrefix(ending, ".dpkg-") || strings.HasPrefix(ending, ".ucf-") ||
 		slices.Contains([]string{
-			".bak", ".backup", ".disabled", ".old", ".orig", ".pacnew", ".pacsave", ".rej", ".rpmnew", ".rpmorig", ".rpmsave",
+			".bak", ".backup", ".disabled", ".off", ".old", ".orig", ".pacnew", ".pacsave", ".rej", ".rpmnew", ".rpmorig", ".rpmsave",
 			".save", ".swo", ".swp", ".tmp",
 		}, ending)
 }

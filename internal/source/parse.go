@@ -1,6 +1,8 @@
 package source
 
 import (
+	"bytes"
+	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -39,6 +41,8 @@ type item struct {
 	id
 	line  int
 	value runtime.Object
+	// controllers are the workloads that make an exported object redundant.
+	controllers []id
 }
 
 // parsed is what one file or body holds.
@@ -48,6 +52,10 @@ type parsed struct {
 	skipped  []id // objects that are recognised but not run
 	broken   []id // objects that cannot be accepted and whose name is known
 	unknown  bool // something is broken that has no known name
+	// upgradeHooks are skipped at first install; see dueHooks.
+	upgradeHooks []item
+	// unrelated means that the text does not resemble a manifest.
+	unrelated bool
 
 	groups                  []skipGroup
 	errors, warnings, notes tally
@@ -58,34 +66,67 @@ type parsed struct {
 // defaults.
 func parse(source, origin string, data []byte) parsed {
 	var out parsed
-	seen := map[id]int{}
+	seen, present := map[id]int{}, map[id]bool{}
+	var owned []candidate // decided last, because kubectl prints pods before their controllers
 	for d, err := range apis.Decode(data) {
-		if err != nil && err.Skipped() {
-			out.skip(idOf(err), err.Line, err.Reason, err.Detail)
-			continue
-		}
 		if err != nil {
+			present[idOf(err)] = true
 			out.reject(origin, err)
 			continue
 		}
+		leftover := exportLeftover(d.Object)
 		it, problems := accept(source, origin, d)
-		first, double := seen[it.id]
+		present[it.id] = true
 		switch {
-		case slices.ContainsFunc(problems, func(p Problem) bool { return !p.Note() }):
-			out.broken = append(out.broken, it.id)
-		case double:
-			problems = []Problem{{
-				Origin: origin, Line: d.Line, Object: it.key, Kind: it.kind, Field: "metadata.name", Reason: ReasonDuplicate,
-				Message: fmt.Sprintf("cannot use the second %s of %s (line %d): the first is at line %d", it.id, origin, d.Line, first),
-			}}
+		case leftover != "":
+			out.skip(it.id, it.line, apis.ReasonSkipped, leftover)
+		case len(it.controllers) > 0:
+			owned = append(owned, candidate{it, problems})
 		default:
-			seen[it.id] = d.Line
-			out.items = append(out.items, it)
+			out.add(origin, candidate{it, problems}, seen)
 		}
-		out.report(problems...)
 	}
+	for _, c := range owned {
+		if slices.ContainsFunc(c.controllers, func(i id) bool { return present[i] }) {
+			out.skip(c.id, c.line, apis.ReasonSkipped, skippedControlled)
+		} else {
+			out.add(origin, c, seen)
+		}
+	}
+	slices.SortStableFunc(out.items, func(a, b item) int { return cmp.Compare(a.line, b.line) })
+	delete(present, id{})
+	out.unrelated = len(present) == 0 && !bytes.Contains(data, []byte("apiVersion"))
 	out.summarize(origin)
 	return out
+}
+
+// candidate is a decoded object with the results of its validation.
+type candidate struct {
+	item
+	problems []Problem
+}
+
+// add records a candidate as accepted, broken or duplicate. seen has the lines of accepted objects.
+func (p *parsed) add(origin string, c candidate, seen map[id]int) {
+	first, double := seen[c.id]
+	switch {
+	case slices.ContainsFunc(c.problems, func(p Problem) bool { return !p.Note() }):
+		p.broken = append(p.broken, c.id)
+		// An earlier release may have started pods for an oversized workload. Keep them.
+		p.unknown = p.unknown || slices.ContainsFunc(c.problems, func(p Problem) bool { return p.Reason == reasonTooLarge })
+	case c.isUpgradeHook(): // may share its name with an install hook, which it then replaces
+		p.upgradeHooks = append(p.upgradeHooks, c.item)
+		p.skip(c.id, c.line, apis.ReasonSkipped, skippedUpgradeHook)
+	case double:
+		c.problems = []Problem{{
+			Origin: origin, Line: c.line, Object: c.key, Kind: c.kind, Field: "metadata.name", Reason: ReasonDuplicate,
+			Message: fmt.Sprintf("cannot use the second %s of %s (line %d): the first is at line %d", c.id, origin, c.line, first),
+		}}
+	default:
+		seen[c.id] = c.line
+		p.items = append(p.items, c.item)
+	}
+	p.report(c.problems...)
 }
 
 // idOf identifies the object of an error. The key is zero if the object has no name.
@@ -104,6 +145,10 @@ func idOf(e *apis.Error) id {
 }
 
 func (p *parsed) reject(origin string, e *apis.Error) {
+	if e.Skipped() {
+		p.skip(idOf(e), e.Line, e.Reason, e.Detail)
+		return
+	}
 	key := idOf(e).key
 	message := fmt.Sprintf("%s: %s", origin, e)
 	if e.Reason == apis.ReasonEmpty {
@@ -129,9 +174,13 @@ func accept(source, origin string, d apis.Document) (item, []Problem) {
 	}
 	adopt(object, d.Kind, source, origin)
 	it := item{
-		id:    id{kind: d.Kind, key: pod.KeyOf(object)},
-		line:  d.Line,
-		value: d.Object,
+		id:          id{kind: d.Kind, key: pod.KeyOf(object)},
+		line:        d.Line,
+		value:       d.Object,
+		controllers: controllersOf(d.Kind, object),
+	}
+	if apis.TemplateOf(d.Object) != nil {
+		object.SetOwnerReferences(nil) // its pods would be attributed to an owner that does not run here
 	}
 	var problems []Problem
 	report := func(reason string, errs field.ErrorList) {
@@ -153,6 +202,11 @@ func accept(source, origin string, d apis.Document) (item, []Problem) {
 		it.value = full
 	}
 	report("Invalid", apis.ValidateObject(full))
+	if o, ok := full.(workload.Object); ok {
+		if err := workload.CheckLimit(o); err != nil {
+			report(reasonTooLarge, field.ErrorList{err})
+		}
+	}
 	if it.key.Name == "" && len(problems) == 0 {
 		report("Invalid", field.ErrorList{field.Required(field.NewPath("metadata", "name"), "")})
 	}

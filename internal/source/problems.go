@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"nodelet.dev/nodelet/internal/apis"
+	"nodelet.dev/nodelet/internal/printable"
 )
 
 const (
@@ -83,7 +84,8 @@ func (p *parsed) summarize(origin string) {
 		p.problems = append(p.problems, Problem{Origin: origin, Line: g.line, Reason: g.reason, Message: origin + ": " + text})
 	}
 	last := 0
-	for _, problem := range p.problems {
+	for i, problem := range p.problems {
+		p.problems[i].Message = printable.Line(problem.Message) // it quotes names that failed validation
 		last = max(last, problem.Line)
 	}
 	count := func(t tally, reason, noun string) {

@@ -200,3 +200,10 @@ func TestRow(t *testing.T) {
 		})
 	}
 }
+
+func TestTerminationMessageStaysOnOneRow(t *testing.T) {
+	p := &corev1.Pod{Status: corev1.PodStatus{ContainerStatuses: []corev1.ContainerStatus{{
+		Name: "c", State: corev1.ContainerState{Terminated: &corev1.ContainerStateTerminated{ExitCode: 1, Message: "a\n\tb\x1b[2J\n"}},
+	}}}}
+	require.Equal(t, `c: exit code 1 a\n\tb\x1b[2J`, status.RowOf(p).Why)
+}

@@ -2,7 +2,9 @@ package workload
 
 import (
 	"cmp"
+	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	appsv1 "k8s.io/api/apps/v1"
@@ -33,6 +35,8 @@ type replicas struct {
 	// progress is how long an update may take until the next of its pods is available, zero for
 	// any time.
 	progress time.Duration
+	// mismatch is why a DaemonSet has no pod on this node.
+	mismatch string
 }
 
 func replicasOf(in *Input) replicas {
@@ -42,6 +46,11 @@ func replicasOf(in *Input) replicas {
 	case *appsv1.ReplicaSet:
 		return replicas{
 			template: newTemplate(o, &o.Spec.Template), replicas: count(o.Spec.Replicas), maxUnavailable: 1,
+			minReady: seconds(o.Spec.MinReadySeconds),
+		}
+	case *corev1.ReplicationController:
+		return replicas{
+			template: newTemplate(o, o.Spec.Template), replicas: count(o.Spec.Replicas), maxUnavailable: 1,
 			minReady: seconds(o.Spec.MinReadySeconds),
 		}
 	case *appsv1.StatefulSet:
@@ -95,11 +104,32 @@ func daemonSet(o *appsv1.DaemonSet, node *corev1.Node) replicas {
 		template: newTemplate(o, &o.Spec.Template), maxUnavailable: 1, minReady: seconds(o.Spec.MinReadySeconds),
 		paused: o.Spec.UpdateStrategy.Type == appsv1.OnDeleteDaemonSetStrategyType,
 	}
-	fits, err := nodeaffinity.GetRequiredNodeAffinity(&corev1.Pod{Spec: o.Spec.Template.Spec}).Match(node)
-	if fits && err == nil {
+	if r.mismatch = nodeMismatch(&o.Spec.Template.Spec, node); r.mismatch == "" {
 		r.replicas = 1
 	}
 	return r
+}
+
+// nodeMismatch returns why a pod does not select the node, or "".
+func nodeMismatch(spec *corev1.PodSpec, node *corev1.Node) string {
+	fits, err := nodeaffinity.GetRequiredNodeAffinity(&corev1.Pod{Spec: *spec}).Match(node)
+	if err != nil {
+		return "cannot evaluate nodeAffinity: " + err.Error()
+	}
+	if fits {
+		return ""
+	}
+	var missing []string
+	for key, want := range spec.NodeSelector {
+		if have, ok := node.Labels[key]; !ok || have != want {
+			missing = append(missing, key+"="+want)
+		}
+	}
+	if len(missing) == 0 {
+		return "the required nodeAffinity does not match the labels of node " + node.Name
+	}
+	slices.Sort(missing)
+	return fmt.Sprintf("nodeSelector requires %s, which node %s does not have", strings.Join(missing, ", "), node.Name)
 }
 
 func count(n *int32) int {

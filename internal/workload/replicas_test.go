@@ -149,6 +149,7 @@ func TestDaemonSet(t *testing.T) {
 	o.Spec.Template.Spec.NodeSelector = map[string]string{"disk": "ssd"}
 	w.workload = o
 	require.Equal(t, lines("   5  agent-0 ends", "   6  agent-0 is gone"), w.play(5))
+	require.Contains(t, workload.Decide(workload.Input{Workload: o, Node: &corev1.Node{}}).Status.Message, "nodeSelector requires disk=ssd")
 	w.node.Labels = map[string]string{"disk": "ssd"}
 	require.Equal(t, "  10  agent-0 starts with a:1", w.play(5))
 }

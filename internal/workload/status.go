@@ -65,7 +65,7 @@ func (r replicas) status(in *Input, places []place, d *Decision) Status {
 	}
 	switch {
 	case s.Replicas == 0:
-		s.Reason = ReasonScaledDown
+		s.Reason, s.Message = ReasonScaledDown, r.mismatch
 		return s
 	case s.Updated == s.Replicas && s.Available == s.Replicas:
 		s.Reason = ReasonAvailable

@@ -71,7 +71,7 @@ func (t template) pod(number int) *corev1.Pod {
 		BlockOwnerDeletion: new(true),
 	}}
 	switch o := t.owner.(type) {
-	case *appsv1.Deployment, *appsv1.ReplicaSet:
+	case *appsv1.Deployment, *appsv1.ReplicaSet, *corev1.ReplicationController:
 		p.Labels[appsv1.DefaultDeploymentUniqueLabelKey] = t.hash
 	case *appsv1.DaemonSet:
 		p.Labels[appsv1.ControllerRevisionHashLabelKey] = t.hash
@@ -145,6 +145,8 @@ func add(to, more map[string]string) map[string]string {
 // VersionOf returns the API version of a workload.
 func VersionOf(o Object) string {
 	switch o.(type) {
+	case *corev1.ReplicationController:
+		return corev1.SchemeGroupVersion.String()
 	case *batchv1.Job, *batchv1.CronJob:
 		return batchv1.SchemeGroupVersion.String()
 	}

@@ -15,7 +15,7 @@ import (
 )
 
 // Object is a workload with its defaults: *appsv1.Deployment, *appsv1.ReplicaSet,
-// *appsv1.StatefulSet, *appsv1.DaemonSet, *batchv1.Job or *batchv1.CronJob.
+// *appsv1.StatefulSet, *appsv1.DaemonSet, *batchv1.Job, *batchv1.CronJob or *corev1.ReplicationController.
 type Object interface {
 	metav1.Object
 	runtime.Object
@@ -23,7 +23,7 @@ type Object interface {
 
 // Kinds are those of workloads.
 func Kinds() []string {
-	return []string{"Deployment", "ReplicaSet", "StatefulSet", "DaemonSet", "Job", "CronJob"}
+	return []string{"Deployment", "ReplicaSet", "StatefulSet", "DaemonSet", "Job", "CronJob", "ReplicationController"}
 }
 
 // Key names a workload.
@@ -67,6 +67,8 @@ func kindOf(o Object) string {
 		return "Deployment"
 	case *appsv1.ReplicaSet:
 		return "ReplicaSet"
+	case *corev1.ReplicationController:
+		return "ReplicationController"
 	case *appsv1.StatefulSet:
 		return "StatefulSet"
 	case *appsv1.DaemonSet:

@@ -1,0 +1,29 @@
+package apis
+
+import "strings"
+
+// hookAnnotation lists the events at which Helm creates an object. `helm template` prints all hooks.
+const hookAnnotation = "helm.sh/hook"
+
+// hookEvents reports whether an object with this value of hookAnnotation is created at an install and at
+// an upgrade.
+func hookEvents(value string) (install, upgrade bool) {
+	if value == "" {
+		return true, true
+	}
+	for event := range strings.SplitSeq(strings.ToLower(value), ",") {
+		switch strings.TrimSpace(event) {
+		case "pre-install", "post-install", "crd-install":
+			install = true
+		case "pre-upgrade", "post-upgrade":
+			upgrade = true
+		}
+	}
+	return install, upgrade
+}
+
+// IsUpgradeHook reports whether annotations mark a Helm hook that runs at upgrades but not at the first install.
+func IsUpgradeHook(annotations map[string]string) bool {
+	install, upgrade := hookEvents(annotations[hookAnnotation])
+	return upgrade && !install
+}

@@ -1,0 +1,81 @@
+package source
+
+import (
+	"slices"
+	"strings"
+
+	appsv1 "k8s.io/api/apps/v1"
+	batchv1 "k8s.io/api/batch/v1"
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/runtime"
+	"k8s.io/apimachinery/pkg/types"
+
+	"nodelet.dev/nodelet/internal/apis"
+)
+
+// skippedControlled explains why an exported pod, ReplicaSet or Job is skipped.
+const skippedControlled = "skipped: the controller is present and creates its own pods"
+
+// exportLeftover returns why an object exported from a cluster must not run here, or "". It reads the
+// status, so it must be called before adopt.
+func exportLeftover(object runtime.Object) string {
+	const finished = "skipped: already finished; remove the status to run it again"
+	switch o := object.(type) {
+	case *batchv1.Job:
+		if slices.ContainsFunc(o.Status.Conditions, endsJob) {
+			return finished
+		}
+	case *corev1.Pod:
+		owner := metav1.GetControllerOfNoCopy(o)
+		if owner != nil && (o.Status.Phase == corev1.PodSucceeded || o.Status.Phase == corev1.PodFailed) {
+			return finished
+		}
+	case *corev1.Service:
+		inDefault := o.Namespace == "" || o.Namespace == corev1.NamespaceDefault
+		if o.Name == "kubernetes" && inDefault && len(o.Spec.Selector) == 0 && o.Spec.ExternalName == "" {
+			return "skipped: it is the address of a cluster's API server"
+		}
+	}
+	return ""
+}
+
+func endsJob(c batchv1.JobCondition) bool {
+	final := []batchv1.JobConditionType{batchv1.JobComplete, batchv1.JobFailed, batchv1.JobSuccessCriteriaMet, batchv1.JobFailureTarget}
+	return c.Status == corev1.ConditionTrue && slices.Contains(final, c.Type)
+}
+
+// controllersOf returns the workloads whose presence makes an object redundant. Operators do not
+// count, because they do not run here.
+func controllersOf(kind string, o metav1.Object) []id {
+	owner := metav1.GetControllerOfNoCopy(o)
+	if owner == nil {
+		return nil
+	}
+	named := func(kind, name string) id {
+		return id{kind: kind, key: types.NamespacedName{Namespace: o.GetNamespace(), Name: name}}
+	}
+	direct := named(owner.Kind, owner.Name)
+	deployment, hashed := strings.CutSuffix(owner.Name, "-"+o.GetLabels()[appsv1.DefaultDeploymentUniqueLabelKey])
+	switch {
+	case kind == apis.KindPod && owner.Kind == "ReplicaSet" && hashed: // `kubectl get deploy,pods` omits the ReplicaSet
+		return []id{direct, named("Deployment", deployment)}
+	case kind == apis.KindPod && apis.WorkloadKind(owner.Kind) != "",
+		kind == "ReplicaSet" && owner.Kind == "Deployment",
+		kind == "Job" && owner.Kind == "CronJob":
+		return []id{direct}
+	}
+	return nil
+}
+
+// controlled reports whether any origin has a controller of an item.
+func (h *lastGoodStore) controlled(it item) bool {
+	return slices.ContainsFunc(it.controllers, func(controller id) bool {
+		for _, o := range h.origins {
+			if _, held := o.items[controller]; held || slices.Contains(o.skipped, controller) {
+				return true
+			}
+		}
+		return false
+	})
+}

@@ -1,0 +1,68 @@
+package source
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"nodelet.dev/nodelet/internal/testenv/controlplane"
+	"nodelet.dev/nodelet/internal/workload"
+)
+
+func TestControlledObjects(t *testing.T) {
+	web := deployment("web, namespace: shop", 2, "i")
+	h := newHeld(FileName, nil)
+	require.Equal(t, "!Skipped", summary(deliver(h, "/m", exported+web)))
+	require.Len(t, deliver(h, "/m", exported+deployment("web", 2, "i")).Pods, 1, "another namespace")
+	require.Equal(t, "!Skipped", summary(deliver(h, "/other", web)))
+
+	job := document("batch/v1", "Job", "j, ownerReferences: [{apiVersion: batch/v1, kind: CronJob, name: absent, uid: u, controller: true}]", jobTemplate)
+	h = newHeld(FileName, nil)
+	require.Empty(t, deliver(h, "/m", job+"status: {conditions: [{type: Failed, status: 'True'}]}").Workloads)
+	orphan := deliver(h, "/m", job).Workloads[0]
+	owner, _ := workload.OwnerOf(workload.Decide(workload.Input{Workload: orphan}).Pods[0])
+	require.Equal(t, workload.KeyOf(orphan), owner, "a Job without its CronJob owns its pods")
+}
+
+// TestRealExport reads what kubectl exports after the real controllers have created their objects.
+func TestRealExport(t *testing.T) {
+	plane := controlplane.ForTest(t, controlplane.Options{Tools: controlplane.FindForTest(t, "../.."), Dir: t.TempDir(), Address: "127.0.0.1"})
+	kubectl := func(stdin, args string) string {
+		var stderr strings.Builder
+		cmd := plane.Kubectl(t.Context(), strings.Fields(args)...)
+		cmd.Stdin, cmd.Stderr = strings.NewReader(stdin), &stderr
+		out, err := cmd.Output()
+		require.NoError(t, err, stderr.String())
+		return string(out)
+	}
+	kubectl(deployment("web", 2, "i")+
+		document("apps/v1", "StatefulSet", "db", selector+template+", volumeClaimTemplates: [{metadata: {name: data}, spec: {"+claimSpec+"}}]")+
+		document("v1", "PersistentVolume", "disk", volumeSpec+"hostPath: {path: /srv}")+
+		document("v1", "ReplicationController", "old", "replicas: 2, "+template)+
+		document("v1", "Service", "web", "selector: {app: a}, ports: [{port: 80}]")+
+		document("batch/v1", "Job", "done", jobTemplate)+document("batch/v1", "Job", "active", jobTemplate)+
+		document("batch/v1", "CronJob", "nightly", "suspend: true, schedule: '@daily', jobTemplate: {spec: {"+jobTemplate+"}}"), "apply -f -")
+	kubectl("", "create job run --from=cronjob/nightly")
+	require.Eventually(t, func() bool { return len(strings.Fields(kubectl("", "get pods -o name"))) == 8 }, 2*time.Minute, 500*time.Millisecond)
+	kubectl("", `patch --subresource=status -p {"status":{"phase":"Succeeded"}} `+kubectl("", "get pods -l job-name=done -o name"))
+	kubectl("", "wait --for=condition=Complete job/done --timeout=2m")
+
+	for _, format := range []string{"yaml", "json --show-managed-fields"} {
+		s := deliver(newHeld(FileName, nil), "/m", kubectl("", "get all,pv,pvc -o "+format))
+		for _, p := range s.Problems {
+			require.True(t, p.Note() && !p.Warning(), p.Message)
+		}
+		require.Empty(t, names(s.Pods))
+		require.Equal(t, []string{"web"}, names(s.Services))
+		require.Equal(t, []string{"disk"}, names(s.Volumes))
+		require.Equal(t, []string{"data-db-0"}, names(s.Claims))
+		require.ElementsMatch(t, []string{"web", "db", "old", "active", "nightly"}, names(s.Workloads))
+		var pods []string
+		for _, o := range s.Workloads {
+			pods = append(pods, names(workload.Decide(workload.Input{Workload: o}).Pods)...)
+		}
+		require.ElementsMatch(t, []string{"web-0", "web-1", "db-0", "old-0", "old-1", "active-0"}, pods)
+	}
+}

@@ -1,0 +1,77 @@
+package source
+
+import (
+	"encoding/json"
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"nodelet.dev/nodelet/internal/apis"
+)
+
+const (
+	selector    = "selector: {matchLabels: {app: a}}, "
+	template    = "template: {metadata: {labels: {app: a}}, spec: {containers: [{name: c, image: IMAGE}]}}"
+	jobTemplate = "template: {spec: {restartPolicy: Never, containers: [{name: c, image: IMAGE}]}}"
+	claimSpec   = "accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}}"
+	volumeSpec  = "accessModes: [ReadWriteOnce], capacity: {storage: 1Gi}, "
+)
+
+// document returns one YAML document. Further metadata may follow the name.
+func document(apiVersion, kind, name, spec string) string {
+	return fmt.Sprintf("---\napiVersion: %s\nkind: %s\nmetadata: {name: %s}\nspec: {%s}\n", apiVersion, kind, name, spec)
+}
+
+func deployment(name string, replicas int, image string) string {
+	return document("apps/v1", "Deployment", name, fmt.Sprintf("replicas: %d, ", replicas)+selector+strings.Replace(template, "IMAGE", image, 1))
+}
+
+func statefulSet(name, more string, claims ...string) string {
+	for i, claim := range claims {
+		claims[i] = "{metadata: {name: " + claim + "}, spec: {storageClassName: nodelet.dev/local, " + claimSpec + "}}"
+	}
+	return document("apps/v1", "StatefulSet", name, more+selector+template+", volumeClaimTemplates: ["+strings.Join(claims, ",")+"]")
+}
+
+func deliver(h *lastGoodStore, origin, text string) Set {
+	h.replace(origin, parse(FileName, origin, []byte(text)))
+	return h.set()
+}
+
+// restarted returns the store of an agent that read the workloads and ConfigMaps of origin /m from its state file.
+func restarted(t *testing.T, s Set) *lastGoodStore {
+	t.Helper()
+	var stored []Object
+	add := func(o Object) {
+		raw, err := json.Marshal(o)
+		require.NoError(t, err)
+		read := apis.New(apis.KindOf(o)).(Object)
+		require.NoError(t, json.Unmarshal(raw, read))
+		stored = append(stored, read)
+	}
+	for _, o := range s.Workloads {
+		add(o)
+	}
+	for _, o := range s.ConfigMaps {
+		add(o)
+	}
+	return newHeld(FileName, map[string][]Object{"/m": stored})
+}
+
+func names[T Object](objects []T) []string {
+	var out []string
+	for _, o := range objects {
+		out = append(out, o.GetName())
+	}
+	return out
+}
+
+func messages(problems []Problem) string {
+	var out []string
+	for _, p := range problems {
+		out = append(out, p.Message)
+	}
+	return strings.Join(out, "\n")
+}

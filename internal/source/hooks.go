@@ -1,0 +1,42 @@
+package source
+
+import (
+	"slices"
+
+	corev1 "k8s.io/api/core/v1"
+	apiequality "k8s.io/apimachinery/pkg/api/equality"
+	"k8s.io/apimachinery/pkg/runtime"
+
+	"nodelet.dev/nodelet/internal/apis"
+)
+
+// skippedUpgradeHook explains when an upgrade-only Helm hook runs.
+const skippedUpgradeHook = "Helm upgrade hook: skipped at first install, applied once a pod template in the manifest changes"
+
+func (it item) isUpgradeHook() bool {
+	o, ok := it.value.(Object)
+	return ok && apis.IsUpgradeHook(o.GetAnnotations())
+}
+
+// dueHooks returns the upgrade-only hooks that are in force. A hook that was delivered once is stored
+// like any object, so the decision survives a restart without extra state.
+func (o *origin) dueHooks(now *parsed) []item {
+	if len(now.upgradeHooks) == 0 {
+		return nil
+	}
+	upgraded := slices.ContainsFunc(now.items, func(it item) bool {
+		old, held := o.items[it.id]
+		return held && !apiequality.Semantic.DeepEqual(podTemplate(old.value), podTemplate(it.value))
+	})
+	return slices.DeleteFunc(slices.Clone(now.upgradeHooks), func(hook item) bool {
+		return !upgraded && !o.items[hook.id].isUpgradeHook()
+	})
+}
+
+// podTemplate returns the template of a workload, the spec of a pod, or nil.
+func podTemplate(object runtime.Object) *corev1.PodTemplateSpec {
+	if p, ok := object.(*corev1.Pod); ok {
+		return &corev1.PodTemplateSpec{Spec: p.Spec}
+	}
+	return apis.TemplateOf(object)
+}

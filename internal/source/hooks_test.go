@@ -1,0 +1,29 @@
+package source
+
+import (
+	"os"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+)
+
+// The expected names are the ConfigMaps that `helm install` and `helm upgrade` create from testdata/chart.
+func TestHelmHooks(t *testing.T) {
+	rendered, err := os.ReadFile("testdata/helm.yaml")
+	require.NoError(t, err)
+	chart := func(image string) string { return deployment("web", 1, image) + string(rendered) }
+	installed := []string{"post-install.post-upgrade", "pre-install"}
+	upgraded := append([]string{"post-upgrade.pre-rollback", "pre-upgrade"}, installed...)
+
+	h := newHeld(FileName, nil)
+	s := deliver(h, "/m", chart("a:1"))
+	require.ElementsMatch(t, installed, names(s.ConfigMaps))
+	require.Equal(t, "!Skipped !Skipped", summary(s))
+	require.Contains(t, messages(s.Problems), "ConfigMap pre-delete")
+
+	h = restarted(t, s)
+	require.ElementsMatch(t, installed, names(deliver(h, "/m", "# comment\n"+chart("a:1")).ConfigMaps))
+	s = deliver(h, "/m", chart("a:2"))
+	require.ElementsMatch(t, upgraded, names(s.ConfigMaps))
+	require.ElementsMatch(t, upgraded, names(deliver(restarted(t, s), "/m", chart("a:2")).ConfigMaps))
+}

@@ -1,0 +1,143 @@
+package source
+
+import (
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+	corev1 "k8s.io/api/core/v1"
+
+	"nodelet.dev/nodelet/internal/apis"
+)
+
+func TestSeverities(t *testing.T) {
+	volume := func(spec string) string { return document("v1", "PersistentVolume", "v", volumeSpec+spec) }
+	pod := func(spec string) string {
+		return document("v1", "Pod", "p", "containers: [{name: c, image: i}], "+spec)
+	}
+	rc := func(name, spec string) string { return document("v1", "ReplicationController", name, spec) }
+	for _, tt := range []struct{ severity, message, text string }{
+		{"", "", volume("hostPath: {path: /d}, storageClassName: nodelet.dev/local")},
+		{"", "", volume("local: {path: /d}, nodeAffinity: {required: {nodeSelectorTerms: [{matchExpressions: [{key: a, operator: Exists}]}]}}")},
+		{"error", "nfs volumes", volume("nfs: {server: s, path: /d}")},
+		{"error", "block volumes", volume("hostPath: {path: /d}, volumeMode: Block")},
+		{"error", "absolute path", volume("hostPath: {path: d}")},
+		{"note", "always retained", volume("hostPath: {path: /d}, persistentVolumeReclaimPolicy: Delete")},
+		{"warning", "mountOptions", volume("local: {path: /d}, mountOptions: [ro], nodeAffinity: {required: {nodeSelectorTerms: [{}]}}")},
+		{"note", "always retained", statefulSet("s", "persistentVolumeClaimRetentionPolicy: {whenScaled: Delete}, ", "data")},
+
+		{"note", "Namespace a", document("v1", "Namespace", "a", "")},
+		{"warning", "not enforced", document("networking.k8s.io/v1", "NetworkPolicy", "a", "")},
+		{"warning", "need a cluster", document("rbac.authorization.k8s.io/v1", "RoleBinding", "system:a", "")},
+		{"warning", "need a cluster", document("apiextensions.k8s.io/v1", "CustomResourceDefinition", "a", "")},
+		{"warning", "Device a", document("example.com/v1", "Device", "a", "")},
+		{"warning", "AllowList a", document("example.com/v1", "AllowList", "a", "")},
+		{"warning", "Service.serving.knative.dev a", document("serving.knative.dev/v1", "Service", "a", "")},
+		{"warning", "externalIPs is ignored and needs a cluster", document("v1", "Service", "a", "ports: [{port: 1}], externalIPs: [192.0.2.1]")},
+		{"warning", "loadBalancerIP", document("v1", "Service", "a", "ports: [{port: 1}], type: LoadBalancer, loadBalancerIP: 192.0.2.1")},
+		{"warning", "no token", pod("serviceAccountName: robot")},
+		{"", "", pod("serviceAccountName: robot, automountServiceAccountToken: false")},
+		{"error", `did you mean "Deployment"`, document("apps/v1", "Deploymnt", "a", "")},
+		{"error", "use apps/v1", document("extensions/v1beta1", "Deployment", "a", "")},
+		{"error", "has no version", document("apps.kruse.io/v1alpha1", "SidecarSet", "a", "")},
+
+		{"", "", rc("a", template)},
+		{"error", "spec.template", rc("a", "")},
+		{"error", "spec.replicas", rc("a", "replicas: -1, "+template)},
+		{"error", "volumeClaimTemplates[0].metadata.name", statefulSet("s", "", "../up")},
+		{"error", "metadata.name", document("v1", "Namespace", "../up", "")},
+		{"error", `a\nb`, document("batch/v1", "Job", `"a\nb"`, jobTemplate)},
+		{"error", "options[0].value", pod(`dnsConfig: {options: [{name: ndots, value: "1\nnameserver 192.0.2.1"}]}`)},
+
+		{"", "", deployment("a", 1000, "i")},
+		{"error", "spec.replicas: Forbidden: the workload would have 1001 pods; the limit is 1000", deployment("a", 1001, "i")},
+		{"error", "32 MiB", deployment("a", 1000, strings.Repeat("i", 40000))},
+		{"error", "1002 claims", statefulSet("s", "replicas: 501, ", "a", "b")},
+		{"error", "the limit", rc("a", "replicas: 2147483647, "+template)},
+		{"error", "spec.parallelism", document("batch/v1", "Job", "a", "parallelism: 1000000, "+jobTemplate)},
+		{"error", "spec.jobTemplate.spec.parallelism", document("batch/v1", "CronJob", "a", "schedule: '@daily', jobTemplate: {spec: {parallelism: 1000000, "+jobTemplate+"}}")},
+	} {
+		t.Run(tt.message, func(t *testing.T) {
+			m, severity := Parse("/m", []byte(tt.text)), ""
+			switch {
+			case len(m.Broken()) > 0:
+				severity = "error"
+			case slices.ContainsFunc(m.Problems, Problem.Warning):
+				severity = "warning"
+			case len(m.Problems) > 0:
+				severity = "note"
+			}
+			require.Equal(t, tt.severity, severity, messages(m.Problems))
+			require.Contains(t, messages(m.Problems), tt.message)
+		})
+	}
+}
+
+func TestExportedVolume(t *testing.T) {
+	text := document("v1", "PersistentVolume", "v, namespace: x", volumeSpec+"hostPath: {path: /d}, claimRef: {namespace: a, name: b, uid: u, resourceVersion: '1'}")
+	s := deliver(newHeld(FileName, nil), "/m", text+"status: {phase: Bound}\n")
+	require.Empty(t, s.Problems)
+	require.Empty(t, s.Volumes[0].Namespace)
+	require.Empty(t, s.Volumes[0].Status)
+	require.Equal(t, &corev1.ObjectReference{Namespace: "a", Name: "b"}, s.Volumes[0].Spec.ClaimRef)
+}
+
+func TestProblemLimitHidesNoWarningOrVolume(t *testing.T) {
+	var b strings.Builder
+	for i := range problemsMax + 5 {
+		b.WriteString("---\n{}\n" + document("v1", "Service", fmt.Sprint("s", i), "ports: [{port: 1}], externalIPs: [192.0.2.1]"))
+	}
+	b.WriteString(document("v1", "PersistentVolume", "v", volumeSpec+"nfs: {server: s, path: /d}") + document("networking.k8s.io/v1", "NetworkPolicy", "a", ""))
+	problems := Parse("/m", []byte(b.String())).Problems
+	require.Contains(t, messages(problems), "and 5 more warnings")
+	require.Contains(t, messages(problems), "NetworkPolicy a: not enforced")
+	require.True(t, slices.ContainsFunc(problems, func(p Problem) bool { return p.Kind == apis.KindPersistentVolume && p.Object.Name == "v" }))
+}
+
+// INV-25.
+func TestAnswerWithoutManifestKeepsLastGood(t *testing.T) {
+	p := &page{}
+	server := httptest.NewServer(p)
+	defer server.Close()
+	f := fetcher{url: server.URL, origin: server.URL, client: server.Client(), held: newHeld(HTTPName, nil)}
+	afterGood := func(body string) (s Set) {
+		for _, text := range []string{manifest("a", "i"), body} {
+			p.set(http.StatusOK, text)
+			s, _ = f.round(t.Context(), true)
+		}
+		return s
+	}
+	const list = "apiVersion: v1\nkind: List\n"
+	for _, body := range []string{
+		`{"kind":"Status","apiVersion":"v1","status":"Failure"}`, `{"kind":"Table","apiVersion":"meta.k8s.io/v1","rows":[]}`,
+		`{"kind":"Error","apiVersion":"example.com/v1"}`, `{"kind":"APIGroupList","apiVersion":"v1","groups":[]}`, "[]", "null",
+		list, list + "items:\n", list + "metadata: {name: l}\n", list + "items: [{apiVersion: v1, kind: Status}]",
+	} {
+		require.Regexp(t, `^a=i !\w+\(kept\)`, summary(afterGood(body)), body)
+	}
+	for _, body := range []string{list + "items: []", list + "items: null", document("v1", "Namespace", "a", "")} {
+		s := afterGood(body)
+		require.Empty(t, s.Pods, body)
+		require.Empty(t, s.Unknown, body)
+	}
+}
+
+func TestFilesThatAreNotManifests(t *testing.T) {
+	dir := t.TempDir()
+	for _, name := range []string{"retired.yaml.off", "x.yaml.disabled", "x.yml.2024", "x.yaml_old", "README.md", "README"} {
+		write(t, filepath.Join(dir, name), manifest("retired", "i"))
+	}
+	write(t, filepath.Join(dir, "notes.txt"), "Call the operator first.\n")
+	write(t, filepath.Join(dir, "a.conf"), manifest("a", "i"))
+	write(t, filepath.Join(dir, "b.yaml.txt"), manifest("b", "i"))
+	write(t, filepath.Join(dir, "c.json.yaml"), manifest("c", "i"))
+	out := start(t, &File{Path: dir})
+	require.Empty(t, until(t, out, "a=i b=i c=i"+strings.Repeat(" !Ignored", 7)).Unknown)
+	write(t, filepath.Join(dir, "a.conf"), "")
+	until(t, out, "a=i b=i c=i !Ignored !Ignored !Empty(kept)"+strings.Repeat(" !Ignored", 5))
+}

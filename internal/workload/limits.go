@@ -1,0 +1,101 @@
+package workload
+
+import (
+	"fmt"
+
+	appsv1 "k8s.io/api/apps/v1"
+	batchv1 "k8s.io/api/batch/v1"
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/util/validation/field"
+)
+
+// The agent holds every desired pod and claim in memory, whether or not the node has room for it.
+const (
+	// PodsMax limits the pods of one workload, and separately its claims.
+	PodsMax = 1000
+	// TotalMax limits the pods of all workloads of a source, and separately their claims.
+	TotalMax = 5000
+	// TotalBytesMax limits the encoded size of those pods and claims.
+	TotalBytesMax = 32 << 20
+)
+
+// Demand is what workloads expand to.
+type Demand struct{ Pods, Claims, Bytes int64 }
+
+// Add returns the sum of two demands.
+func (d Demand) Add(e Demand) Demand {
+	return Demand{d.Pods + e.Pods, d.Claims + e.Claims, d.Bytes + e.Bytes}
+}
+
+// Sub returns the difference of two demands.
+func (d Demand) Sub(e Demand) Demand {
+	return Demand{d.Pods - e.Pods, d.Claims - e.Claims, d.Bytes - e.Bytes}
+}
+
+// CheckTotal returns an error if d is too much for all workloads together.
+func (d Demand) CheckTotal() error { return d.check("all workloads together", TotalMax) }
+
+func (d Demand) check(subject string, limit int64) error {
+	switch {
+	case d.Pods > limit:
+		return fmt.Errorf("%s would have %d pods; the limit is %d", subject, d.Pods, limit)
+	case d.Claims > limit:
+		return fmt.Errorf("%s would have %d claims; the limit is %d", subject, d.Claims, limit)
+	case d.Bytes > TotalBytesMax:
+		return fmt.Errorf("%s would have more than %d MiB of pod and claim specifications", subject, TotalBytesMax>>20)
+	}
+	return nil
+}
+
+// CheckLimit returns an error if a workload is too large by itself, else nil.
+func CheckLimit(o Object) *field.Error {
+	err := DemandOf(o).check("the workload", PodsMax)
+	if err == nil {
+		return nil
+	}
+	path := field.NewPath("spec", "replicas")
+	switch o.(type) {
+	case *batchv1.Job:
+		path = field.NewPath("spec", "parallelism")
+	case *batchv1.CronJob:
+		path = field.NewPath("spec", "jobTemplate", "spec", "parallelism")
+	}
+	return field.Forbidden(path, err.Error())
+}
+
+// DemandOf returns the demand of a workload, and zero for nil or another kind. A CronJob counts as one run.
+func DemandOf(o Object) Demand {
+	switch o := o.(type) {
+	case *appsv1.Deployment:
+		return podDemand(count(o.Spec.Replicas), &o.Spec.Template)
+	case *appsv1.ReplicaSet:
+		return podDemand(count(o.Spec.Replicas), &o.Spec.Template)
+	case *corev1.ReplicationController:
+		return podDemand(count(o.Spec.Replicas), o.Spec.Template)
+	case *appsv1.DaemonSet:
+		return podDemand(1, &o.Spec.Template)
+	case *appsv1.StatefulSet:
+		d := podDemand(count(o.Spec.Replicas), &o.Spec.Template)
+		for i := range o.Spec.VolumeClaimTemplates {
+			d = d.Add(Demand{Claims: d.Pods, Bytes: d.Pods * int64(o.Spec.VolumeClaimTemplates[i].Size())})
+		}
+		return d
+	case *batchv1.Job:
+		return jobDemand(&o.Spec)
+	case *batchv1.CronJob:
+		return jobDemand(&o.Spec.JobTemplate.Spec)
+	}
+	return Demand{}
+}
+
+func jobDemand(spec *batchv1.JobSpec) Demand {
+	pods := count(spec.Parallelism)
+	if spec.Completions != nil {
+		pods = min(pods, count(spec.Completions))
+	}
+	return podDemand(pods, &spec.Template)
+}
+
+func podDemand(pods int, t *corev1.PodTemplateSpec) Demand {
+	return Demand{Pods: int64(pods), Bytes: int64(pods) * int64(t.Size())}
+}
