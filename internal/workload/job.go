@@ -175,7 +175,7 @@ func (j *job) keep(list []Member) {
 
 // work keeps as many pods at work as there is work for.
 func (j *job) work() {
-	wanted := int(*j.o.Spec.Parallelism)
+	wanted := min(int(*j.o.Spec.Parallelism), PodsMax) // a stored run of a CronJob may predate the limit
 	switch done := len(j.succeeded); {
 	case j.o.Spec.Completions != nil:
 		wanted = min(wanted, int(*j.o.Spec.Completions)-len(j.done()))
