@@ -51,7 +51,7 @@ func recordSwap(log *events.Log, swapBytes int64, kept bool) {
 // recordProblem records what a source could not accept, on the object that it is about.
 func recordProblem(log *events.Log, p source.Problem) {
 	kind, reason := corev1.EventTypeWarning, "FailedValidation" // upstream's word for whatever is wrong with an object
-	if p.Note() {
+	if p.Note() && !p.Warning() {
 		kind = corev1.EventTypeNormal
 	}
 	if p.Note() || p.Reason == source.ReasonDuplicate { // nothing is wrong with the object itself
