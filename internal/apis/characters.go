@@ -45,6 +45,8 @@ func suspectCharacter(line string) string {
 		return "found a Markdown code fence " + line[:3] + "; remove the line"
 	case strings.Contains(indentation, "\t"):
 		return "found a tab in the indentation; use spaces"
+	case strings.HasPrefix(line[len(indentation):], "//"):
+		return "found a // comment, which JSON and YAML do not have; remove the line"
 	case !utf8.ValidString(line):
 		return "found a byte that is not UTF-8; save the file as UTF-8"
 	}

@@ -59,6 +59,8 @@ func TestErrorsNameTheCharacter(t *testing.T) {
 		{strings.ReplaceAll(good, " ", "\u00a0"), "line 1: found a no-break space"},
 		{edit("spec", "\u200bspec"), "line 4: found the invisible character U+200B"},
 		{edit("busybox", "busybox # f\xfcr"), "line 7: found a byte that is not UTF-8"},
+		{edit("Pod", "Ｐｏｄ"), `line 2: kind: v1 has no kind "\uff30`},
+		{"// note\n" + good, "line 1: found a // comment"},
 		{"```yaml\n" + good + "```\n", "line 1: found a Markdown code fence"},
 		{good + "---\n" + good + "```\n", "line 16: found a Markdown code fence"},
 	} {

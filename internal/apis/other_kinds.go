@@ -40,8 +40,8 @@ func checkOtherKind(h header) (field, reason, detail string) {
 		return "kind", "Kind", "a Status is an API server's response, not a manifest"
 	case reason == "" && near != "" && mayMean(h.apiVersion, near):
 		return "kind", "Kind", fmt.Sprintf("%s is not a kind that this node takes; did you mean %q?", h.kind, near)
-	case reason == "" && (group == "apps" || group == "batch"):
-		return "kind", "Kind", fmt.Sprintf("%s has no kind %s", h.apiVersion, h.kind)
+	case reason == "" && !mayExist(group, h.kind):
+		return "kind", "Kind", fmt.Sprintf("%s has no kind %+q", h.apiVersion, h.kind)
 	case h.apiVersion == "":
 		return "apiVersion", "Kind", "must be set"
 	case h.kind == "Kustomization" && group == "kustomize.config.k8s.io":
@@ -51,6 +51,11 @@ func checkOtherKind(h header) (field, reason, detail string) {
 		return path, "Invalid", problems[0]
 	}
 	return "", cmp.Or(reason, ReasonNeedsCluster), cmp.Or(detail, "ignored: custom resources and other API objects need a cluster")
+}
+
+// mayExist reports whether a cluster could serve a kind that nodelet does not know.
+func mayExist(group, kind string) bool {
+	return group != "apps" && group != "batch" && len(validation.IsDNS1035Label(strings.ToLower(kind))) == 0
 }
 
 // checkNames applies the rules for names that all kinds share.
