@@ -1,6 +1,7 @@
 package pleg
 
 import (
+	"slices"
 	"sync"
 	"time"
 
@@ -14,7 +15,12 @@ import (
 type Change struct {
 	UID      types.UID
 	Observed pod.Observation
+	// Events are the state transitions since the last Take, up to the newest 1024.
+	Events []Event
 }
+
+// maxEvents limits Change.Events while the consumer takes nothing.
+const maxEvents = 1024
 
 // Changes is a set of changed pods, the newest change of each. Putting never
 // blocks and loses nothing but what is out of date.
@@ -73,6 +79,8 @@ func (c *Changes) putListed(l Listed) {
 
 func (c *Changes) put(change Change) {
 	c.mu.Lock()
+	events := slices.Concat(c.set[change.UID].Events, change.Events)
+	change.Events = events[max(0, len(events)-maxEvents):]
 	c.set[change.UID] = change
 	c.mu.Unlock()
 	c.signal()

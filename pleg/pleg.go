@@ -381,7 +381,7 @@ func (p *PLEG) inspected(r result) {
 		delete(p.pending, r.uid)
 	}
 	if differ(p.last[r.uid], r.observed) {
-		p.changes.put(Change{UID: r.uid, Observed: r.observed})
+		p.changes.put(Change{UID: r.uid, Observed: r.observed, Events: DiffPod(r.uid, p.last[r.uid], r.observed)})
 	}
 	p.own(r.uid, r.observed)
 	if len(r.observed.Sandboxes)+len(r.observed.Containers) == 0 {

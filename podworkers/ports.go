@@ -169,6 +169,11 @@ type Deps struct {
 	// Acting, if set, is told of each action before it runs, and what it returns is called
 	// after it. It may hold an action up for a moment. Both are called from all workers.
 	Acting func(p *corev1.Pod, a plan.Action) (done func())
+
+	// Deprecated: Use Settings.HostIPs.
+	HostIPs []string
+	// Deprecated: Use Settings.RuntimeName.
+	RuntimeName string
 }
 
 // Wave is a wave that begins, or one action beside the waves.
@@ -177,4 +182,6 @@ type Wave struct {
 	Phase      pod.Phase
 	Actions    []plan.Action
 	Background bool
+	// Deprecated: Use Background.
+	Beside bool
 }

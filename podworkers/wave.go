@@ -55,7 +55,7 @@ func (w *worker) startAction(ctx context.Context, e podsync.StartAction) {
 		go func() { w.results <- podsync.News{Action: r.pull(ctx, e.Action)} }()
 		return
 	}
-	ctx, end := w.begin(ctx, Wave{Pod: r.pod, Phase: r.record.Phase, Actions: []plan.Action{e.Action}, Background: true})
+	ctx, end := w.begin(ctx, Wave{Pod: r.pod, Phase: r.record.Phase, Actions: []plan.Action{e.Action}, Background: true, Beside: true})
 	go func() {
 		err := r.one(ctx, e.Action)
 		end([]plan.Result{{Action: e.Action, Err: err}})
@@ -227,7 +227,7 @@ func (r run) killing(a plan.Action) {
 
 // hook runs a lifecycle hook.
 func (r run) hook(ctx context.Context, a plan.Action) error {
-	req := HookRequest{Pod: r.pod, ContainerID: a.ID, Address: plan.Address(r.pod, &r.record, r.deps.HostIPs)}
+	req := HookRequest{Pod: r.pod, ContainerID: a.ID, Address: plan.Address(r.pod, &r.record, r.deps.Settings.HostIPs)}
 	req.Container, _ = pod.Find(&r.pod.Spec, a.Container)
 	if req.Container == nil {
 		req.Container = &corev1.Container{Name: a.Container}

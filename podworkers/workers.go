@@ -26,21 +26,24 @@ type Workers struct {
 // New returns an empty set. Its workers end when ctx does, at the latest.
 func New(ctx context.Context, deps *Deps) *Workers {
 	deps.Plan = plan.Compute
+	deps.mergeDeprecated()
 	ctx, cancel := context.WithCancel(ctx)
 	return &Workers{deps: deps, ctx: ctx, cancel: cancel, leaving: make(chan struct{}), boxes: map[types.UID]*Mailbox{}}
 }
 
-// Start starts the worker of a pod with what is remembered of it and what was seen of it,
-// which is zero when nobody has looked. specHash is written on each sandbox (see
+// Start starts the worker of a pod with its record and an optional observation,
+// which is ignored if it is zero. specHash is written on each sandbox (see
 // pod.SpecHash). There must be no worker for the UID yet.
-func (w *Workers) Start(p *corev1.Pod, specHash string, rec pod.Record, seen pod.Observation) *Mailbox {
+func (w *Workers) Start(p *corev1.Pod, specHash string, rec pod.Record, seen ...pod.Observation) *Mailbox {
 	if _, exists := w.boxes[p.UID]; exists {
 		panic("a second worker for one UID")
 	}
 	box := newMailbox()
 	w.boxes[p.UID] = box
-	if !seen.TakenAt.IsZero() {
-		box.PutObservation(seen)
+	for _, o := range seen {
+		if !o.TakenAt.IsZero() {
+			box.PutObservation(o)
+		}
 	}
 	one := &worker{
 		deps: w.deps, box: box, specHash: specHash, sync: podsync.New(&w.deps.Settings, p, rec),

@@ -1,6 +1,7 @@
 package runtime
 
 import (
+	"cmp"
 	"context"
 	"net"
 	goruntime "runtime"
@@ -83,6 +84,60 @@ type Options struct {
 	// Pulled, if set, is told of every pull that succeeded: how long it took
 	// without its wait for a turn, and the size of the image.
 	Pulled func(took time.Duration, sizeBytes int64)
+
+	// Deprecated: Use Node.Name.
+	NodeName string
+	// Deprecated: Use Node.HostIPs.
+	HostIPs []string
+	// Deprecated: Use Node.PodLogsDir.
+	PodLogsDir string
+	// Deprecated: Use Node.ClusterDNS.
+	ClusterDNS []string
+	// Deprecated: Use Node.ClusterDomain.
+	ClusterDomain string
+	// Deprecated: Use Node.Allocatable.
+	Allocatable corev1.ResourceList
+	// Deprecated: Use Node.MemoryCapacityBytes.
+	MemoryCapacityBytes int64
+	// Deprecated: Use Node.MinOOMScoreAdj.
+	MinOOMScoreAdj int64
+	// Deprecated: Use Node.CPU.
+	CPU convert.CPUPolicy
+	// Deprecated: Use Node.Memory.
+	Memory convert.MemoryPolicy
+	// Deprecated: Use Node.HugepageSizes.
+	HugepageSizes []string
+	// Deprecated: Use Node.SeccompDir.
+	SeccompDir string
+	// Deprecated: Use Node.SeccompDefault.
+	SeccompDefault bool
+}
+
+// node returns Node, with its unset fields taken from the deprecated ones.
+func (o Options) node() convert.Node {
+	n := o.Node
+	n.Name = cmp.Or(n.Name, o.NodeName)
+	n.PodLogsDir = cmp.Or(n.PodLogsDir, o.PodLogsDir)
+	n.ClusterDomain = cmp.Or(n.ClusterDomain, o.ClusterDomain)
+	n.MemoryCapacityBytes = cmp.Or(n.MemoryCapacityBytes, o.MemoryCapacityBytes)
+	n.MinOOMScoreAdj = cmp.Or(n.MinOOMScoreAdj, o.MinOOMScoreAdj)
+	n.CPU = cmp.Or(n.CPU, o.CPU)
+	n.Memory = cmp.Or(n.Memory, o.Memory)
+	n.SeccompDir = cmp.Or(n.SeccompDir, o.SeccompDir)
+	n.SeccompDefault = cmp.Or(n.SeccompDefault, o.SeccompDefault)
+	if n.HostIPs == nil {
+		n.HostIPs = o.HostIPs
+	}
+	if n.ClusterDNS == nil {
+		n.ClusterDNS = o.ClusterDNS
+	}
+	if n.Allocatable == nil {
+		n.Allocatable = o.Allocatable
+	}
+	if n.HugepageSizes == nil {
+		n.HugepageSizes = o.HugepageSizes
+	}
+	return n
 }
 
 // noObjects has none.
@@ -100,6 +155,7 @@ const DefaultContainerLogLinksDir = "/var/log/containers"
 
 func (o Options) withDefaults() Options {
 	o = o.withPorts()
+	o.Node = o.node()
 	if o.Dialer == nil {
 		o.RuntimeEndpoint = endpointURL(o.RuntimeEndpoint)
 		o.ImageEndpoint = endpointURL(o.ImageEndpoint)

@@ -1,6 +1,7 @@
 package convert
 
 import (
+	"cmp"
 	"net/netip"
 	"slices"
 	"strconv"
@@ -38,9 +39,10 @@ func Identity(labels, annotations map[string]string) pod.Identity {
 	}
 }
 
-// Sandbox reads a listed sandbox on a machine in the given boot. Its addresses and host
-// network are not in a listing; see SandboxDetails.
-func Sandbox(s *runtimeapi.PodSandbox, bootID string) pod.Sandbox {
+// Sandbox reads a listed sandbox. The optional argument is the machine's boot ID; without it
+// EarlierBoot is false. Addresses and host network are not in a listing; see SandboxDetails.
+func Sandbox(s *runtimeapi.PodSandbox, boot ...string) pod.Sandbox {
+	bootID := cmp.Or(boot...)
 	made := s.GetAnnotations()[AnnotationBootID]
 	return pod.Sandbox{
 		EarlierBoot: made != "" && bootID != "" && made != bootID,

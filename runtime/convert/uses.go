@@ -59,6 +59,13 @@ func (k UsesKey) Uses(p *corev1.Pod, c *corev1.Container, objects Objects, like 
 	return k.version() + hex.EncodeToString(k.sum(text)[:8])
 }
 
+// Uses returns the unkeyed sum of what a container uses of ConfigMaps and Secrets.
+//
+// Deprecated: Use [UsesKey.Uses]. A short Secret can be guessed from an unkeyed sum.
+func Uses(p *corev1.Pod, c *corev1.Container, objects Objects) string {
+	return UsesKey(nil).Uses(p, c, objects, plainUses)
+}
+
 // user collects what a container uses.
 type user struct {
 	pod     *corev1.Pod

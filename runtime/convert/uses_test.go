@@ -1,6 +1,8 @@
 package convert
 
 import (
+	"crypto/sha256"
+	"encoding/hex"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -95,4 +97,10 @@ func TestUsesKey(t *testing.T) {
 	require.False(t, pod.SameHash(now, uses("k", "4321", now)))
 	require.NotContains(t, now, made[len("v1-"):])
 	require.True(t, pod.SameHash(now, uses("another", "1234", now)), "a state file that is lost costs no container")
+}
+
+func TestDeprecatedUsesReturnsTheUnkeyedSum(t *testing.T) {
+	c := &corev1.Container{EnvFrom: []corev1.EnvFromSource{{ConfigMapRef: &corev1.ConfigMapEnvSource{Optional: new(true)}}}}
+	sum := sha256.Sum256([]byte(`{"` + kindConfigMap + `/":null}`))
+	require.Equal(t, "v1-"+hex.EncodeToString(sum[:8]), Uses(&corev1.Pod{}, c, heldObjects{}))
 }

@@ -156,9 +156,8 @@ func (s *Server) open(e *endpoint) error {
 	// A client that was killed while it connected may leave a connection that
 	// somebody else holds open; Stop waits for its greeting.
 	server := grpc.NewServer(grpc.MaxRecvMsgSize(messageSize), grpc.MaxSendMsgSize(messageSize),
-		grpc.ConnectionTimeout(greetingTimeout), grpc.UnaryInterceptor(s.serve))
-	runtimeapi.RegisterRuntimeServiceServer(server, s)
-	runtimeapi.RegisterImageServiceServer(server, s)
+		grpc.ConnectionTimeout(greetingTimeout))
+	s.Register(server)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.shut {
