@@ -11,6 +11,7 @@ VERSION    ?= $(shell git describe --tags --always --dirty 2>/dev/null || echo u
 
 # Pinned tools. They are built from modules and never enter go.mod.
 GOLANGCI_VERSION   := v2.15.0
+APIDIFF_VERSION    := v0.0.0-20261211212107-2c960c75c82f
 DEADCODE_VERSION   := v0.52.0
 GOTESTSUM_VERSION  := v1.13.0
 NFPM_VERSION       := v2.47.0
@@ -117,7 +118,7 @@ test-packages: packages ## build the packages once more, compare them, and look 
 
 ## Checks
 
-check: lint arch deadcode lean ## format, vet, lint, import table, dead code and size
+check: lint arch compat deadcode lean ## format, vet, lint, import table, compatibility, dead code and size
 
 fmt: $(TOOLS)/golangci-lint ## format the code
 	$(TOOLS)/golangci-lint fmt ./...
@@ -130,6 +131,16 @@ lint: $(TOOLS)/golangci-lint vet ## check format and lint rules
 
 arch: ## hold the imports against the table in internal/README.md
 	go test -count=1 -run 'TestImportTable' ./internal/arch
+
+compat: $(TOOLS)/apidiff ## check that the Go API, commands, flags, configuration, routes and metrics only grow
+	internal/arch/apidiff.sh $(TOOLS)/apidiff
+	go test -count=1 ./cmd/nodelet -run '^TestSurface$$'
+
+surface: ## add new commands, flags, configuration fields, routes and metrics to the checked-in list
+	go test -count=1 ./cmd/nodelet -run '^TestSurface$$' -rewrite
+
+api-baseline: $(TOOLS)/apidiff ## record the Go API of this release for make compat
+	internal/arch/apidiff.sh $(TOOLS)/apidiff $(VERSION)
 
 deadcode: $(TOOLS)/deadcode ## find code that nothing reaches
 	@found="$$($(TOOLS)/deadcode -test ./...)"; if [ -n "$$found" ]; then echo "$$found"; exit 1; fi
@@ -197,7 +208,7 @@ test-vm: packages ## play the life of an installation on a Debian machine, see t
 	testdata/vm/run.sh $(BIN)/packages
 
 sim: ## run the simulator, with and without SidecarSets: N seeds starting at SEED
-	go test -count=1 -timeout 60m ./internal/sim -run '^Test(Simulator|Injections|Rollouts|Workloads)$$' -sim.n=$(N) -sim.seed=$(SEED)
+	go test -count=1 -timeout 60m ./internal/sim -run '^Test(Simulator|Injections|Rollouts|Workloads|Claims)$$' -sim.n=$(N) -sim.seed=$(SEED)
 
 kill: deps containerd ## kill the agent at any time, N runs on each containerd
 	go test -count=1 -timeout 80m ./cmd/nodelet -run '^TestRealKillAtAnyTime$$' -kill.n=$(N)
@@ -249,6 +260,9 @@ $(TOOLS)/openkruise/manager:
 $(TOOLS)/golangci-lint:
 	GOBIN=$(TOOLS) go install github.com/golangci/golangci-lint/v2/cmd/golangci-lint@$(GOLANGCI_VERSION)
 
+$(TOOLS)/apidiff:
+	GOBIN=$(TOOLS) go install golang.org/x/exp/cmd/apidiff@$(APIDIFF_VERSION)
+
 $(TOOLS)/deadcode:
 	GOBIN=$(TOOLS) go install golang.org/x/tools/cmd/deadcode@$(DEADCODE_VERSION)
 
@@ -261,4 +275,4 @@ $(TOOLS)/nfpm:
 help: ## list the targets
 	@awk 'BEGIN {FS = ":.*## "} /^## / {sub(/^## /, ""); printf "\n%s\n", $$0} /^[a-z-]+:.*## / {printf "  %-13s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
 
-.PHONY: demo demo-down demo-hot test build docs tree install uninstall packages test-packages check fmt vet lint arch deadcode lean test-unit test-race test-real test-cluster test-openkruise test-vm sim kill bench fuzz golden deps tools containerd controlplane help
+.PHONY: demo demo-down demo-hot test build docs tree install uninstall packages test-packages check fmt vet lint arch compat surface api-baseline deadcode lean test-unit test-race test-real test-cluster test-openkruise test-vm sim kill bench fuzz golden deps tools containerd controlplane help
