@@ -80,7 +80,7 @@ func completeContainer(cmd *cobra.Command, args []string, _ string) ([]string, c
 	if len(args) == 0 {
 		return nil, cobra.ShellCompDirectiveNoFileComp
 	}
-	key, err := parsePodName(args[0], cmd.Flags().Lookup("namespace").Value.String())
+	key, err := resolvePodName(cmd, args[0], cmd.Flags().Lookup("namespace").Value.String())
 	if err != nil {
 		return nil, cobra.ShellCompDirectiveNoFileComp
 	}

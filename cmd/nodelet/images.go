@@ -114,6 +114,9 @@ For each image its name, digest and size are printed.`,
 	}
 	out := addOutput(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		if len(args) > 1 && strings.Contains(filepath.Base(options.Name), ":") {
+			printWarnings(cmd, []string{"--name with a tag names one image; of several unnamed images, only the last is kept"})
+		}
 		return forEach(cmd, out, args, importedLine, func(ctx context.Context, c *images.Client, path string) ([]images.Imported, error) {
 			return importFile(ctx, cmd.InOrStdin(), c, path, options)
 		})

@@ -9,6 +9,7 @@ import (
 	"os"
 	"os/signal"
 	"syscall"
+	"time"
 
 	"nodelet.dev/nodelet/internal/logs"
 )
@@ -18,13 +19,15 @@ const (
 	exitFailure     = 1
 	exitUsage       = 2
 	exitUnavailable = 69 // a one-shot command found no agent
-	exitTemporary   = 75 // another instance holds the root directory
+	exitTemporary   = 75 // another process holds the root directory or the manifest directory
 	exitConfig      = 78 // the configuration does not allow to start
+
+	exitInterrupted = 130 // as shells report an interrupt
 )
 
 func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGINT, syscall.SIGTERM)
-	err := root().ExecuteContext(ctx)
+	err := execute(ctx, os.Args[1:])
 	stop()
 	if err == nil {
 		return
@@ -35,6 +38,39 @@ func main() {
 		code = e.code
 	}
 	os.Exit(code)
+}
+
+// interruptGrace is how long a command may take to return after SIGINT or SIGTERM.
+const interruptGrace = time.Second
+
+var errInterrupted = errors.New("interrupted")
+
+// execute runs a command line. It abandons a command that is still blocked after an interrupt, as one is that reads or
+// writes a pipe, so the caller must exit.
+func execute(ctx context.Context, args []string) error {
+	top := root()
+	top.SetArgs(args)
+	if cmd, rest, err := top.Find(args); err == nil {
+		if err := checkRepeatedFlags(cmd, rest); err != nil {
+			return err
+		}
+		if cmd.Name() == "run" || cmd.Name() == "setup" { // these must finish their cleanup
+			return top.ExecuteContext(ctx)
+		}
+	}
+	done := make(chan error, 1)
+	go func() { done <- top.ExecuteContext(ctx) }()
+	select {
+	case err := <-done:
+		return err
+	case <-ctx.Done():
+	}
+	select {
+	case err := <-done:
+		return err
+	case <-time.After(interruptGrace):
+		return &exitError{exitInterrupted, errInterrupted}
+	}
 }
 
 // exitError is an error that decides how the program exits.

@@ -13,6 +13,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/util/duration"
 
+	"nodelet.dev/nodelet/internal/printable"
 	"nodelet.dev/nodelet/internal/server"
 	"nodelet.dev/nodelet/internal/status"
 	"nodelet.dev/nodelet/internal/workload"
@@ -43,7 +44,7 @@ func statusCommand() *cobra.Command {
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		c := agentOf(cmd)
 		if len(args) == 1 {
-			if key, is := parseWorkload(args[0], namespace); is {
+			if key, is := resolveWorkload(cmd, args[0], namespace); is {
 				return showWorkload(cmd, c, out, key)
 			}
 		}
@@ -101,7 +102,10 @@ func printStatus(w io.Writer, st server.Status, pods []corev1.Pod, now time.Time
 			fmt.Fprintf(w, "source   %s %s: has not delivered yet\n", s.Name, s.Origin)
 		}
 		for _, p := range s.Problems {
-			fmt.Fprintf(w, "         ! %s\n", p)
+			fmt.Fprintf(w, "         ! %s\n", printable.Line(p))
+		}
+		for _, warning := range s.Warnings {
+			fmt.Fprintf(w, "warning  %s\n", printable.Line(warning))
 		}
 	}
 	fmt.Fprintln(w)

@@ -15,6 +15,7 @@ import (
 	"k8s.io/apimachinery/pkg/util/duration"
 
 	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/printable"
 	"nodelet.dev/nodelet/internal/status"
 )
 
@@ -23,7 +24,7 @@ func showPod(cmd *cobra.Command, c *client, out *output, args []string, namespac
 	if len(args) == 0 {
 		return &exitError{exitUsage, errors.New("cannot show a pod: --namespace needs its name, too")}
 	}
-	key, err := parsePodName(args[0], namespace)
+	key, err := resolvePodName(cmd, args[0], namespace)
 	if err != nil {
 		return &exitError{exitUsage, fmt.Errorf("cannot show a pod: %w", err)}
 	}
@@ -69,7 +70,7 @@ func printPod(w io.Writer, p *corev1.Pod, now time.Time) error {
 	fmt.Fprintln(table, "CONDITION\tSTATUS\tSINCE\tREASON\tMESSAGE")
 	for i := range p.Status.Conditions {
 		c := &p.Status.Conditions[i]
-		fmt.Fprintf(table, "%s\t%s\t%s\t%s\t%s\n", c.Type, c.Status, age(c.LastTransitionTime.Time, now), c.Reason, c.Message)
+		fmt.Fprintf(table, "%s\t%s\t%s\t%s\t%s\n", c.Type, c.Status, age(c.LastTransitionTime.Time, now), c.Reason, printable.Line(c.Message))
 	}
 	return table.Flush()
 }
@@ -84,7 +85,7 @@ func printContainers(w io.Writer, p *corev1.Pod, now time.Time) error {
 	fmt.Fprintln(table)
 	for _, s := range slices.Concat(p.Status.InitContainerStatuses, p.Status.ContainerStatuses, p.Status.EphemeralContainerStatuses) {
 		state, since := stateOf(&s)
-		fmt.Fprintf(table, "%s\t%s\t%t\t%d\t%s\t%s", s.Name, state, s.Ready, s.RestartCount, age(since, now), s.Image)
+		fmt.Fprintf(table, "%s\t%s\t%t\t%d\t%s\t%s", s.Name, state, s.Ready, s.RestartCount, age(since, now), printable.Line(s.Image))
 		if len(good) > 0 {
 			fmt.Fprintf(table, "\t%s", good[s.Name])
 		}

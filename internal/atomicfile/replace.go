@@ -13,8 +13,35 @@ import (
 // Replace writes a file as a whole or not at all, and makes its directory. A file that is there keeps its
 // mode and owner; mode is that of a new one.
 func Replace(path string, data []byte, mode fs.FileMode) error {
-	if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
+	staged, err := Stage(path, data, mode)
+	if err != nil {
 		return err
+	}
+	if err := os.Rename(staged, path); err != nil {
+		return errors.Join(err, os.Remove(staged))
+	}
+	return SyncDir(filepath.Dir(path))
+}
+
+// SyncDir makes the renames and removals in a directory durable.
+func SyncDir(path string) error {
+	dir, err := os.Open(path)
+	if err != nil {
+		return err
+	}
+	if err = dir.Sync(); errors.Is(err, syscall.EINVAL) { // some shared file systems cannot sync a directory
+		err = nil
+	}
+	return errors.Join(err, dir.Close())
+}
+
+// StagedPattern matches the names of the files that Stage creates.
+const StagedPattern = ".*.new-[0-9]*"
+
+// Stage is the first half of Replace. It returns a hidden file that the caller renames to path or removes.
+func Stage(path string, data []byte, mode fs.FileMode) (string, error) {
+	if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
+		return "", err
 	}
 	uid, gid := 0, 0
 	if info, err := os.Stat(path); err == nil {
@@ -25,7 +52,7 @@ func Replace(path string, data []byte, mode fs.FileMode) error {
 	// The name says nothing to a program that reads all files of a directory.
 	f, err := os.CreateTemp(filepath.Dir(path), "."+filepath.Base(path)+".new-*")
 	if err != nil {
-		return err
+		return "", err
 	}
 	_, err = f.Write(data)
 	err = errors.Join(err, f.Chmod(mode))
@@ -33,11 +60,8 @@ func Replace(path string, data []byte, mode fs.FileMode) error {
 		err = errors.Join(err, f.Chown(uid, gid))
 	}
 	err = errors.Join(err, f.Sync(), f.Close())
-	if err == nil {
-		err = os.Rename(f.Name(), path)
-	}
 	if err != nil {
-		return errors.Join(err, os.Remove(f.Name()))
+		return "", errors.Join(err, os.Remove(f.Name()))
 	}
-	return nil
+	return f.Name(), nil
 }

@@ -11,7 +11,6 @@ import (
 	"k8s.io/apimachinery/pkg/api/resource"
 
 	"nodelet.dev/nodelet/internal/activity"
-	"nodelet.dev/nodelet/internal/apis"
 	"nodelet.dev/nodelet/internal/cgroups"
 	"nodelet.dev/nodelet/internal/config"
 	"nodelet.dev/nodelet/internal/eviction"
@@ -158,7 +157,9 @@ func (v *View) sourceStates() []server.SourceState {
 		pods, delivered := known.Delivered[s.Name]
 		state := server.SourceState{Name: s.Name, Origin: s.Origin, Delivered: delivered, Pods: pods}
 		for _, p := range s.Problems() {
-			if !p.Note() || p.Reason == apis.ReasonNotRun { // whose author waits for pods
+			if p.Warning() {
+				state.Warnings = append(state.Warnings, p.Message)
+			} else if !p.Note() {
 				state.Problems = append(state.Problems, p.Message)
 			}
 		}

@@ -142,6 +142,8 @@ type SourceState struct {
 	Delivered bool     `json:"delivered"`
 	Pods      int      `json:"pods"`
 	Problems  []string `json:"problems,omitempty"`
+	// Warnings name what is ignored although it would have changed behaviour.
+	Warnings []string `json:"warnings,omitempty"`
 }
 
 // WorkloadState is how far a workload is, such as a Deployment.

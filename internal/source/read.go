@@ -10,6 +10,8 @@ const BytesMax = bytesMax
 
 // Manifest is what a file holds, as the agent takes it.
 type Manifest struct {
+	// Data is the content of the file, nil if it is unreadable.
+	Data []byte
 	// Objects have the marks of their source.
 	Objects []Object
 	// Problems are what is wrong with it, and notes.
@@ -24,7 +26,7 @@ func (m *Manifest) Broken() []Problem {
 // Parse reads a manifest as the agent does.
 func Parse(origin string, data []byte) Manifest {
 	in := parse(FileName, origin, data)
-	out := Manifest{Problems: in.problems}
+	out := Manifest{Data: data, Problems: in.problems}
 	for _, it := range in.items {
 		if o, ok := it.value.(Object); ok {
 			out.Objects = append(out.Objects, o)

@@ -1,0 +1,128 @@
+package main
+
+import (
+	"encoding/json"
+	"fmt"
+	"regexp"
+	"strings"
+	"syscall"
+	"testing"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+	corev1 "k8s.io/api/core/v1"
+
+	"nodelet.dev/nodelet/internal/testenv/controlplane"
+)
+
+// TestRealApplyMatchesKubectl gives kubectl and nodelet the same command lines, and compares exit codes, output and the
+// resulting ConfigMaps.
+func TestRealApplyMatchesKubectl(t *testing.T) {
+	tools := controlplane.FindForTest(t, "../..")
+	if !inOwnNetwork(t) {
+		return
+	}
+	plane := controlplane.ForTest(t, controlplane.Options{Tools: tools, Dir: t.TempDir(), Address: "192.0.2.1"})
+	dir := dirWithFiles(t, map[string]string{
+		"a.yaml": configMapText("a", "1"), "b.yaml": configMapText("b", "1"), "both.yaml": configMapText("a", "2") + configMapText("b", "1"),
+		"dir/app.yml": configMapText("top", "1"), "dir/sub/app.yml": configMapText("sub", "1"), "dir/empty.yaml": "", "dir/notes.txt": "x",
+		"dir/list.json": `{"apiVersion":"v1","kind":"List","items":[{"apiVersion":"v1","kind":"ConfigMap","metadata":{"name":"j"}},
+			{"apiVersion":"v1","kind":"ConfigMap","metadata":{"name":"k"},"data":{"on":"no","text":" a\n\tb\n"}}]}`,
+		"ns.yaml": "apiVersion: v1\nkind: Namespace\nmetadata: {name: shop}\n", "own.yaml": configMapText("own, namespace: shop", "1"),
+		"typo.yaml": configMapText("typo", "1") + "dta: {}\n", "fixed.yaml": configMapText("fixed", "old") + "immutable: true\n",
+		"k/kustomization.yaml": "namespace: shop\nresources: [web.yaml]\nconfigMapGenerator: [{name: env, literals: [A=1]}]\n",
+		"k/web.yaml": `apiVersion: apps/v1
+kind: Deployment
+metadata: {name: web}
+spec: {selector: {matchLabels: {app: web}}, template: {metadata: {labels: {app: web}}, spec: {containers: [{name: main, image: app}]}}}
+---
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata: {name: deny}
+spec: {podSelector: {}}
+`,
+	})
+	kubectl := fmt.Sprintf("%s/kubectl --kubeconfig %s --cache-dir %s", tools, plane.Admin(), t.TempDir())
+	run := func(program, line string) (string, int) {
+		cmd := shellIn(t, dir, strings.NewReplacer("CMD", program, "kubectl", kubectl).Replace(line))
+		cmd.Stderr = t.Output()
+		out, _ := cmd.Output()
+		return string(out), cmd.ProcessState.ExitCode()
+	}
+	// kubectl adds the API group and quotes deleted names; nodelet adds the namespace.
+	result := regexp.MustCompile(`(?m)^(?:shop/)?(\w+)[\w.]*(?:/| ")([\w-]+)"? (\w+).*?(dry run\))?$`)
+	for line := range strings.Lines(`CMD apply -f a.yaml --dry-run=client
+CMD apply -f a.yaml --dry-run=server
+CMD diff -f a.yaml
+CMD apply -f a.yaml -f b.yaml
+CMD apply -f a.yaml,b.yaml --dry-run=none
+CMD apply -f '?.yaml'
+CMD diff -f a.yaml -f b.yaml
+CMD diff -f both.yaml
+CMD diff -f missing.yaml
+CMD apply -f - < both.yaml
+CMD apply -f a.yaml -f b.yaml
+CMD apply -f a.yaml both.yaml
+CMD apply -f typo.yaml
+CMD apply -f - < /dev/null
+CMD delete -f b.yaml cm/a
+CMD delete cm a cm/b
+CMD delete cm
+CMD delete cm none
+CMD delete cm a b --dry-run=client
+CMD delete cm,secret a none --ignore-not-found
+CMD delete configmaps/b
+CMD apply -f ns.yaml
+CMD apply -f ns.yaml -n other
+CMD apply -f own.yaml -n default
+CMD apply -f own.yaml -f a.yaml -n shop
+CMD apply -f dir
+CMD apply -R -f dir -n shop
+CMD diff -R -f dir -n shop
+CMD delete ConfigMap j
+CMD delete -R -f dir -n shop
+CMD apply -f fixed.yaml
+sed s/old/new/ fixed.yaml | CMD apply -f -
+kubectl kustomize k | CMD apply -f -
+kubectl kustomize k | CMD diff -f -
+CMD delete deployments.apps web -n shop
+CMD delete netpol deny -n shop
+kubectl kustomize k | CMD apply -f -
+kubectl kustomize k | CMD delete -f -`) {
+		want, wantCode := run(kubectl, line)
+		got, code := run("nodelet", line)
+		if !strings.Contains(line, "CMD diff") {
+			code = min(code, 1) // nodelet has its own code for usage errors
+			assert.Equal(t, result.ReplaceAllString(want, "$1/$2 $3 $4"), result.ReplaceAllString(got, "$1/$2 $3 $4"), line)
+		}
+		assert.Equal(t, wantCode, code, line)
+
+		var list corev1.ConfigMapList
+		text, _ := run("", "kubectl get cm -A -o json --field-selector metadata.namespace!=kube-system,metadata.name!=kube-root-ca.crt")
+		require.NoError(t, json.Unmarshal([]byte(text), &list))
+		var inCluster, onNode []string
+		for _, c := range list.Items {
+			inCluster = append(inCluster, fmt.Sprintln(c.Namespace, c.Name, c.Data))
+		}
+		for _, o := range installedIn(t, dir) {
+			if c, ok := o.(*corev1.ConfigMap); ok {
+				onNode = append(onNode, fmt.Sprintln(c.Namespace, c.Name, c.Data))
+			}
+		}
+		require.ElementsMatch(t, inCluster, onNode, line)
+	}
+}
+
+// TestRealApplyOnFullDisk: the first of two files fits and the second does not. Deleting a file needs no space.
+func TestRealApplyOnFullDisk(t *testing.T) {
+	dir := dirWithFiles(t, map[string]string{
+		"a.yaml": configMapText("a", "1"), "new/a.yaml": configMapText("a", "2"), "new/b.yaml": configMapText("b", strings.Repeat("x", 1<<19)),
+	})
+	cmd := shellIn(t, dir, `mkdir m && mount -t tmpfs -o size=256k tmpfs m && nodelet apply -f a.yaml &&
+		! nodelet apply -f new && cmp a.yaml m/a.yaml && test "$(ls -A m)" = a.yaml &&
+		! cp new/b.yaml m/.filler && nodelet delete -f a.yaml`)
+	cmd.SysProcAttr = &syscall.SysProcAttr{Unshareflags: syscall.CLONE_NEWNS}
+	out, err := cmd.CombinedOutput()
+	require.NoError(t, err, "%s", out)
+	require.Contains(t, string(out), "nothing was changed: cannot write "+dir+"/m/b.yaml: no space left on device")
+}

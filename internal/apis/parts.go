@@ -1,0 +1,169 @@
+package apis
+
+import (
+	"bytes"
+	"cmp"
+	"encoding/json"
+	"fmt"
+	"reflect"
+	"regexp"
+	"slices"
+	"strings"
+
+	yaml3 "go.yaml.in/yaml/v3"
+	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
+	utiljson "k8s.io/apimachinery/pkg/util/json"
+	"sigs.k8s.io/yaml"
+)
+
+// Part is one object of a manifest, of any kind and not validated. A part without a kind holds only comments.
+type Part struct {
+	// Kind includes the group if it could be confused with a kind that nodelet runs: Service.serving.knative.dev.
+	Kind                   string
+	Group, Namespace, Name string
+
+	text  []byte         // as written; nil for an item of a list
+	value map[string]any // nil if the object has no JSON form
+}
+
+// Parts cuts a manifest into its objects. If a document cannot be identified, it returns the others and an error.
+func Parts(data []byte) (parts []Part, err error) {
+	d := decoder{bytes: len(data), yield: func(_ Document, e *Error) bool {
+		err = cmp.Or(err, error(e))
+		return true
+	}}
+	for c := range split(data) {
+		roots, fault := c.roots()
+		d.tree.first, d.tree.merged = c.line, nil
+		text := c.text
+		if len(roots) > 1 {
+			text = nil
+		}
+		for _, root := range roots {
+			if d.charge(root) {
+				parts = append(parts, d.parts(root, header{}, text)...)
+			}
+		}
+		if fault != nil {
+			d.fail(*fault)
+		} else if len(roots) == 0 {
+			parts = append(parts, Part{text: text})
+		}
+	}
+	return parts, err
+}
+
+// parts returns an object, or the objects of a list. defaults is the header that the items of a typed list may omit.
+func (d *decoder) parts(n *yaml3.Node, defaults header, text []byte) (parts []Part) {
+	h := d.header(n)
+	if h.kind == "" {
+		h.kind, h.apiVersion = defaults.kind, cmp.Or(h.apiVersion, defaults.apiVersion)
+	}
+	if h.isList() {
+		for _, item := range d.items(n, h) {
+			parts = append(parts, d.parts(item, header{apiVersion: h.apiVersion, kind: strings.TrimSuffix(h.kind, "List")}, nil)...)
+		}
+		return parts
+	}
+	defer func() { d.index, d.tree.fault = d.index+1, nil }()
+	if d.report(h, nil) {
+		return nil
+	}
+	if h.kind == "" {
+		d.report(h, []Error{{Line: d.tree.line(n), Field: "kind", Reason: "Kind", Detail: "must be set"}})
+		return nil
+	}
+	p := Part{Kind: h.kind, Group: groupOf(h.apiVersion), Namespace: h.namespace, Name: cmp.Or(h.name, h.generateName), text: text}
+	if _, reason, _ := checkKind(h); reason == ReasonNeedsCluster && KindCalled(h.kind) != "" {
+		p.Kind += "." + p.Group
+	}
+	var raw bytes.Buffer
+	var value map[string]any
+	if d.tree.json(&raw, n, 0); d.tree.fault == nil && utiljson.Unmarshal(raw.Bytes(), &value) == nil && value != nil {
+		value["kind"], value["apiVersion"] = h.kind, h.apiVersion
+		p.value = value
+	}
+	return []Part{p}
+}
+
+// Equal reports whether two parts have the same fields and values, however they are formatted.
+func (p *Part) Equal(other *Part) bool {
+	return reflect.DeepEqual(p.value, other.value) && (p.value != nil || p.text != nil && bytes.Equal(bare(p.text), bare(other.text)))
+}
+
+func bare(text []byte) []byte { return bytes.TrimSpace(bytes.TrimPrefix(text, []byte("---"))) }
+
+// The start of the metadata of a document, in block style with the indentation of its first field, and in flow style.
+var (
+	blockMetadata = regexp.MustCompile(`(?m)^metadata:(?:[ \t]*(?:#[^\r\n]*)?(\r?\n))+( +)`)
+	flowMetadata  = regexp.MustCompile(`(?m)^metadata: +\{`)
+)
+
+// SetNamespace sets metadata.namespace.
+func (p *Part) SetNamespace(namespace string) error {
+	if _, found, _ := unstructured.NestedFieldNoCopy(p.value, "metadata", "namespace"); found {
+		p.text = nil // the edit below would duplicate the field
+	}
+	if p.value == nil || unstructured.SetNestedField(p.value, namespace, "metadata", "namespace") != nil {
+		return fmt.Errorf("cannot set the namespace of %s %q: it is not a valid Kubernetes object", p.Kind, p.Name)
+	}
+	p.Namespace = namespace
+	// Editing the text preserves comments. Join discards the text if the edit missed.
+	field := "namespace: " + string(quoted(namespace))
+	if at := blockMetadata.FindSubmatchIndex(p.text); at != nil {
+		p.text = slices.Concat(p.text[:at[1]], []byte(field), p.text[at[2]:])
+	} else if at := flowMetadata.FindIndex(p.text); at != nil {
+		p.text = slices.Concat(p.text[:at[1]], []byte(field+", "), p.text[at[1]:])
+	}
+	return nil
+}
+
+// Join writes parts as one manifest. Each keeps its text if that still reads as the same object.
+func Join(parts []Part) ([]byte, error) {
+	var out []byte
+	for i := range parts {
+		text, ok := parts[i].document()
+		if !ok {
+			return nil, fmt.Errorf("cannot rewrite %s %q: it is not a valid Kubernetes object", parts[i].Kind, parts[i].Name)
+		}
+		out = append(out, text...)
+	}
+	return out, nil
+}
+
+// unprintable matches the characters that JSON allows unescaped and YAML does not.
+var unprintable = regexp.MustCompile(`[\x{7f}-\x{9f}\x{feff}\x{fffe}\x{ffff}]`)
+
+// document returns the first form of the part that reads back unchanged: as written, YAML or JSON.
+func (p *Part) document() ([]byte, bool) {
+	if text, ok := p.verified(p.text); ok || p.Kind == "" {
+		return text, true
+	}
+	raw, err := json.MarshalIndent(p.value, "", "  ")
+	if err != nil {
+		return nil, false
+	}
+	raw = unprintable.ReplaceAllFunc(raw, func(c []byte) []byte { return fmt.Appendf(nil, `\u%04x`, bytes.Runes(c)[0]) })
+	if converted, err := yaml.JSONToYAML(raw); err == nil {
+		if text, ok := p.verified(converted); ok {
+			return text, true
+		}
+	}
+	return p.verified(raw)
+}
+
+// verified returns text as a document that can stand between others, if it reads as the part.
+func (p *Part) verified(text []byte) ([]byte, bool) {
+	if !isBorder(text, "---") {
+		text = slices.Concat([]byte("---\n"), text)
+	}
+	if !bytes.HasSuffix(text, []byte("\n")) {
+		text = slices.Concat(text, []byte("\n"))
+	}
+	got, err := Parts(text)
+	got = slices.DeleteFunc(got, func(q Part) bool { return q.Kind == "" })
+	if err == nil && (p.Kind == "" && len(got) == 0 || len(got) == 1 && got[0].text != nil && p.Equal(&got[0])) {
+		return text, true
+	}
+	return nil, false
+}

@@ -1,0 +1,283 @@
+package manifests
+
+import (
+	"bytes"
+	"cmp"
+	"fmt"
+	"maps"
+	"path/filepath"
+	"slices"
+	"strings"
+	"unicode"
+
+	apiequality "k8s.io/apimachinery/pkg/api/equality"
+
+	"nodelet.dev/nodelet/internal/apis"
+	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/source"
+)
+
+// appSuffix ends the file name of a named application. No other input gets such a name, so --name never selects
+// a file by coincidence.
+const appSuffix = ".app.yaml"
+
+func (d *Dir) appPath(app string) string { return filepath.Join(d.path, app+appSuffix) }
+
+// ApplyOptions select what Apply may replace.
+type ApplyOptions struct {
+	// App, a DNS subdomain, makes all inputs one application in one file.
+	App string
+	// PruneApp allows deleting the objects of that file which the inputs lack. Prune allows it for other replaced files.
+	Prune, PruneApp bool
+}
+
+// applier plans one apply.
+type applier struct {
+	ApplyOptions
+
+	dir      *Dir
+	inputs   []*Manifest
+	supplier map[Ref]*Manifest         // the input that has each active object
+	versions map[*Manifest][]*Manifest // the installed files that each input is a version of
+	replaced []*Manifest
+}
+
+// Apply plans the installation of inputs. They replace the files that hold their objects.
+func (d *Dir) Apply(inputs []*Manifest, o ApplyOptions) (*Plan, error) {
+	a := applier{ApplyOptions: o, dir: d, inputs: inputs, versions: map[*Manifest][]*Manifest{}}
+	if err := a.index(); err != nil {
+		return nil, err
+	}
+	plan := &Plan{dir: d.path}
+	for _, f := range d.files {
+		if a.match(f) {
+			a.replaced = append(a.replaced, f)
+		} else if broken := f.Broken(); len(broken) > 0 {
+			plan.Warnings = append(plan.Warnings, fmt.Sprintf(
+				"%s is left untouched, and its last good objects take precedence until it is corrected or removed: %s", f.name, broken[0].Message))
+		}
+	}
+	if err := a.compare(plan); err != nil {
+		return nil, err
+	}
+	kept := slices.Concat(a.inputs, filter(d.files, func(f *Manifest) bool { return !slices.Contains(a.replaced, f) }))
+	for _, f := range a.replaced {
+		if err := a.checkReplace(f); err != nil {
+			return nil, fmt.Errorf("cannot replace %s: %w", f.name, err)
+		}
+		for _, ref := range f.refs {
+			if !slices.ContainsFunc(kept, func(m *Manifest) bool { return m.runs(ref) || m.has(ref) && !f.runs(ref) }) {
+				plan.recordDeleted(ref, f.active[ref])
+			}
+		}
+	}
+	// A directory that is over the limit already must not block changes that stay clear of workloads.
+	if err := source.CheckTotal(objectsOf(kept)); err != nil && slices.ContainsFunc(objectsOf(a.inputs), isWorkload) {
+		return nil, err
+	}
+	a.place(plan)
+	return plan, nil
+}
+
+func objectsOf(all []*Manifest) (objects []source.Object) {
+	for _, m := range all {
+		objects = append(objects, m.Objects...)
+	}
+	return objects
+}
+
+func isWorkload(o source.Object) bool { return apis.TemplateOf(o) != nil }
+
+// index finds the supplier of each object, and joins the inputs of a named application.
+func (a *applier) index() error {
+	a.supplier = map[Ref]*Manifest{}
+	var parts []apis.Part
+	for _, in := range a.inputs {
+		for _, ref := range filter(in.refs, in.runs) {
+			if first := a.supplier[ref]; first != nil {
+				return fmt.Errorf("cannot apply %s twice: it is in %s and in %s", ref, first.name, in.name)
+			}
+			a.supplier[ref] = in
+		}
+		parts = append(parts, in.parts...)
+	}
+	if a.App == "" || len(a.inputs) == 1 {
+		return nil
+	}
+	all, err := join(a.App+appSuffix, parts)
+	if err != nil {
+		return err
+	}
+	a.inputs = []*Manifest{all}
+	return cmp.Or(all.err(), a.index())
+}
+
+func (a *applier) isApp(f *Manifest) bool { return a.App != "" && f.name == a.dir.appPath(a.App) }
+
+// match records the inputs that are versions of an installed file, and reports whether the file is replaced.
+func (a *applier) match(f *Manifest) bool {
+	replaced := a.isApp(f)
+	for _, in := range a.inputs {
+		if in.versionOf(f) && (a.App == "" || len(f.active) > 0) {
+			a.versions[in] = append(a.versions[in], f)
+			replaced = true
+		}
+		replaced = replaced || absorbs(in, f)
+	}
+	return replaced
+}
+
+// absorbs reports whether an input includes all of a file that runs nothing, such as the Ingress that is left after a
+// Deployment was deleted. A separate file with only a Namespace stays.
+func absorbs(in, f *Manifest) bool {
+	return len(f.active) == 0 && len(f.refs) > 0 && f.err() == nil && len(filter(f.refs, in.has)) == len(f.refs) &&
+		!strings.HasSuffix(f.name, appSuffix) && (f.identity()[0].kind != kindNamespace || filepath.Base(f.name) == fileName(in.name, 1))
+}
+
+// checkReplace returns why replacing a file would lose something that the user did not ask to delete.
+func (a *applier) checkReplace(f *Manifest) error {
+	supplied := func(r Ref) bool {
+		return a.supplier[r] != nil || !f.runs(r) && slices.ContainsFunc(a.inputs, func(in *Manifest) bool { return in.has(r) })
+	}
+	if err := f.unaccounted(supplied); err != nil {
+		return fmt.Errorf("correct or remove it first: %w", err)
+	}
+	shared := list(filter(f.identity(), supplied))
+	if other, named := strings.CutSuffix(filepath.Base(f.name), appSuffix); named && a.App != "" && other != a.App {
+		return fmt.Errorf("%s belongs to the application %q", shared, other)
+	}
+	missing := filter(f.identity(), func(r Ref) bool { return !supplied(r) })
+	switch {
+	case len(missing) > 0 && a.isApp(f) && !a.Prune && inOtherNamespaces(a.inputs[0], f):
+		return fmt.Errorf("the application is installed in another namespace; check -n and --name, or use --prune to delete %s", list(missing))
+	case len(missing) == 0, a.isApp(f) && a.PruneApp:
+		return nil
+	case !a.isApp(f) && !a.hasSuccessor(f):
+		return fmt.Errorf("it has %s, but also %s, which may be another application; delete one or the other first", shared, list(missing))
+	case !a.Prune:
+		return fmt.Errorf("it also has %s, which the input lacks; --prune deletes what is missing", list(missing))
+	}
+	return nil
+}
+
+// inOtherNamespaces reports whether an input uses none of the namespaces of a file. That is usually a forgotten -n, or a
+// second instance: Helm allows one release name in several namespaces.
+func inOtherNamespaces(in, f *Manifest) bool {
+	used := map[string]bool{}
+	for ref := range f.active {
+		used[ref.namespace] = true
+	}
+	delete(used, "")
+	return len(used) > 0 && !slices.ContainsFunc(in.refs, func(r Ref) bool { return used[r.namespace] })
+}
+
+// hasSuccessor reports whether some input is a version of this file and of no other.
+func (a *applier) hasSuccessor(f *Manifest) bool {
+	return !slices.ContainsFunc(a.replaced, a.isApp) &&
+		slices.ContainsFunc(a.inputs, func(in *Manifest) bool { return slices.Equal(a.versions[in], []*Manifest{f}) })
+}
+
+// compare records the result for each object of the inputs.
+func (a *applier) compare(plan *Plan) error {
+	installed := slices.Concat(a.replaced, a.dir.files)
+	for _, in := range a.inputs {
+		for _, ref := range in.refs {
+			result := "created"
+			if i := slices.IndexFunc(installed, func(f *Manifest) bool { return f.has(ref) }); i >= 0 {
+				before, after := installed[i].active[ref], in.active[ref]
+				unchanged := installed[i].byRef[ref].Equal(in.byRef[ref])
+				if before != nil && after != nil && !unchanged {
+					if errs := apis.ValidateUpdate(apis.DefaultObject(before), apis.DefaultObject(after)); len(errs) > 0 {
+						return fmt.Errorf("%s: cannot change %s: %w", in.name, ref, errs.ToAggregate())
+					}
+					unchanged = same(before, after)
+				}
+				if result = "configured"; unchanged {
+					result = "unchanged"
+				}
+			}
+			plan.Changes = append(plan.Changes, Change{Object: ref, Result: result, Skipped: !in.runs(ref)})
+		}
+	}
+	return nil
+}
+
+// same reports whether two objects are equal, wherever they come from.
+func same(a, b source.Object) bool {
+	b, ok := b.DeepCopyObject().(source.Object)
+	if ok {
+		b.GetAnnotations()[pod.OriginAnnotation] = a.GetAnnotations()[pod.OriginAnnotation]
+	}
+	return ok && apiequality.Semantic.DeepEqual(a, b)
+}
+
+// place chooses the file of each input, and removes the replaced files that are left over last.
+func (a *applier) place(plan *Plan) {
+	left, taken := slices.Clone(a.replaced), maps.Clone(a.dir.taken)
+	var changed []*Manifest
+	for _, in := range a.inputs {
+		if i := slices.IndexFunc(left, func(f *Manifest) bool { return bytes.Equal(f.Data, in.Data) && a.fits(in, f) }); i >= 0 {
+			left = slices.Delete(left, i, i+1)
+		} else {
+			changed = append(changed, in)
+		}
+	}
+	// Volumes are written first, so that no claim gets an empty directory before its volume arrives.
+	hasVolume := func(in *Manifest) bool {
+		return slices.ContainsFunc(in.refs, func(r Ref) bool { return r.kind == apis.KindPersistentVolume })
+	}
+	volumes := filter(changed, hasVolume)
+	for _, in := range append(volumes, slices.DeleteFunc(changed, hasVolume)...) {
+		e := edit{after: in.Data}
+		if i := slices.IndexFunc(left, func(f *Manifest) bool { return a.fits(in, f) }); i >= 0 {
+			e.path, e.before = left[i].name, left[i].Data
+			left = slices.Delete(left, i, i+1)
+		} else if a.App != "" {
+			e.path = a.dir.appPath(a.App)
+		}
+		for n := 1; e.path == ""; n++ {
+			if path := filepath.Join(a.dir.path, fileName(in.name, n)); !taken[path] {
+				e.path, taken[path] = path, true
+			}
+		}
+		plan.edits = append(plan.edits, e)
+	}
+	for _, f := range left {
+		plan.edits = append(plan.edits, edit{path: f.name, before: f.Data})
+	}
+}
+
+// fits reports whether an input may overwrite a replaced file. A file that loses an object to another input is not
+// overwritten: the object must be in some file at every moment, or the agent would stop it.
+func (a *applier) fits(in, f *Manifest) bool {
+	if a.App != "" {
+		return a.isApp(f)
+	}
+	return (slices.Contains(a.versions[in], f) || len(a.versions[in]) == 0 && absorbs(in, f)) &&
+		!slices.ContainsFunc(f.refs, func(r Ref) bool { return f.runs(r) && a.supplier[r] != nil && a.supplier[r] != in })
+}
+
+// fileName returns the nth choice for the name of a new file. The agent ignores none of them.
+func fileName(input string, n int) string {
+	const stemBytesMax = 200 // leaves room for the name of the staged file
+	stem, ext := filepath.Base(input), ".yaml"
+	if HasExtension(stem) {
+		ext = filepath.Ext(stem)
+	}
+	stem = strings.Map(func(r rune) rune {
+		if unicode.IsPrint(r) {
+			return r
+		}
+		return '-'
+	}, strings.TrimLeft(strings.TrimSuffix(stem, ext), "./"))
+	stem = cmp.Or(strings.ToValidUTF8(stem[:min(len(stem), stemBytesMax)], ""), "manifest")
+	if n > 1 || strings.HasSuffix(stem+ext, appSuffix) {
+		return fmt.Sprintf("%s-%d%s", stem, n, ext)
+	}
+	return stem + ext
+}
+
+// HasExtension reports whether kubectl reads a file of this name from a directory.
+func HasExtension(name string) bool {
+	return slices.Contains([]string{".yaml", ".yml", ".json"}, filepath.Ext(name))
+}

@@ -1,0 +1,159 @@
+package manifests
+
+import (
+	"fmt"
+	"slices"
+
+	"k8s.io/apimachinery/pkg/types"
+
+	"nodelet.dev/nodelet/internal/apis"
+)
+
+// Selection is what to delete. One of Refs, Inputs and App is set.
+type Selection struct {
+	Refs           []Ref
+	Inputs         []*Manifest
+	App            string
+	IgnoreNotFound bool
+	// ForgetJob, if set, deletes a finished Job that is in no manifest, and reports whether the agent remembered it.
+	ForgetJob func(types.NamespacedName) (bool, error)
+}
+
+// Delete plans the removal of objects from their files. A file is removed with its last object.
+func (d *Dir) Delete(s Selection) (*Plan, error) {
+	plan := &Plan{dir: d.path}
+	targets, missing := d.locate(s)
+	if s.App != "" && len(targets) == 0 && !s.IgnoreNotFound {
+		return nil, fmt.Errorf("the application %q is not installed: there is no %s", s.App, d.appPath(s.App))
+	}
+	for _, f := range d.files {
+		if refs, ok := targets[f]; ok {
+			if err := plan.cut(f, refs); err != nil {
+				return nil, err
+			}
+		}
+	}
+	d.warnOfNamespaces(plan)
+	if len(missing) > 0 {
+		if err := d.resolveMissing(plan, s, missing); err != nil {
+			return nil, err
+		}
+	}
+	s.sort(plan.Changes)
+	return plan, nil
+}
+
+// sort puts changes in the order in which the user gave the objects, followed by their dependents.
+func (s *Selection) sort(changes []Change) {
+	refs := slices.Clone(s.Refs)
+	for _, in := range s.Inputs {
+		refs = append(refs, in.refs...)
+	}
+	fromEnd := map[Ref]int{}
+	for i, ref := range slices.Backward(refs) {
+		fromEnd[ref] = len(refs) - i
+	}
+	slices.SortStableFunc(changes, func(a, b Change) int { return fromEnd[b.Object] - fromEnd[a.Object] })
+}
+
+// resolveMissing handles the selected objects that are in no file. It runs last because ForgetJob cannot be undone.
+func (d *Dir) resolveMissing(plan *Plan, s Selection, missing []Ref) error {
+	for _, f := range d.files {
+		if err := f.unaccounted(f.has); err != nil {
+			return fmt.Errorf("cannot find %s, which may be in a file that must be corrected or removed first: %w", list(missing), err)
+		}
+	}
+	jobs := filter(missing, func(r Ref) bool { return r.kind == "Job" })
+	if s.ForgetJob != nil && (s.IgnoreNotFound || len(jobs) == len(missing)) {
+		for _, job := range jobs {
+			remembered, err := s.ForgetJob(types.NamespacedName{Namespace: job.namespace, Name: job.name})
+			if err != nil {
+				return err
+			}
+			if remembered {
+				plan.recordDeleted(job, nil)
+			}
+		}
+	}
+	unknown := filter(missing, func(r Ref) bool { return !plan.gone[r] })
+	if len(unknown) == 0 || s.IgnoreNotFound {
+		return nil
+	}
+	err := fmt.Errorf("%s is in no manifest of %s", list(unknown), d.path)
+	if forgotten := filter(jobs, func(r Ref) bool { return plan.gone[r] }); len(forgotten) > 0 {
+		return fmt.Errorf("%w; only the record of the finished %s was removed", err, list(forgotten))
+	}
+	return err
+}
+
+// locate returns the selected objects by file, and those that are in none.
+func (d *Dir) locate(s Selection) (targets map[*Manifest][]Ref, missing []Ref) {
+	targets = map[*Manifest][]Ref{}
+	add := func(ref Ref, files []*Manifest) bool {
+		files = filter(files, func(f *Manifest) bool { return f.has(ref) })
+		for _, f := range files {
+			targets[f] = append(targets[f], ref)
+		}
+		return len(files) > 0
+	}
+	refs := slices.Clone(s.Refs)
+	for _, in := range s.Inputs {
+		refs = append(refs, in.identity()...)
+		// Other applications keep their copies of a shared object, such as a Namespace.
+		own := filter(d.files, func(f *Manifest) bool { return in.versionOf(f) || absorbs(in, f) })
+		for _, ref := range in.refs {
+			add(ref, own)
+		}
+	}
+	for _, ref := range refs {
+		if !add(ref, d.files) {
+			missing = append(missing, ref)
+		}
+	}
+	for _, f := range d.files {
+		if s.App != "" && f.name == d.appPath(s.App) {
+			targets[f] = f.refs
+		}
+	}
+	return targets, missing
+}
+
+// cut plans the removal of objects from one file.
+func (p *Plan) cut(f *Manifest, refs []Ref) error {
+	gone := map[Ref]bool{}
+	rest := f
+	for len(refs) > 0 {
+		for _, ref := range refs {
+			gone[ref] = true
+			p.recordDeleted(ref, f.active[ref])
+		}
+		var err error
+		if rest, err = join(f.name, filter(f.parts, func(part apis.Part) bool { return !gone[refOfPart(&part)] })); err != nil {
+			return err
+		}
+		// An object that was skipped because its controller was present would start now. Kubernetes deletes such dependents.
+		refs = filter(rest.refs, func(r Ref) bool { return rest.runs(r) && !f.runs(r) && !gone[r] })
+	}
+	if err := f.unaccounted(func(r Ref) bool { return gone[r] }); err != nil {
+		return fmt.Errorf("cannot change %s: correct or remove it first: %w", f.name, err)
+	}
+	e := edit{path: f.name, before: f.Data}
+	if len(rest.refs) > 0 {
+		e.after = rest.Data
+	}
+	p.edits = append(p.edits, e)
+	return nil
+}
+
+// warnOfNamespaces names the objects that a cluster would have deleted with their Namespace.
+func (d *Dir) warnOfNamespaces(plan *Plan) {
+	for _, c := range filter(plan.Changes, func(c Change) bool { return c.Object.kind == kindNamespace }) {
+		var kept []Ref
+		for _, f := range d.files {
+			kept = append(kept, filter(f.refs, func(r Ref) bool { return r.namespace == c.Object.name && f.runs(r) && !plan.gone[r] })...)
+		}
+		if len(kept) > 0 {
+			plan.Warnings = append(plan.Warnings, fmt.Sprintf("deleting %s does not delete the objects in it: %s", c.Object, list(kept)))
+		}
+	}
+}

@@ -1,0 +1,58 @@
+package manifests
+
+import (
+	"testing"
+
+	"github.com/stretchr/testify/require"
+	"k8s.io/apimachinery/pkg/types"
+)
+
+func TestDeleteDoesNotStartExportedDependents(t *testing.T) {
+	const pod = `spec: {containers: [{name: main, image: app}]}`
+	const spec = `spec: {selector: {matchLabels: {app: web}}, template: {metadata: {labels: {app: web}}, ` + pod + `}}`
+	path := t.TempDir()
+	require.NoError(t, planApply(t, path, map[string]string{"all.yaml": `apiVersion: v1
+kind: List
+items:
+- {apiVersion: apps/v1, kind: Deployment, metadata: {name: web, uid: a}, ` + spec + `}
+- {apiVersion: apps/v1, kind: ReplicaSet, ` + spec + `,
+   metadata: {name: web-1, uid: b, ownerReferences: [{apiVersion: apps/v1, kind: Deployment, name: web, uid: a, controller: true}]}}
+- {apiVersion: v1, kind: Pod, ` + pod + `,
+   metadata: {name: web-1-x, ownerReferences: [{apiVersion: apps/v1, kind: ReplicaSet, name: web-1, uid: b, controller: true}]}}
+- {apiVersion: v1, kind: ConfigMap, metadata: {name: settings}}
+`}).Commit(t.Context()))
+	plan, err := open(t, path).Delete(Selection{Refs: []Ref{NewRef("Deployment", "", "web")}})
+	require.NoError(t, err)
+	require.NoError(t, plan.Commit(t.Context()))
+	require.Equal(t, []string{"settings"}, installed(t, path))
+}
+
+func TestDeleteRememberedJob(t *testing.T) {
+	d, job, calls := open(t, t.TempDir()), NewRef("Job", "", "done"), 0
+	forget := func(key types.NamespacedName) (bool, error) {
+		calls++
+		return key.String() == "default/done", nil
+	}
+	_, err := d.Delete(Selection{Refs: []Ref{job, NewRef("Pod", "", "typo")}, ForgetJob: forget})
+	require.ErrorContains(t, err, "pod/typo is in no manifest")
+	require.Zero(t, calls)
+	plan, err := d.Delete(Selection{Refs: []Ref{job}, ForgetJob: forget})
+	require.NoError(t, err)
+	require.Equal(t, []Change{{Object: job, Result: "deleted"}}, plan.Changes)
+	_, err = d.Delete(Selection{Refs: []Ref{job, NewRef("Job", "", "typo")}, ForgetJob: forget})
+	require.ErrorContains(t, err, "only the record of the finished job/done was removed")
+}
+
+func TestKindCalled(t *testing.T) {
+	path := t.TempDir()
+	require.NoError(t, planApply(t, path, map[string]string{
+		"a.yaml": "{apiVersion: serving.knative.dev/v1, kind: Service, metadata: {name: web}}",
+		"b.yaml": "{apiVersion: gateway.networking.k8s.io/v1, kind: Gateway, metadata: {name: web}}",
+	}).Commit(t.Context()))
+	for name, want := range map[string]string{
+		"service": "Service", "services.serving.knative.dev": "Service.serving.knative.dev", "services.example.com": "",
+		"deployments.v1.apps": "Deployment", "Gateways": "Gateway", "networkpolicies": "NetworkPolicy", "all": "",
+	} {
+		require.Equal(t, want, open(t, path).KindCalled(name), name)
+	}
+}

@@ -1,0 +1,156 @@
+package manifests
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+
+	"nodelet.dev/nodelet/internal/apis"
+	"nodelet.dev/nodelet/internal/source"
+)
+
+// Manifest is a parsed input or installed file.
+type Manifest struct {
+	source.Manifest
+
+	name     string // the path, for an installed file
+	parts    []apis.Part
+	partsErr error // why parts is incomplete
+	refs     []Ref // all objects, in order
+	byRef    map[Ref]*apis.Part
+	// active are the objects that the agent does not skip. An invalid one is nil: its last good version may be running.
+	active map[Ref]source.Object
+}
+
+func parse(name string, data []byte) *Manifest { return newManifest(name, source.Parse(name, data)) }
+
+func newManifest(name string, parsed source.Manifest) *Manifest {
+	m := &Manifest{Manifest: parsed, name: name, byRef: map[Ref]*apis.Part{}, active: map[Ref]source.Object{}}
+	m.parts, m.partsErr = apis.Parts(m.Data)
+	for i := range m.parts {
+		if ref := refOfPart(&m.parts[i]); ref.kind != "" && !m.has(ref) {
+			m.refs, m.byRef[ref] = append(m.refs, ref), &m.parts[i]
+		}
+	}
+	for _, p := range m.Broken() {
+		if p.Object.Name != "" {
+			m.active[NewRef(p.Kind, p.Object.Namespace, p.Object.Name)] = nil
+		}
+	}
+	for _, o := range m.Objects {
+		m.active[refOf(o)] = o
+	}
+	return m
+}
+
+func (m *Manifest) has(ref Ref) bool { return m.byRef[ref] != nil }
+
+func (m *Manifest) runs(ref Ref) bool {
+	_, ok := m.active[ref]
+	return ok
+}
+
+// err returns all errors of the manifest.
+func (m *Manifest) err() error {
+	var errs []error
+	for _, p := range m.Broken() {
+		errs = append(errs, errors.New(p.Message))
+	}
+	if len(errs) == 0 && m.partsErr != nil {
+		return fmt.Errorf("%s: %w", m.name, m.partsErr)
+	}
+	return errors.Join(errs...)
+}
+
+// unaccounted returns the first error that is not confined to an object which the user named. A file with such an error
+// may hold anything: a duplicate field, for example, can be a second object that lost its "---".
+func (m *Manifest) unaccounted(named func(Ref) bool) error {
+	for _, p := range m.Broken() {
+		confined := slices.Contains([]string{"Invalid", "Unsupported", "UnknownField", "Type"}, p.Reason) && p.Object.Name != ""
+		if !confined || !named(NewRef(p.Kind, p.Object.Namespace, p.Object.Name)) {
+			return errors.New(p.Message)
+		}
+	}
+	return m.partsErr
+}
+
+// identity returns the objects by which a manifest is recognised when it is applied again. Different applications often
+// repeat a Namespace or a ClusterRole, so those count only if there is nothing more specific.
+func (m *Manifest) identity() []Ref {
+	refs := filter(m.refs, m.runs)
+	if len(refs) == 0 {
+		refs = filter(m.refs, func(r Ref) bool { return r.kind != kindNamespace })
+	}
+	if len(refs) == 0 {
+		return m.refs
+	}
+	return refs
+}
+
+// versionOf reports whether an input is another version of an installed file, or of a part of it.
+func (m *Manifest) versionOf(f *Manifest) bool {
+	if len(m.active)+len(f.active) > 0 {
+		return slices.ContainsFunc(m.refs, func(r Ref) bool { return m.runs(r) && f.runs(r) })
+	}
+	return slices.ContainsFunc(m.identity(), f.has) && slices.ContainsFunc(f.identity(), m.has)
+}
+
+func filter[T any](all []T, keep func(T) bool) []T {
+	return slices.DeleteFunc(slices.Clone(all), func(v T) bool { return !keep(v) })
+}
+
+// Load parses and validates an input to apply. A namespace other than "" is written into the objects that have none.
+func Load(name string, data []byte, namespace string) (*Manifest, error) {
+	m := parse(name, data) // before any rewriting, so that errors have the user's line numbers
+	if err := m.err(); err != nil {
+		return nil, err
+	}
+	m, err := m.inNamespace(namespace)
+	if err != nil {
+		return nil, err
+	}
+	return m, m.err()
+}
+
+// Identify parses an input to delete. Its objects need not be valid, but each must be identifiable.
+func Identify(name string, data []byte, namespace string) (*Manifest, error) {
+	m := parse(name, data)
+	if err := m.unaccounted(m.has); err != nil {
+		return nil, err
+	}
+	return m.inNamespace(namespace)
+}
+
+func (m *Manifest) inNamespace(namespace string) (*Manifest, error) {
+	if len(m.refs) == 0 {
+		return nil, fmt.Errorf("cannot find any object in %s", m.name)
+	}
+	changed := false
+	for i := range m.parts {
+		switch p := &m.parts[i]; {
+		case namespace == "", p.Kind == "", clusterScoped(p.Kind), p.Namespace == namespace:
+		case p.Namespace != "":
+			return nil, fmt.Errorf("%s: the namespace %q of %s %q does not match --namespace %q", m.name, p.Namespace, p.Kind, p.Name, namespace)
+		default:
+			if err := p.SetNamespace(namespace); err != nil {
+				return nil, fmt.Errorf("%s: %w", m.name, err)
+			}
+			changed = true
+		}
+	}
+	if !changed {
+		return m, nil
+	}
+	return join(m.name, m.parts)
+}
+
+func join(name string, parts []apis.Part) (*Manifest, error) {
+	data, err := apis.Join(parts)
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w", name, err)
+	}
+	if len(data) > source.BytesMax {
+		return nil, fmt.Errorf("cannot write %s: it would be larger than %d MiB", name, source.BytesMax>>20)
+	}
+	return parse(name, data), nil
+}

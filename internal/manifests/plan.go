@@ -1,0 +1,122 @@
+package manifests
+
+import (
+	"context"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/pmezard/go-difflib/difflib"
+
+	"nodelet.dev/nodelet/internal/atomicfile"
+	"nodelet.dev/nodelet/internal/readlimit"
+	"nodelet.dev/nodelet/internal/source"
+)
+
+// Change is the result of a command for one object.
+type Change struct {
+	Object  Ref
+	Result  string // created, configured, unchanged or deleted
+	Skipped bool   // the object is stored, but the agent does not act on it
+}
+
+// Plan is everything that one command changes.
+type Plan struct {
+	Changes []Change
+	// Deleted are the removed objects, except skipped and invalid ones.
+	Deleted  []source.Object
+	Warnings []string
+
+	dir   string
+	edits []edit // after any prefix of these, every object that stays is in some file
+	gone  map[Ref]bool
+}
+
+// edit changes one file. Nil content means that the file does not exist.
+type edit struct {
+	path          string
+	before, after []byte
+}
+
+func (p *Plan) recordDeleted(ref Ref, o source.Object) {
+	if p.gone[ref] {
+		return
+	}
+	if p.gone == nil {
+		p.gone = map[Ref]bool{}
+	}
+	p.gone[ref] = true
+	p.Changes = append(p.Changes, Change{Object: ref, Result: "deleted"})
+	if o != nil {
+		p.Deleted = append(p.Deleted, o)
+	}
+}
+
+// Commit changes the files. The caller has held the lock since before Open. All content is staged before the first file
+// is replaced, so a full disk or a cancellation changes nothing.
+func (p *Plan) Commit(ctx context.Context) error {
+	p.removeStaged() // of a command that was killed
+	defer p.removeStaged()
+	staged := make([]string, len(p.edits))
+	for i, e := range p.edits {
+		var err error
+		if e.after != nil {
+			staged[i], err = atomicfile.Stage(e.path, e.after, 0o600) // it may hold Secrets
+		}
+		if err != nil {
+			return fmt.Errorf("nothing was changed: cannot write %s: %w", e.path, readlimit.Cause(err))
+		}
+		if ctx.Err() != nil {
+			return fmt.Errorf("nothing was changed: %w", context.Cause(ctx))
+		}
+	}
+	for i, e := range p.edits {
+		var err error
+		if e.after != nil {
+			err = os.Rename(staged[i], e.path)
+		} else if err = atomicfile.SyncDir(p.dir); err == nil { // the new file of a moved object must survive a power failure
+			err = os.Remove(e.path)
+		}
+		if err != nil {
+			return fmt.Errorf("%d of %d files were changed: cannot change %s: %w", i, len(p.edits), e.path, err)
+		}
+	}
+	return atomicfile.SyncDir(p.dir)
+}
+
+// removeStaged ignores errors: the agent does not read hidden files, and the next command tries again.
+func (p *Plan) removeStaged() {
+	names, _ := fs.Glob(os.DirFS(p.dir), atomicfile.StagedPattern)
+	for _, name := range names {
+		_ = os.Remove(filepath.Join(p.dir, name))
+	}
+}
+
+// Diff returns what Commit would change, as diff -u shows it.
+func (p *Plan) Diff() (string, error) {
+	var out strings.Builder
+	for _, e := range p.edits {
+		d := difflib.UnifiedDiff{A: lines(e.before), B: lines(e.after), FromFile: e.path, ToFile: e.path + " (new)", Context: 3}
+		if e.before == nil {
+			d.FromFile = os.DevNull
+		}
+		if e.after == nil {
+			d.ToFile = os.DevNull
+		}
+		if err := difflib.WriteUnifiedDiff(&out, d); err != nil {
+			return "", err
+		}
+	}
+	return out.String(), nil
+}
+
+func lines(data []byte) []string {
+	all := slices.Collect(strings.Lines(string(data)))
+	if last := len(all) - 1; last >= 0 && !strings.HasSuffix(all[last], "\n") {
+		all[last] += "\n\\ No newline at end of file\n"
+	}
+	return all
+}

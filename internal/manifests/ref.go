@@ -1,0 +1,109 @@
+package manifests
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/api/meta"
+	"k8s.io/apimachinery/pkg/runtime/schema"
+
+	"nodelet.dev/nodelet/internal/apis"
+	"nodelet.dev/nodelet/internal/printable"
+	"nodelet.dev/nodelet/internal/source"
+)
+
+const kindNamespace = "Namespace"
+
+// Ref identifies an object.
+type Ref struct{ kind, namespace, name string }
+
+// NewRef returns the identity of an object, with the namespace defaulted, or dropped for a cluster-scoped kind.
+func NewRef(kind, namespace, name string) Ref {
+	if clusterScoped(kind) {
+		return Ref{kind, "", name}
+	}
+	return Ref{kind, cmp.Or(namespace, corev1.NamespaceDefault), name}
+}
+
+func refOf(o source.Object) Ref { return NewRef(apis.KindOf(o), o.GetNamespace(), o.GetName()) }
+
+func refOfPart(p *apis.Part) Ref { return NewRef(p.Kind, p.Namespace, p.Name) }
+
+// String returns the name as users write it, such as deployment/web or shop/pod/web.
+func (r Ref) String() string {
+	name := strings.ToLower(r.kind) + "/" + r.name
+	if r.namespace != "" && r.namespace != corev1.NamespaceDefault {
+		name = r.namespace + "/" + name
+	}
+	return printable.Line(name) // the names of skipped objects are not validated
+}
+
+// NameOf returns the name of an object as users write it.
+func NameOf(o source.Object) string { return refOf(o).String() }
+
+// list names objects in a message.
+func list(refs []Ref) string {
+	const namedMax = 20
+	var names []string
+	for _, r := range refs[:min(len(refs), namedMax)] {
+		names = append(names, r.String())
+	}
+	if len(refs) > namedMax {
+		names = append(names, fmt.Sprintf("and %d more", len(refs)-namedMax))
+	}
+	return strings.Join(names, ", ")
+}
+
+// clusterScoped reports whether a kind has no namespace. For custom kinds, which never run, it relies on naming conventions.
+func clusterScoped(kind string) bool {
+	return apis.OfNode(kind) || strings.HasPrefix(kind, "Cluster") || strings.HasSuffix(kind, "Class") ||
+		strings.HasPrefix(kind, "Validating") || strings.HasPrefix(kind, "Mutating") ||
+		slices.Contains([]string{
+			kindNamespace, "APIService", "CertificateSigningRequest", "ComponentStatus", "CSIDriver", "CSINode", "CustomResourceDefinition",
+			"FlowSchema", "IPAddress", "Node", "PodSecurityPolicy", "PriorityLevelConfiguration", "ResourceSlice", "ServiceCIDR",
+			"VolumeAttachment",
+		}, kind)
+}
+
+// KindCalled resolves a resource name as kubectl takes it, such as cm, ingresses or deployments.apps. It knows the kinds
+// that nodelet runs, common built-in ones, and those in the directory. It returns "" for any other.
+func (d *Dir) KindCalled(text string) string {
+	name, group, _ := strings.Cut(strings.ToLower(text), ".")
+	group = strings.TrimPrefix(group, "v1.")
+	if kind := apis.KindCalled(name); kind != "" &&
+		slices.Contains([]string{"", "apps", "batch", "scheduling.k8s.io", "apps.kruise.io"}, group) && d.customKind(name, group) == "" {
+		return kind
+	}
+	for short, kind := range map[string]string{
+		"ns": kindNamespace, "sa": "ServiceAccount", "ing": "Ingress", "netpol": "NetworkPolicy", "crd": "CustomResourceDefinition",
+		"hpa": "HorizontalPodAutoscaler", "pdb": "PodDisruptionBudget", "sc": "StorageClass", "quota": "ResourceQuota",
+		"limits": "LimitRange", "ep": "Endpoints", "role": "Role", "rolebinding": "RoleBinding", "clusterrole": "ClusterRole",
+		"clusterrolebinding": "ClusterRoleBinding",
+	} {
+		if group == "" && (name == short || isNameOf(name, kind)) {
+			return kind
+		}
+	}
+	return d.customKind(name, group)
+}
+
+// customKind looks for a resource among the installed objects of kinds that nodelet does not run.
+func (d *Dir) customKind(name, group string) string {
+	for _, f := range d.files {
+		for _, ref := range f.refs {
+			kind, _, qualified := strings.Cut(ref.kind, ".")
+			if (group == f.byRef[ref].Group || group == "" && !qualified) && isNameOf(name, kind) && apis.KindCalled(ref.kind) == "" {
+				return ref.kind
+			}
+		}
+	}
+	return ""
+}
+
+func isNameOf(name, kind string) bool {
+	plural, singular := meta.UnsafeGuessKindToResource(schema.GroupVersionKind{Kind: kind})
+	return name == singular.Resource || name == plural.Resource || name == singular.Resource+"s"
+}
