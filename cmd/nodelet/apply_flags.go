@@ -169,7 +169,10 @@ func (f *manifestFlags) commit(cmd *cobra.Command, plan *manifests.Plan) error {
 		}
 	}
 	_, err := fmt.Fprint(cmd.OutOrStdout(), out.String())
-	return err
+	if f.dryRun {
+		return err
+	}
+	return errors.Join(err, afterDelete(cmd, plan.Deleted))
 }
 
 func printWarnings(cmd *cobra.Command, warnings []string) {

@@ -38,6 +38,9 @@ See nodelet help applying.`,
 			return usageError(cmd, "%v", err)
 		}
 		selection.App = f.app
+		if !f.dryRun {
+			selection.ForgetJob = func(key types.NamespacedName) (bool, error) { return forgetJob(cmd, key) }
+		}
 		if selection.Inputs, err = f.load(cmd, manifests.Identify); err != nil {
 			return fmt.Errorf("nothing was deleted: %w", err)
 		}

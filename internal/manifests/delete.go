@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 
 	"nodelet.dev/nodelet/internal/apis"
@@ -34,6 +35,7 @@ func (d *Dir) Delete(s Selection) (*Plan, error) {
 		}
 	}
 	d.warnOfNamespaces(plan)
+	d.warnOfOrphans(plan)
 	if len(missing) > 0 {
 		if err := d.resolveMissing(plan, s, missing); err != nil {
 			return nil, err
@@ -155,5 +157,19 @@ func (d *Dir) warnOfNamespaces(plan *Plan) {
 		if len(kept) > 0 {
 			plan.Warnings = append(plan.Warnings, fmt.Sprintf("deleting %s does not delete the objects in it: %s", c.Object, list(kept)))
 		}
+	}
+}
+
+// warnOfOrphans names the exported objects in other files that the agent skips only while their controller is present.
+func (d *Dir) warnOfOrphans(plan *Plan) {
+	var orphans []Ref
+	for _, o := range objectsOf(d.files) {
+		owner, ref := metav1.GetControllerOfNoCopy(o), refOf(o)
+		if owner != nil && plan.gone[NewRef(owner.Kind, ref.namespace, owner.Name)] && !plan.gone[ref] {
+			orphans = append(orphans, ref)
+		}
+	}
+	if len(orphans) > 0 {
+		plan.Warnings = append(plan.Warnings, "dependents in other files are not deleted, and run without their controller: "+list(orphans))
 	}
 }

@@ -20,11 +20,25 @@ items:
 - {apiVersion: v1, kind: Pod, ` + pod + `,
    metadata: {name: web-1-x, ownerReferences: [{apiVersion: apps/v1, kind: ReplicaSet, name: web-1, uid: b, controller: true}]}}
 - {apiVersion: v1, kind: ConfigMap, metadata: {name: settings}}
-`}).Commit(t.Context()))
+`, "other.yaml": `{apiVersion: v1, kind: Pod, ` + pod + `,
+  metadata: {name: web-1-y, ownerReferences: [{apiVersion: apps/v1, kind: ReplicaSet, name: web-1, uid: b, controller: true}]}}`}).Commit(t.Context()))
 	plan, err := open(t, path).Delete(Selection{Refs: []Ref{NewRef("Deployment", "", "web")}})
 	require.NoError(t, err)
 	require.NoError(t, plan.Commit(t.Context()))
-	require.Equal(t, []string{"settings"}, installed(t, path))
+	require.Equal(t, []string{"settings", "web-1-y"}, installed(t, path))
+	require.Len(t, plan.Warnings, 1)
+	require.Contains(t, plan.Warnings[0], "without their controller: pod/web-1-y")
+}
+
+// TestDeleteReportsUpgradeHooks: such a Job may have run, so its result has to be forgotten.
+func TestDeleteReportsUpgradeHooks(t *testing.T) {
+	path := t.TempDir()
+	require.NoError(t, planApply(t, path, map[string]string{"a.yaml": `{apiVersion: batch/v1, kind: Job,
+  metadata: {name: migrate, annotations: {helm.sh/hook: pre-upgrade}},
+  spec: {template: {spec: {restartPolicy: Never, containers: [{name: main, image: app}]}}}}`}).Commit(t.Context()))
+	plan, err := open(t, path).Delete(Selection{Refs: []Ref{NewRef("Job", "", "migrate")}})
+	require.NoError(t, err)
+	require.Len(t, plan.Deleted, 1)
 }
 
 func TestDeleteRememberedJob(t *testing.T) {

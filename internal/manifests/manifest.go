@@ -37,7 +37,7 @@ func newManifest(name string, parsed source.Manifest) *Manifest {
 			m.active[NewRef(p.Kind, p.Object.Namespace, p.Object.Name)] = nil
 		}
 	}
-	for _, o := range m.Objects {
+	for _, o := range slices.Concat(m.Objects, m.UpgradeHooks) {
 		m.active[refOf(o)] = o
 	}
 	return m

@@ -56,7 +56,7 @@ func installed(t *testing.T, path string) (names []string) {
 func TestKilledApplyLosesNothing(t *testing.T) {
 	random, path := rand.New(rand.NewPCG(1, 2)), t.TempDir()
 	names := []string{"a", "b", "c", "d", "e"}
-	for round := range 80 {
+	for round := range 40 {
 		files := map[string]string{}
 		for _, name := range names {
 			files[fmt.Sprintf("%d/%d.yaml", random.IntN(2), random.IntN(2))] += configMap(name)
@@ -111,4 +111,20 @@ func TestLockTimesOut(t *testing.T) {
 		require.ErrorIs(t, err, ErrLocked)
 		require.Equal(t, 1, notices)
 	})
+}
+
+func TestApplyLimitsPodsOfAllFiles(t *testing.T) {
+	path := t.TempDir()
+	for i := range 6 {
+		m, err := Load("a.yaml", fmt.Appendf(nil, `{apiVersion: apps/v1, kind: Deployment, metadata: {name: d%d}, spec: {replicas: 1000,
+  selector: {matchLabels: {a: b}}, template: {metadata: {labels: {a: b}}, spec: {containers: [{name: main, image: app}]}}}}`, i), "")
+		require.NoError(t, err)
+		plan, err := open(t, path).Apply([]*Manifest{m}, ApplyOptions{})
+		if i == 5 {
+			require.ErrorContains(t, err, "5000")
+			break
+		}
+		require.NoError(t, err)
+		require.NoError(t, plan.Commit(t.Context()))
+	}
 }

@@ -14,6 +14,8 @@ type Manifest struct {
 	Data []byte
 	// Objects have the marks of their source.
 	Objects []Object
+	// UpgradeHooks are Helm hooks that the agent applies only once the manifest changes.
+	UpgradeHooks []Object
 	// Problems are what is wrong with it, and notes.
 	Problems []Problem
 }
@@ -30,6 +32,11 @@ func Parse(origin string, data []byte) Manifest {
 	for _, it := range in.items {
 		if o, ok := it.value.(Object); ok {
 			out.Objects = append(out.Objects, o)
+		}
+	}
+	for _, it := range in.upgradeHooks {
+		if o, ok := it.value.(Object); ok {
+			out.UpgradeHooks = append(out.UpgradeHooks, o)
 		}
 	}
 	return out
