@@ -17,6 +17,7 @@ import (
 	"k8s.io/apimachinery/pkg/fields"
 	"k8s.io/apimachinery/pkg/util/duration"
 
+	"nodelet.dev/nodelet/internal/printable"
 	"nodelet.dev/nodelet/internal/server"
 )
 
@@ -161,8 +162,8 @@ func printEvents(w io.Writer, list []corev1.Event, header bool, now time.Time) e
 	}
 	for i := range list {
 		e := &list[i]
-		fmt.Fprintf(table, "%s\t%s\t%s\t%s\t%s\t%s\n", e.InvolvedObject.Namespace, lastSeen(e, now), e.Type, e.Reason,
-			objectName(e.InvolvedObject), strings.TrimSpace(e.Message))
+		fmt.Fprintf(table, "%s\t%s\t%s\t%s\t%s\t%s\n", printable.Line(e.InvolvedObject.Namespace), lastSeen(e, now), e.Type, e.Reason,
+			printable.Line(objectName(e.InvolvedObject)), printable.Line(strings.TrimSpace(e.Message)))
 	}
 	return table.Flush()
 }

@@ -28,3 +28,11 @@ func TestPrintEvents(t *testing.T) {
 		"shop 0s Warning FailedValidation configmap/web m", "0s Normal Starting node/edge m",
 	}, rows)
 }
+
+func TestEventStaysOnOneRow(t *testing.T) {
+	var out bytes.Buffer
+	event := corev1.Event{InvolvedObject: corev1.ObjectReference{Namespace: "a\nb", Name: "c\nd"}, Message: "e\nf\tg"}
+	require.NoError(t, printEvents(&out, []corev1.Event{event}, false, metav1.Now().Time))
+	require.Equal(t, 1, strings.Count(out.String(), "\n"))
+	require.Contains(t, out.String(), `e\nf\tg`)
+}

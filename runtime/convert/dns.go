@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"unicode"
 
 	corev1 "k8s.io/api/core/v1"
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
@@ -55,6 +56,13 @@ func DNS(p *corev1.Pod, node Node) (*runtimeapi.DNSConfig, []Warning, error) {
 			"cannot configure DNS of pod %s: spec.dnsPolicy: unknown policy %q", pod.KeyOf(p), policy)
 	}
 	merge(config, p.Spec.DNSConfig)
+	// The API server accepts a line break here, and the runtime would write it to resolv.conf.
+	for _, option := range config.Options {
+		if strings.ContainsFunc(option, unicode.IsControl) {
+			return nil, nil, pod.Errorf(pod.ClassInvalid, ReasonSandboxConfig,
+				"cannot configure DNS of pod %s: spec.dnsConfig.options: %q contains a control character", pod.KeyOf(p), option)
+		}
+	}
 	if w, cut := cutToLimits(p, config); cut {
 		warnings = append(warnings, w)
 	}
