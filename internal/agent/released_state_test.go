@@ -1,0 +1,169 @@
+package agent
+
+import (
+	"bytes"
+	"compress/gzip"
+	"encoding/json"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+	"go.etcd.io/bbolt"
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/util/sets"
+
+	"nodelet.dev/nodelet/internal/apis"
+	"nodelet.dev/nodelet/internal/eviction"
+	"nodelet.dev/nodelet/internal/gc"
+	"nodelet.dev/nodelet/internal/images"
+	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/podmanager"
+	"nodelet.dev/nodelet/internal/pullrecords"
+	"nodelet.dev/nodelet/internal/services"
+	"nodelet.dev/nodelet/internal/sidecarset"
+	"nodelet.dev/nodelet/internal/store"
+	"nodelet.dev/nodelet/internal/workload"
+)
+
+const releasedKinds = `instances records
+	ConfigMap Secret Service PersistentVolumeClaim PriorityClass SidecarSet Deployment ReplicaSet StatefulSet DaemonSet Job CronJob
+	cluster/ConfigMap cluster/Secret cluster/Service cluster/PersistentVolumeClaim
+	Event Stopped Evicted WorkloadState SidecarSetRevision ServiceAllocation ImageUse ImageMarks ImagePullIntent ImagePullRecord
+	format user.bootID user.usesKey user.pullRecordSalt user.sidecarSlotVersion user.servicesActive user.drained user.pressure
+	user.shutdown user.userns user.clusterEvents`
+
+func TestMigrationChangesOnlyTheFormat(t *testing.T) {
+	for _, name := range []string{"standalone", "cluster"} {
+		_, path, want := openReleased(t, name)
+		require.Equal(t, "1", want["meta"]["format"])
+		want["meta"]["format"] = strconv.Itoa(store.Format)
+		require.Equal(t, want, dumpState(t, path), "the file as a crash directly after Open would leave it")
+	}
+}
+
+// TestReleasedStateOpensWhole decodes every value of a released state file into today's types, and checks that no field is lost.
+func TestReleasedStateOpensWhole(t *testing.T) {
+	kinds := sets.New[string]()
+	for _, name := range []string{"standalone", "cluster"} {
+		db, path, released := openReleased(t, name)
+		instances, err := db.All()
+		require.NoError(t, err)
+		require.Len(t, instances, len(released["instances"]))
+		r := recovered(db, instances)
+		require.Len(t, r.Stopped, len(released["Stopped"]))
+		require.Len(t, r.Evicted, len(released["Evicted"]))
+		require.Len(t, r.Workloads, len(released["WorkloadState"]))
+		require.Len(t, r.SidecarSets.Wanted, len(released["SidecarSet"]))
+		require.Len(t, r.SidecarSets.Revisions, len(released["SidecarSetRevision"]))
+		require.Equal(t, released["meta"]["user.drained"], r.DrainedSince)
+
+		for _, in := range instances {
+			require.NoError(t, db.Put(in))
+		}
+		rewritten := dumpState(t, path)
+		for bucket, values := range released {
+			for key, value := range values {
+				kind, raw := bucket, []byte(value)
+				switch bucket {
+				case "instances", "records":
+					requireSameFields(t, bucket+" "+key, raw, []byte(rewritten[bucket][key]))
+				case "meta":
+					kind = key
+				default:
+					notes, err := db.LoadNotes(kind)
+					require.NoError(t, err)
+					raw = notes[key]
+				}
+				kinds.Insert(kind)
+				if into := storedType(kind); into != nil {
+					require.NoError(t, json.Unmarshal(raw, into), "%s %s", kind, key)
+					again, err := json.Marshal(into)
+					require.NoError(t, err)
+					requireSameFields(t, kind+" "+key, raw, again)
+				}
+			}
+		}
+	}
+	require.ElementsMatch(t, strings.Fields(releasedKinds), sets.List(kinds))
+}
+
+// storedType returns a pointer to the type of a stored kind, or nil if it is not JSON or its type is unexported.
+func storedType(kind string) any {
+	if kind := apis.KindCalled(strings.TrimPrefix(kind, "cluster/")); kind != "" {
+		return apis.New(kind)
+	}
+	return map[string]any{
+		"Event": new(corev1.Event), "Stopped": new(podmanager.Stopped), "Evicted": new(podmanager.Eviction),
+		"WorkloadState": new(workload.State), "SidecarSetRevision": new(sidecarset.Revision), "ServiceAllocation": new(services.Allocation),
+		"ImageUse": new(map[string]gc.ImageUse), "ImageMarks": new(images.Marks), "ImagePullRecord": new(pullrecords.Record),
+		"user.pressure": new(eviction.History), "user.userns": new(map[string]pod.IDRange),
+	}[kind]
+}
+
+// requireSameFields compares two JSON values. The second may have more fields.
+func requireSameFields(t *testing.T, path string, old, now json.RawMessage) {
+	t.Helper()
+	var oldFields, nowFields map[string]json.RawMessage
+	var oldItems, nowItems []json.RawMessage
+	switch {
+	case bytes.Equal(old, now):
+	case json.Unmarshal(old, &oldFields) == nil && json.Unmarshal(now, &nowFields) == nil:
+		for name := range oldFields {
+			requireSameFields(t, path+"."+name, oldFields[name], nowFields[name])
+		}
+	case json.Unmarshal(old, &oldItems) == nil && json.Unmarshal(now, &nowItems) == nil && len(oldItems) == len(nowItems):
+		for i := range oldItems {
+			requireSameFields(t, fmt.Sprintf("%s[%d]", path, i), oldItems[i], nowItems[i])
+		}
+	default:
+		t.Fatalf("%s was stored as %s and is read as %s", path, old, now)
+	}
+}
+
+// openReleased opens a copy of a fixture, and returns its content from before the migration.
+func openReleased(t *testing.T, name string) (db *store.Store, path string, content map[string]map[string]string) {
+	t.Helper()
+	packed, err := os.ReadFile(filepath.Join("testdata", "81484f7", name+".db.gz"))
+	require.NoError(t, err)
+	reader, err := gzip.NewReader(bytes.NewReader(packed))
+	require.NoError(t, err)
+	data, err := io.ReadAll(reader)
+	require.NoError(t, err)
+	path = filepath.Join(t.TempDir(), stateFile)
+	require.NoError(t, os.WriteFile(path, data, 0o600))
+	content = dumpState(t, path)
+	db, err = store.Open(path)
+	require.NoError(t, err)
+	t.Cleanup(func() { require.NoError(t, db.Close()) })
+	return db, path, content
+}
+
+// dumpState returns the values of a state file by innermost bucket and key. It reads a copy, because an open file is locked.
+func dumpState(t *testing.T, path string) map[string]map[string]string {
+	t.Helper()
+	data, err := os.ReadFile(path)
+	require.NoError(t, err)
+	require.NoError(t, os.WriteFile(path+".copy", data, 0o600))
+	db, err := bbolt.Open(path+".copy", 0o600, &bbolt.Options{ReadOnly: true})
+	require.NoError(t, err)
+	content := map[string]map[string]string{}
+	var walk func(name []byte, b *bbolt.Bucket) error
+	walk = func(name []byte, b *bbolt.Bucket) error {
+		content[string(name)] = map[string]string{}
+		return b.ForEach(func(k, v []byte) error {
+			if v == nil {
+				return walk(k, b.Bucket(k))
+			}
+			content[string(name)][string(k)] = string(v)
+			return nil
+		})
+	}
+	require.NoError(t, db.View(func(tx *bbolt.Tx) error { return tx.ForEach(walk) }))
+	require.NoError(t, db.Close())
+	return content
+}
