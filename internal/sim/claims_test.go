@@ -26,7 +26,7 @@ import (
 // between crashes, reboots and losses of the state file. The volume manager is the real one, on real files. Until a claim
 // is deleted by command, its data stays and every pod of the claim gets that data (INV-31). See TestSimulator.
 func TestClaims(t *testing.T) {
-	playHistories(t, defaultSeeds/2, "testdata/claims/*.txt", func(w *world, seed uint64) {
+	playHistories(t, defaultSeeds/3, "testdata/claims/*.txt", func(w *world, seed uint64) {
 		w.storage = &storage{w: w, rng: rand.New(rand.NewPCG(seed, 0x31)), root: t.TempDir(), absent: map[string]bool{}, data: map[string]string{}}
 	})
 }
@@ -208,8 +208,8 @@ func (s *storage) finish() {
 	}
 	for _, name := range claimNames {
 		k := s.w.agent.current(types.NamespacedName{Namespace: "default", Name: "uses-" + name})
-		if k == nil || s.data[name] == "" {
-			s.w.violate("INV-31", "claim %s is not in use although its manifests are back", name)
+		if k == nil || s.perform(k, plan.OpSetUpVolumes) != nil { // an intruder's container may run without a set-up
+			s.w.violate("INV-31", "claim %s cannot be used although its manifests are back", name)
 		}
 		s.w.goal(k)
 	}

@@ -121,7 +121,7 @@ func history(s seed, with func(w *world, seed uint64)) (failure string, w *world
 	if with != nil {
 		with(w, s.number)
 	}
-	if w.rollouts == nil {
+	if w.rollouts == nil && w.storage == nil {
 		w.startLogs(s.number)
 	}
 	defer func() {
