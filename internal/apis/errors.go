@@ -9,8 +9,6 @@ import (
 const (
 	// ReasonEmpty is that of the one error of a file without any document.
 	ReasonEmpty = "Empty"
-	// ReasonNotRun is that of an object from which Kubernetes makes pods, and this node none.
-	ReasonNotRun = "NotRun"
 	// ReasonWithoutEffect is that of an object which is of no use on a single node.
 	ReasonWithoutEffect = "WithoutEffect"
 	// ReasonNeedsCluster marks an ignored object or field that would have changed behaviour in a cluster.

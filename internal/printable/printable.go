@@ -2,6 +2,7 @@
 package printable
 
 import (
+	"fmt"
 	"strconv"
 	"strings"
 )
@@ -11,9 +12,12 @@ import (
 func Line(text string) string {
 	var b strings.Builder
 	for _, r := range text {
-		if strconv.IsPrint(r) {
+		switch {
+		case strconv.IsPrint(r):
 			b.WriteRune(r)
-		} else {
+		case r < ' ' && r != '\n' && r != '\r' && r != '\t':
+			fmt.Fprintf(&b, `\x%02x`, r) // as logs.Printable writes it
+		default:
 			b.WriteString(strings.Trim(strconv.QuoteRune(r), "'"))
 		}
 	}
