@@ -108,9 +108,9 @@ The exit code is 0 for no difference, 1 for a difference, and greater for an err
 }
 
 func printDiff(cmd *cobra.Command, plan *manifests.Plan) error {
-	diff, err := plan.Diff()
-	if err != nil || diff == "" {
-		return err
+	diff := plan.Diff()
+	if diff == "" {
+		return nil
 	}
 	if _, err := fmt.Fprint(cmd.OutOrStdout(), diff); err != nil {
 		return err

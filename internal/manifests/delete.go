@@ -81,7 +81,11 @@ func (d *Dir) resolveMissing(plan *Plan, s Selection, missing []Ref) error {
 	if len(unknown) == 0 || s.IgnoreNotFound {
 		return nil
 	}
-	err := fmt.Errorf("%s is in no manifest of %s", list(unknown), d.path)
+	verb := "is"
+	if len(unknown) > 1 {
+		verb = "are"
+	}
+	err := fmt.Errorf("%s %s in no manifest of %s", list(unknown), verb, d.path)
 	if forgotten := filter(jobs, func(r Ref) bool { return plan.gone[r] }); len(forgotten) > 0 {
 		return fmt.Errorf("%w; only the record of the finished %s was removed", err, list(forgotten))
 	}

@@ -6,10 +6,9 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 
-	"github.com/pmezard/go-difflib/difflib"
+	"github.com/rogpeppe/go-internal/diff"
 
 	"nodelet.dev/nodelet/internal/atomicfile"
 	"nodelet.dev/nodelet/internal/readlimit"
@@ -95,28 +94,19 @@ func (p *Plan) removeStaged() {
 	}
 }
 
-// Diff returns what Commit would change, as diff -u shows it.
-func (p *Plan) Diff() (string, error) {
+// Diff returns what Commit would change, as diff -u shows it. The algorithm is O(n log n): quadratic ones take too long
+// for a large chart in which every object changed.
+func (p *Plan) Diff() string {
 	var out strings.Builder
 	for _, e := range p.edits {
-		d := difflib.UnifiedDiff{A: lines(e.before), B: lines(e.after), FromFile: e.path, ToFile: e.path + " (new)", Context: 3}
+		from, to := e.path, e.path+" (new)"
 		if e.before == nil {
-			d.FromFile = os.DevNull
+			from = os.DevNull
 		}
 		if e.after == nil {
-			d.ToFile = os.DevNull
+			to = os.DevNull
 		}
-		if err := difflib.WriteUnifiedDiff(&out, d); err != nil {
-			return "", err
-		}
+		out.Write(diff.Diff(from, e.before, to, e.after))
 	}
-	return out.String(), nil
-}
-
-func lines(data []byte) []string {
-	all := slices.Collect(strings.Lines(string(data)))
-	if last := len(all) - 1; last >= 0 && !strings.HasSuffix(all[last], "\n") {
-		all[last] += "\n\\ No newline at end of file\n"
-	}
-	return all
+	return out.String()
 }

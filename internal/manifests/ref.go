@@ -41,9 +41,6 @@ func (r Ref) String() string {
 	return printable.Line(name) // the names of skipped objects are not validated
 }
 
-// NameOf returns the name of an object as users write it.
-func NameOf(o source.Object) string { return refOf(o).String() }
-
 // list names objects in a message.
 func list(refs []Ref) string {
 	const namedMax = 20
