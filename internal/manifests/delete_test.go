@@ -48,7 +48,7 @@ func TestDeleteRememberedJob(t *testing.T) {
 		return key.String() == "default/done", nil
 	}
 	_, err := d.Delete(Selection{Refs: []Ref{job, NewRef("Pod", "", "typo")}, ForgetJob: forget})
-	require.ErrorContains(t, err, "pod/typo is in no manifest")
+	require.ErrorContains(t, err, "pod/typo are in no manifest")
 	require.Zero(t, calls)
 	plan, err := d.Delete(Selection{Refs: []Ref{job}, ForgetJob: forget})
 	require.NoError(t, err)
