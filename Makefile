@@ -199,7 +199,8 @@ test-real: deps containerd $(TOOLS)/gotestsum build ## whole-agent scenarios on 
 	$(call gotest,$(PKG),-count=1 -p 1 -parallel 4 -timeout 40m -run '^TestReal')
 
 test-cluster: deps containerd controlplane $(TOOLS)/gotestsum ## nodelet as a node of a real control plane, as root
-	$(SUM) --packages='./cmd/nodelet ./internal/certificates' -- -count=1 -p 1 -parallel 4 -timeout 20m -run '^TestReal(Cluster|Certificates)$$'
+	$(SUM) --packages=./... -- -count=1 -p 1 -parallel 4 -timeout 20m \
+		-run '^TestReal(Cluster|Certificates|ControllerBindsAlike|Export|ApplyMatchesKubectl)$$'
 
 test-openkruise: deps containerd controlplane $(TOOLS)/openkruise/manager $(TOOLS)/gotestsum ## images that OpenKruise changes in a cluster, as root
 	$(SUM) --packages=./cmd/nodelet -- -count=1 -timeout 20m -run '^TestRealOpenKruise$$'
