@@ -8,11 +8,11 @@ import (
 	"strconv"
 	"strings"
 	"text/tabwriter"
-	"unicode"
 
 	"github.com/spf13/cobra"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"nodelet.dev/nodelet/internal/printable"
 	"nodelet.dev/nodelet/internal/server"
 )
 
@@ -57,12 +57,12 @@ func printClaims(w io.Writer, list server.ClaimList) error {
 	for i := range list.Items {
 		c := &list.Items[i]
 		fmt.Fprintf(table, "%s\t%s\t%s\t%s\t%s\t%s\t%s\n", c.Namespace, c.Name, c.State, claimSize(c),
-			orNone(strings.Join(c.Users, ",")), orNone(c.Volume), orNone(pathText(c.Path)))
+			orNone(strings.Join(c.Users, ",")), orNone(c.Volume), orNone(printable.Line(c.Path)))
 		warnings = append(warnings, c.Message)
 	}
 	for _, text := range warnings {
 		if text != "" {
-			fmt.Fprintln(table, "Warning:", pathText(text))
+			fmt.Fprintln(table, "Warning:", printable.Line(text))
 		}
 	}
 	return table.Flush()
@@ -73,14 +73,6 @@ func claimSize(c *server.ClaimState) string {
 		return "<unknown>"
 	}
 	return size(*c.SizeBytes)
-}
-
-// pathText quotes text with control characters, which a path can contain, so that it stays on one line.
-func pathText(text string) string {
-	if strings.ContainsFunc(text, unicode.IsControl) {
-		return strconv.Quote(text)
-	}
-	return text
 }
 
 func claimsDeleteCommand() *cobra.Command {
@@ -147,7 +139,7 @@ func deleteClaims(cmd *cobra.Command, selected []*server.ClaimState, yes bool) e
 			if s.Volume != "" {
 				fmt.Fprintf(out, "Unbind claim %s/%s from PersistentVolume %s, keeping its files\n", s.Namespace, s.Name, s.Volume)
 			} else {
-				fmt.Fprintf(out, "Permanently erase claim %s/%s: %s in %s\n", s.Namespace, s.Name, claimSize(s), pathText(s.Path))
+				fmt.Fprintf(out, "Permanently erase claim %s/%s: %s in %s\n", s.Namespace, s.Name, claimSize(s), printable.Line(s.Path))
 			}
 		}
 		if agreed, err := confirm(cmd.Context(), cmd.InOrStdin(), out); err != nil || !agreed {
@@ -161,7 +153,7 @@ func deleteClaims(cmd *cobra.Command, selected []*server.ClaimState, yes bool) e
 		}
 		line := "claim " + name + " deleted"
 		if s.Volume != "" {
-			line += "; kept the files in " + pathText(s.Path)
+			line += "; kept the files in " + printable.Line(s.Path)
 		}
 		if s.State == server.ClaimBound {
 			line += "; a manifest still declares it, so it is bound again as a new claim"

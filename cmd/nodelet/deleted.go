@@ -19,6 +19,7 @@ import (
 	"nodelet.dev/nodelet/internal/agent"
 	"nodelet.dev/nodelet/internal/claims"
 	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/printable"
 	"nodelet.dev/nodelet/internal/server"
 	"nodelet.dev/nodelet/internal/source"
 )
@@ -44,7 +45,7 @@ func printKept(cmd *cobra.Command, deleted []source.Object) error {
 	for _, o := range deleted {
 		switch o := o.(type) {
 		case *corev1.PersistentVolume:
-			fmt.Fprintf(out, "kept the files of persistentvolume/%s in %s\n", o.Name, pathText(claims.VolumeOf(o).Path))
+			fmt.Fprintf(out, "kept the files of persistentvolume/%s in %s\n", o.Name, printable.Line(claims.VolumeOf(o).Path))
 		case *corev1.PersistentVolumeClaim:
 			hasClaims = true
 		case *appsv1.StatefulSet:
@@ -64,7 +65,7 @@ func printKept(cmd *cobra.Command, deleted []source.Object) error {
 	}
 	for i := range list.Items {
 		if c := &list.Items[i]; c.Path != "" && slices.ContainsFunc(deleted, func(o source.Object) bool { return declares(o, c) }) {
-			fmt.Fprintf(out, "kept the data of claim %s/%s in %s; see nodelet claims\n", c.Namespace, c.Name, pathText(c.Path))
+			fmt.Fprintf(out, "kept the data of claim %s/%s in %s; see nodelet claims\n", c.Namespace, c.Name, printable.Line(c.Path))
 		}
 	}
 	return nil

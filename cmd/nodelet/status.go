@@ -104,9 +104,10 @@ func printStatus(w io.Writer, st server.Status, pods []corev1.Pod, now time.Time
 		for _, p := range s.Problems {
 			fmt.Fprintf(w, "         ! %s\n", printable.Line(p))
 		}
-		for _, warning := range s.Warnings {
-			fmt.Fprintf(w, "warning  %s\n", printable.Line(warning))
-		}
+		st.Warnings = append(st.Warnings, s.Warnings...)
+	}
+	for _, warning := range st.Warnings {
+		fmt.Fprintf(w, "warning  %s\n", printable.Line(warning))
 	}
 	fmt.Fprintln(w)
 	if len(pods)+len(st.Workloads) == 0 {

@@ -80,6 +80,18 @@ func recordStateLost(log *events.Log, store *volumes.ClaimStore) string {
 	return warning
 }
 
+// Status implements server.Agent. It adds the warnings about storage.
+func (a api) Status(ctx context.Context) server.Status {
+	out := a.View.Status(ctx)
+	if a.stateLost != "" {
+		out.Warnings = append(out.Warnings, a.stateLost)
+	}
+	for _, c := range a.runtime.Volumes.Claims.Unresolved() {
+		out.Warnings = append(out.Warnings, claimMessage(c))
+	}
+	return out
+}
+
 // Claims implements server.Storage.
 func (a api) Claims(ctx context.Context, measure bool) (server.ClaimList, error) {
 	out := server.ClaimList{Warning: a.stateLost, Items: []server.ClaimState{}}

@@ -87,7 +87,7 @@ func (l *syncLoop) run(ctx context.Context) error {
 			l.workers.Poke()
 		case <-sweep.C:
 			l.housekeeper.Round(ctx, l.manager)
-			if l.runtime.Volumes.Claims.Pending() { // a restored backup, free disk space or a new node label may help
+			if len(l.runtime.Volumes.Claims.Unresolved()) > 0 { // a restored backup, free disk space or a new node label may help
 				l.rebindClaims()
 			}
 		}

@@ -100,6 +100,8 @@ type Status struct {
 	Cgroups CgroupState   `json:"cgroups,omitzero"`
 	Runtime RuntimeState  `json:"runtime"`
 	Sources []SourceState `json:"sources"`
+	// Warnings report lost state, and claims that do not have the storage that they request.
+	Warnings []string `json:"warnings,omitempty"`
 	// Workloads are the objects of which pods are made, ordered by source, namespace and name.
 	Workloads []WorkloadState `json:"workloads,omitempty"`
 	// Prepull are the images of prepullImages, in their order.

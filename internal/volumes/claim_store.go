@@ -89,14 +89,16 @@ func (s *ClaimStore) List() ([]Claim, error) {
 	return list, nil
 }
 
-// Pending reports whether a claim waits for storage.
-func (s *ClaimStore) Pending() bool {
-	for _, b := range s.state.Load().declared {
-		if b.Pending != "" {
-			return true
+// Unresolved returns the declared claims that are pending or have a warning, ordered by namespace and name.
+func (s *ClaimStore) Unresolved() (list []Claim) {
+	for key, b := range s.state.Load().declared {
+		if b.Pending != "" || b.Warning != "" {
+			c, _ := s.Get(key)
+			list = append(list, c)
 		}
 	}
-	return false
+	slices.SortFunc(list, func(a, b Claim) int { return pod.CompareKeys(a.Key, b.Key) })
+	return list
 }
 
 // Bind assigns storage to the declared claims and releases the others. It returns the claims that changed. A binding to a

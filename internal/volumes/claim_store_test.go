@@ -56,7 +56,7 @@ func TestDamagedBindingsNeverGiveAnEmptyDirectory(t *testing.T) {
 	require.NoError(t, os.Truncate(file, 10))
 	s := newClaimStore(root)
 	require.Contains(t, declare(s, dataClaim()).Pending, "cannot read "+file)
-	require.True(t, s.Pending())
+	require.Len(t, s.Unresolved(), 1)
 	require.NoError(t, os.WriteFile(file, good, 0o600))
 	require.Equal(t, "/disk", declare(s, dataClaim()).Path)
 
