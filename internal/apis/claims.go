@@ -10,7 +10,7 @@ func claimTable() map[string]rules {
 	return map[string]rules{
 		"PersistentVolumeClaim":      merge(honours("apiVersion", "kind", "metadata", "spec"), quiet("the node reports it", "status")),
 		"PersistentVolumeClaimSpec":  claimRules(),
-		"VolumeResourceRequirements": ignores("a claim is a directory, whose size nobody enforces", "requests", "limits"),
+		"VolumeResourceRequirements": ignores("the size is not enforced, and only selects a PersistentVolume", "requests", "limits"),
 	}
 }
 

@@ -15,7 +15,7 @@ func TestClaimsOfAnyClass(t *testing.T) {
 		require.Empty(t, ValidateObject(DefaultObject(documents[0].Object)))
 		return WithoutEffect(documents[0].Object)
 	}
-	const size = "spec.resources.requests has no effect: a claim is a directory, whose size nobody enforces"
+	const size = "spec.resources.requests has no effect: the size is not enforced, and only selects a PersistentVolume"
 	require.Equal(t, []string{size}, notes("accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}}"))
 	require.Equal(t, []string{
 		"spec.accessModes has no effect: ReadWriteOncePod is not enforced", size,
