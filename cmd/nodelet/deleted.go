@@ -29,14 +29,14 @@ const forgetTimeout = 30 * time.Second
 
 // afterDelete handles what outlives deleted manifests: it prints which data is kept, and forgets the results of Jobs.
 func afterDelete(cmd *cobra.Command, deleted []source.Object) error {
-	errs := []error{printKept(cmd, deleted)}
 	for _, o := range deleted {
 		if _, is := o.(*batchv1.Job); is {
-			_, err := forgetJob(cmd, pod.KeyOf(o))
-			errs = append(errs, err)
+			if _, err := forgetJob(cmd, pod.KeyOf(o)); err != nil {
+				return err
+			}
 		}
 	}
-	return errors.Join(errs...)
+	return printKept(cmd, deleted)
 }
 
 // printKept prints where the data of deleted objects stays.
@@ -100,12 +100,19 @@ func forgetJob(cmd *cobra.Command, key types.NamespacedName) (remembered bool, e
 	})
 	if e, is := errors.AsType[*exitError](err); is && e.code == exitUnavailable {
 		answer.Forgotten, err = agent.ForgetStoredJob(l.Config.RootDirectory, key)
+		if err != nil {
+			err = fmt.Errorf("no agent at %s, and %w; check --run-dir", c.socket, err)
+		}
 	}
 	if errors.Is(err, errTimeout) && answer.Declared {
 		err = errors.New("a source still declares it; see nodelet status")
 	}
-	if err != nil {
-		return false, fmt.Errorf("cannot forget the result of Job %s, so applying it again may not run it: %w", key, err)
+	if cmd.Context().Err() != nil {
+		return false, errInterrupted
 	}
-	return answer.Forgotten, nil
+	if err != nil { // not a failure: deleting manifests requires access only to their directory
+		printWarnings(cmd, []string{fmt.Sprintf(
+			"cannot forget Job %s: %v; if it has finished, applying it again will not run it", key, err)})
+	}
+	return err == nil && answer.Forgotten, nil
 }

@@ -3,7 +3,6 @@ package agent
 import (
 	"context"
 	"errors"
-	"io/fs"
 	"os"
 	"path/filepath"
 
@@ -35,8 +34,8 @@ func (a api) ForgetJob(ctx context.Context, name types.NamespacedName) (server.F
 // ForgetStoredJob drops the result of a Job from the state of an agent that is not running.
 func ForgetStoredJob(rootDir string, name types.NamespacedName) (forgotten bool, err error) {
 	path, key := filepath.Join(rootDir, stateFile), workload.Key{Kind: "Job", NamespacedName: name}.String()
-	if _, err := os.Stat(path); errors.Is(err, fs.ErrNotExist) {
-		return false, nil
+	if _, err := os.Stat(path); err != nil { // Open would create it
+		return false, err
 	}
 	db, err := store.Open(path)
 	if err != nil {
