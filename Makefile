@@ -26,7 +26,7 @@ KUBERNETES_DIR     := $(TOOLS)/kubernetes-$(KUBERNETES_VERSION)
 
 # Debian packages. The tests also build an image from PostgreSQL's programs.
 DEMO_PACKAGES := containerd runc containernetworking-plugins busybox-static iptables nftables iproute2 systemd groff-base
-PACKAGES      := $(DEMO_PACKAGES) postgresql
+PACKAGES      := $(DEMO_PACKAGES) postgresql xz-utils
 # While this file exists, installing PostgreSQL creates no database, and so starts none.
 NO_DATABASE   := /etc/postgresql-common/createcluster.d/nodelet-deps.conf
 
