@@ -97,7 +97,7 @@ func mute(p *corev1.Pod, s *corev1.ContainerStatus) bool {
 		return true
 	}
 	if !Terminal(p.Status.Phase) {
-		return false
+		return p.Status.Reason != "" && s.State.Terminated != nil // what blocks the restart matters more than the exit
 	}
 	spec, _ := pod.Find(&p.Spec, s.Name)
 	aside := pod.JobSidecars(&p.Spec)[s.Name] && pod.MuteInJob(spec)

@@ -171,6 +171,11 @@ func TestRow(t *testing.T) {
 			func(p *corev1.Pod) { p.Spec.InitContainers = nil },
 			status.Row{Total: 1, Status: "Running"},
 		},
+		"a missing volume blocks the restart": {
+			"main:x1", corev1.PodRunning,
+			func(p *corev1.Pod) { p.Status.Reason, p.Status.Message = "FailedMount", "is the disk mounted?" },
+			status.Row{Total: 1, Status: "FailedMount", Why: "is the disk mounted?"},
+		},
 		"ending": {
 			"main:r", corev1.PodRunning,
 			func(p *corev1.Pod) { p.DeletionTimestamp = &metav1.Time{} },
