@@ -141,6 +141,9 @@ func deleteClaims(cmd *cobra.Command, selected []*server.ClaimState, yes bool) e
 			} else {
 				fmt.Fprintf(out, "Permanently erase claim %s/%s: %s in %s\n", s.Namespace, s.Name, claimSize(s), printable.Line(s.Path))
 			}
+			if s.State == server.ClaimBound { // such as the claim of a CronJob between two runs
+				fmt.Fprintln(out, "  A manifest still declares this claim")
+			}
 		}
 		if agreed, err := confirm(cmd.Context(), cmd.InOrStdin(), out); err != nil || !agreed {
 			return err
