@@ -97,7 +97,8 @@ func mute(p *corev1.Pod, s *corev1.ContainerStatus) bool {
 		return true
 	}
 	if !Terminal(p.Status.Phase) {
-		return p.Status.Reason != "" && s.State.Terminated != nil // what blocks the restart matters more than the exit
+		// A failure that blocks the restart, such as FailedMount, matters more than the last exit.
+		return strings.HasPrefix(p.Status.Reason, "Failed") && s.State.Terminated != nil
 	}
 	spec, _ := pod.Find(&p.Spec, s.Name)
 	aside := pod.JobSidecars(&p.Spec)[s.Name] && pod.MuteInJob(spec)
