@@ -33,6 +33,8 @@ type Status struct {
 	// Reason is one word for the state, and Message what it waits for.
 	Reason  string `json:"reason,omitempty"`
 	Message string `json:"message,omitempty"`
+	// Pod is the pod that a rollout waits for, or that caused its failure.
+	Pod string `json:"pod,omitempty"`
 }
 
 // Reasons of a Status.
@@ -46,6 +48,10 @@ const (
 	ReasonSuspended  = "Suspended"
 	ReasonScheduled  = "Scheduled"
 	ReasonScaledDown = "ScaledToZero"
+	// ReasonPartitioned: all pods are available, and those at or above the partition are updated.
+	ReasonPartitioned = "Partitioned"
+	// ReasonRolledBack: the template missed its progress deadline, and the previous revision was restored.
+	ReasonRolledBack = "RolledBack"
 )
 
 func (r replicas) status(in *Input, places []place, d *Decision) Status {
@@ -79,7 +85,8 @@ func (r replicas) status(in *Input, places []place, d *Decision) Status {
 		s.Reason, s.Message = ReasonStarting, fmt.Sprintf("%d of %d pods available", s.Available, s.Replicas)
 	}
 	if i := slices.IndexFunc(places, func(p place) bool { return !p.available }); i >= 0 {
-		s.Message += "; waiting for " + places[i].next.Name
+		s.Pod = places[i].next.Name
+		s.Message += "; waiting for " + s.Pod
 	}
 	if last := lastProgress(places); r.progress > 0 && !last.IsZero() {
 		if at := last.Add(r.progress); at.Reached(in.Now) {
