@@ -76,6 +76,21 @@ func newNode(t *testing.T, bin, endpoint string, extra ...string) *node {
 	return n
 }
 
+// newProxiedNode returns a node that reaches containerd through a proxy. The proxy outlives the node's cleanup, which
+// may still have to remove an orphaned pod.
+func newProxiedNode(t *testing.T, bin string, c *testenv.Containerd) (*node, *testenv.Proxy) {
+	t.Helper()
+	dir, err := os.MkdirTemp("/tmp", "nl") //nolint:usetesting // t.TempDir is too long for a unix socket
+	require.NoError(t, err)
+	t.Cleanup(func() { require.NoError(t, os.RemoveAll(dir)) })
+	proxy, err := testenv.NewProxy(t.Context(), filepath.Join(dir, "cri.sock"), c.Address())
+	require.NoError(t, err)
+	t.Cleanup(func() { require.NoError(t, proxy.Close()) })
+	n := newNode(t, bin, proxy.Endpoint())
+	t.Cleanup(func() { proxy.Hook(nil) }) // a hook must not kill the agent during its cleanup
+	return n, proxy
+}
+
 // tidy leaves nothing of the node on the machine: control groups of pods outlive an agent.
 func (n *node) tidy() {
 	n.t.Helper()

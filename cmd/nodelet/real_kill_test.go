@@ -69,17 +69,16 @@ func TestRealKillAtEveryStep(t *testing.T) {
 	flavors(t, func(t *testing.T, c *testenv.Containerd, bin string) {
 		t.Helper()
 		for _, stage := range []testenv.Stage{testenv.Before, testenv.After} {
-			for at := 1; ; at++ {
-				var where string
-				t.Run(fmt.Sprintf("%s-%d", stage, at), func(t *testing.T) { where = killOnce(t, c, bin, stage, at) })
-				if t.Failed() {
-					return
-				}
-				if where == "" {
-					require.Greater(t, at, 15, "a start and a stop take many calls")
-					break // past the last call
-				}
-				t.Logf("killed %s", where)
+			// The bound ends the loop when -run selects a single step.
+			for at, last := 1, false; at <= 100 && !last && !t.Failed(); at++ {
+				t.Run(fmt.Sprintf("%s-%d", stage, at), func(t *testing.T) {
+					where := killOnce(t, c, bin, stage, at)
+					if last = where == ""; last {
+						require.Greater(t, at, 15, "a start and a stop take many calls")
+						return
+					}
+					t.Logf("killed %s", where)
+				})
 			}
 		}
 	})
