@@ -126,6 +126,7 @@ func (m *Manager) planWorkloads() (duplicates []source.Problem) {
 		w.forgetUndeclared(holder, m.now)
 	}
 	m.saveWorkloads()
+	m.stopFailedJobs()
 	if !slices.Equal(shown, w.shown) {
 		w.shown = shown
 		m.do(ShowWorkloads{shown})
@@ -240,7 +241,7 @@ func (e *entry) member(p *corev1.Pod) workload.Member {
 	}
 	out.Settled, out.Phase, out.Created = c.settled(e.desired), c.report.Status.Phase, c.report.Record.Started
 	out.ReadySince, out.Ended = c.readySince, c.endedAt
-	for _, s := range c.report.Status.ContainerStatuses {
+	for _, s := range slices.Concat(c.report.Status.InitContainerStatuses, c.report.Status.ContainerStatuses) {
 		out.Restarts += s.RestartCount
 	}
 	return out

@@ -102,7 +102,9 @@ func (j *job) finish() {
 	}
 	restarts := int32(0) // of pods that restart their containers themselves
 	for _, m := range j.active {
-		restarts += m.Restarts
+		if m.Pod.Spec.RestartPolicy == corev1.RestartPolicyOnFailure {
+			restarts += m.Restarts
+		}
 	}
 	limit := int(*spec.BackoffLimit)
 	switch {
@@ -165,6 +167,20 @@ func (j *job) keepEnded() {
 		j.d.wakeAt(at)
 	}
 	j.keep(slices.Concat(j.succeeded, j.failed))
+	for _, m := range j.active {
+		if admitted := m.Phase != ""; admitted && !j.run.Result.Complete { // see [State.Failure]
+			j.d.Pods = append(j.d.Pods, m.Pod)
+		}
+	}
+}
+
+// Failure returns the result of the failed run that a pod belongs to, or nil. Such a pod stays in
+// [Decision.Pods] for its logs, so the caller has to terminate it.
+func (s *State) Failure(p *corev1.Pod) *Result {
+	if result := s.Runs[nameOfJob(p)].Result; result != nil && !result.Complete {
+		return result
+	}
+	return nil
 }
 
 func (j *job) keep(list []Member) {

@@ -67,7 +67,8 @@ func TestJobRetries(t *testing.T) {
 
 func TestJobDeadline(t *testing.T) {
 	w := jobWorld(t, job(1, 1, func(s *batchv1.JobSpec) { s.ActiveDeadlineSeconds = new(int64(3)) }))
-	require.Equal(t, lines("   0  fill-0 starts with a:1", "   3  DeadlineExceeded: Job was active longer than specified deadline", "   3  fill-0 ends", "   4  fill-0 is gone"), w.play(100))
+	require.Equal(t, lines("   0  fill-0 starts with a:1", "   3  DeadlineExceeded: Job was active longer than specified deadline"), w.play(4))
+	require.Equal(t, "DeadlineExceeded", w.state.Failure(w.pods["fill-0"].pod).Reason)
 }
 
 func TestJobTimeToLive(t *testing.T) {

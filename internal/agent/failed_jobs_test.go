@@ -1,0 +1,73 @@
+package agent
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+	corev1 "k8s.io/api/core/v1"
+
+	"nodelet.dev/nodelet/internal/apis"
+	"nodelet.dev/nodelet/internal/source"
+	"nodelet.dev/nodelet/internal/workload"
+	"nodelet.dev/nodelet/runtime/fakecri"
+)
+
+func TestFailedJobKeepsItsLogs(t *testing.T) {
+	const deadline, backoff = "DeadlineExceeded", "BackoffLimitExceeded"
+	kinds := map[string]string{"Job": "%s", "CronJob": `{schedule: "1 0 * * *", timeZone: UTC, jobTemplate: {spec: %s}}`}
+	for name, c := range map[string]struct{ limit, policy, script, reason string }{
+		"crash loop":           {"backoffLimit: 2", "OnFailure", "exit 1", backoff},
+		"deadline":             {"activeDeadlineSeconds: 20", "Never", "sleep 9999", deadline},
+		"deadline in back-off": {"activeDeadlineSeconds: 20", "OnFailure", "exit 1", deadline},
+		"exit 0 on SIGTERM":    {"activeDeadlineSeconds: 20", "OnFailure", "trap 'exit 0' TERM; sleep 9999 & wait", deadline},
+	} {
+		for kind, wrap := range kinds {
+			t.Run(kind+" "+name, func(t *testing.T) {
+				set := jobSet(t, kind, fmt.Sprintf(wrap, fmt.Sprintf(`{%s, template: {spec: {restartPolicy: %s,
+  containers: [{name: main, image: "app:1", command: [sh, -c, "echo why; %s"]}]}}}`, c.limit, c.policy, c.script)))
+				onStage(t, fakecri.Options{LogFiles: true}, file, func(s *stage) {
+					s.sendSet(set)
+					s.after(3 * time.Minute)
+					starts := s.calls("StartContainer", "")
+					name := starts[0].Pod
+					for _, disturb := range []func(){func() {}, s.restart, s.powerCycle} {
+						disturb()
+						s.sendSet(set)
+						s.after(6 * time.Minute) // beyond the longest back-off
+						require.Empty(s, s.running())
+						require.Len(s, s.calls("StartContainer", ""), len(starts))
+						require.Equal(s, corev1.PodFailed, s.shown(name).Status.Phase)
+						require.Equal(s, c.reason, s.shown(name).Status.Reason)
+						log, err := s.log(asks(name))
+						require.NoError(s, err)
+						require.Equal(s, "why\n", log)
+						if len(starts) > 1 {
+							log, err = s.log(asks(name, previous))
+							require.NoError(s, err)
+							require.Equal(s, "why\n", log)
+						}
+					}
+					s.send("file")
+					s.after(time.Minute)
+					require.Empty(s, s.cri.Snapshot().Containers)
+				})
+			})
+		}
+	}
+}
+
+func (s *stage) powerCycle() {
+	s.stop()
+	s.cri.Reboot()
+	require.NoError(s, s.cri.Resume())
+	s.start()
+}
+
+func jobSet(t *testing.T, kind, spec string) source.Set {
+	t.Helper()
+	m := source.Parse("/file/job", fmt.Appendf(nil, "apiVersion: batch/v1\nkind: %s\nmetadata: {name: job, namespace: shop}\nspec: %s", kind, spec))
+	require.Empty(t, m.Broken())
+	return source.Set{Source: "file", Workloads: []workload.Object{apis.DefaultWorkload(m.Objects[0])}}
+}
