@@ -153,6 +153,9 @@ linters:
       - path: _test\.go$
         linters: [errcheck]
         source: '\.\(\*?\w+(\.\w+)?\)'
+      # Users still write Endpoints manifests.
+      - linters: [staticcheck]
+        text: 'SA1019: .*v1\.Endpoint\w+ is deprecated'
       # The reason of an exception stands behind the code.
       - linters: [lll]
         source: //nolint

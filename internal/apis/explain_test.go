@@ -7,6 +7,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 	corev1 "k8s.io/api/core/v1"
+	discoveryv1 "k8s.io/api/discovery/v1"
 	schedulingv1 "k8s.io/api/scheduling/v1"
 
 	"nodelet.dev/nodelet/internal/sidecarset"
@@ -56,6 +57,8 @@ func TestExplainIsComplete(t *testing.T) {
 	visit(reflect.TypeFor[corev1.PersistentVolumeClaim](), "PersistentVolumeClaim")
 	visit(reflect.TypeFor[corev1.PersistentVolume](), "PersistentVolume")
 	visit(reflect.TypeFor[corev1.Service](), "Service")
+	visit(reflect.TypeFor[corev1.Endpoints](), "Endpoints")
+	visit(reflect.TypeFor[discoveryv1.EndpointSlice](), "EndpointSlice")
 	visit(reflect.TypeFor[schedulingv1.PriorityClass](), "PriorityClass")
 	visit(reflect.TypeFor[sidecarset.SidecarSet](), "SidecarSet")
 	for _, k := range workloadKinds() {
@@ -99,8 +102,8 @@ func TestExplain(t *testing.T) {
 		require.True(t, strings.HasPrefix(row.Field, "spec.securityContext"), row.Field)
 	}
 	for path, want := range map[string]string{
-		"pood":                           `cannot explain "pood": the kinds are Pod, ConfigMap, Secret, Service, PersistentVolumeClaim, PersistentVolume, PriorityClass, SidecarSet, Deployment, ReplicaSet, StatefulSet, DaemonSet, Job, CronJob, ReplicationController; did you mean Pod?`,
-		"ingress":                        `cannot explain "ingress": the kinds are Pod, ConfigMap, Secret, Service, PersistentVolumeClaim, PersistentVolume, PriorityClass, SidecarSet, Deployment, ReplicaSet, StatefulSet, DaemonSet, Job, CronJob, ReplicationController`,
+		"pood":                           `cannot explain "pood": the kinds are Pod, ConfigMap, Secret, Service, Endpoints, EndpointSlice, PersistentVolumeClaim, PersistentVolume, PriorityClass, SidecarSet, Deployment, ReplicaSet, StatefulSet, DaemonSet, Job, CronJob, ReplicationController; did you mean Pod?`,
+		"ingress":                        `cannot explain "ingress": the kinds are Pod, ConfigMap, Secret, Service, Endpoints, EndpointSlice, PersistentVolumeClaim, PersistentVolume, PriorityClass, SidecarSet, Deployment, ReplicaSet, StatefulSet, DaemonSet, Job, CronJob, ReplicationController`,
 		"pod.spec.contaners.image":       `cannot explain Pod.spec.contaners.image: Pod.spec has no field "contaners"; did you mean containers?`,
 		"pod.spec.containers.imag":       `cannot explain Pod.spec.containers.imag: Pod.spec.containers has no field "imag"; did you mean image?`,
 		"pod.spek":                       `cannot explain Pod.spek: Pod has no field "spek"; did you mean spec?`,

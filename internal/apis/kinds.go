@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	corev1 "k8s.io/api/core/v1"
+	discoveryv1 "k8s.io/api/discovery/v1"
 	schedulingv1 "k8s.io/api/scheduling/v1"
 	"k8s.io/apimachinery/pkg/runtime"
 
@@ -17,6 +18,8 @@ import (
 const (
 	KindPod                   = "Pod"
 	KindConfigMap             = "ConfigMap"
+	KindEndpoints             = "Endpoints"
+	KindEndpointSlice         = "EndpointSlice"
 	KindPersistentVolume      = "PersistentVolume"
 	KindPersistentVolumeClaim = "PersistentVolumeClaim"
 	KindPriorityClass         = "PriorityClass"
@@ -42,6 +45,11 @@ func kinds() []kind {
 		{name: KindConfigMap, others: []string{"configmaps", "cm"}, versions: core, object: &corev1.ConfigMap{}},
 		{name: KindSecret, others: []string{"secrets"}, versions: core, object: &corev1.Secret{}},
 		{name: KindService, others: []string{"services", "svc"}, versions: core, object: &corev1.Service{}},
+		{name: KindEndpoints, others: []string{"ep"}, versions: core, object: &corev1.Endpoints{}},
+		{
+			name: KindEndpointSlice, others: []string{"endpointslices"}, versions: []string{discoveryv1.SchemeGroupVersion.String()},
+			object: &discoveryv1.EndpointSlice{},
+		},
 		{
 			name: KindPersistentVolumeClaim, others: []string{"persistentvolumeclaims", "pvc"}, versions: core,
 			object: &corev1.PersistentVolumeClaim{},

@@ -111,8 +111,6 @@ func ignoredKind(kind string) (reason, detail string) {
 	case "MutatingWebhookConfiguration", "ValidatingWebhookConfiguration", "ValidatingAdmissionPolicy", "ValidatingAdmissionPolicyBinding",
 		"MutatingAdmissionPolicy", "MutatingAdmissionPolicyBinding", "PodSecurityPolicy":
 		detail = "not enforced: admission webhooks and policies need a cluster"
-	case "Endpoints", "EndpointSlice":
-		detail = "ignored: manually managed endpoints need a cluster"
 	case "StorageClass", "CSIDriver":
 		detail = "ignored: storage provisioners need a cluster; a claim without a PersistentVolume is a directory on this machine"
 	default:

@@ -36,17 +36,18 @@ func serviceTable() map[string]rules {
 		"Service": merge(honours("apiVersion", "kind", "metadata", "spec"), quiet("the node reports it", "status")),
 		"ServiceSpec": merge(
 			honours("ports", "selector", "clusterIP", "clusterIPs", "type", "sessionAffinity", "externalName",
-				"publishNotReadyAddresses", "allocateLoadBalancerNodePorts"),
+				"sessionAffinityConfig", "publishNotReadyAddresses", "allocateLoadBalancerNodePorts"),
 			warns(machine, "externalIPs", "loadBalancerIP"),
 			quiet(machine, "loadBalancerClass"),
 			quiet(oneNode, "externalTrafficPolicy", "internalTrafficPolicy", "trafficDistribution", "healthCheckNodePort"),
-			quiet("a client stays with its pod while that is ready", "sessionAffinityConfig"),
 			quiet("a Service has an IPv4 address", "ipFamilyPolicy"),
 			rules{
 				"ipFamilies":               {support: refused, reason: "Services without an IPv4 address", accepts: withIPv4()},
 				"loadBalancerSourceRanges": {support: refused, reason: "source ranges; use the firewall of the machine", accepts: eachOf("0.0.0.0/0")},
 			},
 		),
+		"SessionAffinityConfig": honours("clientIP"),
+		"ClientIPConfig":        honours("timeoutSeconds"),
 		"ServicePort": merge(honours("name", "protocol", "port", "targetPort", "nodePort"),
 			quiet("it is a note for other programs", "appProtocol")),
 	}

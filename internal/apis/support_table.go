@@ -18,6 +18,7 @@ func supportTable() map[string]rules {
 	maps.Copy(table, affinityTable())
 	maps.Copy(table, sidecarSetTable())
 	maps.Copy(table, serviceTable())
+	maps.Copy(table, endpointsTable())
 	maps.Copy(table, workloadTable())
 	return table
 }

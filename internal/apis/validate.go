@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	corev1 "k8s.io/api/core/v1"
+	discoveryv1 "k8s.io/api/discovery/v1"
 	schedulingv1 "k8s.io/api/scheduling/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/conversion"
@@ -87,9 +88,8 @@ func copyOf[T interface {
 	return out
 }
 
-// DefaultObject returns a copy of a ConfigMap, Secret, claim, volume, PriorityClass, Service or SidecarSet
-// with the defaults of the API server; stringData of a Secret is folded into data. Other
-// objects are returned as they are.
+// DefaultObject returns a copy of an object with the defaults of the API server; stringData of a
+// Secret is folded into data. Pods are returned as they are.
 func DefaultObject(object runtime.Object) runtime.Object {
 	switch o := object.(type) {
 	case *corev1.ConfigMap:
@@ -124,6 +124,10 @@ func DefaultObject(object runtime.Object) runtime.Object {
 		return out
 	case *corev1.Service:
 		return defaultService(o)
+	case *corev1.Endpoints:
+		return defaultEndpoints(o)
+	case *discoveryv1.EndpointSlice:
+		return defaultEndpointSlice(o)
 	case *sidecarset.SidecarSet:
 		return defaultSet(o)
 	}
@@ -133,8 +137,7 @@ func DefaultObject(object runtime.Object) runtime.Object {
 	return object
 }
 
-// ValidateObject applies the rules of the API server to a defaulted ConfigMap,
-// Secret, claim, volume, PriorityClass, Service or SidecarSet.
+// ValidateObject applies the rules of the API server to a defaulted object other than a pod.
 func ValidateObject(object runtime.Object) field.ErrorList {
 	switch o := object.(type) {
 	case *corev1.ConfigMap:
@@ -150,6 +153,10 @@ func ValidateObject(object runtime.Object) field.ErrorList {
 		return judge(o, schedulingapi.Convert_v1_PriorityClass_To_scheduling_PriorityClass, schedulingvalidation.ValidatePriorityClass)
 	case *corev1.Service:
 		return validateService(o)
+	case *corev1.Endpoints:
+		return validateEndpoints(o)
+	case *discoveryv1.EndpointSlice:
+		return validateEndpointSlice(o)
 	case *sidecarset.SidecarSet:
 		return validateSet(o)
 	}

@@ -7,6 +7,7 @@ import (
 	appsv1 "k8s.io/api/apps/v1"
 	batchv1 "k8s.io/api/batch/v1"
 	corev1 "k8s.io/api/core/v1"
+	discoveryv1 "k8s.io/api/discovery/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/apimachinery/pkg/types"
@@ -14,8 +15,8 @@ import (
 	"nodelet.dev/nodelet/internal/apis"
 )
 
-// skippedControlled explains why an exported pod, ReplicaSet or Job is skipped.
-const skippedControlled = "skipped: the controller is present and creates its own pods"
+// skippedControlled explains why an exported pod, ReplicaSet, Job or EndpointSlice is skipped.
+const skippedControlled = "skipped: the controller is present and replaces this object"
 
 // exportLeftover returns why an object exported from a cluster must not run here, or "". It reads the
 // status, so it must be called before adopt.
@@ -32,10 +33,31 @@ func exportLeftover(object runtime.Object) string {
 			return finished
 		}
 	case *corev1.Service:
-		inDefault := o.Namespace == "" || o.Namespace == corev1.NamespaceDefault
-		if o.Name == "kubernetes" && inDefault && len(o.Spec.Selector) == 0 && o.Spec.ExternalName == "" {
-			return "skipped: it is the address of a cluster's API server"
+		if isAPIServer(o) && len(o.Spec.Selector) == 0 && o.Spec.ExternalName == "" {
+			return skippedAPIServer
 		}
+	case *corev1.Endpoints:
+		return endpointsLeftover(o)
+	case *discoveryv1.EndpointSlice:
+		return endpointsLeftover(o)
+	}
+	return ""
+}
+
+const skippedAPIServer = "skipped: it is the address of a cluster's API server"
+
+func isAPIServer(o metav1.Object) bool {
+	return o.GetName() == "kubernetes" && (o.GetNamespace() == "" || o.GetNamespace() == corev1.NamespaceDefault)
+}
+
+// endpointsLeftover is exportLeftover for Endpoints and EndpointSlices.
+func endpointsLeftover(o metav1.Object) string {
+	switch labels := o.GetLabels(); {
+	case isAPIServer(o):
+		return skippedAPIServer
+	case labels["endpoints.kubernetes.io/managed-by"] == "endpoint-controller",
+		labels[discoveryv1.LabelManagedBy] == "endpointslice-controller.k8s.io":
+		return "skipped: generated from a Service's selector; remove the managed-by label to use these addresses"
 	}
 	return ""
 }
@@ -45,7 +67,7 @@ func endsJob(c batchv1.JobCondition) bool {
 	return c.Status == corev1.ConditionTrue && slices.Contains(final, c.Type)
 }
 
-// controllersOf returns the workloads whose presence makes an object redundant. Operators do not
+// controllersOf returns the owners whose presence makes an object redundant. Operators do not
 // count, because they do not run here.
 func controllersOf(kind string, o metav1.Object) []id {
 	owner := metav1.GetControllerOfNoCopy(o)
@@ -62,6 +84,7 @@ func controllersOf(kind string, o metav1.Object) []id {
 		return []id{direct, named("Deployment", deployment)}
 	case kind == apis.KindPod && apis.WorkloadKind(owner.Kind) != "",
 		kind == "ReplicaSet" && owner.Kind == "Deployment",
+		kind == apis.KindEndpointSlice && owner.Kind == apis.KindEndpoints,
 		kind == "Job" && owner.Kind == "CronJob":
 		return []id{direct}
 	}

@@ -42,20 +42,24 @@ func TestRealExport(t *testing.T) {
 		document("v1", "PersistentVolume", "disk", volumeSpec+"hostPath: {path: /srv}")+
 		document("v1", "ReplicationController", "old", "replicas: 2, "+template)+
 		document("v1", "Service", "web", "selector: {app: a}, ports: [{port: 80}]")+
+		document("v1", "Service", "nas", "ports: [{port: 80}]")+endpoints("nas", "{ip: 192.0.2.7}", "{port: 80}")+
 		document("batch/v1", "Job", "done", jobTemplate)+document("batch/v1", "Job", "active", jobTemplate)+
 		document("batch/v1", "CronJob", "nightly", "suspend: true, schedule: '@daily', jobTemplate: {spec: {"+jobTemplate+"}}"), "apply -f -")
 	kubectl("", "create job run --from=cronjob/nightly")
 	require.Eventually(t, func() bool { return len(strings.Fields(kubectl("", "get pods -o name"))) == 8 }, 2*time.Minute, 500*time.Millisecond)
 	kubectl("", `patch --subresource=status -p {"status":{"phase":"Succeeded"}} `+kubectl("", "get pods -l job-name=done -o name"))
 	kubectl("", "wait --for=condition=Complete job/done --timeout=2m")
+	require.Eventually(t, func() bool { return len(strings.Fields(kubectl("", "get ep,endpointslices -o name"))) == 6 }, time.Minute, 500*time.Millisecond)
 
 	for _, format := range []string{"yaml", "json --show-managed-fields"} {
-		s := deliver(newHeld(FileName, nil), "/m", kubectl("", "get all,pv,pvc -o "+format))
+		s := deliver(newHeld(FileName, nil), "/m", kubectl("", "get all,pv,pvc,ep,endpointslices -o "+format))
 		for _, p := range s.Problems {
 			require.True(t, p.Note() && !p.Warning(), p.Message)
 		}
 		require.Empty(t, names(s.Pods))
-		require.Equal(t, []string{"web"}, names(s.Services))
+		require.Equal(t, []string{"nas", "web"}, names(s.Services))
+		require.Equal(t, []string{"nas"}, names(s.Endpoints))
+		require.Empty(t, names(s.EndpointSlices))
 		require.Equal(t, []string{"disk"}, names(s.Volumes))
 		require.Equal(t, []string{"data-db-0"}, names(s.Claims))
 		require.ElementsMatch(t, []string{"web", "db", "old", "active", "nightly"}, names(s.Workloads))

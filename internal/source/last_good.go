@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	corev1 "k8s.io/api/core/v1"
+	discoveryv1 "k8s.io/api/discovery/v1"
 	schedulingv1 "k8s.io/api/scheduling/v1"
 	apiequality "k8s.io/apimachinery/pkg/api/equality"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -194,6 +195,10 @@ func (s *Set) add(it item) {
 		s.PriorityClasses = append(s.PriorityClasses, o)
 	case *corev1.Service:
 		s.Services = append(s.Services, o)
+	case *corev1.Endpoints:
+		s.Endpoints = append(s.Endpoints, o)
+	case *discoveryv1.EndpointSlice:
+		s.EndpointSlices = append(s.EndpointSlices, o)
 	case *sidecarset.SidecarSet:
 		s.SidecarSets = append(s.SidecarSets, o)
 	case workload.Object:
@@ -211,6 +216,8 @@ func (s *Set) sort() {
 	slices.SortFunc(s.Volumes, byName[*corev1.PersistentVolume])
 	slices.SortFunc(s.PriorityClasses, byName[*schedulingv1.PriorityClass])
 	slices.SortFunc(s.Services, byName[*corev1.Service])
+	slices.SortFunc(s.Endpoints, byName[*corev1.Endpoints])
+	slices.SortFunc(s.EndpointSlices, byName[*discoveryv1.EndpointSlice])
 	slices.SortFunc(s.SidecarSets, byName[*sidecarset.SidecarSet])
 	slices.SortFunc(s.Workloads, func(a, b workload.Object) int {
 		return cmp.Compare(workload.KeyOf(a).String(), workload.KeyOf(b).String())

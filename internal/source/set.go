@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 
 	corev1 "k8s.io/api/core/v1"
+	discoveryv1 "k8s.io/api/discovery/v1"
 	schedulingv1 "k8s.io/api/scheduling/v1"
 	"k8s.io/apimachinery/pkg/types"
 
@@ -29,6 +30,8 @@ type Set struct {
 	// PriorityClasses have no namespace.
 	PriorityClasses []*schedulingv1.PriorityClass
 	Services        []*corev1.Service
+	Endpoints       []*corev1.Endpoints
+	EndpointSlices  []*discoveryv1.EndpointSlice
 	// SidecarSets are of version v1beta1 and have their defaults, since what a version
 	// of one is depends on these. Their annotations say where they come from. Each is
 	// sound by itself: what it may not do beside others sidecarset.Settle says.

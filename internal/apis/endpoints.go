@@ -1,0 +1,74 @@
+package apis
+
+import (
+	"reflect"
+
+	corev1 "k8s.io/api/core/v1"
+	discoveryv1 "k8s.io/api/discovery/v1"
+	"k8s.io/apimachinery/pkg/util/validation/field"
+	corev1api "k8s.io/kubernetes/pkg/apis/core/v1"
+	"k8s.io/kubernetes/pkg/apis/core/validation"
+	discoveryapi "k8s.io/kubernetes/pkg/apis/discovery/v1"
+	discoveryvalidation "k8s.io/kubernetes/pkg/apis/discovery/validation"
+)
+
+// Limits of an EndpointSlice, and of each subset of an Endpoints object.
+const (
+	endpointAddressesMax = 1000
+	endpointPortsMax     = 100
+)
+
+func defaultEndpoints(e *corev1.Endpoints) *corev1.Endpoints {
+	out := copyOf(e)
+	corev1api.SetObjectDefaults_Endpoints(out)
+	return out
+}
+
+func defaultEndpointSlice(s *discoveryv1.EndpointSlice) *discoveryv1.EndpointSlice {
+	out := copyOf(s)
+	discoveryapi.SetObjectDefaults_EndpointSlice(out)
+	return out
+}
+
+func validateEndpoints(e *corev1.Endpoints) field.ErrorList {
+	errs := judge(e, corev1api.Convert_v1_Endpoints_To_core_Endpoints, validation.ValidateEndpointsCreate)
+	for i, subset := range e.Subsets {
+		path := field.NewPath("subsets").Index(i)
+		if n := len(subset.Addresses); n > endpointAddressesMax {
+			errs = append(errs, field.TooMany(path.Child("addresses"), n, endpointAddressesMax))
+		}
+		if n := len(subset.Ports); n > endpointPortsMax {
+			errs = append(errs, field.TooMany(path.Child("ports"), n, endpointPortsMax))
+		}
+	}
+	return append(errs, unsupported(reflect.ValueOf(e))...)
+}
+
+func validateEndpointSlice(s *discoveryv1.EndpointSlice) field.ErrorList {
+	errs := judge(s, discoveryapi.Convert_v1_EndpointSlice_To_discovery_EndpointSlice, discoveryvalidation.ValidateEndpointSliceCreate)
+	path := field.NewPath("ports")
+	if len(s.Ports) > endpointPortsMax {
+		return append(errs, field.TooMany(path, len(s.Ports), endpointPortsMax))
+	}
+	for i, p := range s.Ports {
+		if p.Port != nil && (*p.Port < 1 || *p.Port > 65535) { // the API server does not check it
+			errs = append(errs, field.Invalid(path.Index(i).Child("port"), *p.Port, "must be between 1 and 65535, inclusive"))
+		}
+	}
+	return append(errs, unsupported(reflect.ValueOf(s))...)
+}
+
+// endpointsTable is the part of the support table about Endpoints and EndpointSlices.
+func endpointsTable() map[string]rules {
+	const note, topology = "it is a note for other programs", "a single node has no topology"
+	return map[string]rules{
+		"Endpoints":       honours("apiVersion", "kind", "metadata", "subsets"),
+		"EndpointSubset":  honours("addresses", "notReadyAddresses", "ports"),
+		"EndpointAddress": merge(honours("ip", "hostname"), quiet(note, "targetRef"), quiet(topology, "nodeName")),
+		"EndpointPort":    merge(honours("name", "port", "protocol"), quiet(note, "appProtocol")),
+		"EndpointSlice":   honours("apiVersion", "kind", "metadata", "addressType", "endpoints", "ports"),
+		"Endpoint": merge(honours("addresses", "conditions", "hostname"), quiet(note, "targetRef"),
+			quiet(topology, "nodeName", "zone", "hints", "deprecatedTopology")),
+		"EndpointConditions": honours("ready", "serving", "terminating"),
+	}
+}
