@@ -12,11 +12,16 @@ import (
 	"nodelet.dev/nodelet/internal/services"
 )
 
-// udpFlows ends flows of UDP whose pod is gone. The kernel leads all packets of a client that does not
-// stop sending to the pod that it chose for the first one.
+// udpFlows deletes stale UDP conntrack entries. The kernel translates only the first packet of a flow, so
+// a client that keeps sending stays with a pod that is gone, or with none if it started before the rules.
 type udpFlows struct {
-	targets map[udpPort]map[netip.AddrPort]bool
+	// targets are those of the last successful update.
+	targets udpTargets
+	// dirty means that entries may be stale even if the targets are unchanged.
+	dirty bool
 }
+
+type udpTargets map[udpPort]map[netip.AddrPort]bool
 
 // udpPort is a port of a Service. The address is not valid for one of the machine.
 type udpPort struct {
@@ -24,9 +29,8 @@ type udpPort struct {
 	port    uint16
 }
 
-// update takes the newest Services. Nothing is done while none of them has another pod for UDP.
-func (f *udpFlows) update(states []services.State) error {
-	next := map[udpPort]map[netip.AddrPort]bool{}
+func udpTargetsOf(states []services.State) udpTargets {
+	next := udpTargets{}
 	for i := range states {
 		s := &states[i]
 		ip, err := netip.ParseAddr(s.Spec.ClusterIP)
@@ -48,29 +52,51 @@ func (f *udpFlows) update(states []services.State) error {
 			}
 		}
 	}
-	if len(next) == 0 || reflect.DeepEqual(next, f.targets) {
-		f.targets = next
+	return next
+}
+
+// update takes the Services whose rules are in force.
+func (f *udpFlows) update(states []services.State) error {
+	next := udpTargetsOf(states)
+	if len(next)+len(f.targets) == 0 || !f.dirty && reflect.DeepEqual(next, f.targets) {
 		return nil
 	}
-	f.targets = next
-	if _, err := netlink.ConntrackDeleteFilters(netlink.ConntrackTable, unix.AF_INET, f); err != nil {
-		return fmt.Errorf("cannot look at the flows of the kernel: %w", err)
+	f.dirty = true
+	addrs, err := netlink.AddrList(nil, unix.AF_INET)
+	if err != nil {
+		return fmt.Errorf("cannot list the addresses of the machine: %w", err)
 	}
+	stale := staleFlows{before: f.targets, now: next, local: map[netip.Addr]bool{}}
+	for _, a := range addrs {
+		ip, _ := netip.AddrFromSlice(a.IP.To4())
+		stale.local[ip] = !ip.IsLoopback()
+	}
+	if _, err := netlink.ConntrackDeleteFilters(netlink.ConntrackTable, unix.AF_INET, stale); err != nil {
+		return fmt.Errorf("cannot delete conntrack entries: %w", err)
+	}
+	f.targets, f.dirty = next, false
 	return nil
 }
 
-// MatchConntrackFlow implements netlink.CustomConntrackFilter: it finds flows to Services that lead to
-// no pod of theirs.
-func (f *udpFlows) MatchConntrackFlow(flow *netlink.ConntrackFlow) bool {
+// staleFlows matches UDP flows to a Service that do not reach one of its targets.
+type staleFlows struct {
+	before, now udpTargets
+	local       map[netip.Addr]bool // addresses that have node ports
+}
+
+// MatchConntrackFlow implements netlink.CustomConntrackFilter.
+func (f staleFlows) MatchConntrackFlow(flow *netlink.ConntrackFlow) bool {
 	if flow.Forward.Protocol != unix.IPPROTO_UDP {
 		return false
 	}
 	to, _ := netip.AddrFromSlice(flow.Forward.DstIP.To4())
 	from, _ := netip.AddrFromSlice(flow.Reverse.SrcIP.To4())
-	targets, known := f.targets[udpPort{to, flow.Forward.DstPort}]
-	if !known {
-		targets, known = f.targets[udpPort{port: flow.Forward.DstPort}]
-		known = known && from != to // it was led somewhere
+	port, target := udpPort{to, flow.Forward.DstPort}, netip.AddrPortFrom(from, flow.Reverse.SrcPort)
+	if f.local[to] {
+		port.address = netip.Addr{}
 	}
-	return known && !targets[netip.AddrPortFrom(from, flow.Reverse.SrcPort)]
+	if targets, served := f.now[port]; served {
+		return !targets[target]
+	}
+	return f.before[port][target] // the port was removed
 }

@@ -51,5 +51,10 @@ func stateOf(s *services.State, hostIP string) server.ServiceState {
 			out.Endpoints = append(out.Endpoints, e.Address.String())
 		}
 	}
+	if len(out.Endpoints) == 0 && !s.HasRules() {
+		for _, b := range s.Backends {
+			out.Endpoints = append(out.Endpoints, b.Address.String())
+		}
+	}
 	return out
 }

@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 
 	corev1 "k8s.io/api/core/v1"
+	discoveryv1 "k8s.io/api/discovery/v1"
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/klog/v2"
 	podutil "k8s.io/kubernetes/pkg/api/v1/pod"
@@ -47,13 +48,15 @@ type Options struct {
 }
 
 // Proxy keeps rules and names as the Services of the node want them. Its methods are safe for
-// concurrent use, but for Set.
+// concurrent use, except Set and SetEndpoints.
 type Proxy struct {
 	Options
 	wake  chan struct{} // one token
 	stops *stops
 	// allocated is what the state file has. It belongs to the goroutine that calls Set.
 	allocated map[types.NamespacedName]services.Allocation
+	// declared belongs to the same goroutine.
+	declared services.Declared
 
 	services atomic.Pointer[[]services.Service]
 	facts    atomic.Pointer[facts]
@@ -91,6 +94,11 @@ func New(o Options) *Proxy {
 	return p
 }
 
+// SetEndpoints takes all Endpoints and EndpointSlices, with their defaults, for the next call of Set.
+func (p *Proxy) SetEndpoints(endpoints []*corev1.Endpoints, endpointSlices []*discoveryv1.EndpointSlice) {
+	p.declared = services.Declare(endpoints, endpointSlices)
+}
+
 // Set takes all Services of the node, which have their defaults. Pods that start from then on know
 // their names and addresses.
 func (p *Proxy) Set(list []*corev1.Service) {
@@ -98,6 +106,7 @@ func (p *Proxy) Set(list []*corev1.Service) {
 		return
 	}
 	next := services.Allocate(list, p.allocated, services.Ranges{ClusterIPs: p.ClusterIPs, Networks: p.Networks})
+	p.declared.Attach(next)
 	put, left := map[string][]byte{}, p.allocated
 	p.allocated = map[types.NamespacedName]services.Allocation{}
 	for i := range next {
@@ -125,9 +134,11 @@ func (p *Proxy) Set(list []*corev1.Service) {
 }
 
 // Wake has rules and names looked at again.
-func (p *Proxy) Wake() {
+func (p *Proxy) Wake() { signal(p.wake) }
+
+func signal(c chan<- struct{}) {
 	select {
-	case p.wake <- struct{}{}:
+	case c <- struct{}{}:
 	default:
 	}
 }

@@ -2,7 +2,6 @@ package serviceproxy
 
 import (
 	"fmt"
-	"hash/fnv"
 	"net"
 	"net/netip"
 	"slices"
@@ -12,6 +11,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"sigs.k8s.io/knftables"
 
+	"nodelet.dev/nodelet/internal/netfilter"
 	"nodelet.dev/nodelet/internal/readlimit"
 	"nodelet.dev/nodelet/internal/services"
 )
@@ -44,7 +44,8 @@ func readNetwork(states []services.State) network {
 	for _, p := range Networks() {
 		for i := range states {
 			inside := func(e services.Pod) bool { return !e.Spec.HostNetwork && p.Contains(e.Address) }
-			if slices.ContainsFunc(states[i].Endpoints, inside) {
+			declared := func(b services.Backend) bool { return p.Contains(b.Address) }
+			if slices.ContainsFunc(states[i].Endpoints, inside) || slices.ContainsFunc(states[i].Backends, declared) {
 				out.bridges = append(out.bridges, p)
 				break
 			}
@@ -75,6 +76,11 @@ func write(tx *knftables.Transaction, states []services.State, n network) {
 	table := &knftables.Table{}
 	tx.Add(table) // so that there is one to delete
 	tx.Delete(table)
+	fill(tx, states, n)
+}
+
+// fill adds the table and its contents.
+func fill(tx *knftables.Transaction, states []services.State, n network) {
 	if !slices.ContainsFunc(states, func(s services.State) bool { return s.HasRules() }) {
 		return
 	}
@@ -82,13 +88,14 @@ func write(tx *knftables.Transaction, states []services.State, n network) {
 	tx.Add(&knftables.Set{Name: setIPs, Type: "ipv4_addr"})
 	tx.Add(&knftables.Set{Name: setHairpin, Type: "ipv4_addr . ipv4_addr"})
 	tx.Add(&knftables.Map{Name: mapServices, Type: "ipv4_addr . inet_proto . inet_service : verdict"})
-	local := slices.ContainsFunc(states, func(s services.State) bool {
-		return slices.ContainsFunc(s.Ports, func(p services.Port) bool { return len(p.Local) > 0 })
-	})
+	local := anyPort(states, func(p services.Port) bool { return len(p.Local) > 0 })
 	if local {
 		tx.Add(&knftables.Map{Name: mapMachine, Type: "inet_proto . inet_service : verdict"})
 	}
 	writeBase(tx, local, n)
+	if anyPort(states, func(p services.Port) bool { return p.Remote }) {
+		tx.Add(&knftables.Rule{Chain: "nat-postrouting", Rule: "ct status dnat ct mark and " + netfilter.RemoteMark + " != 0 masquerade"})
+	}
 	hairpin := map[netip.Addr]bool{}
 	for i := range states {
 		if s := &states[i]; s.HasRules() {
@@ -141,10 +148,8 @@ func writeService(tx *knftables.Transaction, s *services.State, hairpin map[neti
 		protocol := strings.ToLower(string(p.Protocol))
 		verdict := "drop" // the client tries again by itself
 		if len(p.Targets) > 0 {
-			chain := fmt.Sprintf("service/%s/%s/%s/%d", s.Namespace, s.Name, protocol, p.Port)
-			tx.Add(&knftables.Chain{Name: chain})
-			tx.Add(&knftables.Rule{Chain: chain, Rule: "meta l4proto " + protocol + " dnat to " + destination(p.Targets, s.Spec.SessionAffinity)})
-			verdict = "goto " + chain
+			writePort(tx, s, p)
+			verdict = "goto " + portChain(s, p)
 		} else if !s.Waiting {
 			continue
 		}
@@ -164,44 +169,37 @@ func writeService(tx *knftables.Transaction, s *services.State, hairpin map[neti
 	}
 }
 
-// affinityBuckets is over how many buckets clients are spread that stay with one pod.
-const affinityBuckets = 64
-
-// destination returns the expression that chooses among pods: at random, or by the address of the
-// client.
-func destination(targets []netip.AddrPort, affinity corev1.ServiceAffinity) string {
-	if len(targets) == 1 {
-		return targets[0].String()
-	}
-	choose, buckets := fmt.Sprintf("numgen random mod %d", len(targets)), targets
-	if affinity == corev1.ServiceAffinityClientIP {
-		choose, buckets = fmt.Sprintf("jhash ip saddr mod %d seed 0x1", affinityBuckets), nil
-		for i := range affinityBuckets {
-			buckets = append(buckets, preferred(targets, i))
-		}
-	}
-	var b strings.Builder
-	for i, t := range buckets {
-		if i > 0 {
-			b.WriteString(", ")
-		}
-		fmt.Fprintf(&b, "%d : %s . %d", i, t.Addr(), t.Port())
-	}
-	return choose + " map { " + b.String() + " }"
+func portChain(s *services.State, p *services.Port) string {
+	return fmt.Sprintf("service/%s/%s/%s/%d", s.Namespace, s.Name, strings.ToLower(string(p.Protocol)), p.Port)
 }
 
-// preferred returns the pod of a bucket. When pods come and go only the buckets change that they had or
-// get.
-func preferred(targets []netip.AddrPort, bucket int) netip.AddrPort {
-	return slices.MaxFunc(targets, func(a, b netip.AddrPort) int {
-		weight := func(t netip.AddrPort) uint64 {
-			h := fnv.New64a()
-			fmt.Fprintf(h, "%d %s", bucket, t)
-			return h.Sum64()
-		}
-		if weight(a) < weight(b) {
-			return -1
-		}
-		return 1
-	})
+// writePort adds the chain that chooses among the targets of a port.
+func writePort(tx *knftables.Transaction, s *services.State, p *services.Port) {
+	chain := portChain(s, p)
+	tx.Add(&knftables.Chain{Name: chain})
+	if p.Remote {
+		tx.Add(&knftables.Rule{Chain: chain, Rule: "ct mark set ct mark or " + netfilter.RemoteMark})
+	}
+	if s.Spec.SessionAffinity == corev1.ServiceAffinityClientIP {
+		writeAffinity(tx, s, p)
+		return
+	}
+	tx.Add(&knftables.Rule{Chain: chain, Rule: dnat(p, p.Targets...)})
+}
+
+// dnat returns the rule that sends a connection to a random one of the targets.
+func dnat(p *services.Port, targets ...netip.AddrPort) string {
+	rule := "meta l4proto " + strings.ToLower(string(p.Protocol)) + " dnat to "
+	if len(targets) == 1 {
+		return rule + targets[0].String()
+	}
+	choices := make([]string, len(targets))
+	for i, t := range targets {
+		choices[i] = fmt.Sprintf("%d : %s . %d", i, t.Addr(), t.Port())
+	}
+	return fmt.Sprintf("%snumgen random mod %d map { %s }", rule, len(targets), strings.Join(choices, ", "))
+}
+
+func anyPort(states []services.State, is func(services.Port) bool) bool {
+	return slices.ContainsFunc(states, func(s services.State) bool { return slices.ContainsFunc(s.Ports, is) })
 }

@@ -22,9 +22,10 @@ const (
 	// firstLook is how long the pods of the agent before this one may take to be looked at: until
 	// then the rules stay as they are.
 	firstLook = 10 * time.Second
-	// checkPeriod is how often it is seen whether the rules are still there. Some tools load all rules
-	// of the machine anew.
+	// checkPeriod is how often the machine is checked for other proxies and listening programs.
 	checkPeriod = time.Minute
+	// repairDelay limits the rate of repairs when another program keeps changing the table.
+	repairDelay = 250 * time.Millisecond
 	// retryPeriod is how soon rules are tried again that were refused.
 	retryPeriod = 10 * time.Second
 	// lookupPeriod is how often external names are looked up, and lookupRetry how soon one that failed.
@@ -43,6 +44,9 @@ type Rules interface {
 	// Check returns who else serves Services on this machine, "" for nobody. Rules that somebody has
 	// removed are made anew by the next Apply.
 	Check() (other string)
+	// Watch calls changed whenever the rules may have been modified, until ctx ends. The next Apply
+	// repairs them.
+	Watch(ctx context.Context, changed func())
 	// Listening returns the ports on which programs of this machine listen.
 	Listening() map[services.LocalPort]bool
 }
@@ -76,6 +80,13 @@ func (p *Proxy) Run(ctx context.Context) error {
 	look, cancel := context.WithTimeout(ctx, firstLook)
 	p.Pods.AwaitSeen(look)
 	cancel()
+	changes := make(chan struct{}, 1)
+	var watcher sync.WaitGroup
+	defer watcher.Wait()
+	if p.Rules != nil {
+		watcher.Go(func() { p.Rules.Watch(ctx, func() { signal(changes) }) })
+	}
+	var repair <-chan time.Time
 	timer := time.NewTimer(0)
 	defer timer.Stop()
 	for {
@@ -84,6 +95,13 @@ func (p *Proxy) Run(ctx context.Context) error {
 			return nil
 		case <-p.wake:
 		case <-timer.C:
+		case <-changes:
+			if repair == nil {
+				repair = time.After(repairDelay)
+			}
+			continue
+		case <-repair:
+			repair = nil
 		case a := <-l.answers:
 			l.take(a)
 		}
@@ -147,7 +165,7 @@ func (l *loop) markWaiting(states []services.State, now time.Time) (expires time
 	l.empty = map[types.NamespacedName]time.Time{}
 	for i := range states {
 		s := &states[i]
-		if len(s.Endpoints) > 0 {
+		if len(s.Endpoints)+len(s.Backends) > 0 {
 			continue
 		}
 		key := pod.KeyOf(s.Service.Service)

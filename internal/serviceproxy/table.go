@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net"
 	"os/exec"
+	"sync/atomic"
 	"time"
 
 	"github.com/google/nftables"
@@ -15,13 +16,14 @@ import (
 	"k8s.io/klog/v2"
 	"sigs.k8s.io/knftables"
 
+	"nodelet.dev/nodelet/internal/netfilter"
 	"nodelet.dev/nodelet/internal/services"
 )
 
 // applyLimit bounds a call of nft.
 const applyLimit = 10 * time.Second
 
-// Table is a table of nftables with the rules of all Services. It belongs to one goroutine.
+// Table is a table of nftables with the rules of all Services. It belongs to one goroutine, except Watch.
 type Table struct {
 	name string
 	nft  knftables.Interface // nil while it does not work
@@ -31,6 +33,9 @@ type Table struct {
 	// applied is the transaction that made the table as it is, "" when that is not known.
 	applied string
 	flows   udpFlows
+	// generation is that of our last transaction, and modified that of the last one by any program.
+	generation uint32
+	modified   atomic.Uint32
 }
 
 // NewTable returns the table of a name. Nothing is done before the first Apply.
@@ -42,25 +47,80 @@ func (t *Table) Apply(ctx context.Context, states []services.State) error {
 	if err := t.open(); err != nil {
 		return err
 	}
-	tx := t.nft.NewTransaction()
-	write(tx, states, readNetwork(states))
-	text := tx.String()
-	if text == t.applied {
-		return nil
+	tx, n := t.nft.NewTransaction(), readNetwork(states)
+	write(tx, states, n)
+	if t.applied == "" || t.modified.Load() > t.generation {
+		t.applied, t.flows.dirty = "", true
 	}
-	began := time.Now()
-	ctx, cancel := context.WithTimeout(ctx, applyLimit)
-	defer cancel()
-	if err := t.nft.Run(ctx, tx); err != nil {
-		t.applied = ""
-		return fmt.Errorf("cannot lead traffic to Services: nft refuses the rules; the kernel needs nf_tables with NAT: %w", err)
+	if text := tx.String(); text != t.applied {
+		began := time.Now()
+		if !t.update(ctx, states, n) {
+			if err := t.run(ctx, tx); err != nil {
+				t.applied = ""
+				return fmt.Errorf("cannot lead traffic to Services: nft refuses the rules; the kernel needs nf_tables with NAT: %w", err)
+			}
+		}
+		t.applied = text
+		klog.V(2).InfoS("The rules of Services are in force", "took", time.Since(began))
 	}
-	t.applied = text
-	klog.V(2).InfoS("The rules of Services are in force", "took", time.Since(began))
 	if err := t.flows.update(states); err != nil {
-		klog.ErrorS(err, "Cannot end the UDP flows to pods that are gone; clients that go on sending may not reach others")
+		klog.ErrorS(err, "Cannot clear stale UDP flows; clients that keep sending may not reach their Service")
 	}
 	return nil
+}
+
+// update replaces everything in the table except the affinity sets that are still needed. It returns false
+// if there are none, or if the table is missing or damaged: then the caller replaces the table itself.
+func (t *Table) update(ctx context.Context, states []services.State, n network) bool {
+	keep := affinitySets(states)
+	if len(keep) == 0 {
+		return false
+	}
+	ctx, cancel := context.WithTimeout(ctx, applyLimit)
+	defer cancel()
+	existing, err := t.nft.ListAll(ctx)
+	if err == nil {
+		tx := t.nft.NewTransaction()
+		tx.Flush(&knftables.Table{})
+		for _, name := range existing["map"] {
+			tx.Delete(&knftables.Map{Name: name})
+		}
+		for _, name := range existing["set"] {
+			if !keep[name] {
+				tx.Delete(&knftables.Set{Name: name})
+			}
+		}
+		for _, name := range existing["chain"] {
+			tx.Delete(&knftables.Chain{Name: name})
+		}
+		fill(tx, states, n)
+		err = t.run(ctx, tx)
+	}
+	if err != nil && !knftables.IsNotFound(err) {
+		klog.ErrorS(err, "Cannot preserve session affinity; replacing the table")
+	}
+	return err == nil
+}
+
+// run commits a transaction and records its generation. If another program commits first, the
+// transaction is mistaken for a foreign one, which costs one needless repair.
+func (t *Table) run(ctx context.Context, tx *knftables.Transaction) error {
+	before, err := netfilter.Generation()
+	if err != nil {
+		return err
+	}
+	t.generation = before + 1
+	ctx, cancel := context.WithTimeout(ctx, applyLimit)
+	defer cancel()
+	return t.nft.Run(ctx, tx)
+}
+
+// Watch implements Rules.
+func (t *Table) Watch(ctx context.Context, changed func()) {
+	netfilter.Watch(ctx, t.name, func(generation uint32) {
+		t.modified.Store(generation)
+		changed()
+	})
 }
 
 // open finds out whether nftables works. What does not is tried again after a while.

@@ -33,6 +33,8 @@ type Allocation struct {
 // Service is a Service with the address and the node ports that it has on this node.
 type Service struct {
 	*corev1.Service
+	// Backends get the traffic of a Service without a selector.
+	Backends []Backend
 	// Problems say what of it does not work, and what to do.
 	Problems []string
 }

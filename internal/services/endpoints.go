@@ -48,6 +48,8 @@ type Port struct {
 	Targets []netip.AddrPort
 	// Local are the ports of the machine that lead there too.
 	Local []int32
+	// Remote means that a target is not a pod of this node, so its replies may bypass this machine.
+	Remote bool
 }
 
 // Resolve finds the pods behind the Services. Pods that have ended are left out by the caller.
@@ -56,7 +58,7 @@ func Resolve(list []Service, pods []Pod, listening map[LocalPort]bool) []State {
 	out := make([]State, 0, len(list))
 	local := localPorts{listening: listening, pods: pods, taken: map[LocalPort]types.NamespacedName{}}
 	for _, s := range list {
-		st := State{Service: Service{Service: s.Service, Problems: slices.Clone(s.Problems)}}
+		st := State{Service: Service{Service: s.Service, Backends: s.Backends, Problems: slices.Clone(s.Problems)}}
 		st.choosePods(pods)
 		for i := range s.Spec.Ports {
 			p := Port{ServicePort: s.Spec.Ports[i]}
@@ -67,6 +69,9 @@ func Resolve(list []Service, pods []Pod, listening map[LocalPort]bool) []State {
 			}
 			if len(p.Targets) == 0 && len(st.Endpoints) > 0 {
 				st.problem("port %d leads nowhere: no ready pod has a port named %s", p.Port, p.TargetPort.String())
+			}
+			if len(st.Backends) > 0 {
+				st.targetBackends(&p, pods)
 			}
 			p.Local = local.of(&st, &p)
 			st.Ports = append(st.Ports, p)
@@ -79,11 +84,7 @@ func Resolve(list []Service, pods []Pod, listening map[LocalPort]bool) []State {
 // choosePods finds the pods that get the traffic: those that are ready or, when all of these are
 // about to stop, even them.
 func (s *State) choosePods(pods []Pod) {
-	if s.Spec.Type == corev1.ServiceTypeExternalName {
-		return
-	}
-	if len(s.Spec.Selector) == 0 {
-		s.problem("it has no spec.selector, so no pod is behind it; objects of kind Endpoints have no effect here")
+	if s.Spec.Type == corev1.ServiceTypeExternalName || len(s.Spec.Selector) == 0 {
 		return
 	}
 	selector := labels.Set(s.Spec.Selector).AsSelectorPreValidated()
@@ -109,8 +110,10 @@ func (s *State) choosePods(pods []Pod) {
 // Why returns why no pod gets the traffic of a Service, "" when one does.
 func (s *State) Why() string {
 	switch {
-	case len(s.Endpoints) > 0 || s.Spec.Type == corev1.ServiceTypeExternalName || len(s.Spec.Selector) == 0:
+	case len(s.Endpoints) > 0 || len(s.Backends) > 0 || s.Spec.Type == corev1.ServiceTypeExternalName:
 		return ""
+	case len(s.Spec.Selector) == 0:
+		return "no ready endpoint"
 	case len(s.Matched) == 0:
 		return "no pod in namespace " + s.Namespace + " has the labels " + labels.Set(s.Spec.Selector).String()
 	}

@@ -86,6 +86,12 @@ func (n *Names) addService(s *State) {
 		for _, p := range s.Endpoints {
 			n.add(s, s.Name, p.Address)
 		}
+		for _, b := range s.Backends {
+			n.add(s, s.Name, b.Address)
+			if b.Hostname != "" {
+				n.add(s, b.Hostname+"."+s.Name, b.Address)
+			}
+		}
 	}
 	for _, p := range s.Matched {
 		if p.Spec.Subdomain == s.Name && p.Spec.Hostname != "" && p.Address.IsValid() {

@@ -158,7 +158,7 @@ func TestEndpoints(t *testing.T) {
 	s := resolveOne(t, `{selector: {app: web}, ports: [{port: 80, targetPort: web}]}`, nil, a)
 	require.Equal(t, []string{"port 80 leads nowhere: no ready pod has a port named web"}, s.Problems)
 	s = resolveOne(t, `{ports: [{port: 80}]}`, nil, a)
-	require.Equal(t, []string{"it has no spec.selector, so no pod is behind it; objects of kind Endpoints have no effect here"}, s.Problems)
+	require.Equal(t, "no ready endpoint", s.Why())
 }
 
 // TestMachinePorts: a Service takes no port of the machine that somebody else has.

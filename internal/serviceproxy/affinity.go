@@ -1,0 +1,80 @@
+package serviceproxy
+
+import (
+	"fmt"
+	"hash/fnv"
+	"net/netip"
+	"slices"
+	"strings"
+
+	corev1 "k8s.io/api/core/v1"
+	"sigs.k8s.io/knftables"
+
+	"nodelet.dev/nodelet/internal/services"
+)
+
+// affinityBuckets is the number of hash buckets over which new clients are spread.
+const affinityBuckets = 64
+
+// targetName names both the chain of a target and the set of its clients.
+func targetName(s *services.State, p *services.Port, t netip.AddrPort) string {
+	return fmt.Sprintf("%s/%s/%d", portChain(s, p), t.Addr(), t.Port())
+}
+
+// affinitySets returns the names of the sets that must survive an update of the table.
+func affinitySets(states []services.State) map[string]bool {
+	out := map[string]bool{}
+	for i := range states {
+		if s := &states[i]; s.HasRules() && s.Spec.SessionAffinity == corev1.ServiceAffinityClientIP {
+			for j := range s.Ports {
+				for _, t := range s.Ports[j].Targets {
+					out[targetName(s, &s.Ports[j], t)] = true
+				}
+			}
+		}
+	}
+	return out
+}
+
+// writeAffinity has the kernel remember the clients of each target, as kube-proxy does. Unknown clients
+// are placed by hash instead of at random, so that most keep their target even when the sets are lost.
+func writeAffinity(tx *knftables.Transaction, s *services.State, p *services.Port) {
+	seconds := corev1.DefaultClientIPServiceAffinitySeconds
+	if c := s.Spec.SessionAffinityConfig; c != nil && c.ClientIP != nil && c.ClientIP.TimeoutSeconds != nil {
+		seconds = *c.ClientIP.TimeoutSeconds
+	}
+	for _, t := range p.Targets {
+		name := targetName(s, p, t)
+		// The kernel limits the set to 65535 clients. An explicit size would be preallocated.
+		tx.Add(&knftables.Set{Name: name, Type: "ipv4_addr", Flags: []knftables.SetFlag{knftables.DynamicFlag, knftables.TimeoutFlag}})
+		tx.Add(&knftables.Chain{Name: name})
+		// Two rules, because a full set ends the first.
+		tx.Add(&knftables.Rule{Chain: name, Rule: fmt.Sprintf("update @%s { ip saddr timeout %ds }", name, seconds)})
+		tx.Add(&knftables.Rule{Chain: name, Rule: dnat(p, t)})
+		tx.Add(&knftables.Rule{Chain: portChain(s, p), Rule: "ip saddr @" + name + " goto " + name})
+	}
+	buckets := make([]string, affinityBuckets)
+	for i := range buckets {
+		buckets[i] = fmt.Sprintf("%d : goto %s", i, targetName(s, p, preferred(p.Targets, i)))
+	}
+	tx.Add(&knftables.Rule{
+		Chain: portChain(s, p),
+		Rule:  fmt.Sprintf("jhash ip saddr mod %d seed 0x1 vmap { %s }", affinityBuckets, strings.Join(buckets, ", ")),
+	})
+}
+
+// preferred returns the pod of a bucket. When pods come and go only the buckets change that they had or
+// get.
+func preferred(targets []netip.AddrPort, bucket int) netip.AddrPort {
+	return slices.MaxFunc(targets, func(a, b netip.AddrPort) int {
+		weight := func(t netip.AddrPort) uint64 {
+			h := fnv.New64a()
+			fmt.Fprintf(h, "%d %s", bucket, t)
+			return h.Sum64()
+		}
+		if weight(a) < weight(b) {
+			return -1
+		}
+		return 1
+	})
+}

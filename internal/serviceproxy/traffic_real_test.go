@@ -1,0 +1,136 @@
+package serviceproxy
+
+import (
+	"fmt"
+	"io"
+	"net"
+	"os/exec"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+	"github.com/vishvananda/netlink"
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/util/intstr"
+
+	"nodelet.dev/nodelet/internal/services"
+)
+
+// nft runs a script in the machine's namespace.
+func (l *lan) nft(script string) string {
+	l.t.Helper()
+	cmd := exec.Command("nft", "-f", "-")
+	cmd.Stdin = strings.NewReader(script + "\n")
+	out, err := cmd.CombinedOutput()
+	require.NoError(l.t, err, "%s", out)
+	return string(out)
+}
+
+// apply writes the rules of one Service.
+func (l *lan) apply(table *Table, s services.Service, pods ...services.Pod) {
+	l.t.Helper()
+	require.NoError(l.t, table.Apply(l.t.Context(), services.Resolve([]services.Service{s}, pods, nil)))
+}
+
+func nodePort(protocol corev1.Protocol) services.Service {
+	return service(corev1.ServicePort{Protocol: protocol, Port: 80, NodePort: 30080, TargetPort: intstr.FromInt32(8080)})
+}
+
+// otherNAT keeps connection tracking and NAT active without our table, as the CNI plugins' rules do.
+const otherNAT = "table ip other { chain c { type nat hook postrouting priority 100; ip saddr 10.8.0.1 masquerade; }; }"
+
+func TestRealStaleUDPFlows(t *testing.T) {
+	l := newLAN(t)
+	l.nft(otherNAT)
+	l.serve(l.a.ns, "a", "udp", 8080)
+	l.serve(l.client.ns, "unrelated", "udp", 30080)
+	require.Equal(t, "unrelated", l.sender(l.c.ns, "192.0.2.2:30080")())
+	table := NewTable("nodelet")
+	var send func() string
+	for _, when := range []string{"before the Service existed", "while the table was lost"} {
+		l.nft("add table ip nodelet; delete table ip nodelet")
+		table.Check()
+		send = l.sender(l.client.ns, "192.0.2.1:30080")
+		require.NotEqual(t, "a", send())
+		l.apply(table, nodePort(corev1.ProtocolUDP), podAt("a", l.a.ip))
+		require.Equal(t, "a", send(), "the client started %s", when)
+	}
+	flows, err := netlink.ConntrackTableList(netlink.ConntrackTable, netlink.FAMILY_V4)
+	require.NoError(t, err)
+	require.Contains(t, fmt.Sprint(flows), "src=10.9.0.4 dst=192.0.2.2", "the same port of another host")
+
+	require.NoError(t, table.Apply(t.Context(), nil))
+	require.NotEqual(t, "a", send(), "the Service was deleted")
+}
+
+// affinityLAN returns three pods, and a function that returns the pod of each of 30 clients.
+func affinityLAN(t *testing.T) (l *lan, pods []services.Pod, ask func(first byte) string) {
+	t.Helper()
+	l = newLAN(t)
+	for i, p := range []place{l.a, l.b, l.c} {
+		pods = append(pods, podAt("abc"[i:i+1], p.ip))
+		l.serve(p.ns, pods[i].Name, "tcp", 8080)
+	}
+	l.in(l.client.ns, func() {
+		for i := 10; i < 100; i++ {
+			l.address("eth0", fmt.Sprintf("192.0.2.%d/24", i))
+		}
+	})
+	return l, pods, func(first byte) string {
+		var names strings.Builder
+		l.in(l.client.ns, func() {
+			for i := range byte(30) {
+				d := net.Dialer{LocalAddr: &net.TCPAddr{IP: net.IPv4(192, 0, 2, first+i)}, Timeout: 10 * time.Second}
+				conn, err := d.Dial("tcp", "192.0.2.1:30080")
+				require.NoError(t, err)
+				_, err = io.CopyN(&names, conn, 1)
+				require.NoError(t, err)
+				require.NoError(t, conn.Close())
+			}
+		})
+		return names.String()
+	}
+}
+
+func TestRealAffinity(t *testing.T) {
+	l, pods, ask := affinityLAN(t)
+	s, table := nodePort(corev1.ProtocolTCP), NewTable("nodelet")
+	s.Spec.SessionAffinity = corev1.ServiceAffinityClientIP
+	l.apply(table, s, pods[0])
+	first := ask(10)
+	l.apply(table, s, pods[:2]...)
+	second := ask(40)
+	require.Contains(t, second, "b")
+	l.apply(table, s, pods...)
+	require.Equal(t, first+second, ask(10)+ask(40), "after scaling up")
+	require.Contains(t, ask(70), "c", "new clients use the new pod")
+
+	table = NewTable("nodelet")
+	l.apply(table, s, pods...)
+	require.Equal(t, second, ask(40), "after a restart of the agent")
+
+	l.apply(table, s, pods[0], pods[2])
+	moved := ask(40)
+	require.NotContains(t, moved, "b")
+	l.apply(table, s, pods...)
+	require.Equal(t, first+moved, ask(10)+ask(40), "after a pod left and returned")
+
+	s.Spec.SessionAffinityConfig = &corev1.SessionAffinityConfig{ClientIP: &corev1.ClientIPConfig{TimeoutSeconds: new(int32(1))}}
+	l.apply(table, s, pods...)
+	require.Equal(t, first, ask(10))
+	time.Sleep(1100 * time.Millisecond) // any connection would renew the timeout
+	require.NotEqual(t, first, ask(10), "after the timeout")
+}
+
+func TestRealUpgradeKeepsClients(t *testing.T) {
+	l, pods, ask := affinityLAN(t)
+	l.nft(`include "./testdata/81484f7.nft"`)
+	before := ask(10)
+	s, table := nodePort(corev1.ProtocolTCP), NewTable("nodelet")
+	s.Spec.SessionAffinity = corev1.ServiceAffinityClientIP
+	for _, replicas := range []int{2, 3} {
+		l.apply(table, s, pods[:replicas]...)
+		require.Equal(t, before, ask(10), "%d replicas", replicas)
+	}
+}
