@@ -222,7 +222,7 @@ func (a *agent) start(e podmanager.Start) {
 
 // delete has a pod end, with the grace that the user asked for.
 func (a *agent) delete(k *worker, req pod.StopRequest) {
-	k.deleting = true
+	k.deleting = k.deleting || req.Delete
 	if grace, asked := a.w.user.graces[pod.KeyOf(k.pod())]; asked {
 		req.GraceSeconds = &grace
 	}
