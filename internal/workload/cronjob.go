@@ -30,6 +30,9 @@ func decideCronJob(in Input, o *batchv1.CronJob) Decision {
 		j := newJob(&in, &d, jobOf(o, name, run.Spec), run)
 		j.decide()
 		d.State.Runs[name] = j.run
+		if run.Result == nil && j.run.Result != nil {
+			d.wakeAt(in.Now) // once the result is stored, history is pruned and a run that Forbid held back begins
+		}
 	}
 	d.Status = c.status()
 	return d

@@ -32,6 +32,9 @@ func decideJob(in Input, o *batchv1.Job) Decision {
 			run.First = max(run.First, numberOf(m.Pod)+1)
 		}
 	}
+	if was := run.Spec.Suspend; was != nil && *was {
+		run.Started = in.Now // the deadline counts from the resumption
+	}
 	run.Spec = o.Spec
 	j := newJob(&in, &d, o, run)
 	j.decide()
@@ -52,6 +55,8 @@ type job struct {
 	next int      // number of the next pod
 
 	active, succeeded, failed []Member
+	// awaited are terminating pods that podReplacementPolicy does not allow to replace yet.
+	awaited []Member
 }
 
 func newJob(in *Input, d *Decision, o *batchv1.Job, run Run) *job {
@@ -61,6 +66,9 @@ func newJob(in *Input, d *Decision, o *batchv1.Job, run Run) *job {
 			j.next = max(j.next, number+1)
 			if number >= run.First && !m.Leaving {
 				j.pods = append(j.pods, m)
+			}
+			if j.awaits(m) {
+				j.awaited = append(j.awaited, m)
 			}
 		}
 	}
@@ -72,11 +80,21 @@ func newJob(in *Input, d *Decision, o *batchv1.Job, run Run) *job {
 		case corev1.PodFailed:
 			j.failed = append(j.failed, m)
 		default:
-			j.active = append(j.active, m)
+			if !j.surplus(m) {
+				j.active = append(j.active, m)
+			}
 		}
 	}
 	return j
 }
+
+func (j *job) awaits(m Member) bool {
+	policy := j.o.Spec.PodReplacementPolicy
+	return policy != nil && *policy == batchv1.Failed && m.Leaving && m.Phase != corev1.PodSucceeded && m.Phase != corev1.PodFailed
+}
+
+// surplus reports whether an Indexed Job has shrunk below the index of a pod.
+func (j *job) surplus(m Member) bool { return j.indexed() && j.slot(m) >= int(*j.o.Spec.Completions) }
 
 func (j *job) decide() {
 	if j.run.Result == nil {
@@ -86,7 +104,6 @@ func (j *job) decide() {
 	case j.run.Result != nil:
 		j.keepEnded()
 	case j.suspended():
-		j.run.Started = j.in.Now // the deadline counts from when it goes on
 		j.keep(slices.Concat(j.succeeded, j.failed))
 	default:
 		j.work()
@@ -108,10 +125,10 @@ func (j *job) finish() {
 	}
 	limit := int(*spec.BackoffLimit)
 	switch {
+	case len(j.failed) > limit || int(restarts) >= max(limit, 1):
+		end(false, batchv1.JobReasonBackoffLimitExceeded, "Job has reached the specified backoff limit")
 	case j.isComplete():
 		end(true, "Completed", "Job completed")
-	case len(j.failed) > limit || restarts > 0 && int(restarts)+len(j.failed) >= max(limit, 1):
-		end(false, batchv1.JobReasonBackoffLimitExceeded, "Job has reached the specified backoff limit")
 	case spec.ActiveDeadlineSeconds != nil && !j.suspended():
 		at := j.run.Started.Add(time.Duration(*spec.ActiveDeadlineSeconds) * time.Second)
 		if at.Until(j.in.Now) == 0 {
@@ -135,7 +152,9 @@ func (j *job) isComplete() bool {
 func (j *job) done() map[int]bool {
 	out := map[int]bool{}
 	for _, m := range j.succeeded {
-		out[j.slot(m)] = true
+		if !j.surplus(m) {
+			out[j.slot(m)] = true
+		}
 	}
 	return out
 }
@@ -199,15 +218,16 @@ func (j *job) work() {
 		wanted = min(wanted, len(j.active))
 	}
 	j.keep(slices.Concat(j.succeeded, j.failed, j.active[:min(wanted, len(j.active))]))
-	if len(j.active) >= wanted || !j.rested() {
+	busy := slices.Concat(j.active, j.awaited)
+	if len(busy) >= wanted || !j.rested() {
 		return
 	}
 	taken := j.done()
-	for _, m := range j.active {
+	for _, m := range busy {
 		taken[j.slot(m)] = true
 	}
 	t := newTemplate(j.o, &j.run.Spec.Template)
-	for range wanted - len(j.active) {
+	for range wanted - len(busy) {
 		p := t.pod(j.next)
 		if j.indexed() {
 			index := 0
@@ -222,19 +242,26 @@ func (j *job) work() {
 	}
 }
 
-// rested reports whether enough time has passed since the newest pod failed.
-func (j *job) rested() bool {
-	var last pod.Timestamp
-	for _, m := range j.failed {
+// lastEnd returns when the last of the pods ended, zero for none.
+func lastEnd(pods []Member) (last pod.Timestamp) {
+	for _, m := range pods {
 		if last.IsZero() || last.Before(m.Ended) {
 			last = m.Ended
 		}
 	}
+	return last
+}
+
+// rested reports whether enough time has passed since the newest pod failed. A success resets the back-off.
+func (j *job) rested() bool {
+	success := lastEnd(j.succeeded)
+	failed := slices.DeleteFunc(slices.Clone(j.failed), func(m Member) bool { return !success.IsZero() && m.Ended.Before(success) })
+	last := lastEnd(failed)
 	if last.IsZero() {
 		return true
 	}
 	delay := retryDelayMax
-	if n := len(j.failed); n < 7 {
+	if n := len(failed); n < 7 {
 		delay = min(retryDelay<<(n-1), retryDelayMax)
 	}
 	at := last.Add(delay)

@@ -86,6 +86,21 @@ func TestJobSuspended(t *testing.T) {
 	require.Equal(t, lines("  13  fill-0 ends", "  14  fill-0 is gone"), w.play(10))
 }
 
+// The agent does not decide on a suspended Job again until it changes.
+func TestJobDeadlineCountsFromResumption(t *testing.T) {
+	deadline := func(s *batchv1.JobSpec) { s.ActiveDeadlineSeconds = new(int64(10)) }
+	w := jobWorld(t, job(1, 1, deadline, func(s *batchv1.JobSpec) { s.Suspend = new(true) }))
+	w.play(1)
+	w.now, w.workload = time.Hour, job(1, 1, deadline)
+	require.Contains(t, w.play(20), "3605  Completed")
+}
+
+func TestJobSuccessResetsBackOff(t *testing.T) {
+	w := jobWorld(t, job(2, 1))
+	w.fails = func(name string) bool { return name == "fill-0" || name == "fill-2" }
+	require.Contains(t, w.play(100), lines("  25  fill-2 Failed", "  35  fill-3 starts with a:1"))
+}
+
 func cronJob(schedule string, change ...func(*batchv1.CronJobSpec)) *batchv1.CronJob {
 	o := &batchv1.CronJob{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "backup"}, Spec: batchv1.CronJobSpec{
 		Schedule: schedule, JobTemplate: batchv1.JobTemplateSpec{Spec: job(1, 1).Spec}, ConcurrencyPolicy: batchv1.AllowConcurrent,
