@@ -130,7 +130,9 @@ func (a *Agent) buildLoop(m machine, guard *podsecurity.Guard) {
 	}
 	a.loop = &syncLoop{
 		executor: &executor{
-			manager: podmanager.New(podmanager.Settings{NodeName: r.Facts.Name, Sources: names(m.sources), NewUID: newUID, Guard: guard}),
+			manager: podmanager.New(podmanager.Settings{
+				NodeName: r.Facts.Name, Sources: names(m.sources), NewUID: newUID, Guard: guard, Uses: r.Uses,
+			}),
 			workers: podworkers.New(a.outer.ctx, r.Workers(reports)),
 			runtime: r, store: a.store, pods: r.Pods, view: view, podsDown: power.PodsDown, member: a.member,
 		},

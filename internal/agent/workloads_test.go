@@ -52,7 +52,7 @@ func TestDeployment(t *testing.T) {
 		want(deploymentOf(1, "app:2"))
 		s.after(time.Minute)
 		require.Equal(s, []string{"web-0 main"}, s.running())
-		require.Len(s, s.calls("CreateContainer", ""), 6, "none was made without need")
+		require.Len(s, s.calls("CreateContainer", ""), 7, "two for each replica, and the surge pod")
 	})
 }
 

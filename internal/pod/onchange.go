@@ -53,3 +53,29 @@ func RestartsOnChange(p *corev1.Pod) []string {
 	}
 	return names
 }
+
+// UsesAnnotation is how a rollout paces RestartOnChangeAnnotation. Its value is "CONTAINER=SUM,...": a listed container
+// is restarted only for the values that have this sum.
+const UsesAnnotation = "nodelet.dev/config-revision"
+
+// UsesFunc returns a sum over the values that a container would get from ConfigMaps and Secrets now.
+type UsesFunc func(p *corev1.Pod, container string) string
+
+// FormatUses returns the value of UsesAnnotation for the present values, empty if the pod does not restart on changes.
+func FormatUses(p *corev1.Pod, uses UsesFunc) string {
+	var list []string
+	for _, name := range RestartsOnChange(p) {
+		list = append(list, name+"="+uses(p, name))
+	}
+	return strings.Join(list, ",")
+}
+
+// RolledOutUses returns the sum that UsesAnnotation lists for a container.
+func RolledOutUses(p *corev1.Pod, container string) (sum string, listed bool) {
+	for item := range strings.SplitSeq(p.Annotations[UsesAnnotation], ",") {
+		if name, sum, ok := strings.Cut(item, "="); ok && name == container {
+			return sum, true
+		}
+	}
+	return "", false
+}

@@ -118,6 +118,11 @@ func (m *Manager) admitNew(key types.NamespacedName, holders []admission.Holder)
 		m.hold(e.desired, corev1.EventTypeNormal, pod.Wait{Reason: why.Reason, Message: why.Message}, why.Reason)
 		return holders
 	}
+	if m.awaitsOldPods(e.desired) {
+		why := pod.Wait{Reason: "Recreating", Message: "waiting for all pods of the previous revision to stop"}
+		m.hold(e.desired, corev1.EventTypeNormal, why, why.Reason)
+		return holders
+	}
 	composed, why := m.judge(e.desired, holders)
 	if why != nil {
 		if pod.FromCluster(e.desired) {
@@ -213,7 +218,8 @@ func (m *Manager) judge(desired *corev1.Pod, holders []admission.Holder) (pod.In
 	if noClass != nil {
 		return in, rejected(noClass.Reason, noClass.Message)
 	}
-	if r := admission.Judge(m.node.forAdmission(m.settings.NodeName), holders, p); r != nil {
+	// With defaults, because a limit without a request is also the request.
+	if r := admission.Judge(m.node.forAdmission(m.settings.NodeName), holders, apis.Default(p)); r != nil {
 		return in, &rejection{Wait: pod.Wait{Reason: r.Reason, Message: r.Message}, cause: r.Reason, forRoom: r.ForRoom}
 	}
 	return in, nil
@@ -273,7 +279,7 @@ func (m *Manager) holders() []admission.Holder {
 // preempt suspends pods for one that the node cannot do without. They go on when there is room
 // again.
 func (m *Manager) preempt(holders []admission.Holder, critical *corev1.Pod) {
-	victims := admission.Victims(m.node.forAdmission(m.settings.NodeName), holders, critical)
+	victims := admission.Victims(m.node.forAdmission(m.settings.NodeName), holders, apis.Default(critical))
 	for i := range holders {
 		if !slices.Contains(victims, holders[i].UID) {
 			continue

@@ -42,6 +42,7 @@ func (e Recovered) apply(m *Manager) {
 		}
 		if in.Record.Deletion() == nil {
 			at.desired = in.User
+			in.Record = m.recoverFailedJob(in)
 			in.Sidecars = sidecarset.Keep(in.User, in.Sidecars, m.sidecars.library) // an older record may not say
 		}
 		c := m.run(at, Start{Instance: in, Stored: true})

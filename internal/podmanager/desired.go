@@ -32,6 +32,9 @@ func (e Delivered) apply(m *Manager) {
 	newClasses := !apiequality.Semantic.DeepEqual(m.node.classes, e.PriorityClasses)
 	m.node.classes = e.PriorityClasses
 	m.settleSidecarSets(e.Whitelist)
+	if len(e.Changed) > 0 {
+		clear(m.workloads.last) // with restart-on-change, values are part of a revision
+	}
 	m.wantPods()
 	m.retryUsers(e.Changed)
 	if newClasses {

@@ -25,6 +25,8 @@ type Settings struct {
 	NewUID func() types.UID
 	// Guard judges pods by Config.Security.
 	Guard *podsecurity.Guard
+	// Uses reads the ConfigMaps and Secrets that were delivered last.
+	Uses pod.UsesFunc
 }
 
 // Config is what the node has for pods, and what it asks of them.
@@ -119,6 +121,7 @@ type instance struct {
 	// it ran to its end, zero unless it is so. No step of the clock changes them.
 	report              podsync.Report
 	readySince, endedAt pod.Timestamp
+	readyWall           time.Time // what readySince was derived from
 	compared            comparison
 }
 

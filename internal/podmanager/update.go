@@ -29,9 +29,12 @@ type pendingUpdate struct {
 func (m *Manager) change(e *entry) {
 	c := e.active
 	c.update.images = nil
-	switch source.Classify(c.desired, e.desired) {
+	switch m.classify(c, e.desired) {
 	case source.None:
 		if pod.Origin(c.desired) == pod.Origin(e.desired) {
+			if c.owned() {
+				c.desired = e.desired // settled compares pointers
+			}
 			m.updated(c)
 			return
 		}
@@ -55,11 +58,15 @@ func (m *Manager) change(e *entry) {
 		return
 	}
 	swapped := !source.SameImages(c.desired, e.desired)
+	resized := !source.SameResources(c.desired, e.desired)
 	if err := m.updateTo(c, e.desired, c.sidecars); err != nil {
 		m.postpone(c, pod.Wait{Reason: pod.ReasonOf(err, reasonInjection), Message: err.Error()})
 		return
 	}
 	m.updated(c)
+	if resized && c.owned() && !c.readySince.IsZero() {
+		c.readySince = m.now // nothing restarts, but a rollout has to see the pod survive its new limits
+	}
 	m.suspend(c) // an annotation may say so
 	if swapped {
 		m.event(c.pod, corev1.EventTypeNormal, "InPlaceUpdate", "Container images changed; the containers are swapped in place")

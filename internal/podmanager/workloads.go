@@ -11,7 +11,6 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
-	podutil "k8s.io/kubernetes/pkg/api/v1/pod"
 
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/source"
@@ -36,7 +35,10 @@ type workloads struct {
 type decided struct {
 	object  workload.Object
 	members map[string]workload.Member
+	suffix  string
 	failed  bool
+	// saved says that the state file has the state of this decision.
+	saved bool
 	workload.Decision
 }
 
@@ -88,6 +90,7 @@ func (m *Manager) planWorkloads() (duplicates []source.Problem) {
 	}
 	w.next, w.decided = pod.Timestamp{}, m.now
 	members := m.members()
+	suffixes := workload.Suffixes(m.declaredWorkloads(), members)
 	holder := map[workload.Key]string{}
 	var shown []WorkloadView
 	for _, name := range slices.Sorted(maps.Keys(m.sources)) {
@@ -102,7 +105,7 @@ func (m *Manager) planWorkloads() (duplicates []source.Problem) {
 				continue
 			}
 			holder[key] = name
-			d := m.decide(o, members[key])
+			d := m.decide(o, members[key], suffixes[key])
 			w.next = pod.Earliest(w.next, d.WakeAt)
 			for _, p := range d.Pods {
 				if set.has[pod.KeyOf(p)] {
@@ -134,20 +137,31 @@ func (m *Manager) planWorkloads() (duplicates []source.Problem) {
 	return duplicates
 }
 
+func (m *Manager) declaredWorkloads() (keys []workload.Key) {
+	for name := range m.sources {
+		for _, o := range m.sources[name].Workloads {
+			keys = append(keys, workload.KeyOf(o))
+		}
+	}
+	return keys
+}
+
 // decide returns what a workload wants now. That is what it wanted before, unless something of it has
 // changed or its time has come: pods report often, and a workload makes all of its pods to compare them.
-func (m *Manager) decide(o workload.Object, members map[string]workload.Member) workload.Decision {
+func (m *Manager) decide(o workload.Object, members map[string]workload.Member, suffix string) workload.Decision {
 	w, key := &m.workloads, workload.KeyOf(o)
 	last, known := w.last[key]
-	if known && last.object == o && last.failed == w.failed && !last.WakeAt.Reached(m.now) && maps.Equal(last.members, members) {
+	same := known && last.object == o && last.failed == w.failed && last.suffix == suffix
+	if same && !last.WakeAt.Reached(m.now) && maps.Equal(last.members, members) {
 		return last.Decision
 	}
 	d := workload.Decide(workload.Input{
 		Workload: o, Members: members, State: w.states[key], Stored: !w.failed, Node: m.asNode(), Now: m.now,
+		Suffix: suffix, Uses: m.settings.Uses, CannotSurge: m.cannotSurge,
 	})
 	again := d
 	again.Events = nil
-	w.states[key], w.last[key] = d.State, decided{object: o, members: members, failed: w.failed, Decision: again}
+	w.states[key], w.last[key] = d.State, decided{object: o, members: members, suffix: suffix, failed: w.failed, Decision: again}
 	return d
 }
 
@@ -156,12 +170,18 @@ func (m *Manager) saveWorkloads() {
 	w := &m.workloads
 	save := SaveWorkloads{Put: map[string][]byte{}}
 	for key, state := range w.states {
+		if w.last[key].saved {
+			continue // a state holds a pod template, and most decisions change no state
+		}
 		raw, err := json.Marshal(state)
 		if err != nil {
 			panic(fmt.Sprintf("cannot encode the state of %s: %v", key, err)) // a bug in the types
 		}
 		if text := key.String(); !bytes.Equal(raw, w.saved[text]) && string(raw) != "{}" {
 			save.Put[text] = raw
+		} else if last, known := w.last[key]; known {
+			last.saved = true
+			w.last[key] = last
 		}
 	}
 	for text := range w.saved {
@@ -210,113 +230,4 @@ func eventType(warning bool) string {
 		return corev1.EventTypeWarning
 	}
 	return corev1.EventTypeNormal
-}
-
-// members returns the pods that workloads made, by workload and name.
-func (m *Manager) members() map[workload.Key]map[string]workload.Member {
-	out := map[workload.Key]map[string]workload.Member{}
-	for key, e := range m.entries {
-		p := e.desired
-		if p == nil && e.active != nil {
-			p = e.active.desired
-		}
-		if p == nil {
-			continue
-		}
-		if owner, made := workload.OwnerOf(p); made {
-			if out[owner] == nil {
-				out[owner] = map[string]workload.Member{}
-			}
-			out[owner][key.Name] = e.member(p)
-		}
-	}
-	return out
-}
-
-func (e *entry) member(p *corev1.Pod) workload.Member {
-	out := workload.Member{Pod: p, Leaving: e.desired == nil}
-	c := e.active
-	if c == nil || c.report.Status == nil {
-		return out
-	}
-	out.Settled, out.Phase, out.Created = c.settled(e.desired), c.report.Status.Phase, c.report.Record.Started
-	out.ReadySince, out.Ended = c.readySince, c.endedAt
-	for _, s := range slices.Concat(c.report.Status.InitContainerStatuses, c.report.Status.ContainerStatuses) {
-		out.Restarts += s.RestartCount
-	}
-	return out
-}
-
-// keepTimes notes since when a pod has been what its newest status says.
-func (c *instance) keepTimes(now pod.Timestamp) {
-	var ready, ended time.Time
-	if st := c.report.Status; st != nil {
-		if podutil.IsPodReadyConditionTrue(*st) {
-			ready = podutil.GetPodReadyCondition(*st).LastTransitionTime.Time
-		}
-		if c.ended() {
-			ended = now.Wall
-			for _, s := range st.ContainerStatuses {
-				if t := s.State.Terminated; t != nil && !t.FinishedAt.IsZero() {
-					ended = t.FinishedAt.Time
-				}
-			}
-		}
-	}
-	keep := func(at *pod.Timestamp, since time.Time) {
-		if since.IsZero() {
-			*at = pod.Timestamp{}
-		} else if at.IsZero() {
-			*at = pod.Back(since, now)
-		}
-	}
-	keep(&c.readySince, ready)
-	keep(&c.endedAt, ended)
-}
-
-// settled reports whether a version is at work in all containers of a pod.
-func (c *instance) settled(desired *corev1.Pod) bool {
-	r := &c.report
-	if c.desired != desired || c.deleting || r.Pod != c.pod || r.Observed.TakenAt.IsZero() || !r.Record.Restart.Over() {
-		return false
-	}
-	request, err := pod.ParseRestart(c.pod.Annotations[pod.RestartAnnotation])
-	if done := r.Record.Restart; err == nil && (done == nil || done.Annotated != request.Token) {
-		return false
-	}
-	if !c.compared.takenAt.Equal(r.Observed.TakenAt) || c.compared.pod != c.pod || c.compared.status != r.Status {
-		c.compared = comparison{takenAt: r.Observed.TakenAt, pod: c.pod, status: r.Status, same: c.runsVersion()}
-	}
-	return c.compared.same
-}
-
-// comparison is whether the containers of a pod are those of a version, at the last look.
-type comparison struct {
-	takenAt time.Time
-	pod     *corev1.Pod
-	status  *corev1.PodStatus // two looks may be of one moment
-	same    bool
-}
-
-// runsVersion compares the containers that were seen with those of the newest version.
-func (c *instance) runsVersion() bool {
-	for _, list := range [][]corev1.Container{c.pod.Spec.InitContainers, c.pod.Spec.Containers} {
-		for i := range list {
-			spec := &list[i]
-			if pod.KindOf(&c.pod.Spec, spec.Name) == pod.KindInit {
-				continue
-			}
-			inst, there := c.report.Observed.Latest(spec.Name)
-			if !there || inst.State == pod.StateCreated || !pod.SameHash(inst.Hash, pod.ContainerHash(spec)) {
-				return false
-			}
-		}
-	}
-	return true
-}
-
-// owned reports whether a workload made the pod.
-func (c *instance) owned() bool {
-	_, made := workload.OwnerOf(c.desired)
-	return made
 }

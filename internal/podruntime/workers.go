@@ -31,15 +31,20 @@ func (r *Runtime) Workers(reports Reports) *podworkers.Deps {
 		CallTimeout: r.Started.RuntimeRequestTimeout.Duration,
 		Settings: podworkers.Settings{
 			Limits: func() plan.Limits { return nodeconfig.Limits(r.Current.Load()) }, HostIPs: r.Facts.HostIPs, RuntimeName: "containerd",
-			Uses: func(p *corev1.Pod, container, has string) string {
-				c, _ := pod.Find(&p.Spec, container)
-				if c == nil {
-					return ""
-				}
-				return r.usesKey.Uses(p, c, r.Objects, has)
-			},
+			Uses: r.usesLike,
 		},
 	}
+}
+
+// Uses is a [pod.UsesFunc].
+func (r *Runtime) Uses(p *corev1.Pod, container string) string { return r.usesLike(p, container, "") }
+
+func (r *Runtime) usesLike(p *corev1.Pod, container, like string) string {
+	c, _ := pod.Find(&p.Spec, container)
+	if c == nil {
+		return ""
+	}
+	return r.usesKey.Uses(p, c, r.Objects, like)
 }
 
 // workerRuntime is the runtime as the workers ask for it.

@@ -252,6 +252,9 @@ func (s *Syncer) uses() map[string]string {
 	}
 	var out map[string]string
 	for _, name := range pod.RestartsOnChange(s.pod) {
+		if sum, paced := pod.RolledOutUses(s.pod, name); paced && sum != s.settings.Uses(s.pod, name, "") {
+			continue // the rollout has not reached this pod
+		}
 		if out == nil {
 			out = map[string]string{}
 		}

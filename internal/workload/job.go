@@ -226,7 +226,7 @@ func (j *job) work() {
 	for _, m := range busy {
 		taken[j.slot(m)] = true
 	}
-	t := newTemplate(j.o, &j.run.Spec.Template)
+	t := j.in.template(j.o, &j.run.Spec.Template)
 	for range wanted - len(busy) {
 		p := t.pod(j.next)
 		if j.indexed() {

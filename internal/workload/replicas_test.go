@@ -39,7 +39,7 @@ func TestDeployment(t *testing.T) {
 	w := newWorld(t, deployment(3, "a:1", "25%"))
 	require.Equal(t, lines("   0  web-0 starts with a:1", "   0  web-1 starts with a:1", "   0  web-2 starts with a:1"), w.play(5))
 	w.workload = deployment(3, "a:2", "25%")
-	require.Equal(t, lines("   5  web-2 changes to a:2", "   7  web-1 changes to a:2", "   9  web-0 changes to a:2"), w.play(10), "one after the other, each when the one before is ready")
+	require.Equal(t, lines("   5  web-2 changes to a:2", "  10  web-1 changes to a:2", "  12  web-0 changes to a:2"), w.play(10), "one after the other, each when the one before is ready")
 	w.workload = deployment(1, "a:2", "25%")
 	require.Equal(t, lines("  15  web-1 ends", "  15  web-2 ends", "  16  web-1 is gone", "  16  web-2 is gone"), w.play(5))
 	w.workload = deployment(0, "a:2", "25%")
@@ -55,11 +55,11 @@ func TestBrokenVersion(t *testing.T) {
 	w.workload = deployment(4, "a:2", "1")
 	require.Equal(t, "   5  web-3 changes to a:2", w.play(60))
 	w.workload = deployment(4, "a:3", "1")
-	require.Equal(t, lines("  65  web-3 changes to a:3", "  67  web-2 changes to a:3", "  69  web-1 changes to a:3", "  71  web-0 changes to a:3"), w.play(20))
+	require.Equal(t, lines("  65  web-3 changes to a:3", "  70  web-2 changes to a:3", "  72  web-1 changes to a:3", "  74  web-0 changes to a:3"), w.play(20))
 }
 
 // TestMaxUnavailable holds how many pods change at once against what Kubernetes computes: a percent
-// is rounded down, and one at least may be unavailable, since there is no pod beside the others.
+// is rounded down, and without maxSurge at least one pod may be unavailable.
 func TestMaxUnavailable(t *testing.T) {
 	for form, want := range map[string]map[int]int{
 		"0":    {1: 1, 5: 1, 100: 1},
@@ -128,7 +128,7 @@ func TestStatefulSet(t *testing.T) {
 	o := statefulSet(3, "a:2")
 	o.Spec.UpdateStrategy.RollingUpdate = &appsv1.RollingUpdateStatefulSetStrategy{Partition: new(int32(1))}
 	w.workload = o
-	require.Equal(t, lines("  10  db-2 changes to a:2", "  12  db-1 changes to a:2"), w.play(10))
+	require.Equal(t, lines("  10  db-2 changes to a:2", "  15  db-1 changes to a:2"), w.play(10))
 	w.workload = statefulSet(1, "a:1")
 	require.Equal(t, lines("  20  db-2 ends", "  21  db-2 is gone", "  21  db-1 ends", "  22  db-1 is gone"), w.play(10), "from the last one on")
 }
@@ -174,7 +174,7 @@ func TestRestart(t *testing.T) {
 	w := newWorld(t, deployment(2, "a:1", "1"))
 	w.play(5)
 	w.state.Restart = "abc"
-	require.Equal(t, lines("   5  web-1 changes to a:1", "   7  web-0 changes to a:1"), w.play(10))
+	require.Equal(t, lines("   5  web-1 changes to a:1", "  10  web-0 changes to a:1"), w.play(10))
 	require.Equal(t, "abc *", w.pods["web-0"].pod.Annotations[pod.RestartAnnotation])
 	o := deployment(2, "a:1", "1")
 	o.Spec.Template.Annotations = map[string]string{"kubectl.kubernetes.io/restartedAt": "2026-03-01T10:00:00Z"}

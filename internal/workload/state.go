@@ -13,6 +13,8 @@ import (
 type State struct {
 	// Restart names the newest request to restart all pods, empty for none.
 	Restart string `json:"restart,omitempty"`
+	// Rollout is empty for Jobs and CronJobs.
+	Rollout Rollout `json:"rollout,omitzero"`
 	// Runs are those of a Job or of a CronJob, by the name of the Job.
 	Runs map[string]Run `json:"runs,omitempty"`
 	// Since is when a CronJob was first seen, and Scheduled the newest time for which it ran.

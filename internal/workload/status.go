@@ -5,8 +5,6 @@ import (
 	"maps"
 	"slices"
 	"time"
-
-	"nodelet.dev/nodelet/internal/pod"
 )
 
 // Status is how far a workload is.
@@ -54,61 +52,56 @@ const (
 	ReasonRolledBack = "RolledBack"
 )
 
-func (r replicas) status(in *Input, places []place, d *Decision) Status {
-	count := func(is func(p place) bool) (n int) {
-		for _, p := range places {
-			if is(p) {
+func (r *replicas) status() Status {
+	count := func(is func(*slot) bool) (n int) {
+		for _, s := range r.slots {
+			if s.exists && is(s) {
 				n++
 			}
 		}
 		return n
 	}
 	s := Status{
-		Replicas: len(places), Revision: r.template.hash, Restart: in.State.Restart,
-		Updated:   count(func(p place) bool { return p.updated }),
-		Ready:     count(func(p place) bool { return p.there && p.member.ready() }),
-		Available: count(func(p place) bool { return p.available }),
+		Replicas: r.replicas, Revision: r.declared.hash, Restart: r.in.State.Restart,
+		Updated:   count(func(s *slot) bool { return s.revision == r.declared.id }),
+		Ready:     count((*slot).ready),
+		Available: count(func(s *slot) bool { return s.available }),
 	}
+	steady := s.Available == s.Replicas && !slices.ContainsFunc(r.slots, r.outdated)
+	updated := fmt.Sprintf("%d of %d pods updated", s.Updated, s.Replicas)
 	switch {
 	case s.Replicas == 0:
 		s.Reason, s.Message = ReasonScaledDown, r.mismatch
-		return s
-	case s.Updated == s.Replicas && s.Available == s.Replicas:
+	case r.state.FailedPod != "":
+		s.Reason, s.Message, s.Pod = ReasonRolledBack, r.rolledBack(), r.state.FailedPod
+	case !steady:
+		r.describeWait(&s, updated)
+	case s.Updated == s.Replicas:
 		s.Reason = ReasonAvailable
-		return s
-	case r.paused && s.Available == s.Replicas:
-		s.Reason, s.Message = ReasonPaused, "changes of the template do not reach the pods"
-		return s
-	case slices.ContainsFunc(places, func(p place) bool { return p.there && !p.updated }):
-		s.Reason, s.Message = ReasonUpdating, fmt.Sprintf("%d of %d pods updated", s.Updated, s.Replicas)
+	case r.paused:
+		s.Reason, s.Message = ReasonPaused, updated+"; spec.paused is set"
+	case r.onDelete:
+		s.Reason, s.Message = ReasonPaused, updated+"; with OnDelete, `nodelet delete pod/NAME` updates a pod"
 	default:
-		s.Reason, s.Message = ReasonStarting, fmt.Sprintf("%d of %d pods available", s.Available, s.Replicas)
-	}
-	if i := slices.IndexFunc(places, func(p place) bool { return !p.available }); i >= 0 {
-		s.Pod = places[i].next.Name
-		s.Message += "; waiting for " + s.Pod
-	}
-	if last := lastProgress(places); r.progress > 0 && !last.IsZero() {
-		if at := last.Add(r.progress); at.Reached(in.Now) {
-			s.Reason = ReasonStuck
-		} else {
-			d.wakeAt(at)
-		}
+		s.Reason, s.Message = ReasonPartitioned, fmt.Sprintf("%s; the partition is %d", updated, r.partition)
 	}
 	return s
 }
 
-// lastProgress returns when a pod last came to be, or became ready.
-func lastProgress(places []place) pod.Timestamp {
-	newest := pod.Timestamp{}
-	for _, p := range places {
-		for _, at := range []pod.Timestamp{p.member.Created, p.member.ReadySince} {
-			if !at.IsZero() && (newest.IsZero() || newest.Before(at)) {
-				newest = at
-			}
-		}
+// describeWait says what an unfinished rollout waits for: preferably a pod of the target revision.
+func (r *replicas) describeWait(s *Status, updated string) {
+	s.Reason, s.Message = ReasonStarting, fmt.Sprintf("%d of %d pods available", s.Available, s.Replicas)
+	if r.target.id != r.current.id || slices.ContainsFunc(r.slots, r.outdated) {
+		s.Reason, s.Message = ReasonUpdating, updated
 	}
-	return newest
+	waiting := slices.DeleteFunc(slices.Concat(r.slots, []*slot{r.surge}), func(s *slot) bool { return s.available || s.Pod == nil })
+	if len(waiting) > 0 {
+		s.Pod = waiting[max(0, slices.IndexFunc(waiting, func(s *slot) bool { return s.exists && r.updated(s) }))].Pod.Name
+		s.Message += "; waiting for " + s.Pod
+	}
+	if r.overdue() {
+		s.Reason = ReasonStuck
+	}
 }
 
 func (j *job) status() Status {

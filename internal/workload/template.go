@@ -25,13 +25,14 @@ const Annotation = "nodelet.dev/workload"
 
 // template makes pods of one template, all of which are alike but for their names.
 type template struct {
-	owner Object
-	spec  *corev1.PodTemplateSpec
-	hash  string
+	owner  Object
+	spec   *corev1.PodTemplateSpec
+	hash   string
+	suffix string
 }
 
-func newTemplate(owner Object, spec *corev1.PodTemplateSpec) template {
-	return template{owner: owner, spec: spec, hash: hashOf(spec)}
+func (in *Input) template(owner Object, spec *corev1.PodTemplateSpec) template {
+	return template{owner: owner, spec: spec, hash: hashOf(spec), suffix: in.Suffix}
 }
 
 // hashOf returns a short text that differs where what is hashed does, fit for a label.
@@ -45,21 +46,9 @@ func hashOf(v any) string {
 	return rand.SafeEncodeString(strconv.FormatUint(uint64(h.Sum32()), 10))
 }
 
-// numberOf returns the number in the name of a pod that a workload made.
-func numberOf(p *corev1.Pod) int {
-	number, err := strconv.Atoi(p.Name[strings.LastIndexByte(p.Name, '-')+1:])
-	if err != nil {
-		return 0
-	}
-	return number
-}
-
-// podName returns the name of the pod with a number.
-func podName(owner string, number int) string { return owner + "-" + strconv.Itoa(number) }
-
 // pod returns the pod with a number, as an author would have written it.
 func (t template) pod(number int) *corev1.Pod {
-	name := podName(t.owner.GetName(), number)
+	name := t.name(number)
 	p := &corev1.Pod{ObjectMeta: *t.spec.ObjectMeta.DeepCopy(), Spec: *t.spec.Spec.DeepCopy()}
 	p.Namespace, p.Name, p.GenerateName = t.owner.GetNamespace(), name, ""
 	p.Labels, p.Annotations = add(p.Labels, nil), add(p.Annotations, map[string]string{Annotation: t.marked()})
@@ -78,8 +67,8 @@ func (t template) pod(number int) *corev1.Pod {
 	case *appsv1.StatefulSet:
 		p.Labels[appsv1.ControllerRevisionHashLabelKey] = t.hash
 		p.Labels[appsv1.StatefulSetPodNameLabel], p.Labels[appsv1.PodIndexLabel] = name, strconv.Itoa(number)
-		p.Spec.Hostname, p.Spec.Subdomain = name, o.Spec.ServiceName
-		claim(&p.Spec, o.Spec.VolumeClaimTemplates, name)
+		p.Spec.Hostname, p.Spec.Subdomain = podName(o.Name, number), o.Spec.ServiceName
+		claim(&p.Spec, o.Spec.VolumeClaimTemplates, p.Spec.Hostname) // a suffix must not change the claims
 	case *batchv1.Job:
 		jobPod(p, o)
 	}

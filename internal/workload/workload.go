@@ -90,6 +90,10 @@ type Member struct {
 	Settled bool
 	// Leaving says that the pod ends since nobody wants it any more.
 	Leaving bool
+	// Stopped says that a user or a shutdown keeps the pod from running.
+	Stopped bool
+	// Unobserved says that the status is the stored one: the runtime has not been asked yet.
+	Unobserved bool
 	// ReadySince is zero for one that is not ready.
 	ReadySince pod.Timestamp
 	// Phase is PodSucceeded or PodFailed for one that ended, at Ended.
@@ -112,6 +116,12 @@ type Input struct {
 	// Node is what a DaemonSet looks at.
 	Node *corev1.Node
 	Now  pod.Timestamp
+	// Suffix follows the name of the workload in the names of its pods. See [Suffixes].
+	Suffix string
+	// Uses sums up the values that a container would get from ConfigMaps and Secrets now.
+	Uses pod.UsesFunc
+	// CannotSurge returns why a surge pod cannot run beside so many replicas, or "".
+	CannotSurge func(surge *corev1.Pod, replicas int) string
 }
 
 // Decision is what a workload wants now.
@@ -135,5 +145,5 @@ func Decide(in Input) Decision {
 	case *batchv1.CronJob:
 		return decideCronJob(in, o)
 	}
-	return replicasOf(&in).decide(in)
+	return decideReplicas(in)
 }

@@ -32,8 +32,10 @@ type world struct {
 	// runs is how long the program of a Job runs, and fails says whether a pod ends in failure.
 	runs  time.Duration
 	fails func(name string) bool
-	// broken is an image that never becomes ready.
-	broken string
+	// broken lists the images that never become ready.
+	broken      string
+	cannotSurge string
+	status      workload.Status
 }
 
 type played struct {
@@ -55,7 +57,7 @@ func (w *world) at(t time.Duration) pod.Timestamp {
 }
 
 func (w *world) ready(p *played) bool {
-	return p.phase == corev1.PodRunning && w.now >= p.changed+w.starts && p.pod.Spec.Containers[0].Image != w.broken
+	return p.phase == corev1.PodRunning && w.now >= p.changed+w.starts && !strings.Contains(w.broken, p.pod.Spec.Containers[0].Image)
 }
 
 func (w *world) members() map[string]workload.Member {
@@ -94,8 +96,9 @@ func (w *world) step() {
 	require.NoError(w.t, err)
 	var state workload.State
 	require.NoError(w.t, json.Unmarshal(text, &state))
-	d := workload.Decide(workload.Input{Workload: w.workload, Members: w.members(), State: state, Stored: true, Node: w.node, Now: w.at(w.now)})
-	w.state = d.State
+	d := workload.Decide(workload.Input{Workload: w.workload, Members: w.members(), State: state, Stored: true, Node: w.node, Now: w.at(w.now),
+		CannotSurge: func(*corev1.Pod, int) string { return w.cannotSurge }})
+	w.state, w.status = d.State, d.Status
 	for _, e := range d.Events {
 		w.log("%s: %s", e.Reason, e.Message)
 	}

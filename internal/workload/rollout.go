@@ -1,0 +1,140 @@
+package workload
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+
+	"nodelet.dev/nodelet/internal/pod"
+)
+
+// proofTime is how long the first pod of a new revision must stay ready, unless minReadySeconds is longer. Without a
+// readiness probe, even a program that crashes at startup is ready for a moment.
+const proofTime = 3 * time.Second
+
+// Rollout is the stored state of a workload's rollouts. Revisions are named by [RevisionOf].
+type Rollout struct {
+	// Current is the template of the last complete rollout, and Replicas the number of pods that it had.
+	Current  *corev1.PodTemplateSpec `json:"current,omitempty"`
+	Replicas int                     `json:"replicas,omitempty"`
+	// Unproven lists the revisions in use that have never been available. Pods of unknown history are not listed, which
+	// protects them.
+	Unproven []string `json:"unproven,omitempty"`
+	// Declared is the revision of the latest rollout, which the remaining fields describe.
+	Declared string `json:"declared,omitempty"`
+	Complete bool   `json:"complete,omitempty"`
+	// Started is the start of the progress deadline, zero while the deadline is not running.
+	Started pod.Timestamp `json:"started,omitzero"`
+	// InPlace says that the rollout needed a surge pod and could not have one.
+	InPlace bool `json:"inPlace,omitempty"`
+	// FailedPod is the pod that caused a rollback.
+	FailedPod string `json:"failedPod,omitempty"`
+}
+
+func (r *replicas) unproven(id string) bool { return slices.Contains(r.state.Unproven, id) }
+
+// trackRevisions finds the current and the target revision, and starts a rollout if another revision is declared.
+func (r *replicas) trackRevisions() {
+	state := r.state
+	if state.Current == nil {
+		state.Current = r.declared.spec
+		// Pods can predate the state. The lowest ordinal is the last to be updated.
+		if i := slices.IndexFunc(r.slots, func(s *slot) bool { return s.exists }); i >= 0 {
+			state.Current, state.Replicas = templateFrom(r.slots[i].Pod), len(r.in.Members)
+		} else {
+			state.Unproven = []string{r.declared.id}
+		}
+	}
+	r.current = r.in.revision(state.Current)
+	inUse := func(id string) bool {
+		return id == r.current.id || id == r.surge.revision || slices.ContainsFunc(r.slots, func(s *slot) bool { return s.revision == id })
+	}
+	unproven := slices.DeleteFunc(slices.Clone(state.Unproven), func(id string) bool { return !inUse(id) })
+	if !inUse(r.declared.id) {
+		unproven = append(unproven, r.declared.id)
+	}
+	if state.Declared != r.declared.id {
+		*state = Rollout{Current: state.Current, Replicas: state.Replicas, Declared: r.declared.id}
+	}
+	state.Unproven, r.target = unproven, r.declared
+	if state.FailedPod != "" {
+		r.target = r.current
+	}
+}
+
+// observe finds the available pods, which prove their revision.
+func (r *replicas) observe() {
+	for _, s := range slices.Concat([]*slot{r.surge}, r.slots) {
+		if !s.ready() || !s.Settled {
+			continue
+		}
+		wait := r.minReady
+		if r.unproven(s.revision) && s.revision != r.current.id {
+			wait = max(wait, proofTime)
+		}
+		if s.available = r.reached(s.ReadySince.Add(wait)); s.available {
+			r.state.Unproven = slices.DeleteFunc(r.state.Unproven, func(id string) bool { return id == s.revision })
+		}
+	}
+}
+
+// reached reports whether a time has come, and otherwise asks for a decision then.
+func (r *replicas) reached(at pod.Timestamp) bool {
+	if !at.Reached(r.in.Now) {
+		r.d.wakeAt(at)
+	}
+	return at.Reached(r.in.Now)
+}
+
+// trackProgress completes the rollout, or runs its deadline.
+func (r *replicas) trackProgress() {
+	state := r.state
+	done := !slices.ContainsFunc(r.slots, func(s *slot) bool { return !s.available || !r.updated(s) })
+	if done && !r.paused {
+		r.current, state.Current, state.Replicas = r.target, r.target.spec, r.replicas
+	}
+	state.Complete = done || state.Complete && state.Replicas == r.replicas
+	switch {
+	case state.Complete || r.paused || r.deadline == 0 || slices.ContainsFunc(r.slots, func(s *slot) bool { return s.Stopped }):
+		state.Started = pod.Timestamp{}
+	case state.Started.IsZero() || state.Started.BootID != r.in.Now.BootID: // downtime of the machine does not count
+		state.Started = r.in.Now
+	case state.InPlace && r.overdue():
+		r.rollBack()
+	}
+}
+
+// overdue reports whether no pod of the target has become available within the progress deadline.
+func (r *replicas) overdue() bool {
+	last := r.state.Started
+	if last.IsZero() {
+		return false
+	}
+	for _, s := range slices.Concat([]*slot{r.surge}, r.slots) {
+		if s.Unobserved {
+			return false
+		}
+		if s.available && r.updated(s) && last.Before(s.ReadySince) {
+			last = s.ReadySince
+		}
+	}
+	return r.reached(last.Add(r.deadline))
+}
+
+// rollBack restores the current revision if the target has never been available.
+func (r *replicas) rollBack() {
+	i := slices.IndexFunc(r.slots, r.updated)
+	sameTemplate := r.target.hash == r.current.hash // a restart or a changed ConfigMap cannot be undone
+	if i < 0 || sameTemplate || !r.unproven(r.target.id) || r.unproven(r.current.id) {
+		return
+	}
+	r.state.FailedPod, r.target = r.slots[i].Pod.Name, r.current
+	r.d.Events = append(r.d.Events, Event{Warning: true, Reason: ReasonRolledBack, Message: r.rolledBack()})
+}
+
+func (r *replicas) rolledBack() string {
+	return fmt.Sprintf("%s did not become available by the progress deadline; the previous revision runs until the template changes",
+		r.state.FailedPod)
+}

@@ -1,0 +1,129 @@
+package workload_test
+
+import (
+	"testing"
+
+	"github.com/stretchr/testify/require"
+	appsv1 "k8s.io/api/apps/v1"
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/util/intstr"
+
+	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/workload"
+)
+
+func surging(replicas int, image string) *appsv1.Deployment {
+	o := deployment(replicas, image, "0")
+	o.Spec.Strategy.RollingUpdate.MaxSurge, o.Spec.ProgressDeadlineSeconds = new(intstr.FromInt32(1)), new(int32(20))
+	return o
+}
+
+// stuck returns a Deployment whose web-1 runs a broken image.
+func stuck(t *testing.T) *world {
+	t.Helper()
+	w := newWorld(t, deployment(2, "a:1", "1"))
+	w.play(5)
+	w.workload, w.broken = deployment(2, "a:2", "1"), "a:2"
+	require.Equal(t, "   5  web-1 changes to a:2", w.play(5))
+	return w
+}
+
+// INV-32.
+func TestBadRevisionDoesNotSpread(t *testing.T) {
+	w := stuck(t)
+	w.pods["web-0"].changed = w.now
+	require.Empty(t, w.play(5), "a readiness flap")
+	delete(w.pods, "web-0")
+	require.Equal(t, "  15  web-0 starts with a:1", w.play(5), "a deleted pod")
+	w.workload = deployment(3, "a:2", "1")
+	require.Equal(t, "  20  web-2 starts with a:1", w.play(5), "a scale-up")
+	w.pods["web-2"].changed = w.now
+	w.workload, w.broken = deployment(3, "a:3", "1"), "a:2 a:3"
+	require.Equal(t, "  25  web-1 changes to a:3", w.play(5), "a second bad revision during a flap")
+	require.Equal(t, "web-1", w.status.Pod)
+}
+
+// State format 1 has no revisions.
+func TestUpgradeDuringStuckRollout(t *testing.T) {
+	w := stuck(t)
+	w.state, w.pods["web-0"].changed, w.workload = workload.State{}, w.now, surging(2, "a:2")
+	require.Empty(t, w.play(5))
+	w.workload = surging(2, "a:1")
+	require.Equal(t, "  15  web-1 changes to a:1", w.play(5))
+}
+
+func TestUpgradeWithRestartOnChange(t *testing.T) {
+	o := surging(2, "a:1")
+	o.Spec.Template.Annotations = map[string]string{pod.RestartOnChangeAnnotation: "true"}
+	in := workload.Input{Workload: o, Members: map[string]workload.Member{}, Uses: func(*corev1.Pod, string) string { return "sum" }}
+	want := workload.Decide(in).Pods
+	for _, p := range workload.Decide(in).Pods {
+		delete(p.Annotations, pod.UsesAnnotation)
+		in.Members[p.Name] = workload.Member{Pod: p}
+	}
+	require.Equal(t, want, workload.Decide(in).Pods, "no surge pod")
+}
+
+func TestHeldScaleUpUsesCurrentRevision(t *testing.T) {
+	w := newWorld(t, deployment(1, "a:1", "1"))
+	w.play(5)
+	for _, replicas := range []int{0, 2} {
+		o := deployment(replicas, "a:2", "1")
+		o.Spec.Paused, w.workload = true, o
+		w.play(5)
+	}
+	require.Equal(t, []string{"  10  web-0 starts with a:1", "  10  web-1 starts with a:1"}, w.lines)
+	require.Equal(t, workload.ReasonPaused, w.status.Reason)
+
+	w = newWorld(t, statefulSet(1, "a:1"))
+	w.play(5)
+	o := statefulSet(3, "a:2")
+	o.Spec.UpdateStrategy.RollingUpdate, w.workload = &appsv1.RollingUpdateStatefulSetStrategy{Partition: new(int32(2))}, o
+	require.Equal(t, lines("   5  db-1 starts with a:1", "   7  db-2 starts with a:2"), w.play(10))
+	require.Equal(t, "data-db-1", w.pods["db-1"].pod.Spec.Volumes[0].PersistentVolumeClaim.ClaimName)
+	require.Equal(t, workload.ReasonPartitioned, w.status.Reason)
+}
+
+// The surge pod is the only one that serves when a bad revision interrupts a good rollout.
+func TestServingSurgePodIsKept(t *testing.T) {
+	w := newWorld(t, surging(1, "a:1"))
+	w.play(5)
+	w.workload = surging(1, "a:2")
+	require.Equal(t, lines("   5  web-surge starts with a:2", "  10  web-0 changes to a:2"), w.play(6))
+	w.workload, w.broken = surging(1, "a:3"), "a:3"
+	require.Equal(t, "  11  web-0 changes to a:3", w.play(9))
+	w.workload = surging(1, "a:2")
+	require.Equal(t, lines("  20  web-0 changes to a:2", "  22  web-surge ends", "  23  web-surge is gone"), w.play(10))
+}
+
+func TestFailedFirstRevision(t *testing.T) {
+	w := newWorld(t, surging(2, "a:1"))
+	w.broken, w.cannotSurge = "a:1", "of a host port"
+	w.play(30)
+	require.Equal(t, workload.ReasonStuck, w.status.Reason, "there is nothing to roll back to")
+	w.workload = surging(2, "a:2")
+	require.Equal(t, lines("  30  web-0 changes to a:2", "  30  web-1 changes to a:2"), w.play(10))
+}
+
+func TestDeadlineCountsFromRollout(t *testing.T) {
+	w := newWorld(t, surging(1, "a:1"))
+	w.play(100)
+	w.pods["web-0"].changed = w.now
+	w.play(1)
+	require.Equal(t, workload.ReasonStarting, w.status.Reason, "a complete rollout cannot miss its deadline")
+	w.workload, w.broken = surging(1, "a:2"), "a:2"
+	w.play(20)
+	require.Equal(t, workload.ReasonUpdating, w.status.Reason)
+	w.play(1)
+	require.Equal(t, workload.ReasonStuck, w.status.Reason)
+}
+
+func TestSuffixes(t *testing.T) {
+	want, keys := map[workload.Key]string{}, []workload.Key{}
+	for key, suffix := range map[string]string{
+		"statefulset/app": "", "deployment/app": "-deployment", "job/app": "-job-job", "deployment/app-job": "", "other/job/app": "",
+	} {
+		want[workload.ParseKey(key)], keys = suffix, append(keys, workload.ParseKey(key))
+	}
+	require.Equal(t, want, workload.Suffixes(keys, nil))
+}

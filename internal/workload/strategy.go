@@ -1,0 +1,171 @@
+package workload
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	appsv1 "k8s.io/api/apps/v1"
+	batchv1 "k8s.io/api/batch/v1"
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/util/intstr"
+	"k8s.io/component-helpers/scheduling/corev1/nodeaffinity"
+)
+
+// strategy is what the kinds with long-running replicas have in common.
+type strategy struct {
+	spec *corev1.PodTemplateSpec
+	// first is the ordinal of the first pod.
+	first, replicas int
+	// partition is how many pods, counted from the first, keep their revision.
+	partition int
+	// maxUnavailable is the budget of an update. A budget of 0 needs a surge pod.
+	maxUnavailable int
+	minReady       time.Duration
+	// With paused or onDelete, no existing pod is updated. With recreate, all are updated at once.
+	paused, onDelete, recreate bool
+	// ordered pods start and stop one after another.
+	ordered bool
+	// deadline is how long a rollout may go without progress, zero for no limit.
+	deadline time.Duration
+	// mismatch is why a DaemonSet has no pod on this node.
+	mismatch string
+}
+
+// daemonSetDeadline applies to a DaemonSet with maxSurge, which has no field for it. It is a Deployment's default.
+const daemonSetDeadline = 10 * time.Minute
+
+func strategyOf(o Object, node *corev1.Node) strategy {
+	switch o := o.(type) {
+	case *appsv1.Deployment:
+		return deployment(o)
+	case *appsv1.ReplicaSet:
+		return strategy{spec: &o.Spec.Template, replicas: count(o.Spec.Replicas), maxUnavailable: 1, minReady: seconds(o.Spec.MinReadySeconds)}
+	case *corev1.ReplicationController:
+		return strategy{spec: o.Spec.Template, replicas: count(o.Spec.Replicas), maxUnavailable: 1, minReady: seconds(o.Spec.MinReadySeconds)}
+	case *appsv1.StatefulSet:
+		return statefulSet(o)
+	case *appsv1.DaemonSet:
+		return daemonSet(o, node)
+	}
+	panic("a kind has no replicas: " + kindOf(o))
+}
+
+// Recreates reports whether all old pods of a workload must stop before a new one starts.
+func Recreates(o Object) bool {
+	d, ok := o.(*appsv1.Deployment)
+	return ok && d.Spec.Strategy.Type == appsv1.RecreateDeploymentStrategyType
+}
+
+func deployment(o *appsv1.Deployment) strategy {
+	s := strategy{
+		spec: &o.Spec.Template, replicas: count(o.Spec.Replicas), maxUnavailable: 1, minReady: seconds(o.Spec.MinReadySeconds),
+		paused: o.Spec.Paused, recreate: Recreates(o),
+	}
+	if limit := o.Spec.ProgressDeadlineSeconds; limit != nil {
+		s.deadline = seconds(*limit)
+	}
+	if rolling := o.Spec.Strategy.RollingUpdate; rolling != nil {
+		// If both round to 0, Kubernetes allows one unavailable pod.
+		if n := scaled(rolling.MaxUnavailable, s.replicas, false); n > 0 || scaled(rolling.MaxSurge, s.replicas, true) > 0 {
+			s.maxUnavailable = n
+		}
+	}
+	return s
+}
+
+func statefulSet(o *appsv1.StatefulSet) strategy {
+	s := strategy{
+		spec: &o.Spec.Template, replicas: count(o.Spec.Replicas), maxUnavailable: 1, minReady: seconds(o.Spec.MinReadySeconds),
+		onDelete: o.Spec.UpdateStrategy.Type == appsv1.OnDeleteStatefulSetStrategyType,
+		ordered:  o.Spec.PodManagementPolicy != appsv1.ParallelPodManagement,
+	}
+	if o.Spec.Ordinals != nil {
+		s.first = int(o.Spec.Ordinals.Start)
+	}
+	if rolling := o.Spec.UpdateStrategy.RollingUpdate; rolling != nil {
+		if rolling.Partition != nil {
+			s.partition = int(*rolling.Partition)
+		}
+		s.maxUnavailable = max(1, scaled(rolling.MaxUnavailable, s.replicas, false))
+	}
+	return s
+}
+
+func daemonSet(o *appsv1.DaemonSet, node *corev1.Node) strategy {
+	s := strategy{
+		spec: &o.Spec.Template, maxUnavailable: 1, minReady: seconds(o.Spec.MinReadySeconds),
+		onDelete: o.Spec.UpdateStrategy.Type == appsv1.OnDeleteDaemonSetStrategyType,
+	}
+	if rolling := o.Spec.UpdateStrategy.RollingUpdate; rolling != nil && !s.onDelete && scaled(rolling.MaxSurge, 1, true) > 0 {
+		s.maxUnavailable, s.deadline = 0, daemonSetDeadline
+	}
+	if s.mismatch = nodeMismatch(&o.Spec.Template.Spec, node); s.mismatch == "" {
+		s.replicas = 1
+	}
+	return s
+}
+
+// nodeMismatch returns why a pod does not select the node, or "".
+func nodeMismatch(spec *corev1.PodSpec, node *corev1.Node) string {
+	fits, err := nodeaffinity.GetRequiredNodeAffinity(&corev1.Pod{Spec: *spec}).Match(node)
+	if err != nil {
+		return "cannot evaluate nodeAffinity: " + err.Error()
+	}
+	if fits {
+		return ""
+	}
+	var missing []string
+	for key, want := range spec.NodeSelector {
+		if have, ok := node.Labels[key]; !ok || have != want {
+			missing = append(missing, key+"="+want)
+		}
+	}
+	if len(missing) == 0 {
+		return "the required nodeAffinity does not match the labels of node " + node.Name
+	}
+	slices.Sort(missing)
+	return fmt.Sprintf("nodeSelector requires %s, which node %s does not have", strings.Join(missing, ", "), node.Name)
+}
+
+func count(n *int32) int {
+	if n == nil {
+		return 1
+	}
+	return int(*n)
+}
+
+func seconds(n int32) time.Duration { return time.Duration(n) * time.Second }
+
+// scaled returns a number, or the part of n that a percent is. What cannot be read is nothing:
+// validation has refused it.
+func scaled(v *intstr.IntOrString, n int, up bool) int {
+	out, err := intstr.GetScaledValueFromIntOrPercent(v, n, up)
+	if err != nil {
+		return 0
+	}
+	return out
+}
+
+// CannotRestart returns why the pods of a workload cannot be restarted one after another, empty
+// where they can.
+func CannotRestart(o Object) string {
+	switch o := o.(type) {
+	case *batchv1.Job, *batchv1.CronJob:
+		return "its pods run to their end once; a Job runs again when its template changes"
+	case *appsv1.Deployment:
+		if o.Spec.Paused {
+			return "it is paused"
+		}
+	case *appsv1.StatefulSet:
+		if o.Spec.UpdateStrategy.Type == appsv1.OnDeleteStatefulSetStrategyType {
+			return "its update strategy is OnDelete"
+		}
+	case *appsv1.DaemonSet:
+		if o.Spec.UpdateStrategy.Type == appsv1.OnDeleteDaemonSetStrategyType {
+			return "its update strategy is OnDelete"
+		}
+	}
+	return ""
+}

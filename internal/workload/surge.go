@@ -1,0 +1,70 @@
+package workload
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+)
+
+// admissionCheck is how often a surge pod that has not started is checked again: another pod may have taken its room.
+const admissionCheck = 5 * time.Second
+
+func (r *replicas) surges() bool { return r.maxUnavailable == 0 && !r.state.InPlace }
+
+func (r *replicas) surgePod() *corev1.Pod {
+	p := r.target.pod(0)
+	p.Name = r.target.surgeName()
+	return p
+}
+
+// checkSurge falls back to an update in place if the rollout needs a surge pod that cannot run.
+func (r *replicas) checkSurge() {
+	started := r.updated(r.surge) && !r.surge.Created.IsZero()
+	if !r.surges() || started || !slices.ContainsFunc(r.slots, func(s *slot) bool { return r.outdated(s) && !r.free(s) }) {
+		return
+	}
+	why := r.in.CannotSurge(r.surgePod(), r.replicas)
+	if why == "" {
+		r.d.wakeAt(r.in.Now.Add(admissionCheck))
+		return
+	}
+	r.state.InPlace = true
+	r.d.Events = append(r.d.Events, Event{Warning: true, Reason: "SurgeSkipped", Message: fmt.Sprintf(
+		"Updating in place without a surge pod, because %s. The previous revision is restored if the new one is not available within %s",
+		why, r.deadline)})
+}
+
+// covering reports whether the surge pod stands in for a regular pod. It is then neither updated nor removed.
+func (r *replicas) covering() bool {
+	return r.surge.exists && !r.unproven(r.surge.revision) && slices.ContainsFunc(r.slots, unavailable)
+}
+
+// budgets returns how many regular pods may be unavailable, and how many of those may have the target revision.
+func (r *replicas) budgets() (downtime, risk int) {
+	switch {
+	case !r.surges():
+		return max(1, r.maxUnavailable), max(1, r.maxUnavailable)
+	case r.updated(r.surge) && r.surge.available:
+		return 1, 1
+	case !r.updated(r.surge) && r.covering(): // the unavailable pod tries the target instead
+		return 0, 1
+	}
+	return 0, 0
+}
+
+// wantSurge adds the surge pod to the decision for as long as it is needed.
+func (r *replicas) wantSurge() {
+	meantToRun := slices.ContainsFunc(r.slots, func(s *slot) bool { return !s.Stopped })
+	failing := slices.ContainsFunc(r.slots, r.trying) // a surge pod would only repeat the attempt
+	switch {
+	case r.covering():
+	case r.surges() && meantToRun && (r.surge.exists || !failing) && slices.ContainsFunc(r.slots, r.outdated):
+		r.surge.assign(r.surgePod(), r.target.id)
+	default:
+		r.surge = &slot{}
+		return
+	}
+	r.d.Pods = append(r.d.Pods, r.surge.Pod)
+}
