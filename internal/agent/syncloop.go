@@ -87,6 +87,7 @@ func (l *syncLoop) run(ctx context.Context) error {
 			l.workers.Poke()
 		case <-sweep.C:
 			l.housekeeper.Round(ctx, l.manager)
+			l.objects.DropUnused(l.manager.WorkloadReferences)
 			if len(l.runtime.Volumes.Claims.Unresolved()) > 0 { // a restored backup, free disk space or a new node label may help
 				l.rebindClaims()
 			}
@@ -119,7 +120,7 @@ func (l *syncLoop) serveWaiting() {
 func (l *syncLoop) handleConfig(set source.Set) {
 	klog.V(2).InfoS("SyncLoop SET", "source", set.Source, "pods", len(set.Pods), "problems", len(set.Problems))
 	others := slices.DeleteFunc(slices.Clone(l.pods.Sources().Missing), func(name string) bool { return name == set.Source })
-	set, changed := l.objects.Keep(set, len(others) == 0)
+	set, changed := l.objects.Keep(set, len(others) == 0, l.manager.WorkloadReferences())
 	if set.Source != pod.ClusterSource {
 		changed = append(changed, l.bindClaims()...)
 	}

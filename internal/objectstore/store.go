@@ -36,6 +36,7 @@ type Store struct {
 	retained map[types.NamespacedName]*corev1.PersistentVolumeClaim
 	// standalone holds the newest set of each source except the cluster, which binds its own claims.
 	standalone map[string]source.Set
+	retired    map[objects.Ref]retired
 }
 
 // retainedSource is the name under which such claims are held and stored.
@@ -61,6 +62,7 @@ func Open(disk *store.Store, held *objects.Holder) *Store {
 		PriorityClasses: defaulted(load[*schedulingv1.PriorityClass](disk, apis.KindPriorityClass)),
 		Services:        defaulted(load[*corev1.Service](disk, apis.KindService)),
 	})
+	s.loadRetired()
 	return s
 }
 
@@ -181,10 +183,13 @@ func unusable(s *sidecarset.SidecarSet) bool {
 //
 // While a source has pods of which it knows no more than that they are there, what these refer to may be missing from its
 // set too: nothing of what it had is forgotten then.
-func (s *Store) Keep(set source.Set, last bool) (kept source.Set, changed []objects.Ref) {
+func (s *Store) Keep(set source.Set, last bool, used References) (kept source.Set, changed []objects.Ref) {
 	set = s.keepImmutable(set)
 	if set.Source != pod.ClusterSource {
 		s.standalone[set.Source] = set
+		declared := declaredRefs(&set)
+		changed = s.retire(set.Source, declared, used)
+		defer s.dropRetired(func(ref objects.Ref) bool { return declared[ref] }) // last, so that pods never miss the object
 	}
 	if set.Source == pod.ClusterSource && len(set.Unknown) > 0 {
 		set.ConfigMaps = withStored(s.disk, apis.KindConfigMap, set.Source, set.ConfigMaps)
@@ -203,7 +208,7 @@ func (s *Store) Keep(set source.Set, last bool) (kept source.Set, changed []obje
 	encode(keep, set.Services)
 	encode(keep, set.SidecarSets)
 	encode(keep, set.Workloads)
-	changed = s.retain(set.Workloads)
+	changed = append(changed, s.retain(set.Workloads)...)
 	changed = append(changed, s.held.Replace(set.Source, objects.All{
 		ConfigMaps: defaulted(set.ConfigMaps), Secrets: defaulted(set.Secrets), Claims: defaulted(set.Claims),
 		PriorityClasses: defaulted(set.PriorityClasses), Services: defaulted(set.Services),

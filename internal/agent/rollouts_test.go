@@ -1,0 +1,316 @@
+package agent
+
+import (
+	"context"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+	appsv1 "k8s.io/api/apps/v1"
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/api/resource"
+	"k8s.io/apimachinery/pkg/util/intstr"
+
+	"nodelet.dev/nodelet/internal/apis"
+	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/source"
+	"nodelet.dev/nodelet/internal/workload"
+	"nodelet.dev/nodelet/runtime/fakecri"
+)
+
+// rolloutRig runs the Deployment web on a whole agent and records what its processes do.
+type rolloutRig struct {
+	*stage
+	web *appsv1.Deployment
+	set source.Set // the other objects
+
+	mu      sync.Mutex
+	serving map[string]string // version by pod
+	history []string          // "+POD=VERSION" for a start, "-POD" for an exit
+}
+
+// program has no probe. Its version is the image tag followed by $VALUE. A bad one crashes after half a second.
+func (r *rolloutRig) program(tag string) fakecri.Program {
+	return func(ctx context.Context, p *fakecri.Process) int {
+		version := tag + p.Env["VALUE"]
+		if strings.Contains(version, "bad") {
+			p.Sleep(500 * time.Millisecond)
+			return 1
+		}
+		r.mu.Lock()
+		r.serving[p.Pod], r.history = version, append(r.history, "+"+p.Pod+"="+version)
+		r.mu.Unlock()
+		select {
+		case <-ctx.Done():
+		case <-p.Terminated():
+			if p.Pod == "web-0" {
+				p.Sleep(7 * time.Second)
+			}
+		}
+		r.mu.Lock()
+		defer r.mu.Unlock()
+		delete(r.serving, p.Pod)
+		r.history = append(r.history, "-"+p.Pod)
+		return 0
+	}
+}
+
+func withRollouts(t *testing.T, replicas int32, test func(r *rolloutRig)) {
+	t.Helper()
+	r := &rolloutRig{web: deploymentOf(replicas, "app:1").(*appsv1.Deployment), serving: map[string]string{}}
+	programs := map[string]fakecri.Program{"app:1": r.program("1"), "app:2": r.program("2"), "app:bad": r.program("bad")}
+	onStage(t, fakecri.Options{Programs: programs}, file, func(s *stage) { r.stage = s; test(r) })
+}
+
+func (r *rolloutRig) main() *corev1.Container { return &r.web.Spec.Template.Spec.Containers[0] }
+
+func (r *rolloutRig) budget(n int32) {
+	r.web.Spec.Strategy.RollingUpdate.MaxUnavailable = new(intstr.FromInt32(n))
+}
+
+// apply delivers the manifests and returns what the processes do in the next 30 seconds.
+func (r *rolloutRig) apply() string {
+	set := r.set
+	set.Source, set.Workloads = "file", append([]workload.Object{apis.DefaultWorkload(r.web)}, set.Workloads...)
+	r.sendSet(set)
+	r.after(30 * time.Second)
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	history := strings.Join(r.history, " ")
+	r.history = nil
+	return history
+}
+
+func (r *rolloutRig) image(tag string) string {
+	r.main().Image = "app:" + tag
+	return r.apply()
+}
+
+func (r *rolloutRig) config(name, value string) {
+	r.set.ConfigMaps = []*corev1.ConfigMap{{ObjectMeta: metaOf(name), Data: map[string]string{"VALUE": value}}}
+	r.set.Secrets = []*corev1.Secret{{ObjectMeta: metaOf(name)}}
+}
+
+func (r *rolloutRig) use(name string) {
+	ref := corev1.LocalObjectReference{Name: name}
+	r.main().EnvFrom = []corev1.EnvFromSource{
+		{ConfigMapRef: &corev1.ConfigMapEnvSource{LocalObjectReference: ref}}, {SecretRef: &corev1.SecretEnvSource{LocalObjectReference: ref}},
+	}
+}
+
+func (r *rolloutRig) reboot() {
+	r.stop()
+	r.cri.Reboot()
+	require.NoError(r, r.cri.Resume())
+	r.start()
+	r.apply()
+}
+
+func (r *rolloutRig) expect(reason string, serving ...string) {
+	r.Helper()
+	workloads := r.a.Status(r.Context()).Workloads
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	var got []string
+	for name, version := range r.serving {
+		got = append(got, name+"="+version)
+	}
+	require.ElementsMatch(r, serving, got)
+	require.Equal(r, reason, workloads[0].Status.Reason, workloads[0].Status.Message)
+}
+
+// INV-32.
+func TestStuckRolloutSurvivesReboot(t *testing.T) {
+	withRollouts(t, 2, func(r *rolloutRig) {
+		r.budget(1)
+		r.apply()
+		require.Equal(r, "-web-1", r.image("bad"))
+		r.reboot()
+		r.after(11 * time.Minute)
+		r.expect(workload.ReasonStuck, "web-0=1")
+		require.Equal(r, "+web-1=1", r.image("1"), "a revert does not wait for the back-off")
+		r.expect(workload.ReasonAvailable, "web-0=1", "web-1=1")
+	})
+}
+
+func TestSurge(t *testing.T) {
+	withRollouts(t, 1, func(r *rolloutRig) {
+		r.apply()
+		uid := r.uid("web-0")
+		require.Equal(r, "+web-surge=2 -web-0 +web-0=2 -web-surge", r.image("2"))
+		require.Equal(r, uid, r.uid("web-0"), "updated in place")
+		require.Empty(r, r.image("bad"))
+		r.reboot()
+		r.expect(workload.ReasonUpdating, "web-0=2")
+		require.Empty(r, r.image("2"))
+		r.expect(workload.ReasonAvailable, "web-0=2")
+		require.Len(r, r.a.Pods(r.Context()).Items, 1)
+	})
+}
+
+func TestRollbackWithoutSurge(t *testing.T) {
+	mount := func(r *rolloutRig, from corev1.VolumeSource) {
+		r.web.Spec.Template.Spec.Volumes = []corev1.Volume{{Name: "data", VolumeSource: from}}
+		r.main().VolumeMounts = []corev1.VolumeMount{{Name: "data", MountPath: "/data"}}
+	}
+	for why, prepare := range map[string]func(r *rolloutRig){
+		"host network": func(r *rolloutRig) { r.web.Spec.Template.Spec.HostNetwork = true },
+		"host port":    func(r *rolloutRig) { r.main().Ports = []corev1.ContainerPort{{ContainerPort: 80, HostPort: 18080}} },
+		"writable hostPath": func(r *rolloutRig) {
+			mount(r, corev1.VolumeSource{HostPath: &corev1.HostPathVolumeSource{Path: r.TempDir()}})
+		},
+		"writable claim": func(r *rolloutRig) {
+			r.set.Claims = []*corev1.PersistentVolumeClaim{{ObjectMeta: metaOf("data")}}
+			mount(r, corev1.VolumeSource{PersistentVolumeClaim: &corev1.PersistentVolumeClaimVolumeSource{ClaimName: "data"}})
+		},
+		"does not fit": func(r *rolloutRig) {
+			r.node = corev1.ResourceList{corev1.ResourceCPU: resource.MustParse("1")}
+			r.restart()
+			r.main().Resources.Limits = corev1.ResourceList{corev1.ResourceCPU: resource.MustParse("600m")}
+		},
+	} {
+		t.Run(why, func(t *testing.T) {
+			withRollouts(t, 1, func(r *rolloutRig) {
+				r.web.Spec.ProgressDeadlineSeconds = new(int32(45))
+				prepare(r)
+				r.apply()
+				require.Equal(r, "-web-0", r.image("bad"))
+				require.Contains(r, r.events("web")[0], why)
+				r.restart()
+				require.Equal(r, "+web-0=1", r.apply())
+				r.reboot()
+				r.expect(workload.ReasonRolledBack, "web-0=1")
+				require.Equal(r, "-web-0 +web-0=2", r.image("2"))
+				r.expect(workload.ReasonAvailable, "web-0=2")
+			})
+		})
+	}
+}
+
+func TestTemplateAnnotationReplacesPods(t *testing.T) {
+	withRollouts(t, 1, func(r *rolloutRig) {
+		r.web.Spec.Template.Spec.InitContainers = []corev1.Container{{Name: "init", Image: "tool:1", Command: []string{"true"}}}
+		r.use("env")
+		for _, value := range []string{"a", "b"} {
+			r.config("env", value)
+			r.web.Spec.Template.Annotations = map[string]string{"checksum/config": value}
+			r.apply()
+			r.expect(workload.ReasonAvailable, "web-0=1"+value)
+		}
+		require.Len(r, r.calls("CreateContainer", "web-0"), 4, "the init container ran again")
+
+		const restart = "+web-surge=1b -web-0 +web-0=1b -web-surge"
+		_, err := r.a.RestartWorkload(r.Context(), "Deployment", "shop", "web")
+		require.NoError(r, err)
+		require.Equal(r, restart, r.apply())
+		r.web.Spec.Template.Annotations["kubectl.kubernetes.io/restartedAt"] = "now"
+		require.Equal(r, restart, r.apply())
+
+		r.web.Spec.Template.Labels = map[string]string{"tier": "front"}
+		r.web.Annotations[pod.OriginAnnotation] = "/file/moved"
+		require.Empty(r, r.apply(), "labels and the file name need no restart")
+		require.Equal(r, "front", r.shown("web-0").Labels["tier"])
+		r.expect(workload.ReasonAvailable, "web-0=1b")
+	})
+}
+
+func TestRestartOnChangeKeepsBudget(t *testing.T) {
+	withRollouts(t, 3, func(r *rolloutRig) {
+		value := func(v string) string { r.config("env", v); return r.apply() }
+		r.web.Spec.Template.Annotations = map[string]string{pod.RestartOnChangeAnnotation: "true"}
+		r.use("env")
+		value("a")
+		require.Empty(r, value("bad"))
+		require.Equal(r, "+web-surge=1b -web-2 +web-2=1b -web-1 +web-1=1b -web-0 +web-0=1b -web-surge", value("b"))
+		r.budget(1)
+		for range 2 {
+			require.Equal(r, "-web-2", value("bad"))
+			r.after(3 * time.Minute)
+			r.restart()
+			require.Equal(r, "+web-2=1b", value("b"))
+			r.expect(workload.ReasonAvailable, "web-0=1b", "web-1=1b", "web-2=1b")
+		}
+	})
+}
+
+func TestRestartOnChangeCorrectsUnreadyContainer(t *testing.T) {
+	withRollouts(t, 1, func(r *rolloutRig) {
+		r.web.Spec.Template.Annotations = map[string]string{pod.RestartOnChangeAnnotation: "true"}
+		r.main().ReadinessProbe = &corev1.Probe{ProbeHandler: corev1.ProbeHandler{Exec: &corev1.ExecAction{Command: []string{"false"}}}}
+		r.use("env")
+		for _, value := range []string{"a", "b", "c"} {
+			r.config("env", value)
+			require.Contains(r, r.apply(), "+web-0=1"+value)
+		}
+	})
+}
+
+func TestOldRevisionKeepsItsObjects(t *testing.T) {
+	for _, order := range []string{"together", "objects first", "agent stopped"} {
+		t.Run(order, func(t *testing.T) {
+			withRollouts(t, 1, func(r *rolloutRig) {
+				r.config("env-a", "a")
+				r.use("env-a")
+				r.apply()
+				r.config("env-b", "bad")
+				switch order {
+				case "objects first":
+					r.apply()
+					_, served := r.a.runtime.Objects.Secret(pod.Refer(r.shown("web-0"), "env-a"))
+					require.False(r, served, "removing an object that the template names takes effect")
+				case "agent stopped":
+					r.restart()
+				}
+				r.use("env-b")
+				r.apply()
+				r.reboot()
+				r.expect(workload.ReasonUpdating, "web-0=1a")
+
+				r.config("env-c", "c")
+				r.use("env-c")
+				r.apply()
+				r.expect(workload.ReasonAvailable, "web-0=1c")
+				r.after(time.Minute)
+				left, err := r.a.store.LoadNotes("RetiredObject")
+				require.NoError(r, err)
+				require.Empty(r, left)
+			})
+		})
+	}
+}
+
+func TestRecreateStopsAllPodsFirst(t *testing.T) {
+	withRollouts(t, 2, func(r *rolloutRig) {
+		r.web.Spec.Strategy = appsv1.DeploymentStrategy{Type: appsv1.RecreateDeploymentStrategyType}
+		r.apply()
+		r.main().ImagePullPolicy = corev1.PullNever
+		require.Empty(r, r.image("2"), "nothing stops for a missing image")
+		r.main().ImagePullPolicy = ""
+		require.Empty(r, r.image("1"))
+		r.expect(workload.ReasonAvailable, "web-0=1", "web-1=1")
+		r.web.Spec.Replicas = new(int32(3))
+		require.Equal(r, []string{"-web-1", "-web-0"}, strings.Fields(r.image("2"))[:2])
+		r.expect(workload.ReasonAvailable, "web-0=2", "web-1=2", "web-2=2")
+	})
+}
+
+func TestJobAndDeploymentShareName(t *testing.T) {
+	job := []workload.Object{jobOf("web", "tool:1")}
+	withRollouts(t, 1, func(r *rolloutRig) {
+		r.set.Workloads = job
+		r.apply()
+		r.expect(workload.ReasonAvailable, "web-0=1")
+		require.Equal(r, corev1.PodSucceeded, r.shown("web-job-0").Status.Phase)
+	})
+	withRollouts(t, 1, func(r *rolloutRig) {
+		r.sendSet(source.Set{Source: "file", Workloads: job})
+		r.set.Workloads = job
+		require.Equal(r, "+web-deployment-0=1", r.apply())
+		require.Equal(r, corev1.PodSucceeded, r.shown("web-0").Status.Phase)
+		r.set.Workloads = nil
+		r.restart()
+		require.Empty(r, r.apply(), "existing pods keep their names")
+	})
+}
