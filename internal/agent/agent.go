@@ -106,6 +106,7 @@ func (a *Agent) start(loaded func()) {
 	outer.run("runtime", a.runtime.Connect)
 	outer.run("cluster", func(ctx context.Context) error { return a.member.Run(ctx, a) })
 	outer.run("events", func(ctx context.Context) error { return a.events.Run(ctx, a.store.Soon()) })
+	a.runtime.Services.SetEndpoints(a.runtime.Objects.Endpoints())
 	a.runtime.Services.Set(loop.objects.Services())
 	loop.handle(podmanager.Configured{Config: loop.config()})
 	loop.handle(loop.power.Open(outer.ctx))

@@ -124,6 +124,7 @@ func (l *syncLoop) handleConfig(set source.Set) {
 	if set.Source != pod.ClusterSource {
 		changed = append(changed, l.bindClaims()...)
 	}
+	l.runtime.Services.SetEndpoints(l.runtime.Objects.Endpoints())
 	l.runtime.Services.Set(l.objects.Services())
 	l.handle(podmanager.Delivered{Set: set, Changed: changed, PriorityClasses: l.objects.PriorityClasses(), Whitelist: l.objects.Whitelist()})
 	l.publishSources()

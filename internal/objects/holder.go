@@ -6,6 +6,7 @@ import (
 	"sync"
 
 	corev1 "k8s.io/api/core/v1"
+	discoveryv1 "k8s.io/api/discovery/v1"
 	schedulingv1 "k8s.io/api/scheduling/v1"
 	apiequality "k8s.io/apimachinery/pkg/api/equality"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -45,6 +46,8 @@ type set struct {
 	claims     byKey[*corev1.PersistentVolumeClaim]
 	classes    byKey[*schedulingv1.PriorityClass]
 	services   byKey[*corev1.Service]
+	endpoints  byKey[*corev1.Endpoints]
+	slices     byKey[*discoveryv1.EndpointSlice]
 }
 
 type byKey[T metav1.Object] map[pod.ObjectKey]T
@@ -64,8 +67,10 @@ type All struct {
 	Secrets         []*corev1.Secret
 	Claims          []*corev1.PersistentVolumeClaim
 	PriorityClasses []*schedulingv1.PriorityClass
-	// Services are no objects that pods refer to: Replace does not tell of their changes.
-	Services []*corev1.Service
+	// Pods do not refer to Services and their endpoints, so Replace does not report their changes.
+	Services       []*corev1.Service
+	Endpoints      []*corev1.Endpoints
+	EndpointSlices []*discoveryv1.EndpointSlice
 }
 
 // NewHolder returns a holder without objects.
@@ -75,7 +80,10 @@ func NewHolder() *Holder { return &Holder{sources: map[string]set{}} }
 // than before, ordered by kind and name. Of two sources that hold an object of
 // one name the first by name counts.
 func (h *Holder) Replace(source string, all All) []Ref {
-	next := set{keyed(all.ConfigMaps), keyed(all.Secrets), keyed(all.Claims), keyed(all.PriorityClasses), keyed(all.Services)}
+	next := set{
+		keyed(all.ConfigMaps), keyed(all.Secrets), keyed(all.Claims), keyed(all.PriorityClasses), keyed(all.Services),
+		keyed(all.Endpoints), keyed(all.EndpointSlices),
+	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	before := h.sources[source]
@@ -124,6 +132,12 @@ func (h *Holder) PriorityClasses() []*schedulingv1.PriorityClass {
 // name as the machine.
 func (h *Holder) Services() []*corev1.Service {
 	return all(h, func(s set) byKey[*corev1.Service] { return s.services })
+}
+
+// Endpoints returns the newest Endpoints and EndpointSlices, ordered by namespace and name.
+func (h *Holder) Endpoints() ([]*corev1.Endpoints, []*discoveryv1.EndpointSlice) {
+	return all(h, func(s set) byKey[*corev1.Endpoints] { return s.endpoints }),
+		all(h, func(s set) byKey[*discoveryv1.EndpointSlice] { return s.slices })
 }
 
 func all[T metav1.Object](h *Holder, of func(set) byKey[T]) []T {

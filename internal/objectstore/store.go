@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	corev1 "k8s.io/api/core/v1"
+	discoveryv1 "k8s.io/api/discovery/v1"
 	schedulingv1 "k8s.io/api/scheduling/v1"
 	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/apimachinery/pkg/types"
@@ -61,6 +62,8 @@ func Open(disk *store.Store, held *objects.Holder) *Store {
 		Claims:          claims,
 		PriorityClasses: defaulted(load[*schedulingv1.PriorityClass](disk, apis.KindPriorityClass)),
 		Services:        defaulted(load[*corev1.Service](disk, apis.KindService)),
+		Endpoints:       defaulted(load[*corev1.Endpoints](disk, apis.KindEndpoints)),
+		EndpointSlices:  defaulted(load[*discoveryv1.EndpointSlice](disk, apis.KindEndpointSlice)),
 	})
 	s.loadRetired()
 	return s
@@ -206,12 +209,15 @@ func (s *Store) Keep(set source.Set, last bool, used References) (kept source.Se
 	encode(keep, set.Volumes)
 	encode(keep, set.PriorityClasses)
 	encode(keep, set.Services)
+	encode(keep, set.Endpoints)
+	encode(keep, set.EndpointSlices)
 	encode(keep, set.SidecarSets)
 	encode(keep, set.Workloads)
 	changed = append(changed, s.retain(set.Workloads)...)
 	changed = append(changed, s.held.Replace(set.Source, objects.All{
 		ConfigMaps: defaulted(set.ConfigMaps), Secrets: defaulted(set.Secrets), Claims: defaulted(set.Claims),
 		PriorityClasses: defaulted(set.PriorityClasses), Services: defaulted(set.Services),
+		Endpoints: defaulted(set.Endpoints), EndpointSlices: defaulted(set.EndpointSlices),
 	})...)
 	if last {
 		s.held.Replace(storedSource, objects.All{})
