@@ -3,6 +3,7 @@ package runtime
 import (
 	"context"
 	"encoding/json"
+	"path/filepath"
 	"slices"
 	"strings"
 
@@ -20,6 +21,8 @@ type Status struct {
 	NetworkMessage string // of one that is not ready, with the directory that was searched where it tells
 	// Networks are the names of the networks that pods get, where the runtime tells them.
 	Networks []string
+	// AddressDirs are the directories in which host-local reserves the addresses of networks with a dataDir.
+	AddressDirs []string
 	// Events is where hints come from: EventsCRI, EventsContainerd or EventsNone.
 	Events string
 	// SandboxImage is the image of the pause process as containerd 1.6 and 1.7
@@ -64,7 +67,8 @@ func (c *Client) conditions(ctx context.Context) (Status, error) {
 	}
 	out := Status{
 		SandboxImage: sandboxImage(response.GetInfo()["config"]), Networks: networkNames(response.GetInfo()["cniconfig"]),
-		Handlers: handlers(response.GetRuntimeHandlers()), SupplementalGroupsPolicy: response.GetFeatures().GetSupplementalGroupsPolicy(),
+		AddressDirs: addressDirs(response.GetInfo()["cniconfig"]),
+		Handlers:    handlers(response.GetRuntimeHandlers()), SupplementalGroupsPolicy: response.GetFeatures().GetSupplementalGroupsPolicy(),
 	}
 	if source, ok := c.eventSource.Load().(string); ok {
 		out.Events = source
@@ -109,6 +113,32 @@ func networkNames(config string) (names []string) {
 		names = append(names, n.Config.Name)
 	}
 	return names
+}
+
+// addressDirs finds the dataDirs of host-local in the verbose status.
+func addressDirs(config string) (dirs []string) {
+	var parsed struct {
+		Networks []struct{ Config struct{ Name, Source string } }
+	}
+	if json.Unmarshal([]byte(config), &parsed) != nil {
+		return nil
+	}
+	for _, n := range parsed.Networks {
+		var source struct {
+			Plugins []struct {
+				IPAM struct{ Type, DataDir string }
+			}
+		}
+		if json.Unmarshal([]byte(n.Config.Source), &source) != nil {
+			continue
+		}
+		for _, p := range source.Plugins {
+			if p.IPAM.Type == "host-local" && filepath.IsAbs(p.IPAM.DataDir) {
+				dirs = append(dirs, filepath.Join(p.IPAM.DataDir, n.Config.Name))
+			}
+		}
+	}
+	return dirs
 }
 
 // sandboxImage finds the image of the pause process in the verbose status.

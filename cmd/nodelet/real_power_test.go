@@ -19,13 +19,39 @@ import (
 // inAnotherBoot is a command that sees another boot ID, as after a restart of the machine.
 func inAnotherBoot(t *testing.T, cmd *exec.Cmd) *exec.Cmd {
 	t.Helper()
+	return inBoot(t, cmd, 5)
+}
+
+// inBoot is inAnotherBoot for one of several boots, numbered 0 to 9.
+func inBoot(t *testing.T, cmd *exec.Cmd, boot int) *exec.Cmd {
+	t.Helper()
 	id := filepath.Join(t.TempDir(), "boot_id")
-	require.NoError(t, os.WriteFile(id, []byte("11111111-2222-3333-4444-555555555555\n"), 0o600))
+	require.NoError(t, os.WriteFile(id, []byte("11111111-2222-3333-4444-55555555555"+strconv.Itoa(boot)+"\n"), 0o600))
 	// Only this command sees the mount, and it keeps its process ID.
 	const script = `mount --make-private /proc && mount --bind "$0" /proc/sys/kernel/random/boot_id && exec "$@"`
 	moved := exec.Command("unshare", append([]string{"--mount", "--propagation", "unchanged", "sh", "-c", script, id, cmd.Path}, cmd.Args[1:]...)...)
 	moved.Env = cmd.Env
 	return moved
+}
+
+// cutPower kills the agent, the runtime and all containers.
+func cutPower(t *testing.T, n *node, c *testenv.Containerd) {
+	t.Helper()
+	tasks := strings.Split(strings.TrimSpace(ctr(t, c, "task", "ls")), "\n")[1:]
+	n.kill()
+	require.NoError(t, c.Kill9(t.Context()))
+	for _, shim := range shims(t, c.Address()) { // first, so that none notes how the others end
+		require.NoError(t, unix.Kill(shim, unix.SIGKILL))
+	}
+	for _, task := range tasks {
+		fields := strings.Fields(task)
+		if fields[2] != "RUNNING" {
+			continue // its process is gone, and the ID may be another's
+		}
+		pid, err := strconv.Atoi(fields[1])
+		require.NoError(t, err)
+		require.NoError(t, unix.Kill(pid, unix.SIGKILL))
+	}
 }
 
 // TestRealPowerFailure: everything ends at once, and what the CNI library wrote last is empty
@@ -54,21 +80,7 @@ func TestRealPowerFailure(t *testing.T) {
 			cached = append(cached, files...)
 		}
 
-		tasks := strings.Split(strings.TrimSpace(ctr(t, c, "task", "ls")), "\n")[1:]
-		n.kill()
-		require.NoError(t, c.Kill9(t.Context()))
-		for _, shim := range shims(t, c.Address()) { // first, so that none notes how the others end
-			require.NoError(t, unix.Kill(shim, unix.SIGKILL))
-		}
-		for _, task := range tasks {
-			fields := strings.Fields(task)
-			if fields[2] != "RUNNING" {
-				continue // its process is gone, and the ID may be another's
-			}
-			pid, err := strconv.Atoi(fields[1])
-			require.NoError(t, err)
-			require.NoError(t, unix.Kill(pid, unix.SIGKILL))
-		}
+		cutPower(t, n, c)
 		for _, file := range cached {
 			require.NoError(t, os.Truncate(file, 0))
 		}

@@ -1,6 +1,7 @@
 package gc
 
 import (
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -15,6 +16,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/readlimit"
 )
 
 // CNIDir is where the CNI library caches the networks of sandboxes, and where its plugin
@@ -38,6 +40,8 @@ const (
 type NetworkState struct {
 	// Dir is CNIDir, but for tests.
 	Dir string
+	// AddressDirs hold the reservations of networks with a dataDir.
+	AddressDirs []string
 	// Live are the sandboxes that may have a network, whoever made them, and Dead those of
 	// an earlier boot.
 	Live, Dead map[string]bool
@@ -63,8 +67,8 @@ func NetworkStateOf(pods map[types.UID]pod.Observation, foreign, networks []stri
 	return n
 }
 
-// Clear removes what earlier boots left, and returns how many files that were and how many
-// of them were empty.
+// Clear removes the files of earlier boots that CNI DEL cannot clean up. It returns their number, and
+// how many of them were empty.
 func (n NetworkState) Clear() (removed, empty int, err error) {
 	files, err := n.files()
 	if err != nil {
@@ -99,20 +103,29 @@ type networkFile struct {
 	path, network string
 	sandbox       string // empty where the file is
 	address       bool   // it reserves one
+	damaged       bool   // a cached result that is not JSON
 	size          int64
 	modified      time.Time
 }
 
-// left reports whether an earlier boot made a file.
+// left reports whether a file of an earlier boot is damaged or belongs to no known sandbox. CNI DEL
+// needs the others.
 func (n NetworkState) left(f networkFile) bool {
-	return n.Dead[f.sandbox] || !n.Live[f.sandbox] && f.modified.Before(n.BootedAt)
+	if n.Dead[f.sandbox] {
+		return f.damaged
+	}
+	return !n.Live[f.sandbox] && f.modified.Before(n.BootedAt)
 }
 
 // files lists the files of all networks.
 func (n NetworkState) files() ([]networkFile, error) {
 	var files []networkFile
-	for _, pattern := range []string{filepath.Join(cniResults, "*"), filepath.Join(cniNetworks, "*", "*")} {
-		paths, err := filepath.Glob(filepath.Join(n.Dir, pattern))
+	patterns := []string{filepath.Join(n.Dir, cniResults, "*"), filepath.Join(n.Dir, cniNetworks, "*", "*")}
+	for _, dir := range n.AddressDirs {
+		patterns = append(patterns, filepath.Join(dir, "*"))
+	}
+	for _, pattern := range patterns {
+		paths, err := filepath.Glob(pattern)
 		if err != nil {
 			return nil, err
 		}
@@ -144,6 +157,8 @@ func readNetworkFile(path string) (f networkFile, ok bool, err error) {
 			return f, false, nil
 		}
 		f.network, f.sandbox = strings.Join(parts[:len(parts)-2], "-"), parts[len(parts)-2]
+		text, err := readlimit.File(path, readlimit.System)
+		f.damaged = err == nil && !json.Valid(text)
 		return f, true, nil
 	}
 	if _, err := netip.ParseAddr(name); err != nil {

@@ -14,8 +14,8 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// TestNetworkState: files that an earlier boot left go, broken or not, and those of networks
-// that are up stay, also where the clock was wrong when they were written.
+// TestNetworkState: only damaged and ownerless files of an earlier boot are removed, even if the
+// clock was wrong when they were written.
 func TestNetworkState(t *testing.T) {
 	now := pod.Timestamp{Wall: time.Now(), Boot: time.Hour, BootID: "second"}
 	const old, recent = 2 * time.Hour, time.Minute
@@ -25,19 +25,20 @@ func TestNetworkState(t *testing.T) {
 		goes bool
 	}{
 		"results/bridge-dead-eth0":           {old, "", true},
-		"results/cni-loopback-dead-lo":       {recent, "{}", true}, // the clock was behind when the power failed
-		"results/bridge-live-eth0":           {old, "{}", false},   // the clock was set since
+		"results/cni-loopback-dead-lo":       {recent, "{\x00", true}, // the clock was behind when the power failed
+		"results/bridge-dead-eth1":           {old, "{}", false},
+		"results/bridge-live-eth0":           {old, "{}", false}, // the clock was set since
 		"results/bridge-theirs-eth0":         {old, "{}", false},
 		"results/bridge-unknown-eth0":        {old, "{}", true},
 		"results/bridge-making-eth0":         {recent, "", false},
 		"results/podman-other-eth0":          {old, "{}", false},
 		"results/something":                  {old, "", false},
-		"networks/bridge/10.88.0.2":          {old, "dead\r\neth0", true},
+		"networks/bridge/10.88.0.2":          {old, "dead\r\neth0", false},
 		"networks/bridge/10.88.0.3":          {old, "", true},
 		"networks/bridge/10.88.0.4":          {old, "unknown\r\neth0", true},
 		"networks/bridge/10.88.0.5":          {old, "live\r\neth0", false},
 		"networks/bridge/10.88.0.6":          {recent, "", false}, // is being given out
-		"networks/bridge/fd00::2":            {old, "dead\neth0", true},
+		"networks/bridge/fd00::2":            {old, "dead\neth0", false},
 		"networks/bridge/last_reserved_ip.0": {old, "10.88.0.6", false},
 		"networks/bridge/lock":               {old, "", false},
 		"networks/podman/10.89.0.2":          {old, "", false},
@@ -56,7 +57,7 @@ func TestNetworkState(t *testing.T) {
 	}
 	removed, empty, err := n.Clear()
 	require.NoError(t, err)
-	require.Equal(t, []int{7, 2}, []int{removed, empty})
+	require.Equal(t, []int{5, 2}, []int{removed, empty})
 	for _, name := range slices.Sorted(maps.Keys(files)) {
 		_, err := os.Lstat(filepath.Join(n.Dir, name))
 		require.Equal(t, files[name].goes, os.IsNotExist(err), name)

@@ -2,18 +2,14 @@ package podruntime
 
 import (
 	"context"
-	"fmt"
 	"sync"
 	"time"
 
 	"golang.org/x/sync/errgroup"
-	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/klog/v2"
 
-	"nodelet.dev/nodelet/internal/gc"
 	"nodelet.dev/nodelet/internal/pod"
-	"nodelet.dev/nodelet/runtime"
 )
 
 // Bounds of the first look at what the runtime has.
@@ -43,24 +39,6 @@ func (r *Runtime) Inventory(ctx context.Context) map[types.UID]pod.Observation {
 		}
 		wait = min(2*wait, 5*time.Second)
 	}
-}
-
-// clearNetworks removes what networks of an earlier boot left on disk, before anything is
-// stopped: the runtime may fail for it.
-func (r *Runtime) clearNetworks(ctx context.Context, listing runtime.Listing) error {
-	status, err := r.Client.Status(ctx)
-	if err != nil {
-		return err
-	}
-	removed, empty, err := gc.NetworkStateOf(listing.Pods, listing.Foreign, status.Networks, r.Now()).Clear()
-	if err != nil {
-		klog.ErrorS(err, "Cannot remove all files of networks from before the machine was restarted")
-	}
-	if removed > 0 {
-		r.Events.Node(corev1.EventTypeNormal, "NetworkStateCleared",
-			fmt.Sprintf("Removed %d files of pod networks from before the machine was restarted, %d of them empty", removed, empty))
-	}
-	return nil
 }
 
 // inspectAll lists all pods and inspects them, some at a time: states come from

@@ -77,13 +77,15 @@ type Runtime struct {
 	usesKey convert.UsesKey
 	tracer  *tracing.Tracer // nil when nothing is traced
 	dead    *gc.Collector   // removes dead containers
+	// unreleased passes the sandboxes of earlier boots from clearNetworks to releaseNetworks.
+	unreleased chan []string
 }
 
 // New returns a Runtime. Its probes end when ctx does, at the latest.
 func New(ctx context.Context, o Options) *Runtime {
 	r := &Runtime{
 		Options: o, Users: userns.New(o.Store), ports: node.NewHostPorts(), Probed: metrics.NewProbes(o.Pods.Has),
-		usesKey: usesKey(o.Store), tracer: newTracer(o.Started, o.Facts.Name, o.Version),
+		usesKey: usesKey(o.Store), tracer: newTracer(o.Started, o.Facts.Name, o.Version), unreleased: make(chan []string, 1),
 	}
 	r.Activity = activity.New(o.Metrics, r.tracer, o.Events, o.Now)
 	r.Volumes = newVolumes(o.Started, o.Facts, o.Objects)
@@ -149,6 +151,10 @@ func (r *Runtime) Run(ctx context.Context) error {
 	parts.Go(func() error { return r.Images.Run(ctx) })
 	parts.Go(func() error { return r.Services.Run(ctx) })
 	parts.Go(func() error { return r.dead.Run(ctx) })
+	parts.Go(func() error { r.releaseNetworks(ctx); return nil })
+	if r.Dial == nil {
+		parts.Go(func() error { r.watchPodRules(ctx); return nil })
+	}
 	parts.Go(func() error { return r.Logs.NewRotator(r.Current, r.Events, r.Client.ReopenContainerLog).Run(ctx) })
 	return parts.Wait()
 }
