@@ -19,8 +19,11 @@ import (
 
 // cniPlugin is one plug-in of a network.
 type cniPlugin struct {
-	Type string `json:"type"`
-	IPAM struct {
+	Type             string `json:"type"`
+	Bridge           string `json:"bridge"`
+	IsGateway        bool   `json:"isGateway"`
+	IsDefaultGateway bool   `json:"isDefaultGateway"`
+	IPAM             struct {
 		Type string `json:"type"`
 	} `json:"ipam"`
 }

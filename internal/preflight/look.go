@@ -70,6 +70,7 @@ func look(ctx context.Context, m Machine, c *config.Configuration) found {
 	if r.identify(ctx, m.Now, cri) && r.ask(ctx, cri) {
 		r.add(driver(ctx, m, cri, r, c.CgroupDriver), sandboxImage(ctx, m, cri, r))
 		r.add(r.network(m)...)
+		r.add(r.firewall(ctx, m)...)
 		r.add(r.events())
 	}
 	if err := cri.Close(); err != nil {

@@ -25,7 +25,7 @@ func (m Machine) Apply(ctx context.Context, p *Plan, say func(string)) error {
 				return err
 			}
 		}
-		if err := m.put(f.Path, f.After); err != nil {
+		if err := m.install(ctx, f); err != nil {
 			return err
 		}
 	}

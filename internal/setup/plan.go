@@ -65,7 +65,8 @@ func (p *Plan) Restarts() bool {
 	return slices.ContainsFunc(p.Files, func(f File) bool { return f.Restart })
 }
 
-// Plan returns what mends the faults that checks found. A change that a file has already is left out.
+// Plan returns what mends the faults that checks found. A change that a file has already is left out,
+// except for a unit, which needs a restart then.
 func (m Machine) Plan(results []preflight.Result) (Plan, error) {
 	var p Plan
 	notes, err := m.read()
@@ -83,7 +84,7 @@ func (m Machine) Plan(results []preflight.Result) (Plan, error) {
 			}
 		}
 	}
-	p.Files = slices.DeleteFunc(p.Files, func(f File) bool { return same(f.Before, f.After) })
+	p.Files = slices.DeleteFunc(p.Files, func(f File) bool { return same(f.Before, f.After) && !f.isUnit() })
 	for _, f := range p.Files {
 		if i := notes.file(f.Path); i >= 0 && !same(f.Before, notes.Files[i].After) {
 			p.Notes = append(p.Notes, f.Path+" was changed by somebody else after the last setup")
@@ -139,8 +140,11 @@ func (p *Plan) String() string {
 			fmt.Fprintf(&b, "remove %s\n", f.Path)
 		case f.Before == nil:
 			fmt.Fprintf(&b, "create %s\n%s", f.Path, indented(*f.After))
-		default:
+		case !same(f.Before, f.After):
 			fmt.Fprintf(&b, "change %s\n%s", f.Path, indented(difference(*f.Before, *f.After)))
+		}
+		if f.isUnit() && f.After != nil {
+			fmt.Fprintf(&b, "enable and start %s\n", filepath.Base(f.Path))
 		}
 	}
 	if p.Restarts() {

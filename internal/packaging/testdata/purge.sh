@@ -30,7 +30,10 @@ disk "$pod/volumes/secret"
 
 if [ "$scenario" = unused ]; then
 	mkdir "$root/claims"
+	mkdir -p /etc/systemd/system/multi-user.target.wants
+	touch /etc/systemd/system/{.,multi-user.target.wants}/nodelet-forward.service
 	dpkg --purge nodelet
+	[ -z "$(find /etc -name nodelet-forward.service)" ]
 	[ ! -e "$root" ]
 	exit
 fi

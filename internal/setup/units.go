@@ -1,0 +1,44 @@
+package setup
+
+import (
+	"context"
+	"fmt"
+	"os/exec"
+	"path"
+	"strings"
+)
+
+// isUnit reports whether a file is a systemd service, which setup enables and starts.
+func (f File) isUnit() bool {
+	return path.Dir(f.Path) == "/etc/systemd/system" && path.Ext(f.Path) == ".service"
+}
+
+// install writes or removes a file. A unit is stopped first, while its old stop commands still exist.
+func (m Machine) install(ctx context.Context, f File) error {
+	if !f.isUnit() || m.Root != "" {
+		return m.put(f.Path, f.After)
+	}
+	name := path.Base(f.Path)
+	if f.Before != nil {
+		if err := systemctl(ctx, "disable", "--now", name); err != nil {
+			return err
+		}
+	}
+	if err := m.put(f.Path, f.After); err != nil {
+		return err
+	}
+	if err := systemctl(ctx, "daemon-reload"); err != nil || f.After == nil {
+		return err
+	}
+	if err := systemctl(ctx, "enable", name); err != nil {
+		return err
+	}
+	return systemctl(ctx, "restart", name)
+}
+
+func systemctl(ctx context.Context, args ...string) error {
+	if out, err := exec.CommandContext(ctx, "systemctl", args...).CombinedOutput(); err != nil {
+		return fmt.Errorf("cannot run systemctl %s: %w: %s", strings.Join(args, " "), err, strings.TrimSpace(string(out)))
+	}
+	return nil
+}
