@@ -350,6 +350,7 @@ func (e Finished) apply(m *Manager) {
 	m.settle(c.key, at)
 	m.queue.prefer(c.key)
 	m.due.admission, m.due.resources = true, true
+	m.due.rollout = m.due.rollout || c.owned() // an ordered workload waits for this
 }
 
 // retryUsers wakes the pods that refer to objects that changed. One that ends needs none: its

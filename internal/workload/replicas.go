@@ -102,6 +102,9 @@ func (r *replicas) fill() {
 // replacing it is a risk too (INV-32).
 func (r *replicas) update() {
 	downtime, risk := r.budgets()
+	if r.ordered && len(r.surplus()) > 0 {
+		downtime = 0 // it scales down first
+	}
 	var queue []*slot
 	for _, s := range r.slots {
 		if !s.available && !r.changing(s) {

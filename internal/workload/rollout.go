@@ -16,7 +16,7 @@ const proofTime = 3 * time.Second
 
 // Rollout is the stored state of a workload's rollouts. Revisions are named by [RevisionOf].
 type Rollout struct {
-	// Current is the template of the last complete rollout, and Replicas the number of pods that it had.
+	// Current is the template of the last proven revision that reached all pods, and Replicas their number.
 	Current  *corev1.PodTemplateSpec `json:"current,omitempty"`
 	Replicas int                     `json:"replicas,omitempty"`
 	// Unproven lists the revisions in use that have never been available. Pods of unknown history are not listed, which
@@ -91,11 +91,13 @@ func (r *replicas) reached(at pod.Timestamp) bool {
 // trackProgress completes the rollout, or runs its deadline.
 func (r *replicas) trackProgress() {
 	state := r.state
-	done := !slices.ContainsFunc(r.slots, func(s *slot) bool { return !s.available || !r.updated(s) })
-	if done && !r.paused {
+	everywhere := !slices.ContainsFunc(r.slots, func(s *slot) bool { return !r.updated(s) })
+	done := everywhere && !slices.ContainsFunc(r.slots, unavailable)
+	state.Complete = done || state.Complete && state.Replicas == r.replicas
+	// One pod that never becomes available must not keep an ancient revision current.
+	if !r.paused && (done || everywhere && !r.unproven(r.target.id)) {
 		r.current, state.Current, state.Replicas = r.target, r.target.spec, r.replicas
 	}
-	state.Complete = done || state.Complete && state.Replicas == r.replicas
 	switch {
 	case state.Complete || r.paused || r.deadline == 0 || slices.ContainsFunc(r.slots, func(s *slot) bool { return s.Stopped }):
 		state.Started = pod.Timestamp{}
