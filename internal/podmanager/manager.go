@@ -120,8 +120,7 @@ type instance struct {
 	// report is the newest one of its worker. readySince is when the pod became ready, and endedAt when
 	// it ran to its end, zero unless it is so. No step of the clock changes them.
 	report              podsync.Report
-	readySince, endedAt pod.Timestamp
-	readyWall           time.Time // what readySince was derived from
+	readySince, endedAt statusTime
 	compared            comparison
 }
 

@@ -43,9 +43,9 @@ func (m *Manager) workloadMember(e *entry, p *corev1.Pod) workload.Member {
 		return out
 	}
 	out.Settled, out.Unobserved = c.settled(e.desired) && !m.awaitsNewValues(c), c.report.Observed.TakenAt.IsZero()
-	out.Phase, out.Created, out.Ended = c.report.Status.Phase, c.report.Record.Started, c.endedAt
+	out.Phase, out.Created, out.Ended = c.report.Status.Phase, c.report.Record.Started, c.endedAt.at
 	if !c.deleting {
-		out.ReadySince = c.readySince
+		out.ReadySince = c.readySince.at
 	}
 	for _, s := range slices.Concat(c.report.Status.InitContainerStatuses, c.report.Status.ContainerStatuses) {
 		out.Restarts += s.RestartCount
@@ -69,18 +69,24 @@ func (c *instance) keepTimes(now pod.Timestamp) {
 			}
 		}
 	}
-	keep := func(at *pod.Timestamp, since time.Time) {
-		if since.IsZero() {
-			*at = pod.Timestamp{}
-		} else if at.IsZero() {
-			*at = pod.Back(since, now)
-		}
+	c.readySince.set(ready, now)
+	if ended.IsZero() || c.endedAt.at.IsZero() {
+		c.endedAt.set(ended, now)
 	}
-	if !ready.Equal(c.readyWall) {
-		c.readySince, c.readyWall = pod.Timestamp{}, ready
+}
+
+// statusTime is a time from a pod's status. It is converted once, so that a step of the clock does not move it.
+type statusTime struct {
+	wall time.Time
+	at   pod.Timestamp
+}
+
+func (t *statusTime) set(wall time.Time, now pod.Timestamp) {
+	if wall.IsZero() {
+		*t = statusTime{}
+	} else if !wall.Equal(t.wall) {
+		*t = statusTime{wall, pod.Back(wall, now)}
 	}
-	keep(&c.readySince, ready)
-	keep(&c.endedAt, ended)
 }
 
 // readyTime returns since when a ready pod has been ready with its present containers. A quick restart may never show

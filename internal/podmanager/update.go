@@ -64,8 +64,8 @@ func (m *Manager) change(e *entry) {
 		return
 	}
 	m.updated(c)
-	if resized && c.owned() && !c.readySince.IsZero() {
-		c.readySince = m.now // nothing restarts, but a rollout has to see the pod survive its new limits
+	if resized && c.owned() && !c.readySince.at.IsZero() {
+		c.readySince.at = m.now // nothing restarts, but a rollout has to see the pod survive its new limits
 	}
 	m.suspend(c) // an annotation may say so
 	if swapped {

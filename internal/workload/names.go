@@ -30,11 +30,13 @@ func (t template) surgeName() string { return t.owner.GetName() + t.suffix + "-s
 // app-job-0. Existing pods keep their names.
 func Suffixes(declared []Key, members map[Key]map[string]Member) map[Key]string {
 	out, taken := map[Key]string{}, map[types.NamespacedName]bool{}
-	take := func(key Key, suffix string) {
+	take := func(key Key, suffix string) (named bool) {
 		prefix := types.NamespacedName{Namespace: key.Namespace, Name: key.Name + suffix}
 		if _, done := out[key]; !done && !taken[prefix] {
 			out[key], taken[prefix] = suffix, true
 		}
+		_, named = out[key]
+		return named
 	}
 	// The pods of a CronJob have the time of their run in the name.
 	keys := slices.DeleteFunc(slices.Clone(declared), func(k Key) bool { return k.Kind == "CronJob" })
@@ -52,10 +54,8 @@ func Suffixes(declared []Key, members map[Key]map[string]Member) map[Key]string 
 		take(key, "")
 	}
 	for _, key := range keys {
-		suffix := ""
-		for _, done := out[key]; !done; _, done = out[key] {
-			suffix += "-" + strings.ToLower(key.Kind)
-			take(key, suffix)
+		for n := 1; !take(key, strings.Repeat("-"+strings.ToLower(key.Kind), n)); {
+			n++
 		}
 	}
 	return out

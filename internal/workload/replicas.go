@@ -97,15 +97,20 @@ func (r *replicas) fill() {
 	}
 }
 
-// update assigns the target to as many pods as the strategy allows. Two budgets limit that. One is for unavailable pods.
-// The other is for unavailable pods of the target: an old pod that is not ready may recover, as after a reboot, so
-// replacing it is a risk too (INV-32).
-func (r *replicas) update() {
-	downtime, risk := r.budgets()
+// budgets returns how many more pods may become unavailable, and how many more may try the target. An old pod that is
+// not ready may recover, as after a reboot, so replacing it causes no downtime but is still a risk (INV-32).
+func (r *replicas) budgets() (downtime, risk int) {
+	switch {
+	case !r.surges():
+		downtime, risk = max(1, r.maxUnavailable), max(1, r.maxUnavailable)
+	case r.updated(r.surge) && r.surge.available:
+		downtime, risk = 1, 1
+	case !r.updated(r.surge) && r.covering(): // the unavailable pod tries the target instead
+		risk = 1
+	}
 	if r.ordered && len(r.surplus()) > 0 {
 		downtime = 0 // it scales down first
 	}
-	var queue []*slot
 	for _, s := range r.slots {
 		if !s.available && !r.changing(s) {
 			downtime--
@@ -113,10 +118,14 @@ func (r *replicas) update() {
 		if r.trying(s) {
 			risk--
 		}
-		if !s.held {
-			queue = append(queue, s)
-		}
 	}
+	return downtime, risk
+}
+
+// update assigns the target to as many pods as the budgets allow.
+func (r *replicas) update() {
+	downtime, risk := r.budgets()
+	queue := slices.DeleteFunc(slices.Clone(r.slots), func(s *slot) bool { return s.held })
 	slices.SortFunc(queue, func(a, b *slot) int {
 		return cmp.Or(cmp.Compare(r.rank(a), r.rank(b)), cmp.Compare(b.number, a.number))
 	})
@@ -142,13 +151,13 @@ func (r *replicas) changing(s *slot) bool {
 
 // free reports whether a pod can be updated whatever the budget, which lets a fix or a revert heal at once.
 func (r *replicas) free(s *slot) bool {
-	switch {
-	case r.recreate, pod.Stopped(s.Pod), r.target.spec.Annotations[pod.StoppedAnnotation] == pod.StoppedTrue:
+	if r.recreate || pod.Stopped(s.Pod) || r.target.spec.Annotations[pod.StoppedAnnotation] == pod.StoppedTrue {
 		return true // the manifest asks for downtime
-	case r.unproven(s.revision):
-		return !s.ready() || !r.unproven(r.target.id)
 	}
-	return !s.ready() && r.target.id == r.current.id && !r.unproven(r.target.id)
+	if reverting := r.target.id == r.current.id && !r.unproven(r.target.id); reverting {
+		return !s.ready() || r.unproven(s.revision)
+	}
+	return !s.ready() && r.unproven(s.revision)
 }
 
 // rank orders pods by how much is lost if their update fails.

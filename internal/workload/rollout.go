@@ -14,12 +14,16 @@ import (
 // readiness probe, even a program that crashes at startup is ready for a moment.
 const proofTime = 3 * time.Second
 
+// unprovenHistory is how many unproven revisions are remembered without a pod. A power failure can undo the latest
+// update of a pod, and bring such a revision back.
+const unprovenHistory = 10
+
 // Rollout is the stored state of a workload's rollouts. Revisions are named by [RevisionOf].
 type Rollout struct {
 	// Current is the template of the last proven revision that reached all pods, and Replicas their number.
 	Current  *corev1.PodTemplateSpec `json:"current,omitempty"`
 	Replicas int                     `json:"replicas,omitempty"`
-	// Unproven lists the revisions in use that have never been available. Pods of unknown history are not listed, which
+	// Unproven lists the revisions that have never been available. Pods of unknown history are not listed, which
 	// protects them.
 	Unproven []string `json:"unproven,omitempty"`
 	// Declared is the revision of the latest rollout, which the remaining fields describe.
@@ -51,8 +55,13 @@ func (r *replicas) trackRevisions() {
 	inUse := func(id string) bool {
 		return id == r.current.id || id == r.surge.revision || slices.ContainsFunc(r.slots, func(s *slot) bool { return s.revision == id })
 	}
-	unproven := slices.DeleteFunc(slices.Clone(state.Unproven), func(id string) bool { return !inUse(id) })
-	if !inUse(r.declared.id) {
+	var unproven []string
+	for i, id := range state.Unproven {
+		if i >= len(state.Unproven)-unprovenHistory || inUse(id) {
+			unproven = append(unproven, id)
+		}
+	}
+	if !inUse(r.declared.id) && !slices.Contains(unproven, r.declared.id) {
 		unproven = append(unproven, r.declared.id)
 	}
 	if state.Declared != r.declared.id {
@@ -133,10 +142,10 @@ func (r *replicas) rollBack() {
 		return
 	}
 	r.state.FailedPod, r.target = r.slots[i].Pod.Name, r.current
-	r.d.Events = append(r.d.Events, Event{Warning: true, Reason: ReasonRolledBack, Message: r.rolledBack()})
+	r.d.Events = append(r.d.Events, Event{Warning: true, Reason: ReasonRolledBack, Message: r.state.rolledBack()})
 }
 
-func (r *replicas) rolledBack() string {
+func (r *Rollout) rolledBack() string {
 	return fmt.Sprintf("%s did not become available by the progress deadline; the previous revision runs until the template changes",
-		r.state.FailedPod)
+		r.FailedPod)
 }

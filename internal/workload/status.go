@@ -73,7 +73,7 @@ func (r *replicas) status() Status {
 	case s.Replicas == 0:
 		s.Reason, s.Message = ReasonScaledDown, r.mismatch
 	case r.state.FailedPod != "":
-		s.Reason, s.Message, s.Pod = ReasonRolledBack, r.rolledBack(), r.state.FailedPod
+		s.Reason, s.Message, s.Pod = ReasonRolledBack, r.state.rolledBack(), r.state.FailedPod
 	case !steady:
 		r.describeWait(&s, updated)
 	case s.Updated == s.Replicas:

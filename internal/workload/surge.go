@@ -41,19 +41,6 @@ func (r *replicas) covering() bool {
 	return r.surge.exists && !r.unproven(r.surge.revision) && slices.ContainsFunc(r.slots, unavailable)
 }
 
-// budgets returns how many regular pods may be unavailable, and how many of those may have the target revision.
-func (r *replicas) budgets() (downtime, risk int) {
-	switch {
-	case !r.surges():
-		return max(1, r.maxUnavailable), max(1, r.maxUnavailable)
-	case r.updated(r.surge) && r.surge.available:
-		return 1, 1
-	case !r.updated(r.surge) && r.covering(): // the unavailable pod tries the target instead
-		return 0, 1
-	}
-	return 0, 0
-}
-
 // wantSurge adds the surge pod to the decision for as long as it is needed.
 func (r *replicas) wantSurge() {
 	meantToRun := slices.ContainsFunc(r.slots, func(s *slot) bool { return !s.Stopped })

@@ -96,8 +96,10 @@ func (w *world) step() {
 	require.NoError(w.t, err)
 	var state workload.State
 	require.NoError(w.t, json.Unmarshal(text, &state))
-	d := workload.Decide(workload.Input{Workload: w.workload, Members: w.members(), State: state, Stored: true, Node: w.node, Now: w.at(w.now),
-		CannotSurge: func(*corev1.Pod, int) string { return w.cannotSurge }})
+	d := workload.Decide(workload.Input{
+		Workload: w.workload, Members: w.members(), State: state, Stored: true, Node: w.node, Now: w.at(w.now),
+		CannotSurge: func(*corev1.Pod, int) string { return w.cannotSurge },
+	})
 	w.state, w.status = d.State, d.Status
 	for _, e := range d.Events {
 		w.log("%s: %s", e.Reason, e.Message)
