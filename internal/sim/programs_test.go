@@ -64,3 +64,18 @@ func mustCode(text string) int32 {
 func stepOf(c *corev1.Container, n int) step {
 	return parseStep(c.Args[min(n, len(c.Args)-1)])
 }
+
+// failIfHopeless keeps the program of a hopeless image unready, and lets it crash if the image says so.
+func (w *world) failIfHopeless(c *container) {
+	if hopeless(c.Image) {
+		c.upAt = never
+	}
+	if life := c.life; strings.HasPrefix(c.Image, "crash") {
+		w.after(4*time.Second, func() {
+			if c.life == life {
+				c.run.itself = true
+				w.machine.end(c, 1, "")
+			}
+		})
+	}
+}

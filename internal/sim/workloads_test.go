@@ -44,6 +44,10 @@ type workloads struct {
 	states map[string][]byte // in the state file
 	// down are the pods of the Deployment that an update took down and that are not back, by name.
 	down map[string]bool
+	// spoiled has the pods that were once available, and says whether a bad version started in them last.
+	spoiled map[string]bool
+	// goodSurge says that the surge pod last started a good version, so it can stand in for another pod.
+	goodSurge bool
 	// complete are the Jobs whose end is in the state file, by the program of their pods.
 	complete map[string]bool
 	// lost is when the state file was lost last. The pods that run then come to the newest version as
@@ -64,13 +68,18 @@ func withWorkloads(w *world, seed uint64) { w.workloads = newWorkloads(w, seed) 
 func newWorkloads(w *world, seed uint64) *workloads {
 	u := &workloads{
 		w: w, rng: rand.New(rand.NewPCG(seed, 0x2026)), //nolint:gosec // a history has to be repeatable
-		states: map[string][]byte{}, down: map[string]bool{}, complete: map[string]bool{},
+		states: map[string][]byte{}, down: map[string]bool{}, spoiled: map[string]bool{}, complete: map[string]bool{},
 	}
-	unavailable := intstr.FromInt32(1 + u.rng.Int32N(2))
+	unavailable := intstr.FromInt32(u.rng.Int32N(3))
 	u.web = &appsv1.Deployment{ObjectMeta: u.meta("web"), Spec: appsv1.DeploymentSpec{
 		Replicas: new(2 + u.rng.Int32N(3)), Template: u.template("good-1", "forever"), MinReadySeconds: u.rng.Int32N(2) * 5,
 		Strategy: appsv1.DeploymentStrategy{Type: appsv1.RollingUpdateDeploymentStrategyType, RollingUpdate: &appsv1.RollingUpdateDeployment{MaxUnavailable: &unavailable}},
 	}}
+	u.web.Spec.ProgressDeadlineSeconds = new(int32(60))
+	u.web.Spec.Template.Spec.HostNetwork = u.rng.IntN(3) == 0 // no surge pod
+	u.web.Spec.Template.Spec.Containers[0].ReadinessProbe = &corev1.Probe{
+		ProbeHandler: corev1.ProbeHandler{TCPSocket: &corev1.TCPSocketAction{Port: intstr.FromInt32(80)}}, FailureThreshold: 2,
+	}
 	u.fill = &batchv1.Job{ObjectMeta: u.meta("fill")}
 	u.nightly = &batchv1.CronJob{ObjectMeta: u.meta("nightly"), Spec: batchv1.CronJobSpec{
 		Schedule: "*/7 * * * *", ConcurrencyPolicy: batchv1.ForbidConcurrent, JobTemplate: batchv1.JobTemplateSpec{Spec: u.job("nightly")},
@@ -114,7 +123,9 @@ func (u *workloads) edit() {
 	u.edits++
 	u.web, u.fill = u.web.DeepCopy(), u.fill.DeepCopy()
 	c := &u.web.Spec.Template.Spec.Containers[0]
-	switch u.rng.IntN(8) {
+	switch u.rng.IntN(11) {
+	case 8, 9, 10:
+		u.badDay()
 	case 0, 1, 2:
 		c.Image = []string{"good-1", "good-2", "good-3", "slow-4", "bad-5"}[u.rng.IntN(5)]
 	case 3:
@@ -189,6 +200,9 @@ func (u *workloads) save(e podmanager.SaveWorkloads) error {
 func (u *workloads) shown(list []podmanager.WorkloadView) {
 	for _, v := range list {
 		u.w.logf("%s: %s: %s", v.Key, v.Status.Reason, v.Status.Message)
+		if v.Key.Kind == "Deployment" {
+			u.noteGoodPods(&v.Status)
+		}
 		if v.Key.Kind == "Job" && v.Status.Reason == "Completed" && strings.Contains(string(u.states[v.Key.String()]), "Completed") {
 			u.complete[u.known] = true
 		}
@@ -198,6 +212,7 @@ func (u *workloads) shown(list []podmanager.WorkloadView) {
 func (u *workloads) stateLost() {
 	if u != nil {
 		u.states, u.complete, u.lost = map[string][]byte{}, map[string]bool{}, u.w.now
+		clear(u.spoiled)
 	}
 }
 
@@ -212,13 +227,23 @@ func (u *workloads) begins(c *container) {
 		u.w.violate("INV-3", "%s of the Job with %s runs, which is complete", c.uid, c.spec.Image)
 	}
 	delete(u.down, c.key.Name)
+	u.w.failIfHopeless(c)
+	u.checkSpread(c)
 }
 
 // stops notes that the agent ends a container. Where that is for an update, no more pods may be down
 // for one than may be unavailable.
 func (u *workloads) stops(c *container) {
-	if u == nil || !c.alive || c.intruder || !strings.HasPrefix(c.key.Name, "web-") || u.gone {
+	if u == nil || !c.alive || c.intruder || !strings.HasPrefix(c.key.Name, "web-") || u.gone || hopeless(c.spec.Image) {
 		return
+	}
+	if box := u.w.machine.sandbox(c.SandboxID); box == nil || !box.Ready || c.run.judged.Readiness != pod.Passed {
+		return // it is down already
+	}
+	if a := u.w.agent; a != nil {
+		if k := a.workers[c.uid]; k != nil && !k.deleting && programOf(&k.pod().Spec) == c.spec.Image {
+			return // no update: a duplicate container or sandbox is removed
+		}
 	}
 	next := &u.web.Spec.Template.Spec.Containers[0]
 	if c.spec.Image == next.Image && slices.Equal(c.spec.Args, next.Args) || u.w.now-c.run.began < longUp {
@@ -232,7 +257,7 @@ func (u *workloads) stops(c *container) {
 		return
 	}
 	u.down[c.key.Name] = true
-	if limit := u.web.Spec.Strategy.RollingUpdate.MaxUnavailable.IntValue(); len(u.down) > limit {
+	if limit := max(1, u.web.Spec.Strategy.RollingUpdate.MaxUnavailable.IntValue()); len(u.down) > limit {
 		u.w.violate("maxUnavailable", "an update took down %v, and %d may be unavailable", slices.Sorted(maps.Keys(u.down)), limit)
 	}
 }

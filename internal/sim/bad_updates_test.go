@@ -1,0 +1,67 @@
+package sim
+
+import (
+	"maps"
+	"strconv"
+	"strings"
+	"time"
+
+	"nodelet.dev/nodelet/internal/workload"
+)
+
+// This file checks INV-32 for the Deployment of TestWorkloads, from the containers that start on the machine.
+
+// badDay applies a version that never becomes ready. While its rollout is stuck, the other pods become unready.
+func (u *workloads) badDay() {
+	u.web.Spec.Template.Spec.Containers[0].Image = []string{"crash-", "sick-"}[u.rng.IntN(2)] + strconv.Itoa(u.edits)
+	reboot := u.rng.IntN(2) == 0
+	u.w.after(time.Duration(u.rng.Int64N(int64(time.Minute))), func() {
+		switch {
+		case !u.w.chaos.on:
+		case reboot:
+			u.w.chaos.reboot()
+		default:
+			u.w.logf("the pods of web fail their probes")
+			for _, c := range u.w.machine.containers {
+				if strings.HasPrefix(c.key.Name, "web-") {
+					c.sick = u.w.now + 25*time.Second
+				}
+			}
+		}
+	})
+}
+
+// noteGoodPods records the pods of a complete rollout, and forgets those that a scale-down removes.
+func (u *workloads) noteGoodPods(s *workload.Status) {
+	maps.DeleteFunc(u.spoiled, func(name string, _ bool) bool { return int(name[len("web-")]-'0') >= s.Replicas })
+	if s.Reason == workload.ReasonAvailable && !u.w.disk.full {
+		for i := range s.Replicas {
+			u.spoiled["web-"+strconv.Itoa(i)] = false
+		}
+	}
+}
+
+// checkSpread counts the good pods that bad versions have replaced.
+func (u *workloads) checkSpread(c *container) {
+	bad := hopeless(c.spec.Image)
+	if c.key.Name == "web-surge" {
+		u.goodSurge = !bad
+	}
+	before, wasGood := u.spoiled[c.key.Name]
+	if !wasGood || c.intruder || before == bad {
+		return
+	}
+	u.spoiled[c.key.Name] = bad
+	allowed := u.web.Spec.Strategy.RollingUpdate.MaxUnavailable.IntValue()
+	if u.goodSurge || u.web.Spec.Template.Spec.HostNetwork {
+		allowed = max(allowed, 1)
+	}
+	for _, spoiled := range u.spoiled {
+		if spoiled {
+			allowed--
+		}
+	}
+	if bad && allowed < 0 {
+		u.w.violate("INV-32", "%s has spread to %s: %v", c.spec.Image, c.key.Name, u.spoiled)
+	}
+}
