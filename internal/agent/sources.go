@@ -24,7 +24,7 @@ func newSources(c config.Configuration, good map[string]map[string][]source.Obje
 	if c.StaticPodPath != "" {
 		f := &source.File{Path: c.StaticPodPath, ScanEvery: c.FileCheckFrequency.Duration, LastGood: good[source.FileName]}
 		list = append(list, podSource{
-			Source: nodestatus.Source{Name: source.FileName, Origin: c.StaticPodPath, Problems: f.Problems}, run: f.Run,
+			Source: nodestatus.Source{Name: source.FileName, Origin: c.StaticPodPath, Problems: f.Problems, Sync: f.Sync}, run: f.Run,
 			reload: func(c config.Configuration) { f.Rescan(c.FileCheckFrequency.Duration) },
 		})
 	}

@@ -37,6 +37,8 @@ type Source struct {
 	Name, Origin string
 	// Problems are those that it has now.
 	Problems func() []source.Problem
+	// Sync, if set, waits until all earlier changes are delivered.
+	Sync func(context.Context) error
 }
 
 // HealthOptions are what Health looks at.

@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -27,6 +28,8 @@ type File struct {
 
 	problems
 	rescans latestValue[time.Duration]
+	syncs   latestValue[struct{}]
+	synced  atomic.Pointer[time.Time] // start of the last complete scan whose set was delivered
 	// newWatcher and parse replace the watcher and the parser in tests.
 	newWatcher func() (watcher, error)
 	parse      func(source, origin string, data []byte) parsed
@@ -103,6 +106,9 @@ func (f *File) Run(ctx context.Context, out chan<- Set) error {
 		}
 	}
 	for {
+		if !delivery.waiting {
+			f.synced.Store(delivery.scanned)
+		}
 		select {
 		case <-ctx.Done():
 			return nil
@@ -123,6 +129,9 @@ func (f *File) Run(ctx context.Context, out chan<- Set) error {
 		case s.every = <-f.rescans.channel():
 			soon()
 			continue
+		case <-f.syncs.channel():
+			soon()
+			continue
 		case <-timer.C:
 		}
 		wait := f.scan(s, w, &delivery)
@@ -136,8 +145,9 @@ func (f *File) Run(ctx context.Context, out chan<- Set) error {
 func (f *File) scan(s *scanner, w *watching, d *delivery) time.Duration {
 	// Watches come before the listing, so that no change falls between.
 	w.follow(s.path, s.links)
-	links := s.links
-	settled, err := s.scan(time.Now())
+	links, began := s.links, time.Now()
+	settled, err := s.scan(began)
+	d.recordScan(began, settled, err)
 	if !slices.Equal(links, s.links) {
 		w.follow(s.path, s.links)
 		s.young = true // a target may have changed before it was watched
@@ -190,7 +200,14 @@ func (f *File) scan(s *scanner, w *watching, d *delivery) time.Duration {
 type delivery struct {
 	set     Set
 	waiting bool
-	any     bool // a set was offered before
+	any     bool       // a set was offered before
+	scanned *time.Time // start of the last complete scan
+}
+
+func (d *delivery) recordScan(began time.Time, settled bool, err error) {
+	if settled && err == nil {
+		d.scanned = &began
+	}
 }
 
 func (d *delivery) offer(s Set) {
