@@ -89,16 +89,31 @@ type decider struct {
 	out    Decision
 }
 
-// isNewest reports whether a version is the newest one, as far as pods are concerned. A
-// set has few versions and many pods, so each is hashed once.
-func (d *decider) isNewest(s *SidecarSet) bool {
-	hash := func(s *SidecarSet) string {
-		if _, known := d.hashes[s]; !known {
-			d.hashes[s] = Hash(s)
-		}
-		return d.hashes[s]
+// hash caches Hash: a set has few versions and many pods.
+func (d *decider) hash(s *SidecarSet) string {
+	if _, known := d.hashes[s]; !known {
+		d.hashes[s] = Hash(s)
 	}
-	return s == d.latest.Set || hash(s) == hash(d.latest.Set)
+	return d.hashes[s]
+}
+
+// isNewest reports whether a version is the newest one, as far as pods are concerned.
+func (d *decider) isNewest(s *SidecarSet) bool {
+	return s == d.latest.Set || d.hash(s) == d.hash(d.latest.Set)
+}
+
+// provenVersions returns the hashes of the versions that some pod was last available with. Pods store that, so it
+// survives a reboot.
+func (d *decider) provenVersions() map[string]bool {
+	proven := map[string]bool{}
+	for i := range d.Members {
+		if m := &d.Members[i]; m.Has != nil {
+			if good := d.Library[m.Has.Good]; good != nil && (d.passed(m) || !d.isNewest(good)) {
+				proven[d.hash(good)] = true
+			}
+		}
+	}
+	return proven
 }
 
 // isUpdated reports whether a pod has the newest version, or is on its way there.
@@ -336,7 +351,15 @@ func (d *decider) pick(matched []Matched) {
 	for i := range d.Members {
 		members[pod.KeyOf(d.Members[i].Pod)] = &d.Members[i]
 	}
-	for _, key := range Pick(u, matched) {
+	if !slices.ContainsFunc(matched, func(m Matched) bool { return !m.Updated }) {
+		return // the usual case, which needs no hashes
+	}
+	proven := d.provenVersions()
+	for i := range matched {
+		has := members[matched[i].Key].Has
+		matched[i].Unproven = has != nil && !proven[d.hash(d.Library[has.Revision])]
+	}
+	for _, key := range Pick(u, matched, proven[d.hash(d.latest.Set)]) {
 		m := members[key]
 		if m.Has == nil {
 			has := Begin([]Version{{Set: d.latest.Set, Revision: d.latest.Name}}, d.Now)[d.latest.Set.Name]

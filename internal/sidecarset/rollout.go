@@ -11,7 +11,6 @@ import (
 	"k8s.io/apimachinery/pkg/util/intstr"
 
 	"nodelet.dev/nodelet/internal/pod"
-	"nodelet.dev/nodelet/internal/rollout"
 )
 
 // Matched is a pod that a set matches and that it was injected into, as far as the
@@ -28,6 +27,8 @@ type Matched struct {
 	// not get that again, and stands for one that is unavailable with it. Idle says that
 	// it is not to run now, so that it stands for none.
 	Refused, Idle bool
+	// Unproven means that no pod has been available with the revision that this pod has.
+	Unproven bool
 	// Ready says that it runs, is ready, and has no hot upgrade under way; since when
 	// is what ReadySince says.
 	Ready      bool
@@ -37,23 +38,42 @@ type Matched struct {
 	Created    time.Time
 }
 
-// Pick returns the pods to update now, in their order.
-func Pick(s *UpdateStrategy, pods []Matched) []types.NamespacedName {
+// Pick returns the pods to update now, in order. proven means that a pod has been available with the newest revision.
+//
+// Updating an unready pod is free, so that a good revision heals at once what a bad one broke. The exception is a move
+// from a proven to an unproven revision: that pod may only be restarting, and would not come back (INV-32).
+func Pick(s *UpdateStrategy, pods []Matched, proven bool) []types.NamespacedName {
 	next := candidates(s, pods)
 	order(s, next)
-	keep := Partition(s.Partition, len(pods))
-	next = next[:max(len(next)-keep, 0)]
+	limit := len(next) - Partition(s.Partition, len(pods))
 	budget := MaxUnavailable(s.MaxUnavailable, len(pods))
 	for i := range pods {
-		if p := &pods[i]; p.Refused || p.Updated && !p.Idle && (!p.Settled || !p.Ready) {
+		if pods[i].usesBudget(proven) {
 			budget--
 		}
 	}
 	var out []types.NamespacedName
-	for _, p := range rollout.Pick(next, budget, func(p Matched) bool { return p.Ready }) {
+	for _, p := range next {
+		switch {
+		case len(out) >= limit:
+			return out
+		case !p.Ready && (proven || p.Unproven):
+		case budget <= 0, p.Idle: // a stopped pod cannot prove a revision
+			continue
+		default:
+			budget--
+		}
 		out = append(out, p.Key)
 	}
 	return out
+}
+
+// usesBudget reports whether a pod counts against maxUnavailable.
+func (p *Matched) usesBudget(proven bool) bool {
+	if !proven { // includes earlier failed revisions, or each new attempt would break more pods
+		return p.Refused || p.Updated || p.Unproven && !p.Ready
+	}
+	return p.Refused || p.Updated && !p.Idle && (!p.Settled || !p.Ready)
 }
 
 // candidates are the pods that could be updated now.

@@ -92,11 +92,11 @@ func TestPickOfMany(t *testing.T) {
 		pods[i].Updated, pods[i].Ready = true, i < 760
 	}
 	for partition, want := range map[string]int{"180": 20, "18%": 20, "10%": 60, "200": 0, "": 60} {
-		got := sidecarset.Pick(&sidecarset.UpdateStrategy{Partition: value(partition), MaxUnavailable: value("100")}, pods)
+		got := sidecarset.Pick(&sidecarset.UpdateStrategy{Partition: value(partition), MaxUnavailable: value("100")}, pods, true)
 		require.Len(t, got, want, partition)
 	}
 	for partition, want := range map[string]int{"99%": 1, "1%": 4, "100%": 0} {
-		got := sidecarset.Pick(&sidecarset.UpdateStrategy{Partition: value(partition), MaxUnavailable: value("100%")}, fleet(5))
+		got := sidecarset.Pick(&sidecarset.UpdateStrategy{Partition: value(partition), MaxUnavailable: value("100%")}, fleet(5), true)
 		require.Len(t, got, want, partition)
 	}
 }
@@ -179,7 +179,7 @@ func TestPick(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			pods := fleet(6)[1:]
 			c.change(pods)
-			require.Equal(t, c.want, names(sidecarset.Pick(&c.strategy, pods)))
+			require.Equal(t, c.want, names(sidecarset.Pick(&c.strategy, pods, true)))
 		})
 	}
 }
@@ -202,7 +202,7 @@ func TestPickProperties(t *testing.T) {
 		if rapid.Bool().Draw(t, "scatter") {
 			s.ScatterStrategy = []sidecarset.ScatterTerm{{Key: "rack", Value: "*"}}
 		}
-		picked := sidecarset.Pick(&s, pods)
+		picked := sidecarset.Pick(&s, pods, true)
 		seen := map[types.NamespacedName]bool{}
 		away := 0
 		candidates := 0
@@ -230,6 +230,6 @@ func TestPickProperties(t *testing.T) {
 		}
 		require.LessOrEqual(t, len(picked), max(candidates-sidecarset.Partition(s.Partition, len(pods)), 0))
 		shuffled := rapid.Permutation(pods).Draw(t, "order")
-		require.Equal(t, picked, sidecarset.Pick(&s, shuffled))
+		require.Equal(t, picked, sidecarset.Pick(&s, shuffled, true))
 	})
 }

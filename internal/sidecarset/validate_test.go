@@ -192,6 +192,6 @@ func TestNeverPanics(t *testing.T) {
 		if err != nil {
 			require.ErrorContains(rt, err, "cannot inject SidecarSet ")
 		}
-		sidecarset.Pick(&s.Spec.UpdateStrategy, fleet(3))
+		sidecarset.Pick(&s.Spec.UpdateStrategy, fleet(3), true)
 	})
 }

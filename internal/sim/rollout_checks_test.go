@@ -34,6 +34,8 @@ type rolled struct {
 	top     map[string]int64
 	// charged are the sets whose rollout took the pod away from its users.
 	charged map[string]bool
+	// proven are the sets whose current version has worked in the pod.
+	proven map[string]bool
 	// mute are containers that nobody serves as because the one that did had taken over
 	// and was not known to be ready when it was taken back.
 	mute map[string]bool
@@ -100,7 +102,7 @@ func (r *rollouts) committed(in pod.Instance) {
 	if p == nil {
 		p = &rolled{
 			uid: in.Pod.UID, wrote: map[fact]bool{}, numbers: map[string]map[int64]string{}, top: map[string]int64{}, charged: map[string]bool{}, mute: map[string]bool{}, early: map[string]bool{},
-			lost: r.w.truth.of(in.Pod.UID).adopted,
+			proven: map[string]bool{}, lost: r.w.truth.of(in.Pod.UID).adopted,
 		}
 		r.pods[in.Pod.UID] = p
 	}
@@ -132,6 +134,9 @@ func (r *rollouts) committed(in pod.Instance) {
 	r.othersStay(p, before, user)
 	for _, s := range r.wishes {
 		r.stepped(p, r.delivered[s.name], before)
+		if r.versionOf(before, s) != r.versionOf(p.specs, s) {
+			delete(p.proven, s.name)
+		}
 	}
 }
 

@@ -29,6 +29,7 @@ func (r *rollouts) account(p *rolled) {
 		p.since = r.w.now
 	}
 	p.up = up
+	r.recordProven(p)
 	for name := range p.charged {
 		if t := r.w.truth.of(p.uid); t.stop != nil || t.paused || up && r.atRest(p, p.specs, r.wishOf(name)) {
 			delete(p.charged, name)
@@ -142,6 +143,7 @@ func (r *rollouts) stepped(p *rolled, s *wish, before *corev1.Pod) {
 	if s.strategy.Type == sidecarset.NotUpdate {
 		r.w.violate("SidecarSets", "%s comes to another version of %s, which is not to update", p.uid, s.name)
 	}
+	r.checkUnproven(p, s)
 	if !p.up || r.w.now-p.since < stale || r.w.truth.of(p.uid).trouble >= r.w.now-stale || p.charged[s.name] {
 		return // it was not available, so it costs nothing
 	}

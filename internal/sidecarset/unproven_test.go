@@ -1,0 +1,46 @@
+package sidecarset_test
+
+import (
+	"testing"
+
+	"github.com/stretchr/testify/require"
+)
+
+// TestUnprovenRevisionKeepsToBudget checks INV-32, and that a revert needs a single step.
+func TestUnprovenRevisionKeepsToBudget(t *testing.T) {
+	for name, disturb := range map[string]func(w *ward){
+		"readiness flap": func(w *ward) { w.crash("p2", "app"); w.decide() },
+		"reboot": func(w *ward) {
+			for name := range w.pods {
+				w.crash(name, "app")
+			}
+			w.decide()
+			w.reboot()
+		},
+		"drain": func(w *ward) {
+			for _, idle := range []bool{true, false} {
+				for _, name := range []string{"p0", "p2", "p1"} {
+					w.pods[name].idle = idle
+					w.settle()
+				}
+			}
+		},
+		"second bad revision": func(w *ward) { w.edit(coldSpec("v3", "updateStrategy: {maxUnavailable: 2}")) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			w := newWard(t, 3, coldSpec("v1", ""))
+			w.bad["v2"], w.bad["v3"] = true, true
+			w.settle()
+			w.edit(coldSpec("v2", "updateStrategy: {maxUnavailable: 2}"))
+			w.settle()
+			disturb(w)
+			w.settle()
+			require.Equal(t, "3/2/1/0 p0:Updating p1:Updating p2:Old", w.states())
+
+			w.edit(coldSpec("v1", ""))
+			require.Len(t, w.decide().Moves, 2)
+			w.settle()
+			require.Equal(t, "3/3/3/3 p0:Updated p1:Updated p2:Updated", w.states())
+		})
+	}
+}
