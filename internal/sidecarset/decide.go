@@ -4,6 +4,7 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"time"
 
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/labels"
@@ -24,6 +25,8 @@ type Input struct {
 	Namespaces Namespaces
 	// Held says that nothing new is to be begun yet: images are still being pulled.
 	Held bool
+	// ProofTime is how long the first pod of a new revision must stay ready if a sidecar has no readiness probe.
+	ProofTime time.Duration
 	// Version is the number that slots get that take over: one that none had before.
 	Version int64
 	Now     pod.Timestamp
@@ -35,9 +38,10 @@ type Decision struct {
 	// Numbered says that Version was given to a slot.
 	Numbered bool
 	// WakeAt is when to decide again if nothing happens before; zero for never.
-	WakeAt pod.Timestamp
-	Status Status
-	Rows   []Row
+	WakeAt   pod.Timestamp
+	Status   Status
+	Rows     []Row
+	Progress Progress
 }
 
 // Decide returns the next steps of one set, in all pods of the node: what is under way
@@ -71,6 +75,7 @@ func Decide(in Input) Decision {
 	}
 	if !in.Gone {
 		d.pick(matched)
+		d.out.Progress = d.progress(matched)
 	}
 	slices.SortFunc(d.out.Moves, func(a, b Move) int { return pod.CompareKeys(a.Key, b.Key) })
 	slices.SortFunc(d.out.Rows, func(a, b Row) int { return pod.CompareKeys(a.Key, b.Key) })
@@ -250,7 +255,7 @@ func (d *decider) prove(h *hotStep) (changed bool) {
 	case !ready && !has.ReadySince.IsZero():
 		has.ReadySince, changed = pod.Timestamp{}, true
 	}
-	if ready && h.isOld(has.ReadySince, h.extension.minReady) {
+	if ready && h.isOld(has.ReadySince, max(h.extension.minReady, d.proofTime(*has))) {
 		has.Good, has.Failed, has.ReadySince = has.Revision, false, pod.Timestamp{}
 		return true
 	}
@@ -263,6 +268,18 @@ func (d *decider) prove(h *hotStep) (changed bool) {
 		d.rollback(h)
 	}
 	return true
+}
+
+// proofTime returns how long a pod must stay ready to prove its revision. A crashing container without a readiness
+// probe is ready for a moment, which must not let the rollout continue.
+func (d *decider) proofTime(has pod.Injection) time.Duration {
+	set := d.Library[has.Revision]
+	unprobed := slices.ContainsFunc(upgradable(set), func(name string) bool { return findContainer(set, name).ReadinessProbe == nil })
+	proven := d.provenVersions()
+	if first := len(proven) == 0 && !has.Live; first || !unprobed || proven[d.hash(set)] { // the first revision replaces nothing
+		return 0
+	}
+	return d.ProofTime
 }
 
 // settled reports whether the containers of the set were started from what the pod says

@@ -2,6 +2,7 @@ package sidecarset_test
 
 import (
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 )
@@ -43,4 +44,23 @@ func TestUnprovenRevisionKeepsToBudget(t *testing.T) {
 			require.Equal(t, "3/3/3/3 p0:Updated p1:Updated p2:Updated", w.states())
 		})
 	}
+}
+
+func TestBrieflyReadyRevisionIsUnproven(t *testing.T) {
+	w := newWard(t, 3, coldSpec("v1", ""))
+	w.proof = 3 * time.Second
+	w.settle()
+	w.edit(coldSpec("v2", ""))
+	for range 5 {
+		w.settle()
+		w.wait(time.Second)
+		w.crash("p0", "log")
+		w.decide()
+	}
+	require.Equal(t, "3/1/2/0 p0:Updating p1:Old p2:Old", w.states())
+
+	w.settle()
+	w.wait(w.proof)
+	w.settle()
+	require.Equal(t, "3/3/3/3 p0:Updated p1:Updated p2:Updated", w.states(), "only the first pod waits")
 }

@@ -34,6 +34,7 @@ type ward struct {
 	bad     map[string]bool // images that never become ready
 	gone    map[string]bool // images that cannot be pulled
 	behind  string          // a container that waits for the swap of others
+	proof   time.Duration
 	last    sidecarset.Decision
 	events  []string
 }
@@ -229,7 +230,7 @@ func (w *ward) member(p *patient) sidecarset.Member {
 // decide takes one pass, and stores and composes what it moves.
 func (w *ward) decide() sidecarset.Decision {
 	in := sidecarset.Input{
-		Name: setName, History: w.history, Gone: w.set == nil, Library: w.library(), Version: w.number + 1, Now: w.now,
+		Name: setName, History: w.history, Gone: w.set == nil, Library: w.library(), Version: w.number + 1, Now: w.now, ProofTime: w.proof,
 	}
 	for _, name := range slices.Sorted(maps.Keys(w.pods)) {
 		in.Members = append(in.Members, w.member(w.pods[name]))

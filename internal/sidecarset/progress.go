@@ -1,0 +1,70 @@
+package sidecarset
+
+import (
+	"fmt"
+
+	"k8s.io/apimachinery/pkg/labels"
+	"k8s.io/apimachinery/pkg/types"
+)
+
+// Progress summarizes the rollout of the newest revision.
+type Progress struct {
+	// State is a state of pods. StateUpdated includes a completed partition, and StateOld means that updates are off.
+	State   string
+	Message string
+	// Pod is the pod that failed or that the rollout waits for.
+	Pod types.NamespacedName
+}
+
+func (d *decider) progress(matched []Matched) Progress {
+	rows := map[types.NamespacedName]Row{}
+	for _, r := range d.out.Rows {
+		rows[r.Key] = r
+	}
+	u := &d.latest.Set.Spec.UpdateStrategy
+	byState := map[string][]Row{}
+	for i := range matched {
+		r := rows[matched[i].Key]
+		state := matched[i].rolloutState(u, r.State)
+		byState[state] = append(byState[state], r)
+	}
+	if len(byState[StateOld]) <= Partition(u.Partition, len(matched)) {
+		delete(byState, StateOld)
+	}
+	message := fmt.Sprintf("%d of %d pods updated and ready", d.out.Status.UpdatedReadyPods, len(matched))
+	for _, state := range []string{StateRolledBack, StateFailed, StateUpdating, StateOld, StateNotUpgradable} {
+		if len(byState[state]) == 0 {
+			continue
+		}
+		r := byState[state][0]
+		switch {
+		case state == StateNotUpgradable:
+			message += "; recreate the other pods to change " + r.Error
+		case r.Error != "":
+			message += "; " + r.Error
+		}
+		if state == StateOld && !u.Paused && u.Type != NotUpdate {
+			state = StateUpdating
+		}
+		return Progress{State: state, Message: message, Pod: r.Key}
+	}
+	return Progress{State: StateUpdated, Message: message}
+}
+
+// rolloutState returns the state of a pod with regard to the newest revision, or "" if the rollout does not wait for it.
+// Its row may still show the failure of an earlier revision.
+func (p *Matched) rolloutState(u *UpdateStrategy, row string) string {
+	switch {
+	case p.Refused:
+		return StateRolledBack
+	case p.Updated && (p.Ready || p.Idle):
+		return ""
+	case p.Updated && row == StateFailed, row == StateNotUpgradable:
+		return row
+	case p.Updated:
+		return StateUpdating
+	case u.Selector != nil && !selects(u.Selector, labels.Set(p.Labels)):
+		return ""
+	}
+	return StateOld
+}

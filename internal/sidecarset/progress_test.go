@@ -1,0 +1,44 @@
+package sidecarset_test
+
+import (
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"nodelet.dev/nodelet/internal/sidecarset"
+)
+
+func TestProgressFollowsStrategy(t *testing.T) {
+	for more, want := range map[string]string{
+		"":                                  "Updated: 3 of 3",
+		"updateStrategy: {partition: 1}":    "Updated: 2 of 3",
+		"updateStrategy: {paused: true}":    "Old: 0 of 3",
+		"updateStrategy: {type: NotUpdate}": "Old: 0 of 3",
+		"updateStrategy: {selector: {matchLabels: {name: p1}}}": "Updated: 1 of 3",
+	} {
+		w := newWard(t, 3, coldSpec("v1", ""))
+		w.settle()
+		w.edit(coldSpec("v2", more))
+		w.settle()
+		require.Equal(t, want+" pods updated and ready", w.last.Progress.State+": "+w.last.Progress.Message, more)
+	}
+}
+
+func TestProgressOfRevertIsNotStale(t *testing.T) {
+	w := newWard(t, 2, coldSpec("v1", ""))
+	w.bad["v2"] = true
+	w.settle()
+	w.edit(coldSpec("v2", ""))
+	w.settle()
+	w.wait(time.Hour)
+	require.Equal(t, sidecarset.StateFailed, w.decide().Progress.State)
+	require.Equal(t, "p0", w.last.Progress.Pod.Name)
+
+	w.edit(coldSpec("v1", ""))
+	for range 3 {
+		require.Equal(t, sidecarset.StateUpdating, w.decide().Progress.State, "the container is not swapped yet")
+	}
+	w.settle()
+	require.Equal(t, sidecarset.StateUpdated, w.last.Progress.State)
+}
