@@ -24,9 +24,11 @@ ETCD_VERSION       := 3.4.16
 OPENKRUISE_VERSION := v1.8.0
 KUBERNETES_DIR     := $(TOOLS)/kubernetes-$(KUBERNETES_VERSION)
 
-# Debian packages. The tests also build an image from PostgreSQL's programs.
+# Debian packages. The tests also build images from PostgreSQL, Redis and nginx.
 DEMO_PACKAGES := containerd runc containernetworking-plugins busybox-static iptables nftables iproute2 systemd groff-base
-PACKAGES      := $(DEMO_PACKAGES) postgresql xz-utils
+PACKAGES      := $(DEMO_PACKAGES) postgresql redis-tools xz-utils
+# Installing nginx would start a web server, so its package is only unpacked.
+NGINX_DIR     := $(BIN)/nginx
 # While this file exists, installing PostgreSQL creates no database, and so starts none.
 NO_DATABASE   := /etc/postgresql-common/createcluster.d/nodelet-deps.conf
 
@@ -52,6 +54,7 @@ FUZZTIME ?= 30s
 ## First steps
 
 demo demo-hot: PACKAGES := $(DEMO_PACKAGES)
+demo demo-hot: NGINX_DIR :=
 
 demo: deps build ## start a private containerd and nodelet with some pods, and show them
 	go run ./internal/testenv/demo up $(DEMO_DIR) $(BIN)/nodelet $(CURDIR)/testdata/examples
@@ -101,6 +104,8 @@ install: tree ## install the program, its unit, configuration, manual, examples 
 
 uninstall: tree ## remove what install put there, but for configuration and state
 	if $(HAS_SYSTEMD); then systemctl disable --now nodelet.service || true; fi
+	if $(HAS_SYSTEMD) && [ -f /etc/systemd/system/nodelet-forward.service ]; then \
+		systemctl disable --now nodelet-forward.service || true; rm /etc/systemd/system/nodelet-forward.service; fi # of nodelet setup
 	cd $(TREE) && find . -type f -printf '$(DESTDIR)$(PREFIX)/%P\0' | xargs -0 rm -f
 	find $(DESTDIR)$(PREFIX)/share/doc/nodelet -type d -empty -delete
 	if $(HAS_SYSTEMD); then systemctl daemon-reload; fi
@@ -189,6 +194,8 @@ test-unit: $(TOOLS)/gotestsum ## the pure core, the simulator, the shell in bubb
 	$(call gotest-race,$(filter-out $(CALM),$(ALL)),$(UNIT))
 
 # The other tests of cmd/nodelet start a release build, which has no race detector.
+# The scripts run hundreds of commands, and by default the detector sleeps for a second at each exit.
+test-race: export GORACE = atexit_sleep_ms=50
 test-race: $(TOOLS)/gotestsum ## with the race detector, the packages that test-unit runs only without it
 	$(call gotest-race,$(filter-out ./cmd/nodelet,$(CALM)),$(UNIT))
 	$(call gotest-race,./cmd/nodelet,$(UNIT) -run '^TestScripts$$')
@@ -200,7 +207,7 @@ test-real: deps containerd $(TOOLS)/gotestsum build ## whole-agent scenarios on 
 
 test-cluster: deps containerd controlplane $(TOOLS)/gotestsum ## nodelet as a node of a real control plane, as root
 	$(SUM) --packages=./... -- -count=1 -p 1 -parallel 4 -timeout 20m \
-		-run '^TestReal(Cluster|Certificates|ControllerBindsAlike|Export|ApplyMatchesKubectl)$$'
+		-run '^TestReal(Cluster|Certificates|ControllerBindsAlike|Export|ApplyMatchesKubectl|WorkloadControllers)$$'
 
 test-openkruise: deps containerd controlplane $(TOOLS)/openkruise/manager $(TOOLS)/gotestsum ## images that OpenKruise changes in a cluster, as root
 	$(SUM) --packages=./cmd/nodelet -- -count=1 -timeout 20m -run '^TestRealOpenKruise$$'
@@ -235,6 +242,9 @@ deps: ## install the Debian packages that are missing
 		if [[ $$missing == *postgresql* ]]; then trap 'rm -f $(NO_DATABASE)' EXIT; \
 			mkdir -p $(dir $(NO_DATABASE)); echo 'create_main_cluster = false' > $(NO_DATABASE); fi; \
 		apt-get update -q && DEBIAN_FRONTEND=noninteractive apt-get install -q -y --no-install-recommends $$missing; fi
+	@if [ -n "$(NGINX_DIR)" ] && [ ! -x $(NGINX_DIR)/usr/sbin/nginx ]; then echo "==> unpacking nginx"; \
+		mkdir -p $(NGINX_DIR); cd $(NGINX_DIR); apt-get download -q nginx || { apt-get update -q; apt-get download -q nginx; }; \
+		dpkg-deb -x nginx_*.deb .; rm nginx_*.deb; fi
 
 tools: $(TOOLS)/golangci-lint $(TOOLS)/deadcode $(TOOLS)/gotestsum containerd ## build the pinned tools
 

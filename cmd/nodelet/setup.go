@@ -34,8 +34,8 @@ func setupCommand() *cobra.Command {
 		Use:   "setup",
 		Short: "Make this machine ready for pods",
 		Long: `Fix what nodelet check finds, where a program can: a network for pods, IPv4
-forwarding, the cgroup driver and the CNI plugins of containerd, the sandbox
-image. Each change is shown first. --undo restores the files that setup changed.`,
+forwarding, the iptables FORWARD policy, the cgroup driver and the CNI plugins of containerd,
+the sandbox image. Each change is shown first. --undo restores the files that setup changed.`,
 		Example: `  sudo nodelet setup
   sudo nodelet setup --dry-run
   sudo nodelet setup --undo`,
