@@ -3,6 +3,7 @@ package main
 import (
 	"errors"
 	"fmt"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -65,6 +66,9 @@ func (f *applyFlags) withPlan(cmd *cobra.Command, fn func(*cobra.Command, *manif
 	})
 }
 
+// applyTimeout is longer than the default progress deadline, so that apply --wait reports a missed deadline.
+const applyTimeout = 15 * time.Minute
+
 func applyCommand() *cobra.Command {
 	var f applyFlags
 	cmd := &cobra.Command{
@@ -76,12 +80,43 @@ and objects that it no longer has are deleted. If any input is invalid, nothing 
 See nodelet help applying.`,
 		Example: `  sudo nodelet apply -f shop.yaml -f https://example.com/blog.yaml
   sudo nodelet apply -R -f manifests/ -n shop --dry-run
+  sudo nodelet apply -f shop.yaml --wait --timeout 5m
   helm template shop ./chart | sudo nodelet apply --name shop -f -`,
-		RunE: func(cmd *cobra.Command, _ []string) error { return f.withPlan(cmd, f.commit) },
 	}
 	f.add(cmd)
 	f.addDryRun(cmd)
+	wait := cmd.Flags().Bool("wait", false, "wait until rollouts and Jobs finish and Pods are ready")
+	timeout := cmd.Flags().Duration("timeout", applyTimeout, "how long --wait waits; 0 means no limit")
+	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		switch {
+		case *timeout < 0:
+			return usageError(cmd, "--timeout %s is negative", *timeout)
+		case cmd.Flags().Changed("timeout") && !cmd.Flags().Changed("wait"):
+			return usageError(cmd, "--timeout requires --wait")
+		case *wait && !f.dryRun:
+			return f.applyAndWait(cmd, *timeout)
+		}
+		return f.withPlan(cmd, f.commit)
+	}
 	return cmd
+}
+
+// applyAndWait releases the lock of the directory before it waits, so that a bad rollout can be reverted meanwhile.
+func (f *applyFlags) applyAndWait(cmd *cobra.Command, timeout time.Duration) error {
+	var applied []manifests.Ref
+	err := f.withPlan(cmd, func(cmd *cobra.Command, plan *manifests.Plan) error {
+		applied = plan.Applied()
+		return f.commit(cmd, plan)
+	})
+	if err != nil {
+		return err
+	}
+	l, err := loadConfig(cmd)
+	if err != nil {
+		return err
+	}
+	w := rolloutWaiter{client: newClient(l.Config.RunDirectory), out: cmd.OutOrStdout(), appliedTo: l.Config.StaticPodPath}
+	return w.wait(cmd.Context(), applied, timeout)
 }
 
 // exitDiffFailed distinguishes an error from a difference, as diff(1) and kubectl diff do.

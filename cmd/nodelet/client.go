@@ -73,16 +73,31 @@ func (c *client) request(ctx context.Context, method, path string) (io.ReadClose
 	}
 	if resp.StatusCode != http.StatusOK {
 		body, _ := readlimit.All(resp.Body, 4096)
-		return nil, errors.Join(&refusedError{path: path, status: resp.Status, message: strings.TrimSpace(string(body))}, resp.Body.Close())
+		refused := &refusedError{path: path, code: resp.StatusCode, status: resp.Status, message: strings.TrimSpace(string(body))}
+		return nil, errors.Join(refused, resp.Body.Close())
 	}
 	return resp.Body, nil
 }
 
 // refusedError is an answer of the agent that is not a good one.
-type refusedError struct{ path, status, message string }
+type refusedError struct {
+	path, status, message string
+	code                  int
+}
 
 func (e *refusedError) Error() string {
 	return fmt.Sprintf("cannot get %s: the agent answered %s: %s", e.path, e.status, e.message)
+}
+
+func isNotFound(err error) bool {
+	refused, is := errors.AsType[*refusedError](err)
+	return is && refused.code == http.StatusNotFound
+}
+
+// isUnavailable reports whether the agent is not running, or stopped in the middle of a response.
+func isUnavailable(err error) bool {
+	e, is := errors.AsType[*exitError](err)
+	return is && e.code == exitUnavailable || errors.Is(err, io.ErrUnexpectedEOF) || errors.Is(err, syscall.ECONNRESET)
 }
 
 // get asks for a path and decodes the answer.
@@ -115,7 +130,7 @@ func (c *client) post(ctx context.Context, verb, path string, into any) error {
 func (c *client) unreachable(err error) error {
 	switch {
 	case errors.Is(err, fs.ErrPermission):
-		return fmt.Errorf("cannot open %s: permission denied; run with sudo or join group %s", c.socket, agent.SocketGroup)
+		return fmt.Errorf("cannot open %s: %w; run with sudo or join group %s", c.socket, fs.ErrPermission, agent.SocketGroup)
 	case errors.Is(err, fs.ErrNotExist):
 		return &exitError{
 			exitUnavailable,

@@ -21,10 +21,11 @@ func deleteCommand() *cobra.Command {
 		Use:   "delete -f FILE | KIND NAME... | KIND/NAME... | --name APP",
 		Short: "Remove objects from the directory that the agent reads",
 		Long: `Remove objects from their files in the directory that the agent reads. Their pods stop
-within their grace period. If any object is not found, nothing changes.
-See nodelet help applying.`,
+within their grace period. A pod of a workload is deleted and then recreated by the
+workload. If any object is not found, nothing changes. See nodelet help applying.`,
 		Example: `  sudo nodelet delete -f shop.yaml
   sudo nodelet delete deployment web -n shop
+  sudo nodelet delete pod/web-0
   sudo nodelet delete deployment/web shop/configmap/settings`,
 		Args: func(cmd *cobra.Command, args []string) error { return checkSelection(cmd, &f, args) },
 	}
@@ -44,23 +45,38 @@ See nodelet help applying.`,
 		if selection.Inputs, err = f.load(cmd, manifests.Identify); err != nil {
 			return fmt.Errorf("nothing was deleted: %w", err)
 		}
-		return f.withDir(cmd, func(dir *manifests.Dir) error {
-			for _, o := range objects {
-				kind := dir.KindCalled(o.resource)
-				if kind == "" {
-					return usageError(cmd, "nothing was deleted: unknown kind %q", o.resource)
-				}
-				selection.Refs = append(selection.Refs, manifests.NewRef(kind, o.key.Namespace, o.key.Name))
-			}
-			plan, err := dir.Delete(selection)
-			if err != nil {
-				return fmt.Errorf("nothing was deleted: %w", err)
-			}
-			printWarnings(cmd, plan.Warnings)
-			return f.commit(cmd, plan)
-		})
+		return f.withDir(cmd, func(dir *manifests.Dir) error { return f.delete(cmd, dir, selection, objects) })
 	}
 	return cmd
+}
+
+func (f *manifestFlags) delete(cmd *cobra.Command, dir *manifests.Dir, selection manifests.Selection, objects []objectArg) error {
+	var pods []types.NamespacedName
+	for _, o := range objects {
+		kind := dir.KindCalled(o.resource)
+		if kind == "" {
+			return usageError(cmd, "nothing was deleted: unknown kind %q", o.resource)
+		}
+		ref := manifests.NewRef(kind, o.key.Namespace, o.key.Name)
+		if kind == "Pod" && !dir.Has(ref) {
+			if owned, err := isWorkloadPod(cmd, o.key); err != nil {
+				return fmt.Errorf("nothing was deleted: %w", err)
+			} else if owned {
+				pods = append(pods, o.key)
+				continue
+			}
+		}
+		selection.Refs = append(selection.Refs, ref)
+	}
+	plan, err := dir.Delete(selection)
+	if err != nil {
+		return fmt.Errorf("nothing was deleted: %w", err)
+	}
+	printWarnings(cmd, plan.Warnings)
+	if err := f.commit(cmd, plan); err != nil {
+		return err
+	}
+	return deleteWorkloadPods(cmd, pods, f.dryRun)
 }
 
 // checkSelection requires exactly one way of selecting the objects to delete.

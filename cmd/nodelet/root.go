@@ -14,8 +14,7 @@ func root() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "nodelet",
 		Short: "Run Kubernetes Pods on one machine, without a control plane",
-		Long: `nodelet keeps the Pods of a manifest directory running on this machine, through
-a container runtime such as containerd. It needs no control plane.`,
+		Long: "nodelet runs the Pods of a manifest directory through a CRI runtime, without a control plane.",
 		Example: `  nodelet run --static-pod-path /etc/nodelet/manifests
   nodelet status`,
 		// Cobra's own check of names would not say that the usage is at fault.
@@ -39,7 +38,7 @@ a container runtime such as containerd. It needs no control plane.`,
 	cmd.AddCommand(
 		runCommand(), setupCommand(), checkCommand(),
 		applyCommand(), diffCommand(), deleteCommand(), statusCommand(), eventsCommand(), logsCommand(),
-		stopCommand(), startCommand(), restartCommand(), drainCommand(), undrainCommand(),
+		stopCommand(), startCommand(), restartCommand(), rolloutCommand(), drainCommand(), undrainCommand(),
 		configCommand(), imagesCommand(), sidecarSetsCommand(), servicesCommand(), explainSupportCommand(), versionCommand(), completionCommand(),
 		claimsCommand(), docsCommand(),
 	)

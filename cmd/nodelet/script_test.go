@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"regexp"
 	"strconv"
+	"strings"
 	"testing"
 	"time"
 
@@ -30,6 +31,7 @@ func TestMain(m *testing.M) {
 //	exits CODE PROGRAM ARG...     the program ends with that code
 //	fakecri                       a CRI runtime in memory at $CRI
 //	await REGEXP PROGRAM ARG...   the program's output comes to match
+//	replace FILE OLD NEW          edit a file
 //	ask WHERE PATH                GET from an agent's run directory or host:port
 //	address VARIABLE [held]       a free loopback address, or one that is in use
 //	                              until `release`
@@ -62,7 +64,7 @@ func runScripts(t *testing.T, dir string) {
 			return nil
 		},
 		Cmds: map[string]func(*testscript.TestScript, bool, []string){
-			"exits": exitsWith, "fakecri": startFakeCRI, "await": await,
+			"exits": exitsWith, "fakecri": startFakeCRI, "await": await, "replace": replaceInFile,
 			"address": reserve, "release": release, "collector": startCollector, "spans": awaitSpan,
 		},
 	})
@@ -86,6 +88,13 @@ func exitsWith(ts *testscript.TestScript, neg bool, args []string) {
 	if code != want {
 		ts.Fatalf("exit code %d instead of %d", code, want)
 	}
+}
+
+func replaceInFile(ts *testscript.TestScript, neg bool, args []string) {
+	if neg || len(args) != 3 || !strings.Contains(ts.ReadFile(args[0]), args[1]) {
+		ts.Fatalf("usage: replace FILE OLD NEW, where FILE contains OLD")
+	}
+	ts.Check(os.WriteFile(ts.MkAbs(args[0]), []byte(strings.ReplaceAll(ts.ReadFile(args[0]), args[1], args[2])), 0o600))
 }
 
 func startFakeCRI(ts *testscript.TestScript, neg bool, args []string) {

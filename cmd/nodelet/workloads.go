@@ -132,7 +132,7 @@ func restartWorkload(cmd *cobra.Command, f *changeFlags, key workload.Key) error
 			return false, err
 		}
 		last = w.Status.Message
-		return w.Status.Restart == accepted.Token && w.Status.Updated == w.Status.Replicas && w.Status.Available == w.Status.Replicas, nil
+		return restartFinished(name, &w.Status, accepted.Token)
 	})
 	if errors.Is(err, errTimeout) {
 		return fmt.Errorf("timed out waiting for the restart of %s, still in progress: %s", name, last)
@@ -141,4 +141,18 @@ func restartWorkload(cmd *cobra.Command, f *changeFlags, key workload.Key) error
 		fmt.Fprintf(cmd.OutOrStdout(), "%s restarted\n", name)
 	}
 	return err
+}
+
+// restartFinished reports whether a restart is complete, and fails if its rollout has stopped.
+func restartFinished(name string, s *workload.Status, token string) (bool, error) {
+	if s.Restart != token {
+		return false, nil
+	}
+	switch s.Reason {
+	case workload.ReasonAvailable, workload.ReasonPartitioned, workload.ReasonScaledDown:
+		return true, nil
+	case workload.ReasonStuck, workload.ReasonRolledBack, workload.ReasonPaused:
+		return false, fmt.Errorf("cannot finish the restart of %s: %s", name, withDetail(s.Reason, s.Message))
+	}
+	return false, nil
 }

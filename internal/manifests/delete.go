@@ -45,6 +45,11 @@ func (d *Dir) Delete(s Selection) (*Plan, error) {
 	return plan, nil
 }
 
+// Has reports whether an object is in any file.
+func (d *Dir) Has(ref Ref) bool {
+	return slices.ContainsFunc(d.files, func(f *Manifest) bool { return f.has(ref) })
+}
+
 // sort puts changes in the order in which the user gave the objects, followed by their dependents.
 func (s *Selection) sort(changes []Change) {
 	refs := slices.Clone(s.Refs)

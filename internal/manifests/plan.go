@@ -54,6 +54,16 @@ func (p *Plan) recordDeleted(ref Ref, o source.Object) {
 	}
 }
 
+// Applied returns the objects of the input, except skipped ones.
+func (p *Plan) Applied() (refs []Ref) {
+	for _, c := range p.Changes {
+		if !c.Skipped && !p.gone[c.Object] {
+			refs = append(refs, c.Object)
+		}
+	}
+	return refs
+}
+
 // Commit changes the files. The caller has held the lock since before Open. All content is staged before the first file
 // is replaced, so a full disk or a cancellation changes nothing.
 func (p *Plan) Commit(ctx context.Context) error {

@@ -70,14 +70,14 @@ func clusterScoped(kind string) bool {
 func (d *Dir) KindCalled(text string) string {
 	name, group, _ := strings.Cut(strings.ToLower(text), ".")
 	group = strings.TrimPrefix(group, "v1.")
-	if kind := apis.KindCalled(name); kind != "" &&
-		slices.Contains([]string{"", "apps", "batch", "scheduling.k8s.io", "apps.kruise.io"}, group) && d.customKind(name, group) == "" {
+	groups := []string{"", "apps", "batch", "discovery.k8s.io", "scheduling.k8s.io", "apps.kruise.io"}
+	if kind := apis.KindCalled(name); kind != "" && slices.Contains(groups, group) && d.customKind(name, group) == "" {
 		return kind
 	}
 	for short, kind := range map[string]string{
 		"ns": kindNamespace, "sa": "ServiceAccount", "ing": "Ingress", "netpol": "NetworkPolicy", "crd": "CustomResourceDefinition",
 		"hpa": "HorizontalPodAutoscaler", "pdb": "PodDisruptionBudget", "sc": "StorageClass", "quota": "ResourceQuota",
-		"limits": "LimitRange", "ep": "Endpoints", "role": "Role", "rolebinding": "RoleBinding", "clusterrole": "ClusterRole",
+		"limits": "LimitRange", "role": "Role", "rolebinding": "RoleBinding", "clusterrole": "ClusterRole",
 		"clusterrolebinding": "ClusterRoleBinding",
 	} {
 		if group == "" && (name == short || isNameOf(name, kind)) {

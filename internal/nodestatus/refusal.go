@@ -129,6 +129,14 @@ func (r *Refusal) Status(context.Context) server.Status {
 	}
 }
 
+// Rollouts implements server.Workloads.
+func (r *Refusal) Rollouts(context.Context, bool) (server.RolloutList, error) {
+	return server.RolloutList{}, r.unknown()
+}
+
+// DeletePod implements server.Workloads.
+func (r *Refusal) DeletePod(context.Context, types.NamespacedName, bool) error { return r.unknown() }
+
 // Claims implements server.Storage.
 func (r *Refusal) Claims(context.Context, bool) (server.ClaimList, error) {
 	return server.ClaimList{}, r.unknown()

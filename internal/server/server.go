@@ -110,6 +110,7 @@ func Handler(a Agent) http.Handler {
 	mux.HandleFunc("GET /services", func(w http.ResponseWriter, _ *http.Request) { WriteJSON(w, a.Services()) })
 	changeRoutes(mux, a)
 	storageRoutes(mux, a)
+	workloadRoutes(mux, a)
 	debugHandlers(mux, a.Debug())
 	return mux
 }

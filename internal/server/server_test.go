@@ -31,6 +31,7 @@ import (
 // agent is what a server shows.
 type agent struct {
 	server.Storage // tested with the commands
+	server.Workloads
 
 	live   error
 	checks []server.Check

@@ -15,6 +15,7 @@ import (
 // Agent is what the server shows.
 type Agent interface {
 	Storage
+	Workloads
 	// Live returns an error when the process is not able to work.
 	Live() error
 	// Checks returns what must hold for the node to be ready.

@@ -1,0 +1,108 @@
+package main
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+	corev1 "k8s.io/api/core/v1"
+
+	"nodelet.dev/nodelet/internal/apis"
+	"nodelet.dev/nodelet/internal/manifests"
+	"nodelet.dev/nodelet/internal/workload"
+)
+
+func rolloutCommand() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "rollout",
+		Short: "Follow the rollout of a workload or SidecarSet",
+		Long: `Follow the rollout of a workload or SidecarSet. To undo, pause or resume a rollout, apply
+a changed manifest. To restart the pods, use nodelet restart.`,
+		Example: "  nodelet rollout status deployment/web",
+		Args:    cobra.ArbitraryArgs,
+		RunE:    onlyHelp,
+	}
+	cmd.AddCommand(rolloutStatusCommand())
+	return cmd
+}
+
+func rolloutStatusCommand() *cobra.Command {
+	var f manifestFlags
+	cmd := &cobra.Command{
+		Use:   "status KIND/NAME... | KIND NAME... | -f FILE",
+		Short: "Show the progress of rollouts and wait until they finish",
+		Long: `Show the progress of rollouts and wait until they finish. If one fails or the timeout
+expires, print the reason and the last log lines of the failing container, and exit with 1.
+See nodelet help applying.`,
+		Example: `  nodelet rollout status deployment/web
+  nodelet rollout status statefulset db -n shop --timeout 5m
+  nodelet rollout status sidecarset/mesh --watch=false`,
+		ValidArgsFunction: completeWorkload,
+	}
+	addRunDir(cmd)
+	flags := cmd.Flags()
+	flags.StringArrayVarP(&f.files, "filename", "f", nil, "`FILE`, directory, URL, or - for standard input; may be repeated")
+	flags.BoolVarP(&f.recursive, "recursive", "R", false, "also read the subdirectories of -f")
+	flags.StringVarP(&f.namespace, "namespace", "n", "", "namespace of the objects (default: default)")
+	timeout := flags.Duration("timeout", 0, "how long to wait; 0 means no limit")
+	watch := flags.BoolP("watch", "w", true, "wait until the rollouts finish")
+	completeFlags(cmd)
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		if *timeout < 0 {
+			return usageError(cmd, "--timeout %s is negative", *timeout)
+		}
+		refs, err := rolloutArgs(cmd, &f, args)
+		if err != nil {
+			return err
+		}
+		w := rolloutWaiter{client: agentOf(cmd), out: cmd.OutOrStdout(), once: !*watch}
+		return w.wait(cmd.Context(), refs, *timeout)
+	}
+	return cmd
+}
+
+// rolloutArgs returns the objects that the arguments or -f select.
+func rolloutArgs(cmd *cobra.Command, f *manifestFlags, args []string) (refs []manifests.Ref, err error) {
+	if (len(args) > 0) == (len(f.files) > 0) {
+		return nil, usageError(cmd, "which rollout? give either KIND/NAME or -f FILE")
+	}
+	objects, err := objectArgs(args, f.namespace)
+	if err != nil {
+		return nil, usageError(cmd, "%v", err)
+	}
+	for _, o := range objects {
+		kind := new(manifests.Dir).KindCalled(o.resource)
+		if !hasRollout(kind) {
+			return nil, usageError(cmd, "%q has no rollout: give a workload, a SidecarSet or a Pod", o.resource)
+		}
+		refs = append(refs, manifests.NewRef(kind, o.key.Namespace, o.key.Name))
+	}
+	inputs, err := f.load(cmd, manifests.Load)
+	if err != nil {
+		return nil, err
+	}
+	for _, in := range inputs {
+		for _, o := range in.Objects {
+			if kind := apis.KindOf(o); hasRollout(kind) {
+				refs = append(refs, manifests.NewRef(kind, o.GetNamespace(), o.GetName()))
+			}
+		}
+	}
+	if len(refs) == 0 {
+		return nil, usageError(cmd, "the manifests have no workload, SidecarSet or Pod")
+	}
+	return refs, nil
+}
+
+func hasRollout(kind string) bool {
+	return kind == "Pod" || kind == apis.KindSidecarSet || slices.Contains(workload.Kinds(), kind)
+}
+
+func completeWorkload(cmd *cobra.Command, args []string, _ string) ([]string, cobra.ShellCompDirective) {
+	return completeObject(cmd, args, func(p *corev1.Pod) []string {
+		if owner, owned := workload.OwnerOf(p); owned {
+			return []string{strings.ToLower(owner.Kind) + "/" + owner.Name}
+		}
+		return nil
+	})
+}

@@ -1,0 +1,113 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net/url"
+	"strings"
+	"time"
+
+	"nodelet.dev/nodelet/internal/manifests"
+	"nodelet.dev/nodelet/internal/printable"
+	"nodelet.dev/nodelet/internal/server"
+	"nodelet.dev/nodelet/internal/status"
+	"nodelet.dev/nodelet/internal/workload"
+)
+
+// Limits of the log excerpt of a failed rollout.
+const (
+	excerptLines     = 20
+	excerptLineRunes = 500
+	excerptReadBytes = 1 << 20
+	excerptPeriod    = time.Second
+)
+
+// watchedRollout is the state of one rollout and the evidence for its failure. The evidence is collected while waiting,
+// because a rollback removes the failed container.
+type watchedRollout struct {
+	ref   manifests.Ref
+	state server.Rollout
+	// latest may have been read just after a rollback. It is confirmed when the next state shows that it was not.
+	latest, confirmed evidence
+	readAt            time.Time
+}
+
+// evidence is a pod that blocks a rollout, and the formatted log excerpt of its failing container.
+type evidence struct {
+	pod server.RolloutPod
+	log string
+}
+
+func (r *watchedRollout) observe(ctx context.Context, c *client, state server.Rollout) {
+	before := r.state
+	r.state = state
+	if state.Reason == workload.ReasonRolledBack {
+		r.latest = r.confirmed
+		return
+	}
+	if state.Revision != before.Revision || state.Pod.Name != "" && state.Pod.Name != r.latest.pod.Name {
+		r.latest = evidence{}
+	}
+	r.confirmed = r.latest
+	r.latest.pod = cmp.Or(state.Pod, r.latest.pod)
+	if state.Pod.Container != "" && (state != before || time.Since(r.readAt) >= excerptPeriod) {
+		r.latest.log, r.readAt = cmp.Or(readExcerpt(ctx, c, state.Pod), r.latest.log), time.Now()
+	}
+}
+
+// failure explains why the rollout has not succeeded.
+func (r *watchedRollout) failure(verdict string) error {
+	text := fmt.Sprintf("%s %s: %s", r.ref, verdict, printable.Line(withDetail(r.state.Reason, r.state.Message)))
+	if p := r.latest.pod; p.Name != "" {
+		text += fmt.Sprintf("\n%s: %s", manifests.NewRef("Pod", p.Namespace, p.Name),
+			printable.Line(withDetail(p.Status, status.InTime(p.Why, time.Now()))))
+	}
+	return errors.New(text + r.latest.log)
+}
+
+func progressLine(s server.Rollout) string {
+	line := withDetail(s.Reason, s.Message)
+	switch {
+	case s.Phase == server.RolloutHeld:
+		return "is held: " + line
+	case s.Reason == workload.ReasonAvailable:
+		return withDetail("successfully rolled out", s.Message)
+	case s.Pod.Status != "":
+		return line + " (" + s.Pod.Status + ")"
+	}
+	return line
+}
+
+func withDetail(text, detail string) string {
+	if detail == "" {
+		return text
+	}
+	return text + ": " + detail
+}
+
+// readExcerpt returns the last log lines of a container, or "" if there are none. Errors are expected: the container
+// may not have started, or be gone.
+func readExcerpt(ctx context.Context, c *client, p server.RolloutPod) string {
+	body, err := c.open(ctx, fmt.Sprintf("/containerLogs/%s/%s/%s?tailLines=%d",
+		url.PathEscape(p.Namespace), url.PathEscape(p.Name), url.PathEscape(p.Container), excerptLines))
+	if err != nil {
+		return ""
+	}
+	log, err := io.ReadAll(io.LimitReader(body, excerptReadBytes))
+	if errors.Join(err, body.Close()) != nil || len(log) == 0 {
+		return ""
+	}
+	var out strings.Builder
+	fmt.Fprintf(&out, "\nLast log lines of container %s:", p.Container)
+	lines := strings.Split(strings.TrimSuffix(string(log), "\n"), "\n")
+	for _, line := range lines[max(0, len(lines)-excerptLines):] {
+		if short := fmt.Sprintf("%.*s", excerptLineRunes, line); short != line {
+			line = short + "..."
+		}
+		out.WriteString("\n  " + printable.Line(strings.ReplaceAll(strings.TrimSuffix(line, "\r"), "\t", "    ")))
+	}
+	return out.String()
+}

@@ -1,0 +1,135 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"math"
+	"os"
+	"strconv"
+	"time"
+
+	"nodelet.dev/nodelet/internal/manifests"
+	"nodelet.dev/nodelet/internal/printable"
+	"nodelet.dev/nodelet/internal/server"
+)
+
+// rolloutWaiter polls the agent until rollouts have finished.
+type rolloutWaiter struct {
+	client *client
+	out    io.Writer
+	once   bool // print the current state and return
+	// appliedTo is the directory that apply has just changed, empty for other commands.
+	appliedTo string
+
+	rollouts []*watchedRollout
+	reached  bool   // the agent has responded
+	synced   bool   // the agent has read the manifests since the wait began
+	pending  string // why the last poll had no result
+}
+
+// wait returns when all rollouts are complete or held, or one has failed. A timeout of 0 means no limit.
+func (w *rolloutWaiter) wait(ctx context.Context, refs []manifests.Ref, timeout time.Duration) error {
+	for _, ref := range refs {
+		w.rollouts = append(w.rollouts, &watchedRollout{ref: ref})
+	}
+	err := waitFor(ctx, cmp.Or(timeout, math.MaxInt64), w.poll)
+	if ctx.Err() != nil {
+		return &exitError{exitInterrupted, errInterrupted}
+	}
+	if !errors.Is(err, errTimeout) {
+		return err
+	}
+	if w.pending != "" || !w.synced {
+		return fmt.Errorf("%w after %s: %s", err, timeout, cmp.Or(w.pending, "the agent has not responded"))
+	}
+	err = fmt.Errorf("%w after %s; the rollout continues", err, timeout)
+	for _, r := range w.rollouts {
+		if r.state.Phase == server.RolloutProgressing {
+			err = errors.Join(err, r.failure("is not finished"))
+		}
+	}
+	return err
+}
+
+func (w *rolloutWaiter) poll(ctx context.Context) (done bool, err error) {
+	list, err := w.fetch(ctx)
+	if err != nil {
+		return false, err
+	}
+	if list.Pending != "" {
+		return false, w.postpone(list.Pending)
+	}
+	states := map[manifests.Ref]server.Rollout{}
+	for _, s := range list.Items {
+		states[manifests.NewRef(s.Kind, s.Namespace, s.Name)] = s
+	}
+	w.synced, done = true, true
+	for _, r := range w.rollouts {
+		switch state, found := states[r.ref]; {
+		case found:
+			err = errors.Join(err, w.update(ctx, r, state))
+			done = done && state.Phase != server.RolloutProgressing
+		case w.appliedTo != "" && r.state.Phase == "": // has no rollout, such as a ConfigMap or a Helm hook that is not due
+		case list.Partial:
+			return false, cmp.Or(err, w.postpone(r.ref.String()+" is not known, and a source has not delivered yet"))
+		default:
+			return false, fmt.Errorf("%s not found", r.ref)
+		}
+	}
+	w.pending = ""
+	return done || w.once, err
+}
+
+// fetch returns the rollouts, or a pending list while the agent restarts.
+func (w *rolloutWaiter) fetch(ctx context.Context) (list server.RolloutList, err error) {
+	err = w.client.get(ctx, "/rollouts?sync="+strconv.FormatBool(!w.synced), &list)
+	switch {
+	case ctx.Err() != nil:
+		return list, ctx.Err()
+	case isNotFound(err):
+		return list, errors.New("cannot wait: the running agent is older than this command; restart it")
+	case isUnavailable(err) && (w.reached || w.appliedTo != ""):
+		return server.RolloutList{Pending: "the agent is not reachable at " + w.client.socket}, nil
+	case err != nil:
+		return list, err
+	case list.Pending == "" && w.appliedTo != "" && !sameFile(w.appliedTo, list.ManifestDir):
+		return list, fmt.Errorf("cannot wait: the agent at %s does not read %s; check --run-dir", w.client.socket, w.appliedTo)
+	}
+	w.reached = true
+	return list, nil
+}
+
+func (w *rolloutWaiter) postpone(why string) error {
+	if w.once {
+		return errors.New(why)
+	}
+	if why != w.pending {
+		fmt.Fprintln(w.out, "Waiting:", why)
+	}
+	w.pending = why
+	return nil
+}
+
+// update prints a changed state, and returns an error if the rollout has failed.
+func (w *rolloutWaiter) update(ctx context.Context, r *watchedRollout, state server.Rollout) error {
+	before := r.state
+	r.observe(ctx, w.client, state)
+	switch {
+	case state.Phase == server.RolloutFailed:
+		return r.failure("failed")
+	case w.appliedTo != "" && before.Phase != "" && before.Revision != state.Revision:
+		return fmt.Errorf("%s was changed again while waiting for its rollout", r.ref)
+	case progressLine(before) != progressLine(state):
+		fmt.Fprintln(w.out, r.ref, printable.Line(progressLine(state)))
+	}
+	return nil
+}
+
+func sameFile(a, b string) bool {
+	infoA, errA := os.Stat(a)
+	infoB, errB := os.Stat(b)
+	return errA == nil && errB == nil && os.SameFile(infoA, infoB)
+}

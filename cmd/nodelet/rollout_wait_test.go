@@ -1,0 +1,76 @@
+package main
+
+import (
+	"fmt"
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"sync/atomic"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"nodelet.dev/nodelet/internal/manifests"
+	"nodelet.dev/nodelet/internal/server"
+)
+
+// agentStep is one response of a scripted agent, and the log that it serves until the next.
+type agentStep struct {
+	phase, reason, revision, log string
+	dies, deleted                bool
+}
+
+func waitOnScript(t *testing.T, steps ...agentStep) error {
+	t.Helper()
+	dir := t.TempDir()
+	var polls atomic.Int32
+	s := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Path != "/rollouts" {
+			fmt.Fprint(w, steps[polls.Load()-1].log)
+			return
+		}
+		switch step := steps[polls.Add(1)-1]; {
+		case step.dies:
+			fmt.Fprint(w, `{"items": [`)
+		case step.deleted:
+			server.WriteJSON(w, server.RolloutList{ManifestDir: dir})
+		default:
+			server.WriteJSON(w, server.RolloutList{ManifestDir: dir, Items: []server.Rollout{{
+				Kind: "Deployment", Name: "web", Phase: step.phase, Reason: step.reason, Revision: step.revision,
+				Pod: server.RolloutPod{Namespace: "default", Name: "web-0", Status: "Error", Container: "main"},
+			}}})
+		}
+	}))
+	c := newClient(dir)
+	require.NoError(t, s.Listener.Close())
+	var err error
+	s.Listener, err = server.Listen(c.socket, "")
+	require.NoError(t, err)
+	s.Start()
+	defer s.Close()
+	w := rolloutWaiter{client: c, out: io.Discard, appliedTo: dir}
+	return w.wait(t.Context(), []manifests.Ref{manifests.NewRef("Deployment", "", "web")}, patience)
+}
+
+func TestWaitKeepsLogOfRolledBackContainer(t *testing.T) {
+	err := waitOnScript(t,
+		agentStep{phase: server.RolloutProgressing, reason: "Updating", log: "panic\n"},
+		agentStep{dies: true},
+		agentStep{phase: server.RolloutProgressing, reason: "Starting", log: "restored\n"},
+		agentStep{phase: server.RolloutFailed, reason: "RolledBack", log: "restored\n"})
+	require.EqualError(t, err, "deployment/web failed: RolledBack\npod/web-0: Error\nLast log lines of container main:\n  panic")
+}
+
+func TestWaitBoundsAndEscapesLog(t *testing.T) {
+	log := strings.Repeat(strings.Repeat("x", 5000)+"\n", 100) + "\x1b[2J\rend\n"
+	err := waitOnScript(t, agentStep{phase: server.RolloutFailed, log: log})
+	require.ErrorContains(t, err, "x...\n  "+`\x1b[2J\rend`)
+	require.Less(t, len(err.Error()), excerptLines*excerptLineRunes)
+}
+
+func TestWaitFailsIfSuperseded(t *testing.T) {
+	first := agentStep{phase: server.RolloutProgressing, revision: "a"}
+	require.ErrorContains(t, waitOnScript(t, first, agentStep{phase: server.RolloutComplete, revision: "b"}), "was changed again")
+	require.ErrorContains(t, waitOnScript(t, first, agentStep{deleted: true}), "not found")
+}

@@ -1,0 +1,161 @@
+package nodestatus
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/types"
+
+	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/podmanager"
+	"nodelet.dev/nodelet/internal/server"
+	"nodelet.dev/nodelet/internal/sidecarset"
+	"nodelet.dev/nodelet/internal/status"
+	"nodelet.dev/nodelet/internal/workload"
+)
+
+// Rollouts describes the progress of all kinds of objects in the same terms.
+func Rollouts(progress podmanager.Progress, pods []corev1.Pod) []server.Rollout {
+	var out []server.Rollout
+	listed := map[workload.Key]bool{}
+	rejected := map[string]server.Rollout{} // whole files
+	add := func(kind string, key types.NamespacedName, origin string, r server.Rollout) {
+		if id := (workload.Key{Kind: kind, NamespacedName: key}); !listed[id] {
+			r = cmp.Or(rejected[origin], r)
+			r.Kind, r.Namespace, r.Name = kind, key.Namespace, key.Name
+			out, listed[id] = append(out, r), true
+		}
+	}
+	for _, p := range progress.Problems { // first, because the progress of such an object is that of an earlier version
+		r := server.Rollout{Phase: server.RolloutFailed, Reason: p.Reason, Message: p.Message}
+		if p.Object.Name != "" {
+			add(p.Kind, p.Object, p.Origin, r)
+		} else if p.KeptLastGood {
+			rejected[p.Origin] = r
+		}
+	}
+	for _, w := range progress.Workloads {
+		add(w.Key.Kind, w.Key.NamespacedName, w.Origin, workloadRollout(w, pods))
+	}
+	for _, s := range progress.Sets {
+		add(sidecarset.Kind, types.NamespacedName{Name: s.Name}, s.Origin, setRollout(s, pods))
+	}
+	for _, p := range progress.Pods {
+		add("Pod", p.Key, p.Origin, podRollout(p, pods))
+	}
+	return out
+}
+
+func workloadRollout(w podmanager.WorkloadView, pods []corev1.Pod) server.Rollout {
+	s := &w.Status
+	r := server.Rollout{Phase: workloadPhase(w.Key.Kind, s.Reason), Reason: s.Reason, Message: s.Message, Revision: s.Revision}
+	if r.Phase == server.RolloutComplete {
+		return r
+	}
+	r.Pod = blockingPod(pods, named(types.NamespacedName{Namespace: w.Key.Namespace, Name: s.Pod}))
+	if w.Key.Kind == "Job" {
+		r.Message = cmp.Or(r.Message, fmt.Sprintf("%d of %d pods succeeded", s.Succeeded, s.Completions))
+		r.Pod = cmp.Or(r.Pod, blockingPod(pods, func(p *corev1.Pod) bool {
+			owner, _ := workload.OwnerOf(p)
+			return owner == w.Key && p.Status.Phase != corev1.PodSucceeded
+		}))
+	}
+	return r
+}
+
+func workloadPhase(kind, reason string) string {
+	switch reason {
+	case workload.ReasonAvailable, workload.ReasonPartitioned, workload.ReasonScaledDown, "Completed":
+		return server.RolloutComplete
+	case workload.ReasonPaused, workload.ReasonSuspended:
+		return server.RolloutHeld
+	case workload.ReasonStuck, workload.ReasonRolledBack:
+		return server.RolloutFailed
+	}
+	switch {
+	case kind == "CronJob":
+		return server.RolloutComplete
+	case kind == "Job" && reason != workload.ReasonRunning:
+		return server.RolloutFailed
+	}
+	return server.RolloutProgressing
+}
+
+func setRollout(s podmanager.SetProgress, pods []corev1.Pod) server.Rollout {
+	r := server.Rollout{Reason: s.State, Message: s.Message, Revision: s.Revision, Pod: blockingPod(pods, named(s.Pod))}
+	switch s.State {
+	case sidecarset.StateUpdated:
+		r.Phase, r.Reason = server.RolloutComplete, workload.ReasonAvailable
+	case sidecarset.StateOld:
+		r.Phase, r.Reason = server.RolloutHeld, workload.ReasonPaused
+	case sidecarset.StateNotUpgradable:
+		r.Phase = server.RolloutHeld
+	case sidecarset.StateFailed:
+		r.Phase, r.Reason = server.RolloutFailed, workload.ReasonStuck
+	case sidecarset.StateRolledBack:
+		r.Phase, r.Reason = server.RolloutFailed, workload.ReasonRolledBack
+	default:
+		r.Phase = server.RolloutProgressing
+	}
+	return r
+}
+
+func podRollout(p podmanager.PodProgress, pods []corev1.Pod) server.Rollout {
+	switch {
+	case p.Outdated:
+		return server.Rollout{Phase: server.RolloutFailed, Reason: "Ended", Message: "it ran with the previous image; delete and apply it again"}
+	case p.Phase == corev1.PodSucceeded:
+		return server.Rollout{Phase: server.RolloutComplete, Reason: "Completed"}
+	case p.Phase == corev1.PodFailed:
+		return server.Rollout{Phase: server.RolloutFailed, Reason: "Failed", Pod: blockingPod(pods, named(p.Key))}
+	case p.Stopped:
+		return server.Rollout{Phase: server.RolloutHeld, Reason: podmanager.ReasonStopped}
+	case p.Ready:
+		return server.Rollout{Phase: server.RolloutComplete, Reason: "Ready"}
+	}
+	return server.Rollout{Phase: server.RolloutProgressing, Reason: workload.ReasonStarting, Pod: blockingPod(pods, named(p.Key))}
+}
+
+func named(key types.NamespacedName) func(*corev1.Pod) bool {
+	return func(p *corev1.Pod) bool { return pod.KeyOf(p) == key }
+}
+
+// blockingPod describes the newest matching pod that is not being deleted.
+func blockingPod(pods []corev1.Pod, matches func(*corev1.Pod) bool) server.RolloutPod {
+	var newest *corev1.Pod
+	for i := range pods {
+		p := &pods[i]
+		if p.DeletionTimestamp == nil && matches(p) && (newest == nil || newest.CreationTimestamp.Before(&p.CreationTimestamp)) {
+			newest = p
+		}
+	}
+	if newest == nil {
+		return server.RolloutPod{}
+	}
+	row := status.RowOf(newest)
+	if row.Status == string(corev1.PodRunning) && row.Ready < row.Total {
+		row.Status = "NotReady"
+	}
+	return server.RolloutPod{
+		Namespace: newest.Namespace, Name: newest.Name, Status: row.Status, Why: row.Why, Container: failingContainer(newest),
+	}
+}
+
+// failingContainer prefers a crashed container to an unready one. It ignores containers that wait for an image or a
+// volume, whose log is that of the previous version.
+func failingContainer(p *corev1.Pod) (name string) {
+	for _, s := range slices.Concat(p.Status.ContainerStatuses, p.Status.InitContainerStatuses) {
+		switch state := s.State; {
+		case state.Terminated != nil && state.Terminated.ExitCode != 0, state.Waiting != nil && state.Waiting.Reason == "CrashLoopBackOff":
+			return s.Name
+		case state.Running != nil && !s.Ready:
+			name = cmp.Or(name, s.Name)
+		}
+	}
+	if name == "" && p.Spec.RestartPolicy != corev1.RestartPolicyAlways && len(p.Spec.Containers) > 0 {
+		return p.Spec.Containers[0].Name // a Job that takes too long
+	}
+	return name
+}
