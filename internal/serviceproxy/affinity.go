@@ -21,24 +21,9 @@ func targetName(s *services.State, p *services.Port, t netip.AddrPort) string {
 	return fmt.Sprintf("%s/%s/%d", portChain(s, p), t.Addr(), t.Port())
 }
 
-// affinitySets returns the names of the sets that must survive an update of the table.
-func affinitySets(states []services.State) map[string]bool {
-	out := map[string]bool{}
-	for i := range states {
-		if s := &states[i]; s.HasRules() && s.Spec.SessionAffinity == corev1.ServiceAffinityClientIP {
-			for j := range s.Ports {
-				for _, t := range s.Ports[j].Targets {
-					out[targetName(s, &s.Ports[j], t)] = true
-				}
-			}
-		}
-	}
-	return out
-}
-
 // writeAffinity has the kernel remember the clients of each target, as kube-proxy does. Unknown clients
 // are placed by hash instead of at random, so that most keep their target even when the sets are lost.
-func writeAffinity(tx *knftables.Transaction, s *services.State, p *services.Port) {
+func writeAffinity(tx *contents, s *services.State, p *services.Port) {
 	seconds := corev1.DefaultClientIPServiceAffinitySeconds
 	if c := s.Spec.SessionAffinityConfig; c != nil && c.ClientIP != nil && c.ClientIP.TimeoutSeconds != nil {
 		seconds = *c.ClientIP.TimeoutSeconds
@@ -61,6 +46,7 @@ func writeAffinity(tx *knftables.Transaction, s *services.State, p *services.Por
 		Chain: portChain(s, p),
 		Rule:  fmt.Sprintf("jhash ip saddr mod %d seed 0x1 vmap { %s }", affinityBuckets, strings.Join(buckets, ", ")),
 	})
+	tx.Add(&knftables.Rule{Chain: portChain(s, p), Rule: "goto " + targetName(s, p, p.Targets[0])}) // see writePort
 }
 
 // preferred returns the pod of a bucket. When pods come and go only the buckets change that they had or

@@ -104,6 +104,7 @@ func TestRealRepair(t *testing.T) {
 				"older table":        "flush ruleset\n" + saved,
 				"flushed chain":      "flush chain ip nodelet nat-prerouting",
 				"deleted element":    "delete element ip nodelet machine-ports { tcp . 30080 }",
+				"changed policy":     "add chain ip nodelet filter-forward { policy drop; }",
 				"dormant table":      "add table ip nodelet { flags dormant; }",
 				"lost notifications": "table ip big { set s { type ipv4_addr; elements = { " + strings.Join(many, ",") + " }; }; }\nflush table ip nodelet",
 			} {

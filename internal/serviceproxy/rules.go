@@ -76,14 +76,17 @@ func write(tx *knftables.Transaction, states []services.State, n network) {
 	table := &knftables.Table{}
 	tx.Add(table) // so that there is one to delete
 	tx.Delete(table)
-	fill(tx, states, n)
+	for _, o := range contentsOf(states, n) {
+		tx.Add(o)
+	}
 }
 
-// fill adds the table and its contents.
-func fill(tx *knftables.Transaction, states []services.State, n network) {
+// contentsOf returns the table for the Services, or nothing if they need none.
+func contentsOf(states []services.State, n network) contents {
 	if !slices.ContainsFunc(states, func(s services.State) bool { return s.HasRules() }) {
-		return
+		return nil
 	}
+	tx := &contents{}
 	tx.Add(&knftables.Table{Comment: new("Services of pods, written by nodelet")})
 	tx.Add(&knftables.Set{Name: setIPs, Type: "ipv4_addr"})
 	tx.Add(&knftables.Set{Name: setHairpin, Type: "ipv4_addr . ipv4_addr"})
@@ -102,14 +105,15 @@ func fill(tx *knftables.Transaction, states []services.State, n network) {
 			writeService(tx, s, hairpin)
 		}
 	}
+	return *tx
 }
 
 // writeBase adds the chains that packets come to.
-func writeBase(tx *knftables.Transaction, local bool, n network) {
+func writeBase(tx *contents, local bool, n network) {
 	base := func(name string, kind knftables.BaseChainType, hook knftables.BaseChainHook, priority knftables.BaseChainPriority,
 		rules ...string,
 	) {
-		tx.Add(&knftables.Chain{Name: name, Type: &kind, Hook: &hook, Priority: &priority})
+		tx.Add(&knftables.Chain{Name: name, Type: &kind, Hook: &hook, Priority: &priority, Policy: new(knftables.AcceptPolicy)})
 		for _, r := range rules {
 			tx.Add(&knftables.Rule{Chain: name, Rule: r})
 		}
@@ -141,7 +145,7 @@ func writeBase(tx *knftables.Transaction, local bool, n network) {
 }
 
 // writeService adds the chains and elements of one Service.
-func writeService(tx *knftables.Transaction, s *services.State, hairpin map[netip.Addr]bool) {
+func writeService(tx *contents, s *services.State, hairpin map[netip.Addr]bool) {
 	tx.Add(&knftables.Element{Set: setIPs, Key: []string{s.Spec.ClusterIP}})
 	for i := range s.Ports {
 		p := &s.Ports[i]
@@ -174,7 +178,7 @@ func portChain(s *services.State, p *services.Port) string {
 }
 
 // writePort adds the chain that chooses among the targets of a port.
-func writePort(tx *knftables.Transaction, s *services.State, p *services.Port) {
+func writePort(tx *contents, s *services.State, p *services.Port) {
 	chain := portChain(s, p)
 	tx.Add(&knftables.Chain{Name: chain})
 	if p.Remote {
@@ -185,6 +189,10 @@ func writePort(tx *knftables.Transaction, s *services.State, p *services.Port) {
 		return
 	}
 	tx.Add(&knftables.Rule{Chain: chain, Rule: dnat(p, p.Targets...)})
+	if len(p.Targets) > 1 {
+		// During an update, a packet can still run the old rule after the kernel has emptied its map.
+		tx.Add(&knftables.Rule{Chain: chain, Rule: dnat(p, p.Targets[0])})
+	}
 }
 
 // dnat returns the rule that sends a connection to a random one of the targets.

@@ -41,7 +41,7 @@ type Table struct {
 // NewTable returns the table of a name. Nothing is done before the first Apply.
 func NewTable(name string) *Table { return &Table{name: name} }
 
-// Apply implements Rules. The whole table is replaced in one step, so that no packet meets a part of
+// Apply implements Rules. The whole table changes in one step, so that no packet meets a part of
 // it; connections that are open keep their pod.
 func (t *Table) Apply(ctx context.Context, states []services.State) error {
 	if err := t.open(); err != nil {
@@ -69,11 +69,12 @@ func (t *Table) Apply(ctx context.Context, states []services.State) error {
 	return nil
 }
 
-// update replaces everything in the table except the affinity sets that are still needed. It returns false
-// if there are none, or if the table is missing or damaged: then the caller replaces the table itself.
+// update rewrites the table in place. Recreating its chains and maps would refuse connections that arrive
+// during the commit, and lose session affinity. It returns false if the table is missing, damaged or
+// no longer needed: then the caller replaces it.
 func (t *Table) update(ctx context.Context, states []services.State, n network) bool {
-	keep := affinitySets(states)
-	if len(keep) == 0 {
+	want := contentsOf(states, n)
+	if len(want) == 0 {
 		return false
 	}
 	ctx, cancel := context.WithTimeout(ctx, applyLimit)
@@ -81,23 +82,11 @@ func (t *Table) update(ctx context.Context, states []services.State, n network) 
 	existing, err := t.nft.ListAll(ctx)
 	if err == nil {
 		tx := t.nft.NewTransaction()
-		tx.Flush(&knftables.Table{})
-		for _, name := range existing["map"] {
-			tx.Delete(&knftables.Map{Name: name})
-		}
-		for _, name := range existing["set"] {
-			if !keep[name] {
-				tx.Delete(&knftables.Set{Name: name})
-			}
-		}
-		for _, name := range existing["chain"] {
-			tx.Delete(&knftables.Chain{Name: name})
-		}
-		fill(tx, states, n)
+		want.update(tx, existing)
 		err = t.run(ctx, tx)
 	}
 	if err != nil && !knftables.IsNotFound(err) {
-		klog.ErrorS(err, "Cannot preserve session affinity; replacing the table")
+		klog.ErrorS(err, "Cannot update the table of Services in place; replacing it")
 	}
 	return err == nil
 }

@@ -5,6 +5,7 @@ import (
 	"io"
 	"net"
 	"os/exec"
+	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -133,4 +134,24 @@ func TestRealUpgradeKeepsClients(t *testing.T) {
 		l.apply(table, s, pods[:replicas]...)
 		require.Equal(t, before, ask(10), "%d replicas", replicas)
 	}
+}
+
+// A recreated chain or map refuses a connection only once in hundreds of updates, so this compares
+// the kernel's handles instead of sending traffic.
+func TestRealUpdateIsInPlace(t *testing.T) {
+	l := newLAN(t)
+	handles := func() []string {
+		out, err := exec.Command("nft", "--handle", "list", "ruleset").Output()
+		require.NoError(t, err)
+		return regexp.MustCompile(`(table|chain|map|set) .* \{ # handle \d+`).FindAllString(string(out), -1)
+	}
+	s, table := nodePort(corev1.ProtocolTCP), NewTable("nodelet")
+	l.apply(table, s, podAt("a", l.a.ip))
+	before := handles()
+	require.NotEmpty(t, before)
+	for _, s.Spec.SessionAffinity = range []corev1.ServiceAffinity{corev1.ServiceAffinityClientIP, corev1.ServiceAffinityNone} {
+		l.apply(table, s, podAt("b", l.b.ip), podAt("c", l.c.ip))
+	}
+	require.Equal(t, before, handles())
+	require.NotContains(t, l.nft("list ruleset"), l.a.ip)
 }

@@ -15,7 +15,7 @@ import (
 // Limits on backends, each counted once for every port of its Service. They bound the size of the rules.
 const (
 	serviceTargetsMax = 1000
-	nodeTargetsMax    = 5000
+	nodeTargetsMax    = 2000
 )
 
 // Backend is an address that a manifest declares for a Service without a selector.

@@ -47,12 +47,12 @@ func TestBackends(t *testing.T) {
 func TestBackendLimits(t *testing.T) {
 	var list []Service
 	var declared []*discoveryv1.EndpointSlice
-	for _, name := range strings.Fields("a b c d e f") {
+	for _, name := range []string{"a", "b", "c"} {
 		list = append(list, Service{Service: newService(t, name, "{ports: [{port: 1}, {port: 2}]}")})
 		declared = append(declared, slice(t, name, strings.Repeat("{addresses: [192.0.2.1]},", 501)))
 	}
 	Declare(nil, declared).Attach(list)
-	require.Len(t, list[4].Backends, 500)
-	require.Contains(t, list[4].Problems[0], "only 500 of 501")
-	require.Empty(t, list[5].Backends)
+	require.Len(t, list[1].Backends, 500)
+	require.Contains(t, list[1].Problems[0], "only 500 of 501")
+	require.Empty(t, list[2].Backends)
 }
