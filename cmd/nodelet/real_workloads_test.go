@@ -96,7 +96,8 @@ func TestRealDeployment(t *testing.T) {
 		}
 		cancel()
 		watch.Wait()
-		require.Equal(t, 2, fewest, "one at a time")
+		require.Equal(t, 3, fewest, "the surge pod stands in for one at a time")
+		n.output("rollout", "status", "deployment/front")
 		require.Contains(t, n.output("status", "deployment/front"), "3 wanted, 3 updated, 3 ready, 3 available")
 
 		// A broken version changes nothing, and no pod is left when there are to be none.
