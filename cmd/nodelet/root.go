@@ -14,7 +14,7 @@ func root() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "nodelet",
 		Short: "Run Kubernetes Pods on one machine, without a control plane",
-		Long: "nodelet runs the Pods of a manifest directory through a CRI runtime, without a control plane.",
+		Long:  "nodelet runs the Pods of a manifest directory through a CRI runtime, without a control plane.",
 		Example: `  nodelet run --static-pod-path /etc/nodelet/manifests
   nodelet status`,
 		// Cobra's own check of names would not say that the usage is at fault.

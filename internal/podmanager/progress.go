@@ -58,7 +58,7 @@ func (m *Manager) Progress() Progress {
 	for _, key := range sortedKeys(m.entries) {
 		if e := m.entries[key]; e.desired != nil {
 			if _, owned := workload.OwnerOf(e.desired); !owned {
-				out.Pods = append(out.Pods, e.podProgress())
+				out.Pods = append(out.Pods, m.podProgress(e))
 			}
 		}
 	}
@@ -70,15 +70,23 @@ func (m *Manager) Progress() Progress {
 	return out
 }
 
-func (e *entry) podProgress() PodProgress {
+func (m *Manager) podProgress(e *entry) PodProgress {
 	out := PodProgress{Key: pod.KeyOf(e.desired), Origin: pod.Origin(e.desired), Stopped: pod.Stopped(e.desired)}
 	if c := e.active; c != nil && !c.deleting && c.update.why == nil && c.report.Status != nil {
 		out.Phase, out.Stopped = c.report.Status.Phase, c.suspended != nil && c.suspended.Reason == ReasonStopped
-		out.Ready = podutil.IsPodReadyConditionTrue(*c.report.Status) && !c.resizes() && c.settled(c.desired)
+		out.Ready = podutil.IsPodReadyConditionTrue(*c.report.Status) && c.settled(c.desired) && !m.hasStaleValues(c)
 		out.Outdated = c.ended() && slices.ContainsFunc(c.pod.Spec.Containers, func(spec corev1.Container) bool {
 			ran := c.report.Record.Container(spec.Name).Exit
 			return ran != nil && ran.Hash != "" && !pod.SameHash(ran.Hash, pod.ContainerHash(&spec))
 		})
 	}
 	return out
+}
+
+// hasStaleValues reports whether a container of a bare Pod is about to restart for a changed ConfigMap or Secret.
+func (m *Manager) hasStaleValues(c *instance) bool {
+	return slices.ContainsFunc(pod.RestartsOnChange(c.pod), func(name string) bool {
+		running, _ := c.report.Observed.Latest(name)
+		return !pod.SameHash(running.Uses, m.settings.Uses(c.pod, name))
+	})
 }

@@ -37,16 +37,17 @@ func (d *decider) progress(matched []Matched) Progress {
 			continue
 		}
 		r := byState[state][0]
+		out := Progress{State: state, Message: message, Pod: r.Key}
 		switch {
 		case state == StateNotUpgradable:
-			message += "; recreate the other pods to change " + r.Error
+			out.Message += "; recreate the other pods to change " + r.Error
 		case r.Error != "":
-			message += "; " + r.Error
+			out.Message += "; " + r.Error
 		}
 		if state == StateOld && !u.Paused && u.Type != NotUpdate {
-			state = StateUpdating
+			out.State = StateUpdating
 		}
-		return Progress{State: state, Message: message, Pod: r.Key}
+		return out
 	}
 	return Progress{State: StateUpdated, Message: message}
 }
