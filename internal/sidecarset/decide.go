@@ -271,8 +271,11 @@ func (d *decider) prove(h *hotStep) (changed bool) {
 }
 
 // proofTime returns how long a pod must stay ready to prove its revision. A crashing container without a readiness
-// probe is ready for a moment, which must not let the rollout continue.
+// probe is ready for a moment, which must not let the rollout continue. AnnotationMinReady overrides this.
 func (d *decider) proofTime(has pod.Injection) time.Duration {
+	if d.latest.Set.Annotations[AnnotationMinReady] != "" {
+		return 0
+	}
 	set := d.Library[has.Revision]
 	unprobed := slices.ContainsFunc(upgradable(set), func(name string) bool { return findContainer(set, name).ReadinessProbe == nil })
 	proven := d.provenVersions()

@@ -5,6 +5,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"nodelet.dev/nodelet/internal/sidecarset"
 )
 
 // TestUnprovenRevisionKeepsToBudget checks INV-32, and that a revert needs a single step.
@@ -63,4 +65,9 @@ func TestBrieflyReadyRevisionIsUnproven(t *testing.T) {
 	w.wait(w.proof)
 	w.settle()
 	require.Equal(t, "3/3/3/3 p0:Updated p1:Updated p2:Updated", w.states(), "only the first pod waits")
+
+	w.annotate(sidecarset.AnnotationMinReady, "0")
+	w.edit(coldSpec("v3", ""))
+	w.settle()
+	require.Equal(t, "3/3/3/3 p0:Updated p1:Updated p2:Updated", w.states())
 }

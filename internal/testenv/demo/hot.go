@@ -95,7 +95,7 @@ func set(kind, version string) string {
 	return fmt.Sprintf(`
 apiVersion: apps.kruise.io/v1beta1
 kind: SidecarSet
-metadata: {name: %[1]s}
+metadata: {name: %[1]s, annotations: {nodelet.dev/min-ready-seconds: "0"}}
 spec:
   selector: {matchLabels: {front: %[1]s}}
   volumes: [{name: handover, emptyDir: {}}]
