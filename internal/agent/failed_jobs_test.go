@@ -27,7 +27,7 @@ func TestFailedJobKeepsItsLogs(t *testing.T) {
 			t.Run(kind+" "+name, func(t *testing.T) {
 				set := jobSet(t, kind, fmt.Sprintf(wrap, fmt.Sprintf(`{%s, template: {spec: {restartPolicy: %s,
   containers: [{name: main, image: "app:1", command: [sh, -c, "echo why; %s"]}]}}}`, c.limit, c.policy, c.script)))
-				onStage(t, fakecri.Options{LogFiles: true}, file, func(s *stage) {
+				onStage(t, fakecri.Options{LogFiles: true, Latency: map[string]time.Duration{"StartContainer": 2 * time.Second}}, file, func(s *stage) {
 					s.sendSet(set)
 					s.after(3 * time.Minute)
 					starts := s.calls("StartContainer", "")

@@ -25,7 +25,7 @@ type FieldSupport struct {
 	// Support is one of the Support constants.
 	Support string `json:"support"`
 	// Reason says why a field is rejected or without meaning, or of one that is
-	// honoured what of it is not.
+	// honoured what of it is not, or differs from Kubernetes.
 	Reason string `json:"reason,omitempty"`
 	// Accepts are the values that pass although the field is rejected, or that are
 	// not told of although it is without meaning.
@@ -96,7 +96,7 @@ func (k kind) explain() []FieldSupport {
 				inner = inner.Elem()
 			}
 			if at == k.template {
-				all = append(all, FieldSupport{Kind: k.name, Field: at, Support: SupportHonoured, Reason: "its fields are those of a Pod"})
+				all = append(all, k.templateRow(r))
 				continue
 			}
 			all = append(all, k.row(at, f.t, r))
@@ -107,6 +107,15 @@ func (k kind) explain() []FieldSupport {
 	}
 	visit(k.typ(), "")
 	return all
+}
+
+// templateRow stands for all fields of a pod template.
+func (k kind) templateRow(r rule) FieldSupport {
+	row := FieldSupport{Kind: k.name, Field: k.template, Support: SupportHonoured, Reason: "its fields are those of a Pod"}
+	if r.reason != "" && k.name != "CronJob" { // the rule is a Job's, but the template of a run never changes
+		row.Reason += "; " + r.reason
+	}
+	return row
 }
 
 // row is what the table says of one field.

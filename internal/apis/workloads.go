@@ -195,6 +195,8 @@ func validateClaimTemplateNames(s *appsv1.StatefulSet) field.ErrorList {
 
 // workloadTable is the part of the support table about workloads.
 func workloadTable() map[string]rules {
+	history := quiet("to revert, apply the previous manifest", "revisionHistoryLimit")
+	replicaSet := merge(honours("replicas", "selector", "minReadySeconds"), differs("a change updates the pods one by one", "template"))
 	return map[string]rules{
 		"Deployment":      workloadRules(),
 		"ReplicaSet":      workloadRules(),
@@ -203,31 +205,38 @@ func workloadTable() map[string]rules {
 		"Job":             workloadRules(),
 		"CronJob":         workloadRules(),
 		"PodTemplateSpec": honours("metadata", "spec"),
-		"DeploymentSpec": merge(honours("replicas", "selector", "template", "strategy", "minReadySeconds", "paused", "progressDeadlineSeconds"),
-			quiet("the manifest is the only version that is kept", "revisionHistoryLimit")),
+		"DeploymentSpec": merge(honours("selector", "template", "strategy", "minReadySeconds"), history,
+			differs("a stuck rollout grows the old revision", "replicas"),
+			differs("starts its pods even if created paused", "paused"),
+			differs("rolls back if the surge was skipped", "progressDeadlineSeconds")),
 		"DeploymentStrategy": honours("type", "rollingUpdate"),
 		"RollingUpdateDeployment": merge(honours("maxUnavailable"),
-			quiet("pods have steady names, so none is made beside the others", "maxSurge")),
+			differs("one temporary pod, then updates in place; surges only if maxUnavailable is 0; "+
+				"skips a surge that is unsafe or too big", "maxSurge")),
 		"ReplicationController":     workloadRules(),
-		"ReplicationControllerSpec": honours("replicas", "selector", "template", "minReadySeconds"),
-		"ReplicaSetSpec":            honours("replicas", "selector", "template", "minReadySeconds"),
-		"StatefulSetSpec": merge(honours("replicas", "selector", "template", "volumeClaimTemplates", "serviceName", "podManagementPolicy",
-			"updateStrategy", "minReadySeconds", "ordinals"),
-			quiet("the manifest is the only version that is kept", "revisionHistoryLimit"),
+		"ReplicationControllerSpec": replicaSet,
+		"ReplicaSetSpec":            replicaSet,
+		"StatefulSetSpec": merge(history,
+			honours("replicas", "selector", "template", "volumeClaimTemplates", "serviceName", "minReadySeconds", "ordinals"),
+			differs("can be changed", "podManagementPolicy"),
+			differs("a revert replaces failing pods at once; a deleted pod avoids a stuck revision", "updateStrategy"),
 			rules{"persistentVolumeClaimRetentionPolicy": {
 				support: pointless, reason: "claims are always retained; only `nodelet claims delete` deletes their data",
 				accepts: retained(),
 			}}),
 		"StatefulSetUpdateStrategy":        honours("type", "rollingUpdate"),
-		"RollingUpdateStatefulSetStrategy": honours("partition", "maxUnavailable"),
+		"RollingUpdateStatefulSetStrategy": merge(honours("partition"), differs("starts the pods of a batch together", "maxUnavailable")),
 		"StatefulSetOrdinals":              honours("start"),
-		"DaemonSetSpec": merge(honours("selector", "template", "updateStrategy", "minReadySeconds"),
-			quiet("the manifest is the only version that is kept", "revisionHistoryLimit")),
-		"DaemonSetUpdateStrategy": merge(honours("type"), quiet("one node has one pod of it", "rollingUpdate")),
-		"JobSpec": merge(honours("parallelism", "completions", "activeDeadlineSeconds", "backoffLimit", "template", "ttlSecondsAfterFinished",
-			"completionMode", "suspend"),
+		"DaemonSetSpec":                    merge(honours("selector", "template", "updateStrategy", "minReadySeconds"), history),
+		"DaemonSetUpdateStrategy":          honours("type", "rollingUpdate"),
+		"RollingUpdateDaemonSet": merge(honours("maxUnavailable"),
+			differs("one temporary pod, then updates in place; skips a surge that is unsafe or too big", "maxSurge")),
+		"JobSpec": merge(honours("parallelism", "completions", "completionMode", "suspend", "podReplacementPolicy"),
+			differs("a change runs the Job again", "template"),
+			differs("failure stops pods and keeps their logs; a deleted pod is replaced, not counted", "backoffLimit"),
+			differs("failure stops pods and keeps their logs", "activeDeadlineSeconds"),
+			differs("deletes the pods and keeps the result", "ttlSecondsAfterFinished"),
 			quiet("pods are found by the Job that made them", "selector", "manualSelector"),
-			quiet("a pod is replaced when it has ended", "podReplacementPolicy"),
 			refuses("policies for the failures of a Job", "podFailurePolicy", "backoffLimitPerIndex", "maxFailedIndexes"),
 			refuses("policies for the success of a Job", "successPolicy"),
 			refuses("Jobs of other controllers", "managedBy"), refuses("scheduling groups", "scheduling")),
@@ -239,6 +248,11 @@ func workloadTable() map[string]rules {
 
 func workloadRules() rules {
 	return merge(honours("apiVersion", "kind", "metadata", "spec"), quiet("the node reports it", "status"))
+}
+
+// differs is honours for a field that works differently in a cluster. The workloads guide lists the same text.
+func differs(how, name string) rules {
+	return rules{name: {support: honoured, reason: "unlike Kubernetes: " + how}}
 }
 
 // quiet is ignores for fields that every manifest from a cluster has: nobody is told of them.

@@ -1,6 +1,7 @@
 package controlplane
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -29,7 +30,7 @@ const (
 	serviceRange = "10.96.0.0/16"
 )
 
-// Options say where a control plane is. All of them are needed.
+// Options say where a control plane is. Tools, Dir and Address are required.
 type Options struct {
 	// Tools is the directory of the programs, as Find returns it.
 	Tools string
@@ -38,6 +39,10 @@ type Options struct {
 	// Address is the IP address of this machine at which the API server listens. The usual ports must be free:
 	// 6443 there, and those of etcd at the loopback address.
 	Address string
+	// FeatureGates is the value of --feature-gates for the API server and the controller manager.
+	FeatureGates string
+	// Controllers is the value of --controllers for the controller manager; empty for its default set.
+	Controllers string
 }
 
 // ControlPlane is one that runs. Its methods are for one goroutine at a time, but for Kubectl.
@@ -116,6 +121,7 @@ func (c *ControlPlane) start(ctx context.Context) error {
 		return err
 	}
 	_, managerErr := c.run("kube-controller-manager", "--kubeconfig", c.admin, "--leader-elect=false", "--secure-port", "0",
+		"--feature-gates", c.FeatureGates, "--controllers", cmp.Or(c.Controllers, "*"), "--kube-api-qps", "500",
 		"--service-account-private-key-file", c.authority.keyFile(), "--root-ca-file", c.CAFile(),
 		"--cluster-signing-cert-file", c.CAFile(), "--cluster-signing-key-file", c.authority.keyFile())
 	_, schedulerErr := c.run("kube-scheduler", "--kubeconfig", c.admin, "--leader-elect=false", "--secure-port", "0")
@@ -183,7 +189,7 @@ func (c *ControlPlane) StartAPIServer(ctx context.Context) error {
 		"--kubelet-client-key", key, "--kubelet-preferred-address-types", "InternalIP",
 		"--service-account-issuer", "https://kubernetes.default.svc", "--service-account-key-file", key,
 		"--service-account-signing-key-file", key, "--service-cluster-ip-range", serviceRange,
-		"--authorization-mode", "Node,RBAC", "--enable-admission-plugins", "NodeRestriction"); err != nil {
+		"--authorization-mode", "Node,RBAC", "--enable-admission-plugins", "NodeRestriction", "--feature-gates", c.FeatureGates); err != nil {
 		return err
 	}
 	ctx, cancel := context.WithTimeout(ctx, startWait)

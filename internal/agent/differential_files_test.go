@@ -1,0 +1,157 @@
+package agent
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+	batchv1 "k8s.io/api/batch/v1"
+	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
+
+	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/source"
+	"nodelet.dev/nodelet/internal/workload"
+	"nodelet.dev/nodelet/runtime/fakecri"
+)
+
+func TestWorkloadsMatchKubernetes(t *testing.T) {
+	for _, sc := range loadScenarios(t) {
+		t.Run(sc.Kind+"/"+sc.Name, func(t *testing.T) {
+			t.Parallel()
+			t.Run("image", func(t *testing.T) { playFromFiles(t, &sc, false) })
+			if !sc.batch() {
+				t.Run("annotation", func(t *testing.T) { playFromFiles(t, &sc, true) })
+			}
+		})
+	}
+}
+
+// playFromFiles plays a scenario through a whole agent in virtual time.
+func playFromFiles(t *testing.T, sc *scenario, annotate bool) {
+	t.Helper()
+	write := manifestDirectory(t)
+	onStage(t, scenarioRuntime(), file, func(s *stage) {
+		due := time.Now().Add(12 * time.Hour)
+		for i, step := range sc.Steps {
+			since := time.Now()
+			s.after(time.Millisecond)
+			if step.Due || step.Missed {
+				due = since.Add(70 * time.Second)
+			}
+			set := write(s, sc.manifest(s, i, due, annotate))
+			s.sendSet(set)
+			switch {
+			case step.Exit != nil:
+				p := step.target(s, s.a.Pods(s.Context()).Items)
+				key := fakecri.ContainerKey{UID: string(p.UID), Name: slices.Concat(p.Spec.InitContainers, p.Spec.Containers)[0].Name}
+				require.NoError(s, s.cri.ExitNamed(key, *step.Exit, ""))
+			case step.Delete:
+				require.NoError(s, s.a.DeletePod(s.Context(), pod.KeyOf(step.target(s, s.a.Pods(s.Context()).Items)), false))
+			case step.Missed:
+				s.stop()
+				s.after(15 * time.Minute)
+				s.start()
+				s.sendSet(set)
+			}
+			if !step.Hurry {
+				s.after(90 * time.Second)
+			}
+			got := sc.observe(since, historyOf(s.cri.Calls(), sc.minReady(i)), s.a.Pods(s.Context()).Items, s.workloadResult(set))
+			if want := cmp.Or(step.Nodelet, step.Kubernetes); got != want {
+				s.Errorf("step %d: got %q, want %q", i, got, want)
+			}
+		}
+	})
+}
+
+// manifestDirectory runs the file source outside the bubble, where inotify can block. The function that it returns
+// writes the manifest and returns what the source has read.
+func manifestDirectory(t *testing.T) func(testing.TB, []byte) source.Set {
+	t.Helper()
+	dir, draft := t.TempDir(), filepath.Join(t.TempDir(), "draft")
+	sets, done := make(chan source.Set), make(chan error)
+	go func() { done <- (&source.File{Path: dir}).Run(t.Context(), sets) }()
+	t.Cleanup(func() { assert.NoError(t, <-done) })
+	set, last, timeout := <-sets, []byte(nil), time.After(5*time.Minute)
+	return func(tb testing.TB, manifest []byte) source.Set {
+		tb.Helper()
+		if bytes.Equal(manifest, last) {
+			return set
+		}
+		last = manifest
+		require.NoError(tb, os.WriteFile(draft, manifest, 0o600))
+		require.NoError(tb, os.Rename(draft, filepath.Join(dir, "app.yaml")))
+		select {
+		case set = <-sets:
+		case <-timeout:
+			tb.Fatalf("the source found no change in\n%s", manifest)
+		}
+		return set
+	}
+}
+
+// scenarioRuntime has programs that are slow to stop, that of the first pod slower than the others.
+func scenarioRuntime() fakecri.Options {
+	serve := func(ctx context.Context, p *fakecri.Process) int {
+		select {
+		case <-p.Terminated():
+		case <-ctx.Done():
+		}
+		if p.Sleep(2*time.Second) && strings.HasSuffix(p.Pod, "-0") {
+			p.Sleep(5 * time.Second)
+		}
+		return 143
+	}
+	crash := func(context.Context, *fakecri.Process) int { return 1 }
+	return fakecri.Options{
+		Programs: map[string]fakecri.Program{"app:v1": serve, "app:v2": serve, "app:" + crashing: crash},
+		Latency:  map[string]time.Duration{"": time.Millisecond}, // so that cause and effect have different times
+	}
+}
+
+// historyOf reads the history of all pods from the runtime's journal.
+func historyOf(calls []fakecri.Call, minReady time.Duration) []*lifespan {
+	var history []*lifespan
+	current := map[string]*lifespan{}
+	for _, c := range calls {
+		l := current[c.UID]
+		switch request, creates := c.Request.(*runtimeapi.CreateContainerRequest); {
+		case creates:
+			version := tagOf(request.GetConfig().GetImage().GetUserSpecifiedImage())
+			if l != nil && l.version == version && l.stopping.IsZero() {
+				continue // a restart after a crash
+			}
+			if l != nil {
+				l.end(c.Began)
+			}
+			current[c.UID] = &lifespan{pod: c.Pod, version: version, started: c.Began}
+			history = append(history, current[c.UID])
+		case l == nil:
+		case c.RPC == "ExecSync" && c.Err == nil: // the readiness probe
+			setOnce(&l.available, availableAt(c.Began, c.Began, minReady))
+		case c.RPC == "StopContainer", c.RPC == "StopPodSandbox":
+			setOnce(&l.stopping, c.Began)
+			setOnce(&l.gone, c.Ended)
+		}
+	}
+	return history
+}
+
+func (s *stage) workloadResult(set source.Set) string {
+	if slices.ContainsFunc(set.Problems, func(p source.Problem) bool { return !p.Note() }) {
+		return "Rejected"
+	}
+	switch reason := s.a.Status(s.Context()).Workloads[0].Status.Reason; reason {
+	case "Completed", batchv1.JobReasonBackoffLimitExceeded, batchv1.JobReasonDeadlineExceeded, workload.ReasonStuck, workload.ReasonRolledBack:
+		return reason
+	}
+	return ""
+}
