@@ -5,7 +5,6 @@ import (
 	"flag"
 	"fmt"
 	"math/rand/v2"
-	"path/filepath"
 	"regexp"
 	"slices"
 	"strconv"
@@ -86,11 +85,7 @@ func TestRealKillAtEveryStep(t *testing.T) {
 
 func killOnce(t *testing.T, c *testenv.Containerd, bin string, stage testenv.Stage, at int) string {
 	t.Helper()
-	n := newNode(t, bin, "")
-	proxy, err := testenv.NewProxy(t.Context(), filepath.Join(n.dir, "cri.sock"), c.Address())
-	require.NoError(t, err)
-	t.Cleanup(func() { require.NoError(t, proxy.Close()) })
-	n.endpoint = proxy.Endpoint()
+	n, proxy := newProxiedNode(t, bin, c)
 	k := &killer{n: n, stage: stage, at: at}
 	proxy.Hook(k.hook)
 	n.start()
@@ -194,11 +189,7 @@ func TestRealHotUpgradeKilled(t *testing.T) {
 	flavors(t, func(t *testing.T, c *testenv.Containerd, bin string) {
 		t.Helper()
 		importTwoSlot(t, c, "empty", "a", "b")
-		n := newNode(t, bin, "")
-		proxy, err := testenv.NewProxy(t.Context(), filepath.Join(n.dir, "cri.sock"), c.Address())
-		require.NoError(t, err)
-		t.Cleanup(func() { require.NoError(t, proxy.Close()) })
-		n.endpoint = proxy.Endpoint()
+		n, proxy := newProxiedNode(t, bin, c)
 		n.start()
 		n.apply("front", frontOf("a"))
 		n.apply("web", strings.ReplaceAll(servedPod("web"), "OUT", n.out))

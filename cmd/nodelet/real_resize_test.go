@@ -149,11 +149,7 @@ func TestRealResize(t *testing.T) {
 func TestRealResizeKilled(t *testing.T) {
 	flavors(t, func(t *testing.T, c *testenv.Containerd, bin string) {
 		t.Helper()
-		n := newNode(t, bin, "")
-		proxy, err := testenv.NewProxy(t.Context(), filepath.Join(n.dir, "cri.sock"), c.Address())
-		require.NoError(t, err)
-		t.Cleanup(func() { require.NoError(t, proxy.Close()) })
-		n.endpoint = proxy.Endpoint()
+		n, proxy := newProxiedNode(t, bin, c)
 		n.start()
 		n.apply("elastic", elastic("100m", "200m", "64Mi"))
 		p := n.awaitReady("elastic")
