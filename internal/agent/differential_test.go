@@ -1,8 +1,11 @@
+//go:build !race
+
 package agent
 
 // The differential test plays the scenarios of testdata/differential twice. TestRealWorkloadControllers plays them through
 // kube-controller-manager, and TestWorkloadsMatchKubernetes through an agent. Both must observe what a step records
 // under "kubernetes", unless it declares a difference. TestDifferencesAreDocumented ties those to the guide.
+// The race detector would make its hours of virtual time too slow; CI also runs this package without it.
 
 import (
 	"cmp"
