@@ -27,8 +27,11 @@ func endStories() []story {
 			require.Equal(s, "OOMKilled", of(&p, "main").LastTerminationState.Terminated.Reason)
 		}},
 		{"deadline", func(s *scene) {
-			s.apply(s.pod(corev1.RestartPolicyAlways, deadline(s.deadline), sidecar("side", stays("side", 0)), normal("main", stays("main", 0))))
-			s.awaitReady()
+			// The deadline is added once the containers run: on a loaded machine it could expire before they start.
+			side, main := sidecar("side", stays("side", 0)), normal("main", stays("main", 0))
+			s.apply(s.pod(corev1.RestartPolicyAlways, side, main))
+			s.eventually("both run", func() bool { return len(s.wrote()) == 2 })
+			s.apply(s.pod(corev1.RestartPolicyAlways, deadline(s.deadline), side, main))
 			p := s.awaitPhase(corev1.PodFailed)
 			require.Equal(s, "DeadlineExceeded", p.Status.Reason)
 			require.GreaterOrEqual(s, time.Since(p.Status.StartTime.Time), time.Duration(s.deadline)*time.Second)
@@ -36,7 +39,10 @@ func endStories() []story {
 			require.Equal(s, []string{"main-term", "side-term"}, s.wrote()[2:])
 		}},
 		{"deadline while initialising", func(s *scene) {
-			s.apply(s.pod(corev1.RestartPolicyAlways, deadline(s.deadline), initial("prep", stays("prep", 1)), normal("main", stays("main", 0))))
+			prep, main := initial("prep", stays("prep", 1)), normal("main", stays("main", 0))
+			s.apply(s.pod(corev1.RestartPolicyAlways, prep, main))
+			s.awaitWrote("prep")
+			s.apply(s.pod(corev1.RestartPolicyAlways, deadline(s.deadline), prep, main))
 			p := s.awaitPhase(corev1.PodFailed)
 			require.Equal(s, "DeadlineExceeded", p.Status.Reason)
 			s.awaitWrote("prep", "prep-term")
