@@ -87,17 +87,7 @@ func (r *rollouts) begins(c *container) {
 		return
 	}
 	life := c.life
-	if hopeless(c.Image) {
-		c.upAt = never
-	}
-	if strings.HasPrefix(c.Image, "crash") {
-		r.w.after(4*time.Second, func() {
-			if c.life == life {
-				c.run.itself = true
-				r.w.machine.end(c, 1, "")
-			}
-		})
-	}
+	r.w.failIfHopeless(c)
 	s := c.slot
 	if s == nil || s.empty {
 		return
