@@ -74,8 +74,8 @@ func (b *builder) killAll(newest pod.Sandbox, fault string) bool {
 }
 
 // stopSandboxes plans the stop of every sandbox that is ready or was not
-// stopped by this agent yet. It returns false when there is none. A restart of the machine
-// has stopped those before it: to stop them once more frees nothing, and may fail for ever.
+// stopped by this agent yet. It returns false when there is none. Sandboxes of an earlier boot
+// are left to podruntime: their CNI DEL may fail forever, and must not block the pod.
 func (b *builder) stopSandboxes() bool {
 	busy := false
 	for _, s := range b.Observed.Sandboxes {
