@@ -15,6 +15,7 @@ import (
 
 	"nodelet.dev/nodelet/internal/apis"
 	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/server"
 	"nodelet.dev/nodelet/internal/source"
 	"nodelet.dev/nodelet/internal/workload"
 	"nodelet.dev/nodelet/runtime/fakecri"
@@ -132,6 +133,21 @@ func TestStuckRolloutSurvivesReboot(t *testing.T) {
 		r.expect(workload.ReasonStuck, "web-0=1")
 		require.Equal(r, "+web-1=1", r.image("1"), "a revert does not wait for the back-off")
 		r.expect(workload.ReasonAvailable, "web-0=1", "web-1=1")
+	})
+}
+
+// Without a probe, a crashing program is ready for a moment. That must not end `apply --wait`.
+func TestCrashingFirstRevisionNeverCompletes(t *testing.T) {
+	withRollouts(t, 1, func(r *rolloutRig) {
+		r.web.Spec.ProgressDeadlineSeconds, r.main().Image = new(int32(20)), "app:bad"
+		r.sendSet(source.Set{Source: "file", Workloads: []workload.Object{r.web}})
+		for range 100 {
+			list, err := r.a.Rollouts(r.Context(), false)
+			require.NoError(r, err)
+			require.NotEqual(r, server.RolloutComplete, list.Items[0].Phase)
+			r.after(250 * time.Millisecond)
+		}
+		r.expect(workload.ReasonStuck)
 	})
 }
 

@@ -51,6 +51,9 @@ func Rollouts(progress podmanager.Progress, pods []corev1.Pod) []server.Rollout 
 func workloadRollout(w podmanager.WorkloadView, pods []corev1.Pod) server.Rollout {
 	s := &w.Status
 	r := server.Rollout{Phase: workloadPhase(w.Key.Kind, s.Reason), Reason: s.Reason, Message: s.Message, Revision: s.Revision}
+	if s.Unconfirmed {
+		r.Phase, r.Reason, r.Message = server.RolloutProgressing, workload.ReasonStarting, "checking that the pods stay ready"
+	}
 	if r.Phase == server.RolloutComplete {
 		return r
 	}

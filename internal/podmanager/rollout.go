@@ -14,13 +14,11 @@ import (
 	"nodelet.dev/nodelet/internal/podsync"
 	"nodelet.dev/nodelet/internal/sidecarset"
 	"nodelet.dev/nodelet/internal/source"
+	"nodelet.dev/nodelet/internal/workload"
 )
 
 // rolloutRetry is when a step is tried again for which there is no room, or no disk.
 const rolloutRetry = 10 * time.Second
-
-// sidecarProofTime is sidecarset.Input.ProofTime.
-const sidecarProofTime = 3 * time.Second
 
 // changed reports whether a new report of a pod may lead to a next step of a set.
 func (c *instance) changed(before podsync.Report) bool {
@@ -86,7 +84,7 @@ func (m *Manager) rolloutInput(name string, set *sidecarset.SidecarSet) sidecars
 	s := &m.sidecars
 	in := sidecarset.Input{
 		Name: name, History: s.histories[name], Gone: set == nil, Library: s.library, Namespaces: m.node.Namespaces,
-		Version: s.slots.next(m.now), Now: m.now, ProofTime: sidecarProofTime,
+		Version: s.slots.next(m.now), Now: m.now, ProofTime: workload.ProofTime,
 		// Images of the newest version are still being pulled. One that cannot be does not
 		// count: the pods are to tell of it.
 		Held: set != nil && slices.ContainsFunc(sidecarset.Images(set), func(image string) bool {

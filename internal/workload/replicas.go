@@ -48,7 +48,8 @@ func decideReplicas(in Input) Decision {
 
 	r.trackRevisions()
 	r.observe()
-	r.trackProgress()
+	r.trackCompletion()
+	r.trackDeadline()
 	r.fill()
 	r.checkSurge()
 	r.update()

@@ -10,9 +10,9 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// proofTime is how long the first pod of a new revision must stay ready, unless minReadySeconds is longer. Without a
+// ProofTime is how long the first pod of a new revision must stay ready, unless minReadySeconds is longer. Without a
 // readiness probe, even a program that crashes at startup is ready for a moment.
-const proofTime = 3 * time.Second
+const ProofTime = 3 * time.Second
 
 // unprovenHistory is how many unproven revisions are remembered without a pod. A power failure can undo the latest
 // update of a pod, and bring such a revision back.
@@ -81,33 +81,38 @@ func (r *replicas) observe() {
 		}
 		wait := r.minReady
 		if r.unproven(s.revision) && s.revision != r.current.id {
-			wait = max(wait, proofTime)
+			wait = max(wait, ProofTime)
 		}
-		if s.available = r.reached(s.ReadySince.Add(wait)); s.available {
+		if s.available = r.d.reached(s.ReadySince.Add(wait), r.in.Now); s.available {
 			r.state.Unproven = slices.DeleteFunc(r.state.Unproven, func(id string) bool { return id == s.revision })
 		}
 	}
 }
 
 // reached reports whether a time has come, and otherwise asks for a decision then.
-func (r *replicas) reached(at pod.Timestamp) bool {
-	if !at.Reached(r.in.Now) {
-		r.d.wakeAt(at)
+func (d *Decision) reached(at, now pod.Timestamp) bool {
+	if !at.Reached(now) {
+		d.wakeAt(at)
 	}
-	return at.Reached(r.in.Now)
+	return at.Reached(now)
 }
 
-// trackProgress completes the rollout, or runs its deadline.
-func (r *replicas) trackProgress() {
+// trackCompletion completes the rollout and advances the current revision.
+func (r *replicas) trackCompletion() {
 	state := r.state
 	everywhere := !slices.ContainsFunc(r.slots, func(s *slot) bool { return !r.updated(s) })
 	done := everywhere && !slices.ContainsFunc(r.slots, unavailable)
-	state.Complete = done || state.Complete && state.Replicas == r.replicas
+	lasts := func(s *slot) bool { return r.d.reached(s.ReadySince.Add(ProofTime), r.in.Now) } // a first revision has not waited yet
+	state.Complete = state.Complete && state.Replicas == r.replicas || done && (r.replicas == 0 || slices.ContainsFunc(r.slots, lasts))
 	// One pod that never becomes available must not keep an ancient revision current.
 	if !r.paused && (done || everywhere && !r.unproven(r.target.id)) {
 		r.current, state.Current, state.Replicas = r.target, r.target.spec, r.replicas
 	}
-	switch {
+}
+
+// trackDeadline starts and stops the progress deadline, and rolls back when it is missed.
+func (r *replicas) trackDeadline() {
+	switch state := r.state; {
 	case state.Complete || r.paused || r.deadline == 0 || slices.ContainsFunc(r.slots, func(s *slot) bool { return s.Stopped }):
 		state.Started = pod.Timestamp{}
 	case state.Started.IsZero() || state.Started.BootID != r.in.Now.BootID: // downtime of the machine does not count
@@ -131,7 +136,7 @@ func (r *replicas) overdue() bool {
 			last = s.ReadySince
 		}
 	}
-	return r.reached(last.Add(r.deadline))
+	return r.d.reached(last.Add(r.deadline), r.in.Now)
 }
 
 // rollBack restores the current revision if the target has never been available.

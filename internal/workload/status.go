@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// Status is how far a workload is.
+// Status is the progress of a workload. It is large because all kinds share it.
 type Status struct {
 	// Replicas are wanted; of them Updated are of the newest version, Ready are ready, and
 	// Available are so for as long as they have to be.
@@ -33,6 +33,8 @@ type Status struct {
 	Message string `json:"message,omitempty"`
 	// Pod is the pod that a rollout waits for, or that caused its failure.
 	Pod string `json:"pod,omitempty"`
+	// Unconfirmed says that all pods are available, but none for long enough to rule out a crash at startup.
+	Unconfirmed bool `json:"-"`
 }
 
 // Reasons of a Status.
@@ -77,7 +79,7 @@ func (r *replicas) status() Status {
 	case !steady:
 		r.describeWait(&s, updated)
 	case s.Updated == s.Replicas:
-		s.Reason = ReasonAvailable
+		s.Reason, s.Unconfirmed = ReasonAvailable, !r.state.Complete
 	case r.paused:
 		s.Reason, s.Message = ReasonPaused, updated+"; spec.paused is set"
 	case r.onDelete:
