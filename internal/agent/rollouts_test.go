@@ -151,6 +151,22 @@ func TestCrashingFirstRevisionNeverCompletes(t *testing.T) {
 	})
 }
 
+// An overloaded runtime shows a dead container as running for seconds.
+func TestSlowRuntimeLengthensProof(t *testing.T) {
+	slow := fakecri.Options{
+		Latency:  map[string]time.Duration{"StartContainer": 3 * time.Second},
+		Programs: map[string]fakecri.Program{"app:bad": func(_ context.Context, p *fakecri.Process) int { p.Sleep(5 * time.Second); return 1 }},
+	}
+	onStage(t, slow, file, func(s *stage) {
+		for _, image := range []string{"app:1", "app:bad"} {
+			s.sendSet(source.Set{Source: "file", Workloads: []workload.Object{deploymentOf(1, image)}})
+			s.after(time.Minute)
+		}
+		require.NotEmpty(s, s.calls("StartContainer", "web-surge"))
+		require.Empty(s, s.calls("StopContainer", "web-0"))
+	})
+}
+
 func TestSurge(t *testing.T) {
 	withRollouts(t, 1, func(r *rolloutRig) {
 		r.apply()

@@ -45,12 +45,21 @@ func (m *Manager) workloadMember(e *entry, p *corev1.Pod) workload.Member {
 	out.Settled, out.Unobserved = c.settled(e.desired) && !m.awaitsNewValues(c), c.report.Observed.TakenAt.IsZero()
 	out.Phase, out.Created, out.Ended = c.report.Status.Phase, c.report.Record.Started, c.endedAt.at
 	if !c.deleting {
-		out.ReadySince = c.readySince.at
+		out.ReadySince, out.StartLatency = c.readySince.at, c.startLatency()
 	}
 	for _, s := range slices.Concat(c.report.Status.InitContainerStatuses, c.report.Status.ContainerStatuses) {
 		out.Restarts += s.RestartCount
 	}
 	return out
+}
+
+func (c *instance) startLatency() (longest time.Duration) {
+	for _, one := range c.report.Observed.Containers {
+		if one.State == pod.StateRunning {
+			longest = max(longest, one.StartedAt.Sub(one.CreatedAt))
+		}
+	}
+	return longest
 }
 
 // keepTimes notes since when a pod has been what its newest status says.

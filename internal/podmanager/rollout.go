@@ -84,7 +84,7 @@ func (m *Manager) rolloutInput(name string, set *sidecarset.SidecarSet) sidecars
 	s := &m.sidecars
 	in := sidecarset.Input{
 		Name: name, History: s.histories[name], Gone: set == nil, Library: s.library, Namespaces: m.node.Namespaces,
-		Version: s.slots.next(m.now), Now: m.now, ProofTime: workload.ProofTime,
+		Version: s.slots.next(m.now), Now: m.now,
 		// Images of the newest version are still being pulled. One that cannot be does not
 		// count: the pods are to tell of it.
 		Held: set != nil && slices.ContainsFunc(sidecarset.Images(set), func(image string) bool {
@@ -101,6 +101,7 @@ func (m *Manager) rolloutInput(name string, set *sidecarset.SidecarSet) sidecars
 		if member.Has == nil && set != nil && sidecarset.Yields(set, s.inForce, c.desired, in.Namespaces) {
 			continue
 		}
+		in.ProofTime = max(in.ProofTime, workload.ProofTime(c.startLatency()))
 		in.Members = append(in.Members, member)
 	}
 	return in

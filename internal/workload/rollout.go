@@ -10,9 +10,12 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// ProofTime is how long the first pod of a new revision must stay ready, unless minReadySeconds is longer. Without a
-// readiness probe, even a program that crashes at startup is ready for a moment.
-const ProofTime = 3 * time.Second
+// ProofTime returns how long the first pod of a new revision must stay ready, unless minReadySeconds is longer. Without
+// a readiness probe, a program that crashes at startup is ready until the runtime reports its exit. On an overloaded
+// machine that takes seconds, about as long as the start did.
+func ProofTime(startLatency time.Duration) time.Duration {
+	return min(3*time.Second+3*startLatency, 30*time.Second)
+}
 
 // unprovenHistory is how many unproven revisions are remembered without a pod. A power failure can undo the latest
 // update of a pod, and bring such a revision back.
@@ -81,7 +84,7 @@ func (r *replicas) observe() {
 		}
 		wait := r.minReady
 		if r.unproven(s.revision) && s.revision != r.current.id {
-			wait = max(wait, ProofTime)
+			wait = max(wait, ProofTime(s.StartLatency))
 		}
 		if s.available = r.d.reached(s.ReadySince.Add(wait), r.in.Now); s.available {
 			r.state.Unproven = slices.DeleteFunc(r.state.Unproven, func(id string) bool { return id == s.revision })
@@ -102,7 +105,8 @@ func (r *replicas) trackCompletion() {
 	state := r.state
 	everywhere := !slices.ContainsFunc(r.slots, func(s *slot) bool { return !r.updated(s) })
 	done := everywhere && !slices.ContainsFunc(r.slots, unavailable)
-	lasts := func(s *slot) bool { return r.d.reached(s.ReadySince.Add(ProofTime), r.in.Now) } // a first revision has not waited yet
+	// A first revision is available without a proof time.
+	lasts := func(s *slot) bool { return r.d.reached(s.ReadySince.Add(ProofTime(s.StartLatency)), r.in.Now) }
 	state.Complete = state.Complete && state.Replicas == r.replicas || done && (r.replicas == 0 || slices.ContainsFunc(r.slots, lasts))
 	// One pod that never becomes available must not keep an ancient revision current.
 	if !r.paused && (done || everywhere && !r.unproven(r.target.id)) {
@@ -136,7 +140,10 @@ func (r *replicas) overdue() bool {
 			last = s.ReadySince
 		}
 	}
-	return r.d.reached(last.Add(r.deadline), r.in.Now)
+	deadline := last.Add(r.deadline)
+	// A pod that was ready in time may finish its minReadySeconds.
+	inTime := func(s *slot) bool { return r.trying(s) && s.Settled && s.ready() && s.ReadySince.Before(deadline) }
+	return r.d.reached(deadline, r.in.Now) && !inTime(r.surge) && !slices.ContainsFunc(r.slots, inTime)
 }
 
 // rollBack restores the current revision if the target has never been available.

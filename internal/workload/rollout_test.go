@@ -2,6 +2,7 @@ package workload_test
 
 import (
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 	appsv1 "k8s.io/api/apps/v1"
@@ -116,6 +117,16 @@ func TestDeadlineCountsFromRollout(t *testing.T) {
 	require.Equal(t, workload.ReasonUpdating, w.status.Reason)
 	w.play(1)
 	require.Equal(t, workload.ReasonStuck, w.status.Reason)
+}
+
+func TestReadyPodIsNotRolledBack(t *testing.T) {
+	w := newWorld(t, surging(1, "a:1"))
+	w.play(10)
+	w.workload, w.cannotSurge = surging(1, "a:2"), "of a host port"
+	w.play(1)
+	w.starts = 19 * time.Second
+	require.Empty(t, w.play(30))
+	require.Equal(t, workload.ReasonAvailable, w.status.Reason)
 }
 
 func TestSuffixes(t *testing.T) {

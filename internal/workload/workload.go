@@ -3,6 +3,7 @@ package workload
 import (
 	"fmt"
 	"strings"
+	"time"
 
 	appsv1 "k8s.io/api/apps/v1"
 	batchv1 "k8s.io/api/batch/v1"
@@ -96,6 +97,8 @@ type Member struct {
 	Unobserved bool
 	// ReadySince is zero for one that is not ready.
 	ReadySince pod.Timestamp
+	// StartLatency is how long the runtime took to start its slowest container.
+	StartLatency time.Duration
 	// Phase is PodSucceeded or PodFailed for one that ended, at Ended.
 	Phase          corev1.PodPhase
 	Created, Ended pod.Timestamp
