@@ -131,11 +131,9 @@ func (j *job) finish() {
 		end(true, "Completed", "Job completed")
 	case spec.ActiveDeadlineSeconds != nil && !j.suspended():
 		at := j.run.Started.Add(time.Duration(*spec.ActiveDeadlineSeconds) * time.Second)
-		if at.Until(j.in.Now) == 0 {
+		if j.d.reached(at, j.in.Now) {
 			end(false, batchv1.JobReasonDeadlineExceeded, "Job was active longer than specified deadline")
-			return
 		}
-		j.d.wakeAt(at)
 	}
 }
 
@@ -264,12 +262,7 @@ func (j *job) rested() bool {
 	if n := len(failed); n < 7 {
 		delay = min(retryDelay<<(n-1), retryDelayMax)
 	}
-	at := last.Add(delay)
-	if at.Until(j.in.Now) == 0 {
-		return true
-	}
-	j.d.wakeAt(at)
-	return false
+	return j.d.reached(last.Add(delay), j.in.Now)
 }
 
 // jobPod gives a pod the labels that Kubernetes gives those of a Job.

@@ -163,7 +163,17 @@ func (r *replicas) free(s *slot) bool {
 
 // rank orders pods by how much is lost if their update fails.
 func (r *replicas) rank(s *slot) int {
-	return slices.Index([]bool{r.unproven(s.revision), !s.ready() && s.revision != r.current.id, !s.ready(), r.changing(s), true}, true)
+	switch {
+	case r.unproven(s.revision):
+		return 0
+	case !s.ready() && s.revision != r.current.id:
+		return 1
+	case !s.ready():
+		return 2
+	case r.changing(s):
+		return 3
+	}
+	return 4
 }
 
 // wantRegular adds the regular pods to the decision. An ordered workload starts a pod when its predecessors are

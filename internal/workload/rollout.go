@@ -92,14 +92,6 @@ func (r *replicas) observe() {
 	}
 }
 
-// reached reports whether a time has come, and otherwise asks for a decision then.
-func (d *Decision) reached(at, now pod.Timestamp) bool {
-	if !at.Reached(now) {
-		d.wakeAt(at)
-	}
-	return at.Reached(now)
-}
-
 // trackCompletion completes the rollout and advances the current revision.
 func (r *replicas) trackCompletion() {
 	state := r.state

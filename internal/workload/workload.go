@@ -140,6 +140,14 @@ type Decision struct {
 
 func (d *Decision) wakeAt(at pod.Timestamp) { d.WakeAt = pod.Earliest(d.WakeAt, at) }
 
+// reached reports whether a time has come, and otherwise asks for a decision then.
+func (d *Decision) reached(at, now pod.Timestamp) bool {
+	if !at.Reached(now) {
+		d.wakeAt(at)
+	}
+	return at.Reached(now)
+}
+
 // Decide returns the pods that a workload wants now.
 func Decide(in Input) Decision {
 	switch o := in.Workload.(type) {
