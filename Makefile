@@ -169,7 +169,7 @@ if-synctest = {{if eq . "testing/synctest"}}{{$$.ImportPath}}{{end}}
 # crashes the race detector (compare golang/go#78156). These packages get -race on one core.
 ONE_CORE = $(if $(filter go1.26%,$(shell go env GOVERSION)),$(SYNCTEST))
 # The race detector slows these down the most. test-unit runs them without it, test-race with it.
-CALM := ./cmd/nodelet ./internal/plan ./internal/sidecarset ./internal/sim
+CALM := ./cmd/nodelet ./cmd/nodelet/e2e ./internal/plan ./internal/sidecarset ./internal/sim
 # A busy machine cannot explain a failure of these, so they are never rerun.
 DETERMINISTIC = internal/sim internal/pod internal/apis internal/spelling internal/tomledit internal/arch \
 	$(shell sed -n 's/^| `\([^`]*\)` | Pure.*/\1/p' internal/README.md)
@@ -193,11 +193,11 @@ test-unit: $(TOOLS)/gotestsum ## the pure core, the simulator, the shell in bubb
 	$(call gotest,$(sort $(CALM) $(SYNCTEST)),$(UNIT))
 	$(call gotest-race,$(filter-out $(CALM),$(ALL)),$(UNIT))
 
-# The other tests of cmd/nodelet start a release build, which has no race detector.
+# The end-to-end tests start a release build, which has no race detector.
 # The scripts run hundreds of commands, and by default the detector sleeps for a second at each exit.
 test-race: export GORACE = atexit_sleep_ms=50
 test-race: $(TOOLS)/gotestsum ## with the race detector, the packages that test-unit runs only without it
-	$(call gotest-race,$(filter-out ./cmd/nodelet,$(CALM)),$(UNIT))
+	$(call gotest-race,$(filter-out ./cmd/nodelet ./cmd/nodelet/e2e,$(CALM)),$(UNIT))
 	$(call gotest-race,./cmd/nodelet,$(UNIT) -run '^TestScripts$$')
 
 test-real: export TEST_HALF = $(HALF)
@@ -210,7 +210,7 @@ test-cluster: deps containerd controlplane $(TOOLS)/gotestsum ## nodelet as a no
 		-run '^TestReal(Cluster|Certificates|ControllerBindsAlike|Export|ApplyMatchesKubectl|WorkloadControllers)$$'
 
 test-openkruise: deps containerd controlplane $(TOOLS)/openkruise/manager $(TOOLS)/gotestsum ## images that OpenKruise changes in a cluster, as root
-	$(SUM) --packages=./cmd/nodelet -- -count=1 -timeout 20m -run '^TestRealOpenKruise$$'
+	$(SUM) --packages=./cmd/nodelet/e2e -- -count=1 -timeout 20m -run '^TestRealOpenKruise$$'
 
 test-vm: packages ## play the life of an installation on a Debian machine, see testdata/vm/run.sh
 	testdata/vm/run.sh $(BIN)/packages
@@ -219,7 +219,7 @@ sim: ## run the simulator, with and without SidecarSets: N seeds starting at SEE
 	go test -count=1 -timeout 60m ./internal/sim -run '^Test(Simulator|Injections|Rollouts|Workloads|Claims)$$' -sim.n=$(N) -sim.seed=$(SEED)
 
 kill: deps containerd ## kill the agent at any time, N runs on each containerd
-	go test -count=1 -timeout 80m ./cmd/nodelet -run '^TestRealKillAtAnyTime$$' -kill.n=$(N)
+	go test -count=1 -timeout 80m ./cmd/nodelet/e2e -run '^TestRealKillAtAnyTime$$' -kill.n=$(N)
 
 fuzz: ## fuzz the parsers and the planner, FUZZTIME each
 	@for target in $$(grep -rlE '^func Fuzz' --include='*_test.go' . | xargs grep -HoE '^func Fuzz[A-Za-z0-9]+' | sed -E 's|/[^/]*:func |:|'); do \

@@ -1,0 +1,216 @@
+package e2e
+
+import (
+	"bufio"
+	"context"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	v1 "github.com/google/go-containerregistry/pkg/v1"
+	"github.com/stretchr/testify/require"
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/util/sets"
+	"k8s.io/apimachinery/pkg/util/wait"
+
+	"nodelet.dev/nodelet/internal/testenv"
+)
+
+// TestRealBadUpdate takes nginx, its backend and Redis through a good update, a crashing update, a reboot while stuck
+// and a revert. No web request may fail except during the reboot, and no acknowledged write may be lost.
+func TestRealBadUpdate(t *testing.T) {
+	t.Parallel()
+	if !inOwnNetwork(t) {
+		return
+	}
+	bin := binary(t)
+	for _, f := range testenv.Flavors(t) { // in turn, because they share the addresses of the Services
+		t.Run(string(f), func(t *testing.T) { testBadUpdate(t, testenv.ForTest(t, f), bin) })
+	}
+}
+
+func testBadUpdate(t *testing.T, c *testenv.Containerd, bin string) {
+	t.Helper()
+	importShop(t, c)
+	s := &shopNode{node: newNode(t, bin, c.Endpoint()), acknowledged: sets.New[string]()}
+	all := []string{"front-0", "backend-0", "backend-1", "redis-0", "redis-1"}
+	s.start()
+	s.release("1", "600", 0)
+	s.eventually("the Services are in force", s.reachable)
+	stop := s.startClients()
+	s.requireServing("1", all...)
+
+	s.release("2", "600", 0)
+	s.requireServing("2", all...)
+	require.Contains(t, s.events(), "front-surge")
+	s.awaitGone("front-surge")
+
+	require.Contains(t, s.release("broken", "5", exitFailure), "deployment/front failed: ProgressDeadlineExceeded")
+	s.eventually("the failure shows the log", func() bool {
+		out, err := s.command("rollout", "status", "deployment/front", "--run-dir", filepath.Join(s.dir, "run")).CombinedOutput()
+		return err != nil && strings.Contains(string(out), "nginx: not found")
+	})
+	crashing := []string{"front-surge", "backend-1", "redis-1"}
+	survivors := []string{"front-0", "backend-0", "redis-0"}
+	for _, name := range crashing {
+		s.await(name, "crashes", func(p *corev1.Pod) bool {
+			return len(p.Status.ContainerStatuses) > 0 && p.Status.ContainerStatuses[0].LastTerminationState.Terminated != nil &&
+				p.Status.ContainerStatuses[0].LastTerminationState.Terminated.ExitCode == 127
+		})
+	}
+	s.requireServing("2", survivors...)
+
+	stop()
+	s.kill()
+	s.eventually("only sandboxes and good containers run", func() bool { // cutPower needs a stable list of processes
+		return strings.Count(ctr(t, c, "task", "ls"), "RUNNING") <= len(crashing)+2*len(survivors)
+	})
+	cutPower(t, s.node, c)
+	require.NoError(t, c.Restart(t.Context()))
+	require.NoError(t, exec.CommandContext(t.Context(), "nft", "flush", "ruleset").Run()) // in the network namespace of this test
+	s.wrap = inAnotherBoot
+	s.start()
+	for _, name := range survivors {
+		s.awaitReady(name)
+	}
+	s.eventually("the Services are back", s.reachable)
+	stop = s.startClients()
+	s.requireServing("2", survivors...)
+
+	s.release("2", "600", 0)
+	s.awaitGone("front-surge")
+	s.requireServing("2", all...)
+	stop()
+
+	t.Logf("%d web requests, %d acknowledged writes", s.served.Load(), s.written.Load())
+	for _, name := range []string{"redis-0", "redis-1"} {
+		out, err := exec.CommandContext(t.Context(), "redis-cli", "-e", "-h", s.pods()[name].Status.PodIP, "smembers", "orders").Output()
+		require.NoError(t, err)
+		require.NotEmpty(t, strings.Fields(string(out)), name)
+		s.acknowledged.Delete(strings.Fields(string(out))...)
+	}
+	require.Empty(t, s.acknowledged, "acknowledged writes were lost")
+}
+
+// importShop imports two good versions of each image, and a broken one that lacks the program.
+func importShop(t *testing.T, c *testenv.Containerd) {
+	t.Helper()
+	images := map[string]v1.Image{}
+	for name, build := range map[string]func(context.Context, string) (v1.Image, error){
+		"nginx:1": testenv.Nginx, "nginx:2": testenv.Nginx, "nginx:broken": testenv.Busybox,
+		"redis:1": testenv.Redis, "redis:2": testenv.Redis, "redis:broken": testenv.Busybox,
+	} {
+		_, tag, _ := strings.Cut(name, ":")
+		image, err := build(t.Context(), tag)
+		require.NoError(t, err)
+		images["nodelet.local/"+name] = image
+	}
+	require.NoError(t, c.Import(t.Context(), images))
+}
+
+// shopNode is a node that runs testdata/shop.yaml, and the results of its clients.
+type shopNode struct {
+	*node
+
+	served, written atomic.Int64
+	// The Redis client owns these while it runs.
+	order        int
+	acknowledged sets.Set[string]
+}
+
+// release runs apply --wait for a version, and returns its output.
+func (s *shopNode) release(tag, deadlineSeconds string, exitCode int) string {
+	s.t.Helper()
+	manifest, err := os.ReadFile("testdata/shop.yaml")
+	require.NoError(s.t, err)
+	cmd := s.command("apply", "--name", "shop", "-f", "-", "--wait", "--timeout", patience.String(),
+		"--config", s.config(), "--static-pod-path", s.manifests, "--run-dir", filepath.Join(s.dir, "run"))
+	cmd.Stdin = strings.NewReader(strings.NewReplacer("TAG", tag, "DEADLINE", deadlineSeconds).Replace(string(manifest)))
+	out, err := cmd.CombinedOutput()
+	s.t.Logf("release %s:\n%s", tag, out)
+	require.Equal(s.t, exitCode, cmd.ProcessState.ExitCode(), "%v", err)
+	return string(out)
+}
+
+// requireServing checks that pods are ready with a version now, and that both clients make progress.
+func (s *shopNode) requireServing(tag string, names ...string) {
+	s.t.Helper()
+	pods := s.pods()
+	for _, name := range names {
+		p := pods[name]
+		require.True(s.t, isReady(&p), name)
+		require.Regexp(s.t, ":"+tag+"$", p.Status.ContainerStatuses[0].Image, name)
+	}
+	served, written := s.served.Load(), s.written.Load()
+	s.eventually("the clients make progress", func() bool { return s.served.Load() > served+50 && s.written.Load() > written+50 })
+	version, err := getPage(time.Minute)
+	require.NoError(s.t, err)
+	require.Equal(s.t, tag+"\n", version)
+}
+
+func (*shopNode) reachable() bool {
+	_, err := getPage(time.Second)
+	return err == nil
+}
+
+// startClients starts a web and a Redis client. Each sends at most 200 requests a second, one at a time, and never retries.
+func (s *shopNode) startClients() (stop func()) {
+	const pause = 5 * time.Millisecond
+	ctx, cancel := context.WithCancel(s.t.Context())
+	var clients sync.WaitGroup
+	loop := func(request func()) { clients.Go(func() { wait.Until(request, pause, ctx.Done()) }) }
+	loop(func() {
+		if _, err := getPage(time.Minute); err != nil {
+			s.t.Errorf("a web request failed at %s: %v", time.Now().Format(time.StampMicro), err)
+		}
+		s.served.Add(1)
+	})
+	loop(func() {
+		s.order++
+		if id := strconv.Itoa(s.order); addOrder(id) {
+			s.acknowledged.Insert(id)
+			s.written.Add(1)
+		}
+	})
+	stop = func() { cancel(); clients.Wait() }
+	s.t.Cleanup(stop)
+	return stop
+}
+
+// getPage returns the version of the backend. It uses a new connection, because net/http retries on a reused one.
+func getPage(timeout time.Duration) (string, error) {
+	client := http.Client{Timeout: timeout, Transport: &http.Transport{DisableKeepAlives: true}}
+	resp, err := client.Get("http://10.96.0.80/")
+	if err != nil {
+		return "", err
+	}
+	defer func() { _ = resp.Body.Close() }()
+	if resp.StatusCode != http.StatusOK {
+		return "", fmt.Errorf("status %s", resp.Status)
+	}
+	body, err := io.ReadAll(resp.Body)
+	return string(body), err
+}
+
+// addOrder reports whether Redis acknowledged a write.
+func addOrder(id string) bool {
+	conn, err := net.DialTimeout("tcp", "10.96.0.81:6379", 5*time.Second)
+	if err != nil {
+		return false
+	}
+	defer func() { _ = conn.Close() }()
+	_ = conn.SetDeadline(time.Now().Add(5 * time.Second))
+	fmt.Fprintf(conn, "SADD orders %s\r\n", id)
+	reply, _ := bufio.NewReader(conn).ReadString('\n')
+	return reply == ":1\r\n"
+}

@@ -1,0 +1,199 @@
+package e2e
+
+import (
+	"os"
+	"path/filepath"
+	"strings"
+
+	"github.com/stretchr/testify/require"
+	corev1 "k8s.io/api/core/v1"
+
+	"nodelet.dev/nodelet/internal/testenv"
+)
+
+const localPod = `
+apiVersion: v1
+kind: Pod
+metadata: {name: local, namespace: mirror}
+spec:
+  terminationGracePeriodSeconds: 1
+  containers: [{name: main, image: "nodelet.local/busybox:1", command: [sleep, infinity]}]
+`
+
+// testMirrorPods: the cluster sees the pods of the machine, and cannot end them.
+func testMirrorPods(u *user) {
+	u.node.apply("local", localPod)
+	u.kubectl("wait", "--for=create", "pod/local-edge")
+	u.kubectl("wait", "--for=condition=Ready", "pod/local-edge")
+	first := u.pod("local-edge")
+
+	u.kubectl("delete", "pod", "local-edge")
+	u.kubectl("wait", "--for=create", "pod/local-edge")
+	u.kubectl("wait", "--for=condition=Ready", "pod/local-edge")
+	second := u.pod("local-edge")
+	require.NotEqual(u.t, first.UID, second.UID)
+	require.Equal(u.t, containerID(&first, "main"), containerID(&second, "main"))
+
+	u.node.remove("local")
+	u.kubectl("wait", "--for=delete", "pod/local-edge")
+}
+
+const wide = `
+apiVersion: v1
+kind: Pod
+metadata: {name: wide}
+spec:
+  nodeName: edge
+  containers: [{name: main, image: "nodelet.local/busybox:1", resources: {requests: {cpu: 1000}}}]
+`
+
+const unknownImage = `
+apiVersion: v1
+kind: Pod
+metadata: {name: unknown-image}
+spec:
+  containers: [{name: main, image: "REGISTRY/none:1"}]
+`
+
+const onDriver = `
+apiVersion: v1
+kind: PersistentVolume
+metadata: {name: remote}
+spec:
+  capacity: {storage: 1Gi}
+  accessModes: [ReadWriteOnce]
+  csi: {driver: disks.example.com, volumeHandle: one}
+---
+apiVersion: v1
+kind: PersistentVolumeClaim
+metadata: {name: remote}
+spec: {volumeName: remote, storageClassName: "", accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}}}
+---
+apiVersion: v1
+kind: Pod
+metadata: {name: on-driver}
+spec:
+  volumes: [{name: data, persistentVolumeClaim: {claimName: remote}}]
+  containers: [{name: main, image: "nodelet.local/busybox:1", volumeMounts: [{name: data, mountPath: /data}]}]
+`
+
+// testRefusedPods: what cannot run says why.
+func testRefusedPods(u *user) {
+	registry, err := testenv.NewRegistry(u.t.Context())
+	require.NoError(u.t, err)
+	defer func() { require.NoError(u.t, registry.Close()) }()
+	u.apply(wide)
+	u.apply(strings.Replace(unknownImage, "REGISTRY", registry.Address(), 1))
+	u.apply(onDriver)
+	u.kubectl("wait", "--for=jsonpath={.status.phase}=Failed", "pod/wide")
+	require.Equal(u.t, "OutOfcpu", u.pod("wide").Status.Reason)
+	u.kubectl("wait", "--for=jsonpath={.status.containerStatuses[0].state.waiting.reason}=ImagePullBackOff", "pod/unknown-image")
+	require.Contains(u.t, u.pod("unknown-image").Status.ContainerStatuses[0].State.Waiting.Message, "ErrImagePull")
+	u.eventually("an event names the driver", func() bool {
+		return strings.Contains(u.kubectl("get", "events", "--field-selector=involvedObject.name=on-driver"), "CSI driver disks.example.com")
+	})
+}
+
+const onClaim = `
+apiVersion: v1
+kind: PersistentVolumeClaim
+metadata: {name: records}
+spec: {volumeName: records, storageClassName: "", accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}}}
+---
+apiVersion: v1
+kind: Pod
+metadata: {name: on-claim}
+spec:
+  nodeName: edge # the scheduler would wait
+  terminationGracePeriodSeconds: 0
+  securityContext: {runAsUser: 1000, fsGroup: 4242}
+  volumes: [{name: data, persistentVolumeClaim: {claimName: records}}]
+  containers:
+  - {name: main, image: "nodelet.local/busybox:1", command: [sleep, infinity], volumeMounts: [{name: data, mountPath: /data}]}
+`
+
+const records = `
+apiVersion: v1
+kind: PersistentVolume
+metadata: {name: records}
+spec:
+  capacity: {storage: 1Gi}
+  accessModes: [ReadWriteOnce]
+  local: {path: OUT/disk}
+  nodeAffinity: {required: {nodeSelectorTerms: [{matchExpressions: [{key: kubernetes.io/hostname, operator: In, values: [edge]}]}]}}
+`
+
+// testClaims: a pod waits for the volume of its claim, says so, and starts when it is there.
+func testClaims(u *user) {
+	u.apply(onClaim)
+	u.eventually("an event says what it waits for", func() bool {
+		return strings.Contains(u.kubectl("get", "events", "--field-selector=involvedObject.name=on-claim"),
+			"PersistentVolumeClaim claims/records has no volume yet")
+	})
+	u.apply(records)
+	u.eventually("the missing path is reported", func() bool {
+		return strings.Contains(u.kubectl("get", "events", "--field-selector=involvedObject.name=on-claim,reason=FailedMount"), "is the disk mounted?")
+	})
+	require.NoError(u.t, os.Mkdir(filepath.Join(u.node.out, "disk"), 0o700)) // writable only through fsGroup
+	u.kubectl("wait", "--for=condition=Ready", "pod/on-claim")
+	u.kubectl("exec", "on-claim", "--", "touch", "/data/written")
+	require.FileExists(u.t, filepath.Join(u.node.out, "disk", "written"))
+}
+
+// testDrain: the pods of a drained node end, and others are not sent there until it is open again.
+func testDrain(u *user) {
+	u.apply(deployment("web", 2))
+	u.kubectl("rollout", "status", "deployment/web")
+	before := u.kubectl("get", "pods", "-o", "name")
+	out := u.kubectl("drain", "edge", "--ignore-daemonsets", "--delete-emptydir-data", "--force", "--timeout="+patience.String())
+	for name := range strings.FieldsSeq(before) {
+		require.Contains(u.t, out, name+" evicted")
+	}
+	u.kubectl("wait", "--for=jsonpath={.status.phase}=Pending", "pods", "--selector=app=web")
+	u.kubectl("uncordon", "edge")
+	u.kubectl("rollout", "status", "deployment/web")
+}
+
+const steady = `
+apiVersion: v1
+kind: Pod
+metadata: {name: NAME}
+spec:
+  terminationGracePeriodSeconds: 1
+  volumes: [{name: out, hostPath: {path: OUT}}]
+  containers:
+  - name: main
+    image: nodelet.local/busybox:1
+    command: [sh, -c, "while ! rm /out/end-NAME; do sleep 1; done 2> /dev/null"]
+    volumeMounts: [{name: out, mountPath: /out}]
+`
+
+// testOutage: while the API server is away, the node goes on by itself, also through a restart of the agent.
+func testOutage(u *user) {
+	names := []string{"steady", "ends"}
+	before := map[string]corev1.Pod{}
+	for _, name := range names {
+		u.apply(strings.ReplaceAll(steady, "NAME", name))
+	}
+	u.kubectl("wait", "--for=condition=Ready", "pods", "--all")
+	for _, name := range names {
+		before[name] = u.pod(name)
+	}
+
+	u.plane.KillAPIServer()
+	u.node.kill()
+	require.NoError(u.t, os.WriteFile(filepath.Join(u.node.out, "end-ends"), nil, 0o600))
+	u.node.start()
+	u.node.await("ends", "it was started again", func(p *corev1.Pod) bool { return restarts(p, "main") == 1 && isReady(p) })
+	still := u.node.awaitReady("steady")
+	require.Equal(u.t, before["steady"].Status.ContainerStatuses[0].ContainerID, still.Status.ContainerStatuses[0].ContainerID)
+
+	require.NoError(u.t, u.plane.StartAPIServer(u.t.Context()))
+	u.kubectl("wait", "--for=jsonpath={.status.containerStatuses[0].restartCount}=1", "pod/ends")
+	u.kubectl("wait", "--for=condition=Ready", "pods", "--all")
+	u.kubectl("wait", "--for=condition=Ready", "node/edge")
+	after := u.pod("steady")
+	require.Equal(u.t, containerID(&still, "main"), containerID(&after, "main"))
+	require.Zero(u.t, restarts(&after, "main"))
+	require.NotContains(u.t, u.kubectl("get", "events"), "Warning")
+}

@@ -1,0 +1,193 @@
+package e2e
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"syscall"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+	corev1 "k8s.io/api/core/v1"
+
+	"nodelet.dev/nodelet/internal/testenv"
+)
+
+// eating is a pod that takes memory as long as a file tells it to. It asks for some,
+// so that it may start under pressure of memory.
+const eating = `
+apiVersion: v1
+kind: Pod
+metadata: {name: eating}
+spec:
+  terminationGracePeriodSeconds: 1
+  volumes: [{name: out, hostPath: {path: OUT}}, {name: held, emptyDir: {medium: Memory, sizeLimit: 400Mi}}]
+  containers:
+  - name: main
+    image: nodelet.local/busybox:1
+    command: [sh, -c, "if [ -e /out/eat ]; then dd if=/dev/zero of=/held/x bs=1048576 count=150; else rm -f /held/x; fi; sleep 100000"]
+    resources: {requests: {memory: 1Mi}}
+    volumeMounts: [{name: out, mountPath: /out}, {name: held, mountPath: /held}]
+---
+apiVersion: v1
+kind: Pod
+metadata: {name: important}
+spec:
+  priority: 100
+  terminationGracePeriodSeconds: 1
+  containers: [{name: main, image: "nodelet.local/busybox:1", command: [sleep, "100000"]}]
+`
+
+// passing are pods that pass the limits of their own on disk, each another one, and
+// one that stays within.
+const passing = `
+apiVersion: v1
+kind: Pod
+metadata: {name: writes}
+spec:
+  terminationGracePeriodSeconds: 1
+  containers:
+  - name: main
+    image: nodelet.local/busybox:1
+    command: [sh, -c, "dd if=/dev/urandom of=/file bs=1048576 count=6; sleep 100000"]
+    resources: {limits: {ephemeral-storage: 4Mi}}
+  - {name: other, image: "nodelet.local/busybox:1", command: [sleep, "100000"], resources: {limits: {ephemeral-storage: 1Gi}}}
+---
+apiVersion: v1
+kind: Pod
+metadata: {name: logs}
+spec:
+  terminationGracePeriodSeconds: 1
+  containers:
+  - name: main
+    image: nodelet.local/busybox:1
+    command: [sh, -c, "dd if=/dev/urandom bs=1048576 count=3 | hexdump; sleep 100000"]
+    resources: {limits: {ephemeral-storage: 2Mi}}
+---
+apiVersion: v1
+kind: Pod
+metadata: {name: fills}
+spec:
+  terminationGracePeriodSeconds: 1
+  volumes: [{name: scratch, emptyDir: {sizeLimit: 4Mi}}]
+  containers:
+  - name: main
+    image: nodelet.local/busybox:1
+    command: [sh, -c, "if [ ! -e /once/done ]; then touch /once/done; dd if=/dev/urandom of=/scratch/file bs=1048576 count=6; fi; sleep 100000"]
+    volumeMounts: [{name: scratch, mountPath: /scratch}, {name: once, mountPath: /once}]
+---
+apiVersion: v1
+kind: Pod
+metadata: {name: within}
+spec:
+  terminationGracePeriodSeconds: 1
+  volumes: [{name: scratch, emptyDir: {sizeLimit: 8Mi}}]
+  containers:
+  - name: main
+    image: nodelet.local/busybox:1
+    command: [sh, -c, "dd if=/dev/urandom of=/scratch/file bs=1048576 count=2; sleep 100000"]
+    resources: {limits: {ephemeral-storage: 8Mi}}
+    volumeMounts: [{name: scratch, mountPath: /scratch}]
+`
+
+// filling is a pod that fills the disk of the node through an emptyDir, once.
+const filling = `
+apiVersion: v1
+kind: Pod
+metadata: {name: filling}
+spec:
+  terminationGracePeriodSeconds: 1
+  volumes: [{name: scratch, emptyDir: {}}, {name: out, hostPath: {path: OUT}}]
+  containers:
+  - name: main
+    image: nodelet.local/busybox:1
+    command: [sh, -c, "if [ ! -e /out/filled ]; then touch /out/filled; dd if=/dev/zero of=/scratch/file bs=1048576 count=60; fi; sleep 100000"]
+    volumeMounts: [{name: scratch, mountPath: /scratch}, {name: out, mountPath: /out}]
+`
+
+func evictedFor(reason string) func(p *corev1.Pod) bool {
+	return func(p *corev1.Pod) bool {
+		return p.Status.Reason == "Evicted" && strings.Contains(p.Status.Message, reason) && !isReady(p)
+	}
+}
+
+// TestRealEviction makes a node run short of memory and of disk for real: in a control
+// group of all pods with a limit, and with the root directory on a small file system.
+func TestRealEviction(t *testing.T) {
+	flavors(t, func(t *testing.T, c *testenv.Containerd, bin string) {
+		t.Helper()
+		n := newNode(t, bin, c.Endpoint())
+		root := filepath.Join(n.dir, "root")
+		require.NoError(t, os.MkdirAll(root, 0o700))
+		require.NoError(t, syscall.Mount("tmpfs", root, "tmpfs", 0, "size=100m"))
+		t.Cleanup(func() { // before the directory is removed
+			n.clear()
+			n.stop()
+			require.NoError(t, syscall.Unmount(root, 0))
+		})
+		var info syscall.Sysinfo_t
+		require.NoError(t, syscall.Sysinfo(&info))
+		// All pods together get 256Mi.
+		reserved := info.Totalram*uint64(info.Unit) - 256*mebibyte
+		require.NoError(t, os.WriteFile(n.config(), []byte(fmt.Sprintf(`apiVersion: config.nodelet.dev/v1alpha1
+kind: NodeletConfiguration
+registryPullQPS: 0
+enforceNodeAllocatable: [pods]
+systemReserved: {memory: "%d"}
+evictionHard: {memory.available: 128Mi, nodefs.available: 50%%}
+evictionPressureTransitionPeriod: 2s
+`, reserved)), 0o600))
+		require.NoError(t, os.WriteFile(filepath.Join(n.out, "eat"), nil, 0o600))
+		n.start()
+
+		n.apply("eating", eating)
+		evicted := n.await("eating", "evicted", evictedFor("The node was low on resource: memory. Threshold quantity: 128Mi, available: "))
+		if end := evicted.Status.ContainerStatuses[0].State.Terminated; end != nil {
+			t.Logf("a pod that ate at once gave way after %v", end.FinishedAt.Sub(end.StartedAt.Time))
+		}
+		require.Regexp(t, `"offending_containers": ?"main"`, n.output("events", "eating", "-o", "json"))
+		require.Contains(t, n.output("status"), "pressure MemoryPressure: allocatableMemory.available is ")
+		require.NoError(t, os.Remove(filepath.Join(n.out, "eat")))
+		important := n.awaitReady("important")
+		p := n.awaitReady("eating")
+		require.Contains(t, n.output("events", "eating"), "Resumed")
+		require.Len(t, n.nodeEvents("NodeHasInsufficientMemory"), 1)
+		require.Len(t, n.nodeEvents("NodeHasSufficientMemory"), 1)
+		require.Equal(t, int32(1), restarts(&p, "main"))
+
+		n.apply("filling", filling)
+		n.await("filling", "evicted", evictedFor("The node was low on resource: ephemeral-storage."))
+		p = n.awaitReady("filling")
+		require.Contains(t, n.output("events", "filling"), "VolumesEmptied")
+		require.Len(t, n.nodeEvents("NodeHasDiskPressure"), 1)
+		after := n.pods()["important"]
+		require.Equal(t, containerID(&important, "main"), containerID(&after, "main"), "it had no part in it")
+		require.InDelta(t, 1, n.sample(`kubelet_evictions{eviction_signal="nodefs.available"}`), 0)
+		require.InDelta(t, 1, n.sample(`kubelet_evictions{eviction_signal="allocatableMemory.available"}`), 0)
+	})
+}
+
+// TestRealStorageLimits: pods pass limits of their own on disk, and those alone give
+// way. That outlasts the agent.
+func TestRealStorageLimits(t *testing.T) {
+	flavors(t, func(t *testing.T, c *testenv.Containerd, bin string) {
+		t.Helper()
+		n := newNode(t, bin, c.Endpoint())
+		n.configure("evictionPressureTransitionPeriod: 15s\n")
+		n.start()
+		text := strings.Replace(passing, "volumes: [{name: scratch, emptyDir: {sizeLimit: 4Mi}}]", "volumes: [{name: scratch, emptyDir: {sizeLimit: 4Mi}}, {name: once, hostPath: {path: OUT}}]", 1)
+		n.apply("passing", text)
+		within := n.awaitReady("within")
+		n.await("fills", "evicted", evictedFor(`Usage of EmptyDir volume "scratch" exceeds the limit "4Mi".`))
+		n.kill()
+		n.start()
+		n.await("fills", "still evicted", evictedFor("exceeds the limit"))
+		n.await("writes", "evicted", evictedFor(`Container main exceeded its local ephemeral storage limit "4Mi".`))
+		n.await("logs", "evicted", evictedFor("Pod ephemeral local storage usage exceeds the total limit of containers 2Mi."))
+		n.awaitReady("fills")
+		require.Contains(t, n.output("events", "fills"), "restarts with empty volumes: scratch")
+		after := n.pods()["within"]
+		require.Equal(t, containerID(&within, "main"), containerID(&after, "main"))
+	})
+}

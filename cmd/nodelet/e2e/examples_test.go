@@ -1,0 +1,115 @@
+package e2e
+
+import (
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"sigs.k8s.io/yaml"
+
+	"nodelet.dev/nodelet/internal/atomicfile"
+	"nodelet.dev/nodelet/internal/server"
+	"nodelet.dev/nodelet/internal/testenv"
+	"nodelet.dev/nodelet/internal/workload"
+)
+
+// podsIn returns the names of the pods in a manifest, which must begin with a comment.
+func podsIn(t *testing.T, path string) []string {
+	t.Helper()
+	text, err := os.ReadFile(path)
+	require.NoError(t, err)
+	require.True(t, strings.HasPrefix(string(text), "# "), "%s: the first line must say what the example shows", path)
+	var names []string
+	for document := range strings.SplitSeq(string(text), "\n---\n") {
+		var object metav1.PartialObjectMetadata
+		require.NoError(t, yaml.Unmarshal([]byte(document), &object), path)
+		if object.Kind == "Pod" {
+			names = append(names, object.Name)
+		}
+	}
+	return names
+}
+
+// TestRealExamples: people copy the files of testdata/examples, so all of them work as they
+// are, and together: nothing is refused, servers become ready, and jobs succeed.
+func TestRealExamples(t *testing.T) {
+	if !inOwnNetwork(t) {
+		return
+	}
+	dir := filepath.Join(checkout, "testdata", "examples")
+	files, err := filepath.Glob(filepath.Join(dir, "*.yaml"))
+	require.NoError(t, err)
+	require.NotEmpty(t, files)
+	flavors(t, func(t *testing.T, c *testenv.Containerd, bin string) {
+		t.Helper()
+		n := newNode(t, bin, c.Endpoint())
+		images := filepath.Join(n.dir, "root", "images")
+		require.NoError(t, os.MkdirAll(images, 0o755))
+		dockerArchive(t, filepath.Join(images, "busybox.tar"), "docker.io/library/busybox:1.37", busybox(t, "1.37"))
+		require.NoError(t, os.CopyFS(n.manifests, os.DirFS(dir)))
+		n.start()
+		var status server.Status
+		n.eventually("the examples are read", func() bool {
+			return n.get("/status", &status) == nil && len(status.Sources) == 1 && status.Sources[0].Delivered
+		})
+		require.Empty(t, status.Sources[0].Problems)
+		for _, file := range files {
+			for _, name := range podsIn(t, file) {
+				p := n.await(name, "as "+filepath.Base(file)+" promises", func(p *corev1.Pod) bool {
+					if p.Spec.RestartPolicy == corev1.RestartPolicyAlways {
+						return isReady(p)
+					}
+					return p.Status.Phase == corev1.PodSucceeded
+				})
+				for _, s := range p.Status.ContainerStatuses {
+					require.Zero(t, s.RestartCount, "%s: container %s has failed", file, s.Name)
+				}
+			}
+		}
+		for _, w := range status.Workloads {
+			n.eventually(w.Name+" is as it should be", func() bool {
+				var now server.Status
+				return n.get("/status", &now) == nil && slices.ContainsFunc(now.Workloads, func(s server.WorkloadState) bool {
+					good := s.Status.Reason == workload.ReasonAvailable || s.Status.Reason == "Completed" || s.Status.Reason == workload.ReasonScheduled
+					return s.Name == w.Name && s.Kind == w.Kind && good
+				})
+			})
+		}
+		require.Equal(t, "12", strings.TrimSpace(n.output("logs", "fill-0"))[:2], "the Job found the database")
+		updateUnderLoad(t, n)
+	})
+}
+
+// updateUnderLoad updates the applications of the examples, of which each part is a single pod. A client
+// that asks them in a closed loop waits meanwhile, and no request fails.
+func updateUnderLoad(t *testing.T, n *node) {
+	t.Helper()
+	n.apply("caller", strings.Replace(webClient, "http://web", "http://stock/cgi-bin/item?apples http://front/cgi-bin/stock", 1))
+	goOn := func(what, answer string) {
+		t.Helper()
+		before := len(n.ran("answers"))
+		n.eventually("the client gets its answers: "+what, func() bool {
+			answers := n.ran("answers")
+			return len(answers) > before+50 && slices.Contains(answers[before:], answer)
+		})
+		require.NotContains(t, n.ran("answers"), "failed", what)
+	}
+	goOn("all is well", "42")
+	before := n.pods()
+	for _, change := range []struct{ file, pod, from, to string }{
+		{"database.yaml", "stock-0", `"httpd", "-f"`, `"httpd", "-f", "-v"`},
+		{"services.yaml", "store", "echo 42 apples", "echo 7 apples"},
+	} {
+		path := filepath.Join(n.manifests, change.file)
+		text, err := os.ReadFile(path)
+		require.NoError(t, err)
+		require.NoError(t, atomicfile.Replace(path, []byte(strings.Replace(string(text), change.from, change.to, 1)), 0o600))
+		n.await(change.pod, "replaced", func(p *corev1.Pod) bool { return p.UID != before[change.pod].UID && isReady(p) })
+	}
+	goOn("after the updates", "7")
+}

@@ -1,0 +1,352 @@
+package e2e
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"syscall"
+	"testing"
+	"time"
+
+	v1 "github.com/google/go-containerregistry/pkg/v1"
+	"github.com/stretchr/testify/require"
+	corev1 "k8s.io/api/core/v1"
+
+	"nodelet.dev/nodelet/internal/cgroups"
+	"nodelet.dev/nodelet/internal/config"
+	"nodelet.dev/nodelet/internal/testenv"
+)
+
+// node is one nodelet under test with directories of its own.
+type node struct {
+	t         *testing.T
+	bin       string
+	dir       string
+	endpoint  string
+	manifests string
+	out       string // a directory that pods write to, mounted from the host
+	extra     []string
+	client    *client // one for all questions: each keeps a connection for a while
+	// wrap, if set, makes of the agent's command the one that is started.
+	wrap func(t *testing.T, cmd *exec.Cmd) *exec.Cmd
+
+	mu      sync.Mutex // guards process
+	process *exec.Cmd
+}
+
+func newNode(t *testing.T, bin, endpoint string, extra ...string) *node {
+	t.Helper()
+	// Sockets live in it, so its path must be short.
+	dir, err := os.MkdirTemp("/tmp", "nl") //nolint:usetesting // t.TempDir is too long for a unix socket
+	require.NoError(t, err)
+	n := &node{
+		t: t, bin: bin, dir: dir, endpoint: endpoint, extra: extra,
+		manifests: filepath.Join(dir, "manifests"), out: filepath.Join(dir, "out"), client: newClient(filepath.Join(dir, "run")),
+	}
+	require.NoError(t, os.MkdirAll(n.manifests, 0o700))
+	require.NoError(t, os.MkdirAll(n.out, 0o777))
+	t.Cleanup(func() {
+		if t.Failed() {
+			t.Logf("log of nodelet:\n%s", tail(n.log(), 150))
+		}
+		n.clear()
+		n.stop()
+		n.tidy()
+	})
+	return n
+}
+
+// newProxiedNode returns a node that reaches containerd through a proxy. The proxy outlives the node's cleanup, which
+// may still have to remove an orphaned pod.
+func newProxiedNode(t *testing.T, bin string, c *testenv.Containerd) (*node, *testenv.Proxy) {
+	t.Helper()
+	dir, err := os.MkdirTemp("/tmp", "nl") //nolint:usetesting // t.TempDir is too long for a unix socket
+	require.NoError(t, err)
+	t.Cleanup(func() { require.NoError(t, os.RemoveAll(dir)) })
+	proxy, err := testenv.NewProxy(t.Context(), filepath.Join(dir, "cri.sock"), c.Address())
+	require.NoError(t, err)
+	t.Cleanup(func() { require.NoError(t, proxy.Close()) })
+	n := newNode(t, bin, proxy.Endpoint())
+	t.Cleanup(func() { proxy.Hook(nil) }) // a hook must not kill the agent during its cleanup
+	return n, proxy
+}
+
+// tidy leaves nothing of the node on the machine: control groups of pods outlive an agent.
+func (n *node) tidy() {
+	n.t.Helper()
+	testenv.RemoveControlGroups(cgroups.DefaultRoot(filepath.Join(n.dir, "root"), config.Default().RootDirectory))
+	require.NoError(n.t, os.RemoveAll(n.dir))
+}
+
+func tail(text string, lines int) string {
+	all := strings.Split(text, "\n")
+	return strings.Join(all[max(0, len(all)-lines):], "\n")
+}
+
+func (n *node) log() string {
+	text, err := os.ReadFile(filepath.Join(n.dir, "log"))
+	if err != nil {
+		return err.Error()
+	}
+	return string(text)
+}
+
+func (n *node) command(args ...string) *exec.Cmd {
+	cmd := exec.Command(n.bin, args...)
+	cmd.Env = append(os.Environ(), "DBUS_SYSTEM_BUS_ADDRESS="+testenv.NoBus(n.dir))
+	return cmd
+}
+
+// start starts the agent.
+func (n *node) start() {
+	n.t.Helper()
+	log, err := os.OpenFile(filepath.Join(n.dir, "log"), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
+	require.NoError(n.t, err)
+	defer func() { require.NoError(n.t, log.Close()) }()
+	cmd := n.command(append([]string{
+		"run", "--root-dir", filepath.Join(n.dir, "root"), "--run-dir", filepath.Join(n.dir, "run"),
+		"--pod-logs-dir", filepath.Join(n.dir, "logs"), "--static-pod-path", n.manifests, "--runtime-endpoint", n.endpoint,
+		"--config", n.config(), "--node-name", "edge", "-v", "4",
+	}, n.extra...)...)
+	if n.wrap != nil {
+		cmd = n.wrap(n.t, cmd)
+	}
+	cmd.Stdout, cmd.Stderr = log, log
+	require.NoError(n.t, cmd.Start())
+	n.mu.Lock()
+	n.process = cmd
+	n.mu.Unlock()
+}
+
+// configure writes the configuration, which takes effect with the next start.
+func (n *node) configure(lines string) {
+	n.t.Helper()
+	require.NoError(n.t, os.WriteFile(filepath.Join(n.dir, "config.yaml"),
+		[]byte("apiVersion: config.nodelet.dev/v1alpha1\nkind: NodeletConfiguration\nregistryPullQPS: 0\nevictionHard: {}\n"+lines), 0o600))
+}
+
+// config returns the path of the configuration, which is there.
+func (n *node) config() string {
+	path := filepath.Join(n.dir, "config.yaml")
+	if _, err := os.Stat(path); err != nil {
+		n.configure("")
+	}
+	return path
+}
+
+// kill ends the agent the hard way and waits until it is gone.
+func (n *node) kill() { n.end(syscall.SIGKILL) }
+
+// stop ends the agent in order.
+func (n *node) stop() { n.end(syscall.SIGTERM) }
+
+func (n *node) end(signal syscall.Signal) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if n.process == nil {
+		return
+	}
+	_ = n.process.Process.Signal(signal)
+	_ = n.process.Wait() // why it ended is known
+	n.process = nil
+}
+
+func (n *node) running() bool {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return n.process != nil
+}
+
+// apply renames a manifest into place, as careful writers do.
+func (n *node) apply(name, text string) {
+	n.t.Helper()
+	text = strings.ReplaceAll(text, "OUT", n.out)
+	temp := filepath.Join(n.dir, name+".new")
+	require.NoError(n.t, os.WriteFile(temp, []byte(text), 0o600))
+	require.NoError(n.t, os.Rename(temp, filepath.Join(n.manifests, name+".yaml")))
+}
+
+func (n *node) remove(name string) {
+	n.t.Helper()
+	require.NoError(n.t, os.Remove(filepath.Join(n.manifests, name+".yaml")))
+}
+
+// get asks the agent's socket; an error means it is not there.
+func (n *node) get(path string, into any) error {
+	// Also after the test's own context has ended: to clean up.
+	return n.client.get(context.Background(), path, into)
+}
+
+func (n *node) pods() map[string]corev1.Pod {
+	var list corev1.PodList
+	if err := n.get("/pods", &list); err != nil {
+		return nil
+	}
+	out := map[string]corev1.Pod{}
+	for i := range list.Items {
+		out[list.Items[i].Name] = list.Items[i]
+	}
+	return out
+}
+
+// eventually waits until a condition holds.
+func (n *node) eventually(what string, holds func() bool) {
+	n.t.Helper()
+	deadline := time.Now().Add(patience)
+	for !holds() {
+		if time.Now().After(deadline) {
+			state, _ := json.MarshalIndent(n.pods(), "", " ")
+			require.FailNow(n.t, "it never came: "+what, "%s", tail(string(state), 200))
+		}
+		time.Sleep(20 * time.Millisecond)
+	}
+}
+
+// await waits until a pod is as wanted.
+func (n *node) await(name, what string, holds func(p *corev1.Pod) bool) corev1.Pod {
+	n.t.Helper()
+	var p corev1.Pod
+	n.eventually(name+": "+what, func() bool {
+		found, ok := n.pods()[name]
+		p = found
+		return ok && holds(&p)
+	})
+	return p
+}
+
+func (n *node) isReady(name string) bool {
+	p, ok := n.pods()[name]
+	return ok && isReady(&p)
+}
+
+func (n *node) awaitReady(name string) corev1.Pod {
+	n.t.Helper()
+	return n.await(name, "ready", isReady)
+}
+
+func (n *node) awaitGone(name string) {
+	n.t.Helper()
+	n.eventually(name+" is gone", func() bool {
+		pods := n.pods()
+		_, there := pods[name]
+		return pods != nil && !there
+	})
+}
+
+// clear removes all manifests and waits until the pods are gone.
+func (n *node) clear() {
+	if !n.running() {
+		n.start()
+	}
+	entries, err := os.ReadDir(n.manifests)
+	require.NoError(n.t, err)
+	for _, e := range entries {
+		require.NoError(n.t, os.Remove(filepath.Join(n.manifests, e.Name())))
+	}
+	deadline := time.Now().Add(patience)
+	for {
+		pods := n.pods()
+		if pods != nil && len(pods) == 0 {
+			return
+		}
+		if time.Now().After(deadline) {
+			n.t.Errorf("pods are left over:\n%s", n.about(pods))
+			return
+		}
+		time.Sleep(20 * time.Millisecond)
+	}
+}
+
+// about is what there is to know of pods that should be elsewhere: their state, and
+// the last lines that the agent logged of each.
+func (n *node) about(pods map[string]corev1.Pod) string {
+	all := strings.Split(n.log(), "\n")
+	var text strings.Builder
+	for name, p := range pods {
+		state, _ := json.Marshal(p.Status)
+		lines := slices.DeleteFunc(slices.Clone(all), func(line string) bool {
+			return !strings.Contains(line, "/"+name+`"`) && !strings.Contains(line, string(p.UID))
+		})
+		fmt.Fprintf(&text, "%s %s\n%s\n", name, state, strings.Join(lines[max(0, len(lines)-20):], "\n"))
+	}
+	return text.String()
+}
+
+func isReady(p *corev1.Pod) bool {
+	for _, c := range p.Status.Conditions {
+		if c.Type == corev1.PodReady {
+			return c.Status == corev1.ConditionTrue
+		}
+	}
+	return false
+}
+
+// importTwo gives a containerd the image that pods are updated to.
+func importTwo(t *testing.T, c *testenv.Containerd) {
+	t.Helper()
+	image, err := testenv.Busybox(t.Context(), "2")
+	require.NoError(t, err)
+	require.NoError(t, c.Import(t.Context(), map[string]v1.Image{imageTwo: image}))
+}
+
+// ran returns the lines that containers wrote to a file of the out directory.
+func (n *node) ran(file string) []string {
+	text, err := os.ReadFile(filepath.Join(n.out, file))
+	if err != nil {
+		return nil
+	}
+	return strings.Fields(string(text))
+}
+
+// awaitRan waits until containers wrote these lines, and no others.
+func (n *node) awaitRan(file string, lines ...string) {
+	n.t.Helper()
+	n.eventually(file+" has its lines", func() bool { return len(n.ran(file)) >= len(lines) })
+	require.Equal(n.t, lines, n.ran(file))
+}
+
+// ctr runs a command of ctr against the runtime, for what the agent must not do.
+func ctr(t *testing.T, c *testenv.Containerd, args ...string) string {
+	t.Helper()
+	out, err := exec.CommandContext(t.Context(), c.Ctr(), append([]string{"--address", c.Address(), "-n", "k8s.io"}, args...)...).Output()
+	require.NoError(t, err)
+	return string(out)
+}
+
+// containerID returns the runtime's ID of a container.
+func containerID(p *corev1.Pod, name string) string {
+	for _, list := range [][]corev1.ContainerStatus{p.Status.InitContainerStatuses, p.Status.ContainerStatuses} {
+		for _, s := range list {
+			if s.Name == name {
+				_, id, _ := strings.Cut(s.ContainerID, "://")
+				return id
+			}
+		}
+	}
+	return ""
+}
+
+func restarts(p *corev1.Pod, name string) int32 {
+	for _, list := range [][]corev1.ContainerStatus{p.Status.InitContainerStatuses, p.Status.ContainerStatuses} {
+		for _, s := range list {
+			if s.Name == name {
+				return s.RestartCount
+			}
+		}
+	}
+	return -1
+}
+
+// output runs a command of nodelet that must succeed.
+func (n *node) output(args ...string) string {
+	n.t.Helper()
+	out, err := n.command(append(args, "--run-dir", filepath.Join(n.dir, "run"))...).CombinedOutput()
+	require.NoError(n.t, err, string(out))
+	return string(out)
+}

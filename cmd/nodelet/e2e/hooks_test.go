@@ -1,0 +1,121 @@
+package e2e
+
+import (
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+	corev1 "k8s.io/api/core/v1"
+
+	"nodelet.dev/nodelet/internal/testenv"
+)
+
+// hooked is a pod whose hooks write down what happens, and wait for files.
+const hooked = `
+apiVersion: v1
+kind: Pod
+metadata: {name: hooked}
+spec:
+  terminationGracePeriodSeconds: 20
+  volumes: [{name: out, hostPath: {path: OUT}}]
+  initContainers:
+  - name: side
+    restartPolicy: Always
+    image: nodelet.local/busybox:1
+    command: [sh, -c, "trap 'echo side-term >> /out/log; exit 0' TERM; sleep 100000 & wait"]
+    lifecycle: {preStop: {exec: {command: [sh, -c, "echo side-pre >> /out/log; touch /out/side-pre"]}}}
+    volumeMounts: [{name: out, mountPath: /out}]
+  containers:
+  - name: web
+    image: nodelet.local/busybox:1
+    command: [sh, -c, "trap 'echo web-term >> /out/log; exit 0' TERM; echo web-start >> /out/log; httpd -f -p 8080 -h /out & sleep 100000 & wait"]
+    ports: [{name: http, containerPort: 8080}]
+    lifecycle:
+      postStart: {exec: {command: [sh, -c, "echo web-post >> /out/log; until test -e /out/go; do sleep 0.05; done"]}}
+      preStop: {exec: {command: [sh, -c, "echo web-pre >> /out/log; until test -e /out/drained; do sleep 0.05; done"]}}
+    volumeMounts: [{name: out, mountPath: /out}]
+  - name: later
+    image: nodelet.local/busybox:1
+    command: [sh, -c, "trap 'echo later-term >> /out/log; exit 0' TERM; echo later-start >> /out/log; sleep 100000 & wait"]
+    lifecycle:
+      postStart: {tcpSocket: {port: 8080}}
+      preStop: {httpGet: {path: /log, port: 8080}}
+    volumeMounts: [{name: out, mountPath: /out}]
+`
+
+// TestRealHooks: HK and TRM rows on real containers.
+func TestRealHooks(t *testing.T) {
+	flavors(t, func(t *testing.T, c *testenv.Containerd, bin string) {
+		t.Helper()
+		n := newNode(t, bin, c.Endpoint())
+		touch := func(name string) { require.NoError(t, os.WriteFile(filepath.Join(n.out, name), nil, 0o600)) }
+		log := func() string { return strings.Join(n.ran("log"), " ") }
+		n.start()
+		n.apply("hooked", hooked)
+		n.eventually("the postStart hook runs", func() bool { return strings.Contains(log(), "web-post") })
+		p := n.pods()["hooked"]
+		require.NotContains(t, log(), "later-start", "it waits for the hook")
+		require.False(t, isReady(&p))
+
+		// The hook is cut off by a restart of the agent, and not run again.
+		n.kill()
+		n.start()
+		n.awaitReady("hooked")
+		require.Equal(t, 1, strings.Count(log(), "web-post"))
+		n.eventually("it is told", func() bool { return strings.Contains(n.events(), "FailedPostStartHook PostStart hook was cut off") })
+		p = n.awaitReady("hooked")
+
+		t.Run("a swap goes through the hooks", func(t *testing.T) {
+			touch("go")
+			importTwo(t, c)
+			n.apply("hooked", strings.Replace(hooked, "name: later\n    image: nodelet.local/busybox:1", "name: later\n    image: nodelet.local/busybox:2", 1))
+			n.await("hooked", "swapped", func(p2 *corev1.Pod) bool { return restarts(p2, "later") == 1 && isReady(p2) })
+			require.Contains(t, log(), "later-term")
+			p2 := n.pods()["hooked"]
+			require.Equal(t, containerID(&p, "web"), containerID(&p2, "web"))
+		})
+		t.Run("a hook that the agent began is not begun by the next", func(t *testing.T) {
+			n.remove("hooked")
+			n.eventually("the preStop hook runs", func() bool { return strings.Contains(log(), "web-pre") })
+			n.eventually("that of the sidecar as well", func() bool { return strings.Contains(log(), "side-pre") })
+			require.NotContains(t, log(), "side-term", "it has its turn when the others are gone")
+			n.kill()
+			n.start()
+			n.awaitGone("hooked")
+			require.Equal(t, 1, strings.Count(log(), "web-pre"))
+			require.Contains(t, log(), "web-term")
+			require.Greater(t, strings.Index(log(), "side-term"), strings.Index(log(), "web-term"))
+		})
+		t.Run("a hook that takes longer than the grace is ended", func(t *testing.T) {
+			require.NoError(t, os.Remove(filepath.Join(n.out, "log")))
+			n.apply("hooked", strings.Replace(hooked, "PeriodSeconds: 20", "PeriodSeconds: 3", 1))
+			n.awaitReady("hooked")
+			began := time.Now()
+			n.remove("hooked")
+			n.awaitGone("hooked")
+			require.GreaterOrEqual(t, time.Since(began), 3*time.Second)
+			require.Contains(t, n.events(), "PreStop hook did not end within the grace period and was ended")
+		})
+		t.Run("a hook that fails restarts the container", func(t *testing.T) {
+			n.apply("failing", `
+apiVersion: v1
+kind: Pod
+metadata: {name: failing}
+spec:
+  terminationGracePeriodSeconds: 1
+  containers:
+  - name: web
+    image: nodelet.local/busybox:1
+    command: [sh, -c, "trap 'exit 0' TERM; sleep 100000 & wait"]
+    lifecycle: {postStart: {exec: {command: [sh, -c, "exit 3"]}}}
+`)
+			n.await("failing", "restarted", func(p *corev1.Pod) bool { return restarts(p, "web") >= 1 })
+			require.Contains(t, n.events(), `PostStart hook failed: command "sh -c exit 3" exited with 3`)
+			n.remove("failing")
+			n.awaitGone("failing")
+		})
+	})
+}

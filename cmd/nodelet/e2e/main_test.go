@@ -1,0 +1,76 @@
+// Package e2e tests the built nodelet binary. Tests named TestReal* need root and a real containerd; the others use fakecri.
+package e2e
+
+import (
+	"fmt"
+	"io/fs"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+)
+
+// checkout is the root of the repository.
+const checkout = "../../.."
+
+// patience only decides how long a failing test takes. A runtime that loses track of a container
+// may need two minutes beyond the grace period.
+const patience = 5 * time.Minute
+
+// The documented exit codes.
+const (
+	exitFailure     = 1
+	exitUnavailable = 69
+	exitTemporary   = 75
+)
+
+// binaryVariable passes the built binary to a test that runs in a child process.
+const binaryVariable = "NODELET_TEST_BINARY"
+
+var buildDir string
+
+func TestMain(m *testing.M) {
+	m.Run()
+	_ = os.RemoveAll(buildDir)
+}
+
+// build uses the compiler flags of `make build`, so that only the link step is repeated.
+var build = sync.OnceValues(func() (path string, err error) {
+	if path := os.Getenv(binaryVariable); path != "" {
+		return path, nil
+	}
+	if buildDir, err = os.MkdirTemp("", "nodelet-e2e"); err != nil {
+		return "", err
+	}
+	path = filepath.Join(buildDir, "nodelet")
+	cmd := exec.Command("go", "build", "-tags", "grpcnotrace", "-trimpath", "-ldflags", "-s -w", "-o", path, "..")
+	cmd.Env = append(os.Environ(), "CGO_ENABLED=0")
+	if out, err := cmd.CombinedOutput(); err != nil {
+		return "", fmt.Errorf("go build: %w\n%s", err, out)
+	}
+	// This package does not import the program. Listing its sources makes go test discard a cached result when they change.
+	return path, filepath.WalkDir(checkout, func(_ string, entry fs.DirEntry, err error) error {
+		if err == nil && entry.IsDir() && (entry.Name() == "bin" || entry.Name() == ".git") {
+			return fs.SkipDir
+		}
+		return err
+	})
+})
+
+// binary returns the path of nodelet, which is built once per test run.
+func binary(t *testing.T) string {
+	t.Helper()
+	path, err := build()
+	require.NoError(t, err)
+	return path
+}
+
+// pathWithBinary returns a PATH in which the built nodelet comes first.
+func pathWithBinary(t *testing.T) string {
+	t.Helper()
+	return filepath.Dir(binary(t)) + ":" + os.Getenv("PATH")
+}

@@ -1,0 +1,135 @@
+package e2e
+
+import (
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+	corev1 "k8s.io/api/core/v1"
+
+	"nodelet.dev/nodelet/internal/testenv"
+)
+
+// speakers end in every way that a message comes from. The last runs on
+// until it is told to end, and writes so much that its log is rotated.
+const speakers = `
+apiVersion: v1
+kind: Pod
+metadata: {name: speakers}
+spec:
+  restartPolicy: Never
+  terminationGracePeriodSeconds: 1
+  volumes: [{name: out, hostPath: {path: OUT}}]
+  containers:
+  - {name: file, image: "nodelet.local/busybox:1", command: [sh, -c, "echo log; echo -n file > /dev/termination-log; exit 1"], terminationMessagePolicy: FallbackToLogsOnError}
+  - {name: log, image: "nodelet.local/busybox:1", command: [sh, -c, "echo out; echo -n err >&2; exit 1"], terminationMessagePolicy: FallbackToLogsOnError}
+  - {name: fine, image: "nodelet.local/busybox:1", command: [sh, -c, "echo out"], terminationMessagePolicy: FallbackToLogsOnError}
+  - {name: policy, image: "nodelet.local/busybox:1", command: [sh, -c, "echo out; exit 1"]}
+  - {name: absent, image: "nodelet.local/busybox:1", command: [/no/such/file], terminationMessagePolicy: FallbackToLogsOnError}
+  - name: much
+    image: nodelet.local/busybox:1
+    command: [sh, -c, "seq 100000; touch /out/written; until [ -e /out/go ]; do sleep 0.1; done; echo last; exit 4"]
+    terminationMessagePolicy: FallbackToLogsOnError
+    volumeMounts: [{name: out, mountPath: /out}]
+`
+
+// TestRealTerminationMessages: messages from files and logs, of which one was
+// rotated, and of a container that ended while no agent was there to see it.
+func TestRealTerminationMessages(t *testing.T) {
+	flavors(t, func(t *testing.T, c *testenv.Containerd, bin string) {
+		t.Helper()
+		n := newNode(t, bin, c.Endpoint())
+		n.configure("containerLogMaxSize: 100k\ncontainerLogMonitorInterval: 3s\n")
+		n.start()
+		n.apply("speakers", speakers)
+		message := func(p *corev1.Pod, name string) string {
+			for _, s := range p.Status.ContainerStatuses {
+				if s.Name == name && s.State.Terminated != nil {
+					return s.State.Terminated.Message
+				}
+			}
+			return "it has not ended"
+		}
+		check := func(p *corev1.Pod) {
+			t.Helper()
+			require.Equal(t, "file", message(p, "file"))
+			require.ElementsMatch(t, []string{"out", "err"}, strings.Fields(strings.ReplaceAll(message(p, "log"), "err", "err ")))
+			require.Empty(t, message(p, "fine"))
+			require.Empty(t, message(p, "policy"))
+			require.Contains(t, message(p, "absent"), "no such file")
+			require.NotContains(t, message(p, "absent"), "cannot read", "it has no log, and needs none")
+		}
+		p := n.await("speakers", "all but one ended", func(p *corev1.Pod) bool {
+			ended := 0
+			for _, s := range p.Status.ContainerStatuses {
+				if s.State.Terminated != nil {
+					ended++
+				}
+			}
+			return ended == 5
+		})
+		check(&p)
+		n.eventually("much is written", func() bool { return n.exists("written") })
+		n.eventually("and rotated away", func() bool { return len(n.logSegments("speakers", "much")) > 1 })
+		n.kill()
+		require.NoError(t, os.WriteFile(filepath.Join(n.out, "go"), nil, 0o600))
+		task := containerID(&p, "much")
+		n.eventually("it ended", func() bool {
+			return !strings.Contains(ctr(t, c, "tasks", "ls"), task)
+		})
+		n.start()
+		p = n.await("speakers", "failed", func(p *corev1.Pod) bool { return p.Status.Phase == corev1.PodFailed })
+		check(&p)
+		lines := strings.Split(strings.TrimSuffix(message(&p, "much"), "\n"), "\n")
+		require.Len(t, lines, 80, "over the rotation: the file itself has one line")
+		require.Equal(t, []string{"99999", "100000", "last"}, lines[77:])
+	})
+}
+
+// TestRealLastWordsOfCrashes: a crash loop shows the last words of its last end,
+// also to those who ask the next agent.
+func TestRealLastWordsOfCrashes(t *testing.T) {
+	flavors(t, func(t *testing.T, c *testenv.Containerd, bin string) {
+		t.Helper()
+		n := newNode(t, bin, c.Endpoint())
+		n.start()
+		n.apply("crash", `
+apiVersion: v1
+kind: Pod
+metadata: {name: crash}
+spec:
+  volumes: [{name: out, hostPath: {path: OUT}}]
+  containers:
+  - name: main
+    image: nodelet.local/busybox:1
+    command: [sh, -c, "echo x >> /out/crash; echo end $(wc -l < /out/crash); exit 1"]
+    terminationMessagePolicy: FallbackToLogsOnError
+    volumeMounts: [{name: out, mountPath: /out}]
+`)
+		last := func(p *corev1.Pod) string {
+			if len(p.Status.ContainerStatuses) == 0 || p.Status.ContainerStatuses[0].LastTerminationState.Terminated == nil {
+				return ""
+			}
+			return p.Status.ContainerStatuses[0].LastTerminationState.Terminated.Message
+		}
+		p := n.await("crash", "it waits after its second end", func(p *corev1.Pod) bool {
+			waiting := p.Status.ContainerStatuses
+			return restarts(p, "main") == 1 && waiting[0].State.Waiting != nil && waiting[0].State.Waiting.Reason == "CrashLoopBackOff"
+		})
+		require.Equal(t, "end 2\n", last(&p))
+		n.kill()
+		n.start()
+		n.eventually("it answers", func() bool { return n.pods() != nil })
+		// What was shown in the moment before the kill may not be on disk yet; a look at
+		// the runtime tells.
+		n.await("crash", "its last end is shown", func(p *corev1.Pod) bool { return last(p) == "end 2\n" })
+		n.await("crash", "the next end", func(p *corev1.Pod) bool { return last(p) == "end 3\n" })
+	})
+}
+
+func (n *node) exists(file string) bool {
+	_, err := os.Stat(filepath.Join(n.out, file))
+	return err == nil
+}

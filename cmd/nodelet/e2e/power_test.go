@@ -1,0 +1,102 @@
+package e2e
+
+import (
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+	"golang.org/x/sys/unix"
+	corev1 "k8s.io/api/core/v1"
+
+	"nodelet.dev/nodelet/internal/gc"
+	"nodelet.dev/nodelet/internal/testenv"
+)
+
+// inAnotherBoot is a command that sees another boot ID, as after a restart of the machine.
+func inAnotherBoot(t *testing.T, cmd *exec.Cmd) *exec.Cmd {
+	t.Helper()
+	return inBoot(t, cmd, 5)
+}
+
+// inBoot is inAnotherBoot for one of several boots, numbered 0 to 9.
+func inBoot(t *testing.T, cmd *exec.Cmd, boot int) *exec.Cmd {
+	t.Helper()
+	id := filepath.Join(t.TempDir(), "boot_id")
+	require.NoError(t, os.WriteFile(id, []byte("11111111-2222-3333-4444-55555555555"+strconv.Itoa(boot)+"\n"), 0o600))
+	// Only this command sees the mount, and it keeps its process ID.
+	const script = `mount --make-private /proc && mount --bind "$0" /proc/sys/kernel/random/boot_id && exec "$@"`
+	moved := exec.Command("unshare", append([]string{"--mount", "--propagation", "unchanged", "sh", "-c", script, id, cmd.Path}, cmd.Args[1:]...)...)
+	moved.Env = cmd.Env
+	return moved
+}
+
+// cutPower kills the agent, the runtime and all containers.
+func cutPower(t *testing.T, n *node, c *testenv.Containerd) {
+	t.Helper()
+	tasks := strings.Split(strings.TrimSpace(ctr(t, c, "task", "ls")), "\n")[1:]
+	n.kill()
+	require.NoError(t, c.Kill9(t.Context()))
+	for _, shim := range shims(t, c.Address()) { // first, so that none notes how the others end
+		require.NoError(t, unix.Kill(shim, unix.SIGKILL))
+	}
+	for _, task := range tasks {
+		fields := strings.Fields(task)
+		if fields[2] != "RUNNING" {
+			continue // its process is gone, and the ID may be another's
+		}
+		pid, err := strconv.Atoi(fields[1])
+		require.NoError(t, err)
+		require.NoError(t, unix.Kill(pid, unix.SIGKILL))
+	}
+}
+
+// TestRealPowerFailure: everything ends at once, and what the CNI library wrote last is empty
+// when the machine is back. The runtime cannot take down these networks then, and every pod
+// runs again all the same.
+func TestRealPowerFailure(t *testing.T) {
+	flavors(t, func(t *testing.T, c *testenv.Containerd, bin string) {
+		t.Helper()
+		n := newNode(t, bin, c.Endpoint())
+		n.start()
+		n.apply("job", job)
+		n.await("job", "succeeded", func(p *corev1.Pod) bool { return p.Status.Phase == corev1.PodSucceeded })
+		jobRan := n.ran("job")
+		names := []string{"a", "b", "c"}
+		for _, name := range names {
+			n.apply(name, strings.ReplaceAll(worker, "worker", name))
+		}
+		for _, name := range names {
+			n.awaitReady(name)
+		}
+		var cached []string
+		for _, name := range names {
+			files, err := filepath.Glob(filepath.Join(gc.CNIDir, "results", "*-"+sandboxOf(t, c, name)+"-*"))
+			require.NoError(t, err)
+			require.NotEmpty(t, files)
+			cached = append(cached, files...)
+		}
+
+		cutPower(t, n, c)
+		for _, file := range cached {
+			require.NoError(t, os.Truncate(file, 0))
+		}
+		require.NoError(t, c.Restart(t.Context()))
+		n.wrap = inAnotherBoot
+		n.start()
+		for _, name := range names {
+			p := n.await(name, "it runs again", func(p *corev1.Pod) bool { return isReady(p) && restarts(p, "main") == 1 })
+			require.EqualValues(t, 1, restarts(&p, "helper"))
+		}
+		require.Equal(t, jobRan, n.ran("job"), "a job that was done is not run again")
+		for _, file := range cached {
+			require.NoFileExists(t, file)
+		}
+		events := n.events()
+		require.Equal(t, 1, strings.Count(events, " NetworkStateCleared "), events)
+		require.NotContains(t, events, "unexpected end of JSON")
+	})
+}

@@ -1,0 +1,281 @@
+package e2e
+
+import (
+	"archive/tar"
+	"bytes"
+	"encoding/json"
+	"io"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	v1 "github.com/google/go-containerregistry/pkg/v1"
+	"github.com/google/go-containerregistry/pkg/v1/mutate"
+	"github.com/google/go-containerregistry/pkg/v1/tarball"
+	"github.com/stretchr/testify/require"
+	"golang.org/x/sys/unix"
+	corev1 "k8s.io/api/core/v1"
+	"sigs.k8s.io/yaml"
+
+	"nodelet.dev/nodelet/internal/testenv"
+)
+
+// confession is what a container writes down of how it is confined: into a file
+// of its own, which is there when all is written.
+const confession = `
+{
+  cat /proc/self/status /proc/mounts
+  echo attr $(cat /proc/self/attr/current 2>/dev/null)
+  echo map $(cat /proc/self/uid_map)
+  for s in net/ipv4/ip_local_port_range kernel/shm_rmid_forced net/core/somaxconn; do echo "sysctl $s" $(cat /proc/sys/$s); done
+  mkdir /made 2>/dev/null && echo made it
+  echo 1 2>/dev/null > /proc/sys/net/ipv4/ip_forward && echo wrote a sysctl
+} > /out/$0.new 2>/dev/null
+mv /out/$0.new /out/$0
+exec sleep 3600
+`
+
+// noMkdir is a seccomp profile that forbids to make directories.
+const noMkdir = `{"defaultAction": "SCMP_ACT_ALLOW", "syscalls": [{"names": ["mkdir", "mkdirat"], "action": "SCMP_ACT_ERRNO", "errnoRet": 1}]}`
+
+// confessing returns the manifest of a pod with a container for each security
+// context; podFields are those of its spec.
+func (n *node) confessing(name, podFields string, contexts map[string]string) string {
+	n.t.Helper()
+	p := corev1.Pod{}
+	require.NoError(n.t, yaml.UnmarshalStrict([]byte("{spec: "+podFields+"}"), &p))
+	p.APIVersion, p.Kind, p.Name = "v1", "Pod", name
+	p.Spec.TerminationGracePeriodSeconds = new(int64(1))
+	p.Spec.Volumes = []corev1.Volume{{Name: "out", VolumeSource: corev1.VolumeSource{HostPath: &corev1.HostPathVolumeSource{Path: n.out}}}}
+	for container, context := range contexts {
+		c := corev1.Container{
+			Name: container, Image: "nodelet.local/busybox:groups", Command: []string{"sh", "-c", confession, container},
+			VolumeMounts: []corev1.VolumeMount{{Name: "out", MountPath: "/out"}},
+		}
+		require.NoError(n.t, yaml.UnmarshalStrict([]byte(context), &c.SecurityContext))
+		p.Spec.Containers = append(p.Spec.Containers, c)
+	}
+	text, err := yaml.Marshal(p)
+	require.NoError(n.t, err)
+	return string(text)
+}
+
+// confessed is what a container wrote: lines by what is before their first white
+// space, and the mounts by their place.
+type confessed struct {
+	t      *testing.T
+	lines  map[string]string
+	mounts map[string]string
+}
+
+func (n *node) confessed(t *testing.T, container string) confessed {
+	t.Helper()
+	n.eventually("container "+container+" tells", func() bool { _, err := os.Stat(filepath.Join(n.out, container)); return err == nil })
+	text, err := os.ReadFile(filepath.Join(n.out, container))
+	require.NoError(t, err)
+	c := confessed{t: t, lines: map[string]string{}, mounts: map[string]string{}}
+	for line := range strings.Lines(string(text)) {
+		fields := strings.Fields(line)
+		switch {
+		case len(fields) == 6 && strings.HasPrefix(fields[1], "/"):
+			c.mounts[fields[1]] = fields[2] + " " + fields[3]
+		case len(fields) > 1 && fields[0] == "sysctl":
+			c.lines[fields[1]] = strings.Join(fields[2:], " ")
+		case len(fields) > 0:
+			c.lines[strings.TrimSuffix(fields[0], ":")] = strings.Join(fields[1:], " ")
+		}
+	}
+	return c
+}
+
+// says checks some of the lines; a value that begins with ! must be another one.
+func (c confessed) says(want map[string]string) {
+	c.t.Helper()
+	for key, value := range want {
+		if other, not := strings.CutPrefix(value, "!"); not {
+			require.NotEqual(c.t, other, c.lines[key], key)
+		} else {
+			require.Equal(c.t, value, c.lines[key], key)
+		}
+	}
+}
+
+// withGroups returns the image with a group that nobody's user is a member of.
+func withGroups(t *testing.T) v1.Image {
+	t.Helper()
+	image, err := testenv.Busybox(t.Context(), "groups")
+	require.NoError(t, err)
+	const text = "root:x:0:\nnogroup:x:65534:\nextra:x:7777:nobody\n"
+	var b bytes.Buffer
+	w := tar.NewWriter(&b)
+	require.NoError(t, w.WriteHeader(&tar.Header{Name: "etc/group", Mode: 0o644, Size: int64(len(text))}))
+	_, err = w.Write([]byte(text))
+	require.NoError(t, err)
+	require.NoError(t, w.Close())
+	layer, err := tarball.LayerFromOpener(func() (io.ReadCloser, error) { return io.NopCloser(bytes.NewReader(b.Bytes())), nil })
+	require.NoError(t, err)
+	image, err = mutate.AppendLayers(image, layer)
+	require.NoError(t, err)
+	return image
+}
+
+// Capabilities as /proc/self/status shows them.
+const (
+	ofContainerd = "00000000a80425fb" // the default set of containerd
+	chownAndBind = "0000000000000401"
+)
+
+// TestRealSecurity: SEC rows, seen from inside the containers; and what cannot be
+// done is refused, not run without.
+func TestRealSecurity(t *testing.T) {
+	flavors(t, func(t *testing.T, c *testenv.Containerd, bin string) {
+		t.Helper()
+		require.NoError(t, c.Import(t.Context(), map[string]v1.Image{"nodelet.local/busybox:groups": withGroups(t)}))
+		n := newNode(t, bin, c.Endpoint())
+		require.NoError(t, os.Chmod(n.out, 0o777)) //nolint:gosec // containers of other users write to it
+		config := n.config()
+		text, err := os.ReadFile(config)
+		require.NoError(t, err)
+		require.NoError(t, os.WriteFile(config, append(text, "allowedUnsafeSysctls: [net.core.*]\n"...), 0o600))
+		profiles := filepath.Join(n.dir, "root", "seccomp")
+		require.NoError(t, os.MkdirAll(profiles, 0o700))
+		n.start()
+		n.apply("secured", n.confessing("secured", `{securityContext: {runAsUser: 65534, supplementalGroups: [4000], seLinuxOptions: {level: s0}, sysctls: [
+			{name: net/ipv4/ip_local_port_range, value: "1024 2048"}, {name: kernel.shm_rmid_forced, value: "1"}, {name: net.core.somaxconn, value: "77"}]}}`,
+			map[string]string{
+				"plain":      `{runAsUser: 0}`,
+				"user":       `{runAsUser: 1000, runAsGroup: 2000, runAsNonRoot: true}`,
+				"merged":     `{}`,
+				"caps":       `{runAsUser: 0, capabilities: {drop: [ALL], add: [cap_net_bind_service, CHOWN]}}`,
+				"every":      `{runAsUser: 0, capabilities: {add: [ALL]}}`,
+				"tied":       `{runAsUser: 0, allowPrivilegeEscalation: false}`,
+				"default":    `{runAsUser: 0, seccompProfile: {type: RuntimeDefault}}`,
+				"local":      `{runAsUser: 0, seccompProfile: {type: Localhost, localhostProfile: no-mkdir.json}}`,
+				"readonly":   `{runAsUser: 0, readOnlyRootFilesystem: true}`,
+				"privileged": `{runAsUser: 0, privileged: true}`,
+			}))
+		n.apply("refused", n.confessing("refused", `{}`, map[string]string{
+			"nonroot": `{runAsNonRoot: true}`, "misspelt": `{capabilities: {drop: [NET_RAWW]}}`,
+		}))
+		n.apply("strict", n.confessing("strict", `{securityContext: {runAsUser: 65534, supplementalGroups: [4000], supplementalGroupsPolicy: Strict}}`, map[string]string{"strict": `{}`}))
+		n.apply("mapped", n.confessing("mapped", `{hostUsers: false}`, map[string]string{"mapped": `{runAsUser: 0, procMount: Unmasked}`}))
+		n.apply("armoured", n.confessing("armoured", `{securityContext: {appArmorProfile: {type: RuntimeDefault}}}`, map[string]string{"armoured": `{}`}))
+		n.apply("tuned", n.confessing("tuned", `{securityContext: {sysctls: [{name: vm.swappiness, value: "1"}]}}`, map[string]string{"tuned": `{}`}))
+
+		t.Run("a profile that comes later", func(t *testing.T) {
+			n.await("secured", "names the profile", func(p *corev1.Pod) bool {
+				w := waiting(p, "local")
+				return w.Reason == "CreateContainerConfigError" && strings.Contains(w.Message, filepath.Join(profiles, "no-mkdir.json")+" does not exist")
+			})
+			require.NoError(t, os.WriteFile(filepath.Join(profiles, "no-mkdir.json"), []byte(noMkdir), 0o600))
+			n.awaitReady("secured")
+		})
+		t.Run("what is granted", func(t *testing.T) { n.testGranted(t) })
+		t.Run("what is refused", func(t *testing.T) { n.testRefused(t, c) })
+		n.clear()
+	})
+}
+
+func (n *node) testGranted(t *testing.T) {
+	t.Helper()
+	plain := n.confessed(t, "plain")
+	plain.says(map[string]string{
+		"Uid": "0 0 0 0", "Gid": "0 0 0 0", "CapEff": ofContainerd, "CapBnd": ofContainerd, "NoNewPrivs": "0", "Seccomp": "0",
+		"net/ipv4/ip_local_port_range": "1024 2048", "kernel/shm_rmid_forced": "1", "net/core/somaxconn": "77",
+		"made": "it", "wrote": "", "map": "0 0 4294967295",
+	})
+	require.Contains(t, plain.mounts["/proc/sys"], " ro,")
+	require.Contains(t, plain.mounts, "/proc/interrupts", "it is masked")
+	n.confessed(t, "user").says(map[string]string{
+		"Uid": "1000 1000 1000 1000", "Gid": "2000 2000 2000 2000", "Groups": "2000 4000", "CapEff": "0000000000000000", "CapBnd": ofContainerd,
+	})
+	n.confessed(t, "merged").says(map[string]string{"Uid": "65534 65534 65534 65534", "Groups": "4000 7777 65534"})
+	n.confessed(t, "caps").says(map[string]string{"CapEff": chownAndBind, "CapBnd": chownAndBind, "CapPrm": chownAndBind})
+	every := n.confessed(t, "every")
+	every.says(map[string]string{"CapBnd": "!" + ofContainerd, "Seccomp": "0", "wrote": ""})
+	n.confessed(t, "tied").says(map[string]string{"NoNewPrivs": "1", "CapEff": ofContainerd})
+	n.confessed(t, "default").says(map[string]string{"Seccomp": "2", "made": "it"})
+	n.confessed(t, "local").says(map[string]string{"Seccomp": "2", "made": ""})
+	readonly := n.confessed(t, "readonly")
+	readonly.says(map[string]string{"made": ""})
+	require.Contains(t, readonly.mounts["/"], " ro,")
+	privileged := n.confessed(t, "privileged")
+	privileged.says(map[string]string{"CapEff": every.lines["CapBnd"], "Seccomp": "0", "wrote": "a sysctl"})
+	require.NotContains(t, privileged.mounts, "/proc/interrupts", "nothing is masked")
+	if _, err := os.Stat("/sys/fs/selinux/enforce"); err != nil {
+		require.Contains(t, n.podEvents("secured", "SELinuxNotEnabled"), "seLinuxOptions have no effect")
+	}
+}
+
+func (n *node) testRefused(t *testing.T, c *testenv.Containerd) {
+	t.Helper()
+	n.await("refused", "says why", func(p *corev1.Pod) bool {
+		return strings.Contains(waiting(p, "nonroot").Message, `securityContext.runAsNonRoot is set, and image "nodelet.local/busybox:groups" names no user, so it runs as root`) &&
+			strings.Contains(waiting(p, "misspelt").Message, `securityContext.capabilities.drop[0] names no capability of Linux: "NET_RAWW"`)
+	})
+	waits := func(name, reason, message string) {
+		t.Helper()
+		p := n.await(name, "waits for "+reason, func(p *corev1.Pod) bool { return p.Status.Reason == reason })
+		require.Equal(t, corev1.PodPending, p.Status.Phase)
+		require.Contains(t, p.Status.Message, message)
+		require.NoFileExists(t, filepath.Join(n.out, name))
+	}
+	waits("tuned", "SysctlForbidden", "vm.swappiness belongs to no namespace of a pod: it would change the machine")
+	version := ctr(t, c, "version")
+	old := strings.Contains(version, "1.6.")
+	if old {
+		waits("strict", "SupplementalGroupsPolicyNotSupported", "spec.securityContext.supplementalGroupsPolicy is Strict, and containerd 1.6")
+	} else {
+		n.awaitReady("strict")
+		n.confessed(t, "strict").says(map[string]string{"Groups": "4000 65534"})
+	}
+	if enabled, err := os.ReadFile("/sys/module/apparmor/parameters/enabled"); err == nil && string(enabled[:1]) == "Y" {
+		n.awaitReady("armoured")
+		n.confessed(t, "armoured").says(map[string]string{"attr": "cri-containerd.apparmor.d (enforce)"})
+	} else {
+		waits("armoured", "AppArmor", "asks for an AppArmor profile, and AppArmor is not enabled on this machine")
+	}
+	if old || !idmapMounts(t) {
+		waits("mapped", "UserNamespacesNotSupported", "spec.hostUsers is false, and containerd ")
+	} else {
+		n.awaitReady("mapped")
+		mapped := n.confessed(t, "mapped")
+		mapped.says(map[string]string{"Uid": "0 0 0 0", "map": "!0 0 4294967295"})
+		require.Regexp(t, `^0 [0-9]+ 65536$`, mapped.lines["map"])
+		var file unix.Stat_t
+		require.NoError(t, unix.Stat(filepath.Join(n.out, "mapped"), &file))
+		require.Zero(t, file.Uid, "what root of the pod writes into a volume is root's")
+		require.NotContains(t, mapped.mounts, "/proc/interrupts")
+	}
+}
+
+// waiting returns why a container of a pod waits.
+func waiting(p *corev1.Pod, container string) corev1.ContainerStateWaiting {
+	for _, s := range p.Status.ContainerStatuses {
+		if s.Name == container && s.State.Waiting != nil {
+			return *s.State.Waiting
+		}
+	}
+	return corev1.ContainerStateWaiting{}
+}
+
+// idmapMounts reports whether the runc of the machine can do what user namespaces
+// of pods need.
+func idmapMounts(t *testing.T) bool {
+	t.Helper()
+	out, err := exec.CommandContext(t.Context(), "runc", "features").Output()
+	require.NoError(t, err)
+	var features struct {
+		Linux struct {
+			MountExtensions struct {
+				IDMap struct {
+					Enabled bool `json:"enabled"`
+				} `json:"idmap"`
+			} `json:"mountExtensions"`
+		} `json:"linux"`
+	}
+	require.NoError(t, json.Unmarshal(out, &features))
+	return features.Linux.MountExtensions.IDMap.Enabled
+}

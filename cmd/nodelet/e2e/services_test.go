@@ -1,0 +1,180 @@
+package e2e
+
+import (
+	"flag"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+	corev1 "k8s.io/api/core/v1"
+
+	"nodelet.dev/nodelet/internal/testenv"
+)
+
+// inOwnNetwork plays a test once more in a network namespace of its own, so that the rules of Services
+// meet nobody else's traffic. It reports whether this is that second time.
+func inOwnNetwork(t *testing.T) bool {
+	t.Helper()
+	const variable = "NODELET_TEST_OWN_NETWORK"
+	run := func(args ...string) {
+		out, err := exec.CommandContext(t.Context(), args[0], args[1:]...).CombinedOutput()
+		require.NoError(t, err, "%s: %s", args, out)
+	}
+	if os.Getenv(variable) != "" {
+		// A machine with an address and a router, though nobody is there.
+		run("ip", "link", "set", "lo", "up")
+		run("ip", "link", "add", "lan0", "type", "veth", "peer", "name", "router")
+		run("ip", "link", "set", "router", "up")
+		run("ip", "address", "add", "192.0.2.1/24", "dev", "lan0")
+		run("ip", "link", "set", "lan0", "up")
+		run("ip", "route", "add", "default", "via", "192.0.2.254")
+		return true
+	}
+	args := []string{"-test.run=^" + t.Name() + "$", "-test.count=1", "-test.parallel=" + flag.Lookup("test.parallel").Value.String()}
+	if deadline, limited := t.Deadline(); limited {
+		args = append(args, "-test.timeout="+time.Until(deadline).String())
+	}
+	if testing.Verbose() {
+		args = append(args, "-test.v")
+	}
+	cmd := exec.CommandContext(t.Context(), os.Args[0], args...)
+	cmd.Env = append(os.Environ(), variable+"=yes", binaryVariable+"="+binary(t))
+	cmd.SysProcAttr = &syscall.SysProcAttr{Cloneflags: syscall.CLONE_NEWNET}
+	out, err := cmd.CombinedOutput()
+	t.Logf("%s", out)
+	require.NoError(t, err)
+	return false
+}
+
+// webService is a Service, and webServers are its servers, which say who they are. They end at once when
+// they are asked to.
+const webService = `
+apiVersion: v1
+kind: Service
+metadata: {name: web}
+spec:
+  selector: {app: web}
+  ports: [{port: 80, targetPort: http}]
+`
+
+func webServers(image, version string) string {
+	return `
+apiVersion: apps/v1
+kind: Deployment
+metadata: {name: web}
+spec:
+  replicas: 2
+  selector: {matchLabels: {app: web}}
+  template:
+    metadata: {labels: {app: web}}
+    spec:
+      terminationGracePeriodSeconds: 5
+      containers:
+      - name: server
+        image: ` + image + `
+        command: [sh, -c, "mkdir -p /www; hostname > /www/index.html; trap 'exit 0' TERM; httpd -f -p 8080 -h /www & wait"]
+        env: [{name: VERSION, value: "` + version + `"}]
+        ports: [{name: http, containerPort: 8080}]
+        readinessProbe: {tcpSocket: {port: http}, periodSeconds: 1}
+`
+}
+
+// webClient asks a Service by its name, again and again.
+const webClient = `
+apiVersion: v1
+kind: Pod
+metadata: {name: caller}
+spec:
+  terminationGracePeriodSeconds: 1
+  volumes: [{name: out, hostPath: {path: OUT}}]
+  containers:
+  - name: caller
+    image: nodelet.local/busybox:1
+    command:
+    - sh
+    - -c
+    - |
+      echo 192.0.2.9 mine >> /etc/hosts
+      echo $WEB_SERVICE_HOST:$WEB_SERVICE_PORT > /out/variables
+      while true; do wget -q -O - http://web >> /out/answers || echo failed >> /out/answers; done
+    volumeMounts: [{name: out, mountPath: /out}]
+`
+
+// TestRealServices: a client that asks a Service by its name in a closed loop sees no failure while the
+// agent is killed, nor while the Deployment behind the Service is updated.
+func TestRealServices(t *testing.T) {
+	if !inOwnNetwork(t) {
+		return
+	}
+	flavors(t, func(t *testing.T, c *testenv.Containerd, bin string) {
+		t.Helper()
+		importTwo(t, c)
+		n := newNode(t, bin, c.Endpoint())
+		n.start()
+		n.apply("service", webService)
+		names := []string{"web-0", "web-1"}
+		n.apply("servers", webServers(imageOne, "1"))
+		for _, name := range names {
+			n.awaitReady(name)
+		}
+		n.apply("caller", webClient)
+		n.eventually("both pods answer", func() bool {
+			answers := n.ran("answers")
+			return slices.Contains(answers, "web-0") && slices.Contains(answers, "web-1")
+		})
+		goOn := func(what string) {
+			t.Helper()
+			before := len(n.ran("answers"))
+			n.eventually("the client goes on: "+what, func() bool { return len(n.ran("answers")) > before+50 })
+			require.NotContains(t, n.ran("answers"), "failed", what)
+		}
+		require.Regexp(t, `^10\.\d+\.\d+\.\d+:80$`, n.ran("variables")[0])
+		goOn("all is well")
+
+		n.kill()
+		goOn("the agent is dead")
+		n.start()
+		n.awaitReady("web-0")
+		goOn("the agent is back")
+
+		n.apply("servers", webServers(imageTwo, "1"))
+		for _, name := range names {
+			n.await(name, "swapped in place", func(p *corev1.Pod) bool { return of(p, "server").Image == imageTwo && isReady(p) })
+		}
+		goOn("after the swaps")
+		before := n.pods()
+		n.apply("servers", webServers(imageTwo, "2"))
+		for _, name := range names {
+			n.await(name, "replaced", func(p *corev1.Pod) bool { return p.UID != before[name].UID && isReady(p) })
+		}
+		goOn("after the pods were replaced")
+		require.Regexp(t, `default +web +ClusterIP +10\.\S+ +<none> +80/TCP +10\.\S+:8080,10\.\S+:8080`, n.output("services"))
+
+		t.Logf("%d requests; new rules took %s", len(n.ran("answers")),
+			regexp.MustCompile(`rules of Services are in force" took="[^"]*`).FindAllString(n.log(), -1))
+
+		// The names follow, and what the container wrote itself stays.
+		n.apply("service", strings.Replace(webService, "{name: web}", "{name: site}", 1))
+		hosts := filepath.Join(n.dir, "root", "pods", string(n.pods()["caller"].UID), "etc-hosts")
+		n.eventually("the hosts file has the new name", func() bool {
+			text, err := os.ReadFile(hosts)
+			return err == nil && strings.Contains(string(text), "\tsite.default\tsite\n") && !strings.Contains(string(text), "web.default")
+		})
+		text, err := os.ReadFile(hosts)
+		require.NoError(t, err)
+		require.Contains(t, string(text), "192.0.2.9 mine\n")
+
+		n.remove("service")
+		n.eventually("there are no rules any more", func() bool {
+			out, err := exec.CommandContext(t.Context(), "nft", "list", "tables").Output()
+			return err == nil && !strings.Contains(string(out), "nodelet")
+		})
+	})
+}

@@ -1,0 +1,124 @@
+package e2e
+
+import (
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+	"golang.org/x/sys/unix"
+	corev1 "k8s.io/api/core/v1"
+
+	"nodelet.dev/nodelet/internal/testenv"
+)
+
+// shims returns the processes that a containerd has beside containers, by their sandboxes.
+func shims(t *testing.T, address string) map[string]int {
+	t.Helper()
+	files, err := filepath.Glob("/proc/[0-9]*/cmdline")
+	require.NoError(t, err)
+	found := map[string]int{}
+	for _, file := range files {
+		text, err := os.ReadFile(file)
+		args := strings.Split(string(text), "\x00")
+		at, id := slices.Index(args, "-address")+1, slices.Index(args, "-id")+1
+		if err != nil || !strings.Contains(args[0], "containerd-shim") || at == 0 || id == 0 || args[at] != address {
+			continue
+		}
+		pid, err := strconv.Atoi(filepath.Base(filepath.Dir(file)))
+		require.NoError(t, err)
+		found[args[id]] = pid
+	}
+	return found
+}
+
+// TestRealStuckShim: what the runtime has beside the containers of a pod may hang. That
+// pod ends all the same, whether something runs in it or not, and no other one notices.
+func TestRealStuckShim(t *testing.T) {
+	flavors(t, func(t *testing.T, c *testenv.Containerd, bin string) {
+		t.Helper()
+		n := newNode(t, bin, c.Endpoint())
+		n.configure("runtimeRequestTimeout: 5s\n")
+		n.start()
+		quick := strings.Replace(worker, "terminationGracePeriodSeconds: 30", "terminationGracePeriodSeconds: 2", 1)
+		n.apply("worker", quick)
+		n.apply("idle", "apiVersion: v1\nkind: Pod\nmetadata: {name: idle}\nspec: {containers: [{name: c, image: \"127.0.0.1:1/none:1\"}]}\n")
+		n.awaitReady("worker")
+		n.eventually("the other has its sandbox", func() bool { return len(sandboxesOf(t, c, "idle")) == 1 })
+		for _, name := range []string{"worker", "idle"} {
+			shim := shims(t, c.Address())[sandboxOf(t, c, name)]
+			require.NotZero(t, shim)
+			require.NoError(t, unix.Kill(shim, unix.SIGSTOP))
+			t.Cleanup(func() { _ = unix.Kill(shim, unix.SIGCONT) }) // it is gone, unless the test failed
+			n.remove(name)
+		}
+		n.apply("other", strings.ReplaceAll(quick, "worker", "other"))
+		n.awaitReady("other")
+		require.NotEmpty(t, n.pods()["worker"].Name, "it did not have to wait for the first")
+		n.awaitGone("worker")
+		n.awaitGone("idle")
+		require.True(t, n.isReady("other"))
+	})
+}
+
+// TestRealRuntimeKilledAtWork kills the runtime while it starts pods, and while it ends them,
+// each time a little later. All come up and end all the same, and no shim is left over.
+func TestRealRuntimeKilledAtWork(t *testing.T) {
+	flavors(t, func(t *testing.T, c *testenv.Containerd, bin string) {
+		t.Helper()
+		n := newNode(t, bin, c.Endpoint())
+		n.start()
+		names := []string{"a", "b", "c"}
+		interrupt := func(after time.Duration) {
+			time.Sleep(after)
+			require.NoError(t, c.Kill9(t.Context()))
+			time.Sleep(after)
+			require.NoError(t, c.Restart(t.Context()))
+		}
+		for round := range 5 {
+			later := time.Duration(round) * 100 * time.Millisecond
+			for _, name := range names {
+				n.apply(name, strings.ReplaceAll(worker, "worker", name))
+			}
+			interrupt(later)
+			for _, name := range names {
+				n.awaitReady(name)
+			}
+			for _, name := range names {
+				n.remove(name)
+			}
+			interrupt(later)
+			for _, name := range names {
+				n.awaitGone(name)
+			}
+			n.eventually("no shim is left over", func() bool { return len(shims(t, c.Address())) == 0 })
+		}
+	})
+}
+
+// TestRealKilledShim: a container that ends with its shim runs again, and its last state and
+// an event say why it ended.
+func TestRealKilledShim(t *testing.T) {
+	flavors(t, func(t *testing.T, c *testenv.Containerd, bin string) {
+		t.Helper()
+		n := newNode(t, bin, c.Endpoint())
+		n.start()
+		n.apply("worker", worker)
+		n.apply("other", strings.ReplaceAll(worker, "worker", "other"))
+		n.awaitReady("worker")
+		n.awaitReady("other")
+		shim := shims(t, c.Address())[sandboxOf(t, c, "worker")]
+		require.NotZero(t, shim)
+		require.NoError(t, unix.Kill(shim, unix.SIGKILL))
+		p := n.await("worker", "runs again", func(p *corev1.Pod) bool { return isReady(p) && p.Status.ContainerStatuses[0].RestartCount > 0 })
+		const why = "The containerd shim of the pod was killed or crashed, and the container ended with it; its exit code is not known"
+		last := p.Status.ContainerStatuses[0].LastTerminationState.Terminated
+		require.Equal(t, "ContainerStatusUnknown", last.Reason)
+		require.Equal(t, why, last.Message)
+		require.Contains(t, n.events(), why)
+	})
+}

@@ -1,0 +1,77 @@
+package e2e
+
+import (
+	"fmt"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+	corev1 "k8s.io/api/core/v1"
+
+	"nodelet.dev/nodelet/internal/testenv"
+)
+
+// counting writes a line to a volume each time it starts, and shows the volume to
+// the test each time, with a sidecar; both tell when they end.
+func counting(name, class string) string {
+	return fmt.Sprintf(`
+apiVersion: v1
+kind: Pod
+metadata: {name: %[1]s}
+spec:
+  priorityClassName: %[2]s
+  terminationGracePeriodSeconds: 30
+  volumes: [{name: own, emptyDir: {}}, {name: out, hostPath: {path: OUT}}]
+  initContainers:
+  - name: side
+    image: nodelet.local/busybox:1
+    restartPolicy: Always
+    command: [sh, -c, "trap 'echo %[1]s-side >> /out/order; exit 0' TERM; sleep 100000 & wait"]
+    volumeMounts: [{name: out, mountPath: /out}]
+  containers:
+  - name: main
+    image: nodelet.local/busybox:1
+    command: [sh, -c, "echo start >> /own/starts; cp /own/starts /out/%[1]s; trap 'echo %[1]s >> /out/order; exit 0' TERM; sleep 100000 & wait"]
+    volumeMounts: [{name: own, mountPath: /own}, {name: out, mountPath: /out}]
+`, name, class)
+}
+
+// TestRealStopAndDrain: pods end in their order, stay down over kill -9 of the agent,
+// and come back with their volumes.
+func TestRealStopAndDrain(t *testing.T) {
+	flavors(t, func(t *testing.T, c *testenv.Containerd, bin string) {
+		t.Helper()
+		n := newNode(t, bin, c.Endpoint())
+		n.start()
+		n.apply("web", counting("web", ""))
+		n.apply("vital", counting("vital", "system-node-critical"))
+		first := n.awaitReady("web")
+		n.awaitReady("vital")
+
+		require.Equal(t, "pod default/web stopped\n", n.output("stop", "web"))
+		require.Equal(t, []string{"web", "web-side"}, n.ran("order"))
+		require.True(t, n.isReady("vital"))
+		n.kill()
+		n.start()
+		n.await("web", "is stopped still", func(p *corev1.Pod) bool { return p.Status.Reason == "Stopped" })
+		require.Equal(t, "pod default/web started\n", n.output("start", "web"))
+		again := n.awaitReady("web")
+		require.Equal(t, first.UID, again.UID)
+		n.awaitRan("web", "start", "start")
+
+		require.Contains(t, n.output("drain"), "the node is drained")
+		require.Equal(t, []string{"web", "web-side", "web", "web-side", "vital", "vital-side"}, n.ran("order"), "the critical ones last")
+		n.kill()
+		n.start()
+		n.apply("late", counting("late", ""))
+		n.await("late", "waits", func(p *corev1.Pod) bool { return p.Status.Reason == "Drained" })
+		require.Contains(t, n.output("status"), "pods     The node is drained since ")
+		require.Equal(t, []string{"start", "start"}, n.ran("web"))
+		n.output("undrain")
+		for _, name := range []string{"web", "vital", "late"} {
+			n.awaitReady(name)
+		}
+		n.awaitRan("web", "start", "start", "start")
+		n.awaitRan("vital", "start", "start")
+		n.awaitRan("late", "start")
+	})
+}

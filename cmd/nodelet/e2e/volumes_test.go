@@ -1,0 +1,391 @@
+package e2e
+
+import (
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+	"golang.org/x/sys/unix"
+	corev1 "k8s.io/api/core/v1"
+
+	"nodelet.dev/nodelet/internal/testenv"
+)
+
+const filled = `
+apiVersion: v1
+kind: Pod
+metadata: {name: filled, labels: {app: web}}
+spec:
+  terminationGracePeriodSeconds: 1
+  securityContext: {fsGroup: 4242}
+  volumes:
+  - {name: out, hostPath: {path: OUT}}
+  - {name: cm, configMap: {name: settings, defaultMode: 0640}}
+  - {name: sec, secret: {secretName: login, items: [{key: password, path: deep/pw, mode: 0400}]}}
+  - {name: down, downwardAPI: {items: [{path: labels, fieldRef: {fieldPath: metadata.labels}}, {path: cpu, resourceFieldRef: {containerName: main, resource: limits.memory}}, {path: disk, resourceFieldRef: {containerName: main, resource: limits.ephemeral-storage, divisor: 1Mi}}]}}
+  - {name: all, projected: {sources: [{configMap: {name: settings, items: [{key: a, path: x}]}}, {secret: {name: none, optional: true}}, {downwardAPI: {items: [{path: name, fieldRef: {fieldPath: metadata.name}}]}}]}}
+  containers:
+  - name: main
+    image: nodelet.local/busybox:1
+    resources: {requests: {ephemeral-storage: 32Mi}, limits: {memory: 64Mi, ephemeral-storage: 64Mi}}
+    securityContext: {runAsUser: 1000}
+    env: [{name: DISK, valueFrom: {resourceFieldRef: {resource: requests.ephemeral-storage, divisor: 1Mi}}}]
+    command: [sh, -c, "trap 'exit 0' TERM; id -G > /out/groups; echo $DISK $(cat /down/disk) > /out/disk; stat -L -c '%a:%u:%g:%n' /cm/a /sec/deep/pw /down/labels /all/x > /out/stat; touch /cm/b 2> /out/denied; while :; do cat /cm/a > /out/a.new; mv /out/a.new /out/a; cat /down/labels > /out/l.new; mv /out/l.new /out/labels; sleep 0.1; done"]
+    volumeMounts:
+    - {name: out, mountPath: /out}
+    - {name: cm, mountPath: /cm}
+    - {name: sec, mountPath: /sec}
+    - {name: down, mountPath: /down}
+    - {name: all, mountPath: /all}
+    - {name: cm, mountPath: /one, subPath: a}
+`
+
+func settings(value, more string) string {
+	return "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: settings}\ndata:\n  a: " + value + "\n" + more
+}
+
+// TestRealVolumes: volumes are filled from objects and from the pod, wait for what
+// is missing, follow what changes within two seconds, and leave nothing mounted.
+func TestRealVolumes(t *testing.T) {
+	flavors(t, func(t *testing.T, c *testenv.Containerd, bin string) {
+		t.Helper()
+		n := newNode(t, bin, c.Endpoint())
+		require.NoError(t, os.Chmod(n.out, 0o777))
+		n.start()
+		n.apply("filled", filled)
+		n.eventually("the pod says what is missing", func() bool {
+			return n.shows("events", "ConfigMap default/settings is not there; the pod starts when it is")
+		})
+		n.apply("login", "apiVersion: v1\nkind: Secret\nmetadata: {name: login}\nstringData: {password: s3cret}\n")
+		n.apply("settings", settings("one", ""))
+		p := n.awaitReady("filled")
+		n.awaitRan("stat", "640:0:4242:/cm/a", "440:0:4242:/sec/deep/pw", "644:0:4242:/down/labels", "644:0:4242:/all/x")
+		require.Contains(t, n.ran("groups"), "4242")
+		n.awaitRan("disk", "32", "64")
+		n.eventually("a container cannot write", func() bool {
+			text, err := os.ReadFile(filepath.Join(n.out, "denied"))
+			return err == nil && strings.Contains(string(text), "Read-only file system")
+		})
+		n.awaitRan("a", "one")
+
+		began := time.Now()
+		n.apply("settings", settings("two", ""))
+		n.eventually("the volume follows", func() bool { return len(n.ran("a")) > 0 && n.ran("a")[0] == "two" })
+		t.Logf("a changed ConfigMap was read in the container after %v", time.Since(began).Round(time.Millisecond))
+		require.Less(t, time.Since(began), 10*time.Second, "two seconds, on a machine that does nothing else")
+		n.apply("filled", strings.Replace(filled, "app: web", "app: shop", 1))
+		n.eventually("the labels follow", func() bool { return len(n.ran("labels")) > 0 && n.ran("labels")[0] == `app="shop"` })
+
+		// What changes while no agent runs is seen by the next one; what is immutable
+		// stays; what is gone stays in pods that run.
+		n.kill()
+		n.apply("settings", settings("three", "immutable: true\n"))
+		n.start()
+		n.eventually("the next agent follows", func() bool { return len(n.ran("a")) > 0 && n.ran("a")[0] == "three" })
+		n.apply("settings", settings("four", "immutable: true\n"))
+		n.eventually("the change is refused", func() bool {
+			return n.shows("status", "data: Forbidden: the object is immutable")
+		})
+		n.remove("login")
+		n.eventually("what is gone is told", func() bool {
+			return n.shows("events", "Secret default/login is not there; the volume keeps what it has")
+		})
+		require.Equal(t, []string{"three"}, n.ran("a"))
+		require.Equal(t, "main restarted\n", n.output("restart", "filled"))
+		n.awaitReady("filled")
+		require.Equal(t, p.UID, n.pods()["filled"].UID)
+
+		n.remove("filled")
+		n.awaitGone("filled")
+		require.NoDirExists(t, filepath.Join(n.dir, "root", "pods", string(p.UID)))
+		imageVolumes(n, c)
+		requireNoMounts(t, n.dir)
+	})
+}
+
+const imaged = `
+apiVersion: v1
+kind: Pod
+metadata: {name: imaged}
+spec:
+  terminationGracePeriodSeconds: 1
+  volumes:
+  - {name: out, hostPath: {path: OUT}}
+  - {name: tools, image: {reference: "nodelet.local/busybox:1", pullPolicy: Never}}
+  - {name: none, image: {reference: "127.0.0.1:1/none:1", pullPolicy: IfNotPresent}}
+  containers:
+  - name: main
+    image: nodelet.local/busybox:1
+    command: [sh, -c, "trap 'exit 0' TERM; test -x /tools/bin/busybox && test -x /part/busybox && echo seen >> /out/imaged; touch /tools/new 2>/dev/null || echo kept >> /out/imaged; sleep 100000 & wait"]
+    volumeMounts:
+    - {name: out, mountPath: /out}
+    - {name: tools, mountPath: /tools}
+    - {name: tools, mountPath: /part, subPath: bin}
+  - name: lacks
+    image: nodelet.local/busybox:1
+    command: [sleep, "100000"]
+    volumeMounts:
+    - {name: none, mountPath: /none}
+`
+
+// imageVolumes: containers read the files of images, wait for those that cannot be
+// had, and do not run where the runtime cannot mount them.
+func imageVolumes(n *node, c *testenv.Containerd) {
+	n.t.Helper()
+	n.apply("imaged", imaged)
+	if c.Flavor() == testenv.Debian {
+		n.eventually("the pod is refused", func() bool {
+			return strings.Contains(n.podEvents("imaged", "FailedCreatePodSandBox"), "spec.volumes[1].image asks for an image volume")
+		})
+	} else {
+		n.awaitRan("imaged", "seen", "kept")
+		n.await("imaged", "one container alone lacks its image", func(p *corev1.Pod) bool {
+			st := p.Status.ContainerStatuses
+			slices.SortFunc(st, func(a, b corev1.ContainerStatus) int { return strings.Compare(b.Name, a.Name) })
+			w := st[1].State.Waiting
+			return st[0].State.Running != nil && w != nil && w.Reason == "ImagePullBackOff" && strings.Contains(w.Message, `cannot mount volume "none" in container "lacks"`)
+		})
+	}
+	n.remove("imaged")
+	n.awaitGone("imaged")
+}
+
+// requireNoMounts fails if something is mounted below a directory.
+func requireNoMounts(t *testing.T, dir string) {
+	t.Helper()
+	table, err := os.ReadFile("/proc/self/mountinfo")
+	require.NoError(t, err)
+	require.NotContains(t, string(table), dir+"/")
+}
+
+// shows reports whether a command of nodelet shows a text; an agent that is not
+// there yet shows nothing.
+func (n *node) shows(command, text string) bool {
+	out, err := n.command(command, "--run-dir", filepath.Join(n.dir, "run")).CombinedOutput()
+	return err == nil && strings.Contains(string(out), text)
+}
+
+const mounted = `
+apiVersion: v1
+kind: Pod
+metadata: {name: NAME}
+spec:
+  terminationGracePeriodSeconds: 1
+  securityContext: {fsGroup: 4242}
+  volumes:
+  - {name: out, hostPath: {path: OUT}}
+  - {name: e, emptyDir: {sizeLimit: 8Mi, mode: 0750}}
+  - {name: tree, hostPath: {path: TREE}}
+  initContainers:
+  - name: writes
+    image: nodelet.local/busybox:1
+    command: [sh, -c, "echo \"A='from a file'\" > /e/env"]
+    volumeMounts: [{name: e, mountPath: /e}]
+  containers:
+  - name: main
+    image: nodelet.local/busybox:1
+    command: [sh, -c, "trap 'exit 0' TERM; touch /logs/x /tree/below/x; stat -c '%a:%u:%g' /e > /out/NAME.stat; ls /e/logs >> /out/NAME.stat; echo \"$A\" | tr ' ' _ >> /out/NAME.stat; touch /tree/below/y 2>/dev/null && echo writable >> /out/NAME.stat; echo end >> /out/NAME.stat; sleep 100000 & wait"]
+    env:
+    - {name: WHO, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
+    - {name: A, valueFrom: {fileKeyRef: {volumeName: e, path: env, key: A}}}
+    volumeMounts:
+    - {name: out, mountPath: /out}
+    - {name: e, mountPath: /e}
+    - {name: e, mountPath: /logs, subPathExpr: logs/$(WHO)}
+    - {name: tree, mountPath: /tree, readOnly: true, recursiveReadOnly: MODE}
+`
+
+// TestRealMounts: variables in paths and from files, the owner of volumes, and mounts
+// below a read-only one, which a runtime that cannot make read-only refuses.
+func TestRealMounts(t *testing.T) {
+	flavors(t, func(t *testing.T, c *testenv.Containerd, bin string) {
+		t.Helper()
+		n := newNode(t, bin, c.Endpoint())
+		tree := filepath.Join(n.dir, "tree")
+		require.NoError(t, os.MkdirAll(filepath.Join(tree, "below"), 0o755))
+		require.NoError(t, unix.Mount("tmpfs", filepath.Join(tree, "below"), "tmpfs", 0, ""))
+		t.Cleanup(func() { require.NoError(t, unix.Unmount(filepath.Join(tree, "below"), 0)) })
+		n.start()
+		apply := func(name, mode string) {
+			n.apply(name, strings.NewReplacer("NAME", name, "MODE", mode, "TREE", tree).Replace(mounted))
+		}
+		apply("maybe", "IfPossible")
+		apply("surely", "Enabled")
+		maybe := n.awaitReady("maybe")
+		mode := func(p corev1.Pod) corev1.RecursiveReadOnlyMode {
+			mounts := p.Status.ContainerStatuses[0].VolumeMounts
+			require.Equal(t, []any{"out", "/out", false}, []any{mounts[0].Name, mounts[0].MountPath, mounts[0].ReadOnly})
+			require.Nil(t, mounts[0].RecursiveReadOnly, "it is writable")
+			return *mounts[3].RecursiveReadOnly
+		}
+		if c.Flavor() == testenv.Debian {
+			require.Equal(t, corev1.RecursiveReadOnlyDisabled, mode(maybe))
+			n.awaitRan("maybe.stat", "2770:0:4242", "maybe", "from_a_file", "writable", "end")
+			n.await("surely", "the runtime cannot do it", func(p *corev1.Pod) bool {
+				w := p.Status.ContainerStatuses
+				return len(w) > 0 && w[0].State.Waiting != nil && w[0].State.Waiting.Reason == "CreateContainerConfigError" &&
+					strings.Contains(w[0].State.Waiting.Message, "recursiveReadOnly Enabled")
+			})
+		} else {
+			require.Equal(t, []corev1.RecursiveReadOnlyMode{"Enabled", "Enabled"}, []corev1.RecursiveReadOnlyMode{mode(maybe), mode(n.awaitReady("surely"))})
+			n.awaitRan("maybe.stat", "2770:0:4242", "maybe", "from_a_file", "end")
+			n.awaitRan("surely.stat", "2770:0:4242", "surely", "from_a_file", "end")
+		}
+		restartsOnChange(n)
+		keepsClaim(n)
+	})
+}
+
+const follows = `
+apiVersion: v1
+kind: Pod
+metadata: {name: NAME, annotations: {nodelet.dev/restart-on-change: "FOLLOWS"}}
+spec:
+  terminationGracePeriodSeconds: 1
+  volumes:
+  - {name: out, hostPath: {path: OUT}}
+  - {name: cm, configMap: {name: settings}}
+  containers:
+  - name: main
+    image: nodelet.local/busybox:1
+    command: [sh, -c, "trap 'exit 0' TERM; echo $A-$(cat /one) >> /out/NAME; sleep 100000 & wait"]
+    env: [{name: A, valueFrom: {configMapKeyRef: {name: settings, key: a}}}]
+    volumeMounts:
+    - {name: out, mountPath: /out}
+    - {name: cm, mountPath: /one, subPath: a}
+`
+
+// restartsOnChange: containers are made anew with what they use of objects, also when
+// that changed while no agent ran, if their pod wants it.
+func restartsOnChange(n *node) {
+	n.t.Helper()
+	apply := func(name, on string) {
+		n.apply(name, strings.NewReplacer("NAME", name, "FOLLOWS", on).Replace(follows))
+	}
+	n.apply("settings", settings("one", ""))
+	apply("follows", "true")
+	apply("stays", "false")
+	n.awaitReady("follows")
+	n.awaitReady("stays")
+	n.awaitRan("follows", "one-one")
+	n.apply("settings", settings("two", ""))
+	n.awaitRan("follows", "one-one", "two-two")
+	n.kill()
+	n.apply("settings", settings("three", ""))
+	n.start()
+	n.awaitRan("follows", "one-one", "two-two", "three-three")
+	p := n.awaitReady("follows")
+	require.Equal(n.t, int32(2), restarts(&p, "main"))
+	n.awaitRan("stays", "one-one")
+	n.apply("settings", settings("three", "  other: what nobody uses\n"))
+	n.eventually("the next content is there", func() bool {
+		text, err := os.ReadFile(filepath.Join(n.dir, "root", "pods", string(p.UID), "volumes", "kubernetes.io~configmap", "cm", "other"))
+		return err == nil && len(text) > 0
+	})
+	p = n.awaitReady("follows")
+	require.Equal(n.t, int32(2), restarts(&p, "main"), "it uses one key of two")
+}
+
+const keeps = `
+apiVersion: v1
+kind: Pod
+metadata: {name: keeps}
+spec:
+  terminationGracePeriodSeconds: 1
+  securityContext: {fsGroup: 4242, fsGroupChangePolicy: OnRootMismatch}
+  volumes:
+  - {name: out, hostPath: {path: OUT}}
+  - {name: data, persistentVolumeClaim: {claimName: data}}
+  containers:
+  - name: main
+    image: nodelet.local/busybox:1
+    securityContext: {runAsUser: 1000}
+    command: [sh, -c, "trap 'exit 0' TERM; echo run >> /data/runs; stat -c '%a:%u:%g' /data >> /out/keeps; wc -l < /data/runs >> /out/keeps; sleep 100000 & wait"]
+    volumeMounts: [{name: out, mountPath: /out}, {name: data, mountPath: /data}]
+`
+
+// keepsClaim: a pod waits for its claim, finds what the pod before it left there, and the
+// directory stays until a command deletes it.
+func keepsClaim(n *node) {
+	n.t.Helper()
+	require.NoError(n.t, os.Chmod(n.out, 0o777))
+	dir := filepath.Join(n.dir, "root", "claims", "default", "data")
+	claim := "apiVersion: v1\nkind: PersistentVolumeClaim\nmetadata: {name: data}\nspec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}}, storageClassName: fast}\n"
+	n.apply("keeps", keeps)
+	n.eventually("the pod says what is missing", func() bool {
+		return n.shows("events", "PersistentVolumeClaim default/data is not there; the pod starts when it is")
+	})
+	n.apply("data", claim)
+	n.awaitReady("keeps")
+	n.awaitRan("keeps", "2777:0:4242", "1")
+	n.remove("keeps")
+	n.awaitGone("keeps")
+	require.DirExists(n.t, dir)
+	n.apply("keeps", keeps)
+	n.awaitReady("keeps")
+	n.awaitRan("keeps", "2777:0:4242", "1", "2777:0:4242", "2")
+	n.remove("data")
+	n.kill()
+	n.start()
+	n.awaitReady("keeps")
+	require.Equal(n.t, "main restarted\n", n.output("restart", "keeps"))
+	n.awaitRan("keeps", "2777:0:4242", "1", "2777:0:4242", "2", "2777:0:4242", "3")
+	require.DirExists(n.t, dir)
+	n.remove("keeps")
+	n.awaitGone("keeps")
+	require.FileExists(n.t, filepath.Join(dir, "runs"))
+	n.output("claims", "delete", "data", "--yes")
+	require.NoDirExists(n.t, dir)
+}
+
+// TestRealHeldVolume: a process of the machine holds a file in a volume of a pod. The next
+// version of the pod does not wait for it, and the one before says what keeps it.
+func TestRealHeldVolume(t *testing.T) {
+	const manifest = `
+apiVersion: v1
+kind: Pod
+metadata: {name: held}
+spec:
+  terminationGracePeriodSeconds: 1
+  volumes: [{name: fast, emptyDir: {medium: Memory}}]
+  containers:
+  - {name: main, image: "nodelet.local/busybox:1", command: [sh, -c, "echo x > /fast/file; exec sleep VERSION"], volumeMounts: [{name: fast, mountPath: /fast}]}
+`
+	flavors(t, func(t *testing.T, c *testenv.Containerd, bin string) {
+		t.Helper()
+		n := newNode(t, bin, c.Endpoint())
+		n.start()
+		n.apply("held", strings.Replace(manifest, "VERSION", "100001", 1))
+		before := n.awaitReady("held")
+		path := filepath.Join(n.dir, "root", "pods", string(before.UID), "volumes", "kubernetes.io~empty-dir", "fast", "file")
+		n.eventually("the file is there", func() bool { _, err := os.Stat(path); return err == nil })
+		holder := exec.CommandContext(t.Context(), "sleep", "100000")
+		file, err := os.Open(path)
+		require.NoError(t, err)
+		holder.Stdin = file
+		require.NoError(t, holder.Start())
+		require.NoError(t, file.Close())
+
+		n.apply("held", strings.Replace(manifest, "VERSION", "100002", 1))
+		var left string
+		n.eventually("the next version runs beside what is left of the one before", func() bool {
+			var list corev1.PodList
+			if n.get("/pods", &list) != nil || len(list.Items) != 2 {
+				return false
+			}
+			at := slices.IndexFunc(list.Items, func(p corev1.Pod) bool { return p.UID == before.UID })
+			left = list.Items[at].Status.Message
+			return isReady(&list.Items[1-at]) && left != ""
+		})
+		require.Contains(t, left, fmt.Sprintf("process %d (sleep)", holder.Process.Pid))
+		require.NoError(t, holder.Process.Kill())
+		_ = holder.Wait() // it was killed
+		n.eventually("nothing is left of it", func() bool { return len(n.pods()) == 1 && n.pods()["held"].UID != before.UID })
+	})
+}

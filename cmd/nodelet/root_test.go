@@ -1,0 +1,156 @@
+package main
+
+import (
+	"bytes"
+	"encoding/json"
+	"net"
+	"net/http"
+	"net/http/httptest"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/spf13/pflag"
+	"github.com/stretchr/testify/require"
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"nodelet.dev/nodelet/internal/agent"
+)
+
+// completed returns what a shell offers after some words, and whether files are among it.
+func completed(t *testing.T, words ...string) (offered []string, files bool) {
+	t.Helper()
+	cmd := root()
+	var out bytes.Buffer
+	cmd.SetOut(&out)
+	cmd.SetErr(&bytes.Buffer{})
+	cmd.SetArgs(append([]string{"__complete"}, words...))
+	require.NoError(t, cmd.Execute())
+	lines := strings.Split(strings.TrimSpace(out.String()), "\n")
+	return lines[:len(lines)-1], lines[len(lines)-1] == ":0"
+}
+
+// answers stands for an agent whose socket is in a directory.
+func answers(t *testing.T, dir string, with http.HandlerFunc) {
+	t.Helper()
+	listener, err := (&net.ListenConfig{}).Listen(t.Context(), "unix", filepath.Join(dir, agent.SocketName))
+	require.NoError(t, err)
+	server := &http.Server{Handler: with, ReadHeaderTimeout: time.Minute}
+	go func() { _ = server.Serve(listener) }()
+	t.Cleanup(func() { _ = server.Close() })
+}
+
+// TestCompletion: where a pod is wanted the shells offer pods, and files only where a
+// command takes some.
+func TestCompletion(t *testing.T) {
+	dir := t.TempDir()
+	pods := corev1.PodList{Items: []corev1.Pod{
+		{ObjectMeta: metav1.ObjectMeta{Namespace: "default", Name: "web"}, Spec: corev1.PodSpec{Containers: []corev1.Container{{Name: "app"}, {Name: "cache"}}}},
+		{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "db-0", OwnerReferences: []metav1.OwnerReference{{Kind: "StatefulSet", Name: "db"}}}},
+		{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "db-1", OwnerReferences: []metav1.OwnerReference{{Kind: "StatefulSet", Name: "db"}}}},
+		{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "till"}, Spec: corev1.PodSpec{Containers: []corev1.Container{{Name: "main"}}}},
+	}}
+	answers(t, dir, func(w http.ResponseWriter, _ *http.Request) { _ = json.NewEncoder(w).Encode(pods) })
+	in := []string{"--run-dir", dir}
+	for _, c := range []struct {
+		words []string
+		want  []string
+	}{
+		{[]string{"status", ""}, []string{"web", "shop/db-0", "shop/db-1", "shop/statefulset/db", "shop/till"}},
+		{[]string{"events", ""}, []string{"web", "shop/db-0", "shop/db-1", "shop/till"}},
+		{[]string{"restart", "-n", "shop", ""}, []string{"db-0", "db-1", "statefulset/db", "till"}},
+		{[]string{"stop", "-n", "shop", ""}, []string{"db-0", "db-1", "till"}},
+		{[]string{"start", "web", ""}, nil},
+		{[]string{"logs", "web", ""}, []string{"app", "cache"}},
+		{[]string{"logs", "shop/till", "-c", ""}, []string{"main"}},
+		{[]string{"logs", "-n", ""}, []string{"default", "shop"}},
+		{[]string{"status", "-o", ""}, []string{"json", "yaml"}},
+	} {
+		offered, files := completed(t, append(append([]string{c.words[0]}, in...), c.words[1:]...)...)
+		require.False(t, files, c.words)
+		require.ElementsMatch(t, c.want, offered, c.words)
+	}
+	for _, words := range [][]string{{"check", ""}, {"drain", ""}, {"images", "rm", ""}, {"status", "--run-dir", "/no/such", ""}} {
+		offered, files := completed(t, words...)
+		require.False(t, files, words)
+		require.Empty(t, offered, words)
+	}
+	for _, words := range [][]string{{"images", "import", ""}, {"run", "--config", ""}} {
+		_, files := completed(t, words...)
+		require.True(t, files, words)
+	}
+}
+
+// TestNoCommandDropsAnArgument covers every command and flag, including future ones.
+func TestNoCommandDropsAnArgument(t *testing.T) {
+	for _, cmd := range visible(root()) {
+		if !cmd.HasSubCommands() && !strings.Contains(cmd.Use, "...") {
+			allowed := 0
+			switch {
+			case cmd.Name() == "logs":
+				allowed = 2
+			case cmd.Use != cmd.Name() && !strings.Contains(cmd.Use, " -f "):
+				allowed = 1
+			}
+			require.Error(t, cmd.ValidateArgs([]string{"a", "b", "c"}[:allowed+1]), cmd.CommandPath())
+		}
+		cmd.Flags().VisitAll(func(f *pflag.Flag) {
+			var warning strings.Builder
+			cmd.SetErr(&warning)
+			err := checkRepeatedFlags(cmd, []string{"--" + f.Name + "=0", "--" + f.Name + "=1"})
+			_, isList := f.Value.(pflag.SliceValue)
+			require.Equal(t, !isList, err != nil || warning.Len() > 0, "%s --%s", cmd.CommandPath(), f.Name)
+			require.False(t, f.Changed)
+		})
+	}
+}
+
+// TestContainersDoNotSteerTerminals: what a probe said is shown, not done. A log is passed on
+// as it is.
+func TestContainersDoNotSteerTerminals(t *testing.T) {
+	const said = "Liveness probe failed: \x1b]0;owned\a\x1b[2J"
+	p := corev1.Pod{}
+	p.Name, p.Namespace = "web", "default"
+	p.Spec.Containers = []corev1.Container{{Name: "main"}}
+	p.Status.ContainerStatuses = []corev1.ContainerStatus{{Name: "main", State: corev1.ContainerState{
+		Terminated: &corev1.ContainerStateTerminated{ExitCode: 1, Reason: "Error", Message: said},
+	}}}
+	answers := map[string]any{
+		"/events": corev1.EventList{Items: []corev1.Event{{Message: said}}},
+		"/pods":   corev1.PodList{Items: []corev1.Pod{p}},
+	}
+	dir := t.TempDir()
+	l, err := (&net.ListenConfig{}).Listen(t.Context(), "unix", filepath.Join(dir, agent.SocketName))
+	require.NoError(t, err)
+	server := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		answer, known := answers[r.URL.Path]
+		switch {
+		case known:
+			_ = json.NewEncoder(w).Encode(answer)
+		case r.URL.Path == "/containerLogs/default/web/main":
+			_, _ = w.Write([]byte(said))
+		default:
+			http.Error(w, said, http.StatusNotFound)
+		}
+	}))
+	server.Listener = l
+	server.Start()
+	defer server.Close()
+	for _, tc := range []struct {
+		want string
+		args []string
+	}{
+		{`\x1b]0;owned\x07\x1b[2J`, []string{"events"}},
+		{`\x1b]0;owned\x07\x1b[2J`, []string{"status", "web"}},
+		{said, []string{"logs", "web"}},
+	} {
+		var out bytes.Buffer
+		cmd := root()
+		cmd.SetOut(&out)
+		cmd.SetArgs(append(tc.args, "--run-dir", dir))
+		require.NoError(t, cmd.ExecuteContext(t.Context()))
+		require.Contains(t, out.String(), tc.want, tc.args)
+	}
+}

@@ -1,0 +1,34 @@
+package testenv
+
+import (
+	"errors"
+	"os/exec"
+	"path/filepath"
+	"strconv"
+
+	"github.com/rogpeppe/go-internal/testscript"
+)
+
+// ExitsWith is the testscript command "exits CODE PROGRAM ARG...".
+func ExitsWith(ts *testscript.TestScript, neg bool, args []string) {
+	if neg || len(args) < 2 {
+		ts.Fatalf("usage: exits CODE PROGRAM ARG...")
+	}
+	want, err := strconv.Atoi(args[0])
+	ts.Check(err)
+	code := 0
+	if err := ts.Exec(args[1], args[2:]...); err != nil {
+		exit, ok := errors.AsType[*exec.ExitError](err)
+		if !ok {
+			ts.Fatalf("%v", err)
+		}
+		code = exit.ExitCode()
+	}
+	if code != want {
+		ts.Fatalf("exit code %d instead of %d", code, want)
+	}
+}
+
+// NoBus is the address of a system bus that is not there, unless the test makes one:
+// an agent under test must not change how long this machine waits at a shutdown.
+func NoBus(dir string) string { return "unix:path=" + filepath.Join(dir, "bus") }
