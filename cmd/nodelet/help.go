@@ -45,9 +45,8 @@ func nearestFlag(cmd *cobra.Command, given string) string {
 // columns is how wide a screen is taken to be.
 const columns = 100
 
-// showUsage writes how a command is used, as cobra does, but for lines that fit a screen. A
-// template of cobra's was rejected: in a program that can run one the linker keeps every
-// exported method of every type (see `make lean`).
+// showUsage writes the usage of a command. It avoids cobra's templates, which make the linker
+// keep every exported method of every type (see `make lean`).
 func showUsage(cmd *cobra.Command) error {
 	var b strings.Builder
 	b.WriteString("Usage:")
@@ -63,13 +62,11 @@ func showUsage(cmd *cobra.Command) error {
 	if cmd.HasExample() {
 		b.WriteString("\n\nExamples:\n" + cmd.Example)
 	}
-	if cmd.HasAvailableSubCommands() {
-		b.WriteString("\n\nAvailable Commands:")
-		for _, sub := range cmd.Commands() {
-			if sub.IsAvailableCommand() || sub.Name() == "help" { // which cobra does not count
-				fmt.Fprintf(&b, "\n  %-*s %s", sub.NamePadding(), sub.Name(), sub.Short)
-			}
-		}
+	for _, group := range append([]*cobra.Group{{Title: "Available Commands"}}, cmd.Groups()...) {
+		b.WriteString(commandList(cmd, group))
+	}
+	if !cmd.HasParent() {
+		b.WriteString("\n\nGuides (nodelet help TOPIC):" + guideList())
 	}
 	for _, flags := range []struct {
 		title string
@@ -84,6 +81,19 @@ func showUsage(cmd *cobra.Command) error {
 	}
 	_, err := fmt.Fprintln(cmd.OutOrStderr(), b.String())
 	return err
+}
+
+// commandList returns the help section for a group of subcommands, or "" if the group is empty.
+func commandList(cmd *cobra.Command, group *cobra.Group) string {
+	var b strings.Builder
+	title := "\n\n" + group.Title + ":"
+	for _, sub := range cmd.Commands() {
+		if sub.GroupID == group.ID && (sub.IsAvailableCommand() || sub.Name() == "help") { // cobra does not count help as available
+			fmt.Fprintf(&b, "%s\n  %-16s  %s", title, sub.Name(), sub.Short)
+			title = ""
+		}
+	}
+	return b.String()
 }
 
 // guide is a text on one topic, in Markdown.
@@ -108,16 +118,20 @@ func guides() []guide {
 	return all
 }
 
-// helpCommand is cobra's, with the guides.
-func helpCommand(root *cobra.Command) *cobra.Command {
-	var topics strings.Builder
+func guideList() string {
+	var b strings.Builder
 	for _, g := range guides() {
-		fmt.Fprintf(&topics, "\n  %-17s %s", g.Topic, g.Title)
+		fmt.Fprintf(&b, "\n  %-16s  %s", g.Topic, g.Title)
 	}
+	return b.String()
+}
+
+// helpCommand replaces cobra's help command with one that also shows the guides.
+func helpCommand(root *cobra.Command) *cobra.Command {
 	return &cobra.Command{
 		Use:     "help [COMMAND|TOPIC]",
 		Short:   "Show the help of a command, or a guide",
-		Long:    "Show the help of a command, as its flag --help does, or the guide to a topic:\n" + topics.String(),
+		Long:    "Show the help of a command, as its flag --help does, or the guide to a topic:\n" + guideList(),
 		Example: "  nodelet help run\n  nodelet help updates | less",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if len(args) == 1 {

@@ -2,6 +2,9 @@ package main
 
 import (
 	"bytes"
+	"errors"
+	"os"
+	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
@@ -9,6 +12,9 @@ import (
 
 	"github.com/spf13/cobra"
 	"github.com/stretchr/testify/require"
+
+	"nodelet.dev/nodelet/internal/config"
+	"nodelet.dev/nodelet/internal/manifests"
 )
 
 // visible returns all commands that people see, with their parents first.
@@ -42,7 +48,9 @@ func TestHelp(t *testing.T) {
 			cmd.SetOut(&out)
 			require.NoError(t, cmd.Help())
 			lines := strings.Split(strings.TrimRight(out.String(), "\n"), "\n")
-			require.LessOrEqual(t, len(lines), 40, out.String())
+			if cmd != top { // the root lists every command and guide
+				require.LessOrEqual(t, len(lines), 40, out.String())
+			}
 			for _, line := range lines {
 				require.LessOrEqual(t, len(line), 100, line)
 			}
@@ -75,6 +83,81 @@ func TestGuides(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestHelpListsGroupsAndGuides(t *testing.T) {
+	top := root()
+	var out bytes.Buffer
+	top.SetOut(&out)
+	top.SetArgs([]string{"help"})
+	require.NoError(t, top.Execute())
+	for _, cmd := range top.Commands() {
+		if !cmd.Hidden {
+			require.Regexp(t, `\n`+cmd.GroupID+`:(\n  .*)*\n  `+cmd.Name()+` `, out.String())
+		}
+	}
+	for _, g := range guides() {
+		require.Regexp(t, `\nGuides.*:(\n  .*)*\n  `+g.Topic+` +`+regexp.QuoteMeta(g.Title), out.String())
+		require.Contains(t, readme(t), "(cmd/nodelet/help/"+g.Topic+".md)")
+	}
+}
+
+func readme(t *testing.T) string {
+	t.Helper()
+	text, err := os.ReadFile("../../README.md")
+	require.NoError(t, err)
+	return string(text)
+}
+
+// yamlSnippets returns the code blocks, fenced or indented, in which any line starts with a YAML key.
+// Detection is by content, so a fragment cannot avoid the test by omitting a label or its apiVersion.
+func yamlSnippets(markdown string) []string {
+	key := regexp.MustCompile(`(?m)^[ {-]*"?[\w./-]+"?:( |$)`)
+	diagnostic := regexp.MustCompile(`^\s*\w+\.yaml:`)
+	var snippets []string
+	for _, m := range regexp.MustCompile("(?s:```\\w*(.*?)```)|\n((?:\n+    .*)+)").FindAllStringSubmatch(markdown, -1) {
+		block := m[1] + strings.ReplaceAll(m[2], "\n    ", "\n")
+		if key.MatchString(block) && !diagnostic.MatchString(block) {
+			snippets = append(snippets, block)
+		}
+	}
+	return snippets
+}
+
+// loadSnippet loads a configuration as the agent does, and anything else as apply does. Warnings are errors.
+func loadSnippet(t *testing.T, snippet string) error {
+	t.Helper()
+	if strings.Contains(snippet, "kind: "+config.Kind) {
+		file := filepath.Join(t.TempDir(), "config.yaml")
+		require.NoError(t, os.WriteFile(file, []byte(snippet), 0o600))
+		loaded, err := config.Load(config.Sources{File: file, FileRequired: true})
+		require.Empty(t, loaded.Warnings)
+		return err
+	}
+	m, err := manifests.Load("snippet.yaml", []byte(snippet), "")
+	if err == nil && len(m.Problems) > 0 {
+		return errors.New(m.Problems[0].Message)
+	}
+	return err
+}
+
+func TestDocumentedYAMLLoads(t *testing.T) {
+	for _, g := range append(guides(), guide{Topic: "README", Text: readme(t)}) {
+		t.Run(g.Topic, func(t *testing.T) {
+			snippets := yamlSnippets(g.Text)
+			require.Equal(t, strings.Count(g.Text, "apiVersion:"), strings.Count(strings.Join(snippets, ""), "apiVersion:"), "a snippet was missed")
+			for _, snippet := range snippets {
+				require.NoError(t, loadSnippet(t, snippet), snippet)
+			}
+		})
+	}
+	t.Run("fragments fail", func(t *testing.T) {
+		snippets := yamlSnippets("Text:\n\n    services:\n      enabled: false\n\n```\nmaxPods: 3\n```\n\n    nodelet status\n")
+		require.Len(t, snippets, 2)
+		for _, snippet := range snippets {
+			require.Error(t, loadSnippet(t, snippet), snippet)
+		}
+	})
 }
 
 // TestNearestFlag: a flag that is nearly right is named, one that is nothing like

@@ -35,18 +35,26 @@ func root() *cobra.Command {
 	cmd.CompletionOptions.DisableDefaultCmd = true // ours fits a screen
 	cmd.SetHelpCommand(helpCommand(cmd))
 	cmd.SetUsageFunc(showUsage)
-	cmd.AddCommand(
-		runCommand(), setupCommand(), checkCommand(),
-		applyCommand(), diffCommand(), deleteCommand(), statusCommand(), eventsCommand(), logsCommand(),
-		stopCommand(), startCommand(), restartCommand(), rolloutCommand(), drainCommand(), undrainCommand(),
-		configCommand(), imagesCommand(), sidecarSetsCommand(), servicesCommand(), explainSupportCommand(), versionCommand(), completionCommand(),
-		claimsCommand(), docsCommand(),
-	)
+	addGroup(cmd, "Deploy Commands", applyCommand(), diffCommand(), deleteCommand(), rolloutCommand())
+	addGroup(cmd, "Inspection Commands", statusCommand(), eventsCommand(), logsCommand(), servicesCommand(), sidecarSetsCommand())
+	addGroup(cmd, "Lifecycle Commands", stopCommand(), startCommand(), restartCommand(), drainCommand(), undrainCommand())
+	addGroup(cmd, "Node Commands", runCommand(), setupCommand(), checkCommand(), configCommand(), imagesCommand(), claimsCommand())
+	addGroup(cmd, "Other Commands", explainSupportCommand(), versionCommand(), completionCommand(), docsCommand())
+	cmd.SetHelpCommandGroupID("Other Commands")
 	noFiles(cmd)
 	return cmd
 }
 
-// onlyHelp is what a command does that is there for those below it.
+// addGroup adds commands that the help lists under one title.
+func addGroup(parent *cobra.Command, title string, commands ...*cobra.Command) {
+	for _, cmd := range commands {
+		cmd.GroupID = title
+	}
+	parent.AddGroup(&cobra.Group{ID: title, Title: title})
+	parent.AddCommand(commands...)
+}
+
+// onlyHelp runs a command that only groups subcommands.
 func onlyHelp(cmd *cobra.Command, args []string) error {
 	if len(args) > 0 {
 		return unknown(cmd, "command", args[0])
