@@ -7,7 +7,6 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"text/tabwriter"
 
 	"github.com/spf13/cobra"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -47,7 +46,7 @@ has no manifest; its data stays until you run nodelet claims delete.`,
 }
 
 func printClaims(w io.Writer, list server.ClaimList) error {
-	table := tabwriter.NewWriter(w, 0, 8, 3, ' ', 0)
+	table := newTable(w)
 	if len(list.Items) == 0 {
 		fmt.Fprintln(table, "there are no claims")
 	} else {

@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"io"
 	"strings"
-	"text/tabwriter"
 
 	"github.com/spf13/cobra"
 
@@ -50,7 +49,7 @@ needs no agent.`,
 
 // printSupport writes the fields as people read them: each kind under its name.
 func printSupport(w io.Writer, rows []apis.FieldSupport) error {
-	table := tabwriter.NewWriter(w, 0, 8, 3, ' ', 0)
+	table := newTable(w)
 	fmt.Fprintln(table, "FIELD\tSUPPORT\tREASON")
 	for _, row := range rows {
 		reason := row.Reason

@@ -7,7 +7,6 @@ import (
 	"io"
 	"slices"
 	"strings"
-	"text/tabwriter"
 
 	"github.com/spf13/cobra"
 
@@ -56,7 +55,7 @@ func printImages(w io.Writer, list []shownImage, wide bool) error {
 		return err
 	}
 	ahead := slices.ContainsFunc(list, func(i shownImage) bool { return i.Prepull != nil })
-	table := tabwriter.NewWriter(w, 0, 8, 3, ' ', 0)
+	table := newTable(w)
 	header := "IMAGE\tTAG\tIMAGE ID\tSIZE\tPINNED\tUSED BY"
 	if ahead {
 		header += "\tPREPULLED"

@@ -6,7 +6,6 @@ import (
 	"io"
 	"slices"
 	"strings"
-	"text/tabwriter"
 
 	"github.com/spf13/cobra"
 
@@ -54,7 +53,7 @@ func printServices(w io.Writer, list server.ServiceList) error {
 		_, err := fmt.Fprintln(w, cmp.Or(list.Problem, "there are no Services"))
 		return err
 	}
-	table := tabwriter.NewWriter(w, 0, 8, 3, ' ', 0)
+	table := newTable(w)
 	fmt.Fprintln(table, "NAMESPACE\tNAME\tTYPE\tCLUSTER-IP\tEXTERNAL-IP\tPORT(S)\tENDPOINTS")
 	problems := []string{list.Problem}
 	for i := range list.Items {

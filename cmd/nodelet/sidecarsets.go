@@ -8,11 +8,11 @@ import (
 	"maps"
 	"slices"
 	"strings"
-	"text/tabwriter"
 	"time"
 
 	"github.com/spf13/cobra"
 
+	"nodelet.dev/nodelet/internal/printable"
 	"nodelet.dev/nodelet/internal/server"
 )
 
@@ -82,7 +82,7 @@ func printSidecarSets(w io.Writer, sets []server.SidecarSetState, now time.Time)
 		_, err := fmt.Fprintln(w, "no SidecarSet is in force")
 		return err
 	}
-	table := tabwriter.NewWriter(w, 0, 8, 3, ' ', 0)
+	table := newTable(w)
 	fmt.Fprintln(table, "NAME\tMATCHED\tUPDATED\tREADY\tAGE\tREVISION")
 	for i := range sets {
 		s := &sets[i]
@@ -94,7 +94,7 @@ func printSidecarSets(w io.Writer, sets []server.SidecarSetState, now time.Time)
 
 // printSidecarSet writes a set and its pods.
 func printSidecarSet(w io.Writer, s server.SidecarSetState, now time.Time) error {
-	table := tabwriter.NewWriter(w, 0, 8, 3, ' ', 0)
+	table := newTable(w)
 	line := func(name, value string) { fmt.Fprintf(table, "%s:\t%s\n", name, value) }
 	line("name", s.Name)
 	line("from", s.Origin)
@@ -116,18 +116,17 @@ func printSidecarSet(w io.Writer, s server.SidecarSetState, now time.Time) error
 	if err := table.Flush(); err != nil || len(s.Pods) == 0 {
 		return err
 	}
-	table = tabwriter.NewWriter(w, 0, 8, 3, ' ', 0)
-	fmt.Fprintln(table, "\nPOD\tSTATE\tREVISION\tSLOTS\tFOR\tERROR")
+	rows := []string{"", "POD\tSTATE\tREVISION\tSLOTS\tFOR\tERROR"}
 	for i := range s.Pods {
 		p := &s.Pods[i]
 		revision := cmp.Or(p.To, "-")
 		if p.From != "" {
 			revision = p.From + " -> " + p.To
 		}
-		fmt.Fprintf(table, "%s/%s\t%s\t%s\t%s\t%s\t%s\n", p.Namespace, p.Name, p.State, revision, slotsOf(p.Slots), age(p.Since, now),
-			cmp.Or(p.Error, "-"))
+		rows = append(rows, fmt.Sprintf("%s/%s\t%s\t%s\t%s\t%s\t%s", p.Namespace, p.Name, p.State, revision, slotsOf(p.Slots),
+			age(p.Since, now), cmp.Or(printable.Line(p.Error), "-")))
 	}
-	return table.Flush()
+	return printFitted(w, rows, "nodelet sidecarsets "+s.Name+" -o yaml")
 }
 
 func paused(is bool) string {

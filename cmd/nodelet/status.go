@@ -1,12 +1,10 @@
 package main
 
 import (
-	"bytes"
 	"context"
 	"fmt"
 	"io"
 	"strings"
-	"text/tabwriter"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -117,22 +115,19 @@ func printStatus(w io.Writer, st server.Status, pods []corev1.Pod, now time.Time
 	return printPods(w, st.Workloads, pods, now)
 }
 
-// printPods writes a table with a line for each workload and, below it, its pods. A terminal shows
-// each in one line: the whole reason of a long wait is in the status of the pod.
+// printPods writes a row for each workload, followed by its pods.
 func printPods(w io.Writer, workloads []server.WorkloadState, pods []corev1.Pod, now time.Time) error {
-	var text bytes.Buffer
-	table := tabwriter.NewWriter(&text, 0, 8, 3, ' ', 0)
-	fmt.Fprintln(table, "NAMESPACE\tNAME\tREADY\tSTATUS\tRESTARTS\tAGE\tWHY")
+	rows := []string{"NAMESPACE\tNAME\tREADY\tSTATUS\tRESTARTS\tAGE\tWHY"}
 	podRow := func(p *corev1.Pod, indent string) {
 		row := status.RowOf(p)
-		fmt.Fprintf(table, "%s\t%s%s\t%d/%d\t%s\t%d\t%s\t%s\n", p.Namespace, indent, p.Name, row.Ready, row.Total, row.Status, row.Restarts,
-			age(p.CreationTimestamp.Time, now), status.InTime(row.Why, now))
+		rows = append(rows, fmt.Sprintf("%s\t%s%s\t%d/%d\t%s\t%d\t%s\t%s", p.Namespace, indent, p.Name, row.Ready, row.Total, row.Status,
+			row.Restarts, age(p.CreationTimestamp.Time, now), status.InTime(row.Why, now)))
 	}
 	shown := map[workload.Key]bool{}
 	for i := range workloads {
 		key := keyOfState(&workloads[i])
 		shown[key] = true
-		fmt.Fprintln(table, workloadRow(&workloads[i], now))
+		rows = append(rows, workloadRow(&workloads[i], now))
 		for j := range pods {
 			if owner, made := workload.OwnerOf(&pods[j]); made && owner == key {
 				podRow(&pods[j], "  ")
@@ -144,11 +139,7 @@ func printPods(w io.Writer, workloads []server.WorkloadState, pods []corev1.Pod,
 			podRow(&pods[i], "")
 		}
 	}
-	if err := table.Flush(); err != nil {
-		return err
-	}
-	_, err := w.Write(cutLines(text.Bytes(), widthOf(w)))
-	return err
+	return printFitted(w, rows, "nodelet status NAMESPACE/NAME")
 }
 
 // printConfig tells what of the configuration is not in force.

@@ -7,7 +7,6 @@ import (
 	"io"
 	"slices"
 	"strings"
-	"text/tabwriter"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -66,7 +65,7 @@ func printPod(w io.Writer, p *corev1.Pod, now time.Time) error {
 		return err
 	}
 	fmt.Fprintln(w)
-	table := tabwriter.NewWriter(w, 0, 8, 3, ' ', 0)
+	table := newTable(w)
 	fmt.Fprintln(table, "CONDITION\tSTATUS\tSINCE\tREASON\tMESSAGE")
 	for i := range p.Status.Conditions {
 		c := &p.Status.Conditions[i]
@@ -77,7 +76,7 @@ func printPod(w io.Writer, p *corev1.Pod, now time.Time) error {
 
 func printContainers(w io.Writer, p *corev1.Pod, now time.Time) error {
 	good := goodImages(p)
-	table := tabwriter.NewWriter(w, 0, 8, 3, ' ', 0)
+	table := newTable(w)
 	fmt.Fprint(table, "CONTAINER\tSTATE\tREADY\tRESTARTS\tSINCE\tIMAGE")
 	if len(good) > 0 {
 		fmt.Fprint(table, "\tLAST GOOD IMAGE")

@@ -2,16 +2,22 @@ package main
 
 import (
 	"bytes"
+	"errors"
 	"flag"
+	"fmt"
+	"io"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
+	"golang.org/x/sys/unix"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"nodelet.dev/nodelet/internal/logs"
 	"nodelet.dev/nodelet/internal/server"
 	"nodelet.dev/nodelet/internal/workload"
 )
@@ -152,11 +158,49 @@ func TestParseWorkload(t *testing.T) {
 	require.EqualError(t, err, `"deployment/web" is a Deployment: give one of its pods, such as web-0`)
 }
 
-// TestCutLines: lines are cut for terminals alone, by characters.
-func TestCutLines(t *testing.T) {
-	text := "NAME   WHY\nwéb    as long as it is\nshort\n"
-	require.Equal(t, text, string(cutLines([]byte(text), 0)))
-	require.Equal(t, text, string(cutLines([]byte(text), 23)))
-	require.Equal(t, "NAME   WHY\nwéb    as…\nshort\n", string(cutLines([]byte(text), 10)))
-	require.Zero(t, widthOf(&bytes.Buffer{}))
+// onTerminal returns what write prints on a pseudo-terminal of the given width.
+func onTerminal(t *testing.T, width uint16, write func(io.Writer) error) string {
+	t.Helper()
+	master, err := os.OpenFile("/dev/ptmx", os.O_RDWR|unix.O_NOCTTY, 0)
+	require.NoError(t, err)
+	defer func() { _ = master.Close() }()
+	fd := int(master.Fd())
+	require.NoError(t, unix.IoctlSetPointerInt(fd, unix.TIOCSPTLCK, 0))
+	require.NoError(t, unix.IoctlSetWinsize(fd, unix.TIOCSWINSZ, &unix.Winsize{Col: width}))
+	number, err := unix.IoctlGetUint32(fd, unix.TIOCGPTN)
+	require.NoError(t, err)
+	terminal, err := os.OpenFile(fmt.Sprint("/dev/pts/", number), os.O_RDWR|unix.O_NOCTTY, 0)
+	require.NoError(t, err)
+	done := make(chan error, 1)
+	go func() { done <- errors.Join(write(logs.Printable(terminal)), terminal.Close()) }()
+	text, _ := io.ReadAll(master) // a closed terminal reports EIO instead of EOF
+	require.NoError(t, <-done)
+	return strings.ReplaceAll(string(text), "\r\n", "\n")
+}
+
+func TestLongReasonsFitTheTerminal(t *testing.T) {
+	now := time.Now()
+	reason, escaped := "a\nb\t"+strings.Repeat("é", 500), `a\nb\t`+strings.Repeat("é", 500)
+	pods := statusPods(now)[:1]
+	pods[0].Status.Message = reason
+	workloads := withWorkloads(server.Status{}, now).Workloads[1:2]
+	workloads[0].Status.Message = reason
+	set := server.SidecarSetState{Name: "mesh", Pods: []server.SidecarPodState{{Name: "web", Error: reason}}}
+	for name, write := range map[string]func(io.Writer) error{
+		"pod":        func(w io.Writer) error { return printPods(w, nil, pods, now) },
+		"workload":   func(w io.Writer) error { return printPods(w, workloads, nil, now) },
+		"sidecarset": func(w io.Writer) error { return printSidecarSet(w, set, now) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			for reported, width := range map[uint16]int{0: 80, 100: 100} {
+				require.Regexp(t, fmt.Sprintf(`(WHY|ERROR)\n.{%d}…\nFor the full text, run: nodelet .*\n$`, width-1), onTerminal(t, reported, write))
+			}
+			var piped bytes.Buffer
+			require.NoError(t, write(&piped))
+			require.Contains(t, piped.String(), escaped)
+			require.Equal(t, piped.String(), onTerminal(t, 1000, write))
+		})
+	}
+	require.Contains(t, onTerminal(t, 80, func(w io.Writer) error { return printPod(w, &pods[0], now) }), escaped)
+	require.Contains(t, onTerminal(t, 80, func(w io.Writer) error { return printWorkload(w, &workloads[0], nil, now) }), escaped)
 }

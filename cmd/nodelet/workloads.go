@@ -16,6 +16,7 @@ import (
 	"k8s.io/apimachinery/pkg/util/duration"
 
 	"nodelet.dev/nodelet/internal/apis"
+	"nodelet.dev/nodelet/internal/printable"
 	"nodelet.dev/nodelet/internal/server"
 	"nodelet.dev/nodelet/internal/workload"
 )
@@ -93,7 +94,7 @@ func whyOf(s *workload.Status, now time.Time) string {
 	if s.Message == "" && !s.Next.IsZero() {
 		return "next run in " + duration.HumanDuration(s.Next.Sub(now))
 	}
-	return s.Message
+	return printable.Line(s.Message)
 }
 
 // workloadRow is a workload in the columns of the table of pods.
