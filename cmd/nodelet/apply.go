@@ -73,8 +73,8 @@ func applyCommand() *cobra.Command {
 	var f applyFlags
 	cmd := &cobra.Command{
 		Use:   "apply -f FILE | DIR | URL | -",
-		Short: "Validate manifests and install them in the directory that the agent reads",
-		Long: `Validate manifests and install them in the directory that the agent reads. Each replaces
+		Short: "Validate manifests and install them in the manifest directory",
+		Long: `Validate manifests and install them in the manifest directory. Each input replaces
 the file that already holds its objects. With --name, the input replaces that application,
 and objects that it no longer has are deleted. If any input is invalid, nothing changes.
 See nodelet help applying.`,
@@ -127,7 +127,7 @@ func diffCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "diff -f FILE | DIR | URL | -",
 		Short: "Show what apply would change",
-		Long: `Show what apply --prune would change in the directory that the agent reads, as diff -u does.
+		Long: `Show what apply --prune would change in the manifest directory, as diff -u does.
 The exit code is 0 for no difference, 1 for a difference, and greater for an error.`,
 		Example: "  sudo nodelet diff -f shop.yaml",
 		RunE: func(cmd *cobra.Command, _ []string) error {

@@ -20,10 +20,10 @@ import (
 func checkCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "check",
-		Short: "Look whether this machine is ready for the agent",
-		Long: `Look at the machine, the container runtime and the configuration that an agent
-with the same flags and environment would use, and say what to mend. Nothing is
-changed. It exits with 1 if something fails; a warning is no failure.`,
+		Short: "Check that this machine can run pods",
+		Long: `Check the machine, the container runtime and the configuration, and suggest a fix for each
+problem. The flags and environment are those of nodelet run. The command changes nothing.
+It exits with 1 if a check fails; warnings do not affect the exit code.`,
 		Example: `  sudo nodelet check
   sudo nodelet check -o json | jq '.[] | select(.status == "fail")'`,
 		Args: noArgs,

@@ -20,7 +20,7 @@ func claimsCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "claims",
 		Aliases: []string{"claim", "pvc"},
-		Short:   "Show the PersistentVolumeClaims and where their data is",
+		Short:   "List PersistentVolumeClaims, or erase their data",
 		Long: `Show the PersistentVolumeClaims with their state, size, pods and path. A Released claim
 has no manifest; its data stays until you run nodelet claims delete.`,
 		Example: `  nodelet claims
@@ -88,7 +88,7 @@ PersistentVolume is only unbound: the files of the volume are never erased.`,
 	}
 	addRunDir(cmd)
 	cmd.Flags().StringVarP(&namespace, "namespace", "n", "", "namespace of the claims")
-	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "do not ask")
+	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "skip the confirmation prompt")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if len(args) == 0 {
 			return &exitError{exitUsage, fmt.Errorf("which claim? see %s --help", cmd.CommandPath())}

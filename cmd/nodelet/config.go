@@ -65,18 +65,17 @@ func configViewCommand() *cobra.Command {
 	var origin, raw bool
 	cmd := &cobra.Command{
 		Use:   "view",
-		Short: "Print the configuration that files, environment and flags make",
-		Long: `Print the configuration that an agent with the same flags and environment would
-use: a flag goes over a variable, that over a drop-in, that over the file, and
-that over the default. It needs no agent. What cannot be used is told as an
-error, and what has no effect on standard error.`,
+		Short: "Print the effective configuration",
+		Long: `Print the configuration that nodelet run would use with the same flags and environment.
+The precedence, highest first, is: flags, environment, drop-ins, file, defaults. No agent is
+needed. Invalid values are errors; fields without effect are reported on standard error.`,
 		Example: `  nodelet config view --origin
   nodelet config view --config ./config.yaml -o json`,
 		Args: noArgs,
 	}
 	addConfigFlags(cmd.Flags())
-	cmd.Flags().BoolVar(&origin, "origin", false, "say of each value where it comes from")
-	cmd.Flags().BoolVar(&raw, "raw", false, "show passwords and headers too")
+	cmd.Flags().BoolVar(&origin, "origin", false, "show the source of each value")
+	cmd.Flags().BoolVar(&raw, "raw", false, "do not mask passwords and headers")
 	out := addOutput(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		l, err := loadConfig(cmd)

@@ -19,8 +19,8 @@ func deleteCommand() *cobra.Command {
 	var selection manifests.Selection
 	cmd := &cobra.Command{
 		Use:   "delete -f FILE | KIND NAME... | KIND/NAME... | --name APP",
-		Short: "Remove objects from the directory that the agent reads",
-		Long: `Remove objects from their files in the directory that the agent reads. Their pods stop
+		Short: "Remove objects from the manifest directory",
+		Long: `Remove objects from their files in the manifest directory. Their pods stop
 within their grace period. A pod of a workload is deleted and then recreated by the
 workload. If any object is not found, nothing changes. See nodelet help applying.`,
 		Example: `  sudo nodelet delete -f shop.yaml

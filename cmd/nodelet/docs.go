@@ -53,12 +53,12 @@ func docsCommand() *cobra.Command {
 
 func exitDocs() [][2]string {
 	return [][2]string{
-		{"0", "It worked."},
-		{strconv.Itoa(exitFailure), "It failed."},
-		{strconv.Itoa(exitUsage), "The command line is wrong."},
-		{strconv.Itoa(exitUnavailable), "No agent is running that could answer."},
-		{strconv.Itoa(exitTemporary), "Another agent holds the root directory."},
-		{strconv.Itoa(exitConfig), "The configuration does not allow to start."},
+		{"0", "Success."},
+		{strconv.Itoa(exitFailure), "Failure."},
+		{strconv.Itoa(exitUsage), "Invalid usage."},
+		{strconv.Itoa(exitUnavailable), "The agent or the container runtime is unreachable."},
+		{strconv.Itoa(exitTemporary), "Another process has locked the root directory or the manifest directory."},
+		{strconv.Itoa(exitConfig), "The configuration is invalid."},
 	}
 }
 

@@ -18,18 +18,17 @@ func drainCommand() *cobra.Command {
 	var timeout time.Duration
 	cmd := &cobra.Command{
 		Use:   "drain",
-		Short: "Stop all pods and start none",
-		Long: `Stop all pods and start none, over restarts of nodelet and of the machine, until
-nodelet undrain. Ordinary pods end first, then the critical ones, each in its order
-and with its own grace. Manifests are not touched, and pods keep their volumes.`,
+		Short: "Stop all pods and keep them stopped",
+		Long: `Stop all pods until nodelet undrain, even across agent restarts and reboots. Critical pods stop
+last. Each pod gets its normal termination order and grace period. Manifests and volumes are kept.`,
 		Example: `  nodelet drain
   nodelet drain --timeout 1m && systemctl poweroff`,
 		Args: noArgs,
 	}
 	addRunDir(cmd)
 	flags := cmd.Flags()
-	flags.BoolVar(&noWait, "no-wait", false, "do not wait until the pods are down")
-	flags.DurationVar(&timeout, "timeout", 10*time.Minute, "how long to wait for it to finish")
+	flags.BoolVar(&noWait, "no-wait", false, "do not wait for the pods to stop")
+	flags.DurationVar(&timeout, "timeout", 10*time.Minute, "how long to wait")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		c := agentOf(cmd)
 		if err := c.post(cmd.Context(), "drain", "/drain", &struct{}{}); err != nil || noWait {

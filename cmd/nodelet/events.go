@@ -32,9 +32,9 @@ func eventsCommand() *cobra.Command {
 	var f eventFlags
 	cmd := &cobra.Command{
 		Use:   "events [POD | NAMESPACE/POD]",
-		Short: "Show what happened to the pods and to the node, and why",
-		Long: `Show the events of the last hour, 1000 at most, the newest at the end. They outlive
-the agent, and are in the journal too.`,
+		Short: "Show pod and node events",
+		Long: `Show up to 1000 events of the last hour, oldest first.
+Events survive agent restarts, and are also written to the journal.`,
 		Example: `  nodelet events
   nodelet events web --watch
   nodelet events shop/web --type Warning -o json`,
@@ -42,8 +42,8 @@ the agent, and are in the journal too.`,
 		Args:              atMost(1),
 	}
 	addRunDir(cmd)
-	cmd.Flags().BoolVarP(&f.watch, "watch", "w", false, "show also what happens from now on, until interrupted")
-	cmd.Flags().StringVar(&f.types, "type", "", "only events of this type: Normal or Warning")
+	cmd.Flags().BoolVarP(&f.watch, "watch", "w", false, "stream new events until interrupted")
+	cmd.Flags().StringVar(&f.types, "type", "", "show only events of this type: Normal or Warning")
 	f.out = addOutput(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		query, err := f.query(args)

@@ -14,14 +14,12 @@ func explainSupportCommand() *cobra.Command {
 	var out *output
 	cmd := &cobra.Command{
 		Use:   "explain-support [KIND[.FIELD...]]",
-		Short: "Show which fields of an object this program honours",
-		Long: `Show which fields of an object this program honours: all of them, those of a
-kind, or a field and what is below it.
+		Short: "Show which manifest fields nodelet supports",
+		Long: `Show which manifest fields nodelet supports, for all kinds, one kind or one field and its children.
 
-An object with a rejected field is refused with its path, unless the value is
-one that is said to pass. What has no meaning on one machine is told of by an
-event, and changes nothing. The list is what manifests are validated by, so it
-needs no agent.`,
+A rejected field is an error that names its path, unless its value is listed after "passes".
+Some other fields are accepted but have no effect on a single machine. The list comes from
+the rules that validate manifests, so no agent is needed.`,
 		Example: `  nodelet explain-support
   nodelet explain-support pod.spec.securityContext
   nodelet explain-support secret -o yaml`,

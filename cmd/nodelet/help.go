@@ -130,8 +130,8 @@ func guideList() string {
 func helpCommand(root *cobra.Command) *cobra.Command {
 	return &cobra.Command{
 		Use:     "help [COMMAND|TOPIC]",
-		Short:   "Show the help of a command, or a guide",
-		Long:    "Show the help of a command, as its flag --help does, or the guide to a topic:\n" + guideList(),
+		Short:   "Show help for a command, or a guide",
+		Long:    "Show help for a command, or one of these guides:\n" + guideList(),
 		Example: "  nodelet help run\n  nodelet help updates | less",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if len(args) == 1 {
@@ -180,9 +180,8 @@ func completionCommand() *cobra.Command {
 	shells := []string{"bash", "zsh", "fish", "powershell"}
 	return &cobra.Command{
 		Use:   "completion bash|zsh|fish|powershell",
-		Short: "Write the completion script of a shell",
-		Long: `Write the script that completes the commands and flags of nodelet in a shell.
-make install puts it where bash, zsh and fish look for it.`,
+		Short: "Print a shell completion script",
+		Long:  "Print a shell completion script. The packages and make install include those for bash, zsh and fish.",
 		Example: `  source <(nodelet completion bash)
   nodelet completion zsh > "${fpath[1]}/_nodelet"
   nodelet completion fish > ~/.config/fish/completions/nodelet.fish`,

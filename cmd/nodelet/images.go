@@ -20,13 +20,12 @@ import (
 func imagesCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "images",
-		Short: "Import, list, pin and remove the images of this machine",
-		Long: `Import, list, pin and remove the images of this machine. These commands speak to
-containerd itself: they need root, and no agent.
+		Short: "Import, list, pin and remove images",
+		Long: `Import, list, pin and remove images. These commands call containerd directly: they need root,
+but no running agent.
 
-Archives that are put into the directory images below the root directory of the
-agent are imported and pinned by themselves, at the start of the agent and
-later: *.tar, *.tar.gz, *.tgz and *.tar.zst, in the order of their names.`,
+The agent also imports and pins the archives (*.tar, *.tar.gz, *.tgz, *.tar.zst) in the images
+subdirectory of its root directory, in name order, at startup and whenever one appears.`,
 		Example: `  nodelet images import --pin web.tar
   nodelet images ls -o wide
   nodelet images rm busybox:1.36`,
@@ -37,7 +36,7 @@ later: *.tar, *.tar.gz, *.tgz and *.tar.zst, in the order of their names.`,
 	for _, c := range cmd.Commands() {
 		c.Flags().String(config.FlagConfig, config.DefaultFile, "configuration file")
 		c.Flags().String(config.FlagConfigDir, config.DefaultDir, "directory of drop-ins, *.yaml (with --config: config.d beside that file)")
-		c.Flags().String("run-dir", config.Default().RunDirectory, "directory of the agent's socket")
+		addRunDir(c)
 		c.Flags().String("runtime-endpoint", config.Default().ContainerRuntimeEndpoint, "socket of the CRI runtime")
 	}
 	return cmd
@@ -98,12 +97,10 @@ func imagesImportCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "import FILE...",
 		Short: "Import images from archives",
-		Long: `Import images from archives: OCI layouts and what docker save writes, as a tar,
-plain or compressed with gzip or zstd. - is the standard input. The images are
-unpacked for this machine, and pods can use them at once. An archive that is
-damaged changes nothing.
-
-For each image its name, digest and size are printed.`,
+		Long: `Import images from tar archives in OCI layout or docker save format,
+plain or compressed with gzip or zstd. Use - for standard input. The images are unpacked
+for this machine and can be used immediately. A damaged archive changes nothing.
+The command prints the name, digest and size of each image.`,
 		Example: `  nodelet images import --pin web.tar
   docker save web:1 | nodelet images import -
   nodelet images import --name registry.example.com/web:1 layout.tar`,
@@ -121,7 +118,7 @@ For each image its name, digest and size are printed.`,
 			return importFile(ctx, cmd.InOrStdin(), c, path, options)
 		})
 	}
-	cmd.Flags().BoolVar(&options.Pin, "pin", false, "keep the images from being collected")
+	cmd.Flags().BoolVar(&options.Pin, "pin", false, "protect the images from garbage collection")
 	cmd.Flags().StringVar(&options.Name, "name", "", "`REPOSITORY[:TAG]` of an image that has no name in its archive")
 	return cmd
 }
@@ -182,9 +179,9 @@ func changed(names []string, change string) []imageChange {
 func imagesPinCommand() *cobra.Command {
 	return changesImages(&cobra.Command{
 		Use:   "pin NAME...",
-		Short: "Keep images from being collected",
-		Long: `Keep images from being collected when the disk fills. NAME is a name as pods have
-it, or the first 12 or more characters of an ID.`,
+		Short: "Protect images from garbage collection",
+		Long: `Protect images from garbage collection. NAME is an image reference as in a pod spec,
+or at least the first 12 characters of an image ID.`,
 		Example: "  nodelet images pin busybox:1.36",
 	}, func(ctx context.Context, c *images.Client, name string) ([]imageChange, error) {
 		done, err := c.Pin(ctx, name)
@@ -194,10 +191,9 @@ it, or the first 12 or more characters of an ID.`,
 
 func imagesUnpinCommand() *cobra.Command {
 	return changesImages(&cobra.Command{
-		Use:   "unpin NAME...",
-		Short: "Let images be collected again",
-		Long: `Let images be collected again when nobody uses them and the disk fills. This
-takes the pins of the image away at all its names.`,
+		Use:     "unpin NAME...",
+		Short:   "Allow garbage collection of images",
+		Long:    "Allow garbage collection of images once they are unused. This unpins all names of each image.",
 		Example: "  nodelet images unpin busybox:1.36",
 	}, func(ctx context.Context, c *images.Client, name string) ([]imageChange, error) {
 		done, err := c.Unpin(ctx, name)
@@ -214,15 +210,14 @@ func imagesRemoveCommand() *cobra.Command {
 		Use:     "rm NAME...",
 		Aliases: []string{"remove"},
 		Short:   "Remove images",
-		Long: `Remove names of images, and an image with its last name. An ID, or its first 12
-or more characters, stands for all names. An image that is pinned or that a
-container uses, running or not, is only removed with --force.
+		Long: `Remove image names. An image is deleted with its last name. An image ID, or at least its first
+12 characters, selects all names. Removing an image that is pinned, or used by a running or
+exited container, requires --force.
 
-What came from an archive in the images directory of the agent comes back while
-the archive is there: remove that, too.`,
+An image from the agent's images directory is imported again until you remove its archive.`,
 		Example: "  nodelet images rm busybox:1.36",
 	}
-	cmd.Flags().BoolVarP(&force, "force", "f", false, "also remove what is pinned or used")
+	cmd.Flags().BoolVarP(&force, "force", "f", false, "also remove images that are pinned or in use")
 	return changesImages(cmd, func(ctx context.Context, c *images.Client, name string) ([]imageChange, error) {
 		done, err := c.Remove(ctx, name, force)
 		if err == nil && len(done.Image.Archives) > 0 {

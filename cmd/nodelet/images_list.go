@@ -20,11 +20,10 @@ func imagesListCommand() *cobra.Command {
 		Use:     "ls",
 		Aliases: []string{"list"},
 		Short:   "List the images of this machine",
-		Long: `List the images of this machine: one line for each name, with the size that a
-registry would send and the pods that use the image, running or not.
+		Long: `List each image name with its download size and the pods that use it, running or not.
 
-Where the configuration has prepullImages, PREPULLED says which they are, and
-those that are not here follow the table, with the reason if the agent runs.`,
+If prepullImages is configured, the PREPULLED column marks those images. Missing ones are
+listed below the table, with the reason if the agent is running.`,
 		Example: "  nodelet images ls\n  nodelet images ls -o json",
 		Args:    noArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {

@@ -31,8 +31,8 @@ func logsCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "logs POD | NAMESPACE/POD [CONTAINER]",
 		Short: "Show the log of a container",
-		Long: `Show what a container wrote, rotated files included. A log that is followed goes on
-across rotations and restarts, until the container ends for good.`,
+		Long: `Show the log of a container, including rotated files. --follow continues across rotations
+and restarts, until the container terminates permanently.`,
 		Example: `  nodelet logs web
   nodelet logs shop/web -c app -f --tail 20
   nodelet logs web --previous
@@ -43,16 +43,16 @@ across rotations and restarts, until the container ends for good.`,
 	addRunDir(cmd)
 	flags := cmd.Flags()
 	flags.StringVarP(&f.namespace, "namespace", "n", "", "namespace of the pod (default: default)")
-	flags.StringVarP(&f.container, "container", "c", "", "the container, if the pod has several")
-	flags.BoolVar(&f.all, "all-containers", false, "the logs of all containers")
-	flags.BoolVarP(&f.follow, "follow", "f", false, "show also what is written from now on")
-	flags.BoolVarP(&f.previous, "previous", "p", false, "the instance before the last restart")
-	flags.Int64Var(&f.tail, "tail", -1, "only the last lines; -1 for all")
-	flags.DurationVar(&f.since, "since", 0, "only what is not older, such as 5m")
-	flags.StringVar(&f.sinceTime, "since-time", "", "only what came after a time (RFC 3339)")
-	flags.BoolVar(&f.timestamps, "timestamps", false, "show when each line was written")
-	flags.BoolVar(&f.prefix, "prefix", false, "name pod and container in front of each line")
-	flags.Int64Var(&f.limitBytes, "limit-bytes", 0, "the most to show of each log; 0 for all")
+	flags.StringVarP(&f.container, "container", "c", "", "container name, if the pod has several")
+	flags.BoolVar(&f.all, "all-containers", false, "show the logs of all containers")
+	flags.BoolVarP(&f.follow, "follow", "f", false, "stream new lines")
+	flags.BoolVarP(&f.previous, "previous", "p", false, "show the log from before the last restart")
+	flags.Int64Var(&f.tail, "tail", -1, "number of recent lines to show; -1 for all")
+	flags.DurationVar(&f.since, "since", 0, "show only lines newer than a duration, such as 5m")
+	flags.StringVar(&f.sinceTime, "since-time", "", "show only lines after a time (RFC 3339)")
+	flags.BoolVar(&f.timestamps, "timestamps", false, "prefix each line with its timestamp")
+	flags.BoolVar(&f.prefix, "prefix", false, "prefix each line with the pod and container name")
+	flags.Int64Var(&f.limitBytes, "limit-bytes", 0, "maximum bytes per log; 0 means no limit")
 	completeFlags(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		key, err := f.take(cmd, args)

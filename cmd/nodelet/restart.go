@@ -21,17 +21,17 @@ func restartCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "restart POD | NAMESPACE/POD | KIND/NAME",
 		Short: "Restart containers of a pod, or the pods of a workload, in place",
-		Long: `Restart containers of a pod in place, through their hooks: one at a time, each ready
-before the next. Sandbox, addresses and volumes stay, and so does the pod. Without
---container these are all that run as long as the pod does, sidecars first. The pods
-of a workload, such as deployment/web, restart as few at once as an update allows.`,
+		Long: `Restart the containers of a pod in place and run their lifecycle hooks. Each container must be
+ready before the next restarts. The pod keeps its sandbox, addresses and volumes. Without
+--container, sidecars restart first, then regular containers. The pods of a workload, such
+as deployment/web, restart according to its update strategy.`,
 		Example: `  nodelet restart web
   nodelet restart shop/web -c app,cache
   nodelet restart deployment/web
   nodelet restart web --no-wait`,
 	}
-	cmd.Flags().StringSliceVarP(&containers, "container", "c", nil, "the containers, in their order")
-	f.add(cmd, "do not wait until they are ready again")
+	cmd.Flags().StringSliceVarP(&containers, "container", "c", nil, "containers to restart, in order")
+	f.add(cmd, "do not wait for the containers to become ready")
 	cmd.ValidArgsFunction = completePodOrWorkload
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if key, is := resolveWorkload(cmd, args[0], f.namespace); is {

@@ -14,9 +14,9 @@ func root() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "nodelet",
 		Short: "Run Kubernetes Pods on one machine, without a control plane",
-		Long:  "nodelet runs the Pods of a manifest directory through a CRI runtime, without a control plane.",
-		Example: `  nodelet run --static-pod-path /etc/nodelet/manifests
-  nodelet status`,
+		Long:  "nodelet runs Kubernetes applications on one machine, standalone or as a node of a cluster.",
+		Example: `  sudo nodelet apply -f web.yaml
+  sudo nodelet status`,
 		// Cobra's own check of names would not say that the usage is at fault.
 		Args: cobra.ArbitraryArgs,
 		RunE: onlyHelp,

@@ -22,13 +22,12 @@ func runCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "run",
 		Short: "Run the agent in the foreground",
-		Long: `Run the agent. It brings the pods of its sources to life and keeps them so.
-SIGTERM or SIGINT ends the agent; the pods run on and are adopted by the next.
-SIGHUP loads the configuration again and looks for manifests at once.
-SIGUSR1 writes the state of the agent to a file in the run directory, if the
-configuration has enableStateDump: true.
+		Long: `Run the agent, which starts the pods of its sources and keeps them running.
+SIGTERM or SIGINT stops the agent. Pods keep running, and the next agent adopts them.
+SIGHUP reloads the configuration and the manifests.
+SIGUSR1 writes the agent's state to a file in the run directory, if enableStateDump is true.
 
-Each flag can be given as a variable too: NODELET_ROOT_DIR for --root-dir.`,
+Each flag has an environment variable, such as NODELET_ROOT_DIR for --root-dir.`,
 		Example: `  nodelet run
   nodelet run --static-pod-path ./pods --root-dir /tmp/nodelet --run-dir /tmp/nodelet/run`,
 		Args: noArgs,

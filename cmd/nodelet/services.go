@@ -16,9 +16,8 @@ func servicesCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "services [NAME]",
 		Aliases: []string{"service", "svc"},
-		Short:   "Show the Services, their addresses and the pods behind them",
-		Long: `Show the Services, their addresses and the pods behind them. A Service without ready
-pods says why. With a name, show the Services of that name.`,
+		Short:   "List Services with their addresses and endpoints",
+		Long:    "List Services with their addresses and endpoints, or the reason why they have no endpoints.",
 		Example: `  nodelet services
   nodelet services redis
   nodelet services -o yaml`,

@@ -32,20 +32,20 @@ func setupCommand() *cobra.Command {
 	var o setupOptions
 	cmd := &cobra.Command{
 		Use:   "setup",
-		Short: "Make this machine ready for pods",
-		Long: `Fix what nodelet check finds, where a program can: a network for pods, IPv4
-forwarding, the iptables FORWARD policy, the cgroup driver and the CNI plugins of containerd,
-the sandbox image. Each change is shown first. --undo restores the files that setup changed.`,
+		Short: "Prepare this machine to run pods",
+		Long: `Fix these problems if nodelet check reports them: the pod network, IPv4 forwarding, the iptables
+FORWARD policy, containerd's cgroup driver and CNI plugin directory, and the sandbox image.
+Each change is shown first. --undo restores the files that setup changed.`,
 		Example: `  sudo nodelet setup
   sudo nodelet setup --dry-run
   sudo nodelet setup --undo`,
 		Args: noArgs,
 	}
 	addConfigFlags(cmd.Flags())
-	cmd.Flags().BoolVarP(&o.yes, "yes", "y", false, "do not ask")
-	cmd.Flags().BoolVar(&o.dryRun, "dry-run", false, "show the changes and make none")
-	cmd.Flags().BoolVar(&o.undo, "undo", false, "restore what setup changed")
-	cmd.Flags().StringVar(&o.root, "machine-root", "", "where the file system of the machine begins")
+	cmd.Flags().BoolVarP(&o.yes, "yes", "y", false, "skip the confirmation prompt")
+	cmd.Flags().BoolVar(&o.dryRun, "dry-run", false, "show the changes without applying them")
+	cmd.Flags().BoolVar(&o.undo, "undo", false, "revert the changes of setup")
+	cmd.Flags().StringVar(&o.root, "machine-root", "", "root of the machine's file system")
 	if err := cmd.Flags().MarkHidden("machine-root"); err != nil {
 		panic(err) // the flag is there
 	}

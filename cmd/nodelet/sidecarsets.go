@@ -20,11 +20,9 @@ func sidecarSetsCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "sidecarsets [NAME]",
 		Aliases: []string{"sidecarset"},
-		Short:   "Show the SidecarSets in force, and how far their pods are",
-		Long: `Show the SidecarSets in force: how many pods each matches, how many of them have its
-newest version, and how many are ready. With a name, show each pod of it: what it has,
-what is under way, since when, and what stands in the way. Sets that are not accepted
-are in nodelet status.`,
+		Short:   "List SidecarSets and the progress of their rollouts",
+		Long: `List SidecarSets with their numbers of matched, updated and ready pods. With a name, show the
+state, revision, active slots and error of each pod. nodelet status reports rejected SidecarSets.`,
 		Example: `  nodelet sidecarsets
   nodelet sidecarsets mesh
   nodelet sidecarsets mesh -o yaml`,

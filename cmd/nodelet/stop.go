@@ -27,7 +27,7 @@ func (f *changeFlags) add(cmd *cobra.Command, noWait string) {
 	flags := cmd.Flags()
 	flags.StringVarP(&f.namespace, "namespace", "n", "", "namespace of the pod (default: default)")
 	flags.BoolVar(&f.noWait, "no-wait", false, noWait)
-	flags.DurationVar(&f.timeout, "timeout", 5*time.Minute, "how long to wait for it to finish")
+	flags.DurationVar(&f.timeout, "timeout", 5*time.Minute, "how long to wait")
 	completeFlags(cmd)
 }
 
@@ -47,14 +47,13 @@ func stopCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "stop POD | NAMESPACE/POD",
 		Short: "Stop a pod and keep it stopped",
-		Long: `Stop a pod and keep it stopped, over restarts of nodelet and of the machine, until
-nodelet start. Its containers end in their order and through their hooks. The pod
-stays, with its volumes, and so do its logs; its manifest is not touched.`,
+		Long: `Stop a pod until nodelet start, even across agent restarts and reboots. Its containers stop in the
+normal order and run their preStop hooks. The pod keeps its manifest, volumes and logs.`,
 		Example: `  nodelet stop web
   nodelet stop shop/web --grace-period 5`,
 	}
-	f.add(cmd, "do not wait until it is down")
-	cmd.Flags().Int64Var(&grace, "grace-period", -1, "seconds that it has to stop (default: its own)")
+	f.add(cmd, "do not wait for the pod to stop")
+	cmd.Flags().Int64Var(&grace, "grace-period", -1, "grace period in seconds; the pod's own if not given")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		query := url.Values{}
 		if cmd.Flags().Changed("grace-period") {
@@ -72,14 +71,14 @@ func startCommand() *cobra.Command {
 	var f changeFlags
 	cmd := &cobra.Command{
 		Use:   "start POD | NAMESPACE/POD",
-		Short: "Start a pod that was stopped",
+		Short: "Start a stopped pod",
 		Example: `  nodelet start web
   nodelet start shop/web --no-wait`,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return f.change(cmd, "start", args[0], nil, isUp, "started")
 		},
 	}
-	f.add(cmd, "do not wait until it is ready")
+	f.add(cmd, "do not wait for the pod to become ready")
 	return cmd
 }
 

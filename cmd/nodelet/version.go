@@ -30,8 +30,8 @@ func versionCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "version",
 		Short: "Show the version of this program",
-		Long: `Show the version of this program, of the state file that it understands and of
-its configuration. It does not ask the agent: see nodelet status for that.`,
+		Long: `Show the version of this program, its state format and its configuration API.
+For the version of the running agent, use nodelet status.`,
 		Example: `  nodelet version
   nodelet version -o json`,
 		Args: noArgs,
