@@ -18,8 +18,8 @@ func explainSupportCommand() *cobra.Command {
 		Long: `Show which manifest fields nodelet supports, for all kinds, one kind or one field and its children.
 
 A rejected field is an error that names its path, unless its value is listed after "passes".
-Some other fields are accepted but have no effect on a single machine. The list comes from
-the rules that validate manifests, so no agent is needed.`,
+A field "without meaning" is accepted and reported, but has no effect on one machine.
+The list comes from the rules that validate manifests, so no agent is needed.`,
 		Example: `  nodelet explain-support
   nodelet explain-support pod.spec.securityContext
   nodelet explain-support secret -o yaml`,

@@ -1,9 +1,9 @@
-# A database with a claim, a Job that fills it, and a backup each night at three. The Job
-# finds the database by the name of its Service, `stock`.
+# A database with a claim, a Job that populates it, and a nightly backup at 03:00. The Job
+# connects to the database through the Service `stock`.
 #
-# `nodelet status` shows the Job as Completed; it does not run again. `nodelet status
-# cronjob/backup` shows the next backup. The data stays when you delete this file:
-# see `nodelet help workloads`.
+# `nodelet status` shows the Job as Completed; it does not run again.
+# `nodelet status cronjob/backup` shows the next backup. Deleting this file keeps the data:
+# see `nodelet help storage`.
 apiVersion: v1
 kind: Service
 metadata:
@@ -97,7 +97,7 @@ metadata:
   name: backup
 spec:
   schedule: "0 3 * * *"
-  startingDeadlineSeconds: 21600 # a machine that was off makes up for it until nine
+  startingDeadlineSeconds: 21600 # a missed backup can start until 09:00
   concurrencyPolicy: Forbid
   jobTemplate:
     spec:

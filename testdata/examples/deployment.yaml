@@ -1,8 +1,8 @@
-# A Deployment: two web servers that are updated one after the other, so that one always
-# answers. nodelet makes the pods `site-0` and `site-1`.
+# A Deployment of two web servers, `site-0` and `site-1`. A rolling update replaces them one
+# at a time, so the site stays available.
 #
-# Change the text of the page: `nodelet status deployment/site` shows how far the update is.
-# `nodelet restart deployment/site` restarts both in the same way.
+# Change the text of the page: `nodelet rollout status deployment/site` shows the progress.
+# `nodelet restart deployment/site` performs a rolling restart.
 apiVersion: apps/v1
 kind: Deployment
 metadata:

@@ -1,8 +1,8 @@
-# Hooks: postStart runs right after the container has started, preStop before it stops.
-# The container has terminationGracePeriodSeconds to stop, with its preStop hook; then
-# nodelet kills it.
+# Lifecycle hooks: postStart runs after the container starts, and preStop before it stops.
+# nodelet kills the container if preStop and the shutdown together exceed
+# terminationGracePeriodSeconds.
 #
-# `nodelet restart mail`, then `nodelet logs mail -p`, prints what both hooks did.
+# Run `nodelet restart mail`. `nodelet logs mail -p` then prints the output of both hooks.
 apiVersion: v1
 kind: Pod
 metadata:

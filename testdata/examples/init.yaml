@@ -1,8 +1,8 @@
 # An init container writes a file to a volume. The web server starts after the init
 # container has completed, and serves the file.
 #
-# `nodelet events site` shows the order; `nodelet logs site -c write-page` prints what
-# the init container did.
+# `nodelet events site` shows the order; `nodelet logs site -c write-page` prints the init
+# container's output.
 apiVersion: v1
 kind: Pod
 metadata:

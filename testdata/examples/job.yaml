@@ -1,5 +1,5 @@
-# A job: it runs to completion, and nodelet does not run it again, not even after a
-# reboot. If the container fails, nodelet restarts it; with `Never` it does not.
+# A pod that runs to completion. It does not run again, even after a reboot. nodelet
+# restarts a failed container unless restartPolicy is Never. For a Job, see database.yaml.
 #
 # `nodelet status` shows the pod as Completed; `nodelet logs report` prints the result.
 apiVersion: v1

@@ -1,6 +1,5 @@
-# A PriorityClass, and a pod that uses it. When the machine has no room for all pods,
-# those with a higher priority start first. The priority also counts when nodelet has to
-# stop pods because memory or disk space runs short. Without a class it is 0.
+# A PriorityClass and a pod that uses it. Pods with a higher priority are admitted first
+# when not all pods fit, and evicted later under memory or disk pressure. The default is 0.
 #
 # `nodelet status payment -o yaml` shows the priority.
 apiVersion: scheduling.k8s.io/v1

@@ -1,9 +1,8 @@
-# Requests and limits. The pod starts when the machine has room for its requests. The
-# container cannot use more than its limits: it gets no more CPU time, and the kernel
-# kills it if it uses more memory.
+# Requests and limits. The pod starts when its requests fit on the machine. The kernel
+# throttles the container at its CPU limit, and kills it if it exceeds its memory limit.
 #
-# When you change the limits in this file, the container gets them without a restart:
-# `nodelet events encoder` shows the resize.
+# Change the limits in this file: they apply without a restart, and `nodelet events encoder`
+# shows the resize.
 apiVersion: v1
 kind: Pod
 metadata:

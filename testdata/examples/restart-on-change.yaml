@@ -1,5 +1,5 @@
-# nodelet restarts this container when a value changes that its environment variables
-# take from the ConfigMap. Without the annotation, the container keeps the old value.
+# nodelet restarts this container when a ConfigMap value in its environment changes. Without
+# the annotation, the container keeps the old value.
 #
 # Change LOG_LEVEL in this file: `nodelet events worker` shows the restart, and
 # `nodelet logs worker` prints the new value.

@@ -1,8 +1,7 @@
-# A container with few rights: it does not run as root, has no capabilities, cannot write
-# to its image, and can only use the system calls that the container runtime allows by
-# default. It can write to the volume at /tmp.
+# A restricted container: a non-root user, no capabilities, a read-only root file system and
+# the runtime's default seccomp profile. The volume at /tmp is writable.
 #
-# `nodelet logs api` prints the user, and what the container can write to.
+# `nodelet logs api` prints the user and the result of writing to each path.
 apiVersion: v1
 kind: Pod
 metadata:

@@ -1,8 +1,8 @@
-# Services: a web front end finds its store by name. Each Service leads to the pods that it
-# selects and that are ready.
+# A web front end connects to its store by Service name. Each Service routes traffic to the
+# ready pods that it selects.
 #
-# `nodelet services` shows the addresses. `curl http://MACHINE:30080/cgi-bin/stock` asks the
-# front end, with the address of this machine, and prints what the store answers.
+# `nodelet services` shows the addresses. `curl http://MACHINE:30080/cgi-bin/stock` prints
+# the store's response. MACHINE is an address of this machine other than localhost.
 apiVersion: v1
 kind: Service
 metadata:

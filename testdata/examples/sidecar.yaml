@@ -1,4 +1,4 @@
-# A sidecar: an init container with `restartPolicy: Always`. It starts before the other
+# A native sidecar: an init container with `restartPolicy: Always`. It starts before the other
 # containers, runs beside them, and stops after them. This one prints the log file of
 # the application.
 #

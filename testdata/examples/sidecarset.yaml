@@ -1,9 +1,8 @@
-# A SidecarSet adds a container to each pod with the label `monitored: "yes"`. When you
-# change the image in the SidecarSet, nodelet replaces that container alone, in one pod
-# after the other.
+# A SidecarSet injects a container into each pod with the label `monitored: "yes"`. When you
+# change its image, nodelet replaces only that container, one pod at a time.
 #
 # `nodelet sidecarsets monitor` shows the pods, and `nodelet logs guestbook -c monitor`
-# prints what the added container does.
+# prints the sidecar's output.
 apiVersion: apps.kruise.io/v1beta1
 kind: SidecarSet
 metadata:

@@ -2,7 +2,7 @@
 # file. `nodelet claims` shows it, and only `nodelet claims delete` erases it.
 #
 # `nodelet logs counter` prints how often the container has started. Delete the Pod from
-# this file, but keep the claim, and add the Pod again: it goes on counting.
+# this file, but keep the claim, and add the Pod again: the count continues.
 apiVersion: v1
 kind: PersistentVolumeClaim
 metadata:
