@@ -121,6 +121,9 @@ test-packages: packages ## build the packages once more, compare them, and look 
 	diff -r $(BIN)/packages $(BIN)/packages-again
 	go test -count=1 ./internal/packaging -run '^TestPackages$$' -args -packages $(BIN)/packages
 
+test-go-install: deps ## install a tag with go install, outside the checkout, and run a pod, as root
+	go test -count=1 -timeout 30m ./cmd/nodelet/e2e -run '^TestGoInstall$$' -go-install
+
 ## Checks
 
 check: lint arch compat deadcode lean ## format, vet, lint, import table, compatibility, dead code and size
@@ -265,8 +268,8 @@ $(KUBERNETES_DIR)/bin/etcd:
 # `go install` builds no module that has replace lines, so it is built in a copy.
 $(TOOLS)/openkruise/manager:
 	@echo "==> building OpenKruise $(OPENKRUISE_VERSION): it takes some minutes"; rm -rf $(@D)
-	cp -r --no-preserve=mode "$$(go mod download -json github.com/openkruise/kruise@$(OPENKRUISE_VERSION) | sed -n 's/.*"Dir": "\(.*\)".*/\1/p')" $(@D)
-	cd $(@D) && CGO_ENABLED=0 go build -mod=mod -o manager .
+	cp -r --no-preserve=mode "$$(go -C / mod download -json github.com/openkruise/kruise@$(OPENKRUISE_VERSION) | sed -n 's/.*"Dir": "\(.*\)".*/\1/p')" $(@D)
+	cd $(@D) && GOWORK=off CGO_ENABLED=0 go build -mod=mod -o manager .
 
 $(TOOLS)/golangci-lint:
 	GOBIN=$(TOOLS) go install github.com/golangci/golangci-lint/v2/cmd/golangci-lint@$(GOLANGCI_VERSION)
@@ -286,4 +289,4 @@ $(TOOLS)/nfpm:
 help: ## list the targets
 	@awk 'BEGIN {FS = ":.*## "} /^## / {sub(/^## /, ""); printf "\n%s\n", $$0} /^[a-z-]+:.*## / {printf "  %-13s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
 
-.PHONY: demo demo-down demo-hot test build docs tree install uninstall packages test-packages check fmt vet lint arch compat surface api-baseline deadcode lean test-unit test-race test-real test-cluster test-openkruise test-vm sim kill bench fuzz golden deps tools containerd controlplane help
+.PHONY: demo demo-down demo-hot test build docs tree install uninstall packages test-packages test-go-install check fmt vet lint arch compat surface api-baseline deadcode lean test-unit test-race test-real test-cluster test-openkruise test-vm sim kill bench fuzz golden deps tools containerd controlplane help

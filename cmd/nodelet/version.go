@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"fmt"
 	goruntime "runtime"
 	"runtime/debug"
@@ -86,8 +87,8 @@ func versionText() string {
 }
 
 func shortVersion() string {
-	if version == "" {
-		return "v0.0.0-dev"
+	if info, ok := debug.ReadBuildInfo(); ok && info.Main.Sum != "" { // built by go install PATH@VERSION
+		return cmp.Or(version, info.Main.Version)
 	}
-	return version
+	return cmp.Or(version, "v0.0.0-dev")
 }

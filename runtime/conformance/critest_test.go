@@ -90,13 +90,13 @@ func buildCritest(t *testing.T) string {
 		return program
 	}
 	t.Logf("building %s from %s", program, critestModule)
-	out, err := exec.CommandContext(t.Context(), "go", "mod", "download", "-json", critestModule).Output()
+	out, err := exec.CommandContext(t.Context(), "go", "-C", t.TempDir(), "mod", "download", "-json", critestModule).Output()
 	require.NoError(t, err, "cannot download %s", critestModule)
 	var module struct{ Dir string }
 	require.NoError(t, json.Unmarshal(out, &module))
 	build := exec.CommandContext(t.Context(), "go", "test", "-c", "-trimpath", "-o", program, "./cmd/critest")
 	build.Dir = module.Dir
-	build.Env = append(os.Environ(), "CGO_ENABLED=0", "GOFLAGS=")
+	build.Env = append(os.Environ(), "CGO_ENABLED=0", "GOFLAGS=", "GOWORK=off")
 	out, err = build.CombinedOutput()
 	require.NoError(t, err, "cannot build critest: %s", out)
 	return program

@@ -29,7 +29,7 @@ const (
 )
 
 // binaryVariable passes the built binary to a test that runs in a child process.
-const binaryVariable = "NODELET_TEST_BINARY"
+const binaryVariable = "E2E_BINARY"
 
 var buildDir string
 

@@ -23,16 +23,13 @@ import (
 func onLAN(t *testing.T, test func(t *testing.T, c *testenv.Containerd, n *node)) {
 	t.Helper()
 	t.Parallel()
-	const variable = "NODELET_TEST_ISOLATED_BINARY"
-	bin, child := os.LookupEnv(variable)
-	if !child {
-		bin = binary(t)
-	}
+	_, child := os.LookupEnv(binaryVariable)
+	bin := binary(t)
 	for _, f := range testenv.Flavors(t) {
 		t.Run(string(f), func(t *testing.T) {
 			if !child {
 				cmd := exec.Command(os.Args[0], "-test.v", "-test.timeout=10m", "-test.run=^"+strings.ReplaceAll(t.Name(), "/", "$/^")+"$")
-				cmd.Env = append(os.Environ(), variable+"="+bin)
+				cmd.Env = append(os.Environ(), binaryVariable+"="+bin)
 				cmd.SysProcAttr = &syscall.SysProcAttr{Unshareflags: syscall.CLONE_NEWNET | syscall.CLONE_NEWNS}
 				out, err := cmd.CombinedOutput()
 				require.NoError(t, err, "%s", out)

@@ -1,0 +1,76 @@
+package e2e
+
+import (
+	"flag"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"nodelet.dev/nodelet/internal/testenv"
+)
+
+var goInstall = flag.Bool("go-install", false, "run TestGoInstall, which unpacks every dependency into a new module cache")
+
+// shellOutput runs a script that must succeed, with extra environment variables, and returns its standard output.
+func shellOutput(t *testing.T, dir, script string, env ...string) string {
+	t.Helper()
+	cmd := exec.CommandContext(t.Context(), "sh", "-ec", script)
+	cmd.Dir, cmd.Stderr = dir, t.Output()
+	cmd.Env = append(cmd.Environ(), env...)
+	out, err := cmd.Output()
+	require.NoError(t, err, "%s\n%s", script, out)
+	return strings.TrimSpace(string(out))
+}
+
+func TestModuleNeedsNoWorkspace(t *testing.T) {
+	text, err := os.ReadFile(filepath.Join(checkout, "go.mod"))
+	require.NoError(t, err)
+	require.NotRegexp(t, `(?m)^(replace|exclude)\b`, string(text), "go install PATH@VERSION rejects these directives")
+	const versions = `go list -deps -f '{{with .Module}}{{.Path}} {{(or .Replace .).Version}}{{end}}' ./...`
+	require.Equal(t, shellOutput(t, checkout, versions), shellOutput(t, checkout, versions, "GOWORK=off"), "go.work and go.mod disagree")
+}
+
+// TestGoInstall tags the working tree in a new git repository and installs that tag. No server resolves the module path,
+// so the tag is exported to a module proxy in a directory. Dependencies come from the local module cache.
+func TestGoInstall(t *testing.T) {
+	if !*goInstall {
+		t.Skip("run it with make test-go-install")
+	}
+	source, err := filepath.Abs(checkout)
+	require.NoError(t, err)
+	dir, cache := t.TempDir(), shellOutput(t, checkout, "go mod download; go env GOMODCACHE", "GOWORK=off")
+	env := []string{
+		"SOURCE=" + source, "MODULE=nodelet.dev/nodelet", "TAG=v0.99.0", "GIT_CONFIG_GLOBAL=/dev/null",
+		"GOPROXY=file://" + dir + "/proxy,file://" + cache + "/cache/download", "GONOPROXY=none", "GOSUMDB=off",
+		"GOMODCACHE=" + dir + "/modules", "GOBIN=" + dir, "GOFLAGS=-modcacherw -trimpath",
+	}
+	shellOutput(t, dir, `
+		at=$PWD/proxy/$MODULE/@v; mkdir -p "$at"
+		git init -q repository; cd repository
+		git --work-tree "$SOURCE" add -A
+		git -c user.name=test -c user.email=test@example.invalid commit -qm release
+		git tag $TAG
+		git tag > "$at/list"
+		git show $TAG:go.mod > "$at/$TAG.mod"
+		git archive --prefix $MODULE@$TAG/ -o "$at/$TAG.zip" $TAG
+		printf '{"Version":"%s"}' $TAG > "$at/$TAG.info"`, env...)
+
+	t.Run("the binary runs a pod", func(t *testing.T) {
+		require.Contains(t, shellOutput(t, dir, "go install $MODULE/cmd/nodelet@$TAG; ./nodelet version", env...), "nodelet version v0.99.0 ")
+		n := newNode(t, filepath.Join(dir, "nodelet"), testenv.ForTest(t, testenv.Debian).Endpoint())
+		n.start()
+		n.apply("job", job)
+		n.awaitRan("job", "prepare", "main")
+	})
+	t.Run("another module uses fakecri", func(t *testing.T) {
+		require.Contains(t, shellOutput(t, t.TempDir(), `
+			cp "$SOURCE/runtime/fakecri/example_test.go" .
+			go mod init example.invalid/user
+			go get $MODULE/runtime/fakecri@$TAG
+			go test -v`, env...), "--- PASS: Example")
+	})
+}
