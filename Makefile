@@ -6,6 +6,7 @@ SHELL      := /bin/bash
 
 BIN        := $(CURDIR)/bin
 TOOLS      := $(BIN)/tools
+LOGS       := $(BIN)/test-logs
 DEMO_DIR   ?= /var/tmp/nodelet-demo
 VERSION    ?= $(shell git describe --tags --always --dirty 2>/dev/null || echo unknown)
 
@@ -38,11 +39,13 @@ PREFIX  ?= /usr/local
 ETC     := /etc/nodelet
 STATE   := /var/lib/nodelet
 TREE    := $(BIN)/tree
-# A package that is made below DESTDIR tells systemd when it is unpacked.
+# With DESTDIR, the package's scripts reload systemd instead.
 HAS_SYSTEMD = [ -z "$(DESTDIR)" ] && [ -d /run/systemd/system ]
 
-# gRPC's own traces of requests need html/template; see `make lean`.
-TAGS := grpcnotrace
+# Builds, checks, tools and tests use the same flags, so that each package is compiled once, and once more for -race.
+# grpcnotrace drops gRPC's request traces, which need html/template; see `make lean`.
+export GOFLAGS     := $(shell go env GOFLAGS) -trimpath -tags=grpcnotrace
+export CGO_ENABLED := 0
 
 PKG     ?= ./...
 RUN     ?= .
@@ -56,20 +59,22 @@ FUZZTIME ?= 30s
 demo demo-hot: PACKAGES := $(DEMO_PACKAGES)
 demo demo-hot: NGINX_DIR :=
 
-demo: deps build ## start a private containerd and nodelet with some pods, and show them
+demo: deps build ## start a private containerd and nodelet with example pods
 	go run ./internal/testenv/demo up $(DEMO_DIR) $(BIN)/nodelet $(CURDIR)/testdata/examples
 
-demo-down: build ## remove every trace of the demonstration
+demo-down: build ## stop the demo and delete its files
 	go run ./internal/testenv/demo down $(DEMO_DIR) $(BIN)/nodelet $(CURDIR)/testdata/examples
 
-demo-hot: deps build ## upgrade a server 50 times under a client in a closed loop, hot and then cold
+demo-hot: deps build ## upgrade a server 50 times under load, hot and then cold
 	go run ./internal/testenv/demo hot $(DEMO_DIR)-hot $(BIN)/nodelet -
 
-test: deps tools build test-unit ## run every test, those on real containerd on one of the two by turns
-	$(MAKE) test-real HALF=$(or $(HALF),1)
+test: ## run test-unit and test-real (each test on one containerd version), as root
+	@rm -rf $(LOGS); mkdir -p $(LOGS); status=0; \
+	$(MAKE) -j1 --no-print-directory deps build test-unit test-real HALF=$(or $(HALF),1) || status=$$?; \
+	find $(LOGS) -type f -exec cat {} + | awk -v status=$$status -v seconds=$$SECONDS -f .ci/total.awk; exit $$status
 
 build: ## build the programs into bin/
-	CGO_ENABLED=0 go build -tags $(TAGS) -trimpath -ldflags '-s -w -X main.version=$(VERSION)' -o $(BIN)/ ./cmd/...
+	go build -ldflags '-s -w -X main.version=$(VERSION)' -o $(BIN)/ ./cmd/...
 
 docs: build ## write the manual pages and the example configuration into bin/docs
 	@rm -rf $(BIN)/docs
@@ -77,7 +82,7 @@ docs: build ## write the manual pages and the example configuration into bin/doc
 
 ## Installation
 
-# The files below the prefix, as they are to lie there: one list for install, uninstall and the packages.
+# The files below PREFIX, shared by install, uninstall and the packages.
 tree: docs
 	@rm -rf $(TREE)
 	@mkdir -p $(TREE)/lib/systemd/system $(TREE)/share/doc/nodelet $(TREE)/share/bash-completion/completions \
@@ -102,7 +107,7 @@ install: tree ## install the program, its unit, configuration, manual, examples 
 	if $(HAS_SYSTEMD); then systemd-sysusers $(PREFIX)/lib/sysusers.d/nodelet.conf; systemctl daemon-reload; fi
 	@echo "nodelet is installed. Next: nodelet setup, and systemctl enable --now nodelet"
 
-uninstall: tree ## remove what install put there, but for configuration and state
+uninstall: tree ## remove the installed files, except configuration and state
 	if $(HAS_SYSTEMD); then systemctl disable --now nodelet.service || true; fi
 	if $(HAS_SYSTEMD) && [ -f /etc/systemd/system/nodelet-forward.service ]; then \
 		systemctl disable --now nodelet-forward.service || true; rm /etc/systemd/system/nodelet-forward.service; fi # of nodelet setup
@@ -113,10 +118,13 @@ uninstall: tree ## remove what install put there, but for configuration and stat
 	@echo "nodelet is removed. Pods keep running. Left in place: $(DESTDIR)$(ETC) and $(DESTDIR)$(STATE)"
 	@[ ! -d $(DESTDIR)$(STATE)/claims ] || echo "The data of PersistentVolumeClaims is kept in $(DESTDIR)$(STATE)/claims"
 
+package: $(TOOLS)/nfpm ## build this machine's .deb and .rpm into bin/package
+	internal/packaging/packages.sh $(TOOLS)/nfpm $(VERSION) $(BIN)/package $$(go env GOHOSTARCH)
+
 packages: $(TOOLS)/nfpm ## build .deb, .rpm and .tar.gz for amd64 and arm64 into bin/packages
 	internal/packaging/packages.sh $(TOOLS)/nfpm $(VERSION) $(BIN)/packages
 
-test-packages: packages ## build the packages once more, compare them, and look into them
+test-packages: packages ## check the contents of the packages, and that the build is reproducible
 	internal/packaging/packages.sh $(TOOLS)/nfpm $(VERSION) $(BIN)/packages-again
 	diff -r $(BIN)/packages $(BIN)/packages-again
 	go test -count=1 ./internal/packaging -run '^TestPackages$$' -args -packages $(BIN)/packages
@@ -126,7 +134,7 @@ test-go-install: deps ## install a tag with go install, outside the checkout, an
 
 ## Checks
 
-check: lint arch compat deadcode lean ## format, vet, lint, import table, compatibility, dead code and size
+check: lint arch compat deadcode lean ## check format, lint, architecture, compatibility, dead code and binary size
 
 fmt: $(TOOLS)/golangci-lint ## format the code
 	$(TOOLS)/golangci-lint fmt ./...
@@ -137,8 +145,8 @@ vet: ## run go vet
 lint: $(TOOLS)/golangci-lint vet ## check format and lint rules
 	$(TOOLS)/golangci-lint run ./...
 
-arch: ## hold the imports against the table in internal/README.md
-	go test -count=1 -run 'TestImportTable' ./internal/arch
+arch: ## check the import rule and the size limits
+	go test -count=1 ./internal/arch
 
 compat: $(TOOLS)/apidiff ## check that the Go API, commands, flags, configuration, routes and metrics only grow
 	internal/arch/apidiff.sh $(TOOLS)/apidiff
@@ -150,14 +158,13 @@ surface: ## add new commands, flags, configuration fields, routes and metrics to
 api-baseline: $(TOOLS)/apidiff ## record the Go API of this release for make compat
 	internal/arch/apidiff.sh $(TOOLS)/apidiff $(VERSION)
 
-deadcode: $(TOOLS)/deadcode ## find code that nothing reaches
+deadcode: $(TOOLS)/deadcode ## find unreachable code
 	@found="$$($(TOOLS)/deadcode -test ./...)"; if [ -n "$$found" ]; then echo "$$found"; exit 1; fi
 
-# One call of a method by a name that only the run knows, as templates make it, and
-# the linker keeps every exported method of every type: a fifth of the program.
-lean: ## see that the linker can leave out the methods that nothing calls
+# One reflective method call, as in a template, makes the linker keep every exported method: a fifth of the binary.
+lean: ## check that the linker can drop unused methods
 	@mkdir -p $(BIN)
-	@CGO_ENABLED=0 go build -tags $(TAGS) -trimpath -ldflags -dumpdep -o /dev/null ./cmd/nodelet 2> $(BIN)/links.txt || { tail $(BIN)/links.txt; exit 1; }
+	@go build -ldflags -dumpdep -o /dev/null ./cmd/nodelet 2> $(BIN)/links.txt || { tail $(BIN)/links.txt; exit 1; }
 	@if grep -o '^[^ ]* <ReflectMethod> ->' $(BIN)/links.txt; then echo "these keep every method alive"; exit 1; fi
 
 ## Tests, tier by tier
@@ -175,7 +182,7 @@ ONE_CORE = $(if $(filter go1.26%,$(shell go env GOVERSION)),$(SYNCTEST))
 CALM := ./cmd/nodelet ./cmd/nodelet/e2e ./internal/plan ./internal/sidecarset ./internal/sim
 # A busy machine cannot explain a failure of these, so they are never rerun.
 DETERMINISTIC = internal/sim internal/pod internal/apis internal/spelling internal/tomledit internal/arch \
-	$(shell sed -n 's/^| `\([^`]*\)` | Pure.*/\1/p' internal/README.md)
+	$(shell sed -n '/^ *pure:/,/^ *deny:/s|^ *- "\*\*/\(.*\)/\*\.go".*|\1|p' .golangci.yml)
 
 # Arguments for gotestsum, such as --format testname.
 RUNNER ?=
@@ -184,44 +191,45 @@ RERUN ?=
 SUM   = $(TOOLS)/gotestsum --format pkgname --hide-summary=skipped $(RUNNER)
 UNIT  = -shuffle=on -timeout 15m -skip '^TestReal'
 
-# $(call gotest,PACKAGES,FLAGS) tests the packages, if there are any.
-gotest = $(if $(1),rm -f $(BIN)/$@.json; $(SUM) --jsonfile $(BIN)/$@.json --packages='$(1)' -- $(2) $(if $(filter 1,$(RERUN)),|| { $(rerun) $(2); }))
-rerun  = [ $$? = 1 ] && go run ./internal/testenv/rerun -never '$(addprefix $(MODULE)/,$(DETERMINISTIC))' $(BIN)/$@.json
+# $(call gotest,PACKAGES,FLAGS,LOG SUFFIX) tests the packages, if there are any.
+gotest = $(if $(1),@mkdir -p $(LOGS); log=$(LOGS)/$@$(3).json; rm -f $$log; $(if $(filter -race,$(2)),CGO_ENABLED=1;) \
+	$(SUM) --jsonfile $$log --packages='$(1)' -- $(2) $(if $(filter 1,$(RERUN)),|| { $(rerun) $(2); }))
+rerun  = [ $$? = 1 ] && go run ./internal/testenv/rerun -never '$(addprefix $(MODULE)/,$(DETERMINISTIC))' $$log
 define gotest-race
-$(call gotest,$(filter-out $(ONE_CORE),$(1)),$(2) -race)
-$(call gotest,$(filter $(ONE_CORE),$(1)),$(2) -race -cpu 1)
+$(call gotest,$(filter-out $(ONE_CORE),$(1)),$(2) -race,-race)
+$(call gotest,$(filter $(ONE_CORE),$(1)),$(2) -race -cpu 1,-one-core)
 endef
 
-test-unit: $(TOOLS)/gotestsum ## the pure core, the simulator, the shell in bubbles, gRPC against fakecri
+test-unit: $(TOOLS)/gotestsum ## run the tests that need no container runtime
 	$(call gotest,$(sort $(CALM) $(SYNCTEST)),$(UNIT))
 	$(call gotest-race,$(filter-out $(CALM),$(ALL)),$(UNIT))
 
 # The end-to-end tests start a release build, which has no race detector.
 # The scripts run hundreds of commands, and by default the detector sleeps for a second at each exit.
 test-race: export GORACE = atexit_sleep_ms=50
-test-race: $(TOOLS)/gotestsum ## with the race detector, the packages that test-unit runs only without it
+test-race: $(TOOLS)/gotestsum ## run the race detector on the packages that test-unit runs without it
 	$(call gotest-race,$(filter-out ./cmd/nodelet ./cmd/nodelet/e2e,$(CALM)),$(UNIT))
 	$(call gotest-race,./cmd/nodelet,$(UNIT) -run '^TestScripts$$')
 
 test-real: export TEST_HALF = $(HALF)
-test-real: deps containerd $(TOOLS)/gotestsum build ## whole-agent scenarios on real containerds, as root; HALF=1 or 2: on one of the two
+test-real: deps containerd $(TOOLS)/gotestsum build ## test on both containerd versions, as root; HALF=1 or 2 runs each test on one
 	@$(MAKE) controlplane || { [ "$(CI)" != true ] && echo "tests with a control plane are skipped"; }
 	$(call gotest,$(PKG),-count=1 -p 1 -parallel 4 -timeout 40m -run '^TestReal')
 
-test-cluster: deps containerd controlplane $(TOOLS)/gotestsum ## nodelet as a node of a real control plane, as root
+test-cluster: deps containerd controlplane $(TOOLS)/gotestsum ## test nodelet as a node of a real control plane, as root
 	$(SUM) --packages=./... -- -count=1 -p 1 -parallel 4 -timeout 20m \
 		-run '^TestReal(Cluster|Certificates|ControllerBindsAlike|Export|ApplyMatchesKubectl|WorkloadControllers)$$'
 
-test-openkruise: deps containerd controlplane $(TOOLS)/openkruise/manager $(TOOLS)/gotestsum ## images that OpenKruise changes in a cluster, as root
+test-openkruise: deps containerd controlplane $(TOOLS)/openkruise/manager $(TOOLS)/gotestsum ## test in-place updates by OpenKruise in a cluster, as root
 	$(SUM) --packages=./cmd/nodelet/e2e -- -count=1 -timeout 20m -run '^TestRealOpenKruise$$'
 
-test-vm: packages ## play the life of an installation on a Debian machine, see testdata/vm/run.sh
+test-vm: packages ## install, reboot and remove the package on a Debian machine; see testdata/vm/run.sh
 	testdata/vm/run.sh $(BIN)/packages
 
 sim: ## run the simulator, with and without SidecarSets: N seeds starting at SEED
 	go test -count=1 -timeout 60m ./internal/sim -run '^Test(Simulator|Injections|Rollouts|Workloads|Claims)$$' -sim.n=$(N) -sim.seed=$(SEED)
 
-kill: deps containerd ## kill the agent at any time, N runs on each containerd
+kill: deps containerd ## kill the agent at random times, N runs on each containerd
 	go test -count=1 -timeout 80m ./cmd/nodelet/e2e -run '^TestRealKillAtAnyTime$$' -kill.n=$(N)
 
 fuzz: ## fuzz the parsers and the planner, FUZZTIME each
@@ -230,7 +238,7 @@ fuzz: ## fuzz the parsers and the planner, FUZZTIME each
 		go test "$$dir" -run '^$$' -fuzz "^$$name$$" -fuzztime $(FUZZTIME); \
 	done
 
-bench: deps containerd controlplane build ## measure against the bare CRI calls, in one run; on a quiet machine
+bench: deps containerd controlplane build ## compare nodelet with direct CRI calls; needs an idle machine
 	go run ./internal/testenv/bench -nodelet $(BIN)/nodelet
 
 golden: ## rewrite the transcripts
@@ -251,11 +259,11 @@ deps: ## install the Debian packages that are missing
 
 tools: $(TOOLS)/golangci-lint $(TOOLS)/deadcode $(TOOLS)/gotestsum containerd ## build the pinned tools
 
-containerd: $(CONTAINERD_DIR)/ctr ## build the newer containerd that the tests use beside Debian's
+containerd: $(CONTAINERD_DIR)/ctr ## build the newer of the two containerd versions that the tests use
 
 $(CONTAINERD_DIR)/ctr:
 	@for c in containerd containerd-shim-runc-v2 ctr; do echo "==> building $$c $(CONTAINERD_VERSION)"; \
-		CGO_ENABLED=0 GOBIN=$(CONTAINERD_DIR) go install -tags $(CONTAINERD_TAGS) github.com/containerd/containerd/v2/cmd/$$c@$(CONTAINERD_VERSION); done
+		GOBIN=$(CONTAINERD_DIR) go install -tags $(CONTAINERD_TAGS) github.com/containerd/containerd/v2/cmd/$$c@$(CONTAINERD_VERSION); done
 
 controlplane: $(KUBERNETES_DIR)/bin/etcd ## install the control plane that the tests use
 
@@ -269,7 +277,7 @@ $(KUBERNETES_DIR)/bin/etcd:
 $(TOOLS)/openkruise/manager:
 	@echo "==> building OpenKruise $(OPENKRUISE_VERSION): it takes some minutes"; rm -rf $(@D)
 	cp -r --no-preserve=mode "$$(go -C / mod download -json github.com/openkruise/kruise@$(OPENKRUISE_VERSION) | sed -n 's/.*"Dir": "\(.*\)".*/\1/p')" $(@D)
-	cd $(@D) && GOWORK=off CGO_ENABLED=0 go build -mod=mod -o manager .
+	cd $(@D) && GOWORK=off go build -mod=mod -o manager .
 
 $(TOOLS)/golangci-lint:
 	GOBIN=$(TOOLS) go install github.com/golangci/golangci-lint/v2/cmd/golangci-lint@$(GOLANGCI_VERSION)
@@ -287,6 +295,6 @@ $(TOOLS)/nfpm:
 	GOBIN=$(TOOLS) go install github.com/goreleaser/nfpm/v2/cmd/nfpm@$(NFPM_VERSION)
 
 help: ## list the targets
-	@awk 'BEGIN {FS = ":.*## "} /^## / {sub(/^## /, ""); printf "\n%s\n", $$0} /^[a-z-]+:.*## / {printf "  %-13s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
+	@awk 'BEGIN {FS = ":.*## "} /^## / {sub(/^## /, ""); printf "\n%s\n", $$0} /^[a-z-]+:.*## / {printf "  %-16s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
 
-.PHONY: demo demo-down demo-hot test build docs tree install uninstall packages test-packages test-go-install check fmt vet lint arch compat surface api-baseline deadcode lean test-unit test-race test-real test-cluster test-openkruise test-vm sim kill bench fuzz golden deps tools containerd controlplane help
+.PHONY: demo demo-down demo-hot test build docs tree install uninstall package packages test-packages test-go-install check fmt vet lint arch compat surface api-baseline deadcode lean test-unit test-race test-real test-cluster test-openkruise test-vm sim kill bench fuzz golden deps tools containerd controlplane help

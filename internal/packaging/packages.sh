@@ -1,8 +1,10 @@
 #!/usr/bin/env bash
-# Builds the packages for amd64 and arm64: packages.sh NFPM VERSION DIR. They have the files that
-# `make install` puts below a directory. Two builds of a commit give the same bytes.
+# packages.sh NFPM VERSION DIR       builds .deb, .rpm and .tar.gz for amd64 and arm64
+# packages.sh NFPM VERSION DIR ARCH  builds only the .deb and .rpm for ARCH
+#
+# The packages contain the files of `make install`. Builds are reproducible.
 set -euo pipefail
-nfpm=$1 version=$2 out=$3
+nfpm=$1 version=$2 out=$3 only=${4:-}
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 SOURCE_DATE_EPOCH=$(git log -1 --format=%ct)
@@ -24,7 +26,7 @@ mv "$work/package/etc/nodelet/config.yaml" "$work/package-config.yaml"
 
 mkdir -p "$out"
 rm -f "$out"/nodelet[-_]* # of other versions
-for ARCH in amd64 arm64; do
+for ARCH in ${only:-amd64 arm64}; do
 	export ARCH TREE=$work/package
 	GOARCH=$ARCH run_make build BIN="$work/bin-$ARCH"
 	install -m 0755 "$work/bin-$ARCH/nodelet" "$work/package/usr/bin/nodelet"
@@ -33,6 +35,7 @@ for ARCH in amd64 arm64; do
 	for format in deb rpm; do
 		"$nfpm" package --config internal/packaging/nfpm.yaml --packager $format --target "$out" >"$work/log" || { cat "$work/log" >&2; exit 1; }
 	done
+	[ -z "$only" ] || continue
 	name=nodelet-$PACKAGE_VERSION-linux-$ARCH
 	tar -C "$work/archive" --sort=name --owner=0 --group=0 --numeric-owner --transform "s|^\.|$name|" -cf - . | gzip -9n >"$out/$name.tar.gz"
 done
