@@ -13,17 +13,9 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// Description is what the worker of a pod does not know of it.
-type Description struct {
-	// Resized is the pod with the resources that it asks for, nil while it has them.
-	Resized *corev1.Pod
-	// Conditions are those of updates and of SidecarSets.
-	Conditions []corev1.PodCondition
-}
-
 // describe shows what is new of a pod.
 func (m *Manager) describe(c *instance) {
-	var d Description
+	var d pod.Description
 	if c.resizes() {
 		d.Resized = c.resize.wanted
 	}

@@ -116,7 +116,7 @@ type (
 	// Describe shows what the worker of a pod does not know.
 	Describe struct {
 		UID types.UID
-		Description
+		pod.Description
 	}
 	// ShowWorkloads shows how far workloads are.
 	ShowWorkloads struct{ Workloads []WorkloadView }

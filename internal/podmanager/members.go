@@ -8,7 +8,6 @@ import (
 	podutil "k8s.io/kubernetes/pkg/api/v1/pod"
 
 	"nodelet.dev/nodelet/internal/pod"
-	"nodelet.dev/nodelet/internal/source"
 	"nodelet.dev/nodelet/internal/workload"
 )
 
@@ -133,7 +132,7 @@ func (c *instance) settled(desired *corev1.Pod) bool {
 	if !c.compared.takenAt.Equal(r.Observed.TakenAt) || c.compared.pod != c.pod || c.compared.status != r.Status {
 		c.compared = comparison{takenAt: r.Observed.TakenAt, pod: c.pod, status: r.Status, same: c.runsVersion()}
 	}
-	return c.compared.same && source.SameResources(c.resize.wanted, c.pod)
+	return c.compared.same && pod.SameResources(c.resize.wanted, c.pod)
 }
 
 // comparison is whether the containers of a pod are those of a version, at the last look.

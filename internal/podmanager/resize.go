@@ -20,7 +20,7 @@ type resize struct {
 
 // resizes reports whether a pod has other resources than it asks for.
 func (c *instance) resizes() bool {
-	return !c.deleting && !source.SameResources(c.resize.wanted, c.pod)
+	return !c.deleting && !pod.SameResources(c.resize.wanted, c.pod)
 }
 
 // recoverResize takes up what an instance asked for before the agent started.
@@ -30,7 +30,7 @@ func (m *Manager) recoverResize(c *instance, rec pod.Record) {
 		m.event(c.pod, corev1.EventTypeWarning, reasonInjection, "The pod stays as it is: "+err.Error())
 		return
 	}
-	if wanted := m.onNode(source.Apply(c.pod, composed, c.pod.UID)); !source.SameResources(wanted, c.pod) {
+	if wanted := m.onNode(source.Apply(c.pod, composed, c.pod.UID)); !pod.SameResources(wanted, c.pod) {
 		c.resize.wanted = wanted
 		m.due.resources = true
 	}

@@ -161,7 +161,7 @@ func (m *Manager) inject(name string, c *instance, has pod.Sidecars) error {
 		if err != nil {
 			return err
 		}
-		if err := m.grows(c, source.WithResources(m.onNode(source.Apply(c.pod, composed, c.pod.UID)), c.pod)); err != nil {
+		if err := m.grows(c, pod.WithResources(m.onNode(source.Apply(c.pod, composed, c.pod.UID)), c.pod)); err != nil {
 			return err
 		}
 	}

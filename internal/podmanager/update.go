@@ -57,8 +57,8 @@ func (m *Manager) change(e *entry) {
 		m.delete(c, "Replaced")
 		return
 	}
-	swapped := !source.SameImages(c.desired, e.desired)
-	resized := !source.SameResources(c.desired, e.desired)
+	swapped := !pod.SameImages(c.desired, e.desired)
+	resized := !pod.SameResources(c.desired, e.desired)
 	if err := m.updateTo(c, e.desired, c.sidecars); err != nil {
 		m.postpone(c, pod.Wait{Reason: pod.ReasonOf(err, reasonInjection), Message: err.Error()})
 		return
@@ -96,16 +96,16 @@ func (m *Manager) updateTo(c *instance, desired *corev1.Pod, has pod.Sidecars) e
 		m.describe(c)
 		return nil
 	}
-	resized := !source.SameResources(before, wanted)
+	resized := !pod.SameResources(before, wanted)
 	if resized {
 		m.do(ResizeRequested{before, wanted})
 		c.resize = resize{since: m.now}
 	}
 	c.resize.wanted = wanted
-	c.pod = source.WithResources(wanted, c.pod)
+	c.pod = pod.WithResources(wanted, c.pod)
 	m.do(Save{c.spec()})
 	switch {
-	case source.SameResources(wanted, c.pod):
+	case pod.SameResources(wanted, c.pod):
 		m.do(Resize{c.pod, nil}) // one that waited was taken back
 	case !resized: // else what comes of the resize brings the rest too, so that nobody takes the old resources for the new
 		m.do(Update{c.pod})

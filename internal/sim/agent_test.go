@@ -40,7 +40,7 @@ type agent struct {
 	// pending is why pods have no worker yet.
 	pending map[types.NamespacedName]string
 	// descriptions are what is shown of pods beside what their workers say.
-	descriptions map[types.UID]podmanager.Description
+	descriptions map[types.UID]pod.Description
 
 	listed  bool // the runtime was listed once
 	last    map[types.UID]pod.Observation
@@ -75,7 +75,7 @@ func (w *world) startAgent() {
 	a := &agent{
 		w: w, gen: w.gen, workers: map[types.UID]*worker{}, reports: map[types.UID]podsync.Report{}, pulls: pulls{states: map[string]podmanager.ImageState{}}, pending: map[types.NamespacedName]string{},
 		last: map[types.UID]pod.Observation{}, looking: map[types.UID]bool{}, probes: map[probeKey]*probeActor{},
-		descriptions: map[types.UID]podmanager.Description{},
+		descriptions: map[types.UID]pod.Description{},
 	}
 	w.agent = a
 	w.storage.agentStarts()

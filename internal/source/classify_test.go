@@ -155,14 +155,14 @@ func TestWithSizes(t *testing.T) {
 		p.Spec.Containers[0].Image = "busybox:2"
 		p.Spec.Containers[0].Resources.Limits[corev1.ResourceCPU] = resource.MustParse("7")
 	})
-	require.False(t, SameResources(granted, wanted))
-	require.False(t, SameImages(granted, wanted))
+	require.False(t, pod.SameResources(granted, wanted))
+	require.False(t, pod.SameImages(granted, wanted))
 	kept := wanted.DeepCopy()
-	got := WithResources(wanted, granted)
+	got := pod.WithResources(wanted, granted)
 	require.Equal(t, kept, wanted, "the inputs are not changed")
-	require.True(t, SameResources(granted, got))
-	require.True(t, SameImages(wanted, got))
-	require.Same(t, got, WithResources(got, granted), "nothing to do")
+	require.True(t, pod.SameResources(granted, got))
+	require.True(t, pod.SameImages(wanted, got))
+	require.Same(t, got, pod.WithResources(got, granted), "nothing to do")
 }
 
 func TestApply(t *testing.T) {

@@ -13,7 +13,6 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"nodelet.dev/nodelet/internal/pod"
-	"nodelet.dev/nodelet/internal/podmanager"
 	"nodelet.dev/nodelet/internal/podsync"
 )
 
@@ -26,7 +25,7 @@ type Cache struct {
 	reports map[types.UID]*podsync.Report
 	pending map[types.NamespacedName]*podsync.Report
 	// descriptions are what workers do not know of their pods.
-	descriptions map[types.UID]podmanager.Description
+	descriptions map[types.UID]pod.Description
 	// unseen counts the pods that were not looked at yet, and seen is closed when there are
 	// none any more.
 	unseen int
@@ -37,7 +36,7 @@ type Cache struct {
 func New() *Cache {
 	c := &Cache{
 		reports: map[types.UID]*podsync.Report{}, pending: map[types.NamespacedName]*podsync.Report{},
-		descriptions: map[types.UID]podmanager.Description{}, seen: make(chan struct{}), follow: func(*podsync.Report) {},
+		descriptions: map[types.UID]pod.Description{}, seen: make(chan struct{}), follow: func(*podsync.Report) {},
 	}
 	c.sources.Store(&Sources{})
 	return c
@@ -152,7 +151,7 @@ func (c *Cache) Forget(uid types.UID) {
 }
 
 // Describe takes in what the worker of a pod does not know.
-func (c *Cache) Describe(uid types.UID, d podmanager.Description) {
+func (c *Cache) Describe(uid types.UID, d pod.Description) {
 	c.mu.Lock()
 	c.descriptions[uid] = d
 	r := c.reports[uid]

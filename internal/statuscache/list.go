@@ -11,8 +11,6 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"nodelet.dev/nodelet/internal/pod"
-	"nodelet.dev/nodelet/internal/podmanager"
-	"nodelet.dev/nodelet/internal/source"
 	"nodelet.dev/nodelet/internal/status"
 )
 
@@ -24,7 +22,7 @@ func (c *Cache) PodList(why status.Unseen) *corev1.PodList {
 		p := *r.Pod
 		d := c.description(p.UID)
 		if d.Resized != nil {
-			p.Spec = source.WithResources(&p, d.Resized).Spec
+			p.Spec = pod.WithResources(&p, d.Resized).Spec
 		}
 		p.TypeMeta = metav1.TypeMeta{APIVersion: "v1", Kind: "Pod"}
 		switch {
@@ -45,7 +43,7 @@ func (c *Cache) PodList(why status.Unseen) *corev1.PodList {
 	return list
 }
 
-func (c *Cache) description(uid types.UID) podmanager.Description {
+func (c *Cache) description(uid types.UID) pod.Description {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.descriptions[uid]
