@@ -8,7 +8,7 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
-	"nodelet.dev/nodelet/internal/podmanager"
+	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/prepull"
 	"nodelet.dev/nodelet/internal/pullprogress"
 )
@@ -66,8 +66,8 @@ func (m *Manager) pullAhead(ctx context.Context, image string, fresh bool) (pull
 }
 
 // PullAhead makes the images those that are pulled before pods are brought to them.
-func (m *Manager) PullAhead(images map[string]podmanager.ImageNeed) {
-	same := func(a, b podmanager.ImageNeed) bool {
+func (m *Manager) PullAhead(images map[string]pod.ImageNeed) {
+	same := func(a, b pod.ImageNeed) bool {
 		return a.Never == b.Never && a.Local == b.Local && slices.Equal(a.Secrets, b.Secrets)
 	}
 	if !maps.EqualFunc(images, *m.updates.Load(), same) {
@@ -83,10 +83,10 @@ func (m *Manager) PulledAhead() <-chan struct{} { return m.pulled }
 func (m *Manager) Prepulls() []prepull.State { return m.prepuller.States() }
 
 // States is Prepulls for the pod manager.
-func (m *Manager) States() map[string]podmanager.ImageState {
-	out := map[string]podmanager.ImageState{}
+func (m *Manager) States() map[string]pod.ImageState {
+	out := map[string]pod.ImageState{}
 	for _, s := range m.Prepulls() {
-		state := podmanager.ImageState{Present: s.State == prepull.Here}
+		state := pod.ImageState{Present: s.State == prepull.Here}
 		if s.State == prepull.Failed {
 			state.Failure = s.Message
 		}

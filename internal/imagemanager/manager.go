@@ -12,11 +12,11 @@ import (
 	"nodelet.dev/nodelet/internal/config"
 	"nodelet.dev/nodelet/internal/gc"
 	"nodelet.dev/nodelet/internal/metrics"
-	"nodelet.dev/nodelet/internal/podmanager"
+	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/podsync"
 	"nodelet.dev/nodelet/internal/prepull"
 	"nodelet.dev/nodelet/internal/pullprogress"
 	"nodelet.dev/nodelet/internal/statuscache"
-	"nodelet.dev/nodelet/podworkers"
 	"nodelet.dev/nodelet/runtime"
 )
 
@@ -40,7 +40,7 @@ type Manager struct {
 	collector *gc.ImageCollector
 	purges    chan chan<- error
 	// updates are the images that are pulled before pods are brought to them.
-	updates      atomic.Pointer[map[string]podmanager.ImageNeed]
+	updates      atomic.Pointer[map[string]pod.ImageNeed]
 	aheadChanged chan struct{} // one token: other images are to be pulled ahead
 	pulled       chan struct{} // one token, see PulledAhead
 }
@@ -55,7 +55,7 @@ func New(
 		Sources: s, runtime: client, pods: pods, observer: observer, answered: newAnsweredPulls(),
 		purges: make(chan chan<- error), aheadChanged: make(chan struct{}, 1), pulled: make(chan struct{}, 1),
 	}
-	m.updates.Store(&map[string]podmanager.ImageNeed{})
+	m.updates.Store(&map[string]pod.ImageNeed{})
 	m.prepuller = m.newPrepuller()
 	m.collector = m.newCollector(counts, removeDead)
 	return m
@@ -102,7 +102,7 @@ func (m *Manager) meaning(ctx context.Context, image string) (string, error) {
 }
 
 // pull pulls one image for a container of a pod, if that is needed.
-func (m *Manager) pull(ctx context.Context, p *corev1.Pod, c *corev1.Container, pulling func()) (podworkers.Image, error) {
+func (m *Manager) pull(ctx context.Context, p *corev1.Pod, c *corev1.Container, pulling func()) (podsync.Image, error) {
 	ctx, asking, end := m.observer.BeginPull(ctx, p, c)
 	left := func() {}
 	image, err := m.runtime.PullImage(ctx, runtime.ImageRequest{
@@ -117,7 +117,7 @@ func (m *Manager) pull(ctx context.Context, p *corev1.Pod, c *corev1.Container, 
 	})
 	left()
 	end(err)
-	return podworkers.Image{
+	return podsync.Image{
 		Ref: image.Ref, SizeBytes: image.SizeBytes, Present: image.Present, Took: image.Took, Waited: image.Took + image.Waited,
 		Instead: image.Instead,
 	}, err

@@ -8,7 +8,6 @@ import (
 
 	"nodelet.dev/nodelet/internal/credentials"
 	"nodelet.dev/nodelet/internal/pod"
-	"nodelet.dev/nodelet/internal/podmanager"
 	"nodelet.dev/nodelet/runtime"
 )
 
@@ -16,7 +15,7 @@ import (
 // order of its imagePullSecrets. What is missing or cannot be used is told
 // and holds up nothing: the image may need no credentials.
 func (m *Manager) podAuths(p *corev1.Pod, image string) []runtime.Auth {
-	auths, problems := m.secretAuths(podmanager.PullSecrets(p), image)
+	auths, problems := m.secretAuths(pod.PullSecrets(p), image)
 	if len(problems) > 0 {
 		m.Events.Pod(p, "", corev1.EventTypeWarning, "FailedToRetrieveImagePullSecret",
 			fmt.Sprintf("Cannot use all imagePullSecrets: %s; the pull is tried without", strings.Join(problems, "; ")))

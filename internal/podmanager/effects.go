@@ -80,7 +80,7 @@ type (
 		Drop []string
 	}
 	// PullImages are the images that are to be pulled before pods are touched.
-	PullImages struct{ Images map[string]ImageNeed }
+	PullImages struct{ Images map[string]pod.ImageNeed }
 	// RecordEvent records an event of a pod or of a SidecarSet.
 	RecordEvent struct {
 		Object                corev1.ObjectReference

@@ -87,7 +87,7 @@ type (
 	// Pressured are the conditions of the node that hold.
 	Pressured struct{ Pressures []eviction.Pressure }
 	// ImagesPulled are the images that were to be pulled ahead.
-	ImagesPulled struct{ States map[string]ImageState }
+	ImagesPulled struct{ States map[string]pod.ImageState }
 	// RestartWorkload restarts the pods of a workload in place, as few at once as an update does.
 	RestartWorkload struct {
 		Key workload.Key
@@ -114,13 +114,6 @@ type SavedSidecarSets struct {
 	Revisions map[string][]byte
 	// SlotVersion is the newest number that a slot of a hot upgrade got.
 	SlotVersion int64
-}
-
-// ImageState is what became of an image that is to be pulled ahead.
-type ImageState struct {
-	Present bool
-	// Failure is why it cannot be pulled, empty when it can.
-	Failure string
 }
 
 // Stopped is a command that keeps a pod from running.

@@ -46,7 +46,7 @@ type node struct {
 	Config
 	classes   []*schedulingv1.PriorityClass
 	pressures []eviction.Pressure
-	images    map[string]ImageState
+	images    map[string]pod.ImageState
 }
 
 // due is what is decided again before Handle returns, or with the next Tick.

@@ -55,7 +55,7 @@ func (m *Manager) rollOut(diskErr error) {
 
 // rollOutSet takes the next steps of one set, and returns how far it is; nil for one that is
 // gone.
-func (m *Manager) rollOutSet(name string, images map[string]ImageNeed) *SidecarSetView {
+func (m *Manager) rollOutSet(name string, images map[string]pod.ImageNeed) *SidecarSetView {
 	s, set := &m.sidecars, m.sidecars.find(name)
 	in := m.rolloutInput(name, set)
 	decision := sidecarset.Decide(in)
@@ -232,8 +232,8 @@ func (s *sidecars) unblock() {
 
 // imagesOfUpdates looks again at the pods whose next version waited for images, and returns
 // those that are still missing.
-func (m *Manager) imagesOfUpdates() map[string]ImageNeed {
-	images := map[string]ImageNeed{}
+func (m *Manager) imagesOfUpdates() map[string]pod.ImageNeed {
+	images := map[string]pod.ImageNeed{}
 	for _, key := range sortedKeys(m.entries) {
 		e := m.entries[key]
 		if e.active == nil || e.desired == nil || e.active.deleting || len(e.active.update.images) == 0 {
@@ -248,26 +248,26 @@ func (m *Manager) imagesOfUpdates() map[string]ImageNeed {
 }
 
 // needImages adds the images of a set, with the Secrets that its pods will have for them.
-func (m *Manager) needImages(images map[string]ImageNeed, set *sidecarset.SidecarSet, members []sidecarset.Member) {
+func (m *Manager) needImages(images map[string]pod.ImageNeed, set *sidecarset.SidecarSet, members []sidecarset.Member) {
 	var secrets []pod.ObjectKey
 	for i := range members {
 		if p := members[i].Pod; sidecarset.Matches(set, p, m.node.Namespaces) {
 			with := corev1.Pod{ObjectMeta: p.ObjectMeta}
 			with.Spec.ImagePullSecrets = slices.Concat(p.Spec.ImagePullSecrets, set.Spec.ImagePullSecrets)
-			secrets = append(secrets, PullSecrets(&with)...)
+			secrets = append(secrets, pod.PullSecrets(&with)...)
 		}
 	}
 	for _, image := range sidecarset.Images(set) {
-		addNeed(images, image, ImageNeed{Secrets: secrets})
+		addNeed(images, image, pod.ImageNeed{Secrets: secrets})
 	}
 }
 
 // addNeed adds an image that somebody needs. One who may pull it does so for all.
-func addNeed(images map[string]ImageNeed, image string, need ImageNeed) {
+func addNeed(images map[string]pod.ImageNeed, image string, need pod.ImageNeed) {
 	before, there := images[image]
 	secrets := slices.Concat(before.Secrets, need.Secrets)
 	slices.SortFunc(secrets, pod.ObjectKey.Compare)
-	images[image] = ImageNeed{
+	images[image] = pod.ImageNeed{
 		Secrets: slices.Compact(secrets), Never: need.Never && (before.Never || !there), Local: need.Local && (before.Local || !there),
 	}
 }

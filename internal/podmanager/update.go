@@ -22,7 +22,7 @@ type pendingUpdate struct {
 	why   *pod.Wait
 	since metav1.Time
 	// images are those that it waits for.
-	images map[string]ImageNeed
+	images map[string]pod.ImageNeed
 }
 
 // change brings an instance to what is wanted, in place where that is possible.
@@ -149,14 +149,6 @@ func (m *Manager) retryUpdates() {
 	}
 }
 
-// ImageNeed is how an image is to come to the machine before a pod is touched.
-type ImageNeed struct {
-	Secrets []pod.ObjectKey // with credentials for it
-	Never   bool            // nobody may pull it
-	Always  bool            // somebody pulls it though it is there
-	Local   bool            // that it is there is enough for now
-}
-
 // lacksImages returns which image the next instance of a pod still waits for, nil for none: a
 // pod does not end for one that cannot start. One of which nothing runs has nothing to lose.
 func (m *Manager) lacksImages(c *instance, next *corev1.Pod) *pod.Wait {
@@ -164,7 +156,7 @@ func (m *Manager) lacksImages(c *instance, next *corev1.Pod) *pod.Wait {
 	if !observed.TakenAt.IsZero() && !slices.ContainsFunc(observed.Containers, pod.Container.Live) {
 		return nil
 	}
-	needed := NeededImages(next)
+	needed := pod.NeededImages(next)
 	for _, running := range observed.Containers {
 		if running.Live() {
 			delete(needed, running.Image)
@@ -182,36 +174,4 @@ func (m *Manager) lacksImages(c *instance, next *corev1.Pod) *pod.Wait {
 		}
 	}
 	return missing
-}
-
-// NeededImages returns the images that a pod starts with, of its volumes too.
-func NeededImages(p *corev1.Pod) map[string]ImageNeed {
-	out := map[string]ImageNeed{}
-	add := func(image string, policy corev1.PullPolicy) {
-		before, there := out[image]
-		out[image] = ImageNeed{
-			Secrets: PullSecrets(p), Never: policy == corev1.PullNever && (before.Never || !there),
-			Always: policy == corev1.PullAlways || before.Always, Local: true,
-		}
-	}
-	for _, list := range [][]corev1.Container{p.Spec.InitContainers, p.Spec.Containers} {
-		for i := range list {
-			add(list[i].Image, list[i].ImagePullPolicy)
-		}
-	}
-	for i := range p.Spec.Volumes {
-		if v := p.Spec.Volumes[i].Image; v != nil {
-			add(v.Reference, v.PullPolicy)
-		}
-	}
-	return out
-}
-
-// PullSecrets returns the Secrets that a pod names for its pulls.
-func PullSecrets(p *corev1.Pod) []pod.ObjectKey {
-	var keys []pod.ObjectKey
-	for _, ref := range p.Spec.ImagePullSecrets {
-		keys = append(keys, pod.Refer(p, ref.Name))
-	}
-	return keys
 }

@@ -106,7 +106,7 @@ func (w *world) command(t *testing.T, d *datadriven.TestData) string {
 	case "restore":
 		return w.handle(podmanager.Restore{Key: key})
 	case "pulled":
-		return w.handle(podmanager.ImagesPulled{States: map[string]podmanager.ImageState{name: {Present: true}}})
+		return w.handle(podmanager.ImagesPulled{States: map[string]pod.ImageState{name: {Present: true}}})
 	case "wait":
 		return w.wait(t, name)
 	}

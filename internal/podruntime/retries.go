@@ -10,7 +10,6 @@ import (
 
 	"nodelet.dev/nodelet/internal/plan"
 	"nodelet.dev/nodelet/internal/pod"
-	"nodelet.dev/nodelet/internal/podmanager"
 	"nodelet.dev/nodelet/internal/podsync"
 	"nodelet.dev/nodelet/internal/statuscache"
 	"nodelet.dev/nodelet/runtime"
@@ -61,7 +60,7 @@ func (w *retrier) look(ctx context.Context) (came []types.UID) {
 		if !lacksImage(r) {
 			continue
 		}
-		for image, need := range podmanager.NeededImages(r.Pod) {
+		for image, need := range pod.NeededImages(r.Pod) {
 			here, asked := seen[image]
 			if !asked {
 				ref, err := w.runtime.ImageRef(ctx, image)

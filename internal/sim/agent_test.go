@@ -73,7 +73,7 @@ func (w *world) startAgent() {
 	}
 	w.gen++
 	a := &agent{
-		w: w, gen: w.gen, workers: map[types.UID]*worker{}, reports: map[types.UID]podsync.Report{}, pulls: pulls{states: map[string]podmanager.ImageState{}}, pending: map[types.NamespacedName]string{},
+		w: w, gen: w.gen, workers: map[types.UID]*worker{}, reports: map[types.UID]podsync.Report{}, pulls: pulls{states: map[string]pod.ImageState{}}, pending: map[types.NamespacedName]string{},
 		last: map[types.UID]pod.Observation{}, looking: map[types.UID]bool{}, probes: map[probeKey]*probeActor{},
 		descriptions: map[types.UID]pod.Description{},
 	}

@@ -75,17 +75,17 @@ func (r *rollouts) dies() {
 // pulls are the images that are pulled before any pod is touched.
 type pulls struct {
 	wanted []string
-	states map[string]podmanager.ImageState // of those that were tried
+	states map[string]pod.ImageState // of those that were tried
 }
 
-func (a *agent) pullAhead(images map[string]podmanager.ImageNeed) {
+func (a *agent) pullAhead(images map[string]pod.ImageNeed) {
 	p := &a.pulls
 	wanted := sortedKeys(images)
 	if slices.Equal(wanted, p.wanted) {
 		return
 	}
 	p.wanted = wanted
-	maps.DeleteFunc(p.states, func(image string, _ podmanager.ImageState) bool { return !slices.Contains(wanted, image) })
+	maps.DeleteFunc(p.states, func(image string, _ pod.ImageState) bool { return !slices.Contains(wanted, image) })
 	for _, image := range wanted {
 		if !p.states[image].Present {
 			a.pull(image)
@@ -99,9 +99,9 @@ func (a *agent) pull(image string) {
 		if !a.alive() || !slices.Contains(p.wanted, image) {
 			return
 		}
-		p.states[image] = podmanager.ImageState{Present: err == nil}
+		p.states[image] = pod.ImageState{Present: err == nil}
 		if err != nil {
-			p.states[image] = podmanager.ImageState{Failure: err.Error()}
+			p.states[image] = pod.ImageState{Failure: err.Error()}
 			a.w.after(pullAgain, func() {
 				if a.alive() && slices.Contains(p.wanted, image) && !p.states[image].Present {
 					a.pull(image)
