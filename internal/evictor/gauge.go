@@ -12,6 +12,7 @@ import (
 	"nodelet.dev/nodelet/internal/cgroups"
 	"nodelet.dev/nodelet/internal/containerlogs"
 	"nodelet.dev/nodelet/internal/eviction"
+	"nodelet.dev/nodelet/internal/host"
 	"nodelet.dev/nodelet/internal/node"
 	"nodelet.dev/nodelet/internal/volumes"
 	"nodelet.dev/nodelet/runtime"
@@ -94,7 +95,7 @@ func (g *Machine) Readings(ctx context.Context) eviction.Readings {
 		if dir == "" {
 			return
 		}
-		fs, err := node.FileSystemOf(dir)
+		fs, err := host.FileSystemOf(dir)
 		if err != nil || fs.Total > 0 {
 			out.add(bytes, node.Level{Available: int64(fs.Free), Capacity: int64(fs.Total)}, err) //nolint:gosec // a disk's size fits
 		}
@@ -113,7 +114,7 @@ func (g *Machine) Split(ctx context.Context) bool {
 	if dir == "" {
 		return false
 	}
-	same, err := node.SameFileSystem(g.Root, dir)
+	same, err := host.SameFileSystem(g.Root, dir)
 	return err == nil && !same
 }
 

@@ -10,9 +10,9 @@ import (
 	"k8s.io/klog/v2"
 
 	"nodelet.dev/nodelet/internal/config"
-	"nodelet.dev/nodelet/internal/gc"
+	"nodelet.dev/nodelet/internal/host"
+	"nodelet.dev/nodelet/internal/images/imagegc"
 	"nodelet.dev/nodelet/internal/metrics"
-	"nodelet.dev/nodelet/internal/node"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podsync"
 	"nodelet.dev/nodelet/internal/store"
@@ -21,11 +21,11 @@ import (
 
 // newCollector returns who removes images that nothing needs. It looks at once when the
 // configuration changed: nobody wants to wait for minutes to see that work.
-func (m *Manager) newCollector(counts *metrics.Metrics, removeDead func(context.Context) error) *gc.ImageCollector {
-	return &gc.ImageCollector{
+func (m *Manager) newCollector(counts *metrics.Metrics, removeDead func(context.Context) error) *imagegc.ImageCollector {
+	return &imagegc.ImageCollector{
 		Runtime: collectorRuntime{m.runtime, m.Sources}, Store: useStore{m.Store.Soon()}, Wanted: m.Wanted, RemoveDead: removeDead,
 		Now: m.Now, Kick: m.Config.Notify(make(chan struct{}, 1)), Purge: m.purges,
-		Limits: func() gc.ImageLimits { return limits(m.Config.Load()) },
+		Limits: func() imagegc.ImageLimits { return limits(m.Config.Load()) },
 		Event:  m.Events.Node, Removed: counts.ImageRemoved,
 		Prune: func(present map[string]bool, before pod.Timestamp) {
 			if err := m.records.Prune(present, before); err != nil {
@@ -35,9 +35,9 @@ func (m *Manager) newCollector(counts *metrics.Metrics, removeDead func(context.
 	}
 }
 
-func limits(c *config.Configuration) gc.ImageLimits {
+func limits(c *config.Configuration) imagegc.ImageLimits {
 	high, low := c.ImageThresholds()
-	return gc.ImageLimits{HighPercent: high, LowPercent: low, MinAge: c.ImageMinimumGCAge.Duration, MaxAge: c.ImageMaximumGCAge.Duration}
+	return imagegc.ImageLimits{HighPercent: high, LowPercent: low, MinAge: c.ImageMinimumGCAge.Duration, MaxAge: c.ImageMaximumGCAge.Duration}
 }
 
 // Purge removes all images that nothing needs.
@@ -116,25 +116,25 @@ type collectorRuntime struct {
 	sources *Sources
 }
 
-var _ gc.ImageRuntime = collectorRuntime{}
+var _ imagegc.ImageRuntime = collectorRuntime{}
 
 // Images implements gc.ImageRuntime.
-func (r collectorRuntime) Images(ctx context.Context) ([]gc.Image, error) {
+func (r collectorRuntime) Images(ctx context.Context) ([]imagegc.Image, error) {
 	list, err := r.Client.Images(ctx)
-	out := make([]gc.Image, 0, len(list))
+	out := make([]imagegc.Image, 0, len(list))
 	for _, i := range list {
-		out = append(out, gc.Image(i))
+		out = append(out, imagegc.Image(i))
 	}
 	return out, err
 }
 
 // ImageUsage implements gc.ImageRuntime.
-func (r collectorRuntime) ImageUsage(ctx context.Context) (node.FileSystem, error) {
+func (r collectorRuntime) ImageUsage(ctx context.Context) (host.FileSystem, error) {
 	dir, err := r.ImageFilesystem(ctx)
 	if err != nil {
-		return node.FileSystem{}, err
+		return host.FileSystem{}, err
 	}
-	fs, err := node.FileSystemOf(dir)
+	fs, err := host.FileSystemOf(dir)
 	if err == nil && fs.Total == 0 {
 		err = fmt.Errorf("cannot tell how full the file system of the images is: the one of %s has no size", dir)
 	}
@@ -174,12 +174,12 @@ const (
 type useStore struct{ *store.Store }
 
 // LoadImageUse implements gc.ImageStore.
-func (s useStore) LoadImageUse() (map[string]gc.ImageUse, error) {
+func (s useStore) LoadImageUse() (map[string]imagegc.ImageUse, error) {
 	notes, err := s.LoadNotes(kindImageUse)
 	if err != nil || notes[keyImageUse] == nil {
 		return nil, err
 	}
-	var seen map[string]gc.ImageUse
+	var seen map[string]imagegc.ImageUse
 	if err := json.Unmarshal(notes[keyImageUse], &seen); err != nil {
 		// Losing it makes old images look new, and costs no more.
 		klog.ErrorS(err, "Cannot read when images were used last; it is counted anew")
@@ -189,6 +189,6 @@ func (s useStore) LoadImageUse() (map[string]gc.ImageUse, error) {
 }
 
 // SaveImageUse implements gc.ImageStore.
-func (s useStore) SaveImageUse(seen map[string]gc.ImageUse) error {
+func (s useStore) SaveImageUse(seen map[string]imagegc.ImageUse) error {
 	return s.PutNote(kindImageUse, keyImageUse, seen)
 }

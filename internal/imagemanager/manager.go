@@ -10,7 +10,7 @@ import (
 
 	"nodelet.dev/nodelet/internal/apis"
 	"nodelet.dev/nodelet/internal/config"
-	"nodelet.dev/nodelet/internal/gc"
+	"nodelet.dev/nodelet/internal/images/imagegc"
 	"nodelet.dev/nodelet/internal/metrics"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podsync"
@@ -37,7 +37,7 @@ type Manager struct {
 	answered answeredPulls
 
 	prepuller *prepull.Puller
-	collector *gc.ImageCollector
+	collector *imagegc.ImageCollector
 	purges    chan chan<- error
 	// updates are the images that are pulled before pods are brought to them.
 	updates      atomic.Pointer[map[string]pod.ImageNeed]

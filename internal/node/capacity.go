@@ -10,6 +10,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/resource"
 
+	"nodelet.dev/nodelet/internal/host"
 	"nodelet.dev/nodelet/internal/readlimit"
 )
 
@@ -41,7 +42,7 @@ func (f Facts) WithStorage(rootDirectory string) (Facts, error) {
 	if err := os.MkdirAll(rootDirectory, 0o700); err != nil {
 		return f, fmt.Errorf("cannot make the root directory: %w", err)
 	}
-	disk, err := FileSystemOf(rootDirectory)
+	disk, err := host.FileSystemOf(rootDirectory)
 	if err != nil {
 		return f, err
 	}

@@ -8,6 +8,8 @@ import (
 	"github.com/stretchr/testify/require"
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/resource"
+
+	"nodelet.dev/nodelet/internal/host"
 )
 
 func TestAllocatable(t *testing.T) {
@@ -38,7 +40,7 @@ func TestWithStorage(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "root")
 	f, err := Facts{Capacity: corev1.ResourceList{"cpu": resource.MustParse("1")}}.WithStorage(dir)
 	require.NoError(t, err)
-	disk, err := FileSystemOf(dir)
+	disk, err := host.FileSystemOf(dir)
 	require.NoError(t, err)
 	require.EqualValues(t, disk.Total, f.Allocatable.StorageEphemeral().Value())
 	require.Equal(t, "1", f.Capacity.Cpu().String())

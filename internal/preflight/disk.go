@@ -5,7 +5,7 @@ import (
 	"path/filepath"
 	"strings"
 
-	"nodelet.dev/nodelet/internal/node"
+	"nodelet.dev/nodelet/internal/host"
 )
 
 // Below these a disk is nearly full. The shares are those at which a kubelet
@@ -19,7 +19,7 @@ const (
 // disk looks at the file systems that hold the paths; an empty path is none.
 func disk(m Machine, paths []string) Result {
 	const name = "disk"
-	var systems []node.FileSystem
+	var systems []host.FileSystem
 	users := map[string][]string{} // by mount
 	for _, path := range paths {
 		if path == "" {
@@ -63,8 +63,8 @@ func existing(m Machine, path string) string {
 	return path
 }
 
-func rate(fs node.FileSystem) (Status, string) {
-	text := fmt.Sprintf("%s of %s free", node.Size(fs.Free), node.Size(fs.Total))
+func rate(fs host.FileSystem) (Status, string) {
+	text := fmt.Sprintf("%s of %s free", host.Size(fs.Free), host.Size(fs.Total))
 	lowInodes := fs.Inodes > 0 && fs.InodesFree*100 < fs.Inodes*inodesMinPercent
 	if lowInodes {
 		text += fmt.Sprintf(", and %d of %d inodes", fs.InodesFree, fs.Inodes)

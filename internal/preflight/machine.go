@@ -14,7 +14,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"nodelet.dev/nodelet/internal/node"
+	"nodelet.dev/nodelet/internal/host"
 	"nodelet.dev/nodelet/internal/readlimit"
 	"nodelet.dev/nodelet/internal/shutdown"
 )
@@ -32,7 +32,7 @@ type Machine struct {
 	// Synchronised reports whether something keeps the clock right.
 	Synchronised func() (bool, error)
 	// FileSystem tells of the file system that holds a path.
-	FileSystem func(path string) (node.FileSystem, error)
+	FileSystem func(path string) (host.FileSystem, error)
 	// Dial connects to a unix socket and tells which process listens; zero if that
 	// cannot be told.
 	Dial func(ctx context.Context, path string) (pid int, err error)
@@ -55,7 +55,7 @@ func This(root string) (Machine, error) {
 		Root: root, UID: os.Geteuid(), PID: os.Getpid(), Kernel: unix.ByteSliceToString(name.Release[:]), Now: time.Now(),
 		Synchronised: synchronised, ShutdownDelay: shutdown.Delay, Config: dumpConfig,
 	}
-	m.FileSystem = func(path string) (node.FileSystem, error) { return node.FileSystemOf(m.path(path)) }
+	m.FileSystem = func(path string) (host.FileSystem, error) { return host.FileSystemOf(m.path(path)) }
 	m.Dial = func(ctx context.Context, path string) (int, error) { return dial(ctx, m.path(path)) }
 	m.Runtime = func(runtime, images string) (Runtime, error) { return connect(m.path(runtime), m.path(images)) }
 	return m, nil

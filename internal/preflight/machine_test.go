@@ -20,7 +20,7 @@ import (
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
 
 	"nodelet.dev/nodelet/internal/config"
-	"nodelet.dev/nodelet/internal/node"
+	"nodelet.dev/nodelet/internal/host"
 	"nodelet.dev/nodelet/runtime/convert"
 )
 
@@ -100,8 +100,8 @@ func (f files) machine(t *testing.T) Machine {
 	return Machine{
 		Root: root, PID: 4000, Kernel: "6.1.0-18-amd64", Now: time.Date(2026, time.June, 1, 12, 0, 0, 0, time.UTC),
 		Synchronised: func() (bool, error) { return true, nil },
-		FileSystem: func(string) (node.FileSystem, error) {
-			return node.FileSystem{Mount: "/", Total: 100 << 30, Free: 60 << 30, Inodes: 1000, InodesFree: 900}, nil
+		FileSystem: func(string) (host.FileSystem, error) {
+			return host.FileSystem{Mount: "/", Total: 100 << 30, Free: 60 << 30, Inodes: 1000, InodesFree: 900}, nil
 		},
 		ShutdownDelay: func(context.Context) (time.Duration, error) { return 5 * time.Second, nil },
 		Dial:          func(context.Context, string) (int, error) { return 700, nil },

@@ -17,7 +17,7 @@ import (
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
 
 	"nodelet.dev/nodelet/internal/config"
-	"nodelet.dev/nodelet/internal/node"
+	"nodelet.dev/nodelet/internal/host"
 )
 
 // TestWell: a machine on which nothing is wrong, with the newest and with an old
@@ -250,19 +250,19 @@ func TestSystem(t *testing.T) {
 		},
 		"disks nearly full": {
 			func(m *Machine) {
-				m.FileSystem = func(path string) (node.FileSystem, error) {
+				m.FileSystem = func(path string) (host.FileSystem, error) {
 					if strings.HasPrefix(path, "/var/lib") {
-						return node.FileSystem{Mount: "/", Total: 10 << 30, Free: 50 << 20}, nil
+						return host.FileSystem{Mount: "/", Total: 10 << 30, Free: 50 << 20}, nil
 					}
-					return node.FileSystem{Mount: "/data", Total: 10 << 30, Free: 1 << 29}, nil
+					return host.FileSystem{Mount: "/data", Total: 10 << 30, Free: 1 << 29}, nil
 				}
 			},
 			[]string{"fail disk: 50.0 MiB of 10.0 GiB free on / for /var/lib/nodelet, /var/lib/containerd; 512.0 MiB of 10.0 GiB free on /data for /var/log/pods | " + disks},
 		},
 		"inodes nearly used up": {
 			func(m *Machine) {
-				m.FileSystem = func(string) (node.FileSystem, error) {
-					return node.FileSystem{Mount: "/", Total: 10 << 30, Free: 5 << 30, Inodes: 1000, InodesFree: 20}, nil
+				m.FileSystem = func(string) (host.FileSystem, error) {
+					return host.FileSystem{Mount: "/", Total: 10 << 30, Free: 5 << 30, Inodes: 1000, InodesFree: 20}, nil
 				}
 			},
 			[]string{"warn disk: 5.0 GiB of 10.0 GiB free, and 20 of 1000 inodes on / for /var/lib/nodelet, /var/log/pods, /var/lib/containerd | " +
@@ -270,7 +270,7 @@ func TestSystem(t *testing.T) {
 		},
 		"a disk that does not answer": {
 			func(m *Machine) {
-				m.FileSystem = func(string) (node.FileSystem, error) { return node.FileSystem{}, errTest }
+				m.FileSystem = func(string) (host.FileSystem, error) { return host.FileSystem{}, errTest }
 			},
 			[]string{"fail disk: it broke | make sure that its file system is mounted and answers"},
 		},

@@ -6,7 +6,7 @@ import (
 	"path/filepath"
 	"syscall"
 
-	"nodelet.dev/nodelet/internal/node"
+	"nodelet.dev/nodelet/internal/host"
 )
 
 // NewerFormatError says that the file was written by a newer nodelet. The file
@@ -61,7 +61,7 @@ type FullError struct {
 // full is the error of a write that the disk did not take.
 func full(path string, err error) *FullError {
 	e := &FullError{Path: path, Err: err}
-	if fs, lookErr := node.FileSystemOf(filepath.Dir(path)); lookErr == nil {
+	if fs, lookErr := host.FileSystemOf(filepath.Dir(path)); lookErr == nil {
 		e.Left = fs.String()
 	}
 	return e

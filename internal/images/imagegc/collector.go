@@ -1,4 +1,4 @@
-package gc
+package imagegc
 
 import (
 	"context"
@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"nodelet.dev/nodelet/internal/node"
+	"nodelet.dev/nodelet/internal/host"
 	"nodelet.dev/nodelet/internal/pod"
 )
 
@@ -33,7 +33,7 @@ type ImageRuntime interface {
 	ImagesInUse(ctx context.Context) ([]string, error)
 	RemoveImage(ctx context.Context, id string) error
 	// ImageUsage tells how full the file system of the images is.
-	ImageUsage(ctx context.Context) (node.FileSystem, error)
+	ImageUsage(ctx context.Context) (host.FileSystem, error)
 	// Held returns the names of images that are pinned in a way that the list does
 	// not show, and of those that sandboxes need. known says that the latter is all
 	// of them.
@@ -248,7 +248,7 @@ func (c *ImageCollector) makeRoom(ctx context.Context, removed *removal) error {
 		missing := limits.missing(usage)
 		err = fmt.Errorf("cannot free enough space for images: %s of %s are still to be freed to come down to %d%% of the image file system, "+
 			"and no image is left that nothing needs; "+
-			"remove what else fills the disk, or pods that are not needed", node.Size(uint64(missing)), node.Size(uint64(goal)), limits.LowPercent)
+			"remove what else fills the disk, or pods that are not needed", host.Size(uint64(missing)), host.Size(uint64(goal)), limits.LowPercent)
 		c.Event("Warning", "FreeDiskSpaceFailed", err.Error())
 	}
 	return errors.Join(dead, failed, err)
@@ -273,7 +273,7 @@ func (c *ImageCollector) purge(ctx context.Context) error {
 type removal struct {
 	c      *ImageCollector
 	count  int
-	before node.FileSystem // when there was too little space
+	before host.FileSystem // when there was too little space
 	names  []string
 }
 

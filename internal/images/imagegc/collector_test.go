@@ -1,4 +1,4 @@
-package gc
+package imagegc
 
 import (
 	"context"
@@ -10,7 +10,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"nodelet.dev/nodelet/internal/node"
+	"nodelet.dev/nodelet/internal/host"
 	"nodelet.dev/nodelet/internal/pod"
 )
 
@@ -37,8 +37,8 @@ func (m *machine) Held(context.Context) ([]string, bool, error) {
 	return m.held, m.known, m.fails["held"]
 }
 
-func (m *machine) ImageUsage(context.Context) (node.FileSystem, error) {
-	return node.FileSystem{Total: 1000, Free: 1000 - m.others - uint64(100*len(m.images))}, m.fails["usage"]
+func (m *machine) ImageUsage(context.Context) (host.FileSystem, error) {
+	return host.FileSystem{Total: 1000, Free: 1000 - m.others - uint64(100*len(m.images))}, m.fails["usage"]
 }
 
 func (m *machine) RemoveImage(_ context.Context, id string) error {

@@ -1,4 +1,4 @@
-package gc
+package imagegc
 
 import (
 	"cmp"
@@ -8,7 +8,7 @@ import (
 
 	"github.com/distribution/reference"
 
-	"nodelet.dev/nodelet/internal/node"
+	"nodelet.dev/nodelet/internal/host"
 	"nodelet.dev/nodelet/internal/pod"
 )
 
@@ -21,7 +21,7 @@ type Image struct {
 }
 
 // percent returns the used part of a file system, with what only root may use counted as used.
-func percent(fs node.FileSystem) int {
+func percent(fs host.FileSystem) int {
 	if fs.Total == 0 {
 		return 0
 	}
@@ -44,7 +44,7 @@ func (l ImageLimits) Off() bool { return l.HighPercent >= 100 && l.MaxAge <= 0 }
 
 // ToFree returns how many bytes must become available; zero when there is no
 // need to.
-func (l ImageLimits) ToFree(fs node.FileSystem) int64 {
+func (l ImageLimits) ToFree(fs host.FileSystem) int64 {
 	if fs.Total == 0 || l.HighPercent >= 100 || percent(fs) < l.HighPercent {
 		return 0
 	}
@@ -52,7 +52,7 @@ func (l ImageLimits) ToFree(fs node.FileSystem) int64 {
 }
 
 // missing returns how many bytes LowPercent is away.
-func (l ImageLimits) missing(fs node.FileSystem) int64 {
+func (l ImageLimits) missing(fs host.FileSystem) int64 {
 	return max(0, int64(fs.Total)*int64(100-l.LowPercent)/100-int64(fs.Free))
 }
 

@@ -1,4 +1,4 @@
-package gc
+package imagegc
 
 import (
 	"fmt"
@@ -9,7 +9,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"nodelet.dev/nodelet/internal/node"
+	"nodelet.dev/nodelet/internal/host"
 	"nodelet.dev/nodelet/internal/pod"
 )
 
@@ -112,10 +112,10 @@ func TestAged(t *testing.T) {
 }
 
 func TestImageLimits(t *testing.T) {
-	usage := func(available uint64) node.FileSystem { return node.FileSystem{Total: 1000, Free: available} }
+	usage := func(available uint64) host.FileSystem { return host.FileSystem{Total: 1000, Free: available} }
 	for name, tc := range map[string]struct {
 		limits ImageLimits
-		usage  node.FileSystem
+		usage  host.FileSystem
 		toFree int64
 		off    bool
 	}{
@@ -125,7 +125,7 @@ func TestImageLimits(t *testing.T) {
 		"everything, always":       {limits: ImageLimits{HighPercent: 0, LowPercent: 0}, usage: usage(400), toFree: 600},
 		"off":                      {limits: ImageLimits{HighPercent: 100}, usage: usage(0), off: true},
 		"off for space only":       {limits: ImageLimits{HighPercent: 100, MaxAge: time.Hour}, usage: usage(0)},
-		"a file system of no size": {limits: ImageLimits{HighPercent: 85}, usage: node.FileSystem{}},
+		"a file system of no size": {limits: ImageLimits{HighPercent: 85}, usage: host.FileSystem{}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			require.Equal(t, tc.toFree, tc.limits.ToFree(tc.usage))

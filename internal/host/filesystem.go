@@ -1,4 +1,4 @@
-package node
+package host
 
 import (
 	"fmt"

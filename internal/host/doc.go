@@ -1,0 +1,6 @@
+// Package host has operating system helpers that know nothing about pods: file system usage and directory watches.
+//
+//   - atomicfile replaces files atomically.
+//   - readlimit reads files and streams with a size limit.
+//   - systemd notifies the service manager and delays shutdowns through logind.
+package host
