@@ -7,10 +7,10 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"nodelet.dev/nodelet/internal/apis/kruise"
 	"nodelet.dev/nodelet/internal/objects"
 	"nodelet.dev/nodelet/internal/objectstore"
 	"nodelet.dev/nodelet/internal/pod"
-	"nodelet.dev/nodelet/internal/sidecarset"
 	"nodelet.dev/nodelet/internal/source"
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
@@ -22,12 +22,12 @@ func TestLastGoodObjects(t *testing.T) {
 		mesh := decodeSet(s, "apiVersion: apps.kruise.io/v1beta1\nkind: SidecarSet\nmetadata: {name: mesh}\nspec: {selector: {matchLabels: {a: b}}, containers: [{name: c, image: i}]}")
 		mesh.Annotations = map[string]string{pod.SourceAnnotation: "file", pod.OriginAnnotation: "/m/mesh.yaml"}
 		older, broken := mesh.DeepCopy(), mesh.DeepCopy()
-		older.Name, older.APIVersion = "older", sidecarset.V1Alpha1
+		older.Name, older.APIVersion = "older", kruise.V1Alpha1
 		broken.Name, broken.Spec.Selector = "broken", &metav1.LabelSelector{}
 		meta := metav1.ObjectMeta{Namespace: "shop", Name: "web", Annotations: map[string]string{pod.SourceAnnotation: "file", pod.OriginAnnotation: "/m/web.yaml"}}
 		words, password, data := &corev1.ConfigMap{ObjectMeta: meta}, &corev1.Secret{ObjectMeta: meta}, &corev1.PersistentVolumeClaim{ObjectMeta: meta}
 		s.sendSet(source.Set{
-			Source: "file", SidecarSets: []*sidecarset.SidecarSet{broken, mesh, older},
+			Source: "file", SidecarSets: []*kruise.SidecarSet{broken, mesh, older},
 			ConfigMaps: []*corev1.ConfigMap{words}, Secrets: []*corev1.Secret{password}, Claims: []*corev1.PersistentVolumeClaim{data},
 		})
 		s.restart()

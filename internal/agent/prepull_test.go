@@ -10,9 +10,9 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"nodelet.dev/nodelet/internal/apis/kruise"
 	"nodelet.dev/nodelet/internal/config"
 	"nodelet.dev/nodelet/internal/server"
-	"nodelet.dev/nodelet/internal/sidecarset"
 	"nodelet.dev/nodelet/internal/source"
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
@@ -78,7 +78,7 @@ func TestPrepullSecrets(t *testing.T) {
 		set := func(image string) source.Set {
 			return source.Set{
 				Source: source.FileName, Pods: []*corev1.Pod{labelled("a")},
-				SidecarSets: []*sidecarset.SidecarSet{s.setOf("logs", coldSet(image)+"\nimagePullSecrets: [{name: registry}]")},
+				SidecarSets: []*kruise.SidecarSet{s.setOf("logs", coldSet(image)+"\nimagePullSecrets: [{name: registry}]")},
 				Secrets: []*corev1.Secret{{
 					ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "registry"}, Type: corev1.SecretTypeDockerConfigJson,
 					Data: map[string][]byte{corev1.DockerConfigJsonKey: []byte(`{"auths": {"r.example.com": {"username": "bob", "password": "right"}}}`)},

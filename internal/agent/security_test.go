@@ -7,8 +7,8 @@ import (
 	"github.com/stretchr/testify/require"
 	corev1 "k8s.io/api/core/v1"
 
+	"nodelet.dev/nodelet/internal/apis/kruise"
 	"nodelet.dev/nodelet/internal/config"
-	"nodelet.dev/nodelet/internal/sidecarset"
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
 
@@ -162,7 +162,7 @@ func TestUserNamespaceWaits(t *testing.T) {
 func TestPodSecuritySidecars(t *testing.T) {
 	onStage(t, fakecri.Options{}, file, func(s *stage) {
 		s.reloadWith(enforce("baseline"))
-		set := []*sidecarset.SidecarSet{s.setOf("logs",
+		set := []*kruise.SidecarSet{s.setOf("logs",
 			"selector: {matchLabels: {app: web}}\ncontainers: [{name: log, image: 'log:1', securityContext: {privileged: true}}]", "nodelet.dev/existing-pods: Inject")}
 		s.deliver(nil, labelled("a"))
 		s.deliver(set, labelled("a"))

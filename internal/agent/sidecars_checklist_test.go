@@ -10,8 +10,8 @@ import (
 	"k8s.io/apimachinery/pkg/api/resource"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"nodelet.dev/nodelet/internal/apis/kruise"
 	"nodelet.dev/nodelet/internal/pod"
-	"nodelet.dev/nodelet/internal/sidecarset"
 	"nodelet.dev/nodelet/internal/source"
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
@@ -49,7 +49,7 @@ func richPod(name string) *corev1.Pod {
 // their paths, transferred variables by name, label and annotation.
 func TestChecklistInjection(t *testing.T) {
 	onStage(t, fakecri.Options{}, []string{source.FileName}, func(s *stage) {
-		s.deliver([]*sidecarset.SidecarSet{s.setOf("rich", rich)}, richPod("web"))
+		s.deliver([]*kruise.SidecarSet{s.setOf("rich", rich)}, richPod("web"))
 		require.Equal(t, "early=early:1 late=late:1 main=app:1", s.images("web"))
 		p := s.shown("web")
 		var names []string
@@ -78,7 +78,7 @@ func TestChecklistInjection(t *testing.T) {
 func TestChecklistNative(t *testing.T) {
 	onStage(t, fakecri.Options{}, []string{source.FileName}, func(s *stage) {
 		set := s.setOf("native", "selector: {matchLabels: {app: web}}\ninitContainers: [{name: proxy, image: \"proxy:1\", restartPolicy: Always}]\nupdateStrategy: {type: NotUpdate}")
-		s.deliver([]*sidecarset.SidecarSet{set}, labelled("web"))
+		s.deliver([]*kruise.SidecarSet{set}, labelled("web"))
 		require.Equal(t, "main=app:1 proxy=proxy:1", s.images("web"))
 		started := s.calls("StartContainer", "web")
 		require.Equal(t, "proxy", started[0].Container)
@@ -90,7 +90,7 @@ func TestChecklistNative(t *testing.T) {
 // configuration; pods from before stay as they are, and new ones get the sidecars.
 func TestChecklistNamespaces(t *testing.T) {
 	onStage(t, fakecri.Options{}, []string{source.FileName}, func(s *stage) {
-		sets := []*sidecarset.SidecarSet{
+		sets := []*kruise.SidecarSet{
 			s.setOf("logs", "namespaceSelector: {matchLabels: {team: red}}\n"+coldSet("log:1")),
 			s.setOf("named", strings.Replace("namespaceSelector: {matchLabels: {kubernetes.io/metadata.name: other}}\n"+coldSet("log:2"), "name: log,", "name: own,", 1)),
 		}
@@ -116,11 +116,11 @@ func TestChecklistCanary(t *testing.T) {
 		canary := s.setOf("canary", "selector: {matchLabels: {app: web, canary: \"yes\"}}\ncontainers: [{name: log, image: \"log:2\"}]\nupdateStrategy: {type: NotUpdate}",
 			`apps.kruise.io/sidecarset-canary: "true"`, "apps.kruise.io/sidecarset-base: base")
 		one := changed(labelled("a"), func(p *corev1.Pod) { p.Labels["canary"] = "yes" })
-		s.deliver([]*sidecarset.SidecarSet{base, canary}, one)
+		s.deliver([]*kruise.SidecarSet{base, canary}, one)
 		require.Equal(t, "log=log:2 main=app:1", s.images("a"))
 		require.Equal(t, "0/0/0/0", counts(s.set("base").Status))
 		require.Equal(t, "1/1/1/1", counts(s.set("canary").Status))
-		s.deliver([]*sidecarset.SidecarSet{base, canary}, one, labelled("b"))
+		s.deliver([]*kruise.SidecarSet{base, canary}, one, labelled("b"))
 		require.Equal(t, "log=log:1 main=app:1", s.images("b"))
 	})
 }
@@ -129,19 +129,19 @@ func TestChecklistCanary(t *testing.T) {
 // pod False; the other one is updated all the same, and mending the first turns it True.
 func TestChecklistTwoSets(t *testing.T) {
 	onStage(t, fakecri.Options{}, []string{source.FileName}, func(s *stage) {
-		other := func(image string) *sidecarset.SidecarSet {
+		other := func(image string) *kruise.SidecarSet {
 			return s.setOf("other", strings.Replace(coldSet(image), "name: log,", "name: other,", 1))
 		}
 		edited := strings.Replace(coldSet("log:2"), "name: log,", "name: log, args: [x],", 1)
-		s.deliver([]*sidecarset.SidecarSet{s.setOf("logs", coldSet("log:1")), other("o:1")}, labelled("web"))
+		s.deliver([]*kruise.SidecarSet{s.setOf("logs", coldSet("log:1")), other("o:1")}, labelled("web"))
 		s.after(time.Minute)
-		s.deliver([]*sidecarset.SidecarSet{s.setOf("logs", edited), other("o:2")}, labelled("web"))
+		s.deliver([]*kruise.SidecarSet{s.setOf("logs", edited), other("o:2")}, labelled("web"))
 		s.after(time.Minute)
 		require.Equal(t, "log=log:1 main=app:1 other=o:2", s.images("web"))
 		cond := s.sidecarCondition("web", pod.ConditionSidecarSetUpgradable)
 		require.Equal(t, corev1.ConditionFalse, cond.Status)
 		require.JSONEq(t, `{"logs":false,"other":true}`, cond.Message)
-		s.deliver([]*sidecarset.SidecarSet{s.setOf("logs", coldSet("log:2")), other("o:2")}, labelled("web"))
+		s.deliver([]*kruise.SidecarSet{s.setOf("logs", coldSet("log:2")), other("o:2")}, labelled("web"))
 		s.after(time.Minute)
 		require.Equal(t, "log=log:2 main=app:1 other=o:2", s.images("web"))
 		require.Equal(t, corev1.ConditionTrue, s.sidecarCondition("web", pod.ConditionSidecarSetUpgradable).Status)
@@ -152,8 +152,8 @@ func TestChecklistTwoSets(t *testing.T) {
 // suspended, and the newest one when they go on (2.7).
 func TestChecklistCustomVersion(t *testing.T) {
 	onStage(t, fakecri.Options{}, []string{source.FileName}, func(s *stage) {
-		set := func(image, more string) []*sidecarset.SidecarSet {
-			return []*sidecarset.SidecarSet{s.setOf("logs", coldSet(image)+"\n"+more)}
+		set := func(image, more string) []*kruise.SidecarSet {
+			return []*kruise.SidecarSet{s.setOf("logs", coldSet(image)+"\n"+more)}
 		}
 		s.deliver(set("log:1", "customVersion: stable"))
 		pinned := "customVersion: next\ninjectionStrategy: {revision: {customVersion: stable}}\n"
@@ -174,7 +174,7 @@ func TestChecklistCustomVersion(t *testing.T) {
 // ConfigMap where there is one (1.6).
 func TestChecklistPatches(t *testing.T) {
 	onStage(t, fakecri.Options{}, []string{source.FileName}, func(s *stage) {
-		patched := func(key string) *sidecarset.SidecarSet {
+		patched := func(key string) *kruise.SidecarSet {
 			return s.setOf("patch-"+key, strings.Replace(coldSet("log:1"), "name: log,", "name: log-"+key+",", 1)+
 				"\npatchPodMetadata: [{annotations: {"+key+": '{\"b\":2}'}, patchPolicy: MergePatchJson}]")
 		}
@@ -183,7 +183,7 @@ func TestChecklistPatches(t *testing.T) {
 			Data:       map[string]string{"SidecarSet_PatchPodMetadata_WhiteList": `{"rules": [{"allowedAnnotationKeyExprs": ["^mine$"]}]}`},
 		}
 		user := changed(labelled("web"), func(p *corev1.Pod) { p.Annotations = map[string]string{"mine": `{"a":1}`} })
-		s.sendSet(source.Set{Source: source.FileName, Pods: []*corev1.Pod{user}, ConfigMaps: []*corev1.ConfigMap{list}, SidecarSets: []*sidecarset.SidecarSet{patched("mine"), patched("other")}})
+		s.sendSet(source.Set{Source: source.FileName, Pods: []*corev1.Pod{user}, ConfigMaps: []*corev1.ConfigMap{list}, SidecarSets: []*kruise.SidecarSet{patched("mine"), patched("other")}})
 		require.JSONEq(t, `{"a":1,"b":2}`, s.shown("web").Annotations["mine"])
 		require.Empty(t, s.shown("web").Annotations["other"])
 		require.NotEmpty(t, s.withReason("patch-other", "FailedValidation"))
@@ -202,7 +202,7 @@ containers:
 		user := changed(labelled("web"), func(p *corev1.Pod) {
 			p.Spec.Containers[0].Resources.Requests = corev1.ResourceList{corev1.ResourceCPU: resource.MustParse("200m")}
 		})
-		s.deliver([]*sidecarset.SidecarSet{set}, user)
+		s.deliver([]*kruise.SidecarSet{set}, user)
 		require.Equal(t, "100m", s.shown("web").Spec.Containers[0].Resources.Requests.Cpu().String())
 	})
 }
@@ -215,7 +215,7 @@ func TestLiveInjectionRefused(t *testing.T) {
 		set := s.setOf("logs", `
 selector: {matchLabels: {app: web}}
 containers: [{name: log, image: "log:1", resources: {requests: {cpu: 10m}}, shareVolumeDevicePolicy: {type: enabled}}]`, "nodelet.dev/existing-pods: Inject")
-		s.deliver([]*sidecarset.SidecarSet{set}, labelled("web"))
+		s.deliver([]*kruise.SidecarSet{set}, labelled("web"))
 		s.after(time.Minute)
 		require.Equal(t, "main=app:1", s.images("web"))
 		require.Contains(t, s.set("logs").Pods[0].Error, "its QoS class would change from BestEffort to Burstable")
@@ -233,7 +233,7 @@ func TestCanaryOfExistingPods(t *testing.T) {
 			`apps.kruise.io/sidecarset-canary: "true"`, "apps.kruise.io/sidecarset-base: base")
 		chosen := changed(labelled("a"), func(p *corev1.Pod) { p.Labels["canary"] = "yes" })
 		s.deliver(nil, labelled("b"))
-		s.deliver([]*sidecarset.SidecarSet{base, canary}, chosen, labelled("b"))
+		s.deliver([]*kruise.SidecarSet{base, canary}, chosen, labelled("b"))
 		s.after(5 * time.Minute)
 		require.Equal(t, "main=app:1 new=log:2", s.images("a"))
 		require.Equal(t, "log=log:1 main=app:1", s.images("b"))
@@ -253,7 +253,7 @@ func TestRoomForExistingPods(t *testing.T) {
 				p.Spec.Containers[0].Resources.Requests = corev1.ResourceList{corev1.ResourceCPU: resource.MustParse(cpu)}
 			})
 		}
-		set := []*sidecarset.SidecarSet{s.setOf("logs",
+		set := []*kruise.SidecarSet{s.setOf("logs",
 			"selector: {matchLabels: {app: web}}\ncontainers: [{name: log, image: 'log:1', resources: {requests: {cpu: 700m}}}]", "nodelet.dev/existing-pods: Inject")}
 		s.deliver(nil, asks(labelled("a"), "200m"), asks(newPod("b"), "500m"))
 		s.deliver(set, asks(labelled("a"), "200m"), asks(newPod("b"), "500m"))

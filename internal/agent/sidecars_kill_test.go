@@ -15,7 +15,7 @@ import (
 	"github.com/stretchr/testify/require"
 	corev1 "k8s.io/api/core/v1"
 
-	"nodelet.dev/nodelet/internal/sidecarset"
+	"nodelet.dev/nodelet/internal/apis/kruise"
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
 
@@ -104,8 +104,8 @@ func upgradeKilled(t *testing.T, at string) (end string, r *reaper) {
 		r = &reaper{s: s, at: at, seen: map[string]int{}}
 		r.watch()
 		pods := []*corev1.Pod{labelled("a"), labelled("b")}
-		sets := func(version string) []*sidecarset.SidecarSet {
-			return []*sidecarset.SidecarSet{s.setOf("logs", coldSet("log:"+version)), s.setOf("mesh", hotSet("mesh:"+version))}
+		sets := func(version string) []*kruise.SidecarSet {
+			return []*kruise.SidecarSet{s.setOf("logs", coldSet("log:"+version)), s.setOf("mesh", hotSet("mesh:"+version))}
 		}
 		s.deliver(sets("1"), pods...)
 		s.after(2 * time.Minute)

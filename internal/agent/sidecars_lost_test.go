@@ -7,7 +7,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"nodelet.dev/nodelet/internal/sidecarset"
+	"nodelet.dev/nodelet/internal/apis/kruise"
 	"nodelet.dev/nodelet/internal/source"
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
@@ -40,9 +40,9 @@ func TestSidecarsOfLostState(t *testing.T) {
 	for _, test := range tests {
 		t.Run(test.name, func(t *testing.T) {
 			onStage(t, fakecri.Options{}, []string{source.FileName}, func(s *stage) {
-				s.deliver([]*sidecarset.SidecarSet{s.setOf("logs", test.before)}, labelled("a"))
+				s.deliver([]*kruise.SidecarSet{s.setOf("logs", test.before)}, labelled("a"))
 				s.after(time.Minute)
-				s.deliver([]*sidecarset.SidecarSet{s.setOf("logs", test.after)}, labelled("a"))
+				s.deliver([]*kruise.SidecarSet{s.setOf("logs", test.after)}, labelled("a"))
 				s.after(time.Minute)
 				require.Equal(t, test.images, s.images("a"))
 				created := len(s.calls("CreateContainer", ""))
@@ -50,14 +50,14 @@ func TestSidecarsOfLostState(t *testing.T) {
 				s.cfg.RootDirectory += "-other"
 				s.start()
 				for range 2 { // and what was adopted is on record
-					s.deliver([]*sidecarset.SidecarSet{s.setOf("logs", test.after)}, labelled("a"))
+					s.deliver([]*kruise.SidecarSet{s.setOf("logs", test.after)}, labelled("a"))
 					s.after(time.Minute)
 					require.Equal(t, test.images, s.images("a"))
 					require.Len(t, s.calls("CreateContainer", ""), created)
 					require.Equal(t, test.state, s.set("logs").Pods[0].State)
 					s.restart()
 				}
-				s.deliver([]*sidecarset.SidecarSet{s.setOf("logs", strings.NewReplacer("paused: true", "paused: false", "NotUpdate", "RollingUpdate", "log:1", "log:2").Replace(test.after))}, labelled("a"))
+				s.deliver([]*kruise.SidecarSet{s.setOf("logs", strings.NewReplacer("paused: true", "paused: false", "NotUpdate", "RollingUpdate", "log:1", "log:2").Replace(test.after))}, labelled("a"))
 				s.after(5 * time.Minute)
 				require.Equal(t, "Updated", s.set("logs").Pods[0].State)
 			})
@@ -69,8 +69,8 @@ func TestSidecarsOfLostState(t *testing.T) {
 // goes on: neither side is ended before its time.
 func TestUpgradeOfLostState(t *testing.T) {
 	onStage(t, fakecri.Options{}, []string{source.FileName}, func(s *stage) {
-		set := func(image string) []*sidecarset.SidecarSet {
-			return []*sidecarset.SidecarSet{s.setOf("mesh", hotSet(image), `nodelet.dev/min-ready-seconds: "300"`)}
+		set := func(image string) []*kruise.SidecarSet {
+			return []*kruise.SidecarSet{s.setOf("mesh", hotSet(image), `nodelet.dev/min-ready-seconds: "300"`)}
 		}
 		s.deliver(set("mesh:1"), labelled("a"))
 		s.after(10 * time.Minute)

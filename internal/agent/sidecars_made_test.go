@@ -8,7 +8,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/resource"
 
-	"nodelet.dev/nodelet/internal/sidecarset"
+	"nodelet.dev/nodelet/internal/apis/kruise"
 	"nodelet.dev/nodelet/internal/source"
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
@@ -17,8 +17,8 @@ import (
 // when that is resized or gets another label, nor with another image or another agent.
 func TestMadeOnce(t *testing.T) {
 	onStage(t, fakecri.Options{}, []string{source.FileName}, func(s *stage) {
-		set := func(image string) []*sidecarset.SidecarSet {
-			return []*sidecarset.SidecarSet{s.setOf("logs", `
+		set := func(image string) []*kruise.SidecarSet {
+			return []*kruise.SidecarSet{s.setOf("logs", `
 selector: {matchLabels: {app: web}}
 containers:
 - name: log

@@ -15,6 +15,7 @@ import (
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
 
 	"nodelet.dev/nodelet/internal/apis"
+	"nodelet.dev/nodelet/internal/apis/kruise"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/server"
 	"nodelet.dev/nodelet/internal/sidecarset"
@@ -24,7 +25,7 @@ import (
 )
 
 // setOf decodes a SidecarSet as a source would.
-func (s *stage) setOf(name, spec string, annotations ...string) *sidecarset.SidecarSet {
+func (s *stage) setOf(name, spec string, annotations ...string) *kruise.SidecarSet {
 	s.Helper()
 	text := "apiVersion: apps.kruise.io/v1beta1\nkind: SidecarSet\nmetadata:\n  name: " + name + "\n"
 	if len(annotations) > 0 {
@@ -40,11 +41,11 @@ func (s *stage) setOf(name, spec string, annotations ...string) *sidecarset.Side
 }
 
 // decodeSet returns the one SidecarSet of a text, with its defaults.
-func decodeSet(t require.TestingT, text string) *sidecarset.SidecarSet {
-	var found *sidecarset.SidecarSet
+func decodeSet(t require.TestingT, text string) *kruise.SidecarSet {
+	var found *kruise.SidecarSet
 	for d, err := range apis.Decode([]byte(text)) {
 		require.Nil(t, err)
-		set, ok := apis.DefaultObject(d.Object).(*sidecarset.SidecarSet)
+		set, ok := apis.DefaultObject(d.Object).(*kruise.SidecarSet)
 		require.True(t, ok)
 		found = set
 	}
@@ -87,12 +88,12 @@ func (s *stage) set(name string) server.SidecarSetState {
 	return server.SidecarSetState{}
 }
 
-func counts(st sidecarset.Status) string {
+func counts(st kruise.Status) string {
 	return fmt.Sprintf("%d/%d/%d/%d", st.MatchedPods, st.UpdatedPods, st.ReadyPods, st.UpdatedReadyPods)
 }
 
 // deliver sends the pods and sets of the file source.
-func (s *stage) deliver(sets []*sidecarset.SidecarSet, pods ...*corev1.Pod) {
+func (s *stage) deliver(sets []*kruise.SidecarSet, pods ...*corev1.Pod) {
 	s.sendSet(source.Set{Source: source.FileName, Pods: pods, SidecarSets: sets})
 }
 
@@ -108,7 +109,7 @@ func hotSet(image string) string {
 // the agent decides nothing again.
 func TestInjection(t *testing.T) {
 	onStage(t, fakecri.Options{}, []string{source.FileName}, func(s *stage) {
-		sets := []*sidecarset.SidecarSet{s.setOf("logs", coldSet("log:1"))}
+		sets := []*kruise.SidecarSet{s.setOf("logs", coldSet("log:1"))}
 		s.deliver(sets, labelled("web"), newPod("other"))
 		require.Equal(t, "log=log:1 main=app:1", s.images("web"))
 		require.Equal(t, "main=app:1", s.images("other"))
@@ -135,13 +136,13 @@ func TestInjection(t *testing.T) {
 func TestInjectionFails(t *testing.T) {
 	onStage(t, fakecri.Options{}, []string{source.FileName}, func(s *stage) {
 		clash := s.setOf("logs", "selector: {matchLabels: {app: web}}\ncontainers: [{name: main, image: x}]")
-		s.deliver([]*sidecarset.SidecarSet{clash}, labelled("web"))
+		s.deliver([]*kruise.SidecarSet{clash}, labelled("web"))
 		require.Empty(t, s.images("web"))
 		p := s.shown("web")
 		require.Equal(t, "InjectionFailed", p.Status.Reason)
 		require.Contains(t, p.Status.Message, `cannot inject SidecarSet logs: spec.containers[0] of the pod has the name "main" of a sidecar`)
 		require.Len(t, s.withReason("web", "InjectionFailed"), 1)
-		s.deliver([]*sidecarset.SidecarSet{s.setOf("other", coldSet("log:1"))}, labelled("web"))
+		s.deliver([]*kruise.SidecarSet{s.setOf("other", coldSet("log:1"))}, labelled("web"))
 		require.Equal(t, "log=log:1 main=app:1", s.images("web"))
 	})
 }
@@ -153,7 +154,7 @@ func TestSetsBeforePods(t *testing.T) {
 		s.send(source.HTTPName, labelled("web"))
 		require.Empty(t, s.images("web"))
 		require.Equal(t, "SourcesNotReady", s.shown("web").Status.Reason)
-		s.deliver([]*sidecarset.SidecarSet{s.setOf("logs", coldSet("log:1"))})
+		s.deliver([]*kruise.SidecarSet{s.setOf("logs", coldSet("log:1"))})
 		require.Equal(t, "log=log:1 main=app:1", s.images("web"))
 	})
 }
@@ -163,10 +164,10 @@ func TestSetsBeforePods(t *testing.T) {
 func TestColdSwap(t *testing.T) {
 	onStage(t, fakecri.Options{}, []string{source.FileName}, func(s *stage) {
 		pods := []*corev1.Pod{labelled("a"), labelled("b")}
-		s.deliver([]*sidecarset.SidecarSet{s.setOf("logs", coldSet("log:1"))}, pods...)
+		s.deliver([]*kruise.SidecarSet{s.setOf("logs", coldSet("log:1"))}, pods...)
 		s.after(time.Minute)
 		uid, restarts := s.uid("a"), s.shown("a").Status.ContainerStatuses
-		s.deliver([]*sidecarset.SidecarSet{s.setOf("logs", coldSet("log:2"))}, pods...)
+		s.deliver([]*kruise.SidecarSet{s.setOf("logs", coldSet("log:2"))}, pods...)
 		s.after(2 * time.Minute)
 		require.Equal(t, "log=log:2 main=app:1", s.images("a"))
 		require.Equal(t, "log=log:2 main=app:1", s.images("b"))
@@ -177,7 +178,7 @@ func TestColdSwap(t *testing.T) {
 		}
 		require.Equal(t, "2/2/2/2", counts(s.set("logs").Status))
 		require.Equal(t, []string{"SidecarUpdate"}, reasons(s.withReason("a", "SidecarUpdate")))
-		s.deliver([]*sidecarset.SidecarSet{s.setOf("logs", coldSet("log:2"))},
+		s.deliver([]*kruise.SidecarSet{s.setOf("logs", coldSet("log:2"))},
 			changed(pods[0], func(p *corev1.Pod) { p.Spec.Containers[0].Image = "app:2" }), pods[1])
 		s.after(time.Minute)
 		require.Equal(t, "log=log:2 main=app:2", s.images("a"))
@@ -199,10 +200,10 @@ func reasons(events []string) []string {
 func TestColdSwapFails(t *testing.T) {
 	onStage(t, fakecri.Options{}, []string{source.FileName}, func(s *stage) {
 		pods := []*corev1.Pod{labelled("a"), labelled("b")}
-		s.deliver([]*sidecarset.SidecarSet{s.setOf("logs", coldSet("log:1"))}, pods...)
+		s.deliver([]*kruise.SidecarSet{s.setOf("logs", coldSet("log:1"))}, pods...)
 		s.after(time.Minute)
 		s.cri.Inject(fakecri.Fault{RPC: "PullImage", Image: "log:bad", Times: -1, Err: status.Error(codes.NotFound, "no such tag")})
-		s.deliver([]*sidecarset.SidecarSet{s.setOf("logs", coldSet("log:bad"))}, pods...)
+		s.deliver([]*kruise.SidecarSet{s.setOf("logs", coldSet("log:bad"))}, pods...)
 		s.after(5 * time.Minute)
 		require.Equal(t, "log=log:1 main=app:1", s.images("a"), "the old one runs on")
 		set := s.set("logs")
@@ -210,7 +211,7 @@ func TestColdSwapFails(t *testing.T) {
 		require.Equal(t, "Updating", set.Pods[0].State)
 		require.Contains(t, set.Pods[0].Error, "log: ImagePullBackOff: ")
 		require.Equal(t, "Old", set.Pods[1].State)
-		s.deliver([]*sidecarset.SidecarSet{s.setOf("logs", coldSet("log:3"))}, pods...)
+		s.deliver([]*kruise.SidecarSet{s.setOf("logs", coldSet("log:3"))}, pods...)
 		s.after(5 * time.Minute)
 		require.Equal(t, "2/2/2/2", counts(s.set("logs").Status))
 		require.Equal(t, "log=log:3 main=app:1", s.images("a"))
@@ -221,10 +222,10 @@ func TestColdSwapFails(t *testing.T) {
 // event, and the condition is lifted when it is gone.
 func TestNotUpgradableShown(t *testing.T) {
 	onStage(t, fakecri.Options{}, []string{source.FileName}, func(s *stage) {
-		s.deliver([]*sidecarset.SidecarSet{s.setOf("logs", coldSet("log:1"))}, labelled("a"))
+		s.deliver([]*kruise.SidecarSet{s.setOf("logs", coldSet("log:1"))}, labelled("a"))
 		s.after(time.Minute)
 		other := strings.Replace(coldSet("log:1"), "name: log,", "name: log, args: [x],", 1)
-		s.deliver([]*sidecarset.SidecarSet{s.setOf("logs", other)}, labelled("a"))
+		s.deliver([]*kruise.SidecarSet{s.setOf("logs", other)}, labelled("a"))
 		cond := s.sidecarCondition("a", pod.ConditionSidecarSetUpgradable)
 		require.Equal(t, corev1.ConditionFalse, cond.Status)
 		require.Equal(t, "UpdateImmutableField", cond.Reason)
@@ -235,7 +236,7 @@ func TestNotUpgradableShown(t *testing.T) {
 		require.Equal(t, "spec.containers[log].args", s.set("logs").Pods[0].Error)
 		require.Contains(t, s.withReason("a", "NotUpgradablePods")[0], "spec.containers[log].args cannot change")
 		require.Contains(t, s.withReason("logs", "NotUpgradablePods")[0], "Pod shop/a: SidecarSet logs cannot update")
-		s.deliver([]*sidecarset.SidecarSet{s.setOf("logs", coldSet("log:1"))}, labelled("a"))
+		s.deliver([]*kruise.SidecarSet{s.setOf("logs", coldSet("log:1"))}, labelled("a"))
 		require.Equal(t, corev1.ConditionTrue, s.sidecarCondition("a", pod.ConditionSidecarSetUpgradable).Status)
 		require.Empty(t, s.sidecarCondition("a", pod.ConditionSidecarSetOutdated))
 	})
@@ -254,16 +255,16 @@ func (s *stage) sidecarCondition(name string, kind corev1.PodConditionType) core
 // all the time. A restart of the agent in the middle changes nothing.
 func TestHotSwap(t *testing.T) {
 	onStage(t, fakecri.Options{}, []string{source.FileName}, func(s *stage) {
-		s.deliver([]*sidecarset.SidecarSet{s.setOf("mesh", hotSet("mesh:1"))}, labelled("a"))
+		s.deliver([]*kruise.SidecarSet{s.setOf("mesh", hotSet("mesh:1"))}, labelled("a"))
 		s.after(time.Minute)
 		require.Equal(t, "main=app:1 mesh-1=mesh:1 mesh-2=empty:1", s.images("a"))
 		s.cri.Inject(fakecri.Fault{RPC: "StartContainer", Container: "mesh-2"})
-		s.deliver([]*sidecarset.SidecarSet{s.setOf("mesh", hotSet("mesh:2"))}, labelled("a"))
+		s.deliver([]*kruise.SidecarSet{s.setOf("mesh", hotSet("mesh:2"))}, labelled("a"))
 		require.Equal(t, "main=app:1 mesh-1=mesh:1", s.images("a"), "the new side does not start")
 		require.Equal(t, corev1.ConditionTrue, s.sidecarCondition("a", corev1.PodReady).Status)
 		require.Equal(t, map[string]string{"mesh": "mesh-1 Starting"}, s.set("mesh").Pods[0].Slots)
 		s.restart()
-		s.deliver([]*sidecarset.SidecarSet{s.setOf("mesh", hotSet("mesh:2"))}, labelled("a"))
+		s.deliver([]*kruise.SidecarSet{s.setOf("mesh", hotSet("mesh:2"))}, labelled("a"))
 		s.after(2 * time.Minute)
 		require.Equal(t, "main=app:1 mesh-1=empty:1 mesh-2=mesh:2", s.images("a"))
 		require.Equal(t, map[string]string{"mesh": "mesh-2"}, s.set("mesh").Pods[0].Slots)
@@ -272,7 +273,7 @@ func TestHotSwap(t *testing.T) {
 		require.JSONEq(t, `{"mesh":"mesh-2"}`, started.Annotations[sidecarset.AnnotationWorking])
 		version := started.Annotations["version.sidecarset.kruise.io/mesh-2"]
 		s.restart()
-		s.deliver([]*sidecarset.SidecarSet{s.setOf("mesh", hotSet("mesh:3"))}, labelled("a"))
+		s.deliver([]*kruise.SidecarSet{s.setOf("mesh", hotSet("mesh:3"))}, labelled("a"))
 		s.after(2 * time.Minute)
 		require.Equal(t, "main=app:1 mesh-1=mesh:3 mesh-2=empty:1", s.images("a"))
 		require.Greater(t, s.shown("a").Annotations["version.sidecarset.kruise.io/mesh-1"], version, "no number is given twice")
@@ -284,7 +285,7 @@ func TestHotSwap(t *testing.T) {
 func TestSetGone(t *testing.T) {
 	onStage(t, fakecri.Options{}, []string{source.FileName}, func(s *stage) {
 		keep, remove := s.setOf("keep", coldSet("log:1")), s.setOf("remove", hotSet("mesh:1"), "nodelet.dev/on-delete: Remove")
-		s.deliver([]*sidecarset.SidecarSet{keep, remove}, labelled("a"))
+		s.deliver([]*kruise.SidecarSet{keep, remove}, labelled("a"))
 		s.after(time.Minute)
 		require.Equal(t, "log=log:1 main=app:1 mesh-1=mesh:1 mesh-2=empty:1", s.images("a"))
 		s.deliver(nil, labelled("a"), labelled("b"))
@@ -308,8 +309,8 @@ func TestSetGone(t *testing.T) {
 // is left alone.
 func TestSidecarsWithoutState(t *testing.T) {
 	onStage(t, fakecri.Options{}, []string{source.FileName}, func(s *stage) {
-		sets := func(image string) []*sidecarset.SidecarSet {
-			return []*sidecarset.SidecarSet{s.setOf("mesh", hotSet(image))}
+		sets := func(image string) []*kruise.SidecarSet {
+			return []*kruise.SidecarSet{s.setOf("mesh", hotSet(image))}
 		}
 		s.deliver(sets("mesh:1"), labelled("a"))
 		s.after(time.Minute)
@@ -333,11 +334,11 @@ func TestSidecarsWithoutState(t *testing.T) {
 func TestSetRefused(t *testing.T) {
 	onStage(t, fakecri.Options{}, []string{source.FileName}, func(s *stage) {
 		a, b := s.setOf("a", coldSet("log:1")), s.setOf("b", coldSet("log:2"))
-		s.deliver([]*sidecarset.SidecarSet{a, b}, labelled("web"))
+		s.deliver([]*kruise.SidecarSet{a, b}, labelled("web"))
 		require.Equal(t, "log=log:1 main=app:1", s.images("web"))
 		require.Len(t, s.a.SidecarSets(), 1)
 		require.Contains(t, strings.Join(s.withReason("b", "FailedValidation"), "\n"), "SidecarSet a, which may be for the same pods, has a container of this name")
-		s.deliver([]*sidecarset.SidecarSet{b}, labelled("new"))
+		s.deliver([]*kruise.SidecarSet{b}, labelled("new"))
 		require.Equal(t, "log=log:2 main=app:1", s.images("new"))
 	})
 }
@@ -346,10 +347,10 @@ func TestSetRefused(t *testing.T) {
 // cannot be had.
 func TestPullsAhead(t *testing.T) {
 	onStage(t, fakecri.Options{}, []string{source.FileName}, func(s *stage) {
-		s.deliver([]*sidecarset.SidecarSet{s.setOf("logs", coldSet("log:1"))}, labelled("a"), labelled("b"))
+		s.deliver([]*kruise.SidecarSet{s.setOf("logs", coldSet("log:1"))}, labelled("a"), labelled("b"))
 		s.after(time.Minute)
 		s.cri.Inject(fakecri.Fault{RPC: "PullImage", Image: "log:2", Mode: fakecri.Slow, Delay: time.Minute})
-		s.deliver([]*sidecarset.SidecarSet{s.setOf("logs", coldSet("log:2"))}, labelled("a"), labelled("b"))
+		s.deliver([]*kruise.SidecarSet{s.setOf("logs", coldSet("log:2"))}, labelled("a"), labelled("b"))
 		s.after(30 * time.Second)
 		set := s.set("logs")
 		require.Equal(t, "2/0/2/0", counts(set.Status))
@@ -359,7 +360,7 @@ func TestPullsAhead(t *testing.T) {
 		s.after(2 * time.Minute)
 		require.Equal(t, "2/2/2/2", counts(s.set("logs").Status))
 		require.Len(t, s.calls("PullImage", ""), 3, "the pods found it")
-		var object sidecarset.SidecarSet
+		var object kruise.SidecarSet
 		require.NoError(t, json.Unmarshal(s.set("logs").Object, &object))
 		require.Equal(t, int32(2), object.Status.UpdatedReadyPods)
 		require.Equal(t, sidecarset.Hash(&object), object.Annotations[sidecarset.AnnotationHash])
@@ -372,9 +373,9 @@ func TestSilentSource(t *testing.T) {
 	onStage(t, fakecri.Options{}, []string{source.FileName, source.HTTPName}, func(s *stage) {
 		s.cfg.PrepullImages = []string{"ahead:1"}
 		s.restart()
-		s.deliver([]*sidecarset.SidecarSet{s.setOf("logs", coldSet("log:1"))}, labelled("a"))
+		s.deliver([]*kruise.SidecarSet{s.setOf("logs", coldSet("log:1"))}, labelled("a"))
 		s.after(time.Minute)
-		s.deliver([]*sidecarset.SidecarSet{s.setOf("logs", coldSet("log:2"))}, labelled("a"))
+		s.deliver([]*kruise.SidecarSet{s.setOf("logs", coldSet("log:2"))}, labelled("a"))
 		s.after(time.Minute)
 		require.Equal(t, "log=log:2 main=app:1", s.images("a"))
 		require.NotContains(t, s.pulled(), "ahead:1", "its pods come first")

@@ -11,7 +11,7 @@ import (
 	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/apimachinery/pkg/runtime/schema"
 
-	"nodelet.dev/nodelet/internal/sidecarset"
+	"nodelet.dev/nodelet/internal/apis/kruise"
 )
 
 // Document is one decoded object of a file.
@@ -240,19 +240,19 @@ func (d *decoder) object(n *yaml3.Node, h header) {
 		return
 	}
 	object := kindNamed(h.kind).object
-	if h.apiVersion == sidecarset.V1Alpha1 {
-		object = &sidecarset.AlphaSidecarSet{}
+	if h.apiVersion == kruise.V1Alpha1 {
+		object = &kruise.AlphaSidecarSet{}
 	}
 	if d.report(h, d.tree.strict(n, object)) {
 		return
 	}
 	object.GetObjectKind().SetGroupVersionKind(schema.FromAPIVersionAndKind(h.apiVersion, h.kind))
-	if a, ok := object.(*sidecarset.AlphaSidecarSet); ok {
+	if a, ok := object.(*kruise.AlphaSidecarSet); ok {
 		if a.Spec.CustomVersion != "" {
 			const field = "spec.customVersion"
 			d.report(h, []Error{{
 				Line: d.tree.first + lineOf(n, field) - 1, Field: field, Reason: "UnknownField",
-				Detail: "unknown field in " + sidecarset.V1Alpha1 + ": there it is the label " + sidecarset.CustomVersionLabel,
+				Detail: "unknown field in " + kruise.V1Alpha1 + ": there it is the label " + kruise.CustomVersionLabel,
 			}})
 			return
 		}

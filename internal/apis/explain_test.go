@@ -10,7 +10,7 @@ import (
 	discoveryv1 "k8s.io/api/discovery/v1"
 	schedulingv1 "k8s.io/api/scheduling/v1"
 
-	"nodelet.dev/nodelet/internal/sidecarset"
+	"nodelet.dev/nodelet/internal/apis/kruise"
 )
 
 // TestExplainIsComplete: every field of the API's own types has its one line,
@@ -60,7 +60,7 @@ func TestExplainIsComplete(t *testing.T) {
 	visit(reflect.TypeFor[corev1.Endpoints](), "Endpoints")
 	visit(reflect.TypeFor[discoveryv1.EndpointSlice](), "EndpointSlice")
 	visit(reflect.TypeFor[schedulingv1.PriorityClass](), "PriorityClass")
-	visit(reflect.TypeFor[sidecarset.SidecarSet](), "SidecarSet")
+	visit(reflect.TypeFor[kruise.SidecarSet](), "SidecarSet")
 	for _, k := range workloadKinds() {
 		visit(k.typ(), k.name)
 	}

@@ -11,7 +11,7 @@ import (
 	schedulingv1 "k8s.io/api/scheduling/v1"
 	"k8s.io/apimachinery/pkg/runtime"
 
-	"nodelet.dev/nodelet/internal/sidecarset"
+	"nodelet.dev/nodelet/internal/apis/kruise"
 )
 
 // The kinds that nodelet takes.
@@ -25,7 +25,7 @@ const (
 	KindPriorityClass         = "PriorityClass"
 	KindSecret                = "Secret"
 	KindService               = "Service"
-	KindSidecarSet            = sidecarset.Kind
+	KindSidecarSet            = kruise.Kind
 )
 
 // kind is what there is to know of one of them.
@@ -63,8 +63,8 @@ func kinds() []kind {
 			object: &schedulingv1.PriorityClass{}, ofNode: true,
 		},
 		{
-			name: KindSidecarSet, others: []string{"sidecarsets"}, versions: []string{sidecarset.V1Alpha1, sidecarset.V1Beta1},
-			object: &sidecarset.SidecarSet{}, ofNode: true,
+			name: KindSidecarSet, others: []string{"sidecarsets"}, versions: []string{kruise.V1Alpha1, kruise.V1Beta1},
+			object: &kruise.SidecarSet{}, ofNode: true,
 		},
 	}, workloadKinds()...)
 }

@@ -10,13 +10,13 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/util/validation/field"
 
-	"nodelet.dev/nodelet/internal/sidecarset"
+	"nodelet.dev/nodelet/internal/apis/kruise"
 )
 
 // setAsPod returns a pod that consists of what a set would inject. What is said of a
 // field of it holds for the field of the set at the same path: what a pod needs and a
 // set need not have is filled in.
-func setAsPod(s *sidecarset.SidecarSet) *corev1.Pod {
+func setAsPod(s *kruise.SidecarSet) *corev1.Pod {
 	p := &corev1.Pod{
 		ObjectMeta: metav1.ObjectMeta{Name: "sidecars", Namespace: corev1.NamespaceDefault},
 		Spec: corev1.PodSpec{
@@ -43,9 +43,9 @@ func setAsPod(s *sidecarset.SidecarSet) *corev1.Pod {
 // defaultSet returns a copy of a set with the defaults of the API server in its
 // containers and volumes, and with those of its own fields. The hash of a version
 // of the set is of the result.
-func defaultSet(s *sidecarset.SidecarSet) *sidecarset.SidecarSet {
+func defaultSet(s *kruise.SidecarSet) *kruise.SidecarSet {
 	out := s.DeepCopy()
-	out.APIVersion, out.Kind = sidecarset.V1Beta1, sidecarset.Kind
+	out.APIVersion, out.Kind = kruise.V1Beta1, kruise.Kind
 	p := Default(setAsPod(s))
 	for i := range out.Spec.InitContainers {
 		out.Spec.InitContainers[i].Container = p.Spec.InitContainers[i]
@@ -54,17 +54,17 @@ func defaultSet(s *sidecarset.SidecarSet) *sidecarset.SidecarSet {
 		out.Spec.Containers[i].Container = p.Spec.Containers[i]
 	}
 	out.Spec.Volumes = p.Spec.Volumes
-	return sidecarset.WithDefaults(out)
+	return kruise.WithDefaults(out)
 }
 
 // validateSet applies to a defaulted set the rules of its own, and to its containers,
 // volumes and pull secrets those for pods. The name of a set may have capitals.
-func validateSet(s *sidecarset.SidecarSet) field.ErrorList {
+func validateSet(s *kruise.SidecarSet) field.ErrorList {
 	meta := s.ObjectMeta
 	meta.Name = cmp.Or(meta.Name, "none") // Validate says that it is missing
 	anyName := func(string, bool) []string { return nil }
 	errs := apivalidation.ValidateObjectMeta(&meta, false, anyName, field.NewPath("metadata"))
-	errs = append(errs, sidecarset.Validate(s)...)
+	errs = append(errs, kruise.Validate(s)...)
 	errs = append(errs, Validate(Default(setAsPod(s)))...)
 	if len(errs) == 0 {
 		errs = emptySlots(s)
@@ -74,11 +74,11 @@ func validateSet(s *sidecarset.SidecarSet) field.ErrorList {
 
 // emptySlots checks what a set has for the slots that run the empty image: as containers
 // of a pod, too.
-func emptySlots(s *sidecarset.SidecarSet) field.ErrorList {
+func emptySlots(s *kruise.SidecarSet) field.ErrorList {
 	var all field.ErrorList
-	path := field.NewPath("metadata", "annotations").Key(sidecarset.AnnotationEmptySlot)
-	for _, e := range Validate(Default(setAsPod(sidecarset.WithEmptySlots(s)))) {
-		all = append(all, field.Invalid(path, s.Annotations[sidecarset.AnnotationEmptySlot], e.Error()))
+	path := field.NewPath("metadata", "annotations").Key(kruise.AnnotationEmptySlot)
+	for _, e := range Validate(Default(setAsPod(kruise.WithEmptySlots(s)))) {
+		all = append(all, field.Invalid(path, s.Annotations[kruise.AnnotationEmptySlot], e.Error()))
 	}
 	return all
 }

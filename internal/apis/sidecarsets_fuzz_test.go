@@ -11,6 +11,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"sigs.k8s.io/randfill"
 
+	"nodelet.dev/nodelet/internal/apis/kruise"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/sidecarset"
 )
@@ -38,22 +39,22 @@ func FuzzSidecarSet(f *testing.F) {
 	f.Fuzz(func(t *testing.T, text []byte) {
 		documents, _ := decodeAll(text)
 		for _, d := range documents {
-			set, ok := d.Object.(*sidecarset.SidecarSet)
+			set, ok := d.Object.(*kruise.SidecarSet)
 			if !ok {
 				continue
 			}
-			full := as[*sidecarset.SidecarSet](t, DefaultObject(set))
+			full := as[*kruise.SidecarSet](t, DefaultObject(set))
 			if len(ValidateObject(full)) > 0 {
 				continue
 			}
 			require.Equal(t, full, DefaultObject(full))
 			raw, err := json.Marshal(full)
 			require.NoError(t, err)
-			again := &sidecarset.SidecarSet{}
+			again := &kruise.SidecarSet{}
 			require.NoError(t, json.Unmarshal(raw, again))
 			require.Equal(t, sidecarset.Hash(full), sidecarset.Hash(again))
 			require.Equal(t, sidecarset.HashWithoutImage(full), sidecarset.HashWithoutImage(again))
-			require.Empty(t, ValidateObject(as[*sidecarset.SidecarSet](t, DefaultObject(again))))
+			require.Empty(t, ValidateObject(as[*kruise.SidecarSet](t, DefaultObject(again))))
 		}
 	})
 }
@@ -64,17 +65,17 @@ func FuzzSidecarSetShapes(f *testing.F) {
 	f.Add([]byte{})
 	f.Add([]byte(strings.Repeat("seed\x00\xff7", 100)))
 	f.Fuzz(func(t *testing.T, data []byte) {
-		set, p := &sidecarset.SidecarSet{}, &corev1.Pod{}
+		set, p := &kruise.SidecarSet{}, &corev1.Pod{}
 		fill := randfill.NewFromGoFuzz(data).NilChance(0.3).NumElements(0, 3).MaxDepth(9)
 		fill.Fill(&set.Spec)
 		fill.Fill(&set.Annotations)
 		fill.Fill(&p.Spec)
 		set.Name = "s"
-		full := as[*sidecarset.SidecarSet](t, DefaultObject(set.DeepCopy()))
+		full := as[*kruise.SidecarSet](t, DefaultObject(set.DeepCopy()))
 		ValidateObject(full)
 		sidecarset.Hash(full)
-		sidecarset.Settle([]*sidecarset.SidecarSet{set}, []*sidecarset.SidecarSet{full}, &corev1.ConfigMap{})
-		for _, s := range []*sidecarset.SidecarSet{set, full} {
+		sidecarset.Settle([]*kruise.SidecarSet{set}, []*kruise.SidecarSet{full}, &corev1.ConfigMap{})
+		for _, s := range []*kruise.SidecarSet{set, full} {
 			sidecarset.Matches(s, p, nil)
 			has := sidecarset.Begin([]sidecarset.Version{{Set: s, Revision: "r"}}, pod.Timestamp{})
 			if _, err := sidecarset.Inject(p, has, sidecarset.Library{"r": s}); err != nil {
@@ -112,7 +113,7 @@ func FuzzInject(f *testing.F) {
 		if len(sets) != 1 || len(pods) != 1 {
 			return
 		}
-		set, isSet := DefaultObject(sets[0].Object).(*sidecarset.SidecarSet)
+		set, isSet := DefaultObject(sets[0].Object).(*kruise.SidecarSet)
 		p, isPod := pods[0].Object.(*corev1.Pod)
 		if !isSet || !isPod || len(ValidateObject(set)) > 0 || len(Validate(Default(p))) > 0 {
 			return
@@ -132,7 +133,7 @@ func FuzzInject(f *testing.F) {
 			require.True(t, names[c.Name], c.Name)
 		}
 		for _, c := range append(set.Spec.InitContainers, set.Spec.Containers...) {
-			hot := c.UpgradeStrategy.UpgradeType == sidecarset.HotUpgrade
+			hot := c.UpgradeStrategy.UpgradeType == kruise.HotUpgrade
 			require.True(t, names[c.Name] || hot && names[c.Name+"-1"] && names[c.Name+"-2"], c.Name)
 		}
 		for _, e := range Validate(Default(out)) {

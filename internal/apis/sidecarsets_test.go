@@ -10,10 +10,11 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"nodelet.dev/nodelet/internal/apis/kruise"
 	"nodelet.dev/nodelet/internal/sidecarset"
 )
 
-func setsIn(t *testing.T, file string) (written, full *sidecarset.SidecarSet) {
+func setsIn(t *testing.T, file string) (written, full *kruise.SidecarSet) {
 	t.Helper()
 	text, err := os.ReadFile(filepath.Join("testdata", "sidecarsets", file))
 	require.NoError(t, err)
@@ -21,10 +22,10 @@ func setsIn(t *testing.T, file string) (written, full *sidecarset.SidecarSet) {
 	require.Empty(t, errs)
 	require.Len(t, documents, 1)
 	require.Equal(t, KindSidecarSet, documents[0].Kind)
-	written = as[*sidecarset.SidecarSet](t, documents[0].Object)
-	require.Equal(t, sidecarset.V1Beta1, written.APIVersion)
+	written = as[*kruise.SidecarSet](t, documents[0].Object)
+	require.Equal(t, kruise.V1Beta1, written.APIVersion)
 	before := written.DeepCopy()
-	full = as[*sidecarset.SidecarSet](t, DefaultObject(written))
+	full = as[*kruise.SidecarSet](t, DefaultObject(written))
 	require.Equal(t, before, written, "what is written stays as it is")
 	require.Empty(t, ValidateObject(full))
 	require.Equal(t, full, DefaultObject(full), "defaults once given stay")
@@ -37,7 +38,7 @@ func TestSidecarSets(t *testing.T) {
 	require.Equal(t, "2024-05", cold.Spec.CustomVersion)
 	shipper := cold.Spec.Containers[0]
 	require.Equal(t, []string{"SERVICE_NAME", "SERVICE_ZONE"}, shipper.TransferEnv[0].EnvNames)
-	require.Equal(t, sidecarset.ShareEnabled, shipper.ShareVolumePolicy.Type)
+	require.Equal(t, kruise.ShareEnabled, shipper.ShareVolumePolicy.Type)
 	// The defaults of the API server come before the hash.
 	require.Equal(t, corev1.PullIfNotPresent, shipper.ImagePullPolicy)
 	require.Equal(t, corev1.ProtocolTCP, shipper.Ports[0].Protocol)
@@ -52,10 +53,10 @@ func TestSidecarSets(t *testing.T) {
 	require.Empty(t, written.Spec.Containers[0].ImagePullPolicy)
 	require.Equal(t, corev1.PullAlways, alpha.Spec.Containers[0].ImagePullPolicy, "an image without a tag")
 	require.Equal(t, corev1.PullIfNotPresent, alpha.Spec.InitContainers[0].ImagePullPolicy)
-	require.Equal(t, sidecarset.AfterApp, alpha.Spec.InitContainers[0].PodInjectPolicy)
+	require.Equal(t, kruise.AfterApp, alpha.Spec.InitContainers[0].PodInjectPolicy)
 
 	_, hot := setsIn(t, "hot-v1alpha1.yaml")
-	require.Equal(t, sidecarset.UpgradeStrategy{UpgradeType: sidecarset.HotUpgrade, HotUpgradeEmptyImage: "registry.example/mesh/empty:v1"}, hot.Spec.Containers[0].UpgradeStrategy)
+	require.Equal(t, kruise.UpgradeStrategy{UpgradeType: kruise.HotUpgrade, HotUpgradeEmptyImage: "registry.example/mesh/empty:v1"}, hot.Spec.Containers[0].UpgradeStrategy)
 
 	_, native := setsIn(t, "native-v1beta1.yaml")
 	require.Equal(t, corev1.ContainerRestartPolicyAlways, *native.Spec.InitContainers[0].RestartPolicy)
@@ -68,7 +69,7 @@ func TestDefaultsBeforeTheHash(t *testing.T) {
 	require.NoError(t, err)
 	documents, errs := decodeAll([]byte(strings.Replace(string(text), "name: shipper\n", "name: shipper\n    imagePullPolicy: IfNotPresent\n    terminationMessagePolicy: File\n", 1)))
 	require.Empty(t, errs)
-	b := as[*sidecarset.SidecarSet](t, DefaultObject(documents[0].Object))
+	b := as[*kruise.SidecarSet](t, DefaultObject(documents[0].Object))
 	require.Equal(t, sidecarset.Hash(a), sidecarset.Hash(b))
 }
 
@@ -134,16 +135,16 @@ func TestValidateSidecarSet(t *testing.T) {
 		})
 	}
 	_, hot := setsIn(t, "hot-v1alpha1.yaml")
-	hot.Annotations = map[string]string{sidecarset.AnnotationEmptySlot: `{"proxy": {"livenessProbe": {"tcpSocket": {"port": 0}}}}`}
+	hot.Annotations = map[string]string{kruise.AnnotationEmptySlot: `{"proxy": {"livenessProbe": {"tcpSocket": {"port": 0}}}}`}
 	require.ErrorContains(t, ValidateObject(hot).ToAggregate(), "metadata.annotations[nodelet.dev/empty-slot]: Invalid value: ")
 	require.ErrorContains(t, ValidateObject(hot).ToAggregate(), ".livenessProbe.tcpSocket.port: Invalid value: 0")
-	hot.Annotations[sidecarset.AnnotationEmptySlot] = `{"proxy": {"resources": {"requests": {"cpu": "1m"}}}}`
+	hot.Annotations[kruise.AnnotationEmptySlot] = `{"proxy": {"resources": {"requests": {"cpu": "1m"}}}}`
 	require.Empty(t, ValidateObject(hot))
 	_, cold := setsIn(t, "cold-v1beta1.yaml")
 	require.Empty(t, WithoutEffect(cold))
-	cold.Spec.Containers[0].ShareVolumeDevicePolicy = &sidecarset.SharePolicy{Type: sidecarset.ShareDisabled}
+	cold.Spec.Containers[0].ShareVolumeDevicePolicy = &kruise.SharePolicy{Type: kruise.ShareDisabled}
 	require.Empty(t, WithoutEffect(cold))
-	cold.Spec.Containers[0].ShareVolumeDevicePolicy.Type = sidecarset.ShareEnabled
+	cold.Spec.Containers[0].ShareVolumeDevicePolicy.Type = kruise.ShareEnabled
 	require.Equal(t, []string{"spec.containers[0].shareVolumeDevicePolicy has no effect: pods of this node have no block devices that could be shared"}, WithoutEffect(cold))
 	documents, errs := decodeAll([]byte("apiVersion: apps.kruise.io/v1beta1\nkind: SidecarSet\nmetadata: {labels: {a: '*'}}\nspec: {selector: {matchLabels: {app: web}}, containers: [{name: c, image: x}]}\n"))
 	require.Empty(t, errs)

@@ -10,8 +10,8 @@ import (
 	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/apimachinery/pkg/util/validation/field"
 
+	"nodelet.dev/nodelet/internal/apis/kruise"
 	"nodelet.dev/nodelet/internal/pod"
-	"nodelet.dev/nodelet/internal/sidecarset"
 )
 
 // support says what nodelet does with a field of a pod.
@@ -85,7 +85,7 @@ func WithoutEffect(object runtime.Object) []string {
 	switch o := object.(type) {
 	case *corev1.Pod:
 		notes = append(notes, variablesWithoutEffect(o)...)
-	case *sidecarset.SidecarSet:
+	case *kruise.SidecarSet:
 		notes = append(notes, variablesWithoutEffect(setAsPod(o))...)
 	}
 	return notes
@@ -174,8 +174,8 @@ func walkField(table map[string]rules, parent reflect.Value, f jsonField, r rule
 // tableName returns the name of a type in the table. A SidecarSet has types whose names
 // those of pods have too.
 func tableName(t reflect.Type) string {
-	if t.PkgPath() == reflect.TypeFor[sidecarset.SidecarSet]().PkgPath() {
-		return "sidecarset." + t.Name()
+	if t.PkgPath() == reflect.TypeFor[kruise.SidecarSet]().PkgPath() {
+		return "kruise." + t.Name()
 	}
 	return t.Name()
 }

@@ -23,7 +23,7 @@ func TestSupportTableIsComplete(t *testing.T) {
 		case reflect.Struct:
 			name := tableName(typ)
 			selects := typ == reflect.TypeFor[metav1.LabelSelector]() || typ == reflect.TypeFor[metav1.LabelSelectorRequirement]()
-			own := strings.HasPrefix(typ.PkgPath(), "k8s.io/api/") || strings.HasPrefix(name, "sidecarset.") || selects
+			own := strings.HasPrefix(typ.PkgPath(), "k8s.io/api/") || strings.HasPrefix(name, "kruise.") || selects
 			if reached[name] || !own && typ != reflect.TypeFor[metav1.ObjectMeta]() {
 				return
 			}

@@ -19,7 +19,7 @@ import (
 	schedulingvalidation "k8s.io/kubernetes/pkg/apis/scheduling/validation"
 	"k8s.io/kubernetes/pkg/capabilities"
 
-	"nodelet.dev/nodelet/internal/sidecarset"
+	"nodelet.dev/nodelet/internal/apis/kruise"
 )
 
 // Default returns a copy of the pod with the defaults of the API server.
@@ -128,7 +128,7 @@ func DefaultObject(object runtime.Object) runtime.Object {
 		return defaultEndpoints(o)
 	case *discoveryv1.EndpointSlice:
 		return defaultEndpointSlice(o)
-	case *sidecarset.SidecarSet:
+	case *kruise.SidecarSet:
 		return defaultSet(o)
 	}
 	if TemplateOf(object) != nil {
@@ -157,7 +157,7 @@ func ValidateObject(object runtime.Object) field.ErrorList {
 		return validateEndpoints(o)
 	case *discoveryv1.EndpointSlice:
 		return validateEndpointSlice(o)
-	case *sidecarset.SidecarSet:
+	case *kruise.SidecarSet:
 		return validateSet(o)
 	}
 	if TemplateOf(object) != nil {

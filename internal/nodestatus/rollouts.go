@@ -8,6 +8,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
 
+	"nodelet.dev/nodelet/internal/apis/kruise"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podmanager"
 	"nodelet.dev/nodelet/internal/server"
@@ -40,7 +41,7 @@ func Rollouts(progress podmanager.Progress, pods []corev1.Pod) []server.Rollout 
 		add(w.Key.Kind, w.Key.NamespacedName, w.Origin, workloadRollout(w, pods))
 	}
 	for _, s := range progress.Sets {
-		add(sidecarset.Kind, types.NamespacedName{Name: s.Name}, s.Origin, setRollout(s, pods))
+		add(kruise.Kind, types.NamespacedName{Name: s.Name}, s.Origin, setRollout(s, pods))
 	}
 	for _, p := range progress.Pods {
 		add("Pod", p.Key, p.Origin, podRollout(p, pods))

@@ -6,6 +6,7 @@ import (
 
 	"k8s.io/klog/v2"
 
+	"nodelet.dev/nodelet/internal/apis/kruise"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podmanager"
 	"nodelet.dev/nodelet/internal/server"
@@ -48,7 +49,7 @@ func (v *View) SetSidecarSets(sets []podmanager.SidecarSetView) {
 
 // withStatus returns the set as the API of a cluster would show it: with its hashes and its
 // status.
-func withStatus(s podmanager.SidecarSetView) *sidecarset.SidecarSet {
+func withStatus(s podmanager.SidecarSetView) *kruise.SidecarSet {
 	out := *s.Set
 	out.Status = s.Status
 	out.Annotations = maps.Clone(out.Annotations)

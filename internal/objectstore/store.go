@@ -15,6 +15,7 @@ import (
 	"k8s.io/klog/v2"
 
 	"nodelet.dev/nodelet/internal/apis"
+	"nodelet.dev/nodelet/internal/apis/kruise"
 	"nodelet.dev/nodelet/internal/objects"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/sidecarset"
@@ -88,8 +89,8 @@ func (s *Store) Services() []*corev1.Service {
 }
 
 // SidecarSets returns those that the last agent stored.
-func SidecarSets(disk *store.Store) []*sidecarset.SidecarSet {
-	return load[*sidecarset.SidecarSet](disk, sidecarset.Kind)
+func SidecarSets(disk *store.Store) []*kruise.SidecarSet {
+	return load[*kruise.SidecarSet](disk, kruise.Kind)
 }
 
 // defaulted returns objects as the API server would hold them.
@@ -162,7 +163,7 @@ func (s *Store) LastGood(instances []pod.Instance) map[string]map[string][]sourc
 			add(o)
 		}
 	}
-	for _, o := range defaulted(slices.DeleteFunc(load[*sidecarset.SidecarSet](s.disk, apis.KindSidecarSet), unusable)) {
+	for _, o := range defaulted(slices.DeleteFunc(load[*kruise.SidecarSet](s.disk, apis.KindSidecarSet), unusable)) {
 		add(o)
 	}
 	return good
@@ -175,8 +176,8 @@ func storedKinds() []string {
 
 // unusable reports whether a stored SidecarSet is not to be taken up: agents before this
 // one stored them as they came, in either version and with whatever is wrong with them.
-func unusable(s *sidecarset.SidecarSet) bool {
-	return s.APIVersion != sidecarset.V1Beta1 || len(apis.ValidateObject(apis.DefaultObject(s))) > 0
+func unusable(s *kruise.SidecarSet) bool {
+	return s.APIVersion != kruise.V1Beta1 || len(apis.ValidateObject(apis.DefaultObject(s))) > 0
 }
 
 // Keep stores the ConfigMaps, Secrets, claims, volumes, PriorityClasses, Services and SidecarSets of a set for those

@@ -4,6 +4,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
 
+	"nodelet.dev/nodelet/internal/apis/kruise"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/sidecarset"
 	"nodelet.dev/nodelet/internal/source"
@@ -134,8 +135,8 @@ type (
 
 // SidecarSetView is a set in force and how far it is.
 type SidecarSetView struct {
-	Set       *sidecarset.SidecarSet
-	Status    sidecarset.Status
+	Set       *kruise.SidecarSet
+	Status    kruise.Status
 	Pods      []sidecarset.Row
 	Revisions sidecarset.History
 }

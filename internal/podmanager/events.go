@@ -7,11 +7,11 @@ import (
 	schedulingv1 "k8s.io/api/scheduling/v1"
 	"k8s.io/apimachinery/pkg/types"
 
+	"nodelet.dev/nodelet/internal/apis/kruise"
 	"nodelet.dev/nodelet/internal/eviction"
 	"nodelet.dev/nodelet/internal/objects"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podsync"
-	"nodelet.dev/nodelet/internal/sidecarset"
 	"nodelet.dev/nodelet/internal/source"
 	"nodelet.dev/nodelet/internal/workload"
 )
@@ -109,7 +109,7 @@ type (
 // SavedSidecarSets is what the state file has of SidecarSets.
 type SavedSidecarSets struct {
 	// Wanted are those that sources delivered.
-	Wanted []*sidecarset.SidecarSet
+	Wanted []*kruise.SidecarSet
 	// Revisions are encoded, by name.
 	Revisions map[string][]byte
 	// SlotVersion is the newest number that a slot of a hot upgrade got.

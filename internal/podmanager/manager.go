@@ -8,6 +8,7 @@ import (
 	schedulingv1 "k8s.io/api/scheduling/v1"
 	"k8s.io/apimachinery/pkg/types"
 
+	"nodelet.dev/nodelet/internal/apis/kruise"
 	"nodelet.dev/nodelet/internal/eviction"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podsecurity"
@@ -178,7 +179,7 @@ func podReference(p *corev1.Pod) corev1.ObjectReference {
 }
 
 func setReference(name string) corev1.ObjectReference {
-	return corev1.ObjectReference{APIVersion: sidecarset.V1Beta1, Kind: sidecarset.Kind, Name: name}
+	return corev1.ObjectReference{APIVersion: kruise.V1Beta1, Kind: kruise.Kind, Name: name}
 }
 
 // report tells the problems of a topic that are new.

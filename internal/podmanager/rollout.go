@@ -10,6 +10,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
 
+	"nodelet.dev/nodelet/internal/apis/kruise"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podsync"
 	"nodelet.dev/nodelet/internal/sidecarset"
@@ -80,7 +81,7 @@ func (m *Manager) rollOutSet(name string, images map[string]pod.ImageNeed) *Side
 	return &SidecarSetView{Set: set, Status: decision.Status, Pods: decision.Rows, Revisions: slices.Clone(s.histories[name])}
 }
 
-func (m *Manager) rolloutInput(name string, set *sidecarset.SidecarSet) sidecarset.Input {
+func (m *Manager) rolloutInput(name string, set *kruise.SidecarSet) sidecarset.Input {
 	s := &m.sidecars
 	in := sidecarset.Input{
 		Name: name, History: s.histories[name], Gone: set == nil, Library: s.library, Namespaces: m.node.Namespaces,
@@ -248,7 +249,7 @@ func (m *Manager) imagesOfUpdates() map[string]pod.ImageNeed {
 }
 
 // needImages adds the images of a set, with the Secrets that its pods will have for them.
-func (m *Manager) needImages(images map[string]pod.ImageNeed, set *sidecarset.SidecarSet, members []sidecarset.Member) {
+func (m *Manager) needImages(images map[string]pod.ImageNeed, set *kruise.SidecarSet, members []sidecarset.Member) {
 	var secrets []pod.ObjectKey
 	for i := range members {
 		if p := members[i].Pod; sidecarset.Matches(set, p, m.node.Namespaces) {

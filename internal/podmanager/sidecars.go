@@ -13,6 +13,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"nodelet.dev/nodelet/internal/apis"
+	"nodelet.dev/nodelet/internal/apis/kruise"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/sidecarset"
 	"nodelet.dev/nodelet/internal/source"
@@ -24,10 +25,10 @@ const reasonInjection = "InjectionFailed"
 
 // sidecars are the SidecarSets of the node.
 type sidecars struct {
-	inForce []*sidecarset.SidecarSet // ordered by name
+	inForce []*kruise.SidecarSet // ordered by name
 	// before are those that sources wanted when the agent started: they count until their
 	// source delivers.
-	before []*sidecarset.SidecarSet
+	before []*kruise.SidecarSet
 	// histories are the revisions by set, also of sets that are gone and that pods have
 	// something of, and library is all of them.
 	histories map[string]sidecarset.History
@@ -93,8 +94,8 @@ func (s *sidecars) recover(from SavedSidecarSets) error {
 }
 
 // find returns the set in force of a name, nil when there is none.
-func (s *sidecars) find(name string) *sidecarset.SidecarSet {
-	at := slices.IndexFunc(s.inForce, func(o *sidecarset.SidecarSet) bool { return o.Name == name })
+func (s *sidecars) find(name string) *kruise.SidecarSet {
+	at := slices.IndexFunc(s.inForce, func(o *kruise.SidecarSet) bool { return o.Name == name })
 	if at < 0 {
 		return nil
 	}
@@ -113,7 +114,7 @@ func (m *Manager) sidecarSetsKnown() bool {
 // notes their revisions.
 func (m *Manager) settleSidecarSets(whitelist *corev1.ConfigMap) {
 	s := &m.sidecars
-	var wanted []*sidecarset.SidecarSet
+	var wanted []*kruise.SidecarSet
 	for _, name := range slices.Sorted(maps.Keys(m.sources)) {
 		wanted = append(wanted, m.sources[name].SidecarSets...)
 	}
@@ -143,7 +144,7 @@ func (m *Manager) settleSidecarSets(whitelist *corev1.ConfigMap) {
 
 // withGeneration returns a set with its generation: one more than that of the version before,
 // nil for none, if it wants anything else.
-func withGeneration(set, before *sidecarset.SidecarSet) *sidecarset.SidecarSet {
+func withGeneration(set, before *kruise.SidecarSet) *kruise.SidecarSet {
 	out := *set
 	out.Generation = 1
 	if before != nil {
@@ -237,7 +238,7 @@ func (m *Manager) reportRefusals(refusals []sidecarset.Refusal) {
 		for _, e := range r.Errors {
 			origin := r.Set.Annotations[pod.OriginAnnotation]
 			problems = append(problems, source.Problem{
-				Origin: origin, Object: types.NamespacedName{Name: r.Set.Name}, Kind: sidecarset.Kind, Field: e.Field, Reason: r.Reason,
+				Origin: origin, Object: types.NamespacedName{Name: r.Set.Name}, Kind: kruise.Kind, Field: e.Field, Reason: r.Reason,
 				KeptLastGood: r.Kept,
 				Message:      fmt.Sprintf("%s: cannot accept SidecarSet %s: %s%s", origin, r.Set.Name, e.Error(), stays),
 			})
@@ -247,7 +248,7 @@ func (m *Manager) reportRefusals(refusals []sidecarset.Refusal) {
 		if err := m.sidecars.histories[set.Name].CheckPinned(); err != nil {
 			origin := set.Annotations[pod.OriginAnnotation]
 			problems = append(problems, source.Problem{
-				Origin: origin, Object: types.NamespacedName{Name: set.Name}, Kind: sidecarset.Kind, Reason: "RevisionNotFound",
+				Origin: origin, Object: types.NamespacedName{Name: set.Name}, Kind: kruise.Kind, Reason: "RevisionNotFound",
 				Message: fmt.Sprintf("%s: SidecarSet %s cannot be injected into new pods: %v", origin, set.Name, err),
 			})
 		}
@@ -259,7 +260,7 @@ func (m *Manager) reportRefusals(refusals []sidecarset.Refusal) {
 // that is.
 func (m *Manager) compose(desired *corev1.Pod) (*corev1.Pod, pod.Sidecars, error) {
 	s := &m.sidecars
-	var matching []*sidecarset.SidecarSet
+	var matching []*kruise.SidecarSet
 	for _, set := range s.inForce {
 		if sidecarset.Matches(set, desired, m.node.Namespaces) && !set.Spec.InjectionStrategy.Paused {
 			matching = append(matching, set)
@@ -309,7 +310,7 @@ func (m *Manager) composeRunning(desired *corev1.Pod, o pod.Observation) (*corev
 		own, _ := pod.Find(&desired.Spec, name)
 		return c, there && (own == nil || !pod.SameHash(c.Hash, pod.ContainerHash(own)))
 	})
-	var there []*sidecarset.SidecarSet
+	var there []*kruise.SidecarSet
 	for _, set := range s.inForce {
 		if sidecarset.Matches(set, desired, m.node.Namespaces) && running.Has(set) {
 			there = append(there, set)

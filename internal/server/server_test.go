@@ -24,8 +24,8 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"nodelet.dev/nodelet/internal/apis/kruise"
 	"nodelet.dev/nodelet/internal/server"
-	"nodelet.dev/nodelet/internal/sidecarset"
 )
 
 // agent is what a server shows.
@@ -109,7 +109,7 @@ func (a *agent) Checks(context.Context) []server.Check { return a.checks }
 func (*agent) Services() server.ServiceList { return server.ServiceList{} }
 
 func (*agent) SidecarSets() []server.SidecarSetState {
-	return []server.SidecarSetState{{Name: "mesh", Status: sidecarset.Status{MatchedPods: 2}}}
+	return []server.SidecarSetState{{Name: "mesh", Status: kruise.Status{MatchedPods: 2}}}
 }
 
 func (*agent) Pods(context.Context) *corev1.PodList {

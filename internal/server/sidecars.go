@@ -4,7 +4,7 @@ import (
 	"encoding/json"
 	"time"
 
-	"nodelet.dev/nodelet/internal/sidecarset"
+	"nodelet.dev/nodelet/internal/apis/kruise"
 )
 
 // SidecarSetState is a SidecarSet in force, and what became of it.
@@ -13,11 +13,11 @@ type SidecarSetState struct {
 	Source string `json:"source"`
 	Origin string `json:"origin"`
 	// Since is when its oldest revision that is kept came.
-	Since           time.Time         `json:"since,omitzero"`
-	UpdateType      string            `json:"updateType"`
-	Paused          bool              `json:"paused,omitempty"`
-	InjectionPaused bool              `json:"injectionPaused,omitempty"`
-	Status          sidecarset.Status `json:"status"`
+	Since           time.Time     `json:"since,omitzero"`
+	UpdateType      string        `json:"updateType"`
+	Paused          bool          `json:"paused,omitempty"`
+	InjectionPaused bool          `json:"injectionPaused,omitempty"`
+	Status          kruise.Status `json:"status"`
 	// Revisions are those that are kept, the newest last.
 	Revisions []SidecarRevision `json:"revisions"`
 	Pods      []SidecarPodState `json:"pods"`

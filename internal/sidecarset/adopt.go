@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"slices"
 
+	"nodelet.dev/nodelet/internal/apis/kruise"
 	"nodelet.dev/nodelet/internal/pod"
 )
 
@@ -12,13 +13,13 @@ type Running func(name string) (pod.Container, bool)
 
 // Has reports whether containers of a set are there. One is enough: another may never
 // have come, for want of its image.
-func (r Running) Has(s *SidecarSet) bool {
+func (r Running) Has(s *kruise.SidecarSet) bool {
 	there := func(name string) bool { _, ok := r(name); return ok }
-	return slices.ContainsFunc(slices.Concat(s.Spec.Containers, s.Spec.InitContainers), func(c Container) bool {
-		if c.UpgradeStrategy.UpgradeType != HotUpgrade {
+	return slices.ContainsFunc(slices.Concat(s.Spec.Containers, s.Spec.InitContainers), func(c kruise.Container) bool {
+		if c.UpgradeStrategy.UpgradeType != kruise.HotUpgrade {
 			return there(c.Name)
 		}
-		slots := slotNames(c.Name)
+		slots := kruise.SlotNames(c.Name)
 		return slices.ContainsFunc(slots[:], there)
 	})
 }
@@ -26,13 +27,13 @@ func (r Running) Has(s *SidecarSet) bool {
 // seat returns the images of the two slots of a container, and which of them works and
 // which serves. They differ in the middle of a hot upgrade, where the newest image is the
 // one that takes over. A container without slots has the first one alone.
-func (r Running) seat(c *Container) (images [2]string, working, serving int) {
-	if c.UpgradeStrategy.UpgradeType != HotUpgrade {
+func (r Running) seat(c *kruise.Container) (images [2]string, working, serving int) {
+	if c.UpgradeStrategy.UpgradeType != kruise.HotUpgrade {
 		one, _ := r(c.Name)
 		return [2]string{cmp.Or(one.Image, c.Image)}, 0, 0
 	}
 	var full [2]bool
-	for i, name := range slotNames(c.Name) {
+	for i, name := range kruise.SlotNames(c.Name) {
 		one, there := r(name)
 		images[i], full[i] = one.Image, there && one.Image != c.UpgradeStrategy.HotUpgradeEmptyImage
 	}
@@ -51,7 +52,7 @@ func (r Running) seat(c *Container) (images [2]string, working, serving int) {
 
 // restarts are those of the slots of a container.
 func (r Running) restarts(base string) (out [2]int32) {
-	for i, name := range slotNames(base) {
+	for i, name := range kruise.SlotNames(base) {
 		one, _ := r(name)
 		out[i] = int32(one.Attempt) //nolint:gosec // nobody restarts it that often
 	}
@@ -67,17 +68,17 @@ func (h History) Adopt(running Running, now pod.Timestamp) (History, pod.Injecti
 	version, served := latest.Set.DeepCopy(), latest.Set.DeepCopy()
 	version.Spec.CustomVersion, served.Spec.CustomVersion = "", "" // it is the newest one's
 	for _, base := range upgradable(latest.Set) {
-		images, working, serving := running.seat(findContainer(latest.Set, base))
-		findContainer(version, base).Image, findContainer(served, base).Image = images[working], images[serving]
+		images, working, serving := running.seat(kruise.FindContainer(latest.Set, base))
+		kruise.FindContainer(version, base).Image, kruise.FindContainer(served, base).Image = images[working], images[serving]
 	}
-	for _, s := range []*SidecarSet{served, version} {
+	for _, s := range []*kruise.SidecarSet{served, version} {
 		if name := revisionName(s); !slices.ContainsFunc(h, func(r Revision) bool { return r.Name == name }) {
 			h = h.Revise(s, now.Wall).Revise(latest.Set, now.Wall)
 		}
 	}
 	has := Begin([]Version{{Set: version, Revision: revisionName(version)}}, now)[version.Name]
 	for base, s := range has.Hot {
-		_, working, serving := running.seat(findContainer(latest.Set, base))
+		_, working, serving := running.seat(kruise.FindContainer(latest.Set, base))
 		if serving == 1 {
 			s.Slot[0], s.Slot[1] = s.Slot[1], s.Slot[0]
 		}

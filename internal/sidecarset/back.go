@@ -6,6 +6,7 @@ import (
 	"reflect"
 	"slices"
 
+	"nodelet.dev/nodelet/internal/apis/kruise"
 	"nodelet.dev/nodelet/internal/pod"
 )
 
@@ -67,18 +68,18 @@ func (d *decider) served(has pod.Injection) string {
 }
 
 // serves reports whether the serving slots are as a version of the set has them.
-func serves(hot map[string]pod.Slots, set *SidecarSet, library Library) bool {
+func serves(hot map[string]pod.Slots, set *kruise.SidecarSet, library Library) bool {
 	return made(hot, set, library, func(s pod.Slots) int { return s.Serving })
 }
 
 // made reports whether one slot of each container is as a version of the set has it.
-func made(hot map[string]pod.Slots, set *SidecarSet, library Library, which func(pod.Slots) int) bool {
+func made(hot map[string]pod.Slots, set *kruise.SidecarSet, library Library, which func(pod.Slots) int) bool {
 	for base, s := range hot {
 		of := library[s.Slot[which(s)].Revision]
 		if of == set {
 			continue
 		}
-		if c := findContainer(set, base); c != nil && (of == nil || !reflect.DeepEqual(findContainer(of, base), c)) {
+		if c := kruise.FindContainer(set, base); c != nil && (of == nil || !reflect.DeepEqual(kruise.FindContainer(of, base), c)) {
 			return false
 		}
 	}

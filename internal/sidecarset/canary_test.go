@@ -5,6 +5,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"nodelet.dev/nodelet/internal/apis/kruise"
 	"nodelet.dev/nodelet/internal/sidecarset"
 )
 
@@ -12,13 +13,13 @@ import (
 func TestCanary(t *testing.T) {
 	base, other := of(t, "f", "base", "web", "x", "1"), of(t, "f", "other", "web", "z", "1")
 	canary := of(t, "f", "canary", "web", "x", "2", "base")
-	type sets = []*sidecarset.SidecarSet
+	type sets = []*kruise.SidecarSet
 	require.Equal(t, sets{other, canary}, sidecarset.WithoutBases(sets{base, other, canary}))
 	require.Equal(t, sets{base, other}, sidecarset.WithoutBases(sets{base, other}))
 	require.Equal(t, sets{canary}, sidecarset.WithoutBases(sets{canary}))
 	require.Empty(t, sidecarset.Conflicts(canary, base))
 	require.Empty(t, sidecarset.Conflicts(base, canary))
-	canary.Annotations[sidecarset.CanaryAnnotation] = "false"
+	canary.Annotations[kruise.CanaryAnnotation] = "false"
 	require.Equal(t, sets{base, canary}, sidecarset.WithoutBases(sets{base, canary}))
 	require.NotEmpty(t, sidecarset.Conflicts(base, canary))
 }
@@ -27,25 +28,25 @@ func TestValidateCanary(t *testing.T) {
 	const path = "metadata.annotations[apps.kruise.io/sidecarset-"
 	for name, c := range map[string]struct {
 		is, base string
-		strategy sidecarset.UpdateType
+		strategy kruise.UpdateType
 		want     string
 	}{
-		"a canary":              {"true", "base", sidecarset.NotUpdate, ""},
-		"none":                  {"", "", sidecarset.RollingUpdate, ""},
-		"none, in words":        {"false", "mesh", sidecarset.RollingUpdate, ""},
-		"neither":               {"yes", "base", sidecarset.NotUpdate, path + `canary]: Unsupported value: "yes": supported values: "true", "false"`},
-		"without a base":        {"true", "", sidecarset.NotUpdate, path + "base]: Required value: a canary has a base"},
-		"of itself":             {"true", "mesh", sidecarset.NotUpdate, path + `base]: Invalid value: "mesh": a set cannot be its own canary`},
-		"that updates the pods": {"true", "base", sidecarset.RollingUpdate, `spec.updateStrategy.type: Invalid value: "RollingUpdate": a canary is injected and never updates pods that run: use NotUpdate`},
+		"a canary":              {"true", "base", kruise.NotUpdate, ""},
+		"none":                  {"", "", kruise.RollingUpdate, ""},
+		"none, in words":        {"false", "mesh", kruise.RollingUpdate, ""},
+		"neither":               {"yes", "base", kruise.NotUpdate, path + `canary]: Unsupported value: "yes": supported values: "true", "false"`},
+		"without a base":        {"true", "", kruise.NotUpdate, path + "base]: Required value: a canary has a base"},
+		"of itself":             {"true", "mesh", kruise.NotUpdate, path + `base]: Invalid value: "mesh": a set cannot be its own canary`},
+		"that updates the pods": {"true", "base", kruise.RollingUpdate, `spec.updateStrategy.type: Invalid value: "RollingUpdate": a canary is injected and never updates pods that run: use NotUpdate`},
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := defaulted(t, "mesh", app+"containers: [{name: c, image: x}]")
 			s.Spec.UpdateStrategy.Type = c.strategy
-			s.Annotations = map[string]string{sidecarset.BaseAnnotation: c.base}
+			s.Annotations = map[string]string{kruise.BaseAnnotation: c.base}
 			if c.is != "" {
-				s.Annotations[sidecarset.CanaryAnnotation] = c.is
+				s.Annotations[kruise.CanaryAnnotation] = c.is
 			}
-			require.Equal(t, c.want, said(sidecarset.Validate(s)))
+			require.Equal(t, c.want, said(kruise.Validate(s)))
 		})
 	}
 }

@@ -12,6 +12,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	apiequality "k8s.io/apimachinery/pkg/api/equality"
 
+	"nodelet.dev/nodelet/internal/apis/kruise"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/sidecarset"
 )
@@ -140,11 +141,11 @@ func (h *havoc) fits(in sidecarset.Input, m *sidecarset.Member) {
 		return
 	}
 	require.False(h.t, len(has.ImmutableChanges) > 0 && has.ImmutableSince.IsZero(), "%s: Unfit, and not since when", m.Pod.Name)
-	if latest.Set.Annotations[sidecarset.AnnotationUpdateScope] == sidecarset.ScopeContainer {
+	if latest.Set.Annotations[kruise.AnnotationUpdateScope] == kruise.ScopeContainer {
 		return
 	}
 	now := in.Library[m.Has.Revision]
-	unfit := sidecarset.HashWithoutImage(now) != sidecarset.HashWithoutImage(latest.Set) && latest.Set.Spec.UpdateStrategy.Type != sidecarset.NotUpdate
+	unfit := sidecarset.HashWithoutImage(now) != sidecarset.HashWithoutImage(latest.Set) && latest.Set.Spec.UpdateStrategy.Type != kruise.NotUpdate
 	if has.Revision == m.Has.Revision {
 		require.Equal(h.t, unfit, len(has.ImmutableChanges) > 0, "%s: Unfit is %v", m.Pod.Name, has.ImmutableChanges)
 	}
@@ -240,8 +241,8 @@ func (h *havoc) calm() {
 		h.resume()
 		next := h.wish.clone()
 		next.strategy = ""
-		delete(next.notes, sidecarset.AnnotationPreGate)
-		delete(next.notes, sidecarset.AnnotationPostGate)
+		delete(next.notes, kruise.AnnotationPreGate)
+		delete(next.notes, kruise.AnnotationPostGate)
 		for i := range next.containers {
 			next.containers[i].image = next.containers[i].name + ":last"
 		}
@@ -289,7 +290,7 @@ func (h *havoc) atRest(name string, good bool) {
 	has, injected := p.has[setName]
 	matches := !h.deleted && sidecarset.Matches(h.set, p.user, nil)
 	if !injected {
-		require.False(h.t, matches && good && h.wish.notes[sidecarset.AnnotationExistingPods] == sidecarset.PodsInject, "%s has no sidecars", name)
+		require.False(h.t, matches && good && h.wish.notes[kruise.AnnotationExistingPods] == kruise.PodsInject, "%s has no sidecars", name)
 		return
 	}
 	for base, s := range has.Hot {
@@ -301,7 +302,7 @@ func (h *havoc) atRest(name string, good bool) {
 		}
 		partner := slices.ContainsFunc(slices.Collect(maps.Keys(has.Hot)), func(o string) bool { return o != base && has.Hot[o].Phase == pod.SlotFailed })
 		require.True(h.t, matches && (!works && s.Phase == pod.SlotFailed || partner && s.Phase == pod.SlotReady), "%s/%s stays in %s", name, base, s.Phase)
-		require.NotEqual(h.t, sidecarset.FailRollback, h.wish.notes[sidecarset.AnnotationOnFailure], "%s/%s is not taken back", name, base)
+		require.NotEqual(h.t, kruise.FailRollback, h.wish.notes[kruise.AnnotationOnFailure], "%s/%s is not taken back", name, base)
 	}
 	if !good || !matches {
 		return

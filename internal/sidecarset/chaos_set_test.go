@@ -7,6 +7,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"nodelet.dev/nodelet/internal/apis/kruise"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/sidecarset"
 )
@@ -15,8 +16,8 @@ import (
 func (h *havoc) want(next wish) {
 	s := decodeSet(h.t, next.spec())
 	s.Name, s.Annotations = setName, maps.Clone(next.notes)
-	s = sidecarset.WithDefaults(s)
-	require.Empty(h.t, sidecarset.Validate(s), next.spec())
+	s = kruise.WithDefaults(s)
+	require.Empty(h.t, kruise.Validate(s), next.spec())
 	if !h.deleted && len(sidecarset.ValidateEdit(h.set, s)) > 0 {
 		return
 	}
@@ -87,19 +88,19 @@ func (h *havoc) extend() {
 	next := h.wish.clone()
 	next.notes = map[string]string{}
 	for _, n := range []struct{ key, value string }{
-		{sidecarset.AnnotationUpdateScope, sidecarset.ScopeContainer},
-		{sidecarset.AnnotationExistingPods, sidecarset.PodsInject},
-		{sidecarset.AnnotationOnDelete, sidecarset.DeleteRemove},
-		{sidecarset.AnnotationOnFailure, sidecarset.FailRollback},
-		{sidecarset.AnnotationMinReady, "20"},
-		{sidecarset.AnnotationDeadline, "120"},
+		{kruise.AnnotationUpdateScope, kruise.ScopeContainer},
+		{kruise.AnnotationExistingPods, kruise.PodsInject},
+		{kruise.AnnotationOnDelete, kruise.DeleteRemove},
+		{kruise.AnnotationOnFailure, kruise.FailRollback},
+		{kruise.AnnotationMinReady, "20"},
+		{kruise.AnnotationDeadline, "120"},
 	} {
 		if h.chance(0.3) {
 			next.notes[n.key] = n.value
 		}
 	}
 	if h.chance(0.15) {
-		next.notes[among(h, sidecarset.AnnotationPreGate, sidecarset.AnnotationPostGate)] = "drained=yes"
+		next.notes[among(h, kruise.AnnotationPreGate, kruise.AnnotationPostGate)] = "drained=yes"
 	}
 	if !h.deleted {
 		h.want(next)

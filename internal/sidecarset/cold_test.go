@@ -8,6 +8,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"nodelet.dev/nodelet/internal/apis/kruise"
 	"nodelet.dev/nodelet/internal/sidecarset"
 )
 
@@ -129,7 +130,7 @@ func TestOnlyMetadata(t *testing.T) {
 // the pod as a whole would have to change for is named.
 func TestScopeContainer(t *testing.T) {
 	w := newWard(t, 1, coldSpec("v1", "volumes: [{name: a, emptyDir: {}}, {name: b, emptyDir: {}}]"))
-	w.annotate(sidecarset.AnnotationUpdateScope, sidecarset.ScopeContainer)
+	w.annotate(kruise.AnnotationUpdateScope, kruise.ScopeContainer)
 	w.settle()
 	const next = `
 selector: {matchLabels: {app: web}}
@@ -154,10 +155,10 @@ volumes: [{name: a, emptyDir: {}}, {name: b, emptyDir: {}}, {name: c, emptyDir: 
 }
 
 // hotAs is a set whose containers are upgraded hot.
-func hotAs(s *sidecarset.SidecarSet) *sidecarset.SidecarSet {
+func hotAs(s *kruise.SidecarSet) *kruise.SidecarSet {
 	out := s.DeepCopy()
 	for i := range out.Spec.Containers {
-		out.Spec.Containers[i].UpgradeStrategy = sidecarset.UpgradeStrategy{UpgradeType: sidecarset.HotUpgrade, HotUpgradeEmptyImage: "empty"}
+		out.Spec.Containers[i].UpgradeStrategy = kruise.UpgradeStrategy{UpgradeType: kruise.HotUpgrade, HotUpgradeEmptyImage: "empty"}
 	}
 	return out
 }
@@ -166,8 +167,8 @@ func hotAs(s *sidecarset.SidecarSet) *sidecarset.SidecarSet {
 // stands for one that is unavailable.
 func TestRollback(t *testing.T) {
 	w := newWard(t, 3, coldSpec("v1", ""))
-	w.annotate(sidecarset.AnnotationOnFailure, sidecarset.FailRollback)
-	w.annotate(sidecarset.AnnotationDeadline, "60")
+	w.annotate(kruise.AnnotationOnFailure, kruise.FailRollback)
+	w.annotate(kruise.AnnotationDeadline, "60")
 	w.settle()
 	w.bad["v2"] = true
 	w.edit(coldSpec("v2", ""))
@@ -202,7 +203,7 @@ func TestHold(t *testing.T) {
 // TestIdle: a pod that is stopped holds up nobody, and its time does not run.
 func TestIdle(t *testing.T) {
 	w := newWard(t, 3, coldSpec("v1", ""))
-	w.annotate(sidecarset.AnnotationOnFailure, sidecarset.FailRollback)
+	w.annotate(kruise.AnnotationOnFailure, kruise.FailRollback)
 	w.settle()
 	p := w.pods["p1"]
 	p.idle = true
@@ -222,8 +223,8 @@ func TestIdle(t *testing.T) {
 // until the other one is.
 func TestGates(t *testing.T) {
 	w := newWard(t, 2, coldSpec("v1", ""))
-	w.annotate(sidecarset.AnnotationPreGate, "drained=yes")
-	w.annotate(sidecarset.AnnotationPostGate, "drained!=yes")
+	w.annotate(kruise.AnnotationPreGate, "drained=yes")
+	w.annotate(kruise.AnnotationPostGate, "drained!=yes")
 	w.settle()
 	w.edit(coldSpec("v2", ""))
 	w.settle()
@@ -249,7 +250,7 @@ func TestExistingPods(t *testing.T) {
 	}
 	w.settle()
 	require.Equal(t, "0/0/0/0 p0:NotInjected p1:NotInjected", w.states())
-	w.annotate(sidecarset.AnnotationExistingPods, sidecarset.PodsInject)
+	w.annotate(kruise.AnnotationExistingPods, kruise.PodsInject)
 	w.decide()
 	require.Empty(t, w.decide().Moves, "one at a time")
 	w.settle()
@@ -267,7 +268,7 @@ func TestLeaves(t *testing.T) {
 	w.settle()
 	require.Equal(t, "1/1/1/1 p1:Updated", w.states())
 	require.Equal(t, "app=app:1 fixed=f:1 log=v1", w.images("p0"))
-	w.annotate(sidecarset.AnnotationOnDelete, sidecarset.DeleteRemove)
+	w.annotate(kruise.AnnotationOnDelete, kruise.DeleteRemove)
 	w.settle()
 	require.Equal(t, "app=app:1", w.images("p0"))
 }

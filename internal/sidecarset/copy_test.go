@@ -8,14 +8,14 @@ import (
 	apiequality "k8s.io/apimachinery/pkg/api/equality"
 	"sigs.k8s.io/randfill"
 
-	"nodelet.dev/nodelet/internal/sidecarset"
+	"nodelet.dev/nodelet/internal/apis/kruise"
 )
 
 // TestCopies: a copy equals what it is made from, whatever fields there are.
 func TestCopies(t *testing.T) {
 	fill := randfill.NewWithSeed(1).NilChance(0).NumElements(1, 2).MaxDepth(8).SkipFieldsWithPattern(regexp.MustCompile("^ManagedFields$"))
 	for range 20 {
-		s, a := &sidecarset.SidecarSet{}, &sidecarset.AlphaSidecarSet{}
+		s, a := &kruise.SidecarSet{}, &kruise.AlphaSidecarSet{}
 		fill.Fill(s)
 		fill.Fill(a)
 		require.True(t, apiequality.Semantic.DeepEqual(s, s.DeepCopyObject()))

@@ -10,6 +10,7 @@ import (
 	"k8s.io/apimachinery/pkg/labels"
 	"k8s.io/apimachinery/pkg/types"
 
+	"nodelet.dev/nodelet/internal/apis/kruise"
 	"nodelet.dev/nodelet/internal/pod"
 )
 
@@ -39,7 +40,7 @@ type Decision struct {
 	Numbered bool
 	// WakeAt is when to decide again if nothing happens before; zero for never.
 	WakeAt   pod.Timestamp
-	Status   Status
+	Status   kruise.Status
 	Rows     []Row
 	Progress Progress
 }
@@ -48,12 +49,12 @@ type Decision struct {
 // goes on first, and then those are chosen that are updated next. At most one step
 // is taken in a pod; the next one is decided by what is seen after it.
 func Decide(in Input) Decision {
-	d := decider{Input: in, taken: map[types.NamespacedName]bool{}, hashes: map[*SidecarSet]string{}}
+	d := decider{Input: in, taken: map[types.NamespacedName]bool{}, hashes: map[*kruise.SidecarSet]string{}}
 	latest, ok := in.History.Latest()
 	if !ok {
 		return d.out
 	}
-	d.latest, d.ext = latest, extensionOf(latest.Set)
+	d.latest, d.ext = latest, kruise.ExtensionOf(latest.Set)
 	d.out.Status.LatestRevision = latest.Name
 	var matched []Matched
 	for i := range in.Members {
@@ -88,14 +89,14 @@ type decider struct {
 	Input
 
 	latest Revision
-	ext    extension
+	ext    kruise.Extension
 	taken  map[types.NamespacedName]bool // pods that a step is taken in
-	hashes map[*SidecarSet]string
+	hashes map[*kruise.SidecarSet]string
 	out    Decision
 }
 
 // hash caches Hash: a set has few versions and many pods.
-func (d *decider) hash(s *SidecarSet) string {
+func (d *decider) hash(s *kruise.SidecarSet) string {
 	if _, known := d.hashes[s]; !known {
 		d.hashes[s] = Hash(s)
 	}
@@ -103,7 +104,7 @@ func (d *decider) hash(s *SidecarSet) string {
 }
 
 // isNewest reports whether a version is the newest one, as far as pods are concerned.
-func (d *decider) isNewest(s *SidecarSet) bool {
+func (d *decider) isNewest(s *kruise.SidecarSet) bool {
 	return s == d.latest.Set || d.hash(s) == d.hash(d.latest.Set)
 }
 
@@ -167,7 +168,7 @@ func (d *decider) look(m *Member) (out Matched, counts bool) {
 
 // lookUninjected looks at a pod that ran before the set came.
 func (d *decider) lookUninjected(m *Member, key types.NamespacedName) (out Matched, counts bool) {
-	if d.ext.existing != PodsInject || d.latest.Set.Spec.InjectionStrategy.Paused {
+	if d.ext.Existing != kruise.PodsInject || d.latest.Set.Spec.InjectionStrategy.Paused {
 		d.out.Rows = append(d.out.Rows, Row{Key: key, State: StateNotInjected})
 		return Matched{}, false
 	}
@@ -180,12 +181,12 @@ func (d *decider) lookUninjected(m *Member, key types.NamespacedName) (out Match
 
 // leave takes the sidecars away from a pod that the set is no longer for, where the set
 // says so.
-func (d *decider) leave(m *Member, key types.NamespacedName, now *SidecarSet) {
+func (d *decider) leave(m *Member, key types.NamespacedName, now *kruise.SidecarSet) {
 	ext := d.ext
 	if d.Gone {
-		ext = extensionOf(now)
+		ext = kruise.ExtensionOf(now)
 	}
-	if ext.onDelete == DeleteRemove && !d.taken[key] && !underWay(*m.Has) {
+	if ext.OnDelete == kruise.DeleteRemove && !d.taken[key] && !underWay(*m.Has) {
 		d.move(key, nil, Event{Reason: "SidecarsRemoved", Message: "The containers of SidecarSet " + d.Name +
 			" are taken away: it is no longer for the pod"})
 	}
@@ -202,10 +203,10 @@ func underWay(has pod.Injection) bool {
 }
 
 // advance takes the next step of what is under way, and returns what the pod has then.
-func (d *decider) advance(m *Member, key types.NamespacedName, now *SidecarSet, matches bool) pod.Injection {
+func (d *decider) advance(m *Member, key types.NamespacedName, now *kruise.SidecarSet, matches bool) pod.Injection {
 	step := hotStep{member: m, extension: d.ext, gone: !matches, now: d.Now, has: *m.Has}
 	if d.Gone {
-		step.extension = extensionOf(now)
+		step.extension = kruise.ExtensionOf(now)
 	}
 	changed := step.run()
 	if step.back {
@@ -225,14 +226,14 @@ func (d *decider) advance(m *Member, key types.NamespacedName, now *SidecarSet, 
 
 // judge notes whether the pod is ready with what it has, whether that took too long, and
 // which fields keep it from the newest version.
-func (d *decider) judge(h *hotStep, now *SidecarSet) (changed bool) {
+func (d *decider) judge(h *hotStep, now *kruise.SidecarSet) (changed bool) {
 	has := &h.has
 	if has.Good != has.Revision && !h.member.Idle && d.whole(*has) {
 		changed = d.prove(h)
 	}
 	var fields []string
-	if !d.isNewest(now) && d.latest.Set.Spec.UpdateStrategy.Type != NotUpdate {
-		fields = immutableChanges(now, d.latest.Set, d.ext.scope)
+	if !d.isNewest(now) && d.latest.Set.Spec.UpdateStrategy.Type != kruise.NotUpdate {
+		fields = immutableChanges(now, d.latest.Set, d.ext.Scope)
 	}
 	if !slices.Equal(fields, has.ImmutableChanges) {
 		has.ImmutableChanges, has.ImmutableSince, changed = fields, d.Now, true
@@ -255,16 +256,16 @@ func (d *decider) prove(h *hotStep) (changed bool) {
 	case !ready && !has.ReadySince.IsZero():
 		has.ReadySince, changed = pod.Timestamp{}, true
 	}
-	if ready && h.isOld(has.ReadySince, max(h.extension.minReady, d.proofTime(*has))) {
+	if ready && h.isOld(has.ReadySince, max(h.extension.MinReady, d.proofTime(*has))) {
 		has.Good, has.Failed, has.ReadySince = has.Revision, false, pod.Timestamp{}
 		return true
 	}
-	if ready || has.Failed || underWay(*has) || !h.isOld(h.since(has.Updated), h.extension.deadline) {
+	if ready || has.Failed || underWay(*has) || !h.isOld(h.since(has.Updated), h.extension.Deadline) {
 		return changed
 	}
 	has.Failed = true
 	h.tell(true, "SidecarUpgradeFailed", "The pod is not ready with revision %s of SidecarSet %s in time", has.Revision, d.Name)
-	if h.extension.onFailure == FailRollback && has.Good != "" {
+	if h.extension.OnFailure == kruise.FailRollback && has.Good != "" {
 		d.rollback(h)
 	}
 	return true
@@ -273,11 +274,11 @@ func (d *decider) prove(h *hotStep) (changed bool) {
 // proofTime returns how long a pod must stay ready to prove its revision. A crashing container without a readiness
 // probe is ready for a moment, which must not let the rollout continue. AnnotationMinReady overrides this.
 func (d *decider) proofTime(has pod.Injection) time.Duration {
-	if d.latest.Set.Annotations[AnnotationMinReady] != "" {
+	if d.latest.Set.Annotations[kruise.AnnotationMinReady] != "" {
 		return 0
 	}
 	set := d.Library[has.Revision]
-	unprobed := slices.ContainsFunc(upgradable(set), func(name string) bool { return findContainer(set, name).ReadinessProbe == nil })
+	unprobed := slices.ContainsFunc(upgradable(set), func(name string) bool { return kruise.FindContainer(set, name).ReadinessProbe == nil })
 	proven := d.provenVersions()
 	if first := len(proven) == 0 && !has.Live; first || !unprobed || proven[d.hash(set)] { // the first revision replaces nothing
 		return 0
@@ -308,7 +309,7 @@ func (d *decider) names(has pod.Injection) map[string]bool {
 			out[name] = true
 			continue
 		}
-		for _, slot := range slotNames(name) {
+		for _, slot := range kruise.SlotNames(name) {
 			out[slot] = true
 		}
 	}
@@ -336,7 +337,7 @@ func (d *decider) busy(m *Member, has pod.Injection) bool {
 		case pod.SlotReady:
 			ready = true
 		case pod.SlotResetting, pod.SlotReverting:
-			if c := m.Containers[slotNames(base)[1-s.Serving]]; c.Problem == "" && !c.Behind {
+			if c := m.Containers[kruise.SlotNames(base)[1-s.Serving]]; c.Problem == "" && !c.Behind {
 				return true
 			}
 		case pod.SlotStarting, pod.SlotFailed:
@@ -349,19 +350,19 @@ func (d *decider) busy(m *Member, has pod.Injection) bool {
 
 // open reports whether the pod may be touched now, by the gate of the set.
 func (d *decider) open(m *Member) bool {
-	return d.ext.preGate == nil || d.ext.preGate.Matches(labels.Set(m.Pod.Labels))
+	return d.ext.PreGate == nil || d.ext.PreGate.Matches(labels.Set(m.Pod.Labels))
 }
 
 // passed reports whether an updated pod counts as available, by the gate of the set.
 func (d *decider) passed(m *Member) bool {
-	return d.ext.postGate == nil || d.ext.postGate.Matches(labels.Set(m.Pod.Labels))
+	return d.ext.PostGate == nil || d.ext.PostGate.Matches(labels.Set(m.Pod.Labels))
 }
 
 // pick chooses the pods to update now.
 func (d *decider) pick(matched []Matched) {
 	u := &d.latest.Set.Spec.UpdateStrategy
 	switch {
-	case u.Type == NotUpdate, u.Paused:
+	case u.Type == kruise.NotUpdate, u.Paused:
 		return
 	case d.Held:
 		d.tellHeld()
@@ -407,14 +408,14 @@ func (d *decider) upgraded(m *Member, has pod.Injection, to Revision) pod.Inject
 		}
 	}
 	for _, name := range upgradable(to.Set) {
-		c, old := findContainer(to.Set, name), findContainer(before, name)
+		c, old := kruise.FindContainer(to.Set, name), kruise.FindContainer(before, name)
 		if _, hot := has.Hot[name]; !hot && old != nil && old.Image != c.Image {
 			note(name)
 		}
 	}
 	slots := newSlots(to.Set, to.Name, has.Hot)
 	for base, s := range slots {
-		names := slotNames(base)
+		names := kruise.SlotNames(base)
 		working := m.Containers[names[s.Working]]
 		s.Former = former(s, working)
 		took := s.Phase == pod.SlotReady && m.UpToDate && !m.Idle && working.Settled && working.Ready

@@ -8,21 +8,23 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/util/validation/field"
+
+	"nodelet.dev/nodelet/internal/apis/kruise"
 )
 
 // ValidateEdit checks a new version of a set against the one before: its containers can
 // be taken away, and not added or renamed, and each keeps its way to upgrade. A
 // canary stays one of its base (1.7).
-func ValidateEdit(before, after *SidecarSet) field.ErrorList {
+func ValidateEdit(before, after *kruise.SidecarSet) field.ErrorList {
 	var all field.ErrorList
 	if base := baseOf(before); base != "" && baseOf(after) != base {
-		all = append(all, field.Forbidden(field.NewPath("metadata", "annotations").Key(BaseAnnotation),
+		all = append(all, field.Forbidden(field.NewPath("metadata", "annotations").Key(kruise.BaseAnnotation),
 			fmt.Sprintf("it is a canary of %s, which cannot change", base)))
 	}
 	for i := range after.Spec.Containers {
 		c := &after.Spec.Containers[i]
 		path := field.NewPath("spec", "containers").Index(i)
-		at := slices.IndexFunc(before.Spec.Containers, func(o Container) bool { return o.Name == c.Name })
+		at := slices.IndexFunc(before.Spec.Containers, func(o kruise.Container) bool { return o.Name == c.Name })
 		if at < 0 {
 			all = append(all, field.Forbidden(path.Child("name"),
 				fmt.Sprintf("the set had no container %q: containers cannot be added to it or renamed", c.Name)))
@@ -39,7 +41,7 @@ func ValidateEdit(before, after *SidecarSet) field.ErrorList {
 // may not have containers of one name, nor volumes of one name that differ, nor change
 // one annotation in ways that depend on the order. A canary and its base never get into
 // one pod, whichever of them is the one that changes.
-func Conflicts(s, other *SidecarSet) field.ErrorList {
+func Conflicts(s, other *kruise.SidecarSet) field.ErrorList {
 	if s.Name == other.Name || baseOf(s) == other.Name || baseOf(other) == s.Name || !Overlap(s, other) {
 		return nil
 	}
@@ -66,10 +68,10 @@ func Conflicts(s, other *SidecarSet) field.ErrorList {
 	return all
 }
 
-func sameNames(ours, theirs []Container, path *field.Path, other string) field.ErrorList {
+func sameNames(ours, theirs []kruise.Container, path *field.Path, other string) field.ErrorList {
 	var all field.ErrorList
 	for i := range ours {
-		if slices.ContainsFunc(theirs, func(o Container) bool { return o.Name == ours[i].Name }) {
+		if slices.ContainsFunc(theirs, func(o kruise.Container) bool { return o.Name == ours[i].Name }) {
 			all = append(all, field.Invalid(path.Index(i).Child("name"), ours[i].Name,
 				"SidecarSet "+other+", which may be for the same pods, has a container of this name"))
 		}
@@ -77,8 +79,8 @@ func sameNames(ours, theirs []Container, path *field.Path, other string) field.E
 	return all
 }
 
-func policies(s *SidecarSet) map[string]PatchPolicy {
-	out := map[string]PatchPolicy{}
+func policies(s *kruise.SidecarSet) map[string]kruise.PatchPolicy {
+	out := map[string]kruise.PatchPolicy{}
 	for i := range s.Spec.PatchPodMetadata {
 		for key := range s.Spec.PatchPodMetadata[i].Annotations {
 			out[key] = s.Spec.PatchPodMetadata[i].PatchPolicy
@@ -88,9 +90,9 @@ func policies(s *SidecarSet) map[string]PatchPolicy {
 }
 
 // clash reports whether two policies for one annotation depend on who comes first.
-func clash(a, b PatchPolicy) bool {
-	if a == "" || b == "" || a == PatchRetain || b == PatchRetain {
+func clash(a, b kruise.PatchPolicy) bool {
+	if a == "" || b == "" || a == kruise.PatchRetain || b == kruise.PatchRetain {
 		return false
 	}
-	return a == PatchOverwrite || b == PatchOverwrite
+	return a == kruise.PatchOverwrite || b == kruise.PatchOverwrite
 }

@@ -5,12 +5,14 @@ import (
 	"slices"
 
 	corev1 "k8s.io/api/core/v1"
+
+	"nodelet.dev/nodelet/internal/apis/kruise"
 )
 
 // versions returns the set in all versions that the pod has something of. The first one
 // comes first, whose volumes are there already; slots of a hot upgrade may be of others.
-func (p part) versions() []*SidecarSet {
-	out := []*SidecarSet{p.base, p.now}
+func (p part) versions() []*kruise.SidecarSet {
+	out := []*kruise.SidecarSet{p.base, p.now}
 	for _, base := range slices.Sorted(maps.Keys(p.has.Hot)) {
 		for _, slot := range p.has.Hot[base].Slot {
 			if s := p.library[slot.Revision]; s != nil && !slices.Contains(out, s) {

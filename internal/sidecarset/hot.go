@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"nodelet.dev/nodelet/internal/apis/kruise"
 	"nodelet.dev/nodelet/internal/pod"
 )
 
@@ -43,7 +44,7 @@ func checkSlots(base string, s pod.Slots) {
 // their containers: what follows is decided by what is seen then.
 type hotStep struct {
 	member    *Member
-	extension extension
+	extension kruise.Extension
 	// gone says that the set is: nobody can bring a better version.
 	gone bool
 	now  pod.Timestamp
@@ -76,7 +77,7 @@ func (h *hotStep) run() (changed bool) {
 		case pod.SlotStarting, pod.SlotFailed:
 			all = false
 		case pod.SlotReady:
-			all = h.isOld(s.Since, h.extension.minReady) && all
+			all = h.isOld(s.Since, h.extension.MinReady) && all
 		case pod.SlotStable, pod.SlotResetting, pod.SlotReverting:
 		}
 	}
@@ -111,7 +112,7 @@ func (h *hotStep) isOld(since pod.Timestamp, age time.Duration) bool {
 }
 
 func (h *hotStep) advance(base string, s *pod.Slots) {
-	names := slotNames(base)
+	names := kruise.SlotNames(base)
 	seen := h.member.Containers[names[s.Working]]
 	other := h.member.Containers[names[1-s.Working]]
 	works := seen.Settled && seen.Ready
@@ -170,14 +171,14 @@ func (h *hotStep) fail(base string, s *pod.Slots, seen Seen) {
 	failed := s.Phase == pod.SlotFailed
 	if !failed {
 		crashed := seen.Settled && seen.Restarts-s.Restarts >= crashesMax
-		if !h.isOld(h.since(s.Since), h.extension.deadline) && !crashed && (!h.gone || seen.Problem == "") {
+		if !h.isOld(h.since(s.Since), h.extension.Deadline) && !crashed && (!h.gone || seen.Problem == "") {
 			return
 		}
 		s.Phase = pod.SlotFailed
 		h.tell(true, "SidecarUpgradeFailed", "Container %s did not become ready with revision %s; %s keeps serving%s",
-			slotNames(base)[s.Working], s.Slot[s.Working].Revision, slotNames(base)[s.Serving], colon(seen.Problem))
+			kruise.SlotNames(base)[s.Working], s.Slot[s.Working].Revision, kruise.SlotNames(base)[s.Serving], colon(seen.Problem))
 	}
-	if h.extension.onFailure == FailRollback || h.gone {
+	if h.extension.OnFailure == kruise.FailRollback || h.gone {
 		h.back = true
 	}
 }
@@ -253,10 +254,10 @@ func revert(s pod.Slots, revision string, restarts [2]int32, now pod.Timestamp) 
 func upgradeHot(
 	base string, s pod.Slots, library Library, to Revision, version int64, restarts [2]int32, took bool, now pod.Timestamp,
 ) pod.Slots {
-	want := findContainer(to.Set, base)
+	want := kruise.FindContainer(to.Set, base)
 	same := func(slot pod.Slot) bool {
 		of := library[slot.Revision]
-		return of != nil && reflect.DeepEqual(findContainer(of, base), want)
+		return of != nil && reflect.DeepEqual(kruise.FindContainer(of, base), want)
 	}
 	idle := &s.Slot[1-s.Serving]
 	switch {

@@ -7,6 +7,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"nodelet.dev/nodelet/internal/apis/kruise"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/sidecarset"
 )
@@ -39,7 +40,7 @@ func proven(t *testing.T, spec string, annotations ...string) *ward {
 // TestTwoHotTogether: one that is ready for long enough waits for the other one, as the
 // pod has one version of both.
 func TestTwoHotTogether(t *testing.T) {
-	w := proven(t, twoHot("m1", "l1"), sidecarset.AnnotationMinReady, "30", sidecarset.AnnotationOnFailure, sidecarset.FailRollback)
+	w := proven(t, twoHot("m1", "l1"), kruise.AnnotationMinReady, "30", kruise.AnnotationOnFailure, kruise.FailRollback)
 	w.edit(twoHot("m2", "l2"))
 	w.decide()
 	w.run("p0", "mesh-2")
@@ -78,7 +79,7 @@ func TestTwoHotHeal(t *testing.T) {
 // TestHotRollbackToWhatServes: a version that took over, and was not ready for long
 // enough to be known as good, is the one that a failing newer one makes way for.
 func TestHotRollbackToWhatServes(t *testing.T) {
-	w := proven(t, hotSpec("v1"), sidecarset.AnnotationMinReady, "30", sidecarset.AnnotationOnFailure, sidecarset.FailRollback)
+	w := proven(t, hotSpec("v1"), kruise.AnnotationMinReady, "30", kruise.AnnotationOnFailure, kruise.FailRollback)
 	good := w.pods["p0"].has[setName].Good
 	w.edit(hotSpec("v2"))
 	w.settle()
@@ -102,7 +103,7 @@ func TestHotRollbackToWhatServes(t *testing.T) {
 // TestHotRollbackTakenAway: a container that the failing version does not have comes back
 // with the one before.
 func TestHotRollbackTakenAway(t *testing.T) {
-	w := proven(t, twoHot("m1", "l1"), sidecarset.AnnotationUpdateScope, sidecarset.ScopeContainer, sidecarset.AnnotationOnFailure, sidecarset.FailRollback)
+	w := proven(t, twoHot("m1", "l1"), kruise.AnnotationUpdateScope, kruise.ScopeContainer, kruise.AnnotationOnFailure, kruise.FailRollback)
 	w.bad["m2"] = true
 	w.edit(hotSpec("m2"))
 	w.settle()
@@ -151,7 +152,7 @@ func TestHotStuckReset(t *testing.T) {
 // TestHotRollbackFails: where the way back fails as well, what serves stays, and nothing
 // is tried for ever.
 func TestHotRollbackFails(t *testing.T) {
-	w := proven(t, hotSpec("v1"), sidecarset.AnnotationMinReady, "30", sidecarset.AnnotationDeadline, "120", sidecarset.AnnotationOnFailure, sidecarset.FailRollback)
+	w := proven(t, hotSpec("v1"), kruise.AnnotationMinReady, "30", kruise.AnnotationDeadline, "120", kruise.AnnotationOnFailure, kruise.FailRollback)
 	w.edit(hotSpec("v2"))
 	w.settle()
 	w.wait(30 * time.Second)
@@ -181,7 +182,7 @@ func TestHotRollbackFails(t *testing.T) {
 // the last good one fails as well, each keeps what serves. That is no version of the set,
 // so that the pod is not taken for one that is up to date.
 func TestTwoHotRollbackFails(t *testing.T) {
-	w := proven(t, twoHot("m1", "l1"), sidecarset.AnnotationDeadline, "120", sidecarset.AnnotationOnFailure, sidecarset.FailRollback)
+	w := proven(t, twoHot("m1", "l1"), kruise.AnnotationDeadline, "120", kruise.AnnotationOnFailure, kruise.FailRollback)
 	w.bad["l2"], w.bad["m3"], w.gone["m1"] = true, true, true
 	w.edit(twoHot("m2", "l2"))
 	w.settle()
@@ -238,7 +239,7 @@ func TestProvenBySight(t *testing.T) {
 // TestRemovedWhole: containers are not taken away in the middle of a hot upgrade.
 func TestRemovedWhole(t *testing.T) {
 	w := newWard(t, 1, hotSpec("v1"))
-	w.annotate(sidecarset.AnnotationOnDelete, sidecarset.DeleteRemove)
+	w.annotate(kruise.AnnotationOnDelete, kruise.DeleteRemove)
 	w.settle()
 	w.edit(hotSpec("v2"))
 	w.decide()
@@ -257,7 +258,7 @@ func TestHotRevertStartsAnew(t *testing.T) {
 		"started again": func(w *ward) { w.crash("p0", "mesh-1"); w.restart("p0", "mesh-1"); w.bad["m2"] = true; w.decide() },
 	} {
 		t.Run(what, func(t *testing.T) {
-			w := proven(t, hotSpec("m1"), sidecarset.AnnotationMinReady, "30", sidecarset.AnnotationOnFailure, sidecarset.FailRollback)
+			w := proven(t, hotSpec("m1"), kruise.AnnotationMinReady, "30", kruise.AnnotationOnFailure, kruise.FailRollback)
 			w.edit(hotSpec("m2"))
 			w.decide()
 			w.run("p0", "mesh-2")
@@ -335,7 +336,7 @@ func TestHotRevertMadeBefore(t *testing.T) {
 // TestHotRevertLeavesWhatServes: what still serves is not touched when a version is taken
 // back that never was ready.
 func TestHotRevertLeavesWhatServes(t *testing.T) {
-	w := proven(t, hotSpec("m1"), sidecarset.AnnotationOnFailure, sidecarset.FailRollback)
+	w := proven(t, hotSpec("m1"), kruise.AnnotationOnFailure, kruise.FailRollback)
 	before := w.pods["p0"].running["mesh-1"]
 	w.bad["m2"] = true
 	w.edit(hotSpec("m2"))

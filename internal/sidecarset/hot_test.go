@@ -8,6 +8,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"nodelet.dev/nodelet/internal/apis/kruise"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/sidecarset"
 )
@@ -112,7 +113,7 @@ func TestHotHeals(t *testing.T) {
 // TestHotFailures: what becomes of an upgrade that fails, by crash or in time.
 func TestHotFailures(t *testing.T) {
 	w := newWard(t, 1, hotSpec("v1"))
-	w.annotate(sidecarset.AnnotationOnFailure, sidecarset.FailRollback)
+	w.annotate(kruise.AnnotationOnFailure, kruise.FailRollback)
 	w.settle()
 	w.bad["v2"] = true
 	w.edit(hotSpec("v2"))
@@ -161,7 +162,7 @@ func TestHotDeleted(t *testing.T) {
 	}
 	t.Run("and they are to be removed", func(t *testing.T) {
 		w := newWard(t, 1, hotSpec("v1"))
-		w.annotate(sidecarset.AnnotationOnDelete, sidecarset.DeleteRemove)
+		w.annotate(kruise.AnnotationOnDelete, kruise.DeleteRemove)
 		w.settle()
 		w.edit(hotSpec("v2"))
 		w.decide()
@@ -236,7 +237,7 @@ containers:
 // TestMinReady: the old side goes when the new one was ready for as long as is asked for.
 func TestMinReady(t *testing.T) {
 	w := newWard(t, 1, hotSpec("v1"))
-	w.annotate(sidecarset.AnnotationMinReady, "30")
+	w.annotate(kruise.AnnotationMinReady, "30")
 	w.wait(time.Minute)
 	w.settle()
 	w.wait(time.Minute)
@@ -263,7 +264,7 @@ func TestEmptySlot(t *testing.T) {
   resources: {requests: {cpu: "1"}}
   livenessProbe: {exec: {command: [check]}}`
 	w := newWard(t, 0, spec)
-	w.annotate(sidecarset.AnnotationEmptySlot, `{"mesh": {"resources": {"requests": {"cpu": "1m"}}}}`)
+	w.annotate(kruise.AnnotationEmptySlot, `{"mesh": {"resources": {"requests": {"cpu": "1m"}}}}`)
 	p := w.add("p0")
 	serving, _ := pod.Find(&p.effective.Spec, "mesh-1")
 	empty, _ := pod.Find(&p.effective.Spec, "mesh-2")
@@ -282,14 +283,14 @@ func TestEmptySlot(t *testing.T) {
 // when something else has them composed again.
 func TestEmptySlotEdited(t *testing.T) {
 	w := newWard(t, 0, hotSpec("v1"))
-	w.annotate(sidecarset.AnnotationEmptySlot, `{"mesh": {"resources": {"requests": {"cpu": "1m"}}}}`)
+	w.annotate(kruise.AnnotationEmptySlot, `{"mesh": {"resources": {"requests": {"cpu": "1m"}}}}`)
 	p := w.add("p0")
 	w.settle()
 	asks := func(slot string) string {
 		c, _ := pod.Find(&p.effective.Spec, slot)
 		return c.Resources.Requests.Cpu().String()
 	}
-	w.annotate(sidecarset.AnnotationEmptySlot, `{"mesh": {"resources": {"requests": {"cpu": "2m"}}}}`)
+	w.annotate(kruise.AnnotationEmptySlot, `{"mesh": {"resources": {"requests": {"cpu": "2m"}}}}`)
 	w.settle()
 	w.compose(p)
 	require.Equal(t, "1m", asks("mesh-2"))
@@ -304,7 +305,7 @@ func TestHotVolumes(t *testing.T) {
 	version := func(n int) string {
 		return hotSpec("v1") + fmt.Sprintf("\n  volumeMounts: [{name: v%d, mountPath: /x}]\nvolumes: [{name: v%d, emptyDir: {}}]\nimagePullSecrets: [{name: s%d}]", n, n, n)
 	}
-	w := proven(t, version(1), sidecarset.AnnotationUpdateScope, sidecarset.ScopeContainer)
+	w := proven(t, version(1), kruise.AnnotationUpdateScope, kruise.ScopeContainer)
 	for n := 2; n < 5; n++ {
 		w.edit(version(n))
 		w.decide()

@@ -7,12 +7,14 @@ import (
 	"slices"
 
 	"k8s.io/apimachinery/pkg/util/sets"
+
+	"nodelet.dev/nodelet/internal/apis/kruise"
 )
 
 // immutableChanges returns the fields by which a pod cannot come to a newer version of its set
 // while it runs, in their order; none when it can.
-func immutableChanges(now, next *SidecarSet, scope string) []string {
-	if scope == ScopeContainer {
+func immutableChanges(now, next *kruise.SidecarSet, scope string) []string {
+	if scope == kruise.ScopeContainer {
 		return unfitWhole(now, next)
 	}
 	if HashWithoutImage(now) == HashWithoutImage(next) {
@@ -27,9 +29,11 @@ func immutableChanges(now, next *SidecarSet, scope string) []string {
 }
 
 // differing names what differs between two lists of containers, but for the images.
-func differing(list string, now, next []Container) []string {
+func differing(list string, now, next []kruise.Container) []string {
 	var out []string
-	byName := func(name string) func(Container) bool { return func(c Container) bool { return c.Name == name } }
+	byName := func(name string) func(kruise.Container) bool {
+		return func(c kruise.Container) bool { return c.Name == name }
+	}
 	for i := range now {
 		if !slices.ContainsFunc(next, byName(now[i].Name)) {
 			out = append(out, fmt.Sprintf("%s[%s]: taken away", list, now[i].Name))
@@ -52,9 +56,9 @@ func differing(list string, now, next []Container) []string {
 }
 
 // fields returns a container by the names of its fields.
-func fields(c Container) map[string]any {
+func fields(c kruise.Container) map[string]any {
 	out := map[string]any{}
-	if err := json.Unmarshal(encode(c), &out); err != nil {
+	if err := json.Unmarshal(kruise.Encode(c), &out); err != nil {
 		panic(fmt.Sprintf("cannot decode container %s: %v", c.Name, err)) // a bug in the types
 	}
 	return out
@@ -62,10 +66,10 @@ func fields(c Container) map[string]any {
 
 // unfitWhole is unfit where all of a container can change: what remains is its way to
 // change.
-func unfitWhole(now, next *SidecarSet) []string {
+func unfitWhole(now, next *kruise.SidecarSet) []string {
 	var out []string
 	for _, c := range slices.Concat(next.Spec.Containers, next.Spec.InitContainers) {
-		before := findContainer(now, c.Name)
+		before := kruise.FindContainer(now, c.Name)
 		if before != nil && before.UpgradeStrategy.UpgradeType != c.UpgradeStrategy.UpgradeType {
 			out = append(out, fmt.Sprintf("spec.containers[%s].upgradeStrategy.upgradeType", c.Name))
 		}

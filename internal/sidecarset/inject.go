@@ -8,18 +8,19 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
+	"nodelet.dev/nodelet/internal/apis/kruise"
 	"nodelet.dev/nodelet/internal/pod"
 )
 
 // Version is a set in the version that a pod gets.
 type Version struct {
-	Set *SidecarSet
+	Set *kruise.SidecarSet
 	// Revision is the name of that version.
 	Revision string
 }
 
 // Library is the sets as their revisions have them, by the name of the revision.
-type Library map[string]*SidecarSet
+type Library map[string]*kruise.SidecarSet
 
 // Begin returns what a pod has of sets that are injected into it as it comes.
 func Begin(versions []Version, now pod.Timestamp) pod.Sidecars {
@@ -35,11 +36,11 @@ func Begin(versions []Version, now pod.Timestamp) pod.Sidecars {
 
 // newSlots returns the slots of the hot containers of a revision: as they are where
 // there are some, and else new ones, of which the first serves (2.8).
-func newSlots(s *SidecarSet, revision string, old map[string]pod.Slots) map[string]pod.Slots {
+func newSlots(s *kruise.SidecarSet, revision string, old map[string]pod.Slots) map[string]pod.Slots {
 	var out map[string]pod.Slots
-	for _, list := range [][]Container{s.Spec.Containers, s.Spec.InitContainers} {
+	for _, list := range [][]kruise.Container{s.Spec.Containers, s.Spec.InitContainers} {
 		for i := range list {
-			if list[i].UpgradeStrategy.UpgradeType != HotUpgrade {
+			if list[i].UpgradeStrategy.UpgradeType != kruise.HotUpgrade {
 				continue
 			}
 			if out == nil {
@@ -109,11 +110,11 @@ func newInjection(p *corev1.Pod, has pod.Sidecars, library Library) (injection, 
 type part struct {
 	name      string
 	has       pod.Injection
-	base, now *SidecarSet
+	base, now *kruise.SidecarSet
 	library   Library
 }
 
-func (p part) find(revision string) (*SidecarSet, error) {
+func (p part) find(revision string) (*kruise.SidecarSet, error) {
 	s := p.library[revision]
 	if s == nil {
 		return nil, fmt.Errorf("cannot inject SidecarSet %s: its revision %q is not known any more", p.name, revision)
@@ -125,7 +126,7 @@ func (p part) find(revision string) (*SidecarSet, error) {
 type placed struct {
 	corev1.Container
 
-	policy InjectPolicy
+	policy kruise.InjectPolicy
 	set    string
 }
 
@@ -134,7 +135,7 @@ type placed struct {
 func (in *injection) containers() error {
 	var inits, mains []placed
 	var err error
-	add := func(to *[]placed, p part, c *Container) {
+	add := func(to *[]placed, p part, c *kruise.Container) {
 		if err == nil {
 			var built []placed
 			built, err = in.build(p, c)
@@ -143,12 +144,12 @@ func (in *injection) containers() error {
 	}
 	for _, p := range in.parts {
 		for i := range p.base.Spec.InitContainers {
-			if c := &p.base.Spec.InitContainers[i]; !isNative(*c) && !p.has.Live {
+			if c := &p.base.Spec.InitContainers[i]; !kruise.IsNative(*c) && !p.has.Live {
 				add(&inits, p, c)
 			}
 		}
 		for i := range p.now.Spec.InitContainers {
-			if c := &p.now.Spec.InitContainers[i]; isNative(*c) {
+			if c := &p.now.Spec.InitContainers[i]; kruise.IsNative(*c) {
 				add(&inits, p, c)
 			}
 		}
@@ -169,8 +170,8 @@ func (in *injection) containers() error {
 
 // build returns what a container of a set becomes in the pod: itself, or the two slots
 // of a hot upgrade, each of the revision that it has.
-func (in *injection) build(p part, c *Container) ([]placed, error) {
-	if c.UpgradeStrategy.UpgradeType != HotUpgrade {
+func (in *injection) build(p part, c *kruise.Container) ([]placed, error) {
+	if c.UpgradeStrategy.UpgradeType != kruise.HotUpgrade {
 		one, err := in.one(p, c)
 		return []placed{one}, err
 	}
@@ -179,12 +180,12 @@ func (in *injection) build(p part, c *Container) ([]placed, error) {
 		return nil, fmt.Errorf("cannot inject SidecarSet %s: the pod has no slots of container %s", p.name, c.Name)
 	}
 	var out []placed
-	for i, name := range slotNames(c.Name) {
+	for i, name := range kruise.SlotNames(c.Name) {
 		of, err := p.find(hot.Slot[i].Revision)
 		if err != nil {
 			return nil, err
 		}
-		definition := findContainer(of, c.Name)
+		definition := kruise.FindContainer(of, c.Name)
 		if definition == nil {
 			return nil, fmt.Errorf("cannot inject SidecarSet %s: revision %q has no container %s", p.name, hot.Slot[i].Revision, c.Name)
 		}
@@ -198,7 +199,7 @@ func (in *injection) build(p part, c *Container) ([]placed, error) {
 }
 
 // one returns a container of a set as it goes into the pod.
-func (in *injection) one(p part, c *Container) (placed, error) {
+func (in *injection) one(p part, c *kruise.Container) (placed, error) {
 	one := placed{Container: *c.DeepCopy(), policy: c.PodInjectPolicy, set: p.name}
 	in.share(c, &one.Container)
 	one.Env = append(one.Env, corev1.EnvVar{Name: EnvInjected, Value: "true"})
@@ -212,26 +213,14 @@ func (in *injection) one(p part, c *Container) (placed, error) {
 	return one, err
 }
 
-// findContainer returns the container of a set by its name, nil when there is none.
-func findContainer(s *SidecarSet, name string) *Container {
-	for _, list := range [][]Container{s.Spec.Containers, s.Spec.InitContainers} {
-		for i := range list {
-			if list[i].Name == name {
-				return &list[i]
-			}
-		}
-	}
-	return nil
-}
-
 // slot makes one of the two containers of a hot upgrade. Its variables are references,
 // so that to change the version changes no container, unless it has to be another one.
-func (p placed) slot(name string, set *SidecarSet, of *Container, has pod.Slot) placed {
+func (p placed) slot(name string, set *kruise.SidecarSet, of *kruise.Container, has pod.Slot) placed {
 	p.Name = name
 	switch {
 	case has.Empty:
 		p.Image = of.UpgradeStrategy.HotUpgradeEmptyImage
-		applyEmptySlot(set, of.Name, &p.Container)
+		kruise.ApplyEmptySlot(set, of.Name, &p.Container)
 	case has.Again != 0:
 		p.Env = append(p.Env, corev1.EnvVar{Name: EnvAgain, Value: strconv.FormatInt(has.Again, 10)})
 	}
@@ -261,7 +250,7 @@ func (in *injection) merge(field string, own []corev1.Container, sidecars []plac
 				s.set, field, at, s.Name, AllowReplaceAnnotation)
 		case at >= 0:
 			out[at] = s.Container
-		case s.policy == AfterApp:
+		case s.policy == kruise.AfterApp:
 			after = append(after, s.Container)
 		default:
 			before = append(before, s.Container)

@@ -11,6 +11,7 @@ import (
 	"pgregory.net/rapid"
 	"sigs.k8s.io/yaml"
 
+	"nodelet.dev/nodelet/internal/apis/kruise"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/sidecarset"
 )
@@ -39,7 +40,7 @@ func podFrom(t *testing.T, text string) *corev1.Pod {
 
 func named(t *testing.T, name, spec string) sidecarset.Version {
 	t.Helper()
-	s := sidecarset.WithDefaults(setOf(t, spec))
+	s := kruise.WithDefaults(setOf(t, spec))
 	s.Name = name
 	return sidecarset.Version{Set: s, Revision: name + "-r1"}
 }
@@ -245,15 +246,15 @@ func TestInjectProperties(t *testing.T) {
 		var versions []sidecarset.Version
 		want := 2
 		for i := range rapid.IntRange(0, 3).Draw(rt, "sets") {
-			s := &sidecarset.SidecarSet{}
+			s := &kruise.SidecarSet{}
 			s.Name = string(rune('a' + i))
 			for j := range rapid.IntRange(0, 3).Draw(rt, "containers") {
-				c := sidecarset.Container{}
+				c := kruise.Container{}
 				c.Name, c.Image = s.Name+string(rune('0'+j)), "x"
-				c.PodInjectPolicy = rapid.SampledFrom([]sidecarset.InjectPolicy{"", sidecarset.BeforeApp, sidecarset.AfterApp}).Draw(rt, "policy")
+				c.PodInjectPolicy = rapid.SampledFrom([]kruise.InjectPolicy{"", kruise.BeforeApp, kruise.AfterApp}).Draw(rt, "policy")
 				want++
 				if rapid.Bool().Draw(rt, "hot") {
-					c.UpgradeStrategy.UpgradeType = sidecarset.HotUpgrade
+					c.UpgradeStrategy.UpgradeType = kruise.HotUpgrade
 					want++
 				}
 				s.Spec.Containers = append(s.Spec.Containers, c)

@@ -8,6 +8,7 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
+	"nodelet.dev/nodelet/internal/apis/kruise"
 	"nodelet.dev/nodelet/internal/pod"
 )
 
@@ -39,10 +40,10 @@ func Keep(p *corev1.Pod, has pod.Sidecars, library Library) pod.Sidecars {
 }
 
 // asksPod reports whether a container is made from the pod's own.
-func asksPod(c *Container) bool { return c.ResourcesPolicy != nil || len(c.TransferEnv) > 0 }
+func asksPod(c *kruise.Container) bool { return c.ResourcesPolicy != nil || len(c.TransferEnv) > 0 }
 
 // made returns what a container gets from the pod.
-func (in *injection) made(p part, c *Container) (pod.Made, error) {
+func (in *injection) made(p part, c *kruise.Container) (pod.Made, error) {
 	if !asksPod(c) {
 		return pod.Made{}, nil
 	}
@@ -54,8 +55,8 @@ func (in *injection) made(p part, c *Container) (pod.Made, error) {
 }
 
 // madeKey is the same for all versions of a container that ask the same of the pod.
-func madeKey(c *Container) string {
+func madeKey(c *kruise.Container) string {
 	h := fnv.New64a()
-	h.Write(encode([]any{c.ResourcesPolicy, c.TransferEnv}))
+	h.Write(kruise.Encode([]any{c.ResourcesPolicy, c.TransferEnv}))
 	return fmt.Sprintf("%s-%016x", c.Name, h.Sum64())
 }

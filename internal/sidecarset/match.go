@@ -7,6 +7,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/labels"
 
+	"nodelet.dev/nodelet/internal/apis/kruise"
 	"nodelet.dev/nodelet/internal/pod"
 )
 
@@ -28,7 +29,7 @@ func (n Namespaces) labelsOf(namespace string) labels.Set {
 // Matches reports whether a set is for a pod, by the namespace and the labels of the
 // pod. A selector that selects nothing in particular, or that cannot be read, matches
 // no pod: validation has refused it. Pods of a cluster get their sidecars there.
-func Matches(s *SidecarSet, p *corev1.Pod, namespaces Namespaces) bool {
+func Matches(s *kruise.SidecarSet, p *corev1.Pod, namespaces Namespaces) bool {
 	if pod.FromCluster(p) {
 		return false
 	}

@@ -9,12 +9,13 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"sigs.k8s.io/yaml"
 
+	"nodelet.dev/nodelet/internal/apis/kruise"
 	"nodelet.dev/nodelet/internal/sidecarset"
 )
 
-func setOf(t *testing.T, spec string) *sidecarset.SidecarSet {
+func setOf(t *testing.T, spec string) *kruise.SidecarSet {
 	t.Helper()
-	s := &sidecarset.SidecarSet{}
+	s := &kruise.SidecarSet{}
 	require.NoError(t, yaml.UnmarshalStrict([]byte(spec), &s.Spec))
 	return s
 }
@@ -94,15 +95,15 @@ spec:
   namespaceSelector: {matchLabels: {team: a}}
   containers: [{name: mesh, image: "mesh:1", podInjectPolicy: AfterAppContainer}]
 `
-	var a sidecarset.AlphaSidecarSet
+	var a kruise.AlphaSidecarSet
 	require.NoError(t, yaml.UnmarshalStrict([]byte(text), &a))
 	b := a.Convert()
 	require.Equal(t, "apps.kruise.io/v1beta1", b.APIVersion)
 	require.Equal(t, map[string]string{"kubernetes.io/metadata.name": "shop"}, b.Spec.NamespaceSelector.MatchLabels)
 	require.Equal(t, "7", b.Spec.CustomVersion)
 	require.Equal(t, map[string]string{"a": "b"}, b.Labels)
-	require.Equal(t, sidecarset.AfterApp, b.Spec.Containers[0].PodInjectPolicy)
-	require.Contains(t, a.Labels, sidecarset.CustomVersionLabel, "what is converted stays as it is")
+	require.Equal(t, kruise.AfterApp, b.Spec.Containers[0].PodInjectPolicy)
+	require.Contains(t, a.Labels, kruise.CustomVersionLabel, "what is converted stays as it is")
 
 	a.Spec.Namespace, a.Labels = "", nil
 	b = a.Convert()
@@ -121,23 +122,23 @@ initContainers: [{name: seed, image: "seed:1"}]
 	first := setOf(t, base)
 	require.Regexp(t, "^[bcdfghjklmnpqrstvwxz2456789]{64}$", sidecarset.Hash(first))
 	for name, c := range map[string]struct {
-		change         func(s *sidecarset.Spec)
+		change         func(s *kruise.Spec)
 		whole, without bool // is another one
 	}{
-		"nothing":               {func(*sidecarset.Spec) {}, false, false},
-		"an image":              {func(s *sidecarset.Spec) { s.Containers[0].Image = "mesh:2" }, true, false},
-		"a variable":            {func(s *sidecarset.Spec) { s.Containers[0].Env[0].Value = "c" }, true, true},
-		"the place":             {func(s *sidecarset.Spec) { s.Containers[0].PodInjectPolicy = sidecarset.AfterApp }, true, true},
-		"the empty image":       {func(s *sidecarset.Spec) { s.Containers[0].UpgradeStrategy.HotUpgradeEmptyImage = "empty:1" }, true, true},
-		"shared volumes":        {func(s *sidecarset.Spec) { s.Containers[0].ShareVolumePolicy.Type = sidecarset.ShareEnabled }, true, true},
-		"a formula":             {func(s *sidecarset.Spec) { s.Containers[0].ResourcesPolicy = &sidecarset.ResourcesPolicy{} }, true, true},
-		"a plain init image":    {func(s *sidecarset.Spec) { s.InitContainers[0].Image = "seed:2" }, false, false},
-		"a volume":              {func(s *sidecarset.Spec) { s.Volumes = nil }, false, false},
-		"the strategy":          {func(s *sidecarset.Spec) { s.UpdateStrategy.Paused = true }, false, false},
-		"the author's version":  {func(s *sidecarset.Spec) { s.CustomVersion = "2" }, false, false},
-		"annotations of pods":   {func(s *sidecarset.Spec) { s.PatchPodMetadata = []sidecarset.MetadataPatch{{}} }, false, false},
-		"another container":     {func(s *sidecarset.Spec) { s.Containers = append(s.Containers, sidecarset.Container{}) }, true, true},
-		"a native init sidecar": {func(s *sidecarset.Spec) { s.InitContainers[0].RestartPolicy = new(corev1.ContainerRestartPolicyAlways) }, true, true},
+		"nothing":               {func(*kruise.Spec) {}, false, false},
+		"an image":              {func(s *kruise.Spec) { s.Containers[0].Image = "mesh:2" }, true, false},
+		"a variable":            {func(s *kruise.Spec) { s.Containers[0].Env[0].Value = "c" }, true, true},
+		"the place":             {func(s *kruise.Spec) { s.Containers[0].PodInjectPolicy = kruise.AfterApp }, true, true},
+		"the empty image":       {func(s *kruise.Spec) { s.Containers[0].UpgradeStrategy.HotUpgradeEmptyImage = "empty:1" }, true, true},
+		"shared volumes":        {func(s *kruise.Spec) { s.Containers[0].ShareVolumePolicy.Type = kruise.ShareEnabled }, true, true},
+		"a formula":             {func(s *kruise.Spec) { s.Containers[0].ResourcesPolicy = &kruise.ResourcesPolicy{} }, true, true},
+		"a plain init image":    {func(s *kruise.Spec) { s.InitContainers[0].Image = "seed:2" }, false, false},
+		"a volume":              {func(s *kruise.Spec) { s.Volumes = nil }, false, false},
+		"the strategy":          {func(s *kruise.Spec) { s.UpdateStrategy.Paused = true }, false, false},
+		"the author's version":  {func(s *kruise.Spec) { s.CustomVersion = "2" }, false, false},
+		"annotations of pods":   {func(s *kruise.Spec) { s.PatchPodMetadata = []kruise.MetadataPatch{{}} }, false, false},
+		"another container":     {func(s *kruise.Spec) { s.Containers = append(s.Containers, kruise.Container{}) }, true, true},
+		"a native init sidecar": {func(s *kruise.Spec) { s.InitContainers[0].RestartPolicy = new(corev1.ContainerRestartPolicyAlways) }, true, true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := setOf(t, base)
@@ -154,7 +155,7 @@ initContainers: [{name: seed, image: "seed:1"}]
 	require.NotEqual(t, sidecarset.Hash(native), sidecarset.Hash(other))
 	require.Equal(t, sidecarset.HashWithoutImage(native), sidecarset.HashWithoutImage(other))
 	native.Spec.Containers, other = nil, setOf(t, base)
-	other.Spec.Containers, other.Spec.InitContainers = []sidecarset.Container{}, native.Spec.InitContainers
+	other.Spec.Containers, other.Spec.InitContainers = []kruise.Container{}, native.Spec.InitContainers
 	require.Equal(t, sidecarset.Hash(native), sidecarset.Hash(other), "an empty list is none")
 	text, err := json.Marshal(first.Spec.Containers)
 	require.NoError(t, err)

@@ -6,6 +6,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
 
+	"nodelet.dev/nodelet/internal/apis/kruise"
 	"nodelet.dev/nodelet/internal/pod"
 )
 
@@ -54,7 +55,7 @@ type Seen struct {
 
 // restarts returns how often the slots of a container were restarted.
 func (m *Member) restarts(base string, s pod.Slots) [2]int32 {
-	names := slotNames(base)
+	names := kruise.SlotNames(base)
 	out := [2]int32{m.Containers[names[0]].Restarts, m.Containers[names[1]].Restarts}
 	if c := m.Containers[names[s.Serving]]; !c.Settled || c.Down {
 		out[s.Serving] = notStarted

@@ -38,9 +38,6 @@ const (
 // of the same name may take the place of; * is all of them.
 const AllowReplaceAnnotation = "nodelet.dev/allow-replace"
 
-// slotNames returns the names of the two containers of a hot upgrade.
-func slotNames(base string) [2]string { return [2]string{base + "-1", base + "-2"} }
-
 // allows reports whether a list of names with commas has a name, or all.
 func allows(list, name string) bool {
 	for entry := range strings.SplitSeq(list, ",") {

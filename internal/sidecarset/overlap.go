@@ -6,11 +6,13 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/labels"
 	"k8s.io/apimachinery/pkg/selection"
+
+	"nodelet.dev/nodelet/internal/apis/kruise"
 )
 
 // Overlap reports whether there may be a pod that both sets match. Only what is proven
 // to exclude each other is apart: two selectors about different labels overlap.
-func Overlap(a, b *SidecarSet) bool {
+func Overlap(a, b *kruise.SidecarSet) bool {
 	return selectorsOverlap(a.Spec.NamespaceSelector, b.Spec.NamespaceSelector) && selectorsOverlap(a.Spec.Selector, b.Spec.Selector)
 }
 

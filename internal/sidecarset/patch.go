@@ -6,6 +6,8 @@ import (
 	"slices"
 
 	jsonpatch "gopkg.in/evanphx/json-patch.v4"
+
+	"nodelet.dev/nodelet/internal/apis/kruise"
 )
 
 // patchAll changes the annotations of the pod as all sets say.
@@ -20,14 +22,14 @@ func (in *injection) patchAll() error {
 	return nil
 }
 
-func (in *injection) patch(m *MetadataPatch) error {
+func (in *injection) patch(m *kruise.MetadataPatch) error {
 	for _, key := range slices.Sorted(maps.Keys(m.Annotations)) {
 		value := m.Annotations[key]
 		old, there := in.out.Annotations[key]
 		switch {
-		case m.PatchPolicy == PatchRetain && there, m.PatchPolicy == "" && there:
+		case m.PatchPolicy == kruise.PatchRetain && there, m.PatchPolicy == "" && there:
 			continue
-		case m.PatchPolicy == PatchMergeJSON && old != "":
+		case m.PatchPolicy == kruise.PatchMergeJSON && old != "":
 			merged, err := jsonpatch.MergePatch([]byte(old), []byte(value))
 			if err != nil {
 				return fmt.Errorf("cannot merge annotation %s into %q of the pod: %w", key, old, err)

@@ -7,6 +7,7 @@ import (
 	"github.com/stretchr/testify/require"
 	corev1 "k8s.io/api/core/v1"
 
+	"nodelet.dev/nodelet/internal/apis/kruise"
 	"nodelet.dev/nodelet/internal/sidecarset"
 )
 
@@ -31,9 +32,9 @@ func FuzzPatchPodMetadata(f *testing.F) {
 		f.Add(seed.old, seed.value, false)
 	}
 	f.Fuzz(func(t *testing.T, old, value string, there bool) {
-		patched := func(policy sidecarset.PatchPolicy, old string, there bool) (string, error) {
+		patched := func(policy kruise.PatchPolicy, old string, there bool) (string, error) {
 			s := defaulted(t, "mesh", app+"containers: [{name: c, image: x}]")
-			s.Spec.PatchPodMetadata = []sidecarset.MetadataPatch{{PatchPolicy: policy, Annotations: map[string]string{"key": value}}}
+			s.Spec.PatchPodMetadata = []kruise.MetadataPatch{{PatchPolicy: policy, Annotations: map[string]string{"key": value}}}
 			p := &corev1.Pod{}
 			if there {
 				p.Annotations = map[string]string{"key": old}
@@ -45,12 +46,12 @@ func FuzzPatchPodMetadata(f *testing.F) {
 			}
 			return out.Annotations["key"], nil
 		}
-		for policy, want := range map[sidecarset.PatchPolicy]string{sidecarset.PatchOverwrite: value, sidecarset.PatchRetain: map[bool]string{true: old, false: value}[there]} {
+		for policy, want := range map[kruise.PatchPolicy]string{kruise.PatchOverwrite: value, kruise.PatchRetain: map[bool]string{true: old, false: value}[there]} {
 			got, err := patched(policy, old, there)
 			require.NoError(t, err)
 			require.Equal(t, want, got)
 		}
-		once, err := patched(sidecarset.PatchMergeJSON, old, there)
+		once, err := patched(kruise.PatchMergeJSON, old, there)
 		if err != nil {
 			return
 		}
@@ -59,7 +60,7 @@ func FuzzPatchPodMetadata(f *testing.F) {
 			return
 		}
 		require.True(t, json.Valid([]byte(once)), "%q", once)
-		twice, err := patched(sidecarset.PatchMergeJSON, once, true)
+		twice, err := patched(kruise.PatchMergeJSON, once, true)
 		require.NoError(t, err)
 		require.Equal(t, once, twice)
 	})

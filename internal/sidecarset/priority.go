@@ -6,11 +6,13 @@ import (
 	"strconv"
 
 	"k8s.io/apimachinery/pkg/labels"
+
+	"nodelet.dev/nodelet/internal/apis/kruise"
 )
 
 // byPriority sorts pods by the weights that they have together, the heaviest first, or
 // by keys. What was in order stays so among equals.
-func byPriority(s *PriorityStrategy, list []Matched) {
+func byPriority(s *kruise.PriorityStrategy, list []Matched) {
 	slices.SortStableFunc(list, func(a, b Matched) int {
 		if len(s.WeightPriority) > 0 {
 			return cmp.Compare(weight(s.WeightPriority, b.Labels), weight(s.WeightPriority, a.Labels))
@@ -19,7 +21,7 @@ func byPriority(s *PriorityStrategy, list []Matched) {
 	})
 }
 
-func weight(terms []WeightTerm, of map[string]string) int64 {
+func weight(terms []kruise.WeightTerm, of map[string]string) int64 {
 	sum := int64(0)
 	for i := range terms {
 		if selects(&terms[i].MatchSelector, labels.Set(of)) {
@@ -31,7 +33,7 @@ func weight(terms []WeightTerm, of map[string]string) int64 {
 
 // byKeys orders by the first key that a pod has, and for one key by the number at the
 // end of its value, the larger first. A pod with none of them comes before all others.
-func byKeys(terms []OrderTerm, a, b map[string]string) int {
+func byKeys(terms []kruise.OrderTerm, a, b map[string]string) int {
 	level := func(of map[string]string) (int, int64) {
 		for i, t := range terms {
 			if value, has := of[t.OrderedKey]; has {

@@ -5,6 +5,8 @@ import (
 
 	"k8s.io/apimachinery/pkg/labels"
 	"k8s.io/apimachinery/pkg/types"
+
+	"nodelet.dev/nodelet/internal/apis/kruise"
 )
 
 // Progress summarizes the rollout of the newest revision.
@@ -44,7 +46,7 @@ func (d *decider) progress(matched []Matched) Progress {
 		case r.Error != "":
 			out.Message += "; " + r.Error
 		}
-		if state == StateOld && !u.Paused && u.Type != NotUpdate {
+		if state == StateOld && !u.Paused && u.Type != kruise.NotUpdate {
 			out.State = StateUpdating
 		}
 		return out
@@ -54,7 +56,7 @@ func (d *decider) progress(matched []Matched) Progress {
 
 // rolloutState returns the state of a pod with regard to the newest revision, or "" if the rollout does not wait for it.
 // Its row may still show the failure of an earlier revision.
-func (p *Matched) rolloutState(u *UpdateStrategy, row string) string {
+func (p *Matched) rolloutState(u *kruise.UpdateStrategy, row string) string {
 	switch {
 	case p.Refused:
 		return StateRolledBack

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"nodelet.dev/nodelet/internal/apis/kruise"
 	"nodelet.dev/nodelet/internal/pod"
 )
 
@@ -57,7 +58,7 @@ func (in *injection) record() {
 		values[AnnotationInPlace] = inPlace
 	}
 	for _, key := range slices.Sorted(maps.Keys(values)) {
-		in.annotate(key, string(encode(values[key])))
+		in.annotate(key, string(kruise.Encode(values[key])))
 	}
 	slices.Sort(injected)
 	in.annotate(AnnotationInjected, strings.Join(injected, ","))
@@ -73,13 +74,13 @@ func inPlaceState(has pod.Injection, at string) InPlaceState {
 }
 
 // upgradable returns the names of the containers of a set that stay as long as the pod.
-func upgradable(s *SidecarSet) []string {
+func upgradable(s *kruise.SidecarSet) []string {
 	names := []string{}
 	for i := range s.Spec.Containers {
 		names = append(names, s.Spec.Containers[i].Name)
 	}
 	for _, c := range s.Spec.InitContainers {
-		if isNative(c) {
+		if kruise.IsNative(c) {
 			names = append(names, c.Name)
 		}
 	}
@@ -91,7 +92,7 @@ func upgradable(s *SidecarSet) []string {
 // containers that do not serve.
 func (in *injection) slots(hot map[string]pod.Slots, working map[string]string) (standby []string) {
 	for base, s := range hot {
-		names := slotNames(base)
+		names := kruise.SlotNames(base)
 		working[base] = names[s.Working]
 		standby = append(standby, names[1-s.Serving])
 		for i, name := range names {

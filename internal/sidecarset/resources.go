@@ -6,11 +6,13 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/resource"
+
+	"nodelet.dev/nodelet/internal/apis/kruise"
 )
 
 // resources returns what the policy of a sidecar makes of the resources of the pod's own
 // containers, in the place of any that it has (2.6); nil without a policy.
-func (in *injection) resources(p part, c *Container) (*corev1.ResourceRequirements, error) {
+func (in *injection) resources(p part, c *kruise.Container) (*corev1.ResourceRequirements, error) {
 	policy := c.ResourcesPolicy
 	if policy == nil {
 		return nil, nil //nolint:nilnil // there is none, and that is no error
@@ -23,9 +25,9 @@ func (in *injection) resources(p part, c *Container) (*corev1.ResourceRequiremen
 		return fail(err)
 	}
 	var out corev1.ResourceRequirements
-	out.Limits, err = policy.ResourcesExpr.Limits.of("limits", targets, policy.TargetContainersMode, limitOf)
+	out.Limits, err = evaluate(policy.ResourcesExpr.Limits, "limits", targets, policy.TargetContainersMode, limitOf)
 	if err == nil {
-		out.Requests, err = policy.ResourcesExpr.Requests.of("requests", targets, policy.TargetContainersMode, requestOf)
+		out.Requests, err = evaluate(policy.ResourcesExpr.Requests, "requests", targets, policy.TargetContainersMode, requestOf)
 	}
 	if err != nil {
 		return fail(err)
@@ -47,11 +49,11 @@ func (in *injection) targets(pattern string) ([]*corev1.Container, error) {
 	}
 	sidecars := map[string]bool{}
 	for _, p := range in.parts {
-		for _, list := range [][]Container{p.base.Spec.InitContainers, p.base.Spec.Containers, p.now.Spec.InitContainers, p.now.Spec.Containers} {
+		for _, list := range [][]kruise.Container{p.base.Spec.InitContainers, p.base.Spec.Containers, p.now.Spec.InitContainers, p.now.Spec.Containers} {
 			for i := range list {
 				sidecars[list[i].Name] = true
-				for _, slot := range slotNames(list[i].Name) {
-					sidecars[slot] = sidecars[slot] || list[i].UpgradeStrategy.UpgradeType == HotUpgrade
+				for _, slot := range kruise.SlotNames(list[i].Name) {
+					sidecars[slot] = sidecars[slot] || list[i].UpgradeStrategy.UpgradeType == kruise.HotUpgrade
 				}
 			}
 		}
@@ -66,7 +68,7 @@ func (in *injection) targets(pattern string) ([]*corev1.Container, error) {
 		add(&in.from.Spec.Containers[i])
 	}
 	for i := range in.from.Spec.InitContainers {
-		if c := &in.from.Spec.InitContainers[i]; isNative(Container{Container: *c}) {
+		if c := &in.from.Spec.InitContainers[i]; kruise.IsNative(kruise.Container{Container: *c}) {
 			add(c)
 		}
 	}
@@ -103,7 +105,7 @@ func combined(targets []*corev1.Container, mode string, name corev1.ResourceName
 		switch {
 		case !there:
 			return resource.Quantity{}, false
-		case mode == ModeSum:
+		case mode == kruise.ModeSum:
 			total.Add(q)
 		case q.Cmp(total) > 0:
 			total = q.DeepCopy()
@@ -112,9 +114,9 @@ func combined(targets []*corev1.Container, mode string, name corev1.ResourceName
 	return total, true
 }
 
-// of evaluates the formulas, if there are any, for what the pod has. Of what the pod has no
+// evaluate computes the formulas, if there are any, for what the pod has. Of what the pod has no
 // bound for, the sidecar has none either, whatever the formula says.
-func (e *Expressions) of(kind string, targets []*corev1.Container, mode string, has amountOf) (corev1.ResourceList, error) {
+func evaluate(e *kruise.Expressions, kind string, targets []*corev1.Container, mode string, has amountOf) (corev1.ResourceList, error) {
 	if e == nil {
 		return nil, nil
 	}
@@ -127,7 +129,7 @@ func (e *Expressions) of(kind string, targets []*corev1.Container, mode string, 
 		if one.expression == "" || !bound {
 			continue
 		}
-		q, err := Evaluate(one.expression, string(one.name), total)
+		q, err := kruise.Evaluate(one.expression, string(one.name), total)
 		if err != nil {
 			return nil, fmt.Errorf("%s.%s: %w", kind, one.name, err)
 		}

@@ -17,6 +17,7 @@ import (
 	"k8s.io/apimachinery/pkg/util/intstr"
 	"k8s.io/apimachinery/pkg/util/rand"
 
+	"nodelet.dev/nodelet/internal/apis/kruise"
 	"nodelet.dev/nodelet/internal/pod"
 )
 
@@ -29,7 +30,7 @@ type Revision struct {
 	CustomVersion string    `json:"customVersion,omitempty"`
 	Created       time.Time `json:"created"`
 	// Set is the set with its defaults, as it last was with this revision.
-	Set *SidecarSet `json:"set"`
+	Set *kruise.SidecarSet `json:"set"`
 }
 
 // History is the revisions of a set, the newest last.
@@ -47,19 +48,19 @@ func (h History) Latest() (Revision, bool) {
 const nameHashLength = 10
 
 // revisionName is that of the version that a set is in.
-func revisionName(s *SidecarSet) string {
-	text := encode(Spec{
+func revisionName(s *kruise.SidecarSet) string {
+	text := kruise.Encode(kruise.Spec{
 		Volumes: s.Spec.Volumes, Containers: s.Spec.Containers, InitContainers: s.Spec.InitContainers,
 		ImagePullSecrets: s.Spec.ImagePullSecrets, PatchPodMetadata: s.Spec.PatchPodMetadata,
 	})
 	// What the empty slots have beside that is injected, too.
-	sum := sha256.Sum256(append(text, s.Annotations[AnnotationEmptySlot]...))
+	sum := sha256.Sum256(append(text, s.Annotations[kruise.AnnotationEmptySlot]...))
 	return s.Name + "-" + rand.SafeEncodeString(hex.EncodeToString(sum[:]))[:nameHashLength]
 }
 
 // Revise returns the history with the version that a set is in as the newest. An older
 // equal one is taken up again.
-func (h History) Revise(s *SidecarSet, now time.Time) History {
+func (h History) Revise(s *kruise.SidecarSet, now time.Time) History {
 	name := revisionName(s)
 	next := Revision{Name: name, Number: 1, CustomVersion: s.Spec.CustomVersion, Created: now, Set: s}
 	out := slices.Clone(h)
@@ -85,7 +86,7 @@ func (h History) Trim(used map[string]bool) History {
 	if !ok {
 		return h
 	}
-	limit := historyDefault
+	limit := kruise.HistoryDefault
 	if n := latest.Set.Spec.RevisionHistoryLimit; n != nil {
 		limit = max(int(*n), 1)
 	}
@@ -104,7 +105,7 @@ func (h History) Trim(used map[string]bool) History {
 }
 
 // pinned returns the revision that an injection strategy names, nil when it names none.
-func (h History) pinned(r *InjectionRevision) (*Revision, error) {
+func (h History) pinned(r *kruise.InjectionRevision) (*Revision, error) {
 	switch {
 	case r == nil:
 		return nil, nil //nolint:nilnil // there is none, and that is no error
@@ -134,15 +135,15 @@ func (h History) names() string {
 
 // Images returns the images of the containers of a set that stay, but for those that are
 // never pulled.
-func Images(s *SidecarSet) []string {
+func Images(s *kruise.SidecarSet) []string {
 	var out []string
 	for _, name := range upgradable(s) {
-		c := findContainer(s, name)
+		c := kruise.FindContainer(s, name)
 		if c.ImagePullPolicy == corev1.PullNever {
 			continue
 		}
 		out = append(out, c.Image)
-		if c.UpgradeStrategy.UpgradeType == HotUpgrade {
+		if c.UpgradeStrategy.UpgradeType == kruise.HotUpgrade {
 			out = append(out, c.UpgradeStrategy.HotUpgradeEmptyImage)
 		}
 	}
@@ -180,9 +181,9 @@ func (h History) Choose(p *corev1.Pod) (Version, error) {
 }
 
 // staysBehind reports whether a pod gets the revision that is named.
-func staysBehind(spec *Spec, p *corev1.Pod) bool {
+func staysBehind(spec *kruise.Spec, p *corev1.Pod) bool {
 	u := &spec.UpdateStrategy
-	if u.Paused || spec.InjectionStrategy.Revision.Policy != RevisionPartial {
+	if u.Paused || spec.InjectionStrategy.Revision.Policy != kruise.RevisionPartial {
 		return true
 	}
 	if u.Selector != nil {

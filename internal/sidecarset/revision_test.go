@@ -9,6 +9,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"nodelet.dev/nodelet/internal/apis/kruise"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/sidecarset"
 )
@@ -17,7 +18,7 @@ func revised(t *testing.T, h sidecarset.History, spec string) sidecarset.History
 	t.Helper()
 	s := setOf(t, spec)
 	s.Name = setName
-	return h.Revise(sidecarset.WithDefaults(s), began)
+	return h.Revise(kruise.WithDefaults(s), began)
 }
 
 func numbers(h sidecarset.History) []int64 {

@@ -10,6 +10,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/apimachinery/pkg/util/intstr"
 
+	"nodelet.dev/nodelet/internal/apis/kruise"
 	"nodelet.dev/nodelet/internal/pod"
 )
 
@@ -42,7 +43,7 @@ type Matched struct {
 //
 // Updating an unready pod is free, so that a good revision heals at once what a bad one broke. The exception is a move
 // from a proven to an unproven revision: that pod may only be restarting, and would not come back (INV-32).
-func Pick(s *UpdateStrategy, pods []Matched, proven bool) []types.NamespacedName {
+func Pick(s *kruise.UpdateStrategy, pods []Matched, proven bool) []types.NamespacedName {
 	next := candidates(s, pods)
 	order(s, next)
 	limit := len(next) - Partition(s.Partition, len(pods))
@@ -77,7 +78,7 @@ func (p *Matched) usesBudget(proven bool) bool {
 }
 
 // candidates are the pods that could be updated now.
-func candidates(s *UpdateStrategy, pods []Matched) []Matched {
+func candidates(s *kruise.UpdateStrategy, pods []Matched) []Matched {
 	return slices.DeleteFunc(slices.Clone(pods), func(m Matched) bool {
 		waits := !m.Settled && m.Ready
 		return m.Updated || m.Refused || !m.Fits || waits || (s.Selector != nil && !selects(s.Selector, labels.Set(m.Labels)))
@@ -132,7 +133,7 @@ func percentOf(v intstr.IntOrString) (percent int, ok bool) {
 
 // order sorts the candidates: what is least of a loss comes first, then what the
 // strategy says, and names decide what is left open.
-func order(s *UpdateStrategy, list []Matched) {
+func order(s *kruise.UpdateStrategy, list []Matched) {
 	slices.SortFunc(list, func(a, b Matched) int {
 		return cmp.Or(
 			cmp.Compare(phaseRank(a.Phase), phaseRank(b.Phase)),

@@ -13,6 +13,7 @@ import (
 	"k8s.io/apimachinery/pkg/util/intstr"
 	"pgregory.net/rapid"
 
+	"nodelet.dev/nodelet/internal/apis/kruise"
 	"nodelet.dev/nodelet/internal/sidecarset"
 )
 
@@ -92,11 +93,11 @@ func TestPickOfMany(t *testing.T) {
 		pods[i].Updated, pods[i].Ready = true, i < 760
 	}
 	for partition, want := range map[string]int{"180": 20, "18%": 20, "10%": 60, "200": 0, "": 60} {
-		got := sidecarset.Pick(&sidecarset.UpdateStrategy{Partition: value(partition), MaxUnavailable: value("100")}, pods, true)
+		got := sidecarset.Pick(&kruise.UpdateStrategy{Partition: value(partition), MaxUnavailable: value("100")}, pods, true)
 		require.Len(t, got, want, partition)
 	}
 	for partition, want := range map[string]int{"99%": 1, "1%": 4, "100%": 0} {
-		got := sidecarset.Pick(&sidecarset.UpdateStrategy{Partition: value(partition), MaxUnavailable: value("100%")}, fleet(5), true)
+		got := sidecarset.Pick(&kruise.UpdateStrategy{Partition: value(partition), MaxUnavailable: value("100%")}, fleet(5), true)
 		require.Len(t, got, want, partition)
 	}
 }
@@ -104,45 +105,45 @@ func TestPickOfMany(t *testing.T) {
 func TestPick(t *testing.T) {
 	one := value("1")
 	for name, c := range map[string]struct {
-		strategy sidecarset.UpdateStrategy
+		strategy kruise.UpdateStrategy
 		change   func(p []sidecarset.Matched)
 		want     string
 	}{
-		"one at a time": {sidecarset.UpdateStrategy{}, func([]sidecarset.Matched) {}, "1"},
-		"none while one is on its way": {sidecarset.UpdateStrategy{}, func(p []sidecarset.Matched) {
+		"one at a time": {kruise.UpdateStrategy{}, func([]sidecarset.Matched) {}, "1"},
+		"none while one is on its way": {kruise.UpdateStrategy{}, func(p []sidecarset.Matched) {
 			p[2].Updated, p[2].Ready = true, false
 		}, ""},
-		"none while what it was told has not happened": {sidecarset.UpdateStrategy{}, func(p []sidecarset.Matched) {
+		"none while what it was told has not happened": {kruise.UpdateStrategy{}, func(p []sidecarset.Matched) {
 			p[2].Updated, p[2].Settled = true, false
 		}, ""},
-		"what is not ready costs nothing and comes first": {sidecarset.UpdateStrategy{MaxUnavailable: one}, func(p []sidecarset.Matched) {
+		"what is not ready costs nothing and comes first": {kruise.UpdateStrategy{MaxUnavailable: one}, func(p []sidecarset.Matched) {
 			p[3].Ready, p[4].Ready = false, false
 		}, "4 5 1"},
-		"a bad image stops at the budget, and a better one heals": {sidecarset.UpdateStrategy{MaxUnavailable: value("2")}, func(p []sidecarset.Matched) {
+		"a bad image stops at the budget, and a better one heals": {kruise.UpdateStrategy{MaxUnavailable: value("2")}, func(p []sidecarset.Matched) {
 			p[0].Ready, p[1].Ready = false, false
 		}, "1 2 3 4"},
-		"nothing but what is not ready when none may be away": {sidecarset.UpdateStrategy{MaxUnavailable: value("0")}, func(p []sidecarset.Matched) {
+		"nothing but what is not ready when none may be away": {kruise.UpdateStrategy{MaxUnavailable: value("0")}, func(p []sidecarset.Matched) {
 			p[3].Ready = false
 		}, "4"},
-		"those that fit": {sidecarset.UpdateStrategy{MaxUnavailable: value("9")}, func(p []sidecarset.Matched) {
+		"those that fit": {kruise.UpdateStrategy{MaxUnavailable: value("9")}, func(p []sidecarset.Matched) {
 			p[0].Fits, p[3].Fits = false, false
 		}, "2 3 5"},
-		"one that has yet to do what it was told waits while it is ready": {sidecarset.UpdateStrategy{MaxUnavailable: value("9")}, func(p []sidecarset.Matched) {
+		"one that has yet to do what it was told waits while it is ready": {kruise.UpdateStrategy{MaxUnavailable: value("9")}, func(p []sidecarset.Matched) {
 			p[0].Settled = false
 			p[1].Settled, p[1].Ready = false, false
 		}, "2 3 4 5"},
 		"those of the selector": {
-			sidecarset.UpdateStrategy{MaxUnavailable: value("9"), Selector: &metav1.LabelSelector{MatchLabels: map[string]string{"canary": "yes"}}},
+			kruise.UpdateStrategy{MaxUnavailable: value("9"), Selector: &metav1.LabelSelector{MatchLabels: map[string]string{"canary": "yes"}}},
 			func(p []sidecarset.Matched) { p[3].Labels = map[string]string{"canary": "yes"} }, "4",
 		},
-		"pending, less time ready, more restarts, newer": {sidecarset.UpdateStrategy{MaxUnavailable: value("9")}, func(p []sidecarset.Matched) {
+		"pending, less time ready, more restarts, newer": {kruise.UpdateStrategy{MaxUnavailable: value("9")}, func(p []sidecarset.Matched) {
 			p[1].Created = began.Add(time.Second)
 			p[2].Restarts = 3
 			p[3].ReadySince = began.Add(time.Minute)
 			p[4].Phase, p[4].Ready = corev1.PodPending, false
 		}, "5 4 3 2 1"},
 		"by weight": {
-			sidecarset.UpdateStrategy{MaxUnavailable: value("9"), PriorityStrategy: &sidecarset.PriorityStrategy{WeightPriority: []sidecarset.WeightTerm{
+			kruise.UpdateStrategy{MaxUnavailable: value("9"), PriorityStrategy: &kruise.PriorityStrategy{WeightPriority: []kruise.WeightTerm{
 				{Weight: 20, MatchSelector: metav1.LabelSelector{MatchLabels: map[string]string{"tier": "test"}}},
 				{Weight: 30, MatchSelector: metav1.LabelSelector{MatchLabels: map[string]string{"canary": "yes"}}},
 			}}},
@@ -153,7 +154,7 @@ func TestPick(t *testing.T) {
 			}, "5 4 3 1 2",
 		},
 		"by key, the larger number first, and before them what has no key": {
-			sidecarset.UpdateStrategy{MaxUnavailable: value("9"), PriorityStrategy: &sidecarset.PriorityStrategy{OrderPriority: []sidecarset.OrderTerm{{OrderedKey: "first"}, {OrderedKey: "then"}}}},
+			kruise.UpdateStrategy{MaxUnavailable: value("9"), PriorityStrategy: &kruise.PriorityStrategy{OrderPriority: []kruise.OrderTerm{{OrderedKey: "first"}, {OrderedKey: "then"}}}},
 			func(p []sidecarset.Matched) {
 				p[0].Labels = map[string]string{"then": "b-9"}
 				p[1].Labels = map[string]string{"first": "a-2"}
@@ -162,13 +163,13 @@ func TestPick(t *testing.T) {
 			}, "5 3 2 4 1",
 		},
 		"scattered": {
-			sidecarset.UpdateStrategy{MaxUnavailable: value("9"), ScatterStrategy: []sidecarset.ScatterTerm{{Key: "rack", Value: "a"}}},
+			kruise.UpdateStrategy{MaxUnavailable: value("9"), ScatterStrategy: []kruise.ScatterTerm{{Key: "rack", Value: "a"}}},
 			func(p []sidecarset.Matched) {
 				p[0].Labels, p[1].Labels = map[string]string{"rack": "a"}, map[string]string{"rack": "a"}
 			}, "1 3 4 2 5",
 		},
 		"scattered by every value": {
-			sidecarset.UpdateStrategy{MaxUnavailable: value("9"), ScatterStrategy: []sidecarset.ScatterTerm{{Key: "rack", Value: "*"}}},
+			kruise.UpdateStrategy{MaxUnavailable: value("9"), ScatterStrategy: []kruise.ScatterTerm{{Key: "rack", Value: "*"}}},
 			func(p []sidecarset.Matched) {
 				for i, rack := range []string{"a", "a", "b", "b", "b"} {
 					p[i].Labels = map[string]string{"rack": rack}
@@ -196,11 +197,11 @@ func TestPickProperties(t *testing.T) {
 			p.Fits, p.Ready = rapid.Bool().Draw(t, "fits"), rapid.Bool().Draw(t, "ready")
 			p.Labels["rack"] = rapid.SampledFrom([]string{"a", "b", "c"}).Draw(t, "rack")
 		}
-		s := sidecarset.UpdateStrategy{
+		s := kruise.UpdateStrategy{
 			Partition: value(rapid.SampledFrom(forms).Draw(t, "partition")), MaxUnavailable: value(rapid.SampledFrom(forms).Draw(t, "maxUnavailable")),
 		}
 		if rapid.Bool().Draw(t, "scatter") {
-			s.ScatterStrategy = []sidecarset.ScatterTerm{{Key: "rack", Value: "*"}}
+			s.ScatterStrategy = []kruise.ScatterTerm{{Key: "rack", Value: "*"}}
 		}
 		picked := sidecarset.Pick(&s, pods, true)
 		seen := map[types.NamespacedName]bool{}

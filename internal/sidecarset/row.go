@@ -7,6 +7,7 @@ import (
 
 	"k8s.io/apimachinery/pkg/types"
 
+	"nodelet.dev/nodelet/internal/apis/kruise"
 	"nodelet.dev/nodelet/internal/pod"
 )
 
@@ -38,7 +39,7 @@ func (d *decider) row(m *Member, key types.NamespacedName, has pod.Injection) {
 		if r.Slots == nil {
 			r.Slots = map[string]string{}
 		}
-		r.Slots[base] = strings.TrimSuffix(slotNames(base)[s.Serving]+" "+string(s.Phase), " ")
+		r.Slots[base] = strings.TrimSuffix(kruise.SlotNames(base)[s.Serving]+" "+string(s.Phase), " ")
 	}
 	d.out.Rows = append(d.out.Rows, r)
 }

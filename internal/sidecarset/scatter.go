@@ -2,6 +2,8 @@ package sidecarset
 
 import (
 	"slices"
+
+	"nodelet.dev/nodelet/internal/apis/kruise"
 )
 
 // everyValue stands for each value that a label has.
@@ -9,7 +11,7 @@ const everyValue = "*"
 
 // scatter spreads the pods of each term evenly among the others, one term after the
 // other; what was in order stays so within a term and outside of it.
-func scatter(terms []ScatterTerm, list []Matched) {
+func scatter(terms []kruise.ScatterTerm, list []Matched) {
 	for _, t := range expand(terms, list) {
 		spread(list, func(m Matched) bool {
 			value, has := m.Labels[t.Key]
@@ -19,9 +21,9 @@ func scatter(terms []ScatterTerm, list []Matched) {
 }
 
 // expand replaces the terms for every value by one for each, ordered by value.
-func expand(terms []ScatterTerm, list []Matched) []ScatterTerm {
-	var out []ScatterTerm
-	add := func(t ScatterTerm) {
+func expand(terms []kruise.ScatterTerm, list []Matched) []kruise.ScatterTerm {
+	var out []kruise.ScatterTerm
+	add := func(t kruise.ScatterTerm) {
 		if !slices.Contains(out, t) {
 			out = append(out, t)
 		}
@@ -39,7 +41,7 @@ func expand(terms []ScatterTerm, list []Matched) []ScatterTerm {
 		}
 		slices.Sort(values)
 		for _, value := range slices.Compact(values) {
-			add(ScatterTerm{Key: t.Key, Value: value})
+			add(kruise.ScatterTerm{Key: t.Key, Value: value})
 		}
 	}
 	return out

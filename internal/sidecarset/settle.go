@@ -9,6 +9,7 @@ import (
 	apiequality "k8s.io/apimachinery/pkg/api/equality"
 	"k8s.io/apimachinery/pkg/util/validation/field"
 
+	"nodelet.dev/nodelet/internal/apis/kruise"
 	"nodelet.dev/nodelet/internal/pod"
 )
 
@@ -22,7 +23,7 @@ const (
 
 // Refusal is a set that does not come into force as it is wanted.
 type Refusal struct {
-	Set    *SidecarSet
+	Set    *kruise.SidecarSet
 	Reason string          // one of those above
 	Errors field.ErrorList // with the paths of the set
 	// Kept says that a version of it that was in force before stays in force.
@@ -38,8 +39,8 @@ type Refusal struct {
 //
 // A set in force goes over one that is not, and then the name decides. A change of
 // several sets at once is taken as a whole where only the whole is without conflicts.
-func Settle(inForce, wanted []*SidecarSet, config *corev1.ConfigMap) (now []*SidecarSet, refused []Refusal) {
-	s := settlement{before: map[string]*SidecarSet{}, next: map[string]*SidecarSet{}, now: map[string]*SidecarSet{}}
+func Settle(inForce, wanted []*kruise.SidecarSet, config *corev1.ConfigMap) (now []*kruise.SidecarSet, refused []Refusal) {
+	s := settlement{before: map[string]*kruise.SidecarSet{}, next: map[string]*kruise.SidecarSet{}, now: map[string]*kruise.SidecarSet{}}
 	for _, set := range inForce {
 		s.before[set.Name] = set
 	}
@@ -59,18 +60,18 @@ func Settle(inForce, wanted []*SidecarSet, config *corev1.ConfigMap) (now []*Sid
 
 // settlement is one round of Settle. All maps are by the name of the set.
 type settlement struct {
-	before map[string]*SidecarSet // in force until now
-	next   map[string]*SidecarSet // what each may become by itself
-	now    map[string]*SidecarSet // in force from now on
+	before map[string]*kruise.SidecarSet // in force until now
+	next   map[string]*kruise.SidecarSet // what each may become by itself
+	now    map[string]*kruise.SidecarSet // in force from now on
 
 	refused []Refusal
 }
 
 // choose picks one of several sets with a name: that of the source whose set is in
 // force, or else that of the first source by name.
-func (s *settlement) choose(wanted []*SidecarSet) {
+func (s *settlement) choose(wanted []*kruise.SidecarSet) {
 	wanted = slices.Clone(wanted)
-	slices.SortStableFunc(wanted, func(a, b *SidecarSet) int {
+	slices.SortStableFunc(wanted, func(a, b *kruise.SidecarSet) int {
 		return cmp.Or(cmp.Compare(a.Name, b.Name), s.rank(a)-s.rank(b), cmp.Compare(sourceOf(a), sourceOf(b)))
 	})
 	for _, set := range wanted {
@@ -85,14 +86,14 @@ func (s *settlement) choose(wanted []*SidecarSet) {
 	}
 }
 
-func (s *settlement) rank(set *SidecarSet) int {
+func (s *settlement) rank(set *kruise.SidecarSet) int {
 	if held := s.before[set.Name]; held != nil && sourceOf(held) == sourceOf(set) {
 		return 0
 	}
 	return 1
 }
 
-func sourceOf(s *SidecarSet) string { return s.Annotations[pod.SourceAnnotation] }
+func sourceOf(s *kruise.SidecarSet) string { return s.Annotations[pod.SourceAnnotation] }
 
 // edit judges a set by itself and by the version in force, which stays where the other
 // one cannot come.
@@ -122,7 +123,7 @@ func (s *settlement) edit(name string, config *corev1.ConfigMap) {
 }
 
 // asBefore reports whether a set gives pods nothing that the version in force does not.
-func asBefore(before, next *SidecarSet) bool {
+func asBefore(before, next *kruise.SidecarSet) bool {
 	return before != nil && maps.Equal(before.Labels, next.Labels) &&
 		apiequality.Semantic.DeepEqual(before.Spec.PatchPodMetadata, next.Spec.PatchPodMetadata)
 }
@@ -180,7 +181,7 @@ func (s *settlement) take(names []string) (left []string) {
 }
 
 // judge checks a set beside others, of which one may be another version of it.
-func (s *settlement) judge(set *SidecarSet, others map[string]*SidecarSet) field.ErrorList {
+func (s *settlement) judge(set *kruise.SidecarSet, others map[string]*kruise.SidecarSet) field.ErrorList {
 	all := pair(set, s.before[set.Name], others)
 	for _, name := range sortedNames(others) {
 		all = append(all, Conflicts(set, others[name])...)
@@ -188,4 +189,4 @@ func (s *settlement) judge(set *SidecarSet, others map[string]*SidecarSet) field
 	return all
 }
 
-func sortedNames(sets map[string]*SidecarSet) []string { return slices.Sorted(maps.Keys(sets)) }
+func sortedNames(sets map[string]*kruise.SidecarSet) []string { return slices.Sorted(maps.Keys(sets)) }

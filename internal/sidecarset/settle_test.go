@@ -11,13 +11,14 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"pgregory.net/rapid"
 
+	"nodelet.dev/nodelet/internal/apis/kruise"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/sidecarset"
 )
 
 // of makes a set of one source, whose containers are words, for pods with the label app.
 // The version is the image of the first container.
-func of(t *testing.T, source, name, app, containers, version string, canaryOf ...string) *sidecarset.SidecarSet {
+func of(t *testing.T, source, name, app, containers, version string, canaryOf ...string) *kruise.SidecarSet {
 	t.Helper()
 	var list []string
 	for c := range strings.FieldsSeq(containers) {
@@ -30,13 +31,13 @@ func of(t *testing.T, source, name, app, containers, version string, canaryOf ..
 	s := defaulted(t, name, spec)
 	s.Annotations = map[string]string{pod.SourceAnnotation: source, pod.OriginAnnotation: "/" + source + "/" + name}
 	for _, base := range canaryOf {
-		s.Annotations[sidecarset.CanaryAnnotation], s.Annotations[sidecarset.BaseAnnotation] = "true", base
+		s.Annotations[kruise.CanaryAnnotation], s.Annotations[kruise.BaseAnnotation] = "true", base
 	}
 	return s
 }
 
 // versions writes sets as name=image.
-func versions(sets []*sidecarset.SidecarSet) string {
+func versions(sets []*kruise.SidecarSet) string {
 	var out []string
 	for _, s := range sets {
 		out = append(out, s.Name+"="+s.Spec.Containers[0].Image)
@@ -59,7 +60,7 @@ func refusals(list []sidecarset.Refusal) string {
 
 // TestSettle: 1.4, 1.5 and 1.7 between what is in force and what is wanted.
 func TestSettle(t *testing.T) {
-	type sets = []*sidecarset.SidecarSet
+	type sets = []*kruise.SidecarSet
 	for name, c := range map[string]struct {
 		inForce, wanted sets
 		now, refused    string
@@ -100,7 +101,7 @@ func TestSettle(t *testing.T) {
 			require.Equal(t, refusals(refused), refusals(same))
 		})
 	}
-	_, refused := sidecarset.Settle(nil, []*sidecarset.SidecarSet{of(t, "http", "a", "web", "x", "2"), of(t, "file", "a", "web", "x", "1")}, nil)
+	_, refused := sidecarset.Settle(nil, []*kruise.SidecarSet{of(t, "http", "a", "web", "x", "2"), of(t, "file", "a", "web", "x", "1")}, nil)
 	require.Equal(t, "metadata.name: Forbidden: /file/a already holds one of this name", said(refused[0].Errors))
 	require.Equal(t, "/http/a", refused[0].Set.Annotations[pod.OriginAnnotation])
 }
@@ -108,10 +109,10 @@ func TestSettle(t *testing.T) {
 // TestSettleWhitelist: 1.6. What a set may not give to pods keeps a version out, but not
 // one that is in force when the whitelist comes.
 func TestSettleWhitelist(t *testing.T) {
-	type sets = []*sidecarset.SidecarSet
-	giving := func(key, version string) *sidecarset.SidecarSet {
+	type sets = []*kruise.SidecarSet
+	giving := func(key, version string) *kruise.SidecarSet {
 		s := of(t, "f", "a", "web", "x", version)
-		s.Spec.PatchPodMetadata = []sidecarset.MetadataPatch{{PatchPolicy: sidecarset.PatchRetain, Annotations: map[string]string{key: "1"}}}
+		s.Spec.PatchPodMetadata = []kruise.MetadataPatch{{PatchPolicy: kruise.PatchRetain, Annotations: map[string]string{key: "1"}}}
 		return s
 	}
 	list := &corev1.ConfigMap{Data: map[string]string{"SidecarSet_PatchPodMetadata_WhiteList": `{"rules": [{"allowedAnnotationKeyExprs": ["^good"]}]}`}}
@@ -137,9 +138,9 @@ func TestSettleWhitelist(t *testing.T) {
 func TestSettleAlways(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		word := func(label, of string) string { return rapid.SampledFrom(strings.Fields(of)).Draw(rt, label) }
-		var inForce []*sidecarset.SidecarSet
+		var inForce []*kruise.SidecarSet
 		for step := range rapid.IntRange(1, 6).Draw(rt, "steps") {
-			var wanted []*sidecarset.SidecarSet
+			var wanted []*kruise.SidecarSet
 			for _, name := range []string{"a", "b", "c", "d"} {
 				for range rapid.IntRange(0, 2).Draw(rt, "of "+name) {
 					var base []string
@@ -150,7 +151,7 @@ func TestSettleAlways(t *testing.T) {
 				}
 			}
 			now, refused := sidecarset.Settle(inForce, wanted, nil)
-			was, is := map[string]*sidecarset.SidecarSet{}, map[string]*sidecarset.SidecarSet{}
+			was, is := map[string]*kruise.SidecarSet{}, map[string]*kruise.SidecarSet{}
 			for _, s := range inForce {
 				was[s.Name] = s
 			}

@@ -5,13 +5,15 @@ import (
 	"slices"
 
 	corev1 "k8s.io/api/core/v1"
+
+	"nodelet.dev/nodelet/internal/apis/kruise"
 )
 
 // share gives a sidecar the mounts and devices of the pod's own containers, as its
 // policies say. What it has itself at a path stays.
-func (in *injection) share(c *Container, into *corev1.Container) {
-	mounts := c.ShareVolumePolicy.Type == ShareEnabled
-	devices := c.ShareVolumeDevicePolicy != nil && c.ShareVolumeDevicePolicy.Type == ShareEnabled
+func (in *injection) share(c *kruise.Container, into *corev1.Container) {
+	mounts := c.ShareVolumePolicy.Type == kruise.ShareEnabled
+	devices := c.ShareVolumeDevicePolicy != nil && c.ShareVolumeDevicePolicy.Type == kruise.ShareEnabled
 	for i := range in.from.Spec.Containers {
 		app := &in.from.Spec.Containers[i]
 		for _, m := range app.VolumeMounts {
@@ -52,7 +54,7 @@ func copyVariable(from []corev1.EnvVar, name string, into *corev1.Container) {
 
 // transferred returns the variables that a sidecar asks for, those of one entry ordered by
 // name. A container or a variable that the pod does not have is left out.
-func (in *injection) transferred(c *Container) []corev1.EnvVar {
+func (in *injection) transferred(c *kruise.Container) []corev1.EnvVar {
 	var out corev1.Container
 	for _, t := range c.TransferEnv {
 		source := t.SourceContainerName
@@ -78,7 +80,7 @@ func (in *injection) transferred(c *Container) []corev1.EnvVar {
 // fieldOf reads a label or an annotation of the pod, by a path such as
 // metadata.labels['a']; empty for anything else.
 func (in *injection) fieldOf(path string) string {
-	found := podField().FindStringSubmatch(path)
+	found := kruise.PodField().FindStringSubmatch(path)
 	switch {
 	case found == nil:
 		return ""
@@ -86,9 +88,4 @@ func (in *injection) fieldOf(path string) string {
 		return in.from.Labels[found[2]]
 	}
 	return in.from.Annotations[found[2]]
-}
-
-// podField is what a path to a label or an annotation looks like.
-func podField() *regexp.Regexp {
-	return regexp.MustCompile(`^metadata\.(labels|annotations)\['(.+)'\]$`)
 }

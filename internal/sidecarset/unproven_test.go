@@ -6,7 +6,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"nodelet.dev/nodelet/internal/sidecarset"
+	"nodelet.dev/nodelet/internal/apis/kruise"
 )
 
 // TestUnprovenRevisionKeepsToBudget checks INV-32, and that a revert needs a single step.
@@ -66,7 +66,7 @@ func TestBrieflyReadyRevisionIsUnproven(t *testing.T) {
 	w.settle()
 	require.Equal(t, "3/3/3/3 p0:Updated p1:Updated p2:Updated", w.states(), "only the first pod waits")
 
-	w.annotate(sidecarset.AnnotationMinReady, "0")
+	w.annotate(kruise.AnnotationMinReady, "0")
 	w.edit(coldSpec("v3", ""))
 	w.settle()
 	require.Equal(t, "3/3/3/3 p0:Updated p1:Updated p2:Updated", w.states())

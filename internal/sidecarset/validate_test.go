@@ -8,12 +8,13 @@ import (
 	"k8s.io/apimachinery/pkg/util/validation/field"
 	"pgregory.net/rapid"
 
+	"nodelet.dev/nodelet/internal/apis/kruise"
 	"nodelet.dev/nodelet/internal/sidecarset"
 )
 
 const app = "selector: {matchLabels: {app: web}}\n"
 
-func defaulted(t *testing.T, name, spec string) *sidecarset.SidecarSet {
+func defaulted(t *testing.T, name, spec string) *kruise.SidecarSet {
 	t.Helper()
 	return named(t, name, spec).Set
 }
@@ -80,7 +81,7 @@ func TestValidate(t *testing.T) {
 		"a history":                      {app + one + "revisionHistoryLimit: -1", "spec.revisionHistoryLimit: Invalid value: -1: must not be negative"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			got := said(sidecarset.Validate(defaulted(t, "mesh", c.spec)))
+			got := said(kruise.Validate(defaulted(t, "mesh", c.spec)))
 			if c.want == "" {
 				require.Empty(t, got)
 				return
@@ -91,25 +92,25 @@ func TestValidate(t *testing.T) {
 			require.Equal(t, strings.Count(c.want, "\n"), strings.Count(got, "\n"), got)
 		})
 	}
-	require.Contains(t, said(sidecarset.Validate(defaulted(t, "a.b", app+one))), `metadata.name: Invalid value: "a.b": must consist of letters, digits and '-'`)
-	require.Contains(t, said(sidecarset.Validate(defaulted(t, strings.Repeat("a", 64), app+one))), "metadata.name: Too long")
+	require.Contains(t, said(kruise.Validate(defaulted(t, "a.b", app+one))), `metadata.name: Invalid value: "a.b": must consist of letters, digits and '-'`)
+	require.Contains(t, said(kruise.Validate(defaulted(t, strings.Repeat("a", 64), app+one))), "metadata.name: Too long")
 }
 
 func TestDefaults(t *testing.T) {
 	given := setOf(t, app+"containers: [{name: c, image: x, resourcesPolicy: {}}]\ninitContainers: [{name: i, image: x}]\npatchPodMetadata: [{annotations: {a: b}}]\ninjectionStrategy: {revision: {revisionName: r}}")
-	s := sidecarset.WithDefaults(given)
-	require.Equal(t, sidecarset.BeforeApp, s.Spec.Containers[0].PodInjectPolicy)
-	require.Equal(t, sidecarset.AfterApp, s.Spec.InitContainers[0].PodInjectPolicy)
-	require.Equal(t, sidecarset.ColdUpgrade, s.Spec.Containers[0].UpgradeStrategy.UpgradeType)
-	require.Equal(t, sidecarset.ShareDisabled, s.Spec.Containers[0].ShareVolumePolicy.Type)
+	s := kruise.WithDefaults(given)
+	require.Equal(t, kruise.BeforeApp, s.Spec.Containers[0].PodInjectPolicy)
+	require.Equal(t, kruise.AfterApp, s.Spec.InitContainers[0].PodInjectPolicy)
+	require.Equal(t, kruise.ColdUpgrade, s.Spec.Containers[0].UpgradeStrategy.UpgradeType)
+	require.Equal(t, kruise.ShareDisabled, s.Spec.Containers[0].ShareVolumePolicy.Type)
 	require.Nil(t, s.Spec.Containers[0].ShareVolumeDevicePolicy)
 	require.Equal(t, ".*", s.Spec.Containers[0].ResourcesPolicy.TargetContainersNameRegex)
-	require.Equal(t, sidecarset.RollingUpdate, s.Spec.UpdateStrategy.Type)
+	require.Equal(t, kruise.RollingUpdate, s.Spec.UpdateStrategy.Type)
 	require.Equal(t, []string{"0", "1"}, []string{s.Spec.UpdateStrategy.Partition.String(), s.Spec.UpdateStrategy.MaxUnavailable.String()})
 	require.Equal(t, int32(10), *s.Spec.RevisionHistoryLimit)
-	require.Equal(t, sidecarset.PatchRetain, s.Spec.PatchPodMetadata[0].PatchPolicy)
-	require.Equal(t, sidecarset.RevisionAlways, s.Spec.InjectionStrategy.Revision.Policy)
-	require.Equal(t, s, sidecarset.WithDefaults(s))
+	require.Equal(t, kruise.PatchRetain, s.Spec.PatchPodMetadata[0].PatchPolicy)
+	require.Equal(t, kruise.RevisionAlways, s.Spec.InjectionStrategy.Revision.Policy)
+	require.Equal(t, s, kruise.WithDefaults(s))
 	require.Empty(t, given.Spec.Containers[0].PodInjectPolicy, "what was given stays as it is")
 	require.Empty(t, given.Spec.Containers[0].ResourcesPolicy.TargetContainersNameRegex)
 	require.Empty(t, given.Spec.InjectionStrategy.Revision.Policy)
@@ -161,19 +162,19 @@ patchPodMetadata: [{patchPolicy: Overwrite, annotations: {over: a}}, {patchPolic
 func TestNeverPanics(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		word := rapid.SampledFrom([]string{"", "a", "b", "a-1", "HotUpgrade", "enabled", "-1", "50%", "metadata.labels['a']", "(", "cpu"})
-		s := &sidecarset.SidecarSet{}
+		s := &kruise.SidecarSet{}
 		s.Name = word.Draw(rt, "name")
 		for range rapid.IntRange(0, 3).Draw(rt, "containers") {
-			c := sidecarset.Container{}
+			c := kruise.Container{}
 			c.Name, c.Image = word.Draw(rt, "container"), word.Draw(rt, "image")
-			c.PodInjectPolicy = sidecarset.InjectPolicy(word.Draw(rt, "policy"))
-			c.UpgradeStrategy.UpgradeType = sidecarset.UpgradeType(word.Draw(rt, "upgrade"))
-			c.ShareVolumePolicy.Type = sidecarset.ShareType(word.Draw(rt, "share"))
+			c.PodInjectPolicy = kruise.InjectPolicy(word.Draw(rt, "policy"))
+			c.UpgradeStrategy.UpgradeType = kruise.UpgradeType(word.Draw(rt, "upgrade"))
+			c.ShareVolumePolicy.Type = kruise.ShareType(word.Draw(rt, "share"))
 			if rapid.Bool().Draw(rt, "transfer") {
-				c.TransferEnv = []sidecarset.TransferEnv{{SourceContainerName: word.Draw(rt, "source"), EnvName: word.Draw(rt, "env"), SourceContainerNameFrom: &sidecarset.ContainerNameSource{}}}
+				c.TransferEnv = []kruise.TransferEnv{{SourceContainerName: word.Draw(rt, "source"), EnvName: word.Draw(rt, "env"), SourceContainerNameFrom: &kruise.ContainerNameSource{}}}
 			}
 			if rapid.Bool().Draw(rt, "formula") {
-				c.ResourcesPolicy = &sidecarset.ResourcesPolicy{ResourcesExpr: sidecarset.ResourcesExpressions{Limits: &sidecarset.Expressions{CPU: word.Draw(rt, "cpu")}}}
+				c.ResourcesPolicy = &kruise.ResourcesPolicy{ResourcesExpr: kruise.ResourcesExpressions{Limits: &kruise.Expressions{CPU: word.Draw(rt, "cpu")}}}
 			}
 			if rapid.Bool().Draw(rt, "init") {
 				s.Spec.InitContainers = append(s.Spec.InitContainers, c)
@@ -182,11 +183,11 @@ func TestNeverPanics(t *testing.T) {
 			}
 		}
 		if rapid.Bool().Draw(rt, "patch") {
-			s.Spec.PatchPodMetadata = []sidecarset.MetadataPatch{{PatchPolicy: sidecarset.PatchPolicy(word.Draw(rt, "patchPolicy")), Annotations: map[string]string{"json": word.Draw(rt, "value")}}}
+			s.Spec.PatchPodMetadata = []kruise.MetadataPatch{{PatchPolicy: kruise.PatchPolicy(word.Draw(rt, "patchPolicy")), Annotations: map[string]string{"json": word.Draw(rt, "value")}}}
 		}
 		s.Spec.UpdateStrategy.Partition = value(word.Draw(rt, "partition"))
-		s = sidecarset.WithDefaults(s)
-		sidecarset.Validate(s)
+		s = kruise.WithDefaults(s)
+		kruise.Validate(s)
 		require.NotEmpty(rt, sidecarset.Hash(s))
 		_, err := injectNew(podFrom(t, shopPod), sidecarset.Version{Set: s})
 		if err != nil {

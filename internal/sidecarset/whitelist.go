@@ -13,6 +13,7 @@ import (
 	"k8s.io/apimachinery/pkg/labels"
 	"k8s.io/apimachinery/pkg/util/validation/field"
 
+	"nodelet.dev/nodelet/internal/apis/kruise"
 	"nodelet.dev/nodelet/internal/pod"
 )
 
@@ -41,7 +42,7 @@ type whitelist struct {
 // OpenKruise allows nothing without a whitelist, since whoever may make a SidecarSet in a
 // cluster need not be one who may change the pods of others. On one machine there is no
 // such border: whoever writes the manifest of a set could write those of the pods.
-func ValidatePatches(s *SidecarSet, config *corev1.ConfigMap) field.ErrorList {
+func ValidatePatches(s *kruise.SidecarSet, config *corev1.ConfigMap) field.ErrorList {
 	var all field.ErrorList
 	allowed, err := allowedKeys(s, config)
 	for i := range s.Spec.PatchPodMetadata {
@@ -61,7 +62,7 @@ func ValidatePatches(s *SidecarSet, config *corev1.ConfigMap) field.ErrorList {
 }
 
 // allowedKeys returns what the whitelist says of a set.
-func allowedKeys(s *SidecarSet, config *corev1.ConfigMap) (func(key string) bool, error) {
+func allowedKeys(s *kruise.SidecarSet, config *corev1.ConfigMap) (func(key string) bool, error) {
 	if config == nil || config.Data[whitelistKey] == "" {
 		return func(string) bool { return true }, nil
 	}

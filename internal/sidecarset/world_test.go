@@ -13,6 +13,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"sigs.k8s.io/yaml"
 
+	"nodelet.dev/nodelet/internal/apis/kruise"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/sidecarset"
 )
@@ -26,7 +27,7 @@ type check interface {
 // ward is a node with pods and one SidecarSet, in which nothing happens by itself.
 type ward struct {
 	t       check
-	set     *sidecarset.SidecarSet // nil when it is deleted
+	set     *kruise.SidecarSet // nil when it is deleted
 	history sidecarset.History
 	pods    map[string]*patient
 	now     pod.Timestamp
@@ -85,9 +86,9 @@ func (w *ward) edit(spec string) {
 	w.put(s)
 }
 
-func (w *ward) put(s *sidecarset.SidecarSet) {
-	w.set = sidecarset.WithDefaults(s)
-	require.Empty(w.t, sidecarset.Validate(w.set))
+func (w *ward) put(s *kruise.SidecarSet) {
+	w.set = kruise.WithDefaults(s)
+	require.Empty(w.t, kruise.Validate(w.set))
 	w.history = w.history.Revise(w.set, w.now.Wall)
 }
 
@@ -312,9 +313,9 @@ func (w *ward) states() string {
 	return strings.Join(out, " ")
 }
 
-func decodeSet(t check, spec string) *sidecarset.SidecarSet {
+func decodeSet(t check, spec string) *kruise.SidecarSet {
 	t.Helper()
-	s := &sidecarset.SidecarSet{}
+	s := &kruise.SidecarSet{}
 	require.NoError(t, yaml.UnmarshalStrict([]byte(spec), &s.Spec))
 	return s
 }

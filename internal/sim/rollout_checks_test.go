@@ -8,6 +8,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
 
+	"nodelet.dev/nodelet/internal/apis/kruise"
 	"nodelet.dev/nodelet/internal/plan"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podmanager"
@@ -241,7 +242,7 @@ func (r *rollouts) worksFor(p *rolled, f fact, set *wish, what string) {
 	if c == nil || c.slot == nil || c.slot.own != f.own && !again || !c.slot.was || !c.slot.ready && r.w.now-c.slot.until > stale {
 		r.w.violate("SidecarSets", "%s: %s, and %s of the newer version is not ready: %+v", p.uid, what, f.name, c)
 	}
-	if want := set.notes[sidecarset.AnnotationMinReady]; want != "" && c.slot.ready && r.w.now-c.slot.since < mustDuration(want+"s")-time.Second {
+	if want := set.notes[kruise.AnnotationMinReady]; want != "" && c.slot.ready && r.w.now-c.slot.since < mustDuration(want+"s")-time.Second {
 		r.w.violate("SidecarSets", "%s: %s, and %s has been ready for %v alone", p.uid, what, f.name, r.w.now-c.slot.since)
 	}
 }

@@ -7,6 +7,7 @@ import (
 
 	"k8s.io/apimachinery/pkg/types"
 
+	"nodelet.dev/nodelet/internal/apis/kruise"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podmanager"
 	"nodelet.dev/nodelet/internal/sidecarset"
@@ -16,7 +17,7 @@ import (
 const pullAgain = time.Minute
 
 // deliver returns the manifests of the sets, and notes that an agent reads them.
-func (r *rollouts) deliver() []*sidecarset.SidecarSet {
+func (r *rollouts) deliver() []*kruise.SidecarSet {
 	if r == nil {
 		return nil
 	}

@@ -7,6 +7,7 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
+	"nodelet.dev/nodelet/internal/apis/kruise"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/sidecarset"
 )
@@ -140,7 +141,7 @@ func (r *rollouts) stepped(p *rolled, s *wish, before *corev1.Pod) {
 	if s.strategy.Paused && had {
 		r.w.violate("SidecarSets", "%s comes to another version of %s, which is paused", p.uid, s.name)
 	}
-	if s.strategy.Type == sidecarset.NotUpdate {
+	if s.strategy.Type == kruise.NotUpdate {
 		r.w.violate("SidecarSets", "%s comes to another version of %s, which is not to update", p.uid, s.name)
 	}
 	r.checkUnproven(p, s)
@@ -158,7 +159,7 @@ func (r *rollouts) stepped(p *rolled, s *wish, before *corev1.Pod) {
 			continue
 		}
 		newest, injected := s.has(other.specs)
-		if !injected && s.notes[sidecarset.AnnotationExistingPods] != sidecarset.PodsInject {
+		if !injected && s.notes[kruise.AnnotationExistingPods] != kruise.PodsInject {
 			continue
 		}
 		matched++
@@ -202,7 +203,7 @@ func (r *rollouts) takenBack(p *rolled, has pod.Sidecars) {
 			continue
 		}
 		known := stale
-		if text := s.notes[sidecarset.AnnotationMinReady]; text != "" {
+		if text := s.notes[kruise.AnnotationMinReady]; text != "" {
 			known += mustDuration(text + "s")
 		}
 		if p.up && r.w.now-p.since > known && r.atRest(p, p.specs, s) && r.w.now-r.newestOf(p, s) > known {
@@ -274,7 +275,7 @@ func (r *rollouts) goal(k *worker, p *rolled, s *wish) {
 	blocked := r.w.agent.blocked(s.name, pod.KeyOf(k.pod()))
 	comes := r.healed && s.matches(p.specs) && !blocked && !r.waits(p, s)
 	if !injected {
-		if comes && s.notes[sidecarset.AnnotationExistingPods] == sidecarset.PodsInject {
+		if comes && s.notes[kruise.AnnotationExistingPods] == kruise.PodsInject {
 			r.w.violate("SidecarSets", "%s has nothing of set %s, which is for it", k.uid, s.name)
 		}
 		return
@@ -329,7 +330,7 @@ func (r *rollouts) over(k *worker, s *wish) bool {
 // unfit says that a pod runs another program than the set asks for, and that the set does
 // not change programs while pods run.
 func (s *wish) unfit(p *rolled) bool {
-	if s.notes[sidecarset.AnnotationUpdateScope] == sidecarset.ScopeContainer {
+	if s.notes[kruise.AnnotationUpdateScope] == kruise.ScopeContainer {
 		return false
 	}
 	for i := range s.containers {

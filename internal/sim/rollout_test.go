@@ -13,9 +13,9 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/apimachinery/pkg/util/intstr"
 
+	"nodelet.dev/nodelet/internal/apis/kruise"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podmanager"
-	"nodelet.dev/nodelet/internal/sidecarset"
 	"nodelet.dev/nodelet/internal/source"
 )
 
@@ -45,7 +45,7 @@ type wish struct {
 	name, label string
 	gone        bool
 	containers  []wished
-	strategy    sidecarset.UpdateStrategy
+	strategy    kruise.UpdateStrategy
 	notes       map[string]string
 }
 
@@ -186,13 +186,13 @@ func (r *rollouts) images(s *wish) {
 
 func (r *rollouts) strategy(s *wish) {
 	s.strategy = among(r,
-		sidecarset.UpdateStrategy{}, sidecarset.UpdateStrategy{},
-		sidecarset.UpdateStrategy{MaxUnavailable: new(intstr.FromInt32(2))},
-		sidecarset.UpdateStrategy{MaxUnavailable: new(intstr.FromString("50%"))},
-		sidecarset.UpdateStrategy{Partition: new(intstr.FromInt32(1))},
-		sidecarset.UpdateStrategy{Partition: new(intstr.FromString("50%"))},
-		sidecarset.UpdateStrategy{Paused: true},
-		sidecarset.UpdateStrategy{Type: sidecarset.NotUpdate},
+		kruise.UpdateStrategy{}, kruise.UpdateStrategy{},
+		kruise.UpdateStrategy{MaxUnavailable: new(intstr.FromInt32(2))},
+		kruise.UpdateStrategy{MaxUnavailable: new(intstr.FromString("50%"))},
+		kruise.UpdateStrategy{Partition: new(intstr.FromInt32(1))},
+		kruise.UpdateStrategy{Partition: new(intstr.FromString("50%"))},
+		kruise.UpdateStrategy{Paused: true},
+		kruise.UpdateStrategy{Type: kruise.NotUpdate},
 	)
 }
 
@@ -200,19 +200,19 @@ func (r *rollouts) strategy(s *wish) {
 func (r *rollouts) extend(s *wish) {
 	s.notes = map[string]string{}
 	for _, n := range []struct{ key, value string }{
-		{sidecarset.AnnotationUpdateScope, sidecarset.ScopeContainer},
-		{sidecarset.AnnotationExistingPods, sidecarset.PodsInject},
-		{sidecarset.AnnotationOnDelete, sidecarset.DeleteRemove},
-		{sidecarset.AnnotationOnFailure, sidecarset.FailRollback},
-		{sidecarset.AnnotationMinReady, "20"},
-		{sidecarset.AnnotationDeadline, "120"},
+		{kruise.AnnotationUpdateScope, kruise.ScopeContainer},
+		{kruise.AnnotationExistingPods, kruise.PodsInject},
+		{kruise.AnnotationOnDelete, kruise.DeleteRemove},
+		{kruise.AnnotationOnFailure, kruise.FailRollback},
+		{kruise.AnnotationMinReady, "20"},
+		{kruise.AnnotationDeadline, "120"},
 	} {
 		if r.chance(0.3) {
 			s.notes[n.key] = n.value
 		}
 	}
 	if slices.ContainsFunc(s.containers, func(c wished) bool { return c.native }) {
-		s.notes[sidecarset.AnnotationUpdateScope] = sidecarset.ScopeContainer
+		s.notes[kruise.AnnotationUpdateScope] = kruise.ScopeContainer
 	}
 }
 
@@ -294,7 +294,7 @@ func (r *rollouts) heal() {
 			}
 		}
 		if r.healed {
-			s.gone, s.strategy = s.gone && r.chance(0.5), sidecarset.UpdateStrategy{}
+			s.gone, s.strategy = s.gone && r.chance(0.5), kruise.UpdateStrategy{}
 			if r.chance(0.5) {
 				s.strategy.MaxUnavailable = new(intstr.FromString("100%"))
 			}
@@ -304,8 +304,8 @@ func (r *rollouts) heal() {
 }
 
 // manifests are the sets as they are to be read.
-func (r *rollouts) manifests() []*sidecarset.SidecarSet {
-	var out []*sidecarset.SidecarSet
+func (r *rollouts) manifests() []*kruise.SidecarSet {
+	var out []*kruise.SidecarSet
 	for _, s := range r.wishes {
 		if !s.gone {
 			out = append(out, s.manifest())
@@ -314,15 +314,15 @@ func (r *rollouts) manifests() []*sidecarset.SidecarSet {
 	return out
 }
 
-func (s *wish) manifest() *sidecarset.SidecarSet {
-	set := &sidecarset.SidecarSet{ObjectMeta: metav1.ObjectMeta{Name: s.name, Annotations: maps.Clone(s.notes)}}
+func (s *wish) manifest() *kruise.SidecarSet {
+	set := &kruise.SidecarSet{ObjectMeta: metav1.ObjectMeta{Name: s.name, Annotations: maps.Clone(s.notes)}}
 	set.Annotations[pod.SourceAnnotation] = source.FileName
 	set.Spec.Selector = &metav1.LabelSelector{MatchLabels: map[string]string{s.label: "yes"}}
 	set.Spec.UpdateStrategy = s.strategy
 	for _, c := range s.containers {
-		one := sidecarset.Container{Container: *c.DeepCopy()}
+		one := kruise.Container{Container: *c.DeepCopy()}
 		if c.hot {
-			one.UpgradeStrategy = sidecarset.UpgradeStrategy{UpgradeType: sidecarset.HotUpgrade, HotUpgradeEmptyImage: emptyImage}
+			one.UpgradeStrategy = kruise.UpgradeStrategy{UpgradeType: kruise.HotUpgrade, HotUpgradeEmptyImage: emptyImage}
 		}
 		if c.native {
 			set.Spec.InitContainers = append(set.Spec.InitContainers, one)
@@ -330,7 +330,7 @@ func (s *wish) manifest() *sidecarset.SidecarSet {
 			set.Spec.Containers = append(set.Spec.Containers, one)
 		}
 	}
-	return sidecarset.WithDefaults(set)
+	return kruise.WithDefaults(set)
 }
 
 // clone is the wish as it is now.

@@ -16,8 +16,8 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"nodelet.dev/nodelet/internal/apis"
+	"nodelet.dev/nodelet/internal/apis/kruise"
 	"nodelet.dev/nodelet/internal/pod"
-	"nodelet.dev/nodelet/internal/sidecarset"
 	"nodelet.dev/nodelet/internal/workload"
 )
 
@@ -199,7 +199,7 @@ func (s *Set) add(it item) {
 		s.Endpoints = append(s.Endpoints, o)
 	case *discoveryv1.EndpointSlice:
 		s.EndpointSlices = append(s.EndpointSlices, o)
-	case *sidecarset.SidecarSet:
+	case *kruise.SidecarSet:
 		s.SidecarSets = append(s.SidecarSets, o)
 	case workload.Object:
 		s.Workloads = append(s.Workloads, o)
@@ -218,7 +218,7 @@ func (s *Set) sort() {
 	slices.SortFunc(s.Services, byName[*corev1.Service])
 	slices.SortFunc(s.Endpoints, byName[*corev1.Endpoints])
 	slices.SortFunc(s.EndpointSlices, byName[*discoveryv1.EndpointSlice])
-	slices.SortFunc(s.SidecarSets, byName[*sidecarset.SidecarSet])
+	slices.SortFunc(s.SidecarSets, byName[*kruise.SidecarSet])
 	slices.SortFunc(s.Workloads, func(a, b workload.Object) int {
 		return cmp.Compare(workload.KeyOf(a).String(), workload.KeyOf(b).String())
 	})

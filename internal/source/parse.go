@@ -15,8 +15,8 @@ import (
 	"k8s.io/apimachinery/pkg/util/validation/field"
 
 	"nodelet.dev/nodelet/internal/apis"
+	"nodelet.dev/nodelet/internal/apis/kruise"
 	"nodelet.dev/nodelet/internal/pod"
-	"nodelet.dev/nodelet/internal/sidecarset"
 	"nodelet.dev/nodelet/internal/workload"
 )
 
@@ -256,8 +256,8 @@ func adopt(object metav1.Object, kind, source, origin string) {
 		if ref := o.Spec.ClaimRef; ref != nil {
 			ref.UID, ref.ResourceVersion = "", ""
 		}
-	case *sidecarset.SidecarSet:
-		o.Status = sidecarset.Status{}
+	case *kruise.SidecarSet:
+		o.Status = kruise.Status{}
 	}
 	marks := map[string]string{}
 	maps.Copy(marks, object.GetAnnotations())

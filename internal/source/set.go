@@ -11,7 +11,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"nodelet.dev/nodelet/internal/apis"
-	"nodelet.dev/nodelet/internal/sidecarset"
+	"nodelet.dev/nodelet/internal/apis/kruise"
 	"nodelet.dev/nodelet/internal/workload"
 )
 
@@ -35,7 +35,7 @@ type Set struct {
 	// SidecarSets are of version v1beta1 and have their defaults, since what a version
 	// of one is depends on these. Their annotations say where they come from. Each is
 	// sound by itself: what it may not do beside others sidecarset.Settle says.
-	SidecarSets []*sidecarset.SidecarSet
+	SidecarSets []*kruise.SidecarSet
 	// Workloads have their defaults, but for their templates.
 	Workloads []workload.Object
 	// Problems are repeated in each set while they last.

@@ -1,4 +1,4 @@
-package sidecarset
+package kruise
 
 import (
 	"encoding/json"
@@ -19,14 +19,14 @@ func (a *AlphaSidecarSet) DeepCopyObject() runtime.Object { return copyOf(a) }
 // copyOf copies by way of JSON, which has all that a set says: it misses no field that is new.
 func copyOf[T any](from *T) *T {
 	out := new(T)
-	if err := json.Unmarshal(encode(from), out); err != nil {
+	if err := json.Unmarshal(Encode(from), out); err != nil {
 		panic(fmt.Sprintf("cannot copy a SidecarSet: %v", err)) // a bug in the types
 	}
 	return out
 }
 
-// encode returns the JSON of a set or of a part of one.
-func encode(part any) []byte {
+// Encode returns the JSON of a set or of a part of one.
+func Encode(part any) []byte {
 	text, err := json.Marshal(part)
 	if err != nil {
 		panic(fmt.Sprintf("cannot encode a part of a SidecarSet: %v", err)) // a bug in the types

@@ -1,4 +1,4 @@
-package sidecarset
+package kruise
 
 import (
 	"encoding/json"
@@ -66,35 +66,35 @@ type EmptySlot struct {
 	ReadinessProbe *corev1.Probe                `json:"readinessProbe,omitempty"`
 }
 
-// extension is what the annotations of a set say.
-type extension struct {
-	scope, existing, onDelete, onFailure string
-	minReady, deadline                   time.Duration
-	preGate, postGate                    labels.Selector // nil without one
+// Extension is what the annotations of a set say.
+type Extension struct {
+	Scope, Existing, OnDelete, OnFailure string
+	MinReady, Deadline                   time.Duration
+	PreGate, PostGate                    labels.Selector // nil without one
 	emptySlots                           map[string]EmptySlot
 }
 
-// extensionOf reads the annotations of a set. What cannot be read has the default:
+// ExtensionOf reads the annotations of a set. What cannot be read has the default:
 // validation has refused it.
-func extensionOf(s *SidecarSet) extension {
+func ExtensionOf(s *SidecarSet) Extension {
 	out, _ := readExtension(s)
 	return out
 }
 
-func readExtension(s *SidecarSet) (extension, field.ErrorList) {
+func readExtension(s *SidecarSet) (Extension, field.ErrorList) {
 	r := reader{values: s.Annotations, path: field.NewPath("metadata", "annotations")}
-	out := extension{
-		scope:     r.word(AnnotationUpdateScope, ScopeImage, ScopeContainer),
-		existing:  r.word(AnnotationExistingPods, PodsIgnore, PodsInject),
-		onDelete:  r.word(AnnotationOnDelete, DeleteKeep, DeleteRemove),
-		onFailure: r.word(AnnotationOnFailure, FailHold, FailRollback),
-		minReady:  r.seconds(AnnotationMinReady, 0),
-		deadline:  r.seconds(AnnotationDeadline, deadlineDefault),
-		preGate:   r.selector(AnnotationPreGate),
-		postGate:  r.selector(AnnotationPostGate),
+	out := Extension{
+		Scope:     r.word(AnnotationUpdateScope, ScopeImage, ScopeContainer),
+		Existing:  r.word(AnnotationExistingPods, PodsIgnore, PodsInject),
+		OnDelete:  r.word(AnnotationOnDelete, DeleteKeep, DeleteRemove),
+		OnFailure: r.word(AnnotationOnFailure, FailHold, FailRollback),
+		MinReady:  r.seconds(AnnotationMinReady, 0),
+		Deadline:  r.seconds(AnnotationDeadline, deadlineDefault),
+		PreGate:   r.selector(AnnotationPreGate),
+		PostGate:  r.selector(AnnotationPostGate),
 	}
 	out.emptySlots = r.slots(s)
-	if out.deadline <= out.minReady {
+	if out.Deadline <= out.MinReady {
 		r.refuse(AnnotationDeadline, "must be more than "+AnnotationMinReady+", or no pod could become ready in time")
 	}
 	return out, r.errs
@@ -165,7 +165,7 @@ func (r *reader) slots(s *SidecarSet) map[string]EmptySlot {
 		return nil
 	}
 	for _, name := range slices.Sorted(maps.Keys(out)) {
-		if c := findContainer(s, name); c == nil || c.UpgradeStrategy.UpgradeType != HotUpgrade {
+		if c := FindContainer(s, name); c == nil || c.UpgradeStrategy.UpgradeType != HotUpgrade {
 			r.refuse(AnnotationEmptySlot, fmt.Sprintf("the set has no container %q with upgradeType HotUpgrade", name))
 		}
 	}
@@ -178,15 +178,15 @@ func WithEmptySlots(s *SidecarSet) *SidecarSet {
 	out := s.DeepCopy()
 	for _, list := range [][]Container{out.Spec.Containers, out.Spec.InitContainers} {
 		for i := range list {
-			applyEmptySlot(s, list[i].Name, &list[i].Container)
+			ApplyEmptySlot(s, list[i].Name, &list[i].Container)
 		}
 	}
 	return out
 }
 
-// applyEmptySlot gives the slot that runs the empty image what the set has for it.
-func applyEmptySlot(s *SidecarSet, base string, c *corev1.Container) {
-	own, given := extensionOf(s).emptySlots[base]
+// ApplyEmptySlot gives the slot that runs the empty image what the set has for it.
+func ApplyEmptySlot(s *SidecarSet, base string, c *corev1.Container) {
+	own, given := ExtensionOf(s).emptySlots[base]
 	if !given {
 		return
 	}

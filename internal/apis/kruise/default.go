@@ -1,4 +1,4 @@
-package sidecarset
+package kruise
 
 import (
 	"cmp"
@@ -7,8 +7,8 @@ import (
 	"k8s.io/apimachinery/pkg/util/intstr"
 )
 
-// historyDefault is how many versions of a set are kept unless it says.
-const historyDefault = 10
+// HistoryDefault is how many versions of a set are kept unless it says.
+const HistoryDefault = 10
 
 // WithDefaults returns a set with the defaults of its own fields. Those of the core
 // types in it come before: the hash is of what is there after both.
@@ -33,7 +33,7 @@ func WithDefaults(s *SidecarSet) *SidecarSet {
 		}
 	}
 	if spec.RevisionHistoryLimit == nil {
-		spec.RevisionHistoryLimit = new(int32(historyDefault))
+		spec.RevisionHistoryLimit = new(int32(HistoryDefault))
 	}
 	if r := spec.InjectionStrategy.Revision; r != nil && r.Policy == "" {
 		filled := *r

@@ -1,4 +1,4 @@
-package sidecarset
+package kruise
 
 import (
 	"slices"
@@ -16,7 +16,7 @@ func updateStrategy(spec *Spec, scope string, path *field.Path) field.ErrorList 
 	if u.Type != RollingUpdate {
 		return all
 	}
-	if scope != ScopeContainer && slices.ContainsFunc(spec.InitContainers, isNative) {
+	if scope != ScopeContainer && slices.ContainsFunc(spec.InitContainers, IsNative) {
 		all = append(all, field.Invalid(path.Child("type"), u.Type,
 			"native sidecars are updated in place only with the annotation "+AnnotationUpdateScope+": "+ScopeContainer+"; else use NotUpdate"))
 	}

@@ -1,4 +1,4 @@
-package sidecarset
+package kruise
 
 import (
 	"regexp"
@@ -43,7 +43,7 @@ func Validate(s *SidecarSet) field.ErrorList {
 	all = append(all, canary(s)...)
 	extension, errs := readExtension(s)
 	all = append(all, errs...)
-	all = append(all, updateStrategy(&s.Spec, extension.scope, spec.Child("updateStrategy"))...)
+	all = append(all, updateStrategy(&s.Spec, extension.Scope, spec.Child("updateStrategy"))...)
 	all = append(all, injectionRevision(s.Spec.InjectionStrategy.Revision, spec.Child("injectionStrategy", "revision"))...)
 	all = append(all, patches(s.Spec.PatchPodMetadata, spec.Child("patchPodMetadata"))...)
 	if n := s.Spec.RevisionHistoryLimit; n != nil && *n < 0 {
@@ -80,7 +80,7 @@ func container(c *Container, path *field.Path, main bool) field.ErrorList {
 		all = append(all, transferEnv(&c.TransferEnv[i], path.Child("transferEnv").Index(i))...)
 	}
 	if c.ResourcesPolicy != nil {
-		if !main && !isNative(*c) {
+		if !main && !IsNative(*c) {
 			all = append(all, field.Forbidden(path.Child("resourcesPolicy"), "an init container that ends has no use for it"))
 		}
 		if len(c.Resources.Limits)+len(c.Resources.Requests) > 0 {
@@ -98,7 +98,7 @@ func transferEnv(t *TransferEnv, path *field.Path) field.ErrorList {
 		all = append(all, field.Required(path.Child("sourceContainerName"), "variables come from a container"))
 	case t.SourceContainerName != "" && from != nil:
 		all = append(all, field.Forbidden(path.Child("sourceContainerNameFrom"), "may not be used together with sourceContainerName"))
-	case from != nil && (from.FieldRef == nil || !podField().MatchString(from.FieldRef.FieldPath)):
+	case from != nil && (from.FieldRef == nil || !PodField().MatchString(from.FieldRef.FieldPath)):
 		all = append(all, field.Invalid(path.Child("sourceContainerNameFrom", "fieldRef", "fieldPath"), from.FieldRef,
 			"must be metadata.labels['KEY'] or metadata.annotations['KEY']"))
 	}
@@ -160,7 +160,7 @@ func clashesOf(list []Container, taken map[string]bool, path *field.Path) field.
 		if c.UpgradeStrategy.UpgradeType != HotUpgrade {
 			continue
 		}
-		names := slotNames(c.Name)
+		names := SlotNames(c.Name)
 		at := path.Index(i).Child("name")
 		if taken[names[0]] || taken[names[1]] {
 			all = append(all, field.Invalid(at, c.Name, "another container has the name of one of its two slots"))
@@ -208,4 +208,33 @@ func oneOf[T ~string](path *field.Path, value T, values ...T) field.ErrorList {
 		return nil
 	}
 	return field.ErrorList{field.NotSupported(path, value, values)}
+}
+
+// canary checks the annotations of a canary, as far as they are about the set alone.
+func canary(s *SidecarSet) field.ErrorList {
+	path := field.NewPath("metadata", "annotations")
+	switch value := s.Annotations[CanaryAnnotation]; value {
+	case "", "false":
+		return nil
+	case "true":
+	default:
+		return field.ErrorList{field.NotSupported(path.Key(CanaryAnnotation), value, []string{"true", "false"})}
+	}
+	var all field.ErrorList
+	switch base := s.Annotations[BaseAnnotation]; base {
+	case "":
+		all = append(all, field.Required(path.Key(BaseAnnotation), "a canary has a base"))
+	case s.Name:
+		all = append(all, field.Invalid(path.Key(BaseAnnotation), base, "a set cannot be its own canary"))
+	}
+	if t := s.Spec.UpdateStrategy.Type; t != NotUpdate {
+		all = append(all, field.Invalid(field.NewPath("spec", "updateStrategy", "type"), t,
+			"a canary is injected and never updates pods that run: use NotUpdate"))
+	}
+	return all
+}
+
+// PodField is what a path to a label or an annotation looks like.
+func PodField() *regexp.Regexp {
+	return regexp.MustCompile(`^metadata\.(labels|annotations)\['(.+)'\]$`)
 }

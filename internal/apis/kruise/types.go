@@ -1,9 +1,11 @@
-package sidecarset
+package kruise
 
 import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/util/intstr"
+
+	"nodelet.dev/nodelet/internal/pod"
 )
 
 // The group and the versions of the kind.
@@ -233,3 +235,30 @@ type Status struct {
 	LatestRevision     string `json:"latestRevision,omitempty"`
 	CollisionCount     *int32 `json:"collisionCount,omitempty"`
 }
+
+// SlotNames returns the names of the two containers of a hot upgrade.
+func SlotNames(base string) [2]string { return [2]string{base + "-1", base + "-2"} }
+
+// FindContainer returns the container of a set by its name, nil when there is none.
+func FindContainer(s *SidecarSet, name string) *Container {
+	for _, list := range [][]Container{s.Spec.Containers, s.Spec.InitContainers} {
+		for i := range list {
+			if list[i].Name == name {
+				return &list[i]
+			}
+		}
+	}
+	return nil
+}
+
+// IsNative reports whether an init container stays for as long as the pod.
+func IsNative(c Container) bool {
+	return pod.IsSidecar(&c.Container)
+}
+
+// A set with CanaryAnnotation, which is true, is a canary of the set that
+// BaseAnnotation names: a pod that both match gets the canary alone (1.7).
+const (
+	CanaryAnnotation = Group + "/sidecarset-canary"
+	BaseAnnotation   = Group + "/sidecarset-base"
+)

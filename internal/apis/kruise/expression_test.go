@@ -1,4 +1,4 @@
-package sidecarset_test
+package kruise_test
 
 import (
 	"strings"
@@ -7,7 +7,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"k8s.io/apimachinery/pkg/api/resource"
 
-	"nodelet.dev/nodelet/internal/sidecarset"
+	"nodelet.dev/nodelet/internal/apis/kruise"
 )
 
 func TestEvaluate(t *testing.T) {
@@ -46,7 +46,7 @@ func TestEvaluate(t *testing.T) {
 		{expression: strings.Repeat("-", 40) + "1", variable: "cpu", value: "1", err: "it is nested too deeply"},
 		{expression: strings.Repeat("1+", 300) + "1", variable: "cpu", value: "1", err: "it is longer than 512 bytes"},
 	} {
-		got, err := sidecarset.Evaluate(c.expression, c.variable, resource.MustParse(c.value))
+		got, err := kruise.Evaluate(c.expression, c.variable, resource.MustParse(c.value))
 		if c.err != "" {
 			require.ErrorContains(t, err, c.err, c.expression)
 			continue
@@ -71,7 +71,7 @@ func FuzzEvaluate(f *testing.F) {
 		if err != nil {
 			return
 		}
-		got, err := sidecarset.Evaluate(expression, "cpu", q)
+		got, err := kruise.Evaluate(expression, "cpu", q)
 		if err == nil {
 			require.GreaterOrEqual(t, got.Sign(), 0)
 		}

@@ -1,0 +1,2 @@
+// Package kruise defines, defaults and validates the SidecarSet of OpenKruise. It is pure.
+package kruise
