@@ -9,8 +9,8 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"nodelet.dev/nodelet/internal/apis"
+	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/server"
-	"nodelet.dev/nodelet/internal/workload"
 )
 
 // podName is the name of a pod with its namespace.
@@ -47,7 +47,7 @@ func resolvePodName(cmd *cobra.Command, text, namespace string) (podName, error)
 }
 
 // resolveWorkload is parseWorkload, but is false if no such workload exists and text names a pod.
-func resolveWorkload(cmd *cobra.Command, text, namespace string) (workload.Key, bool) {
+func resolveWorkload(cmd *cobra.Command, text, namespace string) (apps.Key, bool) {
 	key, is := parseWorkload(text, namespace)
 	if _, found := podInKindNamespace(cmd, text, namespace); !found {
 		return key, is

@@ -8,8 +8,8 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"nodelet.dev/nodelet/internal/apis"
+	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/manifests"
-	"nodelet.dev/nodelet/internal/workload"
 )
 
 func rolloutCommand() *cobra.Command {
@@ -95,12 +95,12 @@ func rolloutArgs(cmd *cobra.Command, f *manifestFlags, args []string) (refs []ma
 }
 
 func hasRollout(kind string) bool {
-	return kind == "Pod" || kind == apis.KindSidecarSet || slices.Contains(workload.Kinds(), kind)
+	return kind == "Pod" || kind == apis.KindSidecarSet || slices.Contains(apps.Kinds(), kind)
 }
 
 func completeWorkload(cmd *cobra.Command, args []string, _ string) ([]string, cobra.ShellCompDirective) {
 	return completeObject(cmd, args, func(p *corev1.Pod) []string {
-		if owner, owned := workload.OwnerOf(p); owned {
+		if owner, owned := apps.OwnerOf(p); owned {
 			return []string{strings.ToLower(owner.Kind) + "/" + owner.Name}
 		}
 		return nil

@@ -10,11 +10,11 @@ import (
 	"strings"
 	"time"
 
+	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/manifests"
 	"nodelet.dev/nodelet/internal/printable"
 	"nodelet.dev/nodelet/internal/server"
 	"nodelet.dev/nodelet/internal/status"
-	"nodelet.dev/nodelet/internal/workload"
 )
 
 // Limits of the log excerpt of a failed rollout.
@@ -44,7 +44,7 @@ type evidence struct {
 func (r *watchedRollout) observe(ctx context.Context, c *client, state server.Rollout) {
 	before := r.state
 	r.state = state
-	if state.Reason == workload.ReasonRolledBack {
+	if state.Reason == apps.ReasonRolledBack {
 		r.latest = r.confirmed
 		return
 	}
@@ -73,7 +73,7 @@ func progressLine(s server.Rollout) string {
 	switch {
 	case s.Phase == server.RolloutHeld:
 		return "is held: " + line
-	case s.Reason == workload.ReasonAvailable:
+	case s.Reason == apps.ReasonAvailable:
 		return withDetail("successfully rolled out", s.Message)
 	case s.Pod.Status != "":
 		return line + " (" + s.Pod.Status + ")"

@@ -11,10 +11,10 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/util/duration"
 
+	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/printable"
 	"nodelet.dev/nodelet/internal/server"
 	"nodelet.dev/nodelet/internal/status"
-	"nodelet.dev/nodelet/internal/workload"
 )
 
 // statusView is the answer of the status command for programs.
@@ -123,19 +123,19 @@ func printPods(w io.Writer, workloads []server.WorkloadState, pods []corev1.Pod,
 		rows = append(rows, fmt.Sprintf("%s\t%s%s\t%d/%d\t%s\t%d\t%s\t%s", p.Namespace, indent, p.Name, row.Ready, row.Total, row.Status,
 			row.Restarts, age(p.CreationTimestamp.Time, now), status.InTime(row.Why, now)))
 	}
-	shown := map[workload.Key]bool{}
+	shown := map[apps.Key]bool{}
 	for i := range workloads {
 		key := keyOfState(&workloads[i])
 		shown[key] = true
 		rows = append(rows, workloadRow(&workloads[i], now))
 		for j := range pods {
-			if owner, made := workload.OwnerOf(&pods[j]); made && owner == key {
+			if owner, made := apps.OwnerOf(&pods[j]); made && owner == key {
 				podRow(&pods[j], "  ")
 			}
 		}
 	}
 	for i := range pods {
-		if owner, made := workload.OwnerOf(&pods[i]); !made || !shown[owner] {
+		if owner, made := apps.OwnerOf(&pods[i]); !made || !shown[owner] {
 			podRow(&pods[i], "")
 		}
 	}

@@ -17,9 +17,9 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/logs"
 	"nodelet.dev/nodelet/internal/server"
-	"nodelet.dev/nodelet/internal/workload"
 )
 
 var rewrite = flag.Bool("rewrite", false, "rewrite the transcripts under testdata")
@@ -97,13 +97,13 @@ func statusPods(now time.Time) []corev1.Pod {
 
 // withWorkloads is a node with one workload of each sort.
 func withWorkloads(st server.Status, now time.Time) server.Status {
-	made := func(kind, name string, s workload.Status) server.WorkloadState {
+	made := func(kind, name string, s apps.Status) server.WorkloadState {
 		return server.WorkloadState{Kind: kind, Namespace: "shop", Name: name, Source: "file", Origin: "/etc/nodelet/manifests/shop.yaml", Status: s}
 	}
 	st.Workloads = []server.WorkloadState{
-		made("CronJob", "backup", workload.Status{Reason: workload.ReasonScheduled, Succeeded: 1, Last: now.Add(-9 * time.Hour), Next: now.Add(15 * time.Hour)}),
-		made("Deployment", "front", workload.Status{Replicas: 2, Updated: 1, Ready: 1, Available: 1, Reason: workload.ReasonUpdating, Message: "1 of 2 pods updated; waiting for front-1"}),
-		made("Job", "fill", workload.Status{Succeeded: 1, Completions: 1, Reason: "Completed", Message: "Job completed"}),
+		made("CronJob", "backup", apps.Status{Reason: apps.ReasonScheduled, Succeeded: 1, Last: now.Add(-9 * time.Hour), Next: now.Add(15 * time.Hour)}),
+		made("Deployment", "front", apps.Status{Replicas: 2, Updated: 1, Ready: 1, Available: 1, Reason: apps.ReasonUpdating, Message: "1 of 2 pods updated; waiting for front-1"}),
+		made("Job", "fill", apps.Status{Succeeded: 1, Completions: 1, Reason: "Completed", Message: "Job completed"}),
 	}
 	return st
 }
@@ -112,7 +112,7 @@ func workloadPods(now time.Time) []corev1.Pod {
 	pods := statusPods(now)[:3]
 	for i, owner := range []string{"Deployment/front", "Deployment/front", "Job/fill"} {
 		pods[i].Name = []string{"front-0", "front-1", "fill-0"}[i]
-		pods[i].Annotations = map[string]string{workload.Annotation: owner}
+		pods[i].Annotations = map[string]string{apps.Annotation: owner}
 	}
 	return pods
 }

@@ -16,26 +16,26 @@ import (
 	"k8s.io/apimachinery/pkg/util/duration"
 
 	"nodelet.dev/nodelet/internal/apis"
+	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/printable"
 	"nodelet.dev/nodelet/internal/server"
-	"nodelet.dev/nodelet/internal/workload"
 )
 
 // parseWorkload reads KIND/NAME or NAMESPACE/KIND/NAME, and is false for what names a pod.
-func parseWorkload(text, namespace string) (key workload.Key, is bool) {
+func parseWorkload(text, namespace string) (key apps.Key, is bool) {
 	kind, name := parseObject(text, namespace)
 	if apis.WorkloadKind(kind) == "" {
 		return key, false
 	}
-	return workload.Key{Kind: kind, NamespacedName: name}, true
+	return apps.Key{Kind: kind, NamespacedName: name}, true
 }
 
-func keyOfState(w *server.WorkloadState) workload.Key {
-	return workload.Key{Kind: w.Kind, NamespacedName: types.NamespacedName{Namespace: w.Namespace, Name: w.Name}}
+func keyOfState(w *server.WorkloadState) apps.Key {
+	return apps.Key{Kind: w.Kind, NamespacedName: types.NamespacedName{Namespace: w.Namespace, Name: w.Name}}
 }
 
 // workloadCalled finds a workload by its name.
-func workloadCalled(all []server.WorkloadState, key workload.Key) (*server.WorkloadState, error) {
+func workloadCalled(all []server.WorkloadState, key apps.Key) (*server.WorkloadState, error) {
 	for i := range all {
 		if keyOfState(&all[i]) == key {
 			return &all[i], nil
@@ -45,7 +45,7 @@ func workloadCalled(all []server.WorkloadState, key workload.Key) (*server.Workl
 }
 
 // showWorkload shows one workload and its pods.
-func showWorkload(cmd *cobra.Command, c *client, out *output, key workload.Key) error {
+func showWorkload(cmd *cobra.Command, c *client, out *output, key apps.Key) error {
 	st, pods, err := statusAndPods(cmd.Context(), c)
 	if err != nil {
 		return err
@@ -54,7 +54,7 @@ func showWorkload(cmd *cobra.Command, c *client, out *output, key workload.Key) 
 	if err != nil {
 		return err
 	}
-	pods = slices.DeleteFunc(pods, func(p corev1.Pod) bool { owner, _ := workload.OwnerOf(&p); return owner != key })
+	pods = slices.DeleteFunc(pods, func(p corev1.Pod) bool { owner, _ := apps.OwnerOf(&p); return owner != key })
 	if out.machine() {
 		return out.print(cmd.OutOrStdout(), struct {
 			server.WorkloadState `json:",inline"`
@@ -90,7 +90,7 @@ func printWorkload(w io.Writer, state *server.WorkloadState, pods []corev1.Pod, 
 }
 
 // whyOf says what a workload waits for.
-func whyOf(s *workload.Status, now time.Time) string {
+func whyOf(s *apps.Status, now time.Time) string {
 	if s.Message == "" && !s.Next.IsZero() {
 		return "next run in " + duration.HumanDuration(s.Next.Sub(now))
 	}
@@ -111,7 +111,7 @@ func workloadRow(state *server.WorkloadState, now time.Time) string {
 }
 
 // restartWorkload restarts the pods of a workload and waits until they are available again.
-func restartWorkload(cmd *cobra.Command, f *changeFlags, key workload.Key) error {
+func restartWorkload(cmd *cobra.Command, f *changeFlags, key apps.Key) error {
 	c, name := agentOf(cmd), strings.ToLower(key.Kind)+"/"+key.Name
 	path := fmt.Sprintf("/restart/%s/%s/%s", key.Kind, url.PathEscape(key.Namespace), url.PathEscape(key.Name))
 	var accepted server.RestartAccepted
@@ -145,14 +145,14 @@ func restartWorkload(cmd *cobra.Command, f *changeFlags, key workload.Key) error
 }
 
 // restartFinished reports whether a restart is complete, and fails if its rollout has stopped.
-func restartFinished(name string, s *workload.Status, token string) (bool, error) {
+func restartFinished(name string, s *apps.Status, token string) (bool, error) {
 	if s.Restart != token {
 		return false, nil
 	}
 	switch s.Reason {
-	case workload.ReasonAvailable, workload.ReasonPartitioned, workload.ReasonScaledDown:
+	case apps.ReasonAvailable, apps.ReasonPartitioned, apps.ReasonScaledDown:
 		return true, nil
-	case workload.ReasonStuck, workload.ReasonRolledBack, workload.ReasonPaused:
+	case apps.ReasonStuck, apps.ReasonRolledBack, apps.ReasonPaused:
 		return false, fmt.Errorf("cannot finish the restart of %s: %s", name, withDetail(s.Reason, s.Message))
 	}
 	return false, nil

@@ -10,6 +10,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
 
+	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/nodestatus"
 	"nodelet.dev/nodelet/internal/plan"
 	"nodelet.dev/nodelet/internal/pod"
@@ -170,7 +171,7 @@ func (a api) Restart(ctx context.Context, namespace, name string, containers []s
 // RestartWorkload implements server.Agent: it restarts the pods of a workload, as few at once as an
 // update of it.
 func (a api) RestartWorkload(ctx context.Context, kind, namespace, name string) (token string, err error) {
-	key := workload.Key{Kind: kind, NamespacedName: types.NamespacedName{Namespace: namespace, Name: name}}
+	key := apps.Key{Kind: kind, NamespacedName: types.NamespacedName{Namespace: namespace, Name: name}}
 	token = newToken()
 	return token, a.loop.Do(ctx, func(m *podmanager.Manager) (podmanager.Event, error) {
 		o := m.Workload(key)

@@ -23,9 +23,9 @@ import (
 	"k8s.io/client-go/util/flowcontrol"
 	podutil "k8s.io/kubernetes/pkg/api/v1/pod"
 
+	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/kubeclient"
 	"nodelet.dev/nodelet/internal/testenv/controlplane"
-	"nodelet.dev/nodelet/internal/workload"
 )
 
 // stepTimeout bounds the wait for the controllers on a busy machine.
@@ -36,7 +36,7 @@ const stepTimeout = 3 * time.Minute
 func TestRealWorkloadControllers(t *testing.T) {
 	plane := controlplane.ForTest(t, controlplane.Options{
 		Tools: controlplane.FindForTest(t, "../.."), Dir: t.TempDir(), Address: "127.0.0.1", FeatureGates: "MaxUnavailableStatefulSet=true",
-		Controllers: strings.ToLower(strings.Join(workload.Kinds(), ",")) + ",garbagecollector,ttl-after-finished",
+		Controllers: strings.ToLower(strings.Join(apps.Kinds(), ",")) + ",garbagecollector,ttl-after-finished",
 	})
 	config, err := kubeclient.Load(plane.Admin())
 	require.NoError(t, err)

@@ -18,9 +18,9 @@ import (
 	batchv1 "k8s.io/api/batch/v1"
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
 
+	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/source"
-	"nodelet.dev/nodelet/internal/workload"
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
 
@@ -152,7 +152,7 @@ func (s *stage) workloadResult(set source.Set) string {
 		return "Rejected"
 	}
 	switch reason := s.a.Status(s.Context()).Workloads[0].Status.Reason; reason {
-	case "Completed", batchv1.JobReasonBackoffLimitExceeded, batchv1.JobReasonDeadlineExceeded, workload.ReasonStuck, workload.ReasonRolledBack:
+	case "Completed", batchv1.JobReasonBackoffLimitExceeded, batchv1.JobReasonDeadlineExceeded, apps.ReasonStuck, apps.ReasonRolledBack:
 		return reason
 	}
 	return ""

@@ -17,7 +17,7 @@ import (
 	"sigs.k8s.io/yaml"
 
 	"nodelet.dev/nodelet/internal/apis"
-	"nodelet.dev/nodelet/internal/workload"
+	"nodelet.dev/nodelet/internal/apis/apps"
 )
 
 // TestDifferencesAreDocumented checks that the workloads guide, explain-support and the scenarios agree.
@@ -72,7 +72,7 @@ func strategyFields(t *testing.T) []apis.FieldSupport {
 	t.Helper()
 	other := regexp.MustCompile(`^spec\.(selector\.|jobTemplate\.|volumeClaimTemplates|serviceName)`)
 	var all []apis.FieldSupport
-	for _, kind := range workload.Kinds() {
+	for _, kind := range apps.Kinds() {
 		fields, err := apis.Explain(kind + ".spec")
 		require.NoError(t, err)
 		all = append(all, slices.DeleteFunc(fields, func(f apis.FieldSupport) bool { return other.MatchString(f.Field) })...)

@@ -9,8 +9,8 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"nodelet.dev/nodelet/internal/apis"
+	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/source"
-	"nodelet.dev/nodelet/internal/workload"
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
 
@@ -69,5 +69,5 @@ func jobSet(t *testing.T, kind, spec string) source.Set {
 	t.Helper()
 	m := source.Parse("/file/job", fmt.Appendf(nil, "apiVersion: batch/v1\nkind: %s\nmetadata: {name: job, namespace: shop}\nspec: %s", kind, spec))
 	require.Empty(t, m.Broken())
-	return source.Set{Source: "file", Workloads: []workload.Object{apis.DefaultWorkload(m.Objects[0])}}
+	return source.Set{Source: "file", Workloads: []apps.Object{apis.DefaultWorkload(m.Objects[0])}}
 }

@@ -8,15 +8,15 @@ import (
 
 	"k8s.io/apimachinery/pkg/types"
 
+	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/podmanager"
 	"nodelet.dev/nodelet/internal/server"
 	"nodelet.dev/nodelet/internal/store"
-	"nodelet.dev/nodelet/internal/workload"
 )
 
 // ForgetJob implements server.Storage.
 func (a api) ForgetJob(ctx context.Context, name types.NamespacedName) (server.ForgottenJob, error) {
-	key := workload.Key{Kind: "Job", NamespacedName: name}
+	key := apps.Key{Kind: "Job", NamespacedName: name}
 	var out server.ForgottenJob
 	err := a.loop.Do(ctx, func(m *podmanager.Manager) (podmanager.Event, error) {
 		if out.Declared = m.Workload(key) != nil; out.Declared { // forgetting it now would run it again
@@ -33,7 +33,7 @@ func (a api) ForgetJob(ctx context.Context, name types.NamespacedName) (server.F
 
 // ForgetStoredJob drops the result of a Job from the state of an agent that is not running.
 func ForgetStoredJob(rootDir string, name types.NamespacedName) (forgotten bool, err error) {
-	path, key := filepath.Join(rootDir, stateFile), workload.Key{Kind: "Job", NamespacedName: name}.String()
+	path, key := filepath.Join(rootDir, stateFile), apps.Key{Kind: "Job", NamespacedName: name}.String()
 	if _, err := os.Stat(path); err != nil { // Open would create it
 		return false, err
 	}

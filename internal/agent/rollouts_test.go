@@ -14,10 +14,10 @@ import (
 	"k8s.io/apimachinery/pkg/util/intstr"
 
 	"nodelet.dev/nodelet/internal/apis"
+	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/server"
 	"nodelet.dev/nodelet/internal/source"
-	"nodelet.dev/nodelet/internal/workload"
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
 
@@ -74,7 +74,7 @@ func (r *rolloutRig) budget(n int32) {
 // apply delivers the manifests and returns what the processes do in the next 30 seconds.
 func (r *rolloutRig) apply() string {
 	set := r.set
-	set.Source, set.Workloads = "file", append([]workload.Object{apis.DefaultWorkload(r.web)}, set.Workloads...)
+	set.Source, set.Workloads = "file", append([]apps.Object{apis.DefaultWorkload(r.web)}, set.Workloads...)
 	r.sendSet(set)
 	r.after(30 * time.Second)
 	r.mu.Lock()
@@ -130,9 +130,9 @@ func TestStuckRolloutSurvivesReboot(t *testing.T) {
 		require.Equal(r, "-web-1", r.image("bad"))
 		r.reboot()
 		r.after(11 * time.Minute)
-		r.expect(workload.ReasonStuck, "web-0=1")
+		r.expect(apps.ReasonStuck, "web-0=1")
 		require.Equal(r, "+web-1=1", r.image("1"), "a revert does not wait for the back-off")
-		r.expect(workload.ReasonAvailable, "web-0=1", "web-1=1")
+		r.expect(apps.ReasonAvailable, "web-0=1", "web-1=1")
 	})
 }
 
@@ -140,14 +140,14 @@ func TestStuckRolloutSurvivesReboot(t *testing.T) {
 func TestCrashingFirstRevisionNeverCompletes(t *testing.T) {
 	withRollouts(t, 1, func(r *rolloutRig) {
 		r.web.Spec.ProgressDeadlineSeconds, r.main().Image = new(int32(20)), "app:bad"
-		r.sendSet(source.Set{Source: "file", Workloads: []workload.Object{r.web}})
+		r.sendSet(source.Set{Source: "file", Workloads: []apps.Object{r.web}})
 		for range 100 {
 			list, err := r.a.Rollouts(r.Context(), false)
 			require.NoError(r, err)
 			require.NotEqual(r, server.RolloutComplete, list.Items[0].Phase)
 			r.after(250 * time.Millisecond)
 		}
-		r.expect(workload.ReasonStuck)
+		r.expect(apps.ReasonStuck)
 	})
 }
 
@@ -159,7 +159,7 @@ func TestSlowRuntimeLengthensProof(t *testing.T) {
 	}
 	onStage(t, slow, file, func(s *stage) {
 		for _, image := range []string{"app:1", "app:bad"} {
-			s.sendSet(source.Set{Source: "file", Workloads: []workload.Object{deploymentOf(1, image)}})
+			s.sendSet(source.Set{Source: "file", Workloads: []apps.Object{deploymentOf(1, image)}})
 			s.after(time.Minute)
 		}
 		require.NotEmpty(s, s.calls("StartContainer", "web-surge"))
@@ -175,9 +175,9 @@ func TestSurge(t *testing.T) {
 		require.Equal(r, uid, r.uid("web-0"), "updated in place")
 		require.Empty(r, r.image("bad"))
 		r.reboot()
-		r.expect(workload.ReasonUpdating, "web-0=2")
+		r.expect(apps.ReasonUpdating, "web-0=2")
 		require.Empty(r, r.image("2"))
-		r.expect(workload.ReasonAvailable, "web-0=2")
+		r.expect(apps.ReasonAvailable, "web-0=2")
 		require.Len(r, r.a.Pods(r.Context()).Items, 1)
 	})
 }
@@ -213,9 +213,9 @@ func TestRollbackWithoutSurge(t *testing.T) {
 				r.restart()
 				require.Equal(r, "+web-0=1", r.apply())
 				r.reboot()
-				r.expect(workload.ReasonRolledBack, "web-0=1")
+				r.expect(apps.ReasonRolledBack, "web-0=1")
 				require.Equal(r, "-web-0 +web-0=2", r.image("2"))
-				r.expect(workload.ReasonAvailable, "web-0=2")
+				r.expect(apps.ReasonAvailable, "web-0=2")
 			})
 		})
 	}
@@ -229,7 +229,7 @@ func TestTemplateAnnotationReplacesPods(t *testing.T) {
 			r.config("env", value)
 			r.web.Spec.Template.Annotations = map[string]string{"checksum/config": value}
 			r.apply()
-			r.expect(workload.ReasonAvailable, "web-0=1"+value)
+			r.expect(apps.ReasonAvailable, "web-0=1"+value)
 		}
 		require.Len(r, r.calls("CreateContainer", "web-0"), 4, "the init container ran again")
 
@@ -244,7 +244,7 @@ func TestTemplateAnnotationReplacesPods(t *testing.T) {
 		r.web.Annotations[pod.OriginAnnotation] = "/file/moved"
 		require.Empty(r, r.apply(), "labels and the file name need no restart")
 		require.Equal(r, "front", r.shown("web-0").Labels["tier"])
-		r.expect(workload.ReasonAvailable, "web-0=1b")
+		r.expect(apps.ReasonAvailable, "web-0=1b")
 	})
 }
 
@@ -262,7 +262,7 @@ func TestRestartOnChangeKeepsBudget(t *testing.T) {
 			r.after(3 * time.Minute)
 			r.restart()
 			require.Equal(r, "+web-2=1b", value("b"))
-			r.expect(workload.ReasonAvailable, "web-0=1b", "web-1=1b", "web-2=1b")
+			r.expect(apps.ReasonAvailable, "web-0=1b", "web-1=1b", "web-2=1b")
 		}
 	})
 }
@@ -298,12 +298,12 @@ func TestOldRevisionKeepsItsObjects(t *testing.T) {
 				r.use("env-b")
 				r.apply()
 				r.reboot()
-				r.expect(workload.ReasonUpdating, "web-0=1a")
+				r.expect(apps.ReasonUpdating, "web-0=1a")
 
 				r.config("env-c", "c")
 				r.use("env-c")
 				r.apply()
-				r.expect(workload.ReasonAvailable, "web-0=1c")
+				r.expect(apps.ReasonAvailable, "web-0=1c")
 				r.after(time.Minute)
 				left, err := r.a.store.LoadNotes("RetiredObject")
 				require.NoError(r, err)
@@ -321,19 +321,19 @@ func TestRecreateStopsAllPodsFirst(t *testing.T) {
 		require.Empty(r, r.image("2"), "nothing stops for a missing image")
 		r.main().ImagePullPolicy = ""
 		require.Empty(r, r.image("1"))
-		r.expect(workload.ReasonAvailable, "web-0=1", "web-1=1")
+		r.expect(apps.ReasonAvailable, "web-0=1", "web-1=1")
 		r.web.Spec.Replicas = new(int32(3))
 		require.Equal(r, []string{"-web-1", "-web-0"}, strings.Fields(r.image("2"))[:2])
-		r.expect(workload.ReasonAvailable, "web-0=2", "web-1=2", "web-2=2")
+		r.expect(apps.ReasonAvailable, "web-0=2", "web-1=2", "web-2=2")
 	})
 }
 
 func TestJobAndDeploymentShareName(t *testing.T) {
-	job := []workload.Object{jobOf("web", "tool:1")}
+	job := []apps.Object{jobOf("web", "tool:1")}
 	withRollouts(t, 1, func(r *rolloutRig) {
 		r.set.Workloads = job
 		r.apply()
-		r.expect(workload.ReasonAvailable, "web-0=1")
+		r.expect(apps.ReasonAvailable, "web-0=1")
 		require.Equal(r, corev1.PodSucceeded, r.shown("web-job-0").Status.Phase)
 	})
 	withRollouts(t, 1, func(r *rolloutRig) {

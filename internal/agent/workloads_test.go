@@ -13,9 +13,9 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"nodelet.dev/nodelet/internal/apis"
+	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/source"
-	"nodelet.dev/nodelet/internal/workload"
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
 
@@ -23,13 +23,13 @@ func metaOf(name string) metav1.ObjectMeta {
 	return metav1.ObjectMeta{Namespace: "shop", Name: name, Annotations: map[string]string{pod.SourceAnnotation: "file", pod.OriginAnnotation: "/file/" + name}}
 }
 
-func deploymentOf(replicas int32, image string) workload.Object {
+func deploymentOf(replicas int32, image string) apps.Object {
 	return apis.DefaultWorkload(&appsv1.Deployment{ObjectMeta: metaOf("web"), Spec: appsv1.DeploymentSpec{
 		Replicas: &replicas, Template: corev1.PodTemplateSpec{Spec: corev1.PodSpec{Containers: []corev1.Container{{Name: "main", Image: image}}}},
 	}})
 }
 
-func jobOf(name, image string) workload.Object {
+func jobOf(name, image string) apps.Object {
 	return apis.DefaultWorkload(&batchv1.Job{ObjectMeta: metaOf(name), Spec: batchv1.JobSpec{Template: corev1.PodTemplateSpec{Spec: corev1.PodSpec{
 		RestartPolicy: corev1.RestartPolicyNever, Containers: []corev1.Container{{Name: "main", Image: image, Command: []string{"true"}}},
 	}}}})
@@ -39,7 +39,7 @@ func jobOf(name, image string) workload.Object {
 // other in place, and what is too many ends.
 func TestDeployment(t *testing.T) {
 	onStage(t, fakecri.Options{}, file, func(s *stage) {
-		want := func(o workload.Object) { s.sendSet(source.Set{Source: "file", Workloads: []workload.Object{o}}) }
+		want := func(o apps.Object) { s.sendSet(source.Set{Source: "file", Workloads: []apps.Object{o}}) }
 		want(deploymentOf(3, "app:1"))
 		s.after(time.Second)
 		require.Equal(s, []string{"web-0 main", "web-1 main", "web-2 main"}, s.running())
@@ -59,7 +59,7 @@ func TestDeployment(t *testing.T) {
 // TestJob: a Job runs once, whatever becomes of the agent.
 func TestJobRunsOnce(t *testing.T) {
 	onStage(t, fakecri.Options{}, file, func(s *stage) {
-		want := func(o workload.Object) { s.sendSet(source.Set{Source: "file", Workloads: []workload.Object{o}}) }
+		want := func(o apps.Object) { s.sendSet(source.Set{Source: "file", Workloads: []apps.Object{o}}) }
 		want(jobOf("fill", "app:1"))
 		s.after(time.Minute)
 		require.Equal(s, corev1.PodSucceeded, s.shown("fill-0").Status.Phase)
@@ -80,7 +80,7 @@ func TestJobRunsOnce(t *testing.T) {
 func TestClaimsOfStatefulSet(t *testing.T) {
 	onStage(t, fakecri.Options{}, file, func(s *stage) {
 		want := func(replicas int32) {
-			s.sendSet(source.Set{Source: "file", Workloads: []workload.Object{apis.DefaultWorkload[workload.Object](&appsv1.StatefulSet{
+			s.sendSet(source.Set{Source: "file", Workloads: []apps.Object{apis.DefaultWorkload[apps.Object](&appsv1.StatefulSet{
 				ObjectMeta: metaOf("db"), Spec: appsv1.StatefulSetSpec{
 					Replicas: &replicas, Selector: &metav1.LabelSelector{},
 					Template:             corev1.PodTemplateSpec{Spec: corev1.PodSpec{Containers: []corev1.Container{{Name: "main", Image: "db:1"}}}},

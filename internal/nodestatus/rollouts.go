@@ -8,22 +8,22 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
 
+	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/apis/kruise"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podmanager"
 	"nodelet.dev/nodelet/internal/server"
 	"nodelet.dev/nodelet/internal/sidecarset"
 	"nodelet.dev/nodelet/internal/status"
-	"nodelet.dev/nodelet/internal/workload"
 )
 
 // Rollouts describes the progress of all kinds of objects in the same terms.
 func Rollouts(progress podmanager.Progress, pods []corev1.Pod) []server.Rollout {
 	var out []server.Rollout
-	listed := map[workload.Key]bool{}
+	listed := map[apps.Key]bool{}
 	rejected := map[string]server.Rollout{} // whole files
 	add := func(kind string, key types.NamespacedName, origin string, r server.Rollout) {
-		if id := (workload.Key{Kind: kind, NamespacedName: key}); !listed[id] {
+		if id := (apps.Key{Kind: kind, NamespacedName: key}); !listed[id] {
 			r = cmp.Or(rejected[origin], r)
 			r.Kind, r.Namespace, r.Name = kind, key.Namespace, key.Name
 			out, listed[id] = append(out, r), true
@@ -53,7 +53,7 @@ func workloadRollout(w podmanager.WorkloadView, pods []corev1.Pod) server.Rollou
 	s := &w.Status
 	r := server.Rollout{Phase: workloadPhase(w.Key.Kind, s.Reason), Reason: s.Reason, Message: s.Message, Revision: s.Revision}
 	if s.Unconfirmed {
-		r.Phase, r.Reason, r.Message = server.RolloutProgressing, workload.ReasonStarting, "checking that the pods stay ready"
+		r.Phase, r.Reason, r.Message = server.RolloutProgressing, apps.ReasonStarting, "checking that the pods stay ready"
 	}
 	if r.Phase == server.RolloutComplete {
 		return r
@@ -62,7 +62,7 @@ func workloadRollout(w podmanager.WorkloadView, pods []corev1.Pod) server.Rollou
 	if w.Key.Kind == "Job" {
 		r.Message = cmp.Or(r.Message, fmt.Sprintf("%d of %d pods succeeded", s.Succeeded, s.Completions))
 		r.Pod = cmp.Or(r.Pod, blockingPod(pods, func(p *corev1.Pod) bool {
-			owner, _ := workload.OwnerOf(p)
+			owner, _ := apps.OwnerOf(p)
 			return owner == w.Key && p.Status.Phase != corev1.PodSucceeded
 		}))
 	}
@@ -71,17 +71,17 @@ func workloadRollout(w podmanager.WorkloadView, pods []corev1.Pod) server.Rollou
 
 func workloadPhase(kind, reason string) string {
 	switch reason {
-	case workload.ReasonAvailable, workload.ReasonPartitioned, workload.ReasonScaledDown, "Completed":
+	case apps.ReasonAvailable, apps.ReasonPartitioned, apps.ReasonScaledDown, "Completed":
 		return server.RolloutComplete
-	case workload.ReasonPaused, workload.ReasonSuspended:
+	case apps.ReasonPaused, apps.ReasonSuspended:
 		return server.RolloutHeld
-	case workload.ReasonStuck, workload.ReasonRolledBack:
+	case apps.ReasonStuck, apps.ReasonRolledBack:
 		return server.RolloutFailed
 	}
 	switch {
 	case kind == "CronJob":
 		return server.RolloutComplete
-	case kind == "Job" && reason != workload.ReasonRunning:
+	case kind == "Job" && reason != apps.ReasonRunning:
 		return server.RolloutFailed
 	}
 	return server.RolloutProgressing
@@ -91,15 +91,15 @@ func setRollout(s podmanager.SetProgress, pods []corev1.Pod) server.Rollout {
 	r := server.Rollout{Reason: s.State, Message: s.Message, Revision: s.Revision, Pod: blockingPod(pods, named(s.Pod))}
 	switch s.State {
 	case sidecarset.StateUpdated:
-		r.Phase, r.Reason = server.RolloutComplete, workload.ReasonAvailable
+		r.Phase, r.Reason = server.RolloutComplete, apps.ReasonAvailable
 	case sidecarset.StateOld:
-		r.Phase, r.Reason = server.RolloutHeld, workload.ReasonPaused
+		r.Phase, r.Reason = server.RolloutHeld, apps.ReasonPaused
 	case sidecarset.StateNotUpgradable:
 		r.Phase = server.RolloutHeld
 	case sidecarset.StateFailed:
-		r.Phase, r.Reason = server.RolloutFailed, workload.ReasonStuck
+		r.Phase, r.Reason = server.RolloutFailed, apps.ReasonStuck
 	case sidecarset.StateRolledBack:
-		r.Phase, r.Reason = server.RolloutFailed, workload.ReasonRolledBack
+		r.Phase, r.Reason = server.RolloutFailed, apps.ReasonRolledBack
 	default:
 		r.Phase = server.RolloutProgressing
 	}
@@ -119,7 +119,7 @@ func podRollout(p podmanager.PodProgress, pods []corev1.Pod) server.Rollout {
 	case p.Ready:
 		return server.Rollout{Phase: server.RolloutComplete, Reason: "Ready"}
 	}
-	return server.Rollout{Phase: server.RolloutProgressing, Reason: workload.ReasonStarting, Pod: blockingPod(pods, named(p.Key))}
+	return server.Rollout{Phase: server.RolloutProgressing, Reason: apps.ReasonStarting, Pod: blockingPod(pods, named(p.Key))}
 }
 
 func named(key types.NamespacedName) func(*corev1.Pod) bool {

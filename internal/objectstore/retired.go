@@ -8,10 +8,10 @@ import (
 	"k8s.io/klog/v2"
 
 	"nodelet.dev/nodelet/internal/apis"
+	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/objects"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/source"
-	"nodelet.dev/nodelet/internal/workload"
 )
 
 const (
@@ -21,7 +21,7 @@ const (
 )
 
 // References are the workloads whose pods use each ConfigMap and Secret.
-type References = map[objects.Ref][]workload.Key
+type References = map[objects.Ref][]apps.Key
 
 // retired is a ConfigMap or Secret that has left the manifests while the pods of a workload use it.
 type retired struct {
@@ -101,10 +101,10 @@ func (s *Store) heldFrom(from string, ref objects.Ref) retired {
 
 // superseded reports whether the template of one of the owners no longer names an object. If no source has delivered
 // an owner yet, the answer stays what it was.
-func (s *Store) superseded(ref objects.Ref, owners []workload.Key, was bool) bool {
+func (s *Store) superseded(ref objects.Ref, owners []apps.Key, was bool) bool {
 	for name := range s.standalone {
 		for _, o := range s.standalone[name].Workloads {
-			if !slices.Contains(owners, workload.KeyOf(o)) {
+			if !slices.Contains(owners, apps.KeyOf(o)) {
 				continue
 			}
 			configMaps, secrets, _ := apis.References(&corev1.Pod{Spec: apis.TemplateOf(o).Spec})

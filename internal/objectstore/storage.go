@@ -9,10 +9,10 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"nodelet.dev/nodelet/internal/apis"
+	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/claims"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/source"
-	"nodelet.dev/nodelet/internal/workload"
 )
 
 // Storage returns the claims and volumes of the standalone sources that have delivered.
@@ -44,10 +44,10 @@ func StorageOf(sets ...source.Set) claims.Manifests {
 }
 
 // templateClaims returns the claims of the current replicas of StatefulSets.
-func templateClaims(workloads []workload.Object) (out []*corev1.PersistentVolumeClaim) {
+func templateClaims(workloads []apps.Object) (out []*corev1.PersistentVolumeClaim) {
 	for _, o := range workloads {
 		if set, is := o.(*appsv1.StatefulSet); is {
-			for _, c := range defaulted(workload.Claims(set)) {
+			for _, c := range defaulted(apps.Claims(set)) {
 				c.Annotations[pod.SourceAnnotation], c.Annotations[pod.OriginAnnotation] = retainedSource, set.Annotations[pod.OriginAnnotation]
 				out = append(out, c)
 			}

@@ -15,13 +15,13 @@ import (
 	"k8s.io/klog/v2"
 
 	"nodelet.dev/nodelet/internal/apis"
+	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/apis/kruise"
 	"nodelet.dev/nodelet/internal/objects"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/sidecarset"
 	"nodelet.dev/nodelet/internal/source"
 	"nodelet.dev/nodelet/internal/store"
-	"nodelet.dev/nodelet/internal/workload"
 )
 
 // storedSource is the name under which the objects of the last agent are held until
@@ -151,7 +151,7 @@ func (s *Store) LastGood(instances []pod.Instance) map[string]map[string][]sourc
 		good[name][origin] = append(good[name][origin], o)
 	}
 	for _, in := range instances {
-		if _, made := workload.OwnerOf(in.User); !made && (in.Record.Stop == nil || !in.Record.Stop.Delete) {
+		if _, made := apps.OwnerOf(in.User); !made && (in.Record.Stop == nil || !in.Record.Stop.Delete) {
 			add(in.User)
 		}
 	}
@@ -255,7 +255,7 @@ func withStored[T source.Object](disk *store.Store, kind, from string, delivered
 }
 
 // retain makes the claims that StatefulSets have for their pods, and returns those that are new.
-func (s *Store) retain(workloads []workload.Object) []objects.Ref {
+func (s *Store) retain(workloads []apps.Object) []objects.Ref {
 	before := len(s.retained)
 	for _, c := range templateClaims(workloads) {
 		if key := pod.KeyOf(c); s.retained[key] == nil {

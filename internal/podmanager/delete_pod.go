@@ -6,7 +6,7 @@ import (
 	batchv1 "k8s.io/api/batch/v1"
 	"k8s.io/apimachinery/pkg/types"
 
-	"nodelet.dev/nodelet/internal/workload"
+	"nodelet.dev/nodelet/internal/apis/apps"
 )
 
 // DeletePod deletes a pod that CheckDelete allowed. Its workload decides on the replacement.
@@ -15,7 +15,7 @@ type DeletePod struct{ Key types.NamespacedName }
 func (e DeletePod) apply(m *Manager) {
 	at := m.entry(e.Key)
 	if at.desired != nil { // a cached decision would request the same version again
-		owner, _ := workload.OwnerOf(at.desired)
+		owner, _ := apps.OwnerOf(at.desired)
 		delete(m.workloads.last, owner)
 	}
 	at.desired = nil
@@ -29,7 +29,7 @@ func (m *Manager) CheckDelete(key types.NamespacedName) (owned bool, err error) 
 	if found.Desired == nil {
 		return false, nil
 	}
-	owner, owned := workload.OwnerOf(found.Desired)
+	owner, owned := apps.OwnerOf(found.Desired)
 	run, ofJob := m.workloads.states[owner].Runs[found.Desired.Labels[batchv1.JobNameLabel]]
 	switch {
 	case !owned:

@@ -7,13 +7,13 @@ import (
 	schedulingv1 "k8s.io/api/scheduling/v1"
 	"k8s.io/apimachinery/pkg/types"
 
+	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/apis/kruise"
 	"nodelet.dev/nodelet/internal/eviction"
 	"nodelet.dev/nodelet/internal/objects"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podsync"
 	"nodelet.dev/nodelet/internal/source"
-	"nodelet.dev/nodelet/internal/workload"
 )
 
 // Event is something that happened.
@@ -90,7 +90,7 @@ type (
 	ImagesPulled struct{ States map[string]pod.ImageState }
 	// RestartWorkload restarts the pods of a workload in place, as few at once as an update does.
 	RestartWorkload struct {
-		Key workload.Key
+		Key apps.Key
 		// Token names the request.
 		Token string
 	}

@@ -4,9 +4,9 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
 
+	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/plan"
 	"nodelet.dev/nodelet/internal/pod"
-	"nodelet.dev/nodelet/internal/workload"
 )
 
 // stopFailedJobs terminates the remaining pods of failed Jobs. Kubernetes deletes them, and their logs with them.
@@ -38,7 +38,7 @@ func (m *Manager) recoverFailedJob(in pod.Instance) pod.Record {
 
 // jobFailure returns how to stop a pod if its Job has failed.
 func (m *Manager) jobFailure(p *corev1.Pod) (request pod.StopRequest, failed bool) {
-	owner, _ := workload.OwnerOf(p)
+	owner, _ := apps.OwnerOf(p)
 	state := m.workloads.states[owner]
 	result := state.Failure(p)
 	if result == nil {

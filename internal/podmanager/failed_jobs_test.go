@@ -6,9 +6,9 @@ import (
 	"github.com/stretchr/testify/require"
 	batchv1 "k8s.io/api/batch/v1"
 
+	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podmanager"
-	"nodelet.dev/nodelet/internal/workload"
 )
 
 // The agent died after it stored the Job's result, and before the pod's worker stored the stop.
@@ -16,7 +16,7 @@ func TestPodOfFailedJobIsRecoveredAsStopping(t *testing.T) {
 	for run, stops := range map[string]bool{`{"result":{"reason":"DeadlineExceeded"}}`: true, `{}`: false} {
 		w, p := newWorld(t, "file"), parsePod(t, "fill-0")
 		p.UID, p.Labels = "uid", map[string]string{batchv1.JobNameLabel: "fill"}
-		p.Annotations[workload.Annotation] = "Job/fill"
+		p.Annotations[apps.Annotation] = "Job/fill"
 		var started []pod.Record
 		for _, effect := range w.m.Handle(w.now, podmanager.Recovered{
 			Pods: []pod.Instance{{User: p, Pod: p}}, Workloads: map[string][]byte{"job/fill": []byte(`{"runs":{"fill":` + run + `}}`)},

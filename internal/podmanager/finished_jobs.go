@@ -5,8 +5,8 @@ import (
 	"slices"
 	"time"
 
+	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/pod"
-	"nodelet.dev/nodelet/internal/workload"
 )
 
 // A finished Job is remembered after its manifest disappears, so that it does not run again over live data when the
@@ -17,8 +17,8 @@ const (
 )
 
 // forgetUndeclared drops the states of workloads that no source holds, except those of recently removed finished Jobs.
-func (w *workloads) forgetUndeclared(holder map[workload.Key]string, now pod.Timestamp) {
-	var remembered []workload.Key
+func (w *workloads) forgetUndeclared(holder map[apps.Key]string, now pod.Timestamp) {
+	var remembered []apps.Key
 	for key, state := range w.states {
 		if holder[key] != "" {
 			continue
@@ -36,7 +36,7 @@ func (w *workloads) forgetUndeclared(holder map[workload.Key]string, now pod.Tim
 		remembered = append(remembered, key)
 	}
 	if excess := len(remembered) - rememberedJobsMax; excess > 0 {
-		slices.SortFunc(remembered, func(a, b workload.Key) int {
+		slices.SortFunc(remembered, func(a, b apps.Key) int {
 			return cmp.Or(w.states[a].Absent.Wall.Compare(w.states[b].Absent.Wall), pod.CompareKeys(a.NamespacedName, b.NamespacedName))
 		})
 		for _, key := range remembered[:excess] {
@@ -46,13 +46,13 @@ func (w *workloads) forgetUndeclared(holder map[workload.Key]string, now pod.Tim
 }
 
 // Remembers reports whether the node has the state of a workload.
-func (m *Manager) Remembers(key workload.Key) bool {
+func (m *Manager) Remembers(key apps.Key) bool {
 	_, known := m.workloads.states[key]
 	return known
 }
 
 // ForgetJob drops the result of a Job that no source declares, so that the Job runs when it is applied again.
-type ForgetJob struct{ Key workload.Key }
+type ForgetJob struct{ Key apps.Key }
 
 func (e ForgetJob) apply(m *Manager) {
 	delete(m.workloads.states, e.Key)

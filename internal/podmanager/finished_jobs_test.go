@@ -7,21 +7,22 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/workload"
 )
 
 func TestOnlyNewestFinishedJobsAreRemembered(t *testing.T) {
 	now := pod.Timestamp{Wall: time.Unix(1e9, 0), Boot: time.Hour, BootID: "boot"}
-	w := workloads{states: map[workload.Key]workload.State{workload.ParseKey("job/unfinished"): {}}}
+	w := workloads{states: map[apps.Key]workload.State{apps.ParseKey("job/unfinished"): {}}}
 	for i := range rememberedJobsMax + 1 {
 		name := strconv.Itoa(i)
-		w.states[workload.ParseKey("job/"+name)] = workload.State{
+		w.states[apps.ParseKey("job/"+name)] = workload.State{
 			Absent: now.Add(-time.Duration(i) * time.Second), Runs: map[string]workload.Run{name: {Result: &workload.Result{}}},
 		}
 	}
 	w.forgetUndeclared(nil, now)
 	require.Len(t, w.states, rememberedJobsMax)
-	require.NotContains(t, w.states, workload.ParseKey("job/unfinished"))
-	require.NotContains(t, w.states, workload.ParseKey("job/"+strconv.Itoa(rememberedJobsMax)))
+	require.NotContains(t, w.states, apps.ParseKey("job/unfinished"))
+	require.NotContains(t, w.states, apps.ParseKey("job/"+strconv.Itoa(rememberedJobsMax)))
 }

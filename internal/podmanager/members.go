@@ -7,13 +7,14 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	podutil "k8s.io/kubernetes/pkg/api/v1/pod"
 
+	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/workload"
 )
 
 // members returns the pods that workloads made, by workload and name.
-func (m *Manager) members() map[workload.Key]map[string]workload.Member {
-	out := map[workload.Key]map[string]workload.Member{}
+func (m *Manager) members() map[apps.Key]map[string]workload.Member {
+	out := map[apps.Key]map[string]workload.Member{}
 	for key, e := range m.entries {
 		p := e.desired
 		if p == nil && e.active != nil {
@@ -22,7 +23,7 @@ func (m *Manager) members() map[workload.Key]map[string]workload.Member {
 		if p == nil {
 			continue
 		}
-		if owner, made := workload.OwnerOf(p); made {
+		if owner, made := apps.OwnerOf(p); made {
 			if out[owner] == nil {
 				out[owner] = map[string]workload.Member{}
 			}
@@ -162,6 +163,6 @@ func (c *instance) runsVersion() bool {
 
 // owned reports whether a workload made the pod.
 func (c *instance) owned() bool {
-	_, made := workload.OwnerOf(c.desired)
+	_, made := apps.OwnerOf(c.desired)
 	return made
 }

@@ -9,10 +9,10 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 	podutil "k8s.io/kubernetes/pkg/api/v1/pod"
 
+	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/sidecarset"
 	"nodelet.dev/nodelet/internal/source"
-	"nodelet.dev/nodelet/internal/workload"
 )
 
 // Progress is a snapshot of how far the newest delivered version of each object is.
@@ -57,7 +57,7 @@ func (m *Manager) Progress() Progress {
 	}
 	for _, key := range sortedKeys(m.entries) {
 		if e := m.entries[key]; e.desired != nil {
-			if _, owned := workload.OwnerOf(e.desired); !owned {
+			if _, owned := apps.OwnerOf(e.desired); !owned {
 				out.Pods = append(out.Pods, m.podProgress(e))
 			}
 		}

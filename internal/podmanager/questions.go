@@ -8,8 +8,8 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
 
+	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/source"
-	"nodelet.dev/nodelet/internal/workload"
 )
 
 // Found is what is known under a name.
@@ -43,10 +43,10 @@ func (m *Manager) Known() iter.Seq[types.UID] {
 }
 
 // Workload returns a workload of a source, nil when there is none of that name.
-func (m *Manager) Workload(key workload.Key) workload.Object {
+func (m *Manager) Workload(key apps.Key) apps.Object {
 	for _, name := range slices.Sorted(maps.Keys(m.sources)) {
 		for _, o := range m.sources[name].Workloads {
-			if workload.KeyOf(o) == key {
+			if apps.KeyOf(o) == key {
 				return o
 			}
 		}

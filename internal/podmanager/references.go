@@ -7,15 +7,15 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"nodelet.dev/nodelet/internal/apis"
+	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/objects"
-	"nodelet.dev/nodelet/internal/workload"
 )
 
 // WorkloadReferences returns the workloads that use each ConfigMap and Secret: in a pod, or in the revision that a
 // rollback would restore.
-func (m *Manager) WorkloadReferences() map[objects.Ref][]workload.Key {
-	out := map[objects.Ref][]workload.Key{}
-	add := func(owner workload.Key, spec *corev1.PodSpec) {
+func (m *Manager) WorkloadReferences() map[objects.Ref][]apps.Key {
+	out := map[objects.Ref][]apps.Key{}
+	add := func(owner apps.Key, spec *corev1.PodSpec) {
 		configMaps, secrets, _ := apis.References(&corev1.Pod{Spec: *spec})
 		for kind, names := range map[objects.Kind]map[string]bool{objects.ConfigMap: configMaps, objects.Secret: secrets} {
 			for name := range names {
@@ -27,7 +27,7 @@ func (m *Manager) WorkloadReferences() map[objects.Ref][]workload.Key {
 		}
 	}
 	for _, c := range m.instances {
-		if owner, owned := workload.OwnerOf(c.desired); owned {
+		if owner, owned := apps.OwnerOf(c.desired); owned {
 			add(owner, &c.desired.Spec)
 		}
 	}

@@ -8,21 +8,22 @@ import (
 
 	"nodelet.dev/nodelet/internal/admission"
 	"nodelet.dev/nodelet/internal/apis"
+	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/source"
 	"nodelet.dev/nodelet/internal/workload"
 )
 
 // ownerOf returns the declared workload of a pod, or nil.
-func (m *Manager) ownerOf(p *corev1.Pod) workload.Object {
-	if key, owned := workload.OwnerOf(p); owned {
+func (m *Manager) ownerOf(p *corev1.Pod) apps.Object {
+	if key, owned := apps.OwnerOf(p); owned {
 		return m.Workload(key)
 	}
 	return nil
 }
 
 func sameOwner(a, b *corev1.Pod) bool {
-	return a.Namespace == b.Namespace && a.Annotations[workload.Annotation] == b.Annotations[workload.Annotation]
+	return a.Namespace == b.Namespace && a.Annotations[apps.Annotation] == b.Annotations[apps.Annotation]
 }
 
 // classify is [source.Classify] with the stricter rules for the pods of workloads.

@@ -12,6 +12,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 
+	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/source"
 	"nodelet.dev/nodelet/internal/workload"
@@ -20,12 +21,12 @@ import (
 // workloads is what is remembered of the workloads of the node. Their pods are wanted as if their
 // source had them.
 type workloads struct {
-	states map[workload.Key]workload.State
+	states map[apps.Key]workload.State
 	// saved are the states in the state file, by the text of their key.
 	saved map[string][]byte
 	// failed says that the state file did not take the newest ones.
 	failed bool
-	last   map[workload.Key]decided
+	last   map[apps.Key]decided
 	shown  []WorkloadView
 	// next is when they are decided on again if nothing happens before, and decided when they were.
 	next, decided pod.Timestamp
@@ -33,7 +34,7 @@ type workloads struct {
 
 // decided is what a workload wanted last, and from what that follows.
 type decided struct {
-	object  workload.Object
+	object  apps.Object
 	members map[string]workload.Member
 	suffix  string
 	failed  bool
@@ -52,31 +53,31 @@ func (w *workloads) due(now pod.Timestamp, changed bool) bool {
 }
 
 // statusOf returns how far a workload was when it was last shown.
-func (w *workloads) statusOf(key workload.Key) workload.Status {
+func (w *workloads) statusOf(key apps.Key) apps.Status {
 	for i := range w.shown {
 		if w.shown[i].Key == key {
 			return w.shown[i].Status
 		}
 	}
-	return workload.Status{}
+	return apps.Status{}
 }
 
 // WorkloadView is a workload and how far it is.
 type WorkloadView struct {
-	Key            workload.Key
+	Key            apps.Key
 	Source, Origin string
-	Status         workload.Status
+	Status         apps.Status
 }
 
 func (w *workloads) recover(saved map[string][]byte) error {
-	w.states, w.saved, w.last = map[workload.Key]workload.State{}, map[string][]byte{}, map[workload.Key]decided{}
+	w.states, w.saved, w.last = map[apps.Key]workload.State{}, map[string][]byte{}, map[apps.Key]decided{}
 	for text, raw := range saved {
 		var s workload.State
 		if err := json.Unmarshal(raw, &s); err != nil {
 			return fmt.Errorf("cannot read the state of workload %s: %w", text, err)
 		}
 		w.saved[text] = raw
-		w.states[workload.ParseKey(text)] = s
+		w.states[apps.ParseKey(text)] = s
 	}
 	return nil
 }
@@ -91,7 +92,7 @@ func (m *Manager) planWorkloads() (duplicates []source.Problem) {
 	w.next, w.decided = pod.Timestamp{}, m.now
 	members := m.members()
 	suffixes := workload.Suffixes(m.declaredWorkloads(), members)
-	holder := map[workload.Key]string{}
+	holder := map[apps.Key]string{}
 	var shown []WorkloadView
 	for _, name := range slices.Sorted(maps.Keys(m.sources)) {
 		set := m.sources[name]
@@ -100,7 +101,7 @@ func (m *Manager) planWorkloads() (duplicates []source.Problem) {
 			set.has[pod.KeyOf(p)] = true
 		}
 		for _, o := range set.Workloads {
-			key := workload.KeyOf(o)
+			key := apps.KeyOf(o)
 			if _, taken := holder[key]; taken {
 				continue
 			}
@@ -115,8 +116,8 @@ func (m *Manager) planWorkloads() (duplicates []source.Problem) {
 				set.has[pod.KeyOf(p)] = true
 				set.made = append(set.made, p)
 			}
-			if d.Status.Reason == workload.ReasonStuck && w.statusOf(key).Reason != workload.ReasonStuck {
-				d.Events = append(d.Events, workload.Event{Warning: true, Reason: workload.ReasonStuck, Message: d.Status.Message})
+			if d.Status.Reason == apps.ReasonStuck && w.statusOf(key).Reason != apps.ReasonStuck {
+				d.Events = append(d.Events, workload.Event{Warning: true, Reason: apps.ReasonStuck, Message: d.Status.Message})
 			}
 			shown = append(shown, WorkloadView{Key: key, Source: name, Origin: o.GetAnnotations()[pod.OriginAnnotation], Status: d.Status})
 			for _, e := range d.Events {
@@ -137,10 +138,10 @@ func (m *Manager) planWorkloads() (duplicates []source.Problem) {
 	return duplicates
 }
 
-func (m *Manager) declaredWorkloads() (keys []workload.Key) {
+func (m *Manager) declaredWorkloads() (keys []apps.Key) {
 	for name := range m.sources {
 		for _, o := range m.sources[name].Workloads {
-			keys = append(keys, workload.KeyOf(o))
+			keys = append(keys, apps.KeyOf(o))
 		}
 	}
 	return keys
@@ -148,8 +149,8 @@ func (m *Manager) declaredWorkloads() (keys []workload.Key) {
 
 // decide returns what a workload wants now. That is what it wanted before, unless something of it has
 // changed or its time has come: pods report often, and a workload makes all of its pods to compare them.
-func (m *Manager) decide(o workload.Object, members map[string]workload.Member, suffix string) workload.Decision {
-	w, key := &m.workloads, workload.KeyOf(o)
+func (m *Manager) decide(o apps.Object, members map[string]workload.Member, suffix string) workload.Decision {
+	w, key := &m.workloads, apps.KeyOf(o)
 	last, known := w.last[key]
 	same := known && last.object == o && last.failed == w.failed && last.suffix == suffix
 	if same && !last.WakeAt.Reached(m.now) && maps.Equal(last.members, members) {
@@ -185,7 +186,7 @@ func (m *Manager) saveWorkloads() {
 		}
 	}
 	for text := range w.saved {
-		if _, still := w.states[workload.ParseKey(text)]; !still {
+		if _, still := w.states[apps.ParseKey(text)]; !still {
 			save.Drop = append(save.Drop, text)
 		}
 	}
@@ -220,8 +221,8 @@ func (m *Manager) asNode() *corev1.Node {
 	return &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: m.settings.NodeName, Labels: m.node.Labels}}
 }
 
-func workloadReference(o workload.Object) corev1.ObjectReference {
-	key := workload.KeyOf(o)
+func workloadReference(o apps.Object) corev1.ObjectReference {
+	key := apps.KeyOf(o)
 	return corev1.ObjectReference{APIVersion: workload.VersionOf(o), Kind: key.Kind, Namespace: key.Namespace, Name: key.Name}
 }
 

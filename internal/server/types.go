@@ -9,7 +9,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/watch"
 
-	"nodelet.dev/nodelet/internal/workload"
+	"nodelet.dev/nodelet/internal/apis/apps"
 )
 
 // Agent is what the server shows.
@@ -151,12 +151,12 @@ type SourceState struct {
 
 // WorkloadState is how far a workload is, such as a Deployment.
 type WorkloadState struct {
-	Kind      string          `json:"kind"`
-	Namespace string          `json:"namespace"`
-	Name      string          `json:"name"`
-	Source    string          `json:"source"`
-	Origin    string          `json:"origin"`
-	Status    workload.Status `json:"status"`
+	Kind      string      `json:"kind"`
+	Namespace string      `json:"namespace"`
+	Name      string      `json:"name"`
+	Source    string      `json:"source"`
+	Origin    string      `json:"origin"`
+	Status    apps.Status `json:"status"`
 }
 
 // PrepullState is the state of one image that is to be here before a pod needs it.

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"time"
 
-	"nodelet.dev/nodelet/internal/workload"
+	"nodelet.dev/nodelet/internal/apis/apps"
 )
 
 // This file checks INV-32 for the Deployment of TestWorkloads, from the containers that start on the machine.
@@ -32,9 +32,9 @@ func (u *workloads) badDay() {
 }
 
 // noteGoodPods records the pods of a complete rollout, and forgets those that a scale-down removes.
-func (u *workloads) noteGoodPods(s *workload.Status) {
+func (u *workloads) noteGoodPods(s *apps.Status) {
 	maps.DeleteFunc(u.spoiled, func(name string, _ bool) bool { return int(name[len("web-")]-'0') >= s.Replicas })
-	if s.Reason == workload.ReasonAvailable && !u.w.disk.full {
+	if s.Reason == apps.ReasonAvailable && !u.w.disk.full {
 		for i := range s.Replicas {
 			u.spoiled["web-"+strconv.Itoa(i)] = false
 		}

@@ -18,10 +18,10 @@ import (
 	"k8s.io/apimachinery/pkg/util/intstr"
 
 	"nodelet.dev/nodelet/internal/apis"
+	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podmanager"
 	"nodelet.dev/nodelet/internal/source"
-	"nodelet.dev/nodelet/internal/workload"
 )
 
 // longUp is for how long a container has to be up before its pod surely counts as available to the
@@ -167,13 +167,13 @@ func (u *workloads) remove() {
 }
 
 // deliver are the workloads as they are read.
-func (u *workloads) deliver() []workload.Object {
+func (u *workloads) deliver() []apps.Object {
 	if u == nil || u.gone {
 		return nil
 	}
 	u.known = programOf(&u.fill.Spec.Template.Spec)
-	return []workload.Object{
-		apis.DefaultWorkload[workload.Object](u.nightly), apis.DefaultWorkload[workload.Object](u.web), apis.DefaultWorkload[workload.Object](u.fill),
+	return []apps.Object{
+		apis.DefaultWorkload[apps.Object](u.nightly), apis.DefaultWorkload[apps.Object](u.web), apis.DefaultWorkload[apps.Object](u.fill),
 	}
 }
 

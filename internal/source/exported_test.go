@@ -7,6 +7,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/testenv/controlplane"
 	"nodelet.dev/nodelet/internal/workload"
 )
@@ -22,8 +23,8 @@ func TestControlledObjects(t *testing.T) {
 	h = newHeld(FileName, nil)
 	require.Empty(t, deliver(h, "/m", job+"status: {conditions: [{type: Failed, status: 'True'}]}").Workloads)
 	orphan := deliver(h, "/m", job).Workloads[0]
-	owner, _ := workload.OwnerOf(workload.Decide(workload.Input{Workload: orphan}).Pods[0])
-	require.Equal(t, workload.KeyOf(orphan), owner, "a Job without its CronJob owns its pods")
+	owner, _ := apps.OwnerOf(workload.Decide(workload.Input{Workload: orphan}).Pods[0])
+	require.Equal(t, apps.KeyOf(orphan), owner, "a Job without its CronJob owns its pods")
 }
 
 // TestRealExport reads what kubectl exports after the real controllers have created their objects.

@@ -16,9 +16,9 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"nodelet.dev/nodelet/internal/apis"
+	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/apis/kruise"
 	"nodelet.dev/nodelet/internal/pod"
-	"nodelet.dev/nodelet/internal/workload"
 )
 
 // lastGoodStore is what a source holds of each origin: the newest good version of every
@@ -30,7 +30,7 @@ type lastGoodStore struct {
 	// object while it holds it, however the files are named.
 	owner map[id]string
 	// admitted are the workloads of the last set.
-	admitted map[workload.Key]workload.Object
+	admitted map[apps.Key]apps.Object
 }
 
 type origin struct {
@@ -49,7 +49,7 @@ type Object interface {
 // newHeld returns what a source holds that delivered some objects from each origin before
 // the agent was started again.
 func newHeld(source string, lastGood map[string][]Object) *lastGoodStore {
-	h := &lastGoodStore{source: source, origins: map[string]*origin{}, owner: map[id]string{}, admitted: map[workload.Key]workload.Object{}}
+	h := &lastGoodStore{source: source, origins: map[string]*origin{}, owner: map[id]string{}, admitted: map[apps.Key]apps.Object{}}
 	for name, good := range lastGood {
 		o := h.origin(name)
 		for _, value := range good {
@@ -58,7 +58,7 @@ func newHeld(source string, lastGood map[string][]Object) *lastGoodStore {
 				if strings.Contains(i.key.Namespace+i.key.Name, "/") {
 					continue // an earlier release stored Jobs whose names escape the log directory
 				}
-				h.admitted[workload.KeyOf(value)] = value
+				h.admitted[apps.KeyOf(value)] = value
 			}
 			o.items[i] = item{id: i, value: value}
 			h.owner[i] = name
@@ -201,7 +201,7 @@ func (s *Set) add(it item) {
 		s.EndpointSlices = append(s.EndpointSlices, o)
 	case *kruise.SidecarSet:
 		s.SidecarSets = append(s.SidecarSets, o)
-	case workload.Object:
+	case apps.Object:
 		s.Workloads = append(s.Workloads, o)
 	}
 }
@@ -219,7 +219,7 @@ func (s *Set) sort() {
 	slices.SortFunc(s.Endpoints, byName[*corev1.Endpoints])
 	slices.SortFunc(s.EndpointSlices, byName[*discoveryv1.EndpointSlice])
 	slices.SortFunc(s.SidecarSets, byName[*kruise.SidecarSet])
-	slices.SortFunc(s.Workloads, func(a, b workload.Object) int {
-		return cmp.Compare(workload.KeyOf(a).String(), workload.KeyOf(b).String())
+	slices.SortFunc(s.Workloads, func(a, b apps.Object) int {
+		return cmp.Compare(apps.KeyOf(a).String(), apps.KeyOf(b).String())
 	})
 }

@@ -4,8 +4,8 @@ import (
 	"fmt"
 	"slices"
 
+	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/pod"
-	"nodelet.dev/nodelet/internal/workload"
 )
 
 // reasonTooLarge is the reason of the problem that a workload exceeds a limit.
@@ -13,29 +13,29 @@ const reasonTooLarge = "TooLarge"
 
 // CheckTotal returns an error if the workloads among the objects exceed the limit of one source.
 func CheckTotal(objects []Object) error {
-	var total workload.Demand
+	var total apps.Demand
 	for _, o := range objects {
-		total = total.Add(workload.DemandOf(o))
+		total = total.Add(apps.DemandOf(o))
 	}
 	return total.CheckTotal()
 }
 
 // budget is a set of workloads that stays within the limits.
 type budget struct {
-	total    workload.Demand
-	admitted map[workload.Key]workload.Object
+	total    apps.Demand
+	admitted map[apps.Key]apps.Object
 }
 
 // admit adds a workload, or replaces its previous version, if the result is within the limits.
-func (b *budget) admit(o workload.Object) error {
-	key := workload.KeyOf(o)
+func (b *budget) admit(o apps.Object) error {
+	key := apps.KeyOf(o)
 	if b.admitted[key] == o {
 		return nil
 	}
-	if err := workload.CheckLimit(o); err != nil { // an earlier release may have stored it
+	if err := apps.CheckLimit(o); err != nil { // an earlier release may have stored it
 		return err
 	}
-	total := b.total.Sub(workload.DemandOf(b.admitted[key])).Add(workload.DemandOf(o))
+	total := b.total.Sub(apps.DemandOf(b.admitted[key])).Add(apps.DemandOf(o))
 	if err := total.CheckTotal(); err != nil {
 		return err
 	}
@@ -46,9 +46,9 @@ func (b *budget) admit(o workload.Object) error {
 // limit removes from a sorted set the workloads that exceed the limits. Previously delivered versions are
 // admitted first, so that a new or grown workload never displaces a running one.
 func (h *lastGoodStore) limit(s *Set) {
-	b := budget{admitted: map[workload.Key]workload.Object{}}
+	b := budget{admitted: map[apps.Key]apps.Object{}}
 	for _, o := range s.Workloads {
-		if previous := h.admitted[workload.KeyOf(o)]; previous != nil {
+		if previous := h.admitted[apps.KeyOf(o)]; previous != nil {
 			_ = b.admit(previous) // the last pass reports errors
 		}
 	}
@@ -59,7 +59,7 @@ func (h *lastGoodStore) limit(s *Set) {
 	s.Workloads = nil
 	for _, o := range wanted {
 		err := b.admit(o)
-		version := b.admitted[workload.KeyOf(o)]
+		version := b.admitted[apps.KeyOf(o)]
 		if version != nil {
 			s.Workloads = append(s.Workloads, version)
 		}
@@ -71,8 +71,8 @@ func (h *lastGoodStore) limit(s *Set) {
 }
 
 // refuse records that a workload exceeds a limit.
-func (s *Set) refuse(o workload.Object, err error, kept bool) {
-	i, origin := id{kind: workload.KeyOf(o).Kind, key: pod.KeyOf(o)}, o.GetAnnotations()[pod.OriginAnnotation]
+func (s *Set) refuse(o apps.Object, err error, kept bool) {
+	i, origin := id{kind: apps.KeyOf(o).Kind, key: pod.KeyOf(o)}, o.GetAnnotations()[pod.OriginAnnotation]
 	p := Problem{
 		Origin: origin, Object: i.key, Kind: i.kind, Reason: reasonTooLarge, KeptLastGood: kept,
 		Message: fmt.Sprintf("%s: cannot accept %s: %s", origin, i, err),

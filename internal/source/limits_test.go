@@ -9,7 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 	appsv1 "k8s.io/api/apps/v1"
 
-	"nodelet.dev/nodelet/internal/workload"
+	"nodelet.dev/nodelet/internal/apis/apps"
 )
 
 func TestTotalLimitKeepsRunningWorkloads(t *testing.T) {
@@ -26,7 +26,7 @@ func TestTotalLimitKeepsRunningWorkloads(t *testing.T) {
 
 	s := deliver(h, "/m", with(601, 400))
 	require.Equal(t, "!TooLarge(kept)", summary(s))
-	require.EqualValues(t, 600, workload.DemandOf(s.Workloads[0]).Pods)
+	require.EqualValues(t, 600, apps.DemandOf(s.Workloads[0]).Pods)
 
 	h = restarted(t, s)
 	require.Equal(t, names(s.Workloads), names(deliver(h, "/a", deployment("a", 1, "i")).Workloads))

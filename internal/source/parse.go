@@ -15,9 +15,9 @@ import (
 	"k8s.io/apimachinery/pkg/util/validation/field"
 
 	"nodelet.dev/nodelet/internal/apis"
+	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/apis/kruise"
 	"nodelet.dev/nodelet/internal/pod"
-	"nodelet.dev/nodelet/internal/workload"
 )
 
 // id names an object within a source.
@@ -202,8 +202,8 @@ func accept(source, origin string, d apis.Document) (item, []Problem) {
 		it.value = full
 	}
 	report("Invalid", apis.ValidateObject(full))
-	if o, ok := full.(workload.Object); ok {
-		if err := workload.CheckLimit(o); err != nil {
+	if o, ok := full.(apps.Object); ok {
+		if err := apps.CheckLimit(o); err != nil {
 			report(reasonTooLarge, field.ErrorList{err})
 		}
 	}
@@ -261,7 +261,7 @@ func adopt(object metav1.Object, kind, source, origin string) {
 	}
 	marks := map[string]string{}
 	maps.Copy(marks, object.GetAnnotations())
-	delete(marks, workload.Annotation) // of a pod that was exported from a node
+	delete(marks, apps.Annotation) // of a pod that was exported from a node
 	marks[pod.SourceAnnotation] = source
 	marks[pod.OriginAnnotation] = origin
 	object.SetAnnotations(marks)

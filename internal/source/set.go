@@ -11,8 +11,8 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"nodelet.dev/nodelet/internal/apis"
+	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/apis/kruise"
-	"nodelet.dev/nodelet/internal/workload"
 )
 
 // Set is everything that one source wants. It is not changed after it was sent.
@@ -37,7 +37,7 @@ type Set struct {
 	// sound by itself: what it may not do beside others sidecarset.Settle says.
 	SidecarSets []*kruise.SidecarSet
 	// Workloads have their defaults, but for their templates.
-	Workloads []workload.Object
+	Workloads []apps.Object
 	// Problems are repeated in each set while they last.
 	Problems []Problem
 	// Unknown are origins that exist and of which a part cannot even be told

@@ -10,6 +10,8 @@ import (
 	"github.com/robfig/cron/v3"
 	batchv1 "k8s.io/api/batch/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"nodelet.dev/nodelet/internal/apis/apps"
 )
 
 // decideCronJob returns the pods of all runs of a CronJob, and begins the next run when it is time.
@@ -54,7 +56,7 @@ type cronJob struct {
 func jobOf(o *batchv1.CronJob, name string, spec batchv1.JobSpec) *batchv1.Job {
 	j := &batchv1.Job{Spec: spec}
 	j.Namespace, j.Name, j.Annotations = o.Namespace, name, o.Annotations
-	j.OwnerReferences = []metav1.OwnerReference{{Kind: kindOf(o), Name: o.Name, Controller: new(true)}}
+	j.OwnerReferences = []metav1.OwnerReference{{Kind: apps.KindOf(o), Name: o.Name, Controller: new(true)}}
 	return j
 }
 

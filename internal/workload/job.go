@@ -11,6 +11,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	apiequality "k8s.io/apimachinery/pkg/api/equality"
 
+	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/pod"
 )
 
@@ -208,7 +209,7 @@ func (j *job) keep(list []Member) {
 
 // work keeps as many pods at work as there is work for.
 func (j *job) work() {
-	wanted := min(int(*j.o.Spec.Parallelism), PodsMax) // a stored run of a CronJob may predate the limit
+	wanted := min(int(*j.o.Spec.Parallelism), apps.PodsMax) // a stored run of a CronJob may predate the limit
 	switch done := len(j.succeeded); {
 	case j.o.Spec.Completions != nil:
 		wanted = min(wanted, int(*j.o.Spec.Completions)-len(j.done()))

@@ -8,6 +8,8 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
+
+	"nodelet.dev/nodelet/internal/apis/apps"
 )
 
 // numberOf returns the number in the name of a pod that a workload made.
@@ -19,18 +21,15 @@ func numberOf(p *corev1.Pod) int {
 	return number
 }
 
-// podName returns the name of the pod with a number.
-func podName(owner string, number int) string { return owner + "-" + strconv.Itoa(number) }
-
-func (t template) name(number int) string { return podName(t.owner.GetName()+t.suffix, number) }
+func (t template) name(number int) string { return apps.PodName(t.owner.GetName()+t.suffix, number) }
 
 func (t template) surgeName() string { return t.owner.GetName() + t.suffix + "-surge" }
 
 // Suffixes keeps the pod names of workloads apart that differ only in kind: beside app-0 of a Deployment, a Job gets
 // app-job-0. Existing pods keep their names.
-func Suffixes(declared []Key, members map[Key]map[string]Member) map[Key]string {
-	out, taken := map[Key]string{}, map[types.NamespacedName]bool{}
-	take := func(key Key, suffix string) (named bool) {
+func Suffixes(declared []apps.Key, members map[apps.Key]map[string]Member) map[apps.Key]string {
+	out, taken := map[apps.Key]string{}, map[types.NamespacedName]bool{}
+	take := func(key apps.Key, suffix string) (named bool) {
 		prefix := types.NamespacedName{Namespace: key.Namespace, Name: key.Name + suffix}
 		if _, done := out[key]; !done && !taken[prefix] {
 			out[key], taken[prefix] = suffix, true
@@ -39,10 +38,10 @@ func Suffixes(declared []Key, members map[Key]map[string]Member) map[Key]string 
 		return named
 	}
 	// The pods of a CronJob have the time of their run in the name.
-	keys := slices.DeleteFunc(slices.Clone(declared), func(k Key) bool { return k.Kind == "CronJob" })
+	keys := slices.DeleteFunc(slices.Clone(declared), func(k apps.Key) bool { return k.Kind == "CronJob" })
 	// Clients depend most on the names of a StatefulSet's pods, and least on those of a Job's.
 	precedence := map[string]int{"StatefulSet": -1, "Job": 1}
-	slices.SortFunc(keys, func(a, b Key) int {
+	slices.SortFunc(keys, func(a, b apps.Key) int {
 		return cmp.Or(cmp.Compare(precedence[a.Kind], precedence[b.Kind]), cmp.Compare(a.Kind, b.Kind), cmp.Compare(a.Name, b.Name))
 	})
 	for _, key := range keys {
@@ -62,7 +61,7 @@ func Suffixes(declared []Key, members map[Key]map[string]Member) map[Key]string 
 }
 
 // suffixOf returns the longest suffix in the names of a workload's pods.
-func suffixOf(key Key, members map[string]Member) (longest string) {
+func suffixOf(key apps.Key, members map[string]Member) (longest string) {
 	for name := range members {
 		if suffix, ok := strings.CutPrefix(name[:max(0, strings.LastIndexByte(name, '-'))], key.Name); ok {
 			longest = max(longest, suffix)

@@ -7,6 +7,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	apiequality "k8s.io/apimachinery/pkg/api/equality"
 
+	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/pod"
 )
 
@@ -91,7 +92,7 @@ func (r *replicas) fill() {
 			continue
 		}
 		from := r.target
-		if !r.onDelete && (s.held || cautious && (i < r.state.Replicas || kindOf(r.in.Workload) == "Deployment")) {
+		if !r.onDelete && (s.held || cautious && (i < r.state.Replicas || apps.KindOf(r.in.Workload) == "Deployment")) {
 			from = r.current
 		}
 		s.assign(from.pod(s.number), from.id)

@@ -11,6 +11,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/util/intstr"
 
+	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/workload"
 )
@@ -135,7 +136,7 @@ func TestStatefulSet(t *testing.T) {
 
 func TestClaims(t *testing.T) {
 	var names []string
-	for _, c := range workload.Claims(statefulSet(2, "a:1")) {
+	for _, c := range apps.Claims(statefulSet(2, "a:1")) {
 		names = append(names, fmt.Sprintf("%s/%s %v", c.Namespace, c.Name, c.Labels))
 	}
 	require.Equal(t, []string{"shop/data-db-0 map[app:web]", "shop/data-db-1 map[app:web]"}, names)
@@ -162,10 +163,10 @@ func TestLabels(t *testing.T) {
 	require.Equal(t, "web", p.Labels["app"])
 	require.NotEmpty(t, p.Labels["pod-template-hash"])
 	require.Equal(t, "Deployment", p.OwnerReferences[0].Kind)
-	owner, ok := workload.OwnerOf(p)
+	owner, ok := apps.OwnerOf(p)
 	require.True(t, ok)
 	require.Equal(t, "shop/deployment/web", owner.String())
-	require.Equal(t, workload.KeyOf(w.workload), owner)
+	require.Equal(t, apps.KeyOf(w.workload), owner)
 }
 
 // TestRestart: a request to restart reaches one pod after the other, and a new pod is not restarted

@@ -8,6 +8,7 @@ import (
 	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
 
+	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/pod"
 )
 
@@ -24,7 +25,7 @@ type revision struct {
 // stored in it, so that an upgrade of nodelet finds the pods of an earlier release up to date.
 func RevisionOf(p *corev1.Pod) string {
 	spec := p.Spec
-	if owner, _ := OwnerOf(p); owner.Kind == "StatefulSet" { // without what differs from pod to pod
+	if owner, _ := apps.OwnerOf(p); owner.Kind == "StatefulSet" { // without what differs from pod to pod
 		spec.Hostname, spec.Volumes = "", slices.Clone(spec.Volumes)
 		for i := range spec.Volumes {
 			if v := &spec.Volumes[i]; v.PersistentVolumeClaim != nil && v.PersistentVolumeClaim.ClaimName == v.Name+"-"+p.Spec.Hostname {
@@ -37,7 +38,7 @@ func RevisionOf(p *corev1.Pod) string {
 
 // userAnnotations omits the annotations that address nodelet: they apply to a running pod.
 func userAnnotations(p *corev1.Pod) map[string]string {
-	out := add(p.Annotations, nil)
+	out := apps.Merge(p.Annotations, nil)
 	maps.DeleteFunc(out, func(key, _ string) bool {
 		return strings.HasPrefix(key, "nodelet.dev/") || key == pod.SourceAnnotation || key == pod.OriginAnnotation
 	})
@@ -46,7 +47,7 @@ func userAnnotations(p *corev1.Pod) map[string]string {
 
 // Replaces reports whether a workload needs a new pod for a change, even if the change is possible in place. An
 // annotation such as checksum/config stands for input that init containers may read, too.
-func Replaces(o Object, before, after *corev1.Pod) bool {
+func Replaces(o apps.Object, before, after *corev1.Pod) bool {
 	return !maps.Equal(userAnnotations(before), userAnnotations(after)) || Recreates(o) && RevisionOf(before) != RevisionOf(after)
 }
 
@@ -74,7 +75,7 @@ func templateFrom(p *corev1.Pod) *corev1.PodTemplateSpec {
 // revision takes a result of templateFrom.
 func (in *Input) revision(spec *corev1.PodTemplateSpec) revision {
 	t := template{owner: in.Workload, spec: spec, suffix: in.Suffix, hash: spec.Labels[appsv1.DefaultDeploymentUniqueLabelKey]}
-	if kind := kindOf(in.Workload); kind == "StatefulSet" || kind == "DaemonSet" {
+	if kind := apps.KindOf(in.Workload); kind == "StatefulSet" || kind == "DaemonSet" {
 		t.hash = spec.Labels[appsv1.ControllerRevisionHashLabelKey]
 	}
 	return revision{template: t, id: RevisionOf(t.pod(0))}

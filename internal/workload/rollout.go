@@ -7,6 +7,7 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
+	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/pod"
 )
 
@@ -146,7 +147,7 @@ func (r *replicas) rollBack() {
 		return
 	}
 	r.state.FailedPod, r.target = r.slots[i].Pod.Name, r.current
-	r.d.Events = append(r.d.Events, Event{Warning: true, Reason: ReasonRolledBack, Message: r.state.rolledBack()})
+	r.d.Events = append(r.d.Events, Event{Warning: true, Reason: apps.ReasonRolledBack, Message: r.state.rolledBack()})
 }
 
 func (r *Rollout) rolledBack() string {

@@ -9,6 +9,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/util/intstr"
 
+	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/workload"
 )
@@ -74,7 +75,7 @@ func TestHeldScaleUpUsesCurrentRevision(t *testing.T) {
 		w.play(5)
 	}
 	require.Equal(t, []string{"  10  web-0 starts with a:1", "  10  web-1 starts with a:1"}, w.lines)
-	require.Equal(t, workload.ReasonPaused, w.status.Reason)
+	require.Equal(t, apps.ReasonPaused, w.status.Reason)
 
 	w = newWorld(t, statefulSet(1, "a:1"))
 	w.play(5)
@@ -82,7 +83,7 @@ func TestHeldScaleUpUsesCurrentRevision(t *testing.T) {
 	o.Spec.UpdateStrategy.RollingUpdate, w.workload = &appsv1.RollingUpdateStatefulSetStrategy{Partition: new(int32(2))}, o
 	require.Equal(t, lines("   5  db-1 starts with a:1", "   7  db-2 starts with a:2"), w.play(10))
 	require.Equal(t, "data-db-1", w.pods["db-1"].pod.Spec.Volumes[0].PersistentVolumeClaim.ClaimName)
-	require.Equal(t, workload.ReasonPartitioned, w.status.Reason)
+	require.Equal(t, apps.ReasonPartitioned, w.status.Reason)
 }
 
 // The surge pod is the only one that serves when a bad revision interrupts a good rollout.
@@ -101,7 +102,7 @@ func TestFailedFirstRevision(t *testing.T) {
 	w := newWorld(t, surging(2, "a:1"))
 	w.broken, w.cannotSurge = "a:1", "of a host port"
 	w.play(30)
-	require.Equal(t, workload.ReasonStuck, w.status.Reason, "there is nothing to roll back to")
+	require.Equal(t, apps.ReasonStuck, w.status.Reason, "there is nothing to roll back to")
 	w.workload = surging(2, "a:2")
 	require.Equal(t, lines("  30  web-0 changes to a:2", "  30  web-1 changes to a:2"), w.play(10))
 }
@@ -111,12 +112,12 @@ func TestDeadlineCountsFromRollout(t *testing.T) {
 	w.play(100)
 	w.pods["web-0"].changed = w.now
 	w.play(1)
-	require.Equal(t, workload.ReasonStarting, w.status.Reason, "a complete rollout cannot miss its deadline")
+	require.Equal(t, apps.ReasonStarting, w.status.Reason, "a complete rollout cannot miss its deadline")
 	w.workload, w.broken = surging(1, "a:2"), "a:2"
 	w.play(20)
-	require.Equal(t, workload.ReasonUpdating, w.status.Reason)
+	require.Equal(t, apps.ReasonUpdating, w.status.Reason)
 	w.play(1)
-	require.Equal(t, workload.ReasonStuck, w.status.Reason)
+	require.Equal(t, apps.ReasonStuck, w.status.Reason)
 }
 
 func TestReadyPodIsNotRolledBack(t *testing.T) {
@@ -126,15 +127,15 @@ func TestReadyPodIsNotRolledBack(t *testing.T) {
 	w.play(1)
 	w.starts = 19 * time.Second
 	require.Empty(t, w.play(30))
-	require.Equal(t, workload.ReasonAvailable, w.status.Reason)
+	require.Equal(t, apps.ReasonAvailable, w.status.Reason)
 }
 
 func TestSuffixes(t *testing.T) {
-	want, keys := map[workload.Key]string{}, []workload.Key{}
+	want, keys := map[apps.Key]string{}, []apps.Key{}
 	for key, suffix := range map[string]string{
 		"statefulset/app": "", "deployment/app": "-deployment", "job/app": "-job-job", "deployment/app-job": "", "other/job/app": "",
 	} {
-		want[workload.ParseKey(key)], keys = suffix, append(keys, workload.ParseKey(key))
+		want[apps.ParseKey(key)], keys = suffix, append(keys, apps.ParseKey(key))
 	}
 	require.Equal(t, want, workload.Suffixes(keys, nil))
 }

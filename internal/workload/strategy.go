@@ -11,6 +11,8 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/util/intstr"
 	"k8s.io/component-helpers/scheduling/corev1/nodeaffinity"
+
+	"nodelet.dev/nodelet/internal/apis/apps"
 )
 
 // strategy is what the kinds with long-running replicas have in common.
@@ -36,31 +38,31 @@ type strategy struct {
 // daemonSetDeadline applies to a DaemonSet with maxSurge, which has no field for it. It is a Deployment's default.
 const daemonSetDeadline = 10 * time.Minute
 
-func strategyOf(o Object, node *corev1.Node) strategy {
+func strategyOf(o apps.Object, node *corev1.Node) strategy {
 	switch o := o.(type) {
 	case *appsv1.Deployment:
 		return deployment(o)
 	case *appsv1.ReplicaSet:
-		return strategy{spec: &o.Spec.Template, replicas: count(o.Spec.Replicas), maxUnavailable: 1, minReady: seconds(o.Spec.MinReadySeconds)}
+		return strategy{spec: &o.Spec.Template, replicas: apps.Count(o.Spec.Replicas), maxUnavailable: 1, minReady: seconds(o.Spec.MinReadySeconds)}
 	case *corev1.ReplicationController:
-		return strategy{spec: o.Spec.Template, replicas: count(o.Spec.Replicas), maxUnavailable: 1, minReady: seconds(o.Spec.MinReadySeconds)}
+		return strategy{spec: o.Spec.Template, replicas: apps.Count(o.Spec.Replicas), maxUnavailable: 1, minReady: seconds(o.Spec.MinReadySeconds)}
 	case *appsv1.StatefulSet:
 		return statefulSet(o)
 	case *appsv1.DaemonSet:
 		return daemonSet(o, node)
 	}
-	panic("a kind has no replicas: " + kindOf(o))
+	panic("a kind has no replicas: " + apps.KindOf(o))
 }
 
 // Recreates reports whether all old pods of a workload must stop before a new one starts.
-func Recreates(o Object) bool {
+func Recreates(o apps.Object) bool {
 	d, ok := o.(*appsv1.Deployment)
 	return ok && d.Spec.Strategy.Type == appsv1.RecreateDeploymentStrategyType
 }
 
 func deployment(o *appsv1.Deployment) strategy {
 	s := strategy{
-		spec: &o.Spec.Template, replicas: count(o.Spec.Replicas), maxUnavailable: 1, minReady: seconds(o.Spec.MinReadySeconds),
+		spec: &o.Spec.Template, replicas: apps.Count(o.Spec.Replicas), maxUnavailable: 1, minReady: seconds(o.Spec.MinReadySeconds),
 		paused: o.Spec.Paused, recreate: Recreates(o),
 	}
 	if limit := o.Spec.ProgressDeadlineSeconds; limit != nil {
@@ -77,7 +79,7 @@ func deployment(o *appsv1.Deployment) strategy {
 
 func statefulSet(o *appsv1.StatefulSet) strategy {
 	s := strategy{
-		spec: &o.Spec.Template, replicas: count(o.Spec.Replicas), maxUnavailable: 1, minReady: seconds(o.Spec.MinReadySeconds),
+		spec: &o.Spec.Template, replicas: apps.Count(o.Spec.Replicas), maxUnavailable: 1, minReady: seconds(o.Spec.MinReadySeconds),
 		onDelete: o.Spec.UpdateStrategy.Type == appsv1.OnDeleteStatefulSetStrategyType,
 		ordered:  o.Spec.PodManagementPolicy != appsv1.ParallelPodManagement,
 	}
@@ -129,13 +131,6 @@ func nodeMismatch(spec *corev1.PodSpec, node *corev1.Node) string {
 	return fmt.Sprintf("nodeSelector requires %s, which node %s does not have", strings.Join(missing, ", "), node.Name)
 }
 
-func count(n *int32) int {
-	if n == nil {
-		return 1
-	}
-	return int(*n)
-}
-
 func seconds(n int32) time.Duration { return time.Duration(n) * time.Second }
 
 // scaled returns a number, or the part of n that a percent is. What cannot be read is nothing:
@@ -150,7 +145,7 @@ func scaled(v *intstr.IntOrString, n int, up bool) int {
 
 // CannotRestart returns why the pods of a workload cannot be restarted one after another, empty
 // where they can.
-func CannotRestart(o Object) string {
+func CannotRestart(o apps.Object) string {
 	switch o := o.(type) {
 	case *batchv1.Job, *batchv1.CronJob:
 		return "its pods run to their end once; a Job runs again when its template changes"

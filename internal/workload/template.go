@@ -4,9 +4,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"hash/fnv"
-	"maps"
 	"strconv"
-	"strings"
 
 	"github.com/google/uuid"
 	appsv1 "k8s.io/api/apps/v1"
@@ -16,22 +14,19 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/apimachinery/pkg/util/rand"
 
+	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// Annotation marks a pod that a workload made. Its value is the kind and name of the workload, such
-// as "Deployment/web": for a pod of a CronJob that, and not the Job of the run.
-const Annotation = "nodelet.dev/workload"
-
 // template makes pods of one template, all of which are alike but for their names.
 type template struct {
-	owner  Object
+	owner  apps.Object
 	spec   *corev1.PodTemplateSpec
 	hash   string
 	suffix string
 }
 
-func (in *Input) template(owner Object, spec *corev1.PodTemplateSpec) template {
+func (in *Input) template(owner apps.Object, spec *corev1.PodTemplateSpec) template {
 	return template{owner: owner, spec: spec, hash: hashOf(spec), suffix: in.Suffix}
 }
 
@@ -51,12 +46,12 @@ func (t template) pod(number int) *corev1.Pod {
 	name := t.name(number)
 	p := &corev1.Pod{ObjectMeta: *t.spec.ObjectMeta.DeepCopy(), Spec: *t.spec.Spec.DeepCopy()}
 	p.Namespace, p.Name, p.GenerateName = t.owner.GetNamespace(), name, ""
-	p.Labels, p.Annotations = add(p.Labels, nil), add(p.Annotations, map[string]string{Annotation: t.marked()})
+	p.Labels, p.Annotations = apps.Merge(p.Labels, nil), apps.Merge(p.Annotations, map[string]string{apps.Annotation: t.marked()})
 	for _, mark := range []string{pod.SourceAnnotation, pod.OriginAnnotation} {
 		p.Annotations[mark] = t.owner.GetAnnotations()[mark]
 	}
 	p.OwnerReferences = []metav1.OwnerReference{{
-		APIVersion: VersionOf(t.owner), Kind: kindOf(t.owner), Name: t.owner.GetName(), UID: uidOf(t.owner), Controller: new(true),
+		APIVersion: VersionOf(t.owner), Kind: apps.KindOf(t.owner), Name: t.owner.GetName(), UID: uidOf(t.owner), Controller: new(true),
 		BlockOwnerDeletion: new(true),
 	}}
 	switch o := t.owner.(type) {
@@ -67,7 +62,7 @@ func (t template) pod(number int) *corev1.Pod {
 	case *appsv1.StatefulSet:
 		p.Labels[appsv1.ControllerRevisionHashLabelKey] = t.hash
 		p.Labels[appsv1.StatefulSetPodNameLabel], p.Labels[appsv1.PodIndexLabel] = name, strconv.Itoa(number)
-		p.Spec.Hostname, p.Spec.Subdomain = podName(o.Name, number), o.Spec.ServiceName
+		p.Spec.Hostname, p.Spec.Subdomain = apps.PodName(o.Name, number), o.Spec.ServiceName
 		claim(&p.Spec, o.Spec.VolumeClaimTemplates, p.Spec.Hostname) // a suffix must not change the claims
 	case *batchv1.Job:
 		jobPod(p, o)
@@ -79,13 +74,7 @@ func (t template) marked() string {
 	if by := metav1.GetControllerOfNoCopy(t.owner); by != nil {
 		return by.Kind + "/" + by.Name
 	}
-	return kindOf(t.owner) + "/" + t.owner.GetName()
-}
-
-// OwnerOf returns the workload that made a pod, and false for a pod of another author.
-func OwnerOf(p *corev1.Pod) (Key, bool) {
-	kind, name, marked := strings.Cut(p.Annotations[Annotation], "/")
-	return Key{Kind: kind, NamespacedName: types.NamespacedName{Namespace: p.Namespace, Name: name}}, marked
+	return apps.KindOf(t.owner) + "/" + t.owner.GetName()
 }
 
 // claim has the volumes of a pod that are named like a claim template use the claim of this very
@@ -108,31 +97,8 @@ func claim(spec *corev1.PodSpec, templates []corev1.PersistentVolumeClaim, podNa
 	}
 }
 
-// Claims returns the claims that a StatefulSet makes for its pods. They outlive these.
-func Claims(o *appsv1.StatefulSet) []*corev1.PersistentVolumeClaim {
-	var out []*corev1.PersistentVolumeClaim
-	r := statefulSet(o)
-	for number := r.first; number < r.first+r.replicas; number++ {
-		for i := range o.Spec.VolumeClaimTemplates {
-			c := o.Spec.VolumeClaimTemplates[i].DeepCopy()
-			c.Namespace, c.Name = o.Namespace, c.Name+"-"+podName(o.Name, number)
-			c.Labels, c.Annotations = add(c.Labels, o.Spec.Selector.MatchLabels), add(c.Annotations, nil)
-			out = append(out, c)
-		}
-	}
-	return out
-}
-
-// add returns a copy of a map with what another one has beside it.
-func add(to, more map[string]string) map[string]string {
-	out := map[string]string{}
-	maps.Copy(out, to)
-	maps.Copy(out, more)
-	return out
-}
-
 // VersionOf returns the API version of a workload.
-func VersionOf(o Object) string {
+func VersionOf(o apps.Object) string {
 	switch o.(type) {
 	case *corev1.ReplicationController:
 		return corev1.SchemeGroupVersion.String()
@@ -143,6 +109,6 @@ func VersionOf(o Object) string {
 }
 
 // uidOf returns a UID that a workload has as long as its name: no API server gave it one.
-func uidOf(o Object) types.UID {
-	return types.UID(uuid.NewSHA1(uuid.NameSpaceURL, []byte("https://nodelet.dev/"+KeyOf(o).String())).String())
+func uidOf(o apps.Object) types.UID {
+	return types.UID(uuid.NewSHA1(uuid.NameSpaceURL, []byte("https://nodelet.dev/"+apps.KeyOf(o).String())).String())
 }

@@ -1,86 +1,14 @@
 package workload
 
 import (
-	"fmt"
-	"strings"
 	"time"
 
-	appsv1 "k8s.io/api/apps/v1"
 	batchv1 "k8s.io/api/batch/v1"
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/apimachinery/pkg/runtime"
-	"k8s.io/apimachinery/pkg/types"
 
+	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/pod"
 )
-
-// Object is a workload with its defaults: *appsv1.Deployment, *appsv1.ReplicaSet,
-// *appsv1.StatefulSet, *appsv1.DaemonSet, *batchv1.Job, *batchv1.CronJob or *corev1.ReplicationController.
-type Object interface {
-	metav1.Object
-	runtime.Object
-}
-
-// Kinds are those of workloads.
-func Kinds() []string {
-	return []string{"Deployment", "ReplicaSet", "StatefulSet", "DaemonSet", "Job", "CronJob", "ReplicationController"}
-}
-
-// Key names a workload.
-type Key struct {
-	Kind string // such as Deployment
-	types.NamespacedName
-}
-
-// String returns the key as users write it, such as deployment/web, with its namespace unless
-// that is the default one.
-func (k Key) String() string {
-	name := strings.ToLower(k.Kind) + "/" + k.Name
-	if k.Namespace == corev1.NamespaceDefault {
-		return name
-	}
-	return k.Namespace + "/" + name
-}
-
-// ParseKey is the inverse of [Key.String].
-func ParseKey(text string) Key {
-	parts := strings.Split(text, "/")
-	if len(parts) < 3 {
-		parts = append([]string{corev1.NamespaceDefault}, parts...)
-	}
-	for _, kind := range Kinds() {
-		if strings.EqualFold(kind, parts[1]) {
-			return Key{Kind: kind, NamespacedName: types.NamespacedName{Namespace: parts[0], Name: parts[2]}}
-		}
-	}
-	return Key{}
-}
-
-// KeyOf returns the key of a workload.
-func KeyOf(o Object) Key {
-	return Key{Kind: kindOf(o), NamespacedName: types.NamespacedName{Namespace: o.GetNamespace(), Name: o.GetName()}}
-}
-
-func kindOf(o Object) string {
-	switch o.(type) {
-	case *appsv1.Deployment:
-		return "Deployment"
-	case *appsv1.ReplicaSet:
-		return "ReplicaSet"
-	case *corev1.ReplicationController:
-		return "ReplicationController"
-	case *appsv1.StatefulSet:
-		return "StatefulSet"
-	case *appsv1.DaemonSet:
-		return "DaemonSet"
-	case *batchv1.Job:
-		return "Job"
-	case *batchv1.CronJob:
-		return "CronJob"
-	}
-	panic(fmt.Sprintf("%T is not a workload", o))
-}
 
 // Member is a pod of a workload that is there.
 type Member struct {
@@ -110,7 +38,7 @@ func (m *Member) ready() bool { return !m.ReadySince.IsZero() }
 
 // Input is what is known of one workload.
 type Input struct {
-	Workload Object
+	Workload apps.Object
 	// Members are the pods that it made, by name.
 	Members map[string]Member
 	// State is what was remembered of it, and Stored says that it is in the state file.
@@ -135,7 +63,7 @@ type Decision struct {
 	// WakeAt is when to decide again if nothing happens before, zero for never.
 	WakeAt pod.Timestamp
 	Events []Event
-	Status Status
+	Status apps.Status
 }
 
 func (d *Decision) wakeAt(at pod.Timestamp) { d.WakeAt = pod.Earliest(d.WakeAt, at) }

@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 	corev1 "k8s.io/api/core/v1"
 
+	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/workload"
 )
@@ -21,7 +22,7 @@ import (
 type world struct {
 	t        *testing.T
 	now      time.Duration
-	workload workload.Object
+	workload apps.Object
 	state    workload.State
 	node     *corev1.Node
 	pods     map[string]*played
@@ -35,7 +36,7 @@ type world struct {
 	// broken lists the images that never become ready.
 	broken      string
 	cannotSurge string
-	status      workload.Status
+	status      apps.Status
 }
 
 type played struct {
@@ -47,7 +48,7 @@ type played struct {
 
 var epoch = time.Date(2026, 3, 1, 0, 0, 0, 0, time.UTC)
 
-func newWorld(t *testing.T, o workload.Object) *world {
+func newWorld(t *testing.T, o apps.Object) *world {
 	t.Helper()
 	return &world{t: t, workload: o, pods: map[string]*played{}, starts: 2 * time.Second, ends: time.Second, node: &corev1.Node{}, fails: func(string) bool { return false }}
 }

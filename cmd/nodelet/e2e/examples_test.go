@@ -12,10 +12,10 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"sigs.k8s.io/yaml"
 
+	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/atomicfile"
 	"nodelet.dev/nodelet/internal/server"
 	"nodelet.dev/nodelet/internal/testenv"
-	"nodelet.dev/nodelet/internal/workload"
 )
 
 // podsIn returns the names of the pods in a manifest, which must begin with a comment.
@@ -75,7 +75,7 @@ func TestRealExamples(t *testing.T) {
 			n.eventually(w.Name+" is as it should be", func() bool {
 				var now server.Status
 				return n.get("/status", &now) == nil && slices.ContainsFunc(now.Workloads, func(s server.WorkloadState) bool {
-					good := s.Status.Reason == workload.ReasonAvailable || s.Status.Reason == "Completed" || s.Status.Reason == workload.ReasonScheduled
+					good := s.Status.Reason == apps.ReasonAvailable || s.Status.Reason == "Completed" || s.Status.Reason == apps.ReasonScheduled
 					return s.Name == w.Name && s.Kind == w.Kind && good
 				})
 			})

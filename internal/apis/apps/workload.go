@@ -1,0 +1,131 @@
+package apps
+
+import (
+	"fmt"
+	"maps"
+	"strconv"
+	"strings"
+
+	appsv1 "k8s.io/api/apps/v1"
+	batchv1 "k8s.io/api/batch/v1"
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/runtime"
+	"k8s.io/apimachinery/pkg/types"
+)
+
+// Object is a workload with its defaults: *appsv1.Deployment, *appsv1.ReplicaSet,
+// *appsv1.StatefulSet, *appsv1.DaemonSet, *batchv1.Job, *batchv1.CronJob or *corev1.ReplicationController.
+type Object interface {
+	metav1.Object
+	runtime.Object
+}
+
+// Kinds are those of workloads.
+func Kinds() []string {
+	return []string{"Deployment", "ReplicaSet", "StatefulSet", "DaemonSet", "Job", "CronJob", "ReplicationController"}
+}
+
+// Key names a workload.
+type Key struct {
+	Kind string // such as Deployment
+	types.NamespacedName
+}
+
+// String returns the key as users write it, such as deployment/web, with its namespace unless
+// that is the default one.
+func (k Key) String() string {
+	name := strings.ToLower(k.Kind) + "/" + k.Name
+	if k.Namespace == corev1.NamespaceDefault {
+		return name
+	}
+	return k.Namespace + "/" + name
+}
+
+// ParseKey is the inverse of [Key.String].
+func ParseKey(text string) Key {
+	parts := strings.Split(text, "/")
+	if len(parts) < 3 {
+		parts = append([]string{corev1.NamespaceDefault}, parts...)
+	}
+	for _, kind := range Kinds() {
+		if strings.EqualFold(kind, parts[1]) {
+			return Key{Kind: kind, NamespacedName: types.NamespacedName{Namespace: parts[0], Name: parts[2]}}
+		}
+	}
+	return Key{}
+}
+
+// KeyOf returns the key of a workload.
+func KeyOf(o Object) Key {
+	return Key{Kind: KindOf(o), NamespacedName: types.NamespacedName{Namespace: o.GetNamespace(), Name: o.GetName()}}
+}
+
+// KindOf returns the kind of a workload.
+func KindOf(o Object) string {
+	switch o.(type) {
+	case *appsv1.Deployment:
+		return "Deployment"
+	case *appsv1.ReplicaSet:
+		return "ReplicaSet"
+	case *corev1.ReplicationController:
+		return "ReplicationController"
+	case *appsv1.StatefulSet:
+		return "StatefulSet"
+	case *appsv1.DaemonSet:
+		return "DaemonSet"
+	case *batchv1.Job:
+		return "Job"
+	case *batchv1.CronJob:
+		return "CronJob"
+	}
+	panic(fmt.Sprintf("%T is not a workload", o))
+}
+
+// Annotation marks a pod that a workload made. Its value is the kind and name of the workload, such
+// as "Deployment/web": for a pod of a CronJob that, and not the Job of the run.
+const Annotation = "nodelet.dev/workload"
+
+// OwnerOf returns the workload that made a pod, and false for a pod of another author.
+func OwnerOf(p *corev1.Pod) (Key, bool) {
+	kind, name, marked := strings.Cut(p.Annotations[Annotation], "/")
+	return Key{Kind: kind, NamespacedName: types.NamespacedName{Namespace: p.Namespace, Name: name}}, marked
+}
+
+// PodName returns the name of the pod with a number.
+// PodName returns the name of the pod with an ordinal.
+func PodName(owner string, number int) string { return owner + "-" + strconv.Itoa(number) }
+
+// Count returns an optional count such as spec.replicas, which defaults to 1.
+func Count(n *int32) int {
+	if n == nil {
+		return 1
+	}
+	return int(*n)
+}
+
+// Claims returns the claims that a StatefulSet makes for its pods. They outlive these.
+func Claims(o *appsv1.StatefulSet) []*corev1.PersistentVolumeClaim {
+	var out []*corev1.PersistentVolumeClaim
+	first := 0
+	if o.Spec.Ordinals != nil {
+		first = int(o.Spec.Ordinals.Start)
+	}
+	for number := first; number < first+Count(o.Spec.Replicas); number++ {
+		for i := range o.Spec.VolumeClaimTemplates {
+			c := o.Spec.VolumeClaimTemplates[i].DeepCopy()
+			c.Namespace, c.Name = o.Namespace, c.Name+"-"+PodName(o.Name, number)
+			c.Labels, c.Annotations = Merge(c.Labels, o.Spec.Selector.MatchLabels), Merge(c.Annotations, nil)
+			out = append(out, c)
+		}
+	}
+	return out
+}
+
+// Merge returns a new map with the entries of both; the second wins.
+func Merge(to, more map[string]string) map[string]string {
+	out := map[string]string{}
+	maps.Copy(out, to)
+	maps.Copy(out, more)
+	return out
+}
