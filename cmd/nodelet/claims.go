@@ -11,8 +11,8 @@ import (
 	"github.com/spf13/cobra"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"nodelet.dev/nodelet/internal/apis/agentapi"
 	"nodelet.dev/nodelet/internal/printable"
-	"nodelet.dev/nodelet/internal/server"
 )
 
 func claimsCommand() *cobra.Command {
@@ -31,11 +31,11 @@ has no manifest; its data stays until you run nodelet claims delete.`,
 	cmd.Flags().StringVarP(&namespace, "namespace", "n", "", "show only this namespace")
 	out := addOutput(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		var list server.ClaimList
+		var list agentapi.ClaimList
 		if err := agentOf(cmd).get(cmd.Context(), "/claims", &list); err != nil {
 			return err
 		}
-		list.Items = slices.DeleteFunc(list.Items, func(c server.ClaimState) bool { return namespace != "" && c.Namespace != namespace })
+		list.Items = slices.DeleteFunc(list.Items, func(c agentapi.ClaimState) bool { return namespace != "" && c.Namespace != namespace })
 		if out.machine() {
 			return out.print(cmd.OutOrStdout(), list)
 		}
@@ -45,7 +45,7 @@ has no manifest; its data stays until you run nodelet claims delete.`,
 	return cmd
 }
 
-func printClaims(w io.Writer, list server.ClaimList) error {
+func printClaims(w io.Writer, list agentapi.ClaimList) error {
 	table := newTable(w)
 	if len(list.Items) == 0 {
 		fmt.Fprintln(table, "there are no claims")
@@ -67,7 +67,7 @@ func printClaims(w io.Writer, list server.ClaimList) error {
 	return table.Flush()
 }
 
-func claimSize(c *server.ClaimState) string {
+func claimSize(c *agentapi.ClaimState) string {
 	if c.SizeBytes == nil {
 		return "<unknown>"
 	}
@@ -93,7 +93,7 @@ PersistentVolume is only unbound: the files of the volume are never erased.`,
 		if len(args) == 0 {
 			return &exitError{exitUsage, fmt.Errorf("which claim? see %s --help", cmd.CommandPath())}
 		}
-		var list server.ClaimList
+		var list agentapi.ClaimList
 		if err := agentOf(cmd).get(cmd.Context(), "/claims?size="+strconv.FormatBool(!yes), &list); err != nil {
 			return err
 		}
@@ -107,13 +107,13 @@ PersistentVolume is only unbound: the files of the volume are never erased.`,
 }
 
 // selectUnusedClaims returns the named claims, or an error if any of them cannot be deleted.
-func selectUnusedClaims(all []server.ClaimState, args []string, namespace string) (selected []*server.ClaimState, err error) {
+func selectUnusedClaims(all []agentapi.ClaimState, args []string, namespace string) (selected []*agentapi.ClaimState, err error) {
 	for _, arg := range args {
 		in, name, qualified := strings.Cut(arg, "/")
 		if !qualified {
 			in, name = cmp.Or(namespace, metav1.NamespaceDefault), arg
 		}
-		i := slices.IndexFunc(all, func(c server.ClaimState) bool { return c.Namespace == in && c.Name == name })
+		i := slices.IndexFunc(all, func(c agentapi.ClaimState) bool { return c.Namespace == in && c.Name == name })
 		switch {
 		case namespace != "" && namespace != in:
 			return nil, &exitError{exitUsage, fmt.Errorf("%s and --namespace %s are two namespaces", arg, namespace)}
@@ -122,7 +122,7 @@ func selectUnusedClaims(all []server.ClaimState, args []string, namespace string
 		case len(all[i].Users) > 0:
 			return nil, fmt.Errorf("claim %s/%s is in use by pod %s; delete the pod or its workload, and wait until it has stopped",
 				in, name, strings.Join(all[i].Users, ", "))
-		case all[i].State == server.ClaimPending:
+		case all[i].State == agentapi.ClaimPending:
 			return nil, fmt.Errorf("claim %s/%s is pending and has no data; nodelet delete removes its manifest", in, name)
 		case !slices.Contains(selected, &all[i]):
 			selected = append(selected, &all[i])
@@ -131,7 +131,7 @@ func selectUnusedClaims(all []server.ClaimState, args []string, namespace string
 	return selected, nil
 }
 
-func deleteClaims(cmd *cobra.Command, selected []*server.ClaimState, yes bool) error {
+func deleteClaims(cmd *cobra.Command, selected []*agentapi.ClaimState, yes bool) error {
 	out, c := cmd.OutOrStdout(), agentOf(cmd)
 	if !yes {
 		for _, s := range selected {
@@ -140,7 +140,7 @@ func deleteClaims(cmd *cobra.Command, selected []*server.ClaimState, yes bool) e
 			} else {
 				fmt.Fprintf(out, "Permanently erase claim %s/%s: %s in %s\n", s.Namespace, s.Name, claimSize(s), printable.Line(s.Path))
 			}
-			if s.State == server.ClaimBound { // such as the claim of a CronJob between two runs
+			if s.State == agentapi.ClaimBound { // such as the claim of a CronJob between two runs
 				fmt.Fprintln(out, "  A manifest still declares this claim")
 			}
 		}
@@ -157,7 +157,7 @@ func deleteClaims(cmd *cobra.Command, selected []*server.ClaimState, yes bool) e
 		if s.Volume != "" {
 			line += "; kept the files in " + printable.Line(s.Path)
 		}
-		if s.State == server.ClaimBound {
+		if s.State == agentapi.ClaimBound {
 			line += "; a manifest still declares it, so it is bound again as a new claim"
 		}
 		fmt.Fprintln(out, line)

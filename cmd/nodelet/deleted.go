@@ -17,10 +17,10 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"nodelet.dev/nodelet/internal/agent"
+	"nodelet.dev/nodelet/internal/apis/agentapi"
 	"nodelet.dev/nodelet/internal/claims"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/printable"
-	"nodelet.dev/nodelet/internal/server"
 	"nodelet.dev/nodelet/internal/source"
 )
 
@@ -59,7 +59,7 @@ func printKept(cmd *cobra.Command, deleted []source.Object) error {
 	if err != nil {
 		return err
 	}
-	var list server.ClaimList
+	var list agentapi.ClaimList
 	if newClient(l.Config.RunDirectory).get(cmd.Context(), "/claims?size=false", &list) != nil {
 		fmt.Fprintln(out, "kept the data of all claims; nodelet claims lists them when the agent is running")
 	}
@@ -72,7 +72,7 @@ func printKept(cmd *cobra.Command, deleted []source.Object) error {
 }
 
 // declares reports whether an object is a claim, or the StatefulSet that created it at any scale.
-func declares(o source.Object, c *server.ClaimState) bool {
+func declares(o source.Object, c *agentapi.ClaimState) bool {
 	switch o := o.(type) {
 	case *corev1.PersistentVolumeClaim:
 		return o.Namespace == c.Namespace && o.Name == c.Name
@@ -93,7 +93,7 @@ func forgetJob(cmd *cobra.Command, key types.NamespacedName) (remembered bool, e
 		return false, err
 	}
 	c := newClient(l.Config.RunDirectory)
-	var answer server.ForgottenJob
+	var answer agentapi.ForgottenJob
 	err = waitFor(cmd.Context(), forgetTimeout, func(ctx context.Context) (bool, error) {
 		err := c.post(ctx, "update the state", "/forget/job/"+url.PathEscape(key.Namespace)+"/"+url.PathEscape(key.Name), &answer)
 		return !answer.Declared, err

@@ -10,7 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"nodelet.dev/nodelet/internal/server"
+	"nodelet.dev/nodelet/internal/apis/agentapi"
 )
 
 func drainCommand() *cobra.Command {
@@ -58,9 +58,9 @@ func undrainCommand() *cobra.Command {
 }
 
 func awaitDrained(ctx context.Context, w io.Writer, c *client, timeout time.Duration) error {
-	var state server.DrainState
+	var state agentapi.DrainState
 	err := waitFor(ctx, timeout, func(ctx context.Context) (bool, error) {
-		state = server.DrainState{}
+		state = agentapi.DrainState{}
 		if err := c.get(ctx, "/drain", &state); err != nil {
 			return false, err
 		}

@@ -17,8 +17,8 @@ import (
 	"k8s.io/apimachinery/pkg/fields"
 	"k8s.io/apimachinery/pkg/util/duration"
 
+	"nodelet.dev/nodelet/internal/apis/agentapi"
 	"nodelet.dev/nodelet/internal/printable"
-	"nodelet.dev/nodelet/internal/server"
 )
 
 // eventFlags are what the events command was asked for.
@@ -121,7 +121,7 @@ func (f *eventFlags) follow(ctx context.Context, w io.Writer, c *client, query u
 	}
 	changes := json.NewDecoder(body) //nolint:forbidigo // the agent writes it, and it has no end
 	for {
-		var change server.WatchEvent
+		var change agentapi.WatchEvent
 		if err := changes.Decode(&change); err != nil {
 			return errors.Join(fmt.Errorf("the agent at %s has ended the watch: %w", c.socket, err), body.Close())
 		}

@@ -10,9 +10,9 @@ import (
 
 	"github.com/distribution/reference"
 
+	"nodelet.dev/nodelet/internal/apis/agentapi"
 	"nodelet.dev/nodelet/internal/config"
 	"nodelet.dev/nodelet/internal/images"
-	"nodelet.dev/nodelet/internal/server"
 )
 
 // shownImage is an image of the machine, or one that is to be pulled ahead and is
@@ -21,7 +21,7 @@ type shownImage struct {
 	images.Image `json:",inline"`
 
 	// Prepull is what is known of an image of prepullImages.
-	Prepull *server.PrepullState `json:"prepull,omitempty"`
+	Prepull *agentapi.PrepullState `json:"prepull,omitempty"`
 }
 
 func (i *shownImage) absent() bool { return i.ID == "" }
@@ -35,20 +35,20 @@ const (
 
 // prepulls returns the images that are to be pulled ahead: as the agent says, if
 // it runs, else as the configuration has them.
-func prepulls(ctx context.Context, cfg config.Configuration) []server.PrepullState {
-	var st server.Status
+func prepulls(ctx context.Context, cfg config.Configuration) []agentapi.PrepullState {
+	var st agentapi.Status
 	if err := newClient(cfg.RunDirectory).get(ctx, "/status", &st); err == nil && st.Problem == "" {
 		return st.Prepull
 	}
-	var out []server.PrepullState
+	var out []agentapi.PrepullState
 	for _, name := range cfg.PrepullImages {
-		out = append(out, server.PrepullState{Image: name, State: prepullUnknown})
+		out = append(out, agentapi.PrepullState{Image: name, State: prepullUnknown})
 	}
 	return out
 }
 
 // withPrepulls joins the images with what is known of those to be pulled ahead.
-func withPrepulls(list []images.Image, states []server.PrepullState) []shownImage {
+func withPrepulls(list []images.Image, states []agentapi.PrepullState) []shownImage {
 	out := make([]shownImage, 0, len(list))
 	for i := range list {
 		out = append(out, shownImage{Image: list[i]})
@@ -72,7 +72,7 @@ func withPrepulls(list []images.Image, states []server.PrepullState) []shownImag
 }
 
 // prepulled is what the table says of an image that is here.
-func prepulled(p *server.PrepullState) string {
+func prepulled(p *agentapi.PrepullState) string {
 	if p != nil && p.State == prepullFailed {
 		return prepullFailed
 	}

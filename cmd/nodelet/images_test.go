@@ -7,8 +7,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"nodelet.dev/nodelet/internal/apis/agentapi"
 	"nodelet.dev/nodelet/internal/images"
-	"nodelet.dev/nodelet/internal/server"
 )
 
 // TestPrintImages: the tables of images that scripts do not make.
@@ -36,7 +36,7 @@ r.io/b            <none>   0123456789ab   999B     no       <none>
 	require.NoError(t, printImages(&out, nil, false))
 	require.Equal(t, "no images\n", out.String())
 	out.Reset()
-	require.NoError(t, printImages(&out, withPrepulls(list[:2], []server.PrepullState{
+	require.NoError(t, printImages(&out, withPrepulls(list[:2], []agentapi.PrepullState{
 		{Image: "r.io:5000/a/web:2", State: "pulled"},
 		{Image: "app:1", State: "failed", Message: "cannot pull image \"app:1\"", NextTry: time.Now().Add(40*time.Second + 400*time.Millisecond)},
 		{Image: "app:2", State: "pulling"},

@@ -12,8 +12,8 @@ import (
 	"github.com/spf13/cobra"
 	corev1 "k8s.io/api/core/v1"
 
+	"nodelet.dev/nodelet/internal/apis/agentapi"
 	"nodelet.dev/nodelet/internal/pod"
-	"nodelet.dev/nodelet/internal/server"
 )
 
 // logFlags are what the logs command was asked for.
@@ -97,7 +97,7 @@ func (f *logFlags) take(cmd *cobra.Command, args []string) (podName, error) {
 func (f *logFlags) query() (url.Values, error) {
 	q := url.Values{}
 	for name, set := range map[string]bool{
-		"follow": f.follow, server.RestartsParameter: f.follow, "previous": f.previous, "timestamps": f.timestamps,
+		"follow": f.follow, agentapi.RestartsParameter: f.follow, "previous": f.previous, "timestamps": f.timestamps,
 	} {
 		if set {
 			q.Set(name, "true")

@@ -9,8 +9,8 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"nodelet.dev/nodelet/internal/apis"
+	"nodelet.dev/nodelet/internal/apis/agentapi"
 	"nodelet.dev/nodelet/internal/apis/apps"
-	"nodelet.dev/nodelet/internal/server"
 )
 
 // podName is the name of a pod with its namespace.
@@ -52,7 +52,7 @@ func resolveWorkload(cmd *cobra.Command, text, namespace string) (apps.Key, bool
 	if _, found := podInKindNamespace(cmd, text, namespace); !found {
 		return key, is
 	}
-	var st server.Status
+	var st agentapi.Status
 	if agentOf(cmd).get(cmd.Context(), "/status", &st) != nil {
 		return key, is // never fall back on a guess; the caller's request reports the error
 	}

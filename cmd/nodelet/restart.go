@@ -11,7 +11,7 @@ import (
 	"github.com/spf13/cobra"
 	corev1 "k8s.io/api/core/v1"
 
-	"nodelet.dev/nodelet/internal/server"
+	"nodelet.dev/nodelet/internal/apis/agentapi"
 	"nodelet.dev/nodelet/internal/status"
 )
 
@@ -40,7 +40,7 @@ as deployment/web, restart according to its update strategy.`,
 			}
 			return restartWorkload(cmd, &f, key)
 		}
-		var accepted server.RestartAccepted
+		var accepted agentapi.RestartAccepted
 		key, err := f.ask(cmd, "restart", args[0], url.Values{"container": containers}, &accepted)
 		if err != nil {
 			return err

@@ -10,10 +10,10 @@ import (
 	"strings"
 	"time"
 
+	"nodelet.dev/nodelet/internal/apis/agentapi"
 	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/manifests"
 	"nodelet.dev/nodelet/internal/printable"
-	"nodelet.dev/nodelet/internal/server"
 	"nodelet.dev/nodelet/internal/status"
 )
 
@@ -29,7 +29,7 @@ const (
 // because a rollback removes the failed container.
 type watchedRollout struct {
 	ref   manifests.Ref
-	state server.Rollout
+	state agentapi.Rollout
 	// latest may have been read just after a rollback. It is confirmed when the next state shows that it was not.
 	latest, confirmed evidence
 	readAt            time.Time
@@ -37,11 +37,11 @@ type watchedRollout struct {
 
 // evidence is a pod that blocks a rollout, and the formatted log excerpt of its failing container.
 type evidence struct {
-	pod server.RolloutPod
+	pod agentapi.RolloutPod
 	log string
 }
 
-func (r *watchedRollout) observe(ctx context.Context, c *client, state server.Rollout) {
+func (r *watchedRollout) observe(ctx context.Context, c *client, state agentapi.Rollout) {
 	before := r.state
 	r.state = state
 	if state.Reason == apps.ReasonRolledBack {
@@ -68,10 +68,10 @@ func (r *watchedRollout) failure(verdict string) error {
 	return errors.New(text + r.latest.log)
 }
 
-func progressLine(s server.Rollout) string {
+func progressLine(s agentapi.Rollout) string {
 	line := withDetail(s.Reason, s.Message)
 	switch {
-	case s.Phase == server.RolloutHeld:
+	case s.Phase == agentapi.RolloutHeld:
 		return "is held: " + line
 	case s.Reason == apps.ReasonAvailable:
 		return withDetail("successfully rolled out", s.Message)
@@ -90,7 +90,7 @@ func withDetail(text, detail string) string {
 
 // readExcerpt returns the last log lines of a container, or "" if there are none. Errors are expected: the container
 // may not have started, or be gone.
-func readExcerpt(ctx context.Context, c *client, p server.RolloutPod) string {
+func readExcerpt(ctx context.Context, c *client, p agentapi.RolloutPod) string {
 	body, err := c.open(ctx, fmt.Sprintf("/containerLogs/%s/%s/%s?tailLines=%d",
 		url.PathEscape(p.Namespace), url.PathEscape(p.Name), url.PathEscape(p.Container), excerptLines))
 	if err != nil {

@@ -11,9 +11,9 @@ import (
 	"strconv"
 	"time"
 
+	"nodelet.dev/nodelet/internal/apis/agentapi"
 	"nodelet.dev/nodelet/internal/manifests"
 	"nodelet.dev/nodelet/internal/printable"
-	"nodelet.dev/nodelet/internal/server"
 )
 
 // rolloutWaiter polls the agent until rollouts have finished.
@@ -47,7 +47,7 @@ func (w *rolloutWaiter) wait(ctx context.Context, refs []manifests.Ref, timeout 
 	}
 	err = fmt.Errorf("%w after %s; the rollout continues", err, timeout)
 	for _, r := range w.rollouts {
-		if r.state.Phase == server.RolloutProgressing {
+		if r.state.Phase == agentapi.RolloutProgressing {
 			err = errors.Join(err, r.failure("is not finished"))
 		}
 	}
@@ -62,7 +62,7 @@ func (w *rolloutWaiter) poll(ctx context.Context) (done bool, err error) {
 	if list.Pending != "" {
 		return false, w.postpone(list.Pending)
 	}
-	states := map[manifests.Ref]server.Rollout{}
+	states := map[manifests.Ref]agentapi.Rollout{}
 	for _, s := range list.Items {
 		states[manifests.NewRef(s.Kind, s.Namespace, s.Name)] = s
 	}
@@ -71,7 +71,7 @@ func (w *rolloutWaiter) poll(ctx context.Context) (done bool, err error) {
 		switch state, found := states[r.ref]; {
 		case found:
 			err = errors.Join(err, w.update(ctx, r, state))
-			done = done && state.Phase != server.RolloutProgressing
+			done = done && state.Phase != agentapi.RolloutProgressing
 		case w.appliedTo != "" && r.state.Phase == "": // has no rollout, such as a ConfigMap or a Helm hook that is not due
 		case list.Partial:
 			return false, cmp.Or(err, w.postpone(r.ref.String()+" is not known, and a source has not delivered yet"))
@@ -84,7 +84,7 @@ func (w *rolloutWaiter) poll(ctx context.Context) (done bool, err error) {
 }
 
 // fetch returns the rollouts, or a pending list while the agent restarts.
-func (w *rolloutWaiter) fetch(ctx context.Context) (list server.RolloutList, err error) {
+func (w *rolloutWaiter) fetch(ctx context.Context) (list agentapi.RolloutList, err error) {
 	err = w.client.get(ctx, "/rollouts?sync="+strconv.FormatBool(!w.synced), &list)
 	switch {
 	case ctx.Err() != nil:
@@ -92,7 +92,7 @@ func (w *rolloutWaiter) fetch(ctx context.Context) (list server.RolloutList, err
 	case isNotFound(err):
 		return list, errors.New("cannot wait: the running agent is older than this command; restart it")
 	case isUnavailable(err) && (w.reached || w.appliedTo != ""):
-		return server.RolloutList{Pending: "the agent is not reachable at " + w.client.socket}, nil
+		return agentapi.RolloutList{Pending: "the agent is not reachable at " + w.client.socket}, nil
 	case err != nil:
 		return list, err
 	case list.Pending == "" && w.appliedTo != "" && !sameFile(w.appliedTo, list.ManifestDir):
@@ -114,11 +114,11 @@ func (w *rolloutWaiter) postpone(why string) error {
 }
 
 // update prints a changed state, and returns an error if the rollout has failed.
-func (w *rolloutWaiter) update(ctx context.Context, r *watchedRollout, state server.Rollout) error {
+func (w *rolloutWaiter) update(ctx context.Context, r *watchedRollout, state agentapi.Rollout) error {
 	before := r.state
 	r.observe(ctx, w.client, state)
 	switch {
-	case state.Phase == server.RolloutFailed:
+	case state.Phase == agentapi.RolloutFailed:
 		return r.failure("failed")
 	case w.appliedTo != "" && before.Phase != "" && before.Revision != state.Revision:
 		return fmt.Errorf("%s was changed again while waiting for its rollout", r.ref)

@@ -11,6 +11,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"nodelet.dev/nodelet/internal/apis/agentapi"
 	"nodelet.dev/nodelet/internal/manifests"
 	"nodelet.dev/nodelet/internal/server"
 )
@@ -34,11 +35,11 @@ func waitOnScript(t *testing.T, steps ...agentStep) error {
 		case step.dies:
 			fmt.Fprint(w, `{"items": [`)
 		case step.deleted:
-			server.WriteJSON(w, server.RolloutList{ManifestDir: dir})
+			server.WriteJSON(w, agentapi.RolloutList{ManifestDir: dir})
 		default:
-			server.WriteJSON(w, server.RolloutList{ManifestDir: dir, Items: []server.Rollout{{
+			server.WriteJSON(w, agentapi.RolloutList{ManifestDir: dir, Items: []agentapi.Rollout{{
 				Kind: "Deployment", Name: "web", Phase: step.phase, Reason: step.reason, Revision: step.revision,
-				Pod: server.RolloutPod{Namespace: "default", Name: "web-0", Status: "Error", Container: "main"},
+				Pod: agentapi.RolloutPod{Namespace: "default", Name: "web-0", Status: "Error", Container: "main"},
 			}}})
 		}
 	}))
@@ -55,22 +56,22 @@ func waitOnScript(t *testing.T, steps ...agentStep) error {
 
 func TestWaitKeepsLogOfRolledBackContainer(t *testing.T) {
 	err := waitOnScript(t,
-		agentStep{phase: server.RolloutProgressing, reason: "Updating", log: "panic\n"},
+		agentStep{phase: agentapi.RolloutProgressing, reason: "Updating", log: "panic\n"},
 		agentStep{dies: true},
-		agentStep{phase: server.RolloutProgressing, reason: "Starting", log: "restored\n"},
-		agentStep{phase: server.RolloutFailed, reason: "RolledBack", log: "restored\n"})
+		agentStep{phase: agentapi.RolloutProgressing, reason: "Starting", log: "restored\n"},
+		agentStep{phase: agentapi.RolloutFailed, reason: "RolledBack", log: "restored\n"})
 	require.EqualError(t, err, "deployment/web failed: RolledBack\npod/web-0: Error\nLast log lines of container main:\n  panic")
 }
 
 func TestWaitBoundsAndEscapesLog(t *testing.T) {
 	log := strings.Repeat(strings.Repeat("x", 5000)+"\n", 100) + "\x1b[2J\rend\n"
-	err := waitOnScript(t, agentStep{phase: server.RolloutFailed, log: log})
+	err := waitOnScript(t, agentStep{phase: agentapi.RolloutFailed, log: log})
 	require.ErrorContains(t, err, "x...\n  "+`\x1b[2J\rend`)
 	require.Less(t, len(err.Error()), excerptLines*excerptLineRunes)
 }
 
 func TestWaitFailsIfSuperseded(t *testing.T) {
-	first := agentStep{phase: server.RolloutProgressing, revision: "a"}
-	require.ErrorContains(t, waitOnScript(t, first, agentStep{phase: server.RolloutComplete, revision: "b"}), "was changed again")
+	first := agentStep{phase: agentapi.RolloutProgressing, revision: "a"}
+	require.ErrorContains(t, waitOnScript(t, first, agentStep{phase: agentapi.RolloutComplete, revision: "b"}), "was changed again")
 	require.ErrorContains(t, waitOnScript(t, first, agentStep{deleted: true}), "not found")
 }

@@ -9,7 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"nodelet.dev/nodelet/internal/server"
+	"nodelet.dev/nodelet/internal/apis/agentapi"
 )
 
 func servicesCommand() *cobra.Command {
@@ -26,12 +26,12 @@ func servicesCommand() *cobra.Command {
 	addRunDir(cmd)
 	out := addOutput(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		var list server.ServiceList
+		var list agentapi.ServiceList
 		if err := agentOf(cmd).get(cmd.Context(), "/services", &list); err != nil {
 			return err
 		}
 		if len(args) > 0 {
-			list.Items = slices.DeleteFunc(list.Items, func(s server.ServiceState) bool {
+			list.Items = slices.DeleteFunc(list.Items, func(s agentapi.ServiceState) bool {
 				return s.Name != args[0] && s.Namespace+"/"+s.Name != args[0]
 			})
 			if len(list.Items) == 0 && list.Problem == "" {
@@ -47,7 +47,7 @@ func servicesCommand() *cobra.Command {
 }
 
 // printServices writes one line for each Service, with kubectl's columns, and what is wrong below.
-func printServices(w io.Writer, list server.ServiceList) error {
+func printServices(w io.Writer, list agentapi.ServiceList) error {
 	if len(list.Items) == 0 {
 		_, err := fmt.Fprintln(w, cmp.Or(list.Problem, "there are no Services"))
 		return err
@@ -77,7 +77,7 @@ func printServices(w io.Writer, list server.ServiceList) error {
 // endpointsShown is how many endpoints fit on a line.
 const endpointsShown = 3
 
-func endpoints(s *server.ServiceState) string {
+func endpoints(s *agentapi.ServiceState) string {
 	if len(s.Endpoints) == 0 {
 		return cmp.Or(s.Message, "<none>")
 	}

@@ -12,8 +12,8 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"nodelet.dev/nodelet/internal/apis/agentapi"
 	"nodelet.dev/nodelet/internal/printable"
-	"nodelet.dev/nodelet/internal/server"
 )
 
 func sidecarSetsCommand() *cobra.Command {
@@ -31,7 +31,7 @@ state, revision, active slots and error of each pod. nodelet status reports reje
 	addRunDir(cmd)
 	out := addOutput(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		var sets []server.SidecarSetState
+		var sets []agentapi.SidecarSetState
 		if err := agentOf(cmd).get(cmd.Context(), "/sidecarsets", &sets); err != nil {
 			return err
 		}
@@ -56,7 +56,7 @@ state, revision, active slots and error of each pod. nodelet status reports reje
 
 // setCalled returns the set of a name. A kind in front of it, as kubectl has it, is
 // taken off.
-func setCalled(sets []server.SidecarSetState, name string) (server.SidecarSetState, error) {
+func setCalled(sets []agentapi.SidecarSetState, name string) (agentapi.SidecarSetState, error) {
 	_, short, found := strings.Cut(name, "/")
 	if !found {
 		short = name
@@ -69,13 +69,13 @@ func setCalled(sets []server.SidecarSetState, name string) (server.SidecarSetSta
 		names = append(names, s.Name)
 	}
 	if len(names) == 0 {
-		return server.SidecarSetState{}, fmt.Errorf("there is no SidecarSet %q: none is in force", short)
+		return agentapi.SidecarSetState{}, fmt.Errorf("there is no SidecarSet %q: none is in force", short)
 	}
-	return server.SidecarSetState{}, errors.New("there is no SidecarSet \"" + short + "\" in force; there are " + strings.Join(names, ", "))
+	return agentapi.SidecarSetState{}, errors.New("there is no SidecarSet \"" + short + "\" in force; there are " + strings.Join(names, ", "))
 }
 
 // printSidecarSets writes one line for each set, with OpenKruise's columns.
-func printSidecarSets(w io.Writer, sets []server.SidecarSetState, now time.Time) error {
+func printSidecarSets(w io.Writer, sets []agentapi.SidecarSetState, now time.Time) error {
 	if len(sets) == 0 {
 		_, err := fmt.Fprintln(w, "no SidecarSet is in force")
 		return err
@@ -91,7 +91,7 @@ func printSidecarSets(w io.Writer, sets []server.SidecarSetState, now time.Time)
 }
 
 // printSidecarSet writes a set and its pods.
-func printSidecarSet(w io.Writer, s server.SidecarSetState, now time.Time) error {
+func printSidecarSet(w io.Writer, s agentapi.SidecarSetState, now time.Time) error {
 	table := newTable(w)
 	line := func(name, value string) { fmt.Fprintf(table, "%s:\t%s\n", name, value) }
 	line("name", s.Name)

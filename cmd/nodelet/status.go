@@ -11,15 +11,15 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/util/duration"
 
+	"nodelet.dev/nodelet/internal/apis/agentapi"
 	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/printable"
-	"nodelet.dev/nodelet/internal/server"
 	"nodelet.dev/nodelet/internal/status"
 )
 
 // statusView is the answer of the status command for programs.
 type statusView struct {
-	server.Status `json:",inline"`
+	agentapi.Status `json:",inline"`
 
 	Pods []corev1.Pod `json:"pods"`
 }
@@ -61,7 +61,7 @@ func statusCommand() *cobra.Command {
 	return cmd
 }
 
-func statusAndPods(ctx context.Context, c *client) (st server.Status, pods []corev1.Pod, err error) {
+func statusAndPods(ctx context.Context, c *client) (st agentapi.Status, pods []corev1.Pod, err error) {
 	if err := c.get(ctx, "/status", &st); err != nil {
 		return st, nil, err
 	}
@@ -71,7 +71,7 @@ func statusAndPods(ctx context.Context, c *client) (st server.Status, pods []cor
 }
 
 // printStatus writes the status as people read it.
-func printStatus(w io.Writer, st server.Status, pods []corev1.Pod, now time.Time) error {
+func printStatus(w io.Writer, st agentapi.Status, pods []corev1.Pod, now time.Time) error {
 	fmt.Fprintf(w, "nodelet %s on node %s, up %s\n", st.Version, st.Node, duration.HumanDuration(now.Sub(st.Started)))
 	if st.Suspended != "" {
 		fmt.Fprintf(w, "pods     %s\n", st.Suspended)
@@ -116,7 +116,7 @@ func printStatus(w io.Writer, st server.Status, pods []corev1.Pod, now time.Time
 }
 
 // printPods writes a row for each workload, followed by its pods.
-func printPods(w io.Writer, workloads []server.WorkloadState, pods []corev1.Pod, now time.Time) error {
+func printPods(w io.Writer, workloads []agentapi.WorkloadState, pods []corev1.Pod, now time.Time) error {
 	rows := []string{"NAMESPACE\tNAME\tREADY\tSTATUS\tRESTARTS\tAGE\tWHY"}
 	podRow := func(p *corev1.Pod, indent string) {
 		row := status.RowOf(p)
@@ -143,7 +143,7 @@ func printPods(w io.Writer, workloads []server.WorkloadState, pods []corev1.Pod,
 }
 
 // printConfig tells what of the configuration is not in force.
-func printConfig(w io.Writer, st server.Status) {
+func printConfig(w io.Writer, st agentapi.Status) {
 	if st.ConfigProblem != "" {
 		fmt.Fprintf(w, "config   the last good one stays in force\n         ! %s\n", strings.ReplaceAll(st.ConfigProblem, "\n", "\n           "))
 	}
@@ -153,7 +153,7 @@ func printConfig(w io.Writer, st server.Status) {
 }
 
 // printCgroups tells where the control groups of pods are.
-func printCgroups(w io.Writer, c server.CgroupState) {
+func printCgroups(w io.Writer, c agentapi.CgroupState) {
 	switch {
 	case c.Problem != "":
 		fmt.Fprintf(w, "cgroups  %s\n", c.Problem)

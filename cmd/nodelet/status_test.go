@@ -17,9 +17,9 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"nodelet.dev/nodelet/internal/apis/agentapi"
 	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/logs"
-	"nodelet.dev/nodelet/internal/server"
 )
 
 var rewrite = flag.Bool("rewrite", false, "rewrite the transcripts under testdata")
@@ -27,27 +27,27 @@ var rewrite = flag.Bool("rewrite", false, "rewrite the transcripts under testdat
 // TestPrintStatus compares what people read with the transcripts.
 func TestPrintStatus(t *testing.T) {
 	now := time.Date(2026, 4, 1, 12, 0, 0, 0, time.UTC)
-	well := server.Status{
+	well := agentapi.Status{
 		Version: "v1.2.3", Node: "edge", Started: now.Add(-26 * time.Hour),
-		Runtime: server.RuntimeState{Endpoint: "unix:///run/containerd/containerd.sock", Name: "containerd", Version: "v2.4.2", Events: "cri"},
-		Sources: []server.SourceState{{Name: "file", Origin: "/etc/nodelet/manifests", Delivered: true, Pods: 4}},
+		Runtime: agentapi.RuntimeState{Endpoint: "unix:///run/containerd/containerd.sock", Name: "containerd", Version: "v2.4.2", Events: "cri"},
+		Sources: []agentapi.SourceState{{Name: "file", Origin: "/etc/nodelet/manifests", Delivered: true, Pods: 4}},
 	}
-	waiting := server.Status{
+	waiting := agentapi.Status{
 		Version: "v1.2.3", Node: "edge", Started: now.Add(-3 * time.Second),
-		Runtime: server.RuntimeState{Endpoint: "unix:///run/containerd/containerd.sock", Problem: "cannot call the container runtime: it is not connected"},
-		Sources: []server.SourceState{
+		Runtime: agentapi.RuntimeState{Endpoint: "unix:///run/containerd/containerd.sock", Problem: "cannot call the container runtime: it is not connected"},
+		Sources: []agentapi.SourceState{
 			{Name: "file", Origin: "/etc/nodelet/manifests", Delivered: true, Problems: []string{"/etc/nodelet/manifests/web.yaml: spec.containers[0].image: Required value; the last good version stays in force"}},
 			{Name: "http", Origin: "https://fleet.example/pods", Problems: []string{"cannot fetch https://fleet.example/pods: connection refused"}},
 		},
 	}
-	well.Cgroups = server.CgroupState{Root: "/nodelet", Version: 2, Driver: "systemd"}
-	waiting.Cgroups = server.CgroupState{Root: "/nodelet", Version: 1}
+	well.Cgroups = agentapi.CgroupState{Root: "/nodelet", Version: 2, Driver: "systemd"}
+	waiting.Cgroups = agentapi.CgroupState{Root: "/nodelet", Version: 1}
 	noNetwork := well
 	noNetwork.Cgroups.Problem = "cannot make the control groups of pods below /nodelet: read-only file system"
 	noNetwork.Runtime.Problem = "network not ready: cni plugin not initialized"
 	for _, c := range []struct {
 		name string
-		st   server.Status
+		st   agentapi.Status
 		pods []corev1.Pod
 	}{
 		{"well", well, statusPods(now)},
@@ -96,11 +96,11 @@ func statusPods(now time.Time) []corev1.Pod {
 }
 
 // withWorkloads is a node with one workload of each sort.
-func withWorkloads(st server.Status, now time.Time) server.Status {
-	made := func(kind, name string, s apps.Status) server.WorkloadState {
-		return server.WorkloadState{Kind: kind, Namespace: "shop", Name: name, Source: "file", Origin: "/etc/nodelet/manifests/shop.yaml", Status: s}
+func withWorkloads(st agentapi.Status, now time.Time) agentapi.Status {
+	made := func(kind, name string, s apps.Status) agentapi.WorkloadState {
+		return agentapi.WorkloadState{Kind: kind, Namespace: "shop", Name: name, Source: "file", Origin: "/etc/nodelet/manifests/shop.yaml", Status: s}
 	}
-	st.Workloads = []server.WorkloadState{
+	st.Workloads = []agentapi.WorkloadState{
 		made("CronJob", "backup", apps.Status{Reason: apps.ReasonScheduled, Succeeded: 1, Last: now.Add(-9 * time.Hour), Next: now.Add(15 * time.Hour)}),
 		made("Deployment", "front", apps.Status{Replicas: 2, Updated: 1, Ready: 1, Available: 1, Reason: apps.ReasonUpdating, Message: "1 of 2 pods updated; waiting for front-1"}),
 		made("Job", "fill", apps.Status{Succeeded: 1, Completions: 1, Reason: "Completed", Message: "Job completed"}),
@@ -120,7 +120,7 @@ func workloadPods(now time.Time) []corev1.Pod {
 // TestPrintWorkload compares what people read of one workload with the transcripts.
 func TestPrintWorkload(t *testing.T) {
 	now := time.Date(2026, 4, 1, 12, 0, 0, 0, time.UTC)
-	all := withWorkloads(server.Status{}, now).Workloads
+	all := withWorkloads(agentapi.Status{}, now).Workloads
 	for i, pods := range [][]corev1.Pod{nil, workloadPods(now)[:2], workloadPods(now)[2:]} {
 		t.Run(all[i].Name, func(t *testing.T) {
 			var got bytes.Buffer
@@ -183,9 +183,9 @@ func TestLongReasonsFitTheTerminal(t *testing.T) {
 	reason, escaped := "a\nb\t"+strings.Repeat("é", 500), `a\nb\t`+strings.Repeat("é", 500)
 	pods := statusPods(now)[:1]
 	pods[0].Status.Message = reason
-	workloads := withWorkloads(server.Status{}, now).Workloads[1:2]
+	workloads := withWorkloads(agentapi.Status{}, now).Workloads[1:2]
 	workloads[0].Status.Message = reason
-	set := server.SidecarSetState{Name: "mesh", Pods: []server.SidecarPodState{{Name: "web", Error: reason}}}
+	set := agentapi.SidecarSetState{Name: "mesh", Pods: []agentapi.SidecarPodState{{Name: "web", Error: reason}}}
 	for name, write := range map[string]func(io.Writer) error{
 		"pod":        func(w io.Writer) error { return printPods(w, nil, pods, now) },
 		"workload":   func(w io.Writer) error { return printPods(w, workloads, nil, now) },

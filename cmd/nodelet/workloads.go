@@ -16,9 +16,9 @@ import (
 	"k8s.io/apimachinery/pkg/util/duration"
 
 	"nodelet.dev/nodelet/internal/apis"
+	"nodelet.dev/nodelet/internal/apis/agentapi"
 	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/printable"
-	"nodelet.dev/nodelet/internal/server"
 )
 
 // parseWorkload reads KIND/NAME or NAMESPACE/KIND/NAME, and is false for what names a pod.
@@ -30,12 +30,12 @@ func parseWorkload(text, namespace string) (key apps.Key, is bool) {
 	return apps.Key{Kind: kind, NamespacedName: name}, true
 }
 
-func keyOfState(w *server.WorkloadState) apps.Key {
+func keyOfState(w *agentapi.WorkloadState) apps.Key {
 	return apps.Key{Kind: w.Kind, NamespacedName: types.NamespacedName{Namespace: w.Namespace, Name: w.Name}}
 }
 
 // workloadCalled finds a workload by its name.
-func workloadCalled(all []server.WorkloadState, key apps.Key) (*server.WorkloadState, error) {
+func workloadCalled(all []agentapi.WorkloadState, key apps.Key) (*agentapi.WorkloadState, error) {
 	for i := range all {
 		if keyOfState(&all[i]) == key {
 			return &all[i], nil
@@ -57,7 +57,7 @@ func showWorkload(cmd *cobra.Command, c *client, out *output, key apps.Key) erro
 	pods = slices.DeleteFunc(pods, func(p corev1.Pod) bool { owner, _ := apps.OwnerOf(&p); return owner != key })
 	if out.machine() {
 		return out.print(cmd.OutOrStdout(), struct {
-			server.WorkloadState `json:",inline"`
+			agentapi.WorkloadState `json:",inline"`
 
 			Pods []corev1.Pod `json:"pods"`
 		}{*w, pods})
@@ -66,7 +66,7 @@ func showWorkload(cmd *cobra.Command, c *client, out *output, key apps.Key) erro
 }
 
 // printWorkload writes a workload and its pods as people read them.
-func printWorkload(w io.Writer, state *server.WorkloadState, pods []corev1.Pod, now time.Time) error {
+func printWorkload(w io.Writer, state *agentapi.WorkloadState, pods []corev1.Pod, now time.Time) error {
 	s := &state.Status
 	fmt.Fprintf(w, "%-8s %s/%s, %s\n", strings.ToLower(state.Kind), state.Namespace, state.Name, s.Reason)
 	if why := whyOf(s, now); why != "" {
@@ -98,7 +98,7 @@ func whyOf(s *apps.Status, now time.Time) string {
 }
 
 // workloadRow is a workload in the columns of the table of pods.
-func workloadRow(state *server.WorkloadState, now time.Time) string {
+func workloadRow(state *agentapi.WorkloadState, now time.Time) string {
 	s := &state.Status
 	ready := fmt.Sprintf("%d/%d", s.Ready, s.Replicas)
 	switch state.Kind {
@@ -114,7 +114,7 @@ func workloadRow(state *server.WorkloadState, now time.Time) string {
 func restartWorkload(cmd *cobra.Command, f *changeFlags, key apps.Key) error {
 	c, name := agentOf(cmd), strings.ToLower(key.Kind)+"/"+key.Name
 	path := fmt.Sprintf("/restart/%s/%s/%s", key.Kind, url.PathEscape(key.Namespace), url.PathEscape(key.Name))
-	var accepted server.RestartAccepted
+	var accepted agentapi.RestartAccepted
 	if err := c.post(cmd.Context(), "restart", path, &accepted); err != nil {
 		return err
 	}
@@ -124,7 +124,7 @@ func restartWorkload(cmd *cobra.Command, f *changeFlags, key apps.Key) error {
 	}
 	last := "asked for"
 	err := waitFor(cmd.Context(), f.timeout, func(ctx context.Context) (bool, error) {
-		var st server.Status
+		var st agentapi.Status
 		if err := c.get(ctx, "/status", &st); err != nil {
 			return false, err
 		}

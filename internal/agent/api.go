@@ -10,6 +10,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
 
+	"nodelet.dev/nodelet/internal/apis/agentapi"
 	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/nodestatus"
 	"nodelet.dev/nodelet/internal/plan"
@@ -44,15 +45,15 @@ func (a api) EventsSince(revision uint64) (changed []corev1.Event, newest uint64
 }
 
 // Logs implements server.Agent.
-func (a api) Logs(q server.LogRequest) (server.LogStream, error) { return a.runtime.Logs.Logs(q) }
+func (a api) Logs(q agentapi.LogRequest) (agentapi.LogStream, error) { return a.runtime.Logs.Logs(q) }
 
 // Stream implements server.Agent.
-func (a api) Stream(ctx context.Context, q server.StreamRequest) (*url.URL, error) {
+func (a api) Stream(ctx context.Context, q agentapi.StreamRequest) (*url.URL, error) {
 	return a.runtime.Stream(ctx, q)
 }
 
 // Services implements server.Agent.
-func (a api) Services() server.ServiceList {
+func (a api) Services() agentapi.ServiceList {
 	hostIP := ""
 	if len(a.runtime.Facts.HostIPs) > 0 {
 		hostIP = a.runtime.Facts.HostIPs[0]
@@ -67,9 +68,9 @@ func (a api) StopPod(ctx context.Context, namespace, name string, graceSeconds *
 	return a.loop.Do(ctx, func(m *podmanager.Manager) (podmanager.Event, error) {
 		switch p := m.Find(key); {
 		case p.Desired == nil:
-			return nil, server.Refuse(http.StatusNotFound, "pod %q does not exist in namespace %q", name, namespace)
+			return nil, agentapi.Refuse(http.StatusNotFound, "pod %q does not exist in namespace %q", name, namespace)
 		case p.Ended:
-			return nil, server.Refuse(http.StatusConflict, "pod %q has ended", name)
+			return nil, agentapi.Refuse(http.StatusConflict, "pod %q has ended", name)
 		}
 		stopped := podmanager.Stopped{Since: time.Now(), GraceSeconds: graceSeconds}
 		if err := a.Store.PutNote(podmanager.ReasonStopped, key.String(), stopped); err != nil {
@@ -85,12 +86,12 @@ func (a api) StartPod(ctx context.Context, namespace, name string) error {
 	return a.loop.Do(ctx, func(m *podmanager.Manager) (podmanager.Event, error) {
 		switch p := m.Find(key); {
 		case p.Desired == nil:
-			return nil, server.Refuse(http.StatusNotFound, "pod %q does not exist in namespace %q", name, namespace)
+			return nil, agentapi.Refuse(http.StatusNotFound, "pod %q does not exist in namespace %q", name, namespace)
 		case !p.Stopped && pod.Stopped(p.Desired):
-			return nil, server.Refuse(http.StatusConflict, "pod %q is stopped by its annotation %s: change its manifest",
+			return nil, agentapi.Refuse(http.StatusConflict, "pod %q is stopped by its annotation %s: change its manifest",
 				name, pod.StoppedAnnotation)
 		case !p.Stopped:
-			return nil, server.Refuse(http.StatusConflict, "pod %q is not stopped", name)
+			return nil, agentapi.Refuse(http.StatusConflict, "pod %q is not stopped", name)
 		}
 		if err := a.Store.SaveNotes(podmanager.ReasonStopped, nil, []string{key.String()}); err != nil {
 			return nil, err
@@ -115,7 +116,7 @@ func (a api) Drain(ctx context.Context) error {
 func (a api) Undrain(ctx context.Context) error {
 	return a.loop.Do(ctx, func(m *podmanager.Manager) (podmanager.Event, error) {
 		if !m.Suspended(podmanager.ReasonDrained) {
-			return nil, server.Refuse(http.StatusConflict, "the node is not drained")
+			return nil, agentapi.Refuse(http.StatusConflict, "the node is not drained")
 		}
 		return podmanager.Undrain{}, a.Store.PutMeta(metaDrained, nil)
 	})
@@ -123,7 +124,7 @@ func (a api) Undrain(ctx context.Context) error {
 
 // Drained implements server.Agent: whether the node is drained, and which pods are still on
 // their way down.
-func (a api) Drained(ctx context.Context) (out server.DrainState, err error) {
+func (a api) Drained(ctx context.Context) (out agentapi.DrainState, err error) {
 	err = a.loop.Do(ctx, func(m *podmanager.Manager) (podmanager.Event, error) {
 		if out.Drained = m.Suspended(podmanager.ReasonDrained); out.Drained {
 			for _, key := range m.Running() {
@@ -142,26 +143,26 @@ func (a api) Restart(ctx context.Context, namespace, name string, containers []s
 	r, started, found := a.Cache.Find(types.NamespacedName{Namespace: namespace, Name: name})
 	switch {
 	case !found:
-		return "", server.Refuse(http.StatusNotFound, "pod %q does not exist in namespace %q", name, namespace)
+		return "", agentapi.Refuse(http.StatusNotFound, "pod %q does not exist in namespace %q", name, namespace)
 	case !started:
-		return "", server.Refuse(http.StatusConflict, "pod %q has not started: %s", name, r.Status.Message)
+		return "", agentapi.Refuse(http.StatusConflict, "pod %q has not started: %s", name, r.Status.Message)
 	case r.Deletion != nil:
-		return "", server.Refuse(http.StatusConflict, "pod %q is being deleted", name)
+		return "", agentapi.Refuse(http.StatusConflict, "pod %q is being deleted", name)
 	case r.Record.Suspension != nil:
-		return "", server.Refuse(http.StatusConflict, "pod %q does not run: %s", name, r.Record.Suspension.Message)
+		return "", agentapi.Refuse(http.StatusConflict, "pod %q does not run: %s", name, r.Record.Suspension.Message)
 	case status.Terminal(r.Status.Phase):
-		return "", server.Refuse(http.StatusConflict, "pod %q has ended: it is %s", name, r.Status.Phase)
+		return "", agentapi.Refuse(http.StatusConflict, "pod %q has ended: it is %s", name, r.Status.Phase)
 	}
 	for _, c := range containers {
 		if why := plan.CannotRestart(&r.Pod.Spec, c); why != "" {
-			return "", server.Refuse(http.StatusBadRequest, "container %q of pod %q cannot be restarted: %s", c, name, why)
+			return "", agentapi.Refuse(http.StatusBadRequest, "container %q of pod %q cannot be restarted: %s", c, name, why)
 		}
 	}
 	req := pod.RestartRequest{Token: newToken(), Containers: containers}
 	return req.Token, a.loop.in(ctx, func() error {
 		box := a.loop.workers.Get(r.Pod.UID)
 		if box == nil {
-			return server.Refuse(http.StatusConflict, "pod %q has just ended", name)
+			return agentapi.Refuse(http.StatusConflict, "pod %q has just ended", name)
 		}
 		box.PutRestart(req)
 		return nil
@@ -176,10 +177,10 @@ func (a api) RestartWorkload(ctx context.Context, kind, namespace, name string) 
 	return token, a.loop.Do(ctx, func(m *podmanager.Manager) (podmanager.Event, error) {
 		o := m.Workload(key)
 		if o == nil {
-			return nil, server.Refuse(http.StatusNotFound, "%s %q does not exist in namespace %q", kind, name, namespace)
+			return nil, agentapi.Refuse(http.StatusNotFound, "%s %q does not exist in namespace %q", kind, name, namespace)
 		}
 		if why := workload.CannotRestart(o); why != "" {
-			return nil, server.Refuse(http.StatusConflict, "%s %q cannot be restarted: %s", kind, name, why)
+			return nil, agentapi.Refuse(http.StatusConflict, "%s %q cannot be restarted: %s", kind, name, why)
 		}
 		return podmanager.RestartWorkload{Key: key, Token: token}, nil
 	})

@@ -7,27 +7,27 @@ import (
 
 	"k8s.io/apimachinery/pkg/types"
 
+	"nodelet.dev/nodelet/internal/apis/agentapi"
 	"nodelet.dev/nodelet/internal/nodestatus"
 	"nodelet.dev/nodelet/internal/podmanager"
-	"nodelet.dev/nodelet/internal/server"
 )
 
 // syncTimeout is how long one request waits for the manifest directory to be read.
 const syncTimeout = 10 * time.Second
 
 // Rollouts implements server.Workloads.
-func (a api) Rollouts(ctx context.Context, sync bool) (server.RolloutList, error) {
+func (a api) Rollouts(ctx context.Context, sync bool) (agentapi.RolloutList, error) {
 	if sync && !a.syncSources(ctx) {
-		return server.RolloutList{Pending: "the manifest directory is unreadable or still being written"}, nil
+		return agentapi.RolloutList{Pending: "the manifest directory is unreadable or still being written"}, nil
 	}
 	var progress podmanager.Progress
 	if err := a.loop.in(ctx, func() error { progress = a.loop.manager.Progress(); return nil }); err != nil {
-		return server.RolloutList{Pending: "the agent is shutting down"}, nil //nolint:nilerr // clients wait for the next agent
+		return agentapi.RolloutList{Pending: "the agent is shutting down"}, nil //nolint:nilerr // clients wait for the next agent
 	}
 	if !progress.Known {
-		return server.RolloutList{Pending: "the agent has not read its manifests or reached the container runtime yet"}, nil
+		return agentapi.RolloutList{Pending: "the agent has not read its manifests or reached the container runtime yet"}, nil
 	}
-	return server.RolloutList{
+	return agentapi.RolloutList{
 		ManifestDir: a.Started.StaticPodPath, Partial: !progress.Complete, Items: nodestatus.Rollouts(progress, a.Pods(ctx).Items),
 	}, nil
 }
@@ -47,14 +47,14 @@ func (a api) syncSources(ctx context.Context) bool {
 // DeletePod implements server.Workloads.
 func (a api) DeletePod(ctx context.Context, key types.NamespacedName, dryRun bool) error {
 	if !a.syncSources(ctx) { // the replacement must get a template that was just applied
-		return server.Refuse(http.StatusServiceUnavailable, "the manifest directory is unreadable or still being written")
+		return agentapi.Refuse(http.StatusServiceUnavailable, "the manifest directory is unreadable or still being written")
 	}
 	return a.loop.Do(ctx, func(m *podmanager.Manager) (podmanager.Event, error) {
 		switch owned, err := m.CheckDelete(key); {
 		case err != nil:
-			return nil, server.Refuse(http.StatusConflict, "%v", err)
+			return nil, agentapi.Refuse(http.StatusConflict, "%v", err)
 		case !owned:
-			return nil, server.Refuse(http.StatusNotFound, "no workload has a pod %q in namespace %q", key.Name, key.Namespace)
+			return nil, agentapi.Refuse(http.StatusNotFound, "no workload has a pod %q in namespace %q", key.Name, key.Namespace)
 		case dryRun:
 			return nil, nil
 		}

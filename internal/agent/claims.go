@@ -12,11 +12,11 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/klog/v2"
 
+	"nodelet.dev/nodelet/internal/apis/agentapi"
 	"nodelet.dev/nodelet/internal/events"
 	"nodelet.dev/nodelet/internal/objects"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podmanager"
-	"nodelet.dev/nodelet/internal/server"
 	"nodelet.dev/nodelet/internal/volumes"
 )
 
@@ -81,7 +81,7 @@ func recordStateLost(log *events.Log, store *volumes.ClaimStore) string {
 }
 
 // Status implements server.Agent. It adds the warnings about storage.
-func (a api) Status(ctx context.Context) server.Status {
+func (a api) Status(ctx context.Context) agentapi.Status {
 	out := a.View.Status(ctx)
 	if a.stateLost != "" {
 		out.Warnings = append(out.Warnings, a.stateLost)
@@ -93,8 +93,8 @@ func (a api) Status(ctx context.Context) server.Status {
 }
 
 // Claims implements server.Storage.
-func (a api) Claims(ctx context.Context, measure bool) (server.ClaimList, error) {
-	out := server.ClaimList{Warning: a.stateLost, Items: []server.ClaimState{}}
+func (a api) Claims(ctx context.Context, measure bool) (agentapi.ClaimList, error) {
+	out := agentapi.ClaimList{Warning: a.stateLost, Items: []agentapi.ClaimState{}}
 	var users podmanager.ClaimUsers
 	if err := a.loop.in(ctx, func() error { users = a.loop.manager.ClaimUsers(); return nil }); err != nil {
 		return out, err
@@ -106,15 +106,15 @@ func (a api) Claims(ctx context.Context, measure bool) (server.ClaimList, error)
 	ctx, cancel := context.WithTimeout(ctx, measureTimeout)
 	defer cancel()
 	for _, c := range list {
-		item := server.ClaimState{
-			Namespace: c.Key.Namespace, Name: c.Key.Name, State: server.ClaimBound, Volume: c.Volume.Name, Path: c.Path,
+		item := agentapi.ClaimState{
+			Namespace: c.Key.Namespace, Name: c.Key.Name, State: agentapi.ClaimBound, Volume: c.Volume.Name, Path: c.Path,
 			Users: users.Pods[c.Key], Message: claimMessage(c),
 		}
 		switch {
 		case c.Pending != "":
-			item.State = server.ClaimPending
+			item.State = agentapi.ClaimPending
 		case !c.Declared:
-			item.State = server.ClaimReleased
+			item.State = agentapi.ClaimReleased
 		}
 		if measure && c.Path != "" {
 			item.SizeBytes = sizeOf(ctx, c)
@@ -152,16 +152,16 @@ func (a api) DeleteClaim(ctx context.Context, key types.NamespacedName) error {
 		c, found := store.Get(key)
 		switch users := l.manager.ClaimUsers(); {
 		case !found:
-			return server.Refuse(http.StatusNotFound, "claim %q does not exist in namespace %q", key.Name, key.Namespace)
+			return agentapi.Refuse(http.StatusNotFound, "claim %q does not exist in namespace %q", key.Name, key.Namespace)
 		case len(users.Pods[key]) > 0:
-			return server.Refuse(http.StatusConflict, "it is in use by pod %s", strings.Join(users.Pods[key], ", "))
+			return agentapi.Refuse(http.StatusConflict, "it is in use by pod %s", strings.Join(users.Pods[key], ", "))
 		case !users.Complete:
-			return server.Refuse(http.StatusConflict, "it may be in use: the agent has not identified all running pods; see nodelet status")
+			return agentapi.Refuse(http.StatusConflict, "it may be in use: the agent has not identified all running pods; see nodelet status")
 		case l.undelivered() != "":
-			return server.Refuse(http.StatusConflict, "it may be in use: %s", l.undelivered())
+			return agentapi.Refuse(http.StatusConflict, "it may be in use: %s", l.undelivered())
 		}
 		if err := store.Delete(c); err != nil {
-			return server.Refuse(http.StatusConflict, "%v", err)
+			return agentapi.Refuse(http.StatusConflict, "%v", err)
 		}
 		l.recordClaim(key, corev1.EventTypeNormal, "ClaimRemoved", "Deleted by nodelet claims delete")
 		l.housekeeper.SweepClaims(ctx)

@@ -11,7 +11,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"nodelet.dev/nodelet/internal/apis"
-	"nodelet.dev/nodelet/internal/server"
+	"nodelet.dev/nodelet/internal/apis/agentapi"
 	"nodelet.dev/nodelet/internal/source"
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
@@ -69,11 +69,11 @@ func TestOnlyCommandDeletesClaims(t *testing.T) {
 			s.after(time.Minute)
 			s.sendSet(set)
 			s.after(time.Minute)
-			require.Equal(s, server.ClaimReleased, claimStates(s)["data"])
+			require.Equal(s, agentapi.ClaimReleased, claimStates(s)["data"])
 			s.sendSet(podWithClaim("data"))
 			s.after(time.Minute)
 			require.Equal(s, []string{"a main"}, s.running())
-			require.Equal(s, server.ClaimBound, claimStates(s)["data"])
+			require.Equal(s, agentapi.ClaimBound, claimStates(s)["data"])
 			require.FileExists(s, files[0])
 		}
 		require.NotContains(s, s.reasons("edge"), "StateLost")
@@ -85,7 +85,7 @@ func TestOnlyCommandDeletesClaims(t *testing.T) {
 		require.NoFileExists(s, files[0])
 		require.FileExists(s, files[1])
 		require.FileExists(s, files[2])
-		require.Equal(s, map[string]string{"data.bak": server.ClaimReleased, "renamed": server.ClaimReleased}, claimStates(s))
+		require.Equal(s, map[string]string{"data.bak": agentapi.ClaimReleased, "renamed": agentapi.ClaimReleased}, claimStates(s))
 	})
 }
 
@@ -121,7 +121,7 @@ func TestPendingClaimUsesRestoredDirectory(t *testing.T) {
 		s.after(time.Minute)
 		s.sendSet(set)
 		require.Empty(s, s.running())
-		require.Equal(s, server.ClaimPending, claimStates(s)["data"])
+		require.Equal(s, agentapi.ClaimPending, claimStates(s)["data"])
 		writeBelowClaims(s, "data/rows")
 		s.after(11 * time.Second)
 		require.Equal(s, []string{"a main"}, s.running())

@@ -8,16 +8,16 @@ import (
 
 	"k8s.io/apimachinery/pkg/types"
 
+	"nodelet.dev/nodelet/internal/apis/agentapi"
 	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/podmanager"
-	"nodelet.dev/nodelet/internal/server"
 	"nodelet.dev/nodelet/internal/store"
 )
 
 // ForgetJob implements server.Storage.
-func (a api) ForgetJob(ctx context.Context, name types.NamespacedName) (server.ForgottenJob, error) {
+func (a api) ForgetJob(ctx context.Context, name types.NamespacedName) (agentapi.ForgottenJob, error) {
 	key := apps.Key{Kind: "Job", NamespacedName: name}
-	var out server.ForgottenJob
+	var out agentapi.ForgottenJob
 	err := a.loop.Do(ctx, func(m *podmanager.Manager) (podmanager.Event, error) {
 		if out.Declared = m.Workload(key) != nil; out.Declared { // forgetting it now would run it again
 			return nil, nil
@@ -26,7 +26,7 @@ func (a api) ForgetJob(ctx context.Context, name types.NamespacedName) (server.F
 		return podmanager.ForgetJob{Key: key}, a.Store.SaveNotes(noteWorkload, nil, []string{key.String()})
 	})
 	if err != nil {
-		return server.ForgottenJob{}, err
+		return agentapi.ForgottenJob{}, err
 	}
 	return out, nil
 }

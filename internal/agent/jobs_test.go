@@ -6,9 +6,9 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"nodelet.dev/nodelet/internal/apis/agentapi"
 	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/pod"
-	"nodelet.dev/nodelet/internal/server"
 	"nodelet.dev/nodelet/internal/source"
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
@@ -29,7 +29,7 @@ func TestFinishedJobIsRememberedForSevenDays(t *testing.T) {
 			s.start()
 			s.send("file")
 		}
-		forget := func() server.ForgottenJob {
+		forget := func() agentapi.ForgottenJob {
 			answer, err := s.a.ForgetJob(s.Context(), pod.KeyOf(job))
 			require.NoError(s, err)
 			return answer
@@ -44,10 +44,10 @@ func TestFinishedJobIsRememberedForSevenDays(t *testing.T) {
 		absentFor(7 * day)
 		require.Equal(s, 2, runsAfterReturn())
 
-		require.Equal(s, server.ForgottenJob{Declared: true}, forget())
+		require.Equal(s, agentapi.ForgottenJob{Declared: true}, forget())
 		require.Equal(s, 2, runsAfterReturn())
 		s.send("file")
-		require.Equal(s, server.ForgottenJob{Forgotten: true}, forget())
+		require.Equal(s, agentapi.ForgottenJob{Forgotten: true}, forget())
 		require.Equal(s, 3, runsAfterReturn())
 
 		s.stop()

@@ -14,25 +14,25 @@ import (
 	"github.com/stretchr/testify/require"
 	corev1 "k8s.io/api/core/v1"
 
-	"nodelet.dev/nodelet/internal/server"
+	"nodelet.dev/nodelet/internal/apis/agentapi"
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
 
 // asks is a request for the log of the container main.
-func asks(name string, change ...func(*server.LogRequest)) server.LogRequest {
-	q := server.LogRequest{Namespace: "shop", Pod: name, Container: "main"}
+func asks(name string, change ...func(*agentapi.LogRequest)) agentapi.LogRequest {
+	q := agentapi.LogRequest{Namespace: "shop", Pod: name, Container: "main"}
 	for _, c := range change {
 		c(&q)
 	}
 	return q
 }
 
-func previous(q *server.LogRequest)   { q.Options.Previous = true }
-func following(q *server.LogRequest)  { q.Options.Follow = true }
-func restarting(q *server.LogRequest) { q.Options.Follow, q.Restarts = true, true }
+func previous(q *agentapi.LogRequest)   { q.Options.Previous = true }
+func following(q *agentapi.LogRequest)  { q.Options.Follow = true }
+func restarting(q *agentapi.LogRequest) { q.Options.Follow, q.Restarts = true, true }
 
 // log returns what a request for a log gives.
-func (s *stage) log(q server.LogRequest) (string, error) {
+func (s *stage) log(q agentapi.LogRequest) (string, error) {
 	stream, err := s.a.Logs(q)
 	if err != nil {
 		return "", err
@@ -42,10 +42,10 @@ func (s *stage) log(q server.LogRequest) (string, error) {
 	return b.String(), err
 }
 
-func (s *stage) refuses(code int, text string, q server.LogRequest) {
+func (s *stage) refuses(code int, text string, q agentapi.LogRequest) {
 	s.Helper()
 	_, err := s.log(q)
-	refusal, ok := errors.AsType[*server.StatusError](err)
+	refusal, ok := errors.AsType[*agentapi.StatusError](err)
 	require.True(s, ok, err)
 	require.Equal(s, text, refusal.Message)
 	require.Equal(s, code, refusal.Code)
@@ -62,7 +62,7 @@ func TestLogsRefused(t *testing.T) {
 		s.refuses(http.StatusBadRequest, `container "main" in pod "a" is waiting to start: ContainerCreating`, asks("a"))
 		s.refuses(http.StatusBadRequest, `container "main" in pod "a" is waiting to start: ContainerCreating`, asks("a", following))
 		s.refuses(http.StatusBadRequest, `previous terminated container "main" in pod "a" not found`, asks("a", previous))
-		s.refuses(http.StatusNotFound, `container "side" not found in pod "a"`, asks("a", func(q *server.LogRequest) { q.Container = "side" }))
+		s.refuses(http.StatusNotFound, `container "side" not found in pod "a"`, asks("a", func(q *agentapi.LogRequest) { q.Container = "side" }))
 	})
 }
 
@@ -97,7 +97,7 @@ func TestLogsOfInstances(t *testing.T) {
 			s.after(time.Second)
 		}
 		require.NotNil(s, s.shown("a").Status.ContainerStatuses[0].State.Waiting)
-		for _, q := range []server.LogRequest{asks("a"), asks("a", previous)} {
+		for _, q := range []agentapi.LogRequest{asks("a"), asks("a", previous)} {
 			text, err = s.log(q)
 			require.NoError(s, err)
 			require.Equal(s, "began\nended\n", text)
@@ -116,7 +116,7 @@ func TestLogsOfFinishedPods(t *testing.T) {
 		}))
 		s.after(10 * time.Second)
 		require.Equal(s, corev1.PodSucceeded, s.shown("a").Status.Phase)
-		for _, q := range []server.LogRequest{asks("a"), asks("a", following), asks("a", restarting)} {
+		for _, q := range []agentapi.LogRequest{asks("a"), asks("a", following), asks("a", restarting)} {
 			text, err := s.log(q)
 			require.NoError(s, err)
 			require.Equal(s, "done\n", text)
@@ -149,7 +149,7 @@ func TestFollow(t *testing.T) {
 			text string
 			err  error
 		}
-		ask := func(q server.LogRequest) <-chan answer {
+		ask := func(q agentapi.LogRequest) <-chan answer {
 			out := make(chan answer, 1)
 			stream, err := s.a.Logs(q)
 			require.NoError(s, err)

@@ -10,9 +10,9 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"nodelet.dev/nodelet/internal/apis/agentapi"
 	"nodelet.dev/nodelet/internal/apis/kruise"
 	"nodelet.dev/nodelet/internal/config"
-	"nodelet.dev/nodelet/internal/server"
 	"nodelet.dev/nodelet/internal/source"
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
@@ -43,14 +43,14 @@ func TestPrepull(t *testing.T) {
 		s.send("file")
 		s.after(2 * time.Second)
 		require.Equal(s, []string{"ahead:1"}, s.pulled())
-		require.Equal(s, []server.PrepullState{{Image: "ahead:1", State: "pulling"}, {Image: "gone:1", State: "waiting"}}, s.a.Status(s.Context()).Prepull)
+		require.Equal(s, []agentapi.PrepullState{{Image: "ahead:1", State: "pulling"}, {Image: "gone:1", State: "waiting"}}, s.a.Status(s.Context()).Prepull)
 		s.send("file", newPod("a"))
 		require.Equal(s, []string{"ahead:1", "app:1"}, s.pulled(), "a pod does not wait, though one pull is all that may run")
 		s.after(time.Minute)
 		require.Equal(s, corev1.PodRunning, s.shown("a").Status.Phase)
 		s.after(2 * time.Minute)
 		states := s.a.Status(s.Context()).Prepull
-		require.Equal(s, server.PrepullState{Image: "ahead:1", State: "pulled"}, states[0])
+		require.Equal(s, agentapi.PrepullState{Image: "ahead:1", State: "pulled"}, states[0])
 		require.Equal(s, "failed", states[1].State)
 		require.Contains(s, states[1].Message, `cannot pull image "gone:1"`)
 		require.Equal(s, []string{`ImagePrepulled Pulled image "ahead:1" before it is needed`}, s.withReason("edge", "ImagePrepulled"))
@@ -61,7 +61,7 @@ func TestPrepull(t *testing.T) {
 		require.Contains(s, wanted, "ahead:1")
 		prepull("other:1")
 		s.after(2 * time.Minute)
-		require.Equal(s, []server.PrepullState{{Image: "other:1", State: "pulled"}}, s.a.Status(s.Context()).Prepull)
+		require.Equal(s, []agentapi.PrepullState{{Image: "other:1", State: "pulled"}}, s.a.Status(s.Context()).Prepull)
 		wanted, _ = s.a.runtime.Images.Wanted()
 		require.NotContains(s, wanted, "ahead:1")
 		s.send("file", newPod("a"), changed(newPod("b"), func(p *corev1.Pod) { p.Spec.Containers[0].Image = "other:1" }))

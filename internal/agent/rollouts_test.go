@@ -14,9 +14,9 @@ import (
 	"k8s.io/apimachinery/pkg/util/intstr"
 
 	"nodelet.dev/nodelet/internal/apis"
+	"nodelet.dev/nodelet/internal/apis/agentapi"
 	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/pod"
-	"nodelet.dev/nodelet/internal/server"
 	"nodelet.dev/nodelet/internal/source"
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
@@ -144,7 +144,7 @@ func TestCrashingFirstRevisionNeverCompletes(t *testing.T) {
 		for range 100 {
 			list, err := r.a.Rollouts(r.Context(), false)
 			require.NoError(r, err)
-			require.NotEqual(r, server.RolloutComplete, list.Items[0].Phase)
+			require.NotEqual(r, agentapi.RolloutComplete, list.Items[0].Phase)
 			r.after(250 * time.Millisecond)
 		}
 		r.expect(apps.ReasonStuck)

@@ -15,9 +15,9 @@ import (
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
 
 	"nodelet.dev/nodelet/internal/apis"
+	"nodelet.dev/nodelet/internal/apis/agentapi"
 	"nodelet.dev/nodelet/internal/apis/kruise"
 	"nodelet.dev/nodelet/internal/pod"
-	"nodelet.dev/nodelet/internal/server"
 	"nodelet.dev/nodelet/internal/sidecarset"
 	"nodelet.dev/nodelet/internal/source"
 	"nodelet.dev/nodelet/runtime/convert"
@@ -77,7 +77,7 @@ func (s *stage) images(name string) string {
 }
 
 // set returns what is shown of a set.
-func (s *stage) set(name string) server.SidecarSetState {
+func (s *stage) set(name string) agentapi.SidecarSetState {
 	s.Helper()
 	for _, set := range s.a.SidecarSets() {
 		if set.Name == name {
@@ -85,7 +85,7 @@ func (s *stage) set(name string) server.SidecarSetState {
 		}
 	}
 	require.Fail(s, "there is no set "+name)
-	return server.SidecarSetState{}
+	return agentapi.SidecarSetState{}
 }
 
 func counts(st kruise.Status) string {

@@ -28,6 +28,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/client-go/rest"
 
+	"nodelet.dev/nodelet/internal/apis/agentapi"
 	"nodelet.dev/nodelet/internal/config"
 	"nodelet.dev/nodelet/internal/events"
 	"nodelet.dev/nodelet/internal/kubeclient"
@@ -108,8 +109,8 @@ type agent struct {
 	server.Agent
 	runtime *url.URL
 
-	logged   server.LogRequest
-	streamed server.StreamRequest
+	logged   agentapi.LogRequest
+	streamed agentapi.StreamRequest
 }
 
 func (*agent) Live() error { return nil }
@@ -130,7 +131,7 @@ func (*agent) Pods(context.Context) *corev1.PodList {
 	return &corev1.PodList{Items: []corev1.Pod{of("api", "web", true), of("file", "db", true), of("api", "x-edge", false), of("file", "x", false)}}
 }
 
-func (a *agent) Logs(q server.LogRequest) (server.LogStream, error) {
+func (a *agent) Logs(q agentapi.LogRequest) (agentapi.LogStream, error) {
 	a.logged = q
 	return func(_ context.Context, w io.Writer, _ func() error) error {
 		_, err := io.WriteString(w, "hello\n")
@@ -138,10 +139,10 @@ func (a *agent) Logs(q server.LogRequest) (server.LogStream, error) {
 	}, nil
 }
 
-func (a *agent) Stream(_ context.Context, q server.StreamRequest) (*url.URL, error) {
+func (a *agent) Stream(_ context.Context, q agentapi.StreamRequest) (*url.URL, error) {
 	a.streamed = q
 	if a.runtime == nil {
-		return nil, server.Refuse(http.StatusNotFound, "no such pod")
+		return nil, agentapi.Refuse(http.StatusNotFound, "no such pod")
 	}
 	return a.runtime, nil
 }

@@ -8,6 +8,7 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
+	"nodelet.dev/nodelet/internal/apis/agentapi"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/server"
 )
@@ -40,13 +41,13 @@ func (a clusterAgent) Pods(ctx context.Context) *corev1.PodList {
 }
 
 // Logs implements server.Agent.
-func (a clusterAgent) Logs(q server.LogRequest) (server.LogStream, error) {
+func (a clusterAgent) Logs(q agentapi.LogRequest) (agentapi.LogStream, error) {
 	q.Pod = a.localName(context.Background(), q.Namespace, q.Pod) // the agent bounds how long it takes
 	return a.Agent.Logs(q)
 }
 
 // Stream implements server.Agent.
-func (a clusterAgent) Stream(ctx context.Context, q server.StreamRequest) (*url.URL, error) {
+func (a clusterAgent) Stream(ctx context.Context, q agentapi.StreamRequest) (*url.URL, error) {
 	q.Pod = a.localName(ctx, q.Namespace, q.Pod)
 	return a.Agent.Stream(ctx, q)
 }

@@ -14,6 +14,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"nodelet.dev/nodelet/internal/activity"
+	"nodelet.dev/nodelet/internal/apis/agentapi"
 	"nodelet.dev/nodelet/internal/config"
 	"nodelet.dev/nodelet/internal/plan"
 	"nodelet.dev/nodelet/internal/pod"
@@ -25,7 +26,7 @@ import (
 // specs of pods, since values of variables may be secret.
 type Dump struct {
 	TakenAt time.Time            `json:"takenAt"`
-	Agent   server.Status        `json:"agent"`
+	Agent   agentapi.Status      `json:"agent"`
 	Config  config.Configuration `json:"config"`
 	// InRound is for how long syncLoop has been in its round.
 	InRound string    `json:"syncLoopInRound,omitempty"`

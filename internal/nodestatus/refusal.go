@@ -10,6 +10,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 
+	"nodelet.dev/nodelet/internal/apis/agentapi"
 	"nodelet.dev/nodelet/internal/config"
 	"nodelet.dev/nodelet/internal/metrics"
 	"nodelet.dev/nodelet/internal/server"
@@ -36,11 +37,11 @@ func NewRefusal(c config.Configuration, version string, why error) *Refusal {
 }
 
 // SidecarSets implements server.Agent: none is known.
-func (*Refusal) SidecarSets() []server.SidecarSetState { return []server.SidecarSetState{} }
+func (*Refusal) SidecarSets() []agentapi.SidecarSetState { return []agentapi.SidecarSetState{} }
 
 // Services implements server.Agent: none is known.
-func (*Refusal) Services() server.ServiceList {
-	return server.ServiceList{Items: []server.ServiceState{}}
+func (*Refusal) Services() agentapi.ServiceList {
+	return agentapi.ServiceList{Items: []agentapi.ServiceState{}}
 }
 
 // Metrics implements server.Agent: those of the process.
@@ -81,17 +82,17 @@ func (*Refusal) EventsSince(uint64) (changed []corev1.Event, newest uint64, next
 }
 
 // Logs implements server.Agent: whose logs there are is not known.
-func (r *Refusal) Logs(server.LogRequest) (server.LogStream, error) {
+func (r *Refusal) Logs(agentapi.LogRequest) (agentapi.LogStream, error) {
 	return nil, r.unknown()
 }
 
 // Stream implements server.Agent.
-func (r *Refusal) Stream(context.Context, server.StreamRequest) (*url.URL, error) {
+func (r *Refusal) Stream(context.Context, agentapi.StreamRequest) (*url.URL, error) {
 	return nil, r.unknown()
 }
 
 func (r *Refusal) unknown() error {
-	return server.Refuse(http.StatusServiceUnavailable, "the pods are not known: %v", r.why)
+	return agentapi.Refuse(http.StatusServiceUnavailable, "the pods are not known: %v", r.why)
 }
 
 // StopPod implements server.Agent, and those below do: there is nobody who could.
@@ -107,8 +108,8 @@ func (r *Refusal) Drain(context.Context) error { return r.unknown() }
 func (r *Refusal) Undrain(context.Context) error { return r.unknown() }
 
 // Drained implements server.Agent.
-func (r *Refusal) Drained(context.Context) (server.DrainState, error) {
-	return server.DrainState{}, r.unknown()
+func (r *Refusal) Drained(context.Context) (agentapi.DrainState, error) {
+	return agentapi.DrainState{}, r.unknown()
 }
 
 // RestartWorkload implements server.Agent.
@@ -122,30 +123,30 @@ func (r *Refusal) Restart(context.Context, string, string, []string) (token stri
 }
 
 // Status implements server.Agent.
-func (r *Refusal) Status(context.Context) server.Status {
-	return server.Status{
+func (r *Refusal) Status(context.Context) agentapi.Status {
+	return agentapi.Status{
 		Version: r.version, Node: r.config.NodeName, Started: r.began, RootDir: r.config.RootDirectory, Problem: r.why.Error(),
-		Runtime: server.RuntimeState{Endpoint: r.config.ContainerRuntimeEndpoint, Problem: "not used"}, Sources: []server.SourceState{},
+		Runtime: agentapi.RuntimeState{Endpoint: r.config.ContainerRuntimeEndpoint, Problem: "not used"}, Sources: []agentapi.SourceState{},
 	}
 }
 
 // Rollouts implements server.Workloads.
-func (r *Refusal) Rollouts(context.Context, bool) (server.RolloutList, error) {
-	return server.RolloutList{}, r.unknown()
+func (r *Refusal) Rollouts(context.Context, bool) (agentapi.RolloutList, error) {
+	return agentapi.RolloutList{}, r.unknown()
 }
 
 // DeletePod implements server.Workloads.
 func (r *Refusal) DeletePod(context.Context, types.NamespacedName, bool) error { return r.unknown() }
 
 // Claims implements server.Storage.
-func (r *Refusal) Claims(context.Context, bool) (server.ClaimList, error) {
-	return server.ClaimList{}, r.unknown()
+func (r *Refusal) Claims(context.Context, bool) (agentapi.ClaimList, error) {
+	return agentapi.ClaimList{}, r.unknown()
 }
 
 // DeleteClaim implements server.Storage.
 func (r *Refusal) DeleteClaim(context.Context, types.NamespacedName) error { return r.unknown() }
 
 // ForgetJob implements server.Storage.
-func (r *Refusal) ForgetJob(context.Context, types.NamespacedName) (server.ForgottenJob, error) {
-	return server.ForgottenJob{}, r.unknown()
+func (r *Refusal) ForgetJob(context.Context, types.NamespacedName) (agentapi.ForgottenJob, error) {
+	return agentapi.ForgottenJob{}, r.unknown()
 }

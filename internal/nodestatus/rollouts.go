@@ -8,21 +8,21 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
 
+	"nodelet.dev/nodelet/internal/apis/agentapi"
 	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/apis/kruise"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podmanager"
-	"nodelet.dev/nodelet/internal/server"
 	"nodelet.dev/nodelet/internal/sidecarset"
 	"nodelet.dev/nodelet/internal/status"
 )
 
 // Rollouts describes the progress of all kinds of objects in the same terms.
-func Rollouts(progress podmanager.Progress, pods []corev1.Pod) []server.Rollout {
-	var out []server.Rollout
+func Rollouts(progress podmanager.Progress, pods []corev1.Pod) []agentapi.Rollout {
+	var out []agentapi.Rollout
 	listed := map[apps.Key]bool{}
-	rejected := map[string]server.Rollout{} // whole files
-	add := func(kind string, key types.NamespacedName, origin string, r server.Rollout) {
+	rejected := map[string]agentapi.Rollout{} // whole files
+	add := func(kind string, key types.NamespacedName, origin string, r agentapi.Rollout) {
 		if id := (apps.Key{Kind: kind, NamespacedName: key}); !listed[id] {
 			r = cmp.Or(rejected[origin], r)
 			r.Kind, r.Namespace, r.Name = kind, key.Namespace, key.Name
@@ -30,7 +30,7 @@ func Rollouts(progress podmanager.Progress, pods []corev1.Pod) []server.Rollout 
 		}
 	}
 	for _, p := range progress.Problems { // first, because the progress of such an object is that of an earlier version
-		r := server.Rollout{Phase: server.RolloutFailed, Reason: p.Reason, Message: p.Message}
+		r := agentapi.Rollout{Phase: agentapi.RolloutFailed, Reason: p.Reason, Message: p.Message}
 		if p.Object.Name != "" {
 			add(p.Kind, p.Object, p.Origin, r)
 		} else if p.KeptLastGood {
@@ -49,13 +49,13 @@ func Rollouts(progress podmanager.Progress, pods []corev1.Pod) []server.Rollout 
 	return out
 }
 
-func workloadRollout(w podmanager.WorkloadView, pods []corev1.Pod) server.Rollout {
+func workloadRollout(w podmanager.WorkloadView, pods []corev1.Pod) agentapi.Rollout {
 	s := &w.Status
-	r := server.Rollout{Phase: workloadPhase(w.Key.Kind, s.Reason), Reason: s.Reason, Message: s.Message, Revision: s.Revision}
+	r := agentapi.Rollout{Phase: workloadPhase(w.Key.Kind, s.Reason), Reason: s.Reason, Message: s.Message, Revision: s.Revision}
 	if s.Unconfirmed {
-		r.Phase, r.Reason, r.Message = server.RolloutProgressing, apps.ReasonStarting, "checking that the pods stay ready"
+		r.Phase, r.Reason, r.Message = agentapi.RolloutProgressing, apps.ReasonStarting, "checking that the pods stay ready"
 	}
-	if r.Phase == server.RolloutComplete {
+	if r.Phase == agentapi.RolloutComplete {
 		return r
 	}
 	r.Pod = blockingPod(pods, named(types.NamespacedName{Namespace: w.Key.Namespace, Name: s.Pod}))
@@ -72,54 +72,54 @@ func workloadRollout(w podmanager.WorkloadView, pods []corev1.Pod) server.Rollou
 func workloadPhase(kind, reason string) string {
 	switch reason {
 	case apps.ReasonAvailable, apps.ReasonPartitioned, apps.ReasonScaledDown, "Completed":
-		return server.RolloutComplete
+		return agentapi.RolloutComplete
 	case apps.ReasonPaused, apps.ReasonSuspended:
-		return server.RolloutHeld
+		return agentapi.RolloutHeld
 	case apps.ReasonStuck, apps.ReasonRolledBack:
-		return server.RolloutFailed
+		return agentapi.RolloutFailed
 	}
 	switch {
 	case kind == "CronJob":
-		return server.RolloutComplete
+		return agentapi.RolloutComplete
 	case kind == "Job" && reason != apps.ReasonRunning:
-		return server.RolloutFailed
+		return agentapi.RolloutFailed
 	}
-	return server.RolloutProgressing
+	return agentapi.RolloutProgressing
 }
 
-func setRollout(s podmanager.SetProgress, pods []corev1.Pod) server.Rollout {
-	r := server.Rollout{Reason: s.State, Message: s.Message, Revision: s.Revision, Pod: blockingPod(pods, named(s.Pod))}
+func setRollout(s podmanager.SetProgress, pods []corev1.Pod) agentapi.Rollout {
+	r := agentapi.Rollout{Reason: s.State, Message: s.Message, Revision: s.Revision, Pod: blockingPod(pods, named(s.Pod))}
 	switch s.State {
 	case sidecarset.StateUpdated:
-		r.Phase, r.Reason = server.RolloutComplete, apps.ReasonAvailable
+		r.Phase, r.Reason = agentapi.RolloutComplete, apps.ReasonAvailable
 	case sidecarset.StateOld:
-		r.Phase, r.Reason = server.RolloutHeld, apps.ReasonPaused
+		r.Phase, r.Reason = agentapi.RolloutHeld, apps.ReasonPaused
 	case sidecarset.StateNotUpgradable:
-		r.Phase = server.RolloutHeld
+		r.Phase = agentapi.RolloutHeld
 	case sidecarset.StateFailed:
-		r.Phase, r.Reason = server.RolloutFailed, apps.ReasonStuck
+		r.Phase, r.Reason = agentapi.RolloutFailed, apps.ReasonStuck
 	case sidecarset.StateRolledBack:
-		r.Phase, r.Reason = server.RolloutFailed, apps.ReasonRolledBack
+		r.Phase, r.Reason = agentapi.RolloutFailed, apps.ReasonRolledBack
 	default:
-		r.Phase = server.RolloutProgressing
+		r.Phase = agentapi.RolloutProgressing
 	}
 	return r
 }
 
-func podRollout(p podmanager.PodProgress, pods []corev1.Pod) server.Rollout {
+func podRollout(p podmanager.PodProgress, pods []corev1.Pod) agentapi.Rollout {
 	switch {
 	case p.Outdated:
-		return server.Rollout{Phase: server.RolloutFailed, Reason: "Ended", Message: "it ran with the previous image; delete and apply it again"}
+		return agentapi.Rollout{Phase: agentapi.RolloutFailed, Reason: "Ended", Message: "it ran with the previous image; delete and apply it again"}
 	case p.Phase == corev1.PodSucceeded:
-		return server.Rollout{Phase: server.RolloutComplete, Reason: "Completed"}
+		return agentapi.Rollout{Phase: agentapi.RolloutComplete, Reason: "Completed"}
 	case p.Phase == corev1.PodFailed:
-		return server.Rollout{Phase: server.RolloutFailed, Reason: "Failed", Pod: blockingPod(pods, named(p.Key))}
+		return agentapi.Rollout{Phase: agentapi.RolloutFailed, Reason: "Failed", Pod: blockingPod(pods, named(p.Key))}
 	case p.Stopped:
-		return server.Rollout{Phase: server.RolloutHeld, Reason: podmanager.ReasonStopped}
+		return agentapi.Rollout{Phase: agentapi.RolloutHeld, Reason: podmanager.ReasonStopped}
 	case p.Ready:
-		return server.Rollout{Phase: server.RolloutComplete, Reason: "Ready"}
+		return agentapi.Rollout{Phase: agentapi.RolloutComplete, Reason: "Ready"}
 	}
-	return server.Rollout{Phase: server.RolloutProgressing, Reason: apps.ReasonStarting, Pod: blockingPod(pods, named(p.Key))}
+	return agentapi.Rollout{Phase: agentapi.RolloutProgressing, Reason: apps.ReasonStarting, Pod: blockingPod(pods, named(p.Key))}
 }
 
 func named(key types.NamespacedName) func(*corev1.Pod) bool {
@@ -127,7 +127,7 @@ func named(key types.NamespacedName) func(*corev1.Pod) bool {
 }
 
 // blockingPod describes the newest matching pod that is not being deleted.
-func blockingPod(pods []corev1.Pod, matches func(*corev1.Pod) bool) server.RolloutPod {
+func blockingPod(pods []corev1.Pod, matches func(*corev1.Pod) bool) agentapi.RolloutPod {
 	var newest *corev1.Pod
 	for i := range pods {
 		p := &pods[i]
@@ -136,13 +136,13 @@ func blockingPod(pods []corev1.Pod, matches func(*corev1.Pod) bool) server.Rollo
 		}
 	}
 	if newest == nil {
-		return server.RolloutPod{}
+		return agentapi.RolloutPod{}
 	}
 	row := status.RowOf(newest)
 	if row.Status == string(corev1.PodRunning) && row.Ready < row.Total {
 		row.Status = "NotReady"
 	}
-	return server.RolloutPod{
+	return agentapi.RolloutPod{
 		Namespace: newest.Namespace, Name: newest.Name, Status: row.Status, Why: row.Why, Container: failingContainer(newest),
 	}
 }

@@ -6,30 +6,30 @@ import (
 
 	"k8s.io/klog/v2"
 
+	"nodelet.dev/nodelet/internal/apis/agentapi"
 	"nodelet.dev/nodelet/internal/apis/kruise"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podmanager"
-	"nodelet.dev/nodelet/internal/server"
 	"nodelet.dev/nodelet/internal/sidecarset"
 )
 
 // SetSidecarSets shows the SidecarSets that are in force.
 func (v *View) SetSidecarSets(sets []podmanager.SidecarSetView) {
-	out := []server.SidecarSetState{}
+	out := []agentapi.SidecarSetState{}
 	for _, s := range sets {
 		raw, err := json.Marshal(withStatus(s))
 		if err != nil {
 			klog.ErrorS(err, "Cannot show a SidecarSet", "sidecarSet", s.Set.Name)
 			continue
 		}
-		state := server.SidecarSetState{
+		state := agentapi.SidecarSetState{
 			Name: s.Set.Name, Source: s.Set.Annotations[pod.SourceAnnotation], Origin: s.Set.Annotations[pod.OriginAnnotation],
 			Paused: s.Set.Spec.UpdateStrategy.Paused, InjectionPaused: s.Set.Spec.InjectionStrategy.Paused,
 			UpdateType: string(s.Set.Spec.UpdateStrategy.Type), Status: s.Status, Object: raw,
-			Pods: []server.SidecarPodState{},
+			Pods: []agentapi.SidecarPodState{},
 		}
 		for _, r := range s.Revisions {
-			state.Revisions = append(state.Revisions, server.SidecarRevision{
+			state.Revisions = append(state.Revisions, agentapi.SidecarRevision{
 				Name: r.Name, Number: r.Number, CustomVersion: r.CustomVersion,
 				Created: r.Created,
 			})
@@ -38,7 +38,7 @@ func (v *View) SetSidecarSets(sets []podmanager.SidecarSetView) {
 			state.Since = state.Revisions[0].Created
 		}
 		for _, r := range s.Pods {
-			state.Pods = append(state.Pods, server.SidecarPodState{
+			state.Pods = append(state.Pods, agentapi.SidecarPodState{
 				Namespace: r.Key.Namespace, Name: r.Key.Name, State: r.State, From: r.From, To: r.To, Slots: r.Slots, Since: r.Since, Error: r.Error,
 			})
 		}
@@ -62,4 +62,4 @@ func withStatus(s podmanager.SidecarSetView) *kruise.SidecarSet {
 }
 
 // SidecarSets implements server.Agent.
-func (v *View) SidecarSets() []server.SidecarSetState { return *v.sidecarSets.Load() }
+func (v *View) SidecarSets() []agentapi.SidecarSetState { return *v.sidecarSets.Load() }

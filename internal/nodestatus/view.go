@@ -11,6 +11,7 @@ import (
 	"k8s.io/apimachinery/pkg/api/resource"
 
 	"nodelet.dev/nodelet/internal/activity"
+	"nodelet.dev/nodelet/internal/apis/agentapi"
 	"nodelet.dev/nodelet/internal/cgroups"
 	"nodelet.dev/nodelet/internal/config"
 	"nodelet.dev/nodelet/internal/eviction"
@@ -18,7 +19,6 @@ import (
 	"nodelet.dev/nodelet/internal/node"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podmanager"
-	"nodelet.dev/nodelet/internal/server"
 	"nodelet.dev/nodelet/internal/status"
 )
 
@@ -46,8 +46,8 @@ type View struct {
 	ViewOptions
 	reload      atomic.Pointer[Reload]
 	suspended   atomic.Pointer[string]
-	sidecarSets atomic.Pointer[[]server.SidecarSetState]
-	workloads   atomic.Pointer[[]server.WorkloadState]
+	sidecarSets atomic.Pointer[[]agentapi.SidecarSetState]
+	workloads   atomic.Pointer[[]agentapi.WorkloadState]
 	pressures   atomic.Pointer[[]eviction.Pressure]
 }
 
@@ -64,8 +64,8 @@ func NewView(h *Health, o ViewOptions) *View {
 	v := &View{Health: h, ViewOptions: o}
 	v.reload.Store(&Reload{})
 	v.suspended.Store(new(string))
-	v.sidecarSets.Store(&[]server.SidecarSetState{})
-	v.workloads.Store(&[]server.WorkloadState{})
+	v.sidecarSets.Store(&[]agentapi.SidecarSetState{})
+	v.workloads.Store(&[]agentapi.WorkloadState{})
 	v.pressures.Store(&[]eviction.Pressure{})
 	return v
 }
@@ -87,9 +87,9 @@ func (v *View) Holding() []eviction.Pressure { return *v.pressures.Load() }
 
 // SetWorkloads shows how far the workloads are.
 func (v *View) SetWorkloads(list []podmanager.WorkloadView) {
-	var out []server.WorkloadState
+	var out []agentapi.WorkloadState
 	for _, w := range list {
-		out = append(out, server.WorkloadState{
+		out = append(out, agentapi.WorkloadState{
 			Kind: w.Key.Kind, Namespace: w.Key.Namespace, Name: w.Key.Name, Source: w.Source, Origin: w.Origin, Status: w.Status,
 		})
 	}
@@ -97,9 +97,9 @@ func (v *View) SetWorkloads(list []podmanager.WorkloadView) {
 }
 
 // Status implements server.Agent.
-func (v *View) Status(ctx context.Context) server.Status {
+func (v *View) Status(ctx context.Context) agentapi.Status {
 	reload := v.reload.Load()
-	out := server.Status{
+	out := agentapi.Status{
 		Version: v.Version, Node: v.Facts.Name, Started: v.began, RootDir: v.Started.RootDirectory,
 		ConfigProblem: reload.Problem, NeedsRestart: reload.NeedsRestart, Suspended: v.Suspended(),
 		Cgroups: v.cgroupState(), Capacity: v.Facts.Capacity, Allocatable: v.Facts.Allocatable.DeepCopy(),
@@ -107,17 +107,17 @@ func (v *View) Status(ctx context.Context) server.Status {
 	}
 	out.Allocatable[corev1.ResourcePods] = *resource.NewQuantity(int64(v.Current.Load().MaxPods), resource.DecimalSI)
 	for _, p := range *v.pressures.Load() {
-		out.Pressures = append(out.Pressures, server.PressureState{Condition: string(p.Condition), Message: p.Message})
+		out.Pressures = append(out.Pressures, agentapi.PressureState{Condition: string(p.Condition), Message: p.Message})
 	}
 	for _, s := range v.Images.Prepulls() {
-		out.Prepull = append(out.Prepull, server.PrepullState(s))
+		out.Prepull = append(out.Prepull, agentapi.PrepullState(s))
 	}
 	out.Runtime = v.runtimeState(ctx)
 	return out
 }
 
-func (v *View) runtimeState(ctx context.Context) server.RuntimeState {
-	out := server.RuntimeState{Endpoint: v.Endpoint}
+func (v *View) runtimeState(ctx context.Context) agentapi.RuntimeState {
+	out := agentapi.RuntimeState{Endpoint: v.Endpoint}
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 	st, err := v.Runtime.Status(ctx)
@@ -135,12 +135,12 @@ func (v *View) runtimeState(ctx context.Context) server.RuntimeState {
 	return out
 }
 
-func (v *View) cgroupState() server.CgroupState {
+func (v *View) cgroupState() agentapi.CgroupState {
 	s := v.Cgroups.State()
 	if s.Off {
-		return server.CgroupState{Problem: "pods have none of their own: cgroupsPerQOS is false"}
+		return agentapi.CgroupState{Problem: "pods have none of their own: cgroupsPerQOS is false"}
 	}
-	out := server.CgroupState{Root: s.Root, Version: 1, Driver: string(s.Driver)}
+	out := agentapi.CgroupState{Root: s.Root, Version: 1, Driver: string(s.Driver)}
 	if s.V2 {
 		out.Version = 2
 	}
@@ -150,12 +150,12 @@ func (v *View) cgroupState() server.CgroupState {
 	return out
 }
 
-func (v *View) sourceStates() []server.SourceState {
+func (v *View) sourceStates() []agentapi.SourceState {
 	known := v.Cache.Sources()
-	list := []server.SourceState{}
+	list := []agentapi.SourceState{}
 	for _, s := range v.Sources {
 		pods, delivered := known.Delivered[s.Name]
-		state := server.SourceState{Name: s.Name, Origin: s.Origin, Delivered: delivered, Pods: pods}
+		state := agentapi.SourceState{Name: s.Name, Origin: s.Origin, Delivered: delivered, Pods: pods}
 		for _, p := range s.Problems() {
 			if p.Warning() {
 				state.Warnings = append(state.Warnings, p.Message)

@@ -7,9 +7,9 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
+	"nodelet.dev/nodelet/internal/apis/agentapi"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podsync"
-	"nodelet.dev/nodelet/internal/server"
 	"nodelet.dev/nodelet/internal/status"
 )
 
@@ -72,7 +72,7 @@ func instanceOf(r podsync.Report, name string, previous bool, logs []uint32) (ui
 	// Of what nobody remembers the log may be left.
 	older := slices.DeleteFunc(slices.Clone(logs), func(n uint32) bool { return ran && n >= newest })
 	if len(older) == 0 {
-		return 0, server.Refuse(http.StatusBadRequest, "previous terminated container %q in pod %q not found", name, key.Name)
+		return 0, agentapi.Refuse(http.StatusBadRequest, "previous terminated container %q in pod %q not found", name, key.Name)
 	}
 	return slices.Max(older), nil
 }
@@ -87,9 +87,9 @@ func waitingToStart(r podsync.Report, name string) error {
 		reason = r.Waits[0].Reason
 	}
 	if reason == "" {
-		return server.Refuse(http.StatusBadRequest, "container %q in pod %q is waiting to start - no logs yet", name, r.Pod.Name)
+		return agentapi.Refuse(http.StatusBadRequest, "container %q in pod %q is waiting to start - no logs yet", name, r.Pod.Name)
 	}
-	return server.Refuse(http.StatusBadRequest, "container %q in pod %q is waiting to start: %s", name, r.Pod.Name, reason)
+	return agentapi.Refuse(http.StatusBadRequest, "container %q in pod %q is waiting to start: %s", name, r.Pod.Name, reason)
 }
 
 // instanceOver reports whether an instance has ended, as far as is known.

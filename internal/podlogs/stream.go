@@ -13,10 +13,10 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
 
+	"nodelet.dev/nodelet/internal/apis/agentapi"
 	"nodelet.dev/nodelet/internal/containerlogs"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podsync"
-	"nodelet.dev/nodelet/internal/server"
 	"nodelet.dev/nodelet/runtime/convert"
 )
 
@@ -24,7 +24,7 @@ import (
 const nextInstancePoll = 250 * time.Millisecond
 
 // Logs finds the log that is meant. An error of the request is a *server.StatusError.
-func (m *Manager) Logs(q server.LogRequest) (server.LogStream, error) {
+func (m *Manager) Logs(q agentapi.LogRequest) (agentapi.LogStream, error) {
 	r, err := m.podOf(q.Namespace, q.Pod, q.Container)
 	if err != nil {
 		return nil, err
@@ -45,7 +45,7 @@ func (m *Manager) Logs(q server.LogRequest) (server.LogStream, error) {
 	}
 	goesOn := q.Options.Follow && q.Restarts
 	if !goesOn && !slices.Contains(logs, attempt) && instanceOver(r, q.Container, attempt) {
-		return nil, server.Refuse(http.StatusBadRequest, "the log of container %q in pod %q is not there any more", q.Container, q.Pod)
+		return nil, agentapi.Refuse(http.StatusBadRequest, "the log of container %q in pod %q is not there any more", q.Container, q.Pod)
 	}
 	return func(ctx context.Context, w io.Writer, flush func() error) error {
 		return l.send(ctx, containerlogs.NewOutput(w, flush, shownOf(&q.Options, time.Now())), q, attempt)
@@ -57,10 +57,10 @@ func (m *Manager) Logs(q server.LogRequest) (server.LogStream, error) {
 func (m *Manager) podOf(namespace, name, container string) (podsync.Report, error) {
 	r, started, found := m.pods.Find(types.NamespacedName{Namespace: namespace, Name: name})
 	if !found {
-		return r, server.Refuse(http.StatusNotFound, "pod %q does not exist in namespace %q", name, namespace)
+		return r, agentapi.Refuse(http.StatusNotFound, "pod %q does not exist in namespace %q", name, namespace)
 	}
 	if pod.KindOf(&r.Pod.Spec, container) == pod.KindUnknown {
-		return r, server.Refuse(http.StatusNotFound, "container %q not found in pod %q", container, name)
+		return r, agentapi.Refuse(http.StatusNotFound, "container %q not found in pod %q", container, name)
 	}
 	if !started {
 		return r, waitingToStart(r, container)
@@ -100,7 +100,7 @@ type podLog struct {
 }
 
 // send passes on the log of an instance and, if that is wanted, those that follow.
-func (l podLog) send(ctx context.Context, out *containerlogs.Output, q server.LogRequest, attempt uint32) error {
+func (l podLog) send(ctx context.Context, out *containerlogs.Output, q agentapi.LogRequest, attempt uint32) error {
 	tail := int64(-1)
 	if q.Options.TailLines != nil {
 		tail = *q.Options.TailLines

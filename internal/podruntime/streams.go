@@ -7,21 +7,21 @@ import (
 
 	"k8s.io/apimachinery/pkg/types"
 
+	"nodelet.dev/nodelet/internal/apis/agentapi"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podsync"
-	"nodelet.dev/nodelet/internal/server"
 	"nodelet.dev/nodelet/runtime"
 )
 
 // Stream returns where the runtime serves a connection into a container, which must be there and run, or
 // to ports of a pod. An error of the request is a *server.StatusError.
-func (r *Runtime) Stream(ctx context.Context, q server.StreamRequest) (*url.URL, error) {
+func (r *Runtime) Stream(ctx context.Context, q agentapi.StreamRequest) (*url.URL, error) {
 	report, started, found := r.Pods.Find(types.NamespacedName{Namespace: q.Namespace, Name: q.Pod})
 	if !found || (q.UID != "" && q.UID != report.Pod.UID) {
-		return nil, server.Refuse(http.StatusNotFound, "pod %q does not exist in namespace %q", q.Pod, q.Namespace)
+		return nil, agentapi.Refuse(http.StatusNotFound, "pod %q does not exist in namespace %q", q.Pod, q.Namespace)
 	}
 	if !started {
-		return nil, server.Refuse(http.StatusBadRequest, "pod %q does not run yet", q.Pod)
+		return nil, agentapi.Refuse(http.StatusBadRequest, "pod %q does not run yet", q.Pod)
 	}
 	text, err := r.streamURL(ctx, q, report)
 	if err != nil {
@@ -31,24 +31,24 @@ func (r *Runtime) Stream(ctx context.Context, q server.StreamRequest) (*url.URL,
 }
 
 // streamURL asks the runtime.
-func (r *Runtime) streamURL(ctx context.Context, q server.StreamRequest, report podsync.Report) (string, error) {
-	if q.Kind == server.StreamPortForward {
+func (r *Runtime) streamURL(ctx context.Context, q agentapi.StreamRequest, report podsync.Report) (string, error) {
+	if q.Kind == agentapi.StreamPortForward {
 		sandbox, _ := report.Observed.Newest()
 		if !sandbox.Ready {
-			return "", server.Refuse(http.StatusBadRequest, "pod %q does not run", q.Pod)
+			return "", agentapi.Refuse(http.StatusBadRequest, "pod %q does not run", q.Pod)
 		}
 		return r.Client.PortForward(ctx, sandbox.ID, q.Ports)
 	}
 	spec, kind := pod.Find(&report.Pod.Spec, q.Container)
 	if kind == pod.KindUnknown {
-		return "", server.Refuse(http.StatusNotFound, "container %q not found in pod %q", q.Container, q.Pod)
+		return "", agentapi.Refuse(http.StatusNotFound, "container %q not found in pod %q", q.Container, q.Pod)
 	}
 	inst, _ := report.Observed.Latest(q.Container)
 	if inst.State != pod.StateRunning {
-		return "", server.Refuse(http.StatusBadRequest, "container %q in pod %q is not running", q.Container, q.Pod)
+		return "", agentapi.Refuse(http.StatusBadRequest, "container %q in pod %q is not running", q.Container, q.Pod)
 	}
 	s := runtime.Streams{Stdin: q.Stdin, Stdout: q.Stdout, Stderr: q.Stderr, TTY: q.TTY}
-	if q.Kind == server.StreamExec {
+	if q.Kind == agentapi.StreamExec {
 		return r.Client.Exec(ctx, inst.ID, q.Command, s)
 	}
 	// Whether there is a terminal was settled when the container was made.

@@ -4,6 +4,8 @@ import (
 	"net/http"
 	"slices"
 	"strconv"
+
+	"nodelet.dev/nodelet/internal/apis/agentapi"
 )
 
 // answer answers with what f returns, or says why not.
@@ -24,24 +26,24 @@ type done struct{}
 // changeRoutes serves requests to restart containers in place, and to keep a pod, or all of
 // them, from running and to let them go on.
 func changeRoutes(mux *http.ServeMux, a Agent) {
-	mux.HandleFunc("POST /restart/{namespace}/{pod}", answer(func(r *http.Request) (RestartAccepted, error) {
+	mux.HandleFunc("POST /restart/{namespace}/{pod}", answer(func(r *http.Request) (agentapi.RestartAccepted, error) {
 		containers := r.URL.Query()["container"] // each names one
 		if slices.Contains(containers, "") {
-			return RestartAccepted{}, Refuse(http.StatusBadRequest, "the parameter container is empty")
+			return agentapi.RestartAccepted{}, agentapi.Refuse(http.StatusBadRequest, "the parameter container is empty")
 		}
 		token, err := a.Restart(r.Context(), r.PathValue("namespace"), r.PathValue("pod"), containers)
-		return RestartAccepted{Token: token}, err
+		return agentapi.RestartAccepted{Token: token}, err
 	}))
-	mux.HandleFunc("POST /restart/{kind}/{namespace}/{name}", answer(func(r *http.Request) (RestartAccepted, error) {
+	mux.HandleFunc("POST /restart/{kind}/{namespace}/{name}", answer(func(r *http.Request) (agentapi.RestartAccepted, error) {
 		token, err := a.RestartWorkload(r.Context(), r.PathValue("kind"), r.PathValue("namespace"), r.PathValue("name"))
-		return RestartAccepted{Token: token}, err
+		return agentapi.RestartAccepted{Token: token}, err
 	}))
 	mux.HandleFunc("POST /stop/{namespace}/{pod}", answer(func(r *http.Request) (done, error) {
 		var grace *int64
 		if text := r.URL.Query().Get("graceSeconds"); text != "" { // how long it has to stop
 			n, err := strconv.ParseInt(text, 10, 32)
 			if err != nil || n < 0 {
-				return done{}, Refuse(http.StatusBadRequest, "the parameter graceSeconds is %q, which is no number of seconds", text)
+				return done{}, agentapi.Refuse(http.StatusBadRequest, "the parameter graceSeconds is %q, which is no number of seconds", text)
 			}
 			grace = &n
 		}
@@ -52,5 +54,5 @@ func changeRoutes(mux *http.ServeMux, a Agent) {
 	}))
 	mux.HandleFunc("POST /drain", answer(func(r *http.Request) (done, error) { return done{}, a.Drain(r.Context()) }))
 	mux.HandleFunc("POST /undrain", answer(func(r *http.Request) (done, error) { return done{}, a.Undrain(r.Context()) }))
-	mux.HandleFunc("GET /drain", answer(func(r *http.Request) (DrainState, error) { return a.Drained(r.Context()) }))
+	mux.HandleFunc("GET /drain", answer(func(r *http.Request) (agentapi.DrainState, error) { return a.Drained(r.Context()) }))
 }

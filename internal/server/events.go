@@ -11,6 +11,8 @@ import (
 	"k8s.io/apimachinery/pkg/fields"
 	"k8s.io/apimachinery/pkg/watch"
 	"k8s.io/klog/v2"
+
+	"nodelet.dev/nodelet/internal/apis/agentapi"
 )
 
 // listEvents answers with the events that match ?fieldSelector=, as Kubernetes
@@ -90,7 +92,7 @@ func watchEvents(w http.ResponseWriter, r *http.Request, a Agent, selector field
 			if e.Count == 1 {
 				kind = watch.Added
 			}
-			if err := out.Encode(WatchEvent{Type: kind, Object: e}); err != nil {
+			if err := out.Encode(agentapi.WatchEvent{Type: kind, Object: e}); err != nil {
 				klog.V(4).InfoS("Cannot answer", "err", err)
 				return
 			}

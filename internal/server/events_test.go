@@ -12,6 +12,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/watch"
 
+	"nodelet.dev/nodelet/internal/apis/agentapi"
 	"nodelet.dev/nodelet/internal/events"
 	"nodelet.dev/nodelet/internal/server"
 )
@@ -75,9 +76,9 @@ func TestEventsWatched(t *testing.T) {
 	resp, err := http.Get(s.URL + "/events?watch=true&resourceVersion=1&fieldSelector=involvedObject.namespace%3Dshop")
 	require.NoError(t, err)
 	lines := bufio.NewScanner(resp.Body)
-	next := func() server.WatchEvent {
+	next := func() agentapi.WatchEvent {
 		require.True(t, lines.Scan())
-		var change server.WatchEvent
+		var change agentapi.WatchEvent
 		require.NoError(t, json.Unmarshal(lines.Bytes(), &change))
 		return change
 	}

@@ -1,10 +1,7 @@
 package server
 
 import (
-	"context"
 	"errors"
-	"fmt"
-	"io"
 	"net/http"
 	"net/url"
 	"strconv"
@@ -13,37 +10,9 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/klog/v2"
+
+	"nodelet.dev/nodelet/internal/apis/agentapi"
 )
-
-// RestartsParameter is nodelet's own: a log that is followed goes on with the
-// next instance of the container, where a kubelet ends the answer.
-const RestartsParameter = "followRestarts"
-
-// LogRequest asks for the log of a container.
-type LogRequest struct {
-	Namespace, Pod, Container string
-	Options                   corev1.PodLogOptions
-	// Restarts makes following go on across restarts of the container.
-	Restarts bool
-}
-
-// LogStream writes a log to w, and calls flush when it has written all that there
-// is for now. It ends with the log, or with ctx.
-type LogStream func(ctx context.Context, w io.Writer, flush func() error) error
-
-// StatusError is an error that has an HTTP status.
-type StatusError struct {
-	Code    int
-	Message string
-}
-
-// Error implements error.
-func (e *StatusError) Error() string { return e.Message }
-
-// Refuse returns a StatusError.
-func Refuse(code int, format string, args ...any) error {
-	return &StatusError{Code: code, Message: fmt.Sprintf(format, args...)}
-}
 
 // containerLogs serves /containerLogs as a kubelet does.
 func containerLogs(a Agent) http.HandlerFunc {
@@ -79,23 +48,23 @@ func containerLogs(a Agent) http.HandlerFunc {
 // refused answers with an error.
 func refused(w http.ResponseWriter, err error) {
 	code := http.StatusInternalServerError
-	if e, ok := errors.AsType[*StatusError](err); ok {
+	if e, ok := errors.AsType[*agentapi.StatusError](err); ok {
 		code = e.Code
 	}
 	http.Error(w, err.Error(), code)
 }
 
-func logRequest(r *http.Request) (LogRequest, error) {
-	q := LogRequest{Namespace: r.PathValue("namespace"), Pod: r.PathValue("pod"), Container: r.PathValue("container")}
+func logRequest(r *http.Request) (agentapi.LogRequest, error) {
+	q := agentapi.LogRequest{Namespace: r.PathValue("namespace"), Pod: r.PathValue("pod"), Container: r.PathValue("container")}
 	v, err := url.ParseQuery(r.URL.RawQuery)
 	if err != nil {
-		return q, Refuse(http.StatusBadRequest, "cannot decode the query: %v", err)
+		return q, agentapi.Refuse(http.StatusBadRequest, "cannot decode the query: %v", err)
 	}
 	p := parameters{values: v}
 	o := &q.Options
 	o.Container = q.Container
 	o.Follow, o.Previous, o.Timestamps = p.flag("follow"), p.flag("previous"), p.flag("timestamps")
-	q.Restarts = p.flag(RestartsParameter)
+	q.Restarts = p.flag(agentapi.RestartsParameter)
 	o.TailLines = p.number("tailLines", 0)
 	o.LimitBytes = p.number("limitBytes", 1)
 	o.SinceSeconds = p.number("sinceSeconds", 1)
@@ -115,7 +84,7 @@ type parameters struct {
 
 func (p *parameters) refuse(code int, format string, args ...any) {
 	if p.err == nil {
-		p.err = Refuse(code, "cannot use the query: "+format, args...)
+		p.err = agentapi.Refuse(code, "cannot use the query: "+format, args...)
 	}
 }
 

@@ -13,10 +13,11 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"nodelet.dev/nodelet/internal/apis/agentapi"
 	"nodelet.dev/nodelet/internal/server"
 )
 
-func say(text string) server.LogStream {
+func say(text string) agentapi.LogStream {
 	return func(_ context.Context, w io.Writer, flush func() error) error {
 		_, err := io.WriteString(w, text)
 		return errors.Join(err, flush())
@@ -29,7 +30,7 @@ func TestContainerLogs(t *testing.T) {
 	require.Equal(t, http.StatusOK, code)
 	require.Equal(t, "text/plain; charset=utf-8", kind)
 	require.Equal(t, "hello\n", body)
-	require.Equal(t, server.LogRequest{
+	require.Equal(t, agentapi.LogRequest{
 		Namespace: "shop", Pod: "web", Container: "app", Restarts: true,
 		Options: corev1.PodLogOptions{
 			Container: "app", Follow: true, Timestamps: true, TailLines: new(int64(0)), LimitBytes: new(int64(5)),
@@ -37,7 +38,7 @@ func TestContainerLogs(t *testing.T) {
 		},
 	}, a.asked)
 	_, _, _ = get(t, a, "/containerLogs/shop/web/app")
-	require.Equal(t, server.LogRequest{Namespace: "shop", Pod: "web", Container: "app", Options: corev1.PodLogOptions{Container: "app"}}, a.asked)
+	require.Equal(t, agentapi.LogRequest{Namespace: "shop", Pod: "web", Container: "app", Options: corev1.PodLogOptions{Container: "app"}}, a.asked)
 }
 
 func TestContainerLogsRefused(t *testing.T) {
@@ -57,7 +58,7 @@ func TestContainerLogsRefused(t *testing.T) {
 		require.Equal(t, want.code, code, query)
 		require.Equal(t, "cannot use the query: "+want.text+"\n", body)
 	}
-	code, _, body := get(t, &agent{refusal: server.Refuse(http.StatusNotFound, "pod %q does not exist", "web")}, "/containerLogs/shop/web/app")
+	code, _, body := get(t, &agent{refusal: agentapi.Refuse(http.StatusNotFound, "pod %q does not exist", "web")}, "/containerLogs/shop/web/app")
 	require.Equal(t, http.StatusNotFound, code)
 	require.Equal(t, "pod \"web\" does not exist\n", body)
 	code, _, _ = get(t, &agent{refusal: errors.New("the disk is gone")}, "/containerLogs/shop/web/app")

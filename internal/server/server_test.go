@@ -24,6 +24,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"nodelet.dev/nodelet/internal/apis/agentapi"
 	"nodelet.dev/nodelet/internal/apis/kruise"
 	"nodelet.dev/nodelet/internal/server"
 )
@@ -37,10 +38,10 @@ type agent struct {
 	checks []server.Check
 	debug  server.Debug
 
-	asked   server.LogRequest
-	log     server.LogStream
+	asked   agentapi.LogRequest
+	log     agentapi.LogStream
 	refusal error
-	wanted  server.StreamRequest
+	wanted  agentapi.StreamRequest
 	runtime *url.URL
 
 	restarted []string
@@ -49,14 +50,14 @@ type agent struct {
 
 func (a *agent) RestartWorkload(_ context.Context, kind, namespace, name string) (token string, err error) {
 	if kind != "Deployment" {
-		return "", server.Refuse(http.StatusConflict, "%s %s/%s cannot be restarted", kind, namespace, name)
+		return "", agentapi.Refuse(http.StatusConflict, "%s %s/%s cannot be restarted", kind, namespace, name)
 	}
 	return "abc", nil
 }
 
 func (a *agent) Restart(_ context.Context, namespace, name string, containers []string) (token string, err error) {
 	if name == "nope" {
-		return "", server.Refuse(http.StatusNotFound, "no such pod")
+		return "", agentapi.Refuse(http.StatusNotFound, "no such pod")
 	}
 	a.restarted = append([]string{namespace, name}, containers...)
 	return "t1", nil
@@ -72,7 +73,7 @@ func (a *agent) StopPod(_ context.Context, namespace, name string, graceSeconds 
 
 func (a *agent) StartPod(_ context.Context, namespace, name string) error {
 	if name == "nope" {
-		return server.Refuse(http.StatusConflict, "it is not stopped")
+		return agentapi.Refuse(http.StatusConflict, "it is not stopped")
 	}
 	a.done = append(a.done, "start "+namespace+"/"+name)
 	return nil
@@ -88,8 +89,8 @@ func (a *agent) Undrain(context.Context) error {
 	return nil
 }
 
-func (*agent) Drained(context.Context) (server.DrainState, error) {
-	return server.DrainState{Drained: true, Left: []string{"shop/web"}}, nil
+func (*agent) Drained(context.Context) (agentapi.DrainState, error) {
+	return agentapi.DrainState{Drained: true, Left: []string{"shop/web"}}, nil
 }
 
 func (a *agent) Debug() server.Debug { return a.debug }
@@ -106,10 +107,10 @@ func (a *agent) Live() error                           { return a.live }
 func (a *agent) Checks(context.Context) []server.Check { return a.checks }
 
 // SidecarSets implements server.Agent.
-func (*agent) Services() server.ServiceList { return server.ServiceList{} }
+func (*agent) Services() agentapi.ServiceList { return agentapi.ServiceList{} }
 
-func (*agent) SidecarSets() []server.SidecarSetState {
-	return []server.SidecarSetState{{Name: "mesh", Status: kruise.Status{MatchedPods: 2}}}
+func (*agent) SidecarSets() []agentapi.SidecarSetState {
+	return []agentapi.SidecarSetState{{Name: "mesh", Status: kruise.Status{MatchedPods: 2}}}
 }
 
 func (*agent) Pods(context.Context) *corev1.PodList {
@@ -123,16 +124,16 @@ func (*agent) EventsSince(revision uint64) (changed []corev1.Event, newest uint6
 	return []corev1.Event{{Reason: "Started", Count: 2}}, 7, nil
 }
 
-func (*agent) Status(context.Context) server.Status {
-	return server.Status{Version: "v1", Node: "edge", Sources: []server.SourceState{{Name: "file", Delivered: true, Pods: 3}}}
+func (*agent) Status(context.Context) agentapi.Status {
+	return agentapi.Status{Version: "v1", Node: "edge", Sources: []agentapi.SourceState{{Name: "file", Delivered: true, Pods: 3}}}
 }
 
-func (a *agent) Logs(q server.LogRequest) (server.LogStream, error) {
+func (a *agent) Logs(q agentapi.LogRequest) (agentapi.LogStream, error) {
 	a.asked = q
 	return a.log, a.refusal
 }
 
-func (a *agent) Stream(_ context.Context, q server.StreamRequest) (*url.URL, error) {
+func (a *agent) Stream(_ context.Context, q agentapi.StreamRequest) (*url.URL, error) {
 	a.wanted = q
 	return a.runtime, a.refusal
 }
@@ -200,7 +201,7 @@ func TestObjects(t *testing.T) {
 	require.Equal(t, "EventList", events.Kind)
 	require.EqualValues(t, 2, events.Items[0].Count)
 
-	var st server.Status
+	var st agentapi.Status
 	_, _, body = get(t, &agent{}, "/status")
 	require.NoError(t, json.Unmarshal([]byte(body), &st))
 	require.Equal(t, 3, st.Sources[0].Pods)

@@ -14,35 +14,13 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/apimachinery/pkg/util/proxy"
 	"k8s.io/klog/v2"
+
+	"nodelet.dev/nodelet/internal/apis/agentapi"
 )
-
-// StreamKind is what a client wants of a pod.
-type StreamKind string
-
-// The kinds of streams.
-const (
-	StreamExec        StreamKind = "exec"
-	StreamAttach      StreamKind = "attach"
-	StreamPortForward StreamKind = "portForward"
-)
-
-// StreamRequest asks for a connection into a pod.
-type StreamRequest struct {
-	Kind           StreamKind
-	Namespace, Pod string
-	// UID is the pod's, if it matters which one of that name.
-	UID       types.UID
-	Container string
-	Command   []string
-
-	Stdin, Stdout, Stderr, TTY bool
-	// Ports are those of the pod, for clients that cannot say them later.
-	Ports []int32
-}
 
 // streamRoutes serves exec, attach and portForward at the kubelet's paths.
 func streamRoutes(mux *http.ServeMux, a Agent) {
-	for _, kind := range []StreamKind{StreamExec, StreamAttach} {
+	for _, kind := range []agentapi.StreamKind{agentapi.StreamExec, agentapi.StreamAttach} {
 		for _, path := range []string{"{namespace}/{pod}/{container}", "{namespace}/{pod}/{uid}/{container}"} {
 			for _, method := range []string{http.MethodGet, http.MethodPost} {
 				mux.HandleFunc(fmt.Sprintf("%s /%s/%s", method, kind, path), stream(a, kind))
@@ -51,14 +29,14 @@ func streamRoutes(mux *http.ServeMux, a Agent) {
 	}
 	for _, path := range []string{"{namespace}/{pod}", "{namespace}/{pod}/{uid}"} {
 		for _, method := range []string{http.MethodGet, http.MethodPost} {
-			mux.HandleFunc(fmt.Sprintf("%s /%s/%s", method, StreamPortForward, path), stream(a, StreamPortForward))
+			mux.HandleFunc(fmt.Sprintf("%s /%s/%s", method, agentapi.StreamPortForward, path), stream(a, agentapi.StreamPortForward))
 		}
 	}
 }
 
 // stream joins a client that upgrades its connection with the runtime's stream
 // server, by SPDY or WebSocket, whichever the client asked for.
-func stream(a Agent, kind StreamKind) http.HandlerFunc {
+func stream(a Agent, kind agentapi.StreamKind) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		q, err := streamRequest(kind, r)
 		if err != nil {
@@ -126,16 +104,16 @@ func (b bounded) Hijack() (net.Conn, *bufio.ReadWriter, error) {
 	return conn, buffered, nil
 }
 
-func streamRequest(kind StreamKind, r *http.Request) (StreamRequest, error) {
-	q := StreamRequest{
+func streamRequest(kind agentapi.StreamKind, r *http.Request) (agentapi.StreamRequest, error) {
+	q := agentapi.StreamRequest{
 		Kind: kind, Namespace: r.PathValue("namespace"), Pod: r.PathValue("pod"),
 		UID: types.UID(r.PathValue("uid")), Container: r.PathValue("container"),
 	}
 	v, err := url.ParseQuery(r.URL.RawQuery)
 	if err != nil {
-		return q, Refuse(http.StatusBadRequest, "cannot decode the query: %v", err)
+		return q, agentapi.Refuse(http.StatusBadRequest, "cannot decode the query: %v", err)
 	}
-	if kind == StreamPortForward {
+	if kind == agentapi.StreamPortForward {
 		q.Ports, err = portsOf(v["port"])
 		return q, err
 	}
@@ -144,12 +122,12 @@ func streamRequest(kind StreamKind, r *http.Request) (StreamRequest, error) {
 	q.Stdin, q.Stdout = set(corev1.ExecStdinParam), set(corev1.ExecStdoutParam)
 	q.Stderr, q.TTY = set(corev1.ExecStderrParam), set(corev1.ExecTTYParam)
 	switch {
-	case kind == StreamExec && len(q.Command) == 0:
-		return q, Refuse(http.StatusBadRequest, "cannot exec: no command is given")
+	case kind == agentapi.StreamExec && len(q.Command) == 0:
+		return q, agentapi.Refuse(http.StatusBadRequest, "cannot exec: no command is given")
 	case !q.Stdin && !q.Stdout && !q.Stderr:
-		return q, Refuse(http.StatusBadRequest, "cannot %s: one of input, output and error is needed at least", kind)
+		return q, agentapi.Refuse(http.StatusBadRequest, "cannot %s: one of input, output and error is needed at least", kind)
 	case q.TTY && q.Stderr:
-		return q, Refuse(http.StatusBadRequest, "cannot %s: tty and error exclude each other, since a terminal has one output", kind)
+		return q, agentapi.Refuse(http.StatusBadRequest, "cannot %s: tty and error exclude each other, since a terminal has one output", kind)
 	}
 	return q, nil
 }
@@ -159,7 +137,7 @@ func portsOf(texts []string) ([]int32, error) {
 	for _, text := range texts {
 		n, err := strconv.ParseUint(text, 10, 16)
 		if err != nil || n == 0 {
-			return nil, Refuse(http.StatusBadRequest, "cannot forward ports: %q is not a port", text)
+			return nil, agentapi.Refuse(http.StatusBadRequest, "cannot forward ports: %q is not a port", text)
 		}
 		out = append(out, int32(n)) //nolint:gosec // of 16 bits
 	}

@@ -6,18 +6,18 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"nodelet.dev/nodelet/internal/server"
+	"nodelet.dev/nodelet/internal/apis/agentapi"
 )
 
 func TestStreamRequest(t *testing.T) {
-	refusal := server.Refuse(http.StatusNotFound, "not there")
-	for path, want := range map[string]server.StreamRequest{
+	refusal := agentapi.Refuse(http.StatusNotFound, "not there")
+	for path, want := range map[string]agentapi.StreamRequest{
 		"/exec/shop/web/app?command=sh&command=-c&input=1&output=1&tty=1": {
-			Kind: server.StreamExec, Namespace: "shop", Pod: "web", Container: "app", Command: []string{"sh", "-c"}, Stdin: true, Stdout: true, TTY: true,
+			Kind: agentapi.StreamExec, Namespace: "shop", Pod: "web", Container: "app", Command: []string{"sh", "-c"}, Stdin: true, Stdout: true, TTY: true,
 		},
-		"/attach/shop/web/0000/app?error=true":     {Kind: server.StreamAttach, Namespace: "shop", Pod: "web", UID: "0000", Container: "app", Stderr: true},
-		"/portForward/shop/web?port=80&port=65535": {Kind: server.StreamPortForward, Namespace: "shop", Pod: "web", Ports: []int32{80, 65535}},
-		"/portForward/shop/web/0000":               {Kind: server.StreamPortForward, Namespace: "shop", Pod: "web", UID: "0000"},
+		"/attach/shop/web/0000/app?error=true":     {Kind: agentapi.StreamAttach, Namespace: "shop", Pod: "web", UID: "0000", Container: "app", Stderr: true},
+		"/portForward/shop/web?port=80&port=65535": {Kind: agentapi.StreamPortForward, Namespace: "shop", Pod: "web", Ports: []int32{80, 65535}},
+		"/portForward/shop/web/0000":               {Kind: agentapi.StreamPortForward, Namespace: "shop", Pod: "web", UID: "0000"},
 	} {
 		a := &agent{refusal: refusal}
 		code, _, body := get(t, a, path)

@@ -7,14 +7,14 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
-	"nodelet.dev/nodelet/internal/server"
+	"nodelet.dev/nodelet/internal/apis/agentapi"
 	"nodelet.dev/nodelet/internal/services"
 )
 
 // List returns the Services of the node and the pods behind them. hostIP is the address of the machine.
-func (p *Proxy) List(hostIP string) server.ServiceList {
+func (p *Proxy) List(hostIP string) agentapi.ServiceList {
 	f := p.facts.Load()
-	out := server.ServiceList{Problem: cmp.Or(p.Off, f.problem), Items: []server.ServiceState{}}
+	out := agentapi.ServiceList{Problem: cmp.Or(p.Off, f.problem), Items: []agentapi.ServiceState{}}
 	if f.other != "" {
 		out.Problem = f.other + " serves the Services of this machine"
 	}
@@ -24,8 +24,8 @@ func (p *Proxy) List(hostIP string) server.ServiceList {
 	return out
 }
 
-func stateOf(s *services.State, hostIP string) server.ServiceState {
-	out := server.ServiceState{
+func stateOf(s *services.State, hostIP string) agentapi.ServiceState {
+	out := agentapi.ServiceState{
 		Namespace: s.Namespace, Name: s.Name, Type: string(s.Spec.Type), ClusterIP: s.Spec.ClusterIP, Ports: []string{}, Endpoints: []string{},
 		Message: s.Why(), Problems: s.Problems,
 	}

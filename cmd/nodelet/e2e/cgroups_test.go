@@ -14,8 +14,8 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
 
+	"nodelet.dev/nodelet/internal/apis/agentapi"
 	"nodelet.dev/nodelet/internal/cgroups"
-	"nodelet.dev/nodelet/internal/server"
 	"nodelet.dev/nodelet/internal/testenv"
 )
 
@@ -105,7 +105,7 @@ func TestRealCgroups(t *testing.T) {
 		}
 		require.Equal(t, other, filepath.Dir(groupOf(t, c, containerID(&plain, "one"), "pids")))
 		require.Contains(t, n.output("status"), "cgroups  "+root+", version 1, by cgroupfs\n")
-		var st server.Status
+		var st agentapi.Status
 		require.NoError(t, json.Unmarshal([]byte(n.output("status", "-o", "json")), &st))
 		require.Equal(t, int64(110), st.Allocatable.Pods().Value())
 		require.Positive(t, st.Allocatable.Memory().Value())

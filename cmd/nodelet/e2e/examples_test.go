@@ -12,9 +12,9 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"sigs.k8s.io/yaml"
 
+	"nodelet.dev/nodelet/internal/apis/agentapi"
 	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/atomicfile"
-	"nodelet.dev/nodelet/internal/server"
 	"nodelet.dev/nodelet/internal/testenv"
 )
 
@@ -53,7 +53,7 @@ func TestRealExamples(t *testing.T) {
 		dockerArchive(t, filepath.Join(images, "busybox.tar"), "docker.io/library/busybox:1.37", busybox(t, "1.37"))
 		require.NoError(t, os.CopyFS(n.manifests, os.DirFS(dir)))
 		n.start()
-		var status server.Status
+		var status agentapi.Status
 		n.eventually("the examples are read", func() bool {
 			return n.get("/status", &status) == nil && len(status.Sources) == 1 && status.Sources[0].Delivered
 		})
@@ -73,8 +73,8 @@ func TestRealExamples(t *testing.T) {
 		}
 		for _, w := range status.Workloads {
 			n.eventually(w.Name+" is as it should be", func() bool {
-				var now server.Status
-				return n.get("/status", &now) == nil && slices.ContainsFunc(now.Workloads, func(s server.WorkloadState) bool {
+				var now agentapi.Status
+				return n.get("/status", &now) == nil && slices.ContainsFunc(now.Workloads, func(s agentapi.WorkloadState) bool {
 					good := s.Status.Reason == apps.ReasonAvailable || s.Status.Reason == "Completed" || s.Status.Reason == apps.ReasonScheduled
 					return s.Name == w.Name && s.Kind == w.Kind && good
 				})

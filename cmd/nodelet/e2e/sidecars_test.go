@@ -12,7 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 	corev1 "k8s.io/api/core/v1"
 
-	"nodelet.dev/nodelet/internal/server"
+	"nodelet.dev/nodelet/internal/apis/agentapi"
 	"nodelet.dev/nodelet/internal/testenv"
 )
 
@@ -65,21 +65,21 @@ func importTwoSlot(t *testing.T, c *testenv.Containerd, versions ...string) {
 }
 
 // sidecarSet returns what is shown of a set.
-func (n *node) sidecarSet(name string) server.SidecarSetState {
-	var sets []server.SidecarSetState
+func (n *node) sidecarSet(name string) agentapi.SidecarSetState {
+	var sets []agentapi.SidecarSetState
 	if n.get("/sidecarsets", &sets) != nil {
-		return server.SidecarSetState{}
+		return agentapi.SidecarSetState{}
 	}
 	for _, s := range sets {
 		if s.Name == name {
 			return s
 		}
 	}
-	return server.SidecarSetState{}
+	return agentapi.SidecarSetState{}
 }
 
 // awaitSet waits for a set whose pods all have its newest version and are ready.
-func (n *node) awaitSet(name string, pods int32) server.SidecarSetState {
+func (n *node) awaitSet(name string, pods int32) agentapi.SidecarSetState {
 	n.t.Helper()
 	n.eventually(fmt.Sprintf("SidecarSet %s in %d pods", name, pods), func() bool {
 		s := n.sidecarSet(name)

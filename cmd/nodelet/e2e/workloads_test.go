@@ -12,7 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 	corev1 "k8s.io/api/core/v1"
 
-	"nodelet.dev/nodelet/internal/server"
+	"nodelet.dev/nodelet/internal/apis/agentapi"
 	"nodelet.dev/nodelet/internal/testenv"
 )
 
@@ -197,8 +197,8 @@ func TestRealJobs(t *testing.T) {
 		n.start()
 		n.apply("jobs", jobs)
 		isComplete := func() bool {
-			var st server.Status
-			return n.get("/status", &st) == nil && slices.ContainsFunc(st.Workloads, func(w server.WorkloadState) bool {
+			var st agentapi.Status
+			return n.get("/status", &st) == nil && slices.ContainsFunc(st.Workloads, func(w agentapi.WorkloadState) bool {
 				return w.Name == "fill" && w.Status.Reason == "Completed"
 			})
 		}

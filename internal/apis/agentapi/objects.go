@@ -1,0 +1,155 @@
+package agentapi
+
+import (
+	"encoding/json"
+	"time"
+
+	"nodelet.dev/nodelet/internal/apis/kruise"
+)
+
+// ServiceList is what is known of the Services of the node.
+type ServiceList struct {
+	// Problem says why none of them works as it should, "" when they do.
+	Problem string         `json:"problem,omitempty"`
+	Items   []ServiceState `json:"items"`
+}
+
+// ServiceState is a Service, and the pods behind it.
+type ServiceState struct {
+	Namespace string `json:"namespace"`
+	Name      string `json:"name"`
+	Type      string `json:"type"`
+	// ClusterIP is its address, None for a headless Service.
+	ClusterIP string `json:"clusterIP,omitempty"`
+	// External is the address of the machine for type LoadBalancer, and the name for ExternalName.
+	External string `json:"external,omitempty"`
+	// Ports are as in 80:30080/TCP.
+	Ports []string `json:"ports"`
+	// Endpoints are the addresses of the pods that get its traffic, with their ports.
+	Endpoints []string `json:"endpoints"`
+	// Message says why there are no endpoints.
+	Message string `json:"message,omitempty"`
+	// Problems say what else does not work.
+	Problems []string `json:"problems,omitempty"`
+}
+
+// SidecarSetState is a SidecarSet in force, and what became of it.
+type SidecarSetState struct {
+	Name   string `json:"name"`
+	Source string `json:"source"`
+	Origin string `json:"origin"`
+	// Since is when its oldest revision that is kept came.
+	Since           time.Time     `json:"since,omitzero"`
+	UpdateType      string        `json:"updateType"`
+	Paused          bool          `json:"paused,omitempty"`
+	InjectionPaused bool          `json:"injectionPaused,omitempty"`
+	Status          kruise.Status `json:"status"`
+	// Revisions are those that are kept, the newest last.
+	Revisions []SidecarRevision `json:"revisions"`
+	Pods      []SidecarPodState `json:"pods"`
+	// Object is the set with its defaults.
+	Object json.RawMessage `json:"object"`
+}
+
+// SidecarRevision is a version of a set that is kept.
+type SidecarRevision struct {
+	Name          string    `json:"name"`
+	Number        int64     `json:"number"`
+	CustomVersion string    `json:"customVersion,omitempty"`
+	Created       time.Time `json:"created"`
+}
+
+// SidecarPodState is one pod of a set.
+type SidecarPodState struct {
+	Namespace string `json:"namespace"`
+	Name      string `json:"name"`
+	// State is Updated, Old, Updating, NotUpgradable, Failed, RolledBack or NotInjected.
+	State string `json:"state"`
+	// From and To are revisions; From is empty when nothing is under way.
+	From string `json:"from,omitempty"`
+	To   string `json:"to,omitempty"`
+	// Slots are the slots that serve, by container of hot upgrades.
+	Slots map[string]string `json:"slots,omitempty"`
+	Since time.Time         `json:"since,omitzero"`
+	Error string            `json:"error,omitempty"`
+}
+
+// The phases of a rollout.
+const (
+	RolloutProgressing = "Progressing"
+	RolloutComplete    = "Complete"
+	RolloutHeld        = "Held" // it needs an action of the user, such as unpausing
+	RolloutFailed      = "Failed"
+)
+
+// RolloutList is the response of GET /rollouts.
+type RolloutList struct {
+	// Pending is why there are no items yet.
+	Pending string `json:"pending,omitempty"`
+	// Partial means that a remote source has not delivered its objects.
+	Partial     bool      `json:"partial,omitempty"`
+	ManifestDir string    `json:"manifestDir,omitempty"`
+	Items       []Rollout `json:"items,omitempty"`
+}
+
+// Rollout is the progress of a workload, a SidecarSet or a bare Pod, or the rejection of any object.
+type Rollout struct {
+	Kind      string `json:"kind"`
+	Namespace string `json:"namespace,omitempty"`
+	Name      string `json:"name"`
+	Revision  string `json:"revision,omitempty"`
+	Phase     string `json:"phase"`
+	Reason    string `json:"reason"`
+	Message   string `json:"message,omitempty"`
+	// Pod is the pod that failed or that the rollout waits for.
+	Pod RolloutPod `json:"pod,omitzero"`
+}
+
+// RolloutPod is a pod that blocks a rollout.
+type RolloutPod struct {
+	Namespace string `json:"namespace"`
+	Name      string `json:"name"`
+	// Status and Why are the columns of the status command.
+	Status string `json:"status"`
+	Why    string `json:"why,omitempty"`
+	// Container has crashed or is not ready.
+	Container string `json:"container,omitempty"`
+}
+
+// The states of a claim.
+const (
+	ClaimPending  = "Pending"
+	ClaimBound    = "Bound"
+	ClaimReleased = "Released"
+)
+
+// ClaimList is the response of GET /claims.
+type ClaimList struct {
+	// Warning applies to all claims.
+	Warning string       `json:"warning,omitempty"`
+	Items   []ClaimState `json:"items"`
+}
+
+// ClaimState is a PersistentVolumeClaim and its storage.
+type ClaimState struct {
+	Namespace string `json:"namespace"`
+	Name      string `json:"name"`
+	State     string `json:"state"`
+	// Volume is the name of the PersistentVolume, empty for a claim with its own directory.
+	Volume string `json:"volume,omitempty"`
+	Path   string `json:"path,omitempty"`
+	// SizeBytes is the used disk space, nil if it was not measured.
+	SizeBytes *int64 `json:"sizeBytes,omitempty"`
+	// Users are the pods that refer to the claim.
+	Users []string `json:"users,omitempty"`
+	// Message is a warning, or the reason why the claim is pending.
+	Message string `json:"message,omitempty"`
+}
+
+// ForgottenJob is the response of POST /forget/job.
+type ForgottenJob struct {
+	// Declared means that a source still has the Job, so nothing changed.
+	Declared bool `json:"declared"`
+	// Forgotten means that the agent had a result and dropped it.
+	Forgotten bool `json:"forgotten"`
+}
