@@ -25,7 +25,6 @@ import (
 	"nodelet.dev/nodelet/internal/podmanager"
 	"nodelet.dev/nodelet/internal/podruntime"
 	"nodelet.dev/nodelet/internal/podsecurity"
-	"nodelet.dev/nodelet/internal/shutdown"
 	"nodelet.dev/nodelet/internal/source"
 	"nodelet.dev/nodelet/internal/statuscache"
 	"nodelet.dev/nodelet/internal/store"
@@ -39,7 +38,7 @@ type machine struct {
 	dial        func(context.Context, string) (net.Conn, error)
 	clock       *node.Clock
 	allocatable corev1.ResourceList
-	power       shutdown.Machine
+	power       shutdownWatcher
 	gauge       evictor.Gauge
 	sources     []podSource
 }
@@ -106,7 +105,7 @@ func (a *Agent) buildLoop(m machine, guard *podsecurity.Guard) {
 		}
 	}
 	if m.dial == nil {
-		m.power = shutdown.ThisMachine(a.cfg, a.events)
+		m.power = newShutdownWatcher(a.cfg, a.events)
 		m.gauge = &evictor.Machine{
 			Root: a.cfg.RootDirectory, LogsDir: a.cfg.PodLogsDir, MemoryBytes: r.Facts.MemoryBytes,
 			Runtime: r.Client, Cgroups: r.Cgroups, Volumes: r.Volumes,
@@ -125,7 +124,7 @@ func (a *Agent) buildLoop(m machine, guard *podsecurity.Guard) {
 	})
 	r.Metrics.Watch(view.Scrape)
 	reports := newReports()
-	power := shutdown.Handler{
+	power := shutdownHandler{
 		Machine: m.power, Levels: a.cfg.ShutdownLevels(), Store: a.store, Events: a.events, Metrics: r.Metrics, Health: health,
 	}
 	a.loop = &syncLoop{

@@ -14,7 +14,6 @@ import (
 	"nodelet.dev/nodelet/internal/objectstore"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podmanager"
-	"nodelet.dev/nodelet/internal/shutdown"
 	"nodelet.dev/nodelet/internal/source"
 	"nodelet.dev/nodelet/internal/statuscache"
 	"nodelet.dev/nodelet/podworkers"
@@ -40,7 +39,7 @@ type syncLoop struct {
 	reports    *reports
 	requests   chan request
 	configured chan struct{} // one token: another configuration is in force
-	power      shutdown.Handler
+	power      shutdownHandler
 }
 
 // run works until ctx ends. Each round serves every channel that has something, once, so a flood

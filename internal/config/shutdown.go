@@ -6,6 +6,8 @@ import (
 	"math"
 	"slices"
 	"time"
+
+	"nodelet.dev/nodelet/internal/pod"
 )
 
 // defaultShutdown is what pods have to end in when the machine shuts down. The
@@ -91,4 +93,17 @@ func (c *Configuration) checkShutdown(l *faultList) {
 		l.check(entry.ShutdownGracePeriodSeconds >= 0, fmt.Sprintf("%s[%d].shutdownGracePeriodSeconds", list, i), "%d is less than zero",
 			entry.ShutdownGracePeriodSeconds)
 	}
+}
+
+// ShutdownDelay is how long a shutdown has to wait for pods that end in levels, zero
+// when there are none.
+func ShutdownDelay(levels []ShutdownLevel) time.Duration {
+	if len(levels) == 0 {
+		return 0
+	}
+	whole := pod.LastGrace
+	for _, l := range levels {
+		whole += l.Grace
+	}
+	return whole
 }

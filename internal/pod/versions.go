@@ -2,6 +2,7 @@ package pod
 
 import (
 	"slices"
+	"time"
 
 	corev1 "k8s.io/api/core/v1"
 	apiequality "k8s.io/apimachinery/pkg/api/equality"
@@ -49,3 +50,7 @@ type Description struct {
 	// Conditions are those of updates and of SidecarSets.
 	Conditions []corev1.PodCondition
 }
+
+// LastGrace is what the last level has beyond its grace, before it counts as out of time: what
+// is killed takes a moment to be gone and written down.
+const LastGrace = 2 * time.Second

@@ -239,10 +239,6 @@ func (n *nodeSuspension) request(c *instance) *pod.SuspendRequest {
 	return &req
 }
 
-// LastGrace is what the last level has beyond its grace, before it counts as out of time: what
-// is killed takes a moment to be gone and written down.
-const LastGrace = 2 * time.Second
-
 // ends returns when the level that ends now is out of time, zero for never.
 func (n *nodeSuspension) ends() pod.Timestamp {
 	grace := n.levels[n.at].Grace
@@ -250,7 +246,7 @@ func (n *nodeSuspension) ends() pod.Timestamp {
 	case grace == 0 || n.done:
 		return pod.Timestamp{}
 	case n.at == len(n.levels)-1:
-		grace += LastGrace
+		grace += pod.LastGrace
 	}
 	return n.since.Add(grace)
 }

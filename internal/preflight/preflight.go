@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"nodelet.dev/nodelet/internal/config"
-	"nodelet.dev/nodelet/internal/shutdown"
 )
 
 // Status is the outcome of a check.
@@ -68,7 +67,7 @@ func Run(ctx context.Context, m Machine, c *config.Configuration) []Result {
 	list = append(list, services(m, c.Services.Off()), held.result)
 	r := look(ctx, m, c)
 	list = append(list, r.results...)
-	list = append(list, shuttingDown(ctx, m, shutdown.DelayOf(c.ShutdownLevels())))
+	list = append(list, shuttingDown(ctx, m, config.ShutdownDelay(c.ShutdownLevels())))
 	list = append(list, disk(m, []string{c.RootDirectory, c.PodLogsDir, r.config.ContainerdRootDir}))
 	list = append(list, membership(ctx, m, c)...)
 	return append(list, others(m, c.ContainerRuntimeEndpoint, held.pid, r.sandboxes))

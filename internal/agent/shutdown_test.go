@@ -1,4 +1,4 @@
-package shutdown
+package agent
 
 import (
 	"math"
@@ -15,11 +15,11 @@ import (
 // gets its part.
 func TestShutdownGraces(t *testing.T) {
 	configured := []config.ShutdownLevel{{Below: 10, Grace: 20 * time.Second}, {Below: math.MaxInt64, Grace: 10 * time.Second}}
-	require.Equal(t, 32*time.Second, DelayOf(configured))
+	require.Equal(t, 32*time.Second, config.ShutdownDelay(configured))
 	for within, want := range map[time.Duration][2]time.Duration{
 		0: {20 * time.Second, 10 * time.Second}, 32 * time.Second: {20 * time.Second, 10 * time.Second}, time.Hour: {20 * time.Second, 10 * time.Second},
 		17 * time.Second: {10 * time.Second, 5 * time.Second}, 5 * time.Second: {2 * time.Second, time.Second}, time.Second: {time.Second, time.Second},
 	} {
-		require.Equal(t, []podmanager.Level{{Below: 10, Grace: want[0]}, {Below: math.MaxInt64, Grace: want[1]}}, levels(configured, within), within)
+		require.Equal(t, []podmanager.Level{{Below: 10, Grace: want[0]}, {Below: math.MaxInt64, Grace: want[1]}}, shutdownLevels(configured, within), within)
 	}
 }

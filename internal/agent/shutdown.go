@@ -1,4 +1,4 @@
-package shutdown
+package agent
 
 import (
 	"context"
@@ -14,21 +14,23 @@ import (
 	"nodelet.dev/nodelet/internal/events"
 	"nodelet.dev/nodelet/internal/metrics"
 	"nodelet.dev/nodelet/internal/nodestatus"
+	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podmanager"
+	"nodelet.dev/nodelet/internal/shutdown"
 	"nodelet.dev/nodelet/internal/store"
 )
 
-// Machine tells that it shuts down, and waits with that until Release.
-type Machine interface {
-	Open(ctx context.Context) Signal
+// shutdownWatcher tells that it shuts down, and waits with that until Release.
+type shutdownWatcher interface {
+	Open(ctx context.Context) shutdown.Signal
 	Run(ctx context.Context) error
-	Changes() <-chan Signal
+	Changes() <-chan shutdown.Signal
 	Release()
 }
 
-// ThisMachine returns the machine that the agent runs on, nil when pods are not to be ended for its
+// newShutdownWatcher returns the machine that the agent runs on, nil when pods are not to be ended for its
 // shutdown.
-func ThisMachine(c config.Configuration, e *events.Log) Machine {
+func newShutdownWatcher(c config.Configuration, e *events.Log) shutdownWatcher {
 	levels := c.ShutdownLevels()
 	if len(levels) == 0 {
 		return nil
@@ -36,7 +38,7 @@ func ThisMachine(c config.Configuration, e *events.Log) Machine {
 	// That a shutdown cannot be waited for, or not for long enough, is an event only for those who
 	// asked for it.
 	asked := c.ShutdownGracePeriod != nil || len(c.ShutdownGracePeriodByPodPriority) > 0
-	return New(Options{Delay: DelayOf(levels), Report: func(err error) {
+	return shutdown.New(shutdown.Options{Delay: config.ShutdownDelay(levels), Report: func(err error) {
 		switch {
 		case err == nil:
 			klog.InfoS("Pods end in order when the machine shuts down")
@@ -48,23 +50,10 @@ func ThisMachine(c config.Configuration, e *events.Log) Machine {
 	}})
 }
 
-// DelayOf is how long a shutdown has to wait for pods that end in levels, zero
-// when there are none.
-func DelayOf(levels []config.ShutdownLevel) time.Duration {
-	if len(levels) == 0 {
-		return 0
-	}
-	whole := podmanager.LastGrace
-	for _, l := range levels {
-		whole += l.Grace
-	}
-	return whole
-}
-
-// Handler makes events for the pod manager of shutdowns of the machine. It belongs to the goroutine
+// shutdownHandler makes events for the pod manager of shutdowns of the machine. It belongs to the goroutine
 // of that. All fields are needed but Machine.
-type Handler struct {
-	Machine Machine // nil when there is nothing to wait for
+type shutdownHandler struct {
+	Machine shutdownWatcher // nil when there is nothing to wait for
 	Levels  []config.ShutdownLevel
 	Store   *store.Store
 	Events  *events.Log
@@ -73,7 +62,7 @@ type Handler struct {
 }
 
 // Changes are the signals of the machine.
-func (h Handler) Changes() <-chan Signal {
+func (h shutdownHandler) Changes() <-chan shutdown.Signal {
 	if h.Machine == nil {
 		return nil
 	}
@@ -82,7 +71,7 @@ func (h Handler) Changes() <-chan Signal {
 
 // Open takes up what is known of the last shutdown, and asks whether the machine is shutting down
 // already. The event is nil when it is not.
-func (h Handler) Open(ctx context.Context) podmanager.Event {
+func (h shutdownHandler) Open(ctx context.Context) podmanager.Event {
 	if times, err := h.times(); err != nil {
 		klog.ErrorS(err, "Cannot load when the machine was last shut down")
 	} else {
@@ -95,23 +84,23 @@ func (h Handler) Open(ctx context.Context) podmanager.Event {
 }
 
 // Changed returns the event of a signal; on says whether pods are suspended for a shutdown.
-func (h Handler) Changed(s Signal, on bool) podmanager.Event {
+func (h shutdownHandler) Changed(s shutdown.Signal, on bool) podmanager.Event {
 	if s.Begins == on {
 		return nil
 	}
 	h.Health.SetShuttingDown(s.Begins)
 	if !s.Begins {
 		h.Events.Node(corev1.EventTypeNormal, "ShutdownCancelled", "Shutdown of the machine was cancelled; resuming pods")
-		h.saveTimes(times{})
+		h.saveTimes(shutdownTimes{})
 		return podmanager.ShutdownCancelled{}
 	}
 	h.Events.Node(corev1.EventTypeWarning, podmanager.ReasonShutdown, "Node is shutting down; stopping pods")
-	h.saveTimes(times{Start: time.Now()})
-	return podmanager.Shutdown{Levels: levels(h.Levels, s.Within)}
+	h.saveTimes(shutdownTimes{Start: time.Now()})
+	return podmanager.Shutdown{Levels: shutdownLevels(h.Levels, s.Within)}
 }
 
 // PodsDown lets the machine shut down: its pods have ended, or are out of time.
-func (h Handler) PodsDown(left []types.NamespacedName) {
+func (h shutdownHandler) PodsDown(left []types.NamespacedName) {
 	times, err := h.times()
 	if err != nil {
 		klog.ErrorS(err, "Cannot load when the pods began to end")
@@ -122,15 +111,15 @@ func (h Handler) PodsDown(left []types.NamespacedName) {
 	h.Machine.Release()
 }
 
-// levels are the levels of the configuration. Where the machine waits for
+// shutdownLevels are the levels of the configuration. Where the machine waits for
 // less than all of them, each gets its part of that: else those that are to end last,
 // which matter most, would have no time at all.
-func levels(configured []config.ShutdownLevel, within time.Duration) []podmanager.Level {
-	whole := DelayOf(configured) - podmanager.LastGrace
+func shutdownLevels(configured []config.ShutdownLevel, within time.Duration) []podmanager.Level {
+	whole := config.ShutdownDelay(configured) - pod.LastGrace
 	levels := make([]podmanager.Level, 0, len(configured))
 	for _, l := range configured {
 		grace := l.Grace
-		if given := within - podmanager.LastGrace; within > 0 && given < whole {
+		if given := within - pod.LastGrace; within > 0 && given < whole {
 			part := float64(grace) * float64(given) / float64(whole)
 			grace = max(time.Duration(part).Truncate(time.Second), time.Second)
 		}
@@ -143,14 +132,14 @@ func levels(configured []config.ShutdownLevel, within time.Duration) []podmanage
 // ended for a shutdown: it is of use when the machine is up again.
 const metaShutdown = "shutdown"
 
-// times are when pods began to end for a shutdown and when they had.
-type times struct {
+// shutdownTimes are when pods began to end for a shutdown and when they had.
+type shutdownTimes struct {
 	Start time.Time `json:"start,omitzero"`
 	End   time.Time `json:"end,omitzero"`
 }
 
-func (h Handler) times() (times, error) {
-	var t times
+func (h shutdownHandler) times() (shutdownTimes, error) {
+	var t shutdownTimes
 	raw, err := h.Store.Meta(metaShutdown)
 	if err != nil || len(raw) == 0 {
 		return t, err
@@ -161,7 +150,7 @@ func (h Handler) times() (times, error) {
 	return t, nil
 }
 
-func (h Handler) saveTimes(t times) {
+func (h shutdownHandler) saveTimes(t shutdownTimes) {
 	h.Metrics.Shutdown(t.Start, t.End)
 	raw, err := json.Marshal(t)
 	if err == nil {
