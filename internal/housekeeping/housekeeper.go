@@ -3,6 +3,7 @@ package housekeeping
 import (
 	"context"
 	"fmt"
+	"iter"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
@@ -13,7 +14,6 @@ import (
 	"nodelet.dev/nodelet/internal/events"
 	"nodelet.dev/nodelet/internal/gc"
 	"nodelet.dev/nodelet/internal/podlogs"
-	"nodelet.dev/nodelet/internal/podmanager"
 	"nodelet.dev/nodelet/internal/statuscache"
 	"nodelet.dev/nodelet/internal/store"
 	"nodelet.dev/nodelet/internal/volumes"
@@ -47,6 +47,12 @@ type Options struct {
 	Volumes  *volumes.Manager
 }
 
+// KnownPods are the pods whose files and cgroups must stay.
+type KnownPods interface {
+	Knows(uid types.UID) bool
+	Known() iter.Seq[types.UID]
+}
+
 // Housekeeper belongs to one goroutine, which is the one of the pod manager.
 type Housekeeper struct {
 	Options
@@ -63,7 +69,7 @@ func New(o Options) *Housekeeper { return &Housekeeper{Options: o, began: time.N
 
 // Round looks once. What belongs to nobody is known only when every source delivered and the
 // runtime was listed.
-func (h *Housekeeper) Round(ctx context.Context, m *podmanager.Manager) {
+func (h *Housekeeper) Round(ctx context.Context, m KnownPods) {
 	h.recordReadiness(time.Now())
 	h.Logs.RetryRemovals()
 	if err := h.Store.RemoveDamaged(time.Now()); err != nil {
@@ -107,7 +113,7 @@ func (h *Housekeeper) recordReadiness(now time.Time) {
 	}
 }
 
-func (h *Housekeeper) sweepCgroups(ctx context.Context, m *podmanager.Manager) {
+func (h *Housekeeper) sweepCgroups(ctx context.Context, m KnownPods) {
 	if time.Since(h.swept) < cgroupSweepPeriod {
 		return
 	}
@@ -118,7 +124,7 @@ func (h *Housekeeper) sweepCgroups(ctx context.Context, m *podmanager.Manager) {
 }
 
 // removeLeftovers removes what pods left on disk that nobody knows, as far as it comes.
-func (h *Housekeeper) removeLeftovers(ctx context.Context, m *podmanager.Manager) {
+func (h *Housekeeper) removeLeftovers(ctx context.Context, m KnownPods) {
 	left, err := h.Volumes.Leftovers()
 	if err != nil {
 		klog.V(2).InfoS("Cannot look for directories of vanished pods", "err", err)
