@@ -19,16 +19,16 @@ import (
 	"nodelet.dev/nodelet/internal/agent"
 	"nodelet.dev/nodelet/internal/apis/agentapi"
 	"nodelet.dev/nodelet/internal/claims"
+	"nodelet.dev/nodelet/internal/objects"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/printable"
-	"nodelet.dev/nodelet/internal/source"
 )
 
 // forgetTimeout is how long the agent has to notice that the manifest of a Job is gone.
 const forgetTimeout = 30 * time.Second
 
 // afterDelete handles what outlives deleted manifests: it prints which data is kept, and forgets the results of Jobs.
-func afterDelete(cmd *cobra.Command, deleted []source.Object) error {
+func afterDelete(cmd *cobra.Command, deleted []objects.Object) error {
 	for _, o := range deleted {
 		if _, is := o.(*batchv1.Job); is {
 			if _, err := forgetJob(cmd, pod.KeyOf(o)); err != nil {
@@ -40,7 +40,7 @@ func afterDelete(cmd *cobra.Command, deleted []source.Object) error {
 }
 
 // printKept prints where the data of deleted objects stays.
-func printKept(cmd *cobra.Command, deleted []source.Object) error {
+func printKept(cmd *cobra.Command, deleted []objects.Object) error {
 	out, hasClaims := cmd.OutOrStdout(), false
 	for _, o := range deleted {
 		switch o := o.(type) {
@@ -64,7 +64,7 @@ func printKept(cmd *cobra.Command, deleted []source.Object) error {
 		fmt.Fprintln(out, "kept the data of all claims; nodelet claims lists them when the agent is running")
 	}
 	for i := range list.Items {
-		if c := &list.Items[i]; c.Path != "" && slices.ContainsFunc(deleted, func(o source.Object) bool { return declares(o, c) }) {
+		if c := &list.Items[i]; c.Path != "" && slices.ContainsFunc(deleted, func(o objects.Object) bool { return declares(o, c) }) {
 			fmt.Fprintf(out, "kept the data of claim %s/%s in %s; see nodelet claims\n", c.Namespace, c.Name, printable.Line(c.Path))
 		}
 	}
@@ -72,7 +72,7 @@ func printKept(cmd *cobra.Command, deleted []source.Object) error {
 }
 
 // declares reports whether an object is a claim, or the StatefulSet that created it at any scale.
-func declares(o source.Object, c *agentapi.ClaimState) bool {
+func declares(o objects.Object, c *agentapi.ClaimState) bool {
 	switch o := o.(type) {
 	case *corev1.PersistentVolumeClaim:
 		return o.Namespace == c.Namespace && o.Name == c.Name

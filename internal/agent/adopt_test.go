@@ -14,8 +14,8 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
 
+	"nodelet.dev/nodelet/internal/objects"
 	"nodelet.dev/nodelet/internal/pod"
-	"nodelet.dev/nodelet/internal/source"
 	"nodelet.dev/nodelet/internal/store"
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
@@ -118,7 +118,7 @@ func TestChangeSurvivesTheAgent(t *testing.T) {
 		s.loseState()
 		s.start()
 		next := changed(deaf, func(p *corev1.Pod) { p.Spec.HostNetwork = true })
-		s.wires["file"] <- source.Set{Source: "file", Pods: []*corev1.Pod{from("file", next)}}
+		s.wires["file"] <- objects.Set{Source: "file", Pods: []*corev1.Pod{from("file", next)}}
 		s.restart()
 		s.send("file", next)
 		s.after(time.Minute)
@@ -163,7 +163,7 @@ func TestStrayOfUnknownOrigin(t *testing.T) {
 		s.stop()
 		s.loseState()
 		s.start()
-		s.sendSet(source.Set{Source: "file", Unknown: []string{"/file/a"}})
+		s.sendSet(objects.Set{Source: "file", Unknown: []string{"/file/a"}})
 		s.after(time.Hour)
 		require.Equal(s, []string{"a main"}, s.running())
 		s.send("file")

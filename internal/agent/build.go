@@ -25,7 +25,6 @@ import (
 	"nodelet.dev/nodelet/internal/podmanager"
 	"nodelet.dev/nodelet/internal/podruntime"
 	"nodelet.dev/nodelet/internal/podsecurity"
-	"nodelet.dev/nodelet/internal/source"
 	"nodelet.dev/nodelet/internal/statuscache"
 	"nodelet.dev/nodelet/internal/store"
 	"nodelet.dev/nodelet/podworkers"
@@ -72,7 +71,7 @@ func build(cfg config.Configuration, version string, m machine) (*Agent, error) 
 	fresh := loadMeta(db, metaBoot, "") == "" // newEvents stores it
 	a := &Agent{cfg: cfg, store: db, events: newEvents(facts, version, db, counts.Event), outer: newGroup(), inner: newGroup()}
 	if salvage != nil {
-		recordProblem(a.events, source.Problem{
+		recordProblem(a.events, objects.Problem{
 			Origin: cfg.RootDirectory, Reason: "StateDamaged",
 			Message: fmt.Sprintf("%v; it is kept as %s for %d days, and the pods that run are adopted without their history",
 				salvage.Cause, salvage.MovedTo, store.DamagedDays),
@@ -141,7 +140,7 @@ func (a *Agent) buildLoop(m machine, guard *podsecurity.Guard) {
 		}),
 		health: health, objects: kept, sources: names(m.sources),
 		config: func() podmanager.Config { return nodeconfig.Pods(r.Current.Load(), r.Facts) },
-		sets:   make(chan source.Set), reports: reports, requests: make(chan request), power: power,
+		sets:   make(chan objects.Set), reports: reports, requests: make(chan request), power: power,
 		configured: r.Current.Notify(make(chan struct{}, 1)),
 	}
 	a.evictor = evictor.New(evictor.Options{

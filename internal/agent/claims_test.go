@@ -12,19 +12,19 @@ import (
 
 	"nodelet.dev/nodelet/internal/apis"
 	"nodelet.dev/nodelet/internal/apis/agentapi"
-	"nodelet.dev/nodelet/internal/source"
+	"nodelet.dev/nodelet/internal/objects"
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
 
 var dataKey = types.NamespacedName{Namespace: "shop", Name: "data"}
 
 // podWithClaim returns a set with pod a and its claim.
-func podWithClaim(name string) source.Set {
+func podWithClaim(name string) objects.Set {
 	user := newPod("a")
 	user.Spec.Volumes = []corev1.Volume{{Name: "data", VolumeSource: corev1.VolumeSource{
 		PersistentVolumeClaim: &corev1.PersistentVolumeClaimVolumeSource{ClaimName: name},
 	}}}
-	return source.Set{Source: "file", Pods: []*corev1.Pod{user}, Claims: []*corev1.PersistentVolumeClaim{{ObjectMeta: metaOf(name)}}}
+	return objects.Set{Source: "file", Pods: []*corev1.Pod{user}, Claims: []*corev1.PersistentVolumeClaim{{ObjectMeta: metaOf(name)}}}
 }
 
 func claimStates(s *stage) map[string]string {
@@ -52,13 +52,13 @@ func TestOnlyCommandDeletesClaims(t *testing.T) {
 	onStage(t, fakecri.Options{}, file, func(s *stage) {
 		// A backup is restored before its manifest, beside copies.
 		files := []string{writeBelowClaims(s, "data/rows"), writeBelowClaims(s, "data.bak/rows"), writeBelowClaims(s, "data.tgz")}
-		broken := source.Problem{Origin: "/file/data", Kind: apis.KindPersistentVolumeClaim, Object: dataKey, Reason: "Invalid"}
-		for _, set := range []source.Set{
+		broken := objects.Problem{Origin: "/file/data", Kind: apis.KindPersistentVolumeClaim, Object: dataKey, Reason: "Invalid"}
+		for _, set := range []objects.Set{
 			{},
 			{Pods: podWithClaim("data").Pods},
 			podWithClaim("renamed"),
-			{Problems: []source.Problem{broken}},
-			{Problems: []source.Problem{{Origin: "/file", Reason: source.ReasonMissing}}},
+			{Problems: []objects.Problem{broken}},
+			{Problems: []objects.Problem{{Origin: "/file", Reason: objects.ReasonMissing}}},
 			{Unknown: []string{"/file/data"}},
 			{},
 		} {

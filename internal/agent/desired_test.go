@@ -8,14 +8,15 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
 
+	"nodelet.dev/nodelet/internal/objects"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/source"
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
 
 var (
-	file = []string{source.FileName}
-	both = []string{source.FileName, source.HTTPName}
+	file = []string{objects.FileName}
+	both = []string{objects.FileName, source.HTTPName}
 )
 
 // TestFromSetToGone: a pod comes and goes with the set of its source.
@@ -230,7 +231,7 @@ func TestUnknownOrigin(t *testing.T) {
 	onStage(t, fakecri.Options{}, both, func(s *stage) {
 		s.send("http")
 		s.send("file", newPod("a"), newPod("b"))
-		s.sendSet(source.Set{Source: "file", Unknown: []string{"/file/a"}, Problems: []source.Problem{{Origin: "/file/a", Reason: "Unreadable", Message: "cannot read /file/a"}}})
+		s.sendSet(objects.Set{Source: "file", Unknown: []string{"/file/a"}, Problems: []objects.Problem{{Origin: "/file/a", Reason: "Unreadable", Message: "cannot read /file/a"}}})
 		s.after(time.Minute)
 		require.Equal(s, []string{"a main"}, s.running())
 		require.Contains(s, s.events("edge"), "Unreadable cannot read /file/a")
@@ -254,14 +255,14 @@ func TestUnknownOrigin(t *testing.T) {
 // TestProblems are told once while they last, and again when they come again.
 func TestProblems(t *testing.T) {
 	onStage(t, fakecri.Options{}, file, func(s *stage) {
-		bad := source.Problem{Origin: "/file/x", Kind: "Pod", Object: types.NamespacedName{Namespace: "shop", Name: "x"}, Message: "spec.containers: Required value"}
+		bad := objects.Problem{Origin: "/file/x", Kind: "Pod", Object: types.NamespacedName{Namespace: "shop", Name: "x"}, Message: "spec.containers: Required value"}
 		for range 3 {
-			s.sendSet(source.Set{Source: "file", Problems: []source.Problem{bad}})
+			s.sendSet(objects.Set{Source: "file", Problems: []objects.Problem{bad}})
 		}
 		require.Equal(s, []string{"FailedValidation spec.containers: Required value"}, s.events("x"))
 		require.Equal(s, 1, s.reasons("x")["FailedValidation"])
 		s.send("file")
-		s.sendSet(source.Set{Source: "file", Problems: []source.Problem{bad}})
+		s.sendSet(objects.Set{Source: "file", Problems: []objects.Problem{bad}})
 		require.Equal(s, 2, s.reasons("x")["FailedValidation"])
 	})
 }
@@ -286,7 +287,7 @@ func TestFairness(t *testing.T) {
 		for i := range 300 {
 			s.a.loop.reports.Finish("nobody")
 			if i == 100 {
-				go func() { s.wires["http"] <- source.Set{Source: "http", Pods: nil} }()
+				go func() { s.wires["http"] <- objects.Set{Source: "http", Pods: nil} }()
 			}
 			if len(s.a.runtime.Pods.Sources().Missing) == 0 {
 				break

@@ -19,6 +19,7 @@ import (
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
 
 	"nodelet.dev/nodelet/internal/apis/apps"
+	"nodelet.dev/nodelet/internal/objects"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/source"
 	"nodelet.dev/nodelet/runtime/fakecri"
@@ -76,14 +77,14 @@ func playFromFiles(t *testing.T, sc *scenario, annotate bool) {
 
 // manifestDirectory runs the file source outside the bubble, where inotify can block. The function that it returns
 // writes the manifest and returns what the source has read.
-func manifestDirectory(t *testing.T) func(testing.TB, []byte) source.Set {
+func manifestDirectory(t *testing.T) func(testing.TB, []byte) objects.Set {
 	t.Helper()
 	dir, draft := t.TempDir(), filepath.Join(t.TempDir(), "draft")
-	sets, done := make(chan source.Set), make(chan error)
+	sets, done := make(chan objects.Set), make(chan error)
 	go func() { done <- (&source.File{Path: dir}).Run(t.Context(), sets) }()
 	t.Cleanup(func() { assert.NoError(t, <-done) })
 	set, last, timeout := <-sets, []byte(nil), time.After(5*time.Minute)
-	return func(tb testing.TB, manifest []byte) source.Set {
+	return func(tb testing.TB, manifest []byte) objects.Set {
 		tb.Helper()
 		if bytes.Equal(manifest, last) {
 			return set
@@ -147,8 +148,8 @@ func historyOf(calls []fakecri.Call, minReady time.Duration) []*lifespan {
 	return history
 }
 
-func (s *stage) workloadResult(set source.Set) string {
-	if slices.ContainsFunc(set.Problems, func(p source.Problem) bool { return !p.Note() }) {
+func (s *stage) workloadResult(set objects.Set) string {
+	if slices.ContainsFunc(set.Problems, func(p objects.Problem) bool { return !p.Note() }) {
 		return "Rejected"
 	}
 	switch reason := s.a.Status(s.Context()).Workloads[0].Status.Reason; reason {

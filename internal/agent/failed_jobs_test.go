@@ -10,6 +10,7 @@ import (
 
 	"nodelet.dev/nodelet/internal/apis"
 	"nodelet.dev/nodelet/internal/apis/apps"
+	"nodelet.dev/nodelet/internal/objects"
 	"nodelet.dev/nodelet/internal/source"
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
@@ -65,9 +66,9 @@ func (s *stage) powerCycle() {
 	s.start()
 }
 
-func jobSet(t *testing.T, kind, spec string) source.Set {
+func jobSet(t *testing.T, kind, spec string) objects.Set {
 	t.Helper()
 	m := source.Parse("/file/job", fmt.Appendf(nil, "apiVersion: batch/v1\nkind: %s\nmetadata: {name: job, namespace: shop}\nspec: %s", kind, spec))
 	require.Empty(t, m.Broken())
-	return source.Set{Source: "file", Workloads: []apps.Object{apis.DefaultWorkload(m.Objects[0])}}
+	return objects.Set{Source: "file", Workloads: []apps.Object{apis.DefaultWorkload(m.Objects[0])}}
 }

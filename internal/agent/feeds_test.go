@@ -11,7 +11,6 @@ import (
 	"nodelet.dev/nodelet/internal/objects"
 	"nodelet.dev/nodelet/internal/objectstore"
 	"nodelet.dev/nodelet/internal/pod"
-	"nodelet.dev/nodelet/internal/source"
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
 
@@ -26,12 +25,12 @@ func TestLastGoodObjects(t *testing.T) {
 		broken.Name, broken.Spec.Selector = "broken", &metav1.LabelSelector{}
 		meta := metav1.ObjectMeta{Namespace: "shop", Name: "web", Annotations: map[string]string{pod.SourceAnnotation: "file", pod.OriginAnnotation: "/m/web.yaml"}}
 		words, password, data := &corev1.ConfigMap{ObjectMeta: meta}, &corev1.Secret{ObjectMeta: meta}, &corev1.PersistentVolumeClaim{ObjectMeta: meta}
-		s.sendSet(source.Set{
+		s.sendSet(objects.Set{
 			Source: "file", SidecarSets: []*kruise.SidecarSet{broken, mesh, older},
 			ConfigMaps: []*corev1.ConfigMap{words}, Secrets: []*corev1.Secret{password}, Claims: []*corev1.PersistentVolumeClaim{data},
 		})
 		s.restart()
-		require.Equal(s, map[string]map[string][]source.Object{
+		require.Equal(s, map[string]map[string][]objects.Object{
 			"file": {"/m/mesh.yaml": {mesh}, "/m/web.yaml": {words, password, data}},
 		}, objectstore.Open(s.a.store, objects.NewHolder()).LastGood(nil))
 	})

@@ -8,8 +8,8 @@ import (
 
 	"nodelet.dev/nodelet/internal/apis/agentapi"
 	"nodelet.dev/nodelet/internal/apis/apps"
+	"nodelet.dev/nodelet/internal/objects"
 	"nodelet.dev/nodelet/internal/pod"
-	"nodelet.dev/nodelet/internal/source"
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
 
@@ -18,7 +18,7 @@ func TestFinishedJobIsRememberedForSevenDays(t *testing.T) {
 		const day = 24 * time.Hour
 		job := jobOf("fill", "app:1")
 		runsAfterReturn := func() int {
-			s.sendSet(source.Set{Source: "file", Workloads: []apps.Object{job}})
+			s.sendSet(objects.Set{Source: "file", Workloads: []apps.Object{job}})
 			s.after(time.Minute)
 			return len(s.calls("CreateContainer", ""))
 		}

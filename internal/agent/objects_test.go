@@ -10,8 +10,8 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"nodelet.dev/nodelet/internal/apis"
+	"nodelet.dev/nodelet/internal/objects"
 	"nodelet.dev/nodelet/internal/pod"
-	"nodelet.dev/nodelet/internal/source"
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
 
@@ -24,9 +24,9 @@ func TestObjectsThatGoWithTheirPod(t *testing.T) {
 			p.Spec.Containers[0].EnvFrom = []corev1.EnvFromSource{{ConfigMapRef: &corev1.ConfigMapEnvSource{LocalObjectReference: corev1.LocalObjectReference{Name: "words"}}}}
 			p.Spec.Volumes = []corev1.Volume{{Name: "words", VolumeSource: corev1.VolumeSource{ConfigMap: &corev1.ConfigMapVolumeSource{LocalObjectReference: corev1.LocalObjectReference{Name: "words"}}}}}
 		})
-		s.sendSet(source.Set{Source: "file", Pods: []*corev1.Pod{user}, ConfigMaps: []*corev1.ConfigMap{words}})
+		s.sendSet(objects.Set{Source: "file", Pods: []*corev1.Pod{user}, ConfigMaps: []*corev1.ConfigMap{words}})
 		require.Equal(s, []string{"web main"}, s.running())
-		s.sendSet(source.Set{Source: "file"})
+		s.sendSet(objects.Set{Source: "file"})
 		s.after(30 * time.Second)
 		require.Empty(s, s.running())
 		require.NotContains(s, strings.Join(s.events("web"), "\n"), "is not there")
@@ -43,17 +43,17 @@ func TestObjectsOfUnknownPods(t *testing.T) {
 			p.UID = "web-1"
 			p.Spec.Containers[0].EnvFrom = []corev1.EnvFromSource{{ConfigMapRef: &corev1.ConfigMapEnvSource{LocalObjectReference: corev1.LocalObjectReference{Name: "words"}}}}
 		})))
-		known := source.Set{Source: pod.ClusterSource, Pods: []*corev1.Pod{user}, ConfigMaps: []*corev1.ConfigMap{words}}
+		known := objects.Set{Source: pod.ClusterSource, Pods: []*corev1.Pod{user}, ConfigMaps: []*corev1.ConfigMap{words}}
 		s.sendSet(known)
 		require.Equal(s, []string{"web main"}, s.running())
 		for range 2 {
 			s.restart()
-			s.sendSet(source.Set{Source: pod.ClusterSource, Unknown: []string{pod.Origin(user)}})
+			s.sendSet(objects.Set{Source: pod.ClusterSource, Unknown: []string{pod.Origin(user)}})
 			require.NoError(s, s.cri.ExitNamed(fakecri.ContainerKey{UID: "web-1", Name: "main"}, 1, "Error"))
 			s.after(time.Minute)
 			require.Equal(s, []string{"web main"}, s.running())
 		}
-		s.sendSet(source.Set{Source: pod.ClusterSource, Pods: []*corev1.Pod{user}})
+		s.sendSet(objects.Set{Source: pod.ClusterSource, Pods: []*corev1.Pod{user}})
 		require.NoError(s, s.cri.ExitNamed(fakecri.ContainerKey{UID: "web-1", Name: "main"}, 1, "Error"))
 		s.after(time.Minute)
 		require.Empty(s, s.running(), "it is known to be gone")

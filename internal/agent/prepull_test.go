@@ -13,7 +13,7 @@ import (
 	"nodelet.dev/nodelet/internal/apis/agentapi"
 	"nodelet.dev/nodelet/internal/apis/kruise"
 	"nodelet.dev/nodelet/internal/config"
-	"nodelet.dev/nodelet/internal/source"
+	"nodelet.dev/nodelet/internal/objects"
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
 
@@ -74,10 +74,10 @@ func TestPrepull(t *testing.T) {
 // have for it.
 func TestPrepullSecrets(t *testing.T) {
 	images := []fakecri.Image{{Ref: "r.example.com/log:2", Username: "bob", Password: "right"}}
-	onStage(t, fakecri.Options{Images: images}, []string{source.FileName}, func(s *stage) {
-		set := func(image string) source.Set {
-			return source.Set{
-				Source: source.FileName, Pods: []*corev1.Pod{labelled("a")},
+	onStage(t, fakecri.Options{Images: images}, []string{objects.FileName}, func(s *stage) {
+		set := func(image string) objects.Set {
+			return objects.Set{
+				Source: objects.FileName, Pods: []*corev1.Pod{labelled("a")},
 				SidecarSets: []*kruise.SidecarSet{s.setOf("logs", coldSet(image)+"\nimagePullSecrets: [{name: registry}]")},
 				Secrets: []*corev1.Secret{{
 					ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "registry"}, Type: corev1.SecretTypeDockerConfigJson,

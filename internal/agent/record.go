@@ -9,7 +9,7 @@ import (
 
 	"nodelet.dev/nodelet/internal/events"
 	"nodelet.dev/nodelet/internal/node"
-	"nodelet.dev/nodelet/internal/source"
+	"nodelet.dev/nodelet/internal/objects"
 	"nodelet.dev/nodelet/internal/store"
 	"nodelet.dev/nodelet/internal/volumes"
 )
@@ -49,12 +49,12 @@ func recordSwap(log *events.Log, swapBytes int64, kept bool) {
 }
 
 // recordProblem records what a source could not accept, on the object that it is about.
-func recordProblem(log *events.Log, p source.Problem) {
+func recordProblem(log *events.Log, p objects.Problem) {
 	kind, reason := corev1.EventTypeWarning, "FailedValidation" // upstream's word for whatever is wrong with an object
 	if p.Note() && !p.Warning() {
 		kind = corev1.EventTypeNormal
 	}
-	if p.Note() || p.Reason == source.ReasonDuplicate { // nothing is wrong with the object itself
+	if p.Note() || p.Reason == objects.ReasonDuplicate { // nothing is wrong with the object itself
 		reason = p.Reason
 	}
 	if p.Object.Name == "" {

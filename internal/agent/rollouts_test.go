@@ -16,8 +16,8 @@ import (
 	"nodelet.dev/nodelet/internal/apis"
 	"nodelet.dev/nodelet/internal/apis/agentapi"
 	"nodelet.dev/nodelet/internal/apis/apps"
+	"nodelet.dev/nodelet/internal/objects"
 	"nodelet.dev/nodelet/internal/pod"
-	"nodelet.dev/nodelet/internal/source"
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
 
@@ -25,7 +25,7 @@ import (
 type rolloutRig struct {
 	*stage
 	web *appsv1.Deployment
-	set source.Set // the other objects
+	set objects.Set // the other objects
 
 	mu      sync.Mutex
 	serving map[string]string // version by pod
@@ -140,7 +140,7 @@ func TestStuckRolloutSurvivesReboot(t *testing.T) {
 func TestCrashingFirstRevisionNeverCompletes(t *testing.T) {
 	withRollouts(t, 1, func(r *rolloutRig) {
 		r.web.Spec.ProgressDeadlineSeconds, r.main().Image = new(int32(20)), "app:bad"
-		r.sendSet(source.Set{Source: "file", Workloads: []apps.Object{r.web}})
+		r.sendSet(objects.Set{Source: "file", Workloads: []apps.Object{r.web}})
 		for range 100 {
 			list, err := r.a.Rollouts(r.Context(), false)
 			require.NoError(r, err)
@@ -159,7 +159,7 @@ func TestSlowRuntimeLengthensProof(t *testing.T) {
 	}
 	onStage(t, slow, file, func(s *stage) {
 		for _, image := range []string{"app:1", "app:bad"} {
-			s.sendSet(source.Set{Source: "file", Workloads: []apps.Object{deploymentOf(1, image)}})
+			s.sendSet(objects.Set{Source: "file", Workloads: []apps.Object{deploymentOf(1, image)}})
 			s.after(time.Minute)
 		}
 		require.NotEmpty(s, s.calls("StartContainer", "web-surge"))
@@ -337,7 +337,7 @@ func TestJobAndDeploymentShareName(t *testing.T) {
 		require.Equal(r, corev1.PodSucceeded, r.shown("web-job-0").Status.Phase)
 	})
 	withRollouts(t, 1, func(r *rolloutRig) {
-		r.sendSet(source.Set{Source: "file", Workloads: job})
+		r.sendSet(objects.Set{Source: "file", Workloads: job})
 		r.set.Workloads = job
 		require.Equal(r, "+web-deployment-0=1", r.apply())
 		require.Equal(r, corev1.PodSucceeded, r.shown("web-0").Status.Phase)

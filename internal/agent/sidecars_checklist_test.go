@@ -11,8 +11,8 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"nodelet.dev/nodelet/internal/apis/kruise"
+	"nodelet.dev/nodelet/internal/objects"
 	"nodelet.dev/nodelet/internal/pod"
-	"nodelet.dev/nodelet/internal/source"
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
 
@@ -48,7 +48,7 @@ func richPod(name string) *corev1.Pod {
 // TestChecklistInjection: order, volumes of the set, shared mounts with the variables of
 // their paths, transferred variables by name, label and annotation.
 func TestChecklistInjection(t *testing.T) {
-	onStage(t, fakecri.Options{}, []string{source.FileName}, func(s *stage) {
+	onStage(t, fakecri.Options{}, []string{objects.FileName}, func(s *stage) {
 		s.deliver([]*kruise.SidecarSet{s.setOf("rich", rich)}, richPod("web"))
 		require.Equal(t, "early=early:1 late=late:1 main=app:1", s.images("web"))
 		p := s.shown("web")
@@ -76,7 +76,7 @@ func TestChecklistInjection(t *testing.T) {
 // TestChecklistNative: a native sidecar is injected with NotUpdate, before the pod's own
 // containers start.
 func TestChecklistNative(t *testing.T) {
-	onStage(t, fakecri.Options{}, []string{source.FileName}, func(s *stage) {
+	onStage(t, fakecri.Options{}, []string{objects.FileName}, func(s *stage) {
 		set := s.setOf("native", "selector: {matchLabels: {app: web}}\ninitContainers: [{name: proxy, image: \"proxy:1\", restartPolicy: Always}]\nupdateStrategy: {type: NotUpdate}")
 		s.deliver([]*kruise.SidecarSet{set}, labelled("web"))
 		require.Equal(t, "main=app:1 proxy=proxy:1", s.images("web"))
@@ -89,7 +89,7 @@ func TestChecklistNative(t *testing.T) {
 // TestChecklistNamespaces: a selector of namespaces works on the labels in the
 // configuration; pods from before stay as they are, and new ones get the sidecars.
 func TestChecklistNamespaces(t *testing.T) {
-	onStage(t, fakecri.Options{}, []string{source.FileName}, func(s *stage) {
+	onStage(t, fakecri.Options{}, []string{objects.FileName}, func(s *stage) {
 		sets := []*kruise.SidecarSet{
 			s.setOf("logs", "namespaceSelector: {matchLabels: {team: red}}\n"+coldSet("log:1")),
 			s.setOf("named", strings.Replace("namespaceSelector: {matchLabels: {kubernetes.io/metadata.name: other}}\n"+coldSet("log:2"), "name: log,", "name: own,", 1)),
@@ -111,7 +111,7 @@ func TestChecklistNamespaces(t *testing.T) {
 
 // TestChecklistCanary: a pod that both match gets the canary alone (1.7).
 func TestChecklistCanary(t *testing.T) {
-	onStage(t, fakecri.Options{}, []string{source.FileName}, func(s *stage) {
+	onStage(t, fakecri.Options{}, []string{objects.FileName}, func(s *stage) {
 		base := s.setOf("base", coldSet("log:1"))
 		canary := s.setOf("canary", "selector: {matchLabels: {app: web, canary: \"yes\"}}\ncontainers: [{name: log, image: \"log:2\"}]\nupdateStrategy: {type: NotUpdate}",
 			`apps.kruise.io/sidecarset-canary: "true"`, "apps.kruise.io/sidecarset-base: base")
@@ -128,7 +128,7 @@ func TestChecklistCanary(t *testing.T) {
 // TestChecklistTwoSets: one set of two that is not upgradable keeps the condition of the
 // pod False; the other one is updated all the same, and mending the first turns it True.
 func TestChecklistTwoSets(t *testing.T) {
-	onStage(t, fakecri.Options{}, []string{source.FileName}, func(s *stage) {
+	onStage(t, fakecri.Options{}, []string{objects.FileName}, func(s *stage) {
 		other := func(image string) *kruise.SidecarSet {
 			return s.setOf("other", strings.Replace(coldSet(image), "name: log,", "name: other,", 1))
 		}
@@ -151,7 +151,7 @@ func TestChecklistTwoSets(t *testing.T) {
 // TestChecklistCustomVersion: new pods get an older version by its name while updates are
 // suspended, and the newest one when they go on (2.7).
 func TestChecklistCustomVersion(t *testing.T) {
-	onStage(t, fakecri.Options{}, []string{source.FileName}, func(s *stage) {
+	onStage(t, fakecri.Options{}, []string{objects.FileName}, func(s *stage) {
 		set := func(image, more string) []*kruise.SidecarSet {
 			return []*kruise.SidecarSet{s.setOf("logs", coldSet(image)+"\n"+more)}
 		}
@@ -173,17 +173,17 @@ func TestChecklistCustomVersion(t *testing.T) {
 // TestChecklistPatches: annotations come with the injection, under the whitelist of the
 // ConfigMap where there is one (1.6).
 func TestChecklistPatches(t *testing.T) {
-	onStage(t, fakecri.Options{}, []string{source.FileName}, func(s *stage) {
+	onStage(t, fakecri.Options{}, []string{objects.FileName}, func(s *stage) {
 		patched := func(key string) *kruise.SidecarSet {
 			return s.setOf("patch-"+key, strings.Replace(coldSet("log:1"), "name: log,", "name: log-"+key+",", 1)+
 				"\npatchPodMetadata: [{annotations: {"+key+": '{\"b\":2}'}, patchPolicy: MergePatchJson}]")
 		}
 		list := &corev1.ConfigMap{
-			ObjectMeta: metav1.ObjectMeta{Namespace: "kruise-system", Name: "kruise-configuration", Annotations: map[string]string{pod.SourceAnnotation: source.FileName}},
+			ObjectMeta: metav1.ObjectMeta{Namespace: "kruise-system", Name: "kruise-configuration", Annotations: map[string]string{pod.SourceAnnotation: objects.FileName}},
 			Data:       map[string]string{"SidecarSet_PatchPodMetadata_WhiteList": `{"rules": [{"allowedAnnotationKeyExprs": ["^mine$"]}]}`},
 		}
 		user := changed(labelled("web"), func(p *corev1.Pod) { p.Annotations = map[string]string{"mine": `{"a":1}`} })
-		s.sendSet(source.Set{Source: source.FileName, Pods: []*corev1.Pod{user}, ConfigMaps: []*corev1.ConfigMap{list}, SidecarSets: []*kruise.SidecarSet{patched("mine"), patched("other")}})
+		s.sendSet(objects.Set{Source: objects.FileName, Pods: []*corev1.Pod{user}, ConfigMaps: []*corev1.ConfigMap{list}, SidecarSets: []*kruise.SidecarSet{patched("mine"), patched("other")}})
 		require.JSONEq(t, `{"a":1,"b":2}`, s.shown("web").Annotations["mine"])
 		require.Empty(t, s.shown("web").Annotations["other"])
 		require.NotEmpty(t, s.withReason("patch-other", "FailedValidation"))
@@ -192,7 +192,7 @@ func TestChecklistPatches(t *testing.T) {
 
 // TestChecklistResources: resources of a sidecar follow from those of the pod (2.6).
 func TestChecklistResources(t *testing.T) {
-	onStage(t, fakecri.Options{}, []string{source.FileName}, func(s *stage) {
+	onStage(t, fakecri.Options{}, []string{objects.FileName}, func(s *stage) {
 		set := s.setOf("logs", `
 selector: {matchLabels: {app: web}}
 containers:
@@ -210,7 +210,7 @@ containers:
 // TestLiveInjectionRefused: a running pod does not get what would change its sandbox; the
 // row says why.
 func TestLiveInjectionRefused(t *testing.T) {
-	onStage(t, fakecri.Options{}, []string{source.FileName}, func(s *stage) {
+	onStage(t, fakecri.Options{}, []string{objects.FileName}, func(s *stage) {
 		s.deliver(nil, labelled("web"))
 		set := s.setOf("logs", `
 selector: {matchLabels: {app: web}}
@@ -227,7 +227,7 @@ containers: [{name: log, image: "log:1", resources: {requests: {cpu: 10m}}, shar
 // TestCanaryOfExistingPods: 1.7. A pod that gets the canary does not get its base, neither
 // at first nor while it runs.
 func TestCanaryOfExistingPods(t *testing.T) {
-	onStage(t, fakecri.Options{}, []string{source.FileName}, func(s *stage) {
+	onStage(t, fakecri.Options{}, []string{objects.FileName}, func(s *stage) {
 		base := s.setOf("base", coldSet("log:1"), "nodelet.dev/existing-pods: Inject")
 		canary := s.setOf("canary", "selector: {matchLabels: {canary: 'yes'}}\ncontainers: [{name: new, image: \"log:2\"}]\nupdateStrategy: {type: NotUpdate}",
 			`apps.kruise.io/sidecarset-canary: "true"`, "apps.kruise.io/sidecarset-base: base")
@@ -244,7 +244,7 @@ func TestCanaryOfExistingPods(t *testing.T) {
 // TestRoomForExistingPods: a running pod gets more containers only where the node has room
 // for them, as a new one would, and as soon as it has.
 func TestRoomForExistingPods(t *testing.T) {
-	onStage(t, fakecri.Options{}, []string{source.FileName}, func(s *stage) {
+	onStage(t, fakecri.Options{}, []string{objects.FileName}, func(s *stage) {
 		s.stop()
 		s.node = corev1.ResourceList{corev1.ResourceCPU: resource.MustParse("1"), corev1.ResourceMemory: resource.MustParse("1Gi")}
 		s.start()

@@ -8,7 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"nodelet.dev/nodelet/internal/apis/kruise"
-	"nodelet.dev/nodelet/internal/source"
+	"nodelet.dev/nodelet/internal/objects"
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
 
@@ -39,7 +39,7 @@ func TestSidecarsOfLostState(t *testing.T) {
 	}
 	for _, test := range tests {
 		t.Run(test.name, func(t *testing.T) {
-			onStage(t, fakecri.Options{}, []string{source.FileName}, func(s *stage) {
+			onStage(t, fakecri.Options{}, []string{objects.FileName}, func(s *stage) {
 				s.deliver([]*kruise.SidecarSet{s.setOf("logs", test.before)}, labelled("a"))
 				s.after(time.Minute)
 				s.deliver([]*kruise.SidecarSet{s.setOf("logs", test.after)}, labelled("a"))
@@ -68,7 +68,7 @@ func TestSidecarsOfLostState(t *testing.T) {
 // TestUpgradeOfLostState: a hot upgrade that was under way when the state file was lost
 // goes on: neither side is ended before its time.
 func TestUpgradeOfLostState(t *testing.T) {
-	onStage(t, fakecri.Options{}, []string{source.FileName}, func(s *stage) {
+	onStage(t, fakecri.Options{}, []string{objects.FileName}, func(s *stage) {
 		set := func(image string) []*kruise.SidecarSet {
 			return []*kruise.SidecarSet{s.setOf("mesh", hotSet(image), `nodelet.dev/min-ready-seconds: "300"`)}
 		}

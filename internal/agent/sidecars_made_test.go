@@ -9,14 +9,14 @@ import (
 	"k8s.io/apimachinery/pkg/api/resource"
 
 	"nodelet.dev/nodelet/internal/apis/kruise"
-	"nodelet.dev/nodelet/internal/source"
+	"nodelet.dev/nodelet/internal/objects"
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
 
 // TestMadeOnce: 2.5 and 2.6. What a sidecar gets from its pod does not follow the pod: not
 // when that is resized or gets another label, nor with another image or another agent.
 func TestMadeOnce(t *testing.T) {
-	onStage(t, fakecri.Options{}, []string{source.FileName}, func(s *stage) {
+	onStage(t, fakecri.Options{}, []string{objects.FileName}, func(s *stage) {
 		set := func(image string) []*kruise.SidecarSet {
 			return []*kruise.SidecarSet{s.setOf("logs", `
 selector: {matchLabels: {app: web}}

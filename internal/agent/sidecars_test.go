@@ -17,6 +17,7 @@ import (
 	"nodelet.dev/nodelet/internal/apis"
 	"nodelet.dev/nodelet/internal/apis/agentapi"
 	"nodelet.dev/nodelet/internal/apis/kruise"
+	"nodelet.dev/nodelet/internal/objects"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/sidecarset"
 	"nodelet.dev/nodelet/internal/source"
@@ -36,7 +37,7 @@ func (s *stage) setOf(name, spec string, annotations ...string) *kruise.SidecarS
 	if set.Annotations == nil {
 		set.Annotations = map[string]string{}
 	}
-	set.Annotations[pod.SourceAnnotation], set.Annotations[pod.OriginAnnotation] = source.FileName, "/sets/"+name
+	set.Annotations[pod.SourceAnnotation], set.Annotations[pod.OriginAnnotation] = objects.FileName, "/sets/"+name
 	return set
 }
 
@@ -94,7 +95,7 @@ func counts(st kruise.Status) string {
 
 // deliver sends the pods and sets of the file source.
 func (s *stage) deliver(sets []*kruise.SidecarSet, pods ...*corev1.Pod) {
-	s.sendSet(source.Set{Source: source.FileName, Pods: pods, SidecarSets: sets})
+	s.sendSet(objects.Set{Source: objects.FileName, Pods: pods, SidecarSets: sets})
 }
 
 func coldSet(image string) string {
@@ -108,7 +109,7 @@ func hotSet(image string) string {
 // TestInjection: a pod starts with its sidecars, those of no set without; a restart of
 // the agent decides nothing again.
 func TestInjection(t *testing.T) {
-	onStage(t, fakecri.Options{}, []string{source.FileName}, func(s *stage) {
+	onStage(t, fakecri.Options{}, []string{objects.FileName}, func(s *stage) {
 		sets := []*kruise.SidecarSet{s.setOf("logs", coldSet("log:1"))}
 		s.deliver(sets, labelled("web"), newPod("other"))
 		require.Equal(t, "log=log:1 main=app:1", s.images("web"))
@@ -134,7 +135,7 @@ func TestInjection(t *testing.T) {
 // TestInjectionFails: a pod that cannot get its sidecars waits, says why, and starts as
 // soon as it can.
 func TestInjectionFails(t *testing.T) {
-	onStage(t, fakecri.Options{}, []string{source.FileName}, func(s *stage) {
+	onStage(t, fakecri.Options{}, []string{objects.FileName}, func(s *stage) {
 		clash := s.setOf("logs", "selector: {matchLabels: {app: web}}\ncontainers: [{name: main, image: x}]")
 		s.deliver([]*kruise.SidecarSet{clash}, labelled("web"))
 		require.Empty(t, s.images("web"))
@@ -150,7 +151,7 @@ func TestInjectionFails(t *testing.T) {
 // TestSetsBeforePods: a pod of another source waits until the machine's own manifests
 // are read.
 func TestSetsBeforePods(t *testing.T) {
-	onStage(t, fakecri.Options{}, []string{source.FileName, source.HTTPName}, func(s *stage) {
+	onStage(t, fakecri.Options{}, []string{objects.FileName, source.HTTPName}, func(s *stage) {
 		s.send(source.HTTPName, labelled("web"))
 		require.Empty(t, s.images("web"))
 		require.Equal(t, "SourcesNotReady", s.shown("web").Status.Reason)
@@ -162,7 +163,7 @@ func TestSetsBeforePods(t *testing.T) {
 // TestColdSwap: only the sidecar is swapped, one pod after the other, after its image was
 // pulled; the rest of the pod is not touched. An edit of the pod keeps its sidecars.
 func TestColdSwap(t *testing.T) {
-	onStage(t, fakecri.Options{}, []string{source.FileName}, func(s *stage) {
+	onStage(t, fakecri.Options{}, []string{objects.FileName}, func(s *stage) {
 		pods := []*corev1.Pod{labelled("a"), labelled("b")}
 		s.deliver([]*kruise.SidecarSet{s.setOf("logs", coldSet("log:1"))}, pods...)
 		s.after(time.Minute)
@@ -198,7 +199,7 @@ func reasons(events []string) []string {
 // TestColdSwapFails: an image that cannot be pulled leaves what runs, stops the rollout,
 // and a better one heals.
 func TestColdSwapFails(t *testing.T) {
-	onStage(t, fakecri.Options{}, []string{source.FileName}, func(s *stage) {
+	onStage(t, fakecri.Options{}, []string{objects.FileName}, func(s *stage) {
 		pods := []*corev1.Pod{labelled("a"), labelled("b")}
 		s.deliver([]*kruise.SidecarSet{s.setOf("logs", coldSet("log:1"))}, pods...)
 		s.after(time.Minute)
@@ -221,7 +222,7 @@ func TestColdSwapFails(t *testing.T) {
 // TestNotUpgradableShown: what cannot come while the pod runs is named by condition and
 // event, and the condition is lifted when it is gone.
 func TestNotUpgradableShown(t *testing.T) {
-	onStage(t, fakecri.Options{}, []string{source.FileName}, func(s *stage) {
+	onStage(t, fakecri.Options{}, []string{objects.FileName}, func(s *stage) {
 		s.deliver([]*kruise.SidecarSet{s.setOf("logs", coldSet("log:1"))}, labelled("a"))
 		s.after(time.Minute)
 		other := strings.Replace(coldSet("log:1"), "name: log,", "name: log, args: [x],", 1)
@@ -254,7 +255,7 @@ func (s *stage) sidecarCondition(name string, kind corev1.PodConditionType) core
 // TestHotSwap: the other slot takes over, then the first one is emptied; the pod is ready
 // all the time. A restart of the agent in the middle changes nothing.
 func TestHotSwap(t *testing.T) {
-	onStage(t, fakecri.Options{}, []string{source.FileName}, func(s *stage) {
+	onStage(t, fakecri.Options{}, []string{objects.FileName}, func(s *stage) {
 		s.deliver([]*kruise.SidecarSet{s.setOf("mesh", hotSet("mesh:1"))}, labelled("a"))
 		s.after(time.Minute)
 		require.Equal(t, "main=app:1 mesh-1=mesh:1 mesh-2=empty:1", s.images("a"))
@@ -283,7 +284,7 @@ func TestHotSwap(t *testing.T) {
 // TestSetGone: pods keep the sidecars of a set that is gone, as long as they run, and
 // new ones do not get them; or they lose them, where the set said so.
 func TestSetGone(t *testing.T) {
-	onStage(t, fakecri.Options{}, []string{source.FileName}, func(s *stage) {
+	onStage(t, fakecri.Options{}, []string{objects.FileName}, func(s *stage) {
 		keep, remove := s.setOf("keep", coldSet("log:1")), s.setOf("remove", hotSet("mesh:1"), "nodelet.dev/on-delete: Remove")
 		s.deliver([]*kruise.SidecarSet{keep, remove}, labelled("a"))
 		s.after(time.Minute)
@@ -308,7 +309,7 @@ func TestSetGone(t *testing.T) {
 // TestSidecarsWithoutState: pods that run are adopted with their sidecars, and the slot that serves
 // is left alone.
 func TestSidecarsWithoutState(t *testing.T) {
-	onStage(t, fakecri.Options{}, []string{source.FileName}, func(s *stage) {
+	onStage(t, fakecri.Options{}, []string{objects.FileName}, func(s *stage) {
 		sets := func(image string) []*kruise.SidecarSet {
 			return []*kruise.SidecarSet{s.setOf("mesh", hotSet(image))}
 		}
@@ -332,7 +333,7 @@ func TestSidecarsWithoutState(t *testing.T) {
 // TestSetRefused: a set that does not go with another one is told of, and comes into
 // force when that is gone.
 func TestSetRefused(t *testing.T) {
-	onStage(t, fakecri.Options{}, []string{source.FileName}, func(s *stage) {
+	onStage(t, fakecri.Options{}, []string{objects.FileName}, func(s *stage) {
 		a, b := s.setOf("a", coldSet("log:1")), s.setOf("b", coldSet("log:2"))
 		s.deliver([]*kruise.SidecarSet{a, b}, labelled("web"))
 		require.Equal(t, "log=log:1 main=app:1", s.images("web"))
@@ -346,7 +347,7 @@ func TestSetRefused(t *testing.T) {
 // TestPullsAhead: no pod is touched before the images of the newest version are here, or
 // cannot be had.
 func TestPullsAhead(t *testing.T) {
-	onStage(t, fakecri.Options{}, []string{source.FileName}, func(s *stage) {
+	onStage(t, fakecri.Options{}, []string{objects.FileName}, func(s *stage) {
 		s.deliver([]*kruise.SidecarSet{s.setOf("logs", coldSet("log:1"))}, labelled("a"), labelled("b"))
 		s.after(time.Minute)
 		s.cri.Inject(fakecri.Fault{RPC: "PullImage", Image: "log:2", Mode: fakecri.Slow, Delay: time.Minute})
@@ -370,7 +371,7 @@ func TestPullsAhead(t *testing.T) {
 // TestSilentSource: a source in the network that has been silent since the agent started
 // holds up no pod that runs.
 func TestSilentSource(t *testing.T) {
-	onStage(t, fakecri.Options{}, []string{source.FileName, source.HTTPName}, func(s *stage) {
+	onStage(t, fakecri.Options{}, []string{objects.FileName, source.HTTPName}, func(s *stage) {
 		s.cfg.PrepullImages = []string{"ahead:1"}
 		s.restart()
 		s.deliver([]*kruise.SidecarSet{s.setOf("logs", coldSet("log:1"))}, labelled("a"))

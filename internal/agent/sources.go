@@ -6,25 +6,26 @@ import (
 
 	"nodelet.dev/nodelet/internal/config"
 	"nodelet.dev/nodelet/internal/nodestatus"
+	"nodelet.dev/nodelet/internal/objects"
 	"nodelet.dev/nodelet/internal/source"
 )
 
 // podSource is one source of pods.
 type podSource struct {
 	nodestatus.Source
-	run func(context.Context, chan<- source.Set) error
+	run func(context.Context, chan<- objects.Set) error
 	// reload makes the source look now, with the configuration that is in force.
 	reload func(config.Configuration)
 }
 
 // newSources returns the configured sources, each with what it delivered before, by name and
 // origin.
-func newSources(c config.Configuration, good map[string]map[string][]source.Object) []podSource {
+func newSources(c config.Configuration, good map[string]map[string][]objects.Object) []podSource {
 	var list []podSource
 	if c.StaticPodPath != "" {
-		f := &source.File{Path: c.StaticPodPath, ScanEvery: c.FileCheckFrequency.Duration, LastGood: good[source.FileName]}
+		f := &source.File{Path: c.StaticPodPath, ScanEvery: c.FileCheckFrequency.Duration, LastGood: good[objects.FileName]}
 		list = append(list, podSource{
-			Source: nodestatus.Source{Name: source.FileName, Origin: c.StaticPodPath, Problems: f.Problems, Sync: f.Sync}, run: f.Run,
+			Source: nodestatus.Source{Name: objects.FileName, Origin: c.StaticPodPath, Problems: f.Problems, Sync: f.Sync}, run: f.Run,
 			reload: func(c config.Configuration) { f.Rescan(c.FileCheckFrequency.Duration) },
 		})
 	}

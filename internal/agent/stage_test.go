@@ -20,9 +20,9 @@ import (
 	"nodelet.dev/nodelet/internal/evictor"
 	"nodelet.dev/nodelet/internal/node"
 	"nodelet.dev/nodelet/internal/nodestatus"
+	"nodelet.dev/nodelet/internal/objects"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/server"
-	"nodelet.dev/nodelet/internal/source"
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
 
@@ -33,7 +33,7 @@ type stage struct {
 	cri        *fakecri.Server
 	cfg        config.Configuration
 	names      []string // of the sources
-	wires      map[string]chan source.Set
+	wires      map[string]chan objects.Set
 	power      *fakePower          // nil for a machine that tells nothing
 	node       corev1.ResourceList // what the node has, if not what the machine has
 	gauge      evictor.Gauge       // what the node has left, if anybody looks
@@ -50,7 +50,7 @@ func onStage(t *testing.T, cri fakecri.Options, sources []string, test func(s *s
 	synctest.Test(t, func(t *testing.T) {
 		t.Helper()
 		cri.PullAny = true
-		s := &stage{TB: t, cri: fakecri.New(cri), cfg: config.Default(), names: sources, wires: map[string]chan source.Set{}}
+		s := &stage{TB: t, cri: fakecri.New(cri), cfg: config.Default(), names: sources, wires: map[string]chan objects.Set{}}
 		s.cfg.RootDirectory, s.cfg.PodLogsDir = filepath.Join(dir, "root"), filepath.Join(dir, "logs")
 		s.cfg.NodeName, s.cfg.RegistryPullQPS = "edge", new(int32(0))
 		s.cfg.ContainerRuntimeEndpoint = "memory"
@@ -75,11 +75,11 @@ func (s *stage) start() {
 		m.power = s.power
 	}
 	for _, name := range s.names {
-		wire := make(chan source.Set)
+		wire := make(chan objects.Set)
 		s.wires[name] = wire
 		m.sources = append(m.sources, podSource{
-			Source: nodestatus.Source{Name: name, Origin: "/" + name, Problems: func() []source.Problem { return nil }},
-			run: func(ctx context.Context, out chan<- source.Set) error {
+			Source: nodestatus.Source{Name: name, Origin: "/" + name, Problems: func() []objects.Problem { return nil }},
+			run: func(ctx context.Context, out chan<- objects.Set) error {
 				for {
 					select {
 					case <-ctx.Done():
@@ -137,10 +137,10 @@ func (s *stage) after(d time.Duration) {
 
 // send delivers the whole set of a source.
 func (s *stage) send(name string, pods ...*corev1.Pod) {
-	s.sendSet(source.Set{Source: name, Pods: pods})
+	s.sendSet(objects.Set{Source: name, Pods: pods})
 }
 
-func (s *stage) sendSet(set source.Set) {
+func (s *stage) sendSet(set objects.Set) {
 	for i, p := range set.Pods {
 		set.Pods[i] = from(set.Source, p)
 	}

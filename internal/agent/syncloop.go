@@ -11,10 +11,10 @@ import (
 
 	"nodelet.dev/nodelet/internal/housekeeping"
 	"nodelet.dev/nodelet/internal/nodestatus"
+	"nodelet.dev/nodelet/internal/objects"
 	"nodelet.dev/nodelet/internal/objectstore"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podmanager"
-	"nodelet.dev/nodelet/internal/source"
 	"nodelet.dev/nodelet/internal/statuscache"
 	"nodelet.dev/nodelet/podworkers"
 )
@@ -35,7 +35,7 @@ type syncLoop struct {
 	// sources are the names of all of them.
 	sources []string
 
-	sets       chan source.Set
+	sets       chan objects.Set
 	reports    *reports
 	requests   chan request
 	configured chan struct{} // one token: another configuration is in force
@@ -116,7 +116,7 @@ func (l *syncLoop) serveWaiting() {
 	}
 }
 
-func (l *syncLoop) handleConfig(set source.Set) {
+func (l *syncLoop) handleConfig(set objects.Set) {
 	klog.V(2).InfoS("SyncLoop SET", "source", set.Source, "pods", len(set.Pods), "problems", len(set.Problems))
 	others := slices.DeleteFunc(slices.Clone(l.pods.Sources().Missing), func(name string) bool { return name == set.Source })
 	set, changed := l.objects.Keep(set, len(others) == 0, l.manager.WorkloadReferences())

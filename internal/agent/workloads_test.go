@@ -14,8 +14,8 @@ import (
 
 	"nodelet.dev/nodelet/internal/apis"
 	"nodelet.dev/nodelet/internal/apis/apps"
+	"nodelet.dev/nodelet/internal/objects"
 	"nodelet.dev/nodelet/internal/pod"
-	"nodelet.dev/nodelet/internal/source"
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
 
@@ -39,7 +39,7 @@ func jobOf(name, image string) apps.Object {
 // other in place, and what is too many ends.
 func TestDeployment(t *testing.T) {
 	onStage(t, fakecri.Options{}, file, func(s *stage) {
-		want := func(o apps.Object) { s.sendSet(source.Set{Source: "file", Workloads: []apps.Object{o}}) }
+		want := func(o apps.Object) { s.sendSet(objects.Set{Source: "file", Workloads: []apps.Object{o}}) }
 		want(deploymentOf(3, "app:1"))
 		s.after(time.Second)
 		require.Equal(s, []string{"web-0 main", "web-1 main", "web-2 main"}, s.running())
@@ -59,7 +59,7 @@ func TestDeployment(t *testing.T) {
 // TestJob: a Job runs once, whatever becomes of the agent.
 func TestJobRunsOnce(t *testing.T) {
 	onStage(t, fakecri.Options{}, file, func(s *stage) {
-		want := func(o apps.Object) { s.sendSet(source.Set{Source: "file", Workloads: []apps.Object{o}}) }
+		want := func(o apps.Object) { s.sendSet(objects.Set{Source: "file", Workloads: []apps.Object{o}}) }
 		want(jobOf("fill", "app:1"))
 		s.after(time.Minute)
 		require.Equal(s, corev1.PodSucceeded, s.shown("fill-0").Status.Phase)
@@ -80,7 +80,7 @@ func TestJobRunsOnce(t *testing.T) {
 func TestClaimsOfStatefulSet(t *testing.T) {
 	onStage(t, fakecri.Options{}, file, func(s *stage) {
 		want := func(replicas int32) {
-			s.sendSet(source.Set{Source: "file", Workloads: []apps.Object{apis.DefaultWorkload[apps.Object](&appsv1.StatefulSet{
+			s.sendSet(objects.Set{Source: "file", Workloads: []apps.Object{apis.DefaultWorkload[apps.Object](&appsv1.StatefulSet{
 				ObjectMeta: metaOf("db"), Spec: appsv1.StatefulSetSpec{
 					Replicas: &replicas, Selector: &metav1.LabelSelector{},
 					Template:             corev1.PodTemplateSpec{Spec: corev1.PodSpec{Containers: []corev1.Container{{Name: "main", Image: "db:1"}}}},
@@ -95,10 +95,10 @@ func TestClaimsOfStatefulSet(t *testing.T) {
 		require.NoError(s, os.WriteFile(precious, nil, 0o600))
 		want(1)
 		require.Equal(s, []string{"db-0 main"}, s.running())
-		s.sendSet(source.Set{Source: "file"})
+		s.sendSet(objects.Set{Source: "file"})
 		s.after(time.Minute)
 		s.restart()
-		s.sendSet(source.Set{Source: "file"})
+		s.sendSet(objects.Set{Source: "file"})
 		s.after(time.Minute)
 		require.Empty(s, s.running())
 		require.FileExists(s, precious)

@@ -16,7 +16,6 @@ import (
 	"nodelet.dev/nodelet/internal/kubeclient"
 	"nodelet.dev/nodelet/internal/objects"
 	"nodelet.dev/nodelet/internal/pod"
-	"nodelet.dev/nodelet/internal/source"
 )
 
 // Source delivers the pods that the API server has for a node.
@@ -26,7 +25,7 @@ type Source struct {
 	wake   chan struct{} // one token
 
 	mu       sync.Mutex // guards the fields below for a few lines at a time
-	problems []source.Problem
+	problems []objects.Problem
 	pods     map[types.UID]*corev1.Pod // as the API server has them, mirrors of local pods too
 }
 
@@ -34,7 +33,7 @@ type Source struct {
 func NewSource(node string) *Source { return &Source{node: node, wake: make(chan struct{}, 1)} }
 
 // Problems returns what is wrong at the moment.
-func (s *Source) Problems() []source.Problem {
+func (s *Source) Problems() []objects.Problem {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return slices.Clone(s.problems)
@@ -63,7 +62,7 @@ func (s *Source) wakeUp() {
 
 // Run delivers the set whenever it has changed, until ctx ends. Nothing is delivered before the API server has
 // answered: what runs goes on without it.
-func (s *Source) Run(ctx context.Context, client *kubeclient.Client, out chan<- source.Set) error {
+func (s *Source) Run(ctx context.Context, client *kubeclient.Client, out chan<- objects.Set) error {
 	s.client = client
 	ctx, cancel := context.WithCancel(ctx)
 	var parts sync.WaitGroup
@@ -85,8 +84,8 @@ func (s *Source) Run(ctx context.Context, client *kubeclient.Client, out chan<- 
 	}
 	timer := time.NewTimer(0)
 	defer timer.Stop()
-	var newest source.Set
-	var waiting chan<- source.Set // nil while there is nothing to deliver
+	var newest objects.Set
+	var waiting chan<- objects.Set // nil while there is nothing to deliver
 	delivered := false
 	for {
 		select {
@@ -130,7 +129,7 @@ type needs struct {
 
 // do looks once. complete is false until the API server has said which pods there are, and next is when to look
 // again at the latest.
-func (r *round) do(ctx context.Context, now time.Time) (set source.Set, complete bool, next time.Time) {
+func (r *round) do(ctx context.Context, now time.Time) (set objects.Set, complete bool, next time.Time) {
 	list, synced, failure := r.watched.get()
 	services, servicesSynced, _ := r.services.get()
 	_, classesSynced, _ := r.classes.get()
@@ -185,7 +184,7 @@ func (r *round) settled(p *corev1.Pod, n needs) bool {
 		}
 		if why != nil {
 			r.mu.Lock()
-			r.problems = append(r.problems, source.Problem{
+			r.problems = append(r.problems, objects.Problem{
 				Origin: pod.Origin(p), Object: pod.KeyOf(p), Kind: "Pod", Reason: "Unreachable",
 				Message: "Pod " + pod.KeyOf(p).String() + " waits: " + why.Error(),
 			})
@@ -204,9 +203,9 @@ func (r *round) show(list []object, synced bool, failure error) {
 			pods[p.UID] = p
 		}
 	}
-	var problems []source.Problem
+	var problems []objects.Problem
 	if failure != nil {
-		problems = append(problems, source.Problem{
+		problems = append(problems, objects.Problem{
 			Origin: r.client.Host, Reason: "Unreachable", Message: "cannot reach the API server " + r.client.Host + ": " + failure.Error(),
 		})
 	}
@@ -277,7 +276,7 @@ func earliest(a, b time.Time) time.Time {
 }
 
 // same reports whether two sets have the same objects. One that changed is another object.
-func same(a, b source.Set) bool {
+func same(a, b objects.Set) bool {
 	return a.Source == b.Source && slices.Equal(a.Pods, b.Pods) && slices.Equal(a.ConfigMaps, b.ConfigMaps) &&
 		slices.Equal(a.Secrets, b.Secrets) && slices.Equal(a.Claims, b.Claims) && slices.Equal(a.Services, b.Services) &&
 		slices.Equal(a.Unknown, b.Unknown)

@@ -17,9 +17,9 @@ import (
 
 	"nodelet.dev/nodelet/internal/events"
 	"nodelet.dev/nodelet/internal/kubeclient"
+	"nodelet.dev/nodelet/internal/objects"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podsync"
-	"nodelet.dev/nodelet/internal/source"
 	"nodelet.dev/nodelet/internal/testenv/fakeapi"
 )
 
@@ -34,7 +34,7 @@ type stage struct {
 	complete atomic.Bool   // all pods of the machine are known
 
 	mu        sync.Mutex // guards the rest
-	delivered []source.Set
+	delivered []objects.Set
 }
 
 // onStage runs a test with the Source and the Reporter at work. The node is registered.
@@ -54,7 +54,7 @@ func onStage(t *testing.T, prepare, test func(s *stage)) {
 			prepare(s)
 		}
 		ctx, cancel := context.WithCancel(t.Context())
-		out, ended := make(chan source.Set), make(chan error)
+		out, ended := make(chan objects.Set), make(chan error)
 		go func() { ended <- s.source.Run(ctx, client, out) }()
 		go func() {
 			ended <- s.reporter.Run(ctx, client, s.events, 0, func(revision uint64) { s.sent.Store(revision) })
@@ -88,7 +88,7 @@ func (s *stage) settle() {
 }
 
 // sets returns what was delivered until now.
-func (s *stage) sets() []source.Set {
+func (s *stage) sets() []objects.Set {
 	synctest.Wait()
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -96,7 +96,7 @@ func (s *stage) sets() []source.Set {
 }
 
 // set returns the newest set that was delivered.
-func (s *stage) set() source.Set {
+func (s *stage) set() objects.Set {
 	s.Helper()
 	all := s.sets()
 	require.NotEmpty(s, all)
@@ -117,7 +117,7 @@ func marked[T metav1.Object](s *stage, objects []T) {
 }
 
 // names returns the pods of a set, and the origins that are unknown with a question mark.
-func names(set source.Set) string {
+func names(set objects.Set) string {
 	var out []string
 	for _, p := range set.Pods {
 		out = append(out, p.Name)

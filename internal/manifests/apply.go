@@ -13,6 +13,7 @@ import (
 	apiequality "k8s.io/apimachinery/pkg/api/equality"
 
 	"nodelet.dev/nodelet/internal/apis"
+	"nodelet.dev/nodelet/internal/objects"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/source"
 )
@@ -79,14 +80,14 @@ func (d *Dir) Apply(inputs []*Manifest, o ApplyOptions) (*Plan, error) {
 	return plan, nil
 }
 
-func objectsOf(all []*Manifest) (objects []source.Object) {
+func objectsOf(all []*Manifest) (objects []objects.Object) {
 	for _, m := range all {
 		objects = append(objects, m.Objects...)
 	}
 	return objects
 }
 
-func isWorkload(o source.Object) bool { return apis.TemplateOf(o) != nil }
+func isWorkload(o objects.Object) bool { return apis.TemplateOf(o) != nil }
 
 // index finds the supplier of each object, and joins the inputs of a named application.
 func (a *applier) index() error {
@@ -203,8 +204,8 @@ func (a *applier) compare(plan *Plan) error {
 }
 
 // same reports whether two objects are equal, wherever they come from.
-func same(a, b source.Object) bool {
-	b, ok := b.DeepCopyObject().(source.Object)
+func same(a, b objects.Object) bool {
+	b, ok := b.DeepCopyObject().(objects.Object)
 	if ok {
 		b.GetAnnotations()[pod.OriginAnnotation] = a.GetAnnotations()[pod.OriginAnnotation]
 	}

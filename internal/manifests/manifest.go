@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"nodelet.dev/nodelet/internal/apis"
+	"nodelet.dev/nodelet/internal/objects"
 	"nodelet.dev/nodelet/internal/source"
 )
 
@@ -19,13 +20,13 @@ type Manifest struct {
 	refs     []Ref // all objects, in order
 	byRef    map[Ref]*apis.Part
 	// active are the objects that the agent does not skip. An invalid one is nil: its last good version may be running.
-	active map[Ref]source.Object
+	active map[Ref]objects.Object
 }
 
 func parse(name string, data []byte) *Manifest { return newManifest(name, source.Parse(name, data)) }
 
 func newManifest(name string, parsed source.Manifest) *Manifest {
-	m := &Manifest{Manifest: parsed, name: name, byRef: map[Ref]*apis.Part{}, active: map[Ref]source.Object{}}
+	m := &Manifest{Manifest: parsed, name: name, byRef: map[Ref]*apis.Part{}, active: map[Ref]objects.Object{}}
 	m.parts, m.partsErr = apis.Parts(m.Data)
 	for i := range m.parts {
 		if ref := refOfPart(&m.parts[i]); ref.kind != "" && !m.has(ref) {

@@ -11,8 +11,8 @@ import (
 	"github.com/rogpeppe/go-internal/diff"
 
 	"nodelet.dev/nodelet/internal/atomicfile"
+	"nodelet.dev/nodelet/internal/objects"
 	"nodelet.dev/nodelet/internal/readlimit"
-	"nodelet.dev/nodelet/internal/source"
 )
 
 // Change is the result of a command for one object.
@@ -26,7 +26,7 @@ type Change struct {
 type Plan struct {
 	Changes []Change
 	// Deleted are the removed objects, except skipped and invalid ones.
-	Deleted  []source.Object
+	Deleted  []objects.Object
 	Warnings []string
 
 	dir   string
@@ -40,7 +40,7 @@ type edit struct {
 	before, after []byte
 }
 
-func (p *Plan) recordDeleted(ref Ref, o source.Object) {
+func (p *Plan) recordDeleted(ref Ref, o objects.Object) {
 	if p.gone[ref] {
 		return
 	}

@@ -11,8 +11,8 @@ import (
 	"k8s.io/apimachinery/pkg/runtime/schema"
 
 	"nodelet.dev/nodelet/internal/apis"
+	"nodelet.dev/nodelet/internal/objects"
 	"nodelet.dev/nodelet/internal/printable"
-	"nodelet.dev/nodelet/internal/source"
 )
 
 const kindNamespace = "Namespace"
@@ -28,7 +28,7 @@ func NewRef(kind, namespace, name string) Ref {
 	return Ref{kind, cmp.Or(namespace, corev1.NamespaceDefault), name}
 }
 
-func refOf(o source.Object) Ref { return NewRef(apis.KindOf(o), o.GetNamespace(), o.GetName()) }
+func refOf(o objects.Object) Ref { return NewRef(apis.KindOf(o), o.GetNamespace(), o.GetName()) }
 
 func refOfPart(p *apis.Part) Ref { return NewRef(p.Kind, p.Namespace, p.Name) }
 

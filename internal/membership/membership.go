@@ -22,10 +22,10 @@ import (
 	"nodelet.dev/nodelet/internal/kubeclient"
 	"nodelet.dev/nodelet/internal/kubeletapi"
 	"nodelet.dev/nodelet/internal/nodestatus"
+	"nodelet.dev/nodelet/internal/objects"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podruntime"
 	"nodelet.dev/nodelet/internal/server"
-	"nodelet.dev/nodelet/internal/source"
 	"nodelet.dev/nodelet/internal/stats"
 	"nodelet.dev/nodelet/runtime"
 )
@@ -106,7 +106,7 @@ func (m *Membership) Source() (shown nodestatus.Source, joins bool) {
 }
 
 // RunSource delivers the pods that the cluster has for this node, until ctx ends.
-func (m *Membership) RunSource(ctx context.Context, out chan<- source.Set) error {
+func (m *Membership) RunSource(ctx context.Context, out chan<- objects.Set) error {
 	select {
 	case <-ctx.Done():
 		return nil

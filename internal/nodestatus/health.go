@@ -8,8 +8,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"nodelet.dev/nodelet/internal/objects"
 	"nodelet.dev/nodelet/internal/server"
-	"nodelet.dev/nodelet/internal/source"
 	"nodelet.dev/nodelet/internal/statuscache"
 	"nodelet.dev/nodelet/internal/store"
 	"nodelet.dev/nodelet/pleg"
@@ -36,7 +36,7 @@ const callTimeout = 5 * time.Second
 type Source struct {
 	Name, Origin string
 	// Problems are those that it has now.
-	Problems func() []source.Problem
+	Problems func() []objects.Problem
 	// Sync, if set, waits until all earlier changes are delivered.
 	Sync func(context.Context) error
 }

@@ -9,8 +9,8 @@ import (
 	"k8s.io/apimachinery/pkg/runtime"
 
 	"nodelet.dev/nodelet/internal/apis"
+	"nodelet.dev/nodelet/internal/objects"
 	"nodelet.dev/nodelet/internal/pod"
-	"nodelet.dev/nodelet/internal/source"
 )
 
 // ReasonImmutable is the reason of a problem with an object that may not change, and did.
@@ -18,7 +18,7 @@ const ReasonImmutable = "Immutable"
 
 // keepImmutable returns the set with those objects as they were that may not change,
 // each of which is a problem. What the last agent took up counts as well.
-func (s *Store) keepImmutable(set source.Set) source.Set {
+func (s *Store) keepImmutable(set objects.Set) objects.Set {
 	if set.Source == pod.ClusterSource {
 		return set // an API server keeps them so, and one that changed was deleted and made anew
 	}
@@ -35,7 +35,7 @@ type object interface {
 	metav1.Object
 }
 
-func keepSame[T object](set *source.Set, kind string, list []T, held func(pod.ObjectKey) (T, bool)) []T {
+func keepSame[T object](set *objects.Set, kind string, list []T, held func(pod.ObjectKey) (T, bool)) []T {
 	out := slices.Clone(list)
 	for i, o := range out {
 		key := pod.KeyOf(o)
@@ -50,7 +50,7 @@ func keepSame[T object](set *source.Set, kind string, list []T, held func(pod.Ob
 		out[i] = before
 		for _, e := range errs {
 			origin := o.GetAnnotations()[pod.OriginAnnotation]
-			set.Problems = append(set.Problems, source.Problem{
+			set.Problems = append(set.Problems, objects.Problem{
 				Origin: origin, Object: key, Kind: kind, Field: e.Field, Reason: ReasonImmutable, KeptLastGood: true,
 				Message: fmt.Sprintf("%s: cannot accept %s %s: %s", origin, kind, key, e.Error()),
 			})

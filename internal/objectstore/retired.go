@@ -11,7 +11,6 @@ import (
 	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/objects"
 	"nodelet.dev/nodelet/internal/pod"
-	"nodelet.dev/nodelet/internal/source"
 )
 
 const (
@@ -76,7 +75,7 @@ func (s *Store) retire(from string, declared map[objects.Ref]bool, used Referenc
 	return s.serveRetired()
 }
 
-func declaredRefs(set *source.Set) map[objects.Ref]bool {
+func declaredRefs(set *objects.Set) map[objects.Ref]bool {
 	out := map[objects.Ref]bool{}
 	for _, o := range set.ConfigMaps {
 		out[objects.Ref{Kind: objects.ConfigMap, NamespacedName: pod.KeyOf(o)}] = true

@@ -11,13 +11,13 @@ import (
 	"nodelet.dev/nodelet/internal/apis"
 	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/claims"
+	"nodelet.dev/nodelet/internal/objects"
 	"nodelet.dev/nodelet/internal/pod"
-	"nodelet.dev/nodelet/internal/source"
 )
 
 // Storage returns the claims and volumes of the standalone sources that have delivered.
 func (s *Store) Storage() claims.Manifests {
-	var sets []source.Set
+	var sets []objects.Set
 	for _, name := range slices.Sorted(maps.Keys(s.standalone)) {
 		sets = append(sets, s.standalone[name])
 	}
@@ -26,7 +26,7 @@ func (s *Store) Storage() claims.Manifests {
 
 // StorageOf returns the claims and volumes that sets declare. The first object of a name counts, and a claim with a
 // manifest of its own takes precedence over the template of a StatefulSet.
-func StorageOf(sets ...source.Set) claims.Manifests {
+func StorageOf(sets ...objects.Set) claims.Manifests {
 	var out claims.Manifests
 	var templated []*corev1.PersistentVolumeClaim
 	for i := range sets {
@@ -34,7 +34,7 @@ func StorageOf(sets ...source.Set) claims.Manifests {
 		out.Claims, out.Volumes = append(out.Claims, defaulted(set.Claims)...), append(out.Volumes, defaulted(set.Volumes)...)
 		templated = append(templated, templateClaims(set.Workloads)...)
 		for _, p := range set.Problems {
-			if p.Kind == apis.KindPersistentVolume && !p.Note() && !p.KeptLastGood && p.Reason != source.ReasonDuplicate {
+			if p.Kind == apis.KindPersistentVolume && !p.Note() && !p.KeptLastGood && p.Reason != objects.ReasonDuplicate {
 				out.Refused = append(out.Refused, claims.Refused{Name: p.Object.Name, Origin: p.Origin})
 			}
 		}
@@ -56,7 +56,7 @@ func templateClaims(workloads []apps.Object) (out []*corev1.PersistentVolumeClai
 	return out
 }
 
-func firstOfName[T source.Object](list []T) []T {
+func firstOfName[T objects.Object](list []T) []T {
 	seen := map[types.NamespacedName]bool{}
 	return slices.DeleteFunc(list, func(o T) bool {
 		again := seen[pod.KeyOf(o)]

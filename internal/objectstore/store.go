@@ -20,7 +20,6 @@ import (
 	"nodelet.dev/nodelet/internal/objects"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/sidecarset"
-	"nodelet.dev/nodelet/internal/source"
 	"nodelet.dev/nodelet/internal/store"
 )
 
@@ -37,7 +36,7 @@ type Store struct {
 	// gone, and whoever made them.
 	retained map[types.NamespacedName]*corev1.PersistentVolumeClaim
 	// standalone holds the newest set of each source except the cluster, which binds its own claims.
-	standalone map[string]source.Set
+	standalone map[string]objects.Set
 	retired    map[objects.Ref]retired
 }
 
@@ -48,7 +47,7 @@ const retainedSource = "StatefulSet"
 // then on.
 func Open(disk *store.Store, held *objects.Holder) *Store {
 	s := &Store{
-		disk: disk, held: held, retained: map[types.NamespacedName]*corev1.PersistentVolumeClaim{}, standalone: map[string]source.Set{},
+		disk: disk, held: held, retained: map[types.NamespacedName]*corev1.PersistentVolumeClaim{}, standalone: map[string]objects.Set{},
 	}
 	claims := defaulted(load[*corev1.PersistentVolumeClaim](disk, apis.KindPersistentVolumeClaim))
 	for _, c := range claims {
@@ -115,7 +114,7 @@ func kindOf(kind, from string) string {
 
 // load returns the objects of a kind that are stored, or those for which all of wanted are true. Those that cannot be
 // read are left out.
-func load[T source.Object](disk *store.Store, kind string, wanted ...func(store.Object) bool) []T {
+func load[T objects.Object](disk *store.Store, kind string, wanted ...func(store.Object) bool) []T {
 	stored, err := disk.Objects(kind)
 	ofCluster, clusterErr := disk.Objects(kindOf(kind, pod.ClusterSource))
 	if err := errors.Join(err, clusterErr); err != nil {
@@ -140,13 +139,13 @@ func load[T source.Object](disk *store.Store, kind string, wanted ...func(store.
 
 // LastGood returns what the last agent took from its sources, by source and origin:
 // without it a file that is broken now would take all that it held out of force.
-func (s *Store) LastGood(instances []pod.Instance) map[string]map[string][]source.Object {
-	good := map[string]map[string][]source.Object{}
-	add := func(o source.Object) {
+func (s *Store) LastGood(instances []pod.Instance) map[string]map[string][]objects.Object {
+	good := map[string]map[string][]objects.Object{}
+	add := func(o objects.Object) {
 		marks := o.GetAnnotations()
 		name, origin := marks[pod.SourceAnnotation], marks[pod.OriginAnnotation]
 		if good[name] == nil {
-			good[name] = map[string][]source.Object{}
+			good[name] = map[string][]objects.Object{}
 		}
 		good[name][origin] = append(good[name][origin], o)
 	}
@@ -159,7 +158,7 @@ func (s *Store) LastGood(instances []pod.Instance) map[string]map[string][]sourc
 		if kind == apis.KindSidecarSet {
 			continue
 		}
-		for _, o := range load[source.Object](s.disk, kind) {
+		for _, o := range load[objects.Object](s.disk, kind) {
 			add(o)
 		}
 	}
@@ -187,7 +186,7 @@ func unusable(s *kruise.SidecarSet) bool {
 //
 // While a source has pods of which it knows no more than that they are there, what these refer to may be missing from its
 // set too: nothing of what it had is forgotten then.
-func (s *Store) Keep(set source.Set, last bool, used References) (kept source.Set, changed []objects.Ref) {
+func (s *Store) Keep(set objects.Set, last bool, used References) (kept objects.Set, changed []objects.Ref) {
 	set = s.keepImmutable(set)
 	if set.Source != pod.ClusterSource {
 		s.standalone[set.Source] = set
@@ -232,7 +231,7 @@ func (s *Store) Keep(set source.Set, last bool, used References) (kept source.Se
 }
 
 // encode adds the stored form of objects to a map by kind and key.
-func encode[T source.Object](into map[string]map[string][]byte, list []T) {
+func encode[T objects.Object](into map[string]map[string][]byte, list []T) {
 	for _, o := range list {
 		kind, key := apis.KindOf(o), pod.KeyOf(o)
 		raw, err := json.Marshal(o)
@@ -245,7 +244,7 @@ func encode[T source.Object](into map[string]map[string][]byte, list []T) {
 }
 
 // withStored returns the objects of a kind that a source delivered, and those that are stored of it beside them.
-func withStored[T source.Object](disk *store.Store, kind, from string, delivered []T) []T {
+func withStored[T objects.Object](disk *store.Store, kind, from string, delivered []T) []T {
 	has := map[types.NamespacedName]bool{}
 	for _, o := range delivered {
 		has[pod.KeyOf(o)] = true

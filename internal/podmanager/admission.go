@@ -11,8 +11,9 @@ import (
 	"nodelet.dev/nodelet/internal/admission"
 	"nodelet.dev/nodelet/internal/apis"
 	"nodelet.dev/nodelet/internal/eviction"
+	"nodelet.dev/nodelet/internal/objects"
 	"nodelet.dev/nodelet/internal/pod"
-	"nodelet.dev/nodelet/internal/source"
+	"nodelet.dev/nodelet/internal/podmanager/specdiff"
 )
 
 // reasonNoRuntimeClass is the reason of a pod that asks for a RuntimeClass which the
@@ -136,7 +137,7 @@ func (m *Manager) admitNew(key types.NamespacedName, holders []admission.Holder)
 		return holders
 	}
 	delete(m.queue.pods, key)
-	composed.Pod = source.Apply(nil, composed.Pod, m.newUID(e.desired))
+	composed.Pod = specdiff.Apply(nil, composed.Pod, m.newUID(e.desired))
 	c := m.start(e, composed, pod.Observation{})
 	return append(holders, admission.NewHolder(c.pod, false))
 }
@@ -334,12 +335,12 @@ func (m *Manager) hold(p *corev1.Pod, kind string, why pod.Wait, cause string) {
 // one.
 func (m *Manager) reportDefaults() {
 	first, others := admission.Default(m.node.classes)
-	var problems []source.Problem
+	var problems []objects.Problem
 	for _, c := range others {
 		origin := c.Annotations[pod.OriginAnnotation]
-		problems = append(problems, source.Problem{
+		problems = append(problems, objects.Problem{
 			Origin: origin, Object: types.NamespacedName{Name: c.Name}, Kind: apis.KindPriorityClass, Field: "globalDefault",
-			Reason: source.ReasonDuplicate,
+			Reason: objects.ReasonDuplicate,
 			Message: fmt.Sprintf("%s: PriorityClass %s is not the default: globalDefault of %s is set as well, and its value is the least",
 				origin, c.Name, first.Name),
 		})

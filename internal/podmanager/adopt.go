@@ -13,8 +13,8 @@ import (
 
 	"nodelet.dev/nodelet/internal/plan"
 	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/podmanager/specdiff"
 	"nodelet.dev/nodelet/internal/sidecarset"
-	"nodelet.dev/nodelet/internal/source"
 )
 
 // apply starts the workers of all pods that the agent before this one left. They need no
@@ -133,7 +133,7 @@ func (m *Manager) adopt(key types.NamespacedName, e *entry) bool {
 		return true
 	}
 	composed, has := m.composeRunning(e.desired, o)
-	p := source.Apply(nil, composed, uid)
+	p := specdiff.Apply(nil, composed, uid)
 	p.CreationTimestamp = metav1.NewTime(oldest(o))
 	c := m.start(e, pod.Instance{User: e.desired, Pod: p, Sidecars: has}, o)
 	m.do(ClaimPorts{c.pod})

@@ -14,12 +14,11 @@ import (
 	"nodelet.dev/nodelet/internal/objects"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podsync"
-	"nodelet.dev/nodelet/internal/source"
 )
 
 // delivered is the newest set of a source.
 type delivered struct {
-	source.Set
+	objects.Set
 	made []*corev1.Pod                 // by its workloads
 	has  map[types.NamespacedName]bool // the names of all its pods
 }
@@ -56,7 +55,7 @@ func (m *Manager) wantPods() {
 
 // wantAll makes the pods of a set what is wanted under their names, and returns the problems
 // of those whose name another source holds.
-func (m *Manager) wantAll(set delivered) (duplicates []source.Problem) {
+func (m *Manager) wantAll(set delivered) (duplicates []objects.Problem) {
 	for _, p := range slices.Concat(set.Pods, set.made) {
 		key := pod.KeyOf(p)
 		e := m.entry(key)
@@ -86,15 +85,15 @@ func (m *Manager) rejectDuplicate(p *corev1.Pod, why string) {
 	case p.DeletionTimestamp != nil:
 		m.do(Deleted{p})
 	case !over(p):
-		m.do(Reject{p, pod.Wait{Reason: source.ReasonDuplicate, Message: "Pod was rejected: " + why}})
+		m.do(Reject{p, pod.Wait{Reason: objects.ReasonDuplicate, Message: "Pod was rejected: " + why}})
 	}
 }
 
 // duplicate is the problem of a pod whose name another one has.
-func duplicate(p *corev1.Pod, holder string) source.Problem {
+func duplicate(p *corev1.Pod, holder string) objects.Problem {
 	key := pod.KeyOf(p)
-	return source.Problem{
-		Origin: pod.Origin(p), Object: key, Kind: "Pod", Field: "metadata.name", Reason: source.ReasonDuplicate,
+	return objects.Problem{
+		Origin: pod.Origin(p), Object: key, Kind: "Pod", Field: "metadata.name", Reason: objects.ReasonDuplicate,
 		Message: fmt.Sprintf("cannot use Pod %s of %s: %s already holds one of this name", key, pod.Origin(p), holder),
 	}
 }

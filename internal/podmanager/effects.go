@@ -5,9 +5,9 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"nodelet.dev/nodelet/internal/apis/kruise"
+	"nodelet.dev/nodelet/internal/objects"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/sidecarset"
-	"nodelet.dev/nodelet/internal/source"
 )
 
 // Effect is one thing to do.
@@ -89,7 +89,7 @@ type (
 		Annotations           map[string]string
 	}
 	// Problem is something that a source wants and does not get.
-	Problem struct{ source.Problem }
+	Problem struct{ objects.Problem }
 	// Failure is something of the agent before that cannot be used.
 	Failure struct{ Err error }
 	// Rejected counts a pod that has to wait.

@@ -13,7 +13,6 @@ import (
 	"nodelet.dev/nodelet/internal/objects"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podsync"
-	"nodelet.dev/nodelet/internal/source"
 )
 
 // Event is something that happened.
@@ -36,7 +35,7 @@ type (
 	Configured struct{ Config }
 	// Delivered is the newest set of a source.
 	Delivered struct {
-		Set source.Set
+		Set objects.Set
 		// Changed are the objects that are others than before.
 		Changed []objects.Ref
 		// PriorityClasses are those of all sources, and Whitelist is the ConfigMap that says

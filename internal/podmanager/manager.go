@@ -10,11 +10,11 @@ import (
 
 	"nodelet.dev/nodelet/internal/apis/kruise"
 	"nodelet.dev/nodelet/internal/eviction"
+	"nodelet.dev/nodelet/internal/objects"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podsecurity"
 	"nodelet.dev/nodelet/internal/podsync"
 	"nodelet.dev/nodelet/internal/sidecarset"
-	"nodelet.dev/nodelet/internal/source"
 )
 
 // Settings do not change while the agent runs.
@@ -81,7 +81,7 @@ type Manager struct {
 	suspensions suspensions
 	sidecars    sidecars
 	workloads   workloads
-	problems    map[string]map[source.Problem]bool
+	problems    map[string]map[objects.Problem]bool
 	due         due
 	checked     pod.Timestamp // when everything was looked at last
 	effects     []Effect
@@ -130,7 +130,7 @@ func New(settings Settings) *Manager {
 	return &Manager{
 		settings: settings, sources: map[string]delivered{}, entries: map[types.NamespacedName]*entry{}, instances: map[types.UID]*instance{},
 		orphans: map[types.UID]pod.Observation{}, queue: queue{pods: map[types.NamespacedName]*queued{}}, suspensions: newSuspensions(),
-		sidecars: newSidecars(), problems: map[string]map[source.Problem]bool{},
+		sidecars: newSidecars(), problems: map[string]map[objects.Problem]bool{},
 	}
 }
 
@@ -183,8 +183,8 @@ func setReference(name string) corev1.ObjectReference {
 }
 
 // report tells the problems of a topic that are new.
-func (m *Manager) report(topic string, now []source.Problem) {
-	known := map[source.Problem]bool{}
+func (m *Manager) report(topic string, now []objects.Problem) {
+	known := map[objects.Problem]bool{}
 	for _, p := range now {
 		if !known[p] && !m.problems[topic][p] {
 			m.do(Problem{p})

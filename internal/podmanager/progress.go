@@ -10,9 +10,9 @@ import (
 	podutil "k8s.io/kubernetes/pkg/api/v1/pod"
 
 	"nodelet.dev/nodelet/internal/apis/apps"
+	"nodelet.dev/nodelet/internal/objects"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/sidecarset"
-	"nodelet.dev/nodelet/internal/source"
 )
 
 // Progress is a snapshot of how far the newest delivered version of each object is.
@@ -25,7 +25,7 @@ type Progress struct {
 	Sets      []SetProgress
 	Pods      []PodProgress
 	// Problems are the reasons why manifests are not in force.
-	Problems []source.Problem
+	Problems []objects.Problem
 }
 
 // SetProgress is the rollout of a SidecarSet.
@@ -65,8 +65,8 @@ func (m *Manager) Progress() Progress {
 	for _, problems := range m.problems {
 		out.Problems = slices.AppendSeq(out.Problems, maps.Keys(problems))
 	}
-	out.Problems = slices.DeleteFunc(out.Problems, source.Problem.Note)
-	slices.SortFunc(out.Problems, func(a, b source.Problem) int { return strings.Compare(a.Message, b.Message) })
+	out.Problems = slices.DeleteFunc(out.Problems, objects.Problem.Note)
+	slices.SortFunc(out.Problems, func(a, b objects.Problem) int { return strings.Compare(a.Message, b.Message) })
 	return out
 }
 

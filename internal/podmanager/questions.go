@@ -9,7 +9,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"nodelet.dev/nodelet/internal/apis/apps"
-	"nodelet.dev/nodelet/internal/source"
+	"nodelet.dev/nodelet/internal/objects"
 )
 
 // Found is what is known under a name.
@@ -56,7 +56,7 @@ func (m *Manager) Workload(key apps.Key) apps.Object {
 
 // Delivered returns the newest sets of the sources that delivered, and whether the runtime was
 // listed.
-func (m *Manager) Delivered() (sets []source.Set, listed bool) {
+func (m *Manager) Delivered() (sets []objects.Set, listed bool) {
 	for _, name := range slices.Sorted(maps.Keys(m.sources)) {
 		set := m.sources[name]
 		set.Pods = slices.Concat(set.Pods, set.made)

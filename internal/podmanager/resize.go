@@ -5,7 +5,7 @@ import (
 
 	"nodelet.dev/nodelet/internal/allocation"
 	"nodelet.dev/nodelet/internal/pod"
-	"nodelet.dev/nodelet/internal/source"
+	"nodelet.dev/nodelet/internal/podmanager/specdiff"
 )
 
 // resize are the resources that a pod asks for. Those that the node granted are in the pod that
@@ -30,7 +30,7 @@ func (m *Manager) recoverResize(c *instance, rec pod.Record) {
 		m.event(c.pod, corev1.EventTypeWarning, reasonInjection, "The pod stays as it is: "+err.Error())
 		return
 	}
-	if wanted := m.onNode(source.Apply(c.pod, composed, c.pod.UID)); !pod.SameResources(wanted, c.pod) {
+	if wanted := m.onNode(specdiff.Apply(c.pod, composed, c.pod.UID)); !pod.SameResources(wanted, c.pod) {
 		c.resize.wanted = wanted
 		m.due.resources = true
 	}

@@ -12,9 +12,9 @@ import (
 
 	"nodelet.dev/nodelet/internal/apis/kruise"
 	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/podmanager/specdiff"
 	"nodelet.dev/nodelet/internal/podsync"
 	"nodelet.dev/nodelet/internal/sidecarset"
-	"nodelet.dev/nodelet/internal/source"
 	"nodelet.dev/nodelet/internal/workload"
 )
 
@@ -162,7 +162,7 @@ func (m *Manager) inject(name string, c *instance, has pod.Sidecars) error {
 		if err != nil {
 			return err
 		}
-		if err := m.grows(c, pod.WithResources(m.onNode(source.Apply(c.pod, composed, c.pod.UID)), c.pod)); err != nil {
+		if err := m.grows(c, pod.WithResources(m.onNode(specdiff.Apply(c.pod, composed, c.pod.UID)), c.pod)); err != nil {
 			return err
 		}
 	}

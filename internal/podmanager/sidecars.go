@@ -14,9 +14,9 @@ import (
 
 	"nodelet.dev/nodelet/internal/apis"
 	"nodelet.dev/nodelet/internal/apis/kruise"
+	"nodelet.dev/nodelet/internal/objects"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/sidecarset"
-	"nodelet.dev/nodelet/internal/source"
 )
 
 // reasonInjection is the reason of pods that cannot get their sidecars. They wait: none is ever
@@ -106,8 +106,8 @@ func (s *sidecars) find(name string) *kruise.SidecarSet {
 // itself says: a pod must not start without its sidecars because a file was read late. A source
 // in the network may be away for days; what it said last counts.
 func (m *Manager) sidecarSetsKnown() bool {
-	_, spoke := m.sources[source.FileName]
-	return spoke || !slices.Contains(m.settings.Sources, source.FileName)
+	_, spoke := m.sources[objects.FileName]
+	return spoke || !slices.Contains(m.settings.Sources, objects.FileName)
 }
 
 // settleSidecarSets brings the sets that are wanted into force, as far as they go together, and
@@ -229,7 +229,7 @@ func (e SidecarSetsSaved) apply(m *Manager) {
 
 // reportRefusals tells why a set is not in force as it is wanted.
 func (m *Manager) reportRefusals(refusals []sidecarset.Refusal) {
-	var problems []source.Problem
+	var problems []objects.Problem
 	for _, r := range refusals {
 		stays := ""
 		if r.Kept {
@@ -237,7 +237,7 @@ func (m *Manager) reportRefusals(refusals []sidecarset.Refusal) {
 		}
 		for _, e := range r.Errors {
 			origin := r.Set.Annotations[pod.OriginAnnotation]
-			problems = append(problems, source.Problem{
+			problems = append(problems, objects.Problem{
 				Origin: origin, Object: types.NamespacedName{Name: r.Set.Name}, Kind: kruise.Kind, Field: e.Field, Reason: r.Reason,
 				KeptLastGood: r.Kept,
 				Message:      fmt.Sprintf("%s: cannot accept SidecarSet %s: %s%s", origin, r.Set.Name, e.Error(), stays),
@@ -247,7 +247,7 @@ func (m *Manager) reportRefusals(refusals []sidecarset.Refusal) {
 	for _, set := range m.sidecars.inForce {
 		if err := m.sidecars.histories[set.Name].CheckPinned(); err != nil {
 			origin := set.Annotations[pod.OriginAnnotation]
-			problems = append(problems, source.Problem{
+			problems = append(problems, objects.Problem{
 				Origin: origin, Object: types.NamespacedName{Name: set.Name}, Kind: kruise.Kind, Reason: "RevisionNotFound",
 				Message: fmt.Sprintf("%s: SidecarSet %s cannot be injected into new pods: %v", origin, set.Name, err),
 			})

@@ -10,7 +10,7 @@ import (
 	"nodelet.dev/nodelet/internal/apis"
 	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/pod"
-	"nodelet.dev/nodelet/internal/source"
+	"nodelet.dev/nodelet/internal/podmanager/specdiff"
 	"nodelet.dev/nodelet/internal/workload"
 )
 
@@ -27,11 +27,11 @@ func sameOwner(a, b *corev1.Pod) bool {
 }
 
 // classify is [source.Classify] with the stricter rules for the pods of workloads.
-func (m *Manager) classify(c *instance, desired *corev1.Pod) source.Class {
+func (m *Manager) classify(c *instance, desired *corev1.Pod) specdiff.Class {
 	if o := m.ownerOf(desired); o != nil && workload.Replaces(o, c.desired, desired) {
-		return source.Replace
+		return specdiff.Replace
 	}
-	return source.Classify(c.desired, desired)
+	return specdiff.Classify(c.desired, desired)
 }
 
 // awaitsOldPods reports whether the strategy Recreate holds a new pod back. This is decided at admission, so that the

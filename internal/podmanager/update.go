@@ -10,7 +10,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"nodelet.dev/nodelet/internal/pod"
-	"nodelet.dev/nodelet/internal/source"
+	"nodelet.dev/nodelet/internal/podmanager/specdiff"
 )
 
 // reasonPulling is why a pod waits for its next version while the images of that are pulled.
@@ -30,7 +30,7 @@ func (m *Manager) change(e *entry) {
 	c := e.active
 	c.update.images = nil
 	switch m.classify(c, e.desired) {
-	case source.None:
+	case specdiff.None:
 		if pod.Origin(c.desired) == pod.Origin(e.desired) {
 			if c.owned() {
 				c.desired = e.desired // settled compares pointers
@@ -38,8 +38,8 @@ func (m *Manager) change(e *entry) {
 			m.updated(c)
 			return
 		}
-	case source.Metadata, source.Swap, source.Resize:
-	case source.Replace:
+	case specdiff.Metadata, specdiff.Swap, specdiff.Resize:
+	case specdiff.Replace:
 		if pod.FromCluster(c.pod) {
 			break // the same pod: its API server lets no more change than can change in place
 		}
@@ -83,8 +83,8 @@ func (m *Manager) updateTo(c *instance, desired *corev1.Pod, has pod.Sidecars) e
 		return err
 	}
 	before := c.resize.wanted
-	wanted := m.onNode(source.Apply(c.pod, composed, c.pod.UID))
-	if err := source.ValidateUpdate(before, wanted); err != nil {
+	wanted := m.onNode(specdiff.Apply(c.pod, composed, c.pod.UID))
+	if err := specdiff.ValidateUpdate(before, wanted); err != nil {
 		return err
 	}
 	if why := m.settings.Guard.ForbidsChange(before, wanted, m.node.Security); why != nil {

@@ -13,8 +13,8 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"nodelet.dev/nodelet/internal/apis/apps"
+	"nodelet.dev/nodelet/internal/objects"
 	"nodelet.dev/nodelet/internal/pod"
-	"nodelet.dev/nodelet/internal/source"
 	"nodelet.dev/nodelet/internal/workload"
 )
 
@@ -84,7 +84,7 @@ func (w *workloads) recover(saved map[string][]byte) error {
 
 // planWorkloads decides which pods the workloads of all sources want now, and returns the problems
 // of those whose name is taken.
-func (m *Manager) planWorkloads() (duplicates []source.Problem) {
+func (m *Manager) planWorkloads() (duplicates []objects.Problem) {
 	w := &m.workloads
 	if w.decided.Stepped(m.now).Abs() > clockStep {
 		clear(w.last)

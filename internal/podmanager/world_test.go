@@ -18,11 +18,11 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"nodelet.dev/nodelet/internal/eviction"
+	"nodelet.dev/nodelet/internal/objects"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podmanager"
 	"nodelet.dev/nodelet/internal/podsecurity"
 	"nodelet.dev/nodelet/internal/podsync"
-	"nodelet.dev/nodelet/internal/source"
 )
 
 // world is a Manager and what it is told. The pods do nothing by themselves: a transcript says
@@ -68,7 +68,7 @@ func (w *world) command(t *testing.T, d *datadriven.TestData) string {
 		}
 		return out
 	case "want": // all pods that the file source has, a line each
-		return w.deliver(t, source.FileName, d.Input)
+		return w.deliver(t, objects.FileName, d.Input)
 	case "cluster": // all pods that the API server of a cluster has for this node
 		return w.deliver(t, pod.ClusterSource, d.Input)
 	case "listed": // the runtime was listed: nothing runs but what the lines name
@@ -148,7 +148,7 @@ func (w *world) deliver(t *testing.T, from, lines string) string {
 	t.Helper()
 	before, now := w.wanted[from], map[string]*corev1.Pod{}
 	w.wanted[from] = now
-	set := source.Set{Source: from}
+	set := objects.Set{Source: from}
 	for line := range strings.Lines(lines) {
 		line = strings.TrimSpace(line)
 		now[line] = cmp.Or(before[line], parsePod(t, line))
@@ -188,7 +188,7 @@ func (w *world) orphans(t *testing.T, lines string) map[types.UID]pod.Observatio
 
 func (w *world) running(p *corev1.Pod) pod.Observation {
 	return pod.Observation{TakenAt: w.now.Wall, Sandboxes: []pod.Sandbox{{ID: "box", Ready: true, Identity: pod.Identity{
-		UID: p.UID, Key: pod.KeyOf(p), Source: source.FileName, Origin: pod.Origin(p), Spec: pod.SpecHash(p),
+		UID: p.UID, Key: pod.KeyOf(p), Source: objects.FileName, Origin: pod.Origin(p), Spec: pod.SpecHash(p),
 	}}}}
 }
 
@@ -296,7 +296,7 @@ func parsePod(t *testing.T, line string) *corev1.Pod {
 	grace := int64(30)
 	p := &corev1.Pod{
 		ObjectMeta: metav1.ObjectMeta{Namespace: "default", Name: fields[0], Annotations: map[string]string{
-			pod.SourceAnnotation: source.FileName, pod.OriginAnnotation: "file " + fields[0] + ".yaml",
+			pod.SourceAnnotation: objects.FileName, pod.OriginAnnotation: "file " + fields[0] + ".yaml",
 		}},
 		Spec: corev1.PodSpec{TerminationGracePeriodSeconds: &grace, Containers: []corev1.Container{{Name: "main", Image: "busybox"}}},
 	}
@@ -352,9 +352,9 @@ func TestTranscripts(t *testing.T) {
 		datadriven.RunTest(t, path, func(t *testing.T, d *datadriven.TestData) string {
 			t.Helper()
 			if d.Cmd == "begin" {
-				w = newWorld(t, source.FileName)
+				w = newWorld(t, objects.FileName)
 				if d.HasArg("cluster") { // the machine is a node of one
-					w = newWorld(t, pod.ClusterSource, source.FileName)
+					w = newWorld(t, pod.ClusterSource, objects.FileName)
 				}
 				return ""
 			}

@@ -12,11 +12,11 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"nodelet.dev/nodelet/internal/gc"
+	"nodelet.dev/nodelet/internal/objects"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podmanager"
 	"nodelet.dev/nodelet/internal/podsecurity"
 	"nodelet.dev/nodelet/internal/podsync"
-	"nodelet.dev/nodelet/internal/source"
 )
 
 const (
@@ -80,7 +80,7 @@ func (w *world) startAgent() {
 	w.agent = a
 	w.storage.agentStarts()
 	w.logf("agent %d starts", w.gen)
-	a.manager = podmanager.New(podmanager.Settings{NodeName: "node", Sources: []string{source.FileName}, NewUID: w.user.newUID, Guard: guard()})
+	a.manager = podmanager.New(podmanager.Settings{NodeName: "node", Sources: []string{objects.FileName}, NewUID: w.user.newUID, Guard: guard()})
 	room := corev1.ResourceList{corev1.ResourceCPU: resource.MustParse("1000"), corev1.ResourceMemory: resource.MustParse("1Ti")}
 	a.handle(podmanager.Configured{Config: podmanager.Config{Allocatable: room, MaxPods: 1000}})
 	a.handle(podmanager.Recovered{Pods: w.disk.all(), SidecarSets: w.rollouts.saved(), Workloads: w.workloads.saved()})
@@ -111,7 +111,7 @@ func (a *agent) deliver() {
 	if !a.alive() {
 		return
 	}
-	set := source.Set{Source: source.FileName, SidecarSets: a.w.rollouts.deliver(), Workloads: a.w.workloads.deliver()}
+	set := objects.Set{Source: objects.FileName, SidecarSets: a.w.rollouts.deliver(), Workloads: a.w.workloads.deliver()}
 	for _, key := range sortedByKey(a.w.user.wanted) {
 		set.Pods = append(set.Pods, a.w.user.wanted[key].pod)
 	}

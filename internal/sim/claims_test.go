@@ -18,7 +18,6 @@ import (
 	"nodelet.dev/nodelet/internal/objectstore"
 	"nodelet.dev/nodelet/internal/plan"
 	"nodelet.dev/nodelet/internal/pod"
-	"nodelet.dev/nodelet/internal/source"
 	"nodelet.dev/nodelet/internal/volumes"
 )
 
@@ -126,12 +125,12 @@ func (s *storage) deleteByCommand(name string) {
 }
 
 // deliver adds the manifests to a set and binds the claims, as the agent does.
-func (s *storage) deliver(set *source.Set) (changed []objects.Ref) {
+func (s *storage) deliver(set *objects.Set) (changed []objects.Ref) {
 	if s == nil {
 		return nil
 	}
 	meta := func(name string) (metav1.ObjectMeta, bool) {
-		marks := map[string]string{pod.SourceAnnotation: source.FileName, pod.OriginAnnotation: s.file}
+		marks := map[string]string{pod.SourceAnnotation: objects.FileName, pod.OriginAnnotation: s.file}
 		return metav1.ObjectMeta{Namespace: "default", Name: name, Annotations: marks}, !s.gone && !s.absent[name]
 	}
 	for _, name := range volumeNames {

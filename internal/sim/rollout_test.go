@@ -14,9 +14,9 @@ import (
 	"k8s.io/apimachinery/pkg/util/intstr"
 
 	"nodelet.dev/nodelet/internal/apis/kruise"
+	"nodelet.dev/nodelet/internal/objects"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podmanager"
-	"nodelet.dev/nodelet/internal/source"
 )
 
 // emptyImage is what the slot of a hot upgrade runs that does not serve.
@@ -316,7 +316,7 @@ func (r *rollouts) manifests() []*kruise.SidecarSet {
 
 func (s *wish) manifest() *kruise.SidecarSet {
 	set := &kruise.SidecarSet{ObjectMeta: metav1.ObjectMeta{Name: s.name, Annotations: maps.Clone(s.notes)}}
-	set.Annotations[pod.SourceAnnotation] = source.FileName
+	set.Annotations[pod.SourceAnnotation] = objects.FileName
 	set.Spec.Selector = &metav1.LabelSelector{MatchLabels: map[string]string{s.label: "yes"}}
 	set.Spec.UpdateStrategy = s.strategy
 	for _, c := range s.containers {

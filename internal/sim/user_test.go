@@ -11,8 +11,8 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/apimachinery/pkg/util/intstr"
 
+	"nodelet.dev/nodelet/internal/objects"
 	"nodelet.dev/nodelet/internal/pod"
-	"nodelet.dev/nodelet/internal/source"
 )
 
 // user is who writes manifests. What is wanted is on a disk of its own, which
@@ -50,7 +50,7 @@ func (u *user) want(p *corev1.Pod) {
 	if p.Annotations == nil {
 		p.Annotations = map[string]string{}
 	}
-	p.Annotations[pod.SourceAnnotation] = source.FileName
+	p.Annotations[pod.SourceAnnotation] = objects.FileName
 	u.wanted[key] = &manifest{pod: p, since: u.w.now}
 	u.w.logf("user wants %s: %s", key, describe(p))
 	u.tell()

@@ -19,9 +19,9 @@ import (
 
 	"nodelet.dev/nodelet/internal/apis"
 	"nodelet.dev/nodelet/internal/apis/apps"
+	"nodelet.dev/nodelet/internal/objects"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podmanager"
-	"nodelet.dev/nodelet/internal/source"
 )
 
 // longUp is for how long a container has to be up before its pod surely counts as available to the
@@ -89,7 +89,7 @@ func newWorkloads(w *world, seed uint64) *workloads {
 }
 
 func (u *workloads) meta(name string) metav1.ObjectMeta {
-	return metav1.ObjectMeta{Namespace: "default", Name: name, Annotations: map[string]string{pod.SourceAnnotation: source.FileName}}
+	return metav1.ObjectMeta{Namespace: "default", Name: name, Annotations: map[string]string{pod.SourceAnnotation: objects.FileName}}
 }
 
 func (u *workloads) template(image string, program ...string) corev1.PodTemplateSpec {

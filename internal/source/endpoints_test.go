@@ -5,6 +5,8 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"nodelet.dev/nodelet/internal/objects"
 )
 
 func endpoints(name, addresses, ports string) string {
@@ -28,7 +30,7 @@ func TestInvalidEndpointsKeepLastGoodVersion(t *testing.T) {
 		{"endpoints", endpointSlice(strings.Repeat(endpoint, 1001), port)},
 		{"ports[0].port", endpointSlice(endpoint, "{port: 65616}")},
 	} {
-		h := newHeld(FileName, nil)
+		h := newHeld(objects.FileName, nil)
 		require.Empty(t, deliver(h, "/m", endpoints("db", address, port)+endpointSlice(endpoint, port)).Problems)
 		s := deliver(h, "/m", c.text)
 		require.NotEmpty(t, s.Problems, c.field)

@@ -13,6 +13,7 @@ import (
 	"golang.org/x/sync/errgroup"
 	apiequality "k8s.io/apimachinery/pkg/api/equality"
 
+	"nodelet.dev/nodelet/internal/objects"
 	"nodelet.dev/nodelet/internal/readlimit"
 )
 
@@ -24,7 +25,7 @@ type File struct {
 	ScanEvery time.Duration
 	// LastGood is what the source delivered before the agent was started again, by
 	// origin. It stands in for broken files.
-	LastGood map[string][]Object
+	LastGood map[string][]objects.Object
 
 	problems
 	rescans latestValue[time.Duration]
@@ -34,15 +35,6 @@ type File struct {
 	newWatcher func() (watcher, error)
 	parse      func(source, origin string, data []byte) parsed
 }
-
-// FileName is what pods of a file source carry in pod.SourceAnnotation.
-const FileName = "file"
-
-// ReasonMissing is the reason of the problem that the path does not exist.
-const ReasonMissing = "Missing"
-
-// ReasonDuplicate is the reason of the problem that another object holds the name.
-const ReasonDuplicate = "Duplicate"
 
 // How long to wait for what. Everything that a rename put into place is read at
 // once; only what is being written, or went away, gets time.
@@ -79,7 +71,7 @@ func (f *File) Rescan(every time.Duration) { f.rescans.put(every) }
 // never delay the reading: a set that nobody took yet is replaced by a newer
 // one. A directory that does not exist is an empty set; one that cannot be read
 // leaves the last set in force.
-func (f *File) Run(ctx context.Context, out chan<- Set) error {
+func (f *File) Run(ctx context.Context, out chan<- objects.Set) error {
 	if !filepath.IsAbs(f.Path) {
 		return fmt.Errorf("cannot watch %q: the path is not absolute", f.Path)
 	}
@@ -157,15 +149,15 @@ func (f *File) scan(s *scanner, w *watching, d *delivery) time.Duration {
 		extra = append(extra, p)
 	}
 	if err != nil {
-		p := Problem{Origin: s.path, Reason: "Unreadable", Message: err.Error()}
+		p := objects.Problem{Origin: s.path, Reason: "Unreadable", Message: err.Error()}
 		if d.any {
 			p.KeptLastGood = true
 			p.Message += "; the last good set stays in force"
 		}
 		extra = append(extra, p)
 	} else if s.absent {
-		extra = append(extra, Problem{
-			Origin: s.path, Reason: ReasonMissing,
+		extra = append(extra, objects.Problem{
+			Origin: s.path, Reason: objects.ReasonMissing,
 			Message: fmt.Sprintf("cannot find %s: no pods are taken from it", s.path),
 		})
 	}
@@ -198,7 +190,7 @@ func (f *File) scan(s *scanner, w *watching, d *delivery) time.Duration {
 // delivery holds the newest set until someone takes it. The goroutine of Run
 // owns it.
 type delivery struct {
-	set     Set
+	set     objects.Set
 	waiting bool
 	any     bool       // a set was offered before
 	scanned *time.Time // start of the last complete scan
@@ -210,7 +202,7 @@ func (d *delivery) recordScan(began time.Time, settled bool, err error) {
 	}
 }
 
-func (d *delivery) offer(s Set) {
+func (d *delivery) offer(s objects.Set) {
 	if d.any && apiequality.Semantic.DeepEqual(s, d.set) {
 		return
 	}
@@ -220,7 +212,7 @@ func (d *delivery) offer(s Set) {
 func (d *delivery) sent() { d.waiting = false }
 
 // channel returns nil, which never receives, while there is nothing to send.
-func (d *delivery) channel(out chan<- Set) chan<- Set {
+func (d *delivery) channel(out chan<- objects.Set) chan<- objects.Set {
 	if d.waiting {
 		return out
 	}
@@ -236,7 +228,7 @@ type scanner struct {
 	every  time.Duration
 	absent bool
 	young  bool // some file is to be read once more
-	notes  []Problem
+	notes  []objects.Problem
 	// parsers read the objects of files, so that a large file does not hold up others.
 	parsers errgroup.Group
 	parse   func(source, origin string, data []byte) parsed
@@ -254,8 +246,8 @@ type followed struct {
 	objects chan parsed
 }
 
-func newScanner(path string, lastGood map[string][]Object) *scanner {
-	s := &scanner{path: path, held: newHeld(FileName, lastGood), files: map[string]*followed{}, parse: parse}
+func newScanner(path string, lastGood map[string][]objects.Object) *scanner {
+	s := &scanner{path: path, held: newHeld(objects.FileName, lastGood), files: map[string]*followed{}, parse: parse}
 	for origin := range lastGood {
 		s.files[origin] = &followed{}
 	}
@@ -335,12 +327,12 @@ func (s *scanner) look(name string, file listed, now time.Time) bool {
 		s.held.fail(name, "Unreadable", err.Error())
 		return true
 	}
-	objects := make(chan parsed, 1)
+	result := make(chan parsed, 1)
 	s.parsers.Go(func() error {
-		objects <- s.parse(FileName, name, data)
+		result <- s.parse(objects.FileName, name, data)
 		return nil
 	})
-	known.objects = objects
+	known.objects = result
 	return s.take(name, known, moment)
 }
 
@@ -364,12 +356,12 @@ func settling(name string) time.Duration {
 // take takes over the objects of a file, if its parser is done within a time.
 func (s *scanner) take(name string, known *followed, patience time.Duration) bool {
 	select {
-	case objects := <-known.objects:
+	case result := <-known.objects:
 		known.objects = nil
-		if objects.unrelated && !isUsual(name) && name != s.path && len(s.held.origin(name).items) == 0 {
-			objects = parsed{problems: []Problem{ignoredNote(name, "it is not a manifest")}}
+		if result.unrelated && !isUsual(name) && name != s.path && len(s.held.origin(name).items) == 0 {
+			result = parsed{problems: []objects.Problem{ignoredNote(name, "it is not a manifest")}}
 		}
-		s.held.replace(name, objects)
+		s.held.replace(name, result)
 		return true
 	case <-time.After(patience):
 		return false

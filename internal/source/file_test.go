@@ -14,6 +14,7 @@ import (
 	"go.uber.org/goleak"
 	corev1 "k8s.io/api/core/v1"
 
+	"nodelet.dev/nodelet/internal/objects"
 	"nodelet.dev/nodelet/internal/pod"
 )
 
@@ -35,14 +36,14 @@ func write(t *testing.T, path, text string) {
 }
 
 type runner interface {
-	Run(context.Context, chan<- Set) error
+	Run(context.Context, chan<- objects.Set) error
 }
 
 // start runs a source until the test ends.
-func start(t *testing.T, r runner) chan Set {
+func start(t *testing.T, r runner) chan objects.Set {
 	t.Helper()
 	ctx, cancel := context.WithCancel(t.Context())
-	out, done := make(chan Set), make(chan error, 1)
+	out, done := make(chan objects.Set), make(chan error, 1)
 	go func() { done <- r.Run(ctx, out) }()
 	t.Cleanup(func() {
 		cancel()
@@ -54,7 +55,7 @@ func start(t *testing.T, r runner) chan Set {
 }
 
 // summary writes a set as "namespace/name=image" and its problems.
-func summary(s Set) string {
+func summary(s objects.Set) string {
 	var b strings.Builder
 	for _, p := range s.Pods {
 		fmt.Fprintf(&b, "%s=%s ", p.Name, p.Spec.Containers[0].Image)
@@ -70,7 +71,7 @@ func summary(s Set) string {
 }
 
 // until takes sets until one has the wanted summary.
-func until(t *testing.T, out <-chan Set, want string) Set {
+func until(t *testing.T, out <-chan objects.Set, want string) objects.Set {
 	t.Helper()
 	deadline := time.After(patient)
 	last := "no set"
@@ -87,7 +88,7 @@ func until(t *testing.T, out <-chan Set, want string) Set {
 }
 
 // never takes sets for a while and fails on a bad one.
-func never(t *testing.T, out <-chan Set, d time.Duration, bad func(Set) bool) {
+func never(t *testing.T, out <-chan objects.Set, d time.Duration, bad func(objects.Set) bool) {
 	t.Helper()
 	end := time.After(d)
 	for {
@@ -102,7 +103,7 @@ func never(t *testing.T, out <-chan Set, d time.Duration, bad func(Set) bool) {
 	}
 }
 
-func any1(Set) bool { return true }
+func any1(objects.Set) bool { return true }
 
 // Which files count, and that one may hold several documents.
 func TestDirectory(t *testing.T) {
@@ -409,13 +410,13 @@ func TestUnfit(t *testing.T) {
 func TestLastGoodAcrossRestart(t *testing.T) {
 	dir := t.TempDir()
 	file := filepath.Join(dir, "a.yaml")
-	good := parse(FileName, file, []byte(manifest("p", "old")))
-	other := parse(FileName, filepath.Join(dir, "gone.yaml"), []byte(manifest("q", "old")))
+	good := parse(objects.FileName, file, []byte(manifest("p", "old")))
+	other := parse(objects.FileName, filepath.Join(dir, "gone.yaml"), []byte(manifest("q", "old")))
 	set := filepath.Join(dir, "set.yaml")
-	sets := parse(FileName, set, []byte(setManifest("mesh", "proxy", "old")))
-	lastOf := func(p parsed) (all []Object) {
+	sets := parse(objects.FileName, set, []byte(setManifest("mesh", "proxy", "old")))
+	lastOf := func(p parsed) (all []objects.Object) {
 		for _, it := range p.items {
-			o, ok := it.value.(Object)
+			o, ok := it.value.(objects.Object)
 			require.True(t, ok)
 			all = append(all, o)
 		}
@@ -425,12 +426,12 @@ func TestLastGoodAcrossRestart(t *testing.T) {
 	const words = "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: words}\n---\napiVersion: v1\nkind: PersistentVolumeClaim\nmetadata: {name: data}\n" +
 		"spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}}}\n"
 	beside := filepath.Join(dir, "words.yaml")
-	held := parse(FileName, beside, []byte(words))
+	held := parse(objects.FileName, beside, []byte(words))
 	require.Len(t, held.items, 2)
 	write(t, beside, "{{{")
 	write(t, file, "{{{")
 	write(t, set, setManifest("mesh", "proxy", " new"))
-	out := start(t, &File{Path: dir, LastGood: map[string][]Object{file: lastOf(good), set: lastOf(sets), beside: lastOf(held), filepath.Join(dir, "gone.yaml"): lastOf(other)}})
+	out := start(t, &File{Path: dir, LastGood: map[string][]objects.Object{file: lastOf(good), set: lastOf(sets), beside: lastOf(held), filepath.Join(dir, "gone.yaml"): lastOf(other)}})
 	s := <-out
 	require.Equal(t, "p=old !Syntax(kept) !Invalid(kept) !Syntax(kept)", summary(s))
 	require.Len(t, s.ConfigMaps, 1)

@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"nodelet.dev/nodelet/internal/apis"
+	"nodelet.dev/nodelet/internal/objects"
 )
 
 const (
@@ -35,19 +36,19 @@ func statefulSet(name, more string, claims ...string) string {
 	return document("apps/v1", "StatefulSet", name, more+selector+template+", volumeClaimTemplates: ["+strings.Join(claims, ",")+"]")
 }
 
-func deliver(h *lastGoodStore, origin, text string) Set {
-	h.replace(origin, parse(FileName, origin, []byte(text)))
+func deliver(h *lastGoodStore, origin, text string) objects.Set {
+	h.replace(origin, parse(objects.FileName, origin, []byte(text)))
 	return h.set()
 }
 
 // restarted returns the store of an agent that read the workloads and ConfigMaps of origin /m from its state file.
-func restarted(t *testing.T, s Set) *lastGoodStore {
+func restarted(t *testing.T, s objects.Set) *lastGoodStore {
 	t.Helper()
-	var stored []Object
-	add := func(o Object) {
+	var stored []objects.Object
+	add := func(o objects.Object) {
 		raw, err := json.Marshal(o)
 		require.NoError(t, err)
-		read := apis.New(apis.KindOf(o)).(Object)
+		read := apis.New(apis.KindOf(o)).(objects.Object)
 		require.NoError(t, json.Unmarshal(raw, read))
 		stored = append(stored, read)
 	}
@@ -57,10 +58,10 @@ func restarted(t *testing.T, s Set) *lastGoodStore {
 	for _, o := range s.ConfigMaps {
 		add(o)
 	}
-	return newHeld(FileName, map[string][]Object{"/m": stored})
+	return newHeld(objects.FileName, map[string][]objects.Object{"/m": stored})
 }
 
-func names[T Object](objects []T) []string {
+func names[T objects.Object](objects []T) []string {
 	var out []string
 	for _, o := range objects {
 		out = append(out, o.GetName())
@@ -68,7 +69,7 @@ func names[T Object](objects []T) []string {
 	return out
 }
 
-func messages(problems []Problem) string {
+func messages(problems []objects.Problem) string {
 	var out []string
 	for _, p := range problems {
 		out = append(out, p.Message)

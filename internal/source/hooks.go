@@ -8,13 +8,14 @@ import (
 	"k8s.io/apimachinery/pkg/runtime"
 
 	"nodelet.dev/nodelet/internal/apis"
+	"nodelet.dev/nodelet/internal/objects"
 )
 
 // skippedUpgradeHook explains when an upgrade-only Helm hook runs.
 const skippedUpgradeHook = "Helm upgrade hook: skipped at first install, applied once a pod template in the manifest changes"
 
 func (it item) isUpgradeHook() bool {
-	o, ok := it.value.(Object)
+	o, ok := it.value.(objects.Object)
 	return ok && apis.IsUpgradeHook(o.GetAnnotations())
 }
 

@@ -5,6 +5,8 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"nodelet.dev/nodelet/internal/objects"
 )
 
 // The expected names are the ConfigMaps that `helm install` and `helm upgrade` create from testdata/chart.
@@ -15,7 +17,7 @@ func TestHelmHooks(t *testing.T) {
 	installed := []string{"post-install.post-upgrade", "pre-install"}
 	upgraded := append([]string{"post-upgrade.pre-rollback", "pre-upgrade"}, installed...)
 
-	h := newHeld(FileName, nil)
+	h := newHeld(objects.FileName, nil)
 	s := deliver(h, "/m", chart("a:1"))
 	require.ElementsMatch(t, installed, names(s.ConfigMaps))
 	require.Equal(t, "!Skipped !Skipped", summary(s))

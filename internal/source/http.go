@@ -10,6 +10,7 @@ import (
 	"slices"
 	"time"
 
+	"nodelet.dev/nodelet/internal/objects"
 	"nodelet.dev/nodelet/internal/readlimit"
 )
 
@@ -29,7 +30,7 @@ type HTTP struct {
 	Every time.Duration
 	// LastGood is what was delivered before the agent was started again, by origin,
 	// which is the URL without its password.
-	LastGood map[string][]Object
+	LastGood map[string][]objects.Object
 
 	problems
 	fetches latestValue[fetching]
@@ -50,7 +51,7 @@ func (h *HTTP) Fetch(header http.Header, every time.Duration) {
 // Run delivers the set whenever it has changed, until the context ends. While
 // the URL cannot be fetched the last set stays in force, and nothing is
 // delivered before it was fetched for the first time.
-func (h *HTTP) Run(ctx context.Context, out chan<- Set) error {
+func (h *HTTP) Run(ctx context.Context, out chan<- objects.Set) error {
 	how := fetching{h.Header, h.Every}
 	target, err := url.Parse(h.URL)
 	if err != nil {
@@ -105,10 +106,10 @@ type fetcher struct {
 }
 
 // round fetches once and says whether the set is one to deliver.
-func (f *fetcher) round(ctx context.Context, delivered bool) (Set, bool) {
+func (f *fetcher) round(ctx context.Context, delivered bool) (objects.Set, bool) {
 	body, err := f.fetch(ctx)
 	if err != nil {
-		p := Problem{Origin: f.origin, Reason: "Unreachable", Message: err.Error()}
+		p := objects.Problem{Origin: f.origin, Reason: "Unreachable", Message: err.Error()}
 		if delivered {
 			p.KeptLastGood = true
 			p.Message += "; the last good set stays in force"
@@ -119,7 +120,7 @@ func (f *fetcher) round(ctx context.Context, delivered bool) (Set, bool) {
 		now := parse(HTTPName, f.origin, body)
 		f.held.replace(f.origin, now)
 		f.accepted = nil
-		if !slices.ContainsFunc(now.problems, func(p Problem) bool { return !p.Note() }) {
+		if !slices.ContainsFunc(now.problems, func(p objects.Problem) bool { return !p.Note() }) {
 			f.accepted = body
 		}
 	} else {

@@ -12,12 +12,12 @@ import (
 	schedulingv1 "k8s.io/api/scheduling/v1"
 	apiequality "k8s.io/apimachinery/pkg/api/equality"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/apimachinery/pkg/types"
 
 	"nodelet.dev/nodelet/internal/apis"
 	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/apis/kruise"
+	"nodelet.dev/nodelet/internal/objects"
 	"nodelet.dev/nodelet/internal/pod"
 )
 
@@ -36,19 +36,13 @@ type lastGoodStore struct {
 type origin struct {
 	items    map[id]item
 	skipped  []id
-	problems []Problem
+	problems []objects.Problem
 	unknown  bool
-}
-
-// Object is what a manifest can hold.
-type Object interface {
-	metav1.Object
-	runtime.Object
 }
 
 // newHeld returns what a source holds that delivered some objects from each origin before
 // the agent was started again.
-func newHeld(source string, lastGood map[string][]Object) *lastGoodStore {
+func newHeld(source string, lastGood map[string][]objects.Object) *lastGoodStore {
 	h := &lastGoodStore{source: source, origins: map[string]*origin{}, owner: map[id]string{}, admitted: map[apps.Key]apps.Object{}}
 	for name, good := range lastGood {
 		o := h.origin(name)
@@ -110,7 +104,7 @@ func (h *lastGoodStore) replace(name string, now parsed) {
 		if p.Object == (types.NamespacedName{}) {
 			kept = now.unknown && len(o.items) > 0
 		}
-		if kept && p.Reason != ReasonDuplicate && p.Reason != reasonMore && !p.Note() {
+		if kept && p.Reason != objects.ReasonDuplicate && p.Reason != reasonMore && !p.Note() {
 			p.KeptLastGood = true
 			p.Message += "; the last good version stays in force"
 		}
@@ -121,12 +115,12 @@ func (h *lastGoodStore) replace(name string, now parsed) {
 // fail notes that an origin exists and could not be read.
 func (h *lastGoodStore) fail(name, reason, message string) {
 	o := h.origin(name)
-	p := Problem{Origin: name, Reason: reason, Message: message}
+	p := objects.Problem{Origin: name, Reason: reason, Message: message}
 	if len(o.items) > 0 {
 		p.KeptLastGood = true
 		p.Message += "; the last good version stays in force"
 	}
-	o.problems, o.unknown = []Problem{p}, true
+	o.problems, o.unknown = []objects.Problem{p}, true
 }
 
 // forget drops an origin that is gone.
@@ -134,8 +128,8 @@ func (h *lastGoodStore) forget(name string) { delete(h.origins, name) }
 
 // set builds the whole set from what is held, and settles who owns an object
 // that several origins hold.
-func (h *lastGoodStore) set(extra ...Problem) Set {
-	s := Set{Source: h.source, Problems: slices.Clone(extra)}
+func (h *lastGoodStore) set(extra ...objects.Problem) objects.Set {
+	s := objects.Set{Source: h.source, Problems: slices.Clone(extra)}
 	names := slices.Sorted(maps.Keys(h.origins))
 	owner := map[id]string{}
 	for _, name := range names {
@@ -157,29 +151,29 @@ func (h *lastGoodStore) set(extra ...Problem) Set {
 		}
 		for _, it := range o.items {
 			if h.controlled(it) {
-				s.Problems = append(s.Problems, Problem{
+				s.Problems = append(s.Problems, objects.Problem{
 					Origin: name, Line: it.line, Reason: apis.ReasonSkipped, Message: fmt.Sprintf("%s: %s: %s", name, it.id, skippedControlled),
 				})
 				continue
 			}
 			if owner[it.id] == name {
-				s.add(it)
+				addItem(&s, it)
 				continue
 			}
-			s.Problems = append(s.Problems, Problem{
-				Origin: name, Line: it.line, Object: it.key, Kind: it.kind, Field: "metadata.name", Reason: ReasonDuplicate,
+			s.Problems = append(s.Problems, objects.Problem{
+				Origin: name, Line: it.line, Object: it.key, Kind: it.kind, Field: "metadata.name", Reason: objects.ReasonDuplicate,
 				Message: fmt.Sprintf("cannot use %s of %s: %s already holds one of this name", it.id, name, owner[it.id]),
 			})
 		}
 	}
-	s.sort()
+	sortSet(&s)
 	h.limit(&s)
-	slices.SortFunc(s.Problems, Problem.compare)
+	slices.SortFunc(s.Problems, compareProblems)
 	s.Problems = slices.Compact(s.Problems)
 	return s
 }
 
-func (s *Set) add(it item) {
+func addItem(s *objects.Set, it item) {
 	switch o := it.value.(type) {
 	case *corev1.Pod:
 		s.Pods = append(s.Pods, o)
@@ -208,7 +202,7 @@ func (s *Set) add(it item) {
 
 func byName[T metav1.Object](a, b T) int { return pod.CompareKeys(pod.KeyOf(a), pod.KeyOf(b)) }
 
-func (s *Set) sort() {
+func sortSet(s *objects.Set) {
 	slices.SortFunc(s.Pods, byName[*corev1.Pod])
 	slices.SortFunc(s.ConfigMaps, byName[*corev1.ConfigMap])
 	slices.SortFunc(s.Secrets, byName[*corev1.Secret])

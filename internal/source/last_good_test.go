@@ -9,6 +9,7 @@ import (
 	"pgregory.net/rapid"
 
 	"nodelet.dev/nodelet/internal/apis"
+	"nodelet.dev/nodelet/internal/objects"
 	"nodelet.dev/nodelet/internal/pod"
 )
 
@@ -21,7 +22,7 @@ func TestHeldProperties(t *testing.T) {
 		return id{kind: apis.KindPod, key: types.NamespacedName{Namespace: "default", Name: name}}
 	}
 	rapid.Check(t, func(t *rapid.T) {
-		h := newHeld(FileName, nil)
+		h := newHeld(objects.FileName, nil)
 		had := map[string]string{} // pod name -> origin
 		for range rapid.IntRange(1, 20).Draw(t, "steps") {
 			origin := rapid.SampledFrom(origins).Draw(t, "origin")

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"nodelet.dev/nodelet/internal/apis/apps"
+	"nodelet.dev/nodelet/internal/objects"
 	"nodelet.dev/nodelet/internal/pod"
 )
 
@@ -12,7 +13,7 @@ import (
 const reasonTooLarge = "TooLarge"
 
 // CheckTotal returns an error if the workloads among the objects exceed the limit of one source.
-func CheckTotal(objects []Object) error {
+func CheckTotal(objects []objects.Object) error {
 	var total apps.Demand
 	for _, o := range objects {
 		total = total.Add(apps.DemandOf(o))
@@ -45,7 +46,7 @@ func (b *budget) admit(o apps.Object) error {
 
 // limit removes from a sorted set the workloads that exceed the limits. Previously delivered versions are
 // admitted first, so that a new or grown workload never displaces a running one.
-func (h *lastGoodStore) limit(s *Set) {
+func (h *lastGoodStore) limit(s *objects.Set) {
 	b := budget{admitted: map[apps.Key]apps.Object{}}
 	for _, o := range s.Workloads {
 		if previous := h.admitted[apps.KeyOf(o)]; previous != nil {
@@ -64,16 +65,16 @@ func (h *lastGoodStore) limit(s *Set) {
 			s.Workloads = append(s.Workloads, version)
 		}
 		if err != nil {
-			s.refuse(o, err, version != nil)
+			refuseWorkload(s, o, err, version != nil)
 		}
 	}
 	h.admitted = b.admitted
 }
 
 // refuse records that a workload exceeds a limit.
-func (s *Set) refuse(o apps.Object, err error, kept bool) {
+func refuseWorkload(s *objects.Set, o apps.Object, err error, kept bool) {
 	i, origin := id{kind: apps.KeyOf(o).Kind, key: pod.KeyOf(o)}, o.GetAnnotations()[pod.OriginAnnotation]
-	p := Problem{
+	p := objects.Problem{
 		Origin: origin, Object: i.key, Kind: i.kind, Reason: reasonTooLarge, KeptLastGood: kept,
 		Message: fmt.Sprintf("%s: cannot accept %s: %s", origin, i, err),
 	}

@@ -13,14 +13,12 @@ import (
 	"time"
 
 	"nodelet.dev/nodelet/internal/apis"
+	"nodelet.dev/nodelet/internal/objects"
 	"nodelet.dev/nodelet/internal/readlimit"
 )
 
 // bytesMax is the size limit of a file or body.
 const bytesMax = apis.BytesMax
-
-// ReasonIgnored is the reason of the note that a file is not read for its name.
-const ReasonIgnored = "Ignored"
 
 // stamp tells versions of a file apart without reading it.
 type stamp struct {
@@ -142,8 +140,8 @@ func ignoredName(name string) string {
 	return ""
 }
 
-func ignoredNote(path, why string) Problem {
-	return Problem{Origin: path, Reason: ReasonIgnored, Message: "ignoring " + path + ": " + why}
+func ignoredNote(path, why string) objects.Problem {
+	return objects.Problem{Origin: path, Reason: objects.ReasonIgnored, Message: "ignoring " + path + ": " + why}
 }
 
 // isCopy reports whether a name is one that editors and package managers give to another

@@ -17,6 +17,7 @@ import (
 	"nodelet.dev/nodelet/internal/apis"
 	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/apis/kruise"
+	"nodelet.dev/nodelet/internal/objects"
 	"nodelet.dev/nodelet/internal/pod"
 )
 
@@ -48,7 +49,7 @@ type item struct {
 // parsed is what one file or body holds.
 type parsed struct {
 	items    []item
-	problems []Problem
+	problems []objects.Problem
 	skipped  []id // objects that are recognised but not run
 	broken   []id // objects that cannot be accepted and whose name is known
 	unknown  bool // something is broken that has no known name
@@ -103,23 +104,23 @@ func parse(source, origin string, data []byte) parsed {
 // candidate is a decoded object with the results of its validation.
 type candidate struct {
 	item
-	problems []Problem
+	problems []objects.Problem
 }
 
 // add records a candidate as accepted, broken or duplicate. seen has the lines of accepted objects.
 func (p *parsed) add(origin string, c candidate, seen map[id]int) {
 	first, double := seen[c.id]
 	switch {
-	case slices.ContainsFunc(c.problems, func(p Problem) bool { return !p.Note() }):
+	case slices.ContainsFunc(c.problems, func(p objects.Problem) bool { return !p.Note() }):
 		p.broken = append(p.broken, c.id)
 		// An earlier release may have started pods for an oversized workload. Keep them.
-		p.unknown = p.unknown || slices.ContainsFunc(c.problems, func(p Problem) bool { return p.Reason == reasonTooLarge })
+		p.unknown = p.unknown || slices.ContainsFunc(c.problems, func(p objects.Problem) bool { return p.Reason == reasonTooLarge })
 	case c.isUpgradeHook(): // may share its name with an install hook, which it then replaces
 		p.upgradeHooks = append(p.upgradeHooks, c.item)
 		p.skip(c.id, c.line, apis.ReasonSkipped, skippedUpgradeHook)
 	case double:
-		c.problems = []Problem{{
-			Origin: origin, Line: c.line, Object: c.key, Kind: c.kind, Field: "metadata.name", Reason: ReasonDuplicate,
+		c.problems = []objects.Problem{{
+			Origin: origin, Line: c.line, Object: c.key, Kind: c.kind, Field: "metadata.name", Reason: objects.ReasonDuplicate,
 			Message: fmt.Sprintf("cannot use the second %s of %s (line %d): the first is at line %d", c.id, origin, c.line, first),
 		}}
 	default:
@@ -154,7 +155,7 @@ func (p *parsed) reject(origin string, e *apis.Error) {
 	if e.Reason == apis.ReasonEmpty {
 		message = "cannot find any object in " + origin
 	}
-	p.report(Problem{Origin: origin, Line: e.Line, Object: key, Kind: e.Kind, Field: e.Field, Reason: e.Reason, Message: message})
+	p.report(objects.Problem{Origin: origin, Line: e.Line, Object: key, Kind: e.Kind, Field: e.Field, Reason: e.Reason, Message: message})
 	switch {
 	case e.Name == "" || e.Reason == "Kind" || e.Reason == apis.ReasonEmpty:
 		// Whoever means "nothing" removes the file or sends an empty list; a file without
@@ -166,7 +167,7 @@ func (p *parsed) reject(origin string, e *apis.Error) {
 }
 
 // accept checks one object and marks it with its source.
-func accept(source, origin string, d apis.Document) (item, []Problem) {
+func accept(source, origin string, d apis.Document) (item, []objects.Problem) {
 	object, ok := d.Object.(metav1.Object)
 	if !ok {
 		// Decode makes only kinds with metadata.
@@ -182,11 +183,11 @@ func accept(source, origin string, d apis.Document) (item, []Problem) {
 	if apis.TemplateOf(d.Object) != nil {
 		object.SetOwnerReferences(nil) // its pods would be attributed to an owner that does not run here
 	}
-	var problems []Problem
+	var problems []objects.Problem
 	report := func(reason string, errs field.ErrorList) {
 		for _, e := range errs {
 			line := d.LineOf(e.Field)
-			problems = append(problems, Problem{
+			problems = append(problems, objects.Problem{
 				Origin: origin, Line: line, Object: it.key, Kind: it.kind, Field: e.Field, Reason: reason,
 				Message: fmt.Sprintf("%s: cannot accept %s at line %d: %s", origin, it.id, line, e.Error()),
 			})
@@ -214,10 +215,10 @@ func accept(source, origin string, d apis.Document) (item, []Problem) {
 }
 
 // ignoredFields returns the warnings and notes about the fields of an object.
-func ignoredFields(origin string, i id, d apis.Document) []Problem {
-	var problems []Problem
+func ignoredFields(origin string, i id, d apis.Document) []objects.Problem {
+	var problems []objects.Problem
 	for _, f := range apis.IgnoredFields(d.Object) {
-		problems = append(problems, Problem{
+		problems = append(problems, objects.Problem{
 			Origin: origin, Line: d.LineOf(f.Field), Object: i.key, Kind: i.kind, Field: f.Field, Reason: f.Reason,
 			Message: fmt.Sprintf("%s: %s: %s", origin, i, f.Message),
 		})

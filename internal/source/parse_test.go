@@ -8,6 +8,8 @@ import (
 	"github.com/stretchr/testify/require"
 	corev1 "k8s.io/api/core/v1"
 	"sigs.k8s.io/yaml"
+
+	"nodelet.dev/nodelet/internal/objects"
 )
 
 // TestCostOfParsing: a file of four times the size takes about four times the work, with
@@ -43,7 +45,7 @@ func TestCostOfParsing(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			cost := func(n int) float64 {
 				data := []byte(text(n))
-				return testing.AllocsPerRun(1, func() { parse(FileName, "/m", data) })
+				return testing.AllocsPerRun(1, func() { parse(objects.FileName, "/m", data) })
 			}
 			require.Less(t, cost(800), 8*cost(200))
 		})
@@ -52,13 +54,13 @@ func TestCostOfParsing(t *testing.T) {
 
 // TestManyProblems: a hundred are enough to read, and the rest is counted.
 func TestManyProblems(t *testing.T) {
-	out := parse(FileName, "/m", []byte(strings.Repeat("{}\n", 300)))
+	out := parse(objects.FileName, "/m", []byte(strings.Repeat("{}\n", 300)))
 	require.Len(t, out.problems, 101)
 	require.Equal(t, "/m: cannot decode object 1 of the file at line 1: kind: must be set, for example to Pod", out.problems[0].Message)
 	require.Equal(t, 100, out.problems[99].Line)
 	require.Equal(t, "/m: and 200 more problems", out.problems[100].Message)
 	require.True(t, out.unknown, "any pod may be among them")
-	services := parse(FileName, "/m", []byte(strings.Repeat("---\n{apiVersion: networking.k8s.io/v1, kind: Ingress, metadata: {name: web}}\n", 300)))
+	services := parse(objects.FileName, "/m", []byte(strings.Repeat("---\n{apiVersion: networking.k8s.io/v1, kind: Ingress, metadata: {name: web}}\n", 300)))
 	require.Len(t, services.problems, 1, "one line names them")
 	require.Contains(t, services.problems[0].Message, ", Ingress web and 280 more")
 	require.False(t, services.unknown)
@@ -117,7 +119,7 @@ status:
 
 // TestExportedPod: a pod of a cluster runs here without the token that its server gave it.
 func TestExportedPod(t *testing.T) {
-	out := parse(FileName, "/m", []byte(exported))
+	out := parse(objects.FileName, "/m", []byte(exported))
 	var messages []string
 	for _, p := range out.problems {
 		require.True(t, p.Note(), p.Message)

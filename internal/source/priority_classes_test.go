@@ -10,11 +10,12 @@ import (
 	"github.com/stretchr/testify/require"
 	"k8s.io/apimachinery/pkg/types"
 
+	"nodelet.dev/nodelet/internal/objects"
 	"nodelet.dev/nodelet/internal/pod"
 )
 
 // classes waits for a set with these PriorityClasses, by name and value.
-func classes(t *testing.T, out <-chan Set, want string) Set {
+func classes(t *testing.T, out <-chan objects.Set, want string) objects.Set {
 	t.Helper()
 	for {
 		s := <-out
@@ -47,7 +48,7 @@ func TestPriorityClassesOfFiles(t *testing.T) {
 	require.Equal(t, file+": cannot accept PriorityClass gold at line 4: value: Forbidden: maximum allowed value of a user defined priority is 1000000000; the last good version stays in force", s.Problems[0].Message)
 	require.Equal(t, types.NamespacedName{Name: "gold"}, s.Problems[0].Object)
 
-	again := start(t, &File{Path: dir, LastGood: map[string][]Object{file: {s.PriorityClasses[0], s.PriorityClasses[1]}}})
+	again := start(t, &File{Path: dir, LastGood: map[string][]objects.Object{file: {s.PriorityClasses[0], s.PriorityClasses[1]}}})
 	classes(t, again, "gold=1000 silver=501")
 
 	write(t, filepath.Join(dir, "a.yaml"), class("silver", "7"))

@@ -1,10 +1,14 @@
 package source
 
 import (
+	"cmp"
 	"fmt"
+	"slices"
 	"strings"
+	"sync/atomic"
 
 	"nodelet.dev/nodelet/internal/apis"
+	"nodelet.dev/nodelet/internal/objects"
 	"nodelet.dev/nodelet/internal/printable"
 )
 
@@ -22,7 +26,7 @@ const (
 type tally struct{ listed, omitted int }
 
 // report records problems up to the limit.
-func (p *parsed) report(problems ...Problem) {
+func (p *parsed) report(problems ...objects.Problem) {
 	for _, problem := range problems {
 		t := &p.errors
 		if problem.Warning() {
@@ -41,7 +45,7 @@ func (p *parsed) report(problems ...Problem) {
 
 // refusesAnotherVolume reports whether a problem is the first error of a PersistentVolume. It is exempt
 // from the limit, because it keeps the volume's claim from getting an empty directory.
-func (p *parsed) refusesAnotherVolume(problem Problem) bool {
+func (p *parsed) refusesAnotherVolume(problem objects.Problem) bool {
 	last := p.problems[len(p.problems)-1]
 	return problem.Kind == apis.KindPersistentVolume && !problem.Note() && (last.Kind != problem.Kind || last.Object != problem.Object)
 }
@@ -81,7 +85,7 @@ func (p *parsed) summarize(origin string) {
 		if g.reason == apis.ReasonWithoutEffect {
 			text = "no effect on one node: " + names
 		}
-		p.problems = append(p.problems, Problem{Origin: origin, Line: g.line, Reason: g.reason, Message: origin + ": " + text})
+		p.problems = append(p.problems, objects.Problem{Origin: origin, Line: g.line, Reason: g.reason, Message: origin + ": " + text})
 	}
 	last := 0
 	for i, problem := range p.problems {
@@ -90,7 +94,7 @@ func (p *parsed) summarize(origin string) {
 	}
 	count := func(t tally, reason, noun string) {
 		if t.omitted > 0 {
-			p.problems = append(p.problems, Problem{
+			p.problems = append(p.problems, objects.Problem{
 				Origin: origin, Line: last + 1, Reason: reason, Message: fmt.Sprintf("%s: and %d more %s", origin, t.omitted, noun),
 			})
 		}
@@ -98,4 +102,24 @@ func (p *parsed) summarize(origin string) {
 	count(p.errors, reasonMore, "problems")
 	count(p.warnings, apis.ReasonNeedsCluster, "warnings")
 	count(p.notes, apis.ReasonWithoutEffect, "notes")
+}
+
+func compareProblems(p, other objects.Problem) int {
+	return cmp.Or(
+		cmp.Compare(p.Origin, other.Origin), cmp.Compare(p.Line, other.Line),
+		cmp.Compare(p.Field, other.Field), cmp.Compare(p.Message, other.Message),
+	)
+}
+
+// problems are those of the newest round of a source, for whoever asks.
+type problems struct {
+	newest atomic.Pointer[[]objects.Problem]
+}
+
+// Problems returns what is wrong at the moment, also before the first set.
+func (p *problems) Problems() []objects.Problem {
+	if newest := p.newest.Load(); newest != nil {
+		return slices.Clone(*newest)
+	}
+	return nil
 }

@@ -13,6 +13,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"nodelet.dev/nodelet/internal/apis"
+	"nodelet.dev/nodelet/internal/objects"
 )
 
 func TestSeverities(t *testing.T) {
@@ -67,7 +68,7 @@ func TestSeverities(t *testing.T) {
 			switch {
 			case len(m.Broken()) > 0:
 				severity = "error"
-			case slices.ContainsFunc(m.Problems, Problem.Warning):
+			case slices.ContainsFunc(m.Problems, objects.Problem.Warning):
 				severity = "warning"
 			case len(m.Problems) > 0:
 				severity = "note"
@@ -80,7 +81,7 @@ func TestSeverities(t *testing.T) {
 
 func TestExportedVolume(t *testing.T) {
 	text := document("v1", "PersistentVolume", "v, namespace: x", volumeSpec+"hostPath: {path: /d}, claimRef: {namespace: a, name: b, uid: u, resourceVersion: '1'}")
-	s := deliver(newHeld(FileName, nil), "/m", text+"status: {phase: Bound}\n")
+	s := deliver(newHeld(objects.FileName, nil), "/m", text+"status: {phase: Bound}\n")
 	require.Empty(t, s.Problems)
 	require.Empty(t, s.Volumes[0].Namespace)
 	require.Empty(t, s.Volumes[0].Status)
@@ -96,7 +97,7 @@ func TestProblemLimitHidesNoWarningOrVolume(t *testing.T) {
 	problems := Parse("/m", []byte(b.String())).Problems
 	require.Contains(t, messages(problems), "and 5 more warnings")
 	require.Contains(t, messages(problems), "NetworkPolicy a: not enforced")
-	require.True(t, slices.ContainsFunc(problems, func(p Problem) bool { return p.Kind == apis.KindPersistentVolume && p.Object.Name == "v" }))
+	require.True(t, slices.ContainsFunc(problems, func(p objects.Problem) bool { return p.Kind == apis.KindPersistentVolume && p.Object.Name == "v" }))
 }
 
 // INV-25.
@@ -105,7 +106,7 @@ func TestAnswerWithoutManifestKeepsLastGood(t *testing.T) {
 	server := httptest.NewServer(p)
 	defer server.Close()
 	f := fetcher{url: server.URL, origin: server.URL, client: server.Client(), held: newHeld(HTTPName, nil)}
-	afterGood := func(body string) (s Set) {
+	afterGood := func(body string) (s objects.Set) {
 		for _, text := range []string{manifest("a", "i"), body} {
 			p.set(http.StatusOK, text)
 			s, _ = f.round(t.Context(), true)

@@ -3,6 +3,8 @@ package source
 import (
 	"maps"
 	"slices"
+
+	"nodelet.dev/nodelet/internal/objects"
 )
 
 // BytesMax is the size that a manifest may have.
@@ -13,29 +15,29 @@ type Manifest struct {
 	// Data is the content of the file, nil if it is unreadable.
 	Data []byte
 	// Objects have the marks of their source.
-	Objects []Object
+	Objects []objects.Object
 	// UpgradeHooks are Helm hooks that the agent applies only once the manifest changes.
-	UpgradeHooks []Object
+	UpgradeHooks []objects.Object
 	// Problems are what is wrong with it, and notes.
-	Problems []Problem
+	Problems []objects.Problem
 }
 
 // Broken returns what is wrong, without the notes.
-func (m *Manifest) Broken() []Problem {
-	return slices.DeleteFunc(slices.Clone(m.Problems), Problem.Note)
+func (m *Manifest) Broken() []objects.Problem {
+	return slices.DeleteFunc(slices.Clone(m.Problems), objects.Problem.Note)
 }
 
 // Parse reads a manifest as the agent does.
 func Parse(origin string, data []byte) Manifest {
-	in := parse(FileName, origin, data)
+	in := parse(objects.FileName, origin, data)
 	out := Manifest{Data: data, Problems: in.problems}
 	for _, it := range in.items {
-		if o, ok := it.value.(Object); ok {
+		if o, ok := it.value.(objects.Object); ok {
 			out.Objects = append(out.Objects, o)
 		}
 	}
 	for _, it := range in.upgradeHooks {
-		if o, ok := it.value.(Object); ok {
+		if o, ok := it.value.(objects.Object); ok {
 			out.UpgradeHooks = append(out.UpgradeHooks, o)
 		}
 	}
@@ -56,7 +58,7 @@ func ReadDir(dir string) (map[string]Manifest, error) {
 			data, err = read(path, file.stamp)
 		}
 		if err != nil {
-			out[path] = Manifest{Problems: []Problem{{Origin: path, Reason: "Unreadable", Message: err.Error()}}}
+			out[path] = Manifest{Problems: []objects.Problem{{Origin: path, Reason: "Unreadable", Message: err.Error()}}}
 			continue
 		}
 		out[path] = Parse(path, data)

@@ -8,6 +8,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 	"k8s.io/apimachinery/pkg/types"
+
+	"nodelet.dev/nodelet/internal/objects"
 )
 
 func setManifest(name, container, image string) string {
@@ -22,7 +24,7 @@ spec:
 }
 
 // images waits for a set of which the SidecarSets have these images, by name.
-func images(t *testing.T, out <-chan Set, want map[string]string) Set {
+func images(t *testing.T, out <-chan objects.Set, want map[string]string) objects.Set {
 	t.Helper()
 	for {
 		s := <-out

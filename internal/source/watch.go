@@ -10,6 +10,8 @@ import (
 	"syscall"
 
 	"github.com/fsnotify/fsnotify"
+
+	"nodelet.dev/nodelet/internal/objects"
 )
 
 // watcher is what is needed of fsnotify.Watcher.
@@ -55,15 +57,15 @@ func (w *watching) close() {
 }
 
 // problem says why there are no events.
-func (w *watching) problem(origin string) (Problem, bool) {
+func (w *watching) problem(origin string) (objects.Problem, bool) {
 	if w.fault == nil {
-		return Problem{}, false
+		return objects.Problem{}, false
 	}
 	detail := ""
 	if errors.Is(w.fault, syscall.EMFILE) || errors.Is(w.fault, syscall.ENOSPC) {
 		detail = " (a limit of inotify is reached: raise fs.inotify.max_user_instances or max_user_watches)"
 	}
-	return Problem{
+	return objects.Problem{
 		Origin: origin, Reason: "NoEvents",
 		Message: fmt.Sprintf("cannot watch %s: %v%s; it is read every %s instead", origin, w.fault, detail, scanEveryBlind),
 	}, true

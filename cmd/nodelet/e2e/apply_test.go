@@ -21,6 +21,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"nodelet.dev/nodelet/internal/manifests"
+	"nodelet.dev/nodelet/internal/objects"
 	"nodelet.dev/nodelet/internal/source"
 	"nodelet.dev/nodelet/internal/testenv/controlplane"
 )
@@ -52,7 +53,7 @@ func dirWithFiles(t *testing.T, files map[string]string) string {
 	return dir
 }
 
-func installedIn(t *testing.T, dir string) (objects []source.Object) {
+func installedIn(t *testing.T, dir string) (objects []objects.Object) {
 	t.Helper()
 	files, err := source.ReadDir(filepath.Join(dir, "m"))
 	require.NoError(t, err)

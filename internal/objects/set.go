@@ -1,19 +1,26 @@
-package source
+package objects
 
 import (
-	"cmp"
-	"slices"
-	"sync/atomic"
-
 	corev1 "k8s.io/api/core/v1"
 	discoveryv1 "k8s.io/api/discovery/v1"
 	schedulingv1 "k8s.io/api/scheduling/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/apimachinery/pkg/types"
 
 	"nodelet.dev/nodelet/internal/apis"
 	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/apis/kruise"
 )
+
+// Object is what a manifest can hold.
+type Object interface {
+	metav1.Object
+	runtime.Object
+}
+
+// FileName is what pods of a file source carry in pod.SourceAnnotation.
+const FileName = "file"
 
 // Set is everything that one source wants. It is not changed after it was sent.
 type Set struct {
@@ -71,20 +78,11 @@ func (p Problem) Note() bool {
 // Warning reports whether the problem is a note about something ignored that would have changed behaviour.
 func (p Problem) Warning() bool { return p.Reason == apis.ReasonNeedsCluster }
 
-func (p Problem) compare(other Problem) int {
-	return cmp.Or(
-		cmp.Compare(p.Origin, other.Origin), cmp.Compare(p.Line, other.Line),
-		cmp.Compare(p.Field, other.Field), cmp.Compare(p.Message, other.Message),
-	)
-}
+// ReasonMissing is the reason of the problem that the path does not exist.
+const ReasonMissing = "Missing"
 
-// problems are those of the newest round of a source, for whoever asks.
-type problems struct{ newest atomic.Pointer[[]Problem] }
+// ReasonDuplicate is the reason of the problem that another object holds the name.
+const ReasonDuplicate = "Duplicate"
 
-// Problems returns what is wrong at the moment, also before the first set.
-func (p *problems) Problems() []Problem {
-	if newest := p.newest.Load(); newest != nil {
-		return slices.Clone(*newest)
-	}
-	return nil
-}
+// ReasonIgnored is the reason of the note that a file is not read for its name.
+const ReasonIgnored = "Ignored"

@@ -1,6 +1,7 @@
-package source
+package specdiff
 
 import (
+	"fmt"
 	"maps"
 	"slices"
 
@@ -167,4 +168,20 @@ func authored(annotations map[string]string) map[string]string {
 		delete(out, k)
 	}
 	return out
+}
+
+// ValidateUpdate returns why a running pod cannot become another version of it in place,
+// though each of its containers could: what belongs to the sandbox would have to change.
+func ValidateUpdate(running, wanted *corev1.Pod) error {
+	if before, after := qos.GetPodQOS(running), qos.GetPodQOS(wanted); before != after {
+		return fmt.Errorf("cannot change the pod while it runs: its QoS class would change from %s to %s, by the resources of its containers",
+			before, after)
+	}
+	held := pod.HostPorts(&running.Spec)
+	for _, port := range pod.HostPorts(&wanted.Spec) {
+		if !slices.Contains(held, port) {
+			return fmt.Errorf("cannot change the pod while it runs: it would need port %d of the node, which is opened with its sandbox", port.Port)
+		}
+	}
+	return nil
 }
