@@ -12,7 +12,7 @@ import (
 	healthv1 "google.golang.org/grpc/health/grpc_health_v1"
 	"google.golang.org/grpc/status"
 
-	"nodelet.dev/nodelet/internal/reach"
+	"nodelet.dev/nodelet/internal/pod/reach"
 )
 
 // check is a gRPC probe: one call of grpc.health.v1.

@@ -9,7 +9,7 @@ import (
 	"k8s.io/apimachinery/pkg/util/intstr"
 
 	"nodelet.dev/nodelet/internal/pod"
-	"nodelet.dev/nodelet/internal/reach"
+	"nodelet.dev/nodelet/internal/pod/reach"
 )
 
 // maxBodyBytes is how much of an answer or of an output is read.

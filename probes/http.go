@@ -13,7 +13,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"nodelet.dev/nodelet/internal/pod"
-	"nodelet.dev/nodelet/internal/reach"
+	"nodelet.dev/nodelet/internal/pod/reach"
 )
 
 // request is an HTTP probe.

@@ -13,7 +13,7 @@ import (
 	"k8s.io/klog/v2"
 
 	"nodelet.dev/nodelet/internal/pod"
-	"nodelet.dev/nodelet/internal/reach"
+	"nodelet.dev/nodelet/internal/pod/reach"
 )
 
 const (

@@ -8,7 +8,7 @@ import (
 	"k8s.io/apimachinery/pkg/util/intstr"
 
 	"nodelet.dev/nodelet/internal/pod"
-	"nodelet.dev/nodelet/internal/reach"
+	"nodelet.dev/nodelet/internal/pod/reach"
 )
 
 // TestCommand: only what the pod itself gives is known.
