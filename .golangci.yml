@@ -89,7 +89,7 @@ linters:
         - pattern: ^time\.(Now|Since|Until|Sleep|After|Tick|NewTimer|NewTicker)$
           msg: the decision core takes now as an argument
         - pattern: ^((os|fs)\.ReadFile|os\.Root\.ReadFile|io\.ReadAll|json\.NewDecoder|bufio\.Reader\.Read(String|Bytes))$
-          msg: who else writes it can make it endless, so read it with a limit, by internal/readlimit
+          msg: who else writes it can make it endless, so read it with a limit, by internal/host/readlimit
     depguard:
       rules:
         pure:

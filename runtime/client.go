@@ -13,8 +13,8 @@ import (
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
 	"k8s.io/utils/lru"
 
+	"nodelet.dev/nodelet/internal/host/readlimit"
 	"nodelet.dev/nodelet/internal/pod"
-	"nodelet.dev/nodelet/internal/readlimit"
 	"nodelet.dev/nodelet/runtime/convert"
 )
 

@@ -14,8 +14,8 @@ import (
 	"k8s.io/apimachinery/pkg/util/sets"
 	"k8s.io/klog/v2"
 
+	"nodelet.dev/nodelet/internal/host/readlimit"
 	"nodelet.dev/nodelet/internal/pod"
-	"nodelet.dev/nodelet/internal/readlimit"
 )
 
 // KillShim ends the shim of a sandbox: the process from which containerd hears of the

@@ -12,8 +12,8 @@ import (
 	"k8s.io/apimachinery/pkg/util/validation"
 
 	"nodelet.dev/nodelet/internal/config"
+	"nodelet.dev/nodelet/internal/host/printable"
 	"nodelet.dev/nodelet/internal/manifests"
-	"nodelet.dev/nodelet/internal/printable"
 )
 
 // appNameMax is the length that --name may have.

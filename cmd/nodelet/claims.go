@@ -12,7 +12,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"nodelet.dev/nodelet/internal/apis/agentapi"
-	"nodelet.dev/nodelet/internal/printable"
+	"nodelet.dev/nodelet/internal/host/printable"
 )
 
 func claimsCommand() *cobra.Command {

@@ -18,7 +18,7 @@ import (
 
 	"nodelet.dev/nodelet/internal/agent"
 	"nodelet.dev/nodelet/internal/config"
-	"nodelet.dev/nodelet/internal/readlimit"
+	"nodelet.dev/nodelet/internal/host/readlimit"
 )
 
 // client speaks to the agent's socket.

@@ -19,9 +19,9 @@ import (
 	"nodelet.dev/nodelet/internal/agent"
 	"nodelet.dev/nodelet/internal/apis/agentapi"
 	"nodelet.dev/nodelet/internal/claims"
+	"nodelet.dev/nodelet/internal/host/printable"
 	"nodelet.dev/nodelet/internal/objects"
 	"nodelet.dev/nodelet/internal/pod"
-	"nodelet.dev/nodelet/internal/printable"
 )
 
 // forgetTimeout is how long the agent has to notice that the manifest of a Job is gone.

@@ -18,7 +18,7 @@ import (
 	"k8s.io/apimachinery/pkg/util/duration"
 
 	"nodelet.dev/nodelet/internal/apis/agentapi"
-	"nodelet.dev/nodelet/internal/printable"
+	"nodelet.dev/nodelet/internal/host/printable"
 )
 
 // eventFlags are what the events command was asked for.

@@ -12,8 +12,8 @@ import (
 	"time"
 
 	"nodelet.dev/nodelet/internal/apis/agentapi"
+	"nodelet.dev/nodelet/internal/host/printable"
 	"nodelet.dev/nodelet/internal/manifests"
-	"nodelet.dev/nodelet/internal/printable"
 )
 
 // rolloutWaiter polls the agent until rollouts have finished.

@@ -13,9 +13,9 @@ import (
 
 	"nodelet.dev/nodelet/internal/agent"
 	"nodelet.dev/nodelet/internal/config"
+	"nodelet.dev/nodelet/internal/host/systemd"
 	"nodelet.dev/nodelet/internal/logs"
 	"nodelet.dev/nodelet/internal/store"
-	"nodelet.dev/nodelet/internal/systemd"
 )
 
 func runCommand() *cobra.Command {

@@ -13,7 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"nodelet.dev/nodelet/internal/apis/agentapi"
-	"nodelet.dev/nodelet/internal/printable"
+	"nodelet.dev/nodelet/internal/host/printable"
 )
 
 func sidecarSetsCommand() *cobra.Command {

@@ -13,8 +13,8 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/util/duration"
 
+	"nodelet.dev/nodelet/internal/host/printable"
 	"nodelet.dev/nodelet/internal/pod"
-	"nodelet.dev/nodelet/internal/printable"
 	"nodelet.dev/nodelet/internal/status"
 )
 

@@ -7,7 +7,7 @@ import (
 
 	"nodelet.dev/nodelet/internal/agent"
 	"nodelet.dev/nodelet/internal/config"
-	"nodelet.dev/nodelet/internal/systemd"
+	"nodelet.dev/nodelet/internal/host/systemd"
 )
 
 // statusPeriod is how often the line for the service manager is made anew.

@@ -18,7 +18,7 @@ import (
 	"nodelet.dev/nodelet/internal/apis"
 	"nodelet.dev/nodelet/internal/apis/agentapi"
 	"nodelet.dev/nodelet/internal/apis/apps"
-	"nodelet.dev/nodelet/internal/printable"
+	"nodelet.dev/nodelet/internal/host/printable"
 )
 
 // parseWorkload reads KIND/NAME or NAMESPACE/KIND/NAME, and is false for what names a pod.

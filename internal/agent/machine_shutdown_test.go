@@ -11,33 +11,33 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"nodelet.dev/nodelet/internal/config"
+	"nodelet.dev/nodelet/internal/host/systemd"
 	"nodelet.dev/nodelet/internal/pod"
-	"nodelet.dev/nodelet/internal/shutdown"
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
 
 // fakePower is a machine that goes down when the test says so.
 type fakePower struct {
-	now      shutdown.Signal // what an agent finds that starts
-	changes  chan shutdown.Signal
+	now      systemd.ShutdownSignal // what an agent finds that starts
+	changes  chan systemd.ShutdownSignal
 	released atomic.Int32
 }
 
-func newFakePower() *fakePower { return &fakePower{changes: make(chan shutdown.Signal, 1)} }
+func newFakePower() *fakePower { return &fakePower{changes: make(chan systemd.ShutdownSignal, 1)} }
 
-func (f *fakePower) Open(context.Context) shutdown.Signal { return f.now }
-func (f *fakePower) Changes() <-chan shutdown.Signal      { return f.changes }
-func (f *fakePower) Release()                             { f.released.Add(1) }
-func (f *fakePower) Run(ctx context.Context) error        { <-ctx.Done(); return nil }
+func (f *fakePower) Open(context.Context) systemd.ShutdownSignal { return f.now }
+func (f *fakePower) Changes() <-chan systemd.ShutdownSignal      { return f.changes }
+func (f *fakePower) Release()                                    { f.released.Add(1) }
+func (f *fakePower) Run(ctx context.Context) error               { <-ctx.Done(); return nil }
 
 // down tells that the machine goes down, and up that it does not.
 func (f *fakePower) down(within time.Duration) {
-	f.now = shutdown.Signal{Begins: true, Within: within}
+	f.now = systemd.ShutdownSignal{Begins: true, Within: within}
 	f.changes <- f.now
 }
 
 func (f *fakePower) up() {
-	f.now = shutdown.Signal{}
+	f.now = systemd.ShutdownSignal{}
 	f.changes <- f.now
 }
 
@@ -78,7 +78,7 @@ func TestShutdownOfMember(t *testing.T) {
 		require.Equal(t, "Terminated", web.Status.Reason)
 		require.Empty(t, condition(web, corev1.DisruptionTarget).Type, "it is not lost")
 
-		power.now = shutdown.Signal{}
+		power.now = systemd.ShutdownSignal{}
 		s.restart()
 		s.after(time.Minute)
 		require.Equal(t, []string{"web main"}, s.running())
@@ -147,7 +147,7 @@ func TestShutdownLevels(t *testing.T) {
 		require.InDelta(t, 31, ended-began, 1.5)
 
 		// The machine is up again.
-		power.now = shutdown.Signal{}
+		power.now = systemd.ShutdownSignal{}
 		s.restart()
 		s.send("file", pods...)
 		s.after(time.Minute)
@@ -283,7 +283,7 @@ func TestShutdownOfStopped(t *testing.T) {
 		s.after(22 * time.Second)
 		require.Empty(t, s.running(), "it had less time from then on")
 		require.EqualValues(t, 1, power.released.Load())
-		power.now = shutdown.Signal{}
+		power.now = systemd.ShutdownSignal{}
 		s.restart()
 		s.send("file", newPod("web"), stubborn("slow", 0))
 		s.after(time.Minute)

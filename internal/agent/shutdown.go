@@ -12,19 +12,19 @@ import (
 
 	"nodelet.dev/nodelet/internal/config"
 	"nodelet.dev/nodelet/internal/events"
+	"nodelet.dev/nodelet/internal/host/systemd"
 	"nodelet.dev/nodelet/internal/metrics"
 	"nodelet.dev/nodelet/internal/nodestatus"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podmanager"
-	"nodelet.dev/nodelet/internal/shutdown"
 	"nodelet.dev/nodelet/internal/store"
 )
 
 // shutdownWatcher tells that it shuts down, and waits with that until Release.
 type shutdownWatcher interface {
-	Open(ctx context.Context) shutdown.Signal
+	Open(ctx context.Context) systemd.ShutdownSignal
 	Run(ctx context.Context) error
-	Changes() <-chan shutdown.Signal
+	Changes() <-chan systemd.ShutdownSignal
 	Release()
 }
 
@@ -38,7 +38,7 @@ func newShutdownWatcher(c config.Configuration, e *events.Log) shutdownWatcher {
 	// That a shutdown cannot be waited for, or not for long enough, is an event only for those who
 	// asked for it.
 	asked := c.ShutdownGracePeriod != nil || len(c.ShutdownGracePeriodByPodPriority) > 0
-	return shutdown.New(shutdown.Options{Delay: config.ShutdownDelay(levels), Report: func(err error) {
+	return systemd.NewShutdownWatcher(systemd.ShutdownOptions{Delay: config.ShutdownDelay(levels), Report: func(err error) {
 		switch {
 		case err == nil:
 			klog.InfoS("Pods end in order when the machine shuts down")
@@ -62,7 +62,7 @@ type shutdownHandler struct {
 }
 
 // Changes are the signals of the machine.
-func (h shutdownHandler) Changes() <-chan shutdown.Signal {
+func (h shutdownHandler) Changes() <-chan systemd.ShutdownSignal {
 	if h.Machine == nil {
 		return nil
 	}
@@ -84,7 +84,7 @@ func (h shutdownHandler) Open(ctx context.Context) podmanager.Event {
 }
 
 // Changed returns the event of a signal; on says whether pods are suspended for a shutdown.
-func (h shutdownHandler) Changed(s shutdown.Signal, on bool) podmanager.Event {
+func (h shutdownHandler) Changed(s systemd.ShutdownSignal, on bool) podmanager.Event {
 	if s.Begins == on {
 		return nil
 	}

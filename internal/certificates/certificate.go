@@ -18,7 +18,7 @@ import (
 	"k8s.io/client-go/rest"
 	"k8s.io/klog/v2"
 
-	"nodelet.dev/nodelet/internal/readlimit"
+	"nodelet.dev/nodelet/internal/host/readlimit"
 )
 
 const (

@@ -24,7 +24,7 @@ import (
 	"k8s.io/client-go/util/keyutil"
 	"k8s.io/klog/v2"
 
-	"nodelet.dev/nodelet/internal/atomicfile"
+	"nodelet.dev/nodelet/internal/host/atomicfile"
 )
 
 const (

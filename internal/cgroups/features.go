@@ -8,7 +8,7 @@ import (
 
 	"github.com/opencontainers/cgroups"
 
-	"nodelet.dev/nodelet/internal/readlimit"
+	"nodelet.dev/nodelet/internal/host/readlimit"
 	"nodelet.dev/nodelet/runtime/convert"
 )
 

@@ -8,8 +8,8 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
+	"nodelet.dev/nodelet/internal/host/readlimit"
 	"nodelet.dev/nodelet/internal/node"
-	"nodelet.dev/nodelet/internal/readlimit"
 )
 
 // kubernetesVersion is the release of Kubernetes whose node API this is. It follows the modules in go.mod.

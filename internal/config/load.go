@@ -8,7 +8,7 @@ import (
 	"path/filepath"
 	"strings"
 
-	"nodelet.dev/nodelet/internal/readlimit"
+	"nodelet.dev/nodelet/internal/host/readlimit"
 )
 
 // Loaded is a configuration with its origins.

@@ -15,7 +15,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"nodelet.dev/nodelet/internal/dirwatch"
+	"nodelet.dev/nodelet/internal/host"
 )
 
 // naive is what is to be shown of the first total numbered lines.
@@ -208,7 +208,7 @@ func followed(t *testing.T, c *container, tail int64) (shown *lockedText, end fu
 	var over atomic.Bool
 	ended := make(chan error, 1)
 	go func() {
-		changes, stop, _ := dirwatch.Watch(filepath.Dir(c.path))
+		changes, stop, _ := host.WatchDir(filepath.Dir(c.path))
 		defer stop()
 		ended <- Follow(t.Context(), NewOutput(shown, nil, Options{LimitBytes: -1}), c.path, tail, changes, over.Load)
 	}()

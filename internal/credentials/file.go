@@ -13,7 +13,7 @@ import (
 	"strings"
 	"time"
 
-	"nodelet.dev/nodelet/internal/readlimit"
+	"nodelet.dev/nodelet/internal/host/readlimit"
 )
 
 // maxFile bounds a file of credentials.

@@ -14,7 +14,7 @@ import (
 
 	"k8s.io/klog/v2"
 
-	"nodelet.dev/nodelet/internal/dirwatch"
+	"nodelet.dev/nodelet/internal/host"
 )
 
 // Times of a Directory.
@@ -112,7 +112,7 @@ func (d *Directory) Run(ctx context.Context) error {
 	if err := os.MkdirAll(d.path, 0o755); err != nil {
 		d.failed(d.path, fmt.Errorf("cannot make the directory of image archives: %w", err))
 	}
-	events, stop, err := dirwatch.Watch(d.path)
+	events, stop, err := host.WatchDir(d.path)
 	if err != nil {
 		klog.InfoS("Cannot watch the image archives; they are looked at once a minute", "dir", d.path, "err", err)
 	}

@@ -13,7 +13,7 @@ import (
 	"k8s.io/client-go/util/cert"
 	"k8s.io/klog/v2"
 
-	"nodelet.dev/nodelet/internal/atomicfile"
+	"nodelet.dev/nodelet/internal/host/atomicfile"
 	"nodelet.dev/nodelet/internal/node"
 )
 

@@ -10,7 +10,7 @@ import (
 	"strings"
 	"time"
 
-	"nodelet.dev/nodelet/internal/readlimit"
+	"nodelet.dev/nodelet/internal/host/readlimit"
 )
 
 // Limits of a call of iptables.

@@ -8,7 +8,7 @@ import (
 	"strconv"
 	"strings"
 
-	"nodelet.dev/nodelet/internal/readlimit"
+	"nodelet.dev/nodelet/internal/host/readlimit"
 )
 
 // Level is how much is left of what there is.

@@ -6,7 +6,7 @@ import (
 	"strconv"
 	"strings"
 
-	"nodelet.dev/nodelet/internal/readlimit"
+	"nodelet.dev/nodelet/internal/host/readlimit"
 )
 
 func procLines(file string) []string {

@@ -12,8 +12,8 @@ import (
 	"k8s.io/klog/v2"
 
 	"nodelet.dev/nodelet/internal/containerlogs"
-	"nodelet.dev/nodelet/internal/dirwatch"
 	"nodelet.dev/nodelet/internal/gc"
+	"nodelet.dev/nodelet/internal/host"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/statuscache"
 	"nodelet.dev/nodelet/internal/volumes"
@@ -37,7 +37,7 @@ type Manager struct {
 // New returns a Manager of the logs below dir. With poll it looks at logs from time to time, and
 // does not watch them: in a test that has a clock of its own, nobody would notice a change.
 func New(dir string, pods *statuscache.Cache, messages *volumes.Manager, poll bool) *Manager {
-	m := &Manager{dir: dir, pods: pods, volumes: messages, watch: dirwatch.Watch, left: map[types.UID]types.NamespacedName{}}
+	m := &Manager{dir: dir, pods: pods, volumes: messages, watch: host.WatchDir, left: map[types.UID]types.NamespacedName{}}
 	if poll {
 		m.watch = func(string) (<-chan struct{}, func(), error) { return nil, func() {}, nil }
 	}

@@ -11,9 +11,9 @@ import (
 
 	"nodelet.dev/nodelet/internal/cgroups"
 	"nodelet.dev/nodelet/internal/config"
+	"nodelet.dev/nodelet/internal/host/readlimit"
 	"nodelet.dev/nodelet/internal/plan"
 	"nodelet.dev/nodelet/internal/pod"
-	"nodelet.dev/nodelet/internal/readlimit"
 	"nodelet.dev/nodelet/internal/serviceproxy"
 	"nodelet.dev/nodelet/internal/services"
 	"nodelet.dev/nodelet/runtime/convert"

@@ -16,8 +16,8 @@ import (
 	"k8s.io/client-go/rest"
 
 	"nodelet.dev/nodelet/internal/config"
+	"nodelet.dev/nodelet/internal/host/readlimit"
 	"nodelet.dev/nodelet/internal/kubeclient"
-	"nodelet.dev/nodelet/internal/readlimit"
 )
 
 const (

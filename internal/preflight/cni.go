@@ -14,7 +14,7 @@ import (
 
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
 
-	"nodelet.dev/nodelet/internal/readlimit"
+	"nodelet.dev/nodelet/internal/host/readlimit"
 )
 
 // cniPlugin is one plug-in of a network.

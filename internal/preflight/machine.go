@@ -15,8 +15,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"nodelet.dev/nodelet/internal/host"
-	"nodelet.dev/nodelet/internal/readlimit"
-	"nodelet.dev/nodelet/internal/shutdown"
+	"nodelet.dev/nodelet/internal/host/readlimit"
+	"nodelet.dev/nodelet/internal/host/systemd"
 )
 
 // Machine is what the checks look at. Paths given to its functions are those of
@@ -53,7 +53,7 @@ func This(root string) (Machine, error) {
 	}
 	m := Machine{
 		Root: root, UID: os.Geteuid(), PID: os.Getpid(), Kernel: unix.ByteSliceToString(name.Release[:]), Now: time.Now(),
-		Synchronised: synchronised, ShutdownDelay: shutdown.Delay, Config: dumpConfig,
+		Synchronised: synchronised, ShutdownDelay: systemd.MaxShutdownDelay, Config: dumpConfig,
 	}
 	m.FileSystem = func(path string) (host.FileSystem, error) { return host.FileSystemOf(m.path(path)) }
 	m.Dial = func(ctx context.Context, path string) (int, error) { return dial(ctx, m.path(path)) }

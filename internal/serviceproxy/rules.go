@@ -11,8 +11,8 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"sigs.k8s.io/knftables"
 
+	"nodelet.dev/nodelet/internal/host/readlimit"
 	"nodelet.dev/nodelet/internal/netfilter"
-	"nodelet.dev/nodelet/internal/readlimit"
 	"nodelet.dev/nodelet/internal/services"
 )
 

@@ -9,8 +9,8 @@ import (
 	"path/filepath"
 	"strings"
 
-	"nodelet.dev/nodelet/internal/atomicfile"
-	"nodelet.dev/nodelet/internal/readlimit"
+	"nodelet.dev/nodelet/internal/host/atomicfile"
+	"nodelet.dev/nodelet/internal/host/readlimit"
 )
 
 // Apply does what a plan says, and tells of each step that takes time.

@@ -6,8 +6,8 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
+	"nodelet.dev/nodelet/internal/host/printable"
 	"nodelet.dev/nodelet/internal/pod"
-	"nodelet.dev/nodelet/internal/printable"
 )
 
 // Row is a pod in one line of a table, in the words that kubectl uses.

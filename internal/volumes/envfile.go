@@ -11,8 +11,8 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/kubernetes/pkg/kubelet/util/env"
 
+	"nodelet.dev/nodelet/internal/host/readlimit"
 	"nodelet.dev/nodelet/internal/pod"
-	"nodelet.dev/nodelet/internal/readlimit"
 )
 
 // envFileMax is the size from which on a file of variables is refused: the agent

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"strings"
 
-	"nodelet.dev/nodelet/internal/readlimit"
+	"nodelet.dev/nodelet/internal/host/readlimit"
 )
 
 // maxHolders is how many processes a message names.

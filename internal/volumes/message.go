@@ -10,8 +10,8 @@ import (
 	"golang.org/x/sys/unix"
 	"k8s.io/apimachinery/pkg/types"
 
+	"nodelet.dev/nodelet/internal/host/readlimit"
 	"nodelet.dev/nodelet/internal/pod"
-	"nodelet.dev/nodelet/internal/readlimit"
 )
 
 // TerminationMessage returns the end of what an instance wrote into its message

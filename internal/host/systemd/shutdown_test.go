@@ -1,4 +1,4 @@
-package shutdown_test
+package systemd_test
 
 import (
 	"context"
@@ -10,7 +10,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"nodelet.dev/nodelet/internal/shutdown"
+	"nodelet.dev/nodelet/internal/host/systemd"
 	"nodelet.dev/nodelet/internal/testenv"
 )
 
@@ -21,9 +21,9 @@ const patience = 30 * time.Second
 type machine struct {
 	t       *testing.T
 	logind  *testenv.Logind
-	w       *shutdown.Watcher
+	w       *systemd.ShutdownWatcher
 	reports chan error
-	now     shutdown.Signal // what Open said
+	now     systemd.ShutdownSignal // what Open said
 	stop    func()
 }
 
@@ -44,7 +44,7 @@ func logind(t *testing.T, delay time.Duration) *testenv.Logind {
 func watch(t *testing.T, l *testenv.Logind, delay time.Duration) *machine {
 	t.Helper()
 	m := &machine{t: t, logind: l, reports: make(chan error, 100)}
-	m.w = shutdown.New(shutdown.Options{Delay: delay, DropInDir: l.DropIns(), Report: func(err error) { m.reports <- err }})
+	m.w = systemd.NewShutdownWatcher(systemd.ShutdownOptions{Delay: delay, DropInDir: l.DropIns(), Report: func(err error) { m.reports <- err }})
 	ctx, cancel := context.WithCancel(t.Context())
 	m.now = m.w.Open(ctx)
 	ended := make(chan error, 1)
@@ -63,14 +63,14 @@ func watch(t *testing.T, l *testenv.Logind, delay time.Duration) *machine {
 	return m
 }
 
-func (m *machine) next() shutdown.Signal {
+func (m *machine) next() systemd.ShutdownSignal {
 	m.t.Helper()
 	select {
 	case s := <-m.w.Changes():
 		return s
 	case <-time.After(patience):
 		m.t.Fatal("nothing is told")
-		return shutdown.Signal{}
+		return systemd.ShutdownSignal{}
 	}
 }
 
@@ -93,18 +93,18 @@ func (m *machine) locks(n int) {
 // called off.
 func TestShutdown(t *testing.T) {
 	m := watch(t, logind(t, time.Minute), 40*time.Second)
-	require.Equal(t, shutdown.Signal{Within: time.Minute}, m.now)
+	require.Equal(t, systemd.ShutdownSignal{Within: time.Minute}, m.now)
 	m.locks(1)
 	m.w.Release()
 	require.Equal(t, 1, m.logind.Locks(), "nothing goes on")
 	require.NoError(t, m.logind.Prepare(true))
-	require.Equal(t, shutdown.Signal{Begins: true, Within: time.Minute}, m.next())
+	require.Equal(t, systemd.ShutdownSignal{Begins: true, Within: time.Minute}, m.next())
 	require.Equal(t, 1, m.logind.Locks(), "somebody is to end the pods first")
 	m.w.Release()
 	m.locks(0)
 	m.w.Release()
 	require.NoError(t, m.logind.Prepare(false))
-	require.Equal(t, shutdown.Signal{Within: time.Minute}, m.next())
+	require.Equal(t, systemd.ShutdownSignal{Within: time.Minute}, m.next())
 	m.locks(1)
 	m.w.Release()
 	require.Equal(t, 1, m.logind.Locks(), "the shutdown that this was about is over")
@@ -137,8 +137,8 @@ func TestDelay(t *testing.T) {
 		require.NoError(t, err)
 		require.Contains(t, string(text), "\n[Login]\nInhibitDelayMaxSec=34\n")
 		require.NoError(t, m.logind.Prepare(true))
-		require.Equal(t, shutdown.Signal{Begins: true, Within: 34 * time.Second}, m.next())
-		delay, err := shutdown.Delay(t.Context())
+		require.Equal(t, systemd.ShutdownSignal{Begins: true, Within: 34 * time.Second}, m.next())
+		delay, err := systemd.MaxShutdownDelay(t.Context())
 		require.NoError(t, err)
 		require.Equal(t, 34*time.Second, delay)
 		m.stop()
@@ -150,7 +150,7 @@ func TestDelay(t *testing.T) {
 		m := watch(t, l, 33*time.Second)
 		require.EqualError(t, m.report(), "cannot make systemd-logind wait for 33s, it waits for 5s: it did not take it over; set InhibitDelayMaxSec in logind.conf")
 		require.NoError(t, m.logind.Prepare(true))
-		require.Equal(t, shutdown.Signal{Begins: true, Within: 5 * time.Second}, m.next())
+		require.Equal(t, systemd.ShutdownSignal{Begins: true, Within: 5 * time.Second}, m.next())
 	})
 	t.Run("no place for the file", func(t *testing.T) {
 		l := logind(t, 5*time.Second)
@@ -176,7 +176,7 @@ func TestLost(t *testing.T) {
 	require.True(t, m.next().Begins)
 	m.logind.Drop()
 	require.Error(t, m.report())
-	require.Equal(t, shutdown.Signal{Begins: true, Within: time.Minute}, m.next(), "told again: it may have been called off")
+	require.Equal(t, systemd.ShutdownSignal{Begins: true, Within: time.Minute}, m.next(), "told again: it may have been called off")
 	require.NoError(t, m.report())
 	m.locks(1)
 	m.logind.Drop()
@@ -193,7 +193,7 @@ func TestLate(t *testing.T) {
 	l := logind(t, time.Minute)
 	require.NoError(t, l.Prepare(true))
 	m := watch(t, l, time.Second)
-	require.Equal(t, shutdown.Signal{Begins: true, Within: time.Minute}, m.now)
+	require.Equal(t, systemd.ShutdownSignal{Begins: true, Within: time.Minute}, m.now)
 	require.Zero(t, l.Locks())
 	require.NoError(t, l.Prepare(false))
 	require.False(t, m.next().Begins)
@@ -205,10 +205,10 @@ func TestWithout(t *testing.T) {
 	l := logind(t, time.Minute)
 	t.Setenv("DBUS_SYSTEM_BUS_ADDRESS", "unix:path=/nonexistent/bus")
 	m := watch(t, l, time.Second)
-	require.Equal(t, shutdown.Signal{}, m.now)
+	require.Equal(t, systemd.ShutdownSignal{}, m.now)
 	require.ErrorContains(t, m.report(), "cannot reach the system bus: ")
 	m.w.Release()
-	_, err := shutdown.Delay(t.Context())
+	_, err := systemd.MaxShutdownDelay(t.Context())
 	require.ErrorContains(t, err, "cannot reach the system bus: ")
 	m.stop()
 	require.Empty(t, m.reports)

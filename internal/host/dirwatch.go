@@ -1,5 +1,4 @@
-// Package dirwatch tells of changes in a directory.
-package dirwatch
+package host
 
 import (
 	"errors"
@@ -7,9 +6,9 @@ import (
 	"github.com/fsnotify/fsnotify"
 )
 
-// Watch tells of changes in a directory, as one token, until it is stopped. With an error it
+// WatchDir tells of changes in a directory, as one token, until it is stopped. With an error it
 // tells of none, and can be stopped all the same.
-func Watch(dir string) (changes <-chan struct{}, stop func(), err error) {
+func WatchDir(dir string) (changes <-chan struct{}, stop func(), err error) {
 	w, err := fsnotify.NewWatcher()
 	if err == nil {
 		if err = w.Add(dir); err != nil {

@@ -1,4 +1,4 @@
-package shutdown
+package systemd
 
 import (
 	"context"
@@ -9,7 +9,7 @@ import (
 
 	"k8s.io/klog/v2"
 
-	"nodelet.dev/nodelet/internal/atomicfile"
+	"nodelet.dev/nodelet/internal/host/atomicfile"
 )
 
 // dropIn is the name of our file: behind those of others, which have less to say
@@ -24,7 +24,7 @@ const (
 
 // raise makes logind wait as long as is needed. An error says that it does not; all
 // else works.
-func (w *Watcher) raise(ctx context.Context, l *link) error {
+func (w *ShutdownWatcher) raise(ctx context.Context, l *link) error {
 	if l.delay >= w.o.Delay || l.preparing {
 		return nil
 	}

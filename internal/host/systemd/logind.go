@@ -1,4 +1,4 @@
-package shutdown
+package systemd
 
 import (
 	"context"
@@ -140,8 +140,8 @@ func prepares(s *dbus.Signal) (begins, ok bool) {
 	return begins, ok
 }
 
-// Delay asks logind how long it waits for those who hold a lock.
-func Delay(ctx context.Context) (delay time.Duration, err error) {
+// MaxShutdownDelay asks logind how long it waits for those who hold a lock.
+func MaxShutdownDelay(ctx context.Context) (delay time.Duration, err error) {
 	l, err := dial(ctx, ctx)
 	if err != nil {
 		return 0, err

@@ -1,4 +1,4 @@
-package shutdown
+package systemd
 
 import (
 	"context"
@@ -23,16 +23,16 @@ const (
 // does not answer.
 const openTimeout = 5 * time.Second
 
-// Signal is what logind says of the machine.
-type Signal struct {
+// ShutdownSignal is what logind says of the machine.
+type ShutdownSignal struct {
 	// Begins says that the machine goes down; else that it does not after all.
 	Begins bool
 	// Within is how long logind waits for those who hold a lock.
 	Within time.Duration
 }
 
-// Options say what a Watcher needs of logind.
-type Options struct {
+// ShutdownOptions say what a Watcher needs of logind.
+type ShutdownOptions struct {
 	// Delay is how long logind is to wait.
 	Delay time.Duration
 	// DropInDir is where logind reads drop-ins; empty means DropInDir.
@@ -42,47 +42,47 @@ type Options struct {
 	Report func(error)
 }
 
-// Watcher follows logind. Open may be called once before Run, and by the same
+// ShutdownWatcher follows logind. Open may be called once before Run, and by the same
 // goroutine; Changes and Release are safe for concurrent use.
-type Watcher struct {
-	o       Options
-	changes chan Signal // the newest one
-	first   *link       // what Open has made for Run
-	told    string      // what was reported last; belongs to Run
+type ShutdownWatcher struct {
+	o       ShutdownOptions
+	changes chan ShutdownSignal // the newest one
+	first   *link               // what Open has made for Run
+	told    string              // what was reported last; belongs to Run
 
 	mu    sync.Mutex // guards the fields below for a few lines at a time
 	lock  *os.File   // nil when none is held
 	going bool       // the machine goes down
 }
 
-// New returns a Watcher that does nothing yet.
-func New(o Options) *Watcher {
+// NewShutdownWatcher returns a Watcher that does nothing yet.
+func NewShutdownWatcher(o ShutdownOptions) *ShutdownWatcher {
 	if o.DropInDir == "" {
 		o.DropInDir = DropInDir
 	}
-	return &Watcher{o: o, changes: make(chan Signal, 1)}
+	return &ShutdownWatcher{o: o, changes: make(chan ShutdownSignal, 1)}
 }
 
 // Changes is where a shutdown is told of, and its end without one. Who is slow gets
 // the newest only.
-func (w *Watcher) Changes() <-chan Signal { return w.changes }
+func (w *ShutdownWatcher) Changes() <-chan ShutdownSignal { return w.changes }
 
 // Open looks once, and reports whether the machine is going down already: nothing
 // should be started then. Run goes on from there.
-func (w *Watcher) Open(ctx context.Context) (now Signal) {
+func (w *ShutdownWatcher) Open(ctx context.Context) (now ShutdownSignal) {
 	bound, cancel := context.WithTimeout(ctx, openTimeout)
 	defer cancel()
 	l, err := w.connect(ctx, bound)
 	if err != nil {
-		return Signal{} // Run tells
+		return ShutdownSignal{} // Run tells
 	}
 	w.first = l
-	return Signal{Begins: l.preparing, Within: l.delay}
+	return ShutdownSignal{Begins: l.preparing, Within: l.delay}
 }
 
 // Release lets the machine go down: all that it was to wait for is done. It does
 // nothing when the shutdown was called off meanwhile.
-func (w *Watcher) Release() {
+func (w *ShutdownWatcher) Release() {
 	w.mu.Lock()
 	var lock *os.File
 	if w.going {
@@ -96,7 +96,7 @@ func (w *Watcher) Release() {
 }
 
 // Run follows logind until ctx ends.
-func (w *Watcher) Run(ctx context.Context) error {
+func (w *ShutdownWatcher) Run(ctx context.Context) error {
 	defer w.hold(nil)
 	l, retry := w.first, retryAbsent
 	for {
@@ -104,7 +104,7 @@ func (w *Watcher) Run(ctx context.Context) error {
 		if l == nil {
 			l, err = w.connect(ctx, ctx)
 			if err == nil && l.preparing {
-				w.tell(Signal{Begins: true, Within: l.delay})
+				w.tell(ShutdownSignal{Begins: true, Within: l.delay})
 			}
 		}
 		if err == nil {
@@ -126,7 +126,7 @@ func (w *Watcher) Run(ctx context.Context) error {
 }
 
 // connect reaches logind and takes the lock. The connection lasts as long as life.
-func (w *Watcher) connect(life, ctx context.Context) (*link, error) {
+func (w *ShutdownWatcher) connect(life, ctx context.Context) (*link, error) {
 	l, err := dial(life, ctx)
 	if err != nil {
 		return nil, err
@@ -147,13 +147,13 @@ func (w *Watcher) connect(life, ctx context.Context) (*link, error) {
 		return nil, lockErr
 	}
 	if was && !l.preparing {
-		w.tell(Signal{Within: l.delay}) // called off while nobody listened
+		w.tell(ShutdownSignal{Within: l.delay}) // called off while nobody listened
 	}
 	return l, nil
 }
 
 // follow passes on what logind says until the connection ends, which is an error.
-func (w *Watcher) follow(ctx context.Context, l *link) error {
+func (w *ShutdownWatcher) follow(ctx context.Context, l *link) error {
 	w.report(w.raise(ctx, l))
 	for {
 		select {
@@ -172,18 +172,18 @@ func (w *Watcher) follow(ctx context.Context, l *link) error {
 			if !begins {
 				lock, err := l.inhibit(ctx)
 				if err != nil {
-					w.tell(Signal{Within: l.delay})
+					w.tell(ShutdownSignal{Within: l.delay})
 					return err
 				}
 				w.hold(lock)
 			}
-			w.tell(Signal{Begins: begins, Within: l.delay})
+			w.tell(ShutdownSignal{Begins: begins, Within: l.delay})
 		}
 	}
 }
 
 // tell puts the newest signal where it is looked for.
-func (w *Watcher) tell(s Signal) {
+func (w *ShutdownWatcher) tell(s ShutdownSignal) {
 	select {
 	case <-w.changes:
 	default:
@@ -191,7 +191,7 @@ func (w *Watcher) tell(s Signal) {
 	w.changes <- s // only Run puts something there
 }
 
-func (w *Watcher) report(err error) {
+func (w *ShutdownWatcher) report(err error) {
 	text := ""
 	if err != nil {
 		text = err.Error()
@@ -202,7 +202,7 @@ func (w *Watcher) report(err error) {
 	}
 }
 
-func (w *Watcher) setGoing(going bool) (was bool) {
+func (w *ShutdownWatcher) setGoing(going bool) (was bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	was, w.going = w.going, going
@@ -210,7 +210,7 @@ func (w *Watcher) setGoing(going bool) (was bool) {
 }
 
 // hold keeps a lock instead of the one before.
-func (w *Watcher) hold(lock *os.File) {
+func (w *ShutdownWatcher) hold(lock *os.File) {
 	w.mu.Lock()
 	old := w.lock
 	w.lock = lock

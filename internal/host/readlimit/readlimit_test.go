@@ -11,7 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"golang.org/x/sys/unix"
 
-	"nodelet.dev/nodelet/internal/readlimit"
+	"nodelet.dev/nodelet/internal/host/readlimit"
 )
 
 // endless never ends, and counts what was taken of it.

@@ -13,7 +13,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"nodelet.dev/nodelet/internal/systemd"
+	"nodelet.dev/nodelet/internal/host/systemd"
 )
 
 // manager is the receiving end of a notify socket.
