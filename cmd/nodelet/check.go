@@ -13,8 +13,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"nodelet.dev/nodelet/internal/config"
-	"nodelet.dev/nodelet/internal/logs"
 	"nodelet.dev/nodelet/internal/preflight"
+	"nodelet.dev/nodelet/internal/telemetry/logging"
 )
 
 func checkCommand() *cobra.Command {
@@ -135,7 +135,7 @@ func tally(results []preflight.Result, s preflight.Status) int {
 // colored reports whether what is written goes to a terminal that shows colours.
 func colored(w io.Writer) bool {
 	f, is := w.(*os.File)
-	return is && logs.IsTerminal(f) && logs.Color(os.Getenv)
+	return is && logging.IsTerminal(f) && logging.Color(os.Getenv)
 }
 
 // configFiles returns the files whose values count, drop-ins last.

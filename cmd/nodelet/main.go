@@ -11,7 +11,7 @@ import (
 	"syscall"
 	"time"
 
-	"nodelet.dev/nodelet/internal/logs"
+	"nodelet.dev/nodelet/internal/telemetry/logging"
 )
 
 // Exit codes, as sysexits.h has them.
@@ -32,7 +32,7 @@ func main() {
 	if err == nil {
 		return
 	}
-	fmt.Fprintln(logs.Printable(os.Stderr), "nodelet:", err)
+	fmt.Fprintln(logging.Printable(os.Stderr), "nodelet:", err)
 	code := exitFailure
 	if e, ok := errors.AsType[*exitError](err); ok {
 		code = e.code

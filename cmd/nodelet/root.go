@@ -7,7 +7,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"nodelet.dev/nodelet/internal/logs"
+	"nodelet.dev/nodelet/internal/telemetry/logging"
 )
 
 func root() *cobra.Command {
@@ -23,8 +23,8 @@ func root() *cobra.Command {
 		PersistentPreRun: func(cmd *cobra.Command, _ []string) {
 			// A log is shown as it is, like by kubectl, and a check has colours of its own.
 			if cmd.Name() != "logs" && cmd.Name() != "check" {
-				cmd.SetOut(logs.Printable(cmd.OutOrStdout()))
-				cmd.SetErr(logs.Printable(cmd.ErrOrStderr()))
+				cmd.SetOut(logging.Printable(cmd.OutOrStdout()))
+				cmd.SetErr(logging.Printable(cmd.ErrOrStderr()))
 			}
 		},
 		SilenceUsage:  true,

@@ -14,8 +14,8 @@ import (
 	"nodelet.dev/nodelet/internal/agent"
 	"nodelet.dev/nodelet/internal/config"
 	"nodelet.dev/nodelet/internal/host/systemd"
-	"nodelet.dev/nodelet/internal/logs"
 	"nodelet.dev/nodelet/internal/store"
+	"nodelet.dev/nodelet/internal/telemetry/logging"
 )
 
 func runCommand() *cobra.Command {
@@ -54,9 +54,9 @@ func run(cmd *cobra.Command) error {
 		return err
 	}
 	c := l.Config
-	flush, err := logs.Setup(cmd.Context(), logs.Options{
+	flush, err := logging.Setup(cmd.Context(), logging.Options{
 		Format: c.Logging.Format, Verbosity: int(c.Logging.Verbosity),
-		Destination: logs.Stderr(),
+		Destination: logging.Stderr(),
 	})
 	if err != nil {
 		return err
@@ -113,7 +113,7 @@ func run(cmd *cobra.Command) error {
 func loadAgain(cmd *cobra.Command) (config.Loaded, error) {
 	l, err := loadConfig(cmd)
 	if err == nil {
-		err = logs.SetVerbosity(int(l.Config.Logging.Verbosity))
+		err = logging.SetVerbosity(int(l.Config.Logging.Verbosity))
 	}
 	return l, err
 }

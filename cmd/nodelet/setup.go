@@ -17,9 +17,9 @@ import (
 
 	"nodelet.dev/nodelet/internal/config"
 	"nodelet.dev/nodelet/internal/images"
-	"nodelet.dev/nodelet/internal/logs"
 	"nodelet.dev/nodelet/internal/preflight"
 	"nodelet.dev/nodelet/internal/setup"
+	"nodelet.dev/nodelet/internal/telemetry/logging"
 )
 
 // setupOptions are the flags of nodelet setup.
@@ -164,7 +164,7 @@ func (s *setupRun) apply(ctx context.Context, plan *setup.Plan) (done bool, err 
 // confirm asks at a terminal.
 func confirm(ctx context.Context, in io.Reader, out io.Writer) (bool, error) {
 	file, is := in.(*os.File)
-	if !is || !logs.IsTerminal(file) {
+	if !is || !logging.IsTerminal(file) {
 		return false, errors.New("nothing was changed: there is no terminal to ask at; run it with --yes")
 	}
 	fmt.Fprint(out, "Make these changes? [y/N] ")

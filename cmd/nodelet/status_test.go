@@ -19,7 +19,7 @@ import (
 
 	"nodelet.dev/nodelet/internal/apis/agentapi"
 	"nodelet.dev/nodelet/internal/apis/apps"
-	"nodelet.dev/nodelet/internal/logs"
+	"nodelet.dev/nodelet/internal/telemetry/logging"
 )
 
 var rewrite = flag.Bool("rewrite", false, "rewrite the transcripts under testdata")
@@ -172,7 +172,7 @@ func onTerminal(t *testing.T, width uint16, write func(io.Writer) error) string 
 	terminal, err := os.OpenFile(fmt.Sprint("/dev/pts/", number), os.O_RDWR|unix.O_NOCTTY, 0)
 	require.NoError(t, err)
 	done := make(chan error, 1)
-	go func() { done <- errors.Join(write(logs.Printable(terminal)), terminal.Close()) }()
+	go func() { done <- errors.Join(write(logging.Printable(terminal)), terminal.Close()) }()
 	text, _ := io.ReadAll(master) // a closed terminal reports EIO instead of EOF
 	require.NoError(t, <-done)
 	return strings.ReplaceAll(string(text), "\r\n", "\n")

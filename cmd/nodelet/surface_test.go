@@ -36,7 +36,7 @@ func TestSurface(t *testing.T) {
 	// Many metrics have no sample until something happens, so a scrape would miss them.
 	const metric = `(?:counters?|gauges?|histograms?)\([^"]*"([a-z]+_\w+)"`
 	for _, s := range []struct{ prefix, files, pattern string }{
-		{"metric ", "../../internal/metrics/*.go", metric},
+		{"metric ", "../../internal/telemetry/metrics/*.go", metric},
 		{"metric ", "../../internal/kubeletapi/*.go", metric},
 		{"route node ", "../../internal/kubeletapi/*.go", routeLiteral},
 		{"route metrics ", "../../internal/server/metrics.go", routeLiteral},

@@ -9,7 +9,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"nodelet.dev/nodelet/internal/logs"
+	"nodelet.dev/nodelet/internal/telemetry/logging"
 )
 
 // newTable returns a writer that aligns tab-separated cells.
@@ -35,7 +35,7 @@ func printFitted(w io.Writer, rows []string, command string) error {
 
 // widthOf returns the width of the terminal behind w, or 0 for a file or pipe.
 func widthOf(w io.Writer) int {
-	if f, ok := logs.Unwrap(w).(*os.File); ok {
+	if f, ok := logging.Unwrap(w).(*os.File); ok {
 		if size, err := unix.IoctlGetWinsize(int(f.Fd()), unix.TIOCGWINSZ); err == nil {
 			return cmp.Or(int(size.Col), 80) // a serial console reports no size
 		}

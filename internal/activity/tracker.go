@@ -11,13 +11,13 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
 
-	"nodelet.dev/nodelet/internal/events"
-	"nodelet.dev/nodelet/internal/metrics"
 	"nodelet.dev/nodelet/internal/plan"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podsync"
 	"nodelet.dev/nodelet/internal/status"
-	"nodelet.dev/nodelet/internal/tracing"
+	"nodelet.dev/nodelet/internal/telemetry"
+	"nodelet.dev/nodelet/internal/telemetry/events"
+	"nodelet.dev/nodelet/internal/telemetry/metrics"
 	"nodelet.dev/nodelet/podworkers"
 	"nodelet.dev/nodelet/runtime"
 )
@@ -25,7 +25,7 @@ import (
 // Tracker follows the pods that have a worker. Its methods are safe for concurrent use.
 type Tracker struct {
 	metrics *metrics.Metrics
-	tracer  *tracing.Tracer // nil when nothing is traced
+	tracer  *telemetry.Tracer // nil when nothing is traced
 	events  *events.Log
 	now     func() pod.Timestamp
 
@@ -51,7 +51,7 @@ type tracked struct {
 }
 
 // New returns a Tracker. The tracer may be nil.
-func New(m *metrics.Metrics, t *tracing.Tracer, log *events.Log, now func() pod.Timestamp) *Tracker {
+func New(m *metrics.Metrics, t *telemetry.Tracer, log *events.Log, now func() pod.Timestamp) *Tracker {
 	return &Tracker{metrics: m, tracer: t, events: log, now: now, pods: map[types.UID]*tracked{}}
 }
 

@@ -10,7 +10,6 @@ import (
 	"k8s.io/klog/v2"
 
 	"nodelet.dev/nodelet/internal/config"
-	"nodelet.dev/nodelet/internal/events"
 	"nodelet.dev/nodelet/internal/evictor"
 	"nodelet.dev/nodelet/internal/membership"
 	"nodelet.dev/nodelet/internal/pod"
@@ -18,6 +17,7 @@ import (
 	"nodelet.dev/nodelet/internal/podruntime"
 	"nodelet.dev/nodelet/internal/server"
 	"nodelet.dev/nodelet/internal/store"
+	"nodelet.dev/nodelet/internal/telemetry/events"
 )
 
 // SocketName is the name of the agent's socket in the run directory.

@@ -16,7 +16,6 @@ import (
 	"nodelet.dev/nodelet/internal/evictor"
 	"nodelet.dev/nodelet/internal/housekeeping"
 	"nodelet.dev/nodelet/internal/membership"
-	"nodelet.dev/nodelet/internal/metrics"
 	"nodelet.dev/nodelet/internal/node"
 	"nodelet.dev/nodelet/internal/nodeconfig"
 	"nodelet.dev/nodelet/internal/nodestatus"
@@ -27,6 +26,7 @@ import (
 	"nodelet.dev/nodelet/internal/podsecurity"
 	"nodelet.dev/nodelet/internal/statuscache"
 	"nodelet.dev/nodelet/internal/store"
+	"nodelet.dev/nodelet/internal/telemetry/metrics"
 	"nodelet.dev/nodelet/podworkers"
 )
 

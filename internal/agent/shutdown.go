@@ -11,13 +11,13 @@ import (
 	"k8s.io/klog/v2"
 
 	"nodelet.dev/nodelet/internal/config"
-	"nodelet.dev/nodelet/internal/events"
 	"nodelet.dev/nodelet/internal/host/systemd"
-	"nodelet.dev/nodelet/internal/metrics"
 	"nodelet.dev/nodelet/internal/nodestatus"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podmanager"
 	"nodelet.dev/nodelet/internal/store"
+	"nodelet.dev/nodelet/internal/telemetry/events"
+	"nodelet.dev/nodelet/internal/telemetry/metrics"
 )
 
 // shutdownWatcher tells that it shuts down, and waits with that until Release.

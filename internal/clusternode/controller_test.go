@@ -17,8 +17,8 @@ import (
 	"k8s.io/apimachinery/pkg/runtime/schema"
 	"k8s.io/client-go/rest"
 
-	"nodelet.dev/nodelet/internal/events"
 	"nodelet.dev/nodelet/internal/kubeclient"
+	"nodelet.dev/nodelet/internal/telemetry/events"
 )
 
 // cluster is a bubble with an API server and a Controller that runs.

@@ -8,7 +8,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/klog/v2"
 
-	"nodelet.dev/nodelet/internal/events"
+	"nodelet.dev/nodelet/internal/telemetry/events"
 )
 
 // target is what is written to: an object with the name of the node, at an API server.

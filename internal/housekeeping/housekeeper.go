@@ -11,11 +11,11 @@ import (
 	"k8s.io/klog/v2"
 
 	"nodelet.dev/nodelet/internal/cgroups"
-	"nodelet.dev/nodelet/internal/events"
 	"nodelet.dev/nodelet/internal/gc"
 	"nodelet.dev/nodelet/internal/podlogs"
 	"nodelet.dev/nodelet/internal/statuscache"
 	"nodelet.dev/nodelet/internal/store"
+	"nodelet.dev/nodelet/internal/telemetry/events"
 	"nodelet.dev/nodelet/internal/volumes"
 	"nodelet.dev/nodelet/pleg"
 	"nodelet.dev/nodelet/runtime"

@@ -12,10 +12,10 @@ import (
 	"nodelet.dev/nodelet/internal/config"
 	"nodelet.dev/nodelet/internal/host"
 	"nodelet.dev/nodelet/internal/images/imagegc"
-	"nodelet.dev/nodelet/internal/metrics"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podsync"
 	"nodelet.dev/nodelet/internal/store"
+	"nodelet.dev/nodelet/internal/telemetry/metrics"
 	"nodelet.dev/nodelet/runtime"
 )
 

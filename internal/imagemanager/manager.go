@@ -11,12 +11,12 @@ import (
 	"nodelet.dev/nodelet/internal/apis"
 	"nodelet.dev/nodelet/internal/config"
 	"nodelet.dev/nodelet/internal/images/imagegc"
-	"nodelet.dev/nodelet/internal/metrics"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podsync"
 	"nodelet.dev/nodelet/internal/prepull"
 	"nodelet.dev/nodelet/internal/pullprogress"
 	"nodelet.dev/nodelet/internal/statuscache"
+	"nodelet.dev/nodelet/internal/telemetry/metrics"
 	"nodelet.dev/nodelet/runtime"
 )
 

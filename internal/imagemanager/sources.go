@@ -13,13 +13,13 @@ import (
 
 	"nodelet.dev/nodelet/internal/config"
 	"nodelet.dev/nodelet/internal/credentials"
-	"nodelet.dev/nodelet/internal/events"
 	"nodelet.dev/nodelet/internal/images"
 	"nodelet.dev/nodelet/internal/objects"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/pullprogress"
 	"nodelet.dev/nodelet/internal/pullrecords"
 	"nodelet.dev/nodelet/internal/store"
+	"nodelet.dev/nodelet/internal/telemetry/events"
 	"nodelet.dev/nodelet/runtime"
 )
 

@@ -30,11 +30,11 @@ import (
 
 	"nodelet.dev/nodelet/internal/apis/agentapi"
 	"nodelet.dev/nodelet/internal/config"
-	"nodelet.dev/nodelet/internal/events"
 	"nodelet.dev/nodelet/internal/kubeclient"
 	"nodelet.dev/nodelet/internal/node"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/server"
+	"nodelet.dev/nodelet/internal/telemetry/events"
 )
 
 // cluster is an API server that knows the token of alice, and lets her do what is granted.

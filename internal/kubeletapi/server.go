@@ -12,10 +12,10 @@ import (
 	statsapi "k8s.io/kubelet/pkg/apis/stats/v1alpha1"
 
 	"nodelet.dev/nodelet/internal/config"
-	"nodelet.dev/nodelet/internal/events"
 	"nodelet.dev/nodelet/internal/kubeclient"
 	"nodelet.dev/nodelet/internal/node"
 	"nodelet.dev/nodelet/internal/server"
+	"nodelet.dev/nodelet/internal/telemetry/events"
 )
 
 const (

@@ -10,8 +10,8 @@ import (
 	"k8s.io/klog/v2"
 	statsapi "k8s.io/kubelet/pkg/apis/stats/v1alpha1"
 
-	"nodelet.dev/nodelet/internal/metrics"
 	"nodelet.dev/nodelet/internal/server"
+	"nodelet.dev/nodelet/internal/telemetry/metrics"
 )
 
 // usage serves what the node and its pods use.

@@ -12,8 +12,8 @@ import (
 
 	"nodelet.dev/nodelet/internal/apis/agentapi"
 	"nodelet.dev/nodelet/internal/config"
-	"nodelet.dev/nodelet/internal/metrics"
 	"nodelet.dev/nodelet/internal/server"
+	"nodelet.dev/nodelet/internal/telemetry/metrics"
 )
 
 // Refusal stands in for an agent that must not touch the pods, because it does

@@ -1,10 +1,10 @@
 package nodestatus
 
 import (
-	"nodelet.dev/nodelet/internal/metrics"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podsync"
 	"nodelet.dev/nodelet/internal/status"
+	"nodelet.dev/nodelet/internal/telemetry/metrics"
 )
 
 // Scrape counts the node for the metrics. Pods that somebody else left in the runtime

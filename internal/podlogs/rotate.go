@@ -14,8 +14,8 @@ import (
 
 	"nodelet.dev/nodelet/internal/config"
 	"nodelet.dev/nodelet/internal/containerlogs"
-	"nodelet.dev/nodelet/internal/events"
 	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/telemetry/events"
 )
 
 // failuresToReport is how many times in a row a log cannot be rotated before there is an event: a

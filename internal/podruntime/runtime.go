@@ -14,10 +14,8 @@ import (
 	"nodelet.dev/nodelet/internal/activity"
 	"nodelet.dev/nodelet/internal/cgroups"
 	"nodelet.dev/nodelet/internal/config"
-	"nodelet.dev/nodelet/internal/events"
 	"nodelet.dev/nodelet/internal/gc"
 	"nodelet.dev/nodelet/internal/imagemanager"
-	"nodelet.dev/nodelet/internal/metrics"
 	"nodelet.dev/nodelet/internal/node"
 	"nodelet.dev/nodelet/internal/nodeconfig"
 	"nodelet.dev/nodelet/internal/objects"
@@ -28,7 +26,9 @@ import (
 	"nodelet.dev/nodelet/internal/status"
 	"nodelet.dev/nodelet/internal/statuscache"
 	"nodelet.dev/nodelet/internal/store"
-	"nodelet.dev/nodelet/internal/tracing"
+	"nodelet.dev/nodelet/internal/telemetry"
+	"nodelet.dev/nodelet/internal/telemetry/events"
+	"nodelet.dev/nodelet/internal/telemetry/metrics"
 	"nodelet.dev/nodelet/internal/userns"
 	"nodelet.dev/nodelet/internal/volumes"
 	"nodelet.dev/nodelet/pleg"
@@ -75,8 +75,8 @@ type Runtime struct {
 
 	ports   *node.HostPorts
 	usesKey convert.UsesKey
-	tracer  *tracing.Tracer // nil when nothing is traced
-	dead    *gc.Collector   // removes dead containers
+	tracer  *telemetry.Tracer // nil when nothing is traced
+	dead    *gc.Collector     // removes dead containers
 	// unreleased passes the sandboxes of earlier boots from clearNetworks to releaseNetworks.
 	unreleased chan []string
 }
@@ -259,7 +259,7 @@ const collector = "localhost:4317"
 
 // newTracer returns the tracer that the configuration asks for, or nil. No trace
 // comes from elsewhere, so a rate of zero keeps none.
-func newTracer(c config.Configuration, node, version string) *tracing.Tracer {
+func newTracer(c config.Configuration, node, version string) *telemetry.Tracer {
 	if c.Tracing == nil {
 		return nil
 	}
@@ -268,5 +268,5 @@ func newTracer(c config.Configuration, node, version string) *tracing.Tracer {
 		klog.InfoS("No trace is kept: tracing.samplingRatePerMillion is 0")
 		return nil
 	}
-	return tracing.New(tracing.Options{Endpoint: cmp.Or(c.Tracing.Endpoint, collector), PerMillion: *rate, Node: node, Version: version})
+	return telemetry.New(telemetry.Options{Endpoint: cmp.Or(c.Tracing.Endpoint, collector), PerMillion: *rate, Node: node, Version: version})
 }

@@ -10,10 +10,10 @@ import (
 
 	"nodelet.dev/nodelet/internal/hooks"
 	"nodelet.dev/nodelet/internal/housekeeping"
-	"nodelet.dev/nodelet/internal/metrics"
 	"nodelet.dev/nodelet/internal/nodeconfig"
 	"nodelet.dev/nodelet/internal/plan"
 	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/telemetry/metrics"
 	"nodelet.dev/nodelet/internal/volumes"
 	"nodelet.dev/nodelet/podworkers"
 	"nodelet.dev/nodelet/probes"

@@ -13,8 +13,8 @@ import (
 	"k8s.io/apimachinery/pkg/watch"
 
 	"nodelet.dev/nodelet/internal/apis/agentapi"
-	"nodelet.dev/nodelet/internal/events"
 	"nodelet.dev/nodelet/internal/server"
+	"nodelet.dev/nodelet/internal/telemetry/events"
 )
 
 // eventful is an agent with events.

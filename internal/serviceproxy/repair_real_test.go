@@ -13,9 +13,9 @@ import (
 	"github.com/vishvananda/netns"
 	corev1 "k8s.io/api/core/v1"
 
-	"nodelet.dev/nodelet/internal/events"
 	"nodelet.dev/nodelet/internal/netfilter"
 	"nodelet.dev/nodelet/internal/statuscache"
+	"nodelet.dev/nodelet/internal/telemetry/events"
 )
 
 // enter moves a goroutine into the machine for the rest of its life.

@@ -15,7 +15,7 @@ import (
 	"github.com/prometheus/common/model"
 	"github.com/stretchr/testify/require"
 
-	"nodelet.dev/nodelet/internal/metrics"
+	"nodelet.dev/nodelet/internal/telemetry/metrics"
 )
 
 // busy returns metrics in which everything has a value.

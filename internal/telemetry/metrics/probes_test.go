@@ -16,7 +16,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"k8s.io/apimachinery/pkg/types"
 
-	"nodelet.dev/nodelet/internal/metrics"
+	"nodelet.dev/nodelet/internal/telemetry/metrics"
 )
 
 // known are the pods that a test has.
