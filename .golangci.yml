@@ -95,7 +95,7 @@ linters:
         pure:
           list-mode: lax
           files:
-            - "**/internal/claims/*.go"
+            - "**/internal/apis/claims/*.go"
             - "**/internal/pod/*.go"
             - "**/internal/plan/*.go"
             - "**/internal/status/*.go"
@@ -160,7 +160,7 @@ linters:
       - linters: [lll]
         source: //nolint
       # Only the pure packages are denied the clock.
-      - path-except: (internal/claims|internal/pod|internal/plan|internal/status|runtime/convert|internal/sidecarset)/
+      - path-except: (internal/apis/claims|internal/pod|internal/plan|internal/status|runtime/convert|internal/sidecarset)/
         linters: [forbidigo]
         text: the decision core takes now
 

@@ -78,7 +78,7 @@ build: ## build the programs into bin/
 
 docs: build ## write the manual pages and the example configuration into bin/docs
 	@rm -rf $(BIN)/docs
-	go run ./internal/packaging/mkdocs $(BIN)/nodelet ./internal/config $(BIN)/docs
+	go run ./internal/packaging/mkdocs $(BIN)/nodelet ./internal/apis/config $(BIN)/docs
 
 ## Installation
 
@@ -181,7 +181,7 @@ ONE_CORE = $(if $(filter go1.26%,$(shell go env GOVERSION)),$(SYNCTEST))
 # The race detector slows these down the most. test-unit runs them without it, test-race with it.
 CALM := ./cmd/nodelet ./cmd/nodelet/e2e ./internal/plan ./internal/sidecarset ./internal/sim
 # A busy machine cannot explain a failure of these, so they are never rerun.
-DETERMINISTIC = internal/sim internal/pod internal/apis internal/spelling internal/tomledit internal/arch \
+DETERMINISTIC = internal/sim internal/pod internal/apis internal/apis/spelling internal/tomledit internal/arch \
 	$(shell sed -n '/^ *pure:/,/^ *deny:/s|^ *- "\*\*/\(.*\)/\*\.go".*|\1|p' .golangci.yml)
 
 # Arguments for gotestsum, such as --format testname.

@@ -18,9 +18,9 @@ import (
 
 	"nodelet.dev/nodelet/internal/agent"
 	"nodelet.dev/nodelet/internal/apis/agentapi"
-	"nodelet.dev/nodelet/internal/claims"
+	"nodelet.dev/nodelet/internal/apis/claims"
+	"nodelet.dev/nodelet/internal/apis/objects"
 	"nodelet.dev/nodelet/internal/host/printable"
-	"nodelet.dev/nodelet/internal/objects"
 	"nodelet.dev/nodelet/internal/pod"
 )
 

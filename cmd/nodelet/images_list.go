@@ -10,7 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"nodelet.dev/nodelet/internal/config"
+	"nodelet.dev/nodelet/internal/apis/config"
 	"nodelet.dev/nodelet/internal/images"
 )
 

@@ -21,8 +21,8 @@ import (
 	common "go.opentelemetry.io/proto/otlp/common/v1"
 	"google.golang.org/grpc"
 
+	"nodelet.dev/nodelet/internal/apis/config"
 	"nodelet.dev/nodelet/internal/cgroups"
-	"nodelet.dev/nodelet/internal/config"
 	"nodelet.dev/nodelet/internal/testenv"
 	"nodelet.dev/nodelet/runtime/fakecri"
 )

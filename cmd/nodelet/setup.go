@@ -15,7 +15,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"nodelet.dev/nodelet/internal/config"
+	"nodelet.dev/nodelet/internal/apis/config"
 	"nodelet.dev/nodelet/internal/images"
 	"nodelet.dev/nodelet/internal/preflight"
 	"nodelet.dev/nodelet/internal/setup"

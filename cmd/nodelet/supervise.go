@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"nodelet.dev/nodelet/internal/agent"
-	"nodelet.dev/nodelet/internal/config"
+	"nodelet.dev/nodelet/internal/apis/config"
 	"nodelet.dev/nodelet/internal/host/systemd"
 )
 

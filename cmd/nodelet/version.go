@@ -10,7 +10,7 @@ import (
 	"github.com/spf13/cobra"
 	apiversion "k8s.io/apimachinery/pkg/version"
 
-	"nodelet.dev/nodelet/internal/config"
+	"nodelet.dev/nodelet/internal/apis/config"
 	"nodelet.dev/nodelet/internal/store"
 )
 

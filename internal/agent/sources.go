@@ -4,9 +4,9 @@ import (
 	"context"
 	"net/url"
 
-	"nodelet.dev/nodelet/internal/config"
+	"nodelet.dev/nodelet/internal/apis/config"
+	"nodelet.dev/nodelet/internal/apis/objects"
 	"nodelet.dev/nodelet/internal/nodestatus"
-	"nodelet.dev/nodelet/internal/objects"
 	"nodelet.dev/nodelet/internal/source"
 )
 

@@ -5,7 +5,7 @@ import (
 	"reflect"
 	"strings"
 
-	"nodelet.dev/nodelet/internal/spelling"
+	"nodelet.dev/nodelet/internal/apis/spelling"
 )
 
 // jsonField is a field of a Go struct under its JSON name.

@@ -9,7 +9,7 @@ import (
 	"k8s.io/apimachinery/pkg/api/validate/content"
 	"k8s.io/apimachinery/pkg/util/validation"
 
-	"nodelet.dev/nodelet/internal/spelling"
+	"nodelet.dev/nodelet/internal/apis/spelling"
 )
 
 // checkKind returns the field, reason and detail for an object that is not decoded, or empty strings.

@@ -12,8 +12,8 @@ import (
 	"k8s.io/client-go/tools/clientcmd"
 	clientcmdapi "k8s.io/client-go/tools/clientcmd/api"
 
+	"nodelet.dev/nodelet/internal/apis/kubeclient"
 	"nodelet.dev/nodelet/internal/host/atomicfile"
-	"nodelet.dev/nodelet/internal/kubeclient"
 )
 
 // Bootstrap joins a node to a cluster: it gets the node's first client certificate with the credentials of the bootstrap

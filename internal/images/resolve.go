@@ -9,7 +9,7 @@ import (
 
 	"github.com/distribution/reference"
 
-	"nodelet.dev/nodelet/internal/spelling"
+	"nodelet.dev/nodelet/internal/apis/spelling"
 )
 
 // NotFoundError says that no image has a name.

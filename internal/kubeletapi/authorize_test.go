@@ -13,7 +13,7 @@ import (
 	authorizationv1 "k8s.io/api/authorization/v1"
 	"k8s.io/client-go/util/cert"
 
-	"nodelet.dev/nodelet/internal/config"
+	"nodelet.dev/nodelet/internal/apis/config"
 )
 
 // TestAttributes: the cluster is asked about each endpoint in the words of the kubelet, and who may do nothing

@@ -11,8 +11,8 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	statsapi "k8s.io/kubelet/pkg/apis/stats/v1alpha1"
 
-	"nodelet.dev/nodelet/internal/config"
-	"nodelet.dev/nodelet/internal/kubeclient"
+	"nodelet.dev/nodelet/internal/apis/config"
+	"nodelet.dev/nodelet/internal/apis/kubeclient"
 	"nodelet.dev/nodelet/internal/node"
 	"nodelet.dev/nodelet/internal/server"
 	"nodelet.dev/nodelet/internal/telemetry/events"

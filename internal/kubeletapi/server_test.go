@@ -22,7 +22,7 @@ import (
 	"k8s.io/client-go/util/cert"
 	statsapi "k8s.io/kubelet/pkg/apis/stats/v1alpha1"
 
-	"nodelet.dev/nodelet/internal/config"
+	"nodelet.dev/nodelet/internal/apis/config"
 	"nodelet.dev/nodelet/internal/node"
 	"nodelet.dev/nodelet/internal/stats"
 )

@@ -5,8 +5,8 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
+	"nodelet.dev/nodelet/internal/apis/config"
 	"nodelet.dev/nodelet/internal/cgroups"
-	"nodelet.dev/nodelet/internal/config"
 	"nodelet.dev/nodelet/internal/node"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/runtime"

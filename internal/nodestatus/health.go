@@ -8,7 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"nodelet.dev/nodelet/internal/objects"
+	"nodelet.dev/nodelet/internal/apis/objects"
 	"nodelet.dev/nodelet/internal/server"
 	"nodelet.dev/nodelet/internal/statuscache"
 	"nodelet.dev/nodelet/internal/store"

@@ -12,8 +12,8 @@ import (
 
 	"nodelet.dev/nodelet/internal/activity"
 	"nodelet.dev/nodelet/internal/apis/agentapi"
+	"nodelet.dev/nodelet/internal/apis/config"
 	"nodelet.dev/nodelet/internal/cgroups"
-	"nodelet.dev/nodelet/internal/config"
 	"nodelet.dev/nodelet/internal/eviction"
 	"nodelet.dev/nodelet/internal/imagemanager"
 	"nodelet.dev/nodelet/internal/node"

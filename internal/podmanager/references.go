@@ -8,7 +8,7 @@ import (
 
 	"nodelet.dev/nodelet/internal/apis"
 	"nodelet.dev/nodelet/internal/apis/apps"
-	"nodelet.dev/nodelet/internal/objects"
+	"nodelet.dev/nodelet/internal/apis/objects"
 )
 
 // WorkloadReferences returns the workloads that use each ConfigMap and Secret: in a pod, or in the revision that a

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"time"
 
-	"nodelet.dev/nodelet/internal/config"
+	"nodelet.dev/nodelet/internal/apis/config"
 )
 
 // Status is the outcome of a check.

@@ -13,8 +13,8 @@ import (
 	"golang.org/x/sync/errgroup"
 	apiequality "k8s.io/apimachinery/pkg/api/equality"
 
+	"nodelet.dev/nodelet/internal/apis/objects"
 	"nodelet.dev/nodelet/internal/host/readlimit"
-	"nodelet.dev/nodelet/internal/objects"
 )
 
 // File is a source that reads manifests from a directory or from one file.

@@ -9,7 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"nodelet.dev/nodelet/internal/apis"
-	"nodelet.dev/nodelet/internal/objects"
+	"nodelet.dev/nodelet/internal/apis/objects"
 )
 
 const (

@@ -6,7 +6,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"nodelet.dev/nodelet/internal/objects"
+	"nodelet.dev/nodelet/internal/apis/objects"
 )
 
 // The expected names are the ConfigMaps that `helm install` and `helm upgrade` create from testdata/chart.

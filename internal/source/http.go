@@ -10,8 +10,8 @@ import (
 	"slices"
 	"time"
 
+	"nodelet.dev/nodelet/internal/apis/objects"
 	"nodelet.dev/nodelet/internal/host/readlimit"
-	"nodelet.dev/nodelet/internal/objects"
 )
 
 // HTTPName is what pods of an HTTP source carry in pod.SourceAnnotation.

@@ -13,8 +13,8 @@ import (
 	"time"
 
 	"nodelet.dev/nodelet/internal/apis"
+	"nodelet.dev/nodelet/internal/apis/objects"
 	"nodelet.dev/nodelet/internal/host/readlimit"
-	"nodelet.dev/nodelet/internal/objects"
 )
 
 // bytesMax is the size limit of a file or body.

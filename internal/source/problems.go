@@ -8,8 +8,8 @@ import (
 	"sync/atomic"
 
 	"nodelet.dev/nodelet/internal/apis"
+	"nodelet.dev/nodelet/internal/apis/objects"
 	"nodelet.dev/nodelet/internal/host/printable"
-	"nodelet.dev/nodelet/internal/objects"
 )
 
 const (

@@ -4,7 +4,7 @@ import (
 	"maps"
 	"slices"
 
-	"nodelet.dev/nodelet/internal/objects"
+	"nodelet.dev/nodelet/internal/apis/objects"
 )
 
 // BytesMax is the size that a manifest may have.

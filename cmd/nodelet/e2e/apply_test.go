@@ -20,8 +20,8 @@ import (
 	"golang.org/x/sync/errgroup"
 	corev1 "k8s.io/api/core/v1"
 
+	"nodelet.dev/nodelet/internal/apis/objects"
 	"nodelet.dev/nodelet/internal/manifests"
-	"nodelet.dev/nodelet/internal/objects"
 	"nodelet.dev/nodelet/internal/source"
 	"nodelet.dev/nodelet/internal/testenv/controlplane"
 )

@@ -18,8 +18,8 @@ import (
 	"github.com/stretchr/testify/require"
 	corev1 "k8s.io/api/core/v1"
 
+	"nodelet.dev/nodelet/internal/apis/config"
 	"nodelet.dev/nodelet/internal/cgroups"
-	"nodelet.dev/nodelet/internal/config"
 	"nodelet.dev/nodelet/internal/testenv"
 )
 

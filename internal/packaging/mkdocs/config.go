@@ -12,7 +12,7 @@ import (
 
 	"sigs.k8s.io/yaml"
 
-	"nodelet.dev/nodelet/internal/config"
+	"nodelet.dev/nodelet/internal/apis/config"
 )
 
 // field is one field of the configuration. The fields of a structure follow it.

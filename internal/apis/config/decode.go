@@ -14,7 +14,7 @@ import (
 
 	yaml3 "go.yaml.in/yaml/v3"
 
-	"nodelet.dev/nodelet/internal/spelling"
+	"nodelet.dev/nodelet/internal/apis/spelling"
 )
 
 // What a file must say when it holds a configuration of the kubelet.

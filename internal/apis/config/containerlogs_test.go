@@ -6,7 +6,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"nodelet.dev/nodelet/internal/config"
+	"nodelet.dev/nodelet/internal/apis/config"
 )
 
 // TestContainerLogs: the kubelet's fields mean the same here.

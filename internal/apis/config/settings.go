@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"nodelet.dev/nodelet/internal/spelling"
+	"nodelet.dev/nodelet/internal/apis/spelling"
 )
 
 // Setting is a field that a flag and an environment variable may set too.

@@ -12,7 +12,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/runtime"
 
-	"nodelet.dev/nodelet/internal/kubeclient"
+	"nodelet.dev/nodelet/internal/apis/kubeclient"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/testenv/controlplane"
 )
@@ -41,7 +41,7 @@ func randomStorage(t *testing.T, groups int) (m Manifests) {
 
 // TestRealControllerBindsAlike compares Bind with the PersistentVolume controller of kube-controller-manager.
 func TestRealControllerBindsAlike(t *testing.T) {
-	tools := controlplane.FindForTest(t, "../..")
+	tools := controlplane.FindForTest(t, "../../..")
 	plane := controlplane.ForTest(t, controlplane.Options{Tools: tools, Dir: t.TempDir(), Address: "127.0.0.1"})
 	config, err := kubeclient.Load(plane.Admin())
 	require.NoError(t, err)

@@ -12,7 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-	"nodelet.dev/nodelet/internal/config"
+	"nodelet.dev/nodelet/internal/apis/config"
 )
 
 const viewed = head + `nodeName: edge # a comment

@@ -8,7 +8,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"nodelet.dev/nodelet/internal/config"
+	"nodelet.dev/nodelet/internal/apis/config"
 )
 
 const head = "apiVersion: config.nodelet.dev/v1alpha1\nkind: NodeletConfiguration\n"
