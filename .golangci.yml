@@ -97,8 +97,8 @@ linters:
           files:
             - "**/internal/apis/claims/*.go"
             - "**/internal/pod/*.go"
-            - "**/internal/plan/*.go"
-            - "**/internal/status/*.go"
+            - "**/internal/podsync/plan/*.go"
+            - "**/internal/podsync/status/*.go"
             - "**/runtime/convert/*.go"
             - "!**/*_test.go"
           deny:
@@ -160,7 +160,7 @@ linters:
       - linters: [lll]
         source: //nolint
       # Only the pure packages are denied the clock.
-      - path-except: (internal/apis/claims|internal/pod|internal/plan|internal/status|runtime/convert|internal/sidecarset)/
+      - path-except: (internal/apis/claims|internal/pod|internal/podsync/plan|internal/podsync/status|runtime/convert|internal/sidecarset)/
         linters: [forbidigo]
         text: the decision core takes now
 

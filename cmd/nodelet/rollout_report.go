@@ -14,7 +14,7 @@ import (
 	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/host/printable"
 	"nodelet.dev/nodelet/internal/manifests"
-	"nodelet.dev/nodelet/internal/status"
+	"nodelet.dev/nodelet/internal/podsync/status"
 )
 
 // Limits of the log excerpt of a failed rollout.

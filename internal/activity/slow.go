@@ -7,7 +7,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
 
-	"nodelet.dev/nodelet/internal/plan"
+	"nodelet.dev/nodelet/internal/podsync/plan"
 )
 
 // slowCall is how long a call may take before the status of its pod tells of it.

@@ -6,7 +6,7 @@ import (
 	"go.opentelemetry.io/otel/attribute"
 	corev1 "k8s.io/api/core/v1"
 
-	"nodelet.dev/nodelet/internal/plan"
+	"nodelet.dev/nodelet/internal/podsync/plan"
 	"nodelet.dev/nodelet/podworkers"
 )
 

@@ -24,7 +24,7 @@ import (
 	"nodelet.dev/nodelet/internal/podmanager"
 	"nodelet.dev/nodelet/internal/podruntime"
 	"nodelet.dev/nodelet/internal/podsecurity"
-	"nodelet.dev/nodelet/internal/statuscache"
+	"nodelet.dev/nodelet/internal/podsync/cache"
 	"nodelet.dev/nodelet/internal/store"
 	"nodelet.dev/nodelet/internal/telemetry/metrics"
 	"nodelet.dev/nodelet/podworkers"
@@ -83,7 +83,7 @@ func build(cfg config.Configuration, version string, m machine) (*Agent, error) 
 	}
 	a.runtime = podruntime.New(a.inner.ctx, podruntime.Options{
 		Version: version, Started: cfg, Current: config.NewCurrent(cfg), Facts: facts, Now: m.clock.Now, Store: db, Events: a.events,
-		Metrics: counts, Pods: statuscache.New(), Objects: objects.NewHolder(), Dial: m.dial,
+		Metrics: counts, Pods: cache.New(), Objects: objects.NewHolder(), Dial: m.dial,
 	})
 	a.member = membership.New(a.runtime)
 	a.buildLoop(m, guard)

@@ -14,7 +14,7 @@ import (
 	"nodelet.dev/nodelet/internal/podmanager"
 	"nodelet.dev/nodelet/internal/podruntime"
 	"nodelet.dev/nodelet/internal/podsync"
-	"nodelet.dev/nodelet/internal/statuscache"
+	"nodelet.dev/nodelet/internal/podsync/cache"
 	"nodelet.dev/nodelet/internal/store"
 	"nodelet.dev/nodelet/podworkers"
 )
@@ -25,7 +25,7 @@ type executor struct {
 	workers *podworkers.Workers
 	runtime *podruntime.Runtime
 	store   *store.Store
-	pods    *statuscache.Cache
+	pods    *cache.Cache
 	view    *nodestatus.View
 	// podsDown is called when the pods have ended for a shutdown of the machine, or are out of time.
 	podsDown func(left []types.NamespacedName)

@@ -15,7 +15,7 @@ import (
 	"nodelet.dev/nodelet/internal/objectstore"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podmanager"
-	"nodelet.dev/nodelet/internal/statuscache"
+	"nodelet.dev/nodelet/internal/podsync/cache"
 	"nodelet.dev/nodelet/podworkers"
 )
 
@@ -173,7 +173,7 @@ func (l *syncLoop) handleInventory(pods map[types.UID]pod.Observation) {
 // publishSources shows the state of the sources to others.
 func (l *syncLoop) publishSources() {
 	sets, listed := l.manager.Delivered()
-	v := &statuscache.Sources{Delivered: map[string]int{}, Refused: map[string][]string{}, Listed: listed}
+	v := &cache.Sources{Delivered: map[string]int{}, Refused: map[string][]string{}, Listed: listed}
 	for _, set := range sets {
 		v.Delivered[set.Source] = len(set.Pods)
 		v.Pods = append(v.Pods, set.Pods...)

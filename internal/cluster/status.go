@@ -13,7 +13,7 @@ import (
 
 	"nodelet.dev/nodelet/internal/apis/kubeclient"
 	"nodelet.dev/nodelet/internal/pod"
-	"nodelet.dev/nodelet/internal/status"
+	"nodelet.dev/nodelet/internal/podsync/status"
 )
 
 // tell sends the status of a pod to the one that the API server has for it, unless it knows.

@@ -13,7 +13,7 @@ import (
 	"nodelet.dev/nodelet/internal/cgroups"
 	"nodelet.dev/nodelet/internal/gc"
 	"nodelet.dev/nodelet/internal/podlogs"
-	"nodelet.dev/nodelet/internal/statuscache"
+	"nodelet.dev/nodelet/internal/podsync/cache"
 	"nodelet.dev/nodelet/internal/store"
 	"nodelet.dev/nodelet/internal/telemetry/events"
 	"nodelet.dev/nodelet/internal/volumes"
@@ -40,7 +40,7 @@ type Options struct {
 	Runtime  *runtime.Client
 	PLEG     *pleg.PLEG
 	Store    *store.Store
-	Pods     *statuscache.Cache
+	Pods     *cache.Cache
 	Events   *events.Log
 	Logs     *podlogs.Manager
 	Cgroups  *cgroups.Manager

@@ -13,9 +13,9 @@ import (
 	"nodelet.dev/nodelet/internal/images/imagegc"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podsync"
+	"nodelet.dev/nodelet/internal/podsync/cache"
 	"nodelet.dev/nodelet/internal/prepull"
 	"nodelet.dev/nodelet/internal/pullprogress"
-	"nodelet.dev/nodelet/internal/statuscache"
 	"nodelet.dev/nodelet/internal/telemetry/metrics"
 	"nodelet.dev/nodelet/runtime"
 )
@@ -32,7 +32,7 @@ type PullObserver interface {
 type Manager struct {
 	*Sources
 	runtime  *runtime.Client
-	pods     *statuscache.Cache
+	pods     *cache.Cache
 	observer PullObserver
 	answered answeredPulls
 
@@ -48,7 +48,7 @@ type Manager struct {
 // New returns a Manager. removeDead removes dead containers, as many as possible: their images
 // can go then.
 func New(
-	s *Sources, client *runtime.Client, pods *statuscache.Cache, counts *metrics.Metrics, observer PullObserver,
+	s *Sources, client *runtime.Client, pods *cache.Cache, counts *metrics.Metrics, observer PullObserver,
 	removeDead func(context.Context) error,
 ) *Manager {
 	m := &Manager{

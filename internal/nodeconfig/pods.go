@@ -9,9 +9,9 @@ import (
 
 	"nodelet.dev/nodelet/internal/apis/config"
 	"nodelet.dev/nodelet/internal/node"
-	"nodelet.dev/nodelet/internal/plan"
 	"nodelet.dev/nodelet/internal/podmanager"
 	"nodelet.dev/nodelet/internal/podsecurity"
+	"nodelet.dev/nodelet/internal/podsync/plan"
 )
 
 // Facts returns what there is to know of this machine, and what of it is for pods: the

@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"nodelet.dev/nodelet/internal/apis/objects"
+	"nodelet.dev/nodelet/internal/podsync/cache"
 	"nodelet.dev/nodelet/internal/server"
-	"nodelet.dev/nodelet/internal/statuscache"
 	"nodelet.dev/nodelet/internal/store"
 	"nodelet.dev/nodelet/pleg"
 	"nodelet.dev/nodelet/runtime"
@@ -49,7 +49,7 @@ type HealthOptions struct {
 	Runtime     *runtime.Client
 	PLEG        *pleg.PLEG
 	Store       *store.Store
-	Cache       *statuscache.Cache
+	Cache       *cache.Cache
 	Sources     []Source
 }
 

@@ -3,7 +3,7 @@ package nodestatus
 import (
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podsync"
-	"nodelet.dev/nodelet/internal/status"
+	"nodelet.dev/nodelet/internal/podsync/status"
 	"nodelet.dev/nodelet/internal/telemetry/metrics"
 )
 

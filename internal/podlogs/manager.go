@@ -15,7 +15,7 @@ import (
 	"nodelet.dev/nodelet/internal/gc"
 	"nodelet.dev/nodelet/internal/host"
 	"nodelet.dev/nodelet/internal/pod"
-	"nodelet.dev/nodelet/internal/statuscache"
+	"nodelet.dev/nodelet/internal/podsync/cache"
 	"nodelet.dev/nodelet/internal/volumes"
 	"nodelet.dev/nodelet/runtime/convert"
 )
@@ -24,7 +24,7 @@ import (
 type Manager struct {
 	// dir is the directory of all logs.
 	dir     string
-	pods    *statuscache.Cache
+	pods    *cache.Cache
 	volumes *volumes.Manager
 	// watch tells of changes in a directory.
 	watch func(dir string) (changes <-chan struct{}, stop func(), err error)
@@ -36,7 +36,7 @@ type Manager struct {
 
 // New returns a Manager of the logs below dir. With poll it looks at logs from time to time, and
 // does not watch them: in a test that has a clock of its own, nobody would notice a change.
-func New(dir string, pods *statuscache.Cache, messages *volumes.Manager, poll bool) *Manager {
+func New(dir string, pods *cache.Cache, messages *volumes.Manager, poll bool) *Manager {
 	m := &Manager{dir: dir, pods: pods, volumes: messages, watch: host.WatchDir, left: map[types.UID]types.NamespacedName{}}
 	if poll {
 		m.watch = func(string) (<-chan struct{}, func(), error) { return nil, func() {}, nil }

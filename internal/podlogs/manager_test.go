@@ -15,7 +15,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"nodelet.dev/nodelet/internal/pod"
-	"nodelet.dev/nodelet/internal/statuscache"
+	"nodelet.dev/nodelet/internal/podsync/cache"
 	"nodelet.dev/nodelet/internal/volumes"
 	"nodelet.dev/nodelet/runtime/convert"
 )
@@ -25,7 +25,7 @@ func TestTerminationMessages(t *testing.T) {
 	dir := t.TempDir()
 	p := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "a", UID: "u"}}
 	files := volumes.New(volumes.Options{Root: dir})
-	l := New(dir, statuscache.New(), files, true)
+	l := New(dir, cache.New(), files, true)
 	c := pod.Container{Name: "main", Attempt: 3, ExitCode: 1, StartedAt: time.Now(), LogTells: true}
 	file, log := files.TerminationMessagePath(p.UID, "main", 3), l.path(p, c)
 	for _, path := range []string{file, log} {
@@ -73,7 +73,7 @@ func TestTerminationMessages(t *testing.T) {
 
 // TestLeftLogs: logs that cannot be removed when their pod is gone go later.
 func TestLeftLogs(t *testing.T) {
-	m := New(t.TempDir(), statuscache.New(), nil, true)
+	m := New(t.TempDir(), cache.New(), nil, true)
 	log := filepath.Join(m.dir, "shop_web_u1", "main", "0.log")
 	require.NoError(t, os.MkdirAll(filepath.Dir(log), 0o750))
 	require.NoError(t, os.WriteFile(log, []byte("x"), 0o600))

@@ -8,10 +8,10 @@ import (
 
 	"k8s.io/apimachinery/pkg/types"
 
-	"nodelet.dev/nodelet/internal/plan"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podsync"
-	"nodelet.dev/nodelet/internal/statuscache"
+	"nodelet.dev/nodelet/internal/podsync/cache"
+	"nodelet.dev/nodelet/internal/podsync/plan"
 	"nodelet.dev/nodelet/runtime"
 )
 
@@ -23,7 +23,7 @@ const retryPeriod = 2 * time.Second
 // to the goroutine of RunRetries.
 type retrier struct {
 	runtime *runtime.Client
-	pods    *statuscache.Cache
+	pods    *cache.Cache
 	// seen are the images that were looked for last, and whether they were there.
 	seen map[string]bool
 }

@@ -22,9 +22,9 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podlogs"
 	"nodelet.dev/nodelet/internal/podmanager"
+	"nodelet.dev/nodelet/internal/podsync/cache"
+	"nodelet.dev/nodelet/internal/podsync/status"
 	"nodelet.dev/nodelet/internal/serviceproxy"
-	"nodelet.dev/nodelet/internal/status"
-	"nodelet.dev/nodelet/internal/statuscache"
 	"nodelet.dev/nodelet/internal/store"
 	"nodelet.dev/nodelet/internal/telemetry"
 	"nodelet.dev/nodelet/internal/telemetry/events"
@@ -49,7 +49,7 @@ type Options struct {
 	Store   *store.Store
 	Events  *events.Log
 	Metrics *metrics.Metrics
-	Pods    *statuscache.Cache
+	Pods    *cache.Cache
 	Objects *objects.Holder
 	// Dial leads to a runtime in this process, whose pods use nothing of the machine; nil for the one of
 	// the configuration.
@@ -192,7 +192,7 @@ func (r *Runtime) RemoveDead(ctx context.Context) error {
 
 // needsNoDead reports whether the dead containers of a pod are of no use: its record has all that is
 // to be known of them, and none is started again.
-func needsNoDead(pods *statuscache.Cache, uid types.UID) bool {
+func needsNoDead(pods *cache.Cache, uid types.UID) bool {
 	r, known := pods.Get(uid)
 	evicted := r.Record.Suspension != nil && r.Record.Suspension.Reason == podmanager.ReasonEvicted
 	return known && (status.Terminal(r.Status.Phase) || evicted && !r.Observed.Live())

@@ -4,8 +4,8 @@ import (
 	"maps"
 	"slices"
 
-	"nodelet.dev/nodelet/internal/plan"
 	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/podsync/plan"
 )
 
 // probes are those of the pod's containers.

@@ -5,8 +5,8 @@ import (
 	"slices"
 	"time"
 
-	"nodelet.dev/nodelet/internal/plan"
 	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/podsync/plan"
 )
 
 // Delays of the worker itself, for what is no fault of the pod.

@@ -16,9 +16,9 @@ import (
 
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podsync"
+	"nodelet.dev/nodelet/internal/podsync/cache"
+	"nodelet.dev/nodelet/internal/podsync/status"
 	"nodelet.dev/nodelet/internal/services"
-	"nodelet.dev/nodelet/internal/status"
-	"nodelet.dev/nodelet/internal/statuscache"
 	"nodelet.dev/nodelet/internal/store"
 	"nodelet.dev/nodelet/internal/telemetry/events"
 )
@@ -38,7 +38,7 @@ type Options struct {
 	ClusterDomain string
 	// Networks are those that the machine is in.
 	Networks []netip.Prefix
-	Pods     *statuscache.Cache
+	Pods     *cache.Cache
 	Store    *store.Store
 	Events   *events.Log
 	// Rules lead traffic to pods; nil for pods that use nothing of the machine.

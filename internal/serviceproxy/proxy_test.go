@@ -16,8 +16,8 @@ import (
 
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podsync"
+	"nodelet.dev/nodelet/internal/podsync/cache"
 	"nodelet.dev/nodelet/internal/services"
-	"nodelet.dev/nodelet/internal/statuscache"
 	"nodelet.dev/nodelet/internal/store"
 	"nodelet.dev/nodelet/internal/telemetry/events"
 )
@@ -86,7 +86,7 @@ func (b *bench) start() (stop func()) {
 	b.t.Helper()
 	b.Proxy = New(Options{
 		Off:        b.off,
-		ClusterIPs: netip.MustParsePrefix("10.96.0.0/12"), Pods: statuscache.New(), Store: b.store, Events: events.NewLog("nodelet", "edge"), Rules: b.rules,
+		ClusterIPs: netip.MustParsePrefix("10.96.0.0/12"), Pods: cache.New(), Store: b.store, Events: events.NewLog("nodelet", "edge"), Rules: b.rules,
 		UpdateHosts: func(*corev1.Pod, []string, string) error { return nil },
 	})
 	ctx, cancel := context.WithCancel(b.t.Context())

@@ -14,7 +14,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"nodelet.dev/nodelet/internal/netfilter"
-	"nodelet.dev/nodelet/internal/statuscache"
+	"nodelet.dev/nodelet/internal/podsync/cache"
 	"nodelet.dev/nodelet/internal/telemetry/events"
 )
 
@@ -40,7 +40,7 @@ func (t lanTable) Watch(ctx context.Context, changed func()) {
 // proxy runs a Proxy in the machine. The result sets the Endpoints of its only Service.
 func (l *lan) proxy(affinity corev1.ServiceAffinity) (set func(ips ...string)) {
 	p := New(Options{
-		ClusterIPs: netip.MustParsePrefix("10.96.0.0/12"), Pods: statuscache.New(), Store: newBench(l.t).store,
+		ClusterIPs: netip.MustParsePrefix("10.96.0.0/12"), Pods: cache.New(), Store: newBench(l.t).store,
 		Events: events.NewLog("nodelet", "edge"), Rules: lanTable{NewTable("nodelet"), l},
 	})
 	ended := make(chan error)

@@ -1,8 +1,8 @@
 package sim
 
 import (
-	"nodelet.dev/nodelet/internal/plan"
 	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/podsync/plan"
 )
 
 // restartedOnce: a request restarts a container once, whatever becomes of the agent.

@@ -3,9 +3,9 @@ package sim
 import (
 	"time"
 
-	"nodelet.dev/nodelet/internal/plan"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podsync"
+	"nodelet.dev/nodelet/internal/podsync/plan"
 )
 
 // startWave runs actions and inspects the pod, after the record is on disk if it has to be.

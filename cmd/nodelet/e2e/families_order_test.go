@@ -5,7 +5,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"nodelet.dev/nodelet/internal/pod"
-	"nodelet.dev/nodelet/internal/status"
+	"nodelet.dev/nodelet/internal/podsync/status"
 )
 
 // orderStories: containers that start and end in an order that they or their pod ask

@@ -8,7 +8,7 @@ import (
 	"k8s.io/apimachinery/pkg/api/resource"
 
 	"nodelet.dev/nodelet/internal/pod"
-	"nodelet.dev/nodelet/internal/status"
+	"nodelet.dev/nodelet/internal/podsync/status"
 )
 
 // TestReadiness: of probed containers, by result.

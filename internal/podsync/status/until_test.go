@@ -7,7 +7,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"nodelet.dev/nodelet/internal/pod"
-	"nodelet.dev/nodelet/internal/status"
+	"nodelet.dev/nodelet/internal/podsync/status"
 )
 
 // TestUntil: a wait says when it ends, and is equal until then.

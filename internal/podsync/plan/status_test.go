@@ -7,7 +7,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"nodelet.dev/nodelet/internal/pod"
-	"nodelet.dev/nodelet/internal/status"
+	"nodelet.dev/nodelet/internal/podsync/status"
 )
 
 // status publishes as the worker does, and prints: the row of a table, the pod,

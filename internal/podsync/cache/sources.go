@@ -1,4 +1,4 @@
-package statuscache
+package cache
 
 import corev1 "k8s.io/api/core/v1"
 

@@ -1,4 +1,4 @@
-package statuscache
+package cache
 
 import (
 	"cmp"
