@@ -8,7 +8,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"nodelet.dev/nodelet/internal/host/printable"
-	"nodelet.dev/nodelet/internal/manifests"
+	"nodelet.dev/nodelet/internal/source/manifests"
 )
 
 // applyFlags are the flags of apply and diff.

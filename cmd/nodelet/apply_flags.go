@@ -13,7 +13,7 @@ import (
 
 	"nodelet.dev/nodelet/internal/apis/config"
 	"nodelet.dev/nodelet/internal/host/printable"
-	"nodelet.dev/nodelet/internal/manifests"
+	"nodelet.dev/nodelet/internal/source/manifests"
 )
 
 // appNameMax is the length that --name may have.

@@ -17,8 +17,8 @@ import (
 
 	"nodelet.dev/nodelet/internal/apis"
 	"nodelet.dev/nodelet/internal/host/readlimit"
-	"nodelet.dev/nodelet/internal/manifests"
 	"nodelet.dev/nodelet/internal/source"
+	"nodelet.dev/nodelet/internal/source/manifests"
 )
 
 // Limits of the input of one command. Each manifest is also limited to source.BytesMax.

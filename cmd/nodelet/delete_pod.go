@@ -10,7 +10,7 @@ import (
 	"github.com/spf13/cobra"
 	"k8s.io/apimachinery/pkg/types"
 
-	"nodelet.dev/nodelet/internal/manifests"
+	"nodelet.dev/nodelet/internal/source/manifests"
 )
 
 // isWorkloadPod reports whether the agent has a pod of a workload under this name. It fails if the pod must stay.

@@ -14,7 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"nodelet.dev/nodelet/internal/apis/config"
-	"nodelet.dev/nodelet/internal/manifests"
+	"nodelet.dev/nodelet/internal/source/manifests"
 )
 
 // visible returns all commands that people see, with their parents first.

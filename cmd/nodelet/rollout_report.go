@@ -13,8 +13,8 @@ import (
 	"nodelet.dev/nodelet/internal/apis/agentapi"
 	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/host/printable"
-	"nodelet.dev/nodelet/internal/manifests"
 	"nodelet.dev/nodelet/internal/podsync/status"
+	"nodelet.dev/nodelet/internal/source/manifests"
 )
 
 // Limits of the log excerpt of a failed rollout.

@@ -13,7 +13,7 @@ import (
 
 	"nodelet.dev/nodelet/internal/apis/agentapi"
 	"nodelet.dev/nodelet/internal/host/printable"
-	"nodelet.dev/nodelet/internal/manifests"
+	"nodelet.dev/nodelet/internal/source/manifests"
 )
 
 // rolloutWaiter polls the agent until rollouts have finished.

@@ -12,8 +12,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"nodelet.dev/nodelet/internal/apis/agentapi"
-	"nodelet.dev/nodelet/internal/manifests"
 	"nodelet.dev/nodelet/internal/server"
+	"nodelet.dev/nodelet/internal/source/manifests"
 )
 
 // agentStep is one response of a scripted agent, and the log that it serves until the next.

@@ -20,11 +20,11 @@ import (
 	"nodelet.dev/nodelet/internal/node"
 	"nodelet.dev/nodelet/internal/nodeconfig"
 	"nodelet.dev/nodelet/internal/nodestatus"
-	"nodelet.dev/nodelet/internal/objectstore"
 	"nodelet.dev/nodelet/internal/podmanager"
 	"nodelet.dev/nodelet/internal/podruntime"
 	"nodelet.dev/nodelet/internal/podsecurity"
 	"nodelet.dev/nodelet/internal/podsync/cache"
+	"nodelet.dev/nodelet/internal/source/checkpoint"
 	"nodelet.dev/nodelet/internal/store"
 	"nodelet.dev/nodelet/internal/telemetry/metrics"
 	"nodelet.dev/nodelet/podworkers"
@@ -96,7 +96,7 @@ func build(cfg config.Configuration, version string, m machine) (*Agent, error) 
 // buildLoop builds what decides, and what shows what came of it.
 func (a *Agent) buildLoop(m machine, guard *podsecurity.Guard) {
 	r := a.runtime
-	kept := objectstore.Open(a.store, r.Objects)
+	kept := checkpoint.Open(a.store, r.Objects)
 	if m.sources == nil {
 		m.sources = newSources(a.cfg, kept.LastGood(a.instances))
 		if s, joins := a.member.Source(); joins {

@@ -9,8 +9,8 @@ import (
 
 	"nodelet.dev/nodelet/internal/apis/kruise"
 	"nodelet.dev/nodelet/internal/apis/objects"
-	"nodelet.dev/nodelet/internal/objectstore"
 	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/source/checkpoint"
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
 
@@ -32,6 +32,6 @@ func TestLastGoodObjects(t *testing.T) {
 		s.restart()
 		require.Equal(s, map[string]map[string][]objects.Object{
 			"file": {"/m/mesh.yaml": {mesh}, "/m/web.yaml": {words, password, data}},
-		}, objectstore.Open(s.a.store, objects.NewHolder()).LastGood(nil))
+		}, checkpoint.Open(s.a.store, objects.NewHolder()).LastGood(nil))
 	})
 }

@@ -7,9 +7,9 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/klog/v2"
 
-	"nodelet.dev/nodelet/internal/objectstore"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podmanager"
+	"nodelet.dev/nodelet/internal/source/checkpoint"
 	"nodelet.dev/nodelet/internal/store"
 )
 
@@ -34,7 +34,7 @@ func recovered(db *store.Store, pods []pod.Instance) podmanager.Recovered {
 		Evicted:      loadNotes[podmanager.Eviction](db, podmanager.ReasonEvicted),
 		DrainedSince: loadMeta(db, metaDrained, ""), Workloads: workloads,
 		SidecarSets: podmanager.SavedSidecarSets{
-			Wanted: objectstore.SidecarSets(db), Revisions: revisions, SlotVersion: version,
+			Wanted: checkpoint.SidecarSets(db), Revisions: revisions, SlotVersion: version,
 		},
 	}
 }

@@ -12,10 +12,10 @@ import (
 	"nodelet.dev/nodelet/internal/apis/objects"
 	"nodelet.dev/nodelet/internal/housekeeping"
 	"nodelet.dev/nodelet/internal/nodestatus"
-	"nodelet.dev/nodelet/internal/objectstore"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podmanager"
 	"nodelet.dev/nodelet/internal/podsync/cache"
+	"nodelet.dev/nodelet/internal/source/checkpoint"
 	"nodelet.dev/nodelet/podworkers"
 )
 
@@ -29,7 +29,7 @@ type syncLoop struct {
 	*executor
 	housekeeper *housekeeping.Housekeeper
 	health      *nodestatus.Health
-	objects     *objectstore.Store
+	objects     *checkpoint.Store
 	// config returns what the node has for pods now.
 	config func() podmanager.Config
 	// sources are the names of all of them.
@@ -178,7 +178,7 @@ func (l *syncLoop) publishSources() {
 		v.Delivered[set.Source] = len(set.Pods)
 		v.Pods = append(v.Pods, set.Pods...)
 		for _, p := range set.Problems {
-			if p.Reason == objectstore.ReasonImmutable {
+			if p.Reason == checkpoint.ReasonImmutable {
 				v.Refused[set.Source] = append(v.Refused[set.Source], p.Message)
 			}
 		}

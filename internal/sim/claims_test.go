@@ -15,9 +15,9 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"nodelet.dev/nodelet/internal/apis/objects"
-	"nodelet.dev/nodelet/internal/objectstore"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podsync/plan"
+	"nodelet.dev/nodelet/internal/source/checkpoint"
 	"nodelet.dev/nodelet/internal/volumes"
 )
 
@@ -152,7 +152,7 @@ func (s *storage) deliver(set *objects.Set) (changed []objects.Ref) {
 			}})
 		}
 	}
-	for _, key := range s.manager.Claims.Bind(objectstore.StorageOf(*set), &corev1.Node{}, s.w.agent.manager.ClaimUsers().InUse) {
+	for _, key := range s.manager.Claims.Bind(checkpoint.StorageOf(*set), &corev1.Node{}, s.w.agent.manager.ClaimUsers().InUse) {
 		changed = append(changed, objects.Ref{Kind: objects.Claim, NamespacedName: key})
 	}
 	s.check()

@@ -21,8 +21,8 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"nodelet.dev/nodelet/internal/apis/objects"
-	"nodelet.dev/nodelet/internal/manifests"
 	"nodelet.dev/nodelet/internal/source"
+	"nodelet.dev/nodelet/internal/source/manifests"
 	"nodelet.dev/nodelet/internal/testenv/controlplane"
 )
 

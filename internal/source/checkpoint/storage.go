@@ -1,4 +1,4 @@
-package objectstore
+package checkpoint
 
 import (
 	"maps"
