@@ -22,7 +22,7 @@ import (
 	"google.golang.org/grpc"
 
 	"nodelet.dev/nodelet/internal/apis/config"
-	"nodelet.dev/nodelet/internal/cgroups"
+	"nodelet.dev/nodelet/internal/node/cgroups"
 	"nodelet.dev/nodelet/internal/testenv"
 	"nodelet.dev/nodelet/runtime/fakecri"
 )

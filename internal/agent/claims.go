@@ -14,10 +14,10 @@ import (
 
 	"nodelet.dev/nodelet/internal/apis/agentapi"
 	"nodelet.dev/nodelet/internal/apis/objects"
+	"nodelet.dev/nodelet/internal/node/volumes"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podmanager"
 	"nodelet.dev/nodelet/internal/telemetry/events"
-	"nodelet.dev/nodelet/internal/volumes"
 )
 
 // measureTimeout bounds the time that one request spends measuring claims, and measureOneTimeout the share of one claim.

@@ -16,7 +16,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"nodelet.dev/nodelet/internal/apis/config"
-	"nodelet.dev/nodelet/internal/containerlogs"
+	"nodelet.dev/nodelet/internal/node/logs/logfile"
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
 
@@ -49,7 +49,7 @@ func (s *stage) logDir(name string) string {
 func (s *stage) logged(name string, attempt uint32) (lines int) {
 	s.Helper()
 	var b strings.Builder
-	require.NoError(s, containerlogs.Read(containerlogs.NewOutput(&b, nil, containerlogs.Options{LimitBytes: -1}), containerlogs.Path(s.logDir(name), attempt), -1))
+	require.NoError(s, logfile.Read(logfile.NewOutput(&b, nil, logfile.Options{LimitBytes: -1}), logfile.Path(s.logDir(name), attempt), -1))
 	for line := range strings.Lines(b.String()) {
 		require.Equal(s, fmt.Sprintf("%05d", lines), line[:5])
 		lines++
@@ -83,9 +83,9 @@ func TestLogsAreRotated(t *testing.T) {
 		require.Len(s, s.segments("a"), 3, "it takes effect at once")
 
 		s.reloadWith(func(c *config.Configuration) { c.ContainerLogMaxFiles = 100 })
-		require.NoError(s, os.Remove(containerlogs.Path(s.logDir("a"), 0)))
+		require.NoError(s, os.Remove(logfile.Path(s.logDir("a"), 0)))
 		s.after(6 * time.Second)
-		require.FileExists(s, containerlogs.Path(s.logDir("a"), 0))
+		require.FileExists(s, logfile.Path(s.logDir("a"), 0))
 
 		s.reloadWith(func(c *config.Configuration) { c.ContainerLogMaxSize = "-1" })
 		before := len(s.segments("a"))
@@ -116,8 +116,8 @@ func TestLogsOfDeadAgents(t *testing.T) {
 		s.after(5 * time.Second)
 		dir := s.logDir("a")
 		s.stop()
-		require.NoError(s, os.Rename(containerlogs.Path(dir, 0), containerlogs.Path(dir, 0)+".20200101-000000"))
-		require.NoError(s, os.WriteFile(containerlogs.Path(dir, 0)+".20190101-000000.tmp", []byte("half"), 0o600))
+		require.NoError(s, os.Rename(logfile.Path(dir, 0), logfile.Path(dir, 0)+".20200101-000000"))
+		require.NoError(s, os.WriteFile(logfile.Path(dir, 0)+".20190101-000000.tmp", []byte("half"), 0o600))
 		time.Sleep(5 * time.Second)
 		s.start()
 		s.send("file", newPod("a"))

@@ -9,9 +9,9 @@ import (
 
 	"nodelet.dev/nodelet/internal/apis/objects"
 	"nodelet.dev/nodelet/internal/node"
+	"nodelet.dev/nodelet/internal/node/volumes"
 	"nodelet.dev/nodelet/internal/store"
 	"nodelet.dev/nodelet/internal/telemetry/events"
-	"nodelet.dev/nodelet/internal/volumes"
 )
 
 // metaBoot is the name under which the store keeps the ID of the last boot.

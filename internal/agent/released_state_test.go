@@ -18,9 +18,9 @@ import (
 	"k8s.io/apimachinery/pkg/util/sets"
 
 	"nodelet.dev/nodelet/internal/apis"
-	"nodelet.dev/nodelet/internal/eviction"
 	"nodelet.dev/nodelet/internal/images"
 	"nodelet.dev/nodelet/internal/images/imagegc"
+	"nodelet.dev/nodelet/internal/node/eviction"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podmanager"
 	"nodelet.dev/nodelet/internal/pullrecords"

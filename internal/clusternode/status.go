@@ -8,8 +8,8 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/resource"
 
-	"nodelet.dev/nodelet/internal/eviction"
 	"nodelet.dev/nodelet/internal/node"
+	"nodelet.dev/nodelet/internal/node/eviction"
 	"nodelet.dev/nodelet/runtime"
 )
 

@@ -13,8 +13,8 @@ import (
 	"k8s.io/apimachinery/pkg/api/resource"
 	"k8s.io/apimachinery/pkg/util/version"
 
-	"nodelet.dev/nodelet/internal/eviction"
 	"nodelet.dev/nodelet/internal/node"
+	"nodelet.dev/nodelet/internal/node/eviction"
 	"nodelet.dev/nodelet/runtime"
 )
 

@@ -12,13 +12,13 @@ import (
 	"k8s.io/klog/v2"
 
 	"nodelet.dev/nodelet/internal/apis/config"
-	"nodelet.dev/nodelet/internal/eviction"
+	"nodelet.dev/nodelet/internal/node/eviction"
+	"nodelet.dev/nodelet/internal/node/volumes"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podmanager"
 	"nodelet.dev/nodelet/internal/store"
 	"nodelet.dev/nodelet/internal/telemetry/events"
 	"nodelet.dev/nodelet/internal/telemetry/metrics"
-	"nodelet.dev/nodelet/internal/volumes"
 )
 
 // Periods of evictions.

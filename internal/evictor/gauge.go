@@ -9,12 +9,12 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/klog/v2"
 
-	"nodelet.dev/nodelet/internal/cgroups"
-	"nodelet.dev/nodelet/internal/containerlogs"
-	"nodelet.dev/nodelet/internal/eviction"
 	"nodelet.dev/nodelet/internal/host"
 	"nodelet.dev/nodelet/internal/node"
-	"nodelet.dev/nodelet/internal/volumes"
+	"nodelet.dev/nodelet/internal/node/cgroups"
+	"nodelet.dev/nodelet/internal/node/eviction"
+	"nodelet.dev/nodelet/internal/node/logs/logfile"
+	"nodelet.dev/nodelet/internal/node/volumes"
 	"nodelet.dev/nodelet/runtime"
 	"nodelet.dev/nodelet/runtime/convert"
 )
@@ -170,7 +170,7 @@ func (g *Machine) containers(ctx context.Context, pods []*corev1.Pod) map[types.
 func (g *Machine) addLogs(m *eviction.Pod, used []runtime.ContainerUsage) {
 	for i, c := range used {
 		dir := filepath.Join(convert.LogDir(g.LogsDir, m.Pod), c.Name)
-		bytes, files, err := containerlogs.Usage(dir, c.Attempt)
+		bytes, files, err := logfile.Usage(dir, c.Attempt)
 		if err != nil {
 			klog.V(2).InfoS("Cannot measure a log", "pod", klog.KObj(m.Pod), "container", c.Name, "err", err)
 		}

@@ -24,7 +24,7 @@ import (
 
 	"nodelet.dev/nodelet/internal/apis/config"
 	"nodelet.dev/nodelet/internal/node"
-	"nodelet.dev/nodelet/internal/stats"
+	"nodelet.dev/nodelet/internal/node/stats"
 )
 
 var _ Stats = (*stats.Provider)(nil)

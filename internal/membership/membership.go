@@ -19,14 +19,14 @@ import (
 	"nodelet.dev/nodelet/internal/certificates"
 	"nodelet.dev/nodelet/internal/cluster"
 	"nodelet.dev/nodelet/internal/clusternode"
-	"nodelet.dev/nodelet/internal/eviction"
 	"nodelet.dev/nodelet/internal/evictor"
 	"nodelet.dev/nodelet/internal/kubeletapi"
+	"nodelet.dev/nodelet/internal/node/eviction"
+	"nodelet.dev/nodelet/internal/node/stats"
 	"nodelet.dev/nodelet/internal/nodestatus"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podruntime"
 	"nodelet.dev/nodelet/internal/server"
-	"nodelet.dev/nodelet/internal/stats"
 	"nodelet.dev/nodelet/runtime"
 )
 

@@ -11,7 +11,7 @@ import (
 	"nodelet.dev/nodelet/internal/admission"
 	"nodelet.dev/nodelet/internal/apis"
 	"nodelet.dev/nodelet/internal/apis/objects"
-	"nodelet.dev/nodelet/internal/eviction"
+	"nodelet.dev/nodelet/internal/node/eviction"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podmanager/specdiff"
 )

@@ -12,8 +12,8 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/klog/v2"
 
-	"nodelet.dev/nodelet/internal/gc"
 	"nodelet.dev/nodelet/internal/netfilter"
+	"nodelet.dev/nodelet/internal/node/gc"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/runtime"
 )

@@ -14,13 +14,15 @@ import (
 	"nodelet.dev/nodelet/internal/activity"
 	"nodelet.dev/nodelet/internal/apis/config"
 	"nodelet.dev/nodelet/internal/apis/objects"
-	"nodelet.dev/nodelet/internal/cgroups"
-	"nodelet.dev/nodelet/internal/gc"
 	"nodelet.dev/nodelet/internal/imagemanager"
 	"nodelet.dev/nodelet/internal/node"
+	"nodelet.dev/nodelet/internal/node/cgroups"
+	"nodelet.dev/nodelet/internal/node/gc"
+	"nodelet.dev/nodelet/internal/node/logs"
+	"nodelet.dev/nodelet/internal/node/userns"
+	"nodelet.dev/nodelet/internal/node/volumes"
 	"nodelet.dev/nodelet/internal/nodeconfig"
 	"nodelet.dev/nodelet/internal/pod"
-	"nodelet.dev/nodelet/internal/podlogs"
 	"nodelet.dev/nodelet/internal/podmanager"
 	"nodelet.dev/nodelet/internal/podsync/cache"
 	"nodelet.dev/nodelet/internal/podsync/status"
@@ -29,8 +31,6 @@ import (
 	"nodelet.dev/nodelet/internal/telemetry"
 	"nodelet.dev/nodelet/internal/telemetry/events"
 	"nodelet.dev/nodelet/internal/telemetry/metrics"
-	"nodelet.dev/nodelet/internal/userns"
-	"nodelet.dev/nodelet/internal/volumes"
 	"nodelet.dev/nodelet/pleg"
 	"nodelet.dev/nodelet/probes"
 	"nodelet.dev/nodelet/runtime"
@@ -63,7 +63,7 @@ type Runtime struct {
 	Client   *runtime.Client
 	PLEG     *pleg.PLEG
 	Images   *imagemanager.Manager
-	Logs     *podlogs.Manager
+	Logs     *logs.Manager
 	Activity *activity.Tracker
 	Volumes  *volumes.Manager
 	Cgroups  *cgroups.Manager
@@ -105,7 +105,7 @@ func New(ctx context.Context, o Options) *Runtime {
 		Failed: func(err error) { o.Events.Node(corev1.EventTypeWarning, "ContainerGCFailed", err.Error()) },
 	}
 	r.Images = imagemanager.New(images, r.Client, o.Pods, o.Metrics, r.Activity, r.RemoveDead)
-	r.Logs = podlogs.New(o.Started.PodLogsDir, o.Pods, r.Volumes, o.Dial != nil)
+	r.Logs = logs.New(o.Started.PodLogsDir, o.Pods, r.Volumes, o.Dial != nil)
 	return r
 }
 

@@ -15,10 +15,10 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"nodelet.dev/nodelet/internal/apis/objects"
+	"nodelet.dev/nodelet/internal/node/volumes"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podsync/plan"
 	"nodelet.dev/nodelet/internal/source/checkpoint"
-	"nodelet.dev/nodelet/internal/volumes"
 )
 
 // TestClaims runs histories in which the manifests of claims, volumes and their pods are edited, moved and removed

@@ -11,7 +11,7 @@ import (
 	"strings"
 	"time"
 
-	"nodelet.dev/nodelet/internal/containerlogs"
+	"nodelet.dev/nodelet/internal/node/logs/logfile"
 	"nodelet.dev/nodelet/internal/pod"
 )
 
@@ -94,7 +94,7 @@ func (l *logs) begins(c *container) {
 	if l == nil {
 		return
 	}
-	b := &book{c: c, path: containerlogs.Path(filepath.Join(l.dir, c.ID), c.Attempt)}
+	b := &book{c: c, path: logfile.Path(filepath.Join(l.dir, c.ID), c.Attempt)}
 	must(os.Mkdir(filepath.Dir(b.path), 0o750))
 	b.reopen()
 	l.books[c] = b
@@ -206,8 +206,8 @@ func (l *logs) rotate(b *book) {
 	}()
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
-	r := containerlogs.Rotator{
-		Policy: containerlogs.Policy{MaxBytes: logMaxBytes, MaxFiles: l.files}, Now: l.w.wall(),
+	r := logfile.Rotator{
+		Policy: logfile.Policy{MaxBytes: logMaxBytes, MaxFiles: l.files}, Now: l.w.wall(),
 		Reopen: func(context.Context) error { return l.asked(b, cancel) },
 	}
 	acted, err := r.Check(ctx, b.path)
@@ -269,8 +269,8 @@ func (l *logs) check(b *book) {
 		return // until the runtime's buffers are empty
 	}
 	var text strings.Builder
-	out := containerlogs.NewOutput(&text, nil, containerlogs.Options{LimitBytes: -1})
-	if err := containerlogs.Read(out, b.path, -1); err != nil {
+	out := logfile.NewOutput(&text, nil, logfile.Options{LimitBytes: -1})
+	if err := logfile.Read(out, b.path, -1); err != nil {
 		l.w.violate("INV-27", "the log of %s cannot be read: %v", b.c.ID, err)
 	}
 	numbers := strings.Fields(text.String())

@@ -12,7 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 	corev1 "k8s.io/api/core/v1"
 
-	"nodelet.dev/nodelet/internal/gc"
+	"nodelet.dev/nodelet/internal/node/gc"
 	"nodelet.dev/nodelet/internal/testenv"
 )
 

@@ -1,0 +1,215 @@
+package eviction_test
+
+import (
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+	corev1 "k8s.io/api/core/v1"
+
+	"nodelet.dev/nodelet/internal/node/eviction"
+	"nodelet.dev/nodelet/internal/pod"
+)
+
+const (
+	mi   = 1 << 20
+	gi   = 1 << 30
+	hold = 5 * time.Minute
+)
+
+// at is a moment after the machine was booted.
+func at(d time.Duration) pod.Timestamp {
+	return pod.Timestamp{Wall: time.Unix(1_700_000_000, 0).Add(d), Boot: d, BootID: "boot"}
+}
+
+func bytes(n int64) eviction.Amount     { return eviction.Amount{Quantity: n} }
+func share(p float64) eviction.Amount   { return eviction.Amount{Percent: p} }
+func left(n, of int64) eviction.Reading { return eviction.Reading{Available: n, Capacity: of} }
+
+// watch judges one reading after the other.
+type watch struct {
+	thresholds []eviction.Threshold
+	last       eviction.Verdict
+}
+
+func (w *watch) look(d time.Duration, r eviction.Readings) eviction.Verdict {
+	w.last = eviction.Judge(w.last.History, w.thresholds, r, at(d), hold)
+	return w.last
+}
+
+func (w *watch) memory(d time.Duration, available int64) eviction.Verdict {
+	return w.look(d, eviction.Readings{eviction.Memory: left(available, 10*gi)})
+}
+
+func conditions(v eviction.Verdict) []corev1.NodeConditionType {
+	var out []corev1.NodeConditionType
+	for _, p := range v.Pressures {
+		out = append(out, p.Condition)
+	}
+	return out
+}
+
+func signals(v eviction.Verdict) []eviction.Signal {
+	var out []eviction.Signal
+	for _, t := range v.Met {
+		out = append(out, t.Signal)
+	}
+	return out
+}
+
+// TestHard: a hard threshold counts at once; the condition outlasts it.
+func TestHard(t *testing.T) {
+	w := &watch{thresholds: []eviction.Threshold{{Signal: eviction.Memory, Hard: true, Below: bytes(100 * mi)}}}
+	v := w.memory(0, 100*mi)
+	require.Empty(t, v.Met, "as much as the threshold is enough")
+	require.Empty(t, v.Pressures)
+	require.False(t, v.Changed)
+
+	v = w.memory(10*time.Second, 100*mi-1)
+	require.Len(t, v.Met, 1)
+	require.Equal(t, []eviction.Pressure{{
+		Condition: corev1.NodeMemoryPressure, Message: "memory.available is 104857599 of 10Gi, and the threshold 100Mi",
+	}}, v.Pressures)
+	require.True(t, v.Changed)
+	require.False(t, w.memory(20*time.Second, mi).Changed, "it lasts")
+
+	v = w.memory(30*time.Second, gi)
+	require.Empty(t, v.Met)
+	require.True(t, v.Changed)
+	require.Equal(t, "memory.available is 1Mi of 10Gi, and the threshold 100Mi; that is over", v.Pressures[0].Message)
+	require.NotEmpty(t, w.memory(30*time.Second+hold-1, gi).Pressures)
+	v = w.memory(30*time.Second+hold, gi)
+	require.Empty(t, v.Pressures)
+	require.True(t, v.Changed)
+	require.Empty(t, v.History)
+}
+
+// TestFlapping: each time that it is met begins the wait anew.
+func TestFlapping(t *testing.T) {
+	w := &watch{thresholds: []eviction.Threshold{{Signal: eviction.Memory, Hard: true, Below: share(10)}}}
+	require.Len(t, w.memory(0, gi-1).Met, 1)
+	require.Empty(t, w.memory(time.Minute, gi).Met)
+	require.Len(t, w.memory(4*time.Minute, gi-1).Met, 1)
+	w.memory(5*time.Minute, gi)
+	require.NotEmpty(t, w.memory(9*time.Minute, gi).Pressures)
+	require.Empty(t, w.memory(10*time.Minute, gi).Pressures)
+}
+
+// TestSoft: a soft threshold has to be met for all of its time, and the condition
+// holds meanwhile.
+func TestSoft(t *testing.T) {
+	w := &watch{thresholds: []eviction.Threshold{
+		{Signal: eviction.Memory, Hard: true, Below: bytes(mi)},
+		{Signal: eviction.Memory, Below: bytes(gi), Grace: time.Minute},
+	}}
+	require.Empty(t, w.memory(0, gi-1).Met)
+	require.Equal(t, []corev1.NodeConditionType{corev1.NodeMemoryPressure}, conditions(w.last))
+	require.Empty(t, w.memory(59*time.Second, gi-1).Met)
+	w.memory(60*time.Second, gi) // once over, it starts again
+	require.Empty(t, w.memory(61*time.Second, gi-1).Met)
+	require.Empty(t, w.memory(120*time.Second, gi-1).Met)
+	v := w.memory(121*time.Second, gi-1)
+	require.Len(t, v.Met, 1)
+	require.False(t, v.Met[0].Hard)
+	v = w.memory(131*time.Second, 1)
+	require.Len(t, v.Met, 2)
+	require.True(t, v.Met[0].Hard, "the hard one first")
+}
+
+// TestReclaim: once met, more is needed.
+func TestReclaim(t *testing.T) {
+	w := &watch{thresholds: []eviction.Threshold{{Signal: eviction.Memory, Hard: true, Below: bytes(gi), Reclaim: share(10)}}}
+	require.Empty(t, w.memory(0, gi).Met)
+	require.Len(t, w.memory(time.Second, gi-1).Met, 1)
+	require.Len(t, w.memory(2*time.Second, gi).Met, 1)
+	require.Len(t, w.memory(3*time.Second, 2*gi-1).Met, 1)
+	require.Empty(t, w.memory(4*time.Second, 2*gi).Met)
+	require.Empty(t, w.memory(5*time.Second, gi).Met)
+}
+
+// TestOrder: memory comes first, and each condition is told once.
+func TestOrder(t *testing.T) {
+	w := &watch{}
+	for _, s := range []eviction.Signal{eviction.PIDs, eviction.ImageFSInodes, eviction.ImageFS, eviction.NodeFSInodes, eviction.NodeFS, eviction.Memory} {
+		w.thresholds = append(w.thresholds, eviction.Threshold{Signal: s, Hard: true, Below: bytes(10)})
+	}
+	w.thresholds = eviction.WithAllocatable(w.thresholds)
+	all := eviction.Readings{}
+	for _, s := range eviction.Signals() {
+		all[s] = left(9, 100)
+	}
+	v := w.look(0, all)
+	require.Equal(t, eviction.Signals(), signals(v))
+	require.Equal(t, []corev1.NodeConditionType{corev1.NodeMemoryPressure, corev1.NodeDiskPressure, corev1.NodePIDPressure}, conditions(v))
+}
+
+// TestUnmeasured: what cannot be measured asks for nothing, and ends nothing.
+func TestUnmeasured(t *testing.T) {
+	w := &watch{thresholds: []eviction.Threshold{{Signal: eviction.Memory, Hard: true, Below: bytes(gi)}}}
+	require.Empty(t, w.look(0, nil).History)
+	w.memory(time.Second, 1)
+	v := w.look(time.Hour, nil)
+	require.Empty(t, v.Met)
+	require.NotEmpty(t, v.Pressures)
+	require.False(t, v.Changed)
+}
+
+// TestRemembered: what is written down is enough to go on after a restart of the
+// agent, on the wall clock after one of the machine.
+func TestRemembered(t *testing.T) {
+	w := &watch{thresholds: []eviction.Threshold{{Signal: eviction.Memory, Hard: true, Below: bytes(gi)}}}
+	w.memory(0, 1)
+	w.memory(time.Minute, gi)
+	booted := pod.Timestamp{Wall: at(time.Minute + hold - time.Second).Wall, Boot: time.Second, BootID: "next"}
+	v := eviction.Judge(w.last.History, w.thresholds, eviction.Readings{eviction.Memory: left(gi, 10*gi)}, booted, hold)
+	require.NotEmpty(t, v.Pressures)
+	v = eviction.Judge(v.History, w.thresholds, nil, booted.Add(time.Second), hold)
+	require.Empty(t, v.Pressures)
+}
+
+// TestForgotten: a threshold that is not configured any more ends its condition.
+func TestForgotten(t *testing.T) {
+	w := &watch{thresholds: []eviction.Threshold{{Signal: eviction.Memory, Hard: true, Below: bytes(gi)}}}
+	w.memory(0, 1)
+	w.thresholds = nil
+	v := w.memory(time.Second, 1)
+	require.Empty(t, v.Pressures)
+	require.True(t, v.Changed)
+}
+
+// TestSudden: only a hard threshold of memory that is not known to be met is worth
+// a round of its own.
+func TestSudden(t *testing.T) {
+	hard := []eviction.Threshold{{Signal: eviction.Memory, Hard: true, Below: bytes(100 * mi)}, {Signal: eviction.NodeFS, Hard: true, Below: bytes(100 * mi)}}
+	all := eviction.WithAllocatable(hard)
+	soft := []eviction.Threshold{{Signal: eviction.Memory, Below: bytes(100 * mi)}}
+	low, enough := left(99*mi, gi), left(100*mi, gi)
+	known := eviction.Judge(nil, all, eviction.Readings{eviction.Memory: low}, pod.Timestamp{}, time.Minute).History
+	over := eviction.Judge(known, all, eviction.Readings{eviction.Memory: enough}, pod.Timestamp{}, time.Minute).History
+	for name, c := range map[string]struct {
+		before     eviction.History
+		thresholds []eviction.Threshold
+		readings   eviction.Readings
+		want       bool
+	}{
+		"short":                {nil, all, eviction.Readings{eviction.Memory: low}, true},
+		"enough":               {nil, all, eviction.Readings{eviction.Memory: enough}, false},
+		"of what pods have":    {nil, all, eviction.Readings{eviction.Memory: enough, eviction.AllocatableMemory: low}, true},
+		"on disk":              {nil, all, eviction.Readings{eviction.NodeFS: low}, false},
+		"soft":                 {nil, soft, eviction.Readings{eviction.Memory: low}, false},
+		"known":                {known, all, eviction.Readings{eviction.Memory: low}, false},
+		"again, after an end":  {over, all, eviction.Readings{eviction.Memory: low}, true},
+		"not measured":         {nil, all, nil, false},
+		"nothing is watched":   {nil, nil, eviction.Readings{eviction.Memory: low}, false},
+		"the other is known":   {known, all, eviction.Readings{eviction.Memory: low, eviction.AllocatableMemory: low}, true},
+		"both, and both known": {eviction.Judge(nil, all, eviction.Readings{eviction.Memory: low, eviction.AllocatableMemory: low}, pod.Timestamp{}, time.Minute).History, all, eviction.Readings{eviction.Memory: low, eviction.AllocatableMemory: low}, false},
+	} {
+		require.Equal(t, c.want, eviction.Sudden(c.before, c.thresholds, c.readings), name)
+	}
+}
+
+// TestPlenty: all that was measured counts.
+func TestPlenty(t *testing.T) {
+	require.True(t, eviction.Plenty(eviction.Readings{eviction.Memory: left(gi, 3*gi)}))
+	require.False(t, eviction.Plenty(eviction.Readings{eviction.Memory: left(gi, 3*gi), eviction.AllocatableMemory: left(gi, 4*gi)}))
+}

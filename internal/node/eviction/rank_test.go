@@ -1,0 +1,255 @@
+package eviction_test
+
+import (
+	"math/rand/v2"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/api/resource"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"nodelet.dev/nodelet/internal/node/eviction"
+	"nodelet.dev/nodelet/internal/pod"
+)
+
+// ofPriority is a pod with one container that asks for memory and disk.
+func ofPriority(name string, priority int32, memory, disk string) *corev1.Pod {
+	p := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: "n", Name: name}, Spec: corev1.PodSpec{Priority: &priority, Containers: []corev1.Container{{Name: "c"}}}}
+	requests := corev1.ResourceList{}
+	if memory != "" {
+		requests[corev1.ResourceMemory] = resource.MustParse(memory)
+	}
+	if disk != "" {
+		requests[corev1.ResourceEphemeralStorage] = resource.MustParse(disk)
+	}
+	p.Spec.Containers[0].Resources.Requests = requests
+	return p
+}
+
+// uses is what a pod uses: of the image file system, of its logs and of a volume.
+func uses(p *corev1.Pod, memory, processes, rootfs, logs, volume int64) eviction.Pod {
+	return eviction.Pod{
+		Pod: p, MemoryBytes: memory, Processes: processes,
+		Containers: []eviction.Container{{Name: "c", MemoryBytes: memory, RootFS: eviction.Usage{Bytes: rootfs, Inodes: rootfs / mi}, Logs: eviction.Usage{Bytes: logs, Inodes: 1}}},
+		Volumes:    map[string]eviction.Usage{"v": {Bytes: volume, Inodes: volume / mi}},
+	}
+}
+
+// order is the order in which pods give way.
+func order(s eviction.Signal, split bool, pods []eviction.Pod) []string {
+	var names []string
+	for {
+		v, found := eviction.Victim(s, split, pods)
+		if !found {
+			return names
+		}
+		names = append(names, v.Pod.Name)
+		var rest []eviction.Pod
+		for _, p := range pods {
+			if p.Pod.Name != v.Pod.Name {
+				rest = append(rest, p)
+			}
+		}
+		pods = rest
+	}
+}
+
+func TestVictims(t *testing.T) {
+	critical := uses(ofPriority("critical", pod.CriticalPriority, "", ""), 99*gi, 999, 99*gi, 99*gi, 99*gi)
+	for _, c := range []struct {
+		name  string
+		s     eviction.Signal
+		split bool
+		pods  []eviction.Pod
+		want  []string
+	}{
+		{"memory: who takes more than it asked for, then priority, then how much more", eviction.Memory, false, []eviction.Pod{
+			uses(ofPriority("within-low", 0, "2Gi", ""), gi, 0, 0, 0, 0),
+			uses(ofPriority("within-lower-use", 0, "2Gi", ""), mi, 0, 0, 0, 0),
+			uses(ofPriority("over-high", 9, "", ""), 9*gi, 0, 0, 0, 0),
+			uses(ofPriority("over-low-little", 1, "1Gi", ""), gi+mi, 0, 0, 0, 0),
+			uses(ofPriority("over-low-much", 1, "", ""), gi, 0, 0, 0, 0),
+		}, []string{"over-low-much", "over-low-little", "over-high", "within-low", "within-lower-use"}},
+		{"allocatable memory is memory", eviction.AllocatableMemory, false, []eviction.Pod{
+			uses(ofPriority("a", 0, "2Gi", ""), gi, 0, 0, 0, 0), uses(ofPriority("b", 9, "", ""), mi, 0, 0, 0, 0),
+		}, []string{"b", "a"}},
+		{"processes: priority, then how many", eviction.PIDs, false, []eviction.Pod{
+			uses(ofPriority("few", 0, "", ""), 9*gi, 1, 0, 0, 0), uses(ofPriority("important", 1, "", ""), 0, 100, 0, 0, 0), uses(ofPriority("many", 0, "", ""), 0, 9, 0, 0, 0),
+		}, []string{"many", "few", "important"}},
+		{"disk, all on one: everything counts", eviction.NodeFS, false, []eviction.Pod{
+			uses(ofPriority("rootfs", 0, "", ""), 0, 0, 3*gi, 0, 0), uses(ofPriority("logs", 0, "", ""), 0, 0, 0, 2*gi, 0),
+			uses(ofPriority("volume", 0, "", ""), 0, 0, 0, 0, gi), uses(ofPriority("within", 0, "", "9Gi"), 0, 0, 8*gi, 0, 0),
+			uses(ofPriority("important", 5, "", ""), 0, 0, 9*gi, 0, 0),
+		}, []string{"rootfs", "logs", "volume", "important", "within"}},
+		{"disk, of the pods' own: logs and volumes", eviction.NodeFS, true, []eviction.Pod{
+			uses(ofPriority("rootfs", 0, "", ""), 0, 0, 9*gi, 0, 0), uses(ofPriority("both", 0, "", ""), 0, 0, 0, gi, gi), uses(ofPriority("volume", 0, "", ""), 0, 0, 0, 0, gi),
+		}, []string{"both", "volume", "rootfs"}},
+		{"disk, of the images: what is written over them", eviction.ImageFS, true, []eviction.Pod{
+			uses(ofPriority("logs", 0, "", ""), 0, 0, 0, 9*gi, 9*gi), uses(ofPriority("rootfs", 0, "", ""), 0, 0, mi, 0, 0),
+		}, []string{"rootfs", "logs"}},
+		{"inodes: nobody asks for them", eviction.NodeFSInodes, true, []eviction.Pod{
+			uses(ofPriority("few", 0, "", "9Gi"), 0, 0, 0, 0, mi), uses(ofPriority("many", 0, "", "9Gi"), 0, 0, 0, 0, 9*mi),
+		}, []string{"many", "few"}},
+		{"equal ones by name", eviction.Memory, false, []eviction.Pod{
+			uses(ofPriority("b", 0, "", ""), gi, 0, 0, 0, 0), uses(ofPriority("a", 0, "", ""), gi, 0, 0, 0, 0),
+		}, []string{"a", "b"}},
+		{"nobody", eviction.Memory, false, nil, nil},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			require.Equal(t, c.want, order(c.s, c.split, append(c.pods, critical)))
+		})
+	}
+}
+
+// TestVictimProperty: whatever is used, nothing critical gives way while pods come in
+// any order, and the choice does not depend on that order (INV-30).
+func TestVictimProperty(t *testing.T) {
+	for seed := range uint64(200) {
+		rnd := rand.New(rand.NewPCG(seed, 7))
+		var pods []eviction.Pod
+		ordinary := 0
+		for i := range rnd.IntN(8) {
+			priority := []int32{-5, 0, 7, pod.CriticalPriority, pod.NodeCriticalPriority}[rnd.IntN(5)]
+			if priority < pod.CriticalPriority {
+				ordinary++
+			}
+			p := ofPriority(string(rune('a'+i)), priority, []string{"", "1Gi"}[rnd.IntN(2)], []string{"", "1Gi"}[rnd.IntN(2)])
+			pods = append(pods, uses(p, rnd.Int64N(2*gi), rnd.Int64N(9), rnd.Int64N(2*gi), rnd.Int64N(2*gi), rnd.Int64N(2*gi)))
+		}
+		for _, s := range eviction.Signals() {
+			split := rnd.IntN(2) == 0
+			first := order(s, split, pods)
+			require.Len(t, first, ordinary, "seed %d", seed)
+			rnd.Shuffle(len(pods), func(i, j int) { pods[i], pods[j] = pods[j], pods[i] })
+			require.Equal(t, first, order(s, split, pods), "seed %d", seed)
+		}
+	}
+}
+
+func TestOver(t *testing.T) {
+	limited := func(limits ...string) *corev1.Pod {
+		p := ofPriority("a", 0, "", "")
+		p.Spec.Containers = nil
+		for i, l := range limits {
+			c := corev1.Container{Name: []string{"c", "d"}[i]}
+			if l != "" {
+				c.Resources.Limits = corev1.ResourceList{corev1.ResourceEphemeralStorage: resource.MustParse(l)}
+			}
+			p.Spec.Containers = append(p.Spec.Containers, c)
+		}
+		return p
+	}
+	withVolume := func(p *corev1.Pod, limit string, medium corev1.StorageMedium) *corev1.Pod {
+		v := corev1.Volume{Name: "v", VolumeSource: corev1.VolumeSource{EmptyDir: &corev1.EmptyDirVolumeSource{Medium: medium}}}
+		if limit != "" {
+			v.EmptyDir.SizeLimit = new(resource.MustParse(limit))
+		}
+		p.Spec.Volumes = []corev1.Volume{v}
+		return p
+	}
+	for _, c := range []struct {
+		name    string
+		p       eviction.Pod
+		limited bool
+		want    *eviction.Excess
+	}{
+		{"no limits", uses(limited(""), 0, 0, 9*gi, 9*gi, 9*gi), false, nil},
+		{"an emptyDir at its size", uses(withVolume(limited(""), "1Mi", ""), 0, 0, 0, 0, mi), true, nil},
+		{
+			"an emptyDir over it", uses(withVolume(limited(""), "1Mi", ""), 0, 0, 0, 0, mi+1), true,
+			&eviction.Excess{Signal: eviction.EmptyDirLimit, Message: `Usage of EmptyDir volume "v" exceeds the limit "1Mi".`, Volumes: []string{"v"}},
+		},
+		{"an emptyDir in memory", uses(withVolume(limited(""), "1Mi", corev1.StorageMediumMemory), 0, 0, 0, 0, gi), false, nil},
+		{"a size of zero is none", uses(withVolume(limited(""), "0", ""), 0, 0, 0, 0, gi), false, nil},
+		{"a container at its limit", uses(limited("2Mi"), 0, 0, mi, mi, 0), true, nil},
+		{
+			"the pod over the sum", uses(withVolume(limited("1Mi"), "", ""), 0, 0, mi, 0, 1), true,
+			&eviction.Excess{Signal: eviction.PodLimit, Message: "Pod ephemeral local storage usage exceeds the total limit of containers 1Mi.", Volumes: []string{"v"}},
+		},
+		{
+			"a hosts file that a container wrote",
+			eviction.Pod{Pod: limited("1Mi"), Files: eviction.Usage{Bytes: mi + 1}},
+			true,
+			&eviction.Excess{Signal: eviction.PodLimit, Message: "Pod ephemeral local storage usage exceeds the total limit of containers 1Mi."},
+		},
+		{
+			"one container over its own limit, within the sum", uses(limited("1Mi", "1Gi"), 0, 0, mi, 1, 0), true,
+			&eviction.Excess{Signal: eviction.ContainerLimit, Message: `Container c exceeded its local ephemeral storage limit "1Mi".`},
+		},
+		{"the other one has no limit", uses(limited("1Gi", ""), 0, 0, mi, 1, 0), true, nil},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			require.Equal(t, c.limited, eviction.Limited(c.p.Pod))
+			require.Equal(t, c.want, eviction.Over(c.p))
+		})
+	}
+}
+
+// TestHolds: what a paused pod holds on to.
+func TestHolds(t *testing.T) {
+	p := ofPriority("a", 0, "", "")
+	p.Spec.Volumes = []corev1.Volume{
+		{Name: "d", VolumeSource: corev1.VolumeSource{EmptyDir: &corev1.EmptyDirVolumeSource{}}},
+		{Name: "m", VolumeSource: corev1.VolumeSource{EmptyDir: &corev1.EmptyDirVolumeSource{Medium: corev1.StorageMediumMemory}}},
+		{Name: "h", VolumeSource: corev1.VolumeSource{HostPath: &corev1.HostPathVolumeSource{Path: "/"}}},
+	}
+	for s, want := range map[eviction.Signal][]string{
+		eviction.Memory: {"m"}, eviction.AllocatableMemory: {"m"}, eviction.NodeFS: {"d"}, eviction.NodeFSInodes: {"d"}, eviction.ImageFS: {"d"},
+		eviction.PIDs: nil, eviction.EmptyDirLimit: nil,
+	} {
+		require.Equal(t, want, eviction.Holds(p, s), s)
+	}
+}
+
+func TestRefuses(t *testing.T) {
+	under := func(list ...corev1.NodeConditionType) []eviction.Pressure {
+		var out []eviction.Pressure
+		for _, c := range list {
+			out = append(out, eviction.Pressure{Condition: c})
+		}
+		return out
+	}
+	memory, disk := under(corev1.NodeMemoryPressure), under(corev1.NodeDiskPressure)
+	bestEffort, burstable := ofPriority("a", 0, "", ""), ofPriority("b", 0, "1Mi", "")
+	critical := ofPriority("c", pod.CriticalPriority, "", "")
+	tolerant := ofPriority("d", 0, "", "")
+	tolerant.Spec.Tolerations = []corev1.Toleration{{Key: corev1.TaintNodeMemoryPressure, Operator: corev1.TolerationOpExists, Effect: corev1.TaintEffectNoSchedule}}
+	require.Empty(t, eviction.Refuses(nil, bestEffort))
+	require.Equal(t, "The node had condition: [MemoryPressure].", eviction.Refuses(memory, bestEffort))
+	require.Empty(t, eviction.Refuses(memory, burstable))
+	require.Empty(t, eviction.Refuses(memory, tolerant))
+	require.Empty(t, eviction.Refuses(memory, critical))
+	require.Equal(t, "The node had condition: [DiskPressure].", eviction.Refuses(disk, burstable))
+	require.NotEmpty(t, eviction.Refuses(disk, tolerant))
+	require.Empty(t, eviction.Refuses(disk, critical))
+	require.Equal(t, "The node had condition: [MemoryPressure, PIDPressure].", eviction.Refuses(under(corev1.NodeMemoryPressure, corev1.NodePIDPressure), burstable))
+}
+
+// TestNext: pods go on one by one, and none before it may.
+func TestNext(t *testing.T) {
+	wait := func(name string, priority int32, memory string, s eviction.Signal, since time.Duration) eviction.Evicted {
+		return eviction.Evicted{Pod: ofPriority(name, priority, memory, ""), Signal: s, At: at(since)}
+	}
+	now := at(time.Hour)
+	next := func(pressures []eviction.Pressure, waiting ...eviction.Evicted) string {
+		e, found := eviction.Next(waiting, pressures, now, hold)
+		if !found {
+			return ""
+		}
+		return e.Pod.Name
+	}
+	memory := []eviction.Pressure{{Condition: corev1.NodeMemoryPressure}}
+	disk := []eviction.Pressure{{Condition: corev1.NodeDiskPressure}}
+	require.Empty(t, next(nil))
+	require.Equal(t, "b", next(nil, wait("a", 0, "", eviction.Memory, 0), wait("b", 5, "", eviction.PIDs, time.Minute)))
+	require.Equal(t, "b", next(nil, wait("a", 0, "", eviction.Memory, time.Minute), wait("b", 0, "", eviction.Memory, 0)))
+	require.Empty(t, next(nil, wait("a", 0, "", eviction.Memory, time.Hour-hold+1)), "it has not waited long enough")
+	require.Empty(t, next(memory, wait("a", 0, "1Mi", eviction.Memory, 0)), "what it gave way to is not over")
+	require.Equal(t, "a", next(memory, wait("a", 0, "1Mi", eviction.EmptyDirLimit, 0)), "that is none of the node's")
+	require.Empty(t, next(memory, wait("a", 0, "", eviction.EmptyDirLimit, 0)), "it could not start now")
+	require.Empty(t, next(disk, wait("a", 0, "1Mi", eviction.Memory, 0)))
+	require.Empty(t, next(memory, wait("a", 0, "1Mi", "", 0)), "for what is not known")
+	require.Equal(t, "a", next(nil, wait("a", 0, "1Mi", "", 0)))
+}

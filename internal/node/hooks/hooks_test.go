@@ -1,0 +1,184 @@
+package hooks_test
+
+import (
+	"context"
+	"net"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/util/intstr"
+
+	"nodelet.dev/nodelet/internal/node/hooks"
+	"nodelet.dev/nodelet/internal/pod"
+)
+
+type execer func(ctx context.Context, id string, command []string, timeout time.Duration, limit int) (string, int, error)
+
+func (e execer) ExecSync(ctx context.Context, id string, command []string, timeout time.Duration, limit int) (output string, exitCode int, err error) {
+	return e(ctx, id, command, timeout, limit)
+}
+
+func request(h corev1.LifecycleHandler) hooks.Request {
+	return hooks.Request{
+		Pod:         &corev1.Pod{},
+		Container:   &corev1.Container{Name: "web", Env: []corev1.EnvVar{{Name: "A", Value: "b"}}, Ports: []corev1.ContainerPort{{Name: "http", ContainerPort: 1}}},
+		ContainerID: "web-0", Handler: &h, Address: "127.0.0.1",
+	}
+}
+
+// TestExec: the command is run as it is written, and what it says stays out
+// of the error.
+func TestExec(t *testing.T) {
+	for name, c := range map[string]struct {
+		code int
+		err  error
+		want string
+	}{
+		"good":           {},
+		"bad":            {code: 7, want: `command "warm $(A)" exited with 7`},
+		"cannot be run":  {err: pod.Errorf(pod.ClassUnknown, "", "no such file"), want: `cannot run "warm $(A)": no such file`},
+		"runtime is off": {err: pod.Errorf(pod.ClassUnavailable, "", "gone"), want: `cannot run "warm $(A)": gone`},
+	} {
+		t.Run(name, func(t *testing.T) {
+			r := hooks.Runner{Execer: execer(func(_ context.Context, id string, command []string, timeout time.Duration, _ int) (string, int, error) {
+				require.Equal(t, "web-0", id)
+				require.Equal(t, []string{"warm", "$(A)"}, command)
+				require.Greater(t, timeout, 24*time.Hour, "it has no timeout of its own")
+				return "a secret", c.code, c.err
+			})}
+			err := r.Run(t.Context(), request(corev1.LifecycleHandler{Exec: &corev1.ExecAction{Command: []string{"warm", "$(A)"}}}))
+			if c.want == "" {
+				require.NoError(t, err)
+				return
+			}
+			require.EqualError(t, err, c.want)
+			if c.err != nil {
+				require.Equal(t, pod.ClassOf(c.err), pod.ClassOf(err))
+			}
+		})
+	}
+}
+
+func get(t *testing.T, address string, change func(*corev1.HTTPGetAction)) corev1.LifecycleHandler {
+	t.Helper()
+	_, port, err := net.SplitHostPort(strings.TrimPrefix(strings.TrimPrefix(address, "http://"), "https://"))
+	require.NoError(t, err)
+	action := &corev1.HTTPGetAction{Path: "/hook", Port: intstr.Parse(port)}
+	if change != nil {
+		change(action)
+	}
+	return corev1.LifecycleHandler{HTTPGet: action}
+}
+
+// TestHTTP: the pod is asked, with the headers of the hook; any answer
+// will do, and certificates do not matter.
+func TestHTTP(t *testing.T) {
+	var got *http.Request
+	answer := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		got = r.Clone(context.Background())
+		w.WriteHeader(http.StatusInternalServerError)
+	})
+	plain, secure := httptest.NewServer(answer), httptest.NewTLSServer(answer)
+	defer plain.Close()
+	defer secure.Close()
+	r := hooks.Runner{}
+	require.NoError(t, r.Run(t.Context(), request(get(t, plain.URL, func(a *corev1.HTTPGetAction) {
+		a.HTTPHeaders = []corev1.HTTPHeader{{Name: "X-Token", Value: "1"}}
+	}))))
+	require.Equal(t, "/hook", got.URL.Path)
+	require.Equal(t, "1", got.Header.Get("X-Token"))
+	require.Equal(t, hooks.UserAgent, got.UserAgent())
+	require.NoError(t, r.Run(t.Context(), request(get(t, secure.URL, func(a *corev1.HTTPGetAction) { a.Scheme = corev1.URISchemeHTTPS }))))
+	plain.Close()
+	err := r.Run(t.Context(), request(get(t, plain.URL, nil)))
+	require.ErrorContains(t, err, "connection refused")
+	require.Equal(t, pod.ClassUnknown, pod.ClassOf(err))
+}
+
+// TestRedirect: one to another host is the answer. It is not followed: the headers of the hook
+// are not for others, and nor is what the node can reach.
+func TestRedirect(t *testing.T) {
+	var asked []string
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		asked = append(asked, r.Host+r.URL.Path)
+		if to := r.URL.Query().Get("to"); to != "" {
+			http.Redirect(w, r, to, http.StatusFound)
+		}
+	}))
+	defer server.Close()
+	at := strings.TrimPrefix(server.URL, "http://")
+	_, port, err := net.SplitHostPort(at)
+	require.NoError(t, err)
+	for _, to := range []string{"http://localhost:" + port + "/elsewhere", "/here"} {
+		r := hooks.Runner{}
+		require.NoError(t, r.Run(t.Context(), request(get(t, server.URL, func(a *corev1.HTTPGetAction) { a.Path = "/hook?to=" + to }))))
+	}
+	require.Equal(t, []string{at + "/hook", at + "/hook", at + "/here"}, asked)
+}
+
+// TestFallback: a server that speaks no TLS gets the request without, and
+// without the credentials that TLS was to protect; that is told.
+func TestFallback(t *testing.T) {
+	var got *http.Request
+	plain := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) { got = r.Clone(context.Background()) }))
+	defer plain.Close()
+	told := ""
+	r := hooks.Runner{FellBack: func(_ hooks.Request, message string) { told = message }}
+	require.NoError(t, r.Run(t.Context(), request(get(t, plain.URL, func(a *corev1.HTTPGetAction) {
+		a.Scheme = corev1.URISchemeHTTPS
+		a.HTTPHeaders = []corev1.HTTPHeader{{Name: "Authorization", Value: "Basic x"}, {Name: "X-Token", Value: "1"}}
+	}))))
+	require.Equal(t, "1", got.Header.Get("X-Token"))
+	require.NotContains(t, got.Header, "Authorization")
+	require.Contains(t, told, "sent again over HTTP")
+}
+
+// TestCutOff: a hook ends with its context, whatever it is doing.
+func TestCutOff(t *testing.T) {
+	hang := make(chan struct{})
+	silent := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+		select {
+		case <-hang:
+		case <-r.Context().Done():
+		}
+	}))
+	defer silent.Close()
+	defer close(hang)
+	ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
+	defer cancel()
+	r := hooks.Runner{}
+	require.Equal(t, pod.ClassCancelled, pod.ClassOf(r.Run(ctx, request(get(t, silent.URL, nil)))))
+	require.Equal(t, pod.ClassCancelled, pod.ClassOf(r.Run(ctx, request(corev1.LifecycleHandler{Sleep: &corev1.SleepAction{Seconds: 3600}}))))
+}
+
+// TestTCP: a connection that opens is all that is asked.
+func TestTCP(t *testing.T) {
+	l, err := (&net.ListenConfig{}).Listen(t.Context(), "tcp", "127.0.0.1:0")
+	require.NoError(t, err)
+	_, port, err := net.SplitHostPort(l.Addr().String())
+	require.NoError(t, err)
+	r := hooks.Runner{}
+	h := corev1.LifecycleHandler{TCPSocket: &corev1.TCPSocketAction{Port: intstr.Parse(port)}}
+	require.NoError(t, r.Run(t.Context(), request(h)))
+	require.NoError(t, l.Close())
+	require.ErrorContains(t, r.Run(t.Context(), request(h)), "connection refused")
+	h.TCPSocket.Port = intstr.FromString("grpc")
+	require.ErrorContains(t, r.Run(t.Context(), request(h)), `no port that is called "grpc"`)
+}
+
+func TestSleep(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		began := time.Now()
+		r := hooks.Runner{}
+		require.NoError(t, r.Run(t.Context(), request(corev1.LifecycleHandler{Sleep: &corev1.SleepAction{Seconds: 7}})))
+		require.Equal(t, 7*time.Second, time.Since(began))
+		require.NoError(t, r.Run(t.Context(), request(corev1.LifecycleHandler{Sleep: &corev1.SleepAction{}})))
+		require.ErrorContains(t, r.Run(t.Context(), request(corev1.LifecycleHandler{})), "it has no handler")
+	})
+}

@@ -1,0 +1,179 @@
+package housekeeping
+
+import (
+	"context"
+	"fmt"
+	"iter"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/types"
+	"k8s.io/klog/v2"
+
+	"nodelet.dev/nodelet/internal/node/cgroups"
+	"nodelet.dev/nodelet/internal/node/gc"
+	"nodelet.dev/nodelet/internal/node/logs"
+	"nodelet.dev/nodelet/internal/node/volumes"
+	"nodelet.dev/nodelet/internal/podsync/cache"
+	"nodelet.dev/nodelet/internal/store"
+	"nodelet.dev/nodelet/internal/telemetry/events"
+	"nodelet.dev/nodelet/pleg"
+	"nodelet.dev/nodelet/runtime"
+)
+
+const (
+	// Period is the time between two rounds.
+	Period = 10 * time.Second
+	// sweepTime is how long one round removes what vanished pods left behind, and how long that of
+	// claims. It may be very many files; the next round goes on.
+	sweepTime = 300 * time.Millisecond
+	// cgroupSweepPeriod is how often control groups of pods that are gone are looked for. Pods take
+	// their own along; what an agent died over can wait, and a look reads every directory of every
+	// hierarchy.
+	cgroupSweepPeriod = time.Minute
+)
+
+// Options are what a Housekeeper works with.
+type Options struct {
+	Endpoint string // of the runtime
+	LogsDir  string // of all pods
+	Runtime  *runtime.Client
+	PLEG     *pleg.PLEG
+	Store    *store.Store
+	Pods     *cache.Cache
+	Events   *events.Log
+	Logs     *logs.Manager
+	Cgroups  *cgroups.Manager
+	Volumes  *volumes.Manager
+}
+
+// KnownPods are the pods whose files and cgroups must stay.
+type KnownPods interface {
+	Knows(uid types.UID) bool
+	Known() iter.Seq[types.UID]
+}
+
+// Housekeeper belongs to one goroutine, which is the one of the pod manager.
+type Housekeeper struct {
+	Options
+	began time.Time
+	ready readiness
+	// stuck are the directories of vanished pods that cannot be removed, and why.
+	stuck map[types.UID]string
+	// swept is when control groups were looked for last.
+	swept time.Time
+}
+
+// New returns a Housekeeper.
+func New(o Options) *Housekeeper { return &Housekeeper{Options: o, began: time.Now()} }
+
+// Round looks once. What belongs to nobody is known only when every source delivered and the
+// runtime was listed.
+func (h *Housekeeper) Round(ctx context.Context, m KnownPods) {
+	h.recordReadiness(time.Now())
+	h.Logs.RetryRemovals()
+	if err := h.Store.RemoveDamaged(time.Now()); err != nil {
+		klog.V(2).InfoS("Cannot tidy up the state directory", "err", err)
+	}
+	h.SweepClaims(ctx)
+	if !h.Pods.Sources().Complete() {
+		return
+	}
+	h.Runtime.EndLeftShims()
+	h.sweepCgroups(ctx, m)
+	bound, done := context.WithTimeout(ctx, sweepTime)
+	defer done()
+	h.removeLeftovers(bound, m)
+}
+
+// readiness is what the newest event said of the node.
+type readiness int
+
+const (
+	readinessUnknown readiness = iota
+	readinessYes
+	readinessNo
+)
+
+// recordReadiness records when pods can no longer be looked after, and when they can
+// again.
+func (h *Housekeeper) recordReadiness(now time.Time) {
+	err := h.PLEG.Check(now)
+	switch {
+	case err != nil && h.ready != readinessNo:
+		if h.ready == readinessUnknown && now.Sub(h.began) < Period {
+			return // the first look takes its time
+		}
+		h.ready = readinessNo
+		h.Events.Node(corev1.EventTypeWarning, "NodeNotReady",
+			fmt.Sprintf("The container runtime at %s cannot be looked at: %v; running pods run on, nothing is started", h.Endpoint, err))
+	case err == nil && h.ready != readinessYes:
+		h.ready = readinessYes
+		h.Events.Node(corev1.EventTypeNormal, "NodeReady", "The container runtime at "+h.Endpoint+" answers")
+	}
+}
+
+func (h *Housekeeper) sweepCgroups(ctx context.Context, m KnownPods) {
+	if time.Since(h.swept) < cgroupSweepPeriod {
+		return
+	}
+	h.swept = time.Now()
+	if err := h.Cgroups.Sweep(ctx, m.Known()); err != nil {
+		h.Events.Node(corev1.EventTypeWarning, "FailedToRemoveCgroup", err.Error())
+	}
+}
+
+// removeLeftovers removes what pods left on disk that nobody knows, as far as it comes.
+func (h *Housekeeper) removeLeftovers(ctx context.Context, m KnownPods) {
+	left, err := h.Volumes.Leftovers()
+	if err != nil {
+		klog.V(2).InfoS("Cannot look for directories of vanished pods", "err", err)
+		return
+	}
+	stuck := map[types.UID]string{}
+	for _, uid := range left {
+		if ctx.Err() != nil {
+			return
+		}
+		if m.Knows(uid) {
+			continue
+		}
+		// That it has a directory below ours says that its logs are ours too; the logs
+		// of others lie beside them.
+		if err := gc.RemoveLogsOf(h.LogsDir, uid); err != nil {
+			klog.ErrorS(err, "Cannot remove the logs of a vanished pod", "podUID", uid)
+			continue
+		}
+		if err := TearDown(ctx, h.Cgroups, h.Volumes, uid); err != nil && ctx.Err() == nil {
+			stuck[uid] = err.Error()
+			if h.stuck[uid] != stuck[uid] { // once, as long as it is the same
+				h.Events.Node(corev1.EventTypeWarning, "FailedUnMount", stuck[uid])
+			}
+		}
+	}
+	h.stuck = stuck
+}
+
+// SweepClaims erases the data of explicitly deleted claims for a short time; the next round continues.
+func (h *Housekeeper) SweepClaims(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, sweepTime)
+	defer cancel()
+	if err := h.Volumes.Claims.Sweep(ctx); err != nil {
+		h.Events.Node(corev1.EventTypeWarning, "VolumeFailedDelete", err.Error())
+	}
+}
+
+// Processes are those of pods.
+type Processes interface {
+	// Remove ends what is left of a pod, or fails.
+	Remove(ctx context.Context, uid types.UID) error
+}
+
+// TearDown removes the volumes of a pod only when no process is left that may use them
+// (INV-15).
+func TearDown(ctx context.Context, left Processes, of *volumes.Manager, uid types.UID) error {
+	if err := left.Remove(ctx, uid); err != nil {
+		return err
+	}
+	return of.TearDown(ctx, uid)
+}

@@ -1,0 +1,128 @@
+package logfile
+
+import (
+	"errors"
+	"io/fs"
+	"os"
+	"path/filepath"
+
+	"golang.org/x/sys/unix"
+)
+
+// A pod that collects logs can write to these directories, and the agent is root. So no link
+// is followed below the directory of all logs: neither one in the place of the pod's or the
+// container's directory, nor one in the place of a file. Each file is reached by way of the
+// open directory that it is in.
+
+// openDir opens the directory of the logs of a container.
+func openDir(dir string) (*os.File, error) {
+	dir = filepath.Clean(dir)
+	ofPod := filepath.Dir(dir)
+	at, err := os.Open(filepath.Dir(ofPod))
+	for _, name := range []string{ofPod, dir} {
+		if err != nil {
+			return nil, err
+		}
+		fd, failed := unix.Openat(int(at.Fd()), filepath.Base(name), unix.O_RDONLY|unix.O_DIRECTORY|unix.O_NOFOLLOW|unix.O_CLOEXEC, 0)
+		err = errors.Join(pathError("open", name, failed), at.Close())
+		if failed == nil {
+			at = os.NewFile(uintptr(fd), name)
+		}
+	}
+	return at, err
+}
+
+// makeDir is openDir that makes what is missing. Log collectors need not be root.
+func makeDir(dir string) error {
+	ofPod := filepath.Dir(dir)
+	top := filepath.Dir(ofPod)
+	if err := os.MkdirAll(top, 0o755); err != nil { //nolint:gosec // see above
+		return err
+	}
+	at, err := os.OpenRoot(top)
+	if err != nil {
+		return err
+	}
+	for _, name := range []string{ofPod, dir} {
+		below, _ := filepath.Rel(top, name)
+		if err := at.Mkdir(below, 0o755); err != nil && !errors.Is(err, fs.ErrExist) {
+			return errors.Join(err, at.Close())
+		}
+	}
+	return at.Close()
+}
+
+// in calls f with the open directory of a file and the name of the file there.
+func in(op, path string, f func(dir int, name string) error) error {
+	dir, err := openDir(filepath.Dir(path))
+	if err != nil {
+		return err
+	}
+	err = f(int(dir.Fd()), filepath.Base(path))
+	return errors.Join(pathError(op, path, err), dir.Close())
+}
+
+func pathError(op, path string, err error) error {
+	if err == nil {
+		return nil
+	}
+	return &fs.PathError{Op: op, Path: path, Err: err}
+}
+
+// open opens a regular file for reading.
+func open(path string) (*os.File, error) {
+	f, err := openFile(path, unix.O_RDONLY|unix.O_NONBLOCK, 0)
+	if err != nil {
+		return nil, err
+	}
+	info, err := f.Stat()
+	if err == nil && !info.Mode().IsRegular() {
+		err = pathError("open", path, errors.New("it is not a regular file"))
+	}
+	if err != nil {
+		return nil, errors.Join(err, f.Close())
+	}
+	return f, nil
+}
+
+// create makes a file that is not there.
+func create(path string, mode fs.FileMode) (*os.File, error) {
+	return openFile(path, unix.O_CREAT|unix.O_EXCL|unix.O_WRONLY, uint32(mode.Perm()))
+}
+
+func openFile(path string, flags int, mode uint32) (f *os.File, err error) {
+	err = in("open", path, func(dir int, name string) error {
+		fd, err := unix.Openat(dir, name, flags|unix.O_NOFOLLOW|unix.O_CLOEXEC, mode)
+		if err == nil {
+			f = os.NewFile(uintptr(fd), path)
+		}
+		return err
+	})
+	return f, err
+}
+
+// look tells of a file, or of the link that is in its place.
+func look(path string) (fs.FileInfo, error) {
+	f, err := openFile(path, unix.O_PATH, 0)
+	if err != nil {
+		return nil, err
+	}
+	info, err := f.Stat()
+	return info, errors.Join(err, f.Close())
+}
+
+// remove removes a file. One that is gone is no error.
+func remove(path string) error {
+	err := in("remove", path, func(dir int, name string) error { return unix.Unlinkat(dir, name, 0) })
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	return err
+}
+
+// rename gives a file another name in its directory.
+func rename(from, to string, flags uint) error {
+	return in("rename", from, func(dir int, name string) error {
+		return unix.Renameat2(dir, name, dir, filepath.Base(to), flags)
+	})
+}

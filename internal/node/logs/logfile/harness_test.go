@@ -1,0 +1,138 @@
+package logfile
+
+import (
+	"compress/gzip"
+	"context"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+)
+
+// container is a runtime that writes the log of one container: it holds its file
+// open, whatever that is called, until it is told to open the log anew.
+type container struct {
+	testing.TB
+	path string
+
+	mu   sync.Mutex // guards what follows
+	file *os.File
+	next int
+	deny error // what Reopen answers
+	late bool  // Reopen answers with deny and opens the log all the same
+}
+
+func newContainer(t *testing.T) *container {
+	t.Helper()
+	c := &container{TB: t, path: Path(t.TempDir(), 3)}
+	require.NoError(t, c.open())
+	t.Cleanup(func() { require.NoError(t, c.file.Close()) })
+	return c
+}
+
+func (c *container) open() error {
+	f, err := os.OpenFile(c.path, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o640)
+	if err != nil {
+		return err
+	}
+	if c.file != nil {
+		require.NoError(c, c.file.Close())
+	}
+	c.file = f
+	return nil
+}
+
+func (c *container) Reopen(context.Context) error {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.deny != nil && !c.late {
+		return c.deny
+	}
+	if err := c.open(); err != nil {
+		return err
+	}
+	return c.deny
+}
+
+// began is when the first line of a container is written; each comes a second
+// after the one before.
+func began() time.Time { return time.Date(2026, 1, 2, 3, 4, 5, 6, time.UTC) }
+
+// write writes numbered lines. Every third is in two parts, and every second on
+// the other stream.
+func (c *container) write(lines int) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	var b strings.Builder
+	for range lines {
+		b.WriteString(raw(c.next))
+		c.next++
+	}
+	_, err := c.file.WriteString(b.String())
+	require.NoError(c, err)
+}
+
+func raw(n int) string {
+	stamp, stream := began().Add(time.Duration(n)*time.Second).Format(time.RFC3339Nano), Stdout
+	if n%2 == 1 {
+		stream = Stderr
+	}
+	if n%3 == 0 {
+		return fmt.Sprintf("%s %s P line \n%s %s F %d\n", stamp, stream, stamp, stream, n)
+	}
+	return fmt.Sprintf("%s %s F line %d\n", stamp, stream, n)
+}
+
+// lines is what a reader shows of the lines from one number to before another.
+func lines(from, to int) string {
+	var b strings.Builder
+	for n := from; n < to; n++ {
+		fmt.Fprintf(&b, "line %d\n", n)
+	}
+	return b.String()
+}
+
+func (c *container) rotator(now time.Time) *Rotator {
+	return &Rotator{Policy: Policy{MaxBytes: 100, MaxFiles: 5}, Now: now, Reopen: c.Reopen}
+}
+
+func (c *container) read(tail int64, o Options) string {
+	c.Helper()
+	if o.LimitBytes == 0 {
+		o.LimitBytes = -1
+	}
+	var b strings.Builder
+	require.NoError(c, Read(NewOutput(&b, nil, o), c.path, tail))
+	return b.String()
+}
+
+// files returns the names of the segments and how many bytes each has, all in
+// order of their names.
+func (c *container) files() []string {
+	c.Helper()
+	entries, err := os.ReadDir(filepath.Dir(c.path))
+	require.NoError(c, err)
+	var out []string
+	for _, e := range entries {
+		out = append(out, e.Name())
+	}
+	return out
+}
+
+func unzip(t *testing.T, path string) string {
+	t.Helper()
+	f, err := os.Open(path)
+	require.NoError(t, err)
+	defer func() { require.NoError(t, f.Close()) }()
+	z, err := gzip.NewReader(f)
+	require.NoError(t, err)
+	text, err := io.ReadAll(z)
+	require.NoError(t, err)
+	return string(text)
+}

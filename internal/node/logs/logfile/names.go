@@ -1,0 +1,152 @@
+package logfile
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"io/fs"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+)
+
+// How files are called. The layout is the kubelet's, so that what one of the two
+// left is understood by the other.
+const (
+	currentSuffix = ".log"
+	gzipSuffix    = ".gz"
+	tempSuffix    = ".tmp"
+	stampLayout   = "20060102-150405"
+)
+
+// Path returns the file that the runtime writes the log of an instance to. dir
+// holds the logs of all instances of one container.
+func Path(dir string, attempt uint32) string {
+	return filepath.Join(dir, strconv.FormatUint(uint64(attempt), 10)+currentSuffix)
+}
+
+// Attempts returns the numbers of the instances of which any log is left, in
+// order. A directory that does not exist has none.
+func Attempts(dir string) ([]uint32, error) {
+	names, err := list(dir)
+	if err != nil {
+		return nil, fmt.Errorf("cannot look for logs: %w", err)
+	}
+	var out []uint32
+	for _, name := range names {
+		number, _, ok := strings.Cut(name, currentSuffix)
+		n, err := strconv.ParseUint(number, 10, 32)
+		if ok && err == nil && (name == number+currentSuffix || belongs(number+currentSuffix, name)) {
+			out = append(out, uint32(n))
+		}
+	}
+	slices.Sort(out)
+	return slices.Compact(out), nil
+}
+
+// Remove removes the log of an instance with all its segments.
+func Remove(dir string, attempt uint32) error {
+	base := filepath.Base(Path(dir, attempt))
+	names, err := list(dir)
+	if err != nil {
+		return fmt.Errorf("cannot remove the log %s: %w", Path(dir, attempt), err)
+	}
+	var failed []error
+	for _, name := range names {
+		if name != base && !belongs(base, name) {
+			continue
+		}
+		if err := remove(filepath.Join(dir, name)); err != nil {
+			failed = append(failed, fmt.Errorf("cannot remove the log %s: %w", Path(dir, attempt), err))
+		}
+	}
+	return errors.Join(failed...)
+}
+
+// segment is one file of a log.
+type segment struct {
+	path string
+	// timestamp is when it was rotated away, empty for the current file. Segments are
+	// ordered by it.
+	stamp string
+	gzip  bool
+}
+
+func (s segment) current() bool { return s.stamp == "" }
+
+// segments returns the segments of the log whose current file is path, the oldest
+// first. A segment of which the compressed form is there too is listed as it was
+// before.
+func segments(path string) ([]segment, error) {
+	dir, base := filepath.Split(path)
+	names, err := list(dir)
+	if err != nil {
+		return nil, fmt.Errorf("cannot list the log %s: %w", path, err)
+	}
+	var out []segment
+	for _, name := range names {
+		if stamp, compressed, ok := parseRotated(base, name); ok {
+			out = append(out, segment{path: dir + name, stamp: stamp, gzip: compressed})
+		}
+	}
+	slices.SortFunc(out, func(a, b segment) int {
+		return cmp.Or(strings.Compare(a.stamp, b.stamp), strings.Compare(a.path, b.path))
+	})
+	out = slices.CompactFunc(out, func(a, b segment) bool { return a.stamp == b.stamp })
+	if slices.Contains(names, base) {
+		out = append(out, segment{path: path})
+	}
+	return out, nil
+}
+
+// parseRotated takes the name of a rotated segment apart.
+func parseRotated(base, name string) (stamp string, compressed, ok bool) {
+	rest, ok := strings.CutPrefix(name, base+".")
+	if !ok {
+		return "", false, false
+	}
+	stamp, compressed = strings.CutSuffix(rest, gzipSuffix)
+	_, err := time.Parse(stampLayout, stamp)
+	return stamp, compressed, err == nil
+}
+
+// belongs reports whether a file was rotated away from the log called base, or is
+// what a rotation left unfinished.
+func belongs(base, name string) bool {
+	_, _, ok := parseRotated(base, name)
+	return ok || unfinished(base, name)
+}
+
+func unfinished(base, name string) bool {
+	return strings.HasPrefix(name, base+".") && strings.HasSuffix(name, tempSuffix)
+}
+
+// nextStamp returns the timestamp of a rotation: the present second, or a later one
+// so that it comes after all that are there. Two rotations in one second get two
+// names, and a clock that was put back does not turn the order round.
+func nextStamp(rotated []segment, now time.Time) string {
+	stamp := now.UTC().Format(stampLayout)
+	if len(rotated) == 0 || rotated[len(rotated)-1].stamp < stamp {
+		return stamp
+	}
+	newest, err := time.Parse(stampLayout, rotated[len(rotated)-1].stamp)
+	if err != nil {
+		return stamp // parseRotated let none through that is not one
+	}
+	return newest.Add(time.Second).Format(stampLayout)
+}
+
+// list returns the names in a directory; one that does not exist has none.
+func list(dir string) ([]string, error) {
+	d, err := openDir(dir)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, nil
+	}
+	if err != nil {
+		return nil, err
+	}
+	names, err := d.Readdirnames(-1)
+	return names, errors.Join(err, d.Close())
+}

@@ -1,0 +1,392 @@
+package logfile
+
+import (
+	"context"
+	"io/fs"
+	"math/rand/v2"
+	"os"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"nodelet.dev/nodelet/internal/host"
+)
+
+// naive is what is to be shown of the first total numbered lines.
+func naive(total int, tail int64, o Options) string {
+	var all []string
+	for n := range total {
+		stream := Stdout
+		if n%2 == 1 {
+			stream = Stderr
+		}
+		if o.Stream != "" && o.Stream != stream {
+			continue
+		}
+		all = append(all, strconv.Itoa(n))
+	}
+	if tail >= 0 && int(tail) < len(all) {
+		all = all[len(all)-int(tail):]
+	}
+	var b strings.Builder
+	for _, n := range all {
+		number, _ := strconv.Atoi(n) // it was one
+		at := began().Add(time.Duration(number) * time.Second)
+		if at.Before(o.Since) {
+			continue
+		}
+		if o.Timestamps {
+			b.WriteString(at.Format(stampOut) + " ")
+		}
+		b.WriteString("line " + n + "\n")
+	}
+	text := b.String()
+	if o.LimitBytes > 0 {
+		text = text[:min(int(o.LimitBytes), len(text))]
+	}
+	return text
+}
+
+// TestReadAsTold compares what is shown of logs of several segments with what a
+// simple program would show that has all lines in memory.
+func TestReadAsTold(t *testing.T) {
+	for seed := range uint64(300) {
+		random := rand.New(rand.NewPCG(seed, 7)) //nolint:gosec // a seed that can be replayed
+		c := newContainer(t)
+		for i := range random.IntN(5) {
+			c.write(random.IntN(40))
+			r := c.rotator(at(i))
+			r.Policy = Policy{MaxBytes: 0, MaxFiles: 100}
+			_, err := r.Check(t.Context(), c.path)
+			require.NoError(t, err)
+		}
+		c.write(random.IntN(3) * random.IntN(2000))
+		o := Options{Stream: []string{"", "", Stdout, Stderr}[random.IntN(4)], Timestamps: random.IntN(2) == 0}
+		tail := int64(-1)
+		switch random.IntN(3) {
+		case 0:
+			tail = int64(random.IntN(c.next + 5))
+		case 1:
+			o.Since = began().Add(time.Duration(random.IntN(c.next+5)) * time.Second)
+		}
+		if random.IntN(4) == 0 {
+			o.LimitBytes = int64(1 + random.IntN(300))
+		}
+		require.Equal(t, naive(c.next, tail, o), c.read(tail, o), "seed %d: tail %d, %+v, %v", seed, tail, o, c.files())
+	}
+}
+
+func TestTailReadsLittle(t *testing.T) {
+	c := newContainer(t)
+	c.write(20000)
+	f, err := os.Open(c.path)
+	require.NoError(t, err)
+	defer func() { require.NoError(t, f.Close()) }()
+	info, err := f.Stat()
+	require.NoError(t, err)
+	counted := &countingReader{f: f}
+	_, found, err := tailOf(counted, info.Size(), 10, "", true)
+	require.NoError(t, err)
+	require.EqualValues(t, 10, found)
+	require.LessOrEqual(t, counted.bytes, tailBlock)
+	require.Greater(t, info.Size(), int64(10*tailBlock))
+}
+
+type countingReader struct {
+	f     *os.File
+	bytes int
+}
+
+func (c *countingReader) ReadAt(p []byte, at int64) (int, error) {
+	n, err := c.f.ReadAt(p, at)
+	c.bytes += n
+	return n, err
+}
+
+func TestOddLines(t *testing.T) {
+	long := strings.Repeat("x", 3*chunkBytes)
+	const stamp = "2026-01-02T03:04:05.5Z "
+	for name, tc := range map[string]struct {
+		raw, want string
+		o         Options
+	}{
+		"no content":                       {stamp + "stdout F \n" + stamp + "stderr F\n", "\n\n", Options{}},
+		"content with spaces":              {stamp + "stdout F  a  b \n", " a  b \n", Options{}},
+		"tags of the future":               {stamp + "stdout P:x a\n" + stamp + "stdout F:y:z b\n", "ab\n", Options{}},
+		"one time for one line":            {stamp + "stdout P a\n" + stamp + "stdout F b\n", "2026-01-02T03:04:05.500000000Z ab\n", Options{Timestamps: true}},
+		"a line that is not one":           {"hello\n", "hello\n", Options{}},
+		"zeros of a power cut":             {stamp + "stdout F a\n" + strings.Repeat("\x00", 500) + stamp + "stdout F b\n", "a\nb\n", Options{}},
+		"cut off in the middle":            {stamp + "stdout F a\n" + stamp + "stdout F b", "a\nb\n", Options{}},
+		"longer than the memory for it":    {stamp + "stdout F " + long + "\n" + stamp + "stdout F b\n", long + "\nb\n", Options{}},
+		"longer, of the other stream":      {stamp + "stderr F " + long + "\n" + stamp + "stdout F b\n", "b\n", Options{Stream: Stdout}},
+		"longer, in parts":                 {stamp + "stdout P " + long + "\n" + stamp + "stdout F b\n", long + "b\n", Options{}},
+		"a limit in the middle of a line":  {stamp + "stdout F abcdef\n", "abc", Options{LimitBytes: 3}},
+		"a limit at the end of a line":     {stamp + "stdout F ab\n" + stamp + "stdout F cd\n", "ab\n", Options{LimitBytes: 3}},
+		"without time it is as old as the": {stamp + "stdout F a\nhello\n", "a\nhello\n", Options{Since: time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			c := newContainer(t)
+			_, err := c.file.WriteString(tc.raw)
+			require.NoError(t, err)
+			require.Equal(t, tc.want, c.read(-1, tc.o))
+		})
+	}
+}
+
+// TestUnfinishedLine: a container may end without ending its last line. That is a line all
+// the same, and no other instance goes on with it.
+func TestUnfinishedLine(t *testing.T) {
+	const stamp = "2026-01-02T03:04:05.5Z "
+	c := newContainer(t)
+	write := func(text string) {
+		_, err := c.file.WriteString(text)
+		require.NoError(t, err)
+	}
+	all := Options{}
+	write(stamp + "stdout F a\n" + stamp + "stderr F b\n" + stamp + "stdout P c\n" + stamp + "stdout P d\n")
+	for tail, want := range map[int64]string{0: "", 1: "cd", 2: "b\ncd", 3: "a\nb\ncd", 9: "a\nb\ncd"} {
+		require.Equal(t, want, c.read(tail, all), "%d lines", tail)
+	}
+	require.Equal(t, "b\n", c.read(1, Options{Stream: Stderr}))
+	require.Equal(t, "a\ncd", c.read(2, Options{Stream: Stdout}))
+
+	// The line goes on after a rotation, and is one.
+	for i := range 2 { // the second one compresses what the first one rotated away
+		r := c.rotator(at(i))
+		r.Policy = Policy{MaxBytes: 0, MaxFiles: 100}
+		_, err := r.Check(t.Context(), c.path)
+		require.NoError(t, err)
+		require.Equal(t, "cd", c.read(1, all), "%v", c.files())
+		require.Equal(t, "b\ncd", c.read(2, all), "%v", c.files())
+	}
+	write(stamp + "stdout F e\n")
+	require.Equal(t, "b\ncde\n", c.read(2, all), "%v", c.files())
+
+	write(stamp + "stdout P f\n")
+	next := Path(filepath.Dir(c.path), 4)
+	require.NoError(t, os.WriteFile(next, []byte(stamp+"stdout F g\n"), 0o600))
+	var b strings.Builder
+	out := NewOutput(&b, nil, Options{LimitBytes: -1})
+	for _, path := range []string{c.path, next} {
+		require.NoError(t, Follow(t.Context(), out, path, 1, nil, func() bool { return true }))
+	}
+	require.Equal(t, "f\ng\n", b.String())
+}
+
+func TestNothingLeft(t *testing.T) {
+	require.ErrorIs(t, Read(NewOutput(new(strings.Builder), nil, Options{LimitBytes: -1}), Path(t.TempDir(), 0), -1), fs.ErrNotExist)
+}
+
+// lockedText collects what is followed.
+type lockedText struct {
+	mu   sync.Mutex // guards text
+	text strings.Builder
+}
+
+func (l *lockedText) Write(p []byte) (int, error) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.text.Write(p)
+}
+
+func (l *lockedText) String() string {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.text.String()
+}
+
+// followed starts a follower, and returns what it shows and how to end it.
+func followed(t *testing.T, c *container, tail int64) (shown *lockedText, end func()) {
+	t.Helper()
+	shown = &lockedText{}
+	var over atomic.Bool
+	ended := make(chan error, 1)
+	go func() {
+		changes, stop, _ := host.WatchDir(filepath.Dir(c.path))
+		defer stop()
+		ended <- Follow(t.Context(), NewOutput(shown, nil, Options{LimitBytes: -1}), c.path, tail, changes, over.Load)
+	}()
+	return shown, func() {
+		t.Helper()
+		over.Store(true)
+		require.NoError(t, <-ended)
+	}
+}
+
+func eventually(t *testing.T, what string, holds func() bool) {
+	t.Helper()
+	require.Eventually(t, holds, 20*time.Second, 2*time.Millisecond, what)
+}
+
+// TestFollowAcrossRotations: INV-27. A reader that follows shows each line once,
+// in order, while the log is rotated and compressed as fast as that goes.
+func TestFollowAcrossRotations(t *testing.T) {
+	c := newContainer(t)
+	shown, end := followed(t, c, -1)
+	rotations := 0
+	for c.next < 60_000 {
+		c.write(500)
+		r := c.rotator(time.Now())
+		r.Policy = Policy{MaxBytes: 1000, MaxFiles: 10_000}
+		if rotations%3 == 0 {
+			r.reached = func(string) error { c.write(7); return nil }
+		}
+		_, err := r.Check(t.Context(), c.path)
+		require.NoError(t, err)
+		rotations++
+	}
+	end()
+	require.Equal(t, lines(0, c.next), shown.String())
+}
+
+// TestFollowSlowly: a reader that stands still while its segment is renamed,
+// compressed and followed by others takes up where it was.
+func TestFollowSlowly(t *testing.T) {
+	c := newContainer(t)
+	c.write(10)
+	r := &reader{path: c.path}
+	defer r.close()
+	var b strings.Builder
+	out := NewOutput(&b, nil, Options{LimitBytes: -1})
+	require.NoError(t, r.copy(out, true, time.Now()))
+	for i := range 4 {
+		c.write(10)
+		_, err := c.rotator(at(i)).Check(t.Context(), c.path)
+		require.NoError(t, err)
+	}
+	c.write(1)
+	require.NoError(t, r.finish(out, time.Now()))
+	require.NoError(t, out.Flush())
+	require.Equal(t, lines(0, 51), b.String())
+}
+
+// TestFollowSlowlyFromTheStart: the same where the segment was still empty when it was
+// opened, as each is right after a rotation.
+func TestFollowSlowlyFromTheStart(t *testing.T) {
+	c := newContainer(t)
+	r := &reader{path: c.path}
+	defer r.close()
+	var b strings.Builder
+	out := NewOutput(&b, nil, Options{LimitBytes: -1})
+	for i := range 4 {
+		c.write(10)
+		_, err := c.rotator(at(i)).Check(t.Context(), c.path)
+		require.NoError(t, err)
+		if i == 0 {
+			require.NoError(t, r.copy(out, true, time.Now()))
+			require.Equal(t, c.path, r.at.seg.path)
+		}
+	}
+	c.write(1)
+	require.NoError(t, r.finish(out, time.Now()))
+	require.NoError(t, out.Flush())
+	require.Equal(t, lines(0, 41), b.String())
+}
+
+// TestFollowTooSlowly: what was removed before it was read is lost to the reader,
+// and nothing is shown twice.
+func TestFollowTooSlowly(t *testing.T) {
+	c := newContainer(t)
+	c.write(10)
+	r := &reader{path: c.path}
+	defer r.close()
+	var b strings.Builder
+	out := NewOutput(&b, nil, Options{LimitBytes: -1})
+	require.NoError(t, r.copy(out, true, time.Now()))
+	for i := range 8 {
+		c.write(10)
+		_, err := c.rotator(at(i)).Check(t.Context(), c.path)
+		require.NoError(t, err)
+	}
+	c.write(1)
+	require.NoError(t, r.finish(out, time.Now()))
+	require.NoError(t, out.Flush())
+	require.Equal(t, lines(0, 20)+lines(50, 91), b.String(), "what it had open and what is left")
+}
+
+// TestLateLines: the runtime goes on writing to the old file for a moment after
+// the new one is there.
+func TestLateLines(t *testing.T) {
+	c := newContainer(t)
+	c.write(10)
+	shown, end := followed(t, c, -1)
+	eventually(t, "the first lines", func() bool { return shown.String() == lines(0, 10) })
+	old, err := os.OpenFile(c.path, os.O_APPEND|os.O_WRONLY, 0)
+	require.NoError(t, err)
+	require.NoError(t, c.rotator(at(0)).rotate(t.Context(), c.path))
+	c.write(1) // 10, into the new file
+	eventually(t, "the line of the new file", func() bool { return shown.String() == lines(0, 11) })
+	_, err = old.WriteString(raw(11))
+	require.NoError(t, err)
+	require.NoError(t, old.Close())
+	eventually(t, "the late line", func() bool { return shown.String() == lines(0, 12) })
+	end()
+}
+
+func TestFollow(t *testing.T) {
+	t.Run("only what comes", func(t *testing.T) {
+		c := newContainer(t)
+		c.write(10)
+		shown, end := followed(t, c, 0)
+		// It has begun once it shows what comes later.
+		eventually(t, "a line", func() bool { c.write(1); return shown.String() != "" })
+		end()
+		require.True(t, strings.HasSuffix(lines(10, c.next), shown.String()), shown.String())
+	})
+	t.Run("a log that is not there yet", func(t *testing.T) {
+		c := newContainer(t)
+		require.NoError(t, os.Remove(c.path))
+		shown, end := followed(t, c, -1)
+		require.NoError(t, c.Reopen(t.Context()))
+		c.write(5)
+		eventually(t, "the lines", func() bool { return shown.String() == lines(0, 5) })
+		end()
+	})
+	t.Run("a name that goes back", func(t *testing.T) {
+		c := newContainer(t)
+		shown, end := followed(t, c, -1)
+		c.write(5)
+		require.NoError(t, os.Rename(c.path, c.path+".20260203-040500"))
+		eventually(t, "the lines", func() bool { return shown.String() == lines(0, 5) })
+		require.NoError(t, os.Rename(c.path+".20260203-040500", c.path))
+		c.write(5)
+		eventually(t, "the others", func() bool { return shown.String() == lines(0, 10) })
+		end()
+	})
+	t.Run("a file that somebody empties", func(t *testing.T) {
+		c := newContainer(t)
+		shown, end := followed(t, c, -1)
+		c.write(5)
+		eventually(t, "the lines", func() bool { return shown.String() == lines(0, 5) })
+		require.NoError(t, os.Truncate(c.path, 0))
+		c.write(2)
+		eventually(t, "the others", func() bool { return shown.String() == lines(0, 7) })
+		end()
+	})
+	t.Run("it ends with its reader", func(t *testing.T) {
+		c := newContainer(t)
+		ctx, cancel := context.WithCancel(t.Context())
+		ended := make(chan error, 1)
+		go func() {
+			ended <- Follow(ctx, NewOutput(&lockedText{}, nil, Options{LimitBytes: -1}), c.path, -1, nil, func() bool { return false })
+		}()
+		cancel()
+		require.ErrorIs(t, <-ended, context.Canceled)
+	})
+	t.Run("a directory that goes away", func(t *testing.T) {
+		c := newContainer(t)
+		shown, end := followed(t, c, -1)
+		c.write(5)
+		eventually(t, "the lines", func() bool { return shown.String() == lines(0, 5) })
+		require.NoError(t, os.RemoveAll(filepath.Dir(c.path)))
+		c.write(5)
+		end()
+		require.Equal(t, lines(0, 10), shown.String(), "what was written to the end is shown")
+	})
+}

@@ -1,0 +1,241 @@
+package logfile
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+)
+
+// at is a moment of a rotation.
+func at(second int) time.Time { return time.Date(2026, 2, 3, 4, 5, second, 0, time.UTC) }
+
+func TestRotate(t *testing.T) {
+	c := newContainer(t)
+	acted, err := c.rotator(at(0)).Check(t.Context(), c.path)
+	require.NoError(t, err)
+	require.False(t, acted, "it is small")
+
+	for i := range 4 {
+		c.write(10)
+		acted, err := c.rotator(at(i)).Check(t.Context(), c.path)
+		require.NoError(t, err)
+		require.True(t, acted)
+	}
+	c.write(1)
+	require.Equal(t, []string{
+		"3.log", "3.log.20260203-040500.gz", "3.log.20260203-040501.gz", "3.log.20260203-040502.gz", "3.log.20260203-040503",
+	}, c.files(), "all but the newest are compressed")
+	require.Equal(t, lines(0, 41), c.read(-1, Options{}))
+
+	c.write(10)
+	_, err = c.rotator(at(30)).Check(t.Context(), c.path)
+	require.NoError(t, err)
+	require.Len(t, c.files(), 5, "the current one is one of them")
+	require.Equal(t, lines(10, 51), c.read(-1, Options{}), "the oldest went")
+}
+
+// TestNoNameIsUsedTwice: neither two rotations in one second nor a clock that is
+// put back overwrite a segment or turn the order round.
+func TestNoNameIsUsedTwice(t *testing.T) {
+	c := newContainer(t)
+	for _, now := range []time.Time{at(5), at(5), at(5), at(0)} {
+		c.write(10)
+		_, err := c.rotator(now).Check(t.Context(), c.path)
+		require.NoError(t, err)
+	}
+	require.Equal(t, []string{
+		"3.log", "3.log.20260203-040505.gz", "3.log.20260203-040506.gz", "3.log.20260203-040507.gz", "3.log.20260203-040508",
+	}, c.files())
+	require.Equal(t, lines(0, 40), c.read(-1, Options{}))
+}
+
+// TestCompressedKeepsItsLooks: log collectors go by time and mode.
+func TestCompressedKeepsItsLooks(t *testing.T) {
+	c := newContainer(t)
+	old := time.Date(2020, 1, 1, 0, 0, 0, 0, time.UTC)
+	for i := range 2 {
+		c.write(10)
+		require.NoError(t, os.Chtimes(c.path, old, old))
+		_, err := c.rotator(at(i)).Check(t.Context(), c.path)
+		require.NoError(t, err)
+	}
+	path := c.path + ".20260203-040500.gz"
+	info, err := os.Stat(path)
+	require.NoError(t, err)
+	require.Equal(t, os.FileMode(0o640), info.Mode().Perm())
+	require.True(t, info.ModTime().Equal(old))
+	var want strings.Builder
+	for n := range 10 {
+		want.WriteString(raw(n))
+	}
+	require.Equal(t, want.String(), unzip(t, path))
+}
+
+func TestReopenRefused(t *testing.T) {
+	t.Run("the name goes back", func(t *testing.T) {
+		c := newContainer(t)
+		c.deny = errors.New("it does not run")
+		c.write(10)
+		_, err := c.rotator(at(0)).Check(t.Context(), c.path)
+		require.ErrorIs(t, err, c.deny)
+		require.Equal(t, []string{"3.log"}, c.files())
+		c.write(1)
+		require.Equal(t, lines(0, 11), c.read(-1, Options{}))
+	})
+	t.Run("what was opened all the same is not overwritten", func(t *testing.T) {
+		c := newContainer(t)
+		c.deny, c.late = errors.New("the answer is lost"), true
+		c.write(10)
+		_, err := c.rotator(at(0)).Check(t.Context(), c.path)
+		require.ErrorIs(t, err, c.deny)
+		require.Equal(t, []string{"3.log", "3.log.20260203-040500"}, c.files())
+		c.write(1)
+		require.Equal(t, lines(0, 11), c.read(-1, Options{}))
+	})
+}
+
+func TestMissing(t *testing.T) {
+	c := newContainer(t)
+	require.NoError(t, os.RemoveAll(filepath.Dir(c.path)))
+	acted, err := c.rotator(at(0)).Check(t.Context(), c.path)
+	require.NoError(t, err)
+	require.True(t, acted)
+	c.write(1)
+	require.Equal(t, lines(0, 1), c.read(-1, Options{}))
+
+	require.NoError(t, os.RemoveAll(filepath.Dir(c.path)))
+	c.deny = errors.New("it does not run")
+	_, err = c.rotator(at(0)).Check(t.Context(), c.path)
+	require.ErrorIs(t, err, c.deny)
+	require.NoDirExists(t, filepath.Dir(c.path), "nothing is left of the attempt")
+}
+
+// TestCrashAtEveryStep: whatever step of a rotation is the last one of an agent,
+// the next agent carries on, and no line is lost or doubled at any time (INV-27).
+func TestCrashAtEveryStep(t *testing.T) {
+	crash := errors.New("crash")
+	for at0 := 1; ; at0++ {
+		steps := 0
+		t.Run(strconv.Itoa(at0), func(t *testing.T) {
+			c := newContainer(t)
+			whole := func() {
+				t.Helper()
+				require.Equal(t, lines(0, c.next), c.read(-1, Options{}))
+			}
+			var hit string
+			for i := range 4 { // the last one has something to compress
+				c.write(10)
+				r := c.rotator(at(i))
+				r.Policy.MaxFiles = 10
+				r.reached = func(step string) error {
+					steps++
+					c.write(1)
+					whole()
+					if steps == at0 {
+						hit = step
+						return crash
+					}
+					return nil
+				}
+				_, err := r.Check(t.Context(), c.path)
+				if hit != "" {
+					require.ErrorIs(t, err, crash)
+					break
+				}
+				require.NoError(t, err)
+			}
+			t.Log("crashed after: ", hit)
+			c.write(3)
+			whole()
+			for i := range 4 { // the next agent: first it tidies up, then it goes on
+				r := c.rotator(at(30 + i))
+				r.Policy.MaxFiles = 10
+				require.NoError(t, r.Tidy(t.Context(), c.path))
+				whole()
+				_, err := r.Check(t.Context(), c.path)
+				require.NoError(t, err)
+				c.write(10)
+				whole()
+			}
+			for i, name := range c.files() {
+				require.NotContains(t, name, tempSuffix)
+				if i > 0 && i < len(c.files())-1 {
+					require.Contains(t, name, gzipSuffix)
+				}
+			}
+		})
+		if t.Failed() {
+			return
+		}
+		if steps < at0 {
+			require.Greater(t, at0, 10, "a rotation has several steps")
+			return
+		}
+	}
+}
+
+// TestCrashBeforeTheNameGoesBack: the runtime has refused, and the agent dies.
+func TestCrashBeforeTheNameGoesBack(t *testing.T) {
+	c := newContainer(t)
+	c.write(10)
+	crash := errors.New("crash")
+	r := c.rotator(at(0))
+	c.deny, r.reached = errors.New("the runtime is busy"), func(step string) error {
+		if step == "refused" {
+			return crash
+		}
+		return nil
+	}
+	_, err := r.Check(t.Context(), c.path)
+	require.ErrorIs(t, err, crash)
+	c.write(1)
+	c.deny = nil
+	_, err = c.rotator(at(9)).Check(t.Context(), c.path)
+	require.NoError(t, err)
+	c.write(1)
+	require.Equal(t, lines(0, 12), c.read(-1, Options{}))
+}
+
+func TestTidyStopsWithTheAgent(t *testing.T) {
+	c := newContainer(t)
+	for i := range 2 {
+		c.write(10)
+		require.NoError(t, c.rotator(at(i)).rotate(t.Context(), c.path))
+	}
+	ctx, cancel := context.WithCancel(t.Context())
+	cancel()
+	// A file shorter than one step is compressed all the same.
+	require.NoError(t, os.Truncate(c.path+".20260203-040500", 4*copyBytes))
+	require.ErrorIs(t, c.rotator(at(2)).Tidy(ctx, c.path), context.Canceled)
+	require.NotContains(t, fmt.Sprint(c.files()), tempSuffix)
+	require.NotContains(t, fmt.Sprint(c.files()), gzipSuffix)
+}
+
+func TestAttempts(t *testing.T) {
+	dir := t.TempDir()
+	for _, name := range []string{
+		"0.log", "11.log", "2.log.20260203-040500.gz", "3.log.20260203-040500.tmp", "x.log", "4.log.old", "7", "0.log.20260203-040500",
+	} {
+		require.NoError(t, os.WriteFile(filepath.Join(dir, name), nil, 0o600))
+	}
+	found, err := Attempts(dir)
+	require.NoError(t, err)
+	require.Equal(t, []uint32{0, 2, 3, 11}, found)
+	for _, n := range []uint32{0, 2, 3} {
+		require.NoError(t, Remove(dir, n))
+	}
+	left, err := list(dir)
+	require.NoError(t, err)
+	require.ElementsMatch(t, []string{"11.log", "x.log", "4.log.old", "7"}, left, "only what is ours")
+	found, err = Attempts(filepath.Join(dir, "none"))
+	require.NoError(t, err)
+	require.Empty(t, found)
+}

@@ -1,0 +1,179 @@
+package logfile
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"slices"
+	"time"
+)
+
+// seek puts the reader where the wanted part of the log begins. tail is how many
+// lines are wanted from its end; negative means all.
+func (r *reader) seek(tail int64, o Options) error {
+	switch {
+	case tail >= 0:
+		return r.seekTail(tail, o.Stream)
+	case !o.Since.IsZero():
+		return r.seekSince(o.Since)
+	}
+	return nil
+}
+
+// seekTail goes back from the newest segment, one at a time, until there are
+// enough lines. What is read forward from there is at most one segment more than
+// what is wanted.
+func (r *reader) seekTail(tail int64, stream string) error {
+	wanted := tail
+	before := "" // the stamp of the segment looked at last
+	for {
+		t, err := r.previous(before)
+		if err != nil || t == nil {
+			return err // the log begins where we are
+		}
+		if r.at != nil {
+			_ = r.at.file.Close()
+		}
+		r.at, before = t, t.seg.stamp
+		t.stream = stream
+		found, err := t.back(wanted, wanted == tail)
+		if err != nil {
+			return err
+		}
+		wanted -= found
+		if wanted <= 0 {
+			return nil
+		}
+	}
+}
+
+// back puts a segment where its last n lines begin, and returns how many of them
+// it has. newest says that no line comes after it.
+func (t *segmentReader) back(n int64, newest bool) (found int64, err error) {
+	if !t.seg.gzip {
+		info, err := t.file.Stat()
+		if err != nil {
+			return 0, fmt.Errorf("cannot read the log %s: %w", t.seg.path, err)
+		}
+		offset, found, err := tailOf(t.file, info.Size(), n, t.stream, newest)
+		if err != nil {
+			return 0, err
+		}
+		t.offset = offset
+		_, err = t.file.Seek(offset, io.SeekStart)
+		return found, err
+	}
+	// It is read twice rather than held in memory.
+	lines, err := countLines(t.in, t.stream, newest)
+	if err != nil {
+		return 0, err
+	}
+	again, err := openTape(t.seg)
+	if err != nil {
+		return 0, err
+	}
+	_ = t.file.Close()
+	again.stream, again.skip = t.stream, max(lines-n, 0)
+	*t = *again
+	return min(lines, n), nil
+}
+
+// previous opens the segment before a timestamp, the newest one for no timestamp; nil
+// when there is none.
+func (r *reader) previous(before string) (*segmentReader, error) {
+	for range openTries {
+		all, err := segments(r.path)
+		if err != nil {
+			return nil, err
+		}
+		s, found := r.choose(all, before)
+		if !found {
+			return nil, nil //nolint:nilnil // none is a result
+		}
+		t, err := openTape(s)
+		if !errors.Is(err, fs.ErrNotExist) {
+			return t, err
+		}
+	}
+	return nil, fmt.Errorf("cannot read the log %s: it is rotated faster than it can be opened", r.path)
+}
+
+// choose returns the segment that previous opens.
+func (r *reader) choose(all []segment, before string) (s segment, found bool) {
+	switch {
+	case before == "" && r.at != nil:
+		return beforeOpen(all, r.at.info)
+	case before == "" && len(all) > 0:
+		return all[len(all)-1], true
+	}
+	for _, one := range all {
+		if one.current() || one.stamp >= before {
+			break
+		}
+		s, found = one, true
+	}
+	return s, found
+}
+
+// beforeOpen returns the segment before one that was opened as the current file,
+// whatever that is called now.
+func beforeOpen(all []segment, open os.FileInfo) (segment, bool) {
+	rotated := withoutCurrent(all)
+	for i, s := range slices.Backward(rotated) {
+		if s.gzip || !sameFile(s.path, open) {
+			continue
+		}
+		if i == 0 {
+			return segment{}, false
+		}
+		return rotated[i-1], true
+	}
+	if len(rotated) == 0 {
+		return segment{}, false
+	}
+	return rotated[len(rotated)-1], true
+}
+
+// seekSince skips the segments that are older than a moment as a whole: those
+// whose successor begins before it.
+func (r *reader) seekSince(since time.Time) error {
+	all, err := segments(r.path)
+	if err != nil {
+		return err
+	}
+	start := ""
+	for i, s := range all {
+		if i == 0 {
+			continue
+		}
+		if at, ok := firstTime(s); !ok || !at.Before(since) {
+			break
+		}
+		start = all[i-1].stamp
+	}
+	if start == "" {
+		return nil
+	}
+	r.at, err = r.next(start)
+	return err
+}
+
+// firstTime returns when the first line of a segment was written.
+func firstTime(s segment) (time.Time, bool) {
+	l := parse(headOf(s))
+	return l.time()
+}
+
+// headOf returns how a segment begins, nothing for one that cannot be read.
+func headOf(s segment) []byte {
+	t, err := openTape(s)
+	if err != nil {
+		return nil
+	}
+	defer func() { _ = t.file.Close() }()
+	head := make([]byte, headBytes)
+	n, _ := io.ReadFull(t.in, head)
+	return head[:n]
+}

@@ -1,0 +1,136 @@
+package logfile
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+)
+
+// tailBlock is how much is read at a time, from the end to the beginning.
+const tailBlock = 64 << 10
+
+// headBytes is more than time, stream and tag of a line take.
+const headBytes = 96
+
+// counts reports whether a line of a file, given its beginning, ends a line of
+// the container that is asked for. The newest one does in any case: a container may leave
+// its last line unfinished.
+func counts(head []byte, stream string, newest bool) bool {
+	if end := bytes.IndexByte(head, '\n'); end >= 0 {
+		head = head[:end]
+	}
+	l := parse(head)
+	return (newest || !l.partial) && (stream == "" || string(l.stream) == stream)
+}
+
+// tailOf returns where the last n lines of a plain segment begin, reading it from
+// its end. When it has fewer, all of it is wanted, and found is how many. newest says that
+// no line comes after the segment.
+func tailOf(f io.ReaderAt, size, n int64, stream string, newest bool) (offset, found int64, err error) {
+	if n <= 0 {
+		return endOfLines(f, size)
+	}
+	block := make([]byte, tailBlock)
+	var after []byte // the beginning of what comes after the block
+	end := int64(-1) // where the line that is being looked at ends
+	for at := size; at > 0; {
+		length := min(at, tailBlock)
+		at -= length
+		b := block[:length]
+		if _, err := f.ReadAt(b, at); err != nil && !errors.Is(err, io.EOF) {
+			return 0, 0, fmt.Errorf("cannot read a log backwards: %w", err)
+		}
+		for i := len(b) - 1; i >= -1; i-- {
+			if i >= 0 && b[i] != '\n' || (i < 0 && at > 0) {
+				continue
+			}
+			start := at + int64(i) + 1
+			if end >= 0 && counts(joined(b[i+1:], after), stream, newest && found == 0) {
+				if found == n {
+					return end, found, nil
+				}
+				found++
+			}
+			if i >= 0 {
+				end = start
+			}
+		}
+		after = bytes.Clone(joined(b, after))
+	}
+	return 0, found, nil
+}
+
+// joined returns the beginning of a block and what follows it.
+func joined(b, after []byte) []byte {
+	if len(b) >= headBytes {
+		return b[:headBytes]
+	}
+	out := append(bytes.Clone(b), after...)
+	return out[:min(len(out), headBytes)]
+}
+
+// endOfLines returns where the last whole line ends: what is after it belongs to
+// a line that is yet to come.
+func endOfLines(f io.ReaderAt, size int64) (offset, found int64, err error) {
+	block := make([]byte, tailBlock)
+	for at := size; at > 0; {
+		length := min(at, tailBlock)
+		at -= length
+		if _, err := f.ReadAt(block[:length], at); err != nil && !errors.Is(err, io.EOF) {
+			return 0, 0, fmt.Errorf("cannot read a log backwards: %w", err)
+		}
+		if i := bytes.LastIndexByte(block[:length], '\n'); i >= 0 {
+			return at + int64(i) + 1, 0, nil
+		}
+	}
+	return 0, 0, nil
+}
+
+// countLines returns how many lines a compressed segment has: it can be read only
+// from its beginning. An unfinished one at its end counts when no line comes after it.
+func countLines(r io.Reader, stream string, newest bool) (lines int64, err error) {
+	var s splitter
+	unfinished := false
+	count := func(l line) error {
+		if stream == "" || string(l.stream) == stream {
+			if unfinished = l.partial; !unfinished {
+				lines++
+			}
+		}
+		return nil
+	}
+	if err := errors.Join(s.copy(r, count), s.end(count)); err != nil {
+		return 0, err
+	}
+	if unfinished && newest {
+		lines++
+	}
+	return lines, nil
+}
+
+// copy feeds all that there is now.
+func (s *splitter) copy(r io.Reader, each func(line) error) error {
+	if s.buffer == nil {
+		s.buffer = make([]byte, tailBlock)
+	}
+	for {
+		n, err := r.Read(s.buffer)
+		if err := s.feed(s.buffer[:n], each); err != nil {
+			return err
+		}
+		switch {
+		case errors.Is(err, io.EOF):
+			return nil
+		case err != nil:
+			return fmt.Errorf("cannot read a log: %w", err)
+		}
+	}
+}
+
+// sameFile reports whether a name leads to a file that is open.
+func sameFile(path string, open os.FileInfo) bool {
+	info, err := look(path)
+	return err == nil && os.SameFile(info, open)
+}

@@ -1,0 +1,130 @@
+package logs
+
+import (
+	"fmt"
+	"maps"
+	"path/filepath"
+	"slices"
+	"sync"
+
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/types"
+	"k8s.io/klog/v2"
+
+	"nodelet.dev/nodelet/internal/host"
+	"nodelet.dev/nodelet/internal/node/gc"
+	"nodelet.dev/nodelet/internal/node/logs/logfile"
+	"nodelet.dev/nodelet/internal/node/volumes"
+	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/podsync/cache"
+	"nodelet.dev/nodelet/runtime/convert"
+)
+
+// Manager knows where the logs of pods are. It is safe for concurrent use.
+type Manager struct {
+	// dir is the directory of all logs.
+	dir     string
+	pods    *cache.Cache
+	volumes *volumes.Manager
+	// watch tells of changes in a directory.
+	watch func(dir string) (changes <-chan struct{}, stop func(), err error)
+
+	mu sync.Mutex // guards left for a few lines at a time
+	// left are the pods that are gone and whose logs could not be removed.
+	left map[types.UID]types.NamespacedName
+}
+
+// New returns a Manager of the logs below dir. With poll it looks at logs from time to time, and
+// does not watch them: in a test that has a clock of its own, nobody would notice a change.
+func New(dir string, pods *cache.Cache, messages *volumes.Manager, poll bool) *Manager {
+	m := &Manager{dir: dir, pods: pods, volumes: messages, watch: host.WatchDir, left: map[types.UID]types.NamespacedName{}}
+	if poll {
+		m.watch = func(string) (<-chan struct{}, func(), error) { return nil, func() {}, nil }
+	}
+	return m
+}
+
+// path returns where the log of an instance is: where the runtime says, since
+// the directory may have been another one when the instance was made.
+func (m *Manager) path(p *corev1.Pod, c pod.Container) string {
+	if c.LogPath != "" {
+		return c.LogPath
+	}
+	return filepath.Join(convert.LogDir(m.dir, p), convert.LogPath(c.Name, c.Attempt))
+}
+
+// CountAttempts raises the numbers of the next instances above those of which there is a log:
+// where the state and the runtime's records are lost together, or are older than the logs, no log
+// is written twice.
+func (m *Manager) CountAttempts(p *corev1.Pod, rec pod.Record) pod.Record {
+	rec = rec.Clone()
+	for _, name := range containerNames(&p.Spec) {
+		attempts, err := logfile.Attempts(filepath.Join(convert.LogDir(m.dir, p), name))
+		if err != nil {
+			klog.ErrorS(err, "Cannot look for the logs of earlier instances", "pod", klog.KObj(p), "container", name)
+			continue
+		}
+		cr := rec.Container(name)
+		if len(attempts) == 0 || slices.Max(attempts) < cr.Attempts {
+			continue
+		}
+		cr.Attempts, cr.Retry = slices.Max(attempts)+1, false
+		rec.SetContainer(name, cr)
+	}
+	return rec
+}
+
+func containerNames(spec *corev1.PodSpec) []string {
+	var names []string
+	for i := range spec.InitContainers {
+		names = append(names, spec.InitContainers[i].Name)
+	}
+	for i := range spec.Containers {
+		names = append(names, spec.Containers[i].Name)
+	}
+	for i := range spec.EphemeralContainers {
+		names = append(names, spec.EphemeralContainers[i].Name)
+	}
+	return names
+}
+
+// TerminationMessage returns what a container said at its end: what it wrote into its message file
+// or, if that is wanted, the end of its log.
+func (m *Manager) TerminationMessage(p *corev1.Pod, c pod.Container) string {
+	message := m.volumes.TerminationMessage(p.UID, c.Name, c.Attempt)
+	// An instance that never ran has no log, and its runtime says why it did not.
+	if message != "" || !c.LogTells || c.ExitCode == 0 || c.StartedAt.IsZero() {
+		return message
+	}
+	// A byte more than is wanted tells that there is more.
+	text, err := logfile.Last(m.path(p, c), pod.MessageLogLines, pod.MessageLogBytes+1)
+	if err != nil {
+		return fmt.Sprintf("cannot read the termination message from the log: %v", err)
+	}
+	return pod.LastBytes(text, pod.MessageLogBytes)
+}
+
+// Remove removes the logs of a pod of which nothing is left, now or at the next RetryRemovals.
+func (m *Manager) Remove(uid types.UID, key types.NamespacedName) {
+	err := gc.RemoveLogs(m.dir, key, uid)
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if err == nil {
+		delete(m.left, uid)
+		return
+	}
+	if _, known := m.left[uid]; !known {
+		klog.ErrorS(err, "Cannot remove the logs of a pod, trying again", "pod", key, "podUID", uid)
+	}
+	m.left[uid] = key
+}
+
+// RetryRemovals removes what could not be removed before.
+func (m *Manager) RetryRemovals() {
+	m.mu.Lock()
+	left := maps.Clone(m.left)
+	m.mu.Unlock()
+	for uid, key := range left {
+		m.Remove(uid, key)
+	}
+}

@@ -1,0 +1,89 @@
+package logs
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+	"golang.org/x/sys/unix"
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/types"
+
+	"nodelet.dev/nodelet/internal/node/volumes"
+	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/podsync/cache"
+	"nodelet.dev/nodelet/runtime/convert"
+)
+
+// What a container says at its end, by policy, exit code, file and log.
+func TestTerminationMessages(t *testing.T) {
+	dir := t.TempDir()
+	p := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "a", UID: "u"}}
+	files := volumes.New(volumes.Options{Root: dir})
+	l := New(dir, cache.New(), files, true)
+	c := pod.Container{Name: "main", Attempt: 3, ExitCode: 1, StartedAt: time.Now(), LogTells: true}
+	file, log := files.TerminationMessagePath(p.UID, "main", 3), l.path(p, c)
+	for _, path := range []string{file, log} {
+		require.NoError(t, os.MkdirAll(filepath.Dir(path), 0o700))
+	}
+	require.Equal(t, filepath.Join(convert.LogDir(dir, p), "main", "3.log"), log)
+	logged := func(lines ...string) {
+		var b strings.Builder
+		for _, line := range lines {
+			fmt.Fprintf(&b, "2026-01-02T03:04:05.5Z stderr F %s\n", line)
+		}
+		require.NoError(t, os.WriteFile(log, []byte(b.String()), 0o600))
+	}
+	with := func(change func(*pod.Container)) pod.Container {
+		other := c
+		change(&other)
+		return other
+	}
+	require.Equal(t, fmt.Sprintf("cannot read the termination message from the log: cannot read the log %s: file does not exist", log), l.TerminationMessage(p, c))
+	require.Empty(t, l.TerminationMessage(p, with(func(c *pod.Container) { c.StartedAt = time.Time{} })), "it never ran, and has no log")
+
+	logged("one", "two")
+	require.Equal(t, "one\ntwo\n", l.TerminationMessage(p, c), "without a file")
+	require.NoError(t, os.WriteFile(file, nil, 0o600))
+	require.Equal(t, "one\ntwo\n", l.TerminationMessage(p, c), "with an empty file")
+	require.Empty(t, l.TerminationMessage(p, with(func(c *pod.Container) { c.ExitCode = 0 })))
+	require.Empty(t, l.TerminationMessage(p, with(func(c *pod.Container) { c.LogTells = false })))
+
+	require.NoError(t, os.WriteFile(file, []byte("so long"), 0o600))
+	require.Equal(t, "so long", l.TerminationMessage(p, c), "the file comes first")
+	require.NoError(t, os.Remove(file))
+
+	var many []string
+	for n := range 100 {
+		many = append(many, fmt.Sprintf("%03d", n))
+	}
+	logged(many...)
+	require.Equal(t, strings.Join(many[20:], "\n")+"\n", l.TerminationMessage(p, c), "80 lines")
+	logged(strings.Repeat("ü", 2000))
+	require.Equal(t, strings.Repeat("ü", 1023)+"\n", l.TerminationMessage(p, c), "2048 bytes, and no half of a rune")
+
+	require.NoError(t, os.Mkdir(file, 0o700))
+	require.Contains(t, l.TerminationMessage(p, c), "cannot read the termination message: ", "and not the log")
+}
+
+// TestLeftLogs: logs that cannot be removed when their pod is gone go later.
+func TestLeftLogs(t *testing.T) {
+	m := New(t.TempDir(), cache.New(), nil, true)
+	log := filepath.Join(m.dir, "shop_web_u1", "main", "0.log")
+	require.NoError(t, os.MkdirAll(filepath.Dir(log), 0o750))
+	require.NoError(t, os.WriteFile(log, []byte("x"), 0o600))
+	busy := filepath.Dir(log)
+	require.NoError(t, unix.Mount(busy, busy, "", unix.MS_BIND, ""))
+	m.Remove("u1", types.NamespacedName{Namespace: "shop", Name: "web"})
+	m.RetryRemovals()
+	require.DirExists(t, busy, "somebody has mounted it")
+	require.NoError(t, unix.Unmount(busy, 0))
+	m.RetryRemovals()
+	require.NoDirExists(t, filepath.Join(m.dir, "shop_web_u1"))
+	require.Empty(t, m.left)
+}

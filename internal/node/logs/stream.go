@@ -1,0 +1,160 @@
+package logs
+
+import (
+	"context"
+	"errors"
+	"io"
+	"io/fs"
+	"net/http"
+	"path/filepath"
+	"slices"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/types"
+
+	"nodelet.dev/nodelet/internal/apis/agentapi"
+	"nodelet.dev/nodelet/internal/node/logs/logfile"
+	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/podsync"
+	"nodelet.dev/nodelet/runtime/convert"
+)
+
+// nextInstancePoll is how often the next instance of a container is looked for.
+const nextInstancePoll = 250 * time.Millisecond
+
+// Logs finds the log that is meant. An error of the request is a *server.StatusError.
+func (m *Manager) Logs(q agentapi.LogRequest) (agentapi.LogStream, error) {
+	r, err := m.podOf(q.Namespace, q.Pod, q.Container)
+	if err != nil {
+		return nil, err
+	}
+	l := podLog{Manager: m, uid: r.Pod.UID, container: q.Container, dir: filepath.Join(convert.LogDir(m.dir, r.Pod), q.Container)}
+	for _, c := range r.Observed.Containers {
+		if c.Name == q.Container && c.LogPath != "" {
+			l.dir = filepath.Dir(c.LogPath) // the directory may have been another one then
+		}
+	}
+	logs, err := logfile.Attempts(l.dir)
+	if err != nil {
+		return nil, err
+	}
+	attempt, err := instanceOf(r, q.Container, q.Options.Previous, logs)
+	if err != nil {
+		return nil, err
+	}
+	goesOn := q.Options.Follow && q.Restarts
+	if !goesOn && !slices.Contains(logs, attempt) && instanceOver(r, q.Container, attempt) {
+		return nil, agentapi.Refuse(http.StatusBadRequest, "the log of container %q in pod %q is not there any more", q.Container, q.Pod)
+	}
+	return func(ctx context.Context, w io.Writer, flush func() error) error {
+		return l.send(ctx, logfile.NewOutput(w, flush, shownOf(&q.Options, time.Now())), q, attempt)
+	}, nil
+}
+
+// podOf returns what is known of a pod that is asked for by name, and of which a
+// container is. The texts are the kubelet's.
+func (m *Manager) podOf(namespace, name, container string) (podsync.Report, error) {
+	r, started, found := m.pods.Find(types.NamespacedName{Namespace: namespace, Name: name})
+	if !found {
+		return r, agentapi.Refuse(http.StatusNotFound, "pod %q does not exist in namespace %q", name, namespace)
+	}
+	if pod.KindOf(&r.Pod.Spec, container) == pod.KindUnknown {
+		return r, agentapi.Refuse(http.StatusNotFound, "container %q not found in pod %q", container, name)
+	}
+	if !started {
+		return r, waitingToStart(r, container)
+	}
+	return r, nil
+}
+
+// shownOf translates what is wanted of a log.
+func shownOf(o *corev1.PodLogOptions, now time.Time) logfile.Options {
+	out := logfile.Options{Timestamps: o.Timestamps, LimitBytes: -1}
+	if o.LimitBytes != nil {
+		out.LimitBytes = *o.LimitBytes
+	}
+	switch {
+	case o.SinceTime != nil:
+		out.Since = o.SinceTime.Time
+	case o.SinceSeconds != nil:
+		out.Since = now.Add(-time.Duration(*o.SinceSeconds) * time.Second)
+	}
+	if o.Stream != nil {
+		switch *o.Stream {
+		case corev1.LogStreamStdout:
+			out.Stream = logfile.Stdout
+		case corev1.LogStreamStderr:
+			out.Stream = logfile.Stderr
+		}
+	}
+	return out
+}
+
+// podLog is the log of one container of one pod.
+type podLog struct {
+	*Manager
+	uid       types.UID
+	container string
+	dir       string
+}
+
+// send passes on the log of an instance and, if that is wanted, those that follow.
+func (l podLog) send(ctx context.Context, out *logfile.Output, q agentapi.LogRequest, attempt uint32) error {
+	tail := int64(-1)
+	if q.Options.TailLines != nil {
+		tail = *q.Options.TailLines
+	}
+	if !q.Options.Follow {
+		err := logfile.Read(out, logfile.Path(l.dir, attempt), tail)
+		if errors.Is(err, fs.ErrNotExist) {
+			return nil // it runs, and has written nothing
+		}
+		return err
+	}
+	changes, stop, _ := l.watch(l.dir) // without it, the log is looked at from time to time
+	defer stop()
+	for {
+		err := logfile.Follow(ctx, out, logfile.Path(l.dir, attempt), tail, changes, func() bool { return l.over(attempt) })
+		if err != nil || !q.Restarts || out.Full() {
+			return err
+		}
+		next, ok, err := l.next(ctx, attempt)
+		if err != nil || !ok {
+			return err
+		}
+		attempt, tail = next, -1
+	}
+}
+
+func (l podLog) over(attempt uint32) bool {
+	r, ok := l.pods.Get(l.uid)
+	return !ok || instanceOver(r, l.container, attempt)
+}
+
+// next waits for the log of the next instance; ok is false when there will be
+// none.
+func (l podLog) next(ctx context.Context, attempt uint32) (next uint32, ok bool, err error) {
+	ticker := time.NewTicker(nextInstancePoll)
+	defer ticker.Stop()
+	for {
+		r, there := l.pods.Get(l.uid)
+		over := !there || containerOver(r, l.container)
+		// After the look at the pod: an instance that came and went is not missed.
+		logs, err := logfile.Attempts(l.dir)
+		if err != nil {
+			return 0, false, err
+		}
+		if i := slices.IndexFunc(logs, func(n uint32) bool { return n > attempt }); i >= 0 {
+			return logs[i], true, nil
+		}
+		if over {
+			return 0, false, nil
+		}
+		select {
+		case <-ctx.Done():
+			return 0, false, ctx.Err()
+		case <-ticker.C:
+		}
+	}
+}

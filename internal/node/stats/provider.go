@@ -1,0 +1,166 @@
+package stats
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/prometheus/procfs"
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/types"
+	statsapi "k8s.io/kubelet/pkg/apis/stats/v1alpha1"
+
+	"nodelet.dev/nodelet/internal/node/cgroups"
+	"nodelet.dev/nodelet/internal/node/eviction"
+	"nodelet.dev/nodelet/runtime"
+)
+
+const (
+	// freshFor is how long a measurement answers those who ask.
+	freshFor = 5 * time.Second
+	// How much time lies between the two measurements from which the use of processors is computed. When
+	// the last one is too old, another one is made first.
+	shortestWindow, longestWindow = time.Second, 2 * time.Minute
+)
+
+// Runtime tells what containers use: a *runtime.Client.
+type Runtime interface {
+	// Usage returns that by the UID of the pod; beside an error it has all but those that cannot be told.
+	Usage(ctx context.Context, uids []types.UID) (map[types.UID][]runtime.ContainerUsage, error)
+}
+
+// Cgroups reads the counters of pods: a *cgroups.Manager.
+type Cgroups interface {
+	StatsOfPod(ctx context.Context, p *corev1.Pod) (s cgroups.PodStats, known bool, err error)
+}
+
+// Gauge measures disks and processes: an *evictor.Machine that nobody else uses.
+type Gauge interface {
+	Readings(ctx context.Context) eviction.Readings
+	Measure(ctx context.Context, pods []*corev1.Pod, s eviction.Signal) []eviction.Pod
+}
+
+// Options are what a Provider works with. All of them are needed.
+type Options struct {
+	// Node is the name of the node.
+	Node    string
+	Runtime Runtime
+	Cgroups Cgroups
+	Gauge   Gauge
+}
+
+// Provider measures. Its methods are safe for concurrent use.
+type Provider struct {
+	Options
+	proc procfs.FS
+	// turn is held by the one that measures, and guards the fields below.
+	turn chan struct{}
+	last measurement
+	// disks are what pods take on disk, as last measured.
+	disks map[types.UID]diskUsage
+}
+
+// measurement is what was found at one time.
+type measurement struct {
+	at      time.Time
+	summary *statsapi.Summary
+	err     error // why something is missing
+	// counters are the times on processors, by the ID of a container, the UID of a pod, or nothing for the node.
+	counters map[string]counter
+}
+
+// New returns a Provider that has measured nothing yet.
+func New(o Options) (*Provider, error) {
+	proc, err := procfs.NewDefaultFS()
+	if err != nil {
+		return nil, fmt.Errorf("cannot measure the node: %w", err)
+	}
+	return &Provider{Options: o, proc: proc, turn: make(chan struct{}, 1), disks: map[types.UID]diskUsage{}}, nil
+}
+
+// Usage returns what the node and its pods use of processors, memory and network, and what containers have
+// written; it is a few seconds old at most. Beside an error it has all that could be measured, and is nil only
+// when ctx ended. It is not to be changed.
+func (p *Provider) Usage(ctx context.Context, pods []corev1.Pod) (*statsapi.Summary, error) {
+	if err := p.take(ctx); err != nil {
+		return nil, err
+	}
+	defer p.give()
+	return p.usage(ctx, pods)
+}
+
+func (p *Provider) take(ctx context.Context) error {
+	select {
+	case p.turn <- struct{}{}:
+		return nil
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}
+
+func (p *Provider) give() { <-p.turn }
+
+func (p *Provider) usage(ctx context.Context, pods []corev1.Pod) (*statsapi.Summary, error) {
+	age := time.Since(p.last.at)
+	if age < freshFor {
+		return p.last.summary, p.last.err
+	}
+	if age > longestWindow {
+		p.last = p.measure(ctx, pods)
+		select {
+		case <-ctx.Done():
+		case <-time.After(shortestWindow):
+		}
+	}
+	next := p.measure(ctx, pods)
+	if ctx.Err() != nil { // what is missing now is there for the next one who asks
+		p.last = measurement{}
+		return nil, ctx.Err()
+	}
+	p.last = next
+	return next.summary, next.err
+}
+
+func (p *Provider) measure(ctx context.Context, pods []corev1.Pod) measurement {
+	m := measurement{at: time.Now(), summary: &statsapi.Summary{Pods: []statsapi.PodStats{}}, counters: map[string]counter{}}
+	var failures []error
+	failures = append(failures, p.measureNode(&m))
+	uids := make([]types.UID, len(pods))
+	for i := range pods {
+		uids[i] = pods[i].UID
+	}
+	var containers map[types.UID][]runtime.ContainerUsage
+	if len(pods) > 0 {
+		var err error
+		containers, err = p.Runtime.Usage(ctx, uids)
+		failures = append(failures, err)
+	}
+	for i := range pods {
+		of, known, err := p.Cgroups.StatsOfPod(ctx, &pods[i])
+		failures = append(failures, err)
+		if used := running(containers[pods[i].UID]); len(used) > 0 || of.Processes > 0 {
+			m.summary.Pods = append(m.summary.Pods, p.podStats(&m, &pods[i], used, of, known))
+		}
+	}
+	m.err = errors.Join(failures...)
+	return m
+}
+
+// counter is the time on processors until a moment.
+type counter struct {
+	at          time.Time
+	nanoseconds uint64
+}
+
+// cpu returns what a counter says, and how much was used since the last measurement.
+func (p *Provider) cpu(m *measurement, id string, now counter) *statsapi.CPUStats {
+	m.counters[id] = now
+	out := &statsapi.CPUStats{Time: metav1.NewTime(now.at), UsageCoreNanoSeconds: &now.nanoseconds}
+	before, known := p.last.counters[id]
+	if elapsed := now.at.Sub(before.at); known && elapsed > 0 && now.nanoseconds >= before.nanoseconds {
+		out.UsageNanoCores = new(uint64(float64(now.nanoseconds-before.nanoseconds) / elapsed.Seconds()))
+	}
+	return out
+}

@@ -1,0 +1,206 @@
+package stats_test
+
+import (
+	"context"
+	"errors"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/api/resource"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/types"
+
+	"nodelet.dev/nodelet/internal/evictor"
+	"nodelet.dev/nodelet/internal/node/cgroups"
+	"nodelet.dev/nodelet/internal/node/eviction"
+	"nodelet.dev/nodelet/internal/node/stats"
+	"nodelet.dev/nodelet/runtime"
+)
+
+// What a Provider is to work with.
+var (
+	_ stats.Runtime = (*runtime.Client)(nil)
+	_ stats.Cgroups = (*cgroups.Manager)(nil)
+	_ stats.Gauge   = (*evictor.Machine)(nil)
+)
+
+// machine has one pod that runs, whose container uses half a processor, and one that has ended.
+type machine struct {
+	began    time.Time
+	asked    int // for what containers use
+	failure  error
+	measured []string // pods whose files were looked at
+	slow     time.Duration
+}
+
+func (m *machine) Usage(context.Context, []types.UID) (map[types.UID][]runtime.ContainerUsage, error) {
+	m.asked++
+	now := time.Now()
+	return map[types.UID][]runtime.ContainerUsage{"1": {
+		{ID: "old", Name: "app", WrittenBytes: 5},
+		{
+			ID: "new", Name: "app", Attempt: 1, CPUNanoseconds: uint64(now.Sub(m.began) / 2), MeasuredAt: now, //nolint:gosec // not negative
+			MemoryBytes: 60, UsedMemoryBytes: 70, RSSBytes: 50, WrittenBytes: 7, WrittenInodes: 1,
+		},
+	}}, m.failure
+}
+
+func (m *machine) StatsOfPod(_ context.Context, p *corev1.Pod) (cgroups.PodStats, bool, error) {
+	if p.UID != "1" {
+		return cgroups.PodStats{}, false, nil
+	}
+	used := uint64(time.Since(m.began)) //nolint:gosec // not negative
+	return cgroups.PodStats{CPUNanoseconds: used, UsageBytes: 90, WorkingSetBytes: 80, RSSBytes: 60, Processes: 2}, true, nil
+}
+
+func (*machine) Readings(context.Context) eviction.Readings {
+	return eviction.Readings{
+		eviction.NodeFS: {Available: 600, Capacity: 1000}, eviction.NodeFSInodes: {Available: 5, Capacity: 20},
+		eviction.ImageFS: {Available: 100, Capacity: 2000}, eviction.PIDs: {Available: 90, Capacity: 100},
+	}
+}
+
+func (m *machine) Measure(ctx context.Context, pods []*corev1.Pod, _ eviction.Signal) (out []eviction.Pod) {
+	for _, p := range pods {
+		if ctx.Err() != nil {
+			break
+		}
+		time.Sleep(m.slow)
+		m.measured = append(m.measured, string(p.UID))
+		out = append(out, eviction.Pod{
+			Pod: p, Files: eviction.Usage{Bytes: 1, Inodes: 1}, Volumes: map[string]eviction.Usage{"tmp": {Bytes: 10, Inodes: 2}},
+			Containers: []eviction.Container{{Name: "app", RootFS: eviction.Usage{Bytes: 100, Inodes: 3}, Logs: eviction.Usage{Bytes: 1000, Inodes: 4}}},
+		})
+	}
+	return out
+}
+
+func pods() []corev1.Pod {
+	limits := corev1.ResourceList{corev1.ResourceMemory: resource.MustParse("100")}
+	started := metav1.Unix(1000, 0)
+	return []corev1.Pod{
+		{
+			ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "web", UID: "1"},
+			Spec:       corev1.PodSpec{Containers: []corev1.Container{{Name: "app", Resources: corev1.ResourceRequirements{Limits: limits}}}},
+			Status: corev1.PodStatus{StartTime: &started, ContainerStatuses: []corev1.ContainerStatus{{
+				Name: "app", State: corev1.ContainerState{Running: &corev1.ContainerStateRunning{StartedAt: started}},
+			}}},
+		},
+		{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "done", UID: "2"}},
+	}
+}
+
+func inBubble(t *testing.T, f func(t *testing.T, m *machine, p *stats.Provider)) {
+	t.Helper()
+	synctest.Test(t, func(t *testing.T) {
+		m := &machine{began: time.Now().Add(-time.Minute)}
+		p, err := stats.New(stats.Options{Node: "edge", Runtime: m, Cgroups: m, Gauge: m})
+		require.NoError(t, err)
+		f(t, m, p)
+	})
+}
+
+// TestUsage: the first answer has two measurements behind it, and later ones are a few seconds old at most.
+func TestUsage(t *testing.T) {
+	inBubble(t, func(t *testing.T, m *machine, p *stats.Provider) {
+		t.Helper()
+		s, err := p.Usage(t.Context(), pods())
+		require.NoError(t, err)
+		require.Equal(t, 2, m.asked)
+		require.Equal(t, "edge", s.Node.NodeName)
+		require.Positive(t, *s.Node.CPU.UsageCoreNanoSeconds)
+		require.NotNil(t, s.Node.CPU.UsageNanoCores)
+		require.Positive(t, *s.Node.Memory.WorkingSetBytes)
+		require.Len(t, s.Pods, 1, "one that does not run uses nothing")
+		web := s.Pods[0]
+		require.Equal(t, "web", web.PodRef.Name)
+		require.EqualValues(t, 1e9, *web.CPU.UsageNanoCores)
+		require.EqualValues(t, 61e9, *web.CPU.UsageCoreNanoSeconds)
+		require.EqualValues(t, 80, *web.Memory.WorkingSetBytes)
+		require.EqualValues(t, 2, *web.ProcessStats.ProcessCount)
+		require.Len(t, web.Containers, 1, "the instance before it is not shown")
+		app := web.Containers[0]
+		require.EqualValues(t, 5e8, *app.CPU.UsageNanoCores)
+		require.EqualValues(t, 60, *app.Memory.WorkingSetBytes)
+		require.EqualValues(t, 40, *app.Memory.AvailableBytes)
+		require.EqualValues(t, 1000, app.StartTime.Unix())
+		require.EqualValues(t, 7, *app.Rootfs.UsedBytes)
+
+		time.Sleep(4 * time.Second)
+		again, err := p.Usage(t.Context(), pods())
+		require.NoError(t, err)
+		require.Same(t, s, again)
+		time.Sleep(time.Minute)
+		_, err = p.Usage(t.Context(), pods())
+		require.NoError(t, err)
+		require.Equal(t, 3, m.asked)
+		time.Sleep(time.Hour)
+		require.Equal(t, 3, m.asked, "nobody asks")
+		s, err = p.Usage(t.Context(), pods())
+		require.NoError(t, err)
+		require.Equal(t, 5, m.asked, "an average of an hour says nothing of now")
+		require.EqualValues(t, 5e8, *s.Pods[0].Containers[0].CPU.UsageNanoCores)
+	})
+}
+
+// TestUsageInPart: what cannot be measured hides nothing else, and a client that goes leaves nothing behind.
+func TestUsageInPart(t *testing.T) {
+	inBubble(t, func(t *testing.T, m *machine, p *stats.Provider) {
+		t.Helper()
+		gone, cancel := context.WithCancel(t.Context())
+		cancel()
+		s, err := p.Usage(gone, pods())
+		require.ErrorIs(t, err, context.Canceled)
+		require.Nil(t, s)
+		m.failure = errors.New("a shim hangs")
+		s, err = p.Usage(t.Context(), pods())
+		require.ErrorContains(t, err, "a shim hangs")
+		require.Len(t, s.Pods, 1)
+	})
+}
+
+func TestSummary(t *testing.T) {
+	inBubble(t, func(t *testing.T, m *machine, p *stats.Provider) {
+		t.Helper()
+		s, err := p.Summary(t.Context(), pods())
+		require.NoError(t, err)
+		require.EqualValues(t, 400, *s.Node.Fs.UsedBytes)
+		require.EqualValues(t, 15, *s.Node.Fs.InodesUsed)
+		require.EqualValues(t, 1900, *s.Node.Runtime.ImageFs.UsedBytes)
+		require.Nil(t, s.Node.Runtime.ImageFs.Inodes, "it was not measured")
+		require.EqualValues(t, 10, *s.Node.Rlimit.NumOfRunningProcesses)
+		web := s.Pods[0]
+		require.EqualValues(t, 100, *web.Containers[0].Rootfs.UsedBytes)
+		require.EqualValues(t, 2000, *web.Containers[0].Rootfs.CapacityBytes)
+		require.EqualValues(t, 1000, *web.Containers[0].Logs.UsedBytes)
+		require.EqualValues(t, 1000, *web.Containers[0].Logs.CapacityBytes)
+		require.Equal(t, "tmp", web.VolumeStats[0].Name)
+		require.EqualValues(t, 10, *web.VolumeStats[0].UsedBytes)
+		require.EqualValues(t, 1111, *web.EphemeralStorage.UsedBytes)
+		require.EqualValues(t, 10, *web.EphemeralStorage.InodesUsed)
+		used, err := p.Usage(t.Context(), pods())
+		require.NoError(t, err)
+		require.Nil(t, used.Pods[0].Containers[0].Logs, "it has its own")
+
+		_, err = p.Summary(t.Context(), pods())
+		require.NoError(t, err)
+		require.Equal(t, []string{"1", "2"}, m.measured, "files are looked at once a minute")
+	})
+}
+
+// TestSummaryOfManyFiles: who has to wait comes first the next time.
+func TestSummaryOfManyFiles(t *testing.T) {
+	inBubble(t, func(t *testing.T, m *machine, p *stats.Provider) {
+		t.Helper()
+		m.slow = time.Minute
+		for range 3 {
+			_, err := p.Summary(t.Context(), pods())
+			require.NoError(t, err)
+			time.Sleep(time.Minute)
+		}
+		require.Equal(t, []string{"1", "2", "1"}, m.measured)
+	})
+}

@@ -1,0 +1,179 @@
+package stats
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/prometheus/procfs"
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	statsapi "k8s.io/kubelet/pkg/apis/stats/v1alpha1"
+
+	"nodelet.dev/nodelet/internal/node/cgroups"
+	"nodelet.dev/nodelet/runtime"
+)
+
+// usualInterface is the one of pods, and that of which totals are shown.
+const usualInterface = "eth0"
+
+func (p *Provider) measureNode(m *measurement) error {
+	n := &m.summary.Node
+	n.NodeName = p.Node
+	stat, err := p.proc.Stat()
+	if err != nil {
+		return fmt.Errorf("cannot measure the processors: %w", err)
+	}
+	n.StartTime = metav1.Unix(int64(stat.BootTime), 0) //nolint:gosec // seconds since 1970
+	c := stat.CPUTotal
+	busy := c.User + c.Nice + c.System + c.IRQ + c.SoftIRQ + c.Steal
+	n.CPU = p.cpu(m, "", counter{m.at, uint64(busy * float64(time.Second))})
+	memory, err := p.proc.Meminfo()
+	if err != nil {
+		return fmt.Errorf("cannot measure the memory: %w", err)
+	}
+	n.Memory = memoryOf(memory, m.at)
+	interfaces, err := p.proc.NetDev()
+	if err != nil {
+		return fmt.Errorf("cannot measure the network: %w", err)
+	}
+	n.Network = networkOf(interfaces, m.at)
+	return nil
+}
+
+// memoryOf goes by what the kernel says of the machine: the second version of control groups tells
+// nothing of the top.
+func memoryOf(info procfs.Meminfo, at time.Time) *statsapi.MemoryStats {
+	value := func(v *uint64) uint64 {
+		if v == nil {
+			return 0
+		}
+		return *v
+	}
+	total := value(info.MemTotalBytes)
+	used := total - min(total, value(info.MemFreeBytes))
+	working := used - min(used, value(info.InactiveFileBytes))
+	return &statsapi.MemoryStats{
+		Time: metav1.NewTime(at), AvailableBytes: new(total - working), UsageBytes: &used, WorkingSetBytes: &working,
+		RSSBytes: new(value(info.AnonPagesBytes)),
+	}
+}
+
+// networkOf leaves out what leads to the pods, and the machine to itself. It returns nil when nothing is left.
+func networkOf(lines procfs.NetDev, at time.Time) *statsapi.NetworkStats {
+	out := &statsapi.NetworkStats{Time: metav1.NewTime(at)}
+	var busiest procfs.NetDevLine
+	for _, name := range slices.Sorted(maps.Keys(lines)) {
+		if name == "lo" || strings.HasPrefix(name, "veth") {
+			continue
+		}
+		line := lines[name]
+		out.Interfaces = append(out.Interfaces, interfaceOf(line))
+		if name == usualInterface || busiest.Name != usualInterface && line.RxBytes >= busiest.RxBytes {
+			busiest = line
+		}
+	}
+	if len(out.Interfaces) == 0 {
+		return nil
+	}
+	out.InterfaceStats = interfaceOf(busiest)
+	return out
+}
+
+func interfaceOf(l procfs.NetDevLine) statsapi.InterfaceStats {
+	return statsapi.InterfaceStats{Name: l.Name, RxBytes: &l.RxBytes, RxErrors: &l.RxErrors, TxBytes: &l.TxBytes, TxErrors: &l.TxErrors}
+}
+
+// running returns the containers that run, by name. The runtime tells of those before them too, as long as it has them.
+func running(all []runtime.ContainerUsage) []runtime.ContainerUsage {
+	all = slices.DeleteFunc(all, func(c runtime.ContainerUsage) bool { return c.MeasuredAt.IsZero() })
+	slices.SortFunc(all, func(a, b runtime.ContainerUsage) int {
+		return cmp.Or(cmp.Compare(a.Name, b.Name), cmp.Compare(b.Attempt, a.Attempt))
+	})
+	return slices.CompactFunc(all, func(a, b runtime.ContainerUsage) bool { return a.Name == b.Name })
+}
+
+// podStats joins what is known of a pod. One without a group of its own uses what its containers use.
+func (p *Provider) podStats(
+	m *measurement, of *corev1.Pod, used []runtime.ContainerUsage, group cgroups.PodStats, grouped bool,
+) statsapi.PodStats {
+	out := statsapi.PodStats{
+		PodRef:     statsapi.PodReference{Name: of.Name, Namespace: of.Namespace, UID: string(of.UID)},
+		Containers: []statsapi.ContainerStats{},
+	}
+	if of.Status.StartTime != nil {
+		out.StartTime = *of.Status.StartTime
+	}
+	var sum cgroups.PodStats
+	for _, c := range used {
+		stats := p.containerStats(m, of, c)
+		out.Containers = append(out.Containers, stats)
+		sum.CPUNanoseconds += c.CPUNanoseconds
+		sum.UsageBytes += c.UsedMemoryBytes
+		sum.WorkingSetBytes += *stats.Memory.WorkingSetBytes
+		sum.RSSBytes += c.RSSBytes
+		sum.PageFaults += c.PageFaults
+		sum.MajorPageFaults += c.MajorPageFaults
+	}
+	if grouped {
+		sum = group
+		out.ProcessStats = &statsapi.ProcessStats{ProcessCount: &group.Processes}
+	}
+	out.CPU = p.cpu(m, string(of.UID), counter{m.at, sum.CPUNanoseconds})
+	out.Memory = &statsapi.MemoryStats{
+		Time: metav1.NewTime(m.at), UsageBytes: &sum.UsageBytes, WorkingSetBytes: &sum.WorkingSetBytes, RSSBytes: &sum.RSSBytes,
+		PageFaults: &sum.PageFaults, MajorPageFaults: &sum.MajorPageFaults,
+	}
+	if group.PID != 0 && !of.Spec.HostNetwork {
+		out.Network = p.podNetwork(group.PID, m.at)
+	}
+	return out
+}
+
+// podNetwork looks at the network of a process. It returns nil when that has just ended.
+func (p *Provider) podNetwork(pid int, at time.Time) *statsapi.NetworkStats {
+	process, err := p.proc.Proc(pid)
+	if err != nil {
+		return nil
+	}
+	lines, err := process.NetDev()
+	if err != nil {
+		return nil
+	}
+	return networkOf(lines, at)
+}
+
+func (p *Provider) containerStats(m *measurement, of *corev1.Pod, c runtime.ContainerUsage) statsapi.ContainerStats {
+	at := metav1.NewTime(m.at)
+	working := size(c.MemoryBytes)
+	out := statsapi.ContainerStats{
+		Name: c.Name, StartTime: startOf(of, c.Name), CPU: p.cpu(m, c.ID, counter{c.MeasuredAt, c.CPUNanoseconds}),
+		Memory: &statsapi.MemoryStats{
+			Time: at, UsageBytes: &c.UsedMemoryBytes, WorkingSetBytes: working, RSSBytes: &c.RSSBytes,
+			PageFaults: &c.PageFaults, MajorPageFaults: &c.MajorPageFaults,
+		},
+		Rootfs: &statsapi.FsStats{Time: at, UsedBytes: size(c.WrittenBytes), InodesUsed: size(c.WrittenInodes)},
+	}
+	for i := range of.Spec.Containers {
+		if limit, limited := of.Spec.Containers[i].Resources.Limits[corev1.ResourceMemory]; limited && of.Spec.Containers[i].Name == c.Name {
+			out.Memory.AvailableBytes = size(limit.Value() - c.MemoryBytes)
+		}
+	}
+	return out
+}
+
+// startOf returns when a container started, as its status says.
+func startOf(p *corev1.Pod, name string) metav1.Time {
+	for _, st := range slices.Concat(p.Status.InitContainerStatuses, p.Status.ContainerStatuses, p.Status.EphemeralContainerStatuses) {
+		if st.Name == name && st.State.Running != nil {
+			return st.State.Running.StartedAt
+		}
+	}
+	return metav1.Time{}
+}
+
+// size returns a number that is not negative, as the types of statistics have it.
+func size(n int64) *uint64 { return new(uint64(max(0, n))) }
