@@ -14,7 +14,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"nodelet.dev/nodelet/internal/apis/config"
-	"nodelet.dev/nodelet/internal/images"
+	"nodelet.dev/nodelet/internal/images/local"
 )
 
 func imagesCommand() *cobra.Command {
@@ -53,13 +53,13 @@ func someArgs(what string) cobra.PositionalArgs {
 }
 
 // withImages runs f with the configuration, and a client of the containerd that it names.
-func withImages(cmd *cobra.Command, f func(context.Context, config.Configuration, *images.Client) error) error {
+func withImages(cmd *cobra.Command, f func(context.Context, config.Configuration, *local.Client) error) error {
 	l, err := loadConfig(cmd)
 	if err != nil {
 		return err
 	}
-	c, err := images.Connect(cmd.Context(), cmp.Or(l.Config.ImageServiceEndpoint, l.Config.ContainerRuntimeEndpoint))
-	if _, away := errors.AsType[*images.UnavailableError](err); away {
+	c, err := local.Connect(cmd.Context(), cmp.Or(l.Config.ImageServiceEndpoint, l.Config.ContainerRuntimeEndpoint))
+	if _, away := errors.AsType[*local.UnavailableError](err); away {
 		return &exitError{exitUnavailable, err}
 	}
 	if err != nil {
@@ -71,9 +71,9 @@ func withImages(cmd *cobra.Command, f func(context.Context, config.Configuration
 // forEach does the same for all arguments, also when some fail, and prints what came of each
 // in a line.
 func forEach[T any](
-	cmd *cobra.Command, out *output, args []string, line func(T) string, do func(context.Context, *images.Client, string) ([]T, error),
+	cmd *cobra.Command, out *output, args []string, line func(T) string, do func(context.Context, *local.Client, string) ([]T, error),
 ) error {
-	return withImages(cmd, func(ctx context.Context, _ config.Configuration, c *images.Client) error {
+	return withImages(cmd, func(ctx context.Context, _ config.Configuration, c *local.Client) error {
 		all := []T{}
 		var failures []error
 		for _, arg := range args {
@@ -93,7 +93,7 @@ func forEach[T any](
 }
 
 func imagesImportCommand() *cobra.Command {
-	var options images.ImportOptions
+	var options local.ImportOptions
 	cmd := &cobra.Command{
 		Use:   "import FILE...",
 		Short: "Import images from archives",
@@ -114,7 +114,7 @@ The command prints the name, digest and size of each image.`,
 		if len(args) > 1 && strings.Contains(filepath.Base(options.Name), ":") {
 			printWarnings(cmd, []string{"--name with a tag names one image; of several unnamed images, only the last is kept"})
 		}
-		return forEach(cmd, out, args, importedLine, func(ctx context.Context, c *images.Client, path string) ([]images.Imported, error) {
+		return forEach(cmd, out, args, importedLine, func(ctx context.Context, c *local.Client, path string) ([]local.Imported, error) {
 			return importFile(ctx, cmd.InOrStdin(), c, path, options)
 		})
 	}
@@ -124,8 +124,8 @@ The command prints the name, digest and size of each image.`,
 }
 
 func importFile(
-	ctx context.Context, in io.Reader, c *images.Client, path string, options images.ImportOptions,
-) (imported []images.Imported, err error) {
+	ctx context.Context, in io.Reader, c *local.Client, path string, options local.ImportOptions,
+) (imported []local.Imported, err error) {
 	if path != "-" {
 		file, err := os.Open(path)
 		if err != nil {
@@ -141,7 +141,7 @@ func importFile(
 	return imported, nil
 }
 
-func importedLine(i images.Imported) string {
+func importedLine(i local.Imported) string {
 	pinned := ""
 	if i.Pinned {
 		pinned = " pinned"
@@ -158,7 +158,7 @@ type imageChange struct {
 // changesImages makes a command of one that changes images by name. change
 // returns what it did to one of them.
 func changesImages(
-	cmd *cobra.Command, change func(ctx context.Context, c *images.Client, name string) ([]imageChange, error),
+	cmd *cobra.Command, change func(ctx context.Context, c *local.Client, name string) ([]imageChange, error),
 ) *cobra.Command {
 	cmd.Args = someArgs("the name of an image")
 	out := addOutput(cmd)
@@ -183,7 +183,7 @@ func imagesPinCommand() *cobra.Command {
 		Long: `Protect images from garbage collection. NAME is an image reference as in a pod spec,
 or at least the first 12 characters of an image ID.`,
 		Example: "  nodelet images pin busybox:1.36",
-	}, func(ctx context.Context, c *images.Client, name string) ([]imageChange, error) {
+	}, func(ctx context.Context, c *local.Client, name string) ([]imageChange, error) {
 		done, err := c.Pin(ctx, name)
 		return changed(done.Names, "pinned"), err
 	})
@@ -195,7 +195,7 @@ func imagesUnpinCommand() *cobra.Command {
 		Short:   "Allow garbage collection of images",
 		Long:    "Allow garbage collection of images once they are unused. This unpins all names of each image.",
 		Example: "  nodelet images unpin busybox:1.36",
-	}, func(ctx context.Context, c *images.Client, name string) ([]imageChange, error) {
+	}, func(ctx context.Context, c *local.Client, name string) ([]imageChange, error) {
 		done, err := c.Unpin(ctx, name)
 		if err == nil && len(done.Names) == 0 {
 			return changed([]string{name}, "was not pinned"), nil
@@ -218,7 +218,7 @@ An image from the agent's images directory is imported again until you remove it
 		Example: "  nodelet images rm busybox:1.36",
 	}
 	cmd.Flags().BoolVarP(&force, "force", "f", false, "also remove images that are pinned or in use")
-	return changesImages(cmd, func(ctx context.Context, c *images.Client, name string) ([]imageChange, error) {
+	return changesImages(cmd, func(ctx context.Context, c *local.Client, name string) ([]imageChange, error) {
 		done, err := c.Remove(ctx, name, force)
 		if err == nil && len(done.Image.Archives) > 0 {
 			fmt.Fprintf(cmd.ErrOrStderr(), "nodelet: %s came from %s in the images directory of the agent and comes back while that is there\n",
@@ -229,7 +229,7 @@ An image from the agent's images directory is imported again until you remove it
 }
 
 // users are the pods that use an image, each once.
-func users(list []images.User) []string {
+func users(list []local.User) []string {
 	var out []string
 	for _, u := range list {
 		out = append(out, u.String())

@@ -11,7 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"nodelet.dev/nodelet/internal/apis/config"
-	"nodelet.dev/nodelet/internal/images"
+	"nodelet.dev/nodelet/internal/images/local"
 )
 
 func imagesListCommand() *cobra.Command {
@@ -27,7 +27,7 @@ listed below the table, with the reason if the agent is running.`,
 		Example: "  nodelet images ls\n  nodelet images ls -o json",
 		Args:    noArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return withImages(cmd, func(ctx context.Context, cfg config.Configuration, c *images.Client) error {
+			return withImages(cmd, func(ctx context.Context, cfg config.Configuration, c *local.Client) error {
 				list, err := c.List(ctx)
 				if err != nil {
 					return err
@@ -86,7 +86,7 @@ func printImages(w io.Writer, list []shownImage, wide bool) error {
 
 // rowsOf returns repository and tag of each name of an image. One that was
 // pulled by its digest has no tag.
-func rowsOf(i *images.Image) [][2]string {
+func rowsOf(i *local.Image) [][2]string {
 	var rows [][2]string
 	for _, n := range i.Names {
 		at := strings.LastIndex(n, ":")
@@ -117,7 +117,7 @@ func shortID(id string, wide bool) string {
 	return digest[:min(len(digest), 12)]
 }
 
-func usedBy(list []images.User, wide bool) string {
+func usedBy(list []local.User, wide bool) string {
 	pods := users(list)
 	if !wide && len(pods) > maxShown {
 		return fmt.Sprintf("%s and %d more", strings.Join(pods[:maxShown], ", "), len(pods)-maxShown)

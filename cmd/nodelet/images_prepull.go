@@ -12,13 +12,13 @@ import (
 
 	"nodelet.dev/nodelet/internal/apis/agentapi"
 	"nodelet.dev/nodelet/internal/apis/config"
-	"nodelet.dev/nodelet/internal/images"
+	"nodelet.dev/nodelet/internal/images/local"
 )
 
 // shownImage is an image of the machine, or one that is to be pulled ahead and is
 // not there: that has a name and nothing else.
 type shownImage struct {
-	images.Image `json:",inline"`
+	local.Image `json:",inline"`
 
 	// Prepull is what is known of an image of prepullImages.
 	Prepull *agentapi.PrepullState `json:"prepull,omitempty"`
@@ -48,7 +48,7 @@ func prepulls(ctx context.Context, cfg config.Configuration) []agentapi.PrepullS
 }
 
 // withPrepulls joins the images with what is known of those to be pulled ahead.
-func withPrepulls(list []images.Image, states []agentapi.PrepullState) []shownImage {
+func withPrepulls(list []local.Image, states []agentapi.PrepullState) []shownImage {
 	out := make([]shownImage, 0, len(list))
 	for i := range list {
 		out = append(out, shownImage{Image: list[i]})
@@ -60,7 +60,7 @@ func withPrepulls(list []images.Image, states []agentapi.PrepullState) []shownIm
 		}
 		at := slices.IndexFunc(out, func(i shownImage) bool { return slices.Contains(i.Names, full) || slices.Contains(i.RepoDigests, full) })
 		if at < 0 {
-			absent := images.Image{Names: []string{full}, RepoDigests: []string{}, Archives: []string{}, UsedBy: []images.User{}}
+			absent := local.Image{Names: []string{full}, RepoDigests: []string{}, Archives: []string{}, UsedBy: []local.User{}}
 			out = append(out, shownImage{absent, &states[i]})
 			continue
 		}

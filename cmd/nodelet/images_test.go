@@ -8,14 +8,14 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"nodelet.dev/nodelet/internal/apis/agentapi"
-	"nodelet.dev/nodelet/internal/images"
+	"nodelet.dev/nodelet/internal/images/local"
 )
 
 // TestPrintImages: the tables of images that scripts do not make.
 func TestPrintImages(t *testing.T) {
 	id := "sha256:0123456789abcdef0123456789abcdef0123456789abcdef0123456789abcdef"
-	list := []images.Image{
-		{ID: id, Digest: "sha256:d", Names: []string{"r.io:5000/a/web:1", "r.io:5000/a/web:2"}, SizeBytes: 12_345_678, Pinned: true, Archives: []string{"a.tar"}, UsedBy: []images.User{
+	list := []local.Image{
+		{ID: id, Digest: "sha256:d", Names: []string{"r.io:5000/a/web:1", "r.io:5000/a/web:2"}, SizeBytes: 12_345_678, Pinned: true, Archives: []string{"a.tar"}, UsedBy: []local.User{
 			{Namespace: "shop", Pod: "web", Container: "main"}, {Namespace: "shop", Pod: "web", Container: "side"}, {Namespace: "shop", Pod: "db", Container: "main"}, {Namespace: "shop", Pod: "x"},
 		}},
 		{ID: id, Digest: "sha256:e", RepoDigests: []string{"r.io/b@sha256:e"}, SizeBytes: 999},

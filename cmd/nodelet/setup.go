@@ -16,7 +16,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"nodelet.dev/nodelet/internal/apis/config"
-	"nodelet.dev/nodelet/internal/images"
+	"nodelet.dev/nodelet/internal/images/local"
 	"nodelet.dev/nodelet/internal/preflight"
 	"nodelet.dev/nodelet/internal/setup"
 	"nodelet.dev/nodelet/internal/telemetry/logging"
@@ -242,11 +242,11 @@ func restartRuntime(ctx context.Context) error {
 type sandboxImages struct{ endpoint string }
 
 // with gives a containerd that was restarted the time to bring up its CRI service.
-func (i sandboxImages) with(ctx context.Context, f func(*images.Client) error) error {
-	var c *images.Client
+func (i sandboxImages) with(ctx context.Context, f func(*local.Client) error) error {
+	var c *local.Client
 	var failure error
 	err := waitFor(ctx, settleTimeout, func(ctx context.Context) (bool, error) {
-		c, failure = images.Connect(ctx, i.endpoint)
+		c, failure = local.Connect(ctx, i.endpoint)
 		return failure == nil, nil
 	})
 	if err != nil {
@@ -257,7 +257,7 @@ func (i sandboxImages) with(ctx context.Context, f func(*images.Client) error) e
 
 // Add implements setup.Images.
 func (i sandboxImages) Add(ctx context.Context, name string) (source string, err error) {
-	err = i.with(ctx, func(c *images.Client) error {
+	err = i.with(ctx, func(c *local.Client) error {
 		built, err := c.AddSandboxImage(ctx, name)
 		source = "pulled"
 		if built {
@@ -270,5 +270,5 @@ func (i sandboxImages) Add(ctx context.Context, name string) (source string, err
 
 // Remove implements setup.Images.
 func (i sandboxImages) Remove(ctx context.Context, name string) error {
-	return i.with(ctx, func(c *images.Client) error { return c.RemoveSandboxImage(ctx, name) })
+	return i.with(ctx, func(c *local.Client) error { return c.RemoveSandboxImage(ctx, name) })
 }

@@ -18,12 +18,12 @@ import (
 	"k8s.io/apimachinery/pkg/util/sets"
 
 	"nodelet.dev/nodelet/internal/apis"
-	"nodelet.dev/nodelet/internal/images"
 	"nodelet.dev/nodelet/internal/images/imagegc"
+	"nodelet.dev/nodelet/internal/images/local"
+	"nodelet.dev/nodelet/internal/images/pullrecords"
 	"nodelet.dev/nodelet/internal/node/eviction"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podmanager"
-	"nodelet.dev/nodelet/internal/pullrecords"
 	"nodelet.dev/nodelet/internal/services"
 	"nodelet.dev/nodelet/internal/sidecarset"
 	"nodelet.dev/nodelet/internal/store"
@@ -100,7 +100,7 @@ func storedType(kind string) any {
 	return map[string]any{
 		"Event": new(corev1.Event), "Stopped": new(podmanager.Stopped), "Evicted": new(podmanager.Eviction),
 		"WorkloadState": new(workload.State), "SidecarSetRevision": new(sidecarset.Revision), "ServiceAllocation": new(services.Allocation),
-		"ImageUse": new(map[string]imagegc.ImageUse), "ImageMarks": new(images.Marks), "ImagePullRecord": new(pullrecords.Record),
+		"ImageUse": new(map[string]imagegc.ImageUse), "ImageMarks": new(local.Marks), "ImagePullRecord": new(pullrecords.Record),
 		"user.pressure": new(eviction.History), "user.userns": new(map[string]pod.IDRange),
 	}[kind]
 }

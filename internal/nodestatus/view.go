@@ -13,7 +13,7 @@ import (
 	"nodelet.dev/nodelet/internal/activity"
 	"nodelet.dev/nodelet/internal/apis/agentapi"
 	"nodelet.dev/nodelet/internal/apis/config"
-	"nodelet.dev/nodelet/internal/imagemanager"
+	"nodelet.dev/nodelet/internal/images"
 	"nodelet.dev/nodelet/internal/node"
 	"nodelet.dev/nodelet/internal/node/cgroups"
 	"nodelet.dev/nodelet/internal/node/eviction"
@@ -36,7 +36,7 @@ type ViewOptions struct {
 	Facts    node.Facts
 	Now      func() pod.Timestamp
 	Cgroups  *cgroups.Manager
-	Images   *imagemanager.Manager
+	Images   *images.Manager
 	Activity *activity.Tracker
 }
 

@@ -14,7 +14,7 @@ import (
 	"nodelet.dev/nodelet/internal/activity"
 	"nodelet.dev/nodelet/internal/apis/config"
 	"nodelet.dev/nodelet/internal/apis/objects"
-	"nodelet.dev/nodelet/internal/imagemanager"
+	"nodelet.dev/nodelet/internal/images"
 	"nodelet.dev/nodelet/internal/node"
 	"nodelet.dev/nodelet/internal/node/cgroups"
 	"nodelet.dev/nodelet/internal/node/gc"
@@ -62,7 +62,7 @@ type Runtime struct {
 	Options
 	Client   *runtime.Client
 	PLEG     *pleg.PLEG
-	Images   *imagemanager.Manager
+	Images   *images.Manager
 	Logs     *logs.Manager
 	Activity *activity.Tracker
 	Volumes  *volumes.Manager
@@ -90,29 +90,29 @@ func New(ctx context.Context, o Options) *Runtime {
 	r.Activity = activity.New(o.Metrics, r.tracer, o.Events, o.Now)
 	r.Volumes = newVolumes(o.Started, o.Facts, o.Objects)
 	r.Services = r.newServices()
-	images := imagemanager.NewSources(imagemanager.Options{
+	sources := images.NewSources(images.Options{
 		Config: o.Current, Store: o.Store, Objects: o.Objects, Events: o.Events, Now: o.Now, NoSocket: o.Dial != nil,
 	})
 	// The groups are opened for the first pod, when there is a client to ask.
 	groups := nodeconfig.Cgroups(o.Started, o.Facts, func(ctx context.Context) (string, error) { return r.Client.CgroupDriver(ctx) }, o.Events)
 	groups.Off = groups.Off || o.Dial != nil
 	r.Cgroups = cgroups.New(groups)
-	r.Client = r.newClient(images)
+	r.Client = r.newClient(sources)
 	r.PLEG = newPLEG(r.Client, o.Metrics)
 	r.Prober = r.newProber(ctx)
 	r.dead = &gc.Collector{
 		Runtime: gcRuntime{r.Client}, Worked: o.Pods.Has, PodLogsDir: o.Started.PodLogsDir, LinksDir: nodeconfig.LinksDir(o.Started),
 		Failed: func(err error) { o.Events.Node(corev1.EventTypeWarning, "ContainerGCFailed", err.Error()) },
 	}
-	r.Images = imagemanager.New(images, r.Client, o.Pods, o.Metrics, r.Activity, r.RemoveDead)
+	r.Images = images.New(sources, r.Client, o.Pods, o.Metrics, r.Activity, r.RemoveDead)
 	r.Logs = logs.New(o.Started.PodLogsDir, o.Pods, r.Volumes, o.Dial != nil)
 	return r
 }
 
-func (r *Runtime) newClient(images *imagemanager.Sources) *runtime.Client {
+func (r *Runtime) newClient(sources *images.Sources) *runtime.Client {
 	o := nodeconfig.Runtime(r.Started, r.Facts)
 	o.Dialer, o.CgroupParent = r.Dial, r.Cgroups.Parent
-	o.Credentials, o.Arriving, o.Access, o.Flying = images.Credentials, images.Arriving, images, images.PullBegins
+	o.Credentials, o.Arriving, o.Access, o.Flying = sources.Credentials, sources.Arriving, sources, sources.PullBegins
 	o.Objects, o.Files, o.Users, o.UsesKey = r.Objects, r.Volumes, r.Users, r.usesKey
 	o.Observe = func(op string, took time.Duration, err error) { r.Metrics.Operation(op, took, err != nil) }
 	o.Pulled = r.Metrics.Pulled

@@ -1,0 +1,82 @@
+package images
+
+import (
+	"context"
+	"errors"
+
+	"k8s.io/klog/v2"
+
+	"nodelet.dev/nodelet/internal/images/pullrecords"
+	"nodelet.dev/nodelet/runtime"
+)
+
+var _ runtime.ImageAccess = &Sources{}
+
+// MayUse implements runtime.ImageAccess: by the configuration that is in force, and by who pulled
+// the image.
+func (s *Sources) MayUse(ctx context.Context, image, ref string, own []runtime.Auth) bool {
+	c := s.Config.Load()
+	q := pullrecords.Question{
+		Image: image, Policy: pullrecords.Policy(c.ImagePullCredentialsVerificationPolicy), Allowlist: c.PreloadedImagesVerificationAllowlist,
+	}
+	for _, auth := range own {
+		q.Have = append(q.Have, s.credential(auth))
+	}
+	if s.records.MayUse(ref, q) {
+		return true
+	}
+	// An archive that an administrator imports is for all pods, whoever pulled the
+	// same image before. It is asked for last, since the answer takes a connection.
+	return q.Policy != pullrecords.AlwaysVerify && s.imported(ctx, image)
+}
+
+func (s *Sources) imported(ctx context.Context, image string) bool {
+	client, err := s.connect(ctx)
+	if err != nil {
+		klog.V(2).InfoS("Cannot ask whether an image was imported", "image", image, "err", err)
+		return false
+	}
+	imported, err := client.WasImported(ctx, image)
+	if err = errors.Join(err, client.Close()); err != nil {
+		klog.V(2).InfoS("Cannot ask whether an image was imported", "image", image, "err", err)
+	}
+	return imported
+}
+
+func (s *Sources) credential(auth runtime.Auth) pullrecords.Credential {
+	return pullrecords.Credential{
+		Kind: pullrecords.KindSecret, Namespace: auth.Secret.Namespace, Name: auth.Secret.Name, UID: auth.Secret.UID,
+		Hash: s.records.Hash(auth.Username, auth.Password, auth.Auth, auth.IdentityToken, auth.RegistryToken),
+	}
+}
+
+// Pulling implements runtime.ImageAccess. A pin that cannot be noted does not
+// hold up the pull: the image comes, and is collected one day.
+func (s *Sources) Pulling(ctx context.Context, image, before string) error {
+	if before != "" {
+		s.pins.save(ctx, image)
+	}
+	return s.records.Begin(image, before)
+}
+
+// Pulled implements runtime.ImageAccess. Without a record the intent stays, so
+// the next pod pulls again: that costs time and lets nobody in.
+func (s *Sources) Pulled(ctx context.Context, image, ref string, by runtime.Auth) {
+	s.pins.restore(ctx, image)
+	var credential *pullrecords.Credential
+	if by.Secret != (runtime.SecretID{}) {
+		c := s.credential(by)
+		credential = &c
+	}
+	if err := s.records.Done(image, ref, credential); err != nil {
+		klog.ErrorS(err, "Cannot record who pulled an image", "image", image)
+	}
+}
+
+// NotPulled implements runtime.ImageAccess.
+func (s *Sources) NotPulled(ctx context.Context, image, ref string) {
+	s.pins.restore(ctx, image)
+	if err := s.records.Failed(image, ref); err != nil {
+		klog.ErrorS(err, "Cannot record that a pull failed", "image", image)
+	}
+}

@@ -1,0 +1,159 @@
+package images
+
+import (
+	"context"
+	"os"
+	"path/filepath"
+	"testing"
+
+	"github.com/google/go-containerregistry/pkg/name"
+	"github.com/google/go-containerregistry/pkg/v1/tarball"
+	"github.com/stretchr/testify/require"
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"nodelet.dev/nodelet/internal/apis/config"
+	"nodelet.dev/nodelet/internal/apis/objects"
+	"nodelet.dev/nodelet/internal/images/local"
+	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/store"
+	"nodelet.dev/nodelet/internal/telemetry/events"
+	"nodelet.dev/nodelet/internal/testenv"
+	"nodelet.dev/nodelet/runtime"
+)
+
+// accessRig is what of an agent decides who may use images, on a containerd.
+type accessRig struct {
+	t    *testing.T
+	c    *testenv.Containerd
+	path string
+	s    *Sources
+	end  func()
+
+	runtime *runtime.Client
+}
+
+// begin starts the next agent.
+func (r *accessRig) begin() {
+	r.t.Helper()
+	db, err := store.Open(r.path)
+	require.NoError(r.t, err)
+	cfg := config.Default()
+	cfg.ContainerRuntimeEndpoint = r.c.Endpoint()
+	r.s = NewSources(Options{
+		Config: config.NewCurrent(cfg), Store: db, Objects: objects.NewHolder(), Events: events.NewLog("nodelet", "edge"), Now: func() pod.Timestamp { return pod.Timestamp{} },
+	})
+	r.runtime = runtime.New(runtime.Options{RuntimeEndpoint: r.c.Endpoint(), Access: r.s})
+	ctx, cancel := context.WithCancel(r.t.Context())
+	ended := make(chan error, 1)
+	go func() { ended <- r.runtime.Run(ctx) }()
+	require.NoError(r.t, r.runtime.Connect(r.t.Context()))
+	(&Manager{Sources: r.s, runtime: r.runtime}).settle(r.t.Context())
+	r.end = func() {
+		cancel()
+		require.NoError(r.t, <-ended)
+		require.NoError(r.t, db.Close())
+	}
+}
+
+func (r *accessRig) pull(ctx context.Context, image string, policy corev1.PullPolicy, auths ...runtime.Auth) (runtime.Image, error) {
+	p := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "web"}, Spec: corev1.PodSpec{
+		Containers: []corev1.Container{{Name: "main", Image: image, ImagePullPolicy: policy}},
+	}}
+	return r.runtime.PullImage(ctx, runtime.ImageRequest{Pod: p, Container: &p.Spec.Containers[0], Auths: auths})
+}
+
+// TestRealImageAccess: INV-18 on containerd. What one pod pulled with its secret
+// is not for a pod without, also for the next agent and after a crash.
+func TestRealImageAccess(t *testing.T) {
+	for _, flavor := range testenv.Flavors(t) {
+		t.Run(string(flavor), func(t *testing.T) {
+			c := testenv.ForTest(t, flavor)
+			registry, err := testenv.NewRegistry(t.Context())
+			require.NoError(t, err)
+			defer func() { require.NoError(t, registry.Close()) }()
+			private, crashed := registry.Address()+"/shop/private:1", registry.Address()+"/shop/crashed:1"
+			for _, repository := range []string{"shop/private", "shop/crashed"} {
+				image, err := testenv.Busybox(t.Context(), repository)
+				require.NoError(t, err)
+				_, err = registry.Push(t.Context(), repository+":1", image)
+				require.NoError(t, err)
+				registry.Protect(repository, "user", "right")
+			}
+			secret := runtime.Auth{Username: "user", Password: "right", Source: "secret shop/mine", Secret: runtime.SecretID{Namespace: "shop", Name: "mine", UID: "1"}}
+			guess := runtime.Auth{Username: "user", Password: "guess", Source: "secret bank/guess", Secret: runtime.SecretID{Namespace: "bank", Name: "guess", UID: "2"}}
+
+			r := &accessRig{t: t, c: c, path: filepath.Join(t.TempDir(), "state.db")}
+			r.begin()
+			_, err = r.pull(t.Context(), testenv.BusyboxImage, corev1.PullNever)
+			require.NoError(t, err, "it was there before")
+			_, err = r.pull(t.Context(), private, corev1.PullIfNotPresent)
+			require.Equal(t, pod.ClassUnauthorized, pod.ClassOf(err), "%v", err)
+			first, err := r.pull(t.Context(), private, corev1.PullIfNotPresent, guess, secret)
+			require.NoError(t, err)
+			require.False(t, first.Present)
+
+			check := func(t *testing.T, image string) {
+				t.Helper()
+				_, err := r.pull(t.Context(), image, corev1.PullNever)
+				require.Equal(t, runtime.ReasonNeverPull, pod.ReasonOf(err, ""), "%v", err)
+				require.ErrorContains(t, err, "pulled with credentials that this pod does not have")
+				_, err = r.pull(t.Context(), image, corev1.PullIfNotPresent)
+				require.Equal(t, pod.ClassUnauthorized, pod.ClassOf(err), "%v", err)
+				_, err = r.pull(t.Context(), image, corev1.PullIfNotPresent, guess)
+				require.Equal(t, pod.ClassUnauthorized, pod.ClassOf(err), "%v", err)
+				again, err := r.pull(t.Context(), image, corev1.PullIfNotPresent, secret)
+				require.NoError(t, err)
+				require.True(t, again.Present)
+			}
+			check(t, private)
+			r.end()
+			r.begin()
+			check(t, private)
+
+			t.Run("a crash in the middle of a pull", func(t *testing.T) {
+				// The agent dies when the intent is written; containerd goes on.
+				require.NoError(t, r.s.Pulling(t.Context(), crashed, ""))
+				r.end()
+				raw := runtime.New(runtime.Options{RuntimeEndpoint: c.Endpoint()})
+				ctx, cancel := context.WithCancel(t.Context())
+				ended := make(chan error, 1)
+				go func() { ended <- raw.Run(ctx) }()
+				require.NoError(t, raw.Connect(t.Context()))
+				p := &corev1.Container{Name: "main", Image: crashed}
+				_, err := raw.PullImage(t.Context(), runtime.ImageRequest{Pod: &corev1.Pod{}, Container: p, Auths: []runtime.Auth{secret}})
+				require.NoError(t, err)
+				cancel()
+				require.NoError(t, <-ended)
+				r.begin()
+				require.Empty(t, r.s.records.Leftover())
+				_, err = r.pull(t.Context(), crashed, corev1.PullIfNotPresent)
+				require.Equal(t, pod.ClassUnauthorized, pod.ClassOf(err), "%v", err)
+				again, err := r.pull(t.Context(), crashed, corev1.PullIfNotPresent, secret)
+				require.NoError(t, err)
+				require.False(t, again.Present, "who can pull may use it, by pulling")
+				check(t, crashed)
+			})
+			t.Run("an import is for all pods", func(t *testing.T) {
+				image, err := testenv.Busybox(t.Context(), "shop/private")
+				require.NoError(t, err)
+				tag, err := name.NewTag(private)
+				require.NoError(t, err)
+				path := filepath.Join(t.TempDir(), "private.tar")
+				require.NoError(t, tarball.WriteToFile(path, tag, image))
+				file, err := os.Open(path)
+				require.NoError(t, err)
+				defer func() { require.NoError(t, file.Close()) }()
+				client, err := local.Connect(t.Context(), c.Endpoint())
+				require.NoError(t, err)
+				defer func() { require.NoError(t, client.Close()) }()
+				_, err = client.Import(t.Context(), file, local.ImportOptions{})
+				require.NoError(t, err)
+				imported, err := r.pull(t.Context(), private, corev1.PullNever)
+				require.NoError(t, err)
+				require.Equal(t, first.Ref, imported.Ref)
+			})
+			r.end()
+		})
+	}
+}

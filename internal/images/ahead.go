@@ -1,0 +1,104 @@
+package images
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+
+	corev1 "k8s.io/api/core/v1"
+
+	"nodelet.dev/nodelet/internal/images/prepull"
+	"nodelet.dev/nodelet/internal/images/pullprogress"
+	"nodelet.dev/nodelet/internal/pod"
+)
+
+func (m *Manager) newPrepuller() *prepull.Puller {
+	return prepull.New(prepull.Options{
+		Images: m.ahead, Changed: m.Config.Notify(m.aheadChanged), MayPull: m.mayPullAhead, Pull: m.pullAhead, Shown: func() { offer(m.pulled) },
+		Done: func(image string) {
+			m.Events.Node(corev1.EventTypeNormal, "ImagePrepulled", fmt.Sprintf("Pulled image %q before it is needed", image))
+		},
+		Missed: func(image string, err error) {
+			m.Events.Node(corev1.EventTypeWarning, "FailedImagePrepull",
+				fmt.Sprintf("Image %q, which is to be here before it is needed: %v; it is tried again, after 5 minutes at most", image, err))
+		},
+	})
+}
+
+// ahead are the images that are pulled before they are needed: as configured, and for
+// the pods that are brought to another version.
+func (m *Manager) ahead() []string {
+	out := slices.Clone(m.Config.Load().PrepullImages)
+	for _, image := range slices.Sorted(maps.Keys(*m.updates.Load())) {
+		if !slices.Contains(out, image) {
+			out = append(out, image)
+		}
+	}
+	return out
+}
+
+// mayPullAhead reports whether the pods have what they want: they are known, and no pull of
+// theirs waits. What running pods are brought to does not wait for a source that is
+// silent: it may be so for days.
+func (m *Manager) mayPullAhead(image string) bool {
+	sources := m.pods.Sources()
+	_, updates := (*m.updates.Load())[image]
+	return (sources.Complete() || updates && sources.Listed) && m.runtime.PullsWaiting() == 0
+}
+
+// pullAhead pulls one image, whose progress the node tells.
+func (m *Manager) pullAhead(ctx context.Context, image string, fresh bool) (pulled bool, err error) {
+	defer m.progress.Await(image, func(kind pullprogress.Kind, message string) {
+		eventType, reason := eventOf(kind)
+		m.Events.Node(eventType, reason, message)
+	})()
+	need := (*m.updates.Load())[image]
+	if need.Never {
+		if ref, err := m.runtime.ImageRef(ctx, image); err != nil || ref != "" {
+			return false, err
+		}
+		return false, fmt.Errorf("cannot use image %q: it is not on this machine, and its pull policy is Never", image)
+	}
+	auths, _ := m.secretAuths(need.Secrets, image) // the pods tell what is wrong with them
+	found, err := m.runtime.PullAhead(ctx, image, auths, fresh && !need.Local)
+	return err == nil && !found.Present, err
+}
+
+// PullAhead makes the images those that are pulled before pods are brought to them.
+func (m *Manager) PullAhead(images map[string]pod.ImageNeed) {
+	same := func(a, b pod.ImageNeed) bool {
+		return a.Never == b.Never && a.Local == b.Local && slices.Equal(a.Secrets, b.Secrets)
+	}
+	if !maps.EqualFunc(images, *m.updates.Load(), same) {
+		m.updates.Store(&images)
+		offer(m.aheadChanged)
+	}
+}
+
+// PulledAhead has a token when States may return something else than before.
+func (m *Manager) PulledAhead() <-chan struct{} { return m.pulled }
+
+// Prepulls returns how far the images are that are pulled ahead.
+func (m *Manager) Prepulls() []prepull.State { return m.prepuller.States() }
+
+// States is Prepulls for the pod manager.
+func (m *Manager) States() map[string]pod.ImageState {
+	out := map[string]pod.ImageState{}
+	for _, s := range m.Prepulls() {
+		state := pod.ImageState{Present: s.State == prepull.Here}
+		if s.State == prepull.Failed {
+			state.Failure = s.Message
+		}
+		out[s.Image] = state
+	}
+	return out
+}
+
+// offer puts a token into a channel that holds one, if there is none.
+func offer(wake chan struct{}) {
+	select {
+	case wake <- struct{}{}:
+	default:
+	}
+}

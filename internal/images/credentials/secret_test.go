@@ -1,0 +1,36 @@
+package credentials_test
+
+import (
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"nodelet.dev/nodelet/internal/images/credentials"
+)
+
+// TestLookup: what a pod brings along is matched as the files of the node
+// are, document by document.
+func TestLookup(t *testing.T) {
+	newer := credentials.Document{Source: "Secret a", Text: []byte(`{"auths": {
+		"registry.example.com": {"username": "wide", "password": "1"},
+		"registry.example.com/team": {"username": "narrow", "password": "2"}}}`)}
+	older := credentials.Document{Source: "Secret b", Legacy: true, Text: []byte(`{"https://registry.example.com": {"auth": "b2xkOjM="}}`)}
+	broken := credentials.Document{Source: "Secret c", Text: []byte(`{"auths": {"registry.example.com": {"auth": "?"}}}`)}
+	nonsense := credentials.Document{Source: "Secret d", Legacy: true, Text: []byte(`nonsense`)}
+
+	auths, problems := credentials.Lookup("registry.example.com/team/app:1", []credentials.Document{newer, broken, older, nonsense})
+	var users []string
+	for _, a := range auths {
+		users = append(users, a.Username)
+	}
+	require.Equal(t, []string{"narrow", "wide", "old"}, users)
+	require.Len(t, problems, 2)
+	require.Contains(t, problems[0], `cannot use auths["registry.example.com"] of Secret c: auth: it is not base64`)
+	require.Contains(t, problems[1], "cannot read the registry credentials of Secret d")
+
+	auths, problems = credentials.Lookup("docker.io/library/app", []credentials.Document{newer, older})
+	require.Empty(t, auths)
+	require.Empty(t, problems)
+	_, problems = credentials.Lookup("Not An Image", nil)
+	require.Len(t, problems, 1)
+}

@@ -1,0 +1,106 @@
+package local_test
+
+import (
+	"context"
+	"strconv"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
+
+	"nodelet.dev/nodelet/internal/images/pullprogress"
+	"nodelet.dev/nodelet/internal/testenv"
+)
+
+// TestRealPullProgress looks at slow pulls: what is seen of them never falls, it
+// stands still while the registry does, and it comes to the whole image.
+func TestRealPullProgress(t *testing.T) {
+	flavors(t, func(t *testing.T, r *onRig) {
+		t.Helper()
+		registry, err := testenv.NewRegistry(t.Context())
+		require.NoError(t, err)
+		defer func() { require.NoError(t, registry.Close()) }()
+		// Two tags of one repository, that share the layer of busybox.
+		var names []string
+		sizes := map[string]int64{}
+		for version, size := range []int{6 << 20, 3 << 20} {
+			version := strconv.Itoa(version)
+			image, err := testenv.Big(t.Context(), version, size)
+			require.NoError(t, err)
+			name, err := registry.Push(t.Context(), "shop/big:"+version, image)
+			require.NoError(t, err)
+			m, err := image.Manifest()
+			require.NoError(t, err)
+			sizes[name] = m.Config.Size
+			for _, l := range m.Layers {
+				sizes[name] += l.Size
+			}
+			names = append(names, name)
+		}
+		registry.Throttle("shop/big", 2<<20)
+		look := r.Pulls()
+		since := map[string]time.Time{}
+		ended := make(chan error, len(names))
+		pull := func(name string) {
+			since[name] = time.Now()
+			go func() {
+				_, err := r.cri.PullImage(context.Background(), &runtimeapi.PullImageRequest{Image: &runtimeapi.ImageSpec{Image: name}})
+				ended <- err
+			}()
+		}
+		seen := map[string]pullprogress.Sample{}
+		partly := map[string]int{} // how often it was seen in the middle
+		again := false             // the runtime may begin a part anew
+		watch := func(until func() bool) {
+			for deadline := time.Now().Add(patience); !until(); time.Sleep(20 * time.Millisecond) {
+				require.True(t, time.Now().Before(deadline), "%+v", seen)
+				states, err := look.Look(t.Context(), since)
+				require.NoError(t, err)
+				for name, s := range states {
+					require.Equal(t, sizes[name], s.TotalBytes)
+					if !again {
+						require.GreaterOrEqual(t, s.DoneBytes, seen[name].DoneBytes, name)
+					}
+					require.LessOrEqual(t, s.DoneBytes, s.TotalBytes)
+					if s.Receiving && s.DoneBytes > seen[name].DoneBytes {
+						partly[name]++
+					}
+					seen[name] = s
+				}
+			}
+		}
+		pull(names[0])
+		watch(func() bool { return partly[names[0]] > 1 })
+		pull(names[1])
+		watch(func() bool { return partly[names[0]] > 2 && partly[names[1]] > 1 })
+		registry.Stall("shop/big")
+		time.Sleep(time.Second) // what is on its way arrives
+		watch(func() bool { return true })
+		var before map[string]pullprogress.Sample
+		for range 3 {
+			states, err := look.Look(t.Context(), since)
+			require.NoError(t, err)
+			if before != nil {
+				require.Equal(t, before, states)
+			}
+			before = states
+			require.True(t, states[names[0]].Receiving || states[names[1]].Receiving)
+		}
+		registry.Throttle("shop/big", 0)
+		registry.Resume("shop/big")
+		again = true
+		watch(func() bool { return len(ended) == len(names) })
+		for range names {
+			require.NoError(t, <-ended)
+		}
+		states, err := look.Look(t.Context(), since)
+		require.NoError(t, err)
+		for _, name := range names {
+			require.Equal(t, pullprogress.Sample{DoneBytes: sizes[name], TotalBytes: sizes[name]}, states[name])
+		}
+		states, err = look.Look(t.Context(), nil)
+		require.NoError(t, err)
+		require.Empty(t, states)
+	})
+}

@@ -1,0 +1,34 @@
+package local_test
+
+import (
+	"testing"
+
+	v1 "github.com/google/go-containerregistry/pkg/v1"
+	"github.com/stretchr/testify/require"
+
+	"nodelet.dev/nodelet/internal/testenv"
+)
+
+// TestRealSandboxImage: where no registry answers a pod runs on the sandbox image that is built here.
+func TestRealSandboxImage(t *testing.T) {
+	flavors(t, func(t *testing.T, r *onRig) {
+		t.Helper()
+		theirs := r.image(testenv.PauseImage).ID
+		built, err := r.AddSandboxImage(t.Context(), testenv.PauseImage)
+		require.NoError(t, err)
+		require.True(t, built)
+		require.NotEqual(t, theirs, r.image(testenv.PauseImage).ID)
+		r.load(map[string]v1.Image{"site.local/web:1": build(t, "one")})
+		p := r.run("web", "site.local/web:1")
+		o, err := r.runtime.Inspect(t.Context(), p.UID)
+		require.NoError(t, err)
+		require.Len(t, o.Sandboxes, 1)
+		require.True(t, o.Sandboxes[0].Ready)
+		require.NoError(t, r.RemoveSandboxImage(t.Context(), testenv.PauseImage))
+		r.awaitGone(testenv.PauseImage)
+		o, err = r.runtime.Inspect(t.Context(), p.UID)
+		require.NoError(t, err)
+		require.True(t, o.Sandboxes[0].Ready, "a pod runs on without its image")
+		require.NoError(t, r.RemoveSandboxImage(t.Context(), "site.local/none:1"))
+	})
+}

@@ -1,0 +1,57 @@
+package images
+
+import (
+	"fmt"
+	"strings"
+
+	corev1 "k8s.io/api/core/v1"
+
+	"nodelet.dev/nodelet/internal/images/credentials"
+	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/runtime"
+)
+
+// podAuths returns the credentials that a pod brings along for an image, in the
+// order of its imagePullSecrets. What is missing or cannot be used is told
+// and holds up nothing: the image may need no credentials.
+func (m *Manager) podAuths(p *corev1.Pod, image string) []runtime.Auth {
+	auths, problems := m.secretAuths(pod.PullSecrets(p), image)
+	if len(problems) > 0 {
+		m.Events.Pod(p, "", corev1.EventTypeWarning, "FailedToRetrieveImagePullSecret",
+			fmt.Sprintf("Cannot use all imagePullSecrets: %s; the pull is tried without", strings.Join(problems, "; ")))
+	}
+	return auths
+}
+
+// secretAuths returns what Secrets have for an image, and what is wrong with them.
+func (m *Manager) secretAuths(keys []pod.ObjectKey, image string) (auths []runtime.Auth, problems []string) {
+	for _, key := range keys {
+		secret, ok := m.Objects.Secret(key)
+		if !ok {
+			problems = append(problems, "there is no Secret "+key.String())
+			continue
+		}
+		d, ok := pullDocument(secret)
+		if !ok {
+			problems = append(problems, fmt.Sprintf("%s is of type %s and holds no credentials for registries", d.Source, secret.Type))
+			continue
+		}
+		found, some := credentials.Lookup(image, []credentials.Document{d})
+		problems = append(problems, some...)
+		auths = append(auths, runtimeAuths(found, runtime.SecretID{Namespace: secret.Namespace, Name: secret.Name, UID: string(secret.UID)})...)
+	}
+	return auths, problems
+}
+
+func pullDocument(s *corev1.Secret) (credentials.Document, bool) {
+	d := credentials.Document{Source: "Secret " + s.Namespace + "/" + s.Name}
+	switch s.Type {
+	case corev1.SecretTypeDockerConfigJson:
+		d.Text = s.Data[corev1.DockerConfigJsonKey]
+	case corev1.SecretTypeDockercfg:
+		d.Text, d.Legacy = s.Data[corev1.DockerConfigKey], true
+	default:
+		return d, false
+	}
+	return d, true
+}

@@ -1,0 +1,158 @@
+package images
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"path/filepath"
+	"strings"
+
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/klog/v2"
+
+	"nodelet.dev/nodelet/internal/apis/config"
+	"nodelet.dev/nodelet/internal/apis/objects"
+	"nodelet.dev/nodelet/internal/images/credentials"
+	"nodelet.dev/nodelet/internal/images/local"
+	"nodelet.dev/nodelet/internal/images/pullprogress"
+	"nodelet.dev/nodelet/internal/images/pullrecords"
+	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/store"
+	"nodelet.dev/nodelet/internal/telemetry/events"
+	"nodelet.dev/nodelet/runtime"
+)
+
+// archivesDir is the name of the directory of image archives in the root directory.
+const archivesDir = "images"
+
+// Options are the same for Sources and Manager.
+type Options struct {
+	Config  *config.Current
+	Store   *store.Store
+	Objects *objects.Holder
+	Events  *events.Log
+	Now     func() pod.Timestamp
+	// NoSocket says that the runtime is in this process: there is no containerd to ask for
+	// more than CRI has.
+	NoSocket bool
+}
+
+// Sources are where images come from, and who may use them. It implements runtime.ImageAccess.
+type Sources struct {
+	Options
+	keyring  *credentials.Keyring
+	archives *local.Directory // nil without a socket
+	records  *pullrecords.Keeper
+	pins     pins
+	progress *pullprogress.Watcher
+}
+
+// NewSources reads the credentials and the records of pulls. What is wrong with them is an event
+// of the node.
+func NewSources(o Options) *Sources {
+	s := &Sources{Options: o}
+	c := o.Config.Load()
+	s.keyring = credentials.New(credentials.Options{
+		Files:              registryFiles(c),
+		ProviderConfigFile: c.ImageCredentialProviderConfigFile, ProviderBinDir: c.ImageCredentialProviderBinDir,
+		Warn: func(reason, message string) { o.Events.Node(corev1.EventTypeWarning, reason, message) },
+	})
+	records, err := pullrecords.Open(o.Store, o.Store.Soon(), o.Now)
+	if err != nil {
+		klog.ErrorS(err, "Cannot read all records of pulls; pods pull again what they could have used")
+	}
+	s.records, s.pins = records, pins{o.Store, s.connect}
+	s.progress = pullprogress.New(s.watchPulls)
+	if !o.NoSocket {
+		s.archives = s.newArchives(filepath.Join(c.RootDirectory, archivesDir))
+	}
+	return s
+}
+
+// registryFiles are the files with credentials, by default where the kubelet looks, too.
+func registryFiles(c *config.Configuration) []string {
+	if len(c.RegistryConfigFiles) > 0 {
+		return c.RegistryConfigFiles
+	}
+	return []string{filepath.Join(c.RootDirectory, "config.json"), "/root/.docker/config.json"}
+}
+
+func (s *Sources) newArchives(dir string) *local.Directory {
+	return local.NewDirectory(dir,
+		func(ctx context.Context) (local.Store, error) { return s.connect(ctx) },
+		func(archive string, imported []local.Imported) {
+			var names []string
+			for _, i := range imported {
+				names = append(names, i.Name)
+			}
+			s.Events.Node(corev1.EventTypeNormal, "ImageImported", fmt.Sprintf("Imported and pinned %s from %s",
+				strings.Join(names, ", "), filepath.Join(dir, archive)))
+		},
+		func(archive string, err error) {
+			if !filepath.IsAbs(archive) {
+				archive = filepath.Join(dir, archive)
+			}
+			s.Events.Node(corev1.EventTypeWarning, "FailedImageImport", fmt.Sprintf("%s: %v", archive, err))
+		})
+}
+
+// errNoSocket is why there is nobody to ask for more than CRI has.
+var errNoSocket = errors.New("no socket leads to the container runtime")
+
+// connect connects to containerd itself.
+func (s *Sources) connect(ctx context.Context) (*local.Client, error) {
+	if s.NoSocket {
+		return nil, errNoSocket
+	}
+	c := s.Config.Load()
+	return local.Connect(ctx, cmp.Or(c.ImageServiceEndpoint, c.ContainerRuntimeEndpoint))
+}
+
+// unsupported reports whether an error of connect is there to stay: the runtime is not containerd.
+func unsupported(ctx context.Context, err error) bool {
+	_, away := errors.AsType[*local.UnavailableError](err)
+	return err != nil && !away && ctx.Err() == nil
+}
+
+// Credentials returns those of the node for an image.
+func (s *Sources) Credentials(ctx context.Context, image string) ([]runtime.Auth, error) {
+	found, err := s.keyring.Lookup(ctx, image)
+	return runtimeAuths(found, runtime.SecretID{}), err
+}
+
+func runtimeAuths(found []credentials.Auth, of runtime.SecretID) []runtime.Auth {
+	out := make([]runtime.Auth, 0, len(found))
+	for _, a := range found {
+		out = append(out, runtime.Auth{
+			Username: a.Username, Password: a.Password, IdentityToken: a.IdentityToken, RegistryToken: a.RegistryToken, Source: a.Source, Secret: of,
+		})
+	}
+	return out
+}
+
+// Arriving waits for the next archive. It returns false when none is being imported.
+func (s *Sources) Arriving(ctx context.Context) bool {
+	return s.archives != nil && s.archives.Await(ctx)
+}
+
+// PullBegins has the progress of a pull followed. stalled is called when the registry sends
+// nothing any more.
+func (s *Sources) PullBegins(image string, stalled func()) (end func()) {
+	return s.progress.Begin(image, stalled)
+}
+
+// Progress returns how far the pulls are that are under way, by image.
+func (s *Sources) Progress() map[string]pullprogress.Sample { return s.progress.Samples() }
+
+// watchPulls connects to who can tell how far pulls are: containerd, and nobody else.
+func (s *Sources) watchPulls(ctx context.Context) (pullprogress.Source, error) {
+	client, err := s.connect(ctx)
+	if unsupported(ctx, err) {
+		return nil, fmt.Errorf("%w: %w", pullprogress.ErrUnsupported, err)
+	}
+	if err != nil {
+		return nil, err
+	}
+	return client.Pulls(), nil
+}
