@@ -12,7 +12,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/klog/v2"
 
-	"nodelet.dev/nodelet/internal/netfilter"
+	"nodelet.dev/nodelet/internal/network"
 	"nodelet.dev/nodelet/internal/node/gc"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/runtime"
@@ -118,7 +118,7 @@ func (r *Runtime) watchPodRules(ctx context.Context) {
 	var watcher sync.WaitGroup
 	defer watcher.Wait()
 	watcher.Go(func() {
-		netfilter.Watch(ctx, "nat", func(uint32) {
+		network.Watch(ctx, "nat", func(uint32) {
 			select {
 			case changed <- struct{}{}:
 			default:
@@ -137,7 +137,7 @@ func (r *Runtime) watchPodRules(ctx context.Context) {
 
 // reportLostRules records an event for each loss that is not reported yet, and returns the reported ones by sandbox.
 func (r *Runtime) reportLostRules(ctx context.Context, before map[string][]string) map[string][]string {
-	lost, err := netfilter.LostRules(ctx, gc.CNIDir)
+	lost, err := network.LostRules(ctx, gc.CNIDir)
 	var listing runtime.Listing
 	if len(lost) > 0 {
 		listing, err = r.Client.List(ctx) // afterwards, so that a sandbox that was stopped meanwhile does not count

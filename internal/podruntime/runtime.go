@@ -15,6 +15,8 @@ import (
 	"nodelet.dev/nodelet/internal/apis/config"
 	"nodelet.dev/nodelet/internal/apis/objects"
 	"nodelet.dev/nodelet/internal/images"
+	"nodelet.dev/nodelet/internal/network"
+	"nodelet.dev/nodelet/internal/network/proxy"
 	"nodelet.dev/nodelet/internal/node"
 	"nodelet.dev/nodelet/internal/node/cgroups"
 	"nodelet.dev/nodelet/internal/node/gc"
@@ -26,7 +28,6 @@ import (
 	"nodelet.dev/nodelet/internal/podmanager"
 	"nodelet.dev/nodelet/internal/podsync/cache"
 	"nodelet.dev/nodelet/internal/podsync/status"
-	"nodelet.dev/nodelet/internal/serviceproxy"
 	"nodelet.dev/nodelet/internal/store"
 	"nodelet.dev/nodelet/internal/telemetry"
 	"nodelet.dev/nodelet/internal/telemetry/events"
@@ -69,11 +70,11 @@ type Runtime struct {
 	Cgroups  *cgroups.Manager
 	Users    *userns.Ranges
 	Prober   *probes.Manager
-	Services *serviceproxy.Proxy
+	Services *proxy.Proxy
 	// Probed are the metrics of the probes.
 	Probed *metrics.Probes
 
-	ports   *node.HostPorts
+	ports   *network.HostPorts
 	usesKey convert.UsesKey
 	tracer  *telemetry.Tracer // nil when nothing is traced
 	dead    *gc.Collector     // removes dead containers
@@ -84,7 +85,7 @@ type Runtime struct {
 // New returns a Runtime. Its probes end when ctx does, at the latest.
 func New(ctx context.Context, o Options) *Runtime {
 	r := &Runtime{
-		Options: o, Users: userns.New(o.Store), ports: node.NewHostPorts(), Probed: metrics.NewProbes(o.Pods.Has),
+		Options: o, Users: userns.New(o.Store), ports: network.NewHostPorts(), Probed: metrics.NewProbes(o.Pods.Has),
 		usesKey: usesKey(o.Store), tracer: newTracer(o.Started, o.Facts.Name, o.Version), unreleased: make(chan []string, 1),
 	}
 	r.Activity = activity.New(o.Metrics, r.tracer, o.Events, o.Now)

@@ -11,18 +11,18 @@ import (
 
 	"nodelet.dev/nodelet/internal/apis/config"
 	"nodelet.dev/nodelet/internal/host/readlimit"
+	"nodelet.dev/nodelet/internal/network/proxy"
+	"nodelet.dev/nodelet/internal/network/services"
 	"nodelet.dev/nodelet/internal/node/cgroups"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podsync/plan"
-	"nodelet.dev/nodelet/internal/serviceproxy"
-	"nodelet.dev/nodelet/internal/services"
 	"nodelet.dev/nodelet/runtime/convert"
 )
 
 // newServices returns what makes Services work for the pods of this node.
-func (r *Runtime) newServices() *serviceproxy.Proxy {
-	o := serviceproxy.Options{
-		ClusterDomain: r.Started.ClusterDomain, Networks: serviceproxy.Networks(), Pods: r.Pods, Store: r.Store, Events: r.Events,
+func (r *Runtime) newServices() *proxy.Proxy {
+	o := proxy.Options{
+		ClusterDomain: r.Started.ClusterDomain, Networks: proxy.Networks(), Pods: r.Pods, Store: r.Store, Events: r.Events,
 		UpdateHosts: func(p *corev1.Pod, ips []string, names string) error {
 			text, err := r.hostsText(p, ips, names)
 			if err != nil {
@@ -37,9 +37,9 @@ func (r *Runtime) newServices() *serviceproxy.Proxy {
 	o.ClusterIPs, _ = netip.ParsePrefix(r.Started.Services.ClusterIPRange) // it was validated
 	if r.Dial == nil {
 		// Two agents on one machine have a table each, as they have control groups.
-		o.Rules = serviceproxy.NewTable(strings.TrimPrefix(cgroups.DefaultRoot(r.Started.RootDirectory, config.Default().RootDirectory), "/"))
+		o.Rules = proxy.NewTable(strings.TrimPrefix(cgroups.DefaultRoot(r.Started.RootDirectory, config.Default().RootDirectory), "/"))
 	}
-	return serviceproxy.New(o)
+	return proxy.New(o)
 }
 
 // serviceEnv returns the variables by which the containers of a pod find Services.

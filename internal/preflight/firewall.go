@@ -11,7 +11,7 @@ import (
 	"github.com/google/nftables"
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
 
-	"nodelet.dev/nodelet/internal/netfilter"
+	"nodelet.dev/nodelet/internal/network"
 )
 
 const (
@@ -62,7 +62,7 @@ func forwardRules(bridge string) []string {
 	return []string{
 		"-i " + bridge + " -j ACCEPT",
 		"-o " + bridge + " -m conntrack --ctstate RELATED,ESTABLISHED,DNAT -j ACCEPT",
-		"-m conntrack --ctstate DNAT -m connmark --mark " + netfilter.RemoteMark + "/" + netfilter.RemoteMark + " -j ACCEPT",
+		"-m conntrack --ctstate DNAT -m connmark --mark " + network.RemoteMark + "/" + network.RemoteMark + " -j ACCEPT",
 	}
 }
 
@@ -95,7 +95,7 @@ const (
 
 // verdictOf follows unconditional jumps. It recognises our own rules, those of kube-proxy, and a rule
 // that accepts everything for the bridge.
-func verdictOf(rules netfilter.Rules, chain, bridge string) verdict {
+func verdictOf(rules network.Rules, chain, bridge string) verdict {
 	if slices.Equal(rules[chain], forwardRules(bridge)) {
 		return accepted
 	}
@@ -130,7 +130,7 @@ func forwardPolicy(ctx context.Context, m Machine, bridge string) []Result {
 	var commands []string
 	blocked := false
 	for _, program := range programs {
-		rules, _ := netfilter.List(ctx, program, "filter") // not installed, or not root
+		rules, _ := network.List(ctx, program, "filter") // not installed, or not root
 		switch v := verdictOf(rules, "FORWARD", bridge); {
 		case v == rejected:
 			return []Result{warn(name, forwardByHand, "a rule in the FORWARD chain of %s rejects all remaining traffic", program)}
@@ -167,7 +167,7 @@ func nftablesPolicy() (results []Result) {
 
 // podRules finds running pods whose NAT rules were removed.
 func (r *found) podRules(ctx context.Context) []Result {
-	lost, _ := netfilter.LostRules(ctx, "/var/lib/cni") // no iptables, or not root
+	lost, _ := network.LostRules(ctx, "/var/lib/cni") // no iptables, or not root
 	var pods []string
 	for _, s := range r.sandboxes {
 		if lost[s.GetId()] != nil && s.GetState() == runtimeapi.PodSandboxState_SANDBOX_READY {

@@ -1,4 +1,4 @@
-package serviceproxy
+package proxy
 
 import (
 	"cmp"
@@ -8,7 +8,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"nodelet.dev/nodelet/internal/apis/agentapi"
-	"nodelet.dev/nodelet/internal/services"
+	"nodelet.dev/nodelet/internal/network/services"
 )
 
 // List returns the Services of the node and the pods behind them. hostIP is the address of the machine.

@@ -1,4 +1,4 @@
-package serviceproxy
+package proxy
 
 import (
 	"fmt"
@@ -15,7 +15,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/util/intstr"
 
-	"nodelet.dev/nodelet/internal/services"
+	"nodelet.dev/nodelet/internal/network/services"
 )
 
 // nft runs a script in the machine's namespace.

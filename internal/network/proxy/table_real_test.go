@@ -1,4 +1,4 @@
-package serviceproxy
+package proxy
 
 import (
 	"os"
@@ -14,7 +14,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/apimachinery/pkg/util/intstr"
 
-	"nodelet.dev/nodelet/internal/services"
+	"nodelet.dev/nodelet/internal/network/services"
 )
 
 func podAt(name, ip string) services.Pod {

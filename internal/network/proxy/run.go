@@ -1,4 +1,4 @@
-package serviceproxy
+package proxy
 
 import (
 	"context"
@@ -14,8 +14,8 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/klog/v2"
 
+	"nodelet.dev/nodelet/internal/network/services"
 	"nodelet.dev/nodelet/internal/pod"
-	"nodelet.dev/nodelet/internal/services"
 )
 
 const (

@@ -1,4 +1,4 @@
-package serviceproxy
+package proxy
 
 import (
 	"net/netip"
@@ -11,7 +11,7 @@ import (
 	"sigs.k8s.io/knftables"
 	"sigs.k8s.io/yaml"
 
-	"nodelet.dev/nodelet/internal/services"
+	"nodelet.dev/nodelet/internal/network/services"
 )
 
 // TestRules shows the rules of Services and pods, which are given as manifests with their defaults and
@@ -32,7 +32,7 @@ func TestRules(t *testing.T) {
 			require.NoError(t, yaml.UnmarshalStrict([]byte(document), p))
 			pods = append(pods, services.Pod{Pod: p, Address: netip.MustParseAddr(p.Status.PodIP), Ready: true})
 		}
-		var n network
+		var n topology
 		for _, arg := range d.CmdArgs {
 			n.bridges = append(n.bridges, netip.MustParsePrefix(arg.Vals[0]))
 		}

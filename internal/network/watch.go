@@ -1,4 +1,4 @@
-package netfilter
+package network
 
 import (
 	"context"

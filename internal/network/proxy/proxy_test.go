@@ -1,4 +1,4 @@
-package serviceproxy
+package proxy
 
 import (
 	"context"
@@ -14,10 +14,10 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 
+	"nodelet.dev/nodelet/internal/network/services"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podsync"
 	"nodelet.dev/nodelet/internal/podsync/cache"
-	"nodelet.dev/nodelet/internal/services"
 	"nodelet.dev/nodelet/internal/store"
 	"nodelet.dev/nodelet/internal/telemetry/events"
 )

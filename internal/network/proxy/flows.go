@@ -1,4 +1,4 @@
-package serviceproxy
+package proxy
 
 import (
 	"fmt"
@@ -9,7 +9,7 @@ import (
 	"golang.org/x/sys/unix"
 	corev1 "k8s.io/api/core/v1"
 
-	"nodelet.dev/nodelet/internal/services"
+	"nodelet.dev/nodelet/internal/network/services"
 )
 
 // udpFlows deletes stale UDP conntrack entries. The kernel translates only the first packet of a flow, so

@@ -1,4 +1,4 @@
-package serviceproxy
+package proxy
 
 import (
 	"context"
@@ -16,8 +16,8 @@ import (
 	"k8s.io/klog/v2"
 	"sigs.k8s.io/knftables"
 
-	"nodelet.dev/nodelet/internal/netfilter"
-	"nodelet.dev/nodelet/internal/services"
+	"nodelet.dev/nodelet/internal/network"
+	"nodelet.dev/nodelet/internal/network/services"
 )
 
 // applyLimit bounds a call of nft.
@@ -72,7 +72,7 @@ func (t *Table) Apply(ctx context.Context, states []services.State) error {
 // update rewrites the table in place. Recreating its chains and maps would refuse connections that arrive
 // during the commit, and lose session affinity. It returns false if the table is missing, damaged or
 // no longer needed: then the caller replaces it.
-func (t *Table) update(ctx context.Context, states []services.State, n network) bool {
+func (t *Table) update(ctx context.Context, states []services.State, n topology) bool {
 	want := contentsOf(states, n)
 	if len(want) == 0 {
 		return false
@@ -94,7 +94,7 @@ func (t *Table) update(ctx context.Context, states []services.State, n network) 
 // run commits a transaction and records its generation. If another program commits first, the
 // transaction is mistaken for a foreign one, which costs one needless repair.
 func (t *Table) run(ctx context.Context, tx *knftables.Transaction) error {
-	before, err := netfilter.Generation()
+	before, err := network.Generation()
 	if err != nil {
 		return err
 	}
@@ -106,7 +106,7 @@ func (t *Table) run(ctx context.Context, tx *knftables.Transaction) error {
 
 // Watch implements Rules.
 func (t *Table) Watch(ctx context.Context, changed func()) {
-	netfilter.Watch(ctx, t.name, func(generation uint32) {
+	network.Watch(ctx, t.name, func(generation uint32) {
 		t.modified.Store(generation)
 		changed()
 	})

@@ -1,4 +1,4 @@
-package serviceproxy
+package proxy
 
 import (
 	"sync"
@@ -6,7 +6,7 @@ import (
 
 	"k8s.io/apimachinery/pkg/types"
 
-	"nodelet.dev/nodelet/internal/services"
+	"nodelet.dev/nodelet/internal/network/services"
 )
 
 const (

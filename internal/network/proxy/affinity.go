@@ -1,4 +1,4 @@
-package serviceproxy
+package proxy
 
 import (
 	"fmt"
@@ -10,7 +10,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"sigs.k8s.io/knftables"
 
-	"nodelet.dev/nodelet/internal/services"
+	"nodelet.dev/nodelet/internal/network/services"
 )
 
 // affinityBuckets is the number of hash buckets over which new clients are spread.

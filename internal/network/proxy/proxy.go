@@ -1,4 +1,4 @@
-package serviceproxy
+package proxy
 
 import (
 	"cmp"
@@ -14,11 +14,11 @@ import (
 	"k8s.io/klog/v2"
 	podutil "k8s.io/kubernetes/pkg/api/v1/pod"
 
+	"nodelet.dev/nodelet/internal/network/services"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podsync"
 	"nodelet.dev/nodelet/internal/podsync/cache"
 	"nodelet.dev/nodelet/internal/podsync/status"
-	"nodelet.dev/nodelet/internal/services"
 	"nodelet.dev/nodelet/internal/store"
 	"nodelet.dev/nodelet/internal/telemetry/events"
 )

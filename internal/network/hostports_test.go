@@ -1,4 +1,4 @@
-package node
+package network
 
 import (
 	"net"
@@ -92,19 +92,4 @@ func TestHostPortOfProcess(t *testing.T) {
 	require.ErrorContains(t, err, "node.test (pid ", "the holder is named")
 	p.Spec.HostNetwork = true
 	require.NoError(t, h.Claim(t.Context(), p), "with the host's network the container binds it itself")
-}
-
-func TestFactsAndClock(t *testing.T) {
-	f, err := Read("Edge-7")
-	require.NoError(t, err)
-	require.Equal(t, "edge-7", f.Name)
-	require.NotEmpty(t, f.HostIPs)
-	require.NotEmpty(t, f.BootID)
-	require.Positive(t, f.MemoryBytes)
-	c, err := NewClock(f.BootID)
-	require.NoError(t, err)
-	a := c.Now()
-	b := c.Now()
-	require.False(t, b.Before(a))
-	require.Equal(t, f.BootID, a.BootID)
 }

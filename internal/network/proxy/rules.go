@@ -1,4 +1,4 @@
-package serviceproxy
+package proxy
 
 import (
 	"fmt"
@@ -12,8 +12,8 @@ import (
 	"sigs.k8s.io/knftables"
 
 	"nodelet.dev/nodelet/internal/host/readlimit"
-	"nodelet.dev/nodelet/internal/netfilter"
-	"nodelet.dev/nodelet/internal/services"
+	"nodelet.dev/nodelet/internal/network"
+	"nodelet.dev/nodelet/internal/network/services"
 )
 
 // Names in the table.
@@ -26,8 +26,8 @@ const (
 	setHairpin    = "hairpin"
 )
 
-// network is what the rules have to know of the machine.
-type network struct {
+// topology is what the rules have to know of the machine.
+type topology struct {
 	// bridges are the networks in which pods answer each other without the machine seeing it: there
 	// the answer has to be sent to the machine.
 	bridges []netip.Prefix
@@ -35,12 +35,12 @@ type network struct {
 
 // readNetwork looks at the networks of the pods behind Services. Where the kernel shows us the traffic
 // within bridges, answers find their way and clients keep their address.
-func readNetwork(states []services.State) network {
+func readNetwork(states []services.State) topology {
 	text, err := readlimit.File("/proc/sys/net/bridge/bridge-nf-call-iptables", readlimit.System)
 	if err == nil && strings.TrimSpace(string(text)) == "1" {
-		return network{}
+		return topology{}
 	}
-	var out network
+	var out topology
 	for _, p := range Networks() {
 		for i := range states {
 			inside := func(e services.Pod) bool { return !e.Spec.HostNetwork && p.Contains(e.Address) }
@@ -72,7 +72,7 @@ func Networks() []netip.Prefix {
 
 // write adds to a transaction what makes the table as the Services want it. Without traffic to lead
 // there is no table.
-func write(tx *knftables.Transaction, states []services.State, n network) {
+func write(tx *knftables.Transaction, states []services.State, n topology) {
 	table := &knftables.Table{}
 	tx.Add(table) // so that there is one to delete
 	tx.Delete(table)
@@ -82,7 +82,7 @@ func write(tx *knftables.Transaction, states []services.State, n network) {
 }
 
 // contentsOf returns the table for the Services, or nothing if they need none.
-func contentsOf(states []services.State, n network) contents {
+func contentsOf(states []services.State, n topology) contents {
 	if !slices.ContainsFunc(states, func(s services.State) bool { return s.HasRules() }) {
 		return nil
 	}
@@ -97,7 +97,7 @@ func contentsOf(states []services.State, n network) contents {
 	}
 	writeBase(tx, local, n)
 	if anyPort(states, func(p services.Port) bool { return p.Remote }) {
-		tx.Add(&knftables.Rule{Chain: "nat-postrouting", Rule: "ct status dnat ct mark and " + netfilter.RemoteMark + " != 0 masquerade"})
+		tx.Add(&knftables.Rule{Chain: "nat-postrouting", Rule: "ct status dnat ct mark and " + network.RemoteMark + " != 0 masquerade"})
 	}
 	hairpin := map[netip.Addr]bool{}
 	for i := range states {
@@ -109,7 +109,7 @@ func contentsOf(states []services.State, n network) contents {
 }
 
 // writeBase adds the chains that packets come to.
-func writeBase(tx *contents, local bool, n network) {
+func writeBase(tx *contents, local bool, n topology) {
 	base := func(name string, kind knftables.BaseChainType, hook knftables.BaseChainHook, priority knftables.BaseChainPriority,
 		rules ...string,
 	) {
@@ -182,7 +182,7 @@ func writePort(tx *contents, s *services.State, p *services.Port) {
 	chain := portChain(s, p)
 	tx.Add(&knftables.Chain{Name: chain})
 	if p.Remote {
-		tx.Add(&knftables.Rule{Chain: chain, Rule: "ct mark set ct mark or " + netfilter.RemoteMark})
+		tx.Add(&knftables.Rule{Chain: chain, Rule: "ct mark set ct mark or " + network.RemoteMark})
 	}
 	if s.Spec.SessionAffinity == corev1.ServiceAffinityClientIP {
 		writeAffinity(tx, s, p)

@@ -1,4 +1,4 @@
-package serviceproxy
+package proxy
 
 import (
 	"context"
@@ -13,7 +13,7 @@ import (
 	"github.com/vishvananda/netns"
 	corev1 "k8s.io/api/core/v1"
 
-	"nodelet.dev/nodelet/internal/netfilter"
+	"nodelet.dev/nodelet/internal/network"
 	"nodelet.dev/nodelet/internal/podsync/cache"
 	"nodelet.dev/nodelet/internal/telemetry/events"
 )
@@ -117,11 +117,11 @@ func TestRealRepair(t *testing.T) {
 			set(many[:300]...)
 			l.await("the large table exists", func() bool { return strings.Contains(l.nft("list set ip nodelet hairpin"), many[0]) })
 			l.await("neither our own transactions nor other tables cause repairs", func() bool {
-				before, err := netfilter.Generation()
+				before, err := network.Generation()
 				require.NoError(t, err)
 				l.nft(otherNAT)
 				time.Sleep(4 * repairDelay)
-				after, err := netfilter.Generation()
+				after, err := network.Generation()
 				require.NoError(t, err)
 				return after == before+1
 			})

@@ -1,0 +1,22 @@
+package node
+
+import (
+	"testing"
+
+	"github.com/stretchr/testify/require"
+)
+
+func TestFactsAndClock(t *testing.T) {
+	f, err := Read("Edge-7")
+	require.NoError(t, err)
+	require.Equal(t, "edge-7", f.Name)
+	require.NotEmpty(t, f.HostIPs)
+	require.NotEmpty(t, f.BootID)
+	require.Positive(t, f.MemoryBytes)
+	c, err := NewClock(f.BootID)
+	require.NoError(t, err)
+	a := c.Now()
+	b := c.Now()
+	require.False(t, b.Before(a))
+	require.Equal(t, f.BootID, a.BootID)
+}
