@@ -160,7 +160,7 @@ linters:
       - linters: [lll]
         source: //nolint
       # Only the pure packages are denied the clock.
-      - path-except: (internal/apis/claims|internal/pod|internal/podsync/plan|internal/podsync/status|runtime/convert|internal/sidecarset)/
+      - path-except: (internal/apis/claims|internal/pod|internal/podsync/plan|internal/podsync/status|runtime/convert|internal/podmanager/sidecarset)/
         linters: [forbidigo]
         text: the decision core takes now
 

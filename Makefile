@@ -179,7 +179,7 @@ if-synctest = {{if eq . "testing/synctest"}}{{$$.ImportPath}}{{end}}
 # crashes the race detector (compare golang/go#78156). These packages get -race on one core.
 ONE_CORE = $(if $(filter go1.26%,$(shell go env GOVERSION)),$(SYNCTEST))
 # The race detector slows these down the most. test-unit runs them without it, test-race with it.
-CALM := ./cmd/nodelet ./cmd/nodelet/e2e ./internal/podsync/plan ./internal/sidecarset ./internal/sim
+CALM := ./cmd/nodelet ./cmd/nodelet/e2e ./internal/podsync/plan ./internal/podmanager/sidecarset ./internal/sim
 # A busy machine cannot explain a failure of these, so they are never rerun.
 DETERMINISTIC = internal/sim internal/pod internal/apis internal/apis/spelling internal/tomledit internal/arch \
 	$(shell sed -n '/^ *pure:/,/^ *deny:/s|^ *- "\*\*/\(.*\)/\*\.go".*|\1|p' .golangci.yml)

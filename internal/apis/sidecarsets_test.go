@@ -11,7 +11,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"nodelet.dev/nodelet/internal/apis/kruise"
-	"nodelet.dev/nodelet/internal/sidecarset"
+	"nodelet.dev/nodelet/internal/podmanager/sidecarset"
 )
 
 func setsIn(t *testing.T, file string) (written, full *kruise.SidecarSet) {

@@ -10,7 +10,7 @@ import (
 	"nodelet.dev/nodelet/internal/apis/config"
 	"nodelet.dev/nodelet/internal/node"
 	"nodelet.dev/nodelet/internal/podmanager"
-	"nodelet.dev/nodelet/internal/podsecurity"
+	"nodelet.dev/nodelet/internal/podmanager/podsecurity"
 	"nodelet.dev/nodelet/internal/podsync/plan"
 )
 

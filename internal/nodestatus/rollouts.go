@@ -13,8 +13,8 @@ import (
 	"nodelet.dev/nodelet/internal/apis/kruise"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podmanager"
+	"nodelet.dev/nodelet/internal/podmanager/sidecarset"
 	"nodelet.dev/nodelet/internal/podsync/status"
-	"nodelet.dev/nodelet/internal/sidecarset"
 )
 
 // Rollouts describes the progress of all kinds of objects in the same terms.

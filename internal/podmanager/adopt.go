@@ -12,9 +12,9 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/podmanager/sidecarset"
 	"nodelet.dev/nodelet/internal/podmanager/specdiff"
 	"nodelet.dev/nodelet/internal/podsync/plan"
-	"nodelet.dev/nodelet/internal/sidecarset"
 )
 
 // apply starts the workers of all pods that the agent before this one left. They need no

@@ -9,7 +9,7 @@ import (
 
 	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/pod"
-	"nodelet.dev/nodelet/internal/workload"
+	"nodelet.dev/nodelet/internal/podmanager/workload"
 )
 
 func TestOnlyNewestFinishedJobsAreRemembered(t *testing.T) {

@@ -12,9 +12,9 @@ import (
 	"nodelet.dev/nodelet/internal/apis/objects"
 	"nodelet.dev/nodelet/internal/node/eviction"
 	"nodelet.dev/nodelet/internal/pod"
-	"nodelet.dev/nodelet/internal/podsecurity"
+	"nodelet.dev/nodelet/internal/podmanager/podsecurity"
+	"nodelet.dev/nodelet/internal/podmanager/sidecarset"
 	"nodelet.dev/nodelet/internal/podsync"
-	"nodelet.dev/nodelet/internal/sidecarset"
 )
 
 // Settings do not change while the agent runs.

@@ -9,7 +9,7 @@ import (
 
 	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/pod"
-	"nodelet.dev/nodelet/internal/workload"
+	"nodelet.dev/nodelet/internal/podmanager/workload"
 )
 
 // members returns the pods that workloads made, by workload and name.

@@ -3,8 +3,8 @@ package podmanager
 import (
 	corev1 "k8s.io/api/core/v1"
 
-	"nodelet.dev/nodelet/internal/allocation"
 	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/podmanager/allocation"
 	"nodelet.dev/nodelet/internal/podmanager/specdiff"
 )
 

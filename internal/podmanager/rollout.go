@@ -12,10 +12,10 @@ import (
 
 	"nodelet.dev/nodelet/internal/apis/kruise"
 	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/podmanager/sidecarset"
 	"nodelet.dev/nodelet/internal/podmanager/specdiff"
+	"nodelet.dev/nodelet/internal/podmanager/workload"
 	"nodelet.dev/nodelet/internal/podsync"
-	"nodelet.dev/nodelet/internal/sidecarset"
-	"nodelet.dev/nodelet/internal/workload"
 )
 
 // rolloutRetry is when a step is tried again for which there is no room, or no disk.

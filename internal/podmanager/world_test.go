@@ -21,7 +21,7 @@ import (
 	"nodelet.dev/nodelet/internal/node/eviction"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podmanager"
-	"nodelet.dev/nodelet/internal/podsecurity"
+	"nodelet.dev/nodelet/internal/podmanager/podsecurity"
 	"nodelet.dev/nodelet/internal/podsync"
 )
 

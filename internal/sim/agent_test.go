@@ -15,7 +15,7 @@ import (
 	"nodelet.dev/nodelet/internal/node/gc"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podmanager"
-	"nodelet.dev/nodelet/internal/podsecurity"
+	"nodelet.dev/nodelet/internal/podmanager/podsecurity"
 	"nodelet.dev/nodelet/internal/podsync"
 )
 

@@ -11,8 +11,8 @@ import (
 	"nodelet.dev/nodelet/internal/apis/kruise"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podmanager"
+	"nodelet.dev/nodelet/internal/podmanager/sidecarset"
 	"nodelet.dev/nodelet/internal/podsync/plan"
-	"nodelet.dev/nodelet/internal/sidecarset"
 )
 
 // stale is how old what an agent knows of a container can be: an event that is lost, a

@@ -11,7 +11,7 @@ import (
 
 	"nodelet.dev/nodelet/internal/apis/kruise"
 	"nodelet.dev/nodelet/internal/pod"
-	"nodelet.dev/nodelet/internal/sidecarset"
+	"nodelet.dev/nodelet/internal/podmanager/sidecarset"
 )
 
 func revised(t *testing.T, h sidecarset.History, spec string) sidecarset.History {

@@ -9,7 +9,7 @@ import (
 	"pgregory.net/rapid"
 
 	"nodelet.dev/nodelet/internal/apis/kruise"
-	"nodelet.dev/nodelet/internal/sidecarset"
+	"nodelet.dev/nodelet/internal/podmanager/sidecarset"
 )
 
 const app = "selector: {matchLabels: {app: web}}\n"

@@ -15,7 +15,7 @@ import (
 
 	"nodelet.dev/nodelet/internal/apis/kruise"
 	"nodelet.dev/nodelet/internal/pod"
-	"nodelet.dev/nodelet/internal/sidecarset"
+	"nodelet.dev/nodelet/internal/podmanager/sidecarset"
 )
 
 // check is what the tests of a world fail by: those of rapid fail, too.

@@ -9,7 +9,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"nodelet.dev/nodelet/internal/pod"
-	"nodelet.dev/nodelet/internal/sidecarset"
+	"nodelet.dev/nodelet/internal/podmanager/sidecarset"
 )
 
 // TestSee: what a set learns of a pod is what its worker reported: settled are the

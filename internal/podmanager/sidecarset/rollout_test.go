@@ -14,7 +14,7 @@ import (
 	"pgregory.net/rapid"
 
 	"nodelet.dev/nodelet/internal/apis/kruise"
-	"nodelet.dev/nodelet/internal/sidecarset"
+	"nodelet.dev/nodelet/internal/podmanager/sidecarset"
 )
 
 var began = time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)

@@ -14,7 +14,7 @@ import (
 
 	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/pod"
-	"nodelet.dev/nodelet/internal/workload"
+	"nodelet.dev/nodelet/internal/podmanager/workload"
 )
 
 // world plays the node for one workload: pods become ready a while after they started, or after

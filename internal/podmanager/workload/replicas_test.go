@@ -13,7 +13,7 @@ import (
 
 	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/pod"
-	"nodelet.dev/nodelet/internal/workload"
+	"nodelet.dev/nodelet/internal/podmanager/workload"
 )
 
 func templateOf(image string) corev1.PodTemplateSpec {

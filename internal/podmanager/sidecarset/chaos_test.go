@@ -17,7 +17,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"nodelet.dev/nodelet/internal/pod"
-	"nodelet.dev/nodelet/internal/sidecarset"
+	"nodelet.dev/nodelet/internal/podmanager/sidecarset"
 )
 
 var (
@@ -45,7 +45,7 @@ func TestChaos(t *testing.T) {
 		if text == "" {
 			continue
 		}
-		t.Errorf("seed %d fails: go test ./internal/sidecarset -run '^TestChaos$' -chaos.n=1 -chaos.seed=%d\n%s\n%s",
+		t.Errorf("seed %d fails: go test ./internal/podmanager/sidecarset -run '^TestChaos$' -chaos.n=1 -chaos.seed=%d\n%s\n%s",
 			seed, seed, strings.Join(lines[max(0, len(lines)-*chaosLines):], "\n"), text)
 		if failed++; failed == 3 {
 			return // the next ones are likely to say the same

@@ -8,7 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 	corev1 "k8s.io/api/core/v1"
 
-	"nodelet.dev/nodelet/internal/sidecarset"
+	"nodelet.dev/nodelet/internal/podmanager/sidecarset"
 )
 
 const sizedPod = `

@@ -10,7 +10,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"nodelet.dev/nodelet/internal/pod"
-	"nodelet.dev/nodelet/internal/workload"
+	"nodelet.dev/nodelet/internal/podmanager/workload"
 )
 
 func job(completions, parallelism int, change ...func(*batchv1.JobSpec)) *batchv1.Job {
