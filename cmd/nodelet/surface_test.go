@@ -37,8 +37,8 @@ func TestSurface(t *testing.T) {
 	const metric = `(?:counters?|gauges?|histograms?)\([^"]*"([a-z]+_\w+)"`
 	for _, s := range []struct{ prefix, files, pattern string }{
 		{"metric ", "../../internal/telemetry/metrics/*.go", metric},
-		{"metric ", "../../internal/kubeletapi/*.go", metric},
-		{"route node ", "../../internal/kubeletapi/*.go", routeLiteral},
+		{"metric ", "../../internal/server/kubeletapi/*.go", metric},
+		{"route node ", "../../internal/server/kubeletapi/*.go", routeLiteral},
 		{"route metrics ", "../../internal/server/metrics.go", routeLiteral},
 		{"flag fakecri --", "../fakecri/*.go", `flags\.\w+\(&[\w.]+, "([^"]+)"`},
 	} {

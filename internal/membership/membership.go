@@ -20,13 +20,13 @@ import (
 	"nodelet.dev/nodelet/internal/cluster"
 	"nodelet.dev/nodelet/internal/clusternode"
 	"nodelet.dev/nodelet/internal/evictor"
-	"nodelet.dev/nodelet/internal/kubeletapi"
 	"nodelet.dev/nodelet/internal/node/eviction"
 	"nodelet.dev/nodelet/internal/node/stats"
 	"nodelet.dev/nodelet/internal/nodestatus"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podruntime"
 	"nodelet.dev/nodelet/internal/server"
+	"nodelet.dev/nodelet/internal/server/kubeletapi"
 	"nodelet.dev/nodelet/runtime"
 )
 
