@@ -16,9 +16,9 @@ import (
 	"nodelet.dev/nodelet/internal/apis/config"
 	"nodelet.dev/nodelet/internal/apis/kubeclient"
 	"nodelet.dev/nodelet/internal/apis/objects"
-	"nodelet.dev/nodelet/internal/certificates"
 	"nodelet.dev/nodelet/internal/cluster"
-	"nodelet.dev/nodelet/internal/clusternode"
+	"nodelet.dev/nodelet/internal/cluster/certificates"
+	"nodelet.dev/nodelet/internal/cluster/registration"
 	"nodelet.dev/nodelet/internal/evictor"
 	"nodelet.dev/nodelet/internal/node/eviction"
 	"nodelet.dev/nodelet/internal/node/stats"
@@ -70,10 +70,10 @@ func taints(list []config.Taint) (out []corev1.Taint) {
 }
 
 // describe returns what the cluster is to know of the node.
-func (m *Membership) describe(ctx context.Context, a Agent) clusternode.Description {
+func (m *Membership) describe(ctx context.Context, a Agent) registration.Description {
 	c := m.Current.Load()
-	in := clusternode.Input{
-		Facts: m.Facts, System: clusternode.SystemInfo("/", m.Facts, m.Version), MaxPods: c.MaxPods, Port: m.Started.Port,
+	in := registration.Input{
+		Facts: m.Facts, System: registration.SystemInfo("/", m.Facts, m.Version), MaxPods: c.MaxPods, Port: m.Started.Port,
 		Pressures: a.Holding(), DeclaredFeatures: declaredFeatures(),
 	}
 	now, err := m.Client.Status(ctx)
@@ -94,7 +94,7 @@ func (m *Membership) describe(ctx context.Context, a Agent) clusternode.Descript
 	if why := a.Suspended(); why != "" && len(in.Problems) == 0 { // so that the cluster sends no pods
 		in.Problems = append(in.Problems, why)
 	}
-	return clusternode.Description{Labels: c.NodeLabels, Status: clusternode.Status(in)}
+	return registration.Description{Labels: c.NodeLabels, Status: registration.Status(in)}
 }
 
 // Source returns the source of the cluster's pods, as the server shows it, and whether there is one.
@@ -181,8 +181,8 @@ func (m *Membership) Run(ctx context.Context, a Agent) error {
 		return nil
 	}
 	c := m.Started
-	describe := func(ctx context.Context) clusternode.Description { return m.describe(ctx, a) }
-	node := clusternode.New(clusternode.Options{
+	describe := func(ctx context.Context) registration.Description { return m.describe(ctx, a) }
+	node := registration.New(registration.Options{
 		Client: m.client, Events: m.Events, Name: m.Facts.Name, Taints: taints(c.RegisterWithTaints), ProviderID: c.ProviderID,
 		LeaseSeconds: c.NodeLeaseDurationSeconds, ReportEvery: c.NodeStatusReportFrequency.Duration, Describe: describe,
 	})

@@ -1,4 +1,4 @@
-package clusternode
+package registration
 
 import (
 	"fmt"
@@ -117,7 +117,7 @@ func TestKubeletVersion(t *testing.T) {
 		require.Equal(t, kubernetesVersion, fmt.Sprintf("v%d.%d.%d", v.Major(), v.Minor(), v.Patch()))
 		require.Empty(t, v.PreRelease())
 	}
-	text, err := os.ReadFile("../../go.mod")
+	text, err := os.ReadFile("../../../go.mod")
 	require.NoError(t, err)
 	require.Contains(t, string(text), "k8s.io/kubernetes "+kubernetesVersion+"\n", "kubernetesVersion follows go.mod")
 }

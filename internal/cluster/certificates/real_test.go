@@ -15,7 +15,7 @@ import (
 
 // TestRealCertificates: a real control plane signs the first certificate of a node, and then the next with the one before.
 func TestRealCertificates(t *testing.T) {
-	tools := controlplane.FindForTest(t, "../..")
+	tools := controlplane.FindForTest(t, "../../..")
 	dir := t.TempDir()
 	plane := controlplane.ForTest(t, controlplane.Options{Tools: tools, Dir: filepath.Join(dir, "controlplane"), Address: "127.0.0.1"})
 	bootstrap, err := plane.Kubeconfig("newcomer", controlplane.Bootstrappers)

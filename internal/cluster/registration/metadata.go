@@ -1,4 +1,4 @@
-package clusternode
+package registration
 
 import (
 	"context"
