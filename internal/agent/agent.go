@@ -9,12 +9,12 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/klog/v2"
 
+	"nodelet.dev/nodelet/internal/agent/membership"
+	"nodelet.dev/nodelet/internal/agent/pressure"
+	"nodelet.dev/nodelet/internal/agent/workerdeps"
 	"nodelet.dev/nodelet/internal/apis/config"
-	"nodelet.dev/nodelet/internal/evictor"
-	"nodelet.dev/nodelet/internal/membership"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podmanager"
-	"nodelet.dev/nodelet/internal/podruntime"
 	"nodelet.dev/nodelet/internal/server"
 	"nodelet.dev/nodelet/internal/store"
 	"nodelet.dev/nodelet/internal/telemetry/events"
@@ -40,8 +40,8 @@ type Agent struct {
 	cfg     config.Configuration // as of the start
 	store   *store.Store
 	events  *events.Log
-	runtime *podruntime.Runtime
-	evictor *evictor.Evictor
+	runtime *workerdeps.Runtime
+	evictor *pressure.Evictor
 	loop    *syncLoop
 	member  *membership.Membership
 	// instances are the pods as the agent before this one left them.

@@ -10,13 +10,13 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
 
+	"nodelet.dev/nodelet/internal/agent/introspection"
+	"nodelet.dev/nodelet/internal/agent/workerdeps"
 	"nodelet.dev/nodelet/internal/apis/agentapi"
 	"nodelet.dev/nodelet/internal/apis/apps"
-	"nodelet.dev/nodelet/internal/nodestatus"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podmanager"
 	"nodelet.dev/nodelet/internal/podmanager/workload"
-	"nodelet.dev/nodelet/internal/podruntime"
 	"nodelet.dev/nodelet/internal/podsync/plan"
 	"nodelet.dev/nodelet/internal/podsync/status"
 	"nodelet.dev/nodelet/internal/server"
@@ -24,9 +24,9 @@ import (
 
 // api is what the agent's socket serves. What changes pods is done by syncLoop.
 type api struct {
-	*nodestatus.View
+	*introspection.View
 	loop    *syncLoop
-	runtime *podruntime.Runtime
+	runtime *workerdeps.Runtime
 	// stateLost is the warning of an agent that found claims but no state.
 	stateLost string
 }

@@ -7,8 +7,8 @@ import (
 
 	"k8s.io/apimachinery/pkg/types"
 
+	"nodelet.dev/nodelet/internal/agent/introspection"
 	"nodelet.dev/nodelet/internal/apis/agentapi"
-	"nodelet.dev/nodelet/internal/nodestatus"
 	"nodelet.dev/nodelet/internal/podmanager"
 )
 
@@ -28,7 +28,7 @@ func (a api) Rollouts(ctx context.Context, sync bool) (agentapi.RolloutList, err
 		return agentapi.RolloutList{Pending: "the agent has not read its manifests or reached the container runtime yet"}, nil
 	}
 	return agentapi.RolloutList{
-		ManifestDir: a.Started.StaticPodPath, Partial: !progress.Complete, Items: nodestatus.Rollouts(progress, a.Pods(ctx).Items),
+		ManifestDir: a.Started.StaticPodPath, Partial: !progress.Complete, Items: introspection.Rollouts(progress, a.Pods(ctx).Items),
 	}, nil
 }
 

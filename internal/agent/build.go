@@ -12,17 +12,18 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/klog/v2"
 
+	"nodelet.dev/nodelet/internal/agent/introspection"
+	"nodelet.dev/nodelet/internal/agent/membership"
+	"nodelet.dev/nodelet/internal/agent/nodeconfig"
+	"nodelet.dev/nodelet/internal/agent/pressure"
+	"nodelet.dev/nodelet/internal/agent/workerdeps"
 	"nodelet.dev/nodelet/internal/apis/config"
 	"nodelet.dev/nodelet/internal/apis/objects"
-	"nodelet.dev/nodelet/internal/evictor"
-	"nodelet.dev/nodelet/internal/membership"
 	"nodelet.dev/nodelet/internal/node"
 	"nodelet.dev/nodelet/internal/node/housekeeping"
-	"nodelet.dev/nodelet/internal/nodeconfig"
-	"nodelet.dev/nodelet/internal/nodestatus"
+	"nodelet.dev/nodelet/internal/node/stats"
 	"nodelet.dev/nodelet/internal/podmanager"
 	"nodelet.dev/nodelet/internal/podmanager/podsecurity"
-	"nodelet.dev/nodelet/internal/podruntime"
 	"nodelet.dev/nodelet/internal/podsync/cache"
 	"nodelet.dev/nodelet/internal/source/checkpoint"
 	"nodelet.dev/nodelet/internal/store"
@@ -38,7 +39,7 @@ type machine struct {
 	clock       *node.Clock
 	allocatable corev1.ResourceList
 	power       shutdownWatcher
-	gauge       evictor.Gauge
+	gauge       pressure.Gauge
 	sources     []podSource
 }
 
@@ -81,7 +82,7 @@ func build(cfg config.Configuration, version string, m machine) (*Agent, error) 
 		// What cannot be read is adopted from the runtime; the rest is kept.
 		klog.ErrorS(err, "Cannot load the state of some pods")
 	}
-	a.runtime = podruntime.New(a.inner.ctx, podruntime.Options{
+	a.runtime = workerdeps.New(a.inner.ctx, workerdeps.Options{
 		Version: version, Started: cfg, Current: config.NewCurrent(cfg), Facts: facts, Now: m.clock.Now, Store: db, Events: a.events,
 		Metrics: counts, Pods: cache.New(), Objects: objects.NewHolder(), Dial: m.dial,
 	})
@@ -105,19 +106,19 @@ func (a *Agent) buildLoop(m machine, guard *podsecurity.Guard) {
 	}
 	if m.dial == nil {
 		m.power = newShutdownWatcher(a.cfg, a.events)
-		m.gauge = &evictor.Machine{
+		m.gauge = &stats.Machine{
 			Root: a.cfg.RootDirectory, LogsDir: a.cfg.PodLogsDir, MemoryBytes: r.Facts.MemoryBytes,
 			Runtime: r.Client, Cgroups: r.Cgroups, Volumes: r.Volumes,
 		}
 	}
-	health := nodestatus.NewHealth(nodestatus.HealthOptions{
+	health := introspection.NewHealth(introspection.HealthOptions{
 		Endpoint: a.cfg.ContainerRuntimeEndpoint, CallTimeout: a.cfg.RuntimeRequestTimeout.Duration,
 		Runtime: r.Client, PLEG: r.PLEG, Store: a.store, Cache: r.Pods,
 	})
 	for _, s := range m.sources {
 		health.Sources = append(health.Sources, s.Source)
 	}
-	view := nodestatus.NewView(health, nodestatus.ViewOptions{
+	view := introspection.NewView(health, introspection.ViewOptions{
 		Version: r.Version, Started: a.cfg, Current: r.Current, Facts: r.Facts, Now: r.Now, Cgroups: r.Cgroups, Images: r.Images,
 		Activity: r.Activity,
 	})
@@ -143,7 +144,7 @@ func (a *Agent) buildLoop(m machine, guard *podsecurity.Guard) {
 		sets:   make(chan objects.Set), reports: reports, requests: make(chan request), power: power,
 		configured: r.Current.Notify(make(chan struct{}, 1)),
 	}
-	a.evictor = evictor.New(evictor.Options{
+	a.evictor = pressure.New(pressure.Options{
 		Config: r.Current, Store: a.store, Events: a.events, Metrics: r.Metrics, Volumes: r.Volumes, Now: r.Now, Loop: a.loop,
 		Show: view.SetPressures, Gauge: m.gauge, RemoveDead: r.RemoveDead, PurgeImages: r.Images.Purge,
 	})

@@ -10,7 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 	corev1 "k8s.io/api/core/v1"
 
-	"nodelet.dev/nodelet/internal/nodestatus"
+	"nodelet.dev/nodelet/internal/agent/introspection"
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
 
@@ -39,7 +39,7 @@ func TestStateDump(t *testing.T) {
 		require.NotContains(s, string(text), "hunter2")
 		require.Contains(s, string(text), `"REDACTED"`)
 		require.NotContains(s, string(text), "PASSWORD")
-		var d nodestatus.Dump
+		var d introspection.Dump
 		require.NoError(s, json.Unmarshal(text, &d))
 		require.Equal(s, "edge", d.Agent.Node)
 		require.True(s, d.Agent.Sources[0].Delivered)
@@ -68,7 +68,7 @@ func TestStateDump(t *testing.T) {
 		require.Empty(s, p.Doing.Wave)
 
 		// A call that hangs is seen at once.
-		dumped := func() nodestatus.Dump { return state(s.Context()).(nodestatus.Dump) }
+		dumped := func() introspection.Dump { return state(s.Context()).(introspection.Dump) }
 		s.cri.Inject(fakecri.Fault{RPC: "RunPodSandbox", Mode: fakecri.Slow, Delay: time.Minute})
 		s.send("file", crash, stuck, newPod("web"))
 		d = dumped()
@@ -107,7 +107,7 @@ func TestWriteState(t *testing.T) {
 		require.Equal(s, os.FileMode(0o600), info.Mode().Perm())
 		text, err := os.ReadFile(newest)
 		require.NoError(s, err)
-		var d nodestatus.Dump
+		var d introspection.Dump
 		require.NoError(s, json.Unmarshal(text, &d))
 		require.Equal(s, "web", d.Pods[0].Name)
 	})

@@ -8,11 +8,11 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/klog/v2"
 
-	"nodelet.dev/nodelet/internal/membership"
-	"nodelet.dev/nodelet/internal/nodestatus"
+	"nodelet.dev/nodelet/internal/agent/introspection"
+	"nodelet.dev/nodelet/internal/agent/membership"
+	"nodelet.dev/nodelet/internal/agent/workerdeps"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podmanager"
-	"nodelet.dev/nodelet/internal/podruntime"
 	"nodelet.dev/nodelet/internal/podsync"
 	"nodelet.dev/nodelet/internal/podsync/cache"
 	"nodelet.dev/nodelet/internal/store"
@@ -23,10 +23,10 @@ import (
 type executor struct {
 	manager *podmanager.Manager
 	workers *podworkers.Workers
-	runtime *podruntime.Runtime
+	runtime *workerdeps.Runtime
 	store   *store.Store
 	pods    *cache.Cache
-	view    *nodestatus.View
+	view    *introspection.View
 	// podsDown is called when the pods have ended for a shutdown of the machine, or are out of time.
 	podsDown func(left []types.NamespacedName)
 	member   *membership.Membership

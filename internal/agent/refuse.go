@@ -7,8 +7,8 @@ import (
 	"golang.org/x/sync/errgroup"
 	"k8s.io/klog/v2"
 
+	"nodelet.dev/nodelet/internal/agent/introspection"
 	"nodelet.dev/nodelet/internal/apis/config"
-	"nodelet.dev/nodelet/internal/nodestatus"
 	"nodelet.dev/nodelet/internal/server"
 )
 
@@ -22,7 +22,7 @@ func Refuse(ctx context.Context, cfg config.Configuration, version string, why e
 	}
 	klog.ErrorS(why, "The state cannot be used; the pods are left alone")
 	ready()
-	r := nodestatus.NewRefusal(cfg, version, why)
+	r := introspection.NewRefusal(cfg, version, why)
 	parts, ctx := errgroup.WithContext(ctx)
 	parts.Go(func() error { return server.Serve(ctx, listener, r) })
 	if address := cfg.MetricsBindAddress; address != "" {

@@ -7,10 +7,10 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/klog/v2"
 
+	"nodelet.dev/nodelet/internal/agent/introspection"
+	"nodelet.dev/nodelet/internal/agent/nodeconfig"
 	"nodelet.dev/nodelet/internal/apis/config"
 	"nodelet.dev/nodelet/internal/node"
-	"nodelet.dev/nodelet/internal/nodeconfig"
-	"nodelet.dev/nodelet/internal/nodestatus"
 	"nodelet.dev/nodelet/internal/telemetry/events"
 	"nodelet.dev/nodelet/internal/telemetry/metrics"
 	"nodelet.dev/nodelet/runtime"
@@ -25,8 +25,8 @@ type reloader struct {
 	sources []podSource
 	events  *events.Log
 	metrics *metrics.Metrics
-	view    *nodestatus.View
-	shown   nodestatus.Reload
+	view    *introspection.View
+	shown   introspection.Reload
 }
 
 // Reload takes the outcome of loading the configuration again while Run runs. Of
@@ -83,7 +83,7 @@ func (r *reloader) applyLive(next config.Configuration) error {
 	for _, c := range applied {
 		klog.InfoS("The configuration changed", "field", c.Field, "old", c.Old, "new", c.New)
 	}
-	r.shown = nodestatus.Reload{}
+	r.shown = introspection.Reload{}
 	for _, c := range waiting {
 		klog.InfoS("The configuration changed, and a restart of nodelet applies it", "field", c.Field, "old", c.Old, "new", c.New)
 		r.shown.NeedsRestart = append(r.shown.NeedsRestart, c.Field)

@@ -8,8 +8,8 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/resource"
 
+	"nodelet.dev/nodelet/internal/agent/nodeconfig"
 	"nodelet.dev/nodelet/internal/apis/config"
-	"nodelet.dev/nodelet/internal/nodeconfig"
 	"nodelet.dev/nodelet/internal/podmanager"
 	"nodelet.dev/nodelet/runtime/fakecri"
 )

@@ -10,9 +10,9 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/klog/v2"
 
+	"nodelet.dev/nodelet/internal/agent/introspection"
 	"nodelet.dev/nodelet/internal/apis/config"
 	"nodelet.dev/nodelet/internal/host/systemd"
-	"nodelet.dev/nodelet/internal/nodestatus"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podmanager"
 	"nodelet.dev/nodelet/internal/store"
@@ -58,7 +58,7 @@ type shutdownHandler struct {
 	Store   *store.Store
 	Events  *events.Log
 	Metrics *metrics.Metrics
-	Health  *nodestatus.Health
+	Health  *introspection.Health
 }
 
 // Changes are the signals of the machine.

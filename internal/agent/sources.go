@@ -4,15 +4,15 @@ import (
 	"context"
 	"net/url"
 
+	"nodelet.dev/nodelet/internal/agent/introspection"
 	"nodelet.dev/nodelet/internal/apis/config"
 	"nodelet.dev/nodelet/internal/apis/objects"
-	"nodelet.dev/nodelet/internal/nodestatus"
 	"nodelet.dev/nodelet/internal/source"
 )
 
 // podSource is one source of pods.
 type podSource struct {
-	nodestatus.Source
+	introspection.Source
 	run func(context.Context, chan<- objects.Set) error
 	// reload makes the source look now, with the configuration that is in force.
 	reload func(config.Configuration)
@@ -25,7 +25,7 @@ func newSources(c config.Configuration, good map[string]map[string][]objects.Obj
 	if c.StaticPodPath != "" {
 		f := &source.File{Path: c.StaticPodPath, ScanEvery: c.FileCheckFrequency.Duration, LastGood: good[objects.FileName]}
 		list = append(list, podSource{
-			Source: nodestatus.Source{Name: objects.FileName, Origin: c.StaticPodPath, Problems: f.Problems, Sync: f.Sync}, run: f.Run,
+			Source: introspection.Source{Name: objects.FileName, Origin: c.StaticPodPath, Problems: f.Problems, Sync: f.Sync}, run: f.Run,
 			reload: func(c config.Configuration) { f.Rescan(c.FileCheckFrequency.Duration) },
 		})
 	}
@@ -39,7 +39,7 @@ func newSources(c config.Configuration, good map[string]map[string][]objects.Obj
 			origin = u.Redacted()
 		}
 		list = append(list, podSource{
-			Source: nodestatus.Source{Name: source.HTTPName, Origin: origin, Problems: h.Problems}, run: h.Run,
+			Source: introspection.Source{Name: source.HTTPName, Origin: origin, Problems: h.Problems}, run: h.Run,
 			reload: func(c config.Configuration) { h.Fetch(c.StaticPodURLHeader, c.HTTPCheckFrequency.Duration) },
 		})
 	}

@@ -16,11 +16,11 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
 
+	"nodelet.dev/nodelet/internal/agent/introspection"
+	"nodelet.dev/nodelet/internal/agent/pressure"
 	"nodelet.dev/nodelet/internal/apis/config"
 	"nodelet.dev/nodelet/internal/apis/objects"
-	"nodelet.dev/nodelet/internal/evictor"
 	"nodelet.dev/nodelet/internal/node"
-	"nodelet.dev/nodelet/internal/nodestatus"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/server"
 	"nodelet.dev/nodelet/runtime/fakecri"
@@ -36,7 +36,7 @@ type stage struct {
 	wires      map[string]chan objects.Set
 	power      *fakePower          // nil for a machine that tells nothing
 	node       corev1.ResourceList // what the node has, if not what the machine has
-	gauge      evictor.Gauge       // what the node has left, if anybody looks
+	gauge      pressure.Gauge      // what the node has left, if anybody looks
 
 	clock *node.Clock
 	a     *Agent
@@ -78,7 +78,7 @@ func (s *stage) start() {
 		wire := make(chan objects.Set)
 		s.wires[name] = wire
 		m.sources = append(m.sources, podSource{
-			Source: nodestatus.Source{Name: name, Origin: "/" + name, Problems: func() []objects.Problem { return nil }},
+			Source: introspection.Source{Name: name, Origin: "/" + name, Problems: func() []objects.Problem { return nil }},
 			run: func(ctx context.Context, out chan<- objects.Set) error {
 				for {
 					select {

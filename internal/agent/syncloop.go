@@ -9,9 +9,9 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/klog/v2"
 
+	"nodelet.dev/nodelet/internal/agent/introspection"
 	"nodelet.dev/nodelet/internal/apis/objects"
 	"nodelet.dev/nodelet/internal/node/housekeeping"
-	"nodelet.dev/nodelet/internal/nodestatus"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podmanager"
 	"nodelet.dev/nodelet/internal/podsync/cache"
@@ -28,7 +28,7 @@ const resyncPeriod = 90 * time.Second
 type syncLoop struct {
 	*executor
 	housekeeper *housekeeping.Housekeeper
-	health      *nodestatus.Health
+	health      *introspection.Health
 	objects     *checkpoint.Store
 	// config returns what the node has for pods now.
 	config func() podmanager.Config

@@ -13,7 +13,6 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 
-	"nodelet.dev/nodelet/internal/evictor"
 	"nodelet.dev/nodelet/internal/node/cgroups"
 	"nodelet.dev/nodelet/internal/node/eviction"
 	"nodelet.dev/nodelet/internal/node/stats"
@@ -24,7 +23,7 @@ import (
 var (
 	_ stats.Runtime = (*runtime.Client)(nil)
 	_ stats.Cgroups = (*cgroups.Manager)(nil)
-	_ stats.Gauge   = (*evictor.Machine)(nil)
+	_ stats.Gauge   = (*stats.Machine)(nil)
 )
 
 // machine has one pod that runs, whose container uses half a processor, and one that has ended.

@@ -1,4 +1,4 @@
-package evictor
+package pressure
 
 import (
 	"context"
@@ -362,4 +362,19 @@ func (e *Evictor) keepLimits(ctx context.Context) (some bool, err error) {
 		return true, err
 	}
 	return true, e.RemoveDead(ctx)
+}
+
+// Gauge measures what the node has left and what its pods use.
+type Gauge interface {
+	// Readings measures the signals of the node; it is cheap.
+	Readings(ctx context.Context) eviction.Readings
+	// Memory measures the signals that are about memory; it is cheaper still.
+	Memory(ctx context.Context) eviction.Readings
+	// Split reports whether images and what containers write are on another file
+	// system than the directories of pods.
+	Split(ctx context.Context) bool
+	// Measure measures pods, as far as it is needed to choose one for a signal; for
+	// none, what their limits on disk are about. It may take long, and Memory may be
+	// called meanwhile.
+	Measure(ctx context.Context, pods []*corev1.Pod, s eviction.Signal) []eviction.Pod
 }

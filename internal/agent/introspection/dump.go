@@ -1,4 +1,4 @@
-package nodestatus
+package introspection
 
 import (
 	"context"
@@ -13,7 +13,7 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
-	"nodelet.dev/nodelet/internal/activity"
+	"nodelet.dev/nodelet/internal/agent/activity"
 	"nodelet.dev/nodelet/internal/apis/agentapi"
 	"nodelet.dev/nodelet/internal/apis/config"
 	"nodelet.dev/nodelet/internal/pod"

@@ -1,4 +1,4 @@
-package evictor
+package stats
 
 import (
 	"context"
@@ -19,21 +19,6 @@ import (
 	"nodelet.dev/nodelet/runtime/convert"
 )
 
-// Gauge measures what the node has left and what its pods use.
-type Gauge interface {
-	// Readings measures the signals of the node; it is cheap.
-	Readings(ctx context.Context) eviction.Readings
-	// Memory measures the signals that are about memory; it is cheaper still.
-	Memory(ctx context.Context) eviction.Readings
-	// Split reports whether images and what containers write are on another file
-	// system than the directories of pods.
-	Split(ctx context.Context) bool
-	// Measure measures pods, as far as it is needed to choose one for a signal; for
-	// none, what their limits on disk are about. It may take long, and Memory may be
-	// called meanwhile.
-	Measure(ctx context.Context, pods []*corev1.Pod, s eviction.Signal) []eviction.Pod
-}
-
 // Machine is a Gauge of this machine. It belongs to the goroutine of Evictor.Run.
 type Machine struct {
 	Root, LogsDir string
@@ -45,15 +30,15 @@ type Machine struct {
 	images string // the directory of the images, empty until the runtime told it
 }
 
-// callTimeout bounds the question where the images are.
-const callTimeout = 5 * time.Second
+// imagesDirTimeout bounds the question where the images are.
+const imagesDirTimeout = 5 * time.Second
 
 // imagesDir returns where the images are, empty as long as that is not known.
 func (g *Machine) imagesDir(ctx context.Context) string {
 	if g.images != "" {
 		return g.images
 	}
-	ctx, cancel := context.WithTimeout(ctx, callTimeout)
+	ctx, cancel := context.WithTimeout(ctx, imagesDirTimeout)
 	defer cancel()
 	dir, err := g.Runtime.ImageFilesystem(ctx)
 	if err != nil {

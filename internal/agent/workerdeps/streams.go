@@ -1,4 +1,4 @@
-package podruntime
+package workerdeps
 
 import (
 	"context"

@@ -1,4 +1,4 @@
-package nodestatus
+package introspection
 
 import (
 	"cmp"
@@ -10,7 +10,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/resource"
 
-	"nodelet.dev/nodelet/internal/activity"
+	"nodelet.dev/nodelet/internal/agent/activity"
 	"nodelet.dev/nodelet/internal/apis/agentapi"
 	"nodelet.dev/nodelet/internal/apis/config"
 	"nodelet.dev/nodelet/internal/images"

@@ -1,4 +1,4 @@
-package nodestatus
+package introspection
 
 import (
 	"encoding/json"

@@ -1,4 +1,4 @@
-package podruntime
+package workerdeps
 
 import (
 	"context"
@@ -8,10 +8,10 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
 
+	"nodelet.dev/nodelet/internal/agent/nodeconfig"
 	"nodelet.dev/nodelet/internal/node/hooks"
 	"nodelet.dev/nodelet/internal/node/housekeeping"
 	"nodelet.dev/nodelet/internal/node/volumes"
-	"nodelet.dev/nodelet/internal/nodeconfig"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podsync/plan"
 	"nodelet.dev/nodelet/internal/telemetry/metrics"

@@ -1,4 +1,4 @@
-package podruntime
+package workerdeps
 
 import (
 	"cmp"
@@ -11,7 +11,8 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/klog/v2"
 
-	"nodelet.dev/nodelet/internal/activity"
+	"nodelet.dev/nodelet/internal/agent/activity"
+	"nodelet.dev/nodelet/internal/agent/nodeconfig"
 	"nodelet.dev/nodelet/internal/apis/config"
 	"nodelet.dev/nodelet/internal/apis/objects"
 	"nodelet.dev/nodelet/internal/images"
@@ -23,7 +24,6 @@ import (
 	"nodelet.dev/nodelet/internal/node/logs"
 	"nodelet.dev/nodelet/internal/node/userns"
 	"nodelet.dev/nodelet/internal/node/volumes"
-	"nodelet.dev/nodelet/internal/nodeconfig"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podmanager"
 	"nodelet.dev/nodelet/internal/podsync/cache"

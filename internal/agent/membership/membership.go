@@ -13,18 +13,17 @@ import (
 	"k8s.io/client-go/rest"
 	"k8s.io/klog/v2"
 
+	"nodelet.dev/nodelet/internal/agent/introspection"
+	"nodelet.dev/nodelet/internal/agent/workerdeps"
 	"nodelet.dev/nodelet/internal/apis/config"
 	"nodelet.dev/nodelet/internal/apis/kubeclient"
 	"nodelet.dev/nodelet/internal/apis/objects"
 	"nodelet.dev/nodelet/internal/cluster"
 	"nodelet.dev/nodelet/internal/cluster/certificates"
 	"nodelet.dev/nodelet/internal/cluster/registration"
-	"nodelet.dev/nodelet/internal/evictor"
 	"nodelet.dev/nodelet/internal/node/eviction"
 	"nodelet.dev/nodelet/internal/node/stats"
-	"nodelet.dev/nodelet/internal/nodestatus"
 	"nodelet.dev/nodelet/internal/pod"
-	"nodelet.dev/nodelet/internal/podruntime"
 	"nodelet.dev/nodelet/internal/server"
 	"nodelet.dev/nodelet/internal/server/kubeletapi"
 	"nodelet.dev/nodelet/runtime"
@@ -32,7 +31,7 @@ import (
 
 // Membership is what a node of a cluster has beside one on its own, which has none of it: source is nil.
 type Membership struct {
-	*podruntime.Runtime
+	*workerdeps.Runtime
 	source   *cluster.Source
 	reporter *cluster.Reporter
 	// connected is closed when client is there. A new node has to wait for its certificate.
@@ -45,7 +44,7 @@ type Membership struct {
 }
 
 // New returns the membership that the configuration asks for. Nothing is sent before Run.
-func New(r *podruntime.Runtime) *Membership {
+func New(r *workerdeps.Runtime) *Membership {
 	m := &Membership{Runtime: r}
 	if r.Started.Joins() {
 		m.source, m.connected = cluster.NewSource(r.Facts.Name), make(chan struct{})
@@ -98,11 +97,11 @@ func (m *Membership) describe(ctx context.Context, a Agent) registration.Descrip
 }
 
 // Source returns the source of the cluster's pods, as the server shows it, and whether there is one.
-func (m *Membership) Source() (shown nodestatus.Source, joins bool) {
+func (m *Membership) Source() (shown introspection.Source, joins bool) {
 	if m.source == nil {
 		return shown, false
 	}
-	return nodestatus.Source{Name: pod.ClusterSource, Origin: m.Started.Kubeconfig, Problems: m.source.Problems}, true
+	return introspection.Source{Name: pod.ClusterSource, Origin: m.Started.Kubeconfig, Problems: m.source.Problems}, true
 }
 
 // RunSource delivers the pods that the cluster has for this node, until ctx ends.
@@ -214,7 +213,7 @@ func (m *Membership) Run(ctx context.Context, a Agent) error {
 
 // serve serves the API of the node.
 func (m *Membership) serve(ctx context.Context, a server.Agent) error {
-	usage, err := stats.New(stats.Options{Node: m.Facts.Name, Runtime: m.Client, Cgroups: m.Cgroups, Gauge: &evictor.Machine{
+	usage, err := stats.New(stats.Options{Node: m.Facts.Name, Runtime: m.Client, Cgroups: m.Cgroups, Gauge: &stats.Machine{
 		Root: m.Started.RootDirectory, LogsDir: m.Started.PodLogsDir, MemoryBytes: m.Facts.MemoryBytes,
 		Runtime: m.Client, Cgroups: m.Cgroups, Volumes: m.Volumes,
 	}})
