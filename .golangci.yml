@@ -165,7 +165,7 @@ linters:
         text: the decision core takes now
 
       # Tests and what serves them read what they have written themselves.
-      - path: (_test\.go$|internal/testenv/|runtime/fakecri/|runtime/conformance/|internal/packaging/mkdocs/)
+      - path: (_test\.go$|internal/testenv/|runtime/fakecri/|runtime/conformance/|cmd/nodelet/packaging/mkdocs/)
         linters: [forbidigo]
         text: read it with a limit
       # What is in memory already, or limited in the same line.

@@ -74,11 +74,11 @@ test: ## run test-unit and test-real (each test on one containerd version), as r
 	find $(LOGS) -type f -exec cat {} + | awk -v status=$$status -v seconds=$$SECONDS -f .ci/total.awk; exit $$status
 
 build: ## build the programs into bin/
-	go build -ldflags '-s -w -X main.version=$(VERSION)' -o $(BIN)/ ./cmd/...
+	go build -ldflags '-s -w -X main.version=$(VERSION)' -o $(BIN)/ ./cmd/nodelet ./cmd/fakecri
 
 docs: build ## write the manual pages and the example configuration into bin/docs
 	@rm -rf $(BIN)/docs
-	go run ./internal/packaging/mkdocs $(BIN)/nodelet ./internal/apis/config $(BIN)/docs
+	go run ./cmd/nodelet/packaging/mkdocs $(BIN)/nodelet ./internal/apis/config $(BIN)/docs
 
 ## Installation
 
@@ -88,8 +88,8 @@ tree: docs
 	@mkdir -p $(TREE)/lib/systemd/system $(TREE)/share/doc/nodelet $(TREE)/share/bash-completion/completions \
 		$(TREE)/share/zsh/site-functions $(TREE)/share/fish/vendor_completions.d
 	install -D $(BIN)/nodelet $(TREE)/bin/nodelet
-	sed 's|/usr/local/bin/|$(PREFIX)/bin/|' internal/packaging/systemd/nodelet.service > $(TREE)/lib/systemd/system/nodelet.service
-	install -D internal/packaging/systemd/nodelet.sysusers $(TREE)/lib/sysusers.d/nodelet.conf
+	sed 's|/usr/local/bin/|$(PREFIX)/bin/|' cmd/nodelet/packaging/systemd/nodelet.service > $(TREE)/lib/systemd/system/nodelet.service
+	install -D cmd/nodelet/packaging/systemd/nodelet.sysusers $(TREE)/lib/sysusers.d/nodelet.conf
 	cp -r $(BIN)/docs/man $(TREE)/share/man
 	cp LICENSE $(TREE)/share/doc/nodelet/copyright
 	cp -r testdata/examples $(TREE)/share/doc/nodelet/examples
@@ -119,15 +119,15 @@ uninstall: tree ## remove the installed files, except configuration and state
 	@[ ! -d $(DESTDIR)$(STATE)/claims ] || echo "The data of PersistentVolumeClaims is kept in $(DESTDIR)$(STATE)/claims"
 
 package: $(TOOLS)/nfpm ## build this machine's .deb and .rpm into bin/package
-	internal/packaging/packages.sh $(TOOLS)/nfpm $(VERSION) $(BIN)/package $$(go env GOHOSTARCH)
+	cmd/nodelet/packaging/packages.sh $(TOOLS)/nfpm $(VERSION) $(BIN)/package $$(go env GOHOSTARCH)
 
 packages: $(TOOLS)/nfpm ## build .deb, .rpm and .tar.gz for amd64 and arm64 into bin/packages
-	internal/packaging/packages.sh $(TOOLS)/nfpm $(VERSION) $(BIN)/packages
+	cmd/nodelet/packaging/packages.sh $(TOOLS)/nfpm $(VERSION) $(BIN)/packages
 
 test-packages: packages ## check the contents of the packages, and that the build is reproducible
-	internal/packaging/packages.sh $(TOOLS)/nfpm $(VERSION) $(BIN)/packages-again
+	cmd/nodelet/packaging/packages.sh $(TOOLS)/nfpm $(VERSION) $(BIN)/packages-again
 	diff -r $(BIN)/packages $(BIN)/packages-again
-	go test -count=1 ./internal/packaging -run '^TestPackages$$' -args -packages $(BIN)/packages
+	go test -count=1 ./cmd/nodelet/packaging -run '^TestPackages$$' -args -packages $(BIN)/packages
 
 test-go-install: deps ## install a tag with go install, outside the checkout, and run a pod, as root
 	go test -count=1 -timeout 30m ./cmd/nodelet/e2e -run '^TestGoInstall$$' -go-install
@@ -181,7 +181,7 @@ ONE_CORE = $(if $(filter go1.26%,$(shell go env GOVERSION)),$(SYNCTEST))
 # The race detector slows these down the most. test-unit runs them without it, test-race with it.
 CALM := ./cmd/nodelet ./cmd/nodelet/e2e ./internal/podsync/plan ./internal/podmanager/sidecarset ./internal/sim
 # A busy machine cannot explain a failure of these, so they are never rerun.
-DETERMINISTIC = internal/sim internal/pod internal/apis internal/apis/spelling internal/tomledit internal/arch \
+DETERMINISTIC = internal/sim internal/pod internal/apis internal/apis/spelling cmd/nodelet/internal/tomledit internal/arch \
 	$(shell sed -n '/^ *pure:/,/^ *deny:/s|^ *- "\*\*/\(.*\)/\*\.go".*|\1|p' .golangci.yml)
 
 # Arguments for gotestsum, such as --format testname.

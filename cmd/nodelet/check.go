@@ -12,8 +12,8 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"nodelet.dev/nodelet/cmd/nodelet/internal/preflight"
 	"nodelet.dev/nodelet/internal/apis/config"
-	"nodelet.dev/nodelet/internal/preflight"
 	"nodelet.dev/nodelet/internal/telemetry/logging"
 )
 

@@ -7,7 +7,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"nodelet.dev/nodelet/internal/preflight"
+	"nodelet.dev/nodelet/cmd/nodelet/internal/preflight"
 )
 
 func TestPrintCheck(t *testing.T) {

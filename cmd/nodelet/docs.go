@@ -10,7 +10,7 @@ import (
 	"github.com/spf13/pflag"
 )
 
-// commandDoc is a command as internal/packaging/mkdocs reads it. What makes pages of it
+// commandDoc is a command as cmd/nodelet/packaging/mkdocs reads it. What makes pages of it
 // stays out of this program: people who run it do not write manuals.
 type commandDoc struct {
 	Path     string       `json:"path"`

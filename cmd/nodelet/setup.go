@@ -15,10 +15,10 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"nodelet.dev/nodelet/cmd/nodelet/internal/preflight"
+	"nodelet.dev/nodelet/cmd/nodelet/internal/setup"
 	"nodelet.dev/nodelet/internal/apis/config"
 	"nodelet.dev/nodelet/internal/images/local"
-	"nodelet.dev/nodelet/internal/preflight"
-	"nodelet.dev/nodelet/internal/setup"
 	"nodelet.dev/nodelet/internal/telemetry/logging"
 )
 

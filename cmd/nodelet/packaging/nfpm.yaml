@@ -21,13 +21,13 @@ overrides:
     depends: [containerd | containerd.io, containernetworking-plugins, systemd]
     recommends: [nftables]
     scripts:
-      postinstall: internal/packaging/deb/postinst
-      preremove: internal/packaging/deb/prerm
-      postremove: internal/packaging/deb/postrm
+      postinstall: cmd/nodelet/packaging/deb/postinst
+      preremove: cmd/nodelet/packaging/deb/prerm
+      postremove: cmd/nodelet/packaging/deb/postrm
   rpm:
     depends: [(containerd or containerd.io), containernetworking-plugins, systemd]
     recommends: [nftables]
     scripts:
-      postinstall: internal/packaging/rpm/post
-      preremove: internal/packaging/rpm/preun
-      postremove: internal/packaging/rpm/postun
+      postinstall: cmd/nodelet/packaging/rpm/post
+      preremove: cmd/nodelet/packaging/rpm/preun
+      postremove: cmd/nodelet/packaging/rpm/postun

@@ -11,8 +11,8 @@ import (
 
 	"github.com/pmezard/go-difflib/difflib"
 
+	"nodelet.dev/nodelet/cmd/nodelet/internal/preflight"
 	"nodelet.dev/nodelet/internal/host/readlimit"
-	"nodelet.dev/nodelet/internal/preflight"
 )
 
 // Machine is what setup changes.

@@ -1,4 +1,4 @@
-// Package packaging_test holds what is installed beside the program against what
+// Package packaging holds what is installed beside the program against what
 // systemd, man and the program itself make of it.
 package packaging_test
 
@@ -20,7 +20,7 @@ import (
 func command(t *testing.T, name string, args ...string) string {
 	t.Helper()
 	cmd := exec.CommandContext(t.Context(), name, args...)
-	cmd.Dir = "../.."
+	cmd.Dir = "../../.."
 	out, err := cmd.CombinedOutput()
 	require.NoError(t, err, "%s %v\n%s", name, args, out)
 	return string(out)

@@ -5,7 +5,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"nodelet.dev/nodelet/internal/tomledit"
+	"nodelet.dev/nodelet/cmd/nodelet/internal/tomledit"
 )
 
 func TestSet(t *testing.T) {

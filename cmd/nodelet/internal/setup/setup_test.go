@@ -11,8 +11,8 @@ import (
 	"github.com/stretchr/testify/require"
 	"golang.org/x/sys/unix"
 
-	"nodelet.dev/nodelet/internal/preflight"
-	"nodelet.dev/nodelet/internal/setup"
+	"nodelet.dev/nodelet/cmd/nodelet/internal/preflight"
+	"nodelet.dev/nodelet/cmd/nodelet/internal/setup"
 )
 
 // machine is one below a directory. It notes what was asked of its runtime.

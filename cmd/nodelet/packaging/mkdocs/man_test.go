@@ -40,7 +40,7 @@ func TestCommandPages(t *testing.T) {
 // TestConfigFields: the fields come with comments in the words of the file, types
 // and defaults, and a wrong place is told.
 func TestConfigFields(t *testing.T) {
-	fields, err := configFields("../../config")
+	fields, err := configFields("../../../../internal/apis/config")
 	require.NoError(t, err)
 	byPath := map[string]field{}
 	for _, f := range fields {

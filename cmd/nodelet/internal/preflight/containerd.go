@@ -9,8 +9,8 @@ import (
 	"github.com/pelletier/go-toml/v2"
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
 
+	"nodelet.dev/nodelet/cmd/nodelet/internal/tomledit"
 	"nodelet.dev/nodelet/internal/apis/config"
-	"nodelet.dev/nodelet/internal/tomledit"
 )
 
 // criPlugin is containerd's CRI service, all of which versions 1 and 2 of its configuration have there.

@@ -33,7 +33,7 @@ for ARCH in ${only:-amd64 arm64}; do
 	install -m 0755 "$work/bin-$ARCH/nodelet" "$work/archive/usr/local/bin/nodelet"
 	find "$work" -exec touch -h -d "@$SOURCE_DATE_EPOCH" {} +
 	for format in deb rpm; do
-		"$nfpm" package --config internal/packaging/nfpm.yaml --packager $format --target "$out" >"$work/log" || { cat "$work/log" >&2; exit 1; }
+		"$nfpm" package --config cmd/nodelet/packaging/nfpm.yaml --packager $format --target "$out" >"$work/log" || { cat "$work/log" >&2; exit 1; }
 	done
 	[ -z "$only" ] || continue
 	name=nodelet-$PACKAGE_VERSION-linux-$ARCH
