@@ -118,12 +118,12 @@ linters:
           list-mode: lax
           files:
             - "!**/*_test.go"
-            - "!**/internal/testenv/*.go"
+            - "!**/internal/test/testenv/*.go"
             - "!**/cmd/fakecri/*.go"
             - "!**/runtime/conformance/*.go"
-            - "!**/internal/testenv/bench/*.go"
+            - "!**/internal/test/bench/*.go"
           deny:
-            - pkg: nodelet.dev/nodelet/internal/sim
+            - pkg: nodelet.dev/nodelet/internal/test/sim
               desc: the simulator is for tests
             - pkg: nodelet.dev/nodelet/runtime/fakecri
               desc: the fake runtime is for tests and cmd/fakecri
@@ -165,7 +165,7 @@ linters:
         text: the decision core takes now
 
       # Tests and what serves them read what they have written themselves.
-      - path: (_test\.go$|internal/testenv/|runtime/fakecri/|runtime/conformance/|cmd/nodelet/packaging/mkdocs/)
+      - path: (_test\.go$|internal/test/testenv/|runtime/fakecri/|runtime/conformance/|cmd/nodelet/packaging/mkdocs/)
         linters: [forbidigo]
         text: read it with a limit
       # What is in memory already, or limited in the same line.

@@ -60,13 +60,13 @@ demo demo-hot: PACKAGES := $(DEMO_PACKAGES)
 demo demo-hot: NGINX_DIR :=
 
 demo: deps build ## start a private containerd and nodelet with example pods
-	go run ./internal/testenv/demo up $(DEMO_DIR) $(BIN)/nodelet $(CURDIR)/testdata/examples
+	go run ./internal/test/demo up $(DEMO_DIR) $(BIN)/nodelet $(CURDIR)/testdata/examples
 
 demo-down: build ## stop the demo and delete its files
-	go run ./internal/testenv/demo down $(DEMO_DIR) $(BIN)/nodelet $(CURDIR)/testdata/examples
+	go run ./internal/test/demo down $(DEMO_DIR) $(BIN)/nodelet $(CURDIR)/testdata/examples
 
 demo-hot: deps build ## upgrade a server 50 times under load, hot and then cold
-	go run ./internal/testenv/demo hot $(DEMO_DIR)-hot $(BIN)/nodelet -
+	go run ./internal/test/demo hot $(DEMO_DIR)-hot $(BIN)/nodelet -
 
 test: ## run test-unit and test-real (each test on one containerd version), as root
 	@rm -rf $(LOGS); mkdir -p $(LOGS); status=0; \
@@ -146,17 +146,17 @@ lint: $(TOOLS)/golangci-lint vet ## check format and lint rules
 	$(TOOLS)/golangci-lint run ./...
 
 arch: ## check the import rule and the size limits
-	go test -count=1 ./internal/arch
+	go test -count=1 ./internal/test/arch
 
 compat: $(TOOLS)/apidiff ## check that the Go API, commands, flags, configuration, routes and metrics only grow
-	internal/arch/apidiff.sh $(TOOLS)/apidiff
+	internal/test/arch/apidiff.sh $(TOOLS)/apidiff
 	go test -count=1 ./cmd/nodelet -run '^TestSurface$$'
 
 surface: ## add new commands, flags, configuration fields, routes and metrics to the checked-in list
 	go test -count=1 ./cmd/nodelet -run '^TestSurface$$' -rewrite
 
 api-baseline: $(TOOLS)/apidiff ## record the Go API of this release for make compat
-	internal/arch/apidiff.sh $(TOOLS)/apidiff $(VERSION)
+	internal/test/arch/apidiff.sh $(TOOLS)/apidiff $(VERSION)
 
 deadcode: $(TOOLS)/deadcode ## find unreachable code
 	@found="$$($(TOOLS)/deadcode -test ./...)"; if [ -n "$$found" ]; then echo "$$found"; exit 1; fi
@@ -179,14 +179,14 @@ if-synctest = {{if eq . "testing/synctest"}}{{$$.ImportPath}}{{end}}
 # crashes the race detector (compare golang/go#78156). These packages get -race on one core.
 ONE_CORE = $(if $(filter go1.26%,$(shell go env GOVERSION)),$(SYNCTEST))
 # The race detector slows these down the most. test-unit runs them without it, test-race with it.
-CALM := ./cmd/nodelet ./cmd/nodelet/e2e ./internal/podsync/plan ./internal/podmanager/sidecarset ./internal/sim
+CALM := ./cmd/nodelet ./cmd/nodelet/e2e ./internal/podsync/plan ./internal/podmanager/sidecarset ./internal/test/sim
 # A busy machine cannot explain a failure of these, so they are never rerun.
-DETERMINISTIC = internal/sim internal/pod internal/apis internal/apis/spelling cmd/nodelet/internal/tomledit internal/arch \
+DETERMINISTIC = internal/test/sim internal/pod internal/apis internal/apis/spelling cmd/nodelet/internal/tomledit internal/test/arch \
 	$(shell sed -n '/^ *pure:/,/^ *deny:/s|^ *- "\*\*/\(.*\)/\*\.go".*|\1|p' .golangci.yml)
 
 # Arguments for gotestsum, such as --format testname.
 RUNNER ?=
-# RERUN=1 runs a failed test once more, where internal/testenv/rerun allows it.
+# RERUN=1 runs a failed test once more, where internal/test/rerun allows it.
 RERUN ?=
 SUM   = $(TOOLS)/gotestsum --format pkgname --hide-summary=skipped $(RUNNER)
 UNIT  = -shuffle=on -timeout 15m -skip '^TestReal'
@@ -194,7 +194,7 @@ UNIT  = -shuffle=on -timeout 15m -skip '^TestReal'
 # $(call gotest,PACKAGES,FLAGS,LOG SUFFIX) tests the packages, if there are any.
 gotest = $(if $(1),@mkdir -p $(LOGS); log=$(LOGS)/$@$(3).json; rm -f $$log; $(if $(filter -race,$(2)),CGO_ENABLED=1;) \
 	$(SUM) --jsonfile $$log --packages='$(1)' -- $(2) $(if $(filter 1,$(RERUN)),|| { $(rerun) $(2); }))
-rerun  = [ $$? = 1 ] && go run ./internal/testenv/rerun -never '$(addprefix $(MODULE)/,$(DETERMINISTIC))' $$log
+rerun  = [ $$? = 1 ] && go run ./internal/test/rerun -never '$(addprefix $(MODULE)/,$(DETERMINISTIC))' $$log
 define gotest-race
 $(call gotest,$(filter-out $(ONE_CORE),$(1)),$(2) -race,-race)
 $(call gotest,$(filter $(ONE_CORE),$(1)),$(2) -race -cpu 1,-one-core)
@@ -227,7 +227,7 @@ test-vm: packages ## install, reboot and remove the package on a Debian machine;
 	testdata/vm/run.sh $(BIN)/packages
 
 sim: ## run the simulator, with and without SidecarSets: N seeds starting at SEED
-	go test -count=1 -timeout 60m ./internal/sim -run '^Test(Simulator|Injections|Rollouts|Workloads|Claims)$$' -sim.n=$(N) -sim.seed=$(SEED)
+	go test -count=1 -timeout 60m ./internal/test/sim -run '^Test(Simulator|Injections|Rollouts|Workloads|Claims)$$' -sim.n=$(N) -sim.seed=$(SEED)
 
 kill: deps containerd ## kill the agent at random times, N runs on each containerd
 	go test -count=1 -timeout 80m ./cmd/nodelet/e2e -run '^TestRealKillAtAnyTime$$' -kill.n=$(N)
@@ -239,7 +239,7 @@ fuzz: ## fuzz the parsers and the planner, FUZZTIME each
 	done
 
 bench: deps containerd controlplane build ## compare nodelet with direct CRI calls; needs an idle machine
-	go run ./internal/testenv/bench -nodelet $(BIN)/nodelet
+	go run ./internal/test/bench -nodelet $(BIN)/nodelet
 
 golden: ## rewrite the transcripts
 	go test ./internal/podsync/plan -count=1 -args -rewrite

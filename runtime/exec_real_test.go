@@ -14,7 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"nodelet.dev/nodelet/internal/pod"
-	"nodelet.dev/nodelet/internal/testenv"
+	"nodelet.dev/nodelet/internal/test/testenv"
 )
 
 // processesOf returns the processes in the cgroup of a container, by ID.

@@ -18,7 +18,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
 
-	"nodelet.dev/nodelet/internal/testenv/fakeapi"
+	"nodelet.dev/nodelet/internal/test/fakeapi"
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
 

@@ -9,7 +9,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"nodelet.dev/nodelet/internal/podsync"
-	"nodelet.dev/nodelet/internal/testenv/fakeapi"
+	"nodelet.dev/nodelet/internal/test/fakeapi"
 )
 
 // TestNewestStatus: what happens while the API server is away is told when it is back, the newest of each pod and once.

@@ -20,7 +20,7 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podsync"
 	"nodelet.dev/nodelet/internal/telemetry/events"
-	"nodelet.dev/nodelet/internal/testenv/fakeapi"
+	"nodelet.dev/nodelet/internal/test/fakeapi"
 )
 
 // stage is a node of a cluster in a bubble: its Source and its Reporter, and an API server in memory.

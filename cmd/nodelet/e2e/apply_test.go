@@ -23,7 +23,7 @@ import (
 	"nodelet.dev/nodelet/internal/apis/objects"
 	"nodelet.dev/nodelet/internal/source"
 	"nodelet.dev/nodelet/internal/source/manifests"
-	"nodelet.dev/nodelet/internal/testenv/controlplane"
+	"nodelet.dev/nodelet/internal/test/controlplane"
 )
 
 // shellIn returns a shell command in dir, where nodelet uses the manifest directory m.

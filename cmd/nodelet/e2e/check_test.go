@@ -12,7 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"nodelet.dev/nodelet/cmd/nodelet/internal/preflight"
-	"nodelet.dev/nodelet/internal/testenv"
+	"nodelet.dev/nodelet/internal/test/testenv"
 )
 
 // checked runs nodelet check for a node as a program sees it.

@@ -10,7 +10,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"nodelet.dev/nodelet/internal/testenv"
+	"nodelet.dev/nodelet/internal/test/testenv"
 )
 
 var goInstall = flag.Bool("go-install", false, "run TestGoInstall, which unpacks every dependency into a new module cache")

@@ -10,7 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 	corev1 "k8s.io/api/core/v1"
 
-	"nodelet.dev/nodelet/internal/testenv"
+	"nodelet.dev/nodelet/internal/test/testenv"
 )
 
 // hooked is a pod whose hooks write down what happens, and wait for files.

@@ -9,7 +9,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"nodelet.dev/nodelet/internal/testenv/controlplane"
+	"nodelet.dev/nodelet/internal/test/controlplane"
 )
 
 const cloneSet = `

@@ -18,7 +18,7 @@ import (
 	"github.com/stretchr/testify/require"
 	corev1 "k8s.io/api/core/v1"
 
-	"nodelet.dev/nodelet/internal/testenv"
+	"nodelet.dev/nodelet/internal/test/testenv"
 )
 
 // busy is a pod that serves from one container, and whose other one is swapped.

@@ -14,7 +14,7 @@ import (
 
 	"nodelet.dev/nodelet/internal/apis/kubeclient"
 	"nodelet.dev/nodelet/internal/pod"
-	"nodelet.dev/nodelet/internal/testenv/controlplane"
+	"nodelet.dev/nodelet/internal/test/controlplane"
 )
 
 // randomStorage returns claims with three volumes each. Classes keep the groups apart and capacities differ, so the result

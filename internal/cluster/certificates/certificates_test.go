@@ -14,7 +14,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"nodelet.dev/nodelet/internal/apis/kubeclient"
-	"nodelet.dev/nodelet/internal/testenv/fakeapi"
+	"nodelet.dev/nodelet/internal/test/fakeapi"
 )
 
 func newClient(t *testing.T, kubeconfig string) *kubeclient.Client {

@@ -10,7 +10,7 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 
 	"nodelet.dev/nodelet/internal/apis/kubeclient"
-	"nodelet.dev/nodelet/internal/testenv/controlplane"
+	"nodelet.dev/nodelet/internal/test/controlplane"
 )
 
 // TestRealCertificates: a real control plane signs the first certificate of a node, and then the next with the one before.

@@ -22,7 +22,7 @@ var quoted = regexp.MustCompile("`([^`]+)`")
 // table reads the permissions from internal/README.md.
 func table(t *testing.T) map[string][]string {
 	t.Helper()
-	text, err := os.ReadFile("../README.md")
+	text, err := os.ReadFile("../../README.md")
 	require.NoError(t, err)
 	allowed := map[string][]string{}
 	for line := range strings.Lines(string(text)) {
@@ -45,7 +45,7 @@ func table(t *testing.T) map[string][]string {
 func imports(t *testing.T) map[string][]string {
 	t.Helper()
 	cmd := exec.CommandContext(t.Context(), "go", "list", "-json=ImportPath,Imports,GoFiles", "./...")
-	cmd.Dir = "../.."
+	cmd.Dir = "../../.."
 	out, err := cmd.Output()
 	require.NoError(t, err)
 	found := map[string][]string{}
@@ -100,7 +100,7 @@ func TestImportTable(t *testing.T) {
 
 // TestLintersAreEnabled finds linters that are configured and never run.
 func TestLintersAreEnabled(t *testing.T) {
-	text, err := os.ReadFile("../../.golangci.yml")
+	text, err := os.ReadFile("../../../.golangci.yml")
 	require.NoError(t, err)
 	_, settings, ok := strings.Cut(string(text), "\n  settings:\n")
 	require.True(t, ok)
@@ -116,11 +116,11 @@ func TestLintersAreEnabled(t *testing.T) {
 // TestFilesThatProseNames checks that paths in the prose exist.
 func TestFilesThatProseNames(t *testing.T) {
 	path := regexp.MustCompile("[`(]((?:cmd|internal|runtime|pleg|podworkers|testdata)/[A-Za-z0-9_./-]+)[`)]")
-	for _, file := range []string{"../README.md", "../../README.md", "../../.github/CONTRIBUTING.md"} {
+	for _, file := range []string{"../../README.md", "../../../README.md", "../../../.github/CONTRIBUTING.md"} {
 		text, err := os.ReadFile(file)
 		require.NoError(t, err)
 		for _, m := range path.FindAllStringSubmatch(string(text), -1) {
-			_, err := os.Stat("../../" + m[1])
+			_, err := os.Stat("../../../" + m[1])
 			require.NoError(t, err, "%s names %s", file, m[1])
 		}
 	}

@@ -13,7 +13,7 @@ import (
 
 	v1 "github.com/google/go-containerregistry/pkg/v1"
 
-	"nodelet.dev/nodelet/internal/testenv"
+	"nodelet.dev/nodelet/internal/test/testenv"
 )
 
 // upgrades is how often each of the two servers is upgraded.

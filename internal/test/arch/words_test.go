@@ -18,7 +18,7 @@ import (
 // eachGoFile calls f with the text of every Go file of the project.
 func eachGoFile(t *testing.T, f func(path, text string)) {
 	t.Helper()
-	require.NoError(t, filepath.WalkDir("../..", func(path string, d fs.DirEntry, err error) error {
+	require.NoError(t, filepath.WalkDir("../../..", func(path string, d fs.DirEntry, err error) error {
 		if err != nil {
 			return err
 		}
@@ -39,7 +39,7 @@ func eachGoFile(t *testing.T, f func(path, text string)) {
 // TestInvariants: each invariant that the code cites is defined, and some test is about each that is
 // defined.
 func TestInvariants(t *testing.T) {
-	page, err := os.ReadFile("../INVARIANTS.md")
+	page, err := os.ReadFile("../../INVARIANTS.md")
 	require.NoError(t, err)
 	defined := map[string]bool{}
 	for _, m := range regexp.MustCompile(`(?m)^\| (INV-\d+) \|`).FindAllStringSubmatch(string(page), -1) {

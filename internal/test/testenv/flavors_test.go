@@ -6,7 +6,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"nodelet.dev/nodelet/internal/testenv"
+	"nodelet.dev/nodelet/internal/test/testenv"
 )
 
 // TestFlavors: the two halves are the whole, for every test, and each has some of either.

@@ -7,7 +7,7 @@ import (
 	"os"
 	"strings"
 
-	"nodelet.dev/nodelet/internal/testenv/controlplane"
+	"nodelet.dev/nodelet/internal/test/controlplane"
 )
 
 // clusterPods is how many pods the cluster has.

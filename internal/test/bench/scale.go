@@ -171,7 +171,7 @@ func simulate(ctx context.Context, o options, r *results) error {
 		return nil
 	}
 	//nolint:gosec // the number is the user's
-	out, err := exec.CommandContext(ctx, "go", "test", "./internal/sim", "-run", "^$", "-bench", "^BenchmarkSimulator$", "-benchtime",
+	out, err := exec.CommandContext(ctx, "go", "test", "./internal/test/sim", "-run", "^$", "-bench", "^BenchmarkSimulator$", "-benchtime",
 		fmt.Sprintf("%dx", o.sim)).CombinedOutput()
 	if err != nil {
 		return fmt.Errorf("cannot run the simulator: %w\n%s", err, out)

@@ -14,7 +14,7 @@ import (
 	"path/filepath"
 	"syscall"
 
-	"nodelet.dev/nodelet/internal/testenv"
+	"nodelet.dev/nodelet/internal/test/testenv"
 )
 
 // options are the flags.

@@ -81,7 +81,7 @@ func playHistories(t *testing.T, count int, pattern string, with func(w *world, 
 func runSeed(t *testing.T, test string, s seed, with func(w *world, seed uint64)) {
 	t.Helper()
 	if text, w := history(s, with); text != "" {
-		t.Errorf("seed %d fails: go test ./internal/sim -run '^%s$' -sim.n=1 -sim.seed=%d -sim.generator=%d -v\n%s\n%s",
+		t.Errorf("seed %d fails: go test ./internal/test/sim -run '^%s$' -sim.n=1 -sim.seed=%d -sim.generator=%d -v\n%s\n%s",
 			s.number, test, s.number, s.generator, text, w.transcript())
 	}
 }

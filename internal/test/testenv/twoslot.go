@@ -12,7 +12,7 @@ import (
 )
 
 // twoSlotProgram is the program that TwoSlot puts into an image.
-const twoSlotProgram = "nodelet.dev/nodelet/internal/testenv/twoslot"
+const twoSlotProgram = "nodelet.dev/nodelet/internal/test/twoslot"
 
 // TwoSlot returns who builds images of the server for two slots, by version. It serves on
 // port 8080 and shares /handover with its other slot.
