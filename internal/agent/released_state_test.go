@@ -18,7 +18,7 @@ import (
 	"k8s.io/apimachinery/pkg/util/sets"
 
 	"nodelet.dev/nodelet/internal/apis"
-	"nodelet.dev/nodelet/internal/images/imagegc"
+	"nodelet.dev/nodelet/internal/images"
 	"nodelet.dev/nodelet/internal/images/local"
 	"nodelet.dev/nodelet/internal/images/pullrecords"
 	"nodelet.dev/nodelet/internal/network/services"
@@ -100,7 +100,7 @@ func storedType(kind string) any {
 	return map[string]any{
 		"Event": new(corev1.Event), "Stopped": new(podmanager.Stopped), "Evicted": new(podmanager.Eviction),
 		"WorkloadState": new(workload.State), "SidecarSetRevision": new(sidecarset.Revision), "ServiceAllocation": new(services.Allocation),
-		"ImageUse": new(map[string]imagegc.ImageUse), "ImageMarks": new(local.Marks), "ImagePullRecord": new(pullrecords.Record),
+		"ImageUse": new(map[string]images.ImageUse), "ImageMarks": new(local.Marks), "ImagePullRecord": new(pullrecords.Record),
 		"user.pressure": new(eviction.History), "user.userns": new(map[string]pod.IDRange),
 	}[kind]
 }

@@ -8,13 +8,12 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
-	"nodelet.dev/nodelet/internal/images/prepull"
 	"nodelet.dev/nodelet/internal/images/pullprogress"
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-func (m *Manager) newPrepuller() *prepull.Puller {
-	return prepull.New(prepull.Options{
+func (m *Manager) newPrepuller() *Prepuller {
+	return newPrepuller(prepullOptions{
 		Images: m.ahead, Changed: m.Config.Notify(m.aheadChanged), MayPull: m.mayPullAhead, Pull: m.pullAhead, Shown: func() { offer(m.pulled) },
 		Done: func(image string) {
 			m.Events.Node(corev1.EventTypeNormal, "ImagePrepulled", fmt.Sprintf("Pulled image %q before it is needed", image))
@@ -80,14 +79,14 @@ func (m *Manager) PullAhead(images map[string]pod.ImageNeed) {
 func (m *Manager) PulledAhead() <-chan struct{} { return m.pulled }
 
 // Prepulls returns how far the images are that are pulled ahead.
-func (m *Manager) Prepulls() []prepull.State { return m.prepuller.States() }
+func (m *Manager) Prepulls() []PrepullState { return m.prepuller.States() }
 
 // States is Prepulls for the pod manager.
 func (m *Manager) States() map[string]pod.ImageState {
 	out := map[string]pod.ImageState{}
 	for _, s := range m.Prepulls() {
-		state := pod.ImageState{Present: s.State == prepull.Here}
-		if s.State == prepull.Failed {
+		state := pod.ImageState{Present: s.State == Here}
+		if s.State == Failed {
 			state.Failure = s.Message
 		}
 		out[s.Image] = state

@@ -11,7 +11,6 @@ import (
 
 	"nodelet.dev/nodelet/internal/apis/config"
 	"nodelet.dev/nodelet/internal/host"
-	"nodelet.dev/nodelet/internal/images/imagegc"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podsync"
 	"nodelet.dev/nodelet/internal/store"
@@ -21,11 +20,11 @@ import (
 
 // newCollector returns who removes images that nothing needs. It looks at once when the
 // configuration changed: nobody wants to wait for minutes to see that work.
-func (m *Manager) newCollector(counts *metrics.Metrics, removeDead func(context.Context) error) *imagegc.ImageCollector {
-	return &imagegc.ImageCollector{
+func (m *Manager) newCollector(counts *metrics.Metrics, removeDead func(context.Context) error) *ImageCollector {
+	return &ImageCollector{
 		Runtime: collectorRuntime{m.runtime, m.Sources}, Store: useStore{m.Store.Soon()}, Wanted: m.Wanted, RemoveDead: removeDead,
 		Now: m.Now, Kick: m.Config.Notify(make(chan struct{}, 1)), Purge: m.purges,
-		Limits: func() imagegc.ImageLimits { return limits(m.Config.Load()) },
+		Limits: func() ImageLimits { return limits(m.Config.Load()) },
 		Event:  m.Events.Node, Removed: counts.ImageRemoved,
 		Prune: func(present map[string]bool, before pod.Timestamp) {
 			if err := m.records.Prune(present, before); err != nil {
@@ -35,9 +34,9 @@ func (m *Manager) newCollector(counts *metrics.Metrics, removeDead func(context.
 	}
 }
 
-func limits(c *config.Configuration) imagegc.ImageLimits {
+func limits(c *config.Configuration) ImageLimits {
 	high, low := c.ImageThresholds()
-	return imagegc.ImageLimits{HighPercent: high, LowPercent: low, MinAge: c.ImageMinimumGCAge.Duration, MaxAge: c.ImageMaximumGCAge.Duration}
+	return ImageLimits{HighPercent: high, LowPercent: low, MinAge: c.ImageMinimumGCAge.Duration, MaxAge: c.ImageMaximumGCAge.Duration}
 }
 
 // Purge removes all images that nothing needs.
@@ -116,14 +115,14 @@ type collectorRuntime struct {
 	sources *Sources
 }
 
-var _ imagegc.ImageRuntime = collectorRuntime{}
+var _ ImageRuntime = collectorRuntime{}
 
 // Images implements gc.ImageRuntime.
-func (r collectorRuntime) Images(ctx context.Context) ([]imagegc.Image, error) {
+func (r collectorRuntime) Images(ctx context.Context) ([]Image, error) {
 	list, err := r.Client.Images(ctx)
-	out := make([]imagegc.Image, 0, len(list))
+	out := make([]Image, 0, len(list))
 	for _, i := range list {
-		out = append(out, imagegc.Image(i))
+		out = append(out, Image(i))
 	}
 	return out, err
 }
@@ -174,12 +173,12 @@ const (
 type useStore struct{ *store.Store }
 
 // LoadImageUse implements gc.ImageStore.
-func (s useStore) LoadImageUse() (map[string]imagegc.ImageUse, error) {
+func (s useStore) LoadImageUse() (map[string]ImageUse, error) {
 	notes, err := s.LoadNotes(kindImageUse)
 	if err != nil || notes[keyImageUse] == nil {
 		return nil, err
 	}
-	var seen map[string]imagegc.ImageUse
+	var seen map[string]ImageUse
 	if err := json.Unmarshal(notes[keyImageUse], &seen); err != nil {
 		// Losing it makes old images look new, and costs no more.
 		klog.ErrorS(err, "Cannot read when images were used last; it is counted anew")
@@ -189,6 +188,6 @@ func (s useStore) LoadImageUse() (map[string]imagegc.ImageUse, error) {
 }
 
 // SaveImageUse implements gc.ImageStore.
-func (s useStore) SaveImageUse(seen map[string]imagegc.ImageUse) error {
+func (s useStore) SaveImageUse(seen map[string]ImageUse) error {
 	return s.PutNote(kindImageUse, keyImageUse, seen)
 }

@@ -10,8 +10,6 @@ import (
 
 	"nodelet.dev/nodelet/internal/apis"
 	"nodelet.dev/nodelet/internal/apis/config"
-	"nodelet.dev/nodelet/internal/images/imagegc"
-	"nodelet.dev/nodelet/internal/images/prepull"
 	"nodelet.dev/nodelet/internal/images/pullprogress"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podsync"
@@ -36,8 +34,8 @@ type Manager struct {
 	observer PullObserver
 	answered answeredPulls
 
-	prepuller *prepull.Puller
-	collector *imagegc.ImageCollector
+	prepuller *Prepuller
+	collector *ImageCollector
 	purges    chan chan<- error
 	// updates are the images that are pulled before pods are brought to them.
 	updates      atomic.Pointer[map[string]pod.ImageNeed]

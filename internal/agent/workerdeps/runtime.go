@@ -22,7 +22,6 @@ import (
 	"nodelet.dev/nodelet/internal/node/cgroups"
 	"nodelet.dev/nodelet/internal/node/gc"
 	"nodelet.dev/nodelet/internal/node/logs"
-	"nodelet.dev/nodelet/internal/node/userns"
 	"nodelet.dev/nodelet/internal/node/volumes"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podmanager"
@@ -68,7 +67,7 @@ type Runtime struct {
 	Activity *activity.Tracker
 	Volumes  *volumes.Manager
 	Cgroups  *cgroups.Manager
-	Users    *userns.Ranges
+	Users    *node.UserRanges
 	Prober   *probes.Manager
 	Services *proxy.Proxy
 	// Probed are the metrics of the probes.
@@ -85,7 +84,7 @@ type Runtime struct {
 // New returns a Runtime. Its probes end when ctx does, at the latest.
 func New(ctx context.Context, o Options) *Runtime {
 	r := &Runtime{
-		Options: o, Users: userns.New(o.Store), ports: network.NewHostPorts(), Probed: metrics.NewProbes(o.Pods.Has),
+		Options: o, Users: node.NewUserRanges(o.Store), ports: network.NewHostPorts(), Probed: metrics.NewProbes(o.Pods.Has),
 		usesKey: usesKey(o.Store), tracer: newTracer(o.Started, o.Facts.Name, o.Version), unreleased: make(chan []string, 1),
 	}
 	r.Activity = activity.New(o.Metrics, r.tracer, o.Events, o.Now)

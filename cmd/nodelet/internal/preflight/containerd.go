@@ -9,7 +9,6 @@ import (
 	"github.com/pelletier/go-toml/v2"
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
 
-	"nodelet.dev/nodelet/cmd/nodelet/internal/tomledit"
 	"nodelet.dev/nodelet/internal/apis/config"
 )
 
@@ -45,7 +44,7 @@ func (r *found) configure(values func(version int) []set) Change {
 				return "", errors.New("it has version 1: convert it to version 2 by hand, or remove it to begin with the defaults")
 			}
 			c.Version = min(max(major, 1)+1, 3) // containerd 1 reads version 2, and containerd 2 version 3
-			if text, err = tomledit.Set(text, c.Version, "version"); err != nil {
+			if text, err = SetTOML(text, c.Version, "version"); err != nil {
 				return "", err
 			}
 		}
@@ -54,7 +53,7 @@ func (r *found) configure(values func(version int) []set) Change {
 			plugin = "io.containerd.cri.v1.runtime"
 		}
 		for _, v := range values(c.Version) {
-			if text, err = tomledit.Set(text, v.value, append([]string{"plugins", plugin}, v.path...)...); err != nil {
+			if text, err = SetTOML(text, v.value, append([]string{"plugins", plugin}, v.path...)...); err != nil {
 				return "", err
 			}
 		}
@@ -109,6 +108,6 @@ func (r *found) enableCRI() Change {
 		if len(others) == len(c.Disabled) {
 			return text, nil
 		}
-		return tomledit.Set(text, others, "disabled_plugins")
+		return SetTOML(text, others, "disabled_plugins")
 	}}
 }

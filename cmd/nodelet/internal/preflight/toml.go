@@ -1,4 +1,4 @@
-package tomledit
+package preflight
 
 import (
 	"fmt"
@@ -10,11 +10,11 @@ import (
 	"github.com/pelletier/go-toml/v2/unstable"
 )
 
-// Set returns a text in which a key has a value: a string, a list of them, a number or
+// SetTOML returns a text in which a key has a value: a string, a list of them, a number or
 // a truth value. A key that is not there is added to its table, and a table that is
 // not there to the end. Where that cannot be done, as in a table within one line, the
 // error says so and the caller's text is as it was.
-func Set(text string, value any, key ...string) (string, error) {
+func SetTOML(text string, value any, key ...string) (string, error) {
 	var before map[string]any
 	if err := toml.Unmarshal([]byte(text), &before); err != nil {
 		return "", fmt.Errorf("it is not valid: %w", err)
@@ -45,18 +45,18 @@ func lookUp(table map[string]any, key []string) any {
 	return table[key[len(key)-1]]
 }
 
-// place is where a key is, or where it can go.
-type place struct {
+// tomlPosition is where a key is, or where it can go.
+type tomlPosition struct {
 	from, to int    // the value, if there is one
 	line     int    // after the header of its table; 0 if there is none
 	indent   string // of the keys of the table
 }
 
 // find looks for a key and for its table.
-func find(text string, key []string) place {
+func find(text string, key []string) tomlPosition {
 	var p unstable.Parser
 	p.Reset([]byte(text))
-	var at place
+	var at tomlPosition
 	var table []string
 	for p.NextExpression() {
 		e := p.Expression()
@@ -111,7 +111,7 @@ func indentOf(text string, at int) string {
 }
 
 // set writes the value at its place.
-func (p place) set(text string, key []string, value string) string {
+func (p tomlPosition) set(text string, key []string, value string) string {
 	line := dotted(key[len(key)-1:]) + " = " + value + "\n"
 	switch {
 	case p.to > 0:

@@ -1,4 +1,4 @@
-package prepull
+package images
 
 import (
 	"context"
@@ -23,8 +23,8 @@ const (
 	Failed  = "failed"
 )
 
-// State is what is known of one image of the list.
-type State struct {
+// PrepullState is what is known of one image of the list.
+type PrepullState struct {
 	Image string `json:"image"`
 	// State is waiting, pulling, pulled or failed.
 	State string `json:"state"`
@@ -33,8 +33,8 @@ type State struct {
 	NextTry time.Time `json:"nextTry,omitzero"`
 }
 
-// Options say how a Puller works. All of them are needed.
-type Options struct {
+// prepullOptions say how a Puller works. All of them are needed.
+type prepullOptions struct {
 	// Images returns the list that is in force.
 	Images func() []string
 	// Changed has a token when the list is another one.
@@ -53,17 +53,17 @@ type Options struct {
 	Shown func()
 }
 
-// Puller pulls the images of a list. Run owns all fields but those under mu.
-type Puller struct {
-	o    Options
-	list []*entry
+// Prepuller pulls the images of a list. Run owns all fields but those under mu.
+type Prepuller struct {
+	o    prepullOptions
+	list []*prepullEntry
 
 	mu     sync.Mutex // guards states
-	states []State
+	states []PrepullState
 }
 
-// entry is one image of the list.
-type entry struct {
+// prepullEntry is one image of the list.
+type prepullEntry struct {
 	image   string
 	known   bool // it was here once
 	due     time.Time
@@ -72,18 +72,18 @@ type entry struct {
 	failure string
 }
 
-// New returns a Puller.
-func New(o Options) *Puller { return &Puller{o: o} }
+// newPrepuller returns a Puller.
+func newPrepuller(o prepullOptions) *Prepuller { return &Prepuller{o: o} }
 
 // States returns what is known of the images, in the order of the list.
-func (p *Puller) States() []State {
+func (p *Prepuller) States() []PrepullState {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return slices.Clone(p.states)
 }
 
 // Run works until ctx ends.
-func (p *Puller) Run(ctx context.Context) error {
+func (p *Prepuller) Run(ctx context.Context) error {
 	p.adopt(time.Now())
 	for ctx.Err() == nil {
 		next, wait := p.next(time.Now())
@@ -107,12 +107,12 @@ func (p *Puller) Run(ctx context.Context) error {
 
 // adopt takes the list that is in force. What stays on it keeps its state, but
 // what failed is tried at once: credentials may have come with the list.
-func (p *Puller) adopt(now time.Time) {
-	var list []*entry
+func (p *Prepuller) adopt(now time.Time) {
+	var list []*prepullEntry
 	for _, image := range p.o.Images() {
-		at := slices.IndexFunc(p.list, func(e *entry) bool { return e.image == image })
+		at := slices.IndexFunc(p.list, func(e *prepullEntry) bool { return e.image == image })
 		if at < 0 {
-			list = append(list, &entry{image: image, due: now, state: Waiting})
+			list = append(list, &prepullEntry{image: image, due: now, state: Waiting})
 			continue
 		}
 		old := p.list[at]
@@ -127,9 +127,9 @@ func (p *Puller) adopt(now time.Time) {
 
 // next returns the image that is due first of those that may be pulled, or how long to
 // wait for one.
-func (p *Puller) next(now time.Time) (*entry, time.Duration) {
+func (p *Prepuller) next(now time.Time) (*prepullEntry, time.Duration) {
 	wait := lookAgain
-	var first *entry
+	var first *prepullEntry
 	for _, e := range p.list {
 		switch {
 		case e.due.After(now):
@@ -143,7 +143,7 @@ func (p *Puller) next(now time.Time) (*entry, time.Duration) {
 	return first, max(wait, time.Millisecond)
 }
 
-func (p *Puller) pull(ctx context.Context, e *entry) {
+func (p *Prepuller) pull(ctx context.Context, e *prepullEntry) {
 	if e.state == Waiting {
 		e.state = Pulling
 		p.show()
@@ -168,10 +168,10 @@ func (p *Puller) pull(ctx context.Context, e *entry) {
 }
 
 // show publishes the states.
-func (p *Puller) show() {
-	states := make([]State, 0, len(p.list))
+func (p *Prepuller) show() {
+	states := make([]PrepullState, 0, len(p.list))
 	for _, e := range p.list {
-		s := State{Image: e.image, State: e.state, Message: e.failure}
+		s := PrepullState{Image: e.image, State: e.state, Message: e.failure}
 		if e.state == Failed {
 			s.NextTry = e.due
 		}

@@ -1,4 +1,4 @@
-package imagegc
+package images
 
 import (
 	"fmt"

@@ -1,4 +1,4 @@
-package userns
+package node
 
 import (
 	"errors"
@@ -43,7 +43,7 @@ func podOf(uid string) *corev1.Pod {
 }
 
 // machine writes the files that delegate ranges, and opens what is on a disk.
-func machine(t *testing.T, d *disk, subUID, subGID string) *Ranges {
+func machine(t *testing.T, d *disk, subUID, subGID string) *UserRanges {
 	t.Helper()
 	dir := t.TempDir()
 	require.NoError(t, os.WriteFile(filepath.Join(dir, "subuid"), []byte(subUID), 0o600))
@@ -51,7 +51,7 @@ func machine(t *testing.T, d *disk, subUID, subGID string) *Ranges {
 	return open(d, filepath.Join(dir, "subuid"), filepath.Join(dir, "subgid"))
 }
 
-func given(t *testing.T, r *Ranges, uid string) uint32 {
+func given(t *testing.T, r *UserRanges, uid string) uint32 {
 	t.Helper()
 	own, err := r.Range(podOf(uid))
 	require.NoError(t, err)
@@ -76,7 +76,7 @@ func TestRangesStay(t *testing.T) {
 	d.full = true
 	_, err := r.Range(podOf("e"))
 	require.EqualError(t, err, "cannot map the users of pod n/e: no space left on device")
-	require.Equal(t, Reason, pod.ReasonOf(err, ""))
+	require.Equal(t, ReasonUserNamespace, pod.ReasonOf(err, ""))
 	d.full = false
 	require.Equal(t, uint32(4<<16), given(t, r, "e"), "what could not be stored was not given")
 	for _, uid := range []types.UID{"b", "c", "d", "e"} {

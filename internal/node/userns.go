@@ -1,4 +1,4 @@
-package userns
+package node
 
 import (
 	"encoding/json"
@@ -14,21 +14,21 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// Reason is why a pod waits that gets no range.
-const Reason = "UserNamespacesNotSupported"
+// ReasonUserNamespace is why a pod waits that gets no range.
+const ReasonUserNamespace = "UserNamespacesNotSupported"
 
-// metaKey is where the ranges are in the state file.
-const metaKey = "userns"
+// metaUserRanges is where the ranges are in the state file.
+const metaUserRanges = "userns"
 
-// Store keeps a small value durably.
-type Store interface {
+// UserRangeStore keeps a small value durably.
+type UserRangeStore interface {
 	Meta(key string) ([]byte, error)
 	PutMeta(key string, value []byte) error
 }
 
-// Ranges are the ranges of all pods. Its methods may be called from any goroutine.
-type Ranges struct {
-	store          Store
+// UserRanges are the ranges of all pods. Its methods may be called from any goroutine.
+type UserRanges struct {
+	store          UserRangeStore
 	subUID, subGID string
 
 	// mu guards held, and makes sure that what is stored last is what holds. It is
@@ -40,12 +40,14 @@ type Ranges struct {
 	unread error
 }
 
-// New returns the ranges as the last agent left them.
-func New(store Store) *Ranges { return open(store, "/etc/subuid", "/etc/subgid") }
+// NewUserRanges returns the ranges as the last agent left them.
+func NewUserRanges(store UserRangeStore) *UserRanges {
+	return open(store, "/etc/subuid", "/etc/subgid")
+}
 
-func open(store Store, subUID, subGID string) *Ranges {
-	r := &Ranges{store: store, subUID: subUID, subGID: subGID, held: map[types.UID]pod.IDRange{}}
-	text, err := store.Meta(metaKey)
+func open(store UserRangeStore, subUID, subGID string) *UserRanges {
+	r := &UserRanges{store: store, subUID: subUID, subGID: subGID, held: map[types.UID]pod.IDRange{}}
+	text, err := store.Meta(metaUserRanges)
 	if err == nil && text != nil {
 		err = json.Unmarshal(text, &r.held)
 	}
@@ -57,14 +59,14 @@ func open(store Store, subUID, subGID string) *Ranges {
 
 // Range returns the range of a pod, the same one until it is released. It is on
 // disk when Range returns.
-func (r *Ranges) Range(p *corev1.Pod) (pod.IDRange, error) {
+func (r *UserRanges) Range(p *corev1.Pod) (pod.IDRange, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if own, ok := r.held[p.UID]; ok {
 		return own, nil
 	}
 	refuse := func(err error) (pod.IDRange, error) {
-		return pod.IDRange{}, pod.Errorf(pod.ClassInvalid, Reason, "cannot map the users of pod %s: %w", pod.KeyOf(p), err)
+		return pod.IDRange{}, pod.Errorf(pod.ClassInvalid, ReasonUserNamespace, "cannot map the users of pod %s: %w", pod.KeyOf(p), err)
 	}
 	if r.unread != nil {
 		return refuse(r.unread)
@@ -86,7 +88,7 @@ func (r *Ranges) Range(p *corev1.Pod) (pod.IDRange, error) {
 	return own, nil
 }
 
-func (r *Ranges) taken(want pod.IDRange) bool {
+func (r *UserRanges) taken(want pod.IDRange) bool {
 	for _, other := range r.held {
 		if want.Overlaps(other) {
 			return true
@@ -96,7 +98,7 @@ func (r *Ranges) taken(want pod.IDRange) bool {
 }
 
 // Release gives the range of a pod back of which nothing is left.
-func (r *Ranges) Release(uid types.UID) {
+func (r *UserRanges) Release(uid types.UID) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if _, ok := r.held[uid]; !ok {
@@ -110,7 +112,7 @@ func (r *Ranges) Release(uid types.UID) {
 // Inventory takes what the runtime has: the ranges of sandboxes count, whatever
 // the state file says, and a range whose pod is nowhere any more is free. known
 // reports whether a pod has a record.
-func (r *Ranges) Inventory(pods map[types.UID]pod.Observation, known func(types.UID) bool) {
+func (r *UserRanges) Inventory(pods map[types.UID]pod.Observation, known func(types.UID) bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	next := maps.Clone(r.held)
@@ -134,7 +136,7 @@ func (r *Ranges) Inventory(pods map[types.UID]pod.Observation, known func(types.
 
 // settle takes over what holds, whether or not the disk takes it: what is free or
 // taken is seen again at the next inventory.
-func (r *Ranges) settle(next map[types.UID]pod.IDRange) {
+func (r *UserRanges) settle(next map[types.UID]pod.IDRange) {
 	r.held = next
 	if err := r.write(next); err != nil {
 		klog.ErrorS(err, "Cannot store the user ranges of pods")
@@ -143,13 +145,13 @@ func (r *Ranges) settle(next map[types.UID]pod.IDRange) {
 	r.unread = nil
 }
 
-func (r *Ranges) write(held map[types.UID]pod.IDRange) error {
+func (r *UserRanges) write(held map[types.UID]pod.IDRange) error {
 	if len(held) == 0 {
-		return r.store.PutMeta(metaKey, nil)
+		return r.store.PutMeta(metaUserRanges, nil)
 	}
 	text, err := json.Marshal(held)
 	if err != nil {
 		return errors.Join(errors.New("cannot encode the user ranges of pods"), err)
 	}
-	return r.store.PutMeta(metaKey, text)
+	return r.store.PutMeta(metaUserRanges, text)
 }
