@@ -9,10 +9,9 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/klog/v2"
 
-	"nodelet.dev/nodelet/internal/agent/membership"
 	"nodelet.dev/nodelet/internal/agent/pressure"
-	"nodelet.dev/nodelet/internal/agent/workerdeps"
 	"nodelet.dev/nodelet/internal/apis/config"
+	"nodelet.dev/nodelet/internal/network"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podmanager"
 	"nodelet.dev/nodelet/internal/server"
@@ -37,13 +36,14 @@ const stopTimeout = 10 * time.Second
 type Agent struct {
 	api
 	*reloader
-	cfg     config.Configuration // as of the start
-	store   *store.Store
-	events  *events.Log
-	runtime *workerdeps.Runtime
-	evictor *pressure.Evictor
-	loop    *syncLoop
-	member  *membership.Membership
+	cfg        config.Configuration // as of the start
+	store      *store.Store
+	events     *events.Log
+	components *components
+	rules      *network.RuleWatcher // nil without netfilter
+	evictor    *pressure.Evictor
+	loop       *syncLoop
+	member     *membership
 	// instances are the pods as the agent before this one left them.
 	instances []pod.Instance
 
@@ -103,11 +103,10 @@ func (a *Agent) recordMetrics(err error) {
 // every stored pod has its worker.
 func (a *Agent) start(loaded func()) {
 	outer, inner, loop := a.outer, a.inner, a.loop
-	outer.run("runtime", a.runtime.Connect)
-	outer.run("cluster", func(ctx context.Context) error { return a.member.Run(ctx, a) })
+	outer.run("runtime", a.components.Connect)
+	outer.run("cluster", func(ctx context.Context) error { return a.member.Run(ctx, a.api) })
 	outer.run("events", func(ctx context.Context) error { return a.events.Run(ctx, a.store.Soon()) })
-	a.runtime.Services.SetEndpoints(a.runtime.Objects.Endpoints())
-	a.runtime.Services.Set(loop.objects.Services())
+	loop.updateServices()
 	loop.handle(podmanager.Configured{Config: loop.config()})
 	loop.handle(loop.power.Open(outer.ctx))
 	loop.handle(podmanager.Pressured{Pressures: a.evictor.Pressures()})
@@ -118,10 +117,16 @@ func (a *Agent) start(loaded func()) {
 		outer.run("shutdown", loop.power.Machine.Run)
 	}
 	for _, s := range a.sources {
-		inner.run("source "+s.Name, func(ctx context.Context) error { return s.run(ctx, loop.sets) })
+		inner.run("source "+s.Name, func(ctx context.Context) error { return s.run(ctx, loop.configCh) })
 	}
-	inner.run("pods", a.runtime.Run)
-	inner.run("retries", func(ctx context.Context) error { return a.runtime.RunRetries(ctx, loop.retry) })
+	inner.run("pods", a.components.Run)
+	retries := &retrier{runtime: a.components.Client, pods: a.components.Pods}
+	inner.run("retries", func(ctx context.Context) error { return retries.run(ctx, loop.retry) })
+	inner.run("inventory", loop.takeInventory)
+	inner.run("networks", func(ctx context.Context) error { loop.housekeeper.ReleaseNetworks(ctx); return nil })
+	if a.rules != nil {
+		inner.run("rules", a.rules.Run)
+	}
 	inner.run("eviction", a.evictor.Run)
 	inner.run("syncLoop", loop.run)
 }
@@ -132,6 +137,6 @@ func (a *Agent) leave() error {
 	bound, cancel := context.WithTimeout(a.outer.ctx, stopTimeout)
 	a.loop.workers.Stop(bound)
 	cancel()
-	a.runtime.Close(a.outer.ctx)
+	a.components.Close(a.outer.ctx)
 	return errors.Join(failure, a.outer.stop())
 }

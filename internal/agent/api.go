@@ -3,7 +3,6 @@ package agent
 import (
 	"context"
 	"net/http"
-	"net/url"
 	"time"
 
 	"github.com/google/uuid"
@@ -11,22 +10,24 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"nodelet.dev/nodelet/internal/agent/introspection"
-	"nodelet.dev/nodelet/internal/agent/workerdeps"
 	"nodelet.dev/nodelet/internal/apis/agentapi"
 	"nodelet.dev/nodelet/internal/apis/apps"
+	"nodelet.dev/nodelet/internal/network/proxy"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podmanager"
 	"nodelet.dev/nodelet/internal/podmanager/workload"
 	"nodelet.dev/nodelet/internal/podsync/plan"
 	"nodelet.dev/nodelet/internal/podsync/status"
 	"nodelet.dev/nodelet/internal/server"
+	"nodelet.dev/nodelet/runtime"
 )
 
 // api is what the agent's socket serves. What changes pods is done by syncLoop.
 type api struct {
 	*introspection.View
-	loop    *syncLoop
-	runtime *workerdeps.Runtime
+	loop     *syncLoop
+	client   *runtime.Client
+	services *proxy.Proxy
 	// stateLost is the warning of an agent that found claims but no state.
 	stateLost string
 }
@@ -34,31 +35,26 @@ type api struct {
 var _ server.Agent = api{}
 
 // Metrics implements server.Agent.
-func (a api) Metrics() http.Handler { return a.runtime.Metrics.Handler() }
+func (a api) Metrics() http.Handler { return a.loop.metrics.Handler() }
 
 // ProbeMetrics implements server.Agent.
-func (a api) ProbeMetrics() http.Handler { return a.runtime.Probed.Handler() }
+func (a api) ProbeMetrics() http.Handler { return a.loop.probed.Handler() }
 
 // EventsSince implements server.Agent.
 func (a api) EventsSince(revision uint64) (changed []corev1.Event, newest uint64, next <-chan struct{}) {
-	return a.runtime.Events.Since(revision)
+	return a.loop.events.Since(revision)
 }
 
 // Logs implements server.Agent.
-func (a api) Logs(q agentapi.LogRequest) (agentapi.LogStream, error) { return a.runtime.Logs.Logs(q) }
-
-// Stream implements server.Agent.
-func (a api) Stream(ctx context.Context, q agentapi.StreamRequest) (*url.URL, error) {
-	return a.runtime.Stream(ctx, q)
-}
+func (a api) Logs(q agentapi.LogRequest) (agentapi.LogStream, error) { return a.loop.logs.Logs(q) }
 
 // Services implements server.Agent.
 func (a api) Services() agentapi.ServiceList {
 	hostIP := ""
-	if len(a.runtime.Facts.HostIPs) > 0 {
-		hostIP = a.runtime.Facts.HostIPs[0]
+	if len(a.Facts.HostIPs) > 0 {
+		hostIP = a.Facts.HostIPs[0]
 	}
-	return a.runtime.Services.List(hostIP)
+	return a.services.List(hostIP)
 }
 
 // StopPod implements server.Agent: it keeps a pod from running until StartPod, also over
@@ -159,7 +155,7 @@ func (a api) Restart(ctx context.Context, namespace, name string, containers []s
 		}
 	}
 	req := pod.RestartRequest{Token: newToken(), Containers: containers}
-	return req.Token, a.loop.in(ctx, func() error {
+	return req.Token, a.loop.call(ctx, func() error {
 		box := a.loop.workers.Get(r.Pod.UID)
 		if box == nil {
 			return agentapi.Refuse(http.StatusConflict, "pod %q has just ended", name)

@@ -21,7 +21,7 @@ func (a api) Rollouts(ctx context.Context, sync bool) (agentapi.RolloutList, err
 		return agentapi.RolloutList{Pending: "the manifest directory is unreadable or still being written"}, nil
 	}
 	var progress podmanager.Progress
-	if err := a.loop.in(ctx, func() error { progress = a.loop.manager.Progress(); return nil }); err != nil {
+	if err := a.loop.call(ctx, func() error { progress = a.loop.manager.Progress(); return nil }); err != nil {
 		return agentapi.RolloutList{Pending: "the agent is shutting down"}, nil //nolint:nilerr // clients wait for the next agent
 	}
 	if !progress.Known {

@@ -13,39 +13,42 @@ import (
 	"k8s.io/klog/v2"
 
 	"nodelet.dev/nodelet/internal/agent/introspection"
-	"nodelet.dev/nodelet/internal/agent/membership"
-	"nodelet.dev/nodelet/internal/agent/nodeconfig"
 	"nodelet.dev/nodelet/internal/agent/pressure"
 	"nodelet.dev/nodelet/internal/agent/workerdeps"
 	"nodelet.dev/nodelet/internal/apis/config"
 	"nodelet.dev/nodelet/internal/apis/objects"
+	"nodelet.dev/nodelet/internal/network"
 	"nodelet.dev/nodelet/internal/node"
+	"nodelet.dev/nodelet/internal/node/gc"
 	"nodelet.dev/nodelet/internal/node/housekeeping"
 	"nodelet.dev/nodelet/internal/node/stats"
 	"nodelet.dev/nodelet/internal/podmanager"
 	"nodelet.dev/nodelet/internal/podmanager/podsecurity"
 	"nodelet.dev/nodelet/internal/podsync/cache"
+	"nodelet.dev/nodelet/internal/podsync/plan"
 	"nodelet.dev/nodelet/internal/source/checkpoint"
 	"nodelet.dev/nodelet/internal/store"
 	"nodelet.dev/nodelet/internal/telemetry/metrics"
 	"nodelet.dev/nodelet/podworkers"
 )
 
-// machine is what an agent runs on, as far as it is not this machine: tests have runtimes, clocks
-// and shutdowns of their own.
+// machine lets tests replace or disable parts of the host. The zero value is the real machine.
 type machine struct {
-	// dial leads to a runtime in this process; nil for the one of the configuration.
+	// dial connects to a.components in this process.
 	dial        func(context.Context, string) (net.Conn, error)
 	clock       *node.Clock
 	allocatable corev1.ResourceList
 	power       shutdownWatcher
 	gauge       pressure.Gauge
 	sources     []podSource
+
+	noCgroups, noNetfilter, noContainerdAPI, noInotify bool
+	noLogind, noHostGauge                              bool // use power and gauge instead
 }
 
 // build is New on a machine.
 func build(cfg config.Configuration, version string, m machine) (*Agent, error) {
-	facts, err := nodeconfig.Facts(cfg)
+	facts, err := nodeFacts(cfg)
 	if err != nil {
 		return nil, err
 	}
@@ -82,21 +85,28 @@ func build(cfg config.Configuration, version string, m machine) (*Agent, error) 
 		// What cannot be read is adopted from the runtime; the rest is kept.
 		klog.ErrorS(err, "Cannot load the state of some pods")
 	}
-	a.runtime = workerdeps.New(a.inner.ctx, workerdeps.Options{
+	a.components = newComponents(a.inner.ctx, shared{
 		Version: version, Started: cfg, Current: config.NewCurrent(cfg), Facts: facts, Now: m.clock.Now, Store: db, Events: a.events,
-		Metrics: counts, Pods: cache.New(), Objects: objects.NewHolder(), Dial: m.dial,
-	})
-	a.member = membership.New(a.runtime)
+		Metrics: counts, Pods: cache.New(), Objects: objects.NewHolder(),
+	}, m)
+	if !m.noNetfilter {
+		a.rules = &network.RuleWatcher{CNIDir: gc.CNIDir, Client: a.components.Client, Pods: a.components.Pods, Events: a.events}
+	}
 	a.buildLoop(m, guard)
 	if fresh {
-		a.stateLost = recordStateLost(a.events, a.runtime.Volumes.Claims)
+		a.stateLost = recordStateLost(a.events, a.components.Volumes.Claims)
 	}
 	return a, nil
 }
 
-// buildLoop builds what decides, and what shows what came of it.
+// buildLoop wires the sync loop, eviction and the API.
 func (a *Agent) buildLoop(m machine, guard *podsecurity.Guard) {
-	r := a.runtime
+	r := a.components
+	gauge := &stats.Machine{
+		Root: a.cfg.RootDirectory, LogsDir: a.cfg.PodLogsDir, MemoryBytes: r.Facts.MemoryBytes,
+		Runtime: r.Client, Cgroups: r.Cgroups, Volumes: r.Volumes,
+	}
+	a.member = newMembership(r.shared, gauge)
 	kept := checkpoint.Open(a.store, r.Objects)
 	if m.sources == nil {
 		m.sources = newSources(a.cfg, kept.LastGood(a.instances))
@@ -104,12 +114,11 @@ func (a *Agent) buildLoop(m machine, guard *podsecurity.Guard) {
 			m.sources = append(m.sources, podSource{Source: s, run: a.member.RunSource})
 		}
 	}
-	if m.dial == nil {
+	if !m.noLogind {
 		m.power = newShutdownWatcher(a.cfg, a.events)
-		m.gauge = &stats.Machine{
-			Root: a.cfg.RootDirectory, LogsDir: a.cfg.PodLogsDir, MemoryBytes: r.Facts.MemoryBytes,
-			Runtime: r.Client, Cgroups: r.Cgroups, Volumes: r.Volumes,
-		}
+	}
+	if !m.noHostGauge {
+		m.gauge = gauge
 	}
 	health := introspection.NewHealth(introspection.HealthOptions{
 		Endpoint: a.cfg.ContainerRuntimeEndpoint, CallTimeout: a.cfg.RuntimeRequestTimeout.Duration,
@@ -123,35 +132,66 @@ func (a *Agent) buildLoop(m machine, guard *podsecurity.Guard) {
 		Activity: r.Activity,
 	})
 	r.Metrics.Watch(view.Scrape)
-	reports := newReports()
+	reports, ports := workerdeps.NewReports(), network.NewHostPorts()
 	power := shutdownHandler{
 		Machine: m.power, Levels: a.cfg.ShutdownLevels(), Store: a.store, Events: a.events, Metrics: r.Metrics, Health: health,
 	}
 	a.loop = &syncLoop{
 		executor: &executor{
 			manager: podmanager.New(podmanager.Settings{
-				NodeName: r.Facts.Name, Sources: names(m.sources), NewUID: newUID, Guard: guard, Uses: r.Uses,
+				NodeName: r.Facts.Name, Sources: names(m.sources), NewUID: newUID, Guard: guard,
+				Uses: func(p *corev1.Pod, container string) string { return r.usesLike(p, container, "") },
 			}),
-			workers: podworkers.New(a.outer.ctx, r.Workers(reports)),
-			runtime: r, store: a.store, pods: r.Pods, view: view, podsDown: power.PodsDown, member: a.member,
+			workers: podworkers.New(a.outer.ctx, r.workerDeps(reports, ports)),
+			store:   a.store, now: r.Now, images: r.Images, logs: r.Logs, cgroups: r.Cgroups, ports: ports,
+			publisher: publisher{
+				pods: r.Pods, view: view, member: a.member, events: a.events, metrics: r.Metrics, probed: r.Probed, activity: r.Activity,
+				podsDown: power.PodsDown,
+			},
 		},
 		housekeeper: housekeeping.New(housekeeping.Options{
 			Endpoint: a.cfg.ContainerRuntimeEndpoint, LogsDir: a.cfg.PodLogsDir, Runtime: r.Client, PLEG: r.PLEG, Store: a.store,
-			Pods: r.Pods, Events: a.events, Logs: r.Logs, Cgroups: r.Cgroups, Volumes: r.Volumes,
+			Pods: r.Pods, Events: a.events, Logs: r.Logs, Cgroups: r.Cgroups, Volumes: r.Volumes, Now: r.Now,
 		}),
-		health: health, objects: kept, sources: names(m.sources),
-		config: func() podmanager.Config { return nodeconfig.Pods(r.Current.Load(), r.Facts) },
-		sets:   make(chan objects.Set), reports: reports, requests: make(chan request), power: power,
-		configured: r.Current.Notify(make(chan struct{}, 1)),
+		health: health, objects: kept, pleg: r.PLEG, claims: r.Volumes.Claims, users: r.Users, nodeName: r.Facts.Name,
+		updateServices: func() { r.Services.SetEndpoints(r.Objects.Endpoints()); r.Services.Set(kept.Services()) },
+		config:         func() podmanager.Config { return podManagerConfig(r.Current.Load(), r.Facts) },
+		configCh:       make(chan objects.Set), reports: reports, requestCh: make(chan request), power: power,
+		reloadCh: r.Current.Notify(make(chan struct{}, 1)),
 	}
 	a.evictor = pressure.New(pressure.Options{
 		Config: r.Current, Store: a.store, Events: a.events, Metrics: r.Metrics, Volumes: r.Volumes, Now: r.Now, Loop: a.loop,
 		Show: view.SetPressures, Gauge: m.gauge, RemoveDead: r.RemoveDead, PurgeImages: r.Images.Purge,
 	})
-	a.api = api{View: view, loop: a.loop, runtime: r}
+	a.api = api{View: view, loop: a.loop, client: r.Client, services: r.Services}
 	a.reloader = &reloader{
 		started: a.cfg, current: r.Current, facts: r.Facts, runtime: r.Client, sources: m.sources, events: a.events, metrics: r.Metrics,
 		view: view,
+	}
+}
+
+// workerDeps wires what the pod workers call.
+func (r *components) workerDeps(reports *workerdeps.Reports, ports *network.HostPorts) *podworkers.Deps {
+	sink := workerdeps.Sink{
+		Pods: r.Pods, Reports: reports, Activity: r.Activity, Services: r.Services, Events: r.Events, Logs: r.Logs, Users: r.Users,
+	}
+	return &podworkers.Deps{
+		Runtime: workerdeps.Runtime{
+			Client: r.Client, Cgroups: r.Cgroups, Images: r.Images, Events: r.Events, Services: r.Services, Objects: r.Objects,
+		},
+		Volumes: workerdeps.Volumes{
+			Manager: r.Volumes, Client: r.Client, Cgroups: r.Cgroups, Images: r.Images, Services: r.Services, ClusterDomain: r.Started.ClusterDomain,
+		},
+		Hooks: &workerdeps.Hooks{Execer: r.Client, FellBack: func(q podworkers.HookRequest, message string) {
+			r.Metrics.HookFellBack()
+			r.Events.Pod(q.Pod, q.Container.Name, corev1.EventTypeWarning, workerdeps.ReasonFallback, message)
+		}},
+		Messages: r.Logs, Ports: ports, Store: r.Store.Soon(), Sink: sink, Prober: r.Prober, Now: r.Now,
+		Begin: r.Activity.BeginWave, Acting: sink.BeginAction, CallTimeout: r.Started.RuntimeRequestTimeout.Duration,
+		Settings: podworkers.Settings{
+			Limits: func() plan.Limits { return planLimits(r.Current.Load()) }, HostIPs: r.Facts.HostIPs, RuntimeName: "containerd",
+			Uses: r.usesLike,
+		},
 	}
 }
 

@@ -28,8 +28,8 @@ const (
 
 // bindClaims assigns storage to the declared claims, records what changed and returns it.
 func (l *syncLoop) bindClaims() (changed []objects.Ref) {
-	store := l.runtime.Volumes.Claims
-	node := &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: l.runtime.Facts.Name, Labels: l.config().Labels}}
+	store := l.claims
+	node := &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: l.nodeName, Labels: l.config().Labels}}
 	for _, key := range store.Bind(l.objects.Storage(), node, l.manager.ClaimUsers().InUse) {
 		changed = append(changed, objects.Ref{Kind: objects.Claim, NamespacedName: key})
 		switch c, found := store.Get(key); {
@@ -52,7 +52,7 @@ func (l *syncLoop) rebindClaims() { l.handle(podmanager.ObjectsChanged{Changed: 
 
 func (l *syncLoop) recordClaim(key types.NamespacedName, kind, reason, message string) {
 	ref := corev1.ObjectReference{APIVersion: "v1", Kind: string(objects.Claim), Namespace: key.Namespace, Name: key.Name}
-	l.runtime.Events.Add(ref, kind, reason, message)
+	l.events.Add(ref, kind, reason, message)
 }
 
 func claimMessage(c volumes.Claim) string {
@@ -86,7 +86,7 @@ func (a api) Status(ctx context.Context) agentapi.Status {
 	if a.stateLost != "" {
 		out.Warnings = append(out.Warnings, a.stateLost)
 	}
-	for _, c := range a.runtime.Volumes.Claims.Unresolved() {
+	for _, c := range a.loop.claims.Unresolved() {
 		out.Warnings = append(out.Warnings, claimMessage(c))
 	}
 	return out
@@ -96,13 +96,13 @@ func (a api) Status(ctx context.Context) agentapi.Status {
 func (a api) Claims(ctx context.Context, measure bool) (agentapi.ClaimList, error) {
 	out := agentapi.ClaimList{Warning: a.stateLost, Items: []agentapi.ClaimState{}}
 	var users podmanager.ClaimUsers
-	if err := a.loop.in(ctx, func() error { users = a.loop.manager.ClaimUsers(); return nil }); err != nil {
+	if err := a.loop.call(ctx, func() error { users = a.loop.manager.ClaimUsers(); return nil }); err != nil {
 		return out, err
 	}
 	if why := a.loop.undelivered(); why != "" {
 		out.Warning = strings.TrimPrefix(out.Warning+"; "+why+", so its claims are shown as Released", "; ")
 	}
-	list, err := a.runtime.Volumes.Claims.List()
+	list, err := a.loop.claims.List()
 	ctx, cancel := context.WithTimeout(ctx, measureTimeout)
 	defer cancel()
 	for _, c := range list {
@@ -147,8 +147,8 @@ func (l *syncLoop) undelivered() string {
 
 // DeleteClaim implements server.Storage. It runs on the sync loop, so no pod can start between the check and the deletion.
 func (a api) DeleteClaim(ctx context.Context, key types.NamespacedName) error {
-	l, store := a.loop, a.runtime.Volumes.Claims
-	return l.in(ctx, func() error {
+	l, store := a.loop, a.loop.claims
+	return l.call(ctx, func() error {
 		c, found := store.Get(key)
 		switch users := l.manager.ClaimUsers(); {
 		case !found:

@@ -289,7 +289,7 @@ func TestFairness(t *testing.T) {
 			if i == 100 {
 				go func() { s.wires["http"] <- objects.Set{Source: "http", Pods: nil} }()
 			}
-			if len(s.a.runtime.Pods.Sources().Missing) == 0 {
+			if len(s.a.components.Pods.Sources().Missing) == 0 {
 				break
 			}
 			floods++

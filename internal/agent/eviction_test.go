@@ -238,7 +238,7 @@ func withVolume(p *corev1.Pod, limit string) *corev1.Pod {
 // fill puts a file into the volume of a pod and returns its path.
 func (s *stage) fill(name string) string {
 	s.Helper()
-	path := filepath.Join(s.a.runtime.Volumes.PodDir(s.uid(name)), "volumes/kubernetes.io~empty-dir/scratch/file")
+	path := filepath.Join(s.a.components.Volumes.PodDir(s.uid(name)), "volumes/kubernetes.io~empty-dir/scratch/file")
 	require.NoError(s, os.WriteFile(path, []byte("x"), 0o600))
 	return path
 }

@@ -8,52 +8,67 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/klog/v2"
 
+	"nodelet.dev/nodelet/internal/agent/activity"
 	"nodelet.dev/nodelet/internal/agent/introspection"
-	"nodelet.dev/nodelet/internal/agent/membership"
-	"nodelet.dev/nodelet/internal/agent/workerdeps"
+	"nodelet.dev/nodelet/internal/images"
+	"nodelet.dev/nodelet/internal/network"
+	"nodelet.dev/nodelet/internal/node/cgroups"
+	"nodelet.dev/nodelet/internal/node/logs"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podmanager"
 	"nodelet.dev/nodelet/internal/podsync"
 	"nodelet.dev/nodelet/internal/podsync/cache"
 	"nodelet.dev/nodelet/internal/store"
+	"nodelet.dev/nodelet/internal/telemetry/events"
+	"nodelet.dev/nodelet/internal/telemetry/metrics"
 	"nodelet.dev/nodelet/podworkers"
 )
 
-// executor carries out what the pod manager decides. It belongs to syncLoop.
+// executor applies the pod manager's decisions. Only the sync loop uses it.
 type executor struct {
+	publisher
 	manager *podmanager.Manager
 	workers *podworkers.Workers
-	runtime *workerdeps.Runtime
 	store   *store.Store
-	pods    *cache.Cache
-	view    *introspection.View
-	// podsDown is called when the pods have ended for a shutdown of the machine, or are out of time.
-	podsDown func(left []types.NamespacedName)
-	member   *membership.Membership
+	now     func() pod.Timestamp
+	images  *images.Manager
+	logs    *logs.Manager
+	cgroups *cgroups.Manager
+	ports   *network.HostPorts
 }
 
-// handle tells the pod manager what happened, and carries out what it decides. A nil event is
-// none.
+// publisher applies the effects that only report: events, metrics and status.
+type publisher struct {
+	pods     *cache.Cache
+	view     *introspection.View
+	member   *membership
+	events   *events.Log
+	metrics  *metrics.Metrics
+	probed   *metrics.Probes
+	activity *activity.Tracker
+	// podsDown is called when the pods have stopped for a shutdown, or their time is up.
+	podsDown func(left []types.NamespacedName)
+}
+
+// handle passes an event to the pod manager and applies the effects. It ignores nil.
 func (x *executor) handle(e podmanager.Event) {
 	if e == nil {
 		return
 	}
 	for next := []podmanager.Event{e}; len(next) > 0; next = next[1:] {
-		for _, effect := range x.manager.Handle(x.runtime.Now(), next[0]) {
-			if result := x.carryOut(effect); result != nil {
+		for _, effect := range x.manager.Handle(x.now(), next[0]) {
+			if result := x.apply(effect); result != nil {
 				next = append(next, result)
 			}
 		}
 	}
 }
 
-// carryOut does one thing. It returns the event that tells how that went, nil for none.
-func (x *executor) carryOut(effect podmanager.Effect) podmanager.Event {
+// apply applies one effect and returns its result as an event, or nil.
+func (x *executor) apply(effect podmanager.Effect) podmanager.Event {
 	switch e := effect.(type) {
 	case podmanager.Start:
 		x.start(e)
-	case podmanager.Save:
-		stored(e.UID(), x.store.Soon().PutSpecs(e.Instance))
 	case podmanager.Update:
 		x.workers.Get(e.Pod.UID).PutPod(e.Pod)
 	case podmanager.Resize:
@@ -67,14 +82,25 @@ func (x *executor) carryOut(effect podmanager.Effect) podmanager.Event {
 	case podmanager.Observe:
 		x.workers.Get(e.UID).PutObservation(e.Observed)
 	case podmanager.ClaimPorts:
-		x.runtime.ClaimPorts(e.Pod)
-	case podmanager.FreeName:
-		x.runtime.Probed.Forget(e.Key.Namespace, e.Key.Name, e.UID)
+		x.ports.Adopt(e.Pod)
 	case podmanager.Forget:
 		x.workers.Forget(e.UID)
 		x.pods.Forget(e.UID)
 		x.member.Forget(e.UID)
 		stored(e.UID, x.store.Soon().Delete(e.UID))
+	case podmanager.PullImages:
+		x.images.PullAhead(e.Images)
+	default:
+		return x.persist(effect)
+	}
+	return nil
+}
+
+// persist applies the effects that only write to the state file.
+func (x *executor) persist(effect podmanager.Effect) podmanager.Event {
+	switch e := effect.(type) {
+	case podmanager.Save:
+		stored(e.UID(), x.store.Soon().PutSpecs(e.Instance))
 	case podmanager.SaveSidecarSets:
 		return podmanager.SidecarSetsSaved{Err: x.saveSidecarSets(e)}
 	case podmanager.SaveWorkloads:
@@ -83,38 +109,38 @@ func (x *executor) carryOut(effect podmanager.Effect) podmanager.Event {
 			klog.ErrorS(err, "Cannot store the states of workloads; pods of finished Jobs stay until that works")
 		}
 		return podmanager.WorkloadsSaved{SaveWorkloads: e, Err: err}
+	case podmanager.ForgetSuspension:
+		if err := x.store.SaveNotes(e.Reason, nil, []string{e.Key.String()}); err != nil {
+			klog.ErrorS(err, "Cannot forget why a pod was suspended that has resumed or is gone", "pod", e.Key, "reason", e.Reason)
+		}
 	default:
 		x.record(effect)
 	}
 	return nil
 }
 
-// record carries out what changes no pod: events, counters and requests to other parts.
-func (x *executor) record(effect podmanager.Effect) {
+// record applies events and metrics.
+func (x publisher) record(effect podmanager.Effect) {
 	switch e := effect.(type) {
-	case podmanager.ForgetSuspension:
-		if err := x.store.SaveNotes(e.Reason, nil, []string{e.Key.String()}); err != nil {
-			klog.ErrorS(err, "Cannot forget why a pod was suspended that has resumed or is gone", "pod", e.Key, "reason", e.Reason)
-		}
-	case podmanager.PullImages:
-		x.runtime.Images.PullAhead(e.Images)
 	case podmanager.RecordEvent:
-		x.runtime.Events.AddAnnotated(e.Object, e.Annotations, e.Type, e.Reason, e.Message)
+		x.events.AddAnnotated(e.Object, e.Annotations, e.Type, e.Reason, e.Message)
 	case podmanager.Problem:
-		recordProblem(x.runtime.Events, e.Problem)
+		recordProblem(x.events, e.Problem)
 	case podmanager.Failure:
 		klog.ErrorS(e.Err, "Cannot take up all that the agent before this one left")
+	case podmanager.FreeName:
+		x.probed.Forget(e.Key.Namespace, e.Key.Name, e.UID)
 	case podmanager.Rejected:
-		x.runtime.Metrics.Rejected(e.Reason)
+		x.metrics.Rejected(e.Reason)
 	case podmanager.ResizeRequested:
-		x.runtime.Activity.CountResize(e.Before, e.After)
+		x.activity.CountResize(e.Before, e.After)
 	default:
 		x.publish(effect)
 	}
 }
 
-// publish carries out what changes only what users see.
-func (x *executor) publish(effect podmanager.Effect) {
+// publish applies status changes.
+func (x publisher) publish(effect podmanager.Effect) {
 	switch e := effect.(type) {
 	case podmanager.Pending:
 		x.pods.PutPending(e.Pod, e.Why)
@@ -141,35 +167,39 @@ func (x *executor) publish(effect podmanager.Effect) {
 	}
 }
 
-// start stores an instance and starts its worker. It does not wait for the disk: what runs is adopted by its labels. What
-// was known of the pod is shown at once: one that runs must not be missing from the list until it is inspected.
+// start stores an instance and starts its worker. It does not wait for the disk: a running pod can be adopted by its
+// labels. The stored status is published at once, so that the pod is listed before it is inspected.
 func (x *executor) start(e podmanager.Start) {
 	in := e.Instance
 	if !e.Stored {
 		stored(in.UID(), x.store.Soon().Put(in))
 	}
-	rec := x.runtime.Adopt(in)
-	if e.New { // there is nothing to look for
+	rec := x.logs.CountAttempts(in.Pod, in.Record)
+	if rec.Sandbox.Attempts > 0 { // the pod may be running already
+		x.cgroups.Adopt(in.Pod)
+		if rec.Phase < pod.PhaseTerminated {
+			x.ports.Adopt(in.Pod)
+		}
+	}
+	if e.New { // there is nothing to inspect
 		now := time.Now()
 		e.Observed = pod.Observation{TakenAt: now, DoneAt: now}
 	}
 	report := podsync.Stored(in.Pod, rec)
 	x.pods.DropPending(pod.KeyOf(in.Pod))
 	x.pods.Put(report)
-	x.runtime.Activity.Begin(in.Pod.UID, report.Status.Phase)
+	x.activity.Begin(in.Pod.UID, report.Status.Phase)
 	x.workers.Start(in.Pod, pod.SpecHash(in.User), rec, e.Observed)
 }
 
-// stored logs why the state file could not be told of a pod. Nothing here waits for the disk: the worker of a pod does,
-// before it starts what only the store can tell again.
+// stored logs a failed write. Only workers wait for the disk, before an action that must not be forgotten.
 func stored(uid types.UID, err error) {
 	if err != nil {
 		klog.ErrorS(err, "Cannot store what is known of a pod", "uid", uid)
 	}
 }
 
-// Kinds and names of what the state file has for the pod manager. Notes on suspended pods have
-// their reason as kind.
+// Keys of the pod manager's state in the state file. The kind of a suspension note is its reason.
 const (
 	noteRevision    = "SidecarSetRevision"
 	noteWorkload    = "WorkloadState"

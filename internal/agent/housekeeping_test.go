@@ -131,7 +131,7 @@ func TestHousekeeping(t *testing.T) {
 		{"directories of pods that nobody knows are removed, those of others stay", func(s *stage) {
 			s.send("file", newPod("a"))
 			s.settle()
-			kept, left := s.a.runtime.Volumes.PodDir(s.uid("a")), s.a.runtime.Volumes.PodDir("of-nobody")
+			kept, left := s.a.components.Volumes.PodDir(s.uid("a")), s.a.components.Volumes.PodDir("of-nobody")
 			require.NoError(s, os.MkdirAll(filepath.Join(left, "volumes"), 0o700))
 			s.after(15 * time.Second)
 			require.NoDirExists(s, left)
@@ -151,7 +151,7 @@ func deaf(name string) *corev1.Pod {
 // cleaned up either.
 func TestHousekeepingWaits(t *testing.T) {
 	onStage(t, fakecri.Options{}, both, func(s *stage) {
-		left := s.a.runtime.Volumes.PodDir("of-somebody")
+		left := s.a.components.Volumes.PodDir("of-somebody")
 		require.NoError(s, os.MkdirAll(left, 0o700))
 		s.send("file")
 		s.after(time.Hour)
@@ -195,9 +195,9 @@ func TestWithoutRuntime(t *testing.T) {
 		st := s.a.Status(context.Background())
 		require.Empty(s, st.Runtime.Problem)
 		require.Equal(s, "pods have none of their own: cgroupsPerQOS is false", st.Cgroups.Problem, "no socket leads to this runtime")
-		require.Equal(s, s.a.runtime.Facts.Capacity, st.Capacity)
+		require.Equal(s, s.a.components.Facts.Capacity, st.Capacity)
 		require.Equal(s, int64(s.a.cfg.MaxPods), st.Allocatable.Pods().Value())
-		require.NotContains(s, s.a.runtime.Facts.Allocatable, corev1.ResourcePods, "the answer is a copy")
+		require.NotContains(s, s.a.components.Facts.Allocatable, corev1.ResourcePods, "the answer is a copy")
 	})
 }
 

@@ -122,7 +122,7 @@ func TestLogsOfFinishedPods(t *testing.T) {
 			require.Equal(s, "done\n", text)
 		}
 		for _, c := range s.cri.Snapshot().Containers {
-			require.NoError(s, s.a.runtime.Client.RemoveContainer(s.Context(), c.ID))
+			require.NoError(s, s.a.components.Client.RemoveContainer(s.Context(), c.ID))
 		}
 		s.after(5 * time.Minute)
 		text, err := s.log(asks("a"))

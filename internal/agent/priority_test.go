@@ -167,10 +167,10 @@ func TestDefaultPriority(t *testing.T) {
 
 		// A source that has not spoken yet said what its classes are.
 		s.restart()
-		require.Len(s, s.a.runtime.Objects.PriorityClasses(), 2)
+		require.Len(s, s.a.components.Objects.PriorityClasses(), 2)
 		s.classed(priorityClasses{gold}, newPod("plain"), number, ofClass("a", "gold"), newPod("next"), newPod("last"))
 		require.Nil(s, s.shown("last").Spec.Priority)
-		require.Len(s, s.a.runtime.Objects.PriorityClasses(), 1)
+		require.Len(s, s.a.components.Objects.PriorityClasses(), 1)
 	})
 }
 

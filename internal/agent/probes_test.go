@@ -115,7 +115,7 @@ func TestProbes(t *testing.T) {
 		s.send("file")
 		s.after(time.Minute)
 		require.Empty(s, s.a.Pods(s.Context()).Items)
-		require.Zero(s, s.a.runtime.Prober.Len())
+		require.Zero(s, s.a.components.Prober.Len())
 	})
 }
 

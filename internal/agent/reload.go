@@ -8,7 +8,6 @@ import (
 	"k8s.io/klog/v2"
 
 	"nodelet.dev/nodelet/internal/agent/introspection"
-	"nodelet.dev/nodelet/internal/agent/nodeconfig"
 	"nodelet.dev/nodelet/internal/apis/config"
 	"nodelet.dev/nodelet/internal/node"
 	"nodelet.dev/nodelet/internal/telemetry/events"
@@ -76,7 +75,7 @@ func (r *reloader) applyLive(next config.Configuration) error {
 	if err != nil {
 		return err
 	}
-	options := nodeconfig.Runtime(live, r.facts)
+	options := runtimeOptions(live, r.facts)
 	r.runtime.SetPullRate(options.PullQPS, options.PullBurst)
 	r.runtime.SetSeccompDefault(options.Node.SeccompDefault)
 	r.current.Store(live)

@@ -42,7 +42,7 @@ func TestResting(t *testing.T) {
 		require.Equal(s, "OutOfcpu", s.shown("a").Status.Reason)
 		require.Equal(s, 1, s.reasons("a")["OutOfcpu"])
 		s.stop()
-		s.node = s.a.runtime.Facts.Allocatable
+		s.node = s.a.components.Facts.Allocatable
 		s.start()
 		s.send("file", a, critical)
 		s.after(time.Minute)
@@ -98,7 +98,7 @@ func TestRestingDrained(t *testing.T) {
 		require.Empty(s, s.running())
 		require.Equal(s, "OutOfcpu", s.shown("a").Status.Reason)
 		s.stop()
-		s.node = s.a.runtime.Facts.Allocatable
+		s.node = s.a.components.Facts.Allocatable
 		s.start()
 		s.send("file", a, b)
 		require.NoError(s, s.a.Undrain(s.Context()))

@@ -8,7 +8,6 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/resource"
 
-	"nodelet.dev/nodelet/internal/agent/nodeconfig"
 	"nodelet.dev/nodelet/internal/apis/config"
 	"nodelet.dev/nodelet/internal/podmanager"
 	"nodelet.dev/nodelet/runtime/fakecri"
@@ -28,17 +27,17 @@ func asking(name, cpu string, edits ...func(*corev1.Pod)) *corev1.Pod {
 // threeCores reserves all but three cores of the stage's machine.
 func (s *stage) threeCores() {
 	cpu := resource.MustParse("3")
-	s.a.runtime.Facts.Allocatable = s.a.runtime.Facts.Allocatable.DeepCopy()
-	s.a.runtime.Facts.Allocatable[corev1.ResourceCPU] = cpu
+	s.a.components.Facts.Allocatable = s.a.components.Facts.Allocatable.DeepCopy()
+	s.a.components.Facts.Allocatable[corev1.ResourceCPU] = cpu
 	s.reconfigure()
 }
 
 // reconfigure has the agent look again at what the node has.
 func (s *stage) reconfigure() {
 	s.Helper()
-	facts := s.a.runtime.Facts
-	require.NoError(s, s.a.loop.in(s.Context(), func() error {
-		s.a.loop.config = func() podmanager.Config { return nodeconfig.Pods(s.a.current.Load(), facts) }
+	facts := s.a.components.Facts
+	require.NoError(s, s.a.loop.call(s.Context(), func() error {
+		s.a.loop.config = func() podmanager.Config { return podManagerConfig(s.a.current.Load(), facts) }
 		s.a.loop.handle(podmanager.Configured{Config: s.a.loop.config()})
 		return nil
 	}))
@@ -81,7 +80,7 @@ func TestRoomLater(t *testing.T) {
 		s.send("file", pods...)
 		require.Equal(s, []string{"a main", "b main"}, s.running())
 		s.reloadWith(func(c *config.Configuration) { c.NodeLabels = nil })
-		s.a.runtime.Facts.Allocatable = nil
+		s.a.components.Facts.Allocatable = nil
 		s.reconfigure()
 		s.after(time.Minute)
 		s.restart()
@@ -116,7 +115,7 @@ func TestChangedForAnotherNode(t *testing.T) {
 func TestLabels(t *testing.T) {
 	onStage(t, fakecri.Options{}, file, func(s *stage) {
 		p := asking("a", "0", func(p *corev1.Pod) {
-			p.Spec.NodeSelector = map[string]string{"disk": "ssd", "kubernetes.io/os": "linux", "kubernetes.io/hostname": s.a.runtime.Facts.Name}
+			p.Spec.NodeSelector = map[string]string{"disk": "ssd", "kubernetes.io/os": "linux", "kubernetes.io/hostname": s.a.components.Facts.Name}
 		})
 		s.send("file", p)
 		require.Empty(s, s.running())

@@ -70,7 +70,10 @@ func (s *stage) start() {
 		require.NoError(s, err)
 		s.clock = &clock
 	}
-	m := machine{dial: s.cri.Bufconn(), clock: s.clock, allocatable: s.node, gauge: s.gauge}
+	m := machine{
+		dial: s.cri.Bufconn(), clock: s.clock, allocatable: s.node, gauge: s.gauge,
+		noCgroups: true, noNetfilter: true, noContainerdAPI: true, noInotify: true, noLogind: true, noHostGauge: true,
+	}
 	if s.power != nil {
 		m.power = s.power
 	}

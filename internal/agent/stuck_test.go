@@ -50,7 +50,7 @@ func TestManyLeftovers(t *testing.T) {
 		require.NoError(s, os.WriteFile(filepath.Join(dir, "one-of-many"), nil, 0o600))
 		over, cancel := context.WithCancel(s.Context())
 		cancel()
-		require.NoError(s, s.a.loop.in(s.Context(), func() error { s.a.loop.housekeeper.Round(over, s.a.loop.manager); return nil }))
+		require.NoError(s, s.a.loop.call(s.Context(), func() error { s.a.loop.housekeeper.Round(over, s.a.loop.manager); return nil }))
 		require.DirExists(s, dir)
 		s.after(time.Minute)
 		require.NoDirExists(s, filepath.Join(s.cfg.RootDirectory, "pods", "gone"))

@@ -3,115 +3,103 @@ package agent
 import (
 	"context"
 	"slices"
-	"sync"
 	"time"
 
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/klog/v2"
 
 	"nodelet.dev/nodelet/internal/agent/introspection"
+	"nodelet.dev/nodelet/internal/agent/workerdeps"
 	"nodelet.dev/nodelet/internal/apis/objects"
+	"nodelet.dev/nodelet/internal/node"
 	"nodelet.dev/nodelet/internal/node/housekeeping"
+	"nodelet.dev/nodelet/internal/node/volumes"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podmanager"
 	"nodelet.dev/nodelet/internal/podsync/cache"
 	"nodelet.dev/nodelet/internal/source/checkpoint"
+	"nodelet.dev/nodelet/pleg"
 	"nodelet.dev/nodelet/podworkers"
 )
 
-// resyncPeriod is how often all workers compute again. Nothing depends on it: it is what catches a
-// lost wake-up.
-const resyncPeriod = 90 * time.Second
+// syncPeriod is how often every worker syncs its pod. It only guards against a lost wake-up.
+const syncPeriod = 90 * time.Second
 
-// syncLoop selects over everything that can change the node, and has the pod manager decide. It
-// is the only goroutine that knows the pod manager and the workers.
-type syncLoop struct {
-	*executor
-	housekeeper *housekeeping.Housekeeper
-	health      *introspection.Health
-	objects     *checkpoint.Store
-	// config returns what the node has for pods now.
-	config func() podmanager.Config
-	// sources are the names of all of them.
-	sources []string
-
-	sets       chan objects.Set
-	reports    *reports
-	requests   chan request
-	configured chan struct{} // one token: another configuration is in force
-	power      shutdownHandler
-}
-
-// run works until ctx ends. Each round serves every channel that has something, once, so a flood
-// on one cannot hold up another.
+// run is the sync loop. It turns every change into an event for the pod manager, whose decisions
+// are dispatched to the pod workers.
 func (l *syncLoop) run(ctx context.Context) error {
-	resync := time.NewTicker(resyncPeriod)
-	defer resync.Stop()
-	sweep := time.NewTicker(housekeeping.Period)
-	defer sweep.Stop()
-	wake := time.NewTimer(0)
-	defer wake.Stop()
-	inventory := make(chan map[types.UID]pod.Observation, 1)
-	var listing sync.WaitGroup
-	defer listing.Wait()
-	listing.Go(func() {
-		if pods := l.runtime.Inventory(ctx); pods != nil {
-			inventory <- pods
-		}
-	})
+	plegCh := l.pleg.Changes().Wait()
+	syncCh := time.Tick(syncPeriod)
+	housekeepingCh := time.Tick(housekeeping.Period)
+	deadline := time.NewTimer(0)
 	for {
-		wake.Reset(l.manager.WakeAt().Until(l.runtime.Now()))
+		deadline.Reset(l.manager.WakeAt().Until(l.now()))
 		select {
-		case <-ctx.Done():
-			return nil
-		case set := <-l.sets:
+		case set := <-l.configCh: // a source delivered its desired state
 			l.handleConfig(set)
-		case <-l.runtime.PLEG.Changes().Wait():
-			l.handleChanges()
-		case <-l.reports.wake:
+		case <-plegCh: // a container or sandbox changed
+			l.handlePLEG()
+		case <-syncCh:
+			l.workers.Poke()
+		case <-housekeepingCh:
+			l.handleHousekeeping(ctx)
+
+		// The kubelet's loop does not have the remaining cases.
+		case <-l.reports.Ready: // a worker published a status
 			l.handleReports()
-		case pods := <-inventory:
-			l.handleInventory(pods)
-		case r := <-l.requests:
-			r.done <- r.do()
+		case r := <-l.requestCh: // a command, an eviction or the inventory at startup
+			r.done <- r.fn()
+		case <-deadline.C:
+			l.handle(podmanager.Tick{DiskErr: l.store.Check()})
+		case <-l.images.PulledAhead():
+			l.handle(podmanager.ImagesPulled{States: l.images.States()})
+		case <-l.reloadCh:
+			l.handle(podmanager.Configured{Config: l.config()})
 		case s := <-l.power.Changes():
 			l.handle(l.power.Changed(s, l.manager.Suspended(podmanager.ReasonShutdown)))
-		case <-wake.C:
-			l.handle(podmanager.Tick{DiskErr: l.store.Check()})
-		case <-l.runtime.Images.PulledAhead():
-			l.handle(podmanager.ImagesPulled{States: l.runtime.Images.States()})
-		case <-l.configured:
-			l.handle(podmanager.Configured{Config: l.config()})
-		case <-resync.C:
-			l.workers.Poke()
-		case <-sweep.C:
-			l.housekeeper.Round(ctx, l.manager)
-			l.objects.DropUnused(l.manager.WorkloadReferences)
-			if len(l.runtime.Volumes.Claims.Unresolved()) > 0 { // a restored backup, free disk space or a new node label may help
-				l.rebindClaims()
-			}
+		case <-ctx.Done():
+			return nil
 		}
 		l.health.Beat()
 		l.serveWaiting()
 	}
 }
 
-// serveWaiting serves the channels that were ready beside the one that the
-// select chose.
+// syncLoop is the state of the only goroutine that uses the pod manager and dispatches to the workers.
+type syncLoop struct {
+	*executor
+	configCh  chan objects.Set
+	requestCh chan request
+	reloadCh  chan struct{}
+	pleg      *pleg.PLEG
+	reports   *workerdeps.Reports
+	power     shutdownHandler
+
+	housekeeper    *housekeeping.Housekeeper
+	health         *introspection.Health
+	objects        *checkpoint.Store
+	claims         *volumes.ClaimStore
+	users          *node.UserRanges
+	nodeName       string
+	config         func() podmanager.Config
+	updateServices func() // passes the current Services and endpoints to the proxy
+}
+
+// serveWaiting serves each of the busy channels once, so that a flood on one cannot starve another.
 func (l *syncLoop) serveWaiting() {
 	select {
-	case set := <-l.sets:
+	case set := <-l.configCh:
 		l.handleConfig(set)
 	default:
 	}
 	select {
-	case <-l.reports.wake:
+	case <-l.reports.Ready:
 		l.handleReports()
 	default:
 	}
 	select {
-	case <-l.runtime.PLEG.Changes().Wait():
-		l.handleChanges()
+	case <-l.pleg.Changes().Wait():
+		l.handlePLEG()
 	default:
 	}
 }
@@ -123,21 +111,18 @@ func (l *syncLoop) handleConfig(set objects.Set) {
 	if set.Source != pod.ClusterSource {
 		changed = append(changed, l.bindClaims()...)
 	}
-	l.runtime.Services.SetEndpoints(l.runtime.Objects.Endpoints())
-	l.runtime.Services.Set(l.objects.Services())
+	l.updateServices()
 	l.handle(podmanager.Delivered{Set: set, Changed: changed, PriorityClasses: l.objects.PriorityClasses(), Whitelist: l.objects.Whitelist()})
 	l.publishSources()
 }
 
-func (l *syncLoop) handleChanges() {
-	for _, c := range l.runtime.PLEG.Changes().Take() {
+func (l *syncLoop) handlePLEG() {
+	for _, c := range l.pleg.Changes().Take() {
 		klog.V(3).InfoS("SyncLoop PLEG", "podUID", c.UID)
 		l.handle(podmanager.Observed{UID: c.UID, Observed: c.Observed})
 	}
-	// A pod that its worker saw come, and that went before the PLEG looked, is in
-	// no change: its worker learns from the listing that nothing is left. The others
-	// hold what they know against it.
-	listed := l.runtime.PLEG.Changes().TakeListed()
+	// A pod that appeared and vanished between two relists causes no change, so each worker also gets the listing.
+	listed := l.pleg.Changes().TakeListed()
 	if listed == nil {
 		return
 	}
@@ -150,7 +135,7 @@ func (l *syncLoop) handleChanges() {
 			box.PutListed(o)
 		}
 	})
-	// One that came when the worker of its pod was about to end was told to nobody.
+	// A change that arrived while its worker was exiting has not been handled.
 	for uid, o := range listed.Pods {
 		if !o.TakenAt.IsZero() && !l.manager.Knows(uid) {
 			l.handle(podmanager.Observed{UID: uid, Observed: o})
@@ -159,18 +144,33 @@ func (l *syncLoop) handleChanges() {
 }
 
 func (l *syncLoop) handleReports() {
-	for _, e := range l.reports.take() {
+	for _, e := range l.reports.Take() {
 		l.handle(e)
 	}
 }
 
-func (l *syncLoop) handleInventory(pods map[types.UID]pod.Observation) {
-	l.runtime.Users.Inventory(pods, l.manager.Knows)
-	l.handle(podmanager.Listed{Pods: pods})
-	l.publishSources()
+func (l *syncLoop) handleHousekeeping(ctx context.Context) {
+	l.housekeeper.Round(ctx, l.manager)
+	l.objects.DropUnused(l.manager.WorkloadReferences)
+	if len(l.claims.Unresolved()) > 0 { // a restored backup, free disk space or a new node label may help
+		l.rebindClaims()
+	}
 }
 
-// publishSources shows the state of the sources to others.
+// takeInventory lists the runtime once, outside the loop, and passes the result to the pod manager.
+func (l *syncLoop) takeInventory(ctx context.Context) error {
+	if pods := l.housekeeper.Inventory(ctx); pods != nil {
+		_ = l.call(ctx, func() error { // fails only at shutdown
+			l.users.Inventory(pods, l.manager.Knows)
+			l.handle(podmanager.Listed{Pods: pods})
+			l.publishSources()
+			return nil
+		})
+	}
+	return nil
+}
+
+// publishSources copies the state of the sources to the status cache.
 func (l *syncLoop) publishSources() {
 	sets, listed := l.manager.Delivered()
 	v := &cache.Sources{Delivered: map[string]int{}, Refused: map[string][]string{}, Listed: listed}
@@ -183,25 +183,25 @@ func (l *syncLoop) publishSources() {
 			}
 		}
 	}
-	for _, name := range l.sources {
-		if _, delivered := v.Delivered[name]; !delivered {
-			v.Missing = append(v.Missing, name)
+	for _, s := range l.health.Sources {
+		if _, delivered := v.Delivered[s.Name]; !delivered {
+			v.Missing = append(v.Missing, s.Name)
 		}
 	}
 	l.pods.PutSources(v)
 }
 
-// request is what somebody outside of syncLoop wants to have done in it.
+// request is a function that another goroutine needs to run on the sync loop.
 type request struct {
-	do   func() error
+	fn   func() error
 	done chan error
 }
 
-// in has syncLoop do something and returns what came of it.
-func (l *syncLoop) in(ctx context.Context, do func() error) error {
-	r := request{do: do, done: make(chan error, 1)}
+// call runs fn on the sync loop and returns its error.
+func (l *syncLoop) call(ctx context.Context, fn func() error) error {
+	r := request{fn: fn, done: make(chan error, 1)}
 	select {
-	case l.requests <- r:
+	case l.requestCh <- r:
 	case <-ctx.Done():
 		return ctx.Err()
 	}
@@ -213,9 +213,9 @@ func (l *syncLoop) in(ctx context.Context, do func() error) error {
 	}
 }
 
-// retry has pods try at once what they wait for.
+// retry ends the back-off of pods.
 func (l *syncLoop) retry(ctx context.Context, pods []types.UID) {
-	_ = l.in(ctx, func() error { // an error says that the agent leaves
+	_ = l.call(ctx, func() error { // fails only at shutdown
 		for _, uid := range pods {
 			if box := l.workers.Get(uid); box != nil {
 				box.Retry()
@@ -227,7 +227,7 @@ func (l *syncLoop) retry(ctx context.Context, pods []types.UID) {
 
 // Do implements evictor.Loop. An event that comes with an error is not handled.
 func (l *syncLoop) Do(ctx context.Context, f func(*podmanager.Manager) (podmanager.Event, error)) error {
-	return l.in(ctx, func() error {
+	return l.call(ctx, func() error {
 		e, err := f(l.manager)
 		if err != nil {
 			return err

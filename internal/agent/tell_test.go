@@ -27,7 +27,7 @@ func TestEventsOutlive(t *testing.T) {
 		require.Zero(t, s.reasons("edge")["Rebooted"])
 
 		s.stop()
-		s.a.runtime.Facts.BootID = "the one before"
+		s.a.components.Facts.BootID = "the one before"
 		require.NoError(t, os.Rename(filepath.Join(s.cfg.RootDirectory, stateFile), filepath.Join(s.cfg.RootDirectory, "kept")))
 		s.start()
 		require.Equal(t, 1, s.reasons("edge")["Starting"], "another state file has other events")

@@ -1,4 +1,3 @@
-// Package workerdeps is what the pods of the node run on: the container runtime with images and logs,
-// control groups, volumes, users, ports, probes and hooks. It is built here, and joined to the ports of
-// package podworkers.
+// Package workerdeps implements the interfaces that pod workers call. Each type combines the node's
+// components for one of them, and holds only what it calls.
 package workerdeps

@@ -14,6 +14,7 @@ import (
 	"nodelet.dev/nodelet/internal/node/gc"
 	"nodelet.dev/nodelet/internal/node/logs"
 	"nodelet.dev/nodelet/internal/node/volumes"
+	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podsync/cache"
 	"nodelet.dev/nodelet/internal/store"
 	"nodelet.dev/nodelet/internal/telemetry/events"
@@ -45,6 +46,7 @@ type Options struct {
 	Logs     *logs.Manager
 	Cgroups  *cgroups.Manager
 	Volumes  *volumes.Manager
+	Now      func() pod.Timestamp
 }
 
 // KnownPods are the pods whose files and cgroups must stay.
@@ -53,7 +55,7 @@ type KnownPods interface {
 	Known() iter.Seq[types.UID]
 }
 
-// Housekeeper belongs to one goroutine, which is the one of the pod manager.
+// Housekeeper removes leftovers. Inventory and ReleaseNetworks have their own goroutines; the rest runs on the sync loop.
 type Housekeeper struct {
 	Options
 	began time.Time
@@ -62,10 +64,14 @@ type Housekeeper struct {
 	stuck map[types.UID]string
 	// swept is when control groups were looked for last.
 	swept time.Time
+	// unreleased passes the sandboxes of earlier boots from Inventory to ReleaseNetworks.
+	unreleased chan []string
 }
 
 // New returns a Housekeeper.
-func New(o Options) *Housekeeper { return &Housekeeper{Options: o, began: time.Now()} }
+func New(o Options) *Housekeeper {
+	return &Housekeeper{Options: o, began: time.Now(), unreleased: make(chan []string, 1)}
+}
 
 // Round looks once. What belongs to nobody is known only when every source delivered and the
 // runtime was listed.

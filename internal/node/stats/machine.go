@@ -3,6 +3,7 @@ package stats
 import (
 	"context"
 	"path/filepath"
+	"sync/atomic"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
@@ -19,7 +20,7 @@ import (
 	"nodelet.dev/nodelet/runtime/convert"
 )
 
-// Machine is a Gauge of this machine. It belongs to the goroutine of Evictor.Run.
+// Machine measures the resource usage of this machine and its pods. It is safe for concurrent use.
 type Machine struct {
 	Root, LogsDir string
 	MemoryBytes   int64
@@ -27,7 +28,7 @@ type Machine struct {
 	Cgroups       *cgroups.Manager
 	Volumes       *volumes.Manager
 
-	images string // the directory of the images, empty until the runtime told it
+	images atomic.Pointer[string] // the image directory, nil until the runtime reports it
 }
 
 // imagesDirTimeout bounds the question where the images are.
@@ -35,8 +36,8 @@ const imagesDirTimeout = 5 * time.Second
 
 // imagesDir returns where the images are, empty as long as that is not known.
 func (g *Machine) imagesDir(ctx context.Context) string {
-	if g.images != "" {
-		return g.images
+	if dir := g.images.Load(); dir != nil && *dir != "" {
+		return *dir
 	}
 	ctx, cancel := context.WithTimeout(ctx, imagesDirTimeout)
 	defer cancel()
@@ -45,7 +46,7 @@ func (g *Machine) imagesDir(ctx context.Context) string {
 		klog.V(2).InfoS("Cannot measure the file system of the images", "err", err)
 		return ""
 	}
-	g.images = dir
+	g.images.Store(&dir)
 	return dir
 }
 

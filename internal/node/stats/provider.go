@@ -36,7 +36,7 @@ type Cgroups interface {
 	StatsOfPod(ctx context.Context, p *corev1.Pod) (s cgroups.PodStats, known bool, err error)
 }
 
-// Gauge measures disks and processes: an *evictor.Machine that nobody else uses.
+// Gauge measures disks and processes, as [Machine] does.
 type Gauge interface {
 	Readings(ctx context.Context) eviction.Readings
 	Measure(ctx context.Context, pods []*corev1.Pod, s eviction.Signal) []eviction.Pod

@@ -1,4 +1,4 @@
-package workerdeps
+package housekeeping
 
 import (
 	"context"
@@ -9,51 +9,45 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/klog/v2"
 
+	"nodelet.dev/nodelet/internal/host"
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// Bounds of the first look at what the runtime has.
+// Limits of the inventory at startup.
 const (
 	inventoryTimeout     = 15 * time.Second
 	inventoryInspections = 8
 )
 
-// Inventory lists the runtime once, as soon as that is possible. The result is nil when ctx ended
-// first.
-func (r *Runtime) Inventory(ctx context.Context) map[types.UID]pod.Observation {
-	wait := 100 * time.Millisecond
-	for {
-		err := r.Client.Connect(ctx)
+// Inventory returns the runtime's pods, retrying until it responds. It returns nil if ctx is done first.
+func (h *Housekeeper) Inventory(ctx context.Context) map[types.UID]pod.Observation {
+	for delay := 100 * time.Millisecond; ; delay = min(2*delay, 5*time.Second) {
+		err := h.Runtime.Connect(ctx)
 		var pods map[types.UID]pod.Observation
 		if err == nil {
-			pods, err = r.inspectAll(ctx)
+			pods, err = h.inspectAll(ctx)
 		}
 		if err == nil {
 			return pods
 		}
-		klog.V(2).InfoS("Cannot take the inventory of the runtime", "err", err, "retry", wait)
-		select {
-		case <-ctx.Done():
+		klog.V(2).InfoS("Cannot take the inventory of the runtime", "err", err, "retry", delay)
+		if !host.Sleep(ctx, delay) {
 			return nil
-		case <-time.After(wait):
 		}
-		wait = min(2*wait, 5*time.Second)
 	}
 }
 
-// inspectAll lists all pods and inspects them, some at a time: states come from
-// a listing, ends and addresses from inspections. Of a pod that cannot be
-// inspected in time only the identity is believed, so that it holds up nobody
-// else (INV-23); its worker looks for itself.
-func (r *Runtime) inspectAll(ctx context.Context) (map[types.UID]pod.Observation, error) {
-	listing, err := r.Client.List(ctx)
+// inspectAll lists all pods and inspects them for exit codes and addresses. A pod that cannot be inspected
+// in time is returned as stale, so that it blocks no other (INV-23); its worker inspects it again.
+func (h *Housekeeper) inspectAll(ctx context.Context) (map[types.UID]pod.Observation, error) {
+	listing, err := h.Runtime.List(ctx)
 	if err != nil {
 		return nil, err
 	}
 	if len(listing.Foreign) > 0 {
 		klog.InfoS("The runtime runs sandboxes of others, which are left alone", "count", len(listing.Foreign))
 	}
-	if err := r.clearNetworks(ctx, listing); err != nil {
+	if err := h.clearNetworks(ctx, listing); err != nil {
 		return nil, err
 	}
 	ctx, cancel := context.WithTimeout(ctx, inventoryTimeout)
@@ -64,7 +58,7 @@ func (r *Runtime) inspectAll(ctx context.Context) (map[types.UID]pod.Observation
 	out := map[types.UID]pod.Observation{}
 	for uid, listed := range listing.Pods {
 		all.Go(func() error {
-			o, err := r.Client.Inspect(ctx, uid)
+			o, err := h.Runtime.Inspect(ctx, uid)
 			if err != nil {
 				klog.InfoS("Cannot inspect a pod for the inventory", "podUID", uid, "err", err)
 				o = listed

@@ -1,4 +1,4 @@
-package workerdeps
+package agent
 
 import (
 	"context"
@@ -15,23 +15,19 @@ import (
 	"nodelet.dev/nodelet/runtime"
 )
 
-// retryPeriod is how often it is looked for what pods wait for and nobody tells of.
+// retryPeriod is the polling interval for conditions that have no notification.
 const retryPeriod = 2 * time.Second
 
-// retrier looks for images and for the pod network while pods wait for them: somebody may
-// import the one and repair the other, and a back-off is no reason to wait longer. It belongs
-// to the goroutine of RunRetries.
+// retrier ends a pod's back-off early when its image is imported or the pod network is repaired.
 type retrier struct {
 	runtime *runtime.Client
 	pods    *cache.Cache
-	// seen are the images that were looked for last, and whether they were there.
+	// seen records which images were present at the last poll.
 	seen map[string]bool
 }
 
-// RunRetries calls retry with the pods for which something came that they wait for and nobody tells
-// of, until ctx ends.
-func (r *Runtime) RunRetries(ctx context.Context, retry func(context.Context, []types.UID)) error {
-	w := &retrier{runtime: r.Client, pods: r.Pods}
+// run calls retry with the unblocked pods until ctx is done.
+func (w *retrier) run(ctx context.Context, retry func(context.Context, []types.UID)) error {
 	ticker := time.NewTicker(retryPeriod)
 	defer ticker.Stop()
 	for {
@@ -40,14 +36,14 @@ func (r *Runtime) RunRetries(ctx context.Context, retry func(context.Context, []
 			return nil
 		case <-ticker.C:
 		}
-		if came := w.look(ctx); len(came) > 0 {
-			retry(ctx, came)
+		if unblocked := w.poll(ctx); len(unblocked) > 0 {
+			retry(ctx, unblocked)
 		}
 	}
 }
 
-// look returns the pods for which something came.
-func (w *retrier) look(ctx context.Context) (came []types.UID) {
+// poll returns the pods whose image or network has become available.
+func (w *retrier) poll(ctx context.Context) (unblocked []types.UID) {
 	seen := map[string]bool{}
 	networkReady := sync.OnceValue(func() bool {
 		status, err := w.runtime.Status(ctx)
@@ -55,7 +51,7 @@ func (w *retrier) look(ctx context.Context) (came []types.UID) {
 	})
 	for _, r := range w.pods.Started() {
 		if f := r.Record.Sandbox.Failure; f != nil && f.Class == pod.ClassNetwork && networkReady() {
-			came = append(came, r.Pod.UID)
+			unblocked = append(unblocked, r.Pod.UID)
 		}
 		if !lacksImage(r) {
 			continue
@@ -70,18 +66,18 @@ func (w *retrier) look(ctx context.Context) (came []types.UID) {
 				here = ref != ""
 				seen[image] = here
 			}
-			// One that is always to be pulled does not help by being here, unless it was not before.
+			// With the policy Always, only an image that has just appeared justifies a retry.
 			before, known := w.seen[image]
 			if here && !before && (known || !need.Always) {
-				came = append(came, r.Pod.UID)
+				unblocked = append(unblocked, r.Pod.UID)
 			}
 		}
 	}
 	w.seen = seen
-	return slices.Compact(came)
+	return slices.Compact(unblocked)
 }
 
-// lacksImage reports whether a container of a pod waits for an image that could not be had.
+// lacksImage reports whether a container waits after a failed pull.
 func lacksImage(r *podsync.Report) bool {
 	for _, cr := range r.Record.Containers {
 		if plan.IsPull(cr.Failure) {

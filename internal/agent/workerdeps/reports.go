@@ -1,4 +1,4 @@
-package agent
+package workerdeps
 
 import (
 	"maps"
@@ -11,37 +11,38 @@ import (
 	"nodelet.dev/nodelet/podworkers"
 )
 
-// reports are what workers said until syncLoop takes it: of each pod the newest.
-type reports struct {
-	wake chan struct{} // has a token when there are some
+// Reports queues the newest report of each worker for the sync loop. Its methods do not block.
+type Reports struct {
+	Ready chan struct{} // signals that Take has something
 
-	mu       sync.Mutex // guards the fields below for a few lines at a time
+	mu       sync.Mutex // guards the fields below
 	newest   map[types.UID]podworkers.Report
-	finished []types.UID // pods of which nothing is left
+	finished []types.UID
 }
 
-func newReports() *reports {
-	return &reports{wake: make(chan struct{}, 1), newest: map[types.UID]podworkers.Report{}}
+// NewReports returns an empty queue.
+func NewReports() *Reports {
+	return &Reports{Ready: make(chan struct{}, 1), newest: map[types.UID]podworkers.Report{}}
 }
 
-// Put implements podruntime.Reports.
-func (r *reports) Put(report podworkers.Report) {
+// Put replaces the queued report of a pod.
+func (r *Reports) Put(report podworkers.Report) {
 	r.mu.Lock()
 	r.newest[report.Pod.UID] = report
 	r.mu.Unlock()
-	offer(r.wake)
+	offer(r.Ready)
 }
 
-// Finish implements podruntime.Reports.
-func (r *reports) Finish(uid types.UID) {
+// Finish reports that a pod's worker has exited.
+func (r *Reports) Finish(uid types.UID) {
 	r.mu.Lock()
 	r.finished = append(r.finished, uid)
 	r.mu.Unlock()
-	offer(r.wake)
+	offer(r.Ready)
 }
 
-// take returns what is new.
-func (r *reports) take() []podmanager.Event {
+// Take empties the queue.
+func (r *Reports) Take() []podmanager.Event {
 	r.mu.Lock()
 	newest, finished := r.newest, r.finished
 	r.newest, r.finished = map[types.UID]podworkers.Report{}, nil
@@ -56,7 +57,7 @@ func (r *reports) take() []podmanager.Event {
 	return out
 }
 
-// offer puts a token into a channel that holds one, if there is none.
+// offer signals without blocking.
 func offer(wake chan struct{}) {
 	select {
 	case wake <- struct{}{}:

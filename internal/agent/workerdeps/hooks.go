@@ -1,4 +1,4 @@
-package hooks
+package workerdeps
 
 import (
 	"context"
@@ -9,17 +9,18 @@ import (
 	"strings"
 	"time"
 
-	corev1 "k8s.io/api/core/v1"
 	"k8s.io/klog/v2"
 
+	"nodelet.dev/nodelet/internal/host"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/pod/reach"
+	"nodelet.dev/nodelet/podworkers"
 )
 
 const (
 	// UserAgent is what HTTP hooks say they are; it begins like the kubelet's, since
 	// people filter logs by it.
-	UserAgent = "kube-lifecycle/1.37"
+	HookUserAgent = "kube-lifecycle/1.37"
 	// ReasonFallback is the reason of the event of a hook that went without TLS.
 	ReasonFallback = "LifecycleHTTPFallback"
 
@@ -38,28 +39,18 @@ type Execer interface {
 	) (output string, exitCode int, err error)
 }
 
-// Request asks for one run of a hook.
-type Request struct {
-	Pod         *corev1.Pod
-	Container   *corev1.Container
-	ContainerID string
-	Handler     *corev1.LifecycleHandler
-	// Address is the pod's, empty when it has none.
-	Address string
-}
-
-// Runner runs hooks. It holds nothing between them.
-type Runner struct {
+// Hooks runs hooks. It holds nothing between them.
+type Hooks struct {
 	Execer Execer
 	// FellBack is told of each hook that asked for TLS and went without, since the
 	// server does not speak it. It must be safe for concurrent use.
-	FellBack func(r Request, message string)
+	FellBack func(r podworkers.HookRequest, message string)
 }
 
 // Run runs a hook and waits until it has ended or ctx does. Nothing is tried
 // twice. What the hook said is logged and not returned: it may hold what is
 // nobody's business.
-func (r *Runner) Run(ctx context.Context, q Request) error {
+func (r *Hooks) Run(ctx context.Context, q podworkers.HookRequest) error {
 	h := q.Handler
 	switch {
 	case h.Exec != nil:
@@ -76,7 +67,7 @@ func (r *Runner) Run(ctx context.Context, q Request) error {
 
 // exec runs a command, as it is written: variables are the container's shell's
 // business.
-func (r *Runner) exec(ctx context.Context, q Request) error {
+func (r *Hooks) exec(ctx context.Context, q podworkers.HookRequest) error {
 	command := q.Handler.Exec.Command
 	output, code, err := r.Execer.ExecSync(ctx, q.ContainerID, command, unlimited, maxOutputBytes)
 	if err != nil {
@@ -91,8 +82,8 @@ func (r *Runner) exec(ctx context.Context, q Request) error {
 }
 
 // get sends an HTTP request. Any answer will do.
-func (r *Runner) get(ctx context.Context, q Request) error {
-	request, err := reach.Request(q.Container, q.Address, q.Handler.HTTPGet, UserAgent)
+func (r *Hooks) get(ctx context.Context, q podworkers.HookRequest) error {
+	request, err := reach.Request(q.Container, q.Address, q.Handler.HTTPGet, HookUserAgent)
 	if err != nil {
 		return err
 	}
@@ -135,7 +126,7 @@ func cause(err error) error {
 }
 
 // connect opens a TCP connection, and closes it.
-func connect(ctx context.Context, q Request) error {
+func connect(ctx context.Context, q podworkers.HookRequest) error {
 	at, err := reach.Address(q.Container, q.Address, q.Handler.TCPSocket.Host, q.Handler.TCPSocket.Port)
 	if err != nil {
 		return err
@@ -151,14 +142,10 @@ func connect(ctx context.Context, q Request) error {
 
 // sleep waits.
 func sleep(ctx context.Context, d time.Duration) error {
-	timer := time.NewTimer(d)
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-		return nil
-	case <-ctx.Done():
+	if !host.Sleep(ctx, d) {
 		return pod.Errorf(pod.ClassCancelled, "", "cannot sleep for %v: %w", d, ctx.Err())
 	}
+	return nil
 }
 
 // failed gives an error its class: given up, or the hook's own.

@@ -1,4 +1,4 @@
-package nodeconfig
+package agent
 
 import (
 	"maps"
@@ -14,9 +14,9 @@ import (
 	"nodelet.dev/nodelet/internal/podsync/plan"
 )
 
-// Facts returns what there is to know of this machine, and what of it is for pods: the
+// nodeFacts returns what there is to know of this machine, and what of it is for pods: the
 // configuration says where their directories are, and what is reserved.
-func Facts(cfg config.Configuration) (node.Facts, error) {
+func nodeFacts(cfg config.Configuration) (node.Facts, error) {
 	facts, err := node.Read(cfg.NodeName)
 	if err != nil {
 		return facts, err
@@ -31,15 +31,15 @@ func Facts(cfg config.Configuration) (node.Facts, error) {
 	return facts, nil
 }
 
-// Pods returns what the node has for pods, and what it asks of them, by the configuration that is
+// podManagerConfig returns what the node has for pods, and what it asks of them, by the configuration that is
 // in force.
-func Pods(c *config.Configuration, facts node.Facts) podmanager.Config {
+func podManagerConfig(c *config.Configuration, facts node.Facts) podmanager.Config {
 	classes := map[string]corev1.ResourceList{}
 	for _, class := range c.RuntimeClasses {
 		classes[class.Name] = class.Overhead.Amounts()
 	}
 	return podmanager.Config{
-		Labels: labels(c.NodeLabels, facts.Name), Allocatable: facts.Allocatable, MaxPods: int(c.MaxPods),
+		Labels: nodeLabels(c.NodeLabels, facts.Name), Allocatable: facts.Allocatable, MaxPods: int(c.MaxPods),
 		RuntimeClasses: classes, Namespaces: c.NamespaceLabels,
 		Security: podsecurity.Policy{
 			AllowedUnsafeSysctls: c.AllowedUnsafeSysctls,
@@ -49,8 +49,8 @@ func Pods(c *config.Configuration, facts node.Facts) podmanager.Config {
 	}
 }
 
-// labels are the labels of the node. Those that say what it is cannot be changed.
-func labels(configured map[string]string, name string) map[string]string {
+// nodeLabels are the labels of the node. Those that say what it is cannot be changed.
+func nodeLabels(configured map[string]string, name string) map[string]string {
 	// The kubelet still sets the beta labels, and older manifests select them.
 	out := map[string]string{kubeletapis.LabelOS: goruntime.GOOS, kubeletapis.LabelArch: goruntime.GOARCH}
 	maps.Copy(out, configured)
@@ -60,8 +60,8 @@ func labels(configured map[string]string, name string) map[string]string {
 	return out
 }
 
-// Limits returns the delays of pods.
-func Limits(c *config.Configuration) plan.Limits {
+// planLimits returns the delays of pods.
+func planLimits(c *config.Configuration) plan.Limits {
 	l := plan.DefaultLimits()
 	if d := c.CrashLoopBackOff.MaxContainerRestartPeriod; d != nil {
 		l.BackoffMax = d.Duration

@@ -1,4 +1,4 @@
-package nodeconfig
+package agent
 
 import (
 	"path/filepath"
@@ -17,20 +17,20 @@ import (
 // the kubelet's.
 const seccompDir = "seccomp"
 
-// LinksDir is where the links to the logs go: collectors look in one place, and
+// logLinksDir is where the links to the logs go: collectors look in one place, and
 // only for logs that are in their usual place too.
-func LinksDir(c config.Configuration) string {
+func logLinksDir(c config.Configuration) string {
 	if c.PodLogsDir == config.Default().PodLogsDir {
 		return runtime.DefaultContainerLogLinksDir
 	}
 	return ""
 }
 
-// Runtime returns the options of the runtime client that the configuration gives.
-func Runtime(c config.Configuration, facts node.Facts) runtime.Options {
+// runtimeOptions returns the options of the runtime client that the configuration gives.
+func runtimeOptions(c config.Configuration, facts node.Facts) runtime.Options {
 	o := runtime.Options{
 		RuntimeEndpoint: c.ContainerRuntimeEndpoint, ImageEndpoint: c.ImageServiceEndpoint,
-		ContainerLogLinksDir: LinksDir(c), RequestTimeout: c.RuntimeRequestTimeout.Duration, PullBurst: int(c.RegistryBurst),
+		ContainerLogLinksDir: logLinksDir(c), RequestTimeout: c.RuntimeRequestTimeout.Duration, PullBurst: int(c.RegistryBurst),
 		Node: convert.Node{
 			Name: facts.Name, BootID: facts.BootID, HostIPs: facts.HostIPs, PodLogsDir: c.PodLogsDir,
 			ClusterDNS: c.ClusterDNS, ClusterDomain: c.ClusterDomain,

@@ -1,4 +1,4 @@
-package nodeconfig
+package agent
 
 import (
 	"context"
@@ -14,9 +14,9 @@ import (
 	"nodelet.dev/nodelet/runtime/convert"
 )
 
-// Cgroups returns the options of the control groups of pods. driver asks the runtime for its
+// cgroupOptions returns the options of the control groups of pods. driver asks the runtime for its
 // driver, and log records what is wrong.
-func Cgroups(cfg config.Configuration, facts node.Facts, driver func(context.Context) (string, error), log *events.Log) cgroups.Options {
+func cgroupOptions(cfg config.Configuration, facts node.Facts, driver func(context.Context) (string, error), log *events.Log) cgroups.Options {
 	return cgroups.Options{
 		Root: cgroupRoot(cfg), Off: cfg.CgroupsPerQOS != nil && !*cfg.CgroupsPerQOS,
 		Required: cfg.CgroupsPerQOS != nil,

@@ -1,4 +1,4 @@
-package hooks_test
+package workerdeps_test
 
 import (
 	"context"
@@ -14,8 +14,9 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/util/intstr"
 
-	"nodelet.dev/nodelet/internal/node/hooks"
+	"nodelet.dev/nodelet/internal/agent/workerdeps"
 	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/podworkers"
 )
 
 type execer func(ctx context.Context, id string, command []string, timeout time.Duration, limit int) (string, int, error)
@@ -24,8 +25,8 @@ func (e execer) ExecSync(ctx context.Context, id string, command []string, timeo
 	return e(ctx, id, command, timeout, limit)
 }
 
-func request(h corev1.LifecycleHandler) hooks.Request {
-	return hooks.Request{
+func request(h corev1.LifecycleHandler) podworkers.HookRequest {
+	return podworkers.HookRequest{
 		Pod:         &corev1.Pod{},
 		Container:   &corev1.Container{Name: "web", Env: []corev1.EnvVar{{Name: "A", Value: "b"}}, Ports: []corev1.ContainerPort{{Name: "http", ContainerPort: 1}}},
 		ContainerID: "web-0", Handler: &h, Address: "127.0.0.1",
@@ -46,7 +47,7 @@ func TestExec(t *testing.T) {
 		"runtime is off": {err: pod.Errorf(pod.ClassUnavailable, "", "gone"), want: `cannot run "warm $(A)": gone`},
 	} {
 		t.Run(name, func(t *testing.T) {
-			r := hooks.Runner{Execer: execer(func(_ context.Context, id string, command []string, timeout time.Duration, _ int) (string, int, error) {
+			r := workerdeps.Hooks{Execer: execer(func(_ context.Context, id string, command []string, timeout time.Duration, _ int) (string, int, error) {
 				require.Equal(t, "web-0", id)
 				require.Equal(t, []string{"warm", "$(A)"}, command)
 				require.Greater(t, timeout, 24*time.Hour, "it has no timeout of its own")
@@ -87,13 +88,13 @@ func TestHTTP(t *testing.T) {
 	plain, secure := httptest.NewServer(answer), httptest.NewTLSServer(answer)
 	defer plain.Close()
 	defer secure.Close()
-	r := hooks.Runner{}
+	r := workerdeps.Hooks{}
 	require.NoError(t, r.Run(t.Context(), request(get(t, plain.URL, func(a *corev1.HTTPGetAction) {
 		a.HTTPHeaders = []corev1.HTTPHeader{{Name: "X-Token", Value: "1"}}
 	}))))
 	require.Equal(t, "/hook", got.URL.Path)
 	require.Equal(t, "1", got.Header.Get("X-Token"))
-	require.Equal(t, hooks.UserAgent, got.UserAgent())
+	require.Equal(t, workerdeps.HookUserAgent, got.UserAgent())
 	require.NoError(t, r.Run(t.Context(), request(get(t, secure.URL, func(a *corev1.HTTPGetAction) { a.Scheme = corev1.URISchemeHTTPS }))))
 	plain.Close()
 	err := r.Run(t.Context(), request(get(t, plain.URL, nil)))
@@ -116,7 +117,7 @@ func TestRedirect(t *testing.T) {
 	_, port, err := net.SplitHostPort(at)
 	require.NoError(t, err)
 	for _, to := range []string{"http://localhost:" + port + "/elsewhere", "/here"} {
-		r := hooks.Runner{}
+		r := workerdeps.Hooks{}
 		require.NoError(t, r.Run(t.Context(), request(get(t, server.URL, func(a *corev1.HTTPGetAction) { a.Path = "/hook?to=" + to }))))
 	}
 	require.Equal(t, []string{at + "/hook", at + "/hook", at + "/here"}, asked)
@@ -129,7 +130,7 @@ func TestFallback(t *testing.T) {
 	plain := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) { got = r.Clone(context.Background()) }))
 	defer plain.Close()
 	told := ""
-	r := hooks.Runner{FellBack: func(_ hooks.Request, message string) { told = message }}
+	r := workerdeps.Hooks{FellBack: func(_ podworkers.HookRequest, message string) { told = message }}
 	require.NoError(t, r.Run(t.Context(), request(get(t, plain.URL, func(a *corev1.HTTPGetAction) {
 		a.Scheme = corev1.URISchemeHTTPS
 		a.HTTPHeaders = []corev1.HTTPHeader{{Name: "Authorization", Value: "Basic x"}, {Name: "X-Token", Value: "1"}}
@@ -152,7 +153,7 @@ func TestCutOff(t *testing.T) {
 	defer close(hang)
 	ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
 	defer cancel()
-	r := hooks.Runner{}
+	r := workerdeps.Hooks{}
 	require.Equal(t, pod.ClassCancelled, pod.ClassOf(r.Run(ctx, request(get(t, silent.URL, nil)))))
 	require.Equal(t, pod.ClassCancelled, pod.ClassOf(r.Run(ctx, request(corev1.LifecycleHandler{Sleep: &corev1.SleepAction{Seconds: 3600}}))))
 }
@@ -163,7 +164,7 @@ func TestTCP(t *testing.T) {
 	require.NoError(t, err)
 	_, port, err := net.SplitHostPort(l.Addr().String())
 	require.NoError(t, err)
-	r := hooks.Runner{}
+	r := workerdeps.Hooks{}
 	h := corev1.LifecycleHandler{TCPSocket: &corev1.TCPSocketAction{Port: intstr.Parse(port)}}
 	require.NoError(t, r.Run(t.Context(), request(h)))
 	require.NoError(t, l.Close())
@@ -175,7 +176,7 @@ func TestTCP(t *testing.T) {
 func TestSleep(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		began := time.Now()
-		r := hooks.Runner{}
+		r := workerdeps.Hooks{}
 		require.NoError(t, r.Run(t.Context(), request(corev1.LifecycleHandler{Sleep: &corev1.SleepAction{Seconds: 7}})))
 		require.Equal(t, 7*time.Second, time.Since(began))
 		require.NoError(t, r.Run(t.Context(), request(corev1.LifecycleHandler{Sleep: &corev1.SleepAction{}})))

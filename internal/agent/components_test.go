@@ -1,4 +1,4 @@
-package workerdeps
+package agent
 
 import (
 	"path/filepath"

@@ -1,4 +1,4 @@
-package membership
+package agent
 
 import (
 	"context"
@@ -14,38 +14,37 @@ import (
 	"k8s.io/klog/v2"
 
 	"nodelet.dev/nodelet/internal/agent/introspection"
-	"nodelet.dev/nodelet/internal/agent/workerdeps"
 	"nodelet.dev/nodelet/internal/apis/config"
 	"nodelet.dev/nodelet/internal/apis/kubeclient"
 	"nodelet.dev/nodelet/internal/apis/objects"
 	"nodelet.dev/nodelet/internal/cluster"
 	"nodelet.dev/nodelet/internal/cluster/certificates"
 	"nodelet.dev/nodelet/internal/cluster/registration"
-	"nodelet.dev/nodelet/internal/node/eviction"
+	"nodelet.dev/nodelet/internal/host"
 	"nodelet.dev/nodelet/internal/node/stats"
 	"nodelet.dev/nodelet/internal/pod"
-	"nodelet.dev/nodelet/internal/server"
 	"nodelet.dev/nodelet/internal/server/kubeletapi"
 	"nodelet.dev/nodelet/runtime"
 )
 
-// Membership is what a node of a cluster has beside one on its own, which has none of it: source is nil.
-type Membership struct {
-	*workerdeps.Runtime
+// membership connects the node to a cluster. On a standalone node, source is nil and it does nothing.
+type membership struct {
+	shared
+	gauge    *stats.Machine
 	source   *cluster.Source
 	reporter *cluster.Reporter
-	// connected is closed when client is there. A new node has to wait for its certificate.
+	// connected is closed once client is set. A new node first waits for its certificate.
 	connected chan struct{}
 	client    *kubeclient.Client
-	// lastRuntime is what the container runtime last said of itself. It belongs to the goroutine that describes the node.
+	// lastRuntime is the last known runtime status. Only describe uses it.
 	lastRuntime runtime.Status
-	// clientDir is where its certificate is, "" for one that cannot be renewed.
+	// clientDir holds the client certificate; "" if it cannot be renewed.
 	clientDir string
 }
 
-// New returns the membership that the configuration asks for. Nothing is sent before Run.
-func New(r *workerdeps.Runtime) *Membership {
-	m := &Membership{Runtime: r}
+// newMembership returns the membership that the configuration asks for. Nothing is sent before Run.
+func newMembership(r shared, gauge *stats.Machine) *membership {
+	m := &membership{shared: r, gauge: gauge}
 	if r.Started.Joins() {
 		m.source, m.connected = cluster.NewSource(r.Facts.Name), make(chan struct{})
 		m.reporter = cluster.NewReporter(m.source, func() bool { return r.Pods.Sources().Complete() })
@@ -68,17 +67,17 @@ func taints(list []config.Taint) (out []corev1.Taint) {
 	return out
 }
 
-// describe returns what the cluster is to know of the node.
-func (m *Membership) describe(ctx context.Context, a Agent) registration.Description {
+// describe returns the labels and status of the Node object.
+func (m *membership) describe(ctx context.Context, a api) registration.Description {
 	c := m.Current.Load()
 	in := registration.Input{
 		Facts: m.Facts, System: registration.SystemInfo("/", m.Facts, m.Version), MaxPods: c.MaxPods, Port: m.Started.Port,
 		Pressures: a.Holding(), DeclaredFeatures: declaredFeatures(),
 	}
-	now, err := m.Client.Status(ctx)
+	now, err := m.gauge.Runtime.Status(ctx)
 	if err == nil {
 		m.lastRuntime = now
-		in.Images, err = m.Client.Images(ctx)
+		in.Images, err = m.gauge.Runtime.Images(ctx)
 	}
 	if err != nil { // which makes the node not ready
 		klog.V(3).InfoS("Cannot tell the cluster all of the container runtime", "err", err)
@@ -97,7 +96,7 @@ func (m *Membership) describe(ctx context.Context, a Agent) registration.Descrip
 }
 
 // Source returns the source of the cluster's pods, as the server shows it, and whether there is one.
-func (m *Membership) Source() (shown introspection.Source, joins bool) {
+func (m *membership) Source() (shown introspection.Source, joins bool) {
 	if m.source == nil {
 		return shown, false
 	}
@@ -105,7 +104,7 @@ func (m *Membership) Source() (shown introspection.Source, joins bool) {
 }
 
 // RunSource delivers the pods that the cluster has for this node, until ctx ends.
-func (m *Membership) RunSource(ctx context.Context, out chan<- objects.Set) error {
+func (m *membership) RunSource(ctx context.Context, out chan<- objects.Set) error {
 	select {
 	case <-ctx.Done():
 		return nil
@@ -114,23 +113,22 @@ func (m *Membership) RunSource(ctx context.Context, out chan<- objects.Set) erro
 	}
 }
 
-// Deleted tells the cluster that nothing is left of a pod.
-func (m *Membership) Deleted(p *corev1.Pod) {
+// Deleted reports that a pod has been removed from the node.
+func (m *membership) Deleted(p *corev1.Pod) {
 	if m.source != nil {
 		m.reporter.Deleted(p)
 	}
 }
 
-// Forget tells the cluster that the agent has no pod of that UID any more.
-func (m *Membership) Forget(uid types.UID) {
+// Forget stops reporting the status of a pod.
+func (m *membership) Forget(uid types.UID) {
 	if m.source != nil {
 		m.reporter.Forget(uid)
 	}
 }
 
-// connect waits until the node has what it takes to speak to its cluster, and returns false if ctx ends first. What is
-// missing may come, so it is tried again.
-func (m *Membership) connect(ctx context.Context) bool {
+// connect retries until the node has credentials and a client. It returns false if ctx is done first.
+func (m *membership) connect(ctx context.Context) bool {
 	c, told := m.Started, ""
 	for {
 		err := certificates.Bootstrap(ctx, c.Kubeconfig, c.BootstrapKubeconfig, m.certificateDir(), m.Facts.Name)
@@ -151,31 +149,20 @@ func (m *Membership) connect(ctx context.Context) bool {
 			klog.ErrorS(err, "Cannot join the cluster; trying again")
 			m.Events.Node(corev1.EventTypeWarning, "ClusterUnavailable", "Cannot join the cluster: "+told)
 		}
-		select {
-		case <-ctx.Done():
+		if !host.Sleep(ctx, connectAgain) {
 			return false
-		case <-time.After(connectAgain):
 		}
 	}
 }
 
-// connectAgain is how soon it is tried again to join a cluster.
+// connectAgain is the delay between attempts to join.
 const connectAgain = 5 * time.Second
 
 // certificateDir is where the certificates are that the cluster signed for the node.
-func (m *Membership) certificateDir() string { return filepath.Join(m.Started.RootDirectory, "pki") }
-
-// Agent is what the API of the node serves, and what the cluster is told of the node.
-type Agent interface {
-	server.Agent
-	// Holding returns the conditions of the node that hold.
-	Holding() []eviction.Pressure
-	// Suspended returns why no pod is to run, "" when they are.
-	Suspended() string
-}
+func (m *membership) certificateDir() string { return filepath.Join(m.Started.RootDirectory, "pki") }
 
 // Run keeps the cluster informed, and serves the API of the node, until ctx ends.
-func (m *Membership) Run(ctx context.Context, a Agent) error {
+func (m *membership) Run(ctx context.Context, a api) error {
 	if m.source == nil || !m.connect(ctx) {
 		return nil
 	}
@@ -212,11 +199,8 @@ func (m *Membership) Run(ctx context.Context, a Agent) error {
 }
 
 // serve serves the API of the node.
-func (m *Membership) serve(ctx context.Context, a server.Agent) error {
-	usage, err := stats.New(stats.Options{Node: m.Facts.Name, Runtime: m.Client, Cgroups: m.Cgroups, Gauge: &stats.Machine{
-		Root: m.Started.RootDirectory, LogsDir: m.Started.PodLogsDir, MemoryBytes: m.Facts.MemoryBytes,
-		Runtime: m.Client, Cgroups: m.Cgroups, Volumes: m.Volumes,
-	}})
+func (m *membership) serve(ctx context.Context, a api) error {
+	usage, err := stats.New(stats.Options{Node: m.Facts.Name, Runtime: m.gauge.Runtime, Cgroups: m.gauge.Cgroups, Gauge: m.gauge})
 	if err != nil {
 		return err
 	}
@@ -236,7 +220,7 @@ func (m *Membership) serve(ctx context.Context, a server.Agent) error {
 const metaEvents = "clusterEvents"
 
 // sentEvents returns up to which revision the cluster has the events of the node.
-func (m *Membership) sentEvents() uint64 {
+func (m *membership) sentEvents() uint64 {
 	text, err := m.Store.Meta(metaEvents)
 	if err != nil {
 		klog.ErrorS(err, "Cannot load which events the cluster has")
@@ -248,7 +232,7 @@ func (m *Membership) sentEvents() uint64 {
 	return sent
 }
 
-func (m *Membership) saveSentEvents(revision uint64) {
+func (m *membership) saveSentEvents(revision uint64) {
 	if err := m.Store.Soon().PutMeta(metaEvents, []byte(strconv.FormatUint(revision, 10))); err != nil {
 		klog.ErrorS(err, "Cannot store which events the cluster has")
 	}

@@ -1,4 +1,4 @@
-package nodeconfig
+package agent
 
 import (
 	goruntime "runtime"
@@ -12,5 +12,5 @@ func TestLabelsMatchTheKubelets(t *testing.T) {
 		"kubernetes.io/hostname": "edge", "disk": "ssd",
 		"kubernetes.io/os": "linux", "beta.kubernetes.io/os": "linux",
 		"kubernetes.io/arch": goruntime.GOARCH, "beta.kubernetes.io/arch": goruntime.GOARCH,
-	}, labels(map[string]string{"disk": "ssd"}, "edge"))
+	}, nodeLabels(map[string]string{"disk": "ssd"}, "edge"))
 }

@@ -1,4 +1,4 @@
-package workerdeps
+package agent
 
 import (
 	"context"
@@ -13,31 +13,29 @@ import (
 	"nodelet.dev/nodelet/runtime"
 )
 
-// Stream returns where the runtime serves a connection into a container, which must be there and run, or
-// to ports of a pod. An error of the request is a *server.StatusError.
-func (r *Runtime) Stream(ctx context.Context, q agentapi.StreamRequest) (*url.URL, error) {
-	report, started, found := r.Pods.Find(types.NamespacedName{Namespace: q.Namespace, Name: q.Pod})
+// Stream implements server.Streams.
+func (a api) Stream(ctx context.Context, q agentapi.StreamRequest) (*url.URL, error) {
+	report, started, found := a.Cache.Find(types.NamespacedName{Namespace: q.Namespace, Name: q.Pod})
 	if !found || (q.UID != "" && q.UID != report.Pod.UID) {
 		return nil, agentapi.Refuse(http.StatusNotFound, "pod %q does not exist in namespace %q", q.Pod, q.Namespace)
 	}
 	if !started {
 		return nil, agentapi.Refuse(http.StatusBadRequest, "pod %q does not run yet", q.Pod)
 	}
-	text, err := r.streamURL(ctx, q, report)
+	text, err := a.streamURL(ctx, q, report)
 	if err != nil {
 		return nil, err
 	}
 	return url.Parse(text)
 }
 
-// streamURL asks the runtime.
-func (r *Runtime) streamURL(ctx context.Context, q agentapi.StreamRequest, report podsync.Report) (string, error) {
+func (a api) streamURL(ctx context.Context, q agentapi.StreamRequest, report podsync.Report) (string, error) {
 	if q.Kind == agentapi.StreamPortForward {
 		sandbox, _ := report.Observed.Newest()
 		if !sandbox.Ready {
 			return "", agentapi.Refuse(http.StatusBadRequest, "pod %q does not run", q.Pod)
 		}
-		return r.Client.PortForward(ctx, sandbox.ID, q.Ports)
+		return a.client.PortForward(ctx, sandbox.ID, q.Ports)
 	}
 	spec, kind := pod.Find(&report.Pod.Spec, q.Container)
 	if kind == pod.KindUnknown {
@@ -49,10 +47,10 @@ func (r *Runtime) streamURL(ctx context.Context, q agentapi.StreamRequest, repor
 	}
 	s := runtime.Streams{Stdin: q.Stdin, Stdout: q.Stdout, Stderr: q.Stderr, TTY: q.TTY}
 	if q.Kind == agentapi.StreamExec {
-		return r.Client.Exec(ctx, inst.ID, q.Command, s)
+		return a.client.Exec(ctx, inst.ID, q.Command, s)
 	}
-	// Whether there is a terminal was settled when the container was made.
+	// The TTY setting is fixed when the container is created.
 	s.TTY = spec.TTY
 	s.Stderr = s.Stderr && !s.TTY
-	return r.Client.Attach(ctx, inst.ID, s)
+	return a.client.Attach(ctx, inst.ID, s)
 }

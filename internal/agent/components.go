@@ -1,0 +1,222 @@
+package agent
+
+import (
+	"cmp"
+	"context"
+	"net/netip"
+	"strings"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/types"
+	"k8s.io/klog/v2"
+
+	"nodelet.dev/nodelet/internal/agent/activity"
+	"nodelet.dev/nodelet/internal/agent/workerdeps"
+	"nodelet.dev/nodelet/internal/apis/config"
+	"nodelet.dev/nodelet/internal/apis/objects"
+	"nodelet.dev/nodelet/internal/images"
+	"nodelet.dev/nodelet/internal/network/proxy"
+	"nodelet.dev/nodelet/internal/node"
+	"nodelet.dev/nodelet/internal/node/cgroups"
+	"nodelet.dev/nodelet/internal/node/gc"
+	"nodelet.dev/nodelet/internal/node/logs"
+	"nodelet.dev/nodelet/internal/node/volumes"
+	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/podmanager"
+	"nodelet.dev/nodelet/internal/podsync/cache"
+	"nodelet.dev/nodelet/internal/podsync/status"
+	"nodelet.dev/nodelet/internal/store"
+	"nodelet.dev/nodelet/internal/telemetry"
+	"nodelet.dev/nodelet/internal/telemetry/events"
+	"nodelet.dev/nodelet/internal/telemetry/metrics"
+	"nodelet.dev/nodelet/pleg"
+	"nodelet.dev/nodelet/runtime"
+	"nodelet.dev/nodelet/runtime/convert"
+)
+
+// shared is the configuration and state that most components need.
+type shared struct {
+	Version string
+	Started config.Configuration // at startup
+	Current *config.Current      // after reloads
+	Facts   node.Facts
+	Now     func() pod.Timestamp
+	Store   *store.Store
+	Events  *events.Log
+	Metrics *metrics.Metrics
+	Pods    *cache.Cache
+	Objects *objects.Holder
+}
+
+// components constructs, starts and stops the node's managers. Other types receive only the ones that they call.
+type components struct {
+	shared
+	Client   *runtime.Client
+	PLEG     *pleg.PLEG
+	Images   *images.Manager
+	Logs     *logs.Manager
+	Activity *activity.Tracker
+	Volumes  *volumes.Manager
+	Cgroups  *cgroups.Manager
+	Users    *node.UserRanges
+	Prober   workerdeps.Prober
+	Services *proxy.Proxy
+	Probed   *metrics.Probes
+
+	usesKey convert.UsesKey
+	tracer  *telemetry.Tracer // nil when tracing is off
+	dead    *gc.Collector
+}
+
+// newComponents constructs the components. Probes stop when ctx is done.
+func newComponents(ctx context.Context, o shared, m machine) *components {
+	r := &components{
+		shared: o, Users: node.NewUserRanges(o.Store), Probed: metrics.NewProbes(o.Pods.Has),
+		usesKey: usesKey(o.Store), tracer: newTracer(o.Started, o.Facts.Name, o.Version),
+	}
+	r.Activity = activity.New(o.Metrics, r.tracer, o.Events, o.Now)
+	r.Volumes = newVolumes(o.Started, o.Facts, o.Objects)
+	r.Services = r.newServices(m)
+	sources := images.NewSources(images.Options{
+		Config: o.Current, Store: o.Store, Objects: o.Objects, Events: o.Events, Now: o.Now, NoSocket: m.noContainerdAPI,
+	})
+	// Cgroups are opened for the first pod, by which time the client exists.
+	groups := cgroupOptions(o.Started, o.Facts, func(ctx context.Context) (string, error) { return r.Client.CgroupDriver(ctx) }, o.Events)
+	groups.Off = groups.Off || m.noCgroups
+	r.Cgroups = cgroups.New(groups)
+	r.Client = r.newClient(m, sources)
+	r.PLEG = newPLEG(r.Client, o.Metrics)
+	r.Prober = workerdeps.NewProber(ctx, r.Client, o.Version, o.Events, r.Probed)
+	r.dead = &gc.Collector{
+		Runtime: gcRuntime{r.Client}, Worked: o.Pods.Has, PodLogsDir: o.Started.PodLogsDir, LinksDir: logLinksDir(o.Started),
+		Failed: func(err error) { o.Events.Node(corev1.EventTypeWarning, "ContainerGCFailed", err.Error()) },
+	}
+	r.Images = images.New(sources, r.Client, o.Pods, o.Metrics, r.Activity, r.RemoveDead)
+	r.Logs = logs.New(o.Started.PodLogsDir, o.Pods, r.Volumes, m.noInotify)
+	return r
+}
+
+func (r *components) newClient(m machine, sources *images.Sources) *runtime.Client {
+	o := runtimeOptions(r.Started, r.Facts)
+	o.Dialer, o.CgroupParent = m.dial, r.Cgroups.Parent
+	o.Credentials, o.Arriving, o.Access, o.Flying = sources.Credentials, sources.Arriving, sources, sources.PullBegins
+	o.Objects, o.Files, o.Users, o.UsesKey = r.Objects, r.Volumes, r.Users, r.usesKey
+	o.Observe = func(op string, took time.Duration, err error) { r.Metrics.Operation(op, took, err != nil) }
+	o.Pulled = r.Metrics.Pulled
+	if r.tracer != nil {
+		o.Trace = r.tracer.Call
+	}
+	return runtime.New(o)
+}
+
+func (r *components) newServices(m machine) *proxy.Proxy {
+	o := proxy.Options{
+		ClusterDomain: r.Started.ClusterDomain, Networks: proxy.Networks(), Pods: r.Pods, Store: r.Store, Events: r.Events,
+		UpdateHosts: func(p *corev1.Pod, ips []string, names string) error {
+			text, err := workerdeps.HostsText(p, ips, names, r.Started.ClusterDomain)
+			if err != nil {
+				return err
+			}
+			return r.Volumes.UpdateHosts(p.UID, text)
+		},
+	}
+	if r.Started.Services.Off() {
+		o.Off = "Services are off: services.enabled is false in the configuration"
+	}
+	o.ClusterIPs, _ = netip.ParsePrefix(r.Started.Services.ClusterIPRange) // it was validated
+	if !m.noNetfilter {
+		// Two agents on one machine have a table each, as they have control groups.
+		o.Rules = proxy.NewTable(strings.TrimPrefix(cgroups.DefaultRoot(r.Started.RootDirectory, config.Default().RootDirectory), "/"))
+	}
+	return proxy.New(o)
+}
+
+// usesLike hashes the ConfigMap and Secret values that a container uses.
+func (r *components) usesLike(p *corev1.Pod, container, like string) string {
+	c, _ := pod.Find(&p.Spec, container)
+	if c == nil {
+		return ""
+	}
+	return r.usesKey.Uses(p, c, r.Objects, like)
+}
+
+func newVolumes(c config.Configuration, facts node.Facts, held *objects.Holder) *volumes.Manager {
+	return volumes.New(volumes.Options{
+		Root: c.RootDirectory, MemoryBytes: facts.Allocatable.Memory().Value(), Objects: held,
+		Resource: func(p *corev1.Pod, ref *corev1.ResourceFieldSelector) (string, error) {
+			return convert.ResourceValue(p, ref, convert.Node{Allocatable: facts.Allocatable})
+		},
+	})
+}
+
+// Connect maintains the connections to the runtime and the trace collector. It must outlive all callers of the runtime.
+func (r *components) Connect(ctx context.Context) error {
+	if err := r.tracer.Connect(ctx); err != nil { // without a collector, spans are only dropped
+		klog.ErrorS(err, "Cannot send traces", "endpoint", r.Started.Tracing.Endpoint)
+	}
+	parts, ctx := errgroup.WithContext(ctx)
+	parts.Go(func() error { return r.Client.Run(ctx) })
+	parts.Go(func() error { return r.Images.RunProgress(ctx) })
+	return parts.Wait()
+}
+
+// Run runs the background loops until ctx is done.
+func (r *components) Run(ctx context.Context) error {
+	parts, ctx := errgroup.WithContext(ctx)
+	parts.Go(func() error { r.PLEG.Run(ctx); return nil })
+	parts.Go(func() error { return r.Prober.Run(ctx) })
+	parts.Go(func() error { return r.Images.Run(ctx) })
+	parts.Go(func() error { return r.Services.Run(ctx) })
+	parts.Go(func() error { return r.dead.Run(ctx) })
+	parts.Go(func() error { return r.Logs.NewRotator(r.Current, r.Events, r.Client.ReopenContainerLog).Run(ctx) })
+	return parts.Wait()
+}
+
+// Close must be called after the workers have stopped and before Connect returns.
+func (r *components) Close(ctx context.Context) {
+	if err := r.tracer.Shutdown(ctx); err != nil {
+		klog.ErrorS(err, "Cannot end the traces")
+	}
+	r.Cgroups.Close()
+}
+
+// RemoveDead removes as many dead containers as possible.
+func (r *components) RemoveDead(ctx context.Context) error {
+	c := *r.dead
+	c.Ended = func(uid types.UID) bool { return needsNoDead(r.Pods, uid) }
+	return c.Round(ctx)
+}
+
+// needsNoDead reports whether a pod's dead containers can go: their results are recorded, and none restarts.
+func needsNoDead(pods *cache.Cache, uid types.UID) bool {
+	r, known := pods.Get(uid)
+	evicted := r.Record.Suspension != nil && r.Record.Suspension.Reason == podmanager.ReasonEvicted
+	return known && (status.Terminal(r.Status.Phase) || evicted && !r.Observed.Live())
+}
+
+// usesKey returns the secret key for usesLike.
+func usesKey(db *store.Store) convert.UsesKey {
+	key, err := db.RandomKey("usesKey")
+	if err != nil {
+		klog.ErrorS(err, "Containers that are made now are not restarted by changes of objects after the next start of the agent")
+	}
+	return key
+}
+
+// collector is the kubelet's default tracing endpoint.
+const collector = "localhost:4317"
+
+// newTracer returns the configured tracer, or nil. There are no parent spans, so a rate of zero samples nothing.
+func newTracer(c config.Configuration, node, version string) *telemetry.Tracer {
+	if c.Tracing == nil {
+		return nil
+	}
+	rate := c.Tracing.SamplingRatePerMillion
+	if rate == nil || *rate == 0 {
+		klog.InfoS("No trace is kept: tracing.samplingRatePerMillion is 0")
+		return nil
+	}
+	return telemetry.New(telemetry.Options{Endpoint: cmp.Or(c.Tracing.Endpoint, collector), PerMillion: *rate, Node: node, Version: version})
+}

@@ -1,0 +1,62 @@
+package workerdeps
+
+import (
+	"slices"
+
+	corev1 "k8s.io/api/core/v1"
+
+	"nodelet.dev/nodelet/internal/agent/activity"
+	"nodelet.dev/nodelet/internal/network/proxy"
+	"nodelet.dev/nodelet/internal/node"
+	"nodelet.dev/nodelet/internal/node/logs"
+	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/podsync/cache"
+	"nodelet.dev/nodelet/internal/podsync/plan"
+	"nodelet.dev/nodelet/internal/telemetry/events"
+	"nodelet.dev/nodelet/podworkers"
+)
+
+// Sink implements podworkers.Sink: it distributes the workers' reports.
+type Sink struct {
+	Pods     *cache.Cache
+	Reports  *Reports
+	Activity *activity.Tracker
+	Services *proxy.Proxy
+	Events   *events.Log
+	Logs     *logs.Manager
+	Users    *node.UserRanges
+}
+
+// Publish passes a pod's status to the cache, the sync loop, the metrics and the Service proxy.
+func (s Sink) Publish(r podworkers.Report) {
+	before := s.Pods.Put(r)
+	s.Reports.Put(r)
+	s.Activity.Report(before, r)
+	s.Services.PodChanged(before, r)
+}
+
+// Event records an event of a pod.
+func (s Sink) Event(p *corev1.Pod, e plan.Event) {
+	s.Events.Pod(p, e.Container, e.Type, e.Reason, e.Message)
+}
+
+// Finished releases the last resources of a pod whose worker has exited.
+func (s Sink) Finished(p *corev1.Pod) {
+	s.Logs.Remove(p.UID, pod.KeyOf(p))
+	s.Activity.Forget(p.UID)
+	s.Users.Release(p.UID)
+	s.Reports.Finish(p.UID)
+}
+
+// BeginAction records the start of an action; done records its end. Service traffic is
+// routed away from a pod before one of its containers is stopped.
+func (s Sink) BeginAction(p *corev1.Pod, a plan.Action) (done func()) {
+	ended := s.Activity.BeginCall(p, a)
+	if a.Op != plan.OpPreStop && a.Op != plan.OpStopContainer {
+		return ended
+	}
+	// A sidecar may take long to stop while the servers of the pod keep serving.
+	server := slices.ContainsFunc(p.Spec.Containers, func(c corev1.Container) bool { return c.Name == a.Container && !pod.Injected(&c) })
+	stopped := s.Services.Stopping(p.UID, server && a.Op == plan.OpStopContainer)
+	return func() { stopped(); ended() }
+}
