@@ -12,31 +12,29 @@ import (
 	"nodelet.dev/nodelet/internal/podsync"
 )
 
-// worker runs one pod: it waits for something to happen, tells the pod's Syncer, and carries
-// out what that wants. All fields belong to the goroutine of run.
+// worker runs one pod: it passes every event to the Syncer and calls SyncPod. Only the goroutine of run uses its fields.
 type worker struct {
 	deps     *Deps
 	box      *Mailbox
 	specHash string
 	sync     *podsync.Syncer
-	results  chan podsync.News // of what was started
+	results  chan podsync.News // of waves, actions and writes
 	timer    *time.Timer
 
-	cancelWave    context.CancelFunc // ends the actions of the wave that is under way
+	cancelWave    context.CancelFunc // cancels the wave in flight
 	cancelActions map[podsync.ActionKey]context.CancelFunc
 }
 
-// run works until the pod is finished, or until the agent leaves and what is under way is
-// over.
+// run returns when the pod is finished, or when the agent stops and the actions in flight have completed.
 func (w *worker) run(ctx context.Context, leaving <-chan struct{}) {
 	w.timer = time.NewTimer(time.Hour)
 	defer w.timer.Stop()
 	w.loop(ctx, leaving)
 	w.sync.Leave()
-	w.carryOut(ctx)
+	w.SyncPod(ctx)
 	for !w.sync.Idle() {
 		w.receive(<-w.results)
-		w.carryOut(ctx)
+		w.SyncPod(ctx)
 	}
 	if w.finished() {
 		w.deps.Sink.Finished(w.sync.Pod())
@@ -50,7 +48,7 @@ func (w *worker) loop(ctx context.Context, leaving <-chan struct{}) {
 	for {
 		news.Mail = w.box.take()
 		if w.receive(news) || due {
-			w.carryOut(ctx)
+			w.SyncPod(ctx)
 		}
 		if w.finished() {
 			return
@@ -71,7 +69,7 @@ func (w *worker) loop(ctx context.Context, leaving <-chan struct{}) {
 
 func (w *worker) finished() bool { return w.sync.Record().Phase == pod.PhaseFinished }
 
-// receive tells the Syncer what happened, with what dead containers left to say.
+// receive passes news to the Syncer and reports whether the pod needs a sync.
 func (w *worker) receive(news podsync.News) bool {
 	if news.Wave != nil {
 		w.cancelWave()
@@ -91,8 +89,7 @@ func (w *worker) receive(news podsync.News) bool {
 	return w.sync.Receive(w.deps.Now(), news)
 }
 
-// addMessages adds what dead containers left to say to what the runtime says of them, for
-// those whose end is about to be recorded.
+// addMessages adds termination messages to the containers whose exit is about to be recorded.
 func (w *worker) addMessages(o *pod.Observation) {
 	p, own := w.sync.Pod(), false
 	for i, c := range o.Containers {
@@ -106,48 +103,14 @@ func (w *worker) addMessages(o *pod.Observation) {
 		if c.Message != "" {
 			message = c.Message + ": " + message
 		}
-		if !own { // others have the same observation
+		if !own { // the observation is shared
 			o.Containers, own = slices.Clone(o.Containers), true
 		}
 		o.Containers[i].Message = message
 	}
 }
 
-// carryOut does what the Syncer wants now.
-func (w *worker) carryOut(ctx context.Context) {
-	for _, effect := range w.sync.Next(w.deps.Now()) {
-		switch e := effect.(type) {
-		case podsync.Event:
-			w.deps.Sink.Event(w.sync.Pod(), e.Event)
-		case podsync.Report:
-			w.deps.Sink.Publish(e)
-		case podsync.Probe:
-			w.deps.Prober.Set(w.sync.Pod(), e.Targets, w.box)
-		case podsync.Save:
-			w.save(e)
-		case podsync.StartWave:
-			w.startWave(ctx, e)
-		case podsync.CancelWave:
-			w.cancelWave()
-		case podsync.StartAction:
-			w.startAction(ctx, e)
-		case podsync.CancelAction:
-			w.cancelActions[podsync.KeyOf(e.Action)]()
-		case podsync.Delay:
-			klog.InfoS("The runtime reports no effect of a wave, waiting", "pod", klog.KObj(w.sync.Pod()), "wave", e.Wave, "delay", e.After)
-		case podsync.Wake:
-			w.timer.Stop()
-			if e.After >= 0 {
-				w.timer.Reset(e.After)
-			}
-		}
-	}
-	if w.sync.Record().Phase >= pod.PhaseTerminated {
-		w.deps.Ports.Release(w.sync.Pod().UID)
-	}
-}
-
-// save stores the record, and tells when the disk has it if that is of interest.
+// save stores the record and, if requested, reports when it is durable.
 func (w *worker) save(e podsync.Save) {
 	w.store()
 	if !e.Wait {

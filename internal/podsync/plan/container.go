@@ -10,10 +10,10 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// normal plans the normal containers, side by side; starts keep spec order.
+// normalContainers plans the normal containers, side by side; starts keep spec order.
 // When none of them runs or is to run, the pod is over, and so is a job of
 // which only those are left that are there for the others.
-func (b *builder) normal() {
+func (b *builder) normalContainers() {
 	over, done := true, true
 	sidecars := pod.JobSidecars(&b.Pod.Spec)
 	for i := range b.Pod.Spec.Containers {
@@ -281,8 +281,8 @@ func (b *builder) forget() {
 	}
 }
 
-// ephemeral starts each ephemeral container once; their state holds up nothing.
-func (b *builder) ephemeral() {
+// ephemeralContainers starts each ephemeral container once; their state holds up nothing.
+func (b *builder) ephemeralContainers() {
 	for i := range b.Pod.Spec.EphemeralContainers {
 		c := (*corev1.Container)(&b.Pod.Spec.EphemeralContainers[i].EphemeralContainerCommon)
 		inst, _ := b.Observed.Latest(c.Name)

@@ -8,10 +8,10 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// initialize plans the init containers, and reports whether all are done: the
+// initContainers plans the init containers, and reports whether all are done: the
 // plain ones finished, the sidecars started. Once they are done for a sandbox,
 // only the sidecars are looked after.
-func (b *builder) initialize() bool {
+func (b *builder) initContainers() bool {
 	if b.initialized() {
 		for i := range b.Pod.Spec.InitContainers {
 			if c := &b.Pod.Spec.InitContainers[i]; pod.IsSidecar(c) {

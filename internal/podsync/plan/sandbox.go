@@ -9,30 +9,6 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// sandbox makes sure that the pod has exactly one good sandbox. It returns true
-// when there is one, and false when the plan is complete without: something has
-// to be killed first, the sandbox is being made, or the pod is over.
-func (b *builder) sandbox() bool {
-	newest, _ := b.Observed.Newest()
-	fault := b.sandboxFault(newest)
-	if fault == "" {
-		b.active, b.rec.Sandbox.Until = newest, pod.Timestamp{}
-		return true
-	}
-	if b.killAll(newest, fault) {
-		return false
-	}
-	if b.rec.RestartAll != nil {
-		b.forgetExits() // the new sandbox starts everything anyway
-	}
-	if !b.worthSandbox() {
-		b.finish()
-		return false
-	}
-	b.createSandbox()
-	return false
-}
-
 // sandboxFault says why the pod needs another sandbox; empty when the
 // one it has is good. Where there is none, newest is the zero value.
 func (b *builder) sandboxFault(newest pod.Sandbox) string {
@@ -75,7 +51,7 @@ func (b *builder) killAll(newest pod.Sandbox, fault string) bool {
 
 // stopSandboxes plans the stop of every sandbox that is ready or was not
 // stopped by this agent yet. It returns false when there is none. Sandboxes of an earlier boot
-// are left to podruntime: their CNI DEL may fail forever, and must not block the pod.
+// are left to housekeeping: their CNI DEL may fail forever, and must not block the pod.
 func (b *builder) stopSandboxes() bool {
 	busy := false
 	for _, s := range b.Observed.Sandboxes {
@@ -148,9 +124,16 @@ func exitCode(e *pod.Exit) int32 {
 	return e.ExitCode
 }
 
-// createSandbox plans the next sandbox and, beside it, what does not depend on
-// it: the volumes, and the images of the containers that start first.
+// createSandbox plans the next sandbox and, in parallel, the volumes and the first images. It finishes
+// the pod instead if no container would run.
 func (b *builder) createSandbox() {
+	if b.rec.RestartAll != nil {
+		b.forgetExits() // the new sandbox starts everything anyway
+	}
+	if !b.worthSandbox() {
+		b.finish()
+		return
+	}
 	b.prefetch()
 	b.setUpVolumes()
 	if f := b.rec.Sandbox.Failure; b.backingOff(f) {

@@ -6,35 +6,14 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// Compute decides what the pod needs next. Equal input gives an equal plan.
-func Compute(in Input) Plan {
-	if in.Observed.TakenAt.IsZero() || in.Observed.TakenAt.Before(in.ActedAt) {
-		return Plan{InspectFirst: true, Record: in.Record}
-	}
-	b := &builder{Input: in, rec: recordObservation(in)}
-	switch b.rec.Phase {
-	case pod.PhaseSyncing:
-		b.sync()
-	case pod.PhaseTerminating:
-		b.terminate()
-	case pod.PhaseTerminated:
-		b.clean()
-	case pod.PhaseFinished:
-	}
-	b.plan.Record = b.rec
-	return b.plan
-}
-
-// builder collects one plan. It lives for one call of Compute. It is large because each rule is a
-// method, and all add to the same plan.
+// builder accumulates the plan of one call of Compute. Each rule is a method.
 type builder struct {
 	Input
-	rec    pod.Record // the record as it will be remembered
+	rec    pod.Record // the record that will be stored
 	active pod.Sandbox
-	untold bool // the pod as a whole has not got enough for its containers yet
+	untold bool // the sandbox has not been resized to fit its containers yet
 	plan   Plan
-	// blocker is the container whose postStart hook is to end before another one
-	// starts, empty when there is none.
+	// blocker is the container whose postStart hook must finish before another one starts, or "".
 	blocker string
 }
 
@@ -56,7 +35,7 @@ func (b *builder) event(container, kind, reason, message string) {
 	b.plan.Events = append(b.plan.Events, Event{Container: container, Type: kind, Reason: reason, Message: message})
 }
 
-// backingOff reports whether a failure still asks to wait, and notes the wake-up.
+// backingOff reports whether a failure's back-off is still running, and schedules a wake-up for its end.
 func (b *builder) backingOff(f *pod.Failure) bool {
 	if f == nil || f.Until.Until(b.Now) <= 0 {
 		return false
@@ -67,40 +46,6 @@ func (b *builder) backingOff(f *pod.Failure) bool {
 
 // enter moves the record to the next phase.
 func (b *builder) enter(next pod.Phase) { b.rec.Phase = b.rec.Phase.To(next) }
-
-// sync plans for a pod that should run.
-func (b *builder) sync() {
-	if b.rec.Stop != nil {
-		b.beginTermination()
-		return
-	}
-	if b.pastDeadline() {
-		return
-	}
-	if b.rec.Suspension != nil {
-		b.suspend()
-		return
-	}
-	if !b.sandbox() {
-		return
-	}
-	if b.restartAll() {
-		return // it stops strays as it stops the others
-	}
-	b.refreshVolumes()
-	b.restartOnRequest()
-	if b.restartOnChange() {
-		b.restartOnRequest()
-	}
-	b.orphans()
-	b.forget()
-	b.trackResize()
-	b.ephemeral()
-	if b.initialize() {
-		b.normal()
-	}
-	b.returnToService()
-}
 
 // pastDeadline ends a pod that outlived activeDeadlineSeconds (INV-28).
 func (b *builder) pastDeadline() bool {
@@ -123,7 +68,7 @@ func (b *builder) pastDeadline() bool {
 	return true
 }
 
-// finish ends a pod of its own accord: nothing is left to run.
+// finish terminates a pod that has nothing left to run.
 func (b *builder) finish() {
 	b.rec = RequestStop(b.rec, b.Pod, pod.StopRequest{}, b.Now)
 	b.beginTermination()
