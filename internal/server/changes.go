@@ -25,7 +25,7 @@ type done struct{}
 
 // changeRoutes serves requests to restart containers in place, and to keep a pod, or all of
 // them, from running and to let them go on.
-func changeRoutes(mux *http.ServeMux, a Agent) {
+func changeRoutes(mux *http.ServeMux, a Commands) {
 	mux.HandleFunc("POST /restart/{namespace}/{pod}", answer(func(r *http.Request) (agentapi.RestartAccepted, error) {
 		containers := r.URL.Query()["container"] // each names one
 		if slices.Contains(containers, "") {

@@ -18,7 +18,7 @@ import (
 // listEvents answers with the events that match ?fieldSelector=, as Kubernetes
 // does for a list, or with ?watch=true for a watch: one JSON document per change
 // that is newer than ?resourceVersion=.
-func listEvents(a Agent) http.HandlerFunc {
+func listEvents(a PodQueries) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		selector, revision, err := eventQuery(r)
 		if err != nil {
@@ -79,7 +79,7 @@ func matching(list []corev1.Event, selector fields.Selector) []corev1.Event {
 }
 
 // watchEvents answers until the client goes or the server closes.
-func watchEvents(w http.ResponseWriter, r *http.Request, a Agent, selector fields.Selector, revision uint64) {
+func watchEvents(w http.ResponseWriter, r *http.Request, a PodQueries, selector fields.Selector, revision uint64) {
 	w.Header().Set("Content-Type", "application/json")
 	w.WriteHeader(http.StatusOK)
 	out := json.NewEncoder(w)

@@ -15,7 +15,7 @@ import (
 )
 
 // containerLogs serves /containerLogs as a kubelet does.
-func containerLogs(a Agent) http.HandlerFunc {
+func containerLogs(a Streams) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		q, err := logRequest(r)
 		if err != nil {

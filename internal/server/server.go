@@ -117,7 +117,7 @@ func Handler(a Agent) http.Handler {
 
 // KubeletRoutes adds the endpoints that a kubelet has too, at its paths: health, pods, logs, metrics,
 // and streams into containers. None of them changes what the node runs.
-func KubeletRoutes(mux *http.ServeMux, a Agent) {
+func KubeletRoutes(mux *http.ServeMux, a Kubelet) {
 	mux.HandleFunc("GET /healthz", live(a))
 	mux.HandleFunc("GET /healthz/syncloop", live(a))
 	mux.HandleFunc("GET /healthz/ping", func(w http.ResponseWriter, _ *http.Request) { text(w, "ok") })
@@ -128,7 +128,7 @@ func KubeletRoutes(mux *http.ServeMux, a Agent) {
 	mux.Handle("GET /metrics/probes", a.ProbeMetrics())
 }
 
-func live(a Agent) http.HandlerFunc {
+func live(a Health) http.HandlerFunc {
 	return func(w http.ResponseWriter, _ *http.Request) {
 		if err := a.Live(); err != nil {
 			http.Error(w, err.Error(), http.StatusInternalServerError)
@@ -140,7 +140,7 @@ func live(a Agent) http.HandlerFunc {
 
 // ready answers ok, or the checks that fail; all of them when asked verbosely.
 // ?exclude=NAME leaves a check out, as in Kubernetes.
-func ready(a Agent) http.HandlerFunc {
+func ready(a Health) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		excluded := map[string]bool{}
 		for _, name := range r.URL.Query()["exclude"] {

@@ -19,7 +19,7 @@ import (
 )
 
 // streamRoutes serves exec, attach and portForward at the kubelet's paths.
-func streamRoutes(mux *http.ServeMux, a Agent) {
+func streamRoutes(mux *http.ServeMux, a Streams) {
 	for _, kind := range []agentapi.StreamKind{agentapi.StreamExec, agentapi.StreamAttach} {
 		for _, path := range []string{"{namespace}/{pod}/{container}", "{namespace}/{pod}/{uid}/{container}"} {
 			for _, method := range []string{http.MethodGet, http.MethodPost} {
@@ -36,7 +36,7 @@ func streamRoutes(mux *http.ServeMux, a Agent) {
 
 // stream joins a client that upgrades its connection with the runtime's stream
 // server, by SPDY or WebSocket, whichever the client asked for.
-func stream(a Agent, kind agentapi.StreamKind) http.HandlerFunc {
+func stream(a Streams, kind agentapi.StreamKind) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		q, err := streamRequest(kind, r)
 		if err != nil {

@@ -10,51 +10,64 @@ import (
 	"nodelet.dev/nodelet/internal/apis/agentapi"
 )
 
-// Agent is what the server shows.
+// Agent is everything that the socket serves. Its methods return an *agentapi.StatusError for a bad request.
 type Agent interface {
+	Kubelet
+	Commands
 	Storage
 	Workloads
-	// Live returns an error when the process is not able to work.
-	Live() error
-	// Checks returns what must hold for the node to be ready.
-	Checks(ctx context.Context) []Check
-	// Pods returns the pods with their status. It may wait for the first look at them.
-	Pods(ctx context.Context) *corev1.PodList
-	// EventsSince returns the events that changed after a revision, the revision
-	// of the newest change, and a channel that is closed at the next one.
-	EventsSince(revision uint64) (changed []corev1.Event, newest uint64, next <-chan struct{})
 	Status(ctx context.Context) agentapi.Status
-	// SidecarSets returns those in force, by name.
 	SidecarSets() []agentapi.SidecarSetState
-	// Services returns those of the node, by namespace and name.
 	Services() agentapi.ServiceList
-	// Logs looks for the log of a container. An error of the request is a
-	// *StatusError.
+	Debug() Debug
+}
+
+// Kubelet is the part that the kubelet API serves too.
+type Kubelet interface {
+	Health
+	PodQueries
+	Streams
+}
+
+// Health is the part that the metrics endpoint needs.
+type Health interface {
+	// Live returns an error if the process cannot work.
+	Live() error
+	// Checks returns the conditions of readiness.
+	Checks(ctx context.Context) []Check
+	Metrics() http.Handler
+	ProbeMetrics() http.Handler
+}
+
+// PodQueries reads pods and their events.
+type PodQueries interface {
+	// Pods returns the pods with their status. It may wait for their first inspection.
+	Pods(ctx context.Context) *corev1.PodList
+	// EventsSince returns the events that changed after a revision. next is closed at the next change.
+	EventsSince(revision uint64) (changed []corev1.Event, newest uint64, next <-chan struct{})
+}
+
+// Streams connects clients to containers.
+type Streams interface {
 	Logs(q agentapi.LogRequest) (agentapi.LogStream, error)
-	// Stream returns where the runtime serves a connection into a pod. An error of
-	// the request is a *StatusError.
+	// Stream returns the runtime's URL for exec, attach or port forwarding.
 	Stream(ctx context.Context, q agentapi.StreamRequest) (*url.URL, error)
-	// StopPod keeps a pod from running until StartPod; its grace is graceSeconds if
-	// that is given.
+}
+
+// Commands stops, starts and restarts pods.
+type Commands interface {
+	// StopPod stops a pod until StartPod. graceSeconds, if set, overrides its grace period.
 	StopPod(ctx context.Context, namespace, name string, graceSeconds *int64) error
 	StartPod(ctx context.Context, namespace, name string) error
-	// Drain keeps all pods from running until Undrain; Drained tells how far that is.
+	// Drain stops all pods until Undrain; Drained reports the progress.
 	Drain(ctx context.Context) error
 	Undrain(ctx context.Context) error
 	Drained(ctx context.Context) (agentapi.DrainState, error)
-	// Restart asks for a restart of containers of a pod, in place and in order; none
-	// stands for all that run for long. The pod's condition that names the token tells
-	// what became of it. An error of the request is a *StatusError.
+	// Restart restarts containers in place and in order, by default all long-running ones. The pod
+	// condition that names the token reports the result.
 	Restart(ctx context.Context, namespace, name string, containers []string) (token string, err error)
-	// RestartWorkload asks for a restart of the pods of a workload, as few at once as an update of
-	// it does. The status of the workload names the token. An error of the request is a *StatusError.
+	// RestartWorkload starts a rolling restart. The workload's status names the token.
 	RestartWorkload(ctx context.Context, kind, namespace, name string) (token string, err error)
-	// Metrics answers a scrape.
-	Metrics() http.Handler
-	// ProbeMetrics answers a scrape of the probes of pods.
-	ProbeMetrics() http.Handler
-	// Debug says what is served for those who look for a fault.
-	Debug() Debug
 }
 
 // Debug is what is served below /debug.

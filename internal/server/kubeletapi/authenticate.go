@@ -12,6 +12,8 @@ import (
 
 	authenticationv1 "k8s.io/api/authentication/v1"
 	"k8s.io/client-go/util/cert"
+
+	"nodelet.dev/nodelet/internal/apis/agentapi"
 )
 
 // How long answers about tokens hold: those that are known for tokenFor, unless the configuration says else.
@@ -79,7 +81,7 @@ func (a *authenticator) authenticate(r *http.Request) (authenticationv1.UserInfo
 	if why == nil {
 		why = errors.New("a client certificate or a bearer token is needed")
 	}
-	return authenticationv1.UserInfo{}, refuse(http.StatusUnauthorized, "Unauthorized: %v", why)
+	return authenticationv1.UserInfo{}, agentapi.Refuse(http.StatusUnauthorized, "Unauthorized: %v", why)
 }
 
 // userOf returns whom a certificate names: the common name is the user, the organizations are the groups.

@@ -12,6 +12,8 @@ import (
 	authenticationv1 "k8s.io/api/authentication/v1"
 	authorizationv1 "k8s.io/api/authorization/v1"
 	"k8s.io/klog/v2"
+
+	"nodelet.dev/nodelet/internal/apis/agentapi"
 )
 
 // How long answers of the cluster hold, as those of the kubelet.
@@ -41,24 +43,11 @@ func (g *guard) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	code := http.StatusServiceUnavailable // the cluster did not answer
-	if refusal, ok := errors.AsType[*refusal](err); ok {
-		code = refusal.code
+	if refusal, ok := errors.AsType[*agentapi.StatusError](err); ok {
+		code = refusal.Code
 	}
 	klog.V(2).InfoS("Refused a request", "method", r.Method, "path", r.URL.Path, "from", r.RemoteAddr, "code", code, "err", err)
 	http.Error(w, err.Error(), code)
-}
-
-// refusal is a final answer to a client.
-type refusal struct {
-	code    int
-	message string
-}
-
-// Error implements error.
-func (r *refusal) Error() string { return r.message }
-
-func refuse(code int, format string, args ...any) error {
-	return &refusal{code, fmt.Sprintf(format, args...)}
 }
 
 // authorizer asks the cluster what users may do with this node.
@@ -90,7 +79,7 @@ func (a *authorizer) authorize(ctx context.Context, user authenticationv1.UserIn
 	}
 	verb, subresources := attributesOf(r)
 	if verb == "" {
-		return refuse(http.StatusMethodNotAllowed, "method %s is not served", r.Method)
+		return agentapi.Refuse(http.StatusMethodNotAllowed, "method %s is not served", r.Method)
 	}
 	var unknown error
 	for _, subresource := range subresources {
@@ -112,7 +101,8 @@ func (a *authorizer) authorize(ctx context.Context, user authenticationv1.UserIn
 	if unknown != nil {
 		return unknown
 	}
-	return refuse(http.StatusForbidden, "user %q cannot %s nodes/%s of node %q: grant it by a ClusterRole with verb %[2]s on nodes/%[3]s",
+	return agentapi.Refuse(http.StatusForbidden,
+		"user %q cannot %s nodes/%s of node %q: grant it by a ClusterRole with verb %[2]s on nodes/%[3]s",
 		user.Username, verb, subresources[0], a.node)
 }
 

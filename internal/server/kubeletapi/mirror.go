@@ -19,7 +19,7 @@ const sourceCluster = "api"
 // clusterAgent is the agent as the cluster sees it. A pod of a local manifest is shown there by a mirror pod,
 // whose name ends with that of the node; so it has that name here, and requests may use it.
 type clusterAgent struct {
-	server.Agent
+	server.Kubelet
 	node string
 }
 
@@ -31,25 +31,25 @@ func (a clusterAgent) nameOf(p *corev1.Pod) string {
 	return p.Name + "-" + a.node
 }
 
-// Pods implements server.Agent.
+// Pods implements server.Kubelet.
 func (a clusterAgent) Pods(ctx context.Context) *corev1.PodList {
-	list := a.Agent.Pods(ctx)
+	list := a.Kubelet.Pods(ctx)
 	for i := range list.Items {
 		list.Items[i].Name = a.nameOf(&list.Items[i])
 	}
 	return list
 }
 
-// Logs implements server.Agent.
+// Logs implements server.Kubelet.
 func (a clusterAgent) Logs(q agentapi.LogRequest) (agentapi.LogStream, error) {
 	q.Pod = a.localName(context.Background(), q.Namespace, q.Pod) // the agent bounds how long it takes
-	return a.Agent.Logs(q)
+	return a.Kubelet.Logs(q)
 }
 
-// Stream implements server.Agent.
+// Stream implements server.Kubelet.
 func (a clusterAgent) Stream(ctx context.Context, q agentapi.StreamRequest) (*url.URL, error) {
 	q.Pod = a.localName(ctx, q.Namespace, q.Pod)
-	return a.Agent.Stream(ctx, q)
+	return a.Kubelet.Stream(ctx, q)
 }
 
 // localName returns the name by which the agent knows a pod. One that has exactly the name that is asked for
@@ -60,7 +60,7 @@ func (a clusterAgent) localName(ctx context.Context, namespace, name string) str
 		return name
 	}
 	exact := func(p corev1.Pod) bool { return p.Namespace == namespace && p.Name == name }
-	if slices.ContainsFunc(a.Agent.Pods(ctx).Items, exact) {
+	if slices.ContainsFunc(a.Kubelet.Pods(ctx).Items, exact) {
 		return name
 	}
 	return local

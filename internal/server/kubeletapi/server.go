@@ -39,7 +39,7 @@ type Options struct {
 	Config *config.Current
 	// Facts are those of the node, with its name in the cluster.
 	Facts node.Facts
-	Agent server.Agent
+	Agent server.Kubelet
 	Stats Stats
 	// Cluster judges clients.
 	Cluster *kubeclient.Client

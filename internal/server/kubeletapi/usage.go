@@ -58,7 +58,7 @@ func (u usage) summary(w http.ResponseWriter, r *http.Request) {
 func (u usage) measure(
 	ctx context.Context, by func(context.Context, []corev1.Pod) (*statsapi.Summary, error),
 ) (*statsapi.Summary, map[types.UID]*corev1.Pod, error) {
-	list := u.agent.Agent.Pods(ctx).Items // their logs are found by their own names
+	list := u.agent.Kubelet.Pods(ctx).Items // their logs are found by their own names
 	used, err := by(ctx, list)
 	if err != nil {
 		klog.V(2).InfoS("Cannot measure all that is used", "err", err)
