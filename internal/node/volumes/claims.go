@@ -18,48 +18,56 @@ import (
 // marksDir holds, below the volumes of a pod, a directory for each claim that is set up.
 const marksDir = "nodelet.dev~local"
 
-// setUpClaim prepares the storage of a claim and returns its host path. It also runs before each container is created:
+// claimPlugin mounts the storage of a PersistentVolumeClaim.
+type claimPlugin struct{ *host }
+
+func (cp claimPlugin) setUp(ctx context.Context, p *corev1.Pod, v *corev1.Volume) error {
+	_, err := cp.source(ctx, p, v)
+	return err
+}
+
+// source prepares the storage of a claim and returns its host path. It also runs before each container is created:
 // the disk may have been unmounted since, and the runtime would create the missing path.
-func (m *Manager) setUpClaim(ctx context.Context, p *corev1.Pod, v *corev1.Volume) (string, error) {
+func (cp claimPlugin) source(ctx context.Context, p *corev1.Pod, v *corev1.Volume) (source, error) {
 	key := pod.Refer(p, v.PersistentVolumeClaim.ClaimName)
-	mark := filepath.Join(m.PodDir(p.UID), volumesDir, marksDir, v.Name)
+	mark := filepath.Join(cp.PodDir(p.UID), volumesDir, marksDir, v.Name)
 	first := !exists(mark)
-	volume, problem := m.locate(key, first)
+	volume, problem := cp.locate(key, first)
 	if problem != "" {
-		return "", pod.Errorf(pod.ClassMissing, ReasonFailedMount, "cannot set up volume %q: %s", v.Name, problem)
+		return source{}, pod.Errorf(pod.ClassMissing, ReasonFailedMount, "cannot set up volume %q: %s", v.Name, problem)
 	}
 	// fsGroup applies once per pod, so that modes set by its containers survive: databases and ssh refuse keys that a
 	// group can read. As with the kubelet, it never applies to a hostPath volume, or to a local one that another pod uses.
 	path, applyGroup := volume.Path, false
 	if path == "" {
-		path = m.Claims.dir(key.NamespacedName)
-		created, err := m.Claims.createDir(path)
+		path = cp.Claims.dir(key.NamespacedName)
+		created, err := cp.Claims.createDir(path)
 		if err != nil {
-			return "", failed(v.Name, "cannot create its directory: %w", err)
+			return source{}, failed(v.Name, "cannot create its directory: %w", err)
 		}
 		applyGroup = first || created
 	} else if err := checkVolume(v.Name, volume); err != nil {
-		return "", err
+		return source{}, err
 	}
 	if volume.Type == claims.TypeLocal {
-		applyGroup = first && !m.usedByOthers(p, path)
+		applyGroup = first && !cp.usedByOthers(p, path)
 		mark = filepath.Join(mark, digest(path), digest(pod.KeyOf(p).String()))
 	}
 	if group := fsGroup(p); group != nil && applyGroup && !v.PersistentVolumeClaim.ReadOnly {
 		if err := giveToGroup(ctx, path, *group, p.Spec.SecurityContext.FSGroupChangePolicy); err != nil {
-			return "", failed(v.Name, "cannot give it to group %d: %w", *group, err)
+			return source{}, failed(v.Name, "cannot give it to group %d: %w", *group, err)
 		}
 	}
 	if err := os.MkdirAll(mark, dirMode); err != nil {
-		return "", failed(v.Name, "cannot record that it is set up: %w", err)
+		return source{}, failed(v.Name, "cannot record that it is set up: %w", err)
 	}
-	return path, nil
+	return source{path: path, readOnly: v.PersistentVolumeClaim.ReadOnly}, nil
 }
 
 // locate returns the volume of a claim, which is zero for its own directory, or why the pod must wait. first is false for
 // a pod that already uses the claim.
-func (m *Manager) locate(key pod.ObjectKey, first bool) (volume claims.Volume, problem string) {
-	o, held := m.objects.Claim(key)
+func (cp claimPlugin) locate(key pod.ObjectKey, first bool) (volume claims.Volume, problem string) {
+	o, held := cp.objects.Claim(key)
 	if key.Cluster && held {
 		kind, known := o.Annotations[pod.VolumeTypeAnnotation]
 		if !known {
@@ -70,7 +78,7 @@ func (m *Manager) locate(key pod.ObjectKey, first bool) (volume claims.Volume, p
 	if !key.Cluster {
 		// An undeclared claim stays available to its current pods, and to all while the object is held: that of a
 		// scaled-down StatefulSet, or of a source that has not delivered yet. It never gets new storage.
-		switch c, found := m.Claims.Get(key.NamespacedName); {
+		switch c, found := cp.Claims.Get(key.NamespacedName); {
 		case c.Pending != "":
 			return volume, "PersistentVolumeClaim " + key.String() + " is pending: " + c.Pending
 		case c.Declared, found && (held || !first):
@@ -97,8 +105,8 @@ func checkVolume(name string, v claims.Volume) error {
 
 // usedByOthers reports whether a pod of another name has set up a local volume. An earlier pod of the same name has
 // stopped, even if its directory is still there.
-func (m *Manager) usedByOthers(p *corev1.Pod, path string) bool {
-	marks, _ := fs.Glob(os.DirFS(m.pods), filepath.Join("*", volumesDir, marksDir, "*", digest(path), "*")) // the pattern is valid
+func (cp claimPlugin) usedByOthers(p *corev1.Pod, path string) bool {
+	marks, _ := fs.Glob(os.DirFS(cp.pods), filepath.Join("*", volumesDir, marksDir, "*", digest(path), "*")) // the pattern is valid
 	return slices.ContainsFunc(marks, func(mark string) bool { return filepath.Base(mark) != digest(pod.KeyOf(p).String()) })
 }
 

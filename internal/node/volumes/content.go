@@ -14,9 +14,31 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
+// contentPlugin provides configMap, secret, downwardAPI and projected volumes, whose files nodelet writes.
+type contentPlugin struct{ *host }
+
+func contentDirs() []string {
+	return []string{"kubernetes.io~configmap", "kubernetes.io~secret", "kubernetes.io~downward-api", "kubernetes.io~projected"}
+}
+
+func (c contentPlugin) setUp(ctx context.Context, p *corev1.Pod, v *corev1.Volume) error {
+	kept, err := c.write(ctx, p, v)
+	switch {
+	case kept:
+		return nil // Refresh reports the error
+	case pod.ClassOf(err) == pod.ClassMissing:
+		return fmt.Errorf("%w; the pod starts when it is", err)
+	}
+	return err
+}
+
+func (c contentPlugin) source(_ context.Context, p *corev1.Pod, v *corev1.Volume) (source, error) {
+	return source{path: c.contentDir(p.UID, v), readOnly: true, generated: true, optional: isOptional(v)}, nil
+}
+
 // contentDir returns the directory of a volume with content, in the kubelet's
 // layout.
-func (m *Manager) contentDir(uid types.UID, v *corev1.Volume) string {
+func (c contentPlugin) contentDir(uid types.UID, v *corev1.Volume) string {
 	kind := "kubernetes.io~projected"
 	switch {
 	case v.ConfigMap != nil:
@@ -26,24 +48,24 @@ func (m *Manager) contentDir(uid types.UID, v *corev1.Volume) string {
 	case v.DownwardAPI != nil:
 		kind = "kubernetes.io~downward-api"
 	}
-	return filepath.Join(m.PodDir(uid), volumesDir, kind, v.Name)
+	return filepath.Join(c.PodDir(uid), volumesDir, kind, v.Name)
 }
 
-// setUpContent brings the content of a volume up to date. All such volumes are
+// write brings the content of a volume up to date. All such volumes are
 // on a tmpfs, those of ConfigMaps too, which the kubelet writes to the disk: what
 // power loss left half written there could not be told from what is whole.
 //
 // kept says that what the volume is to have is not there, and that it has
 // something of before, which stays: an object that is deleted takes nothing away
 // from pods that run.
-func (m *Manager) setUpContent(ctx context.Context, p *corev1.Pod, v *corev1.Volume) (kept bool, err error) {
-	dir := m.contentDir(p.UID, v)
-	want, err := m.payload(p, v)
+func (c contentPlugin) write(ctx context.Context, p *corev1.Pod, v *corev1.Volume) (kept bool, err error) {
+	dir := c.contentDir(p.UID, v)
+	want, err := c.payload(p, v)
 	if err != nil {
-		return m.hasSome(dir), err
+		return hasSome(dir), err
 	}
-	if !m.hasSome(dir) {
-		if err := m.mountContent(p, v, dir); err != nil {
+	if !hasSome(dir) {
+		if err := c.mountContent(p, v, dir); err != nil {
 			return false, err
 		}
 	}
@@ -60,12 +82,12 @@ func (m *Manager) setUpContent(ctx context.Context, p *corev1.Pod, v *corev1.Vol
 
 // hasSome reports whether content was written to a volume before. After the
 // machine was started anew nothing is mounted, so there is none.
-func (m *Manager) hasSome(dir string) bool {
+func hasSome(dir string) bool {
 	_, err := os.Lstat(filepath.Join(dir, dataLink))
 	return err == nil
 }
 
-func (m *Manager) mountContent(p *corev1.Pod, v *corev1.Volume, dir string) error {
+func (c contentPlugin) mountContent(p *corev1.Pod, v *corev1.Volume, dir string) error {
 	if err := os.MkdirAll(dir, dirMode); err != nil {
 		return failed(v.Name, "cannot make its directory: %w", err)
 	}
@@ -77,7 +99,7 @@ func (m *Manager) mountContent(p *corev1.Pod, v *corev1.Volume, dir string) erro
 	if fsGroup(p) != nil {
 		mode |= setgidBit
 	}
-	return mountTmpfs(v.Name, dir, tmpfsOptions(mode, fsGroup(p)), m.memoryBytes)
+	return mountTmpfs(v.Name, dir, tmpfsOptions(mode, fsGroup(p)), c.memoryBytes)
 }
 
 // Refresh brings the content of a running pod's volumes up to date with the pod
@@ -88,19 +110,20 @@ func (m *Manager) Refresh(ctx context.Context, p *corev1.Pod) error {
 	if err := checkUID(p.UID); err != nil {
 		return err
 	}
+	c := contentPlugin{m.host}
 	var errs []error
 	for i := range p.Spec.Volumes {
 		v := &p.Spec.Volumes[i]
-		if !hasContent(v) || !m.hasSome(m.contentDir(p.UID, v)) {
+		if !hasContent(v) || !hasSome(c.contentDir(p.UID, v)) {
 			continue // to make it is up to SetUp
 		}
-		if !m.hasTokens(p, v) {
+		if !c.hasTokens(p, v) {
 			continue // a cluster has not given this agent any yet, and what the volume has still holds
 		}
 		if err := ctx.Err(); err != nil {
 			return pod.Errorf(pod.ClassCancelled, ReasonFailedMount, "cannot refresh the volumes of pod %s: %w", pod.KeyOf(p), err)
 		}
-		kept, err := m.setUpContent(ctx, p, v)
+		kept, err := c.write(ctx, p, v)
 		if kept {
 			err = fmt.Errorf("%w; the volume keeps what it has", err)
 		}
@@ -110,13 +133,13 @@ func (m *Manager) Refresh(ctx context.Context, p *corev1.Pod) error {
 }
 
 // hasTokens reports whether all tokens are there that a volume is filled from.
-func (m *Manager) hasTokens(p *corev1.Pod, v *corev1.Volume) bool {
+func (c contentPlugin) hasTokens(p *corev1.Pod, v *corev1.Volume) bool {
 	if v.Projected == nil {
 		return true
 	}
 	for _, s := range v.Projected.Sources {
 		if t := s.ServiceAccountToken; t != nil {
-			if _, ok := m.token(p, t); !ok {
+			if _, ok := c.token(p, t); !ok {
 				return false
 			}
 		}
@@ -125,6 +148,6 @@ func (m *Manager) hasTokens(p *corev1.Pod, v *corev1.Volume) bool {
 }
 
 // token returns the token that a volume of a pod asks for.
-func (m *Manager) token(p *corev1.Pod, t *corev1.ServiceAccountTokenProjection) (*corev1.Secret, bool) {
-	return m.objects.Secret(pod.Refer(p, pod.TokenName(p, t)))
+func (c contentPlugin) token(p *corev1.Pod, t *corev1.ServiceAccountTokenProjection) (*corev1.Secret, bool) {
+	return c.objects.Secret(pod.Refer(p, pod.TokenName(p, t)))
 }

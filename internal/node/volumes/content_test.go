@@ -126,7 +126,7 @@ name "p" -r--r----- 0:0`},
 			p := testPod([]corev1.Volume{v})
 			p.Labels = map[string]string{"app": "web", "tier": "1"}
 			p.Annotations = map[string]string{"note": "hello"}
-			got, err := m.payload(p, &v)
+			got, err := contentPlugin{m.host}.payload(p, &v)
 			require.Equal(t, tt.class, pod.ClassOf(err))
 			if tt.fails != "" {
 				require.ErrorContains(t, err, `cannot set up volume "v": `)
@@ -285,7 +285,7 @@ func TestTokenLater(t *testing.T) {
 	p := testPod([]corev1.Volume{v})
 	key := p.Namespace + "/" + pod.TokenName(p, v.Projected.Sources[0].ServiceAccountToken)
 	token := func() string {
-		text, err := os.ReadFile(filepath.Join(m.contentDir(uid, &v), "token"))
+		text, err := os.ReadFile(filepath.Join(contentPlugin{m.host}.contentDir(uid, &v), "token"))
 		require.NoError(t, err)
 		return string(text)
 	}

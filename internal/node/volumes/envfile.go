@@ -73,7 +73,3 @@ func parseEnv(file *os.File, key string) (string, error) {
 	}
 	return env.ParseEnv("/proc/self/fd/"+strconv.Itoa(fd), key)
 }
-
-func isEmptyDir(v *corev1.Volume) bool {
-	return v.EmptyDir != nil || v.VolumeSource == (corev1.VolumeSource{})
-}

@@ -1,12 +1,14 @@
 package volumes
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
@@ -36,8 +38,15 @@ type Options struct {
 	Resource func(p *corev1.Pod, ref *corev1.ResourceFieldSelector) (string, error)
 }
 
-// Manager sets up and tears down. It is large because it has a method for each type of volume.
+// Manager sets up and tears down the volumes of pods.
 type Manager struct {
+	*host
+
+	types []volumeType
+}
+
+// host is the state that the plugins share.
+type host struct {
 	// Claims is the storage of standalone claims.
 	Claims *ClaimStore
 
@@ -49,14 +58,15 @@ type Manager struct {
 
 // New returns a manager. Nothing is created before the first SetUp.
 func New(o Options) *Manager {
-	return &Manager{
+	h := &host{
 		pods: filepath.Join(o.Root, "pods"), Claims: newClaimStore(filepath.Join(o.Root, "claims")), memoryBytes: o.MemoryBytes,
 		objects: o.Objects, resource: o.Resource,
 	}
+	return &Manager{host: h, types: volumeTypes(h)}
 }
 
 // PodDir returns the directory of a pod.
-func (m *Manager) PodDir(uid types.UID) string { return filepath.Join(m.pods, string(uid)) }
+func (h *host) PodDir(uid types.UID) string { return filepath.Join(h.pods, string(uid)) }
 
 // Leftovers returns the UIDs of all pods that have a directory.
 func (m *Manager) Leftovers() ([]types.UID, error) {
@@ -99,17 +109,40 @@ func findVolume(spec *corev1.PodSpec, name string) (*corev1.Volume, bool) {
 	return nil, false
 }
 
-// source returns the host path of a volume. It sets up a claim, whose path is known only then.
-func (m *Manager) source(ctx context.Context, p *corev1.Pod, v *corev1.Volume) (string, error) {
-	switch {
-	case v.HostPath != nil:
-		return v.HostPath.Path, nil
-	case isEmptyDir(v):
-		return m.emptyDir(p.UID, v.Name), nil
-	case hasContent(v):
-		return m.contentDir(p.UID, v), nil
-	case v.PersistentVolumeClaim != nil:
-		return m.setUpClaim(ctx, p, v)
+// SetUp creates the directory and the volumes of a pod. Existing volumes keep their contents.
+// The error names every volume that failed.
+func (m *Manager) SetUp(ctx context.Context, p *corev1.Pod) error {
+	if err := checkUID(p.UID); err != nil {
+		return err
 	}
-	return "", pod.Errorf(pod.ClassInvalid, ReasonFailedMount, "cannot set up volume %q: its kind is not supported", v.Name)
+	// The rest is made when something is put there: in a burst of pods, making
+	// directories is what the agent itself spends most on.
+	if err := os.MkdirAll(m.PodDir(p.UID), dirMode); err != nil {
+		return pod.Errorf(pod.ClassUnknown, ReasonFailedMount, "cannot make the directory of pod %s: %w", pod.KeyOf(p), err)
+	}
+	var errs []error
+	for i := range p.Spec.Volumes {
+		if err := ctx.Err(); err != nil {
+			return pod.Errorf(pod.ClassCancelled, ReasonFailedMount, "cannot set up the volumes of pod %s: %w", pod.KeyOf(p), err)
+		}
+		v := &p.Spec.Volumes[i]
+		plugin, err := m.pluginFor(v)
+		if err == nil {
+			err = plugin.setUp(ctx, p, v)
+		}
+		errs = append(errs, err)
+	}
+	// The class of the first counts, and what is missing may come at any time.
+	slices.SortStableFunc(errs, func(a, b error) int {
+		return cmp.Compare(isOther(a), isOther(b))
+	})
+	return errors.Join(errs...)
+}
+
+// isOther is 0 for an error about an object that is not there.
+func isOther(err error) int {
+	if pod.ClassOf(err) == pod.ClassMissing {
+		return 0
+	}
+	return 1
 }

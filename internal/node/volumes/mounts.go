@@ -12,6 +12,7 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
+	"k8s.io/utils/ptr"
 
 	"nodelet.dev/nodelet/internal/host/readlimit"
 	"nodelet.dev/nodelet/internal/pod"
@@ -87,18 +88,25 @@ func (m *Manager) volumeMount(ctx context.Context, r Request, c *corev1.Containe
 		return pod.Mount{}, pod.Errorf(pod.ClassInvalid, ReasonFailedMount,
 			"cannot mount volume %q in container %q: pod %s has none of this name", vm.Name, c.Name, pod.KeyOf(p))
 	}
-	if v.Image != nil {
-		return imageMount(v.Image, vm, subPath), nil
-	}
-	source, err := m.source(ctx, p, v)
+	plugin, err := m.pluginFor(v)
 	if err != nil {
 		return pod.Mount{}, err
 	}
-	if subPath != "" {
+	from, err := plugin.source(ctx, p, v)
+	if err != nil {
+		return pod.Mount{}, err
+	}
+	mount := pod.Mount{
+		HostPath: from.path, Image: from.image, ContainerPath: filepath.Join("/", vm.MountPath), ReadOnly: vm.ReadOnly || from.readOnly,
+		Propagation: ptr.Deref(vm.MountPropagation, corev1.MountPropagationNone), RecursiveReadOnly: ptr.Deref(vm.RecursiveReadOnly, ""),
+	}
+	if from.path == "" {
+		mount.ImageSubPath = subPath
+	} else if subPath != "" {
 		target := filepath.Join(m.PodDir(p.UID), subPathsDir, v.Name, c.Name, strconv.Itoa(index))
 		shown := subPath
-		err := bindSubPath(source, subPath, target, !hasContent(v))
-		if errors.Is(err, fs.ErrNotExist) && isOptional(v) {
+		err := bindSubPath(from.path, subPath, target, !from.generated)
+		if errors.Is(err, fs.ErrNotExist) && from.optional {
 			err = mountNothing(target)
 		}
 		if vm.SubPathExpr != "" { // a part of the path may come from a Secret
@@ -106,19 +114,15 @@ func (m *Manager) volumeMount(ctx context.Context, r Request, c *corev1.Containe
 		}
 		if err != nil {
 			class := pod.ClassUnknown
-			if hasContent(v) && errors.Is(err, fs.ErrNotExist) {
+			if from.generated && errors.Is(err, fs.ErrNotExist) {
 				class = pod.ClassMissing // it may come with an object
 			}
 			return pod.Mount{}, pod.Errorf(class, ReasonFailedMount, "cannot mount subPath %q of volume %q in container %q: %w",
 				shown, v.Name, c.Name, err)
 		}
-		source = target
+		mount.HostPath = target
 	}
-	return withModes(pod.Mount{
-		HostPath: source, ContainerPath: filepath.Join("/", vm.MountPath),
-		// What is filled from elsewhere is not for containers to change.
-		ReadOnly: vm.ReadOnly || hasContent(v) || readOnlyClaim(v),
-	}, vm), nil
+	return mount, nil
 }
 
 // withoutPath returns what is wrong with a path, and not the path.
@@ -127,30 +131,6 @@ func withoutPath(err error) error {
 		return e.Err
 	}
 	return err
-}
-
-// imageMount leaves the files of an image to the runtime: only it can put together
-// the layers, and nobody writes to them.
-func imageMount(image *corev1.ImageVolumeSource, vm *corev1.VolumeMount, subPath string) pod.Mount {
-	return withModes(pod.Mount{
-		Image: image.Reference, ImageSubPath: subPath, ContainerPath: filepath.Join("/", vm.MountPath), ReadOnly: true,
-	}, vm)
-}
-
-// withModes adds how a mount passes on other mounts.
-func withModes(mount pod.Mount, vm *corev1.VolumeMount) pod.Mount {
-	mount.Propagation = corev1.MountPropagationNone
-	if vm.MountPropagation != nil {
-		mount.Propagation = *vm.MountPropagation
-	}
-	if vm.RecursiveReadOnly != nil {
-		mount.RecursiveReadOnly = *vm.RecursiveReadOnly
-	}
-	return mount
-}
-
-func readOnlyClaim(v *corev1.Volume) bool {
-	return v.PersistentVolumeClaim != nil && v.PersistentVolumeClaim.ReadOnly
 }
 
 // replaceFile writes a file by a rename, so that containers which are started

@@ -42,7 +42,7 @@ func TestTmpfsRows(t *testing.T) {
 			p := &corev1.Pod{}
 			require.NoError(t, yaml.UnmarshalStrict([]byte(tt.spec), &p.Spec))
 			v := memoryVolume("v", tt.limit)
-			require.Equal(t, tt.want, m.tmpfsBytes(p, &v))
+			require.Equal(t, tt.want, emptyDirPlugin{m.host}.tmpfsBytes(p, &v))
 		})
 	}
 }

@@ -94,8 +94,8 @@ func isOptional(v *corev1.Volume) bool {
 }
 
 // payload returns what a volume is to contain now.
-func (m *Manager) payload(p *corev1.Pod, v *corev1.Volume) (payload, error) {
-	in := filler{manager: m, pod: p, volume: v.Name, out: payload{}}
+func (c contentPlugin) payload(p *corev1.Pod, v *corev1.Volume) (payload, error) {
+	in := filler{plugin: c, pod: p, volume: v.Name, out: payload{}}
 	var err error
 	switch {
 	case v.ConfigMap != nil:
@@ -122,12 +122,12 @@ func (m *Manager) payload(p *corev1.Pod, v *corev1.Volume) (payload, error) {
 
 // filler collects the payload of one volume.
 type filler struct {
-	manager *Manager
-	pod     *corev1.Pod
-	volume  string
-	mode    *int32
-	user    *int64
-	out     payload
+	plugin contentPlugin
+	pod    *corev1.Pod
+	volume string
+	mode   *int32
+	user   *int64
+	out    payload
 }
 
 func (f *filler) fail(class pod.Class, format string, args ...any) error {
@@ -153,7 +153,7 @@ func firstOf[T any](fallback T, values ...*T) T {
 }
 
 func (f *filler) configMap(name string, items []corev1.KeyToPath, optional *bool) error {
-	o, ok := f.manager.objects.ConfigMap(pod.Refer(f.pod, name))
+	o, ok := f.plugin.objects.ConfigMap(pod.Refer(f.pod, name))
 	if !ok {
 		return f.missing("ConfigMap", name, optional)
 	}
@@ -168,7 +168,7 @@ func (f *filler) configMap(name string, items []corev1.KeyToPath, optional *bool
 }
 
 func (f *filler) secret(name string, items []corev1.KeyToPath, optional *bool) error {
-	o, ok := f.manager.objects.Secret(pod.Refer(f.pod, name))
+	o, ok := f.plugin.objects.Secret(pod.Refer(f.pod, name))
 	if !ok {
 		return f.missing("Secret", name, optional)
 	}
@@ -213,7 +213,7 @@ func (f *filler) downward(items []corev1.DownwardAPIVolumeFile) error {
 		case item.FieldRef != nil:
 			value, err = fieldpath.ExtractFieldPathAsString(f.pod, item.FieldRef.FieldPath)
 		case item.ResourceFieldRef != nil:
-			value, err = f.manager.resource(f.pod, item.ResourceFieldRef)
+			value, err = f.plugin.resource(f.pod, item.ResourceFieldRef)
 		default:
 			err = errors.New("it names neither a field nor a resource")
 		}
@@ -250,7 +250,7 @@ func (f *filler) projected(sources []corev1.VolumeProjection) error {
 
 // token adds a token of the service account of the pod, which is for nobody but its containers.
 func (f *filler) token(t *corev1.ServiceAccountTokenProjection) error {
-	o, ok := f.manager.token(f.pod, t)
+	o, ok := f.plugin.token(f.pod, t)
 	if !ok {
 		return f.fail(pod.ClassMissing, "the token of service account %s/%s is not there", f.pod.Namespace, f.pod.Spec.ServiceAccountName)
 	}

@@ -67,15 +67,9 @@ func (m *Manager) isOwn(dir, point string) bool {
 		return false
 	}
 	parts := strings.Split(rel, string(filepath.Separator))
-	return (len(parts) == 3 && parts[0] == volumesDir && slices.Contains(mountedKinds(), parts[1])) ||
+	mountsThere := func(t volumeType) bool { return slices.Contains(t.mountDirs, parts[1]) }
+	return (len(parts) == 3 && parts[0] == volumesDir && slices.ContainsFunc(m.types, mountsThere)) ||
 		(len(parts) == 4 && parts[0] == subPathsDir)
-}
-
-// mountedKinds are the directories of the kinds of volumes that are mounted.
-func mountedKinds() []string {
-	return []string{
-		"kubernetes.io~empty-dir", "kubernetes.io~configmap", "kubernetes.io~secret", "kubernetes.io~downward-api", "kubernetes.io~projected",
-	}
 }
 
 // coversForeign reports whether something else is mounted inside a mount.

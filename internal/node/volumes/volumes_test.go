@@ -158,9 +158,9 @@ func TestMemory(t *testing.T) {
 	require.NoDirExists(t, m.PodDir(uid))
 
 	p.Spec.Containers[0].Resources.Limits = corev1.ResourceList{corev1.ResourceMemory: resource.MustParse("8Mi")}
-	require.Equal(t, int64(8<<20), m.tmpfsBytes(p, &p.Spec.Volumes[2]))
+	require.Equal(t, int64(8<<20), emptyDirPlugin{m.host}.tmpfsBytes(p, &p.Spec.Volumes[2]))
 	p.Spec.Containers = append(p.Spec.Containers, corev1.Container{Name: "unlimited"})
-	require.Equal(t, int64(64<<20), m.tmpfsBytes(p, &p.Spec.Volumes[2]))
+	require.Equal(t, int64(64<<20), emptyDirPlugin{m.host}.tmpfsBytes(p, &p.Spec.Volumes[2]))
 }
 
 func TestHostPath(t *testing.T) {

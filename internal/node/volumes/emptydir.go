@@ -1,0 +1,166 @@
+package volumes
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strconv"
+
+	"golang.org/x/sys/unix"
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/types"
+	"k8s.io/component-helpers/resource"
+)
+
+// emptyDirs is the directory of a pod's emptyDir volumes.
+const emptyDirs = "kubernetes.io~empty-dir"
+
+// emptyDirPlugin provides a directory on disk or in memory that lasts as long as its pod.
+type emptyDirPlugin struct{ *host }
+
+func isEmptyDir(v *corev1.Volume) bool {
+	return v.EmptyDir != nil || v.VolumeSource == (corev1.VolumeSource{})
+}
+
+func (e emptyDirPlugin) source(_ context.Context, p *corev1.Pod, v *corev1.Volume) (source, error) {
+	return source{path: e.emptyDir(p.UID, v.Name)}, nil
+}
+
+func (h *host) emptyDir(uid types.UID, name string) string {
+	return filepath.Join(h.PodDir(uid), volumesDir, emptyDirs, name)
+}
+
+// setUp creates the directory under a temporary name, so that it never exists with the umask applied.
+// An existing directory keeps its mode, which a container may have changed.
+func (e emptyDirPlugin) setUp(_ context.Context, p *corev1.Pod, v *corev1.Volume) error {
+	dir := e.emptyDir(p.UID, v.Name)
+	if _, err := os.Lstat(dir); errors.Is(err, fs.ErrNotExist) {
+		if err := os.MkdirAll(filepath.Dir(dir), dirMode); err != nil {
+			return failed(v.Name, "cannot make its directory: %w", err)
+		}
+		fresh := filepath.Join(filepath.Dir(dir), "."+v.Name+".new")
+		err := os.Mkdir(fresh, 0o700)
+		if errors.Is(err, fs.ErrExist) {
+			err = nil // left over from an interrupted attempt
+		}
+		group, mode := fsGroup(p), emptyDirMode(p, v)
+		if group != nil {
+			err = errors.Join(err, os.Lchown(fresh, -1, int(*group)))
+		}
+		if err = errors.Join(err, unix.Chmod(fresh, mode)); err != nil {
+			return failed(v.Name, "cannot make its directory: %w", err)
+		}
+		if err := os.Rename(fresh, dir); err != nil {
+			return failed(v.Name, "cannot make its directory: %w", err)
+		}
+	} else if err != nil {
+		return failed(v.Name, "cannot look at its directory: %w", err)
+	}
+	if v.EmptyDir == nil || v.EmptyDir.Medium != corev1.StorageMediumMemory {
+		return nil
+	}
+	mounted, err := isMounted(dir)
+	if err != nil || mounted {
+		return err
+	}
+	return mountTmpfs(v.Name, dir, tmpfsOptions(emptyDirMode(p, v), fsGroup(p)), e.tmpfsBytes(p, v))
+}
+
+// emptyDirMode returns the requested mode plus the bits that fsGroup needs. A tmpfs is sticky by default.
+func emptyDirMode(p *corev1.Pod, v *corev1.Volume) uint32 {
+	mode := uint32(0o777)
+	if v.EmptyDir != nil && v.EmptyDir.Medium == corev1.StorageMediumMemory {
+		mode = 0o1777
+	}
+	if v.EmptyDir != nil && v.EmptyDir.Mode != nil {
+		mode = uint32(*v.EmptyDir.Mode) & 0o1777
+	}
+	if fsGroup(p) != nil {
+		mode |= 0o770 | setgidBit
+	}
+	return mode
+}
+
+// tmpfsBytes is the smallest of the limits that apply, or 0 for none.
+func (e emptyDirPlugin) tmpfsBytes(p *corev1.Pod, v *corev1.Volume) int64 {
+	size := e.memoryBytes
+	lower := func(n int64) {
+		if n > 0 && (size == 0 || n < size) {
+			size = n
+		}
+	}
+	limited := true // the pod as a whole, or each of its containers
+	for _, list := range [][]corev1.Container{p.Spec.InitContainers, p.Spec.Containers} {
+		for i := range list {
+			if list[i].Resources.Limits.Memory().IsZero() {
+				limited = false
+			}
+		}
+	}
+	if all := p.Spec.Resources; limited || all != nil && !all.Limits.Memory().IsZero() {
+		limits := resource.PodLimits(p, resource.PodResourcesOptions{})
+		lower(limits.Memory().Value())
+	}
+	if v.EmptyDir.SizeLimit != nil {
+		lower(v.EmptyDir.SizeLimit.Value())
+	}
+	return size
+}
+
+func tmpfsOptions(mode uint32, group *int64) string {
+	options := fmt.Sprintf("mode=%#o", mode)
+	if group != nil {
+		options += fmt.Sprintf(",gid=%d", *group)
+	}
+	return options
+}
+
+// mountTmpfs keeps the content out of swap where the kernel can.
+func mountTmpfs(volume, dir, options string, size int64) error {
+	if size > 0 {
+		options += ",size=" + strconv.FormatInt(size, 10)
+	}
+	err := unix.Mount("tmpfs", dir, "tmpfs", 0, options+",noswap")
+	if errors.Is(err, unix.EINVAL) {
+		err = unix.Mount("tmpfs", dir, "tmpfs", 0, options) // before Linux 6.4
+	}
+	if err != nil {
+		return failed(volume, "cannot mount a tmpfs on %s: %w", dir, err)
+	}
+	return nil
+}
+
+// KeepsFromSwap reports whether the kernel can keep volumes in memory out of the swap.
+func KeepsFromSwap() bool {
+	fd, err := unix.Fsopen("tmpfs", unix.FSOPEN_CLOEXEC)
+	if err != nil {
+		return false // it is older than both
+	}
+	err = unix.FsconfigSetFlag(fd, "noswap")
+	return errors.Join(err, unix.Close(fd)) == nil
+}
+
+// Empty removes what is in an emptyDir, and keeps the directory. It stops at what is
+// mounted below it, as TearDown does. Nothing may use the volume meanwhile.
+func (m *Manager) Empty(ctx context.Context, uid types.UID, volume string) error {
+	if err := checkUID(uid); err != nil {
+		return err
+	}
+	path := m.emptyDir(uid, volume)
+	wrap := func(err error) error { return fmt.Errorf("cannot empty volume %q of pod %s: %w", volume, uid, err) }
+	dir, err := openTop(path)
+	if err != nil {
+		return wrap(err)
+	}
+	r, err := newRemover(ctx, dir) // it may be a mount itself
+	if err == nil {
+		err = r.walk(ctx, dir)
+	}
+	if err = errors.Join(err, dir.Close()); err != nil {
+		return wrap(err)
+	}
+	return nil
+}
