@@ -2,6 +2,7 @@ package runtime
 
 import (
 	"context"
+	"math"
 	"path/filepath"
 	"slices"
 	"sync"
@@ -10,6 +11,7 @@ import (
 
 	"golang.org/x/sync/semaphore"
 	"golang.org/x/time/rate"
+	"k8s.io/apimachinery/pkg/util/wait"
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
 	"k8s.io/utils/lru"
 
@@ -127,10 +129,10 @@ func (c *Client) Connect(ctx context.Context) error {
 }
 
 func (c *Client) connect(ctx context.Context) error {
-	wait := dialBackoffMin
+	retry := wait.Backoff{Duration: dialBackoffMin, Cap: dialBackoffMax, Factor: 2, Steps: math.MaxInt}
 	attempted := sync.OnceFunc(func() { close(c.attempted) })
 	defer attempted()
-	for {
+	return retry.DelayFunc().Until(ctx, true, true, func(ctx context.Context) (bool, error) {
 		began := time.Now()
 		attempt, cancel := context.WithTimeout(ctx, dialTimeout)
 		conn, err := dial(attempt, c.o)
@@ -139,21 +141,14 @@ func (c *Client) connect(ctx context.Context) error {
 		if err == nil {
 			c.conn.Store(conn)
 			close(c.connected)
-			return nil
+			return true, nil
 		}
 		if why := unreachable(c.o.RuntimeEndpoint, err); ctx.Err() == nil {
 			c.absence.Store(&why)
 		}
 		attempted()
-		timer := time.NewTimer(wait)
-		select {
-		case <-ctx.Done():
-			timer.Stop()
-			return ctx.Err()
-		case <-timer.C:
-		}
-		wait = min(2*wait, dialBackoffMax)
-	}
+		return false, nil
+	})
 }
 
 // connection returns the connection, or why there is none. It waits for the first attempt to

@@ -3,15 +3,14 @@ package runtime
 import (
 	"bytes"
 	"context"
-	"errors"
 	"fmt"
 	"maps"
 	"os"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 
+	"github.com/prometheus/procfs"
 	"golang.org/x/sys/unix"
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
 	"k8s.io/klog/v2"
@@ -128,12 +127,13 @@ func outputOf(pid, descriptor int) string {
 // pipesOf returns the pipes that a process has open.
 func pipesOf(pid int) map[string]bool {
 	pipes := map[string]bool{}
-	entries, err := os.ReadDir(fmt.Sprintf("/proc/%d/fd", pid))
+	p, err := procfs.NewProc(pid)
 	if err != nil {
-		return pipes // it has ended
+		return pipes // it has exited
 	}
-	for _, e := range entries {
-		if to, err := os.Readlink(fmt.Sprintf("/proc/%d/fd/%s", pid, e.Name())); err == nil && strings.HasPrefix(to, "pipe:") {
+	targets, _ := p.FileDescriptorTargets() // none if it has exited since
+	for _, to := range targets {
+		if strings.HasPrefix(to, "pipe:") {
 			pipes[to] = true
 		}
 	}
@@ -266,46 +266,16 @@ func sinceBoot() time.Duration {
 	return time.Duration(ts.Nano())
 }
 
-// processes lists all that can be seen.
+// processes lists the visible processes.
 func processes() []process {
-	entries, err := os.ReadDir("/proc")
-	if err != nil {
-		return nil
-	}
+	all, _ := procfs.AllProcs() // none without /proc
 	var list []process
-	for _, e := range entries {
-		pid, err := strconv.Atoi(e.Name())
-		if err != nil {
-			continue
-		}
-		text, err := readlimit.File("/proc/"+e.Name()+"/stat", readlimit.System)
-		if err != nil {
-			continue // it has ended
-		}
-		if p, err := parseStat(string(text)); err == nil {
-			p.pid = pid
-			list = append(list, p)
+	for _, p := range all {
+		if s, err := p.Stat(); err == nil { // otherwise it has exited
+			list = append(list, process{
+				pid: s.PID, parent: s.PPID, session: s.Session, started: time.Duration(s.Starttime) * clockTick, zombie: s.State == "Z",
+			})
 		}
 	}
 	return list
-}
-
-// parseStat reads the text of /proc/PID/stat. The name of the program is in
-// parentheses and may hold anything.
-func parseStat(text string) (process, error) {
-	end := strings.LastIndexByte(text, ')')
-	fields := strings.Fields(text[end+1:])
-	const state, parent, session, started = 0, 1, 3, 19
-	if end < 0 || len(fields) <= started {
-		return process{}, errors.New("cannot read the status of a process: it is not in the known form")
-	}
-	p := process{zombie: fields[state] == "Z"}
-	var failure error
-	number := func(at int) int {
-		n, err := strconv.Atoi(fields[at])
-		failure = errors.Join(failure, err)
-		return n
-	}
-	p.parent, p.session, p.started = number(parent), number(session), time.Duration(number(started))*clockTick
-	return p, failure
 }

@@ -4,12 +4,14 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
-	"time"
+	"math"
+	"sync"
 
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
+	"k8s.io/apimachinery/pkg/util/wait"
 	"k8s.io/klog/v2"
 
 	"nodelet.dev/nodelet/internal/pod"
@@ -49,23 +51,20 @@ func (r *Reporter) sendEvent(ctx context.Context, e *corev1.Event) bool {
 	if !r.involve(e) {
 		return true
 	}
-	for delay := retryFirst; ; delay = min(2*delay, retryLast) {
+	retry := wait.Backoff{Duration: retryFirst, Cap: retryLast, Factor: 2, Steps: math.MaxInt}
+	var logged sync.Once
+	_ = retry.DelayFunc().Until(ctx, true, true, func(ctx context.Context) (bool, error) { // fails only with ctx
 		err := r.putEvent(ctx, e)
-		if err == nil || refused(err) {
-			if err != nil { // such as for a namespace that is gone
-				klog.V(3).InfoS("The API server does not take an event", "event", e.Name, "reason", e.Reason, "err", err)
-			}
-			return ctx.Err() == nil
+		if err != nil && !refused(err) {
+			logged.Do(func() { klog.ErrorS(err, "Cannot send events to the API server; trying again") })
+			return false, nil
 		}
-		if delay == retryFirst {
-			klog.ErrorS(err, "Cannot send events to the API server; trying again")
+		if err != nil { // such as for a namespace that is gone
+			klog.V(3).InfoS("The API server does not take an event", "event", e.Name, "reason", e.Reason, "err", err)
 		}
-		select {
-		case <-ctx.Done():
-			return false
-		case <-time.After(delay):
-		}
-	}
+		return true, nil
+	})
+	return ctx.Err() == nil
 }
 
 // refused reports whether the API server answered, and will say the same if it is asked again.

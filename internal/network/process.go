@@ -1,10 +1,11 @@
 package network
 
 import (
-	"os"
-	"path/filepath"
-	"strconv"
+	"cmp"
+	"slices"
 	"strings"
+
+	"github.com/prometheus/procfs"
 
 	"nodelet.dev/nodelet/internal/host/readlimit"
 )
@@ -19,24 +20,12 @@ func procLines(file string) []string {
 
 // socketOwner finds a process that has a link to the given socket open.
 func socketOwner(link string) (pid int, name string) {
-	fds, err := filepath.Glob("/proc/[0-9]*/fd/*")
-	if err != nil {
-		return 0, ""
-	}
-	for _, fd := range fds {
-		if target, err := os.Readlink(fd); err != nil || target != link {
-			continue
+	all, _ := procfs.AllProcs() // the owner only improves a message
+	for _, p := range all {
+		if targets, _ := p.FileDescriptorTargets(); slices.Contains(targets, link) {
+			comm, _ := p.Comm()
+			return p.PID, cmp.Or(comm, "a process")
 		}
-		dir := filepath.Dir(filepath.Dir(fd))
-		pid, err := strconv.Atoi(filepath.Base(dir))
-		if err != nil {
-			continue
-		}
-		comm, err := readlimit.File(filepath.Join(dir, "comm"), readlimit.System)
-		if err != nil {
-			return pid, "a process"
-		}
-		return pid, strings.TrimSpace(string(comm))
 	}
 	return 0, ""
 }

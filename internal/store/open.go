@@ -13,6 +13,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/prometheus/procfs"
 	"go.etcd.io/bbolt"
 	bbolterrors "go.etcd.io/bbolt/errors"
 	"golang.org/x/sys/unix"
@@ -162,12 +163,12 @@ func holder(name string) int {
 
 // alive reports whether a process exists and is not a zombie.
 func alive(pid int) bool {
-	text, err := readlimit.File(fmt.Sprintf("/proc/%d/stat", pid), readlimit.System)
+	p, err := procfs.NewProc(pid)
 	if err != nil {
 		return false
 	}
-	_, rest, ok := strings.Cut(string(text), ") ")
-	return ok && !strings.HasPrefix(rest, "Z")
+	stat, err := p.Stat()
+	return err == nil && stat.State != "Z"
 }
 
 // openFile opens and checks the file. bbolt panics, or faults on memory that is
