@@ -11,6 +11,8 @@ import (
 	"strings"
 
 	yaml3 "go.yaml.in/yaml/v3"
+
+	"nodelet.dev/nodelet/internal/apis/spelling"
 )
 
 // Limits of what a file can grow to by references: a few lines of them can stand for
@@ -64,10 +66,7 @@ func withoutVersion(text []byte) []byte {
 // syntaxFault says where the parser stopped, and why. Its own words can quote the text,
 // which may be that of a Secret.
 func (c chunk) syntaxFault(err error) *Error {
-	text := strings.TrimPrefix(err.Error(), "yaml: ")
-	if rest, ok := strings.CutPrefix(text, "line "); ok {
-		_, text, _ = strings.Cut(rest, ": ") // it is where the structure begins, or the line before
-	}
+	_, text := spelling.YAMLError(err)
 	if name, ok := strings.CutPrefix(text, "unknown anchor '"); ok {
 		before, _, _ := bytes.Cut(c.text, []byte("*"+strings.TrimSuffix(name, "' referenced")))
 		return &Error{

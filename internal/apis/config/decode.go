@@ -6,10 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"regexp"
 	"slices"
-	"strconv"
-	"strings"
 	"unicode/utf8"
 
 	yaml3 "go.yaml.in/yaml/v3"
@@ -116,15 +113,8 @@ func headWanted() string {
 // names the line where the enclosing structure begins, so what counts is which
 // beginning of the text it can still read, while that is cheap to find out.
 func syntaxError(text []byte, err error) (line int, reason string) {
-	reason = strings.TrimPrefix(err.Error(), "yaml: ")
-	parts := regexp.MustCompile(`(?s)^line (\d+): (.*)$`).FindStringSubmatch(reason)
+	line, reason = spelling.YAMLError(err)
 	lines := bytes.SplitAfter(text, []byte("\n"))
-	if parts != nil {
-		reason = parts[2]
-		if n, err := strconv.Atoi(parts[1]); err == nil {
-			line = n
-		}
-	}
 	if len(lines) <= 500 {
 		for line = len(lines); line > 1; line-- {
 			var n yaml3.Node

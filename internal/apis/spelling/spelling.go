@@ -1,7 +1,10 @@
 // Package spelling tells which word may have been meant.
 package spelling
 
-import "strings"
+import (
+	"fmt"
+	"strings"
+)
 
 // Nearest returns the name that was most likely meant, or nothing. Names that
 // differ by few letters come first, then those that begin alike.
@@ -48,4 +51,14 @@ func Distance(a, b string) int {
 		older, last = last, row
 	}
 	return last[len(b)]
+}
+
+// YAMLError splits a syntax error of the YAML parser into its line, which is 0 if it has none, and its reason.
+// The line is often where the enclosing structure begins, not where the mistake is.
+func YAMLError(err error) (line int, reason string) {
+	reason = strings.TrimPrefix(err.Error(), "yaml: ")
+	if _, err := fmt.Sscanf(reason, "line %d:", &line); err == nil {
+		_, reason, _ = strings.Cut(reason, ": ")
+	}
+	return line, reason
 }
