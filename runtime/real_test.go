@@ -127,17 +127,12 @@ func (r onRig) start(t *testing.T, p *corev1.Pod) (sandbox pod.Sandbox, ids map[
 // eventually inspects a pod until it looks as wanted.
 func (r onRig) eventually(t *testing.T, uid types.UID, wanted func(pod.Observation) bool) pod.Observation {
 	t.Helper()
-	deadline := time.Now().Add(patience)
-	for {
-		o, err := r.Inspect(t.Context(), uid)
-		if err == nil && wanted(o) {
-			return o
-		}
-		if time.Now().After(deadline) {
-			t.Fatalf("pod %s does not get there: %+v, error %v", uid, o, err)
-		}
-		time.Sleep(10 * time.Millisecond)
+	var o pod.Observation
+	var err error
+	if !testenv.Poll(patience, 10*time.Millisecond, func() bool { o, err = r.Inspect(t.Context(), uid); return err == nil && wanted(o) }) {
+		t.Fatalf("timed out waiting for pod %s: %+v, error %v", uid, o, err)
 	}
+	return o
 }
 
 func exited(name string) func(pod.Observation) bool {

@@ -22,6 +22,7 @@ import (
 	"sigs.k8s.io/yaml"
 
 	"nodelet.dev/nodelet/internal/apis/config"
+	"nodelet.dev/nodelet/internal/test/testenv"
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
 
@@ -123,16 +124,9 @@ func (f *fleet) writeObject(name string, o any) {
 // eventually waits until every pod is where it should be.
 func (f *fleet) eventually(what string, wrong func() string) {
 	f.Helper()
-	deadline := time.Now().Add(3 * time.Minute)
-	for {
-		text := wrong()
-		if text == "" {
-			return
-		}
-		if time.Now().After(deadline) {
-			require.FailNow(f, "it never came: "+what, "%s\n%s", text, f.cri.Snapshot())
-		}
-		time.Sleep(50 * time.Millisecond)
+	var text string
+	if !testenv.Poll(3*time.Minute, 50*time.Millisecond, func() bool { text = wrong(); return text == "" }) {
+		require.FailNow(f, "timed out: "+what, "%s\n%s", text, f.cri.Snapshot())
 	}
 }
 

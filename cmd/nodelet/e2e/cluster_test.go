@@ -130,9 +130,7 @@ func (u *user) pod(name string) corev1.Pod {
 // eventually waits until a condition holds.
 func (u *user) eventually(what string, holds func() bool) {
 	u.t.Helper()
-	for deadline := time.Now().Add(patience); !holds(); time.Sleep(100 * time.Millisecond) {
-		require.True(u.t, time.Now().Before(deadline), "it never came: "+what)
-	}
+	require.True(u.t, testenv.Poll(patience, 100*time.Millisecond, holds), "timed out: "+what)
 }
 
 // webServer is a pod that serves its /etc over HTTP.

@@ -198,13 +198,9 @@ func (n *node) pods() map[string]corev1.Pod {
 // eventually waits until a condition holds.
 func (n *node) eventually(what string, holds func() bool) {
 	n.t.Helper()
-	deadline := time.Now().Add(patience)
-	for !holds() {
-		if time.Now().After(deadline) {
-			state, _ := json.MarshalIndent(n.pods(), "", " ")
-			require.FailNow(n.t, "it never came: "+what, "%s", tail(string(state), 200))
-		}
-		time.Sleep(20 * time.Millisecond)
+	if !testenv.Poll(patience, 20*time.Millisecond, holds) {
+		state, _ := json.MarshalIndent(n.pods(), "", " ")
+		require.FailNow(n.t, "timed out: "+what, "%s", tail(string(state), 200))
 	}
 }
 
@@ -249,17 +245,9 @@ func (n *node) clear() {
 	for _, e := range entries {
 		require.NoError(n.t, os.Remove(filepath.Join(n.manifests, e.Name())))
 	}
-	deadline := time.Now().Add(patience)
-	for {
-		pods := n.pods()
-		if pods != nil && len(pods) == 0 {
-			return
-		}
-		if time.Now().After(deadline) {
-			n.t.Errorf("pods are left over:\n%s", n.about(pods))
-			return
-		}
-		time.Sleep(20 * time.Millisecond)
+	var pods map[string]corev1.Pod
+	if !testenv.Poll(patience, 20*time.Millisecond, func() bool { pods = n.pods(); return pods != nil && len(pods) == 0 }) {
+		n.t.Errorf("pods are left over:\n%s", n.about(pods))
 	}
 }
 
