@@ -24,7 +24,7 @@ func podWithClaim(name string) objects.Set {
 	user.Spec.Volumes = []corev1.Volume{{Name: "data", VolumeSource: corev1.VolumeSource{
 		PersistentVolumeClaim: &corev1.PersistentVolumeClaimVolumeSource{ClaimName: name},
 	}}}
-	return objects.Set{Source: "file", Pods: []*corev1.Pod{user}, Claims: []*corev1.PersistentVolumeClaim{{ObjectMeta: metaOf(name)}}}
+	return objects.Set{Source: "file", Pods: []*corev1.Pod{user}, Objects: []objects.Object{&corev1.PersistentVolumeClaim{ObjectMeta: metaOf(name)}}}
 }
 
 func claimStates(s *stage) map[string]string {
@@ -115,7 +115,7 @@ func TestClaimsSurviveStateLoss(t *testing.T) {
 func TestPendingClaimUsesRestoredDirectory(t *testing.T) {
 	onStage(t, fakecri.Options{}, file, func(s *stage) {
 		set := podWithClaim("data")
-		set.Claims[0].Spec.VolumeName = "disk"
+		objects.Of[*corev1.PersistentVolumeClaim](set.Objects)[0].Spec.VolumeName = "disk"
 		s.sendSet(set)
 		s.restart() // the stored claim gets no directory either
 		s.after(time.Minute)

@@ -27,7 +27,7 @@ func TestLastGoodObjects(t *testing.T) {
 		words, password, data := &corev1.ConfigMap{ObjectMeta: meta}, &corev1.Secret{ObjectMeta: meta}, &corev1.PersistentVolumeClaim{ObjectMeta: meta}
 		s.sendSet(objects.Set{
 			Source: "file", SidecarSets: []*kruise.SidecarSet{broken, mesh, older},
-			ConfigMaps: []*corev1.ConfigMap{words}, Secrets: []*corev1.Secret{password}, Claims: []*corev1.PersistentVolumeClaim{data},
+			Objects: []objects.Object{words, password, data},
 		})
 		s.restart()
 		require.Equal(s, map[string]map[string][]objects.Object{

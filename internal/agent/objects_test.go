@@ -24,7 +24,7 @@ func TestObjectsThatGoWithTheirPod(t *testing.T) {
 			p.Spec.Containers[0].EnvFrom = []corev1.EnvFromSource{{ConfigMapRef: &corev1.ConfigMapEnvSource{LocalObjectReference: corev1.LocalObjectReference{Name: "words"}}}}
 			p.Spec.Volumes = []corev1.Volume{{Name: "words", VolumeSource: corev1.VolumeSource{ConfigMap: &corev1.ConfigMapVolumeSource{LocalObjectReference: corev1.LocalObjectReference{Name: "words"}}}}}
 		})
-		s.sendSet(objects.Set{Source: "file", Pods: []*corev1.Pod{user}, ConfigMaps: []*corev1.ConfigMap{words}})
+		s.sendSet(objects.Set{Source: "file", Pods: []*corev1.Pod{user}, Objects: []objects.Object{words}})
 		require.Equal(s, []string{"web main"}, s.running())
 		s.sendSet(objects.Set{Source: "file"})
 		s.after(30 * time.Second)
@@ -43,7 +43,7 @@ func TestObjectsOfUnknownPods(t *testing.T) {
 			p.UID = "web-1"
 			p.Spec.Containers[0].EnvFrom = []corev1.EnvFromSource{{ConfigMapRef: &corev1.ConfigMapEnvSource{LocalObjectReference: corev1.LocalObjectReference{Name: "words"}}}}
 		})))
-		known := objects.Set{Source: pod.ClusterSource, Pods: []*corev1.Pod{user}, ConfigMaps: []*corev1.ConfigMap{words}}
+		known := objects.Set{Source: pod.ClusterSource, Pods: []*corev1.Pod{user}, Objects: []objects.Object{words}}
 		s.sendSet(known)
 		require.Equal(s, []string{"web main"}, s.running())
 		for range 2 {

@@ -79,7 +79,7 @@ func TestPrepullSecrets(t *testing.T) {
 			return objects.Set{
 				Source: objects.FileName, Pods: []*corev1.Pod{labelled("a")},
 				SidecarSets: []*kruise.SidecarSet{s.setOf("logs", coldSet(image)+"\nimagePullSecrets: [{name: registry}]")},
-				Secrets: []*corev1.Secret{{
+				Objects: []objects.Object{&corev1.Secret{
 					ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "registry"}, Type: corev1.SecretTypeDockerConfigJson,
 					Data: map[string][]byte{corev1.DockerConfigJsonKey: []byte(`{"auths": {"r.example.com": {"username": "bob", "password": "right"}}}`)},
 				}},

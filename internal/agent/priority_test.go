@@ -38,7 +38,7 @@ func ofClass(name, class string, edits ...func(*corev1.Pod)) *corev1.Pod {
 
 // classed delivers pods and PriorityClasses of the manifest directory.
 func (s *stage) classed(classes []*schedulingv1.PriorityClass, pods ...*corev1.Pod) {
-	s.sendSet(objects.Set{Source: "file", Pods: pods, PriorityClasses: classes})
+	s.sendSet(objects.Set{Source: "file", Pods: pods, Objects: objects.Append(nil, classes...)})
 }
 
 // rank returns what a pod shows of its priority, -1 for none.
@@ -129,7 +129,7 @@ func TestPriorityClassElsewhere(t *testing.T) {
 	onStage(t, fakecri.Options{}, []string{"file", "http"}, func(s *stage) {
 		a := ofClass("a", "gold")
 		classes := func(list ...*schedulingv1.PriorityClass) {
-			s.sendSet(objects.Set{Source: "http", PriorityClasses: list})
+			s.sendSet(objects.Set{Source: "http", Objects: objects.Append(nil, list...)})
 			s.after(time.Minute)
 		}
 		s.send("file", a)

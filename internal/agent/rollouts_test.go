@@ -90,8 +90,7 @@ func (r *rolloutRig) image(tag string) string {
 }
 
 func (r *rolloutRig) config(name, value string) {
-	r.set.ConfigMaps = []*corev1.ConfigMap{{ObjectMeta: metaOf(name), Data: map[string]string{"VALUE": value}}}
-	r.set.Secrets = []*corev1.Secret{{ObjectMeta: metaOf(name)}}
+	r.set.Objects = []objects.Object{&corev1.ConfigMap{ObjectMeta: metaOf(name), Data: map[string]string{"VALUE": value}}, &corev1.Secret{ObjectMeta: metaOf(name)}}
 }
 
 func (r *rolloutRig) use(name string) {
@@ -194,7 +193,7 @@ func TestRollbackWithoutSurge(t *testing.T) {
 			mount(r, corev1.VolumeSource{HostPath: &corev1.HostPathVolumeSource{Path: r.TempDir()}})
 		},
 		"writable claim": func(r *rolloutRig) {
-			r.set.Claims = []*corev1.PersistentVolumeClaim{{ObjectMeta: metaOf("data")}}
+			r.set.Objects = []objects.Object{&corev1.PersistentVolumeClaim{ObjectMeta: metaOf("data")}}
 			mount(r, corev1.VolumeSource{PersistentVolumeClaim: &corev1.PersistentVolumeClaimVolumeSource{ClaimName: "data"}})
 		},
 		"does not fit": func(r *rolloutRig) {

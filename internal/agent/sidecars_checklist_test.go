@@ -183,7 +183,7 @@ func TestChecklistPatches(t *testing.T) {
 			Data:       map[string]string{"SidecarSet_PatchPodMetadata_WhiteList": `{"rules": [{"allowedAnnotationKeyExprs": ["^mine$"]}]}`},
 		}
 		user := changed(labelled("web"), func(p *corev1.Pod) { p.Annotations = map[string]string{"mine": `{"a":1}`} })
-		s.sendSet(objects.Set{Source: objects.FileName, Pods: []*corev1.Pod{user}, ConfigMaps: []*corev1.ConfigMap{list}, SidecarSets: []*kruise.SidecarSet{patched("mine"), patched("other")}})
+		s.sendSet(objects.Set{Source: objects.FileName, Pods: []*corev1.Pod{user}, Objects: []objects.Object{list}, SidecarSets: []*kruise.SidecarSet{patched("mine"), patched("other")}})
 		require.JSONEq(t, `{"a":1,"b":2}`, s.shown("web").Annotations["mine"])
 		require.Empty(t, s.shown("web").Annotations["other"])
 		require.NotEmpty(t, s.withReason("patch-other", "FailedValidation"))

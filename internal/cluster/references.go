@@ -2,7 +2,6 @@ package cluster
 
 import (
 	"context"
-	"maps"
 	"slices"
 	"sync"
 
@@ -79,20 +78,12 @@ func (r *references) settled(refs map[objects.Ref]bool) (settled bool, why error
 	return true, nil
 }
 
-// found returns those that are there, by kind and name.
-func (r *references) found() (configMaps []*corev1.ConfigMap, secrets []*corev1.Secret) {
-	for _, ref := range slices.SortedFunc(maps.Keys(r.watches), func(a, b objects.Ref) int {
-		return pod.CompareKeys(a.NamespacedName, b.NamespacedName)
-	}) {
-		list, _, _ := r.watches[ref].get()
-		for _, o := range list {
-			switch o := o.(type) {
-			case *corev1.ConfigMap:
-				configMaps = append(configMaps, o)
-			case *corev1.Secret:
-				secrets = append(secrets, o)
-			}
-		}
+// found returns the referenced objects that exist, in a stable order.
+func (r *references) found() (all []objects.Object) {
+	for _, w := range r.watches {
+		list, _, _ := w.get()
+		all = objects.Append(all, list...)
 	}
-	return configMaps, secrets
+	slices.SortFunc(all, objects.Compare)
+	return all
 }

@@ -10,6 +10,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"nodelet.dev/nodelet/internal/apis/objects"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/test/fakeapi"
 )
@@ -87,21 +88,21 @@ func TestReferences(t *testing.T) {
 		s.api.Create(newPod("db"))
 	}, func(s *stage) {
 		web := s.pod("web")
-		require.Len(s, s.set().ConfigMaps, 1)
-		require.Equal(s, "red", s.set().ConfigMaps[0].Data["color"])
+		require.Len(s, objects.Of[*corev1.ConfigMap](s.set().Objects), 1)
+		require.Equal(s, "red", objects.Of[*corev1.ConfigMap](s.set().Objects)[0].Data["color"])
 		s.api.Update(settings, func() { settings.Data["color"] = "blue" })
 		s.settle()
-		require.Equal(s, "blue", s.set().ConfigMaps[0].Data["color"])
+		require.Equal(s, "blue", objects.Of[*corev1.ConfigMap](s.set().Objects)[0].Data["color"])
 		require.Same(s, web, s.pod("web"))
 		s.api.DeleteNow(settings)
 		s.settle()
-		require.Empty(s, s.set().ConfigMaps)
+		require.Empty(s, objects.Of[*corev1.ConfigMap](s.set().Objects))
 		require.Equal(s, "db web", names(s.set()))
 
 		s.api.Create(again)
 		s.api.DeleteNow(newPod("web"))
 		s.settle()
-		require.Empty(s, s.set().ConfigMaps)
+		require.Empty(s, objects.Of[*corev1.ConfigMap](s.set().Objects))
 		before := len(s.api.Requests())
 		s.api.DropWatches()
 		s.settle()
@@ -116,9 +117,9 @@ func TestTokens(t *testing.T) {
 		web := s.pod("web")
 		is := func(number string) {
 			s.Helper()
-			require.Len(s, s.set().Secrets, 1)
-			require.Equal(s, "shop/default/vault/"+number, string(s.set().Secrets[0].Data[pod.TokenKey]))
-			require.Equal(s, pod.TokenName(web, pod.Tokens(web)[0]), s.set().Secrets[0].Name)
+			require.Len(s, objects.Of[*corev1.Secret](s.set().Objects), 1)
+			require.Equal(s, "shop/default/vault/"+number, string(objects.Of[*corev1.Secret](s.set().Objects)[0].Data[pod.TokenKey]))
+			require.Equal(s, pod.TokenName(web, pod.Tokens(web)[0]), objects.Of[*corev1.Secret](s.set().Objects)[0].Name)
 			require.Equal(s, "web", names(s.set()))
 		}
 		is("1")
@@ -174,8 +175,8 @@ func TestClaims(t *testing.T) {
 		}
 	}, func(s *stage) {
 		require.Equal(s, "csi host local nfs", names(s.set()))
-		require.Len(s, s.set().Claims, len(volumes))
-		require.Equal(s, "PersistentVolumeClaim shop/csi has no volume yet", s.set().Claims[0].Annotations[pod.VolumeProblemAnnotation])
+		require.Len(s, objects.Of[*corev1.PersistentVolumeClaim](s.set().Objects), len(volumes))
+		require.Equal(s, "PersistentVolumeClaim shop/csi has no volume yet", objects.Of[*corev1.PersistentVolumeClaim](s.set().Objects)[0].Annotations[pod.VolumeProblemAnnotation])
 		count := len(s.sets())
 		s.settle()
 		require.Equal(s, count, len(s.sets()), "a claim that waits on is no news")
@@ -185,7 +186,7 @@ func TestClaims(t *testing.T) {
 		}
 		s.settle()
 		got := map[string]string{}
-		for _, c := range s.set().Claims {
+		for _, c := range objects.Of[*corev1.PersistentVolumeClaim](s.set().Objects) {
 			got[c.Name] = c.Annotations[pod.VolumePathAnnotation] + c.Annotations[pod.VolumeProblemAnnotation]
 		}
 		require.Equal(s, map[string]string{

@@ -160,14 +160,9 @@ func (r *round) do(ctx context.Context, now time.Time) (set objects.Set, complet
 		}
 		set.Pods = append(set.Pods, p)
 	}
-	set.ConfigMaps, set.Secrets = r.references.found()
-	set.Secrets = append(set.Secrets, r.tokens.values()...)
-	set.Claims = r.claims.values()
-	for _, o := range services {
-		if svc, ok := o.(*corev1.Service); ok {
-			set.Services = append(set.Services, svc)
-		}
-	}
+	set.Objects = objects.Append(r.references.found(), r.tokens.values()...)
+	set.Objects = objects.Append(set.Objects, r.claims.values()...)
+	set.Objects = objects.Append(set.Objects, services...)
 	return set, true, next
 }
 
@@ -277,7 +272,5 @@ func earliest(a, b time.Time) time.Time {
 
 // same reports whether two sets have the same objects. One that changed is another object.
 func same(a, b objects.Set) bool {
-	return a.Source == b.Source && slices.Equal(a.Pods, b.Pods) && slices.Equal(a.ConfigMaps, b.ConfigMaps) &&
-		slices.Equal(a.Secrets, b.Secrets) && slices.Equal(a.Claims, b.Claims) && slices.Equal(a.Services, b.Services) &&
-		slices.Equal(a.Unknown, b.Unknown)
+	return a.Source == b.Source && slices.Equal(a.Pods, b.Pods) && slices.Equal(a.Objects, b.Objects) && slices.Equal(a.Unknown, b.Unknown)
 }

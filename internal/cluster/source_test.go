@@ -10,6 +10,7 @@ import (
 	nodev1 "k8s.io/api/node/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"nodelet.dev/nodelet/internal/apis/objects"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/test/fakeapi"
 )
@@ -124,7 +125,7 @@ func TestLostWatches(t *testing.T) {
 		}
 		for _, set := range s.sets()[before:] {
 			require.True(s, slices.Contains(set.Pods, steady), "it did not change")
-			require.Len(s, set.ConfigMaps, 1)
+			require.Len(s, objects.Of[*corev1.ConfigMap](set.Objects), 1)
 		}
 	})
 }

@@ -101,10 +101,7 @@ func (s *stage) set() objects.Set {
 	all := s.sets()
 	require.NotEmpty(s, all)
 	newest := all[len(all)-1]
-	marked(s, newest.ConfigMaps)
-	marked(s, newest.Secrets)
-	marked(s, newest.Claims)
-	marked(s, newest.Services)
+	marked(s, newest.Objects)
 	return newest
 }
 

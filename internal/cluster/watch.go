@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"maps"
+	"reflect"
 	"slices"
 	"sync"
 	"time"
@@ -52,6 +53,7 @@ func (q query) String() string {
 
 // watch keeps the newest objects of a query. Its methods are safe for concurrent use.
 type watch struct {
+	kind   reflect.Type
 	cancel context.CancelFunc
 	wake   func() // called when something has changed
 
@@ -67,7 +69,7 @@ var _ cache.ReflectorStore = (*watch)(nil)
 
 // startWatch follows a query until ctx ends, or stop is called. Its goroutine is one of parts.
 func startWatch(ctx context.Context, parts *sync.WaitGroup, q query, wake func()) *watch {
-	w := &watch{wake: wake, objects: map[types.NamespacedName]object{}}
+	w := &watch{kind: reflect.TypeOf(q.example), wake: wake, objects: map[types.NamespacedName]object{}}
 	ctx, w.cancel = context.WithCancel(ctx)
 	parts.Go(func() { w.run(ctx, q) })
 	return w
@@ -184,7 +186,9 @@ func (w *watch) Replace(list []any, _ string) error {
 		before := w.objects
 		w.objects, w.synced, w.failure = map[types.NamespacedName]object{}, true, nil
 		for _, o := range list {
-			w.put(o)
+			if reflect.TypeOf(o) == w.kind { // the reflector checks only the type of watch events
+				w.put(o)
+			}
 		}
 		for key, o := range w.objects { // one that did not change stays the same
 			if old := before[key]; old != nil && old.GetUID() == o.GetUID() && old.GetResourceVersion() == o.GetResourceVersion() {

@@ -5,6 +5,8 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+	corev1 "k8s.io/api/core/v1"
+	discoveryv1 "k8s.io/api/discovery/v1"
 
 	"nodelet.dev/nodelet/internal/apis/objects"
 )
@@ -36,6 +38,6 @@ func TestInvalidEndpointsKeepLastGoodVersion(t *testing.T) {
 		require.NotEmpty(t, s.Problems, c.field)
 		require.Equal(t, c.field, s.Problems[0].Field)
 		require.True(t, s.Problems[0].KeptLastGood, c.field)
-		require.Equal(t, 1, len(s.Endpoints)+len(s.EndpointSlices))
+		require.Equal(t, 1, len(objects.Of[*corev1.Endpoints](s.Objects))+len(objects.Of[*discoveryv1.EndpointSlice](s.Objects)))
 	}
 }

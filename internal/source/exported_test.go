@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+	corev1 "k8s.io/api/core/v1"
+	discoveryv1 "k8s.io/api/discovery/v1"
 
 	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/apis/objects"
@@ -59,11 +61,11 @@ func TestRealExport(t *testing.T) {
 			require.True(t, p.Note() && !p.Warning(), p.Message)
 		}
 		require.Empty(t, names(s.Pods))
-		require.Equal(t, []string{"nas", "web"}, names(s.Services))
-		require.Equal(t, []string{"nas"}, names(s.Endpoints))
-		require.Empty(t, names(s.EndpointSlices))
-		require.Equal(t, []string{"disk"}, names(s.Volumes))
-		require.Equal(t, []string{"data-db-0"}, names(s.Claims))
+		require.Equal(t, []string{"nas", "web"}, names(objects.Of[*corev1.Service](s.Objects)))
+		require.Equal(t, []string{"nas"}, names(objects.Of[*corev1.Endpoints](s.Objects)))
+		require.Empty(t, names(objects.Of[*discoveryv1.EndpointSlice](s.Objects)))
+		require.Equal(t, []string{"disk"}, names(objects.Of[*corev1.PersistentVolume](s.Objects)))
+		require.Equal(t, []string{"data-db-0"}, names(objects.Of[*corev1.PersistentVolumeClaim](s.Objects)))
 		require.ElementsMatch(t, []string{"web", "db", "old", "active", "nightly"}, names(s.Workloads))
 		var pods []string
 		for _, o := range s.Workloads {

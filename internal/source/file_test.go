@@ -129,8 +129,8 @@ func TestDirectory(t *testing.T) {
 		require.True(t, s.Problems[i].Note())
 	}
 	require.Equal(t, "file", s.Source)
-	require.Len(t, s.ConfigMaps, 1)
-	require.Len(t, s.Secrets, 1)
+	require.Len(t, objects.Of[*corev1.ConfigMap](s.Objects), 1)
+	require.Len(t, objects.Of[*corev1.Secret](s.Objects), 1)
 	set := s.SidecarSets[0]
 	require.Equal(t, "set", set.Name)
 	require.Empty(t, set.Namespace)
@@ -434,8 +434,8 @@ func TestLastGoodAcrossRestart(t *testing.T) {
 	out := start(t, &File{Path: dir, LastGood: map[string][]objects.Object{file: lastOf(good), set: lastOf(sets), beside: lastOf(held), filepath.Join(dir, "gone.yaml"): lastOf(other)}})
 	s := <-out
 	require.Equal(t, "p=old !Syntax(kept) !Invalid(kept) !Syntax(kept)", summary(s))
-	require.Len(t, s.ConfigMaps, 1)
-	require.Len(t, s.Claims, 1)
+	require.Len(t, objects.Of[*corev1.ConfigMap](s.Objects), 1)
+	require.Len(t, objects.Of[*corev1.PersistentVolumeClaim](s.Objects), 1)
 	require.Len(t, s.SidecarSets, 1)
 	require.Equal(t, "old", s.SidecarSets[0].Spec.Containers[0].Image)
 }

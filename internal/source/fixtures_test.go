@@ -55,7 +55,7 @@ func restarted(t *testing.T, s objects.Set) *lastGoodStore {
 	for _, o := range s.Workloads {
 		add(o)
 	}
-	for _, o := range s.ConfigMaps {
+	for _, o := range s.Objects {
 		add(o)
 	}
 	return newHeld(objects.FileName, map[string][]objects.Object{"/m": stored})

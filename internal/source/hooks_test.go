@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+	corev1 "k8s.io/api/core/v1"
 
 	"nodelet.dev/nodelet/internal/apis/objects"
 )
@@ -19,13 +20,13 @@ func TestHelmHooks(t *testing.T) {
 
 	h := newHeld(objects.FileName, nil)
 	s := deliver(h, "/m", chart("a:1"))
-	require.ElementsMatch(t, installed, names(s.ConfigMaps))
+	require.ElementsMatch(t, installed, names(objects.Of[*corev1.ConfigMap](s.Objects)))
 	require.Equal(t, "!Skipped !Skipped", summary(s))
 	require.Contains(t, messages(s.Problems), "ConfigMap pre-delete")
 
 	h = restarted(t, s)
-	require.ElementsMatch(t, installed, names(deliver(h, "/m", "# comment\n"+chart("a:1")).ConfigMaps))
+	require.ElementsMatch(t, installed, names(objects.Of[*corev1.ConfigMap](deliver(h, "/m", "# comment\n"+chart("a:1")).Objects)))
 	s = deliver(h, "/m", chart("a:2"))
-	require.ElementsMatch(t, upgraded, names(s.ConfigMaps))
-	require.ElementsMatch(t, upgraded, names(deliver(restarted(t, s), "/m", chart("a:2")).ConfigMaps))
+	require.ElementsMatch(t, upgraded, names(objects.Of[*corev1.ConfigMap](s.Objects)))
+	require.ElementsMatch(t, upgraded, names(objects.Of[*corev1.ConfigMap](deliver(restarted(t, s), "/m", chart("a:2")).Objects)))
 }

@@ -8,10 +8,7 @@ import (
 	"strings"
 
 	corev1 "k8s.io/api/core/v1"
-	discoveryv1 "k8s.io/api/discovery/v1"
-	schedulingv1 "k8s.io/api/scheduling/v1"
 	apiequality "k8s.io/apimachinery/pkg/api/equality"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 
 	"nodelet.dev/nodelet/internal/apis"
@@ -177,42 +174,21 @@ func addItem(s *objects.Set, it item) {
 	switch o := it.value.(type) {
 	case *corev1.Pod:
 		s.Pods = append(s.Pods, o)
-	case *corev1.ConfigMap:
-		s.ConfigMaps = append(s.ConfigMaps, o)
-	case *corev1.Secret:
-		s.Secrets = append(s.Secrets, o)
-	case *corev1.PersistentVolumeClaim:
-		s.Claims = append(s.Claims, o)
-	case *corev1.PersistentVolume:
-		s.Volumes = append(s.Volumes, o)
-	case *schedulingv1.PriorityClass:
-		s.PriorityClasses = append(s.PriorityClasses, o)
-	case *corev1.Service:
-		s.Services = append(s.Services, o)
-	case *corev1.Endpoints:
-		s.Endpoints = append(s.Endpoints, o)
-	case *discoveryv1.EndpointSlice:
-		s.EndpointSlices = append(s.EndpointSlices, o)
 	case *kruise.SidecarSet:
 		s.SidecarSets = append(s.SidecarSets, o)
-	case apps.Object:
-		s.Workloads = append(s.Workloads, o)
+	case objects.Object:
+		if objects.IsData(o) {
+			s.Objects = append(s.Objects, o)
+		} else {
+			s.Workloads = append(s.Workloads, o)
+		}
 	}
 }
 
-func byName[T metav1.Object](a, b T) int { return pod.CompareKeys(pod.KeyOf(a), pod.KeyOf(b)) }
-
 func sortSet(s *objects.Set) {
-	slices.SortFunc(s.Pods, byName[*corev1.Pod])
-	slices.SortFunc(s.ConfigMaps, byName[*corev1.ConfigMap])
-	slices.SortFunc(s.Secrets, byName[*corev1.Secret])
-	slices.SortFunc(s.Claims, byName[*corev1.PersistentVolumeClaim])
-	slices.SortFunc(s.Volumes, byName[*corev1.PersistentVolume])
-	slices.SortFunc(s.PriorityClasses, byName[*schedulingv1.PriorityClass])
-	slices.SortFunc(s.Services, byName[*corev1.Service])
-	slices.SortFunc(s.Endpoints, byName[*corev1.Endpoints])
-	slices.SortFunc(s.EndpointSlices, byName[*discoveryv1.EndpointSlice])
-	slices.SortFunc(s.SidecarSets, byName[*kruise.SidecarSet])
+	slices.SortFunc(s.Pods, objects.Compare)
+	slices.SortFunc(s.Objects, objects.Compare)
+	slices.SortFunc(s.SidecarSets, objects.Compare)
 	slices.SortFunc(s.Workloads, func(a, b apps.Object) int {
 		return cmp.Compare(apps.KeyOf(a).String(), apps.KeyOf(b).String())
 	})

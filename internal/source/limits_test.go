@@ -8,6 +8,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 	appsv1 "k8s.io/api/apps/v1"
+	corev1 "k8s.io/api/core/v1"
 
 	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/apis/objects"
@@ -55,5 +56,5 @@ func TestManifestOfTenMiB(t *testing.T) {
 	write(t, dir+"/m.yaml", b.String()+strings.Repeat("\n", 10<<20-b.Len()))
 	s := <-start(t, &File{Path: dir})
 	require.Empty(t, s.Problems)
-	require.Len(t, s.ConfigMaps, 10)
+	require.Len(t, objects.Of[*corev1.ConfigMap](s.Objects), 10)
 }

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+	schedulingv1 "k8s.io/api/scheduling/v1"
 	"k8s.io/apimachinery/pkg/types"
 
 	"nodelet.dev/nodelet/internal/apis/objects"
@@ -20,7 +21,7 @@ func classes(t *testing.T, out <-chan objects.Set, want string) objects.Set {
 	for {
 		s := <-out
 		var got []string
-		for _, c := range s.PriorityClasses {
+		for _, c := range objects.Of[*schedulingv1.PriorityClass](s.Objects) {
 			got = append(got, fmt.Sprintf("%s=%d", c.Name, c.Value))
 		}
 		if strings.Join(got, " ") == want {
@@ -40,20 +41,20 @@ func TestPriorityClassesOfFiles(t *testing.T) {
 	write(t, file, class("gold", "1000")+class("silver", "500"))
 	out := start(t, &File{Path: dir})
 	s := classes(t, out, "gold=1000 silver=500")
-	require.Empty(t, s.PriorityClasses[0].Namespace)
-	require.Equal(t, file, s.PriorityClasses[0].Annotations[pod.OriginAnnotation])
+	require.Empty(t, objects.Of[*schedulingv1.PriorityClass](s.Objects)[0].Namespace)
+	require.Equal(t, file, objects.Of[*schedulingv1.PriorityClass](s.Objects)[0].Annotations[pod.OriginAnnotation])
 
 	write(t, file, class("gold", "2000000000")+class("silver", "501"))
 	s = classes(t, out, "gold=1000 silver=501")
 	require.Equal(t, file+": cannot accept PriorityClass gold at line 4: value: Forbidden: maximum allowed value of a user defined priority is 1000000000; the last good version stays in force", s.Problems[0].Message)
 	require.Equal(t, types.NamespacedName{Name: "gold"}, s.Problems[0].Object)
 
-	again := start(t, &File{Path: dir, LastGood: map[string][]objects.Object{file: {s.PriorityClasses[0], s.PriorityClasses[1]}}})
+	again := start(t, &File{Path: dir, LastGood: map[string][]objects.Object{file: {objects.Of[*schedulingv1.PriorityClass](s.Objects)[0], objects.Of[*schedulingv1.PriorityClass](s.Objects)[1]}}})
 	classes(t, again, "gold=1000 silver=501")
 
 	write(t, filepath.Join(dir, "a.yaml"), class("silver", "7"))
 	s = until(t, out, "!Duplicate !Invalid(kept)")
-	require.Equal(t, int32(501), s.PriorityClasses[1].Value)
+	require.Equal(t, int32(501), objects.Of[*schedulingv1.PriorityClass](s.Objects)[1].Value)
 	require.NoError(t, os.Remove(file))
 	classes(t, out, "silver=7")
 }

@@ -83,9 +83,9 @@ func TestExportedVolume(t *testing.T) {
 	text := document("v1", "PersistentVolume", "v, namespace: x", volumeSpec+"hostPath: {path: /d}, claimRef: {namespace: a, name: b, uid: u, resourceVersion: '1'}")
 	s := deliver(newHeld(objects.FileName, nil), "/m", text+"status: {phase: Bound}\n")
 	require.Empty(t, s.Problems)
-	require.Empty(t, s.Volumes[0].Namespace)
-	require.Empty(t, s.Volumes[0].Status)
-	require.Equal(t, &corev1.ObjectReference{Namespace: "a", Name: "b"}, s.Volumes[0].Spec.ClaimRef)
+	require.Empty(t, objects.Of[*corev1.PersistentVolume](s.Objects)[0].Namespace)
+	require.Empty(t, objects.Of[*corev1.PersistentVolume](s.Objects)[0].Status)
+	require.Equal(t, &corev1.ObjectReference{Namespace: "a", Name: "b"}, objects.Of[*corev1.PersistentVolume](s.Objects)[0].Spec.ClaimRef)
 }
 
 func TestProblemLimitHidesNoWarningOrVolume(t *testing.T) {

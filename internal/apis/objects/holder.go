@@ -9,16 +9,16 @@ import (
 	discoveryv1 "k8s.io/api/discovery/v1"
 	schedulingv1 "k8s.io/api/scheduling/v1"
 	apiequality "k8s.io/apimachinery/pkg/api/equality"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 
+	"nodelet.dev/nodelet/internal/apis"
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// Kind is the kind of an object that a pod can refer to.
+// Kind is the kind of an object, as apis.KindOf returns it.
 type Kind string
 
-// The kinds.
+// The kinds that a pod can refer to.
 const (
 	ConfigMap     Kind = "ConfigMap"
 	Secret        Kind = "Secret"
@@ -32,67 +32,38 @@ type Ref struct {
 	types.NamespacedName
 }
 
-// Holder holds the newest objects of all sources. Its methods are safe for
-// concurrent use; what they return is not to be changed.
+// Holder indexes the current objects of all sources by kind and key. If two sources have the same object, the first
+// source by name wins. It is safe for concurrent use. Callers must not modify the objects.
 type Holder struct {
-	mu      sync.RWMutex // guards the maps for a few lines at a time
-	sources map[string]set
+	mu      sync.RWMutex
+	sources map[string]map[Kind]byKey
 }
 
-// set is what one source holds.
-type set struct {
-	configMaps byKey[*corev1.ConfigMap]
-	secrets    byKey[*corev1.Secret]
-	claims     byKey[*corev1.PersistentVolumeClaim]
-	classes    byKey[*schedulingv1.PriorityClass]
-	services   byKey[*corev1.Service]
-	endpoints  byKey[*corev1.Endpoints]
-	slices     byKey[*discoveryv1.EndpointSlice]
-}
+type byKey map[pod.ObjectKey]Object
 
-type byKey[T metav1.Object] map[pod.ObjectKey]T
+// NewHolder returns an empty holder.
+func NewHolder() *Holder { return &Holder{sources: map[string]map[Kind]byKey{}} }
 
-func keyed[T metav1.Object](list []T) byKey[T] {
-	out := byKey[T]{}
-	for _, o := range list {
-		key := pod.ObjectKey{NamespacedName: pod.KeyOf(o), Cluster: o.GetAnnotations()[pod.SourceAnnotation] == pod.ClusterSource}
-		out[key] = o
-	}
-	return out
-}
-
-// All are all objects of a source.
-type All struct {
-	ConfigMaps      []*corev1.ConfigMap
-	Secrets         []*corev1.Secret
-	Claims          []*corev1.PersistentVolumeClaim
-	PriorityClasses []*schedulingv1.PriorityClass
-	// Pods do not refer to Services and their endpoints, so Replace does not report their changes.
-	Services       []*corev1.Service
-	Endpoints      []*corev1.Endpoints
-	EndpointSlices []*discoveryv1.EndpointSlice
-}
-
-// NewHolder returns a holder without objects.
-func NewHolder() *Holder { return &Holder{sources: map[string]set{}} }
-
-// Replace takes over all that a source holds, and returns what is another one
-// than before, ordered by kind and name. Of two sources that hold an object of
-// one name the first by name counts.
-func (h *Holder) Replace(source string, all All) []Ref {
-	next := set{
-		keyed(all.ConfigMaps), keyed(all.Secrets), keyed(all.Claims), keyed(all.PriorityClasses), keyed(all.Services),
-		keyed(all.Endpoints), keyed(all.EndpointSlices),
+// Replace replaces all objects of a source. It returns the changes that can affect a pod, ordered by kind and name.
+func (h *Holder) Replace(source string, all ...Object) (changes []Ref) {
+	next := map[Kind]byKey{}
+	for _, o := range all {
+		kind := Kind(apis.KindOf(o))
+		if next[kind] == nil {
+			next[kind] = byKey{}
+		}
+		next[kind][pod.ObjectKey{NamespacedName: pod.KeyOf(o), Cluster: o.GetAnnotations()[pod.SourceAnnotation] == pod.ClusterSource}] = o
 	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	before := h.sources[source]
+	for _, kind := range []Kind{ConfigMap, Secret, Claim, PriorityClass} {
+		changes = append(changes, changed(kind, h.sources[source][kind], next[kind])...)
+	}
 	h.sources[source] = next
-	return slices.Concat(changed(ConfigMap, before.configMaps, next.configMaps), changed(Secret, before.secrets, next.secrets),
-		changed(Claim, before.claims, next.claims), changed(PriorityClass, before.classes, next.classes))
+	return changes
 }
 
-func changed[T metav1.Object](kind Kind, before, after byKey[T]) []Ref {
+func changed(kind Kind, before, after byKey) []Ref {
 	var refs []Ref
 	for key, o := range after {
 		if old, known := before[key]; !known || !apiequality.Semantic.DeepEqual(old, o) {
@@ -108,59 +79,60 @@ func changed[T metav1.Object](kind Kind, before, after byKey[T]) []Ref {
 	return refs
 }
 
-// ConfigMap returns the newest ConfigMap of a name.
-func (h *Holder) ConfigMap(key pod.ObjectKey) (*corev1.ConfigMap, bool) {
-	return find(h, func(s set) (*corev1.ConfigMap, bool) { o, ok := s.configMaps[key]; return o, ok })
-}
-
-// Secret returns the newest Secret of a name.
-func (h *Holder) Secret(key pod.ObjectKey) (*corev1.Secret, bool) {
-	return find(h, func(s set) (*corev1.Secret, bool) { o, ok := s.secrets[key]; return o, ok })
-}
-
-// Claim returns the newest PersistentVolumeClaim of a name.
-func (h *Holder) Claim(key pod.ObjectKey) (*corev1.PersistentVolumeClaim, bool) {
-	return find(h, func(s set) (*corev1.PersistentVolumeClaim, bool) { o, ok := s.claims[key]; return o, ok })
-}
-
-// PriorityClasses returns the newest PriorityClass of each name, in their order.
-func (h *Holder) PriorityClasses() []*schedulingv1.PriorityClass {
-	return all(h, func(s set) byKey[*schedulingv1.PriorityClass] { return s.classes })
-}
-
-// Services returns the newest Service of each name, ordered by namespace and name. A cluster may have one of the same
-// name as the machine.
-func (h *Holder) Services() []*corev1.Service {
-	return all(h, func(s set) byKey[*corev1.Service] { return s.services })
-}
-
-// Endpoints returns the newest Endpoints and EndpointSlices, ordered by namespace and name.
-func (h *Holder) Endpoints() ([]*corev1.Endpoints, []*discoveryv1.EndpointSlice) {
-	return all(h, func(s set) byKey[*corev1.Endpoints] { return s.endpoints }),
-		all(h, func(s set) byKey[*discoveryv1.EndpointSlice] { return s.slices })
-}
-
-func all[T metav1.Object](h *Holder, of func(set) byKey[T]) []T {
+// Get returns one object, or nil.
+func (h *Holder) Get(kind Kind, key pod.ObjectKey) Object {
 	h.mu.RLock()
 	defer h.mu.RUnlock()
-	merged := byKey[T]{}
-	for _, name := range slices.Backward(slices.Sorted(maps.Keys(h.sources))) {
-		maps.Copy(merged, of(h.sources[name]))
+	for _, name := range slices.Sorted(maps.Keys(h.sources)) {
+		if o, ok := h.sources[name][kind][key]; ok {
+			return o
+		}
 	}
-	var out []T
+	return nil
+}
+
+// List returns the objects of a kind, ordered by namespace and name. A cluster object and a local one may share a name.
+func (h *Holder) List(kind Kind) []Object {
+	h.mu.RLock()
+	defer h.mu.RUnlock()
+	merged := byKey{}
+	for _, name := range slices.Backward(slices.Sorted(maps.Keys(h.sources))) {
+		maps.Copy(merged, h.sources[name][kind])
+	}
+	var out []Object
 	for _, key := range slices.SortedFunc(maps.Keys(merged), pod.ObjectKey.Compare) {
 		out = append(out, merged[key])
 	}
 	return out
 }
 
-func find[T any](h *Holder, in func(set) (*T, bool)) (*T, bool) {
-	h.mu.RLock()
-	defer h.mu.RUnlock()
-	for _, name := range slices.Sorted(maps.Keys(h.sources)) {
-		if o, ok := in(h.sources[name]); ok {
-			return o, true
-		}
-	}
-	return nil, false
+// ConfigMap returns a ConfigMap by key.
+func (h *Holder) ConfigMap(key pod.ObjectKey) (*corev1.ConfigMap, bool) {
+	o, ok := h.Get(ConfigMap, key).(*corev1.ConfigMap)
+	return o, ok
+}
+
+// Secret returns a Secret by key.
+func (h *Holder) Secret(key pod.ObjectKey) (*corev1.Secret, bool) {
+	o, ok := h.Get(Secret, key).(*corev1.Secret)
+	return o, ok
+}
+
+// Claim returns a PersistentVolumeClaim by key.
+func (h *Holder) Claim(key pod.ObjectKey) (*corev1.PersistentVolumeClaim, bool) {
+	o, ok := h.Get(Claim, key).(*corev1.PersistentVolumeClaim)
+	return o, ok
+}
+
+// PriorityClasses lists the PriorityClasses.
+func (h *Holder) PriorityClasses() []*schedulingv1.PriorityClass {
+	return Of[*schedulingv1.PriorityClass](h.List(PriorityClass))
+}
+
+// Services lists the Services.
+func (h *Holder) Services() []*corev1.Service { return Of[*corev1.Service](h.List(apis.KindService)) }
+
+// Endpoints lists the Endpoints and the EndpointSlices.
+func (h *Holder) Endpoints() ([]*corev1.Endpoints, []*discoveryv1.EndpointSlice) {
+	return Of[*corev1.Endpoints](h.List(apis.KindEndpoints)), Of[*discoveryv1.EndpointSlice](h.List(apis.KindEndpointSlice))
 }

@@ -28,10 +28,10 @@ func TestReplace(t *testing.T) {
 	key := func(name string) types.NamespacedName { return types.NamespacedName{Namespace: "shop", Name: name} }
 	own := func(name string) pod.ObjectKey { return pod.ObjectKey{NamespacedName: key(name)} }
 	require.Equal(t, []objects.Ref{{Kind: "ConfigMap", NamespacedName: key("a")}, {Kind: "ConfigMap", NamespacedName: key("b")}, {Kind: "Secret", NamespacedName: key("s")}},
-		h.Replace("file", objects.All{ConfigMaps: []*corev1.ConfigMap{configMap("b", "1"), configMap("a", "1")}, Secrets: []*corev1.Secret{secret("s", "1")}}))
-	require.Empty(t, h.Replace("file", objects.All{ConfigMaps: []*corev1.ConfigMap{configMap("b", "1"), configMap("a", "1")}, Secrets: []*corev1.Secret{secret("s", "1")}}))
+		h.Replace("file", configMap("b", "1"), configMap("a", "1"), secret("s", "1")))
+	require.Empty(t, h.Replace("file", configMap("b", "1"), configMap("a", "1"), secret("s", "1")))
 	require.Equal(t, []objects.Ref{{Kind: "ConfigMap", NamespacedName: key("a")}, {Kind: "ConfigMap", NamespacedName: key("b")}},
-		h.Replace("file", objects.All{ConfigMaps: []*corev1.ConfigMap{configMap("a", "2")}, Secrets: []*corev1.Secret{secret("s", "1")}}))
+		h.Replace("file", configMap("a", "2"), secret("s", "1")))
 	a, ok := h.ConfigMap(own("a"))
 	require.True(t, ok)
 	require.Equal(t, "2", a.Data["k"])
@@ -40,12 +40,12 @@ func TestReplace(t *testing.T) {
 	_, ok = h.Secret(pod.ObjectKey{NamespacedName: types.NamespacedName{Namespace: "other", Name: "s"}})
 	require.False(t, ok)
 
-	h.Replace("http", objects.All{ConfigMaps: []*corev1.ConfigMap{configMap("a", "3"), configMap("c", "3")}})
+	h.Replace("http", configMap("a", "3"), configMap("c", "3"))
 	a, _ = h.ConfigMap(own("a"))
 	require.Equal(t, "2", a.Data["k"], "the first source by name")
 	_, ok = h.ConfigMap(own("c"))
 	require.True(t, ok)
-	h.Replace("file", objects.All{})
+	h.Replace("file")
 	a, _ = h.ConfigMap(own("a"))
 	require.Equal(t, "3", a.Data["k"])
 }
@@ -66,13 +66,13 @@ func TestCluster(t *testing.T) {
 		}
 		return o.Data["k"]
 	}
-	h.Replace(pod.ClusterSource, objects.All{ConfigMaps: []*corev1.ConfigMap{theirs}})
+	h.Replace(pod.ClusterSource, theirs)
 	require.Equal(t, "theirs", value(ofCluster))
 	require.Empty(t, value(ofMachine))
-	h.Replace("file", objects.All{ConfigMaps: []*corev1.ConfigMap{configMap("a", "ours")}})
+	h.Replace("file", configMap("a", "ours"))
 	require.Equal(t, "theirs", value(ofCluster))
 	require.Equal(t, "ours", value(ofMachine))
-	h.Replace(pod.ClusterSource, objects.All{})
+	h.Replace(pod.ClusterSource)
 	require.Empty(t, value(ofCluster))
 }
 
@@ -82,12 +82,11 @@ func TestPriorityClasses(t *testing.T) {
 	class := func(name string, value int32) *schedulingv1.PriorityClass {
 		return &schedulingv1.PriorityClass{ObjectMeta: metav1.ObjectMeta{Name: name}, Value: value}
 	}
-	all := func(list ...*schedulingv1.PriorityClass) objects.All { return objects.All{PriorityClasses: list} }
 	require.Empty(t, h.PriorityClasses())
-	require.Equal(t, []objects.Ref{{Kind: "PriorityClass", NamespacedName: types.NamespacedName{Name: "b"}}}, h.Replace("http", all(class("b", 1))))
-	h.Replace("file", all(class("b", 2), class("a", 3)))
+	require.Equal(t, []objects.Ref{{Kind: "PriorityClass", NamespacedName: types.NamespacedName{Name: "b"}}}, h.Replace("http", class("b", 1)))
+	h.Replace("file", class("b", 2), class("a", 3))
 	require.Equal(t, []*schedulingv1.PriorityClass{class("a", 3), class("b", 2)}, h.PriorityClasses())
-	require.Empty(t, h.Replace("file", all(class("a", 3), class("b", 2))))
-	h.Replace("file", all())
+	require.Empty(t, h.Replace("file", class("a", 3), class("b", 2)))
+	h.Replace("file")
 	require.Equal(t, []*schedulingv1.PriorityClass{class("b", 1)}, h.PriorityClasses())
 }

@@ -1,9 +1,9 @@
 package objects
 
 import (
+	"cmp"
+
 	corev1 "k8s.io/api/core/v1"
-	discoveryv1 "k8s.io/api/discovery/v1"
-	schedulingv1 "k8s.io/api/scheduling/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/apimachinery/pkg/types"
@@ -11,6 +11,7 @@ import (
 	"nodelet.dev/nodelet/internal/apis"
 	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/apis/kruise"
+	"nodelet.dev/nodelet/internal/pod"
 )
 
 // Object is what a manifest can hold.
@@ -28,17 +29,9 @@ type Set struct {
 	Source string
 	// Pods are as their authors wrote them, with a namespace and with the
 	// annotations that say where they come from, ordered by namespace and name.
-	Pods       []*corev1.Pod
-	ConfigMaps []*corev1.ConfigMap
-	Secrets    []*corev1.Secret
-	Claims     []*corev1.PersistentVolumeClaim
-	// Volumes have no namespace.
-	Volumes []*corev1.PersistentVolume
-	// PriorityClasses have no namespace.
-	PriorityClasses []*schedulingv1.PriorityClass
-	Services        []*corev1.Service
-	Endpoints       []*corev1.Endpoints
-	EndpointSlices  []*discoveryv1.EndpointSlice
+	Pods []*corev1.Pod
+	// Objects are the objects of every kind for which IsData is true, in a stable order. Of selects one kind.
+	Objects []Object
 	// SidecarSets are of version v1beta1 and have their defaults, since what a version
 	// of one is depends on these. Their annotations say where they come from. Each is
 	// sound by itself: what it may not do beside others sidecarset.Settle says.
@@ -51,6 +44,42 @@ type Set struct {
 	// the name of. More pods than the set holds may belong to them, so what
 	// runs from there is not to be removed.
 	Unknown []string
+}
+
+// IsData reports whether an object is only looked up, unlike the pods, workloads and SidecarSets that the pod manager runs.
+func IsData(o runtime.Object) bool {
+	switch o.(type) {
+	case *corev1.Pod, *kruise.SidecarSet:
+		return false
+	}
+	return apis.TemplateOf(o) == nil
+}
+
+// Of returns the objects of type T.
+func Of[T Object](list []Object) []T {
+	var out []T
+	for _, o := range list {
+		if typed, ok := o.(T); ok {
+			out = append(out, typed)
+		}
+	}
+	return out
+}
+
+// Append appends objects of one type to a list of any kinds.
+func Append[T Object](list []Object, more ...T) []Object {
+	for _, o := range more {
+		list = append(list, o)
+	}
+	return list
+}
+
+// Compare orders objects by namespace, name and kind.
+func Compare[T Object](a, b T) int {
+	if order := pod.CompareKeys(pod.KeyOf(a), pod.KeyOf(b)); order != 0 {
+		return order
+	}
+	return cmp.Compare(apis.KindOf(a), apis.KindOf(b))
 }
 
 // Problem is something that a source could not accept, or a note.

@@ -4,10 +4,6 @@ import (
 	"fmt"
 	"slices"
 
-	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/apimachinery/pkg/runtime"
-
 	"nodelet.dev/nodelet/internal/apis"
 	"nodelet.dev/nodelet/internal/apis/objects"
 	"nodelet.dev/nodelet/internal/pod"
@@ -22,22 +18,17 @@ func (s *Store) keepImmutable(set objects.Set) objects.Set {
 	if set.Source == pod.ClusterSource {
 		return set // an API server keeps them so, and one that changed was deleted and made anew
 	}
-	set.Problems = slices.Clone(set.Problems)
-	set.ConfigMaps = keepSame(&set, "ConfigMap", set.ConfigMaps, s.held.ConfigMap)
-	set.Secrets = keepSame(&set, "Secret", set.Secrets, s.held.Secret)
+	set.Problems, set.Objects = slices.Clone(set.Problems), slices.Clone(set.Objects)
+	keepSame(&set, apis.KindConfigMap, s.held.ConfigMap)
+	keepSame(&set, apis.KindSecret, s.held.Secret)
 	return set
 }
 
-// object is a ConfigMap or a Secret.
-type object interface {
-	*corev1.ConfigMap | *corev1.Secret
-	runtime.Object
-	metav1.Object
-}
-
-func keepSame[T object](set *objects.Set, kind string, list []T, held func(pod.ObjectKey) (T, bool)) []T {
-	out := slices.Clone(list)
-	for i, o := range out {
+func keepSame[T objects.Object](set *objects.Set, kind string, held func(pod.ObjectKey) (T, bool)) {
+	for i, o := range set.Objects {
+		if _, is := o.(T); !is {
+			continue
+		}
 		key := pod.KeyOf(o)
 		before, ok := held(pod.ObjectKey{NamespacedName: key})
 		if !ok || before.GetAnnotations()[pod.SourceAnnotation] != set.Source {
@@ -47,7 +38,7 @@ func keepSame[T object](set *objects.Set, kind string, list []T, held func(pod.O
 		if len(errs) == 0 {
 			continue
 		}
-		out[i] = before
+		set.Objects[i] = before
 		for _, e := range errs {
 			origin := o.GetAnnotations()[pod.OriginAnnotation]
 			set.Problems = append(set.Problems, objects.Problem{
@@ -56,5 +47,4 @@ func keepSame[T object](set *objects.Set, kind string, list []T, held func(pod.O
 			})
 		}
 	}
-	return out
 }

@@ -75,13 +75,10 @@ func (s *Store) retire(from string, declared map[objects.Ref]bool, used Referenc
 	return s.serveRetired()
 }
 
-func declaredRefs(set *objects.Set) map[objects.Ref]bool {
+func refsOf(list []objects.Object) map[objects.Ref]bool {
 	out := map[objects.Ref]bool{}
-	for _, o := range set.ConfigMaps {
-		out[objects.Ref{Kind: objects.ConfigMap, NamespacedName: pod.KeyOf(o)}] = true
-	}
-	for _, o := range set.Secrets {
-		out[objects.Ref{Kind: objects.Secret, NamespacedName: pod.KeyOf(o)}] = true
+	for _, o := range list {
+		out[objects.Ref{Kind: objects.Kind(apis.KindOf(o)), NamespacedName: pod.KeyOf(o)}] = true
 	}
 	return out
 }
@@ -139,14 +136,14 @@ func (s *Store) dropRetired(drop func(objects.Ref) bool) {
 }
 
 func (s *Store) serveRetired() (changed []objects.Ref) {
-	var all objects.All
+	var all []objects.Object
 	for _, r := range s.retired {
 		if r.Served && r.ConfigMap != nil {
-			all.ConfigMaps = append(all.ConfigMaps, r.ConfigMap)
+			all = append(all, r.ConfigMap)
 		}
 		if r.Served && r.Secret != nil {
-			all.Secrets = append(all.Secrets, r.Secret)
+			all = append(all, r.Secret)
 		}
 	}
-	return s.held.Replace(retiredSource, all)
+	return s.held.Replace(retiredSource, all...)
 }

@@ -31,7 +31,8 @@ func StorageOf(sets ...objects.Set) claims.Manifests {
 	var templated []*corev1.PersistentVolumeClaim
 	for i := range sets {
 		set := &sets[i]
-		out.Claims, out.Volumes = append(out.Claims, defaulted(set.Claims)...), append(out.Volumes, defaulted(set.Volumes)...)
+		out.Claims = append(out.Claims, defaulted(objects.Of[*corev1.PersistentVolumeClaim](set.Objects))...)
+		out.Volumes = append(out.Volumes, defaulted(objects.Of[*corev1.PersistentVolume](set.Objects))...)
 		templated = append(templated, templateClaims(set.Workloads)...)
 		for _, p := range set.Problems {
 			if p.Kind == apis.KindPersistentVolume && !p.Note() && !p.KeptLastGood && p.Reason != objects.ReasonDuplicate {

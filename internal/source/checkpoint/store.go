@@ -3,12 +3,10 @@ package checkpoint
 import (
 	"encoding/json"
 	"errors"
-	"fmt"
 	"maps"
 	"slices"
 
 	corev1 "k8s.io/api/core/v1"
-	discoveryv1 "k8s.io/api/discovery/v1"
 	schedulingv1 "k8s.io/api/scheduling/v1"
 	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/apimachinery/pkg/types"
@@ -34,7 +32,7 @@ type Store struct {
 	held *objects.Holder
 	// retained are the claims that StatefulSets made for their pods, with defaults. They stay when these are
 	// gone, and whoever made them.
-	retained map[types.NamespacedName]*corev1.PersistentVolumeClaim
+	retained map[types.NamespacedName]objects.Object
 	// standalone holds the newest set of each source except the cluster, which binds its own claims.
 	standalone map[string]objects.Set
 	retired    map[objects.Ref]retired
@@ -47,24 +45,21 @@ const retainedSource = "StatefulSet"
 // then on.
 func Open(disk *store.Store, held *objects.Holder) *Store {
 	s := &Store{
-		disk: disk, held: held, retained: map[types.NamespacedName]*corev1.PersistentVolumeClaim{}, standalone: map[string]objects.Set{},
+		disk: disk, held: held, retained: map[types.NamespacedName]objects.Object{}, standalone: map[string]objects.Set{},
 	}
-	claims := defaulted(load[*corev1.PersistentVolumeClaim](disk, apis.KindPersistentVolumeClaim))
-	for _, c := range claims {
+	var stored []objects.Object
+	for _, kind := range apis.Kinds() {
+		if objects.IsData(apis.New(kind)) {
+			stored = append(stored, defaulted(load[objects.Object](disk, kind))...)
+		}
+	}
+	for _, c := range objects.Of[*corev1.PersistentVolumeClaim](stored) {
 		if c.Annotations[pod.SourceAnnotation] == retainedSource {
 			s.retained[pod.KeyOf(c)] = c
 		}
 	}
-	held.Replace(retainedSource, objects.All{Claims: slices.Collect(maps.Values(s.retained))})
-	held.Replace(storedSource, objects.All{
-		ConfigMaps:      defaulted(load[*corev1.ConfigMap](disk, apis.KindConfigMap)),
-		Secrets:         defaulted(load[*corev1.Secret](disk, apis.KindSecret)),
-		Claims:          claims,
-		PriorityClasses: defaulted(load[*schedulingv1.PriorityClass](disk, apis.KindPriorityClass)),
-		Services:        defaulted(load[*corev1.Service](disk, apis.KindService)),
-		Endpoints:       defaulted(load[*corev1.Endpoints](disk, apis.KindEndpoints)),
-		EndpointSlices:  defaulted(load[*discoveryv1.EndpointSlice](disk, apis.KindEndpointSlice)),
-	})
+	held.Replace(retainedSource, slices.Collect(maps.Values(s.retained))...)
+	held.Replace(storedSource, stored...)
 	s.loadRetired()
 	return s
 }
@@ -179,48 +174,32 @@ func unusable(s *kruise.SidecarSet) bool {
 	return s.APIVersion != kruise.V1Beta1 || len(apis.ValidateObject(apis.DefaultObject(s))) > 0
 }
 
-// Keep stores the ConfigMaps, Secrets, claims, volumes, PriorityClasses, Services and SidecarSets of a set for those
-// that use them, and forgets those of the source that are gone. last says that all other sources
-// have delivered. It returns the set with immutable objects as they were, and the objects that
-// changed.
+// Keep stores all objects of a set except pods, and forgets those that its source no longer has. last means that all other
+// sources have delivered. It returns the set with changes to immutable objects reverted, and the objects that changed.
 //
-// While a source has pods of which it knows no more than that they are there, what these refer to may be missing from its
-// set too: nothing of what it had is forgotten then.
+// While the cluster has pods whose references are unresolved, its set may lack their objects, so the stored ones are kept.
 func (s *Store) Keep(set objects.Set, last bool, used References) (kept objects.Set, changed []objects.Ref) {
 	set = s.keepImmutable(set)
 	if set.Source != pod.ClusterSource {
 		s.standalone[set.Source] = set
-		declared := declaredRefs(&set)
+		declared := refsOf(set.Objects)
 		changed = s.retire(set.Source, declared, used)
 		defer s.dropRetired(func(ref objects.Ref) bool { return declared[ref] }) // last, so that pods never miss the object
 	}
 	if set.Source == pod.ClusterSource && len(set.Unknown) > 0 {
-		set.ConfigMaps = withStored(s.disk, apis.KindConfigMap, set.Source, set.ConfigMaps)
-		set.Secrets = withStored(s.disk, apis.KindSecret, set.Source, set.Secrets)
-		set.Claims = withStored(s.disk, apis.KindPersistentVolumeClaim, set.Source, set.Claims)
+		set.Objects = s.withStored(set.Source, set.Objects)
 	}
 	keep := map[string]map[string][]byte{}
 	for _, kind := range storedKinds() {
 		keep[kind] = map[string][]byte{}
 	}
-	encode(keep, set.ConfigMaps)
-	encode(keep, set.Secrets)
-	encode(keep, set.Claims)
-	encode(keep, set.Volumes)
-	encode(keep, set.PriorityClasses)
-	encode(keep, set.Services)
-	encode(keep, set.Endpoints)
-	encode(keep, set.EndpointSlices)
+	encode(keep, set.Objects)
 	encode(keep, set.SidecarSets)
 	encode(keep, set.Workloads)
 	changed = append(changed, s.retain(set.Workloads)...)
-	changed = append(changed, s.held.Replace(set.Source, objects.All{
-		ConfigMaps: defaulted(set.ConfigMaps), Secrets: defaulted(set.Secrets), Claims: defaulted(set.Claims),
-		PriorityClasses: defaulted(set.PriorityClasses), Services: defaulted(set.Services),
-		Endpoints: defaulted(set.Endpoints), EndpointSlices: defaulted(set.EndpointSlices),
-	})...)
+	changed = append(changed, s.held.Replace(set.Source, defaulted(set.Objects)...)...)
 	if last {
-		s.held.Replace(storedSource, objects.All{})
+		s.held.Replace(storedSource)
 	}
 	for kind, list := range keep {
 		if err := s.disk.Soon().KeepObjects(kindOf(kind, set.Source), set.Source, list); err != nil {
@@ -243,14 +222,15 @@ func encode[T objects.Object](into map[string]map[string][]byte, list []T) {
 	}
 }
 
-// withStored returns the objects of a kind that a source delivered, and those that are stored of it beside them.
-func withStored[T objects.Object](disk *store.Store, kind, from string, delivered []T) []T {
-	has := map[types.NamespacedName]bool{}
-	for _, o := range delivered {
-		has[pod.KeyOf(o)] = true
+// withStored adds the stored ConfigMaps, Secrets and claims of a source that it did not deliver.
+func (s *Store) withStored(from string, delivered []objects.Object) []objects.Object {
+	has, all := refsOf(delivered), slices.Clone(delivered)
+	for _, kind := range []objects.Kind{objects.ConfigMap, objects.Secret, objects.Claim} {
+		all = append(all, load[objects.Object](s.disk, string(kind), func(o store.Object) bool {
+			return o.Origin == from && !has[objects.Ref{Kind: kind, NamespacedName: o.Key}]
+		})...)
 	}
-	stored := load[T](disk, kind, func(s store.Object) bool { return s.Origin == from && !has[s.Key] })
-	return append(slices.Clone(delivered), stored...)
+	return all
 }
 
 // retain makes the claims that StatefulSets have for their pods, and returns those that are new.
@@ -264,16 +244,11 @@ func (s *Store) retain(workloads []apps.Object) []objects.Ref {
 	if len(s.retained) == before {
 		return nil
 	}
-	stored := map[string][]byte{}
-	for key, c := range s.retained {
-		raw, err := json.Marshal(c)
-		if err != nil {
-			panic(fmt.Sprintf("cannot encode PersistentVolumeClaim %s: %v", key, err)) // a bug in the types
-		}
-		stored[key.String()] = raw
-	}
-	if err := s.disk.Soon().KeepObjects(apis.KindPersistentVolumeClaim, retainedSource, stored); err != nil {
+	const kind = apis.KindPersistentVolumeClaim
+	all, stored := slices.Collect(maps.Values(s.retained)), map[string]map[string][]byte{kind: {}}
+	encode(stored, all)
+	if err := s.disk.Soon().KeepObjects(kind, retainedSource, stored[kind]); err != nil {
 		klog.ErrorS(err, "Cannot store the claims of StatefulSets")
 	}
-	return s.held.Replace(retainedSource, objects.All{Claims: slices.Collect(maps.Values(s.retained))})
+	return s.held.Replace(retainedSource, all...)
 }

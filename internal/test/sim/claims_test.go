@@ -137,12 +137,12 @@ func (s *storage) deliver(set *objects.Set) (changed []objects.Ref) {
 		if m, there := meta(name); there {
 			v := &corev1.PersistentVolume{ObjectMeta: m, Spec: corev1.PersistentVolumeSpec{StorageClassName: s.class}}
 			v.Spec.HostPath = &corev1.HostPathVolumeSource{Path: filepath.Join(s.root, name), Type: new(corev1.HostPathDirectoryOrCreate)}
-			set.Volumes = append(set.Volumes, v)
+			set.Objects = append(set.Objects, v)
 		}
 	}
 	for _, name := range claimNames {
 		if m, there := meta(name); there {
-			set.Claims = append(set.Claims, &corev1.PersistentVolumeClaim{ObjectMeta: m})
+			set.Objects = append(set.Objects, &corev1.PersistentVolumeClaim{ObjectMeta: m})
 		}
 		if m, there := meta("uses-" + name); there {
 			set.Pods = append(set.Pods, &corev1.Pod{ObjectMeta: m, Spec: corev1.PodSpec{

@@ -1,0 +1,90 @@
+package checkpoint
+
+import (
+	"encoding/json"
+	"path/filepath"
+	"slices"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+	corev1 "k8s.io/api/core/v1"
+
+	"nodelet.dev/nodelet/internal/apis"
+	"nodelet.dev/nodelet/internal/apis/objects"
+	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/store"
+)
+
+func newDisk(t *testing.T) *store.Store {
+	t.Helper()
+	disk, err := store.Open(filepath.Join(t.TempDir(), "state.db"))
+	require.NoError(t, err)
+	t.Cleanup(func() { require.NoError(t, disk.Close()) })
+	return disk
+}
+
+// newObject returns an object named shop/web.
+func newObject(kind, source string) objects.Object {
+	o := apis.New(kind).(objects.Object)
+	o.SetNamespace("shop")
+	o.SetName("web")
+	o.SetAnnotations(map[string]string{pod.SourceAnnotation: source, pod.OriginAnnotation: "/m/web.yaml"})
+	return o
+}
+
+func TestEveryDataKindSurvivesRestartUntilRemoved(t *testing.T) {
+	kinds := slices.DeleteFunc(apis.Kinds(), func(kind string) bool { return !objects.IsData(apis.New(kind)) })
+	require.GreaterOrEqual(t, len(kinds), 8)
+	for _, kind := range kinds {
+		t.Run(kind, func(t *testing.T) {
+			disk, o := newDisk(t), newObject(kind, "file")
+			_, changed := Open(disk, objects.NewHolder()).Keep(objects.Set{Source: "file", Objects: []objects.Object{o}}, true, nil)
+			require.Equal(t, slices.Contains([]string{"ConfigMap", "Secret", "PersistentVolumeClaim", "PriorityClass"}, kind), len(changed) == 1)
+			raw, err := json.Marshal(o)
+			require.NoError(t, err)
+			stored, err := disk.Objects(kind)
+			require.NoError(t, err)
+			require.Equal(t, []store.Object{{Kind: kind, Key: pod.KeyOf(o), Origin: "file", Raw: raw}}, stored)
+
+			held := objects.NewHolder()
+			restarted := Open(disk, held)
+			require.Equal(t, apis.DefaultObject(o), held.Get(objects.Kind(kind), pod.ObjectKey{NamespacedName: pod.KeyOf(o)}))
+			require.Equal(t, []objects.Object{o}, restarted.LastGood(nil)["file"]["/m/web.yaml"])
+
+			restarted.Keep(objects.Set{Source: "file"}, true, nil)
+			require.Empty(t, held.List(objects.Kind(kind)))
+			require.Empty(t, restarted.LastGood(nil))
+		})
+	}
+}
+
+func TestImmutableObjectKeepsItsData(t *testing.T) {
+	s := Open(newDisk(t), objects.NewHolder())
+	before, secret := newObject("ConfigMap", "file").(*corev1.ConfigMap), newObject("Secret", "file")
+	before.Immutable, before.Data = new(true), map[string]string{"key": "old"}
+	s.Keep(objects.Set{Source: "file", Objects: []objects.Object{before, secret}}, true, nil)
+
+	after := before.DeepCopy()
+	after.Data["key"] = "new"
+	set := objects.Set{Source: "file", Objects: []objects.Object{after, secret}}
+	kept, changed := s.Keep(set, true, nil)
+	require.Empty(t, changed)
+	require.Equal(t, []objects.Object{before, secret}, kept.Objects)
+	require.Len(t, kept.Problems, 1)
+	require.Equal(t, ReasonImmutable, kept.Problems[0].Reason)
+	require.Same(t, after, set.Objects[0], "the source still owns its set")
+}
+
+func TestIncompleteClusterSetKeepsReferencedObjects(t *testing.T) {
+	s := Open(newDisk(t), objects.NewHolder())
+	all := []objects.Object{newObject("ConfigMap", pod.ClusterSource), newObject("Secret", pod.ClusterSource), newObject("Service", pod.ClusterSource)}
+	s.Keep(objects.Set{Source: "file", Objects: []objects.Object{newObject("Secret", "file")}}, false, nil)
+	s.Keep(objects.Set{Source: pod.ClusterSource, Objects: all}, true, nil)
+
+	kept, changed := s.Keep(objects.Set{Source: pod.ClusterSource, Objects: all[:1], Unknown: []string{"shop/web"}}, true, nil)
+	require.Empty(t, changed)
+	require.Equal(t, all[:2], kept.Objects)
+
+	_, changed = s.Keep(objects.Set{Source: pod.ClusterSource, Objects: all[:1]}, true, nil)
+	require.Equal(t, []objects.Ref{{Kind: objects.Secret, NamespacedName: pod.KeyOf(all[1])}}, changed)
+}
