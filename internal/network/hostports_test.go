@@ -89,7 +89,7 @@ func TestHostPortOfProcess(t *testing.T) {
 	err = h.Claim(t.Context(), p)
 	require.Equal(t, pod.ClassConflict, pod.ClassOf(err))
 	require.Equal(t, ReasonHostPort, pod.ReasonOf(err, ""))
-	require.ErrorContains(t, err, "node.test (pid ", "the holder is named")
+	require.ErrorContains(t, err, "network.test (pid ", "the holder is named")
 	p.Spec.HostNetwork = true
 	require.NoError(t, h.Claim(t.Context(), p), "with the host's network the container binds it itself")
 }
