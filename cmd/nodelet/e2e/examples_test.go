@@ -50,7 +50,9 @@ func TestRealExamples(t *testing.T) {
 		n := newNode(t, bin, c.Endpoint())
 		images := filepath.Join(n.dir, "root", "images")
 		require.NoError(t, os.MkdirAll(images, 0o755))
-		dockerArchive(t, filepath.Join(images, "busybox.tar"), "docker.io/library/busybox:1.37", busybox(t, "1.37"))
+		for _, tag := range []string{"1.35", "1.36", "1.37"} {
+			dockerArchive(t, filepath.Join(images, tag+".tar"), "docker.io/library/busybox:"+tag, busybox(t, tag))
+		}
 		require.NoError(t, os.CopyFS(n.manifests, os.DirFS(dir)))
 		n.start()
 		var status agentapi.Status
@@ -81,8 +83,37 @@ func TestRealExamples(t *testing.T) {
 			})
 		}
 		require.Equal(t, "12", strings.TrimSpace(n.output("logs", "fill-0"))[:2], "the Job found the database")
+		n.eventually("the DaemonSet reports", func() bool { return strings.Contains(n.output("logs", "load-0"), "Load of ") })
+		hotUpgradeExample(t, n)
 		updateUnderLoad(t, n)
 	})
+}
+
+func editExample(t *testing.T, n *node, file, from, to string) {
+	t.Helper()
+	path := filepath.Join(n.manifests, file)
+	text, err := os.ReadFile(path)
+	require.NoError(t, err)
+	require.NoError(t, atomicfile.Replace(path, []byte(strings.Replace(string(text), from, to, 1)), 0o600))
+}
+
+// hotUpgradeExample follows the instructions in hot-upgrade.yaml.
+func hotUpgradeExample(t *testing.T, n *node) {
+	t.Helper()
+	container := func(p *corev1.Pod, name string) corev1.ContainerStatus {
+		all := p.Status.ContainerStatuses
+		return all[slices.IndexFunc(all, func(s corev1.ContainerStatus) bool { return s.Name == name })]
+	}
+	before := n.awaitReady("chat")
+	require.NotContains(t, n.output("logs", "chat", "-c", "relay-2"), "took over")
+	editExample(t, n, "hot-upgrade.yaml", "image: busybox:1.36", "image: busybox:1.37")
+	after := n.await("chat", "idle in its first slot", func(p *corev1.Pod) bool {
+		return isReady(p) && strings.HasSuffix(container(p, "relay-1").Image, ":1.35")
+	})
+	n.eventually("the second slot is active", func() bool {
+		return strings.Contains(n.output("logs", "chat", "-c", "relay-2"), "took over\nRelaying")
+	})
+	require.Equal(t, container(&before, "chat").ContainerID, container(&after, "chat").ContainerID)
 }
 
 // updateUnderLoad updates the applications of the examples, of which each part is a single pod. A client
@@ -105,10 +136,7 @@ func updateUnderLoad(t *testing.T, n *node) {
 		{"database.yaml", "stock-0", `"httpd", "-f"`, `"httpd", "-f", "-v"`},
 		{"services.yaml", "store", "echo 42 apples", "echo 7 apples"},
 	} {
-		path := filepath.Join(n.manifests, change.file)
-		text, err := os.ReadFile(path)
-		require.NoError(t, err)
-		require.NoError(t, atomicfile.Replace(path, []byte(strings.Replace(string(text), change.from, change.to, 1)), 0o600))
+		editExample(t, n, change.file, change.from, change.to)
 		n.await(change.pod, "replaced", func(p *corev1.Pod) bool { return p.UID != before[change.pod].UID && isReady(p) })
 	}
 	goOn("after the updates", "7")
