@@ -31,9 +31,8 @@ const (
 
 // MemorySwap is about the swap of the machine.
 type MemorySwap struct {
-	// SwapBehavior is NoSwap, which is meant when it is empty, or LimitedSwap:
-	// burstable pods, critical ones aside, get the part of the swap that their memory
-	// request is of the memory.
+	// SwapBehavior is NoSwap (the default) or LimitedSwap, which gives non-critical Burstable pods swap in
+	// proportion to their memory request.
 	SwapBehavior string `json:"swapBehavior,omitempty"`
 }
 

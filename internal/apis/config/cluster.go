@@ -23,21 +23,21 @@ type Taint struct {
 // Authentication says who may ask the node something over the network.
 type Authentication struct {
 	X509 X509 `json:"x509,omitzero"`
-	// Webhook has the cluster judge tokens.
+	// Webhook configures token authentication by the API server.
 	Webhook WebhookAuthentication `json:"webhook,omitzero"`
 }
 
 // X509 configures client certificates.
 type X509 struct {
-	// ClientCAFile has the certificates of those who sign them; empty means that none is taken.
+	// ClientCAFile is the CA bundle that verifies client certificates; empty accepts none.
 	ClientCAFile string `json:"clientCAFile,omitempty"`
 }
 
 // WebhookAuthentication configures tokens.
 type WebhookAuthentication struct {
-	// Enabled with false takes no tokens. Not set, they are taken.
+	// Enabled accepts bearer tokens; unset means true.
 	Enabled *bool `json:"enabled,omitempty"`
-	// CacheTTL is how long an answer of the cluster holds; not set it is 2m.
+	// CacheTTL is how long token reviews are cached; unset means 2m.
 	CacheTTL *metav1.Duration `json:"cacheTTL,omitempty"`
 }
 

@@ -12,11 +12,11 @@ import (
 
 // RuntimeClass is what the object of that name is in a cluster.
 type RuntimeClass struct {
-	// Name is what pods say.
+	// Name is the value of spec.runtimeClassName.
 	Name string `json:"name"`
-	// Handler is the runtime's name for how it runs their containers.
+	// Handler is the CRI runtime handler.
 	Handler string `json:"handler"`
-	// Overhead is what each pod takes beside what its containers use.
+	// Overhead is the resource usage of a pod in addition to that of its containers.
 	Overhead RuntimeOverhead `json:"overhead,omitzero"`
 }
 

@@ -4,11 +4,11 @@ import "net/netip"
 
 // Services configures how Services work.
 type Services struct {
-	// Enabled with false switches Services off: they have no addresses, no names and no
-	// rules. Not set, they work, unless a kube-proxy serves this machine.
+	// Enabled set to false disables Service addresses, names and rules. Unset enables them,
+	// unless kube-proxy runs on this machine.
 	Enabled *bool `json:"enabled,omitempty"`
-	// ClusterIPRange is the range of IPv4 addresses that Services get theirs from. It must
-	// not be in use in a network that pods are to reach.
+	// ClusterIPRange is the IPv4 range for Service addresses. It must not overlap a network that pods need
+	// to reach.
 	ClusterIPRange string `json:"clusterIPRange,omitempty"`
 }
 

@@ -29,17 +29,17 @@ type Setting struct {
 // Settings returns the flags of the fields, in the order of help.
 func Settings() []Setting {
 	return []Setting{
-		{Flag: "root-dir", Field: "rootDirectory", Usage: "directory of the durable state and of the pods", Path: true},
+		{Flag: "root-dir", Field: "rootDirectory", Usage: "directory for durable state and pod data", Path: true},
 		{Flag: "run-dir", Field: "runDirectory", Usage: "directory of the socket", Path: true},
 		{Flag: "static-pod-path", Field: "staticPodPath", Usage: "directory of manifests, or one manifest", Path: true},
 		{Flag: "static-pod-url", Field: "staticPodURL", Usage: "URL to fetch manifests from"},
 		{Flag: "runtime-endpoint", Field: "containerRuntimeEndpoint", Usage: "socket of the CRI runtime"},
-		{Flag: "pod-logs-dir", Field: "podLogsDir", Usage: "directory of the logs of all pods", Path: true},
+		{Flag: "pod-logs-dir", Field: "podLogsDir", Usage: "directory for pod logs", Path: true},
 		{Flag: "node-name", Field: "nodeName", Usage: "name of this node (default: the host name)"},
-		{Flag: "node-ip", Field: "nodeIP", Usage: "address of this node in a cluster (default: the first of the machine)"},
-		{Flag: "kubeconfig", Field: "kubeconfig", Usage: "file that says how to reach the API server of a cluster", Path: true},
-		{Flag: "bootstrap-kubeconfig", Field: "bootstrapKubeconfig", Usage: "file with a token to join a cluster with", Path: true},
-		{Flag: "log-format", Field: "logging.format", Usage: "format of the log: text or json"},
+		{Flag: "node-ip", Field: "nodeIP", Usage: "node address in a cluster (default: the machine's first)"},
+		{Flag: "kubeconfig", Field: "kubeconfig", Usage: "kubeconfig file of the cluster to join", Path: true},
+		{Flag: "bootstrap-kubeconfig", Field: "bootstrapKubeconfig", Usage: "kubeconfig file with a bootstrap token", Path: true},
+		{Flag: "log-format", Field: "logging.format", Usage: "log format: text or json"},
 		{Flag: "v", Field: "logging.verbosity", Short: "v", Number: true, Usage: "log verbosity, 0 to 10"},
 	}
 }

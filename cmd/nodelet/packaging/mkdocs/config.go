@@ -160,9 +160,9 @@ func configPage(fields []field) string {
 	p.prose("The configuration of nodelet-run(8) is YAML and begins with\n\n  " +
 		"apiVersion: " + config.APIVersion + "\n  kind: " + config.Kind + `
 
-Files of the directory config.d are laid over it in the order of their names; environment and flags go over both.
-nodelet config view shows what they make. Fields are named as in KubeletConfiguration where they mean the same.
-One that does not exist is an error.`)
+Drop-ins in config.d override the file, in name order. Environment variables and flags override both.
+nodelet config view prints the result. Field names follow KubeletConfiguration where the meaning is the same.
+An unknown field is an error.`)
 	p.section("FIELDS")
 	for _, f := range fields {
 		text := f.doc
@@ -195,8 +195,8 @@ func flow(value any) string {
 // with all of it commented out.
 func configExample(fields []field) string {
 	var out strings.Builder
-	fmt.Fprintf(&out, "# The configuration of nodelet. A # without a space behind it stands before a\n"+
-		"# default. See nodelet.yaml(5), and nodelet config view for what is in force.\n"+
+	fmt.Fprintf(&out, "# The configuration of nodelet. A line such as #field: value shows a\n"+
+		"# default. See nodelet.yaml(5), and nodelet config view for the effective values.\n"+
 		"apiVersion: %s\nkind: %s\n", config.APIVersion, config.Kind)
 	last := ""
 	for _, f := range fields {

@@ -156,10 +156,10 @@ func commandPage(c *command) string {
 		}
 		p.section("FILES")
 		p.item(italic("/etc/nodelet/config.yaml"), "The configuration, see nodelet.yaml(5).")
-		p.item(italic("/etc/nodelet/manifests"), "The pods that are to run here.")
+		p.item(italic("/etc/nodelet/manifests"), "The manifest directory.")
 		p.item(italic("/var/lib/nodelet"), "The durable state, and the directories of the pods.")
 		p.item(italic("/run/nodelet/nodelet.sock"), "The socket of the agent. "+
-			"Members of group nodelet can use it, which makes them root in effect: it runs commands in any container, privileged ones too.")
+			"Members of group nodelet can use it, which is equivalent to root access: it runs commands in any container, even privileged ones.")
 	}
 	p.section("SEE ALSO")
 	also := bold("nodelet.yaml") + "(5)"
