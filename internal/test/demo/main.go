@@ -109,12 +109,14 @@ func (d demo) containerd(ctx context.Context) (*testenv.Containerd, error) {
 	if err != nil {
 		return nil, err
 	}
-	// The examples name the image as anybody finds it; no registry is asked.
-	busybox, err := testenv.Busybox(ctx, "1.37")
-	if err != nil {
-		return nil, err
+	// Import the images of the examples under their public names, so that no registry is needed.
+	images := map[string]v1.Image{}
+	for _, tag := range []string{"1.35", "1.36", "1.37"} {
+		if images["docker.io/library/busybox:"+tag], err = testenv.Busybox(ctx, tag); err != nil {
+			return nil, err
+		}
 	}
-	return c, c.Import(ctx, map[string]v1.Image{"docker.io/library/busybox:1.37": busybox})
+	return c, c.Import(ctx, images)
 }
 
 func (d demo) copyManifests() error {
