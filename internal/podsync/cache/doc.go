@@ -1,4 +1,3 @@
-// Package cache has what is known of the pods of the node: the newest report of each
-// worker, the pods that wait for one, and the sources that they come from. The parts that only
-// look at pods read it, and syncLoop is not asked.
+// Package cache holds the latest report of each worker, the pending pods and the state of the sources, so
+// that readers do not wait for the sync loop.
 package cache
