@@ -95,8 +95,22 @@ linters:
         pure:
           list-mode: lax
           files:
+            - "**/internal/apis/*.go"
+            - "**/internal/apis/apps/*.go"
             - "**/internal/apis/claims/*.go"
+            - "**/internal/apis/kruise/*.go"
+            - "**/internal/apis/objects/*.go"
+            - "**/internal/apis/spelling/*.go"
+            - "**/internal/host/printable/*.go"
+            - "**/internal/network/services/*.go"
+            - "**/internal/node/eviction/*.go"
             - "**/internal/pod/*.go"
+            - "**/internal/podmanager/*.go"
+            - "**/internal/podmanager/admission/*.go"
+            - "**/internal/podmanager/sidecarset/*.go"
+            - "**/internal/podmanager/specdiff/*.go"
+            - "**/internal/podmanager/workload/*.go"
+            - "**/internal/podsync/*.go"
             - "**/internal/podsync/plan/*.go"
             - "**/internal/podsync/status/*.go"
             - "**/runtime/convert/*.go"
@@ -112,6 +126,8 @@ linters:
               desc: the decision core does no I/O
             - pkg: k8s.io/klog/v2
               desc: the decision core has no logger
+            - pkg: k8s.io/client-go/rest
+              desc: the decision core does no I/O
             - pkg: google.golang.org/grpc
               desc: the decision core does no I/O
         tests-only:
@@ -160,12 +176,12 @@ linters:
       - linters: [lll]
         source: //nolint
       # Only the pure packages are denied the clock.
-      - path-except: (internal/apis/claims|internal/pod|internal/podsync/plan|internal/podsync/status|runtime/convert|internal/podmanager/sidecarset)/
+      - path-except: ^(internal/(apis(/(apps|claims|kruise|objects|spelling))?|host/printable|network/services|node/eviction|pod|podmanager(/[a-z]+)?|podsync(/(plan|status))?)|runtime/convert)/[^/]+$
         linters: [forbidigo]
         text: the decision core takes now
 
       # Tests and what serves them read what they have written themselves.
-      - path: (_test\.go$|internal/test/testenv/|runtime/fakecri/|runtime/conformance/|cmd/nodelet/packaging/mkdocs/)
+      - path: (_test\.go$|internal/test/|runtime/fakecri/|runtime/conformance/|cmd/nodelet/packaging/mkdocs/)
         linters: [forbidigo]
         text: read it with a limit
       # What is in memory already, or limited in the same line.

@@ -181,7 +181,7 @@ ONE_CORE = $(if $(filter go1.26%,$(shell go env GOVERSION)),$(SYNCTEST))
 # The race detector slows these down the most. test-unit runs them without it, test-race with it.
 CALM := ./cmd/nodelet ./cmd/nodelet/e2e ./internal/podsync/plan ./internal/podmanager/sidecarset ./internal/test/sim
 # A busy machine cannot explain a failure of these, so they are never rerun.
-DETERMINISTIC = internal/test/sim internal/pod internal/apis internal/apis/spelling internal/test/arch \
+DETERMINISTIC = internal/test/sim internal/test/arch \
 	$(shell sed -n '/^ *pure:/,/^ *deny:/s|^ *- "\*\*/\(.*\)/\*\.go".*|\1|p' .golangci.yml)
 
 # Arguments for gotestsum, such as --format testname.

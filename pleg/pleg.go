@@ -63,8 +63,7 @@ const (
 // be told from one that is stuck.
 const beatPeriod = 10 * time.Second
 
-// PLEG notices changes. Its fields belong to the goroutine of Run, except what health guards. It is
-// large because relists, inspections and hints decide together what is due next.
+// PLEG notices changes. Its fields belong to the goroutine of Run, except what health guards.
 type PLEG struct {
 	lister  Lister
 	o       Options

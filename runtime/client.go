@@ -27,9 +27,7 @@ const (
 	dialTimeout    = 10 * time.Second
 )
 
-// Client speaks to one CRI runtime. All methods are safe for concurrent use. They work while Run
-// runs. It is large because it has a method for each CRI call, with the limits and caches that
-// calls share.
+// Client speaks to one CRI runtime. All methods are safe for concurrent use. They work while Run runs.
 type Client struct {
 	o   Options
 	cri services

@@ -14,8 +14,7 @@ import (
 	"nodelet.dev/nodelet/runtime/convert"
 )
 
-// Options configure a Client. Only RuntimeEndpoint is required. The type is large because it has a
-// field for each setting.
+// Options configure a Client. Only RuntimeEndpoint is required.
 type Options struct {
 	// RuntimeEndpoint is the CRI socket, as a path or a unix:// URL.
 	RuntimeEndpoint string

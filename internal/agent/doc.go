@@ -1,8 +1,7 @@
-// Package agent builds everything once, joins the ports, and owns syncLoop: the
-// goroutine that selects over the config, PLEG, sync and housekeeping channels
-// and dispatches to the pod workers.
+// Package agent wires the components together (build.go) and runs the sync loop (syncloop.go).
 //
-// The desired set belongs to syncLoop. Each key (namespace and name) has at most
-// one instance at work; a replacement waits in its entry until the old instance
-// is finished, so two generations of a pod never overlap (INV-4).
+//   - workerdeps implements the interfaces that pod workers call.
+//   - pressure measures the node and evicts pods.
+//   - introspection assembles health, status and the state dump for the server.
+//   - activity turns the workers' actions into metrics and traces.
 package agent

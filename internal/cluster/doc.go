@@ -1,7 +1,7 @@
-// Package cluster is the source of pods that the API server of a cluster is, as a directory of manifests and a URL
-// are others. [Source] delivers the pods that the scheduler placed on this node, with the objects that they refer to,
-// and [Reporter] tells the API server what became of them.
+// Package cluster is the client of a remote control plane. [Source] delivers the pods bound to this node, and
+// [Reporter] writes their status. A pod is delivered once all its references are resolved or known to be
+// missing; until then it is never treated as deleted.
 //
-// A pod is delivered when all that it refers to is known to be there, or not to be there. One that is not delivered
-// yet is never taken for one that is gone.
+//   - registration maintains the Node and its Lease.
+//   - certificates bootstraps and rotates the node's certificates.
 package cluster

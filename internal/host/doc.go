@@ -2,5 +2,6 @@
 //
 //   - atomicfile replaces files atomically.
 //   - readlimit reads files and streams with a size limit.
+//   - printable escapes text for terminals.
 //   - systemd notifies the service manager and delays shutdowns through logind.
 package host

@@ -1,6 +1,8 @@
-// Package images looks after the images of the node: where they come from, which pods may
-// use them, which are pulled before a pod needs them, and which are removed.
+// Package images pulls, pre-pulls and garbage-collects images. The CRI client calls [Sources] during a pull;
+// [Manager] is built on that client.
 //
-// Sources is what the runtime client asks while it pulls. Manager is built on that client, and
-// does the rest.
+//   - local imports, pins and removes images through containerd's own API.
+//   - credentials reads docker config files and runs credential providers.
+//   - pullrecords decides which pods may use an image without pulling it.
+//   - pullprogress tracks running pulls.
 package images

@@ -25,8 +25,7 @@ type PullObserver interface {
 	BeginPull(ctx context.Context, p *corev1.Pod, c *corev1.Container) (in context.Context, asking func(), end func(error))
 }
 
-// Manager pulls, prepulls and removes images. Its methods are safe for concurrent use. It is large
-// because pulls for pods, prepulls and collection have to agree on the images that are needed.
+// Manager pulls, prepulls and removes images. Its methods are safe for concurrent use.
 type Manager struct {
 	*Sources
 	runtime  *runtime.Client

@@ -1,7 +1,5 @@
-// Package network inspects the packet filter, which nodelet shares with other programs: it watches
-// nftables for changes, and finds the rules of CNI plugins that were lost. It changes nothing.
+// Package network reserves host ports and watches the packet filter, which nodelet shares with other programs.
+//
+//   - services computes the addresses, endpoints and names of Services.
+//   - proxy writes them to nftables and hosts files.
 package network
-
-// RemoteMark is the conntrack mark of connections that a Service sends to another machine. kube-proxy,
-// which never runs beside nodelet's Services, uses the same bit as a packet mark.
-const RemoteMark = "0x4000"

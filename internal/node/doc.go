@@ -1,3 +1,7 @@
-// Package node knows the machine: its names, addresses, sizes and clocks, and
-// which of its ports are taken.
+// Package node describes the machine (name, addresses, capacity, clock) and allocates ID ranges for user
+// namespaces. A range is stored before its sandbox is created, and kept until its pod is gone.
+//
+//   - cgroups, volumes and logs manage those resources of a pod.
+//   - stats measures usage, and eviction selects victims under pressure.
+//   - gc removes dead containers; housekeeping takes the inventory at startup and cleans up after vanished pods.
 package node

@@ -1,9 +1,7 @@
-// Package pod is the vocabulary of nodelet: identity, observation, record,
-// result, failure and time values that the other packages exchange.
+// Package pod defines the values that the other packages exchange. It is pure.
 //
-// A desired pod is a *corev1.Pod whose UID is set and which nobody changes
-// after it was decoded: it is shared between goroutines, not copied. What the
-// runtime says about it is an Observation; what must outlive the agent is a
-// Record. The package holds values with equality and text, and no behaviour
-// beyond that: no goroutine, no clock, no I/O.
+// A desired pod is an immutable *corev1.Pod with a UID, shared between goroutines. An [Observation] is what
+// the runtime reports about it, and a [Record] is what must survive a restart of the agent.
+//
+//   - reach is the HTTP, TCP and exec transport of probes and hooks.
 package pod

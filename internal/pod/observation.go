@@ -105,8 +105,7 @@ type Sandbox struct {
 	Identity
 }
 
-// Container is one container instance. It is large because it has a field for each property that
-// the runtime shows and a decision needs.
+// Container is one container instance.
 type Container struct {
 	ID        string
 	SandboxID string

@@ -11,8 +11,7 @@ import (
 // durable: they must survive the agent. The others are cache: losing them costs
 // time, never correctness.
 //
-// A record is a value: code that changes one clones it first. It is large because each field is a
-// fact that decisions need and the runtime does not tell.
+// A record is a value: code that changes one clones it first.
 type Record struct {
 	Phase Phase `json:"phase"`
 	// Started is when the agent first accepted the pod; activeDeadlineSeconds
@@ -140,8 +139,7 @@ func (e *Exit) FromOutside() bool {
 	return e.Replaced || e.ExitCode == exitKilled || e.ExitCode == exitTerminated
 }
 
-// ContainerRecord is what is remembered of one container of a pod. It is large because each field
-// is a fact that decisions need and the runtime does not tell.
+// ContainerRecord is what is remembered of one container of a pod.
 type ContainerRecord struct {
 	// Attempts is the number of instances ever seen: the next attempt number,
 	// the next restartCount and the next log file index (INV-11).

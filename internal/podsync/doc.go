@@ -1,9 +1,8 @@
-// Package podsync is the pure part of a pod's worker. What happened to the pod goes in
-// through [Syncer.Receive], and what to do for it comes out of [Syncer.Next], as a list of
-// [Effect] values to be carried out in order. Between the two stands the planner, package
-// plan, which decides; a Syncer keeps its decisions apart from what is under way: one wave of
-// actions at a time, actions in the background, and writes to the disk.
+// Package podsync is the pure part of a pod worker. [Syncer.Receive] takes events, and [Syncer.Next] returns the
+// effects to apply in order. A Syncer tracks what is in flight: one wave of actions, background actions and
+// writes. Package podworkers applies the effects to the runtime, and the simulator to a model of it.
 //
-// There is no goroutine, clock, I/O or logger here. Package podworkers carries the effects
-// out against the container runtime, and the simulator against a model of one.
+//   - plan is the SyncPod pipeline: it decides the next actions.
+//   - status computes the PodStatus.
+//   - cache holds the latest status of every pod.
 package podsync

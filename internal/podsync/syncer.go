@@ -29,9 +29,7 @@ type Settings struct {
 	RuntimeName string
 }
 
-// Syncer is what the worker of one pod knows, and what it has under way. It belongs to one
-// goroutine. It is large because it has a method for each event, and all change the same few
-// fields.
+// Syncer is what the worker of one pod knows, and what it has under way. It belongs to one goroutine.
 type Syncer struct {
 	settings *Settings
 	pod      *corev1.Pod

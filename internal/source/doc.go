@@ -1,12 +1,9 @@
-// Package source delivers the desired set of pods from files and over HTTP,
-// and says what a change to a pod means.
+// Package source delivers the desired state from files and HTTP.
 //
-// A source always delivers its whole set, never a delta, and never sends the
-// same set twice. What is broken is reported as a Problem and does not take
-// anything away: of a file that cannot be read, parsed or accepted the last
-// good objects stay as long as the file exists (INV-25). A source that was
-// never read delivers nothing, so that nobody takes silence for an empty set.
+// A source sends its whole set, and only when it changes. A file that cannot be read or accepted is reported
+// as a problem and keeps its last good objects (INV-25). A source that was never read sends nothing, which
+// is not the same as an empty set.
 //
-// Run owns all state of a source; only the problems of the last round can be
-// read from outside.
+//   - checkpoint keeps the delivered objects in memory and in the state file.
+//   - manifests edits the manifest directory for apply and delete.
 package source

@@ -28,8 +28,7 @@ type value struct {
 	kept bool // until the disk takes it; else who wrote it was told that it did not
 }
 
-// file is the state file with the writes that it has yet to take. These count as written for
-// whoever reads. It is large because writers, readers and the committer share what it holds.
+// file is the state file with the writes that it has yet to take. These count as written for whoever reads.
 type file struct {
 	path string
 	db   *bbolt.DB

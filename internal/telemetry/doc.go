@@ -1,5 +1,7 @@
-// Package telemetry sends spans to an OpenTelemetry collector by OTLP over gRPC:
-// what is done to a pod, and the calls of the runtime below it. What belongs to no
-// pod, such as the regular listing of all of them, is not traced. A nil *Tracer
-// traces nothing and costs nothing. Spans that cannot be sent are dropped.
+// Package telemetry exports traces of pod actions and their CRI calls over OTLP. A nil *Tracer traces
+// nothing, and spans that cannot be sent are dropped.
+//
+//   - logging writes the log as text, JSON or journal entries.
+//   - events records Kubernetes events.
+//   - metrics exports Prometheus metrics.
 package telemetry

@@ -23,8 +23,7 @@ const (
 	noSuchID = "0123456789abcdef0123456789abcdef0123456789abcdef0123456789abcdef"
 )
 
-// suite is one case's view of the target, with its own pods. It is large because it has a method
-// for each step that cases share.
+// suite is one case's view of the target, with its own pods.
 type suite struct {
 	*testing.T
 	Target

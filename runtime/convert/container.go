@@ -9,7 +9,7 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// ContainerInput is what a container configuration is made from. It is large because it has all of that.
+// ContainerInput is what a container configuration is made from.
 type ContainerInput struct {
 	Pod       *corev1.Pod
 	Container *corev1.Container

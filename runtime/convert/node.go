@@ -14,8 +14,7 @@ const (
 	ReasonSandboxConfig   = "ConfigPodSandboxError"
 )
 
-// Node is what a conversion needs to know of the machine. It is large because it has a field for
-// each fact that a field of a Pod can depend on.
+// Node is what a conversion needs to know of the machine.
 type Node struct {
 	Name string
 	// BootID names the current boot of the machine; empty when it is not known.

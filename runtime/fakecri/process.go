@@ -15,8 +15,7 @@ import (
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
 )
 
-// Process is a running container as its program sees it. It is large because a program can do what
-// a process can.
+// Process is a running container as its program sees it.
 type Process struct {
 	// Name is the container's; Attempt its attempt; UID, Pod and Namespace are of its pod.
 	Name, UID, Pod, Namespace string

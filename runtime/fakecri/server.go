@@ -25,8 +25,7 @@ const (
 	greetingTimeout = 5 * time.Second
 )
 
-// Server is a CRI runtime in memory. Its methods may be called from any goroutine. It is large
-// because it has a method for each CRI call, and for each fault that a test can ask for.
+// Server is a CRI runtime in memory. Its methods may be called from any goroutine.
 type Server struct {
 	runtimeapi.UnimplementedRuntimeServiceServer
 	runtimeapi.UnimplementedImageServiceServer

@@ -12,8 +12,7 @@ import (
 	"time"
 )
 
-// shell runs one command line, be it a container's own or one by ExecSync. It belongs to one
-// goroutine. It is large because it has a method for each built-in command.
+// shell runs one command line, be it a container's own or one by ExecSync. It belongs to one goroutine.
 type shell struct {
 	process *Process
 	ended   <-chan struct{} // the program must stop: the container was killed, or the exec's time is over

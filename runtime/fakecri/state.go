@@ -28,8 +28,7 @@ func (b *sandbox) hostNetwork() bool {
 	return b.config.GetLinux().GetSecurityContext().GetNamespaceOptions().GetNetwork() == runtimeapi.NamespaceMode_NODE
 }
 
-// container is guarded by Server.mu, but for id, name, sandboxID, config and imageID, which never
-// change. It is large because it has a field for each property that CRI shows.
+// container is guarded by Server.mu, but for id, name, sandboxID, config and imageID, which never change.
 type container struct {
 	id        string
 	name      string

@@ -9,7 +9,7 @@ import (
 	"nodelet.dev/nodelet/internal/apis/apps"
 )
 
-// Status is what the status command shows beside the pods. It is large because it has all of that.
+// Status is what the status command shows beside the pods.
 type Status struct {
 	Version string    `json:"version"`
 	Node    string    `json:"node"`

@@ -2,7 +2,7 @@ package apps
 
 import "time"
 
-// Status is the progress of a workload. It is large because all kinds share it.
+// Status is the progress of a workload.
 type Status struct {
 	// Replicas are wanted; of them Updated are of the newest version, Ready are ready, and
 	// Available are so for as long as they have to be.

@@ -1,6 +1,6 @@
-// Package systemd tells a service manager how the daemon is doing: that it is
-// ready, what it is busy with, that it reloads or stops, and that its main loops
-// are alive. It speaks the sd_notify protocol of systemd, which other managers
-// speak too. Without a socket in the environment nothing is told and nothing
-// fails.
+// Package systemd talks to the service manager and to logind.
+//
+// [Notifier] sends sd_notify messages and feeds the watchdog; without a socket it does nothing.
+// [ShutdownWatcher] holds a delay lock until the agent has stopped its pods. It keeps retrying a missing
+// bus or logind, which may only be late at boot.
 package systemd

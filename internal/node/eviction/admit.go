@@ -9,7 +9,7 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 	schedulinghelper "k8s.io/component-helpers/scheduling/corev1"
-	"k8s.io/klog/v2"
+	"k8s.io/klog/v2" //nolint:depguard // only the zero Logger, which discards
 	"k8s.io/kubectl/pkg/util/qos"
 
 	"nodelet.dev/nodelet/internal/pod"

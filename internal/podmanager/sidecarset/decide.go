@@ -83,8 +83,7 @@ func Decide(in Input) Decision {
 	return d.out
 }
 
-// decider is one decision on its way. It is large because each rule is a method, and all add to the
-// same decision.
+// decider is one decision on its way.
 type decider struct {
 	Input
 

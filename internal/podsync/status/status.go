@@ -56,8 +56,7 @@ func Compute(in Input) corev1.PodStatus {
 	return out
 }
 
-// generator makes the status of one pod. It is large because it has a method for each condition and
-// state.
+// generator makes the status of one pod.
 type generator struct {
 	Input
 	waits      map[string]pod.Wait

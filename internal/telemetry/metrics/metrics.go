@@ -36,8 +36,7 @@ type Options struct {
 	Node, Version string
 }
 
-// Metrics are the metrics of one agent. Its methods are safe for concurrent use. The
-// type is large because it has a field for each metric.
+// Metrics are the metrics of one agent. Its methods are safe for concurrent use.
 type Metrics struct {
 	registry registry
 

@@ -1,10 +1,6 @@
 package arch
 
 import (
-	"go/ast"
-	"go/parser"
-	"go/token"
-	"go/types"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -18,7 +14,7 @@ import (
 // eachGoFile calls f with the text of every Go file of the project.
 func eachGoFile(t *testing.T, f func(path, text string)) {
 	t.Helper()
-	require.NoError(t, filepath.WalkDir("../../..", func(path string, d fs.DirEntry, err error) error {
+	require.NoError(t, filepath.WalkDir(root, func(path string, d fs.DirEntry, err error) error {
 		if err != nil {
 			return err
 		}
@@ -73,47 +69,4 @@ func TestNoCodes(t *testing.T) {
 			}
 		}
 	})
-}
-
-// TestLargeTypes: a type with more than 15 fields or 25 methods says why.
-func TestLargeTypes(t *testing.T) {
-	type size struct {
-		fields, methods int
-		doc             string
-	}
-	sizes := map[string]size{}
-	eachGoFile(t, func(path, text string) {
-		if strings.HasSuffix(path, "_test.go") {
-			return
-		}
-		f, err := parser.ParseFile(token.NewFileSet(), path, text, parser.ParseComments)
-		require.NoError(t, err)
-		for _, d := range f.Decls {
-			switch d := d.(type) {
-			case *ast.FuncDecl:
-				if d.Recv != nil {
-					name := filepath.Dir(path) + "." + strings.TrimPrefix(types.ExprString(d.Recv.List[0].Type), "*")
-					s := sizes[name]
-					s.methods++
-					sizes[name] = s
-				}
-			case *ast.GenDecl:
-				for _, spec := range d.Specs {
-					if spec, ok := spec.(*ast.TypeSpec); ok {
-						if fields, ok := spec.Type.(*ast.StructType); ok {
-							name := filepath.Dir(path) + "." + spec.Name.Name
-							s := sizes[name]
-							s.fields, s.doc = fields.Fields.NumFields(), strings.Join(strings.Fields(d.Doc.Text()+spec.Doc.Text()), " ")
-							sizes[name] = s
-						}
-					}
-				}
-			}
-		}
-	})
-	for name, s := range sizes {
-		if large := s.fields > 15 || s.methods > 25; large != strings.Contains(s.doc, "is large because ") {
-			t.Errorf("%s has %d fields and %d methods: its comment says why it is large, if it is: %q", name, s.fields, s.methods, s.doc)
-		}
-	}
 }

@@ -25,9 +25,7 @@ const (
 	messageSize = 16 << 20
 )
 
-// Containerd is one private instance. Its methods are for one goroutine, but for Endpoint, Address
-// and Dial. It is large because it has a method for each way to disturb it, and for each look at
-// it.
+// Containerd is one private instance. Its methods are for one goroutine, but for Endpoint, Address and Dial.
 type Containerd struct {
 	layout layout
 	saved  saved

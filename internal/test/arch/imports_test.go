@@ -1,0 +1,158 @@
+package arch
+
+import (
+	"fmt"
+	"go/ast"
+	"go/parser"
+	"go/token"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+	"sigs.k8s.io/yaml"
+)
+
+const (
+	module = "nodelet.dev/nodelet/"
+	root   = "../../../"
+)
+
+// floors is the layering. A package imports only from its own folder and from lower floors.
+var floors = map[string]int{
+	"cmd": 6, "test": 6,
+	"agent":      5,
+	"podmanager": 4, "server": 4, "cluster": 4,
+	"source": 3, "node": 3, "images": 3, "network": 3, "podworkers": 3,
+	"podsync": 2, "apis": 2, "store": 2, "runtime": 2, "pleg": 2, "probes": 2,
+	"pod": 1, "host": 1, "telemetry": 1,
+}
+
+func folderOf(pkg string) string {
+	folder, _, _ := strings.Cut(strings.TrimPrefix(pkg, "internal/"), "/")
+	return folder
+}
+
+// imports returns the imports of each package, without those of its tests.
+func imports(t *testing.T) map[string][]string {
+	t.Helper()
+	found := map[string][]string{}
+	eachSourceFile(t, func(pkg string, f *ast.File) {
+		list := found[pkg]
+		for _, i := range f.Imports {
+			list = append(list, strings.Trim(i.Path.Value, `"`))
+		}
+		slices.Sort(list)
+		found[pkg] = slices.Compact(list)
+	})
+	require.NotEmpty(t, found)
+	return found
+}
+
+// eachSourceFile parses every Go file that is not a test.
+func eachSourceFile(t *testing.T, visit func(pkg string, f *ast.File)) {
+	t.Helper()
+	eachGoFile(t, func(path, text string) {
+		if !strings.HasSuffix(path, "_test.go") {
+			f, err := parser.ParseFile(token.NewFileSet(), path, text, parser.SkipObjectResolution)
+			require.NoError(t, err)
+			visit(filepath.Dir(strings.TrimPrefix(path, root)), f)
+		}
+	})
+}
+
+func TestImportsPointDown(t *testing.T) {
+	for pkg, list := range imports(t) {
+		from := folderOf(pkg)
+		require.Contains(t, floors, from, "%s must join one of the folders", pkg)
+		for _, i := range list {
+			own, ok := strings.CutPrefix(i, module)
+			if to := folderOf(own); ok && to != from && floors[to] >= floors[from] {
+				t.Errorf("%s (floor %d) imports %s (floor %d)", pkg, floors[from], own, floors[to])
+			}
+		}
+	}
+}
+
+func TestReadmeShowsTheFloors(t *testing.T) {
+	text, err := os.ReadFile(root + "internal/README.md")
+	require.NoError(t, err)
+	for folder, floor := range floors {
+		require.Regexp(t, fmt.Sprintf("(?m)^\\| %d \\|[^|]*`%s`", floor, folder), string(text))
+	}
+}
+
+func TestFolderDocsListTheirPackages(t *testing.T) {
+	for pkg := range imports(t) {
+		if parts := strings.Split(pkg, "/"); len(parts) == 3 && parts[0] == "internal" && parts[1] != "test" {
+			text, err := os.ReadFile(root + filepath.Dir(pkg) + "/doc.go")
+			require.NoError(t, err)
+			require.Regexp(t, `(?m)^//   - .*\b`+parts[2]+`\b`, string(text))
+		}
+	}
+}
+
+// purityRules returns the files that depguard keeps pure, the imports that it denies them, and the files that are denied the clock.
+func purityRules(t *testing.T) (files, denied []string, noClock *regexp.Regexp) {
+	t.Helper()
+	type depguardRule struct {
+		Files []string
+		Deny  []struct{ Pkg string }
+	}
+	type exclusion struct {
+		PathExcept string `json:"path-except"`
+	}
+	var config struct {
+		Linters struct {
+			Settings struct {
+				Depguard struct{ Rules map[string]depguardRule }
+			}
+			Exclusions struct{ Rules []exclusion }
+		}
+	}
+	text, err := os.ReadFile(root + ".golangci.yml")
+	require.NoError(t, err)
+	require.NoError(t, yaml.Unmarshal(text, &config))
+	rule := config.Linters.Settings.Depguard.Rules["pure"]
+	for _, d := range rule.Deny {
+		denied = append(denied, d.Pkg)
+	}
+	for _, r := range config.Linters.Exclusions.Rules {
+		if r.PathExcept != "" {
+			noClock = regexp.MustCompile(r.PathExcept)
+		}
+	}
+	require.NotNil(t, noClock)
+	return rule.Files, denied, noClock
+}
+
+// A package is pure if its imports are. This finds new pure packages, and I/O that enters through another package.
+func TestLintCoversEveryPurePackage(t *testing.T) {
+	files, denied, noClock := purityRules(t)
+	linted := func(pkg string) bool { return slices.Contains(files, "**/"+pkg+"/*.go") }
+	for pkg, list := range imports(t) {
+		impure := slices.DeleteFunc(list, func(i string) bool {
+			if own, ok := strings.CutPrefix(i, module); ok {
+				return linted(own)
+			}
+			// depguard checks the other imports of a linted package.
+			return linted(pkg) || !slices.ContainsFunc(denied, func(d string) bool { return strings.HasPrefix(i, d) })
+		})
+		if linted(pkg) != (len(impure) == 0) {
+			t.Errorf("%s: in the depguard rule pure: %t; impure imports: %q", pkg, linted(pkg), impure)
+		}
+		if linted(pkg) != noClock.MatchString(pkg+"/file.go") {
+			t.Errorf("%s: depguard and forbidigo disagree on whether it is pure", pkg)
+		}
+	}
+	eachSourceFile(t, func(pkg string, f *ast.File) {
+		for n := range ast.Preorder(f) {
+			if _, ok := n.(*ast.GoStmt); ok && linted(pkg) {
+				t.Errorf("%s is pure and starts a goroutine", pkg)
+			}
+		}
+	})
+}
