@@ -17,11 +17,9 @@ import (
 	"nodelet.dev/nodelet/internal/podsync/plan"
 )
 
-// apply starts the workers of all pods that the agent before this one left. They need no
-// source: whose they are is in their record.
+// apply starts the workers of all stored pods, without waiting for their sources.
 func (e Recovered) apply(m *Manager) {
-	maps.Copy(m.suspensions.stopped, e.Stopped)
-	maps.Copy(m.suspensions.evicted, e.Evicted)
+	m.suspensions.recover(e.Stopped, e.Evicted)
 	if e.DrainedSince != "" {
 		Drain{e.DrainedSince}.apply(m)
 	}
@@ -33,26 +31,25 @@ func (e Recovered) apply(m *Manager) {
 			b.Pod.CreationTimestamp.Compare(a.Pod.CreationTimestamp.Time), cmp.Compare(a.Pod.UID, b.Pod.UID))
 	})
 	for _, in := range pods {
-		at := m.entry(pod.KeyOf(in.Pod))
+		at := m.pods.entry(pod.KeyOf(in.Pod))
 		if at.active != nil {
-			// Two instances of one name are left over: the one that is being deleted, or else
-			// the older one, ends on its own.
-			m.delete(m.runAside(at, Start{Instance: in, Stored: true}), "")
+			// Of two instances with one name, the deleted or else the older one terminates.
+			m.do(m.run(Start{Instance: in, Stored: true}, asTerminating).delete("")...)
 			continue
 		}
 		if in.Record.Deletion() == nil {
 			at.desired = in.User
-			in.Record = m.recoverFailedJob(in)
-			in.Sidecars = sidecarset.Keep(in.User, in.Sidecars, m.sidecars.library) // an older record may not say
+			in.Record = m.workloads.recoverFailedJob(in, m.now)
+			in.Sidecars = sidecarset.Keep(in.User, in.Sidecars, m.sidecars.library) // older records lack this
 		}
-		c := m.run(at, Start{Instance: in, Stored: true})
-		if !c.deleting {
-			m.recoverResize(c, in.Record)
+		if c := m.run(Start{Instance: in, Stored: true}, asActive); !c.deleting {
+			m.do(m.queue.recoverResize(c, in.Record)...)
+			m.due.resources = m.due.resources || c.resizes()
 		}
 	}
 }
 
-// compareDeletion puts pods that are being deleted behind others.
+// compareDeletion sorts deleted pods last.
 func compareDeletion(a, b pod.Instance) int {
 	deleted := func(in pod.Instance) int {
 		if in.Record.Deletion() != nil {
@@ -63,47 +60,27 @@ func compareDeletion(a, b pod.Instance) int {
 	return cmp.Compare(deleted(a), deleted(b))
 }
 
-// runAside starts the worker of an instance that ends beside the one of its name.
-func (m *Manager) runAside(at *entry, s Start) *instance {
-	active := at.active
-	c := m.run(at, s)
-	at.active, at.leaving = active, append(at.leaving, c)
-	return c
-}
-
-// apply takes in what runs: what is not known by record waits to be adopted or deleted.
+// apply records the first listing. Pods without a record become orphans, to be adopted or deleted.
 func (e Listed) apply(m *Manager) {
 	for _, uid := range slices.Sorted(maps.Keys(e.Pods)) {
 		o := e.Pods[uid]
 		Observed{uid, o}.apply(m)
-		if c := m.instances[uid]; c != nil && c.report.Phase < pod.PhaseTerminated && len(o.Sandboxes) > 0 {
-			m.do(ClaimPorts{c.pod}) // a crash may have taken back that it was started
+		if c := m.pods.instances[uid]; c != nil && c.report.Phase < pod.PhaseTerminated && len(o.Sandboxes) > 0 {
+			m.do(ClaimPorts{c.pod}) // a crash may have lost the record of its start
 		}
 	}
-	m.listed = true
-	m.settleAll()
+	m.pods.listed = true
+	for _, key := range sortedKeys(m.pods.entries) {
+		m.settle(key, m.pods.entries[key])
+	}
 	m.deleteOrphans()
 	m.due.admission, m.due.rollout = true, true
 }
 
-// apply passes on to the worker of a pod what the runtime shows, or keeps it where there is none.
-func (e Observed) apply(m *Manager) {
-	switch {
-	case m.instances[e.UID] != nil:
-		m.do(Observe(e))
-	case len(e.Observed.Sandboxes)+len(e.Observed.Containers) == 0:
-		delete(m.orphans, e.UID)
-	case e.Observed.TakenAt.Before(m.cleared): // the next listing shows it if it is there
-	default:
-		m.orphans[e.UID] = e.Observed
-	}
-}
-
-// adopt makes a running pod that has no record the instance of a name, when it was made from the
-// same spec, or has the UID that the source says. Another one ends first. It returns false when nothing
-// runs under the name.
+// adopt makes an orphan the active instance of its name if it has the desired spec or UID, and deletes all other
+// orphans of that name. It reports whether there were any.
 func (m *Manager) adopt(key types.NamespacedName, e *entry) bool {
-	uids := m.orphansOf(key)
+	uids := m.pods.orphansOf(key)
 	if len(uids) == 0 {
 		return false
 	}
@@ -116,80 +93,53 @@ func (m *Manager) adopt(key types.NamespacedName, e *entry) bool {
 			m.deleteOrphan(other)
 		}
 	}
-	if e.desired.UID != "" && e.desired.UID != uid { // another pod, which ends first
+	if e.desired.UID != "" && e.desired.UID != uid { // a different pod, which must terminate first
 		m.deleteOrphan(uid)
 		return true
 	}
-	o := m.orphans[uid]
-	delete(m.orphans, uid)
+	o := m.pods.takeOrphan(uid)
 	identity, _ := o.Identity()
 	if e.desired.UID == "" && !pod.SameHash(identity.Spec, pod.SpecHash(e.desired)) {
 		p := reconstruct(uid, o)
 		p.CreationTimestamp = metav1.NewTime(oldest(o))
-		// Its end is on record from the start: it is not to be taken for the wanted one by an
-		// agent that comes after this one.
+		// Store the deletion with the instance, so that a restarted agent does not mistake it for the desired pod.
 		rec := plan.RequestStop(pod.Record{}, p, pod.StopRequest{Delete: true, Reason: "Replaced"}, m.now)
-		m.start(e, pod.Instance{User: p, Pod: p, Record: rec}, o)
+		m.start(pod.Instance{User: p, Pod: p, Record: rec}, o)
 		return true
 	}
-	composed, has := m.composeRunning(e.desired, o)
+	composed, has, effects := m.sidecars.adopt(e.desired, o, m.now)
+	m.do(effects...)
 	p := specdiff.Apply(nil, composed, uid)
 	p.CreationTimestamp = metav1.NewTime(oldest(o))
-	c := m.start(e, pod.Instance{User: e.desired, Pod: p, Sidecars: has}, o)
+	c := m.start(pod.Instance{User: e.desired, Pod: p, Sidecars: has}, o)
 	m.do(ClaimPorts{c.pod})
-	m.event(c.pod, corev1.EventTypeNormal, "Adopted", "The pod was running already; its record was lost")
+	m.do(podEvent(c.pod, corev1.EventTypeNormal, "Adopted", "The pod was running already; its record was lost"))
 	return true
 }
 
-// orphansOf returns the orphans of a name, the newest sandbox first, but after those in which
-// something was made: a sandbox that the runtime was asked for by an agent that died may be
-// there only later, beside the one that was made in its place and has worked since.
-func (m *Manager) orphansOf(key types.NamespacedName) []types.UID {
-	var uids []types.UID
-	for uid, o := range m.orphans {
-		if id, ok := o.Identity(); ok && id.Key == key {
-			uids = append(uids, uid)
-		}
-	}
-	slices.SortFunc(uids, func(a, b types.UID) int {
-		return cmp.Or(
-			cmp.Compare(min(1, len(m.orphans[b].Containers)), min(1, len(m.orphans[a].Containers))),
-			newest(m.orphans[b]).Compare(newest(m.orphans[a])), cmp.Compare(a, b))
-	})
-	return uids
-}
-
-// deleteOrphans deletes the orphans that nobody wants, once that is known.
+// deleteOrphans deletes the orphans that are known to be undesired.
 func (m *Manager) deleteOrphans() {
-	if !m.listed {
+	if !m.pods.listed {
 		return
 	}
-	for _, uid := range slices.Sorted(maps.Keys(m.orphans)) {
-		id, ok := m.orphans[uid].Identity()
-		if p := identityPod(id); !m.heard(p) || ok && (m.wanted(p) || m.awaitsAdoption(id.Key)) {
+	for _, uid := range slices.Sorted(maps.Keys(m.pods.orphans)) {
+		id, ok := m.pods.orphans[uid].Identity()
+		if p := identityPod(id); !m.sources.decided(p) || ok && (m.sources.wants(p) || m.pods.awaitsAdoption(id.Key)) {
 			continue
 		}
 		m.deleteOrphan(uid)
 	}
 }
 
-// awaitsAdoption reports whether an orphan of the name is to be adopted later: an instance before
-// it is still on its way out.
-func (m *Manager) awaitsAdoption(key types.NamespacedName) bool {
-	e := m.entries[key]
-	return e != nil && e.desired != nil && (e.active == nil || e.active.deleting)
-}
-
-// deleteOrphan runs an orphan to its end with its own grace, known from its labels.
+// deleteOrphan terminates an orphan within the grace period from its labels.
 func (m *Manager) deleteOrphan(uid types.UID) {
-	o := m.orphans[uid]
-	delete(m.orphans, uid)
+	o := m.pods.takeOrphan(uid)
 	p := reconstruct(uid, o)
 	rec := plan.RequestStop(pod.Record{}, p, pod.StopRequest{Delete: true}, m.now)
-	m.runAside(m.entry(pod.KeyOf(p)), Start{Instance: pod.Instance{User: p, Pod: p, Record: rec}, Observed: o})
+	m.run(Start{Instance: pod.Instance{User: p, Pod: p, Record: rec}, Observed: o}, asTerminating)
 }
 
-// reconstruct makes a pod from what the runtime's labels tell, enough to end it in order.
+// reconstruct rebuilds enough of a pod from runtime labels to terminate it gracefully.
 func reconstruct(uid types.UID, o pod.Observation) *corev1.Pod {
 	id, _ := o.Identity()
 	p := identityPod(id)
@@ -201,7 +151,7 @@ func reconstruct(uid types.UID, o pod.Observation) *corev1.Pod {
 			continue
 		}
 		seen[c.Name] = true
-		c, _ = o.Latest(c.Name) // the place is the first one's, what counts is the newest
+		c, _ = o.Latest(c.Name) // position of the first attempt, values of the latest
 		spec := corev1.Container{Name: c.Name, Image: c.Image}
 		if h := pod.DecodeHandler(c.PreStop); h != nil {
 			spec.Lifecycle = &corev1.Lifecycle{PreStop: h}

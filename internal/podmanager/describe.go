@@ -10,11 +10,14 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"nodelet.dev/nodelet/internal/apis/apps"
+	"nodelet.dev/nodelet/internal/apis/kruise"
 	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/podmanager/workload"
 )
 
-// describe shows what is new of a pod.
-func (m *Manager) describe(c *instance) {
+// describe returns the parts of the pod's status that its worker does not know.
+func (c *instance) describe() Describe {
 	var d pod.Description
 	if c.resizes() {
 		d.Resized = c.resize.wanted
@@ -28,7 +31,7 @@ func (m *Manager) describe(c *instance) {
 			LastTransitionTime: c.update.since,
 		})
 	}
-	m.do(Describe{c.pod.UID, d})
+	return Describe{c.pod.UID, d}
 }
 
 // upgradable returns the condition SidecarSetUpgradable of a pod.
@@ -44,7 +47,7 @@ func upgradable(has pod.Sidecars) corev1.PodCondition {
 	}
 	for of := range maps.Values(has) {
 		times := []time.Time{of.ImmutableSince.Wall}
-		if cond.Status == corev1.ConditionTrue { // by another version, or because it is wanted no more
+		if cond.Status == corev1.ConditionTrue { // a later version or a revert made it upgradable
 			times = append(times, of.Updated.Wall)
 		} else if len(of.ImmutableChanges) == 0 {
 			continue
@@ -58,8 +61,8 @@ func upgradable(has pod.Sidecars) corev1.PodCondition {
 	return cond
 }
 
-// outdated returns the condition that names the fields which keep a pod from the newest version
-// of its sets, if there are any: the message of SidecarSetUpgradable has no place for them.
+// outdated returns a condition that lists the immutable fields which block an update, if there are any. The message
+// format of SidecarSetUpgradable cannot hold them.
 func outdated(has pod.Sidecars) []corev1.PodCondition {
 	cond := corev1.PodCondition{Type: pod.ConditionSidecarSetOutdated, Status: corev1.ConditionTrue, Reason: "UpdateImmutableField"}
 	var why []string
@@ -76,4 +79,32 @@ func outdated(has pod.Sidecars) []corev1.PodCondition {
 	}
 	cond.Message = strings.Join(why, "; ") + " while the pod runs"
 	return []corev1.PodCondition{cond}
+}
+
+func podEvent(p *corev1.Pod, kind, reason, message string) RecordEvent {
+	object := corev1.ObjectReference{APIVersion: "v1", Kind: "Pod", Namespace: p.Namespace, Name: p.Name, UID: p.UID}
+	return RecordEvent{Object: object, Type: kind, Reason: reason, Message: message}
+}
+
+func suspensionEvent(p *corev1.Pod, why *pod.SuspendRequest) RecordEvent {
+	e := podEvent(p, eventType(why.Disrupts || why.Reason == ReasonEvicted), why.Reason, why.Message)
+	e.Annotations = why.Annotations
+	return e
+}
+
+func sidecarSetEvent(name, kind, reason, message string) RecordEvent {
+	object := corev1.ObjectReference{APIVersion: kruise.V1Beta1, Kind: kruise.Kind, Name: name}
+	return RecordEvent{Object: object, Type: kind, Reason: reason, Message: message}
+}
+
+func workloadReference(o apps.Object) corev1.ObjectReference {
+	key := apps.KeyOf(o)
+	return corev1.ObjectReference{APIVersion: workload.VersionOf(o), Kind: key.Kind, Namespace: key.Namespace, Name: key.Name}
+}
+
+func eventType(warning bool) string {
+	if warning {
+		return corev1.EventTypeWarning
+	}
+	return corev1.EventTypeNormal
 }

@@ -15,12 +15,12 @@ import (
 	"nodelet.dev/nodelet/internal/podsync"
 )
 
-// Event is something that happened.
+// Event is an input of the Manager.
 type Event interface{ apply(m *Manager) }
 
 // The events.
 type (
-	// Recovered is what the agent before this one left.
+	// Recovered is the state that the previous agent stored.
 	Recovered struct {
 		Pods    []pod.Instance
 		Stopped map[types.NamespacedName]Stopped
@@ -28,7 +28,7 @@ type (
 		// DrainedSince is empty unless the node is drained.
 		DrainedSince string
 		SidecarSets  SavedSidecarSets
-		// Workloads are the states of workloads, encoded, by the text of their key.
+		// Workloads holds the encoded workload states by Key.String.
 		Workloads map[string][]byte
 	}
 	// Configured is a new configuration.
@@ -36,58 +36,55 @@ type (
 	// Delivered is the newest set of a source.
 	Delivered struct {
 		Set objects.Set
-		// Changed are the objects that are others than before.
+		// Changed lists the objects that differ from the previous delivery.
 		Changed []objects.Ref
-		// PriorityClasses are those of all sources, and Whitelist is the ConfigMap that says
-		// which annotations SidecarSets may set, nil when there is none.
+		// PriorityClasses come from all sources. Whitelist, if not nil, lists the annotations that SidecarSets may set.
 		PriorityClasses []*schedulingv1.PriorityClass
 		Whitelist       *corev1.ConfigMap
 	}
 	// Listed is the first listing of the runtime.
 	Listed struct{ Pods map[types.UID]pod.Observation }
-	// Observed is what the runtime shows of a pod that changed.
+	// Observed is the runtime's view of a pod that changed.
 	Observed struct {
 		UID      types.UID
 		Observed pod.Observation
 	}
-	// Reported is what the worker of a pod says.
+	// Reported is a report from a pod's worker.
 	Reported struct{ podsync.Report }
-	// Finished tells that nothing is left of a pod, nor its worker.
+	// Finished means that a pod is cleaned up and its worker has exited.
 	Finished struct{ UID types.UID }
 	// Stop suspends a pod until Resume. It is stored already.
 	Stop struct {
 		Key types.NamespacedName
 		Stopped
 	}
-	// Resume takes Stop back.
+	// Resume cancels Stop.
 	Resume struct{ Key types.NamespacedName }
 	// Drain suspends all pods until Undrain. It is stored already.
 	Drain struct{ Since string }
-	// Undrain takes Drain back.
+	// Undrain cancels Drain.
 	Undrain struct{}
-	// Shutdown ends all pods, since the machine shuts down.
+	// Shutdown suspends all pods because the machine is shutting down.
 	Shutdown struct{ Levels []Level }
-	// ShutdownCancelled takes Shutdown back.
+	// ShutdownCancelled cancels Shutdown.
 	ShutdownCancelled struct{}
-	// Evict suspends a pod that the node cannot carry, or that passed a limit. It is stored
-	// already.
+	// Evict suspends a pod because of node pressure or an exceeded limit. It is stored already.
 	Evict struct {
 		Key types.NamespacedName
 		Eviction
 	}
-	// Restore lets an evicted pod go on.
+	// Restore resumes an evicted pod.
 	Restore struct{ Key types.NamespacedName }
-	// VolumesEmptied tells that the emptyDir volumes of an evicted pod were emptied to make
-	// room. It is stored already.
+	// VolumesEmptied means that the emptyDir volumes of an evicted pod were emptied. It is stored already.
 	VolumesEmptied struct {
 		Key     types.NamespacedName
 		Volumes []string
 	}
-	// Pressured are the conditions of the node that hold.
+	// Pressured carries the current pressure conditions of the node.
 	Pressured struct{ Pressures []eviction.Pressure }
-	// ImagesPulled are the images that were to be pulled ahead.
+	// ImagesPulled carries the states of the images that PullImages requested.
 	ImagesPulled struct{ States map[string]pod.ImageState }
-	// RestartWorkload restarts the pods of a workload in place, as few at once as an update does.
+	// RestartWorkload restarts the pods of a workload in place, at the pace of an update.
 	RestartWorkload struct {
 		Key apps.Key
 		// Token names the request.
@@ -100,18 +97,17 @@ type (
 	}
 	// SidecarSetsSaved is the result of SaveSidecarSets.
 	SidecarSetsSaved struct{ Err error }
-	// Tick comes when WakeAt is reached. DiskErr is why the state file
-	// takes nothing, nil when it does.
+	// Tick is sent when WakeAt is reached. DiskErr is set while the state file rejects writes.
 	Tick struct{ DiskErr error }
 )
 
-// SavedSidecarSets is what the state file has of SidecarSets.
+// SavedSidecarSets is the stored state of the SidecarSets.
 type SavedSidecarSets struct {
 	// Wanted are those that sources delivered.
 	Wanted []*kruise.SidecarSet
 	// Revisions are encoded, by name.
 	Revisions map[string][]byte
-	// SlotVersion is the newest number that a slot of a hot upgrade got.
+	// SlotVersion is the highest number issued to a hot-upgrade slot.
 	SlotVersion int64
 }
 
@@ -122,24 +118,24 @@ type Stopped struct {
 	GraceSeconds *int64 `json:"graceSeconds,omitempty"`
 }
 
-// Eviction is why a pod was evicted, and how it goes on.
+// Eviction records why a pod was evicted and how it resumes.
 type Eviction struct {
 	UID          types.UID       `json:"uid"`
 	Signal       eviction.Signal `json:"signal,omitempty"`
 	At           pod.Timestamp   `json:"at"`
 	Message      string          `json:"message"`
 	GraceSeconds int64           `json:"graceSeconds"`
-	// Annotations are those of the event that tells of it.
+	// Annotations are added to the eviction's event.
 	Annotations map[string]string `json:"annotations,omitempty"`
-	// Volumes are the emptyDir volumes that are emptied before the pod goes on.
+	// Volumes are the emptyDir volumes to empty before the pod resumes.
 	Volumes []string `json:"volumes,omitempty"`
-	// Emptied says that all of them were, to make room.
+	// Emptied means that the volumes were already emptied to relieve pressure.
 	Emptied bool `json:"emptied,omitempty"`
 }
 
 func (e Configured) apply(m *Manager) {
 	m.node.Config = e.Config
-	clear(m.workloads.last) // which may go by the labels of the node
+	m.workloads.invalidateAll() // decisions may depend on the node's labels
 	m.reconsider()
 }
 
@@ -148,11 +144,11 @@ func (e Pressured) apply(m *Manager) {
 	m.reconsider()
 }
 
-// reconsider looks again at all that was rejected: the node may take it now.
+// reconsider retries everything that the node rejected before it changed.
 func (m *Manager) reconsider() {
 	m.retryUpdates()
 	m.sidecars.unblock()
-	m.due.admission, m.due.rollout = true, true // other namespaces may have other labels
+	m.due.admission, m.due.rollout = true, true // namespace labels may have changed
 }
 
 func (e ImagesPulled) apply(m *Manager) {
@@ -160,17 +156,63 @@ func (e ImagesPulled) apply(m *Manager) {
 	m.due.rollout = true
 }
 
-func (e Tick) apply(m *Manager) {
-	if m.workloads.due(m.now, m.due.rollout) {
-		m.wantPods()
+// ObjectsChanged reports that objects changed without a delivery, for example that a claim was bound.
+type ObjectsChanged struct{ Changed []objects.Ref }
+
+func (e ObjectsChanged) apply(m *Manager) { m.do(m.pods.retryUsers(e.Changed)...) }
+
+func (e Observed) apply(m *Manager) { m.do(m.pods.observe(e)...) }
+
+func (e Stop) apply(m *Manager)    { m.suspensionChanged(m.suspensions.stop(e.Key, e.Stopped)) }
+func (e Resume) apply(m *Manager)  { m.suspensionChanged(m.suspensions.resume(e.Key)) }
+func (e Evict) apply(m *Manager)   { m.suspensionChanged(m.suspensions.evict(e.Key, e.Eviction)) }
+func (e Restore) apply(m *Manager) { m.suspensionChanged(m.suspensions.restore(e.Key)) }
+func (e Drain) apply(m *Manager) {
+	m.suspensionChanged(m.suspensions.suspendNode(e.suspension(), m.now))
+}
+func (Undrain) apply(m *Manager) { m.suspensionChanged(m.suspensions.resumeNode(ReasonDrained)) }
+func (e Shutdown) apply(m *Manager) {
+	m.suspensionChanged(m.suspensions.suspendNode(e.suspension(), m.now))
+}
+func (ShutdownCancelled) apply(m *Manager) {
+	m.suspensionChanged(m.suspensions.resumeNode(ReasonShutdown))
+}
+func (e VolumesEmptied) apply(m *Manager) { m.do(m.suspensions.markEmptied(e)...) }
+
+// suspensionChanged emits the effects and repeats admission, because suspensions also apply to queued pods.
+func (m *Manager) suspensionChanged(effects []Effect) {
+	m.do(effects...)
+	m.due.admission = true
+}
+
+func (e SidecarSetsSaved) apply(m *Manager) {
+	if recovered := m.sidecars.finishSave(e.Err); recovered {
+		m.retryUpdates()
 	}
-	if m.due.rollout || m.sidecars.next.Reached(m.now) {
-		m.rollOut(e.DiskErr)
+	m.due.admission, m.due.rollout = true, e.Err == nil
+}
+
+func (e WorkloadsSaved) apply(m *Manager) { m.workloads.finishSave(e, m.now) }
+
+func (e RestartWorkload) apply(m *Manager) {
+	m.workloads.restart(e.Key, e.Token)
+	m.wantPods()
+}
+
+// ForgetJob drops the result of a Job that no source declares, so that the Job runs when it is applied again.
+type ForgetJob struct{ Key apps.Key }
+
+func (e ForgetJob) apply(m *Manager) { m.do(m.workloads.forget(e.Key)...) }
+
+// DeletePod deletes a pod that CheckDelete allowed. Its workload decides on the replacement.
+type DeletePod struct{ Key types.NamespacedName }
+
+func (e DeletePod) apply(m *Manager) {
+	at := m.pods.entry(e.Key)
+	if at.desired != nil { // a cached decision would request the same version again
+		m.workloads.invalidateOwner(at.desired)
 	}
-	if m.checked.Add(checkPeriod).Until(m.now) > 0 {
-		return
-	}
-	m.checked = m.now
-	m.deleteOrphans()
-	m.due.admission, m.due.resources, m.due.save = true, true, true
+	at.desired = nil
+	m.settle(e.Key, at)
+	m.wantPods()
 }

@@ -47,18 +47,18 @@ type PodProgress struct {
 
 // Progress returns the snapshot.
 func (m *Manager) Progress() Progress {
-	if !m.listed || !m.sidecarSetsKnown() {
+	if !m.pods.listed || !m.sources.sidecarSetsKnown() {
 		return Progress{}
 	}
-	out := Progress{Known: true, Complete: m.complete(), Workloads: m.workloads.shown}
+	out := Progress{Known: true, Complete: m.sources.complete(), Workloads: m.workloads.shown}
 	for _, set := range m.sidecars.inForce {
-		d := sidecarset.Decide(m.rolloutInput(set.Name, set))
+		d := sidecarset.Decide(m.sidecars.rolloutInput(set.Name, set, m.now))
 		out.Sets = append(out.Sets, SetProgress{d.Progress, set.Name, set.Annotations[pod.OriginAnnotation], d.Status.LatestRevision})
 	}
-	for _, key := range sortedKeys(m.entries) {
-		if e := m.entries[key]; e.desired != nil {
+	for _, key := range sortedKeys(m.pods.entries) {
+		if e := m.pods.entries[key]; e.desired != nil {
 			if _, owned := apps.OwnerOf(e.desired); !owned {
-				out.Pods = append(out.Pods, m.podProgress(e))
+				out.Pods = append(out.Pods, e.progress(m.node.Uses))
 			}
 		}
 	}
@@ -70,23 +70,15 @@ func (m *Manager) Progress() Progress {
 	return out
 }
 
-func (m *Manager) podProgress(e *entry) PodProgress {
+func (e *entry) progress(uses pod.UsesFunc) PodProgress {
 	out := PodProgress{Key: pod.KeyOf(e.desired), Origin: pod.Origin(e.desired), Stopped: pod.Stopped(e.desired)}
 	if c := e.active; c != nil && !c.deleting && c.update.why == nil && c.report.Status != nil {
 		out.Phase, out.Stopped = c.report.Status.Phase, c.suspended != nil && c.suspended.Reason == ReasonStopped
-		out.Ready = podutil.IsPodReadyConditionTrue(*c.report.Status) && c.settled(c.desired) && !m.hasStaleValues(c)
+		out.Ready = podutil.IsPodReadyConditionTrue(*c.report.Status) && c.settled(c.desired) && !c.hasStaleValues(uses)
 		out.Outdated = c.ended() && slices.ContainsFunc(c.pod.Spec.Containers, func(spec corev1.Container) bool {
 			ran := c.report.Record.Container(spec.Name).Exit
 			return ran != nil && ran.Hash != "" && !pod.SameHash(ran.Hash, pod.ContainerHash(&spec))
 		})
 	}
 	return out
-}
-
-// hasStaleValues reports whether a container of a bare Pod is about to restart for a changed ConfigMap or Secret.
-func (m *Manager) hasStaleValues(c *instance) bool {
-	return slices.ContainsFunc(pod.RestartsOnChange(c.pod), func(name string) bool {
-		running, _ := c.report.Observed.Latest(name)
-		return !pod.SameHash(running.Uses, m.settings.Uses(c.pod, name))
-	})
 }

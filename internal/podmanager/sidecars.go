@@ -17,42 +17,38 @@ import (
 	"nodelet.dev/nodelet/internal/apis/objects"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podmanager/sidecarset"
+	"nodelet.dev/nodelet/internal/podmanager/specdiff"
 )
 
-// reasonInjection is the reason of pods that cannot get their sidecars. They wait: none is ever
-// started without.
+// reasonInjection means that a pod's sidecars cannot be injected. The pod waits instead of starting without them.
 const reasonInjection = "InjectionFailed"
 
-// sidecars are the SidecarSets of the node.
+// sidecars holds the SidecarSets and their revisions, injects them into pods and plans their rollouts.
 type sidecars struct {
-	inForce []*kruise.SidecarSet // ordered by name
-	// before are those that sources wanted when the agent started: they count until their
-	// source delivers.
-	before []*kruise.SidecarSet
-	// histories are the revisions by set, also of sets that are gone and that pods have
-	// something of, and library is all of them.
-	histories map[string]sidecarset.History
-	library   sidecarset.Library
-	// saved are the revisions in the state file, and saving those that will be there when the
-	// effect that stores them is carried out, nil when none is. dirty says that the histories
-	// may have others, and failure why the state file did not take them.
-	saved, saving map[string][]byte
-	dirty         bool
-	failure       error
-	slots         slotVersions
-	blocked       map[blockedKey]blocked
-	// next is when the next steps are decided if nothing happens before.
-	next pod.Timestamp
-	// shown says that there is a set to be seen.
-	shown bool
+	node    *node
+	sources *sources
+	pods    *podTable
+
+	inForce   []*kruise.SidecarSet          // sorted by name
+	recovered []*kruise.SidecarSet          // from the state file; each applies until its source delivers
+	histories map[string]sidecarset.History // by set, including deleted sets that pods still use
+	library   sidecarset.Library            // all revisions in histories
+
+	saved   map[string][]byte // revisions in the state file
+	saving  map[string][]byte // replaces saved when the save in progress succeeds; nil if there is none
+	dirty   bool              // the state file may be outdated
+	failure error             // of the last save
+
+	slots   slotVersions
+	blocked map[blockedKey]blocked
+	next    pod.Timestamp // deadline for the next rollout step
+	shown   bool          // the last ShowSidecarSets was not empty
 }
 
-// slotVersions are the numbers that the slots of hot upgrades get: each a new one, which the
-// state file has before it is given.
+// slotVersions issues unique numbers for hot-upgrade slots. Each number is stored before it is used.
 type slotVersions struct{ used, reserved, wanted int64 }
 
-// next returns a number that no slot had. By the time of day it is a new one even where the state
-// file was lost.
+// next returns an unused number. Deriving it from the clock keeps it unique if the state file is lost.
 func (v *slotVersions) next(now pod.Timestamp) int64 {
 	if v.reserved > v.used {
 		return v.reserved
@@ -60,17 +56,17 @@ func (v *slotVersions) next(now pod.Timestamp) int64 {
 	return max(v.used+1, now.Wall.Unix())
 }
 
-func newSidecars() sidecars {
-	return sidecars{
+func newSidecars(n *node, from *sources, pods *podTable) *sidecars {
+	return &sidecars{
 		histories: map[string]sidecarset.History{}, library: sidecarset.Library{}, saved: map[string][]byte{},
-		blocked: map[blockedKey]blocked{},
+		blocked: map[blockedKey]blocked{}, node: n, sources: from, pods: pods,
 	}
 }
 
-// recover takes up the sets of the agent before this one: its pods are composed of them.
+// recover loads the stored sets and revisions, which the stored pods refer to.
 func (s *sidecars) recover(from SavedSidecarSets) error {
 	var failed []error
-	s.before, s.slots = from.Wanted, slotVersions{used: from.SlotVersion, reserved: from.SlotVersion}
+	s.recovered, s.slots = from.Wanted, slotVersions{used: from.SlotVersion, reserved: from.SlotVersion}
 	for _, name := range slices.Sorted(maps.Keys(from.Revisions)) {
 		var r sidecarset.Revision
 		if err := json.Unmarshal(from.Revisions[name], &r); err != nil || r.Set == nil {
@@ -84,8 +80,8 @@ func (s *sidecars) recover(from SavedSidecarSets) error {
 		sidecarset.SortHistory(h)
 	}
 	s.library = sidecarset.LibraryOf(s.histories)
-	// What a source wants may have been refused: in force was what has a revision.
-	for _, set := range s.before {
+	// A declared set may have been refused. Only those with a revision were in force.
+	for _, set := range s.recovered {
 		if latest, ok := s.histories[set.Name].Latest(); ok && s.find(set.Name) == nil {
 			s.inForce = append(s.inForce, latest.Set)
 		}
@@ -93,7 +89,7 @@ func (s *sidecars) recover(from SavedSidecarSets) error {
 	return errors.Join(failed...)
 }
 
-// find returns the set in force of a name, nil when there is none.
+// find returns the named set if it is in force, or nil.
 func (s *sidecars) find(name string) *kruise.SidecarSet {
 	at := slices.IndexFunc(s.inForce, func(o *kruise.SidecarSet) bool { return o.Name == name })
 	if at < 0 {
@@ -102,48 +98,35 @@ func (s *sidecars) find(name string) *kruise.SidecarSet {
 	return s.inForce[at]
 }
 
-// sidecarSetsKnown reports whether it is known which sets there are, as far as the machine
-// itself says: a pod must not start without its sidecars because a file was read late. A source
-// in the network may be away for days; what it said last counts.
-func (m *Manager) sidecarSetsKnown() bool {
-	_, spoke := m.sources[objects.FileName]
-	return spoke || !slices.Contains(m.settings.Sources, objects.FileName)
-}
-
-// settleSidecarSets brings the sets that are wanted into force, as far as they go together, and
-// notes their revisions.
-func (m *Manager) settleSidecarSets(whitelist *corev1.ConfigMap) {
-	s := &m.sidecars
+// settle puts the declared sets into force and records their revisions. It returns problems for those that it refuses.
+func (s *sidecars) settle(whitelist *corev1.ConfigMap, now pod.Timestamp) (out []Effect, refused []objects.Problem) {
 	var wanted []*kruise.SidecarSet
-	for _, name := range slices.Sorted(maps.Keys(m.sources)) {
-		wanted = append(wanted, m.sources[name].SidecarSets...)
+	for _, set := range s.sources.sorted() {
+		wanted = append(wanted, set.SidecarSets...)
 	}
-	for _, set := range s.before {
-		name := set.Annotations[pod.SourceAnnotation]
-		if _, spoke := m.sources[name]; !spoke && slices.Contains(m.settings.Sources, name) {
+	for _, set := range s.recovered {
+		if s.sources.pending(set.Annotations[pod.SourceAnnotation]) {
 			wanted = append(wanted, set)
 		}
 	}
-	now, refusals := sidecarset.Settle(s.inForce, wanted, whitelist)
-	for i, set := range now {
+	accepted, refusals := sidecarset.Settle(s.inForce, wanted, whitelist)
+	for i, set := range accepted {
 		before, known := s.histories[set.Name].Latest()
-		now[i] = withGeneration(set, before.Set)
-		h := s.histories[set.Name].Revise(now[i], m.now.Wall)
+		accepted[i] = withGeneration(set, before.Set)
+		h := s.histories[set.Name].Revise(accepted[i], now.Wall)
 		s.histories[set.Name] = h
 		if latest, _ := h.Latest(); !known || before.Number != latest.Number {
-			for _, note := range apis.WithoutEffect(now[i]) {
-				m.do(RecordEvent{Object: setReference(set.Name), Type: corev1.EventTypeNormal, Reason: "WithoutEffect", Message: note})
+			for _, note := range apis.WithoutEffect(accepted[i]) {
+				out = append(out, sidecarSetEvent(set.Name, corev1.EventTypeNormal, "WithoutEffect", note))
 			}
 		}
 	}
-	s.inForce = now
-	m.trimRevisions()
-	m.reportRefusals(refusals)
-	m.due.rollout = true
+	s.inForce = accepted
+	s.trimRevisions()
+	return out, s.problems(refusals)
 }
 
-// withGeneration returns a set with its generation: one more than that of the version before,
-// nil for none, if it wants anything else.
+// withGeneration returns set with the generation of before, incremented if the spec changed. before may be nil.
 func withGeneration(set, before *kruise.SidecarSet) *kruise.SidecarSet {
 	out := *set
 	out.Generation = 1
@@ -156,11 +139,10 @@ func withGeneration(set, before *kruise.SidecarSet) *kruise.SidecarSet {
 	return &out
 }
 
-// trimRevisions forgets the revisions that nobody needs.
-func (m *Manager) trimRevisions() {
-	s := &m.sidecars
+// trimRevisions drops unused revisions.
+func (s *sidecars) trimRevisions() {
 	var all []pod.Sidecars
-	for _, e := range m.entries {
+	for _, e := range s.pods.entries {
 		if e.active != nil {
 			all = append(all, e.active.sidecars)
 		}
@@ -170,7 +152,8 @@ func (m *Manager) trimRevisions() {
 		if s.find(name) != nil {
 			h = h.Trim(used)
 		} else {
-			h = slices.DeleteFunc(slices.Clone(h), func(r sidecarset.Revision) bool { return !used[r.Name] && m.listed && m.complete() })
+			known := s.pods.listed && s.sources.complete()
+			h = slices.DeleteFunc(slices.Clone(h), func(r sidecarset.Revision) bool { return known && !used[r.Name] })
 		}
 		s.histories[name] = h
 		if len(h) == 0 {
@@ -180,8 +163,7 @@ func (m *Manager) trimRevisions() {
 	s.library, s.dirty = sidecarset.LibraryOf(s.histories), true
 }
 
-// save returns what the state file does not have yet, nil when it has all: a pod must never be
-// made from a revision that an agent after this one would not know.
+// save returns the unsaved changes, or nil. A pod must never use a revision that a restarted agent would not find.
 func (s *sidecars) save() *SaveSidecarSets {
 	if !s.dirty || s.saving != nil {
 		return nil
@@ -215,21 +197,18 @@ func (s *sidecars) save() *SaveSidecarSets {
 	return save
 }
 
-func (e SidecarSetsSaved) apply(m *Manager) {
-	s, failed := &m.sidecars, m.sidecars.failure != nil
-	if s.failure = e.Err; e.Err == nil {
+// finishSave records the result of save, and reports whether it ended a series of failures.
+func (s *sidecars) finishSave(err error) (recovered bool) {
+	recovered = s.failure != nil && err == nil
+	if s.failure = err; err == nil {
 		s.saved, s.dirty, s.slots.reserved = s.saving, false, max(s.slots.reserved, s.slots.wanted)
 	}
 	s.saving = nil
-	if failed && e.Err == nil {
-		m.retryUpdates()
-	}
-	m.due.admission, m.due.rollout = true, e.Err == nil
+	return recovered
 }
 
-// reportRefusals tells why a set is not in force as it is wanted.
-func (m *Manager) reportRefusals(refusals []sidecarset.Refusal) {
-	var problems []objects.Problem
+// problems explains why sets are not in force as declared.
+func (s *sidecars) problems(refusals []sidecarset.Refusal) (out []objects.Problem) {
 	for _, r := range refusals {
 		stays := ""
 		if r.Kept {
@@ -237,32 +216,30 @@ func (m *Manager) reportRefusals(refusals []sidecarset.Refusal) {
 		}
 		for _, e := range r.Errors {
 			origin := r.Set.Annotations[pod.OriginAnnotation]
-			problems = append(problems, objects.Problem{
+			out = append(out, objects.Problem{
 				Origin: origin, Object: types.NamespacedName{Name: r.Set.Name}, Kind: kruise.Kind, Field: e.Field, Reason: r.Reason,
 				KeptLastGood: r.Kept,
 				Message:      fmt.Sprintf("%s: cannot accept SidecarSet %s: %s%s", origin, r.Set.Name, e.Error(), stays),
 			})
 		}
 	}
-	for _, set := range m.sidecars.inForce {
-		if err := m.sidecars.histories[set.Name].CheckPinned(); err != nil {
+	for _, set := range s.inForce {
+		if err := s.histories[set.Name].CheckPinned(); err != nil {
 			origin := set.Annotations[pod.OriginAnnotation]
-			problems = append(problems, objects.Problem{
+			out = append(out, objects.Problem{
 				Origin: origin, Object: types.NamespacedName{Name: set.Name}, Kind: kruise.Kind, Reason: "RevisionNotFound",
 				Message: fmt.Sprintf("%s: SidecarSet %s cannot be injected into new pods: %v", origin, set.Name, err),
 			})
 		}
 	}
-	m.report("SidecarSets", problems)
+	return out
 }
 
-// compose returns a pod that is to be started with what the sets in force put into it, and what
-// that is.
-func (m *Manager) compose(desired *corev1.Pod) (*corev1.Pod, pod.Sidecars, error) {
-	s := &m.sidecars
+// compose injects the matching sets into a new pod, and also returns the versions that it chose.
+func (s *sidecars) compose(desired *corev1.Pod, now pod.Timestamp) (*corev1.Pod, pod.Sidecars, error) {
 	var matching []*kruise.SidecarSet
 	for _, set := range s.inForce {
-		if sidecarset.Matches(set, desired, m.node.Namespaces) && !set.Spec.InjectionStrategy.Paused {
+		if sidecarset.Matches(set, desired, s.node.Namespaces) && !set.Spec.InjectionStrategy.Paused {
 			matching = append(matching, set)
 		}
 	}
@@ -280,13 +257,12 @@ func (m *Manager) compose(desired *corev1.Pod) (*corev1.Pod, pod.Sidecars, error
 	if s.failure != nil {
 		return nil, nil, errors.New("the revisions of the SidecarSets cannot be stored")
 	}
-	has := sidecarset.Keep(desired, sidecarset.Begin(versions, m.now), s.library)
+	has := sidecarset.Keep(desired, sidecarset.Begin(versions, now), s.library)
 	out, err := s.inject(desired, has)
 	return out, has, err
 }
 
-// inject returns a pod with what it has of sets, if that is a pod that the API server would
-// take.
+// inject returns the pod with the given sidecars, and validates the result.
 func (s *sidecars) inject(desired *corev1.Pod, has pod.Sidecars) (*corev1.Pod, error) {
 	if len(has) == 0 {
 		return desired, nil
@@ -301,10 +277,17 @@ func (s *sidecars) inject(desired *corev1.Pod, has pod.Sidecars) (*corev1.Pod, e
 	return out, nil
 }
 
-// composeRunning returns what a pod is that runs and has no record. Of the sets that select it,
-// those count whose containers are there, whatever they give to new pods.
-func (m *Manager) composeRunning(desired *corev1.Pod, o pod.Observation) (*corev1.Pod, pod.Sidecars) {
-	s := &m.sidecars
+// render returns the pod that an instance would have after an in-place update to desired and has.
+func (s *sidecars) render(c *instance, desired *corev1.Pod, has pod.Sidecars) (*corev1.Pod, error) {
+	composed, err := s.inject(desired, has)
+	if err != nil {
+		return nil, err
+	}
+	return s.node.bind(specdiff.Apply(c.pod, composed, c.pod.UID)), nil
+}
+
+// adopt is compose for an orphan: it injects only the matching sets whose containers exist.
+func (s *sidecars) adopt(desired *corev1.Pod, o pod.Observation, now pod.Timestamp) (*corev1.Pod, pod.Sidecars, []Effect) {
 	running := sidecarset.Running(func(name string) (pod.Container, bool) {
 		c, there := o.Latest(name)
 		own, _ := pod.Find(&desired.Spec, name)
@@ -312,28 +295,23 @@ func (m *Manager) composeRunning(desired *corev1.Pod, o pod.Observation) (*corev
 	})
 	var there []*kruise.SidecarSet
 	for _, set := range s.inForce {
-		if sidecarset.Matches(set, desired, m.node.Namespaces) && running.Has(set) {
+		if sidecarset.Matches(set, desired, s.node.Namespaces) && running.Has(set) {
 			there = append(there, set)
 		}
 	}
 	if len(there) == 0 {
-		return desired, nil
+		return desired, nil, nil
 	}
 	has := pod.Sidecars{}
 	for _, set := range sidecarset.WithoutBases(there) {
-		s.histories[set.Name], has[set.Name] = s.histories[set.Name].Adopt(running, m.now)
+		s.histories[set.Name], has[set.Name] = s.histories[set.Name].Adopt(running, now)
 	}
 	s.library, s.dirty = sidecarset.LibraryOf(s.histories), true
 	has = sidecarset.Keep(desired, has, s.library)
 	out, err := s.inject(desired, has)
 	if err != nil {
-		m.event(desired, corev1.EventTypeWarning, reasonInjection, "The running pod is taken up without its sidecars: "+err.Error())
-		return desired, nil
+		message := "The running pod is taken up without its sidecars: " + err.Error()
+		return desired, nil, []Effect{podEvent(desired, corev1.EventTypeWarning, reasonInjection, message)}
 	}
-	return out, has
-}
-
-// forget drops what is remembered of a pod that is gone.
-func (s *sidecars) forget(uid types.UID) {
-	maps.DeleteFunc(s.blocked, func(k blockedKey, _ blocked) bool { return k.uid == uid })
+	return out, has, nil
 }

@@ -9,52 +9,53 @@ import (
 	apiequality "k8s.io/apimachinery/pkg/api/equality"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/podmanager/sidecarset"
 	"nodelet.dev/nodelet/internal/podmanager/specdiff"
+	"nodelet.dev/nodelet/internal/podmanager/workload"
 )
 
-// reasonPulling is why a pod waits for its next version while the images of that are pulled.
+// reasonPulling means that an update waits for its images.
 const reasonPulling = "Pulling"
 
-// pendingUpdate is a version of a pod that is wanted and not at work yet.
+// pendingUpdate describes a desired version that is not applied yet.
 type pendingUpdate struct {
-	// why it is not, nil when there is none, and since when there is one.
-	why   *pod.Wait
-	since metav1.Time
-	// images are those that it waits for.
-	images map[string]pod.ImageNeed
+	why    *pod.Wait // nil if no update is pending
+	since  metav1.Time
+	images map[string]pod.ImageNeed // to pull first
 }
 
-// change brings an instance to what is wanted, in place where that is possible.
+// change updates the active instance to the desired version, in place if possible.
 func (m *Manager) change(e *entry) {
 	c := e.active
 	c.update.images = nil
-	switch m.classify(c, e.desired) {
+	switch classify(m.sources.ownerOf(e.desired), c.desired, e.desired) {
 	case specdiff.None:
 		if pod.Origin(c.desired) == pod.Origin(e.desired) {
 			if c.owned() {
 				c.desired = e.desired // settled compares pointers
 			}
-			m.updated(c)
+			m.do(c.clearPendingUpdate()...)
 			return
 		}
 	case specdiff.Metadata, specdiff.Swap, specdiff.Resize:
 	case specdiff.Replace:
 		if pod.FromCluster(c.pod) {
-			break // the same pod: its API server lets no more change than can change in place
+			break // the API server allows only in-place changes
 		}
-		next, why := m.judge(e.desired, nil)
+		next, why := m.queue.check(e.desired, nil, m.now)
 		if why != nil {
 			m.postpone(c, why.Wait)
 			return
 		}
-		if lacks := m.lacksImages(c, next.Pod); lacks != nil {
+		if lacks := c.awaitImages(next.Pod, m.node.images); lacks != nil {
 			m.postpone(c, *lacks)
 			return
 		}
-		m.event(c.pod, corev1.EventTypeNormal, "Replacing",
-			"The pod changed in a way that needs a new instance; this one ends first, within its own grace")
-		m.delete(c, "Replaced")
+		m.do(podEvent(c.pod, corev1.EventTypeNormal, "Replacing",
+			"The pod changed in a way that needs a new instance; this one ends first, within its own grace"))
+		m.do(c.delete("Replaced")...)
 		return
 	}
 	swapped := !pod.SameImages(c.desired, e.desired)
@@ -63,59 +64,48 @@ func (m *Manager) change(e *entry) {
 		m.postpone(c, pod.Wait{Reason: pod.ReasonOf(err, reasonInjection), Message: err.Error()})
 		return
 	}
-	m.updated(c)
+	m.do(c.clearPendingUpdate()...)
 	if resized && c.owned() && !c.readySince.at.IsZero() {
 		c.readySince.at = m.now // nothing restarts, but a rollout has to see the pod survive its new limits
 	}
-	m.suspend(c) // an annotation may say so
+	m.syncSuspension(c) // the stop annotation may have changed
 	if swapped {
-		m.event(c.pod, corev1.EventTypeNormal, "InPlaceUpdate", "Container images changed; the containers are swapped in place")
+		m.do(podEvent(c.pod, corev1.EventTypeNormal, "InPlaceUpdate", "Container images changed; the containers are swapped in place"))
 	}
-	m.note(c)
+	m.do(m.node.warnings(c)...)
 }
 
-// updateTo gives an instance another version of its pod: all of it at once but for the resources,
-// which the node has to grant. One that breaks a rule of the node's policy is refused, unless
-// what runs breaks it already.
+// classify is [specdiff.Classify] with the stricter rules for the pods of workloads.
+func classify(owner apps.Object, current, desired *corev1.Pod) specdiff.Class {
+	if owner != nil && workload.Replaces(owner, current, desired) {
+		return specdiff.Replace
+	}
+	return specdiff.Classify(current, desired)
+}
+
+// updateTo validates a new version and applies it in place. Resource changes wait until the node grants them.
 func (m *Manager) updateTo(c *instance, desired *corev1.Pod, has pod.Sidecars) error {
-	composed, err := m.sidecars.inject(desired, has)
+	wanted, err := m.sidecars.render(c, desired, has)
 	if err != nil {
 		return err
 	}
-	before := c.resize.wanted
-	wanted := m.onNode(specdiff.Apply(c.pod, composed, c.pod.UID))
-	if err := specdiff.ValidateUpdate(before, wanted); err != nil {
+	if err := specdiff.ValidateUpdate(c.resize.wanted, wanted); err != nil {
 		return err
 	}
-	if why := m.settings.Guard.ForbidsChange(before, wanted, m.node.Security); why != nil {
+	if why := m.node.Guard.ForbidsChange(c.resize.wanted, wanted, m.node.Security); why != nil {
 		return pod.Errorf(pod.ClassInvalid, why.Reason, "%s", why.Message)
 	}
 	c.desired, c.sidecars = desired, has
-	if apiequality.Semantic.DeepEqual(wanted, before) {
-		m.do(Save{c.spec()})
-		m.describe(c)
+	if apiequality.Semantic.DeepEqual(wanted, c.resize.wanted) {
+		m.do(Save{c.spec()}, c.describe())
 		return nil
 	}
-	resized := !pod.SameResources(before, wanted)
-	if resized {
-		m.do(ResizeRequested{before, wanted})
-		c.resize = resize{since: m.now}
-	}
-	c.resize.wanted = wanted
-	c.pod = pod.WithResources(wanted, c.pod)
-	m.do(Save{c.spec()})
-	switch {
-	case pod.SameResources(wanted, c.pod):
-		m.do(Resize{c.pod, nil}) // one that waited was taken back
-	case !resized: // else what comes of the resize brings the rest too, so that nobody takes the old resources for the new
-		m.do(Update{c.pod})
-	}
-	m.describe(c)
+	m.do(c.setVersion(wanted, m.now)...)
 	m.grantResources()
 	return nil
 }
 
-// postpone leaves an instance at work whose next version is rejected, or lacks an image.
+// postpone keeps the current version running because the next one is rejected or lacks an image.
 func (m *Manager) postpone(c *instance, why pod.Wait) {
 	if c.update.why != nil && *c.update.why == why {
 		return
@@ -124,34 +114,99 @@ func (m *Manager) postpone(c *instance, why pod.Wait) {
 		c.update.since = metav1.NewTime(m.now.Wall)
 	}
 	c.update.why = &why
-	m.describe(c)
-	m.due.rollout = true // which has missing images pulled
+	m.do(c.describe())
+	m.due.rollout = true // rollOut requests the missing images
 	if why.Reason != reasonPulling {
-		m.event(c.pod, corev1.EventTypeWarning, why.Reason, "The pod keeps running its old version: "+why.Message)
+		m.do(podEvent(c.pod, corev1.EventTypeWarning, why.Reason, "The pod keeps running its old version: "+why.Message))
 	}
 }
 
-// updated notes that an instance is what its author wants.
-func (m *Manager) updated(c *instance) {
-	if c.update.why != nil {
-		c.update.why = nil
-		m.describe(c)
-	}
-}
-
-// retryUpdates looks again at the updates that were postponed.
+// retryUpdates retries the postponed updates.
 func (m *Manager) retryUpdates() {
-	for _, key := range sortedKeys(m.entries) {
-		e := m.entries[key]
-		if e.active != nil && e.desired != nil && !e.active.deleting && e.active.update.why != nil {
+	for _, e := range m.pods.updatable() {
+		if e.active.update.why != nil {
 			m.change(e)
 		}
 	}
 }
 
-// lacksImages returns which image the next instance of a pod still waits for, nil for none: a
-// pod does not end for one that cannot start. One of which nothing runs has nothing to lose.
-func (m *Manager) lacksImages(c *instance, next *corev1.Pod) *pod.Wait {
+// rollOut retries the updates that wait for images, advances all SidecarSets, and requests the images that both need.
+func (m *Manager) rollOut(diskErr error) {
+	m.due.rollout = false
+	images := map[string]pod.ImageNeed{}
+	for _, e := range m.pods.updatable() {
+		if len(e.active.update.images) > 0 {
+			m.change(e)
+		}
+		for image, need := range e.active.update.images {
+			addNeed(images, image, need)
+		}
+	}
+	names, ready := m.sidecars.beginRollout(diskErr, m.now)
+	if !ready {
+		return
+	}
+	var views []SidecarSetView
+	for _, name := range names {
+		moves, view := m.sidecars.step(name, images, m.now)
+		for _, move := range moves {
+			m.move(name, move)
+		}
+		if view != nil {
+			views = append(views, *view)
+		}
+	}
+	m.do(PullImages{images})
+	m.do(m.sidecars.show(views)...)
+}
+
+// move applies one step of a SidecarSet's rollout to one pod.
+func (m *Manager) move(set string, move sidecarset.Move) {
+	c := m.pods.activeAt(move.Key)
+	has, err := m.sidecars.prepareMove(set, c, move, m.now)
+	if err == nil {
+		err = m.updateTo(c, c.desired, has)
+	}
+	if err != nil {
+		effects, replan := m.sidecars.block(set, c, err, m.now)
+		m.do(effects...)
+		m.due.rollout = m.due.rollout || replan
+		return
+	}
+	m.do(m.sidecars.finishMove(set, c, move)...)
+	m.due.rollout = true
+}
+
+// setVersion applies wanted, except for its resources, which become a resize request.
+func (c *instance) setVersion(wanted *corev1.Pod, now pod.Timestamp) (out []Effect) {
+	resized := !pod.SameResources(c.resize.wanted, wanted)
+	if resized {
+		out = append(out, ResizeRequested{c.resize.wanted, wanted})
+		c.resize = resize{since: now}
+	}
+	c.resize.wanted = wanted
+	c.pod = pod.WithResources(wanted, c.pod)
+	out = append(out, Save{c.spec()})
+	switch {
+	case pod.SameResources(wanted, c.pod):
+		out = append(out, Resize{c.pod, nil}) // cancels any pending resize
+	case !resized: // otherwise Resize delivers the version, so that the old resources are not mistaken for the new
+		out = append(out, Update{c.pod})
+	}
+	return append(out, c.describe())
+}
+
+func (c *instance) clearPendingUpdate() []Effect {
+	if c.update.why == nil {
+		return nil
+	}
+	c.update.why = nil
+	return []Effect{c.describe()}
+}
+
+// awaitImages records the images that the replacement needs and returns why it must wait, or nil. Running containers
+// are not stopped for a replacement that cannot start.
+func (c *instance) awaitImages(next *corev1.Pod, states map[string]pod.ImageState) *pod.Wait {
 	observed := &c.report.Observed
 	if !observed.TakenAt.IsZero() && !slices.ContainsFunc(observed.Containers, pod.Container.Live) {
 		return nil
@@ -162,10 +217,10 @@ func (m *Manager) lacksImages(c *instance, next *corev1.Pod) *pod.Wait {
 			delete(needed, running.Image)
 		}
 	}
-	c.update.images = needed // also those that are here: they are to stay
+	c.update.images = needed // includes present images, to protect them from collection
 	var missing *pod.Wait
 	for _, image := range slices.Sorted(maps.Keys(needed)) {
-		state := m.node.images[image]
+		state := states[image]
 		switch {
 		case state.Failure != "":
 			return &pod.Wait{Reason: "ErrImagePull", Message: state.Failure}
@@ -174,4 +229,14 @@ func (m *Manager) lacksImages(c *instance, next *corev1.Pod) *pod.Wait {
 		}
 	}
 	return missing
+}
+
+// addNeed merges a need into images. An image is pulled if any of its users allows that.
+func addNeed(images map[string]pod.ImageNeed, image string, need pod.ImageNeed) {
+	before, there := images[image]
+	secrets := slices.Concat(before.Secrets, need.Secrets)
+	slices.SortFunc(secrets, pod.ObjectKey.Compare)
+	images[image] = pod.ImageNeed{
+		Secrets: slices.Compact(secrets), Never: need.Never && (before.Never || !there), Local: need.Local && (before.Local || !there),
+	}
 }

@@ -9,68 +9,51 @@ import (
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/apimachinery/pkg/types"
 
 	"nodelet.dev/nodelet/internal/apis/apps"
-	"nodelet.dev/nodelet/internal/apis/objects"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podmanager/workload"
 )
 
-// workloads is what is remembered of the workloads of the node. Their pods are wanted as if their
-// source had them.
+// workloads holds the state of each workload and generates its pods, which count as declared by the workload's source.
 type workloads struct {
-	states map[apps.Key]workload.State
-	// saved are the states in the state file, by the text of their key.
-	saved map[string][]byte
-	// failed says that the state file did not take the newest ones.
-	failed bool
-	last   map[apps.Key]decided
-	shown  []WorkloadView
-	// next is when they are decided on again if nothing happens before, and decided when they were.
-	next, decided pod.Timestamp
+	sources *sources
+	pods    *podTable
+
+	states  map[apps.Key]workload.State
+	saved   map[string][]byte // states in the state file, by Key.String
+	failed  bool              // the last save failed
+	last    map[apps.Key]cachedDecision
+	shown   []WorkloadView
+	planned pod.Timestamp // time of the last plan
+	next    pod.Timestamp // deadline for the next plan
 }
 
-// decided is what a workload wanted last, and from what that follows.
-type decided struct {
+// cachedDecision is the last decision for a workload, with its inputs.
+type cachedDecision struct {
 	object  apps.Object
 	members map[string]workload.Member
 	suffix  string
 	failed  bool
-	// saved says that the state file has the state of this decision.
-	saved bool
+	saved   bool // the state file has the resulting state
 	workload.Decision
 }
 
-// clockStep is by how much the clock is set before schedules are looked at anew.
-const clockStep = time.Second
-
-// due reports whether workloads may want something else: since one of their pods changed, or since time
-// has passed.
-func (w *workloads) due(now pod.Timestamp, changed bool) bool {
-	return len(w.states) > 0 && (changed || w.next.Reached(now) || w.decided.Stepped(now).Abs() > clockStep)
-}
-
-// statusOf returns how far a workload was when it was last shown.
-func (w *workloads) statusOf(key apps.Key) apps.Status {
-	for i := range w.shown {
-		if w.shown[i].Key == key {
-			return w.shown[i].Status
-		}
-	}
-	return apps.Status{}
-}
-
-// WorkloadView is a workload and how far it is.
+// WorkloadView is the status of a workload.
 type WorkloadView struct {
 	Key            apps.Key
 	Source, Origin string
 	Status         apps.Status
 }
 
+func newWorkloads(from *sources, pods *podTable) *workloads {
+	return &workloads{
+		sources: from, pods: pods,
+		states: map[apps.Key]workload.State{}, saved: map[string][]byte{}, last: map[apps.Key]cachedDecision{},
+	}
+}
+
 func (w *workloads) recover(saved map[string][]byte) error {
-	w.states, w.saved, w.last = map[apps.Key]workload.State{}, map[string][]byte{}, map[apps.Key]decided{}
 	for text, raw := range saved {
 		var s workload.State
 		if err := json.Unmarshal(raw, &s); err != nil {
@@ -82,93 +65,104 @@ func (w *workloads) recover(saved map[string][]byte) error {
 	return nil
 }
 
-// planWorkloads decides which pods the workloads of all sources want now, and returns the problems
-// of those whose name is taken.
-func (m *Manager) planWorkloads() (duplicates []objects.Problem) {
-	w := &m.workloads
-	if w.decided.Stepped(m.now).Abs() > clockStep {
-		clear(w.last)
+// clockStep is the largest jump of the wall clock that leaves schedules valid.
+const clockStep = time.Second
+
+// due reports whether plan must run, because a pod changed, a deadline passed or the clock jumped.
+func (w *workloads) due(now pod.Timestamp, changed bool) bool {
+	return len(w.states) > 0 && (changed || w.next.Reached(now) || w.planned.Stepped(now).Abs() > clockStep)
+}
+
+// statusOf returns the last published status of a workload.
+func (w *workloads) statusOf(key apps.Key) apps.Status {
+	for i := range w.shown {
+		if w.shown[i].Key == key {
+			return w.shown[i].Status
+		}
 	}
-	w.next, w.decided = pod.Timestamp{}, m.now
-	members := m.members()
-	suffixes := workload.Suffixes(m.declaredWorkloads(), members)
+	return apps.Status{}
+}
+
+// plan returns the pods that the workloads need now, by source. in holds the inputs that all workloads share.
+func (w *workloads) plan(members membersByOwner, in workload.Input) (generated map[string][]*corev1.Pod, out []Effect) {
+	if w.planned.Stepped(in.Now).Abs() > clockStep {
+		w.invalidateAll()
+	}
+	w.next, w.planned = pod.Timestamp{}, in.Now
+	generated = map[string][]*corev1.Pod{}
+	suffixes := workload.Suffixes(w.sources.workloadKeys(), members)
 	holder := map[apps.Key]string{}
 	var shown []WorkloadView
-	for _, name := range slices.Sorted(maps.Keys(m.sources)) {
-		set := m.sources[name]
-		set.made, set.has = nil, map[types.NamespacedName]bool{}
-		for _, p := range set.Pods {
-			set.has[pod.KeyOf(p)] = true
-		}
+	for _, set := range w.sources.sorted() {
 		for _, o := range set.Workloads {
 			key := apps.KeyOf(o)
 			if _, taken := holder[key]; taken {
 				continue
 			}
-			holder[key] = name
-			d := m.decide(o, members[key], suffixes[key])
+			holder[key] = set.Source
+			in.Workload, in.Members, in.Suffix = o, members[key], suffixes[key]
+			d := w.decide(in)
 			w.next = pod.Earliest(w.next, d.WakeAt)
-			for _, p := range d.Pods {
-				if set.has[pod.KeyOf(p)] {
-					duplicates = append(duplicates, duplicate(p, "another object"))
-					continue
-				}
-				set.has[pod.KeyOf(p)] = true
-				set.made = append(set.made, p)
-			}
+			generated[set.Source] = append(generated[set.Source], d.Pods...)
 			if d.Status.Reason == apps.ReasonStuck && w.statusOf(key).Reason != apps.ReasonStuck {
 				d.Events = append(d.Events, workload.Event{Warning: true, Reason: apps.ReasonStuck, Message: d.Status.Message})
 			}
-			shown = append(shown, WorkloadView{Key: key, Source: name, Origin: o.GetAnnotations()[pod.OriginAnnotation], Status: d.Status})
+			shown = append(shown, WorkloadView{Key: key, Source: set.Source, Origin: o.GetAnnotations()[pod.OriginAnnotation], Status: d.Status})
 			for _, e := range d.Events {
-				m.do(RecordEvent{Object: workloadReference(o), Type: eventType(e.Warning), Reason: e.Reason, Message: e.Message})
+				out = append(out, RecordEvent{Object: workloadReference(o), Type: eventType(e.Warning), Reason: e.Reason, Message: e.Message})
 			}
 		}
-		m.sources[name] = set
 	}
-	if m.complete() {
-		w.forgetUndeclared(holder, m.now)
+	if w.sources.complete() {
+		w.forgetUndeclared(holder, in.Now)
 	}
-	m.saveWorkloads()
-	m.stopFailedJobs()
+	out = slices.Concat(out, w.save(), w.stopFailedJobs())
 	if !slices.Equal(shown, w.shown) {
 		w.shown = shown
-		m.do(ShowWorkloads{shown})
+		out = append(out, ShowWorkloads{shown})
 	}
-	return duplicates
+	return generated, out
 }
 
-func (m *Manager) declaredWorkloads() (keys []apps.Key) {
-	for name := range m.sources {
-		for _, o := range m.sources[name].Workloads {
-			keys = append(keys, apps.KeyOf(o))
-		}
-	}
-	return keys
-}
-
-// decide returns what a workload wants now. That is what it wanted before, unless something of it has
-// changed or its time has come: pods report often, and a workload makes all of its pods to compare them.
-func (m *Manager) decide(o apps.Object, members map[string]workload.Member, suffix string) workload.Decision {
-	w, key := &m.workloads, apps.KeyOf(o)
+// decide is [workload.Decide] with a cache, because pods report often and each decision builds all of a workload's pods.
+func (w *workloads) decide(in workload.Input) workload.Decision {
+	key := apps.KeyOf(in.Workload)
 	last, known := w.last[key]
-	same := known && last.object == o && last.failed == w.failed && last.suffix == suffix
-	if same && !last.WakeAt.Reached(m.now) && maps.Equal(last.members, members) {
+	same := known && last.object == in.Workload && last.failed == w.failed && last.suffix == in.Suffix
+	if same && !last.WakeAt.Reached(in.Now) && maps.Equal(last.members, in.Members) {
 		return last.Decision
 	}
-	d := workload.Decide(workload.Input{
-		Workload: o, Members: members, State: w.states[key], Stored: !w.failed, Node: m.asNode(), Now: m.now,
-		Suffix: suffix, Uses: m.settings.Uses, CannotSurge: m.cannotSurge,
-	})
-	again := d
-	again.Events = nil
-	w.states[key], w.last[key] = d.State, decided{object: o, members: members, suffix: suffix, failed: w.failed, Decision: again}
+	in.State, in.Stored = w.states[key], !w.failed
+	d := workload.Decide(in)
+	last = cachedDecision{object: in.Workload, members: in.Members, suffix: in.Suffix, failed: w.failed, Decision: d}
+	last.Events = nil
+	w.states[key], w.last[key] = d.State, last
 	return d
 }
 
-// saveWorkloads stores the states that are others than in the state file.
-func (m *Manager) saveWorkloads() {
-	w := &m.workloads
+func (w *workloads) invalidateAll() { clear(w.last) }
+
+func (w *workloads) invalidateOwner(p *corev1.Pod) {
+	owner, _ := apps.OwnerOf(p)
+	delete(w.last, owner)
+}
+
+// restart makes the next plan restart the pods of a workload.
+func (w *workloads) restart(key apps.Key, token string) {
+	state := w.states[key]
+	state.Restart = token
+	w.states[key] = state
+	delete(w.last, key)
+}
+
+func (w *workloads) forget(key apps.Key) []Effect {
+	delete(w.states, key)
+	delete(w.last, key)
+	return w.save()
+}
+
+// save returns the effect that stores the changed states, if there are any.
+func (w *workloads) save() []Effect {
 	save := SaveWorkloads{Put: map[string][]byte{}}
 	for key, state := range w.states {
 		if w.last[key].saved {
@@ -191,24 +185,15 @@ func (m *Manager) saveWorkloads() {
 		}
 	}
 	if len(save.Put)+len(save.Drop) > 0 {
-		m.do(save)
+		return []Effect{save}
 	}
+	return nil
 }
 
-// apply has the next decision restart the pods.
-func (e RestartWorkload) apply(m *Manager) {
-	state := m.workloads.states[e.Key]
-	state.Restart = e.Token
-	m.workloads.states[e.Key] = state
-	delete(m.workloads.last, e.Key)
-	m.wantPods()
-}
-
-// apply notes what the state file has now.
-func (e WorkloadsSaved) apply(m *Manager) {
-	w := &m.workloads
+// finishSave records the result of save.
+func (w *workloads) finishSave(e WorkloadsSaved, now pod.Timestamp) {
 	if w.failed = e.Err != nil; w.failed {
-		w.next = pod.Earliest(w.next, m.now.Add(rolloutRetry))
+		w.next = pod.Earliest(w.next, now.Add(rolloutRetry))
 		return
 	}
 	maps.Copy(w.saved, e.Put)
@@ -217,18 +202,43 @@ func (e WorkloadsSaved) apply(m *Manager) {
 	}
 }
 
-func (m *Manager) asNode() *corev1.Node {
-	return &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: m.settings.NodeName, Labels: m.node.Labels}}
-}
+// membersByOwner holds the pods of each workload by name.
+type membersByOwner map[apps.Key]map[string]workload.Member
 
-func workloadReference(o apps.Object) corev1.ObjectReference {
-	key := apps.KeyOf(o)
-	return corev1.ObjectReference{APIVersion: workload.VersionOf(o), Kind: key.Kind, Namespace: key.Namespace, Name: key.Name}
-}
-
-func eventType(warning bool) string {
-	if warning {
-		return corev1.EventTypeWarning
+// workloadMembers returns the current state of all pods that belong to workloads.
+func workloadMembers(pods *podTable, suspended *suspensions, uses pod.UsesFunc) membersByOwner {
+	out := membersByOwner{}
+	for key, e := range pods.entries {
+		p := e.desired
+		if p == nil && e.active != nil {
+			p = e.active.desired
+		}
+		if p == nil {
+			continue
+		}
+		if owner, owned := apps.OwnerOf(p); owned {
+			if out[owner] == nil {
+				out[owner] = map[string]workload.Member{}
+			}
+			out[owner][key.Name] = e.member(p, suspended.reason(p, nil), uses)
+		}
 	}
-	return corev1.EventTypeNormal
+	return out
+}
+
+func (e *entry) member(p *corev1.Pod, suspended *pod.SuspendRequest, uses pod.UsesFunc) workload.Member {
+	out := workload.Member{Pod: p, Leaving: e.desired == nil, Stopped: suspended != nil && suspended.Reason != ReasonEvicted}
+	c := e.active
+	if c == nil || c.report.Status == nil {
+		return out
+	}
+	out.Settled, out.Unobserved = c.settled(e.desired) && !c.hasStaleValues(uses), c.report.Observed.TakenAt.IsZero()
+	out.Phase, out.Created, out.Ended = c.report.Status.Phase, c.report.Record.Started, c.endedAt.at
+	if !c.deleting {
+		out.ReadySince, out.StartLatency = c.readySince.at, c.startLatency()
+	}
+	for _, s := range slices.Concat(c.report.Status.InitContainerStatuses, c.report.Status.ContainerStatuses) {
+		out.Restarts += s.RestartCount
+	}
+	return out
 }

@@ -5,8 +5,11 @@ import (
 	"slices"
 	"time"
 
+	corev1 "k8s.io/api/core/v1"
+
 	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/podsync/plan"
 )
 
 // A finished Job is remembered after its manifest disappears, so that it does not run again over live data when the
@@ -45,17 +48,34 @@ func (w *workloads) forgetUndeclared(holder map[apps.Key]string, now pod.Timesta
 	}
 }
 
-// Remembers reports whether the node has the state of a workload.
-func (m *Manager) Remembers(key apps.Key) bool {
-	_, known := m.workloads.states[key]
-	return known
+// stopFailedJobs terminates the remaining pods of failed Jobs. Kubernetes deletes them, and their logs with them.
+func (w *workloads) stopFailedJobs() (out []Effect) {
+	for _, c := range w.pods.live() {
+		if request, failed := w.jobFailure(c.desired); failed && !c.failing && !c.ended() {
+			c.failing, c.released = true, false // a suspended pod no longer waits for admission
+			out = append(out, StopPod{c.pod.UID, request})
+		}
+	}
+	return out
 }
 
-// ForgetJob drops the result of a Job that no source declares, so that the Job runs when it is applied again.
-type ForgetJob struct{ Key apps.Key }
+// recoverFailedJob returns the record with which a stored pod resumes. The previous agent may have stored the Job's
+// failure but not the pod's stop, and the worker would restart the containers before any source is read.
+func (w *workloads) recoverFailedJob(in pod.Instance, now pod.Timestamp) pod.Record {
+	if request, failed := w.jobFailure(in.User); failed && in.Record.Stop == nil {
+		return plan.RequestStop(in.Record, in.Pod, request, now)
+	}
+	return in.Record
+}
 
-func (e ForgetJob) apply(m *Manager) {
-	delete(m.workloads.states, e.Key)
-	delete(m.workloads.last, e.Key)
-	m.saveWorkloads()
+// jobFailure returns how to stop a pod if its Job has failed.
+func (w *workloads) jobFailure(p *corev1.Pod) (request pod.StopRequest, failed bool) {
+	owner, _ := apps.OwnerOf(p)
+	state := w.states[owner]
+	result := state.Failure(p)
+	if result == nil {
+		return request, false
+	}
+	// Disrupts fails the pod even if its containers exit with 0 on SIGTERM.
+	return pod.StopRequest{Disrupts: true, Reason: result.Reason, Message: result.Message}, true
 }

@@ -1,0 +1,99 @@
+package podmanager
+
+import (
+	"reflect"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/api/resource"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/types"
+
+	"nodelet.dev/nodelet/internal/apis"
+	"nodelet.dev/nodelet/internal/apis/objects"
+	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/podmanager/podsecurity"
+)
+
+var t0 = pod.Timestamp{Wall: time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC), Boot: time.Hour, BootID: "boot"}
+
+func named(name string) types.NamespacedName {
+	return types.NamespacedName{Namespace: "default", Name: name}
+}
+
+func cpus(n string) corev1.ResourceList {
+	return corev1.ResourceList{corev1.ResourceCPU: resource.MustParse(n)}
+}
+
+// testPod returns a local pod that requests one CPU. Its UID is its name.
+func testPod(name string, edits ...func(*corev1.Pod)) *corev1.Pod {
+	p := &corev1.Pod{
+		ObjectMeta: metav1.ObjectMeta{
+			Namespace: "default", Name: name, UID: types.UID(name), Labels: map[string]string{"app": name},
+			Annotations: map[string]string{pod.SourceAnnotation: objects.FileName, pod.OriginAnnotation: name + ".yaml"},
+		},
+		Spec: corev1.PodSpec{Containers: []corev1.Container{{Name: "main", Image: "busybox"}}},
+	}
+	withCPU("1")(p)
+	for _, edit := range edits {
+		edit(p)
+	}
+	return apis.Default(p)
+}
+
+func withCPU(n string) func(*corev1.Pod) {
+	return func(p *corev1.Pod) { p.Spec.Containers[0].Resources.Requests = cpus(n) }
+}
+
+func critical(p *corev1.Pod) { p.Spec.PriorityClassName = "system-node-critical" }
+
+func fromCluster(p *corev1.Pod) { p.Annotations[pod.SourceAnnotation] = pod.ClusterSource }
+
+// testNode returns a node with two CPUs.
+func testNode(t *testing.T) *node {
+	t.Helper()
+	guard, err := podsecurity.NewGuard()
+	require.NoError(t, err)
+	return &node{Settings: Settings{NodeName: "node", Guard: guard}, Config: Config{Allocatable: cpus("2"), MaxPods: 10}}
+}
+
+// tableOf returns a listed table in which the pods are desired and running.
+func tableOf(pods ...*corev1.Pod) *podTable {
+	table := newPodTable()
+	table.listed = true
+	for _, p := range pods {
+		table.entry(pod.KeyOf(p)).desired = p
+		table.add(pod.Instance{User: p, Pod: p}, asActive, t0).report.Status = &corev1.PodStatus{Phase: corev1.PodRunning}
+	}
+	return table
+}
+
+func reportSuspended(c *instance) {
+	c.report.Record.Suspension, c.report.Status = &pod.Suspension{}, &corev1.PodStatus{Phase: corev1.PodPending}
+}
+
+func reportFailed(c *instance) {
+	c.report.Phase, c.report.Status = pod.PhaseTerminated, &corev1.PodStatus{Phase: corev1.PodFailed}
+}
+
+// summary lists the types of effects, with the reasons of events and suspensions.
+func summary(effects []Effect) string {
+	var out []string
+	for _, effect := range effects {
+		text := reflect.TypeOf(effect).Name()
+		switch e := effect.(type) {
+		case RecordEvent:
+			text = "event " + e.Reason
+		case Suspend:
+			text = "resume " + string(e.UID)
+			if e.Why != nil {
+				text = "suspend " + string(e.UID) + " " + e.Why.Reason
+			}
+		}
+		out = append(out, text)
+	}
+	return strings.Join(out, ", ")
+}

@@ -1,0 +1,228 @@
+package podmanager
+
+import (
+	"slices"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/types"
+	podutil "k8s.io/kubernetes/pkg/api/v1/pod"
+
+	"nodelet.dev/nodelet/internal/apis/apps"
+	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/podsync"
+)
+
+// instance is a pod with a worker.
+type instance struct {
+	key      types.NamespacedName
+	desired  *corev1.Pod // the applied version, as declared
+	pod      *corev1.Pod // desired with defaults, sidecars and the granted resources
+	sidecars pod.Sidecars
+	resize   resize
+	update   pendingUpdate
+
+	deleting     bool
+	failing      bool                // stopping permanently, without being deleted
+	graceSeconds *int64              // for the deletion, if the source sets it
+	suspended    *pod.SuspendRequest // nil if the pod may run
+	released     bool                // frees its resources once it is down, and needs admission to resume
+
+	report              podsync.Report // the worker's latest
+	readySince, endedAt statusTime     // zero unless the pod is ready or has ended, respectively
+	compared            comparison
+}
+
+// down reports whether the pod has terminated or is fully suspended.
+func (c *instance) down() bool {
+	r := &c.report
+	return r.Phase >= pod.PhaseTerminated || r.Record.Suspension != nil && !r.Observed.Live() && r.Status.Phase != corev1.PodRunning
+}
+
+// ended reports whether the pod has succeeded or failed.
+func (c *instance) ended() bool {
+	return c.report.Status.Phase == corev1.PodSucceeded || c.report.Status.Phase == corev1.PodFailed
+}
+
+// holds reports whether the pod holds node resources. A terminating pod still does (INV-20).
+func (c *instance) holds() bool { return !c.ended() && (!c.released || !c.down()) }
+
+// evictable reports whether the pod is allowed to run, so that evicting it would have an effect.
+func (c *instance) evictable() bool { return !c.deleting && c.suspended == nil && !c.ended() }
+
+// freesName reports whether a successor may start. One that requests the same UID must wait for cleanup.
+func (c *instance) freesName(e *entry) bool {
+	return c.report.Phase >= pod.PhaseTerminated && c.report.Record.Deletion() != nil && (e.desired == nil || e.desired.UID != c.pod.UID)
+}
+
+// spec returns the stored form of the instance, without the record, which the worker owns.
+func (c *instance) spec() pod.Instance {
+	return pod.Instance{User: c.desired, Pod: c.pod, Sidecars: c.sidecars}
+}
+
+// changed reports whether the latest report differs from before in a way that can advance a rollout.
+func (c *instance) changed(before podsync.Report) bool {
+	r := &c.report
+	return r.Pod != before.Pod || r.Status != before.Status || !slices.Equal(r.Waits, before.Waits) ||
+		r.Observed.TakenAt.IsZero() != before.Observed.TakenAt.IsZero()
+}
+
+// delete requests the deletion once.
+func (c *instance) delete(reason string) []Effect {
+	if c.deleting {
+		return nil
+	}
+	c.deleting = true
+	return []Effect{StopPod{c.pod.UID, pod.StopRequest{Delete: true, Reason: reason}}}
+}
+
+// deleteWithin is delete with an optional grace period, which later calls can only shorten.
+func (c *instance) deleteWithin(grace *int64) []Effect {
+	if grace == nil {
+		return c.delete("")
+	}
+	if c.deleting && c.graceSeconds != nil && *grace >= *c.graceSeconds {
+		return nil
+	}
+	c.deleting, c.graceSeconds = true, grace
+	return []Effect{StopPod{c.pod.UID, pod.StopRequest{Delete: true, GraceSeconds: grace}}}
+}
+
+// setSuspended suspends the pod, or resumes it if why is nil. An evicted or preempted cluster pod fails instead, so
+// that its controller replaces it. A shutdown only suspends it: the cluster may be unreachable after the reboot.
+func (c *instance) setSuspended(why *pod.SuspendRequest) (out []Effect) {
+	switch before := c.suspended; {
+	case why != nil && pod.FromCluster(c.pod) && (why.Reason == ReasonEvicted || why.Reason == ReasonPreempting):
+		c.failing = true
+		stop := pod.StopRequest{GraceSeconds: why.GraceSeconds, Disrupts: why.Disrupts, Reason: why.Reason, Message: why.Message}
+		return []Effect{suspensionEvent(c.pod, why), StopPod{c.pod.UID, stop}}
+	case before == nil && why == nil, before != nil && why != nil && before.Equal(*why):
+		return nil
+	case why == nil:
+		out = append(out, podEvent(c.pod, corev1.EventTypeNormal, "Resumed", "Resumed the pod, which was "+before.Reason))
+	case before == nil || before.Reason != why.Reason:
+		out = append(out, suspensionEvent(c.pod, why))
+	}
+	c.suspended = why
+	return append(out, Suspend{c.pod.UID, why})
+}
+
+// owned reports whether the pod belongs to a workload.
+func (c *instance) owned() bool {
+	_, made := apps.OwnerOf(c.desired)
+	return made
+}
+
+func (c *instance) startLatency() (longest time.Duration) {
+	for _, one := range c.report.Observed.Containers {
+		if one.State == pod.StateRunning {
+			longest = max(longest, one.StartedAt.Sub(one.CreatedAt))
+		}
+	}
+	return longest
+}
+
+// recordTimes updates readySince and endedAt from the latest status.
+func (c *instance) recordTimes(now pod.Timestamp) {
+	var ready, ended time.Time
+	if st := c.report.Status; st != nil {
+		if podutil.IsPodReadyConditionTrue(*st) {
+			ready = c.readyTime(st)
+		}
+		if c.ended() {
+			ended = now.Wall
+			for _, s := range st.ContainerStatuses {
+				if t := s.State.Terminated; t != nil && !t.FinishedAt.IsZero() {
+					ended = t.FinishedAt.Time
+				}
+			}
+		}
+	}
+	c.readySince.set(ready, now)
+	if ended.IsZero() || c.endedAt.at.IsZero() {
+		c.endedAt.set(ended, now)
+	}
+}
+
+// statusTime is a time from a pod's status. It is converted once, so that a step of the clock does not move it.
+type statusTime struct {
+	wall time.Time
+	at   pod.Timestamp
+}
+
+func (t *statusTime) set(wall time.Time, now pod.Timestamp) {
+	if wall.IsZero() {
+		*t = statusTime{}
+	} else if !wall.Equal(t.wall) {
+		*t = statusTime{wall, pod.Back(wall, now)}
+	}
+}
+
+// readyTime returns since when a ready pod has been ready with its present containers. A quick restart may never show
+// in the condition. Injected sidecars do not count: a hot upgrade replaces them without downtime.
+func (c *instance) readyTime(st *corev1.PodStatus) time.Time {
+	since := podutil.GetPodReadyCondition(*st).LastTransitionTime.Time
+	for _, s := range slices.Concat(st.InitContainerStatuses, st.ContainerStatuses) {
+		own, _ := pod.Find(&c.desired.Spec, s.Name)
+		if own != nil && s.Ready && s.State.Running != nil && s.State.Running.StartedAt.After(since) {
+			since = s.State.Running.StartedAt.Time
+		}
+	}
+	return since
+}
+
+// hasStaleValues reports whether a container is about to restart for a changed ConfigMap or Secret.
+func (c *instance) hasStaleValues(uses pod.UsesFunc) bool {
+	p, owned := c.pod, c.owned()
+	if owned {
+		p = c.desired
+	}
+	return slices.ContainsFunc(pod.RestartsOnChange(p), func(name string) bool {
+		running, _ := c.report.Observed.Latest(name)
+		if sum, _ := pod.RolledOutUses(p, name); owned { // restarts only when the rollout reaches the pod
+			return !pod.SameHash(running.Uses, sum) && sum == uses(p, name)
+		}
+		return !pod.SameHash(running.Uses, uses(p, name))
+	})
+}
+
+// settled reports whether all containers run the given version.
+func (c *instance) settled(desired *corev1.Pod) bool {
+	r := &c.report
+	if c.desired != desired || c.deleting || r.Pod != c.pod || r.Observed.TakenAt.IsZero() || !r.Record.Restart.Over() {
+		return false
+	}
+	request, err := pod.ParseRestart(c.pod.Annotations[pod.RestartAnnotation])
+	if done := r.Record.Restart; err == nil && (done == nil || done.Annotated != request.Token) {
+		return false
+	}
+	if !c.compared.takenAt.Equal(r.Observed.TakenAt) || c.compared.pod != c.pod || c.compared.status != r.Status {
+		c.compared = comparison{takenAt: r.Observed.TakenAt, pod: c.pod, status: r.Status, same: c.runsVersion()}
+	}
+	return c.compared.same && pod.SameResources(c.resize.wanted, c.pod)
+}
+
+// comparison caches the result of runsVersion.
+type comparison struct {
+	takenAt time.Time
+	pod     *corev1.Pod
+	status  *corev1.PodStatus // two observations can have the same time
+	same    bool
+}
+
+// runsVersion reports whether the observed containers match the applied version.
+func (c *instance) runsVersion() bool {
+	for _, list := range [][]corev1.Container{c.pod.Spec.InitContainers, c.pod.Spec.Containers} {
+		for i := range list {
+			spec := &list[i]
+			if pod.KindOf(&c.pod.Spec, spec.Name) == pod.KindInit {
+				continue
+			}
+			inst, there := c.report.Observed.Latest(spec.Name)
+			if !there || inst.State == pod.StateCreated || !pod.SameHash(inst.Hash, pod.ContainerHash(spec)) {
+				return false
+			}
+		}
+	}
+	return true
+}

@@ -1,0 +1,156 @@
+package podmanager
+
+import (
+	"fmt"
+
+	corev1 "k8s.io/api/core/v1"
+	schedulingv1 "k8s.io/api/scheduling/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/types"
+
+	"nodelet.dev/nodelet/internal/apis"
+	"nodelet.dev/nodelet/internal/apis/objects"
+	"nodelet.dev/nodelet/internal/node/eviction"
+	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/podmanager/admission"
+)
+
+// Reasons for rejecting a pod that this node cannot run.
+const (
+	reasonNoRuntimeClass = "RuntimeClassNotFound"
+	reasonUnsupported    = "Unsupported"
+	reasonOS             = "PodOSNotSupported"
+)
+
+// node holds the latest facts about the node and applies its policies to single pods.
+type node struct {
+	Settings
+	Config
+	classes   []*schedulingv1.PriorityClass
+	pressures []eviction.Pressure
+	images    map[string]pod.ImageState
+}
+
+// rejection is the reason why a pod cannot start now.
+type rejection struct {
+	pod.Wait
+	cause   string // deduplicates events
+	forRoom bool   // the pod may fit after others terminate
+}
+
+// rejected returns a rejection that does not depend on other pods.
+func rejected(reason, message string) *rejection {
+	return &rejection{Wait: pod.Wait{Reason: reason, Message: message}, cause: message}
+}
+
+// check returns the pod with its classes applied, and a rejection if it cannot start beside the holders.
+func (n *node) check(composed *corev1.Pod, holders []admission.Holder) (*corev1.Pod, *rejection) {
+	prioritized, noClass := n.prioritize(composed)
+	p := n.withOverhead(prioritized)
+	if pod.FromCluster(p) { // other sources reject such pods themselves
+		if errs := apis.Unsupported(p); len(errs) > 0 {
+			reason := reasonUnsupported
+			if os := p.Spec.OS; os != nil && os.Name != corev1.Linux {
+				reason = reasonOS
+			}
+			return p, rejected(reason, errs.ToAggregate().Error())
+		}
+	}
+	if why := n.Guard.Forbids(p, n.Security); why != nil {
+		return p, rejected(why.Reason, why.Message)
+	}
+	if why := eviction.Refuses(n.pressures, p); why != "" {
+		return p, rejected(ReasonEvicted, why)
+	}
+	if name, known := n.runtimeClass(p); !known {
+		return p, rejected(reasonNoRuntimeClass, fmt.Sprintf(
+			"cannot start Pod %s: spec.runtimeClassName asks for %q, which runtimeClasses of the configuration does not have", pod.KeyOf(p), name))
+	}
+	if noClass != nil {
+		return p, rejected(noClass.Reason, noClass.Message)
+	}
+	// With defaults, because a limit without a request is also the request.
+	if r := admission.Judge(n.forAdmission(), holders, apis.Default(p)); r != nil {
+		return p, &rejection{Wait: pod.Wait{Reason: r.Reason, Message: r.Message}, cause: r.Reason, forRoom: r.ForRoom}
+	}
+	return p, nil
+}
+
+// runtimeClass returns the name of the pod's local RuntimeClass, if any, and whether the node has it.
+func (n *node) runtimeClass(p *corev1.Pod) (name string, known bool) {
+	if p.Spec.RuntimeClassName == nil || *p.Spec.RuntimeClassName == "" || pod.FromCluster(p) { // the cluster resolves its own classes
+		return "", true
+	}
+	_, known = n.RuntimeClasses[*p.Spec.RuntimeClassName]
+	return *p.Spec.RuntimeClassName, known
+}
+
+func (n *node) forAdmission() admission.Node {
+	return admission.Node{Name: n.NodeName, Labels: n.Labels, Allocatable: n.Allocatable, MaxPods: n.MaxPods}
+}
+
+func (n *node) object() *corev1.Node {
+	return &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: n.NodeName, Labels: n.Labels}}
+}
+
+// withClasses returns the pod with the priority and overhead of its classes. Running pods keep their initial values.
+func (n *node) withClasses(p *corev1.Pod) *corev1.Pod {
+	p, _ = n.prioritize(p)
+	return n.withOverhead(p)
+}
+
+// prioritize resolves the PriorityClass of a local pod. The API server does so for cluster pods.
+func (n *node) prioritize(p *corev1.Pod) (*corev1.Pod, *admission.Refusal) {
+	if pod.FromCluster(p) {
+		return p, nil
+	}
+	return admission.Prioritize(p, n.classes)
+}
+
+// withOverhead returns the pod with the overhead of its RuntimeClass.
+func (n *node) withOverhead(p *corev1.Pod) *corev1.Pod {
+	if name, _ := n.runtimeClass(p); len(n.RuntimeClasses[name]) > 0 {
+		p = p.DeepCopy()
+		p.Spec.Overhead = n.RuntimeClasses[name]
+	}
+	return p
+}
+
+// bind returns the pod with spec.nodeName set to this node.
+func (n *node) bind(p *corev1.Pod) *corev1.Pod {
+	if p.Spec.NodeName == n.NodeName {
+		return p
+	}
+	p = p.DeepCopy()
+	p.Spec.NodeName = n.NodeName
+	return p
+}
+
+// warnings returns events for fields that have no effect here and for Pod Security warnings.
+func (n *node) warnings(c *instance) (out []Effect) {
+	if pod.FromCluster(c.pod) { // the control plane acts on those fields
+		return nil
+	}
+	for _, note := range apis.WithoutEffect(c.desired) {
+		out = append(out, podEvent(c.pod, corev1.EventTypeNormal, "WithoutEffect", note))
+	}
+	if warning := n.Guard.Warns(c.desired, n.Security); warning != "" {
+		out = append(out, podEvent(c.pod, corev1.EventTypeWarning, "PodSecurity", warning))
+	}
+	return out
+}
+
+// duplicateDefaults returns a problem for each PriorityClass whose globalDefault is overridden.
+func (n *node) duplicateDefaults() (out []objects.Problem) {
+	first, others := admission.Default(n.classes)
+	for _, c := range others {
+		origin := c.Annotations[pod.OriginAnnotation]
+		out = append(out, objects.Problem{
+			Origin: origin, Object: types.NamespacedName{Name: c.Name}, Kind: apis.KindPriorityClass, Field: "globalDefault",
+			Reason: objects.ReasonDuplicate,
+			Message: fmt.Sprintf("%s: PriorityClass %s is not the default: globalDefault of %s is set as well, and its value is the least",
+				origin, c.Name, first.Name),
+		})
+	}
+	return out
+}

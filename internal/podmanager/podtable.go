@@ -1,0 +1,256 @@
+package podmanager
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/types"
+
+	"nodelet.dev/nodelet/internal/apis"
+	"nodelet.dev/nodelet/internal/apis/objects"
+	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/podmanager/admission"
+	"nodelet.dev/nodelet/internal/podsync"
+)
+
+// podTable indexes the pods of the node. Only its methods change the maps and the instances that an entry holds.
+type podTable struct {
+	entries   map[types.NamespacedName]*entry
+	instances map[types.UID]*instance       // pods with a worker
+	orphans   map[types.UID]pod.Observation // pods in the runtime without a worker
+	// cleared is the time of the latest observation that found a pod removed. Older ones may still show that pod.
+	cleared time.Time
+	// listed is set by the first runtime listing. No pod starts earlier, because it may be running already.
+	listed bool
+}
+
+// entry holds the desired and actual state of one name.
+type entry struct {
+	desired     *corev1.Pod // as declared; nil if no source declares it
+	active      *instance   // may be nil
+	terminating []*instance // no longer affected by sources
+	rejected    types.UID   // of the cluster pod that admission rejected
+}
+
+// role is the place of a new instance in its entry.
+type role int
+
+const (
+	asActive role = iota
+	asTerminating
+)
+
+func newPodTable() *podTable {
+	return &podTable{
+		entries: map[types.NamespacedName]*entry{}, instances: map[types.UID]*instance{}, orphans: map[types.UID]pod.Observation{},
+	}
+}
+
+// entry returns the entry of a name, creating it if necessary.
+func (t *podTable) entry(key types.NamespacedName) *entry {
+	e := t.entries[key]
+	if e == nil {
+		e = &entry{}
+		t.entries[key] = e
+	}
+	return e
+}
+
+// down reports whether nothing runs under a name.
+func (e *entry) down() bool {
+	if e.active != nil {
+		return e.active.down()
+	}
+	return !slices.ContainsFunc(e.terminating, func(c *instance) bool { return !c.freesName(e) })
+}
+
+// add creates an instance.
+func (t *podTable) add(in pod.Instance, as role, now pod.Timestamp) *instance {
+	c := &instance{
+		key: pod.KeyOf(in.Pod), desired: in.User, pod: in.Pod, sidecars: in.Sidecars, resize: resize{wanted: in.Pod},
+		deleting: in.Record.Deletion() != nil, report: podsync.Stored(in.Pod, in.Record),
+	}
+	c.failing = in.Record.Stop != nil && !c.deleting
+	c.recordTimes(now)
+	t.instances[in.Pod.UID] = c
+	if e := t.entry(c.key); as == asActive {
+		e.active = c
+	} else {
+		e.terminating = append(e.terminating, c)
+	}
+	return c
+}
+
+// retire frees the name of a terminated instance if a successor can use it, and reports whether it did.
+func (t *podTable) retire(c *instance) bool {
+	e := t.entry(c.key)
+	if e.desired == nil || !c.freesName(e) {
+		return false
+	}
+	if e.active == c {
+		e.active, e.terminating = nil, append(e.terminating, c)
+	}
+	return true
+}
+
+// remove drops an instance and returns its entry.
+func (t *podTable) remove(c *instance) *entry {
+	delete(t.instances, c.pod.UID)
+	if at := c.report.Observed.TakenAt; at.After(t.cleared) {
+		t.cleared = at
+	}
+	at := t.entry(c.key)
+	at.terminating = slices.DeleteFunc(at.terminating, func(o *instance) bool { return o == c })
+	if at.active == c {
+		at.active = nil
+	}
+	return at
+}
+
+// prune drops an entry if it is empty.
+func (t *podTable) prune(key types.NamespacedName) {
+	if e := t.entries[key]; e.desired == nil && e.active == nil && len(e.terminating) == 0 {
+		delete(t.entries, key)
+	}
+}
+
+// freeUID returns requested unless it is empty or in use.
+func (t *podTable) freeUID(requested types.UID, generate func() types.UID) types.UID {
+	if requested != "" && t.instances[requested] == nil {
+		return requested
+	}
+	return generate()
+}
+
+// activeAt returns the active instance of a name, or nil.
+func (t *podTable) activeAt(key types.NamespacedName) *instance {
+	if e := t.entries[key]; e != nil {
+		return e.active
+	}
+	return nil
+}
+
+// live returns the active instances that are not being deleted, sorted by name.
+func (t *podTable) live() []*instance {
+	out := make([]*instance, 0, len(t.entries))
+	for _, e := range t.entries {
+		if e.active != nil && !e.active.deleting {
+			out = append(out, e.active)
+		}
+	}
+	slices.SortFunc(out, func(a, b *instance) int { return pod.CompareKeys(a.key, b.key) })
+	return out
+}
+
+// updatable returns the entries that have a live instance and a desired pod, sorted by name.
+func (t *podTable) updatable() (out []*entry) {
+	for _, c := range t.live() {
+		if e := t.entries[c.key]; e.desired != nil {
+			out = append(out, e)
+		}
+	}
+	return out
+}
+
+// running returns the sorted names of the pods that are not down.
+func (t *podTable) running() (running []types.NamespacedName) {
+	for _, key := range sortedKeys(t.entries) {
+		if !t.entries[key].down() {
+			running = append(running, key)
+		}
+	}
+	return running
+}
+
+// levelDown reports whether all pods of a level are known to be down.
+func (t *podTable) levelDown(l Level) bool {
+	if !t.listed {
+		return false
+	}
+	for _, e := range t.entries {
+		p := e.desired
+		if e.active != nil {
+			p = e.active.pod // has the resolved priority
+		}
+		if p != nil && int64(pod.Priority(p)) < l.Below && !e.down() {
+			return false
+		}
+	}
+	return true
+}
+
+// holders returns the instances that hold node resources.
+func (t *podTable) holders() []admission.Holder {
+	var out []admission.Holder
+	for _, c := range t.instances {
+		if c.holds() {
+			out = append(out, admission.NewHolder(c.pod, c.deleting || c.released || t.entries[c.key].active != c))
+		}
+	}
+	return out
+}
+
+// retryUsers wakes the pods that refer to changed objects. It skips deleted pods, whose objects are often deleted too.
+func (t *podTable) retryUsers(changed []objects.Ref) (out []Effect) {
+	if len(changed) == 0 {
+		return nil
+	}
+	for _, c := range t.live() {
+		configMaps, secrets, claims := apis.References(c.pod)
+		names := map[objects.Kind]map[string]bool{objects.ConfigMap: configMaps, objects.Secret: secrets, objects.Claim: claims}
+		if slices.ContainsFunc(changed, func(r objects.Ref) bool { return r.Namespace == c.key.Namespace && names[r.Kind][r.Name] }) {
+			out = append(out, Retry{c.pod.UID})
+		}
+	}
+	return out
+}
+
+// observe forwards an observation to the pod's worker, or tracks the pod as an orphan.
+func (t *podTable) observe(e Observed) []Effect {
+	switch {
+	case t.instances[e.UID] != nil:
+		return []Effect{Observe(e)}
+	case len(e.Observed.Sandboxes)+len(e.Observed.Containers) == 0:
+		delete(t.orphans, e.UID)
+	case e.Observed.TakenAt.Before(t.cleared): // possibly stale; the next listing decides
+	default:
+		t.orphans[e.UID] = e.Observed
+	}
+	return nil
+}
+
+func (t *podTable) takeOrphan(uid types.UID) pod.Observation {
+	o := t.orphans[uid]
+	delete(t.orphans, uid)
+	return o
+}
+
+// orphansOf returns the orphans of a name: those with containers first, then the newest first. A sandbox that a
+// crashed agent requested can appear later than its working replacement.
+func (t *podTable) orphansOf(key types.NamespacedName) []types.UID {
+	var uids []types.UID
+	for uid, o := range t.orphans {
+		if id, ok := o.Identity(); ok && id.Key == key {
+			uids = append(uids, uid)
+		}
+	}
+	slices.SortFunc(uids, func(a, b types.UID) int {
+		return cmp.Or(
+			cmp.Compare(min(1, len(t.orphans[b].Containers)), min(1, len(t.orphans[a].Containers))),
+			newest(t.orphans[b]).Compare(newest(t.orphans[a])), cmp.Compare(a, b))
+	})
+	return uids
+}
+
+// awaitsAdoption reports whether an orphan of this name may be adopted once the previous instance has terminated.
+func (t *podTable) awaitsAdoption(key types.NamespacedName) bool {
+	e := t.entries[key]
+	return e != nil && e.desired != nil && (e.active == nil || e.active.deleting)
+}
+
+func sortedKeys[V any](of map[types.NamespacedName]V) []types.NamespacedName {
+	return slices.SortedFunc(maps.Keys(of), pod.CompareKeys)
+}

@@ -1,0 +1,103 @@
+package podmanager
+
+import (
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/types"
+
+	"nodelet.dev/nodelet/internal/pod"
+)
+
+func TestTableFreesNameOfDeletedPod(t *testing.T) {
+	for name, tt := range map[string]struct {
+		phase     pod.Phase
+		successor types.UID
+		freed     bool
+	}{
+		"not while it runs":                {pod.PhaseSyncing, "", false},
+		"once it has terminated":           {pod.PhaseTerminated, "", true},
+		"not for a successor with its UID": {pod.PhaseTerminated, "web", false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			table := tableOf(testPod("web"))
+			c := table.instances["web"]
+			table.entry(c.key).desired = testPod("web", func(p *corev1.Pod) { p.UID = tt.successor })
+			c.report.Phase, c.report.Record.Stop = tt.phase, &pod.Stop{Delete: true}
+			require.Equal(t, tt.freed, table.retire(c))
+			require.Equal(t, tt.freed, table.activeAt(c.key) == nil)
+			require.Contains(t, table.instances, c.pod.UID, "its worker still cleans up")
+		})
+	}
+}
+
+func TestTableKeepsEntryUntilLastInstanceIsRemoved(t *testing.T) {
+	table, p := tableOf(), testPod("web")
+	c := table.add(pod.Instance{User: p, Pod: p}, asTerminating, t0)
+	table.prune(c.key)
+	require.Equal(t, []types.NamespacedName{c.key}, table.running())
+	require.Empty(t, table.live())
+	require.True(t, table.holders()[0].Leaving)
+
+	table.remove(c)
+	table.prune(c.key)
+	require.Empty(t, table.entries)
+	require.Empty(t, table.holders())
+}
+
+func sandboxAt(at time.Time, containers ...pod.Container) pod.Observation {
+	box := pod.Sandbox{ID: "box", CreatedAt: at, Identity: pod.Identity{UID: "uid", Key: named("web")}}
+	return pod.Observation{TakenAt: at, Sandboxes: []pod.Sandbox{box}, Containers: containers}
+}
+
+func TestTableRoutesObservations(t *testing.T) {
+	for name, tt := range map[string]struct {
+		event   Observed
+		effects string
+		orphan  bool
+	}{
+		"a known pod goes to its worker":      {Observed{"web", sandboxAt(t0.Wall)}, "Observe", false},
+		"an unknown pod becomes an orphan":    {Observed{"other", sandboxAt(t0.Wall)}, "", true},
+		"a vanished orphan is dropped":        {Observed{UID: "orphan"}, "", false},
+		"a stale view revives no removed pod": {Observed{"removed", sandboxAt(t0.Wall.Add(-time.Second))}, "", false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			table := tableOf(testPod("web"), testPod("removed"))
+			table.observe(Observed{"orphan", sandboxAt(t0.Wall)})
+			table.instances["removed"].report.Observed.TakenAt = t0.Wall
+			table.remove(table.instances["removed"])
+			require.Equal(t, tt.effects, summary(table.observe(tt.event)))
+			_, orphan := table.orphans[tt.event.UID]
+			require.Equal(t, tt.orphan, orphan)
+		})
+	}
+}
+
+func TestTablePrefersOrphansWithContainersThenNewest(t *testing.T) {
+	table := tableOf()
+	table.observe(Observed{"working", sandboxAt(t0.Wall, pod.Container{Name: "main"})})
+	table.observe(Observed{"earlier", sandboxAt(t0.Wall.Add(time.Second))})
+	table.observe(Observed{"later", sandboxAt(t0.Wall.Add(time.Minute))})
+	require.Equal(t, []types.UID{"working", "later", "earlier"}, table.orphansOf(named("web")))
+	require.Empty(t, table.orphansOf(named("other")))
+}
+
+func TestDeletionGraceOnlyShrinks(t *testing.T) {
+	for name, tt := range map[string]struct {
+		grace   *int64
+		effects string
+	}{
+		"shorter": {new(int64(5)), "StopPod"},
+		"equal":   {new(int64(10)), ""},
+		"longer":  {new(int64(20)), ""},
+		"unset":   {nil, ""},
+	} {
+		t.Run(name, func(t *testing.T) {
+			c := &instance{pod: testPod("web")}
+			require.Equal(t, "StopPod", summary(c.deleteWithin(new(int64(10)))))
+			require.Equal(t, tt.effects, summary(c.deleteWithin(tt.grace)))
+		})
+	}
+}

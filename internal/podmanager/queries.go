@@ -1,0 +1,248 @@
+package podmanager
+
+import (
+	"fmt"
+	"iter"
+	"maps"
+	"slices"
+	"time"
+
+	batchv1 "k8s.io/api/batch/v1"
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/types"
+
+	"nodelet.dev/nodelet/internal/apis"
+	"nodelet.dev/nodelet/internal/apis/apps"
+	"nodelet.dev/nodelet/internal/apis/objects"
+	"nodelet.dev/nodelet/internal/node/eviction"
+	"nodelet.dev/nodelet/internal/pod"
+)
+
+// Found is the state of a pod name.
+type Found struct {
+	// Desired is the pod as declared, or nil.
+	Desired *corev1.Pod
+	// Ended means that the pod succeeded or failed, and Stopped that a command suspended it.
+	Ended, Stopped bool
+}
+
+// Find returns the state of a pod name.
+func (m *Manager) Find(key types.NamespacedName) Found {
+	e := m.pods.entries[key]
+	if e == nil {
+		return Found{}
+	}
+	_, stopped := m.suspensions.stopped[key]
+	return Found{Desired: e.desired, Ended: e.active != nil && e.active.ended(), Stopped: stopped}
+}
+
+// Knows reports whether a pod has a worker, or runs without one.
+func (m *Manager) Knows(uid types.UID) bool {
+	_, orphan := m.pods.orphans[uid]
+	return orphan || m.pods.instances[uid] != nil
+}
+
+// Known returns the UIDs for which Knows is true.
+func (m *Manager) Known() iter.Seq[types.UID] {
+	uids := slices.AppendSeq(slices.Collect(maps.Keys(m.pods.instances)), maps.Keys(m.pods.orphans))
+	return slices.Values(uids)
+}
+
+// Running returns the names of the pods that may have running containers.
+func (m *Manager) Running() []types.NamespacedName { return m.pods.running() }
+
+// Suspended reports whether the whole node is suspended for the given reason.
+func (m *Manager) Suspended(reason string) bool {
+	return slices.ContainsFunc(m.suspensions.node, func(n *nodeSuspension) bool { return n.waiting.Reason == reason })
+}
+
+// Delivered returns the latest set of each source, including generated pods, and whether the runtime was listed.
+func (m *Manager) Delivered() (sets []objects.Set, listed bool) {
+	for _, d := range m.sources.sorted() {
+		set := d.Set
+		set.Pods = slices.Concat(d.Pods, d.generated)
+		sets = append(sets, set)
+	}
+	return sets, m.pods.listed
+}
+
+// Workload returns a declared workload, or nil.
+func (m *Manager) Workload(key apps.Key) apps.Object { return m.sources.workload(key) }
+
+// Remembers reports whether the node has the state of a workload.
+func (m *Manager) Remembers(key apps.Key) bool {
+	_, known := m.workloads.states[key]
+	return known
+}
+
+// CheckDelete reports whether a workload has a pod of this name, and returns an error if the pod must stay.
+func (m *Manager) CheckDelete(key types.NamespacedName) (owned bool, err error) {
+	found := m.Find(key)
+	if found.Desired == nil {
+		return false, nil
+	}
+	owner, owned := apps.OwnerOf(found.Desired)
+	run, ofJob := m.workloads.states[owner].Runs[found.Desired.Labels[batchv1.JobNameLabel]]
+	switch {
+	case !owned:
+		return false, nil
+	case m.sources.workload(owner) == nil:
+		return true, fmt.Errorf("the manifest of %s is not loaded, so the pod would not be recreated", owner)
+	case ofJob && found.Ended && (run.Result == nil || m.workloads.failed):
+		return true, fmt.Errorf("%s needs the result of this pod until it has finished", owner)
+	}
+	return true, nil
+}
+
+// WorkloadReferences returns the workloads that use each ConfigMap and Secret: in a pod, or in the revision that a
+// rollback would restore.
+func (m *Manager) WorkloadReferences() map[objects.Ref][]apps.Key {
+	out := map[objects.Ref][]apps.Key{}
+	add := func(owner apps.Key, spec *corev1.PodSpec) {
+		configMaps, secrets, _ := apis.References(&corev1.Pod{Spec: *spec})
+		for kind, names := range map[objects.Kind]map[string]bool{objects.ConfigMap: configMaps, objects.Secret: secrets} {
+			for name := range names {
+				ref := objects.Ref{Kind: kind, NamespacedName: types.NamespacedName{Namespace: owner.Namespace, Name: name}}
+				if !slices.Contains(out[ref], owner) {
+					out[ref] = append(out[ref], owner)
+				}
+			}
+		}
+	}
+	for _, c := range m.pods.instances {
+		if owner, owned := apps.OwnerOf(c.desired); owned {
+			add(owner, &c.desired.Spec)
+		}
+	}
+	for owner := range m.workloads.states {
+		if current := m.workloads.states[owner].Rollout.Current; current != nil {
+			add(owner, &current.Spec)
+		}
+	}
+	return out
+}
+
+// ClaimUsers describes which pods refer to standalone claims.
+type ClaimUsers struct {
+	// Pods holds the sorted names of the pods of each claim, including waiting, stopped and terminating ones.
+	Pods map[types.NamespacedName][]string
+	// Complete is false while pods may be running whose volumes are unknown.
+	Complete bool
+}
+
+// InUse reports whether a pod may be using a claim.
+func (u ClaimUsers) InUse(key types.NamespacedName) bool { return !u.Complete || len(u.Pods[key]) > 0 }
+
+// ClaimUsers returns the pods that refer to each standalone claim.
+func (m *Manager) ClaimUsers() ClaimUsers {
+	out := ClaimUsers{Pods: map[types.NamespacedName][]string{}, Complete: m.pods.listed && len(m.pods.orphans) == 0}
+	add := func(p *corev1.Pod) {
+		if p == nil || pod.FromCluster(p) {
+			return
+		}
+		for i := range p.Spec.Volumes {
+			if c := p.Spec.Volumes[i].PersistentVolumeClaim; c != nil {
+				key := types.NamespacedName{Namespace: p.Namespace, Name: c.ClaimName}
+				out.Pods[key] = append(out.Pods[key], p.Name)
+			}
+		}
+	}
+	for _, e := range m.pods.entries {
+		add(e.desired)
+	}
+	for _, c := range m.pods.instances {
+		add(c.pod)
+		if reconstructed(c.pod) && !c.down() {
+			out.Complete = false
+		}
+	}
+	for key, names := range out.Pods {
+		slices.Sort(names)
+		out.Pods[key] = slices.Compact(names)
+	}
+	return out
+}
+
+// reconstructed reports whether a pod was rebuilt from runtime labels, which omit volumes. All others have defaults.
+func reconstructed(p *corev1.Pod) bool { return p.Spec.DNSPolicy == "" }
+
+// Evictable returns the pods that could be evicted.
+func (m *Manager) Evictable() []*corev1.Pod {
+	if !m.pods.listed {
+		return nil
+	}
+	var out []*corev1.Pod
+	for _, c := range m.pods.live() {
+		if c.evictable() {
+			out = append(out, c.pod)
+		}
+	}
+	return out
+}
+
+// MayEvict reports whether a pod is still evictable.
+func (m *Manager) MayEvict(p *corev1.Pod) bool {
+	c := m.pods.instances[p.UID]
+	return c != nil && m.pods.entries[c.key].active == c && c.evictable()
+}
+
+// Down reports whether all of the pods have stopped.
+func (m *Manager) Down(pods []*corev1.Pod) bool {
+	for _, p := range pods {
+		if e := m.pods.entries[pod.KeyOf(p)]; e != nil && !e.down() {
+			return false
+		}
+	}
+	return true
+}
+
+// Eviction returns why a pod was evicted.
+func (m *Manager) Eviction(key types.NamespacedName) (why Eviction, evicted bool) {
+	why, evicted = m.suspensions.evicted[key]
+	return why, evicted
+}
+
+// NextRestored returns the next evicted pod to resume: one that has been down for hold and that the node accepts
+// again. current is the evicted instance, or nil if it is gone.
+func (m *Manager) NextRestored(
+	now pod.Timestamp, hold time.Duration,
+) (key types.NamespacedName, why Eviction, current *corev1.Pod, found bool) {
+	var waiting []eviction.Evicted
+	for _, key := range sortedKeys(m.suspensions.evicted) {
+		e := m.pods.entries[key]
+		if e == nil || e.desired == nil || !e.down() {
+			continue
+		}
+		why := m.suspensions.evicted[key]
+		p := m.node.withClasses(e.desired)
+		if e.active != nil {
+			p = e.active.pod
+		}
+		waiting = append(waiting, eviction.Evicted{Pod: p, Signal: why.Signal, At: why.At})
+	}
+	next, found := eviction.Next(waiting, m.node.pressures, now, hold)
+	if !found {
+		return key, why, nil, false
+	}
+	key = pod.KeyOf(next.Pod)
+	why = m.suspensions.evicted[key]
+	if c := m.pods.entries[key].active; c != nil && c.pod.UID == why.UID {
+		current = c.pod
+	}
+	return key, why, current, true
+}
+
+// Holding returns the evicted, stopped pods whose emptyDir volumes still use the resource of a signal.
+func (m *Manager) Holding(s eviction.Signal) []*corev1.Pod {
+	var out []*corev1.Pod
+	for _, key := range sortedKeys(m.suspensions.evicted) {
+		e, why := m.pods.entries[key], m.suspensions.evicted[key]
+		if e == nil || e.active == nil || e.active.pod.UID != why.UID || why.Emptied || why.Signal.Condition() != s.Condition() || !e.down() {
+			continue
+		}
+		if len(eviction.Holds(e.active.pod, s)) > 0 {
+			out = append(out, e.active.pod)
+		}
+	}
+	return out
+}

@@ -1,0 +1,284 @@
+package podmanager
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/types"
+
+	"nodelet.dev/nodelet/internal/apis"
+	"nodelet.dev/nodelet/internal/apis/apps"
+	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/podmanager/admission"
+	"nodelet.dev/nodelet/internal/podmanager/workload"
+)
+
+// queue decides which pods get node resources: new pods, suspended pods that released theirs, and resizes.
+type queue struct {
+	node        *node
+	sources     *sources
+	pods        *podTable
+	suspensions *suspensions
+	sidecars    *sidecars
+
+	waiting map[types.NamespacedName]*queued // pods without an instance
+	round   int
+}
+
+type queued struct {
+	round     int    // of its arrival
+	successor bool   // replaces an instance that has just terminated
+	reported  string // cause of the last event
+}
+
+func newQueue(n *node, from *sources, pods *podTable, suspended *suspensions, sets *sidecars) *queue {
+	return &queue{node: n, sources: from, pods: pods, suspensions: suspended, sidecars: sets, waiting: map[types.NamespacedName]*queued{}}
+}
+
+func (q *queue) add(key types.NamespacedName) {
+	if q.waiting[key] == nil {
+		q.waiting[key] = &queued{round: q.round}
+	}
+}
+
+func (q *queue) remove(key types.NamespacedName) { delete(q.waiting, key) }
+
+// prefer gives a successor the first claim on its predecessor's resources, for one round.
+func (q *queue) prefer(key types.NamespacedName) {
+	if w := q.waiting[key]; w != nil {
+		w.successor = true
+	}
+}
+
+// candidate is a pod that awaits admission.
+type candidate struct {
+	key       types.NamespacedName
+	suspended *instance // nil for a new pod
+	priority  int32
+	rank      int // within a priority: successors, then suspended pods, then new pods
+	round     int
+}
+
+// nextRound drops obsolete names and returns the candidates in admission order.
+func (q *queue) nextRound() (out []candidate) {
+	q.round++
+	for key, w := range q.waiting {
+		e := q.pods.entries[key]
+		if e == nil || e.desired == nil || e.active != nil || !e.down() {
+			delete(q.waiting, key)
+			continue
+		}
+		c := candidate{key: key, priority: pod.Priority(q.node.withClasses(e.desired)), rank: 2, round: w.round}
+		if w.successor {
+			c.rank, w.successor = 0, false
+		}
+		out = append(out, c)
+	}
+	for key, e := range q.pods.entries {
+		if c := e.active; c != nil && c.released && !c.deleting && e.desired != nil {
+			out = append(out, candidate{key: key, suspended: c, priority: pod.Priority(c.pod), rank: 1})
+		}
+	}
+	slices.SortFunc(out, func(a, b candidate) int {
+		return cmp.Or(cmp.Compare(b.priority, a.priority), cmp.Compare(a.rank, b.rank), cmp.Compare(a.round, b.round),
+			pod.CompareKeys(a.key, b.key))
+	})
+	return out
+}
+
+// admit returns the candidate's pod if it acquires resources, or nil. The caller starts a new pod; the effects resume
+// a suspended one. Preempted holders are marked as leaving.
+func (q *queue) admit(c candidate, holders []admission.Holder, now pod.Timestamp) (*pod.Instance, []Effect) {
+	if c.suspended != nil {
+		return q.readmit(c.suspended, holders)
+	}
+	e := q.pods.entries[c.key]
+	if why := q.suspensions.reason(e.desired, nil); why != nil {
+		return nil, q.hold(e.desired, corev1.EventTypeNormal, pod.Wait{Reason: why.Reason, Message: why.Message}, why.Reason)
+	}
+	if q.awaitsOldPods(e.desired) {
+		why := pod.Wait{Reason: "Recreating", Message: "waiting for all pods of the previous revision to stop"}
+		return nil, q.hold(e.desired, corev1.EventTypeNormal, why, why.Reason)
+	}
+	in, why := q.check(e.desired, holders, now)
+	if why == nil {
+		q.remove(c.key)
+		return &in, nil
+	}
+	if pod.FromCluster(e.desired) {
+		return nil, q.rejectOrHold(e, in.Pod, why, holders)
+	}
+	out := q.hold(in.Pod, corev1.EventTypeWarning, why.Wait, why.cause)
+	if why.forRoom {
+		out = append(out, q.preempt(holders, in.Pod)...)
+	}
+	return nil, out
+}
+
+// readmit resumes a pod that released its resources, if they are free. Other admission rules do not apply again.
+func (q *queue) readmit(c *instance, holders []admission.Holder) (admitted *pod.Instance, out []Effect) {
+	why := q.suspensions.reason(q.pods.entries[c.key].desired, c)
+	switch {
+	case why != nil && why.Reason == ReasonStopped:
+		return nil, nil
+	case !c.down():
+		if c.suspended.Reason == ReasonPreempting {
+			return nil, nil
+		}
+		c.released = false // it still holds its resources
+		return nil, c.setSuspended(why)
+	}
+	r := admission.Judge(q.node.forAdmission(), holders, c.pod)
+	if r == nil || !r.ForRoom {
+		c.released = false
+		return new(c.spec()), c.setSuspended(why)
+	}
+	if why == nil {
+		out = q.preempt(holders, c.pod)
+	}
+	if c.suspended.Reason != r.Reason { // the amounts in a message change with every other pod
+		out = append(out, c.setSuspended(&pod.SuspendRequest{Reason: r.Reason, Message: r.Message})...)
+	}
+	return nil, out
+}
+
+// check is a dry run of admission. It returns the pod with its sidecars and classes, and any rejection.
+func (q *queue) check(desired *corev1.Pod, holders []admission.Holder, now pod.Timestamp) (pod.Instance, *rejection) {
+	composed, has, err := q.sidecars.compose(desired, now)
+	if err != nil {
+		return pod.Instance{User: desired, Pod: desired}, rejected(reasonInjection, err.Error())
+	}
+	p, why := q.node.check(composed, holders)
+	return pod.Instance{User: desired, Pod: p, Sidecars: has}, why
+}
+
+// preempt suspends pods to make room for a critical one. They resume when there is room again.
+func (q *queue) preempt(holders []admission.Holder, critical *corev1.Pod) (out []Effect) {
+	victims := admission.Victims(q.node.forAdmission(), holders, apis.Default(critical))
+	for i := range holders {
+		if !slices.Contains(victims, holders[i].UID) {
+			continue
+		}
+		holders[i].Leaving = true
+		c := q.pods.instances[holders[i].UID]
+		c.released = true
+		out = append(out, c.setSuspended(&pod.SuspendRequest{
+			Reason: ReasonPreempting, Disrupts: true,
+			Message: "The pod ends to make room for the critical Pod " + pod.KeyOf(critical).String() +
+				"; it starts again when there is room for both",
+		})...)
+	}
+	return out
+}
+
+// rejectOrHold fails a cluster pod so that its controller replaces it, unless it only waits for terminating pods.
+func (q *queue) rejectOrHold(e *entry, p *corev1.Pod, why *rejection, holders []admission.Holder) (out []Effect) {
+	if why.forRoom {
+		out = q.preempt(holders, p)
+		staying := slices.DeleteFunc(slices.Clone(holders), func(h admission.Holder) bool { return h.Leaving })
+		if admission.Judge(q.node.forAdmission(), staying, p) == nil {
+			return append(out, q.hold(p, corev1.EventTypeWarning, why.Wait, why.cause)...)
+		}
+	}
+	q.remove(pod.KeyOf(e.desired))
+	e.rejected = e.desired.UID
+	why.Message = "Pod was rejected: " + why.Message
+	event := podEvent(e.desired, corev1.EventTypeWarning, why.Reason, why.Message)
+	return append(out, Rejected{why.Reason}, Reject{e.desired, why.Wait}, event)
+}
+
+// hold shows a pod as pending, and records an event when the cause changes.
+func (q *queue) hold(p *corev1.Pod, kind string, why pod.Wait, cause string) []Effect {
+	out := []Effect{Pending{p, why}}
+	if w := q.waiting[pod.KeyOf(p)]; w.reported != cause {
+		w.reported = cause
+		if kind == corev1.EventTypeWarning {
+			out = append(out, Rejected{why.Reason})
+		}
+		out = append(out, podEvent(p, kind, why.Reason, why.Message))
+	}
+	return out
+}
+
+func sameOwner(a, b *corev1.Pod) bool {
+	return a.Namespace == b.Namespace && a.Annotations[apps.Annotation] == b.Annotations[apps.Annotation]
+}
+
+// awaitsOldPods reports whether the strategy Recreate holds a new pod back. This is decided at admission, so that the
+// old pods keep running until the new images are pulled.
+func (q *queue) awaitsOldPods(p *corev1.Pod) bool {
+	if !workload.Recreates(q.sources.ownerOf(p)) {
+		return false
+	}
+	for _, c := range q.pods.instances {
+		ending := c.deleting || c.update.why != nil
+		if ending && !c.down() && sameOwner(c.desired, p) && workload.RevisionOf(c.desired) != workload.RevisionOf(p) {
+			return true
+		}
+	}
+	return false
+}
+
+// surgeCheck adapts cannotSurge to [workload.Input].
+func (q *queue) surgeCheck(now pod.Timestamp) func(*corev1.Pod, int) string {
+	return func(surge *corev1.Pod, replicas int) string { return q.cannotSurge(surge, replicas, now) }
+}
+
+// cannotSurge returns why a surge pod, with its sidecars, cannot run beside the replicas of its workload, or "".
+func (q *queue) cannotSurge(surge *corev1.Pod, replicas int, now pod.Timestamp) string {
+	if e := q.pods.entries[pod.KeyOf(surge)]; e != nil && e.desired != nil && !sameOwner(e.desired, surge) {
+		return "another pod is named " + surge.Name
+	}
+	composed, rejected := q.check(surge, nil, now)
+	if why := exclusive(&composed.Pod.Spec); why != "" || rejected != nil {
+		return why // a pod that an empty node rejects would fail in place too
+	}
+	// The pod must fit now, and when all replicas have its size.
+	var before, after []admission.Holder
+	for _, h := range q.pods.holders() {
+		if c := q.pods.instances[h.UID]; !h.Leaving && c.key != pod.KeyOf(surge) {
+			before = append(before, h)
+			if !sameOwner(c.desired, surge) {
+				after = append(after, h)
+			}
+		}
+	}
+	after = append(after, slices.Repeat([]admission.Holder{admission.NewHolder(apis.Default(composed.Pod), false)}, replicas)...)
+	for _, holders := range [][]admission.Holder{before, after} {
+		if _, why := q.check(surge, holders, now); why != nil {
+			return fmt.Sprintf("an additional pod does not fit on the node (%s)", why.Reason)
+		}
+	}
+	return ""
+}
+
+// exclusive returns what keeps two copies of a pod from running side by side, or "".
+func exclusive(spec *corev1.PodSpec) string {
+	if spec.HostNetwork {
+		return "the pod uses the host network"
+	}
+	written := map[string]bool{}
+	containers := slices.Concat(spec.InitContainers, spec.Containers)
+	for i := range containers {
+		for _, port := range containers[i].Ports {
+			if port.HostPort != 0 {
+				return fmt.Sprintf("the pod uses host port %d", port.HostPort)
+			}
+		}
+		for _, mount := range containers[i].VolumeMounts {
+			written[mount.Name] = written[mount.Name] || !mount.ReadOnly
+		}
+	}
+	for i := range spec.Volumes {
+		switch v := &spec.Volumes[i]; {
+		case !written[v.Name]:
+		case v.HostPath != nil:
+			return fmt.Sprintf("volume %s is a writable hostPath", v.Name)
+		case v.PersistentVolumeClaim != nil && !v.PersistentVolumeClaim.ReadOnly:
+			return fmt.Sprintf("volume %s is a writable claim", v.Name)
+		}
+	}
+	return ""
+}

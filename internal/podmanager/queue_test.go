@@ -1,0 +1,101 @@
+package podmanager
+
+import (
+	"testing"
+
+	"github.com/stretchr/testify/require"
+	corev1 "k8s.io/api/core/v1"
+
+	"nodelet.dev/nodelet/internal/pod"
+)
+
+func queueBeside(t *testing.T, running ...*corev1.Pod) *queue {
+	t.Helper()
+	n, from, pods := testNode(t), newSources(nil), tableOf(running...)
+	return newQueue(n, from, pods, newSuspensions(pods), newSidecars(n, from, pods))
+}
+
+func enqueue(q *queue, pods ...*corev1.Pod) {
+	for _, p := range pods {
+		q.pods.entry(pod.KeyOf(p)).desired = p
+		q.add(pod.KeyOf(p))
+	}
+}
+
+// admitRound runs one round without starting any pod.
+func admitRound(q *queue) (admitted bool, effects string) {
+	var all []Effect
+	for _, c := range q.nextRound() {
+		in, out := q.admit(c, q.pods.holders(), t0)
+		admitted, all = admitted || in != nil, append(all, out...)
+	}
+	return admitted, summary(all)
+}
+
+func TestQueueOrdersByPriorityThenRankThenArrival(t *testing.T) {
+	q := queueBeside(t, testPod("stopped"))
+	q.suspensions.stop(named("stopped"), Stopped{})
+	enqueue(q, testPod("old"))
+	q.nextRound()
+	enqueue(q, testPod("new"), testPod("successor"), testPod("vital", critical))
+	q.prefer(named("successor"))
+	var order []string
+	for _, c := range q.nextRound() {
+		order = append(order, c.key.Name)
+	}
+	require.Equal(t, []string{"vital", "successor", "stopped", "old", "new"}, order)
+}
+
+func TestQueueDecidesOnNewPod(t *testing.T) {
+	for name, tt := range map[string]struct {
+		pod           *corev1.Pod
+		admitted      bool
+		first, second string
+	}{
+		"admits one that fits":                  {testPod("web"), true, "", ""},
+		"holds a local pod and reports it once": {testPod("web", withCPU("2")), false, "Pending, Rejected, event OutOfcpu", "Pending"},
+		"fails a cluster pod":                   {testPod("web", withCPU("2"), fromCluster), false, "Rejected, Reject, event OutOfcpu", ""},
+		"preempts for a critical pod":           {testPod("web", withCPU("2"), critical), false, "Pending, Rejected, event OutOfcpu, event Preempting, suspend other Preempting", "Pending"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			q := queueBeside(t, testPod("other"))
+			enqueue(q, tt.pod)
+			admitted, effects := admitRound(q)
+			require.Equal(t, tt.admitted, admitted)
+			require.Equal(t, tt.first, effects)
+			_, effects = admitRound(q)
+			require.Equal(t, tt.second, effects)
+		})
+	}
+}
+
+func TestQueueResumesStoppedPodOnlyIfItFits(t *testing.T) {
+	q := queueBeside(t, testPod("web"), testPod("other", withCPU("2")))
+	q.suspensions.stop(named("web"), Stopped{})
+	reportSuspended(q.pods.instances["web"])
+	require.Empty(t, q.suspensions.resume(named("web")))
+	_, effects := admitRound(q)
+	require.Equal(t, "event OutOfcpu, suspend web OutOfcpu", effects)
+
+	reportFailed(q.pods.instances["other"])
+	admitted, effects := admitRound(q)
+	require.True(t, admitted)
+	require.Equal(t, "event Resumed, resume web", effects)
+}
+
+func TestQueueDecidesOnResize(t *testing.T) {
+	for name, tt := range map[string]struct{ wanted, granted, effects string }{
+		"grants what fits":               {"1500m", "1500m", "Save, Resize, Describe"},
+		"defers what others hold":        {"2", "1", "event ResizeDeferred, Resize, Describe"},
+		"refuses more than the node has": {"3", "1", "event ResizeInfeasible, Resize, Describe"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			q := queueBeside(t, testPod("web"), testPod("other", withCPU("500m")))
+			c := q.pods.instances["web"]
+			c.setVersion(testPod("web", withCPU(tt.wanted)), t0)
+			require.Equal(t, tt.effects, summary(q.grantResizes()))
+			require.Equal(t, tt.granted, c.pod.Spec.Containers[0].Resources.Requests.Cpu().String())
+			require.Empty(t, q.grantResizes(), "effects are not repeated")
+		})
+	}
+}

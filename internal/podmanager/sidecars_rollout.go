@@ -1,0 +1,229 @@
+package podmanager
+
+import (
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/types"
+
+	"nodelet.dev/nodelet/internal/apis/kruise"
+	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/podmanager/allocation"
+	"nodelet.dev/nodelet/internal/podmanager/sidecarset"
+	"nodelet.dev/nodelet/internal/podmanager/workload"
+)
+
+// rolloutRetry is the delay before retrying a step that lacked node resources or could not be stored.
+const rolloutRetry = 10 * time.Second
+
+// beginRollout returns the sets to advance. ready is false if steps could not be stored before they are taken.
+func (s *sidecars) beginRollout(diskErr error, now pod.Timestamp) (names []string, ready bool) {
+	s.next = pod.Timestamp{}
+	switch {
+	case !s.pods.listed || len(s.histories) == 0:
+		return nil, true
+	case s.dirty || diskErr != nil:
+		s.next = now.Add(rolloutRetry)
+		return nil, false
+	}
+	return slices.Sorted(maps.Keys(s.histories)), true
+}
+
+// step returns the next moves of a set and its status, which is nil for a deleted set. It adds what to pull to images.
+func (s *sidecars) step(name string, images map[string]pod.ImageNeed, now pod.Timestamp) ([]sidecarset.Move, *SidecarSetView) {
+	set := s.find(name)
+	in := s.rolloutInput(name, set, now)
+	decision := sidecarset.Decide(in)
+	s.next = pod.Earliest(s.next, decision.WakeAt)
+	if decision.Numbered && in.Version > s.slots.reserved {
+		s.slots.wanted, s.dirty = in.Version, true
+		decision.Moves = nil // decided again once the slot version is stored
+	} else if decision.Numbered {
+		s.slots.used = in.Version
+	}
+	if set == nil {
+		return decision.Moves, nil
+	}
+	if decision.Status.UpdatedPods < decision.Status.MatchedPods {
+		s.needImages(images, set, in.Members)
+	}
+	decision.Status.ObservedGeneration = set.Generation
+	return decision.Moves, &SidecarSetView{Set: set, Status: decision.Status, Pods: decision.Rows, Revisions: slices.Clone(s.histories[name])}
+}
+
+// show publishes the status of the sets, but does not repeat an empty list.
+func (s *sidecars) show(views []SidecarSetView) []Effect {
+	if !s.shown && len(views) == 0 {
+		return nil
+	}
+	s.shown = len(views) > 0
+	return []Effect{ShowSidecarSets{views}}
+}
+
+func (s *sidecars) rolloutInput(name string, set *kruise.SidecarSet, now pod.Timestamp) sidecarset.Input {
+	in := sidecarset.Input{
+		Name: name, History: s.histories[name], Gone: set == nil, Library: s.library, Namespaces: s.node.Namespaces,
+		Version: s.slots.next(now), Now: now,
+		// Wait for pulls in progress. A failed pull does not hold the rollout, so that the pods report it.
+		Held: set != nil && slices.ContainsFunc(sidecarset.Images(set), func(image string) bool {
+			state := s.node.images[image]
+			return !state.Present && state.Failure == ""
+		}),
+	}
+	for _, c := range s.pods.live() {
+		member := s.member(name, c, now)
+		if member.Has == nil && set != nil && sidecarset.Yields(set, s.inForce, c.desired, in.Namespaces) {
+			continue
+		}
+		in.ProofTime = max(in.ProofTime, workload.ProofTime(c.startLatency()))
+		in.Members = append(in.Members, member)
+	}
+	return in
+}
+
+// member describes an instance to the rollout of a set.
+func (s *sidecars) member(name string, c *instance, now pod.Timestamp) sidecarset.Member {
+	r := &c.report
+	out := sidecarset.Member{
+		Pod: c.desired, Ended: c.ended() || r.Record.Stop != nil, Idle: c.suspended != nil, Created: c.pod.CreationTimestamp.Time,
+		// A report is stale if it is for another version or precedes the first observation.
+		Barred: s.blockReason(name, c, now), UpToDate: r.Pod == c.pod && !r.Observed.TakenAt.IsZero(),
+	}
+	if has, ok := c.sidecars[name]; ok {
+		out.Has = &has
+	}
+	out.See(sidecarset.PodView{Pod: c.pod, Observed: r.Observed, Status: r.Status, Waits: r.Waits, Now: now})
+	return out
+}
+
+// prepareMove returns the sidecars that the pod has after a move. A set that is new to the pod must fit on the node.
+func (s *sidecars) prepareMove(name string, c *instance, move sidecarset.Move, now pod.Timestamp) (pod.Sidecars, error) {
+	has := maps.Clone(c.sidecars)
+	if has == nil {
+		has = pod.Sidecars{}
+	}
+	delete(has, name)
+	if move.To != nil {
+		has[name] = *move.To
+	}
+	has = sidecarset.Keep(c.desired, has, s.library)
+	_, had := c.sidecars[name]
+	if _, gets := has[name]; had || !gets {
+		return has, nil
+	}
+	next, err := s.render(c, c.desired, has)
+	if err != nil {
+		return nil, err
+	}
+	return has, s.checkRoom(c, pod.WithResources(next, c.pod), now)
+}
+
+// finishMove unblocks the pod and returns the events of a successful move.
+func (s *sidecars) finishMove(name string, c *instance, move sidecarset.Move) (out []Effect) {
+	delete(s.blocked, blockedKey{name, c.pod.UID})
+	for _, e := range move.Events {
+		out = append(out, podEvent(c.pod, eventType(e.Warning), e.Reason, e.Message))
+		if e.Reason == sidecarset.ReasonNotUpgradable { // OpenKruise records this on the set
+			out = append(out, sidecarSetEvent(name, eventType(e.Warning), e.Reason, "Pod "+move.Key.String()+": "+e.Message))
+		}
+	}
+	return out
+}
+
+// checkRoom returns noRoom if the node lacks the resources for an instance to grow into next.
+func (s *sidecars) checkRoom(c *instance, next *corev1.Pod, now pod.Timestamp) error {
+	v := s.pods.allocate(s.node.Allocatable, []allocation.Request{allocation.NewRequest(c.pod, next, now)})[0]
+	if v.Reason == "" {
+		return nil
+	}
+	return noRoom{next, v.Message}
+}
+
+// noRoom means that the additional containers of next do not fit on the node now.
+type noRoom struct {
+	next *corev1.Pod
+	why  string
+}
+
+func (e noRoom) Error() string { return "cannot add containers to the running pod: " + e.why }
+
+// blockedKey identifies a set and a pod that it failed to update.
+type blockedKey struct {
+	set string
+	uid types.UID
+}
+
+// blocked is a failed move. It applies while the pod and the set keep these versions.
+type blocked struct {
+	desired  *corev1.Pod
+	revision string
+	why      string
+	next     *corev1.Pod // the pod that did not fit; nil for other causes
+	retry    bool        // the node has changed since
+}
+
+// blockReason returns why the last move of a pod failed, or "" if it is worth trying.
+func (s *sidecars) blockReason(name string, c *instance, now pod.Timestamp) string {
+	b := s.blocked[blockedKey{name, c.pod.UID}]
+	latest, _ := s.histories[name].Latest()
+	if b.retry || b.desired != c.desired || b.revision != latest.Name {
+		return ""
+	}
+	if b.next != nil {
+		if s.checkRoom(c, b.next, now) == nil {
+			return ""
+		}
+		s.next = pod.Earliest(s.next, now.Add(rolloutRetry))
+	}
+	return b.why
+}
+
+// block records a failed move and reports it once. replan means that the rollout may now choose another pod.
+func (s *sidecars) block(name string, c *instance, err error, now pod.Timestamp) (out []Effect, replan bool) {
+	latest, _ := s.histories[name].Latest()
+	b := blocked{desired: c.desired, revision: latest.Name, why: err.Error()}
+	if full, ok := errors.AsType[noRoom](err); ok {
+		b.next = full.next
+		s.next = pod.Earliest(s.next, now.Add(rolloutRetry))
+	}
+	key := blockedKey{name, c.pod.UID}
+	old := s.blocked[key]
+	s.blocked[key] = b
+	reported := old.desired == b.desired && old.revision == b.revision && (old.why == b.why || old.next != nil && b.next != nil)
+	if !reported {
+		out = append(out, podEvent(c.pod, corev1.EventTypeWarning, reasonInjection, fmt.Sprintf("SidecarSet %s: %v", name, err)))
+	}
+	return out, !reported || old.retry
+}
+
+// unblock allows all failed moves to be retried.
+func (s *sidecars) unblock() {
+	for key, b := range s.blocked {
+		b.retry = true
+		s.blocked[key] = b
+	}
+}
+
+// forget drops the failed moves of a removed pod.
+func (s *sidecars) forget(uid types.UID) {
+	maps.DeleteFunc(s.blocked, func(k blockedKey, _ blocked) bool { return k.uid == uid })
+}
+
+// needImages adds the images of a set, with the pull secrets of its pods.
+func (s *sidecars) needImages(images map[string]pod.ImageNeed, set *kruise.SidecarSet, members []sidecarset.Member) {
+	var secrets []pod.ObjectKey
+	for i := range members {
+		if p := members[i].Pod; sidecarset.Matches(set, p, s.node.Namespaces) {
+			with := corev1.Pod{ObjectMeta: p.ObjectMeta}
+			with.Spec.ImagePullSecrets = slices.Concat(p.Spec.ImagePullSecrets, set.Spec.ImagePullSecrets)
+			secrets = append(secrets, pod.PullSecrets(&with)...)
+		}
+	}
+	for _, image := range sidecarset.Images(set) {
+		addNeed(images, image, pod.ImageNeed{Secrets: secrets})
+	}
+}

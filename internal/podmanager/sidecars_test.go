@@ -1,0 +1,114 @@
+package podmanager
+
+import (
+	"errors"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"nodelet.dev/nodelet/internal/apis/kruise"
+	"nodelet.dev/nodelet/internal/apis/objects"
+	"nodelet.dev/nodelet/internal/podmanager/sidecarset"
+)
+
+var errDisk = errors.New("disk full")
+
+// proxySidecars has one unsaved set, which adds a container with one CPU to the pod web.
+func proxySidecars(t *testing.T, running ...*corev1.Pod) *sidecars {
+	t.Helper()
+	set := kruise.WithDefaults(&kruise.SidecarSet{ObjectMeta: metav1.ObjectMeta{Name: "proxy"}, Spec: kruise.Spec{
+		Selector:   &metav1.LabelSelector{MatchLabels: map[string]string{"app": "web"}},
+		Containers: []kruise.Container{{Container: corev1.Container{Name: "proxy", Image: "envoy", Resources: corev1.ResourceRequirements{Requests: cpus("1")}}}},
+	}})
+	s := newSidecars(testNode(t), newSources(nil), tableOf(running...))
+	s.sources.put(objects.Set{Source: objects.FileName, SidecarSets: []*kruise.SidecarSet{set}})
+	_, refused := s.settle(nil, t0)
+	require.Empty(t, refused)
+	return s
+}
+
+func TestSidecarsComposeNewPod(t *testing.T) {
+	for name, tt := range map[string]struct {
+		pod        string
+		saveErr    error
+		containers int
+	}{
+		"injects into a matching pod":              {"web", nil, 2},
+		"refuses an unsaved revision":              {"web", errDisk, 0},
+		"leaves other pods alone, even if unsaved": {"db", errDisk, 1},
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := proxySidecars(t)
+			s.save()
+			s.finishSave(tt.saveErr)
+			p, _, err := s.compose(testPod(tt.pod), t0)
+			if tt.containers == 0 {
+				require.ErrorContains(t, err, "cannot be stored")
+				return
+			}
+			require.NoError(t, err)
+			require.Len(t, p.Spec.Containers, tt.containers)
+		})
+	}
+}
+
+func TestSidecarsRollOutOnlyStoredRevisions(t *testing.T) {
+	s := proxySidecars(t)
+	first := s.save()
+	require.Len(t, first.Put, 1)
+	require.Nil(t, s.save(), "one save at a time")
+	require.False(t, s.finishSave(errDisk))
+	_, ready := s.beginRollout(nil, t0)
+	require.False(t, ready)
+	require.Equal(t, t0.Add(rolloutRetry), s.next)
+
+	require.Equal(t, first, s.save())
+	require.True(t, s.finishSave(nil))
+	names, ready := s.beginRollout(nil, t0)
+	require.True(t, ready)
+	require.Equal(t, []string{"proxy"}, names)
+}
+
+func TestSidecarsKeepDeletedSetWhilePodUsesIt(t *testing.T) {
+	s := proxySidecars(t, testPod("web"))
+	c := s.pods.instances["web"]
+	_, has, err := s.compose(c.desired, t0)
+	require.NoError(t, err)
+	c.sidecars = has
+	s.save()
+	s.finishSave(nil)
+	s.sources.put(objects.Set{Source: objects.FileName})
+	s.settle(nil, t0)
+	require.Nil(t, s.save())
+
+	s.pods.remove(c)
+	s.settle(nil, t0)
+	require.Len(t, s.save().Drop, 1)
+}
+
+func TestSidecarsRetryBlockedMove(t *testing.T) {
+	for name, change := range map[string]func(*sidecars){
+		"when there is room":    func(s *sidecars) { reportFailed(s.pods.instances["other"]) },
+		"when the pod changes":  func(s *sidecars) { s.pods.instances["web"].desired = testPod("web") },
+		"when the node changes": (*sidecars).unblock,
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := proxySidecars(t, testPod("web"), testPod("other"))
+			c := s.pods.instances["web"]
+			_, has, err := s.compose(c.desired, t0)
+			require.NoError(t, err)
+			_, err = s.prepareMove("proxy", c, sidecarset.Move{Key: c.key, To: new(has["proxy"])}, t0)
+			require.ErrorAs(t, err, &noRoom{})
+			for _, want := range []string{"event InjectionFailed", ""} {
+				effects, replan := s.block("proxy", c, err, t0)
+				require.Equal(t, want, summary(effects))
+				require.Equal(t, want != "", replan)
+			}
+			require.Equal(t, err.Error(), s.blockReason("proxy", c, t0))
+			change(s)
+			require.Empty(t, s.blockReason("proxy", c, t0))
+		})
+	}
+}

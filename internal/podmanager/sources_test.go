@@ -1,0 +1,43 @@
+package podmanager
+
+import (
+	"testing"
+
+	"github.com/stretchr/testify/require"
+	corev1 "k8s.io/api/core/v1"
+
+	"nodelet.dev/nodelet/internal/apis/objects"
+)
+
+func TestSourcesDecideWhetherPodIsWanted(t *testing.T) {
+	web := testPod("web")
+	for name, tt := range map[string]struct {
+		set             objects.Set
+		generated       []*corev1.Pod
+		decided, wanted bool
+		duplicates      int
+	}{
+		"undecided until its source delivers": {set: objects.Set{Source: "http"}},
+		"unwanted if absent":                  {set: objects.Set{Source: objects.FileName}, decided: true},
+		"wanted if declared":                  {set: objects.Set{Source: objects.FileName, Pods: []*corev1.Pod{web}}, decided: true, wanted: true},
+		"wanted if its file is unreadable":    {set: objects.Set{Source: objects.FileName, Unknown: []string{"web.yaml"}}, decided: true, wanted: true},
+		"wanted if generated, but only once":  {set: objects.Set{Source: objects.FileName}, generated: []*corev1.Pod{web, web}, decided: true, wanted: true, duplicates: 1},
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := newSources([]string{objects.FileName, "http"})
+			s.put(tt.set)
+			require.Len(t, s.index(map[string][]*corev1.Pod{objects.FileName: tt.generated}), tt.duplicates)
+			require.Equal(t, tt.decided, s.decided(web))
+			require.Equal(t, tt.wanted, s.wants(web))
+			require.False(t, s.decided(testPod("web", fromCluster)), "a pod of an unknown source waits for all sources")
+		})
+	}
+}
+
+func TestProblemIsReportedAgainOnlyAfterItCleared(t *testing.T) {
+	known, broken := problems{}, []objects.Problem{{Message: "broken"}, {Message: "broken"}}
+	require.Len(t, known.report("file", broken), 1)
+	require.Empty(t, known.report("file", broken))
+	require.Empty(t, known.report("file", nil))
+	require.Len(t, known.report("file", broken), 1)
+}

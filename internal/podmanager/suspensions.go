@@ -1,0 +1,306 @@
+package podmanager
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"math"
+	"slices"
+	"strings"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/types"
+
+	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/podmanager/admission"
+)
+
+// Reasons for suspension, as shown in a pod's status. Package admission defines those for missing resources.
+const (
+	ReasonStopped    = "Stopped"    // by a command or an annotation
+	ReasonEvicted    = "Evicted"    // by node pressure, or for exceeding a limit
+	ReasonPreempting = "Preempting" // a critical pod needs its resources
+	ReasonDrained    = "Drained"
+	ReasonShutdown   = "NodeShutdown" // for pods that have not started
+	ReasonTerminated = "Terminated"   // for pods that a shutdown stopped
+)
+
+// suspensions tracks stops, evictions, drains and shutdowns. A suspended pod has no running containers but keeps its
+// name, volumes and UID. It resumes when no reason remains.
+type suspensions struct {
+	pods    *podTable
+	stopped map[types.NamespacedName]Stopped
+	evicted map[types.NamespacedName]Eviction
+	node    []*nodeSuspension
+}
+
+func newSuspensions(pods *podTable) *suspensions {
+	return &suspensions{pods: pods, stopped: map[types.NamespacedName]Stopped{}, evicted: map[types.NamespacedName]Eviction{}}
+}
+
+func (s *suspensions) recover(stopped map[types.NamespacedName]Stopped, evicted map[types.NamespacedName]Eviction) {
+	maps.Copy(s.stopped, stopped)
+	maps.Copy(s.evicted, evicted)
+}
+
+// recoverPod restores the suspension in a pod's record. It applies until its cause is known to be gone.
+func (s *suspensions) recoverPod(c *instance, rec pod.Record) {
+	p := rec.Suspension
+	if p == nil {
+		return
+	}
+	c.suspended = &pod.SuspendRequest{Reason: p.Reason, Message: p.Message, Disrupts: p.Disrupts}
+	c.released = p.Reason == ReasonStopped || p.Reason == ReasonPreempting || admission.OutOf(p.Reason)
+	if _, known := s.evicted[c.key]; p.Reason == ReasonEvicted && !known {
+		s.evicted[c.key] = Eviction{UID: c.pod.UID, At: p.RequestedAt, Message: p.Message, GraceSeconds: p.GraceSeconds}
+	}
+}
+
+func (s Stopped) request(key types.NamespacedName) *pod.SuspendRequest {
+	return &pod.SuspendRequest{
+		Reason: ReasonStopped, GraceSeconds: s.GraceSeconds,
+		Message: fmt.Sprintf("Pod was stopped at %s; nodelet start %s starts it again", s.Since.UTC().Format(time.RFC3339), key),
+	}
+}
+
+func (e Eviction) request() *pod.SuspendRequest {
+	return &pod.SuspendRequest{
+		Reason: ReasonEvicted, Message: e.Message, Disrupts: !e.Signal.Own(), GraceSeconds: &e.GraceSeconds,
+		Annotations: e.Annotations,
+	}
+}
+
+// reason returns why a pod must not run, or nil. c is its instance, if any. The pod's own reason takes precedence,
+// but a node-wide suspension can shorten the grace period.
+func (s *suspensions) reason(p *corev1.Pod, c *instance) (why *pod.SuspendRequest) {
+	if key := pod.KeyOf(p); pod.Stopped(p) {
+		why = &pod.SuspendRequest{Reason: ReasonStopped, Message: "Annotation " + pod.StoppedAnnotation + " says so"}
+	} else if stopped, ok := s.stopped[key]; ok {
+		why = stopped.request(key)
+	} else if evicted, ok := s.evicted[key]; ok {
+		why = evicted.request()
+	}
+	for _, n := range s.node {
+		why = stricter(why, n.request(c))
+	}
+	return why
+}
+
+// stricter returns the first of two requests, with the shorter grace of both.
+func stricter(first, second *pod.SuspendRequest) *pod.SuspendRequest {
+	if first == nil || second == nil {
+		return cmp.Or(first, second)
+	}
+	if g := second.GraceSeconds; g != nil && (first.GraceSeconds == nil || *g < *first.GraceSeconds) {
+		first.GraceSeconds = g
+	}
+	return first
+}
+
+// sync suspends or resumes an instance. One that released its resources is left to admission, and readmit is set.
+func (s *suspensions) sync(c *instance) (out []Effect, readmit bool) {
+	e := s.pods.entries[c.key]
+	if c.deleting || c.failing || e.desired == nil {
+		return nil, false
+	}
+	why := s.reason(e.desired, c)
+	if why != nil && why.Reason == ReasonStopped {
+		c.released = true
+	} else if c.released {
+		return nil, true
+	}
+	return c.setSuspended(why), false
+}
+
+// syncName syncs the active instance of a name, if any. The caller must repeat admission.
+func (s *suspensions) syncName(key types.NamespacedName) (out []Effect) {
+	if c := s.pods.activeAt(key); c != nil {
+		out, _ = s.sync(c)
+	}
+	return out
+}
+
+func (s *suspensions) syncAll() (out []Effect) {
+	for _, key := range sortedKeys(s.pods.entries) {
+		out = append(out, s.syncName(key)...)
+	}
+	return out
+}
+
+func (s *suspensions) stop(key types.NamespacedName, why Stopped) []Effect {
+	s.stopped[key] = why
+	return s.syncName(key)
+}
+
+func (s *suspensions) resume(key types.NamespacedName) []Effect {
+	delete(s.stopped, key)
+	return s.syncName(key)
+}
+
+func (s *suspensions) evict(key types.NamespacedName, why Eviction) []Effect {
+	s.evicted[key] = why
+	return s.syncName(key)
+}
+
+func (s *suspensions) restore(key types.NamespacedName) []Effect {
+	return append(s.forgetEviction(key), s.syncName(key)...)
+}
+
+// forget drops the stop and the eviction of a pod that is no longer desired.
+func (s *suspensions) forget(key types.NamespacedName) (out []Effect) {
+	if _, is := s.stopped[key]; is {
+		delete(s.stopped, key)
+		out = append(out, ForgetSuspension{key, ReasonStopped})
+	}
+	return append(out, s.forgetEviction(key)...)
+}
+
+func (s *suspensions) forgetEviction(key types.NamespacedName) []Effect {
+	if _, is := s.evicted[key]; is {
+		delete(s.evicted, key)
+		return []Effect{ForgetSuspension{key, ReasonEvicted}}
+	}
+	return nil
+}
+
+// podDown drops the eviction of a pod that has ended, because there is nothing to restore.
+func (s *suspensions) podDown(c *instance) (out []Effect) {
+	if _, evicted := s.evicted[c.key]; evicted && c.down() && c.ended() && s.pods.entries[c.key].active == c {
+		out = s.forgetEviction(c.key)
+		c.suspended = s.reason(s.pods.entries[c.key].desired, c)
+	}
+	return out
+}
+
+// podRemoved drops an eviction for exceeding the pod's own limit, because that usage disappears with the instance.
+func (s *suspensions) podRemoved(c *instance) []Effect {
+	if why, evicted := s.evicted[c.key]; evicted && why.UID == c.pod.UID && why.Signal.Own() {
+		return s.forgetEviction(c.key)
+	}
+	return nil
+}
+
+func (s *suspensions) markEmptied(e VolumesEmptied) (out []Effect) {
+	if why, evicted := s.evicted[e.Key]; evicted {
+		why.Emptied = true
+		s.evicted[e.Key] = why
+	}
+	if c := s.pods.activeAt(e.Key); c != nil {
+		out = append(out, podEvent(c.pod, corev1.EventTypeWarning, "VolumesEmptied",
+			"Emptied the volumes of the evicted pod: "+strings.Join(e.Volumes, ", ")))
+	}
+	return out
+}
+
+// Level groups the pods below a priority, which stop together during a drain or shutdown.
+type Level struct {
+	Below int64
+	// Grace is the time until the next level begins. Zero gives each pod its own grace period.
+	Grace time.Duration
+}
+
+// nodeSuspension is a drain or shutdown. Pods stop level by level, lowest priority first, and new pods wait.
+type nodeSuspension struct {
+	waiting, ending pod.SuspendRequest // for pods without and with an instance
+	levels          []Level
+	at              int           // index of the current level
+	since           pod.Timestamp // start of the current level
+	done            bool          // the last level is down or timed out
+}
+
+func (e Drain) suspension() *nodeSuspension {
+	why := pod.SuspendRequest{
+		Reason:  ReasonDrained,
+		Message: fmt.Sprintf("The node is drained since %s; nodelet undrain starts its pods again", e.Since),
+	}
+	return &nodeSuspension{waiting: why, ending: why, levels: []Level{{Below: int64(pod.CriticalPriority)}, {Below: math.MaxInt64}}}
+}
+
+func (e Shutdown) suspension() *nodeSuspension {
+	return &nodeSuspension{
+		waiting: pod.SuspendRequest{
+			Reason:  ReasonShutdown,
+			Message: "The machine is shutting down; pods resume after it restarts, or when the shutdown is cancelled",
+		},
+		ending: pod.SuspendRequest{
+			Reason: ReasonTerminated, Message: "Pod was terminated in response to imminent node shutdown.",
+			Disrupts: true,
+		},
+		levels: e.Levels,
+	}
+}
+
+// request returns the suspension of a pod, or nil before its level begins. A pod that is already suspended stays so,
+// because a restarted agent begins again with the first level.
+func (n *nodeSuspension) request(c *instance) *pod.SuspendRequest {
+	if c == nil {
+		waiting := n.waiting
+		return &waiting
+	}
+	req := n.ending
+	i := slices.IndexFunc(n.levels, func(l Level) bool { return int64(pod.Priority(c.pod)) < l.Below })
+	if ended := c.suspended != nil && c.suspended.Reason == req.Reason; i > n.at && !ended {
+		return nil
+	}
+	if g := int64(n.levels[i].Grace / time.Second); g > 0 && g < pod.GracePeriod(c.pod) {
+		req.GraceSeconds = &g
+	}
+	return &req
+}
+
+// deadline returns when the current level times out, or zero.
+func (n *nodeSuspension) deadline() pod.Timestamp {
+	grace := n.levels[n.at].Grace
+	switch {
+	case grace == 0 || n.done:
+		return pod.Timestamp{}
+	case n.at == len(n.levels)-1:
+		grace += pod.LastGrace
+	}
+	return n.since.Add(grace)
+}
+
+// next returns the earliest deadline of a level, or zero.
+func (s *suspensions) next() (at pod.Timestamp) {
+	for _, n := range s.node {
+		at = pod.Earliest(at, n.deadline())
+	}
+	return at
+}
+
+func (s *suspensions) suspendNode(n *nodeSuspension, now pod.Timestamp) []Effect {
+	n.since = now
+	s.node = append(s.node, n)
+	return s.nodeChanged()
+}
+
+func (s *suspensions) resumeNode(reason string) []Effect {
+	s.node = slices.DeleteFunc(s.node, func(n *nodeSuspension) bool { return n.waiting.Reason == reason })
+	return s.nodeChanged()
+}
+
+func (s *suspensions) nodeChanged() []Effect {
+	why := ""
+	if len(s.node) > 0 {
+		why = s.node[0].waiting.Message
+	}
+	return append([]Effect{NodeSuspended{why}}, s.syncAll()...)
+}
+
+// advance begins the next level when the current one is down or timed out, and reports whether it did.
+func (s *suspensions) advance(now pod.Timestamp) (out []Effect, advanced bool) {
+	for _, n := range s.node {
+		for !n.done && (s.pods.levelDown(n.levels[n.at]) || !n.deadline().IsZero() && n.deadline().Until(now) == 0) {
+			if n.at == len(n.levels)-1 {
+				n.done = true
+				out = append(out, NodeDown{Reason: n.waiting.Reason, Left: s.pods.running()})
+				break
+			}
+			n.at++
+			n.since = now
+			out, advanced = append(out, s.syncAll()...), true
+		}
+	}
+	return out, advanced
+}

@@ -1,0 +1,69 @@
+package podmanager
+
+import (
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/types"
+
+	"nodelet.dev/nodelet/internal/node/eviction"
+)
+
+func TestSuspensionsStopPod(t *testing.T) {
+	evict := func(s *suspensions) []Effect { return s.evict(named("web"), Eviction{Signal: eviction.Memory}) }
+	drain := func(s *suspensions) []Effect { return s.suspendNode(Drain{}.suspension(), t0) }
+	stop := func(s *suspensions) []Effect { return s.stop(named("web"), Stopped{}) }
+	for name, tt := range map[string]struct {
+		pod      *corev1.Pod
+		do       func(*suspensions) []Effect
+		effects  string
+		released bool
+	}{
+		"a stop releases its resources":       {testPod("web"), stop, "event Stopped, suspend web Stopped", true},
+		"an eviction keeps them":              {testPod("web"), evict, "event Evicted, suspend web Evicted", false},
+		"an eviction fails a cluster pod":     {testPod("web", fromCluster), evict, "event Evicted, StopPod", false},
+		"a drain only suspends a cluster pod": {testPod("web", fromCluster), drain, "NodeSuspended, event Drained, suspend web Drained", false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := newSuspensions(tableOf(tt.pod))
+			require.Equal(t, tt.effects, summary(tt.do(s)))
+			require.Equal(t, tt.released, s.pods.instances["web"].released)
+			require.Empty(t, s.syncAll(), "effects are not repeated")
+		})
+	}
+}
+
+func TestPodResumesWhenLastReasonIsGone(t *testing.T) {
+	s := newSuspensions(tableOf(testPod("web")))
+	s.evict(named("web"), Eviction{Signal: eviction.Memory})
+	require.Equal(t, "NodeSuspended", summary(s.suspendNode(Drain{}.suspension(), t0)))
+	require.Equal(t, "ForgetSuspension, event Drained, suspend web Drained", summary(s.restore(named("web"))))
+	require.Equal(t, "NodeSuspended, event Resumed, resume web", summary(s.resumeNode(ReasonDrained)))
+}
+
+func TestShutdownAdvancesByLevel(t *testing.T) {
+	for name, tt := range map[string]struct {
+		down    []types.UID
+		after   time.Duration
+		effects string
+	}{
+		"waits for the current level":   {nil, 9 * time.Second, ""},
+		"continues when it is down":     {[]types.UID{"web"}, 0, "event Terminated, suspend dns Terminated"},
+		"continues when it times out":   {nil, 10 * time.Second, "event Terminated, suspend dns Terminated"},
+		"finishes after the last level": {[]types.UID{"web", "dns"}, 0, "event Terminated, suspend dns Terminated, NodeDown"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := newSuspensions(tableOf(testPod("web"), testPod("dns", func(p *corev1.Pod) { p.Spec.Priority = new(int32(5)) })))
+			s.suspendNode(Shutdown{[]Level{{Below: 1, Grace: 10 * time.Second}, {Below: 10, Grace: time.Second}}}.suspension(), t0)
+			require.Equal(t, t0.Add(10*time.Second), s.next())
+			for _, uid := range tt.down {
+				reportSuspended(s.pods.instances[uid])
+			}
+			effects, advanced := s.advance(t0.Add(tt.after))
+			require.Equal(t, tt.effects, summary(effects))
+			require.Equal(t, tt.effects != "", advanced)
+		})
+	}
+}

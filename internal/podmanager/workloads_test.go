@@ -1,0 +1,90 @@
+package podmanager
+
+import (
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+	appsv1 "k8s.io/api/apps/v1"
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"nodelet.dev/nodelet/internal/apis"
+	"nodelet.dev/nodelet/internal/apis/apps"
+	"nodelet.dev/nodelet/internal/apis/objects"
+	"nodelet.dev/nodelet/internal/podmanager/workload"
+)
+
+// webWorkloads returns workloads in which each source declares the same Deployment with two replicas.
+func webWorkloads(names ...string) *workloads {
+	w, p := newWorkloads(newSources(names), tableOf()), testPod("web")
+	d := apis.DefaultWorkload(&appsv1.Deployment{ObjectMeta: p.ObjectMeta, Spec: appsv1.DeploymentSpec{
+		Replicas: new(int32(2)), Selector: &metav1.LabelSelector{MatchLabels: p.Labels},
+		Template: corev1.PodTemplateSpec{ObjectMeta: metav1.ObjectMeta{Labels: p.Labels}, Spec: p.Spec},
+	}})
+	for _, name := range names {
+		w.sources.put(objects.Set{Source: name, Workloads: []apps.Object{d}})
+	}
+	return w
+}
+
+// planAndSave plans at t0 and completes any save with saveErr.
+func planAndSave(w *workloads, saveErr error) (generated map[string][]*corev1.Pod, saved SaveWorkloads) {
+	generated, effects := w.plan(nil, workload.Input{Node: &corev1.Node{}, Now: t0})
+	for _, e := range effects {
+		if save, ok := e.(SaveWorkloads); ok {
+			saved = save
+			w.finishSave(WorkloadsSaved{save, saveErr}, t0)
+		}
+	}
+	return generated, saved
+}
+
+func TestWorkloadBelongsToFirstSource(t *testing.T) {
+	generated, _ := planAndSave(webWorkloads("http", "file"), nil)
+	require.Len(t, generated["file"], 2)
+	require.Empty(t, generated["http"])
+}
+
+func TestWorkloadsReuseDecisionUntilInvalidated(t *testing.T) {
+	for name, tt := range map[string]struct {
+		change func(*workloads, *corev1.Pod)
+		reused bool
+	}{
+		"nothing changed":         {func(*workloads, *corev1.Pod) {}, true},
+		"a pod was deleted":       {(*workloads).invalidateOwner, false},
+		"the node changed":        {func(w *workloads, _ *corev1.Pod) { w.invalidateAll() }, false},
+		"a restart was requested": {func(w *workloads, _ *corev1.Pod) { w.restart(w.shown[0].Key, "token") }, false},
+		"the clock jumped":        {func(w *workloads, _ *corev1.Pod) { w.planned.Wall = t0.Wall.Add(time.Hour) }, false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			w := webWorkloads("file")
+			before, _ := planAndSave(w, nil)
+			tt.change(w, before["file"][0])
+			after, _ := planAndSave(w, nil)
+			require.Equal(t, tt.reused, before["file"][0] == after["file"][0])
+		})
+	}
+}
+
+func TestWorkloadsRetryFailedSave(t *testing.T) {
+	w := webWorkloads("file")
+	planAndSave(w, errDisk)
+	require.False(t, w.due(t0, false))
+	require.True(t, w.due(t0.Add(rolloutRetry), false))
+	_, saved := planAndSave(w, nil)
+	require.Len(t, saved.Put, 1)
+	_, saved = planAndSave(w, nil)
+	require.Empty(t, saved.Put)
+}
+
+func TestWorkloadsDropStateOnlyAfterAllSourcesDelivered(t *testing.T) {
+	_, stored := planAndSave(webWorkloads("file"), nil)
+	w := newWorkloads(newSources([]string{"file"}), tableOf())
+	require.NoError(t, w.recover(stored.Put))
+	_, saved := planAndSave(w, nil)
+	require.Empty(t, saved.Drop)
+	w.sources.put(objects.Set{Source: "file"})
+	_, saved = planAndSave(w, nil)
+	require.Len(t, saved.Drop, 1)
+}
