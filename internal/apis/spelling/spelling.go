@@ -1,4 +1,4 @@
-// Package spelling tells which word may have been meant.
+// Package spelling helps to explain typos: it suggests the intended word and parses YAML syntax errors.
 package spelling
 
 import (
