@@ -1,3 +1,2 @@
-// Package objects holds the ConfigMaps, Secrets, claims and PriorityClasses that pods
-// refer to, as the sources last delivered them.
+// Package objects defines the [Set] that a source delivers, and the [Holder] that indexes all sets by kind.
 package objects

@@ -3,7 +3,7 @@ package objects
 import (
 	"maps"
 	"slices"
-	"sync"
+	"sync" //nolint:depguard // Holder is shared state; the decision cores do not use it
 
 	corev1 "k8s.io/api/core/v1"
 	discoveryv1 "k8s.io/api/discovery/v1"

@@ -23,26 +23,22 @@ type Object interface {
 // FileName is what pods of a file source carry in pod.SourceAnnotation.
 const FileName = "file"
 
-// Set is everything that one source wants. It is not changed after it was sent.
+// Set is the complete desired state of one source. It is immutable once sent.
 type Set struct {
 	// Source is the name that the pods carry in pod.SourceAnnotation.
 	Source string
-	// Pods are as their authors wrote them, with a namespace and with the
-	// annotations that say where they come from, ordered by namespace and name.
+	// Pods are not defaulted. They have a namespace and origin annotations, and are sorted by namespace and name.
 	Pods []*corev1.Pod
 	// Objects are the objects of every kind for which IsData is true, in a stable order. Of selects one kind.
 	Objects []Object
-	// SidecarSets are of version v1beta1 and have their defaults, since what a version
-	// of one is depends on these. Their annotations say where they come from. Each is
-	// sound by itself: what it may not do beside others sidecarset.Settle says.
+	// SidecarSets are v1beta1 and defaulted, because revisions hash the defaults. Each is valid by itself;
+	// sidecarset.Settle checks for conflicts.
 	SidecarSets []*kruise.SidecarSet
-	// Workloads have their defaults, but for their templates.
+	// Workloads are defaulted, except for their templates.
 	Workloads []apps.Object
 	// Problems are repeated in each set while they last.
 	Problems []Problem
-	// Unknown are origins that exist and of which a part cannot even be told
-	// the name of. More pods than the set holds may belong to them, so what
-	// runs from there is not to be removed.
+	// Unknown are origins with unreadable parts. They may declare more pods, so their running pods must stay.
 	Unknown []string
 }
 
@@ -95,7 +91,7 @@ type Problem struct {
 	KeptLastGood bool
 }
 
-// Note reports whether nothing is wrong, though the author may like to know it.
+// Note reports whether the problem is only informational.
 func (p Problem) Note() bool {
 	switch p.Reason {
 	case apis.ReasonNeedsCluster, apis.ReasonSkipped, apis.ReasonWithoutEffect, ReasonIgnored:

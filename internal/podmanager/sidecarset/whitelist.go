@@ -17,13 +17,6 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// The ConfigMap with the whitelist of annotations that sets may give to pods (1.6).
-const (
-	ConfigNamespace = "kruise-system"
-	ConfigName      = "kruise-configuration"
-	whitelistKey    = "SidecarSet_PatchPodMetadata_WhiteList"
-)
-
 // whitelist is what that key has, as JSON.
 type whitelist struct {
 	Rules []struct {
@@ -54,7 +47,7 @@ func ValidatePatches(s *kruise.SidecarSet, config *corev1.ConfigMap) field.Error
 			case err != nil:
 				all = append(all, field.Forbidden(path.Key(key), err.Error()))
 			case !allowed(key):
-				all = append(all, field.Forbidden(path.Key(key), fmt.Sprintf("ConfigMap %s/%s does not allow it", ConfigNamespace, ConfigName)))
+				all = append(all, field.Forbidden(path.Key(key), fmt.Sprintf("ConfigMap %s/%s does not allow it", kruise.ConfigNamespace, kruise.ConfigName)))
 			}
 		}
 	}
@@ -63,14 +56,14 @@ func ValidatePatches(s *kruise.SidecarSet, config *corev1.ConfigMap) field.Error
 
 // allowedKeys returns what the whitelist says of a set.
 func allowedKeys(s *kruise.SidecarSet, config *corev1.ConfigMap) (func(key string) bool, error) {
-	if config == nil || config.Data[whitelistKey] == "" {
+	if config == nil || config.Data[kruise.WhitelistKey] == "" {
 		return func(string) bool { return true }, nil
 	}
 	fail := func(err error) (func(string) bool, error) {
-		return nil, fmt.Errorf("cannot read %s of ConfigMap %s/%s: %w", whitelistKey, ConfigNamespace, ConfigName, err)
+		return nil, fmt.Errorf("cannot read %s of ConfigMap %s/%s: %w", kruise.WhitelistKey, kruise.ConfigNamespace, kruise.ConfigName, err)
 	}
 	var list whitelist
-	if err := json.Unmarshal([]byte(config.Data[whitelistKey]), &list); err != nil {
+	if err := json.Unmarshal([]byte(config.Data[kruise.WhitelistKey]), &list); err != nil {
 		return fail(err)
 	}
 	var patterns []*regexp.Regexp

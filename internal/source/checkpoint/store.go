@@ -17,7 +17,6 @@ import (
 	"nodelet.dev/nodelet/internal/apis/kruise"
 	"nodelet.dev/nodelet/internal/apis/objects"
 	"nodelet.dev/nodelet/internal/pod"
-	"nodelet.dev/nodelet/internal/podmanager/sidecarset"
 	"nodelet.dev/nodelet/internal/store"
 )
 
@@ -67,7 +66,7 @@ func Open(disk *store.Store, held *objects.Holder) *Store {
 // Whitelist returns the ConfigMap that says which annotations SidecarSets may set, nil when there is
 // none.
 func (s *Store) Whitelist() *corev1.ConfigMap {
-	key := types.NamespacedName{Namespace: sidecarset.ConfigNamespace, Name: sidecarset.ConfigName}
+	key := types.NamespacedName{Namespace: kruise.ConfigNamespace, Name: kruise.ConfigName}
 	out, _ := s.held.ConfigMap(pod.ObjectKey{NamespacedName: key})
 	return out
 }
