@@ -19,7 +19,7 @@ func TestImageCollectionByDefault(t *testing.T) {
 	for dir, told := range map[string]int{"": 0, filepath.Join(t.TempDir(), "absent"): 1} {
 		onStage(t, fakecri.Options{Images: spare, ImageFilesystem: dir}, file, func(s *stage) {
 			s.send("file", newPod("a"))
-			s.after(4 * images.ImagePeriod)
+			s.after(4 * images.GCPeriod)
 			require.Empty(s, s.calls("RemoveImage", ""))
 			require.Empty(s, s.withReason("edge", "FreeDiskSpaceFailed"))
 			require.Len(s, s.withReason("edge", "ImageGCFailed"), told, dir)

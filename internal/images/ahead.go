@@ -12,7 +12,7 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-func (m *Manager) newPrepuller() *Prepuller {
+func (m *Manager) newPrepuller() *prepuller {
 	return newPrepuller(prepullOptions{
 		Images: m.ahead, Changed: m.Config.Notify(m.aheadChanged), MayPull: m.mayPullAhead, Pull: m.pullAhead, Shown: func() { offer(m.pulled) },
 		Done: func(image string) {
@@ -85,8 +85,8 @@ func (m *Manager) Prepulls() []PrepullState { return m.prepuller.States() }
 func (m *Manager) States() map[string]pod.ImageState {
 	out := map[string]pod.ImageState{}
 	for _, s := range m.Prepulls() {
-		state := pod.ImageState{Present: s.State == Here}
-		if s.State == Failed {
+		state := pod.ImageState{Present: s.State == prepullPulled}
+		if s.State == prepullFailed {
 			state.Failure = s.Message
 		}
 		out[s.Image] = state

@@ -20,11 +20,11 @@ import (
 
 // newCollector returns who removes images that nothing needs. It looks at once when the
 // configuration changed: nobody wants to wait for minutes to see that work.
-func (m *Manager) newCollector(counts *metrics.Metrics, removeDead func(context.Context) error) *ImageCollector {
-	return &ImageCollector{
+func (m *Manager) newCollector(counts *metrics.Metrics, removeDead func(context.Context) error) *garbageCollector {
+	return &garbageCollector{
 		Runtime: collectorRuntime{m.runtime, m.Sources}, Store: useStore{m.Store.Soon()}, Wanted: m.Wanted, RemoveDead: removeDead,
 		Now: m.Now, Kick: m.Config.Notify(make(chan struct{}, 1)), Purge: m.purges,
-		Limits: func() ImageLimits { return limits(m.Config.Load()) },
+		Limits: func() gcLimits { return limits(m.Config.Load()) },
 		Event:  m.Events.Node, Removed: counts.ImageRemoved,
 		Prune: func(present map[string]bool, before pod.Timestamp) {
 			if err := m.records.Prune(present, before); err != nil {
@@ -34,9 +34,9 @@ func (m *Manager) newCollector(counts *metrics.Metrics, removeDead func(context.
 	}
 }
 
-func limits(c *config.Configuration) ImageLimits {
+func limits(c *config.Configuration) gcLimits {
 	high, low := c.ImageThresholds()
-	return ImageLimits{HighPercent: high, LowPercent: low, MinAge: c.ImageMinimumGCAge.Duration, MaxAge: c.ImageMaximumGCAge.Duration}
+	return gcLimits{HighPercent: high, LowPercent: low, MinAge: c.ImageMinimumGCAge.Duration, MaxAge: c.ImageMaximumGCAge.Duration}
 }
 
 // Purge removes all images that nothing needs.
@@ -115,19 +115,19 @@ type collectorRuntime struct {
 	sources *Sources
 }
 
-var _ ImageRuntime = collectorRuntime{}
+var _ gcRuntime = collectorRuntime{}
 
-// Images implements gc.ImageRuntime.
-func (r collectorRuntime) Images(ctx context.Context) ([]Image, error) {
+// Images implements gcRuntime.
+func (r collectorRuntime) Images(ctx context.Context) ([]gcImage, error) {
 	list, err := r.Client.Images(ctx)
-	out := make([]Image, 0, len(list))
+	out := make([]gcImage, 0, len(list))
 	for _, i := range list {
-		out = append(out, Image(i))
+		out = append(out, gcImage(i))
 	}
 	return out, err
 }
 
-// ImageUsage implements gc.ImageRuntime.
+// ImageUsage implements gcRuntime.
 func (r collectorRuntime) ImageUsage(ctx context.Context) (host.FileSystem, error) {
 	dir, err := r.ImageFilesystem(ctx)
 	if err != nil {
@@ -140,7 +140,7 @@ func (r collectorRuntime) ImageUsage(ctx context.Context) (host.FileSystem, erro
 	return fs, err
 }
 
-// Held implements gc.ImageRuntime. The image of the sandboxes is in the verbose
+// Held implements gcRuntime. The image of the sandboxes is in the verbose
 // status of containerd 1.6 and 1.7, and pinned by those that do not say.
 func (r collectorRuntime) Held(ctx context.Context) (names []string, known bool, err error) {
 	st, err := r.Status(ctx)
@@ -172,7 +172,7 @@ const (
 // useStore keeps what is remembered of images.
 type useStore struct{ *store.Store }
 
-// LoadImageUse implements gc.ImageStore.
+// LoadImageUse implements gcStore.
 func (s useStore) LoadImageUse() (map[string]ImageUse, error) {
 	notes, err := s.LoadNotes(kindImageUse)
 	if err != nil || notes[keyImageUse] == nil {
@@ -187,7 +187,7 @@ func (s useStore) LoadImageUse() (map[string]ImageUse, error) {
 	return seen, nil
 }
 
-// SaveImageUse implements gc.ImageStore.
+// SaveImageUse implements gcStore.
 func (s useStore) SaveImageUse(seen map[string]ImageUse) error {
 	return s.PutNote(kindImageUse, keyImageUse, seen)
 }

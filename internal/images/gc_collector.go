@@ -12,75 +12,69 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// ImagePeriod is the time between two rounds over images;
-// imageRetry is how soon one is tried again that came before the pods were known.
+// GCPeriod is the interval of image garbage collection. gcRetry applies instead while the pods are unknown or the
+// runtime is unavailable.
 const (
-	ImagePeriod = 5 * time.Minute
-	imageRetry  = 5 * time.Second
+	GCPeriod = 5 * time.Minute
+	gcRetry  = 5 * time.Second
 )
 
-// Why an image was removed: the values of the label reason.
+// Values of the reason label for removed images.
 const (
-	RemovedForSpace = "space"
-	RemovedForAge   = "age"
+	removedForSpace = "space"
+	removedForAge   = "age"
 )
 
-// ImageRuntime is what the collector asks of the runtime.
-type ImageRuntime interface {
-	Images(ctx context.Context) ([]Image, error)
-	// ImagesInUse returns names and IDs of the images of all containers, whoever
-	// made them and whatever their state.
+// gcRuntime is the part of the runtime that the collector calls.
+type gcRuntime interface {
+	Images(ctx context.Context) ([]gcImage, error)
+	// ImagesInUse returns the image names and IDs of all containers, regardless of owner and state.
 	ImagesInUse(ctx context.Context) ([]string, error)
 	RemoveImage(ctx context.Context, id string) error
-	// ImageUsage tells how full the file system of the images is.
+	// ImageUsage returns the usage of the image file system.
 	ImageUsage(ctx context.Context) (host.FileSystem, error)
-	// Held returns the names of images that are pinned in a way that the list does
-	// not show, and of those that sandboxes need. known says that the latter is all
-	// of them.
+	// Held returns the names of sandbox images, and of pinned images that Images does not mark as such. known reports
+	// whether the list of sandbox images is complete.
 	Held(ctx context.Context) (names []string, known bool, err error)
 }
 
-// ImageStore keeps what is remembered of images.
-type ImageStore interface {
+// gcStore persists image usage.
+type gcStore interface {
 	LoadImageUse() (map[string]ImageUse, error)
 	SaveImageUse(map[string]ImageUse) error
 }
 
-// ImageCollector removes images in rounds. Run owns the fields that are not
-// exported.
-type ImageCollector struct {
-	Runtime ImageRuntime
-	Store   ImageStore
-	// Wanted returns the names of images that pods and the configuration want. It
-	// is asked again before each removal. known is false as long as some pods may
-	// not have been heard of: then nothing is removed.
+// garbageCollector removes unused images periodically. Run owns its unexported fields.
+type garbageCollector struct {
+	Runtime gcRuntime
+	Store   gcStore
+	// Wanted returns the images that pods and the configuration require. It is called again before each removal. known
+	// is false until all pods are known, and nothing is removed until then.
 	Wanted func() (names []string, known bool)
-	// Limits returns the limits that are in force.
-	Limits func() ImageLimits
-	// RemoveDead removes dead containers, as many as possible: when the disk is
-	// full it is asked first.
+	// Limits returns the current limits.
+	Limits func() gcLimits
+	// RemoveDead removes as many dead containers as possible. It is called first when the disk is full.
 	RemoveDead func(context.Context) error
-	// Prune is told which images there are, by ID, so that what is kept of others
-	// can go too if it is older than that.
+	// Prune deletes the records older than before whose image IDs are not present.
 	Prune func(present map[string]bool, before pod.Timestamp)
 	Now   func() pod.Timestamp
-	// Event tells about the node, Removed counts an image.
+	// Event records a node event; Removed counts a removed image.
 	Event   func(kind, reason, message string)
 	Removed func(reason string)
-	// Kick makes a round come now.
+	// Kick triggers a round.
 	Kick <-chan struct{}
-	// Purge asks for all images to go that nothing needs, whatever the limits say of
-	// space. Each request is answered, so the channel that it brings has to be buffered.
+	// Purge requests the removal of all unused images, regardless of the disk thresholds. Each request receives a
+	// result, so its channel must be buffered.
 	Purge <-chan chan<- error
 
-	seen     map[string]ImageUse // nil until it was loaded
+	seen     map[string]ImageUse // nil until loaded
 	began    pod.Timestamp       // of the first round
-	failures int                 // in a row
+	failures int                 // consecutive
 }
 
-// Run works until ctx ends.
-func (c *ImageCollector) Run(ctx context.Context) error {
-	wait := imageRetry
+// Run collects images until ctx is done.
+func (c *garbageCollector) Run(ctx context.Context) error {
+	wait := gcRetry
 	for {
 		select {
 		case <-ctx.Done():
@@ -91,20 +85,19 @@ func (c *ImageCollector) Run(ctx context.Context) error {
 		case <-c.Kick:
 		case <-time.After(wait):
 		}
-		wait = ImagePeriod
+		wait = GCPeriod
 		switch err := c.Round(ctx); {
 		case ctx.Err() != nil:
 		case errors.Is(err, errUnknownPods), pod.ClassOf(err) == pod.ClassUnavailable:
-			wait = imageRetry // others tell of that
+			wait = gcRetry // reported elsewhere
 		default:
-			c.judge(err)
+			c.recordResult(err)
 		}
 	}
 }
 
-// judge tells of the second failure in a row and of those that follow: one alone
-// may be chance.
-func (c *ImageCollector) judge(err error) {
+// recordResult records an event from the second consecutive failure on; a single one may be transient.
+func (c *garbageCollector) recordResult(err error) {
 	if err == nil {
 		c.failures = 0
 		return
@@ -121,9 +114,9 @@ var (
 			"configuration")
 )
 
-// Round looks at the images and removes what must go.
-func (c *ImageCollector) Round(ctx context.Context) error {
-	choice, err := c.look(ctx)
+// Round removes images by age and then by disk usage.
+func (c *garbageCollector) Round(ctx context.Context) error {
+	choice, err := c.snapshot(ctx)
 	if err != nil || choice.Limits.Off() {
 		return err
 	}
@@ -131,15 +124,15 @@ func (c *ImageCollector) Round(ctx context.Context) error {
 	var aged error
 	if len(choice.Aged()) > 0 {
 		if aged = c.protect(ctx, &choice); aged == nil {
-			aged = removed.all(ctx, choice.Aged(), RemovedForAge, func() bool { return true })
+			aged = removed.all(ctx, choice.Aged(), removedForAge, func() bool { return true })
 		}
 	}
 	space := c.makeRoom(ctx, removed)
-	removed.tell()
+	removed.recordEvent()
 	return errors.Join(aged, space)
 }
 
-func (c *ImageCollector) load() error {
+func (c *garbageCollector) load() error {
 	if c.seen != nil {
 		return nil
 	}
@@ -154,33 +147,32 @@ func (c *ImageCollector) load() error {
 	return nil
 }
 
-// look lists images and all that needs them. The images come first: what came to
-// be needed since is needed by a name that is asked for later.
-func (c *ImageCollector) look(ctx context.Context) (ImageChoice, error) {
+// snapshot lists the images and then their users. In that order, an image that becomes needed in between is seen as needed.
+func (c *garbageCollector) snapshot(ctx context.Context) (gcSnapshot, error) {
 	now := c.Now()
 	if c.began.IsZero() {
 		c.began = now
 	}
 	if err := c.load(); err != nil {
-		return ImageChoice{}, err
+		return gcSnapshot{}, err
 	}
 	images, err := c.Runtime.Images(ctx)
 	if err != nil {
-		return ImageChoice{}, err
+		return gcSnapshot{}, err
 	}
 	used, err := c.Runtime.ImagesInUse(ctx)
 	if err != nil {
-		return ImageChoice{}, err
+		return gcSnapshot{}, err
 	}
 	wanted, known := c.Wanted()
 	if !known {
-		return ImageChoice{}, errUnknownPods
+		return gcSnapshot{}, errUnknownPods
 	}
-	needed := NamesOf(used, wanted)
-	next, changed := Sight(c.seen, images, needed, now)
+	needed := newRefSet(used, wanted)
+	next, changed := updateUse(c.seen, images, needed, now)
 	if changed {
 		if err := c.Store.SaveImageUse(next); err != nil {
-			return ImageChoice{}, fmt.Errorf("cannot collect images: %w", err)
+			return gcSnapshot{}, fmt.Errorf("cannot collect images: %w", err)
 		}
 	}
 	c.seen = next
@@ -192,30 +184,27 @@ func (c *ImageCollector) look(ctx context.Context) (ImageChoice, error) {
 	if c.Prune != nil {
 		c.Prune(present, now.Add(-limits.MinAge))
 	}
-	return ImageChoice{Images: images, Seen: next, Needed: needed, Limits: limits, Now: now, Uptime: c.began.Since(now)}, nil
+	return gcSnapshot{Images: images, Seen: next, Needed: needed, Limits: limits, Now: now, Uptime: c.began.Since(now)}, nil
 }
 
-// protect adds what is pinned and what sandboxes need to a choice. It is asked
-// for when something is to go, and not in each round: the answer takes several
-// calls.
-func (c *ImageCollector) protect(ctx context.Context, choice *ImageChoice) error {
+// protect marks pinned and sandbox images as needed. It takes several calls, so it runs only before a removal.
+func (c *garbageCollector) protect(ctx context.Context, choice *gcSnapshot) error {
 	held, known, err := c.Runtime.Held(ctx)
 	if err != nil {
 		return err
 	}
-	for name := range NamesOf(held) {
+	for name := range newRefSet(held) {
 		choice.Needed[name] = true
 	}
-	// A runtime that pins at all pins the image of its sandboxes first.
-	if !known && !slices.ContainsFunc(choice.Images, func(i Image) bool { return i.Pinned }) {
+	// A runtime that pins any image pins its sandbox image.
+	if !known && !slices.ContainsFunc(choice.Images, func(i gcImage) bool { return i.Pinned }) {
 		return errUnknownSandbox
 	}
 	return nil
 }
 
-// makeRoom removes images for space. The dead containers go first: they take
-// room, and they hold images.
-func (c *ImageCollector) makeRoom(ctx context.Context, removed *removal) error {
+// makeRoom frees disk space. It removes dead containers first, because they use space and keep images in use.
+func (c *garbageCollector) makeRoom(ctx context.Context, removed *removal) error {
 	usage, err := c.Runtime.ImageUsage(ctx)
 	if err != nil {
 		return err
@@ -227,7 +216,7 @@ func (c *ImageCollector) makeRoom(ctx context.Context, removed *removal) error {
 	}
 	removed.before = usage
 	dead := c.RemoveDead(ctx)
-	choice, err := c.look(ctx)
+	choice, err := c.snapshot(ctx)
 	if err == nil {
 		err = c.protect(ctx, &choice)
 	}
@@ -243,7 +232,7 @@ func (c *ImageCollector) makeRoom(ctx context.Context, removed *removal) error {
 		usage = now
 		return limits.missing(now) > 0
 	}
-	failed := removed.all(ctx, choice.Spare(), RemovedForSpace, short)
+	failed := removed.all(ctx, choice.Spare(), removedForSpace, short)
 	if err == nil && ctx.Err() == nil && short() {
 		missing := limits.missing(usage)
 		err = fmt.Errorf("cannot free enough space for images: %s of %s are still to be freed to come down to %d%% of the image file system, "+
@@ -254,9 +243,9 @@ func (c *ImageCollector) makeRoom(ctx context.Context, removed *removal) error {
 	return errors.Join(dead, failed, err)
 }
 
-// purge removes all images that nothing needs.
-func (c *ImageCollector) purge(ctx context.Context) error {
-	choice, err := c.look(ctx)
+// purge removes all unused images.
+func (c *garbageCollector) purge(ctx context.Context) error {
+	choice, err := c.snapshot(ctx)
 	if err != nil || len(choice.Spare()) == 0 {
 		return err
 	}
@@ -264,28 +253,27 @@ func (c *ImageCollector) purge(ctx context.Context) error {
 		return err
 	}
 	removed := &removal{c: c}
-	err = removed.all(ctx, choice.Spare(), RemovedForSpace, func() bool { return true })
-	removed.tell()
+	err = removed.all(ctx, choice.Spare(), removedForSpace, func() bool { return true })
+	removed.recordEvent()
 	return err
 }
 
 // removal removes images and counts them.
 type removal struct {
-	c      *ImageCollector
+	c      *garbageCollector
 	count  int
-	before host.FileSystem // when there was too little space
+	before host.FileSystem // usage that triggered the removal
 	names  []string
 }
 
-// all removes images one by one as long as more holds, and leaves out those that
-// have come to be wanted meanwhile. One failure does not hold up the rest.
-func (r *removal) all(ctx context.Context, images []Image, reason string, more func() bool) error {
+// all removes images in order while more returns true. It skips images that have become needed, and continues after a failure.
+func (r *removal) all(ctx context.Context, images []gcImage, reason string, more func() bool) error {
 	var failed []error
 	for _, i := range images {
 		if ctx.Err() != nil || !more() {
 			break
 		}
-		if wanted, known := r.c.Wanted(); !known || NamesOf(wanted).Hold(i) {
+		if wanted, known := r.c.Wanted(); !known || newRefSet(wanted).contains(i) {
 			continue
 		}
 		if err := r.c.Runtime.RemoveImage(ctx, i.ID); err != nil {
@@ -301,11 +289,11 @@ func (r *removal) all(ctx context.Context, images []Image, reason string, more f
 	return errors.Join(failed...)
 }
 
-// maxNamed is how many images an event names.
+// maxNamed limits the images listed in an event.
 const maxNamed = 10
 
-// tell says what was removed, if anything.
-func (r *removal) tell() {
+// recordEvent reports the removed images, if any.
+func (r *removal) recordEvent() {
 	if r.count == 0 {
 		return
 	}
@@ -315,7 +303,7 @@ func (r *removal) tell() {
 		text += fmt.Sprintf(" and %d more", more)
 	}
 	if r.before.Total > 0 {
-		text += fmt.Sprintf("; the image file system was %d%% full", percent(r.before))
+		text += fmt.Sprintf("; the image file system was %d%% full", usedPercent(r.before))
 	}
 	r.c.Event("Normal", "ImagesRemoved", text)
 }

@@ -16,7 +16,7 @@ import (
 
 // machine is an image store of 1000 bytes in which each image takes 100.
 type machine struct {
-	images  []Image
+	images  []gcImage
 	used    []string
 	held    []string
 	known   bool // which image sandboxes need
@@ -27,7 +27,7 @@ type machine struct {
 	saves   int
 }
 
-func (m *machine) Images(context.Context) ([]Image, error) {
+func (m *machine) Images(context.Context) ([]gcImage, error) {
 	return slices.Clone(m.images), m.fails["images"]
 }
 
@@ -46,7 +46,7 @@ func (m *machine) RemoveImage(_ context.Context, id string) error {
 		return err
 	}
 	m.removed = append(m.removed, id[len("sha256:"):])
-	m.images = slices.DeleteFunc(m.images, func(i Image) bool { return i.ID == id })
+	m.images = slices.DeleteFunc(m.images, func(i gcImage) bool { return i.ID == id })
 	return nil
 }
 
@@ -61,7 +61,7 @@ func (m *machine) SaveImageUse(seen map[string]ImageUse) error {
 // collect is a collector of a machine on which all images are old.
 type collect struct {
 	*machine
-	ImageCollector
+	garbageCollector
 
 	wanted   []string
 	unknown  bool
@@ -79,9 +79,9 @@ func newCollect(images ...string) *collect {
 		m.saved["sha256:"+id] = ImageUse{Detected: at(n)}
 	}
 	c := &collect{machine: m, now: at(100), counted: map[string]int{}, whenDead: func() {}}
-	c.ImageCollector = ImageCollector{
+	c.garbageCollector = garbageCollector{
 		Runtime: m, Store: m, Wanted: func() ([]string, bool) { return c.wanted, !c.unknown },
-		Limits:     func() ImageLimits { return ImageLimits{HighPercent: 85, LowPercent: 60, MinAge: 2 * time.Minute} },
+		Limits:     func() gcLimits { return gcLimits{HighPercent: 85, LowPercent: 60, MinAge: 2 * time.Minute} },
 		RemoveDead: func(context.Context) error { c.dead++; c.whenDead(); return nil },
 		Now:        func() pod.Timestamp { return c.now },
 		Event:      func(_, reason, _ string) { c.events = append(c.events, reason) },
@@ -140,7 +140,7 @@ func TestImageRound(t *testing.T) {
 			require.Equal(t, tc.removed, c.removed)
 			require.Equal(t, tc.events, c.events)
 			require.Equal(t, tc.dead, c.dead)
-			require.Equal(t, len(tc.removed), c.counted[RemovedForSpace])
+			require.Equal(t, len(tc.removed), c.counted[removedForSpace])
 		})
 	}
 }
@@ -157,15 +157,15 @@ func TestImageRoundAsksAgain(t *testing.T) {
 // TestImageRoundByAge: only after the agent itself has run for that long.
 func TestImageRoundByAge(t *testing.T) {
 	c := newCollect("a", "b")
-	c.Limits = func() ImageLimits {
-		return ImageLimits{HighPercent: 100, MaxAge: 10 * time.Minute, MinAge: 2 * time.Minute}
+	c.Limits = func() gcLimits {
+		return gcLimits{HighPercent: 100, MaxAge: 10 * time.Minute, MinAge: 2 * time.Minute}
 	}
 	require.NoError(t, c.Round(t.Context()))
 	require.Empty(t, c.removed)
 	c.now, c.used = at(111), []string{"sha256:b"}
 	require.NoError(t, c.Round(t.Context()))
 	require.Equal(t, []string{"a"}, c.removed)
-	require.Equal(t, 1, c.counted[RemovedForAge])
+	require.Equal(t, 1, c.counted[removedForAge])
 	require.Zero(t, c.dead, "there is room")
 }
 

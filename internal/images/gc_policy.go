@@ -12,63 +12,59 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// Image is an image that is on the machine.
-type Image struct {
+// gcImage is a local image.
+type gcImage struct {
 	ID        string
-	Names     []string // with tags and with digests
-	SizeBytes int64    // what the runtime says; what a removal frees differs, since images share layers
+	Names     []string // tags and digests
+	SizeBytes int64    // as reported; a removal may free less, because images share layers
 	Pinned    bool
 }
 
-// percent returns the used part of a file system, with what only root may use counted as used.
-func percent(fs host.FileSystem) int {
+// usedPercent returns the usage of a file system. Blocks reserved for root count as used.
+func usedPercent(fs host.FileSystem) int {
 	if fs.Total == 0 {
 		return 0
 	}
 	return 100 - int(fs.Free*100/fs.Total)
 }
 
-// ImageLimits say when images are collected.
-type ImageLimits struct {
-	// HighPercent of the image file system in use makes images go until
-	// LowPercent is reached.
+// gcLimits are the thresholds of image garbage collection.
+type gcLimits struct {
+	// When the image file system reaches HighPercent, images are removed until it is down to LowPercent.
 	HighPercent, LowPercent int
-	// MinAge is how long an image stays whatever happens.
+	// MinAge protects newly detected images from any removal.
 	MinAge time.Duration
-	// MaxAge is how long an image stays unused; zero means for ever.
+	// MaxAge is how long an unused image is kept; zero means no limit.
 	MaxAge time.Duration
 }
 
-// Off reports whether no image is ever chosen.
-func (l ImageLimits) Off() bool { return l.HighPercent >= 100 && l.MaxAge <= 0 }
+// Off reports whether garbage collection is disabled.
+func (l gcLimits) Off() bool { return l.HighPercent >= 100 && l.MaxAge <= 0 }
 
-// ToFree returns how many bytes must become available; zero when there is no
-// need to.
-func (l ImageLimits) ToFree(fs host.FileSystem) int64 {
-	if fs.Total == 0 || l.HighPercent >= 100 || percent(fs) < l.HighPercent {
+// ToFree returns the number of bytes to free, or zero below HighPercent.
+func (l gcLimits) ToFree(fs host.FileSystem) int64 {
+	if fs.Total == 0 || l.HighPercent >= 100 || usedPercent(fs) < l.HighPercent {
 		return 0
 	}
 	return l.missing(fs)
 }
 
-// missing returns how many bytes LowPercent is away.
-func (l ImageLimits) missing(fs host.FileSystem) int64 {
+// missing returns the number of bytes to free to reach LowPercent.
+func (l gcLimits) missing(fs host.FileSystem) int64 {
 	return max(0, int64(fs.Total)*int64(100-l.LowPercent)/100-int64(fs.Free))
 }
 
-// ImageUse is what is remembered of an image. The kubelet forgets it with each
-// restart, and then takes old images for new ones.
+// ImageUse is the stored usage history of an image. The kubelet loses it on restart and then treats old images as new.
 type ImageUse struct {
-	// Detected is when the image was seen first.
+	// Detected is when the image was first seen.
 	Detected pod.Timestamp `json:"detected"`
-	// LastUsed is when something needed it last, as far as it was written down:
-	// it is written when that ends, not while it lasts. Zero means never.
+	// LastUsed is when the image was last needed; zero means never. It is stored when the use ends, not continuously.
 	LastUsed pod.Timestamp `json:"lastUsed,omitzero"`
-	// InUse says that something needed it at the last look.
+	// InUse means that the image was needed in the last round.
 	InUse bool `json:"inUse,omitempty"`
 }
 
-// idle returns how long nothing has needed the image.
+// idle returns how long the image has been unused.
 func (u ImageUse) idle(now pod.Timestamp) time.Duration {
 	if u.LastUsed.IsZero() {
 		return u.Detected.Since(now)
@@ -76,12 +72,12 @@ func (u ImageUse) idle(now pod.Timestamp) time.Duration {
 	return u.LastUsed.Since(now)
 }
 
-// Names are names and IDs of images that something needs.
-type Names map[string]bool
+// refSet is a set of normalized image names and IDs.
+type refSet map[string]bool
 
-// NamesOf collects names as people and runtimes write them.
-func NamesOf(lists ...[]string) Names {
-	n := Names{}
+// newRefSet normalizes and collects image references.
+func newRefSet(lists ...[]string) refSet {
+	n := refSet{}
 	for _, list := range lists {
 		for _, name := range list {
 			if name != "" {
@@ -92,13 +88,12 @@ func NamesOf(lists ...[]string) Names {
 	return n
 }
 
-// Hold reports whether an image has one of the names.
-func (n Names) Hold(i Image) bool {
+// contains reports whether the set has the ID or any name of an image.
+func (n refSet) contains(i gcImage) bool {
 	return n[i.ID] || slices.ContainsFunc(i.Names, func(name string) bool { return n[fullName(name)] })
 }
 
-// fullName completes a name as runtimes do: of one with tag and digest the
-// digest counts. What is no name, such as an ID, stays as it is.
+// fullName normalizes a reference as runtimes do: a digest overrides a tag. IDs and invalid references are unchanged.
 func fullName(name string) string {
 	if strings.HasPrefix(name, "sha256:") {
 		return name
@@ -110,10 +105,9 @@ func fullName(name string) string {
 	return full.String()
 }
 
-// Sight brings what is remembered of images up to date with a look at them, and
-// reports whether any of it must be written down. Images that are gone are
-// forgotten.
-func Sight(seen map[string]ImageUse, images []Image, needed Names, now pod.Timestamp) (next map[string]ImageUse, changed bool) {
+// updateUse returns the usage history updated from a listing, and whether it must be saved. It drops images that
+// no longer exist.
+func updateUse(seen map[string]ImageUse, images []gcImage, needed refSet, now pod.Timestamp) (next map[string]ImageUse, changed bool) {
 	next = make(map[string]ImageUse, len(images))
 	for _, i := range images {
 		before, known := seen[i.ID]
@@ -121,8 +115,8 @@ func Sight(seen map[string]ImageUse, images []Image, needed Names, now pod.Times
 		if !known {
 			u.Detected = now
 		}
-		u.InUse = needed.Hold(i)
-		if u.InUse || before.InUse { // it ended at some time since the last look
+		u.InUse = needed.contains(i)
+		if u.InUse || before.InUse { // a use may have ended at any time since the last round
 			u.LastUsed = now
 		}
 		next[i.ID] = u
@@ -131,30 +125,28 @@ func Sight(seen map[string]ImageUse, images []Image, needed Names, now pod.Times
 	return next, changed || len(next) != len(seen)
 }
 
-// ImageChoice is what a choice among images is made from.
-type ImageChoice struct {
-	Images []Image
+// gcSnapshot is the input for selecting images to remove.
+type gcSnapshot struct {
+	Images []gcImage
 	Seen   map[string]ImageUse
-	// Needed are the names of all that containers, pods, pins, the list of images
-	// to pull ahead and the runtime itself need.
-	Needed Names
-	Limits ImageLimits
+	// Needed are the images required by containers, pods, pins, the pre-pull list and the runtime itself.
+	Needed refSet
+	Limits gcLimits
 	Now    pod.Timestamp
-	// Uptime is how long the agent has looked at images.
+	// Uptime is the time since the first round.
 	Uptime time.Duration
 }
 
-// Spare returns the images that may go for space, in the order in which they go:
-// the one that was used longest ago first, of those the one that came first.
-func (c ImageChoice) Spare() []Image {
-	var out []Image
+// Spare returns the removable images, least recently used first, and then oldest first.
+func (c gcSnapshot) Spare() []gcImage {
+	var out []gcImage
 	for _, i := range c.Images {
 		seen, known := c.Seen[i.ID]
-		if known && !i.Pinned && !c.Needed.Hold(i) && seen.Detected.Since(c.Now) >= c.Limits.MinAge {
+		if known && !i.Pinned && !c.Needed.contains(i) && seen.Detected.Since(c.Now) >= c.Limits.MinAge {
 			out = append(out, i)
 		}
 	}
-	slices.SortFunc(out, func(a, b Image) int {
+	slices.SortFunc(out, func(a, b gcImage) int {
 		x, y := c.Seen[a.ID], c.Seen[b.ID]
 		return cmp.Or(cmp.Compare(y.lastUsedAgo(c.Now), x.lastUsedAgo(c.Now)),
 			cmp.Compare(y.Detected.Since(c.Now), x.Detected.Since(c.Now)), cmp.Compare(a.ID, b.ID))
@@ -162,7 +154,7 @@ func (c ImageChoice) Spare() []Image {
 	return out
 }
 
-// never is longer ago than any use.
+// never sorts images that were never used before all others.
 const never = time.Duration(1<<63 - 1)
 
 func (u ImageUse) lastUsedAgo(now pod.Timestamp) time.Duration {
@@ -172,12 +164,11 @@ func (u ImageUse) lastUsedAgo(now pod.Timestamp) time.Duration {
 	return u.LastUsed.Since(now)
 }
 
-// Aged returns the images that go because nothing has needed them for too long.
-// Nothing is too long before the agent itself has looked for that long:
-// it cannot know what ran while it was away.
-func (c ImageChoice) Aged() []Image {
+// Aged returns the images that have been unused for longer than MaxAge. It returns none until the agent has run
+// for that long, because usage during its downtime is unknown.
+func (c gcSnapshot) Aged() []gcImage {
 	if c.Limits.MaxAge <= 0 || c.Uptime < c.Limits.MaxAge {
 		return nil
 	}
-	return slices.DeleteFunc(c.Spare(), func(i Image) bool { return c.Seen[i.ID].idle(c.Now) <= c.Limits.MaxAge })
+	return slices.DeleteFunc(c.Spare(), func(i gcImage) bool { return c.Seen[i.ID].idle(c.Now) <= c.Limits.MaxAge })
 }

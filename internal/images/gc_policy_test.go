@@ -19,9 +19,9 @@ func at(minutes int) pod.Timestamp {
 	return pod.Timestamp{Wall: time.Unix(1_700_000_000, 0).Add(d), Boot: time.Hour + d, BootID: "boot"}
 }
 
-func img(id string, names ...string) Image { return Image{ID: "sha256:" + id, Names: names} }
+func img(id string, names ...string) gcImage { return gcImage{ID: "sha256:" + id, Names: names} }
 
-func ids(images []Image) []string {
+func ids(images []gcImage) []string {
 	out := []string{}
 	for _, i := range images {
 		out = append(out, i.ID[len("sha256:"):])
@@ -42,46 +42,46 @@ func TestSpare(t *testing.T) {
 	old := ImageUse{Detected: at(0)}
 	pinned := img("a", "x/a:1")
 	pinned.Pinned = true
-	limits := ImageLimits{HighPercent: 85, LowPercent: 80, MinAge: 2 * time.Minute}
+	limits := gcLimits{HighPercent: 85, LowPercent: 80, MinAge: 2 * time.Minute}
 	for name, tc := range map[string]struct {
-		images []Image
+		images []gcImage
 		seen   map[string]ImageUse
 		needed []string
 		expect []string
 	}{
 		"nothing is there":                   {expect: []string{}},
-		"nobody needs it":                    {images: []Image{img("a", "x/a:1")}, seen: uses(map[string]ImageUse{"a": old}), expect: []string{"a"}},
-		"one without a name":                 {images: []Image{img("a")}, seen: uses(map[string]ImageUse{"a": old}), expect: []string{"a"}},
-		"a container uses its ID":            {images: []Image{img("a", "x/a:1")}, seen: uses(map[string]ImageUse{"a": old}), needed: []string{"sha256:a"}, expect: []string{}},
-		"a pod names its tag":                {images: []Image{img("a", "docker.io/library/a:1")}, seen: uses(map[string]ImageUse{"a": old}), needed: []string{"a:1"}, expect: []string{}},
-		"a pod names it without tag":         {images: []Image{img("a", "docker.io/library/a:latest")}, seen: uses(map[string]ImageUse{"a": old}), needed: []string{"a"}, expect: []string{}},
-		"another tag does not hold it":       {images: []Image{img("a", "docker.io/library/a:1")}, seen: uses(map[string]ImageUse{"a": old}), needed: []string{"a:2"}, expect: []string{"a"}},
-		"a digest holds it":                  {images: []Image{img("a", "x.io/a"+digest)}, seen: uses(map[string]ImageUse{"a": old}), needed: []string{"x.io/a" + digest}, expect: []string{}},
-		"of tag and digest the digest holds": {images: []Image{img("a", "x.io/a"+digest)}, seen: uses(map[string]ImageUse{"a": old}), needed: []string{"x.io/a:7" + digest}, expect: []string{}},
-		"one of several names is enough":     {images: []Image{img("a", "x.io/a:1", "x.io/a:2")}, seen: uses(map[string]ImageUse{"a": old}), needed: []string{"x.io/a:2"}, expect: []string{}},
+		"nobody needs it":                    {images: []gcImage{img("a", "x/a:1")}, seen: uses(map[string]ImageUse{"a": old}), expect: []string{"a"}},
+		"one without a name":                 {images: []gcImage{img("a")}, seen: uses(map[string]ImageUse{"a": old}), expect: []string{"a"}},
+		"a container uses its ID":            {images: []gcImage{img("a", "x/a:1")}, seen: uses(map[string]ImageUse{"a": old}), needed: []string{"sha256:a"}, expect: []string{}},
+		"a pod names its tag":                {images: []gcImage{img("a", "docker.io/library/a:1")}, seen: uses(map[string]ImageUse{"a": old}), needed: []string{"a:1"}, expect: []string{}},
+		"a pod names it without tag":         {images: []gcImage{img("a", "docker.io/library/a:latest")}, seen: uses(map[string]ImageUse{"a": old}), needed: []string{"a"}, expect: []string{}},
+		"another tag does not hold it":       {images: []gcImage{img("a", "docker.io/library/a:1")}, seen: uses(map[string]ImageUse{"a": old}), needed: []string{"a:2"}, expect: []string{"a"}},
+		"a digest holds it":                  {images: []gcImage{img("a", "x.io/a"+digest)}, seen: uses(map[string]ImageUse{"a": old}), needed: []string{"x.io/a" + digest}, expect: []string{}},
+		"of tag and digest the digest holds": {images: []gcImage{img("a", "x.io/a"+digest)}, seen: uses(map[string]ImageUse{"a": old}), needed: []string{"x.io/a:7" + digest}, expect: []string{}},
+		"one of several names is enough":     {images: []gcImage{img("a", "x.io/a:1", "x.io/a:2")}, seen: uses(map[string]ImageUse{"a": old}), needed: []string{"x.io/a:2"}, expect: []string{}},
 		"a name that is no name holds what is called so": {
-			images: []Image{img("a", "<none>:<none>")}, seen: uses(map[string]ImageUse{"a": old}), needed: []string{"<none>:<none>"}, expect: []string{},
+			images: []gcImage{img("a", "<none>:<none>")}, seen: uses(map[string]ImageUse{"a": old}), needed: []string{"<none>:<none>"}, expect: []string{},
 		},
-		"it is pinned":             {images: []Image{pinned}, seen: uses(map[string]ImageUse{"a": old}), expect: []string{}},
-		"it came a moment ago":     {images: []Image{img("a")}, seen: uses(map[string]ImageUse{"a": {Detected: at(9)}}), expect: []string{}},
-		"it is just old enough":    {images: []Image{img("a")}, seen: uses(map[string]ImageUse{"a": {Detected: at(8)}}), expect: []string{"a"}},
-		"it was not seen yet":      {images: []Image{img("a")}, expect: []string{}},
-		"the clock went backwards": {images: []Image{img("a")}, seen: uses(map[string]ImageUse{"a": {Detected: at(60)}}), expect: []string{}},
+		"it is pinned":             {images: []gcImage{pinned}, seen: uses(map[string]ImageUse{"a": old}), expect: []string{}},
+		"it came a moment ago":     {images: []gcImage{img("a")}, seen: uses(map[string]ImageUse{"a": {Detected: at(9)}}), expect: []string{}},
+		"it is just old enough":    {images: []gcImage{img("a")}, seen: uses(map[string]ImageUse{"a": {Detected: at(8)}}), expect: []string{"a"}},
+		"it was not seen yet":      {images: []gcImage{img("a")}, expect: []string{}},
+		"the clock went backwards": {images: []gcImage{img("a")}, seen: uses(map[string]ImageUse{"a": {Detected: at(60)}}), expect: []string{}},
 		"never used goes before used": {
-			images: []Image{img("a"), img("b")}, expect: []string{"b", "a"},
+			images: []gcImage{img("a"), img("b")}, expect: []string{"b", "a"},
 			seen: uses(map[string]ImageUse{"a": {Detected: at(0), LastUsed: at(1)}, "b": {Detected: at(5)}}),
 		},
 		"used longest ago goes first": {
-			images: []Image{img("a"), img("b"), img("c")}, expect: []string{"c", "a", "b"},
+			images: []gcImage{img("a"), img("b"), img("c")}, expect: []string{"c", "a", "b"},
 			seen: uses(map[string]ImageUse{"a": {Detected: at(0), LastUsed: at(4)}, "b": {Detected: at(0), LastUsed: at(7)}, "c": {Detected: at(3), LastUsed: at(3)}}),
 		},
 		"used at one time, the one that came first goes first": {
-			images: []Image{img("a"), img("b")}, expect: []string{"b", "a"},
+			images: []gcImage{img("a"), img("b")}, expect: []string{"b", "a"},
 			seen: uses(map[string]ImageUse{"a": {Detected: at(2), LastUsed: at(4)}, "b": {Detected: at(1), LastUsed: at(4)}}),
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			c := ImageChoice{Images: tc.images, Seen: tc.seen, Needed: NamesOf(tc.needed), Limits: limits, Now: at(10)}
+			c := gcSnapshot{Images: tc.images, Seen: tc.seen, Needed: newRefSet(tc.needed), Limits: limits, Now: at(10)}
 			require.Equal(t, tc.expect, ids(c.Spare()))
 		})
 	}
@@ -102,9 +102,9 @@ func TestAged(t *testing.T) {
 		"needed":                         {maxAge: time.Hour, uptime: time.Hour, now: 600, needed: []string{"sha256:a", "sha256:b"}, expect: []string{"c"}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			c := ImageChoice{
-				Images: []Image{img("a"), img("b"), img("c")}, Seen: seen, Needed: NamesOf(tc.needed),
-				Limits: ImageLimits{HighPercent: 100, MaxAge: tc.maxAge, MinAge: 2 * time.Minute}, Now: at(tc.now), Uptime: tc.uptime,
+			c := gcSnapshot{
+				Images: []gcImage{img("a"), img("b"), img("c")}, Seen: seen, Needed: newRefSet(tc.needed),
+				Limits: gcLimits{HighPercent: 100, MaxAge: tc.maxAge, MinAge: 2 * time.Minute}, Now: at(tc.now), Uptime: tc.uptime,
 			}
 			require.Equal(t, append([]string{}, tc.expect...), ids(c.Aged()))
 		})
@@ -114,18 +114,18 @@ func TestAged(t *testing.T) {
 func TestImageLimits(t *testing.T) {
 	usage := func(available uint64) host.FileSystem { return host.FileSystem{Total: 1000, Free: available} }
 	for name, tc := range map[string]struct {
-		limits ImageLimits
+		limits gcLimits
 		usage  host.FileSystem
 		toFree int64
 		off    bool
 	}{
-		"below":                    {limits: ImageLimits{HighPercent: 85, LowPercent: 80}, usage: usage(160)},
-		"at the threshold":         {limits: ImageLimits{HighPercent: 85, LowPercent: 80}, usage: usage(150), toFree: 50},
-		"full":                     {limits: ImageLimits{HighPercent: 85, LowPercent: 80}, usage: usage(0), toFree: 200},
-		"everything, always":       {limits: ImageLimits{HighPercent: 0, LowPercent: 0}, usage: usage(400), toFree: 600},
-		"off":                      {limits: ImageLimits{HighPercent: 100}, usage: usage(0), off: true},
-		"off for space only":       {limits: ImageLimits{HighPercent: 100, MaxAge: time.Hour}, usage: usage(0)},
-		"a file system of no size": {limits: ImageLimits{HighPercent: 85}, usage: host.FileSystem{}},
+		"below":                    {limits: gcLimits{HighPercent: 85, LowPercent: 80}, usage: usage(160)},
+		"at the threshold":         {limits: gcLimits{HighPercent: 85, LowPercent: 80}, usage: usage(150), toFree: 50},
+		"full":                     {limits: gcLimits{HighPercent: 85, LowPercent: 80}, usage: usage(0), toFree: 200},
+		"everything, always":       {limits: gcLimits{HighPercent: 0, LowPercent: 0}, usage: usage(400), toFree: 600},
+		"off":                      {limits: gcLimits{HighPercent: 100}, usage: usage(0), off: true},
+		"off for space only":       {limits: gcLimits{HighPercent: 100, MaxAge: time.Hour}, usage: usage(0)},
+		"a file system of no size": {limits: gcLimits{HighPercent: 85}, usage: host.FileSystem{}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			require.Equal(t, tc.toFree, tc.limits.ToFree(tc.usage))
@@ -136,26 +136,26 @@ func TestImageLimits(t *testing.T) {
 
 // TestSight: what is written down, and when.
 func TestSight(t *testing.T) {
-	images := []Image{img("a", "x.io/a:1"), img("b")}
-	seen, changed := Sight(nil, images, NamesOf([]string{"x.io/a:1"}), at(0))
+	images := []gcImage{img("a", "x.io/a:1"), img("b")}
+	seen, changed := updateUse(nil, images, newRefSet([]string{"x.io/a:1"}), at(0))
 	require.True(t, changed)
 	require.Equal(t, uses(map[string]ImageUse{"a": {Detected: at(0), LastUsed: at(0), InUse: true}, "b": {Detected: at(0)}}), seen)
 
-	seen, changed = Sight(seen, images, NamesOf([]string{"sha256:a"}), at(5))
+	seen, changed = updateUse(seen, images, newRefSet([]string{"sha256:a"}), at(5))
 	require.False(t, changed, "a disk is not woken while nothing changes")
 	require.Equal(t, at(5), seen["sha256:a"].LastUsed)
 
 	// An agent that comes back reads what was written, and finds the image unused:
 	// until when it was used nobody knows.
 	stored := uses(map[string]ImageUse{"a": {Detected: at(0), LastUsed: at(0), InUse: true}, "b": {Detected: at(0)}})
-	seen, changed = Sight(stored, images, NamesOf(), at(60))
+	seen, changed = updateUse(stored, images, newRefSet(), at(60))
 	require.True(t, changed)
 	require.Equal(t, ImageUse{Detected: at(0), LastUsed: at(60)}, seen["sha256:a"])
 
-	seen, changed = Sight(seen, images[1:], NamesOf(), at(65))
+	seen, changed = updateUse(seen, images[1:], newRefSet(), at(65))
 	require.True(t, changed)
 	require.Len(t, seen, 1, "what is gone is forgotten")
-	seen, _ = Sight(seen, images, NamesOf(), at(70))
+	seen, _ = updateUse(seen, images, newRefSet(), at(70))
 	require.Equal(t, ImageUse{Detected: at(70)}, seen["sha256:a"], "what comes back is new")
 }
 
@@ -163,25 +163,25 @@ func TestSight(t *testing.T) {
 func TestSpareNeverTakesWhatIsNeeded(t *testing.T) {
 	r := rand.New(rand.NewPCG(1, 2)) //nolint:gosec // a test
 	for range 2000 {
-		var c ImageChoice
+		var c gcSnapshot
 		c.Now, c.Uptime = at(100), time.Duration(r.IntN(200))*time.Minute
-		c.Limits = ImageLimits{HighPercent: r.IntN(101), MinAge: time.Duration(r.IntN(50)) * time.Minute, MaxAge: time.Duration(r.IntN(90)) * time.Minute}
+		c.Limits = gcLimits{HighPercent: r.IntN(101), MinAge: time.Duration(r.IntN(50)) * time.Minute, MaxAge: time.Duration(r.IntN(90)) * time.Minute}
 		c.Seen = map[string]ImageUse{}
 		var needed []string
 		for n := range r.IntN(8) {
-			i := Image{ID: fmt.Sprintf("sha256:%d", n), Names: []string{fmt.Sprintf("r.io/x:%d", n)}, Pinned: r.IntN(4) == 0}
+			i := gcImage{ID: fmt.Sprintf("sha256:%d", n), Names: []string{fmt.Sprintf("r.io/x:%d", n)}, Pinned: r.IntN(4) == 0}
 			c.Images = append(c.Images, i)
 			c.Seen[i.ID] = ImageUse{Detected: at(r.IntN(100)), LastUsed: at(r.IntN(100))}
 			needed = append(needed, [][]string{{i.ID}, i.Names, nil, nil}[r.IntN(4)]...)
 		}
-		c.Needed = NamesOf(needed)
+		c.Needed = newRefSet(needed)
 		spare := c.Spare()
 		for _, i := range append(c.Aged(), spare...) {
 			require.False(t, i.Pinned)
 			require.False(t, slices.Contains(needed, i.ID) || slices.Contains(needed, i.Names[0]))
 			require.GreaterOrEqual(t, c.Seen[i.ID].Detected.Since(c.Now), c.Limits.MinAge)
 		}
-		require.True(t, slices.IsSortedFunc(spare, func(a, b Image) int {
+		require.True(t, slices.IsSortedFunc(spare, func(a, b gcImage) int {
 			return int(c.Seen[b.ID].LastUsed.Since(c.Now) - c.Seen[a.ID].LastUsed.Since(c.Now))
 		}))
 	}

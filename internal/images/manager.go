@@ -33,8 +33,8 @@ type Manager struct {
 	observer PullObserver
 	answered answeredPulls
 
-	prepuller *Prepuller
-	collector *ImageCollector
+	prepuller *prepuller
+	collector *garbageCollector
 	purges    chan chan<- error
 	// updates are the images that are pulled before pods are brought to them.
 	updates      atomic.Pointer[map[string]pod.ImageNeed]

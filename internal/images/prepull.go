@@ -7,54 +7,52 @@ import (
 	"time"
 )
 
-// Times of a Puller.
+// Intervals of the prepuller.
 const (
-	backoffMin = 10 * time.Second // of an image that did not come, as for those of pods
-	backoffMax = 5 * time.Minute
-	lookAgain  = 10 * time.Minute // for an image that is here: somebody may have removed it
-	standBack  = time.Second      // while pods wait for their pulls
+	prepullBackoffMin = 10 * time.Second // after a failed pull, as for pods
+	prepullBackoffMax = 5 * time.Minute
+	prepullRecheck    = 10 * time.Minute // a pulled image may have been removed
+	prepullYield      = time.Second      // while pods wait for their pulls
 )
 
-// The states of an image.
+// Values of PrepullState.State.
 const (
-	Waiting = "waiting"
-	Pulling = "pulling"
-	Here    = "pulled"
-	Failed  = "failed"
+	prepullWaiting = "waiting"
+	prepullPulling = "pulling"
+	prepullPulled  = "pulled"
+	prepullFailed  = "failed"
 )
 
-// PrepullState is what is known of one image of the list.
+// PrepullState is the state of one image on the pre-pull list.
 type PrepullState struct {
 	Image string `json:"image"`
 	// State is waiting, pulling, pulled or failed.
 	State string `json:"state"`
-	// Message is why it failed, and NextTry when it is tried again.
+	// Message is the last error; NextTry is the time of the retry.
 	Message string    `json:"message,omitempty"`
 	NextTry time.Time `json:"nextTry,omitzero"`
 }
 
-// prepullOptions say how a Puller works. All of them are needed.
+// prepullOptions configures a prepuller. All fields are required.
 type prepullOptions struct {
-	// Images returns the list that is in force.
+	// Images returns the current list.
 	Images func() []string
-	// Changed has a token when the list is another one.
+	// Changed signals a change of the list.
 	Changed <-chan struct{}
-	// MayPull reports whether an image may be pulled now: no pull of a pod would have to
-	// wait longer for it.
+	// MayPull reports whether an image can be pulled now without delaying a pod's pull.
 	MayPull func(image string) bool
-	// Pull makes sure that an image is here. fresh says that it is asked for since
-	// the agent started or the list changed; else it is only pulled if it is missing.
-	// pulled says that something was pulled.
+	// Pull ensures that an image is present, and reports whether it pulled. fresh is true until the first success
+	// since the agent started or the image was listed; after that, only a missing image is pulled.
 	Pull func(ctx context.Context, image string, fresh bool) (pulled bool, err error)
-	// Done and Missed are told of the outcome.
+	// Done and Missed are called after a successful and a failed pull.
 	Done   func(image string)
 	Missed func(image string, err error)
-	// Shown is called when States may return something else than before.
+	// Shown is called when the result of States may have changed.
 	Shown func()
 }
 
-// Prepuller pulls the images of a list. Run owns all fields but those under mu.
-type Prepuller struct {
+// prepuller pulls images before pods need them. Run owns all fields except states.
+type prepuller struct {
 	o    prepullOptions
 	list []*prepullEntry
 
@@ -65,25 +63,24 @@ type Prepuller struct {
 // prepullEntry is one image of the list.
 type prepullEntry struct {
 	image   string
-	known   bool // it was here once
+	known   bool // Pull has succeeded before
 	due     time.Time
 	wait    time.Duration
 	state   string
 	failure string
 }
 
-// newPrepuller returns a Puller.
-func newPrepuller(o prepullOptions) *Prepuller { return &Prepuller{o: o} }
+func newPrepuller(o prepullOptions) *prepuller { return &prepuller{o: o} }
 
-// States returns what is known of the images, in the order of the list.
-func (p *Prepuller) States() []PrepullState {
+// States returns the state of each image, in list order.
+func (p *prepuller) States() []PrepullState {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return slices.Clone(p.states)
 }
 
-// Run works until ctx ends.
-func (p *Prepuller) Run(ctx context.Context) error {
+// Run pulls images until ctx is done.
+func (p *prepuller) Run(ctx context.Context) error {
 	p.adopt(time.Now())
 	for ctx.Err() == nil {
 		next, wait := p.next(time.Now())
@@ -105,18 +102,18 @@ func (p *Prepuller) Run(ctx context.Context) error {
 	return nil
 }
 
-// adopt takes the list that is in force. What stays on it keeps its state, but
-// what failed is tried at once: credentials may have come with the list.
-func (p *Prepuller) adopt(now time.Time) {
+// adopt loads the current list. Existing entries keep their state, but failed ones are retried immediately,
+// because the credentials may have changed too.
+func (p *prepuller) adopt(now time.Time) {
 	var list []*prepullEntry
 	for _, image := range p.o.Images() {
 		at := slices.IndexFunc(p.list, func(e *prepullEntry) bool { return e.image == image })
 		if at < 0 {
-			list = append(list, &prepullEntry{image: image, due: now, state: Waiting})
+			list = append(list, &prepullEntry{image: image, due: now, state: prepullWaiting})
 			continue
 		}
 		old := p.list[at]
-		if old.state == Failed {
+		if old.state == prepullFailed {
 			old.due, old.wait = now, 0
 		}
 		list = append(list, old)
@@ -125,17 +122,16 @@ func (p *Prepuller) adopt(now time.Time) {
 	p.show()
 }
 
-// next returns the image that is due first of those that may be pulled, or how long to
-// wait for one.
-func (p *Prepuller) next(now time.Time) (*prepullEntry, time.Duration) {
-	wait := lookAgain
+// next returns the most overdue image that may be pulled, or else how long to wait.
+func (p *prepuller) next(now time.Time) (*prepullEntry, time.Duration) {
+	wait := prepullRecheck
 	var first *prepullEntry
 	for _, e := range p.list {
 		switch {
 		case e.due.After(now):
 			wait = min(wait, e.due.Sub(now))
 		case !p.o.MayPull(e.image):
-			wait = min(wait, standBack)
+			wait = min(wait, prepullYield)
 		case first == nil || e.due.Before(first.due):
 			first = e
 		}
@@ -143,9 +139,9 @@ func (p *Prepuller) next(now time.Time) (*prepullEntry, time.Duration) {
 	return first, max(wait, time.Millisecond)
 }
 
-func (p *Prepuller) pull(ctx context.Context, e *prepullEntry) {
-	if e.state == Waiting {
-		e.state = Pulling
+func (p *prepuller) pull(ctx context.Context, e *prepullEntry) {
+	if e.state == prepullWaiting {
+		e.state = prepullPulling
 		p.show()
 	}
 	pulled, err := p.o.Pull(ctx, e.image, !e.known)
@@ -155,24 +151,24 @@ func (p *Prepuller) pull(ctx context.Context, e *prepullEntry) {
 	now := time.Now()
 	switch {
 	case err != nil:
-		e.wait = min(max(2*e.wait, backoffMin), backoffMax)
-		e.state, e.failure, e.due = Failed, err.Error(), now.Add(e.wait)
+		e.wait = min(max(2*e.wait, prepullBackoffMin), prepullBackoffMax)
+		e.state, e.failure, e.due = prepullFailed, err.Error(), now.Add(e.wait)
 		p.o.Missed(e.image, err)
 	default:
 		if pulled {
 			p.o.Done(e.image)
 		}
-		e.known, e.wait, e.state, e.failure, e.due = true, 0, Here, "", now.Add(lookAgain)
+		e.known, e.wait, e.state, e.failure, e.due = true, 0, prepullPulled, "", now.Add(prepullRecheck)
 	}
 	p.show()
 }
 
 // show publishes the states.
-func (p *Prepuller) show() {
+func (p *prepuller) show() {
 	states := make([]PrepullState, 0, len(p.list))
 	for _, e := range p.list {
 		s := PrepullState{Image: e.image, State: e.state, Message: e.failure}
-		if e.state == Failed {
+		if e.state == prepullFailed {
 			s.NextTry = e.due
 		}
 		states = append(states, s)

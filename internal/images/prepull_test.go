@@ -71,13 +71,13 @@ func (r *registry) pull(ctx context.Context, image string, fresh bool) (bool, er
 	return pulled, nil
 }
 
-func inBubble(t *testing.T, r *registry, test func(p *Prepuller, change func(...string))) {
+func inBubble(t *testing.T, r *registry, test func(p *prepuller, change func(...string))) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
 		r.t, r.began, r.here = t, time.Now(), map[string]bool{}
 		changed := make(chan struct{}, 1)
 		var shown []PrepullState
-		var p *Prepuller
+		var p *prepuller
 		p = newPrepuller(prepullOptions{
 			Images:  func() (list []string) { r.do(func() { list = r.list }); return list },
 			Changed: changed,
@@ -104,17 +104,17 @@ func inBubble(t *testing.T, r *registry, test func(p *Prepuller, change func(...
 // TestPuller: in order, one at a time, and again only when it may be gone.
 func TestPuller(t *testing.T) {
 	r := &registry{list: []string{"a", "b"}, took: 3 * time.Second}
-	inBubble(t, r, func(p *Prepuller, change func(...string)) {
+	inBubble(t, r, func(p *prepuller, change func(...string)) {
 		synctest.Wait()
-		require.Equal(t, []PrepullState{{Image: "a", State: Pulling}, {Image: "b", State: Waiting}}, p.States())
+		require.Equal(t, []PrepullState{{Image: "a", State: prepullPulling}, {Image: "b", State: prepullWaiting}}, p.States())
 		time.Sleep(10 * time.Second)
 		require.Equal(t, []string{"0s a true", "3s done a", "3s b true", "6s done b"}, r.told())
-		require.Equal(t, []PrepullState{{Image: "a", State: Here}, {Image: "b", State: Here}}, p.States())
+		require.Equal(t, []PrepullState{{Image: "a", State: prepullPulled}, {Image: "b", State: prepullPulled}}, p.States())
 		r.do(func() { r.here["b"] = false })
 		time.Sleep(10 * time.Minute)
 		require.Equal(t, []string{"10m3s a false", "10m6s b false", "10m9s done b"}, r.told())
 		change("c", "b")
-		require.Equal(t, []PrepullState{{Image: "c", State: Pulling}, {Image: "b", State: Here}}, p.States())
+		require.Equal(t, []PrepullState{{Image: "c", State: prepullPulling}, {Image: "b", State: prepullPulled}}, p.States())
 		time.Sleep(3 * time.Second)
 		require.Equal(t, []string{"10m10s c true", "10m13s done c"}, r.told())
 		change()
@@ -128,7 +128,7 @@ func TestPuller(t *testing.T) {
 // other and ends with a new configuration.
 func TestPullerBackoff(t *testing.T) {
 	r := &registry{list: []string{"a", "b"}, missing: map[string]error{"a": errors.New("no network")}}
-	inBubble(t, r, func(p *Prepuller, change func(...string)) {
+	inBubble(t, r, func(p *prepuller, change func(...string)) {
 		change("a", "b")
 		time.Sleep(time.Second)
 		r.told()
@@ -142,21 +142,21 @@ func TestPullerBackoff(t *testing.T) {
 		}
 		require.Equal(t, []string{"10s a true", "30s a true", "1m10s a true", "2m30s a true", "5m10s a true", "10m10s a true", "15m10s a true"}, tries)
 		state := p.States()[0]
-		require.Equal(t, PrepullState{Image: "a", State: Failed, Message: "no network", NextTry: began.Add(-time.Second + 20*time.Minute + 10*time.Second)}, state)
-		require.Equal(t, Here, p.States()[1].State)
+		require.Equal(t, PrepullState{Image: "a", State: prepullFailed, Message: "no network", NextTry: began.Add(-time.Second + 20*time.Minute + 10*time.Second)}, state)
+		require.Equal(t, prepullPulled, p.States()[1].State)
 		r.do(func() { r.missing["a"] = nil })
 		change("a", "b")
-		require.Equal(t, Here, p.States()[0].State)
+		require.Equal(t, prepullPulled, p.States()[0].State)
 	})
 }
 
 // TestPullerStandsBack: nothing begins while pods wait.
 func TestPullerStandsBack(t *testing.T) {
 	r := &registry{list: []string{"a"}, busy: true}
-	inBubble(t, r, func(p *Prepuller, _ func(...string)) {
+	inBubble(t, r, func(p *prepuller, _ func(...string)) {
 		time.Sleep(time.Hour)
 		require.Empty(t, r.told())
-		require.Equal(t, []PrepullState{{Image: "a", State: Waiting}}, p.States())
+		require.Equal(t, []PrepullState{{Image: "a", State: prepullWaiting}}, p.States())
 		r.do(func() { r.busy = false })
 		time.Sleep(time.Second)
 		require.Len(t, r.told(), 2)
@@ -166,7 +166,7 @@ func TestPullerStandsBack(t *testing.T) {
 // TestPullerPassesOver: an image that may not be pulled yet holds up no other.
 func TestPullerPassesOver(t *testing.T) {
 	r := &registry{list: []string{"a", "b"}, later: "a"}
-	inBubble(t, r, func(_ *Prepuller, _ func(...string)) {
+	inBubble(t, r, func(_ *prepuller, _ func(...string)) {
 		time.Sleep(time.Hour)
 		require.Equal(t, []string{"0s b true", "0s done b"}, r.told()[:2])
 		r.do(func() { r.later = "" })

@@ -14,38 +14,37 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// ReasonUserNamespace is why a pod waits that gets no range.
-const ReasonUserNamespace = "UserNamespacesNotSupported"
+// reasonUserNamespace is the waiting reason of a pod for which no range can be allocated.
+const reasonUserNamespace = "UserNamespacesNotSupported"
 
-// metaUserRanges is where the ranges are in the state file.
+// metaUserRanges is the store key for the allocated ranges.
 const metaUserRanges = "userns"
 
-// UserRangeStore keeps a small value durably.
+// UserRangeStore persists the allocated ranges.
 type UserRangeStore interface {
 	Meta(key string) ([]byte, error)
 	PutMeta(key string, value []byte) error
 }
 
-// UserRanges are the ranges of all pods. Its methods may be called from any goroutine.
+// UserRanges allocates host ID ranges to pods with user namespaces. It is safe for concurrent use.
 type UserRanges struct {
 	store          UserRangeStore
 	subUID, subGID string
 
-	// mu guards held, and makes sure that what is stored last is what holds. It is
-	// held while the disk takes a range: few pods need one, and a second must not get
-	// the same meanwhile.
+	// mu guards held and orders the writes to the store. It is held during a write so that no range is allocated
+	// twice; few pods need one, so contention is low.
 	mu   sync.Mutex
 	held map[types.UID]pod.IDRange
-	// unread is why the ranges of the last agent are not known: then nobody gets one.
+	// unread is the error from loading the stored ranges. While it is set, allocation fails.
 	unread error
 }
 
-// NewUserRanges returns the ranges as the last agent left them.
+// NewUserRanges loads the stored ranges.
 func NewUserRanges(store UserRangeStore) *UserRanges {
-	return open(store, "/etc/subuid", "/etc/subgid")
+	return loadUserRanges(store, "/etc/subuid", "/etc/subgid")
 }
 
-func open(store UserRangeStore, subUID, subGID string) *UserRanges {
+func loadUserRanges(store UserRangeStore, subUID, subGID string) *UserRanges {
 	r := &UserRanges{store: store, subUID: subUID, subGID: subGID, held: map[types.UID]pod.IDRange{}}
 	text, err := store.Meta(metaUserRanges)
 	if err == nil && text != nil {
@@ -57,8 +56,7 @@ func open(store UserRangeStore, subUID, subGID string) *UserRanges {
 	return r
 }
 
-// Range returns the range of a pod, the same one until it is released. It is on
-// disk when Range returns.
+// Range returns the range of a pod, which is stable until Release. A new range is on disk before Range returns.
 func (r *UserRanges) Range(p *corev1.Pod) (pod.IDRange, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -66,12 +64,12 @@ func (r *UserRanges) Range(p *corev1.Pod) (pod.IDRange, error) {
 		return own, nil
 	}
 	refuse := func(err error) (pod.IDRange, error) {
-		return pod.IDRange{}, pod.Errorf(pod.ClassInvalid, ReasonUserNamespace, "cannot map the users of pod %s: %w", pod.KeyOf(p), err)
+		return pod.IDRange{}, pod.Errorf(pod.ClassInvalid, reasonUserNamespace, "cannot map the users of pod %s: %w", pod.KeyOf(p), err)
 	}
 	if r.unread != nil {
 		return refuse(r.unread)
 	}
-	pool, err := readPool(r.subUID, r.subGID)
+	pool, err := readIDPool(r.subUID, r.subGID)
 	if err != nil {
 		return refuse(err)
 	}
@@ -97,7 +95,7 @@ func (r *UserRanges) taken(want pod.IDRange) bool {
 	return false
 }
 
-// Release gives the range of a pod back of which nothing is left.
+// Release frees the range of a pod that has been removed completely.
 func (r *UserRanges) Release(uid types.UID) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -109,9 +107,8 @@ func (r *UserRanges) Release(uid types.UID) {
 	r.settle(next)
 }
 
-// Inventory takes what the runtime has: the ranges of sandboxes count, whatever
-// the state file says, and a range whose pod is nowhere any more is free. known
-// reports whether a pod has a record.
+// Inventory reconciles the ranges with the runtime. The ranges of sandboxes override the stored ones, and those of
+// pods that no longer exist are freed. known reports whether a pod has a record.
 func (r *UserRanges) Inventory(pods map[types.UID]pod.Observation, known func(types.UID) bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -125,7 +122,7 @@ func (r *UserRanges) Inventory(pods map[types.UID]pod.Observation, known func(ty
 		for _, s := range o.Sandboxes {
 			if !s.Users.IsZero() {
 				next[uid] = s.Users
-				break // the newest one counts
+				break // the newest sandbox wins
 			}
 		}
 	}
@@ -134,8 +131,7 @@ func (r *UserRanges) Inventory(pods map[types.UID]pod.Observation, known func(ty
 	}
 }
 
-// settle takes over what holds, whether or not the disk takes it: what is free or
-// taken is seen again at the next inventory.
+// settle applies the ranges even if storing them fails; the next inventory reconstructs them.
 func (r *UserRanges) settle(next map[types.UID]pod.IDRange) {
 	r.held = next
 	if err := r.write(next); err != nil {

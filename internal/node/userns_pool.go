@@ -12,26 +12,22 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// blockLength is how many users a pod has: as many as images may use, which is
-// what 16 bits hold.
-const blockLength = 1 << 16
+// idsPerPod covers the 16-bit IDs that images may use.
+const idsPerPod = 1 << 16
 
-// subIDUser is whose entry in /etc/subuid and /etc/subgid names the ranges that
-// pods may get, where there is one.
+// subIDUser is the user whose entry in /etc/subuid and /etc/subgid, if present, defines the pool.
 const subIDUser = "nodelet"
 
-// pool says which ranges pods may get: those of one large range but those that are
-// delegated to somebody else, such as the users of the machine with rootless
-// containers of their own. The kubelet does not look at those.
-type pool struct {
+// idPool is the IDs available to pods: one range, minus those delegated to other users, for example for rootless
+// containers. The kubelet ignores such delegations.
+type idPool struct {
 	whole  pod.IDRange
 	others []pod.IDRange
 }
 
-// readPool reads the files that delegate ranges. Ones that do not exist delegate
-// nothing.
-func readPool(subUID, subGID string) (pool, error) {
-	p := pool{whole: pod.IDRange{First: blockLength, Length: math.MaxUint32 - 2*blockLength + 1}}
+// readIDPool parses the subordinate ID files. A missing file counts as empty.
+func readIDPool(subUID, subGID string) (idPool, error) {
+	p := idPool{whole: pod.IDRange{First: idsPerPod, Length: math.MaxUint32 - 2*idsPerPod + 1}}
 	var own [2][]pod.IDRange
 	for i, file := range []string{subUID, subGID} {
 		entries, err := user.ParseSubIDFile(file)
@@ -42,7 +38,7 @@ func readPool(subUID, subGID string) (pool, error) {
 			r, ok := rangeOf(e)
 			switch {
 			case !ok:
-				continue // of nothing that Linux has
+				continue // not a valid range of Linux IDs
 			case e.Name == subIDUser:
 				own[i] = append(own[i], r)
 			default:
@@ -57,9 +53,9 @@ func readPool(subUID, subGID string) (pool, error) {
 		return p, fmt.Errorf("user %s must have one and the same range in %s and %s", subIDUser, subUID, subGID)
 	}
 	p.whole, p.others = own[0][0], nil
-	if p.whole.First < blockLength || p.whole.First%blockLength != 0 || p.whole.Length%blockLength != 0 {
+	if p.whole.First < idsPerPod || p.whole.First%idsPerPod != 0 || p.whole.Length%idsPerPod != 0 {
 		return p, fmt.Errorf("the range of user %s in %s must begin at a multiple of %d, which is not zero, and have a length that is "+
-			"one: it is %s", subIDUser, subUID, blockLength, p.whole)
+			"one: it is %s", subIDUser, subUID, idsPerPod, p.whole)
 	}
 	return p, nil
 }
@@ -71,11 +67,11 @@ func rangeOf(e user.SubID) (pod.IDRange, bool) {
 	return pod.IDRange{First: uint32(e.SubID), Length: uint32(min(e.Count, math.MaxUint32-e.SubID+1, math.MaxUint32))}, true //nolint:gosec // bounded above
 }
 
-// free returns the lowest range that nobody has.
-func (p pool) free(taken func(pod.IDRange) bool) (pod.IDRange, bool) {
+// free returns the lowest unallocated range.
+func (p idPool) free(taken func(pod.IDRange) bool) (pod.IDRange, bool) {
 	end := uint64(p.whole.First) + uint64(p.whole.Length)
-	for first := uint64(p.whole.First); first+blockLength <= end; first += blockLength {
-		r := pod.IDRange{First: uint32(first), Length: blockLength} //nolint:gosec // below the end of a range
+	for first := uint64(p.whole.First); first+idsPerPod <= end; first += idsPerPod {
+		r := pod.IDRange{First: uint32(first), Length: idsPerPod} //nolint:gosec // below the end of a range
 		if !slices.ContainsFunc(p.others, r.Overlaps) && !taken(r) {
 			return r, true
 		}

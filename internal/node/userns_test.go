@@ -48,7 +48,7 @@ func machine(t *testing.T, d *disk, subUID, subGID string) *UserRanges {
 	dir := t.TempDir()
 	require.NoError(t, os.WriteFile(filepath.Join(dir, "subuid"), []byte(subUID), 0o600))
 	require.NoError(t, os.WriteFile(filepath.Join(dir, "subgid"), []byte(subGID), 0o600))
-	return open(d, filepath.Join(dir, "subuid"), filepath.Join(dir, "subgid"))
+	return loadUserRanges(d, filepath.Join(dir, "subuid"), filepath.Join(dir, "subgid"))
 }
 
 func given(t *testing.T, r *UserRanges, uid string) uint32 {
@@ -76,7 +76,7 @@ func TestRangesStay(t *testing.T) {
 	d.full = true
 	_, err := r.Range(podOf("e"))
 	require.EqualError(t, err, "cannot map the users of pod n/e: no space left on device")
-	require.Equal(t, ReasonUserNamespace, pod.ReasonOf(err, ""))
+	require.Equal(t, reasonUserNamespace, pod.ReasonOf(err, ""))
 	d.full = false
 	require.Equal(t, uint32(4<<16), given(t, r, "e"), "what could not be stored was not given")
 	for _, uid := range []types.UID{"b", "c", "d", "e"} {
@@ -146,7 +146,7 @@ func TestNeverShared(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		d := &disk{}
 		none := filepath.Join(dir, "none")
-		r := open(d, none, none)
+		r := loadUserRanges(d, none, none)
 		held := map[types.UID]pod.IDRange{}
 		for range rapid.IntRange(1, 40).Draw(t, "steps") {
 			uid := strconv.Itoa(rapid.IntRange(0, 8).Draw(t, "pod"))
@@ -156,7 +156,7 @@ func TestNeverShared(t *testing.T) {
 				r.Release(types.UID(uid))
 				delete(held, types.UID(uid))
 			case 1:
-				r = open(d, none, none)
+				r = loadUserRanges(d, none, none)
 			default:
 				own, err := r.Range(podOf(uid))
 				if err != nil {

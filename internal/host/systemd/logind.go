@@ -2,7 +2,6 @@ package systemd
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"os"
 	"time"
@@ -11,7 +10,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// The names of logind and of systemd on the bus.
+// D-Bus names of logind and systemd.
 const (
 	logindName   = "org.freedesktop.login1"
 	logindPath   = dbus.ObjectPath("/org/freedesktop/login1")
@@ -24,39 +23,38 @@ const (
 	systemdIface = "org.freedesktop.systemd1.Manager"
 )
 
-// callTimeout bounds each call, and the making of a connection. What is slower at
-// boot is tried again.
+// callTimeout limits each call and each connection attempt. Timeouts during a slow boot are retried.
 const callTimeout = 5 * time.Second
 
-// signalsKept is how many signals wait while logind is asked something.
+// signalsKept is the number of signals buffered during a call.
 const signalsKept = 16
 
-// link is a connection to logind. It belongs to one goroutine.
+// logindConn is a connection to logind. It is not safe for concurrent use.
 //
-// The login1 package of go-systemd is not used: it cannot ask for properties of the
-// manager, has no bound on its calls, and does not say when the bus is lost.
-type link struct {
+// The login1 package of go-systemd is not used: it cannot read manager properties, has no call timeouts and does
+// not report a lost connection.
+type logindConn struct {
 	conn    *dbus.Conn
 	cancel  context.CancelFunc
 	signals chan *dbus.Signal // closed when the connection is lost
-	// As of the last look.
+	// Set by refresh.
 	preparing bool
 	delay     time.Duration
 }
 
-// dial connects to the system bus, which DBUS_SYSTEM_BUS_ADDRESS may name, and
-// follows the signals of logind. The connection lasts as long as life.
-func dial(life, ctx context.Context) (*link, error) {
+// dialLogind connects to the system bus, honouring DBUS_SYSTEM_BUS_ADDRESS, and subscribes to logind's signals.
+// The connection closes when life is done.
+func dialLogind(life, ctx context.Context) (*logindConn, error) {
 	life, cancel := context.WithCancel(life)
 	bound, over := context.WithTimeout(ctx, callTimeout)
 	defer over()
-	stop := context.AfterFunc(bound, cancel) // whoever listens there may never answer
+	stop := context.AfterFunc(bound, cancel) // the peer may never respond
 	conn, err := dbus.ConnectSystemBus(dbus.WithContext(life))
 	if err != nil {
 		cancel()
 		return nil, fmt.Errorf("cannot reach the system bus: %w", err)
 	}
-	l := &link{conn: conn, cancel: cancel, signals: make(chan *dbus.Signal, signalsKept)}
+	l := &logindConn{conn: conn, cancel: cancel, signals: make(chan *dbus.Signal, signalsKept)}
 	conn.Signal(l.signals)
 	err = conn.AddMatchSignalContext(bound, dbus.WithMatchSender(logindName), dbus.WithMatchObjectPath(logindPath),
 		dbus.WithMatchInterface(logindIface), dbus.WithMatchMember(logindSignal))
@@ -70,31 +68,31 @@ func dial(life, ctx context.Context) (*link, error) {
 	return l, nil
 }
 
-func (l *link) close() {
+func (l *logindConn) close() {
 	_ = l.conn.Close() // it may be closed already
 	l.cancel()
 }
 
-func (l *link) call(ctx context.Context, name string, path dbus.ObjectPath, method string, args ...any) *dbus.Call {
+func (l *logindConn) call(ctx context.Context, name string, path dbus.ObjectPath, method string, args ...any) *dbus.Call {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 	return l.conn.Object(name, path).CallWithContext(ctx, method, 0, args...)
 }
 
 // inhibit takes a lock that delays a shutdown.
-func (l *link) inhibit(ctx context.Context) (*os.File, error) {
+func (l *logindConn) inhibit(ctx context.Context) (*os.File, error) {
 	var fd dbus.UnixFD
 	err := l.call(ctx, logindName, logindPath, logindIface+".Inhibit", "shutdown", "nodelet", "The pods of the node end first",
 		"delay").Store(&fd)
 	if err != nil {
 		return nil, fmt.Errorf("cannot take a lock of systemd-logind that delays a shutdown: %w", err)
 	}
-	unix.CloseOnExec(int(fd)) // no child may hold up the shutdown
+	unix.CloseOnExec(int(fd)) // child processes must not inherit the lock
 	return os.NewFile(uintptr(fd), "shutdown lock"), nil
 }
 
-// look reads what logind is doing, and how long it waits.
-func (l *link) look(ctx context.Context) error {
+// refresh reads whether a shutdown is in progress, and the maximum inhibitor delay.
+func (l *logindConn) refresh(ctx context.Context) error {
 	var usec uint64
 	if err := l.property(ctx, "PreparingForShutdown", &l.preparing); err != nil {
 		return err
@@ -106,10 +104,10 @@ func (l *link) look(ctx context.Context) error {
 	return nil
 }
 
-// maxDelay is more than anybody waits; logind says "infinity" as the largest number.
+// maxDelay caps the delay, because logind reports "infinity" as the largest uint64.
 const maxDelay = 365 * 24 * time.Hour
 
-func (l *link) property(ctx context.Context, name string, into any) error {
+func (l *logindConn) property(ctx context.Context, name string, into any) error {
 	var v dbus.Variant
 	err := l.call(ctx, logindName, logindPath, "org.freedesktop.DBus.Properties.Get", logindIface, name).Store(&v)
 	if err == nil {
@@ -121,9 +119,8 @@ func (l *link) property(ctx context.Context, name string, into any) error {
 	return nil
 }
 
-// reload makes logind read its configuration. It has no method for that before
-// systemd 256, and takes SIGHUP since 244.
-func (l *link) reload(ctx context.Context) error {
+// reload reloads logind's configuration with SIGHUP, which works since systemd 244. There is no D-Bus method before 256.
+func (l *logindConn) reload(ctx context.Context) error {
 	err := l.call(ctx, systemdName, systemdPath, systemdIface+".KillUnit", logindUnit, "main", int32(unix.SIGHUP)).Err
 	if err != nil {
 		return fmt.Errorf("cannot make systemd-logind read its configuration: %w", err)
@@ -131,7 +128,7 @@ func (l *link) reload(ctx context.Context) error {
 	return nil
 }
 
-// prepares reads the signal of a shutdown.
+// prepares decodes a PrepareForShutdown signal.
 func prepares(s *dbus.Signal) (begins, ok bool) {
 	if s.Path != logindPath || s.Name != logindIface+"."+logindSignal || len(s.Body) != 1 {
 		return false, false
@@ -140,17 +137,15 @@ func prepares(s *dbus.Signal) (begins, ok bool) {
 	return begins, ok
 }
 
-// MaxShutdownDelay asks logind how long it waits for those who hold a lock.
+// MaxShutdownDelay returns how long logind waits for inhibitor locks.
 func MaxShutdownDelay(ctx context.Context) (delay time.Duration, err error) {
-	l, err := dial(ctx, ctx)
+	l, err := dialLogind(ctx, ctx)
 	if err != nil {
 		return 0, err
 	}
 	defer l.close()
-	if err := l.look(ctx); err != nil {
+	if err := l.refresh(ctx); err != nil {
 		return 0, err
 	}
 	return l.delay, nil
 }
-
-var errTooShort = errors.New("it did not take it over")

@@ -10,78 +10,74 @@ import (
 	"k8s.io/klog/v2"
 )
 
-// DropInDir is where the file goes that makes logind wait longer.
-const DropInDir = "/etc/systemd/logind.conf.d"
+// logindDropInDir is the default directory for the drop-in that raises logind's delay.
+const logindDropInDir = "/etc/systemd/logind.conf.d"
 
-// Between tries to reach logind: it was there, or has never been seen.
+// Retry intervals after a lost connection, and while logind has never been reachable.
 const (
 	retryLost   = time.Second
 	retryAbsent = 30 * time.Second
 )
 
-// openTimeout is how long an agent may be held up that starts beside a logind that
-// does not answer.
+// openTimeout limits how long an unresponsive logind delays the agent's startup.
 const openTimeout = 5 * time.Second
 
-// ShutdownSignal is what logind says of the machine.
+// ShutdownSignal reports the start or the cancellation of a shutdown.
 type ShutdownSignal struct {
-	// Begins says that the machine goes down; else that it does not after all.
+	// Begins is true for a start and false for a cancellation.
 	Begins bool
-	// Within is how long logind waits for those who hold a lock.
+	// Within is how long logind waits for inhibitor locks.
 	Within time.Duration
 }
 
-// ShutdownOptions say what a Watcher needs of logind.
+// ShutdownOptions configures a ShutdownWatcher.
 type ShutdownOptions struct {
-	// Delay is how long logind is to wait.
+	// Delay is the required inhibitor delay.
 	Delay time.Duration
-	// DropInDir is where logind reads drop-ins; empty means DropInDir.
+	// DropInDir overrides logind's drop-in directory.
 	DropInDir string
-	// Report is told why there is no graceful shutdown, or too short a one, and nil
-	// when all is well again. It is called when that changes.
+	// Report is called on each change of state: with an error if the delay is unavailable or too short, and with nil after recovery.
 	Report func(error)
 }
 
-// ShutdownWatcher follows logind. Open may be called once before Run, and by the same
+// ShutdownWatcher reports and delays shutdowns through logind. Open may be called once before Run, by the same
 // goroutine; Changes and Release are safe for concurrent use.
 type ShutdownWatcher struct {
 	o       ShutdownOptions
-	changes chan ShutdownSignal // the newest one
-	first   *link               // what Open has made for Run
-	told    string              // what was reported last; belongs to Run
+	changes chan ShutdownSignal // holds the latest signal
+	first   *logindConn         // passed from Open to Run
+	told    string              // last reported error; owned by Run
 
-	mu    sync.Mutex // guards the fields below for a few lines at a time
+	mu    sync.Mutex // guards the fields below
 	lock  *os.File   // nil when none is held
-	going bool       // the machine goes down
+	going bool       // a shutdown is in progress
 }
 
-// NewShutdownWatcher returns a Watcher that does nothing yet.
+// NewShutdownWatcher returns a watcher that is not yet connected.
 func NewShutdownWatcher(o ShutdownOptions) *ShutdownWatcher {
 	if o.DropInDir == "" {
-		o.DropInDir = DropInDir
+		o.DropInDir = logindDropInDir
 	}
 	return &ShutdownWatcher{o: o, changes: make(chan ShutdownSignal, 1)}
 }
 
-// Changes is where a shutdown is told of, and its end without one. Who is slow gets
-// the newest only.
+// Changes delivers the starts and cancellations of shutdowns. A slow receiver gets only the latest.
 func (w *ShutdownWatcher) Changes() <-chan ShutdownSignal { return w.changes }
 
-// Open looks once, and reports whether the machine is going down already: nothing
-// should be started then. Run goes on from there.
+// Open tries to connect and reports whether a shutdown is already in progress, in which case nothing should be
+// started. Run reuses the connection.
 func (w *ShutdownWatcher) Open(ctx context.Context) (now ShutdownSignal) {
 	bound, cancel := context.WithTimeout(ctx, openTimeout)
 	defer cancel()
 	l, err := w.connect(ctx, bound)
 	if err != nil {
-		return ShutdownSignal{} // Run tells
+		return ShutdownSignal{} // Run retries and reports the error
 	}
 	w.first = l
 	return ShutdownSignal{Begins: l.preparing, Within: l.delay}
 }
 
-// Release lets the machine go down: all that it was to wait for is done. It does
-// nothing when the shutdown was called off meanwhile.
+// Release releases the lock so that the shutdown proceeds. It does nothing if the shutdown was cancelled.
 func (w *ShutdownWatcher) Release() {
 	w.mu.Lock()
 	var lock *os.File
@@ -95,7 +91,7 @@ func (w *ShutdownWatcher) Release() {
 	}
 }
 
-// Run follows logind until ctx ends.
+// Run watches logind, reconnecting as needed, until ctx is done.
 func (w *ShutdownWatcher) Run(ctx context.Context) error {
 	defer w.hold(nil)
 	l, retry := w.first, retryAbsent
@@ -104,7 +100,7 @@ func (w *ShutdownWatcher) Run(ctx context.Context) error {
 		if l == nil {
 			l, err = w.connect(ctx, ctx)
 			if err == nil && l.preparing {
-				w.tell(ShutdownSignal{Begins: true, Within: l.delay})
+				w.publish(ShutdownSignal{Begins: true, Within: l.delay})
 			}
 		}
 		if err == nil {
@@ -125,15 +121,15 @@ func (w *ShutdownWatcher) Run(ctx context.Context) error {
 	}
 }
 
-// connect reaches logind and takes the lock. The connection lasts as long as life.
-func (w *ShutdownWatcher) connect(life, ctx context.Context) (*link, error) {
-	l, err := dial(life, ctx)
+// connect connects to logind and takes the lock. The connection closes when life is done.
+func (w *ShutdownWatcher) connect(life, ctx context.Context) (*logindConn, error) {
+	l, err := dialLogind(life, ctx)
 	if err != nil {
 		return nil, err
 	}
-	// Signals are followed by now, so nothing is missed between this and the answer.
+	// The subscription is already active, so no signal is missed during these calls.
 	lock, lockErr := l.inhibit(ctx)
-	if err := l.look(ctx); err != nil {
+	if err := l.refresh(ctx); err != nil {
 		closeLock(lock)
 		l.close()
 		return nil, err
@@ -142,18 +138,18 @@ func (w *ShutdownWatcher) connect(life, ctx context.Context) (*link, error) {
 	switch {
 	case lockErr == nil:
 		w.hold(lock)
-	case !l.preparing: // it gives none any more once it has begun
+	case !l.preparing: // logind refuses locks during a shutdown
 		l.close()
 		return nil, lockErr
 	}
 	if was && !l.preparing {
-		w.tell(ShutdownSignal{Within: l.delay}) // called off while nobody listened
+		w.publish(ShutdownSignal{Within: l.delay}) // cancelled while disconnected
 	}
 	return l, nil
 }
 
-// follow passes on what logind says until the connection ends, which is an error.
-func (w *ShutdownWatcher) follow(ctx context.Context, l *link) error {
+// follow forwards logind's signals until ctx is done. It fails if the connection is lost.
+func (w *ShutdownWatcher) follow(ctx context.Context, l *logindConn) error {
 	w.report(w.raise(ctx, l))
 	for {
 		select {
@@ -172,23 +168,23 @@ func (w *ShutdownWatcher) follow(ctx context.Context, l *link) error {
 			if !begins {
 				lock, err := l.inhibit(ctx)
 				if err != nil {
-					w.tell(ShutdownSignal{Within: l.delay})
+					w.publish(ShutdownSignal{Within: l.delay})
 					return err
 				}
 				w.hold(lock)
 			}
-			w.tell(ShutdownSignal{Begins: begins, Within: l.delay})
+			w.publish(ShutdownSignal{Begins: begins, Within: l.delay})
 		}
 	}
 }
 
-// tell puts the newest signal where it is looked for.
-func (w *ShutdownWatcher) tell(s ShutdownSignal) {
+// publish replaces the pending signal.
+func (w *ShutdownWatcher) publish(s ShutdownSignal) {
 	select {
 	case <-w.changes:
 	default:
 	}
-	w.changes <- s // only Run puts something there
+	w.changes <- s // does not block: Run is the only sender
 }
 
 func (w *ShutdownWatcher) report(err error) {
@@ -209,7 +205,7 @@ func (w *ShutdownWatcher) setGoing(going bool) (was bool) {
 	return was
 }
 
-// hold keeps a lock instead of the one before.
+// hold replaces the held lock.
 func (w *ShutdownWatcher) hold(lock *os.File) {
 	w.mu.Lock()
 	old := w.lock

@@ -2,6 +2,7 @@ package systemd
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -12,19 +13,19 @@ import (
 	"nodelet.dev/nodelet/internal/host/atomicfile"
 )
 
-// dropIn is the name of our file: behind those of others, which have less to say
-// then. It only ever asks for more than they do.
+// dropIn is named to sort last and override other drop-ins. It only ever raises their delay.
 const dropIn = "99-nodelet.conf"
 
-// After a reload logind shows the new delay when it has read its files.
+// logind reloads asynchronously, so the new delay is polled.
 const (
 	reloadTries = 25
 	reloadPause = 200 * time.Millisecond
 )
 
-// raise makes logind wait as long as is needed. An error says that it does not; all
-// else works.
-func (w *ShutdownWatcher) raise(ctx context.Context, l *link) error {
+var errTooShort = errors.New("it did not take it over")
+
+// raise increases logind's delay to the required one. After an error, the watcher still works with the shorter delay.
+func (w *ShutdownWatcher) raise(ctx context.Context, l *logindConn) error {
 	if l.delay >= w.o.Delay || l.preparing {
 		return nil
 	}
@@ -43,7 +44,7 @@ func (w *ShutdownWatcher) raise(ctx context.Context, l *link) error {
 			return nil
 		case <-time.After(reloadPause):
 		}
-		err = l.look(ctx)
+		err = l.refresh(ctx)
 	}
 	if err == nil && l.delay < w.o.Delay {
 		err = errTooShort

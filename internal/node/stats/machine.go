@@ -31,10 +31,10 @@ type Machine struct {
 	images atomic.Pointer[string] // the image directory, nil until the runtime reports it
 }
 
-// imagesDirTimeout bounds the question where the images are.
+// imagesDirTimeout limits the query for the image directory.
 const imagesDirTimeout = 5 * time.Second
 
-// imagesDir returns where the images are, empty as long as that is not known.
+// imagesDir returns the runtime's image directory, or "" while it is unknown.
 func (g *Machine) imagesDir(ctx context.Context) string {
 	if dir := g.images.Load(); dir != nil && *dir != "" {
 		return *dir
@@ -50,7 +50,7 @@ func (g *Machine) imagesDir(ctx context.Context) string {
 	return dir
 }
 
-// levels are readings that are being made. What cannot be measured is left out.
+// levels accumulates readings and omits failed measurements.
 type levels eviction.Readings
 
 func (out levels) add(s eviction.Signal, l node.Level, err error) {
@@ -61,7 +61,7 @@ func (out levels) add(s eviction.Signal, l node.Level, err error) {
 	out[s] = eviction.Reading(l)
 }
 
-// Memory implements Gauge.
+// Memory returns the available memory of the node and, if they have a limit, of all pods together.
 func (g *Machine) Memory(ctx context.Context) eviction.Readings {
 	out := levels{}
 	memory, err := node.MemoryLevel(g.MemoryBytes)
@@ -72,7 +72,7 @@ func (g *Machine) Memory(ctx context.Context) eviction.Readings {
 	return eviction.Readings(out)
 }
 
-// Readings implements Gauge.
+// Readings measures all eviction signals.
 func (g *Machine) Readings(ctx context.Context) eviction.Readings {
 	out := levels(g.Memory(ctx))
 	processes, err := node.ProcessLevel()
@@ -94,7 +94,7 @@ func (g *Machine) Readings(ctx context.Context) eviction.Readings {
 	return eviction.Readings(out)
 }
 
-// Split implements Gauge.
+// Split reports whether the images and the root directory are on different file systems.
 func (g *Machine) Split(ctx context.Context) bool {
 	dir := g.imagesDir(ctx)
 	if dir == "" {
@@ -104,7 +104,7 @@ func (g *Machine) Split(ctx context.Context) bool {
 	return err == nil && !same
 }
 
-// Measure implements Gauge.
+// Measure returns each pod's usage of the resource behind a signal. An empty signal measures for ephemeral storage limits.
 func (g *Machine) Measure(ctx context.Context, pods []*corev1.Pod, s eviction.Signal) []eviction.Pod {
 	var all map[types.UID][]runtime.ContainerUsage
 	if s != "" && s != eviction.PIDs {
@@ -113,12 +113,12 @@ func (g *Machine) Measure(ctx context.Context, pods []*corev1.Pod, s eviction.Si
 	out := make([]eviction.Pod, 0, len(pods))
 	for _, p := range pods {
 		if ctx.Err() != nil {
-			break // nobody wants it any more
+			break
 		}
 		m := eviction.Pod{Pod: p}
 		used := all[p.UID]
 		if s == "" && eviction.ContainersLimited(p) {
-			used = g.containers(ctx, []*corev1.Pod{p})[p.UID] // asking for all of them costs more
+			used = g.containers(ctx, []*corev1.Pod{p})[p.UID] // cheaper than querying all pods
 		}
 		for _, c := range used {
 			m.MemoryBytes += c.MemoryBytes
@@ -151,8 +151,7 @@ func (g *Machine) containers(ctx context.Context, pods []*corev1.Pod) map[types.
 	return used
 }
 
-// addLogs measures the logs of the instances that run. Those of instances before them
-// are kept for people to read, and held against nobody.
+// addLogs measures the logs of running instances. Logs of earlier instances are kept for users and not charged to the pod.
 func (g *Machine) addLogs(m *eviction.Pod, used []runtime.ContainerUsage) {
 	for i, c := range used {
 		dir := filepath.Join(convert.LogDir(g.LogsDir, m.Pod), c.Name)
@@ -164,12 +163,11 @@ func (g *Machine) addLogs(m *eviction.Pod, used []runtime.ContainerUsage) {
 	}
 }
 
-// volumesPatience is how long the volumes of one pod are measured. One that has so many
-// files takes what was counted until then, at least.
-const volumesPatience = time.Minute
+// volumesTimeout limits the measurement of one pod's volumes. After a timeout, the partial count serves as a lower bound.
+const volumesTimeout = time.Minute
 
 func (g *Machine) addVolumes(ctx context.Context, m *eviction.Pod) {
-	ctx, cancel := context.WithTimeout(ctx, volumesPatience)
+	ctx, cancel := context.WithTimeout(ctx, volumesTimeout)
 	defer cancel()
 	own, err := g.Volumes.OwnUsage(ctx, m.Pod.UID)
 	if err != nil {

@@ -44,7 +44,7 @@ func (r *found) configure(values func(version int) []set) Change {
 				return "", errors.New("it has version 1: convert it to version 2 by hand, or remove it to begin with the defaults")
 			}
 			c.Version = min(max(major, 1)+1, 3) // containerd 1 reads version 2, and containerd 2 version 3
-			if text, err = SetTOML(text, c.Version, "version"); err != nil {
+			if text, err = setTOML(text, c.Version, "version"); err != nil {
 				return "", err
 			}
 		}
@@ -53,7 +53,7 @@ func (r *found) configure(values func(version int) []set) Change {
 			plugin = "io.containerd.cri.v1.runtime"
 		}
 		for _, v := range values(c.Version) {
-			if text, err = SetTOML(text, v.value, append([]string{"plugins", plugin}, v.path...)...); err != nil {
+			if text, err = setTOML(text, v.value, append([]string{"plugins", plugin}, v.path...)...); err != nil {
 				return "", err
 			}
 		}
@@ -108,6 +108,6 @@ func (r *found) enableCRI() Change {
 		if len(others) == len(c.Disabled) {
 			return text, nil
 		}
-		return SetTOML(text, others, "disabled_plugins")
+		return setTOML(text, others, "disabled_plugins")
 	}}
 }

@@ -10,11 +10,10 @@ import (
 	"github.com/pelletier/go-toml/v2/unstable"
 )
 
-// SetTOML returns a text in which a key has a value: a string, a list of them, a number or
-// a truth value. A key that is not there is added to its table, and a table that is
-// not there to the end. Where that cannot be done, as in a table within one line, the
-// error says so and the caller's text is as it was.
-func SetTOML(text string, value any, key ...string) (string, error) {
+// setTOML returns text with key set to value: a string, a list of strings, a number or a boolean. A missing key is
+// added to its table, and a missing table is appended. It fails if the edit is not possible, as in an inline
+// table.
+func setTOML(text string, value any, key ...string) (string, error) {
 	var before map[string]any
 	if err := toml.Unmarshal([]byte(text), &before); err != nil {
 		return "", fmt.Errorf("it is not valid: %w", err)
@@ -30,7 +29,7 @@ func SetTOML(text string, value any, key ...string) (string, error) {
 	if reflect.DeepEqual(lookUp(before, key), as["x"]) {
 		return text, nil
 	}
-	changed := find(text, key).set(text, key, strings.TrimSpace(strings.TrimPrefix(string(want), "x = ")))
+	changed := findTOMLKey(text, key).set(text, key, strings.TrimSpace(strings.TrimPrefix(string(want), "x = ")))
 	var after map[string]any
 	if err := toml.Unmarshal([]byte(changed), &after); err != nil || !reflect.DeepEqual(lookUp(after, key), as["x"]) {
 		return "", fmt.Errorf("cannot set %s to %v: set it by hand", dotted(key), value)
@@ -40,20 +39,20 @@ func SetTOML(text string, value any, key ...string) (string, error) {
 
 func lookUp(table map[string]any, key []string) any {
 	for _, k := range key[:len(key)-1] {
-		table, _ = table[k].(map[string]any) // what is no table has nothing
+		table, _ = table[k].(map[string]any) // nil if it is not a table
 	}
 	return table[key[len(key)-1]]
 }
 
-// tomlPosition is where a key is, or where it can go.
+// tomlPosition locates the value of a key, or the place to insert it.
 type tomlPosition struct {
 	from, to int    // the value, if there is one
 	line     int    // after the header of its table; 0 if there is none
 	indent   string // of the keys of the table
 }
 
-// find looks for a key and for its table.
-func find(text string, key []string) tomlPosition {
+// findTOMLKey locates a key and its table.
+func findTOMLKey(text string, key []string) tomlPosition {
 	var p unstable.Parser
 	p.Reset([]byte(text))
 	var at tomlPosition
@@ -70,7 +69,7 @@ func find(text string, key []string) tomlPosition {
 				at.indent = indentOf(text, end) + "  "
 			}
 		case unstable.ArrayTable:
-			table = []string{""} // its keys are those of one of many
+			table = []string{""} // keys in an array of tables never match
 		case unstable.KeyValue:
 			begin := int(e.Raw.Offset)
 			if inside {
@@ -81,13 +80,13 @@ func find(text string, key []string) tomlPosition {
 				at.to = begin + int(e.Raw.Length)
 				return at
 			}
-		default: // comments are not asked for
+		default: // the parser skips comments
 		}
 	}
 	return at
 }
 
-// keyOf returns the parts of the key of an expression, and where it ends.
+// keyOf returns the parts of an expression's key and its end offset.
 func keyOf(e *unstable.Node) (parts []string, end int) {
 	for it := e.Key(); it.Next(); {
 		parts = append(parts, string(it.Node().Data))
@@ -104,13 +103,13 @@ func firstLine(text string) string {
 	return line
 }
 
-// indentOf returns the blanks at the beginning of the line that a position is in.
+// indentOf returns the indentation of the line that contains an offset.
 func indentOf(text string, at int) string {
 	line := text[strings.LastIndexByte(text[:at], '\n')+1:]
 	return line[:len(line)-len(strings.TrimLeft(line, " \t"))]
 }
 
-// set writes the value at its place.
+// set replaces or inserts the value.
 func (p tomlPosition) set(text string, key []string, value string) string {
 	line := dotted(key[len(key)-1:]) + " = " + value + "\n"
 	switch {
@@ -133,7 +132,7 @@ func endLine(text string) string {
 	return text + "\n"
 }
 
-// dotted writes a key as TOML has it.
+// dotted formats a dotted TOML key, quoting parts where necessary.
 func dotted(key []string) string {
 	parts := make([]string, 0, len(key))
 	for _, k := range key {

@@ -1,11 +1,9 @@
-package preflight_test
+package preflight
 
 import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
-
-	"nodelet.dev/nodelet/cmd/nodelet/internal/preflight"
 )
 
 func TestSet(t *testing.T) {
@@ -46,18 +44,18 @@ func TestSet(t *testing.T) {
 		"ends of lines of DOS": {"[a]\r\nx = 1\r\n", 2, []string{"a", "x"}, "[a]\r\nx = 2\r\n"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			got, err := preflight.SetTOML(c.text, c.value, c.key...)
+			got, err := setTOML(c.text, c.value, c.key...)
 			require.NoError(t, err)
 			require.Equal(t, c.want, got)
-			again, err := preflight.SetTOML(got, c.value, c.key...)
+			again, err := setTOML(got, c.value, c.key...)
 			require.NoError(t, err)
 			require.Equal(t, got, again)
 		})
 	}
 	for _, text := range []string{"a = {b = {}}\n", "[[a]]\n", "a = 1\n"} {
-		_, err := preflight.SetTOML(text, true, "a", "b", "on")
+		_, err := setTOML(text, true, "a", "b", "on")
 		require.EqualError(t, err, "cannot set a.b.on to true: set it by hand", text)
 	}
-	_, err := preflight.SetTOML("x", true, "on")
+	_, err := setTOML("x", true, "on")
 	require.ErrorContains(t, err, "it is not valid: ")
 }
