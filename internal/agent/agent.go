@@ -28,15 +28,14 @@ const SocketGroup = "nodelet"
 // stateFile is the name of the durable state in the root directory.
 const stateFile = "state.db"
 
-// stopTimeout is how long the waves in flight may take to end when the agent
-// leaves.
+// stopTimeout limits the wait for in-flight waves when the agent stops.
 const stopTimeout = 10 * time.Second
 
-// Agent is a whole node agent.
+// Agent is the node agent.
 type Agent struct {
 	api
 	*reloader
-	cfg        config.Configuration // as of the start
+	cfg        config.Configuration // at startup
 	store      *store.Store
 	events     *events.Log
 	components *components
@@ -44,23 +43,22 @@ type Agent struct {
 	evictor    *pressure.Evictor
 	loop       *syncLoop
 	member     *membership
-	// instances are the pods as the agent before this one left them.
+	// instances are the pods that the previous agent stored.
 	instances []pod.Instance
 
-	// The parts stop in the reverse order of what they need: sources, PLEG and syncLoop are in
-	// inner; the workers come next, and outer has what they call.
+	// Callers stop before their dependencies: first inner (sources, PLEG and the sync loop), then the workers, then
+	// outer, which the workers call.
 	outer, inner *group
 }
 
-// New builds an agent and takes the lock on its root directory. What it finds
-// there it refuses rather than loses: see package store for the errors.
+// New builds an agent and locks its root directory. It fails rather than discard existing state; see package store
+// for the errors.
 func New(cfg config.Configuration, version string) (*Agent, error) {
 	return build(cfg, version, machine{})
 }
 
-// Run works until ctx ends: it brings the pods to what the sources want, and
-// leaves them running when it goes. ready is called once the state is loaded and
-// the socket answers, before anything is pulled or started.
+// Run reconciles the pods with their sources until ctx is done, and leaves them running when it returns. It calls
+// ready once the state is loaded and the socket is listening, before anything is pulled or started.
 func (a *Agent) Run(ctx context.Context, ready func()) error {
 	defer func() {
 		if err := a.store.Close(); err != nil {
@@ -74,7 +72,7 @@ func (a *Agent) Run(ctx context.Context, ready func()) error {
 	stop := context.AfterFunc(ctx, a.inner.cancel)
 	defer stop()
 	a.start(func() {
-		// Not before: an agent that does not know its pods yet would show none.
+		// Serving before the pods are loaded would report an empty list.
 		a.outer.run("server", func(ctx context.Context) error { return server.Serve(ctx, listener, a) })
 		if address := a.cfg.MetricsBindAddress; address != "" {
 			a.outer.run("metrics", func(ctx context.Context) error { return server.ServeMetrics(ctx, address, a, a.recordMetrics) })
@@ -89,8 +87,7 @@ func (a *Agent) Run(ctx context.Context, ready func()) error {
 	return a.leave()
 }
 
-// recordMetrics records that the metrics are not where the configuration wants them,
-// and when they are after all.
+// recordMetrics records an event when the metrics endpoint fails or recovers.
 func (a *Agent) recordMetrics(err error) {
 	if err != nil {
 		a.events.Node(corev1.EventTypeWarning, "MetricsUnavailable", err.Error())
@@ -99,8 +96,7 @@ func (a *Agent) recordMetrics(err error) {
 	a.events.Node(corev1.EventTypeNormal, "MetricsAvailable", "The metrics are served on "+a.cfg.MetricsBindAddress)
 }
 
-// start starts all parts but the servers, which loaded starts: it is called once
-// every stored pod has its worker.
+// start starts everything except the servers. It calls loaded to start those once every stored pod has a worker.
 func (a *Agent) start(loaded func()) {
 	outer, inner, loop := a.outer, a.inner, a.loop
 	outer.run("runtime", a.components.Connect)
@@ -111,7 +107,7 @@ func (a *Agent) start(loaded func()) {
 	loop.handle(loop.power.Open(outer.ctx))
 	loop.handle(podmanager.Pressured{Pressures: a.evictor.Pressures()})
 	loop.handle(recovered(a.store, a.instances))
-	loop.publishSources() // none has delivered: what is stored of their objects holds until all have
+	loop.publishSources() // stored objects apply until all sources have delivered
 	loaded()
 	if loop.power.Machine != nil {
 		outer.run("shutdown", loop.power.Machine.Run)
@@ -131,7 +127,7 @@ func (a *Agent) start(loaded func()) {
 	inner.run("syncLoop", loop.run)
 }
 
-// leave stops all parts in their order.
+// leave stops all components in dependency order.
 func (a *Agent) leave() error {
 	failure := a.inner.stop()
 	bound, cancel := context.WithTimeout(a.outer.ctx, stopTimeout)

@@ -22,7 +22,7 @@ import (
 	"nodelet.dev/nodelet/runtime"
 )
 
-// api is what the agent's socket serves. What changes pods is done by syncLoop.
+// api implements the agent's socket API. Requests that change pods run on the sync loop.
 type api struct {
 	*introspection.View
 	loop     *syncLoop
@@ -57,8 +57,7 @@ func (a api) Services() agentapi.ServiceList {
 	return a.services.List(hostIP)
 }
 
-// StopPod implements server.Agent: it keeps a pod from running until StartPod, also over
-// restarts of the agent and of the machine.
+// StopPod implements server.Agent. The pod stays stopped until StartPod, across agent restarts and reboots.
 func (a api) StopPod(ctx context.Context, namespace, name string, graceSeconds *int64) error {
 	key := types.NamespacedName{Namespace: namespace, Name: name}
 	return a.loop.Do(ctx, func(m *podmanager.Manager) (podmanager.Event, error) {
@@ -76,7 +75,7 @@ func (a api) StopPod(ctx context.Context, namespace, name string, graceSeconds *
 	})
 }
 
-// StartPod implements server.Agent: it takes StopPod back.
+// StartPod implements server.Agent. It undoes StopPod.
 func (a api) StartPod(ctx context.Context, namespace, name string) error {
 	key := types.NamespacedName{Namespace: namespace, Name: name}
 	return a.loop.Do(ctx, func(m *podmanager.Manager) (podmanager.Event, error) {
@@ -96,8 +95,7 @@ func (a api) StartPod(ctx context.Context, namespace, name string) error {
 	})
 }
 
-// Drain implements server.Agent: it keeps all pods from running until Undrain, also over
-// restarts of the agent and of the machine.
+// Drain implements server.Agent. All pods stay stopped until Undrain, across agent restarts and reboots.
 func (a api) Drain(ctx context.Context) error {
 	return a.loop.Do(ctx, func(m *podmanager.Manager) (podmanager.Event, error) {
 		if m.Suspended(podmanager.ReasonDrained) {
@@ -118,8 +116,7 @@ func (a api) Undrain(ctx context.Context) error {
 	})
 }
 
-// Drained implements server.Agent: whether the node is drained, and which pods are still on
-// their way down.
+// Drained implements server.Agent.
 func (a api) Drained(ctx context.Context) (out agentapi.DrainState, err error) {
 	err = a.loop.Do(ctx, func(m *podmanager.Manager) (podmanager.Event, error) {
 		if out.Drained = m.Suspended(podmanager.ReasonDrained); out.Drained {
@@ -132,9 +129,7 @@ func (a api) Drained(ctx context.Context) (out agentapi.DrainState, err error) {
 	return out, err
 }
 
-// Restart implements server.Agent: it asks for a restart of containers of a pod,
-// whatever its source, and returns the token by which the pod shows what became
-// of that.
+// Restart implements server.Agent for pods of any source. The pod reports the result under the returned token.
 func (a api) Restart(ctx context.Context, namespace, name string, containers []string) (token string, err error) {
 	r, started, found := a.Cache.Find(types.NamespacedName{Namespace: namespace, Name: name})
 	switch {
@@ -165,8 +160,7 @@ func (a api) Restart(ctx context.Context, namespace, name string, containers []s
 	})
 }
 
-// RestartWorkload implements server.Agent: it restarts the pods of a workload, as few at once as an
-// update of it.
+// RestartWorkload implements server.Agent. The restart has the same availability limits as an update.
 func (a api) RestartWorkload(ctx context.Context, kind, namespace, name string) (token string, err error) {
 	key := apps.Key{Kind: kind, NamespacedName: types.NamespacedName{Namespace: namespace, Name: name}}
 	token = newToken()
@@ -182,5 +176,5 @@ func (a api) RestartWorkload(ctx context.Context, kind, namespace, name string) 
 	})
 }
 
-// newToken returns a short name for a request.
+// newToken returns a short request ID.
 func newToken() string { return uuid.NewString()[:8] }

@@ -34,7 +34,7 @@ import (
 
 // machine lets tests replace or disable parts of the host. The zero value is the real machine.
 type machine struct {
-	// dial connects to a.components in this process.
+	// dial connects to an in-process runtime.
 	dial        func(context.Context, string) (net.Conn, error)
 	clock       *node.Clock
 	allocatable corev1.ResourceList
@@ -46,7 +46,7 @@ type machine struct {
 	noLogind, noHostGauge                              bool // use power and gauge instead
 }
 
-// build is New on a machine.
+// build is New with a replaceable host.
 func build(cfg config.Configuration, version string, m machine) (*Agent, error) {
 	facts, err := nodeFacts(cfg)
 	if err != nil {
@@ -82,7 +82,7 @@ func build(cfg config.Configuration, version string, m machine) (*Agent, error) 
 		})
 	}
 	if a.instances, err = db.All(); err != nil {
-		// What cannot be read is adopted from the runtime; the rest is kept.
+		// Pods with unreadable state are adopted from the runtime; the others keep their state.
 		klog.ErrorS(err, "Cannot load the state of some pods")
 	}
 	a.components = newComponents(a.inner.ctx, shared{

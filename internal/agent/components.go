@@ -127,7 +127,7 @@ func (r *components) newServices(m machine) *proxy.Proxy {
 	}
 	o.ClusterIPs, _ = netip.ParsePrefix(r.Started.Services.ClusterIPRange) // it was validated
 	if !m.noNetfilter {
-		// Two agents on one machine have a table each, as they have control groups.
+		// Like the cgroup root, the table is per agent, so that two agents can share a machine.
 		o.Rules = proxy.NewTable(strings.TrimPrefix(cgroups.DefaultRoot(r.Started.RootDirectory, config.Default().RootDirectory), "/"))
 	}
 	return proxy.New(o)
@@ -189,7 +189,7 @@ func (r *components) RemoveDead(ctx context.Context) error {
 	return c.Round(ctx)
 }
 
-// needsNoDead reports whether a pod's dead containers can go: their results are recorded, and none restarts.
+// needsNoDead reports whether a pod's dead containers can be removed: their results are recorded, and none restarts.
 func needsNoDead(pods *cache.Cache, uid types.UID) bool {
 	r, known := pods.Get(uid)
 	evicted := r.Record.Suspension != nil && r.Record.Suspension.Reason == podmanager.ReasonEvicted

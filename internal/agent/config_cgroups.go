@@ -14,8 +14,7 @@ import (
 	"nodelet.dev/nodelet/runtime/convert"
 )
 
-// cgroupOptions returns the options of the control groups of pods. driver asks the runtime for its
-// driver, and log records what is wrong.
+// cgroupOptions returns the options for pod cgroups. driver queries the runtime's cgroup driver; log receives warnings.
 func cgroupOptions(cfg config.Configuration, facts node.Facts, driver func(context.Context) (string, error), log *events.Log) cgroups.Options {
 	return cgroups.Options{
 		Root: cgroupRoot(cfg), Off: cfg.CgroupsPerQOS != nil && !*cfg.CgroupsPerQOS,
@@ -36,8 +35,8 @@ func cgroupOptions(cfg config.Configuration, facts node.Facts, driver func(conte
 	}
 }
 
-// chooseDriver returns the driver that the runtime has: containers of the one kind cannot be in
-// groups of the other. The configuration speaks for a runtime that does not tell.
+// chooseDriver prefers the runtime's driver, because containers and their parent cgroups must use the same one.
+// The configured driver applies only if the runtime reports none.
 func chooseDriver(said, configured string) cgroups.Driver {
 	switch {
 	case said == "" && configured != "":
@@ -58,8 +57,8 @@ func cgroupRoot(cfg config.Configuration) string {
 	return cgroups.DefaultRoot(cfg.RootDirectory, config.Default().RootDirectory)
 }
 
-// podsTogether is the limit of all pods, no limit unless it is asked for. What hard
-// thresholds keep is within it: else no pod would give way before the kernel kills.
+// podsTogether returns the combined limit of all pods, if enforcement is configured. Hard eviction thresholds are
+// not subtracted, so that eviction starts before the OOM killer does.
 func podsTogether(cfg config.Configuration, facts node.Facts) cgroups.Values {
 	if !cfg.EnforcesPods() {
 		return cgroups.Values{}

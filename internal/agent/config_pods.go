@@ -14,8 +14,7 @@ import (
 	"nodelet.dev/nodelet/internal/podsync/plan"
 )
 
-// nodeFacts returns what there is to know of this machine, and what of it is for pods: the
-// configuration says where their directories are, and what is reserved.
+// nodeFacts reads the machine's facts and applies the configured root directory, node IPs and reservations.
 func nodeFacts(cfg config.Configuration) (node.Facts, error) {
 	facts, err := node.Read(cfg.NodeName)
 	if err != nil {
@@ -31,8 +30,7 @@ func nodeFacts(cfg config.Configuration) (node.Facts, error) {
 	return facts, nil
 }
 
-// podManagerConfig returns what the node has for pods, and what it asks of them, by the configuration that is
-// in force.
+// podManagerConfig returns the resources and admission policy of the node under the current configuration.
 func podManagerConfig(c *config.Configuration, facts node.Facts) podmanager.Config {
 	classes := map[string]corev1.ResourceList{}
 	for _, class := range c.RuntimeClasses {
@@ -49,7 +47,7 @@ func podManagerConfig(c *config.Configuration, facts node.Facts) podmanager.Conf
 	}
 }
 
-// nodeLabels are the labels of the node. Those that say what it is cannot be changed.
+// nodeLabels returns the node's labels. The configuration cannot override the stable hostname, OS and architecture labels.
 func nodeLabels(configured map[string]string, name string) map[string]string {
 	// The kubelet still sets the beta labels, and older manifests select them.
 	out := map[string]string{kubeletapis.LabelOS: goruntime.GOOS, kubeletapis.LabelArch: goruntime.GOARCH}
@@ -60,7 +58,7 @@ func nodeLabels(configured map[string]string, name string) map[string]string {
 	return out
 }
 
-// planLimits returns the delays of pods.
+// planLimits returns the planner's limits with the configured restart back-off.
 func planLimits(c *config.Configuration) plan.Limits {
 	l := plan.DefaultLimits()
 	if d := c.CrashLoopBackOff.MaxContainerRestartPeriod; d != nil {

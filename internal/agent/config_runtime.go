@@ -13,12 +13,11 @@ import (
 	"nodelet.dev/nodelet/runtime/convert"
 )
 
-// seccompDir is where Localhost profiles are below the root directory, as below
-// the kubelet's.
+// seccompDir holds Localhost profiles, relative to the root directory as in the kubelet.
 const seccompDir = "seccomp"
 
-// logLinksDir is where the links to the logs go: collectors look in one place, and
-// only for logs that are in their usual place too.
+// logLinksDir returns the directory for log symlinks, or "" with a custom podLogsDir: log collectors expect both
+// the links and the logs at their default paths.
 func logLinksDir(c config.Configuration) string {
 	if c.PodLogsDir == config.Default().PodLogsDir {
 		return runtime.DefaultContainerLogLinksDir
@@ -26,7 +25,7 @@ func logLinksDir(c config.Configuration) string {
 	return ""
 }
 
-// runtimeOptions returns the options of the runtime client that the configuration gives.
+// runtimeOptions derives the runtime client's options from the configuration.
 func runtimeOptions(c config.Configuration, facts node.Facts) runtime.Options {
 	o := runtime.Options{
 		RuntimeEndpoint: c.ContainerRuntimeEndpoint, ImageEndpoint: c.ImageServiceEndpoint,
@@ -50,7 +49,7 @@ func runtimeOptions(c config.Configuration, facts node.Facts) runtime.Options {
 	return o
 }
 
-// runtimeHandler says how the runtime is to run a pod.
+// runtimeHandler returns a function that resolves a pod's RuntimeClass to a CRI handler.
 func runtimeHandler(cfg config.Configuration) func(p *corev1.Pod) (string, error) {
 	return func(p *corev1.Pod) (string, error) {
 		if p.Spec.RuntimeClassName == nil || *p.Spec.RuntimeClassName == "" {
@@ -73,7 +72,7 @@ func runtimeHandler(cfg config.Configuration) func(p *corev1.Pod) (string, error
 	}
 }
 
-// cpuPolicy is how limits of CPU time are kept.
+// cpuPolicy returns the CFS quota settings.
 func cpuPolicy(cfg config.Configuration) convert.CPUPolicy {
 	out := convert.CPUPolicy{Unlimited: cfg.CPUCFSQuota != nil && !*cfg.CPUCFSQuota}
 	if d := cfg.CPUCFSQuotaPeriod; d != nil {
@@ -82,8 +81,7 @@ func cpuPolicy(cfg config.Configuration) convert.CPUPolicy {
 	return out
 }
 
-// memoryPolicy is what containers get of the memory beside their limit, as far as the
-// machine can.
+// memoryPolicy returns the throttling, OOM, swap and reservation settings, restricted to what the kernel supports.
 func memoryPolicy(cfg config.Configuration, facts node.Facts) convert.MemoryPolicy {
 	can := cgroups.ReadFeatures()
 	single := cfg.SingleProcessOOMKill

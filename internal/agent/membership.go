@@ -42,7 +42,7 @@ type membership struct {
 	clientDir string
 }
 
-// newMembership returns the membership that the configuration asks for. Nothing is sent before Run.
+// newMembership returns the configured membership. Nothing is sent before Run.
 func newMembership(r shared, gauge *stats.Machine) *membership {
 	m := &membership{shared: r, gauge: gauge}
 	if r.Started.Joins() {
@@ -53,7 +53,7 @@ func newMembership(r shared, gauge *stats.Machine) *membership {
 	return m
 }
 
-// declaredFeatures are the feature gates of Kubernetes that pods may need of a node, and that this one has.
+// declaredFeatures lists the supported Kubernetes feature gates that pods may require of a node.
 func declaredFeatures() []string {
 	return []string{
 		"InPlacePodLevelResourcesVerticalScaling", "InPlacePodVerticalScalingInitContainers", "RestartAllContainersOnContainerExits",
@@ -79,23 +79,23 @@ func (m *membership) describe(ctx context.Context, a api) registration.Descripti
 		m.lastRuntime = now
 		in.Images, err = m.gauge.Runtime.Images(ctx)
 	}
-	if err != nil { // which makes the node not ready
+	if err != nil { // the checks below mark the node not ready
 		klog.V(3).InfoS("Cannot tell the cluster all of the container runtime", "err", err)
 	}
 	in.Runtime = m.lastRuntime
 	for _, check := range a.Checks(ctx) {
-		// That a source is late, or that the runtime has trouble with one pod, keeps no other pod from running.
+		// A late source, or a runtime failure that affects one pod, does not prevent other pods from running.
 		if check.Err != nil && check.Name != "sources" && check.Name != "pods" {
 			in.Problems = append(in.Problems, check.Err.Error())
 		}
 	}
-	if why := a.Suspended(); why != "" && len(in.Problems) == 0 { // so that the cluster sends no pods
+	if why := a.Suspended(); why != "" && len(in.Problems) == 0 { // so that no pods are scheduled here
 		in.Problems = append(in.Problems, why)
 	}
 	return registration.Description{Labels: c.NodeLabels, Status: registration.Status(in)}
 }
 
-// Source returns the source of the cluster's pods, as the server shows it, and whether there is one.
+// Source describes the cluster source for status output. joins is false on a standalone node.
 func (m *membership) Source() (shown introspection.Source, joins bool) {
 	if m.source == nil {
 		return shown, false
@@ -103,7 +103,7 @@ func (m *membership) Source() (shown introspection.Source, joins bool) {
 	return introspection.Source{Name: pod.ClusterSource, Origin: m.Started.Kubeconfig, Problems: m.source.Problems}, true
 }
 
-// RunSource delivers the pods that the cluster has for this node, until ctx ends.
+// RunSource delivers the pods bound to this node until ctx is done.
 func (m *membership) RunSource(ctx context.Context, out chan<- objects.Set) error {
 	select {
 	case <-ctx.Done():
@@ -158,10 +158,10 @@ func (m *membership) connect(ctx context.Context) bool {
 // connectAgain is the delay between attempts to join.
 const connectAgain = 5 * time.Second
 
-// certificateDir is where the certificates are that the cluster signed for the node.
+// certificateDir returns the directory of the certificates that the cluster issued to the node.
 func (m *membership) certificateDir() string { return filepath.Join(m.Started.RootDirectory, "pki") }
 
-// Run keeps the cluster informed, and serves the API of the node, until ctx ends.
+// Run reports status and events to the cluster and serves the kubelet API until ctx is done.
 func (m *membership) Run(ctx context.Context, a api) error {
 	if m.source == nil || !m.connect(ctx) {
 		return nil
@@ -198,7 +198,7 @@ func (m *membership) Run(ctx context.Context, a api) error {
 	return parts.Wait()
 }
 
-// serve serves the API of the node.
+// serve serves the kubelet API.
 func (m *membership) serve(ctx context.Context, a api) error {
 	usage, err := stats.New(stats.Options{Node: m.Facts.Name, Runtime: m.gauge.Runtime, Cgroups: m.gauge.Cgroups, Gauge: m.gauge})
 	if err != nil {
@@ -216,10 +216,10 @@ func (m *membership) serve(ctx context.Context, a api) error {
 	return kubeletapi.Run(ctx, o)
 }
 
-// metaEvents is the name of the revision of the newest event that the cluster has.
+// metaEvents is the store key for the revision of the last event sent to the cluster.
 const metaEvents = "clusterEvents"
 
-// sentEvents returns up to which revision the cluster has the events of the node.
+// sentEvents returns the revision of the last event sent to the cluster.
 func (m *membership) sentEvents() uint64 {
 	text, err := m.Store.Meta(metaEvents)
 	if err != nil {
@@ -227,7 +227,7 @@ func (m *membership) sentEvents() uint64 {
 	}
 	sent, err := strconv.ParseUint(string(text), 10, 64)
 	if _, newest, _ := m.Events.Since(math.MaxUint64); err != nil || sent > newest {
-		return 0 // the log is another one
+		return 0 // the revision does not belong to this event log
 	}
 	return sent
 }

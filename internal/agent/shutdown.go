@@ -20,7 +20,7 @@ import (
 	"nodelet.dev/nodelet/internal/telemetry/metrics"
 )
 
-// shutdownWatcher tells that it shuts down, and waits with that until Release.
+// shutdownWatcher reports a machine shutdown and delays it until Release.
 type shutdownWatcher interface {
 	Open(ctx context.Context) systemd.ShutdownSignal
 	Run(ctx context.Context) error
@@ -28,15 +28,13 @@ type shutdownWatcher interface {
 	Release()
 }
 
-// newShutdownWatcher returns the machine that the agent runs on, nil when pods are not to be ended for its
-// shutdown.
+// newShutdownWatcher returns a logind watcher, or nil if graceful shutdown is disabled.
 func newShutdownWatcher(c config.Configuration, e *events.Log) shutdownWatcher {
 	levels := c.ShutdownLevels()
 	if len(levels) == 0 {
 		return nil
 	}
-	// That a shutdown cannot be waited for, or not for long enough, is an event only for those who
-	// asked for it.
+	// A missing or insufficient delay causes an event only if graceful shutdown was configured explicitly.
 	asked := c.ShutdownGracePeriod != nil || len(c.ShutdownGracePeriodByPodPriority) > 0
 	return systemd.NewShutdownWatcher(systemd.ShutdownOptions{Delay: config.ShutdownDelay(levels), Report: func(err error) {
 		switch {
@@ -50,10 +48,10 @@ func newShutdownWatcher(c config.Configuration, e *events.Log) shutdownWatcher {
 	}})
 }
 
-// shutdownHandler makes events for the pod manager of shutdowns of the machine. It belongs to the goroutine
-// of that. All fields are needed but Machine.
+// shutdownHandler converts shutdown signals to pod manager events. It runs on the sync loop. All fields except
+// Machine are required.
 type shutdownHandler struct {
-	Machine shutdownWatcher // nil when there is nothing to wait for
+	Machine shutdownWatcher // nil if graceful shutdown is disabled
 	Levels  []config.ShutdownLevel
 	Store   *store.Store
 	Events  *events.Log
@@ -61,7 +59,7 @@ type shutdownHandler struct {
 	Health  *introspection.Health
 }
 
-// Changes are the signals of the machine.
+// Changes returns the channel of shutdown signals.
 func (h shutdownHandler) Changes() <-chan systemd.ShutdownSignal {
 	if h.Machine == nil {
 		return nil
@@ -69,8 +67,7 @@ func (h shutdownHandler) Changes() <-chan systemd.ShutdownSignal {
 	return h.Machine.Changes()
 }
 
-// Open takes up what is known of the last shutdown, and asks whether the machine is shutting down
-// already. The event is nil when it is not.
+// Open restores the metrics of the last shutdown. It returns an event if a shutdown is already in progress, else nil.
 func (h shutdownHandler) Open(ctx context.Context) podmanager.Event {
 	if times, err := h.times(); err != nil {
 		klog.ErrorS(err, "Cannot load when the machine was last shut down")
@@ -83,7 +80,7 @@ func (h shutdownHandler) Open(ctx context.Context) podmanager.Event {
 	return h.Changed(h.Machine.Open(ctx), false)
 }
 
-// Changed returns the event of a signal; on says whether pods are suspended for a shutdown.
+// Changed returns the event for a signal, or nil. on is true if pods are already suspended for a shutdown.
 func (h shutdownHandler) Changed(s systemd.ShutdownSignal, on bool) podmanager.Event {
 	if s.Begins == on {
 		return nil
@@ -99,7 +96,7 @@ func (h shutdownHandler) Changed(s systemd.ShutdownSignal, on bool) podmanager.E
 	return podmanager.Shutdown{Levels: shutdownLevels(h.Levels, s.Within)}
 }
 
-// PodsDown lets the machine shut down: its pods have ended, or are out of time.
+// PodsDown lets the shutdown proceed after the pods have stopped or timed out.
 func (h shutdownHandler) PodsDown(left []types.NamespacedName) {
 	times, err := h.times()
 	if err != nil {
@@ -111,9 +108,8 @@ func (h shutdownHandler) PodsDown(left []types.NamespacedName) {
 	h.Machine.Release()
 }
 
-// shutdownLevels are the levels of the configuration. Where the machine waits for
-// less than all of them, each gets its part of that: else those that are to end last,
-// which matter most, would have no time at all.
+// shutdownLevels returns the configured levels, scaled down proportionally if logind allows less than their total.
+// Otherwise the most important pods, which stop last, would get no time.
 func shutdownLevels(configured []config.ShutdownLevel, within time.Duration) []podmanager.Level {
 	whole := config.ShutdownDelay(configured) - pod.LastGrace
 	levels := make([]podmanager.Level, 0, len(configured))
@@ -128,11 +124,10 @@ func shutdownLevels(configured []config.ShutdownLevel, within time.Duration) []p
 	return levels
 }
 
-// metaShutdown is the key in the state file under which it stands when the pods
-// ended for a shutdown: it is of use when the machine is up again.
+// metaShutdown is the store key for the shutdownTimes, which are exported as metrics after the reboot.
 const metaShutdown = "shutdown"
 
-// shutdownTimes are when pods began to end for a shutdown and when they had.
+// shutdownTimes records when pod termination for a shutdown started and finished.
 type shutdownTimes struct {
 	Start time.Time `json:"start,omitzero"`
 	End   time.Time `json:"end,omitzero"`

@@ -6,8 +6,8 @@ import (
 	"github.com/fsnotify/fsnotify"
 )
 
-// WatchDir tells of changes in a directory, as one token, until it is stopped. With an error it
-// tells of none, and can be stopped all the same.
+// WatchDir signals changes in a directory until stop is called. Signals are coalesced. On error, changes is nil
+// and stop is still safe to call.
 func WatchDir(dir string) (changes <-chan struct{}, stop func(), err error) {
 	w, err := fsnotify.NewWatcher()
 	if err == nil {
@@ -25,7 +25,7 @@ func WatchDir(dir string) (changes <-chan struct{}, stop func(), err error) {
 			var open bool
 			select {
 			case _, open = <-w.Events:
-			case _, open = <-w.Errors: // events were lost: look, too
+			case _, open = <-w.Errors: // lost events count as a change
 			}
 			if !open {
 				return
@@ -37,7 +37,7 @@ func WatchDir(dir string) (changes <-chan struct{}, stop func(), err error) {
 		}
 	}()
 	return out, func() {
-		_ = w.Close() // nothing is left to do about it
+		_ = w.Close() // the caller cannot act on this error
 		<-ended
 	}, nil
 }

@@ -8,10 +8,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// FileSystem is one that is mounted. Sizes are in bytes, and what is free is free
-// for everybody and not for root alone.
+// FileSystem is the usage of a mounted file system. Sizes are in bytes; Free excludes the blocks reserved for root.
 type FileSystem struct {
-	Mount      string // where it is mounted
+	Mount      string // mount point
 	Total      uint64
 	Free       uint64
 	Inodes     uint64 // zero where the file system does not count them
@@ -31,7 +30,7 @@ func FileSystemOf(path string) (FileSystem, error) {
 	}, nil
 }
 
-// String tells what is left, for messages about a disk that is full.
+// String describes the free space, for disk-full messages.
 func (f FileSystem) String() string {
 	if f.Inodes > 0 && f.InodesFree == 0 {
 		return fmt.Sprintf("the file system at %s has no free inodes of %d", f.Mount, f.Inodes)
@@ -39,7 +38,7 @@ func (f FileSystem) String() string {
 	return fmt.Sprintf("the file system at %s has %d bytes free of %s", f.Mount, f.Free, Size(f.Total))
 }
 
-// Size returns a number of bytes as people read it, such as 1.5 GiB.
+// Size formats a size in binary units, such as 1.5 GiB.
 func Size(bytes uint64) string {
 	const step = 1024
 	if bytes < step {
@@ -54,8 +53,8 @@ func Size(bytes uint64) string {
 	return fmt.Sprintf("%.1f %s", value, unit)
 }
 
-// mountOf walks up for as long as the device stays the same. A bind mount of the
-// same file system does not show, and does not matter for what is free.
+// mountOf returns the highest ancestor on the same device. It misses bind mounts within a file system, which do
+// not affect the free space.
 func mountOf(path string) string {
 	path, err := filepath.EvalSymlinks(path)
 	if err != nil {

@@ -20,11 +20,11 @@ import (
 // ReasonHostPort is the waiting reason of a pod whose host port is taken.
 const ReasonHostPort = "HostPortConflict"
 
-// HostPorts arbitrates the ports of the node. A pod claims its ports before its
-// sandbox is made, since a port map that is set up twice takes the traffic from
-// the first holder; the loser waits and is told who holds the port.
+// HostPorts allocates the node's ports. A pod claims its ports before its sandbox is created, because a duplicate
+// port mapping would take traffic from the first holder. On a conflict the pod waits, with an error that names the
+// holder.
 type HostPorts struct {
-	mu      sync.Mutex // guards holders for a few lines at a time
+	mu      sync.Mutex // guards holders
 	holders map[types.UID]claim
 }
 
@@ -36,7 +36,7 @@ type claim struct {
 // NewHostPorts returns an empty table.
 func NewHostPorts() *HostPorts { return &HostPorts{holders: map[types.UID]claim{}} }
 
-// Adopt enters the ports of a pod that runs already, without asking.
+// Adopt records the ports of a running pod without checking for conflicts.
 func (h *HostPorts) Adopt(p *corev1.Pod) {
 	if ports := pod.HostPorts(&p.Spec); len(ports) > 0 {
 		h.mu.Lock()
@@ -45,8 +45,7 @@ func (h *HostPorts) Adopt(p *corev1.Pod) {
 	}
 }
 
-// Claim takes all host ports of the pod, or none and an error that names the
-// holder. Claiming again what the pod holds succeeds.
+// Claim reserves all host ports of a pod, or none and returns an error that names the holder. It is idempotent.
 func (h *HostPorts) Claim(ctx context.Context, p *corev1.Pod) error {
 	ports := pod.HostPorts(&p.Spec)
 	if len(ports) == 0 {
@@ -66,7 +65,7 @@ func (h *HostPorts) Claim(ctx context.Context, p *corev1.Pod) error {
 	return nil
 }
 
-// enter books the ports and reports whether the pod held them before.
+// enter reserves the ports and reports whether the pod already held them.
 func (h *HostPorts) enter(p *corev1.Pod, ports []pod.HostPort) (held bool, err error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -87,14 +86,14 @@ func (h *HostPorts) enter(p *corev1.Pod, ports []pod.HostPort) (held bool, err e
 	return false, nil
 }
 
-// Release gives the ports of a pod back.
+// Release frees the ports of a pod.
 func (h *HostPorts) Release(uid types.UID) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	delete(h.holders, uid)
 }
 
-// conflict reports whether two claims are for one port: the same protocol and port, on one address or on all.
+// conflict reports whether two ports have the same number and protocol, and equal or wildcard addresses.
 func conflict(a, b pod.HostPort) bool {
 	return a.Port == b.Port && a.Protocol == b.Protocol && (a.IP == b.IP || a.IP == "" || b.IP == "")
 }
@@ -107,8 +106,7 @@ func portText(p pod.HostPort) string {
 	return text
 }
 
-// probePort reports whether a process of the machine listens on the port. A
-// port map would take its traffic away without an error.
+// probePort returns an error if a host process listens on the port. A port mapping would silently take its traffic.
 func probePort(ctx context.Context, p pod.HostPort) error {
 	address := net.JoinHostPort(p.IP, strconv.Itoa(int(p.Port)))
 	var lc net.ListenConfig
@@ -126,13 +124,12 @@ func probePort(ctx context.Context, p pod.HostPort) error {
 		return socket.Close()
 	}
 	if !errors.Is(err, unix.EADDRINUSE) {
-		return nil // not ours to judge: the runtime will say it
+		return nil // the runtime reports other errors
 	}
 	return fmt.Errorf("a process of the machine listens on it%s", listener(p))
 }
 
-// listener names the process that holds a TCP or UDP port, where that can be
-// found out.
+// listener describes the process bound to a TCP or UDP port, or returns "" if it is unknown.
 func listener(p pod.HostPort) string {
 	inode := socketInode(p)
 	if inode == "" {

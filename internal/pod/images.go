@@ -2,22 +2,22 @@ package pod
 
 import corev1 "k8s.io/api/core/v1"
 
-// ImageNeed is how an image is to come to the machine before a pod is touched.
+// ImageNeed describes how to pre-pull an image before a pod is updated.
 type ImageNeed struct {
-	Secrets []ObjectKey // with credentials for it
-	Never   bool        // nobody may pull it
-	Always  bool        // somebody pulls it though it is there
-	Local   bool        // that it is there is enough for now
+	Secrets []ObjectKey // image pull secrets
+	Never   bool        // every use has the pull policy Never
+	Always  bool        // some use has the pull policy Always
+	Local   bool        // a local copy satisfies the pre-pull
 }
 
-// ImageState is what became of an image that is to be pulled ahead.
+// ImageState is the result of pre-pulling an image.
 type ImageState struct {
 	Present bool
-	// Failure is why it cannot be pulled, empty when it can.
+	// Failure is the pull error, if any.
 	Failure string
 }
 
-// NeededImages returns the images that a pod starts with, of its volumes too.
+// NeededImages returns the images that a pod needs to start, including image volumes.
 func NeededImages(p *corev1.Pod) map[string]ImageNeed {
 	out := map[string]ImageNeed{}
 	add := func(image string, policy corev1.PullPolicy) {
@@ -40,7 +40,7 @@ func NeededImages(p *corev1.Pod) map[string]ImageNeed {
 	return out
 }
 
-// PullSecrets returns the Secrets that a pod names for its pulls.
+// PullSecrets returns the keys of a pod's imagePullSecrets.
 func PullSecrets(p *corev1.Pod) []ObjectKey {
 	var keys []ObjectKey
 	for _, ref := range p.Spec.ImagePullSecrets {

@@ -2,14 +2,13 @@ package pod
 
 import (
 	"slices"
-	"time"
 
 	corev1 "k8s.io/api/core/v1"
 	apiequality "k8s.io/apimachinery/pkg/api/equality"
 )
 
-// WithResources returns the pod with the cpu and memory of another version of it:
-// what the node granted, while the rest is already as its author wants it.
+// WithResources returns p with the resources of granted, so that other changes can apply while a resize is
+// pending. It modifies neither argument.
 func WithResources(p, granted *corev1.Pod) *corev1.Pod {
 	if SameResources(p, granted) {
 		return p
@@ -37,20 +36,16 @@ func SameImages(a, b *corev1.Pod) bool {
 	return alike(a, b, func(c, d corev1.Container) bool { return c.Image == d.Image })
 }
 
-// alike compares the containers of two pods in their order.
+// alike compares the containers of two pods pairwise.
 func alike(a, b *corev1.Pod, same func(c, d corev1.Container) bool) bool {
 	return slices.EqualFunc(a.Spec.Containers, b.Spec.Containers, same) &&
 		slices.EqualFunc(a.Spec.InitContainers, b.Spec.InitContainers, same)
 }
 
-// Description is what the worker of a pod does not know of it.
+// Description is the part of a pod's status that comes from the pod manager and not from the worker.
 type Description struct {
-	// Resized is the pod with the resources that it asks for, nil while it has them.
+	// Resized is the pod with its requested resources, or nil if they are granted.
 	Resized *corev1.Pod
-	// Conditions are those of updates and of SidecarSets.
+	// Conditions report updates and SidecarSets.
 	Conditions []corev1.PodCondition
 }
-
-// LastGrace is what the last level has beyond its grace, before it counts as out of time: what
-// is killed takes a moment to be gone and written down.
-const LastGrace = 2 * time.Second

@@ -70,15 +70,15 @@ type Commands interface {
 	RestartWorkload(ctx context.Context, kind, namespace, name string) (token string, err error)
 }
 
-// Debug is what is served below /debug.
+// Debug configures the /debug endpoints.
 type Debug struct {
-	// Profiling says that the profiles of package pprof are.
+	// Profiling enables the pprof handlers.
 	Profiling bool
-	// State returns the state of the agent, for JSON; nil when it is not served.
+	// State returns the agent's state for JSON encoding; nil disables the endpoint.
 	State func(ctx context.Context) any
 }
 
-// Check is one named condition; a nil error means it holds.
+// Check is the result of a named readiness check; Err is nil if it passed.
 type Check struct {
 	Name string
 	Err  error

@@ -18,38 +18,36 @@ import (
 )
 
 const (
-	// UserAgent is what HTTP hooks say they are; it begins like the kubelet's, since
-	// people filter logs by it.
+	// HookUserAgent is the User-Agent of HTTP hooks. It has the kubelet's prefix because users filter logs by it.
 	HookUserAgent = "kube-lifecycle/1.37"
-	// ReasonFallback is the reason of the event of a hook that went without TLS.
+	// ReasonFallback is the event reason for a hook that fell back from HTTPS to HTTP.
 	ReasonFallback = "LifecycleHTTPFallback"
 
-	// maxOutputBytes is how much of an answer or of an output is read.
+	// maxOutputBytes limits how much of a response or command output is read.
 	maxOutputBytes = 10 << 10
-	// unlimited stands for no timeout: a hook ends with its context.
+	// unlimited disables the timeout; only the context limits a hook.
 	unlimited = 365 * 24 * time.Hour
 )
 
 // Execer runs commands in containers.
 type Execer interface {
-	// ExecSync runs a command and waits until it has ended, at most the timeout, or
-	// until ctx ends; then nothing of it is left. The output is cut at limit bytes.
+	// ExecSync runs a command until it exits, the timeout expires or ctx is done, and leaves no process behind. The
+	// output is truncated to limit bytes.
 	ExecSync(
 		ctx context.Context, containerID string, command []string, timeout time.Duration, limit int,
 	) (output string, exitCode int, err error)
 }
 
-// Hooks runs hooks. It holds nothing between them.
+// Hooks runs lifecycle hooks. It is stateless.
 type Hooks struct {
 	Execer Execer
-	// FellBack is told of each hook that asked for TLS and went without, since the
-	// server does not speak it. It must be safe for concurrent use.
+	// FellBack is called when an HTTPS hook falls back to HTTP because the server does not support TLS. It must be
+	// safe for concurrent use.
 	FellBack func(r podworkers.HookRequest, message string)
 }
 
-// Run runs a hook and waits until it has ended or ctx does. Nothing is tried
-// twice. What the hook said is logged and not returned: it may hold what is
-// nobody's business.
+// Run runs a hook, without retries, until it finishes or ctx is done. Its output may be sensitive, so it is logged
+// and not returned.
 func (r *Hooks) Run(ctx context.Context, q podworkers.HookRequest) error {
 	h := q.Handler
 	switch {
@@ -65,8 +63,7 @@ func (r *Hooks) Run(ctx context.Context, q podworkers.HookRequest) error {
 	return pod.Errorf(pod.ClassInvalid, "", "cannot run the hook: it has no handler, give one of exec, httpGet, tcpSocket and sleep")
 }
 
-// exec runs a command, as it is written: variables are the container's shell's
-// business.
+// exec runs a command verbatim; variable expansion is left to the container's shell.
 func (r *Hooks) exec(ctx context.Context, q podworkers.HookRequest) error {
 	command := q.Handler.Exec.Command
 	output, code, err := r.Execer.ExecSync(ctx, q.ContainerID, command, unlimited, maxOutputBytes)
@@ -81,7 +78,7 @@ func (r *Hooks) exec(ctx context.Context, q podworkers.HookRequest) error {
 	return nil
 }
 
-// get sends an HTTP request. Any answer will do.
+// get sends an HTTP request. Any response counts as success.
 func (r *Hooks) get(ctx context.Context, q podworkers.HookRequest) error {
 	request, err := reach.Request(q.Container, q.Address, q.Handler.HTTPGet, HookUserAgent)
 	if err != nil {
@@ -89,7 +86,7 @@ func (r *Hooks) get(ctx context.Context, q podworkers.HookRequest) error {
 	}
 	err = send(ctx, request)
 	if err != nil && speaksPlain(err) {
-		// To a server that says so itself, but without what TLS was to protect.
+		// The server responded in plain HTTP. Resend without the credentials that TLS would have protected.
 		r.FellBack(q, "Request over HTTPS failed, sent again over HTTP: "+err.Error())
 		request.URL.Scheme = "http"
 		request.Header.Del("Authorization")
@@ -110,14 +107,13 @@ func send(ctx context.Context, request *http.Request) error {
 	return errors.Join(err, response.Body.Close())
 }
 
-// speaksPlain reports whether a server answered a TLS handshake without TLS. The
-// standard library has an unexported error for that since a TLS record is at
-// fault, so its text is what there is to go by.
+// speaksPlain reports whether a server responded to a TLS handshake in plain HTTP. net/http replaces the TLS
+// record error in that case, so this matches the message.
 func speaksPlain(err error) bool {
 	return strings.Contains(err.Error(), "server gave HTTP response to HTTPS client")
 }
 
-// cause takes the library's words around an error off.
+// cause unwraps a url.Error.
 func cause(err error) error {
 	if e, ok := errors.AsType[*url.Error](err); ok {
 		return e.Err
@@ -135,12 +131,12 @@ func connect(ctx context.Context, q podworkers.HookRequest) error {
 	if err != nil {
 		return failed(ctx, err, "cannot connect: %w", err)
 	}
-	// It was open, which is all that was asked.
+	// The hook only requires that the connection opens.
 	_ = conn.Close()
 	return nil
 }
 
-// sleep waits.
+// sleep runs a sleep hook.
 func sleep(ctx context.Context, d time.Duration) error {
 	if !host.Sleep(ctx, d) {
 		return pod.Errorf(pod.ClassCancelled, "", "cannot sleep for %v: %w", d, ctx.Err())
@@ -148,7 +144,7 @@ func sleep(ctx context.Context, d time.Duration) error {
 	return nil
 }
 
-// failed gives an error its class: given up, or the hook's own.
+// failed formats an error and classifies it as a cancellation or a hook failure.
 func failed(ctx context.Context, err error, format string, args ...any) error {
 	class := pod.ClassUnknown
 	if errors.Is(err, context.Canceled) || ctx.Err() != nil {

@@ -79,7 +79,7 @@ func (r Runtime) ResizeContainer(ctx context.Context, req podworkers.ResizeReque
 	return r.Client.ResizeContainer(ctx, runtime.ResizeRequest(req))
 }
 
-// serviceEnv returns the variables by which the containers of a pod find Services.
+// serviceEnv returns the Service environment variables of a pod.
 func (r Runtime) serviceEnv(p *corev1.Pod) []corev1.EnvVar {
 	if pod.FromCluster(p) {
 		return services.ClusterEnv(r.Objects.Services(), p)

@@ -7,14 +7,14 @@ import (
 	"nodelet.dev/nodelet/internal/apis/kruise"
 )
 
-// ServiceList is what is known of the Services of the node.
+// ServiceList is the state of the node's Services.
 type ServiceList struct {
-	// Problem says why none of them works as it should, "" when they do.
+	// Problem is a failure that affects all Services, if any.
 	Problem string         `json:"problem,omitempty"`
 	Items   []ServiceState `json:"items"`
 }
 
-// ServiceState is a Service, and the pods behind it.
+// ServiceState is a Service and its endpoints.
 type ServiceState struct {
 	Namespace string `json:"namespace"`
 	Name      string `json:"name"`
@@ -23,35 +23,35 @@ type ServiceState struct {
 	ClusterIP string `json:"clusterIP,omitempty"`
 	// External is the address of the machine for type LoadBalancer, and the name for ExternalName.
 	External string `json:"external,omitempty"`
-	// Ports are as in 80:30080/TCP.
+	// Ports have the form 80:30080/TCP.
 	Ports []string `json:"ports"`
-	// Endpoints are the addresses of the pods that get its traffic, with their ports.
+	// Endpoints are the addresses and ports of the pods that receive traffic.
 	Endpoints []string `json:"endpoints"`
-	// Message says why there are no endpoints.
+	// Message explains why there are no endpoints.
 	Message string `json:"message,omitempty"`
-	// Problems say what else does not work.
+	// Problems lists other failures.
 	Problems []string `json:"problems,omitempty"`
 }
 
-// SidecarSetState is a SidecarSet in force, and what became of it.
+// SidecarSetState is an active SidecarSet and its status.
 type SidecarSetState struct {
 	Name   string `json:"name"`
 	Source string `json:"source"`
 	Origin string `json:"origin"`
-	// Since is when its oldest revision that is kept came.
+	// Since is the creation time of the oldest retained revision.
 	Since           time.Time     `json:"since,omitzero"`
 	UpdateType      string        `json:"updateType"`
 	Paused          bool          `json:"paused,omitempty"`
 	InjectionPaused bool          `json:"injectionPaused,omitempty"`
 	Status          kruise.Status `json:"status"`
-	// Revisions are those that are kept, the newest last.
+	// Revisions is the retained history, oldest first.
 	Revisions []SidecarRevision `json:"revisions"`
 	Pods      []SidecarPodState `json:"pods"`
 	// Object is the set with its defaults.
 	Object json.RawMessage `json:"object"`
 }
 
-// SidecarRevision is a version of a set that is kept.
+// SidecarRevision is a retained revision of a SidecarSet.
 type SidecarRevision struct {
 	Name          string    `json:"name"`
 	Number        int64     `json:"number"`
@@ -65,10 +65,10 @@ type SidecarPodState struct {
 	Name      string `json:"name"`
 	// State is Updated, Old, Updating, NotUpgradable, Failed, RolledBack or NotInjected.
 	State string `json:"state"`
-	// From and To are revisions; From is empty when nothing is under way.
+	// From and To are revisions; From is empty unless an update is in progress.
 	From string `json:"from,omitempty"`
 	To   string `json:"to,omitempty"`
-	// Slots are the slots that serve, by container of hot upgrades.
+	// Slots maps each hot-upgrade container to its active slot.
 	Slots map[string]string `json:"slots,omitempty"`
 	Since time.Time         `json:"since,omitzero"`
 	Error string            `json:"error,omitempty"`

@@ -23,23 +23,22 @@ func Refuse(code int, format string, args ...any) error {
 	return &StatusError{Code: code, Message: fmt.Sprintf(format, args...)}
 }
 
-// RestartsParameter is nodelet's own: a log that is followed goes on with the
-// next instance of the container, where a kubelet ends the answer.
+// RestartsParameter is a nodelet-specific query parameter that follows a log across container restarts, where the
+// kubelet would end the response.
 const RestartsParameter = "followRestarts"
 
-// LogRequest asks for the log of a container.
+// LogRequest selects the log of a container.
 type LogRequest struct {
 	Namespace, Pod, Container string
 	Options                   corev1.PodLogOptions
-	// Restarts makes following go on across restarts of the container.
+	// Restarts follows the log across container restarts.
 	Restarts bool
 }
 
-// LogStream writes a log to w, and calls flush when it has written all that there
-// is for now. It ends with the log, or with ctx.
+// LogStream writes a log to w until the log ends or ctx is done. It calls flush whenever it has caught up.
 type LogStream func(ctx context.Context, w io.Writer, flush func() error) error
 
-// StreamKind is what a client wants of a pod.
+// StreamKind is the type of a streaming request.
 type StreamKind string
 
 // The kinds of streams.
@@ -49,16 +48,16 @@ const (
 	StreamPortForward StreamKind = "portForward"
 )
 
-// StreamRequest asks for a connection into a pod.
+// StreamRequest is an exec, attach or port-forward request.
 type StreamRequest struct {
 	Kind           StreamKind
 	Namespace, Pod string
-	// UID is the pod's, if it matters which one of that name.
+	// UID, if set, must match the pod's.
 	UID       types.UID
 	Container string
 	Command   []string
 
 	Stdin, Stdout, Stderr, TTY bool
-	// Ports are those of the pod, for clients that cannot say them later.
+	// Ports are the pod ports to forward, for clients that cannot send them on the stream.
 	Ports []int32
 }

@@ -9,28 +9,26 @@ import (
 	"nodelet.dev/nodelet/internal/apis/apps"
 )
 
-// Status is what the status command shows beside the pods.
+// Status is the node-level part of the status command's output.
 type Status struct {
 	Version string    `json:"version"`
 	Node    string    `json:"node"`
 	Started time.Time `json:"started"`
 	RootDir string    `json:"rootDir"`
-	// Problem is why the agent does nothing at all; empty when it works.
+	// Problem is a failure that blocks the whole agent, if any.
 	Problem string `json:"problem,omitempty"`
-	// ConfigProblem is why the configuration was not taken when it was loaded
-	// again; empty when it was.
+	// ConfigProblem is the error of the last configuration reload, if any.
 	ConfigProblem string `json:"configProblem,omitempty"`
-	// NeedsRestart are the fields of the configuration that changed and that only
-	// a restart applies.
+	// NeedsRestart lists changed configuration fields that take effect only after a restart.
 	NeedsRestart []string `json:"needsRestart,omitempty"`
 
-	// Suspended is why no pod is to run, such as a drain; empty when they are.
+	// Suspended, if set, is the reason why all pods are stopped, such as a drain.
 	Suspended string `json:"standstill,omitempty"`
 
-	// Pressures are the conditions of the node that hold since it is short of something.
+	// Pressures are the node's active pressure conditions.
 	Pressures []PressureState `json:"pressures,omitempty"`
 
-	// Capacity is what the machine has, and Allocatable what of it is for pods.
+	// Capacity is the machine's total resources; Allocatable is the part available to pods.
 	Capacity    corev1.ResourceList `json:"capacity,omitempty"`
 	Allocatable corev1.ResourceList `json:"allocatable,omitempty"`
 
@@ -39,36 +37,36 @@ type Status struct {
 	Sources []SourceState `json:"sources"`
 	// Warnings report lost state, and claims that do not have the storage that they request.
 	Warnings []string `json:"warnings,omitempty"`
-	// Workloads are the objects of which pods are made, ordered by source, namespace and name.
+	// Workloads are ordered by source, namespace and name.
 	Workloads []WorkloadState `json:"workloads,omitempty"`
-	// Prepull are the images of prepullImages, in their order.
+	// Prepull lists the images of prepullImages in their configured order.
 	Prepull []PrepullState `json:"prepull,omitempty"`
 }
 
-// PressureState is a condition of the node that holds, and why.
+// PressureState is an active pressure condition and its cause.
 type PressureState struct {
 	// Condition is MemoryPressure, DiskPressure or PIDPressure.
 	Condition string `json:"condition"`
 	Message   string `json:"message"`
 }
 
-// CgroupState is how pods have control groups of their own.
+// CgroupState describes the setup of pod cgroups.
 type CgroupState struct {
-	// Root is the group that those of the pods are in.
+	// Root is the parent of all pod cgroups.
 	Root    string `json:"root,omitempty"`
 	Version int    `json:"version,omitempty"` // 1 or 2
-	// Driver is cgroupfs or systemd; empty until a pod has a group.
+	// Driver is cgroupfs or systemd; empty until the first pod cgroup exists.
 	Driver string `json:"driver,omitempty"`
-	// Problem is why pods have none; empty when they have.
+	// Problem, if set, is the reason why pods have no cgroups.
 	Problem string `json:"problem,omitempty"`
 }
 
-// RuntimeState is what the container runtime says about itself.
+// RuntimeState is the status that the container runtime reports.
 type RuntimeState struct {
 	Endpoint string `json:"endpoint"`
 	Name     string `json:"name,omitempty"`
 	Version  string `json:"version,omitempty"`
-	// Events is where news of containers come from: cri, containerd or none.
+	// Events is the source of container events: cri, containerd or none.
 	Events string `json:"events,omitempty"`
 	// Problem is empty when runtime and network are ready.
 	Problem string `json:"problem,omitempty"`
@@ -81,11 +79,11 @@ type SourceState struct {
 	Delivered bool     `json:"delivered"`
 	Pods      int      `json:"pods"`
 	Problems  []string `json:"problems,omitempty"`
-	// Warnings name what is ignored although it would have changed behaviour.
+	// Warnings list ignored input that would have changed behaviour.
 	Warnings []string `json:"warnings,omitempty"`
 }
 
-// WorkloadState is how far a workload is, such as a Deployment.
+// WorkloadState is the status of a workload, such as a Deployment.
 type WorkloadState struct {
 	Kind      string      `json:"kind"`
 	Namespace string      `json:"namespace"`
@@ -95,30 +93,28 @@ type WorkloadState struct {
 	Status    apps.Status `json:"status"`
 }
 
-// PrepullState is the state of one image that is to be here before a pod needs it.
+// PrepullState is the state of an image that is pulled before a pod needs it.
 type PrepullState struct {
 	Image string `json:"image"`
 	// State is waiting, pulling, pulled or failed.
 	State string `json:"state"`
-	// Message is why it failed, and NextTry when it is tried again.
+	// Message is the last error; NextTry is the time of the retry.
 	Message string    `json:"message,omitempty"`
 	NextTry time.Time `json:"nextTry,omitzero"`
 }
 
-// RestartAccepted is the answer to a request to restart containers.
+// RestartAccepted is the response to a restart request.
 type RestartAccepted struct {
 	Token string `json:"token"`
 }
 
-// WatchEvent is one change in the answer to a watch of events, as Kubernetes
-// writes it.
+// WatchEvent is one item of an event watch, in the Kubernetes wire format.
 type WatchEvent struct {
 	Type   watch.EventType `json:"type"`
 	Object corev1.Event    `json:"object"`
 }
 
-// DrainState is whether the node is drained, and which pods are still on their way
-// down, by namespace/name.
+// DrainState is the progress of a drain. Left lists the pods that are still stopping, as namespace/name.
 type DrainState struct {
 	Drained bool     `json:"drained"`
 	Left    []string `json:"left,omitempty"`

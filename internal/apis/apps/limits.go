@@ -19,7 +19,7 @@ const (
 	TotalBytesMax = 32 << 20
 )
 
-// Demand is what workloads expand to.
+// Demand is the number and size of the pods and claims that workloads expand to.
 type Demand struct{ Pods, Claims, Bytes int64 }
 
 // Add returns the sum of two demands.
@@ -32,7 +32,7 @@ func (d Demand) Sub(e Demand) Demand {
 	return Demand{d.Pods - e.Pods, d.Claims - e.Claims, d.Bytes - e.Bytes}
 }
 
-// CheckTotal returns an error if d is too much for all workloads together.
+// CheckTotal returns an error if d exceeds the limits for all workloads of a source.
 func (d Demand) CheckTotal() error { return d.check("all workloads together", TotalMax) }
 
 func (d Demand) check(subject string, limit int64) error {

@@ -4,31 +4,31 @@ import "time"
 
 // Status is the progress of a workload.
 type Status struct {
-	// Replicas are wanted; of them Updated are of the newest version, Ready are ready, and
-	// Available are so for as long as they have to be.
+	// Replicas is the desired number of pods. Updated counts those of the newest revision, Ready the ready ones, and
+	// Available those that have been ready for minReadySeconds.
 	Replicas  int `json:"replicas"`
 	Updated   int `json:"updatedReplicas"`
 	Ready     int `json:"readyReplicas"`
 	Available int `json:"availableReplicas"`
-	// Revision is the hash of the template, as the pods have it in a label.
+	// Revision is the template hash that the pods carry as a label.
 	Revision string `json:"revision,omitempty"`
-	// Restart names the newest request to restart all pods.
+	// Restart is the token of the latest restart request.
 	Restart string `json:"restart,omitempty"`
-	// Completions are how many pods of a Job have to succeed.
+	// Completions is the number of pods of a Job that must succeed.
 	Completions int `json:"completions,omitempty"`
-	// Active, Succeeded and Failed are pods of a Job, or runs of a CronJob.
+	// Active, Succeeded and Failed count the pods of a Job or the runs of a CronJob.
 	Active    int `json:"active,omitempty"`
 	Succeeded int `json:"succeeded,omitempty"`
 	Failed    int `json:"failed,omitempty"`
-	// Last and Next are when a CronJob ran and runs.
+	// Last and Next are the previous and next schedule times of a CronJob.
 	Last time.Time `json:"lastScheduleTime,omitzero"`
 	Next time.Time `json:"nextScheduleTime,omitzero"`
-	// Reason is one word for the state, and Message what it waits for.
+	// Reason is the state in one word; Message describes what the workload is waiting for.
 	Reason  string `json:"reason,omitempty"`
 	Message string `json:"message,omitempty"`
 	// Pod is the pod that a rollout waits for, or that caused its failure.
 	Pod string `json:"pod,omitempty"`
-	// Unconfirmed says that all pods are available, but none for long enough to rule out a crash at startup.
+	// Unconfirmed means that all pods are available, but none for long enough to rule out a crash at startup.
 	Unconfirmed bool `json:"-"`
 }
 

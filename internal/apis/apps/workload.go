@@ -21,19 +21,18 @@ type Object interface {
 	runtime.Object
 }
 
-// Kinds are those of workloads.
+// Kinds lists the workload kinds.
 func Kinds() []string {
 	return []string{"Deployment", "ReplicaSet", "StatefulSet", "DaemonSet", "Job", "CronJob", "ReplicationController"}
 }
 
-// Key names a workload.
+// Key identifies a workload.
 type Key struct {
 	Kind string // such as Deployment
 	types.NamespacedName
 }
 
-// String returns the key as users write it, such as deployment/web, with its namespace unless
-// that is the default one.
+// String formats the key as users write it, such as deployment/web. A namespace other than default is prepended.
 func (k Key) String() string {
 	name := strings.ToLower(k.Kind) + "/" + k.Name
 	if k.Namespace == corev1.NamespaceDefault {
@@ -82,17 +81,16 @@ func KindOf(o Object) string {
 	panic(fmt.Sprintf("%T is not a workload", o))
 }
 
-// Annotation marks a pod that a workload made. Its value is the kind and name of the workload, such
-// as "Deployment/web": for a pod of a CronJob that, and not the Job of the run.
+// Annotation marks a pod created by a workload. Its value is the workload's kind and name, such as
+// "Deployment/web". A CronJob's pod names the CronJob, not the Job.
 const Annotation = "nodelet.dev/workload"
 
-// OwnerOf returns the workload that made a pod, and false for a pod of another author.
+// OwnerOf returns the workload that created a pod, or false if there is none.
 func OwnerOf(p *corev1.Pod) (Key, bool) {
 	kind, name, marked := strings.Cut(p.Annotations[Annotation], "/")
 	return Key{Kind: kind, NamespacedName: types.NamespacedName{Namespace: p.Namespace, Name: name}}, marked
 }
 
-// PodName returns the name of the pod with a number.
 // PodName returns the name of the pod with an ordinal.
 func PodName(owner string, number int) string { return owner + "-" + strconv.Itoa(number) }
 
@@ -104,7 +102,7 @@ func Count(n *int32) int {
 	return int(*n)
 }
 
-// Claims returns the claims that a StatefulSet makes for its pods. They outlive these.
+// Claims expands the volumeClaimTemplates of a StatefulSet for each ordinal. The claims outlive the pods.
 func Claims(o *appsv1.StatefulSet) []*corev1.PersistentVolumeClaim {
 	var out []*corev1.PersistentVolumeClaim
 	first := 0

@@ -10,31 +10,28 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// defaultShutdown is what pods have to end in when the machine shuts down. The
-// kubelet gives none unless it is told to, since a cluster drains its nodes; of one
-// machine nobody else takes care.
+// defaultShutdown is the default shutdownGracePeriod. The kubelet's is zero because a cluster drains its nodes,
+// but nothing drains a standalone machine.
 const defaultShutdown = 30 * time.Second
 
-// criticalPriority is the least priority of pods that the node cannot do without.
+// criticalPriority is the lowest priority of critical pods.
 const criticalPriority = 2_000_000_000
 
-// ShutdownPriority is how long the pods of a priority have to end in when the
-// machine shuts down, and those above it up to the next entry.
+// ShutdownPriority is the shutdown grace period of pods from this priority up to that of the next entry.
 type ShutdownPriority struct {
 	Priority                   int32 `json:"priority"`
 	ShutdownGracePeriodSeconds int32 `json:"shutdownGracePeriodSeconds"`
 }
 
-// ShutdownLevel are the pods of a priority below a bound that are not in the level
-// before it, and how long they have. The bound of the last one is above all.
+// ShutdownLevel is the grace period of the pods with a priority less than Below that are in no earlier level. The
+// last level covers all remaining priorities.
 type ShutdownLevel struct {
 	Below int64
 	Grace time.Duration
 }
 
-// ShutdownLevels returns in which order pods end when the machine shuts down; none
-// when they are not to be ended by the agent. Who has no time has a second, the
-// least that a container can be given.
+// ShutdownLevels returns the levels in the order in which their pods stop, or nil if graceful shutdown is
+// disabled. Each level gets at least one second, the shortest grace period of a container.
 func (c *Configuration) ShutdownLevels() []ShutdownLevel {
 	if list := c.ShutdownGracePeriodByPodPriority; len(list) > 0 {
 		list = slices.SortedFunc(slices.Values(list), func(a, b ShutdownPriority) int { return cmp.Compare(a.Priority, b.Priority) })
@@ -59,6 +56,18 @@ func (c *Configuration) ShutdownLevels() []ShutdownLevel {
 	return []ShutdownLevel{{criticalPriority, graceOf(total - critical)}, {math.MaxInt64, graceOf(critical)}}
 }
 
+// ShutdownDelay returns how long a shutdown must be delayed to stop all levels, or zero if there are none.
+func ShutdownDelay(levels []ShutdownLevel) time.Duration {
+	if len(levels) == 0 {
+		return 0
+	}
+	whole := pod.LastGrace
+	for _, l := range levels {
+		whole += l.Grace
+	}
+	return whole
+}
+
 func (c *Configuration) shutdownTotal() time.Duration {
 	if d := c.ShutdownGracePeriod; d != nil {
 		return d.Duration
@@ -66,7 +75,7 @@ func (c *Configuration) shutdownTotal() time.Duration {
 	return defaultShutdown
 }
 
-// graceOf returns whole seconds, since CRI knows no others.
+// graceOf truncates to whole seconds, the resolution of CRI, with a minimum of one.
 func graceOf(d time.Duration) time.Duration {
 	return max(d.Truncate(time.Second), time.Second)
 }
@@ -93,17 +102,4 @@ func (c *Configuration) checkShutdown(l *faultList) {
 		l.check(entry.ShutdownGracePeriodSeconds >= 0, fmt.Sprintf("%s[%d].shutdownGracePeriodSeconds", list, i), "%d is less than zero",
 			entry.ShutdownGracePeriodSeconds)
 	}
-}
-
-// ShutdownDelay is how long a shutdown has to wait for pods that end in levels, zero
-// when there are none.
-func ShutdownDelay(levels []ShutdownLevel) time.Duration {
-	if len(levels) == 0 {
-		return 0
-	}
-	whole := pod.LastGrace
-	for _, l := range levels {
-		whole += l.Grace
-	}
-	return whole
 }

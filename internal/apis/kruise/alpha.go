@@ -7,12 +7,11 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
-// CustomVersionLabel has the author's name for the version of a set of v1alpha1; in
-// v1beta1 it is a field.
+// CustomVersionLabel is the v1alpha1 equivalent of spec.customVersion.
 const CustomVersionLabel = Group + "/sidecarset-custom-version"
 
-// AlphaSidecarSet is a SidecarSet of version v1alpha1: as v1beta1, but for the ways to name a
-// namespace and a version.
+// AlphaSidecarSet is a v1alpha1 SidecarSet. It differs from v1beta1 only in how the namespace and the custom
+// version are specified.
 type AlphaSidecarSet struct {
 	metav1.TypeMeta   `json:",inline"`
 	metav1.ObjectMeta `json:"metadata,omitzero"`
@@ -24,8 +23,7 @@ type AlphaSidecarSet struct {
 // AlphaSpec is the spec of v1alpha1.
 type AlphaSpec struct {
 	Spec `json:",inline"`
-	// Namespace is the one namespace whose pods are meant; it goes over
-	// namespaceSelector.
+	// Namespace restricts the set to one namespace. It overrides namespaceSelector.
 	Namespace string `json:"namespace,omitempty"`
 }
 

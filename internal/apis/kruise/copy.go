@@ -7,16 +7,16 @@ import (
 	"k8s.io/apimachinery/pkg/runtime"
 )
 
-// DeepCopy returns a set that shares nothing with this one.
+// DeepCopy returns a deep copy of the set.
 func (s *SidecarSet) DeepCopy() *SidecarSet { return copyOf(s) }
 
-// DeepCopyObject makes a set an object of the API machinery.
+// DeepCopyObject implements runtime.Object.
 func (s *SidecarSet) DeepCopyObject() runtime.Object { return copyOf(s) }
 
-// DeepCopyObject makes a set of version v1alpha1 an object of the API machinery.
+// DeepCopyObject implements runtime.Object.
 func (a *AlphaSidecarSet) DeepCopyObject() runtime.Object { return copyOf(a) }
 
-// copyOf copies by way of JSON, which has all that a set says: it misses no field that is new.
+// copyOf copies through JSON, so that new fields cannot be missed.
 func copyOf[T any](from *T) *T {
 	out := new(T)
 	if err := json.Unmarshal(Encode(from), out); err != nil {

@@ -7,11 +7,11 @@ import (
 	"k8s.io/apimachinery/pkg/util/intstr"
 )
 
-// HistoryDefault is how many versions of a set are kept unless it says.
+// HistoryDefault is the default revisionHistoryLimit.
 const HistoryDefault = 10
 
-// WithDefaults returns a set with the defaults of its own fields. Those of the core
-// types in it come before: the hash is of what is there after both.
+// WithDefaults returns a copy with the SidecarSet-specific fields defaulted. Default the embedded core types
+// first: the hash covers the result of both steps.
 func WithDefaults(s *SidecarSet) *SidecarSet {
 	out := *s
 	spec := &out.Spec

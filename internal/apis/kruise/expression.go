@@ -9,17 +9,16 @@ import (
 	"k8s.io/apimachinery/pkg/api/resource"
 )
 
-// Limits on what is read of an expression.
+// Limits of an expression.
 const (
 	expressionMax = 512 // bytes
-	depthMax      = 32  // parentheses and functions in each other
-	scaleMax      = 30  // zeros at the end of an amount, or digits after its point
+	depthMax      = 32  // nesting of parentheses, functions and signs
+	scaleMax      = 30  // trailing zeros or decimal places of a quantity
 )
 
-// Evaluate computes a formula over numbers, percents and quantities, with + - * /,
-// parentheses, max(a, b) and min(a, b). The variable, such as cpu, stands for a
-// quantity. A product of two quantities means nothing, and neither does a quotient by
-// one; the result is not negative.
+// Evaluate computes an expression of numbers, percentages and quantities with + - * /, parentheses, max(a, b) and
+// min(a, b). The variable, such as cpu, is a quantity. Multiplying two quantities, dividing by a quantity and a
+// negative result are errors.
 func Evaluate(expression, variable string, value resource.Quantity) (resource.Quantity, error) {
 	n, err := parseExpression(expression, variable, value)
 	if err != nil {
@@ -31,13 +30,13 @@ func Evaluate(expression, variable string, value resource.Quantity) (resource.Qu
 	return n.quantity(variable), nil
 }
 
-// number is an exact value; sized says that it is an amount and no plain number.
+// number is an exact value; sized distinguishes a quantity from a plain number.
 type number struct {
 	value *big.Rat
 	sized bool
 }
 
-// quantity rounds up: to thousandths of a core, or to bytes.
+// quantity rounds up to millicores or bytes.
 func (n number) quantity(variable string) resource.Quantity {
 	scaled := new(big.Rat).Set(n.value)
 	if variable == "cpu" {
@@ -56,7 +55,7 @@ func (n number) quantity(variable string) resource.Quantity {
 	return *resource.NewQuantity(whole.Int64(), resource.BinarySI)
 }
 
-// parser reads an expression by recursive descent and computes as it goes.
+// parser evaluates an expression by recursive descent.
 type parser struct {
 	rest     string
 	variable string
@@ -83,7 +82,7 @@ func parseExpression(expression, variable string, value resource.Quantity) (numb
 	return n, nil
 }
 
-// ratOf returns an amount without writing out its digits: a short one may have millions.
+// ratOf converts a quantity. It checks the scale first, because a short quantity can expand to millions of digits.
 func ratOf(q resource.Quantity) (*big.Rat, error) {
 	amount := q.AsDec()
 	scale := int64(amount.Scale())
@@ -100,7 +99,7 @@ func ratOf(q resource.Quantity) (*big.Rat, error) {
 
 func (p *parser) blank() { p.rest = strings.TrimLeft(p.rest, " \t") }
 
-// takes reads one of the letters, if it comes next.
+// takes consumes the next character if it is one of letters.
 func (p *parser) takes(letters string) (byte, bool) {
 	p.blank()
 	if p.rest == "" || !strings.Contains(letters, p.rest[:1]) {
@@ -114,7 +113,7 @@ func (p *parser) takes(letters string) (byte, bool) {
 func (p *parser) sum() (number, error)     { return p.chain("+-", p.product) }
 func (p *parser) product() (number, error) { return p.chain("*/", p.signed) }
 
-// chain reads operands with some of the operators between them.
+// chain parses operands joined by left-associative operators.
 func (p *parser) chain(operators string, operand func() (number, error)) (number, error) {
 	left, err := operand()
 	for err == nil {
@@ -170,7 +169,7 @@ func (p *parser) signed() (number, error) {
 	return p.atom()
 }
 
-// atom reads a number, a percent, a quantity, the variable, a function or parentheses.
+// atom parses a number, a percentage, a quantity, the variable, a function call or parentheses.
 func (p *parser) atom() (number, error) {
 	p.depth++
 	defer func() { p.depth-- }()
@@ -232,7 +231,7 @@ func (p *parser) function(name string) (number, error) {
 	return best, p.expect(")")
 }
 
-// word reads letters, digits, points and percents.
+// word consumes letters, digits, dots and percent signs.
 func (p *parser) word() string {
 	p.blank()
 	end := strings.IndexFunc(p.rest, func(r rune) bool {
@@ -261,7 +260,7 @@ func (p *parser) literal(word string) (number, error) {
 	}
 	if _, exponent, found := strings.Cut(strings.ToLower(word), "e"); found && strings.Trim(exponent, "0123456789") == "" &&
 		len(exponent) > 2 {
-		return number{}, fmt.Errorf("%q is out of range", word) // and may take for ever to read
+		return number{}, fmt.Errorf("%q is out of range", word) // parsing it could take very long
 	}
 	q, err := resource.ParseQuantity(word)
 	if err != nil {

@@ -14,30 +14,27 @@ import (
 	"k8s.io/apimachinery/pkg/util/validation/field"
 )
 
-// What a set can ask for beyond OpenKruise, each by an annotation of the set. None of
-// them is part of a hash; that of the empty slots is part of a revision, as volumes are.
+// SidecarSet annotations that enable extensions to OpenKruise. None affects a hash; AnnotationEmptySlot is part of
+// a revision, as volumes are.
 const (
-	// AnnotationUpdateScope is Image, as in OpenKruise, or Container: every field of a
-	// sidecar can change in pods that run, and those that are native sidecars as well.
+	// AnnotationUpdateScope is Image, as in OpenKruise, or Container, which updates every field of a sidecar in
+	// running pods, including native sidecars.
 	AnnotationUpdateScope = "nodelet.dev/update-scope"
-	// AnnotationExistingPods is Ignore or Inject: into pods that run already, too.
+	// AnnotationExistingPods is Ignore or Inject, which also injects into running pods.
 	AnnotationExistingPods = "nodelet.dev/existing-pods"
-	// AnnotationOnDelete is Keep or Remove: what happens to the sidecars of pods when the
-	// set is gone or is no longer for them.
+	// AnnotationOnDelete is Keep or Remove. It applies to a pod's sidecars when the set is deleted or no longer matches.
 	AnnotationOnDelete = "nodelet.dev/on-delete"
-	// AnnotationMinReady and AnnotationDeadline are in seconds: how long a pod is ready
-	// before it counts as such, and how long it may take to become ready.
+	// AnnotationMinReady is how long a pod must be ready to count as available, and AnnotationDeadline how long it may
+	// take to become ready. Both are in seconds.
 	AnnotationMinReady = "nodelet.dev/min-ready-seconds"
 	AnnotationDeadline = "nodelet.dev/progress-deadline-seconds"
-	// AnnotationOnFailure is Hold or Rollback: what happens in a pod that does not become
-	// ready in time.
+	// AnnotationOnFailure is Hold or Rollback. It applies to a pod that misses the deadline.
 	AnnotationOnFailure = "nodelet.dev/on-failure"
-	// AnnotationPreGate and AnnotationPostGate are label selectors: a pod is not updated
-	// before the one matches its labels, and counts as unavailable until the other does.
+	// AnnotationPreGate and AnnotationPostGate are label selectors. A pod is not updated until it matches the first,
+	// and then counts as unavailable until it matches the second.
 	AnnotationPreGate  = "nodelet.dev/pre-update-gate"
 	AnnotationPostGate = "nodelet.dev/post-update-gate"
-	// AnnotationEmptySlot has, as JSON and by container, what differs in the slot that
-	// runs the empty image; see EmptySlot.
+	// AnnotationEmptySlot is a JSON object that maps container names to an [EmptySlot].
 	AnnotationEmptySlot = "nodelet.dev/empty-slot"
 )
 
@@ -53,12 +50,11 @@ const (
 	FailRollback   = "Rollback"
 )
 
-// deadlineDefault is how long a pod may take to become ready unless the set says. It is
-// that of Deployments.
+// deadlineDefault is the default progress deadline, the same as for Deployments.
 const deadlineDefault = 600 * time.Second
 
-// EmptySlot is what differs in the slot of a hot upgrade that runs the empty image. With
-// one given, the probes are those that it has.
+// EmptySlot overrides fields of the hot-upgrade slot that runs the empty image. It replaces all probes, so an
+// omitted probe is removed.
 type EmptySlot struct {
 	Resources      *corev1.ResourceRequirements `json:"resources,omitempty"`
 	StartupProbe   *corev1.Probe                `json:"startupProbe,omitempty"`
@@ -66,16 +62,15 @@ type EmptySlot struct {
 	ReadinessProbe *corev1.Probe                `json:"readinessProbe,omitempty"`
 }
 
-// Extension is what the annotations of a set say.
+// Extension holds the parsed extension annotations of a set.
 type Extension struct {
 	Scope, Existing, OnDelete, OnFailure string
 	MinReady, Deadline                   time.Duration
-	PreGate, PostGate                    labels.Selector // nil without one
+	PreGate, PostGate                    labels.Selector // nil if unset
 	emptySlots                           map[string]EmptySlot
 }
 
-// ExtensionOf reads the annotations of a set. What cannot be read has the default:
-// validation has refused it.
+// ExtensionOf parses the annotations of a set. Invalid values, which Validate rejects, yield the default.
 func ExtensionOf(s *SidecarSet) Extension {
 	out, _ := readExtension(s)
 	return out
@@ -100,7 +95,7 @@ func readExtension(s *SidecarSet) (Extension, field.ErrorList) {
 	return out, r.errs
 }
 
-// reader reads annotations and collects what is wrong with them.
+// reader parses annotations and collects errors.
 type reader struct {
 	values map[string]string
 	path   *field.Path
@@ -172,8 +167,8 @@ func (r *reader) slots(s *SidecarSet) map[string]EmptySlot {
 	return out
 }
 
-// WithEmptySlots returns a set whose hot containers are as in the slot that does not
-// serve, but for the image.
+// WithEmptySlots returns a copy of the set with the EmptySlot overrides applied to its hot-upgrade containers.
+// Images are unchanged.
 func WithEmptySlots(s *SidecarSet) *SidecarSet {
 	out := s.DeepCopy()
 	for _, list := range [][]Container{out.Spec.Containers, out.Spec.InitContainers} {
@@ -184,7 +179,7 @@ func WithEmptySlots(s *SidecarSet) *SidecarSet {
 	return out
 }
 
-// ApplyEmptySlot gives the slot that runs the empty image what the set has for it.
+// ApplyEmptySlot applies the EmptySlot overrides of the container named base to c.
 func ApplyEmptySlot(s *SidecarSet, base string, c *corev1.Container) {
 	own, given := ExtensionOf(s).emptySlots[base]
 	if !given {

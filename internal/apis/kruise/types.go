@@ -8,7 +8,7 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// The group and the versions of the kind.
+// The API group, versions and kind.
 const (
 	Group    = "apps.kruise.io"
 	V1Beta1  = Group + "/v1beta1"
@@ -16,7 +16,14 @@ const (
 	Kind     = "SidecarSet"
 )
 
-// SidecarSet is the kind in version v1beta1.
+// A set whose CanaryAnnotation is "true" is a canary of the set that BaseAnnotation names. A pod that matches both
+// gets only the canary (1.7).
+const (
+	CanaryAnnotation = Group + "/sidecarset-canary"
+	BaseAnnotation   = Group + "/sidecarset-base"
+)
+
+// SidecarSet is a v1beta1 SidecarSet.
 type SidecarSet struct {
 	metav1.TypeMeta   `json:",inline"`
 	metav1.ObjectMeta `json:"metadata,omitzero"`
@@ -25,86 +32,83 @@ type SidecarSet struct {
 	Status Status `json:"status,omitzero"`
 }
 
-// Spec is what the author of a set wants.
+// Spec is the desired state of a SidecarSet.
 type Spec struct {
-	// Selector says which pods, by their labels; required.
+	// Selector selects pods by label. It is required.
 	Selector *metav1.LabelSelector `json:"selector,omitempty"`
-	// NamespaceSelector says in which namespaces, by their labels; nil is all.
+	// NamespaceSelector selects namespaces by label; nil selects all.
 	NamespaceSelector *metav1.LabelSelector `json:"namespaceSelector,omitempty"`
-	// InitContainers are injected when a pod is admitted, and Containers likewise;
-	// these can be upgraded in pods that run.
+	// InitContainers and Containers are injected at admission. Containers can be upgraded in running pods.
 	InitContainers []Container `json:"initContainers,omitempty"`
 	Containers     []Container `json:"containers,omitempty"`
-	// Volumes are those that the containers may mount.
+	// Volumes are available for the sidecars to mount.
 	Volumes           []corev1.Volume   `json:"volumes,omitempty"`
 	UpdateStrategy    UpdateStrategy    `json:"updateStrategy,omitzero"`
 	InjectionStrategy InjectionStrategy `json:"injectionStrategy,omitzero"`
 	// ImagePullSecrets are added to those of the pod.
 	ImagePullSecrets []corev1.LocalObjectReference `json:"imagePullSecrets,omitempty"`
-	// RevisionHistoryLimit is how many versions of the set are kept; 10 unless given.
+	// RevisionHistoryLimit is the number of retained revisions, by default 10.
 	RevisionHistoryLimit *int32          `json:"revisionHistoryLimit,omitempty"`
 	PatchPodMetadata     []MetadataPatch `json:"patchPodMetadata,omitempty"`
-	// CustomVersion is the author's name for this version.
+	// CustomVersion is a user-defined name for this revision.
 	CustomVersion string `json:"customVersion,omitempty"`
 }
 
-// Container is a container of a set: one of a pod, and how it is injected.
+// Container is a sidecar container and its injection settings.
 type Container struct {
 	corev1.Container `json:",inline"`
 
-	// PodInjectPolicy is where it goes among the pod's own.
+	// PodInjectPolicy places the sidecar before or after the app containers.
 	PodInjectPolicy InjectPolicy    `json:"podInjectPolicy,omitempty"`
 	UpgradeStrategy UpgradeStrategy `json:"upgradeStrategy,omitzero"`
-	// ShareVolumePolicy gives it the mounts of the pod's own containers, and
-	// ShareVolumeDevicePolicy their devices. The one is a pointer since a set that does
-	// not have the field must keep its hash.
+	// ShareVolumePolicy shares the mounts of the app containers, and ShareVolumeDevicePolicy their devices. The latter
+	// is a pointer so that sets without it keep their hash.
 	ShareVolumePolicy       SharePolicy      `json:"shareVolumePolicy,omitzero"`
 	ShareVolumeDevicePolicy *SharePolicy     `json:"shareVolumeDevicePolicy,omitempty"`
 	TransferEnv             []TransferEnv    `json:"transferEnv,omitempty"`
 	ResourcesPolicy         *ResourcesPolicy `json:"resourcesPolicy,omitempty"`
 }
 
-// InjectPolicy is where a sidecar goes among the containers of a pod.
+// InjectPolicy is the position of a sidecar among the containers of a pod.
 type InjectPolicy string
 
-// The places.
+// Values of InjectPolicy.
 const (
 	BeforeApp InjectPolicy = "BeforeAppContainer"
 	AfterApp  InjectPolicy = "AfterAppContainer"
 )
 
-// UpgradeStrategy is how a sidecar comes to another image.
+// UpgradeStrategy defines how a sidecar's image is upgraded.
 type UpgradeStrategy struct {
 	UpgradeType UpgradeType `json:"upgradeType,omitempty"`
-	// HotUpgradeEmptyImage is what the slot runs that does not serve.
+	// HotUpgradeEmptyImage is the image of the standby slot.
 	HotUpgradeEmptyImage string `json:"hotUpgradeEmptyImage,omitempty"`
 }
 
-// UpgradeType is cold, by stopping and starting the container, or hot, by a second
-// container that takes over.
+// UpgradeType is cold, which restarts the container, or hot, which hands over to a second container.
 type UpgradeType string
 
-// The types.
+// Values of UpgradeType.
 const (
 	ColdUpgrade UpgradeType = "ColdUpgrade"
 	HotUpgrade  UpgradeType = "HotUpgrade"
 )
 
-// SharePolicy says whether something is shared; Disabled unless given.
+// SharePolicy enables the sharing of mounts or devices. It is disabled by default.
 type SharePolicy struct {
 	Type ShareType `json:"type,omitempty"`
 }
 
-// ShareType is on or off.
+// ShareType is enabled or disabled.
 type ShareType string
 
-// The types.
+// Values of ShareType.
 const (
 	ShareEnabled  ShareType = "enabled"
 	ShareDisabled ShareType = "disabled"
 )
 
-// TransferEnv copies variables of one of the pod's own containers.
+// TransferEnv copies environment variables from an app container.
 type TransferEnv struct {
 	SourceContainerName     string               `json:"sourceContainerName,omitempty"`
 	SourceContainerNameFrom *ContainerNameSource `json:"sourceContainerNameFrom,omitempty"`
@@ -125,48 +129,48 @@ type ResourcesPolicy struct {
 	ResourcesExpr             ResourcesExpressions `json:"resourcesExpr,omitzero"`
 }
 
-// How the resources of several containers become one value.
+// Values of TargetContainersMode, which aggregates the resources of several containers.
 const (
 	ModeSum = "sum"
 	ModeMax = "max"
 )
 
-// ResourcesExpressions are the formulas.
+// ResourcesExpressions holds the expressions for limits and requests.
 type ResourcesExpressions struct {
 	Limits   *Expressions `json:"limits,omitempty"`
 	Requests *Expressions `json:"requests,omitempty"`
 }
 
-// Expressions are formulas in which cpu or memory stands for what the pod has of it.
+// Expressions compute resources. The variables cpu and memory are the aggregate of the target containers.
 type Expressions struct {
 	CPU    string `json:"cpu,omitempty"`
 	Memory string `json:"memory,omitempty"`
 }
 
-// UpdateStrategy is how pods that run come to another version.
+// UpdateStrategy defines how running pods are updated to a new revision.
 type UpdateStrategy struct {
 	Type   UpdateType `json:"type,omitempty"`
 	Paused bool       `json:"paused,omitempty"`
-	// Selector leaves out those of the matched pods that it does not match.
+	// Selector restricts the update to a subset of the matched pods.
 	Selector *metav1.LabelSelector `json:"selector,omitempty"`
-	// Partition is how many pods stay as they are, and MaxUnavailable how many may be
-	// on their way at once: numbers, or percents of the matched pods.
+	// Partition is how many pods keep their revision, and MaxUnavailable how many may be updating at once. Both are
+	// numbers or percentages of the matched pods.
 	Partition        *intstr.IntOrString `json:"partition,omitempty"`
 	MaxUnavailable   *intstr.IntOrString `json:"maxUnavailable,omitempty"`
 	PriorityStrategy *PriorityStrategy   `json:"priorityStrategy,omitempty"`
 	ScatterStrategy  []ScatterTerm       `json:"scatterStrategy,omitempty"`
 }
 
-// UpdateType says whether pods that run are updated at all.
+// UpdateType determines whether running pods are updated.
 type UpdateType string
 
-// The types.
+// Values of UpdateType.
 const (
 	RollingUpdate UpdateType = "RollingUpdate"
 	NotUpdate     UpdateType = "NotUpdate"
 )
 
-// PriorityStrategy says which pods come first: by weights or by keys.
+// PriorityStrategy orders the update by weights or by label keys.
 type PriorityStrategy struct {
 	WeightPriority []WeightTerm `json:"weightPriority,omitempty"`
 	OrderPriority  []OrderTerm  `json:"orderPriority,omitempty"`
@@ -178,32 +182,31 @@ type WeightTerm struct {
 	MatchSelector metav1.LabelSelector `json:"matchSelector"`
 }
 
-// OrderTerm orders pods by the number that the value of a label ends with.
+// OrderTerm orders pods by the numeric suffix of a label value.
 type OrderTerm struct {
 	OrderedKey string `json:"orderedKey"`
 }
 
-// ScatterTerm spreads the pods with a label among the others; the value * stands for
-// every value.
+// ScatterTerm spreads the pods with a label across the update order. The value * matches every value.
 type ScatterTerm struct {
 	Key   string `json:"key"`
 	Value string `json:"value"`
 }
 
-// InjectionStrategy says what new pods get.
+// InjectionStrategy controls the injection into new pods.
 type InjectionStrategy struct {
 	Paused   bool               `json:"paused,omitempty"`
 	Revision *InjectionRevision `json:"revision,omitempty"`
 }
 
-// InjectionRevision names an older version of the set.
+// InjectionRevision selects an earlier revision to inject.
 type InjectionRevision struct {
 	CustomVersion *string `json:"customVersion,omitempty"`
 	RevisionName  *string `json:"revisionName,omitempty"`
 	Policy        string  `json:"policy,omitempty"`
 }
 
-// The policies of a revision.
+// Values of InjectionRevision.Policy.
 const (
 	RevisionAlways  = "Always"
 	RevisionPartial = "Partial"
@@ -215,17 +218,17 @@ type MetadataPatch struct {
 	PatchPolicy PatchPolicy       `json:"patchPolicy,omitempty"`
 }
 
-// PatchPolicy is what happens to an annotation that the pod has already.
+// PatchPolicy determines how an existing annotation is patched.
 type PatchPolicy string
 
-// The policies.
+// Values of PatchPolicy.
 const (
 	PatchRetain    PatchPolicy = "Retain"
 	PatchOverwrite PatchPolicy = "Overwrite"
 	PatchMergeJSON PatchPolicy = "MergePatchJson"
 )
 
-// Status is what became of a set.
+// Status is the observed state of a SidecarSet.
 type Status struct {
 	ObservedGeneration int64  `json:"observedGeneration,omitempty"`
 	MatchedPods        int32  `json:"matchedPods"`
@@ -239,7 +242,7 @@ type Status struct {
 // SlotNames returns the names of the two containers of a hot upgrade.
 func SlotNames(base string) [2]string { return [2]string{base + "-1", base + "-2"} }
 
-// FindContainer returns the container of a set by its name, nil when there is none.
+// FindContainer returns the named container or init container of a set, or nil.
 func FindContainer(s *SidecarSet, name string) *Container {
 	for _, list := range [][]Container{s.Spec.Containers, s.Spec.InitContainers} {
 		for i := range list {
@@ -251,14 +254,7 @@ func FindContainer(s *SidecarSet, name string) *Container {
 	return nil
 }
 
-// IsNative reports whether an init container stays for as long as the pod.
+// IsNative reports whether an init container is a native sidecar.
 func IsNative(c Container) bool {
 	return pod.IsSidecar(&c.Container)
 }
-
-// A set with CanaryAnnotation, which is true, is a canary of the set that
-// BaseAnnotation names: a pod that both match gets the canary alone (1.7).
-const (
-	CanaryAnnotation = Group + "/sidecarset-canary"
-	BaseAnnotation   = Group + "/sidecarset-base"
-)

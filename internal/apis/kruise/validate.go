@@ -10,11 +10,11 @@ import (
 	"k8s.io/apimachinery/pkg/util/validation/field"
 )
 
-// nameMax is the length of the longest name of a set, and of a container.
+// nameMax is the maximum length of a set or container name.
 const nameMax = 63
 
-// Validate checks what is a set's own; its containers and volumes are checked as those
-// of a pod by package apis. The set has its defaults.
+// Validate checks the SidecarSet-specific fields of a defaulted set. Package apis validates its containers and
+// volumes by the rules for pods.
 func Validate(s *SidecarSet) field.ErrorList {
 	var all field.ErrorList
 	name := field.NewPath("metadata", "name")
@@ -52,7 +52,7 @@ func Validate(s *SidecarSet) field.ErrorList {
 	return all
 }
 
-// selector checks one that is given: it must ask for something.
+// selector validates an optional selector, which must not be empty.
 func selector(s *metav1.LabelSelector, path *field.Path) field.ErrorList {
 	if s == nil {
 		return nil
@@ -130,7 +130,7 @@ func resourcesPolicy(r *ResourcesPolicy, path *field.Path) field.ErrorList {
 	return all
 }
 
-// formula tries an expression with an amount at which none should fail that is meant.
+// formula validates an expression by evaluating it with a value at which no sensible expression fails.
 func formula(path *field.Path, expression, variable string) field.ErrorList {
 	if expression == "" {
 		return nil
@@ -141,7 +141,7 @@ func formula(path *field.Path, expression, variable string) field.ErrorList {
 	return nil
 }
 
-// slotClashes checks that the slots of hot upgrades have names that nothing else has.
+// slotClashes checks that the names of hot-upgrade slots are unique and not too long.
 func slotClashes(spec *Spec, path *field.Path) field.ErrorList {
 	taken := map[string]bool{}
 	for _, list := range [][]Container{spec.Containers, spec.InitContainers} {
@@ -202,7 +202,7 @@ func patches(list []MetadataPatch, path *field.Path) field.ErrorList {
 	return all
 }
 
-// oneOf checks a value that has a few.
+// oneOf validates an enumerated value.
 func oneOf[T ~string](path *field.Path, value T, values ...T) field.ErrorList {
 	if slices.Contains(values, value) {
 		return nil
@@ -210,7 +210,7 @@ func oneOf[T ~string](path *field.Path, value T, values ...T) field.ErrorList {
 	return field.ErrorList{field.NotSupported(path, value, values)}
 }
 
-// canary checks the annotations of a canary, as far as they are about the set alone.
+// canary validates the canary annotations, except for rules that involve other sets.
 func canary(s *SidecarSet) field.ErrorList {
 	path := field.NewPath("metadata", "annotations")
 	switch value := s.Annotations[CanaryAnnotation]; value {
@@ -234,7 +234,7 @@ func canary(s *SidecarSet) field.ErrorList {
 	return all
 }
 
-// PodField is what a path to a label or an annotation looks like.
+// PodField returns the pattern of a field path to a label or an annotation.
 func PodField() *regexp.Regexp {
 	return regexp.MustCompile(`^metadata\.(labels|annotations)\['(.+)'\]$`)
 }

@@ -8,8 +8,7 @@ import (
 	"k8s.io/apimachinery/pkg/util/validation/field"
 )
 
-// updateStrategy checks how pods that run are updated; of a set that does not update
-// them nothing but that is looked at.
+// updateStrategy validates the update strategy. Fields other than the type are checked only for RollingUpdate.
 func updateStrategy(spec *Spec, scope string, path *field.Path) field.ErrorList {
 	u := &spec.UpdateStrategy
 	all := oneOf(path.Child("type"), u.Type, RollingUpdate, NotUpdate)
@@ -30,7 +29,7 @@ func updateStrategy(spec *Spec, scope string, path *field.Path) field.ErrorList 
 	return append(all, scatterTerms(u.ScatterStrategy, path.Child("scatterStrategy"))...)
 }
 
-// amount checks a number or a percent.
+// amount validates a number or a percentage.
 func amount(v *intstr.IntOrString, path *field.Path) field.ErrorList {
 	if v == nil {
 		return nil

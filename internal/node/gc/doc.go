@@ -1,4 +1,3 @@
-// Package gc removes what dead pods and containers leave in the runtime and on
-// disk, and images that nothing needs. [Victims] and [ImageChoice] choose, and are
-// pure; [Collector] and [ImageCollector] list and remove.
+// Package gc removes the remains of dead pods and containers from the runtime and the disk. [Victims] selects them
+// and is pure; [Collector] lists and removes them. Package images collects unused images.
 package gc

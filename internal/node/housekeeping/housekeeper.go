@@ -25,16 +25,15 @@ import (
 const (
 	// Period is the time between two rounds.
 	Period = 10 * time.Second
-	// sweepTime is how long one round removes what vanished pods left behind, and how long that of
-	// claims. It may be very many files; the next round goes on.
+	// sweepTime limits the removal of pod leftovers in one round, and separately that of claims. There may be very
+	// many files; the next round continues.
 	sweepTime = 300 * time.Millisecond
-	// cgroupSweepPeriod is how often control groups of pods that are gone are looked for. Pods take
-	// their own along; what an agent died over can wait, and a look reads every directory of every
-	// hierarchy.
+	// cgroupSweepPeriod is the interval of scans for orphaned cgroups. They remain only after an agent crash, and a
+	// scan reads every directory of every hierarchy.
 	cgroupSweepPeriod = time.Minute
 )
 
-// Options are what a Housekeeper works with.
+// Options are the dependencies of a Housekeeper.
 type Options struct {
 	Endpoint string // of the runtime
 	LogsDir  string // of all pods
@@ -60,9 +59,9 @@ type Housekeeper struct {
 	Options
 	began time.Time
 	ready readiness
-	// stuck are the directories of vanished pods that cannot be removed, and why.
+	// stuck holds the last error for each orphaned pod directory that cannot be removed.
 	stuck map[types.UID]string
-	// swept is when control groups were looked for last.
+	// swept is the time of the last cgroup scan.
 	swept time.Time
 	// unreleased passes the sandboxes of earlier boots from Inventory to ReleaseNetworks.
 	unreleased chan []string
@@ -73,8 +72,7 @@ func New(o Options) *Housekeeper {
 	return &Housekeeper{Options: o, began: time.Now(), unreleased: make(chan []string, 1)}
 }
 
-// Round looks once. What belongs to nobody is known only when every source delivered and the
-// runtime was listed.
+// Round runs one cleanup. Orphans can be identified only after all sources have delivered and the runtime was listed.
 func (h *Housekeeper) Round(ctx context.Context, m KnownPods) {
 	h.recordReadiness(time.Now())
 	h.Logs.RetryRemovals()
@@ -92,7 +90,7 @@ func (h *Housekeeper) Round(ctx context.Context, m KnownPods) {
 	h.removeLeftovers(bound, m)
 }
 
-// readiness is what the newest event said of the node.
+// readiness is the node readiness last recorded in an event.
 type readiness int
 
 const (
@@ -101,14 +99,13 @@ const (
 	readinessNo
 )
 
-// recordReadiness records when pods can no longer be looked after, and when they can
-// again.
+// recordReadiness records an event when the runtime becomes unavailable or recovers.
 func (h *Housekeeper) recordReadiness(now time.Time) {
 	err := h.PLEG.Check(now)
 	switch {
 	case err != nil && h.ready != readinessNo:
 		if h.ready == readinessUnknown && now.Sub(h.began) < Period {
-			return // the first look takes its time
+			return // allow time for the first relist
 		}
 		h.ready = readinessNo
 		h.Events.Node(corev1.EventTypeWarning, "NodeNotReady",
@@ -129,7 +126,7 @@ func (h *Housekeeper) sweepCgroups(ctx context.Context, m KnownPods) {
 	}
 }
 
-// removeLeftovers removes what pods left on disk that nobody knows, as far as it comes.
+// removeLeftovers removes the files of unknown pods until ctx is done.
 func (h *Housekeeper) removeLeftovers(ctx context.Context, m KnownPods) {
 	left, err := h.Volumes.Leftovers()
 	if err != nil {
@@ -144,15 +141,14 @@ func (h *Housekeeper) removeLeftovers(ctx context.Context, m KnownPods) {
 		if m.Knows(uid) {
 			continue
 		}
-		// That it has a directory below ours says that its logs are ours too; the logs
-		// of others lie beside them.
+		// The log directory is shared with other agents. A pod directory under our root proves that these logs are ours.
 		if err := gc.RemoveLogsOf(h.LogsDir, uid); err != nil {
 			klog.ErrorS(err, "Cannot remove the logs of a vanished pod", "podUID", uid)
 			continue
 		}
 		if err := TearDown(ctx, h.Cgroups, h.Volumes, uid); err != nil && ctx.Err() == nil {
 			stuck[uid] = err.Error()
-			if h.stuck[uid] != stuck[uid] { // once, as long as it is the same
+			if h.stuck[uid] != stuck[uid] { // do not repeat an unchanged error
 				h.Events.Node(corev1.EventTypeWarning, "FailedUnMount", stuck[uid])
 			}
 		}
@@ -169,14 +165,13 @@ func (h *Housekeeper) SweepClaims(ctx context.Context) {
 	}
 }
 
-// Processes are those of pods.
+// Processes terminates the processes of pods.
 type Processes interface {
-	// Remove ends what is left of a pod, or fails.
+	// Remove kills the remaining processes of a pod, or fails.
 	Remove(ctx context.Context, uid types.UID) error
 }
 
-// TearDown removes the volumes of a pod only when no process is left that may use them
-// (INV-15).
+// TearDown removes the volumes of a pod only after all processes that could use them have exited (INV-15).
 func TearDown(ctx context.Context, left Processes, of *volumes.Manager, uid types.UID) error {
 	if err := left.Remove(ctx, uid); err != nil {
 		return err

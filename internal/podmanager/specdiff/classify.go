@@ -14,29 +14,27 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// Class says what it takes to bring a running pod to a new spec. A stronger
-// class includes the weaker ones: a swap may come with other labels, a resize
-// with other images.
+// Class is the action required to apply a new spec to a running pod. A stronger class includes the weaker ones: a
+// swap may also change labels, and a resize may also change images.
 type Class uint8
 
 // The classes, from weak to strong.
 const (
-	None     Class = iota // nothing that counts was changed
+	None     Class = iota // no relevant change
 	Metadata              // applied to the running pod
 	Swap                  // images: only those containers are replaced
 	Resize                // cpu and memory
-	Replace               // the old instance ends, then another one starts
+	Replace               // the old instance terminates, then a new one starts
 )
 
-// Classify compares two versions of a pod as their author wrote them. Both are
-// defaulted first, so that writing a default down is no change.
+// Classify compares two declared versions of a pod. Both are defaulted first, so making a default explicit is not a change.
 func Classify(before, after *corev1.Pod) Class {
 	if pod.KeyOf(before) != pod.KeyOf(after) {
 		return Replace
 	}
 	a, b := apis.Default(before), apis.Default(after)
 	class := None
-	// A cluster counts the changes of a pod, and others than the node open its readiness gates.
+	// In a cluster, the API server increments the generation and other controllers set readiness gates.
 	if a.Generation != b.Generation || !apiequality.Semantic.DeepEqual(a.Status.Conditions, b.Status.Conditions) {
 		class = Metadata
 	}
@@ -55,9 +53,8 @@ func Classify(before, after *corev1.Pod) Class {
 		a.Spec.EphemeralContainers = b.Spec.EphemeralContainers
 	}
 	if qos.GetPodQOS(a) != qos.GetPodQOS(b) {
-		// The cgroup and oom_score_adj of the running processes are bound to it. The
-		// API refuses such a resize; the author of a manifest has nobody to tell, and
-		// gets what the file says in the only way there is.
+		// The QoS class determines the cgroup and oom_score_adj of running processes. The API server rejects such a
+		// resize; a manifest edit cannot be rejected, so the pod is replaced.
 		return Replace
 	}
 	if r := a.Spec.Resources; r != nil && b.Spec.Resources != nil && resizable(r, b.Spec.Resources) {
@@ -73,14 +70,13 @@ func Classify(before, after *corev1.Pod) Class {
 	return class
 }
 
-// level takes over into a what can be changed in place, and returns the class
-// of that. The pull policy follows from the tag of the image unless the author
-// wrote one, so it may differ with the image. An init container with another image is to
-// run before the program does, as when it prepares a database for it.
+// level copies the in-place changes from b to a and returns their class. A defaulted pull policy depends on the
+// tag, so it may change with the image. A regular init container is not swapped: its new image must run before the
+// app, for example to migrate a database.
 func level(a, b, writtenA, writtenB []corev1.Container, initial bool) Class {
 	class := None
 	if len(a) != len(b) {
-		return class // the comparison of the specs finds it
+		return class // Classify detects this when it compares the specs
 	}
 	for i := range a {
 		if a[i].Name != b[i].Name {
@@ -101,9 +97,8 @@ func level(a, b, writtenA, writtenB []corev1.Container, initial bool) Class {
 	return class
 }
 
-// resizable reports whether two resources differ, and in a way that a running
-// container can follow: in cpu and memory alone, and without one that is taken
-// away, which no runtime can do.
+// resizable reports whether resources differ in a way that can be applied in place: only in cpu and memory, and
+// without removing a value, which no runtime supports.
 func resizable(a, b *corev1.ResourceRequirements) bool {
 	if apiequality.Semantic.DeepEqual(a, b) || !apiequality.Semantic.DeepEqual(fixed(a), fixed(b)) {
 		return false
@@ -111,8 +106,7 @@ func resizable(a, b *corev1.ResourceRequirements) bool {
 	return !takenAway(a.Limits, b.Limits) && !takenAway(a.Requests, b.Requests)
 }
 
-// takenAway reports whether something that was set is not set any more. A limit
-// of zero is none.
+// takenAway reports whether b removes a value that a sets. Zero counts as unset.
 func takenAway(a, b corev1.ResourceList) bool {
 	for name, q := range a {
 		if after := b[name]; !q.IsZero() && after.IsZero() {
@@ -132,8 +126,8 @@ func fixed(r *corev1.ResourceRequirements) *corev1.ResourceRequirements {
 	return out
 }
 
-// sameWhereBoth reports whether the ephemeral containers of two versions differ only in which
-// of them there are: those can come and go while the others run.
+// sameWhereBoth reports whether the ephemeral containers present in both versions are equal. Adding or removing
+// one does not affect other containers.
 func sameWhereBoth(a, b []corev1.EphemeralContainer) bool {
 	return !slices.ContainsFunc(a, func(x corev1.EphemeralContainer) bool {
 		return slices.ContainsFunc(b, func(y corev1.EphemeralContainer) bool {
@@ -142,10 +136,9 @@ func sameWhereBoth(a, b []corev1.EphemeralContainer) bool {
 	})
 }
 
-// Apply returns the effective pod of an instance: the new version defaulted,
-// with the UID of the instance and what the old effective pod, which may be
-// nil, was made with beside what its author wrote: its node, its priority and its
-// overhead stay as they are when classes change.
+// Apply returns the effective pod of an instance: the new version with defaults and the instance's UID. If old is
+// not nil, its creation time, node, priority and overhead are kept, even if the PriorityClass or RuntimeClass has
+// changed.
 func Apply(old, user *corev1.Pod, uid types.UID) *corev1.Pod {
 	out := apis.Default(user)
 	out.UID = uid
@@ -170,8 +163,7 @@ func authored(annotations map[string]string) map[string]string {
 	return out
 }
 
-// ValidateUpdate returns why a running pod cannot become another version of it in place,
-// though each of its containers could: what belongs to the sandbox would have to change.
+// ValidateUpdate returns an error if an in-place update of containers would require a change to the sandbox.
 func ValidateUpdate(running, wanted *corev1.Pod) error {
 	if before, after := qos.GetPodQOS(running), qos.GetPodQOS(wanted); before != after {
 		return fmt.Errorf("cannot change the pod while it runs: its QoS class would change from %s to %s, by the resources of its containers",
