@@ -29,7 +29,7 @@ func userPod(edits ...func(*corev1.Pod)) *corev1.Pod {
 	return p
 }
 
-func TestClassify(t *testing.T) {
+func TestClassifyChoosesWeakestSufficientClass(t *testing.T) {
 	image := func(i string) func(*corev1.Pod) {
 		return func(p *corev1.Pod) { p.Spec.Containers[0].Image = i }
 	}
@@ -148,8 +148,7 @@ func podLevel(cpu string) func(*corev1.Pod) {
 	}
 }
 
-// TestWithSizes: everything of the one and the sizes of the other.
-func TestWithSizes(t *testing.T) {
+func TestWithResourcesReplacesOnlyResources(t *testing.T) {
 	granted := userPod(podLevel("2"))
 	wanted := userPod(podLevel("3"), func(p *corev1.Pod) {
 		p.Spec.Containers[0].Image = "busybox:2"
@@ -165,7 +164,7 @@ func TestWithSizes(t *testing.T) {
 	require.Same(t, got, pod.WithResources(got, granted), "nothing to do")
 }
 
-func TestApply(t *testing.T) {
+func TestApplyDefaultsAndKeepsInstanceFields(t *testing.T) {
 	old := Apply(nil, userPod(), "u1")
 	require.Equal(t, types.UID("u1"), old.UID)
 	require.Equal(t, corev1.RestartPolicyAlways, old.Spec.RestartPolicy)

@@ -7,7 +7,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 )
 
-func TestTogether(t *testing.T) {
+func TestValidateUpdateRejectsSandboxChanges(t *testing.T) {
 	with := func(c corev1.Container) *corev1.Pod {
 		return userPod(func(p *corev1.Pod) { p.Spec.Containers = append(p.Spec.Containers, c) })
 	}

@@ -1,4 +1,4 @@
-package sidecarset_test
+package kruise_test
 
 import (
 	"regexp"
@@ -11,8 +11,7 @@ import (
 	"nodelet.dev/nodelet/internal/apis/kruise"
 )
 
-// TestCopies: a copy equals what it is made from, whatever fields there are.
-func TestCopies(t *testing.T) {
+func TestDeepCopyKeepsEveryField(t *testing.T) {
 	fill := randfill.NewWithSeed(1).NilChance(0).NumElements(1, 2).MaxDepth(8).SkipFieldsWithPattern(regexp.MustCompile("^ManagedFields$"))
 	for range 20 {
 		s, a := &kruise.SidecarSet{}, &kruise.AlphaSidecarSet{}
