@@ -23,7 +23,7 @@ import (
 	"nodelet.dev/nodelet/internal/node/housekeeping"
 	"nodelet.dev/nodelet/internal/node/stats"
 	"nodelet.dev/nodelet/internal/podmanager"
-	"nodelet.dev/nodelet/internal/podmanager/podsecurity"
+	"nodelet.dev/nodelet/internal/podmanager/admission"
 	"nodelet.dev/nodelet/internal/podsync/cache"
 	"nodelet.dev/nodelet/internal/podsync/plan"
 	"nodelet.dev/nodelet/internal/source/checkpoint"
@@ -62,7 +62,7 @@ func build(cfg config.Configuration, version string, m machine) (*Agent, error) 
 		}
 		m.clock = &clock
 	}
-	guard, err := podsecurity.NewGuard()
+	guard, err := admission.NewGuard()
 	if err != nil {
 		return nil, err
 	}
@@ -100,7 +100,7 @@ func build(cfg config.Configuration, version string, m machine) (*Agent, error) 
 }
 
 // buildLoop wires the sync loop, eviction and the API.
-func (a *Agent) buildLoop(m machine, guard *podsecurity.Guard) {
+func (a *Agent) buildLoop(m machine, guard *admission.Guard) {
 	r := a.components
 	gauge := &stats.Machine{
 		Root: a.cfg.RootDirectory, LogsDir: a.cfg.PodLogsDir, MemoryBytes: r.Facts.MemoryBytes,

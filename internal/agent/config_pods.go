@@ -10,7 +10,7 @@ import (
 	"nodelet.dev/nodelet/internal/apis/config"
 	"nodelet.dev/nodelet/internal/node"
 	"nodelet.dev/nodelet/internal/podmanager"
-	"nodelet.dev/nodelet/internal/podmanager/podsecurity"
+	"nodelet.dev/nodelet/internal/podmanager/admission"
 	"nodelet.dev/nodelet/internal/podsync/plan"
 )
 
@@ -39,7 +39,7 @@ func podManagerConfig(c *config.Configuration, facts node.Facts) podmanager.Conf
 	return podmanager.Config{
 		Labels: nodeLabels(c.NodeLabels, facts.Name), Allocatable: facts.Allocatable, MaxPods: int(c.MaxPods),
 		RuntimeClasses: classes, Namespaces: c.NamespaceLabels,
-		Security: podsecurity.Policy{
+		Security: admission.Policy{
 			AllowedUnsafeSysctls: c.AllowedUnsafeSysctls,
 			Enforce:              c.PodSecurity.Enforce, Warn: c.PodSecurity.Warn,
 			Kernel: facts.Kernel,

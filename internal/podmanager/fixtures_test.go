@@ -15,7 +15,7 @@ import (
 	"nodelet.dev/nodelet/internal/apis"
 	"nodelet.dev/nodelet/internal/apis/objects"
 	"nodelet.dev/nodelet/internal/pod"
-	"nodelet.dev/nodelet/internal/podmanager/podsecurity"
+	"nodelet.dev/nodelet/internal/podmanager/admission"
 )
 
 var t0 = pod.Timestamp{Wall: time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC), Boot: time.Hour, BootID: "boot"}
@@ -55,7 +55,7 @@ func fromCluster(p *corev1.Pod) { p.Annotations[pod.SourceAnnotation] = pod.Clus
 // testNode returns a node with two CPUs.
 func testNode(t *testing.T) *node {
 	t.Helper()
-	guard, err := podsecurity.NewGuard()
+	guard, err := admission.NewGuard()
 	require.NoError(t, err)
 	return &node{Settings: Settings{NodeName: "node", Guard: guard}, Config: Config{Allocatable: cpus("2"), MaxPods: 10}}
 }

@@ -8,7 +8,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"nodelet.dev/nodelet/internal/pod"
-	"nodelet.dev/nodelet/internal/podmanager/podsecurity"
+	"nodelet.dev/nodelet/internal/podmanager/admission"
 	"nodelet.dev/nodelet/internal/podmanager/sidecarset"
 )
 
@@ -20,7 +20,7 @@ type Settings struct {
 	// NewUID returns a UID for a pod whose manifest has none.
 	NewUID func() types.UID
 	// Guard checks pods against Config.Security.
-	Guard *podsecurity.Guard
+	Guard *admission.Guard
 	// Uses reads the ConfigMaps and Secrets that were delivered last.
 	Uses pod.UsesFunc
 }
@@ -34,7 +34,7 @@ type Config struct {
 	RuntimeClasses map[string]corev1.ResourceList
 	// Namespaces are the labels of namespaces.
 	Namespaces sidecarset.Namespaces
-	Security   podsecurity.Policy
+	Security   admission.Policy
 }
 
 // Manager decides which pods the node runs. It calls its components in order and collects the effects that they

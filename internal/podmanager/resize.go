@@ -4,7 +4,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"nodelet.dev/nodelet/internal/pod"
-	"nodelet.dev/nodelet/internal/podmanager/allocation"
+	"nodelet.dev/nodelet/internal/podmanager/admission"
 )
 
 // resize holds the requested resources. The granted ones are in instance.pod, the applied ones in the worker's record.
@@ -36,41 +36,30 @@ func (q *queue) recoverResize(c *instance, rec pod.Record) []Effect {
 
 // grantResizes decides all pending resizes. It is cheap enough to run whenever a pod changes or terminates.
 func (q *queue) grantResizes() (out []Effect) {
-	var requests []allocation.Request
+	var requests []admission.Resize
 	for _, c := range q.pods.instances {
 		if !c.resizes() || q.pods.entries[c.key].active != c {
 			continue
 		}
-		request := allocation.NewRequest(c.pod, c.resize.wanted, c.resize.since)
+		request := admission.NewResize(c.pod, c.resize.wanted, c.resize.since)
 		if c.holds() {
 			requests = append(requests, request)
 			continue
 		}
 		// The pod holds no resources, and needs admission to resume.
-		out = append(out, c.grant(allocation.Decide(allocation.AmountsOf(q.node.Allocatable), nil, []allocation.Request{request})[0])...)
+		out = append(out, c.grant(admission.GrantResizes(admission.AmountsOf(q.node.Allocatable), nil, []admission.Resize{request})[0])...)
 	}
 	if len(requests) == 0 {
 		return out
 	}
-	for _, v := range q.pods.allocate(q.node.Allocatable, requests) {
+	for _, v := range admission.GrantResizes(admission.AmountsOf(q.node.Allocatable), q.pods.holders(), requests) {
 		out = append(out, q.pods.instances[v.UID].grant(v)...)
 	}
 	return out
 }
 
-// allocate checks requests against the resources that all pods hold.
-func (t *podTable) allocate(allocatable corev1.ResourceList, requests []allocation.Request) []allocation.Verdict {
-	var holders []allocation.Holder
-	for uid, c := range t.instances {
-		if c.holds() {
-			holders = append(holders, allocation.Holder{UID: uid, Granted: allocation.Requested(c.pod)})
-		}
-	}
-	return allocation.Decide(allocation.AmountsOf(allocatable), holders, requests)
-}
-
 // grant applies the verdict on a resize.
-func (c *instance) grant(v allocation.Verdict) (out []Effect) {
+func (c *instance) grant(v admission.Verdict) (out []Effect) {
 	old := c.resize.pending
 	switch {
 	case v.Reason == "":

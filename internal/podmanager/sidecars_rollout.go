@@ -12,7 +12,7 @@ import (
 
 	"nodelet.dev/nodelet/internal/apis/kruise"
 	"nodelet.dev/nodelet/internal/pod"
-	"nodelet.dev/nodelet/internal/podmanager/allocation"
+	"nodelet.dev/nodelet/internal/podmanager/admission"
 	"nodelet.dev/nodelet/internal/podmanager/sidecarset"
 	"nodelet.dev/nodelet/internal/podmanager/workload"
 )
@@ -136,7 +136,8 @@ func (s *sidecars) finishMove(name string, c *instance, move sidecarset.Move) (o
 
 // checkRoom returns noRoom if the node lacks the resources for an instance to grow into next.
 func (s *sidecars) checkRoom(c *instance, next *corev1.Pod, now pod.Timestamp) error {
-	v := s.pods.allocate(s.node.Allocatable, []allocation.Request{allocation.NewRequest(c.pod, next, now)})[0]
+	request := []admission.Resize{admission.NewResize(c.pod, next, now)}
+	v := admission.GrantResizes(admission.AmountsOf(s.node.Allocatable), s.pods.holders(), request)[0]
 	if v.Reason == "" {
 		return nil
 	}

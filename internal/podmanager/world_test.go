@@ -21,7 +21,7 @@ import (
 	"nodelet.dev/nodelet/internal/node/eviction"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podmanager"
-	"nodelet.dev/nodelet/internal/podmanager/podsecurity"
+	"nodelet.dev/nodelet/internal/podmanager/admission"
 	"nodelet.dev/nodelet/internal/podsync"
 )
 
@@ -38,7 +38,7 @@ type world struct {
 
 func newWorld(t *testing.T, sources ...string) *world {
 	t.Helper()
-	guard, err := podsecurity.NewGuard()
+	guard, err := admission.NewGuard()
 	require.NoError(t, err)
 	w := &world{
 		now:    pod.Timestamp{Wall: time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC), Boot: time.Hour, BootID: "boot"},

@@ -1,8 +1,6 @@
-// Package admission decides which pods may start on the node, beside those that are
-// there, and which of those have to go for a pod that the node cannot do without. It
-// is pure: values in, values out.
+// Package admission decides which pods may start on the node, which pods a critical one preempts, and which resizes
+// are granted. [Guard] checks sysctls and the Pod Security Standards. The package is pure.
 //
-// A pod that does not fit is not failed as the kubelet does it: nobody would
-// make it again. It waits, says for what, and is asked about again whenever that may
-// have changed. One that is there already is never judged.
+// Unlike in the kubelet, a local pod that does not fit waits instead of failing, because no controller would recreate
+// it. Running pods are never checked again.
 package admission

@@ -42,8 +42,8 @@ func Prioritize(p *corev1.Pod, classes []*schedulingv1.PriorityClass) (*corev1.P
 	}
 	p = p.DeepCopy()
 	p.Spec.Priority = new(class.Value)
-	if own := p.Spec.PreemptionPolicy; own == nil || *own == policy(class) {
-		p.Spec.PriorityClassName, p.Spec.PreemptionPolicy = class.Name, new(policy(class))
+	if own := p.Spec.PreemptionPolicy; own == nil || *own == preemptionPolicy(class) {
+		p.Spec.PriorityClassName, p.Spec.PreemptionPolicy = class.Name, new(preemptionPolicy(class))
 	}
 	return p, nil
 }
@@ -71,13 +71,13 @@ func disagrees(p *corev1.Pod, class *schedulingv1.PriorityClass) *Refusal {
 	if n := p.Spec.Priority; n != nil && *n != class.Value {
 		return refuse("spec.priority", *n, class.Value)
 	}
-	if own := p.Spec.PreemptionPolicy; own != nil && *own != policy(class) {
-		return refuse("spec.preemptionPolicy", *own, policy(class))
+	if own := p.Spec.PreemptionPolicy; own != nil && *own != preemptionPolicy(class) {
+		return refuse("spec.preemptionPolicy", *own, preemptionPolicy(class))
 	}
 	return nil
 }
 
-func policy(class *schedulingv1.PriorityClass) corev1.PreemptionPolicy {
+func preemptionPolicy(class *schedulingv1.PriorityClass) corev1.PreemptionPolicy {
 	if class.PreemptionPolicy == nil {
 		return corev1.PreemptLowerPriority
 	}

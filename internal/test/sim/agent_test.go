@@ -15,7 +15,7 @@ import (
 	"nodelet.dev/nodelet/internal/node/gc"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podmanager"
-	"nodelet.dev/nodelet/internal/podmanager/podsecurity"
+	"nodelet.dev/nodelet/internal/podmanager/admission"
 	"nodelet.dev/nodelet/internal/podsync"
 )
 
@@ -58,8 +58,8 @@ func sortedByKey[V any](m map[types.NamespacedName]V) []types.NamespacedName {
 
 func compareUIDs(a, b types.UID) int { return cmp.Compare(a, b) }
 
-var guard = sync.OnceValue(func() *podsecurity.Guard {
-	g, err := podsecurity.NewGuard()
+var guard = sync.OnceValue(func() *admission.Guard {
+	g, err := admission.NewGuard()
 	if err != nil {
 		panic(err)
 	}

@@ -1,4 +1,4 @@
-package allocation
+package admission
 
 import (
 	"cmp"
@@ -9,13 +9,12 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/resource"
 	"k8s.io/apimachinery/pkg/types"
-	resourcehelper "k8s.io/component-helpers/resource"
 	"k8s.io/kubectl/pkg/util/qos"
 
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// Amounts are resources of which there is only so much.
+// Amounts holds the resources that can be resized.
 type Amounts struct {
 	MilliCPU int64 // thousandths of a core
 	Memory   int64 // bytes
@@ -26,19 +25,8 @@ func AmountsOf(list corev1.ResourceList) Amounts {
 	return Amounts{MilliCPU: list.Cpu().MilliValue(), Memory: list.Memory().Value()}
 }
 
-// Requested returns what a pod asks for, with its overhead.
-func Requested(p *corev1.Pod) Amounts {
-	return AmountsOf(resourcehelper.PodRequests(p, resourcehelper.PodResourcesOptions{}))
-}
-
-// Holder is a pod that holds what it was granted, until it has ended.
-type Holder struct {
-	UID     types.UID
-	Granted Amounts
-}
-
-// Request asks for other sizes of a pod.
-type Request struct {
+// Resize is a request to change the resources of a running pod.
+type Resize struct {
 	UID      types.UID
 	Key      types.NamespacedName
 	Granted  Amounts // what it holds
@@ -49,13 +37,12 @@ type Request struct {
 	Since pod.Timestamp
 }
 
-// NewRequest asks for the sizes of wanted in place of those of granted.
-func NewRequest(granted, wanted *corev1.Pod, since pod.Timestamp) Request {
-	r := Request{
+// NewResize asks for the sizes of wanted in place of those of granted.
+func NewResize(granted, wanted *corev1.Pod, since pod.Timestamp) Resize {
+	return Resize{
 		UID: granted.UID, Key: pod.KeyOf(granted), QoS: qos.GetPodQOS(granted), Since: since,
-		Granted: Requested(granted), Wanted: Requested(wanted), Priority: pod.Priority(wanted),
+		Granted: AmountsOf(Requests(granted)), Wanted: AmountsOf(Requests(wanted)), Priority: pod.Priority(wanted),
 	}
-	return r
 }
 
 // Verdict is the answer to a request. An empty reason means that it is granted.
@@ -65,17 +52,17 @@ type Verdict struct {
 	Message string
 }
 
-// Decide answers requests in the order in which they are granted. What one of
-// them is granted, those after it find taken.
-func Decide(node Amounts, holders []Holder, requests []Request) []Verdict {
+// GrantResizes grants each request entirely or not at all, and returns the verdicts in the order of granting. Only growth
+// needs room, so a pod can shrink on an overcommitted node.
+func GrantResizes(node Amounts, holders []Holder, requests []Resize) []Verdict {
 	var used Amounts
 	for _, h := range holders {
-		used.MilliCPU += h.Granted.MilliCPU
-		used.Memory += h.Granted.Memory
+		used.MilliCPU += h.Requests.Cpu().MilliValue()
+		used.Memory += h.Requests.Memory().Value()
 	}
 	verdicts := make([]Verdict, 0, len(requests))
-	for _, r := range slices.SortedStableFunc(slices.Values(requests), Compare) {
-		v := decide(node, used, r)
+	for _, r := range slices.SortedStableFunc(slices.Values(requests), compareResizes) {
+		v := decideResize(node, used, r)
 		if v.Reason == "" {
 			used.MilliCPU += r.Wanted.MilliCPU - r.Granted.MilliCPU
 			used.Memory += r.Wanted.Memory - r.Granted.Memory
@@ -85,8 +72,8 @@ func Decide(node Amounts, holders []Holder, requests []Request) []Verdict {
 	return verdicts
 }
 
-// decide answers one request beside what is used, its own pod included.
-func decide(node, used Amounts, r Request) Verdict {
+// decideResize answers one request beside what is used, its own pod included.
+func decideResize(node, used Amounts, r Resize) Verdict {
 	var never, notNow []string
 	look := func(name corev1.ResourceName, text func(int64) string, node, used, granted, wanted int64) {
 		switch free := node - (used - granted); {
@@ -112,19 +99,19 @@ func cpuText(n int64) string    { return resource.NewMilliQuantity(n, resource.D
 func memoryText(n int64) string { return resource.NewQuantity(n, resource.BinarySI).String() }
 
 // grows reports whether a request asks for more of anything.
-func (r Request) grows() bool {
+func (r Resize) grows() bool {
 	return r.Wanted.MilliCPU > r.Granted.MilliCPU || r.Wanted.Memory > r.Granted.Memory
 }
 
-// Compare orders requests: those that only give up something come first, then
+// compareResizes orders requests: those that only give up something come first, then
 // those of pods with a higher priority, of a better class, and that have waited
 // for longer. Names break ties, so that no two are equal.
-func Compare(a, b Request) int {
+func compareResizes(a, b Resize) int {
 	return cmp.Or(
 		compareBool(a.grows(), b.grows()),
 		cmp.Compare(b.Priority, a.Priority),
-		cmp.Compare(rank(a.QoS), rank(b.QoS)),
-		compareStamps(a.Since, b.Since),
+		cmp.Compare(cost(b.QoS), cost(a.QoS)),
+		a.Since.Wall.Compare(b.Since.Wall), // only wall times are totally ordered across boots
 		pod.CompareKeys(a.Key, b.Key),
 		cmp.Compare(a.UID, b.UID),
 	)
@@ -139,11 +126,3 @@ func compareBool(a, b bool) int {
 	}
 	return 1
 }
-
-func rank(class corev1.PodQOSClass) int {
-	return slices.Index([]corev1.PodQOSClass{corev1.PodQOSGuaranteed, corev1.PodQOSBurstable, corev1.PodQOSBestEffort}, class)
-}
-
-// compareStamps orders by wall time alone: the order must be one order, and
-// timestamps of different boots are comparable in pairs only by their walls.
-func compareStamps(a, b pod.Timestamp) int { return a.Wall.Compare(b.Wall) }

@@ -1,4 +1,4 @@
-package allocation
+package admission
 
 import (
 	"slices"
@@ -18,18 +18,22 @@ import (
 
 const gi = int64(1) << 30
 
-func request(name string, granted, wanted Amounts, edits ...func(*Request)) Request {
-	r := Request{UID: types.UID(name), Key: types.NamespacedName{Namespace: "n", Name: name}, Granted: granted, Wanted: wanted, QoS: corev1.PodQOSBurstable}
+func holding(uid types.UID, a Amounts) Holder {
+	return Holder{UID: uid, Requests: list("cpu", cpuText(a.MilliCPU), "memory", memoryText(a.Memory))}
+}
+
+func request(name string, granted, wanted Amounts, edits ...func(*Resize)) Resize {
+	r := Resize{UID: types.UID(name), Key: types.NamespacedName{Namespace: "n", Name: name}, Granted: granted, Wanted: wanted, QoS: corev1.PodQOSBurstable}
 	for _, edit := range edits {
 		edit(&r)
 	}
 	return r
 }
 
-// TestDecide: the node has four cores and eight gibibytes.
-func TestDecide(t *testing.T) {
+// TestResizeIsGrantedIfItFits: the node has four cores and eight gibibytes.
+func TestResizeIsGrantedIfItFits(t *testing.T) {
 	node := Amounts{4000, 8 * gi}
-	small, other := Amounts{1000, gi}, Holder{UID: "other", Granted: Amounts{2000, 4 * gi}}
+	small, other := Amounts{1000, gi}, holding("other", Amounts{2000, 4 * gi})
 	tests := []struct {
 		name    string
 		holders []Holder
@@ -79,29 +83,29 @@ func TestDecide(t *testing.T) {
 			"The node is too small: memory: requested 9Gi, the node has 8Gi",
 		},
 		{"less of it all", []Holder{other}, small, Amounts{500, gi / 2}, "", ""},
-		{"less, on a node that promised too much", []Holder{{UID: "big", Granted: Amounts{9000, 20 * gi}}}, small, Amounts{999, gi}, "", ""},
-		{"less CPU and more memory on it", []Holder{{UID: "big", Granted: Amounts{9000, gi}}}, small, Amounts{999, 2 * gi}, "", ""},
+		{"less, on a node that promised too much", []Holder{holding("big", Amounts{9000, 20 * gi})}, small, Amounts{999, gi}, "", ""},
+		{"less CPU and more memory on it", []Holder{holding("big", Amounts{9000, gi})}, small, Amounts{999, 2 * gi}, "", ""},
 		{"less than too much: a pod that started bigger than the node", nil, Amounts{9000, gi}, Amounts{8000, gi}, "", ""},
-		{"only limits change", []Holder{{UID: "big", Granted: Amounts{9000, 20 * gi}}}, small, small, "", ""},
+		{"only limits change", []Holder{holding("big", Amounts{9000, 20 * gi})}, small, small, "", ""},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
 			r := request("a", tt.granted, tt.wanted)
-			got := Decide(node, append(tt.holders, Holder{UID: "a", Granted: tt.granted}), []Request{r})
+			got := GrantResizes(node, append(tt.holders, holding("a", tt.granted)), []Resize{r})
 			require.Equal(t, []Verdict{{UID: "a", Reason: tt.reason, Message: tt.message}}, got)
 		})
 	}
 }
 
-func TestOrder(t *testing.T) {
+func TestResizeOrder(t *testing.T) {
 	more, less := Amounts{2000, gi}, Amounts{500, gi}
 	base := Amounts{1000, gi}
-	at := func(s int) func(*Request) {
-		return func(r *Request) { r.Since = pod.Timestamp{Wall: time.Unix(int64(s), 0), BootID: "b"} }
+	at := func(s int) func(*Resize) {
+		return func(r *Resize) { r.Since = pod.Timestamp{Wall: time.Unix(int64(s), 0), BootID: "b"} }
 	}
-	class := func(c corev1.PodQOSClass) func(*Request) { return func(r *Request) { r.QoS = c } }
-	priority := func(n int32) func(*Request) { return func(r *Request) { r.Priority = n } }
-	want := []Request{
+	class := func(c corev1.PodQOSClass) func(*Resize) { return func(r *Resize) { r.QoS = c } }
+	priority := func(n int32) func(*Resize) { return func(r *Resize) { r.Priority = n } }
+	want := []Resize{
 		request("gives", base, less, priority(-5), at(90)),
 		request("same", base, base, priority(-6), at(90)),
 		request("important", base, more, priority(10), at(80)),
@@ -114,16 +118,16 @@ func TestOrder(t *testing.T) {
 	}
 	got := slices.Clone(want)
 	slices.Reverse(got)
-	slices.SortFunc(got, Compare)
+	slices.SortFunc(got, compareResizes)
 	require.Equal(t, want, got)
 }
 
 // What one gives up, another one gets in the same round, and nobody gets what
 // was given away already.
-func TestRound(t *testing.T) {
+func TestResizeRound(t *testing.T) {
 	node := Amounts{4000, 8 * gi}
-	holders := []Holder{{"a", Amounts{2000, gi}}, {"b", Amounts{1000, gi}}, {"c", Amounts{1000, gi}}}
-	got := Decide(node, holders, []Request{
+	holders := []Holder{holding("a", Amounts{2000, gi}), holding("b", Amounts{1000, gi}), holding("c", Amounts{1000, gi})}
+	got := GrantResizes(node, holders, []Resize{
 		request("b", Amounts{1000, gi}, Amounts{2000, gi}),
 		request("c", Amounts{1000, gi}, Amounts{1500, gi}),
 		request("a", Amounts{2000, gi}, Amounts{1000, gi}),
@@ -144,15 +148,15 @@ func TestNoOvercommit(t *testing.T) {
 		})
 		node := Amounts{4000, 8 * gi}
 		var holders []Holder
-		var requests []Request
+		var requests []Resize
 		var before Amounts
 		for i := range rapid.IntRange(1, 6).Draw(t, "pods") {
 			granted := amounts.Draw(t, "granted")
-			holders = append(holders, Holder{UID: types.UID(strconv.Itoa(i)), Granted: granted})
+			holders = append(holders, holding(types.UID(strconv.Itoa(i)), granted))
 			before.MilliCPU += granted.MilliCPU
 			before.Memory += granted.Memory
 			if rapid.Bool().Draw(t, "asks") {
-				requests = append(requests, request(strconv.Itoa(i), granted, amounts.Draw(t, "wanted"), func(r *Request) {
+				requests = append(requests, request(strconv.Itoa(i), granted, amounts.Draw(t, "wanted"), func(r *Resize) {
 					r.Priority = rapid.Int32Range(0, 2).Draw(t, "priority")
 					r.Since = pod.Timestamp{Wall: time.Unix(rapid.Int64Range(0, 2).Draw(t, "since"), 0)}
 				}))
@@ -160,13 +164,13 @@ func TestNoOvercommit(t *testing.T) {
 		}
 		for _, a := range requests {
 			for _, b := range requests {
-				require.Equal(t, Compare(a, b), -Compare(b, a))
-				require.Equal(t, a.UID == b.UID, Compare(a, b) == 0)
+				require.Equal(t, compareResizes(a, b), -compareResizes(b, a))
+				require.Equal(t, a.UID == b.UID, compareResizes(a, b) == 0)
 			}
 		}
 		after := before
-		for _, v := range Decide(node, holders, requests) {
-			i := slices.IndexFunc(requests, func(r Request) bool { return r.UID == v.UID })
+		for _, v := range GrantResizes(node, holders, requests) {
+			i := slices.IndexFunc(requests, func(r Resize) bool { return r.UID == v.UID })
 			if v.Reason == "" {
 				after.MilliCPU += requests[i].Wanted.MilliCPU - requests[i].Granted.MilliCPU
 				after.Memory += requests[i].Wanted.Memory - requests[i].Granted.Memory
@@ -177,7 +181,7 @@ func TestNoOvercommit(t *testing.T) {
 	})
 }
 
-func TestNewRequest(t *testing.T) {
+func TestNewResize(t *testing.T) {
 	of := func(cpu string) *corev1.Pod {
 		return &corev1.Pod{
 			ObjectMeta: metav1.ObjectMeta{Namespace: "n", Name: "p", UID: "u"},
@@ -189,8 +193,8 @@ func TestNewRequest(t *testing.T) {
 			},
 		}
 	}
-	got := NewRequest(of("1"), of("2"), pod.Timestamp{BootID: "b"})
-	require.Equal(t, Request{
+	got := NewResize(of("1"), of("2"), pod.Timestamp{BootID: "b"})
+	require.Equal(t, Resize{
 		UID: "u", Key: types.NamespacedName{Namespace: "n", Name: "p"}, Granted: Amounts{MilliCPU: 1010}, Wanted: Amounts{MilliCPU: 2010},
 		Priority: 7, QoS: corev1.PodQOSBurstable, Since: pod.Timestamp{BootID: "b"},
 	}, got)

@@ -1,4 +1,4 @@
-package podsecurity
+package admission
 
 import (
 	"testing"
