@@ -101,7 +101,7 @@ func (m *Manager) adopt(key types.NamespacedName, e *entry) bool {
 	identity, _ := o.Identity()
 	if e.desired.UID == "" && !pod.SameHash(identity.Spec, pod.SpecHash(e.desired)) {
 		p := reconstruct(uid, o)
-		p.CreationTimestamp = metav1.NewTime(oldest(o))
+		p.CreationTimestamp.Time, _ = sandboxTimes(o)
 		// Store the deletion with the instance, so that a restarted agent does not mistake it for the desired pod.
 		rec := plan.RequestStop(pod.Record{}, p, pod.StopRequest{Delete: true, Reason: "Replaced"}, m.now)
 		m.start(pod.Instance{User: p, Pod: p, Record: rec}, o)
@@ -110,7 +110,7 @@ func (m *Manager) adopt(key types.NamespacedName, e *entry) bool {
 	composed, has, effects := m.sidecars.adopt(e.desired, o, m.now)
 	m.do(effects...)
 	p := specdiff.Apply(nil, composed, uid)
-	p.CreationTimestamp = metav1.NewTime(oldest(o))
+	p.CreationTimestamp.Time, _ = sandboxTimes(o)
 	c := m.start(pod.Instance{User: e.desired, Pod: p, Sidecars: has}, o)
 	m.do(ClaimPorts{c.pod})
 	m.do(podEvent(c.pod, corev1.EventTypeNormal, "Adopted", "The pod was running already; its record was lost"))
@@ -184,22 +184,15 @@ func identityPod(id pod.Identity) *corev1.Pod {
 	}
 }
 
-func oldest(o pod.Observation) time.Time {
-	var at time.Time
+// sandboxTimes returns the creation times of a pod's oldest and newest sandbox.
+func sandboxTimes(o pod.Observation) (oldest, newest time.Time) {
 	for _, s := range o.Sandboxes {
-		if at.IsZero() || s.CreatedAt.Before(at) {
-			at = s.CreatedAt
+		if oldest.IsZero() || s.CreatedAt.Before(oldest) {
+			oldest = s.CreatedAt
+		}
+		if s.CreatedAt.After(newest) {
+			newest = s.CreatedAt
 		}
 	}
-	return at
-}
-
-func newest(o pod.Observation) time.Time {
-	var at time.Time
-	for _, s := range o.Sandboxes {
-		if s.CreatedAt.After(at) {
-			at = s.CreatedAt
-		}
-	}
-	return at
+	return oldest, newest
 }

@@ -6,6 +6,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	apiequality "k8s.io/apimachinery/pkg/api/equality"
 	"k8s.io/apimachinery/pkg/types"
+	podutil "k8s.io/kubernetes/pkg/api/v1/pod"
 
 	"nodelet.dev/nodelet/internal/apis/objects"
 	"nodelet.dev/nodelet/internal/pod"
@@ -104,8 +105,7 @@ func (m *Manager) settle(key types.NamespacedName, e *entry) {
 			Reason:  "SourcesNotReady",
 			Message: "the manifest directory has not been read yet, and may have SidecarSets for the pod",
 		}})
-	case !e.down():
-	// The pod starts after its predecessor has terminated (INV-4).
+	case !e.down(): // the pod starts after its predecessor has terminated (INV-4)
 	case terminal(e.desired):
 		m.finish(key, e)
 	case e.rejected != "" && e.rejected == e.desired.UID:
@@ -126,10 +126,7 @@ func (m *Manager) settleActive(e *entry) {
 }
 
 // terminal reports whether a pod must not run again although its source still declares it.
-func terminal(desired *corev1.Pod) bool {
-	phase := desired.Status.Phase
-	return desired.DeletionTimestamp != nil || phase == corev1.PodSucceeded || phase == corev1.PodFailed
-}
+func terminal(p *corev1.Pod) bool { return p.DeletionTimestamp != nil || podutil.IsPodTerminal(p) }
 
 // finish stops what is left of a terminal pod, and then confirms its deletion to the source.
 func (m *Manager) finish(key types.NamespacedName, e *entry) {

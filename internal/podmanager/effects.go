@@ -10,77 +10,75 @@ import (
 	"nodelet.dev/nodelet/internal/podmanager/sidecarset"
 )
 
-// Effect is one thing to do.
+// Effect is an action that the Manager's caller carries out.
 type Effect interface{ effect() }
 
-// What is done to pods.
+// Effects on pods.
 type (
 	// Start stores an instance, unless it is Stored, and starts its worker.
 	Start struct {
 		pod.Instance
 		Stored bool
-		// Observed is what is known to run of it. New says that nothing can.
+		// Observed is the runtime's view of the pod. New means that the runtime cannot have it yet.
 		Observed pod.Observation
 		New      bool
 	}
-	// Save stores another version of an instance. Its record is its worker's.
+	// Save stores a new version of an instance, except the record, which its worker owns.
 	Save struct{ pod.Instance }
 	// Update gives a worker another version of its pod.
 	Update struct{ Pod *corev1.Pod }
-	// Resize is Update, and tells which resources the node does not grant, nil for none.
+	// Resize is Update with the resize that the node has not granted, if any.
 	Resize struct {
 		Pod     *corev1.Pod
 		Pending *pod.PendingResize
 	}
-	// Suspend keeps a pod from running, or lets it run where Why is nil.
+	// Suspend suspends a pod, or resumes it if Why is nil.
 	Suspend struct {
 		UID types.UID
 		Why *pod.SuspendRequest
 	}
-	// StopPod has a pod end for good.
+	// StopPod stops a pod permanently.
 	StopPod struct {
 		UID     types.UID
 		Request pod.StopRequest
 	}
-	// Retry tells a worker that what its pod waits for may have come.
+	// Retry wakes a worker because an object that its pod needs has changed.
 	Retry struct{ UID types.UID }
-	// Observe tells a worker what the runtime shows of its pod.
+	// Observe passes the runtime's view of a pod to its worker.
 	Observe struct {
 		UID      types.UID
 		Observed pod.Observation
 	}
-	// ClaimPorts gives a pod that runs its host ports.
+	// ClaimPorts reserves the host ports of a running pod.
 	ClaimPorts struct{ Pod *corev1.Pod }
-	// FreeName tells that the next pod of a name is about to start, or may come.
+	// FreeName releases the name of an instance for its successor.
 	FreeName struct {
 		Key types.NamespacedName
 		UID types.UID
 	}
-	// Forget removes what is stored and known of a pod of which nothing is left.
+	// Forget removes the stored and cached state of a removed pod.
 	Forget struct{ UID types.UID }
 )
 
-// These are stored, pulled and told.
+// Effects on the state file, images, events and metrics.
 type (
-	// ForgetSuspension removes what is stored of why a pod is suspended.
+	// ForgetSuspension removes a stored stop or eviction.
 	ForgetSuspension struct {
 		Key    types.NamespacedName
 		Reason string
 	}
-	// SaveSidecarSets stores revisions by name, and the newest number of a slot unless it is
-	// zero. SidecarSetsSaved tells how that went, before any other event.
+	// SaveSidecarSets stores revisions by name, and SlotVersion unless it is zero. Its result is SidecarSetsSaved.
 	SaveSidecarSets struct {
 		Put         map[string][]byte
 		Drop        []string
 		SlotVersion int64
 	}
-	// SaveWorkloads stores the states of workloads by the text of their key. WorkloadsSaved tells
-	// how that went, before any other event.
+	// SaveWorkloads stores workload states by Key.String. Its result is WorkloadsSaved.
 	SaveWorkloads struct {
 		Put  map[string][]byte
 		Drop []string
 	}
-	// PullImages are the images that are to be pulled before pods are touched.
+	// PullImages lists the images to pull before pods are updated.
 	PullImages struct{ Images map[string]pod.ImageNeed }
 	// RecordEvent records an event of a pod or of a SidecarSet.
 	RecordEvent struct {
@@ -88,9 +86,9 @@ type (
 		Type, Reason, Message string
 		Annotations           map[string]string
 	}
-	// Problem is something that a source wants and does not get.
+	// Problem reports a declared object that cannot be applied.
 	Problem struct{ objects.Problem }
-	// Failure is something of the agent before that cannot be used.
+	// Failure reports stored state that cannot be read.
 	Failure struct{ Err error }
 	// Rejected counts a pod that has to wait.
 	Rejected struct{ Reason string }
@@ -98,7 +96,7 @@ type (
 	ResizeRequested struct{ Before, After *corev1.Pod }
 )
 
-// What others see.
+// Effects that publish status.
 type (
 	// Pending shows a pod that has no instance yet, and why, until it is started or NotPending.
 	Pending struct {
@@ -110,30 +108,29 @@ type (
 		Pod *corev1.Pod
 		Why pod.Wait
 	}
-	// Deleted tells the source of a pod that is to be deleted that nothing is left of it.
+	// Deleted confirms the deletion of a pod to its source.
 	Deleted struct{ Pod *corev1.Pod }
-	// NotPending takes Pending back.
+	// NotPending cancels Pending.
 	NotPending struct{ Key types.NamespacedName }
 	// Describe shows what the worker of a pod does not know.
 	Describe struct {
 		UID types.UID
 		pod.Description
 	}
-	// ShowWorkloads shows how far workloads are.
+	// ShowWorkloads publishes the status of the workloads.
 	ShowWorkloads struct{ Workloads []WorkloadView }
-	// ShowSidecarSets shows how far the sets are.
+	// ShowSidecarSets publishes the status of the SidecarSets.
 	ShowSidecarSets struct{ Sets []SidecarSetView }
-	// NodeSuspended shows why no pod is to run, empty when they are.
+	// NodeSuspended publishes why all pods are suspended. Why is empty when they resume.
 	NodeSuspended struct{ Why string }
-	// NodeDown tells that the pods have ended for which a drain or a shutdown waited, but for
-	// those that are out of time.
+	// NodeDown reports that a drain or shutdown has finished. Left lists the pods that timed out.
 	NodeDown struct {
 		Reason string
 		Left   []types.NamespacedName
 	}
 )
 
-// SidecarSetView is a set in force and how far it is.
+// SidecarSetView is a set in force and its status.
 type SidecarSetView struct {
 	Set       *kruise.SidecarSet
 	Status    kruise.Status

@@ -40,9 +40,7 @@ func (c *instance) down() bool {
 }
 
 // ended reports whether the pod has succeeded or failed.
-func (c *instance) ended() bool {
-	return c.report.Status.Phase == corev1.PodSucceeded || c.report.Status.Phase == corev1.PodFailed
-}
+func (c *instance) ended() bool { return podutil.IsPodPhaseTerminal(c.report.Status.Phase) }
 
 // holds reports whether the pod holds node resources. A terminating pod still does (INV-20).
 func (c *instance) holds() bool { return !c.ended() && (!c.released || !c.down()) }

@@ -45,8 +45,7 @@ func rejected(reason, message string) *rejection {
 
 // check returns the pod with its classes applied, and a rejection if it cannot start beside the holders.
 func (n *node) check(composed *corev1.Pod, holders []admission.Holder) (*corev1.Pod, *rejection) {
-	prioritized, noClass := n.prioritize(composed)
-	p := n.withOverhead(prioritized)
+	p, noClass := n.resolveClasses(composed)
 	if pod.FromCluster(p) { // other sources reject such pods themselves
 		if errs := apis.Unsupported(p); len(errs) > 0 {
 			reason := reasonUnsupported
@@ -93,27 +92,22 @@ func (n *node) object() *corev1.Node {
 	return &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: n.NodeName, Labels: n.Labels}}
 }
 
-// withClasses returns the pod with the priority and overhead of its classes. Running pods keep their initial values.
+// withClasses is resolveClasses for callers that tolerate an invalid PriorityClass.
 func (n *node) withClasses(p *corev1.Pod) *corev1.Pod {
-	p, _ = n.prioritize(p)
-	return n.withOverhead(p)
+	p, _ = n.resolveClasses(p)
+	return p
 }
 
-// prioritize resolves the PriorityClass of a local pod. The API server does so for cluster pods.
-func (n *node) prioritize(p *corev1.Pod) (*corev1.Pod, *admission.Refusal) {
-	if pod.FromCluster(p) {
-		return p, nil
+// resolveClasses returns the pod with the priority and overhead of its classes. Running pods keep their initial values.
+func (n *node) resolveClasses(p *corev1.Pod) (_ *corev1.Pod, refusal *admission.Refusal) {
+	if !pod.FromCluster(p) { // the API server sets the priority of its pods
+		p, refusal = admission.Prioritize(p, n.classes)
 	}
-	return admission.Prioritize(p, n.classes)
-}
-
-// withOverhead returns the pod with the overhead of its RuntimeClass.
-func (n *node) withOverhead(p *corev1.Pod) *corev1.Pod {
 	if name, _ := n.runtimeClass(p); len(n.RuntimeClasses[name]) > 0 {
 		p = p.DeepCopy()
 		p.Spec.Overhead = n.RuntimeClasses[name]
 	}
-	return p
+	return p, refusal
 }
 
 // bind returns the pod with spec.nodeName set to this node.

@@ -102,12 +102,12 @@ func (t *podTable) remove(c *instance) *entry {
 	if at := c.report.Observed.TakenAt; at.After(t.cleared) {
 		t.cleared = at
 	}
-	at := t.entry(c.key)
-	at.terminating = slices.DeleteFunc(at.terminating, func(o *instance) bool { return o == c })
-	if at.active == c {
-		at.active = nil
+	e := t.entry(c.key)
+	e.terminating = slices.DeleteFunc(e.terminating, func(o *instance) bool { return o == c })
+	if e.active == c {
+		e.active = nil
 	}
-	return at
+	return e
 }
 
 // prune drops an entry if it is empty.
@@ -238,9 +238,10 @@ func (t *podTable) orphansOf(key types.NamespacedName) []types.UID {
 		}
 	}
 	slices.SortFunc(uids, func(a, b types.UID) int {
-		return cmp.Or(
-			cmp.Compare(min(1, len(t.orphans[b].Containers)), min(1, len(t.orphans[a].Containers))),
-			newest(t.orphans[b]).Compare(newest(t.orphans[a])), cmp.Compare(a, b))
+		x, y := t.orphans[a], t.orphans[b]
+		_, atX := sandboxTimes(x)
+		_, atY := sandboxTimes(y)
+		return cmp.Or(cmp.Compare(min(1, len(y.Containers)), min(1, len(x.Containers))), atY.Compare(atX), cmp.Compare(a, b))
 	})
 	return uids
 }
