@@ -124,7 +124,7 @@ func (q *queue) readmit(c *instance, holders []admission.Holder) (admitted *pod.
 	case why != nil && why.Reason == ReasonStopped:
 		return nil, nil
 	case !c.down():
-		if c.suspended.Reason == ReasonPreempting {
+		if c.suspended == nil || c.suspended.Reason == ReasonPreempting { // a preempted cluster pod fails without a suspension
 			return nil, nil
 		}
 		c.released = false // it still holds its resources
@@ -138,7 +138,7 @@ func (q *queue) readmit(c *instance, holders []admission.Holder) (admitted *pod.
 	if why == nil {
 		out = q.preempt(holders, c.pod)
 	}
-	if c.suspended.Reason != r.Reason { // the amounts in a message change with every other pod
+	if c.suspended != nil && c.suspended.Reason != r.Reason { // the amounts in a message change with every other pod
 		out = append(out, c.setSuspended(&pod.SuspendRequest{Reason: r.Reason, Message: r.Message})...)
 	}
 	return nil, out

@@ -99,3 +99,23 @@ func TestQueueDecidesOnResize(t *testing.T) {
 		})
 	}
 }
+
+func TestQueueWaitsForPreemptedClusterPod(t *testing.T) {
+	q := queueBeside(t, testPod("victim", fromCluster))
+	dns := testPod("dns", withCPU("2"), critical)
+	enqueue(q, dns)
+	_, effects := admitRound(q)
+	require.Contains(t, effects, "event Preempting, StopPod")
+
+	t.Run("while it terminates", func(t *testing.T) {
+		_, effects := admitRound(q)
+		require.Equal(t, "Pending", effects)
+	})
+	t.Run("after the critical pod took its room", func(t *testing.T) {
+		reportFailed(q.pods.instances["victim"])
+		q.pods.add(pod.Instance{User: dns, Pod: dns}, asActive, t0)
+		admitted, effects := admitRound(q)
+		require.False(t, admitted)
+		require.Empty(t, effects)
+	})
+}

@@ -168,7 +168,7 @@ func (s *suspensions) forgetEviction(key types.NamespacedName) []Effect {
 func (s *suspensions) podDown(c *instance) (out []Effect) {
 	if _, evicted := s.evicted[c.key]; evicted && c.down() && c.ended() && s.pods.entries[c.key].active == c {
 		out = s.forgetEviction(c.key)
-		c.suspended = s.reason(s.pods.entries[c.key].desired, c)
+		c.suspended = s.reason(cmp.Or(s.pods.entries[c.key].desired, c.desired), c) // the manifest may be gone
 	}
 	return out
 }

@@ -67,3 +67,13 @@ func TestShutdownAdvancesByLevel(t *testing.T) {
 		})
 	}
 }
+
+func TestEvictionIsDroppedWhenPodEndsAfterItsManifestWasRemoved(t *testing.T) {
+	s := newSuspensions(tableOf(testPod("web")))
+	c := s.pods.instances["web"]
+	s.evict(c.key, Eviction{Signal: eviction.Memory})
+	s.pods.entry(c.key).desired = nil
+	c.delete("")
+	reportFailed(c)
+	require.Equal(t, "ForgetSuspension", summary(s.podDown(c)))
+}
