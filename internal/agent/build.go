@@ -160,7 +160,7 @@ func (a *Agent) buildLoop(m machine, guard *admission.Guard) {
 		reloadCh: r.Current.Notify(make(chan struct{}, 1)),
 	}
 	a.evictor = pressure.New(pressure.Options{
-		Config: r.Current, Store: a.store, Events: a.events, Metrics: r.Metrics, Volumes: r.Volumes, Now: r.Now, Loop: a.loop,
+		Config: r.Current, Store: a.store, Events: a.events, Metrics: r.Metrics, Volumes: r.Volumes, Now: r.Now, Loop: evictionLoop{a.loop},
 		Show: view.SetPressures, Gauge: m.gauge, RemoveDead: r.RemoveDead, PurgeImages: r.Images.Purge,
 	})
 	a.api = api{View: view, loop: a.loop, client: r.Client, services: r.Services}

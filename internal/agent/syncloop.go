@@ -9,6 +9,7 @@ import (
 	"k8s.io/klog/v2"
 
 	"nodelet.dev/nodelet/internal/agent/introspection"
+	"nodelet.dev/nodelet/internal/agent/pressure"
 	"nodelet.dev/nodelet/internal/agent/workerdeps"
 	"nodelet.dev/nodelet/internal/apis/objects"
 	"nodelet.dev/nodelet/internal/node"
@@ -225,7 +226,14 @@ func (l *syncLoop) retry(ctx context.Context, pods []types.UID) {
 	})
 }
 
-// Do implements evictor.Loop. An event that comes with an error is not handled.
+// evictionLoop implements [pressure.Loop].
+type evictionLoop struct{ loop *syncLoop }
+
+func (l evictionLoop) Do(ctx context.Context, f func(pressure.Pods) (podmanager.Event, error)) error {
+	return l.loop.Do(ctx, func(m *podmanager.Manager) (podmanager.Event, error) { return f(m) })
+}
+
+// Do runs f on the sync loop, and handles the event that f returns unless f fails.
 func (l *syncLoop) Do(ctx context.Context, f func(*podmanager.Manager) (podmanager.Event, error)) error {
 	return l.call(ctx, func() error {
 		e, err := f(l.manager)

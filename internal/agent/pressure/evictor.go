@@ -9,6 +9,7 @@ import (
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/klog/v2"
 
 	"nodelet.dev/nodelet/internal/apis/config"
@@ -41,11 +42,20 @@ const (
 // is.
 const metaPressure = "pressure"
 
-// Loop is the goroutine that owns the Manager.
+// Pods is the subset of the queries of [podmanager.Manager] that evictions need.
+type Pods interface {
+	Evictable() []*corev1.Pod
+	MayEvict(*corev1.Pod) bool
+	Down([]*corev1.Pod) bool
+	Holding(eviction.Signal) []*corev1.Pod
+	Eviction(types.NamespacedName) (podmanager.Eviction, bool)
+	NextRestored(now pod.Timestamp, hold time.Duration) (types.NamespacedName, podmanager.Eviction, *corev1.Pod, bool)
+}
+
+// Loop is the goroutine that owns the pod manager.
 type Loop interface {
-	// Do has f called in it, and the event that f returns handled, unless it is nil. f does not
-	// change the Manager.
-	Do(ctx context.Context, f func(*podmanager.Manager) (podmanager.Event, error)) error
+	// Do runs f on the loop, and handles the event that f returns unless it is nil or f fails.
+	Do(ctx context.Context, f func(Pods) (podmanager.Event, error)) error
 }
 
 // Options are what an Evictor works with. All of them are needed but Gauge.
@@ -225,7 +235,7 @@ func (e *Evictor) judge(ctx context.Context) (eviction.Verdict, sample, error) {
 	e.pressures = v.Pressures
 	e.Show(v.Pressures)
 	if e.recordChanges(before, v.Pressures) {
-		return v, m, e.Loop.Do(ctx, func(*podmanager.Manager) (podmanager.Event, error) {
+		return v, m, e.Loop.Do(ctx, func(Pods) (podmanager.Event, error) {
 			return podmanager.Pressured{Pressures: v.Pressures}, nil
 		})
 	}
@@ -268,13 +278,13 @@ func (e *Evictor) recordChanges(before, after []eviction.Pressure) bool {
 
 // candidates are the pods that could give way.
 func (e *Evictor) candidates(ctx context.Context) (pods []*corev1.Pod, err error) {
-	err = e.ask(ctx, func(m *podmanager.Manager) { pods = m.Evictable() })
+	err = e.ask(ctx, func(m Pods) { pods = m.Evictable() })
 	return pods, err
 }
 
-// ask has the Manager answer a question.
-func (e *Evictor) ask(ctx context.Context, question func(*podmanager.Manager)) error {
-	return e.Loop.Do(ctx, func(m *podmanager.Manager) (podmanager.Event, error) {
+// ask runs a query on the loop.
+func (e *Evictor) ask(ctx context.Context, question func(Pods)) error {
+	return e.Loop.Do(ctx, func(m Pods) (podmanager.Event, error) {
 		question(m)
 		return nil, nil
 	})
@@ -283,7 +293,7 @@ func (e *Evictor) ask(ctx context.Context, question func(*podmanager.Manager)) e
 // evict has a pod give way. It reports whether it does.
 func (e *Evictor) evict(ctx context.Context, p *corev1.Pod, why podmanager.Eviction, measuredAt time.Time) (does bool, err error) {
 	why.UID, why.At = p.UID, e.Now()
-	err = e.Loop.Do(ctx, func(m *podmanager.Manager) (podmanager.Event, error) {
+	err = e.Loop.Do(ctx, func(m Pods) (podmanager.Event, error) {
 		if !m.MayEvict(p) {
 			return nil, nil
 		}
@@ -308,7 +318,7 @@ func (e *Evictor) await(ctx context.Context, pods ...*corev1.Pod) error {
 	defer ticker.Stop()
 	for {
 		down := false
-		err := e.ask(ctx, func(m *podmanager.Manager) { down = m.Down(pods) })
+		err := e.ask(ctx, func(m Pods) { down = m.Down(pods) })
 		if err != nil || down {
 			return err
 		}

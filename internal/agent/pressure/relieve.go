@@ -93,7 +93,7 @@ func (e *Evictor) emptyHeld(ctx context.Context, t eviction.Threshold, split boo
 		return nil // they are elsewhere
 	}
 	var pods []*corev1.Pod
-	if err := e.ask(ctx, func(m *podmanager.Manager) { pods = m.Holding(t.Signal) }); err != nil {
+	if err := e.ask(ctx, func(m Pods) { pods = m.Holding(t.Signal) }); err != nil {
 		return err
 	}
 	for _, p := range pods {
@@ -127,7 +127,7 @@ func (e *Evictor) empty(ctx context.Context, p *corev1.Pod, volumes []string) er
 // recordEmptied notes that the emptyDir volumes of an evicted pod are empty.
 func (e *Evictor) recordEmptied(ctx context.Context, p *corev1.Pod, volumes []string) error {
 	key := pod.KeyOf(p)
-	return e.Loop.Do(ctx, func(m *podmanager.Manager) (podmanager.Event, error) {
+	return e.Loop.Do(ctx, func(m Pods) (podmanager.Event, error) {
 		if why, evicted := m.Eviction(key); evicted && why.UID == p.UID {
 			why.Emptied = true
 			if err := e.Store.PutNote(podmanager.ReasonEvicted, key.String(), why); err != nil {
@@ -145,7 +145,7 @@ func (e *Evictor) resume(ctx context.Context) error {
 	var current *corev1.Pod
 	var found bool
 	hold := e.Config.Load().EvictionPressureTransitionPeriod.Duration
-	err := e.ask(ctx, func(m *podmanager.Manager) { key, why, current, found = m.NextRestored(e.Now(), hold) })
+	err := e.ask(ctx, func(m Pods) { key, why, current, found = m.NextRestored(e.Now(), hold) })
 	if err != nil || !found {
 		return err
 	}
@@ -158,7 +158,7 @@ func (e *Evictor) resume(ctx context.Context) error {
 			return err
 		}
 	}
-	return e.Loop.Do(ctx, func(m *podmanager.Manager) (podmanager.Event, error) {
+	return e.Loop.Do(ctx, func(m Pods) (podmanager.Event, error) {
 		if now, evicted := m.Eviction(key); !evicted || now.At != why.At {
 			return nil, nil // it was evicted again meanwhile, or is gone
 		}
