@@ -41,14 +41,14 @@ func (k Key) String() string {
 	return k.Namespace + "/" + name
 }
 
-// ParseKey is the inverse of [Key.String].
+// ParseKey is the inverse of [Key.String]. It returns the zero Key for malformed text.
 func ParseKey(text string) Key {
 	parts := strings.Split(text, "/")
 	if len(parts) < 3 {
 		parts = append([]string{corev1.NamespaceDefault}, parts...)
 	}
 	for _, kind := range Kinds() {
-		if strings.EqualFold(kind, parts[1]) {
+		if len(parts) >= 3 && strings.EqualFold(kind, parts[1]) {
 			return Key{Kind: kind, NamespacedName: types.NamespacedName{Namespace: parts[0], Name: parts[2]}}
 		}
 	}

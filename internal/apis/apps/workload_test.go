@@ -60,3 +60,13 @@ func TestKeyRoundTrips(t *testing.T) {
 	}
 	require.Zero(t, apps.ParseKey("service/web"))
 }
+
+func FuzzParseKey(f *testing.F) {
+	for _, seed := range []string{"", "job", "job/a", "shop/job/a"} {
+		f.Add(seed)
+	}
+	f.Fuzz(func(t *testing.T, text string) {
+		key := apps.ParseKey(text)
+		require.Equal(t, key, apps.ParseKey(key.String()))
+	})
+}
