@@ -15,7 +15,9 @@ import (
 )
 
 // cgroupOptions returns the options for pod cgroups. driver queries the runtime's cgroup driver; log receives warnings.
-func cgroupOptions(cfg config.Configuration, facts node.Facts, driver func(context.Context) (string, error), log *events.Log) cgroups.Options {
+func cgroupOptions(
+	cfg config.Configuration, facts node.Facts, driver func(context.Context) (string, error), log *events.Log,
+) cgroups.Options {
 	return cgroups.Options{
 		Root: cgroupRoot(cfg), Off: cfg.CgroupsPerQOS != nil && !*cfg.CgroupsPerQOS,
 		Required: cfg.CgroupsPerQOS != nil,

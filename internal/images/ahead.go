@@ -8,6 +8,7 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
+	"nodelet.dev/nodelet/internal/apis/agentapi"
 	"nodelet.dev/nodelet/internal/images/pullprogress"
 	"nodelet.dev/nodelet/internal/pod"
 )
@@ -79,7 +80,7 @@ func (m *Manager) PullAhead(images map[string]pod.ImageNeed) {
 func (m *Manager) PulledAhead() <-chan struct{} { return m.pulled }
 
 // Prepulls returns how far the images are that are pulled ahead.
-func (m *Manager) Prepulls() []PrepullState { return m.prepuller.States() }
+func (m *Manager) Prepulls() []agentapi.PrepullState { return m.prepuller.States() }
 
 // States is Prepulls for the pod manager.
 func (m *Manager) States() map[string]pod.ImageState {

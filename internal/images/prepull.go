@@ -5,6 +5,8 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"nodelet.dev/nodelet/internal/apis/agentapi"
 )
 
 // Intervals of the prepuller.
@@ -22,16 +24,6 @@ const (
 	prepullPulled  = "pulled"
 	prepullFailed  = "failed"
 )
-
-// PrepullState is the state of one image on the pre-pull list.
-type PrepullState struct {
-	Image string `json:"image"`
-	// State is waiting, pulling, pulled or failed.
-	State string `json:"state"`
-	// Message is the last error; NextTry is the time of the retry.
-	Message string    `json:"message,omitempty"`
-	NextTry time.Time `json:"nextTry,omitzero"`
-}
 
 // prepullOptions configures a prepuller. All fields are required.
 type prepullOptions struct {
@@ -57,7 +49,7 @@ type prepuller struct {
 	list []*prepullEntry
 
 	mu     sync.Mutex // guards states
-	states []PrepullState
+	states []agentapi.PrepullState
 }
 
 // prepullEntry is one image of the list.
@@ -73,7 +65,7 @@ type prepullEntry struct {
 func newPrepuller(o prepullOptions) *prepuller { return &prepuller{o: o} }
 
 // States returns the state of each image, in list order.
-func (p *prepuller) States() []PrepullState {
+func (p *prepuller) States() []agentapi.PrepullState {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return slices.Clone(p.states)
@@ -165,9 +157,9 @@ func (p *prepuller) pull(ctx context.Context, e *prepullEntry) {
 
 // show publishes the states.
 func (p *prepuller) show() {
-	states := make([]PrepullState, 0, len(p.list))
+	states := make([]agentapi.PrepullState, 0, len(p.list))
 	for _, e := range p.list {
-		s := PrepullState{Image: e.image, State: e.state, Message: e.failure}
+		s := agentapi.PrepullState{Image: e.image, State: e.state, Message: e.failure}
 		if e.state == prepullFailed {
 			s.NextTry = e.due
 		}

@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"nodelet.dev/nodelet/internal/apis/agentapi"
 )
 
 // registry is what a Puller pulls from, in a bubble.
@@ -76,7 +78,7 @@ func inBubble(t *testing.T, r *registry, test func(p *prepuller, change func(...
 	synctest.Test(t, func(t *testing.T) {
 		r.t, r.began, r.here = t, time.Now(), map[string]bool{}
 		changed := make(chan struct{}, 1)
-		var shown []PrepullState
+		var shown []agentapi.PrepullState
 		var p *prepuller
 		p = newPrepuller(prepullOptions{
 			Images:  func() (list []string) { r.do(func() { list = r.list }); return list },
@@ -106,15 +108,15 @@ func TestPuller(t *testing.T) {
 	r := &registry{list: []string{"a", "b"}, took: 3 * time.Second}
 	inBubble(t, r, func(p *prepuller, change func(...string)) {
 		synctest.Wait()
-		require.Equal(t, []PrepullState{{Image: "a", State: prepullPulling}, {Image: "b", State: prepullWaiting}}, p.States())
+		require.Equal(t, []agentapi.PrepullState{{Image: "a", State: prepullPulling}, {Image: "b", State: prepullWaiting}}, p.States())
 		time.Sleep(10 * time.Second)
 		require.Equal(t, []string{"0s a true", "3s done a", "3s b true", "6s done b"}, r.told())
-		require.Equal(t, []PrepullState{{Image: "a", State: prepullPulled}, {Image: "b", State: prepullPulled}}, p.States())
+		require.Equal(t, []agentapi.PrepullState{{Image: "a", State: prepullPulled}, {Image: "b", State: prepullPulled}}, p.States())
 		r.do(func() { r.here["b"] = false })
 		time.Sleep(10 * time.Minute)
 		require.Equal(t, []string{"10m3s a false", "10m6s b false", "10m9s done b"}, r.told())
 		change("c", "b")
-		require.Equal(t, []PrepullState{{Image: "c", State: prepullPulling}, {Image: "b", State: prepullPulled}}, p.States())
+		require.Equal(t, []agentapi.PrepullState{{Image: "c", State: prepullPulling}, {Image: "b", State: prepullPulled}}, p.States())
 		time.Sleep(3 * time.Second)
 		require.Equal(t, []string{"10m10s c true", "10m13s done c"}, r.told())
 		change()
@@ -142,7 +144,7 @@ func TestPullerBackoff(t *testing.T) {
 		}
 		require.Equal(t, []string{"10s a true", "30s a true", "1m10s a true", "2m30s a true", "5m10s a true", "10m10s a true", "15m10s a true"}, tries)
 		state := p.States()[0]
-		require.Equal(t, PrepullState{Image: "a", State: prepullFailed, Message: "no network", NextTry: began.Add(-time.Second + 20*time.Minute + 10*time.Second)}, state)
+		require.Equal(t, agentapi.PrepullState{Image: "a", State: prepullFailed, Message: "no network", NextTry: began.Add(-time.Second + 20*time.Minute + 10*time.Second)}, state)
 		require.Equal(t, prepullPulled, p.States()[1].State)
 		r.do(func() { r.missing["a"] = nil })
 		change("a", "b")
@@ -156,7 +158,7 @@ func TestPullerStandsBack(t *testing.T) {
 	inBubble(t, r, func(p *prepuller, _ func(...string)) {
 		time.Sleep(time.Hour)
 		require.Empty(t, r.told())
-		require.Equal(t, []PrepullState{{Image: "a", State: prepullWaiting}}, p.States())
+		require.Equal(t, []agentapi.PrepullState{{Image: "a", State: prepullWaiting}}, p.States())
 		r.do(func() { r.busy = false })
 		time.Sleep(time.Second)
 		require.Len(t, r.told(), 2)

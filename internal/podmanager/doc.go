@@ -1,12 +1,9 @@
-// Package podmanager decides which pods a node runs. One event goes into [Manager.Handle],
-// such as a new set of manifests or a report of a pod's worker, and what to do comes out, as a
-// list of [Effect] values to be carried out in order: start a pod, update, suspend or stop it,
-// store something, pull an image, record an event.
+// Package podmanager decides which pods a node runs. [Manager.Handle] takes an event, such as a new desired set
+// or a worker's report, and returns the effects to apply in order. Package agent applies them to a machine,
+// and the simulator to a model. The whole folder is pure: no goroutine, clock, I/O or logger.
 //
-// The Manager owns the desired set and all that concerns more than one pod: admission,
-// suspension, resizes, the adoption of pods that run without a record, and the rollout of
-// SidecarSets. What is done inside of one pod is up to package podsync.
-//
-// There is no goroutine, clock, I/O or logger here. Package agent carries the effects out on a
-// machine, and the simulator on a model of one.
+//   - admission decides which pods and resizes the node accepts.
+//   - specdiff decides whether a change applies in place or replaces the pod.
+//   - sidecarset injects sidecars and rolls them out.
+//   - workload expands Deployments, Jobs and the other workloads into pods.
 package podmanager

@@ -174,6 +174,7 @@ func (Undrain) apply(m *Manager) { m.suspensionChanged(m.suspensions.resumeNode(
 func (e Shutdown) apply(m *Manager) {
 	m.suspensionChanged(m.suspensions.suspendNode(e.suspension(), m.now))
 }
+
 func (ShutdownCancelled) apply(m *Manager) {
 	m.suspensionChanged(m.suspensions.resumeNode(ReasonShutdown))
 }

@@ -109,7 +109,9 @@ func setRollout(s podmanager.SetProgress, pods []corev1.Pod) agentapi.Rollout {
 func podRollout(p podmanager.PodProgress, pods []corev1.Pod) agentapi.Rollout {
 	switch {
 	case p.Outdated:
-		return agentapi.Rollout{Phase: agentapi.RolloutFailed, Reason: "Ended", Message: "it ran with the previous image; delete and apply it again"}
+		return agentapi.Rollout{
+			Phase: agentapi.RolloutFailed, Reason: "Ended", Message: "it ran with the previous image; delete and apply it again",
+		}
 	case p.Phase == corev1.PodSucceeded:
 		return agentapi.Rollout{Phase: agentapi.RolloutComplete, Reason: "Completed"}
 	case p.Phase == corev1.PodFailed:

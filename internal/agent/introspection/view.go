@@ -109,9 +109,7 @@ func (v *View) Status(ctx context.Context) agentapi.Status {
 	for _, p := range *v.pressures.Load() {
 		out.Pressures = append(out.Pressures, agentapi.PressureState{Condition: string(p.Condition), Message: p.Message})
 	}
-	for _, s := range v.Images.Prepulls() {
-		out.Prepull = append(out.Prepull, agentapi.PrepullState(s))
-	}
+	out.Prepull = append(out.Prepull, v.Images.Prepulls()...)
 	out.Runtime = v.runtimeState(ctx)
 	return out
 }

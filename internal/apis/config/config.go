@@ -12,7 +12,7 @@ const (
 	Kind       = "NodeletConfiguration"
 )
 
-// Configuration is a NodeletConfiguration. It is large because it has a field for each setting.
+// Configuration is a NodeletConfiguration.
 // A running agent applies those with the tag live; the others take a restart.
 type Configuration struct {
 	metav1.TypeMeta `json:",inline"`

@@ -49,7 +49,9 @@ func (in *injection) targets(pattern string) ([]*corev1.Container, error) {
 	}
 	sidecars := map[string]bool{}
 	for _, p := range in.parts {
-		for _, list := range [][]kruise.Container{p.base.Spec.InitContainers, p.base.Spec.Containers, p.now.Spec.InitContainers, p.now.Spec.Containers} {
+		for _, list := range [][]kruise.Container{
+			p.base.Spec.InitContainers, p.base.Spec.Containers, p.now.Spec.InitContainers, p.now.Spec.Containers,
+		} {
 			for i := range list {
 				sidecars[list[i].Name] = true
 				for _, slot := range kruise.SlotNames(list[i].Name) {

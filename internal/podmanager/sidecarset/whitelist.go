@@ -47,7 +47,8 @@ func ValidatePatches(s *kruise.SidecarSet, config *corev1.ConfigMap) field.Error
 			case err != nil:
 				all = append(all, field.Forbidden(path.Key(key), err.Error()))
 			case !allowed(key):
-				all = append(all, field.Forbidden(path.Key(key), fmt.Sprintf("ConfigMap %s/%s does not allow it", kruise.ConfigNamespace, kruise.ConfigName)))
+				all = append(all, field.Forbidden(path.Key(key),
+					fmt.Sprintf("ConfigMap %s/%s does not allow it", kruise.ConfigNamespace, kruise.ConfigName)))
 			}
 		}
 	}

@@ -43,9 +43,13 @@ func strategyOf(o apps.Object, node *corev1.Node) strategy {
 	case *appsv1.Deployment:
 		return deployment(o)
 	case *appsv1.ReplicaSet:
-		return strategy{spec: &o.Spec.Template, replicas: apps.Count(o.Spec.Replicas), maxUnavailable: 1, minReady: seconds(o.Spec.MinReadySeconds)}
+		return strategy{
+			spec: &o.Spec.Template, replicas: apps.Count(o.Spec.Replicas), maxUnavailable: 1, minReady: seconds(o.Spec.MinReadySeconds),
+		}
 	case *corev1.ReplicationController:
-		return strategy{spec: o.Spec.Template, replicas: apps.Count(o.Spec.Replicas), maxUnavailable: 1, minReady: seconds(o.Spec.MinReadySeconds)}
+		return strategy{
+			spec: o.Spec.Template, replicas: apps.Count(o.Spec.Replicas), maxUnavailable: 1, minReady: seconds(o.Spec.MinReadySeconds),
+		}
 	case *appsv1.StatefulSet:
 		return statefulSet(o)
 	case *appsv1.DaemonSet:
