@@ -15,6 +15,7 @@ import (
 
 	"nodelet.dev/nodelet/internal/apis/kubeclient"
 	"nodelet.dev/nodelet/internal/apis/objects"
+	"nodelet.dev/nodelet/internal/host"
 	"nodelet.dev/nodelet/internal/pod"
 )
 
@@ -54,10 +55,7 @@ func (s *Source) Waiting() bool {
 }
 
 func (s *Source) wakeUp() {
-	select {
-	case s.wake <- struct{}{}:
-	default:
-	}
+	host.Notify(s.wake)
 }
 
 // Run delivers the set whenever it has changed, until ctx ends. Nothing is delivered before the API server has

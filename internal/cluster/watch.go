@@ -22,6 +22,7 @@ import (
 	"k8s.io/klog/v2"
 	"k8s.io/utils/clock"
 
+	"nodelet.dev/nodelet/internal/host"
 	"nodelet.dev/nodelet/internal/pod"
 )
 
@@ -82,10 +83,7 @@ func (w *watch) run(ctx context.Context, q query) {
 	backoff := wait.Backoff{Duration: retryFirst, Cap: retryLast, Steps: 10, Factor: 2, Jitter: 0.5}
 	delay := backoff.DelayWithReset(clock.RealClock{}, retryReset)
 	pause := func() {
-		select {
-		case <-ctx.Done():
-		case <-time.After(delay()):
-		}
+		host.Sleep(ctx, delay())
 	}
 	from := cache.NewListWatchFromClient(q.client, q.resource, q.namespace, q.selector)
 	open := from.WatchFuncWithContext

@@ -30,10 +30,7 @@ func WatchDir(dir string) (changes <-chan struct{}, stop func(), err error) {
 			if !open {
 				return
 			}
-			select {
-			case out <- struct{}{}:
-			default:
-			}
+			Notify(out)
 		}
 	}()
 	return out, func() {

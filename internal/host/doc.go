@@ -1,4 +1,4 @@
-// Package host has operating system helpers that know nothing about pods: file system usage and directory watches.
+// Package host has operating system helpers that know nothing about pods: file system usage, directory watches and waiting.
 //
 //   - atomicfile replaces files atomically.
 //   - readlimit reads files and streams with a size limit.

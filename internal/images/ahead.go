@@ -9,13 +9,15 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"nodelet.dev/nodelet/internal/apis/agentapi"
+	"nodelet.dev/nodelet/internal/host"
 	"nodelet.dev/nodelet/internal/images/pullprogress"
 	"nodelet.dev/nodelet/internal/pod"
 )
 
 func (m *Manager) newPrepuller() *prepuller {
 	return newPrepuller(prepullOptions{
-		Images: m.ahead, Changed: m.Config.Notify(m.aheadChanged), MayPull: m.mayPullAhead, Pull: m.pullAhead, Shown: func() { offer(m.pulled) },
+		Images: m.ahead, Changed: m.Config.Notify(m.aheadChanged), MayPull: m.mayPullAhead, Pull: m.pullAhead,
+		Shown: func() { host.Notify(m.pulled) },
 		Done: func(image string) {
 			m.Events.Node(corev1.EventTypeNormal, "ImagePrepulled", fmt.Sprintf("Pulled image %q before it is needed", image))
 		},
@@ -72,7 +74,7 @@ func (m *Manager) PullAhead(images map[string]pod.ImageNeed) {
 	}
 	if !maps.EqualFunc(images, *m.updates.Load(), same) {
 		m.updates.Store(&images)
-		offer(m.aheadChanged)
+		host.Notify(m.aheadChanged)
 	}
 }
 
@@ -93,12 +95,4 @@ func (m *Manager) States() map[string]pod.ImageState {
 		out[s.Image] = state
 	}
 	return out
-}
-
-// offer puts a token into a channel that holds one, if there is none.
-func offer(wake chan struct{}) {
-	select {
-	case wake <- struct{}{}:
-	default:
-	}
 }

@@ -37,10 +37,7 @@ func (r RuleWatcher) Run(ctx context.Context) error {
 	defer watcher.Wait()
 	watcher.Go(func() {
 		Watch(ctx, "nat", func(uint32) {
-			select {
-			case changed <- struct{}{}:
-			default:
-			}
+			host.Notify(changed)
 		})
 	})
 	var reported map[string][]string

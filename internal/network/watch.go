@@ -10,6 +10,8 @@ import (
 	"github.com/mdlayher/netlink"
 	"golang.org/x/sys/unix"
 	"k8s.io/klog/v2"
+
+	"nodelet.dev/nodelet/internal/host"
 )
 
 const (
@@ -53,10 +55,7 @@ func Watch(ctx context.Context, table string, changed func(generation uint32)) {
 			klog.V(1).InfoS("Cannot watch nftables", "table", table, "err", err)
 			pause = failurePause
 		}
-		select {
-		case <-ctx.Done():
-		case <-time.After(pause):
-		}
+		host.Sleep(ctx, pause)
 	}
 }
 

@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"go.etcd.io/bbolt"
+
+	"nodelet.dev/nodelet/internal/host"
 )
 
 // How long a write that nobody waits for may gather company, and how soon writes that the
@@ -92,7 +94,7 @@ func (s *Store) put(values map[place][]byte) error {
 	}
 	if s.soon {
 		f.mu.Unlock()
-		tell(f.gathering)
+		host.Notify(f.gathering)
 		return nil
 	}
 	return f.await()
@@ -103,15 +105,8 @@ func (f *file) await() error {
 	done := make(chan error, 1)
 	f.waiting = append(f.waiting, done)
 	f.mu.Unlock()
-	tell(f.hurry)
+	host.Notify(f.hurry)
 	return <-done
-}
-
-func tell(token chan struct{}) {
-	select {
-	case token <- struct{}{}:
-	default: // it is told already
-	}
 }
 
 // committer commits at once when somebody waits, and otherwise what has gathered for a while.

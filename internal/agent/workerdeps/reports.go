@@ -7,6 +7,7 @@ import (
 
 	"k8s.io/apimachinery/pkg/types"
 
+	"nodelet.dev/nodelet/internal/host"
 	"nodelet.dev/nodelet/internal/podmanager"
 	"nodelet.dev/nodelet/podworkers"
 )
@@ -30,7 +31,7 @@ func (r *Reports) Put(report podworkers.Report) {
 	r.mu.Lock()
 	r.newest[report.Pod.UID] = report
 	r.mu.Unlock()
-	offer(r.Ready)
+	host.Notify(r.Ready)
 }
 
 // Finish reports that a pod's worker has exited.
@@ -38,7 +39,7 @@ func (r *Reports) Finish(uid types.UID) {
 	r.mu.Lock()
 	r.finished = append(r.finished, uid)
 	r.mu.Unlock()
-	offer(r.Ready)
+	host.Notify(r.Ready)
 }
 
 // Take empties the queue.
@@ -55,12 +56,4 @@ func (r *Reports) Take() []podmanager.Event {
 		out = append(out, podmanager.Finished{UID: uid})
 	}
 	return out
-}
-
-// offer signals without blocking.
-func offer(wake chan struct{}) {
-	select {
-	case wake <- struct{}{}:
-	default:
-	}
 }

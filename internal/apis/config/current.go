@@ -3,6 +3,8 @@ package config
 import (
 	"sync"
 	"sync/atomic"
+
+	"nodelet.dev/nodelet/internal/host"
 )
 
 // Current is the configuration that is in force. It is safe for concurrent use.
@@ -29,10 +31,7 @@ func (c *Current) Store(next Configuration) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, to := range c.notified {
-		select {
-		case to <- struct{}{}:
-		default: // it has a token already
-		}
+		host.Notify(to)
 	}
 }
 

@@ -18,6 +18,7 @@ import (
 	"k8s.io/client-go/rest"
 	"k8s.io/klog/v2"
 
+	"nodelet.dev/nodelet/internal/host"
 	"nodelet.dev/nodelet/internal/host/readlimit"
 )
 
@@ -139,10 +140,8 @@ func (c *Certificate) Run(ctx context.Context, client rest.Interface) {
 				wait = retryAfter
 			}
 		}
-		select {
-		case <-ctx.Done():
+		if !host.Sleep(ctx, wait) {
 			return
-		case <-time.After(wait):
 		}
 	}
 }

@@ -10,6 +10,7 @@ import (
 	"k8s.io/apimachinery/pkg/util/wait"
 
 	"nodelet.dev/nodelet/internal/apis/kubeclient"
+	"nodelet.dev/nodelet/internal/host"
 	"nodelet.dev/nodelet/internal/telemetry/events"
 )
 
@@ -87,10 +88,7 @@ func (c *Controller) Registered() <-chan struct{} { return c.registered }
 
 // Refresh has the node looked at now, because something about it changed that the cluster should know soon.
 func (c *Controller) Refresh() {
-	select {
-	case c.refresh <- struct{}{}:
-	default:
-	}
+	host.Notify(c.refresh)
 }
 
 // Run keeps the Node and its Lease until ctx ends. Whatever fails is tried again and told as an event, so it

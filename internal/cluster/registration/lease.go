@@ -9,6 +9,8 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/client-go/rest"
+
+	"nodelet.dev/nodelet/internal/host"
 )
 
 // renewals is how often a Lease is renewed while it lasts.
@@ -55,10 +57,8 @@ func (l *lease) run(ctx context.Context) {
 		} else {
 			failing = retries()
 		}
-		select {
-		case <-ctx.Done():
+		if !host.Sleep(ctx, pause) {
 			return
-		case <-time.After(pause):
 		}
 	}
 }

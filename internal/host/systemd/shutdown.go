@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"k8s.io/klog/v2"
+
+	"nodelet.dev/nodelet/internal/host"
 )
 
 // logindDropInDir is the default directory for the drop-in that raises logind's delay.
@@ -113,10 +115,8 @@ func (w *ShutdownWatcher) Run(ctx context.Context) error {
 			return nil
 		}
 		w.report(err)
-		select {
-		case <-ctx.Done():
+		if !host.Sleep(ctx, retry) {
 			return nil
-		case <-time.After(retry):
 		}
 	}
 }

@@ -10,6 +10,7 @@ import (
 
 	"k8s.io/klog/v2"
 
+	"nodelet.dev/nodelet/internal/host"
 	"nodelet.dev/nodelet/internal/host/atomicfile"
 )
 
@@ -39,10 +40,8 @@ func (w *ShutdownWatcher) raise(ctx context.Context, l *logindConn) error {
 		if err != nil || l.delay >= w.o.Delay {
 			break
 		}
-		select {
-		case <-ctx.Done():
+		if !host.Sleep(ctx, reloadPause) {
 			return nil
-		case <-time.After(reloadPause):
 		}
 		err = l.refresh(ctx)
 	}

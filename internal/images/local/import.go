@@ -8,7 +8,6 @@ import (
 	"io"
 	"slices"
 	"strings"
-	"time"
 
 	containerd "github.com/containerd/containerd/v2/client"
 	"github.com/containerd/containerd/v2/core/content"
@@ -20,6 +19,8 @@ import (
 	"github.com/distribution/reference"
 	ocispec "github.com/opencontainers/image-spec/specs-go/v1"
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
+
+	"nodelet.dev/nodelet/internal/host"
 )
 
 // ImportOptions say how to import an archive.
@@ -246,10 +247,8 @@ func (c *Client) awaitShown(ctx context.Context, named []images.Image) error {
 			if err == nil && shown.GetImage() != nil {
 				break
 			}
-			select {
-			case <-ctx.Done():
+			if !host.Sleep(ctx, showPeriod) {
 				return errors.Join(fmt.Errorf("cannot use image %s yet: containerd has it, and its CRI service does not show it", named[i].Name), err)
-			case <-time.After(showPeriod):
 			}
 		}
 	}

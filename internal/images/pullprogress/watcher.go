@@ -10,6 +10,8 @@ import (
 
 	"github.com/distribution/reference"
 	"k8s.io/klog/v2"
+
+	"nodelet.dev/nodelet/internal/host"
 )
 
 // LookEvery is the time between two looks while a pull runs.
@@ -77,10 +79,7 @@ func (w *Watcher) Begin(image string, stalled func()) (end func()) {
 	}
 	f.flights++
 	f.stalled = append(f.stalled, stalled)
-	select {
-	case w.wake <- struct{}{}:
-	default:
-	}
+	host.Notify(w.wake)
 	return func() {
 		w.mu.Lock()
 		defer w.mu.Unlock()

@@ -14,6 +14,7 @@ import (
 	"k8s.io/klog/v2"
 	podutil "k8s.io/kubernetes/pkg/api/v1/pod"
 
+	"nodelet.dev/nodelet/internal/host"
 	"nodelet.dev/nodelet/internal/network/services"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podsync"
@@ -134,14 +135,7 @@ func (p *Proxy) Set(list []*corev1.Service) {
 }
 
 // Wake has rules and names looked at again.
-func (p *Proxy) Wake() { signal(p.wake) }
-
-func signal(c chan<- struct{}) {
-	select {
-	case c <- struct{}{}:
-	default:
-	}
-}
+func (p *Proxy) Wake() { host.Notify(p.wake) }
 
 // PodChanged takes the newest report of a pod, which is in the cache already, and the one before it.
 func (p *Proxy) PodChanged(before, r podsync.Report) {

@@ -14,6 +14,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/klog/v2"
 
+	"nodelet.dev/nodelet/internal/host"
 	"nodelet.dev/nodelet/internal/network/services"
 	"nodelet.dev/nodelet/internal/pod"
 )
@@ -84,7 +85,7 @@ func (p *Proxy) Run(ctx context.Context) error {
 	var watcher sync.WaitGroup
 	defer watcher.Wait()
 	if p.Rules != nil {
-		watcher.Go(func() { p.Rules.Watch(ctx, func() { signal(changes) }) })
+		watcher.Go(func() { p.Rules.Watch(ctx, func() { host.Notify(changes) }) })
 	}
 	var repair <-chan time.Time
 	timer := time.NewTimer(0)

@@ -11,6 +11,8 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/apimachinery/pkg/util/sets"
 	"k8s.io/klog/v2"
+
+	"nodelet.dev/nodelet/internal/host"
 )
 
 // How often processes of a pod that is gone are killed, and how long it takes a
@@ -74,10 +76,8 @@ func (m *Manager) removeOne(ctx context.Context, name Name, d Driver) error {
 				return nil
 			}
 		}
-		select {
-		case <-ctx.Done():
+		if !host.Sleep(ctx, killWait) {
 			return ctx.Err()
-		case <-time.After(killWait):
 		}
 	}
 	if err == nil {

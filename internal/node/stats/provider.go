@@ -12,6 +12,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 	statsapi "k8s.io/kubelet/pkg/apis/stats/v1alpha1"
 
+	"nodelet.dev/nodelet/internal/host"
 	"nodelet.dev/nodelet/internal/node/cgroups"
 	"nodelet.dev/nodelet/internal/node/eviction"
 	"nodelet.dev/nodelet/runtime"
@@ -109,10 +110,7 @@ func (p *Provider) usage(ctx context.Context, pods []corev1.Pod) (*statsapi.Summ
 	}
 	if age > longestWindow {
 		p.last = p.measure(ctx, pods)
-		select {
-		case <-ctx.Done():
-		case <-time.After(shortestWindow):
-		}
+		host.Sleep(ctx, shortestWindow)
 	}
 	next := p.measure(ctx, pods)
 	if ctx.Err() != nil { // what is missing now is there for the next one who asks

@@ -14,3 +14,11 @@ func Sleep(ctx context.Context, d time.Duration) bool {
 		return true
 	}
 }
+
+// Notify signals a buffered channel without blocking. Signals that the receiver has not taken yet are merged.
+func Notify(c chan<- struct{}) {
+	select {
+	case c <- struct{}{}:
+	default:
+	}
+}
