@@ -63,7 +63,7 @@ func TestJournal(t *testing.T) {
 	logAll()
 	entry := receive(t, conn)
 	require.True(t, strings.HasSuffix(entry["CODE_FILE"], "logs_test.go"))
-	require.True(t, strings.HasSuffix(entry["CODE_FUNC"], "logs.logAll"))
+	require.True(t, strings.HasSuffix(entry["CODE_FUNC"], "logging.logAll"))
 	require.NotEmpty(t, entry["CODE_LINE"])
 	delete(entry, "CODE_FILE")
 	delete(entry, "CODE_LINE")
