@@ -14,7 +14,6 @@ import (
 	"k8s.io/klog/v2"
 
 	"nodelet.dev/nodelet/internal/agent/introspection"
-	"nodelet.dev/nodelet/internal/apis/config"
 	"nodelet.dev/nodelet/internal/apis/kubeclient"
 	"nodelet.dev/nodelet/internal/apis/objects"
 	"nodelet.dev/nodelet/internal/cluster"
@@ -23,7 +22,6 @@ import (
 	"nodelet.dev/nodelet/internal/host"
 	"nodelet.dev/nodelet/internal/node/stats"
 	"nodelet.dev/nodelet/internal/pod"
-	"nodelet.dev/nodelet/internal/server/kubeletapi"
 	"nodelet.dev/nodelet/runtime"
 )
 
@@ -51,48 +49,6 @@ func newMembership(r shared, gauge *stats.Machine) *membership {
 		r.Pods.Follow(m.reporter.Put)
 	}
 	return m
-}
-
-// declaredFeatures lists the supported Kubernetes feature gates that pods may require of a node.
-func declaredFeatures() []string {
-	return []string{
-		"InPlacePodLevelResourcesVerticalScaling", "InPlacePodVerticalScalingInitContainers", "RestartAllContainersOnContainerExits",
-	}
-}
-
-func taints(list []config.Taint) (out []corev1.Taint) {
-	for _, t := range list {
-		out = append(out, corev1.Taint{Key: t.Key, Value: t.Value, Effect: corev1.TaintEffect(t.Effect)})
-	}
-	return out
-}
-
-// describe returns the labels and status of the Node object.
-func (m *membership) describe(ctx context.Context, a api) registration.Description {
-	c := m.Current.Load()
-	in := registration.Input{
-		Facts: m.Facts, System: registration.SystemInfo("/", m.Facts, m.Version), MaxPods: c.MaxPods, Port: m.Started.Port,
-		Pressures: a.Holding(), DeclaredFeatures: declaredFeatures(),
-	}
-	now, err := m.gauge.Runtime.Status(ctx)
-	if err == nil {
-		m.lastRuntime = now
-		in.Images, err = m.gauge.Runtime.Images(ctx)
-	}
-	if err != nil { // the checks below mark the node not ready
-		klog.V(3).InfoS("Cannot tell the cluster all of the container runtime", "err", err)
-	}
-	in.Runtime = m.lastRuntime
-	for _, check := range a.Checks(ctx) {
-		// A late source, or a runtime failure that affects one pod, does not prevent other pods from running.
-		if check.Err != nil && check.Name != "sources" && check.Name != "pods" {
-			in.Problems = append(in.Problems, check.Err.Error())
-		}
-	}
-	if why := a.Suspended(); why != "" && len(in.Problems) == 0 { // so that no pods are scheduled here
-		in.Problems = append(in.Problems, why)
-	}
-	return registration.Description{Labels: c.NodeLabels, Status: registration.Status(in)}
 }
 
 // Source describes the cluster source for status output. joins is false on a standalone node.
@@ -158,6 +114,11 @@ func (m *membership) connect(ctx context.Context) bool {
 // connectAgain is the delay between attempts to join.
 const connectAgain = 5 * time.Second
 
+// system returns the names and versions of the machine and its software.
+func (m *membership) system() corev1.NodeSystemInfo {
+	return registration.SystemInfo("/", m.Facts, m.Version)
+}
+
 // certificateDir returns the directory of the certificates that the cluster issued to the node.
 func (m *membership) certificateDir() string { return filepath.Join(m.Started.RootDirectory, "pki") }
 
@@ -167,21 +128,8 @@ func (m *membership) Run(ctx context.Context, a api) error {
 		return nil
 	}
 	c := m.Started
-	describe := func(ctx context.Context) registration.Description { return m.describe(ctx, a) }
-	node := registration.New(registration.Options{
-		Client: m.client, Events: m.Events, Name: m.Facts.Name, Taints: taints(c.RegisterWithTaints), ProviderID: c.ProviderID,
-		LeaseSeconds: c.NodeLeaseDurationSeconds, ReportEvery: c.NodeStatusReportFrequency.Duration, Describe: describe,
-	})
 	parts, ctx := errgroup.WithContext(ctx)
-	parts.Go(func() error { return node.Run(ctx) })
-	parts.Go(func() error {
-		select {
-		case <-ctx.Done():
-		case <-node.Registered():
-			m.reporter.SetNode(node.Node())
-		}
-		return nil
-	})
+	parts.Go(func() error { return m.register(ctx, a) })
 	parts.Go(func() error { return m.serve(ctx, a) })
 	parts.Go(func() error { return m.reporter.Run(ctx, m.client, m.Events, m.sentEvents(), m.saveSentEvents) })
 	switch {
@@ -196,24 +144,6 @@ func (m *membership) Run(ctx context.Context, a api) error {
 		})
 	}
 	return parts.Wait()
-}
-
-// serve serves the kubelet API.
-func (m *membership) serve(ctx context.Context, a api) error {
-	usage, err := stats.New(stats.Options{Node: m.Facts.Name, Runtime: m.gauge.Runtime, Cgroups: m.gauge.Cgroups, Gauge: m.gauge})
-	if err != nil {
-		return err
-	}
-	o := kubeletapi.Options{Config: m.Current, Facts: m.Facts, Agent: a, Cluster: m.client, Events: m.Events, Stats: usage}
-	if !m.Started.ServerTLSBootstrap || m.Started.TLSCertFile != "" {
-		return kubeletapi.Run(ctx, o)
-	}
-	cert := certificates.NewServing(m.certificateDir(), m.Facts.Name, func() []string { return append(m.Facts.HostIPs, m.Facts.Name) })
-	o.GetCertificate = cert.GetCertificate
-	renewal := make(chan struct{})
-	go func() { cert.Run(ctx, m.client.Certificates); close(renewal) }()
-	defer func() { <-renewal }()
-	return kubeletapi.Run(ctx, o)
 }
 
 // metaEvents is the store key for the revision of the last event sent to the cluster.

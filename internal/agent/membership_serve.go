@@ -1,0 +1,27 @@
+package agent
+
+import (
+	"context"
+
+	"nodelet.dev/nodelet/internal/cluster/certificates"
+	"nodelet.dev/nodelet/internal/node/stats"
+	"nodelet.dev/nodelet/internal/server/kubeletapi"
+)
+
+// serve serves the kubelet API.
+func (m *membership) serve(ctx context.Context, a api) error {
+	usage, err := stats.New(stats.Options{Node: m.Facts.Name, Runtime: m.gauge.Runtime, Cgroups: m.gauge.Cgroups, Gauge: m.gauge})
+	if err != nil {
+		return err
+	}
+	o := kubeletapi.Options{Config: m.Current, Facts: m.Facts, Agent: a, Cluster: m.client, Events: m.Events, Stats: usage}
+	if !m.Started.ServerTLSBootstrap || m.Started.TLSCertFile != "" {
+		return kubeletapi.Run(ctx, o)
+	}
+	cert := certificates.NewServing(m.certificateDir(), m.Facts.Name, m.hosts)
+	o.GetCertificate = cert.GetCertificate
+	renewal := make(chan struct{})
+	go func() { cert.Run(ctx, m.client.Certificates); close(renewal) }()
+	defer func() { <-renewal }()
+	return kubeletapi.Run(ctx, o)
+}
