@@ -41,6 +41,9 @@ type WebhookAuthentication struct {
 	CacheTTL *metav1.Duration `json:"cacheTTL,omitempty"`
 }
 
+// CloudExternal is the only cloud provider: a cloud controller manager in the cluster.
+const CloudExternal = "external"
+
 // Joins reports whether the machine is, or becomes, a node of a cluster.
 func (c *Configuration) Joins() bool { return c.Kubeconfig != "" }
 
@@ -56,6 +59,7 @@ func (c *Configuration) checkCluster(l *faultList) {
 	l.check(c.BootstrapKubeconfig == "" || c.Kubeconfig != "", "bootstrapKubeconfig",
 		"it needs kubeconfig too, which says where to write the result")
 	l.check((c.TLSCertFile == "") == (c.TLSPrivateKeyFile == ""), "tlsCertFile", "it needs tlsPrivateKeyFile, and the other way round")
+	l.check(c.CloudProvider == "" || c.CloudProvider == CloudExternal, "cloudProvider", "%q is neither empty nor external", c.CloudProvider)
 	families := map[bool]int{}
 	for _, text := range c.NodeIPs() {
 		ip, err := netip.ParseAddr(text)

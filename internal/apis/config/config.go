@@ -113,6 +113,11 @@ type Configuration struct {
 	NodeIP string `json:"nodeIP,omitempty"`
 	// ProviderID identifies the machine to its cloud provider.
 	ProviderID string `json:"providerID,omitempty"`
+	// CloudProvider set to external leaves the Node's addresses and initialization to a cloud controller
+	// manager.
+	CloudProvider string `json:"cloudProvider,omitempty"`
+	// RegisterNode set to false waits for an administrator to create the Node object. Unset means true.
+	RegisterNode *bool `json:"registerNode,omitempty"`
 	// RegisterWithTaints are added to the node when it joins a cluster.
 	RegisterWithTaints []Taint `json:"registerWithTaints,omitempty"`
 	// NodeStatusReportFrequency is how often an unchanged node status is reported.
