@@ -1,8 +1,10 @@
 package config
 
 import (
+	"cmp"
 	"fmt"
 	"net/netip"
+	"path/filepath"
 	"slices"
 	"strings"
 	"time"
@@ -46,6 +48,14 @@ const CloudExternal = "external"
 
 // Joins reports whether the machine is, or becomes, a node of a cluster.
 func (c *Configuration) Joins() bool { return c.Kubeconfig != "" }
+
+// CertDir returns the directory of the node's certificates.
+func (c *Configuration) CertDir() string {
+	return cmp.Or(c.CertDirectory, filepath.Join(c.RootDirectory, "pki"))
+}
+
+// IsOff reports whether a switch that is on by default was turned off.
+func IsOff(setting *bool) bool { return setting != nil && !*setting }
 
 // NodeIPs returns the addresses of nodeIP, none when it does not say.
 func (c *Configuration) NodeIPs() []string {

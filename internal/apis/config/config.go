@@ -19,6 +19,9 @@ type Configuration struct {
 
 	// RootDirectory holds the durable state and the directories of the pods.
 	RootDirectory string `json:"rootDirectory,omitempty"`
+	// ClaimsDirectory holds the data of local PersistentVolumeClaims; empty means rootDirectory/claims.
+	// Changing it moves no data.
+	ClaimsDirectory string `json:"claimsDirectory,omitempty"`
 	// RunDirectory holds the socket.
 	RunDirectory string `json:"runDirectory,omitempty"`
 	// NodeName is the name of this node; empty means the host name.
@@ -108,6 +111,11 @@ type Configuration struct {
 	// BootstrapKubeconfig is the path of a kubeconfig with a token for requesting the node's client
 	// certificate. The result is written to Kubeconfig if that file does not exist.
 	BootstrapKubeconfig string `json:"bootstrapKubeconfig,omitempty"`
+	// CertDirectory holds the node's certificates and keys; empty means rootDirectory/pki.
+	CertDirectory string `json:"certDirectory,omitempty"`
+	// CacheClusterSecrets stores the Secrets and service account tokens of cluster pods in the state file, so
+	// that these pods start after a reboot without the API server. Unset means true.
+	CacheClusterSecrets *bool `json:"cacheClusterSecrets,omitempty"`
 	// NodeIP is the node's address in a cluster, or an IPv4 and an IPv6 address separated by a comma.
 	// Empty means the machine's first address.
 	NodeIP string `json:"nodeIP,omitempty"`
@@ -124,6 +132,10 @@ type Configuration struct {
 	// NodeLeaseDurationSeconds is the duration of the node's Lease.
 	NodeStatusReportFrequency metav1.Duration `json:"nodeStatusReportFrequency,omitzero"`
 	NodeLeaseDurationSeconds  int32           `json:"nodeLeaseDurationSeconds,omitempty"`
+	// EnableServer set to false turns off the kubelet API. EnableDebuggingHandlers set to false limits it to
+	// health, pods, statistics and metrics: no logs, exec, attach or port-forward.
+	EnableServer            *bool `json:"enableServer,omitempty"`
+	EnableDebuggingHandlers *bool `json:"enableDebuggingHandlers,omitempty"`
 	// Address and Port are where a cluster node serves the kubelet API: logs, exec, port-forward and
 	// metrics.
 	Address string `json:"address,omitempty"`
@@ -132,6 +144,13 @@ type Configuration struct {
 	// requests one from the cluster when serverTLSBootstrap is true, and otherwise generates one.
 	TLSCertFile       string `json:"tlsCertFile,omitempty"`
 	TLSPrivateKeyFile string `json:"tlsPrivateKeyFile,omitempty"`
+	// TLSMinVersion is the oldest TLS version that the kubelet API accepts, such as VersionTLS13; empty means
+	// VersionTLS12.
+	TLSMinVersion string `json:"tlsMinVersion,omitempty"`
+	// TLSCipherSuites restricts the cipher suites of TLS 1.2 and older, by IANA name. TLSCurvePreferences
+	// restricts the key exchanges, by IANA number. Empty means the defaults of Go.
+	TLSCipherSuites     []string `json:"tlsCipherSuites,omitempty"`
+	TLSCurvePreferences []int32  `json:"tlsCurvePreferences,omitempty"`
 	// RotateCertificates renews the client certificate before it expires. ServerTLSBootstrap requests the
 	// serving certificate from the cluster.
 	RotateCertificates bool `json:"rotateCertificates,omitempty"`
@@ -139,6 +158,12 @@ type Configuration struct {
 	// Authentication configures access to the kubelet API. Clients need a certificate signed by
 	// clientCAFile or a valid token, and the cluster authorizes their requests.
 	Authentication Authentication `json:"authentication,omitzero"`
+	// Authorization configures how long the cluster's decisions are cached.
+	Authorization Authorization `json:"authorization,omitzero"`
+	// HealthzPort serves /healthz without authentication on HealthzBindAddress; 0 disables it. An empty
+	// address means 127.0.0.1.
+	HealthzPort        int32  `json:"healthzPort,omitempty"`
+	HealthzBindAddress string `json:"healthzBindAddress,omitempty"`
 	// ShutdownGracePeriod is the total time for stopping pods when the machine shuts down; 0s disables
 	// this. Unlike in the kubelet, unset means 30s, because nothing else drains a standalone machine.
 	// Requires systemd-logind, whose InhibitDelayMaxSec is raised in /etc/systemd/logind.conf.d.

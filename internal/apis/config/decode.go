@@ -25,12 +25,14 @@ const bytesMax = 1 << 20
 
 // decoder turns one file into a tree and collects what is wrong with it.
 type decoder struct {
-	kind    OriginKind
-	path    string
-	own     *schema // of NodeletConfiguration
-	theirs  *schema // of KubeletConfiguration
-	faults  []*Error
-	ignored []Ignored
+	kind   OriginKind
+	path   string
+	own    *schema // of NodeletConfiguration
+	theirs *schema // of KubeletConfiguration
+	// asKubelet refuses the settings that nodelet run has always only reported.
+	asKubelet bool
+	faults    []*Error
+	ignored   []Ignored
 }
 
 func (d *decoder) origin(n *yaml3.Node) Origin {

@@ -1,6 +1,7 @@
 package config
 
 import (
+	"cmp"
 	"fmt"
 	"strings"
 	"time"
@@ -30,7 +31,7 @@ func (d *decoder) withEffect(key, n *yaml3.Node, path string) *yaml3.Node {
 	rest.Content = nil
 	switch path {
 	case "cgroupRoot":
-		if n.Value == "/" {
+		if n.Value == "/" && !d.asKubelet {
 			ignore(key, path, "the control groups of pods are never at the top")
 			return nil
 		}
@@ -65,6 +66,7 @@ func unset(path string, n *yaml3.Node) bool {
 		"podLogsDir", "maxPods", "podPidsLimit", "memorySwap", "memorySwap.swapBehavior", "registryBurst", "logging.format", "imageMinimumGCAge",
 		"imagePullCredentialsVerificationPolicy", "evictionPressureTransitionPeriod",
 		"address", "port", "nodeStatusReportFrequency", "nodeLeaseDurationSeconds", "authentication.webhook.cacheTTL",
+		"authorization.webhook.cacheAuthorizedTTL", "authorization.webhook.cacheUnauthorizedTTL", "healthzBindAddress",
 		"containerLogMaxSize", "containerLogMaxFiles", "containerLogMaxWorkers", "containerLogMonitorInterval",
 		"shutdownGracePeriod", "shutdownGracePeriodCriticalPods", "shutdownGracePeriodByPodPriority":
 		return isZero(n)
@@ -105,9 +107,57 @@ func (d *decoder) ignore(key, n *yaml3.Node, s *schema, path string) {
 			}
 		}
 	}
-	if !isZero(n) || n.Tag == "!!int" {
-		d.ignored = append(d.ignored, Ignored{Field: path, Origin: d.origin(key), Reason: noField})
+	v := verdictOn(path)
+	switch {
+	case isZero(n) && n.Tag != "!!int", n.Kind == yaml3.ScalarNode && n.Value == v.met:
+	case v.refused && d.asKubelet:
+		d.fault(key, "%s: %s; remove the setting", path, v.reason)
+	default:
+		d.ignored = append(d.ignored, Ignored{Field: path, Origin: d.origin(key), Reason: cmp.Or(v.reason, noField)})
 	}
+}
+
+// verdict is how nodelet treats a kubelet setting that it does not have.
+type verdict struct {
+	// met is the value that describes what nodelet does anyway.
+	met    string
+	reason string
+	// refused is set for security settings, and for those whose absence would do harm.
+	refused bool
+}
+
+func verdictOn(path string) verdict {
+	switch path {
+	case "authentication.anonymous.enabled":
+		return verdict{"false", "nodelet serves no anonymous clients", true}
+	case "authorization.mode":
+		return verdict{"Webhook", "nodelet always asks the cluster to authorize a request", true}
+	case "readOnlyPort":
+		return verdict{"0", "nodelet has no unauthenticated read-only port", true}
+	case "defaultPodSysctls":
+		return verdict{"", "nodelet sets only the sysctls in the spec of a pod", true}
+	case "userNamespaces.idsPerPod":
+		return verdict{"65536", "nodelet maps 65536 IDs per pod", true}
+	case "runOnce":
+		return verdict{"false", "nodelet does not exit after starting the static pods", true}
+	case "protectKernelDefaults":
+		return verdict{met: "true", reason: "nodelet never changes the kernel's memory and panic settings"}
+	case "enableSystemLogHandler", "enableSystemLogQuery", "enableDebugFlagsHandler", "enableContentionProfiling":
+		return verdict{met: "false", reason: "nodelet does not serve this endpoint"}
+	case "makeIPTablesUtilChains":
+		return verdict{met: "false", reason: "nodelet creates no iptables chains; kube-proxy creates those that it needs"}
+	case "failSwapOn", "failCgroupV1":
+		return verdict{met: "false", reason: "nodelet runs with swap and with cgroup v1"}
+	case "cpuManagerPolicy", "topologyManagerPolicy":
+		return verdict{met: "none", reason: "nodelet does not pin containers to CPUs or NUMA nodes"}
+	case "memoryManagerPolicy":
+		return verdict{met: "None", reason: "nodelet does not pin containers to NUMA nodes"}
+	case "oomScoreAdj":
+		return verdict{reason: "set OOMScoreAdjust in the systemd unit"}
+	case "logging.flushFrequency":
+		return verdict{met: "0"}
+	}
+	return verdict{}
 }
 
 func (d *decoder) ignoreObject(n *yaml3.Node, s *schema, path string) {

@@ -36,7 +36,11 @@ type Loaded struct {
 func Load(s Sources) (Loaded, error) {
 	own := ownSchema()
 	out := Loaded{Warnings: s.strange()}
-	base, err := defaults(own)
+	standard := Default()
+	if s.Kubelet != nil {
+		standard = kubeletDefault()
+	}
+	base, err := defaults(own, standard)
 	if err != nil {
 		return out, err
 	}
@@ -46,14 +50,23 @@ func Load(s Sources) (Loaded, error) {
 	faults = append(faults, bad...)
 	theirs := kubeletSchema()
 	for _, file := range files {
-		d := decoder{kind: file.kind, path: file.path, own: own, theirs: theirs}
+		d := decoder{kind: file.kind, path: file.path, own: own, theirs: theirs, asKubelet: s.Kubelet != nil}
 		said = merge(said, d.document(file.text))
 		faults = append(faults, d.faults...)
 		out.Ignored = append(out.Ignored, d.ignored...)
 	}
-	env, flags, bad := s.overrides(own)
+	if s.Kubelet != nil {
+		d := decoder{kind: FromFlag, own: own, theirs: theirs, asKubelet: true}
+		said = d.kubeletFlags(said, s.Flags)
+		bad, out.Ignored = d.faults, append(out.Ignored, d.ignored...)
+		nestCgroupRoot(said)
+	} else {
+		var env, flags *value
+		env, flags, bad = s.overrides(own)
+		said = merge(merge(said, env), flags)
+	}
 	faults = append(faults, bad...)
-	out.tree = merge(base, merge(merge(said, env), flags))
+	out.tree = merge(base, said)
 	if len(faults) > 0 {
 		return out, faults
 	}
@@ -94,22 +107,37 @@ func (s Sources) files() (list []file, faults []*Error) {
 	if s.File != "" {
 		add(FromFile, s.File, s.FileRequired)
 	}
-	if s.Dir == "" {
-		return list, faults
-	}
-	entries, err := os.ReadDir(s.Dir)
-	if err != nil && (s.DirRequired || !errors.Is(err, fs.ErrNotExist)) {
-		faults = append(faults, &Error{
-			Origin: Origin{Kind: FromDropIn, Name: s.Dir},
-			Reason: fmt.Sprintf("cannot read the drop-ins: %v", readlimit.Cause(err)), cause: err,
-		})
-	}
-	for _, e := range entries { // in lexical order
-		if strings.HasSuffix(e.Name(), ".yaml") && !strings.HasPrefix(e.Name(), ".") {
-			add(FromDropIn, filepath.Join(s.Dir, e.Name()), true)
+	addAll := func(dir string, required bool, find func(dir string) ([]string, error)) {
+		if dir == "" {
+			return
+		}
+		paths, err := find(dir)
+		if err != nil && (required || !errors.Is(err, fs.ErrNotExist)) {
+			faults = append(faults, &Error{
+				Origin: Origin{Kind: FromDropIn, Name: dir},
+				Reason: fmt.Sprintf("cannot read the drop-ins: %v", readlimit.Cause(err)), cause: err,
+			})
+		}
+		for _, path := range paths {
+			add(FromDropIn, path, true)
 		}
 	}
+	if s.Kubelet != nil {
+		addAll(s.Kubelet.Dir, true, kubeletDropIns)
+	}
+	addAll(s.Dir, s.DirRequired, dropIns)
 	return list, faults
+}
+
+// dropIns returns the *.yaml files of a directory in lexical order.
+func dropIns(dir string) (paths []string, err error) {
+	entries, err := os.ReadDir(dir)
+	for _, e := range entries {
+		if strings.HasSuffix(e.Name(), ".yaml") && !strings.HasPrefix(e.Name(), ".") {
+			paths = append(paths, filepath.Join(dir, e.Name()))
+		}
+	}
+	return paths, err
 }
 
 // read reads a file, of which it takes a little more than is allowed: decoding it tells.

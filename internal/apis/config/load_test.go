@@ -318,7 +318,7 @@ cpuManagerReconcilePeriod: 0s
 crashLoopBackOff: {}
 evictionHard: {memory.available: 100Mi}
 fileCheckFrequency: 0s
-healthzPort: 0
+hairpinMode: none
 httpCheckFrequency: 5s
 logging: {flushFrequency: 0, options: {json: {infoBufferSize: "0"}, text: {infoBufferSize: "0"}}, verbosity: 2, format: ""}
 maxPods: 0
@@ -344,10 +344,7 @@ staticPodPath: /etc/kubernetes/manifests
 	for _, i := range l.Ignored {
 		ignored = append(ignored, shorten(i.Origin.String(), dir)+" "+i.Field)
 	}
-	require.Equal(t, []string{
-		"config.yaml:5 authentication.anonymous.enabled",
-		"config.yaml:13 healthzPort", "config.yaml:15 logging.flushFrequency",
-	}, ignored)
+	require.Equal(t, []string{"config.yaml:13 hairpinMode"}, ignored)
 
 	_, err = load(t, kubeletHead+`evictionHrad: {}
 nodeName: edge

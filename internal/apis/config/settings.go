@@ -81,6 +81,8 @@ type Sources struct {
 	Environ []string
 	// Flags are the flags that were given, by name without dashes.
 	Flags map[string]string
+	// Kubelet is set when the program replaces the kubelet. Flags are then those of KubeletFlags.
+	Kubelet *KubeletSources
 }
 
 // Find returns the sources that flags and environment name: the file of --config

@@ -128,8 +128,8 @@ func join(path, name string) string {
 }
 
 // defaults returns the tree of the defaults.
-func defaults(s *schema) (*value, error) {
-	text, err := json.Marshal(Default())
+func defaults(s *schema, c Configuration) (*value, error) {
+	text, err := json.Marshal(c)
 	if err != nil {
 		return nil, err
 	}

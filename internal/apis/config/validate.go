@@ -56,6 +56,7 @@ func (c *Configuration) faults() []*Fault {
 	c.checkNamespaces(&all)
 	c.checkShutdown(&all)
 	c.checkCluster(&all)
+	c.checkServing(&all)
 	c.checkEviction(&all)
 	slices.SortStableFunc(all, func(a, b *Fault) int { return cmp.Compare(a.Field, b.Field) })
 	return all
@@ -71,12 +72,17 @@ func (l *faultList) check(holds bool, field, reason string, args ...any) {
 	}
 }
 
-func (c *Configuration) checkPaths(l *faultList) {
-	paths := []struct {
-		field, path string
-		optional    bool
-	}{
+// pathField is a field that holds an absolute path.
+type pathField struct {
+	field, path string
+	optional    bool
+}
+
+func (c *Configuration) paths() []pathField {
+	return []pathField{
 		{"rootDirectory", c.RootDirectory, false},
+		{"claimsDirectory", c.ClaimsDirectory, true},
+		{"certDirectory", c.CertDirectory, true},
 		{"runDirectory", c.RunDirectory, false},
 		{"podLogsDir", c.PodLogsDir, false},
 		{"staticPodPath", c.StaticPodPath, true},
@@ -88,10 +94,13 @@ func (c *Configuration) checkPaths(l *faultList) {
 		{"tlsPrivateKeyFile", c.TLSPrivateKeyFile, true},
 		{"authentication.x509.clientCAFile", c.Authentication.X509.ClientCAFile, true},
 	}
+}
+
+func (c *Configuration) checkPaths(l *faultList) {
 	for i, path := range c.RegistryConfigFiles {
 		l.check(filepath.IsAbs(path), fmt.Sprintf("registryConfigFiles[%d]", i), "%q is not an absolute path", path)
 	}
-	for _, p := range paths {
+	for _, p := range c.paths() {
 		l.check(filepath.IsAbs(p.path) || (p.optional && p.path == ""), p.field, "%q is not an absolute path", p.path)
 	}
 	if c.ResolvConf != nil {

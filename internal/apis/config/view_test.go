@@ -176,6 +176,10 @@ func TestApplied(t *testing.T) {
 	after.Address, after.Port, after.TLSCertFile, after.TLSPrivateKeyFile = "127.0.0.1", 1, "/ae", "/af"
 	after.RotateCertificates, after.ServerTLSBootstrap = true, true
 	after.Authentication.X509.ClientCAFile, after.Authentication.Webhook.Enabled = "/ag", new(false)
+	after.ClaimsDirectory, after.CertDirectory, after.CloudProvider = "/ah", "/ai", config.CloudExternal
+	after.CacheClusterSecrets, after.RegisterNode, after.EnableServer, after.EnableDebuggingHandlers = new(false), new(false), new(false), new(false)
+	after.TLSMinVersion, after.TLSCipherSuites, after.TLSCurvePreferences = "VersionTLS13", []string{"aj"}, []int32{29}
+	after.Authorization.Webhook.CacheAuthorizedTTL, after.HealthzPort, after.HealthzBindAddress = &metav1.Duration{Duration: 1}, 2, "::1"
 	after.MetricsBindAddress, after.EnableProfilingHandler, after.EnableStateDump = "127.0.0.1:1", true, true
 
 	all, err := config.Changes(before, after)

@@ -1,0 +1,63 @@
+package config
+
+import (
+	"io/fs"
+	"path/filepath"
+	"strings"
+
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+)
+
+// The directories of a program that is called as kubelet.
+const (
+	// KubeletRoot is emptied by kubeadm reset.
+	KubeletRoot = "/var/lib/kubelet"
+	// KubeletDropInDir holds nodelet's own settings, which kubeadm would overwrite in the kubelet's file.
+	KubeletDropInDir = "/etc/nodelet/kubelet.d"
+)
+
+// KubeletSources are the sources that only the kubelet has.
+type KubeletSources struct {
+	// Dir holds drop-ins, *.conf at any depth. It may be empty.
+	Dir string
+}
+
+// FindKubelet returns the sources that the kubelet's flags name.
+func FindKubelet(flags map[string]string) Sources {
+	return Sources{
+		File: flags[FlagConfig], FileRequired: true, Dir: KubeletDropInDir, Flags: flags, Kubelet: &KubeletSources{Dir: flags[FlagConfigDir]},
+	}
+}
+
+// kubeletDefault returns the defaults where the kubelet's paths and ports apply.
+func kubeletDefault() Configuration {
+	c := Default()
+	c.ClaimsDirectory = filepath.Join(c.RootDirectory, "claims")
+	c.RootDirectory, c.CertDirectory = KubeletRoot, filepath.Join(KubeletRoot, "pki")
+	c.StaticPodPath, c.HealthzPort, c.CgroupRoot = "", 10248, "/"+kubepods
+	c.EnforceNodeAllocatable, c.ShutdownGracePeriod = []string{enforcePods}, &metav1.Duration{}
+	return c
+}
+
+// kubepods is the cgroup below the kubelet's cgroupRoot that holds all pods.
+const kubepods = "kubepods"
+
+// nestCgroupRoot turns the kubelet's cgroupRoot into nodelet's, which is the parent of the pods itself.
+func nestCgroupRoot(said *value) {
+	if v := said.fields["cgroupRoot"]; v != nil {
+		root, _ := v.scalar.(string)
+		v.scalar = strings.TrimSuffix(root, "/") + "/" + kubepods
+	}
+}
+
+// kubeletDropIns returns the *.conf files below a directory in lexical order.
+func kubeletDropIns(dir string) (paths []string, err error) {
+	// The separator makes the walk follow dir if it is a symbolic link.
+	err = filepath.WalkDir(dir+string(filepath.Separator), func(path string, e fs.DirEntry, err error) error {
+		if err == nil && !e.IsDir() && filepath.Ext(path) == ".conf" {
+			paths = append(paths, path)
+		}
+		return err
+	})
+	return paths, err
+}
