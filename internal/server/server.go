@@ -30,11 +30,15 @@ const (
 )
 
 // Listen opens the agent's socket, mode 0660, and replaces one that was left
-// behind. The lock on the root directory keeps two agents apart. The members of
-// group may use it, if there is such a group.
+// behind. It fails if an agent with another root directory still listens there, because two agents
+// would remove each other's pods. The members of group may use it, if there is such a group.
 func Listen(path, group string) (net.Listener, error) {
 	if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
 		return nil, fmt.Errorf("cannot make the run directory: %w", err)
+	}
+	if conn, err := net.DialUnix("unix", nil, &net.UnixAddr{Name: path, Net: "unix"}); err == nil {
+		_ = conn.Close() // nothing was sent
+		return nil, fmt.Errorf("another agent listens on %s; run only one of nodelet.service and kubelet.service", path)
 	}
 	if err := os.Remove(path); err != nil && !errors.Is(err, os.ErrNotExist) {
 		return nil, fmt.Errorf("cannot replace the socket: %w", err)

@@ -39,10 +39,7 @@ func newAuthenticator(o Options) *authenticator {
 	if file := c.X509.ClientCAFile; file != "" {
 		a.clientCAs = newFromFiles(func() (*x509.CertPool, error) { return cert.NewPool(file) }, file)
 	}
-	holds := tokenFor
-	if c.Webhook.CacheTTL != nil {
-		holds = c.Webhook.CacheTTL.Duration
-	}
+	holds := durationOr(c.Webhook.CacheTTL, tokenFor)
 	a.reviews = newReviews(func(ctx context.Context, token string) (authenticationv1.TokenReviewStatus, time.Duration, error) {
 		review := &authenticationv1.TokenReview{Spec: authenticationv1.TokenReviewSpec{Token: token}}
 		err := o.Cluster.Authentication.Post().Resource("tokenreviews").Body(review).Do(ctx).Into(review)

@@ -11,12 +11,13 @@ import (
 
 	authenticationv1 "k8s.io/api/authentication/v1"
 	authorizationv1 "k8s.io/api/authorization/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/klog/v2"
 
 	"nodelet.dev/nodelet/internal/apis/agentapi"
 )
 
-// How long answers of the cluster hold, as those of the kubelet.
+// The default cache periods of decisions, as in the kubelet.
 const (
 	allowedFor = 5 * time.Minute
 	refusedFor = 30 * time.Second
@@ -58,6 +59,8 @@ type authorizer struct {
 
 func newAuthorizer(o Options) *authorizer {
 	a := &authorizer{node: o.Facts.Name}
+	c := o.Config.Load().Authorization.Webhook
+	allowed, refused := durationOr(c.CacheAuthorizedTTL, allowedFor), durationOr(c.CacheUnauthorizedTTL, refusedFor)
 	a.reviews = newReviews(func(ctx context.Context, spec authorizationv1.SubjectAccessReviewSpec) (bool, time.Duration, error) {
 		review := &authorizationv1.SubjectAccessReview{Spec: spec}
 		err := o.Cluster.Authorization.Post().Resource("subjectaccessreviews").Body(review).Do(ctx).Into(review)
@@ -65,11 +68,23 @@ func newAuthorizer(o Options) *authorizer {
 			return false, 0, fmt.Errorf("cannot ask the cluster whether user %q is allowed this: %w", review.Spec.User, err)
 		}
 		if review.Status.Allowed {
-			return true, allowedFor, nil
+			return true, allowed, nil
 		}
-		return false, refusedFor, nil
+		return false, refused, nil
 	})
 	return a
+}
+
+func durationOr(configured *metav1.Duration, standard time.Duration) time.Duration {
+	if configured != nil {
+		return configured.Duration
+	}
+	return standard
+}
+
+func firstSegment(r *http.Request) string {
+	first, _, _ := strings.Cut(strings.TrimPrefix(r.URL.Path, "/"), "/")
+	return first
 }
 
 // authorize returns nil when the user may make the request.
@@ -113,8 +128,7 @@ func attributesOf(r *http.Request) (verb string, subresources []string) {
 		http.MethodGet: "get", http.MethodPost: "create", http.MethodPut: "update", http.MethodPatch: "patch", http.MethodDelete: "delete",
 	}[r.Method]
 	const anything = "proxy"
-	first, _, _ := strings.Cut(strings.TrimPrefix(r.URL.Path, "/"), "/")
-	switch first {
+	switch first := firstSegment(r); first {
 	case "stats", "metrics":
 		return verb, []string{first}
 	case "logs":

@@ -36,7 +36,7 @@ func (o Options) certificate() (func(*tls.ClientHelloInfo) (*tls.Certificate, er
 		_, err := pair.get()
 		return func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return pair.get() }, err
 	}
-	own, err := selfSigned(filepath.Join(c.RootDirectory, "pki", "kubelet-server.pem"), o.Facts)
+	own, err := selfSigned(filepath.Join(c.CertDir(), "kubelet-server.pem"), o.Facts)
 	return func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return &own, err }, err
 }
 

@@ -52,6 +52,9 @@ type Options struct {
 // Run serves until ctx ends. While that is impossible it tries again, and an event says why.
 func Run(ctx context.Context, o Options) error {
 	c := o.Config.Load()
+	if config.IsOff(c.EnableServer) {
+		return nil
+	}
 	address := net.JoinHostPort(c.Address, strconv.Itoa(int(c.Port)))
 	tell := func(err error) {
 		if err != nil {
@@ -64,10 +67,12 @@ func Run(ctx context.Context, o Options) error {
 	if err != nil { // clients are refused until it is there
 		tell(err)
 	}
+	settings := c.TLS()
+	// Client certificates are verified for each request, because a client may have a token instead.
+	settings.ClientAuth, settings.GetCertificate = tls.RequestClientCert, certificate
 	return server.Endpoint{
 		Name: "the API of the node", Setting: "address and port", Address: address, Handler: newHandler(o), MaxConnections: maxConnections,
-		// Which client certificates are good is judged for each request: a client may have a token as well.
-		TLS: &tls.Config{MinVersion: tls.VersionTLS12, ClientAuth: tls.RequestClientCert, GetCertificate: certificate},
+		TLS: settings,
 	}.Serve(ctx, tell)
 }
 
@@ -89,11 +94,26 @@ func newHandler(o Options) http.Handler {
 	})
 	usage{agent, o}.routes(mux)
 	guard := &guard{next: mux, authenticator: newAuthenticator(o), authorizer: newAuthorizer(o)}
+	if config.IsOff(o.Config.Load().EnableDebuggingHandlers) {
+		guard.next = withoutDebugging(mux)
+	}
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.ContentLength != 0 { // an empty body stays as it is, since that of a stream is sent on to the runtime
 			r.Body = http.MaxBytesReader(w, r.Body, maxBodyBytes)
 		}
 		guard.ServeHTTP(w, r)
+	})
+}
+
+// withoutDebugging lists what stays available, so that a route added later is disabled too.
+func withoutDebugging(next http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		switch firstSegment(r) {
+		case "healthz", "pods", "stats", "metrics":
+			next.ServeHTTP(w, r)
+		default:
+			http.Error(w, "debugging endpoints are disabled on this node: enableDebuggingHandlers is false", http.StatusMethodNotAllowed)
+		}
 	})
 }
 
