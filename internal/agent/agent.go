@@ -77,6 +77,9 @@ func (a *Agent) Run(ctx context.Context, ready func()) error {
 		if address := a.cfg.MetricsBindAddress; address != "" {
 			a.outer.run("metrics", func(ctx context.Context) error { return server.ServeMetrics(ctx, address, a, a.recordMetrics) })
 		}
+		if address := a.cfg.HealthzAddress(); address != "" {
+			a.outer.run("healthz", func(ctx context.Context) error { return server.ServeHealth(ctx, address, a, a.recordHealthz) })
+		}
 		ready()
 	})
 	select {
@@ -94,6 +97,15 @@ func (a *Agent) recordMetrics(err error) {
 		return
 	}
 	a.events.Node(corev1.EventTypeNormal, "MetricsAvailable", "The metrics are served on "+a.cfg.MetricsBindAddress)
+}
+
+// recordHealthz records an event when the health endpoint fails or recovers.
+func (a *Agent) recordHealthz(err error) {
+	if err != nil {
+		a.events.Node(corev1.EventTypeWarning, "HealthzUnavailable", err.Error())
+		return
+	}
+	a.events.Node(corev1.EventTypeNormal, "HealthzAvailable", "The health endpoint is served on "+a.cfg.HealthzAddress())
 }
 
 // start starts everything except the servers. It calls loaded to start those once every stored pod has a worker.

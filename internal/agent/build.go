@@ -2,6 +2,7 @@ package agent
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net"
 	"path/filepath"
@@ -69,6 +70,9 @@ func build(cfg config.Configuration, version string, m machine) (*Agent, error) 
 	db, salvage, err := store.OpenOrSalvage(filepath.Join(cfg.RootDirectory, stateFile), time.Now())
 	if err != nil {
 		return nil, err
+	}
+	if err := discardClusterState(db, &cfg, facts.Name); err != nil {
+		return nil, errors.Join(err, db.Close())
 	}
 	counts := metrics.New(metrics.Options{Node: facts.Name, Version: version})
 	db.Observe(func(took time.Duration, err error) { counts.Written(took, err != nil) })

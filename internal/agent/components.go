@@ -144,7 +144,7 @@ func (r *components) usesLike(p *corev1.Pod, container, like string) string {
 
 func newVolumes(c config.Configuration, facts node.Facts, held *objects.Holder) *volumes.Manager {
 	return volumes.New(volumes.Options{
-		Root: c.RootDirectory, MemoryBytes: facts.Allocatable.Memory().Value(), Objects: held,
+		Root: c.RootDirectory, ClaimsDir: c.ClaimsDirectory, MemoryBytes: facts.Allocatable.Memory().Value(), Objects: held,
 		Resource: func(p *corev1.Pod, ref *corev1.ResourceFieldSelector) (string, error) {
 			return convert.ResourceValue(p, ref, convert.Node{Allocatable: facts.Allocatable})
 		},

@@ -2,18 +2,18 @@ package agent
 
 import (
 	"context"
+	"errors"
 	"math"
-	"path/filepath"
 	"strconv"
 	"time"
 
 	"golang.org/x/sync/errgroup"
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
-	"k8s.io/client-go/rest"
 	"k8s.io/klog/v2"
 
 	"nodelet.dev/nodelet/internal/agent/introspection"
+	"nodelet.dev/nodelet/internal/apis/config"
 	"nodelet.dev/nodelet/internal/apis/kubeclient"
 	"nodelet.dev/nodelet/internal/apis/objects"
 	"nodelet.dev/nodelet/internal/cluster"
@@ -36,8 +36,7 @@ type membership struct {
 	client    *kubeclient.Client
 	// lastRuntime is the last known runtime status. Only describe uses it.
 	lastRuntime runtime.Status
-	// clientDir holds the client certificate; "" if it cannot be renewed.
-	clientDir string
+	version     *registration.Version // set before the Node is registered
 }
 
 // newMembership returns the configured membership. Nothing is sent before Run.
@@ -83,30 +82,29 @@ func (m *membership) Forget(uid types.UID) {
 	}
 }
 
-// connect retries until the node has credentials and a client. It returns false if ctx is done first.
-func (m *membership) connect(ctx context.Context) bool {
-	c, told := m.Started, ""
+// credentials returns how the node authenticates to its cluster.
+func credentials(c *config.Configuration, node string) certificates.Credentials {
+	return certificates.Credentials{
+		Kubeconfig: c.Kubeconfig, Bootstrap: c.BootstrapKubeconfig, Dir: c.CertDir(), Node: node, Rotate: c.RotateCertificates,
+	}
+}
+
+// connect retries until the node has credentials and a client. It returns nil if ctx is done first.
+func (m *membership) connect(ctx context.Context) *certificates.Connection {
+	report := m.reportOnce("Cannot join the cluster")
 	for {
-		err := certificates.Bootstrap(ctx, c.Kubeconfig, c.BootstrapKubeconfig, m.certificateDir(), m.Facts.Name)
-		var access *rest.Config
+		conn, err := credentials(&m.Started, m.Facts.Name).Connect(ctx)
 		if err == nil {
-			access, err = kubeclient.Load(c.Kubeconfig)
+			m.client, err = kubeclient.New(conn.Config(), "nodelet/"+m.Version)
 		}
 		if err == nil {
-			m.client, err = kubeclient.New(access, "nodelet/"+m.Version)
+			return conn
 		}
-		if err == nil {
-			m.clientDir = certificates.ClientDir(access)
-			close(m.connected)
-			return true
-		}
-		if ctx.Err() == nil && err.Error() != told {
-			told = err.Error()
-			klog.ErrorS(err, "Cannot join the cluster; trying again")
-			m.Events.Node(corev1.EventTypeWarning, "ClusterUnavailable", "Cannot join the cluster: "+told)
+		if ctx.Err() == nil {
+			report(err)
 		}
 		if !host.Sleep(ctx, connectAgain) {
-			return false
+			return nil
 		}
 	}
 }
@@ -114,36 +112,67 @@ func (m *membership) connect(ctx context.Context) bool {
 // connectAgain is the delay between attempts to join.
 const connectAgain = 5 * time.Second
 
+// reportOnce returns a function that records an error unless it equals the previous one.
+func (m *membership) reportOnce(what string) func(error) {
+	previous := ""
+	return func(err error) {
+		switch {
+		case err == nil:
+			previous = ""
+		case err.Error() != previous:
+			previous = err.Error()
+			klog.ErrorS(err, what+"; trying again")
+			m.Events.Node(corev1.EventTypeWarning, "ClusterUnavailable", what+": "+previous)
+		}
+	}
+}
+
 // system returns the names and versions of the machine and its software.
 func (m *membership) system() corev1.NodeSystemInfo {
-	return registration.SystemInfo("/", m.Facts, m.Version)
+	return registration.SystemInfo("/", m.Facts, m.version.String())
 }
 
 // certificateDir returns the directory of the certificates that the cluster issued to the node.
-func (m *membership) certificateDir() string { return filepath.Join(m.Started.RootDirectory, "pki") }
+func (m *membership) certificateDir() string { return m.Started.CertDir() }
 
 // Run reports status and events to the cluster and serves the kubelet API until ctx is done.
 func (m *membership) Run(ctx context.Context, a api) error {
-	if m.source == nil || !m.connect(ctx) {
+	if m.source == nil {
 		return nil
 	}
-	c := m.Started
+	conn := m.connect(ctx)
+	if conn == nil {
+		return nil
+	}
+	if conn.Cluster().Differs(storedCluster(m.Store)) {
+		return errors.New("the node has joined another cluster; exiting so that the next start discards the state of the previous one")
+	}
+	storeCluster(m.Store, conn.Cluster())
+	close(m.connected)
+	m.version = registration.LoadVersion(ctx, m.Started.RootDirectory, m.Version)
 	parts, ctx := errgroup.WithContext(ctx)
-	parts.Go(func() error { return m.register(ctx, a) })
+	parts.Go(func() error { return conn.Run(ctx, m.reportOnce("Cannot reload the node's credentials")) })
+	parts.Go(func() error {
+		answered := m.version.Refresh(ctx, m.client.Core) // first, so that the Node is created with the right version
+		parts.Go(func() error { m.version.Run(ctx, m.client.Core, answered); return nil })
+		return m.register(ctx, a)
+	})
 	parts.Go(func() error { return m.serve(ctx, a) })
 	parts.Go(func() error { return m.reporter.Run(ctx, m.client, m.Events, m.sentEvents(), m.saveSentEvents) })
-	switch {
-	case !c.RotateCertificates:
-	case m.clientDir == "":
-		klog.InfoS("rotateCertificates has no effect: the kubeconfig names no certificate that nodelet or a kubelet got from the cluster",
-			"kubeconfig", c.Kubeconfig)
-	default:
-		parts.Go(func() error {
-			certificates.NewClient(m.clientDir, m.Facts.Name).Run(ctx, m.client.Certificates)
-			return nil
-		})
-	}
+	parts.Go(func() error { m.rotate(ctx, conn.Renewable()); return nil })
 	return parts.Wait()
+}
+
+// rotate renews the client certificate, which may be nil, if that is configured.
+func (m *membership) rotate(ctx context.Context, cert *certificates.Certificate) {
+	switch {
+	case !m.Started.RotateCertificates:
+	case cert == nil:
+		m.Events.Node(corev1.EventTypeWarning, "CertificateNotRotated", "rotateCertificates has no effect: kubeconfig "+
+			m.Started.Kubeconfig+" has no client certificate of user system:node:"+m.Facts.Name)
+	default:
+		cert.Run(ctx, m.client.Certificates)
+	}
 }
 
 // metaEvents is the store key for the revision of the last event sent to the cluster.

@@ -2,11 +2,9 @@ package certificates
 
 import (
 	"context"
-	"crypto/tls"
 	"errors"
 	"fmt"
 	"io/fs"
-	"time"
 
 	"k8s.io/client-go/rest"
 	"k8s.io/client-go/tools/clientcmd"
@@ -16,58 +14,33 @@ import (
 	"nodelet.dev/nodelet/internal/host/atomicfile"
 )
 
-// Bootstrap joins a node to a cluster: it gets the node's first client certificate with the credentials of the bootstrap
-// kubeconfig, and writes the kubeconfig that names it. It does nothing if the kubeconfig is there and its certificate has
-// not expired. It waits until the cluster signs the certificate, for which an administrator may be needed, or ctx ends.
-func Bootstrap(ctx context.Context, kubeconfigPath, bootstrapKubeconfigPath, dir, nodeName string) error {
-	missing := usable(kubeconfigPath)
-	if missing == nil {
-		return nil
-	}
+// Obtain returns the node's access to its cluster. If the kubeconfig is missing or its certificate has expired, it first
+// requests a certificate with the bootstrap kubeconfig, waits until the cluster signs it, and writes the kubeconfig.
+func (c Credentials) Obtain(ctx context.Context) (*rest.Config, error) {
+	access, missing := c.load()
 	if !errors.Is(missing, fs.ErrNotExist) && !errors.Is(missing, errExpired) {
-		return missing
+		return access, missing
 	}
-	if bootstrapKubeconfigPath == "" {
-		return fmt.Errorf("%w; a bootstrap kubeconfig is needed to get a certificate", missing)
+	if c.Bootstrap == "" {
+		return nil, fmt.Errorf("%w; a bootstrap kubeconfig is needed to get a certificate", missing)
 	}
-	config, err := kubeclient.Load(bootstrapKubeconfigPath)
+	config, err := kubeclient.Load(c.Bootstrap)
 	if err != nil {
-		return err
+		return nil, fmt.Errorf("%w; a bootstrap kubeconfig is needed to get a certificate: %w", missing, err)
 	}
 	client, err := kubeclient.New(config, "nodelet")
 	if err != nil {
-		return err
+		return nil, err
 	}
-	// A certificate that is there may be of another cluster.
-	c := NewClient(dir, nodeName)
-	if err := c.request(ctx, client.Certificates); err != nil {
-		return fmt.Errorf("cannot get a client certificate for node %s: %w", nodeName, err)
+	// An existing certificate may be of another cluster.
+	certificate := NewClient(c.Dir, c.Node)
+	if err := certificate.request(ctx, client.Certificates); err != nil {
+		return nil, fmt.Errorf("cannot get a client certificate for node %s: %w", c.Node, err)
 	}
-	return writeKubeconfig(kubeconfigPath, bootstrapKubeconfigPath, c.file)
-}
-
-var errExpired = errors.New("its client certificate has expired")
-
-// usable returns why a kubeconfig cannot be used, or nil.
-func usable(path string) error {
-	config, err := kubeclient.Load(path)
-	if err != nil {
-		return err
+	if err := writeKubeconfig(c.Kubeconfig, c.Bootstrap, certificate.file); err != nil {
+		return nil, err
 	}
-	if err := rest.LoadTLSFiles(config); err != nil {
-		return fmt.Errorf("cannot use kubeconfig %s: %w", path, err)
-	}
-	if len(config.CertData) == 0 {
-		return nil // it has credentials of another kind
-	}
-	c, err := tls.X509KeyPair(config.CertData, config.KeyData)
-	if err == nil && time.Now().After(c.Leaf.NotAfter) {
-		err = errExpired
-	}
-	if err != nil {
-		return fmt.Errorf("cannot use kubeconfig %s: %w", path, err)
-	}
-	return nil
+	return c.load()
 }
 
 // writeKubeconfig writes a kubeconfig for the cluster of another one, with a file that has a certificate and its key.

@@ -35,6 +35,9 @@ const (
 // Certificate is one that the cluster signs for the node. It is kept with its key in one file, which others may read
 // again when it changes, as client-go does.
 type Certificate struct {
+	// Failed, if set before Run, is called for each failed renewal.
+	Failed func()
+
 	node       string
 	file       string // the certificate and its key, in PEM
 	nextKey    string // a file with the key of a certificate that is asked for
@@ -57,9 +60,12 @@ const currentSuffix = "-current.pem"
 // clientName begins the names of the files of the client certificate.
 const clientName = "kubelet-client"
 
-// ClientDir returns the directory of the client certificate that a kubeconfig names, "" when it names none that this
+// servingName begins the names of the files of the serving certificate.
+const servingName = "kubelet-server"
+
+// clientDir returns the directory of the client certificate that a kubeconfig names, "" when it names none that this
 // package could have written: only such a one can be replaced.
-func ClientDir(config *rest.Config) string {
+func clientDir(config *rest.Config) string {
 	if config.CertFile != config.KeyFile || filepath.Base(config.CertFile) != clientName+currentSuffix {
 		return ""
 	}
@@ -75,7 +81,7 @@ func NewClient(dir, nodeName string) *Certificate {
 // NewServing returns the certificate of the node's own server, <dir>/kubelet-server-current.pem. Hosts returns the host
 // names and IP addresses of the node; when they change there is a new certificate.
 func NewServing(dir, nodeName string, hosts func() []string) *Certificate {
-	return newCertificate(dir, nodeName, "kubelet-server", certificatesv1.KubeletServingSignerName, certificatesv1.UsageServerAuth, hosts)
+	return newCertificate(dir, nodeName, servingName, certificatesv1.KubeletServingSignerName, certificatesv1.UsageServerAuth, hosts)
 }
 
 func newCertificate(dir, node, name, signer string, usage certificatesv1.KeyUsage, hosts func() []string) *Certificate {
@@ -121,6 +127,14 @@ func (c *Certificate) due() bool {
 	return p == nil || !time.Now().Before(p.renewAt)
 }
 
+// NotAfter returns when the certificate expires, or the zero time if there is none.
+func (c *Certificate) NotAfter() time.Time {
+	if p := c.current.Load(); p != nil {
+		return p.Leaf.NotAfter
+	}
+	return time.Time{}
+}
+
 // GetCertificate returns the current certificate, for the field of this name in a tls.Config.
 func (c *Certificate) GetCertificate(*tls.ClientHelloInfo) (*tls.Certificate, error) {
 	if p := c.current.Load(); p != nil {
@@ -138,7 +152,13 @@ func (c *Certificate) Run(ctx context.Context, client rest.Interface) {
 			if err := c.request(ctx, client); err != nil && ctx.Err() == nil {
 				klog.ErrorS(err, "Cannot renew a certificate of the node", "path", c.file, "nextTryIn", retryAfter)
 				wait = retryAfter
+				if c.Failed != nil {
+					c.Failed()
+				}
 			}
+		}
+		if p := c.current.Load(); p != nil && time.Until(p.renewAt) > 0 { // a short-lived one could expire between two checks
+			wait = min(wait, time.Until(p.renewAt))
 		}
 		if !host.Sleep(ctx, wait) {
 			return

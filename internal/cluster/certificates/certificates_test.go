@@ -2,6 +2,7 @@ package certificates
 
 import (
 	"context"
+	"errors"
 	"os"
 	"path/filepath"
 	"slices"
@@ -33,13 +34,26 @@ func requests(s *fakeapi.Server) []certificatesv1.CertificateSigningRequest {
 	return all.Items
 }
 
-// joining runs Bootstrap until it ends or the returned function is called.
+func obtain(ctx context.Context, kubeconfig, bootstrap, dir string) error {
+	_, err := Credentials{Kubeconfig: kubeconfig, Bootstrap: bootstrap, Dir: dir, Node: "edge"}.Obtain(ctx)
+	return err
+}
+
+// requireIssued checks the result of Obtain for a certificate that may expire before it is first used.
+func requireIssued(t *testing.T, err error) {
+	t.Helper()
+	if !errors.Is(err, errExpired) {
+		require.NoError(t, err)
+	}
+}
+
+// joining runs Obtain until it ends or the returned function is called.
 func joining(t *testing.T, kubeconfig, bootstrap, dir string) (ended <-chan error, stop func()) {
 	t.Helper()
 	ctx, cancel := context.WithCancel(t.Context())
 	t.Cleanup(cancel)
 	done := make(chan error, 1)
-	go func() { done <- Bootstrap(ctx, kubeconfig, bootstrap, dir, "edge") }()
+	go func() { done <- obtain(ctx, kubeconfig, bootstrap, dir) }()
 	return done, cancel
 }
 
@@ -56,14 +70,14 @@ func TestBootstrap(t *testing.T) {
 
 	ended, _ = joining(t, kubeconfig, bootstrap, dir)
 	require.Equal(t, 1, s.Sign(time.Second))
-	require.NoError(t, <-ended)
+	requireIssued(t, <-ended)
 	require.Len(t, requests(s), 1, "the second agent waited for the same one")
 	info, err := os.Stat(filepath.Join(dir, "kubelet-client-current.pem"))
 	require.NoError(t, err)
 	require.Equal(t, os.FileMode(0o600), info.Mode())
 
-	s.WaitFor(func() bool { return usable(kubeconfig) != nil })
-	require.EqualError(t, Bootstrap(t.Context(), kubeconfig, "", dir, "edge"), "cannot use kubeconfig "+kubeconfig+
+	s.WaitFor(func() bool { return obtain(t.Context(), kubeconfig, "", dir) != nil })
+	require.EqualError(t, obtain(t.Context(), kubeconfig, "", dir), "cannot use kubeconfig "+kubeconfig+
 		": its client certificate has expired; a bootstrap kubeconfig is needed to get a certificate")
 	ended, _ = joining(t, kubeconfig, bootstrap, dir)
 	s.WaitFor(func() bool { return s.Sign(time.Hour) == 1 })
@@ -72,7 +86,7 @@ func TestBootstrap(t *testing.T) {
 	require.NoError(t, newClient(t, kubeconfig).Core.Get().Resource("nodes").Do(t.Context()).Error())
 	all := s.Requests()
 	require.Equal(t, "system:node:edge", all[len(all)-1].User)
-	require.NoError(t, Bootstrap(t.Context(), kubeconfig, "/nowhere", dir, "edge"))
+	require.NoError(t, obtain(t.Context(), kubeconfig, "/nowhere", dir))
 	require.Len(t, s.Requests(), len(all), "there is nothing to do")
 	require.NoError(t, os.Remove(filepath.Join(dir, "kubelet-client-current.pem")))
 	ended, _ = joining(t, kubeconfig, bootstrap, dir)

@@ -21,7 +21,7 @@ func TestRealCertificates(t *testing.T) {
 	bootstrap, err := plane.Kubeconfig("newcomer", controlplane.Bootstrappers)
 	require.NoError(t, err)
 	kubeconfig := filepath.Join(dir, "kubeconfig")
-	require.NoError(t, Bootstrap(t.Context(), kubeconfig, bootstrap, dir, "edge"))
+	require.NoError(t, obtain(t.Context(), kubeconfig, bootstrap, dir))
 	own := func() (string, *kubeclient.Client) {
 		config, err := kubeclient.Load(kubeconfig)
 		require.NoError(t, err)
@@ -29,7 +29,7 @@ func TestRealCertificates(t *testing.T) {
 		require.NoError(t, err)
 		err = client.Core.Get().Resource("nodes").Name("edge").Do(t.Context()).Error()
 		require.True(t, apierrors.IsNotFound(err), "it may ask for its Node, and has none yet: %v", err)
-		return ClientDir(config), client
+		return clientDir(config), client
 	}
 	certificateDir, client := own()
 

@@ -114,7 +114,7 @@ func (c *Certificate) signingRequest(keyPEM []byte) (*certificatesv1.Certificate
 	if err != nil {
 		return nil, fmt.Errorf("cannot read the key %s: %w", c.nextKey, err)
 	}
-	subject := &pkix.Name{CommonName: "system:node:" + c.node, Organization: []string{"system:nodes"}}
+	subject := &pkix.Name{CommonName: nodeUser + c.node, Organization: []string{"system:nodes"}}
 	text, err := cert.MakeCSR(key, subject, names, ips)
 	if err != nil {
 		return nil, fmt.Errorf("cannot make a certificate signing request for node %s: %w", c.node, err)

@@ -11,7 +11,6 @@ import (
 	"github.com/stretchr/testify/require"
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/resource"
-	"k8s.io/apimachinery/pkg/util/version"
 
 	"nodelet.dev/nodelet/internal/node"
 	"nodelet.dev/nodelet/internal/node/eviction"
@@ -96,7 +95,7 @@ func TestSystemInfo(t *testing.T) {
 	}
 	facts := node.Facts{BootID: "b", Kernel: "6.1"}
 	want := corev1.NodeSystemInfo{
-		BootID: "b", KernelVersion: "6.1", OSImage: "Linux", KubeletVersion: kubernetesVersion + "+nodelet-1.2.3", OperatingSystem: "linux", Architecture: goruntime.GOARCH,
+		BootID: "b", KernelVersion: "6.1", OSImage: "Linux", KubeletVersion: "v1.2.3", OperatingSystem: "linux", Architecture: goruntime.GOARCH,
 	}
 	require.Equal(t, want, SystemInfo(root, facts, "v1.2.3"))
 	write("etc/machine-id", "m\n")
@@ -107,17 +106,4 @@ func TestSystemInfo(t *testing.T) {
 	facts.SwapBytes = 1 << 30
 	want.SystemUUID, want.Swap = "u", &corev1.NodeSwapStatus{Capacity: &facts.SwapBytes}
 	require.Equal(t, want, SystemInfo(root, facts, "v1.2.3"))
-}
-
-// TestKubeletVersion: every version of ours gives one of Kubernetes, and of the Kubernetes that go.mod has.
-func TestKubeletVersion(t *testing.T) {
-	for _, ours := range []string{"v1.2.3", "v0.0.0-dev", "v1.2.3-rc.1+dirty", "1.2.3~git"} {
-		v, err := version.ParseSemantic(kubeletVersion(ours))
-		require.NoError(t, err)
-		require.Equal(t, kubernetesVersion, fmt.Sprintf("v%d.%d.%d", v.Major(), v.Minor(), v.Patch()))
-		require.Empty(t, v.PreRelease())
-	}
-	text, err := os.ReadFile("../../../go.mod")
-	require.NoError(t, err)
-	require.Contains(t, string(text), "k8s.io/kubernetes "+kubernetesVersion+"\n", "kubernetesVersion follows go.mod")
 }

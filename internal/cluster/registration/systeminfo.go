@@ -12,13 +12,10 @@ import (
 	"nodelet.dev/nodelet/internal/node"
 )
 
-// kubernetesVersion is the release of Kubernetes whose node API this is. It follows the modules in go.mod.
-const kubernetesVersion = "v1.37.2"
-
 // SystemInfo returns what does not change while the agent runs: the names of the machine, of its boot and of its
 // software. Root is where the files of the machine are, "/" but for tests; what is not there stays empty, as in many
-// containers and virtual machines. Version is that of nodelet.
-func SystemInfo(root string, facts node.Facts, version string) corev1.NodeSystemInfo {
+// containers and virtual machines. kubeletVersion is that of [Version].
+func SystemInfo(root string, facts node.Facts, kubeletVersion string) corev1.NodeSystemInfo {
 	machineID := line(root, "etc/machine-id")
 	info := corev1.NodeSystemInfo{
 		MachineID:       machineID,
@@ -26,7 +23,7 @@ func SystemInfo(root string, facts node.Facts, version string) corev1.NodeSystem
 		BootID:          facts.BootID,
 		KernelVersion:   facts.Kernel,
 		OSImage:         cmp.Or(prettyName(root, "etc/os-release"), prettyName(root, "usr/lib/os-release"), "Linux"),
-		KubeletVersion:  kubeletVersion(version),
+		KubeletVersion:  kubeletVersion,
 		OperatingSystem: goruntime.GOOS,
 		Architecture:    goruntime.GOARCH,
 	}
@@ -34,18 +31,6 @@ func SystemInfo(root string, facts node.Facts, version string) corev1.NodeSystem
 		info.Swap = &corev1.NodeSwapStatus{Capacity: &facts.SwapBytes}
 	}
 	return info
-}
-
-// kubeletVersion returns the version that a Node shows, such as v1.37.2+nodelet-1.2.3: the control plane and kubectl
-// expect a version of Kubernetes, and allow for an addition.
-func kubeletVersion(nodelet string) string {
-	allowed := func(r rune) rune {
-		if r >= '0' && r <= '9' || r >= 'a' && r <= 'z' || r >= 'A' && r <= 'Z' || r == '.' || r == '-' {
-			return r
-		}
-		return '-'
-	}
-	return kubernetesVersion + "+nodelet-" + strings.Map(allowed, strings.TrimPrefix(nodelet, "v"))
 }
 
 // prettyName returns how a distribution calls itself, from its os-release file.

@@ -29,6 +29,8 @@ const volumesDir = "volumes"
 type Options struct {
 	// Root is the agent's root directory; pods live in Root/pods.
 	Root string
+	// ClaimsDir holds the data of standalone claims; empty means Root/claims.
+	ClaimsDir string
 	// MemoryBytes is the memory that pods may use; it bounds a tmpfs. Zero leaves
 	// that to the kernel.
 	MemoryBytes int64
@@ -59,8 +61,8 @@ type host struct {
 // New returns a manager. Nothing is created before the first SetUp.
 func New(o Options) *Manager {
 	h := &host{
-		pods: filepath.Join(o.Root, "pods"), Claims: newClaimStore(filepath.Join(o.Root, "claims")), memoryBytes: o.MemoryBytes,
-		objects: o.Objects, resource: o.Resource,
+		pods: filepath.Join(o.Root, "pods"), Claims: newClaimStore(cmp.Or(o.ClaimsDir, filepath.Join(o.Root, "claims"))),
+		memoryBytes: o.MemoryBytes, objects: o.Objects, resource: o.Resource,
 	}
 	return &Manager{host: h, types: volumeTypes(h)}
 }

@@ -208,6 +208,21 @@ func (s *Store) Keep(set objects.Set, last bool, used References) (kept objects.
 	return set, changed
 }
 
+// ForgetCluster deletes the stored pods and objects of a cluster.
+func ForgetCluster(disk *store.Store) error {
+	instances, _ := disk.All() // an unreadable pod is not started either
+	var failures []error
+	for _, in := range instances {
+		if pod.FromCluster(in.Pod) {
+			failures = append(failures, disk.Soon().Delete(in.UID()))
+		}
+	}
+	for _, kind := range storedKinds() {
+		failures = append(failures, disk.Soon().KeepObjects(kindOf(kind, pod.ClusterSource), pod.ClusterSource, nil))
+	}
+	return errors.Join(failures...)
+}
+
 // encode adds the stored form of objects to a map by kind and key.
 func encode[T objects.Object](into map[string]map[string][]byte, list []T) {
 	for _, o := range list {

@@ -1,0 +1,59 @@
+package agent
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"k8s.io/klog/v2"
+
+	"nodelet.dev/nodelet/internal/apis/config"
+	"nodelet.dev/nodelet/internal/cluster/certificates"
+	"nodelet.dev/nodelet/internal/cluster/registration"
+	"nodelet.dev/nodelet/internal/source/checkpoint"
+	"nodelet.dev/nodelet/internal/store"
+)
+
+// metaCluster is the store key for the identity of the cluster that the stored pods belong to.
+const metaCluster = "clusterCA"
+
+func storedCluster(db *store.Store) certificates.Identity {
+	return strings.Fields(loadMeta(db, metaCluster, ""))
+}
+
+// storeCluster records an identity, unless it is unknown or unchanged.
+func storeCluster(db *store.Store, id certificates.Identity) {
+	if len(id) == 0 || slices.Equal(id, storedCluster(db)) {
+		return
+	}
+	if err := db.PutMeta(metaCluster, []byte(strings.Join(id, " "))); err != nil {
+		klog.ErrorS(err, "Cannot store which cluster the node belongs to")
+	}
+}
+
+// discardClusterState runs before any state is loaded. If the node now belongs to another cluster, it deletes the pods,
+// Secrets and keys of the previous one. A missing kubeconfig deletes nothing: its disk may be mounted late.
+func discardClusterState(db *store.Store, c *config.Configuration, node string) error {
+	if !c.Joins() {
+		return nil
+	}
+	own := credentials(c, node)
+	current := own.Cluster()
+	if !current.Differs(storedCluster(db)) {
+		return nil
+	}
+	klog.InfoS("The kubeconfig has another CA; discarding the pods, Secrets and certificates of the previous cluster", "kubeconfig", c.Kubeconfig)
+	err := os.Remove(filepath.Join(c.RootDirectory, registration.VersionFile))
+	if errors.Is(err, fs.ErrNotExist) {
+		err = nil
+	}
+	if err := errors.Join(err, own.RemoveIssued(), checkpoint.ForgetCluster(db), db.Compact()); err != nil {
+		return fmt.Errorf("cannot discard the state of the previous cluster: %w", err)
+	}
+	storeCluster(db, current) // last, so that the next start repeats an interrupted attempt
+	return nil
+}
