@@ -42,7 +42,11 @@ func loadConfig(cmd *cobra.Command) (config.Loaded, error) {
 			given[name] = f.Value.String()
 		}
 	}
-	l, err := config.Load(config.Find(os.Environ(), given))
+	return loadSources(config.Find(os.Environ(), given))
+}
+
+func loadSources(s config.Sources) (config.Loaded, error) {
+	l, err := config.Load(s)
 	if err != nil {
 		return l, &exitError{exitConfig, err}
 	}

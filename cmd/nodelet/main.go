@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"os"
 	"os/signal"
+	"path/filepath"
 	"syscall"
 	"time"
 
@@ -27,7 +28,12 @@ const (
 
 func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGINT, syscall.SIGTERM)
-	err := execute(ctx, os.Args[1:])
+	var err error
+	if filepath.Base(os.Args[0]) == "kubelet" {
+		err = kubeletCommand().ExecuteContext(ctx)
+	} else {
+		err = execute(ctx, os.Args[1:])
+	}
 	stop()
 	if err == nil {
 		return

@@ -31,7 +31,9 @@ Each flag has an environment variable, such as NODELET_ROOT_DIR for --root-dir.`
 		Example: `  nodelet run
   nodelet run --static-pod-path ./pods --root-dir /tmp/nodelet --run-dir /tmp/nodelet/run`,
 		Args: noArgs,
-		RunE: func(cmd *cobra.Command, _ []string) error { return run(cmd) },
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			return run(cmd, func() (config.Loaded, error) { return loadConfig(cmd) }, nil)
+		},
 	}
 	addConfigFlags(cmd.Flags())
 	return cmd
@@ -41,7 +43,8 @@ Each flag has an environment variable, such as NODELET_ROOT_DIR for --root-dir.`
 // counts more than the work of its garbage collector: with 100 pods it takes 28 MB instead of 35.
 const gcPercent = 50
 
-func run(cmd *cobra.Command) error {
+// run runs the agent. load reads the configuration, again for each reload; prepare, unless nil, precedes the start.
+func run(cmd *cobra.Command, load func() (config.Loaded, error), prepare func(rootDir string) error) error {
 	if os.Getenv("GOGC") == "" {
 		debug.SetGCPercent(gcPercent)
 	}
@@ -49,7 +52,7 @@ func run(cmd *cobra.Command) error {
 	defer stop()
 	dumps, stopDumps := requests(syscall.SIGUSR1)
 	defer stopDumps()
-	l, err := loadConfig(cmd)
+	l, err := load()
 	if err != nil {
 		return err
 	}
@@ -68,6 +71,15 @@ func run(cmd *cobra.Command) error {
 	if os.Geteuid() != 0 {
 		return errors.New("cannot run pods: nodelet run needs root")
 	}
+	if prepare != nil {
+		if err := prepare(c.RootDirectory); err != nil {
+			return err
+		}
+	}
+	return runAgent(cmd, c, load, reloads, dumps)
+}
+
+func runAgent(cmd *cobra.Command, c config.Configuration, load func() (config.Loaded, error), reloads, dumps <-chan os.Signal) error {
 	notifier, err := systemd.New()
 	if err != nil {
 		return err
@@ -84,7 +96,7 @@ func run(cmd *cobra.Command) error {
 	}
 	reload := func(context.Context) {
 		notifier.Reloading()
-		a.Reload(loadAgain(cmd))
+		a.Reload(loadAgain(load))
 		notifier.Ready()
 	}
 	dump := func(ctx context.Context) {
@@ -109,9 +121,9 @@ func run(cmd *cobra.Command) error {
 	})
 }
 
-// loadAgain loads the configuration as loadConfig does, and lets the log follow.
-func loadAgain(cmd *cobra.Command) (config.Loaded, error) {
-	l, err := loadConfig(cmd)
+// loadAgain reloads the configuration and applies its log verbosity.
+func loadAgain(load func() (config.Loaded, error)) (config.Loaded, error) {
+	l, err := load()
 	if err == nil {
 		err = logging.SetVerbosity(int(l.Config.Logging.Verbosity))
 	}

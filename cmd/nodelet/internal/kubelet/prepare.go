@@ -1,0 +1,39 @@
+package kubelet
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+)
+
+// Prepare checks that the root directory has no pods of a real kubelet, and creates the directories that CSI drivers and
+// device plug-ins mount.
+func Prepare(root string) error {
+	if err := checkNoKubeletPods(filepath.Join(root, "pods")); err != nil {
+		return err
+	}
+	for _, name := range []string{"pods", "plugins", "plugins_registry", "device-plugins", "pod-resources"} {
+		if err := os.MkdirAll(filepath.Join(root, name), 0o750); err != nil {
+			return fmt.Errorf("cannot create the kubelet's directories: %w", err)
+		}
+	}
+	return nil
+}
+
+// checkNoKubeletPods keeps housekeeping away from a real kubelet's pods. It would take their directories, with any
+// mounted volumes, and their cgroups for leftovers. Only the kubelet creates a plugins directory for each pod.
+func checkNoKubeletPods(pods string) error {
+	entries, err := os.ReadDir(pods)
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return fmt.Errorf("cannot look for the pods of a previous kubelet: %w", err)
+	}
+	for _, e := range entries {
+		if _, err := os.Lstat(filepath.Join(pods, e.Name(), "plugins")); err == nil {
+			return fmt.Errorf("cannot start: %s belongs to a pod of the previous kubelet, which nodelet cannot adopt; "+
+				"see \"Replace a kubelet\" in: nodelet help clusters", filepath.Join(pods, e.Name()))
+		}
+	}
+	return nil
+}
