@@ -112,11 +112,11 @@ func others(m Machine, endpoint string, holder int, sandboxes []*runtimeapi.PodS
 		}
 	}
 	switch {
+	case len(foreign) > 0:
+		return fail(name, "drain the node, then list them with crictl pods and remove them with crictl rmp -f ID",
+			"the runtime has pods of a kubelet (%s): nodelet cannot adopt them, and they keep their names, ports and volumes", some(foreign))
 	case len(unsure) > 0:
 		return warn(name, "make sure that it uses another runtime, or stop it", "%s may use the same runtime", strings.Join(unsure, " and "))
-	case len(foreign) > 0:
-		return warn(name, "nothing, if they are wanted; else find out whose they are: crictl pods",
-			"the runtime has pods of another agent (%s): nodelet leaves them alone", some(foreign))
 	}
 	return ok(name, "none on this runtime")
 }

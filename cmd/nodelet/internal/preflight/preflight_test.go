@@ -392,7 +392,7 @@ func TestRuntimes(t *testing.T) {
 			func(f *fakeRuntime) {
 				f.sandboxes = []*runtimeapi.PodSandbox{sandbox("shop", "web", true), sandbox("kube-system", "proxy", false), {Labels: map[string]string{"made": "by crictl"}}}
 			},
-			[]string{"warn other agents: the runtime has pods of another agent (kube-system/proxy): nodelet leaves them alone | nothing, if they are wanted; else find out whose they are: crictl pods"},
+			[]string{"fail other agents: the runtime has pods of a kubelet (kube-system/proxy): nodelet cannot adopt them, and they keep their names, ports and volumes | drain the node, then list them with crictl pods and remove them with crictl rmp -f ID"},
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
