@@ -54,8 +54,14 @@ type Client struct {
 	removed       removedSandboxes
 	eventSource   atomic.Value // of string: what Status reports
 	signal        signaller
+	nodeOverrides
+}
+
+// nodeOverrides are the parts of Options.Node that can change while the client runs.
+type nodeOverrides struct {
 	// seccompDefault is whether containers without a profile get the runtime's own.
 	seccompDefault atomic.Bool
+	hostIPs        atomic.Pointer[[]string] // nil before Network.SetHostIPs
 }
 
 // New returns a client that is not connected yet.
@@ -179,6 +185,9 @@ func (c *Client) node() (convert.Node, error) {
 	}
 	node := c.o.Node
 	node.ResolvConf, node.SeccompDefault = resolv, c.seccompDefault.Load()
+	if ips := c.hostIPs.Load(); ips != nil {
+		node.HostIPs = *ips
+	}
 	return node, nil
 }
 

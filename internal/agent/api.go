@@ -51,8 +51,8 @@ func (a api) Logs(q agentapi.LogRequest) (agentapi.LogStream, error) { return a.
 // Services implements server.Agent.
 func (a api) Services() agentapi.ServiceList {
 	hostIP := ""
-	if len(a.Facts.HostIPs) > 0 {
-		hostIP = a.Facts.HostIPs[0]
+	if ips := a.loop.addresses.Get(); len(ips) > 0 {
+		hostIP = ips[0]
 	}
 	return a.services.List(hostIP)
 }

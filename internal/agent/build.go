@@ -137,6 +137,7 @@ func (a *Agent) buildLoop(m machine, guard *admission.Guard) {
 	})
 	r.Metrics.Watch(view.Scrape)
 	reports, ports := workerdeps.NewReports(), network.NewHostPorts()
+	addresses := node.NewAddresses(r.Facts.HostIPs, a.cfg.NodeIP != "")
 	power := shutdownHandler{
 		Machine: m.power, Levels: a.cfg.ShutdownLevels(), Store: a.store, Events: a.events, Metrics: r.Metrics, Health: health,
 	}
@@ -146,11 +147,11 @@ func (a *Agent) buildLoop(m machine, guard *admission.Guard) {
 				NodeName: r.Facts.Name, Sources: names(m.sources), NewUID: newUID, Guard: guard,
 				Uses: func(p *corev1.Pod, container string) string { return r.usesLike(p, container, "") },
 			}),
-			workers: podworkers.New(a.outer.ctx, r.workerDeps(reports, ports)),
+			workers: podworkers.New(a.outer.ctx, r.workerDeps(reports, ports, addresses)),
 			store:   a.store, now: r.Now, images: r.Images, logs: r.Logs, cgroups: r.Cgroups, ports: ports,
 			publisher: publisher{
 				pods: r.Pods, view: view, member: a.member, events: a.events, metrics: r.Metrics, probed: r.Probed, activity: r.Activity,
-				podsDown: power.PodsDown,
+				podsDown: power.PodsDown, addresses: addresses, nodeChanged: make(chan struct{}, 1),
 			},
 		},
 		housekeeper: housekeeping.New(housekeeping.Options{
@@ -165,7 +166,7 @@ func (a *Agent) buildLoop(m machine, guard *admission.Guard) {
 	}
 	a.evictor = pressure.New(pressure.Options{
 		Config: r.Current, Store: a.store, Events: a.events, Metrics: r.Metrics, Volumes: r.Volumes, Now: r.Now, Loop: evictionLoop{a.loop},
-		Show: view.SetPressures, Gauge: m.gauge, RemoveDead: r.RemoveDead, PurgeImages: r.Images.Purge,
+		Show: a.loop.showPressures, Gauge: m.gauge, RemoveDead: r.RemoveDead, PurgeImages: r.Images.Purge,
 	})
 	a.api = api{View: view, loop: a.loop, client: r.Client, services: r.Services}
 	a.reloader = &reloader{
@@ -175,7 +176,7 @@ func (a *Agent) buildLoop(m machine, guard *admission.Guard) {
 }
 
 // workerDeps wires what the pod workers call.
-func (r *components) workerDeps(reports *workerdeps.Reports, ports *network.HostPorts) *podworkers.Deps {
+func (r *components) workerDeps(reports *workerdeps.Reports, ports *network.HostPorts, addresses *node.Addresses) *podworkers.Deps {
 	sink := workerdeps.Sink{
 		Pods: r.Pods, Reports: reports, Activity: r.Activity, Services: r.Services, Events: r.Events, Logs: r.Logs, Users: r.Users,
 	}
@@ -194,7 +195,7 @@ func (r *components) workerDeps(reports *workerdeps.Reports, ports *network.Host
 		Begin: r.Activity.BeginWave, Acting: sink.BeginAction, CallTimeout: r.Started.RuntimeRequestTimeout.Duration,
 		Settings: podworkers.Settings{
 			Limits: func() plan.Limits { return planLimits(r.Current.Load()) }, HostIPs: r.Facts.HostIPs, RuntimeName: "containerd",
-			Uses: r.usesLike,
+			Uses: r.usesLike, CurrentHostIPs: addresses.Get,
 		},
 	}
 }

@@ -2,6 +2,7 @@ package agent
 
 import (
 	"fmt"
+	"slices"
 	"strconv"
 	"time"
 
@@ -10,9 +11,12 @@ import (
 
 	"nodelet.dev/nodelet/internal/agent/activity"
 	"nodelet.dev/nodelet/internal/agent/introspection"
+	"nodelet.dev/nodelet/internal/host"
 	"nodelet.dev/nodelet/internal/images"
 	"nodelet.dev/nodelet/internal/network"
+	"nodelet.dev/nodelet/internal/node"
 	"nodelet.dev/nodelet/internal/node/cgroups"
+	"nodelet.dev/nodelet/internal/node/eviction"
 	"nodelet.dev/nodelet/internal/node/logs"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podmanager"
@@ -39,13 +43,16 @@ type executor struct {
 
 // publisher applies the effects that only report: events, metrics and status.
 type publisher struct {
-	pods     *cache.Cache
-	view     *introspection.View
-	member   *membership
-	events   *events.Log
-	metrics  *metrics.Metrics
-	probed   *metrics.Probes
-	activity *activity.Tracker
+	pods      *cache.Cache
+	view      *introspection.View
+	member    *membership
+	events    *events.Log
+	metrics   *metrics.Metrics
+	probed    *metrics.Probes
+	activity  *activity.Tracker
+	addresses *node.Addresses
+	// nodeChanged triggers an update of the cluster's Node object.
+	nodeChanged chan struct{}
 	// podsDown is called when the pods have stopped for a shutdown, or their time is up.
 	podsDown func(left []types.NamespacedName)
 }
@@ -144,6 +151,8 @@ func (x publisher) publish(effect podmanager.Effect) {
 	switch e := effect.(type) {
 	case podmanager.Pending:
 		x.pods.PutPending(e.Pod, e.Why)
+	case podmanager.Waiting:
+		x.member.Waiting(e.Pod, e.Why)
 	case podmanager.Reject:
 		x.pods.PutRejected(e.Pod, e.Why)
 	case podmanager.Deleted:
@@ -158,12 +167,22 @@ func (x publisher) publish(effect podmanager.Effect) {
 		x.view.SetSidecarSets(e.Sets)
 	case podmanager.NodeSuspended:
 		x.view.SetSuspended(e.Why)
+		host.Notify(x.nodeChanged)
 	case podmanager.NodeDown:
 		if e.Reason == podmanager.ReasonShutdown {
 			x.podsDown(e.Left)
 		}
 	default:
 		panic(fmt.Sprintf("effect %T is not known", effect))
+	}
+}
+
+// showPressures publishes the pressure conditions. Unlike the other methods, it runs on the evictor's goroutine.
+func (x publisher) showPressures(now []eviction.Pressure) {
+	before := x.view.Holding()
+	x.view.SetPressures(now)
+	if !slices.EqualFunc(before, now, func(a, b eviction.Pressure) bool { return a.Condition == b.Condition }) {
+		host.Notify(x.nodeChanged)
 	}
 }
 

@@ -2,38 +2,79 @@ package agent
 
 import (
 	"context"
+	"slices"
 
-	"golang.org/x/sync/errgroup"
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/klog/v2"
 
 	"nodelet.dev/nodelet/internal/apis/config"
 	"nodelet.dev/nodelet/internal/cluster/registration"
+	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/telemetry/events"
+	"nodelet.dev/nodelet/runtime"
 )
 
 // register maintains the Node object and its Lease until ctx is done.
 func (m *membership) register(ctx context.Context, a api) error {
 	c := m.Started
 	describe := func(ctx context.Context) registration.Description { return m.describe(ctx, a) }
-	node := registration.New(registration.Options{
+	network := podNetwork{runtime: runtime.NewNetwork(a.client), events: m.Events}
+	return registration.New(registration.Options{
 		Client: m.client, Events: m.Events, Name: m.Facts.Name, Taints: taints(c.RegisterWithTaints), ProviderID: c.ProviderID,
+		AwaitNode: c.RegisterNode != nil && !*c.RegisterNode, ExternalCloud: c.CloudProvider == config.CloudExternal, NodeIPs: c.NodeIPs(),
 		LeaseSeconds: c.NodeLeaseDurationSeconds, ReportEvery: c.NodeStatusReportFrequency.Duration, Describe: describe,
-	})
-	parts, ctx := errgroup.WithContext(ctx)
-	parts.Go(func() error { return node.Run(ctx) })
-	parts.Go(func() error {
-		select {
-		case <-ctx.Done():
-		case <-node.Registered():
-			m.reporter.SetNode(node.Node())
-		}
-		return nil
-	})
-	return parts.Wait()
+		Changed: a.loop.nodeChanged,
+		Observe: func(ctx context.Context, node *corev1.Node) {
+			m.reporter.SetNode(node)
+			network.update(ctx, node.Spec.PodCIDRs)
+		},
+	}).Run(ctx)
 }
 
-// hosts returns the addresses and names of the node, for its serving certificate.
-func (m *membership) hosts() []string { return append(m.Facts.HostIPs, m.Facts.Name) }
+// podNetwork passes the Node's pod CIDRs to the runtime.
+type podNetwork struct {
+	runtime runtime.Network
+	events  *events.Log
+	applied []string
+	failing bool
+}
+
+// update calls the runtime if the CIDRs have changed or the last call failed.
+func (n *podNetwork) update(ctx context.Context, cidrs []string) {
+	if len(cidrs) == 0 || slices.Equal(cidrs, n.applied) {
+		return
+	}
+	err := n.runtime.SetPodCIDRs(ctx, cidrs)
+	if err == nil {
+		n.applied = cidrs
+	} else if !n.failing && pod.ClassOf(err) != pod.ClassCancelled {
+		n.events.Node(corev1.EventTypeWarning, "PodCIDRUpdateFailed", err.Error())
+	}
+	n.failing = err != nil
+}
+
+// Waiting reports why a cluster pod has not started.
+func (m *membership) Waiting(p *corev1.Pod, why pod.Wait) {
+	if m.source != nil {
+		m.reporter.Waiting(p, why)
+	}
+}
+
+// hosts returns the addresses and names of the node, for its serving certificate. The API server connects to those in the
+// Node object, which a cloud provider may have set.
+func (m *membership) hosts() (out []string) {
+	node := m.reporter.Node()
+	switch {
+	case node == nil && m.Started.CloudProvider == config.CloudExternal:
+		return nil
+	case node == nil:
+		return append(slices.Clone(m.Facts.HostIPs), m.Facts.Name)
+	}
+	for _, a := range node.Status.Addresses {
+		out = append(out, a.Address)
+	}
+	return out
+}
 
 // declaredFeatures lists the supported Kubernetes feature gates that pods may require of a node.
 func declaredFeatures() []string {
@@ -56,6 +97,11 @@ func (m *membership) describe(ctx context.Context, a api) registration.Descripti
 		Facts: m.Facts, System: m.system(), MaxPods: c.MaxPods, Port: m.Started.Port,
 		Pressures: a.Holding(), DeclaredFeatures: declaredFeatures(),
 	}
+	if a.loop.addresses.Refresh() {
+		klog.InfoS("The node's addresses changed", "addresses", a.loop.addresses.Get())
+		runtime.NewNetwork(a.client).SetHostIPs(a.loop.addresses.Get())
+	}
+	in.Facts.HostIPs = a.loop.addresses.Get()
 	now, err := m.gauge.Runtime.Status(ctx)
 	if err == nil {
 		m.lastRuntime = now

@@ -12,6 +12,7 @@ import (
 	"nodelet.dev/nodelet/internal/agent/pressure"
 	"nodelet.dev/nodelet/internal/agent/workerdeps"
 	"nodelet.dev/nodelet/internal/apis/objects"
+	"nodelet.dev/nodelet/internal/host"
 	"nodelet.dev/nodelet/internal/node"
 	"nodelet.dev/nodelet/internal/node/housekeeping"
 	"nodelet.dev/nodelet/internal/node/volumes"
@@ -56,6 +57,7 @@ func (l *syncLoop) run(ctx context.Context) error {
 			l.handle(podmanager.ImagesPulled{States: l.images.States()})
 		case <-l.reloadCh:
 			l.handle(podmanager.Configured{Config: l.config()})
+			host.Notify(l.nodeChanged)
 		case s := <-l.power.Changes():
 			l.handle(l.power.Changed(s, l.manager.Suspended(podmanager.ReasonShutdown)))
 		case <-ctx.Done():

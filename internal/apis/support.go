@@ -153,7 +153,7 @@ func walkField(table map[string]rules, parent reflect.Value, f jsonField, r rule
 			switch _, huge := pod.HugepagesOf(name); {
 			case huge, name == corev1.ResourceCPU, name == corev1.ResourceMemory, name == corev1.ResourceEphemeralStorage:
 			default:
-				report(path.Key(string(name)), rule{support: refused, reason: otherResources})
+				report(path.Key(string(name)), rule{support: refused, reason: otherResources, ofCluster: pod.ExtendedResource(name)})
 			}
 		}
 		return

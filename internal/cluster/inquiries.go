@@ -107,17 +107,18 @@ func (q *inquiries[V]) take(now time.Time) {
 	}
 }
 
-// settled reports whether all of these were answered once. Of one that was not, why says why.
+// settled reports whether all of these were answered once. Of one that was not, why says why, unless the failure may
+// still be transient.
 func (q *inquiries[V]) settled(wanted asks[V]) (settled bool, why error) {
-	for key := range wanted {
-		if i := q.all[key]; i == nil || !i.answered {
-			if i != nil {
-				why = i.failure
-			}
-			return false, why
+	settled = true
+	for _, key := range slices.SortedFunc(maps.Keys(wanted), pod.CompareKeys) {
+		i := q.all[key]
+		if i != nil && !i.answered && i.failures >= failuresTold {
+			return false, i.failure
 		}
+		settled = settled && i != nil && i.answered
 	}
-	return true, nil
+	return settled, nil
 }
 
 // values returns the answers, ordered by namespace and name.

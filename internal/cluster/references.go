@@ -68,14 +68,19 @@ func (r *references) follow(ctx context.Context, wanted map[objects.Ref]bool) {
 	}
 }
 
-// settled reports whether it is known of all whether they are there. Of one that is not, why says why.
+// settled reports whether it is known of all whether they are there. Of one that is not, why says why, unless the
+// failure may still be transient.
 func (r *references) settled(refs map[objects.Ref]bool) (settled bool, why error) {
+	settled = true
 	for ref := range refs {
-		if _, synced, failure := r.watches[ref].get(); !synced {
-			return false, failure
+		w := r.watches[ref]
+		_, synced, failure := w.get()
+		settled = settled && synced
+		if !synced && failure != nil && w.failing() && (why == nil || failure.Error() < why.Error()) { // the same one each time
+			why = failure
 		}
 	}
-	return true, nil
+	return settled, why
 }
 
 // found returns the referenced objects that exist, in a stable order.

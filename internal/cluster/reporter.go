@@ -45,11 +45,12 @@ type Reporter struct {
 
 // reported is what there is to tell of a pod. It is replaced, and never changed.
 type reported struct {
-	pod    *corev1.Pod
-	status *corev1.PodStatus // nil while there is none
-	gone   bool              // nothing is left of the pod
-	sent   *corev1.PodStatus // the last one that the API server took
-	sentTo types.UID         // the pod that the API server has it for
+	pod     *corev1.Pod
+	status  *corev1.PodStatus // nil while there is none
+	waiting bool              // the pod has not started, and status has only a phase, reason and message
+	gone    bool              // nothing is left of the pod
+	sent    *corev1.PodStatus // the last one that the API server took
+	sentTo  types.UID         // the pod that the API server has it for
 	// version is the resource version of that pod then.
 	version string
 }
@@ -63,12 +64,32 @@ func NewReporter(s *Source, complete func() bool) *Reporter {
 // Put takes the newest report of a pod. It does not block.
 func (r *Reporter) Put(report *podsync.Report) {
 	if report.Status != nil {
-		r.change(report.Pod, func(t *reported) { t.status = report.Status })
+		r.change(report.Pod, func(t *reported) { t.status, t.waiting = report.Status, false })
 	}
 }
 
-// SetNode takes the Node that mirror pods belong to.
-func (r *Reporter) SetNode(n *corev1.Node) { r.node.Store(n) }
+// Waiting takes why a pod of the cluster has not started. It does not block.
+func (r *Reporter) Waiting(p *corev1.Pod, why pod.Wait) {
+	status := &corev1.PodStatus{Phase: corev1.PodPending, Reason: why.Reason, Message: why.Message}
+	r.change(p, func(t *reported) { t.status, t.waiting = status, true })
+}
+
+// SetNode takes the current Node, which owns the mirror pods. They are recreated if its UID has changed.
+func (r *Reporter) SetNode(n *corev1.Node) {
+	if before := r.node.Swap(n); before != nil && before.UID == n.UID {
+		return
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for uid, t := range r.pods {
+		if !pod.FromCluster(t.pod) {
+			r.queue.Add(uid)
+		}
+	}
+}
+
+// Node returns the argument of the last SetNode, or nil.
+func (r *Reporter) Node() *corev1.Node { return r.node.Load() }
 
 // Forget takes that the agent has no pod of that UID any more. It does not block.
 func (r *Reporter) Forget(uid types.UID) {
@@ -82,7 +103,12 @@ func (r *Reporter) Forget(uid types.UID) {
 
 // Deleted takes that nothing is left of a pod that is to be deleted. It does not block.
 func (r *Reporter) Deleted(p *corev1.Pod) {
-	r.change(p, func(t *reported) { t.gone = true })
+	r.change(p, func(t *reported) {
+		t.gone = true
+		if t.waiting { // a Job's finalizer may keep the pod until it has a terminal phase
+			t.status = &corev1.PodStatus{Phase: corev1.PodFailed, Reason: t.status.Reason, Message: t.status.Message}
+		}
+	})
 }
 
 func (r *Reporter) change(p *corev1.Pod, f func(*reported)) {
@@ -129,6 +155,8 @@ func (r *Reporter) checkStatus() {
 			t.sent = nil
 			r.pods[uid] = t
 			r.queue.Add(uid)
+		} else if pod.FromCluster(t.pod) && !r.source.Waiting() && r.source.Pod(uid) == nil {
+			delete(r.pods, uid) // force-deleted; without a worker, no report follows that would drop it
 		}
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 	corev1 "k8s.io/api/core/v1"
 
+	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podsync"
 	"nodelet.dev/nodelet/internal/test/fakeapi"
 )
@@ -189,5 +190,42 @@ func TestSlowReply(t *testing.T) {
 		s.settle()
 		require.Equal(s, corev1.PodRunning, s.stored("web").Status.Phase)
 		s.rests()
+	})
+}
+
+func TestWaitingPodIsPendingUntilDeleted(t *testing.T) {
+	onStage(t, func(s *stage) {
+		p := newPod("web")
+		s.api.Create(p)
+		s.api.Update(p, func() {
+			p.Status = corev1.PodStatus{
+				Phase: corev1.PodRunning, Conditions: []corev1.PodCondition{{Type: corev1.PodReady, Status: corev1.ConditionTrue}},
+				ContainerStatuses: []corev1.ContainerStatus{{Name: "main", RestartCount: 2}},
+			}
+		})
+	}, func(s *stage) {
+		s.reporter.Waiting(s.pod("web"), pod.Wait{Reason: "Unsupported", Message: "no nfs"})
+		s.settle()
+		status := s.stored("web").Status
+		require.Equal(s, "Pending Unsupported no nfs", string(status.Phase)+" "+status.Reason+" "+status.Message)
+		require.Equal(s, corev1.ConditionFalse, status.Conditions[0].Status)
+		require.Len(s, status.ContainerStatuses, 1)
+
+		s.api.Fail(fakeapi.Fault{Method: http.MethodDelete, Code: http.StatusInternalServerError}) // keeps the pod, as a finalizer would
+		s.reporter.Deleted(s.pod("web"))
+		s.settle()
+		require.Equal(s, corev1.PodFailed, s.stored("web").Status.Phase)
+	})
+}
+
+func TestMirrorPodsFollowTheNode(t *testing.T) {
+	onStage(t, nil, func(s *stage) {
+		s.put(local("proxy"), corev1.PodRunning)
+		s.settle()
+		node := s.reporter.Node().DeepCopy()
+		node.UID = "recreated"
+		s.reporter.SetNode(node)
+		s.settle()
+		require.Equal(s, node.UID, s.stored("proxy-edge").OwnerReferences[0].UID)
 	})
 }

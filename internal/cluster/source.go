@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"context"
+	"fmt"
 	"maps"
 	"slices"
 	"sync"
@@ -47,6 +48,18 @@ func (s *Source) Pod(uid types.UID) *corev1.Pod {
 	return s.pods[uid]
 }
 
+// HasPod reports whether the cluster has bound a pod of this name to the node. Mirror pods do not count.
+func (s *Source) HasPod(key types.NamespacedName) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, p := range s.pods {
+		if pod.KeyOf(p) == key && p.Annotations[corev1.MirrorPodAnnotationKey] == "" {
+			return true
+		}
+	}
+	return false
+}
+
 // Waiting reports whether the API server has not said yet which pods there are.
 func (s *Source) Waiting() bool {
 	s.mu.Lock()
@@ -77,6 +90,7 @@ func (s *Source) Run(ctx context.Context, client *kubeclient.Client, out chan<- 
 		references: references{
 			client: s.client, parts: &parts, wake: s.wakeUp, watches: map[objects.Ref]*watch{},
 		},
+		nodes:  nodeReader{client: client, name: s.node, reads: inquiries[*corev1.Node]{parts: &parts, wake: s.wakeUp}},
 		tokens: inquiries[*corev1.Secret]{parts: &parts, wake: s.wakeUp},
 		claims: inquiries[*corev1.PersistentVolumeClaim]{parts: &parts, wake: s.wakeUp},
 	}
@@ -112,11 +126,15 @@ type round struct {
 	references                 references
 	tokens                     inquiries[*corev1.Secret]
 	claims                     inquiries[*corev1.PersistentVolumeClaim]
+	nodes                      nodeReader
 	known                      map[types.UID]known
 }
 
 // known is a pod as the API server has it, and as it was delivered.
-type known struct{ from, pod *corev1.Pod }
+type known struct {
+	from, pod *corev1.Pod
+	started   bool // a container had started when the pod was first seen
+}
 
 // needs are what pods refer to.
 type needs struct {
@@ -129,8 +147,16 @@ type needs struct {
 // again at the latest.
 func (r *round) do(ctx context.Context, now time.Time) (set objects.Set, complete bool, next time.Time) {
 	list, synced, failure := r.watched.get()
-	services, servicesSynced, _ := r.services.get()
-	_, classesSynced, _ := r.classes.get()
+	services, servicesSynced, servicesFailure := r.services.get()
+	_, classesSynced, classesFailure := r.classes.get()
+	switch {
+	case failure != nil:
+		failure = fmt.Errorf("cannot reach the API server %s: %w", r.client.Host, failure)
+	case servicesFailure != nil:
+		failure = fmt.Errorf("cannot watch the Services of the API server %s: %w", r.client.Host, servicesFailure)
+	case classesFailure != nil:
+		failure = fmt.Errorf("cannot watch the RuntimeClasses of the API server %s: %w", r.client.Host, classesFailure)
+	}
 	r.show(list, synced, failure)
 	if !synced || !servicesSynced || !classesSynced {
 		return set, false, next
@@ -138,7 +164,7 @@ func (r *round) do(ctx context.Context, now time.Time) (set objects.Set, complet
 	set.Source = pod.ClusterSource
 	pods := r.take(list)
 	all := needs{map[objects.Ref]bool{}, asks[*corev1.Secret]{}, asks[*corev1.PersistentVolumeClaim]{}}
-	active := map[*corev1.Pod]needs{}
+	active, uids := map[*corev1.Pod]needs{}, map[types.UID]bool{}
 	for _, p := range pods {
 		if p.Status.Phase == corev1.PodSucceeded || p.Status.Phase == corev1.PodFailed {
 			continue
@@ -147,12 +173,17 @@ func (r *round) do(ctx context.Context, now time.Time) (set objects.Set, complet
 		maps.Copy(all.references, n.references)
 		maps.Copy(all.tokens, n.tokens)
 		maps.Copy(all.claims, n.claims)
-		active[p] = n
+		active[p], uids[p.UID] = n, true
 	}
 	r.references.follow(ctx, all.references)
 	next = earliest(r.tokens.follow(ctx, all.tokens, now), r.claims.follow(ctx, all.claims, now))
+	next = earliest(next, r.nodes.follow(ctx, uids, now))
+	if r.nodes.starting() {
+		return set, false, next
+	}
+	set.Node = r.nodes.node
 	for _, p := range pods {
-		if n, is := active[p]; is && p.DeletionTimestamp == nil && !r.settled(p, n) {
+		if n, is := active[p]; is && p.DeletionTimestamp == nil && !r.settled(p, n, &set) {
 			set.Unknown = append(set.Unknown, pod.Origin(p)) // it is wanted, and may run already
 			continue
 		}
@@ -164,28 +195,32 @@ func (r *round) do(ctx context.Context, now time.Time) (set objects.Set, complet
 	return set, true, next
 }
 
-// settled reports whether all is known that a pod refers to, and shows why not.
-func (r *round) settled(p *corev1.Pod, n needs) bool {
+// reasonBlocked is the reason of a pod that waits for a token or another object of the API server.
+const reasonBlocked = "ObjectUnavailable"
+
+// settled reports whether all is known that a pod refers to, and records in set why not.
+func (r *round) settled(p *corev1.Pod, n needs, set *objects.Set) bool {
+	all := true
 	for _, check := range []func() (bool, error){
 		func() (bool, error) { return r.references.settled(n.references) },
 		func() (bool, error) { return r.tokens.settled(n.tokens) },
 		func() (bool, error) { return r.claims.settled(n.claims) },
+		func() (bool, error) { return r.nodes.settled(p.UID) },
 	} {
 		settled, why := check()
-		if settled {
-			continue
-		}
+		all = all && settled
 		if why != nil {
+			set.Blocked = append(set.Blocked, objects.Blocked{Pod: p, Why: pod.Wait{Reason: reasonBlocked, Message: why.Error()}})
 			r.mu.Lock()
 			r.problems = append(r.problems, objects.Problem{
 				Origin: pod.Origin(p), Object: pod.KeyOf(p), Kind: "Pod", Reason: "Unreachable",
 				Message: "Pod " + pod.KeyOf(p).String() + " waits: " + why.Error(),
 			})
 			r.mu.Unlock()
+			return false
 		}
-		return false
 	}
-	return true
+	return all
 }
 
 // show shows the pods of the API server to others, and whether it answers.
@@ -198,9 +233,7 @@ func (r *round) show(list []object, synced bool, failure error) {
 	}
 	var problems []objects.Problem
 	if failure != nil {
-		problems = append(problems, objects.Problem{
-			Origin: r.client.Host, Reason: "Unreachable", Message: "cannot reach the API server " + r.client.Host + ": " + failure.Error(),
-		})
+		problems = append(problems, objects.Problem{Origin: r.client.Host, Reason: "Unreachable", Message: failure.Error()})
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -218,9 +251,12 @@ func (r *round) take(list []object) []*corev1.Pod {
 		if !ok || p.Annotations[corev1.MirrorPodAnnotationKey] != "" {
 			continue
 		}
-		k := r.known[p.UID]
+		k, seen := r.known[p.UID]
+		if !seen { // later, the status is this agent's own
+			k.started = started(p)
+		}
 		if k.from != p || p.Spec.RuntimeClassName != nil { // whose class may have come
-			if made := r.deliverable(p); k.pod == nil || !apiequality.Semantic.DeepEqual(k.pod, made) {
+			if made := r.deliverable(p, k.started); k.pod == nil || !apiequality.Semantic.DeepEqual(k.pod, made) {
 				k.pod = made
 			}
 			k.from = p
@@ -232,13 +268,23 @@ func (r *round) take(list []object) []*corev1.Pod {
 	return out
 }
 
-// deliverable returns a pod with the marks of its source, and of its status what this node did not write.
-func (r *round) deliverable(p *corev1.Pod) *corev1.Pod {
+// started reports whether the status of a pod shows that one of its containers has run.
+func started(p *corev1.Pod) bool {
+	return slices.ContainsFunc(slices.Concat(p.Status.InitContainerStatuses, p.Status.ContainerStatuses), func(s corev1.ContainerStatus) bool {
+		return s.State.Running != nil || s.State.Terminated != nil || s.LastTerminationState.Terminated != nil
+	})
+}
+
+// deliverable returns a pod with the marks of its source, and of its status what this node did not write. The
+// phase of a pod that an earlier agent started is Running.
+func (r *round) deliverable(p *corev1.Pod, started bool) *corev1.Pod {
 	out := *p
 	out.ResourceVersion = ""
 	out.Status = corev1.PodStatus{}
 	if phase := p.Status.Phase; phase == corev1.PodSucceeded || phase == corev1.PodFailed {
 		out.Status.Phase = phase
+	} else if started {
+		out.Status.Phase = corev1.PodRunning
 	}
 	for _, gate := range p.Spec.ReadinessGates {
 		for _, c := range p.Status.Conditions {
@@ -270,5 +316,6 @@ func earliest(a, b time.Time) time.Time {
 
 // same reports whether two sets have the same objects. One that changed is another object.
 func same(a, b objects.Set) bool {
-	return a.Source == b.Source && slices.Equal(a.Pods, b.Pods) && slices.Equal(a.Objects, b.Objects) && slices.Equal(a.Unknown, b.Unknown)
+	return a.Source == b.Source && slices.Equal(a.Pods, b.Pods) && slices.Equal(a.Objects, b.Objects) && slices.Equal(a.Unknown, b.Unknown) &&
+		a.Node == b.Node && slices.Equal(a.Blocked, b.Blocked)
 }

@@ -181,3 +181,60 @@ func TestRuntimeClass(t *testing.T) {
 		require.Len(s, s.sets(), count)
 	})
 }
+
+func TestNodeIsReadAfterPodsArrive(t *testing.T) {
+	onStage(t, func(s *stage) { s.api.Create(newPod("old")) }, func(s *stage) {
+		node := &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: "edge"}}
+		require.True(s, s.api.Get(node))
+		s.api.Update(node, func() { node.Labels = map[string]string{"disk": "ssd"} })
+		heal := s.api.Fail(fakeapi.Fault{Path: "/nodes/edge$", Code: http.StatusInternalServerError})
+		s.api.Create(newPod("web"))
+		s.settle()
+		require.Equal(s, "old ?web", names(s.set()))
+		require.Contains(s, s.set().Blocked[0].Why.Message, "cannot read Node edge: ")
+
+		heal()
+		s.settle()
+		require.Equal(s, "old web", names(s.set()))
+		require.Equal(s, "ssd", s.set().Node.Labels["disk"])
+
+		before := len(s.api.Requests())
+		s.put(s.pod("web"), corev1.PodRunning)
+		s.settle()
+		require.Empty(s, s.requests(before, "/nodes/edge", http.MethodGet), "only new pods cause a read")
+
+		s.api.DeleteNow(node)
+		s.api.Create(newPod("late"))
+		s.settle()
+		require.Equal(s, "late old web", names(s.set()))
+		require.Nil(s, s.set().Node)
+	})
+}
+
+func TestFailingWatchIsAProblem(t *testing.T) {
+	for path, kind := range map[string]string{"/services$": "Services", "/runtimeclasses$": "RuntimeClasses"} {
+		onStage(t, func(s *stage) { s.api.Fail(fakeapi.Fault{Path: path, Code: http.StatusForbidden}) }, func(s *stage) {
+			require.Len(s, s.source.Problems(), 1)
+			require.Contains(s, s.source.Problems()[0].Message, "cannot watch the "+kind)
+		})
+	}
+}
+
+func TestPodStartedByEarlierAgentIsMarked(t *testing.T) {
+	start := func(s *stage, name string) {
+		p := s.stored(name)
+		s.api.Update(p, func() {
+			p.Status.InitContainerStatuses = []corev1.ContainerStatus{{State: corev1.ContainerState{Running: &corev1.ContainerStateRunning{}}}}
+		})
+	}
+	onStage(t, func(s *stage) {
+		s.api.Create(newPod("theirs"))
+		s.api.Create(newPod("ours"))
+		start(s, "theirs")
+	}, func(s *stage) {
+		start(s, "ours")
+		s.settle()
+		require.Equal(s, corev1.PodRunning, s.pod("theirs").Status.Phase)
+		require.Empty(s, s.pod("ours").Status.Phase)
+	})
+}

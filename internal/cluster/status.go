@@ -8,6 +8,7 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/client-go/rest"
 
@@ -30,8 +31,12 @@ func (r *Reporter) tell(ctx context.Context, t reported, as *corev1.Pod) error {
 	case err == nil && there.UID != as.UID:
 		err = apierrors.NewNotFound(corev1.Resource("pods"), as.Name)
 	case err == nil:
+		wanted := ownStatus(t.pod, t.status)
+		if t.waiting {
+			wanted = waitingStatus(there, t.status)
+		}
 		var patch []byte
-		if patch, err = statusPatch(there, ownStatus(t.pod, t.status)); patch != nil {
+		if patch, err = statusPatch(there, wanted); patch != nil {
 			there = &corev1.Pod{}
 			err = of(r.client.Core.Patch(types.StrategicMergePatchType)).SubResource("status").Body(patch).Do(ctx).Into(there)
 		}
@@ -46,6 +51,22 @@ func (r *Reporter) tell(ctx context.Context, t reported, as *corev1.Pod) error {
 	}
 	r.mu.Unlock()
 	return nil
+}
+
+// waitingStatus returns the current status of a pod, not ready and with the phase and reason of why. It keeps the
+// container statuses, which may be the only evidence that an earlier agent started the pod.
+func waitingStatus(there *corev1.Pod, why *corev1.PodStatus) corev1.PodStatus {
+	out := *there.Status.DeepCopy()
+	if status.Terminal(out.Phase) {
+		return out
+	}
+	out.Phase, out.Reason, out.Message = why.Phase, why.Reason, why.Message
+	for i := range out.Conditions {
+		if c := &out.Conditions[i]; (c.Type == corev1.PodReady || c.Type == corev1.ContainersReady) && c.Status != corev1.ConditionFalse {
+			c.Status, c.Reason, c.LastTransitionTime = corev1.ConditionFalse, why.Reason, metav1.Now()
+		}
+	}
+	return out
 }
 
 // ownStatus returns a status without what others say of the pod.

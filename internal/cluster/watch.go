@@ -137,6 +137,13 @@ func (w *watch) get() (list []object, synced bool, failure error) {
 	return list, w.synced, w.failure
 }
 
+// failing reports whether so many attempts in a row have failed that the cause is not transient.
+func (w *watch) failing() bool {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.failures >= failuresTold
+}
+
 // change changes the objects, and tells.
 func (w *watch) change(f func()) error {
 	w.mu.Lock()

@@ -59,7 +59,7 @@ func (h *HostPorts) Claim(ctx context.Context, p *corev1.Pod) error {
 	for _, port := range ports {
 		if err := probePort(ctx, port); err != nil {
 			h.Release(p.UID)
-			return pod.Errorf(pod.ClassConflict, ReasonHostPort, "cannot use host port %s for pod %s: %w", portText(port), pod.KeyOf(p), err)
+			return pod.Errorf(pod.ClassConflict, ReasonHostPort, "cannot use host port %s for pod %s: %w", port, pod.KeyOf(p), err)
 		}
 	}
 	return nil
@@ -75,9 +75,9 @@ func (h *HostPorts) enter(p *corev1.Pod, ports []pod.HostPort) (held bool, err e
 	for _, c := range h.holders {
 		for _, theirs := range c.ports {
 			for _, ours := range ports {
-				if conflict(ours, theirs) {
+				if ours.Conflicts(theirs) {
 					return false, pod.Errorf(pod.ClassConflict, ReasonHostPort,
-						"cannot use host port %s for pod %s: pod %s holds it", portText(ours), pod.KeyOf(p), c.key)
+						"cannot use host port %s for pod %s: pod %s holds it", ours, pod.KeyOf(p), c.key)
 				}
 			}
 		}
@@ -91,19 +91,6 @@ func (h *HostPorts) Release(uid types.UID) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	delete(h.holders, uid)
-}
-
-// conflict reports whether two ports have the same number and protocol, and equal or wildcard addresses.
-func conflict(a, b pod.HostPort) bool {
-	return a.Port == b.Port && a.Protocol == b.Protocol && (a.IP == b.IP || a.IP == "" || b.IP == "")
-}
-
-func portText(p pod.HostPort) string {
-	text := fmt.Sprintf("%d/%s", p.Port, p.Protocol)
-	if p.IP != "" {
-		text = net.JoinHostPort(p.IP, text)
-	}
-	return text
 }
 
 // probePort returns an error if a host process listens on the port. A port mapping would silently take its traffic.

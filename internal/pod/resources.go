@@ -237,3 +237,9 @@ type Resizing struct {
 func HugepagesOf(name corev1.ResourceName) (size string, is bool) {
 	return strings.CutPrefix(string(name), corev1.ResourceHugePagesPrefix)
 }
+
+// ExtendedResource reports whether a resource is defined outside Kubernetes, such as example.com/dongle.
+func ExtendedResource(name corev1.ResourceName) bool {
+	domain, _, found := strings.Cut(string(name), "/")
+	return found && domain != "kubernetes.io" && !strings.HasSuffix(domain, ".kubernetes.io")
+}

@@ -15,5 +15,7 @@ const (
 	StoppedFalse = "false"
 )
 
-// Stopped reports whether the author of a pod wants it not to run.
-func Stopped(p *corev1.Pod) bool { return p.Annotations[StoppedAnnotation] == StoppedTrue }
+// Stopped reports whether the author of a pod wants it not to run. A cluster has no notion of a stopped pod.
+func Stopped(p *corev1.Pod) bool {
+	return !FromCluster(p) && p.Annotations[StoppedAnnotation] == StoppedTrue
+}

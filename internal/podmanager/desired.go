@@ -14,6 +14,10 @@ import (
 )
 
 func (e Delivered) apply(m *Manager) {
+	if e.Set.Source == pod.ClusterSource {
+		m.node.registered = e.Set.Node
+		m.do(m.sources.reportBlocked(e.Set, m.Knows)...)
+	}
 	m.sources.put(e.Set)
 	m.do(m.problems.report("source "+e.Set.Source, e.Set.Problems)...)
 	newClasses := !apiequality.Semantic.DeepEqual(m.node.classes, e.PriorityClasses)

@@ -103,6 +103,11 @@ type (
 		Pod *corev1.Pod
 		Why pod.Wait
 	}
+	// Waiting reports to the cluster why one of its pods has not started.
+	Waiting struct {
+		Pod *corev1.Pod
+		Why pod.Wait
+	}
 	// Reject shows a pod that failed since the node does not take it, until NotPending.
 	Reject struct {
 		Pod *corev1.Pod
@@ -160,6 +165,7 @@ func (Failure) effect()          {}
 func (Rejected) effect()         {}
 func (ResizeRequested) effect()  {}
 func (Pending) effect()          {}
+func (Waiting) effect()          {}
 func (NotPending) effect()       {}
 func (Reject) effect()           {}
 func (Deleted) effect()          {}

@@ -1,6 +1,7 @@
 package podmanager
 
 import (
+	"cmp"
 	"fmt"
 
 	corev1 "k8s.io/api/core/v1"
@@ -20,15 +21,17 @@ const (
 	reasonNoRuntimeClass = "RuntimeClassNotFound"
 	reasonUnsupported    = "Unsupported"
 	reasonOS             = "PodOSNotSupported"
+	reasonAlreadyStarted = "AlreadyStarted"
 )
 
 // node holds the latest facts about the node and applies its policies to single pods.
 type node struct {
 	Settings
 	Config
-	classes   []*schedulingv1.PriorityClass
-	pressures []eviction.Pressure
-	images    map[string]pod.ImageState
+	registered *corev1.Node // the cluster's Node object, or nil
+	classes    []*schedulingv1.PriorityClass
+	pressures  []eviction.Pressure
+	images     map[string]pod.ImageState
 }
 
 // rejection is the reason why a pod cannot start now.
@@ -46,13 +49,9 @@ func rejected(reason, message string) *rejection {
 // check returns the pod with its classes applied, and a rejection if it cannot start beside the holders.
 func (n *node) check(composed *corev1.Pod, holders []admission.Holder) (*corev1.Pod, *rejection) {
 	p, noClass := n.resolveClasses(composed)
-	if pod.FromCluster(p) { // other sources reject such pods themselves
-		if errs := apis.Unsupported(p); len(errs) > 0 {
-			reason := reasonUnsupported
-			if os := p.Spec.OS; os != nil && os.Name != corev1.Linux {
-				reason = reasonOS
-			}
-			return p, rejected(reason, errs.ToAggregate().Error())
+	if pod.FromCluster(p) {
+		if why := n.checkClusterPod(p, holders); why != nil {
+			return p, why
 		}
 	}
 	if why := n.Guard.Forbids(p, n.Security); why != nil {
@@ -69,10 +68,29 @@ func (n *node) check(composed *corev1.Pod, holders []admission.Holder) (*corev1.
 		return p, rejected(noClass.Reason, noClass.Message)
 	}
 	// With defaults, because a limit without a request is also the request.
-	if r := admission.Judge(n.forAdmission(), holders, apis.Default(p)); r != nil {
+	if r := admission.Judge(n.forAdmission(p), holders, apis.Default(p)); r != nil {
 		return p, &rejection{Wait: pod.Wait{Reason: r.Reason, Message: r.Message}, cause: r.Reason, forRoom: r.ForRoom}
 	}
 	return p, nil
+}
+
+// checkClusterPod applies the rules that concern only cluster pods.
+func (n *node) checkClusterPod(p *corev1.Pod, holders []admission.Holder) *rejection {
+	if p.Spec.RestartPolicy == corev1.RestartPolicyNever && p.Status.Phase == corev1.PodRunning {
+		return rejected(reasonAlreadyStarted, fmt.Sprintf(
+			"cannot start Pod %s: another agent already started it, and spec.restartPolicy is Never", pod.KeyOf(p)))
+	}
+	if errs := apis.Unsupported(p); len(errs) > 0 { // other sources reject such pods themselves
+		reason := reasonUnsupported
+		if os := p.Spec.OS; os != nil && os.Name != corev1.Linux {
+			reason = reasonOS
+		}
+		return rejected(reason, errs.ToAggregate().Error())
+	}
+	if r := cmp.Or(admission.Taints(n.registered, p), admission.Ports(holders, p)); r != nil {
+		return rejected(r.Reason, r.Message)
+	}
+	return nil
 }
 
 // runtimeClass returns the name of the pod's local RuntimeClass, if any, and whether the node has it.
@@ -84,8 +102,13 @@ func (n *node) runtimeClass(p *corev1.Pod) (name string, known bool) {
 	return *p.Spec.RuntimeClassName, known
 }
 
-func (n *node) forAdmission() admission.Node {
-	return admission.Node{Name: n.NodeName, Labels: n.Labels, Allocatable: n.Allocatable, MaxPods: n.MaxPods}
+// forAdmission returns the node as it applies to p. Local pods do not depend on the cluster, which may be unreachable.
+func (n *node) forAdmission(p *corev1.Pod) admission.Node {
+	out := admission.Node{Name: n.NodeName, Labels: n.Labels, Allocatable: n.Allocatable, MaxPods: n.MaxPods}
+	if pod.FromCluster(p) {
+		return out.InCluster(n.registered, p)
+	}
+	return out
 }
 
 func (n *node) object() *corev1.Node {
@@ -123,7 +146,11 @@ func (n *node) bind(p *corev1.Pod) *corev1.Pod {
 // warnings returns events for fields that have no effect here and for Pod Security warnings.
 func (n *node) warnings(c *instance) (out []Effect) {
 	if pod.FromCluster(c.pod) { // the control plane acts on those fields
-		return nil
+		if c.desired.Annotations[pod.StoppedAnnotation] == pod.StoppedTrue {
+			out = append(out, podEvent(c.pod, corev1.EventTypeNormal, "WithoutEffect",
+				"Annotation "+pod.StoppedAnnotation+" has no effect on cluster pods"))
+		}
+		return out
 	}
 	for _, note := range apis.WithoutEffect(c.desired) {
 		out = append(out, podEvent(c.pod, corev1.EventTypeNormal, "WithoutEffect", note))

@@ -28,9 +28,10 @@ type queue struct {
 }
 
 type queued struct {
-	round     int    // of its arrival
-	successor bool   // replaces an instance that has just terminated
-	reported  string // cause of the last event
+	round     int       // of its arrival
+	successor bool      // replaces an instance that has just terminated
+	reported  string    // cause of the last event
+	uid       types.UID // of that event's pod; a cluster can replace a waiting pod
 }
 
 func newQueue(n *node, from *sources, pods *podTable, suspended *suspensions, sets *sidecars) *queue {
@@ -130,7 +131,7 @@ func (q *queue) readmit(c *instance, holders []admission.Holder) (admitted *pod.
 		c.released = false // it still holds its resources
 		return nil, c.setSuspended(why)
 	}
-	r := admission.Judge(q.node.forAdmission(), holders, c.pod)
+	r := admission.Judge(q.node.forAdmission(c.pod), holders, c.pod)
 	if r == nil || !r.ForRoom {
 		c.released = false
 		return new(c.spec()), c.setSuspended(why)
@@ -156,7 +157,7 @@ func (q *queue) check(desired *corev1.Pod, holders []admission.Holder, now pod.T
 
 // preempt suspends pods to make room for a critical one. They resume when there is room again.
 func (q *queue) preempt(holders []admission.Holder, critical *corev1.Pod) (out []Effect) {
-	victims := admission.Victims(q.node.forAdmission(), holders, apis.Default(critical))
+	victims := admission.Victims(q.node.forAdmission(critical), holders, apis.Default(critical))
 	for i := range holders {
 		if !slices.Contains(victims, holders[i].UID) {
 			continue
@@ -173,12 +174,16 @@ func (q *queue) preempt(holders []admission.Holder, critical *corev1.Pod) (out [
 	return out
 }
 
-// rejectOrHold fails a cluster pod so that its controller replaces it, unless it only waits for terminating pods.
+// rejectOrHold fails a cluster pod so that its controller replaces it, unless it only waits for terminating pods. A pod
+// with an unsupported field waits too: the scheduler does not know that limit, and would send every replacement here.
 func (q *queue) rejectOrHold(e *entry, p *corev1.Pod, why *rejection, holders []admission.Holder) (out []Effect) {
+	if why.Reason == reasonUnsupported {
+		return q.hold(p, corev1.EventTypeWarning, why.Wait, why.cause)
+	}
 	if why.forRoom {
 		out = q.preempt(holders, p)
 		staying := slices.DeleteFunc(slices.Clone(holders), func(h admission.Holder) bool { return h.Leaving })
-		if admission.Judge(q.node.forAdmission(), staying, p) == nil {
+		if admission.Judge(q.node.forAdmission(p), staying, p) == nil {
 			return append(out, q.hold(p, corev1.EventTypeWarning, why.Wait, why.cause)...)
 		}
 	}
@@ -192,12 +197,15 @@ func (q *queue) rejectOrHold(e *entry, p *corev1.Pod, why *rejection, holders []
 // hold shows a pod as pending, and records an event when the cause changes.
 func (q *queue) hold(p *corev1.Pod, kind string, why pod.Wait, cause string) []Effect {
 	out := []Effect{Pending{p, why}}
-	if w := q.waiting[pod.KeyOf(p)]; w.reported != cause {
-		w.reported = cause
+	if w := q.waiting[pod.KeyOf(p)]; w.reported != cause || w.uid != p.UID {
+		w.reported, w.uid = cause, p.UID
 		if kind == corev1.EventTypeWarning {
 			out = append(out, Rejected{why.Reason})
 		}
 		out = append(out, podEvent(p, kind, why.Reason, why.Message))
+		if pod.FromCluster(p) {
+			out = append(out, Waiting{p, why})
+		}
 	}
 	return out
 }

@@ -33,6 +33,21 @@ func newSources(names []string) *sources {
 // put replaces the set of a source. The caller must run index before the next call of wants.
 func (s *sources) put(set objects.Set) { s.latest[set.Source] = &delivery{Set: set} }
 
+// reportBlocked reports the pods that next blocks for a new reason. It must precede put. Running pods keep their status
+// and use the stored objects.
+func (s *sources) reportBlocked(next objects.Set, running func(types.UID) bool) (out []Effect) {
+	var before []objects.Blocked
+	if last := s.latest[next.Source]; last != nil {
+		before = last.Blocked
+	}
+	for _, b := range next.Blocked {
+		if !running(b.Pod.UID) && !slices.Contains(before, b) {
+			out = append(out, Waiting(b), podEvent(b.Pod, corev1.EventTypeWarning, b.Why.Reason, b.Why.Message))
+		}
+	}
+	return out
+}
+
 func (s *sources) sorted() []*delivery {
 	return slices.SortedFunc(maps.Values(s.latest), func(a, b *delivery) int { return cmp.Compare(a.Source, b.Source) })
 }

@@ -16,6 +16,7 @@ import (
 	"k8s.io/apimachinery/pkg/api/resource"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
+	"k8s.io/apimachinery/pkg/util/intstr"
 
 	"nodelet.dev/nodelet/internal/apis/objects"
 	"nodelet.dev/nodelet/internal/node/eviction"
@@ -34,6 +35,7 @@ type world struct {
 	wanted  map[string]map[string]*corev1.Pod // by the source and the line that describes it
 	reports map[string]podsync.Report
 	uids    int
+	object  *corev1.Node // delivered with the cluster's pods
 }
 
 func newWorld(t *testing.T, sources ...string) *world {
@@ -71,6 +73,9 @@ func (w *world) command(t *testing.T, d *datadriven.TestData) string {
 		return w.deliver(t, objects.FileName, d.Input)
 	case "cluster": // all pods that the API server of a cluster has for this node
 		return w.deliver(t, pod.ClusterSource, d.Input)
+	case "object": // the Node object, for the next deliveries of the cluster
+		w.object = parseNode(d.CmdArgs)
+		return ""
 	case "listed": // the runtime was listed: nothing runs but what the lines name
 		return w.handle(podmanager.Listed{Pods: w.orphans(t, d.Input)})
 	case "seen": // the runtime shows the sandbox of a pod, or did some time ago
@@ -148,11 +153,16 @@ func (w *world) deliver(t *testing.T, from, lines string) string {
 	t.Helper()
 	before, now := w.wanted[from], map[string]*corev1.Pod{}
 	w.wanted[from] = now
-	set := objects.Set{Source: from}
+	set := objects.Set{Source: from, Node: w.object}
 	for line := range strings.Lines(lines) {
 		line = strings.TrimSpace(line)
 		now[line] = cmp.Or(before[line], parsePod(t, line))
 		now[line].Annotations[pod.SourceAnnotation] = from
+		if why, blocked := now[line].Annotations["blocked"]; blocked {
+			set.Blocked = append(set.Blocked, objects.Blocked{Pod: now[line], Why: pod.Wait{Reason: "ObjectUnavailable", Message: why}})
+			set.Unknown = append(set.Unknown, pod.Origin(now[line]))
+			continue
+		}
 		set.Pods = append(set.Pods, now[line])
 	}
 	slices.SortFunc(set.Pods, func(a, b *corev1.Pod) int { return pod.CompareKeys(pod.KeyOf(a), pod.KeyOf(b)) })
@@ -188,7 +198,7 @@ func (w *world) orphans(t *testing.T, lines string) map[types.UID]pod.Observatio
 
 func (w *world) running(p *corev1.Pod) pod.Observation {
 	return pod.Observation{TakenAt: w.now.Wall, Sandboxes: []pod.Sandbox{{ID: "box", Ready: true, Identity: pod.Identity{
-		UID: p.UID, Key: pod.KeyOf(p), Source: objects.FileName, Origin: pod.Origin(p), Spec: pod.SpecHash(p),
+		UID: p.UID, Key: pod.KeyOf(p), Source: pod.Source(p), Origin: pod.Origin(p), Spec: pod.SpecHash(p),
 	}}}}
 }
 
@@ -257,6 +267,8 @@ func (w *world) render(effect podmanager.Effect) string {
 		return fmt.Sprintf("%s %s is deleted", e.Pod.Name, e.Pod.UID)
 	case podmanager.Pending:
 		return fmt.Sprintf("%s waits: %s", e.Pod.Name, e.Why.Reason)
+	case podmanager.Waiting:
+		return fmt.Sprintf("%s is reported as pending: %s", e.Pod.Name, e.Why.Reason)
 	case podmanager.RecordEvent:
 		return fmt.Sprintf("  %s %s: %s", e.Object.Name, e.Reason, e.Message)
 	case podmanager.Problem:
@@ -324,6 +336,26 @@ func parsePod(t *testing.T, line string) *corev1.Pod {
 			p.DeletionTimestamp, p.DeletionGracePeriodSeconds = &metav1.Time{}, &seconds
 		case "phase":
 			p.Status.Phase = corev1.PodPhase(value)
+		case "selector":
+			p.Spec.NodeSelector = map[string]string{"disk": value}
+		case "dongles":
+			main.Resources.Limits = corev1.ResourceList{dongle: resource.MustParse(value)}
+			main.Resources.Requests = main.Resources.Limits
+		case "tolerates":
+			p.Spec.Tolerations = []corev1.Toleration{{Key: value, Operator: corev1.TolerationOpExists}}
+		case "port":
+			port := intstr.Parse(value).IntVal
+			main.Ports = []corev1.ContainerPort{{ContainerPort: port, HostPort: port}}
+		case "nfs":
+			p.Spec.Volumes = []corev1.Volume{{Name: "data", VolumeSource: corev1.VolumeSource{NFS: &corev1.NFSVolumeSource{}}}}
+		case "os":
+			p.Spec.OS = &corev1.PodOS{Name: corev1.OSName(value)}
+		case "never":
+			p.Spec.RestartPolicy = corev1.RestartPolicyNever
+		case "blocked":
+			p.Annotations["blocked"] = value
+		case "cluster":
+			p.Annotations[pod.SourceAnnotation] = pod.ClusterSource
 		case "stopped":
 			p.Annotations[pod.StoppedAnnotation] = "true"
 		default:
@@ -331,6 +363,24 @@ func parsePod(t *testing.T, line string) *corev1.Pod {
 		}
 	}
 	return p
+}
+
+const dongle = "example.com/dongle"
+
+// parseNode reads arguments such as "disk=ssd dongles=2 NoExecute=key".
+func parseNode(args []datadriven.CmdArg) *corev1.Node {
+	n := &corev1.Node{}
+	for _, a := range args {
+		switch a.Key {
+		case "disk":
+			n.Labels = map[string]string{"disk": a.Vals[0]}
+		case "dongles":
+			n.Status.Allocatable = corev1.ResourceList{dongle: resource.MustParse(a.Vals[0])}
+		default:
+			n.Spec.Taints = append(n.Spec.Taints, corev1.Taint{Key: a.Vals[0], Effect: corev1.TaintEffect(a.Key)})
+		}
+	}
+	return n
 }
 
 func amounts(t *testing.T, args []datadriven.CmdArg) corev1.ResourceList {

@@ -52,7 +52,7 @@ func probedElse(a, b pod.Record) bool {
 // probe asks for the probes that are to run now.
 func (s *Syncer) probe(now pod.Timestamp) {
 	s.setProbes(plan.Probes(plan.ProbeInput{
-		Pod: s.pod, Observed: s.plannedFrom, Record: s.record, HostIPs: s.settings.HostIPs, Now: now,
+		Pod: s.pod, Observed: s.plannedFrom, Record: s.record, HostIPs: s.settings.hostIPs(), Now: now,
 	}))
 }
 

@@ -27,6 +27,15 @@ type Settings struct {
 	// HostIPs and RuntimeName go into each status.
 	HostIPs     []string
 	RuntimeName string
+	// CurrentHostIPs, if set, replaces HostIPs for a node whose addresses can change.
+	CurrentHostIPs func() []string
+}
+
+func (s *Settings) hostIPs() []string {
+	if s.CurrentHostIPs != nil {
+		return s.CurrentHostIPs()
+	}
+	return s.HostIPs
 }
 
 // Syncer is what the worker of one pod knows, and what it has under way. It belongs to one goroutine.
@@ -266,7 +275,7 @@ func (s *Syncer) uses() map[string]string {
 func (s *Syncer) publish(now pod.Timestamp) {
 	st := status.Compute(status.Input{
 		Pod: s.pod, Observed: s.plannedFrom, Record: s.record, Waits: s.planned.Why,
-		HostIPs: s.settings.HostIPs, Runtime: s.settings.RuntimeName, Now: now,
+		HostIPs: s.settings.hostIPs(), Runtime: s.settings.RuntimeName, Now: now,
 	})
 	if s.record.Status == nil || !equality.Semantic.DeepEqual(*s.record.Status, st) {
 		s.record.Status = &st

@@ -40,6 +40,17 @@ type Set struct {
 	Problems []Problem
 	// Unknown are origins with unreadable parts. They may declare more pods, so their running pods must stay.
 	Unknown []string
+	// Node is the cluster's Node object with its labels, taints and allocatable resources. It was read after all of Pods were
+	// bound. It is nil for other sources, and if the Node does not exist.
+	Node *corev1.Node
+	// Blocked are cluster pods that are left out of Pods because an object that they need cannot be read.
+	Blocked []Blocked
+}
+
+// Blocked is a pod that its source cannot deliver yet.
+type Blocked struct {
+	Pod *corev1.Pod
+	Why pod.Wait
 }
 
 // IsData reports whether an object is only looked up, unlike the pods, workloads and SidecarSets that the pod manager runs.

@@ -50,6 +50,8 @@ type apiServer struct {
 	node     *corev1.Node
 	lease    *coordinationv1.Lease
 	calls    []string
+	// old drops status.declaredFeatures, as Kubernetes 1.34 does.
+	old bool
 	// fault is asked before each request. An error with a status is the answer, and any other one breaks the
 	// connection.
 	fault func(call string, r *http.Request) error
@@ -151,6 +153,9 @@ func decode[T runtime.Object](a *apiServer, body []byte) T {
 
 // stamp gives an object what the API server does.
 func (a *apiServer) stamp(m *metav1.ObjectMeta) {
+	if a.old && a.node != nil {
+		a.node.Status.DeclaredFeatures = nil
+	}
 	a.revision++
 	m.ResourceVersion = strconv.Itoa(a.revision)
 	if m.UID == "" {

@@ -10,7 +10,6 @@ import (
 	"k8s.io/apimachinery/pkg/util/wait"
 
 	"nodelet.dev/nodelet/internal/apis/kubeclient"
-	"nodelet.dev/nodelet/internal/host"
 	"nodelet.dev/nodelet/internal/telemetry/events"
 )
 
@@ -34,6 +33,12 @@ type Options struct {
 	Taints []corev1.Taint
 	// ProviderID is set where the Node has none; it may be empty.
 	ProviderID string
+	// AwaitNode leaves the creation of the Node to an administrator.
+	AwaitNode bool
+	// ExternalCloud leaves the Node's initialization and addresses to a cloud controller manager. NodeIPs are the
+	// configured addresses, if any, which are passed to it.
+	ExternalCloud bool
+	NodeIPs       []string
 	// LeaseSeconds is for how long the cluster believes in the node without a sign of life. The Lease is renewed
 	// four times in it. It is positive.
 	LeaseSeconds int32
@@ -41,6 +46,10 @@ type Options struct {
 	ReportEvery time.Duration
 	// Describe returns what the node is now. It may take some seconds, and has to return when ctx ends.
 	Describe func(ctx context.Context) Description
+	// Observe receives the Node after each update. It must return when ctx is done.
+	Observe func(ctx context.Context, node *corev1.Node)
+	// Changed triggers an update before the next periodic one.
+	Changed <-chan struct{}
 }
 
 // Description is what a node says about itself.
@@ -57,13 +66,14 @@ type Controller struct {
 	o          Options
 	node       atomic.Pointer[corev1.Node] // the newest that is known
 	registered chan struct{}               // closed by Run when there is one
-	refresh    chan struct{}               // one token
+	deleted    atomic.Bool                 // the last read did not find the Node
 
 	// What follows belongs to the goroutine of Run.
 
 	fresh    bool              // the newest Node can be compared with; else the next one is read anew
 	reportAt time.Time         // when the status is written although nothing changed
 	labels   map[string]string // those that we gave the Node
+	ignored  map[string]any    // the status fields that the API server did not accept in the last write
 	refused  []string          // names of labels that a node may not have by itself, as last told
 	status   problem
 	metadata problem
@@ -73,22 +83,18 @@ type Controller struct {
 func New(o Options) *Controller {
 	on := target{events: o.Events, host: o.Client.Host, name: o.Name}
 	return &Controller{
-		o: o, registered: make(chan struct{}), refresh: make(chan struct{}, 1),
+		o: o, registered: make(chan struct{}),
 		status:   problem{target: on, reason: "NodeStatusUpdateFailed", action: "update the status of Node"},
 		metadata: problem{target: on, reason: "NodeLabelsUpdateFailed", action: "update the labels of Node"},
 	}
 }
 
-// Node returns the Node as it was last read or written, which is at most some seconds ago while the API server
-// answers. It is nil before the first time, and must not be changed.
-func (c *Controller) Node() *corev1.Node { return c.node.Load() }
-
-// Registered returns a channel that is closed when the Node exists, so that Node returns it.
-func (c *Controller) Registered() <-chan struct{} { return c.registered }
-
-// Refresh has the node looked at now, because something about it changed that the cluster should know soon.
-func (c *Controller) Refresh() {
-	host.Notify(c.refresh)
+// Node returns the Node as it was last read or written, or nil if it does not exist. It must not be changed.
+func (c *Controller) Node() *corev1.Node {
+	if c.deleted.Load() {
+		return nil
+	}
+	return c.node.Load()
 }
 
 // Run keeps the Node and its Lease until ctx ends. Whatever fails is tried again and told as an event, so it
@@ -111,6 +117,11 @@ func (c *Controller) Run(ctx context.Context) error {
 			return nil
 		}
 		c.status.observe(err)
+		if node := c.Node(); node != nil {
+			bound, cancel := context.WithTimeout(ctx, callTimeout)
+			c.o.Observe(bound, node)
+			cancel()
+		}
 		c.fresh = err == nil
 		wasReady = wasReady || ready
 		pause := computeEvery
@@ -126,7 +137,7 @@ func (c *Controller) Run(ctx context.Context) error {
 		select {
 		case <-ctx.Done():
 			return nil
-		case <-c.refresh:
+		case <-c.o.Changed:
 		case <-time.After(pause):
 		}
 	}
@@ -139,7 +150,9 @@ func retries() wait.Backoff {
 
 // remember takes a Node that the API server has returned.
 func (c *Controller) remember(node *corev1.Node) {
-	if c.node.Swap(node) == nil {
+	first := c.node.Swap(node) == nil
+	c.deleted.Store(false)
+	if first {
 		close(c.registered)
 	}
 }

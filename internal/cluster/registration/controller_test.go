@@ -28,6 +28,8 @@ type cluster struct {
 	controller *Controller
 	log        *events.Log
 	self       atomic.Pointer[Description]
+	observed   atomic.Pointer[corev1.Node]
+	changed    chan struct{}
 }
 
 // described returns a node with some labels that is ready unless there are problems.
@@ -51,7 +53,7 @@ func inCluster(t *testing.T, prepare func(c *cluster), test func(c *cluster)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
 		t.Helper()
-		c := &cluster{T: t, apiServer: newAPIServer(t), log: events.NewLog("nodelet", "edge")}
+		c := &cluster{T: t, apiServer: newAPIServer(t), log: events.NewLog("nodelet", "edge"), changed: make(chan struct{})}
 		c.self.Store(described(map[string]string{"site": "north"}))
 		client, err := kubeclient.New(&rest.Config{Host: "http://api", Transport: c.apiServer}, "nodelet/test")
 		require.NoError(t, err)
@@ -59,6 +61,7 @@ func inCluster(t *testing.T, prepare func(c *cluster), test func(c *cluster)) {
 			Client: client, Events: c.log, Name: "edge", ProviderID: "metal://7", LeaseSeconds: 40, ReportEvery: 5 * time.Minute,
 			Taints:   []corev1.Taint{{Key: "edge", Effect: corev1.TaintEffectNoSchedule}},
 			Describe: func(context.Context) Description { return *c.self.Load() },
+			Observe:  func(_ context.Context, node *corev1.Node) { c.observed.Store(node) }, Changed: c.changed,
 		})
 		if prepare != nil {
 			prepare(c)
@@ -124,7 +127,6 @@ func TestNewNode(t *testing.T) {
 		require.True(c, ready.LastHeartbeatTime.Time.Equal(began))
 		require.True(c, ready.LastTransitionTime.Time.Equal(began))
 		require.Equal(c, node.UID, c.controller.Node().UID)
-		<-c.controller.Registered()
 
 		require.Equal(c, "edge", *lease.Spec.HolderIdentity)
 		require.Equal(c, int32(40), *lease.Spec.LeaseDurationSeconds)
@@ -198,7 +200,7 @@ func TestChanges(t *testing.T) {
 		c.self.Store(now)
 		time.Sleep(time.Second)
 		before := time.Now()
-		c.controller.Refresh()
+		c.changed <- struct{}{}
 		synctest.Wait()
 		node, _ := c.now()
 		require.Equal(c, now.Status.Addresses, node.Status.Addresses)
@@ -237,20 +239,6 @@ func TestStart(t *testing.T) {
 		c.take()
 		time.Sleep(time.Minute)
 		require.Equal(c, 6, c.take()[getNode], "there is something wrong, and it takes longer")
-	})
-}
-
-// TestDeletion: a Node and a Lease that somebody deleted come back, and belong together again.
-func TestDeletion(t *testing.T) {
-	inCluster(t, nil, func(c *cluster) {
-		old, _ := c.now()
-		c.change(func() { c.node, c.lease = nil, nil })
-		time.Sleep(25 * time.Second)
-		node, lease := c.now()
-		require.NotEqual(c, old.UID, node.UID)
-		require.Equal(c, node.UID, c.controller.Node().UID)
-		require.Len(c, node.Spec.Taints, 1)
-		require.Equal(c, node.UID, lease.OwnerReferences[0].UID)
 	})
 }
 
@@ -377,8 +365,8 @@ func TestEnd(t *testing.T) {
 // TestForeignLabelValue: a label that somebody changed after us is theirs when it is no longer configured.
 func TestForeignLabelValue(t *testing.T) {
 	node := &corev1.Node{ObjectMeta: metav1.ObjectMeta{Labels: map[string]string{"site": "west", "rack": "4"}, Annotations: map[string]string{attachDetach: "true"}}}
-	require.Empty(t, metadataPatch(node, map[string]string{"site": "north"}, nil, ""))
+	require.Empty(t, metadataPatch(node, map[string]string{"site": "north"}, nil, nil, ""))
 	require.Equal(t, map[string]any{"metadata": map[string]any{"labels": map[string]any{"rack": nil}}},
-		metadataPatch(node, map[string]string{"rack": "4"}, map[string]string{"site": "west"}, ""))
-	require.Equal(t, map[string]any{"spec": map[string]any{"providerID": "metal://7"}}, metadataPatch(node, nil, nil, "metal://7"))
+		metadataPatch(node, map[string]string{"rack": "4"}, map[string]string{"site": "west"}, nil, ""))
+	require.Equal(t, map[string]any{"spec": map[string]any{"providerID": "metal://7"}}, metadataPatch(node, nil, nil, nil, "metal://7"))
 }

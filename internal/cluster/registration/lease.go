@@ -63,8 +63,12 @@ func (l *lease) run(ctx context.Context) {
 	}
 }
 
-// renew writes the Lease, and returns it as it is then.
+// renew writes the Lease, and returns it as it is then. It does nothing while the Node is deleted.
 func (l *lease) renew(ctx context.Context) (*coordinationv1.Lease, error) {
+	node := l.node()
+	if node == nil {
+		return nil, nil // the garbage collector would delete a Lease without its owner
+	}
 	request := func(r *rest.Request) *rest.Request { return r.Namespace(corev1.NamespaceNodeLease).Resource("leases") }
 	next := l.held.DeepCopy()
 	if next == nil {
@@ -76,7 +80,7 @@ func (l *lease) renew(ctx context.Context) (*coordinationv1.Lease, error) {
 			return nil, err
 		}
 	}
-	l.fill(next)
+	l.fill(next, node)
 	write := request(l.client.Post())
 	if next.ResourceVersion != "" {
 		write = request(l.client.Put()).Name(l.name)
@@ -89,8 +93,8 @@ func (l *lease) renew(ctx context.Context) (*coordinationv1.Lease, error) {
 }
 
 // fill says that the node is alive now. The Lease belongs to the Node, and is deleted with it.
-func (l *lease) fill(next *coordinationv1.Lease) {
-	now, node := metav1.NowMicro(), l.node()
+func (l *lease) fill(next *coordinationv1.Lease, node *corev1.Node) {
+	now := metav1.NowMicro()
 	next.Spec.HolderIdentity, next.Spec.LeaseDurationSeconds, next.Spec.RenewTime = &l.name, &l.seconds, &now
 	next.OwnerReferences = []metav1.OwnerReference{{APIVersion: "v1", Kind: "Node", Name: node.Name, UID: node.UID}}
 }

@@ -17,10 +17,19 @@ import (
 // attachDetach says that the control plane attaches volumes to this node, and not the node itself.
 const attachDetach = "volumes.kubernetes.io/controller-managed-attach-detach"
 
+// annotations returns the annotations that the node sets on itself.
+func (c *Controller) annotations() map[string]string {
+	out := map[string]string{attachDetach: "true"}
+	if c.o.ExternalCloud && len(c.o.NodeIPs) > 0 {
+		out[providedIPs] = strings.Join(c.o.NodeIPs, ",")
+	}
+	return out
+}
+
 // updateMetadata changes labels that are ours, and what a Node lacks that somebody else created. It returns the Node
 // as it is then.
 func (c *Controller) updateMetadata(ctx context.Context, node *corev1.Node, labels map[string]string) (*corev1.Node, error) {
-	patch := metadataPatch(node, c.labels, labels, c.o.ProviderID)
+	patch := metadataPatch(node, c.labels, labels, c.annotations(), c.o.ProviderID)
 	if len(patch) == 0 {
 		c.labels = labels
 		return node, nil
@@ -39,7 +48,7 @@ func (c *Controller) updateMetadata(ctx context.Context, node *corev1.Node, labe
 
 // metadataPatch returns the merge patch for all but the status of a Node, empty when it is as it should be. Of the
 // labels that we gave it before, those are removed that are not wanted any more.
-func metadataPatch(node *corev1.Node, given, labels map[string]string, providerID string) map[string]any {
+func metadataPatch(node *corev1.Node, given, labels, annotations map[string]string, providerID string) map[string]any {
 	changed := map[string]any{}
 	for name, value := range labels {
 		if has, ok := node.Labels[name]; !ok || has != value {
@@ -56,8 +65,17 @@ func metadataPatch(node *corev1.Node, given, labels map[string]string, providerI
 	if len(changed) > 0 {
 		metadata["labels"] = changed
 	}
-	if node.Annotations[attachDetach] != "true" {
-		metadata["annotations"] = map[string]any{attachDetach: "true"}
+	annotated := map[string]any{}
+	for name, value := range annotations {
+		if node.Annotations[name] != value {
+			annotated[name] = value
+		}
+	}
+	if node.Annotations[providedIPs] != "" && annotations[providedIPs] == "" {
+		annotated[providedIPs] = nil
+	}
+	if len(annotated) > 0 {
+		metadata["annotations"] = annotated
 	}
 	if len(metadata) > 0 {
 		patch["metadata"] = metadata

@@ -5,33 +5,34 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strings"
 
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"nodelet.dev/nodelet/internal/apis/kubeclient"
+	"nodelet.dev/nodelet/internal/pod"
 )
 
-// statusPatch returns the strategic merge patch that makes the status of a Node what is wanted, and whether that
-// changes more than the time of the heartbeats.
-//
-// The API server merges conditions by their type, so the patch has ours alone and those of others stay. It would
-// merge addresses by their type too, and mix up two of one type; so the patch says that the list is a whole. All
-// other fields are values, or lists that are replaced.
-func statusPatch(has, wanted corev1.NodeStatus, now metav1.Time) (patch []byte, changed bool, err error) {
-	conditions, changed := mergeConditions(has.Conditions, wanted.Conditions, now)
+// statusChanges returns the status fields that differ from the wanted ones, except the conditions.
+func statusChanges(has, wanted corev1.NodeStatus) (map[string]any, error) {
 	wanted = withForeign(has, wanted)
 	has.Conditions, wanted.Conditions = nil, nil
 	fields, err := kubeclient.Difference(has, wanted)
 	if err != nil {
-		return nil, false, fmt.Errorf("cannot compare the status of the Node: %w", err)
+		return nil, fmt.Errorf("cannot compare the status of the Node: %w", err)
 	}
-	changed = changed || len(fields) > 0
+	return fields, nil
+}
+
+// statusPatch adds the conditions to the changed fields and returns them as a strategic merge patch.
+//
+// The API server merges conditions by their type, so the patch has ours alone and those of others stay. It would
+// merge addresses by their type too, and mix up two of one type; so the patch says that the list is a whole. All
+// other fields are values, or lists that are replaced.
+func statusPatch(fields map[string]any, conditions []corev1.NodeCondition) ([]byte, error) {
 	kubeclient.ReplaceList(fields, "addresses")
 	fields["conditions"] = conditions
-	patch, err = json.Marshal(map[string]any{"status": fields})
-	return patch, changed, err
+	return json.Marshal(map[string]any{"status": fields})
 }
 
 // withForeign returns the wanted status with what others write into it: the control plane, and administrators who
@@ -40,7 +41,7 @@ func withForeign(has, wanted corev1.NodeStatus) corev1.NodeStatus {
 	wanted.Phase, wanted.Config, wanted.VolumesAttached = has.Phase, has.Config, has.VolumesAttached
 	foreign := corev1.ResourceList{}
 	for name, quantity := range has.Capacity {
-		if _, ours := wanted.Capacity[name]; !ours && extended(name) {
+		if _, ours := wanted.Capacity[name]; !ours && pod.ExtendedResource(name) {
 			foreign[name] = quantity
 		}
 	}
@@ -52,12 +53,6 @@ func joined(a, b corev1.ResourceList) corev1.ResourceList {
 	out := maps.Clone(a)
 	maps.Copy(out, b)
 	return out
-}
-
-// extended reports whether a resource is none of Kubernetes' own.
-func extended(name corev1.ResourceName) bool {
-	domain, _, found := strings.Cut(string(name), "/")
-	return found && domain != "kubernetes.io" && !strings.HasSuffix(domain, ".kubernetes.io")
 }
 
 // mergeConditions returns the wanted conditions with their times, and whether any differs from what there is.

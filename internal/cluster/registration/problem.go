@@ -1,6 +1,7 @@
 package registration
 
 import (
+	"errors"
 	"fmt"
 
 	corev1 "k8s.io/api/core/v1"
@@ -10,6 +11,11 @@ import (
 
 	"nodelet.dev/nodelet/internal/telemetry/events"
 )
+
+// missingError explains why a Node that does not exist is not created.
+type missingError string
+
+func (e missingError) Error() string { return string(e) }
 
 // target is what is written to: an object with the name of the node, at an API server.
 type target struct {
@@ -50,6 +56,9 @@ func (p *problem) observe(err error) {
 
 // explain returns the cause of an error, which stays the same while its text may change, and what to do about it.
 func (p *problem) explain(err error) (cause, advice string) {
+	if missing, ok := errors.AsType[missingError](err); ok {
+		return string(missing), ""
+	}
 	reason := apierrors.ReasonForError(err)
 	if reason == metav1.StatusReasonUnknown { // there was no answer
 		return "unreachable", fmt.Sprintf("; check the network and the API server at %s", p.host)

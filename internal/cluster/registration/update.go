@@ -3,6 +3,7 @@ package registration
 import (
 	"context"
 	"fmt"
+	"reflect"
 	"slices"
 	"time"
 
@@ -21,8 +22,14 @@ func (c *Controller) update(ctx context.Context) (ready bool, err error) {
 	labels := c.ownLabels(now.Labels)
 	before, err := c.read(ctx)
 	switch {
-	case apierrors.IsNotFound(err): // never registered, or deleted by somebody
-		return c.create(ctx, labels, now.Status)
+	case apierrors.IsNotFound(err) && c.o.AwaitNode:
+		c.deleted.Store(true)
+		return false, missingError("the Node does not exist and registerNode is false; an administrator must create it")
+	case apierrors.IsNotFound(err) && c.node.Load() != nil: // recreating it would undo a cordon, and lose its labels
+		c.deleted.Store(true)
+		return false, missingError("the Node was deleted; restart nodelet to register it again")
+	case apierrors.IsNotFound(err):
+		return c.create(ctx, labels, c.withCloudAddresses(now.Status, nil))
 	case err != nil:
 		return false, err
 	}
@@ -31,7 +38,7 @@ func (c *Controller) update(ctx context.Context) (ready bool, err error) {
 		return false, ctx.Err()
 	}
 	c.metadata.observe(err) // the status is written all the same
-	return c.updateStatus(ctx, before, now.Status)
+	return c.updateStatus(ctx, before, c.withCloudAddresses(now.Status, before.Status.Addresses))
 }
 
 // read gets the Node. One that is not older than what we know may come from the cache of the API server, which costs
@@ -57,8 +64,8 @@ func (c *Controller) create(ctx context.Context, labels map[string]string, statu
 	defer cancel()
 	status.Conditions, _ = mergeConditions(nil, status.Conditions, metav1.Now())
 	node := &corev1.Node{
-		ObjectMeta: metav1.ObjectMeta{Name: c.o.Name, Labels: labels, Annotations: map[string]string{attachDetach: "true"}},
-		Spec:       corev1.NodeSpec{Taints: c.o.Taints, ProviderID: c.o.ProviderID},
+		ObjectMeta: metav1.ObjectMeta{Name: c.o.Name, Labels: labels, Annotations: c.annotations()},
+		Spec:       corev1.NodeSpec{Taints: c.taints(), ProviderID: c.o.ProviderID},
 		Status:     status,
 	}
 	created := &corev1.Node{}
@@ -67,20 +74,33 @@ func (c *Controller) create(ctx context.Context, labels map[string]string, statu
 	}
 	c.labels = labels
 	c.remember(created)
+	if c.ignored, err = statusChanges(created.Status, status); err != nil {
+		return false, err
+	}
 	return c.wrote(&corev1.Node{}, created), nil
 }
 
 // updateStatus writes the status when it changed, or when it is time.
 func (c *Controller) updateStatus(ctx context.Context, before *corev1.Node, status corev1.NodeStatus) (ready bool, err error) {
-	patch, changed, err := statusPatch(before.Status, status, metav1.Now())
+	fields, err := statusChanges(before.Status, status)
 	if err != nil {
 		return false, err
 	}
+	conditions, changed := mergeConditions(before.Status.Conditions, status.Conditions, metav1.Now())
+	// An older API server drops the fields that it does not know, so they differ after every write.
+	changed = changed || len(fields) > 0 && !reflect.DeepEqual(fields, c.ignored)
 	if !changed && time.Now().Before(c.reportAt) {
 		return readiness(before) == corev1.ConditionTrue, nil
 	}
+	patch, err := statusPatch(fields, conditions)
+	if err != nil {
+		return false, err
+	}
 	after, err := c.patch(ctx, types.StrategicMergePatchType, patch, "status")
 	if err != nil {
+		return false, err
+	}
+	if c.ignored, err = statusChanges(after.Status, status); err != nil {
 		return false, err
 	}
 	return c.wrote(before, after), nil

@@ -41,6 +41,7 @@ type Holder struct {
 	Requests corev1.ResourceList
 	Priority int32
 	QoS      corev1.PodQOSClass
+	Ports    []pod.HostPort
 	// Leaving says that it is on its way out: soon there is more room.
 	Leaving bool
 }
@@ -49,6 +50,7 @@ type Holder struct {
 func NewHolder(p *corev1.Pod, leaving bool) Holder {
 	return Holder{
 		Key: pod.KeyOf(p), UID: p.UID, Requests: Requests(p), Priority: pod.Priority(p), QoS: qos.GetPodQOS(p), Leaving: leaving,
+		Ports: scheduledPorts(p),
 	}
 }
 
@@ -107,6 +109,9 @@ func affinity(node Node, p *corev1.Pod) *Refusal {
 		message += fmt.Sprintf("spec.nodeSelector asks for %s, which node %s is not labelled with", strings.Join(missing, ", "), node.Name)
 	default:
 		message += fmt.Sprintf("spec.affinity.nodeAffinity asks for other labels than node %s has", node.Name)
+	}
+	if pod.FromCluster(p) {
+		hint = "" // its labels come from the Node object
 	}
 	r.Message = message + hint
 	return r

@@ -1,0 +1,89 @@
+package agent
+
+import (
+	"fmt"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/api/resource"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
+)
+
+// node waits until the Node object satisfies a condition, and returns it.
+func (m *member) node(what string, holds func(*corev1.Node) bool) *corev1.Node {
+	m.Helper()
+	n := &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: m.cfg.NodeName}}
+	m.eventually(what, func() string {
+		if m.api.Get(n) && holds(n) {
+			return ""
+		}
+		return fmt.Sprint(n.Status.Conditions)
+	})
+	return n
+}
+
+func nodeReady(n *corev1.Node) bool {
+	return slices.ContainsFunc(n.Status.Conditions, func(c corev1.NodeCondition) bool {
+		return c.Type == corev1.NodeReady && c.Status == corev1.ConditionTrue
+	})
+}
+
+func TestMemberKeepsAdmittedPodsAfterOfflineReboot(t *testing.T) {
+	m := newMember(t)
+	m.start()
+	n := m.node("the node is ready", nodeReady)
+	dongles := corev1.ResourceList{"example.com/dongle": resource.MustParse("1")}
+	m.api.Update(n, func() {
+		n.Labels["disk"] = "ssd"
+		n.Status.Capacity["example.com/dongle"], n.Status.Allocatable["example.com/dongle"] = resource.MustParse("1"), resource.MustParse("1")
+	})
+	web := newPod("web")
+	web.Spec.NodeSelector, web.Spec.Containers[0].Resources.Limits = map[string]string{"disk": "ssd"}, dongles
+	m.place(web)
+	m.eventually("the pod runs", func() string { return m.different(1) })
+
+	m.api.Stop()
+	m.stop()
+	m.cri.Reboot()
+	require.NoError(t, m.cri.Resume())
+	m.start()
+	defer m.stop()
+	m.eventually("the pod runs again", func() string { return m.wrong(map[string]string{"web": "app:1"}) })
+}
+
+func TestMemberPassesPodCIDRsToRuntime(t *testing.T) {
+	m := newMember(t)
+	m.api.Create(&corev1.Node{
+		ObjectMeta: metav1.ObjectMeta{Name: m.cfg.NodeName}, Spec: corev1.NodeSpec{PodCIDRs: []string{"10.244.1.0/24", "fd00:1::/64"}},
+	})
+	m.start()
+	defer m.stop()
+	var sent []string
+	m.eventually("the runtime is called", func() string {
+		for _, c := range m.cri.Calls() {
+			if r, is := c.Request.(*runtimeapi.UpdateRuntimeConfigRequest); is {
+				sent = append(sent, r.GetRuntimeConfig().GetNetworkConfig().GetPodCidr())
+			}
+		}
+		if sent == nil {
+			return "no call"
+		}
+		return ""
+	})
+	require.Equal(t, []string{"10.244.1.0/24,fd00:1::/64"}, sent)
+}
+
+func TestMemberReportsDrainAtOnce(t *testing.T) {
+	m := newMember(t)
+	m.start()
+	defer m.stop()
+	m.node("the node is ready", nodeReady)
+	began := time.Now()
+	require.NoError(t, m.a.Drain(t.Context()))
+	m.node("the node is not ready", func(n *corev1.Node) bool { return !nodeReady(n) })
+	require.Less(t, time.Since(began), 8*time.Second, "the periodic update comes after 10 s")
+}

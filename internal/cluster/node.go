@@ -1,0 +1,89 @@
+package cluster
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"strconv"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+	apiequality "k8s.io/apimachinery/pkg/api/equality"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/types"
+
+	"nodelet.dev/nodelet/internal/apis/kubeclient"
+)
+
+// nodeReader reads the Node after new pods have arrived, so that admission sees at least the version that the scheduler
+// saw. A watch cannot guarantee that, because two watches are not ordered. One read serves all pods that arrived before
+// it began, and only one is in flight. It belongs to one goroutine.
+type nodeReader struct {
+	client *kubeclient.Client
+	name   string
+	reads  inquiries[*corev1.Node]
+	serial int // distinguishes the reads
+
+	reading map[types.UID]bool // the pods of the read in flight, or nil
+	covered map[types.UID]bool // the pods of the last finished read, or nil before the first
+	node    *corev1.Node       // nil if it does not exist
+}
+
+// follow takes in a finished read, and starts another one if a pod needs it. It returns the time of the next retry, or zero.
+func (n *nodeReader) follow(ctx context.Context, pods map[types.UID]bool, now time.Time) (next time.Time) {
+	if n.reading != nil {
+		next = n.reads.follow(ctx, n.request(), now)
+		values := n.reads.values()
+		if len(values) == 0 {
+			return next
+		}
+		if !apiequality.Semantic.DeepEqual(n.node, values[0]) {
+			n.node = values[0]
+		}
+		n.covered, n.reading = n.reading, nil
+	}
+	for uid := range pods {
+		if !n.covered[uid] {
+			n.serial++
+			n.reading = maps.Clone(pods)
+			return n.reads.follow(ctx, n.request(), now)
+		}
+	}
+	return time.Time{}
+}
+
+// settled reports whether the Node was read after a pod arrived. If not, why is the error of the last attempt.
+func (n *nodeReader) settled(uid types.UID) (settled bool, why error) {
+	if n.covered[uid] {
+		return true, nil
+	}
+	_, why = n.reads.settled(n.request())
+	return false, why
+}
+
+// starting reports whether the first read is in flight and has not failed.
+func (n *nodeReader) starting() bool {
+	_, why := n.reads.settled(n.request())
+	return n.covered == nil && n.reading != nil && why == nil
+}
+
+func (n *nodeReader) request() asks[*corev1.Node] {
+	return asks[*corev1.Node]{{Name: strconv.Itoa(n.serial)}: n.read}
+}
+
+// read returns the fields of the Node that admission uses. Without a resourceVersion, the read is consistent.
+func (n *nodeReader) read(ctx context.Context) (_ *corev1.Node, again time.Time, _ error) {
+	var node corev1.Node
+	switch err := n.client.Core.Get().Resource("nodes").Name(n.name).Do(ctx).Into(&node); {
+	case apierrors.IsNotFound(err):
+		return nil, again, nil
+	case err != nil:
+		return nil, again, fmt.Errorf("cannot read Node %s: %w", n.name, err)
+	}
+	return &corev1.Node{
+		ObjectMeta: metav1.ObjectMeta{Name: node.Name, Labels: node.Labels},
+		Spec:       corev1.NodeSpec{Taints: node.Spec.Taints},
+		Status:     corev1.NodeStatus{Allocatable: node.Status.Allocatable},
+	}, again, nil
+}
