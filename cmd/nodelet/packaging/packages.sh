@@ -2,7 +2,8 @@
 # packages.sh NFPM VERSION DIR       builds .deb, .rpm and .tar.gz for amd64 and arm64
 # packages.sh NFPM VERSION DIR ARCH  builds only the .deb and .rpm for ARCH
 #
-# The packages contain the files of `make install`. Builds are reproducible.
+# The package nodelet contains the files of `make install`; nodelet-kubelet has no architecture.
+# Builds are reproducible.
 set -euo pipefail
 nfpm=$1 version=$2 out=$3 only=${4:-}
 work=$(mktemp -d)
@@ -24,6 +25,12 @@ find "$work/package/usr/share/man" -type f -exec gzip -9n {} +
 # What the administrator may change is listed by itself.
 mv "$work/package/etc/nodelet/config.yaml" "$work/package-config.yaml"
 
+package() { # CONFIG
+	for format in deb rpm; do
+		"$nfpm" package --config "$1" --packager $format --target "$out" >"$work/log" || { cat "$work/log" >&2; exit 1; }
+	done
+}
+
 mkdir -p "$out"
 rm -f "$out"/nodelet[-_]* # of other versions
 for ARCH in ${only:-amd64 arm64}; do
@@ -32,11 +39,10 @@ for ARCH in ${only:-amd64 arm64}; do
 	install -m 0755 "$work/bin-$ARCH/nodelet" "$work/package/usr/bin/nodelet"
 	install -m 0755 "$work/bin-$ARCH/nodelet" "$work/archive/usr/local/bin/nodelet"
 	find "$work" -exec touch -h -d "@$SOURCE_DATE_EPOCH" {} +
-	for format in deb rpm; do
-		"$nfpm" package --config cmd/nodelet/packaging/nfpm.yaml --packager $format --target "$out" >"$work/log" || { cat "$work/log" >&2; exit 1; }
-	done
+	package cmd/nodelet/packaging/nfpm.yaml
 	[ -z "$only" ] || continue
 	name=nodelet-$PACKAGE_VERSION-linux-$ARCH
 	tar -C "$work/archive" --sort=name --owner=0 --group=0 --numeric-owner --transform "s|^\.|$name|" -cf - . | gzip -9n >"$out/$name.tar.gz"
 done
+package cmd/nodelet/packaging/kubelet/nfpm.yaml
 ls -l "$out"

@@ -22,6 +22,7 @@ func TestPackages(t *testing.T) {
 	if *packages == "" {
 		t.Skip("played by make test-packages")
 	}
+	t.Run("kubelet", checkKubeletPackages)
 	for arch, machine := range map[string]elf.Machine{"amd64": elf.EM_X86_64, "arm64": elf.EM_AARCH64} {
 		t.Run(arch, func(t *testing.T) {
 			one := func(pattern string) string {
@@ -59,6 +60,19 @@ func TestPackages(t *testing.T) {
 			command(t, "cmp", filepath.Join(unpacked, "usr/local/bin/nodelet"), filepath.Join(dir, "usr/bin/nodelet"))
 		})
 	}
+}
+
+func checkKubeletPackages(t *testing.T) {
+	t.Helper()
+	found, err := filepath.Glob(filepath.Join(*packages, "nodelet-kubelet*"))
+	require.NoError(t, err)
+	require.Len(t, found, 2)
+	rpm, deb := found[0], found[1]
+	require.Regexp(t, `(?m)^Depends: nodelet \(= [0-9]`, command(t, "dpkg-deb", "-f", deb))
+	require.Equal(t, "Conflicts: kubelet\nProvides: kubelet\n", command(t, "dpkg-deb", "-f", deb, "Conflicts", "Provides"))
+	require.Contains(t, command(t, "dpkg-deb", "-c", deb), "./usr/bin/kubelet -> nodelet\n")
+	require.Equal(t, "kubelet\n", command(t, "rpm", "-qp", "--nosignature", "--conflicts", rpm))
+	require.Contains(t, command(t, "rpm", "-qpl", "--nosignature", rpm), "/usr/lib/systemd/system/kubelet.service\n")
 }
 
 func checkControl(t *testing.T, deb, arch string) {

@@ -167,9 +167,9 @@ func checkPages(t *testing.T, dir string) {
 }
 
 // unit returns the directives of the unit, "Section.Name" to their values.
-func unit(t *testing.T) (directives map[string][]string, text string) {
+func unit(t *testing.T, path string) (directives map[string][]string, text string) {
 	t.Helper()
-	raw, err := os.ReadFile("systemd/nodelet.service")
+	raw, err := os.ReadFile(path)
 	require.NoError(t, err)
 	directives = map[string][]string{}
 	section := ""
@@ -188,7 +188,7 @@ func unit(t *testing.T) (directives map[string][]string, text string) {
 
 // TestUnitDirectives: what the agent relies on, and what must not be there.
 func TestUnitDirectives(t *testing.T) {
-	got, _ := unit(t)
+	got, _ := unit(t, "systemd/nodelet.service")
 	for name, want := range map[string]string{
 		"Service.Type": "notify", "Service.WatchdogSec": "30s", "Service.KillMode": "process",
 		"Service.Restart": "always", "Service.RestartSec": "2s", "Unit.StartLimitIntervalSec": "0",
@@ -207,10 +207,25 @@ func TestUnitDirectives(t *testing.T) {
 	require.NotContains(t, strings.Join(got["Unit.After"], " ")+strings.Join(got["Unit.Wants"], " "), "network-online")
 }
 
+// The kubelet's unit copies the protections of nodelet's, but must keep restarting until kubeadm has configured it.
+func TestKubeletUnitFollowsNodelets(t *testing.T) {
+	ours, _ := unit(t, "systemd/nodelet.service")
+	kubelet, _ := unit(t, "kubelet/kubelet.service")
+	for name, want := range ours {
+		switch strings.TrimPrefix(name, "Service.") {
+		case name, "ExecStart":
+		case "Type", "RestartPreventExitStatus", "ConfigurationDirectory", "StateDirectory", "StateDirectoryMode":
+			require.NotContains(t, kubelet, name)
+		default:
+			require.Equal(t, want, kubelet[name], name)
+		}
+	}
+}
+
 // TestUnitVerifies: systemd finds no fault with the unit. The program is not
 // installed here, so another one stands in for it; manual pages are not either.
 func TestUnitVerifies(t *testing.T) {
-	_, text := unit(t)
+	_, text := unit(t, "systemd/nodelet.service")
 	require.Contains(t, text, "ExecStart=/usr/local/bin/nodelet run\n")
 	path := filepath.Join(t.TempDir(), "nodelet.service")
 	verify := func(text string) string {
@@ -223,5 +238,7 @@ func TestUnitVerifies(t *testing.T) {
 		return string(out)
 	}
 	require.Empty(t, verify(text))
+	_, kubelet := unit(t, "kubelet/kubelet.service")
+	require.Empty(t, verify(strings.NewReplacer("/usr/bin/kubelet", "/bin/true", " nodelet.service\n", "\n").Replace(kubelet)))
 	require.Contains(t, verify(strings.Replace(text, "WatchdogSec=", "WatchDogSec=", 1)), "WatchDogSec", "the check sees faults")
 }
