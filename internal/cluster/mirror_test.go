@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"net/http"
 	"testing"
 	"testing/synctest"
 
@@ -9,6 +10,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"nodelet.dev/nodelet/internal/podsync"
+	"nodelet.dev/nodelet/internal/test/fakeapi"
 )
 
 // showsLocal checks that the cluster sees the local pod "proxy", and returns how.
@@ -114,4 +116,68 @@ func TestLateLocalPod(t *testing.T) {
 		late.checkMirrors(s.Context())
 		require.Equal(s, types.UID("uid-of-proxy"), types.UID(s.stored("proxy-edge").Annotations[corev1.MirrorPodAnnotationKey]))
 	})
+}
+
+// TestMirrorHashWaitsForSwap: kubeadm takes a new hash with the phase Running as proof of an upgrade.
+func TestMirrorHashWaitsForSwap(t *testing.T) {
+	onStage(t, nil, func(s *stage) {
+		report := func(p *corev1.Pod, main corev1.ContainerStatus) *corev1.Pod {
+			main.Name = "main"
+			s.reporter.Put(&podsync.Report{Pod: p, Status: &corev1.PodStatus{
+				Phase: corev1.PodRunning, ContainerStatuses: []corev1.ContainerStatus{main},
+				InitContainerStatuses: []corev1.ContainerStatus{{Name: "init", Image: "app:1"}},
+			}})
+			s.settle()
+			return s.showsLocal()
+		}
+		proxy := local("proxy")
+		proxy.Spec.InitContainers = []corev1.Container{{Name: "init", Image: "app:1"}}
+		old := corev1.ContainerStatus{Image: "app:1", ContainerID: "containerd://1"}
+		first := report(proxy, old)
+
+		next := proxy.DeepCopy()
+		next.Spec.InitContainers[0].Image, next.Spec.Containers[0].Image, next.Labels = "app:2", "app:2", map[string]string{"version": "2"}
+		require.Equal(s, first.UID, report(next, old).UID, "the old container still runs")
+		removed := corev1.ContainerStatus{Image: "app:2", LastTerminationState: corev1.ContainerState{Terminated: &corev1.ContainerStateTerminated{}}}
+		require.Equal(s, first.UID, report(next, removed).UID, "the new container cannot be created")
+
+		s.api.DeleteNow(report(next, old))
+		s.settle()
+		require.Equal(s, "app:1", s.showsLocal().Spec.Containers[0].Image, "a recreated mirror has the image that runs")
+
+		last := report(next, corev1.ContainerStatus{Image: "app:2", ContainerID: "containerd://2"})
+		require.Equal(s, "app:2", last.Spec.Containers[0].Image)
+		require.NotEqual(s, first.Annotations[hashAnnotation], last.Annotations[hashAnnotation])
+		s.rests()
+	})
+}
+
+func TestMirrorPriority(t *testing.T) {
+	for name, c := range map[string]struct {
+		class, want string
+		priority    *int32
+		forbidden   bool
+	}{
+		"none":                    {},
+		"system class":            {class: "system-node-critical", want: "system-node-critical"},
+		"critical number":         {priority: new(int32(2000000000)), want: "system-cluster-critical"},
+		"class of both":           {class: "high", priority: new(int32(7)), want: "high"},
+		"class of this machine":   {class: "high", priority: new(int32(7)), forbidden: true},
+		"forbidden for some time": {class: "system-node-critical", want: "system-node-critical", forbidden: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			onStage(t, nil, func(s *stage) {
+				if c.forbidden {
+					s.api.Fail(fakeapi.Fault{Method: http.MethodPost, Path: "/pods$", Code: http.StatusForbidden, Times: 1})
+				}
+				proxy := local("proxy")
+				proxy.Spec.PriorityClassName, proxy.Spec.Priority = c.class, c.priority
+				s.put(proxy, corev1.PodRunning)
+				s.settle()
+				require.Equal(s, c.want, s.showsLocal().Spec.PriorityClassName)
+				require.Nil(s, s.showsLocal().Spec.Priority, "the API server rejects a value that differs from the class")
+				s.rests()
+			})
+		})
+	}
 }
