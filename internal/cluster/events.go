@@ -73,6 +73,8 @@ func refused(err error) bool {
 	case metav1.StatusReasonUnknown, metav1.StatusReasonServerTimeout, metav1.StatusReasonTooManyRequests,
 		metav1.StatusReasonInternalError, metav1.StatusReasonServiceUnavailable, metav1.StatusReasonTimeout:
 		return false
+	case metav1.StatusReasonUnauthorized: // the credentials may be renewed, and a starting API server rejects valid ones
+		return false
 	default:
 		return true
 	}

@@ -91,3 +91,12 @@ func TestLocalEvents(t *testing.T) {
 		}
 	})
 }
+
+func TestUnauthorizedEventIsRetried(t *testing.T) {
+	onStage(t, func(s *stage) { s.api.Create(newPod("web")) }, func(s *stage) {
+		s.api.Fail(fakeapi.Fault{Method: http.MethodPost, Path: "/events$", Code: http.StatusUnauthorized, Times: 3})
+		s.events.Pod(s.pod("web"), "", corev1.EventTypeNormal, "Started", "The certificate has expired")
+		s.settle()
+		require.Equal(s, []string{"Started web"}, s.told())
+	})
+}
