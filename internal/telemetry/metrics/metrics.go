@@ -38,6 +38,8 @@ type Options struct {
 
 // Metrics are the metrics of one agent. Its methods are safe for concurrent use.
 type Metrics struct {
+	*cluster
+	*resources
 	registry registry
 
 	operations      *prometheus.CounterVec
@@ -56,8 +58,7 @@ type Metrics struct {
 	hookFallbacks   prometheus.Counter
 	pullTime        *prometheus.HistogramVec
 	imagesRemoved   *prometheus.CounterVec
-	writeTime       prometheus.Observer
-	writeErrors     prometheus.Counter
+	writes          writeMetrics
 	reloads         *prometheus.CounterVec
 	events          *prometheus.CounterVec
 	reasons         *bounded
@@ -66,9 +67,15 @@ type Metrics struct {
 	evictionAge     *prometheus.HistogramVec
 	resizes         *prometheus.CounterVec
 	resizeTime      *prometheus.HistogramVec
-	shutdownStart   prometheus.Gauge
-	shutdownEnd     prometheus.Gauge
+	shutdown        shutdownMetrics
 }
+
+type writeMetrics struct {
+	time   prometheus.Observer
+	errors prometheus.Counter
+}
+
+type shutdownMetrics struct{ start, end prometheus.Gauge }
 
 // New returns metrics that start from nothing.
 func New(o Options) *Metrics {
@@ -80,6 +87,7 @@ func New(o Options) *Metrics {
 	m.makeKubelet()
 	m.makeManagement()
 	m.makeOwn()
+	m.cluster, m.resources = newCluster(m.registry), newResources(m.registry)
 	return m
 }
 
@@ -146,17 +154,17 @@ func (m *Metrics) makeManagement() {
 	m.resizeTime = m.registry.histograms("kubelet_pod_resize_duration_milliseconds",
 		"How long it took to carry out a resize of a pod that the node granted. One that its pod did not live to see is no success.",
 		[]float64{10, 50, 100, 500, 1000, 2000, 5000, 10000, 20000, 30000, 60000, 120000, 300000, 600000}, "success")
-	m.shutdownStart = m.registry.gauges("kubelet_graceful_shutdown_start_time_seconds",
+	m.shutdown.start = m.registry.gauges("kubelet_graceful_shutdown_start_time_seconds",
 		"When pods last began to end for a shutdown of the machine, in seconds since 1970; 0 if they never did.").WithLabelValues()
-	m.shutdownEnd = m.registry.gauges("kubelet_graceful_shutdown_end_time_seconds",
+	m.shutdown.end = m.registry.gauges("kubelet_graceful_shutdown_end_time_seconds",
 		"When they had ended, or were out of time; 0 while that is not so.").WithLabelValues()
 }
 
 // makeOwn makes what only nodelet has.
 func (m *Metrics) makeOwn() {
-	m.writeTime = m.registry.histograms("nodelet_state_write_duration_seconds",
+	m.writes.time = m.registry.histograms("nodelet_state_write_duration_seconds",
 		"How long writes of the durable state took.", writeBuckets()).WithLabelValues()
-	m.writeErrors = m.registry.counters("nodelet_state_write_errors_total", "Writes of the durable state that failed.").WithLabelValues()
+	m.writes.errors = m.registry.counters("nodelet_state_write_errors_total", "Writes of the durable state that failed.").WithLabelValues()
 	m.reloads = m.registry.counters("nodelet_config_reloads_total",
 		"How often the configuration was loaded again, and whether it was applied or refused.", "result")
 	m.events = m.registry.counters("nodelet_events_total", "Events of pods and of the node, by type and reason.", "type", "reason")
@@ -285,7 +293,7 @@ func (m *Metrics) Resized(took time.Duration, success bool) {
 // Shutdown tells when pods last began to end for a shutdown of the machine and when
 // that was over; zero if it was not.
 func (m *Metrics) Shutdown(start, end time.Time) {
-	for gauge, at := range map[prometheus.Gauge]time.Time{m.shutdownStart: start, m.shutdownEnd: end} {
+	for gauge, at := range map[prometheus.Gauge]time.Time{m.shutdown.start: start, m.shutdown.end: end} {
 		seconds := 0.0
 		if !at.IsZero() {
 			seconds = float64(at.UnixMilli()) / 1000
@@ -296,9 +304,9 @@ func (m *Metrics) Shutdown(start, end time.Time) {
 
 // Written counts a write of the durable state.
 func (m *Metrics) Written(took time.Duration, failed bool) {
-	m.writeTime.Observe(took.Seconds())
+	m.writes.time.Observe(took.Seconds())
 	if failed {
-		m.writeErrors.Inc()
+		m.writes.errors.Inc()
 	}
 }
 
