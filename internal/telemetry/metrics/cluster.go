@@ -48,7 +48,8 @@ func newCluster(r registry) *cluster {
 		requestTime: r.histograms("rest_client_request_duration_seconds", "Time until the API server sent the response headers.",
 			[]float64{0.005, 0.025, 0.1, 0.25, 0.5, 1, 2, 4, 8, 15, 30, 60}, "verb", "host"),
 		renewalErrors: map[string]*prometheus.CounterVec{
-			CertificateClient: r.counters("kubelet_certificate_manager_client_expiration_renew_errors", "Failed renewals of the client certificate."),
+			CertificateClient: r.counters("kubelet_certificate_manager_client_expiration_renew_errors",
+				"Failed renewals of the client certificate."),
 			CertificateServer: r.counters("kubelet_server_expiration_renew_errors", "Failed renewals of the serving certificate."),
 		},
 	}

@@ -60,3 +60,18 @@ func TestClusterSeries(t *testing.T) {
 	_, body := scrape(t, m, "")
 	require.Regexp(t, `kubernetes_build_info\{.*git_version="v1.34.3\+nodelet-1.2.3",.*major="1",minor="34",.*\} 1`, body)
 }
+
+func TestClusterPodsAreNotStatic(t *testing.T) {
+	m := metrics.New(metrics.Options{})
+	m.Watch(func() metrics.State {
+		return metrics.State{
+			Desired: 7, Active: 5, Cluster: &metrics.ClusterPods{Desired: 4, Active: 3},
+			Working: map[metrics.Working]int{{Lifecycle: "sync", Config: "desired", Cluster: true}: 3},
+			Volumes: map[string]metrics.Volumes{"kubernetes.io/secret": {Desired: 2, Actual: 1}},
+		}
+	})
+	requireLines(t, m, `kubelet_desired_pods{static=""} 4`, `kubelet_desired_pods{static="true"} 3`,
+		`kubelet_active_pods{static=""} 3`, `kubelet_active_pods{static="true"} 2`,
+		`kubelet_working_pods{config="desired",lifecycle="sync",static=""} 3`, `kubelet_working_pods{config="desired",lifecycle="sync",static="true"} 0`,
+		`volume_manager_total_volumes{plugin_name="kubernetes.io/secret",state="actual_state_of_world"} 1`)
+}

@@ -6,5 +6,5 @@
 // happen; the state of the node is counted at a scrape, so that nothing is kept
 // up to date while nobody asks. No label holds the name of a pod, a container or
 // an image, and every label has a bounded number of values; Probes, which are
-// scraped for themselves, are the exception.
+// scraped for themselves, and the series of a cluster's claims are the exceptions.
 package metrics

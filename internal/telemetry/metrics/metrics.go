@@ -93,7 +93,8 @@ func New(o Options) *Metrics {
 
 // Watch has each scrape look at the state of the node, too.
 func (m *Metrics) Watch(look func() State) {
-	m.registry.MustRegister(&stateCollector{look, newBounded(maxReasons)})
+	state := &stateCollector{look, newBounded(maxReasons)}
+	m.registry.MustRegister(collector(state.collect))
 }
 
 // makeKubelet makes what the kubelet has too.

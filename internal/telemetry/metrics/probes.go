@@ -2,10 +2,12 @@ package metrics
 
 import (
 	"net/http"
+	"slices"
 	"sync"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
+	dto "github.com/prometheus/client_model/go"
 	"k8s.io/apimachinery/pkg/types"
 )
 
@@ -48,6 +50,35 @@ func NewProbes(known func(types.UID) bool) *Probes {
 
 // Handler answers a scrape.
 func (p *Probes) Handler() http.Handler { return HandlerFor(p.registry) }
+
+// HandlerWithNames is Handler with other values for the label pod. names is called once for each scrape.
+func (p *Probes) HandlerWithNames(names func() map[types.NamespacedName]string) http.Handler {
+	return HandlerFor(prometheus.GathererFunc(func() ([]*dto.MetricFamily, error) {
+		renamed := names()
+		families, err := p.registry.Gather()
+		for _, family := range families {
+			for _, m := range family.GetMetric() {
+				m.Label = renamePod(m.GetLabel(), renamed)
+			}
+		}
+		return families, err
+	}))
+}
+
+// renamePod leaves its argument unchanged: gathered metrics share their labels with the registry.
+func renamePod(labels []*dto.LabelPair, names map[types.NamespacedName]string) []*dto.LabelPair {
+	find := func(name string) int {
+		return slices.IndexFunc(labels, func(l *dto.LabelPair) bool { return l.GetName() == name })
+	}
+	pod := find("pod")
+	name, renamed := names[types.NamespacedName{Namespace: labels[find("namespace")].GetValue(), Name: labels[pod].GetValue()}]
+	if !renamed {
+		return labels
+	}
+	out := slices.Clone(labels)
+	out[pod] = &dto.LabelPair{Name: new("pod"), Value: &name}
+	return out
+}
 
 // Ran counts a run of a probe with its result: successful, failed or unknown. timedOut
 // says that it failed since its time was over.

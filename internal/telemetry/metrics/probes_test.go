@@ -116,3 +116,15 @@ func TestProbesApart(t *testing.T) {
 	require.Equal(t, []string{"container=main namespace=other pod=web pod_uid=u2 probe_type=Liveness result=failed 1"}, lines(shown(t, p)))
 	require.Len(t, shown(t, p)["prober_probe_duration_seconds"].GetMetric(), 1)
 }
+
+func TestRenamedPodsLeaveTheRegistryUnchanged(t *testing.T) {
+	p := metrics.NewProbes(known{"1": true}.has)
+	p.Ran(web("1", "Liveness"), "failed", true, time.Second)
+	w := httptest.NewRecorder()
+	p.HandlerWithNames(func() map[types.NamespacedName]string {
+		return map[types.NamespacedName]string{{Namespace: "shop", Name: "web"}: "web-edge"}
+	}).ServeHTTP(w, httptest.NewRequestWithContext(t.Context(), http.MethodGet, "/metrics/probes", http.NoBody))
+	require.Contains(t, w.Body.String(), `prober_probe_duration_seconds_count{container="main",namespace="shop",pod="web-edge",`)
+	require.NotContains(t, w.Body.String(), `pod="web"`)
+	require.Contains(t, lines(shown(t, p))[0], "pod=web ")
+}

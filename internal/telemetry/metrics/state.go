@@ -11,6 +11,10 @@ type State struct {
 	// Desired are the pods that the sources want, Active those that count towards
 	// maxPods: all but the ones that ran to their end.
 	Desired, Active int
+	// Cluster is the share of the API server in Desired and Active; nil on a standalone node.
+	Cluster *ClusterPods
+	// Volumes are those of the pods that have a worker, by the kubelet's name of their plugin.
+	Volumes map[string]Volumes
 	// RunningPods are the pods that have a ready sandbox.
 	RunningPods int
 	// Containers are the instances in the runtime, by state: running, exited,
@@ -36,7 +40,15 @@ type Working struct {
 	Lifecycle string
 	// Config is desired, or orphan for pods that no source wants any more.
 	Config string
+	// Cluster is true for pods from the API server.
+	Cluster bool
 }
+
+// ClusterPods counts the pods from the API server.
+type ClusterPods struct{ Desired, Active int }
+
+// Volumes counts the volumes that pods need, and those that are set up.
+type Volumes struct{ Desired, Actual int }
 
 // Pull is a pull that runs: what has arrived of how much.
 type Pull struct {
@@ -54,24 +66,35 @@ type stateCollector struct {
 	reasons *bounded
 }
 
-// Describe implements prometheus.Collector. Each metric is described where it is collected.
-func (*stateCollector) Describe(chan<- *prometheus.Desc) {}
-
-// Collect implements prometheus.Collector.
-func (c *stateCollector) Collect(out chan<- prometheus.Metric) {
-	s := c.look()
-	gauge := func(value float64, name, help string, labels prometheus.Labels) {
-		out <- prometheus.MustNewConstMetric(prometheus.NewDesc(name, help, nil, labels), prometheus.GaugeValue, value)
+// collectPods uses the kubelet's label static, which is empty for pods from the API server.
+func collectPods(gauge gaugeFunc, s State) {
+	collect := func(static string, desired, active int) {
+		of := prometheus.Labels{"static": static}
+		gauge(float64(desired), "kubelet_desired_pods", "Pods that the sources want.", of)
+		gauge(float64(active), "kubelet_active_pods", "Pods that count towards maxPods: all but those that ran to their end.", of)
+		for _, lifecycle := range []string{"sync", "terminating", "terminated"} {
+			for _, config := range []string{"desired", "orphan"} {
+				gauge(float64(s.Working[Working{lifecycle, config, static == ""}]), "kubelet_working_pods",
+					"Pods that have a worker, by where they are in their life and whether a source still wants them.",
+					prometheus.Labels{"lifecycle": lifecycle, "config": config, "static": static})
+			}
+		}
 	}
-	static := prometheus.Labels{"static": "true"} // none comes from an API server
-	gauge(float64(s.Desired), "kubelet_desired_pods",
-		"Pods that the sources want. All of them are static: none comes from an API server.", static)
-	gauge(float64(s.Active), "kubelet_active_pods", "Pods that count towards maxPods: all but those that ran to their end.", static)
-	for _, lifecycle := range []string{"sync", "terminating", "terminated"} {
-		for _, config := range []string{"desired", "orphan"} {
-			gauge(float64(s.Working[Working{lifecycle, config}]), "kubelet_working_pods",
-				"Pods that have a worker, by where they are in their life and whether a source still wants them.",
-				prometheus.Labels{"lifecycle": lifecycle, "config": config, "static": "true"})
+	var cluster ClusterPods
+	if s.Cluster != nil {
+		cluster = *s.Cluster
+		collect("", cluster.Desired, cluster.Active)
+	}
+	collect("true", s.Desired-cluster.Desired, s.Active-cluster.Active)
+}
+
+func (c *stateCollector) collect(gauge gaugeFunc) {
+	s := c.look()
+	collectPods(gauge, s)
+	for plugin, n := range s.Volumes {
+		for state, count := range map[string]int{"desired_state_of_world": n.Desired, "actual_state_of_world": n.Actual} {
+			gauge(float64(count), "volume_manager_total_volumes", "Volumes that pods need, and volumes that are set up.",
+				prometheus.Labels{"plugin_name": plugin, "state": state})
 		}
 	}
 	if !s.Listed.IsZero() { // before that nobody knows what runs, and 0 would be a claim
