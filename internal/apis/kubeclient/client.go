@@ -2,6 +2,8 @@ package kubeclient
 
 import (
 	"fmt"
+	"net/http"
+	"sync/atomic"
 
 	authenticationv1 "k8s.io/api/authentication/v1"
 	authorizationv1 "k8s.io/api/authorization/v1"
@@ -34,6 +36,8 @@ type Client struct {
 	Authentication rest.Interface // TokenReviews
 	Authorization  rest.Interface // SubjectAccessReviews
 	Node           rest.Interface // RuntimeClasses
+
+	observer atomic.Pointer[Observer]
 }
 
 // Load reads a kubeconfig. Certificates that it names as files are read again when they change.
@@ -56,11 +60,12 @@ func New(config *rest.Config, userAgent string) (*Client, error) {
 	}
 	c.WarningHandler = rest.NoWarnings{} // an older API server warns of each field that it does not know
 	c.NegotiatedSerializer = serializer.NewCodecFactory(scheme).WithoutConversion()
+	out := &Client{Host: c.Host}
+	c.Wrap(func(next http.RoundTripper) http.RoundTripper { return observedTransport{next, &out.observer} })
 	transport, err := rest.HTTPClientFor(c) // of all groups: they share its connections
 	if err != nil {
 		return nil, fmt.Errorf("cannot make a client of %s: %w", c.Host, err)
 	}
-	out := &Client{Host: c.Host}
 	for _, group := range []struct {
 		version schema.GroupVersion
 		client  *rest.Interface

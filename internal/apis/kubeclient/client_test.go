@@ -1,9 +1,11 @@
 package kubeclient
 
 import (
+	"fmt"
 	"net/http"
 	"net/http/httptest"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 	coordinationv1 "k8s.io/api/coordination/v1"
@@ -35,4 +37,19 @@ func TestPaths(t *testing.T) {
 func TestLoad(t *testing.T) {
 	_, err := Load("/nowhere")
 	require.EqualError(t, err, "cannot use kubeconfig /nowhere: stat /nowhere: no such file or directory")
+}
+
+func TestObserve(t *testing.T) {
+	server := httptest.NewServer(http.NotFoundHandler())
+	defer server.Close()
+	c, err := New(&rest.Config{Host: server.URL}, "nodelet/test")
+	require.NoError(t, err)
+	var seen []string
+	c.Observe(func(host, method string, code int, _ time.Duration) {
+		seen = append(seen, fmt.Sprintf("%s http://%s %d", method, host, code))
+	})
+	require.Error(t, c.Core.Get().Resource("nodes").Do(t.Context()).Error())
+	server.Close()
+	require.Error(t, c.Coordination.Post().Resource("leases").Do(t.Context()).Error())
+	require.Equal(t, []string{"GET " + server.URL + " 404", "POST " + server.URL + " 0"}, seen)
 }
