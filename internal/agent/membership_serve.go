@@ -4,17 +4,21 @@ import (
 	"context"
 
 	"nodelet.dev/nodelet/internal/cluster/certificates"
+	"nodelet.dev/nodelet/internal/node/cgroups"
 	"nodelet.dev/nodelet/internal/node/stats"
 	"nodelet.dev/nodelet/internal/server/kubeletapi"
 )
 
 // serve serves the kubelet API.
 func (m *membership) serve(ctx context.Context, a api) error {
-	usage, err := stats.New(stats.Options{Node: m.Facts.Name, Runtime: m.gauge.Runtime, Cgroups: m.gauge.Cgroups, Gauge: m.gauge})
+	usage, err := stats.New(stats.Options{
+		Node: m.Facts.Name, Runtime: m.gauge.Runtime, Cgroups: cgroups.NewMeter(m.gauge.Cgroups), Gauge: m.gauge, Volumes: m.gauge.Volumes,
+	})
 	if err != nil {
 		return err
 	}
-	o := kubeletapi.Options{Config: m.Current, Facts: m.Facts, Agent: a, Cluster: m.client, Events: m.Events, Stats: usage}
+	m.watchMetrics(ctx, usage)
+	o := kubeletapi.Options{Config: m.Current, Facts: m.Facts, Agent: mirroredAPI{a}, Cluster: m.client, Events: m.Events, Stats: usage}
 	if !m.Started.ServerTLSBootstrap || m.Started.TLSCertFile != "" {
 		return kubeletapi.Run(ctx, o)
 	}

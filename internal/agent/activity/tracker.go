@@ -179,7 +179,7 @@ func (t *Tracker) BeginWave(ctx context.Context, w podworkers.Wave) (in context.
 		t.metrics.Work(operation, time.Since(began))
 		var failures []error
 		for _, r := range results {
-			t.countResult(w.Pod, r)
+			t.countResult(w.Pod, r, time.Since(began))
 			failures = append(failures, r.Err)
 		}
 		endSpan(errors.Join(failures...))
@@ -228,9 +228,17 @@ func (t *Tracker) BeginPull(ctx context.Context, p *corev1.Pod, c *corev1.Contai
 		}
 }
 
-// countResult counts the attempts to make sandboxes and containers.
-func (t *Tracker) countResult(p *corev1.Pod, r plan.Result) {
+// countResult counts the attempts to make sandboxes and containers, and the operations on volumes. took is the time of the wave.
+func (t *Tracker) countResult(p *corev1.Pod, r plan.Result, took time.Duration) {
 	switch r.Action.Op {
+	case plan.OpSetUpVolumes, plan.OpRefreshVolumes:
+		if len(p.Spec.Volumes) > 0 {
+			t.metrics.StorageOperation(metrics.VolumeMount, took, r.Err != nil)
+		}
+	case plan.OpTearDownVolumes:
+		if len(p.Spec.Volumes) > 0 {
+			t.metrics.StorageOperation(metrics.VolumeUnmount, took, r.Err != nil)
+		}
 	case plan.OpCreateSandbox:
 		t.metrics.SandboxTried(r.Err != nil)
 	case plan.OpCreateContainer:

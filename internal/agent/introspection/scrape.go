@@ -1,6 +1,8 @@
 package introspection
 
 import (
+	corev1 "k8s.io/api/core/v1"
+
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podsync"
 	"nodelet.dev/nodelet/internal/podsync/status"
@@ -13,6 +15,7 @@ func (v *View) Scrape() metrics.State {
 	s := metrics.State{
 		Containers: map[string]int{}, Working: map[metrics.Working]int{}, Waits: map[string]int{}, Sources: map[string]metrics.Source{},
 		PullsWaiting: v.Runtime.PullsWaiting(), Pulls: map[string]metrics.Pull{}, Listed: v.PLEG.Health().Relisted,
+		Volumes: map[string]metrics.Volumes{},
 	}
 	for image, sample := range v.Images.Progress() {
 		s.Pulls[image] = metrics.Pull{DoneBytes: sample.DoneBytes, TotalBytes: sample.TotalBytes}
@@ -20,6 +23,9 @@ func (v *View) Scrape() metrics.State {
 	for _, source := range v.sourceStates() {
 		s.Sources[source.Name] = metrics.Source{Pods: source.Pods, Problems: len(source.Problems)}
 		s.Desired += source.Pods
+		if source.Name == pod.ClusterSource {
+			s.Cluster = &metrics.ClusterPods{Desired: source.Pods}
+		}
 	}
 	for _, r := range v.Cache.Pending() {
 		countWaits(&s, r)
@@ -28,7 +34,11 @@ func (v *View) Scrape() metrics.State {
 		countWaits(&s, r)
 		if !status.Terminal(r.Status.Phase) {
 			s.Active++
+			if s.Cluster != nil && pod.FromCluster(r.Pod) {
+				s.Cluster.Active++
+			}
 		}
+		countVolumes(&s, r)
 		if newest, ok := r.Observed.Newest(); ok && newest.Ready {
 			s.RunningPods++
 		}
@@ -46,9 +56,49 @@ func countWaits(s *metrics.State, r *podsync.Report) {
 	}
 }
 
+func countVolumes(s *metrics.State, r *podsync.Report) {
+	// VolumesReady is not stored, so it may be false for an adopted pod.
+	setUp := !r.Record.TornDown && (r.Record.VolumesReady || len(r.Observed.Containers) > 0)
+	for i := range r.Pod.Spec.Volumes {
+		plugin := volumePlugin(&r.Pod.Spec.Volumes[i])
+		n := s.Volumes[plugin]
+		if r.Phase < pod.PhaseTerminated {
+			n.Desired++
+		}
+		if setUp {
+			n.Actual++
+		}
+		s.Volumes[plugin] = n
+	}
+}
+
+// volumePlugin returns the kubelet's name for the type of a volume. All claims count as local volumes.
+func volumePlugin(v *corev1.Volume) string {
+	name := "other"
+	switch {
+	case v.EmptyDir != nil:
+		name = "empty-dir"
+	case v.HostPath != nil:
+		name = "host-path"
+	case v.ConfigMap != nil:
+		name = "configmap"
+	case v.Secret != nil:
+		name = "secret"
+	case v.DownwardAPI != nil:
+		name = "downward-api"
+	case v.Projected != nil:
+		name = "projected"
+	case v.Image != nil:
+		name = "image"
+	case v.PersistentVolumeClaim != nil, v.Ephemeral != nil:
+		name = "local-volume"
+	}
+	return "kubernetes.io/" + name
+}
+
 // working returns where a pod is, in the words of the kubelet.
 func working(r *podsync.Report) metrics.Working {
-	w := metrics.Working{Lifecycle: "sync", Config: "desired"}
+	w := metrics.Working{Lifecycle: "sync", Config: "desired", Cluster: pod.FromCluster(r.Pod)}
 	switch r.Phase {
 	case pod.PhaseSyncing:
 	case pod.PhaseTerminating:

@@ -32,8 +32,8 @@ type kernel interface {
 	pids(n Name, d Driver) ([]int, error)
 	// usage measures a group that is there.
 	usage(n Name, d Driver) (Usage, error)
-	// stats reads the counters of a pod's group that is there.
-	stats(n Name, d Driver) (PodStats, error)
+	// stats reads the counters of the group at a path.
+	stats(group string) (Stats, error)
 	// remove removes a group and all below it. There must be no processes.
 	remove(n Name, d Driver) error
 	// removeEmpty removes a group that has nothing below it, if it is there.

@@ -100,7 +100,7 @@ func TestKernel(t *testing.T) {
 			require.NoError(t, os.WriteFile(filepath.Join(dir, "cgroup.procs"), fmt.Append(nil, stuck.Process.Pid), 0o600))
 		}
 	}
-	stats, known, err := after.StatsOfPod(t.Context(), p)
+	stats, known, err := NewMeter(after).StatsOfPod(t.Context(), p, nil)
 	require.NoError(t, err)
 	require.True(t, known)
 	require.Equal(t, stuck.Process.Pid, stats.PID)

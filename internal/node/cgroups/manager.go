@@ -7,6 +7,7 @@ import (
 	"io"
 	"maps"
 	"sync"
+	"sync/atomic"
 
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
@@ -49,7 +50,8 @@ type Manager struct {
 	root   Name
 	kernel kernel
 	// turn is held by the one that opens the groups or weighs the classes.
-	turn chan struct{}
+	turn     chan struct{}
+	observer atomic.Pointer[Observer]
 
 	mu     sync.Mutex // guards the fields below for a few lines at a time
 	holder io.Closer  // of the root, once it is ours
@@ -73,7 +75,9 @@ func newManager(o Options, k kernel) *Manager {
 	if o.Without == nil {
 		o.Without = func(error) {}
 	}
-	return &Manager{o: o, root: RootName(o.Root), kernel: k, turn: make(chan struct{}, 1), pods: map[types.UID]member{}}
+	m := &Manager{o: o, root: RootName(o.Root), turn: make(chan struct{}, 1), pods: map[types.UID]member{}}
+	m.kernel = timed{k, &m.observer}
+	return m
 }
 
 // Parent returns the group of a pod as the runtime is to be told it, empty when

@@ -76,7 +76,7 @@ func (k *memory) pids(n Name, d Driver) ([]int, error) { return k.procs[n.Path(d
 
 func (k *memory) usage(Name, Driver) (Usage, error) { return Usage{}, nil }
 
-func (k *memory) stats(Name, Driver) (PodStats, error) { return PodStats{}, nil }
+func (k *memory) stats(string) (Stats, error) { return Stats{}, nil }
 
 func (k *memory) remove(n Name, d Driver) error {
 	k.mu.Lock()

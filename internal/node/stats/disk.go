@@ -49,6 +49,7 @@ func (p *Provider) Summary(ctx context.Context, pods []corev1.Pod) (*statsapi.Su
 			Time: at, MaxPID: &processes.Capacity, NumOfRunningProcesses: new(processes.Capacity - processes.Available),
 		}
 	}
+	claims := p.Claims(ctx, pods)
 	out.Pods = slices.Clone(used.Pods)
 	for i := range out.Pods {
 		of := &out.Pods[i]
@@ -56,6 +57,7 @@ func (p *Provider) Summary(ctx context.Context, pods []corev1.Pod) (*statsapi.Su
 		if disk, known := p.disks[types.UID(of.PodRef.UID)]; known {
 			addDisk(of, disk, nodeFS, imageFS)
 		}
+		of.VolumeStats = append(of.VolumeStats, claims[types.UID(of.PodRef.UID)]...)
 	}
 	return &out, err
 }

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/prometheus/procfs"
+	"golang.org/x/sys/unix"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
@@ -32,9 +33,10 @@ type Runtime interface {
 	Usage(ctx context.Context, uids []types.UID) (map[types.UID][]runtime.ContainerUsage, error)
 }
 
-// Cgroups reads the counters of pods: a *cgroups.Manager.
+// Cgroups reads the counters of pods: a cgroups.Meter.
 type Cgroups interface {
-	StatsOfPod(ctx context.Context, p *corev1.Pod) (s cgroups.PodStats, known bool, err error)
+	StatsOfPod(ctx context.Context, p *corev1.Pod, containerIDs []string) (s cgroups.PodStats, known bool, err error)
+	StatsOfAll(ctx context.Context) (s cgroups.Stats, known bool, err error)
 }
 
 // Gauge measures disks and processes, as [Machine] does.
@@ -50,12 +52,14 @@ type Options struct {
 	Runtime Runtime
 	Cgroups Cgroups
 	Gauge   Gauge
+	Volumes ClaimPaths
 }
 
 // Provider measures. Its methods are safe for concurrent use.
 type Provider struct {
 	Options
-	proc procfs.FS
+	proc  procfs.FS
+	meter *claimMeter
 	// turn is held by the one that measures, and guards the fields below.
 	turn chan struct{}
 	last measurement
@@ -67,8 +71,10 @@ type Provider struct {
 type measurement struct {
 	at      time.Time
 	summary *statsapi.Summary
+	extra   Counters
 	err     error // why something is missing
-	// counters are the times on processors, by the ID of a container, the UID of a pod, or nothing for the node.
+	// counters are the times on processors, by the ID of a container, the UID of a pod, the name of a system
+	// container, or nothing for the node.
 	counters map[string]counter
 }
 
@@ -78,7 +84,9 @@ func New(o Options) (*Provider, error) {
 	if err != nil {
 		return nil, fmt.Errorf("cannot measure the node: %w", err)
 	}
-	return &Provider{Options: o, proc: proc, turn: make(chan struct{}, 1), disks: map[types.UID]diskUsage{}}, nil
+	return &Provider{
+		Options: o, proc: proc, meter: &claimMeter{statfs: unix.Statfs}, turn: make(chan struct{}, 1), disks: map[types.UID]diskUsage{},
+	}, nil
 }
 
 // Usage returns what the node and its pods use of processors, memory and network, and what containers have
@@ -123,8 +131,8 @@ func (p *Provider) usage(ctx context.Context, pods []corev1.Pod) (*statsapi.Summ
 
 func (p *Provider) measure(ctx context.Context, pods []corev1.Pod) measurement {
 	m := measurement{at: time.Now(), summary: &statsapi.Summary{Pods: []statsapi.PodStats{}}, counters: map[string]counter{}}
-	var failures []error
-	failures = append(failures, p.measureNode(&m))
+	m.extra = Counters{Pods: map[types.UID]PodCounters{}, Devices: map[cgroups.Device]string{}}
+	failures := []error{p.measureNode(&m), p.measureSystem(ctx, &m)}
 	uids := make([]types.UID, len(pods))
 	for i := range pods {
 		uids[i] = pods[i].UID
@@ -136,9 +144,14 @@ func (p *Provider) measure(ctx context.Context, pods []corev1.Pod) measurement {
 		failures = append(failures, err)
 	}
 	for i := range pods {
-		of, known, err := p.Cgroups.StatsOfPod(ctx, &pods[i])
+		used := running(containers[pods[i].UID])
+		ids := make([]string, len(used))
+		for j, c := range used {
+			ids[j] = c.ID
+		}
+		of, known, err := p.Cgroups.StatsOfPod(ctx, &pods[i], ids)
 		failures = append(failures, err)
-		if used := running(containers[pods[i].UID]); len(used) > 0 || of.Processes > 0 {
+		if len(used) > 0 || of.Processes > 0 {
 			m.summary.Pods = append(m.summary.Pods, p.podStats(&m, &pods[i], used, of, known))
 		}
 	}

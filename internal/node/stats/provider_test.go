@@ -7,6 +7,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	ocicgroups "github.com/opencontainers/cgroups"
 	"github.com/stretchr/testify/require"
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/resource"
@@ -16,13 +17,14 @@ import (
 	"nodelet.dev/nodelet/internal/node/cgroups"
 	"nodelet.dev/nodelet/internal/node/eviction"
 	"nodelet.dev/nodelet/internal/node/stats"
+	"nodelet.dev/nodelet/internal/node/volumes"
 	"nodelet.dev/nodelet/runtime"
 )
 
 // What a Provider is to work with.
 var (
 	_ stats.Runtime = (*runtime.Client)(nil)
-	_ stats.Cgroups = (*cgroups.Manager)(nil)
+	_ stats.Cgroups = cgroups.Meter{}
 	_ stats.Gauge   = (*stats.Machine)(nil)
 )
 
@@ -47,13 +49,25 @@ func (m *machine) Usage(context.Context, []types.UID) (map[types.UID][]runtime.C
 	}}, m.failure
 }
 
-func (m *machine) StatsOfPod(_ context.Context, p *corev1.Pod) (cgroups.PodStats, bool, error) {
+func (m *machine) StatsOfPod(_ context.Context, p *corev1.Pod, ids []string) (cgroups.PodStats, bool, error) {
 	if p.UID != "1" {
 		return cgroups.PodStats{}, false, nil
 	}
 	used := uint64(time.Since(m.began)) //nolint:gosec // not negative
-	return cgroups.PodStats{CPUNanoseconds: used, UsageBytes: 90, WorkingSetBytes: 80, RSSBytes: 60, Processes: 2}, true, nil
+	return cgroups.PodStats{
+		Stats: cgroups.Stats{CPUNanoseconds: used, UsageBytes: 90, WorkingSetBytes: 80, RSSBytes: 60, SwapBytes: 9, Processes: 2},
+		Containers: map[string]cgroups.Stats{ids[0]: {
+			SwapBytes: 8, SwapLimitBytes: new(uint64(10)), CacheBytes: 20, Disks: map[cgroups.Device]cgroups.DiskStats{{Major: 4095, Minor: 1}: {Reads: 1}},
+			Pressure: cgroups.Pressure{IO: &ocicgroups.PSIStats{Some: ocicgroups.PSIData{Total: 3}}},
+		}},
+	}, true, nil
 }
+
+func (*machine) StatsOfAll(context.Context) (cgroups.Stats, bool, error) {
+	return cgroups.Stats{WorkingSetBytes: 300, LimitBytes: new(uint64(1000))}, true, nil
+}
+
+func (*machine) ClusterClaims(*corev1.Pod) map[string]volumes.MountedClaim { return nil }
 
 func (*machine) Readings(context.Context) eviction.Readings {
 	return eviction.Readings{
@@ -96,7 +110,7 @@ func inBubble(t *testing.T, f func(t *testing.T, m *machine, p *stats.Provider))
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
 		m := &machine{began: time.Now().Add(-time.Minute)}
-		p, err := stats.New(stats.Options{Node: "edge", Runtime: m, Cgroups: m, Gauge: m})
+		p, err := stats.New(stats.Options{Node: "edge", Runtime: m, Cgroups: m, Gauge: m, Volumes: m})
 		require.NoError(t, err)
 		f(t, m, p)
 	})
@@ -201,5 +215,28 @@ func TestSummaryOfManyFiles(t *testing.T) {
 			time.Sleep(time.Minute)
 		}
 		require.Equal(t, []string{"1", "2", "1"}, m.measured)
+	})
+}
+
+func TestSystemContainersSwapAndCounters(t *testing.T) {
+	inBubble(t, func(t *testing.T, _ *machine, p *stats.Provider) {
+		t.Helper()
+		s, counters, err := p.UsageWithCounters(t.Context(), pods())
+		require.NoError(t, err)
+		require.Len(t, s.Node.SystemContainers, 2)
+		agent, all := s.Node.SystemContainers[0], s.Node.SystemContainers[1]
+		require.Equal(t, []string{"kubelet", "pods"}, []string{agent.Name, all.Name})
+		require.Greater(t, *agent.Memory.WorkingSetBytes, uint64(1<<20))
+		require.EqualValues(t, 700, *all.Memory.AvailableBytes)
+		require.NotNil(t, s.Node.Swap.SwapUsageBytes)
+
+		web := s.Pods[0]
+		require.EqualValues(t, 9, *web.Swap.SwapUsageBytes)
+		require.Nil(t, web.Swap.SwapAvailableBytes, "it has no limit")
+		require.Nil(t, web.IO, "its cgroup reports no pressure")
+		require.EqualValues(t, 2, *web.Containers[0].Swap.SwapAvailableBytes)
+		require.EqualValues(t, 3, web.Containers[0].IO.PSI.Some.Total)
+		require.EqualValues(t, 20, counters.Pods["1"].Containers["app"].CacheBytes)
+		require.Equal(t, map[cgroups.Device]string{{Major: 4095, Minor: 1}: "4095:1"}, counters.Devices, "the device does not exist")
 	})
 }

@@ -36,11 +36,16 @@ func (p *Provider) measureNode(m *measurement) error {
 		return fmt.Errorf("cannot measure the memory: %w", err)
 	}
 	n.Memory = memoryOf(memory, m.at)
+	n.CPU.PSI, n.Memory.PSI, n.IO = p.nodePressure("cpu"), p.nodePressure("memory"), ioStats(p.nodePressure("io"), n.Memory.Time)
+	if total, free := memory.SwapTotalBytes, memory.SwapFreeBytes; total != nil && free != nil {
+		n.Swap = &statsapi.SwapStats{Time: n.Memory.Time, SwapAvailableBytes: free, SwapUsageBytes: remaining(total, *free)}
+	}
 	interfaces, err := p.proc.NetDev()
 	if err != nil {
 		return fmt.Errorf("cannot measure the network: %w", err)
 	}
-	n.Network = networkOf(interfaces, m.at)
+	m.extra.Node = external(interfaces)
+	n.Network = networkOf(m.extra.Node, m.at)
 	return nil
 }
 
@@ -62,17 +67,23 @@ func memoryOf(info procfs.Meminfo, at time.Time) *statsapi.MemoryStats {
 	}
 }
 
-// networkOf leaves out what leads to the pods, and the machine to itself. It returns nil when nothing is left.
-func networkOf(lines procfs.NetDev, at time.Time) *statsapi.NetworkStats {
+// external returns the interfaces in the order of their names, without loopback and the host ends of pods.
+func external(lines procfs.NetDev) (out []procfs.NetDevLine) {
+	for _, name := range slices.Sorted(maps.Keys(lines)) {
+		if name != "lo" && !strings.HasPrefix(name, "veth") {
+			out = append(out, lines[name])
+		}
+	}
+	return out
+}
+
+// networkOf returns nil without interfaces.
+func networkOf(lines []procfs.NetDevLine, at time.Time) *statsapi.NetworkStats {
 	out := &statsapi.NetworkStats{Time: metav1.NewTime(at)}
 	var busiest procfs.NetDevLine
-	for _, name := range slices.Sorted(maps.Keys(lines)) {
-		if name == "lo" || strings.HasPrefix(name, "veth") {
-			continue
-		}
-		line := lines[name]
+	for _, line := range lines {
 		out.Interfaces = append(out.Interfaces, interfaceOf(line))
-		if name == usualInterface || busiest.Name != usualInterface && line.RxBytes >= busiest.RxBytes {
+		if line.Name == usualInterface || busiest.Name != usualInterface && line.RxBytes >= busiest.RxBytes {
 			busiest = line
 		}
 	}
@@ -107,9 +118,15 @@ func (p *Provider) podStats(
 	if of.Status.StartTime != nil {
 		out.StartTime = *of.Status.StartTime
 	}
-	var sum cgroups.PodStats
+	var sum cgroups.Stats
+	extra := PodCounters{Containers: map[string]cgroups.Stats{}}
 	for _, c := range used {
 		stats := p.containerStats(m, of, c)
+		if s, known := group.Containers[c.ID]; known {
+			stats.Swap, stats.IO = swapAndPressure(s, stats.CPU, stats.Memory)
+			extra.Containers[c.Name] = s
+			m.extra.nameDevices(s)
+		}
 		out.Containers = append(out.Containers, stats)
 		sum.CPUNanoseconds += c.CPUNanoseconds
 		sum.UsageBytes += c.UsedMemoryBytes
@@ -119,22 +136,24 @@ func (p *Provider) podStats(
 		sum.MajorPageFaults += c.MajorPageFaults
 	}
 	if grouped {
-		sum = group
-		out.ProcessStats = &statsapi.ProcessStats{ProcessCount: &group.Processes}
+		sum = group.Stats
 	}
 	out.CPU = p.cpu(m, string(of.UID), counter{m.at, sum.CPUNanoseconds})
-	out.Memory = &statsapi.MemoryStats{
-		Time: metav1.NewTime(m.at), UsageBytes: &sum.UsageBytes, WorkingSetBytes: &sum.WorkingSetBytes, RSSBytes: &sum.RSSBytes,
-		PageFaults: &sum.PageFaults, MajorPageFaults: &sum.MajorPageFaults,
+	out.Memory = groupMemory(sum, m.at)
+	if grouped {
+		out.ProcessStats = &statsapi.ProcessStats{ProcessCount: &sum.Processes}
+		out.Swap, out.IO = swapAndPressure(sum, out.CPU, out.Memory)
 	}
 	if group.PID != 0 && !of.Spec.HostNetwork {
-		out.Network = p.podNetwork(group.PID, m.at)
+		extra.Interfaces = p.podNetwork(group.PID)
+		out.Network = networkOf(extra.Interfaces, m.at)
 	}
+	m.extra.Pods[of.UID] = extra
 	return out
 }
 
 // podNetwork looks at the network of a process. It returns nil when that has just ended.
-func (p *Provider) podNetwork(pid int, at time.Time) *statsapi.NetworkStats {
+func (p *Provider) podNetwork(pid int) []procfs.NetDevLine {
 	process, err := p.proc.Proc(pid)
 	if err != nil {
 		return nil
@@ -143,7 +162,7 @@ func (p *Provider) podNetwork(pid int, at time.Time) *statsapi.NetworkStats {
 	if err != nil {
 		return nil
 	}
-	return networkOf(lines, at)
+	return external(lines)
 }
 
 func (p *Provider) containerStats(m *measurement, of *corev1.Pod, c runtime.ContainerUsage) statsapi.ContainerStats {

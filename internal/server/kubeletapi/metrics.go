@@ -13,6 +13,7 @@ import (
 
 	"nodelet.dev/nodelet/internal/apis/config"
 	"nodelet.dev/nodelet/internal/node"
+	"nodelet.dev/nodelet/internal/node/stats"
 )
 
 // samples are metrics of one scrape. They are made from what was measured, so no series outlives its pod.
@@ -100,7 +101,9 @@ func resourceMetrics(used *statsapi.Summary, failure error) samples {
 }
 
 // cadvisorMetrics are those of cAdvisor that dashboards use.
-func cadvisorMetrics(used *statsapi.Summary, pods map[types.UID]*corev1.Pod, of node.Facts, c *config.Configuration) samples {
+func cadvisorMetrics(
+	used *statsapi.Summary, counters stats.Counters, pods map[types.UID]*corev1.Pod, of node.Facts, c *config.Configuration,
+) samples {
 	var s samples
 	now := metav1.Time{}
 	s.gauge("machine_cpu_cores", "Processors of the machine.")(now, of.Capacity.Cpu().AsApproximateFloat64())
@@ -117,14 +120,14 @@ func cadvisorMetrics(used *statsapi.Summary, pods map[types.UID]*corev1.Pod, of 
 		rss(m.Time, value(m.RSSBytes), values...)
 		memory(m.Time, value(m.UsageBytes), values...)
 	}
+	network, groups, limits := newNetworkSeries(&s, labels), newGroupSeries(&s, labels, counters.Devices), newLimits(&s, c, labels)
 	if n := used.Node; n.CPU != nil && n.Memory != nil {
 		add(n.CPU, n.Memory, "", "/", "", "", "", "")
+		network.add(n.Memory.Time, counters.Node, "", "/", "", "", "", "")
 	}
-	received := s.counter("container_network_receive_bytes_total", "Bytes that a pod has received.", append(labels, "interface")...)
-	sent := s.counter("container_network_transmit_bytes_total", "Bytes that a pod has sent.", append(labels, "interface")...)
-	limits := newLimits(&s, c, labels)
 	for _, stats := range used.Pods {
 		p := pods[types.UID(stats.PodRef.UID)]
+		extra := counters.Pods[p.UID]
 		// A path as on a node with a kubelet: queries select by its beginning.
 		id, namespace, name := "/kubepods/pod"+stats.PodRef.UID, stats.PodRef.Namespace, stats.PodRef.Name
 		for _, c := range stats.Containers {
@@ -134,15 +137,12 @@ func cadvisorMetrics(used *statsapi.Summary, pods map[types.UID]*corev1.Pod, of 
 			if c.Rootfs != nil {
 				written(c.Rootfs.Time, value(c.Rootfs.UsedBytes), values...)
 			}
+			if group, known := extra.Containers[c.Name]; known {
+				groups.add(c.Memory.Time, group, values)
+			}
 			limits.add(p, c.Name, values)
 		}
-		if stats.Network == nil {
-			continue
-		}
-		for _, i := range stats.Network.Interfaces {
-			received(stats.Network.Time, value(i.RxBytes), "", id, "", "", namespace, name, i.Name)
-			sent(stats.Network.Time, value(i.TxBytes), "", id, "", "", namespace, name, i.Name)
-		}
+		network.add(stats.Memory.Time, extra.Interfaces, "", id, "", "", namespace, name)
 	}
 	return s
 }

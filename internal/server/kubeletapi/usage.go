@@ -10,6 +10,7 @@ import (
 	"k8s.io/klog/v2"
 	statsapi "k8s.io/kubelet/pkg/apis/stats/v1alpha1"
 
+	"nodelet.dev/nodelet/internal/node/stats"
 	"nodelet.dev/nodelet/internal/server"
 	"nodelet.dev/nodelet/internal/telemetry/metrics"
 )
@@ -26,10 +27,28 @@ func (u usage) routes(mux *http.ServeMux) {
 		used, _, err := u.measure(r.Context(), u.o.Stats.Usage)
 		metrics.HandlerFor(gathered(resourceMetrics(used, err))).ServeHTTP(w, r)
 	})
-	mux.HandleFunc("GET /metrics/cadvisor", func(w http.ResponseWriter, r *http.Request) {
-		used, pods, _ := u.measure(r.Context(), u.o.Stats.Usage)
-		metrics.HandlerFor(gathered(cadvisorMetrics(used, pods, u.o.Facts, u.o.Config.Load()))).ServeHTTP(w, r)
-	})
+	mux.HandleFunc("GET /metrics/cadvisor", u.cadvisor)
+	mux.Handle("GET /metrics/slis", sliHandler(u.agent.Live))
+}
+
+// counterStats is a [Stats] that also has the counters of cgroups and network interfaces.
+type counterStats interface {
+	UsageWithCounters(ctx context.Context, pods []corev1.Pod) (*statsapi.Summary, stats.Counters, error)
+}
+
+var _ counterStats = (*stats.Provider)(nil)
+
+func (u usage) cadvisor(w http.ResponseWriter, r *http.Request) {
+	var counters stats.Counters
+	measure := u.o.Stats.Usage
+	if s, has := u.o.Stats.(counterStats); has {
+		measure = func(ctx context.Context, pods []corev1.Pod) (used *statsapi.Summary, err error) {
+			used, counters, err = s.UsageWithCounters(ctx, pods)
+			return used, err
+		}
+	}
+	used, pods, _ := u.measure(r.Context(), measure)
+	metrics.HandlerFor(gathered(cadvisorMetrics(used, counters, pods, u.o.Facts, u.o.Config.Load()))).ServeHTTP(w, r)
 }
 
 // summary answers with what could be measured. As at the kubelet, only_cpu_and_memory=true leaves the rest out.
@@ -41,12 +60,12 @@ func (u usage) summary(w http.ResponseWriter, r *http.Request) {
 	}
 	used, _, _ := u.measure(r.Context(), measure)
 	if only {
-		used.Node.Network = nil
+		used.Node.Network, used.Node.IO = nil, nil
 		for i := range used.Pods {
 			p := &used.Pods[i]
-			p.Network, p.ProcessStats, p.Containers = nil, nil, slices.Clone(p.Containers)
+			p.Network, p.IO, p.ProcessStats, p.Containers = nil, nil, nil, slices.Clone(p.Containers)
 			for j := range p.Containers {
-				p.Containers[j].Rootfs = nil
+				p.Containers[j].Rootfs, p.Containers[j].IO = nil, nil
 			}
 		}
 	}

@@ -1,0 +1,59 @@
+package agent
+
+import (
+	"context"
+	"maps"
+	"net/http"
+	"slices"
+
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/types"
+
+	"nodelet.dev/nodelet/internal/cluster"
+	"nodelet.dev/nodelet/internal/node/cgroups"
+	"nodelet.dev/nodelet/internal/node/stats"
+	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/telemetry/metrics"
+)
+
+// watchMetrics adds the series that a cluster's monitoring expects from a kubelet.
+func (m *membership) watchMetrics(ctx context.Context, usage *stats.Provider) {
+	m.client.Observe(m.Metrics.Request)
+	cgroups.NewMeter(m.gauge.Cgroups).Observe(m.Metrics.CgroupOperation)
+	m.Metrics.WatchVersion(func() string { return m.system().KubeletVersion })
+	m.Metrics.WatchClaims(func() []metrics.Claim { return m.measureClaims(ctx, usage) })
+}
+
+// measureClaims lists each mounted claim once, however many pods share it.
+func (m *membership) measureClaims(ctx context.Context, usage *stats.Provider) []metrics.Claim {
+	var pods []corev1.Pod
+	for _, r := range m.Pods.Started() {
+		pods = append(pods, *r.Pod)
+	}
+	claims := map[types.NamespacedName]metrics.Claim{}
+	for _, volumes := range usage.Claims(ctx, pods) {
+		for _, v := range volumes {
+			claims[types.NamespacedName{Namespace: v.PVCRef.Namespace, Name: v.PVCRef.Name}] = metrics.Claim{
+				Namespace: v.PVCRef.Namespace, Name: v.PVCRef.Name, Inodes: *v.Inodes, InodesFree: *v.InodesFree,
+				CapacityBytes: *v.CapacityBytes, AvailableBytes: *v.AvailableBytes, UsedBytes: *v.UsedBytes,
+			}
+		}
+	}
+	return slices.Collect(maps.Values(claims))
+}
+
+// mirroredAPI is the API with the names of mirror pods in its probe metrics.
+type mirroredAPI struct{ api }
+
+// ProbeMetrics implements server.Kubelet.
+func (a mirroredAPI) ProbeMetrics() http.Handler {
+	return a.loop.probed.HandlerWithNames(func() map[types.NamespacedName]string {
+		names := map[types.NamespacedName]string{}
+		for _, r := range a.Cache.Started() {
+			if !pod.FromCluster(r.Pod) {
+				names[pod.KeyOf(r.Pod)] = cluster.MirrorName(r.Pod.Name, a.Facts.Name)
+			}
+		}
+		return names
+	})
+}

@@ -1,0 +1,94 @@
+package stats
+
+import (
+	"context"
+	"time"
+
+	"golang.org/x/sync/singleflight"
+	"golang.org/x/sys/unix"
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/types"
+	"k8s.io/klog/v2"
+	statsapi "k8s.io/kubelet/pkg/apis/stats/v1alpha1"
+
+	"nodelet.dev/nodelet/internal/node/volumes"
+)
+
+// claimsTimeout limits the measurement of all claims: statfs blocks on a network file system whose server is unreachable.
+const claimsTimeout = 2 * time.Second
+
+// ClaimPaths locates the claims of pods: a *volumes.Manager.
+type ClaimPaths interface {
+	// ClusterClaims returns the mounted claims of a pod, by volume name.
+	ClusterClaims(p *corev1.Pod) map[string]volumes.MountedClaim
+}
+
+// claimMeter measures the file systems of claims. It is safe for concurrent use.
+type claimMeter struct {
+	statfs func(path string, st *unix.Statfs_t) error
+	// calls keeps a file system that hangs from blocking more than one thread.
+	calls singleflight.Group
+}
+
+// Claims returns the usage of the cluster's claims that the pods have mounted, by the UID of the pod. As with the kubelet,
+// these are the figures of the whole file system. Claims that cannot be measured in time are omitted.
+func (p *Provider) Claims(ctx context.Context, pods []corev1.Pod) map[types.UID][]statsapi.VolumeStats {
+	ctx, cancel := context.WithTimeout(ctx, claimsTimeout)
+	defer cancel()
+	type call struct {
+		pod    *corev1.Pod
+		volume statsapi.VolumeStats
+		result <-chan singleflight.Result
+	}
+	var calls []call
+	for i := range pods {
+		of := &pods[i]
+		claims := p.Volumes.ClusterClaims(of)
+		for _, v := range of.Spec.Volumes {
+			if claim, mounted := claims[v.Name]; mounted {
+				volume := statsapi.VolumeStats{Name: v.Name, PVCRef: &statsapi.PVCReference{Namespace: of.Namespace, Name: claim.Name}}
+				calls = append(calls, call{of, volume, p.meter.start(claim.Path)})
+			}
+		}
+	}
+	out := map[types.UID][]statsapi.VolumeStats{}
+	for _, c := range calls {
+		fs, err := await(ctx, c.result)
+		if err != nil {
+			klog.V(2).InfoS("Cannot measure a claim", "pod", klog.KObj(c.pod), "volume", c.volume.Name, "err", err)
+			continue
+		}
+		c.volume.FsStats = fs
+		out[c.pod.UID] = append(out[c.pod.UID], c.volume)
+	}
+	return out
+}
+
+func (m *claimMeter) start(path string) <-chan singleflight.Result {
+	return m.calls.DoChan(path, func() (any, error) {
+		var st unix.Statfs_t
+		err := m.statfs(path, &st)
+		block := uint64(max(st.Frsize, 0))
+		return statsapi.FsStats{
+			Time: metav1.Now(), CapacityBytes: new(st.Blocks * block), AvailableBytes: new(st.Bavail * block),
+			UsedBytes: new((st.Blocks - min(st.Blocks, st.Bfree)) * block),
+			Inodes:    &st.Files, InodesFree: &st.Ffree, InodesUsed: new(st.Files - min(st.Files, st.Ffree)),
+		}, err
+	})
+}
+
+// await prefers a result to the end of ctx, so that one slow claim does not hide the others.
+func await(ctx context.Context, result <-chan singleflight.Result) (statsapi.FsStats, error) {
+	var r singleflight.Result
+	select {
+	case r = <-result:
+	case <-ctx.Done():
+		if len(result) == 0 {
+			return statsapi.FsStats{}, ctx.Err()
+		}
+		r = <-result
+	}
+	fs, _ := r.Val.(statsapi.FsStats)
+	return fs, r.Err
+}

@@ -1,0 +1,53 @@
+package stats
+
+import (
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+	"golang.org/x/sys/unix"
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	statsapi "k8s.io/kubelet/pkg/apis/stats/v1alpha1"
+
+	"nodelet.dev/nodelet/internal/node/volumes"
+)
+
+type mounted map[string]volumes.MountedClaim
+
+func (m mounted) ClusterClaims(*corev1.Pod) map[string]volumes.MountedClaim { return m }
+
+func TestBrokenClaimsHideNoOther(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p, err := New(Options{Volumes: mounted{"nfs": {Path: "/hangs"}, "gone": {Path: "/gone"}, "data": {Name: "records", Path: "/disk"}}})
+		require.NoError(t, err)
+		var blocked atomic.Int32
+		p.meter.statfs = func(path string, st *unix.Statfs_t) error {
+			switch path {
+			case "/hangs":
+				blocked.Add(1)
+				<-t.Context().Done()
+			case "/gone":
+				return unix.ENOENT
+			}
+			*st = unix.Statfs_t{Frsize: 10, Blocks: 100, Bfree: 70, Bavail: 65, Files: 20, Ffree: 15}
+			return nil
+		}
+		pods := []corev1.Pod{{
+			ObjectMeta: metav1.ObjectMeta{Namespace: "shop", UID: "1"},
+			Spec:       corev1.PodSpec{Volumes: []corev1.Volume{{Name: "nfs"}, {Name: "gone"}, {Name: "tmp"}, {Name: "data"}}},
+		}}
+		for range 5 {
+			began := time.Now()
+			got := p.Claims(t.Context(), pods)["1"]
+			require.Equal(t, claimsTimeout, time.Since(began))
+			require.Len(t, got, 1)
+			v := got[0]
+			require.Equal(t, &statsapi.PVCReference{Namespace: "shop", Name: "records"}, v.PVCRef)
+			require.Equal(t, []uint64{1000, 650, 300, 5}, []uint64{*v.CapacityBytes, *v.AvailableBytes, *v.UsedBytes, *v.InodesUsed})
+		}
+		require.EqualValues(t, 1, blocked.Load(), "scrapes do not pile up")
+	})
+}

@@ -1,0 +1,56 @@
+package stats
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"path/filepath"
+
+	"github.com/prometheus/procfs"
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/types"
+	statsapi "k8s.io/kubelet/pkg/apis/stats/v1alpha1"
+
+	"nodelet.dev/nodelet/internal/node/cgroups"
+)
+
+// Counters are the measurements that cAdvisor exports and the summary has no fields for.
+type Counters struct {
+	// Node has the network interfaces of the machine.
+	Node []procfs.NetDevLine
+	Pods map[types.UID]PodCounters
+	// Devices has the path of each block device that a container used, such as /dev/sda.
+	Devices map[cgroups.Device]string
+}
+
+// PodCounters are the counters of one pod.
+type PodCounters struct {
+	// Interfaces is empty for a pod in the host's network.
+	Interfaces []procfs.NetDevLine
+	// Containers has the containers whose cgroup was found, by name.
+	Containers map[string]cgroups.Stats
+}
+
+// UsageWithCounters is Usage, with the counters of the same measurement.
+func (p *Provider) UsageWithCounters(ctx context.Context, pods []corev1.Pod) (*statsapi.Summary, Counters, error) {
+	if err := p.take(ctx); err != nil {
+		return nil, Counters{}, err
+	}
+	defer p.give()
+	used, err := p.usage(ctx, pods)
+	return used, p.last.extra, err
+}
+
+// nameDevices adds the paths of the devices that a container used. A device that was removed keeps its number.
+func (c Counters) nameDevices(s cgroups.Stats) {
+	for d := range s.Disks {
+		if _, known := c.Devices[d]; known {
+			continue
+		}
+		number := fmt.Sprintf("%d:%d", d.Major, d.Minor)
+		c.Devices[d] = number
+		if target, err := os.Readlink("/sys/dev/block/" + number); err == nil {
+			c.Devices[d] = "/dev/" + filepath.Base(target)
+		}
+	}
+}

@@ -1,0 +1,31 @@
+package volumes
+
+import (
+	"path/filepath"
+
+	corev1 "k8s.io/api/core/v1"
+
+	"nodelet.dev/nodelet/internal/pod"
+)
+
+// MountedClaim is a PersistentVolumeClaim that is set up for a pod.
+type MountedClaim struct{ Name, Path string }
+
+// ClusterClaims returns the cluster's claims that are set up for a pod, by volume name. It does not access their storage.
+func (m *Manager) ClusterClaims(p *corev1.Pod) map[string]MountedClaim {
+	if !pod.FromCluster(p) {
+		return nil
+	}
+	out := map[string]MountedClaim{}
+	for i := range p.Spec.Volumes {
+		v := &p.Spec.Volumes[i]
+		if v.PersistentVolumeClaim == nil || !exists(filepath.Join(m.PodDir(p.UID), volumesDir, marksDir, v.Name)) {
+			continue
+		}
+		name := v.PersistentVolumeClaim.ClaimName
+		if volume, problem := (claimPlugin{m.host}).locate(pod.Refer(p, name), false); problem == "" {
+			out[v.Name] = MountedClaim{Name: name, Path: volume.Path}
+		}
+	}
+	return out
+}

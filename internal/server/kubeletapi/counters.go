@@ -1,0 +1,89 @@
+package kubeletapi
+
+import (
+	"slices"
+	"time"
+
+	"github.com/prometheus/procfs"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"nodelet.dev/nodelet/internal/node/cgroups"
+)
+
+// series adds a sample to a metric. One without a time is as of the scrape.
+type series = func(at metav1.Time, value float64, labels ...string)
+
+// groupSeries are the cAdvisor metrics that come from a container's cgroup.
+type groupSeries struct {
+	periods, throttledPeriods, throttledTime series
+	cache, swap                              series
+	reads, writes, readBytes, writtenBytes   series
+	devices                                  map[cgroups.Device]string
+}
+
+func newGroupSeries(s *samples, labels []string, devices map[cgroups.Device]string) groupSeries {
+	ofDevice := append(slices.Clip(labels), "device")
+	return groupSeries{
+		periods:          s.counter("container_cpu_cfs_periods_total", "Periods in which the CPU limit was enforced.", labels...),
+		throttledPeriods: s.counter("container_cpu_cfs_throttled_periods_total", "Periods in which the CPU limit was reached.", labels...),
+		throttledTime:    s.counter("container_cpu_cfs_throttled_seconds_total", "Time spent throttled.", labels...),
+		cache:            s.gauge("container_memory_cache", "Page cache, in bytes.", labels...),
+		swap:             s.gauge("container_memory_swap", "Swap in use, in bytes.", labels...),
+		reads:            s.counter("container_fs_reads_total", "Reads from a block device.", ofDevice...),
+		writes:           s.counter("container_fs_writes_total", "Writes to a block device.", ofDevice...),
+		readBytes:        s.counter("container_fs_reads_bytes_total", "Bytes read from a block device.", ofDevice...),
+		writtenBytes:     s.counter("container_fs_writes_bytes_total", "Bytes written to a block device.", ofDevice...),
+		devices:          devices,
+	}
+}
+
+func (g groupSeries) add(at metav1.Time, s cgroups.Stats, values []string) {
+	if t := s.Throttling; t.Periods > 0 { // like cAdvisor, only for containers with a CPU limit
+		g.periods(at, float64(t.Periods), values...)
+		g.throttledPeriods(at, float64(t.ThrottledPeriods), values...)
+		g.throttledTime(at, float64(t.ThrottledTime)/float64(time.Second), values...)
+	}
+	g.cache(at, float64(s.CacheBytes), values...)
+	g.swap(at, float64(s.SwapBytes), values...)
+	for device, disk := range s.Disks {
+		of := append(slices.Clip(values), g.devices[device])
+		g.reads(at, float64(disk.Reads), of...)
+		g.writes(at, float64(disk.Writes), of...)
+		g.readBytes(at, float64(disk.ReadBytes), of...)
+		g.writtenBytes(at, float64(disk.WrittenBytes), of...)
+	}
+}
+
+// networkSeries are the cAdvisor metrics of network interfaces.
+type networkSeries struct {
+	rxBytes, rxPackets, rxDropped, rxErrors series
+	txBytes, txPackets, txDropped, txErrors series
+}
+
+func newNetworkSeries(s *samples, labels []string) networkSeries {
+	labels = append(slices.Clip(labels), "interface")
+	return networkSeries{
+		rxBytes:   s.counter("container_network_receive_bytes_total", "Bytes received.", labels...),
+		rxPackets: s.counter("container_network_receive_packets_total", "Packets received.", labels...),
+		rxDropped: s.counter("container_network_receive_packets_dropped_total", "Packets dropped while receiving.", labels...),
+		rxErrors:  s.counter("container_network_receive_errors_total", "Errors while receiving.", labels...),
+		txBytes:   s.counter("container_network_transmit_bytes_total", "Bytes sent.", labels...),
+		txPackets: s.counter("container_network_transmit_packets_total", "Packets sent.", labels...),
+		txDropped: s.counter("container_network_transmit_packets_dropped_total", "Packets dropped while sending.", labels...),
+		txErrors:  s.counter("container_network_transmit_errors_total", "Errors while sending.", labels...),
+	}
+}
+
+func (n networkSeries) add(at metav1.Time, interfaces []procfs.NetDevLine, values ...string) {
+	for _, i := range interfaces {
+		of := append(slices.Clip(values), i.Name)
+		n.rxBytes(at, float64(i.RxBytes), of...)
+		n.rxPackets(at, float64(i.RxPackets), of...)
+		n.rxDropped(at, float64(i.RxDropped), of...)
+		n.rxErrors(at, float64(i.RxErrors), of...)
+		n.txBytes(at, float64(i.TxBytes), of...)
+		n.txPackets(at, float64(i.TxPackets), of...)
+		n.txDropped(at, float64(i.TxDropped), of...)
+		n.txErrors(at, float64(i.TxErrors), of...)
+	}
+}
