@@ -3,6 +3,7 @@ package cluster
 import (
 	"context"
 	"fmt"
+	"strings"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
@@ -18,6 +19,9 @@ import (
 
 // claimRetry is how soon a claim is looked at again that has no volume yet. One that has a volume keeps it.
 const claimRetry = 3 * time.Second
+
+// volumeRetry is how soon a PersistentVolume is read again that an administrator has to correct.
+const volumeRetry = 30 * time.Second
 
 // claimsOf returns the PersistentVolumeClaims that a pod refers to.
 func claimsOf(client *kubeclient.Client, p *corev1.Pod) asks[*corev1.PersistentVolumeClaim] {
@@ -61,7 +65,17 @@ func findVolume(
 		v := claims.VolumeOf(&volume)
 		found = answer(path, "%s", v.Path)
 		found.Annotations[pod.VolumeTypeAnnotation] = v.Type
-		return found, never, nil
+		if v.Group != "" {
+			found.Annotations[claims.GroupAnnotation] = v.Group
+		}
+		if options := volume.Spec.MountOptions; len(options) > 0 {
+			found.Annotations[problem] = fmt.Sprintf("PersistentVolume %s: spec.mountOptions (%.200s) are not supported; "+
+				"mount the file system with these options on the node, and remove them from the volume", volume.Name, strings.Join(options, ","))
+		}
+		if _, err := v.GroupID(); err != nil || found.Annotations[problem] != "" {
+			again = time.Now().Add(volumeRetry)
+		}
+		return found, again, nil
 	case s.CSI != nil:
 		return answer(problem, "PersistentVolume %s is of the CSI driver %s; nodelet has only volumes of kind hostPath and local",
 			volume.Name, s.CSI.Driver), never, nil

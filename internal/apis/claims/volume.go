@@ -1,6 +1,10 @@
 package claims
 
 import (
+	"fmt"
+	"math"
+	"strconv"
+
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/utils/ptr"
 )
@@ -11,6 +15,23 @@ type Volume struct {
 	Path string `json:"path"`
 	// Type is TypeLocal, TypeUnknown, or the type of a hostPath volume.
 	Type string `json:"type,omitempty"`
+	// Group is the value of GroupAnnotation.
+	Group string `json:"group,omitempty"`
+}
+
+// GroupAnnotation names a supplemental group for the pods that mount a PersistentVolume.
+const GroupAnnotation = "pv.beta.kubernetes.io/gid"
+
+// GroupID returns the volume's supplemental group, or nil if it has none.
+func (v Volume) GroupID() (*int64, error) {
+	if v.Group == "" {
+		return nil, nil
+	}
+	id, err := strconv.ParseInt(v.Group, 10, 32)
+	if err != nil || id < 0 {
+		return nil, fmt.Errorf("annotation %s must be a group ID from 0 to %d, but is %.32q", GroupAnnotation, math.MaxInt32, v.Group)
+	}
+	return &id, nil
 }
 
 const (
@@ -22,11 +43,12 @@ const (
 
 // VolumeOf returns the location of a hostPath or local volume, and the zero value for any other.
 func VolumeOf(v *corev1.PersistentVolume) Volume {
+	group := v.Annotations[GroupAnnotation]
 	switch s := v.Spec.PersistentVolumeSource; {
 	case s.HostPath != nil:
-		return Volume{Name: v.Name, Path: s.HostPath.Path, Type: string(ptr.Deref(s.HostPath.Type, ""))}
+		return Volume{Name: v.Name, Path: s.HostPath.Path, Type: string(ptr.Deref(s.HostPath.Type, "")), Group: group}
 	case s.Local != nil:
-		return Volume{Name: v.Name, Path: s.Local.Path, Type: TypeLocal}
+		return Volume{Name: v.Name, Path: s.Local.Path, Type: TypeLocal, Group: group}
 	}
 	return Volume{}
 }

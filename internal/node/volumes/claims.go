@@ -36,6 +36,9 @@ func (cp claimPlugin) source(ctx context.Context, p *corev1.Pod, v *corev1.Volum
 	if problem != "" {
 		return source{}, pod.Errorf(pod.ClassMissing, ReasonFailedMount, "cannot set up volume %q: %s", v.Name, problem)
 	}
+	if _, err := volume.GroupID(); err != nil && first {
+		return source{}, failed(v.Name, "the PersistentVolume of claim %s: %w", key, err)
+	}
 	// fsGroup applies once per pod, so that modes set by its containers survive: databases and ssh refuse keys that a
 	// group can read. As with the kubelet, it never applies to a hostPath volume, or to a local one that another pod uses.
 	path, applyGroup := volume.Path, false
@@ -73,7 +76,11 @@ func (cp claimPlugin) locate(key pod.ObjectKey, first bool) (volume claims.Volum
 		if !known {
 			kind = claims.TypeUnknown
 		}
-		return claims.Volume{Path: o.Annotations[pod.VolumePathAnnotation], Type: kind}, o.Annotations[pod.VolumeProblemAnnotation]
+		volume = claims.Volume{Path: o.Annotations[pod.VolumePathAnnotation], Type: kind, Group: o.Annotations[claims.GroupAnnotation]}
+		if volume.Path != "" && !first {
+			return volume, "" // an unsupported setting holds only new pods
+		}
+		return volume, o.Annotations[pod.VolumeProblemAnnotation]
 	}
 	if !key.Cluster {
 		// An undeclared claim stays available to its current pods, and to all while the object is held: that of a
@@ -96,6 +103,10 @@ func checkVolume(name string, v claims.Volume) error {
 	info, err := os.Stat(v.Path)
 	if err != nil {
 		return failed(name, "cannot use path %q of its PersistentVolume: %w; is the disk mounted?", v.Path, withoutPath(err))
+	}
+	if v.Type == claims.TypeLocal && info.Mode().Type() == fs.ModeDevice {
+		return failed(name, "path %q of its local PersistentVolume is a block device, which nodelet does not format or mount; "+
+			"mount it on the node and use that directory", v.Path)
 	}
 	if v.Type == claims.TypeLocal && !info.IsDir() {
 		return failed(name, "path %q of its local PersistentVolume must be a directory, but is %s", v.Path, nameOfMode(info.Mode()))

@@ -127,12 +127,7 @@ func (m *Manager) SetUp(ctx context.Context, p *corev1.Pod) error {
 		if err := ctx.Err(); err != nil {
 			return pod.Errorf(pod.ClassCancelled, ReasonFailedMount, "cannot set up the volumes of pod %s: %w", pod.KeyOf(p), err)
 		}
-		v := &p.Spec.Volumes[i]
-		plugin, err := m.pluginFor(v)
-		if err == nil {
-			err = plugin.setUp(ctx, p, v)
-		}
-		errs = append(errs, err)
+		errs = append(errs, m.setUpVolume(ctx, p, &p.Spec.Volumes[i]))
 	}
 	// The class of the first counts, and what is missing may come at any time.
 	slices.SortStableFunc(errs, func(a, b error) int {

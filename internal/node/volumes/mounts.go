@@ -88,11 +88,7 @@ func (m *Manager) volumeMount(ctx context.Context, r Request, c *corev1.Containe
 		return pod.Mount{}, pod.Errorf(pod.ClassInvalid, ReasonFailedMount,
 			"cannot mount volume %q in container %q: pod %s has none of this name", vm.Name, c.Name, pod.KeyOf(p))
 	}
-	plugin, err := m.pluginFor(v)
-	if err != nil {
-		return pod.Mount{}, err
-	}
-	from, err := plugin.source(ctx, p, v)
+	from, err := m.sourceFor(ctx, p, v, c.Name)
 	if err != nil {
 		return pod.Mount{}, err
 	}
