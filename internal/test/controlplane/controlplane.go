@@ -123,6 +123,7 @@ func (c *ControlPlane) start(ctx context.Context) error {
 	_, managerErr := c.run("kube-controller-manager", "--kubeconfig", c.admin, "--leader-elect=false", "--secure-port", "0",
 		"--feature-gates", c.FeatureGates, "--controllers", cmp.Or(c.Controllers, "*"), "--kube-api-qps", "500",
 		"--service-account-private-key-file", c.authority.keyFile(), "--root-ca-file", c.CAFile(),
+		"--flex-volume-plugin-dir", filepath.Join(c.Dir, "flexvolume"), // it creates this directory, by default below /usr
 		"--cluster-signing-cert-file", c.CAFile(), "--cluster-signing-key-file", c.authority.keyFile())
 	_, schedulerErr := c.run("kube-scheduler", "--kubeconfig", c.admin, "--leader-elect=false", "--secure-port", "0")
 	if err := errors.Join(managerErr, schedulerErr); err != nil {
