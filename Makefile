@@ -23,7 +23,9 @@ CONTAINERD_DIR     := $(BIN)/containerd-$(CONTAINERD_VERSION:v%=%)
 KUBERNETES_VERSION := 1.34.3
 ETCD_VERSION       := 3.4.16
 OPENKRUISE_VERSION := v1.8.0
+HELM_VERSION       := 4.2.0
 KUBERNETES_DIR     := $(TOOLS)/kubernetes-$(KUBERNETES_VERSION)
+KUBEADM_DIR        := $(TOOLS)/kubeadm-$(KUBERNETES_VERSION)
 
 # Debian packages. The tests also build images from PostgreSQL, Redis and nginx.
 DEMO_PACKAGES := containerd runc containernetworking-plugins busybox-static iptables nftables iproute2 systemd groff-base
@@ -223,6 +225,11 @@ test-cluster: deps containerd controlplane $(TOOLS)/gotestsum ## test nodelet as
 test-openkruise: deps containerd controlplane $(TOOLS)/openkruise/manager $(TOOLS)/gotestsum ## test in-place updates by OpenKruise in a cluster, as root
 	$(SUM) --packages=./cmd/nodelet/e2e -- -count=1 -timeout 20m -run '^TestRealOpenKruise$$'
 
+test-kubeadm: deps containerd controlplane $(KUBEADM_DIR)/bin/helm build ## test two nodes with kubeadm, as root; KUBELET=real tests the kubelet
+	go test -count=1 -v -timeout 30m ./internal/test/kubeadm -run '^TestKubeadm$$' -steps '$(RUN)' -logs $(LOGS)-kubeadm \
+		-kubelet $(if $(filter real,$(KUBELET)),$(KUBEADM_DIR)/bin/kubelet,$(BIN)/nodelet) \
+		-tools $(KUBEADM_DIR)/bin -control-plane $(KUBERNETES_DIR)/bin -containerd $(CONTAINERD_DIR)
+
 test-vm: packages ## install, reboot and remove the package on a Debian machine; see testdata/vm/run.sh
 	testdata/vm/run.sh $(BIN)/packages
 
@@ -273,6 +280,10 @@ $(KUBERNETES_DIR)/bin/etcd:
 	micromamba create -q -y -p $(KUBERNETES_DIR) -c conda-forge \
 		kubernetes-server=$(KUBERNETES_VERSION) kubernetes-client=$(KUBERNETES_VERSION) etcd=$(ETCD_VERSION)
 
+$(KUBEADM_DIR)/bin/helm:
+	@command -v micromamba > /dev/null || { echo "install micromamba, or put these into $(@D): kubeadm, kubelet, helm"; exit 1; }
+	micromamba create -q -y -p $(KUBEADM_DIR) -c conda-forge kubernetes-node=$(KUBERNETES_VERSION) kubernetes-helm=$(HELM_VERSION)
+
 # `go install` builds no module that has replace lines, so it is built in a copy.
 $(TOOLS)/openkruise/manager:
 	@echo "==> building OpenKruise $(OPENKRUISE_VERSION): it takes some minutes"; rm -rf $(@D)
@@ -297,4 +308,4 @@ $(TOOLS)/nfpm:
 help: ## list the targets
 	@awk 'BEGIN {FS = ":.*## "} /^## / {sub(/^## /, ""); printf "\n%s\n", $$0} /^[a-z-]+:.*## / {printf "  %-16s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
 
-.PHONY: demo demo-down demo-hot test build docs tree install uninstall package packages test-packages test-go-install check fmt vet lint arch compat surface api-baseline deadcode lean test-unit test-race test-real test-cluster test-openkruise test-vm sim kill bench fuzz golden deps tools containerd controlplane help
+.PHONY: demo demo-down demo-hot test build docs tree install uninstall package packages test-packages test-go-install check fmt vet lint arch compat surface api-baseline deadcode lean test-unit test-race test-real test-cluster test-openkruise test-kubeadm test-vm sim kill bench fuzz golden deps tools containerd controlplane help

@@ -22,7 +22,8 @@ import (
 
 // The sandbox's process: it ends at once on TERM, and reaps whatever a shared process namespace leaves to it, since a
 // shell that waits reaps every child. A compiled program would need a compiler and a build per machine for no more.
-const pauseScript = `trap "exit 0" TERM INT; while :; do sleep 2147483 & wait $!; done`
+// Like the real pause, it exits when given -v, which the health check of kubeadm upgrade relies on.
+const pauseScript = `[ "$0" != -v ] || exit 0; trap "exit 0" TERM INT; while :; do sleep 2147483 & wait $!; done`
 
 // Busybox builds an image from the machine's static busybox, with all its applets in /bin. Images of two versions
 // differ in /etc/version, which is a layer of its own: a registry serves it for each version, so that it can be stalled.
@@ -132,7 +133,7 @@ func configFile(image v1.Image, config v1.Config) *v1.ConfigFile {
 	return file
 }
 
-func buildLayer(entries []entry) (v1.Layer, error) {
+func buildArchive(entries []entry) ([]byte, error) {
 	var buffer bytes.Buffer
 	writer := tar.NewWriter(&buffer)
 	for _, e := range entries {
@@ -147,8 +148,16 @@ func buildLayer(entries []entry) (v1.Layer, error) {
 	if err := writer.Close(); err != nil {
 		return nil, fmt.Errorf("cannot finish an image layer: %w", err)
 	}
+	return buffer.Bytes(), nil
+}
+
+func buildLayer(entries []entry) (v1.Layer, error) {
+	archive, err := buildArchive(entries)
+	if err != nil {
+		return nil, err
+	}
 	layer, err := tarball.LayerFromOpener(func() (io.ReadCloser, error) {
-		return io.NopCloser(bytes.NewReader(buffer.Bytes())), nil
+		return io.NopCloser(bytes.NewReader(archive)), nil
 	})
 	if err != nil {
 		return nil, fmt.Errorf("cannot build an image layer: %w", err)
