@@ -112,6 +112,7 @@ func (a *Agent) buildLoop(m machine, guard *admission.Guard) {
 	}
 	a.member = newMembership(r.shared, gauge)
 	kept := checkpoint.Open(a.store, r.Objects)
+	kept.WithholdSecrets = config.IsOff(a.cfg.CacheClusterSecrets)
 	if m.sources == nil {
 		m.sources = newSources(a.cfg, kept.LastGood(a.instances))
 		if s, joins := a.member.Source(); joins {

@@ -35,18 +35,28 @@ func storeCluster(db *store.Store, id certificates.Identity) {
 	}
 }
 
-// discardClusterState runs before any state is loaded. If the node now belongs to another cluster, it deletes the pods,
-// Secrets and keys of the previous one. A missing kubeconfig deletes nothing: its disk may be mounted late.
+// discardClusterState deletes what the node must not keep. It runs before any state is loaded.
 func discardClusterState(db *store.Store, c *config.Configuration, node string) error {
+	if config.IsOff(c.CacheClusterSecrets) {
+		if err := errors.Join(checkpoint.WithholdSecrets(db), db.Compact()); err != nil {
+			return fmt.Errorf("cannot delete the cached Secrets of the cluster: %w", err)
+		}
+	}
 	if !c.Joins() {
 		return nil
 	}
+	return discardPreviousCluster(db, c, node)
+}
+
+// discardPreviousCluster deletes the pods, Secrets and keys of the stored cluster if the node now belongs to another one.
+// A missing kubeconfig deletes nothing: its disk may be mounted late.
+func discardPreviousCluster(db *store.Store, c *config.Configuration, node string) error {
 	own := credentials(c, node)
 	current := own.Cluster()
 	if !current.Differs(storedCluster(db)) {
 		return nil
 	}
-	klog.InfoS("The kubeconfig has another CA; discarding the pods, Secrets and certificates of the previous cluster", "kubeconfig", c.Kubeconfig)
+	klog.InfoS("The kubeconfig has another CA; discarding the state of the previous cluster", "kubeconfig", c.Kubeconfig)
 	err := os.Remove(filepath.Join(c.RootDirectory, registration.VersionFile))
 	if errors.Is(err, fs.ErrNotExist) {
 		err = nil

@@ -66,12 +66,7 @@ func TestPodsAndSecretsOfAnotherClusterAreDiscarded(t *testing.T) {
 	m.api.Stop() // as during kubeadm init
 	calls := len(m.cri.Calls())
 	m.start()
-	m.eventually("the local pod runs again", func() string {
-		if slices.ContainsFunc(m.cri.Calls()[calls:], func(c fakecri.Call) bool { return c.Pod == "plain" && c.RPC == "StartContainer" }) {
-			return ""
-		}
-		return "not yet"
-	})
+	m.awaitCall(calls, "plain", "StartContainer")
 	m.api.Start()
 	m.eventually("only the local pod is left", func() string { return m.different(1) })
 	m.stop()
@@ -80,4 +75,40 @@ func TestPodsAndSecretsOfAnotherClusterAreDiscarded(t *testing.T) {
 	}
 	require.False(t, m.secretOnDisk())
 	require.NoFileExists(t, oldKey)
+}
+
+func TestUncachedSecretsAreAwaitedNotOmitted(t *testing.T) {
+	m := newMember(t)
+	m.createSecret()
+	m.placeWithSecret("web", true)
+	m.place(newPod("plain"))
+	m.start()
+	m.eventually("both run", func() string { return m.different(2) })
+	m.stop()
+	require.True(t, m.secretOnDisk())
+
+	m.cfg.CacheClusterSecrets = new(false)
+	m.api.Stop()
+	m.cri.Reboot()
+	require.NoError(t, m.cri.Resume())
+	calls := len(m.cri.Calls())
+	m.start()
+	m.awaitCall(calls, "plain", "StartContainer")
+	m.awaitCall(calls, "web", "RunPodSandbox")
+	m.api.Start()
+	m.awaitCall(calls, "web", "StartContainer")
+	m.stop()
+	require.Equal(t, "hunter2", m.env("web")["password"])
+	require.False(t, m.secretOnDisk())
+}
+
+// awaitCall waits until a pod has made a CRI call, not counting the first calls.
+func (m *member) awaitCall(after int, name, rpc string) {
+	m.Helper()
+	m.eventually(rpc+" of "+name, func() string {
+		if slices.ContainsFunc(m.cri.Calls()[after:], func(c fakecri.Call) bool { return c.Pod == name && c.RPC == rpc }) {
+			return ""
+		}
+		return "not yet"
+	})
 }

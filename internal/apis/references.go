@@ -18,8 +18,8 @@ func References(p *corev1.Pod) (configMaps, secrets, claims map[string]bool) {
 	}
 	podutil.VisitPodConfigmapNames(p, func(name string) bool { configMaps[name] = true; return true })
 	podutil.VisitPodSecretNames(p, func(name string) bool { secrets[name] = true; return true })
-	for _, t := range pod.Tokens(p) {
-		secrets[pod.TokenName(p, t)] = true
+	for name := range pod.IssuedSources(p) {
+		secrets[name] = true
 	}
 	return configMaps, secrets, claims
 }

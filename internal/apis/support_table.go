@@ -186,8 +186,8 @@ func projectionRules() rules {
 	return merge(
 		honours("configMap", "secret", "downwardAPI"),
 		needsCluster("service account tokens, which only an API server issues", "serviceAccountToken"),
-		refuses("cluster trust bundles, which only an API server has", "clusterTrustBundle"),
-		refuses("pod certificates, which only an API server signs", "podCertificate"),
+		needsCluster("cluster trust bundles, which only an API server has", "clusterTrustBundle"),
+		needsCluster("pod certificates, which only an API server signs", "podCertificate"),
 	)
 }
 

@@ -26,8 +26,8 @@ type references struct {
 // referencesOf returns the objects that a pod refers to and that are read by a watch.
 func referencesOf(p *corev1.Pod) map[objects.Ref]bool {
 	configMaps, secrets, _ := apis.References(p)
-	for _, t := range pod.Tokens(p) {
-		delete(secrets, pod.TokenName(p, t)) // which is asked for
+	for name := range pod.IssuedSources(p) {
+		delete(secrets, name) // the issuer requests it
 	}
 	out := map[objects.Ref]bool{}
 	for name := range configMaps {

@@ -119,7 +119,7 @@ func TestTokens(t *testing.T) {
 			s.Helper()
 			require.Len(s, objects.Of[*corev1.Secret](s.set().Objects), 1)
 			require.Equal(s, "shop/default/vault/"+number, string(objects.Of[*corev1.Secret](s.set().Objects)[0].Data[pod.TokenKey]))
-			require.Equal(s, pod.TokenName(web, pod.Tokens(web)[0]), objects.Of[*corev1.Secret](s.set().Objects)[0].Name)
+			require.Equal(s, "token:"+string(web.UID)+":3600:vault", objects.Of[*corev1.Secret](s.set().Objects)[0].Name)
 			require.Equal(s, "web", names(s.set()))
 		}
 		is("1")

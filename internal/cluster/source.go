@@ -91,6 +91,7 @@ func (s *Source) Run(ctx context.Context, client *kubeclient.Client, out chan<- 
 			client: s.client, parts: &parts, wake: s.wakeUp, watches: map[objects.Ref]*watch{},
 		},
 		nodes:  nodeReader{client: client, name: s.node, reads: inquiries[*corev1.Node]{parts: &parts, wake: s.wakeUp}},
+		issuer: &issuer{client: s.client, certificates: map[types.NamespacedName]*podCertificate{}},
 		tokens: inquiries[*corev1.Secret]{parts: &parts, wake: s.wakeUp},
 		claims: inquiries[*corev1.PersistentVolumeClaim]{parts: &parts, wake: s.wakeUp},
 	}
@@ -124,6 +125,7 @@ type round struct {
 	*Source
 	watched, services, classes *watch
 	references                 references
+	issuer                     *issuer
 	tokens                     inquiries[*corev1.Secret]
 	claims                     inquiries[*corev1.PersistentVolumeClaim]
 	nodes                      nodeReader
@@ -169,13 +171,14 @@ func (r *round) do(ctx context.Context, now time.Time) (set objects.Set, complet
 		if p.Status.Phase == corev1.PodSucceeded || p.Status.Phase == corev1.PodFailed {
 			continue
 		}
-		n := needs{referencesOf(p), tokensOf(r.client, p), claimsOf(r.client, p)}
+		n := needs{referencesOf(p), r.issuer.asks(p), claimsOf(r.client, p)}
 		maps.Copy(all.references, n.references)
 		maps.Copy(all.tokens, n.tokens)
 		maps.Copy(all.claims, n.claims)
 		active[p], uids[p.UID] = n, true
 	}
 	r.references.follow(ctx, all.references)
+	r.issuer.keepOnly(all.tokens)
 	next = earliest(r.tokens.follow(ctx, all.tokens, now), r.claims.follow(ctx, all.claims, now))
 	next = earliest(next, r.nodes.follow(ctx, uids, now))
 	if r.nodes.starting() {

@@ -8,8 +8,6 @@ import (
 
 	authenticationv1 "k8s.io/api/authentication/v1"
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/apimachinery/pkg/types"
 
 	"nodelet.dev/nodelet/internal/apis/kubeclient"
 	"nodelet.dev/nodelet/internal/pod"
@@ -18,26 +16,14 @@ import (
 // tokenMaxAge is when a token is replaced at the latest, however long it holds.
 const tokenMaxAge = 24 * time.Hour
 
-// tokensOf returns the tokens of service accounts that the volumes of a pod ask for, as Secrets.
-func tokensOf(client *kubeclient.Client, p *corev1.Pod) asks[*corev1.Secret] {
-	out := asks[*corev1.Secret]{}
-	for _, projection := range pod.Tokens(p) {
-		key := types.NamespacedName{Namespace: p.Namespace, Name: pod.TokenName(p, projection)}
-		out[key] = func(ctx context.Context) (*corev1.Secret, time.Time, error) {
-			token, again, err := requestToken(ctx, client, p, projection)
-			if err != nil {
-				return nil, again, fmt.Errorf("cannot get a token of service account %s/%s for pod %s: %w",
-					p.Namespace, p.Spec.ServiceAccountName, p.Name, err)
-			}
-			return &corev1.Secret{
-				ObjectMeta: metav1.ObjectMeta{
-					Namespace: key.Namespace, Name: key.Name, Annotations: map[string]string{pod.SourceAnnotation: pod.ClusterSource},
-				},
-				Data: map[string][]byte{pod.TokenKey: []byte(token)},
-			}, again, nil
-		}
+// token returns a token of the pod's service account.
+func (i *issuer) token(ctx context.Context, p *corev1.Pod, s *corev1.ServiceAccountTokenProjection) (issued, error) {
+	token, again, err := requestToken(ctx, i.client, p, s)
+	if err != nil {
+		return issued{}, fmt.Errorf("cannot get a token of service account %s/%s for pod %s: %w",
+			p.Namespace, p.Spec.ServiceAccountName, p.Name, err)
 	}
-	return out
+	return issued{data: map[string][]byte{pod.TokenKey: []byte(token)}, again: again}, nil
 }
 
 // requestToken has the API server make a token, and returns when to ask for the next one. That goes by the age of the

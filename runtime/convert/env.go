@@ -108,11 +108,20 @@ func dataOf(objects Objects, kind string, key pod.ObjectKey) (data, binary map[s
 	return data, o.BinaryData, true
 }
 
+// mayBeAbsent reports whether a container may start without an object. A Secret that was not cached is not known to be absent.
+func mayBeAbsent(objects Objects, kind string, key pod.ObjectKey, optional *bool) bool {
+	if optional == nil || !*optional {
+		return false
+	}
+	_, withheld := objects.Secret(pod.Withheld(key))
+	return !withheld || kind != kindSecret
+}
+
 // object returns the data of an object of the pod's namespace. An optional one that is
 // missing is empty.
 func (in ContainerInput) object(field, kind, name string, optional *bool) (map[string][]byte, error) {
 	data, _, found := dataOf(in.Objects, kind, pod.Refer(in.Pod, name))
-	if !found && (optional == nil || !*optional) {
+	if !found && !mayBeAbsent(in.Objects, kind, pod.Refer(in.Pod, name), optional) {
 		return nil, in.missing(field, "names %s %s/%s, which is not there; the container starts when it is", kind, in.Pod.Namespace, name)
 	}
 	return data, nil

@@ -144,7 +144,7 @@ func (u *user) object(kind, name string, optional *bool, wants func(string) bool
 	data, binary, found := dataOf(u.objects, kind, pod.Refer(u.pod, name))
 	if !found {
 		u.used[kind+"/"+name] = nil
-		u.missing = u.missing || optional == nil || !*optional
+		u.missing = u.missing || !mayBeAbsent(u.objects, kind, pod.Refer(u.pod, name), optional)
 		return
 	}
 	u.used[kind+"/"+name] = []byte{} // it is there

@@ -94,7 +94,9 @@ func TestExpiredCertificateIsBootstrappedAgain(t *testing.T) {
 	conn, user, _ := follow(t, s, c)
 	embed(t, s, c.Kubeconfig, time.Second)
 	s.WaitFor(func() bool { return s.Sign(48*time.Hour) == 1 })
-	s.WaitFor(func() bool { return time.Until(conn.Renewable().NotAfter()) > 24*time.Hour && user() == "system:node:edge" })
+	s.WaitFor(func() bool {
+		return time.Until(conn.Renewable().NotAfter()) > 24*time.Hour && user() == "system:node:edge"
+	})
 }
 
 func TestReplacedKubeconfigIsFollowed(t *testing.T) {

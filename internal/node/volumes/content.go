@@ -117,37 +117,17 @@ func (m *Manager) Refresh(ctx context.Context, p *corev1.Pod) error {
 		if !hasContent(v) || !hasSome(c.contentDir(p.UID, v)) {
 			continue // to make it is up to SetUp
 		}
-		if !c.hasTokens(p, v) {
-			continue // a cluster has not given this agent any yet, and what the volume has still holds
-		}
 		if err := ctx.Err(); err != nil {
 			return pod.Errorf(pod.ClassCancelled, ReasonFailedMount, "cannot refresh the volumes of pod %s: %w", pod.KeyOf(p), err)
 		}
 		kept, err := c.write(ctx, p, v)
+		if errors.Is(err, errUndelivered) {
+			continue // the content that the previous agent wrote is still valid
+		}
 		if kept {
 			err = fmt.Errorf("%w; the volume keeps what it has", err)
 		}
 		errs = append(errs, err)
 	}
 	return errors.Join(errs...)
-}
-
-// hasTokens reports whether all tokens are there that a volume is filled from.
-func (c contentPlugin) hasTokens(p *corev1.Pod, v *corev1.Volume) bool {
-	if v.Projected == nil {
-		return true
-	}
-	for _, s := range v.Projected.Sources {
-		if t := s.ServiceAccountToken; t != nil {
-			if _, ok := c.token(p, t); !ok {
-				return false
-			}
-		}
-	}
-	return true
-}
-
-// token returns the token that a volume of a pod asks for.
-func (c contentPlugin) token(p *corev1.Pod, t *corev1.ServiceAccountTokenProjection) (*corev1.Secret, bool) {
-	return c.objects.Secret(pod.Refer(p, pod.TokenName(p, t)))
 }

@@ -115,7 +115,7 @@ b.conf "two" -r--r----- 0:0
 bin "\x00\x01" -r--r----- 0:0
 name "p" -r--r----- 0:0`},
 		{name: "a token that is not there yet", volume: `projected: {sources: [{serviceAccountToken: {path: t}}]}`, class: pod.ClassMissing, fails: "the token of service account"},
-		{name: "projected of what only a server has", volume: `projected: {sources: [{clusterTrustBundle: {path: t}}]}`, class: pod.ClassInvalid, fails: "source 0"},
+		{name: "projected of an unknown kind", volume: `projected: {sources: [{}]}`, class: pod.ClassInvalid, fails: "source 0"},
 		{name: "a file and a directory", volume: `projected: {sources: [{configMap: {name: settings}}, {secret: {name: login, items: [{key: user, path: a/b}]}}]}`, class: pod.ClassInvalid, fails: `both a file at "a" and one at "a/b"`},
 		{name: "outside", volume: `secret: {secretName: login, items: [{key: user, path: ../x}]}`, class: pod.ClassInvalid, fails: `cannot have a file at "../x"`},
 		{name: "long", volume: `secret: {secretName: login, items: [{key: user, path: ` + strings.Repeat("x", 256) + `}]}`, class: pod.ClassInvalid, fails: "the name is too long"},
@@ -283,7 +283,7 @@ func TestTokenLater(t *testing.T) {
 	m := contentManager(t, objects)
 	v := volumeOf(t, `projected: {sources: [{serviceAccountToken: {path: token}}]}`)
 	p := testPod([]corev1.Volume{v})
-	key := p.Namespace + "/" + pod.TokenName(p, v.Projected.Sources[0].ServiceAccountToken)
+	key := p.Namespace + "/" + pod.IssuedName(p, &v.Projected.Sources[0])
 	token := func() string {
 		text, err := os.ReadFile(filepath.Join(contentPlugin{m.host}.contentDir(uid, &v), "token"))
 		require.NoError(t, err)

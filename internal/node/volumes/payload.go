@@ -170,6 +170,9 @@ func (f *filler) configMap(name string, items []corev1.KeyToPath, optional *bool
 func (f *filler) secret(name string, items []corev1.KeyToPath, optional *bool) error {
 	o, ok := f.plugin.objects.Secret(pod.Refer(f.pod, name))
 	if !ok {
+		if _, withheld := f.plugin.objects.Secret(pod.Withheld(pod.Refer(f.pod, name))); withheld {
+			return f.fail(pod.ClassMissing, "Secret %s/%s is not cached: %w", f.pod.Namespace, name, errUndelivered)
+		}
 		return f.missing("Secret", name, optional)
 	}
 	return f.keys("Secret", name, o.Data, items, optional)
@@ -236,8 +239,8 @@ func (f *filler) projected(sources []corev1.VolumeProjection) error {
 			err = f.secret(s.Secret.Name, s.Secret.Items, s.Secret.Optional)
 		case s.DownwardAPI != nil:
 			err = f.downward(s.DownwardAPI.Items)
-		case s.ServiceAccountToken != nil:
-			err = f.token(s.ServiceAccountToken)
+		case pod.IssuedName(f.pod, s) != "":
+			err = f.issued(s)
 		default:
 			err = f.fail(pod.ClassInvalid, "source %d of the volume is of a kind that is not supported", i)
 		}
@@ -245,21 +248,6 @@ func (f *filler) projected(sources []corev1.VolumeProjection) error {
 			return err
 		}
 	}
-	return nil
-}
-
-// token adds a token of the service account of the pod, which is for nobody but its containers.
-func (f *filler) token(t *corev1.ServiceAccountTokenProjection) error {
-	o, ok := f.plugin.token(f.pod, t)
-	if !ok {
-		return f.fail(pod.ClassMissing, "the token of service account %s/%s is not there", f.pod.Namespace, f.pod.Spec.ServiceAccountName)
-	}
-	user := onlyUser(f.pod)
-	var mode *int32
-	if user != nil || fsGroup(f.pod) != nil {
-		mode = new(int32(0o600))
-	}
-	f.put(t.Path, o.Data[pod.TokenKey], mode, user)
 	return nil
 }
 

@@ -27,6 +27,9 @@ const storedSource = "~stored"
 
 // Store belongs to one goroutine.
 type Store struct {
+	// WithholdSecrets keeps the cluster's Secrets off the disk.
+	WithholdSecrets bool
+
 	disk *store.Store
 	held *objects.Holder
 	// retained are the claims that StatefulSets made for their pods, with defaults. They stay when these are
@@ -192,7 +195,11 @@ func (s *Store) Keep(set objects.Set, last bool, used References) (kept objects.
 	for _, kind := range storedKinds() {
 		keep[kind] = map[string][]byte{}
 	}
-	encode(keep, set.Objects)
+	if set.Source == pod.ClusterSource && s.WithholdSecrets {
+		encode(keep, withheld(set.Objects))
+	} else {
+		encode(keep, set.Objects)
+	}
 	encode(keep, set.SidecarSets)
 	encode(keep, set.Workloads)
 	changed = append(changed, s.retain(set.Workloads)...)
@@ -206,21 +213,6 @@ func (s *Store) Keep(set objects.Set, last bool, used References) (kept objects.
 		}
 	}
 	return set, changed
-}
-
-// ForgetCluster deletes the stored pods and objects of a cluster.
-func ForgetCluster(disk *store.Store) error {
-	instances, _ := disk.All() // an unreadable pod is not started either
-	var failures []error
-	for _, in := range instances {
-		if pod.FromCluster(in.Pod) {
-			failures = append(failures, disk.Soon().Delete(in.UID()))
-		}
-	}
-	for _, kind := range storedKinds() {
-		failures = append(failures, disk.Soon().KeepObjects(kindOf(kind, pod.ClusterSource), pod.ClusterSource, nil))
-	}
-	return errors.Join(failures...)
 }
 
 // encode adds the stored form of objects to a map by kind and key.

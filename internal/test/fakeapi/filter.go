@@ -3,6 +3,7 @@ package fakeapi
 import (
 	"net/url"
 
+	certificatesv1 "k8s.io/api/certificates/v1"
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/fields"
@@ -29,6 +30,7 @@ func parseFilter(k kind, namespace string, query url.Values) (filter, error) {
 		switch {
 		case r.Field == "metadata.name", r.Field == "metadata.namespace" && k.namespaced:
 		case k.Kind == "Pod" && (r.Field == "spec.nodeName" || r.Field == "status.phase"):
+		case k.Kind == "ClusterTrustBundle" && r.Field == "spec.signerName":
 		default:
 			return f, apierrors.NewBadRequest("field label not supported: " + r.Field)
 		}
@@ -43,6 +45,9 @@ func (f filter) matches(o Object) bool {
 	set := fields.Set{"metadata.name": o.GetName(), "metadata.namespace": o.GetNamespace()}
 	if p, ok := o.(*corev1.Pod); ok {
 		set["spec.nodeName"], set["status.phase"] = p.Spec.NodeName, string(p.Status.Phase)
+	}
+	if b, ok := o.(*certificatesv1.ClusterTrustBundle); ok {
+		set["spec.signerName"] = b.Spec.SignerName
 	}
 	return (f.labels == nil || f.labels.Matches(labels.Set(o.GetLabels()))) && (f.fields == nil || f.fields.Matches(set))
 }

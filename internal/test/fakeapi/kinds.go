@@ -49,6 +49,8 @@ func kinds() []kind {
 		{core.WithKind("Namespace"), "namespaces", false},
 		{coordinationv1.SchemeGroupVersion.WithKind("Lease"), "leases", true},
 		{certificatesv1.SchemeGroupVersion.WithKind("CertificateSigningRequest"), "certificatesigningrequests", false},
+		{certificatesv1.SchemeGroupVersion.WithKind("ClusterTrustBundle"), "clustertrustbundles", false},
+		{certificatesv1.SchemeGroupVersion.WithKind("PodCertificateRequest"), "podcertificaterequests", true},
 		{nodev1.SchemeGroupVersion.WithKind("RuntimeClass"), "runtimeclasses", false},
 		{authenticationv1.SchemeGroupVersion.WithKind("TokenReview"), "tokenreviews", false},
 		{authorizationv1.SchemeGroupVersion.WithKind("SubjectAccessReview"), "subjectaccessreviews", false},

@@ -1,0 +1,69 @@
+package cluster
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/types"
+
+	"nodelet.dev/nodelet/internal/apis/kubeclient"
+	"nodelet.dev/nodelet/internal/pod"
+)
+
+// issuer requests the content of projected volumes that only an API server has: service account tokens, trust bundles
+// and pod certificates. Each is delivered as a Secret. The map belongs to the goroutine of the Source.
+type issuer struct {
+	client       *kubeclient.Client
+	certificates map[types.NamespacedName]*podCertificate
+}
+
+// issued is the content of one volume source.
+type issued struct {
+	data map[string][]byte
+	// problem says why data is nil. The volume reports it.
+	problem string
+	again   time.Time
+}
+
+func unavailable(retry time.Duration, format string, args ...any) issued {
+	return issued{problem: fmt.Sprintf(format, args...), again: time.Now().Add(retry)}
+}
+
+// asks returns the requests for the volumes of a pod.
+func (i *issuer) asks(p *corev1.Pod) asks[*corev1.Secret] {
+	out := asks[*corev1.Secret]{}
+	for name, source := range pod.IssuedSources(p) {
+		key := types.NamespacedName{Namespace: p.Namespace, Name: name}
+		if source.PodCertificate != nil && i.certificates[key] == nil {
+			i.certificates[key] = &podCertificate{}
+		}
+		certificate := i.certificates[key]
+		out[key] = func(ctx context.Context) (_ *corev1.Secret, _ time.Time, err error) {
+			var got issued
+			switch {
+			case source.ClusterTrustBundle != nil:
+				got, err = i.trustBundle(ctx, source.ClusterTrustBundle)
+			case source.PodCertificate != nil:
+				got, err = certificate.advance(ctx, i, p, source.PodCertificate)
+			default:
+				got, err = i.token(ctx, p, source.ServiceAccountToken)
+			}
+			marks := map[string]string{pod.SourceAnnotation: pod.ClusterSource}
+			if got.data == nil {
+				marks[pod.VolumeProblemAnnotation] = got.problem
+			}
+			return &corev1.Secret{ObjectMeta: metav1.ObjectMeta{Namespace: key.Namespace, Name: name, Annotations: marks}, Data: got.data},
+				got.again, err
+		}
+	}
+	return out
+}
+
+// keepOnly forgets the certificates that no pod needs any more.
+func (i *issuer) keepOnly(wanted asks[*corev1.Secret]) {
+	maps.DeleteFunc(i.certificates, func(key types.NamespacedName, _ *podCertificate) bool { return wanted[key] == nil })
+}

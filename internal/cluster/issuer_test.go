@@ -1,0 +1,170 @@
+package cluster
+
+import (
+	"crypto"
+	"crypto/x509"
+	"encoding/pem"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+	certificatesv1 "k8s.io/api/certificates/v1"
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"nodelet.dev/nodelet/internal/apis/objects"
+	"nodelet.dev/nodelet/internal/pod"
+)
+
+func projecting(s corev1.VolumeProjection) *corev1.Pod {
+	return with("web", corev1.VolumeSource{Projected: &corev1.ProjectedVolumeSource{Sources: []corev1.VolumeProjection{s}}})
+}
+
+func pemOf(contents ...string) (text string) {
+	for _, c := range contents {
+		text += string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: []byte(c)}))
+	}
+	return text
+}
+
+// issued returns the certificates and the problem of the only issued source. The pod is delivered in either case, so
+// that it gets a status and an event.
+func (s *stage) issued() (certificates, problem string) {
+	s.Helper()
+	require.Equal(s, "web", names(s.set()))
+	secrets := objects.Of[*corev1.Secret](s.set().Objects)
+	require.Len(s, secrets, 1)
+	return string(secrets[0].Data[pod.CertificatesKey]), secrets[0].Annotations[pod.VolumeProblemAnnotation]
+}
+
+func bundle(name, signer, version, text string) *certificatesv1.ClusterTrustBundle {
+	return &certificatesv1.ClusterTrustBundle{
+		ObjectMeta: metav1.ObjectMeta{Name: name, Labels: map[string]string{"v": version}},
+		Spec:       certificatesv1.ClusterTrustBundleSpec{SignerName: signer, TrustBundle: text},
+	}
+}
+
+func TestTrustBundleSelection(t *testing.T) {
+	type selection = corev1.ClusterTrustBundleProjection
+	live := &metav1.LabelSelector{MatchLabels: map[string]string{"v": "live"}}
+	for name, c := range map[string]struct {
+		selection     selection
+		want, problem string
+	}{
+		"name":             {selection{Name: new("two")}, pemOf("b", "c"), ""},
+		"labels":           {selection{SignerName: new("a/b"), LabelSelector: live}, pemOf("a", "b"), ""},
+		"empty selector":   {selection{SignerName: new("a/b"), LabelSelector: &metav1.LabelSelector{}}, pemOf("a", "b", "c"), ""},
+		"no selector":      {selection{SignerName: new("a/b"), Optional: new(true)}, "", ""},
+		"missing optional": {selection{Name: new("none"), Optional: new(true)}, "", ""},
+		"missing":          {selection{Name: new("none")}, "", `no ClusterTrustBundle has the name "none"`},
+	} {
+		t.Run(name, func(t *testing.T) {
+			onStage(t, func(s *stage) {
+				s.api.Create(bundle("one", "a/b", "live", "a comment\n"+pemOf("b", "a")))
+				s.api.Create(bundle("two", "a/b", "next", pemOf("b", "c")))
+				s.api.Create(bundle("foreign", "c/d", "live", pemOf("d")))
+				s.api.Create(projecting(corev1.VolumeProjection{ClusterTrustBundle: &c.selection}))
+			}, func(s *stage) {
+				got, problem := s.issued()
+				require.Equal(s, []string{c.want, c.problem}, []string{got, problem})
+			})
+		})
+	}
+}
+
+func TestTrustBundleFollowsChangesAndSurvivesOutages(t *testing.T) {
+	b := bundle("one", "", "", pemOf("a"))
+	onStage(t, func(s *stage) {
+		s.api.Create(projecting(corev1.VolumeProjection{ClusterTrustBundle: &corev1.ClusterTrustBundleProjection{Name: &b.Name}}))
+	}, func(s *stage) {
+		is := func(want string) {
+			s.settle()
+			got, _ := s.issued()
+			require.Equal(s, want, got)
+		}
+		s.api.Create(b)
+		is(pemOf("a"))
+		s.api.Update(b, func() { b.Spec.TrustBundle = pemOf("b") })
+		is(pemOf("b"))
+		sets := len(s.sets())
+		s.api.Stop()
+		is(pemOf("b"))
+		s.api.Start()
+		is(pemOf("b"))
+		require.Len(s, s.sets(), sets, "unchanged content is not delivered again")
+	})
+}
+
+// pendingRequest returns the only PodCertificateRequest that no signer has answered.
+func (s *stage) pendingRequest() *certificatesv1.PodCertificateRequest {
+	s.Helper()
+	var all certificatesv1.PodCertificateRequestList
+	s.api.List(&all)
+	var pending []*certificatesv1.PodCertificateRequest
+	for i := range all.Items {
+		if len(all.Items[i].Status.Conditions) == 0 {
+			pending = append(pending, &all.Items[i])
+		}
+	}
+	require.Len(s, pending, 1)
+	return pending[0]
+}
+
+func TestPodCertificateIsIssuedRenewedAndRefused(t *testing.T) {
+	account := &corev1.ServiceAccount{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "default"}}
+	onStage(t, func(s *stage) {
+		s.api.Create(account)
+		s.api.Create(projecting(corev1.VolumeProjection{PodCertificate: &corev1.PodCertificateProjection{
+			SignerName: "a/b", KeyType: "ECDSAP256", CredentialBundlePath: "bundle", UserAnnotations: map[string]string{"a/c": "d"},
+		}}))
+	}, func(s *stage) {
+		answer := func(condition, chain string) {
+			r := s.pendingRequest()
+			s.api.Update(r, func() {
+				r.Status = certificatesv1.PodCertificateRequestStatus{
+					Conditions: []metav1.Condition{{Type: condition, Reason: "Policy", Message: "no"}}, CertificateChain: chain,
+					BeginRefreshAt: &metav1.Time{Time: time.Now().Add(time.Hour)},
+				}
+			})
+			s.settle()
+		}
+		is := func(want, problem string) {
+			got, why := s.issued()
+			require.Equal(s, want, got)
+			require.Regexp(s, problem, why)
+		}
+		is("", "signer a/b has not answered")
+		s.api.DeleteNow(s.pendingRequest())
+		s.settle()
+		spec := s.pendingRequest().Spec
+		require.Equal(s, []any{s.pod("web").UID, account.UID, map[string]string{"a/c": "d"}},
+			[]any{spec.PodUID, spec.ServiceAccountUID, spec.UnverifiedUserAnnotations})
+		answer(certificatesv1.PodCertificateRequestConditionTypeIssued, pemOf("leaf", "ca"))
+		is(pemOf("leaf", "ca"), "^$")
+
+		time.Sleep(time.Hour)
+		require.NotEqual(s, spec.StubPKCS10Request, s.pendingRequest().Spec.StubPKCS10Request)
+		is(pemOf("leaf", "ca"), "^$")
+		answer(certificatesv1.PodCertificateRequestConditionTypeDenied, "")
+		is("", "signer a/b refused .*: Policy: no")
+		time.Sleep(refusedEvery)
+		answer(certificatesv1.PodCertificateRequestConditionTypeIssued, pemOf("next"))
+		is(pemOf("next"), "^$")
+	})
+}
+
+func TestKeysMatchTheirProof(t *testing.T) {
+	for _, keyType := range []string{"RSA3072", "ECDSAP256", "ECDSAP384", "ECDSAP521", "ED25519"} {
+		keyPEM, proof, err := newKey(keyType)
+		require.NoError(t, err)
+		request, err := x509.ParseCertificateRequest(proof)
+		require.NoError(t, err)
+		require.NoError(t, request.CheckSignature())
+		block, _ := pem.Decode(keyPEM)
+		key, err := x509.ParsePKCS8PrivateKey(block.Bytes)
+		require.NoError(t, err)
+		require.True(t, request.PublicKey.(interface{ Equal(crypto.PublicKey) bool }).Equal(key.(crypto.Signer).Public()), keyType)
+	}
+	_, _, err := newKey("ROT13")
+	require.EqualError(t, err, `unsupported keyType "ROT13"`)
+}

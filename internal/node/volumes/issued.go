@@ -1,0 +1,53 @@
+package volumes
+
+import (
+	"cmp"
+	"errors"
+	"slices"
+
+	corev1 "k8s.io/api/core/v1"
+
+	"nodelet.dev/nodelet/internal/pod"
+)
+
+// errUndelivered marks content that this agent has not received yet.
+var errUndelivered = errors.New("waiting for the API server")
+
+// issued adds a source whose content the cluster issued: a token, a trust bundle or a pod certificate.
+func (f *filler) issued(s *corev1.VolumeProjection) error {
+	o, ok := f.plugin.objects.Secret(pod.Refer(f.pod, pod.IssuedName(f.pod, s)))
+	switch {
+	case !ok && s.ServiceAccountToken != nil:
+		return f.fail(pod.ClassMissing, "the token of service account %s/%s is not there: %w",
+			f.pod.Namespace, f.pod.Spec.ServiceAccountName, errUndelivered)
+	case !ok:
+		return f.fail(pod.ClassMissing, "its certificates are not there: %w", errUndelivered)
+	case o.Annotations[pod.VolumeProblemAnnotation] != "":
+		return f.fail(pod.ClassMissing, "%s", o.Annotations[pod.VolumeProblemAnnotation])
+	}
+	switch certificates, key := o.Data[pod.CertificatesKey], o.Data[pod.PrivateKeyKey]; {
+	case s.ServiceAccountToken != nil:
+		f.putPrivate(s.ServiceAccountToken.Path, o.Data[pod.TokenKey], s.ServiceAccountToken.User)
+	case s.ClusterTrustBundle != nil:
+		f.putPrivate(s.ClusterTrustBundle.Path, certificates, s.ClusterTrustBundle.User)
+	default:
+		c := s.PodCertificate
+		f.putPrivate(c.CredentialBundlePath, slices.Concat(key, certificates), c.User)
+		f.putPrivate(c.KeyPath, key, c.User)
+		f.putPrivate(c.CertificateChainPath, certificates, c.User)
+	}
+	return nil
+}
+
+// putPrivate adds a file, unless its path is empty. If its user or group is known, no other may read it.
+func (f *filler) putPrivate(path string, data []byte, user *int64) {
+	if path == "" {
+		return
+	}
+	user = cmp.Or(user, f.user, onlyUser(f.pod))
+	var mode *int32
+	if user != nil || fsGroup(f.pod) != nil {
+		mode = new(int32(0o600))
+	}
+	f.put(path, data, mode, user)
+}

@@ -1,0 +1,65 @@
+package pod
+
+import (
+	"crypto/sha256"
+	"encoding/json"
+	"fmt"
+	"iter"
+
+	corev1 "k8s.io/api/core/v1"
+)
+
+// The keys of the Secrets that hold what a cluster issued for a projected volume.
+const (
+	TokenKey        = "token"
+	CertificatesKey = "certificates"
+	PrivateKeyKey   = "key"
+)
+
+// IssuedSources yields the projected volume sources of a pod whose content comes from the API server, by IssuedName.
+func IssuedSources(p *corev1.Pod) iter.Seq2[string, *corev1.VolumeProjection] {
+	return func(yield func(string, *corev1.VolumeProjection) bool) {
+		for i := range p.Spec.Volumes {
+			projected := p.Spec.Volumes[i].Projected
+			for j := 0; projected != nil && j < len(projected.Sources); j++ {
+				s := &projected.Sources[j]
+				if name := IssuedName(p, s); name != "" && !yield(name, s) {
+					return
+				}
+			}
+		}
+	}
+}
+
+// IssuedName returns the name of the Secret, in the pod's namespace, that holds a token, a trust bundle or a pod
+// certificate. It is "" for other sources. No object of an API server has a colon in its name.
+func IssuedName(p *corev1.Pod, s *corev1.VolumeProjection) string {
+	switch t, b := s.ServiceAccountToken, s.ClusterTrustBundle; {
+	case t != nil:
+		seconds := int64(0)
+		if t.ExpirationSeconds != nil {
+			seconds = *t.ExpirationSeconds
+		}
+		return fmt.Sprintf("token:%s:%d:%s", p.UID, seconds, t.Audience)
+	case b != nil: // shared by pods with the same selection
+		return "trust:" + digest(b.Name, b.SignerName, b.LabelSelector, b.Optional)
+	case s.PodCertificate != nil:
+		return fmt.Sprintf("certificate:%s:%s", p.UID, digest(s.PodCertificate))
+	}
+	return ""
+}
+
+func digest(values ...any) string {
+	text, _ := json.Marshal(values) // API types always encode
+	return fmt.Sprintf("%.16x", sha256.Sum256(text))
+}
+
+// WithheldPrefix begins the name of an empty Secret that is stored instead of one that must not be cached. Until the
+// API server answers, it tells an optional reference that the Secret is unknown rather than absent.
+const WithheldPrefix = "withheld:"
+
+// Withheld returns the key of that marker.
+func Withheld(secret ObjectKey) ObjectKey {
+	secret.Name = WithheldPrefix + secret.Name
+	return secret
+}

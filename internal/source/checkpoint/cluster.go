@@ -1,0 +1,52 @@
+package checkpoint
+
+import (
+	"errors"
+	"slices"
+	"strings"
+
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"nodelet.dev/nodelet/internal/apis"
+	"nodelet.dev/nodelet/internal/apis/objects"
+	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/store"
+)
+
+// ForgetCluster deletes the stored pods and objects of a cluster.
+func ForgetCluster(disk *store.Store) error {
+	instances, _ := disk.All() // an unreadable pod is not started either
+	var failures []error
+	for _, in := range instances {
+		if pod.FromCluster(in.Pod) {
+			failures = append(failures, disk.Soon().Delete(in.UID()))
+		}
+	}
+	for _, kind := range storedKinds() {
+		failures = append(failures, disk.Soon().KeepObjects(kindOf(kind, pod.ClusterSource), pod.ClusterSource, nil))
+	}
+	return errors.Join(failures...)
+}
+
+// WithholdSecrets replaces the stored Secrets of a cluster with their markers.
+func WithholdSecrets(disk *store.Store) error {
+	const kind = apis.KindSecret
+	stored := map[string]map[string][]byte{kind: {}}
+	encode(stored, withheld(load[objects.Object](disk, kind, func(o store.Object) bool { return o.Origin == pod.ClusterSource })))
+	return disk.Soon().KeepObjects(kindOf(kind, pod.ClusterSource), pod.ClusterSource, stored[kind])
+}
+
+// withheld replaces each Secret with its marker. Even annotations are dropped, because kubectl apply copies the data there.
+func withheld(list []objects.Object) []objects.Object {
+	list = slices.Clone(list)
+	for i, o := range list {
+		if _, is := o.(*corev1.Secret); is {
+			list[i] = &corev1.Secret{ObjectMeta: metav1.ObjectMeta{
+				Namespace: o.GetNamespace(), Name: pod.WithheldPrefix + strings.TrimPrefix(o.GetName(), pod.WithheldPrefix),
+				Annotations: map[string]string{pod.SourceAnnotation: pod.ClusterSource},
+			}}
+		}
+	}
+	return list
+}
