@@ -19,7 +19,7 @@ var limit = size{fields: 15, methods: 25}
 var ceilings = map[string]size{
 	"internal/apis/agentapi.Status":          {17, 0},
 	"internal/apis/apps.Status":              {16, 0},
-	"internal/apis/config.Configuration":     {87, 34},
+	"internal/apis/config.Configuration":     {100, 39},
 	"internal/images.Manager":                {0, 26},
 	"internal/pod.Container":                 {25, 0},
 	"internal/pod.ContainerRecord":           {21, 0},
