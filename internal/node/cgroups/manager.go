@@ -24,6 +24,8 @@ const Reason = "FailedCreatePodContainer"
 type Options struct {
 	// Root is the path of the group that all pods are in, such as /nodelet.
 	Root string
+	// KeepRoot leaves an empty root in place at Close: the administrator may have created it.
+	KeepRoot bool
 	// Off says that there are to be no groups.
 	Off bool
 	// Required says that pods wait when there can be no groups. Else they run in

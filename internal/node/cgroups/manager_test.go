@@ -182,6 +182,15 @@ func TestOnePod(t *testing.T) {
 	require.Empty(t, k.all())
 }
 
+func TestConfiguredRootOutlivesTheAgent(t *testing.T) {
+	k := newMemory()
+	m := newManager(Options{Root: "/admin", KeepRoot: true, Driver: always(Cgroupfs)}, k)
+	require.NoError(t, m.Ensure(t.Context(), sized("a", requirements("1", "", "", ""))))
+	require.NoError(t, m.Remove(t.Context(), "a"))
+	m.Close()
+	require.Equal(t, []string{"/admin"}, k.all())
+}
+
 // TestDriver: nothing is decided before the runtime says who manages the groups.
 func TestDriver(t *testing.T) {
 	k := newMemory()

@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
-	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/apimachinery/pkg/util/sets"
 	"k8s.io/klog/v2"
@@ -144,8 +143,7 @@ func (m *Manager) Close() {
 	if d != Cgroupfs {
 		return
 	}
-	classes := classNames(m.root)
-	for _, class := range classes {
+	for _, class := range classNames(m.root) {
 		dirs, err := m.kernel.below(class, d)
 		if err != nil {
 			continue // what stays is found by the next agent
@@ -158,7 +156,9 @@ func (m *Manager) Close() {
 			}
 		}
 	}
-	for _, class := range []corev1.PodQOSClass{corev1.PodQOSBurstable, corev1.PodQOSBestEffort, corev1.PodQOSGuaranteed} {
-		m.kernel.removeEmpty(classes[class], d)
+	m.kernel.removeEmpty(m.root.Below(burstable), d)
+	m.kernel.removeEmpty(m.root.Below(bestEffort), d)
+	if !m.o.KeepRoot {
+		m.kernel.removeEmpty(m.root, d)
 	}
 }
