@@ -183,7 +183,7 @@ func (r *components) workerDeps(reports *workerdeps.Reports, ports *network.Host
 	}
 	return &podworkers.Deps{
 		Runtime: workerdeps.Runtime{
-			Client: r.Client, Cgroups: r.Cgroups, Images: r.Images, Events: r.Events, Services: r.Services, Objects: r.Objects,
+			Client: r.Client, Cgroups: r.Cgroups, Images: r.Images, Events: r.Events, Services: r.Services, Objects: r.Objects, Volumes: r.Volumes,
 		},
 		Volumes: workerdeps.Volumes{
 			Manager: r.Volumes, Client: r.Client, Cgroups: r.Cgroups, Images: r.Images, Services: r.Services, ClusterDomain: r.Started.ClusterDomain,

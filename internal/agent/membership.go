@@ -22,6 +22,7 @@ import (
 	"nodelet.dev/nodelet/internal/host"
 	"nodelet.dev/nodelet/internal/node/stats"
 	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/telemetry/metrics"
 	"nodelet.dev/nodelet/runtime"
 )
 
@@ -171,6 +172,8 @@ func (m *membership) rotate(ctx context.Context, cert *certificates.Certificate)
 		m.Events.Node(corev1.EventTypeWarning, "CertificateNotRotated", "rotateCertificates has no effect: kubeconfig "+
 			m.Started.Kubeconfig+" has no client certificate of user system:node:"+m.Facts.Name)
 	default:
+		m.Metrics.WatchCertificate(metrics.CertificateClient, cert.NotAfter)
+		cert.Failed = func() { m.Metrics.CertificateRenewalFailed(metrics.CertificateClient) }
 		cert.Run(ctx, m.client.Certificates)
 	}
 }

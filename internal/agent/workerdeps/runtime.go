@@ -10,6 +10,7 @@ import (
 	"nodelet.dev/nodelet/internal/network/proxy"
 	"nodelet.dev/nodelet/internal/network/services"
 	"nodelet.dev/nodelet/internal/node/cgroups"
+	"nodelet.dev/nodelet/internal/node/volumes"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/telemetry/events"
 	"nodelet.dev/nodelet/podworkers"
@@ -25,6 +26,7 @@ type Runtime struct {
 	Events   *events.Log
 	Services *proxy.Proxy
 	Objects  *objects.Holder
+	Volumes  *volumes.Manager
 }
 
 // CreateSandbox creates the pod's cgroup and then its sandbox. Missing cluster DNS causes no event:
@@ -57,7 +59,7 @@ func (r Runtime) PullImage(ctx context.Context, p *corev1.Pod, c *corev1.Contain
 	return r.Images.PullImage(ctx, p, c, pulling)
 }
 
-// CreateContainer adds image volumes and Service variables to the request.
+// CreateContainer adds image volumes, the groups of volumes and Service variables to the request.
 func (r Runtime) CreateContainer(ctx context.Context, req podworkers.ContainerRequest) error {
 	// The sandbox may be older than this agent.
 	if err := r.Cgroups.Ensure(ctx, req.Pod); err != nil {
@@ -68,7 +70,7 @@ func (r Runtime) CreateContainer(ctx context.Context, req podworkers.ContainerRe
 		return err
 	}
 	_, err = r.Client.CreateContainer(ctx, runtime.ContainerRequest{
-		Pod: req.Pod, Name: req.Name, Attempt: req.Attempt, Sandbox: req.Sandbox,
+		Pod: r.Volumes.WithVolumeGroups(req.Pod), Name: req.Name, Attempt: req.Attempt, Sandbox: req.Sandbox,
 		ImageRef: req.Image, Mounts: mounts, SpecHash: req.SpecHash, ServiceEnv: r.serviceEnv(req.Pod),
 	})
 	return err

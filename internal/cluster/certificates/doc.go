@@ -1,6 +1,6 @@
-// Package certificates gets the certificates of a node from the cluster that it joins, and new ones before they expire:
-// one by which the API server knows the node, and one that the node's own server shows. The node makes the keys, which
-// never leave it; the cluster signs what it is asked for by a CertificateSigningRequest.
+// Package certificates manages the node's credentials. It requests and renews the client and serving certificates by
+// CertificateSigningRequest, and keeps the connection to the API server in line with the kubeconfig. Keys never leave
+// the node.
 //
-// The certificate manager of client-go was not taken: it brings the clientset of all groups of the API.
+// It does not use client-go's certificate manager, which links the clientset of every API group.
 package certificates
