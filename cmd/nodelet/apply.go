@@ -1,12 +1,14 @@
 package main
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"time"
 
 	"github.com/spf13/cobra"
 
+	"nodelet.dev/nodelet/internal/apis/agentapi"
 	"nodelet.dev/nodelet/internal/host/printable"
 	"nodelet.dev/nodelet/internal/source/manifests"
 )
@@ -96,9 +98,32 @@ See nodelet help applying.`,
 		case *wait && !f.dryRun:
 			return f.applyAndWait(cmd, *timeout)
 		}
-		return f.withPlan(cmd, f.commit)
+		if err := f.withPlan(cmd, f.commit); err != nil {
+			return err
+		}
+		warnIfUnread(cmd)
+		return nil
 	}
 	return cmd
+}
+
+// unreadTimeout keeps a stuck agent from delaying apply.
+const unreadTimeout = time.Second
+
+// warnIfUnread warns if the running agent has another manifest directory, as it has when it runs as the kubelet.
+func warnIfUnread(cmd *cobra.Command) {
+	l, err := loadConfig(cmd)
+	if err != nil {
+		return
+	}
+	ctx, cancel := context.WithTimeout(cmd.Context(), unreadTimeout)
+	defer cancel()
+	var list agentapi.RolloutList
+	err = newClient(l.Config.RunDirectory).get(ctx, "/rollouts?sync=false", &list)
+	if err == nil && list.Pending == "" && !sameFile(l.Config.StaticPodPath, list.ManifestDir) {
+		printWarnings(cmd, []string{fmt.Sprintf("the running agent reads manifests from %q, not from %s; see --static-pod-path",
+			list.ManifestDir, l.Config.StaticPodPath)})
+	}
 }
 
 // applyAndWait releases the lock of the directory before it waits, so that a bad rollout can be reverted meanwhile.

@@ -31,7 +31,7 @@ import (
 const patience = 5 * time.Minute
 
 func TestMain(m *testing.M) {
-	testscript.Main(m, map[string]func(){"nodelet": main, "ask": ask})
+	testscript.Main(m, map[string]func(){"nodelet": main, "kubelet": main, "ask": ask})
 }
 
 // TestScripts runs the commands as people do: see testdata/script. Beside the
@@ -43,7 +43,7 @@ func TestMain(m *testing.M) {
 //	replace FILE OLD NEW          edit a file
 //	ask WHERE PATH                GET from an agent's run directory or host:port
 //	address VARIABLE [held]       a free loopback address, or one that is in use
-//	                              until `release`
+//	                              until `release`; its port is in VARIABLE_PORT
 //	collector                     an OTLP collector at $OTLP
 //	spans REGEXP                  it comes to have a span that matches
 //
@@ -160,6 +160,7 @@ func reserve(ts *testscript.TestScript, neg bool, args []string) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	ts.Check(err)
 	ts.Setenv(args[0], l.Addr().String())
+	ts.Setenv(args[0]+"_PORT", strings.TrimPrefix(l.Addr().String(), "127.0.0.1:"))
 	if len(args) < 2 {
 		ts.Check(l.Close())
 		return
