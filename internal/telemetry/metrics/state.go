@@ -74,7 +74,8 @@ func collectPods(gauge gaugeFunc, s State) {
 		gauge(float64(active), "kubelet_active_pods", "Pods that count towards maxPods: all but those that ran to their end.", of)
 		for _, lifecycle := range []string{"sync", "terminating", "terminated"} {
 			for _, config := range []string{"desired", "orphan"} {
-				gauge(float64(s.Working[Working{lifecycle, config, static == ""}]), "kubelet_working_pods",
+				n := s.Working[Working{lifecycle, config, static == ""}]
+				gauge(float64(n), "kubelet_working_pods",
 					"Pods that have a worker, by where they are in their life and whether a source still wants them.",
 					prometheus.Labels{"lifecycle": lifecycle, "config": config, "static": static})
 			}
