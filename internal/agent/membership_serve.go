@@ -7,6 +7,7 @@ import (
 	"nodelet.dev/nodelet/internal/node/cgroups"
 	"nodelet.dev/nodelet/internal/node/stats"
 	"nodelet.dev/nodelet/internal/server/kubeletapi"
+	"nodelet.dev/nodelet/internal/telemetry/metrics"
 )
 
 // serve serves the kubelet API.
@@ -24,6 +25,8 @@ func (m *membership) serve(ctx context.Context, a api) error {
 	}
 	cert := certificates.NewServing(m.certificateDir(), m.Facts.Name, m.hosts)
 	o.GetCertificate = cert.GetCertificate
+	m.Metrics.WatchCertificate(metrics.CertificateServer, cert.NotAfter)
+	cert.Failed = func() { m.Metrics.CertificateRenewalFailed(metrics.CertificateServer) }
 	renewal := make(chan struct{})
 	go func() { cert.Run(ctx, m.client.Certificates); close(renewal) }()
 	defer func() { <-renewal }()
