@@ -105,6 +105,9 @@ func TestPrometheus(t *testing.T) {
 	}
 	disk, device := mountDisk(t)
 	all := joined(t, tools)
+	all.node.stop()
+	shellOutput(t, all.node.dir, `echo 'rotateCertificates: true' >> "$CONFIG"`, "CONFIG="+all.node.config())
+	all.node.start()
 	all.startPrometheus()
 	t.Run("shop", func(t *testing.T) {
 		u := all.in(t, "shop")
@@ -160,6 +163,8 @@ func kubeletQueries(u *user, disk string) []string {
 		`sum(up{job="kubelet"}) == 4`, `kubelet_node_name{node="edge"}`, `kubernetes_build_info{git_version="` + version + `"}`,
 		`kubernetes_healthcheck{metrics_path="/metrics/slis",name="syncloop"} == 1`,
 		`kubelet_certificate_manager_server_ttl_seconds > 364 * 86400 < 366 * 86400`, `kubelet_server_expiration_renew_errors == 0`,
+		`kubelet_certificate_manager_client_ttl_seconds > 364 * 86400 < 366 * 86400`,
+		`kubelet_certificate_manager_client_expiration_renew_errors == 0`,
 		`kubelet_running_pods == 2`, `kubelet_running_containers{container_state="running"} == 3`,
 		`kubelet_active_pods{static=""} == 1`, `kubelet_active_pods{static="true"} == 1`,
 		fmt.Sprintf(`kubelet_volume_stats_capacity_bytes%s == %d * %d`, claim, fs.Blocks, fs.Frsize),
