@@ -19,6 +19,7 @@ import (
 	"nodelet.dev/nodelet/internal/podsync/plan"
 	"nodelet.dev/nodelet/internal/podsync/status"
 	"nodelet.dev/nodelet/internal/server"
+	"nodelet.dev/nodelet/internal/server/kubeletapi"
 	"nodelet.dev/nodelet/runtime"
 )
 
@@ -32,7 +33,13 @@ type api struct {
 	stateLost string
 }
 
-var _ server.Agent = api{}
+var (
+	_ server.Agent         = api{}
+	_ kubeletapi.BoundPods = api{}
+)
+
+// Bound implements kubeletapi.BoundPods.
+func (a api) Bound(key types.NamespacedName) bool { return a.loop.member.source.HasPod(key) }
 
 // Metrics implements server.Agent.
 func (a api) Metrics() http.Handler { return a.loop.metrics.Handler() }
@@ -61,13 +68,14 @@ func (a api) Services() agentapi.ServiceList {
 func (a api) StopPod(ctx context.Context, namespace, name string, graceSeconds *int64) error {
 	key := types.NamespacedName{Namespace: namespace, Name: name}
 	return a.loop.Do(ctx, func(m *podmanager.Manager) (podmanager.Event, error) {
-		switch p := m.Find(key); {
+		p := m.Find(key)
+		switch {
 		case p.Desired == nil:
 			return nil, agentapi.Refuse(http.StatusNotFound, "pod %q does not exist in namespace %q", name, namespace)
 		case p.Ended:
 			return nil, agentapi.Refuse(http.StatusConflict, "pod %q has ended", name)
 		}
-		stopped := podmanager.Stopped{Since: time.Now(), GraceSeconds: graceSeconds}
+		stopped := podmanager.Stopped{Since: time.Now(), GraceSeconds: graceSeconds, Cluster: new(pod.FromCluster(p.Desired))}
 		if err := a.Store.PutNote(podmanager.ReasonStopped, key.String(), stopped); err != nil {
 			return nil, err
 		}

@@ -205,7 +205,7 @@ func (x *executor) start(e podmanager.Start) {
 		e.Observed = pod.Observation{TakenAt: now, DoneAt: now}
 	}
 	report := podsync.Stored(in.Pod, rec)
-	x.pods.DropPending(pod.KeyOf(in.Pod))
+	x.pods.DropPending(pod.ScopedKey(in.Pod))
 	x.pods.Put(report)
 	x.activity.Begin(in.Pod.UID, report.Status.Phase)
 	x.workers.Start(in.Pod, pod.SpecHash(in.User), rec, e.Observed)

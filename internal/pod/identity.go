@@ -36,7 +36,7 @@ const ClusterSource = "api"
 // fails, and its controller makes another elsewhere; a pod of the machine itself waits until it can.
 func FromCluster(p *corev1.Pod) bool { return Source(p) == ClusterSource }
 
-// ObjectKey names an object that a pod refers to. A cluster and the machine itself may both have one of a name: a pod
+// ObjectKey names a pod, or an object that a pod refers to. A cluster and the machine itself may both have one of a name: a pod
 // means that of where it comes from.
 type ObjectKey struct {
 	types.NamespacedName
@@ -47,6 +47,9 @@ type ObjectKey struct {
 func Refer(p *corev1.Pod, name string) ObjectKey {
 	return ObjectKey{types.NamespacedName{Namespace: p.Namespace, Name: name}, FromCluster(p)}
 }
+
+// ScopedKey returns the key that distinguishes a local pod from a cluster pod of the same name.
+func ScopedKey(p *corev1.Pod) ObjectKey { return Refer(p, p.Name) }
 
 // Compare orders by namespace, then name; what the machine itself has comes first.
 func (k ObjectKey) Compare(other ObjectKey) int {

@@ -19,7 +19,7 @@ import (
 
 // apply starts the workers of all stored pods, without waiting for their sources.
 func (e Recovered) apply(m *Manager) {
-	m.suspensions.recover(e.Stopped, e.Evicted)
+	m.suspensions.recover(e)
 	if e.DrainedSince != "" {
 		Drain{e.DrainedSince}.apply(m)
 	}
@@ -27,11 +27,11 @@ func (e Recovered) apply(m *Manager) {
 		m.do(Failure{err})
 	}
 	pods := slices.SortedFunc(slices.Values(e.Pods), func(a, b pod.Instance) int {
-		return cmp.Or(pod.CompareKeys(pod.KeyOf(a.Pod), pod.KeyOf(b.Pod)), compareDeletion(a, b),
+		return cmp.Or(pod.ScopedKey(a.Pod).Compare(pod.ScopedKey(b.Pod)), compareDeletion(a, b),
 			b.Pod.CreationTimestamp.Compare(a.Pod.CreationTimestamp.Time), cmp.Compare(a.Pod.UID, b.Pod.UID))
 	})
 	for _, in := range pods {
-		at := m.pods.entry(pod.KeyOf(in.Pod))
+		at := m.pods.entry(pod.ScopedKey(in.Pod))
 		if at.active != nil {
 			// Of two instances with one name, the deleted or else the older one terminates.
 			m.do(m.run(Start{Instance: in, Stored: true}, asTerminating).delete("")...)
@@ -79,7 +79,7 @@ func (e Listed) apply(m *Manager) {
 
 // adopt makes an orphan the active instance of its name if it has the desired spec or UID, and deletes all other
 // orphans of that name. It reports whether there were any.
-func (m *Manager) adopt(key types.NamespacedName, e *entry) bool {
+func (m *Manager) adopt(key pod.ObjectKey, e *entry) bool {
 	uids := m.pods.orphansOf(key)
 	if len(uids) == 0 {
 		return false
@@ -124,7 +124,7 @@ func (m *Manager) deleteOrphans() {
 	}
 	for _, uid := range slices.Sorted(maps.Keys(m.pods.orphans)) {
 		id, ok := m.pods.orphans[uid].Identity()
-		if p := identityPod(id); !m.sources.decided(p) || ok && (m.sources.wants(p) || m.pods.awaitsAdoption(id.Key)) {
+		if p := identityPod(id); !m.sources.decided(p) || ok && (m.sources.wants(p) || m.pods.awaitsAdoption(pod.ScopedKey(p))) {
 			continue
 		}
 		m.deleteOrphan(uid)

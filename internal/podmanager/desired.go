@@ -5,7 +5,6 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 	apiequality "k8s.io/apimachinery/pkg/api/equality"
-	"k8s.io/apimachinery/pkg/types"
 	podutil "k8s.io/kubernetes/pkg/api/v1/pod"
 
 	"nodelet.dev/nodelet/internal/apis/objects"
@@ -58,16 +57,15 @@ func (m *Manager) wantPods() {
 	m.deleteOrphans()
 }
 
-// wantAll marks the pods of a set as desired, and returns a problem for each name that another source holds.
+// wantAll marks the pods of a set as desired, and returns a problem for each name that another local source holds.
 func (m *Manager) wantAll(set *delivery) (duplicates []objects.Problem) {
 	for _, p := range slices.Concat(set.Pods, set.generated) {
-		key := pod.KeyOf(p)
+		key := pod.ScopedKey(p)
 		e := m.pods.entry(key)
 		if e.desired != nil && pod.Source(e.desired) != set.Source {
 			switch {
 			case m.sources.wants(e.desired):
 				duplicates = append(duplicates, duplicate(p, pod.Origin(e.desired)))
-				m.do(rejectDuplicate(p, duplicates[len(duplicates)-1].Message)...)
 				continue
 			case m.sources.pending(pod.Source(e.desired)):
 				continue // that source may still declare the pod
@@ -81,20 +79,8 @@ func (m *Manager) wantAll(set *delivery) (duplicates []objects.Problem) {
 	return duplicates
 }
 
-// rejectDuplicate reports to the cluster that a local pod has the name of p.
-func rejectDuplicate(p *corev1.Pod, why string) []Effect {
-	switch {
-	case !pod.FromCluster(p):
-	case p.DeletionTimestamp != nil:
-		return []Effect{Deleted{p}}
-	case !terminal(p):
-		return []Effect{Reject{p, pod.Wait{Reason: objects.ReasonDuplicate, Message: "Pod was rejected: " + why}}}
-	}
-	return nil
-}
-
 // settle takes the next step from the actual to the desired state of a name.
-func (m *Manager) settle(key types.NamespacedName, e *entry) {
+func (m *Manager) settle(key pod.ObjectKey, e *entry) {
 	switch {
 	case e.desired == nil && e.active == nil:
 		m.do(NotPending{key})
@@ -133,7 +119,7 @@ func (m *Manager) settleActive(e *entry) {
 func terminal(p *corev1.Pod) bool { return p.DeletionTimestamp != nil || podutil.IsPodTerminal(p) }
 
 // finish stops what is left of a terminal pod, and then confirms its deletion to the source.
-func (m *Manager) finish(key types.NamespacedName, e *entry) {
+func (m *Manager) finish(key pod.ObjectKey, e *entry) {
 	m.queue.remove(key)
 	switch {
 	case m.adopt(key, e):
@@ -169,7 +155,7 @@ func (e Reported) apply(m *Manager) {
 // startSuccessor hands the name of a terminated instance to the next one. It does not wait for cleanup, which may block.
 func (m *Manager) startSuccessor(c *instance) {
 	if m.pods.retire(c) {
-		m.do(FreeName{c.key, c.pod.UID})
+		m.do(FreeName{c.key.NamespacedName, c.pod.UID})
 		m.settle(c.key, m.pods.entry(c.key))
 		m.queue.prefer(c.key)
 	}
@@ -185,7 +171,7 @@ func (e Finished) apply(m *Manager) {
 	m.sidecars.forget(e.UID)
 	m.do(m.suspensions.podRemoved(c)...)
 	if at.active == nil { // otherwise the successor has the name
-		m.do(FreeName{c.key, e.UID})
+		m.do(FreeName{c.key.NamespacedName, e.UID})
 	}
 	m.do(Forget(e))
 	m.settle(c.key, at)

@@ -116,7 +116,7 @@ type (
 	// Deleted confirms the deletion of a pod to its source.
 	Deleted struct{ Pod *corev1.Pod }
 	// NotPending cancels Pending.
-	NotPending struct{ Key types.NamespacedName }
+	NotPending struct{ Key pod.ObjectKey }
 	// Describe shows what the worker of a pod does not know.
 	Describe struct {
 		UID types.UID

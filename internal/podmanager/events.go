@@ -116,6 +116,8 @@ type Stopped struct {
 	Since time.Time `json:"since"`
 	// GraceSeconds overrides the pod's own grace; nil keeps it.
 	GraceSeconds *int64 `json:"graceSeconds,omitempty"`
+	// Cluster is whether the stopped pod is a cluster pod. Older agents did not store it.
+	Cluster *bool `json:"cluster,omitempty"`
 }
 
 // Eviction records why a pod was evicted and how it resumes.
@@ -163,10 +165,14 @@ func (e ObjectsChanged) apply(m *Manager) { m.do(m.pods.retryUsers(e.Changed)...
 
 func (e Observed) apply(m *Manager) { m.do(m.pods.observe(e)...) }
 
-func (e Stop) apply(m *Manager)    { m.suspensionChanged(m.suspensions.stop(e.Key, e.Stopped)) }
-func (e Resume) apply(m *Manager)  { m.suspensionChanged(m.suspensions.resume(e.Key)) }
-func (e Evict) apply(m *Manager)   { m.suspensionChanged(m.suspensions.evict(e.Key, e.Eviction)) }
-func (e Restore) apply(m *Manager) { m.suspensionChanged(m.suspensions.restore(e.Key)) }
+func (e Stop) apply(m *Manager) {
+	m.suspensionChanged(m.suspensions.stop(m.pods.resolve(e.Key), e.Stopped))
+}
+func (e Resume) apply(m *Manager) { m.suspensionChanged(m.suspensions.resume(m.pods.resolve(e.Key))) }
+func (e Evict) apply(m *Manager) {
+	m.suspensionChanged(m.suspensions.evict(m.pods.resolveUID(e.Key, e.UID), e.Eviction))
+}
+func (e Restore) apply(m *Manager) { m.suspensionChanged(m.suspensions.restore(m.pods.resolve(e.Key))) }
 func (e Drain) apply(m *Manager) {
 	m.suspensionChanged(m.suspensions.suspendNode(e.suspension(), m.now))
 }
@@ -209,11 +215,12 @@ func (e ForgetJob) apply(m *Manager) { m.do(m.workloads.forget(e.Key)...) }
 type DeletePod struct{ Key types.NamespacedName }
 
 func (e DeletePod) apply(m *Manager) {
-	at := m.pods.entry(e.Key)
+	key := m.pods.resolve(e.Key)
+	at := m.pods.entry(key)
 	if at.desired != nil { // a cached decision would request the same version again
 		m.workloads.invalidateOwner(at.desired)
 	}
 	at.desired = nil
-	m.settle(e.Key, at)
+	m.settle(key, at)
 	m.wantPods()
 }

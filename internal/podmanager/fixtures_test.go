@@ -20,8 +20,8 @@ import (
 
 var t0 = pod.Timestamp{Wall: time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC), Boot: time.Hour, BootID: "boot"}
 
-func named(name string) types.NamespacedName {
-	return types.NamespacedName{Namespace: "default", Name: name}
+func named(name string) pod.ObjectKey {
+	return pod.ObjectKey{NamespacedName: types.NamespacedName{Namespace: "default", Name: name}}
 }
 
 func cpus(n string) corev1.ResourceList {
@@ -65,7 +65,7 @@ func tableOf(pods ...*corev1.Pod) *podTable {
 	table := newPodTable()
 	table.listed = true
 	for _, p := range pods {
-		table.entry(pod.KeyOf(p)).desired = p
+		table.entry(pod.ScopedKey(p)).desired = p
 		table.add(pod.Instance{User: p, Pod: p}, asActive, t0).report.Status = &corev1.PodStatus{Phase: corev1.PodRunning}
 	}
 	return table

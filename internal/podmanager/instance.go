@@ -5,7 +5,6 @@ import (
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
-	"k8s.io/apimachinery/pkg/types"
 	podutil "k8s.io/kubernetes/pkg/api/v1/pod"
 
 	"nodelet.dev/nodelet/internal/apis/apps"
@@ -15,7 +14,7 @@ import (
 
 // instance is a pod with a worker.
 type instance struct {
-	key      types.NamespacedName
+	key      pod.ObjectKey
 	desired  *corev1.Pod // the applied version, as declared
 	pod      *corev1.Pod // desired with defaults, sidecars and the granted resources
 	sidecars pod.Sidecars

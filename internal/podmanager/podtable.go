@@ -18,7 +18,7 @@ import (
 
 // podTable indexes the pods of the node. Only its methods change the maps and the instances that an entry holds.
 type podTable struct {
-	entries   map[types.NamespacedName]*entry
+	entries   map[pod.ObjectKey]*entry
 	instances map[types.UID]*instance       // pods with a worker
 	orphans   map[types.UID]pod.Observation // pods in the runtime without a worker
 	// cleared is the time of the latest observation that found a pod removed. Older ones may still show that pod.
@@ -27,7 +27,7 @@ type podTable struct {
 	listed bool
 }
 
-// entry holds the desired and actual state of one name.
+// entry holds the desired and actual state of one name. Local and cluster pods have separate names.
 type entry struct {
 	desired     *corev1.Pod // as declared; nil if no source declares it
 	active      *instance   // may be nil
@@ -45,18 +45,35 @@ const (
 
 func newPodTable() *podTable {
 	return &podTable{
-		entries: map[types.NamespacedName]*entry{}, instances: map[types.UID]*instance{}, orphans: map[types.UID]pod.Observation{},
+		entries: map[pod.ObjectKey]*entry{}, instances: map[types.UID]*instance{}, orphans: map[types.UID]pod.Observation{},
 	}
 }
 
 // entry returns the entry of a name, creating it if necessary.
-func (t *podTable) entry(key types.NamespacedName) *entry {
+func (t *podTable) entry(key pod.ObjectKey) *entry {
 	e := t.entries[key]
 	if e == nil {
 		e = &entry{}
 		t.entries[key] = e
 	}
 	return e
+}
+
+// resolve returns the key for a name that a command gives. A local pod takes precedence over a cluster pod.
+func (t *podTable) resolve(name types.NamespacedName) pod.ObjectKey {
+	local, cluster := pod.ObjectKey{NamespacedName: name}, pod.ObjectKey{NamespacedName: name, Cluster: true}
+	if t.entries[local] == nil && t.entries[cluster] != nil {
+		return cluster
+	}
+	return local
+}
+
+// resolveUID is resolve for a request that concerns one instance.
+func (t *podTable) resolveUID(name types.NamespacedName, uid types.UID) pod.ObjectKey {
+	if c := t.instances[uid]; c != nil {
+		return c.key
+	}
+	return t.resolve(name)
 }
 
 // down reports whether nothing runs under a name.
@@ -70,7 +87,7 @@ func (e *entry) down() bool {
 // add creates an instance.
 func (t *podTable) add(in pod.Instance, as role, now pod.Timestamp) *instance {
 	c := &instance{
-		key: pod.KeyOf(in.Pod), desired: in.User, pod: in.Pod, sidecars: in.Sidecars, resize: resize{wanted: in.Pod},
+		key: pod.ScopedKey(in.Pod), desired: in.User, pod: in.Pod, sidecars: in.Sidecars, resize: resize{wanted: in.Pod},
 		deleting: in.Record.Deletion() != nil, report: podsync.Stored(in.Pod, in.Record),
 	}
 	c.failing = in.Record.Stop != nil && !c.deleting
@@ -111,7 +128,7 @@ func (t *podTable) remove(c *instance) *entry {
 }
 
 // prune drops an entry if it is empty.
-func (t *podTable) prune(key types.NamespacedName) {
+func (t *podTable) prune(key pod.ObjectKey) {
 	if e := t.entries[key]; e.desired == nil && e.active == nil && len(e.terminating) == 0 {
 		delete(t.entries, key)
 	}
@@ -126,7 +143,7 @@ func (t *podTable) freeUID(requested types.UID, generate func() types.UID) types
 }
 
 // activeAt returns the active instance of a name, or nil.
-func (t *podTable) activeAt(key types.NamespacedName) *instance {
+func (t *podTable) activeAt(key pod.ObjectKey) *instance {
 	if e := t.entries[key]; e != nil {
 		return e.active
 	}
@@ -141,7 +158,7 @@ func (t *podTable) live() []*instance {
 			out = append(out, e.active)
 		}
 	}
-	slices.SortFunc(out, func(a, b *instance) int { return pod.CompareKeys(a.key, b.key) })
+	slices.SortFunc(out, func(a, b *instance) int { return a.key.Compare(b.key) })
 	return out
 }
 
@@ -159,7 +176,7 @@ func (t *podTable) updatable() (out []*entry) {
 func (t *podTable) running() (running []types.NamespacedName) {
 	for _, key := range sortedKeys(t.entries) {
 		if !t.entries[key].down() {
-			running = append(running, key)
+			running = append(running, key.NamespacedName)
 		}
 	}
 	return running
@@ -230,10 +247,10 @@ func (t *podTable) takeOrphan(uid types.UID) pod.Observation {
 
 // orphansOf returns the orphans of a name: those with containers first, then the newest first. A sandbox that a
 // crashed agent requested can appear later than its working replacement.
-func (t *podTable) orphansOf(key types.NamespacedName) []types.UID {
+func (t *podTable) orphansOf(key pod.ObjectKey) []types.UID {
 	var uids []types.UID
 	for uid, o := range t.orphans {
-		if id, ok := o.Identity(); ok && id.Key == key {
+		if id, ok := o.Identity(); ok && pod.ScopedKey(identityPod(id)) == key {
 			uids = append(uids, uid)
 		}
 	}
@@ -247,11 +264,11 @@ func (t *podTable) orphansOf(key types.NamespacedName) []types.UID {
 }
 
 // awaitsAdoption reports whether an orphan of this name may be adopted once the previous instance has terminated.
-func (t *podTable) awaitsAdoption(key types.NamespacedName) bool {
+func (t *podTable) awaitsAdoption(key pod.ObjectKey) bool {
 	e := t.entries[key]
 	return e != nil && e.desired != nil && (e.active == nil || e.active.deleting)
 }
 
-func sortedKeys[V any](of map[types.NamespacedName]V) []types.NamespacedName {
-	return slices.SortedFunc(maps.Keys(of), pod.CompareKeys)
+func sortedKeys[V any](of map[pod.ObjectKey]V) []pod.ObjectKey {
+	return slices.SortedFunc(maps.Keys(of), pod.ObjectKey.Compare)
 }

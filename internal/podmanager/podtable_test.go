@@ -37,7 +37,7 @@ func TestTableKeepsEntryUntilLastInstanceIsRemoved(t *testing.T) {
 	table, p := tableOf(), testPod("web")
 	c := table.add(pod.Instance{User: p, Pod: p}, asTerminating, t0)
 	table.prune(c.key)
-	require.Equal(t, []types.NamespacedName{c.key}, table.running())
+	require.Equal(t, []types.NamespacedName{c.key.NamespacedName}, table.running())
 	require.Empty(t, table.live())
 	require.True(t, table.holders()[0].Leaving)
 
@@ -48,7 +48,7 @@ func TestTableKeepsEntryUntilLastInstanceIsRemoved(t *testing.T) {
 }
 
 func sandboxAt(at time.Time, containers ...pod.Container) pod.Observation {
-	box := pod.Sandbox{ID: "box", CreatedAt: at, Identity: pod.Identity{UID: "uid", Key: named("web")}}
+	box := pod.Sandbox{ID: "box", CreatedAt: at, Identity: pod.Identity{UID: "uid", Key: named("web").NamespacedName}}
 	return pod.Observation{TakenAt: at, Sandboxes: []pod.Sandbox{box}, Containers: containers}
 }
 

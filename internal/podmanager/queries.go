@@ -26,8 +26,9 @@ type Found struct {
 	Ended, Stopped bool
 }
 
-// Find returns the state of a pod name.
-func (m *Manager) Find(key types.NamespacedName) Found {
+// Find returns the state of a pod name. A local pod takes precedence over a cluster pod.
+func (m *Manager) Find(name types.NamespacedName) Found {
+	key := m.pods.resolve(name)
 	e := m.pods.entries[key]
 	if e == nil {
 		return Found{}
@@ -189,7 +190,7 @@ func (m *Manager) MayEvict(p *corev1.Pod) bool {
 // Down reports whether all of the pods have stopped.
 func (m *Manager) Down(pods []*corev1.Pod) bool {
 	for _, p := range pods {
-		if e := m.pods.entries[pod.KeyOf(p)]; e != nil && !e.down() {
+		if e := m.pods.entries[pod.ScopedKey(p)]; e != nil && !e.down() {
 			return false
 		}
 	}
@@ -198,7 +199,7 @@ func (m *Manager) Down(pods []*corev1.Pod) bool {
 
 // Eviction returns why a pod was evicted.
 func (m *Manager) Eviction(key types.NamespacedName) (why Eviction, evicted bool) {
-	why, evicted = m.suspensions.evicted[key]
+	why, evicted = m.suspensions.evicted[m.pods.resolve(key)]
 	return why, evicted
 }
 
@@ -225,8 +226,8 @@ func (m *Manager) NextRestored(
 		return key, why, nil, false
 	}
 	key = pod.KeyOf(next.Pod)
-	why = m.suspensions.evicted[key]
-	if c := m.pods.entries[key].active; c != nil && c.pod.UID == why.UID {
+	why = m.suspensions.evicted[pod.ScopedKey(next.Pod)]
+	if c := m.pods.activeAt(pod.ScopedKey(next.Pod)); c != nil && c.pod.UID == why.UID {
 		current = c.pod
 	}
 	return key, why, current, true

@@ -23,7 +23,7 @@ type queue struct {
 	suspensions *suspensions
 	sidecars    *sidecars
 
-	waiting map[types.NamespacedName]*queued // pods without an instance
+	waiting map[pod.ObjectKey]*queued // pods without an instance
 	round   int
 }
 
@@ -35,19 +35,19 @@ type queued struct {
 }
 
 func newQueue(n *node, from *sources, pods *podTable, suspended *suspensions, sets *sidecars) *queue {
-	return &queue{node: n, sources: from, pods: pods, suspensions: suspended, sidecars: sets, waiting: map[types.NamespacedName]*queued{}}
+	return &queue{node: n, sources: from, pods: pods, suspensions: suspended, sidecars: sets, waiting: map[pod.ObjectKey]*queued{}}
 }
 
-func (q *queue) add(key types.NamespacedName) {
+func (q *queue) add(key pod.ObjectKey) {
 	if q.waiting[key] == nil {
 		q.waiting[key] = &queued{round: q.round}
 	}
 }
 
-func (q *queue) remove(key types.NamespacedName) { delete(q.waiting, key) }
+func (q *queue) remove(key pod.ObjectKey) { delete(q.waiting, key) }
 
 // prefer gives a successor the first claim on its predecessor's resources, for one round.
-func (q *queue) prefer(key types.NamespacedName) {
+func (q *queue) prefer(key pod.ObjectKey) {
 	if w := q.waiting[key]; w != nil {
 		w.successor = true
 	}
@@ -55,7 +55,7 @@ func (q *queue) prefer(key types.NamespacedName) {
 
 // candidate is a pod that awaits admission.
 type candidate struct {
-	key       types.NamespacedName
+	key       pod.ObjectKey
 	suspended *instance // nil for a new pod
 	priority  int32
 	rank      int // within a priority: successors, then suspended pods, then new pods
@@ -84,7 +84,7 @@ func (q *queue) nextRound() (out []candidate) {
 	}
 	slices.SortFunc(out, func(a, b candidate) int {
 		return cmp.Or(cmp.Compare(b.priority, a.priority), cmp.Compare(a.rank, b.rank), cmp.Compare(a.round, b.round),
-			pod.CompareKeys(a.key, b.key))
+			a.key.Compare(b.key))
 	})
 	return out
 }
@@ -187,7 +187,7 @@ func (q *queue) rejectOrHold(e *entry, p *corev1.Pod, why *rejection, holders []
 			return append(out, q.hold(p, corev1.EventTypeWarning, why.Wait, why.cause)...)
 		}
 	}
-	q.remove(pod.KeyOf(e.desired))
+	q.remove(pod.ScopedKey(e.desired))
 	e.rejected = e.desired.UID
 	why.Message = "Pod was rejected: " + why.Message
 	event := podEvent(e.desired, corev1.EventTypeWarning, why.Reason, why.Message)
@@ -197,7 +197,7 @@ func (q *queue) rejectOrHold(e *entry, p *corev1.Pod, why *rejection, holders []
 // hold shows a pod as pending, and records an event when the cause changes.
 func (q *queue) hold(p *corev1.Pod, kind string, why pod.Wait, cause string) []Effect {
 	out := []Effect{Pending{p, why}}
-	if w := q.waiting[pod.KeyOf(p)]; w.reported != cause || w.uid != p.UID {
+	if w := q.waiting[pod.ScopedKey(p)]; w.reported != cause || w.uid != p.UID {
 		w.reported, w.uid = cause, p.UID
 		if kind == corev1.EventTypeWarning {
 			out = append(out, Rejected{why.Reason})
@@ -236,7 +236,7 @@ func (q *queue) surgeCheck(now pod.Timestamp) func(*corev1.Pod, int) string {
 
 // cannotSurge returns why a surge pod, with its sidecars, cannot run beside the replicas of its workload, or "".
 func (q *queue) cannotSurge(surge *corev1.Pod, replicas int, now pod.Timestamp) string {
-	if e := q.pods.entries[pod.KeyOf(surge)]; e != nil && e.desired != nil && !sameOwner(e.desired, surge) {
+	if e := q.pods.entries[pod.ScopedKey(surge)]; e != nil && e.desired != nil && !sameOwner(e.desired, surge) {
 		return "another pod is named " + surge.Name
 	}
 	composed, rejected := q.check(surge, nil, now)
@@ -246,7 +246,7 @@ func (q *queue) cannotSurge(surge *corev1.Pod, replicas int, now pod.Timestamp) 
 	// The pod must fit now, and when all replicas have its size.
 	var before, after []admission.Holder
 	for _, h := range q.pods.holders() {
-		if c := q.pods.instances[h.UID]; !h.Leaving && c.key != pod.KeyOf(surge) {
+		if c := q.pods.instances[h.UID]; !h.Leaving && c.key != pod.ScopedKey(surge) {
 			before = append(before, h)
 			if !sameOwner(c.desired, surge) {
 				after = append(after, h)

@@ -17,8 +17,8 @@ func queueBeside(t *testing.T, running ...*corev1.Pod) *queue {
 
 func enqueue(q *queue, pods ...*corev1.Pod) {
 	for _, p := range pods {
-		q.pods.entry(pod.KeyOf(p)).desired = p
-		q.add(pod.KeyOf(p))
+		q.pods.entry(pod.ScopedKey(p)).desired = p
+		q.add(pod.ScopedKey(p))
 	}
 }
 

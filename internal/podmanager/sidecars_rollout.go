@@ -75,6 +75,9 @@ func (s *sidecars) rolloutInput(name string, set *kruise.SidecarSet, now pod.Tim
 		}),
 	}
 	for _, c := range s.pods.live() {
+		if c.key.Cluster { // never matches, and a local member may have its name
+			continue
+		}
 		member := s.member(name, c, now)
 		if member.Has == nil && set != nil && sidecarset.Yields(set, s.inForce, c.desired, in.Namespaces) {
 			continue

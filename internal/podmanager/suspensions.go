@@ -3,7 +3,6 @@ package podmanager
 import (
 	"cmp"
 	"fmt"
-	"maps"
 	"math"
 	"slices"
 	"strings"
@@ -30,18 +29,29 @@ const (
 // name, volumes and UID. It resumes when no reason remains.
 type suspensions struct {
 	pods    *podTable
-	stopped map[types.NamespacedName]Stopped
-	evicted map[types.NamespacedName]Eviction
+	stopped map[pod.ObjectKey]Stopped
+	evicted map[pod.ObjectKey]Eviction
 	node    []*nodeSuspension
 }
 
 func newSuspensions(pods *podTable) *suspensions {
-	return &suspensions{pods: pods, stopped: map[types.NamespacedName]Stopped{}, evicted: map[types.NamespacedName]Eviction{}}
+	return &suspensions{pods: pods, stopped: map[pod.ObjectKey]Stopped{}, evicted: map[pod.ObjectKey]Eviction{}}
 }
 
-func (s *suspensions) recover(stopped map[types.NamespacedName]Stopped, evicted map[types.NamespacedName]Eviction) {
-	maps.Copy(s.stopped, stopped)
-	maps.Copy(s.evicted, evicted)
+// recover restores the stops and evictions. They are stored by name, so the stored pods show whose they are.
+func (s *suspensions) recover(e Recovered) {
+	names, cluster := map[pod.ObjectKey]bool{}, map[types.UID]bool{}
+	for _, in := range e.Pods {
+		names[pod.ScopedKey(in.Pod)], cluster[in.UID()] = true, pod.FromCluster(in.Pod)
+	}
+	for name, why := range e.Stopped {
+		// Older agents did not store Cluster, and had only one pod of a name.
+		onlyCluster := names[pod.ObjectKey{NamespacedName: name, Cluster: true}] && !names[pod.ObjectKey{NamespacedName: name}]
+		s.stopped[pod.ObjectKey{NamespacedName: name, Cluster: *cmp.Or(why.Cluster, &onlyCluster)}] = why
+	}
+	for name, why := range e.Evicted {
+		s.evicted[pod.ObjectKey{NamespacedName: name, Cluster: cluster[why.UID]}] = why
+	}
 }
 
 // recoverPod restores the suspension in a pod's record. It applies until its cause is known to be gone.
@@ -57,7 +67,7 @@ func (s *suspensions) recoverPod(c *instance, rec pod.Record) {
 	}
 }
 
-func (s Stopped) request(key types.NamespacedName) *pod.SuspendRequest {
+func (s Stopped) request(key pod.ObjectKey) *pod.SuspendRequest {
 	return &pod.SuspendRequest{
 		Reason: ReasonStopped, GraceSeconds: s.GraceSeconds,
 		Message: fmt.Sprintf("Pod was stopped at %s; nodelet start %s starts it again", s.Since.UTC().Format(time.RFC3339), key),
@@ -74,7 +84,7 @@ func (e Eviction) request() *pod.SuspendRequest {
 // reason returns why a pod must not run, or nil. c is its instance, if any. The pod's own reason takes precedence,
 // but a node-wide suspension can shorten the grace period.
 func (s *suspensions) reason(p *corev1.Pod, c *instance) (why *pod.SuspendRequest) {
-	if key := pod.KeyOf(p); pod.Stopped(p) {
+	if key := pod.ScopedKey(p); pod.Stopped(p) {
 		why = &pod.SuspendRequest{Reason: ReasonStopped, Message: "Annotation " + pod.StoppedAnnotation + " says so"}
 	} else if stopped, ok := s.stopped[key]; ok {
 		why = stopped.request(key)
@@ -114,7 +124,7 @@ func (s *suspensions) sync(c *instance) (out []Effect, readmit bool) {
 }
 
 // syncName syncs the active instance of a name, if any. The caller must repeat admission.
-func (s *suspensions) syncName(key types.NamespacedName) (out []Effect) {
+func (s *suspensions) syncName(key pod.ObjectKey) (out []Effect) {
 	if c := s.pods.activeAt(key); c != nil {
 		out, _ = s.sync(c)
 	}
@@ -128,38 +138,38 @@ func (s *suspensions) syncAll() (out []Effect) {
 	return out
 }
 
-func (s *suspensions) stop(key types.NamespacedName, why Stopped) []Effect {
+func (s *suspensions) stop(key pod.ObjectKey, why Stopped) []Effect {
 	s.stopped[key] = why
 	return s.syncName(key)
 }
 
-func (s *suspensions) resume(key types.NamespacedName) []Effect {
+func (s *suspensions) resume(key pod.ObjectKey) []Effect {
 	delete(s.stopped, key)
 	return s.syncName(key)
 }
 
-func (s *suspensions) evict(key types.NamespacedName, why Eviction) []Effect {
+func (s *suspensions) evict(key pod.ObjectKey, why Eviction) []Effect {
 	s.evicted[key] = why
 	return s.syncName(key)
 }
 
-func (s *suspensions) restore(key types.NamespacedName) []Effect {
+func (s *suspensions) restore(key pod.ObjectKey) []Effect {
 	return append(s.forgetEviction(key), s.syncName(key)...)
 }
 
 // forget drops the stop and the eviction of a pod that is no longer desired.
-func (s *suspensions) forget(key types.NamespacedName) (out []Effect) {
+func (s *suspensions) forget(key pod.ObjectKey) (out []Effect) {
 	if _, is := s.stopped[key]; is {
 		delete(s.stopped, key)
-		out = append(out, ForgetSuspension{key, ReasonStopped})
+		out = append(out, ForgetSuspension{key.NamespacedName, ReasonStopped})
 	}
 	return append(out, s.forgetEviction(key)...)
 }
 
-func (s *suspensions) forgetEviction(key types.NamespacedName) []Effect {
+func (s *suspensions) forgetEviction(key pod.ObjectKey) []Effect {
 	if _, is := s.evicted[key]; is {
 		delete(s.evicted, key)
-		return []Effect{ForgetSuspension{key, ReasonEvicted}}
+		return []Effect{ForgetSuspension{key.NamespacedName, ReasonEvicted}}
 	}
 	return nil
 }
@@ -182,11 +192,12 @@ func (s *suspensions) podRemoved(c *instance) []Effect {
 }
 
 func (s *suspensions) markEmptied(e VolumesEmptied) (out []Effect) {
-	if why, evicted := s.evicted[e.Key]; evicted {
+	key := s.pods.resolve(e.Key)
+	if why, evicted := s.evicted[key]; evicted {
 		why.Emptied = true
-		s.evicted[e.Key] = why
+		s.evicted[key] = why
 	}
-	if c := s.pods.activeAt(e.Key); c != nil {
+	if c := s.pods.activeAt(key); c != nil {
 		out = append(out, podEvent(c.pod, corev1.EventTypeWarning, "VolumesEmptied",
 			"Emptied the volumes of the evicted pod: "+strings.Join(e.Volumes, ", ")))
 	}

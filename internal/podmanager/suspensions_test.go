@@ -9,10 +9,13 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"nodelet.dev/nodelet/internal/node/eviction"
+	"nodelet.dev/nodelet/internal/pod"
 )
 
 func TestSuspensionsStopPod(t *testing.T) {
-	evict := func(s *suspensions) []Effect { return s.evict(named("web"), Eviction{Signal: eviction.Memory}) }
+	evict := func(s *suspensions) []Effect {
+		return s.evict(s.pods.resolve(named("web").NamespacedName), Eviction{Signal: eviction.Memory})
+	}
 	drain := func(s *suspensions) []Effect { return s.suspendNode(Drain{}.suspension(), t0) }
 	stop := func(s *suspensions) []Effect { return s.stop(named("web"), Stopped{}) }
 	for name, tt := range map[string]struct {
@@ -76,4 +79,23 @@ func TestEvictionIsDroppedWhenPodEndsAfterItsManifestWasRemoved(t *testing.T) {
 	c.delete("")
 	reportFailed(c)
 	require.Equal(t, "ForgetSuspension", summary(s.podDown(c)))
+}
+
+func TestStoredStopAppliesToItsOwnPod(t *testing.T) {
+	local, cluster := pod.Instance{Pod: testPod("web")}, pod.Instance{Pod: testPod("web", fromCluster)}
+	for name, tt := range map[string]struct {
+		stored  []pod.Instance
+		note    Stopped
+		cluster bool
+	}{
+		"local":                      {[]pod.Instance{local, cluster}, Stopped{Cluster: new(false)}, false},
+		"cluster":                    {[]pod.Instance{local, cluster}, Stopped{Cluster: new(true)}, true},
+		"local, by an older agent":   {[]pod.Instance{local}, Stopped{}, false},
+		"cluster, by an older agent": {[]pod.Instance{cluster}, Stopped{}, true},
+	} {
+		s := newSuspensions(newPodTable())
+		s.recover(Recovered{Pods: tt.stored, Stopped: map[types.NamespacedName]Stopped{named("web").NamespacedName: tt.note}})
+		require.Equal(t, tt.cluster, s.reason(cluster.Pod, nil) != nil, name)
+		require.Equal(t, !tt.cluster, s.reason(local.Pod, nil) != nil, name)
+	}
 }

@@ -162,7 +162,7 @@ func (m *Manager) rollOut(diskErr error) {
 
 // move applies one step of a SidecarSet's rollout to one pod.
 func (m *Manager) move(set string, move sidecarset.Move) {
-	c := m.pods.activeAt(move.Key)
+	c := m.pods.activeAt(pod.ObjectKey{NamespacedName: move.Key})
 	has, err := m.sidecars.prepareMove(set, c, move, m.now)
 	if err == nil {
 		err = m.updateTo(c, c.desired, has)

@@ -213,7 +213,7 @@ func workloadMembers(pods *podTable, suspended *suspensions, uses pod.UsesFunc) 
 		if p == nil && e.active != nil {
 			p = e.active.desired
 		}
-		if p == nil {
+		if p == nil || key.Cluster {
 			continue
 		}
 		if owner, owned := apps.OwnerOf(p); owned {

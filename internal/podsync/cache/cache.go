@@ -23,7 +23,7 @@ type Cache struct {
 
 	mu      sync.Mutex // guards the fields below for a few lines at a time
 	reports map[types.UID]*podsync.Report
-	pending map[types.NamespacedName]*podsync.Report
+	pending map[pod.ObjectKey]*podsync.Report
 	// descriptions are what workers do not know of their pods.
 	descriptions map[types.UID]pod.Description
 	// unseen counts the pods that were not looked at yet, and seen is closed when there are
@@ -35,7 +35,7 @@ type Cache struct {
 // New returns an empty Cache.
 func New() *Cache {
 	c := &Cache{
-		reports: map[types.UID]*podsync.Report{}, pending: map[types.NamespacedName]*podsync.Report{},
+		reports: map[types.UID]*podsync.Report{}, pending: map[pod.ObjectKey]*podsync.Report{},
 		descriptions: map[types.UID]pod.Description{}, seen: make(chan struct{}), follow: func(*podsync.Report) {},
 	}
 	c.sources.Store(&Sources{})
@@ -112,19 +112,31 @@ func (c *Cache) Has(uid types.UID) bool {
 
 // Find returns the report of a pod by its name: of the instance that is wanted or, if there is
 // none, of the one that came last. started is false for a pod that has no worker yet.
+//
+// A local pod takes precedence over a cluster pod of the same name, which is found by its UID in place of the name.
 func (c *Cache) Find(key types.NamespacedName) (r podsync.Report, started, found bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	for _, other := range c.reports {
-		if pod.KeyOf(other.Pod) == key && (!found || precedes(*other, r)) {
-			r, started, found = *other, true, true
+	for _, matches := range []func(*corev1.Pod) bool{
+		func(p *corev1.Pod) bool { return pod.FromCluster(p) && string(p.UID) == key.Name },
+		func(p *corev1.Pod) bool { return !pod.FromCluster(p) && p.Name == key.Name },
+		func(p *corev1.Pod) bool { return p.Name == key.Name },
+	} {
+		for _, other := range c.reports {
+			if other.Pod.Namespace == key.Namespace && matches(other.Pod) && (!found || precedes(*other, r)) {
+				r, found = *other, true
+			}
+		}
+		if found {
+			return r, true, true
+		}
+		for _, waits := range c.pending {
+			if waits.Pod.Namespace == key.Namespace && matches(waits.Pod) {
+				return *waits, false, true
+			}
 		}
 	}
-	if !found {
-		waits := c.pending[key]
-		r, found = valueOf(waits), waits != nil
-	}
-	return r, started, found
+	return r, false, false
 }
 
 func precedes(a, b podsync.Report) bool {
@@ -163,7 +175,7 @@ func (c *Cache) Describe(uid types.UID, d pod.Description) {
 
 // PutPending takes in a pod that has no worker yet, and why.
 func (c *Cache) PutPending(user *corev1.Pod, why pod.Wait) {
-	key, p := pod.KeyOf(user), *user
+	key, p := pod.ScopedKey(user), *user
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if p.CreationTimestamp.IsZero() { // it counts as created when it was first seen
@@ -184,13 +196,13 @@ func (c *Cache) PutRejected(p *corev1.Pod, why pod.Wait) {
 		ObservedGeneration: p.Generation, Phase: corev1.PodFailed, Reason: why.Reason, Message: why.Message, StartTime: new(metav1.Now()),
 	}}
 	c.mu.Lock()
-	c.pending[pod.KeyOf(p)] = r
+	c.pending[pod.ScopedKey(p)] = r
 	c.mu.Unlock()
 	c.follow(r)
 }
 
 // DropPending drops a pod that has a worker now, or that nobody wants any more.
-func (c *Cache) DropPending(key types.NamespacedName) {
+func (c *Cache) DropPending(key pod.ObjectKey) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	delete(c.pending, key)

@@ -2,11 +2,12 @@ package kubeletapi
 
 import (
 	"context"
+	"net/http"
 	"net/url"
-	"slices"
 	"strings"
 
 	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/types"
 
 	"nodelet.dev/nodelet/internal/apis/agentapi"
 	"nodelet.dev/nodelet/internal/pod"
@@ -41,27 +42,53 @@ func (a clusterAgent) Pods(ctx context.Context) *corev1.PodList {
 }
 
 // Logs implements server.Kubelet.
-func (a clusterAgent) Logs(q agentapi.LogRequest) (agentapi.LogStream, error) {
-	q.Pod = a.localName(context.Background(), q.Namespace, q.Pod) // the agent bounds how long it takes
+func (a clusterAgent) Logs(q agentapi.LogRequest) (_ agentapi.LogStream, err error) {
+	if q.Pod, err = a.resolve(context.Background(), q.Namespace, q.Pod); err != nil { // the agent bounds how long it takes
+		return nil, err
+	}
 	return a.Kubelet.Logs(q)
 }
 
 // Stream implements server.Kubelet.
-func (a clusterAgent) Stream(ctx context.Context, q agentapi.StreamRequest) (*url.URL, error) {
-	q.Pod = a.localName(ctx, q.Namespace, q.Pod)
+func (a clusterAgent) Stream(ctx context.Context, q agentapi.StreamRequest) (_ *url.URL, err error) {
+	if q.Pod, err = a.resolve(ctx, q.Namespace, q.Pod); err != nil {
+		return nil, err
+	}
 	return a.Kubelet.Stream(ctx, q)
 }
 
-// localName returns the name by which the agent knows a pod. One that has exactly the name that is asked for
-// goes first.
-func (a clusterAgent) localName(ctx context.Context, namespace, name string) string {
-	local, mirrored := strings.CutSuffix(name, "-"+a.node)
-	if !mirrored {
-		return name
+// BoundPods is implemented by an agent that knows which pods the cluster has bound to the node, including those that it
+// has not taken in yet.
+type BoundPods interface {
+	Bound(types.NamespacedName) bool
+}
+
+// resolve translates the cluster's name of a pod into the name or UID by which the agent finds that pod and no other.
+// Access to a cluster pod must never reach a local one.
+func (a clusterAgent) resolve(ctx context.Context, namespace, name string) (string, error) {
+	var cluster *corev1.Pod
+	local := map[string]bool{}
+	pods := a.Kubelet.Pods(ctx).Items
+	for i := range pods { // by age, so the newest instance wins
+		switch p := &pods[i]; {
+		case p.Namespace != namespace:
+		case !pod.FromCluster(p):
+			local[p.Name] = true
+		case p.Name == name:
+			cluster = p
+		}
 	}
-	exact := func(p corev1.Pod) bool { return p.Namespace == namespace && p.Name == name }
-	if slices.ContainsFunc(a.Kubelet.Pods(ctx).Items, exact) {
-		return name
+	bound, knows := a.Kubelet.(BoundPods)
+	short, mirrored := strings.CutSuffix(name, "-"+a.node)
+	switch {
+	case cluster != nil && local[name]:
+		return string(cluster.UID), nil
+	case cluster != nil:
+		return name, nil
+	case knows && bound.Bound(types.NamespacedName{Namespace: namespace, Name: name}):
+		return "", agentapi.Refuse(http.StatusBadRequest, "pod %q has no containers on this node", name)
+	case mirrored && local[short]:
+		return short, nil
 	}
-	return local
+	return "", agentapi.Refuse(http.StatusNotFound, "pod %q does not exist in namespace %q", name, namespace)
 }

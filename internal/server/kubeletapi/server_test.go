@@ -86,7 +86,7 @@ func TestPods(t *testing.T) {
 func TestMirrorPods(t *testing.T) {
 	a := &agent{}
 	get := open(t, func(o *Options) { o.Agent = a })
-	for asked, want := range map[string]string{"web": "web", "db-edge": "db", "db": "db", "x-edge": "x-edge", "none-edge": "none"} {
+	for asked, want := range map[string]string{"web": "web", "db-edge": "db", "x-edge": "x-edge"} {
 		code, _ := get("/containerLogs/shop/" + asked + "/app")
 		require.Equal(t, http.StatusOK, code)
 		require.Equal(t, want, a.logged.Pod)
