@@ -168,11 +168,15 @@ func (e Observed) apply(m *Manager) { m.do(m.pods.observe(e)...) }
 func (e Stop) apply(m *Manager) {
 	m.suspensionChanged(m.suspensions.stop(m.pods.resolve(e.Key), e.Stopped))
 }
+
 func (e Resume) apply(m *Manager) { m.suspensionChanged(m.suspensions.resume(m.pods.resolve(e.Key))) }
+
 func (e Evict) apply(m *Manager) {
 	m.suspensionChanged(m.suspensions.evict(m.pods.resolveUID(e.Key, e.UID), e.Eviction))
 }
+
 func (e Restore) apply(m *Manager) { m.suspensionChanged(m.suspensions.restore(m.pods.resolve(e.Key))) }
+
 func (e Drain) apply(m *Manager) {
 	m.suspensionChanged(m.suspensions.suspendNode(e.suspension(), m.now))
 }

@@ -65,16 +65,7 @@ func metadataPatch(node *corev1.Node, given, labels, annotations map[string]stri
 	if len(changed) > 0 {
 		metadata["labels"] = changed
 	}
-	annotated := map[string]any{}
-	for name, value := range annotations {
-		if node.Annotations[name] != value {
-			annotated[name] = value
-		}
-	}
-	if node.Annotations[providedIPs] != "" && annotations[providedIPs] == "" {
-		annotated[providedIPs] = nil
-	}
-	if len(annotated) > 0 {
+	if annotated := annotationChanges(node, annotations); len(annotated) > 0 {
 		metadata["annotations"] = annotated
 	}
 	if len(metadata) > 0 {
@@ -84,6 +75,20 @@ func metadataPatch(node *corev1.Node, given, labels, annotations map[string]stri
 		patch["spec"] = map[string]any{"providerID": providerID}
 	}
 	return patch
+}
+
+// annotationChanges returns the merge patch for the annotations that the node sets on itself.
+func annotationChanges(node *corev1.Node, annotations map[string]string) map[string]any {
+	annotated := map[string]any{}
+	for name, value := range annotations {
+		if node.Annotations[name] != value {
+			annotated[name] = value
+		}
+	}
+	if node.Annotations[providedIPs] != "" && annotations[providedIPs] == "" {
+		annotated[providedIPs] = nil
+	}
+	return annotated
 }
 
 // ownLabels returns the labels that the node gives itself. Some names are for administrators alone: a node that
