@@ -37,6 +37,7 @@ func TestRealCluster(t *testing.T) {
 		for name, test := range map[string]func(u *user){
 			"deployment": testDeployment, "streams": testStreams, "deletion": testDeletion, "objects": testObjects, "job": testJob,
 			"mirror": testMirrorPods, "refused": testRefusedPods, "claims": testClaims,
+			"admission": testNodeAdmission, "waiting": testWaitingPods, "namesake": testNamesakes,
 		} {
 			t.Run(name, func(t *testing.T) {
 				t.Parallel()
@@ -44,8 +45,10 @@ func TestRealCluster(t *testing.T) {
 			})
 		}
 	})
+	t.Run("heartbeat", func(t *testing.T) { testStatusIsNotRewritten(all.as(t)) })
 	t.Run("drain", func(t *testing.T) { testDrain(all.in(t, "drain")) })
 	t.Run("outage", func(t *testing.T) { testOutage(all.in(t, "outage")) })
+	t.Run("deleted", func(t *testing.T) { testDeletedNode(all.as(t)) })
 }
 
 // joined returns an administrator of a new cluster, with one node that has joined.
@@ -77,6 +80,12 @@ type user struct {
 	plane     *controlplane.ControlPlane
 	node      *node
 	namespace string
+}
+
+// as returns the same user for another test.
+func (u *user) as(t *testing.T) *user {
+	t.Helper()
+	return &user{t: t, plane: u.plane, node: u.node, namespace: u.namespace}
 }
 
 // in returns a user of a new namespace for a test. All that is in it goes with the test.

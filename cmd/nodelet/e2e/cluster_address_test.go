@@ -1,0 +1,41 @@
+package e2e
+
+import (
+	"os/exec"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"nodelet.dev/nodelet/internal/test/fakeapi"
+)
+
+// TestRealNodeFollowsAddress: after the machine's address has changed, the Node and new pods have the new one.
+func TestRealNodeFollowsAddress(t *testing.T) {
+	if !inOwnNetwork(t) {
+		return
+	}
+	n, api := bare(t, binary(t)), fakeapi.New(t)
+	n.extra = []string{"--kubeconfig", api.Kubeconfig()}
+	n.serve()
+	n.start()
+	awaitAddress := func(want string) {
+		object := &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: "edge"}}
+		n.eventually("the Node has "+want, func() bool { return api.Get(object) && object.Status.Addresses[0].Address == want })
+	}
+	awaitAddress("192.0.2.1")
+
+	for _, args := range [][]string{{"del", "192.0.2.1/24"}, {"add", "192.0.2.2/24"}} {
+		out, err := exec.CommandContext(t.Context(), "ip", "address", args[0], args[1], "dev", "lan0").CombinedOutput()
+		require.NoError(t, err, "%s", out)
+	}
+	n.hangUp() // triggers the update that otherwise comes within 10 s
+	awaitAddress("192.0.2.2")
+	web := &corev1.Pod{
+		ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "web"},
+		Spec:       corev1.PodSpec{NodeName: "edge", Containers: []corev1.Container{{Name: "main", Image: "app:1"}}},
+	}
+	api.Create(web)
+	n.eventually("the pod has the new host IP", func() bool { return api.Get(web) && web.Status.HostIP == "192.0.2.2" })
+}
