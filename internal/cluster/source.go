@@ -194,8 +194,15 @@ func (r *round) do(ctx context.Context, now time.Time) (set objects.Set, complet
 	}
 	set.Objects = objects.Append(r.references.found(), r.tokens.values()...)
 	set.Objects = objects.Append(set.Objects, r.claims.values()...)
-	set.Objects = objects.Append(set.Objects, services...)
+	set.Objects = objects.Append(set.Objects, slices.DeleteFunc(services, headless)...)
 	return set, true, next
+}
+
+// headless reports whether a Service has no address, and so no environment variables. Clusters can have thousands. They
+// are dropped here because API servers before 1.31 refuse a field selector for them.
+func headless(o object) bool {
+	s, is := o.(*corev1.Service)
+	return is && s.Spec.ClusterIP == corev1.ClusterIPNone
 }
 
 // reasonBlocked is the reason of a pod that waits for a token or another object of the API server.

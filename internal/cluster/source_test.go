@@ -238,3 +238,15 @@ func TestPodStartedByEarlierAgentIsMarked(t *testing.T) {
 		require.Empty(s, s.pod("ours").Status.Phase)
 	})
 }
+
+func TestHeadlessServicesAreNotDelivered(t *testing.T) {
+	onStage(t, nil, func(s *stage) {
+		for name, ip := range map[string]string{"db": corev1.ClusterIPNone, "web": "10.96.0.5"} {
+			s.api.Create(&corev1.Service{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: name}, Spec: corev1.ServiceSpec{ClusterIP: ip}})
+		}
+		s.settle()
+		services := objects.Of[*corev1.Service](s.set().Objects)
+		require.Len(s, services, 1)
+		require.Equal(s, "web", services[0].Name)
+	})
+}
