@@ -133,9 +133,6 @@ func (m *membership) system() corev1.NodeSystemInfo {
 	return registration.SystemInfo("/", m.Facts, m.version.String())
 }
 
-// certificateDir returns the directory of the certificates that the cluster issued to the node.
-func (m *membership) certificateDir() string { return m.Started.CertDir() }
-
 // Run reports status and events to the cluster and serves the kubelet API until ctx is done.
 func (m *membership) Run(ctx context.Context, a api) error {
 	if m.source == nil {
@@ -149,8 +146,8 @@ func (m *membership) Run(ctx context.Context, a api) error {
 		return errors.New("the node has joined another cluster; exiting so that the next start discards the state of the previous one")
 	}
 	storeCluster(m.Store, conn.Cluster())
-	close(m.connected)
 	m.version = registration.LoadVersion(ctx, m.Started.RootDirectory, m.Version)
+	close(m.connected)
 	parts, ctx := errgroup.WithContext(ctx)
 	parts.Go(func() error { return conn.Run(ctx, m.reportOnce("Cannot reload the node's credentials")) })
 	parts.Go(func() error {

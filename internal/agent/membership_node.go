@@ -21,7 +21,7 @@ func (m *membership) register(ctx context.Context, a api) error {
 	network := podNetwork{runtime: runtime.NewNetwork(a.client), events: m.Events}
 	return registration.New(registration.Options{
 		Client: m.client, Events: m.Events, Name: m.Facts.Name, Taints: taints(c.RegisterWithTaints), ProviderID: c.ProviderID,
-		AwaitNode: c.RegisterNode != nil && !*c.RegisterNode, ExternalCloud: c.CloudProvider == config.CloudExternal, NodeIPs: c.NodeIPs(),
+		AwaitNode: config.IsOff(c.RegisterNode), ExternalCloud: c.CloudProvider == config.CloudExternal, NodeIPs: c.NodeIPs(),
 		LeaseSeconds: c.NodeLeaseDurationSeconds, ReportEvery: c.NodeStatusReportFrequency.Duration, Describe: describe,
 		Changed: a.loop.nodeChanged,
 		Observe: func(ctx context.Context, node *corev1.Node) {

@@ -23,7 +23,7 @@ func (m *membership) serve(ctx context.Context, a api) error {
 	if !m.Started.ServerTLSBootstrap || m.Started.TLSCertFile != "" {
 		return kubeletapi.Run(ctx, o)
 	}
-	cert := certificates.NewServing(m.certificateDir(), m.Facts.Name, m.hosts)
+	cert := certificates.NewServing(m.Started.CertDir(), m.Facts.Name, m.hosts)
 	o.GetCertificate = cert.GetCertificate
 	m.Metrics.WatchCertificate(metrics.CertificateServer, cert.NotAfter)
 	cert.Failed = func() { m.Metrics.CertificateRenewalFailed(metrics.CertificateServer) }

@@ -20,11 +20,12 @@ func projecting(s corev1.VolumeProjection) *corev1.Pod {
 	return with("web", corev1.VolumeSource{Projected: &corev1.ProjectedVolumeSource{Sources: []corev1.VolumeProjection{s}}})
 }
 
-func pemOf(contents ...string) (text string) {
+func pemOf(contents ...string) string {
+	var text []byte
 	for _, c := range contents {
-		text += string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: []byte(c)}))
+		text = append(text, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: []byte(c)})...)
 	}
-	return text
+	return string(text)
 }
 
 // issued returns the certificates and the problem of the only issued source. The pod is delivered in either case, so

@@ -97,7 +97,7 @@ func (c *Connection) Run(ctx context.Context, report func(error)) error {
 		next, err := c.credentials.Obtain(ctx)
 		switch {
 		case ctx.Err() != nil:
-			return nil
+			continue
 		case err != nil:
 		case next.Host != current.Host || identityOf(next).Differs(identityOf(current)):
 			return fmt.Errorf("kubeconfig %s now names another API server or CA; exiting so that the next start uses it",

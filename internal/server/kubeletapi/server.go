@@ -14,6 +14,7 @@ import (
 	"nodelet.dev/nodelet/internal/apis/config"
 	"nodelet.dev/nodelet/internal/apis/kubeclient"
 	"nodelet.dev/nodelet/internal/node"
+	"nodelet.dev/nodelet/internal/node/stats"
 	"nodelet.dev/nodelet/internal/server"
 	"nodelet.dev/nodelet/internal/telemetry/events"
 )
@@ -31,6 +32,8 @@ type Stats interface {
 	// Usage is about processors, memory, network, and what containers wrote; Summary has disks too.
 	Usage(ctx context.Context, pods []corev1.Pod) (*statsapi.Summary, error)
 	Summary(ctx context.Context, pods []corev1.Pod) (*statsapi.Summary, error)
+	// UsageWithCounters adds the counters of cgroups and network interfaces to Usage.
+	UsageWithCounters(ctx context.Context, pods []corev1.Pod) (*statsapi.Summary, stats.Counters, error)
 }
 
 // Options are what Run serves. All of them are needed but GetCertificate.

@@ -31,23 +31,12 @@ func (u usage) routes(mux *http.ServeMux) {
 	mux.Handle("GET /metrics/slis", sliHandler(u.agent.Live))
 }
 
-// counterStats is a [Stats] that also has the counters of cgroups and network interfaces.
-type counterStats interface {
-	UsageWithCounters(ctx context.Context, pods []corev1.Pod) (*statsapi.Summary, stats.Counters, error)
-}
-
-var _ counterStats = (*stats.Provider)(nil)
-
 func (u usage) cadvisor(w http.ResponseWriter, r *http.Request) {
 	var counters stats.Counters
-	measure := u.o.Stats.Usage
-	if s, has := u.o.Stats.(counterStats); has {
-		measure = func(ctx context.Context, pods []corev1.Pod) (used *statsapi.Summary, err error) {
-			used, counters, err = s.UsageWithCounters(ctx, pods)
-			return used, err
-		}
-	}
-	used, pods, _ := u.measure(r.Context(), measure)
+	used, pods, _ := u.measure(r.Context(), func(ctx context.Context, pods []corev1.Pod) (used *statsapi.Summary, err error) {
+		used, counters, err = u.o.Stats.UsageWithCounters(ctx, pods)
+		return used, err
+	})
 	metrics.HandlerFor(gathered(cadvisorMetrics(used, counters, pods, u.o.Facts, u.o.Config.Load()))).ServeHTTP(w, r)
 }
 
