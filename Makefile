@@ -30,8 +30,11 @@ KUBEADM_DIR        := $(TOOLS)/kubeadm-$(KUBERNETES_VERSION)
 # Debian packages. The tests also build images from PostgreSQL, Redis and nginx.
 DEMO_PACKAGES := containerd runc containernetworking-plugins busybox-static iptables nftables iproute2 systemd groff-base
 PACKAGES      := $(DEMO_PACKAGES) postgresql redis-tools xz-utils
-# Installing nginx would start a web server, so its package is only unpacked.
-NGINX_DIR     := $(BIN)/nginx
+# Installing nginx or Prometheus would start a server, so their packages are only unpacked.
+NGINX_DIR      := $(BIN)/nginx
+PROMETHEUS_DIR := $(BIN)/prometheus
+unpack = mkdir -p $(2); cd $(2); apt-get download -q $(1) || { apt-get update -q; apt-get download -q $(1); }; \
+	dpkg-deb -x $(1)_*.deb .; rm $(1)_*.deb
 # While this file exists, installing PostgreSQL creates no database, and so starts none.
 NO_DATABASE   := /etc/postgresql-common/createcluster.d/nodelet-deps.conf
 
@@ -222,6 +225,9 @@ test-cluster: deps containerd controlplane $(TOOLS)/gotestsum ## test nodelet as
 	$(SUM) --packages=./... -- -count=1 -p 1 -parallel 4 -timeout 20m \
 		-run '^TestReal(Cluster|Certificates|ControllerBindsAlike|Export|ApplyMatchesKubectl|WorkloadControllers)$$'
 
+test-prometheus: deps containerd controlplane $(PROMETHEUS_DIR)/usr/bin/prometheus ## scrape a cluster node with a real Prometheus, as root
+	go test -count=1 -timeout 20m ./cmd/nodelet/e2e -run '^TestPrometheus$$' -prometheus
+
 test-openkruise: deps containerd controlplane $(TOOLS)/openkruise/manager $(TOOLS)/gotestsum ## test in-place updates by OpenKruise in a cluster, as root
 	$(SUM) --packages=./cmd/nodelet/e2e -- -count=1 -timeout 20m -run '^TestRealOpenKruise$$'
 
@@ -261,8 +267,10 @@ deps: ## install the Debian packages that are missing
 			mkdir -p $(dir $(NO_DATABASE)); echo 'create_main_cluster = false' > $(NO_DATABASE); fi; \
 		apt-get update -q && DEBIAN_FRONTEND=noninteractive apt-get install -q -y --no-install-recommends $$missing; fi
 	@if [ -n "$(NGINX_DIR)" ] && [ ! -x $(NGINX_DIR)/usr/sbin/nginx ]; then echo "==> unpacking nginx"; \
-		mkdir -p $(NGINX_DIR); cd $(NGINX_DIR); apt-get download -q nginx || { apt-get update -q; apt-get download -q nginx; }; \
-		dpkg-deb -x nginx_*.deb .; rm nginx_*.deb; fi
+		$(call unpack,nginx,$(NGINX_DIR)); fi
+
+$(PROMETHEUS_DIR)/usr/bin/prometheus:
+	@echo "==> unpacking Prometheus"; $(call unpack,prometheus,$(PROMETHEUS_DIR))
 
 tools: $(TOOLS)/golangci-lint $(TOOLS)/deadcode $(TOOLS)/gotestsum containerd ## build the pinned tools
 
@@ -308,4 +316,4 @@ $(TOOLS)/nfpm:
 help: ## list the targets
 	@awk 'BEGIN {FS = ":.*## "} /^## / {sub(/^## /, ""); printf "\n%s\n", $$0} /^[a-z-]+:.*## / {printf "  %-16s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
 
-.PHONY: demo demo-down demo-hot test build docs tree install uninstall package packages test-packages test-go-install check fmt vet lint arch compat surface api-baseline deadcode lean test-unit test-race test-real test-cluster test-openkruise test-kubeadm test-vm sim kill bench fuzz golden deps tools containerd controlplane help
+.PHONY: demo demo-down demo-hot test build docs tree install uninstall package packages test-packages test-go-install check fmt vet lint arch compat surface api-baseline deadcode lean test-unit test-race test-real test-cluster test-openkruise test-kubeadm test-prometheus test-vm sim kill bench fuzz golden deps tools containerd controlplane help
