@@ -232,7 +232,7 @@ test-openkruise: deps containerd controlplane $(TOOLS)/openkruise/manager $(TOOL
 	$(SUM) --packages=./cmd/nodelet/e2e -- -count=1 -timeout 20m -run '^TestRealOpenKruise$$'
 
 test-kubeadm: deps containerd controlplane $(KUBEADM_DIR)/bin/helm build ## test two nodes with kubeadm, as root; KUBELET=real tests the kubelet
-	go test -count=1 -v -timeout 30m ./internal/test/kubeadm -run '^TestKubeadm$$' -steps '$(RUN)' -logs $(LOGS)-kubeadm \
+	go test -count=1 -v -timeout 30m ./internal/test/kubeadm -run '^TestKubeadm' -steps '$(RUN)' -logs $(LOGS)-kubeadm \
 		-kubelet $(if $(filter real,$(KUBELET)),$(KUBEADM_DIR)/bin/kubelet,$(BIN)/nodelet) \
 		-tools $(KUBEADM_DIR)/bin -control-plane $(KUBERNETES_DIR)/bin -containerd $(CONTAINERD_DIR)
 

@@ -53,24 +53,7 @@ func TestKubeadm(t *testing.T) {
 	}
 	selected, err := regexp.Compile(*selectedSteps)
 	require.NoError(t, err)
-	ctx, stop := signal.NotifyContext(t.Context(), os.Interrupt, syscall.SIGTERM)
-	t.Cleanup(stop)
-	if deadline, ok := t.Deadline(); ok { // a timeout of go test would skip the cleanup
-		ctx, stop = context.WithDeadline(ctx, deadline.Add(-time.Minute))
-		t.Cleanup(stop)
-	}
-	before := hostState(t)
-	c, err := Start(ctx, Options{
-		Kubelet: *kubeletPath, Kubeadm: filepath.Join(*toolsDir, "kubeadm"), Programs: []string{filepath.Join(*toolsDir, "helm")},
-		ControlPlaneDir: *controlPlaneDir, ContainerdDir: *containerdDir,
-	})
-	require.NoError(t, err)
-	s := &scenario{Cluster: c, T: t, ctx: ctx, password: rand.Text()}
-	t.Cleanup(func() {
-		s.saveLogs()
-		require.NoError(t, c.Stop())
-		require.Equal(t, before, hostState(t), "the nodes changed the host")
-	})
+	s := newScenario(t, *kubeletPath, filepath.Join(*toolsDir, "helm"))
 	s.copyTestdata()
 
 	for _, step := range []struct {
@@ -101,10 +84,34 @@ func TestKubeadm(t *testing.T) {
 			step.run()
 		})
 		s.T = t
-		if !passed && (step.required || ctx.Err() != nil) {
+		if !passed && (step.required || s.ctx.Err() != nil) {
 			return
 		}
 	}
+}
+
+// newScenario starts two nodes that stop with the test.
+func newScenario(t *testing.T, kubelet string, programs ...string) *scenario {
+	t.Helper()
+	ctx, stop := signal.NotifyContext(t.Context(), os.Interrupt, syscall.SIGTERM)
+	t.Cleanup(stop)
+	if deadline, ok := t.Deadline(); ok { // a timeout of go test would skip the cleanup
+		ctx, stop = context.WithDeadline(ctx, deadline.Add(-time.Minute))
+		t.Cleanup(stop)
+	}
+	before := hostState(t)
+	c, err := Start(ctx, Options{
+		Kubelet: kubelet, Kubeadm: filepath.Join(*toolsDir, "kubeadm"), Programs: programs,
+		ControlPlaneDir: *controlPlaneDir, ContainerdDir: *containerdDir,
+	})
+	require.NoError(t, err)
+	s := &scenario{Cluster: c, T: t, ctx: ctx, password: rand.Text()}
+	t.Cleanup(func() {
+		s.saveLogs()
+		require.NoError(t, c.Stop())
+		require.Equal(t, before, hostState(t), "the nodes changed the host")
+	})
+	return s
 }
 
 // hostState returns the host's settings and paths that kubeadm and the kubelet would change.
