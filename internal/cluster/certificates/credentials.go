@@ -48,41 +48,39 @@ func (c Credentials) load() (*rest.Config, error) {
 	return access, nil
 }
 
-// useCertificate checks the client certificate, and makes it renewable if that is configured.
+// useCertificate checks the client certificate. If it is to be renewed but is not in the file that renewals replace, it is
+// copied there. kubeadm init embeds the first node's certificate, and looks for that file to finish its work.
 func (c Credentials) useCertificate(access *rest.Config) error {
-	given, err := tls.X509KeyPair(access.CertData, access.KeyData)
+	c.UseRenewed(access)
+	pair, err := tls.X509KeyPair(access.CertData, access.KeyData)
 	if err != nil {
 		return err
 	}
-	leaf := given.Leaf
-	if c.Rotate && clientDir(access) == "" && leaf.Subject.CommonName == nodeUser+c.Node {
-		if leaf, err = c.takeOver(access, leaf); err != nil {
+	if time.Now().After(pair.Leaf.NotAfter) {
+		return errExpired
+	}
+	if c.Rotate && clientDir(access) == "" && pair.Leaf.Subject.CommonName == nodeUser+c.Node {
+		if err := atomicfile.Replace(c.clientFile(), slices.Concat(access.CertData, []byte("\n"), access.KeyData), 0o600); err != nil {
 			return err
 		}
-	}
-	if time.Now().After(leaf.NotAfter) {
-		return errExpired
+		c.UseRenewed(access)
 	}
 	return nil
 }
 
-// takeOver switches access to the file that renewals replace, and copies the kubeconfig's certificate there unless the
-// file has its successor. kubeadm init embeds the first node's certificate, and looks for that file to finish its work.
-func (c Credentials) takeOver(access *rest.Config, given *x509.Certificate) (*x509.Certificate, error) {
-	file := filepath.Join(c.Dir, clientName+currentSuffix)
-	data, err := readlimit.File(file, maxFileBytes)
-	var stored tls.Certificate
-	if err == nil {
-		stored, err = tls.X509KeyPair(data, data)
+func (c Credentials) clientFile() string { return filepath.Join(c.Dir, clientName+currentSuffix) }
+
+// UseRenewed switches access from the certificate of a kubeconfig to its renewable copy, if there is one. It writes nothing.
+func (c Credentials) UseRenewed(access *rest.Config) {
+	if !c.Rotate || clientDir(access) != "" || rest.LoadTLSFiles(access) != nil {
+		return
 	}
-	if err != nil || !succeeds(stored.Leaf, given) {
-		data, stored.Leaf = slices.Concat(access.CertData, []byte("\n"), access.KeyData), given
-		if err := atomicfile.Replace(file, data, 0o600); err != nil {
-			return nil, err
-		}
+	data, _ := readlimit.File(c.clientFile(), maxFileBytes) // a missing file fails to parse
+	stored, storedErr := tls.X509KeyPair(data, data)
+	given, givenErr := tls.X509KeyPair(access.CertData, access.KeyData)
+	if storedErr == nil && givenErr == nil && succeeds(stored.Leaf, given.Leaf) {
+		access.CertFile, access.KeyFile, access.CertData, access.KeyData = c.clientFile(), c.clientFile(), data, data
 	}
-	access.CertFile, access.KeyFile, access.CertData, access.KeyData = file, file, data, data
-	return stored.Leaf, nil
 }
 
 // succeeds reports whether next is the same certificate as first, or a usable renewal by the same authority.

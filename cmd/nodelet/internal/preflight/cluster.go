@@ -17,6 +17,7 @@ import (
 
 	"nodelet.dev/nodelet/internal/apis/config"
 	"nodelet.dev/nodelet/internal/apis/kubeclient"
+	"nodelet.dev/nodelet/internal/cluster/certificates"
 	"nodelet.dev/nodelet/internal/host/readlimit"
 )
 
@@ -52,6 +53,7 @@ func membership(ctx context.Context, m Machine, c *config.Configuration) []Resul
 	if err != nil {
 		return []Result{fail(name, "copy that of a kubelet, or make one with kubeadm", "%v", err)}
 	}
+	certificates.Credentials{Dir: m.path(c.CertDir()), Rotate: c.RotateCertificates}.UseRenewed(access)
 	r := clientCertificate(m.Now, access, node)
 	if r.Status == Fail {
 		return []Result{r}
@@ -81,7 +83,7 @@ func clientCertificate(now time.Time, access *rest.Config, node string) Result {
 		return fail(name, "make a new one", "cannot read its certificate: %v", err)
 	}
 	user, until := cert.Subject.CommonName, cert.NotAfter.UTC().Format(time.DateOnly)
-	const renew = "renew it: kubeadm certs renew, or --bootstrap-kubeconfig with a new token"
+	const renew = "renew it: kubeadm kubeconfig user, or --bootstrap-kubeconfig with a new token"
 	switch {
 	case now.After(cert.NotAfter):
 		return fail(name, renew, "its certificate has expired on %s", until)
