@@ -92,7 +92,11 @@ func others(m Machine, endpoint string, holder int, sandboxes []*runtimeapi.PodS
 	stop := "stop it: systemctl disable --now kubelet"
 	var unsure []string
 	for _, p := range m.processes("kubelet") {
+		program, _ := os.Readlink(m.path(fmt.Sprintf("/proc/%d/exe", p.pid)))
 		switch at := flag(p.args, "--container-runtime-endpoint"); {
+		case strings.HasPrefix(filepath.Base(program), "nodelet"): // an upgrade appends " (deleted)"
+			return warn(name, "nothing, but leave nodelet.service stopped",
+				"nodelet runs as the kubelet (pid %d), with another configuration than the one checked here", p.pid)
 		case at == "" && len(foreign) == 0:
 			unsure = append(unsure, fmt.Sprintf("kubelet (pid %d)", p.pid))
 		case at == "" || socketPath(at) == socketPath(endpoint):

@@ -425,6 +425,10 @@ func TestForeignPodsOfKubelet(t *testing.T) {
 	m.Runtime = func(string, string) (Runtime, error) { return f, nil }
 	require.Equal(t, []string{"fail other agents: a kubelet (pid 900) uses the same runtime: it ends pods that are not its own | stop it: systemctl disable --now kubelet"},
 		problems(Run(t.Context(), m, settings())))
+
+	require.NoError(t, os.Symlink("/usr/bin/nodelet", m.path("/proc/900/exe")))
+	require.Equal(t, []string{"warn other agents: nodelet runs as the kubelet (pid 900), with another configuration than the one checked here | nothing, but leave nodelet.service stopped"},
+		problems(Run(t.Context(), m, settings())))
 }
 
 // TestHangingRuntime: a runtime that accepts calls and never answers costs the
