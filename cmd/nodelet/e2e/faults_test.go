@@ -153,7 +153,7 @@ spec:
 		n.start()
 		n.apply("first", manifest("first"))
 		p := n.await("first", "waits", func(p *corev1.Pod) bool { return p.Status.Reason == "HostPortConflict" })
-		require.Contains(t, p.Status.Message, "nodelet.test", "the process that has it is named")
+		require.Contains(t, p.Status.Message, fmt.Sprintf("(pid %d)", os.Getpid()), "the process that has it is named")
 		require.Equal(t, corev1.PodPending, p.Status.Phase)
 		require.NoError(t, l.Close())
 		n.awaitReady("first")
