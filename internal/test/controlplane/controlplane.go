@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+	"k8s.io/client-go/rest"
 	"k8s.io/client-go/tools/clientcmd"
 	clientcmdapi "k8s.io/client-go/tools/clientcmd/api"
 
@@ -180,6 +181,11 @@ func (c *ControlPlane) StartAPIServer(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	if err := rest.LoadTLSFiles(config); err != nil {
+		return err
+	}
+	// client-go reloads files in goroutines that end only with a garbage collection, which fails leak checks.
+	config.CAFile, config.CertFile, config.KeyFile = "", "", ""
 	client, err := kubeclient.New(config, "controlplane")
 	if err != nil {
 		return err
