@@ -75,10 +75,12 @@ func (a *Agent) Run(ctx context.Context, ready func()) error {
 		// Serving before the pods are loaded would report an empty list.
 		a.outer.run("server", func(ctx context.Context) error { return server.Serve(ctx, listener, a) })
 		if address := a.cfg.MetricsBindAddress; address != "" {
-			a.outer.run("metrics", func(ctx context.Context) error { return server.ServeMetrics(ctx, address, a, a.recordMetrics) })
+			record := a.recordListening("Metrics", "The metrics are served on "+address)
+			a.outer.run("metrics", func(ctx context.Context) error { return server.ServeMetrics(ctx, address, a, record) })
 		}
 		if address := a.cfg.HealthzAddress(); address != "" {
-			a.outer.run("healthz", func(ctx context.Context) error { return server.ServeHealth(ctx, address, a, a.recordHealthz) })
+			record := a.recordListening("Healthz", "The health endpoint is served on "+address)
+			a.outer.run("healthz", func(ctx context.Context) error { return server.ServeHealth(ctx, address, a, record) })
 		}
 		ready()
 	})
@@ -90,22 +92,16 @@ func (a *Agent) Run(ctx context.Context, ready func()) error {
 	return a.leave()
 }
 
-// recordMetrics records an event when the metrics endpoint fails or recovers.
-func (a *Agent) recordMetrics(err error) {
-	if err != nil {
-		a.events.Node(corev1.EventTypeWarning, "MetricsUnavailable", err.Error())
-		return
+// recordListening returns a function that records the event NAMEUnavailable when an endpoint fails, and NAMEAvailable when
+// it recovers.
+func (a *Agent) recordListening(name, recovered string) func(error) {
+	return func(err error) {
+		if err != nil {
+			a.events.Node(corev1.EventTypeWarning, name+"Unavailable", err.Error())
+			return
+		}
+		a.events.Node(corev1.EventTypeNormal, name+"Available", recovered)
 	}
-	a.events.Node(corev1.EventTypeNormal, "MetricsAvailable", "The metrics are served on "+a.cfg.MetricsBindAddress)
-}
-
-// recordHealthz records an event when the health endpoint fails or recovers.
-func (a *Agent) recordHealthz(err error) {
-	if err != nil {
-		a.events.Node(corev1.EventTypeWarning, "HealthzUnavailable", err.Error())
-		return
-	}
-	a.events.Node(corev1.EventTypeNormal, "HealthzAvailable", "The health endpoint is served on "+a.cfg.HealthzAddress())
 }
 
 // start starts everything except the servers. It calls loaded to start those once every stored pod has a worker.

@@ -35,7 +35,7 @@ type api struct {
 
 var (
 	_ server.Agent         = api{}
-	_ kubeletapi.BoundPods = api{}
+	_ kubeletapi.BoundPods = mirroredAPI{} // the server finds the method by a type assertion
 )
 
 // Bound implements kubeletapi.BoundPods.

@@ -19,7 +19,7 @@ func cgroupOptions(
 	cfg config.Configuration, facts node.Facts, driver func(context.Context) (string, error), log *events.Log,
 ) cgroups.Options {
 	return cgroups.Options{
-		Root: cgroupRoot(cfg), KeepRoot: cfg.CgroupRoot != "", Off: cfg.CgroupsPerQOS != nil && !*cfg.CgroupsPerQOS,
+		Root: cgroupRoot(cfg), KeepRoot: cfg.CgroupRoot != "", Off: config.IsOff(cfg.CgroupsPerQOS),
 		Required: cfg.CgroupsPerQOS != nil,
 		Without: func(why error) {
 			log.Node(corev1.EventTypeWarning, "CgroupsUnavailable",

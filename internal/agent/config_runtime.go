@@ -74,7 +74,7 @@ func runtimeHandler(cfg config.Configuration) func(p *corev1.Pod) (string, error
 
 // cpuPolicy returns the CFS quota settings.
 func cpuPolicy(cfg config.Configuration) convert.CPUPolicy {
-	out := convert.CPUPolicy{Unlimited: cfg.CPUCFSQuota != nil && !*cfg.CPUCFSQuota}
+	out := convert.CPUPolicy{Unlimited: config.IsOff(cfg.CPUCFSQuota)}
 	if d := cfg.CPUCFSQuotaPeriod; d != nil {
 		out.PeriodMicros = d.Microseconds()
 	}

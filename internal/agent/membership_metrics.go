@@ -20,7 +20,7 @@ import (
 func (m *membership) watchMetrics(ctx context.Context, usage *stats.Provider) {
 	m.client.Observe(m.Metrics.Request)
 	cgroups.NewMeter(m.gauge.Cgroups).Observe(m.Metrics.CgroupOperation)
-	m.Metrics.WatchVersion(func() string { return m.system().KubeletVersion })
+	m.Metrics.WatchVersion(m.version.String)
 	m.Metrics.WatchClaims(func() []metrics.Claim { return m.measureClaims(ctx, usage) })
 }
 

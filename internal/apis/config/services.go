@@ -13,7 +13,7 @@ type Services struct {
 }
 
 // Off reports whether Services are switched off.
-func (s Services) Off() bool { return s.Enabled != nil && !*s.Enabled }
+func (s Services) Off() bool { return IsOff(s.Enabled) }
 
 func (c *Configuration) checkServices(l *faultList) {
 	p, err := netip.ParsePrefix(c.Services.ClusterIPRange)
