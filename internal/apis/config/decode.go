@@ -99,15 +99,19 @@ func (d *decoder) parse(text []byte) *yaml3.Node {
 	}
 	switch {
 	case found == nil:
-		d.fault(&yaml3.Node{Line: 1, Column: 1}, "the file is empty; %s", headWanted())
+		d.fault(&yaml3.Node{Line: 1, Column: 1}, "the file is empty; %s", d.headWanted())
 	case found.Kind != yaml3.MappingNode:
-		d.fault(found, "the file does not hold fields; %s", headWanted())
+		d.fault(found, "the file does not hold fields; %s", d.headWanted())
 		return nil
 	}
 	return found
 }
 
-func headWanted() string {
+func (d *decoder) headWanted() string {
+	if d.asKubelet {
+		return fmt.Sprintf("it must say apiVersion: %s and kind: %s, or %s and %s for nodelet's own settings",
+			kubeletAPIVersion, kubeletKind, APIVersion, Kind)
+	}
 	return fmt.Sprintf("it must say apiVersion: %s and kind: %s", APIVersion, Kind)
 }
 
@@ -125,7 +129,11 @@ func syntaxError(text []byte, err error) (line int, reason string) {
 			}
 		}
 	}
-	return min(max(line, 1), len(lines)), reason
+	line = min(max(line, 1), len(lines))
+	if bytes.HasPrefix(bytes.TrimLeft(lines[line-1], " "), []byte("\t")) && reason == "found character that cannot start any token" {
+		reason = "the line is indented with a tab; use spaces"
+	}
+	return line, reason
 }
 
 // head checks what a file says that it is. It returns the schema of
@@ -146,11 +154,11 @@ func (d *decoder) head(root *yaml3.Node) (theirs *schema, ok bool) {
 	case version == kubeletAPIVersion && kind == kubeletKind:
 		return d.theirs, true
 	case version == "" || kind == "":
-		d.fault(root, "apiVersion or kind is missing; %s", headWanted())
+		d.fault(root, "apiVersion or kind is missing; %s", d.headWanted())
 	case kind == Kind || kind == kubeletKind:
-		d.fault(found["apiVersion"], "unknown apiVersion %q of %s; %s", version, kind, headWanted())
+		d.fault(found["apiVersion"], "unknown apiVersion %q of %s; %s", version, kind, d.headWanted())
 	default:
-		d.fault(found["kind"], "unknown kind %q; %s", kind, headWanted())
+		d.fault(found["kind"], "unknown kind %q; %s", kind, d.headWanted())
 	}
 	return nil, false
 }
@@ -176,6 +184,9 @@ func (d *decoder) object(n *yaml3.Node, own, theirs *schema, path string) *value
 			var below *schema
 			if theirs != nil {
 				below = theirs.fields[name]
+				if field.kind == kindBool {
+					n = kubeletBool(n)
+				}
 				if n = d.withEffect(key, n, full); n == nil {
 					return
 				}

@@ -3,6 +3,7 @@ package config
 import (
 	"cmp"
 	"fmt"
+	"strconv"
 	"strings"
 	"time"
 
@@ -74,6 +75,17 @@ func unset(path string, n *yaml3.Node) bool {
 	return false
 }
 
+// kubeletBool returns true or false for the spellings of YAML 1.1, which the kubelet reads, and otherwise n.
+func kubeletBool(n *yaml3.Node) *yaml3.Node {
+	var is bool
+	if n.Kind != yaml3.ScalarNode || n.Style != 0 || n.Tag == "!!null" || n.Decode(&is) != nil {
+		return n
+	}
+	canonical := *n
+	canonical.Tag, canonical.Value = "!!bool", strconv.FormatBool(is)
+	return &canonical
+}
+
 // isZero reports whether a value says nothing: null, zero, no time, no text, no
 // items.
 func isZero(n *yaml3.Node) bool {
@@ -109,7 +121,7 @@ func (d *decoder) ignore(key, n *yaml3.Node, s *schema, path string) {
 	}
 	v := verdictOn(path)
 	switch {
-	case isZero(n) && n.Tag != "!!int", n.Kind == yaml3.ScalarNode && n.Value == v.met:
+	case isZero(n) && n.Tag != "!!int", n.Kind == yaml3.ScalarNode && kubeletBool(n).Value == v.met:
 	case v.refused && d.asKubelet:
 		d.fault(key, "%s: %s; remove the setting", path, v.reason)
 	default:

@@ -2,6 +2,7 @@ package config_test
 
 import (
 	"crypto/tls"
+	"fmt"
 	"os"
 	"path/filepath"
 	"testing"
@@ -107,6 +108,35 @@ func TestOnlyKubeletModeRefusesPermissiveSettings(t *testing.T) {
 	require.ErrorContains(t, err, "it has 2 faults")
 	_, err = asKubelet(map[string]string{"config": file + ".missing"})
 	require.ErrorIs(t, err, os.ErrNotExist)
+}
+
+// Templates write booleans as Python or YAML 1.1 does, and the kubelet accepts them.
+func TestKubeletConfigurationTakesEveryBooleanSpelling(t *testing.T) {
+	load := func(no, yes string) (config.Loaded, error) {
+		return asKubelet(map[string]string{"config": filepath.Join(place(t, map[string]string{
+			"k.yaml": kubeletHead + fmt.Sprintf("authentication: {anonymous: {enabled: %[1]s}}\nfailSwapOn: %[1]s\nregisterNode: %[1]s\n"+
+				"protectKernelDefaults: %[2]s\nenableProfilingHandler: %[2]s\n", no, yes),
+		}), "k.yaml")})
+	}
+	want, err := load("false", "true")
+	require.NoError(t, err)
+	for no, yes := range map[string]string{"False": "True", "FALSE": "TRUE", "no": "yes", "Off": "On", "N": "Y"} {
+		got, err := load(no, yes)
+		require.NoError(t, err)
+		require.Equal(t, want.Config, got.Config, no)
+		require.Empty(t, got.Ignored, no)
+		_, err = load(yes, yes)
+		require.ErrorContains(t, err, "nodelet serves no anonymous clients")
+	}
+	_, err = load(`"no"`, "true")
+	require.ErrorContains(t, err, `registerNode: "no" is not true or false`)
+}
+
+func TestKubeletAsksForItsOwnKind(t *testing.T) {
+	for _, text := range []string{"", "maxPods: 1\n", "apiVersion: kubelet.config.k8s.io/v1\nkind: KubeletConfiguration\n"} {
+		_, err := asKubelet(map[string]string{"config-dir": place(t, map[string]string{"10.conf": text})})
+		require.ErrorContains(t, err, "it must say apiVersion: kubelet.config.k8s.io/v1beta1 and kind: KubeletConfiguration")
+	}
 }
 
 // FuzzKubeletFlags checks that no flag is dropped silently: it sets a value, is reported or is refused.

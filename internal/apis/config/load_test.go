@@ -221,7 +221,7 @@ func TestNoDocument(t *testing.T) {
 		{"a list", "- a\n", ":1:1: the file does not hold fields"},
 		{"text", "configuration", ":1:1: the file does not hold fields"},
 		{"a broken line", head + "nodeName: a\nlogging\nmaxPods: 3\n", ":4: the file is not YAML: "},
-		{"a tab", head + "logging:\n\tformat: text\n", ":4: the file is not YAML: found character that cannot start any token"},
+		{"a tab", head + "logging:\n\tformat: text\n", ":4: the file is not YAML: the line is indented with a tab; use spaces"},
 		{"a list that does not end", head + "clusterDNS: [\nnodeName: a\n", ":3: the file is not YAML: "},
 		{"no text", "\xff\xfe\x00", ":1:1: the file is not UTF-8 text"},
 		{"too much", head + "# " + strings.Repeat("x", 1<<20), ":1:1: the file is larger than 1048576 bytes"},
