@@ -70,6 +70,7 @@ func checkKubeletPackages(t *testing.T) {
 	rpm, deb := found[0], found[1]
 	require.Regexp(t, `(?m)^Depends: nodelet \(= [0-9]`, command(t, "dpkg-deb", "-f", deb))
 	require.Equal(t, "Conflicts: kubelet\nProvides: kubelet\n", command(t, "dpkg-deb", "-f", deb, "Conflicts", "Provides"))
+	require.Equal(t, "iptables, kubernetes-cni\n", command(t, "dpkg-deb", "-f", deb, "Recommends"))
 	require.Contains(t, command(t, "dpkg-deb", "-c", deb), "./usr/bin/kubelet -> nodelet\n")
 	require.Equal(t, "kubelet\n", command(t, "rpm", "-qp", "--nosignature", "--conflicts", rpm))
 	require.Contains(t, command(t, "rpm", "-qpl", "--nosignature", rpm), "/usr/lib/systemd/system/kubelet.service\n")

@@ -11,11 +11,20 @@ import (
 // TestRealPurgeKeepsClaims has dpkg purge a package with our removal scripts, in private namespaces.
 func TestRealPurgeKeepsClaims(t *testing.T) {
 	for _, scenario := range []string{"plain", "mountpoint", "symlink", "busy", "disks", "unused"} {
-		t.Run(scenario, func(t *testing.T) {
-			cmd := exec.CommandContext(t.Context(), "bash", "testdata/purge.sh", scenario, t.TempDir())
-			cmd.SysProcAttr = &syscall.SysProcAttr{Unshareflags: syscall.CLONE_NEWNS | syscall.CLONE_NEWNET}
-			out, err := cmd.CombinedOutput()
-			require.NoError(t, err, "%s", out)
-		})
+		t.Run(scenario, func(t *testing.T) { isolated(t, "testdata/purge.sh", scenario, t.TempDir()) })
 	}
+}
+
+// TestRealKubeletPackageTakesOverTheUnit has dpkg replace and then purge a package kubelet.
+func TestRealKubeletPackageTakesOverTheUnit(t *testing.T) {
+	isolated(t, "testdata/replace.sh", t.TempDir())
+}
+
+// isolated runs a bash script in private mount and network namespaces.
+func isolated(t *testing.T, args ...string) {
+	t.Helper()
+	cmd := exec.CommandContext(t.Context(), "bash", args...)
+	cmd.SysProcAttr = &syscall.SysProcAttr{Unshareflags: syscall.CLONE_NEWNS | syscall.CLONE_NEWNET}
+	out, err := cmd.CombinedOutput()
+	require.NoError(t, err, "%s", out)
 }

@@ -11,6 +11,8 @@ description: |
   Provides /usr/bin/kubelet and kubelet.service, as kubeadm expects them.
 provides: [kubelet]
 conflicts: [kubelet]
+# The package kubelet depends on these. Without it, an autoremove would delete plug-ins that the pod network uses.
+recommends: [iptables, kubernetes-cni]
 contents:
   - {src: nodelet, dst: /usr/bin/kubelet, type: symlink}
   - {src: cmd/nodelet/packaging/kubelet/kubelet.service, dst: /usr/lib/systemd/system/kubelet.service, file_info: {mode: 0644}}
