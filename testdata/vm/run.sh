@@ -11,66 +11,20 @@
 #
 # What came of it stands in testdata/vm/result.txt.
 set -euo pipefail
-: "${VM:?is a command that runs commands on the machine, such as ssh root@HOST}"
 packages=${1:?usage: run.sh DIR, where the packages are}
-patience=${PATIENCE:-300} # seconds; an emulated machine is slow
 result=$(dirname "$0")/result.txt
-began=$SECONDS title=
+. "$(dirname "$0")/lib.sh"
 
-on() { $VM "$@"; }
-# step TITLE: the one before has passed.
-step() {
-	if [ -n "$title" ]; then printf '%5d s  %s\n' $((SECONDS - began)) "$title" >>"$result.new"; fi
-	title=$* began=$SECONDS
-	printf '\n==> %s\n' "$title"
-}
-# until_shows REGEXP COMMAND: the command succeeds and its output comes to match.
-until_shows() {
-	local want=$1 end=$((SECONDS + patience)) out=
-	shift
-	until out=$(on "$@" 2>&1) && grep -Eq "$want" <<<"$out"; do
-		if ((SECONDS > end)); then
-			printf 'no %s in what %s shows:\n%s\n' "$want" "$*" "$out" >&2
-			on 'nodelet status; nodelet events | tail -30' >&2 || true
-			exit 1
-		fi
-		sleep 2
-	done
-	echo "$out"
-}
 # The front end asks the store by the name of its Service.
 ask='curl -s --max-time 10 "http://$(hostname -I | cut -d" " -f1):30080/cgi-bin/stock"'
-boot() { if [ -n "${VM_BOOT:-}" ]; then $VM_BOOT; fi; }
 
-finish() {
-	{
-		date +'%F'
-		basename "$packages"/nodelet_*_amd64.deb .deb
-		echo "$machine"
-		cat "$result.new"
-		if [ "$title" != passed ]; then echo "failed:  $title"; fi
-	} >"$result"
-	rm "$result.new"
-	cat "$result"
-}
-machine=$(on '. /etc/os-release; echo "$PRETTY_NAME, Linux $(uname -r), containerd $(containerd --version | cut -d" " -f3)"')
-: >"$result.new"
-trap finish EXIT
 step copy the package and an image of busybox
 cat "$packages"/nodelet_*_"$(on dpkg --print-architecture)".deb | on 'cat > /tmp/nodelet.deb'
 # Made there, since no registry may answer. nodelet imports what it finds in this directory.
-on 'bash -eu -s' <<'END'
-dir=$(mktemp -d) && cd "$dir"
-mkdir -p root/bin root/etc root/tmp
-cp "$(command -v busybox)" root/bin/busybox
-for applet in $(busybox --list); do [ "$applet" = busybox ] || ln -s busybox "root/bin/$applet"; done
-tar -C root -cf layer.tar .
-printf '{"os":"linux","architecture":"%s","config":{"Env":["PATH=/bin"]},"rootfs":{"type":"layers","diff_ids":["sha256:%s"]}}' \
-	"$(dpkg --print-architecture)" "$(sha256sum layer.tar | cut -d' ' -f1)" >config.json
-echo '[{"Config":"config.json","RepoTags":["docker.io/library/busybox:1.37"],"Layers":["layer.tar"]}]' >manifest.json
+on 'bash -eu -s' <<END
+$(declare -f image)
 mkdir -p /var/lib/nodelet/images
-tar -cf /var/lib/nodelet/images/busybox.tar manifest.json config.json layer.tar
-rm -r "$dir"
+image docker.io/library/busybox:1.37 >/var/lib/nodelet/images/busybox.tar
 find /etc -type f | sort | xargs md5sum > /var/tmp/before
 END
 
@@ -96,10 +50,7 @@ on 'DEBIAN_FRONTEND=noninteractive apt-get install -y --reinstall /tmp/nodelet.d
 until_shows 'stock-0 +1/1 +Running +0' 'nodelet status'
 
 step reboot
-id=$(on 'cat /proc/sys/kernel/random/boot_id')
-on 'systemctl reboot' || true
-boot
-until_shows "^[0-9a-f-]{36}$" "grep -v $id /proc/sys/kernel/random/boot_id"
+reboot_machine
 until_shows 'In stock: 0 apples' "$ask"
 
 if [ -n "${VM_CUT:-}" ]; then

@@ -1,0 +1,68 @@
+# Helpers of the scripts in this directory. Set $packages and $result first: the steps are recorded in $result on exit.
+# shellcheck shell=bash
+: "${VM:?is a command that runs commands on the machine, such as ssh root@HOST}"
+patience=${PATIENCE:-300} # seconds; an emulated machine is slow
+began=$SECONDS title=
+
+on() { $VM "$@"; }
+# step TITLE: the one before has passed.
+step() {
+	if [ -n "$title" ]; then printf '%5d s  %s\n' $((SECONDS - began)) "$title" >>"$result.new"; fi
+	title=$* began=$SECONDS
+	printf '\n==> %s\n' "$title"
+}
+# until_shows REGEXP COMMAND: the command succeeds and its output comes to match.
+until_shows() {
+	local want=$1 end=$((SECONDS + patience)) out=
+	shift
+	until out=$(on "$@" 2>&1) && grep -Eq "$want" <<<"$out"; do
+		if ((SECONDS > end)); then
+			printf 'no %s in what %s shows:\n%s\n' "$want" "$*" "$out" >&2
+			on 'nodelet status; nodelet events | tail -30' >&2 || true
+			exit 1
+		fi
+		sleep 2
+	done
+	echo "$out"
+}
+boot() { if [ -n "${VM_BOOT:-}" ]; then $VM_BOOT; fi; }
+reboot_machine() {
+	local id
+	id=$(on 'cat /proc/sys/kernel/random/boot_id')
+	on 'systemctl reboot' || true
+	boot
+	until_shows "^[0-9a-f-]{36}$" "grep -v $id /proc/sys/kernel/random/boot_id"
+}
+# image NAME [PROGRAM...] prints the archive of an image with busybox, the programs and their libraries.
+# Its default command sleeps, so it can also be a sandbox image.
+image() (
+	name=$1 dir=$(mktemp -d)
+	shift
+	trap 'rm -r "$dir"' EXIT
+	mkdir -p "$dir"/root/{bin,etc,tmp}
+	cp "$(command -v busybox)" "$@" "$dir/root/bin/"
+	cd "$dir"
+	for applet in $(busybox --list); do [ -e "root/bin/$applet" ] || ln -s busybox "root/bin/$applet"; done
+	# A position-independent program needs the loader even if it has no libraries.
+	if (($#)); then { ldd /bin/sh "$@" 2>&1 || true; } | grep -o '/[^ ]*\.so[^ ]*' | sort -u | xargs cp -L --parents -t root; fi
+	tar -C root -cf layer.tar .
+	printf '{"os":"linux","architecture":"%s","config":{"Env":["PATH=/bin"],"Cmd":["sleep","2147483647"]},"rootfs":{"type":"layers","diff_ids":["sha256:%s"]}}' \
+		"$(dpkg --print-architecture)" "$(sha256sum layer.tar | cut -d' ' -f1)" >config.json
+	printf '[{"Config":"config.json","RepoTags":["%s"],"Layers":["layer.tar"]}]' "$name" >manifest.json
+	tar -cf - manifest.json config.json layer.tar
+)
+
+finish() {
+	{
+		date +'%F'
+		basename "$packages"/nodelet_*_amd64.deb .deb
+		echo "$machine"
+		cat "$result.new"
+		if [ "$title" != passed ]; then echo "failed:  $title"; fi
+	} >"$result"
+	rm "$result.new"
+	cat "$result"
+}
+machine=$(on '. /etc/os-release; echo "$PRETTY_NAME, Linux $(uname -r), containerd $(containerd --version | cut -d" " -f3)"')
+: >"$result.new"
+trap finish EXIT
