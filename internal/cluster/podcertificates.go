@@ -116,10 +116,11 @@ func (c *podCertificate) create(ctx context.Context, i *issuer, p *corev1.Pod, s
 			StubPKCS10Request: proof, UnverifiedUserAnnotations: s.UserAnnotations,
 		},
 	}
-	if err := i.client.Certificates.Post().Namespace(p.Namespace).Resource(requestsResource).Body(r).Do(ctx).Into(r); err != nil {
+	var created certificatesv1.PodCertificateRequest // decoding into r would write to the pod's annotations
+	if err := i.client.Certificates.Post().Namespace(p.Namespace).Resource(requestsResource).Body(r).Do(ctx).Into(&created); err != nil {
 		return err
 	}
-	c.request, c.key = r.Name, key
+	c.request, c.key = created.Name, key
 	return nil
 }
 

@@ -62,10 +62,11 @@ func newAuthorizer(o Options) *authorizer {
 	c := o.Config.Load().Authorization.Webhook
 	allowed, refused := durationOr(c.CacheAuthorizedTTL, allowedFor), durationOr(c.CacheUnauthorizedTTL, refusedFor)
 	a.reviews = newReviews(func(ctx context.Context, spec authorizationv1.SubjectAccessReviewSpec) (bool, time.Duration, error) {
-		review := &authorizationv1.SubjectAccessReview{Spec: spec}
-		err := o.Cluster.Authorization.Post().Resource("subjectaccessreviews").Body(review).Do(ctx).Into(review)
+		var review authorizationv1.SubjectAccessReview // decoding into the request would write to the cached user's groups
+		err := o.Cluster.Authorization.Post().Resource("subjectaccessreviews").
+			Body(&authorizationv1.SubjectAccessReview{Spec: spec}).Do(ctx).Into(&review)
 		if err != nil {
-			return false, 0, fmt.Errorf("cannot ask the cluster whether user %q is allowed this: %w", review.Spec.User, err)
+			return false, 0, fmt.Errorf("cannot ask the cluster whether user %q is allowed this: %w", spec.User, err)
 		}
 		if review.Status.Allowed {
 			return true, allowed, nil

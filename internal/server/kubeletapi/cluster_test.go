@@ -97,6 +97,7 @@ func (c *cluster) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	case *authorizationv1.SubjectAccessReview:
 		c.asked = append(c.asked, review.Spec)
 		review.Status.Allowed = c.granted[review.Spec.ResourceAttributes.Verb+" "+review.Spec.ResourceAttributes.Subresource]
+		review.Spec.Groups = []string{"echo"} // must not reach the cached user, whom concurrent requests share
 	}
 	w.Header().Set("Content-Type", "application/json")
 	if err := json.NewEncoder(w).Encode(review); err != nil {
