@@ -52,7 +52,7 @@ HAS_SYSTEMD = [ -z "$(DESTDIR)" ] && [ -d /run/systemd/system ]
 export GOFLAGS     := $(shell go env GOFLAGS) -trimpath -tags=grpcnotrace
 export CGO_ENABLED := 0
 
-PKG     ?= ./...
+PKG     ?= $(REAL)
 RUN     ?= .
 N       ?= 200
 HALF    ?=
@@ -179,6 +179,8 @@ MODULE = $(shell go list -m)
 golist   = $(patsubst $(MODULE)/%,./%,$(or $(shell go list -e $(1) ./...),$(error go list found no packages)))
 ALL      = $(call golist)
 SYNCTEST = $(call golist,-f '{{range .TestImports}}$(if-synctest){{end}} {{range .XTestImports}}$(if-synctest){{end}}')
+# Linking the other packages' tests would take minutes.
+REAL     = $(sort $(patsubst %/,./%,$(dir $(shell grep -rl --include='*_test.go' '^func TestReal' $(filter-out bin/,$(wildcard */))))))
 if-synctest = {{if eq . "testing/synctest"}}{{$$.ImportPath}}{{end}}
 # Go 1.26 runs the timers of a synctest bubble in one race context from several threads, which
 # crashes the race detector (compare golang/go#78156). These packages get -race on one core.
@@ -212,7 +214,8 @@ test-unit: $(TOOLS)/gotestsum ## run the tests that need no container runtime
 # The end-to-end tests start a release build, which has no race detector.
 # The scripts run hundreds of commands, and by default the detector sleeps for a second at each exit.
 test-race: export GORACE = atexit_sleep_ms=50
-test-race: $(TOOLS)/gotestsum ## run the race detector on the packages that test-unit runs without it
+test-race: export TEST_HALF = $(HALF)
+test-race: $(TOOLS)/gotestsum ## run the race detector where test-unit does not; HALF=1 or 2 takes half of the simulator's seeds
 	$(call gotest-race,$(filter-out ./cmd/nodelet ./cmd/nodelet/e2e,$(CALM)),$(UNIT))
 	$(call gotest-race,./cmd/nodelet,$(UNIT) -run '^TestScripts$$')
 
@@ -222,7 +225,7 @@ test-real: deps containerd $(TOOLS)/gotestsum build ## test on both containerd v
 	$(call gotest,$(PKG),-count=1 -p 1 -parallel 4 -timeout 40m -run '^TestReal')
 
 test-cluster: deps containerd controlplane $(TOOLS)/gotestsum ## test nodelet as a node of a real control plane, as root
-	$(SUM) --packages=./... -- -count=1 -p 1 -parallel 4 -timeout 20m \
+	$(SUM) --packages='$(REAL)' -- -count=1 -p 1 -parallel 4 -timeout 20m \
 		-run '^TestReal(Cluster|Certificates|ControllerBindsAlike|Export|ApplyMatchesKubectl|WorkloadControllers)$$'
 
 test-prometheus: deps containerd controlplane $(PROMETHEUS_DIR)/usr/bin/prometheus ## scrape a cluster node with a real Prometheus, as root
