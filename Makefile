@@ -26,6 +26,7 @@ OPENKRUISE_VERSION := v1.8.0
 HELM_VERSION       := 4.2.0
 KUBERNETES_DIR     := $(TOOLS)/kubernetes-$(KUBERNETES_VERSION)
 KUBEADM_DIR        := $(TOOLS)/kubeadm-$(KUBERNETES_VERSION)
+SUITE_DIR          := $(TOOLS)/conformance
 
 # Debian packages. The tests also build images from PostgreSQL, Redis and nginx.
 DEMO_PACKAGES := containerd runc containernetworking-plugins busybox-static iptables nftables iproute2 systemd groff-base
@@ -239,8 +240,18 @@ test-kubeadm: deps containerd controlplane $(KUBEADM_DIR)/bin/helm build ## test
 		-kubelet $(if $(filter real,$(KUBELET)),$(KUBEADM_DIR)/bin/kubelet,$(BIN)/nodelet) \
 		-tools $(KUBEADM_DIR)/bin -control-plane $(KUBERNETES_DIR)/bin -containerd $(CONTAINERD_DIR)
 
+test-conformance: PACKAGES += mmdebstrap gcc libc6-dev bzip2
+test-conformance: deps containerd build ## run the Conformance specs that match RUN on two nodes, as root; see testdata/conformance
+	testdata/conformance/build.sh $(SUITE_DIR)
+	unshare --mount testdata/conformance/layers.sh $(SUITE_DIR)
+	go test -count=1 -v -timeout 4h ./internal/test/kubeadm -run '^TestConformance$$' -focus '$(RUN)' -logs $(LOGS)-conformance \
+		-kubelet $(BIN)/nodelet -suite $(SUITE_DIR) -tools $(SUITE_DIR) -control-plane $(SUITE_DIR) -containerd $(CONTAINERD_DIR)
+
 test-vm: packages ## install, reboot and remove the package on a Debian machine; see testdata/vm/run.sh
 	testdata/vm/run.sh $(BIN)/packages
+
+test-vm-kubeadm: package controlplane ## run kubeadm with the packages on a Debian machine; see testdata/vm/kubeadm.sh
+	testdata/vm/kubeadm.sh $(BIN)/package $(KUBERNETES_DIR)/bin
 
 sim: ## run the simulator, with and without SidecarSets: N seeds starting at SEED
 	go test -count=1 -timeout 60m ./internal/test/sim -run '^Test(Simulator|Injections|Rollouts|Workloads|Claims)$$' -sim.n=$(N) -sim.seed=$(SEED)
@@ -319,4 +330,4 @@ $(TOOLS)/nfpm:
 help: ## list the targets
 	@awk 'BEGIN {FS = ":.*## "} /^## / {sub(/^## /, ""); printf "\n%s\n", $$0} /^[a-z-]+:.*## / {printf "  %-16s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
 
-.PHONY: demo demo-down demo-hot test build docs tree install uninstall package packages test-packages test-go-install check fmt vet lint arch compat surface api-baseline deadcode lean test-unit test-race test-real test-cluster test-openkruise test-kubeadm test-prometheus test-vm sim kill bench fuzz golden deps tools containerd controlplane help
+.PHONY: demo demo-down demo-hot test build docs tree install uninstall package packages test-packages test-go-install check fmt vet lint arch compat surface api-baseline deadcode lean test-unit test-race test-real test-cluster test-openkruise test-kubeadm test-conformance test-prometheus test-vm test-vm-kubeadm sim kill bench fuzz golden deps tools containerd controlplane help

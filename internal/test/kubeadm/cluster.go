@@ -1,7 +1,6 @@
 package kubeadm
 
 import (
-	"cmp"
 	"context"
 	"embed"
 	"errors"
@@ -10,6 +9,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"strconv"
 	"strings"
 
 	v1 "github.com/google/go-containerregistry/pkg/v1"
@@ -23,7 +23,8 @@ const (
 	// PatchesDir holds kubeadm's patches in each node. Pass it to kubeadm upgrade.
 	PatchesDir = "/etc/kubeadm/patches"
 
-	defaultMemoryBytes = 6 << 30
+	// memoryBytes limits both nodes together.
+	memoryBytes = 10 << 30
 	// gateway is an address that no interface has. Node addresses and Service IPs need a default route.
 	gateway = "192.0.2.254"
 )
@@ -39,14 +40,12 @@ type Options struct {
 	Kubelet string
 	// Kubeadm also determines the cluster's version.
 	Kubeadm string
-	// ControlPlaneDir has etcd, kubectl, kube-proxy and the control plane.
+	// ControlPlaneDir has etcd, kubectl, kube-proxy and the control plane. If it has coredns, the cluster gets DNS.
 	ControlPlaneDir string
 	// ContainerdDir has containerd, its shim and ctr.
 	ContainerdDir string
 	// Programs are added to the PATH of both nodes.
 	Programs []string
-	// MemoryBytes limits both nodes together. The default is 6 GiB.
-	MemoryBytes int64
 }
 
 // Cluster is two nodes that are ready for kubeadm.
@@ -64,7 +63,7 @@ func Start(ctx context.Context, o Options) (*Cluster, error) {
 	if os.Geteuid() != 0 {
 		return nil, errors.New("cannot start the nodes: they need root")
 	}
-	w, err := newWorkspace(cmp.Or(o.MemoryBytes, defaultMemoryBytes))
+	w, err := newWorkspace()
 	if err != nil {
 		return nil, err
 	}
@@ -147,7 +146,8 @@ func (c *Cluster) provision(ctx context.Context, n *Node) error {
 	if err != nil || len(words) < 3 {
 		return errors.Join(fmt.Errorf("cannot read the version of etcd from %q", etcdVersion), err)
 	}
-	variables := strings.NewReplacer("$KUBERNETES_VERSION", c.Version, "$ETCD_VERSION", words[2])
+	_, noDNS := os.Stat(c.options.ControlPlaneDir + "/coredns")
+	variables := strings.NewReplacer("$KUBERNETES_VERSION", c.Version, "$ETCD_VERSION", words[2], "$NO_DNS", strconv.FormatBool(noDNS != nil))
 	err = fs.WalkDir(etc, ".", func(path string, d fs.DirEntry, err error) error {
 		if err != nil || d.IsDir() {
 			return err
@@ -174,9 +174,17 @@ func (c *Cluster) provision(ctx context.Context, n *Node) error {
 	return err
 }
 
+// preflightFlag lets kubeadm 1.35 and later accept a host with cgroup v1.
+func (c *Cluster) preflightFlag() string {
+	if _, unified := c.workspace.cgroup[cgroupMount]; unified {
+		return ""
+	}
+	return " --ignore-preflight-errors SystemVerification"
+}
+
 // Init runs kubeadm init on the control-plane node and returns its output.
 func (c *Cluster) Init(ctx context.Context) (string, error) {
-	return c.ControlPlane.Run(ctx, "kubeadm init --config "+ConfigPath+" 2>&1")
+	return c.ControlPlane.Run(ctx, "kubeadm init --config "+ConfigPath+c.preflightFlag()+" 2>&1")
 }
 
 // Join runs kubeadm join on the worker, routes the pod networks and waits until both nodes are Ready.
@@ -185,7 +193,7 @@ func (c *Cluster) Join(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if _, err := c.Worker.Run(ctx, join); err != nil {
+	if _, err := c.Worker.Run(ctx, join+c.preflightFlag()); err != nil {
 		return err
 	}
 	wait := "kubectl wait --timeout=2m --for=create node/" + c.Worker.Name + "; kubectl wait --timeout=2m --for=condition=Ready nodes --all"

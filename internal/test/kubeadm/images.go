@@ -10,6 +10,7 @@ import (
 
 	"github.com/google/go-containerregistry/pkg/name"
 	v1 "github.com/google/go-containerregistry/pkg/v1"
+	"github.com/google/go-containerregistry/pkg/v1/mutate"
 	"github.com/google/go-containerregistry/pkg/v1/tarball"
 
 	"nodelet.dev/nodelet/internal/test/testenv"
@@ -30,6 +31,8 @@ func (c *Cluster) ImportRelease(ctx context.Context, version string) error {
 			everywhere[ref], err = testenv.Pause(ctx)
 		case "kube-proxy":
 			everywhere[ref], err = testenv.Programs(ctx, tag, filepath.Join(c.options.ControlPlaneDir, program), "/usr/sbin/nft")
+		case "coredns":
+			everywhere[ref], err = coreDNS(ctx, tag, filepath.Join(c.options.ControlPlaneDir, program))
 		default:
 			controlPlane[ref], err = testenv.Programs(ctx, tag, filepath.Join(c.options.ControlPlaneDir, program))
 		}
@@ -41,6 +44,15 @@ func (c *Cluster) ImportRelease(ctx context.Context, version string) error {
 		return err
 	}
 	return c.Import(ctx, everywhere)
+}
+
+// coreDNS builds the one image for which kubeadm sets no command.
+func coreDNS(ctx context.Context, version, program string) (v1.Image, error) {
+	image, err := testenv.Programs(ctx, version, program)
+	if err != nil {
+		return nil, err
+	}
+	return mutate.Config(image, v1.Config{Entrypoint: []string{"/usr/local/bin/coredns"}})
 }
 
 // Import loads images into both nodes under the given names.

@@ -163,7 +163,7 @@ func (s *scenario) saveLogs() {
 		return
 	}
 	for _, n := range s.Nodes() {
-		dir := filepath.Join(*logsDir, n.Name)
+		dir := filepath.Join(*logsDir, s.Name(), n.Name)
 		if err := errors.Join(os.RemoveAll(dir), os.CopyFS(dir, os.DirFS(filepath.Dir(n.logPath("kubelet"))))); err != nil {
 			s.Errorf("cannot save the logs of %s: %v", n.Name, err)
 		}

@@ -28,7 +28,7 @@ type workspace struct {
 	cgroup cgroup
 }
 
-func newWorkspace(memoryBytes int64) (*workspace, error) {
+func newWorkspace() (*workspace, error) {
 	if err := removeAbandoned(); err != nil {
 		return nil, err
 	}
@@ -41,13 +41,13 @@ func newWorkspace(memoryBytes int64) (*workspace, error) {
 		return nil, err
 	}
 	w := &workspace{dir: dir, cgroup: parent.child(filepath.Base(dir))}
-	if err := w.create(memoryBytes); err != nil {
+	if err := w.create(); err != nil {
 		return nil, errors.Join(err, w.remove())
 	}
 	return w, nil
 }
 
-func (w *workspace) create(memoryBytes int64) error {
+func (w *workspace) create() error {
 	record, err := json.Marshal(w.cgroup)
 	if err != nil {
 		return err

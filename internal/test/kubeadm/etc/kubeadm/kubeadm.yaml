@@ -8,7 +8,7 @@ kubernetesVersion: $KUBERNETES_VERSION
 imageRepository: nodelet.local
 encryptionAlgorithm: ECDSA-P256
 networking: {podSubnet: 10.244.0.0/16}
-dns: {disabled: true}
+dns: {disabled: $NO_DNS}
 etcd:
   local:
     imageTag: $ETCD_VERSION

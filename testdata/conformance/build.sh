@@ -1,0 +1,50 @@
+#!/usr/bin/env bash
+# build.sh DIR builds Kubernetes, its end-to-end suite and the programs of the suite's images from Go modules into DIR.
+# It skips the programs that exist.
+set -euo pipefail
+kubernetes=v1.37.2 coredns=v1.14.6
+here=$(cd "$(dirname "$0")" && pwd)
+mkdir -p "$1/module"
+cd "$1/module"
+export GOWORK=off CGO_ENABLED=0 GOFLAGS="${GOFLAGS:-} -mod=mod"
+
+# Kubernetes refers to its staging modules by relative paths, which the module proxy does not serve.
+if [ ! -e go.sum ]; then
+	rm -f go.mod
+	go mod init conformance
+	go mod edit -require "k8s.io/kubernetes@$kubernetes"
+	source=$(go -C / mod download -json "k8s.io/kubernetes@$kubernetes" | sed -n 's/.*"Dir": "\(.*\)".*/\1/p')
+	sed -nE 's|^\s*(k8s\.io/\S+) => \./staging.*|\1|p' "$source/go.mod" |
+		xargs -I{} go mod edit -replace "{}={}@v0.${kubernetes#v1.}"
+	ln -sfn "$source" ../source
+fi
+
+# Without a version, kubeadm and the specs take every component for v0.0.0.
+flags="-s -w"
+for package in k8s.io/component-base/version k8s.io/client-go/pkg/version; do
+	flags+=" -X $package.gitVersion=$kubernetes -X $package.gitMajor=1 -X $package.gitMinor=$(cut -d. -f2 <<<$kubernetes)"
+	flags+=" -X $package.gitTreeState=clean -X $package.gitCommit=$(printf %040d 0)"
+done
+
+# build NAME PACKAGE [COMMAND...]
+build() {
+	local name=$1 package=$2
+	shift 2
+	[ -x "../$name" ] || { echo "==> building $name"; go "${@:-build}" -ldflags "$flags" -o "../$name" "$package"; }
+}
+
+for name in kube-apiserver kube-controller-manager kube-scheduler kube-proxy kubeadm kubectl kubelet; do
+	build $name k8s.io/kubernetes/cmd/$name
+done
+for name in agnhost nonewprivs; do
+	build $name k8s.io/kubernetes/test/images/$name
+done
+build e2e.test k8s.io/kubernetes/test/e2e test -c -vet=off
+
+# These come last: they raise module versions, which invalidates the build cache.
+build ginkgo github.com/onsi/ginkgo/v2/ginkgo
+build etcd go.etcd.io/etcd/server/v3
+build sample-apiserver k8s.io/sample-apiserver
+go mod edit -require "github.com/coredns/coredns@$coredns"
+cp "$here/coredns.go" .
+build coredns ./coredns.go
