@@ -184,10 +184,7 @@ func (d *decoder) object(n *yaml3.Node, own, theirs *schema, path string) *value
 			var below *schema
 			if theirs != nil {
 				below = theirs.fields[name]
-				if field.kind == kindBool {
-					n = kubeletBool(n)
-				}
-				if n = d.withEffect(key, n, full); n == nil {
+				if n = d.withEffect(key, n, field, full); n == nil {
 					return
 				}
 			}

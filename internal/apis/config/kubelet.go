@@ -21,7 +21,10 @@ const noField = "nodelet does not have this field of KubeletConfiguration"
 
 // withEffect returns the part of a value of a KubeletConfiguration that means something to
 // nodelet, and reports the rest. It returns nil when the default holds.
-func (d *decoder) withEffect(key, n *yaml3.Node, path string) *yaml3.Node {
+func (d *decoder) withEffect(key, n *yaml3.Node, s *schema, path string) *yaml3.Node {
+	if s.kind == kindBool {
+		n = kubeletBool(n)
+	}
 	if unset(path, n) {
 		return nil
 	}

@@ -44,7 +44,8 @@ func TestConformance(t *testing.T) {
 		}
 	}
 	if len(failed) > 0 {
-		t.Run("kubelet", func(t *testing.T) { theirs = runSuite(t, filepath.Join(*suiteDir, "kubelet"), strings.Join(failed, "|")) })
+		kubelet := filepath.Join(*suiteDir, "kubelet")
+		t.Run("kubelet", func(t *testing.T) { theirs = runSuite(t, kubelet, strings.Join(failed, "|")) })
 	}
 
 	var table strings.Builder
