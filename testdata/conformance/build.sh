@@ -46,5 +46,5 @@ build ginkgo github.com/onsi/ginkgo/v2/ginkgo
 build etcd go.etcd.io/etcd/server/v3
 build sample-apiserver k8s.io/sample-apiserver
 go mod edit -require "github.com/coredns/coredns@$coredns"
-cp "$here/coredns.go" .
+cp "$here/coredns.go.txt" coredns.go
 build coredns ./coredns.go
