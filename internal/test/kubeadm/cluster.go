@@ -13,6 +13,7 @@ import (
 	"strings"
 
 	v1 "github.com/google/go-containerregistry/pkg/v1"
+	"k8s.io/apimachinery/pkg/util/version"
 
 	"nodelet.dev/nodelet/internal/test/testenv"
 )
@@ -174,9 +175,10 @@ func (c *Cluster) provision(ctx context.Context, n *Node) error {
 	return err
 }
 
-// preflightFlag lets kubeadm 1.35 and later accept a host with cgroup v1.
+// preflightFlag lets kubeadm 1.35 and later accept a host with cgroup v1. Older versions keep every check.
 func (c *Cluster) preflightFlag() string {
-	if _, unified := c.workspace.cgroup[cgroupMount]; unified {
+	_, unified := c.workspace.cgroup[cgroupMount]
+	if unified || version.MustParse(c.Version).LessThan(version.MajorMinor(1, 35)) {
 		return ""
 	}
 	return " --ignore-preflight-errors SystemVerification"
