@@ -19,7 +19,6 @@ import (
 	"nodelet.dev/nodelet/internal/podsync/plan"
 	"nodelet.dev/nodelet/internal/podsync/status"
 	"nodelet.dev/nodelet/internal/server"
-	"nodelet.dev/nodelet/internal/server/kubeletapi"
 	"nodelet.dev/nodelet/runtime"
 )
 
@@ -33,13 +32,7 @@ type api struct {
 	stateLost string
 }
 
-var (
-	_ server.Agent         = api{}
-	_ kubeletapi.BoundPods = mirroredAPI{} // the server finds the method by a type assertion
-)
-
-// Bound implements kubeletapi.BoundPods.
-func (a api) Bound(key types.NamespacedName) bool { return a.loop.member.source.HasPod(key) }
+var _ server.Agent = api{}
 
 // Metrics implements server.Agent.
 func (a api) Metrics() http.Handler { return a.loop.metrics.Handler() }

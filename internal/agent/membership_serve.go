@@ -19,7 +19,9 @@ func (m *membership) serve(ctx context.Context, a api) error {
 		return err
 	}
 	m.watchMetrics(ctx, usage)
-	o := kubeletapi.Options{Config: m.Current, Facts: m.Facts, Agent: mirroredAPI{a}, Cluster: m.client, Events: m.Events, Stats: usage}
+	o := kubeletapi.Options{
+		Config: m.Current, Facts: m.Facts, Agent: mirroredAPI{a}, Bound: m.source.HasPod, Cluster: m.client, Events: m.Events, Stats: usage,
+	}
 	if !m.Started.ServerTLSBootstrap || m.Started.TLSCertFile != "" {
 		return kubeletapi.Run(ctx, o)
 	}

@@ -21,7 +21,8 @@ const sourceCluster = "api"
 // whose name ends with that of the node; so it has that name here, and requests may use it.
 type clusterAgent struct {
 	server.Kubelet
-	node string
+	node  string
+	bound func(types.NamespacedName) bool // see Options.Bound
 }
 
 // nameOf returns the name that a pod has in the cluster.
@@ -57,12 +58,6 @@ func (a clusterAgent) Stream(ctx context.Context, q agentapi.StreamRequest) (_ *
 	return a.Kubelet.Stream(ctx, q)
 }
 
-// BoundPods is implemented by an agent that knows which pods the cluster has bound to the node, including those that it
-// has not taken in yet.
-type BoundPods interface {
-	Bound(types.NamespacedName) bool
-}
-
 // resolve translates the cluster's name of a pod into the name or UID by which the agent finds that pod and no other.
 // Access to a cluster pod must never reach a local one.
 func (a clusterAgent) resolve(ctx context.Context, namespace, name string) (string, error) {
@@ -78,14 +73,13 @@ func (a clusterAgent) resolve(ctx context.Context, namespace, name string) (stri
 			cluster = p
 		}
 	}
-	bound, knows := a.Kubelet.(BoundPods)
 	short, mirrored := strings.CutSuffix(name, "-"+a.node)
 	switch {
 	case cluster != nil && local[name]:
 		return string(cluster.UID), nil
 	case cluster != nil:
 		return name, nil
-	case knows && bound.Bound(types.NamespacedName{Namespace: namespace, Name: name}):
+	case a.bound(types.NamespacedName{Namespace: namespace, Name: name}):
 		return "", agentapi.Refuse(http.StatusBadRequest, "pod %q has no containers on this node", name)
 	case mirrored && local[short]:
 		return short, nil

@@ -13,7 +13,7 @@ import (
 	"nodelet.dev/nodelet/internal/server"
 )
 
-// namesakes has local and cluster pods with similar names. The cluster has also bound a pod late-edge.
+// namesakes has local and cluster pods with similar names.
 type namesakes struct{ server.Kubelet }
 
 func (namesakes) Pods(context.Context) *corev1.PodList {
@@ -28,10 +28,10 @@ func (namesakes) Pods(context.Context) *corev1.PodList {
 	return list
 }
 
-func (namesakes) Bound(key types.NamespacedName) bool { return key.Name == "late-edge" }
+func bound(key types.NamespacedName) bool { return key.Name == "late-edge" }
 
 func TestRequestsDoNotCrossBetweenLocalAndClusterPods(t *testing.T) {
-	a := clusterAgent{Kubelet: namesakes{}, node: "edge"}
+	a := clusterAgent{Kubelet: namesakes{}, node: "edge", bound: bound}
 	for asked, want := range map[string]string{
 		"etcd": "api-uid", "etcd-edge": "etcd", "web": "web", "db-edge": "db", "db": "", "web-edge": "", "late-edge": "",
 	} {

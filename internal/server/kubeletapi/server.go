@@ -9,6 +9,7 @@ import (
 	"strconv"
 
 	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/types"
 	statsapi "k8s.io/kubelet/pkg/apis/stats/v1alpha1"
 
 	"nodelet.dev/nodelet/internal/apis/config"
@@ -44,6 +45,8 @@ type Options struct {
 	Facts node.Facts
 	Agent server.Kubelet
 	Stats Stats
+	// Bound reports whether the cluster has bound a pod to the node, even if the agent has not admitted it yet.
+	Bound func(types.NamespacedName) bool
 	// Cluster judges clients.
 	Cluster *kubeclient.Client
 	Events  *events.Log
@@ -82,7 +85,7 @@ func Run(ctx context.Context, o Options) error {
 // newHandler returns the endpoints, for those who may use them.
 func newHandler(o Options) http.Handler {
 	mux := http.NewServeMux()
-	agent := clusterAgent{o.Agent, o.Facts.Name}
+	agent := clusterAgent{o.Agent, o.Facts.Name, o.Bound}
 	server.KubeletRoutes(mux, agent)
 	mux.HandleFunc("GET /runningpods/{$}", func(w http.ResponseWriter, r *http.Request) {
 		list := agent.Pods(r.Context())
