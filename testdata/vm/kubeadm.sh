@@ -7,7 +7,8 @@
 # $VM and $VM_BOOT are as in run.sh. The machine needs containerd, containernetworking-plugins, iptables and curl, but no
 # network: the images are built here, from the programs in the second directory, busybox-static and nft.
 #
-# An emulated machine needs two idle cores: with one, the API server times out in its own TLS handshakes.
+# Under emulation the API server exceeds its fixed timeouts, such as those of its TLS handshakes. Slow the guest's clock
+# with the kernel arguments "tsc=reliable tsc_early_khz=N", where N is four times the host's frequency in kHz.
 #
 # The result is written to testdata/vm/kubeadm-result.txt.
 set -euo pipefail

@@ -13,7 +13,11 @@ encryptionAlgorithm: ECDSA-P256
 networking: {podSubnet: 10.244.0.0/16}
 dns: {disabled: true}
 etcd:
-  local: {imageTag: ETCD_VERSION} # determines the flags
+  local:
+    imageTag: ETCD_VERSION # determines the flags
+    extraArgs: [{name: election-timeout, value: "50000"}, {name: heartbeat-interval, value: "5000"}] # also the request timeout
+apiServer:
+  extraArgs: [{name: watch-cache, value: "false"}]
 controllerManager:
   extraArgs: [{name: leader-elect, value: "false"}]
 scheduler:
