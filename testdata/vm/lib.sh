@@ -39,7 +39,8 @@ image() (
 	name=$1 dir=$(mktemp -d)
 	shift
 	trap 'rm -r "$dir"' EXIT
-	mkdir -p "$dir"/root/{bin,etc,tmp}
+	mkdir -p "$dir"/root/{bin,etc,tmp,usr/local}
+	ln -s ../../bin "$dir/root/usr/local/bin" # kubeadm starts kube-proxy by this path
 	cp "$(command -v busybox)" "$@" "$dir/root/bin/"
 	cd "$dir"
 	for applet in $(busybox --list); do [ -e "root/bin/$applet" ] || ln -s busybox "root/bin/$applet"; done
