@@ -32,6 +32,10 @@ ExecStart=/usr/bin/kubelet --bootstrap-kubeconfig=/etc/kubernetes/bootstrap-kube
   --config=/var/lib/kubelet/config.yaml $KUBELET_KUBEADM_ARGS
 END
 
+# The test images ignore SIGTERM, so systemd would wait 90 seconds for them at each shutdown.
+install -D -m 0644 /dev/stdin /etc/systemd/system.conf.d/stop.conf <<<$'[Manager]\nDefaultTimeoutStopSec=5s'
+systemctl daemon-reexec
+
 # An emulated machine starts the control plane in minutes, and may miss many probes meanwhile.
 for component in etcd kube-apiserver kube-controller-manager kube-scheduler; do
 	probe='{periodSeconds: 30, timeoutSeconds: 60, failureThreshold: 40}'
