@@ -14,9 +14,6 @@ import (
 	"nodelet.dev/nodelet/internal/server"
 )
 
-// sourceCluster is the source of the pods that the cluster gave the node.
-const sourceCluster = "api"
-
 // clusterAgent is the agent as the cluster sees it. A pod of a local manifest is shown there by a mirror pod,
 // whose name ends with that of the node; so it has that name here, and requests may use it.
 type clusterAgent struct {
@@ -27,7 +24,7 @@ type clusterAgent struct {
 
 // nameOf returns the name that a pod has in the cluster.
 func (a clusterAgent) nameOf(p *corev1.Pod) string {
-	if pod.Source(p) == sourceCluster {
+	if pod.FromCluster(p) {
 		return p.Name
 	}
 	return p.Name + "-" + a.node
