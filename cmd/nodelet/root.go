@@ -38,7 +38,8 @@ func root() *cobra.Command {
 	addGroup(cmd, "Deploy Commands", applyCommand(), diffCommand(), deleteCommand(), rolloutCommand())
 	addGroup(cmd, "Inspection Commands", statusCommand(), eventsCommand(), logsCommand(), servicesCommand(), sidecarSetsCommand())
 	addGroup(cmd, "Lifecycle Commands", stopCommand(), startCommand(), restartCommand(), drainCommand(), undrainCommand())
-	addGroup(cmd, "Node Commands", runCommand(), setupCommand(), checkCommand(), configCommand(), imagesCommand(), claimsCommand())
+	addGroup(cmd, "Node Commands", runCommand(), setupCommand(), checkCommand(), configCommand(), imagesCommand(), claimsCommand(),
+		kubeconfigCommand())
 	addGroup(cmd, "Other Commands", explainSupportCommand(), versionCommand(), completionCommand(), docsCommand())
 	cmd.SetHelpCommandGroupID("Other Commands")
 	noFiles(cmd)

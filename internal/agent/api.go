@@ -13,12 +13,14 @@ import (
 	"nodelet.dev/nodelet/internal/apis/agentapi"
 	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/network/proxy"
+	"nodelet.dev/nodelet/internal/node/stats"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podmanager"
 	"nodelet.dev/nodelet/internal/podmanager/workload"
 	"nodelet.dev/nodelet/internal/podsync/plan"
 	"nodelet.dev/nodelet/internal/podsync/status"
 	"nodelet.dev/nodelet/internal/server"
+	"nodelet.dev/nodelet/internal/server/kubeapi/access"
 	"nodelet.dev/nodelet/runtime"
 )
 
@@ -28,6 +30,8 @@ type api struct {
 	loop     *syncLoop
 	client   *runtime.Client
 	services *proxy.Proxy
+	gauge    *stats.Machine
+	gate     *access.Gate // nil in a cluster
 	// stateLost is the warning of an agent that found claims but no state.
 	stateLost string
 }

@@ -169,7 +169,7 @@ func (a *Agent) buildLoop(m machine, guard *admission.Guard) {
 		Config: r.Current, Store: a.store, Events: a.events, Metrics: r.Metrics, Volumes: r.Volumes, Now: r.Now, Loop: evictionLoop{a.loop},
 		Show: a.loop.showPressures, Gauge: m.gauge, RemoveDead: r.RemoveDead, PurgeImages: r.Images.Purge,
 	})
-	a.api = api{View: view, loop: a.loop, client: r.Client, services: r.Services}
+	a.api = api{View: view, loop: a.loop, client: r.Client, services: r.Services, gauge: gauge}
 	a.reloader = &reloader{
 		started: a.cfg, current: r.Current, facts: r.Facts, runtime: r.Client, sources: m.sources, events: a.events, metrics: r.Metrics,
 		view: view,

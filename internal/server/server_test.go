@@ -33,6 +33,7 @@ import (
 type agent struct {
 	server.Storage // tested with the commands
 	server.Workloads
+	server.Credentials
 
 	live   error
 	checks []server.Check

@@ -24,6 +24,8 @@ type Endpoint struct {
 	// Name is what is served, and Setting where the address is configured, both for errors.
 	Name, Setting string
 	Address       string
+	// Listener, if set, is already bound to Address.
+	Listener net.Listener
 	Handler       http.Handler
 	// TLS is nil for plain HTTP.
 	TLS *tls.Config
@@ -37,7 +39,10 @@ type Endpoint struct {
 // do not wait for those who watch them. tell hears why when that begins, and nil
 // when the address is there after all.
 func (e Endpoint) Serve(ctx context.Context, tell func(error)) error {
-	l, err := listenTCP(ctx, e.Address)
+	l, err := e.Listener, error(nil)
+	if l == nil {
+		l, err = listenTCP(ctx, e.Address)
+	}
 	if err != nil {
 		tell(fmt.Errorf("cannot serve %s on %s (%s): %w; it is tried again every %s", e.Name, e.Address, e.Setting, err, listenAgain))
 		if l = keepListening(ctx, e.Address); l == nil {

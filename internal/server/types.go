@@ -16,6 +16,7 @@ type Agent interface {
 	Commands
 	Storage
 	Workloads
+	Credentials
 	Status(ctx context.Context) agentapi.Status
 	SidecarSets() []agentapi.SidecarSetState
 	Services() agentapi.ServiceList

@@ -3,7 +3,6 @@ package introspection
 import (
 	"context"
 	"net/http"
-	"net/url"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
@@ -19,10 +18,10 @@ import (
 // Refusal stands in for an agent that must not touch the pods, because it does
 // not understand the state that they were left in. It only says why.
 type Refusal struct {
+	refuser
 	config  config.Configuration
 	version string
 	began   time.Time
-	why     error
 	metrics *metrics.Metrics
 }
 
@@ -31,7 +30,7 @@ var _ server.Agent = &Refusal{}
 // NewRefusal returns a Refusal.
 func NewRefusal(c config.Configuration, version string, why error) *Refusal {
 	return &Refusal{
-		config: c, version: version, began: time.Now(), why: why,
+		config: c, version: version, began: time.Now(), refuser: refuser{why},
 		metrics: metrics.New(metrics.Options{Node: c.NodeName, Version: version}),
 	}
 }
@@ -81,72 +80,10 @@ func (*Refusal) EventsSince(uint64) (changed []corev1.Event, newest uint64, next
 	return nil, 0, nil
 }
 
-// Logs implements server.Agent: whose logs there are is not known.
-func (r *Refusal) Logs(agentapi.LogRequest) (agentapi.LogStream, error) {
-	return nil, r.unknown()
-}
-
-// Stream implements server.Agent.
-func (r *Refusal) Stream(context.Context, agentapi.StreamRequest) (*url.URL, error) {
-	return nil, r.unknown()
-}
-
-func (r *Refusal) unknown() error {
-	return agentapi.Refuse(http.StatusServiceUnavailable, "the pods are not known: %v", r.why)
-}
-
-// StopPod implements server.Agent, and those below do: there is nobody who could.
-func (r *Refusal) StopPod(context.Context, string, string, *int64) error { return r.unknown() }
-
-// StartPod implements server.Agent.
-func (r *Refusal) StartPod(context.Context, string, string) error { return r.unknown() }
-
-// Drain implements server.Agent.
-func (r *Refusal) Drain(context.Context) error { return r.unknown() }
-
-// Undrain implements server.Agent.
-func (r *Refusal) Undrain(context.Context) error { return r.unknown() }
-
-// Drained implements server.Agent.
-func (r *Refusal) Drained(context.Context) (agentapi.DrainState, error) {
-	return agentapi.DrainState{}, r.unknown()
-}
-
-// RestartWorkload implements server.Agent.
-func (r *Refusal) RestartWorkload(context.Context, string, string, string) (token string, err error) {
-	return "", r.unknown()
-}
-
-// Restart implements server.Agent.
-func (r *Refusal) Restart(context.Context, string, string, []string) (token string, err error) {
-	return "", r.unknown()
-}
-
 // Status implements server.Agent.
 func (r *Refusal) Status(context.Context) agentapi.Status {
 	return agentapi.Status{
 		Version: r.version, Node: r.config.NodeName, Started: r.began, RootDir: r.config.RootDirectory, Problem: r.why.Error(),
 		Runtime: agentapi.RuntimeState{Endpoint: r.config.ContainerRuntimeEndpoint, Problem: "not used"}, Sources: []agentapi.SourceState{},
 	}
-}
-
-// Rollouts implements server.Workloads.
-func (r *Refusal) Rollouts(context.Context, bool) (agentapi.RolloutList, error) {
-	return agentapi.RolloutList{}, r.unknown()
-}
-
-// DeletePod implements server.Workloads.
-func (r *Refusal) DeletePod(context.Context, types.NamespacedName, bool) error { return r.unknown() }
-
-// Claims implements server.Storage.
-func (r *Refusal) Claims(context.Context, bool) (agentapi.ClaimList, error) {
-	return agentapi.ClaimList{}, r.unknown()
-}
-
-// DeleteClaim implements server.Storage.
-func (r *Refusal) DeleteClaim(context.Context, types.NamespacedName) error { return r.unknown() }
-
-// ForgetJob implements server.Storage.
-func (r *Refusal) ForgetJob(context.Context, types.NamespacedName) (agentapi.ForgottenJob, error) {
-	return agentapi.ForgottenJob{}, r.unknown()
 }

@@ -1,0 +1,53 @@
+package main
+
+import (
+	"errors"
+	"fmt"
+	"net/url"
+
+	"github.com/spf13/cobra"
+)
+
+func kubeconfigCommand() *cobra.Command {
+	var address string
+	var view, disable bool
+	cmd := &cobra.Command{
+		Use:   "kubeconfig",
+		Short: "Enable read-only access for kubectl and print a kubeconfig",
+		Long: `Enable the read-only Kubernetes API and print a kubeconfig for kubectl, k9s and other clients.
+The file can exec into containers and read Secrets, so protect it like a root password, or use
+--view. The API stays enabled until --disable. See: nodelet help kubectl`,
+		Example: `  mkdir -p ~/.kube && (umask 077; sudo nodelet kubeconfig > ~/.kube/nodelet)
+  KUBECONFIG=~/.kube/nodelet kubectl get all
+  sudo nodelet kubeconfig --disable`,
+		Args: noArgs,
+	}
+	addRunDir(cmd)
+	flags := cmd.Flags()
+	flags.StringVar(&address, "address", "", "IP:PORT to listen on from now on (at first 127.0.0.1:6443)")
+	flags.BoolVar(&view, "view", false, "issue a credential without exec, attach, port-forward and Secrets")
+	flags.BoolVar(&disable, "disable", false, "stop the listener and revoke all issued credentials")
+	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		if disable {
+			if view || address != "" {
+				return &exitError{exitUsage, errors.New("--disable revokes all credentials and cannot be combined with --view or --address")}
+			}
+			if err := agentOf(cmd).post(cmd.Context(), "disable the Kubernetes API", "/kubeconfig/disable", &struct{}{}); err != nil {
+				return err
+			}
+			fmt.Fprintln(cmd.OutOrStdout(), "the Kubernetes API is disabled, and its credentials are revoked")
+			return nil
+		}
+		role := "admin"
+		if view {
+			role = "view"
+		}
+		var config map[string]any
+		path := "/kubeconfig/" + role + "?address=" + url.QueryEscape(address)
+		if err := agentOf(cmd).post(cmd.Context(), "enable the Kubernetes API", path, &config); err != nil {
+			return err
+		}
+		return (&output{format: outputYAML}).print(cmd.OutOrStdout(), config)
+	}
+	return cmd
+}

@@ -1,0 +1,83 @@
+package introspection
+
+import (
+	"context"
+	"net/http"
+	"net/url"
+
+	"k8s.io/apimachinery/pkg/types"
+	clientcmdv1 "k8s.io/client-go/tools/clientcmd/api/v1"
+
+	"nodelet.dev/nodelet/internal/apis/agentapi"
+)
+
+// refuser is the part of a Refusal that answers every request with the same error.
+type refuser struct{ why error }
+
+// Logs implements server.Agent.
+func (r refuser) Logs(agentapi.LogRequest) (agentapi.LogStream, error) {
+	return nil, r.unknown()
+}
+
+// EnableKubeAPI implements server.Agent.
+func (r refuser) EnableKubeAPI(string, bool) (*clientcmdv1.Config, error) { return nil, r.unknown() }
+
+// DisableKubeAPI implements server.Agent.
+func (r refuser) DisableKubeAPI() error { return r.unknown() }
+
+// Stream implements server.Agent.
+func (r refuser) Stream(context.Context, agentapi.StreamRequest) (*url.URL, error) {
+	return nil, r.unknown()
+}
+
+func (r refuser) unknown() error {
+	return agentapi.Refuse(http.StatusServiceUnavailable, "the pods are not known: %v", r.why)
+}
+
+// StopPod implements server.Agent.
+func (r refuser) StopPod(context.Context, string, string, *int64) error { return r.unknown() }
+
+// StartPod implements server.Agent.
+func (r refuser) StartPod(context.Context, string, string) error { return r.unknown() }
+
+// Drain implements server.Agent.
+func (r refuser) Drain(context.Context) error { return r.unknown() }
+
+// Undrain implements server.Agent.
+func (r refuser) Undrain(context.Context) error { return r.unknown() }
+
+// Drained implements server.Agent.
+func (r refuser) Drained(context.Context) (agentapi.DrainState, error) {
+	return agentapi.DrainState{}, r.unknown()
+}
+
+// RestartWorkload implements server.Agent.
+func (r refuser) RestartWorkload(context.Context, string, string, string) (token string, err error) {
+	return "", r.unknown()
+}
+
+// Restart implements server.Agent.
+func (r refuser) Restart(context.Context, string, string, []string) (token string, err error) {
+	return "", r.unknown()
+}
+
+// Rollouts implements server.Workloads.
+func (r refuser) Rollouts(context.Context, bool) (agentapi.RolloutList, error) {
+	return agentapi.RolloutList{}, r.unknown()
+}
+
+// DeletePod implements server.Workloads.
+func (r refuser) DeletePod(context.Context, types.NamespacedName, bool) error { return r.unknown() }
+
+// Claims implements server.Storage.
+func (r refuser) Claims(context.Context, bool) (agentapi.ClaimList, error) {
+	return agentapi.ClaimList{}, r.unknown()
+}
+
+// DeleteClaim implements server.Storage.
+func (r refuser) DeleteClaim(context.Context, types.NamespacedName) error { return r.unknown() }
+
+// ForgetJob implements server.Storage.
+func (r refuser) ForgetJob(context.Context, types.NamespacedName) (agentapi.ForgottenJob, error) {
+	return agentapi.ForgottenJob{}, r.unknown()
+}

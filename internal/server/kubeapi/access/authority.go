@@ -1,0 +1,81 @@
+package access
+
+import (
+	"crypto/ecdsa"
+	"crypto/elliptic"
+	"crypto/rand"
+	"crypto/tls"
+	"crypto/x509"
+	"crypto/x509/pkix"
+	"encoding/pem"
+	"fmt"
+	"net"
+	"time"
+
+	"k8s.io/client-go/util/keyutil"
+)
+
+// serverName is in every serving certificate, so that a kubeconfig also works through a tunnel or at a new address.
+const serverName = "nodelet"
+
+// keyPair is a certificate and its key, in PEM.
+type keyPair struct {
+	Certificate []byte `json:"certificate"`
+	Key         []byte `json:"key"`
+}
+
+func newAuthority() (keyPair, error) {
+	return sign(nil, &x509.Certificate{
+		Subject: pkix.Name{CommonName: "nodelet-ca"}, IsCA: true, MaxPathLenZero: true, KeyUsage: x509.KeyUsageCertSign,
+	})
+}
+
+// issueClient returns a client certificate that the authority ca signed.
+func issueClient(ca keyPair, name string) (keyPair, error) {
+	return sign(&ca, &x509.Certificate{
+		Subject: pkix.Name{CommonName: name}, KeyUsage: x509.KeyUsageDigitalSignature,
+		ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth},
+	})
+}
+
+// serverTLS returns a configuration with a new serving certificate. It admits only the clients of ca.
+func serverTLS(ca keyPair, ip net.IP) (*tls.Config, error) {
+	issued, err := sign(&ca, &x509.Certificate{
+		Subject: pkix.Name{CommonName: serverName}, KeyUsage: x509.KeyUsageDigitalSignature,
+		ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth},
+		DNSNames:    []string{serverName, "localhost"}, IPAddresses: []net.IP{ip},
+	})
+	if err != nil {
+		return nil, err
+	}
+	own, err := tls.X509KeyPair(issued.Certificate, issued.Key)
+	clients := x509.NewCertPool()
+	clients.AppendCertsFromPEM(ca.Certificate)
+	return &tls.Config{
+		Certificates: []tls.Certificate{own}, ClientCAs: clients, ClientAuth: tls.RequireAndVerifyClientCert,
+		MinVersion: tls.VersionTLS12, NextProtos: []string{"h2", "http/1.1"},
+	}, err
+}
+
+// sign makes a key and its certificate, which is self-signed if ca is nil. The certificate is valid at any time,
+// because a machine without a battery boots with a wrong clock. It is revoked by discarding the authority.
+func sign(ca *keyPair, template *x509.Certificate) (keyPair, error) {
+	template.NotBefore, template.NotAfter = time.Unix(0, 0), time.Date(9999, time.December, 31, 23, 59, 59, 0, time.UTC) // RFC 5280, 4.1.2.5
+	template.BasicConstraintsValid = true
+	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
+	if err != nil {
+		return keyPair{}, err
+	}
+	signer := tls.Certificate{Leaf: template, PrivateKey: key}
+	if ca != nil {
+		if signer, err = tls.X509KeyPair(ca.Certificate, ca.Key); err != nil {
+			return keyPair{}, fmt.Errorf("cannot read the certificate authority: %w", err)
+		}
+	}
+	der, err := x509.CreateCertificate(rand.Reader, template, signer.Leaf, key.Public(), signer.PrivateKey)
+	if err != nil {
+		return keyPair{}, fmt.Errorf("cannot sign a certificate: %w", err)
+	}
+	keyPEM, err := keyutil.MarshalPrivateKeyToPEM(key)
+	return keyPair{Certificate: pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der}), Key: keyPEM}, err
+}

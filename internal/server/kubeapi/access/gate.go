@@ -1,0 +1,187 @@
+package access
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net"
+	"net/http"
+	"net/netip"
+	"sync"
+	"sync/atomic"
+
+	clientcmdv1 "k8s.io/client-go/tools/clientcmd/api/v1"
+
+	"nodelet.dev/nodelet/internal/apis/agentapi"
+	"nodelet.dev/nodelet/internal/server"
+	"nodelet.dev/nodelet/internal/store"
+)
+
+const (
+	// defaultAddress has the usual port of an API server.
+	defaultAddress = "127.0.0.1:6443"
+	// maxConnections is the number of clients that are served at once. More wait.
+	maxConnections = 128
+	// metaKey names the stored settings.
+	metaKey = "kubeAPI"
+)
+
+// settings are stored while the API is enabled.
+type settings struct {
+	Address   netip.AddrPort `json:"address"`
+	Authority keyPair        `json:"authority"`
+}
+
+// Options are the dependencies of a Gate.
+type Options struct {
+	Store    *store.Store
+	NodeName string
+	// HostIP returns the address that clients use when the listener has a wildcard address.
+	HostIP func() string
+	// NewHandler returns the API. Its context is canceled when the listener closes.
+	NewHandler func(context.Context) http.Handler
+	// Report receives the reason why an enabled listener cannot serve, and nil once it can.
+	Report func(error)
+}
+
+// Gate enables and disables the API.
+type Gate struct {
+	o Options
+
+	mu        sync.Mutex
+	life      context.Context //nolint:containedctx // listeners outlive the requests that enable them
+	stop      func()          // closes the listener and waits for it
+	listening atomic.Bool
+}
+
+// Open returns a gate that serves until ctx is done, at once if the API was left enabled. Close it afterwards.
+func Open(ctx context.Context, o Options) *Gate {
+	g := &Gate{o: o, life: ctx, stop: func() {}}
+	if s, err := g.load(); err != nil {
+		o.Report(err)
+	} else if s != nil {
+		g.start(*s, nil)
+	}
+	return g
+}
+
+// Close closes the listener and its connections. The API stays enabled for the next agent.
+func (g *Gate) Close() {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.stop()
+}
+
+// Enable starts the listener and returns a kubeconfig with a new credential. An empty address keeps the current one,
+// and port 0 picks a free port.
+func (g *Gate) Enable(address string, view bool) (*clientcmdv1.Config, error) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	old, err := g.load()
+	if err != nil {
+		return nil, err
+	}
+	var s settings
+	if old != nil {
+		s, address = *old, cmp.Or(address, old.Address.String())
+	} else if s.Authority, err = newAuthority(); err != nil {
+		return nil, err
+	}
+	if s.Address, err = netip.ParseAddrPort(cmp.Or(address, defaultAddress)); err != nil {
+		return nil, agentapi.Refuse(http.StatusBadRequest, "--address %q: must be an IP address and a port, such as %s", address, defaultAddress)
+	}
+	if old == nil || old.Address != s.Address || !g.listening.Load() {
+		g.stop() // the new address may overlap the old one
+		if err := g.listen(&s); err != nil {
+			if old != nil {
+				g.start(*old, nil)
+			}
+			return nil, err
+		}
+	}
+	return g.kubeconfig(s, view)
+}
+
+// Disable closes the listener and its connections, and revokes all credentials.
+func (g *Gate) Disable() error {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.stop()
+	if err := g.o.Store.PutMeta(metaKey, nil); err != nil {
+		return fmt.Errorf("the listener is closed, but the credentials are not revoked: %w", err)
+	}
+	return nil
+}
+
+// load returns nil if the API is disabled.
+func (g *Gate) load() (*settings, error) {
+	text, err := g.o.Store.Meta(metaKey)
+	if err != nil || text == nil {
+		return nil, err
+	}
+	var s settings
+	if err := json.Unmarshal(text, &s); err != nil {
+		return nil, fmt.Errorf("cannot read the stored credentials of the Kubernetes API: %w; reset them with nodelet kubeconfig --disable", err)
+	}
+	return &s, nil
+}
+
+// listen binds the address of s, stores s with the actual port, and serves.
+func (g *Gate) listen(s *settings) error {
+	l, err := net.ListenTCP("tcp", net.TCPAddrFromAddrPort(s.Address))
+	if err != nil {
+		return agentapi.Refuse(http.StatusConflict, "%v; choose another address with --address", err)
+	}
+	s.Address = netip.AddrPortFrom(s.Address.Addr(), netip.MustParseAddrPort(l.Addr().String()).Port())
+	text, err := json.Marshal(s)
+	if err == nil {
+		err = g.o.Store.PutMeta(metaKey, text)
+	}
+	if err != nil {
+		return errors.Join(err, l.Close())
+	}
+	g.start(*s, l)
+	return nil
+}
+
+// start serves on l or, if that is nil, on the address of s as soon as it is free.
+func (g *Gate) start(s settings, l net.Listener) {
+	ctx, cancel := context.WithCancel(g.life)
+	var served sync.WaitGroup
+	g.stop = func() { cancel(); served.Wait() }
+	g.listening.Store(true)
+	served.Go(func() {
+		defer g.listening.Store(false)
+		defer cancel()
+		if err := g.serve(ctx, s, l); err != nil {
+			g.o.Report(err)
+		}
+	})
+}
+
+func (g *Gate) serve(ctx context.Context, s settings, l net.Listener) error {
+	if l != nil {
+		defer l.Close()
+	}
+	config, err := serverTLS(s.Authority, net.ParseIP(g.host(s)))
+	if err != nil {
+		return err
+	}
+	return server.Endpoint{
+		Name: "the Kubernetes API", Setting: "nodelet kubeconfig --address", Address: s.Address.String(), Listener: l, TLS: config,
+		Handler: authenticate(g.o.NewHandler(ctx)), MaxConnections: maxConnections,
+	}.Serve(ctx, func(err error) {
+		g.listening.Store(err == nil)
+		g.o.Report(err)
+	})
+}
+
+// host returns the IP address at which clients reach the listener.
+func (g *Gate) host(s settings) string {
+	if s.Address.Addr().IsUnspecified() {
+		return cmp.Or(g.o.HostIP(), "127.0.0.1")
+	}
+	return s.Address.Addr().WithZone("").String()
+}
