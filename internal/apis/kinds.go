@@ -114,5 +114,11 @@ func KindOf(o runtime.Object) string {
 	panic(fmt.Sprintf("%T is of no kind that manifests hold", o))
 }
 
+// VersionOf returns the newest API version of an object that Decode makes.
+func VersionOf(o runtime.Object) string {
+	versions := kindNamed(KindOf(o)).versions
+	return versions[len(versions)-1]
+}
+
 // OfNode reports whether the objects of a kind have no namespace.
 func OfNode(kind string) bool { return kindNamed(kind).ofNode }

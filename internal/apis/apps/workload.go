@@ -6,6 +6,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/google/uuid"
 	appsv1 "k8s.io/api/apps/v1"
 	batchv1 "k8s.io/api/batch/v1"
 	corev1 "k8s.io/api/core/v1"
@@ -39,6 +40,11 @@ func (k Key) String() string {
 		return name
 	}
 	return k.Namespace + "/" + name
+}
+
+// UID returns a UID that depends only on the key, for an object that no API server has given one.
+func (k Key) UID() types.UID {
+	return types.UID(uuid.NewSHA1(uuid.NameSpaceURL, []byte("https://nodelet.dev/"+k.String())).String())
 }
 
 // ParseKey is the inverse of [Key.String]. It returns the zero Key for malformed text.

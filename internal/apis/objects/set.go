@@ -2,6 +2,7 @@ package objects
 
 import (
 	"cmp"
+	"reflect"
 
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -71,6 +72,14 @@ func Of[T Object](list []Object) []T {
 		}
 	}
 	return out
+}
+
+// Copy returns a shallow copy of an object.
+func Copy[T Object](o T) T {
+	out := reflect.New(reflect.TypeOf(o).Elem())
+	out.Elem().Set(reflect.ValueOf(o).Elem())
+	copied, _ := reflect.TypeAssert[T](out) // it has the type of o
+	return copied
 }
 
 // Append appends objects of one type to a list of any kinds.

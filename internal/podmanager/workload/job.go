@@ -40,9 +40,6 @@ func decideJob(in Input, o *batchv1.Job) Decision {
 	j := newJob(&in, &d, o, run)
 	j.decide()
 	d.State.Runs, d.Status = map[string]Run{o.Name: j.run}, j.status()
-	if r := j.run.Result; r != nil && r.Complete && len(j.pods) == 0 { // the result outlives the pods
-		d.Status.Succeeded = d.Status.Completions
-	}
 	return d
 }
 
@@ -272,7 +269,7 @@ func jobPod(p *corev1.Pod, o *batchv1.Job) {
 		p.Labels[label] = o.Name
 	}
 	for _, label := range []string{batchv1.ControllerUidLabel, "controller-uid"} {
-		p.Labels[label] = string(uidOf(o))
+		p.Labels[label] = string(apps.KeyOf(o).UID())
 	}
 }
 

@@ -23,7 +23,9 @@ func numberOf(p *corev1.Pod) int {
 
 func (t template) name(number int) string { return apps.PodName(t.owner.GetName()+t.suffix, number) }
 
-func (t template) surgeName() string { return t.owner.GetName() + t.suffix + "-surge" }
+const surgeSuffix = "-surge"
+
+func (t template) surgeName() string { return t.owner.GetName() + t.suffix + surgeSuffix }
 
 // Suffixes keeps the pod names of workloads apart that differ only in kind: beside app-0 of a Deployment, a Job gets
 // app-job-0. Existing pods keep their names.

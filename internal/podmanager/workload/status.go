@@ -69,6 +69,9 @@ func (j *job) status() apps.Status {
 	switch {
 	case j.run.Result != nil:
 		s.Reason, s.Message = j.run.Result.Reason, j.run.Result.Message
+		if j.run.Result.Complete && len(j.pods) == 0 { // the result outlives the pods
+			s.Succeeded = s.Completions
+		}
 	case j.suspended():
 		s.Reason = apps.ReasonSuspended
 	}

@@ -6,12 +6,10 @@ import (
 	"hash/fnv"
 	"strconv"
 
-	"github.com/google/uuid"
 	appsv1 "k8s.io/api/apps/v1"
 	batchv1 "k8s.io/api/batch/v1"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/apimachinery/pkg/util/rand"
 
 	"nodelet.dev/nodelet/internal/apis/apps"
@@ -51,8 +49,8 @@ func (t template) pod(number int) *corev1.Pod {
 		p.Annotations[mark] = t.owner.GetAnnotations()[mark]
 	}
 	p.OwnerReferences = []metav1.OwnerReference{{
-		APIVersion: VersionOf(t.owner), Kind: apps.KindOf(t.owner), Name: t.owner.GetName(), UID: uidOf(t.owner), Controller: new(true),
-		BlockOwnerDeletion: new(true),
+		APIVersion: VersionOf(t.owner), Kind: apps.KindOf(t.owner), Name: t.owner.GetName(), UID: apps.KeyOf(t.owner).UID(),
+		Controller: new(true), BlockOwnerDeletion: new(true),
 	}}
 	switch o := t.owner.(type) {
 	case *appsv1.Deployment, *appsv1.ReplicaSet, *corev1.ReplicationController:
@@ -106,9 +104,4 @@ func VersionOf(o apps.Object) string {
 		return batchv1.SchemeGroupVersion.String()
 	}
 	return appsv1.SchemeGroupVersion.String()
-}
-
-// uidOf returns a UID that a workload has as long as its name: no API server gave it one.
-func uidOf(o apps.Object) types.UID {
-	return types.UID(uuid.NewSHA1(uuid.NameSpaceURL, []byte("https://nodelet.dev/"+apps.KeyOf(o).String())).String())
 }

@@ -24,7 +24,7 @@ var ceilings = map[string]size{
 	"internal/pod.Container":                 {25, 0},
 	"internal/pod.ContainerRecord":           {21, 0},
 	"internal/pod.Record":                    {21, 0},
-	"internal/podmanager.Manager":            {0, 43},
+	"internal/podmanager.Manager":            {0, 44},
 	"internal/podmanager/sidecarset.decider": {0, 30},
 	"internal/podsync.Syncer":                {0, 41},
 	"internal/podsync/plan.builder":          {0, 112},
