@@ -1,0 +1,196 @@
+package kubeapi
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"maps"
+	"math/rand/v2"
+	"net/http"
+	"reflect"
+	"slices"
+	"strconv"
+	"time"
+
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+
+	"nodelet.dev/nodelet/internal/apis/objects"
+	"nodelet.dev/nodelet/internal/pod"
+)
+
+const (
+	// historyBytes limits the changes from which a watch can resume, measured as JSON. The changes of the newest
+	// snapshot are always kept.
+	historyBytes = 1 << 20
+	// readMaxAge is how old a snapshot may be for a get or list. It only matters for state that changes without
+	// notification, such as the progress of a pull.
+	readMaxAge      = time.Second
+	snapshotTimeout = 15 * time.Second
+)
+
+// Snapshot is the agent's state at one time.
+type Snapshot struct {
+	// Objects have a kind and a UID. The API takes them over and sets their resource version; it modifies nothing
+	// that they point to.
+	Objects []objects.Object
+	// StateChanged or EventsChanged is closed when the snapshot is outdated.
+	StateChanged, EventsChanged <-chan struct{}
+}
+
+type key struct{ kind, namespace, name string }
+
+func keyOf(o objects.Object) key {
+	return key{o.GetObjectKind().GroupVersionKind().Kind, o.GetNamespace(), o.GetName()}
+}
+
+// change is a step of one object. before is nil for a creation, and after for a deletion.
+type change struct {
+	kind          string
+	version       uint64
+	before, after objects.Object
+	size          int
+}
+
+// state is a snapshot with resource versions and history. It is immutable.
+type state struct {
+	Snapshot
+	taken   time.Time
+	objects map[key]objects.Object
+	// first and version are the oldest and the newest resource version of this store.
+	first, version uint64
+	history        []change
+	// dropped is the version of the newest change that has left the history, by kind.
+	dropped map[string]uint64
+}
+
+type store struct {
+	snapshot func(context.Context) (Snapshot, error)
+	// current holds one state. Receiving it is the right to replace it.
+	current chan *state
+}
+
+func newStore(snapshot func(context.Context) (Snapshot, error)) *store {
+	// The time makes versions grow across restarts. The random part keeps two processes apart if the clock repeats.
+	first := uint64(max(time.Now().Unix(), 1))<<30 | rand.Uint64N(1<<30)
+	s := &store{snapshot: snapshot, current: make(chan *state, 1)}
+	s.current <- &state{first: first, version: first, dropped: map[string]uint64{}}
+	return s
+}
+
+// state returns the current state, after taking a new snapshot if the last one is outdated or older than maxAge.
+func (s *store) state(ctx context.Context, maxAge time.Duration) (*state, error) {
+	ctx, cancel := context.WithTimeout(ctx, snapshotTimeout)
+	defer cancel()
+	var st *state
+	select {
+	case st = <-s.current:
+		defer func() { s.current <- st }()
+	case <-ctx.Done():
+		return nil, failure(http.StatusServiceUnavailable, "cannot read the agent's state: %v", ctx.Err())
+	}
+	select {
+	case <-st.StateChanged:
+	case <-st.EventsChanged:
+	default:
+		if time.Since(st.taken) < maxAge {
+			return st, nil
+		}
+	}
+	snapshot, err := s.snapshot(ctx)
+	if err != nil {
+		return nil, failure(http.StatusServiceUnavailable, "cannot read the agent's state: %v", err)
+	}
+	st = st.next(snapshot)
+	return st, nil
+}
+
+// next returns the state that follows. Unchanged objects keep their resource version.
+func (s *state) next(snapshot Snapshot) *state {
+	out := &state{
+		Snapshot: snapshot, taken: time.Now(), objects: make(map[key]objects.Object, len(snapshot.Objects)), first: s.first, version: s.version,
+	}
+	out.Objects = nil // only the changed ones are retained
+	out.history, out.dropped = s.trimmed()
+	record := func(k key, before, after objects.Object) {
+		out.version++
+		if after != nil {
+			after.SetResourceVersion(formatVersion(out.version))
+		}
+		if s.objects != nil { // no client has a version from before the first snapshot
+			out.history = append(out.history, change{k.kind, out.version, before, after, jsonSize(before, after)})
+		}
+	}
+	for _, o := range snapshot.Objects {
+		k := keyOf(o)
+		before := s.objects[k]
+		if before != nil && before.GetUID() != o.GetUID() {
+			record(k, before, nil)
+			before = nil
+		}
+		if before != nil {
+			if o.SetResourceVersion(before.GetResourceVersion()); reflect.DeepEqual(before, o) {
+				out.objects[k] = before
+				continue
+			}
+		}
+		record(k, before, o)
+		out.objects[k] = o
+	}
+	for k, before := range s.objects {
+		if out.objects[k] == nil {
+			record(k, before, nil)
+		}
+	}
+	if s.objects == nil {
+		out.first = out.version
+	}
+	return out
+}
+
+// jsonSize returns the size of the newer object, or of the deleted one.
+func jsonSize(before, after objects.Object) int {
+	text, _ := json.Marshal(cmp.Or(after, before)) // API types always encode
+	return len(text)
+}
+
+// trimmed returns copies of history and dropped within historyBytes.
+func (s *state) trimmed() ([]change, map[string]uint64) {
+	dropped, keep := maps.Clone(s.dropped), len(s.history)
+	for size := 0; keep > 0 && size+s.history[keep-1].size <= historyBytes; keep-- {
+		size += s.history[keep-1].size
+	}
+	for _, c := range s.history[:keep] {
+		dropped[c.kind] = c.version
+	}
+	return slices.Clone(s.history[keep:]), dropped
+}
+
+// list returns the objects of a kind by namespace and name.
+func (s *state) list(kind string) (out []objects.Object) {
+	for k, o := range s.objects {
+		if k.kind == kind {
+			out = append(out, o)
+		}
+	}
+	slices.SortFunc(out, func(a, b objects.Object) int { return pod.CompareKeys(pod.KeyOf(a), pod.KeyOf(b)) })
+	return out
+}
+
+// since returns the changes of a kind after a version.
+func (s *state) since(kind string, version uint64) (out []change, err error) {
+	if version < max(s.first, s.dropped[kind]) || version > s.version {
+		return nil, s.expired(version)
+	}
+	for _, c := range s.history {
+		if c.kind == kind && c.version > version {
+			out = append(out, c)
+		}
+	}
+	return out, nil
+}
+
+func (s *state) expired(version uint64) error {
+	return apierrors.NewResourceExpired("too old resource version: " + formatVersion(version) + " (" + formatVersion(s.version) + ")")
+}
+
+func formatVersion(v uint64) string { return strconv.FormatUint(v, 10) }
