@@ -95,6 +95,7 @@ linters:
         pure:
           list-mode: lax
           files:
+            - "**/internal/agent/apiview/*.go"
             - "**/internal/apis/*.go"
             - "**/internal/apis/apps/*.go"
             - "**/internal/apis/claims/*.go"
@@ -176,7 +177,7 @@ linters:
       - linters: [lll]
         source: //nolint
       # Only the pure packages are denied the clock.
-      - path-except: ^(internal/(apis(/(apps|claims|kruise|objects|spelling))?|host/printable|network/services|node/eviction|pod|podmanager(/[a-z]+)?|podsync(/(plan|status))?)|runtime/convert)/[^/]+$
+      - path-except: ^(internal/(agent/apiview|apis(/(apps|claims|kruise|objects|spelling))?|host/printable|network/services|node/eviction|pod|podmanager(/[a-z]+)?|podsync(/(plan|status))?)|runtime/convert)/[^/]+$
         linters: [forbidigo]
         text: the decision core takes now
 

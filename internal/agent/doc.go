@@ -3,5 +3,6 @@
 //   - workerdeps implements the interfaces that pod workers call.
 //   - pressure measures the node and evicts pods.
 //   - introspection assembles health, status and the state dump for the server.
+//   - apiview projects the state into the objects of the read-only Kubernetes API.
 //   - activity turns the workers' actions into metrics and traces.
 package agent

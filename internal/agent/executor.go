@@ -39,6 +39,8 @@ type executor struct {
 	logs    *logs.Manager
 	cgroups *cgroups.Manager
 	ports   *network.HostPorts
+	// changed is notified of every event that may have changed the state of a pod or of another object.
+	changed host.Broadcast
 }
 
 // publisher applies the effects that only report: events, metrics and status.
@@ -63,7 +65,11 @@ func (x *executor) handle(e podmanager.Event) {
 		return
 	}
 	for next := []podmanager.Event{e}; len(next) > 0; next = next[1:] {
-		for _, effect := range x.manager.Handle(x.now(), next[0]) {
+		effects := x.manager.Handle(x.now(), next[0])
+		if _, periodic := next[0].(podmanager.Tick); !periodic || len(effects) > 0 {
+			x.changed.Notify()
+		}
+		for _, effect := range effects {
 			if result := x.apply(effect); result != nil {
 				next = append(next, result)
 			}

@@ -111,14 +111,20 @@ func (m *membership) describe(ctx context.Context, a api) registration.Descripti
 		klog.V(3).InfoS("Cannot tell the cluster all of the container runtime", "err", err)
 	}
 	in.Runtime = m.lastRuntime
+	in.Problems = nodeProblems(ctx, a)
+	return registration.Description{Labels: c.NodeLabels, Status: registration.Status(in)}
+}
+
+// nodeProblems returns why the node is not ready.
+func nodeProblems(ctx context.Context, a api) (problems []string) {
 	for _, check := range a.Checks(ctx) {
 		// A late source, or a runtime failure that affects one pod, does not prevent other pods from running.
 		if check.Err != nil && check.Name != "sources" && check.Name != "pods" {
-			in.Problems = append(in.Problems, check.Err.Error())
+			problems = append(problems, check.Err.Error())
 		}
 	}
-	if why := a.Suspended(); why != "" && len(in.Problems) == 0 { // so that no pods are scheduled here
-		in.Problems = append(in.Problems, why)
+	if why := a.Suspended(); why != "" && len(problems) == 0 { // so that no pods are scheduled here
+		problems = append(problems, why)
 	}
-	return registration.Description{Labels: c.NodeLabels, Status: registration.Status(in)}
+	return problems
 }

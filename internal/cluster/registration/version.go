@@ -51,6 +51,13 @@ func LoadVersion(ctx context.Context, rootDir, nodelet string) *Version {
 	return v
 }
 
+// StandaloneVersion returns the version of a node without a cluster.
+func StandaloneVersion(nodelet string) string {
+	v := &Version{nodelet: nodelet}
+	v.cluster.Store(new(string))
+	return v.String()
+}
+
 // String returns a semantic version such as v1.34.3+nodelet-1.2.3.
 func (v *Version) String() string {
 	lower := version.MustParseGeneric(kubernetesVersion)

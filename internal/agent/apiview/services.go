@@ -1,0 +1,110 @@
+package apiview
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+
+	corev1 "k8s.io/api/core/v1"
+	discoveryv1 "k8s.io/api/discovery/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"nodelet.dev/nodelet/internal/apis"
+	"nodelet.dev/nodelet/internal/apis/apps"
+	"nodelet.dev/nodelet/internal/apis/objects"
+	"nodelet.dev/nodelet/internal/network/services"
+	"nodelet.dev/nodelet/internal/pod"
+)
+
+// addServices adds the Services with their addresses, and the Endpoints and EndpointSlices that controllers would create.
+func (p *projection) addServices() {
+	mirrored := services.Declare(objects.Of[*corev1.Endpoints](p.Objects), nil)
+	for i := range p.Services {
+		s := &p.Services[i]
+		o := objects.Copy(s.Service.Service)
+		o.Status = corev1.ServiceStatus{}
+		if all := p.Node.Status.Addresses; o.Spec.Type == corev1.ServiceTypeLoadBalancer && all[0].Type == corev1.NodeInternalIP {
+			o.Status.LoadBalancer.Ingress = []corev1.LoadBalancerIngress{{IP: all[0].Address}}
+		}
+		p.add("v1", apis.KindService, o)
+		derived := metav1.ObjectMeta{Namespace: o.Namespace, Name: o.Name, Labels: o.Labels, CreationTimestamp: o.CreationTimestamp}
+		list := mirrored[pod.KeyOf(o)]
+		if len(o.Spec.Selector) > 0 && o.Spec.Type != corev1.ServiceTypeExternalName {
+			list = p.slicesOf(s)
+			p.add("v1", apis.KindEndpoints, &corev1.Endpoints{ObjectMeta: derived, Subsets: subsetsOf(list)})
+		}
+		derived.OwnerReferences = ownedBy(o)
+		derived.Labels = apps.Merge(o.Labels, map[string]string{discoveryv1.LabelServiceName: o.Name, discoveryv1.LabelManagedBy: "nodelet.dev"})
+		for n, slice := range list {
+			slice.ObjectMeta, slice.AddressType = derived, discoveryv1.AddressTypeIPv4
+			slice.Name = fmt.Sprintf("%s-nodelet-%d", o.Name, n)
+			p.add(discoveryv1.SchemeGroupVersion.String(), apis.KindEndpointSlice, slice)
+		}
+	}
+}
+
+// slicesOf returns one slice for each combination of target ports, and an empty one if no pod has an address.
+func (p *projection) slicesOf(s *services.State) []*discoveryv1.EndpointSlice {
+	byPorts := map[string]*discoveryv1.EndpointSlice{}
+	for _, m := range s.Matched {
+		if !m.Address.IsValid() {
+			continue
+		}
+		slice, key := &discoveryv1.EndpointSlice{}, ""
+		for i := range s.Spec.Ports {
+			port := &s.Spec.Ports[i]
+			number := int32(m.TargetPort(port))
+			if key += fmt.Sprint(number, ","); number != 0 {
+				slice.Ports = append(slice.Ports, discoveryv1.EndpointPort{
+					Name: &port.Name, Protocol: &port.Protocol, Port: &number, AppProtocol: port.AppProtocol,
+				})
+			}
+		}
+		if byPorts[key] == nil {
+			byPorts[key] = slice
+		}
+		e := discoveryv1.Endpoint{
+			Addresses: []string{m.Address.String()}, NodeName: new(p.Node.Name),
+			Conditions: discoveryv1.EndpointConditions{
+				Ready: new(s.Spec.PublishNotReadyAddresses || m.Ready && !m.Stopping), Serving: new(m.Ready), Terminating: new(m.Stopping),
+			},
+			TargetRef: &corev1.ObjectReference{Kind: apis.KindPod, Namespace: m.Namespace, Name: m.Name, UID: m.UID},
+		}
+		if m.Spec.Hostname != "" && m.Spec.Subdomain == s.Name {
+			e.Hostname = &m.Spec.Hostname
+		}
+		byPorts[key].Endpoints = append(byPorts[key].Endpoints, e)
+	}
+	var out []*discoveryv1.EndpointSlice
+	for _, key := range slices.Sorted(maps.Keys(byPorts)) {
+		out = append(out, byPorts[key])
+	}
+	if len(out) == 0 {
+		out = append(out, &discoveryv1.EndpointSlice{})
+	}
+	return out
+}
+
+func subsetsOf(list []*discoveryv1.EndpointSlice) (out []corev1.EndpointSubset) {
+	for _, slice := range list {
+		var subset corev1.EndpointSubset
+		for _, p := range slice.Ports {
+			subset.Ports = append(subset.Ports, corev1.EndpointPort{Name: *p.Name, Port: *p.Port, Protocol: *p.Protocol, AppProtocol: p.AppProtocol})
+		}
+		for _, e := range slice.Endpoints {
+			a := corev1.EndpointAddress{IP: e.Addresses[0], NodeName: e.NodeName, TargetRef: e.TargetRef}
+			if e.Hostname != nil {
+				a.Hostname = *e.Hostname
+			}
+			if *e.Conditions.Ready {
+				subset.Addresses = append(subset.Addresses, a)
+			} else if !*e.Conditions.Terminating {
+				subset.NotReadyAddresses = append(subset.NotReadyAddresses, a)
+			}
+		}
+		if len(subset.Addresses)+len(subset.NotReadyAddresses) > 0 {
+			out = append(out, subset)
+		}
+	}
+	return out
+}

@@ -1,0 +1,179 @@
+package apiview
+
+import (
+	"maps"
+	"reflect"
+	"slices"
+	"time"
+
+	appsv1 "k8s.io/api/apps/v1"
+	batchv1 "k8s.io/api/batch/v1"
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	corev1api "k8s.io/kubernetes/pkg/apis/core/v1"
+	"k8s.io/utils/ptr"
+
+	"nodelet.dev/nodelet/internal/apis"
+	"nodelet.dev/nodelet/internal/apis/apps"
+	"nodelet.dev/nodelet/internal/apis/objects"
+	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/podmanager"
+	"nodelet.dev/nodelet/internal/podmanager/workload"
+)
+
+// addWorkload adds a workload with its status. The pod manager decides on a spec as soon as it has it, so the observed
+// generation is always the current one.
+func (p *projection) addWorkload(w podmanager.WorkloadDetail) {
+	o := withDefaults(w.Object)
+	o.SetUID(apps.KeyOf(o).UID())
+	latest := earliest(p.Now, w.State.Since)
+	for _, m := range w.Members {
+		latest = earliest(latest, m.Created.Wall)
+	}
+	p.setCreated(o, latest)
+	m := p.memoryOf(o.GetUID())
+	if spec := reflect.ValueOf(w.Object).Elem().FieldByName("Spec").Addr().Interface(); !reflect.DeepEqual(spec, m.spec) {
+		m.spec, m.generation = spec, m.generation+1
+	}
+	o.SetGeneration(m.generation)
+	p.add(workload.VersionOf(o), apps.KindOf(o), o)
+
+	n := workload.Count(w.Status, w.State, w.Members)
+	switch o := o.(type) {
+	case *appsv1.Deployment:
+		o.Status = p.deploymentStatus(o, w.Status, n)
+	case *appsv1.ReplicaSet:
+		o.Status = appsv1.ReplicaSetStatus{
+			ObservedGeneration: o.Generation, Replicas: n.Pods, FullyLabeledReplicas: n.Pods, ReadyReplicas: n.Ready, AvailableReplicas: n.Available,
+		}
+	case *corev1.ReplicationController:
+		o.Status = corev1.ReplicationControllerStatus{
+			ObservedGeneration: o.Generation, Replicas: n.Pods, FullyLabeledReplicas: n.Pods, ReadyReplicas: n.Ready, AvailableReplicas: n.Available,
+		}
+	case *appsv1.StatefulSet:
+		o.Status = statefulSetStatus(o, w, n)
+	case *appsv1.DaemonSet: // these count nodes
+		want := int32(w.Status.Replicas)
+		o.Status = appsv1.DaemonSetStatus{
+			ObservedGeneration: o.Generation, DesiredNumberScheduled: want, CurrentNumberScheduled: min(n.Pods, want),
+			NumberReady: min(n.Ready, want), NumberAvailable: min(n.Available, want), NumberUnavailable: max(0, want-n.Available),
+		}
+		if n.Updated == n.Pods && n.Pods <= want { // and the surge pod is gone
+			o.Status.UpdatedNumberScheduled = n.Updated
+		}
+	case *batchv1.Job:
+		p.setJobStatus(o, w.State.Runs[o.Name], w.Status, n.Ready)
+	case *batchv1.CronJob:
+		p.addRuns(o, w)
+	}
+}
+
+// withDefaults returns a copy of a workload whose template has its defaults too.
+func withDefaults[T apps.Object](o T) T {
+	o = objects.Copy(o)
+	t := corev1.PodTemplate{Template: *apis.TemplateOf(o).DeepCopy()}
+	corev1api.SetObjectDefaults_PodTemplate(&t)
+	if rc, ok := any(o).(*corev1.ReplicationController); ok { // the only template behind a pointer
+		rc.Spec.Template = &t.Template
+	}
+	*apis.TemplateOf(o) = t.Template
+	return o
+}
+
+func (p *projection) deploymentStatus(o *appsv1.Deployment, s apps.Status, n workload.Counts) appsv1.DeploymentStatus {
+	want := int32(s.Replicas)
+	available := appsv1.DeploymentCondition{Type: appsv1.DeploymentAvailable, Status: corev1.ConditionTrue, Reason: "MinimumReplicasAvailable"}
+	if int(n.Available) < workload.MinAvailable(o) {
+		available.Status, available.Reason = corev1.ConditionFalse, "MinimumReplicasUnavailable"
+	}
+	// Tools depend on Kubernetes' reasons, although there are no ReplicaSets here.
+	progress := appsv1.DeploymentCondition{
+		Type: appsv1.DeploymentProgressing, Status: corev1.ConditionTrue, Reason: "ReplicaSetUpdated", Message: s.Message,
+	}
+	switch {
+	case s.Reason == apps.ReasonStuck || s.Reason == apps.ReasonRolledBack:
+		progress.Status, progress.Reason = corev1.ConditionFalse, apps.ReasonStuck
+	case o.Spec.Paused:
+		progress.Status, progress.Reason = corev1.ConditionUnknown, "DeploymentPaused"
+	case n.Pods == want && n.Updated == want && n.Available == want:
+		progress.Reason = "NewReplicaSetAvailable"
+	}
+	out := appsv1.DeploymentStatus{
+		ObservedGeneration: o.Generation, Replicas: n.Pods, UpdatedReplicas: n.Updated, ReadyReplicas: n.Ready, AvailableReplicas: n.Available,
+		UnavailableReplicas: max(0, want-n.Available),
+	}
+	for _, c := range []appsv1.DeploymentCondition{available, progress} {
+		c.LastTransitionTime = p.since(o.UID, string(c.Type), c.Status)
+		c.LastUpdateTime = c.LastTransitionTime
+		out.Conditions = append(out.Conditions, c)
+	}
+	return out
+}
+
+func statefulSetStatus(o *appsv1.StatefulSet, w podmanager.WorkloadDetail, n workload.Counts) appsv1.StatefulSetStatus {
+	out := appsv1.StatefulSetStatus{
+		ObservedGeneration: o.Generation, Replicas: n.Pods, UpdatedReplicas: n.Updated, ReadyReplicas: n.Ready, AvailableReplicas: n.Available,
+		UpdateRevision: w.Status.Revision, CurrentRevision: w.Status.Revision, CurrentReplicas: n.Updated,
+	}
+	if current := w.State.Rollout.Current; current != nil && n.Updated < n.Pods {
+		out.CurrentRevision, out.CurrentReplicas = current.Labels[appsv1.ControllerRevisionHashLabelKey], n.Pods-n.Updated
+	}
+	return out
+}
+
+// setJobStatus also sets the selector that an API server generates, which leads clients to the pods.
+func (p *projection) setJobStatus(o *batchv1.Job, run workload.Run, s apps.Status, ready int32) {
+	if !ptr.Deref(o.Spec.ManualSelector, false) {
+		o.Spec.Selector = &metav1.LabelSelector{MatchLabels: map[string]string{batchv1.ControllerUidLabel: string(o.UID)}}
+		o.Spec.Template.Labels = apps.Merge(o.Spec.Template.Labels, o.Spec.Selector.MatchLabels)
+	}
+	o.Status = batchv1.JobStatus{Active: int32(s.Active), Succeeded: int32(s.Succeeded), Failed: int32(s.Failed), Ready: &ready}
+	c := batchv1.JobCondition{Type: batchv1.JobFailed, Status: corev1.ConditionTrue}
+	switch result := run.Result; {
+	case result != nil:
+		c.Reason, c.Message, c.LastTransitionTime = result.Reason, result.Message, metav1.NewTime(result.At.Wall)
+		if result.Complete {
+			c.Type, o.Status.CompletionTime = batchv1.JobComplete, timeOrNil(result.At.Wall)
+		}
+	case s.Reason == apps.ReasonSuspended:
+		c.Type, c.Reason, c.LastTransitionTime = batchv1.JobSuspended, "JobSuspended", p.since(o.UID, s.Reason, c.Status)
+		o.Status.Conditions = []batchv1.JobCondition{c}
+		return
+	}
+	o.Status.StartTime = timeOrNil(run.Started.Wall)
+	if run.Result != nil {
+		c.LastProbeTime = c.LastTransitionTime
+		o.Status.Conditions = []batchv1.JobCondition{c}
+	}
+}
+
+// addRuns adds the Jobs of a CronJob and sets its status.
+func (p *projection) addRuns(o *batchv1.CronJob, w podmanager.WorkloadDetail) {
+	o.Status = batchv1.CronJobStatus{LastScheduleTime: timeOrNil(w.Status.Last)}
+	for _, name := range slices.Sorted(maps.Keys(w.State.Runs)) {
+		run := w.State.Runs[name]
+		job := &batchv1.Job{Spec: run.Spec, ObjectMeta: metav1.ObjectMeta{
+			Namespace: o.Namespace, Name: name, Labels: o.Spec.JobTemplate.Labels, Generation: 1, OwnerReferences: ownedBy(o),
+			CreationTimestamp: metav1.NewTime(run.Started.Wall),
+			Annotations: apps.Merge(o.Spec.JobTemplate.Annotations, map[string]string{
+				apps.Annotation: "CronJob/" + o.Name, pod.OriginAnnotation: o.Annotations[pod.OriginAnnotation],
+			}),
+		}}
+		status, ready := workload.RunStatus(job, run, w.Members)
+		job = withDefaults(job)
+		p.add(workload.VersionOf(job), "Job", job)
+		p.setJobStatus(job, run, status, ready)
+		if run.Result == nil {
+			o.Status.Active = append(o.Status.Active, referenceTo(job))
+		} else if run.Result.Complete {
+			o.Status.LastSuccessfulTime = job.Status.CompletionTime
+		}
+	}
+}
+
+func timeOrNil(t time.Time) *metav1.Time {
+	if t.IsZero() {
+		return nil
+	}
+	return &metav1.Time{Time: t}
+}

@@ -1,0 +1,150 @@
+package agent
+
+import (
+	"context"
+	"encoding/json"
+	"net/http"
+	"path/filepath"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"golang.org/x/sys/unix"
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/types"
+	statsapi "k8s.io/kubelet/pkg/apis/stats/v1alpha1"
+
+	"nodelet.dev/nodelet/internal/agent/apiview"
+	"nodelet.dev/nodelet/internal/apis"
+	"nodelet.dev/nodelet/internal/apis/claims"
+	"nodelet.dev/nodelet/internal/apis/kruise"
+	"nodelet.dev/nodelet/internal/apis/objects"
+	"nodelet.dev/nodelet/internal/cluster/registration"
+	"nodelet.dev/nodelet/internal/host"
+	"nodelet.dev/nodelet/internal/node/cgroups"
+	"nodelet.dev/nodelet/internal/node/stats"
+	"nodelet.dev/nodelet/internal/server/kubeapi"
+)
+
+const (
+	// startupWait is how long a new agent delays reads until it knows all objects. Informers would take a missing
+	// object for deleted.
+	startupWait = 5 * time.Second
+	// readSyncTimeout limits the wait for the manifest directory. After a timeout, reads do not wait for readSyncPause.
+	readSyncTimeout, readSyncPause = 3 * time.Second, time.Minute
+	// healthTimeout limits the runtime calls for the Node's status, and healthMaxAge their rate.
+	healthTimeout, healthMaxAge = 3 * time.Second, 5 * time.Second
+)
+
+// kubeView is the source of the read-only Kubernetes API.
+type kubeView struct {
+	a *Agent
+	// syncAfter is the uptime before which reads do not wait for the manifest directory.
+	syncAfter atomic.Int64
+
+	// Only snapshot uses the remaining fields.
+	view    apiview.View
+	node    registration.Input
+	checked time.Time
+	created metav1.Time
+}
+
+// newKubeAPI returns the handler of the read-only Kubernetes API. It works only while it serves a request.
+func (a *Agent) newKubeAPI(ctx context.Context) http.Handler {
+	version := registration.StandaloneVersion(a.Version)
+	k := &kubeView{a: a, created: metav1.NewTime(creationTime(a.cfg.RootDirectory))}
+	k.node.System = registration.SystemInfo("/", a.Facts, version)
+	meter := sync.OnceValues(func() (*stats.Provider, error) {
+		g := a.gauge
+		return stats.New(stats.Options{Node: a.Facts.Name, Runtime: g.Runtime, Cgroups: cgroups.NewMeter(g.Cgroups), Gauge: g, Volumes: g.Volumes})
+	})
+	return kubeapi.New(ctx, kubeapi.Options{
+		Version: version, Kubelet: a.api, Snapshot: k.snapshot, Sync: k.sync,
+		Usage: func(ctx context.Context, pods []corev1.Pod) (*statsapi.Summary, error) {
+			p, err := meter()
+			if err != nil {
+				return nil, err
+			}
+			return p.Usage(ctx, pods)
+		},
+	})
+}
+
+// sync keeps `kubectl rollout status` after `nodelet apply` from reporting on the previous version.
+func (k *kubeView) sync(ctx context.Context) {
+	if k.a.Uptime() < time.Duration(k.syncAfter.Load()) {
+		return
+	}
+	bounded, cancel := context.WithTimeout(ctx, readSyncTimeout)
+	defer cancel()
+	if !k.a.syncSources(bounded) && ctx.Err() == nil {
+		k.syncAfter.Store(int64(k.a.Uptime() + readSyncPause))
+	}
+	_ = k.a.loop.call(ctx, func() error { return nil }) // the loop has received the manifests, and must finish handling them
+}
+
+func (k *kubeView) snapshot(ctx context.Context) (out kubeapi.Snapshot, err error) {
+	a := k.a
+	for !a.Cache.Sources().Complete() && a.Uptime() < startupWait && ctx.Err() == nil {
+		host.Sleep(ctx, 50*time.Millisecond)
+	}
+	in := apiview.Input{
+		Node: k.describeNode(ctx), Namespaces: a.Current.Load().NamespaceLabels, Created: creationTime,
+		Binding: func(key types.NamespacedName) claims.Binding { c, _ := a.loop.claims.Get(key); return c.Binding },
+	}
+	// The channel is taken first, so that no later change is missed.
+	if err := a.loop.call(ctx, func() error {
+		out.StateChanged, in.Workloads = a.loop.changed.Next(), a.loop.manager.WorkloadDetails()
+		return nil
+	}); err != nil {
+		return kubeapi.Snapshot{}, err
+	}
+	in.Events, _, out.EventsChanged = a.events.Since(0)
+	in.Now, in.Pods, in.Services = time.Now(), a.Pods(ctx).Items, a.services.States()
+	for _, kind := range apis.Kinds() {
+		in.Objects = append(in.Objects, a.components.Objects.List(objects.Kind(kind))...)
+	}
+	for _, s := range a.SidecarSets() {
+		set := &kruise.SidecarSet{}
+		if err := json.Unmarshal(s.Object, set); err != nil {
+			return out, err
+		}
+		in.Objects = append(in.Objects, set)
+	}
+	out.Objects = k.view.Project(in)
+	return out, nil
+}
+
+func (k *kubeView) describeNode(ctx context.Context) corev1.Node {
+	a, in := k.a, &k.node
+	if time.Since(k.checked) >= healthMaxAge {
+		bounded, cancel := context.WithTimeout(ctx, healthTimeout)
+		defer cancel()
+		if status, err := a.client.Status(bounded); err == nil {
+			in.Runtime = status
+		}
+		if problems := nodeProblems(bounded, a.api); ctx.Err() == nil { // a client that hangs up is no problem of the node
+			in.Problems, k.checked = problems, time.Now()
+		}
+	}
+	c := a.Current.Load()
+	in.Facts, in.MaxPods, in.Pressures = a.Facts, c.MaxPods, a.Holding()
+	return corev1.Node{
+		ObjectMeta: metav1.ObjectMeta{Name: a.Facts.Name, Labels: nodeLabels(c.NodeLabels, a.Facts.Name), CreationTimestamp: k.created},
+		Spec:       corev1.NodeSpec{Unschedulable: a.Suspended() != ""},
+		Status:     registration.Status(*in),
+	}
+}
+
+// creationTime returns when a file was created, or else last modified. It is zero for a URL.
+func creationTime(path string) time.Time {
+	var s unix.Statx_t
+	if !filepath.IsAbs(path) || unix.Statx(unix.AT_FDCWD, path, 0, unix.STATX_BTIME|unix.STATX_MTIME, &s) != nil {
+		return time.Time{}
+	}
+	if s.Mask&unix.STATX_BTIME != 0 && s.Btime.Sec > 0 {
+		return time.Unix(s.Btime.Sec, 0)
+	}
+	return time.Unix(s.Mtime.Sec, 0)
+}
