@@ -73,6 +73,7 @@ func (a *Agent) Run(ctx context.Context, ready func()) error {
 	defer stop()
 	a.start(func() {
 		// Serving before the pods are loaded would report an empty list.
+		a.openKubeAPI()
 		a.outer.run("server", func(ctx context.Context) error { return server.Serve(ctx, listener, a) })
 		if address := a.cfg.MetricsBindAddress; address != "" {
 			record := a.recordListening("Metrics", "The metrics are served on "+address)

@@ -1,12 +1,30 @@
 package agent
 
 import (
+	"context"
 	"net/http"
 
 	clientcmdv1 "k8s.io/client-go/tools/clientcmd/api/v1"
 
 	"nodelet.dev/nodelet/internal/apis/agentapi"
+	"nodelet.dev/nodelet/internal/server/kubeapi/access"
 )
+
+// openKubeAPI serves the read-only Kubernetes API whenever it is enabled. A cluster has an API server of its own.
+func (a *Agent) openKubeAPI() {
+	if a.cfg.Joins() {
+		return
+	}
+	a.gate = access.Open(a.outer.ctx, access.Options{
+		Store: a.store, NodeName: a.components.Facts.Name, HostIPs: a.loop.addresses.Get, NewHandler: a.newKubeAPI,
+		Report: a.recordListening("KubeAPI", "The Kubernetes API is served"),
+	})
+	a.outer.run("kubeapi", func(ctx context.Context) error {
+		<-ctx.Done()
+		a.gate.Close()
+		return nil
+	})
+}
 
 // EnableKubeAPI implements server.Credentials.
 func (a api) EnableKubeAPI(address string, view bool) (*clientcmdv1.Config, error) {

@@ -38,8 +38,8 @@ type settings struct {
 type Options struct {
 	Store    *store.Store
 	NodeName string
-	// HostIP returns the address that clients use when the listener has a wildcard address.
-	HostIP func() string
+	// HostIPs returns the node's addresses. Clients use the first when the listener has a wildcard address.
+	HostIPs func() []string
 	// NewHandler returns the API. Its context is canceled when the listener closes.
 	NewHandler func(context.Context) http.Handler
 	// Report receives the reason why an enabled listener cannot serve, and nil once it can.
@@ -181,7 +181,7 @@ func (g *Gate) serve(ctx context.Context, s settings, l net.Listener) error {
 // host returns the IP address at which clients reach the listener.
 func (g *Gate) host(s settings) string {
 	if s.Address.Addr().IsUnspecified() {
-		return cmp.Or(g.o.HostIP(), "127.0.0.1")
+		return cmp.Or(cmp.Or(g.o.HostIPs()...), "127.0.0.1")
 	}
 	return s.Address.Addr().WithZone("").String()
 }

@@ -41,7 +41,8 @@ func newMachine(t *testing.T) *machine {
 // open serves the user of each request. The response to /watch never ends.
 func (m *machine) open() *Gate {
 	g := Open(m.t.Context(), Options{
-		Store: m.store, NodeName: "edge", HostIP: func() string { return "192.0.2.7" }, Report: func(err error) { m.reports <- err },
+		Store: m.store, NodeName: "edge", HostIPs: func() []string { return []string{"192.0.2.7"} },
+		Report: func(err error) { m.reports <- err },
 		NewHandler: func(context.Context) http.Handler {
 			return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 				fmt.Fprint(w, UserOf(r.Context()))
