@@ -24,13 +24,14 @@ KUBERNETES_VERSION := 1.34.3
 ETCD_VERSION       := 3.4.16
 OPENKRUISE_VERSION := v1.8.0
 HELM_VERSION       := 4.2.0
+CLIENTS            := k9s=0.50.18 stern=1.34.0 prometheus=2.34.0
 KUBERNETES_DIR     := $(TOOLS)/kubernetes-$(KUBERNETES_VERSION)
 KUBEADM_DIR        := $(TOOLS)/kubeadm-$(KUBERNETES_VERSION)
 SUITE_DIR          := $(TOOLS)/conformance
 
 # Debian packages. The tests also build images from PostgreSQL, Redis and nginx.
 DEMO_PACKAGES := containerd runc containernetworking-plugins busybox-static iptables nftables iproute2 systemd groff-base
-PACKAGES      := $(DEMO_PACKAGES) postgresql redis-tools xz-utils
+PACKAGES      := $(DEMO_PACKAGES) postgresql redis-tools xz-utils bind9-dnsutils musl-tools
 # Installing nginx or Prometheus would start a server, so their packages are only unpacked.
 NGINX_DIR      := $(BIN)/nginx
 PROMETHEUS_DIR := $(BIN)/prometheus
@@ -232,6 +233,10 @@ test-cluster: deps containerd controlplane $(TOOLS)/gotestsum ## test nodelet as
 test-prometheus: deps containerd controlplane $(PROMETHEUS_DIR)/usr/bin/prometheus ## scrape a cluster node with a real Prometheus, as root
 	go test -count=1 -timeout 20m ./cmd/nodelet/e2e -run '^TestPrometheus$$' -prometheus
 
+test-clients: PACKAGES += tmux
+test-clients: deps controlplane $(TOOLS)/clients/bin/k9s ## use the read-only Kubernetes API with k9s, stern and Prometheus, as root
+	E2E_CLIENTS=$(TOOLS)/clients/bin go test -count=1 -timeout 20m ./cmd/nodelet/e2e -run '^TestKubernetesClients$$'
+
 test-openkruise: deps containerd controlplane $(TOOLS)/openkruise/manager $(TOOLS)/gotestsum ## test in-place updates by OpenKruise in a cluster, as root
 	$(SUM) --packages=./cmd/nodelet/e2e -- -count=1 -timeout 20m -run '^TestRealOpenKruise$$'
 
@@ -306,6 +311,10 @@ $(KUBEADM_DIR)/bin/helm:
 	@command -v micromamba > /dev/null || { echo "install micromamba, or put these into $(@D): kubeadm, kubelet, helm"; exit 1; }
 	micromamba create -q -y -p $(KUBEADM_DIR) -c conda-forge kubernetes-node=$(KUBERNETES_VERSION) kubernetes-helm=$(HELM_VERSION)
 
+$(TOOLS)/clients/bin/k9s:
+	@command -v micromamba > /dev/null || { echo "install micromamba, or put these into $(@D): k9s, stern, prometheus"; exit 1; }
+	micromamba create -q -y -p $(TOOLS)/clients -c conda-forge $(CLIENTS)
+
 # `go install` builds no module that has replace lines, so it is built in a copy.
 $(TOOLS)/openkruise/manager:
 	@echo "==> building OpenKruise $(OPENKRUISE_VERSION): it takes some minutes"; rm -rf $(@D)
@@ -330,4 +339,4 @@ $(TOOLS)/nfpm:
 help: ## list the targets
 	@awk 'BEGIN {FS = ":.*## "} /^## / {sub(/^## /, ""); printf "\n%s\n", $$0} /^[a-z-]+:.*## / {printf "  %-16s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
 
-.PHONY: demo demo-down demo-hot test build docs tree install uninstall package packages test-packages test-go-install check fmt vet lint arch compat surface api-baseline deadcode lean test-unit test-race test-real test-cluster test-openkruise test-kubeadm test-conformance test-prometheus test-vm test-vm-kubeadm sim kill bench fuzz golden deps tools containerd controlplane help
+.PHONY: demo demo-down demo-hot test build docs tree install uninstall package packages test-packages test-go-install check fmt vet lint arch compat surface api-baseline deadcode lean test-unit test-race test-real test-cluster test-openkruise test-kubeadm test-conformance test-clients test-prometheus test-vm test-vm-kubeadm sim kill bench fuzz golden deps tools containerd controlplane help
