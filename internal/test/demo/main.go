@@ -84,14 +84,29 @@ func (d demo) up(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	if err := d.kubeconfig(ctx); err != nil {
+		return err
+	}
 	fmt.Printf("\n%s\n", text)
 	fmt.Printf(`Try next:
   %[1]s status --run-dir %[2]s
+  export KUBECONFIG=%[4]s; kubectl get all    # or k9s
   sed -i 's/It works/Hello/' %[3]s/web.yaml   # the new pod starts when the old one has stopped
   rm %[3]s/sidecar.yaml                       # the pod stops, and nothing of it stays
 Remove it all: make demo-down
-`, d.nodelet, d.path("run"), d.path("manifests"))
+`, d.nodelet, d.path("run"), d.path("manifests"), d.path("kubeconfig"))
 	return nil
+}
+
+// kubeconfig enables the Kubernetes API on a free port, which leaves 6443 to an installed nodelet.
+func (d demo) kubeconfig(ctx context.Context) error {
+	cmd := exec.CommandContext(ctx, d.nodelet, "kubeconfig", "--address", "127.0.0.1:0", "--run-dir", d.path("run"))
+	cmd.Stderr = os.Stderr
+	text, err := cmd.Output()
+	if err != nil {
+		return fmt.Errorf("cannot get a kubeconfig: %w", err)
+	}
+	return os.WriteFile(d.path("kubeconfig"), text, 0o600)
 }
 
 // containerd starts the private runtime, or finds the one of an earlier run.
