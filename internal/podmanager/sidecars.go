@@ -283,7 +283,9 @@ func (s *sidecars) render(c *instance, desired *corev1.Pod, has pod.Sidecars) (*
 	if err != nil {
 		return nil, err
 	}
-	return s.node.bind(specdiff.Apply(c.pod, composed, c.pod.UID)), nil
+	next := specdiff.Apply(c.pod, composed, c.pod.UID)
+	c.keepDebugContainers(next)
+	return s.node.bind(next), nil
 }
 
 // adopt is compose for an orphan: it injects only the matching sets whose containers exist.

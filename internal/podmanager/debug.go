@@ -1,0 +1,95 @@
+package podmanager
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/types"
+	"k8s.io/apimachinery/pkg/util/validation/field"
+
+	"nodelet.dev/nodelet/internal/apis"
+	"nodelet.dev/nodelet/internal/pod"
+)
+
+// debugContainersMax limits the debug containers of a pod, including those that have exited.
+const debugContainersMax = 20
+
+// AddDebugContainer adds an ephemeral container that Check allowed. The container is part of the instance's effective
+// pod and not of the declared one, so sources and workloads see no change, and it is deleted with the instance.
+type AddDebugContainer struct {
+	UID       types.UID
+	Container corev1.EphemeralContainer
+}
+
+// Check returns an error if the container cannot be added.
+func (e AddDebugContainer) Check(m *Manager) error {
+	c := m.pods.instances[e.UID]
+	switch {
+	case c == nil:
+		return errors.New("the pod has not started, or has been replaced")
+	case pod.FromCluster(c.pod):
+		return fmt.Errorf("the pod belongs to the cluster; use: kubectl debug -n %s %s --image %s",
+			c.pod.Namespace, c.pod.Name, e.Container.Image)
+	case c.deleting || c.failing:
+		return errors.New("the pod is terminating")
+	case c.suspended != nil:
+		return fmt.Errorf("the pod is not running: %s", c.suspended.Message)
+	case c.ended():
+		return fmt.Errorf("the pod has ended: it is %s", c.report.Status.Phase)
+	case len(c.debugContainers()) >= debugContainersMax:
+		return fmt.Errorf("the pod has %d debug containers, which is the limit; they are removed when the pod is replaced",
+			debugContainersMax)
+	}
+	name := e.Container.Name
+	// A container that a manifest no longer declares keeps its record, and would not start again.
+	if pod.KindOf(&c.pod.Spec, name) != pod.KindUnknown || c.report.Record.Container(name).Exit != nil {
+		return fmt.Errorf("the container name %q is already used in the pod", name)
+	}
+	next := e.addTo(c.resize.wanted)
+	// The rest of the pod is admitted already, and has fields that only the node may set.
+	errs := slices.DeleteFunc(append(apis.Validate(next), apis.Unsupported(next)...), func(err *field.Error) bool {
+		return !strings.HasPrefix(err.Field, "spec.ephemeralContainers")
+	})
+	if len(errs) > 0 {
+		return errs.ToAggregate()
+	}
+	if why := m.node.Guard.ForbidsChange(c.resize.wanted, next, m.node.Security); why != nil {
+		return fmt.Errorf("%s; choose another --profile", strings.TrimPrefix(why.Message, "cannot start pod "+pod.KeyOf(next).String()+": "))
+	}
+	return nil
+}
+
+func (e AddDebugContainer) apply(m *Manager) {
+	c := m.pods.instances[e.UID]
+	m.do(c.setVersion(e.addTo(c.resize.wanted), m.now)...)
+	m.do(podEvent(c.pod, corev1.EventTypeNormal, "DebugContainerAdded",
+		fmt.Sprintf("Added debug container %s with image %s", e.Container.Name, e.Container.Image)))
+}
+
+func (e AddDebugContainer) addTo(p *corev1.Pod) *corev1.Pod {
+	out := p.DeepCopy()
+	out.Spec.EphemeralContainers = append(out.Spec.EphemeralContainers, e.Container)
+	return apis.Default(out)
+}
+
+// debugContainers returns the ephemeral containers that the manifest does not declare.
+func (c *instance) debugContainers() (out []corev1.EphemeralContainer) {
+	for _, one := range c.pod.Spec.EphemeralContainers {
+		if pod.KindOf(&c.desired.Spec, one.Name) == pod.KindUnknown {
+			out = append(out, one)
+		}
+	}
+	return out
+}
+
+// keepDebugContainers copies the debug containers into a new version of the pod. A declared name takes precedence.
+func (c *instance) keepDebugContainers(next *corev1.Pod) {
+	for _, one := range c.debugContainers() {
+		if pod.KindOf(&next.Spec, one.Name) == pod.KindUnknown {
+			next.Spec.EphemeralContainers = append(next.Spec.EphemeralContainers, one)
+		}
+	}
+}
