@@ -126,8 +126,9 @@ func routeSurface(t *testing.T, found sets.Set[string]) {
 // routedAgent has the methods that are called to register routes.
 type routedAgent struct{ server.Agent }
 
-func (routedAgent) Metrics() http.Handler      { return http.NotFoundHandler() }
-func (routedAgent) ProbeMetrics() http.Handler { return http.NotFoundHandler() }
+func (routedAgent) Metrics() http.Handler         { return http.NotFoundHandler() }
+func (routedAgent) ProbeMetrics() http.Handler    { return http.NotFoundHandler() }
+func (routedAgent) Inspection() server.Inspection { return nil }
 func (routedAgent) Debug() server.Debug {
 	return server.Debug{Profiling: true, State: func(context.Context) any { return nil }}
 }

@@ -115,6 +115,7 @@ func Handler(a Agent) http.Handler {
 	changeRoutes(mux, a)
 	storageRoutes(mux, a)
 	workloadRoutes(mux, a)
+	inspectionRoutes(mux, a.Inspection())
 	credentialRoutes(mux, a)
 	debugHandlers(mux, a.Debug())
 	return mux

@@ -49,6 +49,8 @@ type agent struct {
 	done      []string
 }
 
+func (*agent) Inspection() server.Inspection { return nil } // tested with the commands
+
 func (a *agent) RestartWorkload(_ context.Context, kind, namespace, name string) (token string, err error) {
 	if kind != "Deployment" {
 		return "", agentapi.Refuse(http.StatusConflict, "%s %s/%s cannot be restarted", kind, namespace, name)

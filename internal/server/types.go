@@ -20,6 +20,7 @@ type Agent interface {
 	Status(ctx context.Context) agentapi.Status
 	SidecarSets() []agentapi.SidecarSetState
 	Services() agentapi.ServiceList
+	Inspection() Inspection
 	Debug() Debug
 }
 

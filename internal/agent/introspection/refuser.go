@@ -5,10 +5,13 @@ import (
 	"net/http"
 	"net/url"
 
+	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
 	clientcmdv1 "k8s.io/client-go/tools/clientcmd/api/v1"
+	statsapi "k8s.io/kubelet/pkg/apis/stats/v1alpha1"
 
 	"nodelet.dev/nodelet/internal/apis/agentapi"
+	"nodelet.dev/nodelet/internal/server"
 )
 
 // refuser is the part of a Refusal that answers every request with the same error.
@@ -80,4 +83,20 @@ func (r refuser) DeleteClaim(context.Context, types.NamespacedName) error { retu
 // ForgetJob implements server.Storage.
 func (r refuser) ForgetJob(context.Context, types.NamespacedName) (agentapi.ForgottenJob, error) {
 	return agentapi.ForgottenJob{}, r.unknown()
+}
+
+// Inspection implements server.Agent.
+func (r refuser) Inspection() server.Inspection { return r }
+
+// Usage implements server.Inspection.
+func (r refuser) Usage(context.Context) (*statsapi.Summary, error) { return nil, r.unknown() }
+
+// Service implements server.Inspection.
+func (r refuser) Service(context.Context, types.NamespacedName) (*corev1.Service, error) {
+	return nil, r.unknown()
+}
+
+// AddDebugContainer implements server.Inspection.
+func (r refuser) AddDebugContainer(context.Context, types.UID, corev1.EphemeralContainer) error {
+	return r.unknown()
 }

@@ -1,0 +1,70 @@
+package agent
+
+import (
+	"context"
+	"net/http"
+
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/types"
+	"k8s.io/klog/v2"
+	statsapi "k8s.io/kubelet/pkg/apis/stats/v1alpha1"
+
+	"nodelet.dev/nodelet/internal/apis/agentapi"
+	"nodelet.dev/nodelet/internal/node/cgroups"
+	"nodelet.dev/nodelet/internal/node/stats"
+	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/podmanager"
+	"nodelet.dev/nodelet/internal/server"
+)
+
+// inspector implements server.Inspection.
+type inspector struct{ api }
+
+// Inspection implements server.Agent.
+func (a api) Inspection() server.Inspection { return inspector{a} }
+
+// Usage implements server.Inspection. A new Provider measures twice, a second apart, so the CPU usage is current and
+// covers pods that have just started.
+func (a inspector) Usage(ctx context.Context) (*statsapi.Summary, error) {
+	provider, err := stats.New(stats.Options{
+		Node: a.Facts.Name, Runtime: a.gauge.Runtime, Cgroups: cgroups.NewMeter(a.gauge.Cgroups), Gauge: a.gauge, Volumes: a.gauge.Volumes,
+	})
+	if err != nil {
+		return nil, err
+	}
+	summary, err := provider.Usage(ctx, a.Pods(ctx).Items)
+	if err != nil && summary != nil && len(summary.Pods) > 0 { // one hung container must not hide the others
+		klog.InfoS("Cannot measure all pods", "err", err)
+		return summary, nil
+	}
+	return summary, err
+}
+
+// Service implements server.Inspection.
+func (a inspector) Service(ctx context.Context, key types.NamespacedName) (*corev1.Service, error) {
+	var all []*corev1.Service
+	if err := a.loop.call(ctx, func() error { all = a.loop.objects.Services(); return nil }); err != nil {
+		return nil, err
+	}
+	for _, s := range all {
+		if pod.KeyOf(s) == key {
+			return s, nil
+		}
+	}
+	return nil, agentapi.Refuse(http.StatusNotFound, "Service %q does not exist in namespace %q", key.Name, key.Namespace)
+}
+
+// AddDebugContainer implements server.Inspection.
+func (a inspector) AddDebugContainer(ctx context.Context, uid types.UID, c corev1.EphemeralContainer) error {
+	err := a.loop.Do(ctx, func(m *podmanager.Manager) (podmanager.Event, error) {
+		add := podmanager.AddDebugContainer{UID: uid, Container: c}
+		if err := add.Check(m); err != nil {
+			return nil, agentapi.Refuse(http.StatusConflict, "%v", err)
+		}
+		return add, nil
+	})
+	if err == nil { // no manifest could restore the container after a crash
+		stored(uid, a.Store.Sync(uid))
+	}
+	return err
+}

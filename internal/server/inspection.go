@@ -1,0 +1,45 @@
+package server
+
+import (
+	"context"
+	"encoding/json"
+	"net/http"
+
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/types"
+	statsapi "k8s.io/kubelet/pkg/apis/stats/v1alpha1"
+
+	"nodelet.dev/nodelet/internal/apis/agentapi"
+	"nodelet.dev/nodelet/internal/host/readlimit"
+)
+
+// debugContainerBytesMax limits the JSON of a debug container, which is stored with its pod.
+const debugContainerBytesMax = 64 << 10
+
+// Inspection serves the commands that look into running pods.
+type Inspection interface {
+	// Usage measures the CPU and memory usage of the node and its pods.
+	Usage(ctx context.Context) (*statsapi.Summary, error)
+	// Service returns a Service of the local sources, with its defaults.
+	Service(ctx context.Context, key types.NamespacedName) (*corev1.Service, error)
+	// AddDebugContainer adds an ephemeral container to a local pod.
+	AddDebugContainer(ctx context.Context, uid types.UID, c corev1.EphemeralContainer) error
+}
+
+func inspectionRoutes(mux *http.ServeMux, a Inspection) {
+	mux.HandleFunc("GET /usage", answer(func(r *http.Request) (*statsapi.Summary, error) { return a.Usage(r.Context()) }))
+	mux.HandleFunc("GET /services/{namespace}/{name}", answer(func(r *http.Request) (*corev1.Service, error) {
+		return a.Service(r.Context(), types.NamespacedName{Namespace: r.PathValue("namespace"), Name: r.PathValue("name")})
+	}))
+	mux.HandleFunc("POST /debugContainers/{uid}", answer(func(r *http.Request) (done, error) {
+		var c corev1.EphemeralContainer
+		body, err := readlimit.All(r.Body, debugContainerBytesMax)
+		if err == nil {
+			err = json.Unmarshal(body, &c)
+		}
+		if err != nil {
+			return done{}, agentapi.Refuse(http.StatusBadRequest, "cannot read the container: %v", err)
+		}
+		return done{}, a.AddDebugContainer(r.Context(), types.UID(r.PathValue("uid")), c)
+	}))
+}
