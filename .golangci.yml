@@ -95,6 +95,7 @@ linters:
         pure:
           list-mode: lax
           files:
+            - "**/cmd/nodelet/internal/top/*.go"
             - "**/internal/agent/apiview/*.go"
             - "**/internal/apis/*.go"
             - "**/internal/apis/apps/*.go"
@@ -177,7 +178,7 @@ linters:
       - linters: [lll]
         source: //nolint
       # Only the pure packages are denied the clock.
-      - path-except: ^(internal/(agent/apiview|apis(/(apps|claims|kruise|objects|spelling))?|host/printable|network/services|node/eviction|pod|podmanager(/[a-z]+)?|podsync(/(plan|status))?)|runtime/convert)/[^/]+$
+      - path-except: ^(internal/(agent/apiview|apis(/(apps|claims|kruise|objects|spelling))?|host/printable|network/services|node/eviction|pod|podmanager(/[a-z]+)?|podsync(/(plan|status))?)|runtime/convert|cmd/nodelet/internal/top)/[^/]+$
         linters: [forbidigo]
         text: the decision core takes now
 

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"bytes"
 	"context"
 	"encoding/json"
 	"errors"
@@ -59,11 +60,11 @@ func newClient(runDir string) *client {
 // open asks for a path and returns the body of a good answer. The caller closes
 // it.
 func (c *client) open(ctx context.Context, path string) (io.ReadCloser, error) {
-	return c.request(ctx, http.MethodGet, path)
+	return c.request(ctx, http.MethodGet, path, http.NoBody)
 }
 
-func (c *client) request(ctx context.Context, method, path string) (io.ReadCloser, error) {
-	req, err := http.NewRequestWithContext(ctx, method, "http://nodelet"+path, http.NoBody)
+func (c *client) request(ctx context.Context, method, path string, body io.Reader) (io.ReadCloser, error) {
+	req, err := http.NewRequestWithContext(ctx, method, "http://nodelet"+path, body)
 	if err != nil {
 		return nil, err
 	}
@@ -89,9 +90,11 @@ func (e *refusedError) Error() string {
 	return fmt.Sprintf("cannot get %s: the agent answered %s: %s", e.path, e.status, e.message)
 }
 
-func isNotFound(err error) bool {
+func isNotFound(err error) bool { return hasStatus(err, http.StatusNotFound) }
+
+func hasStatus(err error, code int) bool {
 	refused, is := errors.AsType[*refusedError](err)
-	return is && refused.code == http.StatusNotFound
+	return is && refused.code == code
 }
 
 // isUnavailable reports whether the agent is not running, or stopped in the middle of a response.
@@ -107,7 +110,11 @@ func (c *client) get(ctx context.Context, path string, into any) error {
 
 // do is get for any method.
 func (c *client) do(ctx context.Context, method, path string, into any) error {
-	body, err := c.request(ctx, method, path)
+	return c.send(ctx, method, path, http.NoBody, into)
+}
+
+func (c *client) send(ctx context.Context, method, path string, content io.Reader, into any) error {
+	body, err := c.request(ctx, method, path, content)
 	if err != nil {
 		return err
 	}
@@ -119,11 +126,33 @@ func (c *client) do(ctx context.Context, method, path string, into any) error {
 
 // post asks the agent to change something, in a word that people know.
 func (c *client) post(ctx context.Context, verb, path string, into any) error {
-	err := c.do(ctx, http.MethodPost, path, into)
+	return cannot(verb, c.do(ctx, http.MethodPost, path, into))
+}
+
+// postJSON is post with a body.
+func (c *client) postJSON(ctx context.Context, verb, path string, content, into any) error {
+	text, err := json.Marshal(content)
+	if err != nil {
+		return err
+	}
+	return cannot(verb, c.send(ctx, http.MethodPost, path, bytes.NewReader(text), into))
+}
+
+// cannot rewords a refusal of the agent for the user, and returns any other error unchanged.
+func cannot(verb string, err error) error {
 	if refused, ok := errors.AsType[*refusedError](err); ok {
 		return fmt.Errorf("cannot %s: %s", verb, refused.message)
 	}
 	return err
+}
+
+// openLog is open with only the agent's own message as the error, because that names the pod and the container.
+func (c *client) openLog(ctx context.Context, path string) (io.ReadCloser, error) {
+	body, err := c.open(ctx, path)
+	if refused, ok := errors.AsType[*refusedError](err); ok {
+		return nil, errors.New(refused.message)
+	}
+	return body, err
 }
 
 // unreachable says what to do about an agent that does not answer.

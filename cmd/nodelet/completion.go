@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"strings"
@@ -9,6 +10,12 @@ import (
 	"github.com/spf13/cobra"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/types"
+
+	"nodelet.dev/nodelet/cmd/nodelet/internal/target"
+	"nodelet.dev/nodelet/internal/apis"
+	"nodelet.dev/nodelet/internal/apis/agentapi"
+	"nodelet.dev/nodelet/internal/pod"
 )
 
 // completionTimeout is how long a shell waits for the agent.
@@ -25,49 +32,74 @@ func noFiles(cmd *cobra.Command) {
 	}
 }
 
-// completePod completes the name of a pod as the first argument, and nothing else.
-func completePod(cmd *cobra.Command, args []string, _ string) ([]string, cobra.ShellCompDirective) {
-	return completeObject(cmd, args, func(p *corev1.Pod) []string { return []string{p.Name} })
-}
-
-// completePodOrWorkload also completes the workloads that pods belong to.
-func completePodOrWorkload(cmd *cobra.Command, args []string, _ string) ([]string, cobra.ShellCompDirective) {
-	return completeObject(cmd, args, func(p *corev1.Pod) []string {
-		names := []string{p.Name}
-		for _, owner := range p.OwnerReferences {
-			names = append(names, strings.ToLower(owner.Kind)+"/"+owner.Name)
-		}
-		return names
-	})
-}
-
-func completeObject(cmd *cobra.Command, args []string, namesOf func(*corev1.Pod) []string) ([]string, cobra.ShellCompDirective) {
+// completeTarget completes a pod, a workload or a Service as the first argument.
+func completeTarget(cmd *cobra.Command, args []string, _ string) ([]string, cobra.ShellCompDirective) {
 	if len(args) > 0 {
 		return nil, cobra.ShellCompDirectiveNoFileComp
 	}
-	namespace := ""
-	if f := cmd.Flags().Lookup("namespace"); f != nil {
-		namespace = f.Value.String()
-	}
-	var names []string
+	var objects []types.NamespacedName
 	for _, p := range knownPods(cmd) {
-		for _, name := range namesOf(&p) {
-			switch {
-			case namespace == p.Namespace, namespace == "" && p.Namespace == metav1.NamespaceDefault:
-				names = append(names, name)
-			case namespace == "":
-				names = append(names, p.Namespace+"/"+name)
-			}
+		objects = append(append(objects, pod.KeyOf(&p)), ownerNames(&p)...)
+	}
+	ctx, cancel := completionContext()
+	defer cancel()
+	var services agentapi.ServiceList
+	if agentOf(cmd).get(ctx, "/services", &services) == nil {
+		for _, s := range services.Items {
+			objects = append(objects, types.NamespacedName{Namespace: s.Namespace, Name: "service/" + s.Name})
+		}
+	}
+	return inNamespace(cmd, objects), cobra.ShellCompDirectiveNoFileComp
+}
+
+// completeWorkload completes the workloads that have pods.
+func completeWorkload(cmd *cobra.Command, _ []string, _ string) ([]string, cobra.ShellCompDirective) {
+	var objects []types.NamespacedName
+	for _, p := range knownPods(cmd) {
+		objects = append(objects, ownerNames(&p)...)
+	}
+	return inNamespace(cmd, objects), cobra.ShellCompDirectiveNoFileComp
+}
+
+// completeTop also completes the kinds that top takes before a name.
+func completeTop(cmd *cobra.Command, args []string, begun string) ([]string, cobra.ShellCompDirective) {
+	if len(args) > 0 && apis.KindCalled(args[0]) == apis.KindPod {
+		return completeTarget(cmd, args[1:], begun)
+	}
+	names, directive := completeTarget(cmd, args, begun)
+	if len(args) == 0 {
+		names = append(names, "pod", "node")
+	}
+	return names, directive
+}
+
+// ownerNames returns the workloads of a pod, each with KIND/NAME as its name.
+func ownerNames(p *corev1.Pod) (names []types.NamespacedName) {
+	for _, owner := range target.Owners(p) {
+		names = append(names, types.NamespacedName{Namespace: p.Namespace, Name: strings.ToLower(owner.Kind) + "/" + owner.Name})
+	}
+	return names
+}
+
+// inNamespace returns the arguments that name objects, given the command's --namespace.
+func inNamespace(cmd *cobra.Command, objects []types.NamespacedName) (names []string) {
+	namespace := cmd.Flag("namespace").Value.String()
+	for _, o := range objects {
+		switch {
+		case o.Namespace == cmp.Or(namespace, metav1.NamespaceDefault):
+			names = append(names, o.Name)
+		case namespace == "":
+			names = append(names, o.String())
 		}
 	}
 	slices.Sort(names)
-	return slices.Compact(names), cobra.ShellCompDirectiveNoFileComp
+	return slices.Compact(names)
 }
 
-// completePodAndContainer completes a pod and then one of its containers.
-func completePodAndContainer(cmd *cobra.Command, args []string, begun string) ([]string, cobra.ShellCompDirective) {
+// completeTargetAndContainer completes a target and then one of its containers.
+func completeTargetAndContainer(cmd *cobra.Command, args []string, begun string) ([]string, cobra.ShellCompDirective) {
 	if len(args) == 0 {
-		return completePod(cmd, args, begun)
+		return completeTarget(cmd, args, begun)
 	}
 	if len(args) > 1 {
 		return nil, cobra.ShellCompDirectiveNoFileComp
@@ -75,21 +107,21 @@ func completePodAndContainer(cmd *cobra.Command, args []string, begun string) ([
 	return completeContainer(cmd, args, begun)
 }
 
-// completeContainer completes the name of a container of the pod that is named already.
-func completeContainer(cmd *cobra.Command, args []string, _ string) ([]string, cobra.ShellCompDirective) {
-	if len(args) == 0 {
+// completeContainer completes the containers of the pods that are already selected.
+func completeContainer(cmd *cobra.Command, args []string, _ string) (names []string, _ cobra.ShellCompDirective) {
+	o := target.Options{Namespace: cmd.Flag("namespace").Value.String(), Selector: cmd.Flag("selector").Value.String()}
+	q, err := target.Parse(args, o)
+	if err != nil || q.Name == "" && q.Selector == nil {
 		return nil, cobra.ShellCompDirectiveNoFileComp
 	}
-	key, err := resolvePodName(cmd, args[0], cmd.Flags().Lookup("namespace").Value.String())
-	if err != nil {
-		return nil, cobra.ShellCompDirectiveNoFileComp
+	ctx, cancel := completionContext()
+	defer cancel()
+	t, _ := agentOf(cmd).resolve(ctx, q) // without pods there is nothing to offer
+	for i := range t.Pods {
+		names = append(names, target.Containers(&t.Pods[i])...)
 	}
-	var names []string
-	if p, err := podCalled(knownPods(cmd), key); err == nil {
-		initial, normal, ephemeral := containerNames(&p.Spec)
-		names = slices.Concat(normal, initial, ephemeral)
-	}
-	return names, cobra.ShellCompDirectiveNoFileComp
+	slices.Sort(names)
+	return slices.Compact(names), cobra.ShellCompDirectiveNoFileComp
 }
 
 // completeNamespace completes the namespaces that have pods.
@@ -104,23 +136,29 @@ func completeNamespace(cmd *cobra.Command, _ []string, _ string) ([]string, cobr
 
 // knownPods returns the pods of the agent; none when it does not answer.
 func knownPods(cmd *cobra.Command) []corev1.Pod {
-	ctx, cancel := context.WithTimeout(context.Background(), completionTimeout) // a completion has no context of its own
+	ctx, cancel := completionContext()
 	defer cancel()
-	var list corev1.PodList
-	if agentOf(cmd).get(ctx, "/pods", &list) != nil {
-		return nil
-	}
-	return list.Items
+	pods, _ := agentOf(cmd).pods(ctx)
+	return pods
+}
+
+// completionContext limits a request, because a completion has no context of its own.
+func completionContext() (context.Context, context.CancelFunc) {
+	return context.WithTimeout(context.Background(), completionTimeout)
 }
 
 // completeFlags registers what completes the flags of a command that names a pod.
 func completeFlags(cmd *cobra.Command) {
 	for name, with := range map[string]cobra.CompletionFunc{"namespace": completeNamespace, "container": completeContainer} {
-		if cmd.Flags().Lookup(name) == nil {
-			continue
+		if cmd.Flags().Lookup(name) != nil {
+			mustComplete(cmd, name, with)
 		}
-		if err := cmd.RegisterFlagCompletionFunc(name, with); err != nil {
-			panic(err) // the flag is there, and has none yet
-		}
+	}
+}
+
+// mustComplete registers the completion of a flag that exists and has none yet.
+func mustComplete(cmd *cobra.Command, flag string, with cobra.CompletionFunc) {
+	if err := cmd.RegisterFlagCompletionFunc(flag, with); err != nil {
+		panic(err)
 	}
 }

@@ -1,15 +1,12 @@
 package main
 
 import (
-	"cmp"
 	"fmt"
-	"slices"
-	"strings"
 
 	"github.com/spf13/cobra"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 
+	"nodelet.dev/nodelet/cmd/nodelet/internal/target"
 	"nodelet.dev/nodelet/internal/apis"
 	"nodelet.dev/nodelet/internal/source/manifests"
 )
@@ -17,8 +14,9 @@ import (
 func deleteCommand() *cobra.Command {
 	var f manifestFlags
 	var selection manifests.Selection
+	var selector string
 	cmd := &cobra.Command{
-		Use:   "delete -f FILE | KIND NAME... | KIND/NAME... | --name APP",
+		Use:   "delete -f FILE | KIND NAME... | KIND/NAME... | POD | --name APP",
 		Short: "Remove objects from the manifest directory",
 		Long: `Remove objects from their files in the manifest directory. Their pods stop
 within their grace period. A pod of a workload is deleted and then recreated by the
@@ -26,17 +24,25 @@ workload. If any object is not found, nothing changes. See nodelet help applying
 		Example: `  sudo nodelet delete -f shop.yaml
   sudo nodelet delete deployment web -n shop
   sudo nodelet delete pod/web-0
+  sudo nodelet delete pod -l app=web
   sudo nodelet delete deployment/web shop/configmap/settings`,
 		Args: func(cmd *cobra.Command, args []string) error { return checkSelection(cmd, &f, args) },
 	}
 	f.add(cmd)
 	f.addDryRun(cmd)
+	addSelector(cmd, &selector)
 	cmd.Flags().Lookup("name").Usage = "delete the application that was applied with --name `APP`"
 	cmd.Flags().BoolVar(&selection.IgnoreNotFound, "ignore-not-found", false, "succeed if an object does not exist")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		objects, err := objectArgs(args, f.namespace)
-		if err != nil {
-			return usageError(cmd, "%v", err)
+		var err error
+		if cmd.Flags().Changed("selector") {
+			args, err = podsByLabel(cmd, args, targetFlags{Options: target.Options{Namespace: f.namespace, Selector: selector}})
+			if selectsNothing(err) {
+				fmt.Fprintln(cmd.ErrOrStderr(), err) // not a failure, as with kubectl
+				return nil
+			} else if err != nil {
+				return err
+			}
 		}
 		selection.App = f.app
 		if !f.dryRun {
@@ -45,25 +51,48 @@ workload. If any object is not found, nothing changes. See nodelet help applying
 		if selection.Inputs, err = f.load(cmd, manifests.Identify); err != nil {
 			return fmt.Errorf("nothing was deleted: %w", err)
 		}
-		return f.withDir(cmd, func(dir *manifests.Dir) error { return f.delete(cmd, dir, selection, objects) })
+		return f.withDir(cmd, func(dir *manifests.Dir) error { return f.delete(cmd, dir, selection, args) })
 	}
 	return cmd
 }
 
-func (f *manifestFlags) delete(cmd *cobra.Command, dir *manifests.Dir, selection manifests.Selection, objects []objectArg) error {
+// podsByLabel returns the arguments that name the pods of a selector.
+func podsByLabel(cmd *cobra.Command, args []string, f targetFlags) (names []string, err error) {
+	if len(args) != 1 || f.KindCalled(args[0]) != apis.KindPod {
+		return nil, usageError(cmd, "--selector selects only pods: give nodelet delete pod -l SELECTOR")
+	}
+	q, err := f.query(cmd, nil)
+	if err != nil {
+		return nil, err
+	}
+	l, err := loadConfig(cmd)
+	if err != nil {
+		return nil, err
+	}
+	_, pods, err := newClient(l.Config.RunDirectory).resolvePods(cmd.Context(), q)
+	for _, p := range pods {
+		names = append(names, p.Namespace+"/pod/"+p.Name)
+	}
+	return names, err
+}
+
+func (f *manifestFlags) delete(cmd *cobra.Command, dir *manifests.Dir, selection manifests.Selection, args []string) error {
+	objects, err := target.ParseObjects(args, target.Options{Namespace: f.namespace, Dir: dir})
+	if err != nil {
+		return usageError(cmd, "nothing was deleted: %v", err)
+	}
 	var pods []types.NamespacedName
-	for _, o := range objects {
-		kind := dir.KindCalled(o.resource)
-		if kind == "" {
-			return usageError(cmd, "nothing was deleted: unknown kind %q", o.resource)
-		}
-		ref := manifests.NewRef(kind, o.key.Namespace, o.key.Name)
-		if kind == "Pod" && !dir.Has(ref) {
-			if owned, err := isWorkloadPod(cmd, o.key); err != nil {
+	for i, o := range objects {
+		ref := manifests.NewRef(o.Kind, o.Namespace, o.Name)
+		if o.IsPod() && !dir.Has(ref) {
+			switch owned, err := isWorkloadPod(cmd, o.Key()); {
+			case err != nil:
 				return fmt.Errorf("nothing was deleted: %w", err)
-			} else if owned {
-				pods = append(pods, o.key)
+			case owned:
+				pods = append(pods, o.Key())
 				continue
+			case o.Implicit: // more likely a missing or misspelled kind
+				return usageError(cmd, "nothing was deleted: %q is neither a pod nor KIND/NAME, such as deployment/web", args[i])
 			}
 		}
 		selection.Refs = append(selection.Refs, ref)
@@ -87,58 +116,8 @@ func checkSelection(cmd *cobra.Command, f *manifestFlags, args []string) error {
 		return usageError(cmd, "-f and the argument %q cannot be combined: give manifests or objects", args[0])
 	case byApp && (byFile || byName || f.namespace != ""):
 		return usageError(cmd, "--name deletes a whole application, and cannot be combined with -f, -n or objects")
-	case !byFile && !byName && !byApp:
+	case !byFile && !byName && !byApp && !cmd.Flags().Changed("selector"):
 		return usageError(cmd, "which objects? give -f FILE, KIND NAME or --name APP")
 	}
 	return f.validate(cmd)
-}
-
-// objectArg is an object as the command line names it.
-type objectArg struct {
-	resource string
-	key      types.NamespacedName
-}
-
-// objectArgs parses "KIND[,KIND...] NAME..." or "[NAMESPACE/]KIND/NAME...".
-func objectArgs(args []string, namespace string) ([]objectArg, error) {
-	if len(args) > 1 && !strings.Contains(strings.Join(args, ""), "/") {
-		var expanded []string
-		for resource := range strings.SplitSeq(args[0], ",") {
-			for _, name := range args[1:] {
-				expanded = append(expanded, resource+"/"+name)
-			}
-		}
-		args = expanded
-	}
-	objects := make([]objectArg, len(args))
-	for i, arg := range args {
-		var err error
-		if objects[i], err = parseObjectArg(arg, namespace); err != nil {
-			return nil, err
-		}
-	}
-	return objects, nil
-}
-
-func parseObjectArg(text, namespace string) (objectArg, error) {
-	parts := strings.Split(text, "/")
-	if len(parts) == 2 {
-		parts = append([]string{cmp.Or(namespace, metav1.NamespaceDefault)}, parts...)
-	}
-	if len(parts) != 3 || slices.Contains(parts, "") {
-		return objectArg{}, fmt.Errorf("%q is not an object: give KIND NAME, KIND/NAME or NAMESPACE/KIND/NAME, such as deployment/web", text)
-	}
-	if namespace != "" && namespace != parts[0] {
-		return objectArg{}, fmt.Errorf("%s and --namespace %s are two namespaces", text, namespace)
-	}
-	return objectArg{parts[1], types.NamespacedName{Namespace: parts[0], Name: parts[2]}}, nil
-}
-
-// parseObject parses KIND/NAME or NAMESPACE/KIND/NAME. The kind is empty if text is neither or contradicts namespace.
-func parseObject(text, namespace string) (kind string, key types.NamespacedName) {
-	o, err := parseObjectArg(text, namespace)
-	if err != nil {
-		return "", key
-	}
-	return apis.KindCalled(o.resource), o.key
 }

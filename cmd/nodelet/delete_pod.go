@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"io/fs"
 	"net/http"
-	"net/url"
 
 	"github.com/spf13/cobra"
 	"k8s.io/apimachinery/pkg/types"
@@ -41,13 +40,10 @@ func requestDelete(cmd *cobra.Command, key types.NamespacedName, query string) e
 	if err != nil {
 		return err
 	}
-	path := "/delete/pod/" + url.PathEscape(key.Namespace) + "/" + url.PathEscape(key.Name) + query
+	path := "/delete/pod/" + pathOf(key) + query
 	return newClient(l.Config.RunDirectory).do(cmd.Context(), http.MethodPost, path, &struct{}{})
 }
 
 func deleteError(key types.NamespacedName, err error) error {
-	if refused, is := errors.AsType[*refusedError](err); is {
-		return fmt.Errorf("cannot delete pod %s: %s", key, refused.message)
-	}
-	return err
+	return cannot("delete pod "+key.String(), err)
 }

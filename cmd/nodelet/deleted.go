@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net/url"
 	"slices"
 	"strconv"
 	"strings"
@@ -95,7 +94,7 @@ func forgetJob(cmd *cobra.Command, key types.NamespacedName) (remembered bool, e
 	c := newClient(l.Config.RunDirectory)
 	var answer agentapi.ForgottenJob
 	err = waitFor(cmd.Context(), forgetTimeout, func(ctx context.Context) (bool, error) {
-		err := c.post(ctx, "update the state", "/forget/job/"+url.PathEscape(key.Namespace)+"/"+url.PathEscape(key.Name), &answer)
+		err := c.post(ctx, "update the state", "/forget/job/"+pathOf(key), &answer)
 		return !answer.Declared, err
 	})
 	if e, is := errors.AsType[*exitError](err); is && e.code == exitUnavailable {

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"net/url"
+	"slices"
 	"strings"
 	"text/tabwriter"
 	"time"
@@ -14,15 +15,17 @@ import (
 	"github.com/spf13/cobra"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/apimachinery/pkg/fields"
 	"k8s.io/apimachinery/pkg/util/duration"
 
+	"nodelet.dev/nodelet/cmd/nodelet/internal/target"
 	"nodelet.dev/nodelet/internal/apis/agentapi"
 	"nodelet.dev/nodelet/internal/host/printable"
 )
 
-// eventFlags are what the events command was asked for.
+// eventFlags are the flags of the events command.
 type eventFlags struct {
+	targetFlags
+
 	watch bool
 	types string
 	out   *output
@@ -31,64 +34,54 @@ type eventFlags struct {
 func eventsCommand() *cobra.Command {
 	var f eventFlags
 	cmd := &cobra.Command{
-		Use:   "events [POD | NAMESPACE/POD]",
-		Short: "Show pod and node events",
-		Long: `Show up to 1000 events of the last hour, oldest first.
-Events survive agent restarts, and are also written to the journal.`,
+		Use:   "events [TARGET]",
+		Short: "Show the events of the node, a pod or a workload",
+		Long: `Show up to 1000 events of the last hour, oldest first. Those of a workload or a Service include
+its pods. Events survive agent restarts, and are also written to the journal.`,
 		Example: `  nodelet events
-  nodelet events web --watch
+  nodelet events deploy/web --watch
   nodelet events shop/web --type Warning -o json`,
-		ValidArgsFunction: completePod,
-		Args:              atMost(1),
+		Args: atMost(1),
 	}
-	addRunDir(cmd)
 	cmd.Flags().BoolVarP(&f.watch, "watch", "w", false, "stream new events until interrupted")
 	cmd.Flags().StringVar(&f.types, "type", "", "show only events of this type: Normal or Warning")
 	f.out = addOutput(cmd)
+	f.addForList(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		query, err := f.query(args)
+		query := url.Values{}
+		switch f.types {
+		case "":
+		case corev1.EventTypeNormal, corev1.EventTypeWarning:
+			query.Set("fieldSelector", "type="+f.types)
+		default:
+			return &exitError{exitUsage, fmt.Errorf("cannot select events of type %q: there are Normal and Warning", f.types)}
+		}
+		q, err := f.query(cmd, args)
 		if err != nil {
 			return err
 		}
-		err = f.run(cmd.Context(), cmd.OutOrStdout(), agentOf(cmd), query)
+		err = f.run(cmd, q, query)
 		if f.watch && cmd.Context().Err() != nil {
-			err = nil // interrupted, as every watch is
+			err = nil // an interrupt is the normal end of a watch
 		}
 		return err
 	}
 	return cmd
 }
 
-// query returns the selection as the agent understands it.
-func (f *eventFlags) query(args []string) (url.Values, error) {
-	set := fields.Set{}
-	switch f.types {
-	case "":
-	case corev1.EventTypeNormal, corev1.EventTypeWarning:
-		set["type"] = f.types
-	default:
-		return nil, &exitError{exitUsage, fmt.Errorf("cannot select events of type %q: there are Normal and Warning", f.types)}
-	}
-	if len(args) > 0 {
-		namespace, name, both := strings.Cut(args[0], "/")
-		if !both {
-			namespace, name = "", namespace
-		}
-		if name == "" || strings.Contains(name, "/") {
-			return nil, &exitError{exitUsage, fmt.Errorf("cannot show the events of %q: give POD or NAMESPACE/POD", args[0])}
-		}
-		set["involvedObject.kind"], set["involvedObject.name"] = "Pod", name
-		if both {
-			set["involvedObject.namespace"] = namespace
-		}
-	}
-	return url.Values{"fieldSelector": {set.AsSelector().String()}}, nil
-}
-
-func (f *eventFlags) run(ctx context.Context, w io.Writer, c *client, query url.Values) error {
+func (f *eventFlags) run(cmd *cobra.Command, q target.Query, query url.Values) error {
+	ctx, w, c := cmd.Context(), cmd.OutOrStdout(), agentOf(cmd)
 	var list corev1.EventList
 	if err := c.get(ctx, "/events?"+query.Encode(), &list); err != nil {
 		return err
+	}
+	t, err := c.resolve(ctx, q)
+	if err != nil && !selectsNothing(err) {
+		return err
+	}
+	list.Items = slices.DeleteFunc(list.Items, func(e corev1.Event) bool { return !t.Covers(e.InvolvedObject) })
+	if err != nil && len(list.Items) == 0 && q.CanHavePods() { // not a failure, because events outlive their objects
+		fmt.Fprintln(cmd.ErrOrStderr(), "Warning:", err)
 	}
 	switch {
 	case f.out.machine() && !f.watch:
@@ -96,54 +89,50 @@ func (f *eventFlags) run(ctx context.Context, w io.Writer, c *client, query url.
 	case !f.watch && len(list.Items) == 0:
 		_, err := fmt.Fprintln(w, "no events in the last hour")
 		return err
-	case !f.out.machine():
-		if err := printEvents(w, list.Items, true, time.Now()); err != nil {
-			return err
-		}
-	default:
-		if err := f.each(w, list.Items); err != nil {
-			return err
-		}
 	}
-	if !f.watch {
-		return nil
+	if err := f.print(w, list.Items, true); err != nil || !f.watch {
+		return err
 	}
 	query.Set("watch", "true")
 	query.Set("resourceVersion", list.ResourceVersion)
-	return f.follow(ctx, w, c, query)
-}
-
-// follow prints what happens until ctx ends, or the agent does.
-func (f *eventFlags) follow(ctx context.Context, w io.Writer, c *client, query url.Values) error {
 	body, err := c.open(ctx, "/events?"+query.Encode())
 	if err != nil {
 		return err
 	}
-	changes := json.NewDecoder(body) //nolint:forbidigo // the agent writes it, and it has no end
+	return errors.Join(f.follow(ctx, w, c, t, body), body.Close())
+}
+
+// follow prints the target's events of a watch until ctx ends or the agent stops.
+func (f *eventFlags) follow(ctx context.Context, w io.Writer, c *client, t target.Target, watch io.Reader) error {
+	changes := json.NewDecoder(watch) //nolint:forbidigo // the agent writes it, and it has no end
 	for {
 		var change agentapi.WatchEvent
-		if err := changes.Decode(&change); err != nil {
-			return errors.Join(fmt.Errorf("the agent at %s has ended the watch: %w", c.socket, err), body.Close())
-		}
-		one := []corev1.Event{change.Object}
-		if f.out.machine() {
-			err = f.each(w, one)
-		} else {
-			err = printEvents(w, one, false, time.Now())
-		}
+		err := changes.Decode(&change)
 		if err != nil {
-			return errors.Join(err, body.Close())
+			return fmt.Errorf("the agent at %s has ended the watch: %w", c.socket, err)
+		}
+		object := change.Object.InvolvedObject
+		if t.Misses(object) {
+			if t, err = c.resolve(ctx, t.Query); err != nil && !selectsNothing(err) {
+				return err
+			}
+		}
+		if !t.Covers(object) {
+			continue
+		}
+		if err := f.print(w, []corev1.Event{change.Object}, false); err != nil {
+			return err
 		}
 	}
 }
 
-// each prints events for programs, one document each.
-func (f *eventFlags) each(w io.Writer, list []corev1.Event) error {
+// print prints events as table rows, or as one document each.
+func (f *eventFlags) print(w io.Writer, list []corev1.Event, header bool) error {
+	if !f.out.machine() {
+		return printEvents(w, list, header, time.Now())
+	}
 	for i := range list {
-		if f.out.format == outputYAML {
-			fmt.Fprintln(w, "---")
-		}
-		if err := f.out.print(w, list[i]); err != nil {
+		if err := f.out.printDocument(w, list[i]); err != nil {
 			return err
 		}
 	}

@@ -1,26 +1,28 @@
 package main
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"net/url"
-	"slices"
 	"strconv"
-	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
 	corev1 "k8s.io/api/core/v1"
 
+	"nodelet.dev/nodelet/cmd/nodelet/internal/logs"
+	"nodelet.dev/nodelet/cmd/nodelet/internal/target"
 	"nodelet.dev/nodelet/internal/apis/agentapi"
-	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/telemetry/logging"
 )
 
-// logFlags are what the logs command was asked for.
+// logFlags are the flags of the logs command.
 type logFlags struct {
-	namespace, container         string
+	targetFlags
+
+	printer                      logs.Printer
 	follow, previous, timestamps bool
-	all, prefix                  bool
 	tail, limitBytes             int64
 	since                        time.Duration
 	sinceTime                    string
@@ -29,72 +31,70 @@ type logFlags struct {
 func logsCommand() *cobra.Command {
 	var f logFlags
 	cmd := &cobra.Command{
-		Use:   "logs POD | NAMESPACE/POD [CONTAINER]",
-		Short: "Show the log of a container",
-		Long: `Show the log of a container, including rotated files. --follow continues across rotations
-and restarts, until the container terminates permanently.`,
-		Example: `  nodelet logs web
+		Use:   "logs TARGET [CONTAINER]",
+		Short: "Show the logs of a pod, or of all pods of a workload",
+		Long: `Show container logs, including rotated files. --follow continues across rotations and restarts.
+For a workload, a Service or a selector, it also follows pods that start later.`,
+		Example: `  nodelet logs web --previous
   nodelet logs shop/web -c app -f --tail 20
-  nodelet logs web --previous
-  nodelet logs web --all-containers --prefix --since 10m`,
-		ValidArgsFunction: completePodAndContainer,
-		Args:              podAnd(1),
+  nodelet logs deploy/web -f
+  nodelet logs -l app=web --all-containers --since 10m`,
+		Args: atMost(2),
 	}
-	addRunDir(cmd)
 	flags := cmd.Flags()
-	flags.StringVarP(&f.namespace, "namespace", "n", "", "namespace of the pod (default: default)")
-	flags.StringVarP(&f.container, "container", "c", "", "container name, if the pod has several")
-	flags.BoolVar(&f.all, "all-containers", false, "show the logs of all containers")
+	flags.StringVarP(&f.printer.Container, "container", "c", "", "container name, if the pod has several")
+	flags.BoolVar(&f.printer.AllContainers, "all-containers", false, "show the logs of all containers")
 	flags.BoolVarP(&f.follow, "follow", "f", false, "stream new lines")
 	flags.BoolVarP(&f.previous, "previous", "p", false, "show the log from before the last restart")
 	flags.Int64Var(&f.tail, "tail", -1, "number of recent lines to show; -1 for all")
 	flags.DurationVar(&f.since, "since", 0, "show only lines newer than a duration, such as 5m")
 	flags.StringVar(&f.sinceTime, "since-time", "", "show only lines after a time (RFC 3339)")
 	flags.BoolVar(&f.timestamps, "timestamps", false, "prefix each line with its timestamp")
-	flags.BoolVar(&f.prefix, "prefix", false, "prefix each line with the pod and container name")
+	flags.BoolVar(&f.printer.Prefix, "prefix", false, "prefix lines with pod and container (default: for several pods)")
 	flags.Int64Var(&f.limitBytes, "limit-bytes", 0, "maximum bytes per log; 0 means no limit")
-	completeFlags(cmd)
+	flags.IntVar(&f.printer.MaxRequests, "max-log-requests", 100, "maximum number of logs to follow at once")
+	f.add(cmd)
+	cmd.ValidArgsFunction = completeTargetAndContainer
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		key, err := f.take(cmd, args)
+		q, err := f.query(cmd, args[:min(1, len(args))])
+		if err != nil {
+			return err
+		}
+		if err = f.takeContainer(args); err == nil {
+			f.printer.Query, err = f.parameters()
+		}
 		if err != nil {
 			return &exitError{exitUsage, err}
 		}
-		query, err := f.query()
-		if err != nil {
-			return &exitError{exitUsage, err}
-		}
-		err = f.run(cmd, key, query)
+		err = f.run(cmd, q)
 		if f.follow && cmd.Context().Err() != nil {
-			err = nil // interrupted, as whoever follows is
+			err = nil // an interrupt is the normal end of --follow
 		}
 		return err
 	}
 	return cmd
 }
 
-// take takes the arguments over into the flags and returns the pod.
-func (f *logFlags) take(cmd *cobra.Command, args []string) (podName, error) {
-	key, err := resolvePodName(cmd, args[0], f.namespace)
-	if err != nil {
-		return podName{}, fmt.Errorf("cannot show logs: %w", err)
-	}
+// takeContainer accepts the container as the second argument, and checks the flags that exclude each other.
+func (f *logFlags) takeContainer(args []string) error {
+	p := &f.printer
 	if len(args) == 2 {
-		if f.container != "" {
-			return podName{}, fmt.Errorf("cannot show logs: the container is given twice, as %s and as --container %s", args[1], f.container)
+		if p.Container != "" {
+			return fmt.Errorf("cannot show logs: the container is given twice, as %s and as --container %s", args[1], p.Container)
 		}
-		f.container = args[1]
+		p.Container = args[1]
 	}
 	switch {
-	case f.all && f.container != "":
-		return podName{}, errors.New("cannot show logs: --all-containers and a container exclude each other")
+	case p.AllContainers && p.Container != "":
+		return errors.New("cannot show logs: --all-containers and a container exclude each other")
 	case f.follow && f.previous:
-		return podName{}, errors.New("cannot show logs: --follow and --previous exclude each other: what has ended writes no more")
+		return errors.New("cannot show logs: --follow and --previous exclude each other: what has ended writes no more")
 	}
-	return key, nil
+	return nil
 }
 
-// query returns what is wanted in the words of the kubelet.
-func (f *logFlags) query() (url.Values, error) {
+// parameters returns the flags as the kubelet's query parameters.
+func (f *logFlags) parameters() (url.Values, error) {
 	q := url.Values{}
 	for name, set := range map[string]bool{
 		"follow": f.follow, agentapi.RestartsParameter: f.follow, "previous": f.previous, "timestamps": f.timestamps,
@@ -131,65 +131,33 @@ func (f *logFlags) query() (url.Values, error) {
 	return q, nil
 }
 
-func (f *logFlags) run(cmd *cobra.Command, key podName, query url.Values) error {
-	ctx, c := cmd.Context(), agentOf(cmd)
-	var list corev1.PodList
-	if err := c.get(ctx, "/pods", &list); err != nil {
-		return err
-	}
-	p, err := podCalled(list.Items, key)
+func (f *logFlags) run(cmd *cobra.Command, q target.Query) error {
+	ctx, c, p := cmd.Context(), agentOf(cmd), &f.printer
+	t, err := c.resolve(ctx, q)
 	if err != nil {
 		return err
 	}
-	containers, note, err := f.containersOf(p)
-	if err != nil {
-		return err
-	}
-	if note != "" {
-		fmt.Fprintln(cmd.ErrOrStderr(), note)
-	}
-	logs := make([]wantedLog, 0, len(containers))
-	for _, name := range containers {
-		l := wantedLog{client: c, path: fmt.Sprintf("/containerLogs/%s/%s/%s?%s",
-			url.PathEscape(p.Namespace), url.PathEscape(p.Name), url.PathEscape(name), query.Encode())}
-		if f.prefix {
-			l.prefix = fmt.Sprintf("[pod/%s/%s] ", p.Name, name)
-		}
-		logs = append(logs, l)
-	}
-	return copyLogs(ctx, cmd.OutOrStdout(), logs, f.follow)
-}
-
-// defaultContainer is the annotation by which a pod names the container that is
-// meant when none is given.
-const defaultContainer = "kubectl.kubernetes.io/default-container"
-
-// containersOf returns the names of the containers whose logs are wanted: where the pod
-// has several and none is named, the first of its own, and a note that says so.
-func (f *logFlags) containersOf(p *corev1.Pod) (names []string, note string, err error) {
-	initial, normal, ephemeral := containerNames(&p.Spec)
-	all := slices.Concat(initial, normal, ephemeral)
-	named := f.container
-	if named == "" {
-		named = p.Annotations[defaultContainer]
+	pods, noPods := t.CurrentPods()
+	p.Open, p.Stdout, p.Stderr = c.openLog, cmd.OutOrStdout(), cmd.ErrOrStderr()
+	if !cmd.Flags().Changed("prefix") {
+		p.Prefix = len(pods) > 1
 	}
 	switch {
-	case f.all:
-		return all, "", nil
-	case slices.Contains(all, named):
-		return []string{named}, "", nil
-	case named != "":
-		return nil, "", fmt.Errorf("container %s is not in pod %s, choose one of: %s", named, p.Name, strings.Join(all, ", "))
-	case len(normal) == 1:
-		return normal, "", nil
+	case noPods != nil && (!f.follow || t.Finished()):
+		return noPods
+	case !f.follow:
+		return p.Print(ctx, pods)
+	case t.IsPod():
+		return p.FollowPod(ctx, pods[0])
+	case noPods != nil:
+		fmt.Fprintf(logging.Printable(p.Stderr), "%v; waiting\n", noPods)
 	}
-	first := max(slices.IndexFunc(p.Spec.Containers, func(c corev1.Container) bool { return !pod.Injected(&c) }), 0)
-	note = fmt.Sprintf("container %s of pod %s; -c shows another one of: %s", normal[first], p.Name, strings.Join(normal, ", "))
-	if len(initial) > 0 {
-		note += "; init containers: " + strings.Join(initial, ", ")
-	}
-	if len(ephemeral) > 0 {
-		note += "; ephemeral containers: " + strings.Join(ephemeral, ", ")
-	}
-	return normal[first : first+1], note, nil
+	return p.FollowGroup(ctx, func(ctx context.Context) ([]*corev1.Pod, bool, error) {
+		now, err := c.resolve(ctx, t.Query)
+		if selectsNothing(err) { // it was deleted
+			return nil, true, nil
+		}
+		pods, _ := now.CurrentPods()
+		return pods, now.Finished(), err
+	})
 }

@@ -1,14 +1,20 @@
 package main
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"io"
+	"os"
 	"slices"
 	"strings"
+	"text/tabwriter"
 
 	"github.com/spf13/cobra"
+	"golang.org/x/sys/unix"
 	"sigs.k8s.io/yaml"
+
+	"nodelet.dev/nodelet/internal/telemetry/logging"
 )
 
 // Output formats beside the one for people.
@@ -28,9 +34,7 @@ type output struct {
 func addOutput(cmd *cobra.Command, more ...string) *output {
 	o := &output{allowed: append([]string{outputJSON, outputYAML}, more...)}
 	cmd.Flags().VarP(o, "output", "o", "output format: "+strings.Join(o.allowed, ", "))
-	if err := cmd.RegisterFlagCompletionFunc("output", cobra.FixedCompletions(o.allowed, cobra.ShellCompDirectiveNoFileComp)); err != nil {
-		panic(err) // the flag is there, and has none yet
-	}
+	mustComplete(cmd, "output", cobra.FixedCompletions(o.allowed, cobra.ShellCompDirectiveNoFileComp))
 	return o
 }
 
@@ -67,4 +71,48 @@ func (o *output) print(w io.Writer, value any) error {
 	}
 	_, err = fmt.Fprintf(w, "%s\n", text)
 	return err
+}
+
+// printDocument prints one value of a stream.
+func (o *output) printDocument(w io.Writer, value any) error {
+	if o.format == outputYAML {
+		fmt.Fprintln(w, "---")
+	}
+	return o.print(w, value)
+}
+
+// newTable returns a writer that aligns tab-separated cells.
+func newTable(w io.Writer) *tabwriter.Writer { return tabwriter.NewWriter(w, 0, 8, 3, ' ', 0) }
+
+// aligned returns tab-separated rows as a table.
+func aligned(rows []string) string {
+	var text strings.Builder
+	table := newTable(&text)
+	_, _ = io.WriteString(table, strings.Join(rows, "\n")+"\n") // a Builder cannot fail
+	_ = table.Flush()
+	return text.String()
+}
+
+// printFitted writes a table. On a terminal it truncates rows that would wrap, as systemctl does,
+// and names the command that shows the full text.
+func printFitted(w io.Writer, rows []string, command string) error {
+	width, hint := widthOf(w), ""
+	lines := strings.Split(aligned(rows), "\n")
+	for i, line := range lines {
+		if runes := []rune(line); width > 0 && len(runes) > width {
+			lines[i], hint = string(runes[:width-1])+"…", "For the full text, run: "+command+"\n"
+		}
+	}
+	_, err := io.WriteString(w, strings.Join(lines, "\n")+hint)
+	return err
+}
+
+// widthOf returns the width of the terminal behind w, or 0 for a file or pipe.
+func widthOf(w io.Writer) int {
+	if f, ok := logging.Unwrap(w).(*os.File); ok {
+		if size, err := unix.IoctlGetWinsize(int(f.Fd()), unix.TIOCGWINSZ); err == nil {
+			return cmp.Or(int(size.Col), 80) // a serial console reports no size
+		}
+	}
+	return 0
 }

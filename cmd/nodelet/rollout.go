@@ -2,11 +2,10 @@ package main
 
 import (
 	"slices"
-	"strings"
 
 	"github.com/spf13/cobra"
-	corev1 "k8s.io/api/core/v1"
 
+	"nodelet.dev/nodelet/cmd/nodelet/internal/target"
 	"nodelet.dev/nodelet/internal/apis"
 	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/source/manifests"
@@ -28,12 +27,13 @@ a changed manifest. To restart the pods, use nodelet restart.`,
 
 func rolloutStatusCommand() *cobra.Command {
 	var f manifestFlags
+	var selector string
 	cmd := &cobra.Command{
-		Use:   "status KIND/NAME... | KIND NAME... | -f FILE",
+		Use:   "status KIND/NAME... | KIND NAME... | POD | -l SELECTOR | -f FILE",
 		Short: "Show the progress of rollouts and wait until they finish",
 		Long: `Show the progress of rollouts and wait until they finish. If one fails or the timeout
 expires, print the reason and the last log lines of the failing container, and exit with 1.
-See nodelet help applying.`,
+-l selects pods, and waits for their workloads. See nodelet help applying.`,
 		Example: `  nodelet rollout status deployment/web
   nodelet rollout status statefulset db -n shop --timeout 5m
   nodelet rollout status sidecarset/mesh --watch=false`,
@@ -46,12 +46,13 @@ See nodelet help applying.`,
 	flags.StringVarP(&f.namespace, "namespace", "n", "", "namespace of the objects (default: default)")
 	timeout := flags.Duration("timeout", 0, "how long to wait; 0 means no limit")
 	watch := flags.BoolP("watch", "w", true, "wait until the rollouts finish")
+	addSelector(cmd, &selector)
 	completeFlags(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if *timeout < 0 {
 			return usageError(cmd, "--timeout %s is negative", *timeout)
 		}
-		refs, err := rolloutArgs(cmd, &f, args)
+		refs, err := rolloutArgs(cmd, &f, args, selector)
 		if err != nil {
 			return err
 		}
@@ -61,21 +62,24 @@ See nodelet help applying.`,
 	return cmd
 }
 
-// rolloutArgs returns the objects that the arguments or -f select.
-func rolloutArgs(cmd *cobra.Command, f *manifestFlags, args []string) (refs []manifests.Ref, err error) {
-	if (len(args) > 0) == (len(f.files) > 0) {
-		return nil, usageError(cmd, "which rollout? give either KIND/NAME or -f FILE")
+// rolloutArgs returns the objects that the arguments, -l or -f select.
+func rolloutArgs(cmd *cobra.Command, f *manifestFlags, args []string, selector string) (refs []manifests.Ref, err error) {
+	o := target.Options{Namespace: f.namespace, Selector: selector}
+	switch byName, byFile := len(args) > 0, len(f.files) > 0; {
+	case selector != "" && !byName && !byFile:
+		return rolloutsByLabel(cmd, targetFlags{Options: o})
+	case selector != "" || byName == byFile:
+		return nil, usageError(cmd, "which rollout? give one of KIND/NAME, -l SELECTOR and -f FILE")
 	}
-	objects, err := objectArgs(args, f.namespace)
+	objects, err := target.ParseObjects(args, o)
 	if err != nil {
 		return nil, usageError(cmd, "%v", err)
 	}
-	for _, o := range objects {
-		kind := new(manifests.Dir).KindCalled(o.resource)
-		if !hasRollout(kind) {
-			return nil, usageError(cmd, "%q has no rollout: give a workload, a SidecarSet or a Pod", o.resource)
+	for _, q := range objects {
+		if !hasRollout(q.Kind) {
+			return nil, usageError(cmd, "%s has no rollout: give a workload, a SidecarSet or a Pod", q)
 		}
-		refs = append(refs, manifests.NewRef(kind, o.key.Namespace, o.key.Name))
+		refs = append(refs, manifests.NewRef(q.Kind, q.Namespace, q.Name))
 	}
 	inputs, err := f.load(cmd, manifests.Load)
 	if err != nil {
@@ -94,15 +98,25 @@ func rolloutArgs(cmd *cobra.Command, f *manifestFlags, args []string) (refs []ma
 	return refs, nil
 }
 
-func hasRollout(kind string) bool {
-	return kind == "Pod" || kind == apis.KindSidecarSet || slices.Contains(apps.Kinds(), kind)
+// rolloutsByLabel returns the workloads of the selected pods, and the pods that have none.
+func rolloutsByLabel(cmd *cobra.Command, f targetFlags) (refs []manifests.Ref, err error) {
+	q, err := f.query(cmd, nil)
+	if err != nil {
+		return nil, err
+	}
+	_, pods, err := agentOf(cmd).resolvePods(cmd.Context(), q)
+	for _, p := range pods {
+		ref := manifests.NewRef(apis.KindPod, p.Namespace, p.Name)
+		if owner, owned := apps.OwnerOf(p); owned {
+			ref = manifests.NewRef(owner.Kind, owner.Namespace, owner.Name)
+		}
+		if !slices.Contains(refs, ref) {
+			refs = append(refs, ref)
+		}
+	}
+	return refs, err
 }
 
-func completeWorkload(cmd *cobra.Command, args []string, _ string) ([]string, cobra.ShellCompDirective) {
-	return completeObject(cmd, args, func(p *corev1.Pod) []string {
-		if owner, owned := apps.OwnerOf(p); owned {
-			return []string{strings.ToLower(owner.Kind) + "/" + owner.Name}
-		}
-		return nil
-	})
+func hasRollout(kind string) bool {
+	return kind == "Pod" || kind == apis.KindSidecarSet || slices.Contains(apps.Kinds(), kind)
 }

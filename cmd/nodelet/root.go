@@ -36,11 +36,14 @@ func root() *cobra.Command {
 	cmd.SetHelpCommand(helpCommand(cmd))
 	cmd.SetUsageFunc(showUsage)
 	addGroup(cmd, "Deploy Commands", applyCommand(), diffCommand(), deleteCommand(), rolloutCommand())
-	addGroup(cmd, "Inspection Commands", statusCommand(), eventsCommand(), logsCommand(), servicesCommand(), sidecarSetsCommand())
+	addGroup(cmd, "Inspection Commands", statusCommand(), eventsCommand(), logsCommand(), topCommand(), servicesCommand(),
+		sidecarSetsCommand())
+	addGroup(cmd, "Debugging Commands", execCommand(), debugCommand(), portForwardCommand())
 	addGroup(cmd, "Lifecycle Commands", stopCommand(), startCommand(), restartCommand(), drainCommand(), undrainCommand())
 	addGroup(cmd, "Node Commands", runCommand(), setupCommand(), checkCommand(), configCommand(), imagesCommand(), claimsCommand(),
 		kubeconfigCommand())
 	addGroup(cmd, "Other Commands", explainSupportCommand(), versionCommand(), completionCommand(), docsCommand())
+	cmd.AddCommand(redirects()...)
 	cmd.SetHelpCommandGroupID("Other Commands")
 	noFiles(cmd)
 	return cmd
@@ -76,14 +79,24 @@ func atMost(n int) cobra.PositionalArgs {
 	}
 }
 
-// podAnd asks for a pod, and allows some more arguments.
-func podAnd(more int) cobra.PositionalArgs {
-	return func(cmd *cobra.Command, args []string) error {
-		if len(args) == 0 {
-			return &exitError{exitUsage, fmt.Errorf("which pod? see %s --help", cmd.CommandPath())}
-		}
-		return atMost(1+more)(cmd, args)
+// redirects returns hidden commands for the verbs of kubectl and docker that nodelet lacks. Each names its equivalent.
+func redirects() (commands []*cobra.Command) {
+	const kubectl = "nodelet kubeconfig gives kubectl access"
+	for name, instead := range map[string]string{
+		"get":      "use nodelet status [TARGET] [-o yaml], or nodelet services, claims or events; for other kinds, " + kubectl,
+		"ps":       "use nodelet status for pods, nodelet status POD for containers, or nodelet top for their usage",
+		"describe": "use nodelet status TARGET and nodelet events TARGET, or kubectl describe; " + kubectl,
+		"scale":    "change spec.replicas in the manifest and use nodelet apply -f FILE",
+		"cp":       "use nodelet exec POD -- cat FILE > COPY, or kubectl cp; " + kubectl,
+		"rm":       "use nodelet delete KIND/NAME or nodelet delete -f FILE; for an image, nodelet images rm IMAGE",
+	} {
+		answer := fmt.Errorf("there is no command %q: %s", name, instead)
+		commands = append(commands, &cobra.Command{
+			Use: name, Long: answer.Error(), Hidden: true, DisableFlagParsing: true,
+			RunE: func(*cobra.Command, []string) error { return &exitError{exitUsage, answer} },
+		})
 	}
+	return commands
 }
 
 func unknown(cmd *cobra.Command, what, given string) error {

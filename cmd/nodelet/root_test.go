@@ -17,6 +17,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"nodelet.dev/nodelet/internal/agent"
+	"nodelet.dev/nodelet/internal/apis/agentapi"
 )
 
 // completed returns what a shell offers after some words, and whether files are among it.
@@ -52,21 +53,25 @@ func TestCompletion(t *testing.T) {
 		{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "db-1", OwnerReferences: []metav1.OwnerReference{{Kind: "StatefulSet", Name: "db"}}}},
 		{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "till"}, Spec: corev1.PodSpec{Containers: []corev1.Container{{Name: "main"}}}},
 	}}
-	answers(t, dir, func(w http.ResponseWriter, _ *http.Request) { _ = json.NewEncoder(w).Encode(pods) })
+	pods.Items[1].Spec.Containers = []corev1.Container{{Name: "postgres"}}
+	byPath := map[string]any{"/pods": pods, "/services": agentapi.ServiceList{Items: []agentapi.ServiceState{{Namespace: "shop", Name: "db"}}}}
+	answers(t, dir, func(w http.ResponseWriter, r *http.Request) { _ = json.NewEncoder(w).Encode(byPath[r.URL.Path]) })
 	in := []string{"--run-dir", dir}
 	for _, c := range []struct {
 		words []string
 		want  []string
 	}{
-		{[]string{"status", ""}, []string{"web", "shop/db-0", "shop/db-1", "shop/statefulset/db", "shop/till"}},
-		{[]string{"events", ""}, []string{"web", "shop/db-0", "shop/db-1", "shop/till"}},
-		{[]string{"restart", "-n", "shop", ""}, []string{"db-0", "db-1", "statefulset/db", "till"}},
-		{[]string{"stop", "-n", "shop", ""}, []string{"db-0", "db-1", "till"}},
+		{[]string{"status", ""}, []string{"web", "shop/db-0", "shop/db-1", "shop/statefulset/db", "shop/service/db", "shop/till"}},
+		{[]string{"exec", "-n", "shop", ""}, []string{"db-0", "db-1", "statefulset/db", "service/db", "till"}},
+		{[]string{"exec", "shop/sts/db", "-c", ""}, []string{"postgres"}},
+		{[]string{"debug", "web", "--target", ""}, []string{"app", "cache"}},
+		{[]string{"top", "-n", "default", ""}, []string{"web", "pod", "node"}},
+		{[]string{"top", "-n", "default", "pod", ""}, []string{"web"}},
 		{[]string{"start", "web", ""}, nil},
 		{[]string{"logs", "web", ""}, []string{"app", "cache"}},
 		{[]string{"logs", "shop/till", "-c", ""}, []string{"main"}},
 		{[]string{"logs", "-n", ""}, []string{"default", "shop"}},
-		{[]string{"status", "-o", ""}, []string{"json", "yaml"}},
+		{[]string{"status", "-o", ""}, []string{"json", "yaml", "wide"}},
 	} {
 		offered, files := completed(t, append(append([]string{c.words[0]}, in...), c.words[1:]...)...)
 		require.False(t, files, c.words)
@@ -89,7 +94,7 @@ func TestNoCommandDropsAnArgument(t *testing.T) {
 		if !cmd.HasSubCommands() && !strings.Contains(cmd.Use, "...") {
 			allowed := 0
 			switch {
-			case cmd.Name() == "logs":
+			case cmd.Name() == "logs" || cmd.Name() == "top":
 				allowed = 2
 			case cmd.Use != cmd.Name() && !strings.Contains(cmd.Use, " -f "):
 				allowed = 1

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"os"
+	"os/signal"
 	"runtime/debug"
 	"sync"
 	"syscall"
@@ -128,4 +129,24 @@ func loadAgain(load func() (config.Loaded, error)) (config.Loaded, error) {
 		err = logging.SetVerbosity(int(l.Config.Logging.Verbosity))
 	}
 	return l, err
+}
+
+// requests returns the channel of a signal, which no longer ends the process,
+// and what gives that up.
+func requests(by os.Signal) (signals chan os.Signal, stop func()) {
+	signals = make(chan os.Signal, 1) // several mean one request
+	signal.Notify(signals, by)
+	return signals, func() { signal.Stop(signals) }
+}
+
+// serve does what a signal asks for until ctx ends.
+func serve(ctx context.Context, signals <-chan os.Signal, do func(context.Context)) {
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-signals:
+			do(ctx)
+		}
+	}
 }

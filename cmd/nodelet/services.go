@@ -8,7 +8,10 @@ import (
 	"strings"
 
 	"github.com/spf13/cobra"
+	"k8s.io/apimachinery/pkg/types"
 
+	"nodelet.dev/nodelet/cmd/nodelet/internal/target"
+	"nodelet.dev/nodelet/internal/apis"
 	"nodelet.dev/nodelet/internal/apis/agentapi"
 )
 
@@ -31,8 +34,10 @@ func servicesCommand() *cobra.Command {
 			return err
 		}
 		if len(args) > 0 {
+			q, _ := target.Parse(args, target.Options{}) // for svc/NAME; anything invalid matches no Service
 			list.Items = slices.DeleteFunc(list.Items, func(s agentapi.ServiceState) bool {
-				return s.Name != args[0] && s.Namespace+"/"+s.Name != args[0]
+				return !slices.Contains([]string{s.Name, s.Namespace + "/" + s.Name}, args[0]) &&
+					(q.Kind != apis.KindService || q.Key() != types.NamespacedName{Namespace: s.Namespace, Name: s.Name})
 			})
 			if len(list.Items) == 0 && list.Problem == "" {
 				return fmt.Errorf("there is no Service %q; nodelet services shows all", args[0])

@@ -1,9 +1,11 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 	"time"
 
@@ -11,8 +13,10 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/util/duration"
 
+	"nodelet.dev/nodelet/cmd/nodelet/internal/target"
 	"nodelet.dev/nodelet/internal/apis/agentapi"
 	"nodelet.dev/nodelet/internal/apis/apps"
+	"nodelet.dev/nodelet/internal/host"
 	"nodelet.dev/nodelet/internal/host/printable"
 	"nodelet.dev/nodelet/internal/podsync/status"
 )
@@ -24,55 +28,156 @@ type statusView struct {
 	Pods []corev1.Pod `json:"pods"`
 }
 
+// watchPeriod is how often status --watch looks for changes.
+const watchPeriod = 500 * time.Millisecond
+
 func statusCommand() *cobra.Command {
-	var namespace string
+	var f targetFlags
+	var watch bool
 	cmd := &cobra.Command{
-		Use:   "status [POD | NAMESPACE/POD | KIND/NAME]",
+		Use:   "status [TARGET]",
 		Short: "Show the agent, its sources and its pods, or one pod or workload",
+		Long: `Show the agent, its sources and its pods, or one pod or workload. -o wide adds addresses and images.
+--watch checks twice a second, and prints the rows that have changed.`,
 		Example: `  nodelet status
   nodelet status shop/web
-  nodelet status deployment/web
+  nodelet status deployment/web -w
+  nodelet status -l app=web -o wide
   nodelet status -o json | jq '.pods[].status.phase'`,
-		Args: atMost(1), ValidArgsFunction: completePodOrWorkload,
+		Args: atMost(1),
 	}
-	addRunDir(cmd)
-	cmd.Flags().StringVarP(&namespace, "namespace", "n", "", "namespace of the pod (default: default)")
-	out := addOutput(cmd)
-	completeFlags(cmd)
+	cmd.Flags().BoolVarP(&watch, "watch", "w", false, "keep printing changes until interrupted")
+	out := addOutput(cmd, outputWide)
+	f.addForList(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		c := agentOf(cmd)
-		if len(args) == 1 {
-			if key, is := resolveWorkload(cmd, args[0], namespace); is {
-				return showWorkload(cmd, c, out, key)
-			}
-		}
-		if len(args) == 1 || namespace != "" {
-			return showPod(cmd, c, out, args, namespace)
-		}
-		st, pods, err := statusAndPods(cmd.Context(), c)
+		q, err := f.query(cmd, args)
 		if err != nil {
 			return err
 		}
-		if out.machine() {
-			return out.print(cmd.OutOrStdout(), statusView{Status: st, Pods: pods})
+		q.PreferWorkload = true
+		c := agentOf(cmd)
+		s, err := c.snapshot(cmd.Context(), q)
+		switch {
+		case err != nil:
+			return err
+		case watch:
+			if err := watchStatus(cmd.Context(), cmd.OutOrStdout(), c, out, s); cmd.Context().Err() == nil {
+				return err
+			}
+			return nil
+		case out.machine():
+			return out.print(cmd.OutOrStdout(), s.document())
 		}
-		return printStatus(cmd.OutOrStdout(), st, pods, time.Now())
+		return s.print(cmd.OutOrStdout(), podTable{now: time.Now(), wide: out.format == outputWide})
 	}
 	return cmd
 }
 
-func statusAndPods(ctx context.Context, c *client) (st agentapi.Status, pods []corev1.Pod, err error) {
-	if err := c.get(ctx, "/status", &st); err != nil {
-		return st, nil, err
+// snapshot is what the status command shows at one time.
+type snapshot struct {
+	target.Target
+
+	agent agentapi.Status // only for a list
+}
+
+func (c *client) snapshot(ctx context.Context, q target.Query) (s snapshot, err error) {
+	if q.Kind != "" {
+		s.Target, err = c.resolve(ctx, q)
+		return s, err
 	}
-	var list corev1.PodList
-	err = c.get(ctx, "/pods", &list)
-	return st, list.Items, err
+	if err := c.get(ctx, "/status", &s.agent); err != nil {
+		return s, err
+	}
+	pods, err := c.pods(ctx)
+	if err == nil {
+		s.Target, err = q.Resolve(target.Inventory{Pods: pods, Workloads: s.agent.Workloads})
+		s.agent.Workloads = s.Workloads
+	}
+	return s, err
+}
+
+// document returns the value for -o json and -o yaml.
+func (s *snapshot) document() any {
+	switch {
+	case s.Kind == "":
+		return statusView{Status: s.agent, Pods: s.Pods}
+	case s.IsPod():
+		return s.Pods[0]
+	}
+	view := struct {
+		*agentapi.WorkloadState `json:",inline"`
+
+		Service *corev1.Service `json:"service,omitempty"`
+		Pods    []corev1.Pod    `json:"pods"`
+	}{Service: s.Service, Pods: s.Pods}
+	if len(s.Workloads) > 0 {
+		view.WorkloadState = &s.Workloads[0]
+	}
+	return view
+}
+
+func (s *snapshot) print(w io.Writer, table podTable) error {
+	switch {
+	case s.IsPod():
+		return printPod(w, &s.Pods[0], table.now)
+	case s.Kind == "" && (s.Namespace == "" && s.Selector == nil || s.agent.Problem != ""):
+		return printStatus(w, s.agent, s.Pods, table)
+	case s.Kind != "" && len(s.Workloads) > 0:
+		return printWorkload(w, &s.Workloads[0], s.Pods, table)
+	}
+	return table.print(w, s.Workloads, s.Pods)
+}
+
+// watchStatus prints the table and then its changed rows, or a document for each change, until it fails or ctx ends.
+func watchStatus(ctx context.Context, w io.Writer, c *client, out *output, s snapshot) error {
+	// Rows are compared at a fixed time, so that a growing age is no change.
+	fixed := podTable{now: time.Now(), wide: out.format == outputWide}
+	q := s.Query
+	var before []string
+	for {
+		rows := fixed.rows(s.Workloads, s.Pods)
+		var err error
+		switch {
+		case slices.Equal(rows, before):
+		case !out.machine():
+			shown := podTable{now: time.Now(), wide: fixed.wide}.rows(s.Workloads, s.Pods)
+			_, err = io.WriteString(w, changedRows(before, rows, shown))
+		case len(s.Pods) == 0 && s.IsPod(): // a deleted pod has no document
+		default:
+			err = out.printDocument(w, s.document())
+		}
+		if before = rows; err != nil || !host.Sleep(ctx, watchPeriod) {
+			return err
+		}
+		if s, err = c.snapshot(ctx, q); err != nil && !selectsNothing(err) {
+			return err
+		}
+	}
+}
+
+// changedRows returns the aligned lines of shown whose counterparts in after are new, and one for each deleted object.
+func changedRows(before, after, shown []string) string {
+	objectOf := func(row string) string {
+		cells := strings.SplitN(row, "\t", 3)
+		return cells[0] + "\t" + cells[1]
+	}
+	for _, row := range before {
+		if !slices.ContainsFunc(after, func(other string) bool { return objectOf(other) == objectOf(row) }) {
+			shown = append(shown, objectOf(row)+"\t-\tDeleted\t")
+		}
+	}
+	var text strings.Builder
+	for i, line := range slices.Collect(strings.Lines(aligned(shown))) {
+		if i >= len(after) || !slices.Contains(before, after[i]) {
+			text.WriteString(line)
+		}
+	}
+	return text.String()
 }
 
 // printStatus writes the status as people read it.
-func printStatus(w io.Writer, st agentapi.Status, pods []corev1.Pod, now time.Time) error {
-	fmt.Fprintf(w, "nodelet %s on node %s, up %s\n", st.Version, st.Node, duration.HumanDuration(now.Sub(st.Started)))
+func printStatus(w io.Writer, st agentapi.Status, pods []corev1.Pod, table podTable) error {
+	fmt.Fprintf(w, "nodelet %s on node %s, up %s\n", st.Version, st.Node, duration.HumanDuration(table.now.Sub(st.Started)))
 	if st.Suspended != "" {
 		fmt.Fprintf(w, "pods     %s\n", st.Suspended)
 	}
@@ -108,26 +213,46 @@ func printStatus(w io.Writer, st agentapi.Status, pods []corev1.Pod, now time.Ti
 		fmt.Fprintf(w, "warning  %s\n", printable.Line(warning))
 	}
 	fmt.Fprintln(w)
-	if len(pods)+len(st.Workloads) == 0 {
+	return table.print(w, st.Workloads, pods)
+}
+
+// podTable is the format of the table of workloads and pods.
+type podTable struct {
+	now  time.Time
+	wide bool
+}
+
+func (t podTable) print(w io.Writer, workloads []agentapi.WorkloadState, pods []corev1.Pod) error {
+	if len(pods)+len(workloads) == 0 {
 		fmt.Fprintln(w, "no pods")
 		return nil
 	}
-	return printPods(w, st.Workloads, pods, now)
+	return printFitted(w, t.rows(workloads, pods), "nodelet status NAMESPACE/NAME")
 }
 
-// printPods writes a row for each workload, followed by its pods.
-func printPods(w io.Writer, workloads []agentapi.WorkloadState, pods []corev1.Pod, now time.Time) error {
-	rows := []string{"NAMESPACE\tNAME\tREADY\tSTATUS\tRESTARTS\tAGE\tWHY"}
+// rows returns the header, and a row for each workload followed by its pods.
+func (t podTable) rows(workloads []agentapi.WorkloadState, pods []corev1.Pod) (rows []string) {
+	add := func(cells, wide, why string) {
+		if t.wide {
+			cells += "\t" + wide
+		}
+		rows = append(rows, cells+"\t"+why)
+	}
+	add("NAMESPACE\tNAME\tREADY\tSTATUS\tRESTARTS\tAGE", "IP\tIMAGES", "WHY")
 	podRow := func(p *corev1.Pod, indent string) {
 		row := status.RowOf(p)
-		rows = append(rows, fmt.Sprintf("%s\t%s%s\t%d/%d\t%s\t%d\t%s\t%s", p.Namespace, indent, p.Name, row.Ready, row.Total, row.Status,
-			row.Restarts, age(p.CreationTimestamp.Time, now), status.InTime(row.Why, now)))
+		var images []string
+		for i := range p.Spec.Containers {
+			images = append(images, printable.Line(p.Spec.Containers[i].Image))
+		}
+		add(fmt.Sprintf("%s\t%s%s\t%d/%d\t%s\t%d\t%s", p.Namespace, indent, p.Name, row.Ready, row.Total, row.Status, row.Restarts,
+			age(p.CreationTimestamp.Time, t.now)), cmp.Or(p.Status.PodIP, "-")+"\t"+strings.Join(images, ","), status.InTime(row.Why, t.now))
 	}
 	shown := map[apps.Key]bool{}
 	for i := range workloads {
-		key := keyOfState(&workloads[i])
+		key := target.KeyOf(&workloads[i])
 		shown[key] = true
-		rows = append(rows, workloadRow(&workloads[i], now))
+		add(workloadRow(&workloads[i]), "-\t-", whyOf(&workloads[i].Status, t.now))
 		for j := range pods {
 			if owner, made := apps.OwnerOf(&pods[j]); made && owner == key {
 				podRow(&pods[j], "  ")
@@ -139,7 +264,7 @@ func printPods(w io.Writer, workloads []agentapi.WorkloadState, pods []corev1.Po
 			podRow(&pods[i], "")
 		}
 	}
-	return printFitted(w, rows, "nodelet status NAMESPACE/NAME")
+	return rows
 }
 
 // printConfig tells what of the configuration is not in force.

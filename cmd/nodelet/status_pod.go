@@ -2,44 +2,19 @@ package main
 
 import (
 	"encoding/json"
-	"errors"
 	"fmt"
 	"io"
-	"slices"
 	"strings"
 	"time"
 
-	"github.com/spf13/cobra"
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/util/duration"
 
+	"nodelet.dev/nodelet/cmd/nodelet/internal/target"
 	"nodelet.dev/nodelet/internal/host/printable"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podsync/status"
 )
-
-// showPod shows one pod in full.
-func showPod(cmd *cobra.Command, c *client, out *output, args []string, namespace string) error {
-	if len(args) == 0 {
-		return &exitError{exitUsage, errors.New("cannot show a pod: --namespace needs its name, too")}
-	}
-	key, err := resolvePodName(cmd, args[0], namespace)
-	if err != nil {
-		return &exitError{exitUsage, fmt.Errorf("cannot show a pod: %w", err)}
-	}
-	var pods corev1.PodList
-	if err := c.get(cmd.Context(), "/pods", &pods); err != nil {
-		return err
-	}
-	p, err := podCalled(pods.Items, key)
-	if err != nil {
-		return err
-	}
-	if out.machine() {
-		return out.print(cmd.OutOrStdout(), p)
-	}
-	return printPod(cmd.OutOrStdout(), p, time.Now())
-}
 
 // printPod writes a pod as people read it.
 func printPod(w io.Writer, p *corev1.Pod, now time.Time) error {
@@ -82,7 +57,7 @@ func printContainers(w io.Writer, p *corev1.Pod, now time.Time) error {
 		fmt.Fprint(table, "\tLAST GOOD IMAGE")
 	}
 	fmt.Fprintln(table)
-	for _, s := range slices.Concat(p.Status.InitContainerStatuses, p.Status.ContainerStatuses, p.Status.EphemeralContainerStatuses) {
+	for _, s := range target.Statuses(p) {
 		state, since := stateOf(&s)
 		fmt.Fprintf(table, "%s\t%s\t%t\t%d\t%s\t%s", s.Name, state, s.Ready, s.RestartCount, age(since, now), printable.Line(s.Image))
 		if len(good) > 0 {

@@ -57,7 +57,7 @@ func TestPrintStatus(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			var got bytes.Buffer
-			require.NoError(t, printStatus(&got, c.st, c.pods, now))
+			require.NoError(t, printStatus(&got, c.st, c.pods, podTable{now: now}))
 			compare(t, "status-"+c.name, got.String())
 		})
 	}
@@ -124,7 +124,7 @@ func TestPrintWorkload(t *testing.T) {
 	for i, pods := range [][]corev1.Pod{nil, workloadPods(now)[:2], workloadPods(now)[2:]} {
 		t.Run(all[i].Name, func(t *testing.T) {
 			var got bytes.Buffer
-			require.NoError(t, printWorkload(&got, &all[i], pods, now))
+			require.NoError(t, printWorkload(&got, &all[i], pods, podTable{now: now}))
 			compare(t, "workload-"+all[i].Name, got.String())
 		})
 	}
@@ -140,22 +140,6 @@ func compare(t *testing.T, name, got string) {
 	want, err := os.ReadFile(path)
 	require.NoError(t, err)
 	require.Equal(t, string(want), got)
-}
-
-func TestParseWorkload(t *testing.T) {
-	for text, want := range map[string]string{
-		"deployment/web": "deployment/web", "deploy/web": "deployment/web", "shop/sts/db": "shop/statefulset/db", "web": "/", "shop/web": "/", "a/b/c": "/",
-	} {
-		key, is := parseWorkload(text, "")
-		require.Equal(t, want != "/", is, text)
-		if is {
-			require.Equal(t, want, key.String())
-		}
-	}
-	key, _ := parseWorkload("job/fill", "shop")
-	require.Equal(t, "shop/job/fill", key.String())
-	_, err := parsePodName("deployment/web", "")
-	require.EqualError(t, err, `"deployment/web" is a Deployment: give one of its pods, such as web-0`)
 }
 
 // onTerminal returns what write prints on a pseudo-terminal of the given width.
@@ -187,8 +171,8 @@ func TestLongReasonsFitTheTerminal(t *testing.T) {
 	workloads[0].Status.Message = reason
 	set := agentapi.SidecarSetState{Name: "mesh", Pods: []agentapi.SidecarPodState{{Name: "web", Error: reason}}}
 	for name, write := range map[string]func(io.Writer) error{
-		"pod":        func(w io.Writer) error { return printPods(w, nil, pods, now) },
-		"workload":   func(w io.Writer) error { return printPods(w, workloads, nil, now) },
+		"pod":        func(w io.Writer) error { return podTable{now: now}.print(w, nil, pods) },
+		"workload":   func(w io.Writer) error { return podTable{now: now}.print(w, workloads, nil) },
 		"sidecarset": func(w io.Writer) error { return printSidecarSet(w, set, now) },
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -202,5 +186,5 @@ func TestLongReasonsFitTheTerminal(t *testing.T) {
 		})
 	}
 	require.Contains(t, onTerminal(t, 80, func(w io.Writer) error { return printPod(w, &pods[0], now) }), escaped)
-	require.Contains(t, onTerminal(t, 80, func(w io.Writer) error { return printWorkload(w, &workloads[0], nil, now) }), escaped)
+	require.Contains(t, onTerminal(t, 80, func(w io.Writer) error { return printWorkload(w, &workloads[0], nil, podTable{now: now}) }), escaped)
 }

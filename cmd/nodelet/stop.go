@@ -4,53 +4,74 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/http"
 	"net/url"
 	"strconv"
 	"time"
 
 	"github.com/spf13/cobra"
 	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/types"
 
+	"nodelet.dev/nodelet/cmd/nodelet/internal/target"
+	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podsync/status"
 )
 
 // changeFlags are what the commands that change a pod, and wait for it, have in common.
 type changeFlags struct {
-	namespace string
-	noWait    bool
-	timeout   time.Duration
+	targetFlags
+
+	noWait  bool
+	timeout time.Duration
 }
 
 func (f *changeFlags) add(cmd *cobra.Command, noWait string) {
-	cmd.Args, cmd.ValidArgsFunction = podAnd(0), completePod
-	addRunDir(cmd)
-	flags := cmd.Flags()
-	flags.StringVarP(&f.namespace, "namespace", "n", "", "namespace of the pod (default: default)")
-	flags.BoolVar(&f.noWait, "no-wait", false, noWait)
-	flags.DurationVar(&f.timeout, "timeout", 5*time.Minute, "how long to wait")
-	completeFlags(cmd)
+	cmd.Args = atMost(1)
+	cmd.Flags().BoolVar(&f.noWait, "no-wait", false, noWait)
+	cmd.Flags().DurationVar(&f.timeout, "timeout", 5*time.Minute, "how long to wait for each pod or workload")
+	f.targetFlags.add(cmd)
 }
 
-// ask asks the agent to change the pod that an argument names, and returns which one that is.
-func (f *changeFlags) ask(cmd *cobra.Command, verb, arg string, query url.Values, answer any) (podName, error) {
-	key, err := resolvePodName(cmd, arg, f.namespace)
+// requestEach asks the agent to change each pod of a target, and passes on its answers. Of a group, it skips the pods
+// whose state does not allow the change, unless that applies to all of them.
+func requestEach[Answer any](
+	cmd *cobra.Command, t target.Target, verb string, query url.Values, accepted func(types.NamespacedName, Answer) error,
+) error {
+	pods, err := t.CurrentPods()
 	if err != nil {
-		return key, &exitError{exitUsage, fmt.Errorf("cannot %s: %w", verb, err)}
+		return err
 	}
-	path := fmt.Sprintf("/%s/%s/%s?%s", verb, url.PathEscape(key.namespace), url.PathEscape(key.name), query.Encode())
-	return key, agentOf(cmd).post(cmd.Context(), verb, path, answer)
+	c, changed := agentOf(cmd), false
+	for i, p := range pods {
+		var answer Answer
+		err := c.do(cmd.Context(), http.MethodPost, "/"+verb+"/"+pathOf(pod.KeyOf(p))+"?"+query.Encode(), &answer)
+		switch {
+		case hasStatus(err, http.StatusConflict) && (changed || i < len(pods)-1):
+			fmt.Fprintln(cmd.ErrOrStderr(), "Warning:", cannot(verb, err))
+		case err != nil:
+			return cannot(verb, err)
+		default:
+			changed = true
+			if err := accepted(pod.KeyOf(p), answer); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
 }
 
 func stopCommand() *cobra.Command {
 	var f changeFlags
 	var grace int64
 	cmd := &cobra.Command{
-		Use:   "stop POD | NAMESPACE/POD",
-		Short: "Stop a pod and keep it stopped",
+		Use:   "stop TARGET",
+		Short: "Stop pods and keep them stopped",
 		Long: `Stop a pod until nodelet start, even across agent restarts and reboots. Its containers stop in the
-normal order and run their preStop hooks. The pod keeps its manifest, volumes and logs.`,
+normal order and run their preStop hooks. The pod keeps its manifest, volumes and logs.
+For a workload, a Service or a selector, this stops the pods that exist now.`,
 		Example: `  nodelet stop web
-  nodelet stop shop/web --grace-period 5`,
+  nodelet stop deploy/web -n shop --grace-period 5`,
 	}
 	f.add(cmd, "do not wait for the pod to stop")
 	cmd.Flags().Int64Var(&grace, "grace-period", -1, "grace period in seconds; the pod's own if not given")
@@ -62,7 +83,7 @@ normal order and run their preStop hooks. The pod keeps its manifest, volumes an
 			}
 			query.Set("graceSeconds", strconv.FormatInt(grace, 10))
 		}
-		return f.change(cmd, "stop", args[0], query, isDown, "stopped")
+		return f.change(cmd, "stop", args, query, isDown, "stopped")
 	}
 	return cmd
 }
@@ -70,52 +91,65 @@ normal order and run their preStop hooks. The pod keeps its manifest, volumes an
 func startCommand() *cobra.Command {
 	var f changeFlags
 	cmd := &cobra.Command{
-		Use:   "start POD | NAMESPACE/POD",
-		Short: "Start a stopped pod",
+		Use:   "start TARGET",
+		Short: "Start stopped pods",
+		Long:  "Start pods that nodelet stop has stopped.",
 		Example: `  nodelet start web
-  nodelet start shop/web --no-wait`,
+  nodelet start deploy/web -n shop --no-wait`,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return f.change(cmd, "start", args[0], nil, isUp, "started")
+			return f.change(cmd, "start", args, nil, isUp, "started")
 		},
 	}
 	f.add(cmd, "do not wait for the pod to become ready")
 	return cmd
 }
 
-// change asks the agent to do something to a pod and waits until the pod is so.
-func (f *changeFlags) change(cmd *cobra.Command, verb, arg string, query url.Values, so func(*corev1.Pod) bool, done string) error {
-	key, err := f.ask(cmd, verb, arg, query, &struct{}{})
+// change asks the agent to stop or start the selected pods, and then waits until each has reached that state.
+func (f *changeFlags) change(
+	cmd *cobra.Command, verb string, args []string, query url.Values, reached func(*corev1.Pod) bool, done string,
+) error {
+	q, err := f.query(cmd, args)
 	if err != nil {
 		return err
 	}
+	t, err := agentOf(cmd).resolve(cmd.Context(), q)
+	if err != nil {
+		return err
+	}
+	var changing []types.NamespacedName
+	err = requestEach(cmd, t, verb, query, func(key types.NamespacedName, _ struct{}) error {
+		changing = append(changing, key)
+		return nil
+	})
+	if err != nil {
+		return err
+	}
+	for _, key := range changing {
+		if !f.noWait {
+			if err := f.await(cmd, key, reached, done); err != nil {
+				return err
+			}
+		}
+		fmt.Fprintf(cmd.OutOrStdout(), "pod %s %s\n", key, done)
+	}
+	return nil
+}
+
+func (f *changeFlags) await(cmd *cobra.Command, key types.NamespacedName, reached func(*corev1.Pod) bool, done string) error {
 	c, why := agentOf(cmd), "asked for"
-	look := func(ctx context.Context) (bool, error) {
-		var list corev1.PodList
-		if err := c.get(ctx, "/pods", &list); err != nil {
+	err := waitFor(cmd.Context(), f.timeout, func(ctx context.Context) (bool, error) {
+		p, err := c.pod(ctx, key)
+		if err != nil {
 			return false, err
 		}
-		p, err := podCalled(list.Items, key)
-		if err != nil {
-			return false, fmt.Errorf("cannot %s: %w", verb, err)
-		}
 		row := status.RowOf(p)
-		why = row.Status
-		if row.Why != "" {
-			why += ": " + row.Why
-		}
-		return so(p), nil
+		why = withDetail(row.Status, row.Why)
+		return reached(p), nil
+	})
+	if errors.Is(err, errTimeout) {
+		return fmt.Errorf("timed out waiting for pod %s to be %s, still in progress: %s", key, done, why)
 	}
-	if !f.noWait {
-		err := waitFor(cmd.Context(), f.timeout, look)
-		if errors.Is(err, errTimeout) {
-			return fmt.Errorf("timed out waiting for pod %s/%s to be %s, still in progress: %s", key.namespace, key.name, done, why)
-		}
-		if err != nil {
-			return err
-		}
-	}
-	fmt.Fprintf(cmd.OutOrStdout(), "pod %s/%s %s\n", key.namespace, key.name, done)
-	return nil
+	return err
 }
 
 // isDown reports whether nothing of a pod runs, and isUp whether it is as ready as

@@ -1,112 +1,171 @@
 package main
 
 import (
+	"cmp"
+	"context"
+	"errors"
 	"fmt"
-	"strings"
+	"net/url"
+	"time"
 
 	"github.com/spf13/cobra"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/types"
 
+	"nodelet.dev/nodelet/cmd/nodelet/internal/target"
 	"nodelet.dev/nodelet/internal/apis"
 	"nodelet.dev/nodelet/internal/apis/agentapi"
-	"nodelet.dev/nodelet/internal/apis/apps"
 )
 
-// podName is the name of a pod with its namespace.
-type podName struct{ namespace, name string }
+// targetHelp ends the help of every command that takes a TARGET.
+const targetHelp = `
 
-// parsePodName reads POD or NAMESPACE/POD; namespace is what a flag says, empty
-// when it was not given.
-func parsePodName(text, namespace string) (podName, error) {
-	in, name, both := strings.Cut(text, "/")
-	if !both {
-		in, name = namespace, in
-	} else if namespace != "" && namespace != in {
-		return podName{}, fmt.Errorf("%s and --namespace %s are two namespaces", text, namespace)
-	}
-	if name == "" || strings.Contains(name, "/") {
-		return podName{}, fmt.Errorf("%q is not a pod: give POD or NAMESPACE/POD", text)
-	}
-	if kind := apis.WorkloadKind(in); both && kind != "" {
-		return podName{}, fmt.Errorf("%q is a %s: give one of its pods, such as %s-0", text, kind, name)
-	}
-	if in == "" {
-		in = metav1.NamespaceDefault
-	}
-	return podName{in, name}, nil
+TARGET is POD or KIND/NAME, such as deploy/web, job/migrate or svc/db, optionally after NAMESPACE/.
+-l selects pods by label instead. See nodelet help pods.`
+
+// targetFlags are the flags that select pods, together with a command's first argument.
+type targetFlags struct {
+	target.Options
+
+	lists bool // the argument is optional, and the command covers all namespaces without one
 }
 
-// resolvePodName is parsePodName, but also accepts an existing pod whose namespace is
-// named like a workload kind, such as job/w.
-func resolvePodName(cmd *cobra.Command, text, namespace string) (podName, error) {
-	if key, found := podInKindNamespace(cmd, text, namespace); found {
-		return key, nil
+// add adds the flags of a command that needs pods to act on.
+func (f *targetFlags) add(cmd *cobra.Command) {
+	addRunDir(cmd)
+	scope := "default"
+	if f.lists {
+		scope = "all, or default for a name"
+		cmd.Flags().BoolVarP(&f.AllNamespaces, "all-namespaces", "A", false, "list all namespaces, as without -n")
 	}
-	return parsePodName(text, namespace)
+	cmd.Flags().StringVarP(&f.Namespace, "namespace", "n", "", "namespace (default: "+scope+")")
+	addSelector(cmd, &f.Selector)
+	cmd.Long += targetHelp
+	cmd.ValidArgsFunction = completeTarget
+	completeFlags(cmd)
 }
 
-// resolveWorkload is parseWorkload, but is false if no such workload exists and text names a pod.
-func resolveWorkload(cmd *cobra.Command, text, namespace string) (apps.Key, bool) {
-	key, is := parseWorkload(text, namespace)
-	if _, found := podInKindNamespace(cmd, text, namespace); !found {
-		return key, is
-	}
-	var st agentapi.Status
-	if agentOf(cmd).get(cmd.Context(), "/status", &st) != nil {
-		return key, is // never fall back on a guess; the caller's request reports the error
-	}
-	_, err := workloadCalled(st.Workloads, key)
-	return key, err == nil
+// addForList adds the flags of a command that lists all pods by default.
+func (f *targetFlags) addForList(cmd *cobra.Command) {
+	f.lists = true
+	f.add(cmd)
 }
 
-// podInKindNamespace asks the agent whether KIND/NAME is also the NAMESPACE/POD of a pod.
-func podInKindNamespace(cmd *cobra.Command, text, namespace string) (key podName, found bool) {
-	key.namespace, key.name, _ = strings.Cut(text, "/")
-	if key.name == "" || apis.WorkloadKind(key.namespace) == "" || namespace != "" && namespace != key.namespace {
-		return key, false
-	}
-	var list corev1.PodList
-	if agentOf(cmd).get(cmd.Context(), "/pods", &list) != nil {
-		return key, false
-	}
-	_, err := podCalled(list.Items, key)
-	return key, err == nil
+func addSelector(cmd *cobra.Command, selector *string) {
+	cmd.Flags().StringVarP(selector, "selector", "l", "", "select pods by label, such as app=web,tier!=db")
 }
 
-// podCalled finds a pod by its name: the newest, if one is on its way out.
-func podCalled(pods []corev1.Pod, key podName) (*corev1.Pod, error) {
-	var found *corev1.Pod
-	var elsewhere []string
-	for i := range pods {
-		switch p := &pods[i]; {
-		case p.Name != key.name:
-		case p.Namespace != key.namespace:
-			elsewhere = append(elsewhere, p.Namespace+"/"+p.Name)
-		case found == nil || found.DeletionTimestamp != nil:
-			found = p
+// query parses the flags and at most one argument.
+func (f *targetFlags) query(cmd *cobra.Command, args []string) (target.Query, error) {
+	if cmd.Flags().Changed("selector") && f.Selector == "" { // an unset shell variable must not select everything
+		return target.Query{}, usageError(cmd, "--selector is empty")
+	}
+	q, err := target.Parse(args, f.Options)
+	switch {
+	case err != nil:
+		return q, usageError(cmd, "%v", err)
+	case f.lists || len(args) > 0:
+	case q.Selector == nil:
+		return q, &exitError{exitUsage, fmt.Errorf("which pod? see %s --help", cmd.CommandPath())}
+	default:
+		q.Namespace = cmp.Or(q.Namespace, metav1.NamespaceDefault)
+	}
+	return q, nil
+}
+
+// resolve returns the objects that a query selects now.
+func (c *client) resolve(ctx context.Context, q target.Query) (target.Target, error) {
+	var in target.Inventory
+	var err error
+	switch key := q.Key(); {
+	case q.IsWorkload():
+		var st agentapi.Status
+		err = c.get(ctx, "/status", &st)
+		in.Workloads = st.Workloads
+	case q.Kind == apis.KindService:
+		if err = c.get(ctx, "/services/"+pathOf(key), &in.Service); isNotFound(err) {
+			err = nil
 		}
 	}
-	if found != nil {
-		return found, nil
+	if err == nil {
+		in.Pods, err = c.pods(ctx)
 	}
-	hint := ""
-	if len(elsewhere) > 0 {
-		hint = "; there is " + strings.Join(elsewhere, " and ")
+	if err != nil {
+		return target.Target{}, err
 	}
-	return nil, fmt.Errorf("pod %q not found in namespace %q%s", key.name, key.namespace, hint)
+	return q.Resolve(in)
 }
 
-// containerNames returns the names of the containers of a pod, by their kind.
-func containerNames(spec *corev1.PodSpec) (initial, normal, ephemeral []string) {
-	for i := range spec.InitContainers {
-		initial = append(initial, spec.InitContainers[i].Name)
+// resolvePods is resolve for a command that needs at least one pod.
+func (c *client) resolvePods(ctx context.Context, q target.Query) (t target.Target, pods []*corev1.Pod, err error) {
+	if t, err = c.resolve(ctx, q); err == nil {
+		pods, err = t.CurrentPods()
 	}
-	for i := range spec.Containers {
-		normal = append(normal, spec.Containers[i].Name)
+	return t, pods, err
+}
+
+func selectsNothing(err error) bool {
+	_, is := errors.AsType[*target.NotFoundError](err)
+	return is
+}
+
+func (c *client) pods(ctx context.Context) ([]corev1.Pod, error) {
+	var list corev1.PodList
+	err := c.get(ctx, "/pods", &list)
+	return list.Items, err
+}
+
+// pod returns the current pod of a name.
+func (c *client) pod(ctx context.Context, key types.NamespacedName) (*corev1.Pod, error) {
+	pods, err := c.pods(ctx)
+	if err != nil {
+		return nil, err
 	}
-	for i := range spec.EphemeralContainers {
-		ephemeral = append(ephemeral, spec.EphemeralContainers[i].Name)
+	return target.FindPod(pods, key)
+}
+
+// pathOf returns NAMESPACE/NAME for a URL.
+func pathOf(key types.NamespacedName) string {
+	return url.PathEscape(key.Namespace) + "/" + url.PathEscape(key.Name)
+}
+
+// connectFlags select the one pod that a command connects to.
+type connectFlags struct {
+	targetFlags
+
+	runningTimeout time.Duration
+}
+
+func (f *connectFlags) add(cmd *cobra.Command) {
+	cmd.Flags().DurationVar(&f.runningTimeout, "pod-running-timeout", time.Minute, "how long to wait for a starting pod of a group")
+	f.targetFlags.add(cmd)
+}
+
+// pick returns the best pod of the selection. As with kubectl, it waits only if it may choose the pod.
+func (f *connectFlags) pick(cmd *cobra.Command, args []string) (t target.Target, best *corev1.Pod, err error) {
+	q, err := f.query(cmd, args)
+	if err != nil {
+		return t, nil, err
 	}
-	return initial, normal, ephemeral
+	if f.runningTimeout <= 0 {
+		return t, nil, usageError(cmd, "--pod-running-timeout %s is not positive", f.runningTimeout)
+	}
+	c := agentOf(cmd)
+	usable := func(ctx context.Context) (bool, error) {
+		resolved, pods, err := c.resolvePods(ctx, q)
+		if err != nil {
+			return false, err
+		}
+		t, best = resolved, target.BestPod(pods)
+		return t.IsPod() || !target.Starting(best) || target.HasRunningContainer(best), nil
+	}
+	if ok, err := usable(cmd.Context()); ok || err != nil {
+		return t, best, err
+	}
+	fmt.Fprintf(cmd.ErrOrStderr(), "waiting for pod %s to start\n", best.Name)
+	if err = waitFor(cmd.Context(), f.runningTimeout, usable); errors.Is(err, errTimeout) {
+		err = fmt.Errorf("no pod of %s is running yet; see nodelet status %s/%s", t.Query, best.Namespace, best.Name)
+	}
+	return t, best, err
 }

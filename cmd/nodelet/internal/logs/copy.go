@@ -1,4 +1,4 @@
-package main
+package logs
 
 import (
 	"bufio"
@@ -9,43 +9,19 @@ import (
 	"sync"
 )
 
-// wantedLog is one log that is shown.
-type wantedLog struct {
-	client *client
+// log is the log of one container.
+type log struct {
+	open   func(ctx context.Context, path string) (io.ReadCloser, error)
 	path   string
 	prefix string // in front of each line
 }
 
-// copyLogs shows logs one after another or, when they are followed, side by side:
-// then whole lines take turns.
-func copyLogs(ctx context.Context, w io.Writer, logs []wantedLog, together bool) error {
-	if len(logs) == 1 {
-		return logs[0].copy(ctx, w)
-	}
-	if !together {
-		for _, l := range logs {
-			if err := l.copyLines(ctx, w); err != nil { // the last line of one may have no end
-				return err
-			}
-		}
-		return nil
-	}
-	shared := &lineWriter{w: w}
-	failed := make([]error, len(logs))
-	var all sync.WaitGroup
-	for i, l := range logs {
-		all.Go(func() { failed[i] = l.copyLines(ctx, shared) })
-	}
-	all.Wait()
-	return errors.Join(failed...)
-}
-
 // copy shows one log.
-func (l wantedLog) copy(ctx context.Context, w io.Writer) error {
+func (l log) copy(ctx context.Context, w io.Writer) error {
 	if l.prefix != "" {
 		return l.copyLines(ctx, w)
 	}
-	body, err := l.open(ctx)
+	body, err := l.open(ctx, l.path)
 	if err != nil {
 		return err
 	}
@@ -57,8 +33,8 @@ func (l wantedLog) copy(ctx context.Context, w io.Writer) error {
 
 // copyLines shows one log line by line. What is longer than a buffer is shown as
 // it comes.
-func (l wantedLog) copyLines(ctx context.Context, w io.Writer) error {
-	body, err := l.open(ctx)
+func (l log) copyLines(ctx context.Context, w io.Writer) error {
+	body, err := l.open(ctx, l.path)
 	if err != nil {
 		return err
 	}
@@ -87,15 +63,6 @@ func (l wantedLog) copyLines(ctx context.Context, w io.Writer) error {
 			return errors.Join(fmt.Errorf("the log ended before its end: %w", err), body.Close())
 		}
 	}
-}
-
-// open asks for the log. What the agent says against it is the error.
-func (l wantedLog) open(ctx context.Context) (io.ReadCloser, error) {
-	body, err := l.client.open(ctx, l.path)
-	if refusal, ok := errors.AsType[*refusedError](err); ok {
-		return nil, errors.New(refusal.message)
-	}
-	return body, err
 }
 
 // lineWriter lets several goroutines write, each its own lines.

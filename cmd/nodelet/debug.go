@@ -1,0 +1,188 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"net/url"
+	"slices"
+	"time"
+
+	"github.com/spf13/cobra"
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/util/rand"
+
+	"nodelet.dev/nodelet/cmd/nodelet/internal/logs"
+	"nodelet.dev/nodelet/cmd/nodelet/internal/stream"
+	"nodelet.dev/nodelet/cmd/nodelet/internal/target"
+	"nodelet.dev/nodelet/internal/pod"
+)
+
+const (
+	// debugStartTimeout is how long a debug container may take to pull its image and start.
+	debugStartTimeout = 10 * time.Minute
+	// debugExitTimeout is how long the agent may take to report an exit after the container's streams have closed.
+	debugExitTimeout = 10 * time.Second
+)
+
+// debugProfiles returns the security contexts of kubectl's profiles.
+func debugProfiles() map[string]*corev1.SecurityContext {
+	add := func(names ...corev1.Capability) *corev1.SecurityContext {
+		return &corev1.SecurityContext{Capabilities: &corev1.Capabilities{Add: names}}
+	}
+	return map[string]*corev1.SecurityContext{
+		"general": add("SYS_PTRACE"), "baseline": nil, "netadmin": add("NET_ADMIN", "NET_RAW"),
+		"restricted": {
+			RunAsNonRoot: new(true), AllowPrivilegeEscalation: new(false), Capabilities: &corev1.Capabilities{Drop: []corev1.Capability{"ALL"}},
+			SeccompProfile: &corev1.SeccompProfile{Type: corev1.SeccompProfileTypeRuntimeDefault},
+		},
+	}
+}
+
+type debugFlags struct {
+	sessionFlags
+
+	image, pullPolicy, target, profile string
+	env                                map[string]string
+	attach                             bool
+}
+
+func debugCommand() *cobra.Command {
+	var f debugFlags
+	cmd := &cobra.Command{
+		Use:   "debug TARGET --image IMAGE [-- COMMAND [ARG...]]",
+		Short: "Add a container with debugging tools to a running pod",
+		Long: `Add an ephemeral container to a running pod, without restarting it or changing its manifest.
+The container runs once and is removed with the pod. A pod can have 20 of them.`,
+		Example: `  nodelet debug -it web --image busybox --target app
+  nodelet debug deploy/web --image busybox --attach -- netstat -ltn`,
+	}
+	flags := cmd.Flags()
+	flags.StringVar(&f.image, "image", "", "image of the debug container")
+	flags.StringVar(&f.pullPolicy, "image-pull-policy", "", "Always, IfNotPresent or Never (default: as in a manifest)")
+	flags.StringVar(&f.target, "target", "", "container whose processes the debug container shares")
+	flags.StringVar(&f.profile, "profile", "general", "general, baseline, restricted or netadmin")
+	flags.StringToStringVar(&f.env, "env", nil, "environment variables, as `NAME=VALUE`")
+	flags.BoolVar(&f.attach, "attach", false, "show the output and wait for the exit code; implied by -i")
+	f.add(cmd, "name of the debug container (default: generated)")
+	mustComplete(cmd, "target", completeContainer)
+	mustComplete(cmd, "profile", cobra.FixedCompletions(slices.Sorted(maps.Keys(debugProfiles())), cobra.ShellCompDirectiveNoFileComp))
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		if !flags.Changed("attach") {
+			f.attach = f.stdin
+		}
+		switch _, known := debugProfiles()[f.profile]; {
+		case f.image == "":
+			return usageError(cmd, "which image? give one with the tools that you need, such as --image busybox")
+		case !known:
+			return usageError(cmd, "unknown --profile %q", f.profile)
+		case f.tty && !f.stdin:
+			return usageError(cmd, "-t needs -i")
+		}
+		args, command := splitAtDash(cmd, args)
+		_, p, err := f.pick(cmd, args)
+		if err == nil {
+			err = f.run(cmd, p, command)
+		}
+		return sessionError(cmd.Context(), err)
+	}
+	return cmd
+}
+
+func (f *debugFlags) run(cmd *cobra.Command, p *corev1.Pod, command []string) error {
+	if f.target != "" {
+		if _, _, err := target.Container(p, f.target); err != nil {
+			return fmt.Errorf("--target: %w", err)
+		}
+	}
+	session := f.session(cmd)
+	d := debugContainer{agent: agentOf(cmd), pod: p, name: cmp.Or(f.container, "debugger-"+rand.String(5))}
+	spec := corev1.EphemeralContainer{TargetContainerName: f.target, EphemeralContainerCommon: corev1.EphemeralContainerCommon{
+		Name: d.name, Image: f.image, ImagePullPolicy: corev1.PullPolicy(f.pullPolicy), Command: command,
+		Stdin: f.stdin, StdinOnce: f.stdin, TTY: session.Terminal != nil, SecurityContext: debugProfiles()[f.profile],
+	}}
+	for _, name := range slices.Sorted(maps.Keys(f.env)) {
+		spec.Env = append(spec.Env, corev1.EnvVar{Name: name, Value: f.env[name]})
+	}
+	ctx, key := cmd.Context(), pod.KeyOf(p)
+	// A pod that waits for admission has no UID, and the agent explains that.
+	path := "/debugContainers/" + url.PathEscape(cmp.Or(string(p.UID), "none"))
+	if err := d.agent.postJSON(ctx, "debug pod "+key.String(), path, spec, &struct{}{}); err != nil {
+		return err
+	}
+	f.note(cmd, fmt.Sprintf("added container %s to pod %s", d.name, key))
+	started := func(s corev1.ContainerState) bool { return s.Running != nil || s.Terminated != nil }
+	state, err := d.await(ctx, debugStartTimeout, "start", started)
+	switch {
+	case err != nil:
+		return err
+	case !f.attach:
+		f.note(cmd, fmt.Sprintf("to see its output: nodelet logs %s -c %s", key, d.name))
+		return nil
+	case session.Terminal != nil && state.Running != nil:
+		f.note(cmd, "if you see no prompt, press Enter")
+	}
+	return d.attach(ctx, session, state.Running != nil)
+}
+
+// debugContainer is a container that the agent has added to a pod.
+type debugContainer struct {
+	agent *client
+	pod   *corev1.Pod // the latest version
+	name  string
+}
+
+// attach connects the session to the container and returns the container's exit code as an error.
+func (d *debugContainer) attach(ctx context.Context, s stream.Session, running bool) error {
+	// Unlike an attached stream, the log includes the output from before the connection.
+	showLog := func() error {
+		printer := logs.Printer{Open: d.agent.openLog, Query: url.Values{"follow": {"true"}}, Container: d.name, Stdout: s.Stdout}
+		return printer.FollowPod(ctx, d.pod)
+	}
+	exited := func(s corev1.ContainerState) bool { return s.Terminated != nil }
+	var err error
+	if s.Stdin == nil || !running {
+		err = showLog()
+	} else if err = s.Attach(ctx, d.pod, d.name); err != nil && !errors.Is(err, stream.ErrLost) {
+		if _, notExited := d.await(ctx, debugExitTimeout, "exit", exited); notExited == nil { // it was faster than the connection
+			err = showLog()
+		}
+	}
+	if err != nil {
+		return err
+	}
+	state, err := d.await(ctx, debugExitTimeout, "exit", exited)
+	if err != nil || state.Terminated.ExitCode == 0 {
+		return err
+	}
+	end := state.Terminated
+	text := fmt.Sprintf("container %s exited with code %d", d.name, end.ExitCode)
+	return &exitError{int(end.ExitCode), errors.New(withDetail(text, end.Message))}
+}
+
+// await waits for a state of the container. It fails early if the container cannot start.
+func (d *debugContainer) await(
+	ctx context.Context, timeout time.Duration, verb string, reached func(corev1.ContainerState) bool,
+) (state corev1.ContainerState, err error) {
+	key := pod.KeyOf(d.pod)
+	err = waitFor(ctx, timeout, func(ctx context.Context) (bool, error) {
+		p, err := d.agent.pod(ctx, key)
+		if err != nil {
+			return false, err
+		}
+		if p.UID != d.pod.UID {
+			return false, fmt.Errorf("pod %s was replaced", key)
+		}
+		d.pod, state = p, target.StatusOf(p, d.name).State
+		if w := state.Waiting; w != nil && !slices.Contains([]string{"", "ContainerCreating", "PodInitializing"}, w.Reason) {
+			return false, fmt.Errorf("container %s cannot start: %s", d.name, withDetail(w.Reason, w.Message))
+		}
+		return reached(state), nil
+	})
+	if errors.Is(err, errTimeout) {
+		err = fmt.Errorf("timed out waiting for container %s to %s; see nodelet status %s", d.name, verb, key)
+	}
+	return state, err
+}

@@ -1,0 +1,155 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/spf13/cobra"
+	"k8s.io/client-go/util/exec"
+
+	"nodelet.dev/nodelet/cmd/nodelet/internal/stream"
+	"nodelet.dev/nodelet/cmd/nodelet/internal/target"
+	"nodelet.dev/nodelet/internal/telemetry/logging"
+)
+
+// sessionFlags are the flags that exec and debug share.
+type sessionFlags struct {
+	connectFlags
+
+	container         string
+	stdin, tty, quiet bool
+}
+
+func (f *sessionFlags) add(cmd *cobra.Command, containerUsage string) {
+	flags := cmd.Flags()
+	flags.StringVarP(&f.container, "container", "c", "", containerUsage)
+	flags.BoolVarP(&f.stdin, "stdin", "i", false, "pass standard input to the container")
+	flags.BoolVarP(&f.tty, "tty", "t", false, "allocate a terminal; needs -i")
+	flags.BoolVarP(&f.quiet, "quiet", "q", false, "print only the container's output")
+	f.connectFlags.add(cmd)
+	cmd.Args = func(cmd *cobra.Command, args []string) error {
+		if before, _ := splitAtDash(cmd, args); len(before) > 1 {
+			return usageError(cmd, "put -- before the command: %s %s -- %s", cmd.CommandPath(), before[0], before[1])
+		}
+		return nil
+	}
+}
+
+// splitAtDash separates a command's own arguments from those after "--".
+func splitAtDash(cmd *cobra.Command, args []string) (before, after []string) {
+	if at := cmd.ArgsLenAtDash(); at >= 0 {
+		return args[:at], args[at:]
+	}
+	return args, nil
+}
+
+// note prints a line that --quiet suppresses.
+func (f *sessionFlags) note(cmd *cobra.Command, text string) {
+	if !f.quiet && text != "" {
+		fmt.Fprintln(cmd.ErrOrStderr(), text)
+	}
+}
+
+// session connects the command's streams without the filter for control characters.
+func (f *sessionFlags) session(cmd *cobra.Command) stream.Session {
+	s := stream.Session{
+		Agent: agentOf(cmd).http.Transport, Stdout: logging.Unwrap(cmd.OutOrStdout()), Stderr: logging.Unwrap(cmd.ErrOrStderr()),
+	}
+	if f.stdin {
+		s.Stdin = cmd.InOrStdin()
+	}
+	if f.tty {
+		if s.Terminal = stream.TerminalOf(s.Stdin); s.Terminal == nil {
+			f.note(cmd, "Warning: -t has no effect unless -i is given and standard input is a terminal")
+		}
+	}
+	return s
+}
+
+// sessionError gives the error of a session its exit code.
+func sessionError(ctx context.Context, err error) error {
+	if exit, is := errors.AsType[exec.CodeExitError](err); is {
+		return &exitError{exit.Code, err}
+	}
+	if err != nil && ctx.Err() != nil {
+		return &exitError{exitInterrupted, errInterrupted}
+	}
+	return err
+}
+
+func execCommand() *cobra.Command {
+	var f sessionFlags
+	cmd := &cobra.Command{
+		Use:   "exec TARGET -- COMMAND [ARG...]",
+		Short: "Run a command in a container",
+		Long: `Run a command in a container and exit with its exit code. Of several pods, a ready one is chosen.
+For an image without a shell, use nodelet debug.`,
+		Example: `  nodelet exec -it web -- sh
+  nodelet exec deploy/web -c app -- env
+  nodelet exec -i svc/db -n shop -- psql < dump.sql`,
+	}
+	f.add(cmd, "container name, if the pod has several")
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		args, command := splitAtDash(cmd, args)
+		if len(command) == 0 {
+			return usageError(cmd, "which command? give it after --, such as: nodelet exec -it POD -- sh")
+		}
+		_, p, err := f.pick(cmd, args)
+		if err != nil {
+			return sessionError(cmd.Context(), err)
+		}
+		container, note, err := target.Container(p, f.container)
+		if err != nil {
+			return err
+		}
+		f.note(cmd, note)
+		err = f.session(cmd).Exec(cmd.Context(), p, container, command)
+		if stream.IsMissingProgram(err) {
+			err = fmt.Errorf("%w; to bring your own tools: nodelet debug -it %s/%s --image busybox --target %s", err, p.Namespace, p.Name, container)
+		}
+		return sessionError(cmd.Context(), err)
+	}
+	return cmd
+}
+
+func portForwardCommand() *cobra.Command {
+	var f connectFlags
+	var forwarder stream.Forwarder
+	cmd := &cobra.Command{
+		Use:   "port-forward TARGET [LOCAL:]REMOTE...",
+		Short: "Forward local ports to a pod",
+		Long: `Forward local TCP ports to a pod until interrupted. REMOTE is a number or a name; for a Service,
+it is a port of that Service. Of several pods, a ready one is chosen. The command fails when a
+connection cannot reach that pod, for example because the pod was replaced.`,
+		Example: `  nodelet port-forward web 8080:80
+  nodelet port-forward svc/db 5432
+  nodelet port-forward deploy/web :http    # any free local port`,
+		Args: cobra.ArbitraryArgs,
+	}
+	cmd.Flags().StringSliceVar(&forwarder.Addresses, "address", []string{"localhost"}, "IP addresses to listen on, or localhost")
+	f.add(cmd)
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		names := min(1, len(args))
+		if f.Selector != "" {
+			names = 0
+		}
+		if len(args) == names {
+			return usageError(cmd, "which pod and port? give both, such as: nodelet port-forward POD 8080:80")
+		}
+		for _, text := range args[names:] {
+			port, err := stream.ParsePort(text)
+			if err != nil {
+				return usageError(cmd, "%v", err)
+			}
+			forwarder.Ports = append(forwarder.Ports, port)
+		}
+		t, p, err := f.pick(cmd, args[:names])
+		if err != nil {
+			return sessionError(cmd.Context(), err)
+		}
+		forwarder.Agent, forwarder.Stdout, forwarder.Stderr = agentOf(cmd).http.Transport, cmd.OutOrStdout(), cmd.ErrOrStderr()
+		return forwarder.Run(cmd.Context(), p, t.Service)
+	}
+	return cmd
+}

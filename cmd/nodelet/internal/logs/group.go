@@ -1,0 +1,119 @@
+package logs
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"sync"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/types"
+
+	"nodelet.dev/nodelet/cmd/nodelet/internal/target"
+)
+
+// pollPeriod is how often a followed group is checked for new pods.
+const pollPeriod = time.Second
+
+// Group returns the current pods of a group. If final is set, no others will join it.
+type Group func(ctx context.Context) (pods []*corev1.Pod, final bool, err error)
+
+type containerKey struct {
+	uid  types.UID
+	name string
+}
+
+// follower follows the logs of a changing group of pods.
+type follower struct {
+	*Printer
+
+	out     io.Writer
+	ended   chan containerKey
+	streams sync.WaitGroup
+	active  map[containerKey]bool
+	// seen holds the ID of the newest instance whose log was requested.
+	seen map[containerKey]string
+}
+
+// FollowGroup streams the logs of a group's pods, including later ones, until the group is final and its logs have ended.
+func (p *Printer) FollowGroup(ctx context.Context, group Group) error {
+	f := &follower{
+		Printer: p, out: &lineWriter{w: p.Stdout}, ended: make(chan containerKey),
+		active: map[containerKey]bool{}, seen: map[containerKey]string{},
+	}
+	p.Stderr = &lineWriter{w: p.Stderr}
+	ctx, cancel := context.WithCancel(ctx)
+	defer f.streams.Wait()
+	defer cancel()
+	poll := time.NewTicker(pollPeriod)
+	defer poll.Stop()
+	for first := true; ; first = false {
+		pods, final, err := group(ctx)
+		if err == nil {
+			err = f.update(ctx, pods, first)
+		}
+		if err != nil || final && len(f.active) == 0 {
+			return err
+		}
+		select {
+		case <-ctx.Done():
+			return ctx.Err()
+		case key := <-f.ended:
+			delete(f.active, key)
+		case <-poll.C:
+		}
+	}
+}
+
+// update starts a stream for each container that has started since the last call.
+func (f *follower) update(ctx context.Context, pods []*corev1.Pod, first bool) error {
+	query := maps.Clone(f.Query)
+	if !first {
+		query.Del("tailLines") // all lines of a later container are new
+	}
+	seen := map[containerKey]string{}
+	var unknown error
+	for _, p := range pods {
+		names, err := f.containers(p)
+		unknown = errors.Join(unknown, err)
+		for _, name := range names {
+			key, status := containerKey{p.UID, name}, target.StatusOf(p, name)
+			before := f.seen[key]
+			seen[key] = before
+			started := status.State.Running != nil || status.State.Terminated != nil || status.LastTerminationState.Terminated != nil
+			if !started || status.ContainerID == before {
+				continue
+			}
+			seen[key] = status.ContainerID
+			// A stream follows restarts itself, but ends when its pod is stopped.
+			if f.active[key] || before != "" && status.State.Running == nil {
+				continue
+			}
+			if len(f.active) >= f.MaxRequests {
+				return f.tooMany()
+			}
+			f.start(ctx, key, f.log(p, name, query), p.Name)
+		}
+	}
+	f.seen = seen
+	if first && len(seen) == 0 { // during a rollout, only some pods may have the container
+		return unknown
+	}
+	return nil
+}
+
+func (f *follower) start(ctx context.Context, key containerKey, l log, pod string) {
+	f.active[key] = true
+	f.streams.Go(func() {
+		if err := l.copyLines(ctx, f.out); err != nil && ctx.Err() == nil {
+			fmt.Fprintf(f.Stderr, "Warning: pod %s, container %s: %v\n", pod, key.name, err)
+		}
+		select {
+		case f.ended <- key:
+		case <-ctx.Done():
+		}
+	})
+}

@@ -1,0 +1,107 @@
+// Package logs prints the container logs of a pod or of a group of pods.
+package logs
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net/url"
+	"sync"
+
+	corev1 "k8s.io/api/core/v1"
+
+	"nodelet.dev/nodelet/cmd/nodelet/internal/target"
+)
+
+// Printer prints logs.
+type Printer struct {
+	// Open requests a path from the agent.
+	Open func(ctx context.Context, path string) (io.ReadCloser, error)
+	// Query has the kubelet's parameters for logs.
+	Query url.Values
+	// Container is the name of the container, or empty for each pod's default one.
+	Container             string
+	AllContainers, Prefix bool
+	// MaxRequests limits the logs that are followed at once.
+	MaxRequests    int
+	Stdout, Stderr io.Writer
+
+	noted bool // the choice of a container was reported
+}
+
+// containers returns the names of the selected containers of a pod.
+func (p *Printer) containers(of *corev1.Pod) ([]string, error) {
+	if p.AllContainers {
+		return target.Containers(of), nil
+	}
+	name, note, err := target.Container(of, p.Container)
+	if err != nil {
+		return nil, err
+	}
+	if note != "" && !p.noted {
+		p.noted = true
+		fmt.Fprintln(p.Stderr, note)
+	}
+	return []string{name}, nil
+}
+
+func (p *Printer) log(of *corev1.Pod, container string, query url.Values) log {
+	l := log{open: p.Open, path: fmt.Sprintf("/containerLogs/%s/%s/%s?%s",
+		url.PathEscape(of.Namespace), url.PathEscape(of.Name), url.PathEscape(container), query.Encode())}
+	if p.Prefix {
+		l.prefix = fmt.Sprintf("[pod/%s/%s] ", of.Name, container)
+	}
+	return l
+}
+
+// Print prints the logs of pods one after another. A log that fails does not hide the others.
+func (p *Printer) Print(ctx context.Context, pods []*corev1.Pod) error {
+	logs, failed := p.logsOf(pods)
+	if len(logs) == 1 {
+		return errors.Join(failed, logs[0].copy(ctx, p.Stdout))
+	}
+	for _, l := range logs {
+		failed = errors.Join(failed, l.copyLines(ctx, p.Stdout)) // the last line of a log may have no newline
+		if ctx.Err() != nil {
+			break
+		}
+	}
+	return failed
+}
+
+// FollowPod streams the logs of one pod until they end.
+func (p *Printer) FollowPod(ctx context.Context, of *corev1.Pod) error {
+	logs, err := p.logsOf([]*corev1.Pod{of})
+	switch {
+	case err != nil:
+		return err
+	case len(logs) == 1:
+		return logs[0].copy(ctx, p.Stdout)
+	case len(logs) > p.MaxRequests:
+		return p.tooMany()
+	}
+	shared := &lineWriter{w: p.Stdout}
+	failed := make([]error, len(logs))
+	var all sync.WaitGroup
+	for i, l := range logs {
+		all.Go(func() { failed[i] = l.copyLines(ctx, shared) })
+	}
+	all.Wait()
+	return errors.Join(failed...)
+}
+
+func (p *Printer) logsOf(pods []*corev1.Pod) (logs []log, failed error) {
+	for _, of := range pods {
+		names, err := p.containers(of)
+		failed = errors.Join(failed, err)
+		for _, name := range names {
+			logs = append(logs, p.log(of, name, p.Query))
+		}
+	}
+	return logs, failed
+}
+
+func (p *Printer) tooMany() error {
+	return fmt.Errorf("cannot follow more than %d logs at once; raise --max-log-requests", p.MaxRequests)
+}

@@ -1,0 +1,68 @@
+package logs
+
+import (
+	"context"
+	"errors"
+	"io"
+	"net/url"
+	"strings"
+	"testing"
+	"testing/synctest"
+
+	"github.com/stretchr/testify/require"
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/types"
+)
+
+// newPod returns a pod whose container runs as id, or waits if id is empty.
+func newPod(name, uid, id string) *corev1.Pod {
+	p := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: "ns", Name: name, UID: types.UID(uid)}}
+	p.Spec.Containers = []corev1.Container{{Name: "app"}}
+	if id != "" {
+		p.Status.ContainerStatuses = []corev1.ContainerStatus{
+			{Name: "app", ContainerID: id, State: corev1.ContainerState{Running: &corev1.ContainerStateRunning{}}},
+		}
+	}
+	return p
+}
+
+// echoPrinter returns a Printer whose logs consist of their path, without a newline.
+func echoPrinter(out io.Writer) *Printer {
+	return &Printer{Stdout: out, Stderr: out, MaxRequests: 5, Open: func(_ context.Context, path string) (io.ReadCloser, error) {
+		if strings.Contains(path, "broken") {
+			return nil, errors.New("no log")
+		}
+		return io.NopCloser(strings.NewReader(strings.TrimPrefix(path, "/containerLogs/ns/"))), nil
+	}}
+}
+
+func TestPrintSeparatesLogsAndContinuesAfterAFailure(t *testing.T) {
+	var out strings.Builder
+	a, b := newPod("a", "", ""), newPod("b", "", "")
+	require.NoError(t, echoPrinter(&out).Print(t.Context(), []*corev1.Pod{a}))
+	require.Equal(t, "a/app?", out.String(), "a single log is unchanged")
+	out.Reset()
+	require.EqualError(t, echoPrinter(&out).Print(t.Context(), []*corev1.Pod{a, newPod("broken", "", ""), b}), "no log")
+	require.Equal(t, "a/app?\nb/app?\n", out.String())
+}
+
+func TestFollowGroupStreamsEachInstanceOnce(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		steps := []*corev1.Pod{
+			newPod("a", "1", "first"), newPod("a", "1", "first"),
+			newPod("a", "2", ""), newPod("a", "2", "replaced"), newPod("a", "2", "replaced"),
+			newPod("a", "2", "resumed"),
+		}
+		var out strings.Builder
+		p := echoPrinter(&out)
+		p.Query = url.Values{"tailLines": {"1"}}
+		require.NoError(t, p.FollowGroup(t.Context(), func(context.Context) (pods []*corev1.Pod, final bool, err error) {
+			if len(steps) > 0 {
+				pods, steps = steps[:1], steps[1:]
+			}
+			return pods, len(steps) == 0, nil
+		}))
+		require.Equal(t, []string{"a/app?tailLines=1", "a/app?", "a/app?"}, strings.Fields(out.String()))
+	})
+}

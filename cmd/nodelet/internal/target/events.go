@@ -1,0 +1,49 @@
+package target
+
+import (
+	"regexp"
+	"slices"
+
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/types"
+
+	"nodelet.dev/nodelet/internal/apis"
+)
+
+// Covers reports whether the object of an event is the target or one of its pods. Events outlive their objects, so
+// neither has to exist. A pod name without a namespace matches in all namespaces.
+func (t *Target) Covers(o corev1.ObjectReference) bool {
+	key := types.NamespacedName{Namespace: o.Namespace, Name: o.Name}
+	inScope := o.Namespace == t.Key().Namespace || t.Namespace == "" && (t.Kind == "" || t.IsPod())
+	switch {
+	case t.Kind == "" && t.Selector == nil:
+		return inScope
+	case o.Kind == t.Kind && o.Name == t.Name && (inScope || o.Namespace == ""):
+		return true
+	case o.Kind != apis.KindPod:
+		return false
+	case key == t.asPod || hasName(t.Pods, key):
+		return true
+	}
+	return t.IsWorkload() && inScope && !hasName(t.allPods, key) && t.couldOwn(o.Name)
+}
+
+// couldOwn reports whether a name has the form that the workload gives to its pods.
+func (t *Target) couldOwn(name string) bool {
+	suffix := `-(\d+|surge)`
+	if t.Kind == "CronJob" {
+		suffix = `-\d+-\d+`
+	}
+	matches, _ := regexp.MatchString("^"+regexp.QuoteMeta(t.Name)+suffix+"$", name) // an invalid name matches nothing
+	return matches
+}
+
+// Misses reports whether an event is about a pod that is newer than the target, and that a new resolution might select.
+func (t *Target) Misses(o corev1.ObjectReference) bool {
+	selectsPods := t.Selector != nil || t.IsWorkload() || t.Kind == apis.KindService
+	return selectsPods && o.Kind == apis.KindPod && !slices.ContainsFunc(t.allPods, func(p corev1.Pod) bool { return p.UID == o.UID })
+}
+
+func hasName(pods []corev1.Pod, key types.NamespacedName) bool {
+	return slices.ContainsFunc(pods, func(p corev1.Pod) bool { return p.Namespace == key.Namespace && p.Name == key.Name })
+}

@@ -1,0 +1,158 @@
+// Package target resolves the arguments and flags of a command to pods. It does no I/O: Parse builds a Query, and the
+// caller resolves it against an Inventory from the agent.
+package target
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/labels"
+	"k8s.io/apimachinery/pkg/types"
+
+	"nodelet.dev/nodelet/internal/apis"
+	"nodelet.dev/nodelet/internal/source/manifests"
+)
+
+const kindNode = "Node"
+
+// Options are the flags that select objects.
+type Options struct {
+	Namespace, Selector string
+	AllNamespaces       bool
+	// Dir, if set, adds the custom kinds of the installed manifests.
+	Dir *manifests.Dir
+}
+
+// Query selects one object by name, or pods by label.
+type Query struct {
+	// Kind and Name are empty for a list of pods.
+	Kind, Name string
+	// Namespace is empty if none was given. That means all namespaces for a list, and the default one for a name.
+	Namespace string
+	// Selector is nil unless one was given.
+	Selector labels.Selector
+	// Implicit means that the argument named no kind.
+	Implicit bool
+	// PreferWorkload resolves KIND/NAME to the workload even if a namespace KIND has a pod NAME.
+	PreferWorkload bool
+
+	// asPod is KIND/NAME read as NAMESPACE/POD. It is zero if the argument is unambiguous.
+	asPod types.NamespacedName
+}
+
+// Parse reads [NAMESPACE/]POD or [NAMESPACE/]KIND/NAME, or selects a list of pods if there is no argument.
+func Parse(args []string, o Options) (q Query, err error) {
+	q.Namespace = o.Namespace
+	switch {
+	case o.AllNamespaces && o.Namespace != "":
+		return q, errors.New("--all-namespaces and --namespace exclude each other")
+	case len(args) > 0 && o.AllNamespaces:
+		return q, fmt.Errorf("the name %q and --all-namespaces exclude each other", args[0])
+	case len(args) > 0 && o.Selector != "":
+		return q, fmt.Errorf("the name %q and --selector exclude each other", args[0])
+	case len(args) > 0:
+		return parseName(args[0], o)
+	case o.Selector != "":
+		if q.Selector, err = labels.Parse(o.Selector); err != nil {
+			return q, fmt.Errorf("invalid --selector %q: %w", o.Selector, err)
+		}
+		if q.Selector.Empty() {
+			return q, fmt.Errorf("--selector %q is empty", o.Selector)
+		}
+	}
+	return q, nil
+}
+
+// ParseObjects reads several arguments of Parse, or kubectl's "KIND[,KIND...] NAME...".
+func ParseObjects(args []string, o Options) (objects []Query, err error) {
+	if len(args) > 1 && !strings.Contains(strings.Join(args, ""), "/") {
+		var expanded []string
+		for resource := range strings.SplitSeq(args[0], ",") {
+			if o.KindCalled(resource) == "" {
+				return nil, fmt.Errorf("unknown kind %q", resource)
+			}
+			for _, name := range args[1:] {
+				expanded = append(expanded, resource+"/"+name)
+			}
+		}
+		args = expanded
+	}
+	for _, arg := range args {
+		if o.KindCalled(arg) != "" {
+			return nil, fmt.Errorf("%q is a kind: give KIND NAME or KIND/NAME", arg)
+		}
+		q, err := parseName(arg, o)
+		if err != nil {
+			return nil, err
+		}
+		objects = append(objects, q)
+	}
+	return objects, nil
+}
+
+func parseName(text string, o Options) (Query, error) {
+	parts := strings.Split(text, "/")
+	if len(parts) > 3 || slices.Contains(parts, "") {
+		return Query{}, fmt.Errorf("%q is not a name: give POD or KIND/NAME, optionally after NAMESPACE/", text)
+	}
+	q := Query{Name: parts[len(parts)-1], Namespace: o.Namespace}
+	if len(parts) > 1 {
+		q.Kind = o.KindCalled(parts[len(parts)-2])
+	}
+	switch {
+	case len(parts) == 3 && q.Kind == "":
+		return q, fmt.Errorf("unknown kind %q in %q", parts[1], text)
+	case len(parts) == 2 && q.Kind != "":
+		if o.Namespace == "" || o.Namespace == parts[0] {
+			q.asPod = types.NamespacedName{Namespace: parts[0], Name: q.Name}
+		}
+	case len(parts) > 1:
+		if q.Namespace = parts[0]; o.Namespace != "" && o.Namespace != q.Namespace {
+			return q, fmt.Errorf("%s and --namespace %s are two namespaces", text, o.Namespace)
+		}
+	}
+	if q.Kind == "" {
+		q.Kind, q.Implicit = apis.KindPod, true
+	}
+	return q, nil
+}
+
+// KindCalled returns the kind for one of kubectl's names of a resource, or "".
+func (o Options) KindCalled(resource string) string {
+	kind := cmp.Or(o.Dir, new(manifests.Dir)).KindCalled(resource)
+	if kind == "" && slices.Contains([]string{"node", "nodes", "no"}, strings.ToLower(resource)) {
+		return kindNode
+	}
+	return kind
+}
+
+// Key returns the namespace and name of the object that the query names.
+func (q Query) Key() types.NamespacedName {
+	return types.NamespacedName{Namespace: cmp.Or(q.Namespace, metav1.NamespaceDefault), Name: q.Name}
+}
+
+// IsPod reports whether the query names a single pod.
+func (q Query) IsPod() bool { return q.Kind == apis.KindPod }
+
+// IsWorkload reports whether the query names a workload.
+func (q Query) IsWorkload() bool { return apis.WorkloadKind(q.Kind) != "" }
+
+// CanHavePods reports whether the query is a list, or names a pod, a workload or a Service.
+func (q Query) CanHavePods() bool {
+	return q.Kind == "" || q.IsPod() || q.IsWorkload() || q.Kind == apis.KindService
+}
+
+// IsNode reports whether the query names the node.
+func (q Query) IsNode() bool { return q.Kind == kindNode }
+
+// String returns KIND/NAME, or the selector.
+func (q Query) String() string {
+	if q.Selector != nil {
+		return "-l " + q.Selector.String()
+	}
+	return strings.ToLower(q.Kind) + "/" + q.Name
+}

@@ -1,0 +1,195 @@
+package target
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+
+	appsv1 "k8s.io/api/apps/v1"
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/labels"
+	"k8s.io/apimachinery/pkg/types"
+	podutil "k8s.io/kubernetes/pkg/api/v1/pod"
+
+	"nodelet.dev/nodelet/internal/apis"
+	"nodelet.dev/nodelet/internal/apis/agentapi"
+	"nodelet.dev/nodelet/internal/apis/apps"
+	"nodelet.dev/nodelet/internal/pod"
+)
+
+// Inventory is the agent's state, as far as a query needs it.
+type Inventory struct {
+	Pods      []corev1.Pod
+	Workloads []agentapi.WorkloadState
+	// Service is the one that the query names, or nil.
+	Service *corev1.Service
+}
+
+// Target is a resolved query. Its Inventory holds only the selected objects.
+type Target struct {
+	Query
+	Inventory
+
+	allPods []corev1.Pod
+}
+
+// NotFoundError means that a query selects nothing.
+type NotFoundError struct{ message string }
+
+// Error implements error.
+func (e *NotFoundError) Error() string { return e.message }
+
+func notFound(format string, args ...any) error { return &NotFoundError{fmt.Sprintf(format, args...)} }
+
+// Resolve returns the selected objects. A workload, a Service or a selector may have no pods. Every error is a
+// *NotFoundError, and the Target that comes with it can still match events.
+func (q Query) Resolve(in Inventory) (Target, error) {
+	t := Target{Query: q, allPods: in.Pods}
+	err := t.selectFrom(in)
+	if workloadWins := err == nil && q.PreferWorkload && q.IsWorkload(); !workloadWins && hasName(in.Pods, q.asPod) {
+		return Query{Kind: apis.KindPod, Namespace: q.asPod.Namespace, Name: q.asPod.Name}.Resolve(in)
+	}
+	if err == nil {
+		t.asPod = types.NamespacedName{} // resolving the Target's query again must give the same object
+	}
+	return t, err
+}
+
+func (t *Target) selectFrom(in Inventory) error {
+	key := t.Key()
+	switch {
+	case t.Kind == "":
+		inScope := func(namespace string) bool { return t.Namespace == "" || t.Namespace == namespace }
+		t.Pods = filter(in.Pods, func(p *corev1.Pod) bool {
+			return inScope(p.Namespace) && (t.Selector == nil || t.Selector.Matches(labels.Set(p.Labels)))
+		})
+		t.Workloads = filter(in.Workloads, func(w *agentapi.WorkloadState) bool { return t.Selector == nil && inScope(w.Namespace) })
+		return nil
+	case t.IsPod():
+		p, err := FindPod(in.Pods, key)
+		if err == nil {
+			t.Pods = []corev1.Pod{*p}
+		}
+		return err
+	case t.IsWorkload():
+		owner := apps.Key{Kind: t.Kind, NamespacedName: key}
+		t.Pods = filter(in.Pods, func(p *corev1.Pod) bool { return slices.Contains(Owners(p), owner) })
+		t.Workloads = filter(in.Workloads, func(w *agentapi.WorkloadState) bool { return KeyOf(w) == owner })
+		if len(t.Pods)+len(t.Workloads) > 0 {
+			return nil
+		}
+	case !t.CanHavePods():
+		return notFound("%s has no pods: give a pod, a workload or a Service", t.Query)
+	case in.Service != nil:
+		t.Service = in.Service
+		selector := labels.SelectorFromSet(t.Service.Spec.Selector)
+		t.Pods = filter(in.Pods, func(p *corev1.Pod) bool {
+			return p.Namespace == key.Namespace && !pod.FromCluster(p) && !selector.Empty() && selector.Matches(labels.Set(p.Labels))
+		})
+		return nil
+	}
+	return notFound("%s %q not found in namespace %q%s", t.Kind, key.Name, key.Namespace, namesakes(in.Pods, key.Name))
+}
+
+func filter[T any](all []T, keep func(*T) bool) []T {
+	out := []T{}
+	for i := range all {
+		if keep(&all[i]) {
+			out = append(out, all[i])
+		}
+	}
+	return out
+}
+
+// KeyOf returns the key of a workload.
+func KeyOf(w *agentapi.WorkloadState) apps.Key {
+	return apps.Key{Kind: w.Kind, NamespacedName: types.NamespacedName{Namespace: w.Namespace, Name: w.Name}}
+}
+
+// Owners returns the workloads of a pod, outermost first. Those of a cluster are known only from the pod's metadata.
+func Owners(p *corev1.Pod) (owners []apps.Key) {
+	add := func(kind, name string) {
+		key := apps.Key{Kind: kind, NamespacedName: types.NamespacedName{Namespace: p.Namespace, Name: name}}
+		if apis.WorkloadKind(kind) != "" && !slices.Contains(owners, key) {
+			owners = append(owners, key)
+		}
+	}
+	if key, owned := apps.OwnerOf(p); owned {
+		add(key.Kind, key.Name)
+	}
+	for _, ref := range p.OwnerReferences {
+		name, hashed := strings.CutSuffix(ref.Name, "-"+p.Labels[appsv1.DefaultDeploymentUniqueLabelKey])
+		if hashed && ref.Kind == "ReplicaSet" {
+			add("Deployment", name)
+		}
+		add(ref.Kind, ref.Name)
+	}
+	return owners
+}
+
+// FindPod returns the pod of a name. A replacement takes precedence over the pod that is terminating.
+func FindPod(pods []corev1.Pod, key types.NamespacedName) (*corev1.Pod, error) {
+	var found *corev1.Pod
+	for i := range pods {
+		if p := &pods[i]; p.Namespace == key.Namespace && p.Name == key.Name && (found == nil || found.DeletionTimestamp != nil) {
+			found = p
+		}
+	}
+	if found == nil {
+		return nil, notFound("pod %q not found in namespace %q%s", key.Name, key.Namespace, namesakes(pods, key.Name))
+	}
+	return found, nil
+}
+
+// namesakes returns a hint that lists the pods and workloads of a name, or "".
+func namesakes(pods []corev1.Pod, name string) string {
+	var names []string
+	for i := range pods {
+		p := &pods[i]
+		if p.Name == name {
+			names = append(names, p.Namespace+"/"+p.Name)
+		}
+		for _, owner := range Owners(p) {
+			if owner.Name == name {
+				names = append(names, owner.String())
+			}
+		}
+	}
+	if len(names) == 0 {
+		return ""
+	}
+	slices.Sort(names)
+	return "; there is " + strings.Join(slices.Compact(names), " and ")
+}
+
+// CurrentPods returns one pod for each selected name, because the agent addresses pods by name. It fails if there is none.
+func (t *Target) CurrentPods() (pods []*corev1.Pod, err error) {
+	for i := range t.Pods {
+		if p, _ := FindPod(t.Pods, pod.KeyOf(&t.Pods[i])); p == &t.Pods[i] {
+			pods = append(pods, p)
+		}
+	}
+	switch {
+	case len(pods) > 0:
+		return pods, nil
+	case t.Selector != nil:
+		return nil, notFound("no pod in namespace %q matches %s", cmp.Or(t.Namespace, metav1.NamespaceDefault), t.Query)
+	case t.Service != nil && len(t.Service.Spec.Selector) == 0:
+		return nil, notFound("%s has no selector, and so no pods", t.Query)
+	}
+	return nil, notFound("%s has no pods", t.Query)
+}
+
+// Finished reports whether the target is a Job that will start no more pods.
+func (t *Target) Finished() bool {
+	if t.Kind != "Job" {
+		return false
+	}
+	if len(t.Workloads) == 0 { // a run of a CronJob, or a Job of the cluster
+		return !slices.ContainsFunc(t.Pods, func(p corev1.Pod) bool { return !podutil.IsPodTerminal(&p) })
+	}
+	reason := t.Workloads[0].Status.Reason
+	return reason != apps.ReasonRunning && reason != apps.ReasonSuspended
+}

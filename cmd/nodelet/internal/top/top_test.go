@@ -1,0 +1,38 @@
+package top
+
+import (
+	"testing"
+
+	"github.com/stretchr/testify/require"
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	statsapi "k8s.io/kubelet/pkg/apis/stats/v1alpha1"
+)
+
+func container(name string, nanoCores, mebibytes uint64) statsapi.ContainerStats {
+	return statsapi.ContainerStats{
+		Name: name, CPU: &statsapi.CPUStats{UsageNanoCores: &nanoCores}, Memory: &statsapi.MemoryStats{WorkingSetBytes: new(mebibytes << 20)},
+	}
+}
+
+func TestPodRows(t *testing.T) {
+	pod := func(name string, containers ...statsapi.ContainerStats) statsapi.PodStats {
+		return statsapi.PodStats{PodRef: statsapi.PodReference{Namespace: "ns", Name: name, UID: name}, Containers: containers}
+	}
+	summary := &statsapi.Summary{Pods: []statsapi.PodStats{
+		pod("web", container("app", 250e6, 10), statsapi.ContainerStats{Name: "new"}, container("cache", 1, 20)),
+		pod("db", container("main", 2e6, 100)), pod("other", container("main", 1e9, 1)),
+	}}
+	selected := []corev1.Pod{{ObjectMeta: metav1.ObjectMeta{UID: "web"}}, {ObjectMeta: metav1.ObjectMeta{UID: "db"}}}
+	require.Equal(t, []string{"ns\tweb\t251m\t30Mi", "ns\tdb\t2m\t100Mi", "\ttotal\t253m\t130Mi"},
+		PodRows(Pods(summary, selected, ByCPU), false, true)[1:])
+	require.Equal(t, []string{"ns\tdb\tmain\t2m\t100Mi", "ns\tweb\tcache\t1m\t20Mi", "ns\tweb\tapp\t250m\t10Mi", "ns\tweb\tnew\t0m\t0Mi"},
+		PodRows(Pods(summary, selected, ByMemory), true, false)[1:])
+}
+
+func TestNodeRows(t *testing.T) {
+	c := container("", 500e6, 100)
+	c.Memory.AvailableBytes = new(uint64(300 << 20))
+	summary := &statsapi.Summary{Node: statsapi.NodeStats{NodeName: "edge", CPU: c.CPU, Memory: c.Memory}}
+	require.Equal(t, "edge\t500m\t12%\t100Mi\t25%", NodeRows(summary, 4)[1])
+}

@@ -1,0 +1,126 @@
+package main
+
+import (
+	"fmt"
+	"io"
+	"runtime"
+	"strings"
+
+	"github.com/spf13/cobra"
+	statsapi "k8s.io/kubelet/pkg/apis/stats/v1alpha1"
+
+	"nodelet.dev/nodelet/cmd/nodelet/internal/target"
+	"nodelet.dev/nodelet/cmd/nodelet/internal/top"
+	"nodelet.dev/nodelet/internal/apis"
+)
+
+type topFlags struct {
+	targetFlags
+
+	containers, sum, noHeaders bool
+	sortBy                     string
+	out                        *output
+}
+
+func topCommand() *cobra.Command {
+	var f topFlags
+	cmd := &cobra.Command{
+		Use:   "top [pod] [TARGET] | node",
+		Short: "Show the CPU and memory usage of pods or of the node",
+		Long: `Show the CPU and memory usage of pods or of the node. CPU usage is measured for one second.
+Memory is the working set. The node's percentages refer to its capacity.`,
+		Example: `  nodelet top
+  nodelet top pod -n shop --sort-by memory
+  nodelet top deploy/web --containers
+  nodelet top node`,
+		Args: atMost(2),
+	}
+	flags := cmd.Flags()
+	flags.BoolVar(&f.containers, "containers", false, "show a row for each container")
+	flags.BoolVar(&f.sum, "sum", false, "add a row with the total")
+	flags.BoolVar(&f.noHeaders, "no-headers", false, "omit the header")
+	flags.StringVar(&f.sortBy, "sort-by", "", "sort by cpu or memory, largest first")
+	mustComplete(cmd, "sort-by", cobra.FixedCompletions([]string{top.ByCPU, top.ByMemory}, cobra.ShellCompDirectiveNoFileComp))
+	f.out = addOutput(cmd)
+	f.addForList(cmd)
+	cmd.ValidArgsFunction = completeTop
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		if f.sortBy != "" && f.sortBy != top.ByCPU && f.sortBy != top.ByMemory {
+			return usageError(cmd, "--sort-by %q is neither cpu nor memory", f.sortBy)
+		}
+		q, err := f.parse(cmd, args)
+		if err != nil {
+			return err
+		}
+		if q.IsNode() {
+			return f.showNode(cmd, q.Name)
+		}
+		return f.showPods(cmd, q)
+	}
+	return cmd
+}
+
+// parse also accepts kubectl's "pod [NAME]" and "node [NAME]".
+func (f *topFlags) parse(cmd *cobra.Command, args []string) (q target.Query, err error) {
+	if len(args) > 0 {
+		q.Kind = f.KindCalled(args[0])
+	}
+	switch {
+	case q.IsNode():
+		q.Name = strings.Join(args[1:], "")
+	case q.Kind == apis.KindPod:
+		q, err = f.query(cmd, args[1:])
+	case len(args) > 1:
+		err = unknown(cmd, "argument", args[1])
+	default:
+		q, err = f.query(cmd, args)
+	}
+	if err == nil && q.IsNode() && (f.Selector != "" || f.containers) {
+		err = usageError(cmd, "--selector and --containers are for pods, not for the node")
+	}
+	return q, err
+}
+
+func (f *topFlags) showNode(cmd *cobra.Command, name string) error {
+	var usage statsapi.Summary
+	switch err := agentOf(cmd).get(cmd.Context(), "/usage", &usage); {
+	case err != nil:
+		return err
+	case name != "" && name != usage.Node.NodeName:
+		return fmt.Errorf("node %q not found; this is node %s", name, usage.Node.NodeName)
+	case f.out.machine():
+		return f.out.print(cmd.OutOrStdout(), top.Node(&usage))
+	}
+	return f.print(cmd.OutOrStdout(), top.NodeRows(&usage, runtime.NumCPU()))
+}
+
+func (f *topFlags) showPods(cmd *cobra.Command, q target.Query) error {
+	c := agentOf(cmd)
+	t, err := c.resolve(cmd.Context(), q)
+	if err != nil {
+		return err
+	}
+	var usage statsapi.Summary
+	if err := c.get(cmd.Context(), "/usage", &usage); err != nil {
+		return err
+	}
+	switch pods := top.Pods(&usage, t.Pods, f.sortBy); {
+	case len(pods) == 0 && t.IsPod():
+		return fmt.Errorf("pod %s has no running container", t.Key())
+	case f.out.machine():
+		return f.out.print(cmd.OutOrStdout(), pods)
+	case len(pods) == 0:
+		fmt.Fprintln(cmd.ErrOrStderr(), "no running pods")
+		return nil
+	default:
+		return f.print(cmd.OutOrStdout(), top.PodRows(pods, f.containers, f.sum))
+	}
+}
+
+func (f *topFlags) print(w io.Writer, rows []string) error {
+	if f.noHeaders {
+		rows = rows[1:]
+	}
+	_, err := io.WriteString(w, aligned(rows))
+	return err
+}
