@@ -31,6 +31,7 @@ import (
 const patience = 5 * time.Minute
 
 func TestMain(m *testing.M) {
+	testenv.EnterOwnNetwork()
 	testscript.Main(m, map[string]func(){"nodelet": main, "kubelet": main, "ask": ask})
 }
 
