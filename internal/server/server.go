@@ -23,6 +23,8 @@ const (
 	headerTimeout = 10 * time.Second
 	// idleTimeout is how long a connection stays open that nobody uses.
 	idleTimeout = 10 * time.Second
+	// stalledTimeout is how long an HTTP/2 client may leave its socket full.
+	stalledTimeout = 10 * time.Second
 	// maxConnections is how many clients the socket serves at once, and maxScrapers the
 	// TCP address of the metrics. More wait.
 	maxConnections = 1000
@@ -83,6 +85,8 @@ func serve(ctx context.Context, l net.Listener, h http.Handler, answerTimeout ti
 	s := &http.Server{
 		Handler: handlers, ReadHeaderTimeout: headerTimeout, IdleTimeout: idleTimeout, WriteTimeout: answerTimeout, ErrorLog: newErrorLog(),
 		BaseContext: func(net.Listener) context.Context { return ctx },
+		// A stream's write deadline cannot disconnect an HTTP/2 client that has stopped reading its socket.
+		HTTP2: &http.HTTP2Config{WriteByteTimeout: stalledTimeout},
 	}
 	ended := make(chan error, 1)
 	go func() { ended <- s.Serve(l) }()

@@ -26,7 +26,7 @@ type Endpoint struct {
 	Address       string
 	// Listener, if set, is already bound to Address.
 	Listener net.Listener
-	Handler       http.Handler
+	Handler  http.Handler
 	// TLS is nil for plain HTTP.
 	TLS *tls.Config
 	// MaxConnections is how many clients are served at once. More wait.
