@@ -53,7 +53,8 @@ type kubeView struct {
 // newKubeAPI returns the handler of the read-only Kubernetes API. It works only while it serves a request.
 func (a *Agent) newKubeAPI(ctx context.Context) http.Handler {
 	version := registration.StandaloneVersion(a.Version)
-	k := &kubeView{a: a, created: metav1.NewTime(creationTime(a.cfg.RootDirectory))}
+	born, _ := fileTimes(a.cfg.RootDirectory)
+	k := &kubeView{a: a, created: metav1.NewTime(born)}
 	k.node.System = registration.SystemInfo("/", a.Facts, version)
 	meter := sync.OnceValues(func() (*stats.Provider, error) {
 		g := a.gauge
@@ -81,7 +82,7 @@ func (k *kubeView) sync(ctx context.Context) {
 	if !k.a.syncSources(bounded) && ctx.Err() == nil {
 		k.syncAfter.Store(int64(k.a.Uptime() + readSyncPause))
 	}
-	_ = k.a.loop.call(ctx, func() error { return nil }) // the loop has received the manifests, and must finish handling them
+	_ = k.a.loop.call(bounded, func() error { return nil }) // the loop has received the manifests, and must finish handling them
 }
 
 func (k *kubeView) snapshot(ctx context.Context) (out kubeapi.Snapshot, err error) {
@@ -90,7 +91,8 @@ func (k *kubeView) snapshot(ctx context.Context) (out kubeapi.Snapshot, err erro
 		host.Sleep(ctx, 50*time.Millisecond)
 	}
 	in := apiview.Input{
-		Node: k.describeNode(ctx), Namespaces: a.Current.Load().NamespaceLabels, Created: creationTime,
+		Node: k.describeNode(ctx), Namespaces: a.Current.Load().NamespaceLabels,
+		Written: func(origin string) time.Time { _, changed := fileTimes(origin); return changed },
 		Binding: func(key types.NamespacedName) claims.Binding { c, _ := a.loop.claims.Get(key); return c.Binding },
 	}
 	// The channel is taken first, so that no later change is missed.
@@ -137,14 +139,14 @@ func (k *kubeView) describeNode(ctx context.Context) corev1.Node {
 	}
 }
 
-// creationTime returns when a file was created, or else last modified. It is zero for a URL.
-func creationTime(path string) time.Time {
+// fileTimes returns when a file was created and last changed. What is unknown, as for a URL, is zero.
+func fileTimes(path string) (born, changed time.Time) {
 	var s unix.Statx_t
-	if !filepath.IsAbs(path) || unix.Statx(unix.AT_FDCWD, path, 0, unix.STATX_BTIME|unix.STATX_MTIME, &s) != nil {
-		return time.Time{}
+	if !filepath.IsAbs(path) || unix.Statx(unix.AT_FDCWD, path, 0, unix.STATX_BTIME|unix.STATX_CTIME, &s) != nil {
+		return born, changed
 	}
 	if s.Mask&unix.STATX_BTIME != 0 && s.Btime.Sec > 0 {
-		return time.Unix(s.Btime.Sec, 0)
+		born = time.Unix(s.Btime.Sec, 0)
 	}
-	return time.Unix(s.Mtime.Sec, 0)
+	return born, time.Unix(s.Ctime.Sec, 0)
 }

@@ -37,8 +37,8 @@ type Input struct {
 	// Binding returns the storage of a claim.
 	Binding func(types.NamespacedName) claims.Binding
 	Events  []corev1.Event
-	// Created returns when a manifest was created, or the zero time.
-	Created func(origin string) time.Time
+	// Written returns when a manifest last changed, or the zero time.
+	Written func(origin string) time.Time
 }
 
 // View remembers what the agent does not record: creation times, generations and the transition times of conditions.
@@ -109,11 +109,11 @@ func (p *projection) add(apiVersion, kind string, o objects.Object) {
 	}
 }
 
-// setCreated dates an object by its manifest, but no later than latest. The time stays while the object exists.
+// setCreated dates a new object by the earliest evidence of it: its manifest, or latest. The time stays while it exists.
 func (p *projection) setCreated(o objects.Object, latest time.Time) {
 	m := p.memoryOf(o.GetUID())
 	if m.created.IsZero() {
-		m.created = earliest(latest, p.Created(o.GetAnnotations()[pod.OriginAnnotation]))
+		m.created = earliest(latest, p.Written(o.GetAnnotations()[pod.OriginAnnotation]))
 	}
 	o.SetCreationTimestamp(metav1.NewTime(m.created))
 }

@@ -12,8 +12,8 @@ import (
 // Counts are the numbers in the status of a Kubernetes workload. They include the surge pod and omit terminating pods.
 type Counts struct{ Pods, Updated, Ready, Available int32 }
 
-// Count differs from [apps.Status] in that a pod is updated only once it runs the declared revision. During an update in
-// place, the old container is still ready, and kubectl would take the rollout for complete.
+// Count differs from [apps.Status] in that a ready pod is updated only once it runs the declared revision. During an
+// update in place, the old container is still ready, and kubectl would take the rollout for complete.
 func Count(s apps.Status, state State, members map[string]Member) Counts {
 	var n Counts
 	available := s.Available
@@ -22,7 +22,7 @@ func Count(s apps.Status, state State, members map[string]Member) Counts {
 			continue
 		}
 		n.Pods++
-		if m.Settled && state.Rollout.Declared != "" && RevisionOf(m.Pod) == state.Rollout.Declared {
+		if (m.Settled || !m.ready()) && state.Rollout.Declared != "" && RevisionOf(m.Pod) == state.Rollout.Declared {
 			n.Updated++
 		}
 		if !m.ready() {

@@ -42,7 +42,7 @@ type Options struct {
 	Kubelet server.Kubelet
 	// Snapshot returns the current state. Calls do not overlap.
 	Snapshot func(context.Context) (Snapshot, error)
-	// Sync runs before each get, list and watch. It waits until the agent has read the manifests written so far.
+	// Sync runs before each read of a declared kind. It waits until the agent has read the manifests written so far.
 	Sync func(context.Context)
 	// Usage measures the node and the pods. It may return a partial result with an error.
 	Usage func(context.Context, []corev1.Pod) (*statsapi.Summary, error)

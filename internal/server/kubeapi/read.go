@@ -78,7 +78,9 @@ func (h *handler) begin(q request) (query, *state, error) {
 	if err != nil {
 		return o, nil, err
 	}
-	h.Sync(q.Context())
+	if q.kind.measure == nil && q.kind.name != "Event" {
+		h.Sync(q.Context())
+	}
 	st, err := h.store.state(q.Context(), readMaxAge)
 	return o, st, err
 }

@@ -97,7 +97,7 @@ func (s *store) state(ctx context.Context, maxAge time.Duration) (*state, error)
 		}
 	}
 	snapshot, err := s.snapshot(ctx)
-	if err != nil {
+	if err = cmp.Or(err, ctx.Err()); err != nil { // an interrupted snapshot may be incomplete
 		return nil, failure(http.StatusServiceUnavailable, "cannot read the agent's state: %v", err)
 	}
 	st = st.next(snapshot)
