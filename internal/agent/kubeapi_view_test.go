@@ -135,6 +135,21 @@ func TestKubeAPIShowsRunsOfCronJobAsJobs(t *testing.T) {
 	})
 }
 
+func TestKubeAPIShowsJobConditions(t *testing.T) {
+	onStage(t, fakecri.Options{}, file, func(s *stage) {
+		api := s.a.newKubeAPI(s.Context())
+		failing, suspended, running := jobOf("a", "app:1").(*batchv1.Job), jobOf("b", "app:1").(*batchv1.Job), jobOf("c", "app:1").(*batchv1.Job)
+		failing.Spec.BackoffLimit, failing.Spec.Template.Spec.Containers[0].Command = new(int32(0)), []string{"false"}
+		suspended.Spec.Suspend, running.Spec.Template.Spec.Containers[0].Command = new(true), nil
+		s.sendSet(objects.Set{Source: "file", Workloads: []apps.Object{failing, suspended, running}})
+		s.after(time.Minute)
+		jobs := apiGet[batchv1.JobList](s, api, "/apis/batch/v1/jobs").Items
+		require.Equal(s, []any{batchv1.JobFailed, int32(1)}, []any{jobs[0].Status.Conditions[0].Type, jobs[0].Status.Failed})
+		require.Equal(s, batchv1.JobSuspended, jobs[1].Status.Conditions[0].Type)
+		require.Equal(s, batchv1.JobStatus{StartTime: jobs[2].Status.StartTime, Active: 1, Ready: new(int32(1))}, jobs[2].Status)
+	})
+}
+
 func TestKubeAPIEndpointsFollowReadiness(t *testing.T) {
 	onStage(t, fakecri.Options{}, file, func(s *stage) {
 		api := s.a.newKubeAPI(s.Context())

@@ -128,23 +128,19 @@ func (p *projection) setJobStatus(o *batchv1.Job, run workload.Run, s apps.Statu
 		o.Spec.Template.Labels = apps.Merge(o.Spec.Template.Labels, o.Spec.Selector.MatchLabels)
 	}
 	o.Status = batchv1.JobStatus{Active: int32(s.Active), Succeeded: int32(s.Succeeded), Failed: int32(s.Failed), Ready: &ready}
-	c := batchv1.JobCondition{Type: batchv1.JobFailed, Status: corev1.ConditionTrue}
+	o.Status.StartTime = timeOrNil(run.Started.Wall)
+	c := batchv1.JobCondition{Status: corev1.ConditionTrue, Reason: s.Reason, Message: s.Message}
 	switch result := run.Result; {
+	case result != nil && result.Complete:
+		c.Type, c.LastTransitionTime, o.Status.CompletionTime = batchv1.JobComplete, metav1.NewTime(result.At.Wall), timeOrNil(result.At.Wall)
 	case result != nil:
-		c.Reason, c.Message, c.LastTransitionTime = result.Reason, result.Message, metav1.NewTime(result.At.Wall)
-		if result.Complete {
-			c.Type, o.Status.CompletionTime = batchv1.JobComplete, timeOrNil(result.At.Wall)
-		}
+		c.Type, c.LastTransitionTime = batchv1.JobFailed, metav1.NewTime(result.At.Wall)
 	case s.Reason == apps.ReasonSuspended:
-		c.Type, c.Reason, c.LastTransitionTime = batchv1.JobSuspended, "JobSuspended", p.since(o.UID, s.Reason, c.Status)
-		o.Status.Conditions = []batchv1.JobCondition{c}
+		c.Type, c.LastTransitionTime, o.Status.StartTime = batchv1.JobSuspended, p.since(o.UID, s.Reason, c.Status), nil
+	default:
 		return
 	}
-	o.Status.StartTime = timeOrNil(run.Started.Wall)
-	if run.Result != nil {
-		c.LastProbeTime = c.LastTransitionTime
-		o.Status.Conditions = []batchv1.JobCondition{c}
-	}
+	o.Status.Conditions = []batchv1.JobCondition{c}
 }
 
 // addRuns adds the Jobs of a CronJob and sets its status.

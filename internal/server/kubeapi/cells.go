@@ -226,8 +226,8 @@ func nodeCells(o *corev1.Node) []any {
 		address = all[0].Address
 	}
 	return []any{
-		state, cmp.Or(strings.Join(roles, ","), none), info.KubeletVersion, address, none, info.OSImage, info.KernelVersion,
-		cmp.Or(info.ContainerRuntimeVersion, "<unknown>"),
+		state, cmp.Or(strings.Join(roles, ","), none), info.KubeletVersion, address, none, info.OSImage,
+		info.KernelVersion + " (" + info.Architecture + ")", cmp.Or(info.ContainerRuntimeVersion, "<unknown>"),
 	}
 }
 

@@ -171,7 +171,7 @@ func (q request) flag(name string) (set bool) {
 
 // get returns the object that a request names.
 func (h *handler) get(q request) (objects.Object, error) {
-	all, err := h.store.state(q.Context(), readMaxAge)
+	all, err := h.store.state(q.Context(), 0, readMaxAge)
 	if err != nil {
 		return nil, err
 	}

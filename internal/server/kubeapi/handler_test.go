@@ -40,6 +40,7 @@ type fakeAgent struct {
 	mu        sync.Mutex
 	objects   []objects.Object
 	snapshots int
+	unstable  bool // every snapshot is outdated at once
 }
 
 func newFakeAgent(ctx context.Context, initial ...objects.Object) *fakeAgent {
@@ -56,6 +57,9 @@ func (a *fakeAgent) snapshot(context.Context) (Snapshot, error) {
 	defer a.mu.Unlock()
 	a.snapshots++
 	out := Snapshot{StateChanged: a.changed.Next()}
+	if a.unstable {
+		a.changed.Notify()
+	}
 	for _, o := range a.objects {
 		out.Objects = append(out.Objects, objects.Copy(o))
 	}

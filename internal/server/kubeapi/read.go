@@ -20,7 +20,7 @@ import (
 )
 
 const (
-	// watchPause lies between two snapshots for a watch, so that a burst of changes costs one.
+	// watchPause lies between two snapshots for watches, so that a burst of changes costs one.
 	watchPause = 100 * time.Millisecond
 	// bookmarkPeriod is also how late a watch reports a change that came without notification.
 	bookmarkPeriod = 30 * time.Second
@@ -81,7 +81,7 @@ func (h *handler) begin(q request) (query, *state, error) {
 	if q.kind.measure == nil && q.kind.name != "Event" {
 		h.Sync(q.Context())
 	}
-	st, err := h.store.state(q.Context(), readMaxAge)
+	st, err := h.store.state(q.Context(), 0, readMaxAge)
 	return o, st, err
 }
 
@@ -159,7 +159,7 @@ func (h *handler) watch(w *response, q request) error {
 			if seen = st.version; !out.wait(ctx, w, st, bookmarks.C) {
 				return nil
 			}
-			st, err = h.store.state(ctx, bookmarkPeriod-time.Second)
+			st, err = h.store.state(ctx, watchPause, bookmarkPeriod-time.Second)
 		}
 		if err != nil {
 			if ctx.Err() == nil { // like the API server, which reports even 410 in the stream

@@ -77,8 +77,9 @@ func newStore(snapshot func(context.Context) (Snapshot, error)) *store {
 	return s
 }
 
-// state returns the current state, after taking a new snapshot if the last one is outdated or older than maxAge.
-func (s *store) state(ctx context.Context, maxAge time.Duration) (*state, error) {
+// state returns the current state. It takes a new snapshot if the last one has reached maxAge, or is outdated and has
+// reached minAge.
+func (s *store) state(ctx context.Context, minAge, maxAge time.Duration) (*state, error) {
 	ctx, cancel := context.WithTimeout(ctx, snapshotTimeout)
 	defer cancel()
 	var st *state
@@ -90,11 +91,13 @@ func (s *store) state(ctx context.Context, maxAge time.Duration) (*state, error)
 	}
 	select {
 	case <-st.StateChanged:
+		maxAge = minAge
 	case <-st.EventsChanged:
+		maxAge = minAge
 	default:
-		if time.Since(st.taken) < maxAge {
-			return st, nil
-		}
+	}
+	if time.Since(st.taken) < maxAge {
+		return st, nil
 	}
 	snapshot, err := s.snapshot(ctx)
 	if err = cmp.Or(err, ctx.Err()); err != nil { // an interrupted snapshot may be incomplete

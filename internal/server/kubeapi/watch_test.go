@@ -184,6 +184,20 @@ func TestSlowWatcherIsDisconnected(t *testing.T) {
 	}
 }
 
+func TestWatchesShareSnapshots(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		a := newFakeAgent(t.Context())
+		a.unstable = true
+		for range 20 {
+			go a.get(podsPath + "?watch=1&timeoutSeconds=10")
+			time.Sleep(time.Millisecond)
+		}
+		time.Sleep(11 * time.Second)
+		synctest.Wait()
+		require.LessOrEqual(t, a.snapshots, 20+int(11*time.Second/watchPause))
+	})
+}
+
 func TestWatchesAreLimited(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a := newFakeAgent(t.Context())
