@@ -94,11 +94,11 @@ func TestKubectlReadsTheAgent(t *testing.T) {
 		`service/web ClusterIP 10\.\S+ <none> 80/TCP \w+ app=web$`, `daemonset.apps/agent 1 1 1 1 1 <none>`,
 		`deployment.apps/web 2/2 2 2 \w+ main app:1 app=web$`, `statefulset.apps/db 1/1 \w+ main db:1$`, `replicaset.apps/set 1 1 1`,
 		`replicationcontroller/old 1 1 1`, `cronjob.batch/nightly 0 3 29 2 \* <none> False 0 <none>`, `job.batch/fill Complete 1/1`)
-	prints("get no,ns,cm,secret,pv,pvc,pc,sidecarsets,ep,endpointslices",
+	prints("get no,ns,cm,secret,pvc,sidecarsets,endpointslices",
 		`node/edge Ready <none> \w+ v1\.`, `namespace/system Active`, `configmap/settings 1`, `secret/token Opaque 1`,
-		`disk 5Gi RWO Retain Bound default/files manual`, `files Bound disk 5Gi RWO manual`, `data-db-0 Bound 1Gi`, `high 100 false`,
-		`logs 1 1 1`, `endpoints/web 10\.\S+:8080,10\.\S+:8080`, `outside-nodelet-0 IPv4 80 192.0.2.7`)
-	prints("describe deploy,job,sts,cj,rs,rc,svc,pvc,pv,no,ns,cm,secret,pc,sidecarsets,ep,endpointslices,pods",
+		`files Bound disk 5Gi RWO manual`, `data-db-0 Bound 1Gi`,
+		`logs 1 1 1`, `web-nodelet-0 IPv4 8080 10\.\S+,10\.`, `outside-nodelet-0 IPv4 80 192.0.2.7`)
+	prints("describe deploy,job,sts,cj,rs,rc,svc,pvc,no,ns,cm,secret,sidecarsets,endpointslices,pods",
 		`2 desired \| 2 updated \| 2 total`, `Completed \w+ nodelet Job completed`, `Pods Status: 1 Running`, `Endpoints: 10\.\S+:8080,10`,
 		`ClaimBound`, `Starting \w+ nodelet`, `Non-terminated Pods: \(6 in total\)`, `No resource quota`, `Controlled By: Deployment/web`,
 		`Warning OutOfcpu`)
@@ -124,7 +124,7 @@ func TestKubectlReadsTheAgent(t *testing.T) {
 	refuses("--token=view auth can-i create pods --subresource=exec", "^no")
 	refuses("--token=view exec web-0 -- echo hi", "Forbidden")
 	prints("--token=view auth can-i --list", `^pods/log .*\[get\]`)
-	all, err := r.run(t, "--token=view get -A -o yaml all,cm,ev,pv,pvc,no,ns,sidecarsets")
+	all, err := r.run(t, "--token=view get -A -o yaml all,cm,ev,pvc,no,ns,sidecarsets")
 	require.NoError(t, err, all)
 	require.NotContains(t, all, "hunter2")
 

@@ -22,7 +22,6 @@ import (
 	"nodelet.dev/nodelet/internal/apis/objects"
 	"nodelet.dev/nodelet/internal/cluster/registration"
 	"nodelet.dev/nodelet/internal/host"
-	"nodelet.dev/nodelet/internal/node/cgroups"
 	"nodelet.dev/nodelet/internal/node/stats"
 	"nodelet.dev/nodelet/internal/server/kubeapi"
 )
@@ -56,10 +55,7 @@ func (a *Agent) newKubeAPI(ctx context.Context) http.Handler {
 	born, _ := fileTimes(a.cfg.RootDirectory)
 	k := &kubeView{a: a, created: metav1.NewTime(born)}
 	k.node.System = registration.SystemInfo("/", a.Facts, version)
-	meter := sync.OnceValues(func() (*stats.Provider, error) {
-		g := a.gauge
-		return stats.New(stats.Options{Node: a.Facts.Name, Runtime: g.Runtime, Cgroups: cgroups.NewMeter(g.Cgroups), Gauge: g, Volumes: g.Volumes})
-	})
+	meter := sync.OnceValues(func() (*stats.Provider, error) { return a.gauge.NewProvider(a.Facts.Name) })
 	return kubeapi.New(ctx, kubeapi.Options{
 		Version: version, Kubelet: a.api, Snapshot: k.snapshot, Sync: k.sync,
 		Usage: func(ctx context.Context, pods []corev1.Pod) (*statsapi.Summary, error) {

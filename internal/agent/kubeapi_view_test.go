@@ -165,9 +165,6 @@ func TestKubeAPIEndpointsFollowReadiness(t *testing.T) {
 			got[e.TargetRef.Name] = *e.Conditions.Ready
 		}
 		require.Equal(s, map[string]bool{"ready": true, "unready": false}, got)
-		subset := apiGet[corev1.Endpoints](s, api, "/api/v1/namespaces/shop/endpoints/web").Subsets[0]
-		require.Equal(s, s.shown("ready").Status.PodIP, subset.Addresses[0].IP)
-		require.Equal(s, s.shown("unready").Status.PodIP, subset.NotReadyAddresses[0].IP)
 	})
 }
 

@@ -4,17 +4,13 @@ import (
 	"context"
 
 	"nodelet.dev/nodelet/internal/cluster/certificates"
-	"nodelet.dev/nodelet/internal/node/cgroups"
-	"nodelet.dev/nodelet/internal/node/stats"
 	"nodelet.dev/nodelet/internal/server/kubeletapi"
 	"nodelet.dev/nodelet/internal/telemetry/metrics"
 )
 
 // serve serves the kubelet API.
 func (m *membership) serve(ctx context.Context, a api) error {
-	usage, err := stats.New(stats.Options{
-		Node: m.Facts.Name, Runtime: m.gauge.Runtime, Cgroups: cgroups.NewMeter(m.gauge.Cgroups), Gauge: m.gauge, Volumes: m.gauge.Volumes,
-	})
+	usage, err := m.gauge.NewProvider(m.Facts.Name)
 	if err != nil {
 		return err
 	}

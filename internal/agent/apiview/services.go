@@ -16,7 +16,7 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// addServices adds the Services with their addresses, and the Endpoints and EndpointSlices that controllers would create.
+// addServices adds the Services with their addresses, and the EndpointSlices that controllers would create.
 func (p *projection) addServices() {
 	mirrored := services.Declare(objects.Of[*corev1.Endpoints](p.Objects), nil)
 	for i := range p.Services {
@@ -27,13 +27,11 @@ func (p *projection) addServices() {
 			o.Status.LoadBalancer.Ingress = []corev1.LoadBalancerIngress{{IP: all[0].Address}}
 		}
 		p.add("v1", apis.KindService, o)
-		derived := metav1.ObjectMeta{Namespace: o.Namespace, Name: o.Name, Labels: o.Labels, CreationTimestamp: o.CreationTimestamp}
 		list := mirrored[pod.KeyOf(o)]
 		if len(o.Spec.Selector) > 0 && o.Spec.Type != corev1.ServiceTypeExternalName {
 			list = p.slicesOf(s)
-			p.add("v1", apis.KindEndpoints, &corev1.Endpoints{ObjectMeta: derived, Subsets: subsetsOf(list)})
 		}
-		derived.OwnerReferences = ownedBy(o)
+		derived := metav1.ObjectMeta{Namespace: o.Namespace, CreationTimestamp: o.CreationTimestamp, OwnerReferences: ownedBy(o)}
 		derived.Labels = apps.Merge(o.Labels, map[string]string{discoveryv1.LabelServiceName: o.Name, discoveryv1.LabelManagedBy: "nodelet.dev"})
 		for n, slice := range list {
 			slice.ObjectMeta, slice.AddressType = derived, discoveryv1.AddressTypeIPv4
@@ -81,30 +79,6 @@ func (p *projection) slicesOf(s *services.State) []*discoveryv1.EndpointSlice {
 	}
 	if len(out) == 0 {
 		out = append(out, &discoveryv1.EndpointSlice{})
-	}
-	return out
-}
-
-func subsetsOf(list []*discoveryv1.EndpointSlice) (out []corev1.EndpointSubset) {
-	for _, slice := range list {
-		var subset corev1.EndpointSubset
-		for _, p := range slice.Ports {
-			subset.Ports = append(subset.Ports, corev1.EndpointPort{Name: *p.Name, Port: *p.Port, Protocol: *p.Protocol, AppProtocol: p.AppProtocol})
-		}
-		for _, e := range slice.Endpoints {
-			a := corev1.EndpointAddress{IP: e.Addresses[0], NodeName: e.NodeName, TargetRef: e.TargetRef}
-			if e.Hostname != nil {
-				a.Hostname = *e.Hostname
-			}
-			if *e.Conditions.Ready {
-				subset.Addresses = append(subset.Addresses, a)
-			} else if !*e.Conditions.Terminating {
-				subset.NotReadyAddresses = append(subset.NotReadyAddresses, a)
-			}
-		}
-		if len(subset.Addresses)+len(subset.NotReadyAddresses) > 0 {
-			out = append(out, subset)
-		}
 	}
 	return out
 }

@@ -73,7 +73,7 @@ func (v *View) Project(in Input) []objects.Object {
 		p.addWorkload(w)
 	}
 	p.addServices()
-	p.addStorage()
+	p.addClaims()
 	for _, o := range in.Objects { // those that have no status; add ignores the others by now
 		p.add(apis.VersionOf(o), apis.KindOf(o), objects.Copy(o))
 	}
@@ -207,14 +207,8 @@ func (p *projection) addNamespaces() {
 	}
 }
 
-// addStorage adds claims and volumes with their bindings.
-func (p *projection) addStorage() {
-	volumes := map[string]*corev1.PersistentVolume{}
-	for _, v := range objects.Of[*corev1.PersistentVolume](p.Objects) {
-		v = objects.Copy(v)
-		v.Status.Phase, volumes[v.Name] = corev1.VolumeAvailable, v
-		p.add("v1", apis.KindPersistentVolume, v)
-	}
+// addClaims adds the claims with their bindings.
+func (p *projection) addClaims() {
 	for _, c := range objects.Of[*corev1.PersistentVolumeClaim](p.Objects) {
 		c = objects.Copy(c)
 		p.add("v1", apis.KindPersistentVolumeClaim, c)
@@ -224,17 +218,12 @@ func (p *projection) addStorage() {
 		}
 		c.Spec.VolumeName = binding.Volume.Name
 		c.Status.Phase, c.Status.AccessModes, c.Status.Capacity = corev1.ClaimBound, c.Spec.AccessModes, c.Spec.Resources.Requests
-		if v := volumes[c.Spec.VolumeName]; v != nil {
-			c.Status.AccessModes, c.Status.Capacity = v.Spec.AccessModes, v.Spec.Capacity
-			v.Spec.ClaimRef, v.Status.Phase = new(referenceTo(c)), corev1.VolumeBound
+		for _, v := range objects.Of[*corev1.PersistentVolume](p.Objects) {
+			if v.Name == c.Spec.VolumeName {
+				c.Status.AccessModes, c.Status.Capacity = v.Spec.AccessModes, v.Spec.Capacity
+			}
 		}
 	}
-}
-
-// referenceTo takes an object that has been added.
-func referenceTo(o objects.Object) corev1.ObjectReference {
-	apiVersion, kind := o.GetObjectKind().GroupVersionKind().ToAPIVersionAndKind()
-	return corev1.ObjectReference{APIVersion: apiVersion, Kind: kind, Namespace: o.GetNamespace(), Name: o.GetName(), UID: o.GetUID()}
 }
 
 func ownedBy(o objects.Object) []metav1.OwnerReference {

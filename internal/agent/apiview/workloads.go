@@ -160,7 +160,9 @@ func (p *projection) addRuns(o *batchv1.CronJob, w podmanager.WorkloadDetail) {
 		p.add(workload.VersionOf(job), "Job", job)
 		p.setJobStatus(job, run, status, ready)
 		if run.Result == nil {
-			o.Status.Active = append(o.Status.Active, referenceTo(job))
+			o.Status.Active = append(o.Status.Active, corev1.ObjectReference{
+				APIVersion: job.APIVersion, Kind: job.Kind, Namespace: job.Namespace, Name: name, UID: job.UID,
+			})
 		} else if run.Result.Complete {
 			o.Status.LastSuccessfulTime = job.Status.CompletionTime
 		}

@@ -89,6 +89,11 @@ func New(o Options) (*Provider, error) {
 	}, nil
 }
 
+// NewProvider is [New] for the real machine.
+func (m *Machine) NewProvider(node string) (*Provider, error) {
+	return New(Options{Node: node, Runtime: m.Runtime, Cgroups: cgroups.NewMeter(m.Cgroups), Gauge: m, Volumes: m.Volumes})
+}
+
 // Usage returns what the node and its pods use of processors, memory and network, and what containers have
 // written; it is a few seconds old at most. Beside an error it has all that could be measured, and is nil only
 // when ctx ended. It is not to be changed.

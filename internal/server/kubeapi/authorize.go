@@ -11,7 +11,6 @@ import (
 	"strings"
 	"time"
 
-	authenticationv1 "k8s.io/api/authentication/v1"
 	authorizationv1 "k8s.io/api/authorization/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/runtime"
@@ -48,11 +47,10 @@ func reviewDecoder() runtime.Decoder {
 	scheme := runtime.NewScheme()
 	scheme.AddKnownTypes(authorizationv1.SchemeGroupVersion,
 		&authorizationv1.SelfSubjectAccessReview{}, &authorizationv1.SelfSubjectRulesReview{})
-	scheme.AddKnownTypes(authenticationv1.SchemeGroupVersion, &authenticationv1.SelfSubjectReview{})
 	return serializer.NewCodecFactory(scheme).UniversalDeserializer()
 }
 
-// review serves kubectl auth can-i and whoami.
+// review serves kubectl auth can-i.
 func (h *handler) review(w *response, q request, user access.User) error {
 	_ = w.control.SetReadDeadline(time.Now().Add(stallTimeout))
 	body, err := io.ReadAll(io.LimitReader(q.Body, maxBody+1))
@@ -76,8 +74,6 @@ func (h *handler) review(w *response, q request, user access.User) error {
 		}
 	case *authorizationv1.SelfSubjectRulesReview:
 		o.Status = h.rules(user)
-	case *authenticationv1.SelfSubjectReview:
-		o.Status.UserInfo = authenticationv1.UserInfo{Username: user.Name}
 	}
 	writeJSON(w, http.StatusCreated, o)
 	return nil

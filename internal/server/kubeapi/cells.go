@@ -3,7 +3,6 @@ package kubeapi
 import (
 	"cmp"
 	"fmt"
-	"net"
 	"slices"
 	"strconv"
 	"strings"
@@ -13,7 +12,6 @@ import (
 	batchv1 "k8s.io/api/batch/v1"
 	corev1 "k8s.io/api/core/v1"
 	discoveryv1 "k8s.io/api/discovery/v1"
-	schedulingv1 "k8s.io/api/scheduling/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/labels"
 	"k8s.io/apimachinery/pkg/util/duration"
@@ -37,11 +35,11 @@ func age(t metav1.Time) string {
 }
 
 // abridged joins the first three items.
-func abridged(items []string, empty string) string {
+func abridged(items []string) string {
 	if more := len(items) - 3; more > 0 {
 		return fmt.Sprintf("%s + %d more...", strings.Join(items[:3], ","), more)
 	}
-	return cmp.Or(strings.Join(items, ","), empty)
+	return cmp.Or(strings.Join(items, ","), unset)
 }
 
 func ratio[A, B int | int32](have A, want B) string { return fmt.Sprintf("%d/%d", have, want) }
@@ -147,21 +145,6 @@ func serviceCells(o *corev1.Service) []any {
 	}
 }
 
-func endpointsCells(o *corev1.Endpoints) []any {
-	var all []string
-	for _, subset := range o.Subsets {
-		for _, a := range subset.Addresses {
-			if len(subset.Ports) == 0 {
-				all = append(all, a.IP)
-			}
-			for _, p := range subset.Ports {
-				all = append(all, net.JoinHostPort(a.IP, strconv.Itoa(int(p.Port))))
-			}
-		}
-	}
-	return []any{abridged(all, none)}
-}
-
 func sliceCells(o *discoveryv1.EndpointSlice) []any {
 	var ports, addresses []string
 	for _, p := range o.Ports {
@@ -172,7 +155,7 @@ func sliceCells(o *discoveryv1.EndpointSlice) []any {
 	for _, e := range o.Endpoints {
 		addresses = append(addresses, e.Addresses...)
 	}
-	return []any{o.AddressType, abridged(ports, unset), abridged(addresses, unset)}
+	return []any{o.AddressType, abridged(ports), abridged(addresses)}
 }
 
 func eventCells(e *corev1.Event) []any {
@@ -191,17 +174,6 @@ func claimCells(o *corev1.PersistentVolumeClaim) []any {
 	return []any{
 		o.Status.Phase, o.Spec.VolumeName, capacity, corehelper.GetAccessModesAsString(o.Status.AccessModes),
 		ptr.Deref(o.Spec.StorageClassName, ""), ptr.Deref(o.Spec.VolumeAttributesClassName, unset), ptr.Deref(o.Spec.VolumeMode, unset),
-	}
-}
-
-func volumeCells(o *corev1.PersistentVolume) []any {
-	claim := ""
-	if ref := o.Spec.ClaimRef; ref != nil {
-		claim = ref.Namespace + "/" + ref.Name
-	}
-	return []any{
-		o.Spec.Capacity.Storage(), corehelper.GetAccessModesAsString(o.Spec.AccessModes), o.Spec.PersistentVolumeReclaimPolicy, o.Status.Phase,
-		claim, o.Spec.StorageClassName, ptr.Deref(o.Spec.VolumeAttributesClassName, unset), o.Status.Reason, ptr.Deref(o.Spec.VolumeMode, unset),
 	}
 }
 
@@ -234,10 +206,6 @@ func nodeCells(o *corev1.Node) []any {
 func configMapCells(o *corev1.ConfigMap) []any { return []any{len(o.Data) + len(o.BinaryData)} }
 func secretCells(o *corev1.Secret) []any       { return []any{o.Type, len(o.Data)} }
 func namespaceCells(o *corev1.Namespace) []any { return []any{o.Status.Phase} }
-
-func priorityCells(o *schedulingv1.PriorityClass) []any {
-	return []any{o.Value, o.GlobalDefault, ptr.Deref(o.PreemptionPolicy, "")}
-}
 
 func sidecarSetCells(o *kruise.SidecarSet) []any {
 	return []any{o.Status.MatchedPods, o.Status.UpdatedPods, o.Status.ReadyPods}

@@ -12,6 +12,8 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/stretchr/testify/require"
 	authorizationv1 "k8s.io/api/authorization/v1"
@@ -243,6 +245,42 @@ func TestReviewsAgreeWithRequests(t *testing.T) {
 	r.Header.Set("Impersonate-User", "alice")
 	a.ServeHTTP(w, r)
 	require.Equal(t, http.StatusForbidden, w.Code)
+}
+
+// Any request gets JSON and no server error, and a view user never gets a Secret.
+func FuzzRequest(f *testing.F) {
+	for _, path := range []string{
+		"", "/", "//", "/api/v1/", "/api/v1/namespaces/", "/api/v1/namespaces//secrets", "/api/v1/namespaces/shop/secrets/a/log",
+		"/api/v1/namespaces/shop/pods/../secrets/a", "/api/v1/watch/secrets", "/api/v1/Secrets", podsPath + "//log", podsPath + "/a/log/x",
+		podsPath + "/a/log", podsPath, "/api/v1/events", "/apis/metrics.k8s.io/v1beta1/nodes/x", "/openapi/v2",
+		"/apis/authorization.k8s.io/v1/selfsubjectaccessreviews",
+	} {
+		for _, query := range []string{"", "%zz;&=", "watch&resourceVersion=-1", "watch=1&timeoutSeconds=9223372036854775807", "container=a/../b"} {
+			f.Add(http.MethodGet, path, query, "application/json;as=Table;v=v1;g=meta.k8s.io", []byte(nil))
+		}
+		f.Add(http.MethodPost, path, "", ";,=", []byte("k8s\x00\xff"))
+	}
+	secret := &corev1.Secret{
+		TypeMeta:   metav1.TypeMeta{APIVersion: "v1", Kind: "Secret"},
+		ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "a", Annotations: map[string]string{"value": "hunter2"}},
+	}
+	f.Fuzz(func(t *testing.T, method, path, query, accept string, body []byte) {
+		synctest.Test(t, func(t *testing.T) {
+			ctx, cancel := context.WithTimeout(t.Context(), time.Second) // ends a watch
+			defer cancel()
+			r, w := httptest.NewRequest(http.MethodGet, "/", bytes.NewReader(body)), httptest.NewRecorder()
+			r.Method, r.URL.Path, r.URL.RawQuery = method, path, query
+			r.Header.Set("Accept", accept)
+			newFakeAgent(ctx, newPod("a", "web", "main"), secret).api.ServeHTTP(w, r)
+			require.Less(t, w.Code, http.StatusInternalServerError, w.Body.String())
+			if !strings.Contains(path+query, "hunter2") {
+				require.NotContains(t, w.Body.String(), "hunter2")
+			}
+			for in := json.NewDecoder(w.Body); in.More(); {
+				require.NoError(t, in.Decode(new(map[string]any)))
+			}
+		})
+	})
 }
 
 func TestFailedSnapshotIsUnavailable(t *testing.T) {

@@ -7,12 +7,10 @@ import (
 	"strings"
 
 	appsv1 "k8s.io/api/apps/v1"
-	authenticationv1 "k8s.io/api/authentication/v1"
 	authorizationv1 "k8s.io/api/authorization/v1"
 	batchv1 "k8s.io/api/batch/v1"
 	corev1 "k8s.io/api/core/v1"
 	discoveryv1 "k8s.io/api/discovery/v1"
-	schedulingv1 "k8s.io/api/scheduling/v1"
 	"k8s.io/apimachinery/pkg/api/meta"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/fields"
@@ -45,20 +43,18 @@ type kind struct {
 func kinds() []*kind {
 	const template = "|Containers,Images,Selector"
 	connect, review := []string{"create", "get"}, map[string][]string{"": {"create"}}
-	read := []string{"get", "list", "watch"}
 	measured := map[string][]string{"": {"get", "list"}}
-	all := slices.Concat(group(corev1.SchemeGroupVersion,
+	return slices.Concat(group(corev1.SchemeGroupVersion,
 		&kind{
 			name: "Pod", short: "po", all: true, cells: typed(podCells), fields: typed(podFields),
 			columns: "Name,Ready,Status,Restarts,Age|IP,Node,Nominated Node,Readiness Gates",
-			verbs:   map[string][]string{"": read, "log": {"get"}, "exec": connect, "attach": connect, "portforward": connect},
+			verbs:   map[string][]string{"": {"get", "list", "watch"}, "log": {"get"}, "exec": connect, "attach": connect, "portforward": connect},
 		},
 		&kind{name: "ReplicationController", short: "rc", all: true, columns: "Name,Desired,Current,Ready,Age" + template, cells: typed(rcCells)},
 		&kind{
 			name: "Service", short: "svc", all: true, cells: typed(serviceCells), fields: typed(serviceFields),
 			columns: "Name,Type,Cluster-IP,External-IP,Port(s),Age|Selector",
 		},
-		&kind{name: "Endpoints", short: "ep", columns: "Name,Endpoints,Age", cells: typed(endpointsCells)},
 		&kind{name: "ConfigMap", short: "cm", columns: "Name,Data,Age", cells: typed(configMapCells)},
 		&kind{name: "Secret", columns: "Name,Type,Data,Age", cells: typed(secretCells), fields: typed(secretFields)},
 		&kind{
@@ -68,10 +64,6 @@ func kinds() []*kind {
 		&kind{
 			name: "PersistentVolumeClaim", short: "pvc", cells: typed(claimCells),
 			columns: "Name,Status,Volume,Capacity,Access Modes,StorageClass,VolumeAttributesClass,Age|VolumeMode",
-		},
-		&kind{
-			name: "PersistentVolume", short: "pv", clusterScoped: true, cells: typed(volumeCells),
-			columns: "Name,Capacity,Access Modes,Reclaim Policy,Status,Claim,StorageClass,VolumeAttributesClass,Reason,Age|VolumeMode",
 		},
 		&kind{
 			name: "Node", short: "no", clusterScoped: true, cells: typed(nodeCells), fields: typed(nodeFields),
@@ -100,10 +92,7 @@ func kinds() []*kind {
 		&kind{name: "Job", all: true, columns: "Name,Status,Completions,Duration,Age" + template, cells: typed(jobCells)},
 	), group(discoveryv1.SchemeGroupVersion,
 		&kind{name: "EndpointSlice", columns: "Name,AddressType,Ports,Endpoints,Age", cells: typed(sliceCells)},
-	), group(schedulingv1.SchemeGroupVersion, &kind{
-		name: "PriorityClass", short: "pc", clusterScoped: true, cells: typed(priorityCells),
-		columns: "Name,Value,Global-Default,Age,PreemptionPolicy",
-	}), group(schema.GroupVersion{Group: kruise.Group, Version: "v1beta1"},
+	), group(schema.GroupVersion{Group: kruise.Group, Version: "v1beta1"},
 		&kind{name: kruise.Kind, clusterScoped: true, columns: "Name,Matched,Updated,Ready,Age", cells: typed(sidecarSetCells)},
 	), group(metricsv1beta1.SchemeGroupVersion,
 		&kind{name: "NodeMetrics", resource: "nodes", clusterScoped: true, verbs: measured, measure: nodeMetrics},
@@ -111,13 +100,7 @@ func kinds() []*kind {
 	), group(authorizationv1.SchemeGroupVersion,
 		&kind{name: "SelfSubjectAccessReview", clusterScoped: true, verbs: review},
 		&kind{name: "SelfSubjectRulesReview", clusterScoped: true, verbs: review},
-	), group(authenticationv1.SchemeGroupVersion, &kind{name: "SelfSubjectReview", clusterScoped: true, verbs: review}))
-	for _, k := range all {
-		if k.verbs == nil {
-			k.verbs = map[string][]string{"": read}
-		}
-	}
-	return all
+	))
 }
 
 // group completes the kinds of an API version.
@@ -126,6 +109,9 @@ func group(version schema.GroupVersion, list ...*kind) []*kind {
 		k.version = version
 		if plural, _ := meta.UnsafeGuessKindToResource(version.WithKind(k.name)); k.resource == "" {
 			k.resource = plural.Resource
+		}
+		if k.verbs == nil {
+			k.verbs = map[string][]string{"": {"get", "list", "watch"}}
 		}
 		if k.columns == "" {
 			k.columns, k.cells = "Name,Age", func(objects.Object) []any { return nil }

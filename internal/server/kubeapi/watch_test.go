@@ -52,7 +52,7 @@ func startWatch(t *testing.T, c *http.Client, query string) *watching {
 	require.Equal(t, http.StatusOK, response.StatusCode)
 	w := &watching{}
 	go func() {
-		defer response.Body.Close()
+		defer func() { _ = response.Body.Close() }()
 		for in, ended := json.NewDecoder(response.Body), false; !ended; {
 			var e struct {
 				Type   string
@@ -170,7 +170,7 @@ func TestSlowWatcherIsDisconnected(t *testing.T) {
 			}), http2)
 			slow, err := c.Get("http://api" + podsPath + "?watch=1")
 			require.NoError(t, err)
-			defer slow.Body.Close()
+			defer func() { _ = slow.Body.Close() }()
 			quick := startWatch(t, c, "")
 			time.Sleep(time.Hour)
 			require.EqualValues(t, 2, open.Load(), "an idle watch stays")

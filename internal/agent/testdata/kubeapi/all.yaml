@@ -111,11 +111,6 @@ kind: PersistentVolumeClaim
 metadata: {name: files}
 spec: {accessModes: [ReadWriteOnce], storageClassName: manual, resources: {requests: {storage: 1Gi}}}
 ---
-apiVersion: scheduling.k8s.io/v1
-kind: PriorityClass
-metadata: {name: high}
-value: 100
----
 apiVersion: apps.kruise.io/v1beta1
 kind: SidecarSet
 metadata: {name: logs}
