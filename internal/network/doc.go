@@ -1,5 +1,6 @@
 // Package network reserves host ports and watches the packet filter, which nodelet shares with other programs.
 //
 //   - services computes the addresses, endpoints and names of Services.
-//   - proxy writes them to nftables and hosts files.
+//   - dns serves the names and forwards other queries.
+//   - proxy writes them to nftables and hosts files, and runs the DNS server.
 package network

@@ -47,6 +47,10 @@ type Ranges struct {
 	Networks []netip.Prefix
 }
 
+func (r Ranges) inNetwork(ip netip.Addr) bool {
+	return slices.ContainsFunc(r.Networks, func(p netip.Prefix) bool { return p.Contains(ip) })
+}
+
 // Allocate gives the Services, which have their defaults, addresses and node ports. A Service keeps
 // what was stored for it, whoever else asks for that. The result is in the order of the list.
 func Allocate(list []*corev1.Service, stored map[types.NamespacedName]Allocation, r Ranges) []Service {
@@ -225,8 +229,7 @@ func (a *allocator) chooseIP(s *Service) bool {
 	begin := hash(s.Namespace, s.Name) % (size - first)
 	for n := range size - first {
 		ip := offset(a.ClusterIPs.Masked().Addr(), first+(begin+n)%(size-first))
-		inUse := slices.ContainsFunc(a.Networks, func(p netip.Prefix) bool { return p.Contains(ip) })
-		if !inUse && a.takeIP(s, ip) {
+		if !a.inNetwork(ip) && a.takeIP(s, ip) {
 			return true
 		}
 	}

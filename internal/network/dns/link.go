@@ -1,0 +1,147 @@
+package dns
+
+import (
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"hash/crc32"
+	"net"
+	"net/netip"
+	"runtime"
+	"slices"
+
+	"github.com/vishvananda/netlink"
+	"github.com/vishvananda/netns"
+	"golang.org/x/sys/unix"
+)
+
+// Peer returns the machine's address on the link. The server has a route to nothing else, so it can reply only
+// to queries that the machine sent or masqueraded.
+func Peer() netip.Addr { return netip.AddrFrom4([4]byte{169, 254, 53, 53}) }
+
+// Link is the veth pair between the machine and the server's namespace, with the server's sockets.
+type Link struct {
+	UDP *net.UDPConn
+	TCP *net.TCPListener
+	// Index is the machine's interface.
+	Index   int
+	address netip.Addr
+}
+
+// LinkName returns the name of an agent's interface.
+func LinkName(agent string) string {
+	return fmt.Sprintf("nldns%08x", crc32.ChecksumIEEE([]byte(agent)))
+}
+
+// OpenLink listens on address, behind a new interface of the machine.
+func OpenLink(name string, address netip.Addr) (*Link, error) {
+	if old, err := netlink.LinkByName(name); err == nil {
+		_ = netlink.LinkDel(old) // the kernel may be removing it already
+	}
+	l := &Link{address: address}
+	err := inNewNamespace(func(machine netns.NsHandle) error { return l.listen(name, machine) })
+	if err == nil {
+		l.Index, err = connect(name, Peer(), address)
+	}
+	if err != nil {
+		_, _ = l.UDP.Close(), l.TCP.Close() // releases the namespace and its link
+		return nil, fmt.Errorf("cannot serve DNS on %s: %w", address, err)
+	}
+	return l, nil
+}
+
+// inNewNamespace runs f in a network namespace that lasts as long as the sockets that f opens.
+func inNewNamespace(f func(machine netns.NsHandle) error) error {
+	runtime.LockOSThread()
+	defer runtime.UnlockOSThread()
+	machine, err := netns.Get()
+	if err != nil {
+		return fmt.Errorf("cannot open the machine's network namespace: %w", err)
+	}
+	defer func() { _ = machine.Close() }()
+	if err := unix.Unshare(unix.CLONE_NEWNET); err != nil {
+		return fmt.Errorf("cannot create a network namespace: %w", err)
+	}
+	defer func() {
+		// Any goroutine could run on this thread next, and would lose the network.
+		if err := netns.Set(machine); err != nil {
+			panic("cannot return to the machine's network namespace: " + err.Error())
+		}
+	}()
+	return f(machine)
+}
+
+// listen runs in the server's namespace.
+func (l *Link) listen(name string, machine netns.NsHandle) error {
+	const inside = "eth0"
+	// udev replaces an address that the kernel chose, which would leave a stale ARP entry here.
+	mac := make(net.HardwareAddr, 6)
+	_, _ = rand.Read(mac) // it never fails
+	mac[0] = 0x02         // locally administered
+	pair := netlink.NewVeth(netlink.NewLinkAttrs())
+	pair.Name, pair.PeerName, pair.PeerHardwareAddr, pair.PeerNamespace = inside, name, mac, netlink.NsFd(machine)
+	if err := netlink.LinkAdd(pair); err != nil {
+		return fmt.Errorf("cannot create the veth interface %s: %w", name, err)
+	}
+	_, err := connect(inside, l.address, Peer())
+	if err != nil {
+		return err
+	}
+	at := netip.AddrPortFrom(l.address, Port)
+	if l.UDP, err = net.ListenUDP("udp4", net.UDPAddrFromAddrPort(at)); err != nil {
+		return err
+	}
+	if l.TCP, err = net.ListenTCP("tcp4", net.TCPAddrFromAddrPort(at)); err != nil {
+		return err
+	}
+	// A connection that lingers after the agent's death would keep the namespace, and so delay the fallback.
+	raw, err := l.TCP.SyscallConn()
+	if err != nil {
+		return err
+	}
+	var optionErr error
+	err = raw.Control(func(fd uintptr) {
+		optionErr = unix.SetsockoptLinger(int(fd), unix.SOL_SOCKET, unix.SO_LINGER, &unix.Linger{Onoff: 1})
+	})
+	return errors.Join(err, optionErr)
+}
+
+// connect brings up one end of the pair. It fails if the remote address has a route already.
+func connect(name string, local, remote netip.Addr) (index int, err error) {
+	link, err := netlink.LinkByName(name)
+	if err == nil {
+		err = netlink.AddrAdd(link, &netlink.Addr{IPNet: netlink.NewIPNet(local.AsSlice())})
+	}
+	if err == nil {
+		err = netlink.LinkSetUp(link)
+	}
+	if err != nil {
+		return 0, fmt.Errorf("cannot configure the interface %s: %w", name, err)
+	}
+	route := &netlink.Route{LinkIndex: link.Attrs().Index, Dst: netlink.NewIPNet(remote.AsSlice()), Scope: netlink.SCOPE_LINK}
+	if err := netlink.RouteAdd(route); err != nil {
+		return 0, fmt.Errorf("cannot add a route to %s: %w", remote, err)
+	}
+	return route.LinkIndex, nil
+}
+
+// Intact reports whether the machine still has its route to the server.
+func (l *Link) Intact() bool {
+	routes, err := hostRoutes(l.address)
+	return err != nil || slices.ContainsFunc(routes, func(r netlink.Route) bool { return r.LinkIndex == l.Index })
+}
+
+// Remove deletes the interface at once. The sockets stay open.
+func (l *Link) Remove() {
+	_ = netlink.LinkDel(&netlink.Veth{LinkAttrs: netlink.LinkAttrs{Index: l.Index}}) // otherwise it goes with the sockets
+}
+
+// Routed reports whether the machine has a route for exactly this address, as for another agent's server.
+func Routed(address netip.Addr) bool {
+	routes, _ := hostRoutes(address) // OpenLink reports the error
+	return len(routes) > 0
+}
+
+func hostRoutes(address netip.Addr) ([]netlink.Route, error) {
+	return netlink.RouteListFiltered(unix.AF_INET, &netlink.Route{Dst: netlink.NewIPNet(address.AsSlice())}, netlink.RT_FILTER_DST)
+}
