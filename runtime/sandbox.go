@@ -23,6 +23,8 @@ type SandboxRequest struct {
 	Attempt uint32
 	// SpecHash is pod.SpecHash of the pod as its author wrote it.
 	SpecHash string
+	// ClusterDNS, if set, is the nameserver that replaces Node.ClusterDNS for this sandbox.
+	ClusterDNS string
 }
 
 // CreateSandbox makes and starts a sandbox and returns its ID. Only so many are in the
@@ -67,11 +69,24 @@ func (c *Client) CreateSandbox(ctx context.Context, r SandboxRequest) (string, e
 // SandboxWarnings returns what is worth an event about a pod's sandbox, such as
 // DNS servers beyond the limit.
 func (c *Client) SandboxWarnings(p *corev1.Pod) []convert.Warning {
-	node, err := c.node()
+	return SandboxRequest{Pod: p}.Warnings(c)
+}
+
+// Warnings is like SandboxWarnings, and takes the request's ClusterDNS into account.
+func (r SandboxRequest) Warnings(c *Client) []convert.Warning {
+	node, err := r.node(c)
 	if err != nil {
 		return nil // CreateSandbox reports it
 	}
-	return convert.SandboxWarnings(p, node)
+	return convert.SandboxWarnings(r.Pod, node)
+}
+
+func (r SandboxRequest) node(c *Client) (convert.Node, error) {
+	node, err := c.node()
+	if r.ClusterDNS != "" {
+		node.ClusterDNS = []string{r.ClusterDNS}
+	}
+	return node, err
 }
 
 // StopSandbox stops a sandbox and whatever still runs in it. One that is gone
@@ -104,7 +119,7 @@ func (c *Client) RemoveSandbox(ctx context.Context, id string) error {
 // sandboxConfig returns the configuration of a sandbox; users is what its user
 // namespace maps to, zero for a pod without one.
 func (c *Client) sandboxConfig(r SandboxRequest, users pod.IDRange) (*runtimeapi.PodSandboxConfig, error) {
-	node, err := c.node()
+	node, err := r.node(c)
 	if err != nil {
 		return nil, err
 	}

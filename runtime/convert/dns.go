@@ -74,7 +74,8 @@ func clusterFirst(namespace string, hostSearches []string, node Node) *runtimeap
 	if domain := node.ClusterDomain; domain != "" {
 		config.Searches = []string{namespace + ".svc." + domain, "svc." + domain, domain}
 	}
-	config.Searches = appendNew(config.Searches, hostSearches)
+	// The kubelet drops the root too: systemd-resolved lists it, and some versions of musl fail on it.
+	config.Searches = appendNew(config.Searches, slices.DeleteFunc(hostSearches, func(s string) bool { return s == "." }))
 	return config
 }
 

@@ -109,6 +109,9 @@ func TestDNS(t *testing.T) {
 		{"with host network", policy(corev1.DNSClusterFirstWithHostNet, true), testNode(), cluster, ""},
 		{"default", policy(corev1.DNSDefault, false), testNode(), host, ""},
 		{"no file", policy(corev1.DNSDefault, false), bare, &runtimeapi.DNSConfig{Servers: []string{"127.0.0.1"}, Searches: []string{"."}}, ""},
+		{"cluster first drops the root domain", policy(corev1.DNSClusterFirst, false), bare, &runtimeapi.DNSConfig{
+			Servers: cluster.Servers, Searches: cluster.Searches[:3], Options: cluster.Options,
+		}, ""},
 		{"none", policy(corev1.DNSNone, false), testNode(), &runtimeapi.DNSConfig{}, ""},
 	} {
 		t.Run(test.name, func(t *testing.T) {
