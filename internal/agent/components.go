@@ -128,7 +128,8 @@ func (r *components) newServices(m machine) *proxy.Proxy {
 	o.ClusterIPs, _ = netip.ParsePrefix(r.Started.Services.ClusterIPRange) // it was validated
 	if !m.noNetfilter {
 		// Like the cgroup root, the table is per agent, so that two agents can share a machine.
-		o.Rules = proxy.NewTable(strings.TrimPrefix(cgroups.DefaultRoot(r.Started.RootDirectory, config.Default().RootDirectory), "/"))
+		table := strings.TrimPrefix(cgroups.DefaultRoot(r.Started.RootDirectory, config.Default().RootDirectory), "/")
+		o.Rules, o.DNS = proxy.NewTable(table), dnsOptions(r.Started, r.Facts, table)
 	}
 	return proxy.New(o)
 }

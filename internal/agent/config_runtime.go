@@ -2,10 +2,13 @@ package agent
 
 import (
 	"path/filepath"
+	"strings"
 
 	corev1 "k8s.io/api/core/v1"
+	"k8s.io/utils/ptr"
 
 	"nodelet.dev/nodelet/internal/apis/config"
+	"nodelet.dev/nodelet/internal/network/proxy"
 	"nodelet.dev/nodelet/internal/node"
 	"nodelet.dev/nodelet/internal/node/cgroups"
 	"nodelet.dev/nodelet/internal/pod"
@@ -47,6 +50,14 @@ func runtimeOptions(c config.Configuration, facts node.Facts) runtime.Options {
 		o.PullQPS = float64(*c.RegistryPullQPS)
 	}
 	return o
+}
+
+// dnsOptions configures the DNS server of the agent that owns an nftables table.
+func dnsOptions(c config.Configuration, facts node.Facts, table string) proxy.DNSOptions {
+	return proxy.DNSOptions{
+		Serve: !c.Joins() && !c.Services.Off() && len(c.ClusterDNS) == 0 && c.ClusterDomain != "",
+		Agent: strings.TrimPrefix(table, "nodelet"), ResolvConf: ptr.Deref(c.ResolvConf, ""), BootID: facts.BootID, HostIPs: facts.HostIPs,
+	}
 }
 
 // runtimeHandler returns a function that resolves a pod's RuntimeClass to a CRI handler.

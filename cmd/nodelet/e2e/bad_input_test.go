@@ -34,8 +34,7 @@ func bare(t *testing.T, bin string) *node {
 		manifests: filepath.Join(dir, "manifests"), out: filepath.Join(dir, "out"), client: newClient(filepath.Join(dir, "run")),
 	}
 	require.NoError(t, os.MkdirAll(n.manifests, 0o700))
-	text := "apiVersion: config.nodelet.dev/v1alpha1\nkind: NodeletConfiguration\nregistryPullQPS: 0\nevictionHard: {}\nruntimeRequestTimeout: 2s\n"
-	require.NoError(t, os.WriteFile(filepath.Join(dir, "config.yaml"), []byte(text), 0o600))
+	n.configure("runtimeRequestTimeout: 2s\n")
 	t.Cleanup(func() {
 		if t.Failed() {
 			t.Logf("log of nodelet:\n%s", tail(n.log(), 60))

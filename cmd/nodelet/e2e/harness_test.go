@@ -127,6 +127,12 @@ func (n *node) start() {
 // configure writes the configuration, which takes effect with the next start.
 func (n *node) configure(lines string) {
 	n.t.Helper()
+	switch {
+	case os.Getenv(binaryVariable) == "": // in the machine's network, which gets no interfaces or rules for DNS
+		lines = "services: {enabled: false}\n" + lines
+	case !strings.Contains(lines, "resolvConf"): // nothing is forwarded to the machine's resolvers
+		lines = "resolvConf: \"\"\n" + lines
+	}
 	require.NoError(n.t, os.WriteFile(filepath.Join(n.dir, "config.yaml"),
 		[]byte("apiVersion: config.nodelet.dev/v1alpha1\nkind: NodeletConfiguration\nregistryPullQPS: 0\nevictionHard: {}\n"+lines), 0o600))
 }

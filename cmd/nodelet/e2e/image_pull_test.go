@@ -117,7 +117,7 @@ func TestRealPrepull(t *testing.T) {
 		n.configure("prepullImages: [Bad:1]\n" + collectAll)
 		n.hangUp()
 		n.eventually("a bad list is told", func() bool {
-			return strings.Contains(strings.Join(n.nodeEvents("InvalidConfiguration"), "\n"), `config.yaml:5:17: prepullImages[0]: "Bad:1" is not the name of an image; the old one stays in force`)
+			return strings.Contains(strings.Join(n.nodeEvents("InvalidConfiguration"), "\n"), `config.yaml:6:17: prepullImages[0]: "Bad:1" is not the name of an image; the old one stays in force`)
 		})
 		n.configure(two + collectAll)
 		n.look("the list is another one, and what has left it goes", collectAll[len("imageMinimumGCAge: 1s\n"):]+two, func() bool { return row("two") != "" && row("one") == "" })

@@ -23,18 +23,8 @@ import (
 func inOwnNetwork(t *testing.T) bool {
 	t.Helper()
 	const variable = "NODELET_TEST_OWN_NETWORK"
-	run := func(args ...string) {
-		out, err := exec.CommandContext(t.Context(), args[0], args[1:]...).CombinedOutput()
-		require.NoError(t, err, "%s: %s", args, out)
-	}
 	if os.Getenv(variable) != "" {
-		// A machine with an address and a router, though nobody is there.
-		run("ip", "link", "set", "lo", "up")
-		run("ip", "link", "add", "lan0", "type", "veth", "peer", "name", "router")
-		run("ip", "link", "set", "router", "up")
-		run("ip", "address", "add", "192.0.2.1/24", "dev", "lan0")
-		run("ip", "link", "set", "lan0", "up")
-		run("ip", "route", "add", "default", "via", "192.0.2.254")
+		require.NoError(t, testenv.SetUpOwnNetwork(t.Context()))
 		return true
 	}
 	args := []string{"-test.run=^" + t.Name() + "$", "-test.count=1", "-test.parallel=" + flag.Lookup("test.parallel").Value.String()}
@@ -172,9 +162,9 @@ func TestRealServices(t *testing.T) {
 		require.Contains(t, string(text), "192.0.2.9 mine\n")
 
 		n.remove("service")
-		n.eventually("there are no rules any more", func() bool {
-			out, err := exec.CommandContext(t.Context(), "nft", "list", "tables").Output()
-			return err == nil && !strings.Contains(string(out), "nodelet")
+		n.eventually("the Service has no rules any more", func() bool {
+			out, err := exec.CommandContext(t.Context(), "nft", "list", "ruleset").Output()
+			return err == nil && !strings.Contains(string(out), "service/default/")
 		})
 	})
 }

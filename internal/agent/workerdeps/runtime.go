@@ -30,15 +30,16 @@ type Runtime struct {
 }
 
 // CreateSandbox creates the pod's cgroup and then its sandbox. Missing cluster DNS causes no event:
-// the default policy requests it, and a standalone node has none.
+// the default policy requests it, and the node reports once why it serves none.
 func (r Runtime) CreateSandbox(ctx context.Context, p *corev1.Pod, specHash string, attempt uint32) error {
 	if err := r.Cgroups.Ensure(ctx, p); err != nil {
 		return err
 	}
-	if _, err := r.Client.CreateSandbox(ctx, runtime.SandboxRequest{Pod: p, Attempt: attempt, SpecHash: specHash}); err != nil {
+	request := runtime.SandboxRequest{Pod: p, Attempt: attempt, SpecHash: specHash, ClusterDNS: r.Services.AwaitDNS(ctx, p, nil)}
+	if _, err := r.Client.CreateSandbox(ctx, request); err != nil {
 		return err
 	}
-	for _, w := range r.SandboxWarnings(p) {
+	for _, w := range request.Warnings(r.Client) {
 		if w.Reason != convert.ReasonMissingClusterDNS {
 			r.Events.Pod(p, "", corev1.EventTypeWarning, w.Reason, w.Message)
 		}

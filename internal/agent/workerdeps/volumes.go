@@ -48,6 +48,7 @@ func (v Volumes) Mounts(ctx context.Context, p *corev1.Pod, container string, at
 	if !p.Spec.HostNetwork && len(ips) == 0 {
 		return v.Manager.Mounts(ctx, r)
 	}
+	v.Services.AwaitDNS(ctx, p, ips) // the container's first query must not be rejected
 	for names := v.Services.Hosts(p.Namespace); ; {
 		var err error
 		if r.HostsText, err = HostsText(p, ips, names, v.ClusterDomain); err != nil {

@@ -56,7 +56,8 @@ type Configuration struct {
 	ContainerLogMonitorInterval metav1.Duration `json:"containerLogMonitorInterval,omitzero" live:"true"`
 	// ResolvConf is the resolver configuration that pods inherit.
 	ResolvConf *string `json:"resolvConf,omitempty"`
-	// ClusterDNS and ClusterDomain are for pods with dnsPolicy ClusterFirst.
+	// ClusterDNS and ClusterDomain are for pods with dnsPolicy ClusterFirst. Without ClusterDNS, a
+	// standalone node serves DNS itself.
 	ClusterDNS    []string `json:"clusterDNS,omitempty"`
 	ClusterDomain string   `json:"clusterDomain,omitempty"`
 	// MaxPods limits the number of running pods. Further pods wait. Lowering it stops no pod.

@@ -4,7 +4,7 @@ import "net/netip"
 
 // Services configures how Services work.
 type Services struct {
-	// Enabled set to false disables Service addresses, names and rules. Unset enables them,
+	// Enabled set to false disables Service addresses, names, rules and DNS. Unset enables them,
 	// unless kube-proxy runs on this machine.
 	Enabled *bool `json:"enabled,omitempty"`
 	// ClusterIPRange is the IPv4 range for Service addresses. It must not overlap a network that pods need

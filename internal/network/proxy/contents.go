@@ -12,6 +12,16 @@ type contents []knftables.Object
 // Add appends an object.
 func (c *contents) Add(o knftables.Object) { *c = append(*c, o) }
 
+// base appends a base chain with its rules.
+func (c *contents) base(name string, kind knftables.BaseChainType, hook knftables.BaseChainHook, priority knftables.BaseChainPriority,
+	rules ...string,
+) {
+	c.Add(&knftables.Chain{Name: name, Type: &kind, Hook: &hook, Priority: &priority, Policy: new(knftables.AcceptPolicy)})
+	for _, r := range rules {
+		c.Add(&knftables.Rule{Chain: name, Rule: r})
+	}
+}
+
 // update adds to a transaction the steps that turn an existing table into c. existing has the names of
 // its objects by type. Dynamic sets, which the kernel fills, keep their elements.
 func (c *contents) update(tx *knftables.Transaction, existing map[string][]string) {

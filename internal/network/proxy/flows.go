@@ -2,13 +2,14 @@ package proxy
 
 import (
 	"fmt"
+	"maps"
 	"net/netip"
-	"reflect"
 
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 	corev1 "k8s.io/api/core/v1"
 
+	"nodelet.dev/nodelet/internal/network/dns"
 	"nodelet.dev/nodelet/internal/network/services"
 )
 
@@ -19,6 +20,8 @@ type udpFlows struct {
 	targets udpTargets
 	// dirty means that entries may be stale even if the targets are unchanged.
 	dirty bool
+	// dns is the address of the DNS server, if it has rules.
+	dns netip.Addr
 }
 
 type udpTargets map[udpPort]map[netip.AddrPort]bool
@@ -58,7 +61,7 @@ func udpTargetsOf(states []services.State) udpTargets {
 // update takes the Services whose rules are in force.
 func (f *udpFlows) update(states []services.State) error {
 	next := udpTargetsOf(states)
-	if len(next)+len(f.targets) == 0 || !f.dirty && reflect.DeepEqual(next, f.targets) {
+	if len(next)+len(f.targets) == 0 && !f.dns.IsValid() || !f.dirty && maps.EqualFunc(next, f.targets, maps.Equal) {
 		return nil
 	}
 	f.dirty = true
@@ -66,7 +69,7 @@ func (f *udpFlows) update(states []services.State) error {
 	if err != nil {
 		return fmt.Errorf("cannot list the addresses of the machine: %w", err)
 	}
-	stale := staleFlows{before: f.targets, now: next, local: map[netip.Addr]bool{}}
+	stale := staleFlows{before: f.targets, now: next, dns: f.dns, local: map[netip.Addr]bool{}}
 	for _, a := range addrs {
 		ip, _ := netip.AddrFromSlice(a.IP.To4())
 		stale.local[ip] = !ip.IsLoopback()
@@ -82,6 +85,7 @@ func (f *udpFlows) update(states []services.State) error {
 type staleFlows struct {
 	before, now udpTargets
 	local       map[netip.Addr]bool // addresses that have node ports
+	dns         netip.Addr
 }
 
 // MatchConntrackFlow implements netlink.CustomConntrackFilter.
@@ -97,6 +101,9 @@ func (f staleFlows) MatchConntrackFlow(flow *netlink.ConntrackFlow) bool {
 	}
 	if targets, served := f.now[port]; served {
 		return !targets[target]
+	}
+	if port == (udpPort{f.dns, dns.Port}) && f.dns.IsValid() {
+		return !flow.Reverse.DstIP.Equal(dns.Peer().AsSlice()) // it leads to the fallback, or began without the rules
 	}
 	return f.before[port][target] // the port was removed
 }

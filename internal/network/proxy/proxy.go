@@ -44,6 +44,8 @@ type Options struct {
 	Events   *events.Log
 	// Rules lead traffic to pods; nil for pods that use nothing of the machine.
 	Rules Rules
+	// DNS requires Rules.
+	DNS DNSOptions
 	// UpdateHosts writes the names of Services into the hosts file of a pod, if it has one.
 	UpdateHosts func(p *corev1.Pod, ips []string, names string) error
 }
@@ -52,8 +54,9 @@ type Options struct {
 // concurrent use, except Set and SetEndpoints.
 type Proxy struct {
 	Options
-	wake  chan struct{} // one token
-	stops *stops
+	wake        chan struct{} // one token
+	stops       *stops
+	dnsRequests dnsRequests
 	// allocated is what the state file has. It belongs to the goroutine that calls Set.
 	allocated map[types.NamespacedName]services.Allocation
 	// declared belongs to the same goroutine.
@@ -73,6 +76,7 @@ type facts struct {
 	listening map[services.LocalPort]bool
 	// resolved has the addresses of external names.
 	resolved map[string][]netip.Addr
+	dns      dnsFacts
 }
 
 // New returns a Proxy without Services.
@@ -80,6 +84,7 @@ func New(o Options) *Proxy {
 	p := &Proxy{Options: o, wake: make(chan struct{}, 1), stops: newStops(), allocated: map[types.NamespacedName]services.Allocation{}}
 	p.services.Store(&[]services.Service{})
 	p.facts.Store(&facts{})
+	p.dnsRequests.pods, p.dnsRequests.served = map[types.UID]netip.Addr{}, make(chan struct{})
 	notes, err := o.Store.LoadNotes(noteAllocation)
 	if err != nil {
 		klog.ErrorS(err, "Cannot read which addresses Services have; some may get others")
@@ -106,7 +111,8 @@ func (p *Proxy) Set(list []*corev1.Service) {
 	if p.Off != "" || len(list)+len(p.allocated) == 0 {
 		return
 	}
-	next := services.Allocate(list, p.allocated, services.Ranges{ClusterIPs: p.ClusterIPs, Networks: p.Networks})
+	reserved := append(slices.Clip(p.Networks), netip.PrefixFrom(p.facts.Load().dns.address, 32))
+	next := services.Allocate(list, p.allocated, services.Ranges{ClusterIPs: p.ClusterIPs, Networks: reserved})
 	p.declared.Attach(next)
 	put, left := map[string][]byte{}, p.allocated
 	p.allocated = map[types.NamespacedName]services.Allocation{}
@@ -139,15 +145,18 @@ func (p *Proxy) Wake() { host.Notify(p.wake) }
 
 // PodChanged takes the newest report of a pod, which is in the cache already, and the one before it.
 func (p *Proxy) PodChanged(before, r podsync.Report) {
+	moved := before.Status == nil || r.Status == nil || before.Status.Phase != r.Status.Phase ||
+		!slices.Equal(before.Status.PodIPs, r.Status.PodIPs)
 	if len(*p.services.Load()) == 0 {
+		if moved && p.DNS.Serve {
+			p.Wake()
+		}
 		return
 	}
 	if !isReady(r.Status) {
 		p.stops.settle(r.Pod.UID)
 	}
-	if before.Pod != r.Pod || before.Status == nil || r.Status == nil || isReady(before.Status) != isReady(r.Status) ||
-		(before.Deletion == nil) != (r.Deletion == nil) || before.Status.Phase != r.Status.Phase ||
-		!slices.Equal(before.Status.PodIPs, r.Status.PodIPs) {
+	if moved || before.Pod != r.Pod || isReady(before.Status) != isReady(r.Status) || (before.Deletion == nil) != (r.Deletion == nil) {
 		p.Wake()
 	}
 }
@@ -171,13 +180,14 @@ func (p *Proxy) Env(of *corev1.Pod) []corev1.EnvVar {
 // Hosts returns the names of Services as lines of the hosts files of a namespace.
 func (p *Proxy) Hosts(namespace string) string {
 	if len(p.active()) == 0 {
-		return ""
+		return p.names(nil).Hosts(namespace)
 	}
 	return p.names(p.resolve()).Hosts(namespace)
 }
 
 func (p *Proxy) names(states []services.State) services.Names {
-	return services.NamesOf(states, p.ClusterDomain, p.facts.Load().resolved)
+	f := p.facts.Load()
+	return services.NamesOf(services.WithDNS(states, f.dns.address), p.ClusterDomain, f.resolved)
 }
 
 // resolve finds the pods behind the Services now.
@@ -194,17 +204,30 @@ func (p *Proxy) pods() []services.Pod {
 		}
 		stopping, ending := p.stops.of(r.Pod.UID)
 		one := services.Pod{Pod: r.Pod, Ready: isReady(r.Status), Stopping: r.Deletion != nil || stopping, Ending: ending}
-		for _, ip := range r.Status.PodIPs {
-			if addr, err := netip.ParseAddr(ip.IP); err == nil && addr.Is4() && !one.Address.IsValid() {
-				one.Address = addr
-			}
-		}
+		one.Address = firstIPv4(podIPs(r.Status))
 		out = append(out, one)
 	}
 	slices.SortFunc(out, func(a, b services.Pod) int {
 		return cmp.Or(pod.CompareKeys(pod.KeyOf(a.Pod), pod.KeyOf(b.Pod)), cmp.Compare(a.UID, b.UID))
 	})
 	return out
+}
+
+func podIPs(st *corev1.PodStatus) (ips []string) {
+	for _, ip := range st.PodIPs {
+		ips = append(ips, ip.IP)
+	}
+	return ips
+}
+
+// firstIPv4 returns an invalid address if there is none.
+func firstIPv4(ips []string) netip.Addr {
+	for _, ip := range ips {
+		if addr, err := netip.ParseAddr(ip); err == nil && addr.Is4() {
+			return addr
+		}
+	}
+	return netip.Addr{}
 }
 
 func isReady(st *corev1.PodStatus) bool {

@@ -54,6 +54,8 @@ func (r *rules) Check() string {
 	return r.other
 }
 
+func (*rules) SetDNS(DNSRoute) {}
+
 func (*rules) Watch(context.Context, func()) {}
 
 func (*rules) Listening() map[services.LocalPort]bool { return nil }

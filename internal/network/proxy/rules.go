@@ -26,11 +26,15 @@ const (
 	setHairpin    = "hairpin"
 )
 
+// isRemote matches connections with network.RemoteMark.
+const isRemote = "ct mark and " + network.RemoteMark + " != 0"
+
 // topology is what the rules have to know of the machine.
 type topology struct {
 	// bridges are the networks in which pods answer each other without the machine seeing it: there
 	// the answer has to be sent to the machine.
 	bridges []netip.Prefix
+	dns     DNSRoute
 }
 
 // readNetwork looks at the networks of the pods behind Services. Where the kernel shows us the traffic
@@ -83,7 +87,7 @@ func write(tx *knftables.Transaction, states []services.State, n topology) {
 
 // contentsOf returns the table for the Services, or nothing if they need none.
 func contentsOf(states []services.State, n topology) contents {
-	if !slices.ContainsFunc(states, func(s services.State) bool { return s.HasRules() }) {
+	if !n.dns.Address.IsValid() && !slices.ContainsFunc(states, func(s services.State) bool { return s.HasRules() }) {
 		return nil
 	}
 	tx := &contents{}
@@ -97,7 +101,10 @@ func contentsOf(states []services.State, n topology) contents {
 	}
 	writeBase(tx, local, n)
 	if anyPort(states, func(p services.Port) bool { return p.Remote }) {
-		tx.Add(&knftables.Rule{Chain: "nat-postrouting", Rule: "ct status dnat ct mark and " + network.RemoteMark + " != 0 masquerade"})
+		tx.Add(&knftables.Rule{Chain: "nat-postrouting", Rule: "ct status dnat " + isRemote + " masquerade"})
+	}
+	if n.dns.Address.IsValid() {
+		writeDNS(tx, n.dns)
 	}
 	hairpin := map[netip.Addr]bool{}
 	for i := range states {
@@ -110,14 +117,6 @@ func contentsOf(states []services.State, n topology) contents {
 
 // writeBase adds the chains that packets come to.
 func writeBase(tx *contents, local bool, n topology) {
-	base := func(name string, kind knftables.BaseChainType, hook knftables.BaseChainHook, priority knftables.BaseChainPriority,
-		rules ...string,
-	) {
-		tx.Add(&knftables.Chain{Name: name, Type: &kind, Hook: &hook, Priority: &priority, Policy: new(knftables.AcceptPolicy)})
-		for _, r := range rules {
-			tx.Add(&knftables.Rule{Chain: name, Rule: r})
-		}
-	}
 	tx.Add(&knftables.Chain{Name: chainServices})
 	tx.Add(&knftables.Rule{Chain: chainServices, Rule: "ip daddr . meta l4proto . th dport vmap @" + mapServices})
 	incoming, outgoing := []string{"jump " + chainServices}, []string{"jump " + chainServices}
@@ -130,18 +129,21 @@ func writeBase(tx *contents, local bool, n topology) {
 		incoming = append(incoming, toMachine+" jump "+chainMachine)
 		outgoing = append(outgoing, toMachine+" "+lead)
 	}
-	base("nat-prerouting", knftables.NATType, knftables.PreroutingHook, knftables.DNATPriority, incoming...)
-	base("nat-output", knftables.NATType, knftables.OutputHook, knftables.DNATPriority, outgoing...)
+	tx.base("nat-prerouting", knftables.NATType, knftables.PreroutingHook, knftables.DNATPriority, incoming...)
+	tx.base("nat-output", knftables.NATType, knftables.OutputHook, knftables.DNATPriority, outgoing...)
 	// A pod that reaches itself must take the answer for one of the machine.
 	masquerade := []string{"ct status dnat ip saddr . ip daddr @" + setHairpin + " masquerade"}
 	for _, p := range n.bridges {
 		masquerade = append(masquerade, fmt.Sprintf("ct status dnat ip saddr %s ip daddr %s masquerade", p, p))
 	}
-	base("nat-postrouting", knftables.NATType, knftables.PostroutingHook, knftables.SNATPriority, masquerade...)
+	tx.base("nat-postrouting", knftables.NATType, knftables.PostroutingHook, knftables.SNATPriority, masquerade...)
 	// What still goes to the address of a Service leads nowhere: the client is told at once.
-	const reject = "ip daddr @" + setIPs + " reject"
-	base("filter-forward", knftables.FilterType, knftables.ForwardHook, knftables.FilterPriority, reject)
-	base("filter-output", knftables.FilterType, knftables.OutputHook, knftables.FilterPriority, reject)
+	reject := []string{"ip daddr @" + setIPs + " reject"}
+	if n.dns.Address.IsValid() {
+		reject = slices.Insert(reject, 0, fmt.Sprintf("oifname %q %s accept", n.dns.Link, isRemote))
+	}
+	tx.base("filter-forward", knftables.FilterType, knftables.ForwardHook, knftables.FilterPriority, reject...)
+	tx.base("filter-output", knftables.FilterType, knftables.OutputHook, knftables.FilterPriority, reject...)
 }
 
 // writeService adds the chains and elements of one Service.

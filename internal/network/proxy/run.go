@@ -42,6 +42,8 @@ const (
 type Rules interface {
 	// Apply makes the rules those of the Services, and removes them when there is nothing to lead.
 	Apply(ctx context.Context, states []services.State) error
+	// SetDNS sets the route that the next Apply includes.
+	SetDNS(r DNSRoute)
 	// Check returns who else serves Services on this machine, "" for nobody. Rules that somebody has
 	// removed are made anew by the next Apply.
 	Check() (other string)
@@ -56,8 +58,11 @@ type Rules interface {
 type loop struct {
 	*Proxy
 	// active says that there may be rules, and names in hosts files.
-	active  bool
-	checked time.Time
+	active     bool
+	checked    time.Time
+	nameserver *nameserver
+	// states are those of the last round, and nil before the first.
+	states []services.State
 	// hosts are the addresses and names that the hosts files of pods have.
 	hosts map[types.UID]hostsLines
 	// empty is since when Services have no pod that could get their traffic.
@@ -71,11 +76,13 @@ type loop struct {
 	lookupAt time.Time
 }
 
-// Run works until ctx ends. Without Services it only waits.
+// Run works until ctx ends. Without Services and DNS it only waits.
 func (p *Proxy) Run(ctx context.Context) error {
 	defer p.stops.close()
 	l := &loop{Proxy: p, told: map[types.NamespacedName][]string{}, answers: make(chan answer, 1)}
 	defer l.lookups.Wait()
+	l.nameserver = newNameserver(p)
+	defer l.leave(context.WithoutCancel(ctx)) //nolint:forbidigo // it runs after ctx has ended, and Apply has its own limit
 	meta, err := p.Store.Meta(metaActive)
 	l.active = err != nil || len(meta) > 0
 	look, cancel := context.WithTimeout(ctx, firstLook)
@@ -113,6 +120,16 @@ func (p *Proxy) Run(ctx context.Context) error {
 	}
 }
 
+// leave stops the DNS server and updates the fallback, or removes its rules if no pod is left.
+func (l *loop) leave(ctx context.Context) {
+	if route, changed := l.nameserver.leave(); changed && l.states != nil {
+		l.Rules.SetDNS(route)
+		if err := l.Rules.Apply(ctx, l.states); err != nil {
+			klog.ErrorS(err, "Cannot update the rules of DNS before shutting down")
+		}
+	}
+}
+
 // round brings everything up to date, and returns when to look again at the latest, 0 for never.
 func (l *loop) round(ctx context.Context) time.Duration {
 	waiting, more := l.stops.requests()
@@ -122,7 +139,10 @@ func (l *loop) round(ctx context.Context) time.Duration {
 		}
 	})
 	defer release()
-	wanted := len(*l.services.Load()) > 0
+	clients, releaseClients := l.nameserver.demand()
+	defer releaseClients()
+	hasServices := len(*l.services.Load()) > 0
+	wanted := hasServices || l.nameserver.wanted(clients)
 	if !wanted && !l.active {
 		return 0
 	}
@@ -134,8 +154,14 @@ func (l *loop) round(ctx context.Context) time.Duration {
 	}
 	states := l.resolve()
 	expires := l.markWaiting(states, time.Now())
-	err := l.apply(ctx, states)
+	l.states = states
+	err := l.apply(ctx, states, l.nameserver.prepare(ctx, clients, states))
 	release()
+	if ctx.Err() != nil {
+		return 0
+	}
+	served := l.nameserver.publish(states, err)
+	l.change(func(f *facts) { f.dns = served })
 	l.updateHosts(states)
 	l.tell(states)
 	if !wanted && err == nil {
@@ -143,11 +169,19 @@ func (l *loop) round(ctx context.Context) time.Duration {
 		return 0
 	}
 	l.lookUp(ctx)
+	if !hasServices && !more && served.address.IsValid() {
+		return 0 // DNS alone needs no periodic check
+	}
+	return l.nextRound(err != nil || l.nameserver.failure != nil, more, expires)
+}
+
+// nextRound returns the time until the earliest check, retry, lookup or expiry.
+func (l *loop) nextRound(failed, stopping bool, expires time.Duration) time.Duration {
 	next := time.Until(l.checked.Add(checkPeriod))
-	if err != nil {
+	if failed {
 		next = min(next, retryPeriod)
 	}
-	if more {
+	if stopping {
 		next = min(next, settleTime)
 	}
 	if expires > 0 {
@@ -222,10 +256,11 @@ func (l *loop) check() {
 }
 
 // apply brings the rules up to date. What fails is told once, and tried again with the next check.
-func (l *loop) apply(ctx context.Context, states []services.State) error {
+func (l *loop) apply(ctx context.Context, states []services.State, route DNSRoute) error {
 	if l.Rules == nil {
 		return nil
 	}
+	l.Rules.SetDNS(route)
 	err := l.Rules.Apply(ctx, states)
 	if ctx.Err() != nil {
 		return err
@@ -262,10 +297,7 @@ func (l *loop) updateHosts(states []services.State) {
 		if _, known := lines[ns]; !known {
 			lines[ns] = names.Hosts(ns)
 		}
-		var ips []string
-		for _, ip := range r.Status.PodIPs {
-			ips = append(ips, ip.IP)
-		}
+		ips := podIPs(r.Status)
 		next[uid] = hostsLines{strings.Join(ips, " "), lines[ns]}
 		if next[uid] == l.hosts[uid] {
 			continue

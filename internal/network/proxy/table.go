@@ -33,6 +33,7 @@ type Table struct {
 	// applied is the transaction that made the table as it is, "" when that is not known.
 	applied string
 	flows   udpFlows
+	dns     DNSRoute
 	// generation is that of our last transaction, and modified that of the last one by any program.
 	generation uint32
 	modified   atomic.Uint32
@@ -41,6 +42,12 @@ type Table struct {
 // NewTable returns the table of a name. Nothing is done before the first Apply.
 func NewTable(name string) *Table { return &Table{name: name} }
 
+// SetDNS implements Rules.
+func (t *Table) SetDNS(r DNSRoute) {
+	t.flows.dirty = t.flows.dirty || r.LinkIndex != t.dns.LinkIndex || r.Fallback != t.dns.Fallback
+	t.dns, t.flows.dns = r, r.Address
+}
+
 // Apply implements Rules. The whole table changes in one step, so that no packet meets a part of
 // it; connections that are open keep their pod.
 func (t *Table) Apply(ctx context.Context, states []services.State) error {
@@ -48,6 +55,7 @@ func (t *Table) Apply(ctx context.Context, states []services.State) error {
 		return err
 	}
 	tx, n := t.nft.NewTransaction(), readNetwork(states)
+	n.dns = t.dns
 	write(tx, states, n)
 	if t.applied == "" || t.modified.Load() > t.generation {
 		t.applied, t.flows.dirty = "", true

@@ -1,0 +1,286 @@
+package proxy
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net/netip"
+	"reflect"
+	"slices"
+	"sync"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/types"
+	"k8s.io/klog/v2"
+
+	"nodelet.dev/nodelet/internal/network/dns"
+	"nodelet.dev/nodelet/internal/network/services"
+	"nodelet.dev/nodelet/internal/podsync/status"
+)
+
+const (
+	// metaDNS is the key of the dnsRecord in the state file.
+	metaDNS = "dnsAddress"
+	// dnsWait limits how long a pod's start waits for the rules of DNS.
+	dnsWait = firstLook + 5*time.Second
+)
+
+// DNSOptions configure the DNS server. The zero value turns it off.
+type DNSOptions struct {
+	// Serve starts the server with the first pod. Without it, pods that were given its address earlier
+	// still reach the machine's resolver.
+	Serve bool
+	// Agent distinguishes the agents of a machine, and is "" for the usual one.
+	Agent      string
+	ResolvConf string
+	BootID     string
+	// HostIPs identify the networks that the machine shares with others.
+	HostIPs []string
+}
+
+// dnsRecord is the address in the resolv.conf of sandboxes, none of which survives a reboot.
+type dnsRecord struct {
+	Address netip.Addr `json:"address"`
+	BootID  string     `json:"bootID"`
+}
+
+// dnsFacts are the outcome of the last round.
+type dnsFacts struct {
+	// settled is false until the first attempt to serve, and address is valid if the last one succeeded.
+	settled bool
+	address netip.Addr
+	clients []netip.Prefix
+}
+
+// dnsRequests has the addresses of the pods that called AwaitDNS, which the cache may not have yet.
+type dnsRequests struct {
+	mu   sync.Mutex // guards the fields below
+	pods map[types.UID]netip.Addr
+	// served is closed after the next round.
+	served chan struct{}
+}
+
+// AwaitDNS waits until the DNS server answers a pod with these addresses, which are empty before it has a
+// sandbox. It returns the server's address, or "" if the pod must use other resolvers.
+func (p *Proxy) AwaitDNS(ctx context.Context, of *corev1.Pod, ips []string) string {
+	if !p.DNS.Serve {
+		return ""
+	}
+	var client netip.Addr
+	if !of.Spec.HostNetwork {
+		client = firstIPv4(ips)
+	}
+	r := &p.dnsRequests
+	r.mu.Lock()
+	r.pods[of.UID] = client
+	served := r.served
+	r.mu.Unlock()
+	if f := p.facts.Load().dns; !f.settled || f.address.IsValid() && client.IsValid() && !contains(f.clients, client) {
+		p.Wake()
+		select {
+		case <-served:
+		case <-ctx.Done():
+		case <-time.After(dnsWait):
+		}
+	}
+	if address := p.facts.Load().dns.address; address.IsValid() {
+		return address.String()
+	}
+	return ""
+}
+
+func contains(networks []netip.Prefix, ip netip.Addr) bool {
+	return slices.ContainsFunc(networks, func(p netip.Prefix) bool { return p.Contains(ip) })
+}
+
+// nameserver runs the DNS server and computes its route. It belongs to the goroutine of Run.
+type nameserver struct {
+	proxy     *Proxy
+	route     DNSRoute
+	resolvers *dns.Resolvers
+	link      *dns.Link
+	server    *dns.Server
+	// failure is why the server does not listen.
+	failure error
+	// problem and upstreamProblem are the last ones that were reported.
+	problem, upstreamProblem string
+}
+
+func newNameserver(p *Proxy) *nameserver {
+	n := &nameserver{proxy: p}
+	var stored dnsRecord
+	text, err := p.Store.Meta(metaDNS)
+	if err == nil && len(text) > 0 {
+		err = json.Unmarshal(text, &stored)
+	}
+	if err != nil {
+		klog.ErrorS(err, "Cannot read the address of the DNS server; it may get another one")
+	} else if stored.Address.Is4() && stored.BootID == p.DNS.BootID {
+		n.setAddress(stored.Address)
+	}
+	return n
+}
+
+func (n *nameserver) setAddress(address netip.Addr) {
+	n.route = DNSRoute{Address: address, Link: dns.LinkName(n.proxy.DNS.Agent)}
+	n.resolvers = dns.NewResolvers(n.proxy.DNS.ResolvConf, address, n.proxy.Wake)
+}
+
+// store saves the address, or that there is none.
+func (n *nameserver) store() {
+	var text []byte
+	if n.route.Address.IsValid() {
+		text, _ = json.Marshal(dnsRecord{n.route.Address, n.proxy.DNS.BootID}) // it never fails
+	}
+	if err := n.proxy.Store.Soon().PutMeta(metaDNS, text); err != nil {
+		klog.ErrorS(err, "Cannot store the address of the DNS server")
+	}
+}
+
+// demand returns the addresses of all pods, with an invalid one for a pod that has none of its own, and a
+// function that releases the pods that wait in AwaitDNS.
+func (n *nameserver) demand() (clients []netip.Addr, release func()) {
+	p := n.proxy
+	if !p.DNS.Serve && !n.route.Address.IsValid() {
+		return nil, func() {}
+	}
+	for _, one := range p.pods() {
+		if one.Spec.HostNetwork {
+			one.Address = netip.Addr{}
+		}
+		clients = append(clients, one.Address)
+	}
+	r := &p.dnsRequests
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for uid, ip := range r.pods {
+		clients = append(clients, ip)
+		if report, known := p.Pods.Get(uid); !known || report.Status != nil && status.Terminal(report.Status.Phase) {
+			delete(r.pods, uid)
+		}
+	}
+	served := r.served
+	r.served = make(chan struct{})
+	return clients, func() { close(served) }
+}
+
+// wanted reports whether DNS needs rules. Once started, the server outlives the last pod, so that the next
+// one starts without delay.
+func (n *nameserver) wanted(clients []netip.Addr) bool { return len(clients) > 0 || n.server != nil }
+
+// prepare starts or stops the server, and returns the route for the next rules.
+func (n *nameserver) prepare(ctx context.Context, clients []netip.Addr, states []services.State) DNSRoute {
+	p := n.proxy
+	if n.failure = nil; !n.wanted(clients) || p.facts.Load().other != "" {
+		n.stop()
+		n.forget()
+		return n.route
+	}
+	if !n.route.Address.IsValid() {
+		ranges := services.Ranges{ClusterIPs: p.ClusterIPs, Networks: p.Networks}
+		address, found := services.DNSAddress(p.active(), ranges, p.DNS.Agent, dns.Routed)
+		if !found {
+			n.failure = fmt.Errorf("cannot serve DNS: no address is free in services.clusterIPRange %s", p.ClusterIPs)
+			return n.route
+		}
+		n.setAddress(address)
+		n.store()
+	}
+	if n.server != nil && !n.link.Intact() {
+		n.stop()
+	}
+	if n.server == nil && p.DNS.Serve {
+		if n.link, n.failure = dns.OpenLink(n.route.Link, n.route.Address); n.failure == nil {
+			n.server, n.route.LinkIndex = dns.Serve(ctx, n.link.UDP, n.link.TCP, n.zone(states), n.resolvers), n.link.Index
+		}
+	}
+	upstream := n.resolvers.Upstream()
+	if upstream.Problem != n.upstreamProblem && upstream.Problem != "" {
+		p.Events.Node(corev1.EventTypeWarning, "DNSUpstreamProblem", upstream.Problem)
+	}
+	n.upstreamProblem, n.route.Fallback = upstream.Problem, upstream.Fallback
+	n.route.Clients = clientNetworks(n.route.Clients, clients, p.DNS.HostIPs, Networks)
+	return n.route
+}
+
+// clientNetworks returns the prefixes that cover the pods. A bridge's whole network is admitted and kept, so that
+// the rules do not change with each pod. A pod in a network with other machines is admitted alone.
+func clientNetworks(before []netip.Prefix, pods []netip.Addr, hostIPs []string, networks func() []netip.Prefix) []netip.Prefix {
+	out := slices.DeleteFunc(slices.Clone(before), netip.Prefix.IsSingleIP)
+	networks = sync.OnceValue(networks)
+	for _, ip := range pods {
+		if !ip.IsValid() || contains(out, ip) {
+			continue
+		}
+		prefix := netip.PrefixFrom(ip, ip.BitLen())
+		for _, p := range networks() {
+			if p.Contains(ip) && !p.Contains(firstIPv4(hostIPs)) {
+				prefix = p
+			}
+		}
+		out = append(out, prefix)
+	}
+	slices.SortFunc(out, netip.Prefix.Compare)
+	return out
+}
+
+func (n *nameserver) zone(states []services.State) *dns.Zone {
+	return dns.NewZone(n.proxy.ClusterDomain, services.WithDNS(states, n.route.Address))
+}
+
+// publish takes the outcome of applying the rules. Names follow the rules, so that no client connects to an
+// address that leads nowhere yet.
+func (n *nameserver) publish(states []services.State, rulesErr error) dnsFacts {
+	if n.server == nil && n.failure == nil {
+		return dnsFacts{settled: n.proxy.facts.Load().other != ""}
+	}
+	if n.server != nil {
+		n.server.SetZone(n.zone(states))
+	}
+	f, problem := dnsFacts{settled: true, address: n.route.Address, clients: n.route.Clients}, ""
+	if err := errors.Join(n.failure, rulesErr); err != nil {
+		f, problem = dnsFacts{settled: true}, err.Error()
+	}
+	switch {
+	case problem == n.problem:
+	case problem != "":
+		n.proxy.Events.Node(corev1.EventTypeWarning, "DNSUnavailable", problem+"; new pods use the machine's resolvers and their hosts files")
+	default:
+		n.proxy.Events.Node(corev1.EventTypeNormal, "DNSAvailable", "New pods use the DNS server at "+f.address.String())
+	}
+	n.problem = problem
+	return f
+}
+
+func (n *nameserver) stop() {
+	if n.server != nil {
+		n.link.Remove()
+		n.server.Close()
+		n.link, n.server = nil, nil
+	}
+}
+
+func (n *nameserver) forget() {
+	if n.route.Address.IsValid() {
+		n.route = DNSRoute{}
+		n.store()
+	}
+}
+
+// leave stops the server. It returns the route for the time without an agent, and whether that differs.
+func (n *nameserver) leave() (route DNSRoute, changed bool) {
+	n.stop()
+	r := &n.proxy.dnsRequests
+	r.mu.Lock()
+	close(r.served) // no further round will release a pod
+	r.mu.Unlock()
+	before := n.route
+	if n.proxy.Pods.Len() == 0 {
+		n.forget()
+	} else if n.route.Address.IsValid() {
+		n.route.Fallback = n.resolvers.Upstream().Fallback
+	}
+	return n.route, !reflect.DeepEqual(before, n.route)
+}

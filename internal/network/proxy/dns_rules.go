@@ -1,0 +1,55 @@
+package proxy
+
+import (
+	"fmt"
+	"net/netip"
+
+	"sigs.k8s.io/knftables"
+
+	"nodelet.dev/nodelet/internal/network"
+	"nodelet.dev/nodelet/internal/network/dns"
+)
+
+const (
+	chainDNSClients = "dns-clients"
+	chainDNSPods    = "dns-pods"
+	// dnsPriority comes after the DNAT of Services, ours or kube-proxy's, so that one with the same address keeps its ports.
+	dnsPriority = knftables.DNATPriority + "+10"
+)
+
+// DNSRoute describes how queries reach the DNS server or, without it, a resolver. The zero value needs no rules.
+type DNSRoute struct {
+	Address netip.Addr
+	// Link is the name of the server's interface, and LinkIndex changes when that is created again.
+	Link      string
+	LinkIndex int
+	// Fallback receives the queries while the interface does not exist. If it is invalid, they are refused.
+	Fallback netip.Addr
+	// Clients are the addresses of pods.
+	Clients []netip.Prefix
+}
+
+// writeDNS marks and masquerades the queries of pods and of the machine. Unmarked ones are rejected like any
+// packet to an unused port of a Service. The kernel deletes masqueraded flows with their interface, so even a
+// client that keeps its socket moves to the fallback.
+func writeDNS(tx *contents, r DNSRoute) {
+	query := fmt.Sprintf("ip daddr %s meta l4proto { tcp, udp } th dport %d", r.Address, dns.Port)
+	mark := "ct mark set ct mark or " + network.RemoteMark
+	tx.Add(&knftables.Element{Set: setIPs, Key: []string{r.Address.String()}})
+	tx.Add(&knftables.Chain{Name: chainDNSPods})
+	tx.Add(&knftables.Rule{Chain: chainDNSPods, Rule: mark})
+	output := []string{query + " " + mark}
+	if r.Fallback.IsValid() {
+		fallback := fmt.Sprintf("oifname != %q dnat to %s", r.Link, r.Fallback)
+		tx.Add(&knftables.Rule{Chain: chainDNSPods, Rule: "fib daddr " + fallback})
+		output = append(output, query+" "+fallback)
+	}
+	tx.Add(&knftables.Chain{Name: chainDNSClients})
+	for _, p := range r.Clients {
+		// The reverse path check excludes other machines that use the address of a pod.
+		tx.Add(&knftables.Rule{Chain: chainDNSClients, Rule: fmt.Sprintf("ip saddr %s fib saddr . iif oif exists goto %s", p, chainDNSPods)})
+	}
+	tx.base("dns-prerouting", knftables.NATType, knftables.PreroutingHook, dnsPriority, query+" jump "+chainDNSClients)
+	tx.base("dns-output", knftables.NATType, knftables.OutputHook, dnsPriority, output...)
+	tx.Add(&knftables.Rule{Chain: "nat-postrouting", Rule: fmt.Sprintf("%s ct original ip daddr %s masquerade", isRemote, r.Address)})
+}
