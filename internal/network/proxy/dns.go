@@ -1,9 +1,9 @@
 package proxy
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"net/netip"
 	"reflect"
@@ -104,6 +104,10 @@ type nameserver struct {
 	server    *dns.Server
 	// failure is why the server does not listen.
 	failure error
+	// refusal is the error of the last attempt to add the route to the rules, unless one has succeeded before.
+	refusal   error
+	refusedAt time.Time
+	accepted  bool
 	// problem and upstreamProblem are the last ones that were reported.
 	problem, upstreamProblem string
 }
@@ -170,20 +174,20 @@ func (n *nameserver) demand() (clients []netip.Addr, release func()) {
 // one starts without delay.
 func (n *nameserver) wanted(clients []netip.Addr) bool { return len(clients) > 0 || n.server != nil }
 
-// prepare starts or stops the server, and returns the route for the next rules.
-func (n *nameserver) prepare(ctx context.Context, clients []netip.Addr, states []services.State) DNSRoute {
+// prepare starts or stops the server, and updates the route.
+func (n *nameserver) prepare(ctx context.Context, clients []netip.Addr, states []services.State) {
 	p := n.proxy
 	if n.failure = nil; !n.wanted(clients) || p.facts.Load().other != "" {
 		n.stop()
 		n.forget()
-		return n.route
+		return
 	}
 	if !n.route.Address.IsValid() {
 		ranges := services.Ranges{ClusterIPs: p.ClusterIPs, Networks: p.Networks}
 		address, found := services.DNSAddress(p.active(), ranges, p.DNS.Agent, dns.Routed)
 		if !found {
 			n.failure = fmt.Errorf("cannot serve DNS: no address is free in services.clusterIPRange %s", p.ClusterIPs)
-			return n.route
+			return
 		}
 		n.setAddress(address)
 		n.store()
@@ -202,7 +206,22 @@ func (n *nameserver) prepare(ctx context.Context, clients []netip.Addr, states [
 	}
 	n.upstreamProblem, n.route.Fallback = upstream.Problem, upstream.Fallback
 	n.route.Clients = clientNetworks(n.route.Clients, clients, p.DNS.HostIPs, Networks)
-	return n.route
+}
+
+// apply sets the rules of Services and of the route. Services keep working on a kernel that refuses only the route's.
+func (n *nameserver) apply(ctx context.Context, states []services.State) error {
+	rules := n.proxy.Rules
+	if n.refusal == nil || time.Since(n.refusedAt) >= retryPeriod {
+		rules.SetDNS(n.route)
+		err := rules.Apply(ctx, states)
+		n.refusal, n.accepted = nil, n.accepted || err == nil && n.route.Address.IsValid()
+		if err == nil || n.accepted || !n.route.Address.IsValid() || len(states) == 0 {
+			return err
+		}
+		n.refusal, n.refusedAt = fmt.Errorf("cannot add the rules of DNS, which need nft_fib: %w", err), time.Now()
+	}
+	rules.SetDNS(DNSRoute{})
+	return rules.Apply(ctx, states)
 }
 
 // clientNetworks returns the prefixes that cover the pods. A bridge's whole network is admitted and kept, so that
@@ -240,7 +259,7 @@ func (n *nameserver) publish(states []services.State, rulesErr error) dnsFacts {
 		n.server.SetZone(n.zone(states))
 	}
 	f, problem := dnsFacts{settled: true, address: n.route.Address, clients: n.route.Clients}, ""
-	if err := errors.Join(n.failure, rulesErr); err != nil {
+	if err := cmp.Or(n.failure, rulesErr, n.refusal); err != nil {
 		f, problem = dnsFacts{settled: true}, err.Error()
 	}
 	switch {

@@ -1,6 +1,7 @@
 package proxy
 
 import (
+	"cmp"
 	"context"
 	"maps"
 	"net"
@@ -155,7 +156,8 @@ func (l *loop) round(ctx context.Context) time.Duration {
 	states := l.resolve()
 	expires := l.markWaiting(states, time.Now())
 	l.states = states
-	err := l.apply(ctx, states, l.nameserver.prepare(ctx, clients, states))
+	l.nameserver.prepare(ctx, clients, states)
+	err := l.apply(ctx, states)
 	release()
 	if ctx.Err() != nil {
 		return 0
@@ -172,7 +174,7 @@ func (l *loop) round(ctx context.Context) time.Duration {
 	if !hasServices && !more && served.address.IsValid() {
 		return 0 // DNS alone needs no periodic check
 	}
-	return l.nextRound(err != nil || l.nameserver.failure != nil, more, expires)
+	return l.nextRound(cmp.Or(err, l.nameserver.failure, l.nameserver.refusal) != nil, more, expires)
 }
 
 // nextRound returns the time until the earliest check, retry, lookup or expiry.
@@ -256,12 +258,11 @@ func (l *loop) check() {
 }
 
 // apply brings the rules up to date. What fails is told once, and tried again with the next check.
-func (l *loop) apply(ctx context.Context, states []services.State, route DNSRoute) error {
+func (l *loop) apply(ctx context.Context, states []services.State) error {
 	if l.Rules == nil {
 		return nil
 	}
-	l.Rules.SetDNS(route)
-	err := l.Rules.Apply(ctx, states)
+	err := l.nameserver.apply(ctx, states)
 	if ctx.Err() != nil {
 		return err
 	}
