@@ -24,8 +24,9 @@ import (
 
 // client speaks to the agent's socket.
 type client struct {
-	socket string
-	http   *http.Client
+	socket    string
+	transport *http.Transport
+	http      *http.Client
 }
 
 // answerTimeout is how long the agent may take to begin an answer. What follows
@@ -46,15 +47,14 @@ func agentOf(cmd *cobra.Command) *client {
 
 func newClient(runDir string) *client {
 	socket := filepath.Join(runDir, agent.SocketName)
-	return &client{socket: socket, http: &http.Client{
-		Transport: &http.Transport{
-			ResponseHeaderTimeout: answerTimeout,
-			DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
-				var d net.Dialer
-				return d.DialContext(ctx, "unix", socket)
-			},
+	transport := &http.Transport{
+		ResponseHeaderTimeout: answerTimeout,
+		DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
+			var d net.Dialer
+			return d.DialContext(ctx, "unix", socket)
 		},
-	}}
+	}
+	return &client{socket: socket, transport: transport, http: &http.Client{Transport: transport}}
 }
 
 // open asks for a path and returns the body of a good answer. The caller closes

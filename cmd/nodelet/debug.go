@@ -136,24 +136,28 @@ type debugContainer struct {
 
 // attach connects the session to the container and returns the container's exit code as an error.
 func (d *debugContainer) attach(ctx context.Context, s stream.Session, running bool) error {
-	// Unlike an attached stream, the log includes the output from before the connection.
-	showLog := func() error {
-		printer := logs.Printer{Open: d.agent.openLog, Query: url.Values{"follow": {"true"}}, Container: d.name, Stdout: s.Stdout}
-		return printer.FollowPod(ctx, d.pod)
+	printer := logs.Printer{Open: d.agent.openLog, Query: url.Values{"follow": {"true"}}, Container: d.name, Stdout: s.Stdout}
+	awaitExit := func() (corev1.ContainerState, error) {
+		return d.await(ctx, debugExitTimeout, "exit", func(s corev1.ContainerState) bool { return s.Terminated != nil })
 	}
-	exited := func(s corev1.ContainerState) bool { return s.Terminated != nil }
-	var err error
-	if s.Stdin == nil || !running {
-		err = showLog()
-	} else if err = s.Attach(ctx, d.pod, d.name); err != nil && !errors.Is(err, stream.ErrLost) {
-		if _, notExited := d.await(ctx, debugExitTimeout, "exit", exited); notExited == nil { // it was faster than the connection
-			err = showLog()
+	var received bool
+	if s.Stdin != nil && running {
+		var err error
+		if received, err = s.Attach(ctx, d.pod, d.name); err != nil {
+			if received || errors.Is(err, stream.ErrLost) {
+				return err
+			}
+			if _, notExited := awaitExit(); notExited != nil {
+				return err
+			}
 		}
 	}
-	if err != nil {
-		return err
+	if !received { // a short command finishes before the connection exists, so its output is only in the log
+		if err := printer.FollowPod(ctx, d.pod); err != nil {
+			return err
+		}
 	}
-	state, err := d.await(ctx, debugExitTimeout, "exit", exited)
+	state, err := awaitExit()
 	if err != nil || state.Terminated.ExitCode == 0 {
 		return err
 	}

@@ -54,7 +54,7 @@ func (f *sessionFlags) note(cmd *cobra.Command, text string) {
 // session connects the command's streams without the filter for control characters.
 func (f *sessionFlags) session(cmd *cobra.Command) stream.Session {
 	s := stream.Session{
-		Agent: agentOf(cmd).http.Transport, Stdout: logging.Unwrap(cmd.OutOrStdout()), Stderr: logging.Unwrap(cmd.ErrOrStderr()),
+		Agent: agentOf(cmd).transport, Stdout: logging.Unwrap(cmd.OutOrStdout()), Stderr: logging.Unwrap(cmd.ErrOrStderr()),
 	}
 	if f.stdin {
 		s.Stdin = cmd.InOrStdin()
@@ -148,7 +148,7 @@ connection cannot reach that pod, for example because the pod was replaced.`,
 		if err != nil {
 			return sessionError(cmd.Context(), err)
 		}
-		forwarder.Agent, forwarder.Stdout, forwarder.Stderr = agentOf(cmd).http.Transport, cmd.OutOrStdout(), cmd.ErrOrStderr()
+		forwarder.Agent, forwarder.Stdout, forwarder.Stderr = agentOf(cmd).transport, cmd.OutOrStdout(), cmd.ErrOrStderr()
 		return forwarder.Run(cmd.Context(), p, t.Service)
 	}
 	return cmd

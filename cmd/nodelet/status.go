@@ -134,6 +134,7 @@ func watchStatus(ctx context.Context, w io.Writer, c *client, out *output, s sna
 	fixed := podTable{now: time.Now(), wide: out.format == outputWide}
 	q := s.Query
 	var before []string
+	var table growingTable
 	for {
 		rows := fixed.rows(s.Workloads, s.Pods)
 		var err error
@@ -141,7 +142,7 @@ func watchStatus(ctx context.Context, w io.Writer, c *client, out *output, s sna
 		case slices.Equal(rows, before):
 		case !out.machine():
 			shown := podTable{now: time.Now(), wide: fixed.wide}.rows(s.Workloads, s.Pods)
-			_, err = io.WriteString(w, changedRows(before, rows, shown))
+			_, err = io.WriteString(w, table.changedRows(before, rows, shown))
 		case len(s.Pods) == 0 && s.IsPod(): // a deleted pod has no document
 		default:
 			err = out.printDocument(w, s.document())
@@ -155,8 +156,25 @@ func watchStatus(ctx context.Context, w io.Writer, c *client, out *output, s sna
 	}
 }
 
+// growingTable aligns successive tables. A column never shrinks, so later rows stay below their header.
+type growingTable struct{ widest []string }
+
+func (t *growingTable) lines(rows []string) []string {
+	for _, row := range rows {
+		for i, cell := range strings.Split(row, "\t") {
+			if i == len(t.widest) {
+				t.widest = append(t.widest, "")
+			}
+			if len(cell) > len(t.widest[i]) {
+				t.widest[i] = cell
+			}
+		}
+	}
+	return slices.Collect(strings.Lines(aligned(append([]string{strings.Join(t.widest, "\t")}, rows...))))[1:]
+}
+
 // changedRows returns the aligned lines of shown whose counterparts in after are new, and one for each deleted object.
-func changedRows(before, after, shown []string) string {
+func (t *growingTable) changedRows(before, after, shown []string) string {
 	objectOf := func(row string) string {
 		cells := strings.SplitN(row, "\t", 3)
 		return cells[0] + "\t" + cells[1]
@@ -167,7 +185,7 @@ func changedRows(before, after, shown []string) string {
 		}
 	}
 	var text strings.Builder
-	for i, line := range slices.Collect(strings.Lines(aligned(shown))) {
+	for i, line := range t.lines(shown) {
 		if i >= len(after) || !slices.Contains(before, after[i]) {
 			text.WriteString(line)
 		}

@@ -56,6 +56,14 @@ func TestRealShellCommands(t *testing.T) {
 		require.Equal(t, raw, stdout.String())
 		require.Equal(t, "oops\nnodelet: command terminated with exit code 42\n", stderr.String())
 
+		// containerd may never answer if a command leaves its input unread.
+		zero, err := os.Open("/dev/zero")
+		require.NoError(t, err)
+		defer func() { _ = zero.Close() }()
+		flooded := n.cli("exec", "-i", "site-0", "--", "sh", "-c", "sleep 0.2; exit 5")
+		flooded.Stdin = zero
+		stalled := n.background(flooded)
+
 		shell := n.onTerminal("exec", "-it", "site-0", "--", "sh", "-c", "while sleep 0.1; do stty size; done")
 		shell.await(`24 80`)
 		require.NoError(t, unix.IoctlSetWinsize(int(shell.master.Fd()), unix.TIOCSWINSZ, &unix.Winsize{Row: 50, Col: 132}))
@@ -71,6 +79,8 @@ func TestRealShellCommands(t *testing.T) {
 		out, err := n.cli("debug", "site-0", "--image", "nodelet.local/busybox:1", "-c", "tools", "--", "sleep", "100000").CombinedOutput()
 		require.NoError(t, err, "%s", out)
 		before := n.pods()["site-0"].Status.EphemeralContainerStatuses
+
+		require.Contains(t, []int{exitFailure, 5}, stalled.exitCode())
 
 		// A session that loses the agent fails and restores the terminal. The debug container keeps running.
 		n.kill()
@@ -113,8 +123,8 @@ func readFrom(t *testing.T, address string) string {
 	return string(text)
 }
 
-// terminalCommand is a command with a controlling pseudo-terminal.
-type terminalCommand struct {
+// backgroundCommand is a command in the background, optionally with a controlling pseudo-terminal.
+type backgroundCommand struct {
 	t      *testing.T
 	cmd    *exec.Cmd
 	master *os.File
@@ -122,7 +132,16 @@ type terminalCommand struct {
 	exited chan struct{}
 }
 
-func (n *node) onTerminal(args ...string) *terminalCommand {
+func (n *node) background(cmd *exec.Cmd) *backgroundCommand {
+	n.t.Helper()
+	c := &backgroundCommand{t: n.t, cmd: cmd, exited: make(chan struct{})}
+	require.NoError(n.t, cmd.Start())
+	go func() { _ = cmd.Wait(); close(c.exited) }()
+	n.t.Cleanup(func() { _ = cmd.Process.Kill(); <-c.exited })
+	return c
+}
+
+func (n *node) onTerminal(args ...string) *backgroundCommand {
 	t := n.t
 	t.Helper()
 	master, err := os.OpenFile("/dev/ptmx", os.O_RDWR|unix.O_NOCTTY, 0)
@@ -134,22 +153,18 @@ func (n *node) onTerminal(args ...string) *terminalCommand {
 	require.NoError(t, err)
 	terminal, err := os.OpenFile(fmt.Sprint("/dev/pts/", number), os.O_RDWR|unix.O_NOCTTY, 0)
 	require.NoError(t, err)
-	c := &terminalCommand{t: t, cmd: n.cli(args...), master: master, exited: make(chan struct{})}
-	c.cmd.Stdin, c.cmd.Stdout, c.cmd.Stderr = terminal, terminal, terminal
-	c.cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true, Setctty: true}
-	require.NoError(t, c.cmd.Start())
+	t.Cleanup(func() { _, _ = terminal.Close(), master.Close() })
+	cmd := n.cli(args...)
+	cmd.Stdin, cmd.Stdout, cmd.Stderr = terminal, terminal, terminal
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true, Setctty: true}
+	c := n.background(cmd)
+	c.master = master
 	go func() { _, _ = io.Copy(&c.screen, master) }()
-	go func() { _ = c.cmd.Wait(); close(c.exited) }()
-	t.Cleanup(func() {
-		_ = c.cmd.Process.Kill()
-		<-c.exited
-		_, _ = terminal.Close(), master.Close()
-	})
 	return c
 }
 
 // await waits for output that matches, and returns the submatches.
-func (c *terminalCommand) await(pattern string) []string {
+func (c *backgroundCommand) await(pattern string) []string {
 	c.t.Helper()
 	want := regexp.MustCompile(pattern)
 	require.True(c.t, testenv.Poll(patience, 20*time.Millisecond, func() bool { return want.MatchString(c.screen.String()) }),
@@ -157,7 +172,7 @@ func (c *terminalCommand) await(pattern string) []string {
 	return want.FindStringSubmatch(c.screen.String())
 }
 
-func (c *terminalCommand) exitCode() int {
+func (c *backgroundCommand) exitCode() int {
 	c.t.Helper()
 	select {
 	case <-c.exited:
@@ -167,7 +182,7 @@ func (c *terminalCommand) exitCode() int {
 	return c.cmd.ProcessState.ExitCode()
 }
 
-func (c *terminalCommand) localModes() uint32 {
+func (c *backgroundCommand) localModes() uint32 {
 	c.t.Helper()
 	modes, err := unix.IoctlGetTermios(int(c.master.Fd()), unix.TCGETS)
 	require.NoError(c.t, err)

@@ -90,7 +90,7 @@ func containerPort(pod *corev1.Pod, port intstr.IntOrString) int32 {
 // Forwarder forwards local ports to a pod.
 type Forwarder struct {
 	// Agent dials the agent's socket.
-	Agent http.RoundTripper
+	Agent *http.Transport
 	// Addresses are IP addresses or "localhost".
 	Addresses      []string
 	Ports          []Port

@@ -10,7 +10,9 @@ import (
 	"os"
 	"os/signal"
 	"strings"
+	"sync/atomic"
 	"syscall"
+	"time"
 
 	"golang.org/x/term"
 	corev1 "k8s.io/api/core/v1"
@@ -19,15 +21,25 @@ import (
 	"k8s.io/klog/v2"
 
 	"nodelet.dev/nodelet/internal/apis/agentapi"
+	"nodelet.dev/nodelet/internal/host"
 )
 
 // ErrLost means that a session ended without a final status.
 var ErrLost = errors.New("lost the connection to the container: the agent or the container runtime has stopped")
 
+var errUnreadInput = errors.New("the command stopped reading its input, and the container runtime reports no exit code")
+
+const (
+	// pipeBytes is how much input the runtime can always write to a process that does not read.
+	pipeBytes = 64 << 10
+	// statusTimeout is how long the final status may follow the output, if more input than that was sent.
+	statusTimeout = 5 * time.Second
+)
+
 // Session connects local streams to a process in a container.
 type Session struct {
 	// Agent dials the agent's socket.
-	Agent http.RoundTripper
+	Agent *http.Transport
 	// Stdin is nil if the process gets no input.
 	Stdin          io.Reader
 	Stdout, Stderr io.Writer
@@ -53,18 +65,31 @@ func IsMissingProgram(err error) bool {
 	return err != nil && (strings.Contains(err.Error(), "executable file") || strings.Contains(err.Error(), ": stat /"))
 }
 
-// Attach connects to the main process of a container.
-func (s Session) Attach(ctx context.Context, p *corev1.Pod, container string) error {
-	return s.run(ctx, agentapi.StreamAttach, p, container, url.Values{})
+// Attach connects to the main process of a container, and reports whether any output arrived.
+func (s Session) Attach(ctx context.Context, p *corev1.Pod, container string) (received bool, err error) {
+	var output byteCounter
+	s.Stdout, s.Stderr = io.MultiWriter(&output, s.Stdout), io.MultiWriter(&output, s.Stderr)
+	err = s.run(ctx, agentapi.StreamAttach, p, container, url.Values{})
+	return output.Load() > 0, err
+}
+
+type byteCounter struct{ atomic.Int64 }
+
+// Write implements io.Writer.
+func (c *byteCounter) Write(p []byte) (int, error) {
+	c.Add(int64(len(p)))
+	return len(p), nil
 }
 
 func (s Session) run(ctx context.Context, kind agentapi.StreamKind, p *corev1.Pod, container string, query url.Values) error {
 	// client-go would log that input remains when the process exits.
 	ctx, cancel := context.WithCancelCause(klog.NewContext(ctx, klog.Logger{}))
 	defer cancel(nil)
-	options := remotecommand.StreamOptions{Stdin: s.Stdin, Stdout: checkedWriter{s.Stdout, cancel}}
+	options := remotecommand.StreamOptions{Stdout: checkedWriter{s.Stdout, cancel}}
 	query.Set(corev1.ExecStdoutParam, "1")
+	var input byteCounter
 	if s.Stdin != nil {
+		options.Stdin = io.TeeReader(s.Stdin, &input)
 		query.Set(corev1.ExecStdinParam, "1")
 	}
 	if s.Terminal == nil {
@@ -93,6 +118,7 @@ func (s Session) run(ctx context.Context, kind agentapi.StreamKind, p *corev1.Po
 	if err != nil {
 		return err
 	}
+	go failIfStalled(ctx, u, &input, cancel)
 	switch err := executor.StreamWithContext(ctx, options); {
 	case ctx.Err() != nil:
 		return context.Cause(ctx)
@@ -100,6 +126,19 @@ func (s Session) run(ctx context.Context, kind agentapi.StreamKind, p *corev1.Po
 		return ErrLost
 	default:
 		return err
+	}
+}
+
+// failIfStalled ends a session that would hang. Before containerd reports an exit code, it waits for its write to the
+// process's input, which blocks forever if the process has exited and the pipe is full.
+func failIfStalled(ctx context.Context, u *upgrader, input *byteCounter, fail context.CancelCauseFunc) {
+	select {
+	case <-ctx.Done():
+	case <-u.outputEnded:
+		if host.Sleep(ctx, statusTimeout) && input.Load() > pipeBytes && u.report.Load() == nil {
+			fail(errUnreadInput)
+			_ = u.socket.Close() // closing the streams would wait behind the input
+		}
 	}
 }
 

@@ -2,12 +2,15 @@
 package stream
 
 import (
+	"context"
 	"errors"
 	"fmt"
+	"net"
 	"net/http"
 	"net/url"
 	"path"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -25,17 +28,28 @@ const pingPeriod = 5 * time.Second
 // messageMax limits an error message of the agent or the runtime.
 const messageMax = 4096
 
-// upgrader is a SPDY round tripper that keeps what client-go discards or buries in its own errors.
+// upgrader is a SPDY round tripper for one connection. It keeps what client-go discards or buries in its own errors.
 type upgrader struct {
 	*spdy.SpdyRoundTripper
 
-	// report is the first text on an error stream. For exec and attach it is the final status, also after success.
+	socket net.Conn
+	// outputs counts the open output streams. outputEnded is closed with the last one.
+	outputs     atomic.Int32
+	outputEnded chan struct{}
+	// report is the text of an error stream. For exec and attach it is the final status, also after success.
 	report atomic.Pointer[string]
 }
 
-func newUpgrader(agent http.RoundTripper) (*upgrader, error) {
-	rt, err := spdy.NewRoundTripperWithConfig(spdy.RoundTripperConfig{UpgradeTransport: agent, PingPeriod: pingPeriod})
-	return &upgrader{SpdyRoundTripper: rt}, err
+func newUpgrader(agent *http.Transport) (u *upgrader, err error) {
+	u = &upgrader{outputEnded: make(chan struct{})}
+	dial := func(ctx context.Context, network, address string) (_ net.Conn, err error) {
+		u.socket, err = agent.DialContext(ctx, network, address)
+		return u.socket, err
+	}
+	u.SpdyRoundTripper, err = spdy.NewRoundTripperWithConfig(spdy.RoundTripperConfig{
+		UpgradeTransport: &http.Transport{DialContext: dial}, PingPeriod: pingPeriod,
+	})
+	return u, err
 }
 
 // NewConnection implements httpstream.UpgradeRoundTripper.
@@ -48,35 +62,63 @@ func (u *upgrader) NewConnection(resp *http.Response) (httpstream.Connection, er
 		return nil, fmt.Errorf("the agent answered %s", resp.Status)
 	}
 	conn, err := u.SpdyRoundTripper.NewConnection(resp)
-	return connection{conn, &u.report}, err
+	return connection{conn, u}, err
 }
 
 type connection struct {
 	httpstream.Connection
 
-	report *atomic.Pointer[string]
+	upgrader *upgrader
 }
 
 // CreateStream implements httpstream.Connection.
 func (c connection) CreateStream(headers http.Header) (httpstream.Stream, error) {
 	s, err := c.Connection.CreateStream(headers)
-	if err != nil || headers.Get(corev1.StreamType) != corev1.StreamTypeError {
-		return s, err
+	if err != nil {
+		return nil, err
 	}
-	return errorStream{s, c.report}, nil
+	switch headers.Get(corev1.StreamType) {
+	case corev1.StreamTypeError:
+		return &errorStream{Stream: s, report: &c.upgrader.report}, nil
+	case corev1.StreamTypeStdout, corev1.StreamTypeStderr:
+		c.upgrader.outputs.Add(1) // client-go creates all streams before it reads any
+		return outputStream{s, sync.OnceFunc(func() {
+			if c.upgrader.outputs.Add(-1) == 0 {
+				close(c.upgrader.outputEnded)
+			}
+		})}, nil
+	}
+	return s, nil
 }
 
 type errorStream struct {
 	httpstream.Stream
 
+	text   string
 	report *atomic.Pointer[string]
 }
 
 // Read implements io.Reader.
-func (s errorStream) Read(p []byte) (int, error) {
+func (s *errorStream) Read(p []byte) (int, error) {
 	n, err := s.Stream.Read(p)
-	if n > 0 {
-		s.report.CompareAndSwap(nil, new(string(p[:n])))
+	if n > 0 && len(s.text) < messageMax {
+		s.text += string(p[:n])
+		s.report.Store(new(s.text))
+	}
+	return n, err
+}
+
+type outputStream struct {
+	httpstream.Stream
+
+	ended func()
+}
+
+// Read implements io.Reader.
+func (s outputStream) Read(p []byte) (int, error) {
+	n, err := s.Stream.Read(p)
+	if err != nil {
+		s.ended()
 	}
 	return n, err
 }
