@@ -27,7 +27,10 @@ import (
 // ErrLost means that a session ended without a final status.
 var ErrLost = errors.New("lost the connection to the container: the agent or the container runtime has stopped")
 
-var errUnreadInput = errors.New("the command stopped reading its input, and the container runtime reports no exit code")
+var (
+	errUnreadInput = errors.New("the command stopped reading its input, and the container runtime reports no exit code")
+	errInputCutOff = errors.New("the command did not get all of its input; see nodelet help pods")
+)
 
 const (
 	// pipeBytes is how much input the runtime can always write to a process that does not read.
@@ -67,17 +70,18 @@ func IsMissingProgram(err error) bool {
 
 // Attach connects to the main process of a container, and reports whether any output arrived.
 func (s Session) Attach(ctx context.Context, p *corev1.Pod, container string) (received bool, err error) {
-	var output byteCounter
+	var output outputFlag
 	s.Stdout, s.Stderr = io.MultiWriter(&output, s.Stdout), io.MultiWriter(&output, s.Stderr)
 	err = s.run(ctx, agentapi.StreamAttach, p, container, url.Values{})
-	return output.Load() > 0, err
+	return output.Load(), err
 }
 
-type byteCounter struct{ atomic.Int64 }
+// outputFlag is set by any write.
+type outputFlag struct{ atomic.Bool }
 
 // Write implements io.Writer.
-func (c *byteCounter) Write(p []byte) (int, error) {
-	c.Add(int64(len(p)))
+func (f *outputFlag) Write(p []byte) (int, error) {
+	f.Store(true)
 	return len(p), nil
 }
 
@@ -87,9 +91,9 @@ func (s Session) run(ctx context.Context, kind agentapi.StreamKind, p *corev1.Po
 	defer cancel(nil)
 	options := remotecommand.StreamOptions{Stdout: checkedWriter{s.Stdout, cancel}}
 	query.Set(corev1.ExecStdoutParam, "1")
-	var input byteCounter
+	input := &trackedInput{r: s.Stdin}
 	if s.Stdin != nil {
-		options.Stdin = io.TeeReader(s.Stdin, &input)
+		options.Stdin = input
 		query.Set(corev1.ExecStdinParam, "1")
 	}
 	if s.Terminal == nil {
@@ -118,24 +122,43 @@ func (s Session) run(ctx context.Context, kind agentapi.StreamKind, p *corev1.Po
 	if err != nil {
 		return err
 	}
-	go failIfStalled(ctx, u, &input, cancel)
+	go failIfStalled(ctx, u, input, cancel)
 	switch err := executor.StreamWithContext(ctx, options); {
 	case ctx.Err() != nil:
 		return context.Cause(ctx)
 	case err == nil && u.report.Load() == nil: // client-go takes a closed connection for success
 		return ErrLost
+	case err == nil && s.Terminal == nil && input.large() && !input.ended.Load(): // containerd closes the input with the output
+		return errInputCutOff
 	default:
 		return err
 	}
 }
 
+// trackedInput records how much of an input was read.
+type trackedInput struct {
+	r     io.Reader
+	bytes atomic.Int64
+	ended atomic.Bool
+}
+
+// Read implements io.Reader.
+func (t *trackedInput) Read(p []byte) (int, error) {
+	n, err := t.r.Read(p)
+	t.bytes.Add(int64(n))
+	t.ended.Store(errors.Is(err, io.EOF))
+	return n, err
+}
+
+func (t *trackedInput) large() bool { return t.bytes.Load() > pipeBytes }
+
 // failIfStalled ends a session that would hang. Before containerd reports an exit code, it waits for its write to the
 // process's input, which blocks forever if the process has exited and the pipe is full.
-func failIfStalled(ctx context.Context, u *upgrader, input *byteCounter, fail context.CancelCauseFunc) {
+func failIfStalled(ctx context.Context, u *upgrader, input *trackedInput, fail context.CancelCauseFunc) {
 	select {
 	case <-ctx.Done():
 	case <-u.outputEnded:
-		if host.Sleep(ctx, statusTimeout) && input.Load() > pipeBytes && u.report.Load() == nil {
+		if host.Sleep(ctx, statusTimeout) && input.large() && u.report.Load() == nil {
 			fail(errUnreadInput)
 			_ = u.socket.Close() // closing the streams would wait behind the input
 		}
