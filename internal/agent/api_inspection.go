@@ -10,8 +10,6 @@ import (
 	statsapi "k8s.io/kubelet/pkg/apis/stats/v1alpha1"
 
 	"nodelet.dev/nodelet/internal/apis/agentapi"
-	"nodelet.dev/nodelet/internal/node/cgroups"
-	"nodelet.dev/nodelet/internal/node/stats"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podmanager"
 	"nodelet.dev/nodelet/internal/server"
@@ -26,9 +24,7 @@ func (a api) Inspection() server.Inspection { return inspector{a} }
 // Usage implements server.Inspection. A new Provider measures twice, a second apart, so the CPU usage is current and
 // covers pods that have just started.
 func (a inspector) Usage(ctx context.Context) (*statsapi.Summary, error) {
-	provider, err := stats.New(stats.Options{
-		Node: a.Facts.Name, Runtime: a.gauge.Runtime, Cgroups: cgroups.NewMeter(a.gauge.Cgroups), Gauge: a.gauge, Volumes: a.gauge.Volumes,
-	})
+	provider, err := a.gauge.NewProvider(a.Facts.Name)
 	if err != nil {
 		return nil, err
 	}
