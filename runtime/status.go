@@ -3,7 +3,6 @@ package runtime
 import (
 	"context"
 	"encoding/json"
-	"path/filepath"
 	"slices"
 	"strings"
 
@@ -23,6 +22,8 @@ type Status struct {
 	Networks []string
 	// AddressDirs are the directories in which host-local reserves the addresses of networks with a dataDir.
 	AddressDirs []string
+	// PodsBypassHost reports that the node is not the gateway of its pods, as with macvlan.
+	PodsBypassHost bool
 	// Events is where hints come from: EventsCRI, EventsContainerd or EventsNone.
 	Events string
 	// SandboxImage is the image of the pause process as containerd 1.6 and 1.7
@@ -66,10 +67,10 @@ func (c *Client) conditions(ctx context.Context) (Status, error) {
 		return Status{}, failed(err, "", "get the status of the container runtime")
 	}
 	out := Status{
-		SandboxImage: sandboxImage(response.GetInfo()["config"]), Networks: networkNames(response.GetInfo()["cniconfig"]),
-		AddressDirs: addressDirs(response.GetInfo()["cniconfig"]),
-		Handlers:    handlers(response.GetRuntimeHandlers()), SupplementalGroupsPolicy: response.GetFeatures().GetSupplementalGroupsPolicy(),
+		SandboxImage: sandboxImage(response.GetInfo()["config"]),
+		Handlers:     handlers(response.GetRuntimeHandlers()), SupplementalGroupsPolicy: response.GetFeatures().GetSupplementalGroupsPolicy(),
 	}
+	out.setNetworks(response.GetInfo()["cniconfig"])
 	if source, ok := c.eventSource.Load().(string); ok {
 		out.Events = source
 	}
@@ -99,46 +100,6 @@ func handlers(list []*runtimeapi.RuntimeHandler) (out []Handler) {
 	}
 	slices.SortFunc(out, func(a, b Handler) int { return strings.Compare(a.Name, b.Name) })
 	return out
-}
-
-// networkNames finds the names of the pod networks in the verbose status of containerd.
-func networkNames(config string) (names []string) {
-	var parsed struct {
-		Networks []struct{ Config struct{ Name string } }
-	}
-	if json.Unmarshal([]byte(config), &parsed) != nil {
-		return nil // not in a form that we know
-	}
-	for _, n := range parsed.Networks {
-		names = append(names, n.Config.Name)
-	}
-	return names
-}
-
-// addressDirs finds the dataDirs of host-local in the verbose status.
-func addressDirs(config string) (dirs []string) {
-	var parsed struct {
-		Networks []struct{ Config struct{ Name, Source string } }
-	}
-	if json.Unmarshal([]byte(config), &parsed) != nil {
-		return nil
-	}
-	for _, n := range parsed.Networks {
-		var source struct {
-			Plugins []struct {
-				IPAM struct{ Type, DataDir string }
-			}
-		}
-		if json.Unmarshal([]byte(n.Config.Source), &source) != nil {
-			continue
-		}
-		for _, p := range source.Plugins {
-			if p.IPAM.Type == "host-local" && filepath.IsAbs(p.IPAM.DataDir) {
-				dirs = append(dirs, filepath.Join(p.IPAM.DataDir, n.Config.Name))
-			}
-		}
-	}
-	return dirs
 }
 
 // sandboxImage finds the image of the pause process in the verbose status.

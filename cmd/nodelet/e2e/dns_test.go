@@ -320,3 +320,18 @@ func secondAgent(t *testing.T, bin, first string) {
 	n.clear()
 	n.stop()
 }
+
+// TestRealDNSWithoutGateway: a pod whose traffic bypasses the node keeps the machine's resolvers.
+func TestRealDNSWithoutGateway(t *testing.T) {
+	onLAN(t, func(t *testing.T, c *testenv.Containerd, n *node) {
+		t.Helper()
+		runShell(t, `echo nameserver 192.0.2.2 > /run/resolv.conf; sed -i -E 's/("isGateway": *)true/\1false/' `+c.CNIConfig())
+		require.NoError(t, c.Kill9(t.Context()))
+		require.NoError(t, c.Restart(t.Context()))
+		n.configure("resolvConf: /run/resolv.conf\n")
+		n.start()
+		n.apply("direct", strings.Replace(resolverPod("direct", ""), "resolvers:1", "busybox:1", 1))
+		p := n.awaitReady("direct")
+		require.Equal(t, "192.0.2.2", resolverHost{t, pidOf(t, c, containerID(&p, "main"))}.nameserver())
+	})
+}

@@ -35,7 +35,7 @@ func (r Runtime) CreateSandbox(ctx context.Context, p *corev1.Pod, specHash stri
 	if err := r.Cgroups.Ensure(ctx, p); err != nil {
 		return err
 	}
-	request := runtime.SandboxRequest{Pod: p, Attempt: attempt, SpecHash: specHash, ClusterDNS: r.Services.AwaitDNS(ctx, p, nil)}
+	request := runtime.SandboxRequest{Pod: p, Attempt: attempt, SpecHash: specHash, ClusterDNS: r.nameserver(ctx, p)}
 	if _, err := r.Client.CreateSandbox(ctx, request); err != nil {
 		return err
 	}
@@ -45,6 +45,18 @@ func (r Runtime) CreateSandbox(ctx context.Context, p *corev1.Pod, specHash stri
 		}
 	}
 	return nil
+}
+
+// nameserver returns the address of the node's DNS server, or "" if there is none that the pod can reach.
+func (r Runtime) nameserver(ctx context.Context, p *corev1.Pod) string {
+	address := r.Services.AwaitDNS(ctx, p, nil)
+	if address == "" || p.Spec.HostNetwork {
+		return address
+	}
+	if status, err := r.Status(ctx); err == nil && status.PodsBypassHost { // creating the sandbox reports an error
+		return ""
+	}
+	return address
 }
 
 // ResizeSandbox resizes the pod's cgroup and notifies the runtime.
