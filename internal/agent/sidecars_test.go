@@ -122,6 +122,7 @@ func TestInjection(t *testing.T) {
 		require.Equal(t, corev1.ConditionTrue, cond.Status)
 		require.JSONEq(t, `{"logs":true}`, cond.Message)
 		require.Equal(t, "1/1/1/1", counts(s.set("logs").Status))
+		require.NotContains(t, s.reasons("logs"), "WithoutEffect", "the generation is the agent's own")
 		before := len(s.calls("CreateContainer", ""))
 		s.restart()
 		require.Equal(t, "1/1/1/1", counts(s.set("logs").Status), "what was in force is, before the sources speak")

@@ -116,7 +116,7 @@ func (s *sidecars) settle(whitelist *corev1.ConfigMap, now pod.Timestamp) (out [
 		h := s.histories[set.Name].Revise(accepted[i], now.Wall)
 		s.histories[set.Name] = h
 		if latest, _ := h.Latest(); !known || before.Number != latest.Number {
-			for _, note := range apis.WithoutEffect(accepted[i]) {
+			for _, note := range apis.WithoutEffect(set) {
 				out = append(out, sidecarSetEvent(set.Name, corev1.EventTypeNormal, "WithoutEffect", note))
 			}
 		}
