@@ -94,7 +94,11 @@ func (c *client) resolve(ctx context.Context, q target.Query) (target.Target, er
 	if err != nil {
 		return target.Target{}, err
 	}
-	return q.Resolve(in)
+	t, err := q.Resolve(in)
+	if st := new(agentapi.Status); err != nil && len(in.Pods) == 0 && c.get(ctx, "/status", st) == nil && st.Problem != "" {
+		return t, fmt.Errorf("the agent does not know its pods: %s", st.Problem)
+	}
+	return t, err
 }
 
 // resolvePods is resolve for a command that needs at least one pod.
