@@ -49,9 +49,13 @@ step upgrade nodelet
 on 'DEBIAN_FRONTEND=noninteractive apt-get install -y --reinstall /tmp/nodelet.deb'
 until_shows 'stock-0 +1/1 +Running +0' 'nodelet status'
 
-step reboot
+step reboot, with DNS and the Kubernetes API
+on 'nodelet kubeconfig > /root/kubeconfig
+	for f in certificate-authority client-certificate client-key; do sed -n "s/.*$f-data: //p" /root/kubeconfig | base64 -d > /root/$f; done'
 reboot_machine
 until_shows 'In stock: 0 apples' "$ask"
+until_shows 'Address: 10\.' 'nodelet exec front -- nslookup store'
+until_shows '"name":"stock-0"' 'cd /root; curl -sS --cacert certificate-authority --cert client-certificate --key client-key https://localhost:6443/api/v1/pods'
 
 if [ -n "${VM_CUT:-}" ]; then
 	step "${CUTS:=10} power failures in the middle of writes"
