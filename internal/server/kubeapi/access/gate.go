@@ -163,7 +163,7 @@ func (g *Gate) start(s settings, l net.Listener) {
 
 func (g *Gate) serve(ctx context.Context, s settings, l net.Listener) error {
 	if l != nil {
-		defer l.Close()
+		defer func() { _ = l.Close() }()
 	}
 	config, err := serverTLS(s.Authority, net.ParseIP(g.host(s)))
 	if err != nil {

@@ -96,7 +96,7 @@ func (m *machine) whoami(c *rest.Config) string {
 	if err != nil {
 		return "error: " + err.Error()
 	}
-	defer body.Close()
+	defer func() { _ = body.Close() }()
 	text, err := io.ReadAll(body)
 	require.NoError(m.t, err)
 	return string(text)
@@ -135,7 +135,7 @@ func TestDisableEndsConnectionsAndRevokes(t *testing.T) {
 	old := m.enable(g, anyPort, false)
 	watch, err := m.request(old, "/watch")
 	require.NoError(t, err)
-	defer watch.Close()
+	defer func() { _ = watch.Close() }()
 
 	require.NoError(t, g.Disable())
 	_, _ = io.Copy(io.Discard, watch) // returns because the connection was closed
