@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"net/netip"
 	"reflect"
@@ -24,7 +25,7 @@ const (
 	// metaDNS is the key of the dnsRecord in the state file.
 	metaDNS = "dnsAddress"
 	// dnsWait limits how long a pod's start waits for the rules of DNS.
-	dnsWait = firstLook + 5*time.Second
+	dnsWait = time.Minute
 )
 
 // DNSOptions configure the DNS server. The zero value turns it off.
@@ -52,6 +53,8 @@ type dnsFacts struct {
 	settled bool
 	address netip.Addr
 	clients []netip.Prefix
+	// slow means that the last attempt timed out. The other fields are those from before it.
+	slow bool
 }
 
 // dnsRequests has the addresses of the pods that called AwaitDNS, which the cache may not have yet.
@@ -60,6 +63,14 @@ type dnsRequests struct {
 	pods map[types.UID]netip.Addr
 	// served is closed after the next round.
 	served chan struct{}
+}
+
+// add records a request, and returns the channel of the round that will see it.
+func (r *dnsRequests) add(uid types.UID, client netip.Addr) chan struct{} {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.pods[uid] = client
+	return r.served
 }
 
 // AwaitDNS waits until the DNS server answers a pod with these addresses, which are empty before it has a
@@ -72,17 +83,20 @@ func (p *Proxy) AwaitDNS(ctx context.Context, of *corev1.Pod, ips []string) stri
 	if !of.Spec.HostNetwork {
 		client = firstIPv4(ips)
 	}
-	r := &p.dnsRequests
-	r.mu.Lock()
-	r.pods[of.UID] = client
-	served := r.served
-	r.mu.Unlock()
-	if f := p.facts.Load().dns; !f.settled || f.address.IsValid() && client.IsValid() && !contains(f.clients, client) {
+	ctx, cancel := context.WithTimeout(ctx, dnsWait)
+	defer cancel()
+	// A sandbox keeps its resolvers for life, so it is worth waiting for a further round after nft has timed out.
+	for last := chan struct{}(nil); ctx.Err() == nil; {
+		served, f := p.dnsRequests.add(of.UID, client), p.facts.Load().dns
+		pending := !f.settled || f.address.IsValid() && client.IsValid() && !contains(f.clients, client)
+		if !pending || served == last || last != nil && !f.slow {
+			break
+		}
 		p.Wake()
 		select {
 		case <-served:
+			last = served
 		case <-ctx.Done():
-		case <-time.After(dnsWait):
 		}
 	}
 	if address := p.facts.Load().dns.address; address.IsValid() {
@@ -215,7 +229,7 @@ func (n *nameserver) apply(ctx context.Context, states []services.State) error {
 		rules.SetDNS(n.route)
 		err := rules.Apply(ctx, states)
 		n.refusal, n.accepted = nil, n.accepted || err == nil && n.route.Address.IsValid()
-		if err == nil || n.accepted || !n.route.Address.IsValid() || len(states) == 0 {
+		if err == nil || errors.Is(err, errSlow) || n.accepted || !n.route.Address.IsValid() || len(states) == 0 {
 			return err
 		}
 		n.refusal, n.refusedAt = fmt.Errorf("cannot add the rules of DNS, which need nft_fib: %w", err), time.Now()
@@ -257,6 +271,11 @@ func (n *nameserver) publish(states []services.State, rulesErr error) dnsFacts {
 	}
 	if n.server != nil {
 		n.server.SetZone(n.zone(states))
+	}
+	if n.failure == nil && errors.Is(rulesErr, errSlow) {
+		f := n.proxy.facts.Load().dns
+		f.slow = true
+		return f
 	}
 	f, problem := dnsFacts{settled: true, address: n.route.Address, clients: n.route.Clients}, ""
 	if err := cmp.Or(n.failure, rulesErr, n.refusal); err != nil {

@@ -10,8 +10,12 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/types"
 
+	"nodelet.dev/nodelet/internal/network/dns"
 	"nodelet.dev/nodelet/internal/network/services"
+	"nodelet.dev/nodelet/internal/podsync/cache"
 )
 
 func TestClientNetworksExcludeOtherMachines(t *testing.T) {
@@ -30,11 +34,17 @@ type pickyRules struct {
 	refuse        bool
 	next, inForce DNSRoute
 	refusals      int
+	timeouts      int // the number of calls that will time out
 }
 
 func (r *pickyRules) SetDNS(route DNSRoute) { r.next = route }
 
 func (r *pickyRules) Apply(context.Context, []services.State) error {
+	if r.timeouts > 0 {
+		r.timeouts--
+		time.Sleep(applyLimit)
+		return errSlow
+	}
 	if r.refuse && r.next.Address.IsValid() {
 		r.refusals++
 		return errors.New("not supported")
@@ -63,4 +73,26 @@ func TestServicesWorkWhenOnlyTheRulesOfDNSAreRefused(t *testing.T) {
 		require.Error(t, n.apply(t.Context(), states))
 		require.Equal(t, n.route, r.inForce, "a later failure must not remove the rules that pods use")
 	})
+}
+
+func TestSandboxWaitsForSlowRules(t *testing.T) {
+	for timeouts, want := range map[int]string{0: "10.96.0.10", 2: "10.96.0.10", 7: ""} {
+		synctest.Test(t, func(t *testing.T) {
+			p := &Proxy{Options: Options{Rules: &pickyRules{timeouts: timeouts}, DNS: DNSOptions{Serve: true}, Pods: cache.New()}}
+			p.dnsRequests.pods, p.dnsRequests.served = map[types.UID]netip.Addr{}, make(chan struct{})
+			p.facts.Store(&facts{})
+			n := &nameserver{proxy: p, route: DNSRoute{Address: addr("10.96.0.10")}, server: &dns.Server{}}
+			got := make(chan string, 1)
+			go func() { got <- p.AwaitDNS(t.Context(), &corev1.Pod{}, nil) }()
+			for synctest.Wait(); len(got) == 0; synctest.Wait() {
+				_, release := n.demand()
+				states := services.Resolve([]services.Service{service()}, nil, nil)
+				served := n.publish(states, n.apply(t.Context(), states))
+				p.facts.Store(&facts{dns: served})
+				release()
+			}
+			require.Equal(t, want, <-got, "after %d timeouts", timeouts)
+			require.NoError(t, n.refusal)
+		})
+	}
 }

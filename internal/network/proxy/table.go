@@ -23,6 +23,9 @@ import (
 // applyLimit bounds a call of nft.
 const applyLimit = 10 * time.Second
 
+// errSlow is not a refusal: on a slow machine, the first call after a boot waits for kernel modules.
+var errSlow = fmt.Errorf("cannot set the rules of Services: nft did not finish within %s", applyLimit)
+
 // Table is a table of nftables with the rules of all Services. It belongs to one goroutine, except Watch.
 type Table struct {
 	name string
@@ -64,7 +67,9 @@ func (t *Table) Apply(ctx context.Context, states []services.State) error {
 		began := time.Now()
 		if !t.update(ctx, states, n) {
 			if err := t.run(ctx, tx); err != nil {
-				t.applied = ""
+				if t.applied = ""; errors.Is(err, errSlow) {
+					return err
+				}
 				return fmt.Errorf("cannot lead traffic to Services: nft refuses the rules; the kernel needs nf_tables with NAT: %w", err)
 			}
 		}
@@ -109,7 +114,10 @@ func (t *Table) run(ctx context.Context, tx *knftables.Transaction) error {
 	t.generation = before + 1
 	ctx, cancel := context.WithTimeout(ctx, applyLimit)
 	defer cancel()
-	return t.nft.Run(ctx, tx)
+	if err = t.nft.Run(ctx, tx); err != nil && ctx.Err() != nil {
+		return errSlow
+	}
+	return err
 }
 
 // Watch implements Rules.
