@@ -10,7 +10,6 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/util/duration"
 
-	"nodelet.dev/nodelet/cmd/nodelet/internal/target"
 	"nodelet.dev/nodelet/internal/host/printable"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podsync/status"
@@ -57,7 +56,7 @@ func printContainers(w io.Writer, p *corev1.Pod, now time.Time) error {
 		fmt.Fprint(table, "\tLAST GOOD IMAGE")
 	}
 	fmt.Fprintln(table)
-	for _, s := range target.Statuses(p) {
+	for _, s := range pod.Statuses(p) {
 		state, since := stateOf(&s)
 		fmt.Fprintf(table, "%s\t%s\t%t\t%d\t%s\t%s", s.Name, state, s.Ready, s.RestartCount, age(since, now), printable.Line(s.Image))
 		if len(good) > 0 {

@@ -16,6 +16,7 @@ import (
 	"nodelet.dev/nodelet/cmd/nodelet/internal/target"
 	"nodelet.dev/nodelet/internal/apis"
 	"nodelet.dev/nodelet/internal/apis/agentapi"
+	"nodelet.dev/nodelet/internal/pod"
 )
 
 // targetHelp ends the help of every command that takes a TARGET.
@@ -162,7 +163,7 @@ func (f *connectFlags) pick(cmd *cobra.Command, args []string) (t target.Target,
 			return false, err
 		}
 		t, best = resolved, target.BestPod(pods)
-		return t.IsPod() || !target.Starting(best) || target.HasRunningContainer(best), nil
+		return t.IsPod() || !target.Starting(best) || pod.HasRunningContainer(best), nil
 	}
 	if ok, err := usable(cmd.Context()); ok || err != nil {
 		return t, best, err

@@ -141,3 +141,13 @@ func GracePeriod(p *corev1.Pod) int64 {
 	}
 	return corev1.DefaultTerminationGracePeriodSeconds
 }
+
+// Statuses returns the statuses of all containers of a pod.
+func Statuses(p *corev1.Pod) []corev1.ContainerStatus {
+	return slices.Concat(p.Status.InitContainerStatuses, p.Status.ContainerStatuses, p.Status.EphemeralContainerStatuses)
+}
+
+// HasRunningContainer reports whether any container of a pod runs, including an init container.
+func HasRunningContainer(p *corev1.Pod) bool {
+	return slices.ContainsFunc(Statuses(p), func(s corev1.ContainerStatus) bool { return s.State.Running != nil })
+}

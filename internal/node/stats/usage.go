@@ -14,6 +14,7 @@ import (
 	statsapi "k8s.io/kubelet/pkg/apis/stats/v1alpha1"
 
 	"nodelet.dev/nodelet/internal/node/cgroups"
+	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/runtime"
 )
 
@@ -186,7 +187,7 @@ func (p *Provider) containerStats(m *measurement, of *corev1.Pod, c runtime.Cont
 
 // startOf returns when a container started, as its status says.
 func startOf(p *corev1.Pod, name string) metav1.Time {
-	for _, st := range slices.Concat(p.Status.InitContainerStatuses, p.Status.ContainerStatuses, p.Status.EphemeralContainerStatuses) {
+	for _, st := range pod.Statuses(p) {
 		if st.Name == name && st.State.Running != nil {
 			return st.State.Running.StartedAt
 		}

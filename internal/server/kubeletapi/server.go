@@ -16,6 +16,7 @@ import (
 	"nodelet.dev/nodelet/internal/apis/kubeclient"
 	"nodelet.dev/nodelet/internal/node"
 	"nodelet.dev/nodelet/internal/node/stats"
+	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/server"
 	"nodelet.dev/nodelet/internal/telemetry/events"
 )
@@ -89,7 +90,7 @@ func newHandler(o Options) http.Handler {
 	server.KubeletRoutes(mux, agent)
 	mux.HandleFunc("GET /runningpods/{$}", func(w http.ResponseWriter, r *http.Request) {
 		list := agent.Pods(r.Context())
-		list.Items = slices.DeleteFunc(list.Items, func(p corev1.Pod) bool { return !running(&p) })
+		list.Items = slices.DeleteFunc(list.Items, func(p corev1.Pod) bool { return !pod.HasRunningContainer(&p) })
 		server.WriteJSON(w, list)
 	})
 	mux.HandleFunc("GET /configz", func(w http.ResponseWriter, _ *http.Request) {
@@ -121,10 +122,4 @@ func withoutDebugging(next http.Handler) http.Handler {
 			http.Error(w, "debugging endpoints are disabled on this node: enableDebuggingHandlers is false", http.StatusMethodNotAllowed)
 		}
 	})
-}
-
-// running reports whether a container of a pod runs.
-func running(p *corev1.Pod) bool {
-	return slices.ContainsFunc(slices.Concat(p.Status.InitContainerStatuses, p.Status.ContainerStatuses, p.Status.EphemeralContainerStatuses),
-		func(s corev1.ContainerStatus) bool { return s.State.Running != nil })
 }

@@ -20,7 +20,7 @@ func BestPod(pods []*corev1.Pod) *corev1.Pod {
 			return 4
 		case podutil.IsPodReady(p):
 			return 0
-		case HasRunningContainer(p):
+		case pod.HasRunningContainer(p):
 			return 1
 		case p.Status.Phase == corev1.PodRunning:
 			return 2
@@ -37,19 +37,9 @@ func Starting(p *corev1.Pod) bool {
 	return p.Status.Phase == corev1.PodPending && p.Status.Reason == ""
 }
 
-// HasRunningContainer reports whether any container of a pod runs, including an init container.
-func HasRunningContainer(p *corev1.Pod) bool {
-	return slices.ContainsFunc(Statuses(p), func(s corev1.ContainerStatus) bool { return s.State.Running != nil })
-}
-
-// Statuses returns the statuses of all containers of a pod.
-func Statuses(p *corev1.Pod) []corev1.ContainerStatus {
-	return slices.Concat(p.Status.InitContainerStatuses, p.Status.ContainerStatuses, p.Status.EphemeralContainerStatuses)
-}
-
 // StatusOf returns the status of a container, which is zero if the pod reports none.
 func StatusOf(p *corev1.Pod, container string) corev1.ContainerStatus {
-	status, _ := podutil.GetContainerStatus(Statuses(p), container)
+	status, _ := podutil.GetContainerStatus(pod.Statuses(p), container)
 	return status
 }
 
