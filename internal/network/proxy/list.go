@@ -18,7 +18,7 @@ func (p *Proxy) List(hostIP string) agentapi.ServiceList {
 	if f.other != "" {
 		out.Problem = f.other + " serves the Services of this machine"
 	}
-	for _, s := range p.resolve() {
+	for _, s := range p.States() {
 		out.Items = append(out.Items, stateOf(&s, hostIP))
 	}
 	return out

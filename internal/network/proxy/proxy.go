@@ -182,7 +182,7 @@ func (p *Proxy) Hosts(namespace string) string {
 	if len(p.active()) == 0 {
 		return p.names(nil).Hosts(namespace)
 	}
-	return p.names(p.resolve()).Hosts(namespace)
+	return p.names(p.States()).Hosts(namespace)
 }
 
 func (p *Proxy) names(states []services.State) services.Names {
@@ -190,8 +190,8 @@ func (p *Proxy) names(states []services.State) services.Names {
 	return services.NamesOf(services.WithDNS(states, f.dns.address), p.ClusterDomain, f.resolved)
 }
 
-// resolve finds the pods behind the Services now.
-func (p *Proxy) resolve() []services.State {
+// States returns the Services that this node serves, with their addresses and current pods.
+func (p *Proxy) States() []services.State {
 	return services.Resolve(p.active(), p.pods(), p.facts.Load().listening)
 }
 

@@ -153,7 +153,7 @@ func (l *loop) round(ctx context.Context) time.Duration {
 	if time.Since(l.checked) >= checkPeriod {
 		l.check()
 	}
-	states := l.resolve()
+	states := l.States()
 	expires := l.markWaiting(states, time.Now())
 	l.states = states
 	l.nameserver.prepare(ctx, clients, states)

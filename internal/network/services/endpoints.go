@@ -63,7 +63,7 @@ func Resolve(list []Service, pods []Pod, listening map[LocalPort]bool) []State {
 		for i := range s.Spec.Ports {
 			p := Port{ServicePort: s.Spec.Ports[i]}
 			for _, e := range st.Endpoints {
-				if number := targetPort(e.Pod, &p.ServicePort); number != 0 {
+				if number := TargetPort(e.Pod, &p.ServicePort); number != 0 {
 					p.Targets = append(p.Targets, netip.AddrPortFrom(e.Address, number))
 				}
 			}
@@ -120,9 +120,8 @@ func (s *State) Why() string {
 	return fmt.Sprintf("%d pods match, and none is ready", len(s.Matched))
 }
 
-// targetPort returns the port of a pod to which one of a Service leads, 0 when the pod has none of
-// that name.
-func targetPort(p *corev1.Pod, port *corev1.ServicePort) uint16 {
+// TargetPort returns the pod's port for a port of a Service, or 0 if it has none of that name.
+func TargetPort(p *corev1.Pod, port *corev1.ServicePort) uint16 {
 	if port.TargetPort.Type == intstr.Int {
 		return uint16(port.TargetPort.IntVal) //nolint:gosec // it was validated
 	}
@@ -172,7 +171,7 @@ func (l *localPorts) take(s *State, p *Port, number int32) bool {
 		return false
 	}
 	for _, e := range s.Matched {
-		if e.Spec.HostNetwork && int32(targetPort(e.Pod, &p.ServicePort)) == number {
+		if e.Spec.HostNetwork && int32(TargetPort(e.Pod, &p.ServicePort)) == number {
 			return false // the pod itself listens there
 		}
 	}

@@ -20,6 +20,7 @@ import (
 	"k8s.io/klog/v2"
 
 	"nodelet.dev/nodelet/internal/apis/agentapi"
+	"nodelet.dev/nodelet/internal/network/services"
 )
 
 // Port is a port to forward.
@@ -61,7 +62,8 @@ func (p Port) resolve(pod *corev1.Pod, svc *corev1.Service) (local, remote int32
 		}
 		local, target = svc.Spec.Ports[i].Port, svc.Spec.Ports[i].TargetPort
 	}
-	if remote = containerPort(pod, target); remote == 0 {
+	remote = int32(services.TargetPort(pod, &corev1.ServicePort{Protocol: corev1.ProtocolTCP, TargetPort: target}))
+	if remote == 0 {
 		return 0, 0, fmt.Errorf("pod %s has no TCP port named %q", pod.Name, target.String())
 	}
 	if p.Local != nil {
@@ -70,21 +72,6 @@ func (p Port) resolve(pod *corev1.Pod, svc *corev1.Service) (local, remote int32
 		local = remote
 	}
 	return local, remote, nil
-}
-
-// containerPort returns the number of a port, or 0 for an unknown name.
-func containerPort(pod *corev1.Pod, port intstr.IntOrString) int32 {
-	if port.Type == intstr.Int {
-		return port.IntVal
-	}
-	for _, c := range slices.Concat(pod.Spec.Containers, pod.Spec.InitContainers) {
-		for _, p := range c.Ports {
-			if p.Name == port.StrVal && p.Protocol == corev1.ProtocolTCP {
-				return p.ContainerPort
-			}
-		}
-	}
-	return 0
 }
 
 // Forwarder forwards local ports to a pod.
