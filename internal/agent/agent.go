@@ -15,6 +15,7 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podmanager"
 	"nodelet.dev/nodelet/internal/server"
+	"nodelet.dev/nodelet/internal/server/kubeapi/access"
 	"nodelet.dev/nodelet/internal/store"
 	"nodelet.dev/nodelet/internal/telemetry/events"
 )
@@ -43,6 +44,7 @@ type Agent struct {
 	evictor    *pressure.Evictor
 	loop       *syncLoop
 	member     *membership
+	gate       *access.Gate // nil in a cluster; set before the socket is served
 	// instances are the pods that the previous agent stored.
 	instances []pod.Instance
 

@@ -20,7 +20,6 @@ import (
 	"nodelet.dev/nodelet/internal/podsync/plan"
 	"nodelet.dev/nodelet/internal/podsync/status"
 	"nodelet.dev/nodelet/internal/server"
-	"nodelet.dev/nodelet/internal/server/kubeapi/access"
 	"nodelet.dev/nodelet/runtime"
 )
 
@@ -31,12 +30,11 @@ type api struct {
 	client   *runtime.Client
 	services *proxy.Proxy
 	gauge    *stats.Machine
-	gate     *access.Gate // nil in a cluster
 	// stateLost is the warning of an agent that found claims but no state.
 	stateLost string
 }
 
-var _ server.Agent = api{}
+var _ server.Agent = &Agent{}
 
 // Metrics implements server.Agent.
 func (a api) Metrics() http.Handler { return a.loop.metrics.Handler() }

@@ -27,7 +27,7 @@ func (a *Agent) openKubeAPI() {
 }
 
 // EnableKubeAPI implements server.Credentials.
-func (a api) EnableKubeAPI(address string, view bool) (*clientcmdv1.Config, error) {
+func (a *Agent) EnableKubeAPI(address string, view bool) (*clientcmdv1.Config, error) {
 	if a.gate == nil {
 		return nil, inCluster()
 	}
@@ -35,7 +35,7 @@ func (a api) EnableKubeAPI(address string, view bool) (*clientcmdv1.Config, erro
 }
 
 // DisableKubeAPI implements server.Credentials.
-func (a api) DisableKubeAPI() error {
+func (a *Agent) DisableKubeAPI() error {
 	if a.gate == nil {
 		return inCluster()
 	}
