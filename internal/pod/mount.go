@@ -20,6 +20,10 @@ type Mount struct {
 	// well; empty is as Disabled.
 	RecursiveReadOnly corev1.RecursiveReadOnlyMode
 	Propagation       corev1.MountPropagationMode
+
+	// DevicePermissions, if set, makes HostPath a device node that the container gets at ContainerPath
+	// instead of a bind mount. It holds the letters r (read), w (write) and m (mknod).
+	DevicePermissions string
 }
 
 // HostPort is one port of the node that a pod asks for.

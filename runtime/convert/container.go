@@ -76,6 +76,7 @@ func ContainerConfig(in ContainerInput) (*runtimeapi.ContainerConfig, error) {
 		WorkingDir:  c.WorkingDir,
 		Envs:        env,
 		Mounts:      mounts,
+		Devices:     devices(in),
 		Labels:      containerLabels(in.Pod, c.Name),
 		Annotations: containerAnnotations(in),
 		LogPath:     LogPath(c.Name, in.Attempt),
@@ -93,6 +94,9 @@ func ContainerConfig(in ContainerInput) (*runtimeapi.ContainerConfig, error) {
 func mounts(in ContainerInput) ([]*runtimeapi.Mount, error) {
 	var out []*runtimeapi.Mount
 	for _, m := range in.Mounts {
+		if m.DevicePermissions != "" {
+			continue
+		}
 		propagation := runtimeapi.MountPropagation_PROPAGATION_PRIVATE
 		switch m.Propagation {
 		case corev1.MountPropagationHostToContainer:
@@ -123,6 +127,17 @@ func mounts(in ContainerInput) ([]*runtimeapi.Mount, error) {
 		})
 	}
 	return out, nil
+}
+
+// devices returns the host devices among the mounts.
+func devices(in ContainerInput) []*runtimeapi.Device {
+	var out []*runtimeapi.Device
+	for _, m := range in.Mounts {
+		if m.DevicePermissions != "" {
+			out = append(out, &runtimeapi.Device{HostPath: m.HostPath, ContainerPath: m.ContainerPath, Permissions: m.DevicePermissions})
+		}
+	}
+	return out
 }
 
 // mountedImage names the image of a mount, nil when a path of the machine is mounted.

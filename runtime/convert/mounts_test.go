@@ -107,3 +107,18 @@ func TestRecursiveReadOnly(t *testing.T) {
 		require.Equal(t, tt.want, got.GetMounts()[0].GetRecursiveReadOnly(), tt.mode)
 	}
 }
+
+func TestDeviceIsNotBindMounted(t *testing.T) {
+	in := mountInput(t, "{name: c}")
+	in.Mounts = []pod.Mount{
+		{HostPath: "/dev/loop0", ContainerPath: "/dev/xvda", DevicePermissions: "rw"},
+		{HostPath: "/srv", ContainerPath: "/data"},
+	}
+	config, err := ContainerConfig(in)
+	require.NoError(t, err)
+	require.Len(t, config.GetMounts(), 1)
+	require.Equal(t, "/data", config.GetMounts()[0].GetContainerPath())
+	require.Len(t, config.GetDevices(), 1)
+	d := config.GetDevices()[0]
+	require.Equal(t, []string{"/dev/loop0", "/dev/xvda", "rw"}, []string{d.GetHostPath(), d.GetContainerPath(), d.GetPermissions()})
+}
