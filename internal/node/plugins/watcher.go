@@ -1,0 +1,188 @@
+// Package plugins registers the plug-ins that announce themselves with a socket in the kubelet's plugins_registry directory.
+package plugins
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/fsnotify/fsnotify"
+)
+
+// RegistryDir is the name of the watched directory below the root directory.
+const RegistryDir = "plugins_registry"
+
+const (
+	maxSockets = 128
+	// maxEntries limits the files and directories that one scan visits.
+	maxEntries = 1024
+	// rescanAfter is the delay after a failed scan. Otherwise only inotify triggers a scan.
+	rescanAfter = 5 * time.Second
+)
+
+// Plugin is what a plug-in reports about itself.
+type Plugin struct {
+	Name     string
+	Endpoint string // the absolute path of the socket of its service
+	Versions []string
+}
+
+// Handler registers a plug-in of one type; its error is sent to the plug-in. ctx bounds only this call. deregister is
+// called once, when the plug-in is gone or the watcher stops. Calls for one socket never overlap, but two sockets may
+// report the same name.
+type Handler func(ctx context.Context, p Plugin) (deregister func(), err error)
+
+// Watcher registers the plug-ins in a directory and its subdirectories.
+type Watcher struct {
+	Dir string
+	// Handlers are keyed by plug-in type, such as CSIPlugin.
+	Handlers map[string]Handler
+	// Failed receives each new failure, from any goroutine.
+	Failed func(error)
+}
+
+// socket is a socket file and the goroutine that serves it.
+type socket struct {
+	file fs.FileInfo // nil once it is removed
+	stop context.CancelFunc
+	done chan struct{}
+}
+
+// Run watches the directory, which it creates, until ctx is done.
+func (w Watcher) Run(ctx context.Context) {
+	var serving sync.WaitGroup
+	defer serving.Wait()
+	var dir directory
+	defer dir.close()
+	sockets, report := map[string]*socket{}, w.reporter()
+	for ctx.Err() == nil {
+		files, err := dir.scan(w.Dir)
+		report(err)
+		dropStale(sockets, files)
+		for path, file := range files {
+			if previous := sockets[path]; previous == nil || previous.file == nil {
+				sockets[path] = w.start(ctx, &serving, path, file, previous)
+			}
+		}
+		dir.wait(ctx, err != nil)
+	}
+}
+
+// dropStale stops serving the sockets that were removed or replaced. An entry stays until its goroutine has returned.
+func dropStale(sockets map[string]*socket, files map[string]fs.FileInfo) {
+	for path, s := range sockets {
+		// File systems reuse inode numbers at once.
+		if file := files[path]; file != nil && s.file != nil && os.SameFile(file, s.file) && file.ModTime().Equal(s.file.ModTime()) {
+			continue
+		}
+		s.file = nil
+		s.stop()
+		select {
+		case <-s.done:
+			delete(sockets, path)
+		default:
+		}
+	}
+}
+
+func (w Watcher) start(ctx context.Context, serving *sync.WaitGroup, path string, file fs.FileInfo, previous *socket) *socket {
+	ctx, stop := context.WithCancel(ctx)
+	done := make(chan struct{})
+	serving.Go(func() {
+		defer close(done)
+		if previous != nil {
+			<-previous.done
+		}
+		w.serve(ctx, path)
+	})
+	return &socket{file: file, stop: stop, done: done}
+}
+
+// reporter returns a function that passes an error to Failed unless it equals the previous one.
+func (w Watcher) reporter() func(error) {
+	previous := ""
+	return func(err error) {
+		switch {
+		case err == nil:
+			previous = ""
+		case err.Error() != previous:
+			previous = err.Error()
+			w.Failed(err)
+		}
+	}
+}
+
+// directory watches a tree with one inotify instance.
+type directory struct{ notify *fsnotify.Watcher }
+
+// scan watches all directories and returns the sockets in them. With an error, it still returns those that it found.
+func (d *directory) scan(root string) (map[string]fs.FileInfo, error) {
+	failure := os.MkdirAll(root, 0o750)
+	if d.notify == nil && failure == nil {
+		d.notify, failure = fsnotify.NewWatcher()
+	}
+	files, entries := map[string]fs.FileInfo{}, 0
+	err := fs.WalkDir(os.DirFS(root), ".", func(name string, entry fs.DirEntry, err error) error {
+		path := filepath.Join(root, name)
+		switch entries++; {
+		case entries > maxEntries:
+			return fmt.Errorf("it has more than %d entries; the rest is ignored", maxEntries)
+		case err != nil:
+		case entry.IsDir() && d.notify != nil:
+			err = d.notify.Add(path) // before it is listed, so that no socket is missed
+		case entry.Type() != fs.ModeSocket || strings.HasPrefix(entry.Name(), "."):
+		case len(files) == maxSockets:
+			return fmt.Errorf("it has more than %d sockets; the rest is ignored", maxSockets)
+		default:
+			var file fs.FileInfo
+			if file, err = entry.Info(); err == nil {
+				files[path] = file
+			}
+		}
+		if failure == nil && (name == "." || !errors.Is(err, fs.ErrNotExist)) {
+			failure = err
+		}
+		return nil
+	})
+	if err = errors.Join(failure, err); err != nil {
+		return files, fmt.Errorf("cannot watch %s for plug-ins: %w", root, err)
+	}
+	return files, nil
+}
+
+// wait returns when the next scan is due.
+func (d *directory) wait(ctx context.Context, failed bool) {
+	var retry <-chan time.Time
+	if failed {
+		retry = time.After(rescanAfter)
+	}
+	var events <-chan fsnotify.Event
+	var lost <-chan error
+	if d.notify != nil {
+		events, lost = d.notify.Events, d.notify.Errors
+	}
+	for {
+		select {
+		case e := <-events:
+			if e.Op == fsnotify.Write {
+				continue
+			}
+		case <-lost:
+		case <-retry:
+		case <-ctx.Done():
+		}
+		return
+	}
+}
+
+func (d *directory) close() {
+	if d.notify != nil {
+		_ = d.notify.Close() // the watcher is stopping
+	}
+}
