@@ -48,6 +48,11 @@ func giveToGroup(ctx context.Context, dir string, group int64, policy *corev1.Po
 	return errors.Join(err, top.Close())
 }
 
+// SetGroup applies a pod's fsGroup to a volume that a CSI driver has published.
+func SetGroup(ctx context.Context, dir string, group int64, policy *corev1.PodFSGroupChangePolicy) error {
+	return giveToGroup(ctx, dir, group, policy)
+}
+
 func giveAll(ctx context.Context, top *os.File, group int64, onMismatch bool) error {
 	info, err := top.Stat()
 	if err != nil {

@@ -13,6 +13,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
 
+	"nodelet.dev/nodelet/internal/node/volumes/csi"
 	"nodelet.dev/nodelet/internal/pod"
 )
 
@@ -38,6 +39,8 @@ type Options struct {
 	Objects Objects
 	// Resource returns the value of a resource of a container, for the downward API.
 	Resource func(p *corev1.Pod, ref *corev1.ResourceFieldSelector) (string, error)
+	// CSI publishes CSI volumes. It is nil on a standalone node.
+	CSI *csi.Manager
 }
 
 // Manager sets up and tears down the volumes of pods.
@@ -56,13 +59,15 @@ type host struct {
 	memoryBytes int64
 	objects     Objects
 	resource    func(p *corev1.Pod, ref *corev1.ResourceFieldSelector) (string, error)
+	csi         *csi.Manager
+	jobs        jobs
 }
 
 // New returns a manager. Nothing is created before the first SetUp.
 func New(o Options) *Manager {
 	h := &host{
 		pods: filepath.Join(o.Root, "pods"), Claims: newClaimStore(cmp.Or(o.ClaimsDir, filepath.Join(o.Root, "claims"))),
-		memoryBytes: o.MemoryBytes, objects: o.Objects, resource: o.Resource,
+		memoryBytes: o.MemoryBytes, objects: o.Objects, resource: o.Resource, csi: o.CSI,
 	}
 	return &Manager{host: h, types: volumeTypes(h)}
 }
@@ -70,22 +75,20 @@ func New(o Options) *Manager {
 // PodDir returns the directory of a pod.
 func (h *host) PodDir(uid types.UID) string { return filepath.Join(h.pods, string(uid)) }
 
-// Leftovers returns the UIDs of all pods that have a directory.
+// Leftovers returns the UIDs of all pods that have a directory or a CSI volume.
 func (m *Manager) Leftovers() ([]types.UID, error) {
 	entries, err := os.ReadDir(m.pods)
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil, nil
-	}
-	if err != nil {
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, fmt.Errorf("cannot list the directories of pods: %w", err)
 	}
-	var uids []types.UID
+	uids := m.csiPods()
 	for _, entry := range entries {
 		if entry.IsDir() {
 			uids = append(uids, types.UID(entry.Name()))
 		}
 	}
-	return uids, nil
+	slices.Sort(uids)
+	return slices.Compact(uids), nil
 }
 
 // checkUID keeps a UID from naming anything but one directory below pods.
@@ -116,6 +119,9 @@ func findVolume(spec *corev1.PodSpec, name string) (*corev1.Volume, bool) {
 func (m *Manager) SetUp(ctx context.Context, p *corev1.Pod) error {
 	if err := checkUID(p.UID); err != nil {
 		return err
+	}
+	if m.jobs.running(m.PodDir(p.UID)) {
+		return pod.Errorf(pod.ClassConflict, ReasonFailedMount, "the earlier volumes of pod %s are still being torn down", pod.KeyOf(p))
 	}
 	// The rest is made when something is put there: in a burst of pods, making
 	// directories is what the agent itself spends most on.

@@ -33,7 +33,7 @@ type Request struct {
 const hostsPath = "/etc/hosts"
 
 // Mounts makes the mounts of one container instance ready and returns them:
-// volume mounts in the order of the spec, then the hosts file and the file for
+// volume mounts and devices in the order of the spec, then the hosts file and the file for
 // the termination message, unless the container mounts something else
 // there.
 func (m *Manager) Mounts(ctx context.Context, r Request) ([]pod.Mount, error) {
@@ -57,6 +57,13 @@ func (m *Manager) Mounts(ctx context.Context, r Request) ([]pod.Mount, error) {
 		}
 		taken[filepath.Clean(mount.ContainerPath)] = true
 		mounts = append(mounts, mount)
+	}
+	for _, d := range c.VolumeDevices {
+		device, err := m.device(ctx, r.Pod, c.Name, d)
+		if err != nil {
+			return nil, err
+		}
+		mounts = append(mounts, device)
 	}
 	if r.HostsText != "" && !taken[hostsPath] {
 		if err := m.setUpHosts(r.Pod.UID, r.HostsText); err != nil {
@@ -92,6 +99,10 @@ func (m *Manager) volumeMount(ctx context.Context, r Request, c *corev1.Containe
 	if err != nil {
 		return pod.Mount{}, err
 	}
+	if from.block {
+		return pod.Mount{}, pod.Errorf(pod.ClassInvalid, ReasonFailedMount,
+			"cannot mount volume %q in container %q: its volumeMode is Block, so it belongs in volumeDevices", vm.Name, c.Name)
+	}
 	mount := pod.Mount{
 		HostPath: from.path, Image: from.image, ContainerPath: filepath.Join("/", vm.MountPath), ReadOnly: vm.ReadOnly || from.readOnly,
 		Propagation: ptr.Deref(vm.MountPropagation, corev1.MountPropagationNone), RecursiveReadOnly: ptr.Deref(vm.RecursiveReadOnly, ""),
@@ -101,7 +112,7 @@ func (m *Manager) volumeMount(ctx context.Context, r Request, c *corev1.Containe
 	} else if subPath != "" {
 		target := filepath.Join(m.PodDir(p.UID), subPathsDir, v.Name, c.Name, strconv.Itoa(index))
 		shown := subPath
-		err := bindSubPath(from.path, subPath, target, !from.generated)
+		err := m.bindSubPathOf(ctx, from, subPath, target)
 		if errors.Is(err, fs.ErrNotExist) && from.optional {
 			err = mountNothing(target)
 		}
@@ -119,6 +130,14 @@ func (m *Manager) volumeMount(ctx context.Context, r Request, c *corev1.Containe
 		mount.HostPath = target
 	}
 	return mount, nil
+}
+
+func (m *Manager) bindSubPathOf(ctx context.Context, from source, subPath, target string) error {
+	bind := func() error { return bindSubPath(from.path, subPath, target, !from.generated) }
+	if from.remote {
+		return m.jobs.run(ctx, target, bind)
+	}
+	return bind()
 }
 
 // withoutPath returns what is wrong with a path, and not the path.

@@ -22,6 +22,8 @@ type source struct {
 	readOnly    bool
 	generated   bool // nodelet writes the files, so a missing subPath is awaited instead of created
 	optional    bool // a missing subPath is mounted empty
+	block       bool // path is a device
+	remote      bool // access to path may hang
 }
 
 type volumeType struct {

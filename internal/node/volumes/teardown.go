@@ -14,50 +14,80 @@ import (
 	"golang.org/x/sys/unix"
 	"k8s.io/apimachinery/pkg/types"
 
+	"nodelet.dev/nodelet/internal/node/volumes/csi"
 	"nodelet.dev/nodelet/internal/pod"
 )
 
 // ReasonFailedUnmount is the reason of errors of TearDown.
 const ReasonFailedUnmount = "FailedUnMount"
 
-// TearDown unmounts what SetUp and Mounts mounted and removes the directory of
-// a pod. It deletes nothing while something else is mounted below, and it never
-// descends into a mount (INV-15). A pod without a directory is done.
-func (m *Manager) TearDown(ctx context.Context, uid types.UID) error {
+// TearDown unmounts what SetUp and Mounts mounted, unpublishes CSI volumes and removes the directory of a pod. It deletes
+// nothing while something else is mounted below, and it never descends into a mount (INV-15). For a pod that MayHang
+// it can return ErrPending; the work then continues, and a later call returns its result.
+func (m *Manager) TearDown(ctx context.Context, uid types.UID) (err error) {
 	if err := checkUID(uid); err != nil {
 		return err
 	}
-	dir := m.PodDir(uid)
-	if _, err := os.Lstat(dir); errors.Is(err, fs.ErrNotExist) {
-		return nil
+	if m.MayHang(uid) {
+		err = m.jobs.run(ctx, m.PodDir(uid), func() error { return m.tearDown(context.Background(), uid) })
+	} else {
+		err = m.tearDown(ctx, uid)
 	}
-	wrap := func(err error) error {
+	if err != nil {
 		return pod.Errorf(pod.ClassUnknown, ReasonFailedUnmount, "cannot tear down the volumes of pod %s: %w", uid, err)
+	}
+	return nil
+}
+
+// MayHang reports whether the teardown of a pod depends on a CSI driver or a file server.
+func (m *Manager) MayHang(uid types.UID) bool {
+	dir := filepath.Join(m.PodDir(uid), volumesDir)
+	return m.jobs.running(m.PodDir(uid)) || slices.Contains(m.csiPods(), uid) ||
+		exists(filepath.Join(dir, csi.PodDir)) || exists(filepath.Join(dir, "kubernetes.io~nfs"))
+}
+
+func (m *Manager) tearDown(ctx context.Context, uid types.UID) error {
+	dir := m.PodDir(uid)
+	_, err := os.Lstat(dir)
+	gone := errors.Is(err, fs.ErrNotExist)
+	if !gone {
+		// SubPaths go first: each keeps its volume mounted.
+		if err := m.unmountOwn(dir); err != nil {
+			return err
+		}
+	}
+	if m.csi != nil {
+		if err := m.csi.Unpublish(ctx, uid); err != nil {
+			return err
+		}
+	}
+	if gone {
+		return nil
 	}
 	points, err := mountsBelow(dir)
 	if err != nil {
-		return wrap(err)
+		return err
 	}
-	var errs []error
+	if len(points) > 0 {
+		return fmt.Errorf("%s is mounted by someone else; nothing is removed until it is unmounted", points[0])
+	}
+	if err := m.checkUnpublished(uid); err != nil {
+		return err
+	}
+	return removeTree(ctx, dir)
+}
+
+// unmountOwn unmounts what this package has mounted below a pod's directory.
+func (m *Manager) unmountOwn(dir string) error {
+	points, err := mountsBelow(dir)
+	errs := []error{err}
 	// The newest mount is the last of the table and lies on top.
 	for _, point := range slices.Backward(points) {
 		if m.isOwn(dir, point) && !coversForeign(m, dir, point, points) {
-			if err := unmount(point); err != nil {
-				errs = append(errs, err)
-			}
+			errs = append(errs, unmount(point))
 		}
 	}
-	points, err = mountsBelow(dir)
-	if err = errors.Join(append(errs, err)...); err != nil {
-		return wrap(err)
-	}
-	if len(points) > 0 {
-		return wrap(fmt.Errorf("%s is mounted by someone else; nothing is removed until it is unmounted", points[0]))
-	}
-	if err := removeTree(ctx, dir); err != nil {
-		return wrap(err)
-	}
-	return nil
+	return errors.Join(errs...)
 }
 
 // isOwn reports whether a mount point is one that this package makes.

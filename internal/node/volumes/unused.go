@@ -14,7 +14,8 @@ import (
 // never holds the pod. In a local manifest it does, which shows the mistake to its author.
 func isUnused(p *corev1.Pod, v *corev1.Volume) bool {
 	ignores := func(c *corev1.Container, _ podutil.ContainerType) bool {
-		return !slices.ContainsFunc(c.VolumeMounts, func(m corev1.VolumeMount) bool { return m.Name == v.Name })
+		return !slices.ContainsFunc(c.VolumeMounts, func(m corev1.VolumeMount) bool { return m.Name == v.Name }) &&
+			!slices.ContainsFunc(c.VolumeDevices, func(d corev1.VolumeDevice) bool { return d.Name == v.Name })
 	}
 	return pod.FromCluster(p) && podutil.VisitContainers(&p.Spec, podutil.AllContainers, ignores)
 }

@@ -1,0 +1,127 @@
+package volumes
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/types"
+	"k8s.io/component-helpers/storage/ephemeral"
+	statsapi "k8s.io/kubelet/pkg/apis/stats/v1alpha1"
+	"k8s.io/utils/ptr"
+
+	"nodelet.dev/nodelet/internal/node/volumes/csi"
+	"nodelet.dev/nodelet/internal/pod"
+)
+
+// csiPlugin publishes inline CSI volumes.
+type csiPlugin struct{ *host }
+
+func (c csiPlugin) setUp(ctx context.Context, p *corev1.Pod, v *corev1.Volume) error {
+	_, err := c.source(ctx, p, v)
+	return err
+}
+
+func (c csiPlugin) source(ctx context.Context, p *corev1.Pod, v *corev1.Volume) (source, error) {
+	return c.publish(ctx, v, csi.Request{Pod: p, Name: v.Name, Inline: v.CSI, ReadOnly: ptr.Deref(v.CSI.ReadOnly, false)})
+}
+
+// csiClaim publishes a claim that is bound to a CSI volume. Volumes of a pod that name the same claim share one
+// publication, which is read-only only if all of them are.
+func (h *host) csiClaim(ctx context.Context, p *corev1.Pod, v *corev1.Volume, claim string) (source, error) {
+	readOnly := v.PersistentVolumeClaim != nil && v.PersistentVolumeClaim.ReadOnly
+	written := slices.ContainsFunc(p.Spec.Volumes, func(other corev1.Volume) bool {
+		return other.PersistentVolumeClaim != nil && other.PersistentVolumeClaim.ClaimName == claim && !other.PersistentVolumeClaim.ReadOnly
+	})
+	from, err := h.publish(ctx, v, csi.Request{Pod: p, Name: claim, ReadOnly: readOnly && !written})
+	from.readOnly = readOnly
+	return from, err
+}
+
+func (h *host) publish(ctx context.Context, v *corev1.Volume, r csi.Request) (source, error) {
+	if h.csi == nil || !pod.FromCluster(r.Pod) {
+		return source{}, pod.Errorf(pod.ClassInvalid, ReasonFailedMount, "cannot set up volume %q: only pods of a cluster can use CSI", v.Name)
+	}
+	published, err := h.csi.Publish(ctx, r)
+	if err != nil {
+		return source{}, failed(v.Name, "%w", err)
+	}
+	return source{path: published.Path, readOnly: r.ReadOnly, block: published.Block, remote: true}, nil
+}
+
+// device resolves one raw block volume of a container.
+func (m *Manager) device(ctx context.Context, p *corev1.Pod, container string, d corev1.VolumeDevice) (pod.Mount, error) {
+	var from source
+	if v, ok := findVolume(&p.Spec, d.Name); ok {
+		var err error
+		if from, err = m.sourceFor(ctx, p, v, container); err != nil {
+			return pod.Mount{}, err
+		}
+	}
+	if !from.block {
+		return pod.Mount{}, pod.Errorf(pod.ClassInvalid, ReasonFailedMount,
+			"cannot use volume %q in volumeDevices of container %q: it is not a CSI volume with volumeMode Block", d.Name, container)
+	}
+	device := pod.Mount{HostPath: from.path, ContainerPath: filepath.Join("/", d.DevicePath), DevicePermissions: "mrw"}
+	if from.readOnly {
+		device.DevicePermissions = "r"
+	}
+	return device, nil
+}
+
+// csiPods returns the pods for which drivers may have published volumes, with or without a pod directory.
+func (h *host) csiPods() []types.UID {
+	if h.csi == nil {
+		return nil
+	}
+	return h.csi.Pods()
+}
+
+// checkUnpublished fails if a target directory of a pod still has files, as when the volume's record was lost.
+// A driver may write a volume's data there without mounting anything.
+func (h *host) checkUnpublished(uid types.UID) error {
+	dir := filepath.Join(h.PodDir(uid), volumesDir, csi.PodDir)
+	entries, err := os.ReadDir(dir)
+	for _, entry := range entries {
+		if err := os.Remove(filepath.Join(dir, entry.Name(), "mount")); err != nil && !vanished(err) {
+			return fmt.Errorf("CSI volume %s is not unpublished, and nodelet does not delete its files: %w", entry.Name(), err)
+		}
+	}
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	return err
+}
+
+// CSIStats returns the last measurements of a pod's CSI volumes. It does not call their drivers.
+func (m *Manager) CSIStats(p *corev1.Pod) []statsapi.VolumeStats {
+	if m.csi == nil {
+		return nil
+	}
+	var all []statsapi.VolumeStats
+	for i := range p.Spec.Volumes {
+		v := &p.Spec.Volumes[i]
+		r := csi.Request{Pod: p, Name: v.Name, Inline: v.CSI}
+		switch {
+		case v.PersistentVolumeClaim != nil:
+			r.Name = v.PersistentVolumeClaim.ClaimName
+		case v.Ephemeral != nil:
+			r.Name = ephemeral.VolumeClaimName(p, v)
+		case v.CSI == nil:
+			continue
+		}
+		if usage, measured := m.csi.Stats(r); measured {
+			stats := statsapi.VolumeStats{Name: v.Name, FsStats: usage}
+			if v.CSI == nil {
+				stats.PVCRef = &statsapi.PVCReference{Namespace: p.Namespace, Name: r.Name}
+			}
+			all = append(all, stats)
+		}
+	}
+	return all
+}

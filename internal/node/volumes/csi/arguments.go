@@ -1,0 +1,176 @@
+package csi
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"strconv"
+
+	spec "github.com/container-storage-interface/spec/lib/go/csi"
+	authenticationv1 "k8s.io/api/authentication/v1"
+	corev1 "k8s.io/api/core/v1"
+	storagev1 "k8s.io/api/storage/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/types"
+	"k8s.io/utils/ptr"
+
+	"nodelet.dev/nodelet/internal/node/volumes/csi/lifecycle"
+)
+
+// keyPrefix starts the keys that Kubernetes adds to a volume's context.
+const keyPrefix = "csi.storage.k8s.io/"
+
+var errNotAttached = errors.New("waiting for the volume to be attached to this node")
+
+func attachmentUnknown(err error) error {
+	return fmt.Errorf("waiting for the API server, since the volume may be attached to another node by now: %w", err)
+}
+
+// publishContext checks that the volume is attached and returns what the attacher passes to the driver. The Node must
+// list the volume first: the controller may detach one that it does not list (INV-35).
+func (o *operation) publishContext(ctx context.Context) (map[string]string, error) {
+	v := &o.volume
+	if !v.Attachable {
+		return map[string]string{}, nil
+	}
+	var a *storagev1.VolumeAttachment
+	err := request(ctx, "check the attachment", func(ctx context.Context) (err error) {
+		if err = o.m.o.Cluster.AwaitInUse(ctx, uniqueName(v)); err == nil {
+			a, err = o.m.o.Cluster.Attachment(ctx, v.Driver, v.Handle)
+		}
+		return err
+	})
+	switch {
+	case errors.Is(err, ErrOffline):
+		return nil, attachmentUnknown(err)
+	case err != nil:
+		return nil, err
+	case a == nil:
+		return nil, fmt.Errorf("%w: it has no VolumeAttachment yet", errNotAttached)
+	case a.DeletionTimestamp != nil:
+		return nil, fmt.Errorf("%w: VolumeAttachment %s is being deleted", errNotAttached, a.Name)
+	case a.Status.Attached:
+		return a.Status.AttachmentMetadata, nil
+	case a.Status.AttachError != nil:
+		return nil, fmt.Errorf("%w: VolumeAttachment %s: %s", errNotAttached, a.Name, a.Status.AttachError.Message)
+	}
+	return nil, fmt.Errorf("%w by VolumeAttachment %s", errNotAttached, a.Name)
+}
+
+// secrets returns a copy of the data of a Secret, or an empty map if ref is nil.
+func (o *operation) secrets(ctx context.Context, ref *corev1.SecretReference) (map[string]string, error) {
+	out := map[string]string{}
+	if ref == nil {
+		return out, nil
+	}
+	key := types.NamespacedName{Namespace: ref.Namespace, Name: ref.Name}
+	return out, request(ctx, "read Secret "+key.String(), func(ctx context.Context) error {
+		data, err := o.m.o.Cluster.Secret(ctx, key)
+		maps.Copy(out, data)
+		return err
+	})
+}
+
+// capability describes how the pod accesses the volume. As with the kubelet, the first access mode counts.
+func (o *operation) capability() *spec.VolumeCapability {
+	s := &o.use.Spec
+	access := corev1.ReadWriteOnce
+	if len(s.AccessModes) > 0 {
+		access = s.AccessModes[0]
+	}
+	mode := spec.VolumeCapability_AccessMode_SINGLE_NODE_WRITER
+	switch {
+	case access == corev1.ReadOnlyMany:
+		mode = spec.VolumeCapability_AccessMode_MULTI_NODE_READER_ONLY
+	case access == corev1.ReadWriteMany:
+		mode = spec.VolumeCapability_AccessMode_MULTI_NODE_MULTI_WRITER
+	case o.driver.MultiWriter && access == corev1.ReadWriteOncePod:
+		mode = spec.VolumeCapability_AccessMode_SINGLE_NODE_SINGLE_WRITER
+	case o.driver.MultiWriter:
+		mode = spec.VolumeCapability_AccessMode_SINGLE_NODE_MULTI_WRITER
+	}
+	c := &spec.VolumeCapability{AccessMode: &spec.VolumeCapability_AccessMode{Mode: mode}}
+	if o.volume.Block {
+		c.AccessType = &spec.VolumeCapability_Block{Block: &spec.VolumeCapability_BlockVolume{}}
+		return c
+	}
+	mount := &spec.VolumeCapability_MountVolume{FsType: s.CSI.FSType, MountFlags: s.MountOptions}
+	if o.driver.MountGroup && s.FSGroup != nil {
+		mount.VolumeMountGroup = strconv.FormatInt(*s.FSGroup, 10)
+	}
+	c.AccessType = &spec.VolumeCapability_Mount{Mount: mount}
+	return c
+}
+
+// stagingPath is empty if the volume is not staged.
+func (o *operation) stagingPath() string {
+	if o.volume.Staging.State == lifecycle.Absent {
+		return ""
+	}
+	return o.volume.Staging.Path
+}
+
+// pod returns as much of the pod as tokens and events need.
+func (o *operation) pod() *corev1.Pod {
+	s := &o.use.Spec
+	return &corev1.Pod{
+		ObjectMeta: metav1.ObjectMeta{Namespace: s.Namespace, Name: s.PodName, UID: o.use.Pod},
+		Spec:       corev1.PodSpec{ServiceAccountName: s.ServiceAccount},
+	}
+}
+
+func (o *operation) stageRequest(ctx context.Context) (r *spec.NodeStageVolumeRequest, err error) {
+	r = &spec.NodeStageVolumeRequest{
+		VolumeId: o.volume.Handle, StagingTargetPath: o.volume.Staging.Path,
+		VolumeCapability: o.capability(), VolumeContext: o.use.Spec.CSI.VolumeAttributes,
+	}
+	if r.PublishContext, err = o.publishContext(ctx); err == nil {
+		r.Secrets, err = o.secrets(ctx, o.use.Spec.CSI.NodeStageSecretRef)
+	}
+	return r, err
+}
+
+func (o *operation) publishRequest(ctx context.Context) (r *spec.NodePublishVolumeRequest, err error) {
+	s := &o.use.Spec
+	r = &spec.NodePublishVolumeRequest{
+		VolumeId: o.volume.Handle, StagingTargetPath: o.stagingPath(), TargetPath: o.use.Target.Path,
+		VolumeCapability: o.capability(), Readonly: s.ReadOnly, VolumeContext: map[string]string{},
+	}
+	maps.Copy(r.VolumeContext, s.CSI.VolumeAttributes)
+	if ptr.Deref(s.Driver.PodInfoOnMount, false) { // last, so that a pod's attributes cannot name another pod
+		maps.Copy(r.VolumeContext, map[string]string{
+			keyPrefix + "pod.name": s.PodName, keyPrefix + "pod.namespace": s.Namespace, keyPrefix + "pod.uid": string(o.use.Pod),
+			keyPrefix + "serviceAccount.name": s.ServiceAccount, keyPrefix + "ephemeral": strconv.FormatBool(o.use.Inline),
+		})
+	}
+	if r.PublishContext, err = o.publishContext(ctx); err != nil {
+		return nil, err
+	}
+	if r.Secrets, err = o.secrets(ctx, s.CSI.NodePublishSecretRef); err != nil || len(s.Driver.TokenRequests) == 0 {
+		return r, err
+	}
+	carrier := r.VolumeContext
+	if ptr.Deref(s.Driver.ServiceAccountTokenInSecrets, false) {
+		carrier = r.Secrets
+	}
+	carrier[keyPrefix+"serviceAccount.tokens"], err = o.tokens(ctx)
+	return r, err
+}
+
+// tokens returns the pod's tokens by audience, as JSON.
+func (o *operation) tokens(ctx context.Context) (string, error) {
+	tokens := map[string]authenticationv1.TokenRequestStatus{}
+	for _, t := range o.use.Spec.Driver.TokenRequests {
+		err := request(ctx, fmt.Sprintf("get a token for audience %q", t.Audience), func(ctx context.Context) (err error) {
+			tokens[t.Audience], err = o.m.o.Cluster.Token(ctx, o.pod(), t)
+			return err
+		})
+		if err != nil {
+			return "", err
+		}
+	}
+	text, err := json.Marshal(tokens)
+	return string(text), err
+}

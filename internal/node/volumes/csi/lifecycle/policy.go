@@ -1,0 +1,51 @@
+package lifecycle
+
+import (
+	"slices"
+
+	corev1 "k8s.io/api/core/v1"
+	storagev1 "k8s.io/api/storage/v1"
+	"k8s.io/apimachinery/pkg/api/resource"
+	"k8s.io/utils/ptr"
+)
+
+// ChangesGroup reports whether the node applies the pod's fsGroup to the files of a published volume.
+func (u *Use) ChangesGroup(driver Capabilities) bool {
+	s := &u.Spec
+	if s.FSGroup == nil || s.ReadOnly || driver.MountGroup {
+		return false
+	}
+	switch ptr.Deref(s.Driver.FSGroupPolicy, storagev1.ReadWriteOnceWithFSTypeFSGroupPolicy) {
+	case storagev1.NoneFSGroupPolicy:
+		return false
+	case storagev1.FileFSGroupPolicy:
+		return true
+	default:
+		return s.CSI.FSType != "" &&
+			(u.Inline || slices.Contains(s.AccessModes, corev1.ReadWriteOnce) || slices.Contains(s.AccessModes, corev1.ReadWriteOncePod))
+	}
+}
+
+// noNodeExpansion is the annotation with which the resizer says that the controller did all the work.
+const noNodeExpansion = "volume.kubernetes.io/node-expansion-not-required"
+
+// Expansion returns the size to which this node must expand a volume whose last known size is known, or zero.
+// report is false if another node has already completed the claim's status.
+func Expansion(claim *corev1.PersistentVolumeClaim, pv *corev1.PersistentVolume, known int64) (size resource.Quantity, report bool) {
+	current, wanted := *claim.Status.Capacity.Storage(), *pv.Spec.Capacity.Storage()
+	allocated, tracked := claim.Status.AllocatedResources[corev1.ResourceStorage] // older resizers track nothing
+	if tracked {
+		wanted = allocated
+	}
+	_, unneeded := claim.Annotations[noNodeExpansion]
+	switch status := claim.Status.AllocatedResourceStatuses[corev1.ResourceStorage]; {
+	case status == corev1.PersistentVolumeClaimNodeResizePending, status == corev1.PersistentVolumeClaimNodeResizeInProgress:
+		return wanted, true
+	case status != "":
+	case !tracked && current.Cmp(wanted) < 0:
+		return wanted, true
+	case known < current.Value() && !unneeded && slices.Contains(claim.Spec.AccessModes, corev1.ReadWriteMany):
+		return current, false
+	}
+	return size, false
+}

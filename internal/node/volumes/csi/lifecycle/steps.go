@@ -1,0 +1,151 @@
+package lifecycle
+
+import (
+	"time"
+
+	"k8s.io/utils/ptr"
+)
+
+// Period is the interval of republishing, of statistics and of checks for an expansion.
+const Period = time.Minute
+
+// Op is an operation on a volume.
+type Op string
+
+// The operations.
+const (
+	None      Op = ""
+	Stage     Op = "NodeStageVolume"
+	Publish   Op = "NodePublishVolume"
+	Republish Op = "republish"
+	Unpublish Op = "NodeUnpublishVolume"
+	Unstage   Op = "NodeUnstageVolume"
+	Check     Op = "check"  // expand the volume if needed, and measure it
+	Forget    Op = "forget" // delete the record; the volume may then be detached
+)
+
+// Step is an operation and, except for Unstage and Forget, the use that it is for.
+type Step struct {
+	Op  Op
+	Use *Use
+}
+
+// Capabilities are the node capabilities of a driver. The zero value is a driver that is not registered.
+type Capabilities struct{ Registered, Stage, Stats, Expand, MultiWriter, MountGroup bool }
+
+// Next returns the next step. If there is none, wake is when to ask again, or zero if only a request can cause one.
+func (v *Volume) Next(now time.Time, driver Capabilities) (step Step, wake time.Time) {
+	var first *Use
+	for _, u := range v.Uses {
+		if u.Pending() && (first == nil || u.position < first.position) {
+			first = u
+		}
+	}
+	switch {
+	case first != nil && first.request == Publish && v.needsStage(driver):
+		return Step{Stage, first}, wake
+	case first != nil:
+		return Step{first.request, first}, wake
+	case len(v.Uses) > 0:
+		return v.periodic(now, driver)
+	case now.Before(v.retryAt):
+		return step, v.retryAt
+	case v.Staging.State != Absent:
+		return Step{Op: Unstage}, wake // INV-34: no use is left
+	}
+	return Step{Op: Forget}, wake
+}
+
+func (v *Volume) needsStage(driver Capabilities) bool {
+	return driver.Stage && v.Staging.Path != "" && v.Staging.State != Done
+}
+
+func (v *Volume) periodic(now time.Time, driver Capabilities) (step Step, wake time.Time) {
+	due := func(at time.Time) bool {
+		if now.Before(at) && (wake.IsZero() || at.Before(wake)) {
+			wake = at
+		}
+		return !now.Before(at)
+	}
+	var checked *Use
+	for _, u := range v.Uses {
+		if !u.Ready() || !driver.Registered {
+			continue
+		}
+		if ptr.Deref(u.Spec.Driver.RequiresRepublish, false) && !v.needsStage(driver) && due(u.republishAt) {
+			return Step{Republish, u}, time.Time{}
+		}
+		if checked == nil || checked.Spec.ReadOnly { // only a writable mount can be expanded
+			checked = u
+		}
+	}
+	if checked != nil && (driver.Stats || driver.Expand && !checked.Inline) && due(v.checkAt) {
+		return Step{Check, checked}, time.Time{}
+	}
+	return step, wake
+}
+
+// Begin records the intent to call the driver (INV-33). It returns false if the step is no longer wanted; End is then not called.
+func (v *Volume) Begin(s Step) bool {
+	switch s.Op {
+	case Stage, Publish:
+		if s.Use.request != Publish {
+			return false
+		}
+	case Unstage, Forget:
+		if len(v.Uses) > 0 {
+			return false
+		}
+	default:
+	}
+	if m := v.changedBy(s); m != nil {
+		m.State = Uncertain
+	}
+	return true
+}
+
+// NeedsRecord reports whether a step must not run unless its intent is stored. An earlier record already demands
+// an Unpublish, and a full disk must not keep a pod, and thus its files, from being removed.
+func (s Step) NeedsRecord() bool { return s.Op == Stage || s.Op == Publish || s.Op == Unstage }
+
+func (v *Volume) changedBy(s Step) *Mount {
+	switch s.Op {
+	case Stage, Unstage:
+		return &v.Staging
+	case Publish, Unpublish:
+		return &s.Use.Target
+	default:
+		return nil
+	}
+}
+
+// End records the result of a step, also of one that failed before Begin. mounted says whether the step's path is now
+// a mount point. A failed call leaves its path uncertain, whatever the error.
+func (v *Volume) End(now time.Time, s Step, mounted bool, err error) {
+	u := s.Use
+	switch {
+	case s.Op == Check:
+		v.checkAt = now.Add(Period)
+	case s.Op == Republish:
+		u.republishAt = now.Add(Period)
+	case u == nil && err != nil:
+		v.retryAt = now.Add(min(time.Second<<min(v.failures, 6), Period))
+		v.failures++
+	case err != nil:
+		if (u.request == Unpublish) == (s.Op == Unpublish) { // otherwise the request has changed and is still open
+			u.request, u.Err = None, err
+		}
+	case s.Op == Stage:
+		v.Staging.State, v.Staging.Mounted = Done, mounted
+	case s.Op == Publish:
+		u.Target.State, u.Target.Mounted, u.Err = Done, mounted, nil
+		u.republishAt, v.checkAt = now.Add(Period), now
+		if u.request == Publish {
+			u.request = None
+		}
+	case s.Op == Unpublish:
+		v.remove(u)
+	case s.Op == Unstage:
+		v.Staging.State = Absent
+	}
+}

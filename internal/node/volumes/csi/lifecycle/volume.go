@@ -1,0 +1,163 @@
+// Package lifecycle decides which call a CSI volume needs next. It is pure: the caller supplies the time, stores the
+// record and calls the driver.
+//
+// For each step from Next, the caller collects the arguments, calls Begin, stores the volume, calls the driver, calls End
+// and stores the volume again. A volume has one step at a time.
+package lifecycle
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+	storagev1 "k8s.io/api/storage/v1"
+	"k8s.io/apimachinery/pkg/types"
+)
+
+// State is what is known about a staging or target path.
+type State string
+
+// The states of a path.
+const (
+	Absent    State = ""          // the driver was never called, or has undone the call
+	Uncertain State = "uncertain" // a call may have taken effect, so it must be repeated or undone
+	Done      State = "done"
+)
+
+// Mount is a path at which the driver stages or publishes a volume.
+type Mount struct {
+	Path  string `json:"path,omitempty"`
+	State State  `json:"state,omitempty"`
+	// Mounted is set if the driver mounted something there. Some drivers only write files.
+	Mounted bool `json:"mounted,omitempty"`
+}
+
+// Volume is the record of one volume on this node. It holds references to Secrets, never their data.
+type Volume struct {
+	Driver     string `json:"driver"`
+	Handle     string `json:"handle"`
+	Block      bool   `json:"block,omitempty"`
+	Attachable bool   `json:"attachable,omitempty"`
+	// Boot is the boot in which the states were true.
+	Boot string `json:"boot"`
+	// Size is the capacity in bytes that this node has seen or expanded the volume to.
+	Size int64 `json:"size,omitempty"`
+	// Staging has no path for an inline volume, which is never staged.
+	Staging Mount  `json:"staging,omitzero"`
+	Uses    []*Use `json:"uses,omitempty"`
+
+	requests int       // the number of requests so far
+	failures int       // consecutive failures to unstage or forget the volume
+	retryAt  time.Time // when to retry that
+	checkAt  time.Time
+}
+
+// Use is a volume's publication for one pod.
+type Use struct {
+	Pod types.UID `json:"pod"`
+	// Source is the name of the claim, or of the pod's inline volume.
+	Source string `json:"source"`
+	Inline bool   `json:"inline,omitempty"`
+	Target Mount  `json:"target"`
+	Spec   Spec   `json:"spec"`
+	// Err is the result of the last request.
+	Err error `json:"-"`
+
+	request     Op  // Publish, Unpublish or None; pod workers repeat it after a failure or a restart
+	position    int // of the request in the volume's queue
+	republishAt time.Time
+}
+
+// Spec holds the arguments of the calls for a pod, so that they can be repeated without the API server.
+type Spec struct {
+	Namespace      string                              `json:"namespace"`
+	PodName        string                              `json:"podName"`
+	ServiceAccount string                              `json:"serviceAccount,omitempty"`
+	FSGroup        *int64                              `json:"fsGroup,omitempty"`
+	FSGroupChange  *corev1.PodFSGroupChangePolicy      `json:"fsGroupChangePolicy,omitempty"`
+	ReadOnly       bool                                `json:"readOnly,omitempty"`
+	AccessModes    []corev1.PersistentVolumeAccessMode `json:"accessModes,omitempty"`
+	MountOptions   []string                            `json:"mountOptions,omitempty"`
+	CSI            corev1.CSIPersistentVolumeSource    `json:"csi"`
+	Driver         storagev1.CSIDriverSpec             `json:"driver"`
+}
+
+// Ready reports whether containers may use the target.
+func (u *Use) Ready() bool { return u.Target.State == Done && u.request != Unpublish }
+
+// Pending reports whether a request has no result yet.
+func (u *Use) Pending() bool { return u.request != None }
+
+// Booted adapts a stored record to the current boot. Mounts of an earlier boot are gone, but the driver may have
+// other state, so they still have to be undone.
+func (v *Volume) Booted(boot string) {
+	if v.Boot == boot {
+		return
+	}
+	v.Boot = boot
+	v.Staging.doubt()
+	for _, u := range v.Uses {
+		u.Target.doubt()
+	}
+}
+
+func (m *Mount) doubt() {
+	if m.State == Done {
+		m.State = Uncertain
+	}
+}
+
+// Verify compares a use with the mount table. Without it, a container would write to the bare directory of a lost mount.
+func (v *Volume) Verify(u *Use, mounted func(path string) bool) {
+	lost := func(m Mount) bool { return m.State == Done && m.Mounted && !mounted(m.Path) }
+	if lost(u.Target) {
+		u.Target.doubt()
+		v.Staging.doubt()
+	} else if u.Target.State != Done && lost(v.Staging) {
+		v.Staging.doubt()
+	}
+}
+
+// Add adds a pod's use. The volume then stays staged until that use is released.
+func (v *Volume) Add(u *Use) error {
+	for _, other := range v.Uses {
+		if other.Pod != u.Pod && slices.Contains(u.Spec.AccessModes, corev1.ReadWriteOncePod) {
+			return fmt.Errorf("its access mode is ReadWriteOncePod, and pod %s/%s uses it", other.Spec.Namespace, other.Spec.PodName)
+		}
+	}
+	v.Uses = append(v.Uses, u)
+	v.Retry()
+	return nil
+}
+
+// Request asks for one attempt to publish a use.
+func (v *Volume) Request(u *Use) {
+	if !u.Ready() {
+		v.enqueue(u, Publish)
+	}
+}
+
+// Release asks for one attempt to unpublish a use. A use for which the driver was never called is removed at once.
+func (v *Volume) Release(u *Use) {
+	if u.Target.State == Absent {
+		v.remove(u)
+		return
+	}
+	v.enqueue(u, Unpublish)
+}
+
+// Retry ends the back-off of a volume that no pod uses.
+func (v *Volume) Retry() { v.failures, v.retryAt = 0, time.Time{} }
+
+func (v *Volume) enqueue(u *Use, op Op) {
+	if u.request != op {
+		v.requests++
+		u.request, u.position = op, v.requests
+	}
+}
+
+func (v *Volume) remove(u *Use) {
+	u.request, u.Err, u.Target.State = None, nil, Absent
+	v.Uses = slices.DeleteFunc(v.Uses, func(other *Use) bool { return other == u })
+}

@@ -1,0 +1,185 @@
+package csi
+
+import (
+	"context"
+	"net"
+	"slices"
+	"sync"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/types"
+	statsapi "k8s.io/kubelet/pkg/apis/stats/v1alpha1"
+
+	"nodelet.dev/nodelet/internal/host"
+	"nodelet.dev/nodelet/internal/node/volumes/csi/lifecycle"
+	"nodelet.dev/nodelet/internal/telemetry/events"
+)
+
+const (
+	// callTimeout limits a call to a driver, as in the kubelet. statsTimeout is shorter, since other calls wait behind it.
+	callTimeout  = 2 * time.Minute
+	statsTimeout = 30 * time.Second
+	// apiTimeout limits a request to the API server.
+	apiTimeout = 10 * time.Second
+	// patience is how long Publish and Unpublish wait before they report what they wait for. The call continues.
+	patience = 15 * time.Second
+	// attachPoll is the interval of requests for a VolumeAttachment while a pod waits for it.
+	attachPoll = 500 * time.Millisecond
+	// stopTimeout limits the wait at shutdown: a system call on a hung mount cannot be interrupted.
+	stopTimeout = time.Second
+)
+
+// Options configure a Manager.
+type Options struct {
+	Root    string // the agent's root directory
+	BootID  string
+	Cluster Cluster
+	Events  *events.Log
+	// Accept can refuse a driver that has answered NodeGetInfo.
+	Accept func(Registered) error
+	// Changed is called when Drivers or InUse may have changed. It must not block or call the Manager.
+	Changed func()
+	// SetGroup applies a pod's fsGroup to the files below dir.
+	SetGroup func(ctx context.Context, dir string, group int64, policy *corev1.PodFSGroupChangePolicy) error
+}
+
+// Manager stages and publishes volumes. Each volume has one goroutine that makes all its calls, so a hung driver
+// blocks no other volume, and a caller that gives up does not interrupt a call. It is safe for concurrent use.
+type Manager struct {
+	o           Options
+	dial        func(ctx context.Context, network, address string) (net.Conn, error)
+	mountsBelow func(path string) ([]string, error)
+	added       chan struct{} // wakes Run
+	stopped     chan struct{}
+	damaged     map[string]error // unreadable records by path; constant after New
+
+	mu      sync.Mutex // guards the maps and the volumes; never held while waiting for a driver, the API server or a write
+	drivers map[string]driver
+	volumes map[corev1.UniqueVolumeName]*volume
+}
+
+type volume struct {
+	lifecycle.Volume
+
+	wake    chan struct{}
+	changed host.Broadcast // a step has ended
+	started bool
+	running lifecycle.Step
+	// interrupt cancels the parts of the running step that are not calls to the driver.
+	interrupt context.CancelFunc
+	stats     *statsapi.FsStats
+
+	// stored is the content of the record file. Only the volume's goroutine uses it.
+	stored []byte
+}
+
+func uniqueName(v *lifecycle.Volume) corev1.UniqueVolumeName {
+	return corev1.UniqueVolumeName("kubernetes.io/csi/" + v.Driver + "^" + v.Handle)
+}
+
+// New returns a manager with the volumes that earlier agents recorded.
+func New(o Options) *Manager {
+	m := &Manager{
+		o: o, dial: new(net.Dialer).DialContext, mountsBelow: mountsBelow,
+		added: make(chan struct{}, 1), stopped: make(chan struct{}),
+		damaged: map[string]error{}, drivers: map[string]driver{}, volumes: map[corev1.UniqueVolumeName]*volume{},
+	}
+	m.load()
+	return m
+}
+
+func (m *Manager) add(record lifecycle.Volume) *volume {
+	v := &volume{Volume: record, wake: make(chan struct{}, 1)}
+	v.Booted(m.o.BootID)
+	m.volumes[uniqueName(&record)] = v
+	host.Notify(m.added)
+	return v
+}
+
+// Run serves the volumes until ctx is done. It leaves them staged and published.
+func (m *Manager) Run(ctx context.Context) error {
+	var all sync.WaitGroup
+	for ctx.Err() == nil {
+		m.mu.Lock()
+		for _, v := range m.volumes {
+			if !v.started {
+				v.started = true
+				all.Go(func() { m.serve(ctx, v) })
+			}
+		}
+		m.mu.Unlock()
+		select {
+		case <-m.added:
+		case <-ctx.Done():
+		}
+	}
+	close(m.stopped)
+	done := make(chan struct{})
+	go func() { all.Wait(); close(done) }()
+	select {
+	case <-done:
+	case <-time.After(stopTimeout):
+	}
+	return nil
+}
+
+// InUse returns the volumes that must not be detached from this node, sorted.
+func (m *Manager) InUse() []corev1.UniqueVolumeName {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	var names []corev1.UniqueVolumeName
+	for name, v := range m.volumes {
+		if v.Attachable {
+			names = append(names, name)
+		}
+	}
+	slices.Sort(names)
+	return names
+}
+
+// Pods returns the pods that Unpublish has not yet succeeded for. A pod is listed once for each of its volumes.
+func (m *Manager) Pods() []types.UID {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	var uids []types.UID
+	for _, v := range m.volumes {
+		for _, u := range v.Uses {
+			uids = append(uids, u.Pod)
+		}
+	}
+	return uids
+}
+
+// Stats returns the last measurement of a pod's volume, if there is one. It does not call the driver.
+func (m *Manager) Stats(r Request) (statsapi.FsStats, bool) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if v, u := m.find(r); u != nil && u.Ready() && v.stats != nil {
+		return *v.stats, true
+	}
+	return statsapi.FsStats{}, false
+}
+
+// usesOf returns the uses of a pod with their volumes. The caller holds mu.
+func (m *Manager) usesOf(uid types.UID) map[*lifecycle.Use]*volume {
+	uses := map[*lifecycle.Use]*volume{}
+	for _, v := range m.volumes {
+		for _, u := range v.Uses {
+			if u.Pod == uid {
+				uses[u] = v
+			}
+		}
+	}
+	return uses
+}
+
+// find returns the use that a request is about, or nil. The caller holds mu.
+func (m *Manager) find(r Request) (*volume, *lifecycle.Use) {
+	for u, v := range m.usesOf(r.Pod.UID) {
+		if u.Source == r.Name && u.Inline == (r.Inline != nil) {
+			return v, u
+		}
+	}
+	return nil, nil
+}

@@ -1,0 +1,140 @@
+package csi
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	spec "github.com/container-storage-interface/spec/lib/go/csi"
+	"github.com/moby/sys/mountinfo"
+	"google.golang.org/grpc/codes"
+
+	"nodelet.dev/nodelet/internal/node/volumes/csi/lifecycle"
+)
+
+const dirMode = 0o750
+
+func (o *operation) stage(ctx, wanted context.Context) error {
+	r, err := o.stageRequest(wanted)
+	if err != nil {
+		return err
+	}
+	if err := o.begin(); err != nil {
+		return err
+	}
+	path := r.GetStagingTargetPath()
+	if err := os.MkdirAll(filepath.Dir(path), dirMode); err != nil {
+		return err
+	}
+	// MkdirAll would stat the path, which fails on the broken mount that this call is to repair.
+	if err := os.Mkdir(path, dirMode); err != nil && !errors.Is(err, fs.ErrExist) {
+		return err
+	}
+	if _, err := call(ctx, o.m, o.driver, "NodeStageVolume", spec.NodeClient.NodeStageVolume, r); err != nil {
+		return err
+	}
+	return o.noteMount(path)
+}
+
+func (o *operation) publish(ctx, wanted context.Context) error {
+	r, err := o.publishRequest(wanted)
+	if err != nil {
+		return err
+	}
+	if err := o.begin(); err != nil {
+		return err
+	}
+	path := r.GetTargetPath()
+	if err := os.MkdirAll(filepath.Dir(path), dirMode); err != nil { // the driver creates the target itself
+		return err
+	}
+	if _, err := call(ctx, o.m, o.driver, "NodePublishVolume", spec.NodeClient.NodePublishVolume, r); err != nil {
+		return err
+	}
+	if err := o.noteMount(path); err != nil {
+		return err
+	}
+	if s := &o.use.Spec; !o.volume.Block && o.use.ChangesGroup(o.driver.Capabilities) {
+		if err := o.m.o.SetGroup(wanted, path, *s.FSGroup, s.FSGroupChange); err != nil {
+			return fmt.Errorf("cannot apply fsGroup %d: %w", *s.FSGroup, err)
+		}
+	}
+	if o.step.Op == lifecycle.Publish {
+		o.expand(ctx, wanted) // before the first container starts
+	}
+	return nil
+}
+
+func (o *operation) noteMount(path string) error {
+	points, err := o.m.mountsBelow(path)
+	o.mounted = slices.Contains(points, path)
+	return err
+}
+
+func (o *operation) unpublish(ctx context.Context) error {
+	if err := o.begin(); err != nil {
+		return err
+	}
+	r := &spec.NodeUnpublishVolumeRequest{VolumeId: o.volume.Handle, TargetPath: o.use.Target.Path}
+	_, err := call(ctx, o.m, o.driver, "NodeUnpublishVolume", spec.NodeClient.NodeUnpublishVolume, r)
+	return o.removePath(r.GetTargetPath(), err)
+}
+
+func (o *operation) unstage(ctx context.Context) (err error) {
+	if err := o.begin(); err != nil {
+		return err
+	}
+	r := &spec.NodeUnstageVolumeRequest{VolumeId: o.volume.Handle, StagingTargetPath: o.volume.Staging.Path}
+	if o.driver.Stage { // an upgrade of the driver may have dropped the capability
+		_, err = call(ctx, o.m, o.driver, "NodeUnstageVolume", spec.NodeClient.NodeUnstageVolume, r)
+	}
+	return o.removePath(r.GetStagingTargetPath(), err)
+}
+
+// removePath checks that the driver has released a path, and removes it. It deletes no file in it: those may be the
+// volume's data (INV-15). A driver that does not know the volume has nothing to undo.
+func (o *operation) removePath(path string, result error) error {
+	if result != nil && codeOf(result) != codes.NotFound {
+		return result
+	}
+	points, err := o.m.mountsBelow(path)
+	if err != nil {
+		return err
+	}
+	if len(points) > 0 {
+		return errors.Join(result, fmt.Errorf("%s is still mounted after %s of CSI driver %s", points[0], o.step.Op, o.volume.Driver))
+	}
+	if err := os.Remove(path); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return fmt.Errorf("%s of CSI driver %s left files, which nodelet does not delete: %w", o.step.Op, o.volume.Driver, err)
+	}
+	if !o.volume.Block || o.step.Op == lifecycle.Unpublish { // the staging paths of block volumes share their parent
+		_ = os.Remove(filepath.Dir(path)) // fails while it has other entries
+	}
+	return nil
+}
+
+// mountsBelow returns the mount points at and below a path. It does not access the path, whose file system may hang.
+func mountsBelow(path string) ([]string, error) {
+	parent, err := filepath.EvalSymlinks(filepath.Dir(path))
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, nil
+	}
+	if err != nil {
+		return nil, err
+	}
+	resolved := filepath.Join(parent, filepath.Base(path))
+	infos, err := mountinfo.GetMounts(mountinfo.PrefixFilter(resolved))
+	if err != nil {
+		return nil, fmt.Errorf("cannot read the mount table: %w", err)
+	}
+	var points []string
+	for _, info := range infos {
+		points = append(points, path+strings.TrimPrefix(info.Mountpoint, resolved))
+	}
+	return points, nil
+}

@@ -1,0 +1,186 @@
+package csi
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/types"
+
+	"nodelet.dev/nodelet/internal/host"
+	"nodelet.dev/nodelet/internal/node/volumes/csi/lifecycle"
+)
+
+// Request names a CSI volume of a pod.
+type Request struct {
+	Pod *corev1.Pod
+	// Name is the name of the claim or, if Inline is set, of the pod's volume.
+	Name     string
+	Inline   *corev1.CSIVolumeSource
+	ReadOnly bool
+}
+
+// Published is a volume that containers may use.
+type Published struct {
+	Path  string
+	Block bool // Path is a device
+}
+
+// Publish stages and publishes a volume for a pod. If that was done in this boot and the mount is still there, it needs
+// neither the driver nor the API server. The caller retries after an error, and calls Unpublish in any case.
+func (m *Manager) Publish(ctx context.Context, r Request) (Published, error) {
+	v, u, ready, err := m.verify(r)
+	if err == nil && !ready {
+		if v, u, err = m.admit(ctx, r); err == nil {
+			err = m.publishAndWait(ctx, v, u)
+		}
+	}
+	if err != nil {
+		return Published{}, err
+	}
+	return Published{Path: u.Target.Path, Block: v.Block}, nil
+}
+
+// verify returns the use of a request, if there is one, and whether it is still published.
+func (m *Manager) verify(r Request) (v *volume, u *lifecycle.Use, ready bool, err error) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if v, u = m.find(r); u == nil {
+		return nil, nil, false, nil
+	}
+	err = m.verifyMounts(v, u)
+	return v, u, u.Ready(), err
+}
+
+// verifyMounts runs under mu, so that no step ends between reading the mount table and comparing it.
+func (m *Manager) verifyMounts(v *volume, u *lifecycle.Use) (err error) {
+	v.Verify(u, func(path string) bool {
+		points, failure := m.mountsBelow(path)
+		err = errors.Join(err, failure)
+		return failure != nil || slices.Contains(points, path)
+	})
+	return err
+}
+
+// admit adds or updates the use of a request from the API server. Without the API server, an existing record is used.
+func (m *Manager) admit(ctx context.Context, r Request) (*volume, *lifecycle.Use, error) {
+	record, use, err := m.resolve(ctx, r)
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	v, u := m.find(r)
+	switch {
+	case u != nil && errors.Is(err, ErrOffline) && v.Attachable:
+		return nil, nil, attachmentUnknown(err)
+	case u != nil && errors.Is(err, ErrOffline):
+		return v, u, nil
+	case err != nil:
+		return nil, nil, err
+	case u == nil:
+		if v, err = m.addUse(record, use); err != nil {
+			return nil, nil, err
+		}
+		u = use
+	case uniqueName(&v.Volume) != uniqueName(&record):
+		return nil, nil, fmt.Errorf("claim %s is now bound to another volume; delete the pod", r.Name)
+	}
+	u.Spec = use.Spec
+	// A volume that may be staged stays attachable, even if its CSIDriver object was replaced.
+	unused := v.Staging.State == lifecycle.Absent && len(v.Uses) == 1 && u.Target.State == lifecycle.Absent
+	if attachable := record.Attachable || v.Attachable && !unused; attachable != v.Attachable {
+		v.Attachable = attachable
+		m.o.Changed()
+	}
+	return v, u, m.verifyMounts(v, u)
+}
+
+func (m *Manager) addUse(record lifecycle.Volume, u *lifecycle.Use) (*volume, error) {
+	for _, path := range []string{m.recordDir(), m.recordPath(&record)} {
+		if err := m.damaged[path]; err != nil {
+			return nil, err
+		}
+	}
+	for other := range m.usesOf(u.Pod) {
+		if other.Target.Path == u.Target.Path {
+			return nil, fmt.Errorf("it needs the same directory as %q: an inline volume must not be named like a PersistentVolume", other.Source)
+		}
+	}
+	v := m.volumes[uniqueName(&record)]
+	if v == nil {
+		v = m.add(record)
+		m.o.Changed()
+	}
+	if v.Block != record.Block {
+		return nil, fmt.Errorf("volume %s is in use on this node with another volumeMode", v.Handle)
+	}
+	return v, v.Add(u)
+}
+
+func (m *Manager) publishAndWait(ctx context.Context, v *volume, u *lifecycle.Use) error {
+	ctx, cancel := context.WithTimeout(ctx, patience)
+	defer cancel()
+	for {
+		m.mu.Lock()
+		v.Request(u)
+		m.mu.Unlock()
+		host.Notify(v.wake)
+		err := m.await(ctx, v, u, lifecycle.Done)
+		if !errors.Is(err, errNotAttached) || !host.Sleep(ctx, attachPoll) {
+			return err
+		}
+	}
+}
+
+// Unpublish unpublishes all volumes of a pod whose containers have stopped. Volumes that no other pod uses are then
+// unstaged in the background. The caller retries after an error.
+func (m *Manager) Unpublish(ctx context.Context, uid types.UID) error {
+	m.mu.Lock()
+	uses := m.usesOf(uid)
+	for u, v := range uses {
+		v.Release(u)
+		if v.running.Use == u && v.running.Op != lifecycle.Unpublish {
+			v.interrupt()
+		}
+		host.Notify(v.wake)
+	}
+	m.mu.Unlock()
+	ctx, cancel := context.WithTimeout(ctx, patience)
+	defer cancel()
+	var errs []error
+	for u, v := range uses {
+		if err := m.await(ctx, v, u, lifecycle.Absent); err != nil {
+			errs = append(errs, fmt.Errorf("cannot unpublish %q: %w", u.Source, err))
+		}
+	}
+	slices.SortFunc(errs, func(a, b error) int { return strings.Compare(a.Error(), b.Error()) }) // equal events are merged
+	return errors.Join(errs...)
+}
+
+// await waits for the result of a use's request.
+func (m *Manager) await(ctx context.Context, v *volume, u *lifecycle.Use, goal lifecycle.State) error {
+	for {
+		m.mu.Lock()
+		changed, pending, state, err, running := v.changed.Next(), u.Pending(), u.Target.State, u.Err, v.running.Op
+		m.mu.Unlock()
+		switch {
+		case !pending && state == goal:
+			return nil
+		case !pending && err != nil, ctx.Err() != nil && errors.Is(err, errNotAttached):
+			return err
+		case !pending:
+			return errors.New("an earlier request for the volume was still running")
+		case ctx.Err() != nil && err != nil:
+			return fmt.Errorf("still waiting for CSI driver %s (%s); the last attempt: %w", v.Driver, running, err)
+		case ctx.Err() != nil:
+			return fmt.Errorf("still waiting for CSI driver %s (%s)", v.Driver, running)
+		}
+		select {
+		case <-changed:
+		case <-ctx.Done():
+		case <-m.stopped:
+			return errors.New("the agent is stopping")
+		}
+	}
+}

@@ -1,0 +1,125 @@
+package csi
+
+import (
+	"context"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"path/filepath"
+	"slices"
+
+	corev1 "k8s.io/api/core/v1"
+	storagev1 "k8s.io/api/storage/v1"
+	"k8s.io/apimachinery/pkg/types"
+	"k8s.io/utils/ptr"
+
+	"nodelet.dev/nodelet/internal/node/volumes/csi/lifecycle"
+)
+
+// PodDir is the directory of CSI volumes below a pod's volumes directory.
+const PodDir = "kubernetes.io~csi"
+
+// resolve reads the objects behind a request, and returns the record of its volume and the pod's use.
+func (m *Manager) resolve(ctx context.Context, r Request) (v lifecycle.Volume, u *lifecycle.Use, err error) {
+	p := r.Pod
+	u = &lifecycle.Use{Pod: p.UID, Source: r.Name, Inline: r.Inline != nil}
+	s := &u.Spec
+	*s = lifecycle.Spec{Namespace: p.Namespace, PodName: p.Name, ServiceAccount: p.Spec.ServiceAccountName, ReadOnly: r.ReadOnly}
+	if sc := p.Spec.SecurityContext; sc != nil {
+		s.FSGroup, s.FSGroupChange = sc.FSGroup, sc.FSGroupChangePolicy
+	}
+	name, mode := r.Name, storagev1.VolumeLifecycleEphemeral
+	if u.Inline {
+		s.CSI = inlineSource(r)
+	} else {
+		claim, pv, err := m.claim(ctx, u)
+		if err != nil {
+			return v, nil, err
+		}
+		name, mode = pv.Name, storagev1.VolumeLifecyclePersistent
+		s.CSI, s.AccessModes, s.MountOptions = *pv.Spec.CSI, pv.Spec.AccessModes, pv.Spec.MountOptions
+		v.Block, v.Size = ptr.Deref(pv.Spec.VolumeMode, "") == corev1.PersistentVolumeBlock, claim.Status.Capacity.Storage().Value()
+	}
+	v.Driver, v.Handle = s.CSI.Driver, s.CSI.VolumeHandle
+	for _, part := range []string{name, v.Driver} {
+		if !filepath.IsLocal(part) || filepath.Base(part) != part {
+			return v, nil, fmt.Errorf("cannot use %q as the name of a directory", part)
+		}
+	}
+	if s.Driver, err = m.driverSpec(ctx, v.Driver, mode); err != nil {
+		return v, nil, err
+	}
+	v.Attachable = !u.Inline && ptr.Deref(s.Driver.AttachRequired, true)
+
+	plugin := filepath.Join(m.o.Root, "plugins", "kubernetes.io", "csi")
+	u.Target.Path = filepath.Join(m.o.Root, "pods", string(p.UID), "volumes", PodDir, name, "mount")
+	if v.Block {
+		v.Staging.Path = filepath.Join(plugin, "volumeDevices", "staging", name)
+		u.Target.Path = filepath.Join(plugin, "volumeDevices", "publish", name, string(p.UID))
+	} else if !u.Inline {
+		v.Staging.Path = filepath.Join(plugin, v.Driver, digest(v.Handle), "globalmount")
+	}
+	return v, u, nil
+}
+
+func digest(text string) string { return fmt.Sprintf("%x", sha256.Sum256([]byte(text))) }
+
+// inlineSource describes an inline volume like a persistent one, with the handle that the kubelet gives it.
+func inlineSource(r Request) corev1.CSIPersistentVolumeSource {
+	s := corev1.CSIPersistentVolumeSource{
+		Driver: r.Inline.Driver, VolumeHandle: "csi-" + digest(string(r.Pod.UID)+r.Name),
+		FSType: ptr.Deref(r.Inline.FSType, ""), VolumeAttributes: r.Inline.VolumeAttributes,
+	}
+	if ref := r.Inline.NodePublishSecretRef; ref != nil {
+		s.NodePublishSecretRef = &corev1.SecretReference{Namespace: r.Pod.Namespace, Name: ref.Name}
+	}
+	return s
+}
+
+func (m *Manager) claim(ctx context.Context, u *lifecycle.Use) (claim *corev1.PersistentVolumeClaim, pv *corev1.PersistentVolume, _ error) {
+	key := types.NamespacedName{Namespace: u.Spec.Namespace, Name: u.Source}
+	err := request(ctx, "read PersistentVolumeClaim "+key.String(), func(ctx context.Context) (err error) {
+		claim, pv, err = m.o.Cluster.Claim(ctx, key)
+		return err
+	})
+	if err == nil && pv.Spec.CSI == nil {
+		err = fmt.Errorf("PersistentVolume %s is not a CSI volume", pv.Name)
+	}
+	return claim, pv, err
+}
+
+// driverSpec returns the settings of a driver that supports a mode. Without a CSIDriver object the defaults apply.
+func (m *Manager) driverSpec(ctx context.Context, name string, mode storagev1.VolumeLifecycleMode) (s storagev1.CSIDriverSpec, _ error) {
+	var object *storagev1.CSIDriver
+	err := request(ctx, "read CSIDriver "+name, func(ctx context.Context) (err error) {
+		object, err = m.o.Cluster.Driver(ctx, name)
+		return err
+	})
+	if err != nil {
+		return s, err
+	}
+	if object != nil {
+		s = object.Spec
+	}
+	switch {
+	case slices.Contains(s.VolumeLifecycleModes, mode), len(s.VolumeLifecycleModes) == 0 && mode == storagev1.VolumeLifecyclePersistent:
+		return s, nil
+	case object == nil:
+		return s, fmt.Errorf("an inline volume needs a CSIDriver object, and %s has none", name)
+	}
+	return s, fmt.Errorf("CSIDriver %s does not list %s in spec.volumeLifecycleModes", name, mode)
+}
+
+// request makes one request to the API server. One that times out counts as ErrOffline.
+func request(ctx context.Context, what string, do func(context.Context) error) error {
+	bound, cancel := context.WithTimeout(ctx, apiTimeout)
+	defer cancel()
+	err := do(bound)
+	if err == nil {
+		return nil
+	}
+	if bound.Err() != nil && ctx.Err() == nil && !errors.Is(err, ErrOffline) {
+		err = fmt.Errorf("%w: %w", ErrOffline, err)
+	}
+	return fmt.Errorf("cannot %s: %w", what, err)
+}

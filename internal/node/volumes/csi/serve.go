@@ -1,0 +1,147 @@
+package csi
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/klog/v2"
+
+	"nodelet.dev/nodelet/internal/host"
+	"nodelet.dev/nodelet/internal/node/volumes/csi/lifecycle"
+)
+
+// operation is one step with copies of its inputs, which it reads without the lock.
+type operation struct {
+	m      *Manager
+	of     *volume
+	step   lifecycle.Step
+	driver driver
+	volume lifecycle.Volume
+	use    lifecycle.Use
+
+	mounted bool // the result of a stage or publish
+}
+
+// errObsolete ends a step that is no longer wanted before the driver is called.
+var errObsolete = errors.New("the step is no longer wanted")
+
+// serve runs the steps of a volume until it is forgotten or ctx is done.
+func (m *Manager) serve(ctx context.Context, v *volume) {
+	for ctx.Err() == nil {
+		wanted, interrupt := context.WithCancel(ctx)
+		o, wake := m.next(v, interrupt)
+		if o.step.Op == lifecycle.None {
+			interrupt()
+			var timer <-chan time.Time
+			if !wake.IsZero() {
+				timer = time.After(time.Until(wake))
+			}
+			select {
+			case <-v.wake:
+			case <-timer:
+			case <-ctx.Done():
+			}
+			continue
+		}
+		err := o.run(ctx, wanted)
+		if wanted.Err() == nil {
+			o.report(err)
+		}
+		interrupt()
+		if forgotten := o.end(err); forgotten {
+			return
+		}
+	}
+}
+
+func (m *Manager) next(v *volume, interrupt context.CancelFunc) (o *operation, wake time.Time) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	o = &operation{m: m, of: v, driver: m.drivers[v.Driver], volume: v.Volume}
+	o.step, wake = v.Next(time.Now(), o.driver.Capabilities)
+	if o.step.Use != nil {
+		o.use = *o.step.Use
+	}
+	if !o.driver.Registered {
+		v.stats = nil
+	}
+	v.running, v.interrupt = o.step, interrupt
+	return o, wake
+}
+
+// run performs the step. wanted also ends when the step's pod is deleted. Calls that change a mount use ctx: the
+// driver could complete a cancelled call after the call that undoes it.
+func (o *operation) run(ctx, wanted context.Context) error {
+	if !o.driver.Registered && o.step.Op != lifecycle.Forget {
+		return fmt.Errorf("CSI driver %s %w", o.volume.Driver, errNoDriver)
+	}
+	switch o.step.Op {
+	case lifecycle.Stage:
+		return o.stage(ctx, wanted)
+	case lifecycle.Publish, lifecycle.Republish:
+		return o.publish(ctx, wanted)
+	case lifecycle.Unpublish:
+		return o.unpublish(ctx)
+	case lifecycle.Unstage:
+		return o.unstage(ctx)
+	case lifecycle.Check:
+		o.expand(ctx, wanted)
+		return o.measure(wanted)
+	default:
+		return o.m.removeRecord(o.of)
+	}
+}
+
+// begin stores the intent to call the driver.
+func (o *operation) begin() error {
+	o.m.mu.Lock()
+	wanted := o.of.Begin(o.step)
+	o.m.mu.Unlock()
+	if !wanted {
+		return errObsolete
+	}
+	if err := o.m.store(o.of); err != nil && o.step.NeedsRecord() {
+		return err
+	}
+	return nil
+}
+
+// end records the result, and reports whether the volume is forgotten.
+func (o *operation) end(err error) bool {
+	m, v := o.m, o.of
+	m.mu.Lock()
+	if !errors.Is(err, errObsolete) {
+		v.End(time.Now(), o.step, o.mounted, err)
+	}
+	forgotten := o.step.Op == lifecycle.Forget && err == nil && v.Begin(o.step)
+	if forgotten {
+		delete(m.volumes, uniqueName(&v.Volume))
+		m.o.Changed()
+	}
+	m.mu.Unlock()
+	if err == nil && !forgotten {
+		// The stored state stays uncertain if this fails, which costs one repeated call.
+		if err := m.store(v); err != nil {
+			klog.ErrorS(err, "Cannot store the result of a CSI call", "volume", v.Handle)
+		}
+	}
+	v.changed.Notify()
+	return forgotten
+}
+
+// report records an event for the failure of a step that no pod worker waits for.
+func (o *operation) report(err error) {
+	if err == nil || errors.Is(err, errObsolete) {
+		return
+	}
+	klog.V(2).InfoS("A CSI operation failed", "operation", o.step.Op, "volume", o.volume.Handle, "err", err)
+	switch {
+	case o.step.Op == lifecycle.Republish:
+		o.m.o.Events.Pod(o.pod(), "", corev1.EventTypeWarning, "FailedMount", fmt.Sprintf("cannot republish %q: %v", o.use.Source, err))
+	case o.step.Use == nil && !errors.Is(err, errNoDriver): // drivers register a moment after the agent starts
+		o.m.o.Events.Node(corev1.EventTypeWarning, "FailedUnMount", fmt.Sprintf("cannot release volume %s: %v", o.volume.Handle, err))
+	}
+}

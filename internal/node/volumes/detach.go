@@ -1,0 +1,88 @@
+package volumes
+
+import (
+	"context"
+	"errors"
+	"sync"
+	"time"
+)
+
+// jobPatience is how long a caller waits for a job. It exceeds the wait for a CSI driver, whose message says more.
+const jobPatience = 20 * time.Second
+
+// ErrPending means that an operation on a network or CSI volume continues in the background.
+var ErrPending = errors.New("the volume's file system or driver has not answered yet")
+
+// jobs runs operations that may block in the kernel for as long as a file server is unreachable. No signal or
+// context interrupts them, so they must not run on a pod worker or on the sync loop.
+type jobs struct {
+	mu    sync.Mutex
+	byKey map[string]*job
+}
+
+type job struct {
+	done chan struct{}
+	err  error
+}
+
+// run starts fn, unless a job with the key is running or has a failure that nobody has received, and waits for the result.
+// It returns ErrPending if ctx ends or jobPatience passes first.
+func (js *jobs) run(ctx context.Context, key string, fn func() error) error {
+	j := js.start(key, fn)
+	ctx, cancel := context.WithTimeout(ctx, jobPatience)
+	defer cancel()
+	select {
+	case <-j.done:
+	case <-ctx.Done():
+	}
+	if !j.finished() {
+		return ErrPending
+	}
+	js.forget(key, j)
+	return j.err
+}
+
+func (js *jobs) start(key string, fn func() error) *job {
+	js.mu.Lock()
+	defer js.mu.Unlock()
+	if j := js.byKey[key]; j != nil {
+		return j
+	}
+	if js.byKey == nil {
+		js.byKey = map[string]*job{}
+	}
+	j := &job{done: make(chan struct{})}
+	js.byKey[key] = j
+	go func() {
+		if j.err = fn(); j.err == nil {
+			js.forget(key, j)
+		}
+		close(j.done)
+	}()
+	return j
+}
+
+func (js *jobs) forget(key string, j *job) {
+	js.mu.Lock()
+	defer js.mu.Unlock()
+	if js.byKey[key] == j {
+		delete(js.byKey, key)
+	}
+}
+
+// running reports whether a job with the key has not finished.
+func (js *jobs) running(key string) bool {
+	js.mu.Lock()
+	defer js.mu.Unlock()
+	j := js.byKey[key]
+	return j != nil && !j.finished()
+}
+
+func (j *job) finished() bool {
+	select {
+	case <-j.done:
+		return true
+	default:
+		return false
+	}
+}
