@@ -9,7 +9,6 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/klog/v2"
 
-	"nodelet.dev/nodelet/internal/host"
 	"nodelet.dev/nodelet/internal/node/volumes/csi/lifecycle"
 )
 
