@@ -11,6 +11,7 @@ import (
 	coordinationv1 "k8s.io/api/coordination/v1"
 	corev1 "k8s.io/api/core/v1"
 	nodev1 "k8s.io/api/node/v1"
+	storagev1 "k8s.io/api/storage/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/apimachinery/pkg/runtime/schema"
@@ -36,6 +37,7 @@ type Client struct {
 	Authentication rest.Interface // TokenReviews
 	Authorization  rest.Interface // SubjectAccessReviews
 	Node           rest.Interface // RuntimeClasses
+	Storage        rest.Interface // CSIDrivers, CSINodes, VolumeAttachments
 
 	observer atomic.Pointer[Observer]
 }
@@ -76,6 +78,7 @@ func New(config *rest.Config, userAgent string) (*Client, error) {
 		{authenticationv1.SchemeGroupVersion, &out.Authentication},
 		{authorizationv1.SchemeGroupVersion, &out.Authorization},
 		{nodev1.SchemeGroupVersion, &out.Node},
+		{storagev1.SchemeGroupVersion, &out.Storage},
 	} {
 		of := rest.CopyConfig(c)
 		of.GroupVersion, of.APIPath = &group.version, "/apis"
@@ -93,7 +96,7 @@ func newScheme() (*runtime.Scheme, error) {
 	scheme := runtime.NewScheme()
 	metav1.AddToGroupVersion(scheme, schema.GroupVersion{Version: "v1"})
 	all := runtime.NewSchemeBuilder(corev1.AddToScheme, coordinationv1.AddToScheme, certificatesv1.AddToScheme,
-		authenticationv1.AddToScheme, authorizationv1.AddToScheme, nodev1.AddToScheme)
+		authenticationv1.AddToScheme, authorizationv1.AddToScheme, nodev1.AddToScheme, storagev1.AddToScheme)
 	if err := all.AddToScheme(scheme); err != nil {
 		return nil, fmt.Errorf("cannot make the scheme of the API: %w", err)
 	}

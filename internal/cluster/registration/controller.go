@@ -10,6 +10,7 @@ import (
 	"k8s.io/apimachinery/pkg/util/wait"
 
 	"nodelet.dev/nodelet/internal/apis/kubeclient"
+	"nodelet.dev/nodelet/internal/node/volumes/csi"
 	"nodelet.dev/nodelet/internal/telemetry/events"
 )
 
@@ -50,6 +51,8 @@ type Options struct {
 	Observe func(ctx context.Context, node *corev1.Node)
 	// Changed triggers an update before the next periodic one.
 	Changed <-chan struct{}
+	// Flush is like Changed, and sends the result of that update to the received channel, which must be buffered.
+	Flush <-chan chan<- error
 }
 
 // Description is what a node says about itself.
@@ -59,6 +62,8 @@ type Description struct {
 	Labels map[string]string
 	// Status is as Status returns it. Its conditions have a reason and a message each, and need no times.
 	Status corev1.NodeStatus
+	// Drivers are the registered CSI drivers.
+	Drivers []csi.Registered
 }
 
 // Controller keeps a Node and its Lease. Its methods are safe for concurrent use; Run is called once.
@@ -77,6 +82,7 @@ type Controller struct {
 	refused  []string          // names of labels that a node may not have by itself, as last told
 	status   problem
 	metadata problem
+	csiNode  csiNode
 }
 
 // New returns a Controller that does nothing yet.
@@ -86,6 +92,10 @@ func New(o Options) *Controller {
 		o: o, registered: make(chan struct{}),
 		status:   problem{target: on, reason: "NodeStatusUpdateFailed", action: "update the status of Node"},
 		metadata: problem{target: on, reason: "NodeLabelsUpdateFailed", action: "update the labels of Node"},
+		csiNode: csiNode{
+			problem: problem{target: on, reason: "CSINodeUpdateFailed", action: "publish the CSI drivers of Node"},
+			started: time.Now(), seen: map[string]bool{},
+		},
 	}
 }
 
@@ -111,8 +121,12 @@ func (c *Controller) Run(ctx context.Context) error {
 	})
 	began, wasReady := time.Now(), false
 	failing, starting := retries(), wait.Backoff{Duration: 100 * time.Millisecond, Factor: 1.5, Steps: 10, Cap: time.Second}
+	var flushes []chan<- error
 	for {
-		ready, err := c.update(ctx)
+		bound, cancel := context.WithTimeout(ctx, callTimeout)
+		now := c.o.Describe(bound)
+		cancel()
+		ready, err := c.update(ctx, now)
 		if ctx.Err() != nil {
 			return nil
 		}
@@ -122,7 +136,13 @@ func (c *Controller) Run(ctx context.Context) error {
 			c.o.Observe(bound, node)
 			cancel()
 		}
+		for _, result := range flushes {
+			result <- err
+		}
 		c.fresh = err == nil
+		if err == nil {
+			err = c.updateDrivers(ctx, now.Drivers)
+		}
 		wasReady = wasReady || ready
 		pause := computeEvery
 		switch {
@@ -134,11 +154,27 @@ func (c *Controller) Run(ctx context.Context) error {
 		if err == nil {
 			failing = retries()
 		}
-		select {
-		case <-ctx.Done():
+		if flushes = c.wait(ctx, pause); ctx.Err() != nil {
 			return nil
-		case <-c.o.Changed:
-		case <-time.After(pause):
+		}
+	}
+}
+
+// wait returns when the next update is due, with all flushes that it serves.
+func (c *Controller) wait(ctx context.Context, pause time.Duration) (flushes []chan<- error) {
+	select {
+	case <-ctx.Done():
+	case <-c.o.Changed:
+	case <-time.After(pause):
+	case result := <-c.o.Flush:
+		flushes = append(flushes, result)
+	}
+	for {
+		select {
+		case result := <-c.o.Flush:
+			flushes = append(flushes, result)
+		default:
+			return flushes
 		}
 	}
 }

@@ -39,6 +39,8 @@ type Input struct {
 	// DeclaredFeatures are names of feature gates of Kubernetes. The scheduler sends pods that need one only to nodes
 	// that declare it.
 	DeclaredFeatures []string
+	// VolumesInUse are the attachable volumes that may be mounted. The cluster does not detach them.
+	VolumesInUse []corev1.UniqueVolumeName
 }
 
 // Status returns what the Node says. The times of its conditions are left to Controller.
@@ -54,6 +56,7 @@ func Status(in Input) corev1.NodeStatus {
 		DeclaredFeatures: slices.Compact(slices.Sorted(slices.Values(in.DeclaredFeatures))), // the API server takes no others
 	}
 	out.Capacity[corev1.ResourcePods], out.Allocatable[corev1.ResourcePods] = pods, pods
+	out.VolumesInUse = slices.Sorted(slices.Values(in.VolumesInUse))
 	if in.Runtime.Name != "" {
 		out.NodeInfo.ContainerRuntimeVersion = in.Runtime.Name + "://" + in.Runtime.Version
 	}

@@ -14,11 +14,8 @@ import (
 	"k8s.io/apimachinery/pkg/util/wait"
 )
 
-// update looks at the node once and makes the cluster know it. It reports whether the cluster takes it for ready.
-func (c *Controller) update(ctx context.Context) (ready bool, err error) {
-	bound, cancel := context.WithTimeout(ctx, callTimeout)
-	now := c.o.Describe(bound)
-	cancel()
+// update writes a description to the Node, and reports whether the Node is ready.
+func (c *Controller) update(ctx context.Context, now Description) (ready bool, err error) {
 	labels := c.ownLabels(now.Labels)
 	before, err := c.read(ctx)
 	switch {

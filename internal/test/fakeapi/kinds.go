@@ -10,6 +10,7 @@ import (
 	coordinationv1 "k8s.io/api/coordination/v1"
 	corev1 "k8s.io/api/core/v1"
 	nodev1 "k8s.io/api/node/v1"
+	storagev1 "k8s.io/api/storage/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/apimachinery/pkg/runtime/schema"
@@ -52,6 +53,9 @@ func kinds() []kind {
 		{certificatesv1.SchemeGroupVersion.WithKind("ClusterTrustBundle"), "clustertrustbundles", false},
 		{certificatesv1.SchemeGroupVersion.WithKind("PodCertificateRequest"), "podcertificaterequests", true},
 		{nodev1.SchemeGroupVersion.WithKind("RuntimeClass"), "runtimeclasses", false},
+		{storagev1.SchemeGroupVersion.WithKind("CSIDriver"), "csidrivers", false},
+		{storagev1.SchemeGroupVersion.WithKind("CSINode"), "csinodes", false},
+		{storagev1.SchemeGroupVersion.WithKind("VolumeAttachment"), "volumeattachments", false},
 		{authenticationv1.SchemeGroupVersion.WithKind("TokenReview"), "tokenreviews", false},
 		{authorizationv1.SchemeGroupVersion.WithKind("SubjectAccessReview"), "subjectaccessreviews", false},
 	}
