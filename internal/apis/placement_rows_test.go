@@ -23,7 +23,7 @@ func TestPlacementRows(t *testing.T) {
 		{name: "this system", spec: "os: {name: linux}"},
 		{name: "another system", spec: "os: {name: windows}", refused: "spec.os"},
 		{name: "taints that it bears", spec: "tolerations: [{operator: Exists, effect: NoExecute}]", note: "spec.tolerations has no effect: a single node has no taints"},
-		{name: "an amount that only another node has", spec: "containers: [{name: a, image: b, resources: {limits: {example.com/gpu: 1}}}]", refused: "spec.containers[0].resources.limits[example.com/gpu] spec.containers[0].resources.requests[example.com/gpu]"},
+		{name: "an extended resource", spec: "containers: [{name: a, image: b, resources: {limits: {example.com/gpu: 1}}}]"},
 		{name: "huge pages", spec: "containers: [{name: a, image: b, resources: {limits: {hugepages-2Mi: 4Mi, memory: 1Gi}}}]"},
 		{name: "the usual scheduler", spec: "schedulerName: default-scheduler"},
 		{name: "another scheduler", spec: "schedulerName: mine", note: "spec.schedulerName" + placed},

@@ -12,8 +12,11 @@ import (
 func References(p *corev1.Pod) (configMaps, secrets, claims map[string]bool) {
 	configMaps, secrets, claims = map[string]bool{}, map[string]bool{}, map[string]bool{}
 	for i := range p.Spec.Volumes {
-		if c := p.Spec.Volumes[i].PersistentVolumeClaim; c != nil {
-			claims[c.ClaimName] = true
+		switch name, _, ok := pod.ClaimOf(p, &p.Spec.Volumes[i]); {
+		case ok && pod.FromCluster(p):
+			claims[pod.ResolvedClaimName(p, name)] = true
+		case ok:
+			claims[name] = true
 		}
 	}
 	podutil.VisitPodConfigmapNames(p, func(name string) bool { configMaps[name] = true; return true })

@@ -116,7 +116,7 @@ func TestValidateSidecarSet(t *testing.T) {
 		"a probe":                     {"containers: [{name: c, image: x, livenessProbe: {tcpSocket: {port: 0}}}]", "spec.containers[0].livenessProbe.tcpSocket.port: Invalid value: 0"},
 		"a probe of what ends":        {"initContainers: [{name: c, image: x, livenessProbe: {tcpSocket: {port: 1}}}]", "spec.initContainers[0].livenessProbe: Forbidden"},
 		"what this node does not do":  {"containers: [{name: c, image: x, volumeDevices: [{name: w, devicePath: /v}]}]\nvolumes: [{name: w, persistentVolumeClaim: {claimName: w}}]", "spec.containers[0].volumeDevices: Forbidden: not supported yet: block volumes"},
-		"a volume of a storage class": {one + "volumes: [{name: v, nfs: {server: a, path: /b}}]", "spec.volumes[0].nfs: Forbidden: not supported yet: storage plug-ins"},
+		"a volume of a storage class": {one + "volumes: [{name: v, fc: {wwids: [a]}}]", "spec.volumes[0].fc: Forbidden: not supported yet: storage plug-ins"},
 		"a rule of its own":           {"containers: [{name: c, image: x, podInjectPolicy: Middle}]", `spec.containers[0].podInjectPolicy: Unsupported value: "Middle"`},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -117,7 +117,7 @@ func IgnoredFields(object runtime.Object) []IgnoredField {
 
 // otherResources is why a resource is refused that is not in the list of those that
 // are done.
-const otherResources = "resources other than cpu, memory, ephemeral-storage and hugepages"
+const otherResources = "resources other than cpu, memory, ephemeral-storage, hugepages and extended resources"
 
 // walk visits every field that is set, and reports those whose rule is not
 // honoured.
@@ -151,9 +151,9 @@ func walkField(table map[string]rules, parent reflect.Value, f jsonField, r rule
 	if list, ok := reflect.TypeAssert[corev1.ResourceList](value); ok && r.support == honoured && f.name != "capacity" {
 		for name := range list {
 			switch _, huge := pod.HugepagesOf(name); {
-			case huge, name == corev1.ResourceCPU, name == corev1.ResourceMemory, name == corev1.ResourceEphemeralStorage:
+			case huge, pod.ExtendedResource(name), name == corev1.ResourceCPU, name == corev1.ResourceMemory, name == corev1.ResourceEphemeralStorage:
 			default:
-				report(path.Key(string(name)), rule{support: refused, reason: otherResources, ofCluster: pod.ExtendedResource(name)})
+				report(path.Key(string(name)), rule{support: refused, reason: otherResources})
 			}
 		}
 		return

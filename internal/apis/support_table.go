@@ -54,6 +54,7 @@ func podTable() map[string]rules {
 		"Volume":                            volumeRules(),
 		"EmptyDirVolumeSource":              emptyDirRules(),
 		"HostPathVolumeSource":              honours("path", "type"),
+		"NFSVolumeSource":                   honours("server", "path", "readOnly"),
 		"ImageVolumeSource":                 honours("reference", "pullPolicy"),
 		"PersistentVolumeClaimVolumeSource": honours("claimName", "readOnly"),
 		"ConfigMapVolumeSource":             honours("name", "items", "defaultMode", "defaultUser", "optional"),
@@ -160,7 +161,7 @@ func containerRules() rules {
 			"restartPolicyRules", "volumeMounts", "terminationMessagePath", "terminationMessagePolicy",
 			"imagePullPolicy", "securityContext", "stdin", "stdinOnce", "tty",
 			"livenessProbe", "readinessProbe", "startupProbe", "resizePolicy", "lifecycle", "envFrom"),
-		refuses("block volumes", "volumeDevices"),
+		needsCluster("block volumes", "volumeDevices"),
 	)
 }
 
@@ -174,9 +175,10 @@ func securityRules() rules {
 
 func volumeRules() rules {
 	return merge(
-		honours("name", "emptyDir", "hostPath", "configMap", "secret", "downwardAPI", "projected", "persistentVolumeClaim", "image"),
-		refuses("claims that live and die with a pod", "ephemeral"),
-		refuses("storage plug-ins", "csi", "nfs", "iscsi", "fc", "flexVolume", "gcePersistentDisk", "awsElasticBlockStore",
+		honours("name", "emptyDir", "hostPath", "configMap", "secret", "downwardAPI", "projected", "persistentVolumeClaim", "image", "nfs"),
+		needsCluster("generic ephemeral volumes, whose claims only a cluster creates", "ephemeral"),
+		needsCluster("CSI volumes without a cluster", "csi"),
+		refuses("storage plug-ins", "iscsi", "fc", "flexVolume", "gcePersistentDisk", "awsElasticBlockStore",
 			"gitRepo", "glusterfs", "rbd", "cinder", "cephfs", "flocker", "azureFile", "vsphereVolume", "quobyte",
 			"azureDisk", "photonPersistentDisk", "portworxVolume", "scaleIO", "storageos"),
 	)

@@ -8,6 +8,8 @@ import (
 	"github.com/stretchr/testify/require"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"nodelet.dev/nodelet/internal/pod"
 )
 
 // Every field of every kind is classified, and the table names none that
@@ -96,7 +98,7 @@ volumes:
 containers:
 - name: a
   image: b
-  resources: {limits: {cpu: 1, memory: 1Gi, ephemeral-storage: 1Gi, example.com/thing: 1}, requests: {example.com/thing: 1}}`, want: []string{"spec.containers[0].resources.limits[example.com/thing]", "spec.containers[0].resources.requests[example.com/thing]"}},
+  resources: {limits: {cpu: 1, memory: 1Gi, ephemeral-storage: 1Gi, example.com/thing: 1, kubernetes.io/thing: 1}, requests: {kubernetes.io/thing: 1}}`, want: []string{"spec.containers[0].resources.limits[kubernetes.io/thing]", "spec.containers[0].resources.requests[kubernetes.io/thing]"}},
 		{name: "values that mean nothing", spec: `
 containers: [{name: a, image: b, resizePolicy: [{resourceName: cpu, restartPolicy: NotRequired}], securityContext: {procMount: Default}}]
 hostUsers: true
@@ -168,4 +170,31 @@ func TestWithoutEffect(t *testing.T) {
 		"spec.serviceAccountName has no effect: only an API server has service accounts, so the pod gets no token",
 		"spec.nodeName has no effect: the pod is on this node because its manifest is",
 	}, WithoutEffect(Default(pod)))
+}
+
+func TestVolumesThatNeedCluster(t *testing.T) {
+	p := decodePod(t, `
+apiVersion: v1
+kind: Pod
+metadata: {name: p}
+spec:
+  containers: [{name: a, image: b, volumeDevices: [{name: e, devicePath: /dev/e}]}]
+  volumes:
+  - {name: c, csi: {driver: example.com}}
+  - {name: e, ephemeral: {volumeClaimTemplate: {spec: {volumeMode: Block}}}}
+  - {name: f, nfs: {server: files, path: /f, readOnly: true}}`)
+	var refused []string
+	for _, e := range Unsupported(p) {
+		refused = append(refused, e.Field)
+	}
+	require.ElementsMatch(t, []string{"spec.containers[0].volumeDevices", "spec.volumes[0].csi", "spec.volumes[1].ephemeral"}, refused)
+	p.Annotations = map[string]string{pod.SourceAnnotation: pod.ClusterSource}
+	require.Empty(t, Unsupported(p))
+}
+
+func TestMountOptionsApplyOnlyToNFS(t *testing.T) {
+	v := &corev1.PersistentVolume{Spec: corev1.PersistentVolumeSpec{MountOptions: []string{"hard"}}}
+	require.Len(t, WithoutEffect(v), 1)
+	v.Spec.NFS = &corev1.NFSVolumeSource{Server: "files", Path: "/"}
+	require.Empty(t, WithoutEffect(v))
 }

@@ -36,10 +36,13 @@ func validateVolume(v *corev1.PersistentVolume) field.ErrorList {
 // volumeTable is the part of the support table about PersistentVolumes.
 func volumeTable() map[string]rules {
 	spec := merge(
-		honours("capacity", "hostPath", "local", "accessModes", "claimRef", "storageClassName", "nodeAffinity"),
-		warns("mount the file system with these options on the machine", "mountOptions"),
+		honours("capacity", "hostPath", "local", "nfs", "accessModes", "claimRef", "storageClassName", "nodeAffinity"),
 		refuses("classes of attributes", "volumeAttributesClassName"),
 		rules{
+			"mountOptions": {
+				support: pointless, reason: "mount the file system with these options on the machine", warns: always,
+				accepts: acceptance{"those of an nfs volume", func(spec, _ reflect.Value) bool { return !spec.FieldByName("NFS").IsNil() }},
+			},
 			"volumeMode": {support: refused, reason: "block volumes", accepts: only(string(corev1.PersistentVolumeFilesystem))},
 			"persistentVolumeReclaimPolicy": {
 				support: pointless, reason: "the data of a volume is always retained", accepts: only(string(corev1.PersistentVolumeReclaimRetain)),

@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"strings"
 	"time"
@@ -10,8 +11,8 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
+	"k8s.io/component-helpers/storage/ephemeral"
 
-	"nodelet.dev/nodelet/internal/apis"
 	"nodelet.dev/nodelet/internal/apis/claims"
 	"nodelet.dev/nodelet/internal/apis/kubeclient"
 	"nodelet.dev/nodelet/internal/pod"
@@ -23,62 +24,99 @@ const claimRetry = 3 * time.Second
 // volumeRetry is how soon a PersistentVolume is read again that an administrator has to correct.
 const volumeRetry = 30 * time.Second
 
-// claimsOf returns the PersistentVolumeClaims that a pod refers to.
+// claimsOf returns the requests for the claims of a pod, by pod.ResolvedClaimName.
 func claimsOf(client *kubeclient.Client, p *corev1.Pod) asks[*corev1.PersistentVolumeClaim] {
-	_, _, names := apis.References(p)
 	out := asks[*corev1.PersistentVolumeClaim]{}
-	for name := range names {
-		key := types.NamespacedName{Namespace: p.Namespace, Name: name}
-		out[key] = func(ctx context.Context) (*corev1.PersistentVolumeClaim, time.Time, error) {
-			return findVolume(ctx, client, key)
+	for i := range p.Spec.Volumes {
+		v := &p.Spec.Volumes[i]
+		name, _, ok := pod.ClaimOf(p, v)
+		if !ok {
+			continue
+		}
+		if key := (types.NamespacedName{Namespace: p.Namespace, Name: pod.ResolvedClaimName(p, name)}); out[key] == nil || v.Ephemeral != nil {
+			out[key] = func(ctx context.Context) (*corev1.PersistentVolumeClaim, time.Time, error) {
+				return resolveClaim(ctx, client, p, name, v.Ephemeral != nil)
+			}
 		}
 	}
 	return out
 }
 
-// findVolume returns a claim that says where its volume is on the node, or why it is nowhere, and when to look again.
-func findVolume(
+// resolveClaim returns a claim whose annotations describe its volume, or why it cannot be mounted, and when to read it again.
+func resolveClaim(
+	ctx context.Context, client *kubeclient.Client, p *corev1.Pod, name string, mustOwn bool,
+) (out *corev1.PersistentVolumeClaim, again time.Time, _ error) {
+	marks := map[string]string{pod.SourceAnnotation: pod.ClusterSource}
+	out = &corev1.PersistentVolumeClaim{
+		ObjectMeta: metav1.ObjectMeta{Namespace: p.Namespace, Name: pod.ResolvedClaimName(p, name), Annotations: marks},
+	}
+	claim, volume, err := readClaim(ctx, client, types.NamespacedName{Namespace: p.Namespace, Name: name})
+	if err == nil && mustOwn {
+		if foreign := ephemeral.VolumeIsForPod(p, claim); foreign != nil {
+			err = unboundError(foreign.Error())
+		}
+	}
+	if unbound, is := errors.AsType[unboundError](err); is {
+		marks[pod.VolumeProblemAnnotation] = string(unbound)
+		return out, time.Now().Add(claimRetry), nil
+	}
+	if err != nil {
+		return nil, again, err
+	}
+	v := claims.VolumeOf(volume)
+	out.Spec.VolumeName = volume.Name
+	for annotation, value := range map[string]string{
+		pod.VolumePathAnnotation: v.Path, pod.VolumeOptionsAnnotation: v.Options, claims.GroupAnnotation: v.Group,
+		pod.VolumeProblemAnnotation: unusable(volume),
+	} {
+		if value != "" {
+			marks[annotation] = value
+		}
+	}
+	marks[pod.VolumeTypeAnnotation] = v.Type
+	if _, err := v.GroupID(); err != nil || v.Path != "" && marks[pod.VolumeProblemAnnotation] != "" {
+		again = time.Now().Add(volumeRetry)
+	}
+	return out, again, nil
+}
+
+// unusable returns why a PersistentVolume cannot be mounted, or "".
+func unusable(v *corev1.PersistentVolume) string {
+	switch s := v.Spec; {
+	case s.CSI != nil, s.NFS != nil:
+	case s.HostPath == nil && s.Local == nil:
+		return fmt.Sprintf("PersistentVolume %s has an unsupported type; nodelet supports csi, nfs, hostPath and local", v.Name)
+	case len(s.MountOptions) > 0:
+		return fmt.Sprintf("PersistentVolume %s: spec.mountOptions (%.200s) are not supported; "+
+			"mount the file system with these options on the node, and remove them from the volume", v.Name, strings.Join(s.MountOptions, ","))
+	}
+	return ""
+}
+
+// unboundError explains why a claim has no volume.
+type unboundError string
+
+func (e unboundError) Error() string { return string(e) }
+
+// readClaim returns a bound claim and its volume.
+func readClaim(
 	ctx context.Context, client *kubeclient.Client, key types.NamespacedName,
-) (found *corev1.PersistentVolumeClaim, again time.Time, err error) {
-	answer := func(annotation, format string, args ...any) *corev1.PersistentVolumeClaim {
-		marks := map[string]string{pod.SourceAnnotation: pod.ClusterSource, annotation: fmt.Sprintf(format, args...)}
-		return &corev1.PersistentVolumeClaim{ObjectMeta: metav1.ObjectMeta{Namespace: key.Namespace, Name: key.Name, Annotations: marks}}
-	}
-	const path, problem = pod.VolumePathAnnotation, pod.VolumeProblemAnnotation
-	never, later := time.Time{}, time.Now().Add(claimRetry)
-	var claim corev1.PersistentVolumeClaim
-	err = client.Core.Get().Namespace(key.Namespace).Resource("persistentvolumeclaims").Name(key.Name).Do(ctx).Into(&claim)
-	switch {
+) (*corev1.PersistentVolumeClaim, *corev1.PersistentVolume, error) {
+	claim, volume := &corev1.PersistentVolumeClaim{}, &corev1.PersistentVolume{}
+	switch err := client.Core.Get().Namespace(key.Namespace).Resource("persistentvolumeclaims").Name(key.Name).Do(ctx).Into(claim); {
 	case apierrors.IsNotFound(err):
-		return answer(problem, "PersistentVolumeClaim %s is not there", key), later, nil
+		return nil, nil, unboundError(fmt.Sprintf("PersistentVolumeClaim %s is not there", key))
 	case err != nil:
-		return nil, never, fmt.Errorf("cannot read PersistentVolumeClaim %s: %w", key, err)
+		return nil, nil, fmt.Errorf("cannot read PersistentVolumeClaim %s: %w", key, err)
 	case claim.Status.Phase != corev1.ClaimBound || claim.Spec.VolumeName == "":
-		return answer(problem, "PersistentVolumeClaim %s has no volume yet", key), later, nil
+		return nil, nil, unboundError(fmt.Sprintf("PersistentVolumeClaim %s has no volume yet", key))
 	}
-	var volume corev1.PersistentVolume
-	if err := client.Core.Get().Resource("persistentvolumes").Name(claim.Spec.VolumeName).Do(ctx).Into(&volume); err != nil {
-		return nil, never, fmt.Errorf("cannot read PersistentVolume %s of claim %s: %w", claim.Spec.VolumeName, key, err)
+	if err := client.Core.Get().Resource("persistentvolumes").Name(claim.Spec.VolumeName).Do(ctx).Into(volume); err != nil {
+		return nil, nil, fmt.Errorf("cannot read PersistentVolume %s of claim %s: %w", claim.Spec.VolumeName, key, err)
 	}
-	switch s := volume.Spec.PersistentVolumeSource; {
-	case s.HostPath != nil, s.Local != nil:
-		v := claims.VolumeOf(&volume)
-		found = answer(path, "%s", v.Path)
-		found.Annotations[pod.VolumeTypeAnnotation] = v.Type
-		if v.Group != "" {
-			found.Annotations[claims.GroupAnnotation] = v.Group
-		}
-		if options := volume.Spec.MountOptions; len(options) > 0 {
-			found.Annotations[problem] = fmt.Sprintf("PersistentVolume %s: spec.mountOptions (%.200s) are not supported; "+
-				"mount the file system with these options on the node, and remove them from the volume", volume.Name, strings.Join(options, ","))
-		}
-		if _, err := v.GroupID(); err != nil || found.Annotations[problem] != "" {
-			again = time.Now().Add(volumeRetry)
-		}
-		return found, again, nil
-	case s.CSI != nil:
-		return answer(problem, "PersistentVolume %s is of the CSI driver %s; nodelet has only volumes of kind hostPath and local",
-			volume.Name, s.CSI.Driver), never, nil
+	if ref := volume.Spec.ClaimRef; ref != nil && ref.UID != claim.UID {
+		return nil, nil, unboundError(fmt.Sprintf("PersistentVolume %s of claim %s is bound to another claim, with UID %q",
+			volume.Name, key, ref.UID))
 	}
-	return answer(problem, "PersistentVolume %s is neither of kind hostPath nor local", volume.Name), never, nil
+	return claim, volume, nil
 }

@@ -40,3 +40,63 @@ func TestClaimCarriesGroupAndRefusesMountOptions(t *testing.T) {
 		require.Empty(s, delivered()[pod.VolumeProblemAnnotation])
 	})
 }
+
+// claim returns the annotations of a claim as it is delivered to a pod.
+func (s *stage) claim(podName, name string) map[string]string {
+	s.Helper()
+	for _, c := range objects.Of[*corev1.PersistentVolumeClaim](s.set().Objects) {
+		if c.Name == pod.ResolvedClaimName(s.pod(podName), name) {
+			return c.Annotations
+		}
+	}
+	require.FailNow(s, "the claim is not delivered", name)
+	return nil
+}
+
+// bind creates a claim that is bound to a new hostPath volume at /VOLUME.
+func (s *stage) bind(name, volume string, owners ...metav1.OwnerReference) *corev1.PersistentVolumeClaim {
+	claim := &corev1.PersistentVolumeClaim{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: name, OwnerReferences: owners}}
+	s.api.Create(claim)
+	s.api.Create(&corev1.PersistentVolume{ObjectMeta: metav1.ObjectMeta{Name: volume}, Spec: corev1.PersistentVolumeSpec{
+		PersistentVolumeSource: corev1.PersistentVolumeSource{HostPath: &corev1.HostPathVolumeSource{Path: "/" + volume}},
+		ClaimRef:               &corev1.ObjectReference{UID: claim.UID},
+	}})
+	s.api.Update(claim, func() { claim.Spec.VolumeName, claim.Status.Phase = volume, corev1.ClaimBound })
+	return claim
+}
+
+func TestRecreatedClaimHasItsNewVolume(t *testing.T) {
+	onStage(t, nil, func(s *stage) {
+		claim := s.bind("data", "old")
+		s.api.Create(with("first", fromClaim("data")))
+		s.settle()
+		s.api.DeleteNow(claim)
+		claim = s.bind("data", "new")
+		s.api.Create(with("second", fromClaim("data")))
+		s.settle()
+		require.Equal(s, "/old", s.claim("first", "data")[pod.VolumePathAnnotation])
+		require.Equal(s, "/new", s.claim("second", "data")[pod.VolumePathAnnotation])
+
+		s.api.Update(claim, func() { claim.Spec.VolumeName = "old" })
+		s.api.Create(with("third", fromClaim("data")))
+		s.settle()
+		require.Contains(s, s.claim("third", "data")[pod.VolumeProblemAnnotation], "PersistentVolume old of claim shop/data is bound to another claim")
+	})
+}
+
+func TestEphemeralClaimMustBelongToItsPod(t *testing.T) {
+	onStage(t, nil, func(s *stage) {
+		foreign := s.bind("web-scratch", "foreign")
+		p := newPod("web")
+		p.Spec.Volumes = []corev1.Volume{{Name: "scratch", VolumeSource: corev1.VolumeSource{Ephemeral: &corev1.EphemeralVolumeSource{}}}}
+		s.api.Create(p)
+		s.settle()
+		require.Contains(s, s.claim("web", "web-scratch")[pod.VolumeProblemAnnotation], "was not created for pod shop/web")
+		require.Empty(s, s.claim("web", "web-scratch")[pod.VolumePathAnnotation])
+
+		s.api.DeleteNow(foreign)
+		s.bind("web-scratch", "own", *metav1.NewControllerRef(p, corev1.SchemeGroupVersion.WithKind("Pod")))
+		s.settle()
+		require.Equal(s, "/own", s.claim("web", "web-scratch")[pod.VolumePathAnnotation])
+	})
+}

@@ -163,7 +163,8 @@ func TestClaims(t *testing.T) {
 		"host":  {HostPath: &corev1.HostPathVolumeSource{Path: "/data/host"}},
 		"local": {Local: &corev1.LocalVolumeSource{Path: "/data/local"}},
 		"csi":   {CSI: &corev1.CSIPersistentVolumeSource{Driver: "disks.example.com"}},
-		"nfs":   {NFS: &corev1.NFSVolumeSource{Server: "files"}},
+		"nfs":   {NFS: &corev1.NFSVolumeSource{Server: "files", Path: "/a"}},
+		"rbd":   {RBD: &corev1.RBDPersistentVolumeSource{}},
 	}
 	onStage(t, func(s *stage) {
 		for name, from := range volumes {
@@ -174,9 +175,9 @@ func TestClaims(t *testing.T) {
 			s.api.Create(with(name, fromClaim(name)))
 		}
 	}, func(s *stage) {
-		require.Equal(s, "csi host local nfs", names(s.set()))
+		require.Equal(s, "csi host local nfs rbd", names(s.set()))
 		require.Len(s, objects.Of[*corev1.PersistentVolumeClaim](s.set().Objects), len(volumes))
-		require.Equal(s, "PersistentVolumeClaim shop/csi has no volume yet", objects.Of[*corev1.PersistentVolumeClaim](s.set().Objects)[0].Annotations[pod.VolumeProblemAnnotation])
+		require.Equal(s, "PersistentVolumeClaim shop/csi has no volume yet", s.claim("csi", "csi")[pod.VolumeProblemAnnotation])
 		count := len(s.sets())
 		s.settle()
 		require.Equal(s, count, len(s.sets()), "a claim that waits on is no news")
@@ -186,13 +187,13 @@ func TestClaims(t *testing.T) {
 		}
 		s.settle()
 		got := map[string]string{}
-		for _, c := range objects.Of[*corev1.PersistentVolumeClaim](s.set().Objects) {
-			got[c.Name] = c.Annotations[pod.VolumePathAnnotation] + c.Annotations[pod.VolumeProblemAnnotation]
+		for name := range volumes {
+			c := s.claim(name, name)
+			got[name] = c[pod.VolumeTypeAnnotation] + " " + c[pod.VolumePathAnnotation] + c[pod.VolumeProblemAnnotation]
 		}
 		require.Equal(s, map[string]string{
-			"host": "/data/host", "local": "/data/local",
-			"csi": "PersistentVolume volume-csi is of the CSI driver disks.example.com; nodelet has only volumes of kind hostPath and local",
-			"nfs": "PersistentVolume volume-nfs is neither of kind hostPath nor local",
+			"host": " /data/host", "local": "Local /data/local", "csi": "CSI ", "nfs": "NFS files:/a",
+			"rbd": " PersistentVolume volume-rbd has an unsupported type; nodelet supports csi, nfs, hostPath and local",
 		}, got)
 	})
 }

@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	corev1 "k8s.io/api/core/v1"
+	"k8s.io/component-helpers/storage/ephemeral"
 )
 
 // HasContent reports whether a pod has volumes that are filled from objects or from
@@ -12,4 +13,24 @@ func HasContent(spec *corev1.PodSpec) bool {
 	return slices.ContainsFunc(spec.Volumes, func(v corev1.Volume) bool {
 		return v.ConfigMap != nil || v.Secret != nil || v.DownwardAPI != nil || v.Projected != nil
 	})
+}
+
+// VolumeOptionsAnnotation holds, on a claim that the cluster source delivers, the mount options of its NFS volume.
+const VolumeOptionsAnnotation = "nodelet.dev/volume-options"
+
+// ClaimOf returns the claim behind a persistentVolumeClaim volume or a generic ephemeral volume.
+func ClaimOf(p *corev1.Pod, v *corev1.Volume) (name string, readOnly, ok bool) {
+	switch {
+	case v.PersistentVolumeClaim != nil:
+		return v.PersistentVolumeClaim.ClaimName, v.PersistentVolumeClaim.ReadOnly, true
+	case v.Ephemeral != nil:
+		return ephemeral.VolumeClaimName(p, v), false, true
+	}
+	return "", false, false
+}
+
+// ResolvedClaimName returns the name under which the cluster source delivers a claim to one pod. Each pod has its own
+// copy, because a claim can be deleted and created again with another volume.
+func ResolvedClaimName(p *corev1.Pod, claim string) string {
+	return "claim:" + string(p.UID) + ":" + claim
 }

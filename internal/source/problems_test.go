@@ -25,7 +25,7 @@ func TestSeverities(t *testing.T) {
 	for _, tt := range []struct{ severity, message, text string }{
 		{"", "", volume("hostPath: {path: /d}, storageClassName: nodelet.dev/local")},
 		{"", "", volume("local: {path: /d}, nodeAffinity: {required: {nodeSelectorTerms: [{matchExpressions: [{key: a, operator: Exists}]}]}}")},
-		{"error", "nfs volumes", volume("nfs: {server: s, path: /d}")},
+		{"error", "fc volumes", volume("fc: {wwids: [d]}")},
 		{"error", "block volumes", volume("hostPath: {path: /d}, volumeMode: Block")},
 		{"error", "absolute path", volume("hostPath: {path: d}")},
 		{"note", "always retained", volume("hostPath: {path: /d}, persistentVolumeReclaimPolicy: Delete")},
@@ -93,7 +93,7 @@ func TestProblemLimitHidesNoWarningOrVolume(t *testing.T) {
 	for i := range problemsMax + 5 {
 		b.WriteString("---\n{}\n" + document("v1", "Service", fmt.Sprint("s", i), "ports: [{port: 1}], externalIPs: [192.0.2.1]"))
 	}
-	b.WriteString(document("v1", "PersistentVolume", "v", volumeSpec+"nfs: {server: s, path: /d}") + document("networking.k8s.io/v1", "NetworkPolicy", "a", ""))
+	b.WriteString(document("v1", "PersistentVolume", "v", volumeSpec+"fc: {wwids: [d]}") + document("networking.k8s.io/v1", "NetworkPolicy", "a", ""))
 	problems := Parse("/m", []byte(b.String())).Problems
 	require.Contains(t, messages(problems), "and 5 more warnings")
 	require.Contains(t, messages(problems), "NetworkPolicy a: not enforced")

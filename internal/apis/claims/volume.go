@@ -12,11 +12,14 @@ import (
 // Volume is a PersistentVolume on this machine. Its JSON form is stored.
 type Volume struct {
 	Name string `json:"name"`
+	// Path is on the host, except for TypeNFS, where it is SERVER:PATH, and TypeCSI, which has none.
 	Path string `json:"path"`
-	// Type is TypeLocal, TypeUnknown, or the type of a hostPath volume.
+	// Type is one of the constants below, or the type of a hostPath volume.
 	Type string `json:"type,omitempty"`
 	// Group is the value of GroupAnnotation.
 	Group string `json:"group,omitempty"`
+	// Options are the mount options of an NFS volume, separated by commas.
+	Options string `json:"options,omitempty"`
 }
 
 // GroupAnnotation names a supplemental group for the pods that mount a PersistentVolume.
@@ -39,9 +42,13 @@ const (
 	TypeLocal = "Local"
 	// TypeUnknown is a volume of a cluster that was stored without its type. Its path must exist.
 	TypeUnknown = "Unknown"
+	// TypeNFS is mounted once per pod.
+	TypeNFS = "NFS"
+	// TypeCSI is mounted by its driver.
+	TypeCSI = "CSI"
 )
 
-// VolumeOf returns the location of a hostPath or local volume, and the zero value for any other.
+// VolumeOf returns the location of a volume, and the zero value for an unsupported type.
 func VolumeOf(v *corev1.PersistentVolume) Volume {
 	group := v.Annotations[GroupAnnotation]
 	switch s := v.Spec.PersistentVolumeSource; {
@@ -49,6 +56,16 @@ func VolumeOf(v *corev1.PersistentVolume) Volume {
 		return Volume{Name: v.Name, Path: s.HostPath.Path, Type: string(ptr.Deref(s.HostPath.Type, "")), Group: group}
 	case s.Local != nil:
 		return Volume{Name: v.Name, Path: s.Local.Path, Type: TypeLocal, Group: group}
+	case s.NFS != nil:
+		options := v.Spec.MountOptions
+		if legacy := v.Annotations[corev1.MountOptionAnnotation]; legacy != "" { // it takes precedence, as with the kubelet
+			options = []string{legacy}
+		}
+		out := NFSVolume(v.Name, s.NFS, options)
+		out.Group = group
+		return out
+	case s.CSI != nil:
+		return Volume{Name: v.Name, Type: TypeCSI, Group: group}
 	}
 	return Volume{}
 }

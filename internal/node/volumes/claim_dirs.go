@@ -13,6 +13,8 @@ import (
 	"golang.org/x/sys/unix"
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/apimachinery/pkg/util/validation"
+
+	"nodelet.dev/nodelet/internal/apis/claims"
 )
 
 // removedDir holds the data of deleted claims until Sweep has erased it. No namespace has this name.
@@ -131,6 +133,9 @@ func (s *ClaimStore) Sweep(ctx context.Context) error {
 
 // Size returns the disk space that the data of a claim takes.
 func (c Claim) Size(ctx context.Context) (int64, error) {
+	if c.Volume.Type == claims.TypeNFS {
+		return 0, errors.New("an NFS export is not measured")
+	}
 	if c.Volume.Path == "" && !exists(c.Path) { // the first pod creates the directory
 		return 0, nil
 	}

@@ -10,6 +10,7 @@ import (
 	"slices"
 
 	corev1 "k8s.io/api/core/v1"
+	podutil "k8s.io/kubernetes/pkg/api/v1/pod"
 
 	"nodelet.dev/nodelet/internal/apis/claims"
 	"nodelet.dev/nodelet/internal/pod"
@@ -29,54 +30,93 @@ func (cp claimPlugin) setUp(ctx context.Context, p *corev1.Pod, v *corev1.Volume
 // source prepares the storage of a claim and returns its host path. It also runs before each container is created:
 // the disk may have been unmounted since, and the runtime would create the missing path.
 func (cp claimPlugin) source(ctx context.Context, p *corev1.Pod, v *corev1.Volume) (source, error) {
-	key := pod.Refer(p, v.PersistentVolumeClaim.ClaimName)
+	name, readOnly, _ := pod.ClaimOf(p, v)
 	mark := filepath.Join(cp.PodDir(p.UID), volumesDir, marksDir, v.Name)
 	first := !exists(mark)
-	volume, problem := cp.locate(key, first)
+	volume, problem := cp.locate(p, name, first)
 	if problem != "" {
 		return source{}, pod.Errorf(pod.ClassMissing, ReasonFailedMount, "cannot set up volume %q: %s", v.Name, problem)
 	}
 	if _, err := volume.GroupID(); err != nil && first {
-		return source{}, failed(v.Name, "the PersistentVolume of claim %s: %w", key, err)
+		return source{}, failed(v.Name, "the PersistentVolume of claim %s: %w", pod.Refer(p, name), err)
 	}
-	// fsGroup applies once per pod, so that modes set by its containers survive: databases and ssh refuse keys that a
-	// group can read. As with the kubelet, it never applies to a hostPath volume, or to a local one that another pod uses.
-	path, applyGroup := volume.Path, false
-	if path == "" {
-		path = cp.Claims.dir(key.NamespacedName)
-		created, err := cp.Claims.createDir(path)
-		if err != nil {
-			return source{}, failed(v.Name, "cannot create its directory: %w", err)
+	var path string
+	var err error
+	switch {
+	case volume.Type == claims.TypeCSI:
+		err = failed(v.Name, "PersistentVolume %s needs a CSI driver", volume.Name)
+	case usedAsDevice(p, v):
+		err = failed(v.Name, "volumeDevices needs a CSI volume, and PersistentVolume %s of claim %s is not one", volume.Name, pod.Refer(p, name))
+	case volume.Type == claims.TypeNFS:
+		if inline, exists := findVolume(&p.Spec, volume.Name); exists && inline.NFS != nil { // both would have one mount point
+			volume.Name = "pv~" + volume.Name
 		}
-		applyGroup = first || created
-	} else if err := checkVolume(v.Name, volume); err != nil {
+		path, err = nfsPlugin(cp).mount(ctx, p, v.Name, volume)
+	default:
+		path, err = cp.directory(ctx, p, v, volume, first)
+	}
+	if err != nil {
 		return source{}, err
 	}
 	if volume.Type == claims.TypeLocal {
-		applyGroup = first && !cp.usedByOthers(p, path)
 		mark = filepath.Join(mark, digest(path), digest(pod.KeyOf(p).String()))
-	}
-	if group := fsGroup(p); group != nil && applyGroup && !v.PersistentVolumeClaim.ReadOnly {
-		if err := giveToGroup(ctx, path, *group, p.Spec.SecurityContext.FSGroupChangePolicy); err != nil {
-			return source{}, failed(v.Name, "cannot give it to group %d: %w", *group, err)
-		}
 	}
 	if err := os.MkdirAll(mark, dirMode); err != nil {
 		return source{}, failed(v.Name, "cannot record that it is set up: %w", err)
 	}
-	return source{path: path, readOnly: v.PersistentVolumeClaim.ReadOnly}, nil
+	return source{path: path, readOnly: readOnly}, nil
+}
+
+func usedAsDevice(p *corev1.Pod, v *corev1.Volume) bool {
+	return !podutil.VisitContainers(&p.Spec, podutil.AllContainers, func(c *corev1.Container, _ podutil.ContainerType) bool {
+		return !slices.ContainsFunc(c.VolumeDevices, func(d corev1.VolumeDevice) bool { return d.Name == v.Name })
+	})
+}
+
+// directory prepares a claim whose data is in a directory of the host.
+func (cp claimPlugin) directory(ctx context.Context, p *corev1.Pod, v *corev1.Volume, volume claims.Volume, first bool) (string, error) {
+	name, readOnly, _ := pod.ClaimOf(p, v)
+	// fsGroup applies once per pod, so that modes set by its containers survive: databases and ssh refuse keys that a
+	// group can read. As with the kubelet, it never applies to a hostPath volume, or to a local one that another pod uses.
+	path, applyGroup := volume.Path, false
+	if path == "" {
+		path = cp.Claims.dir(pod.Refer(p, name).NamespacedName)
+		created, err := cp.Claims.createDir(path)
+		if err != nil {
+			return "", failed(v.Name, "cannot create its directory: %w", err)
+		}
+		applyGroup = first || created
+	} else if err := checkVolume(v.Name, volume); err != nil {
+		return "", err
+	}
+	if volume.Type == claims.TypeLocal {
+		applyGroup = first && !cp.usedByOthers(p, path)
+	}
+	if group := fsGroup(p); group != nil && applyGroup && !readOnly {
+		if err := giveToGroup(ctx, path, *group, p.Spec.SecurityContext.FSGroupChangePolicy); err != nil {
+			return "", failed(v.Name, "cannot give it to group %d: %w", *group, err)
+		}
+	}
+	return path, nil
 }
 
 // locate returns the volume of a claim, which is zero for its own directory, or why the pod must wait. first is false for
 // a pod that already uses the claim.
-func (cp claimPlugin) locate(key pod.ObjectKey, first bool) (volume claims.Volume, problem string) {
-	o, held := cp.objects.Claim(key)
+func (cp claimPlugin) locate(p *corev1.Pod, name string, first bool) (volume claims.Volume, problem string) {
+	key := pod.Refer(p, name)
+	o, held := cp.objects.Claim(pod.Refer(p, pod.ResolvedClaimName(p, name)))
+	if !held { // a standalone claim, or a cluster's claim that an earlier release stored
+		o, held = cp.objects.Claim(key)
+	}
 	if key.Cluster && held {
 		kind, known := o.Annotations[pod.VolumeTypeAnnotation]
 		if !known {
 			kind = claims.TypeUnknown
 		}
-		volume = claims.Volume{Path: o.Annotations[pod.VolumePathAnnotation], Type: kind, Group: o.Annotations[claims.GroupAnnotation]}
+		volume = claims.Volume{
+			Name: o.Spec.VolumeName, Path: o.Annotations[pod.VolumePathAnnotation], Type: kind,
+			Group: o.Annotations[claims.GroupAnnotation], Options: o.Annotations[pod.VolumeOptionsAnnotation],
+		}
 		if volume.Path != "" && !first {
 			return volume, "" // an unsupported setting holds only new pods
 		}

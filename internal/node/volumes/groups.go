@@ -14,10 +14,11 @@ func (m *Manager) WithVolumeGroups(p *corev1.Pod) *corev1.Pod {
 	out := p
 	for i := range p.Spec.Volumes {
 		v := &p.Spec.Volumes[i]
-		if v.PersistentVolumeClaim == nil || isUnused(p, v) {
+		name, _, isClaim := pod.ClaimOf(p, v)
+		if !isClaim || isUnused(p, v) {
 			continue
 		}
-		volume, _ := claimPlugin{m.host}.locate(pod.Refer(p, v.PersistentVolumeClaim.ClaimName), false)
+		volume, _ := claimPlugin{m.host}.locate(p, name, false)
 		group, err := volume.GroupID()
 		if err != nil || group == nil { // SetUp reports the error
 			continue

@@ -5,6 +5,7 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
+	"nodelet.dev/nodelet/internal/apis/claims"
 	"nodelet.dev/nodelet/internal/pod"
 )
 
@@ -12,6 +13,7 @@ import (
 type MountedClaim struct{ Name, Path string }
 
 // ClusterClaims returns the cluster's claims that are set up for a pod, by volume name. It does not access their storage.
+// NFS claims are left out: a statfs that hangs on an unreachable server would keep the mount busy.
 func (m *Manager) ClusterClaims(p *corev1.Pod) map[string]MountedClaim {
 	if !pod.FromCluster(p) {
 		return nil
@@ -19,11 +21,11 @@ func (m *Manager) ClusterClaims(p *corev1.Pod) map[string]MountedClaim {
 	out := map[string]MountedClaim{}
 	for i := range p.Spec.Volumes {
 		v := &p.Spec.Volumes[i]
-		if v.PersistentVolumeClaim == nil || !exists(filepath.Join(m.PodDir(p.UID), volumesDir, marksDir, v.Name)) {
+		name, _, isClaim := pod.ClaimOf(p, v)
+		if !isClaim || !exists(filepath.Join(m.PodDir(p.UID), volumesDir, marksDir, v.Name)) {
 			continue
 		}
-		name := v.PersistentVolumeClaim.ClaimName
-		if volume, problem := (claimPlugin{m.host}).locate(pod.Refer(p, name), false); problem == "" {
+		if volume, problem := (claimPlugin{m.host}).locate(p, name, false); problem == "" && volume.Type != claims.TypeNFS {
 			out[v.Name] = MountedClaim{Name: name, Path: volume.Path}
 		}
 	}

@@ -40,7 +40,8 @@ func volumeTypes(h *host) []volumeType {
 		{hostPathPlugin{}, func(v *corev1.Volume) bool { return v.HostPath != nil }, nil},
 		{emptyDirPlugin{h}, isEmptyDir, []string{emptyDirs}},
 		{contentPlugin{h}, hasContent, contentDirs()},
-		{claimPlugin{h}, func(v *corev1.Volume) bool { return v.PersistentVolumeClaim != nil }, nil},
+		{nfsPlugin{h}, func(v *corev1.Volume) bool { return v.NFS != nil }, []string{nfsDir}},
+		{claimPlugin{h}, func(v *corev1.Volume) bool { return v.PersistentVolumeClaim != nil || v.Ephemeral != nil }, nil},
 	}
 }
 

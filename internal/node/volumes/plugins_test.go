@@ -26,13 +26,13 @@ func (s scratchPlugin) source(context.Context, *corev1.Pod, *corev1.Volume) (sou
 func TestListedPluginIsSetUpAndMounted(t *testing.T) {
 	m, dir := New(Options{Root: t.TempDir()}), filepath.Join(t.TempDir(), "scratch")
 	p := &corev1.Pod{Spec: corev1.PodSpec{
-		Volumes:    []corev1.Volume{{Name: "data", VolumeSource: corev1.VolumeSource{NFS: &corev1.NFSVolumeSource{}}}},
+		Volumes:    []corev1.Volume{{Name: "data", VolumeSource: corev1.VolumeSource{ISCSI: &corev1.ISCSIVolumeSource{}}}},
 		Containers: []corev1.Container{{Name: "main", VolumeMounts: []corev1.VolumeMount{{Name: "data", MountPath: "/data"}}}},
 	}}
 	p.UID = "1"
 	require.ErrorContains(t, m.SetUp(t.Context(), p), "its kind is not supported")
 
-	m.types = append(m.types, volumeType{scratchPlugin{dir}, func(v *corev1.Volume) bool { return v.NFS != nil }, []string{"scratch"}})
+	m.types = append(m.types, volumeType{scratchPlugin{dir}, func(v *corev1.Volume) bool { return v.ISCSI != nil }, []string{"scratch"}})
 	require.NoError(t, m.SetUp(t.Context(), p))
 	require.DirExists(t, dir)
 	mounts, err := m.Mounts(t.Context(), Request{Pod: p, Container: "main"})

@@ -1,0 +1,158 @@
+package cluster
+
+import (
+	"context"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"net/http"
+	"slices"
+
+	authenticationv1 "k8s.io/api/authentication/v1"
+	corev1 "k8s.io/api/core/v1"
+	storagev1 "k8s.io/api/storage/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	"k8s.io/apimachinery/pkg/types"
+
+	"nodelet.dev/nodelet/internal/apis/kubeclient"
+	"nodelet.dev/nodelet/internal/node/volumes/csi"
+)
+
+// Storage implements csi.Cluster with the requests that the Node authorizer allows. It is safe for concurrent use.
+type Storage struct {
+	// Flush requests an update of the Node's status; see registration.Options.
+	Flush chan chan<- error
+
+	name      string
+	node      func() *corev1.Node
+	connected chan struct{} // closed once client is set
+	client    *kubeclient.Client
+}
+
+// NewStorage returns the Storage of a node, which is offline until Connect. node returns the Node as last written.
+func NewStorage(name string, node func() *corev1.Node) *Storage {
+	return &Storage{Flush: make(chan chan<- error), name: name, node: node, connected: make(chan struct{})}
+}
+
+// Connect sets the client. It is called once.
+func (s *Storage) Connect(client *kubeclient.Client) {
+	s.client = client
+	close(s.connected)
+}
+
+// call runs requests with a timeout, and wraps csi.ErrOffline around a failure that says nothing about the object.
+func (s *Storage) call(ctx context.Context, requests func(context.Context) error) (err error) {
+	bound, cancel := context.WithTimeout(ctx, callTimeout)
+	defer cancel()
+	select {
+	case <-s.connected:
+		err = requests(bound)
+	case <-bound.Done():
+		err = fmt.Errorf("the node has no credentials yet: %w", bound.Err())
+	}
+	if err != nil && ctx.Err() == nil && unreachable(err) {
+		return fmt.Errorf("%w: %w", csi.ErrOffline, err)
+	}
+	return err
+}
+
+// unreachable counts expired credentials too: a machine that was switched off for long has them.
+func unreachable(err error) bool {
+	if status, answered := errors.AsType[*apierrors.StatusError](err); answered {
+		code := status.ErrStatus.Code
+		return code >= http.StatusInternalServerError || code == http.StatusUnauthorized || code == http.StatusTooManyRequests
+	}
+	_, unbound := errors.AsType[unboundError](err)
+	return !unbound
+}
+
+// Claim implements csi.Cluster.
+func (s *Storage) Claim(
+	ctx context.Context, key types.NamespacedName,
+) (claim *corev1.PersistentVolumeClaim, volume *corev1.PersistentVolume, err error) {
+	err = s.call(ctx, func(ctx context.Context) (err error) {
+		claim, volume, err = readClaim(ctx, s.client, key)
+		return err
+	})
+	return claim, volume, err
+}
+
+// Driver implements csi.Cluster.
+func (s *Storage) Driver(ctx context.Context, name string) (*storagev1.CSIDriver, error) {
+	driver := &storagev1.CSIDriver{}
+	switch err := s.call(ctx, func(ctx context.Context) error {
+		return s.client.Storage.Get().Resource("csidrivers").Name(name).Do(ctx).Into(driver)
+	}); {
+	case apierrors.IsNotFound(err):
+		return nil, nil
+	case err != nil:
+		return nil, fmt.Errorf("cannot read CSIDriver %s: %w", name, err)
+	}
+	return driver, nil
+}
+
+// Attachment implements csi.Cluster. A node may neither list nor watch attachments, so it derives the name as the
+// attach/detach controller does.
+func (s *Storage) Attachment(ctx context.Context, driver, handle string) (*storagev1.VolumeAttachment, error) {
+	name, attachment := fmt.Sprintf("csi-%x", sha256.Sum256([]byte(handle+driver+s.name))), &storagev1.VolumeAttachment{}
+	switch err := s.call(ctx, func(ctx context.Context) error {
+		return s.client.Storage.Get().Resource("volumeattachments").Name(name).Do(ctx).Into(attachment)
+	}); {
+	case apierrors.IsNotFound(err), apierrors.IsForbidden(err): // the Node authorizer forbids one that does not exist
+		return nil, nil
+	case err != nil:
+		return nil, fmt.Errorf("cannot read VolumeAttachment %s: %w", name, err)
+	}
+	return attachment, nil
+}
+
+// Secret implements csi.Cluster.
+func (s *Storage) Secret(ctx context.Context, key types.NamespacedName) (map[string]string, error) {
+	var secret corev1.Secret
+	if err := s.call(ctx, func(ctx context.Context) error {
+		return s.client.Core.Get().Namespace(key.Namespace).Resource("secrets").Name(key.Name).Do(ctx).Into(&secret)
+	}); err != nil {
+		return nil, fmt.Errorf("cannot read Secret %s: %w", key, err)
+	}
+	data := make(map[string]string, len(secret.Data))
+	for name, value := range secret.Data {
+		data[name] = string(value)
+	}
+	return data, nil
+}
+
+// Token implements csi.Cluster.
+func (s *Storage) Token(
+	ctx context.Context, p *corev1.Pod, request storagev1.TokenRequest,
+) (token authenticationv1.TokenRequestStatus, err error) {
+	err = s.call(ctx, func(ctx context.Context) (err error) {
+		token, _, err = requestToken(ctx, s.client, p,
+			&corev1.ServiceAccountTokenProjection{Audience: request.Audience, ExpirationSeconds: request.ExpirationSeconds})
+		return err
+	})
+	return token, err
+}
+
+// AwaitInUse implements csi.Cluster. It waits for an update that starts after the call: the Node may list the volume
+// only because an update that removes it is still in flight.
+func (s *Storage) AwaitInUse(ctx context.Context, name corev1.UniqueVolumeName) error {
+	err := s.call(ctx, func(ctx context.Context) error {
+		result := make(chan error, 1)
+		for flush := s.Flush; ; flush = nil {
+			select {
+			case flush <- result:
+			case err := <-result:
+				return err
+			case <-ctx.Done():
+				return ctx.Err()
+			}
+		}
+	})
+	if node := s.node(); err == nil && (node == nil || !slices.Contains(node.Status.VolumesInUse, name)) {
+		err = errors.New("the update did not list it")
+	}
+	if err != nil {
+		return fmt.Errorf("cannot add %s to status.volumesInUse of Node %s: %w", name, s.name, err)
+	}
+	return nil
+}

@@ -1,0 +1,102 @@
+package volumes
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"syscall"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+
+	"nodelet.dev/nodelet/internal/apis/claims"
+)
+
+// nfsDir is the kubelet's directory for NFS mounts, below the volumes of a pod.
+const nfsDir = "kubernetes.io~nfs"
+
+const (
+	nfsTimeout     = time.Minute
+	nfsOutputBytes = 1024
+)
+
+// nfsPlugin mounts NFS exports with mount(8), whose helper resolves the server and negotiates the protocol version.
+// It never accesses a mounted export: that blocks while the server is unreachable.
+type nfsPlugin struct{ *host }
+
+func (np nfsPlugin) setUp(ctx context.Context, p *corev1.Pod, v *corev1.Volume) error {
+	_, err := np.source(ctx, p, v)
+	return err
+}
+
+func (np nfsPlugin) source(ctx context.Context, p *corev1.Pod, v *corev1.Volume) (source, error) {
+	path, err := np.mount(ctx, p, v.Name, claims.NFSVolume(v.Name, v.NFS, nil))
+	return source{path: path, readOnly: v.NFS.ReadOnly}, err
+}
+
+// mount returns the mount point of an export. It checks the mount table on each call, so that no container gets the bare directory.
+func (np nfsPlugin) mount(ctx context.Context, p *corev1.Pod, volume string, export claims.Volume) (string, error) {
+	dir := filepath.Join(np.PodDir(p.UID), volumesDir, nfsDir)
+	target := filepath.Join(dir, export.Name)
+	if err := errors.Join(claims.CheckExport(export.Path), os.MkdirAll(dir, dirMode)); err != nil {
+		return "", failed(volume, "%w", err)
+	}
+	points, err := mountsBelow(dir)
+	if err == nil && !slices.Contains(points, target) {
+		err = mountNFS(ctx, export, target)
+		// The table decides: a concurrent call may have mounted it, and option bg succeeds without a mount.
+		points, _ = mountsBelow(dir)
+	}
+	if slices.Contains(points, target) {
+		return target, nil
+	}
+	if err == nil {
+		err = errors.New("mount succeeded but mounted nothing; remove the option bg or nofail")
+	}
+	return "", failed(volume, "cannot mount NFS export %.300q: %w", export.Path, err)
+}
+
+func mountNFS(ctx context.Context, export claims.Volume, target string) error {
+	if err := os.MkdirAll(target, dirMode); err != nil {
+		return err
+	}
+	args := []string{"-t", "nfs"}
+	if export.Options != "" {
+		args = append(args, "-o", export.Options)
+	}
+	ctx, cancel := context.WithTimeout(ctx, nfsTimeout)
+	defer cancel()
+	var output headBuffer
+	cmd := exec.CommandContext(ctx, "mount", append(args, export.Path, target)...)
+	cmd.Stdout, cmd.Stderr, cmd.WaitDelay = &output, &output, time.Second
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
+	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) } // the helper too
+	switch err := cmd.Run(); {
+	case err == nil:
+		return nil
+	case ctx.Err() != nil:
+		return fmt.Errorf("the server did not answer in time: %w", ctx.Err())
+	case !hasNFSHelper():
+		return errors.New("mount.nfs is not installed; install the package nfs-common or nfs-utils")
+	default:
+		return fmt.Errorf("%w: %q", err, bytes.TrimSpace(output))
+	}
+}
+
+func hasNFSHelper() bool {
+	_, err := exec.LookPath("mount.nfs")
+	return err == nil || exists("/sbin/mount.nfs")
+}
+
+// headBuffer keeps the first nfsOutputBytes of what is written to it.
+type headBuffer []byte
+
+func (b *headBuffer) Write(p []byte) (int, error) {
+	*b = append(*b, p[:min(len(p), nfsOutputBytes-len(*b))]...)
+	return len(p), nil
+}
