@@ -105,7 +105,9 @@ linters:
             - "**/internal/apis/spelling/*.go"
             - "**/internal/host/printable/*.go"
             - "**/internal/network/services/*.go"
+            - "**/internal/node/devices/ledger/*.go"
             - "**/internal/node/eviction/*.go"
+            - "**/internal/node/volumes/csi/lifecycle/*.go"
             - "**/internal/pod/*.go"
             - "**/internal/podmanager/*.go"
             - "**/internal/podmanager/admission/*.go"
@@ -178,7 +180,7 @@ linters:
       - linters: [lll]
         source: //nolint
       # Only the pure packages are denied the clock.
-      - path-except: ^(internal/(agent/apiview|apis(/(apps|claims|kruise|objects|spelling))?|host/printable|network/services|node/eviction|pod|podmanager(/[a-z]+)?|podsync(/(plan|status))?)|runtime/convert|cmd/nodelet/internal/top)/[^/]+$
+      - path-except: ^(internal/(agent/apiview|apis(/(apps|claims|kruise|objects|spelling))?|host/printable|network/services|node/(devices/ledger|eviction|volumes/csi/lifecycle)|pod|podmanager(/[a-z]+)?|podsync(/(plan|status))?)|runtime/convert|cmd/nodelet/internal/top)/[^/]+$
         linters: [forbidigo]
         text: the decision core takes now
 
