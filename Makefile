@@ -245,12 +245,21 @@ test-kubeadm: deps containerd controlplane $(KUBEADM_DIR)/bin/helm build ## test
 		-kubelet $(if $(filter real,$(KUBELET)),$(KUBEADM_DIR)/bin/kubelet,$(BIN)/nodelet) \
 		-tools $(KUBEADM_DIR)/bin -control-plane $(KUBERNETES_DIR)/bin -containerd $(CONTAINERD_DIR)
 
-test-conformance: PACKAGES += mmdebstrap gcc libc6-dev bzip2
-test-conformance: deps containerd build ## run the Conformance specs that match RUN on two nodes, as root; see testdata/conformance
+SUITE_TEST = go test -count=1 -v -timeout 4h ./internal/test/kubeadm -focus '$(RUN)' -logs $(LOGS)-$(@:test-%=%) \
+	-kubelet $(BIN)/nodelet -suite $(SUITE_DIR) -tools $(SUITE_DIR) -control-plane $(SUITE_DIR) -containerd $(CONTAINERD_DIR)
+
+suite: PACKAGES += mmdebstrap gcc libc6-dev bzip2
+suite: deps containerd
 	testdata/conformance/build.sh $(SUITE_DIR)
 	unshare --mount testdata/conformance/layers.sh $(SUITE_DIR)
-	go test -count=1 -v -timeout 4h ./internal/test/kubeadm -run '^TestConformance$$' -focus '$(RUN)' -logs $(LOGS)-conformance \
-		-kubelet $(BIN)/nodelet -suite $(SUITE_DIR) -tools $(SUITE_DIR) -control-plane $(SUITE_DIR) -containerd $(CONTAINERD_DIR)
+
+test-conformance: suite build ## run the Conformance specs that match RUN on two nodes, as root; see testdata/conformance
+	$(SUITE_TEST) -run '^TestConformance$$'
+
+test-storage: suite build ## test CSI and device plug-ins on two nodes, and run the CSI specs that match RUN, as root
+	testdata/conformance/sidecars.sh $(SUITE_DIR)
+	go build -o $(SUITE_DIR)/ ./internal/test/csidriver
+	$(SUITE_TEST) -run '^Test(Plugins|StorageSpecs)$$'
 
 test-vm: packages ## install, reboot and remove the package on a Debian machine; see testdata/vm/run.sh
 	testdata/vm/run.sh $(BIN)/packages
@@ -339,4 +348,4 @@ $(TOOLS)/nfpm:
 help: ## list the targets
 	@awk 'BEGIN {FS = ":.*## "} /^## / {sub(/^## /, ""); printf "\n%s\n", $$0} /^[a-z-]+:.*## / {printf "  %-16s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
 
-.PHONY: demo demo-down demo-hot test build docs tree install uninstall package packages test-packages test-go-install check fmt vet lint arch compat surface api-baseline deadcode lean test-unit test-race test-real test-cluster test-openkruise test-kubeadm test-conformance test-clients test-prometheus test-vm test-vm-kubeadm sim kill bench fuzz golden deps tools containerd controlplane help
+.PHONY: demo demo-down demo-hot test build docs tree install uninstall package packages test-packages test-go-install check fmt vet lint arch compat surface api-baseline deadcode lean test-unit test-race test-real test-cluster test-openkruise test-kubeadm suite test-conformance test-storage test-clients test-prometheus test-vm test-vm-kubeadm sim kill bench fuzz golden deps tools containerd controlplane help

@@ -18,15 +18,15 @@ import (
 )
 
 var (
-	suiteDir   = flag.String("suite", "", "run TestConformance with the programs and layers in this directory")
-	specFocus  = flag.String("focus", ".", "regular expression for the Conformance specs to run")
+	suiteDir   = flag.String("suite", "", "run the suite with the programs and layers in this directory")
+	specFocus  = flag.String("focus", ".", "regular expression for the specs to run")
 	suiteProcs = flag.Int("procs", 8, "number of specs to run at a time")
 )
 
 // verdict is the result of one spec.
 type verdict struct {
-	state, message string
-	duration       time.Duration
+	State, Message string
+	Duration       time.Duration
 }
 
 // TestConformance runs the Conformance specs of Kubernetes, and then those that failed on a new cluster with the real
@@ -35,11 +35,15 @@ func TestConformance(t *testing.T) {
 	if *suiteDir == "" {
 		t.Skip("run it with make test-conformance")
 	}
+	runSuite := func(t *testing.T, kubelet, focus string) map[string]verdict {
+		t.Helper()
+		return newSuiteCluster(t, kubelet).runSpecs([]string{"--label-filter", "Conformance", "--focus", focus})
+	}
 	var ours, theirs map[string]verdict
 	require.True(t, t.Run("nodelet", func(t *testing.T) { ours = runSuite(t, *kubeletPath, *specFocus) }))
 	var failed []string
 	for name, v := range ours {
-		if v.state != "passed" {
+		if v.State != "passed" {
 			failed = append(failed, regexp.QuoteMeta(name))
 		}
 	}
@@ -47,46 +51,59 @@ func TestConformance(t *testing.T) {
 		kubelet := filepath.Join(*suiteDir, "kubelet")
 		t.Run("kubelet", func(t *testing.T) { theirs = runSuite(t, kubelet, strings.Join(failed, "|")) })
 	}
+	compare(t, ours, theirs, "results.tsv")
+}
 
+// compare writes both sets of verdicts to a table, and fails for each spec that does not pass only with nodelet.
+func compare(t *testing.T, ours, theirs map[string]verdict, file string) {
+	t.Helper()
 	var table strings.Builder
+	passed := 0
 	table.WriteString("spec\tnodelet\tseconds\tkubelet\n")
 	for _, name := range slices.Sorted(maps.Keys(ours)) {
 		v := ours[name]
-		row := fmt.Sprintf("%s\t%s\t%.0f\t%s", name, v.state, v.duration.Seconds(), theirs[name].state)
+		row := fmt.Sprintf("%s\t%s\t%.0f\t%s", name, v.State, v.Duration.Seconds(), theirs[name].State)
 		table.WriteString(strings.TrimSpace(row) + "\n")
 		switch {
-		case v.state == "passed":
-		case theirs[name].state == v.state:
-			t.Logf("%s with both: %s\n%s", v.state, name, v.message)
+		case v.State == "passed":
+			passed++
+		case theirs[name].State == v.State:
+			t.Logf("%s with both: %s\n%s", v.State, name, v.Message)
 		default:
-			t.Errorf("%s only with nodelet: %s\n%s", v.state, name, v.message)
+			t.Errorf("%s only with nodelet: %s\n%s", v.State, name, v.Message)
 		}
 	}
-	t.Logf("%d of %d specs passed", len(ours)-len(failed), len(ours))
-	require.NoError(t, os.WriteFile(filepath.Join(*logsDir, "results.tsv"), []byte(table.String()), 0o644))
+	t.Logf("%d of %d specs passed", passed, len(ours))
+	require.NoError(t, os.WriteFile(filepath.Join(*logsDir, file), []byte(table.String()), 0o644))
 }
 
-// runSuite creates a cluster of two schedulable nodes, and runs the Conformance specs that match focus once.
-func runSuite(t *testing.T, kubelet, focus string) map[string]verdict {
+// newSuiteCluster creates a cluster of two schedulable nodes with the suite's programs and images.
+func newSuiteCluster(t *testing.T, kubelet string) *scenario {
 	t.Helper()
 	s := newScenario(t, kubelet, filepath.Join(*suiteDir, "ginkgo"), filepath.Join(*suiteDir, "e2e.test"))
 	s.mirrorImages(filepath.Join(*suiteDir, "layers"))
-	defer s.describeFailure()
+	t.Cleanup(s.describeFailure)
 	_, err := s.Init(s.ctx)
 	require.NoError(t, err)
 	require.NoError(t, s.Join(s.ctx))
 	s.admin(`kubectl taint node %s node-role.kubernetes.io/control-plane-
 		kubectl rollout status -n kube-system --timeout=3m deployment/coredns`, s.ControlPlane.Name)
+	return s
+}
 
+// runSpecs runs the specs that ginkgo's flags select once.
+func (s *scenario) runSpecs(selection []string, suiteFlags ...string) map[string]verdict {
+	s.Helper()
 	log, err := os.Create(s.ControlPlane.logPath("e2e"))
-	require.NoError(t, err)
+	require.NoError(s, err)
 	defer func() { _ = log.Close() }()
-	t.Logf("the suite writes to %s", log.Name())
-	suite := s.ControlPlane.Command(s.ctx, "ginkgo", "--procs", strconv.Itoa(*suiteProcs), "--timeout", "3h", "--no-color", "--silence-skips",
-		"--label-filter", "Conformance", "--focus", focus, "--json-report", "report.json", "--output-dir", "/tmp",
-		"/usr/local/bin/e2e.test", "--", "--provider", "skeleton", "--disable-log-dump")
+	s.Logf("the suite writes to %s", log.Name())
+	suite := s.ControlPlane.Command(s.ctx, slices.Concat([]string{
+		"ginkgo", "--procs", strconv.Itoa(*suiteProcs), "--timeout", "3h", "--no-color", "--silence-skips",
+		"--json-report", "report.json", "--output-dir", "/tmp",
+	}, selection, []string{"/usr/local/bin/e2e.test", "--", "--provider", "skeleton", "--disable-log-dump"}, suiteFlags)...)
 	suite.Stdout, suite.Stderr = log, log
-	t.Logf("ginkgo: %v", suite.Run()) // the report has the failures
+	s.Logf("ginkgo: %v", suite.Run()) // the report has the failures
 	return s.readReport("/tmp/report.json")
 }
 

@@ -134,6 +134,11 @@ func (all units) serve(conn net.Conn) error {
 		return u.start()
 	case "stop":
 		return all.stop(u)
+	case "kill": // as with --signal=KILL; the unit restarts
+		if u.pid == 0 {
+			return errors.New("inactive")
+		}
+		return syscall.Kill(u.pid, syscall.SIGKILL)
 	case "restart":
 		return errors.Join(all.stop(u), u.start())
 	}

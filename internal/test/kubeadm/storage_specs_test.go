@@ -1,0 +1,91 @@
+package kubeadm
+
+import (
+	"encoding/json"
+	"os"
+	"path/filepath"
+	"testing"
+
+	v1 "github.com/google/go-containerregistry/pkg/v1"
+	"github.com/google/go-containerregistry/pkg/v1/mutate"
+	"github.com/stretchr/testify/require"
+
+	"nodelet.dev/nodelet/internal/test/testenv"
+)
+
+const (
+	// storageSpecs leaves out the groups of CSI Mock that test only the control plane or a sidecar.
+	storageSpecs = `External Storage|CSI Mock (fsgroup|workload info|volume (attach|expansion|fsgroup|limit|node stage|service account))`
+	// storageLabels leaves out what needs SSH, snapshots, SELinux, Windows, alpha features or the whole cluster.
+	storageLabels = "!Disruptive && !Serial && Feature: isEmpty"
+)
+
+// TestStorageSpecs runs Kubernetes' CSI specs with the real kubelet and with nodelet, and fails if only the kubelet
+// passes one. A subtest that is not selected contributes its last results.
+func TestStorageSpecs(t *testing.T) {
+	if *suiteDir == "" {
+		t.Skip("run it with make test-storage")
+	}
+	results := func(name, kubelet string) (verdicts map[string]verdict) {
+		file := filepath.Join(*logsDir, name+".json")
+		require.True(t, t.Run(name, func(t *testing.T) {
+			s := newSuiteCluster(t, kubelet)
+			s.installDriver()
+			text, err := json.Marshal(s.runSpecs([]string{"--label-filter", storageLabels, "--focus", "(?:" + storageSpecs + ").*(?:" + *specFocus + ")"},
+				"--storage.testdriver", "/testdata/csi-capabilities.yaml"))
+			require.NoError(t, err)
+			require.NoError(t, os.MkdirAll(*logsDir, 0o755))
+			require.NoError(t, os.WriteFile(file, text, 0o644))
+			s.requireNoViolation()
+		}))
+		text, err := os.ReadFile(file)
+		require.NoError(t, err)
+		require.NoError(t, json.Unmarshal(text, &verdicts))
+		return verdicts
+	}
+	theirs := results("kubelet", filepath.Join(*suiteDir, "kubelet"))
+	ours := results("nodelet", *kubeletPath)
+	for name, v := range ours {
+		if v.State == "skipped" && theirs[name].State == "skipped" { // a pattern that the driver does not support
+			delete(ours, name)
+		}
+	}
+	compare(t, ours, theirs, "storage.tsv")
+}
+
+// installDriver starts the test driver. Its images have the names that the suite's own manifests use.
+func (s *scenario) installDriver() {
+	s.Helper()
+	busybox, err := testenv.Busybox(s.ctx, "1.36.1-1")
+	require.NoError(s, err)
+	images := map[string]v1.Image{suiteRegistry + "/" + suitePrefix + "busybox:1.36.1-1": busybox}
+	for name, program := range map[string]string{
+		"hostpathplugin:v1.17.1":            "csidriver",
+		"csi-node-driver-registrar:v2.17.0": "csi-node-driver-registrar",
+		"csi-provisioner:v6.3.0":            "csi-provisioner",
+		"csi-attacher:v4.12.0":              "csi-attacher",
+		"csi-resizer:v2.2.0":                "csi-resizer",
+	} {
+		images[suiteRegistry+"/sig-storage/"+name] = s.programImage(filepath.Join(*suiteDir, program))
+	}
+	require.NoError(s, s.Import(s.ctx, images))
+	s.copyTestdata()
+	s.admin("kubectl apply -f /testdata/csi.yaml")
+	s.await("test.csi.nodelet.dev", "kubectl get csinode worker -o jsonpath={.spec.drivers[*].name}")
+}
+
+// programImage returns an image that runs a program.
+func (s *scenario) programImage(path string) v1.Image {
+	s.Helper()
+	image, err := testenv.Programs(s.ctx, "1", path)
+	require.NoError(s, err)
+	image, err = mutate.Config(image, v1.Config{Entrypoint: []string{"/usr/local/bin/" + filepath.Base(path)}})
+	require.NoError(s, err)
+	return image
+}
+
+// requireNoViolation checks that the test driver received no call in a forbidden order.
+func (s *scenario) requireNoViolation() {
+	s.Helper()
+	require.Empty(s, s.on(s.Worker, "grep VIOLATION %s || true", driverLog))
+}
