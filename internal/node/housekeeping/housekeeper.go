@@ -2,6 +2,7 @@ package housekeeping
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"iter"
 	"time"
@@ -146,7 +147,9 @@ func (h *Housekeeper) removeLeftovers(ctx context.Context, m KnownPods) {
 			klog.ErrorS(err, "Cannot remove the logs of a vanished pod", "podUID", uid)
 			continue
 		}
-		if err := TearDown(ctx, h.Cgroups, h.Volumes, uid); err != nil && ctx.Err() == nil {
+		if err := h.tearDown(ctx, uid); errors.Is(err, volumes.ErrPending) {
+			stuck[uid] = h.stuck[uid]
+		} else if err != nil && ctx.Err() == nil {
 			stuck[uid] = err.Error()
 			if h.stuck[uid] != stuck[uid] { // do not repeat an unchanged error
 				h.Events.Node(corev1.EventTypeWarning, "FailedUnMount", stuck[uid])
@@ -154,6 +157,19 @@ func (h *Housekeeper) removeLeftovers(ctx context.Context, m KnownPods) {
 		}
 	}
 	h.stuck = stuck
+}
+
+// tearDown does not wait for a CSI driver or a file server, since it runs on the sync loop. A later round gets the result.
+func (h *Housekeeper) tearDown(ctx context.Context, uid types.UID) error {
+	if !h.Volumes.MayHang(uid) {
+		return TearDown(ctx, h.Cgroups, h.Volumes, uid)
+	}
+	if err := h.Cgroups.Remove(ctx, uid); err != nil {
+		return err
+	}
+	now, cancel := context.WithCancel(ctx)
+	cancel()
+	return h.Volumes.TearDown(now, uid)
 }
 
 // SweepClaims erases the data of explicitly deleted claims for a short time; the next round continues.

@@ -2,6 +2,7 @@ package stats
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"golang.org/x/sync/singleflight"
@@ -22,6 +23,8 @@ const claimsTimeout = 2 * time.Second
 type ClaimPaths interface {
 	// ClusterClaims returns the mounted claims of a pod, by volume name.
 	ClusterClaims(p *corev1.Pod) map[string]volumes.MountedClaim
+	// CSIStats returns the cached measurements of a pod's CSI volumes.
+	CSIStats(p *corev1.Pod) []statsapi.VolumeStats
 }
 
 // claimMeter measures the file systems of claims. It is safe for concurrent use.
@@ -34,6 +37,15 @@ type claimMeter struct {
 // Claims returns the usage of the cluster's claims that the pods have mounted, by the UID of the pod. As with the kubelet,
 // these are the figures of the whole file system. Claims that cannot be measured in time are omitted.
 func (p *Provider) Claims(ctx context.Context, pods []corev1.Pod) map[types.UID][]statsapi.VolumeStats {
+	out := p.clusterVolumes(ctx, pods)
+	for uid, all := range out {
+		out[uid] = slices.DeleteFunc(all, func(v statsapi.VolumeStats) bool { return v.PVCRef == nil })
+	}
+	return out
+}
+
+// clusterVolumes measures claims and inline CSI volumes.
+func (p *Provider) clusterVolumes(ctx context.Context, pods []corev1.Pod) map[types.UID][]statsapi.VolumeStats {
 	ctx, cancel := context.WithTimeout(ctx, claimsTimeout)
 	defer cancel()
 	type call struct {
@@ -42,8 +54,12 @@ func (p *Provider) Claims(ctx context.Context, pods []corev1.Pod) map[types.UID]
 		result <-chan singleflight.Result
 	}
 	var calls []call
+	out := map[types.UID][]statsapi.VolumeStats{}
 	for i := range pods {
 		of := &pods[i]
+		if measured := p.Volumes.CSIStats(of); len(measured) > 0 {
+			out[of.UID] = measured
+		}
 		claims := p.Volumes.ClusterClaims(of)
 		for _, v := range of.Spec.Volumes {
 			if claim, mounted := claims[v.Name]; mounted {
@@ -52,7 +68,6 @@ func (p *Provider) Claims(ctx context.Context, pods []corev1.Pod) map[types.UID]
 			}
 		}
 	}
-	out := map[types.UID][]statsapi.VolumeStats{}
 	for _, c := range calls {
 		fs, err := await(ctx, c.result)
 		if err != nil {

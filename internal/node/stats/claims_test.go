@@ -1,6 +1,7 @@
 package stats
 
 import (
+	"slices"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -18,6 +19,8 @@ import (
 type mounted map[string]volumes.MountedClaim
 
 func (m mounted) ClusterClaims(*corev1.Pod) map[string]volumes.MountedClaim { return m }
+
+func (mounted) CSIStats(*corev1.Pod) []statsapi.VolumeStats { return nil }
 
 func TestBrokenClaimsHideNoOther(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
@@ -50,4 +53,18 @@ func TestBrokenClaimsHideNoOther(t *testing.T) {
 		}
 		require.EqualValues(t, 1, blocked.Load(), "scrapes do not pile up")
 	})
+}
+
+type published []statsapi.VolumeStats
+
+func (published) ClusterClaims(*corev1.Pod) map[string]volumes.MountedClaim { return nil }
+
+func (p published) CSIStats(*corev1.Pod) []statsapi.VolumeStats { return slices.Clone(p) }
+
+func TestInlineVolumesAreInTheSummaryButAreNoClaims(t *testing.T) {
+	inline, claim := statsapi.VolumeStats{Name: "inline"}, statsapi.VolumeStats{Name: "data", PVCRef: &statsapi.PVCReference{Name: "db"}}
+	p := &Provider{Options: Options{Volumes: published{inline, claim}}}
+	pods := []corev1.Pod{{ObjectMeta: metav1.ObjectMeta{UID: "1"}}}
+	require.Equal(t, []statsapi.VolumeStats{inline, claim}, p.clusterVolumes(t.Context(), pods)["1"])
+	require.Equal(t, []statsapi.VolumeStats{claim}, p.Claims(t.Context(), pods)["1"])
 }

@@ -49,7 +49,7 @@ func (p *Provider) Summary(ctx context.Context, pods []corev1.Pod) (*statsapi.Su
 			Time: at, MaxPID: &processes.Capacity, NumOfRunningProcesses: new(processes.Capacity - processes.Available),
 		}
 	}
-	claims := p.Claims(ctx, pods)
+	claims := p.clusterVolumes(ctx, pods)
 	out.Pods = slices.Clone(used.Pods)
 	for i := range out.Pods {
 		of := &out.Pods[i]

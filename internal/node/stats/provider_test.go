@@ -13,6 +13,7 @@ import (
 	"k8s.io/apimachinery/pkg/api/resource"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
+	statsapi "k8s.io/kubelet/pkg/apis/stats/v1alpha1"
 
 	"nodelet.dev/nodelet/internal/node/cgroups"
 	"nodelet.dev/nodelet/internal/node/eviction"
@@ -68,6 +69,8 @@ func (*machine) StatsOfAll(context.Context) (cgroups.Stats, bool, error) {
 }
 
 func (*machine) ClusterClaims(*corev1.Pod) map[string]volumes.MountedClaim { return nil }
+
+func (*machine) CSIStats(*corev1.Pod) []statsapi.VolumeStats { return nil }
 
 func (*machine) Readings(context.Context) eviction.Readings {
 	return eviction.Readings{
