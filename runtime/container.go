@@ -27,6 +27,8 @@ type ContainerRequest struct {
 	// ImageRef is Image.Ref of what PullImage returned.
 	ImageRef string
 	Mounts   []pod.Mount
+	// Devices are the additions of device plug-ins.
+	Devices pod.DeviceEdits
 	// ServiceEnv are the variables by which the container finds Services. Its own go first.
 	ServiceEnv []corev1.EnvVar
 	// SpecHash is pod.SpecHash of the pod as its author wrote it.
@@ -94,7 +96,7 @@ func (c *Client) containerConfig(
 	return convert.ContainerConfig(convert.ContainerInput{
 		Pod: r.Pod, Container: container, Kind: kind, Attempt: r.Attempt, Sandbox: r.Sandbox, TargetID: target,
 		ImageRef: r.ImageRef, ImageUser: user, Mounts: r.Mounts, SpecHash: r.SpecHash, ServiceEnv: r.ServiceEnv, Node: node,
-		Objects: c.o.Objects, Files: c.o.Files, UsesKey: c.o.UsesKey, RecursiveReadOnly: recursive,
+		Objects: c.o.Objects, Files: c.o.Files, UsesKey: c.o.UsesKey, RecursiveReadOnly: recursive, Devices: r.Devices,
 	})
 }
 

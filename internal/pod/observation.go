@@ -145,6 +145,8 @@ type Container struct {
 	ReadOnlyTrees []string
 	// User is the identity of the first process, nil when not reported.
 	User *corev1.ContainerUser
+	// Devices are those that device plug-ins allocated for it.
+	Devices DeviceIDs
 }
 
 // Sort puts sandboxes and containers into the documented order.

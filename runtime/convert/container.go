@@ -1,6 +1,7 @@
 package convert
 
 import (
+	"slices"
 	"strings"
 
 	corev1 "k8s.io/api/core/v1"
@@ -24,7 +25,9 @@ type ContainerInput struct {
 	ImageUser ImageUser
 	Mounts    []pod.Mount
 	SpecHash  string
-	// ServiceEnv are variables that all others override.
+	// Devices are the additions of device plug-ins. The container's own variables and mounts take precedence.
+	Devices pod.DeviceEdits
+	// ServiceEnv are variables that the container's own override.
 	ServiceEnv []corev1.EnvVar
 	Node       Node
 	// Objects are the ConfigMaps and Secrets that variables come from.
@@ -53,6 +56,7 @@ type Files interface {
 // ContainerConfig returns the configuration of a container.
 func ContainerConfig(in ContainerInput) (*runtimeapi.ContainerConfig, error) {
 	c := in.Container
+	in.Mounts = slices.Concat(in.Devices.Mounts, in.Mounts)
 	env, err := Env(in)
 	if err != nil {
 		return nil, err
@@ -77,6 +81,7 @@ func ContainerConfig(in ContainerInput) (*runtimeapi.ContainerConfig, error) {
 		Envs:        env,
 		Mounts:      mounts,
 		Devices:     devices(in),
+		CDIDevices:  cdiDevices(in.Devices),
 		Labels:      containerLabels(in.Pod, c.Name),
 		Annotations: containerAnnotations(in),
 		LogPath:     LogPath(c.Name, in.Attempt),
@@ -127,17 +132,6 @@ func mounts(in ContainerInput) ([]*runtimeapi.Mount, error) {
 		})
 	}
 	return out, nil
-}
-
-// devices returns the host devices among the mounts.
-func devices(in ContainerInput) []*runtimeapi.Device {
-	var out []*runtimeapi.Device
-	for _, m := range in.Mounts {
-		if m.DevicePermissions != "" {
-			out = append(out, &runtimeapi.Device{HostPath: m.HostPath, ContainerPath: m.ContainerPath, Permissions: m.DevicePermissions})
-		}
-	}
-	return out
 }
 
 // mountedImage names the image of a mount, nil when a path of the machine is mounted.

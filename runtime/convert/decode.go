@@ -108,6 +108,7 @@ func Container(c *runtimeapi.Container) pod.Container {
 		LogTells:  c.GetAnnotations()[AnnotationTerminationPolicy] == string(corev1.TerminationMessageFallbackToLogsOnError),
 		Signal:    c.GetAnnotations()[AnnotationStopSignal],
 		CreatedAt: nanos(c.GetCreatedAt()),
+		Devices:   parseDevices(c.GetAnnotations()[AnnotationDevices]),
 	}
 }
 

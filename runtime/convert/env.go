@@ -43,6 +43,7 @@ func Env(in ContainerInput) ([]*runtimeapi.KeyValue, error) {
 			all = append(all, &runtimeapi.KeyValue{Key: name, Value: []byte(value)})
 		}
 	}
+	all = append(deviceEnv(in.Devices), all...)
 	last := map[string]int{}
 	for i, v := range all {
 		last[v.GetKey()] = i

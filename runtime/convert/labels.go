@@ -43,6 +43,7 @@ const (
 	AnnotationSizes               = "nodelet.dev/sizes" // cpu and memory that it was made with
 	AnnotationUsers               = "nodelet.dev/users" // what the user namespace maps to
 	AnnotationBootID              = "nodelet.dev/boot-id"
+	AnnotationDevices             = "nodelet.dev/devices" // device IDs by resource, as JSON
 	defaultTerminationGracePeriod = int64(corev1.DefaultTerminationGracePeriodSeconds)
 )
 
@@ -107,7 +108,8 @@ func containerLabels(p *corev1.Pod, name string) map[string]string {
 }
 
 func containerAnnotations(in ContainerInput) map[string]string {
-	a := identityAnnotations(in.Pod, in.SpecHash)
+	a := deviceAnnotations(in.Devices)
+	maps.Copy(a, identityAnnotations(in.Pod, in.SpecHash))
 	c := in.Container
 	a[AnnotationHash] = pod.ContainerHash(c)
 	a[AnnotationRestartCount] = strconv.FormatUint(uint64(in.Attempt), 10)
