@@ -1,0 +1,208 @@
+package devices
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"google.golang.org/grpc"
+	corev1 "k8s.io/api/core/v1"
+	pluginapi "k8s.io/kubelet/pkg/apis/deviceplugin/v1beta1"
+
+	"nodelet.dev/nodelet/internal/node/devices/ledger"
+	"nodelet.dev/nodelet/internal/pod"
+)
+
+const (
+	// callTimeout limits each call for a container, and the wait for the plug-in's turn.
+	callTimeout = pluginapi.KubeletPreStartContainerRPCTimeoutInSecs * time.Second
+	// maxEditsBytes limits the response of Allocate, which is stored.
+	maxEditsBytes = 256 << 10
+)
+
+// Reasons of a container whose plug-in failed.
+const (
+	reasonAllocate = "DeviceAllocationFailed"
+	reasonPreStart = "DevicePreStartFailed"
+)
+
+// Create assigns a container's devices, stores them, and calls create. No instance of the container may be running.
+func (m *Manager) Create(ctx context.Context, p *corev1.Pod, container string, create func(pod.DeviceEdits) error) error {
+	c, _ := pod.Find(&p.Spec, container)
+	if c == nil || !m.concerns(p, c) {
+		return create(pod.DeviceEdits{})
+	}
+	select {
+	case <-m.reconciled:
+	case <-ctx.Done():
+		return pod.Errorf(pod.ClassCancelled, "", "cannot assign devices: %w", ctx.Err())
+	}
+	m.mu.Lock()
+	requests := m.ledger.Begin(p, c)
+	m.creations[p.UID] = creations{running: m.creations[p.UID].running + 1}
+	m.mu.Unlock()
+	defer func() {
+		m.mu.Lock()
+		defer m.mu.Unlock()
+		m.creations[p.UID] = creations{running: m.creations[p.UID].running - 1, ended: time.Now()}
+	}()
+
+	held := make([]ledger.Assignment, len(requests))
+	for i, r := range requests {
+		var err error
+		if held[i], err = m.assign(ctx, r); err != nil {
+			return err
+		}
+	}
+	if err := m.save(); err != nil {
+		return pod.Errorf(pod.ClassUnknown, reasonAllocate, "cannot store the devices of container %s of pod %s: %w", c.Name, pod.KeyOf(p), err)
+	}
+	for i, r := range requests {
+		if err := m.preStart(ctx, r, held[i]); err != nil {
+			return err
+		}
+	}
+	return create(ledger.Merge(held))
+}
+
+// concerns reports whether a container requests an extended resource, or its pod holds devices.
+func (m *Manager) concerns(p *corev1.Pod, c *corev1.Container) bool {
+	for name := range c.Resources.Limits {
+		if pod.ExtendedResource(name) {
+			return true
+		}
+	}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return len(m.ledger.Assignments(p.UID)) > 0
+}
+
+// assign returns the container's assignment. A restarted container keeps its own and needs no plug-in.
+func (m *Manager) assign(ctx context.Context, r ledger.Request) (ledger.Assignment, error) {
+	m.mu.Lock()
+	a, confirmed := m.ledger.Confirmed(r)
+	p := m.plugins[r.Resource]
+	m.mu.Unlock()
+	switch {
+	case confirmed:
+		return a, nil
+	case p == nil:
+		return a, r.NoPlugin()
+	}
+	// Plug-ins rely on the kubelet allocating for one container at a time.
+	select {
+	case p.turn <- struct{}{}:
+		defer func() { <-p.turn }()
+	case <-time.After(callTimeout):
+		return a, r.Errorf(pod.ClassDeadline, reasonAllocate, "the device plug-in has been busy with other containers for %s", callTimeout)
+	case <-ctx.Done():
+		return a, callFailed(ctx, r, reasonAllocate, "Allocate", ctx.Err())
+	}
+	preferred, err := m.preferred(ctx, p, r)
+	if err != nil {
+		return a, err
+	}
+	m.mu.Lock()
+	ids, err := m.ledger.Reserve(r, preferred)
+	m.mu.Unlock()
+	if err != nil {
+		return a, err
+	}
+	edits, err := p.allocate(ctx, ids)
+	if err != nil {
+		return a, callFailed(ctx, r, reasonAllocate, "Allocate", err)
+	}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.ledger.Confirm(r, edits, p.options.GetPreStartRequired())
+}
+
+// preferred returns the plug-in's choice, if it offers one and there is anything to choose.
+func (m *Manager) preferred(ctx context.Context, p *plugin, r ledger.Request) ([]string, error) {
+	m.mu.Lock()
+	must, free, err := m.ledger.Offer(r)
+	m.mu.Unlock()
+	if err != nil || len(must) == r.Count || !p.options.GetGetPreferredAllocationAvailable() {
+		return nil, err
+	}
+	bound, cancel := context.WithTimeout(ctx, callTimeout)
+	defer cancel()
+	reply, err := p.client.GetPreferredAllocation(bound, &pluginapi.PreferredAllocationRequest{
+		ContainerRequests: []*pluginapi.ContainerPreferredAllocationRequest{{
+			AvailableDeviceIDs: slices.Concat(must, free), MustIncludeDeviceIDs: must,
+			AllocationSize: int32(r.Count), //nolint:gosec // Offer limits it
+		}},
+	})
+	if err != nil {
+		return nil, callFailed(ctx, r, reasonAllocate, "GetPreferredAllocation", err)
+	}
+	if len(reply.GetContainerResponses()) == 0 {
+		return nil, nil
+	}
+	return reply.GetContainerResponses()[0].GetDeviceIDs(), nil
+}
+
+func (p *plugin) allocate(ctx context.Context, ids []string) (pod.DeviceEdits, error) {
+	ctx, cancel := context.WithTimeout(ctx, callTimeout)
+	defer cancel()
+	request := &pluginapi.AllocateRequest{ContainerRequests: []*pluginapi.ContainerAllocateRequest{{DevicesIds: ids}}}
+	reply, err := p.client.Allocate(ctx, request, grpc.MaxCallRecvMsgSize(maxEditsBytes))
+	if err != nil {
+		return pod.DeviceEdits{}, err
+	}
+	if len(reply.GetContainerResponses()) == 0 {
+		return pod.DeviceEdits{}, errors.New("the response has no container")
+	}
+	r := reply.GetContainerResponses()[0]
+	edits := pod.DeviceEdits{Env: r.GetEnvs(), Annotations: r.GetAnnotations()}
+	for _, m := range r.GetMounts() {
+		edits.Mounts = append(edits.Mounts, pod.Mount{HostPath: m.GetHostPath(), ContainerPath: m.GetContainerPath(), ReadOnly: m.GetReadOnly()})
+	}
+	for _, d := range r.GetDevices() {
+		edits.Mounts = append(edits.Mounts, pod.Mount{
+			HostPath: d.GetHostPath(), ContainerPath: d.GetContainerPath(), DevicePermissions: cmp.Or(d.GetPermissions(), "rw"),
+		})
+	}
+	for _, m := range edits.Mounts {
+		if !filepath.IsAbs(m.HostPath) || m.ContainerPath == "" {
+			return edits, fmt.Errorf("a mount or device needs an absolute host path and a container path, not %.256q and %.256q",
+				m.HostPath, m.ContainerPath)
+		}
+	}
+	for _, d := range r.GetCdiDevices() {
+		edits.CDI = append(edits.CDI, d.GetName())
+	}
+	return edits, nil
+}
+
+// preStart calls PreStartContainer if the plug-in requires it, or required it when it was last connected.
+func (m *Manager) preStart(ctx context.Context, r ledger.Request, a ledger.Assignment) error {
+	m.mu.Lock()
+	p := m.plugins[r.Resource]
+	m.mu.Unlock()
+	switch {
+	case p == nil && a.PreStart:
+		return r.NoPlugin()
+	case p == nil || !p.options.GetPreStartRequired():
+		return nil
+	}
+	bound, cancel := context.WithTimeout(ctx, callTimeout)
+	defer cancel()
+	if _, err := p.client.PreStartContainer(bound, &pluginapi.PreStartContainerRequest{DevicesIds: a.IDs}); err != nil {
+		return callFailed(ctx, r, reasonPreStart, "PreStartContainer", err)
+	}
+	return nil
+}
+
+// callFailed classifies a plug-in's error. Its gRPC code is not used, because the planner would attribute it to the runtime.
+func callFailed(ctx context.Context, r ledger.Request, reason, call string, err error) error {
+	class := pod.ClassUnknown
+	if ctx.Err() != nil {
+		class = pod.ClassCancelled
+	}
+	return r.Errorf(class, reason, "%s of the device plug-in failed: %s", call, describe(err))
+}

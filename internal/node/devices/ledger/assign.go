@@ -1,0 +1,166 @@
+package ledger
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+
+	corev1 "k8s.io/api/core/v1"
+
+	"nodelet.dev/nodelet/internal/pod"
+)
+
+// ReasonUnavailable is the reason of a container that waits for healthy, free devices.
+const ReasonUnavailable = "DevicesUnavailable"
+
+// Request is a container's limit for one resource.
+type Request struct {
+	Pod       *corev1.Pod
+	Container string
+	Resource  corev1.ResourceName
+	Count     int
+}
+
+// Errorf returns the failure of a request.
+func (r Request) Errorf(class pod.Class, reason, format string, args ...any) error {
+	return pod.Errorf(class, reason, "cannot assign %s to container %s of pod %s: "+format,
+		append([]any{r.Resource, r.Container, pod.KeyOf(r.Pod)}, args...)...)
+}
+
+// NoPlugin returns the failure of a request whose plug-in is not ready.
+func (r Request) NoPlugin() error {
+	return r.Errorf(pod.ClassMissing, pod.ReasonNoDevicePlugin, "waiting for its device plug-in to register")
+}
+
+// Begin returns the requests of a container that is about to be created, and releases the resources that it no longer
+// requests. A cluster pod's resource that never had a plug-in is only counted, and needs no device.
+func (l *Ledger) Begin(p *corev1.Pod, c *corev1.Container) (out []Request) {
+	for _, name := range slices.Sorted(maps.Keys(c.Resources.Limits)) {
+		_, known := l.capacity[name]
+		if limit := c.Resources.Limits[name]; pod.ExtendedResource(name) && limit.Sign() > 0 && (known || !pod.FromCluster(p)) {
+			out = append(out, Request{Pod: p, Container: c.Name, Resource: name, Count: int(min(limit.Value(), maxRequest+1))})
+		}
+	}
+	l.drop(p.UID, func(a Assignment) bool {
+		return a.Container == c.Name && !slices.ContainsFunc(out, func(r Request) bool { return r.Resource == a.Resource })
+	})
+	return out
+}
+
+// Confirmed returns the assignment that satisfies a request without another call of Allocate. A response from an
+// earlier boot does not: device nodes may have changed, and the plug-in may have to prepare the device again.
+func (l *Ledger) Confirmed(r Request) (Assignment, bool) {
+	if a := l.find(r.Pod.UID, r.Container, r.Resource); a != nil && a.Boot != "" && a.Boot == l.boot && len(a.IDs) == r.Count {
+		return *a, true
+	}
+	return Assignment{}, false
+}
+
+// Offer returns the devices that a request must take, and the free ones from which it takes the rest. It must take
+// those that the pod already holds, or the pod would hold more than admission counted.
+func (l *Ledger) Offer(r Request) (must, free []string, err error) {
+	switch {
+	case r.Count > maxRequest:
+		return nil, nil, r.Errorf(pod.ClassInvalid, ReasonUnavailable, "a container can have at most %d devices of a resource", maxRequest)
+	case l.listed[r.Resource] == nil:
+		return nil, nil, r.NoPlugin()
+	}
+	const own, shared, taken = 1, 2, 4
+	use := map[string]int{}
+	for uid, held := range l.pods {
+		for _, a := range held {
+			kind := taken
+			switch {
+			case a.Resource != r.Resource:
+				continue
+			case uid != r.Pod.UID:
+			case a.Container == r.Container:
+				kind = own
+			case sequential(&r.Pod.Spec, a.Container, r.Container):
+				kind = shared
+			}
+			for _, id := range a.IDs {
+				use[id] |= kind
+			}
+		}
+	}
+	healthy := l.Healthy(r.Resource)
+	for _, id := range healthy {
+		if use[id] == 0 {
+			free = append(free, id)
+		} else if use[id] < taken {
+			must = append(must, id)
+		}
+	}
+	if n := len(must) + len(free); n < r.Count {
+		return nil, nil, r.Errorf(pod.ClassConflict, ReasonUnavailable, "requested %d, available %d (%d of %d devices are healthy)",
+			r.Count, n, len(healthy), l.capacity[r.Resource])
+	}
+	slices.SortStableFunc(must, func(a, b string) int { return cmp.Compare(use[b], use[a]) })
+	return must[:min(len(must), r.Count)], free, nil
+}
+
+// sequential reports whether two containers never run together, because the earlier one is a regular init container.
+func sequential(spec *corev1.PodSpec, a, b string) bool {
+	if pod.KindOf(spec, a) == pod.KindUnknown { // removed from the spec, but possibly still running
+		return false
+	}
+	first := slices.IndexFunc(spec.InitContainers, func(c corev1.Container) bool { return c.Name == a || c.Name == b })
+	return first >= 0 && !pod.IsSidecar(&spec.InitContainers[first])
+}
+
+// Reserve assigns devices to a request in place of any earlier ones, so no instance of the container may be running.
+// The plug-in's preferred devices are a hint: those that are not free are ignored.
+func (l *Ledger) Reserve(r Request, preferred []string) ([]string, error) {
+	ids, free, err := l.Offer(r)
+	if err != nil {
+		return nil, err
+	}
+	for _, id := range slices.Concat(preferred, free) {
+		if len(ids) == r.Count {
+			break
+		}
+		if _, isFree := slices.BinarySearch(free, id); isFree && !slices.Contains(ids, id) {
+			ids = append(ids, id)
+		}
+	}
+	l.drop(r.Pod.UID, func(a Assignment) bool { return a.Container == r.Container && a.Resource == r.Resource })
+	l.pods[r.Pod.UID] = append(l.pods[r.Pod.UID], Assignment{Container: r.Container, Resource: r.Resource, IDs: ids})
+	return ids, nil
+}
+
+// Confirm adds the plug-in's response to a reservation.
+func (l *Ledger) Confirm(r Request, edits pod.DeviceEdits, preStart bool) (Assignment, error) {
+	a := l.find(r.Pod.UID, r.Container, r.Resource)
+	if a == nil {
+		return Assignment{}, r.Errorf(pod.ClassConflict, ReasonUnavailable, "the pod released its devices during the allocation")
+	}
+	a.Boot, a.Edits, a.PreStart = l.boot, edits, preStart
+	return *a, nil
+}
+
+// Merge combines the assignments of one container. If two plug-ins set the same variable, annotation or path, the
+// first one wins.
+func Merge(held []Assignment) pod.DeviceEdits {
+	out := pod.DeviceEdits{Env: map[string]string{}, Annotations: map[string]string{}, IDs: pod.DeviceIDs{}}
+	for _, a := range slices.Backward(held) {
+		maps.Copy(out.Env, a.Edits.Env)
+		maps.Copy(out.Annotations, a.Edits.Annotations)
+	}
+	for _, a := range held {
+		out.IDs[a.Resource] = a.IDs
+		for _, m := range a.Edits.Mounts {
+			if !slices.ContainsFunc(out.Mounts, func(o pod.Mount) bool {
+				return o.ContainerPath == m.ContainerPath && (o.DevicePermissions == "") == (m.DevicePermissions == "")
+			}) {
+				out.Mounts = append(out.Mounts, m)
+			}
+		}
+		for _, name := range a.Edits.CDI {
+			if !slices.Contains(out.CDI, name) {
+				out.CDI = append(out.CDI, name)
+			}
+		}
+	}
+	return out
+}

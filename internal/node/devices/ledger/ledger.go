@@ -1,0 +1,180 @@
+// Package ledger decides which container gets which device. It is pure: package devices calls the plug-ins and stores
+// the ledger.
+//
+// A container's devices are reserved, confirmed with the plug-in's response, and stored, in that order, before the
+// container is created. They stay assigned until the pod has released them and nothing of it runs.
+package ledger
+
+import (
+	"encoding/json"
+	"fmt"
+	"maps"
+	"slices"
+
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/types"
+
+	"nodelet.dev/nodelet/internal/pod"
+)
+
+const (
+	maxResources = 256
+	maxDevices   = 16384 // of one resource
+	maxIDBytes   = 256
+	// maxRequest limits the devices of one resource in a container, whose annotation lists them.
+	maxRequest = 1024
+)
+
+// Device is an entry in a plug-in's list.
+type Device struct {
+	ID      string
+	Healthy bool
+	NUMA    []int64
+}
+
+// Assignment is the devices of one resource that a container holds.
+type Assignment struct {
+	Container string              `json:"container"`
+	Resource  corev1.ResourceName `json:"resource"`
+	IDs       []string            `json:"ids"`
+	// Boot is the boot in which the plug-in returned Edits. It is empty for a reservation.
+	Boot     string          `json:"boot,omitempty"`
+	Edits    pod.DeviceEdits `json:"edits,omitzero"`
+	PreStart bool            `json:"preStart,omitempty"`
+}
+
+// Ledger holds the devices of the node and their assignments. It is not safe for concurrent use.
+type Ledger struct {
+	boot string
+	// capacity has an entry for each resource that ever had a plug-in.
+	capacity map[corev1.ResourceName]int64
+	// listed has the devices of the plug-ins that are ready.
+	listed map[corev1.ResourceName]map[string]Device
+	pods   map[types.UID][]Assignment
+	// released is nil after Reconcile. Until then it collects the pods whose containers in the inventory may be stale.
+	released map[types.UID]bool
+}
+
+type stored struct {
+	Capacity map[corev1.ResourceName]int64 `json:"capacity,omitempty"`
+	Pods     map[types.UID][]Assignment    `json:"pods,omitempty"`
+}
+
+// New returns the ledger that Encode wrote, or an empty one and an error. Only a cluster node remembers resources
+// without assignments: it must not mistake them for those that an administrator added to the Node.
+func New(boot string, text []byte, cluster bool) (*Ledger, error) {
+	l := &Ledger{
+		boot: boot, capacity: map[corev1.ResourceName]int64{}, listed: map[corev1.ResourceName]map[string]Device{},
+		pods: map[types.UID][]Assignment{}, released: map[types.UID]bool{},
+	}
+	if len(text) == 0 {
+		return l, nil
+	}
+	var s stored
+	if err := json.Unmarshal(text, &s); err != nil {
+		return l, err
+	}
+	if cluster {
+		maps.Copy(l.capacity, s.Capacity)
+	}
+	for uid, held := range s.Pods {
+		l.pods[uid] = held
+		for _, a := range held {
+			l.capacity[a.Resource] = s.Capacity[a.Resource]
+		}
+	}
+	return l, nil
+}
+
+// Encode returns the durable part of the ledger, or nil if it is empty.
+func (l *Ledger) Encode() ([]byte, error) {
+	if len(l.capacity) == 0 {
+		return nil, nil
+	}
+	return json.Marshal(stored{Capacity: l.capacity, Pods: l.pods})
+}
+
+// Register records that a plug-in provides a resource. The resource is not ready until the next Update.
+func (l *Ledger) Register(name corev1.ResourceName) error {
+	if _, known := l.capacity[name]; !known {
+		if len(l.capacity) >= maxResources {
+			return fmt.Errorf("the node has reached its limit of %d device resources", maxResources)
+		}
+		l.capacity[name] = 0
+	}
+	l.Disconnect(name)
+	return nil
+}
+
+// Disconnect records that a plug-in is gone. Its assignments remain.
+func (l *Ledger) Disconnect(name corev1.ResourceName) { delete(l.listed, name) }
+
+// Update replaces the devices of a resource, and returns the IDs of those that became unhealthy.
+func (l *Ledger) Update(name corev1.ResourceName, devices []Device) (failed []string, err error) {
+	if len(devices) > maxDevices {
+		return nil, fmt.Errorf("it lists %d devices; the limit is %d", len(devices), maxDevices)
+	}
+	next := make(map[string]Device, len(devices))
+	for _, d := range devices {
+		if d.ID == "" || len(d.ID) > maxIDBytes {
+			return nil, fmt.Errorf("device ID %.64q must have 1 to %d bytes", d.ID, maxIDBytes)
+		}
+		if before, known := l.listed[name][d.ID]; !d.Healthy && (!known || before.Healthy) {
+			failed = append(failed, d.ID)
+		}
+		next[d.ID] = d // a repeated ID is one device
+	}
+	l.listed[name], l.capacity[name] = next, int64(len(next))
+	return failed, nil
+}
+
+// Resources returns the state of each resource that has or had a plug-in.
+func (l *Ledger) Resources() map[corev1.ResourceName]pod.DeviceResource {
+	out := map[corev1.ResourceName]pod.DeviceResource{}
+	for name, capacity := range l.capacity {
+		out[name] = pod.DeviceResource{Capacity: capacity, Healthy: int64(len(l.Healthy(name))), Ready: l.listed[name] != nil}
+	}
+	return out
+}
+
+// Healthy returns the sorted IDs of a resource's healthy devices, assigned or not.
+func (l *Ledger) Healthy(name corev1.ResourceName) (ids []string) {
+	for id, d := range l.listed[name] {
+		if d.Healthy {
+			ids = append(ids, id)
+		}
+	}
+	slices.Sort(ids)
+	return ids
+}
+
+// Device returns a device if its plug-in is ready and lists it.
+func (l *Ledger) Device(name corev1.ResourceName, id string) (Device, bool) {
+	d, ok := l.listed[name][id]
+	return d, ok
+}
+
+// Assignments returns what a pod holds. The caller must not modify the result.
+func (l *Ledger) Assignments(uid types.UID) []Assignment { return l.pods[uid] }
+
+// find returns the assignment of a container, or nil.
+func (l *Ledger) find(uid types.UID, container string, name corev1.ResourceName) *Assignment {
+	for i := range l.pods[uid] {
+		if a := &l.pods[uid][i]; a.Container == container && a.Resource == name {
+			return a
+		}
+	}
+	return nil
+}
+
+// drop removes some assignments of a pod and reports whether there were any.
+func (l *Ledger) drop(uid types.UID, match func(Assignment) bool) bool {
+	before := len(l.pods[uid])
+	kept := slices.DeleteFunc(l.pods[uid], match)
+	if len(kept) == 0 {
+		delete(l.pods, uid)
+	} else {
+		l.pods[uid] = kept
+	}
+	return len(kept) != before
+}

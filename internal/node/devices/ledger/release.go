@@ -1,0 +1,95 @@
+package ledger
+
+import (
+	"maps"
+	"slices"
+
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/types"
+
+	"nodelet.dev/nodelet/internal/pod"
+)
+
+// Observe releases devices that are no longer in use, and reports whether it did. done means that the pod has
+// terminated or given up its resources. The observation must include every container that was created for the pod.
+func (l *Ledger) Observe(p *corev1.Pod, o pod.Observation, done bool) bool {
+	done = done && !o.Live()
+	if done && l.released != nil {
+		l.released[p.UID] = true
+	}
+	return l.drop(p.UID, func(a Assignment) bool {
+		_, exists := o.Latest(a.Container)
+		return done || !exists && pod.KindOf(&p.Spec, a.Container) == pod.KindUnknown
+	})
+}
+
+// Retain releases the devices of pods that have neither a worker nor anything in the runtime, and reports whether it did.
+func (l *Ledger) Retain(exists func(types.UID) bool) bool {
+	if l.released != nil {
+		return false // the runtime has not been listed yet
+	}
+	before := len(l.pods)
+	maps.DeleteFunc(l.pods, func(uid types.UID, _ []Assignment) bool { return !exists(uid) })
+	return len(l.pods) != before
+}
+
+// Reconcile corrects the ledger with the devices that are recorded on the runtime's containers, because the state file
+// may be lost or outdated. It is called once, before the first Begin.
+func (l *Ledger) Reconcile(pods map[types.UID]pod.Observation) {
+	type device struct {
+		resource corev1.ResourceName
+		id       string
+	}
+	before, owners := &Ledger{pods: l.pods}, map[device]types.UID{}
+	l.pods = map[types.UID][]Assignment{}
+	add := func(uid types.UID, a Assignment, force bool) {
+		contested := slices.ContainsFunc(a.IDs, func(id string) bool {
+			owner, owned := owners[device{a.Resource, id}]
+			return owned && owner != uid
+		})
+		if contested && !force || l.find(uid, a.Container, a.Resource) != nil {
+			return
+		}
+		if old := before.find(uid, a.Container, a.Resource); old != nil && slices.Equal(old.IDs, a.IDs) {
+			a = *old
+		}
+		for _, id := range a.IDs {
+			owners[device{a.Resource, id}] = uid
+		}
+		l.pods[uid] = append(l.pods[uid], a)
+	}
+	// Containers that may run take precedence over the state file. Exited ones only keep their devices if they can.
+	l.eachRecorded(pods, func(uid types.UID, a Assignment, active bool) {
+		if active {
+			add(uid, a, true)
+		}
+	})
+	for _, uid := range slices.Sorted(maps.Keys(before.pods)) {
+		for _, a := range before.pods[uid] {
+			add(uid, a, false)
+		}
+	}
+	l.eachRecorded(pods, func(uid types.UID, a Assignment, _ bool) {
+		l.capacity[a.Resource] += 0 // the resource has a plug-in, even if the pod holds nothing
+		if pods[uid].Live() {
+			add(uid, a, false)
+		}
+	})
+	l.released = nil
+}
+
+// eachRecorded visits the devices on containers, newest first. A container is active if it may run or can be started.
+func (l *Ledger) eachRecorded(pods map[types.UID]pod.Observation, visit func(uid types.UID, a Assignment, active bool)) {
+	for _, uid := range slices.Sorted(maps.Keys(pods)) {
+		if l.released[uid] {
+			continue
+		}
+		o := pods[uid]
+		for _, c := range o.Containers {
+			startable := c.State == pod.StateCreated && o.States()[c.SandboxID] == pod.StateRunning
+			for _, name := range slices.Sorted(maps.Keys(c.Devices)) {
+				visit(uid, Assignment{Container: c.Name, Resource: name, IDs: c.Devices[name]}, c.Live() || startable)
+			}
+		}
+	}
+}
