@@ -14,6 +14,7 @@ import (
 	"nodelet.dev/nodelet/internal/apis/objects"
 	"nodelet.dev/nodelet/internal/host"
 	"nodelet.dev/nodelet/internal/node"
+	"nodelet.dev/nodelet/internal/node/devices"
 	"nodelet.dev/nodelet/internal/node/housekeeping"
 	"nodelet.dev/nodelet/internal/node/volumes"
 	"nodelet.dev/nodelet/internal/pod"
@@ -83,6 +84,7 @@ type syncLoop struct {
 	objects        *checkpoint.Store
 	claims         *volumes.ClaimStore
 	users          *node.UserRanges
+	devices        *devices.Manager
 	nodeName       string
 	config         func() podmanager.Config
 	updateServices func() // passes the current Services and endpoints to the proxy

@@ -32,6 +32,7 @@ type node struct {
 	classes    []*schedulingv1.PriorityClass
 	pressures  []eviction.Pressure
 	images     map[string]pod.ImageState
+	devices    map[corev1.ResourceName]pod.DeviceResource
 }
 
 // rejection is the reason why a pod cannot start now.
@@ -67,8 +68,11 @@ func (n *node) check(composed *corev1.Pod, holders []admission.Holder) (*corev1.
 	if noClass != nil {
 		return p, rejected(noClass.Reason, noClass.Message)
 	}
-	// With defaults, because a limit without a request is also the request.
-	if r := admission.Judge(n.forAdmission(p), holders, apis.Default(p)); r != nil {
+	defaulted := apis.Default(p) // a limit without a request is also the request
+	if why := n.checkPlugins(defaulted); why != nil {
+		return p, why
+	}
+	if r := admission.Judge(n.forAdmission(p), holders, defaulted); r != nil {
 		return p, &rejection{Wait: pod.Wait{Reason: r.Reason, Message: r.Message}, cause: r.Reason, forRoom: r.ForRoom}
 	}
 	return p, nil
@@ -106,9 +110,9 @@ func (n *node) runtimeClass(p *corev1.Pod) (name string, known bool) {
 func (n *node) forAdmission(p *corev1.Pod) admission.Node {
 	out := admission.Node{Name: n.NodeName, Labels: n.Labels, Allocatable: n.Allocatable, MaxPods: n.MaxPods}
 	if pod.FromCluster(p) {
-		return out.InCluster(n.registered, p)
+		out = out.InCluster(n.registered, p)
 	}
-	return out
+	return n.withDevices(out)
 }
 
 func (n *node) object() *corev1.Node {

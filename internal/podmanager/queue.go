@@ -176,8 +176,9 @@ func (q *queue) preempt(holders []admission.Holder, critical *corev1.Pod) (out [
 
 // rejectOrHold fails a cluster pod so that its controller replaces it, unless it only waits for terminating pods. A pod
 // with an unsupported field waits too: the scheduler does not know that limit, and would send every replacement here.
+// So does a pod whose device plug-in is restarting.
 func (q *queue) rejectOrHold(e *entry, p *corev1.Pod, why *rejection, holders []admission.Holder) (out []Effect) {
-	if why.Reason == reasonUnsupported {
+	if why.Reason == reasonUnsupported || why.Reason == pod.ReasonNoDevicePlugin {
 		return q.hold(p, corev1.EventTypeWarning, why.Wait, why.cause)
 	}
 	if why.forRoom {

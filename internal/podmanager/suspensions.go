@@ -61,10 +61,15 @@ func (s *suspensions) recoverPod(c *instance, rec pod.Record) {
 		return
 	}
 	c.suspended = &pod.SuspendRequest{Reason: p.Reason, Message: p.Message, Disrupts: p.Disrupts}
-	c.released = p.Reason == ReasonStopped || p.Reason == ReasonPreempting || admission.OutOf(p.Reason)
+	c.released = Releases(p)
 	if _, known := s.evicted[c.key]; p.Reason == ReasonEvicted && !known {
 		s.evicted[c.key] = Eviction{UID: c.pod.UID, At: p.RequestedAt, Message: p.Message, GraceSeconds: p.GraceSeconds}
 	}
+}
+
+// Releases reports whether a suspension, which may be nil, makes a pod give up its resources.
+func Releases(s *pod.Suspension) bool {
+	return s != nil && (s.Reason == ReasonStopped || s.Reason == ReasonPreempting || admission.OutOf(s.Reason))
 }
 
 func (s Stopped) request(key pod.ObjectKey) *pod.SuspendRequest {

@@ -3,6 +3,7 @@ package introspection
 import (
 	"cmp"
 	"context"
+	"maps"
 	"slices"
 	"sync/atomic"
 	"time"
@@ -49,6 +50,7 @@ type View struct {
 	sidecarSets atomic.Pointer[[]agentapi.SidecarSetState]
 	workloads   atomic.Pointer[[]agentapi.WorkloadState]
 	pressures   atomic.Pointer[[]eviction.Pressure]
+	devices     atomic.Pointer[map[corev1.ResourceName]pod.DeviceResource]
 }
 
 // Reload is what the last reload of the configuration came to.
@@ -67,7 +69,22 @@ func NewView(h *Health, o ViewOptions) *View {
 	v.sidecarSets.Store(&[]agentapi.SidecarSetState{})
 	v.workloads.Store(&[]agentapi.WorkloadState{})
 	v.pressures.Store(&[]eviction.Pressure{})
+	v.devices.Store(&map[corev1.ResourceName]pod.DeviceResource{})
 	return v
+}
+
+// SetDevices shows the resources of device plug-ins, and reports whether they changed.
+func (v *View) SetDevices(resources map[corev1.ResourceName]pod.DeviceResource) bool {
+	return !maps.Equal(*v.devices.Swap(&resources), resources)
+}
+
+// NodeFacts returns Facts with the resources of device plug-ins. The caller may modify its resource lists.
+func (v *View) NodeFacts() node.Facts {
+	facts := v.Facts
+	facts.Capacity, facts.Allocatable = pod.DeviceAmounts(*v.devices.Load())
+	maps.Copy(facts.Capacity, v.Facts.Capacity)
+	maps.Copy(facts.Allocatable, v.Facts.Allocatable)
+	return facts
 }
 
 // SetReload shows what a reload came to.
@@ -98,11 +115,11 @@ func (v *View) SetWorkloads(list []podmanager.WorkloadView) {
 
 // Status implements server.Agent.
 func (v *View) Status(ctx context.Context) agentapi.Status {
-	reload := v.reload.Load()
+	reload, facts := v.reload.Load(), v.NodeFacts()
 	out := agentapi.Status{
 		Version: v.Version, Node: v.Facts.Name, Started: v.began, RootDir: v.Started.RootDirectory,
 		ConfigProblem: reload.Problem, NeedsRestart: reload.NeedsRestart, Suspended: v.Suspended(),
-		Cgroups: v.cgroupState(), Capacity: v.Facts.Capacity, Allocatable: v.Facts.Allocatable.DeepCopy(),
+		Cgroups: v.cgroupState(), Capacity: facts.Capacity, Allocatable: facts.Allocatable,
 		Sources: v.sourceStates(), Workloads: *v.workloads.Load(),
 	}
 	out.Allocatable[corev1.ResourcePods] = *resource.NewQuantity(int64(v.Current.Load().MaxPods), resource.DecimalSI)

@@ -10,6 +10,7 @@ import (
 	"nodelet.dev/nodelet/internal/network/proxy"
 	"nodelet.dev/nodelet/internal/network/services"
 	"nodelet.dev/nodelet/internal/node/cgroups"
+	"nodelet.dev/nodelet/internal/node/devices"
 	"nodelet.dev/nodelet/internal/node/volumes"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/telemetry/events"
@@ -27,6 +28,7 @@ type Runtime struct {
 	Services *proxy.Proxy
 	Objects  *objects.Holder
 	Volumes  *volumes.Manager
+	Devices  *devices.Manager
 }
 
 // CreateSandbox creates the pod's cgroup and then its sandbox. Missing cluster DNS causes no event:

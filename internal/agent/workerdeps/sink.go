@@ -8,6 +8,7 @@ import (
 	"nodelet.dev/nodelet/internal/agent/activity"
 	"nodelet.dev/nodelet/internal/network/proxy"
 	"nodelet.dev/nodelet/internal/node"
+	"nodelet.dev/nodelet/internal/node/devices"
 	"nodelet.dev/nodelet/internal/node/logs"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podsync/cache"
@@ -25,6 +26,7 @@ type Sink struct {
 	Events   *events.Log
 	Logs     *logs.Manager
 	Users    *node.UserRanges
+	Devices  *devices.Manager
 }
 
 // Publish passes a pod's status to the cache, the sync loop, the metrics and the Service proxy.

@@ -16,6 +16,15 @@ const (
 	KubeletDropInDir = "/etc/nodelet/kubelet.d"
 )
 
+// PluginRoot returns the parent of the directories in which plug-ins and the agent find each other's sockets. With the
+// default root directory it is the kubelet's, which plug-ins hard-code. Any other agent stays within its own root.
+func (c *Configuration) PluginRoot() string {
+	if filepath.Clean(c.RootDirectory) == Default().RootDirectory {
+		return KubeletRoot
+	}
+	return c.RootDirectory
+}
+
 // KubeletSources are the sources that only the kubelet has.
 type KubeletSources struct {
 	// Dir holds drop-ins, *.conf at any depth. It may be empty.

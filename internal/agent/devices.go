@@ -1,0 +1,42 @@
+package agent
+
+import (
+	corev1 "k8s.io/api/core/v1"
+
+	"nodelet.dev/nodelet/internal/host"
+	"nodelet.dev/nodelet/internal/node/devices"
+	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/podmanager"
+	"nodelet.dev/nodelet/internal/podsync/cache"
+)
+
+// newDevices returns the device manager. It serves its sockets only if listen is set.
+func newDevices(o shared, listen bool) *devices.Manager {
+	options := devices.Options{
+		BootID: o.Now().BootID, Cluster: o.Started.Joins(), Store: o.Store, Event: o.Events.Node,
+		Pods: func() []*corev1.Pod { return activePods(o.Pods) },
+	}
+	if listen {
+		options.Root = o.Started.PluginRoot()
+	}
+	return devices.New(options)
+}
+
+// activePods returns the admitted pods that have not terminated.
+func activePods(pods *cache.Cache) (out []*corev1.Pod) {
+	for _, r := range pods.All() {
+		if r.Phase < pod.PhaseTerminated && pods.Has(r.Pod.UID) {
+			out = append(out, r.Pod)
+		}
+	}
+	return out
+}
+
+// handleDevices passes the device plug-ins' resources to admission and to the Node's status.
+func (l *syncLoop) handleDevices() {
+	resources := l.devices.Resources()
+	if l.view.SetDevices(resources) {
+		host.Notify(l.nodeChanged)
+	}
+	l.handle(podmanager.DevicesChanged{Resources: resources})
+}

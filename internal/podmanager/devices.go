@@ -1,0 +1,64 @@
+package podmanager
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+
+	corev1 "k8s.io/api/core/v1"
+
+	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/podmanager/admission"
+)
+
+// DevicesChanged carries the resources of device plug-ins. It is also sent when devices are released or change health.
+type DevicesChanged struct {
+	Resources map[corev1.ResourceName]pod.DeviceResource
+}
+
+func (e DevicesChanged) apply(m *Manager) {
+	if !maps.Equal(m.node.devices, e.Resources) {
+		m.node.devices = e.Resources
+		m.workloads.invalidateAll() // whether a surge pod fits may have changed
+		m.reconsider()
+	}
+	for _, c := range m.pods.live() {
+		if c.holds() && len(extendedResources(c.pod)) > 0 {
+			m.do(Retry{c.pod.UID})
+		}
+	}
+}
+
+// extendedResources returns the sorted extended resources that a defaulted pod requests.
+func extendedResources(p *corev1.Pod) (names []corev1.ResourceName) {
+	for name, amount := range admission.Requests(p) {
+		if pod.ExtendedResource(name) && !amount.IsZero() {
+			names = append(names, name)
+		}
+	}
+	slices.Sort(names)
+	return names
+}
+
+// checkPlugins holds back a defaulted pod whose device plug-in is not ready. A cluster pod may also request resources
+// that an administrator added to the Node, which have no plug-in.
+func (n *node) checkPlugins(p *corev1.Pod) *rejection {
+	for _, name := range extendedResources(p) {
+		if r, known := n.devices[name]; !r.Ready && (known || !pod.FromCluster(p)) {
+			return rejected(pod.ReasonNoDevicePlugin,
+				fmt.Sprintf("cannot start Pod %s: waiting for the device plug-in of %s to register", pod.KeyOf(p), name))
+		}
+	}
+	return nil
+}
+
+// withDevices adds the healthy devices to a node's resources. They override the Node object, which lags behind.
+func (n *node) withDevices(to admission.Node) admission.Node {
+	if len(n.devices) == 0 {
+		return to
+	}
+	_, healthy := pod.DeviceAmounts(n.devices)
+	to.Allocatable = to.Allocatable.DeepCopy()
+	maps.Copy(to.Allocatable, healthy)
+	return to
+}
