@@ -287,6 +287,8 @@ func exclusive(spec *corev1.PodSpec) string {
 			return fmt.Sprintf("volume %s is a writable hostPath", v.Name)
 		case v.PersistentVolumeClaim != nil && !v.PersistentVolumeClaim.ReadOnly:
 			return fmt.Sprintf("volume %s is a writable claim", v.Name)
+		case v.NFS != nil && !v.NFS.ReadOnly:
+			return fmt.Sprintf("volume %s is a writable NFS export", v.Name)
 		}
 	}
 	return ""

@@ -346,8 +346,8 @@ func parsePod(t *testing.T, line string) *corev1.Pod {
 		case "port":
 			port := intstr.Parse(value).IntVal
 			main.Ports = []corev1.ContainerPort{{ContainerPort: port, HostPort: port}}
-		case "nfs":
-			p.Spec.Volumes = []corev1.Volume{{Name: "data", VolumeSource: corev1.VolumeSource{NFS: &corev1.NFSVolumeSource{}}}}
+		case "iscsi":
+			p.Spec.Volumes = []corev1.Volume{{Name: "data", VolumeSource: corev1.VolumeSource{ISCSI: &corev1.ISCSIVolumeSource{}}}}
 		case "os":
 			p.Spec.OS = &corev1.PodOS{Name: corev1.OSName(value)}
 		case "never":
