@@ -47,6 +47,7 @@ type Agent struct {
 	gate       *access.Gate // nil in a cluster; set before the socket is served
 	// instances are the pods that the previous agent stored.
 	instances []pod.Instance
+	noPlugins bool // in tests without inotify
 
 	// Callers stop before their dependencies: first inner (sources, PLEG and the sync loop), then the workers, then
 	// outer, which the workers call.
@@ -112,6 +113,12 @@ func (a *Agent) start(loaded func()) {
 	outer, inner, loop := a.outer, a.inner, a.loop
 	outer.run("runtime", a.components.Connect)
 	outer.run("cluster", func(ctx context.Context) error { return a.member.Run(ctx, a.api) })
+	if volumes := a.components.CSI.manager; volumes != nil {
+		outer.run("csi", volumes.Run)
+	}
+	if !a.noPlugins { // it stops with the cluster client, so that a shutdown removes no driver from the CSINode
+		outer.run("plugins", a.components.watchPlugins)
+	}
 	outer.run("events", func(ctx context.Context) error { return a.events.Run(ctx, a.store.Soon()) })
 	loop.updateServices()
 	loop.handle(podmanager.Configured{Config: loop.config()})

@@ -96,6 +96,7 @@ func build(cfg config.Configuration, version string, m machine) (*Agent, error) 
 	if !m.noNetfilter {
 		a.rules = &network.RuleWatcher{CNIDir: gc.CNIDir, Client: a.components.Client, Pods: a.components.Pods, Events: a.events}
 	}
+	a.noPlugins = m.noInotify
 	a.buildLoop(m, guard)
 	if fresh {
 		a.stateLost = recordStateLost(a.events, a.components.Volumes.Claims)
@@ -152,7 +153,7 @@ func (a *Agent) buildLoop(m machine, guard *admission.Guard) {
 			store:   a.store, now: r.Now, images: r.Images, logs: r.Logs, cgroups: r.Cgroups, ports: ports,
 			publisher: publisher{
 				pods: r.Pods, view: view, member: a.member, events: a.events, metrics: r.Metrics, probed: r.Probed, activity: r.Activity,
-				podsDown: power.PodsDown, addresses: addresses, nodeChanged: make(chan struct{}, 1),
+				podsDown: power.PodsDown, addresses: addresses, nodeChanged: r.NodeChanged,
 			},
 		},
 		housekeeper: housekeeping.New(housekeeping.Options{

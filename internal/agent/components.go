@@ -48,6 +48,9 @@ type shared struct {
 	Metrics *metrics.Metrics
 	Pods    *cache.Cache
 	Objects *objects.Holder
+	CSI     clusterCSI
+	// NodeChanged triggers an update of the cluster's Node object.
+	NodeChanged chan struct{}
 }
 
 // components constructs, starts and stops the node's managers. Other types receive only the ones that they call.
@@ -72,12 +75,14 @@ type components struct {
 
 // newComponents constructs the components. Probes stop when ctx is done.
 func newComponents(ctx context.Context, o shared, m machine) *components {
+	o.NodeChanged = make(chan struct{}, 1)
+	o.CSI = newClusterCSI(o)
 	r := &components{
 		shared: o, Users: node.NewUserRanges(o.Store), Probed: metrics.NewProbes(o.Pods.Has),
 		usesKey: usesKey(o.Store), tracer: newTracer(o.Started, o.Facts.Name, o.Version),
 	}
 	r.Activity = activity.New(o.Metrics, r.tracer, o.Events, o.Now)
-	r.Volumes = newVolumes(o.Started, o.Facts, o.Objects)
+	r.Volumes = newVolumes(o)
 	r.Services = r.newServices(m)
 	sources := images.NewSources(images.Options{
 		Config: o.Current, Store: o.Store, Objects: o.Objects, Events: o.Events, Now: o.Now, NoSocket: m.noContainerdAPI,
@@ -143,9 +148,11 @@ func (r *components) usesLike(p *corev1.Pod, container, like string) string {
 	return r.usesKey.Uses(p, c, r.Objects, like)
 }
 
-func newVolumes(c config.Configuration, facts node.Facts, held *objects.Holder) *volumes.Manager {
+func newVolumes(o shared) *volumes.Manager {
+	c, facts := o.Started, o.Facts
 	return volumes.New(volumes.Options{
-		Root: c.RootDirectory, ClaimsDir: c.ClaimsDirectory, MemoryBytes: facts.Allocatable.Memory().Value(), Objects: held,
+		Root: c.RootDirectory, ClaimsDir: c.ClaimsDirectory, MemoryBytes: facts.Allocatable.Memory().Value(), Objects: o.Objects,
+		CSI: o.CSI.manager,
 		Resource: func(p *corev1.Pod, ref *corev1.ResourceFieldSelector) (string, error) {
 			return convert.ResourceValue(p, ref, convert.Node{Allocatable: facts.Allocatable})
 		},

@@ -148,6 +148,7 @@ func (m *membership) Run(ctx context.Context, a api) error {
 	storeCluster(m.Store, conn.Cluster())
 	m.version = registration.LoadVersion(ctx, m.Started.RootDirectory, m.Version)
 	close(m.connected)
+	m.CSI.storage.Connect(m.client)
 	parts, ctx := errgroup.WithContext(ctx)
 	parts.Go(func() error { return conn.Run(ctx, m.reportOnce("Cannot reload the node's credentials")) })
 	parts.Go(func() error {

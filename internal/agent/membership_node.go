@@ -23,9 +23,10 @@ func (m *membership) register(ctx context.Context, a api) error {
 		Client: m.client, Events: m.Events, Name: m.Facts.Name, Taints: taints(c.RegisterWithTaints), ProviderID: c.ProviderID,
 		AwaitNode: config.IsOff(c.RegisterNode), ExternalCloud: c.CloudProvider == config.CloudExternal, NodeIPs: c.NodeIPs(),
 		LeaseSeconds: c.NodeLeaseDurationSeconds, ReportEvery: c.NodeStatusReportFrequency.Duration, Describe: describe,
-		Changed: a.loop.nodeChanged,
+		Changed: m.NodeChanged, Flush: m.CSI.storage.Flush,
 		Observe: func(ctx context.Context, node *corev1.Node) {
 			m.reporter.SetNode(node)
+			m.CSI.storage.SetNode(node)
 			network.update(ctx, node.Spec.PodCIDRs)
 		},
 	}).Run(ctx)
@@ -112,7 +113,8 @@ func (m *membership) describe(ctx context.Context, a api) registration.Descripti
 	}
 	in.Runtime = m.lastRuntime
 	in.Problems = nodeProblems(ctx, a)
-	return registration.Description{Labels: c.NodeLabels, Status: registration.Status(in)}
+	in.VolumesInUse = m.CSI.manager.InUse()
+	return registration.Description{Labels: c.NodeLabels, Status: registration.Status(in), Drivers: m.CSI.manager.Drivers()}
 }
 
 // nodeProblems returns why the node is not ready.

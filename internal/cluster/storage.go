@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"net/http"
 	"slices"
+	"sync/atomic"
 
 	authenticationv1 "k8s.io/api/authentication/v1"
 	corev1 "k8s.io/api/core/v1"
@@ -24,14 +25,14 @@ type Storage struct {
 	Flush chan chan<- error
 
 	name      string
-	node      func() *corev1.Node
+	node      atomic.Pointer[corev1.Node]
 	connected chan struct{} // closed once client is set
 	client    *kubeclient.Client
 }
 
-// NewStorage returns the Storage of a node, which is offline until Connect. node returns the Node as last written.
-func NewStorage(name string, node func() *corev1.Node) *Storage {
-	return &Storage{Flush: make(chan chan<- error), name: name, node: node, connected: make(chan struct{})}
+// NewStorage returns the Storage of a node, which is offline until Connect.
+func NewStorage(name string) *Storage {
+	return &Storage{Flush: make(chan chan<- error), name: name, connected: make(chan struct{})}
 }
 
 // Connect sets the client. It is called once.
@@ -39,6 +40,12 @@ func (s *Storage) Connect(client *kubeclient.Client) {
 	s.client = client
 	close(s.connected)
 }
+
+// SetNode stores the Node after each update, before its flushes return.
+func (s *Storage) SetNode(node *corev1.Node) { s.node.Store(node) }
+
+// Node returns the argument of the last SetNode, or nil.
+func (s *Storage) Node() *corev1.Node { return s.node.Load() }
 
 // call runs requests with a timeout, and wraps csi.ErrOffline around a failure that says nothing about the object.
 func (s *Storage) call(ctx context.Context, requests func(context.Context) error) (err error) {
@@ -148,7 +155,7 @@ func (s *Storage) AwaitInUse(ctx context.Context, name corev1.UniqueVolumeName) 
 			}
 		}
 	})
-	if node := s.node(); err == nil && (node == nil || !slices.Contains(node.Status.VolumesInUse, name)) {
+	if node := s.Node(); err == nil && (node == nil || !slices.Contains(node.Status.VolumesInUse, name)) {
 		err = errors.New("the update did not list it")
 	}
 	if err != nil {

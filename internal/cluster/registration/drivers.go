@@ -12,6 +12,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	storagev1 "k8s.io/api/storage/v1"
 	apiequality "k8s.io/apimachinery/pkg/api/equality"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/util/validation"
 
 	"nodelet.dev/nodelet/internal/node/volumes/csi"
@@ -21,13 +22,21 @@ import (
 const nodeIDAnnotation = "csi.volume.kubernetes.io/nodeid"
 
 const (
-	maxNodeIDBytes  = 256 // the API server's limit
+	maxNameBytes    = 63  // the API server's limit
+	maxNodeIDBytes  = 256 // likewise
 	maxTopologyKeys = 64
 )
 
 // CheckDriver returns why the API server would refuse a CSI driver, or why its topology conflicts with a Node's labels.
-func CheckDriver(d csi.Registered, labels map[string]string) error {
+// node is nil while it is unknown.
+func CheckDriver(d csi.Registered, node *corev1.Node) error {
+	var labels map[string]string
+	if node != nil {
+		labels = node.Labels
+	}
 	switch {
+	case len(d.Name) > maxNameBytes || len(validation.IsDNS1123Subdomain(strings.ToLower(d.Name))) > 0:
+		return fmt.Errorf("CSI driver %.128q: its name must be a domain name of at most %d characters", d.Name, maxNameBytes)
 	case d.NodeID == "" || len(d.NodeID) > maxNodeIDBytes:
 		return fmt.Errorf("CSI driver %s: its node ID must have 1 to %d bytes, but has %d", d.Name, maxNodeIDBytes, len(d.NodeID))
 	case len(d.Topology) > maxTopologyKeys:
@@ -40,7 +49,7 @@ func CheckDriver(d csi.Registered, labels map[string]string) error {
 		case why != "":
 		case exists && has != value:
 			why = fmt.Sprintf("it collides with the Node's label %s=%s", key, has)
-		case !exists && labels != nil && reserved(key):
+		case !exists && node != nil && reserved(key):
 			why = "Kubernetes does not let a node set this label; an administrator can"
 		default:
 			continue
@@ -62,7 +71,7 @@ func planDrivers(node *corev1.Node, drivers []csi.Registered) driverPlan {
 	labels := map[string]string{}
 	maps.Copy(labels, node.Labels)
 	for _, d := range slices.SortedFunc(slices.Values(drivers), func(a, b csi.Registered) int { return cmp.Compare(a.Name, b.Name) }) {
-		if err := CheckDriver(d, labels); err != nil {
+		if err := CheckDriver(d, &corev1.Node{ObjectMeta: metav1.ObjectMeta{Labels: labels}}); err != nil {
 			plan.refused[d.Name] = err.Error()
 			continue
 		}

@@ -44,7 +44,7 @@ func (cp claimPlugin) source(ctx context.Context, p *corev1.Pod, v *corev1.Volum
 	var err error
 	switch {
 	case volume.Type == claims.TypeCSI:
-		err = failed(v.Name, "PersistentVolume %s needs a CSI driver", volume.Name)
+		return cp.csiClaim(ctx, p, v, name)
 	case usedAsDevice(p, v):
 		err = failed(v.Name, "volumeDevices needs a CSI volume, and PersistentVolume %s of claim %s is not one", volume.Name, pod.Refer(p, name))
 	case volume.Type == claims.TypeNFS:
@@ -64,7 +64,7 @@ func (cp claimPlugin) source(ctx context.Context, p *corev1.Pod, v *corev1.Volum
 	if err := os.MkdirAll(mark, dirMode); err != nil {
 		return source{}, failed(v.Name, "cannot record that it is set up: %w", err)
 	}
-	return source{path: path, readOnly: readOnly}, nil
+	return source{path: path, readOnly: readOnly, remote: volume.Type == claims.TypeNFS}, nil
 }
 
 func usedAsDevice(p *corev1.Pod, v *corev1.Volume) bool {

@@ -36,7 +36,7 @@ func (np nfsPlugin) setUp(ctx context.Context, p *corev1.Pod, v *corev1.Volume) 
 
 func (np nfsPlugin) source(ctx context.Context, p *corev1.Pod, v *corev1.Volume) (source, error) {
 	path, err := np.mount(ctx, p, v.Name, claims.NFSVolume(v.Name, v.NFS, nil))
-	return source{path: path, readOnly: v.NFS.ReadOnly}, err
+	return source{path: path, readOnly: v.NFS.ReadOnly, remote: true}, err
 }
 
 // mount returns the mount point of an export. It checks the mount table on each call, so that no container gets the bare directory.

@@ -40,6 +40,7 @@ func volumeTypes(h *host) []volumeType {
 		{hostPathPlugin{}, func(v *corev1.Volume) bool { return v.HostPath != nil }, nil},
 		{emptyDirPlugin{h}, isEmptyDir, []string{emptyDirs}},
 		{contentPlugin{h}, hasContent, contentDirs()},
+		{csiPlugin{h}, func(v *corev1.Volume) bool { return v.CSI != nil }, nil},
 		{nfsPlugin{h}, func(v *corev1.Volume) bool { return v.NFS != nil }, []string{nfsDir}},
 		{claimPlugin{h}, func(v *corev1.Volume) bool { return v.PersistentVolumeClaim != nil || v.Ephemeral != nil }, nil},
 	}

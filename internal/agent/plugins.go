@@ -1,0 +1,70 @@
+package agent
+
+import (
+	"context"
+	"errors"
+	"path/filepath"
+	"sync"
+
+	corev1 "k8s.io/api/core/v1"
+	registerapi "k8s.io/kubelet/pkg/apis/pluginregistration/v1"
+
+	"nodelet.dev/nodelet/internal/cluster"
+	"nodelet.dev/nodelet/internal/cluster/registration"
+	"nodelet.dev/nodelet/internal/host"
+	"nodelet.dev/nodelet/internal/node/plugins"
+	"nodelet.dev/nodelet/internal/node/volumes/csi"
+)
+
+// clusterCSI is the node side of CSI and its client of the API server. Both are nil on a standalone node.
+type clusterCSI struct {
+	manager *csi.Manager
+	storage *cluster.Storage
+}
+
+func newClusterCSI(o shared) clusterCSI {
+	if !o.Started.Joins() {
+		return clusterCSI{}
+	}
+	storage := cluster.NewStorage(o.Facts.Name)
+	accept := func(d csi.Registered) error { return registration.CheckDriver(d, storage.Node()) }
+	return clusterCSI{storage: storage, manager: newCSI(o, storage, accept, func() { host.Notify(o.NodeChanged) })}
+}
+
+// watchPlugins registers CSI drivers and device plug-ins until ctx is done.
+func (r *components) watchPlugins(ctx context.Context) error {
+	plugins.Watcher{
+		Dir: filepath.Join(r.Started.RootDirectory, plugins.RegistryDir),
+		Handlers: map[string]plugins.Handler{
+			registerapi.CSIPlugin: r.csiHandler(),
+		},
+		Failed: func(err error) { r.Events.Node(corev1.EventTypeWarning, "PluginRegistrationFailed", err.Error()) },
+	}.Run(ctx)
+	return nil
+}
+
+// csiHandler counts the registrations of each endpoint, because two registrars can announce one driver during a rolling update.
+func (r *components) csiHandler() plugins.Handler {
+	var mu sync.Mutex
+	registrars := map[[2]string]int{}
+	return func(ctx context.Context, p plugins.Plugin) (func(), error) {
+		if r.CSI.manager == nil {
+			return nil, errors.New("CSI drivers need a cluster, and this node has no kubeconfig")
+		}
+		count := func(delta int) {
+			mu.Lock()
+			defer mu.Unlock()
+			key := [2]string{p.Name, p.Endpoint}
+			if registrars[key] += delta; registrars[key] == 0 {
+				delete(registrars, key)
+				r.CSI.manager.Deregister(p.Name, p.Endpoint)
+			}
+		}
+		count(1)
+		if err := r.CSI.manager.Register(ctx, p.Name, p.Endpoint, p.Versions); err != nil {
+			count(-1)
+			return nil, err
+		}
+		return func() { count(-1) }, nil
+	}
+}
