@@ -160,7 +160,7 @@ func (a *Agent) buildLoop(m machine, guard *admission.Guard) {
 			Endpoint: a.cfg.ContainerRuntimeEndpoint, LogsDir: a.cfg.PodLogsDir, Runtime: r.Client, PLEG: r.PLEG, Store: a.store,
 			Pods: r.Pods, Events: a.events, Logs: r.Logs, Cgroups: r.Cgroups, Volumes: r.Volumes, Now: r.Now,
 		}),
-		health: health, objects: kept, pleg: r.PLEG, claims: r.Volumes.Claims, users: r.Users, nodeName: r.Facts.Name,
+		health: health, objects: kept, pleg: r.PLEG, claims: r.Volumes.Claims, users: r.Users, devices: r.Devices, nodeName: r.Facts.Name,
 		updateServices: func() { r.Services.SetEndpoints(r.Objects.Endpoints()); r.Services.Set(kept.Services()) },
 		config:         func() podmanager.Config { return podManagerConfig(r.Current.Load(), r.Facts) },
 		configCh:       make(chan objects.Set), reports: reports, requestCh: make(chan request), power: power,
@@ -181,10 +181,12 @@ func (a *Agent) buildLoop(m machine, guard *admission.Guard) {
 func (r *components) workerDeps(reports *workerdeps.Reports, ports *network.HostPorts, addresses *node.Addresses) *podworkers.Deps {
 	sink := workerdeps.Sink{
 		Pods: r.Pods, Reports: reports, Activity: r.Activity, Services: r.Services, Events: r.Events, Logs: r.Logs, Users: r.Users,
+		Devices: r.Devices,
 	}
 	return &podworkers.Deps{
 		Runtime: workerdeps.Runtime{
 			Client: r.Client, Cgroups: r.Cgroups, Images: r.Images, Events: r.Events, Services: r.Services, Objects: r.Objects, Volumes: r.Volumes,
+			Devices: r.Devices,
 		},
 		Volumes: workerdeps.Volumes{
 			Manager: r.Volumes, Client: r.Client, Cgroups: r.Cgroups, Images: r.Images, Services: r.Services, ClusterDomain: r.Started.ClusterDomain,

@@ -20,6 +20,7 @@ import (
 	"nodelet.dev/nodelet/internal/network/proxy"
 	"nodelet.dev/nodelet/internal/node"
 	"nodelet.dev/nodelet/internal/node/cgroups"
+	"nodelet.dev/nodelet/internal/node/devices"
 	"nodelet.dev/nodelet/internal/node/gc"
 	"nodelet.dev/nodelet/internal/node/logs"
 	"nodelet.dev/nodelet/internal/node/volumes"
@@ -62,6 +63,7 @@ type components struct {
 	Logs     *logs.Manager
 	Activity *activity.Tracker
 	Volumes  *volumes.Manager
+	Devices  *devices.Manager
 	Cgroups  *cgroups.Manager
 	Users    *node.UserRanges
 	Prober   workerdeps.Prober
@@ -83,6 +85,7 @@ func newComponents(ctx context.Context, o shared, m machine) *components {
 	}
 	r.Activity = activity.New(o.Metrics, r.tracer, o.Events, o.Now)
 	r.Volumes = newVolumes(o)
+	r.Devices = newDevices(o, m.dial == nil)
 	r.Services = r.newServices(m)
 	sources := images.NewSources(images.Options{
 		Config: o.Current, Store: o.Store, Objects: o.Objects, Events: o.Events, Now: o.Now, NoSocket: m.noContainerdAPI,
@@ -177,6 +180,7 @@ func (r *components) Run(ctx context.Context) error {
 	parts.Go(func() error { return r.Prober.Run(ctx) })
 	parts.Go(func() error { return r.Images.Run(ctx) })
 	parts.Go(func() error { return r.Services.Run(ctx) })
+	parts.Go(func() error { return r.Devices.Run(ctx) })
 	parts.Go(func() error { return r.dead.Run(ctx) })
 	parts.Go(func() error { return r.Logs.NewRotator(r.Current, r.Events, r.Client.ReopenContainerLog).Run(ctx) })
 	return parts.Wait()

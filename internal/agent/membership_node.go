@@ -95,7 +95,7 @@ func taints(list []config.Taint) (out []corev1.Taint) {
 func (m *membership) describe(ctx context.Context, a api) registration.Description {
 	c := m.Current.Load()
 	in := registration.Input{
-		Facts: m.Facts, System: m.system(), MaxPods: c.MaxPods, Port: m.Started.Port,
+		Facts: a.NodeFacts(), System: m.system(), MaxPods: c.MaxPods, Port: m.Started.Port,
 		Pressures: a.Holding(), DeclaredFeatures: declaredFeatures(),
 	}
 	if a.loop.addresses.Refresh() {

@@ -3,6 +3,7 @@ package agent
 import (
 	"context"
 	"errors"
+	"fmt"
 	"path/filepath"
 	"sync"
 
@@ -33,10 +34,17 @@ func newClusterCSI(o shared) clusterCSI {
 
 // watchPlugins registers CSI drivers and device plug-ins until ctx is done.
 func (r *components) watchPlugins(ctx context.Context) error {
+	// Outside its own root, the directory may belong to a running kubelet, whose drivers would exit on a refusal.
+	if r.Started.PluginRoot() != r.Started.RootDirectory && !r.Devices.Serves(ctx) {
+		return nil
+	}
 	plugins.Watcher{
-		Dir: filepath.Join(r.Started.RootDirectory, plugins.RegistryDir),
+		Dir: filepath.Join(r.Started.PluginRoot(), plugins.RegistryDir),
 		Handlers: map[string]plugins.Handler{
 			registerapi.CSIPlugin: r.csiHandler(),
+			registerapi.DevicePlugin: func(ctx context.Context, p plugins.Plugin) (func(), error) {
+				return r.Devices.Connect(ctx, p.Name, p.Endpoint, p.Versions)
+			},
 		},
 		Failed: func(err error) { r.Events.Node(corev1.EventTypeWarning, "PluginRegistrationFailed", err.Error()) },
 	}.Run(ctx)
@@ -50,6 +58,9 @@ func (r *components) csiHandler() plugins.Handler {
 	return func(ctx context.Context, p plugins.Plugin) (func(), error) {
 		if r.CSI.manager == nil {
 			return nil, errors.New("CSI drivers need a cluster, and this node has no kubeconfig")
+		}
+		if root := r.Started.PluginRoot(); root != r.Started.RootDirectory { // the driver would mount inside its own container
+			return nil, fmt.Errorf("CSI drivers see only %s, but rootDirectory is %s; see: nodelet help clusters", root, r.Started.RootDirectory)
 		}
 		count := func(delta int) {
 			mu.Lock()

@@ -2,7 +2,7 @@
 // namespaces. A range is stored before its sandbox is created, and kept until its pod is gone.
 //
 //   - cgroups, volumes and logs manage those resources of a pod.
-//   - plugins registers CSI drivers and device plug-ins.
+//   - plugins registers CSI drivers and device plug-ins; devices assigns their devices to containers.
 //   - stats measures usage, and eviction selects victims under pressure.
 //   - gc removes dead containers; housekeeping takes the inventory at startup and cleans up after vanished pods.
 package node
