@@ -79,6 +79,7 @@ func (w *world) startAgent() {
 	}
 	w.agent = a
 	w.storage.agentStarts()
+	w.csi.agentStarts()
 	w.logf("agent %d starts", w.gen)
 	a.manager = podmanager.New(podmanager.Settings{NodeName: "node", Sources: []string{objects.FileName}, NewUID: w.user.newUID, Guard: guard()})
 	room := corev1.ResourceList{corev1.ResourceCPU: resource.MustParse("1000"), corev1.ResourceMemory: resource.MustParse("1Ti")}

@@ -9,9 +9,9 @@
 // a user who edits, resizes, replaces and deletes pods; and, in some histories, logs
 // that are written and rotated, as real files, or containers that are put into pods
 // while they run, changed and taken away, or SidecarSets that are injected and rolled
-// out, with images that fail and programs that hand over from slot to slot. The worker of
-// the model carries out what package podsync decides, as package podworkers does, and its
-// agent what package podmanager decides, as package agent does.
+// out, with images that fail and programs that hand over from slot to slot, or a CSI driver
+// that fails as the runtime does. The worker of the model carries out what package podsync decides,
+// as package podworkers does, and its agent what package podmanager decides, as package agent does.
 //
 // Beside the model stands the truth: what really ran, when, and how it ended.
 // After every event it is held against the invariants, each under its row's

@@ -126,7 +126,7 @@ func history(s seed, with func(w *world, seed uint64)) (failure string, w *world
 	if with != nil {
 		with(w, s.number)
 	}
-	if w.rollouts == nil && w.storage == nil {
+	if w.rollouts == nil && w.storage == nil && w.csi == nil {
 		w.startLogs(s.number)
 	}
 	defer func() {
@@ -170,6 +170,7 @@ func (w *world) play() {
 	w.chaos.stop()
 	w.run(w.now + calmBound)
 	w.goals()
+	w.csi.goals()
 	w.workloads.remove()
 	w.storage.finish()
 	for _, key := range sortedByKey(w.user.wanted) {
@@ -177,4 +178,5 @@ func (w *world) play() {
 	}
 	w.run(w.now + endBound)
 	w.nothingLeft()
+	w.csi.nothingLeft()
 }

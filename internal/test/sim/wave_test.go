@@ -95,7 +95,12 @@ func (k *worker) perform(s *scope, a plan.Action, done func(error)) {
 				done(callError(pod.ClassUnknown, a.Op.String()))
 				return
 			}
-			done(k.w.storage.perform(k, a.Op))
+			k.w.csi.perform(k, s, a.Op, func(err error) {
+				if err == nil {
+					err = k.w.storage.perform(k, a.Op)
+				}
+				done(err)
+			})
 		})
 	case plan.OpCreateSandbox:
 		m.createSandbox(s, k.inWave, k.specHash, a.Attempt, done)
@@ -105,6 +110,7 @@ func (k *worker) perform(s *scope, a plan.Action, done func(error)) {
 		m.removeSandbox(s, k.uid, a.ID, done)
 	case plan.OpCreateContainer:
 		spec, kind := pod.Find(&a.PodFor(k.inWave).Spec, a.Container)
+		k.w.csi.creatingContainer(k)
 		m.createContainer(s, k.inWave, spec, kind, a.ID, a.Attempt, done)
 	case plan.OpStartContainer:
 		m.startContainer(s, k.uid, a.ID, done)

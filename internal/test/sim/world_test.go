@@ -51,6 +51,7 @@ type world struct {
 	rollouts  *rollouts  // likewise
 	workloads *workloads // likewise
 	storage   *storage   // likewise
+	csi       *csiNode   // likewise
 
 	lines []string
 }

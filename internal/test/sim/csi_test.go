@@ -1,0 +1,303 @@
+package sim
+
+import (
+	"encoding/json"
+	"errors"
+	"hash/crc32"
+	"slices"
+	"testing"
+	"time"
+
+	"k8s.io/apimachinery/pkg/types"
+
+	"nodelet.dev/nodelet/internal/node/volumes/csi/lifecycle"
+	"nodelet.dev/nodelet/internal/podsync/plan"
+)
+
+// TestCSI runs histories in which every pod uses one of two shared CSI volumes. The model carries out what package
+// lifecycle decides, as package csi does, and checks INV-33, INV-34 and INV-35. See TestSimulator.
+func TestCSI(t *testing.T) {
+	playHistories(t, defaultSeeds/3, "testdata/csi/*.txt", func(w *world, _ uint64) {
+		w.csi = &csiNode{w: w, records: map[string][]byte{}, driver: newCSIDriver(w), republishes: w.chance(0.3)}
+	})
+}
+
+const (
+	csiPatience    = 15 * time.Second
+	csiCallTimeout = 2 * time.Minute
+)
+
+// csiNode is the agent's side of CSI.
+type csiNode struct {
+	w           *world
+	driver      *csiDriver
+	republishes bool
+	records     map[string][]byte // on disk, by handle
+
+	// These die with the agent.
+	volumes    map[string]*csiVolume
+	registered bool
+}
+
+type csiVolume struct {
+	lifecycle.Volume
+
+	busy  bool
+	timer int // older timers are void
+}
+
+// later runs f unless the agent has died by then.
+func (n *csiNode) later(d time.Duration, f func()) {
+	gen := n.w.gen
+	n.w.after(d, func() {
+		if gen == n.w.gen {
+			f()
+		}
+	})
+}
+
+func (n *csiNode) agentStarts() {
+	if n == nil {
+		return
+	}
+	n.driver.noticeReboot()
+	n.volumes, n.registered = map[string]*csiVolume{}, false
+	for _, handle := range sortedKeys(n.records) {
+		n.volumes[handle] = &csiVolume{Volume: n.stored(handle)}
+		n.volumes[handle].Booted(n.w.stamp().BootID)
+	}
+	n.later(n.w.between(0, 10*time.Second), func() {
+		n.registered = true
+		for _, handle := range sortedKeys(n.volumes) {
+			n.volumes[handle].Retry()
+			n.serve(n.volumes[handle])
+		}
+	})
+	n.sweep()
+}
+
+func (n *csiNode) stored(handle string) (v lifecycle.Volume) {
+	if data := n.records[handle]; data != nil {
+		if err := json.Unmarshal(data, &v); err != nil {
+			panic(err)
+		}
+	}
+	return v
+}
+
+func (n *csiNode) store(v *csiVolume) (err error) {
+	if n.w.disk.full {
+		return errors.New("the disk is full")
+	}
+	n.records[v.Handle], err = json.Marshal(&v.Volume)
+	return err
+}
+
+// sweep is the housekeeping, and the controller that attaches what the node reports in use and detaches the rest.
+func (n *csiNode) sweep() {
+	n.later(5*time.Second, func() {
+		for _, handle := range csiHandles {
+			v := n.volumes[handle]
+			n.driver.setAttached(handle, v != nil)
+			if v == nil {
+				continue
+			}
+			for _, u := range slices.Clone(v.Uses) {
+				a := n.w.agent
+				if n.tornDown(u.Pod) || a.listed && !a.manager.Knows(u.Pod) && len(n.w.machine.sandboxesOf(u.Pod)) == 0 {
+					v.Release(u)
+				}
+			}
+			n.serve(v)
+		}
+		n.sweep()
+	})
+}
+
+func (n *csiNode) tornDown(uid types.UID) bool {
+	k := n.w.agent.workers[uid]
+	return k != nil && k.rec().TornDown
+}
+
+// goals checks that pods which have ended, but are not deleted, hold no volume.
+func (n *csiNode) goals() {
+	if n == nil {
+		return
+	}
+	for _, uid := range sortedKeys(n.w.agent.workers) {
+		if _, u := n.use(uid); u != nil && n.tornDown(uid) {
+			n.w.violate("INV-33", "%s is torn down, but still holds its volume", uid)
+		}
+	}
+}
+
+var csiHandles = []string{"a", "b"}
+
+func handleOf(uid types.UID) string { return csiHandles[crc32.ChecksumIEEE([]byte(uid))%2] }
+
+func (n *csiNode) use(uid types.UID) (*csiVolume, *lifecycle.Use) {
+	v := n.volumes[handleOf(uid)]
+	if v != nil {
+		if i := slices.IndexFunc(v.Uses, func(u *lifecycle.Use) bool { return u.Pod == uid }); i >= 0 {
+			return v, v.Uses[i]
+		}
+	}
+	return v, nil
+}
+
+// perform runs a volume operation of a worker.
+func (n *csiNode) perform(k *worker, s *scope, op plan.Op, done func(error)) {
+	if n == nil || !k.alive() || op == plan.OpRefreshVolumes {
+		done(nil)
+		return
+	}
+	v, u := n.use(k.uid)
+	if op == plan.OpTearDownVolumes {
+		if u != nil {
+			v.Release(u)
+		}
+		n.await(s, v, u, lifecycle.Absent, func(err error) {
+			if err == nil && n.driver.owed[string(k.uid)] != "" {
+				n.w.violate("INV-33", "%s is torn down, but its volume is published", k.uid)
+			}
+			done(err)
+		})
+		return
+	}
+	if handle := handleOf(k.uid); v == nil {
+		v = &csiVolume{Volume: lifecycle.Volume{Handle: handle, Boot: n.w.stamp().BootID, Staging: lifecycle.Mount{Path: handle}}}
+		n.volumes[handle] = v
+	}
+	if u == nil {
+		u = &lifecycle.Use{Pod: k.uid, Target: lifecycle.Mount{Path: string(k.uid)}}
+		u.Spec.Driver.RequiresRepublish = &n.republishes
+		if err := v.Add(u); err != nil {
+			panic(err)
+		}
+	}
+	v.Verify(u, n.driver.mounted)
+	v.Request(u)
+	n.await(s, v, u, lifecycle.Done, done)
+}
+
+func (n *csiNode) await(s *scope, v *csiVolume, u *lifecycle.Use, goal lifecycle.State, done func(error)) {
+	if u == nil {
+		done(nil)
+		return
+	}
+	deadline := n.w.now + csiPatience
+	var poll func()
+	poll = func() {
+		switch {
+		case !u.Pending() && u.Target.State == goal:
+			done(nil)
+		case !u.Pending() || s.cancelled || n.w.now >= deadline:
+			n.w.truth.faulted(u.Pod, time.Minute)
+			done(errors.Join(errors.New("the volume is not ready"), u.Err))
+		default:
+			n.later(100*time.Millisecond, poll)
+		}
+	}
+	n.serve(v)
+	poll()
+}
+
+// serve starts the next step of a volume. The agent can die between any two of its parts.
+func (n *csiNode) serve(v *csiVolume) {
+	if v.busy || n.volumes[v.Handle] != v {
+		return
+	}
+	driver := lifecycle.Capabilities{Registered: n.registered, Stage: n.registered && n.driver.stages}
+	s, wake := v.Next(n.w.steady(), driver)
+	if v.timer++; s.Op == lifecycle.None {
+		if mine := v.timer; !wake.IsZero() {
+			n.later(wake.Sub(n.w.steady()), func() {
+				if mine == v.timer {
+					n.w.woken()
+					n.serve(v)
+				}
+			})
+		}
+		return
+	}
+	v.busy = true
+	next := func() {
+		v.busy = false
+		n.serve(v)
+	}
+	end := func(err error) {
+		v.End(n.w.steady(), s, n.driver.mounts, err)
+		n.soon(func() {
+			if err == nil {
+				_ = n.store(v) // the stored state stays uncertain
+			}
+			next()
+		})
+	}
+	n.soon(func() {
+		switch undoes := s.Op == lifecycle.Unpublish || s.Use == nil; {
+		case !driver.Registered && s.Op != lifecycle.Forget:
+			end(errors.New("the driver is not registered"))
+		case !undoes && !n.driver.attached[v.Handle]:
+			end(errors.New("the volume is not attached"))
+		case !v.Begin(s):
+			next()
+		case s.Op == lifecycle.Forget:
+			delete(n.records, v.Handle)
+			delete(n.volumes, v.Handle)
+		case n.store(v) != nil && s.NeedsRecord():
+			end(errors.New("the record cannot be written"))
+		default:
+			n.soon(func() { n.call(v, s, end) })
+		}
+	})
+}
+
+// soon runs f after a moment, in which the agent is sometimes killed.
+func (n *csiNode) soon(f func()) {
+	n.later(n.w.between(0, 30*time.Millisecond), func() {
+		if n.w.chaos.on && n.w.chance(n.w.chaos.callRate/10) {
+			pick(n.w, []func(){n.w.chaos.crash, n.w.chaos.crash, n.w.chaos.reboot})()
+			return
+		}
+		f()
+	})
+}
+
+func (n *csiNode) call(v *csiVolume, s lifecycle.Step, end func(error)) {
+	path, answered, gen := v.Staging.Path, false, n.w.gen
+	if s.Op != lifecycle.Stage && s.Use != nil {
+		path = s.Use.Target.Path
+	}
+	answer := func(err error) {
+		if !answered && gen == n.w.gen {
+			answered = true
+			end(err)
+		}
+	}
+	n.later(csiCallTimeout, func() { answer(errors.New("timeout")) })
+	n.driver.call(s.Op, v.Handle, path, answer)
+}
+
+// checkRecords runs whenever the driver's state or a record may have changed.
+func (n *csiNode) checkRecords() {
+	for _, path := range sortedKeys(n.driver.owed) {
+		v := n.stored(n.driver.owed[path])
+		covers := func(m lifecycle.Mount) bool { return m.Path == path && m.State != lifecycle.Absent }
+		if !covers(v.Staging) && !slices.ContainsFunc(v.Uses, func(u *lifecycle.Use) bool { return covers(u.Target) }) {
+			n.w.violate("INV-33", "the driver has set up %s, but no record says so", path)
+		}
+	}
+}
+
+func (n *csiNode) creatingContainer(k *worker) {
+	if n != nil && !n.driver.live[string(k.uid)] {
+		n.w.violate("INV-34", "a container of %s is created without its volume", k.uid)
+	}
+}
+
+func (n *csiNode) nothingLeft() {
+	if n != nil && len(n.driver.owed)+len(n.records)+len(n.volumes) > 0 {
+		n.w.violate("INV-33", "left in the driver: %v; records: %v", n.driver.owed, sortedKeys(n.records))
+	}
+}
