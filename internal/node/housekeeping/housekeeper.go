@@ -139,11 +139,12 @@ func (h *Housekeeper) removeLeftovers(ctx context.Context, m KnownPods) {
 		if ctx.Err() != nil {
 			return
 		}
-		if m.Knows(uid) {
-			continue
-		}
 		// The log directory is shared with other agents. A pod directory under our root proves that these logs are ours.
-		if err := gc.RemoveLogsOf(h.LogsDir, uid); err != nil {
+		if m.Knows(uid) {
+			if !h.tornDown(uid) {
+				continue
+			}
+		} else if err := gc.RemoveLogsOf(h.LogsDir, uid); err != nil {
 			klog.ErrorS(err, "Cannot remove the logs of a vanished pod", "podUID", uid)
 			continue
 		}
@@ -157,6 +158,13 @@ func (h *Housekeeper) removeLeftovers(ctx context.Context, m KnownPods) {
 		}
 	}
 	h.stuck = stuck
+}
+
+// tornDown reports whether the worker of a cluster's pod has finished with its volumes. After a crash, the record of a
+// CSI volume can still list such a pod, which would keep the volume attached until the pod is deleted.
+func (h *Housekeeper) tornDown(uid types.UID) bool {
+	r, found := h.Pods.Get(uid)
+	return found && r.Record.TornDown && pod.FromCluster(r.Pod)
 }
 
 // tearDown does not wait for a CSI driver or a file server, since it runs on the sync loop. A later round gets the result.

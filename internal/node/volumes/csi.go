@@ -11,7 +11,6 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
-	"k8s.io/component-helpers/storage/ephemeral"
 	statsapi "k8s.io/kubelet/pkg/apis/stats/v1alpha1"
 	"k8s.io/utils/ptr"
 
@@ -34,11 +33,12 @@ func (c csiPlugin) source(ctx context.Context, p *corev1.Pod, v *corev1.Volume) 
 // csiClaim publishes a claim that is bound to a CSI volume. Volumes of a pod that name the same claim share one
 // publication, which is read-only only if all of them are.
 func (h *host) csiClaim(ctx context.Context, p *corev1.Pod, v *corev1.Volume, claim string) (source, error) {
-	readOnly := v.PersistentVolumeClaim != nil && v.PersistentVolumeClaim.ReadOnly
+	_, readOnly, _ := pod.ClaimOf(p, v)
 	written := slices.ContainsFunc(p.Spec.Volumes, func(other corev1.Volume) bool {
-		return other.PersistentVolumeClaim != nil && other.PersistentVolumeClaim.ClaimName == claim && !other.PersistentVolumeClaim.ReadOnly
+		name, readOnly, _ := pod.ClaimOf(p, &other)
+		return name == claim && !readOnly
 	})
-	from, err := h.publish(ctx, v, csi.Request{Pod: p, Name: claim, ReadOnly: readOnly && !written})
+	from, err := h.publish(ctx, v, csi.Request{Pod: p, Name: claim, ReadOnly: !written})
 	from.readOnly = readOnly
 	return from, err
 }
@@ -107,12 +107,9 @@ func (m *Manager) CSIStats(p *corev1.Pod) []statsapi.VolumeStats {
 	for i := range p.Spec.Volumes {
 		v := &p.Spec.Volumes[i]
 		r := csi.Request{Pod: p, Name: v.Name, Inline: v.CSI}
-		switch {
-		case v.PersistentVolumeClaim != nil:
-			r.Name = v.PersistentVolumeClaim.ClaimName
-		case v.Ephemeral != nil:
-			r.Name = ephemeral.VolumeClaimName(p, v)
-		case v.CSI == nil:
+		if claim, _, isClaim := pod.ClaimOf(p, v); isClaim {
+			r.Name = claim
+		} else if v.CSI == nil {
 			continue
 		}
 		if usage, measured := m.csi.Stats(r); measured {

@@ -43,7 +43,7 @@ func (m *Manager) TearDown(ctx context.Context, uid types.UID) (err error) {
 func (m *Manager) MayHang(uid types.UID) bool {
 	dir := filepath.Join(m.PodDir(uid), volumesDir)
 	return m.jobs.running(m.PodDir(uid)) || slices.Contains(m.csiPods(), uid) ||
-		exists(filepath.Join(dir, csi.PodDir)) || exists(filepath.Join(dir, "kubernetes.io~nfs"))
+		exists(filepath.Join(dir, csi.PodDir)) || exists(filepath.Join(dir, nfsDir))
 }
 
 func (m *Manager) tearDown(ctx context.Context, uid types.UID) error {
@@ -58,7 +58,7 @@ func (m *Manager) tearDown(ctx context.Context, uid types.UID) error {
 	}
 	if m.csi != nil {
 		if err := m.csi.Unpublish(ctx, uid); err != nil {
-			return err
+			return errors.Join(err, removeUnmounted(ctx, filepath.Join(dir, volumesDir, emptyDirs)))
 		}
 	}
 	if gone {
@@ -72,6 +72,18 @@ func (m *Manager) tearDown(ctx context.Context, uid types.UID) error {
 		return fmt.Errorf("%s is mounted by someone else; nothing is removed until it is unmounted", points[0])
 	}
 	if err := m.checkUnpublished(uid); err != nil {
+		return err
+	}
+	return removeTree(ctx, dir)
+}
+
+// removeUnmounted removes a tree that has no mounts. It frees the emptyDirs of a pod whose driver is stuck: otherwise
+// evicting that pod would free no disk space, and other pods would be evicted too.
+func removeUnmounted(ctx context.Context, dir string) error {
+	if !exists(dir) {
+		return nil
+	}
+	if points, err := mountsBelow(dir); err != nil || len(points) > 0 {
 		return err
 	}
 	return removeTree(ctx, dir)

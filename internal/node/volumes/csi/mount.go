@@ -59,6 +59,11 @@ func (o *operation) publish(ctx, wanted context.Context) error {
 	if err := o.noteMount(path); err != nil {
 		return err
 	}
+	// The runtime would create the path, and the pod would write to the node's disk.
+	if !o.mounted && !exists(path) {
+		return fmt.Errorf("CSI driver %s reported success, but %s does not exist; the driver must mount %s at the same path "+
+			"with mountPropagation Bidirectional", o.volume.Driver, path, o.m.o.Root)
+	}
 	if s := &o.use.Spec; !o.volume.Block && o.use.ChangesGroup(o.driver.Capabilities) {
 		if err := o.m.o.SetGroup(wanted, path, *s.FSGroup, s.FSGroupChange); err != nil {
 			return fmt.Errorf("cannot apply fsGroup %d: %w", *s.FSGroup, err)
@@ -68,6 +73,11 @@ func (o *operation) publish(ctx, wanted context.Context) error {
 		o.expand(ctx, wanted) // before the first container starts
 	}
 	return nil
+}
+
+func exists(path string) bool {
+	_, err := os.Lstat(path)
+	return err == nil
 }
 
 func (o *operation) noteMount(path string) error {

@@ -59,9 +59,14 @@ func (m *Manager) serve(ctx context.Context, v *volume) {
 func (m *Manager) next(v *volume, interrupt context.CancelFunc) (o *operation, wake time.Time) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	o = &operation{m: m, of: v, driver: m.drivers[v.Driver], volume: v.Volume}
+	o = &operation{m: m, of: v, driver: m.drivers[v.Driver]}
 	o.step, wake = v.Next(time.Now(), o.driver.Capabilities)
-	if o.step.Use != nil {
+	// Publishing from a lost staging mount would hand out an empty directory. An unreadable mount table fails the step later.
+	for verified := (lifecycle.Step{}); o.step.Use != nil && o.step != verified; {
+		verified, _ = o.step, m.verifyMounts(v, o.step.Use)
+		o.step, wake = v.Next(time.Now(), o.driver.Capabilities)
+	}
+	if o.volume = v.Volume; o.step.Use != nil {
 		o.use = *o.step.Use
 	}
 	if !o.driver.Registered {

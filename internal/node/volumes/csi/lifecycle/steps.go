@@ -86,22 +86,21 @@ func (v *Volume) periodic(now time.Time, driver Capabilities) (step Step, wake t
 }
 
 // Begin records the intent to call the driver (INV-33). It returns false if the step is no longer wanted; End is then not called.
-func (v *Volume) Begin(s Step) bool {
+func (v *Volume) Begin(s Step) (wanted bool) {
 	switch s.Op {
 	case Stage, Publish:
-		if s.Use.request != Publish {
-			return false
-		}
+		wanted = s.Use.request == Publish
+	case Republish:
+		wanted = s.Use.Ready()
 	case Unstage, Forget:
-		if len(v.Uses) > 0 {
-			return false
-		}
+		wanted = len(v.Uses) == 0
 	default:
+		wanted = true
 	}
-	if m := v.changedBy(s); m != nil {
+	if m := v.changedBy(s); m != nil && wanted {
 		m.State = Uncertain
 	}
-	return true
+	return wanted
 }
 
 // NeedsRecord reports whether a step must not run unless its intent is stored. An earlier record already demands

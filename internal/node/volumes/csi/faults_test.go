@@ -1,0 +1,243 @@
+package csi
+
+import (
+	"context"
+	"os"
+	"path/filepath"
+	"testing"
+	"time"
+
+	spec "github.com/container-storage-interface/spec/lib/go/csi"
+	"github.com/stretchr/testify/require"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/types"
+	"k8s.io/kubernetes/test/e2e/storage/drivers/csi-test/mock/service"
+
+	"nodelet.dev/nodelet/internal/node/volumes/csi/lifecycle"
+)
+
+func fails(code codes.Code) handler {
+	return func(context.Context, func() (any, error)) (any, error) { return nil, status.Error(code, "injected") }
+}
+
+func failsAfter(_ context.Context, mock func() (any, error)) (any, error) {
+	_, _ = mock()
+	return nil, status.Error(codes.InvalidArgument, "injected")
+}
+
+func hangs(ctx context.Context, _ func() (any, error)) (any, error) {
+	<-ctx.Done()
+	return nil, ctx.Err()
+}
+
+func hangsAfter(ctx context.Context, mock func() (any, error)) (any, error) {
+	_, _ = mock()
+	return hangs(ctx, nil)
+}
+
+// TestInterruptedCallsAreUndone: the agent stops during or after a call that took effect, and the pod is deleted meanwhile.
+func TestInterruptedCallsAreUndone(t *testing.T) {
+	for method, undo := range map[string][]string{
+		"Stage": {"Unstage"}, "Publish": {"Unpublish", "Unstage"}, "Unpublish": {"Unpublish", "Unstage"}, "Unstage": {"Unstage"},
+	} {
+		for _, h := range []handler{failsAfter, hangsAfter} {
+			for _, next := range []func(*node){(*node).restart, (*node).reboot} {
+				run(t, service.Config{}, func(t *testing.T, n *node) {
+					n.handle(method, h)
+					if _, err := n.Publish(t.Context(), claimOf("a", "1")); err == nil {
+						_ = n.Unpublish(t.Context(), "a")
+					}
+					next(n)
+					require.Len(t, n.InUse(), 1, method)
+					n.set(func() { n.calls, n.offline, n.handlers[method] = nil, true, nil })
+					n.register()
+					for _, uid := range n.Pods() {
+						require.NoError(t, n.Unpublish(t.Context(), uid))
+					}
+					n.called(undo...)
+					n.empty()
+				})
+			}
+		}
+	}
+}
+
+func TestRestartNeedsNeitherDriverNorAPIServer(t *testing.T) {
+	run(t, service.Config{}, func(t *testing.T, n *node) {
+		path := n.publish(claimOf("a", "1"))
+		n.restart()
+		n.offline = true
+		require.Equal(t, path, n.publish(claimOf("a", "1")))
+		n.register()
+		time.Sleep(time.Hour)
+		n.called("Stage", "Publish")
+	})
+}
+
+func TestRebootWithoutAPIServer(t *testing.T) {
+	for _, c := range []struct {
+		attach, secret bool
+		waits          string
+	}{
+		{attach: true, waits: "the volume may be attached to another node"},
+		{secret: true, waits: "cannot read Secret system/key: the API server is not reachable"},
+		{},
+	} {
+		run(t, service.Config{DisableAttach: !c.attach}, func(t *testing.T, n *node) {
+			if c.secret {
+				n.pv.CSI.NodeStageSecretRef = &corev1.SecretReference{Namespace: "system", Name: "key"}
+			}
+			r := claimOf("a", "1")
+			n.publish(r)
+			n.called("Stage", "Publish")
+			n.reboot()
+			n.offline = true
+			if !c.attach {
+				n.refused(r, "CSI driver mock.example.com is not registered on this node")
+			}
+			n.register()
+			if c.waits != "" {
+				n.refused(r, c.waits)
+				n.called()
+				n.set(func() { n.offline = false })
+			}
+			n.publish(r)
+			n.called("Stage", "Publish")
+		})
+	}
+}
+
+// TestLostMountsAreRestored: a node in a container restarts with the same boot ID, and an administrator can unmount.
+func TestLostMountsAreRestored(t *testing.T) {
+	run(t, service.Config{}, func(t *testing.T, n *node) {
+		n.object.Spec.RequiresRepublish = new(true)
+		n.publish(claimOf("a", "1"))
+		n.called("Stage", "Publish")
+		n.set(func() { clear(n.mounts) })
+		time.Sleep(2 * lifecycle.Period)
+		n.called() // a republish would bind the empty staging directory
+		n.publish(claimOf("a", "1"))
+		n.called("Stage", "Publish")
+
+		n.set(func() { delete(n.mounts, n.requests["Stage"].(*spec.NodeStageVolumeRequest).GetStagingTargetPath()) })
+		n.publish(claimOf("b", "1"))
+		n.called("Stage", "Publish")
+	})
+}
+
+func TestPublishInAnotherMountNamespaceIsAnError(t *testing.T) {
+	run(t, service.Config{}, func(t *testing.T, n *node) {
+		n.handle("Publish", func(context.Context, func() (any, error)) (any, error) { return &spec.NodePublishVolumeResponse{}, nil })
+		n.refused(claimOf("a", "1"), "the driver must mount "+n.root)
+		n.remove("a")
+	})
+}
+
+func TestHungCallDelaysOnlyItsVolume(t *testing.T) {
+	run(t, service.Config{}, func(t *testing.T, n *node) {
+		n.handle("Publish", hangsAfter)
+		began := time.Now()
+		n.refused(claimOf("a", "1"), "still waiting for CSI driver mock.example.com (NodePublishVolume)")
+		n.handle("Publish", nil)
+		n.publish(claimOf("b", "2"))
+		require.Equal(t, patience, time.Since(began))
+		require.NoError(t, n.Unpublish(t.Context(), "b"))
+		n.called("Stage", "Publish", "Stage", "Publish", "Unpublish", "Unstage")
+
+		require.ErrorContains(t, n.Unpublish(t.Context(), "a"), "still waiting")
+		n.called() // the publish could overtake its undoing
+		time.Sleep(callTimeout)
+		n.called("Unpublish", "Unstage")
+		n.empty()
+	})
+}
+
+func TestWaitingPodIsDeletedWithoutItsDriver(t *testing.T) {
+	run(t, service.Config{}, func(t *testing.T, n *node) {
+		n.Deregister(driverName, "/csi.sock")
+		n.refused(claimOf("a", "1"), "is not registered")
+		n.remove("a")
+	})
+}
+
+func TestUnknownVolumeDoesNotHoldItsPod(t *testing.T) {
+	run(t, service.Config{}, func(t *testing.T, n *node) {
+		n.refused(claimOf("a", "unknown"), "NodeStageVolume of CSI driver mock.example.com failed: NotFound")
+		n.remove("a")
+	})
+}
+
+// TestIncompleteUnpublishDeletesNothing: INV-15.
+func TestIncompleteUnpublishDeletesNothing(t *testing.T) {
+	run(t, service.Config{}, func(t *testing.T, n *node) {
+		path := n.publish(claimOf("a", "1"))
+		data := filepath.Join(path, "data")
+		require.NoError(t, os.WriteFile(data, nil, 0o600))
+		kept := func(h handler, why string) {
+			n.handle("Unpublish", h)
+			require.ErrorContains(t, n.Unpublish(t.Context(), "a"), why)
+			require.FileExists(t, data)
+			require.Equal(t, []types.UID{"a"}, n.Pods())
+		}
+		ignores := func(context.Context, func() (any, error)) (any, error) { return &spec.NodeUnpublishVolumeResponse{}, nil }
+		kept(fails(codes.Internal), "injected")
+		kept(fails(codes.NotFound), "is still mounted")
+		kept(ignores, "is still mounted")
+		n.set(func() { delete(n.mounts, path) })
+		kept(ignores, "left files")
+		n.called("Stage", "Publish", "Unpublish", "Unpublish", "Unpublish", "Unpublish")
+		require.NoError(t, os.Remove(data))
+		n.remove("a")
+	})
+}
+
+func TestFailedUnstageIsRetried(t *testing.T) {
+	run(t, service.Config{}, func(t *testing.T, n *node) {
+		n.publish(claimOf("a", "1"))
+		n.handle("Unstage", failsAfter)
+		require.NoError(t, n.Unpublish(t.Context(), "a"))
+		time.Sleep(4 * time.Second)
+		n.called("Stage", "Publish", "Unpublish", "Unstage", "Unstage", "Unstage")
+		require.Contains(t, n.eventText(), "cannot release volume 1")
+		require.Len(t, n.InUse(), 1)
+
+		n.publish(claimOf("b", "1"))
+		time.Sleep(time.Hour)
+		n.called("Stage", "Publish")
+		n.handle("Unstage", nil)
+		n.remove("b")
+	})
+}
+
+func TestUnwritableRecordBlocksAllButUnpublish(t *testing.T) {
+	run(t, service.Config{}, func(t *testing.T, n *node) {
+		n.publish(claimOf("a", "1"))
+		dir := n.recordDir()
+		require.NoError(t, os.Rename(dir, dir+".away"))
+		require.NoError(t, os.WriteFile(dir, nil, 0o600))
+		n.refused(claimOf("b", "1"), "cannot write the record")
+		require.NoError(t, n.Unpublish(t.Context(), "a"))
+		require.NoError(t, n.Unpublish(t.Context(), "b"))
+		n.called("Stage", "Publish", "Unpublish", "Unpublish")
+		require.NoError(t, os.Remove(dir))
+		require.NoError(t, os.Rename(dir+".away", dir))
+		time.Sleep(time.Minute)
+		n.called("Unstage")
+		n.empty()
+	})
+}
+
+func TestDamagedRecordBlocksOnlyItsVolume(t *testing.T) {
+	run(t, service.Config{}, func(t *testing.T, n *node) {
+		n.publish(claimOf("a", "1"))
+		record := n.recordPath(&lifecycle.Volume{Driver: driverName, Handle: "1"})
+		require.NoError(t, os.WriteFile(record, []byte("{"), 0o600))
+		n.restart()
+		n.register()
+		n.refused(claimOf("b", "1"), record)
+		require.Contains(t, n.eventText(), record)
+		n.publish(claimOf("b", "2"))
+	})
+}

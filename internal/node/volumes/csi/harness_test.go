@@ -1,0 +1,300 @@
+package csi
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"net"
+	"os"
+	"path"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"testing/synctest"
+
+	spec "github.com/container-storage-interface/spec/lib/go/csi"
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/test/bufconn"
+	authenticationv1 "k8s.io/api/authentication/v1"
+	corev1 "k8s.io/api/core/v1"
+	storagev1 "k8s.io/api/storage/v1"
+	"k8s.io/apimachinery/pkg/api/resource"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/types"
+	"k8s.io/kubernetes/test/e2e/storage/drivers/csi-test/mock/service"
+
+	"nodelet.dev/nodelet/internal/telemetry/events"
+)
+
+const driverName = "mock.example.com"
+
+// handler replaces a call of the driver; mock makes the call.
+type handler func(ctx context.Context, mock func() (any, error)) (any, error)
+
+// node is a Manager with the mock driver of Kubernetes' e2e tests, an API server and a mount table, in virtual time.
+// The mock has the volumes "1" to "3", and claims have the names of their volumes.
+type node struct {
+	*Manager
+
+	t        *testing.T
+	root     string
+	boot     string
+	events   *events.Log
+	listener *bufconn.Listener
+	stop     func()
+
+	lock       sync.Mutex // guards the fields below while the manager runs
+	handlers   map[string]handler
+	calls      []string
+	requests   map[string]any // the last one of each method
+	mounts     map[string]bool
+	groups     []int64
+	offline    bool
+	object     *storagev1.CSIDriver
+	attachment *storagev1.VolumeAttachment
+	pvc        corev1.PersistentVolumeClaim
+	pv         corev1.PersistentVolumeSpec
+	expansions []Expansion
+	issued     int
+}
+
+func size(text string) corev1.ResourceList {
+	return corev1.ResourceList{corev1.ResourceStorage: resource.MustParse(text)}
+}
+
+func run(t *testing.T, config service.Config, test func(t *testing.T, n *node)) {
+	t.Helper()
+	synctest.Test(t, func(t *testing.T) {
+		n := &node{
+			t: t, root: t.TempDir(), boot: "first", events: events.NewLog("test", "node"), listener: bufconn.Listen(1 << 16),
+			handlers: map[string]handler{}, requests: map[string]any{}, mounts: map[string]bool{},
+			object: &storagev1.CSIDriver{Spec: storagev1.CSIDriverSpec{AttachRequired: new(!config.DisableAttach)}},
+			attachment: &storagev1.VolumeAttachment{Status: storagev1.VolumeAttachmentStatus{
+				Attached: true, AttachmentMetadata: map[string]string{"device": "/dev/mock"},
+			}},
+			pvc: corev1.PersistentVolumeClaim{Status: corev1.PersistentVolumeClaimStatus{Capacity: size("1Gi")}},
+			pv: corev1.PersistentVolumeSpec{
+				Capacity: size("1Gi"), AccessModes: []corev1.PersistentVolumeAccessMode{corev1.ReadWriteOnce},
+				PersistentVolumeSource: corev1.PersistentVolumeSource{CSI: &corev1.CSIPersistentVolumeSource{Driver: driverName}},
+			},
+		}
+		config.DriverName = driverName
+		server := grpc.NewServer(grpc.UnaryInterceptor(n.intercept))
+		spec.RegisterNodeServer(server, service.New(config))
+		go func() { _ = server.Serve(n.listener) }()
+		defer server.Stop()
+		n.start()
+		defer func() { n.stop() }()
+		n.register()
+		test(t, n)
+	})
+}
+
+func (n *node) start() {
+	n.Manager = New(Options{
+		Root: n.root, BootID: n.boot, Cluster: n, Events: n.events, Accept: func(Registered) error { return nil }, Changed: func() {},
+		SetGroup: func(_ context.Context, _ string, group int64, _ *corev1.PodFSGroupChangePolicy) error {
+			n.set(func() { n.groups = append(n.groups, group) })
+			return nil
+		},
+	})
+	n.dial = func(ctx context.Context, _, _ string) (net.Conn, error) { return n.listener.DialContext(ctx) }
+	n.mountsBelow = func(path string) (points []string, _ error) {
+		n.set(func() {
+			if n.mounts[path] {
+				points = []string{path}
+			}
+		})
+		return points, nil
+	}
+	ctx, cancel := context.WithCancel(n.t.Context())
+	done := make(chan error)
+	go func(m *Manager) { done <- m.Run(ctx) }(n.Manager)
+	n.stop = func() {
+		cancel()
+		require.NoError(n.t, <-done)
+	}
+}
+
+func (n *node) register() {
+	require.NoError(n.t, n.Register(n.t.Context(), driverName, "/csi.sock", []string{"1.0.0"}))
+	synctest.Wait()
+}
+
+// restart starts the next agent, with which the driver has yet to register.
+func (n *node) restart() {
+	synctest.Wait()
+	n.stop()
+	n.start()
+}
+
+func (n *node) reboot() {
+	n.boot += "+"
+	n.set(func() { clear(n.mounts) })
+	n.restart()
+}
+
+func (n *node) set(f func()) {
+	n.lock.Lock()
+	defer n.lock.Unlock()
+	f()
+}
+
+func (n *node) handle(method string, h handler) { n.set(func() { n.handlers[method] = h }) }
+
+func (n *node) intercept(ctx context.Context, request any, info *grpc.UnaryServerInfo, next grpc.UnaryHandler) (any, error) {
+	method, at := strings.TrimSuffix(strings.TrimPrefix(path.Base(info.FullMethod), "Node"), "Volume"), ""
+	if r, ok := request.(interface{ GetTargetPath() string }); ok {
+		at = r.GetTargetPath()
+	} else if r, ok := request.(interface{ GetStagingTargetPath() string }); ok {
+		at = r.GetStagingTargetPath()
+	}
+	mounts := method == "Stage" || method == "Publish"
+	if mounts {
+		assert.Regexp(n.t, `"path":"`+at+`","state":"(uncertain|done)"`, n.records(), "INV-33")
+	}
+	var h handler
+	n.set(func() {
+		h, n.requests[method] = n.handlers[method], request
+		if !strings.HasPrefix(method, "Get") {
+			n.calls = append(n.calls, method)
+		}
+	})
+	mock := func() (any, error) {
+		response, err := next(ctx, request)
+		if err == nil && (mounts || strings.HasPrefix(method, "Un")) {
+			n.set(func() { n.mounts[at] = mounts })
+		}
+		return response, err
+	}
+	if h != nil {
+		return h(ctx, mock)
+	}
+	return mock()
+}
+
+// called checks the calls since it was last used.
+func (n *node) called(want ...string) {
+	n.t.Helper()
+	synctest.Wait()
+	var calls []string
+	n.set(func() { calls, n.calls = n.calls, nil })
+	require.Equal(n.t, want, calls)
+}
+
+func last[T any](n *node, method string) (request T) {
+	n.set(func() { request, _ = n.requests[method].(T) })
+	return request
+}
+
+func (n *node) records() (text string) {
+	files, _ := filepath.Glob(filepath.Join(n.root, "csi-volumes", "*.json"))
+	var all strings.Builder
+	for _, file := range files {
+		data, _ := os.ReadFile(file)
+		all.Write(data)
+	}
+	return all.String()
+}
+
+func (n *node) eventText() string { return fmt.Sprint(n.events.List()) }
+
+func claimOf(uid types.UID, claim string) Request {
+	return Request{Name: claim, Pod: &corev1.Pod{
+		ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "pod-" + string(uid), UID: uid},
+		Spec:       corev1.PodSpec{ServiceAccountName: "robot", SecurityContext: &corev1.PodSecurityContext{FSGroup: new(int64(7))}},
+	}}
+}
+
+func (n *node) publish(r Request) string {
+	n.t.Helper()
+	published, err := n.Publish(n.t.Context(), r)
+	require.NoError(n.t, err)
+	synctest.Wait()
+	return published.Path
+}
+
+func (n *node) refused(r Request, why string) {
+	n.t.Helper()
+	_, err := n.Publish(n.t.Context(), r)
+	require.ErrorContains(n.t, err, why)
+}
+
+// remove unpublishes the last pod and checks that nothing is left.
+func (n *node) remove(uid types.UID) {
+	n.t.Helper()
+	require.NoError(n.t, n.Unpublish(n.t.Context(), uid))
+	n.empty()
+}
+
+func (n *node) empty() {
+	n.t.Helper()
+	synctest.Wait()
+	require.Empty(n.t, n.records())
+	require.Empty(n.t, n.InUse())
+	require.Empty(n.t, n.Pods())
+	require.NotContains(n.t, slices.Collect(maps.Values(n.mounts)), true)
+}
+
+// api answers a request to the API server.
+func (n *node) api(f func()) (err error) {
+	n.set(func() {
+		if err = ErrOffline; !n.offline {
+			err = nil
+			f()
+		}
+	})
+	return err
+}
+
+func (n *node) Claim(_ context.Context, key types.NamespacedName) (c *corev1.PersistentVolumeClaim, pv *corev1.PersistentVolume, err error) {
+	err = n.api(func() {
+		c, pv = n.pvc.DeepCopy(), &corev1.PersistentVolume{Spec: *n.pv.DeepCopy()}
+		c.Name, pv.Name, pv.Spec.CSI.VolumeHandle = key.Name, "pv-"+key.Name, key.Name
+	})
+	return c, pv, err
+}
+
+func (n *node) Driver(context.Context, string) (d *storagev1.CSIDriver, err error) {
+	err = n.api(func() { d = n.object.DeepCopy() })
+	return d, err
+}
+
+func (n *node) Attachment(context.Context, string, string) (a *storagev1.VolumeAttachment, err error) {
+	err = n.api(func() { a = n.attachment.DeepCopy() })
+	return a, err
+}
+
+func (n *node) Secret(_ context.Context, key types.NamespacedName) (map[string]string, error) {
+	return map[string]string{"password": "hidden " + key.String()}, n.api(func() {})
+}
+
+func (n *node) Token(_ context.Context, p *corev1.Pod, _ storagev1.TokenRequest) (s authenticationv1.TokenRequestStatus, err error) {
+	err = n.api(func() {
+		n.issued++
+		s.Token = fmt.Sprintf("hidden %s/%s %s %d", p.Namespace, p.Spec.ServiceAccountName, p.UID, n.issued)
+	})
+	return s, err
+}
+
+func (n *node) AwaitInUse(_ context.Context, name corev1.UniqueVolumeName) error {
+	assert.Contains(n.t, n.InUse(), name, "INV-35")
+	return n.api(func() {})
+}
+
+func (n *node) RecordExpansion(_ context.Context, _ *corev1.PersistentVolumeClaim, step Expansion, to resource.Quantity, _ error) error {
+	return n.api(func() {
+		n.expansions = append(n.expansions, step)
+		switch status := &n.pvc.Status; step {
+		case ExpansionDone:
+			status.Capacity, status.AllocatedResourceStatuses = size(to.String()), nil
+		case ExpansionInfeasible:
+			status.AllocatedResourceStatuses[corev1.ResourceStorage] = corev1.PersistentVolumeClaimNodeResizeInfeasible
+		default:
+		}
+	})
+}
