@@ -5,8 +5,11 @@ import (
 	"k8s.io/apimachinery/pkg/api/resource"
 )
 
-// ReasonNoDevicePlugin is the reason of a pod or container that waits for a device plug-in to register.
-const ReasonNoDevicePlugin = "WaitingForDevicePlugin"
+// Reasons of a pod or container that waits for devices.
+const (
+	ReasonNoDevicePlugin = "WaitingForDevicePlugin"
+	ReasonNoDevices      = "DevicesUnavailable" // too few are healthy and free
+)
 
 // DeviceResource is an extended resource that a device plug-in provides.
 type DeviceResource struct {

@@ -23,10 +23,14 @@ func (e DevicesChanged) apply(m *Manager) {
 		m.reconsider()
 	}
 	for _, c := range m.pods.live() {
-		if c.holds() && len(extendedResources(c.pod)) > 0 {
+		if slices.ContainsFunc(c.report.Waits, awaitsDevices) {
 			m.do(Retry{c.pod.UID})
 		}
 	}
+}
+
+func awaitsDevices(w pod.Wait) bool {
+	return w.Reason == pod.ReasonNoDevicePlugin || w.Reason == pod.ReasonNoDevices
 }
 
 // extendedResources returns the sorted extended resources that a defaulted pod requests.

@@ -7,6 +7,7 @@ import (
 	"context"
 	"errors"
 	"maps"
+	"net"
 	"slices"
 	"sync"
 	"time"
@@ -44,6 +45,9 @@ type Options struct {
 
 // Manager is safe for concurrent use.
 type Manager struct {
+	// Dial connects to a plug-in's socket. Tests replace it before they call Connect.
+	Dial func(ctx context.Context, path string) (net.Conn, error)
+
 	o          Options
 	dirty      chan struct{} // the ledger changed
 	changes    chan struct{}
@@ -76,7 +80,7 @@ func New(o Options) *Manager {
 		klog.ErrorS(errors.Join(err, decodeErr), "Cannot load the device assignments; recovering them from the containers")
 	}
 	return &Manager{
-		o: o, ledger: l, saved: text, plugins: map[corev1.ResourceName]*plugin{}, creations: map[types.UID]creations{},
+		Dial: dialSocket, o: o, ledger: l, saved: text, plugins: map[corev1.ResourceName]*plugin{}, creations: map[types.UID]creations{},
 		dirty: make(chan struct{}, 1), changes: make(chan struct{}, 1), reconciled: make(chan struct{}), started: make(chan struct{}),
 	}
 }
@@ -112,6 +116,13 @@ func (m *Manager) Resources() map[corev1.ResourceName]pod.DeviceResource {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.ledger.Resources()
+}
+
+// Holders returns the pods that have devices.
+func (m *Manager) Holders() []types.UID {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.ledger.Holders()
 }
 
 // save returns when the ledger is on disk. It is one value, so a release cannot be lost while a later assignment is kept.

@@ -13,6 +13,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/util/validation"
 	pluginapi "k8s.io/kubelet/pkg/apis/deviceplugin/v1beta1"
@@ -48,7 +49,7 @@ func (m *Manager) Connect(ctx context.Context, name, socket string, versions []s
 		len(validation.IsQualifiedName(corev1.DefaultResourceRequestsPrefix+name)) > 0 {
 		return nil, fmt.Errorf("resource name %.256q must be an extended resource name, such as example.com/gpu", name)
 	}
-	p, err := dial(ctx, corev1.ResourceName(name), socket)
+	p, err := m.dial(ctx, corev1.ResourceName(name), socket)
 	if err != nil {
 		return nil, fmt.Errorf("cannot connect to the device plug-in of %s at %s: %s", name, socket, describe(err))
 	}
@@ -73,10 +74,10 @@ func (m *Manager) Connect(ctx context.Context, name, socket string, versions []s
 	return p.close, nil
 }
 
-func dial(ctx context.Context, name corev1.ResourceName, socket string) (*plugin, error) {
+func (m *Manager) dial(ctx context.Context, name corev1.ResourceName, socket string) (*plugin, error) {
 	conn, err := grpc.NewClient("passthrough:///localhost", grpc.WithTransportCredentials(insecure.NewCredentials()),
 		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(maxReplyBytes)),
-		grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) { return dialSocket(ctx, socket) }))
+		grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) { return m.Dial(ctx, socket) }))
 	if err != nil {
 		return nil, err
 	}
@@ -95,10 +96,10 @@ func dial(ctx context.Context, name corev1.ResourceName, socket string) (*plugin
 func (m *Manager) watch(p *plugin) {
 	defer p.close()
 	stream, err := p.client.ListAndWatch(context.Background(), &pluginapi.Empty{}) // close ends it
-	for err == nil {
+	for last := (*pluginapi.ListAndWatchResponse)(nil); err == nil; {
 		var list *pluginapi.ListAndWatchResponse
-		if list, err = stream.Recv(); err == nil {
-			err = m.update(p, list.GetDevices())
+		if list, err = stream.Recv(); err == nil && !proto.Equal(list, last) { // many plug-ins repeat their list periodically
+			last, err = list, m.update(p, list.GetDevices())
 		}
 	}
 	m.mu.Lock()

@@ -10,9 +10,6 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// ReasonUnavailable is the reason of a container that waits for healthy, free devices.
-const ReasonUnavailable = "DevicesUnavailable"
-
 // Request is a container's limit for one resource.
 type Request struct {
 	Pod       *corev1.Pod
@@ -61,11 +58,36 @@ func (l *Ledger) Confirmed(r Request) (Assignment, bool) {
 func (l *Ledger) Offer(r Request) (must, free []string, err error) {
 	switch {
 	case r.Count > maxRequest:
-		return nil, nil, r.Errorf(pod.ClassInvalid, ReasonUnavailable, "a container can have at most %d devices of a resource", maxRequest)
+		return nil, nil, r.Errorf(pod.ClassInvalid, pod.ReasonNoDevices, "the limit is %d devices per container", maxRequest)
 	case l.listed[r.Resource] == nil:
 		return nil, nil, r.NoPlugin()
 	}
-	const own, shared, taken = 1, 2, 4
+	use := l.usage(r)
+	healthy := l.Healthy(r.Resource)
+	for _, id := range healthy {
+		if use[id] == 0 {
+			free = append(free, id)
+		} else if use[id] < taken {
+			must = append(must, id)
+		}
+	}
+	if n := len(must) + len(free); n < r.Count {
+		return nil, nil, r.Errorf(pod.ClassMissing, pod.ReasonNoDevices, "requested %d, available %d (%d of %d devices are healthy)",
+			r.Count, n, len(healthy), l.capacity[r.Resource])
+	}
+	slices.SortStableFunc(must, func(a, b string) int { return cmp.Compare(use[b], use[a]) })
+	return must[:min(len(must), r.Count)], free, nil
+}
+
+// How a device is assigned, as seen from a request. Of the pod's devices, those with a higher value are taken first.
+const (
+	own    = 1 << iota // to the same container
+	shared             // to a container of the pod that never runs at the same time
+	taken              // to any other container
+)
+
+// usage returns the uses of each assigned device of the requested resource.
+func (l *Ledger) usage(r Request) map[string]int {
 	use := map[string]int{}
 	for uid, held := range l.pods {
 		for _, a := range held {
@@ -84,20 +106,7 @@ func (l *Ledger) Offer(r Request) (must, free []string, err error) {
 			}
 		}
 	}
-	healthy := l.Healthy(r.Resource)
-	for _, id := range healthy {
-		if use[id] == 0 {
-			free = append(free, id)
-		} else if use[id] < taken {
-			must = append(must, id)
-		}
-	}
-	if n := len(must) + len(free); n < r.Count {
-		return nil, nil, r.Errorf(pod.ClassConflict, ReasonUnavailable, "requested %d, available %d (%d of %d devices are healthy)",
-			r.Count, n, len(healthy), l.capacity[r.Resource])
-	}
-	slices.SortStableFunc(must, func(a, b string) int { return cmp.Compare(use[b], use[a]) })
-	return must[:min(len(must), r.Count)], free, nil
+	return use
 }
 
 // sequential reports whether two containers never run together, because the earlier one is a regular init container.
@@ -133,7 +142,7 @@ func (l *Ledger) Reserve(r Request, preferred []string) ([]string, error) {
 func (l *Ledger) Confirm(r Request, edits pod.DeviceEdits, preStart bool) (Assignment, error) {
 	a := l.find(r.Pod.UID, r.Container, r.Resource)
 	if a == nil {
-		return Assignment{}, r.Errorf(pod.ClassConflict, ReasonUnavailable, "the pod released its devices during the allocation")
+		return Assignment{}, r.Errorf(pod.ClassMissing, pod.ReasonNoDevices, "the pod released its devices during the allocation")
 	}
 	a.Boot, a.Edits, a.PreStart = l.boot, edits, preStart
 	return *a, nil

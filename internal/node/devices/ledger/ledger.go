@@ -157,6 +157,9 @@ func (l *Ledger) Device(name corev1.ResourceName, id string) (Device, bool) {
 // Assignments returns what a pod holds. The caller must not modify the result.
 func (l *Ledger) Assignments(uid types.UID) []Assignment { return l.pods[uid] }
 
+// Holders returns the pods that have assignments.
+func (l *Ledger) Holders() []types.UID { return slices.Sorted(maps.Keys(l.pods)) }
+
 // find returns the assignment of a container, or nil.
 func (l *Ledger) find(uid types.UID, container string, name corev1.ResourceName) *Assignment {
 	for i := range l.pods[uid] {

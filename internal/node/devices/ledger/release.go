@@ -50,22 +50,29 @@ func (l *Ledger) Reconcile(pods map[types.UID]pod.Observation) {
 		if contested && !force || l.find(uid, a.Container, a.Resource) != nil {
 			return
 		}
-		if old := before.find(uid, a.Container, a.Resource); old != nil && slices.Equal(old.IDs, a.IDs) {
-			a = *old
-		}
 		for _, id := range a.IDs {
 			owners[device{a.Resource, id}] = uid
 		}
 		l.pods[uid] = append(l.pods[uid], a)
 	}
 	// Containers that may run take precedence over the state file. Exited ones only keep their devices if they can.
+	outdated := map[types.UID]bool{}
 	l.eachRecorded(pods, func(uid types.UID, a Assignment, active bool) {
-		if active {
-			add(uid, a, true)
+		if !active {
+			return
 		}
+		if old := before.find(uid, a.Container, a.Resource); old != nil && slices.Equal(old.IDs, a.IDs) {
+			a = *old
+		} else {
+			outdated[uid] = true
+		}
+		add(uid, a, true)
 	})
-	for _, uid := range slices.Sorted(maps.Keys(before.pods)) {
+	for _, uid := range before.Holders() {
 		for _, a := range before.pods[uid] {
+			if outdated[uid] { // another container of the pod may have these devices now, which Reserve checks
+				a.Boot = ""
+			}
 			add(uid, a, false)
 		}
 	}
