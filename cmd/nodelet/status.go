@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -18,6 +19,7 @@ import (
 	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/host"
 	"nodelet.dev/nodelet/internal/host/printable"
+	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podsync/status"
 )
 
@@ -216,6 +218,7 @@ func printStatus(w io.Writer, st agentapi.Status, pods []corev1.Pod, table podTa
 		fmt.Fprintf(w, "runtime  %s %s at %s, events from %s\n", r.Name, r.Version, r.Endpoint, r.Events)
 	}
 	printCgroups(w, st.Cgroups)
+	printDevices(w, st)
 	for _, s := range st.Sources {
 		if s.Delivered {
 			fmt.Fprintf(w, "source   %s %s: %s\n", s.Name, s.Origin, count(s.Pods, "pod"))
@@ -305,6 +308,15 @@ func printCgroups(w io.Writer, c agentapi.CgroupState) {
 		fmt.Fprintf(w, "cgroups  %s, version %d, made with the first pod\n", c.Root, c.Version)
 	default:
 		fmt.Fprintf(w, "cgroups  %s, version %d, by %s\n", c.Root, c.Version, c.Driver)
+	}
+}
+
+// printDevices prints a line for each resource of a device plug-in.
+func printDevices(w io.Writer, st agentapi.Status) {
+	for _, name := range slices.Sorted(maps.Keys(st.Capacity)) {
+		if capacity, allocatable := st.Capacity[name], st.Allocatable[name]; pod.ExtendedResource(name) {
+			fmt.Fprintf(w, "devices  %s: %d of %d allocatable\n", name, allocatable.Value(), capacity.Value())
+		}
 	}
 }
 

@@ -39,4 +39,9 @@ func (l *syncLoop) handleDevices() {
 		host.Notify(l.nodeChanged)
 	}
 	l.handle(podmanager.DevicesChanged{Resources: resources})
+	for _, uid := range l.devices.Holders() { // their status shows the health of their devices
+		if box := l.workers.Get(uid); box != nil {
+			box.Poke()
+		}
+	}
 }

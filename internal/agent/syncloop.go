@@ -56,6 +56,8 @@ func (l *syncLoop) run(ctx context.Context) error {
 			l.handle(podmanager.Tick{DiskErr: l.store.Check()})
 		case <-l.images.PulledAhead():
 			l.handle(podmanager.ImagesPulled{States: l.images.States()})
+		case <-l.devices.Changes():
+			l.handleDevices()
 		case <-l.reloadCh:
 			l.handle(podmanager.Configured{Config: l.config()})
 			host.Notify(l.nodeChanged)
@@ -156,6 +158,7 @@ func (l *syncLoop) handleReports() {
 
 func (l *syncLoop) handleHousekeeping(ctx context.Context) {
 	l.housekeeper.Round(ctx, l.manager)
+	l.devices.Retain(l.manager.Knows)
 	l.objects.DropUnused(l.manager.WorkloadReferences)
 	if len(l.claims.Unresolved()) > 0 { // a restored backup, free disk space or a new node label may help
 		l.rebindClaims()
@@ -167,6 +170,8 @@ func (l *syncLoop) takeInventory(ctx context.Context) error {
 	if pods := l.housekeeper.Inventory(ctx); pods != nil {
 		_ = l.call(ctx, func() error { // fails only at shutdown
 			l.users.Inventory(pods, l.manager.Knows)
+			l.devices.Reconcile(pods)
+			l.handleDevices() // admission must know the stored resources
 			l.handle(podmanager.Listed{Pods: pods})
 			l.publishSources()
 			return nil

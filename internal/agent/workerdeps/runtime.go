@@ -74,7 +74,7 @@ func (r Runtime) PullImage(ctx context.Context, p *corev1.Pod, c *corev1.Contain
 	return r.Images.PullImage(ctx, p, c, pulling)
 }
 
-// CreateContainer adds image volumes, the groups of volumes and Service variables to the request.
+// CreateContainer adds image volumes, the groups of volumes, devices and Service variables to the request.
 func (r Runtime) CreateContainer(ctx context.Context, req podworkers.ContainerRequest) error {
 	// The sandbox may be older than this agent.
 	if err := r.Cgroups.Ensure(ctx, req.Pod); err != nil {
@@ -84,11 +84,13 @@ func (r Runtime) CreateContainer(ctx context.Context, req podworkers.ContainerRe
 	if err != nil {
 		return err
 	}
-	_, err = r.Client.CreateContainer(ctx, runtime.ContainerRequest{
-		Pod: r.Volumes.WithVolumeGroups(req.Pod), Name: req.Name, Attempt: req.Attempt, Sandbox: req.Sandbox,
-		ImageRef: req.Image, Mounts: mounts, SpecHash: req.SpecHash, ServiceEnv: r.serviceEnv(req.Pod),
+	return r.Devices.Create(ctx, req.Pod, req.Name, func(edits pod.DeviceEdits) error {
+		_, err := r.Client.CreateContainer(ctx, runtime.ContainerRequest{
+			Pod: r.Volumes.WithVolumeGroups(req.Pod), Name: req.Name, Attempt: req.Attempt, Sandbox: req.Sandbox,
+			ImageRef: req.Image, Mounts: mounts, Devices: edits, SpecHash: req.SpecHash, ServiceEnv: r.serviceEnv(req.Pod),
+		})
+		return err
 	})
-	return err
 }
 
 // ResizeContainer implements podworkers.Runtime.

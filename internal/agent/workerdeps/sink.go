@@ -11,6 +11,7 @@ import (
 	"nodelet.dev/nodelet/internal/node/devices"
 	"nodelet.dev/nodelet/internal/node/logs"
 	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/podmanager"
 	"nodelet.dev/nodelet/internal/podsync/cache"
 	"nodelet.dev/nodelet/internal/podsync/plan"
 	"nodelet.dev/nodelet/internal/telemetry/events"
@@ -31,7 +32,11 @@ type Sink struct {
 
 // Publish passes a pod's status to the cache, the sync loop, the metrics and the Service proxy.
 func (s Sink) Publish(r podworkers.Report) {
-	before := s.Pods.Put(r)
+	// First, so that the devices are free when the sync loop admits a successor.
+	s.Devices.Observe(r.Pod, r.Observed, r.Phase >= pod.PhaseTerminated || podmanager.Releases(r.Record.Suspension))
+	shown := r
+	shown.Status = s.Devices.WithHealth(r.Pod.UID, r.Status)
+	before := s.Pods.Put(shown)
 	s.Reports.Put(r)
 	s.Activity.Report(before, r)
 	s.Services.PodChanged(before, r)
