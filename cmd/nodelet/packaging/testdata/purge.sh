@@ -29,15 +29,17 @@ pod=$root/pods/uid
 disk "$pod/volumes/secret"
 
 if [ "$scenario" = unused ]; then
-	mkdir "$root/claims"
+	mkdir -p "$root/claims" /var/lib/kubelet/{device-plugins,pod-resources,plugins_registry}
 	mkdir -p /etc/systemd/system/multi-user.target.wants
 	touch /etc/systemd/system/{.,multi-user.target.wants}/nodelet-forward.service
 	dpkg --purge nodelet
 	[ -z "$(find /etc -name nodelet-forward.service)" ]
 	[ ! -e "$root" ]
+	[ ! -e /var/lib/kubelet ]
 	exit
 fi
 
+keep /var/lib/kubelet/config.yaml && mkdir /var/lib/kubelet/device-plugins
 disk /var/host/nested
 for file in "$root"/{claims/{.index,default/{db/{.hidden,sub/rows},db.tgz}},backup.tgz} /var/host/{file,nested/file}; do keep "$file"; done
 bind "$root/claims/default/db/sub" "$pod/subpaths/claim 1"
