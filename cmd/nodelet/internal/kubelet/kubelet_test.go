@@ -5,11 +5,13 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"runtime"
 	"strings"
 	"testing"
 
 	"github.com/spf13/pflag"
 	"github.com/stretchr/testify/require"
+	"golang.org/x/sys/unix"
 )
 
 func TestFlagsParseLikeTheKubelets(t *testing.T) {
@@ -44,4 +46,20 @@ func TestPrepareLeavesTheKubeletsPodsAlone(t *testing.T) {
 
 	require.NoError(t, os.MkdirAll(filepath.Join(root, "pods/theirs/plugins"), 0o700))
 	require.ErrorContains(t, Prepare(root), "pods/theirs belongs to a pod of the previous kubelet")
+}
+
+func TestPrepareRefusesStagedVolumesOfKubelet(t *testing.T) {
+	runtime.LockOSThread() // the thread ends with the test, and so does its mount namespace
+	require.NoError(t, unix.Unshare(unix.CLONE_NEWNS))
+	require.NoError(t, unix.Mount("", "/", "", unix.MS_REC|unix.MS_PRIVATE, ""))
+	root := t.TempDir()
+	staged := filepath.Join(root, "plugins/kubernetes.io/csi/disks/0a1b/globalmount")
+	require.NoError(t, os.MkdirAll(staged, 0o700))
+	require.NoError(t, Prepare(root))
+
+	require.NoError(t, unix.Mount("tmpfs", staged, "tmpfs", 0, "size=4k"))
+	defer func() { require.NoError(t, unix.Unmount(staged, 0)) }()
+	require.ErrorContains(t, Prepare(root), staged+" is a CSI volume of the previous kubelet")
+	require.NoError(t, os.Mkdir(filepath.Join(root, "csi-volumes"), 0o700))
+	require.NoError(t, Prepare(root))
 }
