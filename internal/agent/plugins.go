@@ -3,7 +3,6 @@ package agent
 import (
 	"context"
 	"errors"
-	"fmt"
 	"path/filepath"
 	"sync"
 
@@ -34,20 +33,27 @@ func newClusterCSI(o shared) clusterCSI {
 
 // watchPlugins registers CSI drivers and device plug-ins until ctx is done.
 func (r *components) watchPlugins(ctx context.Context) error {
-	// Outside its own root, the directory may belong to a running kubelet, whose drivers would exit on a refusal.
-	if r.Started.PluginRoot() != r.Started.RootDirectory && !r.Devices.Serves(ctx) {
-		return nil
-	}
-	plugins.Watcher{
-		Dir: filepath.Join(r.Started.PluginRoot(), plugins.RegistryDir),
-		Handlers: map[string]plugins.Handler{
-			registerapi.CSIPlugin: r.csiHandler(),
-			registerapi.DevicePlugin: func(ctx context.Context, p plugins.Plugin) (func(), error) {
-				return r.Devices.Connect(ctx, p.Name, p.Endpoint, p.Versions)
-			},
+	handlers := map[string]plugins.Handler{
+		registerapi.CSIPlugin: r.csiHandler(),
+		registerapi.DevicePlugin: func(ctx context.Context, p plugins.Plugin) (func(), error) {
+			return r.Devices.Connect(ctx, p.Name, p.Endpoint, p.Versions)
 		},
-		Failed: func(err error) { r.Events.Node(corev1.EventTypeWarning, "PluginRegistrationFailed", err.Error()) },
-	}.Run(ctx)
+	}
+	var watchers sync.WaitGroup
+	watch := func(root string) {
+		w := plugins.Watcher{Dir: filepath.Join(root, plugins.RegistryDir), Handlers: handlers, Failed: func(err error) {
+			r.Events.Node(corev1.EventTypeWarning, "PluginRegistrationFailed", err.Error())
+		}}
+		watchers.Go(func() { w.Run(ctx) })
+	}
+	own, kubelets := r.Started.RootDirectory, r.Started.PluginRoot()
+	if own == kubelets || r.Started.Joins() { // a driver's chart has one setting for its socket and its mounts
+		watch(own)
+	}
+	if own != kubelets && r.Devices.Serves(ctx) { // otherwise a kubelet may be running, whose drivers would exit on a refusal
+		watch(kubelets)
+	}
+	watchers.Wait()
 	return nil
 }
 
@@ -58,9 +64,6 @@ func (r *components) csiHandler() plugins.Handler {
 	return func(ctx context.Context, p plugins.Plugin) (func(), error) {
 		if r.CSI.manager == nil {
 			return nil, errors.New("CSI drivers need a cluster, and this node has no kubeconfig")
-		}
-		if root := r.Started.PluginRoot(); root != r.Started.RootDirectory { // the driver would mount inside its own container
-			return nil, fmt.Errorf("CSI drivers see only %s, but rootDirectory is %s; see: nodelet help clusters", root, r.Started.RootDirectory)
 		}
 		count := func(delta int) {
 			mu.Lock()
