@@ -49,12 +49,12 @@ func testWaitingPods(u *user) {
 	u.apply(sleeper("name: token", "", "serviceAccountName: gone\n  schedulingGates: [{name: wait}]", ""))
 	u.kubectl("delete", "serviceaccount", "gone")
 	u.kubectl("patch", "pod", "token", "--type=merge", "--patch", `{"spec": {"schedulingGates": null}}`)
-	u.apply(sleeper("name: csi", "", "volumes: [{name: data, csi: {driver: disks.example.com}}]", ""))
-	u.awaitReason("csi", corev1.PodPending, "Unsupported")
+	u.apply(sleeper("name: fc", "", "volumes: [{name: data, fc: {wwids: [one]}}]", ""))
+	u.awaitReason("fc", corev1.PodPending, "Unsupported")
 	u.awaitReason("token", corev1.PodPending, "ObjectUnavailable")
 	u.eventually("events name both causes", func() bool {
 		events := u.kubectl("get", "events")
-		return strings.Contains(events, "spec.volumes[0].csi") && strings.Contains(events, "service account waiting/gone")
+		return strings.Contains(events, "spec.volumes[0].fc") && strings.Contains(events, "service account waiting/gone")
 	})
 }
 

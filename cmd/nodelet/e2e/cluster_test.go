@@ -37,7 +37,7 @@ func TestRealCluster(t *testing.T) {
 		for name, test := range map[string]func(u *user){
 			"deployment": testDeployment, "streams": testStreams, "deletion": testDeletion, "objects": testObjects, "job": testJob,
 			"mirror": testMirrorPods, "refused": testRefusedPods, "claims": testClaims,
-			"admission": testNodeAdmission, "waiting": testWaitingPods, "namesake": testNamesakes,
+			"admission": testNodeAdmission, "waiting": testWaitingPods, "namesake": testNamesakes, "storage": testStorageRequests, "csinode": testCSINode,
 		} {
 			t.Run(name, func(t *testing.T) {
 				t.Parallel()

@@ -97,3 +97,9 @@ func TestLocalBlockDeviceIsExplained(t *testing.T) {
 	m, p := withClusterClaim(t, localVolume(device))
 	require.ErrorContains(t, m.SetUp(t.Context(), p), "is a block device, which nodelet does not format or mount")
 }
+
+func TestVolumeDevicesNeedCSI(t *testing.T) {
+	m, p := withClusterClaim(t, localVolume(t.TempDir()))
+	p.Spec.Containers[0].VolumeMounts, p.Spec.Containers[0].VolumeDevices = nil, []corev1.VolumeDevice{{Name: "v", DevicePath: "/dev/v"}}
+	require.ErrorContains(t, m.SetUp(t.Context(), p), "volumeDevices needs a CSI volume")
+}

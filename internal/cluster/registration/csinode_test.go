@@ -1,0 +1,222 @@
+package registration
+
+import (
+	"context"
+	"net/http"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+	corev1 "k8s.io/api/core/v1"
+	storagev1 "k8s.io/api/storage/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"nodelet.dev/nodelet/internal/apis/kubeclient"
+	"nodelet.dev/nodelet/internal/node/volumes/csi"
+	"nodelet.dev/nodelet/internal/telemetry/events"
+	"nodelet.dev/nodelet/internal/test/fakeapi"
+)
+
+// csiRig is a Controller with CSI drivers, and a fake API server.
+type csiRig struct {
+	*testing.T
+	api   *fakeapi.Server
+	log   *events.Log
+	self  atomic.Pointer[Description]
+	flush chan chan<- error
+	stop  func()
+}
+
+func withDrivers(t *testing.T, test func(r *csiRig)) {
+	t.Helper()
+	synctest.Test(t, func(t *testing.T) {
+		t.Helper()
+		r := &csiRig{T: t, api: fakeapi.InMemory(t), log: events.NewLog("nodelet", "edge"), flush: make(chan chan<- error), stop: func() {}}
+		r.restart()
+		defer func() { r.stop(); time.Sleep(time.Minute) }()
+		test(r)
+	})
+}
+
+// restart starts a new Controller, which has no drivers yet.
+func (r *csiRig) restart() {
+	r.stop()
+	r.self.Store(described(map[string]string{"site": "north"}))
+	client, err := kubeclient.New(r.api.Config(), "nodelet/test")
+	require.NoError(r, err)
+	c := New(Options{
+		Client: client, Events: r.log, Name: "edge", LeaseSeconds: 40, ReportEvery: 5 * time.Minute, Flush: r.flush,
+		Describe: func(context.Context) Description { return *r.self.Load() }, Observe: func(context.Context, *corev1.Node) {},
+	})
+	ctx, cancel := context.WithCancel(r.Context())
+	var running sync.WaitGroup
+	running.Go(func() { _ = c.Run(ctx) })
+	r.stop = func() { cancel(); running.Wait() }
+	synctest.Wait()
+}
+
+func (r *csiRig) change(f func(*Description)) error {
+	next := *r.self.Load()
+	f(&next)
+	r.self.Store(&next)
+	result := make(chan error, 1)
+	r.flush <- result
+	defer synctest.Wait()
+	return <-result
+}
+
+func (r *csiRig) register(drivers ...csi.Registered) {
+	require.NoError(r, r.change(func(d *Description) { d.Drivers = drivers }))
+}
+
+func (r *csiRig) objects() (*corev1.Node, *storagev1.CSINode) {
+	node, csiNode := &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: "edge"}}, &storagev1.CSINode{ObjectMeta: metav1.ObjectMeta{Name: "edge"}}
+	r.api.Get(node)
+	r.api.Get(csiNode)
+	return node, csiNode
+}
+
+// requireIDs checks the drivers of both objects.
+func (r *csiRig) requireIDs(want string) {
+	r.Helper()
+	node, csiNode := r.objects()
+	require.Equal(r, want, node.Annotations[nodeIDAnnotation])
+	require.Equal(r, want, nodeIDs(csiNode.Spec.Drivers))
+}
+
+func (r *csiRig) csiNodeRequests() int {
+	return len(slices.DeleteFunc(r.api.Requests(), func(q fakeapi.Request) bool { return !strings.Contains(q.Path, "csinodes") }))
+}
+
+func disks() csi.Registered {
+	return csi.Registered{Name: "disks", NodeID: "i-1", MaxVolumes: 1 << 40, Topology: map[string]string{"disks/zone": "a", "site": "north"}}
+}
+
+func TestDriverIsPublishedAndRemoved(t *testing.T) {
+	withDrivers(t, func(r *csiRig) {
+		time.Sleep(time.Hour)
+		require.Zero(r, r.csiNodeRequests())
+
+		r.register(disks())
+		r.requireIDs(`{"disks":"i-1"}`)
+		node, csiNode := r.objects()
+		require.Equal(r, "a", node.Labels["disks/zone"])
+		require.True(r, ownedBy(csiNode, node))
+		require.Equal(r, []string{"disks/zone", "site"}, csiNode.Spec.Drivers[0].TopologyKeys)
+		require.EqualValues(r, 1<<31-1, *csiNode.Spec.Drivers[0].Allocatable.Count)
+
+		r.api.DeleteNow(csiNode)
+		time.Sleep(csiNodeMaxAge + computeEvery)
+		r.requireIDs(`{"disks":"i-1"}`)
+
+		heal := r.api.Fail(fakeapi.Fault{Path: "csinodes", Code: http.StatusInternalServerError})
+		r.register()
+		time.Sleep(time.Minute)
+		heal()
+		time.Sleep(computeEvery)
+		r.requireIDs("")
+		before := r.csiNodeRequests()
+		time.Sleep(time.Hour)
+		require.Equal(r, before, r.csiNodeRequests())
+	})
+}
+
+func TestRestartKeepsDriversForGracePeriod(t *testing.T) {
+	withDrivers(t, func(r *csiRig) {
+		files := csi.Registered{Name: "files", NodeID: "edge"}
+		r.register(disks(), files, csi.Registered{Name: "tapes", NodeID: "t"})
+		r.restart()
+		r.register(disks(), files)
+		r.register(disks())
+		r.requireIDs(`{"disks":"i-1","tapes":"t"}`)
+		time.Sleep(driverGrace + computeEvery)
+		r.requireIDs(`{"disks":"i-1"}`)
+	})
+}
+
+func TestRecreatedNodeGetsNewCSINode(t *testing.T) {
+	withDrivers(t, func(r *csiRig) {
+		r.register(disks())
+		old, _ := r.objects()
+		r.api.DeleteNow(old)
+		r.api.Create(&corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: "edge"}})
+		time.Sleep(2 * computeEvery)
+		r.requireIDs(`{"disks":"i-1"}`)
+		node, csiNode := r.objects()
+		require.True(r, ownedBy(csiNode, node))
+		require.False(r, ownedBy(csiNode, old))
+		require.Equal(r, "a", node.Labels["disks/zone"])
+	})
+}
+
+func TestTopologyCollisionAffectsOneDriver(t *testing.T) {
+	withDrivers(t, func(r *csiRig) {
+		r.register(disks(), csi.Registered{Name: "other", NodeID: "o", Topology: map[string]string{"disks/zone": "b"}})
+		r.requireIDs(`{"disks":"i-1"}`)
+		node, _ := r.objects()
+		r.api.Update(node, func() { node.Labels["disks/zone"] = "c" })
+		time.Sleep(time.Hour)
+		r.requireIDs(`{"disks":"i-1"}`) // its volumes can still be attached
+		node, _ = r.objects()
+		require.Equal(r, "c", node.Labels["disks/zone"])
+		require.True(r, slices.ContainsFunc(r.log.List(), func(e corev1.Event) bool {
+			return e.Count == 1 && e.Message == `CSI driver other: topology "disks/zone"="b": it collides with the Node's label disks/zone=a`
+		}))
+	})
+}
+
+func TestVolumesInUseSurviveOtherUpdates(t *testing.T) {
+	withDrivers(t, func(r *csiRig) {
+		inUse := []corev1.UniqueVolumeName{"a", "b"}
+		require.NoError(r, r.change(func(d *Description) { d.Status.VolumesInUse = inUse }))
+		node, _ := r.objects()
+		r.api.Update(node, func() { node.Status.VolumesAttached = []corev1.AttachedVolume{{Name: "a"}} })
+		require.NoError(r, r.change(func(d *Description) { d.Status.Images = nil }))
+		node, _ = r.objects()
+		require.Equal(r, inUse, node.Status.VolumesInUse)
+
+		heal := r.api.Fail(fakeapi.Fault{Path: "status", Code: http.StatusInternalServerError})
+		require.Error(r, r.change(func(d *Description) { d.Status.VolumesInUse = nil }))
+		heal()
+		time.Sleep(computeEvery)
+		node, _ = r.objects()
+		require.Empty(r, node.Status.VolumesInUse)
+		require.Len(r, node.Status.VolumesAttached, 1)
+	})
+}
+
+func TestChangedEntryIsRemovedFirst(t *testing.T) {
+	has := []storagev1.CSINodeDriver{{Name: "a", NodeID: "1"}, {Name: "b", NodeID: "1"}}
+	wanted := []storagev1.CSINodeDriver{{Name: "a", NodeID: "2"}, {Name: "b", NodeID: "1"}}
+	keep := func(string) bool { return true }
+	next, final := nextEntries(has, wanted, keep)
+	require.False(t, final)
+	require.Equal(t, has[1:], next)
+	next, final = nextEntries(next, wanted, keep)
+	require.True(t, final)
+	require.ElementsMatch(t, wanted, next)
+}
+
+func TestCheckDriver(t *testing.T) {
+	node := &corev1.Node{ObjectMeta: metav1.ObjectMeta{Labels: map[string]string{"kubernetes.io/rack": "7"}}}
+	with := func(key, value string) csi.Registered {
+		return csi.Registered{Name: "Disks.example.com", NodeID: "n", Topology: map[string]string{key: value}}
+	}
+	require.NoError(t, CheckDriver(with("kubernetes.io/rack", "7"), node))
+	require.NoError(t, CheckDriver(with(corev1.LabelTopologyZone, "a"), node))
+	require.NoError(t, CheckDriver(with("kubernetes.io/row", "1"), nil), "an administrator may have set it")
+	for want, d := range map[string]csi.Registered{
+		"must be a domain name":    {Name: "a/b", NodeID: "n"},
+		"node ID must have 1 to":   {Name: "a"},
+		"collides":                 with("kubernetes.io/rack", "8"),
+		"does not let a node set":  with("kubernetes.io/row", "1"),
+		"a valid label must be an": with("zone", "a b"),
+	} {
+		require.ErrorContains(t, CheckDriver(d, node), want)
+	}
+}

@@ -1,0 +1,70 @@
+package cluster
+
+import (
+	"errors"
+	"net/http"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/api/resource"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/types"
+
+	"nodelet.dev/nodelet/internal/node/volumes/csi"
+	"nodelet.dev/nodelet/internal/test/fakeapi"
+)
+
+func TestStorageDistinguishesOutagesFromAnswers(t *testing.T) {
+	onStage(t, nil, func(s *stage) {
+		storage, key := NewStorage("edge"), types.NamespacedName{Namespace: "shop", Name: "data"}
+		_, err := storage.Driver(s.Context(), "disks")
+		require.ErrorIs(s, err, csi.ErrOffline)
+
+		storage.Connect(s.source.client)
+		_, _, err = storage.Claim(s.Context(), key)
+		require.EqualError(s, err, "PersistentVolumeClaim shop/data is not there")
+		for fault, offline := range map[fakeapi.Fault]bool{
+			{Hang: true}: true, {Drop: true}: true, {Code: http.StatusServiceUnavailable}: true, {Code: http.StatusUnauthorized}: true,
+			{Code: http.StatusForbidden}: false,
+		} {
+			heal := s.api.Fail(fault)
+			_, err := storage.Secret(s.Context(), key)
+			require.Error(s, err)
+			require.Equal(s, offline, errors.Is(err, csi.ErrOffline), "%+v: %v", fault, err)
+			heal()
+		}
+	})
+}
+
+func TestAwaitInUseIgnoresEarlierUpdates(t *testing.T) {
+	onStage(t, nil, func(s *stage) {
+		storage := NewStorage("edge")
+		storage.Connect(s.source.client)
+		listed := &corev1.Node{Status: corev1.NodeStatus{VolumesInUse: []corev1.UniqueVolumeName{"v"}}}
+		storage.SetNode(listed)
+		require.ErrorIs(s, storage.AwaitInUse(s.Context(), "v"), csi.ErrOffline)
+
+		update := func(node *corev1.Node) { result := <-storage.Flush; storage.SetNode(node); result <- nil }
+		go update(&corev1.Node{})
+		require.ErrorContains(s, storage.AwaitInUse(s.Context(), "v"), "did not list it")
+		go update(listed)
+		require.NoError(s, storage.AwaitInUse(s.Context(), "v"))
+	})
+}
+
+func TestExpansionAddsNoPhaseForOldResizer(t *testing.T) {
+	claim := &corev1.PersistentVolumeClaim{Status: corev1.PersistentVolumeClaimStatus{Conditions: []corev1.PersistentVolumeClaimCondition{
+		{Type: corev1.PersistentVolumeClaimFileSystemResizePending}, {Type: corev1.PersistentVolumeClaimVolumeModifyingVolume},
+	}}}
+	size := resource.MustParse("2Gi")
+	for _, step := range []csi.Expansion{csi.ExpansionStarted, csi.ExpansionFailed, csi.ExpansionInfeasible} {
+		claim.Status = expansionStatus(claim, step, size, errors.New("no"), metav1.Now())
+		require.Empty(t, claim.Status.AllocatedResourceStatuses)
+	}
+	require.Len(t, claim.Status.Conditions, 3)
+	require.Equal(t, corev1.PersistentVolumeClaimStatus{
+		Capacity:   corev1.ResourceList{corev1.ResourceStorage: size},
+		Conditions: []corev1.PersistentVolumeClaimCondition{{Type: corev1.PersistentVolumeClaimVolumeModifyingVolume}},
+	}, expansionStatus(claim, csi.ExpansionDone, size, nil, metav1.Now()))
+}
