@@ -245,7 +245,7 @@ func (n *csiNode) serve(v *csiVolume) {
 		case s.Op == lifecycle.Forget:
 			delete(n.records, v.Handle)
 			delete(n.volumes, v.Handle)
-		case n.store(v) != nil && s.NeedsRecord():
+		case n.store(v) != nil:
 			end(errors.New("the record cannot be written"))
 		default:
 			n.soon(func() { n.call(v, s, end) })

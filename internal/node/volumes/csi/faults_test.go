@@ -44,17 +44,17 @@ func TestInterruptedCallsAreUndone(t *testing.T) {
 	} {
 		for _, h := range []handler{failsAfter, hangsAfter} {
 			for _, next := range []func(*node){(*node).restart, (*node).reboot} {
-				run(t, service.Config{}, func(t *testing.T, n *node) {
+				run(t, service.Config{}, func(n *node) {
 					n.handle(method, h)
-					if _, err := n.Publish(t.Context(), claimOf("a", "1")); err == nil {
-						_ = n.Unpublish(t.Context(), "a")
+					if _, err := n.Publish(n.t.Context(), claimOf("a", "1")); err == nil {
+						_ = n.Unpublish(n.t.Context(), "a")
 					}
 					next(n)
-					require.Len(t, n.InUse(), 1, method)
+					require.Len(n.t, n.InUse(), 1, method)
 					n.set(func() { n.calls, n.offline, n.handlers[method] = nil, true, nil })
 					n.register()
 					for _, uid := range n.Pods() {
-						require.NoError(t, n.Unpublish(t.Context(), uid))
+						require.NoError(n.t, n.Unpublish(n.t.Context(), uid))
 					}
 					n.called(undo...)
 					n.empty()
@@ -65,11 +65,11 @@ func TestInterruptedCallsAreUndone(t *testing.T) {
 }
 
 func TestRestartNeedsNeitherDriverNorAPIServer(t *testing.T) {
-	run(t, service.Config{}, func(t *testing.T, n *node) {
+	run(t, service.Config{}, func(n *node) {
 		path := n.publish(claimOf("a", "1"))
 		n.restart()
 		n.offline = true
-		require.Equal(t, path, n.publish(claimOf("a", "1")))
+		require.Equal(n.t, path, n.publish(claimOf("a", "1")))
 		n.register()
 		time.Sleep(time.Hour)
 		n.called("Stage", "Publish")
@@ -85,7 +85,7 @@ func TestRebootWithoutAPIServer(t *testing.T) {
 		{secret: true, waits: "cannot read Secret system/key: the API server is not reachable"},
 		{},
 	} {
-		run(t, service.Config{DisableAttach: !c.attach}, func(t *testing.T, n *node) {
+		run(t, service.Config{DisableAttach: !c.attach}, func(n *node) {
 			if c.secret {
 				n.pv.CSI.NodeStageSecretRef = &corev1.SecretReference{Namespace: "system", Name: "key"}
 			}
@@ -111,7 +111,7 @@ func TestRebootWithoutAPIServer(t *testing.T) {
 
 // TestLostMountsAreRestored: a node in a container restarts with the same boot ID, and an administrator can unmount.
 func TestLostMountsAreRestored(t *testing.T) {
-	run(t, service.Config{}, func(t *testing.T, n *node) {
+	run(t, service.Config{}, func(n *node) {
 		n.object.Spec.RequiresRepublish = new(true)
 		n.publish(claimOf("a", "1"))
 		n.called("Stage", "Publish")
@@ -128,7 +128,7 @@ func TestLostMountsAreRestored(t *testing.T) {
 }
 
 func TestPublishInAnotherMountNamespaceIsAnError(t *testing.T) {
-	run(t, service.Config{}, func(t *testing.T, n *node) {
+	run(t, service.Config{}, func(n *node) {
 		n.handle("Publish", func(context.Context, func() (any, error)) (any, error) { return &spec.NodePublishVolumeResponse{}, nil })
 		n.refused(claimOf("a", "1"), "the driver must mount "+n.root)
 		n.remove("a")
@@ -136,17 +136,17 @@ func TestPublishInAnotherMountNamespaceIsAnError(t *testing.T) {
 }
 
 func TestHungCallDelaysOnlyItsVolume(t *testing.T) {
-	run(t, service.Config{}, func(t *testing.T, n *node) {
+	run(t, service.Config{}, func(n *node) {
 		n.handle("Publish", hangsAfter)
 		began := time.Now()
 		n.refused(claimOf("a", "1"), "still waiting for CSI driver mock.example.com (NodePublishVolume)")
 		n.handle("Publish", nil)
 		n.publish(claimOf("b", "2"))
-		require.Equal(t, patience, time.Since(began))
-		require.NoError(t, n.Unpublish(t.Context(), "b"))
+		require.Equal(n.t, patience, time.Since(began))
+		require.NoError(n.t, n.Unpublish(n.t.Context(), "b"))
 		n.called("Stage", "Publish", "Stage", "Publish", "Unpublish", "Unstage")
 
-		require.ErrorContains(t, n.Unpublish(t.Context(), "a"), "still waiting")
+		require.ErrorContains(n.t, n.Unpublish(n.t.Context(), "a"), "still waiting")
 		n.called() // the publish could overtake its undoing
 		time.Sleep(callTimeout)
 		n.called("Unpublish", "Unstage")
@@ -155,7 +155,7 @@ func TestHungCallDelaysOnlyItsVolume(t *testing.T) {
 }
 
 func TestWaitingPodIsDeletedWithoutItsDriver(t *testing.T) {
-	run(t, service.Config{}, func(t *testing.T, n *node) {
+	run(t, service.Config{}, func(n *node) {
 		n.Deregister(driverName, "/csi.sock")
 		n.refused(claimOf("a", "1"), "is not registered")
 		n.remove("a")
@@ -163,7 +163,7 @@ func TestWaitingPodIsDeletedWithoutItsDriver(t *testing.T) {
 }
 
 func TestUnknownVolumeDoesNotHoldItsPod(t *testing.T) {
-	run(t, service.Config{}, func(t *testing.T, n *node) {
+	run(t, service.Config{}, func(n *node) {
 		n.refused(claimOf("a", "unknown"), "NodeStageVolume of CSI driver mock.example.com failed: NotFound")
 		n.remove("a")
 	})
@@ -171,37 +171,39 @@ func TestUnknownVolumeDoesNotHoldItsPod(t *testing.T) {
 
 // TestIncompleteUnpublishDeletesNothing: INV-15.
 func TestIncompleteUnpublishDeletesNothing(t *testing.T) {
-	run(t, service.Config{}, func(t *testing.T, n *node) {
+	run(t, service.Config{}, func(n *node) {
 		path := n.publish(claimOf("a", "1"))
 		data := filepath.Join(path, "data")
-		require.NoError(t, os.WriteFile(data, nil, 0o600))
+		require.NoError(n.t, os.WriteFile(data, nil, 0o600))
 		kept := func(h handler, why string) {
 			n.handle("Unpublish", h)
-			require.ErrorContains(t, n.Unpublish(t.Context(), "a"), why)
-			require.FileExists(t, data)
-			require.Equal(t, []types.UID{"a"}, n.Pods())
+			require.ErrorContains(n.t, n.Unpublish(n.t.Context(), "a"), why)
+			require.FileExists(n.t, data)
+			require.Equal(n.t, []types.UID{"a"}, n.Pods())
 		}
-		ignores := func(context.Context, func() (any, error)) (any, error) { return &spec.NodeUnpublishVolumeResponse{}, nil }
+		ignores := func(context.Context, func() (any, error)) (any, error) {
+			return &spec.NodeUnpublishVolumeResponse{}, nil
+		}
 		kept(fails(codes.Internal), "injected")
 		kept(fails(codes.NotFound), "is still mounted")
 		kept(ignores, "is still mounted")
 		n.set(func() { delete(n.mounts, path) })
 		kept(ignores, "left files")
 		n.called("Stage", "Publish", "Unpublish", "Unpublish", "Unpublish", "Unpublish")
-		require.NoError(t, os.Remove(data))
+		require.NoError(n.t, os.Remove(data))
 		n.remove("a")
 	})
 }
 
 func TestFailedUnstageIsRetried(t *testing.T) {
-	run(t, service.Config{}, func(t *testing.T, n *node) {
+	run(t, service.Config{}, func(n *node) {
 		n.publish(claimOf("a", "1"))
 		n.handle("Unstage", failsAfter)
-		require.NoError(t, n.Unpublish(t.Context(), "a"))
+		require.NoError(n.t, n.Unpublish(n.t.Context(), "a"))
 		time.Sleep(4 * time.Second)
 		n.called("Stage", "Publish", "Unpublish", "Unstage", "Unstage", "Unstage")
-		require.Contains(t, n.eventText(), "cannot release volume 1")
-		require.Len(t, n.InUse(), 1)
+		require.Contains(n.t, n.eventText(), "cannot release volume 1")
+		require.Len(n.t, n.InUse(), 1)
 
 		n.publish(claimOf("b", "1"))
 		time.Sleep(time.Hour)
@@ -211,33 +213,31 @@ func TestFailedUnstageIsRetried(t *testing.T) {
 	})
 }
 
-func TestUnwritableRecordBlocksAllButUnpublish(t *testing.T) {
-	run(t, service.Config{}, func(t *testing.T, n *node) {
+func TestNoCallWithoutItsRecord(t *testing.T) {
+	run(t, service.Config{}, func(n *node) {
 		n.publish(claimOf("a", "1"))
 		dir := n.recordDir()
-		require.NoError(t, os.Rename(dir, dir+".away"))
-		require.NoError(t, os.WriteFile(dir, nil, 0o600))
+		require.NoError(n.t, os.Rename(dir, dir+".away"))
+		require.NoError(n.t, os.WriteFile(dir, nil, 0o600))
 		n.refused(claimOf("b", "1"), "cannot write the record")
-		require.NoError(t, n.Unpublish(t.Context(), "a"))
-		require.NoError(t, n.Unpublish(t.Context(), "b"))
-		n.called("Stage", "Publish", "Unpublish", "Unpublish")
-		require.NoError(t, os.Remove(dir))
-		require.NoError(t, os.Rename(dir+".away", dir))
-		time.Sleep(time.Minute)
-		n.called("Unstage")
-		n.empty()
+		require.ErrorContains(n.t, n.Unpublish(n.t.Context(), "a"), "cannot write the record")
+		n.called("Stage", "Publish")
+		require.NoError(n.t, os.Remove(dir))
+		require.NoError(n.t, os.Rename(dir+".away", dir))
+		require.NoError(n.t, n.Unpublish(n.t.Context(), "b"))
+		n.remove("a")
 	})
 }
 
 func TestDamagedRecordBlocksOnlyItsVolume(t *testing.T) {
-	run(t, service.Config{}, func(t *testing.T, n *node) {
+	run(t, service.Config{}, func(n *node) {
 		n.publish(claimOf("a", "1"))
 		record := n.recordPath(&lifecycle.Volume{Driver: driverName, Handle: "1"})
-		require.NoError(t, os.WriteFile(record, []byte("{"), 0o600))
+		require.NoError(n.t, os.WriteFile(record, []byte("{"), 0o600))
 		n.restart()
 		n.register()
 		n.refused(claimOf("b", "1"), record)
-		require.Contains(t, n.eventText(), record)
+		require.Contains(n.t, n.eventText(), record)
 		n.publish(claimOf("b", "2"))
 	})
 }

@@ -66,7 +66,7 @@ func size(text string) corev1.ResourceList {
 	return corev1.ResourceList{corev1.ResourceStorage: resource.MustParse(text)}
 }
 
-func run(t *testing.T, config service.Config, test func(t *testing.T, n *node)) {
+func run(t *testing.T, config service.Config, test func(n *node)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
 		n := &node{
@@ -90,7 +90,7 @@ func run(t *testing.T, config service.Config, test func(t *testing.T, n *node)) 
 		n.start()
 		defer func() { n.stop() }()
 		n.register()
-		test(t, n)
+		test(n)
 	})
 }
 

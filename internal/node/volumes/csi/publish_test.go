@@ -20,55 +20,55 @@ import (
 )
 
 func TestRegistration(t *testing.T) {
-	run(t, service.Config{AttachLimit: 3, EnableTopology: true}, func(t *testing.T, n *node) {
+	run(t, service.Config{AttachLimit: 3, EnableTopology: true}, func(n *node) {
 		want := []Registered{{driverName, driverName, 3, map[string]string{service.TopologyKey: service.TopologyValue}}}
-		require.Equal(t, want, n.Drivers())
-		require.ErrorContains(t, n.Register(t.Context(), "old", "/old.sock", []string{"0.3.0"}), "nodelet needs 1.x")
+		require.Equal(n.t, want, n.Drivers())
+		require.ErrorContains(n.t, n.Register(n.t.Context(), "old", "/old.sock", []string{"0.3.0"}), "nodelet needs 1.x")
 		n.o.Accept = func(Registered) error { return errors.New("topology conflict") }
-		require.ErrorContains(t, n.Register(t.Context(), "other", "/other.sock", []string{"1.0.0"}), "topology conflict")
+		require.ErrorContains(n.t, n.Register(n.t.Context(), "other", "/other.sock", []string{"1.0.0"}), "topology conflict")
 		n.Deregister(driverName, "/replaced.sock")
-		require.Equal(t, want, n.Drivers())
+		require.Equal(n.t, want, n.Drivers())
 		n.Deregister(driverName, "/csi.sock")
-		require.Empty(t, n.Drivers())
+		require.Empty(n.t, n.Drivers())
 	})
 }
 
 func TestPodsShareOneStage(t *testing.T) {
-	run(t, service.Config{}, func(t *testing.T, n *node) {
+	run(t, service.Config{}, func(n *node) {
 		n.pv.MountOptions, n.pv.CSI.FSType, n.pv.CSI.VolumeAttributes = []string{"noatime"}, "xfs", map[string]string{"pool": "fast"}
 		n.pv.CSI.NodeStageSecretRef = &corev1.SecretReference{Namespace: "system", Name: "stage"}
 		n.pv.CSI.NodePublishSecretRef = &corev1.SecretReference{Namespace: "system", Name: "publish"}
 		reader := claimOf("b", "1")
 		reader.ReadOnly = true
-		require.Equal(t, n.root+"/pods/a/volumes/kubernetes.io~csi/pv-1/mount", n.publish(claimOf("a", "1")))
+		require.Equal(n.t, n.root+"/pods/a/volumes/kubernetes.io~csi/pv-1/mount", n.publish(claimOf("a", "1")))
 		n.publish(reader)
 		n.publish(reader)
 		n.called("Stage", "Publish", "Publish")
-		require.Equal(t, []corev1.UniqueVolumeName{"kubernetes.io/csi/mock.example.com^1"}, n.InUse())
-		require.Equal(t, []int64{7}, n.groups, "not for the reader")
-		require.NotContains(t, n.records(), "hidden")
+		require.Equal(n.t, []corev1.UniqueVolumeName{"kubernetes.io/csi/mock.example.com^1"}, n.InUse())
+		require.Equal(n.t, []int64{7}, n.groups, "not for the reader")
+		require.NotContains(n.t, n.records(), "hidden")
 
 		stage, publish := last[*spec.NodeStageVolumeRequest](n, "Stage"), last[*spec.NodePublishVolumeRequest](n, "Publish")
 		staging := n.root + "/plugins/kubernetes.io/csi/mock.example.com/6b86b273ff34fce19d6b804eff5a3f5747ada4eaa22f1d49c01e52ddb7875b4b/globalmount"
-		require.Equal(t, []string{staging, staging}, []string{stage.GetStagingTargetPath(), publish.GetStagingTargetPath()})
-		require.DirExists(t, staging)
-		require.Equal(t, "hidden system/stage", stage.GetSecrets()["password"])
-		require.Equal(t, "hidden system/publish", publish.GetSecrets()["password"])
-		require.Equal(t, map[string]string{"pool": "fast"}, publish.GetVolumeContext())
-		require.Equal(t, "xfs", stage.GetVolumeCapability().GetMount().GetFsType())
-		require.Equal(t, []string{"noatime"}, publish.GetVolumeCapability().GetMount().GetMountFlags())
-		require.True(t, publish.GetReadonly())
+		require.Equal(n.t, []string{staging, staging}, []string{stage.GetStagingTargetPath(), publish.GetStagingTargetPath()})
+		require.DirExists(n.t, staging)
+		require.Equal(n.t, "hidden system/stage", stage.GetSecrets()["password"])
+		require.Equal(n.t, "hidden system/publish", publish.GetSecrets()["password"])
+		require.Equal(n.t, map[string]string{"pool": "fast"}, publish.GetVolumeContext())
+		require.Equal(n.t, "xfs", stage.GetVolumeCapability().GetMount().GetFsType())
+		require.Equal(n.t, []string{"noatime"}, publish.GetVolumeCapability().GetMount().GetMountFlags())
+		require.True(n.t, publish.GetReadonly())
 
-		require.NoError(t, n.Unpublish(t.Context(), "a"))
+		require.NoError(n.t, n.Unpublish(n.t.Context(), "a"))
 		n.called("Unpublish")
 		n.remove("b")
 		n.called("Unpublish", "Unstage")
-		require.NoDirExists(t, staging)
+		require.NoDirExists(n.t, staging)
 	})
 }
 
 func TestPodWaitsForTheAttachment(t *testing.T) {
-	run(t, service.Config{}, func(t *testing.T, n *node) {
+	run(t, service.Config{}, func(n *node) {
 		attached := n.attachment
 		n.object, n.attachment = nil, nil // without a CSIDriver object, volumes are attached
 		n.refused(claimOf("a", "1"), "has no VolumeAttachment yet")
@@ -78,9 +78,9 @@ func TestPodWaitsForTheAttachment(t *testing.T) {
 		n.refused(claimOf("a", "1"), "no slot")
 		n.set(func() { n.attachment = attached.DeepCopy(); n.attachment.DeletionTimestamp = new(metav1.Now()) })
 		n.refused(claimOf("b", "2"), "is being deleted")
-		require.NoError(t, n.Unpublish(t.Context(), "b"))
+		require.NoError(n.t, n.Unpublish(n.t.Context(), "b"))
 		n.called()
-		require.Len(t, n.InUse(), 1)
+		require.Len(n.t, n.InUse(), 1)
 
 		go func() { time.Sleep(3 * time.Second); n.set(func() { n.attachment = attached }) }()
 		n.publish(claimOf("a", "1")) // the mock checks the publish context
@@ -106,15 +106,15 @@ func TestAccessModes(t *testing.T) {
 		corev1.ReadOnlyMany:     {"MULTI_NODE_READER_ONLY", "MULTI_NODE_READER_ONLY"},
 		corev1.ReadWriteMany:    {"MULTI_NODE_MULTI_WRITER", "MULTI_NODE_MULTI_WRITER"},
 	} {
-		run(t, service.Config{}, func(t *testing.T, n *node) {
+		run(t, service.Config{}, func(n *node) {
 			n.pv.AccessModes[0] = access
 			for i, h := range []handler{capabilities(), capabilities(spec.NodeServiceCapability_RPC_SINGLE_NODE_MULTI_WRITER)} {
 				n.handle("GetCapabilities", h)
 				n.register()
 				n.publish(claimOf("a", "1"))
 				r := last[*spec.NodePublishVolumeRequest](n, "Publish")
-				require.Equal(t, want[i], r.GetVolumeCapability().GetAccessMode().GetMode().String())
-				require.Empty(t, r.GetStagingTargetPath())
+				require.Equal(n.t, want[i], r.GetVolumeCapability().GetAccessMode().GetMode().String())
+				require.Empty(n.t, r.GetStagingTargetPath())
 				if access == corev1.ReadWriteOncePod {
 					n.refused(claimOf("b", "1"), "ReadWriteOncePod, and pod shop/pod-a uses it")
 				}
@@ -126,33 +126,33 @@ func TestAccessModes(t *testing.T) {
 }
 
 func TestDriverAppliesTheMountGroup(t *testing.T) {
-	run(t, service.Config{VolumeMountGroupRequired: true}, func(t *testing.T, n *node) {
+	run(t, service.Config{VolumeMountGroupRequired: true}, func(n *node) {
 		n.pv.CSI.FSType = "ext4"
 		n.publish(claimOf("a", "1"))
-		require.Equal(t, "7", last[*spec.NodeStageVolumeRequest](n, "Stage").GetVolumeCapability().GetMount().GetVolumeMountGroup())
-		require.Equal(t, "7", last[*spec.NodePublishVolumeRequest](n, "Publish").GetVolumeCapability().GetMount().GetVolumeMountGroup())
-		require.Empty(t, n.groups)
+		require.Equal(n.t, "7", last[*spec.NodeStageVolumeRequest](n, "Stage").GetVolumeCapability().GetMount().GetVolumeMountGroup())
+		require.Equal(n.t, "7", last[*spec.NodePublishVolumeRequest](n, "Publish").GetVolumeCapability().GetMount().GetVolumeMountGroup())
+		require.Empty(n.t, n.groups)
 	})
 }
 
 func TestBlockVolume(t *testing.T) {
-	run(t, service.Config{}, func(t *testing.T, n *node) {
+	run(t, service.Config{}, func(n *node) {
 		n.pv.VolumeMode, n.pv.CSI.FSType = new(corev1.PersistentVolumeBlock), "ext4"
-		published, err := n.Publish(t.Context(), claimOf("a", "1"))
-		require.NoError(t, err)
+		published, err := n.Publish(n.t.Context(), claimOf("a", "1"))
+		require.NoError(n.t, err)
 		devices := n.root + "/plugins/kubernetes.io/csi/volumeDevices"
-		require.Equal(t, Published{Path: devices + "/publish/pv-1/a", Block: true}, published)
+		require.Equal(n.t, Published{Path: devices + "/publish/pv-1/a", Block: true}, published)
 		r := last[*spec.NodePublishVolumeRequest](n, "Publish")
-		require.Equal(t, devices+"/staging/pv-1", r.GetStagingTargetPath())
-		require.NotNil(t, r.GetVolumeCapability().GetBlock())
-		require.Empty(t, n.groups)
+		require.Equal(n.t, devices+"/staging/pv-1", r.GetStagingTargetPath())
+		require.NotNil(n.t, r.GetVolumeCapability().GetBlock())
+		require.Empty(n.t, n.groups)
 		n.remove("a")
-		require.NoDirExists(t, devices+"/publish/pv-1")
+		require.NoDirExists(n.t, devices+"/publish/pv-1")
 	})
 }
 
 func TestInlineVolume(t *testing.T) {
-	run(t, service.Config{}, func(t *testing.T, n *node) {
+	run(t, service.Config{}, func(n *node) {
 		// The mock panics on a volume that it does not know, which every inline volume is.
 		n.handle("Publish", func(context.Context, func() (any, error)) (any, error) {
 			return &spec.NodePublishVolumeResponse{}, os.Mkdir(last[*spec.NodePublishVolumeRequest](n, "Publish").GetTargetPath(), 0o700)
@@ -169,15 +169,15 @@ func TestInlineVolume(t *testing.T) {
 			PodInfoOnMount: new(true), VolumeLifecycleModes: []storagev1.VolumeLifecycleMode{storagev1.VolumeLifecycleEphemeral},
 		}}
 		n.refused(claimOf("a", "1"), "does not list Persistent")
-		require.Equal(t, n.root+"/pods/a/volumes/kubernetes.io~csi/cache/mount", n.publish(r))
+		require.Equal(n.t, n.root+"/pods/a/volumes/kubernetes.io~csi/cache/mount", n.publish(r))
 		publish := last[*spec.NodePublishVolumeRequest](n, "Publish")
-		require.Equal(t, "csi-"+digest("acache"), publish.GetVolumeId())
-		require.Equal(t, "hidden shop/key", publish.GetSecrets()["password"])
-		require.Equal(t, map[string]string{
+		require.Equal(n.t, "csi-"+digest("acache"), publish.GetVolumeId())
+		require.Equal(n.t, "hidden shop/key", publish.GetSecrets()["password"])
+		require.Equal(n.t, map[string]string{
 			"csi.storage.k8s.io/pod.name": "pod-a", "csi.storage.k8s.io/pod.namespace": "shop", "csi.storage.k8s.io/pod.uid": "a",
 			"csi.storage.k8s.io/serviceAccount.name": "robot", "csi.storage.k8s.io/ephemeral": "true", "size": "1",
 		}, publish.GetVolumeContext())
-		require.Empty(t, n.InUse())
+		require.Empty(n.t, n.InUse())
 		n.remove("a")
 		n.called("Publish", "Unpublish")
 	})
@@ -186,57 +186,57 @@ func TestInlineVolume(t *testing.T) {
 func TestRepublishRenewsTokens(t *testing.T) {
 	const key = "csi.storage.k8s.io/serviceAccount.tokens"
 	for _, inSecrets := range []bool{false, true} {
-		run(t, service.Config{}, func(t *testing.T, n *node) {
+		run(t, service.Config{}, func(n *node) {
 			s := &n.object.Spec
 			s.RequiresRepublish, s.ServiceAccountTokenInSecrets, s.TokenRequests = new(true), &inSecrets, []storagev1.TokenRequest{{Audience: "vault"}}
 			tokens := func() string {
 				synctest.Wait()
 				r := last[*spec.NodePublishVolumeRequest](n, "Publish")
-				require.Equal(t, inSecrets, r.GetVolumeContext()[key] == "")
+				require.Equal(n.t, inSecrets, r.GetVolumeContext()[key] == "")
 				return r.GetVolumeContext()[key] + r.GetSecrets()[key]
 			}
 			n.publish(claimOf("a", "1"))
-			require.JSONEq(t, `{"vault": {"token": "hidden shop/robot a 1", "expirationTimestamp": null}}`, tokens())
+			require.JSONEq(n.t, `{"vault": {"token": "hidden shop/robot a 1", "expirationTimestamp": null}}`, tokens())
 			time.Sleep(lifecycle.Period)
-			require.Contains(t, tokens(), "robot a 2")
+			require.Contains(n.t, tokens(), "robot a 2")
 			n.restart() // no worker asks for the volume of a running pod
 			n.register()
-			require.Contains(t, tokens(), "robot a 3")
-			require.NotContains(t, n.records(), "hidden")
+			require.Contains(n.t, tokens(), "robot a 3")
+			require.NotContains(n.t, n.records(), "hidden")
 
 			n.handle("Publish", fails(codes.Internal))
 			time.Sleep(lifecycle.Period)
 			n.publish(claimOf("a", "1")) // the old content stays usable
-			require.Contains(t, n.eventText(), "cannot republish")
+			require.Contains(n.t, n.eventText(), "cannot republish")
 			n.called("Stage", "Publish", "Publish", "Publish", "Publish")
 		})
 	}
 }
 
 func TestStatistics(t *testing.T) {
-	run(t, service.Config{}, func(t *testing.T, n *node) {
+	run(t, service.Config{}, func(n *node) {
 		r := claimOf("a", "1")
 		n.publish(r)
 		stats, _ := n.Stats(r)
-		require.Equal(t, []uint64{100 << 30, 0}, []uint64{*stats.CapacityBytes, *stats.Inodes})
+		require.Equal(n.t, []uint64{100 << 30, 0}, []uint64{*stats.CapacityBytes, *stats.Inodes})
 
 		n.handle("GetVolumeStats", hangs)
 		time.Sleep(lifecycle.Period + time.Second)
 		_, known := n.Stats(r)
-		require.True(t, known, "the cache answers while the call hangs")
+		require.True(n.t, known, "the cache answers while the call hangs")
 		time.Sleep(statsTimeout)
 		_, known = n.Stats(r)
-		require.False(t, known)
+		require.False(n.t, known)
 
 		time.Sleep(lifecycle.Period)
 		began := time.Now()
 		n.remove("a")
-		require.Zero(t, time.Since(began), "a deletion interrupts the measurement")
+		require.Zero(n.t, time.Since(began), "a deletion interrupts the measurement")
 	})
 }
 
 func TestExpansion(t *testing.T) {
-	run(t, service.Config{NodeExpansionRequired: true}, func(t *testing.T, n *node) {
+	run(t, service.Config{NodeExpansionRequired: true}, func(n *node) {
 		resize := func(to string) {
 			n.set(func() {
 				n.expansions, n.pv.Capacity, n.pvc.Status.AllocatedResources = nil, size(to), size(to)
@@ -247,12 +247,12 @@ func TestExpansion(t *testing.T) {
 		}
 		n.pv.CSI.NodeExpandSecretRef = &corev1.SecretReference{Namespace: "system", Name: "expand"}
 		resize("2Gi")
-		published, err := n.Publish(t.Context(), claimOf("a", "1"))
-		require.NoError(t, err)
+		published, err := n.Publish(n.t.Context(), claimOf("a", "1"))
+		require.NoError(n.t, err)
 		r := last[*spec.NodeExpandVolumeRequest](n, "Expand") // before the pod starts
-		require.Equal(t, published.Path, r.GetVolumePath())
-		require.EqualValues(t, 2<<30, r.GetCapacityRange().GetRequiredBytes())
-		require.Equal(t, "hidden system/expand", r.GetSecrets()["password"])
+		require.Equal(n.t, published.Path, r.GetVolumePath())
+		require.EqualValues(n.t, 2<<30, r.GetCapacityRange().GetRequiredBytes())
+		require.Equal(n.t, "hidden system/expand", r.GetSecrets()["password"])
 		n.called("Stage", "Publish", "Expand")
 
 		resize("3Gi")
@@ -262,14 +262,14 @@ func TestExpansion(t *testing.T) {
 		n.handle("Expand", nil)
 		time.Sleep(5 * lifecycle.Period)
 		n.called("Expand")
-		require.Equal(t, []Expansion{ExpansionStarted, ExpansionFailed, ExpansionStarted, ExpansionDone}, n.expansions)
-		require.Equal(t, "3Gi", n.pvc.Status.Capacity.Storage().String())
-		require.Contains(t, n.eventText(), "FileSystemResizeFailed")
+		require.Equal(n.t, []Expansion{ExpansionStarted, ExpansionFailed, ExpansionStarted, ExpansionDone}, n.expansions)
+		require.Equal(n.t, "3Gi", n.pvc.Status.Capacity.Storage().String())
+		require.Contains(n.t, n.eventText(), "FileSystemResizeFailed")
 
 		resize("1Pi")
 		n.handle("Expand", fails(codes.OutOfRange))
 		time.Sleep(5 * lifecycle.Period)
 		n.called("Expand")
-		require.Equal(t, []Expansion{ExpansionStarted, ExpansionInfeasible}, n.expansions)
+		require.Equal(n.t, []Expansion{ExpansionStarted, ExpansionInfeasible}, n.expansions)
 	})
 }

@@ -107,10 +107,7 @@ func (o *operation) begin() error {
 	if !wanted {
 		return errObsolete
 	}
-	if err := o.m.store(o.of); err != nil && o.step.NeedsRecord() {
-		return err
-	}
-	return nil
+	return o.m.store(o.of)
 }
 
 // end records the result, and reports whether the volume is forgotten.

@@ -46,6 +46,8 @@ func (v *Volume) Next(now time.Time, driver Capabilities) (step Step, wake time.
 		return Step{Stage, first}, wake
 	case first != nil:
 		return Step{first.request, first}, wake
+	case len(v.Uses) > 0 && !driver.Registered:
+		return step, wake
 	case len(v.Uses) > 0:
 		return v.periodic(now, driver)
 	case now.Before(v.retryAt):
@@ -69,7 +71,7 @@ func (v *Volume) periodic(now time.Time, driver Capabilities) (step Step, wake t
 	}
 	var checked *Use
 	for _, u := range v.Uses {
-		if !u.Ready() || !driver.Registered {
+		if !u.Ready() {
 			continue
 		}
 		if ptr.Deref(u.Spec.Driver.RequiresRepublish, false) && !v.needsStage(driver) && due(u.republishAt) {
@@ -102,10 +104,6 @@ func (v *Volume) Begin(s Step) (wanted bool) {
 	}
 	return wanted
 }
-
-// NeedsRecord reports whether a step must not run unless its intent is stored. An earlier record already demands
-// an Unpublish, and a full disk must not keep a pod, and thus its files, from being removed.
-func (s Step) NeedsRecord() bool { return s.Op == Stage || s.Op == Publish || s.Op == Unstage }
 
 func (v *Volume) changedBy(s Step) *Mount {
 	switch s.Op {
