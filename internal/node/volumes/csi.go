@@ -12,9 +12,11 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
 	statsapi "k8s.io/kubelet/pkg/apis/stats/v1alpha1"
+	podutil "k8s.io/kubernetes/pkg/api/v1/pod"
 	"k8s.io/utils/ptr"
 
 	"nodelet.dev/nodelet/internal/node/volumes/csi"
+	"nodelet.dev/nodelet/internal/node/volumes/csi/lifecycle"
 	"nodelet.dev/nodelet/internal/pod"
 )
 
@@ -48,10 +50,32 @@ func (h *host) publish(ctx context.Context, v *corev1.Volume, r csi.Request) (so
 		return source{}, pod.Errorf(pod.ClassInvalid, ReasonFailedMount, "cannot set up volume %q: only pods of a cluster can use CSI", v.Name)
 	}
 	published, err := h.csi.Publish(ctx, r)
+	if errors.Is(err, lifecycle.ErrExclusive) { // the kubelet's status; the event's reason is still FailedMount
+		return source{}, pod.Errorf(pod.ClassUnknown, "ContainerCreating", "cannot set up volume %q: %w", v.Name, err)
+	}
 	if err != nil {
 		return source{}, failed(v.Name, "%w", err)
 	}
+	if err := checkMode(r.Pod, v, published.Block); err != nil {
+		return source{}, err
+	}
 	return source{path: published.Path, readOnly: r.ReadOnly, block: published.Block, remote: true}, nil
+}
+
+// checkMode holds a pod that uses a device as a directory, or the reverse.
+func checkMode(p *corev1.Pod, v *corev1.Volume, block bool) error {
+	unmounted := func(c *corev1.Container, _ podutil.ContainerType) bool {
+		return !slices.ContainsFunc(c.VolumeMounts, func(m corev1.VolumeMount) bool { return m.Name == v.Name })
+	}
+	switch {
+	case block && !podutil.VisitContainers(&p.Spec, podutil.InitContainers|podutil.Containers, unmounted):
+		return failed(v.Name, "it has volumeMode Block, but is specified in volumeMounts")
+	case !block && slices.ContainsFunc(slices.Concat(p.Spec.InitContainers, p.Spec.Containers), func(c corev1.Container) bool {
+		return slices.ContainsFunc(c.VolumeDevices, func(d corev1.VolumeDevice) bool { return d.Name == v.Name })
+	}):
+		return failed(v.Name, "it has volumeMode Filesystem, but is specified in volumeDevices")
+	}
+	return nil
 }
 
 // device resolves one raw block volume of a container.
@@ -99,8 +123,8 @@ func (h *host) checkUnpublished(uid types.UID) error {
 }
 
 // CSIStats returns the last measurements of a pod's CSI volumes. It does not call their drivers.
-func (m *Manager) CSIStats(p *corev1.Pod) []statsapi.VolumeStats {
-	if m.csi == nil {
+func (h *host) CSIStats(p *corev1.Pod) []statsapi.VolumeStats {
+	if h.csi == nil {
 		return nil
 	}
 	var all []statsapi.VolumeStats
@@ -112,7 +136,7 @@ func (m *Manager) CSIStats(p *corev1.Pod) []statsapi.VolumeStats {
 		} else if v.CSI == nil {
 			continue
 		}
-		if usage, measured := m.csi.Stats(r); measured {
+		if usage, measured := h.csi.Stats(r); measured {
 			stats := statsapi.VolumeStats{Name: v.Name, FsStats: usage}
 			if v.CSI == nil {
 				stats.PVCRef = &statsapi.PVCReference{Namespace: p.Namespace, Name: r.Name}

@@ -113,6 +113,10 @@ func TestCSIDataSurvivesTearDown(t *testing.T) {
 	require.Eventually(t, func() bool { return len(m.CSIStats(p)) == 1 }, time.Minute, time.Millisecond)
 	require.Equal(t, "data", m.CSIStats(p)[0].PVCRef.Name)
 
+	require.NoError(t, os.Symlink("/", filepath.Join(d.data, "out")))
+	_, err = m.Mounts(t.Context(), Request{Pod: p, Container: "c", SubPaths: []string{"out"}})
+	require.Equal(t, "CreateContainerConfigError", pod.ReasonOf(err, ""))
+
 	d.leavesMount.Store(true)
 	require.ErrorContains(t, m.TearDown(t.Context(), uid), target+" is still mounted after NodeUnpublishVolume")
 	require.FileExists(t, filepath.Join(target, "db", "rows"))
@@ -126,17 +130,16 @@ func TestCSIDataSurvivesTearDown(t *testing.T) {
 func TestCSIVolumeModeMustMatchItsUse(t *testing.T) {
 	for _, mode := range []corev1.PersistentVolumeMode{corev1.PersistentVolumeBlock, corev1.PersistentVolumeFilesystem} {
 		m, p, _ := withCSIClaim(t, mode)
-		p.Spec.Containers = append(p.Spec.Containers, corev1.Container{Name: "raw", VolumeDevices: []corev1.VolumeDevice{{Name: "v", DevicePath: "/dev/xvda"}}})
-		require.NoError(t, m.SetUp(t.Context(), p))
-		_, mountErr := m.Mounts(t.Context(), Request{Pod: p, Container: "c"})
-		devices, deviceErr := m.Mounts(t.Context(), Request{Pod: p, Container: "raw"})
+		mountErr := m.SetUp(t.Context(), p)
+		p.Spec.Containers[0] = corev1.Container{Name: "c", VolumeDevices: []corev1.VolumeDevice{{Name: "v", DevicePath: "/dev/xvda"}}}
+		devices, deviceErr := m.Mounts(t.Context(), Request{Pod: p, Container: "c"})
 		if mode == corev1.PersistentVolumeBlock {
-			require.ErrorContains(t, mountErr, "belongs in volumeDevices")
+			require.ErrorContains(t, mountErr, "has volumeMode Block, but is specified in volumeMounts")
 			path := filepath.Join(filepath.Dir(m.pods), "plugins/kubernetes.io/csi/volumeDevices/publish/pv", string(uid))
 			require.Equal(t, []pod.Mount{{HostPath: path, ContainerPath: "/dev/xvda", DevicePermissions: "mrw"}}, devices)
 		} else {
 			require.NoError(t, mountErr)
-			require.ErrorContains(t, deviceErr, "not a CSI volume with volumeMode Block")
+			require.ErrorContains(t, deviceErr, "has volumeMode Filesystem, but is specified in volumeDevices")
 		}
 		require.NoError(t, m.TearDown(t.Context(), uid))
 	}

@@ -120,11 +120,14 @@ func (m *Manager) volumeMount(ctx context.Context, r Request, c *corev1.Containe
 			shown, err = vm.SubPathExpr, withoutPath(err)
 		}
 		if err != nil {
-			class := pod.ClassUnknown
+			class, reason := pod.ClassUnknown, ReasonFailedMount
+			if pod.FromCluster(p) {
+				reason = "CreateContainerConfigError" // as the kubelet reports it
+			}
 			if from.generated && errors.Is(err, fs.ErrNotExist) {
 				class = pod.ClassMissing // it may come with an object
 			}
-			return pod.Mount{}, pod.Errorf(class, ReasonFailedMount, "cannot mount subPath %q of volume %q in container %q: %w",
+			return pod.Mount{}, pod.Errorf(class, reason, "cannot mount subPath %q of volume %q in container %q: %w",
 				shown, v.Name, c.Name, err)
 		}
 		mount.HostPath = target
@@ -132,10 +135,10 @@ func (m *Manager) volumeMount(ctx context.Context, r Request, c *corev1.Containe
 	return mount, nil
 }
 
-func (m *Manager) bindSubPathOf(ctx context.Context, from source, subPath, target string) error {
+func (h *host) bindSubPathOf(ctx context.Context, from source, subPath, target string) error {
 	bind := func() error { return bindSubPath(from.path, subPath, target, !from.generated) }
 	if from.remote {
-		return m.jobs.run(ctx, target, bind)
+		return h.jobs.run(ctx, target, bind)
 	}
 	return bind()
 }

@@ -40,9 +40,9 @@ func (m *Manager) TearDown(ctx context.Context, uid types.UID) (err error) {
 }
 
 // MayHang reports whether the teardown of a pod depends on a CSI driver or a file server.
-func (m *Manager) MayHang(uid types.UID) bool {
-	dir := filepath.Join(m.PodDir(uid), volumesDir)
-	return m.jobs.running(m.PodDir(uid)) || slices.Contains(m.csiPods(), uid) ||
+func (h *host) MayHang(uid types.UID) bool {
+	dir := filepath.Join(h.PodDir(uid), volumesDir)
+	return h.jobs.running(h.PodDir(uid)) || slices.Contains(h.csiPods(), uid) ||
 		exists(filepath.Join(dir, csi.PodDir)) || exists(filepath.Join(dir, nfsDir))
 }
 

@@ -22,6 +22,9 @@ type csiDriver struct {
 	live, busy, attached map[string]bool
 }
 
+// errFinal is an error after which the call has had no effect and will have none.
+var errFinal = errors.New("the driver refuses")
+
 func newCSIDriver(w *world) *csiDriver {
 	return &csiDriver{w: w, stages: w.chance(0.8), mounts: w.chance(0.7), owed: map[string]string{}}
 }
@@ -48,8 +51,12 @@ func (d *csiDriver) setAttached(handle string, attached bool) {
 func (d *csiDriver) call(op lifecycle.Op, handle, path string, answer func(error)) {
 	w, boot, f, failure := d.w, d.boot, d.w.chaos.fault(), errors.New("the driver fails")
 	w.logf("  %s %s at %s (fault: %v)", op, handle, path, f)
-	if d.busy[handle] || f == faultBefore {
+	if d.busy[handle] {
 		answer(failure)
+		return
+	}
+	if f == faultBefore {
+		answer(errFinal)
 		return
 	}
 	d.busy[handle] = true

@@ -225,7 +225,11 @@ func (n *csiNode) serve(v *csiVolume) {
 		v.busy = false
 		n.serve(v)
 	}
+	first := s.Op == lifecycle.Stage && v.Staging.State == lifecycle.Absent
 	end := func(err error) {
+		if first && errors.Is(err, errFinal) {
+			v.Refused()
+		}
 		v.End(n.w.steady(), s, n.driver.mounts, err)
 		n.soon(func() {
 			if err == nil {

@@ -20,7 +20,7 @@ func (o *operation) expand(ctx, wanted context.Context) {
 	if !o.driver.Expand || o.use.Inline || o.use.Spec.ReadOnly {
 		return
 	}
-	claim, pv, err := o.m.claim(wanted, &o.use)
+	claim, pv, err := o.m.o.claim(wanted, &o.use)
 	if err != nil || pv.Spec.CSI.Driver != o.volume.Driver || pv.Spec.CSI.VolumeHandle != o.volume.Handle {
 		return // nothing says that an expansion is wanted
 	}
@@ -38,7 +38,7 @@ func (o *operation) expand(ctx, wanted context.Context) {
 	}
 	if err = record(ExpansionStarted, nil); err == nil {
 		err = o.callExpand(ctx, pv.Spec.CSI.NodeExpandSecretRef, size)
-		err = errors.Join(err, record(expansionResult(err), err))
+		err = errors.Join(err, record(expansionResult(err, claim, size), err))
 	}
 	if err != nil {
 		o.m.o.Events.Pod(o.pod(), "", corev1.EventTypeWarning, "FileSystemResizeFailed",
@@ -64,11 +64,13 @@ func (o *operation) callExpand(ctx context.Context, ref *corev1.SecretReference,
 	return err
 }
 
-func expansionResult(err error) Expansion {
+// expansionResult gives up a size that the user no longer requests, so that the resizer can continue with the new one.
+func expansionResult(err error, claim *corev1.PersistentVolumeClaim, size resource.Quantity) Expansion {
 	switch code := codeOf(err); {
 	case err == nil:
 		return ExpansionDone
-	case code == codes.InvalidArgument, code == codes.OutOfRange, code == codes.NotFound:
+	case code == codes.InvalidArgument, code == codes.OutOfRange, code == codes.NotFound,
+		isFinal(err) && claim.Spec.Resources.Requests.Storage().Cmp(size) != 0:
 		return ExpansionInfeasible
 	}
 	return ExpansionFailed

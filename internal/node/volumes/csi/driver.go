@@ -113,6 +113,13 @@ func codeOf(err error) codes.Code {
 	return codes.Unknown
 }
 
+// isFinal reports whether the driver has ended a call with an error. After other errors the call may still be running.
+func isFinal(err error) bool {
+	e, ok := errors.AsType[*callError](err)
+	open := []codes.Code{codes.Canceled, codes.DeadlineExceeded, codes.Unavailable, codes.ResourceExhausted, codes.Aborted}
+	return ok && !slices.Contains(open, e.code)
+}
+
 // call calls a driver over a new connection, so that a restarted driver is reached without a reconnection back-off.
 func call[Request, Response any](ctx context.Context, m *Manager, d driver, name string,
 	method func(spec.NodeClient, context.Context, Request, ...grpc.CallOption) (Response, error), request Request,

@@ -64,6 +64,21 @@ func TestInterruptedCallsAreUndone(t *testing.T) {
 	}
 }
 
+func TestOnlyARefusedFirstStageIsNotUndone(t *testing.T) {
+	run(t, service.Config{}, func(n *node) {
+		n.handle("Stage", fails(codes.InvalidArgument))
+		n.refused(claimOf("a", "1"), "injected")
+		n.remove("a")
+		n.called("Stage")
+		for _, code := range []codes.Code{codes.DeadlineExceeded, codes.InvalidArgument} {
+			n.handle("Stage", fails(code))
+			n.refused(claimOf("a", "1"), "injected")
+		}
+		n.remove("a")
+		n.called("Stage", "Stage", "Unstage")
+	})
+}
+
 func TestRestartNeedsNeitherDriverNorAPIServer(t *testing.T) {
 	run(t, service.Config{}, func(n *node) {
 		path := n.publish(claimOf("a", "1"))
@@ -216,7 +231,7 @@ func TestFailedUnstageIsRetried(t *testing.T) {
 func TestNoCallWithoutItsRecord(t *testing.T) {
 	run(t, service.Config{}, func(n *node) {
 		n.publish(claimOf("a", "1"))
-		dir := n.recordDir()
+		dir := n.o.recordDir()
 		require.NoError(n.t, os.Rename(dir, dir+".away"))
 		require.NoError(n.t, os.WriteFile(dir, nil, 0o600))
 		n.refused(claimOf("b", "1"), "cannot write the record")
@@ -232,7 +247,7 @@ func TestNoCallWithoutItsRecord(t *testing.T) {
 func TestDamagedRecordBlocksOnlyItsVolume(t *testing.T) {
 	run(t, service.Config{}, func(n *node) {
 		n.publish(claimOf("a", "1"))
-		record := n.recordPath(&lifecycle.Volume{Driver: driverName, Handle: "1"})
+		record := n.o.recordPath(&lifecycle.Volume{Driver: driverName, Handle: "1"})
 		require.NoError(n.t, os.WriteFile(record, []byte("{"), 0o600))
 		n.restart()
 		n.register()

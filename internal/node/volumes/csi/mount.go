@@ -35,10 +35,15 @@ func (o *operation) stage(ctx, wanted context.Context) error {
 	if err := os.Mkdir(path, dirMode); err != nil && !errors.Is(err, fs.ErrExist) {
 		return err
 	}
-	if _, err := call(ctx, o.m, o.driver, "NodeStageVolume", spec.NodeClient.NodeStageVolume, r); err != nil {
-		return err
+	if _, err = call(ctx, o.m, o.driver, "NodeStageVolume", spec.NodeClient.NodeStageVolume, r); err == nil {
+		return o.noteMount(path)
 	}
-	return o.noteMount(path)
+	if isFinal(err) && o.volume.Staging.State == lifecycle.Absent && o.removePath(path, nil) == nil {
+		o.m.mu.Lock()
+		defer o.m.mu.Unlock()
+		o.of.Refused()
+	}
+	return err
 }
 
 func (o *operation) publish(ctx, wanted context.Context) error {

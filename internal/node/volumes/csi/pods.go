@@ -67,7 +67,7 @@ func (m *Manager) verifyMounts(v *volume, u *lifecycle.Use) (err error) {
 
 // admit adds or updates the use of a request from the API server. Without the API server, an existing record is used.
 func (m *Manager) admit(ctx context.Context, r Request) (*volume, *lifecycle.Use, error) {
-	record, use, err := m.resolve(ctx, r)
+	record, use, err := m.o.resolve(ctx, r)
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	v, u := m.find(r)
@@ -97,7 +97,7 @@ func (m *Manager) admit(ctx context.Context, r Request) (*volume, *lifecycle.Use
 }
 
 func (m *Manager) addUse(record lifecycle.Volume, u *lifecycle.Use) (*volume, error) {
-	for _, path := range []string{m.recordDir(), m.recordPath(&record)} {
+	for _, path := range []string{m.o.recordDir(), m.o.recordPath(&record)} {
 		if err := m.damaged[path]; err != nil {
 			return nil, err
 		}

@@ -116,7 +116,7 @@ func TestAccessModes(t *testing.T) {
 				require.Equal(n.t, want[i], r.GetVolumeCapability().GetAccessMode().GetMode().String())
 				require.Empty(n.t, r.GetStagingTargetPath())
 				if access == corev1.ReadWriteOncePod {
-					n.refused(claimOf("b", "1"), "ReadWriteOncePod, and pod shop/pod-a uses it")
+					n.refused(claimOf("b", "1"), "already in use by another pod, shop/pod-a")
 				}
 				n.remove("a")
 				n.called("Publish", "Unpublish")
@@ -240,6 +240,7 @@ func TestExpansion(t *testing.T) {
 		resize := func(to string) {
 			n.set(func() {
 				n.expansions, n.pv.Capacity, n.pvc.Status.AllocatedResources = nil, size(to), size(to)
+				n.pvc.Spec.Resources.Requests = size(to)
 				n.pvc.Status.AllocatedResourceStatuses = map[corev1.ResourceName]corev1.ClaimResourceStatus{
 					corev1.ResourceStorage: corev1.PersistentVolumeClaimNodeResizePending,
 				}
@@ -265,6 +266,12 @@ func TestExpansion(t *testing.T) {
 		require.Equal(n.t, []Expansion{ExpansionStarted, ExpansionFailed, ExpansionStarted, ExpansionDone}, n.expansions)
 		require.Equal(n.t, "3Gi", n.pvc.Status.Capacity.Storage().String())
 		require.Contains(n.t, n.eventText(), "FileSystemResizeFailed")
+
+		resize("9Gi")
+		n.set(func() { n.pvc.Spec.Resources.Requests = size("5Gi") })
+		n.handle("Expand", fails(codes.Internal))
+		time.Sleep(5 * lifecycle.Period)
+		n.called("Expand")
 
 		resize("1Pi")
 		n.handle("Expand", fails(codes.OutOfRange))

@@ -22,20 +22,20 @@ const maxRecordBytes = 16 << 20
 
 // recordDir has one file for each volume. They lie beside the mounts that they describe, and not in the state file,
 // which is replaced by an empty one when it is damaged.
-func (m *Manager) recordDir() string { return filepath.Join(m.o.Root, "csi-volumes") }
+func (o *Options) recordDir() string { return filepath.Join(o.Root, "csi-volumes") }
 
-func (m *Manager) recordPath(v *lifecycle.Volume) string {
-	return filepath.Join(m.recordDir(), digest(string(uniqueName(v)))+".json")
+func (o *Options) recordPath(v *lifecycle.Volume) string {
+	return filepath.Join(o.recordDir(), digest(string(uniqueName(v)))+".json")
 }
 
 // load reads the records. A volume whose record is unreadable is left alone, since unknown pods may use it.
 func (m *Manager) load() {
-	entries, err := os.ReadDir(m.recordDir())
+	entries, err := os.ReadDir(m.o.recordDir())
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		m.markDamaged(m.recordDir(), err)
+		m.markDamaged(m.o.recordDir(), err)
 	}
 	for _, entry := range entries {
-		path := filepath.Join(m.recordDir(), entry.Name())
+		path := filepath.Join(m.o.recordDir(), entry.Name())
 		if staged, _ := filepath.Match(atomicfile.StagedPattern, entry.Name()); staged {
 			_ = os.Remove(path) // an interrupted write; the next start tries again
 			continue
@@ -45,7 +45,7 @@ func (m *Manager) load() {
 		if err == nil {
 			err = json.Unmarshal(data, &record)
 		}
-		if err == nil && (m.recordPath(&record) != path || slices.Contains(record.Uses, nil)) {
+		if err == nil && (m.o.recordPath(&record) != path || slices.Contains(record.Uses, nil)) {
 			err = errors.New("it does not describe its volume")
 		}
 		if err != nil {
@@ -75,7 +75,7 @@ func (m *Manager) store(v *volume) error {
 	}
 	first := v.stored == nil
 	v.stored = nil // a failed write may have replaced the file
-	if err = atomicfile.Replace(m.recordPath(&v.Volume), data, 0o600); err == nil && first {
+	if err = atomicfile.Replace(m.o.recordPath(&v.Volume), data, 0o600); err == nil && first {
 		err = atomicfile.SyncDir(m.o.Root) // the directory may be new
 	}
 	if err != nil {
@@ -88,7 +88,7 @@ func (m *Manager) store(v *volume) error {
 // removeRecord needs no sync: a record that reappears only repeats calls that undo.
 func (m *Manager) removeRecord(v *volume) error {
 	v.stored = nil
-	if err := os.Remove(m.recordPath(&v.Volume)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+	if err := os.Remove(m.o.recordPath(&v.Volume)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
 	return nil

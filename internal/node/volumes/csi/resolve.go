@@ -20,7 +20,7 @@ import (
 const PodDir = "kubernetes.io~csi"
 
 // resolve reads the objects behind a request, and returns the record of its volume and the pod's use.
-func (m *Manager) resolve(ctx context.Context, r Request) (v lifecycle.Volume, u *lifecycle.Use, err error) {
+func (o *Options) resolve(ctx context.Context, r Request) (v lifecycle.Volume, u *lifecycle.Use, err error) {
 	p := r.Pod
 	u = &lifecycle.Use{Pod: p.UID, Source: r.Name, Inline: r.Inline != nil}
 	s := &u.Spec
@@ -32,7 +32,7 @@ func (m *Manager) resolve(ctx context.Context, r Request) (v lifecycle.Volume, u
 	if u.Inline {
 		s.CSI = inlineSource(r)
 	} else {
-		claim, pv, err := m.claim(ctx, u)
+		claim, pv, err := o.claim(ctx, u)
 		if err != nil {
 			return v, nil, err
 		}
@@ -46,13 +46,13 @@ func (m *Manager) resolve(ctx context.Context, r Request) (v lifecycle.Volume, u
 			return v, nil, fmt.Errorf("cannot use %q as the name of a directory", part)
 		}
 	}
-	if s.Driver, err = m.driverSpec(ctx, v.Driver, mode); err != nil {
+	if s.Driver, err = o.driverSpec(ctx, v.Driver, mode); err != nil {
 		return v, nil, err
 	}
 	v.Attachable = !u.Inline && ptr.Deref(s.Driver.AttachRequired, true)
 
-	plugin := filepath.Join(m.o.Root, "plugins", "kubernetes.io", "csi")
-	u.Target.Path = filepath.Join(m.o.Root, "pods", string(p.UID), "volumes", PodDir, name, "mount")
+	plugin := filepath.Join(o.Root, "plugins", "kubernetes.io", "csi")
+	u.Target.Path = filepath.Join(o.Root, "pods", string(p.UID), "volumes", PodDir, name, "mount")
 	if v.Block {
 		v.Staging.Path = filepath.Join(plugin, "volumeDevices", "staging", name)
 		u.Target.Path = filepath.Join(plugin, "volumeDevices", "publish", name, string(p.UID))
@@ -76,10 +76,10 @@ func inlineSource(r Request) corev1.CSIPersistentVolumeSource {
 	return s
 }
 
-func (m *Manager) claim(ctx context.Context, u *lifecycle.Use) (claim *corev1.PersistentVolumeClaim, pv *corev1.PersistentVolume, _ error) {
+func (o *Options) claim(ctx context.Context, u *lifecycle.Use) (claim *corev1.PersistentVolumeClaim, pv *corev1.PersistentVolume, _ error) {
 	key := types.NamespacedName{Namespace: u.Spec.Namespace, Name: u.Source}
 	err := request(ctx, "read PersistentVolumeClaim "+key.String(), func(ctx context.Context) (err error) {
-		claim, pv, err = m.o.Cluster.Claim(ctx, key)
+		claim, pv, err = o.Cluster.Claim(ctx, key)
 		return err
 	})
 	if err == nil && pv.Spec.CSI == nil {
@@ -89,10 +89,10 @@ func (m *Manager) claim(ctx context.Context, u *lifecycle.Use) (claim *corev1.Pe
 }
 
 // driverSpec returns the settings of a driver that supports a mode. Without a CSIDriver object the defaults apply.
-func (m *Manager) driverSpec(ctx context.Context, name string, mode storagev1.VolumeLifecycleMode) (s storagev1.CSIDriverSpec, _ error) {
+func (o *Options) driverSpec(ctx context.Context, name string, mode storagev1.VolumeLifecycleMode) (s storagev1.CSIDriverSpec, _ error) {
 	var object *storagev1.CSIDriver
 	err := request(ctx, "read CSIDriver "+name, func(ctx context.Context) (err error) {
-		object, err = m.o.Cluster.Driver(ctx, name)
+		object, err = o.Cluster.Driver(ctx, name)
 		return err
 	})
 	if err != nil {

@@ -116,8 +116,12 @@ func (v *Volume) changedBy(s Step) *Mount {
 	}
 }
 
+// Refused withdraws the intent of a first Stage that ended with a final error and left nothing at its path.
+// As with the kubelet, the driver then gets no Unstage.
+func (v *Volume) Refused() { v.Staging.State = Absent }
+
 // End records the result of a step, also of one that failed before Begin. mounted says whether the step's path is now
-// a mount point. A failed call leaves its path uncertain, whatever the error.
+// a mount point. A failed call leaves its path uncertain, unless it was Refused.
 func (v *Volume) End(now time.Time, s Step, mounted bool, err error) {
 	u := s.Use
 	switch {
