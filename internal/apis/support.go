@@ -151,7 +151,8 @@ func walkField(table map[string]rules, parent reflect.Value, f jsonField, r rule
 	if list, ok := reflect.TypeAssert[corev1.ResourceList](value); ok && r.support == honoured && f.name != "capacity" {
 		for name := range list {
 			switch _, huge := pod.HugepagesOf(name); {
-			case huge, pod.ExtendedResource(name), name == corev1.ResourceCPU, name == corev1.ResourceMemory, name == corev1.ResourceEphemeralStorage:
+			case huge, pod.ExtendedResource(name):
+			case name == corev1.ResourceCPU, name == corev1.ResourceMemory, name == corev1.ResourceEphemeralStorage:
 			default:
 				report(path.Key(string(name)), rule{support: refused, reason: otherResources})
 			}

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/fsnotify/fsnotify"
+	"k8s.io/klog/v2"
 )
 
 // RegistryDir is the name of the watched directory below the root directory.
@@ -173,7 +174,8 @@ func (d *directory) wait(ctx context.Context, failed bool) {
 			if e.Op == fsnotify.Write {
 				continue
 			}
-		case <-lost:
+		case err := <-lost:
+			klog.V(2).InfoS("Lost events of the plug-in directory; scanning it again", "err", err)
 		case <-retry:
 		case <-ctx.Done():
 		}
