@@ -50,6 +50,7 @@ type shared struct {
 	Pods    *cache.Cache
 	Objects *objects.Holder
 	CSI     clusterCSI
+	Devices *devices.Manager
 	// NodeChanged triggers an update of the cluster's Node object.
 	NodeChanged chan struct{}
 }
@@ -63,7 +64,6 @@ type components struct {
 	Logs     *logs.Manager
 	Activity *activity.Tracker
 	Volumes  *volumes.Manager
-	Devices  *devices.Manager
 	Cgroups  *cgroups.Manager
 	Users    *node.UserRanges
 	Prober   workerdeps.Prober
@@ -78,14 +78,13 @@ type components struct {
 // newComponents constructs the components. Probes stop when ctx is done.
 func newComponents(ctx context.Context, o shared, m machine) *components {
 	o.NodeChanged = make(chan struct{}, 1)
-	o.CSI = newClusterCSI(o)
+	o.CSI, o.Devices = newClusterCSI(o), newDevices(o, m.dial == nil)
 	r := &components{
 		shared: o, Users: node.NewUserRanges(o.Store), Probed: metrics.NewProbes(o.Pods.Has),
 		usesKey: usesKey(o.Store), tracer: newTracer(o.Started, o.Facts.Name, o.Version),
 	}
 	r.Activity = activity.New(o.Metrics, r.tracer, o.Events, o.Now)
 	r.Volumes = newVolumes(o)
-	r.Devices = newDevices(o, m.dial == nil)
 	r.Services = r.newServices(m)
 	sources := images.NewSources(images.Options{
 		Config: o.Current, Store: o.Store, Objects: o.Objects, Events: o.Events, Now: o.Now, NoSocket: m.noContainerdAPI,
