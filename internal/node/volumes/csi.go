@@ -16,7 +16,6 @@ import (
 	"k8s.io/utils/ptr"
 
 	"nodelet.dev/nodelet/internal/node/volumes/csi"
-	"nodelet.dev/nodelet/internal/node/volumes/csi/lifecycle"
 	"nodelet.dev/nodelet/internal/pod"
 )
 
@@ -50,9 +49,6 @@ func (h *host) publish(ctx context.Context, v *corev1.Volume, r csi.Request) (so
 		return source{}, pod.Errorf(pod.ClassInvalid, ReasonFailedMount, "cannot set up volume %q: only pods of a cluster can use CSI", v.Name)
 	}
 	published, err := h.csi.Publish(ctx, r)
-	if errors.Is(err, lifecycle.ErrExclusive) { // the kubelet's status; the event's reason is still FailedMount
-		return source{}, pod.Errorf(pod.ClassUnknown, "ContainerCreating", "cannot set up volume %q: %w", v.Name, err)
-	}
 	if err != nil {
 		return source{}, failed(v.Name, "%w", err)
 	}

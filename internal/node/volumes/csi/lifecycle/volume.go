@@ -120,14 +120,14 @@ func (v *Volume) Verify(u *Use, mounted func(path string) bool) {
 	}
 }
 
-// ErrExclusive has the text that Kubernetes' storage tests wait for.
-var ErrExclusive = errors.New("volume uses the ReadWriteOncePod access mode and is already in use by another pod")
+// errExclusive has the text that Kubernetes' storage tests wait for.
+var errExclusive = errors.New("volume uses the ReadWriteOncePod access mode and is already in use by another pod")
 
 // Add adds a pod's use. The volume then stays staged until that use is released.
 func (v *Volume) Add(u *Use) error {
 	for _, other := range v.Uses {
 		if other.Pod != u.Pod && slices.Contains(u.Spec.AccessModes, corev1.ReadWriteOncePod) {
-			return fmt.Errorf("%w, %s/%s", ErrExclusive, other.Spec.Namespace, other.Spec.PodName)
+			return fmt.Errorf("%w, %s/%s", errExclusive, other.Spec.Namespace, other.Spec.PodName)
 		}
 	}
 	v.Uses = append(v.Uses, u)
