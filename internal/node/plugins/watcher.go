@@ -23,8 +23,8 @@ const (
 	maxSockets = 128
 	// maxEntries limits the files and directories that one scan visits.
 	maxEntries = 1024
-	// rescanAfter is the delay after a failed scan. Otherwise only inotify triggers a scan.
-	rescanAfter = 5 * time.Second
+	// rescanAfter is the delay after a failed scan or a removal. Otherwise only inotify triggers a scan.
+	rescanAfter = time.Second
 )
 
 // Plugin is what a plug-in reports about itself.
@@ -62,7 +62,7 @@ func (w Watcher) Run(ctx context.Context) {
 	var dir directory
 	defer dir.close()
 	sockets, report := map[string]*socket{}, w.reporter()
-	for ctx.Err() == nil {
+	for removal := false; ctx.Err() == nil; {
 		files, err := dir.scan(w.Dir)
 		report(err)
 		dropStale(sockets, files)
@@ -71,7 +71,8 @@ func (w Watcher) Run(ctx context.Context) {
 				sockets[path] = w.start(ctx, &serving, path, file, previous)
 			}
 		}
-		dir.wait(ctx, err != nil)
+		// The directory itself may be removed next. inotify does not report that while a socket in it is still bound.
+		removal = dir.wait(ctx, err != nil || removal)
 	}
 }
 
@@ -157,10 +158,10 @@ func (d *directory) scan(root string) (map[string]fs.FileInfo, error) {
 	return files, nil
 }
 
-// wait returns when the next scan is due.
-func (d *directory) wait(ctx context.Context, failed bool) {
+// wait returns when the next scan is due, and reports whether a file was removed.
+func (d *directory) wait(ctx context.Context, rescan bool) (removal bool) {
 	var retry <-chan time.Time
-	if failed {
+	if rescan {
 		retry = time.After(rescanAfter)
 	}
 	var events <-chan fsnotify.Event
@@ -174,12 +175,13 @@ func (d *directory) wait(ctx context.Context, failed bool) {
 			if e.Op == fsnotify.Write {
 				continue
 			}
+			removal = e.Has(fsnotify.Remove)
 		case err := <-lost:
 			klog.V(2).InfoS("Lost events of the plug-in directory; scanning it again", "err", err)
 		case <-retry:
 		case <-ctx.Done():
 		}
-		return
+		return removal
 	}
 }
 

@@ -148,8 +148,9 @@ func TestWatchesRecreatedDirectory(t *testing.T) {
 	r.plug("a.sock", driver("a"))
 	r.watch()
 	next(t, r.calls)
-	require.NoError(t, os.RemoveAll(r.dir))
+	require.NoError(t, os.Remove(filepath.Join(r.dir, "a.sock")))
 	require.Equal(t, "-a", next(t, r.calls))
+	require.NoError(t, os.Remove(r.dir)) // the bound socket suppresses the inotify event
 	r.plug("b.sock", driver("b"))
 	require.Equal(t, "+b b.sock", next(t, r.calls))
 }
