@@ -29,7 +29,7 @@ pod=$root/pods/uid
 disk "$pod/volumes/secret"
 
 if [ "$scenario" = unused ]; then
-	mkdir -p "$root/claims" /var/lib/kubelet/{device-plugins,pod-resources,plugins_registry}
+	mkdir -p "$root"/{claims,plugins_registry,csi-volumes/record} /var/lib/kubelet/{device-plugins,pod-resources,plugins_registry}
 	mkdir -p /etc/systemd/system/multi-user.target.wants
 	touch /etc/systemd/system/{.,multi-user.target.wants}/nodelet-forward.service
 	dpkg --purge nodelet
