@@ -262,6 +262,24 @@ func TestHotUpgradeKeepsTheDevicesOfBothSlots(t *testing.T) {
 	})
 }
 
+func TestEmptySlotWithoutDevicesReleasesThem(t *testing.T) {
+	onStage(t, fakecri.Options{}, file, func(s *stage) {
+		s.plugin("x", "y")
+		deliver := func(image string, pods ...*corev1.Pod) {
+			set := s.setOf("mesh", hotSet(image))
+			set.Annotations["nodelet.dev/empty-slot"] = `{"mesh": {"resources": {}}}`
+			set.Spec.Containers[0].Resources = gpus(1)
+			s.deliver([]*kruise.SidecarSet{set}, append(pods, labelled("a"))...)
+			s.after(5 * time.Minute)
+		}
+		deliver("proxy:1")
+		require.Equal(s, []string{"a mesh-1 x"}, s.devicesInUse())
+		deliver("proxy:2")
+		deliver("proxy:2", gpuPod("b"))
+		require.Equal(s, []string{"a mesh-2 y", "b main x"}, s.devicesInUse())
+	})
+}
+
 func TestFaultyPluginDelaysOnlyItsOwnPods(t *testing.T) {
 	onStage(t, fakecri.Options{}, file, func(s *stage) {
 		faulty := s.plugin("x", "y")

@@ -170,3 +170,10 @@ func FuzzKubeletFlags(f *testing.F) {
 		require.True(t, seen, "--%s=%s", flag.Name, text)
 	})
 }
+
+func TestOnlyDefaultRootsUseTheKubeletsPluginDirectories(t *testing.T) {
+	for root, want := range map[string]string{"/var/lib/nodelet/": config.KubeletRoot, config.KubeletRoot: config.KubeletRoot, "/srv/second": "/srv/second"} {
+		c := config.Configuration{RootDirectory: root}
+		require.Equal(t, want, c.PluginRoot())
+	}
+}

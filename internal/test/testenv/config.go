@@ -71,6 +71,7 @@ disabled_plugins = [%[11]s]
     sandbox = %[5]q
 
 [plugins.'io.containerd.cri.v1.runtime']
+  cdi_spec_dirs = [%[13]q]
   restrict_oom_score_adj = %[6]t
   netns_mounts_under_state_dir = true
   tolerate_missing_hugetlb_controller = true
@@ -133,7 +134,7 @@ func writeConfig(l layout, flavor Flavor, s Settings) error {
 		disabled = strconv.Quote("io.containerd.grpc.v1.cri")
 	}
 	text := fmt.Sprintf(format, l.file("root"), l.state(), l.socket(), l.file("opt"), PauseImage, !mayLowerOOMScore(),
-		cniPluginDir, l.cniConf(), "overlayfs", l.runcRoot(), disabled, s.SystemdCgroup)
+		cniPluginDir, l.cniConf(), "overlayfs", l.runcRoot(), disabled, s.SystemdCgroup, l.file("cdi"))
 	if err := os.WriteFile(l.config(), []byte(text), 0o600); err != nil {
 		return fmt.Errorf("cannot write containerd's configuration: %w", err)
 	}
