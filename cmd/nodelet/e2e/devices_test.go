@@ -105,11 +105,12 @@ func TestRealDevicePlugin(t *testing.T) {
 	awaitReason := func(name, reason string) {
 		n.await(name, reason, func(p *corev1.Pod) bool { return p.Status.Reason == reason })
 	}
+	plugin := fmt.Sprintf(samplePlugin, filepath.Join(c.Dir(), testenv.CDIDir))
 	const first, second = "Dev-1:CDI-Dev-1", "Dev-2:CDI-Dev-2"
 
 	n.apply("a", deviceUser("a", imageOne))
 	awaitReason("a", "WaitingForDevicePlugin")
-	n.apply("plugin", fmt.Sprintf(samplePlugin, c.CDIDir()))
+	n.apply("plugin", plugin)
 	n.awaitRan("a", first)
 	require.Contains(t, n.output("status"), "devices  example.com/resource: 2 of 2 allocatable\n")
 
@@ -127,7 +128,7 @@ func TestRealDevicePlugin(t *testing.T) {
 	awaitReason("c", "WaitingForDevicePlugin")
 	n.remove("b")
 	n.awaitGone("b")
-	n.apply("plugin", fmt.Sprintf(samplePlugin, c.CDIDir()))
+	n.apply("plugin", plugin)
 	n.awaitRan("c", second)
 	n.awaitRan("a", first, first)
 

@@ -8,6 +8,9 @@ import (
 	"strconv"
 )
 
+// CDIDir is the directory below Containerd.Dir from which V2 reads CDI specifications.
+const CDIDir = "cdi"
+
 // containerd 1.6 reads version 2; 2.4 reads version 3, in which CRI is three plugins.
 const configDebian = `version = 2
 root = %[1]q
@@ -134,7 +137,7 @@ func writeConfig(l layout, flavor Flavor, s Settings) error {
 		disabled = strconv.Quote("io.containerd.grpc.v1.cri")
 	}
 	text := fmt.Sprintf(format, l.file("root"), l.state(), l.socket(), l.file("opt"), PauseImage, !mayLowerOOMScore(),
-		cniPluginDir, l.cniConf(), "overlayfs", l.runcRoot(), disabled, s.SystemdCgroup, l.file("cdi"))
+		cniPluginDir, l.cniConf(), "overlayfs", l.runcRoot(), disabled, s.SystemdCgroup, l.file(CDIDir))
 	if err := os.WriteFile(l.config(), []byte(text), 0o600); err != nil {
 		return fmt.Errorf("cannot write containerd's configuration: %w", err)
 	}

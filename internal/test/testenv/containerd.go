@@ -237,9 +237,6 @@ func (c *Containerd) Reconfigure(ctx context.Context, s Settings) error {
 	})
 }
 
-// CDIDir is where the instance reads CDI specifications. Only V2 supports them.
-func (c *Containerd) CDIDir() string { return c.layout.file("cdi") }
-
 // CNIConfig is the path of the instance's network configuration.
 func (c *Containerd) CNIConfig() string { return filepath.Join(c.layout.cniConf(), cniConfigName) }
 

@@ -277,6 +277,7 @@ func (w *world) recover() {
 	require.Empty(w.t, slices.Collect(maps.Keys(w.ledger.pods)), "seed %d: devices leaked", w.seed)
 }
 
+// TestNoDeviceIsAssignedTwice checks INV-36.
 func TestNoDeviceIsAssignedTwice(t *testing.T) {
 	exhausted := 0
 	for seed := range uint64(100) {
