@@ -31,7 +31,7 @@ func TestKubeadmReplacesAKubelet(t *testing.T) {
 	refusal := s.admin("ln -s /usr/local/bin/nodelet /tmp/kubelet; /tmp/kubelet --config /var/lib/kubelet/config.yaml 2>&1 || true")
 	require.Contains(t, refusal, "belongs to a pod of the previous kubelet")
 	s.removeSandboxes(n)
-	s.admin(`findmnt -rno TARGET | grep ^/var/lib/kubelet/pods/ | sort -r | xargs -r umount
+	s.admin(`findmnt -rno TARGET | grep -E '^/var/lib/kubelet/(pods|plugins/kubernetes.io/csi)/' | sort -r | xargs -r umount
 		mv /var/lib/kubelet/pods /var/lib/kubelet/pods.old
 		umount /usr/local/bin/kubelet; ln -sf nodelet /usr/local/bin/kubelet
 		systemctl start kubelet`)

@@ -2,6 +2,8 @@ package kubeadm
 
 import (
 	"encoding/json"
+	"errors"
+	"maps"
 	"os"
 	"path/filepath"
 	"testing"
@@ -21,26 +23,25 @@ const (
 )
 
 // TestStorageSpecs runs Kubernetes' CSI specs with the real kubelet and with nodelet, and fails if only the kubelet
-// passes one. A subtest that is not selected contributes its last results.
+// passes one. A spec or agent that is not selected keeps its last result.
 func TestStorageSpecs(t *testing.T) {
 	if *suiteDir == "" {
 		t.Skip("run it with make test-storage")
 	}
-	results := func(name, kubelet string) (verdicts map[string]verdict) {
-		file := filepath.Join(*logsDir, name+".json")
+	results := func(name, kubelet string) map[string]verdict {
+		file, verdicts := filepath.Join(*logsDir, name+".json"), map[string]verdict{}
+		if text, err := os.ReadFile(file); err == nil {
+			require.NoError(t, json.Unmarshal(text, &verdicts))
+		}
 		require.True(t, t.Run(name, func(t *testing.T) {
 			s := newSuiteCluster(t, kubelet)
 			s.installDriver()
-			text, err := json.Marshal(s.runSpecs([]string{"--label-filter", storageLabels, "--focus", "(?:" + storageSpecs + ").*(?:" + *specFocus + ")"},
-				"--storage.testdriver", "/testdata/csi-capabilities.yaml"))
-			require.NoError(t, err)
-			require.NoError(t, os.MkdirAll(*logsDir, 0o755))
-			require.NoError(t, os.WriteFile(file, text, 0o644))
+			selection := []string{"--label-filter", storageLabels, "--focus", "(?:" + storageSpecs + ").*(?:" + *specFocus + ")"}
+			maps.Copy(verdicts, s.runSpecs(selection, "--storage.testdriver", "/testdata/csi-capabilities.yaml"))
+			text, err := json.Marshal(verdicts)
+			require.NoError(t, errors.Join(err, os.MkdirAll(*logsDir, 0o755), os.WriteFile(file, text, 0o644)))
 			s.requireNoViolation()
 		}))
-		text, err := os.ReadFile(file)
-		require.NoError(t, err)
-		require.NoError(t, json.Unmarshal(text, &verdicts))
 		return verdicts
 	}
 	theirs := results("kubelet", filepath.Join(*suiteDir, "kubelet"))
