@@ -160,7 +160,7 @@ func (a *Agent) buildLoop(m machine, guard *admission.Guard) {
 			Endpoint: a.cfg.ContainerRuntimeEndpoint, LogsDir: a.cfg.PodLogsDir, Runtime: r.Client, PLEG: r.PLEG, Store: a.store,
 			Pods: r.Pods, Events: a.events, Logs: r.Logs, Cgroups: r.Cgroups, Volumes: r.Volumes, Now: r.Now,
 		}),
-		health: health, objects: kept, pleg: r.PLEG, claims: r.Volumes.Claims, users: r.Users, devices: r.Devices, nodeName: r.Facts.Name,
+		health: health, objects: kept, pleg: r.PLEG, claims: r.Volumes.Claims, users: r.Users, devices: r.Devices,
 		updateServices: func() { r.Services.SetEndpoints(r.Objects.Endpoints()); r.Services.Set(kept.Services()) },
 		config:         func() podmanager.Config { return podManagerConfig(r.Current.Load(), r.Facts) },
 		configCh:       make(chan objects.Set), reports: reports, requestCh: make(chan request), power: power,

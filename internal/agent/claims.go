@@ -29,7 +29,7 @@ const (
 // bindClaims assigns storage to the declared claims, records what changed and returns it.
 func (l *syncLoop) bindClaims() (changed []objects.Ref) {
 	store := l.claims
-	node := &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: l.nodeName, Labels: l.config().Labels}}
+	node := &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: l.view.Facts.Name, Labels: l.config().Labels}}
 	for _, key := range store.Bind(l.objects.Storage(), node, l.manager.ClaimUsers().InUse) {
 		changed = append(changed, objects.Ref{Kind: objects.Claim, NamespacedName: key})
 		switch c, found := store.Get(key); {

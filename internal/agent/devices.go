@@ -3,6 +3,7 @@ package agent
 import (
 	corev1 "k8s.io/api/core/v1"
 
+	"nodelet.dev/nodelet/internal/apis/config"
 	"nodelet.dev/nodelet/internal/host"
 	"nodelet.dev/nodelet/internal/node/devices"
 	"nodelet.dev/nodelet/internal/pod"
@@ -17,7 +18,7 @@ func newDevices(o shared, listen bool) *devices.Manager {
 		Pods: func() []*corev1.Pod { return activePods(o.Pods) },
 	}
 	if listen {
-		options.Root = o.Started.PluginRoot()
+		options.Root = config.PluginRoot(o.Started.RootDirectory)
 	}
 	return devices.New(options)
 }

@@ -9,6 +9,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	registerapi "k8s.io/kubelet/pkg/apis/pluginregistration/v1"
 
+	"nodelet.dev/nodelet/internal/apis/config"
 	"nodelet.dev/nodelet/internal/cluster"
 	"nodelet.dev/nodelet/internal/cluster/registration"
 	"nodelet.dev/nodelet/internal/host"
@@ -46,7 +47,7 @@ func (r *components) watchPlugins(ctx context.Context) error {
 		}}
 		watchers.Go(func() { w.Run(ctx) })
 	}
-	own, kubelets := r.Started.RootDirectory, r.Started.PluginRoot()
+	own, kubelets := r.Started.RootDirectory, config.PluginRoot(r.Started.RootDirectory)
 	if own == kubelets || r.Started.Joins() { // a driver's chart has one setting for its socket and its mounts
 		watch(own)
 	}

@@ -87,7 +87,6 @@ type syncLoop struct {
 	claims         *volumes.ClaimStore
 	users          *node.UserRanges
 	devices        *devices.Manager
-	nodeName       string
 	config         func() podmanager.Config
 	updateServices func() // passes the current Services and endpoints to the proxy
 }

@@ -18,11 +18,11 @@ const (
 
 // PluginRoot returns the parent of the directories in which plug-ins and the agent find each other's sockets. With the
 // default root directory it is the kubelet's, which plug-ins hard-code. Any other agent stays within its own root.
-func (c *Configuration) PluginRoot() string {
-	if filepath.Clean(c.RootDirectory) == Default().RootDirectory {
+func PluginRoot(root string) string {
+	if filepath.Clean(root) == Default().RootDirectory {
 		return KubeletRoot
 	}
-	return c.RootDirectory
+	return root
 }
 
 // KubeletSources are the sources that only the kubelet has.

@@ -173,7 +173,6 @@ func FuzzKubeletFlags(f *testing.F) {
 
 func TestOnlyDefaultRootsUseTheKubeletsPluginDirectories(t *testing.T) {
 	for root, want := range map[string]string{"/var/lib/nodelet/": config.KubeletRoot, config.KubeletRoot: config.KubeletRoot, "/srv/second": "/srv/second"} {
-		c := config.Configuration{RootDirectory: root}
-		require.Equal(t, want, c.PluginRoot())
+		require.Equal(t, want, config.PluginRoot(root))
 	}
 }
