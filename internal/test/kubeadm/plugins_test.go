@@ -225,7 +225,9 @@ func (s *scenario) devices() {
 	s.await(assigned, seen)
 	s.admin("kubectl delete -f /tmp/plugin.yaml --cascade=foreground --timeout=%s", patience)
 	s.await("0", allocatable)
-	s.admin("kubectl apply -f /tmp/plugin.yaml")
+	// With this file the plug-in does not call kubelet.sock, so the agent has to find its socket in the registry.
+	s.on(s.Worker, "touch /var/lib/kubelet/device-plugins/DEPRECATION")
+	s.admin("sed '/value:/s/device-plugins/plugins_registry/' /tmp/plugin.yaml | kubectl apply -f -")
 	s.await("2", allocatable)
 	require.Equal(s, assigned, s.admin(seen))
 
