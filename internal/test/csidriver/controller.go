@@ -10,24 +10,24 @@ import (
 // attachedKey is set in the publish context, which the node must pass on.
 const attachedKey = "attachedTo"
 
-func nodeTopology() *csi.Topology {
-	if !*topology {
+func (d *driver) nodeTopology() *csi.Topology {
+	if !d.topology {
 		return nil
 	}
-	return &csi.Topology{Segments: map[string]string{"topology.hostpath.csi/node": *nodeID}}
+	return &csi.Topology{Segments: map[string]string{"topology.hostpath.csi/node": d.nodeID}}
 }
 
-func (*driver) GetPluginInfo(context.Context, *csi.GetPluginInfoRequest) (*csi.GetPluginInfoResponse, error) {
-	return &csi.GetPluginInfoResponse{Name: *name, VendorVersion: "1"}, nil
+func (d *driver) GetPluginInfo(context.Context, *csi.GetPluginInfoRequest) (*csi.GetPluginInfoResponse, error) {
+	return &csi.GetPluginInfoResponse{Name: d.name, VendorVersion: "1"}, nil
 }
 
 func (*driver) Probe(context.Context, *csi.ProbeRequest) (*csi.ProbeResponse, error) {
 	return &csi.ProbeResponse{}, nil
 }
 
-func (*driver) GetPluginCapabilities(context.Context, *csi.GetPluginCapabilitiesRequest) (*csi.GetPluginCapabilitiesResponse, error) {
+func (d *driver) GetPluginCapabilities(context.Context, *csi.GetPluginCapabilitiesRequest) (*csi.GetPluginCapabilitiesResponse, error) {
 	services := []csi.PluginCapability_Service_Type{csi.PluginCapability_Service_CONTROLLER_SERVICE}
-	if *topology {
+	if d.topology {
 		services = append(services, csi.PluginCapability_Service_VOLUME_ACCESSIBILITY_CONSTRAINTS)
 	}
 	reply := &csi.GetPluginCapabilitiesResponse{}
@@ -38,12 +38,14 @@ func (*driver) GetPluginCapabilities(context.Context, *csi.GetPluginCapabilities
 	return reply, nil
 }
 
-func (*driver) ControllerGetCapabilities(context.Context, *csi.ControllerGetCapabilitiesRequest) (*csi.ControllerGetCapabilitiesResponse, error) {
+func (d *driver) ControllerGetCapabilities(
+	context.Context, *csi.ControllerGetCapabilitiesRequest,
+) (*csi.ControllerGetCapabilitiesResponse, error) {
 	calls := []csi.ControllerServiceCapability_RPC_Type{
 		csi.ControllerServiceCapability_RPC_CREATE_DELETE_VOLUME, csi.ControllerServiceCapability_RPC_EXPAND_VOLUME,
 		csi.ControllerServiceCapability_RPC_SINGLE_NODE_MULTI_WRITER,
 	}
-	if *attach {
+	if d.attach {
 		calls = append(calls, csi.ControllerServiceCapability_RPC_PUBLISH_UNPUBLISH_VOLUME)
 	}
 	reply := &csi.ControllerGetCapabilitiesResponse{}
@@ -60,8 +62,8 @@ func (d *driver) CreateVolume(_ context.Context, r *csi.CreateVolumeRequest) (*c
 		v.Block = c.GetBlock() != nil
 	}
 	created := &csi.Volume{VolumeId: v.ID, CapacityBytes: v.Bytes}
-	if *topology {
-		created.AccessibleTopology = []*csi.Topology{nodeTopology()}
+	if d.topology {
+		created.AccessibleTopology = []*csi.Topology{d.nodeTopology()}
 	}
 	return &csi.CreateVolumeResponse{Volume: created}, d.create(v)
 }
@@ -77,16 +79,18 @@ func (d *driver) DeleteVolume(_ context.Context, r *csi.DeleteVolumeRequest) (*c
 	return &csi.DeleteVolumeResponse{}, d.remove(v)
 }
 
-func (d *driver) ControllerPublishVolume(_ context.Context, r *csi.ControllerPublishVolumeRequest) (*csi.ControllerPublishVolumeResponse, error) {
+func (d *driver) ControllerPublishVolume(
+	_ context.Context, r *csi.ControllerPublishVolumeRequest,
+) (*csi.ControllerPublishVolumeResponse, error) {
 	v, err := d.find(r.GetVolumeId())
 	if err != nil {
 		return nil, err
 	}
-	if r.GetNodeId() != *nodeID {
+	if r.GetNodeId() != d.nodeID {
 		return nil, violation(v, "attached to node %q", r.GetNodeId())
 	}
 	v.Attached = true
-	return &csi.ControllerPublishVolumeResponse{PublishContext: map[string]string{attachedKey: *nodeID}}, nil
+	return &csi.ControllerPublishVolumeResponse{PublishContext: map[string]string{attachedKey: d.nodeID}}, nil
 }
 
 func (d *driver) ControllerUnpublishVolume(
@@ -101,14 +105,16 @@ func (d *driver) ControllerUnpublishVolume(
 	return &csi.ControllerUnpublishVolumeResponse{}, nil
 }
 
-func (d *driver) ControllerExpandVolume(_ context.Context, r *csi.ControllerExpandVolumeRequest) (*csi.ControllerExpandVolumeResponse, error) {
+func (d *driver) ControllerExpandVolume(
+	_ context.Context, r *csi.ControllerExpandVolumeRequest,
+) (*csi.ControllerExpandVolumeResponse, error) {
 	v, err := d.find(r.GetVolumeId())
 	if err != nil {
 		return nil, err
 	}
 	v.Bytes = max(v.Bytes, r.GetCapacityRange().GetRequiredBytes())
 	if v.Block {
-		err = os.Truncate(v.path(), v.Bytes)
+		err = os.Truncate(d.path(v), v.Bytes)
 	}
-	return &csi.ControllerExpandVolumeResponse{CapacityBytes: v.Bytes, NodeExpansionRequired: *nodeExpand}, err
+	return &csi.ControllerExpandVolumeResponse{CapacityBytes: v.Bytes, NodeExpansionRequired: d.nodeExpand}, err
 }

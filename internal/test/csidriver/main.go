@@ -23,44 +23,48 @@ import (
 	"google.golang.org/grpc/status"
 )
 
-var (
-	name        = flag.String("drivername", "test.csi.nodelet.dev", "name of the driver")
-	nodeID      = flag.String("nodeid", "", "ID of the node")
-	endpoint    = flag.String("endpoint", "/csi/csi.sock", "path of the socket")
-	stateDir    = flag.String("statedir", "/data", "directory of the volumes and their state")
-	attach      = flag.Bool("enable-attach", false, "require ControllerPublishVolume")
-	topology    = flag.Bool("enable-topology", false, "confine volumes to this node")
-	attachLimit = flag.Int64("attach-limit", 0, "number of volumes that the node reports as its limit")
-	nodeExpand  = flag.Bool("node-expand-required", true, "require NodeExpandVolume after ControllerExpandVolume")
-	proxyTo     = flag.String("proxy-endpoint", "", "instead of serving, connect each client to a driver that dials this tcp://ADDRESS")
-	_           = flag.Int("v", 0, "ignored")
-)
+type options struct {
+	name, nodeID, endpoint, stateDir, proxyTo string
+	attach, topology, nodeExpand              bool
+	attachLimit                               int64
+}
 
 func main() {
+	var o options
+	flag.StringVar(&o.name, "drivername", "test.csi.nodelet.dev", "name of the driver")
+	flag.StringVar(&o.nodeID, "nodeid", "", "ID of the node")
+	flag.StringVar(&o.endpoint, "endpoint", "/csi/csi.sock", "path of the socket")
+	flag.StringVar(&o.stateDir, "statedir", "/data", "directory of the volumes and their state")
+	flag.StringVar(&o.proxyTo, "proxy-endpoint", "", "instead of serving, connect each client to a driver that dials this tcp://ADDRESS")
+	flag.BoolVar(&o.attach, "enable-attach", false, "require ControllerPublishVolume")
+	flag.BoolVar(&o.topology, "enable-topology", false, "confine volumes to this node")
+	flag.BoolVar(&o.nodeExpand, "node-expand-required", true, "require NodeExpandVolume after ControllerExpandVolume")
+	flag.Int64Var(&o.attachLimit, "attach-limit", 0, "number of volumes that the node reports as its limit")
+	flag.Int("v", 0, "ignored")
 	flag.Parse()
 	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM)
-	err := run(ctx)
+	err := run(ctx, o)
 	stop()
 	if err != nil {
 		log.Fatal(err)
 	}
 }
 
-func run(ctx context.Context) error {
-	_ = os.Remove(*endpoint) // Listen reports a socket that remains
-	listener, err := new(net.ListenConfig).Listen(ctx, "unix", *endpoint)
+func run(ctx context.Context, o options) error {
+	_ = os.Remove(o.endpoint) // Listen reports a socket that remains
+	listener, err := new(net.ListenConfig).Listen(ctx, "unix", o.endpoint)
 	if err != nil {
 		return err
 	}
-	if *proxyTo != "" {
-		return proxy(ctx, listener)
+	if o.proxyTo != "" {
+		return proxy(ctx, listener, path.Base(o.proxyTo))
 	}
-	d, err := load()
+	d, err := load(o)
 	if err != nil {
 		return err
 	}
 	// A container's log goes with its pod.
-	calls, err := os.OpenFile(path.Join(*stateDir, "log"), os.O_WRONLY|os.O_CREATE|os.O_APPEND, 0o600)
+	calls, err := os.OpenFile(path.Join(d.stateDir, "log"), os.O_WRONLY|os.O_CREATE|os.O_APPEND, 0o600)
 	if err != nil {
 		return err
 	}
@@ -77,7 +81,7 @@ func run(ctx context.Context) error {
 // that method take effect but get no answer; while fail-METHOD exists, they fail without effect.
 func (d *driver) intercept(ctx context.Context, request any, info *grpc.UnaryServerInfo, handle grpc.UnaryHandler) (reply any, err error) {
 	method := path.Base(info.FullMethod)
-	if exists(path.Join(*stateDir, "fail-"+method)) {
+	if exists(path.Join(d.stateDir, "fail-"+method)) {
 		err = fmt.Errorf("%s fails on request", method)
 	} else {
 		d.mu.Lock()
@@ -96,7 +100,7 @@ func (d *driver) intercept(ctx context.Context, request any, info *grpc.UnarySer
 		return nil, marshalErr
 	}
 	log.Printf("gRPCCall: %s", text)
-	for exists(path.Join(*stateDir, "hold-"+method)) && ctx.Err() == nil {
+	for exists(path.Join(d.stateDir, "hold-"+method)) && ctx.Err() == nil {
 		time.Sleep(100 * time.Millisecond)
 	}
 	return reply, err
@@ -108,8 +112,8 @@ func exists(path string) bool {
 }
 
 // proxy pairs each client with a connection from the driver, which runs inside the suite and cannot be dialled.
-func proxy(ctx context.Context, clients net.Listener) error {
-	drivers, err := new(net.ListenConfig).Listen(ctx, "tcp", path.Base(*proxyTo))
+func proxy(ctx context.Context, clients net.Listener, address string) error {
+	drivers, err := new(net.ListenConfig).Listen(ctx, "tcp", address)
 	if err != nil {
 		return err
 	}

@@ -13,8 +13,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-func (*driver) NodeGetInfo(context.Context, *csi.NodeGetInfoRequest) (*csi.NodeGetInfoResponse, error) {
-	return &csi.NodeGetInfoResponse{NodeId: *nodeID, MaxVolumesPerNode: *attachLimit, AccessibleTopology: nodeTopology()}, nil
+func (d *driver) NodeGetInfo(context.Context, *csi.NodeGetInfoRequest) (*csi.NodeGetInfoResponse, error) {
+	return &csi.NodeGetInfoResponse{NodeId: d.nodeID, MaxVolumesPerNode: d.attachLimit, AccessibleTopology: d.nodeTopology()}, nil
 }
 
 func (*driver) NodeGetCapabilities(context.Context, *csi.NodeGetCapabilitiesRequest) (*csi.NodeGetCapabilitiesResponse, error) {
@@ -34,7 +34,7 @@ func (d *driver) NodeStageVolume(_ context.Context, r *csi.NodeStageVolumeReques
 	switch target := r.GetStagingTargetPath(); {
 	case err != nil:
 		return nil, err
-	case *attach && (!v.Attached || r.GetPublishContext()[attachedKey] != *nodeID):
+	case d.attach && (!v.Attached || r.GetPublishContext()[attachedKey] != d.nodeID):
 		return nil, violation(v, "staged without an attachment or its context")
 	case v.Staged != "" && v.Staged != target:
 		return nil, violation(v, "staged at %s and at %s", v.Staged, target)
@@ -43,9 +43,9 @@ func (d *driver) NodeStageVolume(_ context.Context, r *csi.NodeStageVolumeReques
 	case !exists(target):
 		return nil, violation(v, "staged at %s, which does not exist", target)
 	case !v.Block:
-		err = bind(v.path(), target, false)
+		err = bind(d.path(v), target, false)
 	case v.loop == nil:
-		v.loop, err = attachLoop(v.path())
+		v.loop, err = attachLoop(d.path(v))
 	}
 	v.Staged = r.GetStagingTargetPath()
 	return &csi.NodeStageVolumeResponse{}, err
@@ -86,7 +86,7 @@ func (d *driver) NodePublishVolume(_ context.Context, r *csi.NodePublishVolumeRe
 	case !exists(filepath.Dir(target)):
 		return nil, violation(v, "published at %s, whose parent does not exist", target)
 	case v.Inline:
-		source = v.path()
+		source = d.path(v)
 	case v.Staged != r.GetStagingTargetPath(), v.loop == nil && !mounted(v.Staged):
 		return nil, violation(v, "published without being staged")
 	case v.Block:

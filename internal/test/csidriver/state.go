@@ -19,6 +19,7 @@ type driver struct {
 	csi.UnimplementedIdentityServer
 	csi.UnimplementedControllerServer
 	csi.UnimplementedNodeServer
+	options
 
 	mu      sync.Mutex
 	volumes map[string]*volume
@@ -35,22 +36,22 @@ type volume struct {
 	loop *os.File
 }
 
-func (v *volume) path() string { return filepath.Join(*stateDir, "volumes", v.ID) }
+func (d *driver) path(v *volume) string { return filepath.Join(d.stateDir, "volumes", v.ID) }
 
-func stateFile() string { return filepath.Join(*stateDir, "state.json") }
+func (d *driver) stateFile() string { return filepath.Join(d.stateDir, "state.json") }
 
-func load() (*driver, error) {
-	d := &driver{volumes: map[string]*volume{}}
-	text, err := os.ReadFile(stateFile())
+func load(o options) (*driver, error) {
+	d := &driver{options: o, volumes: map[string]*volume{}}
+	text, err := os.ReadFile(d.stateFile())
 	if errors.Is(err, fs.ErrNotExist) {
-		return d, os.MkdirAll(filepath.Join(*stateDir, "volumes"), 0o750)
+		return d, os.MkdirAll(filepath.Join(d.stateDir, "volumes"), 0o750)
 	}
 	return d, errors.Join(err, json.Unmarshal(text, &d.volumes))
 }
 
 func (d *driver) save() error {
 	text, err := json.Marshal(d.volumes)
-	return errors.Join(err, os.WriteFile(stateFile()+".new", text, 0o600), os.Rename(stateFile()+".new", stateFile()))
+	return errors.Join(err, os.WriteFile(d.stateFile()+".new", text, 0o600), os.Rename(d.stateFile()+".new", d.stateFile()))
 }
 
 func (d *driver) find(id string) (*volume, error) {
@@ -70,14 +71,14 @@ func (d *driver) create(v *volume) error {
 	v.Targets = map[string]bool{}
 	d.volumes[v.ID] = v
 	if v.Block {
-		return errors.Join(os.WriteFile(v.path(), nil, 0o600), os.Truncate(v.path(), v.Bytes))
+		return errors.Join(os.WriteFile(d.path(v), nil, 0o600), os.Truncate(d.path(v), v.Bytes))
 	}
-	return errors.Join(os.Mkdir(v.path(), 0o777), os.Chmod(v.path(), 0o777))
+	return errors.Join(os.Mkdir(d.path(v), 0o777), os.Chmod(d.path(v), 0o777))
 }
 
 func (d *driver) remove(v *volume) error {
 	delete(d.volumes, v.ID)
-	return os.RemoveAll(v.path())
+	return os.RemoveAll(d.path(v))
 }
 
 func violation(v *volume, format string, args ...any) error {
