@@ -36,7 +36,7 @@ func (o *operation) publishContext(ctx context.Context) (map[string]string, erro
 		return map[string]string{}, nil
 	}
 	var a *storagev1.VolumeAttachment
-	err := request(ctx, "check the attachment", func(ctx context.Context) (err error) {
+	err := request(ctx, func(ctx context.Context) (err error) {
 		if err = o.m.o.Cluster.AwaitInUse(ctx, uniqueName(v)); err == nil {
 			a, err = o.m.o.Cluster.Attachment(ctx, v.Driver, v.Handle)
 		}
@@ -66,7 +66,7 @@ func (o *operation) secrets(ctx context.Context, ref *corev1.SecretReference) (m
 		return out, nil
 	}
 	key := types.NamespacedName{Namespace: ref.Namespace, Name: ref.Name}
-	return out, request(ctx, "read Secret "+key.String(), func(ctx context.Context) error {
+	return out, request(ctx, func(ctx context.Context) error {
 		data, err := o.m.o.Cluster.Secret(ctx, key)
 		maps.Copy(out, data)
 		return err
@@ -163,7 +163,7 @@ func (o *operation) publishRequest(ctx context.Context) (r *spec.NodePublishVolu
 func (o *operation) tokens(ctx context.Context) (string, error) {
 	tokens := map[string]authenticationv1.TokenRequestStatus{}
 	for _, t := range o.use.Spec.Driver.TokenRequests {
-		err := request(ctx, fmt.Sprintf("get a token for audience %q", t.Audience), func(ctx context.Context) (err error) {
+		err := request(ctx, func(ctx context.Context) (err error) {
 			tokens[t.Audience], err = o.m.o.Cluster.Token(ctx, o.pod(), t)
 			return err
 		})

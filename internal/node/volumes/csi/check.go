@@ -32,7 +32,7 @@ func (o *operation) expand(ctx, wanted context.Context) {
 		if !report {
 			return nil
 		}
-		return request(ctx, "update the claim's status", func(ctx context.Context) error {
+		return request(ctx, func(ctx context.Context) error {
 			return o.m.o.Cluster.RecordExpansion(ctx, claim, step, size, failure)
 		})
 	}

@@ -97,7 +97,7 @@ func TestRebootWithoutAPIServer(t *testing.T) {
 		waits          string
 	}{
 		{attach: true, waits: "the volume may be attached to another node"},
-		{secret: true, waits: "cannot read Secret system/key: the API server is not reachable"},
+		{secret: true, waits: "the API server is not reachable"},
 		{},
 	} {
 		run(t, service.Config{DisableAttach: !c.attach}, func(n *node) {

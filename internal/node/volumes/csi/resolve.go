@@ -78,7 +78,7 @@ func inlineSource(r Request) corev1.CSIPersistentVolumeSource {
 
 func (o *Options) claim(ctx context.Context, u *lifecycle.Use) (claim *corev1.PersistentVolumeClaim, pv *corev1.PersistentVolume, _ error) {
 	key := types.NamespacedName{Namespace: u.Spec.Namespace, Name: u.Source}
-	err := request(ctx, "read PersistentVolumeClaim "+key.String(), func(ctx context.Context) (err error) {
+	err := request(ctx, func(ctx context.Context) (err error) {
 		claim, pv, err = o.Cluster.Claim(ctx, key)
 		return err
 	})
@@ -91,7 +91,7 @@ func (o *Options) claim(ctx context.Context, u *lifecycle.Use) (claim *corev1.Pe
 // driverSpec returns the settings of a driver that supports a mode. Without a CSIDriver object the defaults apply.
 func (o *Options) driverSpec(ctx context.Context, name string, mode storagev1.VolumeLifecycleMode) (s storagev1.CSIDriverSpec, _ error) {
 	var object *storagev1.CSIDriver
-	err := request(ctx, "read CSIDriver "+name, func(ctx context.Context) (err error) {
+	err := request(ctx, func(ctx context.Context) (err error) {
 		object, err = o.Cluster.Driver(ctx, name)
 		return err
 	})
@@ -111,15 +111,12 @@ func (o *Options) driverSpec(ctx context.Context, name string, mode storagev1.Vo
 }
 
 // request makes one request to the API server. One that times out counts as ErrOffline.
-func request(ctx context.Context, what string, do func(context.Context) error) error {
+func request(ctx context.Context, do func(context.Context) error) error {
 	bound, cancel := context.WithTimeout(ctx, apiTimeout)
 	defer cancel()
 	err := do(bound)
-	if err == nil {
-		return nil
-	}
-	if bound.Err() != nil && ctx.Err() == nil && !errors.Is(err, ErrOffline) {
+	if err != nil && bound.Err() != nil && ctx.Err() == nil && !errors.Is(err, ErrOffline) {
 		err = fmt.Errorf("%w: %w", ErrOffline, err)
 	}
-	return fmt.Errorf("cannot %s: %w", what, err)
+	return err
 }
