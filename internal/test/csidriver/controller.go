@@ -97,7 +97,7 @@ func (d *driver) ControllerUnpublishVolume(
 	_ context.Context, r *csi.ControllerUnpublishVolumeRequest,
 ) (*csi.ControllerUnpublishVolumeResponse, error) {
 	if v := d.volumes[r.GetVolumeId()]; v != nil {
-		if v.Staged != "" {
+		if d.checkAttach && v.Staged != "" {
 			return nil, violation(v, "detached while it is staged")
 		}
 		v.Attached = false

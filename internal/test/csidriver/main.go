@@ -25,7 +25,7 @@ import (
 
 type options struct {
 	name, nodeID, endpoint, stateDir, proxyTo string
-	attach, topology, nodeExpand              bool
+	attach, checkAttach, topology, nodeExpand bool
 	attachLimit                               int64
 }
 
@@ -36,7 +36,8 @@ func main() {
 	flag.StringVar(&o.endpoint, "endpoint", "/csi/csi.sock", "path of the socket")
 	flag.StringVar(&o.stateDir, "statedir", "/data", "directory of the volumes and their state")
 	flag.StringVar(&o.proxyTo, "proxy-endpoint", "", "instead of serving, connect each client to a driver that dials this tcp://ADDRESS")
-	flag.BoolVar(&o.attach, "enable-attach", false, "require ControllerPublishVolume")
+	flag.BoolVar(&o.attach, "enable-attach", false, "offer ControllerPublishVolume")
+	flag.BoolVar(&o.checkAttach, "check-attach", false, "require that a volume is attached for as long as it is staged")
 	flag.BoolVar(&o.topology, "enable-topology", false, "confine volumes to this node")
 	flag.BoolVar(&o.nodeExpand, "node-expand-required", true, "require NodeExpandVolume after ControllerExpandVolume")
 	flag.Int64Var(&o.attachLimit, "attach-limit", 0, "number of volumes that the node reports as its limit")

@@ -34,7 +34,7 @@ func (d *driver) NodeStageVolume(_ context.Context, r *csi.NodeStageVolumeReques
 	switch target := r.GetStagingTargetPath(); {
 	case err != nil:
 		return nil, err
-	case d.attach && (!v.Attached || r.GetPublishContext()[attachedKey] != d.nodeID):
+	case d.checkAttach && (!v.Attached || r.GetPublishContext()[attachedKey] != d.nodeID):
 		return nil, violation(v, "staged without an attachment or its context")
 	case v.Staged != "" && v.Staged != target:
 		return nil, violation(v, "staged at %s and at %s", v.Staged, target)

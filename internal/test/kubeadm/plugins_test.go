@@ -189,7 +189,7 @@ func (s *statefulSet) rebootOffline() {
 	require.True(s, testenv.Poll(patience, time.Second, func() bool { return s.calls("NodeGetInfo") != registrations }), "the driver did not start")
 	time.Sleep(15 * time.Second)
 	require.Equal(s, before, s.calls("NodeStageVolume"), "the volume may be attached elsewhere")
-	require.Contains(s, s.on(s.Worker, "%s describe db-0", filepath.Base(*kubeletPath)), "API server")
+	require.Contains(s, s.on(s.Worker, "%s status db-0", filepath.Base(*kubeletPath)), "API server")
 	s.on(s.Worker, "ip route delete unreachable %s", s.ControlPlane.Address)
 	s.started()
 }

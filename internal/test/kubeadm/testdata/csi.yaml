@@ -33,7 +33,7 @@ spec:
       containers:
         - name: driver
           image: registry.k8s.io/sig-storage/hostpathplugin:v1.17.1
-          args: [--nodeid=worker, --enable-attach, --enable-topology]
+          args: [--nodeid=worker, --enable-attach, --check-attach, --enable-topology]
           securityContext: {privileged: true}
           volumeMounts:
             - {name: socket, mountPath: /csi}
