@@ -258,7 +258,7 @@ test-conformance: suite build ## run the Conformance specs that match RUN on two
 
 test-storage: suite build ## test CSI and device plug-ins on two nodes, and run the CSI specs that match RUN, as root
 	testdata/conformance/sidecars.sh $(SUITE_DIR)
-	go build -o $(SUITE_DIR)/ ./internal/test/csidriver
+	go build -o $(SUITE_DIR)/ ./internal/test/csidriver k8s.io/kubernetes/test/images/sample-device-plugin
 	$(SUITE_TEST) -run '^Test(Plugins|StorageSpecs)$$'
 
 test-vm: packages ## install, reboot and remove the package on a Debian machine; see testdata/vm/run.sh

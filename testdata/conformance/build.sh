@@ -36,7 +36,7 @@ build() {
 for name in kube-apiserver kube-controller-manager kube-scheduler kube-proxy kubeadm kubectl kubelet; do
 	build $name k8s.io/kubernetes/cmd/$name
 done
-for name in agnhost nonewprivs sample-device-plugin; do
+for name in agnhost nonewprivs; do
 	build $name k8s.io/kubernetes/test/images/$name
 done
 build e2e.test k8s.io/kubernetes/test/e2e test -c -vet=off
