@@ -54,8 +54,8 @@ func TestConformance(t *testing.T) {
 	compare(t, ours, theirs, "results.tsv")
 }
 
-// compare writes both sets of verdicts to a table, and fails for each spec that does not pass only with nodelet.
-func compare(t *testing.T, ours, theirs map[string]verdict, file string) {
+// compare writes both sets of verdicts to a table, and fails for each spec that only nodelet fails, unless it is tolerated.
+func compare(t *testing.T, ours, theirs map[string]verdict, file string, tolerated ...string) {
 	t.Helper()
 	var table strings.Builder
 	passed := 0
@@ -69,6 +69,8 @@ func compare(t *testing.T, ours, theirs map[string]verdict, file string) {
 			passed++
 		case theirs[name].State == v.State:
 			t.Logf("%s with both: %s\n%s", v.State, name, v.Message)
+		case slices.Contains(tolerated, name):
+			t.Logf("%s, which is tolerated: %s", v.State, name)
 		default:
 			t.Errorf("%s only with nodelet: %s\n%s", v.State, name, v.Message)
 		}

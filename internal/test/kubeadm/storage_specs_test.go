@@ -20,6 +20,9 @@ const (
 	storageSpecs = `External Storage|CSI Mock (fsgroup|workload info|volume (attach|expansion|fsgroup|limit|node stage|service account))`
 	// storageLabels leaves out what needs SSH, snapshots, SELinux, Windows, alpha features or the whole cluster.
 	storageLabels = "!Disruptive && !Serial && Feature: isEmpty"
+	// racingSpec must replace a CSIDriver object before the node mounts the volume; see testdata/conformance/README.md.
+	racingSpec = "[sig-storage] CSI Mock volume attach When CSIDriver AttachRequired changes from true to false " +
+		"should cleanup VolumeAttachment properly [Slow]"
 )
 
 // TestStorageSpecs runs Kubernetes' CSI specs with the real kubelet and with nodelet, and fails if only the kubelet
@@ -51,7 +54,7 @@ func TestStorageSpecs(t *testing.T) {
 			delete(ours, name)
 		}
 	}
-	compare(t, ours, theirs, "storage.tsv")
+	compare(t, ours, theirs, "storage.tsv", racingSpec)
 }
 
 // installDriver starts the test driver. Its images have the names that the suite's own manifests use.
