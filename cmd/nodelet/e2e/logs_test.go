@@ -169,6 +169,7 @@ func TestRealLogsKill(t *testing.T) {
 			n.start()
 			n.eventually("it answers", func() bool { return n.pods() != nil })
 		}
+		n.awaitReady("counter") // logs fails until the pod is adopted
 		require.NoError(t, os.WriteFile(filepath.Join(n.out, "stop"), nil, 0o600))
 		n.eventually("the program is done", func() bool { _, err := os.Stat(filepath.Join(n.out, "over")); return err == nil })
 		s := &numbers{}
