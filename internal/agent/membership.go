@@ -115,17 +115,10 @@ const connectAgain = 5 * time.Second
 
 // reportOnce returns a function that records an error unless it equals the previous one.
 func (m *membership) reportOnce(what string) func(error) {
-	previous := ""
-	return func(err error) {
-		switch {
-		case err == nil:
-			previous = ""
-		case err.Error() != previous:
-			previous = err.Error()
-			klog.ErrorS(err, what+"; trying again")
-			m.Events.Node(corev1.EventTypeWarning, "ClusterUnavailable", what+": "+previous)
-		}
-	}
+	return host.OnNewError(func(err error) {
+		klog.ErrorS(err, what+"; trying again")
+		m.Events.Node(corev1.EventTypeWarning, "ClusterUnavailable", what+": "+err.Error())
+	})
 }
 
 // system returns the names and versions of the machine and its software.

@@ -14,6 +14,7 @@ import (
 	"nodelet.dev/nodelet/internal/cluster/registration"
 	"nodelet.dev/nodelet/internal/host"
 	"nodelet.dev/nodelet/internal/node/plugins"
+	"nodelet.dev/nodelet/internal/node/volumes"
 	"nodelet.dev/nodelet/internal/node/volumes/csi"
 )
 
@@ -28,8 +29,11 @@ func newClusterCSI(o shared) clusterCSI {
 		return clusterCSI{}
 	}
 	storage := cluster.NewStorage(o.Facts.Name)
-	accept := func(d csi.Registered) error { return registration.CheckDriver(d, storage.Node()) }
-	return clusterCSI{storage: storage, manager: newCSI(o, storage, accept, func() { host.Notify(o.NodeChanged) })}
+	return clusterCSI{storage: storage, manager: csi.New(csi.Options{
+		Root: o.Started.RootDirectory, BootID: o.Facts.BootID, Cluster: storage, Events: o.Events, SetGroup: volumes.SetGroup,
+		Accept:  func(d csi.Registered) error { return registration.CheckDriver(d, storage.Node()) },
+		Changed: func() { host.Notify(o.NodeChanged) },
+	})}
 }
 
 // watchPlugins registers CSI drivers and device plug-ins until ctx is done.

@@ -1,4 +1,5 @@
-// Package host has operating system helpers that know nothing about pods: file system usage, directory watches and waiting.
+// Package host has operating system helpers that know nothing about pods: file system usage, directory watches, waiting
+// and the filtering of repeated errors.
 //
 //   - atomicfile replaces files atomically.
 //   - readlimit reads files and streams with a size limit.

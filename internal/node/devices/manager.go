@@ -7,7 +7,6 @@ import (
 	"context"
 	"errors"
 	"maps"
-	"net"
 	"slices"
 	"sync"
 	"time"
@@ -18,6 +17,7 @@ import (
 
 	"nodelet.dev/nodelet/internal/host"
 	"nodelet.dev/nodelet/internal/node/devices/ledger"
+	"nodelet.dev/nodelet/internal/node/plugins"
 	"nodelet.dev/nodelet/internal/pod"
 )
 
@@ -46,7 +46,7 @@ type Options struct {
 // Manager is safe for concurrent use.
 type Manager struct {
 	// Dial connects to a plug-in's socket. Tests replace it before they call Connect.
-	Dial func(ctx context.Context, path string) (net.Conn, error)
+	Dial plugins.Dialer
 
 	o          Options
 	dirty      chan struct{} // the ledger changed

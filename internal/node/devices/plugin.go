@@ -5,13 +5,11 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"net"
 	"slices"
 	"strings"
 	"time"
 
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 	corev1 "k8s.io/api/core/v1"
@@ -20,6 +18,7 @@ import (
 
 	"nodelet.dev/nodelet/internal/host"
 	"nodelet.dev/nodelet/internal/node/devices/ledger"
+	"nodelet.dev/nodelet/internal/node/plugins"
 	"nodelet.dev/nodelet/internal/pod"
 )
 
@@ -75,9 +74,7 @@ func (m *Manager) Connect(ctx context.Context, name, socket string, versions []s
 }
 
 func (m *Manager) dial(ctx context.Context, name corev1.ResourceName, socket string) (*plugin, error) {
-	conn, err := grpc.NewClient("passthrough:///localhost", grpc.WithTransportCredentials(insecure.NewCredentials()),
-		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(maxReplyBytes)),
-		grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) { return m.Dial(ctx, socket) }))
+	conn, err := plugins.NewClient(m.Dial, socket, grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(maxReplyBytes)))
 	if err != nil {
 		return nil, err
 	}

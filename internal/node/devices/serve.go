@@ -20,6 +20,8 @@ import (
 	"k8s.io/klog/v2"
 	pluginapi "k8s.io/kubelet/pkg/apis/deviceplugin/v1beta1"
 	podresourcesapi "k8s.io/kubelet/pkg/apis/podresources/v1"
+
+	"nodelet.dev/nodelet/internal/node/plugins"
 )
 
 // The kubelet's names below the root.
@@ -154,7 +156,7 @@ func claim(ctx context.Context, dir string) (_ *os.File, err error) {
 }
 
 func dialSocket(ctx context.Context, path string) (net.Conn, error) {
-	return withAddress(path, func(address string) (net.Conn, error) { return new(net.Dialer).DialContext(ctx, "unix", address) })
+	return withAddress(path, func(address string) (net.Conn, error) { return plugins.DialUnix(ctx, address) })
 }
 
 // withAddress calls use with a socket address for path. A path below a long root directory does not fit in one.

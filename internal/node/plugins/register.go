@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"net"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -15,7 +14,6 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/connectivity"
-	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/status"
 	"k8s.io/klog/v2"
 	registerapi "k8s.io/kubelet/pkg/apis/pluginregistration/v1"
@@ -37,7 +35,7 @@ var errNotListening = errors.New("no process accepts connections")
 
 // serve keeps the plug-in of one socket registered until ctx is done.
 func (w Watcher) serve(ctx context.Context, path string) {
-	report := w.reporter()
+	report := host.OnNewError(w.Failed)
 	for delay := firstRetry; ; delay = min(2*delay, lastRetry) {
 		began := time.Now()
 		switch err := w.session(ctx, path); {
@@ -60,11 +58,7 @@ func (w Watcher) serve(ctx context.Context, path string) {
 // session registers a plug-in and returns nil once it is gone. The connection stays open, because a killed plug-in
 // leaves its socket behind.
 func (w Watcher) session(ctx context.Context, path string) error {
-	conn, err := grpc.NewClient("passthrough:///localhost", grpc.WithTransportCredentials(insecure.NewCredentials()),
-		grpc.WithIdleTimeout(0), grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(maxReplyBytes)),
-		grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) {
-			return new(net.Dialer).DialContext(ctx, "unix", path)
-		}))
+	conn, err := NewClient(DialUnix, path, grpc.WithIdleTimeout(0), grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(maxReplyBytes)))
 	if err != nil {
 		return err
 	}

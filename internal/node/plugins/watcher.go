@@ -14,6 +14,8 @@ import (
 
 	"github.com/fsnotify/fsnotify"
 	"k8s.io/klog/v2"
+
+	"nodelet.dev/nodelet/internal/host"
 )
 
 // RegistryDir is the name of the watched directory below the root directory.
@@ -61,7 +63,7 @@ func (w Watcher) Run(ctx context.Context) {
 	defer serving.Wait()
 	var dir directory
 	defer dir.close()
-	sockets, report := map[string]*socket{}, w.reporter()
+	sockets, report := map[string]*socket{}, host.OnNewError(w.Failed)
 	for removal := false; ctx.Err() == nil; {
 		files, err := dir.scan(w.Dir)
 		report(err)
@@ -104,20 +106,6 @@ func (w Watcher) start(ctx context.Context, serving *sync.WaitGroup, path string
 		w.serve(ctx, path)
 	})
 	return &socket{file: file, stop: stop, done: done}
-}
-
-// reporter returns a function that passes an error to Failed unless it equals the previous one.
-func (w Watcher) reporter() func(error) {
-	previous := ""
-	return func(err error) {
-		switch {
-		case err == nil:
-			previous = ""
-		case err.Error() != previous:
-			previous = err.Error()
-			w.Failed(err)
-		}
-	}
 }
 
 // directory watches a tree with one inotify instance.

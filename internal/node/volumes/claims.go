@@ -93,7 +93,7 @@ func (cp claimPlugin) directory(ctx context.Context, p *corev1.Pod, v *corev1.Vo
 		applyGroup = first && !cp.usedByOthers(p, path)
 	}
 	if group := fsGroup(p); group != nil && applyGroup && !readOnly {
-		if err := giveToGroup(ctx, path, *group, p.Spec.SecurityContext.FSGroupChangePolicy); err != nil {
+		if err := SetGroup(ctx, path, *group, p.Spec.SecurityContext.FSGroupChangePolicy); err != nil {
 			return "", failed(v.Name, "cannot give it to group %d: %w", *group, err)
 		}
 	}

@@ -124,7 +124,7 @@ func TestGiveToGroup(t *testing.T) {
 	}
 	give := func(group int64, policy corev1.PodFSGroupChangePolicy) {
 		t.Helper()
-		require.NoError(t, giveToGroup(t.Context(), dir, group, &policy))
+		require.NoError(t, SetGroup(t.Context(), dir, group, &policy))
 	}
 	give(77, corev1.FSGroupChangeAlways)
 	for _, path := range []string{"", "d", "d/e"} {
@@ -142,6 +142,6 @@ func TestGiveToGroup(t *testing.T) {
 	give(78, corev1.FSGroupChangeOnRootMismatch)
 	check(filepath.Join(dir, "d/e/f"), 0o761, 78)
 	require.NoError(t, os.Lchown(filepath.Join(dir, "d/e/f"), -1, 0))
-	require.NoError(t, giveToGroup(t.Context(), dir, 78, nil))
+	require.NoError(t, SetGroup(t.Context(), dir, 78, nil))
 	check(filepath.Join(dir, "d/e/f"), 0o761, 78)
 }

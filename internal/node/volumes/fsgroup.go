@@ -36,21 +36,16 @@ const (
 	groupDirBits  = 0o770
 )
 
-// giveToGroup makes a group the owner of all that is in a directory, and lets it read
+// SetGroup makes a group the owner of all that is in a directory, and lets it read
 // and write there. It follows no links and leaves alone what is mounted inside. With
 // the policy OnRootMismatch it looks at the directory itself alone.
-func giveToGroup(ctx context.Context, dir string, group int64, policy *corev1.PodFSGroupChangePolicy) error {
+func SetGroup(ctx context.Context, dir string, group int64, policy *corev1.PodFSGroupChangePolicy) error {
 	top, err := os.Open(dir)
 	if err != nil {
 		return err
 	}
 	err = giveAll(ctx, top, group, policy != nil && *policy == corev1.FSGroupChangeOnRootMismatch)
 	return errors.Join(err, top.Close())
-}
-
-// SetGroup applies a pod's fsGroup to a volume that a CSI driver has published.
-func SetGroup(ctx context.Context, dir string, group int64, policy *corev1.PodFSGroupChangePolicy) error {
-	return giveToGroup(ctx, dir, group, policy)
 }
 
 func giveAll(ctx context.Context, top *os.File, group int64, onMismatch bool) error {

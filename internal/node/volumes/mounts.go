@@ -16,6 +16,7 @@ import (
 
 	"nodelet.dev/nodelet/internal/host/readlimit"
 	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/runtime/convert"
 )
 
 // Request asks for the mounts of one container instance.
@@ -122,7 +123,7 @@ func (m *Manager) volumeMount(ctx context.Context, r Request, c *corev1.Containe
 		if err != nil {
 			class, reason := pod.ClassUnknown, ReasonFailedMount
 			if pod.FromCluster(p) {
-				reason = "CreateContainerConfigError" // as the kubelet reports it
+				reason = convert.ReasonContainerConfig // as the kubelet reports it
 			}
 			if from.generated && errors.Is(err, fs.ErrNotExist) {
 				class = pod.ClassMissing // it may come with an object

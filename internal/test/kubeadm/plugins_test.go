@@ -120,7 +120,7 @@ func (s *statefulSet) replacePod() {
 func (s *statefulSet) killWhileRunning() {
 	before := s.calls("NodeUn")
 	s.killAgent()
-	for range 10 {
+	for range 10 { // the restarting agent must not drop the volume, even briefly
 		s.requireInUse()
 		time.Sleep(500 * time.Millisecond)
 	}
@@ -187,7 +187,7 @@ func (s *statefulSet) rebootOffline() {
 		ip route add unreachable %s
 		systemctl start kubelet`, s.ControlPlane.Address)
 	require.True(s, testenv.Poll(patience, time.Second, func() bool { return s.calls("NodeGetInfo") != registrations }), "the driver did not start")
-	time.Sleep(15 * time.Second)
+	time.Sleep(15 * time.Second) // for a call that must not come
 	require.Equal(s, before, s.calls("NodeStageVolume"), "the volume may be attached elsewhere")
 	require.Contains(s, s.on(s.Worker, "%s status db-0", filepath.Base(*kubeletPath)), "API server")
 	s.on(s.Worker, "ip route delete unreachable %s", s.ControlPlane.Address)

@@ -9,6 +9,8 @@ import (
 	"path/filepath"
 
 	"github.com/moby/sys/mountinfo"
+
+	"nodelet.dev/nodelet/internal/node/volumes/csi"
 )
 
 // Prepare checks that the root directory has no pods or volumes of a real kubelet, and creates the directories that CSI
@@ -44,10 +46,10 @@ func checkNoKubeletPods(pods string) error {
 // checkNoKubeletVolumes finds CSI volumes that are mounted although nodelet has never recorded one. It would drop them
 // from status.volumesInUse, and the cluster would detach a mounted disk.
 func checkNoKubeletVolumes(root string) error {
-	if _, err := os.Lstat(filepath.Join(root, "csi-volumes")); err == nil {
+	if _, err := os.Lstat(filepath.Join(root, csi.RecordDir)); err == nil {
 		return nil
 	}
-	dir, err := filepath.EvalSymlinks(filepath.Join(root, "plugins/kubernetes.io/csi"))
+	dir, err := filepath.EvalSymlinks(filepath.Join(root, csi.PluginDir))
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}

@@ -5,17 +5,16 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"net"
 	"slices"
 
 	spec "github.com/container-storage-interface/spec/lib/go/csi"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/status"
 	"k8s.io/apimachinery/pkg/util/version"
 
 	"nodelet.dev/nodelet/internal/host"
+	"nodelet.dev/nodelet/internal/node/plugins"
 	"nodelet.dev/nodelet/internal/node/volumes/csi/lifecycle"
 )
 
@@ -124,8 +123,7 @@ func isFinal(err error) bool {
 func call[Request, Response any](ctx context.Context, m *Manager, d driver, name string,
 	method func(spec.NodeClient, context.Context, Request, ...grpc.CallOption) (Response, error), request Request,
 ) (response Response, err error) {
-	conn, err := grpc.NewClient("passthrough:///localhost", grpc.WithTransportCredentials(insecure.NewCredentials()),
-		grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) { return m.dial(ctx, "unix", d.endpoint) }))
+	conn, err := plugins.NewClient(m.dial, d.endpoint)
 	if err != nil {
 		return response, err
 	}

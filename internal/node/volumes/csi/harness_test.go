@@ -102,7 +102,7 @@ func (n *node) start() {
 			return nil
 		},
 	})
-	n.dial = func(ctx context.Context, _, _ string) (net.Conn, error) { return n.listener.DialContext(ctx) }
+	n.dial = func(ctx context.Context, _ string) (net.Conn, error) { return n.listener.DialContext(ctx) }
 	n.mountsBelow = func(path string) (points []string, _ error) {
 		n.set(func() {
 			if n.mounts[path] {

@@ -2,7 +2,6 @@ package csi
 
 import (
 	"context"
-	"net"
 	"slices"
 	"sync"
 	"time"
@@ -12,6 +11,7 @@ import (
 	statsapi "k8s.io/kubelet/pkg/apis/stats/v1alpha1"
 
 	"nodelet.dev/nodelet/internal/host"
+	"nodelet.dev/nodelet/internal/node/plugins"
 	"nodelet.dev/nodelet/internal/node/volumes/csi/lifecycle"
 	"nodelet.dev/nodelet/internal/telemetry/events"
 )
@@ -48,7 +48,7 @@ type Options struct {
 // blocks no other volume, and a caller that gives up does not interrupt a call. It is safe for concurrent use.
 type Manager struct {
 	o           Options
-	dial        func(ctx context.Context, network, address string) (net.Conn, error)
+	dial        plugins.Dialer
 	mountsBelow func(path string) ([]string, error)
 	added       chan struct{} // wakes Run
 	stopped     chan struct{}
@@ -81,7 +81,7 @@ func uniqueName(v *lifecycle.Volume) corev1.UniqueVolumeName {
 // New returns a manager with the volumes that earlier agents recorded.
 func New(o Options) *Manager {
 	m := &Manager{
-		o: o, dial: new(net.Dialer).DialContext, mountsBelow: mountsBelow,
+		o: o, dial: plugins.DialUnix, mountsBelow: mountsBelow,
 		added: make(chan struct{}, 1), stopped: make(chan struct{}),
 		damaged: map[string]error{}, drivers: map[string]driver{}, volumes: map[corev1.UniqueVolumeName]*volume{},
 	}

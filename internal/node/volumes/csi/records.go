@@ -22,7 +22,7 @@ const maxRecordBytes = 16 << 20
 
 // recordDir has one file for each volume. They lie beside the mounts that they describe, and not in the state file,
 // which is replaced by an empty one when it is damaged.
-func (o *Options) recordDir() string { return filepath.Join(o.Root, "csi-volumes") }
+func (o *Options) recordDir() string { return filepath.Join(o.Root, RecordDir) }
 
 func (o *Options) recordPath(v *lifecycle.Volume) string {
 	return filepath.Join(o.recordDir(), digest(string(uniqueName(v)))+".json")

@@ -16,8 +16,14 @@ import (
 	"nodelet.dev/nodelet/internal/node/volumes/csi/lifecycle"
 )
 
-// PodDir is the directory of CSI volumes below a pod's volumes directory.
-const PodDir = "kubernetes.io~csi"
+const (
+	// PodDir is the directory of CSI volumes below a pod's volumes directory.
+	PodDir = "kubernetes.io~csi"
+	// PluginDir has the staged volumes and the block devices, below the root directory.
+	PluginDir = "plugins/kubernetes.io/csi"
+	// RecordDir has the records of volumes, below the root directory.
+	RecordDir = "csi-volumes"
+)
 
 // resolve reads the objects behind a request, and returns the record of its volume and the pod's use.
 func (o *Options) resolve(ctx context.Context, r Request) (v lifecycle.Volume, u *lifecycle.Use, err error) {
@@ -51,7 +57,7 @@ func (o *Options) resolve(ctx context.Context, r Request) (v lifecycle.Volume, u
 	}
 	v.Attachable = !u.Inline && ptr.Deref(s.Driver.AttachRequired, true)
 
-	plugin := filepath.Join(o.Root, "plugins", "kubernetes.io", "csi")
+	plugin := filepath.Join(o.Root, PluginDir)
 	u.Target.Path = filepath.Join(o.Root, "pods", string(p.UID), "volumes", PodDir, name, "mount")
 	if v.Block {
 		v.Staging.Path = filepath.Join(plugin, "volumeDevices", "staging", name)
