@@ -58,6 +58,52 @@ func TestPortOfLostStart(t *testing.T) {
 	})
 }
 
+// TestAdoptionAfterEarlyCleanup: a pod that is cleaned up during the first listing must not hide another one, whose
+// record was lost in a crash.
+func TestAdoptionAfterEarlyCleanup(t *testing.T) {
+	onStage(t, fakecri.Options{}, file, func(s *stage) {
+		s.send("file", newPod("old"))
+		s.after(time.Minute)
+		path := filepath.Join(s.cfg.RootDirectory, stateFile)
+		state, err := os.ReadFile(path)
+		require.NoError(s, err)
+		s.send("file", newPod("old"), newPod("web"))
+		uid, container := s.uid("web"), s.containerID("web", "main")
+		s.stop()
+		require.NoError(s, os.WriteFile(path, state, 0o600))
+
+		s.cri.Inject(fakecri.Fault{RPC: "ContainerStatus", UID: string(uid), Mode: fakecri.Slow, Delay: 10 * time.Second, Times: 2})
+		s.start()
+		s.after(time.Second)
+		s.send("file", newPod("web"))
+		s.after(time.Minute)
+		require.Equal(s, []string{"web main"}, s.running())
+		require.Equal(s, uid, s.uid("web"))
+		require.Equal(s, container, s.containerID("web", "main"))
+	})
+}
+
+// TestSecondCopyIsDeleted: a pod without a record is deleted if a stored instance has its name (INV-4).
+func TestSecondCopyIsDeleted(t *testing.T) {
+	onStage(t, fakecri.Options{}, file, func(s *stage) {
+		s.send("file", newPod("web"))
+		s.after(time.Minute)
+		stored, path := s.uid("web"), filepath.Join(s.cfg.RootDirectory, stateFile)
+		backup, err := os.ReadFile(path)
+		require.NoError(s, err)
+		s.send("file")
+		s.after(time.Minute)
+		s.send("file", newPod("web"))
+		s.stop()
+		require.NoError(s, os.WriteFile(path, backup, 0o600))
+		s.start()
+		s.send("file", newPod("web"))
+		s.after(time.Minute)
+		require.Equal(s, []string{"web main"}, s.running())
+		require.Equal(s, stored, s.uid("web"))
+	})
+}
+
 // TestPortOfEarlyEnd: a pod that ended while the runtime was being listed holds no port, though
 // the listing shows it.
 func TestPortOfEarlyEnd(t *testing.T) {

@@ -69,7 +69,7 @@ func (e Listed) apply(m *Manager) {
 			m.do(ClaimPorts{c.pod}) // a crash may have lost the record of its start
 		}
 	}
-	m.pods.listed = true
+	m.pods.listed, m.pods.clearedEarly = true, nil
 	for _, key := range sortedKeys(m.pods.entries) {
 		m.settle(key, m.pods.entries[key])
 	}
@@ -117,17 +117,19 @@ func (m *Manager) adopt(key pod.ObjectKey, e *entry) bool {
 	return true
 }
 
-// deleteOrphans deletes the orphans that are known to be undesired.
+// deleteOrphans deletes the orphans that are known to be undesired, and second copies of running pods.
 func (m *Manager) deleteOrphans() {
 	if !m.pods.listed {
 		return
 	}
 	for _, uid := range slices.Sorted(maps.Keys(m.pods.orphans)) {
 		id, ok := m.pods.orphans[uid].Identity()
-		if p := identityPod(id); !m.sources.decided(p) || ok && (m.sources.wants(p) || m.pods.awaitsAdoption(pod.ScopedKey(p))) {
-			continue
+		p := identityPod(id)
+		key := pod.ScopedKey(p)
+		adoptable := ok && !m.pods.superseded(key) && (m.sources.wants(p) || m.pods.awaitsAdoption(key))
+		if m.sources.decided(p) && !adoptable {
+			m.deleteOrphan(uid)
 		}
-		m.deleteOrphan(uid)
 	}
 }
 

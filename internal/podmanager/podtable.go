@@ -23,6 +23,8 @@ type podTable struct {
 	orphans   map[types.UID]pod.Observation // pods in the runtime without a worker
 	// cleared is the time of the latest observation that found a pod removed. Older ones may still show that pod.
 	cleared time.Time
+	// clearedEarly has the pods that were removed before the first listing, which must lose no other pod as stale.
+	clearedEarly map[types.UID]bool
 	// listed is set by the first runtime listing. No pod starts earlier, because it may be running already.
 	listed bool
 }
@@ -46,6 +48,7 @@ const (
 func newPodTable() *podTable {
 	return &podTable{
 		entries: map[pod.ObjectKey]*entry{}, instances: map[types.UID]*instance{}, orphans: map[types.UID]pod.Observation{},
+		clearedEarly: map[types.UID]bool{},
 	}
 }
 
@@ -118,6 +121,9 @@ func (t *podTable) remove(c *instance) *entry {
 	delete(t.instances, c.pod.UID)
 	if at := c.report.Observed.TakenAt; at.After(t.cleared) {
 		t.cleared = at
+	}
+	if !t.listed {
+		t.clearedEarly[c.pod.UID] = true
 	}
 	e := t.entry(c.key)
 	e.terminating = slices.DeleteFunc(e.terminating, func(o *instance) bool { return o == c })
@@ -232,7 +238,7 @@ func (t *podTable) observe(e Observed) []Effect {
 		return []Effect{Observe(e)}
 	case len(e.Observed.Sandboxes)+len(e.Observed.Containers) == 0:
 		delete(t.orphans, e.UID)
-	case e.Observed.TakenAt.Before(t.cleared): // possibly stale; the next listing decides
+	case e.Observed.TakenAt.Before(t.cleared) && (t.listed || t.clearedEarly[e.UID]): // possibly stale; the next listing decides
 	default:
 		t.orphans[e.UID] = e.Observed
 	}
@@ -261,6 +267,12 @@ func (t *podTable) orphansOf(key pod.ObjectKey) []types.UID {
 		return cmp.Or(cmp.Compare(min(1, len(y.Containers)), min(1, len(x.Containers))), atY.Compare(atX), cmp.Compare(a, b))
 	})
 	return uids
+}
+
+// superseded reports whether a name has a live instance, so that an orphan of that name is a second copy (INV-4).
+func (t *podTable) superseded(key pod.ObjectKey) bool {
+	c := t.activeAt(key)
+	return c != nil && !c.deleting
 }
 
 // awaitsAdoption reports whether an orphan of this name may be adopted once the previous instance has terminated.
