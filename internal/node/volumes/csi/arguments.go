@@ -11,7 +11,6 @@ import (
 	spec "github.com/container-storage-interface/spec/lib/go/csi"
 	authenticationv1 "k8s.io/api/authentication/v1"
 	corev1 "k8s.io/api/core/v1"
-	storagev1 "k8s.io/api/storage/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/utils/ptr"
@@ -35,13 +34,13 @@ func (o *operation) publishContext(ctx context.Context) (map[string]string, erro
 	if !v.Attachable {
 		return map[string]string{}, nil
 	}
-	var a *storagev1.VolumeAttachment
-	err := request(ctx, func(ctx context.Context) (err error) {
-		if err = o.m.o.Cluster.AwaitInUse(ctx, uniqueName(v)); err == nil {
-			a, err = o.m.o.Cluster.Attachment(ctx, v.Driver, v.Handle)
+	cluster := o.m.o.Cluster
+	a, err := cluster.Attachment(ctx, v.Driver, v.Handle)
+	if err == nil && a != nil && a.Status.Attached && a.DeletionTimestamp == nil { // a poll must not update the Node
+		if err = cluster.AwaitInUse(ctx, uniqueName(v)); err == nil {
+			a, err = cluster.Attachment(ctx, v.Driver, v.Handle)
 		}
-		return err
-	})
+	}
 	switch {
 	case errors.Is(err, ErrOffline):
 		return nil, attachmentUnknown(err)
@@ -65,12 +64,9 @@ func (o *operation) secrets(ctx context.Context, ref *corev1.SecretReference) (m
 	if ref == nil {
 		return out, nil
 	}
-	key := types.NamespacedName{Namespace: ref.Namespace, Name: ref.Name}
-	return out, request(ctx, func(ctx context.Context) error {
-		data, err := o.m.o.Cluster.Secret(ctx, key)
-		maps.Copy(out, data)
-		return err
-	})
+	data, err := o.m.o.Cluster.Secret(ctx, types.NamespacedName{Namespace: ref.Namespace, Name: ref.Name})
+	maps.Copy(out, data)
+	return out, err
 }
 
 // capability describes how the pod accesses the volume. As with the kubelet, the first access mode counts.
@@ -163,13 +159,11 @@ func (o *operation) publishRequest(ctx context.Context) (r *spec.NodePublishVolu
 func (o *operation) tokens(ctx context.Context) (string, error) {
 	tokens := map[string]authenticationv1.TokenRequestStatus{}
 	for _, t := range o.use.Spec.Driver.TokenRequests {
-		err := request(ctx, func(ctx context.Context) (err error) {
-			tokens[t.Audience], err = o.m.o.Cluster.Token(ctx, o.pod(), t)
-			return err
-		})
+		token, err := o.m.o.Cluster.Token(ctx, o.pod(), t)
 		if err != nil {
 			return "", err
 		}
+		tokens[t.Audience] = token
 	}
 	text, err := json.Marshal(tokens)
 	return string(text), err

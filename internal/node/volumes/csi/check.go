@@ -32,9 +32,7 @@ func (o *operation) expand(ctx, wanted context.Context) {
 		if !report {
 			return nil
 		}
-		return request(ctx, func(ctx context.Context) error {
-			return o.m.o.Cluster.RecordExpansion(ctx, claim, step, size, failure)
-		})
+		return o.m.o.Cluster.RecordExpansion(ctx, claim, step, size, failure)
 	}
 	if err = record(ExpansionStarted, nil); err == nil {
 		err = o.callExpand(ctx, pv.Spec.CSI.NodeExpandSecretRef, size)

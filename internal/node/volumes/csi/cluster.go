@@ -12,7 +12,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 )
 
-// Cluster is the API server. Errors name the object, and wrap ErrOffline if the server cannot be reached.
+// Cluster is the API server. Each method has a timeout. Errors name the object, and wrap ErrOffline if the server does not answer.
 type Cluster interface {
 	// Claim returns a bound claim and its volume.
 	Claim(ctx context.Context, key types.NamespacedName) (*corev1.PersistentVolumeClaim, *corev1.PersistentVolume, error)

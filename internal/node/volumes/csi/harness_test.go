@@ -60,6 +60,9 @@ type node struct {
 	pv         corev1.PersistentVolumeSpec
 	expansions []Expansion
 	issued     int
+
+	nodeUpdates  int
+	onNodeUpdate func()
 }
 
 func size(text string) corev1.ResourceList {
@@ -283,7 +286,11 @@ func (n *node) Token(_ context.Context, p *corev1.Pod, _ storagev1.TokenRequest)
 
 func (n *node) AwaitInUse(_ context.Context, name corev1.UniqueVolumeName) error {
 	assert.Contains(n.t, n.InUse(), name, "INV-35")
-	return n.api(func() {})
+	return n.api(func() {
+		if n.nodeUpdates++; n.onNodeUpdate != nil {
+			n.onNodeUpdate()
+		}
+	})
 }
 
 func (n *node) RecordExpansion(_ context.Context, _ *corev1.PersistentVolumeClaim, step Expansion, to resource.Quantity, _ error) error {

@@ -20,8 +20,6 @@ const (
 	// callTimeout limits a call to a driver, as in the kubelet. statsTimeout is shorter, since other calls wait behind it.
 	callTimeout  = 2 * time.Minute
 	statsTimeout = 30 * time.Second
-	// apiTimeout limits a request to the API server.
-	apiTimeout = 10 * time.Second
 	// patience is how long Publish and Unpublish wait before they report what they wait for. The call continues.
 	patience = 15 * time.Second
 	// attachPoll is the interval of requests for a VolumeAttachment while a pod waits for it.

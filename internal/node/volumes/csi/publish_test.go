@@ -81,6 +81,13 @@ func TestPodWaitsForTheAttachment(t *testing.T) {
 		require.NoError(n.t, n.Unpublish(n.t.Context(), "b"))
 		n.called()
 		require.Len(n.t, n.InUse(), 1)
+		n.set(func() { require.Zero(n.t, n.nodeUpdates, "polls must not update the Node") })
+
+		// INV-35: the controller may detach the volume until the Node lists it.
+		n.set(func() { n.attachment, n.onNodeUpdate = attached, func() { n.attachment = nil } })
+		n.refused(claimOf("a", "1"), "has no VolumeAttachment yet")
+		n.called()
+		n.set(func() { n.onNodeUpdate = nil })
 
 		go func() { time.Sleep(3 * time.Second); n.set(func() { n.attachment = attached }) }()
 		n.publish(claimOf("a", "1")) // the mock checks the publish context

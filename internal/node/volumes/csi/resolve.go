@@ -3,7 +3,6 @@ package csi
 import (
 	"context"
 	"crypto/sha256"
-	"errors"
 	"fmt"
 	"path/filepath"
 	"slices"
@@ -82,12 +81,8 @@ func inlineSource(r Request) corev1.CSIPersistentVolumeSource {
 	return s
 }
 
-func (o *Options) claim(ctx context.Context, u *lifecycle.Use) (claim *corev1.PersistentVolumeClaim, pv *corev1.PersistentVolume, _ error) {
-	key := types.NamespacedName{Namespace: u.Spec.Namespace, Name: u.Source}
-	err := request(ctx, func(ctx context.Context) (err error) {
-		claim, pv, err = o.Cluster.Claim(ctx, key)
-		return err
-	})
+func (o *Options) claim(ctx context.Context, u *lifecycle.Use) (*corev1.PersistentVolumeClaim, *corev1.PersistentVolume, error) {
+	claim, pv, err := o.Cluster.Claim(ctx, types.NamespacedName{Namespace: u.Spec.Namespace, Name: u.Source})
 	if err == nil && pv.Spec.CSI == nil {
 		err = fmt.Errorf("PersistentVolume %s is not a CSI volume", pv.Name)
 	}
@@ -96,11 +91,7 @@ func (o *Options) claim(ctx context.Context, u *lifecycle.Use) (claim *corev1.Pe
 
 // driverSpec returns the settings of a driver that supports a mode. Without a CSIDriver object the defaults apply.
 func (o *Options) driverSpec(ctx context.Context, name string, mode storagev1.VolumeLifecycleMode) (s storagev1.CSIDriverSpec, _ error) {
-	var object *storagev1.CSIDriver
-	err := request(ctx, func(ctx context.Context) (err error) {
-		object, err = o.Cluster.Driver(ctx, name)
-		return err
-	})
+	object, err := o.Cluster.Driver(ctx, name)
 	if err != nil {
 		return s, err
 	}
@@ -114,15 +105,4 @@ func (o *Options) driverSpec(ctx context.Context, name string, mode storagev1.Vo
 		return s, fmt.Errorf("an inline volume needs a CSIDriver object, and %s has none", name)
 	}
 	return s, fmt.Errorf("CSIDriver %s does not list %s in spec.volumeLifecycleModes", name, mode)
-}
-
-// request makes one request to the API server. One that times out counts as ErrOffline.
-func request(ctx context.Context, do func(context.Context) error) error {
-	bound, cancel := context.WithTimeout(ctx, apiTimeout)
-	defer cancel()
-	err := do(bound)
-	if err != nil && bound.Err() != nil && ctx.Err() == nil && !errors.Is(err, ErrOffline) {
-		err = fmt.Errorf("%w: %w", ErrOffline, err)
-	}
-	return err
 }
