@@ -47,7 +47,7 @@ type Agent struct {
 	gate       *access.Gate // nil in a cluster; set before the socket is served
 	// instances are the pods that the previous agent stored.
 	instances []pod.Instance
-	noPlugins bool // in tests without inotify
+	noPlugins bool // in tests
 
 	// Callers stop before their dependencies: first inner (sources, PLEG and the sync loop), then the workers, then
 	// outer, which the workers call.

@@ -43,8 +43,8 @@ type machine struct {
 	gauge       pressure.Gauge
 	sources     []podSource
 
-	noCgroups, noNetfilter, noContainerdAPI, noInotify bool
-	noLogind, noHostGauge                              bool // use power and gauge instead
+	noCgroups, noNetfilter, noContainerdAPI, noInotify, noPlugins bool
+	noLogind, noHostGauge                                         bool // use power and gauge instead
 }
 
 // build is New with a replaceable host.
@@ -96,7 +96,7 @@ func build(cfg config.Configuration, version string, m machine) (*Agent, error) 
 	if !m.noNetfilter {
 		a.rules = &network.RuleWatcher{CNIDir: gc.CNIDir, Client: a.components.Client, Pods: a.components.Pods, Events: a.events}
 	}
-	a.noPlugins = m.noInotify
+	a.noPlugins = m.noPlugins
 	a.buildLoop(m, guard)
 	if fresh {
 		a.stateLost = recordStateLost(a.events, a.components.Volumes.Claims)

@@ -78,7 +78,7 @@ type components struct {
 // newComponents constructs the components. Probes stop when ctx is done.
 func newComponents(ctx context.Context, o shared, m machine) *components {
 	o.NodeChanged = make(chan struct{}, 1)
-	o.CSI, o.Devices = newClusterCSI(o), newDevices(o, m.dial == nil)
+	o.CSI, o.Devices = newClusterCSI(o), newDevices(o, !m.noPlugins)
 	r := &components{
 		shared: o, Users: node.NewUserRanges(o.Store), Probed: metrics.NewProbes(o.Pods.Has),
 		usesKey: usesKey(o.Store), tracer: newTracer(o.Started, o.Facts.Name, o.Version),

@@ -72,7 +72,7 @@ func (s *stage) start() {
 	}
 	m := machine{
 		dial: s.cri.Bufconn(), clock: s.clock, allocatable: s.node, gauge: s.gauge,
-		noCgroups: true, noNetfilter: true, noContainerdAPI: true, noInotify: true, noLogind: true, noHostGauge: true,
+		noCgroups: true, noNetfilter: true, noContainerdAPI: true, noInotify: true, noPlugins: true, noLogind: true, noHostGauge: true,
 	}
 	if s.power != nil {
 		m.power = s.power
