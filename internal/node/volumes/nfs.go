@@ -15,6 +15,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"nodelet.dev/nodelet/internal/apis/claims"
+	"nodelet.dev/nodelet/internal/pod"
 )
 
 // nfsDir is the kubelet's directory for NFS mounts, below the volumes of a pod.
@@ -54,6 +55,9 @@ func (np nfsPlugin) mount(ctx context.Context, p *corev1.Pod, volume string, exp
 	}
 	if slices.Contains(points, target) {
 		return target, nil
+	}
+	if errors.Is(ctx.Err(), context.Canceled) { // the pod was deleted, which is no failure to report
+		return "", pod.Errorf(pod.ClassCancelled, ReasonFailedMount, "cannot set up volume %q: %w", volume, ctx.Err())
 	}
 	if err == nil {
 		err = errors.New("mount succeeded but mounted nothing; remove the option bg or nofail")

@@ -141,7 +141,7 @@ func TestNFSFailures(t *testing.T) {
 	var pid []byte
 	require.Eventually(t, func() bool { pid, _ = os.ReadFile("/sbin/pid"); return len(pid) > 0 }, time.Minute, 10*time.Millisecond)
 	cancel()
-	require.ErrorContains(t, <-result, "did not answer")
+	require.Equal(t, pod.ClassCancelled, pod.ClassOf(<-result), "a deletion is not reported as a failure")
 	require.Eventually(t, func() bool {
 		command, _ := os.ReadFile("/proc/" + strings.TrimSpace(string(pid)) + "/cmdline")
 		return len(command) == 0
