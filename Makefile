@@ -264,6 +264,9 @@ test-storage: suite build ## test CSI and device plug-ins on two nodes, and run 
 test-vm: packages ## install, reboot and remove the package on a Debian machine; see testdata/vm/run.sh
 	testdata/vm/run.sh $(BIN)/packages
 
+test-vm-nfs: package ## mount exports of a real NFS server on a Debian machine; see testdata/vm/nfs.sh
+	testdata/vm/nfs.sh $(BIN)/package
+
 test-vm-kubeadm: package controlplane ## run kubeadm with the packages on a Debian machine; see testdata/vm/kubeadm.sh
 	testdata/vm/kubeadm.sh $(BIN)/package $(KUBERNETES_DIR)/bin
 
@@ -348,4 +351,4 @@ $(TOOLS)/nfpm:
 help: ## list the targets
 	@awk 'BEGIN {FS = ":.*## "} /^## / {sub(/^## /, ""); printf "\n%s\n", $$0} /^[a-z-]+:.*## / {printf "  %-16s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
 
-.PHONY: demo demo-down demo-hot test build docs tree install uninstall package packages test-packages test-go-install check fmt vet lint arch compat surface api-baseline deadcode lean test-unit test-race test-real test-cluster test-openkruise test-kubeadm suite test-conformance test-storage test-clients test-prometheus test-vm test-vm-kubeadm sim kill bench fuzz golden deps tools containerd controlplane help
+.PHONY: demo demo-down demo-hot test build docs tree install uninstall package packages test-packages test-go-install check fmt vet lint arch compat surface api-baseline deadcode lean test-unit test-race test-real test-cluster test-openkruise test-kubeadm suite test-conformance test-storage test-clients test-prometheus test-vm test-vm-nfs test-vm-kubeadm sim kill bench fuzz golden deps tools containerd controlplane help
