@@ -107,7 +107,7 @@ func TestSlowStopHoldsUpNobody(t *testing.T) {
 		ended := time.Now()
 		b.seen(box, p)
 		b.settle()
-		require.Equal(b, map[string]string{"main": "running", "db": "running"}, b.states(p.UID))
+		require.Equal(b, map[string]string{"main": "created", "db": "running"}, b.states(p.UID), "the successor of main waits")
 		require.Less(b, time.Since(ended), time.Second)
 
 		b.takes["hook"] = 3 * time.Second

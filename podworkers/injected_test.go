@@ -45,7 +45,7 @@ func TestInjected(t *testing.T) {
 
 		require.Empty(b, after(with("certificates", injected("mesh", "info"))))
 		debug := with("certificates", injected("mesh", "debug"))
-		require.Equal(b, []string{"look-up mesh:1", "stop mesh 30s", "create mesh", "start mesh"}, after(debug))
+		require.Equal(b, []string{"look-up mesh:1", "create mesh", "stop mesh 30s", "start mesh"}, after(debug))
 		require.Equal(b, setUps+1, b.folders.setUps)
 
 		b.stopTakes["mesh"] = 5 * time.Second

@@ -123,12 +123,14 @@ func scenarioRuntime() fakecri.Options {
 // historyOf reads the history of all pods from the runtime's journal.
 func historyOf(calls []fakecri.Call, minReady time.Duration) []*lifespan {
 	var history []*lifespan
-	current := map[string]*lifespan{}
+	current, versions := map[string]*lifespan{}, map[string]string{}
 	for _, c := range calls {
 		l := current[c.UID]
 		switch request, creates := c.Request.(*runtimeapi.CreateContainerRequest); {
 		case creates:
-			version := tagOf(request.GetConfig().GetImage().GetUserSpecifiedImage())
+			versions[c.ID] = tagOf(request.GetConfig().GetImage().GetUserSpecifiedImage())
+		case c.RPC == "StartContainer":
+			version := versions[c.ID]
 			if l != nil && l.version == version && l.stopping.IsZero() {
 				continue // a restart after a crash
 			}

@@ -193,7 +193,7 @@ func (o Observation) Newest() (Sandbox, bool) {
 	return o.Sandboxes[0], true
 }
 
-// Latest returns the newest instance of the container called name.
+// Latest returns the newest instance of the container called name. It skips a successor that waits for a live instance.
 func (o Observation) Latest(name string) (Container, bool) {
 	return o.LatestIn("", name)
 }
@@ -201,11 +201,28 @@ func (o Observation) Latest(name string) (Container, bool) {
 // LatestIn is Latest within one sandbox; an empty ID means any sandbox.
 func (o Observation) LatestIn(sandboxID, name string) (Container, bool) {
 	for _, c := range o.Containers {
-		if c.Name == name && (sandboxID == "" || c.SandboxID == sandboxID) {
+		if c.Name != name || sandboxID != "" && c.SandboxID != sandboxID {
+			continue
+		}
+		if !slices.ContainsFunc(o.Containers, c.succeeds) {
 			return c, true
 		}
 	}
 	return Container{}, false
+}
+
+// Successor returns the newest instance that was created to replace a live one.
+func (o Observation) Successor(live Container) (Container, bool) {
+	for _, c := range o.Containers {
+		if c.succeeds(live) {
+			return c, true
+		}
+	}
+	return Container{}, false
+}
+
+func (c Container) succeeds(live Container) bool {
+	return c.State == StateCreated && live.Live() && c.Name == live.Name && c.SandboxID == live.SandboxID && c.Attempt > live.Attempt
 }
 
 // ByID returns the container with the given ID.

@@ -110,11 +110,17 @@ func (c *instance) owned() bool {
 	return made
 }
 
+// startLatency returns the longest time that a running container took to start, not counting the wait for its predecessor.
 func (c *instance) startLatency() (longest time.Duration) {
 	for _, one := range c.report.Observed.Containers {
-		if one.State == pod.StateRunning {
-			longest = max(longest, one.StartedAt.Sub(one.CreatedAt))
+		if one.State != pod.StateRunning {
+			continue
 		}
+		since := one.CreatedAt
+		if exit := c.report.Record.Containers[one.Name].Exit; exit != nil && exit.FinishedAt.After(since) {
+			since = exit.FinishedAt
+		}
+		longest = max(longest, one.StartedAt.Sub(since))
 	}
 	return longest
 }

@@ -210,15 +210,19 @@ func (b *builder) create(c *corev1.Container) {
 		b.blocker = c.Name // what fails to start holds up nobody
 	}
 	ready := b.setUpVolumesOnce()
-	if !b.image(c) || !ready {
-		return
+	if b.image(c) && ready {
+		b.createNow(c, "")
 	}
+}
+
+// createNow plans the creation of the next instance, unless an earlier failure delays it.
+func (b *builder) createNow(c *corev1.Container, message string) {
 	cr := b.rec.Container(c.Name)
-	if f := cr.Failure; b.backingOff(f) {
+	if f := cr.Failure; !IsPull(f) && b.backingOff(f) { // a failed pull is that of another image
 		b.waitUntil(f.Until, c.Name, f.Reason, f.Message)
 		return
 	}
-	b.wait(c.Name, "ContainerCreating", "")
+	b.wait(c.Name, "ContainerCreating", message)
 	b.do(Action{Op: OpCreateContainer, Container: c.Name, ID: b.active.ID, Attempt: cr.Next(), Image: cr.Pulled.Ref})
 }
 
@@ -240,7 +244,7 @@ func (b *builder) image(c *corev1.Container) bool {
 
 // orphans stops what must not run in a pod whose sandbox is good: containers
 // that the spec does not have, and instances that are not the newest of
-// their name in the active sandbox (INV-1, INV-17).
+// their name in the active sandbox (INV-1, INV-17). It also removes obsolete successors.
 func (b *builder) orphans() {
 	grace := seconds(pod.GracePeriod(b.Pod))
 	for _, c := range b.Observed.Containers {
@@ -252,6 +256,10 @@ func (b *builder) orphans() {
 		case !c.Live():
 		case newest.ID != c.ID || (cr.Exit != nil && cr.Exit.Attempt > c.Attempt):
 			b.stop(c, grace, fmt.Sprintf("Container %s has a newer instance", c.Name))
+		default:
+			if next, exists := b.Observed.Successor(c); exists && !b.wantsSuccessor(c, next) {
+				b.remove(next, "")
+			}
 		}
 	}
 }

@@ -16,15 +16,9 @@ func (b *builder) leaveService(c *corev1.Container) bool {
 	if !pod.HasInPlaceGate(b.Pod) || pod.Standby(b.Pod)[c.Name] {
 		return true
 	}
-	u := pod.InPlace{Since: b.Now, Containers: map[string]string{}}
-	if old := b.rec.InPlace; old != nil {
-		u.Since = old.Since
-		maps.Copy(u.Containers, old.Containers)
-	}
-	u.Containers[c.Name] = pod.ContainerHash(c)
-	b.rec.InPlace = &u
+	b.keepOutFor(c)
 	grace := pod.InPlaceGrace(b.Pod)
-	until := u.Since.Add(grace)
+	until := b.rec.InPlace.Since.Add(grace)
 	if until.Until(b.Now) <= 0 {
 		return true
 	}
@@ -54,9 +48,30 @@ func (b *builder) returnToService() {
 	})
 }
 
-// stayInService takes back that a pod is out of service for a container of which there
-// is no image yet: it is to become another one by now, or the pull failed. Else the
-// image was there, and is only looked up again by another agent.
+// stayOutOfService keeps a pod out of service from one swap to the next, unless the next container cannot be created.
+func (b *builder) stayOutOfService(c *corev1.Container) {
+	switch f := b.rec.Container(c.Name).Failure; {
+	case b.rec.InPlace == nil:
+	case f != nil && f.Key == createKey || b.rec.VolumesFailure != nil:
+		b.keepOut(func(name string) bool { return name != c.Name })
+	case !pod.Standby(b.Pod)[c.Name]:
+		b.keepOutFor(c)
+	}
+}
+
+// keepOutFor adds a container to those for which the pod is out of service.
+func (b *builder) keepOutFor(c *corev1.Container) {
+	u := pod.InPlace{Since: b.Now, Containers: map[string]string{}}
+	if old := b.rec.InPlace; old != nil {
+		u.Since = old.Since
+		maps.Copy(u.Containers, old.Containers)
+	}
+	u.Containers[c.Name] = pod.ContainerHash(c)
+	b.rec.InPlace = &u
+}
+
+// stayInService returns a pod to service if the swap that it left for is obsolete or cannot pull its image.
+// Otherwise a restarted agent is only looking the image up again.
 func (b *builder) stayInService(c *corev1.Container) {
 	if b.rec.InPlace == nil {
 		return

@@ -9,11 +9,10 @@ import (
 )
 
 // Probed returns the record with results about one container instance folded
-// in. Verdicts about an instance that is not the newest of its name are too late
-// and count for nothing (INV-10).
+// in. It ignores results about an instance whose successor has started (INV-10).
 func Probed(rec pod.Record, o pod.Observation, v pod.ProbeResults) pod.Record {
 	about, ok := o.ByID(v.ContainerID)
-	if newest, _ := o.Latest(about.Name); !ok || newest.ID != about.ID {
+	if newest, _ := lastEnded(o, about.Name); !ok || newest.ID != about.ID {
 		return rec
 	}
 	cr := rec.Container(about.Name)

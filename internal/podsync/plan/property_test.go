@@ -166,7 +166,9 @@ func checkWave(t *rapid.T, in plan.Input, p plan.Plan) {
 			require.True(t, newest.Ready, "%v outside of a ready sandbox", a)
 			for _, c := range in.Observed.Containers {
 				alive := c.State == pod.StateRunning || c.State == pod.StateUnknown
-				require.False(t, c.Name == a.Container && alive, "INV-1: %v beside %s", a, c.ID)
+				spec, _ := pod.Find(&in.Pod.Spec, a.Container)
+				swap := a.Op == plan.OpCreateContainer && !pod.SameHash(c.Hash, pod.ContainerHash(spec))
+				require.False(t, c.Name == a.Container && alive && !swap, "INV-1: %v beside %s", a, c.ID)
 			}
 		case plan.OpCreateSandbox:
 			require.False(t, in.Observed.Live(), "INV-17: %v beside something that runs", a)

@@ -105,13 +105,13 @@ func applyContainer(cr pod.ContainerRecord, r Result, limits Limits, now pod.Tim
 	case OpCreateContainer:
 		if r.Action.PreviousImage != "" {
 			// That the image of the spec cannot be pulled is still so.
-			cr.FormerFailure = failed(cr.FormerFailure, r, "CreateContainerError", "create", now)
+			cr.FormerFailure = failed(cr.FormerFailure, r, "CreateContainerError", createKey, now)
 			if givesUpName(cr.FormerFailure) {
 				cr.Attempts++
 			}
 			return cr
 		}
-		cr.Failure = failed(cr.Failure, r, "CreateContainerError", "create", now)
+		cr.Failure = failed(cr.Failure, r, "CreateContainerError", createKey, now)
 		if givesUpName(cr.Failure) {
 			cr.Attempts++
 		}
@@ -208,7 +208,11 @@ func givesUpName(f *pod.Failure) bool {
 	return f != nil && f.Class == pod.ClassExists && f.Count%triesBeforeNewAttempt == 0
 }
 
-const pullPrefix = "pull "
+// Keys of a container's failures.
+const (
+	createKey  = "create"
+	pullPrefix = "pull "
+)
 
 func pullKey(image string) string { return pullPrefix + image }
 

@@ -8,17 +8,20 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// swap plans the replacement of a running instance by one from another image. The
-// old one keeps running until the new image is there and, where the pod
-// asks for that, until it is its turn. What was told to stop has no way back. It returns
-// true when the old one is stopped.
+// swap replaces a running instance with one from another image, and reports whether the old one is being stopped. Unless
+// told, which means that its stop has begun, it keeps running until the image is pulled, it is its turn, and its successor exists.
 func (b *builder) swap(c *corev1.Container, inst pod.Container, told bool) (stopped bool) {
-	if !b.image(c) && !told {
+	next, exists := b.Observed.Successor(inst)
+	if prepared := exists && b.wantsSuccessor(inst, next); !prepared && !b.image(c) && !told {
 		b.stayInService(c)
 		return false
 	}
 	if first := b.swapsBefore(c); first != "" && !told {
 		b.wait(c.Name, pod.WaitsForSwap, fmt.Sprintf("its image is swapped when container %s is ready with its new one", first))
+		return false
+	}
+	if !told && !b.prepare(c, inst) {
+		b.stayOutOfService(c)
 		return false
 	}
 	if !b.leaveService(c) && !told {

@@ -55,7 +55,7 @@ func (g *generator) swapPending(spec *corev1.Container) (reason, message string)
 	reason, why := "Stopping", "the old instance is being stopped"
 	if w, ok := g.waits[spec.Name]; ok {
 		reason, why = w.Reason, w.Message
-		if reason == "ContainerCreating" {
+		if reason == reasonCreating && why == "" {
 			reason, why = "Pulling", "the new image is being pulled"
 		}
 	}

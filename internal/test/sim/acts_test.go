@@ -28,6 +28,7 @@ func (t *truth) acting(k *worker, a plan.Action) {
 	case plan.OpStartContainer:
 		t.existed(k, a)
 		if c := t.w.machine.container(a.ID); c != nil {
+			t.noneRuns(k, p, a)
 			t.inOrder(k, p, a.Container, c.SandboxID)
 			t.afterPostStart(k, a)
 		}
@@ -109,7 +110,7 @@ func (t *truth) creatingContainer(k *worker, p *podTruth, a plan.Action) {
 		if _, planned := k.input.Observed.ByID(r.c.ID); r.c.intruder && !planned {
 			continue // the number or the next look tells
 		}
-		if !r.over {
+		if !r.over && pod.SameHash(r.c.Hash, pod.ContainerHash(spec)) { // only a swap creates its container early
 			t.w.violate("INV-1", "%s: %v while %s runs", k.uid, a, r.c.ID)
 		}
 	}
@@ -122,6 +123,15 @@ func (t *truth) creatingContainer(k *worker, p *podTruth, a plan.Action) {
 	t.inOrder(k, p, a.Container, a.ID)
 	if len(runs) > 0 {
 		t.patient(k, p, spec, kind, a, runs[len(runs)-1])
+	}
+}
+
+// noneRuns checks INV-1 for a start.
+func (t *truth) noneRuns(k *worker, p *podTruth, a plan.Action) {
+	for _, r := range p.runsOf(a.Container) {
+		if _, seen := k.input.Observed.ByID(r.c.ID); !r.over && r.c.ID != a.ID && (seen || !r.c.intruder) {
+			t.w.violate("INV-1", "%s: %v while %s runs", k.uid, a, r.c.ID)
+		}
 	}
 }
 

@@ -216,6 +216,9 @@ func (w *world) endlessTruth() {
 			if c != other && c.alive && other.alive && c.uid == other.uid && c.Name == other.Name {
 				w.violate("INV-1", "%s and %s, both %s of %s, run after everything has settled", c.ID, other.ID, c.Name, c.uid)
 			}
+			if c.alive && other.State == pod.StateCreated && c.SandboxID == other.SandboxID && c.Name == other.Name && c != other {
+				w.violate("INV-22", "%s of %s is left over beside %s after everything has settled", other.ID, c.uid, c.ID)
+			}
 		}
 		if c.alive && w.agent.workers[c.uid] == nil {
 			w.violate("INV-22", "%s of %s runs and belongs to nobody", c.ID, c.uid)
