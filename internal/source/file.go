@@ -14,6 +14,7 @@ import (
 	apiequality "k8s.io/apimachinery/pkg/api/equality"
 
 	"nodelet.dev/nodelet/internal/apis/objects"
+	"nodelet.dev/nodelet/internal/host/atomicfile"
 	"nodelet.dev/nodelet/internal/host/readlimit"
 )
 
@@ -108,6 +109,7 @@ func (f *File) Run(ctx context.Context, out chan<- objects.Set) error {
 			delivery.sent()
 			continue
 		case event, ok := <-w.event:
+			s.noteDeletion(event.Name)
 			if w.relevant(event, ok) {
 				soon()
 			}
@@ -242,6 +244,8 @@ type followed struct {
 	seen  stamp // of the version that is being waited for
 	since time.Time
 	gone  time.Time // when it was first missed
+	// deleted is set if a command removed the file, so that it is not expected back.
+	deleted bool
 	// objects gets what a parser finds in the file; nil when none is at work.
 	objects chan parsed
 }
@@ -273,6 +277,7 @@ func (s *scanner) scan(now time.Time) (bool, error) {
 		}
 		parsing = parsing || s.files[name].objects != nil
 	}
+	complete := settled // otherwise the objects of a deleted file may have moved to one that is unread
 	for name, known := range s.files {
 		if _, there := l.files[name]; there {
 			continue
@@ -281,7 +286,7 @@ func (s *scanner) scan(now time.Time) (bool, error) {
 			known.gone = now
 		}
 		// A file that is still parsed may be this one under another name.
-		if now.Sub(known.gone) < vanish || parsing {
+		if now.Sub(known.gone) < vanish && (!known.deleted || !complete) || parsing {
 			settled = false
 			continue
 		}
@@ -291,6 +296,13 @@ func (s *scanner) scan(now time.Time) (bool, error) {
 	return settled, nil
 }
 
+// noteDeletion handles the name of an event.
+func (s *scanner) noteDeletion(name string) {
+	if path, ok := atomicfile.DeletedFile(name); ok && s.files[path] != nil {
+		s.files[path].deleted = true
+	}
+}
+
 // look reads a file if there is a new version and nobody is writing it.
 func (s *scanner) look(name string, file listed, now time.Time) bool {
 	known, ok := s.files[name]
@@ -298,7 +310,7 @@ func (s *scanner) look(name string, file listed, now time.Time) bool {
 		known = &followed{}
 		s.files[name] = known
 	}
-	known.gone = time.Time{}
+	known.gone, known.deleted = time.Time{}, false
 	if known.objects != nil && !s.take(name, known, 0) {
 		return false
 	}

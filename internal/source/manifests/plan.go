@@ -2,11 +2,13 @@ package manifests
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io/fs"
 	"os"
 	"path/filepath"
 	"strings"
+	"syscall"
 
 	"github.com/rogpeppe/go-internal/diff"
 
@@ -87,7 +89,9 @@ func (p *Plan) Commit(ctx context.Context) error {
 		if e.after != nil {
 			err = os.Rename(staged[i], e.path)
 		} else if err = atomicfile.SyncDir(p.dir); err == nil { // the new file of a moved object must survive a power failure
-			err = os.Remove(e.path)
+			if err = os.Rename(e.path, atomicfile.DeletedName(e.path)); errors.Is(err, syscall.ENAMETOOLONG) {
+				err = os.Remove(e.path)
+			}
 		}
 		if err != nil {
 			return fmt.Errorf("%d of %d files were changed: cannot change %s: %w", i, len(p.edits), e.path, err)
