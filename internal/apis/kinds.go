@@ -1,7 +1,6 @@
 package apis
 
 import (
-	"fmt"
 	"reflect"
 	"slices"
 	"strings"
@@ -104,15 +103,8 @@ func findKind(name string) kind {
 	return kind{}
 }
 
-// KindOf returns the kind of an object that Decode makes, which need not say it itself.
-func KindOf(o runtime.Object) string {
-	for _, k := range kinds() {
-		if reflect.TypeOf(k.object) == reflect.TypeOf(o) {
-			return k.name
-		}
-	}
-	panic(fmt.Sprintf("%T is of no kind that manifests hold", o))
-}
+// KindOf returns the kind of an object from Decode, whose TypeMeta may be empty. Each Go type has the name of its kind.
+func KindOf(o runtime.Object) string { return reflect.TypeOf(o).Elem().Name() }
 
 // VersionOf returns the newest API version of an object that Decode makes.
 func VersionOf(o runtime.Object) string {

@@ -59,6 +59,17 @@ func (s *Store) KeepObjects(kind, source string, objects map[string][]byte) erro
 	return s.changeObjects(kind, source, left, gone)
 }
 
+// UpdateObjects is KeepObjects for a caller that knows the difference: it reads only the objects to put.
+func (s *Store) UpdateObjects(kind, source string, put map[string][]byte, drop []string) error {
+	put = maps.Clone(put)
+	maps.DeleteFunc(put, func(key string, raw []byte) bool {
+		var o Object
+		text, err := s.get(place{bucketObjects, kind, key})
+		return err == nil && json.Unmarshal(text, &o) == nil && o.Origin == source && bytes.Equal(raw, o.Raw)
+	})
+	return s.changeObjects(kind, source, put, drop)
+}
+
 // kindEvent is the kind under which events are kept.
 const kindEvent = "Event"
 

@@ -66,7 +66,7 @@ func (h *Holder) Replace(source string, all ...Object) (changes []Ref) {
 func changed(kind Kind, before, after byKey) []Ref {
 	var refs []Ref
 	for key, o := range after {
-		if old, known := before[key]; !known || !apiequality.Semantic.DeepEqual(old, o) {
+		if old, known := before[key]; !known || old != o && !apiequality.Semantic.DeepEqual(old, o) {
 			refs = append(refs, Ref{kind, key.NamespacedName})
 		}
 	}

@@ -19,14 +19,14 @@ func (s *Store) keepImmutable(set objects.Set) objects.Set {
 		return set // an API server keeps them so, and one that changed was deleted and made anew
 	}
 	set.Problems, set.Objects = slices.Clone(set.Problems), slices.Clone(set.Objects)
-	keepSame(&set, apis.KindConfigMap, s.held.ConfigMap)
-	keepSame(&set, apis.KindSecret, s.held.Secret)
+	keepSame(&set, apis.KindConfigMap, s.held.ConfigMap, s.defaults[set.Source])
+	keepSame(&set, apis.KindSecret, s.held.Secret, s.defaults[set.Source])
 	return set
 }
 
-func keepSame[T objects.Object](set *objects.Set, kind string, held func(pod.ObjectKey) (T, bool)) {
+func keepSame[T objects.Object](set *objects.Set, kind string, held func(pod.ObjectKey) (T, bool), kept map[objects.Object]objects.Object) {
 	for i, o := range set.Objects {
-		if _, is := o.(T); !is {
+		if _, is := o.(T); !is || kept[o] != nil {
 			continue
 		}
 		key := pod.KeyOf(o)

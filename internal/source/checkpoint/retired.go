@@ -54,9 +54,9 @@ func (s *Store) loadRetired() {
 }
 
 // retire keeps the objects in use that a new set no longer has. It must run before the set replaces the previous one.
-func (s *Store) retire(from string, declared map[objects.Ref]bool, used References) (changed []objects.Ref) {
+func (s *Store) retire(from string, declared map[objects.Ref]objects.Object, used References) (changed []objects.Ref) {
 	for ref, owners := range used {
-		if declared[ref] {
+		if declared[ref] != nil {
 			continue
 		}
 		r, known := s.retired[ref]
@@ -73,14 +73,6 @@ func (s *Store) retire(from string, declared map[objects.Ref]bool, used Referenc
 		}
 	}
 	return s.serveRetired()
-}
-
-func refsOf(list []objects.Object) map[objects.Ref]bool {
-	out := map[objects.Ref]bool{}
-	for _, o := range list {
-		out[objects.Ref{Kind: objects.Kind(apis.KindOf(o)), NamespacedName: pod.KeyOf(o)}] = true
-	}
-	return out
 }
 
 // heldFrom returns the object that pods get now, if it came from the source.

@@ -38,6 +38,9 @@ type Store struct {
 	// standalone holds the newest set of each source except the cluster, which binds its own claims.
 	standalone map[string]objects.Set
 	retired    map[objects.Ref]retired
+	// Sources never modify a delivered object, so these find the unchanged ones by their pointers.
+	defaults map[string]map[objects.Object]objects.Object // by source
+	saved    map[bool]savedSet                            // by whether the source is the cluster
 }
 
 // retainedSource is the name under which such claims are held and stored.
@@ -48,6 +51,7 @@ const retainedSource = "StatefulSet"
 func Open(disk *store.Store, held *objects.Holder) *Store {
 	s := &Store{
 		disk: disk, held: held, retained: map[types.NamespacedName]objects.Object{}, standalone: map[string]objects.Set{},
+		defaults: map[string]map[objects.Object]objects.Object{}, saved: map[bool]savedSet{},
 	}
 	var stored []objects.Object
 	for _, kind := range apis.Kinds() {
@@ -184,34 +188,19 @@ func (s *Store) Keep(set objects.Set, last bool, used References) (kept objects.
 	set = s.keepImmutable(set)
 	if set.Source != pod.ClusterSource {
 		s.standalone[set.Source] = set
-		declared := refsOf(set.Objects)
+		declared := byRef(set.Objects)
 		changed = s.retire(set.Source, declared, used)
-		defer s.dropRetired(func(ref objects.Ref) bool { return declared[ref] }) // last, so that pods never miss the object
+		defer s.dropRetired(func(ref objects.Ref) bool { return declared[ref] != nil }) // last, so that pods never miss the object
 	}
 	if set.Source == pod.ClusterSource && len(set.Unknown) > 0 {
 		set.Objects = s.withStored(set.Source, set.Objects)
 	}
-	keep := map[string]map[string][]byte{}
-	for _, kind := range storedKinds() {
-		keep[kind] = map[string][]byte{}
-	}
-	if set.Source == pod.ClusterSource && s.WithholdSecrets {
-		encode(keep, withheld(set.Objects))
-	} else {
-		encode(keep, set.Objects)
-	}
-	encode(keep, set.SidecarSets)
-	encode(keep, set.Workloads)
 	changed = append(changed, s.retain(set.Workloads)...)
-	changed = append(changed, s.held.Replace(set.Source, defaulted(set.Objects)...)...)
+	changed = append(changed, s.held.Replace(set.Source, s.withDefaults(set)...)...)
 	if last {
 		s.held.Replace(storedSource)
 	}
-	for kind, list := range keep {
-		if err := s.disk.Soon().KeepObjects(kindOf(kind, set.Source), set.Source, list); err != nil {
-			klog.ErrorS(err, "Cannot store objects", "kind", kind, "source", set.Source)
-		}
-	}
+	s.save(set)
 	return set, changed
 }
 
@@ -230,10 +219,10 @@ func encode[T objects.Object](into map[string]map[string][]byte, list []T) {
 
 // withStored adds the stored ConfigMaps, Secrets and claims of a source that it did not deliver.
 func (s *Store) withStored(from string, delivered []objects.Object) []objects.Object {
-	has, all := refsOf(delivered), slices.Clone(delivered)
+	has, all := byRef(delivered), slices.Clone(delivered)
 	for _, kind := range []objects.Kind{objects.ConfigMap, objects.Secret, objects.Claim} {
 		all = append(all, load[objects.Object](s.disk, string(kind), func(o store.Object) bool {
-			return o.Origin == from && !has[objects.Ref{Kind: kind, NamespacedName: o.Key}]
+			return o.Origin == from && has[objects.Ref{Kind: kind, NamespacedName: o.Key}] == nil
 		})...)
 	}
 	return all
@@ -250,6 +239,7 @@ func (s *Store) retain(workloads []apps.Object) []objects.Ref {
 	if len(s.retained) == before {
 		return nil
 	}
+	clear(s.saved) // a declared claim may have one of these keys
 	const kind = apis.KindPersistentVolumeClaim
 	all, stored := slices.Collect(maps.Values(s.retained)), map[string]map[string][]byte{kind: {}}
 	encode(stored, all)

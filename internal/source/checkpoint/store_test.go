@@ -2,8 +2,11 @@ package checkpoint
 
 import (
 	"encoding/json"
+	"maps"
+	"math/rand/v2"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -55,6 +58,36 @@ func TestEveryDataKindSurvivesRestartUntilRemoved(t *testing.T) {
 			require.Empty(t, held.List(objects.Kind(kind)))
 			require.Empty(t, restarted.LastGood(nil))
 		})
+	}
+}
+
+// The state file must be the same whether a Store writes differences or compares every object.
+func TestDifferencesGiveTheSameState(t *testing.T) {
+	random := rand.New(rand.NewPCG(1, 2))
+	disk, reference := newDisk(t), newDisk(t)
+	s, kinds := Open(disk, objects.NewHolder()), []string{apis.KindConfigMap, apis.KindService}
+	sources, current := []string{"file", "file", "http", pod.ClusterSource}, map[string]map[int]objects.Object{}
+	for step := range 300 {
+		source, n := sources[random.IntN(len(sources))], random.IntN(6)
+		if current[source] == nil {
+			current[source] = map[int]objects.Object{}
+		}
+		if delete(current[source], n); random.IntN(3) > 0 {
+			o := newObject(kinds[n%2], source)
+			o.SetName(strconv.Itoa(n / 2))
+			o.SetLabels(map[string]string{"version": strconv.Itoa(random.IntN(2))})
+			current[source][n] = o
+		}
+		set := objects.Set{Source: source, Objects: slices.Collect(maps.Values(current[source]))}
+		s.Keep(set, true, nil)
+		Open(reference, objects.NewHolder()).Keep(set, true, nil)
+		for _, kind := range kinds {
+			want, err := reference.Objects(kindOf(kind, source))
+			require.NoError(t, err)
+			got, err := disk.Objects(kindOf(kind, source))
+			require.NoError(t, err)
+			require.Equal(t, want, got, "step %d", step)
+		}
 	}
 }
 
