@@ -105,7 +105,7 @@ func (b *builder) keep(c *corev1.Container, inst pod.Container) {
 		b.probeKill(c, inst, c.LivenessProbe, "liveness")
 	case mine && cr.Probed.Startup == pod.Failed && c.StartupProbe != nil:
 		b.probeKill(c, inst, c.StartupProbe, "startup")
-	case !pod.SameHash(inst.Hash, pod.ContainerHash(c)) && b.swap(c, inst, told):
+	case !pod.SameHash(inst.Hash, pod.ContainerHash(c)) && swap{b, c, inst}.advance():
 	case cr.PostStart.ContainerID == inst.ID && cr.PostStart.Stage == pod.HookFailed:
 		b.stop(inst, grace, fmt.Sprintf("Container %s failed its postStart hook", c.Name))
 	case told:
@@ -257,7 +257,8 @@ func (b *builder) orphans() {
 		case newest.ID != c.ID || (cr.Exit != nil && cr.Exit.Attempt > c.Attempt):
 			b.stop(c, grace, fmt.Sprintf("Container %s has a newer instance", c.Name))
 		default:
-			if next, exists := b.Observed.Successor(c); exists && !b.wantsSuccessor(c, next) {
+			spec, _ := pod.Find(&b.Pod.Spec, c.Name)
+			if next, exists := b.Observed.Successor(c); exists && !(swap{b, spec, c}).wants(next) {
 				b.remove(next, "")
 			}
 		}

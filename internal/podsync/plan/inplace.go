@@ -4,19 +4,18 @@ import (
 	"fmt"
 	"maps"
 
-	corev1 "k8s.io/api/core/v1"
-
 	"nodelet.dev/nodelet/internal/pod"
 )
 
 // leaveService takes a pod with the gate for it out of service, since a container of
 // it is about to be swapped, and reports whether it has been long enough. What stands
 // by was not in service.
-func (b *builder) leaveService(c *corev1.Container) bool {
+func (b swap) leaveService() bool {
+	c := b.c
 	if !pod.HasInPlaceGate(b.Pod) || pod.Standby(b.Pod)[c.Name] {
 		return true
 	}
-	b.keepOutFor(c)
+	b.holdOut()
 	grace := pod.InPlaceGrace(b.Pod)
 	until := b.rec.InPlace.Since.Add(grace)
 	if until.Until(b.Now) <= 0 {
@@ -49,18 +48,20 @@ func (b *builder) returnToService() {
 }
 
 // stayOutOfService keeps a pod out of service from one swap to the next, unless the next container cannot be created.
-func (b *builder) stayOutOfService(c *corev1.Container) {
+func (b swap) stayOutOfService() {
+	c := b.c
 	switch f := b.rec.Container(c.Name).Failure; {
 	case b.rec.InPlace == nil:
 	case f != nil && f.Key == createKey || b.rec.VolumesFailure != nil:
 		b.keepOut(func(name string) bool { return name != c.Name })
 	case !pod.Standby(b.Pod)[c.Name]:
-		b.keepOutFor(c)
+		b.holdOut()
 	}
 }
 
-// keepOutFor adds a container to those for which the pod is out of service.
-func (b *builder) keepOutFor(c *corev1.Container) {
+// holdOut adds the container to those for which the pod is out of service.
+func (b swap) holdOut() {
+	c := b.c
 	u := pod.InPlace{Since: b.Now, Containers: map[string]string{}}
 	if old := b.rec.InPlace; old != nil {
 		u.Since = old.Since
@@ -72,7 +73,8 @@ func (b *builder) keepOutFor(c *corev1.Container) {
 
 // stayInService returns a pod to service if the swap that it left for is obsolete or cannot pull its image.
 // Otherwise a restarted agent is only looking the image up again.
-func (b *builder) stayInService(c *corev1.Container) {
+func (b swap) stayInService() {
+	c := b.c
 	if b.rec.InPlace == nil {
 		return
 	}

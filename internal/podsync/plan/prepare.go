@@ -11,9 +11,10 @@ import (
 
 // prepare creates the successor of a running container, and reports whether that container may be stopped. This takes
 // the creation out of the downtime, and a successor that cannot be created causes none.
-func (b *builder) prepare(c *corev1.Container, inst pod.Container) bool {
+func (b swap) prepare() bool {
+	c, inst := b.c, b.inst
 	if next, exists := b.Observed.Successor(inst); exists {
-		return b.wantsSuccessor(inst, next) // otherwise orphans removes it first
+		return b.wants(next) // otherwise orphans removes it first
 	}
 	if !preparable(&b.Pod.Spec, c) {
 		return true
@@ -42,9 +43,9 @@ func preparable(spec *corev1.PodSpec, c *corev1.Container) bool {
 	return !slices.ContainsFunc(c.VolumeMounts, func(m corev1.VolumeMount) bool { return m.SubPath != "" || m.SubPathExpr != "" })
 }
 
-// wantsSuccessor reports whether a created container is the one that should replace a live one now.
-func (b *builder) wantsSuccessor(inst, next pod.Container) bool {
-	c, kind := pod.Find(&b.Pod.Spec, inst.Name)
+// wants reports whether a created container is the one that should replace a live one now.
+func (b swap) wants(next pod.Container) bool {
+	c, inst, kind := b.c, b.inst, pod.KindOf(&b.Pod.Spec, b.c.Name)
 	if kind != pod.KindNormal && kind != pod.KindSidecar || !preparable(&b.Pod.Spec, c) {
 		return false
 	}

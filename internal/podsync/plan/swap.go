@@ -8,23 +8,32 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// swap replaces a running instance with one from another image, and reports whether the old one is being stopped. Unless
-// told, which means that its stop has begun, it keeps running until the image is pulled, it is its turn, and its successor exists.
-func (b *builder) swap(c *corev1.Container, inst pod.Container, told bool) (stopped bool) {
+// swap plans the in-place replacement of one live container.
+type swap struct {
+	*builder
+	c    *corev1.Container
+	inst pod.Container
+}
+
+// advance takes the next step, and reports whether the old instance is being stopped. Unless its stop has begun, it
+// keeps running until the image is pulled, it is its turn, and its successor exists.
+func (b swap) advance() (stopped bool) {
+	c, inst := b.c, b.inst
+	told := toldToStop(b.rec.Container(c.Name), inst)
 	next, exists := b.Observed.Successor(inst)
-	if prepared := exists && b.wantsSuccessor(inst, next); !prepared && !b.image(c) && !told {
-		b.stayInService(c)
+	if prepared := exists && b.wants(next); !prepared && !b.image(c) && !told {
+		b.stayInService()
 		return false
 	}
 	if first := b.swapsBefore(c); first != "" && !told {
 		b.wait(c.Name, pod.WaitsForSwap, fmt.Sprintf("its image is swapped when container %s is ready with its new one", first))
 		return false
 	}
-	if !told && !b.prepare(c, inst) {
-		b.stayOutOfService(c)
+	if !told && !b.prepare() {
+		b.stayOutOfService()
 		return false
 	}
-	if !b.leaveService(c) && !told {
+	if !b.leaveService() && !told {
 		return false
 	}
 	b.noteSwap(c, inst)

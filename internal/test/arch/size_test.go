@@ -27,7 +27,7 @@ var ceilings = map[string]size{
 	"internal/podmanager.Manager":            {0, 44},
 	"internal/podmanager/sidecarset.decider": {0, 30},
 	"internal/podsync.Syncer":                {0, 41},
-	"internal/podsync/plan.builder":          {0, 112},
+	"internal/podsync/plan.builder":          {0, 110},
 	"internal/podsync/status.generator":      {0, 33},
 	"internal/store.file":                    {16, 0},
 	"internal/telemetry/metrics.Metrics":     {29, 0},
