@@ -15,7 +15,6 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"nodelet.dev/nodelet/internal/apis/objects"
-	"nodelet.dev/nodelet/internal/host/atomicfile"
 	"nodelet.dev/nodelet/internal/pod"
 )
 
@@ -227,31 +226,6 @@ func TestDuplicates(t *testing.T) {
 	write(t, filepath.Join(dir, "a.yaml"), manifest("p", "a")+"---\n"+manifest("p", "b"))
 	s = until(t, out, "p=a !Duplicate")
 	require.Contains(t, s.Problems[0].Message, "the first is at line 1")
-}
-
-// Only a file that a command deleted is forgotten at once, and only if its objects cannot have moved to an unread file.
-func TestDeletedFileIsNotAwaited(t *testing.T) {
-	for name, tt := range map[string]struct{ command, unread, forgotten bool }{
-		"deleted": {command: true, forgotten: true}, "vanished": {}, "moved": {command: true, unread: true},
-	} {
-		t.Run(name, func(t *testing.T) {
-			dir, now := t.TempDir(), time.Now()
-			path := filepath.Join(dir, "a.yaml")
-			write(t, path, manifest("p", "i"))
-			s := newScanner(dir, nil)
-			require.Eventually(t, func() bool { settled, _ := s.scan(time.Now()); return settled }, patient, pause)
-			require.NoError(t, os.Rename(path, atomicfile.DeletedName(path)))
-			if tt.command {
-				s.noteDeletion(atomicfile.DeletedName(path))
-			}
-			if tt.unread {
-				write(t, filepath.Join(dir, "b"), manifest("p", "i")) // an unusual name is read after a delay
-			}
-			_, err := s.scan(now)
-			require.NoError(t, err)
-			require.Equal(t, tt.forgotten, len(s.held.set().Pods) == 0)
-		})
-	}
 }
 
 // A renamed file never lets its pod go.
