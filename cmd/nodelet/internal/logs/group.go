@@ -84,7 +84,8 @@ func (f *follower) update(ctx context.Context, pods []*corev1.Pod, first bool) e
 			before := f.seen[key]
 			seen[key] = before
 			started := status.State.Running != nil || status.State.Terminated != nil || status.LastTerminationState.Terminated != nil
-			if !started || status.ContainerID == before {
+			// A container that is created has its ID before it runs.
+			if !started || status.ContainerID == before || before != "" && status.State.Waiting != nil {
 				continue
 			}
 			seen[key] = status.ContainerID

@@ -49,10 +49,14 @@ func TestPrintSeparatesLogsAndContinuesAfterAFailure(t *testing.T) {
 
 func TestFollowGroupStreamsEachInstanceOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
+		created := newPod("a", "2", "resumed")
+		status := &created.Status.ContainerStatuses[0]
+		status.State = corev1.ContainerState{Waiting: &corev1.ContainerStateWaiting{}}
+		status.LastTerminationState.Terminated = &corev1.ContainerStateTerminated{}
 		steps := []*corev1.Pod{
 			newPod("a", "1", "first"), newPod("a", "1", "first"),
 			newPod("a", "2", ""), newPod("a", "2", "replaced"), newPod("a", "2", "replaced"),
-			newPod("a", "2", "resumed"),
+			created, newPod("a", "2", "resumed"),
 		}
 		var out strings.Builder
 		p := echoPrinter(&out)
