@@ -17,20 +17,20 @@ const readyWait = 5 * time.Minute
 // agent is a node agent under measurement: a program that runs the pods of a
 // directory of manifests.
 type agent struct {
-	subject string
-	dir     string
-	args    []string
-	// tidy says that a removed pod leaves no sandbox behind.
-	tidy    bool
-	files   map[string]string // what it needs, by path below dir
-	probes  string            // of every container, in YAML
-	process *exec.Cmd
+	subject     string
+	dir         string
+	args        []string
+	hostNetwork bool
+	files       map[string]string // what it needs, by path below dir
+	probes      string            // of every container, in YAML
+	process     *exec.Cmd
 }
 
 // newNodelet returns nodelet with a limit of pods that no measurement reaches.
 func newNodelet(bin, dir, endpoint string) *agent {
-	a := &agent{subject: subjectNodelet, dir: dir, tidy: true, files: map[string]string{
-		"config.yaml": "apiVersion: config.nodelet.dev/v1alpha1\nkind: NodeletConfiguration\nmaxPods: 10000\nevictionHard: {}\n",
+	a := &agent{subject: subjectNodelet, dir: dir, files: map[string]string{
+		"config.yaml": "apiVersion: config.nodelet.dev/v1alpha1\nkind: NodeletConfiguration\nmaxPods: 10000\nevictionHard: {}\n" +
+			"enableProfilingHandler: true\n",
 	}}
 	a.args = []string{
 		bin, "run", "--config", a.path("config.yaml"), "--root-dir", a.path("root"), "--run-dir", a.path("run"),
@@ -64,10 +64,11 @@ evictionHard:
   {memory.available: "0%%", nodefs.available: "0%%", imagefs.available: "0%%", nodefs.inodesFree: "0%%", imagefs.inodesFree: "0%%"}
 imageGCHighThresholdPercent: 100
 registryPullQPS: 0
+makeIPTablesUtilChains: false
 `, a.path("manifests"), endpoint, a.path("logs"))}
 	a.args = []string{
 		bin, "--config", a.path("config.yaml"), "--root-dir", a.path("root"), "--cert-dir", a.path("pki"), "--hostname-override",
-		"bench",
+		"bench", "--node-ip", "192.0.2.1", // otherwise each sync waits for a DNS lookup of the node's name
 	}
 	return a
 }
@@ -110,25 +111,26 @@ func (a *agent) stop() error {
 }
 
 // manifest is a pod whose program ends when it is told to.
-func manifest(name string) string {
+func manifest(name string, hostNetwork bool) string {
 	return fmt.Sprintf(`
 apiVersion: v1
 kind: Pod
 metadata: {name: %s, namespace: bench}
 spec:
   terminationGracePeriodSeconds: 2
+  hostNetwork: %t
   containers:
   - name: main
     image: "nodelet.local/busybox:1"
     imagePullPolicy: IfNotPresent
     command: [sh, -c, "trap 'exit 0' TERM; sleep infinity & wait"]
-`, name)
+`, name, hostNetwork)
 }
 
 // apply renames the manifests of pods into place and returns when it began.
 func (a *agent) apply(names ...string) (time.Time, error) {
 	for _, name := range names {
-		if err := os.WriteFile(a.path(name), []byte(manifest(name)+a.probes), 0o600); err != nil {
+		if err := os.WriteFile(a.path(name), []byte(manifest(name, a.hostNetwork)+a.probes), 0o600); err != nil {
 			return time.Time{}, err
 		}
 	}
@@ -142,10 +144,10 @@ func (a *agent) apply(names ...string) (time.Time, error) {
 }
 
 // workloads is a manifest with so many Deployments of so many pods each, and with so many Services for them.
-func workloads(deployments, replicas, services int) string {
+func workloads(deployments, replicas, serviceCount int) string {
 	var out strings.Builder
 	for i := range deployments {
-		_, spec, _ := strings.Cut(manifest("app"), "spec:\n")
+		_, spec, _ := strings.Cut(manifest("app", false), "spec:\n")
 		fmt.Fprintf(&out, `---
 apiVersion: apps/v1
 kind: Deployment
@@ -161,7 +163,13 @@ spec:
 			out.WriteString("    " + line)
 		}
 	}
-	for i := range services {
+	return out.String() + services(serviceCount, deployments)
+}
+
+// services is a manifest with Services that select the Deployments of workloads in turn.
+func services(count, deployments int) string {
+	var out strings.Builder
+	for i := range count {
 		fmt.Fprintf(&out, `---
 apiVersion: v1
 kind: Service
@@ -170,6 +178,21 @@ spec: {selector: {app: app%d}, ports: [{port: 80}]}
 `, i, i%deployments)
 	}
 	return out.String()
+}
+
+// write renames a manifest into place.
+func (a *agent) write(name, text string) error {
+	if err := os.WriteFile(a.path(name), []byte(text), 0o600); err != nil {
+		return err
+	}
+	return os.Rename(a.path(name), a.path("manifests", name+".yaml"))
+}
+
+// command runs a command of nodelet against the agent.
+func (a *agent) command(ctx context.Context, args ...string) ([]byte, error) {
+	cmd := exec.CommandContext(ctx, a.args[0], append(args, "--run-dir", a.path("run"))...) //nolint:gosec // the binary under test
+	cmd.Stderr = os.Stderr
+	return cmd.Output()
 }
 
 // clear removes all manifests and returns when it began.

@@ -10,52 +10,66 @@ import (
 	"nodelet.dev/nodelet/internal/test/controlplane"
 )
 
-// clusterPods is how many pods the cluster has.
 const clusterPods = 50
 
-// cluster has the agent be the only node of a cluster, and measures what it takes to look after the pods of that.
-func (b *bench) cluster(ctx context.Context) (err error) {
+// testCluster is a control plane with the namespace "bench".
+type testCluster struct {
+	*controlplane.ControlPlane
+	node string // kubeconfig of the agent
+}
+
+func startCluster(ctx context.Context, dir string) (c testCluster, err error) {
 	tools, err := controlplane.Find(".")
 	if err != nil {
-		return err
+		return c, err
 	}
-	plane, err := controlplane.Start(ctx, controlplane.Options{Tools: tools, Dir: b.agent.path("controlplane"), Address: "127.0.0.1"})
+	if c.ControlPlane, err = controlplane.Start(ctx, controlplane.Options{Tools: tools, Dir: dir, Address: "127.0.0.1"}); err != nil {
+		return c, err
+	}
+	c.node, err = c.Kubeconfig("system:node:bench", "system:nodes")
+	err = errors.Join(err, c.kubectl(ctx, "", "create", "namespace", "bench"),
+		c.kubectl(ctx, "", "wait", "-n", "bench", "--for=create", "serviceaccount/default"))
+	if err != nil {
+		c.Stop()
+	}
+	return c, err
+}
+
+func (c testCluster) kubectl(ctx context.Context, stdin string, args ...string) error {
+	cmd := c.Kubectl(ctx, args...)
+	cmd.Stdin = strings.NewReader(stdin)
+	if out, err := cmd.CombinedOutput(); err != nil {
+		return fmt.Errorf("kubectl %s: %w: %s", strings.Join(args, " "), err, out)
+	}
+	return nil
+}
+
+// cluster measures the agent as the only node of a cluster.
+func (b *bench) cluster(ctx context.Context) (err error) {
+	plane, err := startCluster(ctx, b.agent.path("controlplane"))
 	if err != nil {
 		return err
 	}
 	defer plane.Stop()
-	kubeconfig, err := plane.Kubeconfig("system:node:bench", "system:nodes")
-	if err != nil {
-		return err
-	}
 	if err := b.agent.stop(); err != nil {
 		return err
 	}
-	// Else it first tells the cluster of the events of all pods that were measured before.
-	if err := os.RemoveAll(b.agent.path("root")); err != nil {
+	// Otherwise it would first send the events of all earlier pods.
+	if err := os.RemoveAll(b.agent.path("root", "state.db")); err != nil {
 		return err
 	}
-	b.agent.args = append(b.agent.args, "--kubeconfig", kubeconfig)
+	b.agent.args = append(b.agent.args, "--kubeconfig", plane.node)
 	if err := b.agent.start(ctx); err != nil {
 		return err
 	}
-	kubectl := func(stdin string, args ...string) error {
-		cmd := plane.Kubectl(ctx, args...)
-		cmd.Stdin = strings.NewReader(stdin)
-		if out, err := cmd.CombinedOutput(); err != nil {
-			return fmt.Errorf("kubectl %s: %w: %s", strings.Join(args, " "), err, out)
-		}
-		return nil
-	}
-	if err := errors.Join(kubectl("", "create", "namespace", "bench"), kubectl(workloads(1, clusterPods, 0), "apply", "-f", "-")); err != nil {
+	if err := plane.kubectl(ctx, workloads(1, clusterPods, 0), "apply", "-f", "-"); err != nil {
 		return err
 	}
 	if err := b.watch(ctx, clusterPods, "Cluster", fmt.Sprintf("%d pods of a cluster", clusterPods)); err != nil {
 		return err
 	}
-	if err := kubectl("", "delete", "namespace", "bench", "--timeout", readyWait.String()); err != nil {
+	if err := plane.kubectl(ctx, "", "delete", "namespace", "bench", "--timeout", readyWait.String()); err != nil {
 		return err
 	}
-	_, err = b.cleared(ctx, pollCoarse)
-	return err
+	return b.clear(ctx)
 }

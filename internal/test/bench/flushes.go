@@ -23,9 +23,6 @@ const settling = 10 * time.Second
 // flushes counts how often nodelet flushes the disk for the start of a pod, and in the
 // minute after that. The runtime's own flushes are not in it.
 func (b *bench) flushes(ctx context.Context) error {
-	if b.agent.subject != subjectNodelet {
-		return nil
-	}
 	time.Sleep(settling)
 	before, err := b.agent.commits(ctx)
 	if err != nil {
@@ -44,12 +41,11 @@ func (b *bench) flushes(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	b.results.add(measure{key: "StartFlushes", title: "flushes of the disk for the start of a pod", unit: unitFlushes, goal: "4"},
+	b.results.add(measure{key: "StartFlushes", title: "disk flushes to start a pod", unit: unitFlushes, goal: "4"},
 		subjectNodelet, flushesOfCommit*(started-before))
-	b.results.add(measure{key: "IdleFlushes", title: "flushes of the disk in an idle minute", unit: unitFlushes, goal: "0"}, subjectNodelet,
+	b.results.add(measure{key: "IdleFlushes", title: "disk flushes in an idle minute", unit: unitFlushes, goal: "0"}, subjectNodelet,
 		flushesOfCommit*(idle-started))
-	_, err = b.cleared(ctx, pollCoarse)
-	return err
+	return b.clear(ctx)
 }
 
 // commits returns how often nodelet has committed to its state file.

@@ -3,7 +3,6 @@ package main
 import (
 	"context"
 	"fmt"
-	"os"
 	"strconv"
 	"time"
 
@@ -62,27 +61,26 @@ spec:
 // a container is stopped, made and started.
 func (b *bench) hot(ctx context.Context) error {
 	m := measure{
-		key: "HotUpgrade", title: "SidecarSet renamed into place to a hot upgrade done", unit: unitTime, goal: "+100 ms",
-		absolute: true,
+		key: "HotUpgrade", title: "SidecarSet written to hot upgrade done", unit: unitTime,
 	}
-	if err := b.write("hot-set", hotSet(hotVersions()[0])); err != nil {
+	if err := b.agent.write("hot-set", hotSet(hotVersions()[0])); err != nil {
 		return err
 	}
-	if err := b.write("hot", hotPod); err != nil {
+	if err := b.agent.write("hot", hotPod); err != nil {
 		return err
 	}
 	if err := b.slotsStarted(ctx, time.Time{}, new(time.Time)); err != nil {
 		return err
 	}
 	time.Sleep(2 * time.Second) // it is to be found ready with what it has
-	for i := range b.o.rounds {
+	for i := range b.o.samples {
 		took, err := b.raw.hot(ctx)
 		if err != nil {
 			return err
 		}
 		b.results.took(m, subjectRaw, took)
 		began := time.Now()
-		if err := b.write("hot-set", hotSet(hotVersions()[(i+1)%2])); err != nil {
+		if err := b.agent.write("hot-set", hotSet(hotVersions()[(i+1)%2])); err != nil {
 			return err
 		}
 		var at time.Time
@@ -91,16 +89,7 @@ func (b *bench) hot(ctx context.Context) error {
 		}
 		b.results.took(m, b.agent.subject, at.Sub(began))
 	}
-	_, err := b.cleared(ctx, pollCoarse)
-	return err
-}
-
-// write renames a manifest into place.
-func (b *bench) write(name, text string) error {
-	if err := os.WriteFile(b.agent.path(name), []byte(text), 0o600); err != nil {
-		return err
-	}
-	return os.Rename(b.agent.path(name), b.agent.path("manifests", name+".yaml"))
+	return b.clear(ctx)
 }
 
 // slotsStarted waits until both slots were started since a moment, and returns when the

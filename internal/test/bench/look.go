@@ -108,3 +108,21 @@ func (r *raw) inspectAll(ctx context.Context) (time.Duration, error) {
 	err = all.Wait()
 	return time.Since(began), err
 }
+
+// startOf returns when the newest container of a pod started.
+func (r *raw) startOf(ctx context.Context, name string) (time.Time, error) {
+	list, err := r.instances(ctx, name)
+	if err != nil {
+		return time.Time{}, err
+	}
+	var at time.Time
+	for _, s := range list {
+		if t := time.Unix(0, s.GetStartedAt()); t.After(at) {
+			at = t
+		}
+	}
+	if at.IsZero() {
+		return at, fmt.Errorf("pod %s has no container", name)
+	}
+	return at, nil
+}

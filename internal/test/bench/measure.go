@@ -3,7 +3,6 @@ package main
 import (
 	"context"
 	"fmt"
-	"os"
 	"strconv"
 	"syscall"
 	"time"
@@ -20,6 +19,9 @@ const (
 // slows down whatever comes next.
 const settles = 8 * time.Second
 
+// burstConcurrency is how many pods the direct calls start at a time. It keeps a small machine busy.
+const burstConcurrency = 8
+
 // running waits until exactly so many pods of the agent run. For many of them it asks the
 // runtime less often: each answer costs it more, and the bare calls ask nothing.
 func (b *bench) running(ctx context.Context, n int) error {
@@ -29,108 +31,110 @@ func (b *bench) running(ctx context.Context, n int) error {
 	})
 }
 
-// cleared removes all pods and waits until they are gone. It returns how long
-// that took.
-func (b *bench) cleared(ctx context.Context, every time.Duration) (time.Duration, error) {
+// gone waits until the runtime has no ready sandbox of the agent, and returns the time since began. That is the end of
+// a deletion for both agents: nodelet then removes the sandboxes at once, and the kubelet within a minute.
+func (b *bench) gone(ctx context.Context, began time.Time, every time.Duration) (took time.Duration, err error) {
+	none := func(ready bool) error {
+		return b.agent.await(ctx, every, func() (bool, error) {
+			left, err := b.raw.left(ctx, ready)
+			return left == 0, err
+		})
+	}
+	err, took = none(true), time.Since(began)
+	if err == nil && b.direct() {
+		err = none(false)
+	}
+	return took, err
+}
+
+// removeAll removes all manifests, and returns how long their pods took to stop.
+func (b *bench) removeAll(ctx context.Context, every time.Duration) (time.Duration, error) {
 	began, err := b.agent.clear()
 	if err != nil {
 		return 0, err
 	}
-	err = b.agent.await(ctx, every, func() (bool, error) {
-		left, err := b.raw.left(ctx, !b.agent.tidy)
-		return left == 0, err
-	})
-	return time.Since(began), err
+	return b.gone(ctx, began, every)
 }
 
-func (b *bench) memoryIdle(ctx context.Context) error {
-	// That a first pod was made and removed says that the agent works.
-	if _, err := b.agent.apply("first"); err != nil {
-		return err
-	}
-	if err := b.running(ctx, 1); err != nil {
-		return err
-	}
-	if _, err := b.cleared(ctx, pollCoarse); err != nil {
-		return err
-	}
+func (b *bench) clear(ctx context.Context) error {
+	_, err := b.removeAll(ctx, pollCoarse)
+	return err
+}
+
+func (b *bench) memoryIdle(context.Context) error {
 	time.Sleep(5 * time.Second) // let it settle
-	return b.footprint("0", "0 pods")
+	return b.footprint("0", "no pods")
 }
 
 func (b *bench) footprint(key, title string) error {
 	resident, anonymous, err := memory(b.agent.pid())
-	goals := map[string][2]string{"0": {"40 MB", "18 MB"}, "100": {"", "30 MB"}, "Cluster": {"99 MB", "38 MB"}}[key]
-	b.results.add(measure{
-		key: "Resident" + key, title: "resident memory with " + title, unit: unitBytes, goal: goals[0],
-	}, b.agent.subject, resident)
-	b.results.add(measure{
-		key: "Anonymous" + key, title: "anonymous memory with " + title, unit: unitBytes, goal: goals[1],
-	}, b.agent.subject, anonymous)
+	b.results.add(measure{key: "Resident" + key, title: "resident memory, " + title, unit: unitBytes}, b.agent.subject, resident)
+	m := measure{key: "Anonymous" + key, title: "anonymous memory, " + title, unit: unitBytes}
+	if key == "50" {
+		m.goal = "0.5 x kubelet"
+	}
+	b.results.add(m, b.agent.subject, anonymous)
 	return err
 }
 
-// single alternates between the two ways of making and removing one pod, so that
-// both meet the same noise.
+// single starts and stops one pod at a time, in turn with the direct calls, so that both meet the same noise.
 func (b *bench) single(ctx context.Context) error {
-	start := measure{key: "Start", title: "manifest renamed into place to container started", unit: unitTime, goal: "+5 %"}
-	remove := measure{key: "Remove", title: "manifest removed to sandbox gone", unit: unitTime, absolute: true}
-	for i := range b.o.rounds {
-		if !b.alone {
-			made, removed, err := b.raw.once(ctx)
+	start := measure{key: "Start", title: "manifest written to container started", unit: unitTime, goal: "1.05 x direct"}
+	remove := measure{key: "Remove", title: "manifest removed to pod stopped", unit: unitTime}
+	command := measure{key: "Delete", title: "the same, nodelet with nodelet delete", unit: unitTime, goal: "1 x kubelet"}
+	for i := range 2 * b.o.samples {
+		stop := []measure{remove, command}[i%2]
+		if b.direct() {
+			started, stopped, err := b.raw.once(ctx)
 			if err != nil {
 				return err
 			}
-			b.results.took(start, subjectRaw, made)
-			b.results.took(remove, subjectRaw, removed)
+			b.results.took(start, subjectRaw, started)
+			b.results.took(stop, subjectRaw, stopped)
 		}
-		name := fmt.Sprintf("single-%d", i)
-		began, err := b.agent.apply(name)
+		started, stopped, err := b.once(ctx, fmt.Sprint("single-", i), b.direct() && stop == command)
 		if err != nil {
 			return err
 		}
-		if err := b.running(ctx, 1); err != nil {
-			return err
-		}
-		at, err := b.startOf(ctx, name)
-		if err != nil {
-			return err
-		}
-		b.results.took(start, b.agent.subject, at.Sub(began))
-		removed, err := b.cleared(ctx, pollFine)
-		if err != nil {
-			return err
-		}
-		b.results.took(remove, b.agent.subject, removed)
+		b.results.took(start, b.agent.subject, started)
+		b.results.took(stop, b.agent.subject, stopped)
 	}
 	return nil
 }
 
-// startOf returns when the newest container of a pod started.
-func (b *bench) startOf(ctx context.Context, name string) (time.Time, error) {
-	list, err := b.raw.instances(ctx, name)
+func (b *bench) once(ctx context.Context, name string, byCommand bool) (started, stopped time.Duration, err error) {
+	time.Sleep(5 * pollCoarse) // for the cleanup of the previous pod
+	began, err := b.agent.apply(name)
 	if err != nil {
-		return time.Time{}, err
+		return 0, 0, err
 	}
-	var at time.Time
-	for _, s := range list {
-		if t := time.Unix(0, s.GetStartedAt()); t.After(at) {
-			at = t
-		}
+	if err := b.running(ctx, 1); err != nil {
+		return 0, 0, err
 	}
-	if at.IsZero() {
-		return at, fmt.Errorf("pod %s has no container", name)
+	at, err := b.raw.startOf(ctx, name)
+	if err != nil {
+		return 0, 0, err
 	}
-	return at, nil
+	time.Sleep(pollCoarse) // the shell must install its trap
+	if !byCommand {
+		stopped, err = b.removeAll(ctx, pollFine)
+		return at.Sub(began), stopped, err
+	}
+	deleted := time.Now()
+	if _, err := b.agent.command(ctx, "delete", "bench/pod/"+name, "--static-pod-path", b.agent.path("manifests")); err != nil {
+		return 0, 0, err
+	}
+	stopped, err = b.gone(ctx, deleted, pollFine)
+	return at.Sub(began), stopped, err
 }
 
 // restart kills containers and measures from the end of one instance to the
 // start of the next. The bare calls wait until the runtime shows the end, which
 // takes it a while, and then create and start.
 func (b *bench) restart(ctx context.Context) error {
-	m := measure{key: "Restart", title: "container exit to its first restart", unit: unitTime, goal: "+20 ms", absolute: true}
-	for i := range b.o.rounds {
-		if !b.alone {
+	m := measure{key: "Restart", title: "container exit to its first restart", unit: unitTime}
+	for i := range b.o.samples {
+		if b.direct() {
 			p, err := b.raw.pod(ctx, b.raw.name())
 			if err != nil {
 				return err
@@ -149,7 +153,7 @@ func (b *bench) restart(ctx context.Context) error {
 			return err
 		}
 		b.results.took(m, b.agent.subject, took)
-		if _, err := b.cleared(ctx, pollCoarse); err != nil {
+		if err := b.clear(ctx); err != nil {
 			return err
 		}
 	}
@@ -171,10 +175,15 @@ func (b *bench) restartOnce(ctx context.Context, name string) (time.Duration, er
 	if err != nil {
 		return 0, err
 	}
+	began := time.Now()
 	if err := syscall.Kill(pid, syscall.SIGKILL); err != nil {
 		return 0, err
 	}
-	var took time.Duration
+	return b.downtime(ctx, name, began)
+}
+
+// downtime waits until the container of a pod has exited since a time and started again, and returns the time between.
+func (b *bench) downtime(ctx context.Context, name string, since time.Time) (took time.Duration, err error) {
 	err = b.agent.await(ctx, pollCoarse, func() (bool, error) {
 		list, err := b.raw.instances(ctx, name)
 		var ended, started int64
@@ -183,50 +192,37 @@ func (b *bench) restartOnce(ctx context.Context, name string) (time.Duration, er
 			started = max(started, s.GetStartedAt())
 		}
 		took = time.Duration(started - ended)
-		return ended > 0 && took > 0, err
+		return ended > since.UnixNano() && took > 0, err
 	})
 	return took, err
 }
 
-// burst compares many pods at once with the bare calls at their best concurrency.
+// burst starts and removes many pods at once.
 func (b *bench) burst(ctx context.Context) error {
-	last := measure{key: fmt.Sprintf("Burst%d", b.o.burst), unit: unitTime, goal: "+5 %"}
-	if !b.alone {
-		if err := b.findConcurrency(ctx); err != nil {
-			return err
-		}
+	n := b.o.burst
+	last := measure{
+		key: fmt.Sprint("Burst", n), title: fmt.Sprintf("%d pods at once, to the last start", n), unit: unitTime, goal: "0.5 x kubelet",
 	}
-	last.title = fmt.Sprintf("burst of %d pods, time to the last start (raw: %d at a time)", b.o.burst, b.concurrency)
-	for range b.o.bursts {
-		if !b.alone {
-			took, err := b.raw.burst(ctx, b.o.burst, b.concurrency)
-			if err != nil {
-				return err
-			}
-			b.results.took(last, subjectRaw, took)
-		}
-		if err := b.burstOnce(ctx, last); err != nil {
-			return err
-		}
-		if _, err := b.cleared(ctx, pollCoarse); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-func (b *bench) findConcurrency(ctx context.Context) error {
-	best := time.Duration(0)
-	for _, n := range []int{4, 6, 8, 16} {
-		took, err := b.raw.burst(ctx, b.o.burst, n)
+	if b.direct() {
+		took, err := b.raw.burst(ctx, n, burstConcurrency)
 		if err != nil {
 			return err
 		}
-		if best == 0 || took < best {
-			best, b.concurrency = took, n
-		}
+		b.results.took(last, subjectRaw, took)
 	}
-	return nil
+	if err := b.burstOnce(ctx, last); err != nil {
+		return err
+	}
+	time.Sleep(5 * time.Second) // let it settle
+	if err := b.footprint(strconv.Itoa(n), fmt.Sprintf("%d pods", n)); err != nil {
+		return err
+	}
+	took, err := b.removeAll(ctx, pollCoarse)
+	b.results.took(measure{
+		key: fmt.Sprint("Remove", n), title: fmt.Sprintf("%d pods removed, to the last stop", n), unit: unitTime,
+		goal: "below the kubelet",
+	}, b.agent.subject, took)
+	return err
 }
 
 func (b *bench) burstOnce(ctx context.Context, last measure) error {
@@ -250,7 +246,7 @@ func (b *bench) burstOnce(ctx context.Context, last measure) error {
 	var starts []float64
 	longest := time.Duration(0)
 	for _, name := range names {
-		at, err := b.startOf(ctx, name)
+		at, err := b.raw.startOf(ctx, name)
 		if err != nil {
 			return err
 		}
@@ -259,7 +255,7 @@ func (b *bench) burstOnce(ctx context.Context, last measure) error {
 	}
 	b.results.took(last, b.agent.subject, longest)
 	b.results.add(measure{key: last.key + "Median", title: "the same, median pod", unit: unitTime}, b.agent.subject, median(starts))
-	b.results.took(measure{key: last.key + "CPU", title: "the same, processor time of the agent", unit: unitTime}, b.agent.subject,
+	b.results.took(measure{key: last.key + "CPU", title: "the same, CPU time of the agent", unit: unitTime}, b.agent.subject,
 		after-before)
 	return nil
 }
@@ -272,25 +268,21 @@ func numbered(name string, n int) []string {
 	return names
 }
 
-// idle watches an agent that has nothing to do but to be there, with half of the
-// pods and with all, and then starts it again.
+// idle watches an agent that has many pods and nothing to do, and then restarts it.
 func (b *bench) idle(ctx context.Context) error {
-	names := numbered("idle", b.o.many)
-	for _, n := range []int{b.o.many / 2, b.o.many} {
-		if _, err := b.agent.apply(names[:n]...); err != nil {
-			return err
-		}
-		if err := b.watch(ctx, n, strconv.Itoa(n), fmt.Sprintf("%d pods", n)); err != nil {
-			return err
-		}
+	n := b.o.many
+	if _, err := b.agent.apply(numbered("idle", n)...); err != nil {
+		return err
 	}
-	if b.agent.subject == subjectNodelet {
+	if err := b.watch(ctx, n, strconv.Itoa(n), fmt.Sprintf("%d pods", n)); err != nil {
+		return err
+	}
+	if b.direct() {
 		if err := b.adoption(ctx); err != nil {
 			return err
 		}
 	}
-	_, err := b.cleared(ctx, pollCoarse)
-	return err
+	return b.clear(ctx)
 }
 
 // watch waits for n pods, and then measures what the agent takes that looks after them.
@@ -310,10 +302,10 @@ func (b *bench) watch(ctx context.Context, n int, key, title string) error {
 		return err
 	}
 	goal := ""
-	if n == 100 {
-		goal = "0.3 %"
+	if key == "100" {
+		goal = "kubelet / 30"
 	}
-	b.results.add(measure{key: "Idle" + key, title: "idle CPU with " + title, unit: unitCPU, goal: goal},
+	b.results.add(measure{key: "Idle" + key, title: "idle CPU, " + title, unit: unitCPU, goal: goal},
 		b.agent.subject, float64(after-before)/float64(watch)*100)
 	return b.footprint(key, title)
 }
@@ -321,27 +313,22 @@ func (b *bench) watch(ctx context.Context, n int, key, title string) error {
 // workloads is idle with the pods of 10 Deployments behind 30 Services.
 func (b *bench) workloads(ctx context.Context) error {
 	const deployments, services = 10, 30
-	text := workloads(deployments, b.o.many/deployments, services)
-	if err := os.WriteFile(b.agent.path("workloads"), []byte(text), 0o600); err != nil {
-		return err
-	}
-	if err := os.Rename(b.agent.path("workloads"), b.agent.path("manifests", "workloads.yaml")); err != nil {
+	if err := b.agent.write("workloads", workloads(deployments, b.o.many/deployments, services)); err != nil {
 		return err
 	}
 	n := b.o.many / deployments * deployments
-	if err := b.watch(ctx, n, "Workloads", fmt.Sprintf("%d pods of %d Deployments, %d Services", n, deployments, services)); err != nil {
+	if err := b.watch(ctx, n, "Workloads", fmt.Sprintf("%d pods behind %d Services", n, services)); err != nil {
 		return err
 	}
-	_, err := b.cleared(ctx, pollCoarse)
-	return err
+	return b.clear(ctx)
 }
 
 // adoption measures from the start of another agent until it shows every pod as
 // running, which the bare calls need a list and an inspection of each for.
 func (b *bench) adoption(ctx context.Context) error {
 	m := measure{
-		key: fmt.Sprintf("Adopt%d", b.o.many), title: fmt.Sprintf("adoption of %d pods after a restart of the agent", b.o.many),
-		unit: unitTime, absolute: true,
+		key: fmt.Sprintf("Adopt%d", b.o.many), title: fmt.Sprintf("adoption of %d pods after a restart", b.o.many),
+		unit: unitTime, goal: "3 x direct",
 	}
 	for range 3 {
 		if err := b.agent.stop(); err != nil {

@@ -32,9 +32,6 @@ func threeProbes() string {
 // calls as often in a second. The runtime in memory is a part of both, and what the
 // agent needs for the pods themselves is not.
 func probed(ctx context.Context, o options, dir string, r *results) (err error) {
-	if o.probed == 0 {
-		return nil
-	}
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return err
 	}

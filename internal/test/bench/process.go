@@ -1,28 +1,21 @@
 package main
 
 import (
-	"bytes"
-	"errors"
 	"fmt"
 	"os"
 	"strconv"
 	"strings"
 	"time"
+
+	"golang.org/x/sys/unix"
 )
 
-// tick is the unit of processor time in /proc.
-const tick = 10 * time.Millisecond
-
-// cpu returns the processor time that a process has used.
+// cpu returns the CPU time that a process has used. The clock is that of clock_getcpuclockid(3): the 10 ms ticks of
+// /proc are too coarse for an idle agent.
 func cpu(pid int) (time.Duration, error) {
-	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
-	if err != nil {
-		return 0, err
-	}
-	f := strings.Fields(string(text[bytes.LastIndexByte(text, ')')+1:]))
-	user, err1 := strconv.Atoi(f[11])
-	system, err2 := strconv.Atoi(f[12])
-	return time.Duration(user+system) * tick, errors.Join(err1, err2)
+	var used unix.Timespec
+	err := unix.ClockGettime(int32(^pid<<3|2), &used) //nolint:gosec // a pid has at most 22 bits
+	return time.Duration(used.Nano()), err
 }
 
 // memory returns the resident and the anonymous memory of a process in bytes.

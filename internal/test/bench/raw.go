@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -10,6 +11,7 @@ import (
 	"syscall"
 	"time"
 
+	"golang.org/x/sync/errgroup"
 	"google.golang.org/grpc"
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
@@ -26,14 +28,15 @@ import (
 // raw makes pods by the bare CRI calls, with the very messages that nodelet
 // sends: what no agent can do without.
 type raw struct {
-	rt     runtimeapi.RuntimeServiceClient
-	images runtimeapi.ImageServiceClient
-	dir    string // for the files that containers mount
-	node   convert.Node
-	serial int
+	rt          runtimeapi.RuntimeServiceClient
+	images      runtimeapi.ImageServiceClient
+	dir         string // for the files that containers mount
+	node        convert.Node
+	serial      int
+	hostNetwork bool
 }
 
-func newRaw(conn *grpc.ClientConn, dir string) (*raw, error) {
+func newRaw(conn *grpc.ClientConn, dir string, hostNetwork bool) (*raw, error) {
 	facts, err := node.Read("")
 	if err != nil {
 		return nil, err
@@ -43,6 +46,7 @@ func newRaw(conn *grpc.ClientConn, dir string) (*raw, error) {
 		return nil, err
 	}
 	r := &raw{rt: runtimeapi.NewRuntimeServiceClient(conn), images: runtimeapi.NewImageServiceClient(conn), dir: dir}
+	r.hostNetwork = hostNetwork
 	r.node = convert.Node{
 		Name: facts.Name, HostIPs: facts.HostIPs, PodLogsDir: dir, ResolvConf: string(resolv), ClusterDomain: "cluster.local",
 		Allocatable: facts.Allocatable, MemoryCapacityBytes: facts.MemoryBytes, MinOOMScoreAdj: facts.MinOOMScoreAdj,
@@ -110,8 +114,8 @@ func (r *raw) pod(ctx context.Context, name string) (rawPod, error) {
 	return p, r.start(ctx, &p)
 }
 
-// start makes an instance of the container and starts it.
-func (r *raw) start(ctx context.Context, p *rawPod) error {
+// create creates an instance of the container.
+func (r *raw) create(ctx context.Context, p *rawPod) error {
 	container, err := r.rt.CreateContainer(ctx, &runtimeapi.CreateContainerRequest{
 		PodSandboxId: p.sandbox, SandboxConfig: p.config,
 		Config: p.main,
@@ -120,6 +124,14 @@ func (r *raw) start(ctx context.Context, p *rawPod) error {
 		return fmt.Errorf("cannot create a container: %w", err)
 	}
 	p.container = container.GetContainerId()
+	return nil
+}
+
+// start creates an instance of the container and starts it.
+func (r *raw) start(ctx context.Context, p *rawPod) error {
+	if err := r.create(ctx, p); err != nil {
+		return err
+	}
 	if _, err := r.rt.StartContainer(ctx, &runtimeapi.StartContainerRequest{ContainerId: p.container}); err != nil {
 		return fmt.Errorf("cannot start a container: %w", err)
 	}
@@ -159,7 +171,7 @@ func (r *raw) restart(ctx context.Context, p *rawPod) (time.Duration, error) {
 // spec is the pod as nodelet has it.
 func (r *raw) spec(name string) (*corev1.Pod, error) {
 	var p corev1.Pod
-	if err := yaml.Unmarshal([]byte(manifest(name)), &p); err != nil {
+	if err := yaml.Unmarshal([]byte(manifest(name, r.hostNetwork)), &p); err != nil {
 		return nil, err
 	}
 	out := apis.Default(&p)
@@ -189,13 +201,21 @@ func (r *raw) started(ctx context.Context, id string) (time.Time, error) {
 	return time.Unix(0, s.GetStatus().GetStartedAt()), nil
 }
 
-// remove ends a pod as an agent does: the container first.
-func (r *raw) remove(ctx context.Context, p rawPod) error {
+// stop stops a pod as an agent does: the container first.
+func (r *raw) stop(ctx context.Context, p rawPod) error {
 	if _, err := r.rt.StopContainer(ctx, &runtimeapi.StopContainerRequest{ContainerId: p.container, Timeout: 2}); err != nil {
 		return fmt.Errorf("cannot stop a container: %w", err)
 	}
 	if _, err := r.rt.StopPodSandbox(ctx, &runtimeapi.StopPodSandboxRequest{PodSandboxId: p.sandbox}); err != nil {
 		return fmt.Errorf("cannot stop a sandbox: %w", err)
+	}
+	return nil
+}
+
+// remove stops a pod and removes it.
+func (r *raw) remove(ctx context.Context, p rawPod) error {
+	if err := r.stop(ctx, p); err != nil {
+		return err
 	}
 	if _, err := r.rt.RemovePodSandbox(ctx, &runtimeapi.RemovePodSandboxRequest{PodSandboxId: p.sandbox}); err != nil {
 		return fmt.Errorf("cannot remove a sandbox: %w", err)
@@ -204,8 +224,8 @@ func (r *raw) remove(ctx context.Context, p rawPod) error {
 	return nil
 }
 
-// once makes one pod and removes it, and returns how long each took.
-func (r *raw) once(ctx context.Context) (made, removed time.Duration, err error) {
+// once starts one pod and stops it, and returns how long each took.
+func (r *raw) once(ctx context.Context) (started, stopped time.Duration, err error) {
 	began := time.Now()
 	p, err := r.pod(ctx, r.name())
 	if err != nil {
@@ -215,9 +235,13 @@ func (r *raw) once(ctx context.Context) (made, removed time.Duration, err error)
 	if err != nil {
 		return 0, 0, err
 	}
-	removing := time.Now()
-	err = r.remove(ctx, p)
-	return at.Sub(began), time.Since(removing), err
+	time.Sleep(pollCoarse) // the shell must install its trap
+	stopping := time.Now()
+	if err := r.stop(ctx, p); err != nil {
+		return 0, 0, err
+	}
+	stopped = time.Since(stopping)
+	return at.Sub(began), stopped, r.remove(ctx, p)
 }
 
 // burst makes n pods with so many in the making at once, and returns the time to
@@ -257,12 +281,22 @@ func (r *raw) burst(ctx context.Context, n, concurrency int) (last time.Duration
 		}
 		last = max(last, at.Sub(began))
 	}
+	var removals errgroup.Group
+	removals.SetLimit(concurrency)
 	for _, p := range pods {
-		if err := r.remove(ctx, p); err != nil {
-			return 0, err
-		}
+		removals.Go(func() error { return r.remove(ctx, p) })
 	}
-	return last, nil
+	return last, removals.Wait()
+}
+
+// sweep removes the sandboxes that a kubelet leaves to its garbage collection.
+func (r *raw) sweep(ctx context.Context) error {
+	list, err := r.rt.ListPodSandbox(ctx, &runtimeapi.ListPodSandboxRequest{})
+	for _, s := range list.GetItems() {
+		_, failure := r.rt.RemovePodSandbox(ctx, &runtimeapi.RemovePodSandboxRequest{PodSandboxId: s.GetId()})
+		err = errors.Join(err, failure)
+	}
+	return err
 }
 
 // pid returns the first process of a container.

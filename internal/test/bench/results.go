@@ -3,16 +3,19 @@ package main
 import (
 	"fmt"
 	"io"
+	"maps"
 	"slices"
-	"strings"
 	"time"
 )
 
 // Who is measured.
 const (
-	subjectRaw     = "raw" // the bare CRI calls
+	subjectRaw     = "direct" // the CRI calls that every agent must make
 	subjectNodelet = "nodelet"
 	subjectKubelet = "kubelet"
+	// The sizes of a node in a measure of growth.
+	subjectUsual   = "usual"
+	subjectTenfold = "tenfold"
 )
 
 // measure is one thing that is measured. Its unit is one that benchstat knows.
@@ -21,8 +24,6 @@ type measure struct {
 	title string
 	unit  string
 	goal  string
-	// absolute compares with raw by the difference instead of the ratio.
-	absolute bool
 }
 
 // Units.
@@ -53,24 +54,25 @@ func (r *results) add(m measure, subject string, value float64) {
 
 func (r *results) took(m measure, subject string, d time.Duration) { r.add(m, subject, float64(d)) }
 
-// table writes the medians, compared with the bare calls.
-func (r *results) table(w io.Writer) {
-	kubelet := false
+// comparison writes nodelet's results beside those of the direct calls and the kubelet.
+func (r *results) comparison(w io.Writer) {
+	fmt.Fprintln(w, "| measure | direct | nodelet | kubelet | nodelet / direct | nodelet / kubelet | goal |\n|---|---|---|---|---|---|---|")
 	for _, m := range r.order {
-		kubelet = kubelet || len(r.values[m.key][subjectKubelet]) > 0
-	}
-	head, rule := "| measure | raw | nodelet | ratio | goal |", "|---|---|---|---|---|"
-	if kubelet {
-		head, rule = head+" kubelet |", rule+"---|"
-	}
-	fmt.Fprintf(w, "%s\n%s\n", head, rule)
-	for _, m := range r.order {
-		raw, ours := r.values[m.key][subjectRaw], r.values[m.key][subjectNodelet]
-		fmt.Fprintf(w, "| %s | %s | %s | %s | %s |", m.title, m.text(raw), m.text(ours), m.compare(ours, raw), m.goal)
-		if kubelet {
-			fmt.Fprintf(w, " %s |", m.text(r.values[m.key][subjectKubelet]))
+		v := r.values[m.key]
+		if direct, ours, kubelet := v[subjectRaw], v[subjectNodelet], v[subjectKubelet]; len(ours) > 0 {
+			fmt.Fprintf(w, "| %s | %s | %s | %s | %s | %s | %s |\n",
+				m.title, m.text(direct), m.text(ours), m.text(kubelet), ratio(ours, direct), ratio(ours, kubelet), m.goal)
 		}
-		fmt.Fprintln(w)
+	}
+}
+
+// growth writes the cost of one change at two sizes.
+func (r *results) growth(w io.Writer) {
+	fmt.Fprintln(w, "\n| CPU time of one label change with | usual | tenfold | ratio |\n|---|---|---|---|")
+	for _, m := range r.order {
+		if usual, tenfold := r.values[m.key][subjectUsual], r.values[m.key][subjectTenfold]; len(usual) > 0 {
+			fmt.Fprintf(w, "| %s | %s | %s | %s |\n", m.title, m.text(usual), m.text(tenfold), ratio(tenfold, usual))
+		}
 	}
 }
 
@@ -78,7 +80,7 @@ func (r *results) table(w io.Writer) {
 func (r *results) samples(w io.Writer) {
 	fmt.Fprintln(w)
 	for _, m := range r.order {
-		for _, subject := range []string{subjectRaw, subjectNodelet, subjectKubelet} {
+		for _, subject := range slices.Sorted(maps.Keys(r.values[m.key])) {
 			for _, v := range r.values[m.key][subject] {
 				fmt.Fprintf(w, "Benchmark%s/%s 1 %.6g %s\n", m.key, subject, v, m.unit)
 			}
@@ -91,37 +93,43 @@ func median(samples []float64) float64 {
 	return sorted[len(sorted)/2]
 }
 
-// text is the median as people read it; nothing when there is none.
+// text returns the median and the range of the samples.
 func (m measure) text(samples []float64) string {
 	if len(samples) == 0 {
 		return ""
 	}
 	v := median(samples)
+	scale, unit := 1.0, m.unit
 	switch {
 	case m.unit == unitTime && v < 1e6:
-		return fmt.Sprintf("%.0f µs", v/1e3)
-	case m.unit == unitTime && v < 1e7:
-		return fmt.Sprintf("%.1f ms", v/1e6)
+		scale, unit = 1e3, "µs"
+	case m.unit == unitTime && v < 1e9:
+		scale, unit = 1e6, "ms"
 	case m.unit == unitTime:
-		return fmt.Sprintf("%.0f ms", v/1e6)
+		scale, unit = 1e9, "s"
 	case m.unit == unitBytes && v < 1<<20:
-		return fmt.Sprintf("%.1f kB", v/1024)
+		scale, unit = 1<<10, "kB"
 	case m.unit == unitBytes:
-		return fmt.Sprintf("%.1f MB", v/(1<<20))
+		scale, unit = 1<<20, "MB"
 	case m.unit == unitFlushes:
 		return fmt.Sprintf("%.0f", v)
 	case m.unit == unitCPU:
-		return fmt.Sprintf("%.2f %% of a core", v)
+		unit = "%"
 	}
-	return strings.TrimSpace(fmt.Sprintf("%.0f %s", v, m.unit))
+	digits := 0
+	for limit := 10.0; v/scale < limit && digits < 2; limit /= 10 {
+		digits++
+	}
+	text := fmt.Sprintf("%.*f %s", digits, v/scale, unit)
+	if len(samples) > 1 {
+		text += fmt.Sprintf(" (%.*f-%.*f)", digits, slices.Min(samples)/scale, digits, slices.Max(samples)/scale)
+	}
+	return text
 }
 
-func (m measure) compare(ours, raw []float64) string {
-	if len(ours) == 0 || len(raw) == 0 {
+func ratio(a, b []float64) string {
+	if len(a) == 0 || len(b) == 0 {
 		return ""
 	}
-	if m.absolute {
-		return fmt.Sprintf("%+.0f ms", (median(ours)-median(raw))/1e6)
-	}
-	return fmt.Sprintf("%+.1f %%", (median(ours)/median(raw)-1)*100)
+	return fmt.Sprintf("%.3g", median(a)/median(b))
 }

@@ -2,9 +2,7 @@ package main
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"os"
 	"os/exec"
 	"path/filepath"
 	"strconv"
@@ -39,26 +37,15 @@ func scale(ctx context.Context, o options, dir string, r *results) error {
 }
 
 func scaleTo(ctx context.Context, o options, dir string, n int, r *results) error {
-	if err := os.MkdirAll(dir, 0o700); err != nil {
-		return err
-	}
-	cri := fakecri.New(fakecri.Options{PullAny: true, JournalSize: 1000})
-	defer cri.Close()
-	socket := filepath.Join(dir, "cri.sock")
-	if err := cri.Listen(socket); err != nil {
-		return err
-	}
-	s := &scaled{n: n, cri: cri, agent: newNodelet(o.nodelet, filepath.Join(dir, "n"), "unix://"+socket), results: r}
-	if err := s.agent.start(ctx); err != nil {
-		return err
-	}
-	var err error
-	for _, step := range []func(context.Context) error{s.fill, s.exits, s.rest} {
-		if err == nil {
-			err = step(ctx)
+	return onFakeNode(ctx, o, dir, nil, func(node fakeNode) error {
+		s := &scaled{n: n, cri: node.cri, agent: node.agent, results: r}
+		for _, step := range []func(context.Context) error{s.fill, s.exits, s.rest} {
+			if err := step(ctx); err != nil {
+				return err
+			}
 		}
-	}
-	return errors.Join(err, s.agent.stop())
+		return nil
+	})
 }
 
 // scaled is a node with many pods.
@@ -166,10 +153,7 @@ func (s *scaled) rest(context.Context) error {
 }
 
 // simulate lets the simulator play histories and takes over its speed.
-func simulate(ctx context.Context, o options, r *results) error {
-	if o.sim == 0 {
-		return nil
-	}
+func simulate(ctx context.Context, o options, _ string, r *results) error {
 	//nolint:gosec // the number is the user's
 	out, err := exec.CommandContext(ctx, "go", "test", "./internal/test/sim", "-run", "^$", "-bench", "^BenchmarkSimulator$", "-benchtime",
 		fmt.Sprintf("%dx", o.sim)).CombinedOutput()

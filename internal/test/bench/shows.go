@@ -31,17 +31,24 @@ func (a *agent) ask(ctx context.Context, path string, read func(io.Reader) error
 
 // shows waits until nodelet itself shows so many ready pods.
 func (a *agent) shows(ctx context.Context, n int) error {
+	return a.showsPods(ctx, n, func(p *corev1.Pod) bool {
+		return p.Status.Phase == corev1.PodRunning && len(p.Status.ContainerStatuses) > 0 && p.Status.ContainerStatuses[0].Ready
+	})
+}
+
+// showsPods waits until nodelet shows so many matching pods.
+func (a *agent) showsPods(ctx context.Context, n int, match func(*corev1.Pod) bool) error {
 	return a.await(ctx, 5*pollFine, func() (bool, error) {
 		var list corev1.PodList
 		if a.ask(ctx, "/pods", func(r io.Reader) error { return json.NewDecoder(r).Decode(&list) }) != nil {
 			return false, ctx.Err() // not there yet
 		}
-		ready := 0
+		found := 0
 		for i := range list.Items {
-			if st := list.Items[i].Status; st.Phase == corev1.PodRunning && len(st.ContainerStatuses) > 0 && st.ContainerStatuses[0].Ready {
-				ready++
+			if match(&list.Items[i]) {
+				found++
 			}
 		}
-		return ready == n, nil
+		return found == n, nil
 	})
 }

@@ -1,0 +1,247 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/client-go/rest"
+	"k8s.io/client-go/tools/clientcmd"
+	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
+
+	"nodelet.dev/nodelet/runtime/fakecri"
+)
+
+const (
+	changes = 20
+	// changeInterval keeps the agent from handling two changes together.
+	changeInterval = 400 * time.Millisecond
+)
+
+// fakeNode is nodelet on a runtime in memory.
+type fakeNode struct {
+	*agent
+	cri *fakecri.Server
+}
+
+// onFakeNode runs a measurement. prepare, if not nil, precedes the start of the agent.
+func onFakeNode(ctx context.Context, o options, dir string, prepare, measure func(fakeNode) error) error {
+	socket := filepath.Join(dir, "cri.sock")
+	cri := fakecri.New(fakecri.Options{PullAny: true, JournalSize: 1000})
+	n := fakeNode{newNodelet(o.nodelet, filepath.Join(dir, "n"), "unix://"+socket), cri}
+	defer n.cri.Close()
+	err := errors.Join(os.MkdirAll(n.path("manifests"), 0o700), n.cri.Listen(socket))
+	if err == nil && prepare != nil {
+		err = prepare(n)
+	}
+	if err == nil {
+		err = n.start(ctx)
+	}
+	if err != nil {
+		return err
+	}
+	return errors.Join(measure(n), n.stop())
+}
+
+// growth runs a measurement at the usual size and at ten times that.
+type growth struct {
+	key, what string
+	usual     int
+}
+
+func (g growth) run(dir string, r *results, cost func(dir string, size int) (time.Duration, error)) error {
+	m := measure{key: "Change" + g.key, title: fmt.Sprintf("%d or %d %s", g.usual, 10*g.usual, g.what), unit: unitTime}
+	for subject, size := range map[string]int{subjectUsual: g.usual, subjectTenfold: 10 * g.usual} {
+		fmt.Fprintf(os.Stderr, "one change with %d %s\n", size, g.what)
+		took, err := cost(filepath.Join(dir, fmt.Sprint(g.key, size)), size)
+		if err != nil {
+			return fmt.Errorf("with %d %s: %w", size, g.what, err)
+		}
+		r.took(m, subject, took)
+	}
+	return nil
+}
+
+// changeCost returns the agent's CPU time for changing one label of the pod "changed", among so many ready pods.
+func (n fakeNode) changeCost(ctx context.Context, o options, pods int, setLabel func(value string) error) (time.Duration, error) {
+	if err := n.shows(ctx, pods); err != nil {
+		return 0, err
+	}
+	time.Sleep(5 * time.Second) // for deferred writes
+	profiled := make(chan error, 1)
+	go func() {
+		profiled <- n.profile(ctx, o, fmt.Sprint("profile?seconds=", int(changes*changeInterval/time.Second)))
+	}()
+	before, err := cpu(n.pid())
+	for i := 0; i < changes && err == nil; i++ {
+		err = setLabel(fmt.Sprint("v", i))
+		time.Sleep(changeInterval)
+	}
+	after, cpuErr := cpu(n.pid())
+	if err := errors.Join(err, cpuErr, <-profiled); err != nil {
+		return 0, err
+	}
+	return (after - before) / changes, n.showsPods(ctx, 1, func(p *corev1.Pod) bool { return p.Labels["step"] == fmt.Sprint("v", changes-1) })
+}
+
+// profile saves a profile if they are wanted. Profiling adds to the measured cost.
+func (n fakeNode) profile(ctx context.Context, o options, query string) error {
+	if o.profiles == "" {
+		return nil
+	}
+	return n.ask(ctx, "/debug/pprof/"+query, func(r io.Reader) error {
+		data, err := io.ReadAll(r)
+		return errors.Join(err, os.WriteFile(filepath.Join(o.profiles, filepath.Base(filepath.Dir(n.dir))+".pprof"), data, 0o600))
+	})
+}
+
+func labelled(value string) string {
+	return strings.Replace(manifest("changed", false), "namespace: bench", "namespace: bench, labels: {step: "+value+"}", 1)
+}
+
+// standaloneCost is changeCost for a node that has these files too. around, if not nil, wraps the measurement.
+func standaloneCost(
+	ctx context.Context, o options, dir string, files map[string]string, pods int, around func(fakeNode, func() error) error,
+) (cost time.Duration, err error) {
+	files["changed"] = labelled("first")
+	err = onFakeNode(ctx, o, dir, func(n fakeNode) (err error) {
+		for name, text := range files {
+			err = errors.Join(err, n.write(name, text))
+		}
+		return err
+	}, func(n fakeNode) error {
+		measure := func() (err error) {
+			cost, err = n.changeCost(ctx, o, pods+1, func(value string) error { return n.write("changed", labelled(value)) })
+			return err
+		}
+		if around != nil {
+			return around(n, measure)
+		}
+		return measure()
+	})
+	return cost, err
+}
+
+func changeWithPods(ctx context.Context, o options, dir string, r *results) error {
+	return growth{"Pods", "pods of Deployments", 100}.run(dir, r, func(dir string, size int) (time.Duration, error) {
+		return standaloneCost(ctx, o, dir, map[string]string{"workloads": workloads(size/10, 10, 0)}, size, nil)
+	})
+}
+
+func changeWithFiles(ctx context.Context, o options, dir string, r *results) error {
+	return growth{"Files", "files with a ConfigMap each", 100}.run(dir, r, func(dir string, size int) (time.Duration, error) {
+		files := map[string]string{}
+		for _, name := range numbered("settings", size) {
+			files[name] = fmt.Sprintf("apiVersion: v1\nkind: ConfigMap\nmetadata: {name: %s}\ndata: {text: %s}\n", name, strings.Repeat("x", 1000))
+		}
+		return standaloneCost(ctx, o, dir, files, 0, nil)
+	})
+}
+
+func changeWithWatchers(ctx context.Context, o options, dir string, r *results) error {
+	const pods = 100
+	return growth{"Watchers", "watches of 100 pods", 10}.run(dir, r, func(dir string, size int) (time.Duration, error) {
+		files := map[string]string{"workloads": workloads(pods/10, 10, 0)}
+		return standaloneCost(ctx, o, dir, files, pods, func(n fakeNode, measure func() error) error {
+			var readers sync.WaitGroup
+			defer readers.Wait()
+			ctx, cancel := context.WithCancel(ctx)
+			defer cancel()
+			if err := errors.Join(n.shows(ctx, pods+1), n.watchPods(ctx, size, &readers)); err != nil {
+				return err
+			}
+			return measure()
+		})
+	})
+}
+
+// watchPods opens watches on the read-only Kubernetes API, and reads them until ctx is done.
+func (n fakeNode) watchPods(ctx context.Context, count int, readers *sync.WaitGroup) error {
+	kubeconfig, err := n.command(ctx, "kubeconfig")
+	if err != nil {
+		return err
+	}
+	config, err := clientcmd.RESTConfigFromKubeConfig(kubeconfig)
+	if err != nil {
+		return err
+	}
+	client, err := rest.HTTPClientFor(config)
+	if err != nil {
+		return err
+	}
+	for range count {
+		request, err := http.NewRequestWithContext(ctx, http.MethodGet, config.Host+"/api/v1/pods?watch=true", http.NoBody)
+		if err != nil {
+			return err
+		}
+		answer, err := client.Do(request)
+		if err != nil {
+			return err
+		}
+		readers.Go(func() { _, _ = io.Copy(io.Discard, answer.Body); _ = answer.Body.Close() })
+		if answer.StatusCode != http.StatusOK {
+			return fmt.Errorf("cannot watch pods: %s", answer.Status)
+		}
+	}
+	return nil
+}
+
+func changeWithServices(ctx context.Context, o options, dir string, r *results) error {
+	return growth{"Services", "Services of a cluster", 200}.run(dir, r, func(dir string, size int) (cost time.Duration, err error) {
+		plane, err := startCluster(ctx, filepath.Join(dir, "controlplane"))
+		if err != nil {
+			return 0, err
+		}
+		defer plane.Stop()
+		err = onFakeNode(ctx, o, dir, func(n fakeNode) error {
+			n.args = append(n.args, "--kubeconfig", plane.node)
+			return plane.kubectl(ctx, services(size, 1)+"---\n"+labelled("first"), "create", "-f", "-")
+		}, func(n fakeNode) (err error) {
+			cost, err = n.changeCost(ctx, o, 1, func(value string) error {
+				return plane.kubectl(ctx, "", "label", "-n", "bench", "--overwrite", "pod/changed", "step="+value)
+			})
+			return err
+		})
+		return cost, err
+	})
+}
+
+// job measures the memory that a finished Job keeps.
+func job(ctx context.Context, o options, dir string, r *results) error {
+	const completions = 500
+	return onFakeNode(ctx, o, filepath.Join(dir, "Job"), nil, func(n fakeNode) error {
+		footprint := func(key, title string) error {
+			time.Sleep(10 * time.Second) // for deferred writes
+			_, anonymous, err := memory(n.pid())
+			r.add(measure{key: key, title: title, unit: unitBytes}, subjectNodelet, anonymous)
+			return err
+		}
+		if err := errors.Join(n.shows(ctx, 0), footprint("JobBefore", "anonymous memory before a Job")); err != nil {
+			return err
+		}
+		if err := n.write("job", fmt.Sprintf(`{apiVersion: batch/v1, kind: Job, metadata: {name: job}, spec: {completions: %d, parallelism: 10,
+  template: {spec: {restartPolicy: Never, containers: [{name: main, image: "app:1"}]}}}}`, completions)); err != nil {
+			return err
+		}
+		done := 0
+		if err := n.await(ctx, pollEach, func() (_ bool, err error) {
+			for _, c := range n.cri.Snapshot().Containers {
+				if c.State == runtimeapi.ContainerState_CONTAINER_RUNNING {
+					done, err = done+1, errors.Join(err, n.cri.Exit(c.ID, 0, "Completed"))
+				}
+			}
+			return done >= completions, err
+		}); err != nil {
+			return err
+		}
+		return errors.Join(footprint("JobAfter", fmt.Sprintf("the same, after its %d completions", completions)), n.profile(ctx, o, "heap?gc=1"))
+	})
+}

@@ -1,0 +1,43 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	goruntime "runtime"
+	"strings"
+	"syscall"
+
+	"nodelet.dev/nodelet/internal/test/testenv"
+)
+
+// isolate restarts the program in its own network and mount namespaces. The agents change the firewall, and a kubelet
+// also writes kernel settings and fixed paths.
+func isolate(ctx context.Context) error {
+	const variable = "NODELET_BENCH_ISOLATED"
+	if os.Getenv(variable) == "" {
+		goruntime.LockOSThread() // the new process has the namespaces of this thread
+		err := syscall.Unshare(syscall.CLONE_NEWNET | syscall.CLONE_NEWNS)
+		if err == nil {
+			err = syscall.Exec("/proc/self/exe", os.Args, append(os.Environ(), variable+"=1")) //nolint:gosec // this program
+		}
+		return fmt.Errorf("cannot create namespaces, which needs root: %w", err)
+	}
+	if err := syscall.Mount("", "/", "", syscall.MS_REC|syscall.MS_PRIVATE, ""); err != nil {
+		return fmt.Errorf("cannot make the mounts private: %w", err)
+	}
+	errs := []error{testenv.SetUpOwnNetwork(ctx)}
+	for _, dir := range []string{"/var/lib", "/var/log"} {
+		errs = append(errs, syscall.Mount("tmpfs", dir, "tmpfs", 0, "size=64m"))
+	}
+	for _, name := range []string{
+		"vm/overcommit_memory", "vm/panic_on_oom", "kernel/panic", "kernel/panic_on_oops",
+		"kernel/keys/root_maxkeys", "kernel/keys/root_maxbytes",
+	} {
+		value, err := os.ReadFile("/proc/sys/" + name)
+		mask := "/var/lib/" + strings.ReplaceAll(name, "/", ".")
+		errs = append(errs, err, os.WriteFile(mask, value, 0o600), syscall.Mount(mask, "/proc/sys/"+name, "", syscall.MS_BIND, ""))
+	}
+	return errors.Join(errs...)
+}
