@@ -60,6 +60,7 @@ N       ?= 200
 HALF    ?=
 SEED    ?= 0
 FUZZTIME ?= 30s
+SOAK    ?= 30m
 
 ## First steps
 
@@ -276,14 +277,19 @@ sim: ## run the simulator, with and without SidecarSets: N seeds starting at SEE
 kill: deps containerd ## kill the agent at random times, N runs on each containerd
 	go test -count=1 -timeout 80m ./cmd/nodelet/e2e -run '^TestRealKillAtAnyTime$$' -kill.n=$(N)
 
+soak: deps containerd controlplane ## check that SOAK of updates, Jobs, exec, DNS and watches leaks nothing, as root
+	E2E_SOAK=$(SOAK) go test -count=1 -v -timeout 0 ./cmd/nodelet/e2e -run '^TestSoak$$'
+
 fuzz: ## fuzz the parsers and the planner, FUZZTIME each
 	@for target in $$(grep -rlE '^func Fuzz' --include='*_test.go' . | xargs grep -HoE '^func Fuzz[A-Za-z0-9]+' | sed -E 's|/[^/]*:func |:|'); do \
 		dir="$${target%%:*}"; name="$${target##*:}"; echo "== $$dir $$name"; \
 		go test "$$dir" -run '^$$' -fuzz "^$$name$$" -fuzztime $(FUZZTIME); \
 	done
 
-bench: deps containerd controlplane build ## compare nodelet with direct CRI calls; needs an idle machine
-	go run ./internal/test/bench -nodelet $(BIN)/nodelet
+# The benchmark has no network, so the simulator's modules are downloaded first.
+bench: deps containerd controlplane $(KUBEADM_DIR)/bin/helm build ## compare nodelet with the kubelet in the stages that match RUN, as root
+	go list -deps -test ./internal/test/sim > /dev/null
+	go run ./internal/test/bench -nodelet $(BIN)/nodelet -kubelet $(KUBEADM_DIR)/bin/kubelet -run '$(RUN)'
 
 golden: ## rewrite the transcripts
 	go test ./internal/podsync/plan -count=1 -args -rewrite
@@ -351,4 +357,4 @@ $(TOOLS)/nfpm:
 help: ## list the targets
 	@awk 'BEGIN {FS = ":.*## "} /^## / {sub(/^## /, ""); printf "\n%s\n", $$0} /^[a-z-]+:.*## / {printf "  %-16s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
 
-.PHONY: demo demo-down demo-hot test build docs tree install uninstall package packages test-packages test-go-install check fmt vet lint arch compat surface api-baseline deadcode lean test-unit test-race test-real test-cluster test-openkruise test-kubeadm suite test-conformance test-storage test-clients test-prometheus test-vm test-vm-nfs test-vm-kubeadm sim kill bench fuzz golden deps tools containerd controlplane help
+.PHONY: demo demo-down demo-hot test build docs tree install uninstall package packages test-packages test-go-install check fmt vet lint arch compat surface api-baseline deadcode lean test-unit test-race test-real test-cluster test-openkruise test-kubeadm suite test-conformance test-storage test-clients test-prometheus test-vm test-vm-nfs test-vm-kubeadm sim kill soak bench fuzz golden deps tools containerd controlplane help
