@@ -75,7 +75,7 @@ func recordContainer(cr pod.ContainerRecord, name string, in Input) pod.Containe
 			}
 		case pod.StateCreated:
 			// It was made before the disk took how the one before it ended.
-			if before, ended := lastEnded(in.Observed, name); ended && !interrupted(cr, before) {
+			if before := lastStarted(in.Observed, name); before.State == pod.StateExited && !interrupted(cr, before) {
 				cr = recordExit(cr, exitOf(before, in.Now))
 			}
 		case pod.StateUnknown:
@@ -89,15 +89,14 @@ func recordContainer(cr pod.ContainerRecord, name string, in Input) pod.Containe
 	return cr
 }
 
-// lastEnded returns the newest instance of a container that is not merely created, if that
-// has ended.
-func lastEnded(o pod.Observation, name string) (c pod.Container, ended bool) {
+// lastStarted returns the newest instance of a container that is not merely created.
+func lastStarted(o pod.Observation, name string) pod.Container {
 	for _, c := range o.Containers {
 		if c.Name == name && c.State != pod.StateCreated {
-			return c, c.State == pod.StateExited
+			return c
 		}
 	}
-	return pod.Container{}, false
+	return pod.Container{}
 }
 
 func recordRunning(cr pod.ContainerRecord, c pod.Container) pod.ContainerRecord {

@@ -2,7 +2,6 @@ package plan
 
 import (
 	"slices"
-	"strings"
 
 	corev1 "k8s.io/api/core/v1"
 
@@ -12,10 +11,7 @@ import (
 // prepare creates the successor of a running container, and reports whether that container may be stopped. This takes
 // the creation out of the downtime, and a successor that cannot be created causes none.
 func (b swap) prepare() bool {
-	c, inst := b.c, b.inst
-	if next, exists := b.Observed.Successor(inst); exists {
-		return b.wants(next) // otherwise orphans removes it first
-	}
+	c := b.c
 	if !preparable(&b.Pod.Spec, c) {
 		return true
 	}
@@ -35,7 +31,7 @@ func preparable(spec *corev1.PodSpec, c *corev1.Container) bool {
 	}
 	// Creation calls the PreStartContainer of a device plug-in, which may reset the device.
 	for name := range c.Resources.Limits {
-		if strings.Contains(string(name), "/") {
+		if pod.ExtendedResource(name) {
 			return false
 		}
 	}

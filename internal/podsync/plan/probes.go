@@ -12,7 +12,7 @@ import (
 // in. It ignores results about an instance whose successor has started (INV-10).
 func Probed(rec pod.Record, o pod.Observation, v pod.ProbeResults) pod.Record {
 	about, ok := o.ByID(v.ContainerID)
-	if newest, _ := lastEnded(o, about.Name); !ok || newest.ID != about.ID {
+	if !ok || lastStarted(o, about.Name).ID != about.ID {
 		return rec
 	}
 	cr := rec.Container(about.Name)

@@ -21,7 +21,8 @@ func (b swap) advance() (stopped bool) {
 	c, inst := b.c, b.inst
 	told := toldToStop(b.rec.Container(c.Name), inst)
 	next, exists := b.Observed.Successor(inst)
-	if prepared := exists && b.wants(next); !prepared && !b.image(c) && !told {
+	prepared := exists && b.wants(next)
+	if !prepared && !b.image(c) && !told {
 		b.stayInService()
 		return false
 	}
@@ -29,7 +30,7 @@ func (b swap) advance() (stopped bool) {
 		b.wait(c.Name, pod.WaitsForSwap, fmt.Sprintf("its image is swapped when container %s is ready with its new one", first))
 		return false
 	}
-	if !told && !b.prepare() {
+	if !told && !prepared && (exists || !b.prepare()) { // orphans first removes an obsolete successor
 		b.stayOutOfService()
 		return false
 	}
