@@ -125,9 +125,7 @@ func (m *Manager) deleteOrphans() {
 	for _, uid := range slices.Sorted(maps.Keys(m.pods.orphans)) {
 		id, ok := m.pods.orphans[uid].Identity()
 		p := identityPod(id)
-		key := pod.ScopedKey(p)
-		adoptable := ok && !m.pods.superseded(key) && (m.sources.wants(p) || m.pods.awaitsAdoption(key))
-		if m.sources.decided(p) && !adoptable {
+		if m.sources.decided(p) && (!ok || !m.pods.adoptable(pod.ScopedKey(p), m.sources.wants(p))) {
 			m.deleteOrphan(uid)
 		}
 	}

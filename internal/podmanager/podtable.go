@@ -269,16 +269,14 @@ func (t *podTable) orphansOf(key pod.ObjectKey) []types.UID {
 	return uids
 }
 
-// superseded reports whether a name has a live instance, so that an orphan of that name is a second copy (INV-4).
-func (t *podTable) superseded(key pod.ObjectKey) bool {
-	c := t.activeAt(key)
-	return c != nil && !c.deleting
-}
-
-// awaitsAdoption reports whether an orphan of this name may be adopted once the previous instance has terminated.
-func (t *podTable) awaitsAdoption(key pod.ObjectKey) bool {
+// adoptable reports whether an orphan of this name may be adopted later. declared says whether its source has the name.
+// Beside a live instance, an orphan is a second copy (INV-4).
+func (t *podTable) adoptable(key pod.ObjectKey, declared bool) bool {
 	e := t.entries[key]
-	return e != nil && e.desired != nil && (e.active == nil || e.active.deleting)
+	if e == nil {
+		return declared
+	}
+	return (declared || e.desired != nil) && (e.active == nil || e.active.deleting)
 }
 
 func sortedKeys[V any](of map[pod.ObjectKey]V) []pod.ObjectKey {
