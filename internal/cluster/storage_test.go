@@ -32,6 +32,7 @@ func TestStorageDistinguishesOutagesFromAnswers(t *testing.T) {
 			_, err := storage.Secret(s.Context(), key)
 			require.Error(s, err)
 			require.Equal(s, offline, errors.Is(err, csi.ErrOffline), "%+v: %v", fault, err)
+			require.ErrorContains(s, err, "cannot read Secret "+key.String())
 			heal()
 		}
 	})

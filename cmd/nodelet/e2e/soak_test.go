@@ -22,7 +22,8 @@ import (
 // soakManifest changes the image of a Deployment in each cycle, and replaces its pods in every third. The other
 // objects get new names, so that anything kept by name accumulates.
 func soakManifest(cycle int) string {
-	const spec = `terminationGracePeriodSeconds: 1, volumes: [{name: settings, configMap: {name: %s}}, {name: tmp, emptyDir: {medium: Memory}}],
+	const spec = `terminationGracePeriodSeconds: 1,
+  volumes: [{name: settings, configMap: {name: %s}}, {name: tmp, emptyDir: {medium: Memory}}],
   containers: [{name: main, image: %q, command: [sh, -c, "trap exit TERM; echo up; sleep 9999 & wait"],
     readinessProbe: {exec: {command: ["true"]}, periodSeconds: 1},
     volumeMounts: [{name: settings, mountPath: /settings}, {name: tmp, mountPath: /tmp}]}]`

@@ -60,9 +60,7 @@ spec:
 // hot upgrades a sidecar hot, and compares it with the calls that it needs: in both slots
 // a container is stopped, made and started.
 func (b *bench) hot(ctx context.Context) error {
-	m := measure{
-		key: "HotUpgrade", title: "SidecarSet written to hot upgrade done", unit: unitTime,
-	}
+	m := measure{key: "HotUpgrade", title: "SidecarSet written to hot upgrade done", unit: unitTime, goal: "direct + 100 ms"}
 	if err := b.agent.write("hot-set", hotSet(hotVersions()[0])); err != nil {
 		return err
 	}

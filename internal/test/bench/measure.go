@@ -68,12 +68,12 @@ func (b *bench) memoryIdle(context.Context) error {
 
 func (b *bench) footprint(key, title string) error {
 	resident, anonymous, err := memory(b.agent.pid())
-	b.results.add(measure{key: "Resident" + key, title: "resident memory, " + title, unit: unitBytes}, b.agent.subject, resident)
-	m := measure{key: "Anonymous" + key, title: "anonymous memory, " + title, unit: unitBytes}
-	if key == "50" {
-		m.goal = "0.5 x kubelet"
-	}
-	b.results.add(m, b.agent.subject, anonymous)
+	goals := map[string][2]string{
+		"0": {"40 MB", "18 MB"}, "50": {"", "0.5 x kubelet"}, "100": {"", "30 MB"}, "Cluster": {"99 MB", "38 MB"},
+	}[key]
+	who := b.agent.subject
+	b.results.add(measure{key: "Resident" + key, title: "resident memory, " + title, unit: unitBytes, goal: goals[0]}, who, resident)
+	b.results.add(measure{key: "Anonymous" + key, title: "anonymous memory, " + title, unit: unitBytes, goal: goals[1]}, who, anonymous)
 	return err
 }
 
@@ -132,7 +132,7 @@ func (b *bench) once(ctx context.Context, name string, byCommand bool) (started,
 // start of the next. The bare calls wait until the runtime shows the end, which
 // takes it a while, and then create and start.
 func (b *bench) restart(ctx context.Context) error {
-	m := measure{key: "Restart", title: "container exit to its first restart", unit: unitTime}
+	m := measure{key: "Restart", title: "container exit to its first restart", unit: unitTime, goal: "direct + 20 ms"}
 	for i := range b.o.samples {
 		if b.direct() {
 			p, err := b.raw.pod(ctx, b.raw.name())
@@ -302,8 +302,8 @@ func (b *bench) watch(ctx context.Context, n int, key, title string) error {
 		return err
 	}
 	goal := ""
-	if key == "100" {
-		goal = "kubelet / 30"
+	if n == 100 {
+		goal = "0.3 %, kubelet / 30"
 	}
 	b.results.add(measure{key: "Idle" + key, title: "idle CPU, " + title, unit: unitCPU, goal: goal},
 		b.agent.subject, float64(after-before)/float64(watch)*100)
