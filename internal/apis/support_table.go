@@ -3,6 +3,7 @@ package apis
 import (
 	"maps"
 	"reflect"
+	"sync"
 
 	corev1 "k8s.io/api/core/v1"
 )
@@ -11,7 +12,9 @@ import (
 // fields, what nodelet does with it. A type that is reached only
 // through refused or pointless fields needs no entry. A test fails for a field
 // that is missing here, so a new release of the API cannot slip one past us.
-func supportTable() map[string]rules {
+//
+//nolint:gochecknoglobals // read-only; building it costs more than decoding a pod
+var supportTable = sync.OnceValue(func() map[string]rules {
 	table := claimTable()
 	maps.Copy(table, volumeTable())
 	maps.Copy(table, podTable())
@@ -21,7 +24,7 @@ func supportTable() map[string]rules {
 	maps.Copy(table, endpointsTable())
 	maps.Copy(table, workloadTable())
 	return table
-}
+})
 
 // affinityTable is the part of where a pod may run.
 func affinityTable() map[string]rules {
