@@ -5,6 +5,7 @@ import (
 	"sync"
 	"time"
 
+	"google.golang.org/protobuf/proto"
 	"k8s.io/apimachinery/pkg/types"
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
 )
@@ -49,6 +50,8 @@ func (d *detailCache) keepSandbox(status *runtimeapi.PodSandboxStatus) {
 	if ready && !host && status.GetNetwork().GetIp() == "" {
 		return
 	}
+	status = proto.CloneOf(status)
+	status.Labels, status.Annotations = nil, nil // most of its size, and part of every listing
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.sandboxes[status.GetId()] = status
@@ -74,6 +77,8 @@ func (d *detailCache) keepContainer(status *runtimeapi.ContainerStatus) {
 	case runtimeapi.ContainerState_CONTAINER_CREATED, runtimeapi.ContainerState_CONTAINER_UNKNOWN:
 		return
 	}
+	status = proto.CloneOf(status)
+	status.Labels, status.Annotations = nil, nil
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.containers[status.GetId()] = status
