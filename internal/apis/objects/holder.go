@@ -92,12 +92,16 @@ func (h *Holder) Get(kind Kind, key pod.ObjectKey) Object {
 }
 
 // List returns the objects of a kind, ordered by namespace and name. A cluster object and a local one may share a name.
-func (h *Holder) List(kind Kind) []Object {
+func (h *Holder) List(kind Kind) []Object { return h.list(kind, "") }
+
+func (h *Holder) list(kind Kind, exceptSource string) []Object {
 	h.mu.RLock()
 	defer h.mu.RUnlock()
 	merged := byKey{}
 	for _, name := range slices.Backward(slices.Sorted(maps.Keys(h.sources))) {
-		maps.Copy(merged, h.sources[name][kind])
+		if name != exceptSource {
+			maps.Copy(merged, h.sources[name][kind])
+		}
 	}
 	var out []Object
 	for _, key := range slices.SortedFunc(maps.Keys(merged), pod.ObjectKey.Compare) {
@@ -131,6 +135,13 @@ func (h *Holder) PriorityClasses() []*schedulingv1.PriorityClass {
 
 // Services lists the Services.
 func (h *Holder) Services() []*corev1.Service { return Of[*corev1.Service](h.List(apis.KindService)) }
+
+// LocalServices lists the Services that do not come from a cluster.
+func (h *Holder) LocalServices() []*corev1.Service {
+	return slices.DeleteFunc(Of[*corev1.Service](h.list(apis.KindService, pod.ClusterSource)), func(o *corev1.Service) bool {
+		return o.Annotations[pod.SourceAnnotation] == pod.ClusterSource // stored by the previous agent
+	})
+}
 
 // Endpoints lists the Endpoints and the EndpointSlices.
 func (h *Holder) Endpoints() ([]*corev1.Endpoints, []*discoveryv1.EndpointSlice) {

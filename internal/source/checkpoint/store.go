@@ -81,12 +81,8 @@ func (s *Store) Whitelist() *corev1.ConfigMap {
 // PriorityClasses returns those of all sources.
 func (s *Store) PriorityClasses() []*schedulingv1.PriorityClass { return s.held.PriorityClasses() }
 
-// Services returns those that this node serves itself, with their defaults: those of a cluster are led by its proxy.
-func (s *Store) Services() []*corev1.Service {
-	return slices.DeleteFunc(s.held.Services(), func(o *corev1.Service) bool {
-		return o.Annotations[pod.SourceAnnotation] == pod.ClusterSource
-	})
-}
+// Services returns the Services that this node proxies, with their defaults. A cluster has its own proxy.
+func (s *Store) Services() []*corev1.Service { return s.held.LocalServices() }
 
 // SidecarSets returns those that the last agent stored.
 func SidecarSets(disk *store.Store) []*kruise.SidecarSet {
