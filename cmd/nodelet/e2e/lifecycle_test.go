@@ -8,6 +8,8 @@ import (
 	"strings"
 	"testing"
 
+	v1 "github.com/google/go-containerregistry/pkg/v1"
+	"github.com/google/go-containerregistry/pkg/v1/mutate"
 	"github.com/stretchr/testify/require"
 	corev1 "k8s.io/api/core/v1"
 
@@ -218,5 +220,35 @@ spec:
 				require.Equal(t, registry.Address()+"/app:2", s.Image)
 			}
 		}
+	})
+}
+
+// The runtime cannot create a container whose user is not in the image. That must not cost the running one.
+func TestRealSwapCannotCreate(t *testing.T) {
+	flavors(t, func(t *testing.T, c *testenv.Containerd, bin string) {
+		t.Helper()
+		importTwo(t, c)
+		image, err := testenv.Busybox(t.Context(), "broken")
+		require.NoError(t, err)
+		image, err = mutate.Config(image, v1.Config{User: "missing", Env: []string{"PATH=/bin"}})
+		require.NoError(t, err)
+		const broken = "nodelet.local/busybox:broken"
+		require.NoError(t, c.Import(t.Context(), map[string]v1.Image{broken: image}))
+		const manifest = `{apiVersion: v1, kind: Pod, metadata: {name: swap}, spec: {terminationGracePeriodSeconds: 1,
+  containers: [{name: app, image: %q, command: [sleep, infinity]}]}}`
+		n := newNode(t, bin, c.Endpoint())
+		n.start()
+		n.apply("swap", fmt.Sprintf(manifest, imageOne))
+		before := n.awaitReady("swap")
+
+		n.apply("swap", fmt.Sprintf(manifest, broken))
+		n.eventually("the failed creation is an event", func() bool { return strings.Contains(n.podEvents("swap", "Failed"), "no users found") })
+		n.kill()
+		n.start()
+		after := n.awaitReady("swap")
+		require.Equal(t, containerID(&before, "app"), containerID(&after, "app"))
+
+		n.apply("swap", fmt.Sprintf(manifest, imageTwo))
+		n.await("swap", "swapped once", func(p *corev1.Pod) bool { return restarts(p, "app") == 1 && isReady(p) })
 	})
 }

@@ -1,10 +1,15 @@
 package manifests
 
 import (
+	"path/filepath"
 	"testing"
+	"time"
 
+	"github.com/fsnotify/fsnotify"
 	"github.com/stretchr/testify/require"
 	"k8s.io/apimachinery/pkg/types"
+
+	"nodelet.dev/nodelet/internal/host/atomicfile"
 )
 
 func TestDeleteDoesNotStartExportedDependents(t *testing.T) {
@@ -68,5 +73,33 @@ func TestKindCalled(t *testing.T) {
 		"deployments.v1.apps": "Deployment", "Gateways": "Gateway", "networkpolicies": "NetworkPolicy", "all": "",
 	} {
 		require.Equal(t, want, open(t, path).KindCalled(name), name)
+	}
+}
+
+// The agent's watcher skips its wait for a vanished file only if it sees this event.
+func TestDeleteIsRecognizedByAWatcher(t *testing.T) {
+	path := t.TempDir()
+	require.NoError(t, planApply(t, path, map[string]string{"a.yaml": configMap("settings")}).Commit(t.Context()))
+	files, err := filepath.Glob(filepath.Join(path, "*.yaml"))
+	require.NoError(t, err)
+	watcher, err := fsnotify.NewWatcher()
+	require.NoError(t, err)
+	defer func() { require.NoError(t, watcher.Close()) }()
+	require.NoError(t, watcher.Add(path))
+
+	plan, err := open(t, path).Delete(Selection{Refs: []Ref{NewRef("ConfigMap", "", "settings")}})
+	require.NoError(t, err)
+	require.NoError(t, plan.Commit(t.Context()))
+	for timeout := time.After(time.Minute); ; {
+		select {
+		case event := <-watcher.Events:
+			if deleted, ok := atomicfile.DeletedFile(event.Name); ok {
+				require.Equal(t, files, []string{deleted})
+				require.NoFileExists(t, event.Name)
+				return
+			}
+		case <-timeout:
+			t.Fatal("no event marks the file as deleted")
+		}
 	}
 }
