@@ -73,11 +73,11 @@ type prober struct {
 func (p *prober) took(subject string, spent time.Duration, probes int64) {
 	p.results.took(measure{
 		key: fmt.Sprint("Probe", p.n), unit: unitTime,
-		title: fmt.Sprintf("%d pods in memory, three probes each: processor time of a probe, the runtime's included", p.n),
+		title: fmt.Sprintf("%d pods in memory, three probes each: CPU time of a probe, the runtime's included", p.n),
 	}, subject, spent/time.Duration(max(probes, 1)))
 }
 
-// spent is the processor time of the agent and of the runtime, which is in this process.
+// spent is the CPU time of the agent and of the runtime, which is in this process.
 func (p *prober) spent() (time.Duration, error) {
 	agent, err := cpu(p.agent.pid())
 	if err != nil {
@@ -117,7 +117,7 @@ func (p *prober) watch(ctx context.Context, probed bool) error {
 	p.took(subjectNodelet, after-before-p.idle, probes)
 	p.results.took(measure{
 		key: fmt.Sprint("ProbesIdle", p.n), unit: unitTime,
-		title: fmt.Sprintf("the same: processor time beside the %d probes of a minute", probes),
+		title: fmt.Sprintf("the same: CPU time beside the %d probes of a minute", probes),
 	}, subjectNodelet, p.idle)
 	return nil
 }

@@ -106,7 +106,7 @@ func (s *scaled) fill(ctx context.Context) error {
 		return err
 	}
 	s.add("FakeFill", "time to start them all", unitTime, float64(took))
-	s.add("FakeStart", "processor time of the agent for the start of one", unitTime, float64(after-before)/float64(s.n))
+	s.add("FakeStart", "CPU time of the agent for the start of one", unitTime, float64(after-before)/float64(s.n))
 	s.add("FakeMemory", "anonymous memory of each", unitBytes, (full-empty)/float64(s.n))
 	return nil
 }
@@ -136,7 +136,7 @@ func (s *scaled) exits(ctx context.Context) error {
 	}
 	time.Sleep(2 * time.Second) // let it settle
 	after, err := cpu(s.agent.pid())
-	s.add("FakeExit", "processor time of the agent for an exit and the restart", unitTime, float64(after-before)/float64(ended))
+	s.add("FakeExit", "CPU time of the agent for an exit and the restart", unitTime, float64(after-before)/float64(ended))
 	return err
 }
 
@@ -148,7 +148,7 @@ func (s *scaled) rest(context.Context) error {
 	}
 	time.Sleep(relistWatch)
 	after, err := cpu(s.agent.pid())
-	s.add("FakeIdle", "processor time of the agent in an idle minute, its relist included", unitTime, float64(after-before))
+	s.add("FakeIdle", "CPU time of the agent in an idle minute, its relist included", unitTime, float64(after-before))
 	return err
 }
 
