@@ -76,10 +76,14 @@ demo-down: build ## stop the demo and delete its files
 demo-hot: deps build ## upgrade a server 50 times under load, hot and then cold
 	go run ./internal/test/demo hot $(DEMO_DIR)-hot $(BIN)/nodelet -
 
-test: ## run test-unit and test-real (each test on one containerd version), as root
+test: ## run test-unit, and one test on real containerd for each feature, as root
 	@rm -rf $(LOGS); mkdir -p $(LOGS); status=0; \
-	$(MAKE) -j1 --no-print-directory deps build test-unit test-real HALF=$(or $(HALF),1) || status=$$?; \
+	$(MAKE) -j1 --no-print-directory deps build test-unit test-real HALF=$(or $(HALF),1) ONLY='$(SCENARIOS)' || status=$$?; \
 	find $(LOGS) -type f -exec cat {} + | awk -v status=$$status -v seconds=$$SECONDS -f .ci/total.awk; exit $$status
+
+test-all: ## run test, test-race and the other real tests, as root; HALF=1 or 2 shortens them
+	$(MAKE) --no-print-directory test
+	$(MAKE) -j1 --no-print-directory test-race test-real $(if $(HALF),EXCEPT='$(SCENARIOS)')
 
 build: ## build the programs into bin/
 	go build -ldflags '-s -w -X main.version=$(VERSION)' -o $(BIN)/ ./cmd/nodelet ./cmd/fakecri
@@ -182,14 +186,16 @@ MODULE = $(shell go list -m)
 golist   = $(patsubst $(MODULE)/%,./%,$(or $(shell go list -e $(1) ./...),$(error go list found no packages)))
 ALL      = $(call golist)
 SYNCTEST = $(call golist,-f '{{range .TestImports}}$(if-synctest){{end}} {{range .XTestImports}}$(if-synctest){{end}}')
+SCENARIOS = $(shell grep -o '^TestReal\w*' internal/test/scenarios.txt | paste -sd '|')
+# Regular expressions for the names that test-real runs and skips.
+ONLY     = TestReal.*
+EXCEPT   =
 # Linking the other packages' tests would take minutes.
-REAL     = $(sort $(patsubst %/,./%,$(dir $(shell grep -rl --include='*_test.go' '^func TestReal' $(filter-out bin/,$(wildcard */))))))
+REAL     = $(sort $(patsubst %/,./%,$(dir $(shell grep -rlE --include='*_test.go' '^func ($(ONLY))\b' $(filter-out bin/,$(wildcard */))))))
 if-synctest = {{if eq . "testing/synctest"}}{{$$.ImportPath}}{{end}}
 # Go 1.26 runs the timers of a synctest bubble in one race context from several threads, which
 # crashes the race detector (compare golang/go#78156). These packages get -race on one core.
 ONE_CORE = $(if $(filter go1.26%,$(shell go env GOVERSION)),$(SYNCTEST))
-# The race detector slows these down the most. test-unit runs them without it, test-race with it.
-CALM := ./cmd/nodelet ./cmd/nodelet/e2e ./internal/podsync/plan ./internal/podmanager/sidecarset ./internal/test/sim
 # A busy machine cannot explain a failure of these, so they are never rerun.
 DETERMINISTIC = internal/test/sim internal/test/arch \
 	$(shell sed -n '/^ *pure:/,/^ *deny:/s|^ *- "\*\*/\(.*\)/\*\.go".*|\1|p' .golangci.yml)
@@ -199,7 +205,7 @@ RUNNER ?=
 # RERUN=1 runs a failed test once more, where internal/test/rerun allows it.
 RERUN ?=
 SUM   = $(TOOLS)/gotestsum --format pkgname --hide-summary=skipped $(RUNNER)
-UNIT  = -shuffle=on -timeout 15m -skip '^TestReal'
+UNIT  = -shuffle=on -timeout 20m -skip '^TestReal'
 
 # $(call gotest,PACKAGES,FLAGS,LOG SUFFIX) tests the packages, if there are any.
 gotest = $(if $(1),@mkdir -p $(LOGS); log=$(LOGS)/$@$(3).json; rm -f $$log; $(if $(filter -race,$(2)),CGO_ENABLED=1;) \
@@ -210,22 +216,22 @@ $(call gotest,$(filter-out $(ONE_CORE),$(1)),$(2) -race,-race)
 $(call gotest,$(filter $(ONE_CORE),$(1)),$(2) -race -cpu 1,-one-core)
 endef
 
+# Many packages mostly wait, so twice as many run as there are cores.
 test-unit: $(TOOLS)/gotestsum ## run the tests that need no container runtime
-	$(call gotest,$(sort $(CALM) $(SYNCTEST)),$(UNIT))
-	$(call gotest-race,$(filter-out $(CALM),$(ALL)),$(UNIT))
+	$(call gotest,$(ALL),$(UNIT) -p $$((2 * $$(nproc))))
 
 # The end-to-end tests start a release build, which has no race detector.
 # The scripts run hundreds of commands, and by default the detector sleeps for a second at each exit.
 test-race: export GORACE = atexit_sleep_ms=50
 test-race: export TEST_HALF = $(HALF)
-test-race: $(TOOLS)/gotestsum ## run the race detector where test-unit does not; HALF=1 or 2 takes half of the simulator's seeds
-	$(call gotest-race,$(filter-out ./cmd/nodelet ./cmd/nodelet/e2e,$(CALM)),$(UNIT))
+test-race: $(TOOLS)/gotestsum ## run test-unit with the race detector; HALF=1 or 2 takes half of the simulator's seeds
+	$(call gotest-race,$(filter-out ./cmd/nodelet ./cmd/nodelet/e2e,$(ALL)),$(UNIT))
 	$(call gotest-race,./cmd/nodelet,$(UNIT) -run '^TestScripts$$')
 
 test-real: export TEST_HALF = $(HALF)
 test-real: deps containerd $(TOOLS)/gotestsum build ## test on both containerd versions, as root; HALF=1 or 2 runs each test on one
 	@$(MAKE) controlplane || { [ "$(CI)" != true ] && echo "tests with a control plane are skipped"; }
-	$(call gotest,$(PKG),-count=1 -p 1 -parallel 4 -timeout 40m -run '^TestReal')
+	$(call gotest,$(PKG),-count=1 -p 1 -parallel 4 -timeout 40m -run '^($(ONLY))$$' -skip '^($(EXCEPT))$$')
 
 test-cluster: deps containerd controlplane $(TOOLS)/gotestsum ## test nodelet as a node of a real control plane, as root
 	$(SUM) --packages='$(REAL)' -- -count=1 -p 1 -parallel 4 -timeout 20m \
@@ -357,4 +363,4 @@ $(TOOLS)/nfpm:
 help: ## list the targets
 	@awk 'BEGIN {FS = ":.*## "} /^## / {sub(/^## /, ""); printf "\n%s\n", $$0} /^[a-z-]+:.*## / {printf "  %-16s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
 
-.PHONY: demo demo-down demo-hot test build docs tree install uninstall package packages test-packages test-go-install check fmt vet lint arch compat surface api-baseline deadcode lean test-unit test-race test-real test-cluster test-openkruise test-kubeadm suite test-conformance test-storage test-clients test-prometheus test-vm test-vm-nfs test-vm-kubeadm sim kill soak bench fuzz golden deps tools containerd controlplane help
+.PHONY: demo demo-down demo-hot test test-all build docs tree install uninstall package packages test-packages test-go-install check fmt vet lint arch compat surface api-baseline deadcode lean test-unit test-race test-real test-cluster test-openkruise test-kubeadm suite test-conformance test-storage test-clients test-prometheus test-vm test-vm-nfs test-vm-kubeadm sim kill soak bench fuzz golden deps tools containerd controlplane help

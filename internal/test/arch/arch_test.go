@@ -3,6 +3,7 @@ package arch
 
 import (
 	"os"
+	"os/exec"
 	"regexp"
 	"strings"
 	"testing"
@@ -35,5 +36,19 @@ func TestFilesThatProseNames(t *testing.T) {
 			_, err := os.Stat("../../../" + m[1])
 			require.NoError(t, err, "%s names %s", file, m[1])
 		}
+	}
+}
+
+// After a rename, make test would silently run no test for a feature.
+func TestScenariosExist(t *testing.T) {
+	list, err := os.ReadFile("../scenarios.txt")
+	require.NoError(t, err)
+	grep := exec.CommandContext(t.Context(), "grep", "-rh", "--include=*_test.go", "--exclude-dir=bin", "^func TestReal", "../../..")
+	tests, err := grep.Output()
+	require.NoError(t, err)
+	names := regexp.MustCompile(`(?m)^\w+`).FindAllString(string(list), -1)
+	require.NotEmpty(t, names)
+	for _, name := range names {
+		require.True(t, strings.Contains(string(tests), "func "+name+"("), "scenarios.txt lists %s, which is not a real test", name)
 	}
 }
