@@ -3,7 +3,7 @@ package apis
 import (
 	"maps"
 	"reflect"
-	"sync"
+	"sync" //nolint:depguard // OnceValue only defers a constant
 
 	corev1 "k8s.io/api/core/v1"
 )
