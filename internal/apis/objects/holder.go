@@ -92,15 +92,17 @@ func (h *Holder) Get(kind Kind, key pod.ObjectKey) Object {
 }
 
 // List returns the objects of a kind, ordered by namespace and name. A cluster object and a local one may share a name.
-func (h *Holder) List(kind Kind) []Object { return h.list(kind, "") }
+func (h *Holder) List(kind Kind) []Object { return h.list(kind, true) }
 
-func (h *Holder) list(kind Kind, exceptSource string) []Object {
+func (h *Holder) list(kind Kind, withCluster bool) []Object {
 	h.mu.RLock()
 	defer h.mu.RUnlock()
 	merged := byKey{}
 	for _, name := range slices.Backward(slices.Sorted(maps.Keys(h.sources))) {
-		if name != exceptSource {
-			maps.Copy(merged, h.sources[name][kind])
+		for key, o := range h.sources[name][kind] {
+			if withCluster || !key.Cluster {
+				merged[key] = o
+			}
 		}
 	}
 	var out []Object
@@ -138,9 +140,7 @@ func (h *Holder) Services() []*corev1.Service { return Of[*corev1.Service](h.Lis
 
 // LocalServices lists the Services that do not come from a cluster.
 func (h *Holder) LocalServices() []*corev1.Service {
-	return slices.DeleteFunc(Of[*corev1.Service](h.list(apis.KindService, pod.ClusterSource)), func(o *corev1.Service) bool {
-		return o.Annotations[pod.SourceAnnotation] == pod.ClusterSource // stored by the previous agent
-	})
+	return Of[*corev1.Service](h.list(apis.KindService, false))
 }
 
 // Endpoints lists the Endpoints and the EndpointSlices.
