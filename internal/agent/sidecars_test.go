@@ -348,7 +348,9 @@ func TestSetRefused(t *testing.T) {
 // TestPullsAhead: no pod is touched before the images of the newest version are here, or
 // cannot be had.
 func TestPullsAhead(t *testing.T) {
-	onStage(t, fakecri.Options{}, []string{objects.FileName}, func(s *stage) {
+	// An instant pull could end before the second pod joins it, which would then pull again.
+	o := fakecri.Options{Latency: map[string]time.Duration{"PullImage": time.Millisecond}}
+	onStage(t, o, []string{objects.FileName}, func(s *stage) {
 		s.deliver([]*kruise.SidecarSet{s.setOf("logs", coldSet("log:1"))}, labelled("a"), labelled("b"))
 		s.after(time.Minute)
 		s.cri.Inject(fakecri.Fault{RPC: "PullImage", Image: "log:2", Mode: fakecri.Slow, Delay: time.Minute})
