@@ -205,7 +205,7 @@ RUNNER ?=
 # RERUN=1 runs a failed test once more, where internal/test/rerun allows it.
 RERUN ?=
 SUM   = $(TOOLS)/gotestsum --format pkgname --hide-summary=skipped $(RUNNER)
-UNIT  = -shuffle=on -timeout 20m -skip '^TestReal'
+UNIT  = -shuffle=on -timeout 15m -skip '^TestReal'
 
 # $(call gotest,PACKAGES,FLAGS,LOG SUFFIX) tests the packages, if there are any.
 gotest = $(if $(1),@mkdir -p $(LOGS); log=$(LOGS)/$@$(3).json; rm -f $$log; $(if $(filter -race,$(2)),CGO_ENABLED=1;) \
@@ -224,7 +224,7 @@ test-unit: $(TOOLS)/gotestsum ## run the tests that need no container runtime
 # The scripts run hundreds of commands, and by default the detector sleeps for a second at each exit.
 test-race: export GORACE = atexit_sleep_ms=50
 test-race: export TEST_HALF = $(HALF)
-test-race: $(TOOLS)/gotestsum ## run test-unit with the race detector; HALF=1 or 2 takes half of the simulator's seeds
+test-race: $(TOOLS)/gotestsum ## run the unit tests and scripts with the race detector; HALF=1 or 2 takes half of the simulator's seeds
 	$(call gotest-race,$(filter-out ./cmd/nodelet ./cmd/nodelet/e2e,$(ALL)),$(UNIT))
 	$(call gotest-race,./cmd/nodelet,$(UNIT) -run '^TestScripts$$')
 
