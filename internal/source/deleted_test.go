@@ -35,3 +35,24 @@ func TestDeletedFileIsNotAwaited(t *testing.T) {
 		})
 	}
 }
+
+// A deleted file overtakes one that vanished before it. A busy machine may merge both changes, hence the attempts.
+func TestRunRecognizesADeletion(t *testing.T) {
+	dir := t.TempDir()
+	deleted, vanished := filepath.Join(dir, "deleted.yaml"), filepath.Join(dir, "vanished.yaml")
+	out := start(t, &File{Path: dir})
+	for range 20 {
+		write(t, deleted, manifest("deleted", "i"))
+		write(t, vanished, manifest("vanished", "i"))
+		until(t, out, "deleted=i vanished=i")
+		require.NoError(t, os.Remove(vanished))
+		require.NoError(t, os.Rename(deleted, atomicfile.DeletedName(deleted)))
+		switch summary(<-out) {
+		case "vanished=i":
+			return
+		case "deleted=i":
+			until(t, out, "")
+		}
+	}
+	t.Fatal("the deleted file was awaited like the vanished one")
+}
