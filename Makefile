@@ -174,9 +174,10 @@ deadcode: $(TOOLS)/deadcode ## find unreachable code
 	@found="$$($(TOOLS)/deadcode -test ./...)"; if [ -n "$$found" ]; then echo "$$found"; exit 1; fi
 
 # One reflective method call, as in a template, makes the linker keep every exported method: a fifth of the binary.
-lean: ## check that the linker can drop unused methods
+lean: ## check that the program is under 48 MB, and that the linker can drop unused methods
 	@mkdir -p $(BIN)
-	@go build -ldflags -dumpdep -o /dev/null ./cmd/nodelet 2> $(BIN)/links.txt || { tail $(BIN)/links.txt; exit 1; }
+	@go build -ldflags '-s -w -dumpdep' -o $(BIN)/lean ./cmd/nodelet 2> $(BIN)/links.txt || { tail $(BIN)/links.txt; exit 1; }
+	@size=$$(stat -c %s $(BIN)/lean); rm $(BIN)/lean; [ $$size -lt 48000000 ] || { echo "nodelet has $$size bytes"; exit 1; }
 	@if grep -o '^[^ ]* <ReflectMethod> ->' $(BIN)/links.txt; then echo "these keep every method alive"; exit 1; fi
 
 ## Tests, tier by tier
@@ -207,9 +208,9 @@ RERUN ?=
 SUM   = $(TOOLS)/gotestsum --format pkgname --hide-summary=skipped $(RUNNER)
 UNIT  = -shuffle=on -timeout 15m -skip '^TestReal'
 
-# $(call gotest,PACKAGES,FLAGS,LOG SUFFIX) tests the packages, if there are any.
+# $(call gotest,PACKAGES,FLAGS,LOG SUFFIX) tests the packages, if there are any. Vetting is left to make check.
 gotest = $(if $(1),@mkdir -p $(LOGS); log=$(LOGS)/$@$(3).json; rm -f $$log; $(if $(filter -race,$(2)),CGO_ENABLED=1;) \
-	$(SUM) --jsonfile $$log --packages='$(1)' -- $(2) $(if $(filter 1,$(RERUN)),|| { $(rerun) $(2); }))
+	$(SUM) --jsonfile $$log --packages='$(1)' -- -vet=off $(2) $(if $(filter 1,$(RERUN)),|| { $(rerun) -vet=off $(2); }))
 rerun  = [ $$? = 1 ] && go run ./internal/test/rerun -never '$(addprefix $(MODULE)/,$(DETERMINISTIC))' $$log
 define gotest-race
 $(call gotest,$(filter-out $(ONE_CORE),$(1)),$(2) -race,-race)
