@@ -1,12 +1,22 @@
 package stream
 
 import (
+	"context"
 	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"net/http/httptest"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/util/intstr"
+	"k8s.io/client-go/tools/portforward"
+	"k8s.io/streaming/pkg/httpstream"
+	"k8s.io/streaming/pkg/httpstream/spdy"
 )
 
 func TestPortsResolveAsWithKubectl(t *testing.T) {
@@ -39,4 +49,45 @@ func TestPortsResolveAsWithKubectl(t *testing.T) {
 		_, err := ParsePort(text)
 		require.Error(t, err, text)
 	}
+}
+
+// containerd can report a failure and reset the data stream before it has acknowledged that stream.
+func TestForwardEndsAfterAnEarlyReset(t *testing.T) {
+	runtime := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		w.Header().Set(httpstream.HeaderProtocolVersion, portforward.PortForwardProtocolV1Name)
+		reports := make(chan httpstream.Stream, 1)
+		conn := spdy.NewResponseUpgrader().UpgradeResponse(w, r, func(s httpstream.Stream, _ <-chan struct{}) error {
+			if s.Headers().Get(corev1.StreamType) == corev1.StreamTypeError {
+				reports <- s
+				return nil
+			}
+			fmt.Fprint(<-reports, "no such sandbox")
+			return io.EOF // any error resets the stream
+		})
+		<-conn.CloseChan()
+		_ = conn.Close()
+	}))
+	defer runtime.Close()
+	agent := &http.Transport{DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
+		return new(net.Dialer).DialContext(ctx, "tcp", runtime.Listener.Addr().String())
+	}}
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	printed, stdout := io.Pipe()
+	anyPort := Port{Local: new(uint16), Remote: intstr.FromInt32(80)}
+	f := Forwarder{Agent: agent, Addresses: []string{"127.0.0.1"}, Ports: []Port{anyPort}, Stdout: stdout}
+	ended := make(chan error, 1)
+	go func() {
+		ended <- f.Run(ctx, &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: "web"}}, nil)
+		_ = stdout.Close()
+	}()
+
+	var address string
+	_, err := fmt.Fscanf(printed, "Forwarding from %s", &address)
+	require.NoError(t, err)
+	go func() { _, _ = io.Copy(io.Discard, printed) }()
+	client, err := new(net.Dialer).DialContext(ctx, "tcp", address)
+	require.NoError(t, err)
+	defer func() { _ = client.Close() }()
+	require.EqualError(t, <-ended, "lost connection to pod web: no such sandbox")
 }
