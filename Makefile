@@ -16,6 +16,8 @@ APIDIFF_VERSION    := v0.0.0-20261211212107-2c960c75c82f
 DEADCODE_VERSION   := v0.52.0
 GOTESTSUM_VERSION  := v1.13.0
 NFPM_VERSION       := v2.47.0
+# The release of CRI's validation suite that belongs to the CRI API in go.mod.
+CRITEST_VERSION    := v1.37.0
 CONTAINERD_VERSION := v2.4.2
 CONTAINERD_TAGS    := no_btrfs,no_zfs,no_devmapper,no_aufs
 CONTAINERD_DIR     := $(BIN)/containerd-$(CONTAINERD_VERSION:v%=%)
@@ -28,6 +30,7 @@ CLIENTS            := k9s=0.50.18 stern=1.34.0 prometheus=2.34.0
 KUBERNETES_DIR     := $(TOOLS)/kubernetes-$(KUBERNETES_VERSION)
 KUBEADM_DIR        := $(TOOLS)/kubeadm-$(KUBERNETES_VERSION)
 SUITE_DIR          := $(TOOLS)/conformance
+DEVICE_PLUGIN      := k8s.io/kubernetes/test/images/sample-device-plugin
 
 # Debian packages. The tests also build images from PostgreSQL, Redis and nginx.
 DEMO_PACKAGES := containerd runc containernetworking-plugins busybox-static iptables nftables iproute2 systemd groff-base
@@ -205,8 +208,9 @@ DETERMINISTIC = internal/test/sim internal/test/arch \
 RUNNER ?=
 # RERUN=1 runs a failed test once more, where internal/test/rerun allows it.
 RERUN ?=
-SUM   = $(TOOLS)/gotestsum --format pkgname --hide-summary=skipped $(RUNNER)
+SUM   = $(TOOLS)/gotestsum --format pkgname-and-test-fails --hide-summary=skipped $(RUNNER)
 UNIT  = -shuffle=on -timeout 15m -skip '^TestReal'
+ISOLATED = -exec $(CURDIR)/internal/test/testenv/isolate.sh
 
 # $(call gotest,PACKAGES,FLAGS,LOG SUFFIX) tests the packages, if there are any. Vetting is left to make check.
 gotest = $(if $(1),@mkdir -p $(LOGS); log=$(LOGS)/$@$(3).json; rm -f $$log; $(if $(filter -race,$(2)),CGO_ENABLED=1;) \
@@ -229,13 +233,16 @@ test-race: $(TOOLS)/gotestsum ## run the unit tests and scripts with the race de
 	$(call gotest-race,$(filter-out ./cmd/nodelet ./cmd/nodelet/e2e,$(ALL)),$(UNIT))
 	$(call gotest-race,./cmd/nodelet,$(UNIT) -run '^TestScripts$$')
 
+# Isolated tests have no network, so what they build is downloaded first.
 test-real: export TEST_HALF = $(HALF)
 test-real: deps containerd $(TOOLS)/gotestsum build ## test on both containerd versions, as root; HALF=1 or 2 runs each test on one
 	@$(MAKE) controlplane || { [ "$(CI)" != true ] && echo "tests with a control plane are skipped"; }
-	$(call gotest,$(PKG),-count=1 -p 1 -parallel 4 -timeout 40m -run '^($(ONLY))$$' -skip '^($(EXCEPT))$$')
+	@go list -deps $(DEVICE_PLUGIN) > /dev/null
+	@$(if $(filter ./runtime/conformance,$(PKG)),$(MAKE) --no-print-directory $(TOOLS)/critest)
+	$(call gotest,$(PKG),$(ISOLATED) -count=1 -p 1 -parallel 4 -timeout 40m -run '^($(ONLY))$$' -skip '^($(EXCEPT))$$')
 
-test-cluster: deps containerd controlplane $(TOOLS)/gotestsum ## test nodelet as a node of a real control plane, as root
-	$(SUM) --packages='$(REAL)' -- -count=1 -p 1 -parallel 4 -timeout 20m \
+test-cluster: deps containerd controlplane $(TOOLS)/gotestsum build ## test nodelet as a node of a real control plane, as root
+	$(SUM) --packages='$(REAL)' -- $(ISOLATED) -count=1 -p 1 -parallel 4 -timeout 20m \
 		-run '^TestReal(Cluster|Certificates|ControllerBindsAlike|Export|ApplyMatchesKubectl|WorkloadControllers)$$'
 
 test-prometheus: deps containerd controlplane $(PROMETHEUS_DIR)/usr/bin/prometheus ## scrape a cluster node with a real Prometheus, as root
@@ -266,7 +273,7 @@ test-conformance: suite build ## run the Conformance specs that match RUN on two
 
 test-storage: suite build ## test CSI and device plug-ins on two nodes, and run the CSI specs that match RUN, as root
 	testdata/conformance/sidecars.sh $(SUITE_DIR)
-	go build -o $(SUITE_DIR)/ ./internal/test/csidriver k8s.io/kubernetes/test/images/sample-device-plugin
+	go build -o $(SUITE_DIR)/ ./internal/test/csidriver $(DEVICE_PLUGIN)
 	$(SUITE_TEST) -run '^Test(Plugins|StorageSpecs)$$'
 
 test-vm: packages ## install, reboot and remove the package on a Debian machine; see testdata/vm/run.sh
@@ -281,8 +288,8 @@ test-vm-kubeadm: package controlplane ## run kubeadm with the packages on a Debi
 sim: ## run the simulator, with and without SidecarSets: N seeds starting at SEED
 	go test -count=1 -timeout 60m ./internal/test/sim -run '^Test(Simulator|Injections|Rollouts|Workloads|Claims|CSI)$$' -sim.n=$(N) -sim.seed=$(SEED)
 
-kill: deps containerd ## kill the agent at random times, N runs on each containerd
-	go test -count=1 -timeout 80m ./cmd/nodelet/e2e -run '^TestRealKillAtAnyTime$$' -kill.n=$(N)
+kill: deps containerd build ## kill the agent at random times, N runs on each containerd
+	go test $(ISOLATED) -count=1 -timeout 80m ./cmd/nodelet/e2e -run '^TestRealKillAtAnyTime$$' -kill.n=$(N)
 
 soak: deps containerd controlplane ## check that SOAK of updates, Jobs, exec, DNS and watches leaks nothing, as root
 	E2E_SOAK=$(SOAK) go test -count=1 -v -timeout 0 ./cmd/nodelet/e2e -run '^TestSoak$$'
@@ -340,10 +347,17 @@ $(TOOLS)/clients/bin/k9s:
 	@command -v micromamba > /dev/null || { echo "install micromamba, or put these into $(@D): k9s, stern, prometheus"; exit 1; }
 	micromamba create -q -y -p $(TOOLS)/clients -c conda-forge $(CLIENTS)
 
+# $(call download,MODULE@VERSION) is the module's directory.
+download = "$$(go -C / mod download -json $(1) | sed -n 's/.*"Dir": "\(.*\)".*/\1/p')"
+
+# The suite is a test binary, which `go install` cannot build.
+$(TOOLS)/critest:
+	GOWORK=off go -C $(call download,sigs.k8s.io/cri-tools@$(CRITEST_VERSION)) test -c -vet=off -o $@ ./cmd/critest
+
 # `go install` builds no module that has replace lines, so it is built in a copy.
 $(TOOLS)/openkruise/manager:
 	@echo "==> building OpenKruise $(OPENKRUISE_VERSION): it takes some minutes"; rm -rf $(@D)
-	cp -r --no-preserve=mode "$$(go -C / mod download -json github.com/openkruise/kruise@$(OPENKRUISE_VERSION) | sed -n 's/.*"Dir": "\(.*\)".*/\1/p')" $(@D)
+	cp -r --no-preserve=mode $(call download,github.com/openkruise/kruise@$(OPENKRUISE_VERSION)) $(@D)
 	cd $(@D) && GOWORK=off go build -mod=mod -o manager .
 
 $(TOOLS)/golangci-lint:

@@ -17,9 +17,6 @@ import (
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
 
-// The release of CRI's own validation suite that belongs to the CRI API in go.mod.
-const critestModule = "sigs.k8s.io/cri-tools@v1.37.0"
-
 // spec is the part of a ginkgo report that matters here.
 type spec struct {
 	ContainerHierarchyTexts []string
@@ -34,9 +31,10 @@ func (s spec) name() string {
 }
 
 // TestRealCritestOnFake runs CRI's own validation suite against the fake: every spec passes but those that
-// testdata/critest.txt names with the reason. It is no unit test, since it builds the suite's program when it is missing.
+// testdata/critest.txt names with the reason. It is no unit test, since the suite's program takes minutes to build.
 func TestRealCritestOnFake(t *testing.T) {
-	program := buildCritest(t)
+	const program = "../../bin/tools/critest"
+	require.FileExists(t, program, "make test-real builds it")
 	needProcess := readCritestList(t)
 	dir := t.TempDir()
 	server := fakecri.New(critestOptions())
@@ -79,27 +77,6 @@ func TestRealCritestOnFake(t *testing.T) {
 	t.Logf("specs: %v (skipped: the suite found that runtime or machine lack an optional feature)", states)
 	require.Empty(t, needProcess, "testdata/critest.txt names specs that the suite does not have")
 	require.Greater(t, states["passed"], 50)
-}
-
-// buildCritest returns the program's path. The suite is a test binary, which go install cannot build.
-func buildCritest(t *testing.T) string {
-	t.Helper()
-	program, err := filepath.Abs("../../bin/tools/critest")
-	require.NoError(t, err)
-	if _, err := os.Stat(program); err == nil {
-		return program
-	}
-	t.Logf("building %s from %s", program, critestModule)
-	out, err := exec.CommandContext(t.Context(), "go", "-C", t.TempDir(), "mod", "download", "-json", critestModule).Output()
-	require.NoError(t, err, "cannot download %s", critestModule)
-	var module struct{ Dir string }
-	require.NoError(t, json.Unmarshal(out, &module))
-	build := exec.CommandContext(t.Context(), "go", "test", "-c", "-trimpath", "-o", program, "./cmd/critest")
-	build.Dir = module.Dir
-	build.Env = append(os.Environ(), "CGO_ENABLED=0", "GOFLAGS=", "GOWORK=off")
-	out, err = build.CombinedOutput()
-	require.NoError(t, err, "cannot build critest: %s", out)
-	return program
 }
 
 func readCritestList(t *testing.T) map[string]string {

@@ -128,7 +128,7 @@ func (n *node) start() {
 func (n *node) configure(lines string) {
 	n.t.Helper()
 	switch {
-	case os.Getenv(binaryVariable) == "": // in the machine's network, which gets no interfaces or rules for DNS
+	case os.Getenv(binaryVariable) == "": // in a shared network, which gets no interfaces or rules for DNS
 		lines = "services: {enabled: false}\n" + lines
 	case !strings.Contains(lines, "resolvConf"): // nothing is forwarded to the machine's resolvers
 		lines = "resolvConf: \"\"\n" + lines
