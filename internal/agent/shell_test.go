@@ -13,10 +13,12 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/klog/v2"
 
+	"nodelet.dev/nodelet/internal/test/testenv"
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
 
 func TestMain(m *testing.M) {
+	testenv.EnterOwnNetwork() // agents from New write nftables rules
 	if !slices.ContainsFunc(os.Args, func(a string) bool { return a == "-test.v=true" }) {
 		klog.LogToStderr(false)
 		klog.SetOutput(io.Discard)
