@@ -239,7 +239,7 @@ test-real: deps containerd $(TOOLS)/gotestsum build ## test on both containerd v
 	@$(MAKE) controlplane || { [ "$(CI)" != true ] && echo "tests with a control plane are skipped"; }
 	@go list -deps $(DEVICE_PLUGIN) > /dev/null
 	@$(if $(filter ./runtime/conformance,$(PKG)),$(MAKE) --no-print-directory $(TOOLS)/critest)
-	$(call gotest,$(PKG),$(ISOLATED) -count=1 -p 1 -parallel 4 -timeout 40m -run '^($(ONLY))$$' -skip '^($(EXCEPT))$$')
+	$(call gotest,$(or $(PKG),$(error no real test matches ONLY=$(ONLY))),$(ISOLATED) -count=1 -p 1 -parallel 4 -timeout 40m -run '^($(ONLY))$$' -skip '^($(EXCEPT))$$')
 
 test-cluster: deps containerd controlplane $(TOOLS)/gotestsum build ## test nodelet as a node of a real control plane, as root
 	$(SUM) --packages='$(REAL)' -- $(ISOLATED) -count=1 -p 1 -parallel 4 -timeout 20m \
