@@ -15,13 +15,6 @@ const (
 	pollEach   = 10 * time.Millisecond // for each of many pods
 )
 
-// settles is how long the kernel still clears up after many pods that were removed. It
-// slows down whatever comes next.
-const settles = 8 * time.Second
-
-// burstConcurrency is how many pods the direct calls start at a time. It keeps a small machine busy.
-const burstConcurrency = 8
-
 // running waits until exactly so many pods of the agent run. For many of them it asks the
 // runtime less often: each answer costs it more, and the bare calls ask nothing.
 func (b *bench) running(ctx context.Context, n int) error {
@@ -195,69 +188,6 @@ func (b *bench) downtime(ctx context.Context, name string, since time.Time) (too
 		return ended > since.UnixNano() && took > 0, err
 	})
 	return took, err
-}
-
-// burst starts and removes many pods at once.
-func (b *bench) burst(ctx context.Context) error {
-	n := b.o.burst
-	last := measure{
-		key: fmt.Sprint("Burst", n), title: fmt.Sprintf("%d pods at once, to the last start", n), unit: unitTime, goal: "0.5 x kubelet",
-	}
-	if b.direct() {
-		took, err := b.raw.burst(ctx, n, burstConcurrency)
-		if err != nil {
-			return err
-		}
-		b.results.took(last, subjectRaw, took)
-	}
-	if err := b.burstOnce(ctx, last); err != nil {
-		return err
-	}
-	time.Sleep(5 * time.Second) // let it settle
-	if err := b.footprint(strconv.Itoa(n), fmt.Sprintf("%d pods", n)); err != nil {
-		return err
-	}
-	took, err := b.removeAll(ctx, pollCoarse)
-	b.results.took(measure{
-		key: fmt.Sprint("Remove", n), title: fmt.Sprintf("%d pods removed, to the last stop", n), unit: unitTime,
-		goal: "below the kubelet",
-	}, b.agent.subject, took)
-	return err
-}
-
-func (b *bench) burstOnce(ctx context.Context, last measure) error {
-	names := numbered("burst", b.o.burst)
-	time.Sleep(settles)
-	before, err := cpu(b.agent.pid())
-	if err != nil {
-		return err
-	}
-	began, err := b.agent.apply(names...)
-	if err != nil {
-		return err
-	}
-	if err := b.running(ctx, len(names)); err != nil {
-		return err
-	}
-	after, err := cpu(b.agent.pid())
-	if err != nil {
-		return err
-	}
-	var starts []float64
-	longest := time.Duration(0)
-	for _, name := range names {
-		at, err := b.raw.startOf(ctx, name)
-		if err != nil {
-			return err
-		}
-		starts = append(starts, float64(at.Sub(began)))
-		longest = max(longest, at.Sub(began))
-	}
-	b.results.took(last, b.agent.subject, longest)
-	b.results.add(measure{key: last.key + "Median", title: "the same, median pod", unit: unitTime}, b.agent.subject, median(starts))
-	b.results.took(measure{key: last.key + "CPU", title: "the same, CPU time of the agent", unit: unitTime}, b.agent.subject,
-		after-before)
-	return nil
 }
 
 func numbered(name string, n int) []string {

@@ -244,9 +244,8 @@ func (r *raw) once(ctx context.Context) (started, stopped time.Duration, err err
 	return at.Sub(began), stopped, r.remove(ctx, p)
 }
 
-// burst makes n pods with so many in the making at once, and returns the time to
-// the last start.
-func (r *raw) burst(ctx context.Context, n, concurrency int) (last time.Duration, err error) {
+// burst starts n pods and then stops them, so many at a time. It returns the times to the last start and the last stop.
+func (r *raw) burst(ctx context.Context, n, concurrency int) (last, stopped time.Duration, err error) {
 	names := make(chan string, n)
 	for range n {
 		names <- r.name()
@@ -272,21 +271,28 @@ func (r *raw) burst(ctx context.Context, n, concurrency int) (last time.Duration
 	}
 	workers.Wait()
 	if err != nil {
-		return 0, err
+		return 0, 0, err
 	}
 	for _, p := range pods {
 		at, err := r.started(ctx, p.container)
 		if err != nil {
-			return 0, err
+			return 0, 0, err
 		}
 		last = max(last, at.Sub(began))
 	}
-	var removals errgroup.Group
-	removals.SetLimit(concurrency)
-	for _, p := range pods {
-		removals.Go(func() error { return r.remove(ctx, p) })
+	each := func(do func(context.Context, rawPod) error) error {
+		var calls errgroup.Group
+		calls.SetLimit(concurrency)
+		for _, p := range pods {
+			calls.Go(func() error { return do(ctx, p) })
+		}
+		return calls.Wait()
 	}
-	return last, removals.Wait()
+	time.Sleep(5 * time.Second) // as long as the agents' pods run
+	began = time.Now()
+	err = each(r.stop)
+	stopped = time.Since(began)
+	return last, stopped, errors.Join(err, each(r.remove))
 }
 
 // sweep removes the sandboxes that a kubelet leaves to its garbage collection.

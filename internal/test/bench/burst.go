@@ -1,0 +1,93 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"strconv"
+	"time"
+)
+
+// settles is how long the kernel still clears up after many pods that were removed. It
+// slows down whatever comes next.
+const settles = 8 * time.Second
+
+// burstConcurrency is how many pods the direct calls start at a time. It keeps a small machine busy.
+const burstConcurrency = 8
+
+// burst starts and removes many pods at once.
+func (b *bench) burst(ctx context.Context) error {
+	n := b.o.burst
+	last := measure{
+		key: fmt.Sprint("Burst", n), title: fmt.Sprintf("%d pods at once, to the last start", n), unit: unitTime, goal: "0.5 x kubelet",
+	}
+	removal := measure{
+		key: fmt.Sprint("Remove", n), title: fmt.Sprintf("%d pods removed, to the last stop", n), unit: unitTime, goal: "below the kubelet",
+	}
+	if err := b.burstOnce(ctx, last); err != nil {
+		return err
+	}
+	time.Sleep(5 * time.Second) // let it settle
+	if err := b.footprint(strconv.Itoa(n), fmt.Sprintf("%d pods", n)); err != nil {
+		return err
+	}
+	// nodelet's CPU time includes the cleanup, which the kubelet defers.
+	if err := b.agent.recordCPU(b.results, removal, func() error {
+		took, err := b.removeAll(ctx, pollCoarse)
+		b.results.took(removal, b.agent.subject, took)
+		return err
+	}); err != nil || !b.direct() {
+		return err
+	}
+	started, stopped, err := b.raw.burst(ctx, n, burstConcurrency)
+	if err != nil {
+		return err
+	}
+	b.results.took(last, subjectRaw, started)
+	b.results.took(removal, subjectRaw, stopped)
+	return nil
+}
+
+func (b *bench) burstOnce(ctx context.Context, last measure) error {
+	names := numbered("burst", b.o.burst)
+	time.Sleep(settles)
+	var began time.Time
+	if err := b.agent.recordCPU(b.results, last, func() (err error) {
+		if began, err = b.agent.apply(names...); err != nil {
+			return err
+		}
+		return b.running(ctx, len(names))
+	}); err != nil {
+		return err
+	}
+	var starts []float64
+	longest := time.Duration(0)
+	for _, name := range names {
+		at, err := b.raw.startOf(ctx, name)
+		if err != nil {
+			return err
+		}
+		starts = append(starts, float64(at.Sub(began)))
+		longest = max(longest, at.Sub(began))
+	}
+	b.results.took(last, b.agent.subject, longest)
+	b.results.add(measure{key: last.key + "Median", title: "the same, median pod", unit: unitTime}, b.agent.subject, median(starts))
+	return nil
+}
+
+// recordCPU records the agent's CPU time during work, in the row after m.
+func (a *agent) recordCPU(r *results, m measure, work func() error) error {
+	before, err := cpu(a.pid())
+	if err != nil {
+		return err
+	}
+	if err := work(); err != nil {
+		return err
+	}
+	after, err := cpu(a.pid())
+	if err != nil {
+		return err
+	}
+	r.declare(m)
+	r.took(measure{key: m.key + "CPU", title: "the same, CPU time of the agent", unit: unitTime}, a.subject, after-before)
+	return nil
+}
