@@ -300,10 +300,12 @@ fuzz: ## fuzz the parsers and the planner, FUZZTIME each
 		go test "$$dir" -run '^$$' -fuzz "^$$name$$" -fuzztime $(FUZZTIME); \
 	done
 
+# The kubelet is built from source: conda-forge's is older, and it is slower and larger.
 # The benchmark has no network, so the simulator's modules are downloaded first.
-bench: deps containerd controlplane $(KUBEADM_DIR)/bin/helm build ## compare nodelet with the kubelet in the stages that match RUN, as root
+bench: deps containerd controlplane build ## compare nodelet with the kubelet in the stages that match RUN, as root
+	testdata/conformance/build.sh $(SUITE_DIR) kubelet
 	go list -deps -test ./internal/test/sim > /dev/null
-	go run ./internal/test/bench -nodelet $(BIN)/nodelet -kubelet $(KUBEADM_DIR)/bin/kubelet -run '$(RUN)'
+	go run ./internal/test/bench -nodelet $(BIN)/nodelet -kubelet $(SUITE_DIR)/kubelet -run '$(RUN)'
 
 golden: ## rewrite the transcripts
 	go test ./internal/podsync/plan -count=1 -args -rewrite

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# build.sh DIR builds Kubernetes, its end-to-end suite and the programs of the suite's images from Go modules into DIR.
-# It skips the programs that exist.
+# build.sh DIR [COMPONENT] builds Kubernetes, its end-to-end suite and the programs of the suite's images from Go modules
+# into DIR, or only one component of Kubernetes. It skips the programs that exist.
 set -euo pipefail
 kubernetes=v1.37.2 coredns=v1.14.6
 here=$(cd "$(dirname "$0")" && pwd)
@@ -33,9 +33,10 @@ build() {
 	[ -x "../$name" ] || { echo "==> building $name"; go "${@:-build}" -ldflags "$flags" -o "../$name" "$package"; }
 }
 
-for name in kube-apiserver kube-controller-manager kube-scheduler kube-proxy kubeadm kubectl kubelet; do
-	build $name k8s.io/kubernetes/cmd/$name
+for name in ${2:-kube-apiserver kube-controller-manager kube-scheduler kube-proxy kubeadm kubectl kubelet}; do
+	build "$name" "k8s.io/kubernetes/cmd/$name"
 done
+[ $# -eq 1 ] || exit 0
 for name in agnhost nonewprivs; do
 	build $name k8s.io/kubernetes/test/images/$name
 done
