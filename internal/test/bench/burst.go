@@ -31,12 +31,18 @@ func (b *bench) burst(ctx context.Context) error {
 		return err
 	}
 	// nodelet's CPU time includes the cleanup, which the kubelet defers.
-	if err := b.agent.recordCPU(b.results, removal, func() error {
-		took, err := b.removeAll(ctx, pollCoarse)
-		b.results.took(removal, b.agent.subject, took)
+	var took time.Duration
+	spent, err := cpuDuring(b.agent.pid(), func() (err error) {
+		took, err = b.removeAll(ctx, pollCoarse)
 		return err
-	}); err != nil || !b.direct() {
+	})
+	if err != nil {
 		return err
+	}
+	b.results.took(removal, b.agent.subject, took)
+	b.results.took(removal.agentCPU(), b.agent.subject, spent)
+	if !b.direct() {
+		return nil
 	}
 	started, stopped, err := b.raw.burst(ctx, n, burstConcurrency)
 	if err != nil {
@@ -51,12 +57,13 @@ func (b *bench) burstOnce(ctx context.Context, last measure) error {
 	names := numbered("burst", b.o.burst)
 	time.Sleep(settles)
 	var began time.Time
-	if err := b.agent.recordCPU(b.results, last, func() (err error) {
+	spent, err := cpuDuring(b.agent.pid(), func() (err error) {
 		if began, err = b.agent.apply(names...); err != nil {
 			return err
 		}
 		return b.running(ctx, len(names))
-	}); err != nil {
+	})
+	if err != nil {
 		return err
 	}
 	var starts []float64
@@ -70,24 +77,12 @@ func (b *bench) burstOnce(ctx context.Context, last measure) error {
 		longest = max(longest, at.Sub(began))
 	}
 	b.results.took(last, b.agent.subject, longest)
+	b.results.took(last.agentCPU(), b.agent.subject, spent)
 	b.results.add(measure{key: last.key + "Median", title: "the same, median pod", unit: unitTime}, b.agent.subject, median(starts))
 	return nil
 }
 
-// recordCPU records the agent's CPU time during work, in the row after m.
-func (a *agent) recordCPU(r *results, m measure, work func() error) error {
-	before, err := cpu(a.pid())
-	if err != nil {
-		return err
-	}
-	if err := work(); err != nil {
-		return err
-	}
-	after, err := cpu(a.pid())
-	if err != nil {
-		return err
-	}
-	r.declare(m)
-	r.took(measure{key: m.key + "CPU", title: "the same, CPU time of the agent", unit: unitTime}, a.subject, after-before)
-	return nil
+// agentCPU is the measure of the agent's CPU time during m.
+func (m measure) agentCPU() measure {
+	return measure{key: m.key + "CPU", title: "the same, CPU time of the agent", unit: unitTime}
 }

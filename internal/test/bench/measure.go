@@ -221,13 +221,8 @@ func (b *bench) watch(ctx context.Context, n int, key, title string) error {
 		return err
 	}
 	time.Sleep(5 * time.Second) // let it settle
-	before, err := cpu(b.agent.pid())
-	if err != nil {
-		return err
-	}
 	watch := time.Duration(b.o.idle) * time.Second
-	time.Sleep(watch)
-	after, err := cpu(b.agent.pid())
+	spent, err := cpuDuring(b.agent.pid(), func() error { time.Sleep(watch); return nil })
 	if err != nil {
 		return err
 	}
@@ -236,7 +231,7 @@ func (b *bench) watch(ctx context.Context, n int, key, title string) error {
 		goal = "0.3 %, kubelet / 30"
 	}
 	b.results.add(measure{key: "Idle" + key, title: "idle CPU, " + title, unit: unitCPU, goal: goal},
-		b.agent.subject, float64(after-before)/float64(watch)*100)
+		b.agent.subject, float64(spent)/float64(watch)*100)
 	return b.footprint(key, title)
 }
 

@@ -18,6 +18,19 @@ func cpu(pid int) (time.Duration, error) {
 	return time.Duration(used.Nano()), err
 }
 
+// cpuDuring returns the CPU time that a process uses while work runs.
+func cpuDuring(pid int, work func() error) (time.Duration, error) {
+	before, err := cpu(pid)
+	if err != nil {
+		return 0, err
+	}
+	if err := work(); err != nil {
+		return 0, err
+	}
+	after, err := cpu(pid)
+	return after - before, err
+}
+
 // memory returns the resident and the anonymous memory of a process in bytes.
 func memory(pid int) (resident, anonymous float64, err error) {
 	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))

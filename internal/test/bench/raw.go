@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"sync"
 	"syscall"
 	"time"
 
@@ -246,31 +245,24 @@ func (r *raw) once(ctx context.Context) (started, stopped time.Duration, err err
 
 // burst starts n pods and then stops them, so many at a time. It returns the times to the last start and the last stop.
 func (r *raw) burst(ctx context.Context, n, concurrency int) (last, stopped time.Duration, err error) {
-	names := make(chan string, n)
-	for range n {
-		names <- r.name()
+	pods := make([]rawPod, n)
+	for i := range pods {
+		pods[i].name = r.name()
 	}
-	close(names)
+	each := func(do func(p *rawPod) error) error {
+		var calls errgroup.Group
+		calls.SetLimit(concurrency)
+		for i := range pods {
+			calls.Go(func() error { return do(&pods[i]) })
+		}
+		return calls.Wait()
+	}
 	time.Sleep(settles)
 	began := time.Now()
-	var mu sync.Mutex // guards pods and err
-	var pods []rawPod
-	var workers sync.WaitGroup
-	for range concurrency {
-		workers.Go(func() {
-			for name := range names {
-				p, failed := r.pod(ctx, name)
-				mu.Lock()
-				if failed != nil {
-					err = failed
-				}
-				pods = append(pods, p)
-				mu.Unlock()
-			}
-		})
-	}
-	workers.Wait()
-	if err != nil {
+	if err := each(func(p *rawPod) (err error) {
+		*p, err = r.pod(ctx, p.name)
+		return err
+	}); err != nil {
 		return 0, 0, err
 	}
 	for _, p := range pods {
@@ -280,19 +272,11 @@ func (r *raw) burst(ctx context.Context, n, concurrency int) (last, stopped time
 		}
 		last = max(last, at.Sub(began))
 	}
-	each := func(do func(context.Context, rawPod) error) error {
-		var calls errgroup.Group
-		calls.SetLimit(concurrency)
-		for _, p := range pods {
-			calls.Go(func() error { return do(ctx, p) })
-		}
-		return calls.Wait()
-	}
 	time.Sleep(5 * time.Second) // as long as the agents' pods run
 	began = time.Now()
-	err = each(r.stop)
+	err = each(func(p *rawPod) error { return r.stop(ctx, *p) })
 	stopped = time.Since(began)
-	return last, stopped, errors.Join(err, each(r.remove))
+	return last, stopped, errors.Join(err, each(func(p *rawPod) error { return r.remove(ctx, *p) }))
 }
 
 // sweep removes the sandboxes that a kubelet leaves to its garbage collection.

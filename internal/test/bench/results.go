@@ -44,16 +44,11 @@ type results struct {
 
 func newResults() *results { return &results{values: map[string]map[string][]float64{}} }
 
-// declare gives a measure the next row, unless it has one.
-func (r *results) declare(m measure) {
+func (r *results) add(m measure, subject string, value float64) {
 	if r.values[m.key] == nil {
 		r.values[m.key] = map[string][]float64{}
 		r.order = append(r.order, m)
 	}
-}
-
-func (r *results) add(m measure, subject string, value float64) {
-	r.declare(m)
 	r.values[m.key][subject] = append(r.values[m.key][subject], value)
 }
 

@@ -142,13 +142,8 @@ func (s *scaled) exits(ctx context.Context) error {
 
 // rest watches the node while nothing happens but relists.
 func (s *scaled) rest(context.Context) error {
-	before, err := cpu(s.agent.pid())
-	if err != nil {
-		return err
-	}
-	time.Sleep(relistWatch)
-	after, err := cpu(s.agent.pid())
-	s.add("FakeIdle", "CPU time of the agent in an idle minute, its relist included", unitTime, float64(after-before))
+	spent, err := cpuDuring(s.agent.pid(), func() error { time.Sleep(relistWatch); return nil })
+	s.add("FakeIdle", "CPU time of the agent in an idle minute, its relist included", unitTime, float64(spent))
 	return err
 }
 
