@@ -18,6 +18,7 @@ import (
 	"k8s.io/apimachinery/pkg/util/sets"
 
 	"nodelet.dev/nodelet/internal/apis"
+	"nodelet.dev/nodelet/internal/apis/objects"
 	"nodelet.dev/nodelet/internal/images"
 	"nodelet.dev/nodelet/internal/images/local"
 	"nodelet.dev/nodelet/internal/images/pullrecords"
@@ -27,30 +28,55 @@ import (
 	"nodelet.dev/nodelet/internal/podmanager"
 	"nodelet.dev/nodelet/internal/podmanager/sidecarset"
 	"nodelet.dev/nodelet/internal/podmanager/workload"
+	"nodelet.dev/nodelet/internal/source/checkpoint"
 	"nodelet.dev/nodelet/internal/store"
 )
 
-const releasedKinds = `instances records
-	ConfigMap Secret Service PersistentVolumeClaim PriorityClass SidecarSet Deployment ReplicaSet StatefulSet DaemonSet Job CronJob
-	cluster/ConfigMap cluster/Secret cluster/Service cluster/PersistentVolumeClaim
-	Event Stopped Evicted WorkloadState SidecarSetRevision ServiceAllocation ImageUse ImageMarks ImagePullIntent ImagePullRecord
-	format user.bootID user.usesKey user.pullRecordSalt user.sidecarSlotVersion user.servicesActive user.drained user.pressure
-	user.shutdown user.userns user.clusterEvents`
+// release describes the state files in testdata/NAME.
+type release struct {
+	name, format string
+	files        []string
+	kinds        string // all that the files hold
+}
+
+func releases() []release {
+	return []release{
+		{"81484f7", "1", []string{"standalone", "cluster"}, `instances records
+			ConfigMap Secret Service PersistentVolumeClaim PriorityClass SidecarSet Deployment ReplicaSet StatefulSet DaemonSet Job CronJob
+			cluster/ConfigMap cluster/Secret cluster/Service cluster/PersistentVolumeClaim
+			Event Stopped Evicted WorkloadState SidecarSetRevision ServiceAllocation ImageUse ImageMarks ImagePullIntent ImagePullRecord
+			format user.bootID user.usesKey user.pullRecordSalt user.sidecarSlotVersion user.servicesActive user.drained user.pressure
+			user.shutdown user.userns user.clusterEvents`},
+		{"1873f70", "2", []string{"standalone"}, `instances records
+			ConfigMap Secret Service PersistentVolumeClaim PersistentVolume PriorityClass SidecarSet
+			Deployment ReplicaSet ReplicationController StatefulSet DaemonSet Job CronJob
+			Event Stopped RetiredObject WorkloadState SidecarSetRevision ServiceAllocation ImageUse ImagePullRecord
+			format user.bootID user.usesKey user.pullRecordSalt user.sidecarSlotVersion user.servicesActive user.dnsAddress`},
+	}
+}
 
 func TestMigrationChangesOnlyTheFormat(t *testing.T) {
-	for _, name := range []string{"standalone", "cluster"} {
-		_, path, want := openReleased(t, name)
-		require.Equal(t, "1", want["meta"]["format"])
-		want["meta"]["format"] = strconv.Itoa(store.Format)
-		require.Equal(t, want, dumpState(t, path), "the file as a crash directly after Open would leave it")
+	for _, r := range releases() {
+		for _, name := range r.files {
+			_, path, want := openReleased(t, r.name, name)
+			require.Equal(t, r.format, want["meta"]["format"])
+			want["meta"]["format"] = strconv.Itoa(store.Format)
+			require.Equal(t, want, dumpState(t, path), "%s/%s as a crash directly after Open would leave it", r.name, name)
+		}
 	}
 }
 
 // TestReleasedStateOpensWhole decodes every value of a released state file into today's types, and checks that no field is lost.
 func TestReleasedStateOpensWhole(t *testing.T) {
+	for _, r := range releases() {
+		t.Run(r.name, r.requireOpensWhole)
+	}
+}
+
+func (rel release) requireOpensWhole(t *testing.T) {
 	kinds := sets.New[string]()
-	for _, name := range []string{"standalone", "cluster"} {
-		db, path, released := openReleased(t, name)
+	for _, name := range rel.files {
+		db, path, released := openReleased(t, rel.name, name)
 		instances, err := db.All()
 		require.NoError(t, err)
 		require.Len(t, instances, len(released["instances"]))
@@ -89,7 +115,16 @@ func TestReleasedStateOpensWhole(t *testing.T) {
 			}
 		}
 	}
-	require.ElementsMatch(t, strings.Fields(releasedKinds), sets.List(kinds))
+	require.ElementsMatch(t, strings.Fields(rel.kinds), sets.List(kinds))
+}
+
+func TestReleasedStateKeepsObjectsOfOldRevisions(t *testing.T) {
+	db, _, _ := openReleased(t, "1873f70", "standalone")
+	held := objects.NewHolder()
+	checkpoint.Open(db, held)
+	settings, found := held.ConfigMap(pod.ObjectKey{NamespacedName: pod.ParseKey("default/settings-1")})
+	require.True(t, found, "the old pods of Deployment surging need it")
+	require.Equal(t, map[string]string{"color": "blue"}, settings.Data)
 }
 
 // storedType returns a pointer to the type of a stored kind, or nil if it is not JSON or its type is unexported.
@@ -126,9 +161,9 @@ func requireSameFields(t *testing.T, path string, old, now json.RawMessage) {
 }
 
 // openReleased opens a copy of a fixture, and returns its content from before the migration.
-func openReleased(t *testing.T, name string) (db *store.Store, path string, content map[string]map[string]string) {
+func openReleased(t *testing.T, release, name string) (db *store.Store, path string, content map[string]map[string]string) {
 	t.Helper()
-	packed, err := os.ReadFile(filepath.Join("testdata", "81484f7", name+".db.gz"))
+	packed, err := os.ReadFile(filepath.Join("testdata", release, name+".db.gz"))
 	require.NoError(t, err)
 	reader, err := gzip.NewReader(bytes.NewReader(packed))
 	require.NoError(t, err)
