@@ -94,17 +94,13 @@ func (s *ClaimStore) createDir(dir string) (created bool, err error) {
 }
 
 // discard moves a directory to where Sweep erases it, so that a crash leaves a claim either whole or gone. It refuses a
-// directory with mounts (INV-15).
+// directory that is mounted or contains a mount (INV-15).
 func (s *ClaimStore) discard(dir string) error {
 	if target, err := os.Readlink(dir); err == nil {
 		return fmt.Errorf("%s is a symbolic link to %q; remove the link and its target yourself", dir, target)
 	}
-	points, err := mountsBelow(dir)
-	if err != nil {
+	if err := checkUnmounted(dir); err != nil {
 		return err
-	}
-	if len(points) > 0 {
-		return fmt.Errorf("%s is mounted", points[0])
 	}
 	removed := filepath.Join(s.root, removedDir)
 	if err := os.MkdirAll(removed, dirMode); err != nil {
