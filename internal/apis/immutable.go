@@ -1,15 +1,21 @@
 package apis
 
 import (
+	"fmt"
+	"slices"
+
+	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
 	apiequality "k8s.io/apimachinery/pkg/api/equality"
 	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/apimachinery/pkg/util/validation/field"
+	"k8s.io/utils/ptr"
+
+	"nodelet.dev/nodelet/internal/apis/apps"
 )
 
-// ValidateUpdate returns what of an object may not change, since its author said
-// so: the data of a ConfigMap or Secret with immutable set, and that. Both
-// are defaulted.
+// ValidateUpdate returns the forbidden changes between two defaulted versions of an object: those of an immutable
+// ConfigMap or Secret, and those that would separate the pods of a StatefulSet from their data.
 func ValidateUpdate(before, after runtime.Object) field.ErrorList {
 	var errs field.ErrorList
 	fixed := func(name string, a, b any) {
@@ -30,8 +36,64 @@ func ValidateUpdate(before, after runtime.Object) field.ErrorList {
 			fixed("data", a.Data, b.Data)
 			fixed("type", a.Type, b.Type)
 		}
+	case *appsv1.StatefulSet:
+		if b, ok := after.(*appsv1.StatefulSet); ok {
+			errs = validateClaimTemplateUpdate(a, b)
+		}
 	}
 	return errs
+}
+
+// validateClaimTemplateUpdate is more lenient than Kubernetes, which forbids any change. Only its name selects the
+// directory of a claim, so a new size or class, or an additional template, leaves the data where it is.
+func validateClaimTemplateUpdate(before, after *appsv1.StatefulSet) field.ErrorList {
+	var errs field.ErrorList
+	forbid := func(change string) {
+		errs = append(errs, field.Forbidden(field.NewPath("spec", "volumeClaimTemplates"), change+
+			", so the pods would start without their data; to do this deliberately, delete the StatefulSet,"+
+			" wait for its pods to stop, move the data and apply it again (see nodelet help storage)"))
+	}
+	added := claimTemplatesOnlyIn(after, before)
+	for _, name := range claimTemplatesOnlyIn(before, after) {
+		if len(added) > 0 { // even if no container mounts it: an injected sidecar may
+			forbid(fmt.Sprintf("template %q is replaced by %q", name, added[0]))
+		} else if mountsVolume(&before.Spec.Template.Spec, name) {
+			forbid(fmt.Sprintf("template %q is removed", name))
+		}
+	}
+	for _, v := range before.Spec.Template.Spec.Volumes {
+		persistent := v.HostPath != nil || v.NFS != nil || v.PersistentVolumeClaim != nil && !isOnlyClaim(before, &v)
+		if persistent && slices.Contains(added, v.Name) {
+			forbid(fmt.Sprintf("new template %q replaces the volume of that name", v.Name))
+		}
+	}
+	return errs
+}
+
+// claimTemplatesOnlyIn returns the names of the claim templates that a has and b lacks.
+func claimTemplatesOnlyIn(a, b *appsv1.StatefulSet) (names []string) {
+	inB := map[string]bool{}
+	for i := range b.Spec.VolumeClaimTemplates {
+		inB[b.Spec.VolumeClaimTemplates[i].Name] = true
+	}
+	for i := range a.Spec.VolumeClaimTemplates {
+		if name := a.Spec.VolumeClaimTemplates[i].Name; !inB[name] {
+			names = append(names, name)
+		}
+	}
+	return names
+}
+
+func mountsVolume(spec *corev1.PodSpec, name string) bool {
+	return slices.ContainsFunc(slices.Concat(spec.InitContainers, spec.Containers), func(c corev1.Container) bool {
+		return slices.ContainsFunc(c.VolumeMounts, func(m corev1.VolumeMount) bool { return m.Name == name })
+	})
+}
+
+// isOnlyClaim reports whether a volume names the claim that a template of its name would give to the only pod.
+func isOnlyClaim(set *appsv1.StatefulSet, v *corev1.Volume) bool {
+	first := ptr.Deref(set.Spec.Ordinals, appsv1.StatefulSetOrdinals{}).Start
+	return apps.Count(set.Spec.Replicas) <= 1 && v.PersistentVolumeClaim.ClaimName == v.Name+"-"+apps.PodName(set.Name, int(first))
 }
 
 func isSet(b *bool) bool { return b != nil && *b }

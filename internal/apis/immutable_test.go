@@ -4,9 +4,11 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime"
+	"sigs.k8s.io/yaml"
 )
 
 func TestValidateUpdate(t *testing.T) {
@@ -40,6 +42,50 @@ func TestValidateUpdate(t *testing.T) {
 				got = append(got, e.Field)
 			}
 			require.Equal(t, tt.want, got)
+		})
+	}
+}
+
+func TestValidateClaimTemplateUpdate(t *testing.T) {
+	const (
+		data  = "{metadata: {name: data}}"
+		logs  = "{metadata: {name: logs}}"
+		mount = "containers: [{volumeMounts: [{name: data}]}]"
+	)
+	spec := func(templates, pod string) string {
+		return "volumeClaimTemplates: [" + templates + "], template: {spec: {" + pod + "}}"
+	}
+	volume := func(source string) string { return mount + ", volumes: [{name: data, " + source + "}]" }
+	const shadows = `new template "data" replaces the volume of that name`
+	own := volume("persistentVolumeClaim: {claimName: data-db-0}")
+	for _, tt := range []struct{ name, before, after, want string }{
+		{"renamed", spec(data, mount), spec(logs, ""), `template "data" is replaced by "logs"`},
+		{"renamed, for a sidecar", spec(data, ""), spec(logs, ""), `template "data" is replaced by "logs"`},
+		{"renamed without pods", "replicas: 0, " + spec(data, mount), spec(logs, ""), `template "data" is replaced by "logs"`},
+		{"becomes an emptyDir", spec(data, mount), spec("", volume("emptyDir: {}")), `template "data" is removed`},
+		{"removed from an init container", spec(data, "initContainers: [{volumeMounts: [{name: data}]}]"), spec("", ""), `template "data" is removed`},
+		{"replaces a claim", spec("", volume("persistentVolumeClaim: {claimName: x}")), spec(data, mount), shadows},
+		{"replaces a hostPath", spec("", volume("hostPath: {path: /x}")), spec(data, mount), shadows},
+		{"replaces a shared claim", "replicas: 2, " + spec("", own), spec(data, mount), shadows},
+		{"gives the same claim", spec("", own), spec(data, mount), ""},
+		{"replaces an emptyDir", spec("", volume("emptyDir: {}")), spec(data, mount), ""},
+		{"added", spec(data, mount), spec(logs+","+data, mount), ""},
+		{"removed when unmounted", spec(data+","+logs, mount), spec(data, mount), ""},
+		{"reordered", spec(data+","+logs, mount), spec(logs+","+data, mount), ""},
+		{"size, class and labels", spec(data, mount), spec(
+			"{metadata: {name: data, labels: {a: b}}, spec: {storageClassName: ssd, resources: {requests: {storage: 2Gi}}}}", mount), ""},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			var before, after appsv1.StatefulSet
+			require.NoError(t, yaml.UnmarshalStrict([]byte("{metadata: {name: db}, spec: {"+tt.before+"}}"), &before))
+			require.NoError(t, yaml.UnmarshalStrict([]byte("{metadata: {name: db}, spec: {"+tt.after+"}}"), &after))
+			errs := ValidateUpdate(&before, &after)
+			if tt.want == "" {
+				require.Empty(t, errs)
+				return
+			}
+			require.Len(t, errs, 1)
+			require.ErrorContains(t, errs[0], "spec.volumeClaimTemplates: Forbidden: "+tt.want)
 		})
 	}
 }
