@@ -112,7 +112,10 @@ func (d *database) guide(section string) string {
 	_, rest, _ := strings.Cut(string(text), "\n## "+section+"\n")
 	block := regexp.MustCompile(`(\n    .*)+`).FindString(rest)
 	require.NotEmpty(d.t, block, section)
-	return strings.NewReplacer("\n    ", "\n", "sudo ", "", "/var/lib/nodelet/claims", d.claims, "/var/backups", d.dir, "/mnt", d.dir).Replace(block)
+	return strings.NewReplacer(
+		"\n    ", "\n", "sudo ", "", "/var/lib/nodelet/claims", d.claims, "/var/backups", d.dir, "/mnt", d.dir,
+		`"/default/`, `"/`+filepath.Base(d.dir)+"/root/claims/default/", // a parallel test has a claim of the same name
+	).Replace(block)
 }
 
 func (d *database) follow(section string) {
