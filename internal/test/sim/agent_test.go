@@ -78,6 +78,7 @@ func (w *world) startAgent() {
 		descriptions: map[types.UID]pod.Description{},
 	}
 	w.agent = a
+	w.workloads.agentStarts()
 	w.storage.agentStarts()
 	w.csi.agentStarts()
 	w.logf("agent %d starts", w.gen)

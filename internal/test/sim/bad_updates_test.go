@@ -2,6 +2,7 @@ package sim
 
 import (
 	"maps"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -37,6 +38,20 @@ func (u *workloads) noteGoodPods(s *apps.Status) {
 	if s.Reason == apps.ReasonAvailable && !u.w.disk.full {
 		for i := range s.Replicas {
 			u.spoiled["web-"+strconv.Itoa(i)] = false
+		}
+	}
+}
+
+// agentStarts forgets the bad updates that were never stored and no longer run: those pods have their good version again.
+func (u *workloads) agentStarts() {
+	if u == nil {
+		return
+	}
+	for _, in := range u.w.disk.all() {
+		name := in.Pod.Name
+		runsBad := func(c *container) bool { return c.alive && c.key.Name == name && hopeless(c.Image) }
+		if u.spoiled[name] && in.Record.Stop == nil && !hopeless(programOf(&in.Pod.Spec)) && !slices.ContainsFunc(u.w.machine.containers, runsBad) {
+			u.spoiled[name] = false
 		}
 	}
 }

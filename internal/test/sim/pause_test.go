@@ -33,6 +33,9 @@ func (t *truth) pauseAsked(k *worker, paused bool) {
 	p.paused = paused
 	if !paused {
 		p.resumed = t.w.now
+		for _, w := range p.waits { // a resume clears the back-off, also of a container that was created before it
+			*w = patience{charged: w.charged, boot: t.w.boots, vague: w.vague, more: true}
+		}
 		return
 	}
 	turn, grace := p.pauses, time.Duration(pod.GracePeriod(k.pod()))*time.Second

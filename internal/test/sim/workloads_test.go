@@ -48,6 +48,8 @@ type workloads struct {
 	spoiled map[string]bool
 	// goodSurge says that the surge pod last started a good version, so it can stand in for another pod.
 	goodSurge bool
+	// rolledBack says that the status of the Deployment shows a rollback.
+	rolledBack bool
 	// complete are the Jobs whose end is in the state file, by the program of their pods.
 	complete map[string]bool
 	// lost is when the state file was lost last. The pods that run then come to the newest version as
@@ -156,6 +158,21 @@ func (u *workloads) heal() {
 	u.web = u.web.DeepCopy()
 	u.web.Spec.Paused, u.web.Spec.Template.Spec.Containers[0].Image = false, "good-9"
 	u.tell()
+	// A fault that outlasts the edit, such as a call that an outage cut off, can make this rollout miss its deadline.
+	// The rollback is then correct, and the author applies another version.
+	troubled := func(uid types.UID) bool {
+		p := u.w.truth.of(uid)
+		return strings.HasPrefix(p.key.Name, "web-") && p.trouble > u.w.now
+	}
+	if slices.ContainsFunc(u.w.truth.order, troubled) {
+		u.w.after(calmBound/3, func() {
+			if u.rolledBack {
+				u.web = u.web.DeepCopy()
+				u.web.Spec.Template.Spec.Containers[0].Image = "good-10"
+				u.tell()
+			}
+		})
+	}
 }
 
 // remove takes them away.
@@ -202,6 +219,7 @@ func (u *workloads) shown(list []podmanager.WorkloadView) {
 		u.w.logf("%s: %s: %s", v.Key, v.Status.Reason, v.Status.Message)
 		if v.Key.Kind == "Deployment" {
 			u.noteGoodPods(&v.Status)
+			u.rolledBack = v.Status.Reason == apps.ReasonRolledBack
 		}
 		if v.Key.Kind == "Job" && v.Status.Reason == "Completed" && strings.Contains(string(u.states[v.Key.String()]), "Completed") {
 			u.complete[u.known] = true
