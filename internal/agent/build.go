@@ -166,6 +166,7 @@ func (a *Agent) buildLoop(m machine, guard *admission.Guard) {
 		configCh:       make(chan objects.Set), reports: reports, requestCh: make(chan request), power: power,
 		reloadCh: r.Current.Notify(make(chan struct{}, 1)),
 	}
+	r.Images.Needed = a.loop.needed
 	a.evictor = pressure.New(pressure.Options{
 		Config: r.Current, Store: a.store, Events: a.events, Metrics: r.Metrics, Volumes: r.Volumes, Now: r.Now, Loop: evictionLoop{a.loop},
 		Show: a.loop.showPressures, Gauge: m.gauge, RemoveDead: r.RemoveDead, PurgeImages: r.Images.Purge,

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"net/http"
+	"slices"
 	"strings"
 	"time"
 
@@ -15,7 +16,6 @@ import (
 	"nodelet.dev/nodelet/internal/apis/agentapi"
 	"nodelet.dev/nodelet/internal/apis/objects"
 	"nodelet.dev/nodelet/internal/node/volumes"
-	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podmanager"
 	"nodelet.dev/nodelet/internal/telemetry/events"
 )
@@ -27,10 +27,13 @@ const (
 )
 
 // bindClaims assigns storage to the declared claims, records what changed and returns it.
-func (l *syncLoop) bindClaims() (changed []objects.Ref) {
+func (l *syncLoop) bindClaims(needed objects.Needed) (changed []objects.Ref) {
 	store := l.claims
+	for _, key := range store.KeepFor(needed.SupersededClaims()) { // first, so that no pod misses a claim that Bind releases
+		changed = append(changed, objects.Ref{Kind: objects.Claim, NamespacedName: key})
+	}
 	node := &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: l.view.Facts.Name, Labels: l.config().Labels}}
-	for _, key := range store.Bind(l.objects.Storage(), node, l.manager.ClaimUsers().InUse) {
+	for _, key := range store.Bind(l.objects.Storage(), node, needed.ClaimInUse) {
 		changed = append(changed, objects.Ref{Kind: objects.Claim, NamespacedName: key})
 		switch c, found := store.Get(key); {
 		case !found:
@@ -48,7 +51,9 @@ func (l *syncLoop) bindClaims() (changed []objects.Ref) {
 }
 
 // rebindClaims is bindClaims outside a delivery.
-func (l *syncLoop) rebindClaims() { l.handle(podmanager.ObjectsChanged{Changed: l.bindClaims()}) }
+func (l *syncLoop) rebindClaims() {
+	l.handle(podmanager.ObjectsChanged{Changed: l.bindClaims(l.manager.Needed())})
+}
 
 func (l *syncLoop) recordClaim(key types.NamespacedName, kind, reason, message string) {
 	ref := corev1.ObjectReference{APIVersion: "v1", Kind: string(objects.Claim), Namespace: key.Namespace, Name: key.Name}
@@ -95,11 +100,11 @@ func (a api) Status(ctx context.Context) agentapi.Status {
 // Claims implements server.Storage.
 func (a api) Claims(ctx context.Context, measure bool) (agentapi.ClaimList, error) {
 	out := agentapi.ClaimList{Warning: a.stateLost, Items: []agentapi.ClaimState{}}
-	var users podmanager.ClaimUsers
-	if err := a.loop.call(ctx, func() error { users = a.loop.manager.ClaimUsers(); return nil }); err != nil {
+	needed, err := a.loop.needed(ctx)
+	if err != nil {
 		return out, err
 	}
-	if why := a.loop.undelivered(); why != "" {
+	if why := undelivered(needed); why != "" {
 		out.Warning = strings.TrimPrefix(out.Warning+"; "+why+", so its claims are shown as Released", "; ")
 	}
 	list, err := a.loop.claims.List()
@@ -108,7 +113,7 @@ func (a api) Claims(ctx context.Context, measure bool) (agentapi.ClaimList, erro
 	for _, c := range list {
 		item := agentapi.ClaimState{
 			Namespace: c.Key.Namespace, Name: c.Key.Name, State: agentapi.ClaimBound, Volume: c.Volume.Name, Path: c.Path,
-			Users: users.Pods[c.Key], Message: claimMessage(c),
+			Users: slices.Concat(needed.ClaimUsers(c.Key)), Message: claimMessage(c),
 		}
 		switch {
 		case c.Pending != "":
@@ -136,11 +141,9 @@ func sizeOf(ctx context.Context, c volumes.Claim) *int64 {
 }
 
 // undelivered names a standalone source whose claims and pods are still unknown, or returns "".
-func (l *syncLoop) undelivered() string {
-	for _, name := range l.pods.Sources().Missing {
-		if name != pod.ClusterSource {
-			return "the " + name + " source has not been read yet"
-		}
+func undelivered(needed objects.Needed) string {
+	if name := needed.UndeliveredLocal(); name != "" {
+		return "the " + name + " source has not been read yet"
 	}
 	return ""
 }
@@ -150,15 +153,19 @@ func (a api) DeleteClaim(ctx context.Context, key types.NamespacedName) error {
 	l, store := a.loop, a.loop.claims
 	return l.call(ctx, func() error {
 		c, found := store.Get(key)
-		switch users := l.manager.ClaimUsers(); {
+		needed := l.manager.Needed()
+		switch pods, owners := needed.ClaimUsers(key); {
 		case !found:
 			return agentapi.Refuse(http.StatusNotFound, "claim %q does not exist in namespace %q", key.Name, key.Namespace)
-		case len(users.Pods[key]) > 0:
-			return agentapi.Refuse(http.StatusConflict, "it is in use by pod %s", strings.Join(users.Pods[key], ", "))
-		case !users.Complete:
+		case len(pods) > 0:
+			return agentapi.Refuse(http.StatusConflict, "it is in use by pod %s", strings.Join(pods, ", "))
+		case len(owners) > 0:
+			return agentapi.Refuse(http.StatusConflict, "it is in use by %s, in its manifest or in a revision that may be restored",
+				strings.Join(owners, ", "))
+		case !needed.PodsKnown():
 			return agentapi.Refuse(http.StatusConflict, "it may be in use: the agent has not identified all running pods; see nodelet status")
-		case l.undelivered() != "":
-			return agentapi.Refuse(http.StatusConflict, "it may be in use: %s", l.undelivered())
+		case undelivered(needed) != "":
+			return agentapi.Refuse(http.StatusConflict, "it may be in use: %s", undelivered(needed))
 		}
 		if err := store.Delete(c); err != nil {
 			return agentapi.Refuse(http.StatusConflict, "%v", err)

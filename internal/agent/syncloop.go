@@ -113,9 +113,14 @@ func (l *syncLoop) serveWaiting() {
 func (l *syncLoop) handleConfig(set objects.Set) {
 	klog.V(2).InfoS("SyncLoop SET", "source", set.Source, "pods", len(set.Pods), "problems", len(set.Problems))
 	others := slices.DeleteFunc(slices.Clone(l.pods.Sources().Missing), func(name string) bool { return name == set.Source })
-	set, changed := l.objects.Keep(set, len(others) == 0, l.manager.WorkloadReferences())
-	if set.Source != pod.ClusterSource {
-		changed = append(changed, l.bindClaims()...)
+	var needed objects.Needed
+	local := set.Source != pod.ClusterSource
+	if local {
+		needed = l.manager.NeededWith(set)
+	}
+	set, changed := l.objects.Keep(set, len(others) == 0, needed)
+	if local {
+		changed = append(changed, l.bindClaims(needed)...)
 	}
 	l.updateServices()
 	l.handle(podmanager.Delivered{Set: set, Changed: changed, PriorityClasses: l.objects.PriorityClasses(), Whitelist: l.objects.Whitelist()})
@@ -158,7 +163,7 @@ func (l *syncLoop) handleReports() {
 func (l *syncLoop) handleHousekeeping(ctx context.Context) {
 	l.housekeeper.Round(ctx, l.manager)
 	l.devices.Retain(l.manager.Knows)
-	l.objects.DropUnused(l.manager.WorkloadReferences)
+	l.objects.DropUnused(l.manager.Needed)
 	if len(l.claims.Unresolved()) > 0 { // a restored backup, free disk space or a new node label may help
 		l.rebindClaims()
 	}
@@ -185,7 +190,6 @@ func (l *syncLoop) publishSources() {
 	v := &cache.Sources{Delivered: map[string]int{}, Refused: map[string][]string{}, Listed: listed}
 	for _, set := range sets {
 		v.Delivered[set.Source] = len(set.Pods)
-		v.Pods = append(v.Pods, set.Pods...)
 		for _, p := range set.Problems {
 			if p.Reason == checkpoint.ReasonImmutable {
 				v.Refused[set.Source] = append(v.Refused[set.Source], p.Message)
@@ -220,6 +224,20 @@ func (l *syncLoop) call(ctx context.Context, fn func() error) error {
 	case <-ctx.Done():
 		return ctx.Err()
 	}
+}
+
+// needed returns what the node needs, for callers outside the sync loop.
+func (l *syncLoop) needed(ctx context.Context) (objects.Needed, error) {
+	var needed objects.Needed
+	err := l.call(ctx, func() error {
+		l.handleReports() // they have the images that workers pulled
+		needed = l.manager.Needed()
+		return nil
+	})
+	if err != nil {
+		return objects.Needed{}, err
+	}
+	return needed, nil
 }
 
 // retry ends the back-off of pods.

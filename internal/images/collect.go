@@ -5,14 +5,14 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
+	"slices"
 
-	corev1 "k8s.io/api/core/v1"
 	"k8s.io/klog/v2"
 
 	"nodelet.dev/nodelet/internal/apis/config"
 	"nodelet.dev/nodelet/internal/host"
 	"nodelet.dev/nodelet/internal/pod"
-	"nodelet.dev/nodelet/internal/podsync"
 	"nodelet.dev/nodelet/internal/store"
 	"nodelet.dev/nodelet/internal/telemetry/metrics"
 	"nodelet.dev/nodelet/runtime"
@@ -55,58 +55,13 @@ func (m *Manager) Purge(ctx context.Context) error {
 	}
 }
 
-// Wanted returns the images that the configuration and the pods want: those that sources deliver,
-// started or not, and those that have a worker, in the version at work. Until every source has
-// delivered and the runtime was listed they are not known.
-func (m *Manager) Wanted() (names []string, known bool) {
-	sources := m.pods.Sources()
-	if !sources.Complete() {
+// Wanted returns the images that are needed or pulled ahead. known is false while that list is incomplete.
+func (m *Manager) Wanted(ctx context.Context) (names []string, known bool) {
+	needed, err := m.Needed(ctx)
+	if err != nil || !needed.ImagesComplete() {
 		return nil, false
 	}
-	names = append(names, m.ahead()...)
-	for _, p := range sources.Pods {
-		names = append(names, imagesNamedBy(p)...)
-	}
-	for _, r := range append(m.pods.Started(), m.pods.Pending()...) {
-		names = append(names, imagesNamedBy(r.Pod)...)
-		names = append(names, imagesAtHand(r)...)
-	}
-	return names, true
-}
-
-// imagesNamedBy returns the images that a pod names: of containers of all kinds, and
-// of image volumes.
-func imagesNamedBy(p *corev1.Pod) []string {
-	var names []string
-	for i := range p.Spec.InitContainers {
-		names = append(names, p.Spec.InitContainers[i].Image)
-	}
-	for i := range p.Spec.Containers {
-		names = append(names, p.Spec.Containers[i].Image)
-	}
-	for i := range p.Spec.EphemeralContainers {
-		names = append(names, p.Spec.EphemeralContainers[i].Image)
-	}
-	for i := range p.Spec.Volumes {
-		if v := p.Spec.Volumes[i].Image; v != nil {
-			names = append(names, v.Reference)
-		}
-	}
-	return names
-}
-
-// imagesAtHand returns the images that a worker has ready for the next instances
-// of containers, since a tag may have moved on, and those to which a swap could go
-// back.
-func imagesAtHand(r *podsync.Report) []string {
-	var names []string
-	for _, c := range r.Record.Containers {
-		names = append(names, c.Pulled.Image, c.Pulled.Ref)
-		if c.Swap != nil {
-			names = append(names, c.Swap.Good, c.Swap.GoodID)
-		}
-	}
-	return names
+	return slices.AppendSeq(m.ahead(), maps.Keys(needed.Images)), true
 }
 
 // collectorRuntime is the runtime as the collector of images asks for it.

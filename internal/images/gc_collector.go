@@ -48,9 +48,9 @@ type gcStore interface {
 type garbageCollector struct {
 	Runtime gcRuntime
 	Store   gcStore
-	// Wanted returns the images that pods and the configuration require. It is called again before each removal. known
+	// Wanted returns the images that are needed or configured. It is called again before each removal. known
 	// is false until all pods are known, and nothing is removed until then.
-	Wanted func() (names []string, known bool)
+	Wanted func(context.Context) (names []string, known bool)
 	// Limits returns the current limits.
 	Limits func() gcLimits
 	// RemoveDead removes as many dead containers as possible. It is called first when the disk is full.
@@ -164,7 +164,7 @@ func (c *garbageCollector) snapshot(ctx context.Context) (gcSnapshot, error) {
 	if err != nil {
 		return gcSnapshot{}, err
 	}
-	wanted, known := c.Wanted()
+	wanted, known := c.Wanted(ctx)
 	if !known {
 		return gcSnapshot{}, errUnknownPods
 	}
@@ -273,7 +273,7 @@ func (r *removal) all(ctx context.Context, images []gcImage, reason string, more
 		if ctx.Err() != nil || !more() {
 			break
 		}
-		if wanted, known := r.c.Wanted(); !known || newRefSet(wanted).contains(i) {
+		if wanted, known := r.c.Wanted(ctx); !known || newRefSet(wanted).contains(i) {
 			continue
 		}
 		if err := r.c.Runtime.RemoveImage(ctx, i.ID); err != nil {

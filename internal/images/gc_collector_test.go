@@ -80,7 +80,7 @@ func newCollect(images ...string) *collect {
 	}
 	c := &collect{machine: m, now: at(100), counted: map[string]int{}, whenDead: func() {}}
 	c.garbageCollector = garbageCollector{
-		Runtime: m, Store: m, Wanted: func() ([]string, bool) { return c.wanted, !c.unknown },
+		Runtime: m, Store: m, Wanted: func(context.Context) ([]string, bool) { return c.wanted, !c.unknown },
 		Limits:     func() gcLimits { return gcLimits{HighPercent: 85, LowPercent: 60, MinAge: 2 * time.Minute} },
 		RemoveDead: func(context.Context) error { c.dead++; c.whenDead(); return nil },
 		Now:        func() pod.Timestamp { return c.now },

@@ -10,6 +10,7 @@ import (
 
 	"nodelet.dev/nodelet/internal/apis"
 	"nodelet.dev/nodelet/internal/apis/config"
+	"nodelet.dev/nodelet/internal/apis/objects"
 	"nodelet.dev/nodelet/internal/images/pullprogress"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podsync"
@@ -28,6 +29,9 @@ type PullObserver interface {
 // Manager pulls, prepulls and removes images. Its methods are safe for concurrent use.
 type Manager struct {
 	*Sources
+	// Needed returns what the node needs. It must be set before Run.
+	Needed func(context.Context) (objects.Needed, error)
+
 	runtime  *runtime.Client
 	pods     *cache.Cache
 	observer PullObserver

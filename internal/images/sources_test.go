@@ -10,7 +10,6 @@ import (
 	"nodelet.dev/nodelet/internal/apis/config"
 	"nodelet.dev/nodelet/internal/apis/objects"
 	"nodelet.dev/nodelet/internal/pod"
-	"nodelet.dev/nodelet/internal/podsync"
 	"nodelet.dev/nodelet/internal/store"
 	"nodelet.dev/nodelet/internal/telemetry/events"
 	"nodelet.dev/nodelet/runtime"
@@ -26,16 +25,6 @@ func newOptions(t *testing.T, c config.Configuration) Options {
 		Config: config.NewCurrent(c), Store: db, Objects: objects.NewHolder(), Events: events.NewLog("nodelet", "edge"),
 		Now: func() pod.Timestamp { return pod.Timestamp{} }, NoSocket: true,
 	}
-}
-
-// TestImagesAtHand: what is pulled for a swap, and what the swap could go back to,
-// is needed although no spec names it.
-func TestImagesAtHand(t *testing.T) {
-	require.ElementsMatch(t, []string{"web:3", "sha256:3", "web:1", "sha256:1"}, imagesAtHand(&podsync.Report{Record: pod.Record{
-		Containers: map[string]pod.ContainerRecord{"web": {
-			Pulled: pod.Pulled{Image: "web:3", Ref: "sha256:3"}, Swap: &pod.Swap{Good: "web:1", GoodID: "sha256:1", To: "web:2"},
-		}},
-	}}))
 }
 
 // TestRegistryFiles: where credentials are looked for when nobody says so.

@@ -11,7 +11,6 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
 
-	"nodelet.dev/nodelet/internal/apis"
 	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/apis/objects"
 	"nodelet.dev/nodelet/internal/node/eviction"
@@ -94,78 +93,6 @@ func (m *Manager) CheckDelete(key types.NamespacedName) (owned bool, err error) 
 	}
 	return true, nil
 }
-
-// WorkloadReferences returns the workloads that use each ConfigMap and Secret: in a pod, or in the revision that a
-// rollback would restore.
-func (m *Manager) WorkloadReferences() map[objects.Ref][]apps.Key {
-	out := map[objects.Ref][]apps.Key{}
-	add := func(owner apps.Key, spec *corev1.PodSpec) {
-		configMaps, secrets, _ := apis.References(&corev1.Pod{Spec: *spec})
-		for kind, names := range map[objects.Kind]map[string]bool{objects.ConfigMap: configMaps, objects.Secret: secrets} {
-			for name := range names {
-				ref := objects.Ref{Kind: kind, NamespacedName: types.NamespacedName{Namespace: owner.Namespace, Name: name}}
-				if !slices.Contains(out[ref], owner) {
-					out[ref] = append(out[ref], owner)
-				}
-			}
-		}
-	}
-	for _, c := range m.pods.instances {
-		if owner, owned := apps.OwnerOf(c.desired); owned {
-			add(owner, &c.desired.Spec)
-		}
-	}
-	for owner := range m.workloads.states {
-		if current := m.workloads.states[owner].Rollout.Current; current != nil {
-			add(owner, &current.Spec)
-		}
-	}
-	return out
-}
-
-// ClaimUsers describes which pods refer to standalone claims.
-type ClaimUsers struct {
-	// Pods holds the sorted names of the pods of each claim, including waiting, stopped and terminating ones.
-	Pods map[types.NamespacedName][]string
-	// Complete is false while pods may be running whose volumes are unknown.
-	Complete bool
-}
-
-// InUse reports whether a pod may be using a claim.
-func (u ClaimUsers) InUse(key types.NamespacedName) bool { return !u.Complete || len(u.Pods[key]) > 0 }
-
-// ClaimUsers returns the pods that refer to each standalone claim.
-func (m *Manager) ClaimUsers() ClaimUsers {
-	out := ClaimUsers{Pods: map[types.NamespacedName][]string{}, Complete: m.pods.listed && len(m.pods.orphans) == 0}
-	add := func(p *corev1.Pod) {
-		if p == nil || pod.FromCluster(p) {
-			return
-		}
-		for i := range p.Spec.Volumes {
-			if c := p.Spec.Volumes[i].PersistentVolumeClaim; c != nil {
-				key := types.NamespacedName{Namespace: p.Namespace, Name: c.ClaimName}
-				out.Pods[key] = append(out.Pods[key], p.Name)
-			}
-		}
-	}
-	for _, e := range m.pods.entries {
-		add(e.desired)
-	}
-	for _, c := range m.pods.instances {
-		add(c.pod)
-		if reconstructed(c.pod) && !c.down() {
-			out.Complete = false
-		}
-	}
-	for key, names := range out.Pods {
-		slices.Sort(names)
-		out.Pods[key] = slices.Compact(names)
-	}
-	return out
-}
-
-// reconstructed reports whether a pod was rebuilt from runtime labels, which omit volumes. All others have defaults.
-func reconstructed(p *corev1.Pod) bool { return p.Spec.DNSPolicy == "" }
 
 // Evictable returns the pods that could be evicted.
 func (m *Manager) Evictable() []*corev1.Pod {

@@ -140,7 +140,7 @@ type ClaimState struct {
 	Path   string `json:"path,omitempty"`
 	// SizeBytes is the used disk space, nil if it was not measured.
 	SizeBytes *int64 `json:"sizeBytes,omitempty"`
-	// Users are the pods that refer to the claim.
+	// Users are the pods that need the claim and, as kind/name, the workloads and SidecarSets that need it without a pod.
 	Users []string `json:"users,omitempty"`
 	// Message is a warning, or the reason why the claim is pending.
 	Message string `json:"message,omitempty"`

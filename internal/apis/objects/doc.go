@@ -1,2 +1,3 @@
-// Package objects defines the [Set] that a source delivers, and the [Holder] that indexes all sets by kind.
+// Package objects defines the [Set] that a source delivers, the [Holder] that indexes all sets by kind, and the list
+// of what is still [Needed].
 package objects

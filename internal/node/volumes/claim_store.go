@@ -16,7 +16,10 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
 
+	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/apis/claims"
+	"nodelet.dev/nodelet/internal/apis/kruise"
+	"nodelet.dev/nodelet/internal/apis/objects"
 	"nodelet.dev/nodelet/internal/host/atomicfile"
 	"nodelet.dev/nodelet/internal/host/readlimit"
 	"nodelet.dev/nodelet/internal/pod"
@@ -29,11 +32,12 @@ const (
 	bindingsBytesMax = 16 << 20
 )
 
-// ClaimStore manages the storage of standalone claims. Only Delete removes data (INV-31). Bind and Delete belong to one
-// goroutine; the other methods are safe for concurrent use.
+// ClaimStore manages the storage of standalone claims. Only Delete removes data (INV-31). Bind, KeepFor and Delete belong
+// to one goroutine; the other methods are safe for concurrent use.
 type ClaimStore struct {
 	root  string
 	state atomic.Pointer[claimState]
+	kept  atomic.Pointer[map[types.NamespacedName][]apps.Key] // see KeepFor
 }
 
 // claimState is immutable once published.
@@ -55,6 +59,7 @@ func newClaimStore(root string) *ClaimStore {
 	s := &ClaimStore{root: root}
 	bound, _ := s.readBindings() // Bind reports the error
 	s.state.Store(&claimState{bound: bound})
+	s.kept.Store(&map[types.NamespacedName][]apps.Key{})
 	return s
 }
 
@@ -127,6 +132,30 @@ func (s *ClaimStore) Bind(m claims.Manifests, node *corev1.Node, inUse func(type
 	}
 	s.state.Store(next)
 	return next.changedSince(before)
+}
+
+// KeepFor lets the pods of the given owners mount claims even if these are released. It returns the released claims that
+// gained an owner.
+func (s *ClaimStore) KeepFor(owners map[types.NamespacedName][]apps.Key) (changed []types.NamespacedName) {
+	before, declared := *s.kept.Swap(&owners), s.state.Load().declared
+	for key, list := range owners {
+		if _, is := declared[key]; !is && slices.ContainsFunc(list, func(o apps.Key) bool { return !slices.Contains(before[key], o) }) {
+			changed = append(changed, key)
+		}
+	}
+	slices.SortFunc(changed, pod.CompareKeys)
+	return changed
+}
+
+// keptFor reports whether a claim is kept for the owner of a pod, or for a SidecarSet if the pod has sidecars.
+func (s *ClaimStore) keptFor(p *corev1.Pod, key types.NamespacedName) bool {
+	injected := func(c corev1.Container) bool { return pod.Injected(&c) }
+	return slices.ContainsFunc((*s.kept.Load())[key], func(owner apps.Key) bool {
+		if owner.Kind == kruise.Kind {
+			return slices.ContainsFunc(slices.Concat(p.Spec.InitContainers, p.Spec.Containers), injected)
+		}
+		return owner == objects.OwnerOf(p)
+	})
 }
 
 // withholdNew makes the claims without earlier storage wait, because bindings cannot be read or recorded.

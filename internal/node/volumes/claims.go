@@ -123,12 +123,12 @@ func (cp claimPlugin) locate(p *corev1.Pod, name string, first bool) (volume cla
 		return volume, o.Annotations[pod.VolumeProblemAnnotation]
 	}
 	if !key.Cluster {
-		// An undeclared claim stays available to its current pods, and to all while the object is held: that of a
-		// scaled-down StatefulSet, or of a source that has not delivered yet. It never gets new storage.
+		// An undeclared claim stays available to its current pods, to earlier versions that need it, and to all while the
+		// object is held: that of a scaled-down StatefulSet, or of a source that has not delivered yet. It never gets new storage.
 		switch c, found := cp.Claims.Get(key.NamespacedName); {
 		case c.Pending != "":
 			return volume, "PersistentVolumeClaim " + key.String() + " is pending: " + c.Pending
-		case c.Declared, found && (held || !first):
+		case c.Declared, found && (held || !first || cp.Claims.keptFor(p, key.NamespacedName)):
 			return c.Volume, ""
 		}
 	}

@@ -1,15 +1,11 @@
 package cache
 
-import corev1 "k8s.io/api/core/v1"
-
 // Sources is what is known of the sources of pods. It is immutable.
 type Sources struct {
 	// Delivered has the number of pods in the newest set, by source.
 	Delivered map[string]int
 	// Missing names the sources that have not delivered yet.
 	Missing []string
-	// Pods are those of all sources, as their authors wrote them.
-	Pods []*corev1.Pod
 	// Refused are changes of immutable objects, by source.
 	Refused map[string][]string
 	// Listed says that the runtime was listed once.

@@ -7,8 +7,6 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/klog/v2"
 
-	"nodelet.dev/nodelet/internal/apis"
-	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/apis/objects"
 	"nodelet.dev/nodelet/internal/pod"
 )
@@ -19,15 +17,12 @@ const (
 	noteRetired   = "RetiredObject"
 )
 
-// References are the workloads whose pods use each ConfigMap and Secret.
-type References = map[objects.Ref][]apps.Key
-
-// retired is a ConfigMap or Secret that has left the manifests while the pods of a workload use it.
+// retired is a ConfigMap or Secret that has left the manifests while it is needed.
 type retired struct {
 	ConfigMap *corev1.ConfigMap `json:"configMap,omitempty"`
 	Secret    *corev1.Secret    `json:"secret,omitempty"`
-	// Served says that an old revision needs the object. If templates still name it, its removal takes effect as in a
-	// cluster. It is kept even so, because the new template may arrive a moment later, in another file.
+	// Served says that an earlier version needs the object. If its users' manifests still name it, its removal takes
+	// effect as in a cluster. It is kept even so, because the new manifest may arrive a moment later, in another file.
 	Served bool `json:"served,omitempty"`
 }
 
@@ -53,9 +48,9 @@ func (s *Store) loadRetired() {
 	s.serveRetired()
 }
 
-// retire keeps the objects in use that a new set no longer has. It must run before the set replaces the previous one.
-func (s *Store) retire(from string, declared map[objects.Ref]objects.Object, used References) (changed []objects.Ref) {
-	for ref, owners := range used {
+// retire keeps the needed objects that a new set no longer has. It must run before the set replaces the previous one.
+func (s *Store) retire(from string, declared map[objects.Ref]objects.Object, needed objects.Needed) (changed []objects.Ref) {
+	for ref, users := range needed.Objects {
 		if declared[ref] != nil {
 			continue
 		}
@@ -65,7 +60,7 @@ func (s *Store) retire(from string, declared map[objects.Ref]objects.Object, use
 				continue
 			}
 		}
-		if r.Served = s.superseded(ref, owners, r.Served); r != s.retired[ref] {
+		if r.Served = served(users, r.Served); r != s.retired[ref] {
 			s.retired[ref] = r
 			if err := s.disk.Soon().PutNote(noteRetired, noteKey(ref), r); err != nil {
 				klog.ErrorS(err, "Cannot store an object of an old revision", "object", noteKey(ref))
@@ -87,29 +82,19 @@ func (s *Store) heldFrom(from string, ref objects.Ref) retired {
 	return retired{}
 }
 
-// superseded reports whether the template of one of the owners no longer names an object. If no source has delivered
-// an owner yet, the answer stays what it was.
-func (s *Store) superseded(ref objects.Ref, owners []apps.Key, was bool) bool {
-	for name := range s.standalone {
-		for _, o := range s.standalone[name].Workloads {
-			if !slices.Contains(owners, apps.KeyOf(o)) {
-				continue
-			}
-			configMaps, secrets, _ := apis.References(&corev1.Pod{Spec: apis.TemplateOf(o).Spec})
-			if ref.Kind == objects.ConfigMap && !configMaps[ref.Name] || ref.Kind == objects.Secret && !secrets[ref.Name] {
-				return true
-			}
-			was = false
-		}
-	}
-	return was
+// served reports whether pods get a retired object. If the manifests of its users are absent, the answer stays what it was.
+func served(users []objects.User, was bool) bool {
+	return slices.ContainsFunc(users, func(u objects.User) bool { return u.Superseded }) ||
+		was && !slices.ContainsFunc(users, func(u objects.User) bool { return u.Use == objects.InManifest })
 }
 
-// DropUnused forgets the retired objects that no workload uses any more.
-func (s *Store) DropUnused(references func() References) {
-	if len(s.retired) > 0 {
-		used := references()
-		s.dropRetired(func(ref objects.Ref) bool { return used[ref] == nil })
+// DropUnused forgets the retired objects that are known not to be needed. It calls list only if there are retired objects.
+func (s *Store) DropUnused(list func() objects.Needed) {
+	if len(s.retired) == 0 {
+		return
+	}
+	if needed := list(); needed.ObjectsComplete() {
+		s.dropRetired(func(ref objects.Ref) bool { return needed.Objects[ref] == nil })
 	}
 }
 

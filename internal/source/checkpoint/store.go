@@ -178,14 +178,15 @@ func unusable(s *kruise.SidecarSet) bool {
 
 // Keep stores all objects of a set except pods, and forgets those that its source no longer has. last means that all other
 // sources have delivered. It returns the set with changes to immutable objects reverted, and the objects that changed.
+// needed must already reflect the set; a cluster's set does not use it.
 //
 // While the cluster has pods whose references are unresolved, its set may lack their objects, so the stored ones are kept.
-func (s *Store) Keep(set objects.Set, last bool, used References) (kept objects.Set, changed []objects.Ref) {
+func (s *Store) Keep(set objects.Set, last bool, needed objects.Needed) (kept objects.Set, changed []objects.Ref) {
 	set = s.keepImmutable(set)
 	if set.Source != pod.ClusterSource {
 		s.standalone[set.Source] = set
 		declared := byRef(set.Objects)
-		changed = s.retire(set.Source, declared, used)
+		changed = s.retire(set.Source, declared, needed)
 		defer s.dropRetired(func(ref objects.Ref) bool { return declared[ref] != nil }) // last, so that pods never miss the object
 	}
 	if set.Source == pod.ClusterSource && len(set.Unknown) > 0 {

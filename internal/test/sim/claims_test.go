@@ -108,7 +108,7 @@ func (s *storage) edit() {
 func (s *storage) deleteByCommand(name string) {
 	key := types.NamespacedName{Namespace: "default", Name: name}
 	c, found := s.manager.Claims.Get(key)
-	if !found || s.w.agent == nil || s.w.agent.manager.ClaimUsers().InUse(key) {
+	if !found || s.w.agent == nil || s.w.agent.manager.Needed().ClaimInUse(key) {
 		return
 	}
 	s.w.logf("claim %s is deleted", name)
@@ -152,7 +152,7 @@ func (s *storage) deliver(set *objects.Set) (changed []objects.Ref) {
 			}})
 		}
 	}
-	for _, key := range s.manager.Claims.Bind(checkpoint.StorageOf(*set), &corev1.Node{}, s.w.agent.manager.ClaimUsers().InUse) {
+	for _, key := range s.manager.Claims.Bind(checkpoint.StorageOf(*set), &corev1.Node{}, s.w.agent.manager.Needed().ClaimInUse) {
 		changed = append(changed, objects.Ref{Kind: objects.Claim, NamespacedName: key})
 	}
 	s.check()

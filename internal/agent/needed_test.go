@@ -1,0 +1,169 @@
+package agent
+
+import (
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+	batchv1 "k8s.io/api/batch/v1"
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"nodelet.dev/nodelet/internal/apis"
+	"nodelet.dev/nodelet/internal/apis/agentapi"
+	"nodelet.dev/nodelet/internal/apis/apps"
+	"nodelet.dev/nodelet/internal/apis/kruise"
+	"nodelet.dev/nodelet/internal/apis/objects"
+	"nodelet.dev/nodelet/internal/images"
+	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/runtime/fakecri"
+)
+
+func TestImageCollectionKeepsNamedImages(t *testing.T) {
+	named := []string{"cronjob:1", "scaled:1", "suspended:1", "mesh:1", "empty:1"}
+	present := []fakecri.Image{{Ref: "pause:1", Present: true, Pinned: true}} // nothing is removed while the sandbox image is unknown
+	for _, ref := range slices.Concat(named, []string{"unused:1"}) {
+		present = append(present, fakecri.Image{Ref: ref, Present: true})
+	}
+	for name, collect := range map[string]func(s *stage){
+		"periodic":      func(s *stage) { s.after(3 * images.GCPeriod) },
+		"disk pressure": func(s *stage) { _ = s.a.components.Images.Purge(s.Context()) }, // it fails while the list is incomplete
+	} {
+		t.Run(name, func(t *testing.T) {
+			onStage(t, fakecri.Options{Images: present}, file, func(s *stage) {
+				left := func() []string {
+					collect(s)
+					return slices.DeleteFunc(slices.Concat(named, []string{"unused:1"}), func(image string) bool {
+						ref, err := s.a.components.Client.ImageRef(s.Context(), image)
+						require.NoError(s, err)
+						return ref == ""
+					})
+				}
+				s.cfg.ImageMinimumGCAge = metav1.Duration{}
+				if name == "periodic" {
+					s.cfg.ImageMaximumGCAge = metav1.Duration{Duration: time.Minute}
+				}
+				suspended := jobOf("restore", "suspended:1").(*batchv1.Job)
+				suspended.Spec.Suspend = new(true)
+				cron := apis.DefaultWorkload(&batchv1.CronJob{ObjectMeta: metaOf("backup"), Spec: batchv1.CronJobSpec{
+					Schedule: "0 3 1 7 *", JobTemplate: batchv1.JobTemplateSpec{Spec: jobOf("backup", "cronjob:1").(*batchv1.Job).Spec},
+				}})
+				set := objects.Set{
+					Source: "file", Workloads: []apps.Object{cron, deploymentOf(0, "scaled:1"), suspended},
+					SidecarSets: []*kruise.SidecarSet{s.setOf("mesh", hotSet("mesh:1"))},
+				}
+				for _, before := range []int{len(named) + 1, len(named)} {
+					s.restart()
+					require.Len(s, left(), before, "nothing is removed before the source delivers")
+					s.sendSet(set)
+					require.Equal(s, named, left())
+				}
+				s.send("file")
+				require.Empty(s, left())
+			})
+		})
+	}
+}
+
+// mountClaim makes a claim the only object of the manifests, and mounts it.
+func (r *rolloutRig) mountClaim(name string) {
+	set := podWithClaim(name)
+	r.set.Objects, r.web.Spec.Template.Spec.Volumes = set.Objects, set.Pods[0].Spec.Volumes
+	r.main().VolumeMounts = []corev1.VolumeMount{{Name: "data", MountPath: "/data"}}
+}
+
+func TestRollbackMountsReleasedClaim(t *testing.T) {
+	for _, order := range []string{"together", "claim first", "agent stopped"} {
+		t.Run(order, func(t *testing.T) {
+			withRollouts(t, 1, func(r *rolloutRig) {
+				r.web.Spec.ProgressDeadlineSeconds = new(int32(45))
+				r.mountClaim("data")
+				r.apply()
+				switch order {
+				case "claim first":
+					r.set.Objects = nil
+					r.apply()
+				case "agent stopped":
+					r.restart()
+				}
+				r.mountClaim("data2")
+				require.Equal(r, "-web-0", r.image("bad"))
+				list, err := r.a.Claims(r.Context(), false)
+				require.NoError(r, err)
+				require.Equal(r, agentapi.ClaimReleased, list.Items[0].State)
+				require.Equal(r, []string{"deployment/web"}, list.Items[0].Users)
+				require.ErrorContains(r, r.a.DeleteClaim(r.Context(), dataKey), "in use by deployment/web")
+
+				r.restart()
+				require.Equal(r, "+web-0=1", r.apply())
+				r.reboot()
+				r.expect(apps.ReasonRolledBack, "web-0=1")
+				r.set.Pods = podWithClaim("data").Pods
+				require.Empty(r, r.apply(), "another pod waits for the released claim")
+
+				r.set.Pods = nil
+				require.Equal(r, "-web-0 +web-0=2", r.image("2"))
+				require.NoError(r, r.a.DeleteClaim(r.Context(), dataKey))
+			})
+		})
+	}
+}
+
+func TestRemovedClaimOfCurrentTemplateHoldsNewPods(t *testing.T) {
+	withRollouts(t, 1, func(r *rolloutRig) {
+		r.mountClaim("data")
+		r.apply()
+		r.set.Objects, r.web.Spec.Replicas = nil, new(int32(2))
+		require.Empty(r, r.apply())
+		r.mountClaim("data")
+		require.Equal(r, "+web-1=1", r.apply())
+	})
+}
+
+// An old version that keeps running restarts with its Secret, which is forgotten when that version is gone.
+func TestOldVersionKeepsItsSecret(t *testing.T) {
+	for name, versions := range map[string]func(s *stage) (before, after objects.Set){
+		"postponed update of a bare pod": func(*stage) (before, after objects.Set) {
+			old := changed(newPod("a"), func(p *corev1.Pod) {
+				p.Spec.Containers[0].EnvFrom = []corev1.EnvFromSource{{SecretRef: &corev1.SecretEnvSource{LocalObjectReference: corev1.LocalObjectReference{Name: "key"}}}}
+			})
+			next := changed(newPod("a"), func(p *corev1.Pod) {
+				p.Spec.Hostname, p.Spec.Containers[0].Image, p.Spec.Containers[0].ImagePullPolicy = "other", "absent:1", corev1.PullNever
+			})
+			return objects.Set{Pods: []*corev1.Pod{old}}, objects.Set{Pods: []*corev1.Pod{next}}
+		},
+		"sidecar of a deleted set": func(s *stage) (before, after objects.Set) {
+			set := s.setOf("logs", "selector: {matchLabels: {app: web}}\ncontainers: [{name: log, image: \"log:1\", envFrom: [{secretRef: {name: key}}]}]")
+			return objects.Set{Pods: []*corev1.Pod{labelled("a")}, SidecarSets: []*kruise.SidecarSet{set}}, objects.Set{Pods: []*corev1.Pod{labelled("a")}}
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			onStage(t, fakecri.Options{}, file, func(s *stage) {
+				before, after := versions(s)
+				secret := &corev1.Secret{ObjectMeta: metaOf("key")}
+				before.Source, after.Source, before.Objects = "file", "file", []objects.Object{secret}
+				s.sendSet(before)
+				running := s.running()
+				require.NotEmpty(s, running)
+				s.sendSet(after)
+				s.after(time.Minute)
+				s.stop()
+				s.cri.Reboot()
+				require.NoError(s, s.cri.Resume())
+				s.start()
+				s.after(time.Minute)
+				s.sendSet(after)
+				s.after(time.Minute)
+				require.Equal(s, running, s.running())
+
+				s.send("file")
+				s.after(time.Minute)
+				require.Nil(s, s.a.components.Objects.Get(objects.Secret, pod.ObjectKey{NamespacedName: pod.KeyOf(secret)}))
+				left, err := s.a.store.LoadNotes("RetiredObject")
+				require.NoError(s, err)
+				require.Empty(s, left)
+			})
+		})
+	}
+}

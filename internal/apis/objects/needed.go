@@ -1,0 +1,115 @@
+package objects
+
+import (
+	"slices"
+	"strings"
+
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/types"
+
+	"nodelet.dev/nodelet/internal/apis"
+	"nodelet.dev/nodelet/internal/apis/apps"
+	"nodelet.dev/nodelet/internal/pod"
+)
+
+// Needed lists the images, claims, ConfigMaps and Secrets that the node still needs, and their users. Whatever removes
+// one of them asks this list first. Users are sorted by owner.
+type Needed struct {
+	// Images are keyed by the name or ID as it is written, not normalized.
+	Images map[string][]User
+	// Objects omits those of a cluster, whose lifetime the cluster decides.
+	Objects map[Ref][]User
+
+	// Undelivered names the sources that have not delivered yet.
+	Undelivered []string
+	// Listed reports whether the runtime has been listed.
+	Listed bool
+	// Unidentified reports whether pods may be running whose specs are unknown.
+	Unidentified bool
+}
+
+// User is one reason why an image or an object is needed.
+type User struct {
+	// Owner is a workload, a bare Pod or a SidecarSet.
+	Owner apps.Key
+	Use   Use
+	// Pod is the name of the pod, or "" for a template or a revision.
+	Pod string
+	// Superseded means that only an earlier version of the owner needs it: its manifest no longer names it.
+	Superseded bool
+}
+
+// Use is the way in which an owner needs something.
+type Use int
+
+// The uses.
+const (
+	InManifest Use = iota // the owner's manifest names it
+	InPod                 // a pod that waits, runs, is stopped or terminates names it
+	InRevision            // a revision or a run from which pods may still be created names it
+	Injected              // a sidecar or a debug container added it to a pod
+)
+
+// ImagesComplete reports whether Images is complete. The runtime itself lists the images of unidentified pods.
+func (n Needed) ImagesComplete() bool { return n.Listed && len(n.Undelivered) == 0 }
+
+// ObjectsComplete reports whether Objects is complete. It does not wait for a cluster, whose pods use no local objects.
+func (n Needed) ObjectsComplete() bool { return n.PodsKnown() && n.UndeliveredLocal() == "" }
+
+// PodsKnown reports whether the specs of all running pods are known.
+func (n Needed) PodsKnown() bool { return n.Listed && !n.Unidentified }
+
+// UndeliveredLocal names a source other than the cluster that has not delivered yet, or returns "".
+func (n Needed) UndeliveredLocal() string {
+	for _, name := range n.Undelivered {
+		if name != pod.ClusterSource {
+			return name
+		}
+	}
+	return ""
+}
+
+// ClaimUsers returns the sorted names of the pods that need a claim, and then, as kind/name, the owners that need it
+// without having such a pod.
+func (n Needed) ClaimUsers(key types.NamespacedName) (pods, owners []string) {
+	users := n.Objects[Ref{Claim, key}]
+	hasPod := map[apps.Key]bool{}
+	for _, u := range users {
+		if u.Pod != "" {
+			pods, hasPod[u.Owner] = append(pods, u.Pod), true
+		}
+	}
+	for _, u := range users {
+		if !hasPod[u.Owner] {
+			owners = append(owners, strings.ToLower(u.Owner.Kind)+"/"+u.Owner.Name)
+		}
+	}
+	slices.Sort(pods)
+	return slices.Compact(pods), slices.Compact(owners)
+}
+
+// ClaimInUse reports whether a pod may be using a claim. A template or a revision without pods writes no data.
+func (n Needed) ClaimInUse(key types.NamespacedName) bool {
+	return !n.PodsKnown() || slices.ContainsFunc(n.Objects[Ref{Claim, key}], func(u User) bool { return u.Pod != "" })
+}
+
+// SupersededClaims returns the claims that earlier versions need, with the owners of those versions.
+func (n Needed) SupersededClaims() map[types.NamespacedName][]apps.Key {
+	out := map[types.NamespacedName][]apps.Key{}
+	for ref, users := range n.Objects {
+		for _, u := range users {
+			if ref.Kind == Claim && u.Superseded {
+				out[ref.NamespacedName] = slices.Compact(append(out[ref.NamespacedName], u.Owner))
+			}
+		}
+	}
+	return out
+}
+
+// OwnerOf returns the [User.Owner] of a pod: its workload, or else the pod itself.
+func OwnerOf(p *corev1.Pod) apps.Key {
+	if owner, owned := apps.OwnerOf(p); owned {
+		return owner
+	}
+	return apps.Key{Kind: apis.KindPod, NamespacedName: pod.KeyOf(p)}
+}

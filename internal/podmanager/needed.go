@@ -1,0 +1,273 @@
+package podmanager
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+
+	appsv1 "k8s.io/api/apps/v1"
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/types"
+	podutil "k8s.io/kubernetes/pkg/api/v1/pod"
+
+	"nodelet.dev/nodelet/internal/apis"
+	"nodelet.dev/nodelet/internal/apis/apps"
+	"nodelet.dev/nodelet/internal/apis/kruise"
+	"nodelet.dev/nodelet/internal/apis/objects"
+	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/podmanager/sidecarset"
+)
+
+// Needed returns what any manifest names, what any pod uses, and what any revision needs that could be restored. It
+// visits all pods, so callers must not ask on every event.
+func (m *Manager) Needed() objects.Needed { return m.needed(m.sources) }
+
+// NeededWith is Needed with the manifests of a set that is about to be delivered. The objects that the set removes
+// must be kept before its pods are updated.
+func (m *Manager) NeededWith(next objects.Set) objects.Needed {
+	from := &sources{names: m.sources.names, latest: maps.Clone(m.sources.latest)}
+	from.put(next)
+	return m.needed(from)
+}
+
+// needs collects the result of Needed.
+type needs struct {
+	objects.Needed
+	declared   map[apps.Key]objects.Object // the owners that have a manifest
+	namespaces map[string]bool             // in which a SidecarSet could find pods or objects
+}
+
+func (m *Manager) needed(from *sources) objects.Needed {
+	n := &needs{declared: map[apps.Key]objects.Object{}, namespaces: map[string]bool{}, Needed: objects.Needed{
+		Images: map[string][]objects.User{}, Objects: map[objects.Ref][]objects.User{},
+		Undelivered: slices.DeleteFunc(slices.Clone(from.names), func(name string) bool { return !from.pending(name) }),
+		Listed:      m.pods.listed, Unidentified: len(m.pods.orphans) > 0,
+	}}
+	for _, set := range from.sorted() {
+		n.addManifests(&set.Set)
+	}
+	n.addPods(m.pods)
+	n.addRevisions(m.workloads)
+	n.addSidecarSets(from, m.sidecars)
+	for image, users := range n.Images {
+		n.Images[image] = n.finish(users)
+	}
+	for ref, users := range n.Objects {
+		n.Objects[ref] = n.finish(users)
+	}
+	return n.Needed
+}
+
+// addManifests adds the pods and workloads of a set.
+func (n *needs) addManifests(set *objects.Set) {
+	for _, p := range set.Pods {
+		n.addPod(p, objects.InManifest)
+		if !pod.FromCluster(p) {
+			n.declare(objects.OwnerOf(p), p)
+		}
+	}
+	for _, b := range set.Blocked {
+		n.addPod(b.Pod, objects.InManifest)
+	}
+	for _, o := range set.Workloads {
+		user, spec := objects.User{Owner: apps.KeyOf(o), Use: objects.InManifest}, apis.TemplateOf(o).Spec
+		n.declare(user.Owner, o)
+		if stateful, is := o.(*appsv1.StatefulSet); is {
+			for i := range stateful.Spec.VolumeClaimTemplates {
+				spec.Volumes = n.addOrdinalClaims(user, stateful, stateful.Spec.VolumeClaimTemplates[i].Name, spec.Volumes)
+			}
+		}
+		n.addSpec(user, o.GetNamespace(), &spec)
+	}
+	for _, o := range set.Objects {
+		n.namespaces[o.GetNamespace()] = true
+	}
+}
+
+// declare records the manifest of an owner. As for pods, the first source holds the name.
+func (n *needs) declare(owner apps.Key, o objects.Object) {
+	if n.declared[owner] == nil {
+		n.declared[owner] = o
+	}
+}
+
+// deleted reports whether an owner is known to have no manifest.
+func (n *needs) deleted(owner apps.Key) bool {
+	return n.declared[owner] == nil && n.UndeliveredLocal() == ""
+}
+
+// addOrdinalClaims adds the claim that each replica gets for a volume, and returns the other volumes.
+func (n *needs) addOrdinalClaims(user objects.User, o *appsv1.StatefulSet, volume string, all []corev1.Volume) []corev1.Volume {
+	first := 0
+	if o.Spec.Ordinals != nil {
+		first = int(o.Spec.Ordinals.Start)
+	}
+	for i := range apps.Count(o.Spec.Replicas) {
+		n.addObject(user, objects.Claim, o.Namespace, volume+"-"+apps.PodName(o.Name, first+i))
+	}
+	return slices.DeleteFunc(slices.Clone(all), func(v corev1.Volume) bool { return v.Name == volume })
+}
+
+// addPods adds the desired pods and every version that an instance has or can return to.
+func (n *needs) addPods(pods *podTable) {
+	for _, e := range pods.entries {
+		if p := e.desired; p != nil {
+			if _, owned := apps.OwnerOf(p); owned || n.declared[objects.OwnerOf(p)] == nil { // else the manifest is newer
+				n.addPod(p, objects.InPod)
+			}
+		}
+	}
+	for _, c := range pods.instances {
+		n.Unidentified = n.Unidentified || reconstructed(c.pod) && !c.down()
+		n.addPod(c.desired, objects.InPod)
+		n.addPod(c.pod, objects.Injected) // finish drops what the pod names itself
+		if applied := c.report.Pod; applied != nil && applied != c.pod {
+			n.addPod(applied, objects.Injected)
+		}
+		user := objects.User{Owner: objects.OwnerOf(c.desired), Use: objects.InPod, Pod: c.pod.Name}
+		for _, r := range c.report.Record.Containers {
+			n.addImages(user, r.Pulled.Image, r.Pulled.Ref) // the tag may have moved since
+			if r.Swap != nil {
+				n.addImages(user, r.Swap.Good, r.Swap.GoodID)
+			}
+		}
+	}
+}
+
+// reconstructed reports whether a pod was rebuilt from runtime labels, which omit volumes. All others have defaults.
+func reconstructed(p *corev1.Pod) bool { return p.Spec.DNSPolicy == "" }
+
+// addRevisions adds the revision that a rollback of each workload would restore, and the runs of Jobs and CronJobs.
+func (n *needs) addRevisions(w *workloads) {
+	for owner := range w.states {
+		if n.deleted(owner) {
+			continue
+		}
+		user, state := objects.User{Owner: owner, Use: objects.InRevision}, w.states[owner]
+		for _, run := range state.Runs {
+			n.addSpec(user, owner.Namespace, &run.Spec.Template.Spec)
+		}
+		if state.Rollout.Current == nil {
+			continue
+		}
+		spec := state.Rollout.Current.Spec
+		if stateful, is := n.declared[owner].(*appsv1.StatefulSet); is {
+			for _, v := range spec.Volumes { // the revision is stored with the claims of one ordinal
+				if c := v.PersistentVolumeClaim; c != nil && c.ClaimName == v.Name+"-"+spec.Hostname {
+					spec.Volumes = n.addOrdinalClaims(user, stateful, v.Name, spec.Volumes)
+				}
+			}
+		}
+		n.addSpec(user, owner.Namespace, &spec)
+	}
+}
+
+// addSidecarSets adds the declared sets, the revisions that new pods can get, and those that pods have or can return to.
+// It must run after all namespaces were seen.
+func (n *needs) addSidecarSets(from *sources, s *sidecars) {
+	for _, delivered := range from.sorted() {
+		for _, set := range delivered.SidecarSets {
+			n.declare(sidecarSetOwner(set), set)
+			n.addSelecting(set, set, objects.InManifest, s.node.Namespaces)
+			for _, revision := range s.histories[set.Name].Injectable(set) {
+				n.addSelecting(set, revision, objects.InRevision, s.node.Namespaces)
+			}
+		}
+	}
+	byNamespace := map[string][]pod.Sidecars{}
+	for _, c := range s.pods.instances {
+		byNamespace[c.key.Namespace] = append(byNamespace[c.key.Namespace], c.sidecars)
+	}
+	for namespace, all := range byNamespace {
+		for name := range sidecarset.Used(all) {
+			if set := s.library[name]; set != nil {
+				n.addSpec(objects.User{Owner: sidecarSetOwner(set), Use: objects.InRevision}, namespace, sidecarset.AsPodSpec(set))
+			}
+		}
+	}
+}
+
+// addSelecting adds a revision of a set in each namespace that the set selects.
+func (n *needs) addSelecting(set, revision *kruise.SidecarSet, use objects.Use, labels sidecarset.Namespaces) {
+	user, spec := objects.User{Owner: sidecarSetOwner(set), Use: use}, sidecarset.AsPodSpec(revision)
+	n.addImages(user, imagesOf(spec)...)
+	for namespace := range n.namespaces {
+		if namespace != "" && sidecarset.SelectsNamespace(set, namespace, labels) {
+			n.addObjects(user, namespace, spec)
+		}
+	}
+}
+
+func sidecarSetOwner(set *kruise.SidecarSet) apps.Key {
+	return apps.Key{Kind: kruise.Kind, NamespacedName: types.NamespacedName{Name: set.Name}}
+}
+
+func (n *needs) addPod(p *corev1.Pod, use objects.Use) {
+	user := objects.User{Owner: objects.OwnerOf(p), Use: use, Pod: p.Name}
+	if pod.FromCluster(p) {
+		n.addImages(user, imagesOf(&p.Spec)...)
+		return
+	}
+	n.addSpec(user, p.Namespace, &p.Spec)
+}
+
+func (n *needs) addSpec(user objects.User, namespace string, spec *corev1.PodSpec) {
+	n.namespaces[namespace] = true
+	n.addImages(user, imagesOf(spec)...)
+	n.addObjects(user, namespace, spec)
+}
+
+func (n *needs) addObjects(user objects.User, namespace string, spec *corev1.PodSpec) {
+	configMaps, secrets, claims := apis.References(&corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: user.Pod}, Spec: *spec})
+	for kind, names := range map[objects.Kind]map[string]bool{objects.ConfigMap: configMaps, objects.Secret: secrets, objects.Claim: claims} {
+		for name := range names {
+			n.addObject(user, kind, namespace, name)
+		}
+	}
+}
+
+func (n *needs) addObject(user objects.User, kind objects.Kind, namespace, name string) {
+	ref := objects.Ref{Kind: kind, NamespacedName: types.NamespacedName{Namespace: namespace, Name: name}}
+	n.Objects[ref] = append(n.Objects[ref], user)
+}
+
+func (n *needs) addImages(user objects.User, images ...string) {
+	for _, image := range images {
+		if image != "" {
+			n.Images[image] = append(n.Images[image], user)
+		}
+	}
+}
+
+// imagesOf returns the images of all kinds of containers, and of image volumes.
+func imagesOf(spec *corev1.PodSpec) (images []string) {
+	for c := range podutil.ContainerIter(spec, podutil.AllContainers) {
+		images = append(images, c.Image)
+	}
+	for i := range spec.Volumes {
+		if v := spec.Volumes[i].Image; v != nil {
+			images = append(images, v.Reference)
+		}
+	}
+	return images
+}
+
+// finish sorts the users of one image or object, keeps the first use of each pod, and marks the superseded ones.
+func (n *needs) finish(users []objects.User) []objects.User {
+	named := map[apps.Key]bool{}
+	for _, u := range users {
+		named[u.Owner] = named[u.Owner] || u.Use == objects.InManifest
+	}
+	slices.SortFunc(users, func(a, b objects.User) int {
+		return cmp.Or(cmp.Compare(a.Owner.Kind, b.Owner.Kind), pod.CompareKeys(a.Owner.NamespacedName, b.Owner.NamespacedName),
+			cmp.Compare(a.Pod, b.Pod), cmp.Compare(a.Use, b.Use))
+	})
+	users = slices.CompactFunc(users, func(a, b objects.User) bool { return a.Owner == b.Owner && a.Pod == b.Pod })
+	for i, u := range users {
+		// The pods of a deleted workload terminate, but the sidecars of a deleted SidecarSet keep running.
+		lives := n.declared[u.Owner] != nil || u.Owner.Kind == kruise.Kind && n.deleted(u.Owner)
+		users[i].Superseded = lives && !named[u.Owner] && u.Use != objects.Injected
+	}
+	return users
+}

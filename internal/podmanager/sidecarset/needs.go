@@ -1,0 +1,37 @@
+package sidecarset
+
+import (
+	"slices"
+
+	corev1 "k8s.io/api/core/v1"
+
+	"nodelet.dev/nodelet/internal/apis/kruise"
+)
+
+// Injectable returns the revisions that new pods can get: the latest, and the one that set is pinned to.
+func (h History) Injectable(set *kruise.SidecarSet) (out []*kruise.SidecarSet) {
+	if latest, ok := h.Latest(); ok {
+		out = append(out, latest.Set)
+	}
+	if pinned, err := h.pinned(set.Spec.InjectionStrategy.Revision); err == nil && pinned != nil {
+		out = append(out, pinned.Set)
+	}
+	return out
+}
+
+// SelectsNamespace reports whether a set can match pods of a namespace.
+func SelectsNamespace(s *kruise.SidecarSet, namespace string, namespaces Namespaces) bool {
+	return s.Spec.NamespaceSelector == nil || selects(s.Spec.NamespaceSelector, namespaces.labelsOf(namespace))
+}
+
+// AsPodSpec returns a spec that refers to every image and object that a set can add to a pod. It is not a valid spec.
+func AsPodSpec(s *kruise.SidecarSet) *corev1.PodSpec {
+	out := &corev1.PodSpec{Volumes: s.Spec.Volumes, ImagePullSecrets: s.Spec.ImagePullSecrets}
+	for _, c := range slices.Concat(s.Spec.InitContainers, s.Spec.Containers) {
+		out.Containers = append(out.Containers, c.Container)
+		if c.UpgradeStrategy.UpgradeType == kruise.HotUpgrade {
+			out.Containers = append(out.Containers, corev1.Container{Image: c.UpgradeStrategy.HotUpgradeEmptyImage})
+		}
+	}
+	return out
+}
