@@ -21,14 +21,14 @@ import (
 
 // Needed returns what any manifest names, what any pod uses, and what any revision needs that could be restored. It
 // visits all pods, so callers must not ask on every event.
-func (m *Manager) Needed() objects.Needed { return m.needed(m.sources) }
+func (m *Manager) Needed() objects.Needed { return collectNeeded(m.sources, m.pods, m.workloads, m.sidecars) }
 
 // NeededWith is Needed with the manifests of a set that is about to be delivered. The objects that the set removes
 // must be kept before its pods are updated.
 func (m *Manager) NeededWith(next objects.Set) objects.Needed {
 	from := &sources{names: m.sources.names, latest: maps.Clone(m.sources.latest)}
 	from.put(next)
-	return m.needed(from)
+	return collectNeeded(from, m.pods, m.workloads, m.sidecars)
 }
 
 // needs collects the result of Needed.
@@ -38,18 +38,18 @@ type needs struct {
 	namespaces map[string]bool             // in which a SidecarSet could find pods or objects
 }
 
-func (m *Manager) needed(from *sources) objects.Needed {
+func collectNeeded(from *sources, pods *podTable, w *workloads, sets *sidecars) objects.Needed {
 	n := &needs{declared: map[apps.Key]objects.Object{}, namespaces: map[string]bool{}, Needed: objects.Needed{
 		Images: map[string][]objects.User{}, Objects: map[objects.Ref][]objects.User{},
 		Undelivered: slices.DeleteFunc(slices.Clone(from.names), func(name string) bool { return !from.pending(name) }),
-		Listed:      m.pods.listed, Unidentified: len(m.pods.orphans) > 0,
+		Listed:      pods.listed, Unidentified: len(pods.orphans) > 0,
 	}}
 	for _, set := range from.sorted() {
 		n.addManifests(&set.Set)
 	}
-	n.addPods(m.pods)
-	n.addRevisions(m.workloads)
-	n.addSidecarSets(from, m.sidecars)
+	n.addPods(pods)
+	n.addRevisions(w)
+	n.addSidecarSets(from, sets)
 	for image, users := range n.Images {
 		n.Images[image] = n.finish(users)
 	}

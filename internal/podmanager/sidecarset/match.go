@@ -33,10 +33,7 @@ func Matches(s *kruise.SidecarSet, p *corev1.Pod, namespaces Namespaces) bool {
 	if pod.FromCluster(p) {
 		return false
 	}
-	if sel := s.Spec.NamespaceSelector; sel != nil && !selects(sel, namespaces.labelsOf(p.Namespace)) {
-		return false
-	}
-	return selects(s.Spec.Selector, labels.Set(p.Labels))
+	return SelectsNamespace(s, p.Namespace, namespaces) && selects(s.Spec.Selector, labels.Set(p.Labels))
 }
 
 func selects(selector *metav1.LabelSelector, set labels.Set) bool {
