@@ -21,7 +21,9 @@ import (
 
 // Needed returns what any manifest names, what any pod uses, and what any revision needs that could be restored. It
 // visits all pods, so callers must not ask on every event.
-func (m *Manager) Needed() objects.Needed { return collectNeeded(m.sources, m.pods, m.workloads, m.sidecars) }
+func (m *Manager) Needed() objects.Needed {
+	return collectNeeded(m.sources, m.pods, m.workloads, m.sidecars)
+}
 
 // NeededWith is Needed with the manifests of a set that is about to be delivered. The objects that the set removes
 // must be kept before its pods are updated.
