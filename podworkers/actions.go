@@ -3,6 +3,7 @@ package podworkers
 import (
 	"context"
 	"fmt"
+	"strings"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
@@ -54,6 +55,25 @@ func (r run) volumes(ctx context.Context, op plan.Op) error {
 	default:
 		return r.deps.Volumes.TearDown(ctx, r.pod.UID)
 	}
+}
+
+// resetEmptyDirs empties the volumes of a container if the action requires it.
+func (r run) resetEmptyDirs(ctx context.Context, a plan.Action) error {
+	if !a.ResetEmptyDirs || r.deps.ResetEmptyDir == nil {
+		return nil
+	}
+	c, _ := pod.Find(&r.pod.Spec, a.Container)
+	names, _ := pod.EmptyDirsToReset(r.pod, c)
+	for _, name := range names {
+		if err := r.deps.ResetEmptyDir(ctx, r.pod, name); err != nil {
+			return err
+		}
+	}
+	r.deps.Sink.Event(r.pod, plan.Event{
+		Container: a.Container, Type: corev1.EventTypeNormal, Reason: "VolumesEmptied",
+		Message: "Emptied the emptyDir volumes for the new container: " + strings.Join(names, ", "),
+	})
+	return nil
 }
 
 // stopSlack is the time that the runtime gets to stop a container, beyond its grace period.

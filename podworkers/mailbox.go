@@ -48,6 +48,14 @@ func (m *Mailbox) PutRestart(req pod.RestartRequest) {
 // failed is tried now.
 func (m *Mailbox) Retry() { m.put(func(n *podsync.Mail) { n.Retry = true }) }
 
+// Release lets a stored pod create a sandbox, once no other instance of it can be running.
+func (m *Mailbox) Release() { m.put(func(n *podsync.Mail) { n.Release = true }) }
+
+// Inspect asks for a report that is based on an inspection from the given time or later.
+func (m *Mailbox) Inspect(after pod.Timestamp) {
+	m.put(func(n *podsync.Mail) { n.InspectAfter = after })
+}
+
 // PutObservation offers what somebody else saw of the pod; the newest is kept.
 func (m *Mailbox) PutObservation(o pod.Observation) {
 	m.put(func(n *podsync.Mail) { n.AddObserved(o) })

@@ -150,6 +150,8 @@ type Deps struct {
 	Settings
 	Runtime Runtime
 	Volumes Volumes
+	// ResetEmptyDir, if set, restores an emptyDir volume that no container is using to its initial state.
+	ResetEmptyDir func(ctx context.Context, p *corev1.Pod, volume string) error
 	// Messages is asked once for each instance that ended, before its end is recorded.
 	Messages Messages
 	Hooks    Hooks

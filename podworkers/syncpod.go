@@ -134,6 +134,9 @@ func (r run) all(ctx context.Context, actions []plan.Action) []plan.Result {
 func (r run) one(ctx context.Context, a plan.Action) error {
 	klog.V(4).InfoS("Acting", "pod", klog.KObj(r.pod), "action", a.String())
 	defer r.acting(a)()
+	if err := r.resetEmptyDirs(ctx, a); err != nil {
+		return err
+	}
 	rt := r.deps.Runtime
 	switch a.Op {
 	case plan.OpSetUpVolumes, plan.OpRefreshVolumes, plan.OpTearDownVolumes:

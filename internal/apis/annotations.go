@@ -40,6 +40,7 @@ func validateAnnotations(p *corev1.Pod) field.ErrorList {
 		values []string
 	}{
 		{pod.SwapOrderAnnotation, []string{pod.SwapSerial}},
+		{pod.KeepEmptyDirsAnnotation, []string{"true", "false"}},
 		{pod.LaunchAnnotation, []string{pod.LaunchOrdered}},
 		{pod.StoppedAnnotation, []string{pod.StoppedTrue, pod.StoppedFalse}},
 	} {

@@ -1,6 +1,7 @@
 package pod
 
 import (
+	"iter"
 	"slices"
 
 	corev1 "k8s.io/api/core/v1"
@@ -150,4 +151,17 @@ func Statuses(p *corev1.Pod) []corev1.ContainerStatus {
 // HasRunningContainer reports whether any container of a pod runs, including an init container.
 func HasRunningContainer(p *corev1.Pod) bool {
 	return slices.ContainsFunc(Statuses(p), func(s corev1.ContainerStatus) bool { return s.State.Running != nil })
+}
+
+// Containers iterates over the init containers and then the normal containers of a pod.
+func Containers(spec *corev1.PodSpec) iter.Seq[*corev1.Container] {
+	return func(yield func(*corev1.Container) bool) {
+		for _, list := range [][]corev1.Container{spec.InitContainers, spec.Containers} {
+			for i := range list {
+				if !yield(&list[i]) {
+					return
+				}
+			}
+		}
+	}
 }

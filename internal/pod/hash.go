@@ -29,6 +29,29 @@ func ContainerHash(c *corev1.Container) string {
 	return hashOf(of)
 }
 
+// startValuesMark separates the two parts of a DefinitionHash.
+const startValuesMark = "+"
+
+// DefinitionHash is the hash that an instance of a container carries. For a workload's own containers it adds the
+// StartValues to ContainerHash, so that a change of them swaps the container.
+func DefinitionHash(p *corev1.Pod, c *corev1.Container) string {
+	if !FromWorkload(p) || Injected(c) {
+		return ContainerHash(c)
+	}
+	if values := StartValues(p, c); len(values) > 0 {
+		return ContainerHash(c) + startValuesMark + hashOf(values)
+	}
+	return ContainerHash(c)
+}
+
+// Matches reports whether an instance was created from the current definition of its container.
+func (c Container) Matches(p *corev1.Pod, spec *corev1.Container) bool {
+	return SameHash(c.Hash, DefinitionHash(p, spec))
+}
+
+// TracksStartValues reports whether Matches notices a change of the StartValues. Older agents did not record them.
+func (c Container) TracksStartValues() bool { return strings.Contains(c.Hash, startValuesMark) }
+
 // definition is what an injected container is made from beside its image, and the
 // probes that are run on it.
 type definition struct {
@@ -80,15 +103,18 @@ func SpecHash(user *corev1.Pod) string {
 	return hashOf(spec)
 }
 
-// SameHash reports whether two hashes can belong to the same meaning: equal, or
-// made by different versions of the rules, or absent.
+// SameHash reports whether two hashes can belong to the same meaning. Each part must be equal, absent, or made by
+// different versions of the rules.
 func SameHash(a, b string) bool {
+	a, valuesA, _ := strings.Cut(a, startValuesMark)
+	b, valuesB, _ := strings.Cut(b, startValuesMark)
+	return samePart(a, b) && samePart(valuesA, valuesB)
+}
+
+func samePart(a, b string) bool {
 	va, _, okA := strings.Cut(a, "-")
 	vb, _, okB := strings.Cut(b, "-")
-	if !okA || !okB || va != vb {
-		return true
-	}
-	return a == b
+	return !okA || !okB || va != vb || a == b
 }
 
 func hashOf(v any) string {

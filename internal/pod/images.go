@@ -22,9 +22,10 @@ func NeededImages(p *corev1.Pod) map[string]ImageNeed {
 	out := map[string]ImageNeed{}
 	add := func(image string, policy corev1.PullPolicy) {
 		before, there := out[image]
+		always := policy == corev1.PullAlways || before.Always
 		out[image] = ImageNeed{
 			Secrets: PullSecrets(p), Never: policy == corev1.PullNever && (before.Never || !there),
-			Always: policy == corev1.PullAlways || before.Always, Local: true,
+			Always: always, Local: !always,
 		}
 	}
 	for _, list := range [][]corev1.Container{p.Spec.InitContainers, p.Spec.Containers} {

@@ -46,6 +46,8 @@ type Record struct {
 	// TornDown says that volumes and directories of the pod are released.
 	TornDown bool `json:"tornDown,omitempty"`
 
+	// Held keeps a stored pod from creating a sandbox until the node knows that no other instance of it runs.
+	Held bool `json:"-"`
 	// VolumesReady says that the volumes are set up since the agent started.
 	VolumesReady bool `json:"-"`
 	// VolumesOf are the names of these volumes, separated by commas.
@@ -152,6 +154,8 @@ type ContainerRecord struct {
 	Running string `json:"running,omitempty"`
 	// RunningIn is the sandbox of that instance.
 	RunningIn string `json:"runningIn,omitempty"`
+	// RunningHash is its DefinitionHash.
+	RunningHash string `json:"runningHash,omitempty"`
 	// LaunchedIn is the sandbox in which its turn came to start, where the containers
 	// of the pod wait for one another.
 	LaunchedIn string `json:"launchedIn,omitempty"`

@@ -7,11 +7,10 @@ import (
 	"k8s.io/component-helpers/storage/ephemeral"
 )
 
-// HasContent reports whether a pod has volumes that are filled from objects or from
-// the pod itself, so that what is in them changes.
-func HasContent(spec *corev1.PodSpec) bool {
-	return slices.ContainsFunc(spec.Volumes, func(v corev1.Volume) bool {
-		return v.ConfigMap != nil || v.Secret != nil || v.DownwardAPI != nil || v.Projected != nil
+// NeedsRefresh reports whether a pod has volumes that follow it or its objects while it runs.
+func NeedsRefresh(p *corev1.Pod) bool {
+	return slices.ContainsFunc(p.Spec.Volumes, func(v corev1.Volume) bool {
+		return v.ConfigMap != nil || v.Secret != nil || v.DownwardAPI != nil || v.Projected != nil || InMemory(&v) && FromWorkload(p)
 	})
 }
 

@@ -31,6 +31,8 @@ type (
 		Plan     plan.Plan
 		Record   pod.Record
 		Observed pod.Observation
+		// InspectedAt is when the worker began the last successful inspection that Status reflects, or zero.
+		InspectedAt pod.Timestamp
 	}
 	// Probe replaces the probes of the pod. Those that run already go on.
 	Probe struct{ Targets []pod.ProbeTarget }

@@ -23,6 +23,10 @@ type Mail struct {
 	Restart *pod.RestartRequest
 	// Retry says that what the pod waits for may have come, such as an object or an image.
 	Retry bool
+	// Release clears [pod.Record.Held].
+	Release bool
+	// InspectAfter asks for a report that is based on an inspection from this time or later.
+	InspectAfter pod.Timestamp
 	// Observed is what somebody else saw of the pod, and Listed what a listing of all pods
 	// shows of it: there the states count, details may be missing.
 	Observed *pod.Observation

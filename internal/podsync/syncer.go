@@ -51,6 +51,7 @@ type Syncer struct {
 	// planned is the newest plan that came of an observation, plannedFrom.
 	planned     plan.Plan
 	plannedFrom pod.Observation
+	inspections inspections
 
 	waves   waves
 	actions actions
@@ -112,6 +113,10 @@ func (s *Syncer) read(now pod.Timestamp, m Mail) (missed bool) {
 	}
 	if m.Pod != nil || m.Retry {
 		s.record = plan.RetryNow(s.record, now)
+	}
+	s.record.Held = s.record.Held && !m.Release
+	if !m.InspectAfter.IsZero() {
+		s.inspections.requested = m.InspectAfter
 	}
 	if m.Restart != nil {
 		s.record = plan.RequestRestart(s.record, s.pod, *m.Restart, now)
@@ -242,7 +247,7 @@ func (s *Syncer) plan(now pod.Timestamp) {
 		s.event(e)
 	}
 	if !next.InspectFirst {
-		s.planned, s.plannedFrom = next, s.observed
+		s.planned, s.plannedFrom, s.inspections.planned = next, s.observed, s.inspections.succeeded
 		s.publish(now)
 		s.probe(now)
 		s.wantActions(now, next.Background)
@@ -294,7 +299,7 @@ func (s *Syncer) report() {
 	}
 	s.do(Report{
 		Pod: s.pod, Status: s.record.Status, Phase: s.record.Phase, Waits: s.planned.Why,
-		Deletion: s.record.Deletion(), Plan: s.planned, Record: s.record, Observed: s.observed,
+		Deletion: s.record.Deletion(), Plan: s.planned, Record: s.record, Observed: s.observed, InspectedAt: s.inspections.planned,
 	})
 }
 

@@ -33,13 +33,27 @@ type waves struct {
 	notBefore pod.Timestamp
 }
 
+// inspections holds the start times of the worker's own inspections, which confirm that a pod is still ready.
+type inspections struct {
+	requested pod.Timestamp // an inspection must begin at or after this time
+	begun     pod.Timestamp // of the wave in flight
+	succeeded pod.Timestamp
+	planned   pod.Timestamp // succeeded, as of the newest plan
+	// onRequest means that the wave in flight only inspects, for a request. Its failure invalidates no observation.
+	onRequest bool
+}
+
+func (i *inspections) due() bool {
+	return !i.requested.IsZero() && (i.succeeded.IsZero() || i.succeeded.Before(i.requested))
+}
+
 // inspected notes that the pod could be looked at.
 func (w *waves) inspected() { w.failures, w.notBefore = 0, pod.Timestamp{} }
 
 // act starts the wave of a plan unless something says to wait.
 func (s *Syncer) act(now pod.Timestamp, next plan.Plan) {
 	s.delayRepeats(now, next)
-	if s.waves.notBefore.Until(now) > 0 || !next.InspectFirst && len(next.Wave) == 0 {
+	if s.waves.notBefore.Until(now) > 0 || !next.InspectFirst && len(next.Wave) == 0 && !s.inspections.due() {
 		s.rest(now, next)
 		return
 	}
@@ -59,6 +73,7 @@ func (s *Syncer) rest(now pod.Timestamp, next plan.Plan) {
 
 func (s *Syncer) startWave(now pod.Timestamp, next plan.Plan, saveFirst bool) {
 	s.waves.running = true
+	s.inspections.begun, s.inspections.onRequest = now, !next.InspectFirst && len(next.Wave) == 0
 	s.lookAgain = false // the inspection at its end comes later
 	if len(next.Wave) > 0 {
 		s.waves.repeats++
@@ -76,7 +91,9 @@ func (s *Syncer) startWave(now pod.Timestamp, next plan.Plan, saveFirst bool) {
 // waveEnded takes in the results of a wave and of the inspection after it.
 func (s *Syncer) waveEnded(now pod.Timestamp, r WaveResult) {
 	s.waves.running = false
-	s.actedAt = latest(s.actedAt, r.Ended)
+	if !s.inspections.onRequest {
+		s.actedAt = latest(s.actedAt, r.Ended)
+	}
 	s.record = plan.ApplyResults(s.record, r.Results, s.settings.Limits(), now)
 	for _, e := range waveEvents(r.Results) {
 		s.event(e)
@@ -86,6 +103,7 @@ func (s *Syncer) waveEnded(now pod.Timestamp, r WaveResult) {
 		return
 	}
 	s.waves.inspected()
+	s.inspections.succeeded = s.inspections.begun
 	s.compare(r.Observed)
 	if !r.Observed.TakenAt.Before(s.observed.TakenAt) {
 		s.observed = r.Observed // else somebody told of something newer meanwhile

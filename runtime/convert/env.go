@@ -1,7 +1,6 @@
 package convert
 
 import (
-	"fmt"
 	"maps"
 	"slices"
 	"strconv"
@@ -10,7 +9,6 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
 	"k8s.io/kubectl/pkg/util/fieldpath"
-	"k8s.io/kubectl/pkg/util/resource"
 	"k8s.io/kubernetes/third_party/forked/golang/expansion"
 
 	"nodelet.dev/nodelet/internal/pod"
@@ -55,6 +53,24 @@ func Env(in ContainerInput) ([]*runtimeapi.KeyValue, error) {
 		}
 	}
 	return out, nil
+}
+
+// CheckEnvSources returns the error of the first container that lacks a ConfigMap, Secret or key for its variables.
+func CheckEnvSources(p *corev1.Pod, objects Objects) error {
+	for c := range pod.Containers(&p.Spec) {
+		in := ContainerInput{Pod: p, Container: c, Objects: objects}
+		if _, err := envFrom(in); err != nil {
+			return err
+		}
+		for i := range c.Env {
+			if from := c.Env[i].ValueFrom; from != nil && (from.ConfigMapKeyRef != nil || from.SecretKeyRef != nil) {
+				if _, _, err := envValue(in, i, nil); err != nil {
+					return err
+				}
+			}
+		}
+	}
+	return nil
 }
 
 // envFrom returns the variables that come from whole objects, those of one object
@@ -226,11 +242,7 @@ func resourceValue(in ContainerInput, ref *corev1.ResourceFieldSelector) (string
 // ResourceValue returns the value of a resource of the container that ref names, for
 // the downward API.
 func ResourceValue(p *corev1.Pod, ref *corev1.ResourceFieldSelector, node Node) (string, error) {
-	c, _ := pod.Find(&p.Spec, ref.ContainerName)
-	if c == nil {
-		return "", fmt.Errorf("containerName %q is not in the pod", ref.ContainerName)
-	}
-	return resource.ExtractContainerResourceValue(ref, withDefaults(p, c, node))
+	return pod.ResourceValue(p, ref, node.Allocatable)
 }
 
 // expand replaces references to variables in a command line.

@@ -111,7 +111,7 @@ func containerAnnotations(in ContainerInput) map[string]string {
 	a := deviceAnnotations(in.Devices)
 	maps.Copy(a, identityAnnotations(in.Pod, in.SpecHash))
 	c := in.Container
-	a[AnnotationHash] = pod.ContainerHash(c)
+	a[AnnotationHash] = pod.DefinitionHash(in.Pod, c)
 	a[AnnotationRestartCount] = strconv.FormatUint(uint64(in.Attempt), 10)
 	a[AnnotationContainerKind] = in.Kind.String()
 	a[AnnotationContainerImage] = c.Image

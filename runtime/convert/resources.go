@@ -187,30 +187,3 @@ func PodResources(p *corev1.Pod, sizes pod.Resources, cpu CPUPolicy) (resources,
 	}
 	return linuxResources(sizes, cpu), overhead
 }
-
-// withDefaults returns a copy of the container whose missing limits are the
-// pod's, else the node's.
-func withDefaults(p *corev1.Pod, c *corev1.Container, node Node) *corev1.Container {
-	out := *c
-	out.Resources.Limits = corev1.ResourceList{}
-	for _, name := range []corev1.ResourceName{corev1.ResourceCPU, corev1.ResourceMemory, corev1.ResourceEphemeralStorage} {
-		if q, ok := node.Allocatable[name]; ok {
-			out.Resources.Limits[name] = q
-		}
-		if p.Spec.Resources != nil {
-			if q, ok := p.Spec.Resources.Limits[name]; ok {
-				out.Resources.Limits[name] = q
-			}
-		}
-	}
-	for name, q := range c.Resources.Limits {
-		if !q.IsZero() || !isDefaulted(name) {
-			out.Resources.Limits[name] = q
-		}
-	}
-	return &out
-}
-
-func isDefaulted(name corev1.ResourceName) bool {
-	return name == corev1.ResourceCPU || name == corev1.ResourceMemory || name == corev1.ResourceEphemeralStorage
-}

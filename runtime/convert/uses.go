@@ -32,8 +32,8 @@ func (k UsesKey) sum(text []byte) []byte {
 }
 
 // Uses returns a sum over what a container uses of ConfigMaps and Secrets in ways
-// that do not follow them: through variables and subPaths. It is empty when there is
-// nothing of that, or when an object is missing without which no container is made.
+// that do not follow them: through variables, subPaths and the mounts of a regular init container.
+// It is empty when there is nothing of that, or when an object is missing without which no container is made.
 // It can be compared with the one that a container has, which is like, or empty.
 func (k UsesKey) Uses(p *corev1.Pod, c *corev1.Container, objects Objects, like string) string {
 	u := user{pod: p, objects: objects, used: map[string][]byte{}}
@@ -41,8 +41,8 @@ func (k UsesKey) Uses(p *corev1.Pod, c *corev1.Container, objects Objects, like 
 	for i := range c.VolumeMounts {
 		if m := &c.VolumeMounts[i]; m.SubPath != "" {
 			u.volume(m.Name, filepath.Clean(m.SubPath))
-		} else if m.SubPathExpr != "" {
-			u.volume(m.Name, "") // which file it is depends on variables
+		} else if m.SubPathExpr != "" || pod.KindOf(&p.Spec, c.Name) == pod.KindInit {
+			u.volume(m.Name, "") // the file depends on variables, or the container reads the volume only once
 		}
 	}
 	if u.missing || len(u.used) == 0 {

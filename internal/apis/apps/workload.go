@@ -13,6 +13,8 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/apimachinery/pkg/types"
+
+	"nodelet.dev/nodelet/internal/pod"
 )
 
 // Object is a workload with its defaults: *appsv1.Deployment, *appsv1.ReplicaSet,
@@ -89,7 +91,7 @@ func KindOf(o Object) string {
 
 // Annotation marks a pod created by a workload. Its value is the workload's kind and name, such as
 // "Deployment/web". A CronJob's pod names the CronJob, not the Job.
-const Annotation = "nodelet.dev/workload"
+const Annotation = pod.WorkloadAnnotation
 
 // OwnerOf returns the workload that created a pod, or false if there is none.
 func OwnerOf(p *corev1.Pod) (Key, bool) {

@@ -13,10 +13,10 @@ import (
 // or another definition start without delay. Resources are written down as
 // sizes: their own text differs between one that was read from disk and one that was
 // not.
-func backoffKey(c *corev1.Container) string {
+func (b *builder) backoffKey(c *corev1.Container) string {
 	key := c.Image + " " + pod.ResourcesOf(&c.Resources).String()
-	if pod.Injected(c) {
-		key += " " + pod.ContainerHash(c)
+	if hash := pod.DefinitionHash(b.Pod, c); pod.Injected(c) || hash != pod.ContainerHash(c) {
+		key += " " + hash
 	}
 	return key
 }
@@ -32,13 +32,13 @@ func (b *builder) backoffOver(c *corev1.Container) bool {
 	if ended == nil || cr.Backoff.Charged == ended.ContainerID {
 		return true
 	}
-	if cr.Replacing == ended.ContainerID && (ended.Image != c.Image || !pod.SameHash(ended.Hash, pod.ContainerHash(c))) {
+	if cr.Replacing == ended.ContainerID && (ended.Image != c.Image || !pod.SameHash(ended.Hash, pod.DefinitionHash(b.Pod, c))) {
 		return true // a swap starts with a clean slate
 	}
 	if ended.SandboxID != b.active.ID && ended.FromOutside() {
 		return true // it went down with its sandbox, which is no crash of its own
 	}
-	known := cr.Backoff.Key == backoffKey(c) && cr.Backoff.Updated.Since(ended.At) <= b.Limits.BackoffReset
+	known := cr.Backoff.Key == b.backoffKey(c) && cr.Backoff.Updated.Since(ended.At) <= b.Limits.BackoffReset
 	if known {
 		until := ended.At.Add(cr.Backoff.Delay)
 		if until.Until(b.Now) > 0 {
@@ -51,7 +51,7 @@ func (b *builder) backoffOver(c *corev1.Container) bool {
 		delay = cr.Backoff.Delay * 2
 	}
 	cr.Backoff = pod.Backoff{
-		Key:     backoffKey(c),
+		Key:     b.backoffKey(c),
 		Delay:   min(delay, b.Limits.BackoffMax),
 		Updated: b.Now,
 		Charged: ended.ContainerID,

@@ -105,7 +105,7 @@ func (b *builder) keep(c *corev1.Container, inst pod.Container) {
 		b.probeKill(c, inst, c.LivenessProbe, "liveness")
 	case mine && cr.Probed.Startup == pod.Failed && c.StartupProbe != nil:
 		b.probeKill(c, inst, c.StartupProbe, "startup")
-	case !pod.SameHash(inst.Hash, pod.ContainerHash(c)) && swap{b, c, inst}.advance():
+	case !inst.Matches(b.Pod, c) && swap{b, c, inst}.advance():
 	case cr.PostStart.ContainerID == inst.ID && cr.PostStart.Stage == pod.HookFailed:
 		b.stop(inst, grace, fmt.Sprintf("Container %s failed its postStart hook", c.Name))
 	case told:
@@ -136,7 +136,7 @@ func (b *builder) probeKill(c *corev1.Container, inst pod.Container, probe *core
 		grace = *probe.TerminationGracePeriodSeconds
 	}
 	message := fmt.Sprintf("Container %s failed %s probe", c.Name, kind)
-	swaps := !pod.SameHash(inst.Hash, pod.ContainerHash(c))
+	swaps := !inst.Matches(b.Pod, c)
 	if swaps && b.image(c) {
 		b.noteSwap(c, inst)
 	}
@@ -156,7 +156,7 @@ func (b *builder) markReplaced(c *corev1.Container, inst pod.Container) {
 // startCreated starts an instance that was created and never ran, or removes it
 // when it was made from another definition: the agent may have died in between.
 func (b *builder) startCreated(c *corev1.Container, inst pod.Container) {
-	if !pod.SameHash(inst.Hash, pod.ContainerHash(c)) && !pod.SameHash(inst.Hash, pod.ContainerHash(b.withPreviousImage(c))) {
+	if !inst.Matches(b.Pod, c) && !inst.Matches(b.Pod, b.withPreviousImage(c)) {
 		b.remove(inst, "its definition changed before it ran")
 		return
 	}
@@ -181,7 +181,8 @@ func (b *builder) startCreated(c *corev1.Container, inst pod.Container) {
 		return
 	}
 	b.owePostStart(c, inst)
-	b.do(Action{Op: OpStartContainer, Container: c.Name, ID: inst.ID})
+	reset := preparable(&b.Pod.Spec, c) && inst.Matches(b.Pod, c) && b.resetsEmptyDirs(c)
+	b.do(Action{Op: OpStartContainer, Container: c.Name, ID: inst.ID, ResetEmptyDirs: reset})
 }
 
 // start plans the next instance of a container that does not run. It returns
@@ -223,7 +224,9 @@ func (b *builder) createNow(c *corev1.Container, message string) {
 		return
 	}
 	b.wait(c.Name, "ContainerCreating", message)
-	b.do(Action{Op: OpCreateContainer, Container: c.Name, ID: b.active.ID, Attempt: cr.Next(), Image: cr.Pulled.Ref})
+	// The predecessor of a preparable container may still be using the volumes, so its start resets them instead.
+	reset := !preparable(&b.Pod.Spec, c) && b.resetsEmptyDirs(c)
+	b.do(Action{Op: OpCreateContainer, Container: c.Name, ID: b.active.ID, Attempt: cr.Next(), Image: cr.Pulled.Ref, ResetEmptyDirs: reset})
 }
 
 // image wants the image of the container's next instance and reports whether it

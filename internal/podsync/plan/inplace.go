@@ -43,7 +43,7 @@ func (b *builder) returnToService() {
 		if inst.State != pod.StateRunning {
 			return b.runsAgain(c, cr)
 		}
-		return cr.Replacing == inst.ID || !pod.SameHash(inst.Hash, pod.ContainerHash(c)) || !b.isReady(c, inst)
+		return cr.Replacing == inst.ID || !inst.Matches(b.Pod, c) || !b.isReady(c, inst)
 	})
 }
 
@@ -67,7 +67,7 @@ func (b swap) holdOut() {
 		u.Since = old.Since
 		maps.Copy(u.Containers, old.Containers)
 	}
-	u.Containers[c.Name] = pod.ContainerHash(c)
+	u.Containers[c.Name] = pod.DefinitionHash(b.Pod, c)
 	b.rec.InPlace = &u
 }
 
@@ -79,7 +79,7 @@ func (b swap) stayInService() {
 		return
 	}
 	f := b.rec.Container(c.Name).Failure
-	if b.rec.InPlace.Containers[c.Name] != pod.ContainerHash(c) || f != nil && f.Key == pullKey(c.Image) {
+	if !pod.SameHash(b.rec.InPlace.Containers[c.Name], pod.DefinitionHash(b.Pod, c)) || f != nil && f.Key == pullKey(c.Image) {
 		b.keepOut(func(name string) bool { return name != c.Name })
 	}
 }

@@ -107,6 +107,7 @@ func recordRunning(cr pod.ContainerRecord, c pod.Container) pod.ContainerRecord 
 			cr.Failure = nil // else it is made as it was, and the image that it is to have is still missing
 		}
 	}
+	cr.RunningHash = c.Hash
 	if cr.Replacing != c.ID {
 		cr.Replacing = "" // the successor runs
 	}
@@ -127,7 +128,7 @@ func interrupted(cr pod.ContainerRecord, c pod.Container) bool {
 func recordExit(cr pod.ContainerRecord, e pod.Exit) pod.ContainerRecord {
 	e.Replaced = cr.Replacing == e.ContainerID && !cr.Probed.Sick(e.ContainerID)
 	if cr.Running == e.ContainerID {
-		cr.Running, cr.RunningIn = "", ""
+		cr.Running, cr.RunningIn, cr.RunningHash = "", "", ""
 		cr.StopFailure = nil
 	}
 	if cr.Probed.ContainerID == e.ContainerID {
@@ -182,6 +183,7 @@ func lostExit(cr pod.ContainerRecord, now pod.Timestamp) pod.Exit {
 		Message:     "The container could not be located when the pod was inspected",
 		FinishedAt:  now.Wall,
 		At:          now,
+		Hash:        cr.RunningHash,
 	}
 }
 

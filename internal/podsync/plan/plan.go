@@ -103,6 +103,8 @@ type Action struct {
 	// PreviousImage is the image of a container that is made once more as it was, since that of
 	// its spec cannot be pulled; empty for any other. See PodFor.
 	PreviousImage string
+	// ResetEmptyDirs empties the container's exclusive emptyDir volumes before it is created or started.
+	ResetEmptyDirs bool
 	// GraceSeconds is the time between the stop signal and the kill.
 	GraceSeconds int64
 	// Resources are what a sandbox or container is to have. Resource says which of them
@@ -151,6 +153,9 @@ func (a Action) String() string {
 			b.WriteString(" if its use of memory allows it")
 		}
 	default:
+	}
+	if a.ResetEmptyDirs {
+		b.WriteString(" with empty volumes")
 	}
 	if a.Message != "" {
 		fmt.Fprintf(&b, " (%s)", a.Message)

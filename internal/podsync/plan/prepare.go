@@ -45,7 +45,7 @@ func (b swap) wants(next pod.Container) bool {
 	if kind != pod.KindNormal && kind != pod.KindSidecar || !preparable(&b.Pod.Spec, c) {
 		return false
 	}
-	hash := pod.ContainerHash(c)
+	hash := pod.DefinitionHash(b.Pod, c)
 	return pod.SameHash(next.Hash, hash) && !pod.SameHash(inst.Hash, hash) && !madeOtherwise(&b.Pod.Spec, c, next) &&
 		(toldToStop(b.rec.Container(c.Name), inst) || b.swapsBefore(c) == "")
 }

@@ -35,8 +35,8 @@ func (b *builder) runOn(c *corev1.Container) bool {
 		return false
 	}
 	cr := b.rec.Container(c.Name)
-	if cr.Backoff.Key == backoffKey(c) { // the delay began before the pull failed
-		cr.Backoff.Key = backoffKey(old)
+	if cr.Backoff.Key == b.backoffKey(c) { // the delay began before the pull failed
+		cr.Backoff.Key = b.backoffKey(old)
 		b.rec.SetContainer(c.Name, cr)
 	}
 	if b.setUpVolumesOnce() && b.backingOff(cr.Failure) && b.due(old) && !b.backingOff(cr.FormerFailure) {

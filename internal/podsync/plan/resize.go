@@ -147,12 +147,12 @@ func (b *builder) resize(c *corev1.Container, inst pod.Container) (stopped bool)
 	if b.untold || !behind(&b.Pod.Spec, c, cr, inst, "") {
 		return false
 	}
-	if pod.Injected(c) && !pod.SameHash(inst.Hash, pod.ContainerHash(c)) {
+	if pod.Injected(c) && !inst.Matches(b.Pod, c) {
 		return false // its swap brings all that changed together
 	}
 	g, _ := given(cr, inst)
-	if b.resizeRestarts(c, g) {
-		if !pod.SameHash(inst.Hash, pod.ContainerHash(c)) {
+	if b.resizeRestarts(c, inst) {
+		if !inst.Matches(b.Pod, c) {
 			return false // the swap that it waits for restarts it anyway
 		}
 		if !b.image(c) && !toldToStop(cr, inst) {
@@ -178,20 +178,29 @@ func (b *builder) resize(c *corev1.Container, inst pod.Container) (stopped bool)
 	return false
 }
 
-// resizeRestarts reports whether a change asks for a restart by the container's
-// own policy. A plain init container never restarts, and nor does one of which it
-// is not known what it has: there may be no change at all.
-func (b *builder) resizeRestarts(c *corev1.Container, g pod.AppliedResources) bool {
+// resizeRestarts reports whether a container must restart to get its resources. A regular init container never does,
+// nor does one whose resources are unknown: there may be no change at all.
+func (b *builder) resizeRestarts(c *corev1.Container, inst pod.Container) bool {
+	cr := b.rec.Container(c.Name)
+	g, changed := given(cr, inst)
 	if g.Unknown || pod.KindOf(&b.Pod.Spec, c.Name) == pod.KindInit {
 		return false
 	}
 	want := pod.ResourcesOfContainer(&b.Pod.Spec, c)
-	for _, p := range c.ResizePolicy {
-		if p.RestartPolicy == corev1.RestartContainer && !g.Resources.Same(p.ResourceName, want) {
-			return true
-		}
+	// A workload's pod must get its limit even if the running program uses more.
+	refused := changed && cr.MemoryFailure != nil && cr.MemoryFailure.Class != pod.ClassUnavailable && pod.FromWorkload(b.Pod)
+	if want.Shrinks(g.Resources) && !pod.Injected(c) && (refused || pod.ProvesLimits(b.Pod)) {
+		return true
 	}
-	return false
+	return slices.ContainsFunc(c.ResizePolicy, func(p corev1.ContainerResizePolicy) bool {
+		return p.RestartPolicy == corev1.RestartContainer && !g.Resources.Same(p.ResourceName, want)
+	})
+}
+
+// Resized reports whether a running instance is known to have the resources of its spec.
+func Resized(p *corev1.Pod, c *corev1.Container, rec *pod.Record, inst pod.Container) bool {
+	g, _ := given(rec.Container(c.Name), inst)
+	return g.Unknown || g.Holds("", pod.ResourcesOfContainer(&p.Spec, c))
 }
 
 // resizeOne plans the change of one resource, or of both when the name is empty.

@@ -134,6 +134,10 @@ func (b *builder) createSandbox() {
 		b.finish()
 		return
 	}
+	if b.rec.Held {
+		b.wait("", "ContainerCreating", "checking that no other instance of the pod is running")
+		return
+	}
 	b.prefetch()
 	b.setUpVolumes()
 	if f := b.rec.Sandbox.Failure; b.backingOff(f) {

@@ -2,6 +2,9 @@ package plan
 
 import (
 	"fmt"
+	"math"
+	"slices"
+	"time"
 
 	corev1 "k8s.io/api/core/v1"
 
@@ -43,30 +46,70 @@ func (b swap) advance() (stopped bool) {
 	return true
 }
 
-// swapsBefore returns the container whose swap comes before that of c: one of an
-// earlier place that is still to be swapped, one that is being stopped, or one that was
-// swapped and is not ready yet. It is empty where the order does not matter.
+// swapsBefore returns the container that the swap of c waits for, or "". Containers of a higher launch priority come
+// first. With the serial order, so do earlier containers of the same priority, and swaps in progress.
 func (b *builder) swapsBefore(c *corev1.Container) string {
-	if !pod.SwapsSerially(b.Pod) {
+	serial, prioritized := pod.SwapsSerially(b.Pod), pod.HasLaunchPriorities(b.Pod)
+	if !serial && !prioritized {
 		return ""
 	}
-	passed := false
+	inst, _ := b.Observed.LatestIn(b.active.ID, c.Name)
+	mine, passed := b.swapPriority(c.Name), false
 	for _, name := range longLived(&b.Pod.Spec) {
-		if name == c.Name {
-			passed = true
-			continue
-		}
 		other, _ := pod.Find(&b.Pod.Spec, name)
-		inst, _ := b.Observed.LatestIn(b.active.ID, name)
-		cr := b.rec.Container(name)
-		running := inst.State == pod.StateRunning
-		old := running && !pod.SameHash(inst.Hash, pod.ContainerHash(other))
-		unproven := !old && cr.Swap != nil && !cr.Swap.Proven && cr.Swap.To == other.Image && !b.provesSwap(other, inst)
-		if unproven || old && !passed || running && toldToStop(cr, inst) {
+		pending, begun := b.swapState(other)
+		switch priority := b.swapPriority(name); {
+		case name == c.Name:
+			passed = true
+		case priority > mine:
+			// An unready container has nothing to lose, and may be why the other one is not ready.
+			if pending || b.isReady(c, inst) && !pod.Standby(b.Pod)[c.Name] && (begun || !b.runsWell(other)) {
+				return name
+			}
+		case serial && priority == mine && (begun || pending && !passed):
 			return name
 		}
 	}
 	return ""
+}
+
+// unprobedProof is how long a container without a readiness probe must run before a lower priority is swapped.
+const unprobedProof = 3 * time.Second
+
+// runsWell is launchedWell, except that a container which crashes at startup does not count in the meantime.
+func (b *builder) runsWell(c *corev1.Container) bool {
+	inst, _ := b.Observed.LatestIn(b.active.ID, c.Name)
+	if inst.State == pod.StateRunning && c.ReadinessProbe == nil && !inst.StartedAt.After(b.Now.Wall) {
+		if at := pod.Back(inst.StartedAt, b.Now).Add(unprobedProof); !at.Reached(b.Now) {
+			b.wake(at)
+			return false
+		}
+	}
+	return b.launchedWell(c)
+}
+
+// swapPriority returns the launch priority of a long-running container. Native sidecars start before all others.
+func (b *builder) swapPriority(name string) int {
+	place := slices.IndexFunc(b.Pod.Spec.Containers, func(c corev1.Container) bool { return c.Name == name })
+	switch {
+	case !pod.HasLaunchPriorities(b.Pod):
+		return 0
+	case place < 0:
+		return math.MaxInt
+	}
+	priority, _ := pod.LaunchPriority(b.Pod, place) // a container with an invalid priority never started
+	return priority
+}
+
+// swapState reports whether a container still has its old definition, and whether it is between the stop of its old
+// instance and the readiness of the new one.
+func (b *builder) swapState(c *corev1.Container) (pending, begun bool) {
+	inst, _ := b.Observed.LatestIn(b.active.ID, c.Name)
+	cr := b.rec.Container(c.Name)
+	running := inst.State == pod.StateRunning
+	pending = running && !inst.Matches(b.Pod, c)
+	unproven := !pending && cr.Swap != nil && !cr.Swap.Proven && cr.Swap.To == c.Image && !b.provesSwap(c, inst)
+	return pending, unproven || running && toldToStop(cr, inst)
 }
 
 // noteSwap remembers what a container could go back to: the image that it was

@@ -46,7 +46,7 @@ func (b *builder) setUpVolumesOnce() bool {
 // and reports whether it does, or cannot for now. A container that is made waits
 // for that: a file that it mounts alone is never exchanged.
 func (b *builder) refreshVolumes() bool {
-	if b.rec.VolumesFresh == b.rec.VolumesWanted || !pod.HasContent(&b.Pod.Spec) || b.backingOff(b.rec.RefreshFailure) {
+	if b.rec.VolumesFresh == b.rec.VolumesWanted || !pod.NeedsRefresh(b.Pod) || b.backingOff(b.rec.RefreshFailure) {
 		return true
 	}
 	if !slices.ContainsFunc(b.plan.Wave, func(a Action) bool { return a.Op == OpRefreshVolumes }) {
@@ -86,4 +86,12 @@ func applyVolumes(rec *pod.Record, r Result, now pod.Timestamp) {
 		}
 	default:
 	}
+}
+
+// resetsEmptyDirs reports whether the emptyDir volumes of a container hold what another definition of it wrote. That
+// stays true until an instance of the new definition has run, so an interrupted reset is repeated.
+func (b *builder) resetsEmptyDirs(c *corev1.Container) bool {
+	last := lastEnd(b.rec.Container(c.Name))
+	exclusive, _ := pod.EmptyDirsToReset(b.Pod, c)
+	return last != nil && len(exclusive) > 0 && !pod.SameHash(last.Hash, pod.DefinitionHash(b.Pod, c))
 }

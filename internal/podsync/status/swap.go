@@ -48,7 +48,7 @@ func (g *generator) swapCondition() []corev1.PodCondition {
 
 func (g *generator) swapPending(spec *corev1.Container) (reason, message string) {
 	inst, _ := g.Observed.LatestIn(g.active.ID, spec.Name)
-	if inst.State != pod.StateRunning || pod.SameHash(inst.Hash, pod.ContainerHash(spec)) ||
+	if inst.State != pod.StateRunning || inst.Matches(g.Pod, spec) ||
 		pod.KindOf(&g.Pod.Spec, spec.Name) == pod.KindInit {
 		return "", ""
 	}

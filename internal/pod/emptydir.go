@@ -1,0 +1,68 @@
+package pod
+
+import (
+	"slices"
+
+	corev1 "k8s.io/api/core/v1"
+	resourcehelper "k8s.io/component-helpers/resource"
+)
+
+// IsEmptyDir reports whether a volume is an emptyDir, which is also the default type.
+func IsEmptyDir(v *corev1.Volume) bool {
+	return v.EmptyDir != nil || v.VolumeSource == (corev1.VolumeSource{})
+}
+
+// InMemory reports whether a volume is an emptyDir on a tmpfs.
+func InMemory(v *corev1.Volume) bool {
+	return v.EmptyDir != nil && v.EmptyDir.Medium == corev1.StorageMediumMemory
+}
+
+// TmpfsBytes returns the size of a memory emptyDir: the smaller of its sizeLimit and the pod's memory limit, or 0 for none.
+func TmpfsBytes(p *corev1.Pod, v *corev1.Volume) int64 {
+	var size int64
+	limited := true
+	for c := range Containers(&p.Spec) {
+		limited = limited && !c.Resources.Limits.Memory().IsZero()
+	}
+	if all := p.Spec.Resources; limited || all != nil && !all.Limits.Memory().IsZero() {
+		limits := resourcehelper.PodLimits(p, resourcehelper.PodResourcesOptions{})
+		size = limits.Memory().Value()
+	}
+	if limit := v.EmptyDir.SizeLimit; limit != nil && limit.Value() > 0 && (size == 0 || limit.Value() < size) {
+		size = limit.Value()
+	}
+	return size
+}
+
+// EmptyDirsToReset returns the emptyDir volumes that must be empty when a container starts with a new definition: those
+// that it can write. A volume that no other container uses is exclusive, and can be emptied while the pod runs.
+func EmptyDirsToReset(p *corev1.Pod, c *corev1.Container) (exclusive, shared []string) {
+	if !FromWorkload(p) || Injected(c) || p.Annotations[KeepEmptyDirsAnnotation] == "true" {
+		return nil, nil
+	}
+	for i := range p.Spec.Volumes {
+		v := &p.Spec.Volumes[i]
+		writes := func(m corev1.VolumeMount) bool { return m.Name == v.Name && !m.ReadOnly }
+		switch {
+		case !IsEmptyDir(v) || !slices.ContainsFunc(c.VolumeMounts, writes):
+		case usedByOthers(&p.Spec, c.Name, v.Name):
+			shared = append(shared, v.Name)
+		default:
+			exclusive = append(exclusive, v.Name)
+		}
+	}
+	return exclusive, shared
+}
+
+func usedByOthers(spec *corev1.PodSpec, container, volume string) bool {
+	mounts := func(m corev1.VolumeMount) bool { return m.Name == volume }
+	reads := func(e corev1.EnvVar) bool {
+		return e.ValueFrom != nil && e.ValueFrom.FileKeyRef != nil && e.ValueFrom.FileKeyRef.VolumeName == volume
+	}
+	for c := range Containers(spec) {
+		if c.Name != container && (slices.ContainsFunc(c.VolumeMounts, mounts) || slices.ContainsFunc(c.Env, reads)) {
+			return true
+		}
+	}
+	return false
+}
