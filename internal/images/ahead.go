@@ -9,6 +9,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"nodelet.dev/nodelet/internal/apis/agentapi"
+	"nodelet.dev/nodelet/internal/apis/config"
 	"nodelet.dev/nodelet/internal/host"
 	"nodelet.dev/nodelet/internal/images/pullprogress"
 	"nodelet.dev/nodelet/internal/pod"
@@ -64,13 +65,16 @@ func (m *Manager) pullAhead(ctx context.Context, image string, fresh bool) (pull
 	}
 	auths, _ := m.secretAuths(need.Secrets, image) // the pods tell what is wrong with them
 	found, err := m.runtime.PullAhead(ctx, image, auths, fresh && !need.Local)
+	if err != nil && need.Always && m.Config.Load().ImagePullFallback == config.PullFallbackLocal {
+		found, err = m.runtime.PullAhead(ctx, image, auths, false)
+	}
 	return err == nil && !found.Present, err
 }
 
 // PullAhead makes the images those that are pulled before pods are brought to them.
 func (m *Manager) PullAhead(images map[string]pod.ImageNeed) {
 	same := func(a, b pod.ImageNeed) bool {
-		return a.Never == b.Never && a.Local == b.Local && slices.Equal(a.Secrets, b.Secrets)
+		return a.Never == b.Never && a.Always == b.Always && a.Local == b.Local && slices.Equal(a.Secrets, b.Secrets)
 	}
 	if !maps.EqualFunc(images, *m.updates.Load(), same) {
 		m.updates.Store(&images)

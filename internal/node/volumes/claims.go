@@ -58,7 +58,7 @@ func (cp claimPlugin) source(ctx context.Context, p *corev1.Pod, v *corev1.Volum
 	if err != nil {
 		return source{}, err
 	}
-	if volume.Type == claims.TypeLocal {
+	if volume.Type == claims.TypeLocal || volume.Path == "" {
 		mark = filepath.Join(mark, digest(path), digest(pod.KeyOf(p).String()))
 	}
 	if err := os.MkdirAll(mark, dirMode); err != nil {
@@ -85,7 +85,8 @@ func (cp claimPlugin) directory(ctx context.Context, p *corev1.Pod, v *corev1.Vo
 		if err != nil {
 			return "", failed(v.Name, "cannot create its directory: %w", err)
 		}
-		applyGroup = first || created
+		// A surge pod must not take the files from the pods that serve. It gets their group instead: see WithVolumeGroups.
+		applyGroup = created || first && (!pod.IsSurge(p) || !cp.usedByOthers(p, path))
 	} else if err := checkVolume(v.Name, volume); err != nil {
 		return "", err
 	}
@@ -154,7 +155,7 @@ func checkVolume(name string, v claims.Volume) error {
 	return nil
 }
 
-// usedByOthers reports whether a pod of another name has set up a local volume. An earlier pod of the same name has
+// usedByOthers reports whether a pod of another name has set up the directory of a claim. An earlier pod of the same name has
 // stopped, even if its directory is still there.
 func (cp claimPlugin) usedByOthers(p *corev1.Pod, path string) bool {
 	marks, _ := fs.Glob(os.DirFS(cp.pods), filepath.Join("*", volumesDir, marksDir, "*", digest(path), "*")) // the pattern is valid

@@ -12,7 +12,9 @@ import (
 	"golang.org/x/sys/unix"
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
-	"k8s.io/component-helpers/resource"
+	"k8s.io/utils/ptr"
+
+	"nodelet.dev/nodelet/internal/pod"
 )
 
 // emptyDirs is the directory of a pod's emptyDir volumes.
@@ -20,10 +22,6 @@ const emptyDirs = "kubernetes.io~empty-dir"
 
 // emptyDirPlugin provides a directory on disk or in memory that lasts as long as its pod.
 type emptyDirPlugin struct{ *host }
-
-func isEmptyDir(v *corev1.Volume) bool {
-	return v.EmptyDir != nil || v.VolumeSource == (corev1.VolumeSource{})
-}
 
 func (e emptyDirPlugin) source(_ context.Context, p *corev1.Pod, v *corev1.Volume) (source, error) {
 	return source{path: e.emptyDir(p.UID, v.Name)}, nil
@@ -59,20 +57,43 @@ func (e emptyDirPlugin) setUp(_ context.Context, p *corev1.Pod, v *corev1.Volume
 	} else if err != nil {
 		return failed(v.Name, "cannot look at its directory: %w", err)
 	}
-	if v.EmptyDir == nil || v.EmptyDir.Medium != corev1.StorageMediumMemory {
+	if !pod.InMemory(v) {
 		return nil
 	}
 	mounted, err := isMounted(dir)
-	if err != nil || mounted {
+	switch {
+	case err != nil:
 		return err
+	case mounted:
+		return e.grow(p, v)
 	}
-	return mountTmpfs(v.Name, dir, tmpfsOptions(emptyDirMode(p, v), fsGroup(p)), e.tmpfsBytes(p, v))
+	return mountTmpfs(v.Name, dir, 0, tmpfsOptions(emptyDirMode(p, v), fsGroup(p)), e.tmpfsBytes(p, v))
+}
+
+// grow gives the tmpfs of a workload's pod the size that a new pod would get. A smaller size replaces the pod, because
+// the content may not fit.
+func (e emptyDirPlugin) grow(p *corev1.Pod, v *corev1.Volume) error {
+	if !pod.InMemory(v) || !pod.FromWorkload(p) {
+		return nil
+	}
+	dir, size := e.emptyDir(p.UID, v.Name), e.tmpfsBytes(p, v)
+	if mounted, _ := isMounted(dir); !mounted {
+		return nil // setUp mounts it, or reports the error
+	}
+	var stat unix.Statfs_t
+	if err := unix.Statfs(dir, &stat); err != nil {
+		return failed(v.Name, "cannot read its size: %w", err)
+	}
+	if int64(stat.Blocks)*int64(stat.Bsize) >= size { //nolint:unconvert // the type of Bsize depends on the architecture
+		return nil
+	}
+	return mountTmpfs(v.Name, dir, unix.MS_REMOUNT, "", size)
 }
 
 // emptyDirMode returns the requested mode plus the bits that fsGroup needs. A tmpfs is sticky by default.
 func emptyDirMode(p *corev1.Pod, v *corev1.Volume) uint32 {
 	mode := uint32(0o777)
-	if v.EmptyDir != nil && v.EmptyDir.Medium == corev1.StorageMediumMemory {
+	if pod.InMemory(v) {
 		mode = 0o1777
 	}
 	if v.EmptyDir != nil && v.EmptyDir.Mode != nil {
@@ -86,26 +107,9 @@ func emptyDirMode(p *corev1.Pod, v *corev1.Volume) uint32 {
 
 // tmpfsBytes is the smallest of the limits that apply, or 0 for none.
 func (e emptyDirPlugin) tmpfsBytes(p *corev1.Pod, v *corev1.Volume) int64 {
-	size := e.memoryBytes
-	lower := func(n int64) {
-		if n > 0 && (size == 0 || n < size) {
-			size = n
-		}
-	}
-	limited := true // the pod as a whole, or each of its containers
-	for _, list := range [][]corev1.Container{p.Spec.InitContainers, p.Spec.Containers} {
-		for i := range list {
-			if list[i].Resources.Limits.Memory().IsZero() {
-				limited = false
-			}
-		}
-	}
-	if all := p.Spec.Resources; limited || all != nil && !all.Limits.Memory().IsZero() {
-		limits := resource.PodLimits(p, resource.PodResourcesOptions{})
-		lower(limits.Memory().Value())
-	}
-	if v.EmptyDir.SizeLimit != nil {
-		lower(v.EmptyDir.SizeLimit.Value())
+	size := pod.TmpfsBytes(p, v)
+	if size == 0 || e.memoryBytes > 0 && e.memoryBytes < size {
+		return e.memoryBytes
 	}
 	return size
 }
@@ -119,13 +123,13 @@ func tmpfsOptions(mode uint32, group *int64) string {
 }
 
 // mountTmpfs keeps the content out of swap where the kernel can.
-func mountTmpfs(volume, dir, options string, size int64) error {
+func mountTmpfs(volume, dir string, flags uintptr, options string, size int64) error {
 	if size > 0 {
 		options += ",size=" + strconv.FormatInt(size, 10)
 	}
-	err := unix.Mount("tmpfs", dir, "tmpfs", 0, options+",noswap")
+	err := unix.Mount("tmpfs", dir, "tmpfs", flags, options+",noswap")
 	if errors.Is(err, unix.EINVAL) {
-		err = unix.Mount("tmpfs", dir, "tmpfs", 0, options) // before Linux 6.4
+		err = unix.Mount("tmpfs", dir, "tmpfs", flags, options) // before Linux 6.4
 	}
 	if err != nil {
 		return failed(volume, "cannot mount a tmpfs on %s: %w", dir, err)
@@ -161,6 +165,19 @@ func (m *Manager) Empty(ctx context.Context, uid types.UID, volume string) error
 	}
 	if err = errors.Join(err, dir.Close()); err != nil {
 		return wrap(err)
+	}
+	return nil
+}
+
+// ResetEmptyDir gives an emptyDir the content, owner and mode that it has in a new pod.
+func (m *Manager) ResetEmptyDir(ctx context.Context, p *corev1.Pod, volume string) error {
+	if err := m.Empty(ctx, p.UID, volume); err != nil {
+		return err
+	}
+	v, _ := findVolume(&p.Spec, volume)
+	dir, group := m.emptyDir(p.UID, volume), ptr.Deref(fsGroup(p), int64(os.Getegid()))
+	if err := errors.Join(os.Lchown(dir, os.Geteuid(), int(group)), unix.Chmod(dir, emptyDirMode(p, v))); err != nil {
+		return failed(volume, "cannot restore the owner and mode of its directory: %w", err)
 	}
 	return nil
 }

@@ -27,7 +27,7 @@ func (m *Manager) EnvValue(p *corev1.Pod, ref *corev1.FileKeySelector) (value st
 		return "", false, err
 	}
 	v, ok := findVolume(&p.Spec, ref.VolumeName)
-	if !ok || !isEmptyDir(v) {
+	if !ok || !pod.IsEmptyDir(v) {
 		return "", false, pod.Errorf(pod.ClassInvalid, "", "volume %q is no emptyDir of the pod", ref.VolumeName)
 	}
 	root, err := os.OpenRoot(m.emptyDir(p.UID, v.Name))

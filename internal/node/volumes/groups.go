@@ -1,10 +1,14 @@
 package volumes
 
 import (
+	"cmp"
+	"io/fs"
+	"os"
 	"slices"
 
 	corev1 "k8s.io/api/core/v1"
 
+	"nodelet.dev/nodelet/internal/apis/claims"
 	"nodelet.dev/nodelet/internal/pod"
 )
 
@@ -18,20 +22,37 @@ func (m *Manager) WithVolumeGroups(p *corev1.Pod) *corev1.Pod {
 		if !isClaim || isUnused(p, v) {
 			continue
 		}
-		volume, _ := claimPlugin{m.host}.locate(p, name, false)
-		group, err := volume.GroupID()
-		if err != nil || group == nil { // SetUp reports the error
-			continue
-		}
-		if out == p {
-			out = p.DeepCopy()
-		}
-		if out.Spec.SecurityContext == nil {
-			out.Spec.SecurityContext = &corev1.PodSecurityContext{}
-		}
-		if sc := out.Spec.SecurityContext; !slices.Contains(sc.SupplementalGroups, *group) {
-			sc.SupplementalGroups = append(sc.SupplementalGroups, *group)
+		for _, group := range m.claimGroups(p, name) {
+			if out == p {
+				out = p.DeepCopy()
+			}
+			if out.Spec.SecurityContext == nil {
+				out.Spec.SecurityContext = &corev1.PodSecurityContext{}
+			}
+			if sc := out.Spec.SecurityContext; !slices.Contains(sc.SupplementalGroups, group) {
+				sc.SupplementalGroups = append(sc.SupplementalGroups, group)
+			}
 		}
 	}
 	return out
+}
+
+// claimGroups returns the groups that a pod needs for a claim: that of its PersistentVolume and, for a surge pod, the
+// fsGroup that the serving pods have applied.
+func (m *Manager) claimGroups(p *corev1.Pod, claim string) (groups []int64) {
+	volume, _ := claimPlugin{m.host}.locate(p, claim, false)
+	if group, err := volume.GroupID(); err == nil && group != nil { // SetUp reports the error
+		groups = append(groups, *group)
+	}
+	if !pod.IsSurge(p) || fsGroup(p) == nil || volume.Path != "" && volume.Type != claims.TypeLocal {
+		return groups
+	}
+	info, err := os.Stat(cmp.Or(volume.Path, m.Claims.dir(pod.Refer(p, claim).NamespacedName)))
+	if err != nil || info.Mode()&fs.ModeSetgid == 0 {
+		return groups
+	}
+	if _, group := ownerOf(info); group != *fsGroup(p) {
+		groups = append(groups, group)
+	}
+	return groups
 }

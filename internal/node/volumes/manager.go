@@ -142,6 +142,24 @@ func (m *Manager) SetUp(ctx context.Context, p *corev1.Pod) error {
 	return errors.Join(errs...)
 }
 
+// CheckSources returns the error that a new pod would get for a missing ConfigMap, Secret, key or claim. It changes nothing.
+func (m *Manager) CheckSources(p *corev1.Pod) error {
+	for i := range p.Spec.Volumes {
+		v := &p.Spec.Volumes[i]
+		if isUnused(p, v) || v.Ephemeral != nil {
+			continue
+		}
+		if name, _, isClaim := pod.ClaimOf(p, v); isClaim {
+			if _, problem := (claimPlugin{m.host}).locate(p, name, true); problem != "" {
+				return pod.Errorf(pod.ClassMissing, ReasonFailedMount, "cannot set up volume %q: %s", v.Name, problem)
+			}
+		} else if _, err := (contentPlugin{m.host}).payload(p, v); err != nil && !errors.Is(err, errUndelivered) {
+			return err
+		}
+	}
+	return nil
+}
+
 // isOther is 0 for an error about an object that is not there.
 func isOther(err error) int {
 	if pod.ClassOf(err) == pod.ClassMissing {

@@ -38,7 +38,7 @@ func volumeTypes(h *host) []volumeType {
 	return []volumeType{
 		{imagePlugin{}, func(v *corev1.Volume) bool { return v.Image != nil }, nil},
 		{hostPathPlugin{}, func(v *corev1.Volume) bool { return v.HostPath != nil }, nil},
-		{emptyDirPlugin{h}, isEmptyDir, []string{emptyDirs}},
+		{emptyDirPlugin{h}, pod.IsEmptyDir, []string{emptyDirs}},
 		{contentPlugin{h}, hasContent, contentDirs()},
 		{csiPlugin{h}, func(v *corev1.Volume) bool { return v.CSI != nil }, nil},
 		{nfsPlugin{h}, func(v *corev1.Volume) bool { return v.NFS != nil }, []string{nfsDir}},

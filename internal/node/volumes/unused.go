@@ -24,7 +24,7 @@ func isUnused(p *corev1.Pod, v *corev1.Volume) bool {
 // failure if an ephemeral container mounts it later.
 func (m *Manager) setUpVolume(ctx context.Context, p *corev1.Pod, v *corev1.Volume) error {
 	plugin, err := m.pluginFor(v)
-	if isUnused(p, v) && !isEmptyDir(v) { // fileKeyRef reads an emptyDir without a mount
+	if isUnused(p, v) && !pod.IsEmptyDir(v) { // fileKeyRef reads an emptyDir without a mount
 		if hasContent(v) {
 			_ = plugin.setUp(ctx, p, v)
 		}
