@@ -111,6 +111,7 @@ linters:
             - "**/internal/pod/*.go"
             - "**/internal/podmanager/*.go"
             - "**/internal/podmanager/admission/*.go"
+            - "**/internal/podmanager/proof/*.go"
             - "**/internal/podmanager/sidecarset/*.go"
             - "**/internal/podmanager/specdiff/*.go"
             - "**/internal/podmanager/workload/*.go"

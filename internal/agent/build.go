@@ -147,7 +147,7 @@ func (a *Agent) buildLoop(m machine, guard *admission.Guard) {
 		executor: &executor{
 			manager: podmanager.New(podmanager.Settings{
 				NodeName: r.Facts.Name, Sources: names(m.sources), NewUID: newUID, Guard: guard,
-				Uses: func(p *corev1.Pod, container string) string { return r.usesLike(p, container, "") },
+				Uses: func(p *corev1.Pod, container string) string { return r.usesLike(p, container, "") }, CheckObjects: r.checkObjects,
 			}),
 			workers: podworkers.New(a.outer.ctx, r.workerDeps(reports, ports, addresses)),
 			store:   a.store, now: r.Now, images: r.Images, logs: r.Logs, cgroups: r.Cgroups, ports: ports,
@@ -196,7 +196,8 @@ func (r *components) workerDeps(reports *workerdeps.Reports, ports *network.Host
 			r.Metrics.HookFellBack()
 			r.Events.Pod(q.Pod, q.Container.Name, corev1.EventTypeWarning, workerdeps.ReasonFallback, message)
 		}},
-		Messages: r.Logs, Ports: ports, Store: r.Store.Soon(), Sink: sink, Prober: r.Prober, Now: r.Now,
+		ResetEmptyDir: r.Volumes.ResetEmptyDir,
+		Messages:      r.Logs, Ports: ports, Store: r.Store.Soon(), Sink: sink, Prober: r.Prober, Now: r.Now,
 		Begin: r.Activity.BeginWave, Acting: sink.BeginAction, CallTimeout: r.Started.RuntimeRequestTimeout.Duration,
 		Settings: podworkers.Settings{
 			Limits: func() plan.Limits { return planLimits(r.Current.Load()) }, HostIPs: r.Facts.HostIPs, RuntimeName: "containerd",

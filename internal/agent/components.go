@@ -141,6 +141,11 @@ func (r *components) newServices(m machine) *proxy.Proxy {
 	return proxy.New(o)
 }
 
+// checkObjects returns the error that a new pod would get for a missing ConfigMap, Secret, key or claim.
+func (r *components) checkObjects(p *corev1.Pod) error {
+	return cmp.Or(r.Volumes.CheckSources(p), convert.CheckEnvSources(p, r.Objects))
+}
+
 // usesLike hashes the ConfigMap and Secret values that a container uses.
 func (r *components) usesLike(p *corev1.Pod, container, like string) string {
 	c, _ := pod.Find(&p.Spec, container)

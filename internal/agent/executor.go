@@ -92,6 +92,10 @@ func (x *executor) apply(effect podmanager.Effect) podmanager.Event {
 		x.workers.Get(e.UID).PutStop(e.Request)
 	case podmanager.Retry:
 		x.workers.Get(e.UID).Retry()
+	case podmanager.Release:
+		x.workers.Get(e.UID).Release()
+	case podmanager.Inspect:
+		x.workers.Get(e.UID).Inspect(e.After)
 	case podmanager.Observe:
 		x.workers.Get(e.UID).PutObservation(e.Observed)
 	case podmanager.ClaimPorts:

@@ -31,7 +31,6 @@ func (e Delivered) apply(m *Manager) {
 	m.do(m.pods.retryUsers(e.Changed)...)
 	if newClasses {
 		m.do(m.problems.report("PriorityClasses", m.node.duplicateDefaults())...)
-		m.retryUpdates()
 	}
 	m.due.admission, m.due.rollout = true, true
 }
@@ -40,7 +39,8 @@ func (e Delivered) apply(m *Manager) {
 // keeps running when it moves between sources.
 func (m *Manager) wantPods() {
 	generated, effects := m.workloads.plan(workloadMembers(m.pods, m.suspensions, m.node.Uses), workload.Input{
-		Node: m.node.object(), Now: m.now, Uses: m.node.Uses, CannotSurge: m.queue.surgeCheck(m.now),
+		Node: m.node.object(), Now: m.now, Uses: m.node.Uses,
+		CannotSurge: m.queue.surgeCheck(m.now), Disrupts: m.successors.disruptionCheck(m.now),
 	})
 	m.do(effects...)
 	duplicates := m.sources.index(generated)
@@ -81,6 +81,9 @@ func (m *Manager) wantAll(set *delivery) (duplicates []objects.Problem) {
 
 // settle takes the next step from the actual to the desired state of a name.
 func (m *Manager) settle(key pod.ObjectKey, e *entry) {
+	if e.desired == nil {
+		e.reserved = nil
+	}
 	switch {
 	case e.desired == nil && e.active == nil:
 		m.do(NotPending{key})
@@ -99,7 +102,9 @@ func (m *Manager) settle(key pod.ObjectKey, e *entry) {
 	case terminal(e.desired):
 		m.finish(key, e)
 	case e.rejected != "" && e.rejected == e.desired.UID:
-	case !m.adopt(key, e):
+	case m.adopt(key, e):
+		e.reserved = nil
+	default:
 		m.queue.add(key)
 		m.due.admission = true
 	}
@@ -140,15 +145,17 @@ func (e Reported) apply(m *Manager) {
 	before, wasDown := c.report, c.down()
 	c.report = e.Report
 	c.recordTimes(m.now)
-	if len(m.sidecars.histories) > 0 || len(c.update.images) > 0 || c.owned() {
-		m.due.rollout = m.due.rollout || c.changed(before)
+	if len(m.sidecars.histories) > 0 || c.update.why != nil || c.owned() {
+		m.due.rollout = c.inspectionArrived() || m.due.rollout || c.changed(before)
 	}
 	if e.Phase >= pod.PhaseTerminated && before.Phase < pod.PhaseTerminated {
 		m.startSuccessor(c)
 	}
 	if !wasDown && c.down() {
 		m.due.admission, m.due.resources = true, true
+		m.due.rollout = m.due.rollout || m.pods.postponed()
 		m.do(m.suspensions.podDown(c)...)
+		m.do(m.pods.release(m.sources)...)
 	}
 }
 

@@ -44,6 +44,13 @@ type (
 	}
 	// Retry wakes a worker because an object that its pod needs has changed.
 	Retry struct{ UID types.UID }
+	// Release lets a stored pod create a sandbox.
+	Release struct{ UID types.UID }
+	// Inspect asks a worker for a report that is based on an inspection from After or later.
+	Inspect struct {
+		UID   types.UID
+		After pod.Timestamp
+	}
 	// Observe passes the runtime's view of a pod to its worker.
 	Observe struct {
 		UID      types.UID
@@ -150,6 +157,8 @@ func (Resize) effect()           {}
 func (Suspend) effect()          {}
 func (StopPod) effect()          {}
 func (Retry) effect()            {}
+func (Release) effect()          {}
+func (Inspect) effect()          {}
 func (Observe) effect()          {}
 func (ClaimPorts) effect()       {}
 func (FreeName) effect()         {}

@@ -148,7 +148,6 @@ func (e Pressured) apply(m *Manager) {
 
 // reconsider retries everything that the node rejected before it changed.
 func (m *Manager) reconsider() {
-	m.retryUpdates()
 	m.sidecars.unblock()
 	m.due.admission, m.due.rollout = true, true // namespace labels may have changed
 }
@@ -161,9 +160,15 @@ func (e ImagesPulled) apply(m *Manager) {
 // ObjectsChanged reports that objects changed without a delivery, for example that a claim was bound.
 type ObjectsChanged struct{ Changed []objects.Ref }
 
-func (e ObjectsChanged) apply(m *Manager) { m.do(m.pods.retryUsers(e.Changed)...) }
+func (e ObjectsChanged) apply(m *Manager) {
+	m.do(m.pods.retryUsers(e.Changed)...)
+	m.due.rollout = m.due.rollout || m.pods.postponed()
+}
 
-func (e Observed) apply(m *Manager) { m.do(m.pods.observe(e)...) }
+func (e Observed) apply(m *Manager) {
+	m.do(m.pods.observe(e)...)
+	m.do(m.pods.release(m.sources)...)
+}
 
 func (e Stop) apply(m *Manager) {
 	m.suspensionChanged(m.suspensions.stop(m.pods.resolve(e.Key), e.Stopped))
@@ -197,9 +202,7 @@ func (m *Manager) suspensionChanged(effects []Effect) {
 }
 
 func (e SidecarSetsSaved) apply(m *Manager) {
-	if recovered := m.sidecars.finishSave(e.Err); recovered {
-		m.retryUpdates()
-	}
+	m.sidecars.finishSave(e.Err)
 	m.due.admission, m.due.rollout = true, e.Err == nil
 }
 

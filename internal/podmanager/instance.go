@@ -10,6 +10,7 @@ import (
 	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podsync"
+	"nodelet.dev/nodelet/internal/podsync/plan"
 )
 
 // instance is a pod with a worker.
@@ -30,6 +31,8 @@ type instance struct {
 	report              podsync.Report // the worker's latest
 	readySince, endedAt statusTime     // zero unless the pod is ready or has ended, respectively
 	compared            comparison
+	since               pod.Timestamp // when this agent started the worker
+	inspecting          pod.Timestamp // when an outstanding inspection was requested
 }
 
 // down reports whether the pod has terminated or is fully suspended.
@@ -62,6 +65,38 @@ func (c *instance) changed(before podsync.Report) bool {
 	r := &c.report
 	return r.Pod != before.Pod || r.Status != before.Status || !slices.Equal(r.Waits, before.Waits) ||
 		r.Observed.TakenAt.IsZero() != before.Observed.TakenAt.IsZero()
+}
+
+// inspectedAt returns the latest time at which the runtime is known to have confirmed the pod's status.
+func (c *instance) inspectedAt() pod.Timestamp {
+	if r := &c.report; !r.InspectedAt.IsZero() || r.Observed.TakenAt.IsZero() {
+		return r.InspectedAt
+	}
+	return c.since
+}
+
+// inspectionArrived reports, once, that the requested inspection was reported.
+func (c *instance) inspectionArrived() bool {
+	if c.inspecting.IsZero() || c.report.InspectedAt.IsZero() || !c.inspecting.Reached(c.report.InspectedAt) {
+		return false
+	}
+	c.inspecting = pod.Timestamp{}
+	return true
+}
+
+// hasRun reports whether any container was ever started.
+func (c *instance) hasRun() bool {
+	for _, r := range c.report.Record.Containers {
+		if r.Running != "" || r.Exit != nil {
+			return true
+		}
+	}
+	return c.report.Observed.TakenAt.IsZero() || slices.ContainsFunc(c.report.Observed.Containers, pod.Container.Live)
+}
+
+// crashLoops reports whether a container of the applied version keeps exiting.
+func (c *instance) crashLoops() bool {
+	return c.report.Pod == c.pod && slices.ContainsFunc(c.report.Waits, func(w pod.Wait) bool { return w.Reason == "CrashLoopBackOff" })
 }
 
 // delete requests the deletion once.
@@ -215,16 +250,16 @@ type comparison struct {
 
 // runsVersion reports whether the observed containers match the applied version.
 func (c *instance) runsVersion() bool {
-	for _, list := range [][]corev1.Container{c.pod.Spec.InitContainers, c.pod.Spec.Containers} {
-		for i := range list {
-			spec := &list[i]
-			if pod.KindOf(&c.pod.Spec, spec.Name) == pod.KindInit {
-				continue
-			}
-			inst, there := c.report.Observed.Latest(spec.Name)
-			if !there || inst.State == pod.StateCreated || !pod.SameHash(inst.Hash, pod.ContainerHash(spec)) {
-				return false
-			}
+	for spec := range pod.Containers(&c.pod.Spec) {
+		if pod.KindOf(&c.pod.Spec, spec.Name) == pod.KindInit {
+			continue
+		}
+		inst, there := c.report.Observed.Latest(spec.Name)
+		if !there || inst.State == pod.StateCreated || !inst.Matches(c.pod, spec) {
+			return false
+		}
+		if inst.State == pod.StateRunning && !plan.Resized(c.pod, spec, &c.report.Record, inst) {
+			return false
 		}
 	}
 	return true

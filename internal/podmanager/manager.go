@@ -23,6 +23,8 @@ type Settings struct {
 	Guard *admission.Guard
 	// Uses reads the ConfigMaps and Secrets that were delivered last.
 	Uses pod.UsesFunc
+	// CheckObjects, if set, returns an error if a ConfigMap, Secret or claim that a pod needs to start is missing.
+	CheckObjects func(*corev1.Pod) error
 }
 
 // Config holds the node's capacity and its policies for pods.
@@ -48,6 +50,7 @@ type Manager struct {
 	sidecars    *sidecars    // SidecarSet revisions, injection and rollouts
 	queue       *queue       // admission, preemption and resizes
 	workloads   *workloads   // Deployments, Jobs and the other workloads
+	successors  *successors  // plans and checks the updates of running pods
 	problems    problems
 
 	now     pod.Timestamp // time of the current event
@@ -69,6 +72,7 @@ func New(settings Settings) *Manager {
 	m.sidecars = newSidecars(m.node, m.sources, m.pods)
 	m.queue = newQueue(m.node, m.sources, m.pods, m.suspensions, m.sidecars)
 	m.workloads = newWorkloads(m.sources, m.pods)
+	m.successors = &successors{m.node, m.sources, m.pods, m.sidecars, m.queue, m.workloads}
 	return m
 }
 
@@ -120,6 +124,7 @@ func (e Tick) apply(m *Manager) {
 	}
 	m.checked = m.now
 	m.deleteOrphans()
+	m.due.rollout = m.due.rollout || m.pods.postponed()
 	m.due.admission, m.due.resources, m.due.save = true, true, true
 }
 

@@ -21,6 +21,7 @@ type podTable struct {
 	entries   map[pod.ObjectKey]*entry
 	instances map[types.UID]*instance       // pods with a worker
 	orphans   map[types.UID]pod.Observation // pods in the runtime without a worker
+	held      map[types.UID]bool            // stored pods that may not create a sandbox yet
 	// cleared is the time of the latest observation that found a pod removed. Older ones may still show that pod.
 	cleared time.Time
 	// clearedEarly has the pods that were removed before the first listing, which must lose no other pod as stale.
@@ -35,6 +36,15 @@ type entry struct {
 	active      *instance   // may be nil
 	terminating []*instance // no longer affected by sources
 	rejected    types.UID   // of the cluster pod that admission rejected
+	// reserved is the room that is kept for the successor of a replaced instance until its admission, or nil.
+	reserved *admission.Holder
+}
+
+// reserve keeps other pods from taking the room of the active instance, and whatever more its successor needs.
+func (e *entry) reserve(successor *corev1.Pod) {
+	if e.active.holds() {
+		e.reserved = new(admission.Reservation(e.active.pod, successor))
+	}
 }
 
 // role is the place of a new instance in its entry.
@@ -48,7 +58,7 @@ const (
 func newPodTable() *podTable {
 	return &podTable{
 		entries: map[pod.ObjectKey]*entry{}, instances: map[types.UID]*instance{}, orphans: map[types.UID]pod.Observation{},
-		clearedEarly: map[types.UID]bool{},
+		held: map[types.UID]bool{}, clearedEarly: map[types.UID]bool{},
 	}
 }
 
@@ -91,7 +101,7 @@ func (e *entry) down() bool {
 func (t *podTable) add(in pod.Instance, as role, now pod.Timestamp) *instance {
 	c := &instance{
 		key: pod.ScopedKey(in.Pod), desired: in.User, pod: in.Pod, sidecars: in.Sidecars, resize: resize{wanted: in.Pod},
-		deleting: in.Record.Deletion() != nil, report: podsync.Stored(in.Pod, in.Record),
+		since: now, deleting: in.Record.Deletion() != nil, report: podsync.Stored(in.Pod, in.Record),
 	}
 	c.failing = in.Record.Stop != nil && !c.deleting
 	c.recordTimes(now)
@@ -205,12 +215,44 @@ func (t *podTable) levelDown(l Level) bool {
 	return true
 }
 
-// holders returns the instances that hold node resources.
+// holders returns the instances and reservations that hold node resources. A reservation includes its instance.
 func (t *podTable) holders() []admission.Holder {
 	var out []admission.Holder
+	for _, e := range t.entries {
+		if e.reserved != nil {
+			out = append(out, *e.reserved)
+		}
+	}
 	for _, c := range t.instances {
-		if c.holds() {
-			out = append(out, admission.NewHolder(c.pod, c.deleting || c.released || t.entries[c.key].active != c))
+		if e := t.entries[c.key]; c.holds() && (e.reserved == nil || e.active != c) {
+			out = append(out, admission.NewHolder(c.pod, c.deleting || c.released || e.active != c))
+		}
+	}
+	return out
+}
+
+// sibling reports whether a holder is a desired pod of the workload that p belongs to.
+func (t *podTable) sibling(h admission.Holder, p *corev1.Pod) bool {
+	e := t.entries[pod.ObjectKey{NamespacedName: h.Key}]
+	return e != nil && e.desired != nil && sameOwner(e.desired, p)
+}
+
+// postponed reports whether any update is waiting.
+func (t *podTable) postponed() bool {
+	for _, c := range t.instances {
+		if c.update.why != nil && !c.deleting {
+			return true
+		}
+	}
+	return false
+}
+
+// inspect asks the workers of local pods to confirm their status, unless they are doing so.
+func (t *podTable) inspect(names []types.NamespacedName, now pod.Timestamp) (out []Effect) {
+	for _, name := range names {
+		if c := t.activeAt(pod.ObjectKey{NamespacedName: name}); c != nil && c.inspecting.IsZero() {
+			c.inspecting = now
+			out = append(out, Inspect{c.pod.UID, now})
 		}
 	}
 	return out

@@ -247,9 +247,9 @@ func (q *queue) cannotSurge(surge *corev1.Pod, replicas int, now pod.Timestamp) 
 	// The pod must fit now, and when all replicas have its size.
 	var before, after []admission.Holder
 	for _, h := range q.pods.holders() {
-		if c := q.pods.instances[h.UID]; !h.Leaving && c.key != pod.ScopedKey(surge) {
+		if !h.Leaving && h.Key != pod.KeyOf(surge) {
 			before = append(before, h)
-			if !sameOwner(c.desired, surge) {
+			if !q.pods.sibling(h, surge) {
 				after = append(after, h)
 			}
 		}

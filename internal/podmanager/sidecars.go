@@ -8,6 +8,8 @@ import (
 	"maps"
 	"slices"
 
+	"k8s.io/apimachinery/pkg/util/sets"
+
 	corev1 "k8s.io/api/core/v1"
 	apiequality "k8s.io/apimachinery/pkg/api/equality"
 	"k8s.io/apimachinery/pkg/types"
@@ -197,14 +199,12 @@ func (s *sidecars) save() *SaveSidecarSets {
 	return save
 }
 
-// finishSave records the result of save, and reports whether it ended a series of failures.
-func (s *sidecars) finishSave(err error) (recovered bool) {
-	recovered = s.failure != nil && err == nil
+// finishSave records the result of save.
+func (s *sidecars) finishSave(err error) {
 	if s.failure = err; err == nil {
 		s.saved, s.dirty, s.slots.reserved = s.saving, false, max(s.slots.reserved, s.slots.wanted)
 	}
 	s.saving = nil
-	return recovered
 }
 
 // problems explains why sets are not in force as declared.
@@ -237,6 +237,19 @@ func (s *sidecars) problems(refusals []sidecarset.Refusal) (out []objects.Proble
 
 // compose injects the matching sets into a new pod, and also returns the versions that it chose.
 func (s *sidecars) compose(desired *corev1.Pod, now pod.Timestamp) (*corev1.Pod, pod.Sidecars, error) {
+	has, err := s.choose(desired, now)
+	if err != nil {
+		return nil, nil, err
+	}
+	if len(has) > 0 && s.failure != nil {
+		return nil, nil, errors.New("the revisions of the SidecarSets cannot be stored")
+	}
+	out, err := s.inject(desired, has)
+	return out, has, err
+}
+
+// choose returns the sidecars that a new pod would get.
+func (s *sidecars) choose(desired *corev1.Pod, now pod.Timestamp) (pod.Sidecars, error) {
 	var matching []*kruise.SidecarSet
 	for _, set := range s.inForce {
 		if sidecarset.Matches(set, desired, s.node.Namespaces) && !set.Spec.InjectionStrategy.Paused {
@@ -247,19 +260,29 @@ func (s *sidecars) compose(desired *corev1.Pod, now pod.Timestamp) (*corev1.Pod,
 	for _, set := range sidecarset.WithoutBases(matching) {
 		v, err := s.histories[set.Name].Choose(desired)
 		if err != nil {
-			return nil, nil, err
+			return nil, err
 		}
 		versions = append(versions, v)
 	}
-	if len(versions) == 0 {
-		return desired, nil, nil
+	return sidecarset.Keep(desired, sidecarset.Begin(versions, now), s.library), nil
+}
+
+// leftover returns how the sidecars of a running pod differ from those of a new one, or "". It ignores what a set's own
+// rollout is going to change.
+func (s *sidecars) leftover(desired *corev1.Pod, has, fresh pod.Sidecars) string {
+	for _, name := range sets.List(sets.KeySet(has).Union(sets.KeySet(fresh))) {
+		running, had := has[name]
+		injected, gets := fresh[name]
+		switch {
+		case !had:
+			return "SidecarSet " + name + " is injected now"
+		case !gets:
+			return "SidecarSet " + name + " is no longer injected"
+		case running.Revision != injected.Revision && !s.histories[name].Reaches(desired, s.library[running.Revision]):
+			return "a new pod gets another revision of SidecarSet " + name
+		}
 	}
-	if s.failure != nil {
-		return nil, nil, errors.New("the revisions of the SidecarSets cannot be stored")
-	}
-	has := sidecarset.Keep(desired, sidecarset.Begin(versions, now), s.library)
-	out, err := s.inject(desired, has)
-	return out, has, err
+	return ""
 }
 
 // inject returns the pod with the given sidecars, and validates the result.

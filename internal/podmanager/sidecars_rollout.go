@@ -13,8 +13,8 @@ import (
 	"nodelet.dev/nodelet/internal/apis/kruise"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podmanager/admission"
+	"nodelet.dev/nodelet/internal/podmanager/proof"
 	"nodelet.dev/nodelet/internal/podmanager/sidecarset"
-	"nodelet.dev/nodelet/internal/podmanager/workload"
 )
 
 // rolloutRetry is the delay before retrying a step that lacked node resources or could not be stored.
@@ -33,8 +33,8 @@ func (s *sidecars) beginRollout(diskErr error, now pod.Timestamp) (names []strin
 	return slices.Sorted(maps.Keys(s.histories)), true
 }
 
-// step returns the next moves of a set and its status, which is nil for a deleted set. It adds what to pull to images.
-func (s *sidecars) step(name string, images map[string]pod.ImageNeed, now pod.Timestamp) ([]sidecarset.Move, *SidecarSetView) {
+// step returns the decision for a set and its status, which is nil for a deleted set. It adds what to pull to images.
+func (s *sidecars) step(name string, images map[string]pod.ImageNeed, now pod.Timestamp) (sidecarset.Decision, *SidecarSetView) {
 	set := s.find(name)
 	in := s.rolloutInput(name, set, now)
 	decision := sidecarset.Decide(in)
@@ -46,13 +46,16 @@ func (s *sidecars) step(name string, images map[string]pod.ImageNeed, now pod.Ti
 		s.slots.used = in.Version
 	}
 	if set == nil {
-		return decision.Moves, nil
+		return decision, nil
+	}
+	if h := s.histories[name]; h[len(h)-1].Fallback != decision.Fallback {
+		h[len(h)-1].Fallback, s.dirty = decision.Fallback, true
 	}
 	if decision.Status.UpdatedPods < decision.Status.MatchedPods {
 		s.needImages(images, set, in.Members)
 	}
 	decision.Status.ObservedGeneration = set.Generation
-	return decision.Moves, &SidecarSetView{Set: set, Status: decision.Status, Pods: decision.Rows, Revisions: slices.Clone(s.histories[name])}
+	return decision, &SidecarSetView{Set: set, Status: decision.Status, Pods: decision.Rows, Revisions: slices.Clone(s.histories[name])}
 }
 
 // show publishes the status of the sets, but does not repeat an empty list.
@@ -82,7 +85,7 @@ func (s *sidecars) rolloutInput(name string, set *kruise.SidecarSet, now pod.Tim
 		if member.Has == nil && set != nil && sidecarset.Yields(set, s.inForce, c.desired, in.Namespaces) {
 			continue
 		}
-		in.ProofTime = max(in.ProofTime, workload.ProofTime(c.startLatency()))
+		in.ProofTime = max(in.ProofTime, proof.Time(c.startLatency()))
 		in.Members = append(in.Members, member)
 	}
 	return in
@@ -94,7 +97,7 @@ func (s *sidecars) member(name string, c *instance, now pod.Timestamp) sidecarse
 	out := sidecarset.Member{
 		Pod: c.desired, Ended: c.ended() || r.Record.Stop != nil, Idle: c.suspended != nil, Created: c.pod.CreationTimestamp.Time,
 		// A report is stale if it is for another version or precedes the first observation.
-		Barred: s.blockReason(name, c, now), UpToDate: r.Pod == c.pod && !r.Observed.TakenAt.IsZero(),
+		Barred: s.blockReason(name, c, now), UpToDate: r.Pod == c.pod && !r.Observed.TakenAt.IsZero(), InspectedAt: c.inspectedAt(),
 	}
 	if has, ok := c.sidecars[name]; ok {
 		out.Has = &has

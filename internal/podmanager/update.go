@@ -1,27 +1,21 @@
 package podmanager
 
 import (
-	"fmt"
-	"maps"
+	"cmp"
 	"slices"
 
 	corev1 "k8s.io/api/core/v1"
 	apiequality "k8s.io/apimachinery/pkg/api/equality"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
-	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podmanager/sidecarset"
 	"nodelet.dev/nodelet/internal/podmanager/specdiff"
-	"nodelet.dev/nodelet/internal/podmanager/workload"
 )
-
-// reasonPulling means that an update waits for its images.
-const reasonPulling = "Pulling"
 
 // pendingUpdate describes a desired version that is not applied yet.
 type pendingUpdate struct {
-	why    *pod.Wait // nil if no update is pending
+	why    *rejection // nil if no update is pending
 	since  metav1.Time
 	images map[string]pod.ImageNeed // to pull first
 }
@@ -30,57 +24,43 @@ type pendingUpdate struct {
 func (m *Manager) change(e *entry) {
 	c := e.active
 	c.update.images = nil
-	switch classify(m.sources.ownerOf(e.desired), c.desired, e.desired) {
-	case specdiff.None:
-		if pod.Origin(c.desired) == pod.Origin(e.desired) {
-			if c.owned() {
-				c.desired = e.desired // settled compares pointers
-			}
-			m.do(c.clearPendingUpdate()...)
-			return
+	u := m.successors.plan(c, e.desired, m.now)
+	if u.class == specdiff.None && pod.Origin(c.desired) == pod.Origin(e.desired) {
+		if c.owned() {
+			c.desired = e.desired // settled compares pointers
 		}
-	case specdiff.Metadata, specdiff.Swap, specdiff.Resize:
-	case specdiff.Replace:
-		if pod.FromCluster(c.pod) {
-			break // the API server allows only in-place changes
-		}
-		next, why := m.queue.check(e.desired, nil, m.now)
-		if why != nil {
-			m.postpone(c, why.Wait)
-			return
-		}
-		if lacks := c.awaitImages(next.Pod, m.node.images); lacks != nil {
-			m.postpone(c, *lacks)
-			return
-		}
+		m.do(c.clearPendingUpdate()...)
+		return
+	}
+	next, why := m.successors.check(e, u, m.now)
+	if why != nil {
+		m.postpone(c, why)
+		return
+	}
+	if u.class == specdiff.Replace {
+		e.reserve(next)
+		m.do(m.suspensions.forgetEviction(c.key)...) // admission rejects the successor if the pressure lasts
 		m.do(podEvent(c.pod, corev1.EventTypeNormal, "Replacing",
-			"The pod changed in a way that needs a new instance; this one ends first, within its own grace"))
+			"Replacing the pod, because "+cmp.Or(u.why, "the change cannot be applied in place")))
 		m.do(c.delete("Replaced")...)
 		return
 	}
 	swapped := !pod.SameImages(c.desired, e.desired)
 	resized := !pod.SameResources(c.desired, e.desired)
-	if err := m.updateTo(c, e.desired, c.sidecars); err != nil {
-		m.postpone(c, pod.Wait{Reason: pod.ReasonOf(err, reasonInjection), Message: err.Error()})
+	if err := m.updateTo(c, e.desired, u.sidecars); err != nil {
+		m.postpone(c, rejected(pod.ReasonOf(err, reasonInjection), err.Error()))
 		return
 	}
 	m.do(c.clearPendingUpdate()...)
+	c.update.images = nil
 	if resized && c.owned() && !c.readySince.at.IsZero() {
-		c.readySince.at = m.now // nothing restarts, but a rollout has to see the pod survive its new limits
+		c.readySince.at = m.now // a rollout has to see the pod survive its new limits, even if nothing restarts
 	}
 	m.syncSuspension(c) // the stop annotation may have changed
 	if swapped {
 		m.do(podEvent(c.pod, corev1.EventTypeNormal, "InPlaceUpdate", "Container images changed; the containers are swapped in place"))
 	}
 	m.do(m.node.warnings(c)...)
-}
-
-// classify is [specdiff.Classify] with the stricter rules for the pods of workloads.
-func classify(owner apps.Object, current, desired *corev1.Pod) specdiff.Class {
-	if owner != nil && workload.Replaces(owner, current, desired) {
-		return specdiff.Replace
-	}
-	return specdiff.Classify(current, desired)
 }
 
 // updateTo validates a new version and applies it in place. Resource changes wait until the node grants them.
@@ -105,37 +85,30 @@ func (m *Manager) updateTo(c *instance, desired *corev1.Pod, has pod.Sidecars) e
 	return nil
 }
 
-// postpone keeps the current version running because the next one is rejected or lacks an image.
-func (m *Manager) postpone(c *instance, why pod.Wait) {
-	if c.update.why != nil && *c.update.why == why {
+// postpone keeps the current version running because the next one cannot start.
+func (m *Manager) postpone(c *instance, why *rejection) {
+	before := c.update.why
+	if before != nil && before.Wait == why.Wait {
 		return
 	}
-	if c.update.why == nil {
+	if before == nil {
 		c.update.since = metav1.NewTime(m.now.Wall)
 	}
-	c.update.why = &why
+	c.update.why = why
 	m.do(c.describe())
 	m.due.rollout = true // rollOut requests the missing images
-	if why.Reason != reasonPulling {
+	if why.Reason != reasonPulling && why.Reason != reasonUnobserved && (before == nil || before.cause != why.cause) {
 		m.do(podEvent(c.pod, corev1.EventTypeWarning, why.Reason, "The pod keeps running its old version: "+why.Message))
 	}
 }
 
-// retryUpdates retries the postponed updates.
-func (m *Manager) retryUpdates() {
-	for _, e := range m.pods.updatable() {
-		if e.active.update.why != nil {
-			m.change(e)
-		}
-	}
-}
-
-// rollOut retries the updates that wait for images, advances all SidecarSets, and requests the images that both need.
+// rollOut retries the postponed updates, advances all SidecarSets, and requests the images that both need. The workloads
+// must have decided first, because an update may have lost its place in the budget while it waited.
 func (m *Manager) rollOut(diskErr error) {
 	m.due.rollout = false
 	images := map[string]pod.ImageNeed{}
 	for _, e := range m.pods.updatable() {
-		if len(e.active.update.images) > 0 {
+		if e.active.update.why != nil {
 			m.change(e)
 		}
 		for image, need := range e.active.update.images {
@@ -148,10 +121,11 @@ func (m *Manager) rollOut(diskErr error) {
 	}
 	var views []SidecarSetView
 	for _, name := range names {
-		moves, view := m.sidecars.step(name, images, m.now)
-		for _, move := range moves {
+		decision, view := m.sidecars.step(name, images, m.now)
+		for _, move := range decision.Moves {
 			m.move(name, move)
 		}
+		m.do(m.pods.inspect(decision.Inspect, m.now)...)
 		if view != nil {
 			views = append(views, *view)
 		}
@@ -204,39 +178,13 @@ func (c *instance) clearPendingUpdate() []Effect {
 	return []Effect{c.describe()}
 }
 
-// awaitImages records the images that the replacement needs and returns why it must wait, or nil. Running containers
-// are not stopped for a replacement that cannot start.
-func (c *instance) awaitImages(next *corev1.Pod, states map[string]pod.ImageState) *pod.Wait {
-	observed := &c.report.Observed
-	if !observed.TakenAt.IsZero() && !slices.ContainsFunc(observed.Containers, pod.Container.Live) {
-		return nil
-	}
-	needed := pod.NeededImages(next)
-	for _, running := range observed.Containers {
-		if running.Live() {
-			delete(needed, running.Image)
-		}
-	}
-	c.update.images = needed // includes present images, to protect them from collection
-	var missing *pod.Wait
-	for _, image := range slices.Sorted(maps.Keys(needed)) {
-		state := states[image]
-		switch {
-		case state.Failure != "":
-			return &pod.Wait{Reason: "ErrImagePull", Message: state.Failure}
-		case !state.Present && missing == nil:
-			missing = &pod.Wait{Reason: reasonPulling, Message: fmt.Sprintf("image %q is being pulled for the next version", image)}
-		}
-	}
-	return missing
-}
-
 // addNeed merges a need into images. An image is pulled if any of its users allows that.
 func addNeed(images map[string]pod.ImageNeed, image string, need pod.ImageNeed) {
 	before, there := images[image]
 	secrets := slices.Concat(before.Secrets, need.Secrets)
 	slices.SortFunc(secrets, pod.ObjectKey.Compare)
 	images[image] = pod.ImageNeed{
-		Secrets: slices.Compact(secrets), Never: need.Never && (before.Never || !there), Local: need.Local && (before.Local || !there),
+		Secrets: slices.Compact(secrets), Always: need.Always || before.Always,
+		Never: need.Never && (before.Never || !there), Local: need.Local && (before.Local || !there),
 	}
 }

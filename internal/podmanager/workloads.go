@@ -103,6 +103,7 @@ func (w *workloads) plan(members membersByOwner, in workload.Input) (generated m
 			in.Workload, in.Members, in.Suffix = o, members[key], suffixes[key]
 			d := w.decide(in)
 			w.next = pod.Earliest(w.next, d.WakeAt)
+			out = append(out, w.pods.inspect(d.Inspect, in.Now)...)
 			generated[set.Source] = append(generated[set.Source], d.Pods...)
 			if d.Status.Reason == apps.ReasonStuck && w.statusOf(key).Reason != apps.ReasonStuck {
 				d.Events = append(d.Events, workload.Event{Warning: true, Reason: apps.ReasonStuck, Message: d.Status.Message})
@@ -145,6 +146,16 @@ func (w *workloads) invalidateAll() { clear(w.last) }
 func (w *workloads) invalidateOwner(p *corev1.Pod) {
 	owner, _ := apps.OwnerOf(p)
 	delete(w.last, owner)
+}
+
+// forgetRollout drops the rollout state of a pod's workload, which is then derived from the manifest and the pods.
+func (w *workloads) forgetRollout(p *corev1.Pod) {
+	owner, _ := apps.OwnerOf(p)
+	if state, known := w.states[owner]; known {
+		state.Rollout = workload.Rollout{}
+		w.states[owner] = state
+		delete(w.last, owner)
+	}
 }
 
 // restart makes the next plan restart the pods of a workload.
@@ -232,10 +243,14 @@ func (e *entry) member(p *corev1.Pod, suspended *pod.SuspendRequest, uses pod.Us
 	if c == nil || c.report.Status == nil {
 		return out
 	}
-	out.Settled, out.Unobserved = c.settled(e.desired) && !c.hasStaleValues(uses), c.report.Observed.TakenAt.IsZero()
+	if out.Postponed = c.update.why != nil && !c.deleting && !out.Leaving && sameOwner(c.desired, p); out.Postponed {
+		out.Pod = c.desired
+	}
+	out.Settled = !out.Leaving && c.settled(out.Pod) && !c.hasStaleValues(uses)
+	out.Unobserved, out.CrashLoops = c.report.Observed.TakenAt.IsZero(), c.desired == out.Pod && !c.deleting && c.crashLoops()
 	out.Phase, out.Created, out.Ended = c.report.Status.Phase, c.report.Record.Started, c.endedAt.at
 	if !c.deleting {
-		out.ReadySince, out.StartLatency = c.readySince.at, c.startLatency()
+		out.ReadySince, out.InspectedAt, out.StartLatency = c.readySince.at, c.inspectedAt(), c.startLatency()
 	}
 	for _, s := range slices.Concat(c.report.Status.InitContainerStatuses, c.report.Status.ContainerStatuses) {
 		out.Restarts += s.RestartCount

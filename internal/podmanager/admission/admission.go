@@ -3,6 +3,7 @@ package admission
 import (
 	"fmt"
 	"maps"
+	"math"
 	"slices"
 	"strings"
 
@@ -203,4 +204,15 @@ func sum(holders []Holder) corev1.ResourceList {
 		}
 	}
 	return total
+}
+
+// Reservation holds the larger of the requests of a pod and its successor. It has no UID, and cannot be preempted.
+func Reservation(current, successor *corev1.Pod) Holder {
+	h := Holder{Key: pod.KeyOf(current), Requests: Requests(current), Priority: math.MaxInt32, Ports: scheduledPorts(current)}
+	for name, q := range Requests(successor) {
+		if q.Cmp(h.Requests[name]) > 0 {
+			h.Requests[name] = q
+		}
+	}
+	return h
 }

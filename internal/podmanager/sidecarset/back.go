@@ -43,6 +43,30 @@ func (d *decider) takeBack(h *hotStep) {
 	has.Failed, has.ImmutableChanges, has.ImmutableSince = refused == has.Good, unfit, since
 }
 
+// fallback returns the revision that replaces the newest one in new pods, because that one failed and no pod has proven
+// it. The result outlives the pods that failed.
+func (d *decider) fallback() string {
+	fallback := d.latest.Fallback
+	for i := range d.Members {
+		has := d.Members[i].Has
+		if fallback == "" && has != nil && has.Good != d.latest.Name && failedWith(has, d.latest.Name) {
+			fallback = has.Good
+		}
+	}
+	if fallback == "" || d.provenVersions()[d.hash(d.latest.Set)] {
+		return ""
+	}
+	return fallback
+}
+
+func failedWith(has *pod.Injection, revision string) bool {
+	failed := has.Failed
+	for _, s := range has.Hot {
+		failed = failed || s.Phase == pod.SlotFailed
+	}
+	return has.Refused == revision || has.Revision == revision && failed
+}
+
 // refuse notes that a pod did not become ready with a revision. Of the newest one it is
 // remembered until there is another: it would only fail again.
 func (d *decider) refuse(has *pod.Injection, revision string) {

@@ -12,6 +12,7 @@ import (
 
 	"nodelet.dev/nodelet/internal/apis/kruise"
 	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/podmanager/proof"
 )
 
 // Input is what is known when the next steps of a set are decided.
@@ -38,8 +39,9 @@ type Decision struct {
 	Moves []Move
 	// Numbered says that Version was given to a slot.
 	Numbered bool
-	// WakeAt is when to decide again if nothing happens before; zero for never.
-	WakeAt   pod.Timestamp
+	proof.Waits
+	// Fallback is the new value of the newest revision's field of that name.
+	Fallback string
 	Status   kruise.Status
 	Rows     []Row
 	Progress Progress
@@ -75,6 +77,7 @@ func Decide(in Input) Decision {
 		}
 	}
 	if !in.Gone {
+		d.out.Fallback = d.fallback()
 		d.pick(matched)
 		d.out.Progress = d.progress(matched)
 	}
@@ -126,8 +129,6 @@ func (d *decider) isUpdated(has pod.Injection) bool {
 	now := d.Library[has.Revision]
 	return now != nil && d.isNewest(now) && d.whole(has)
 }
-
-func (d *decider) wakeAt(at pod.Timestamp) { d.out.WakeAt = pod.Earliest(d.out.WakeAt, at) }
 
 func (d *decider) move(key types.NamespacedName, to *pod.Injection, events ...Event) {
 	d.out.Moves = append(d.out.Moves, Move{Key: key, To: to, Events: events})
@@ -203,7 +204,7 @@ func underWay(has pod.Injection) bool {
 
 // advance takes the next step of what is under way, and returns what the pod has then.
 func (d *decider) advance(m *Member, key types.NamespacedName, now *kruise.SidecarSet, matches bool) pod.Injection {
-	step := hotStep{member: m, extension: d.ext, gone: !matches, now: d.Now, has: *m.Has}
+	step := hotStep{member: m, extension: d.ext, gone: !matches, now: d.Now, has: *m.Has, waits: &d.out.Waits}
 	if d.Gone {
 		step.extension = kruise.ExtensionOf(now)
 	}
@@ -215,7 +216,6 @@ func (d *decider) advance(m *Member, key types.NamespacedName, now *kruise.Sidec
 	if matches {
 		changed = d.judge(&step, now) || changed
 	}
-	d.wakeAt(step.wake)
 	if changed {
 		to := step.has
 		d.move(key, &to, step.events...)
@@ -255,7 +255,7 @@ func (d *decider) prove(h *hotStep) (changed bool) {
 	case !ready && !has.ReadySince.IsZero():
 		has.ReadySince, changed = pod.Timestamp{}, true
 	}
-	if ready && h.isOld(has.ReadySince, max(h.extension.MinReady, d.proofTime(*has))) {
+	if ready && h.lasted(has.ReadySince, max(h.extension.MinReady, d.proofTime(*has))) {
 		has.Good, has.Failed, has.ReadySince = has.Revision, false, pod.Timestamp{}
 		return true
 	}
@@ -361,7 +361,7 @@ func (d *decider) passed(m *Member) bool {
 func (d *decider) pick(matched []Matched) {
 	u := &d.latest.Set.Spec.UpdateStrategy
 	switch {
-	case u.Type == kruise.NotUpdate, u.Paused:
+	case u.Type == kruise.NotUpdate, u.Paused, d.out.Fallback != "":
 		return
 	case d.Held:
 		d.tellHeld()

@@ -9,6 +9,7 @@ import (
 
 	"nodelet.dev/nodelet/internal/apis/kruise"
 	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/podmanager/proof"
 )
 
 // crashesMax is how often the container of a slot that takes over may end before its
@@ -52,10 +53,13 @@ type hotStep struct {
 	has    pod.Injection // the new value
 	back   bool          // the newest version is to be taken back
 	events []Event
-	wake   pod.Timestamp
+	waits  *proof.Waits
 }
 
-func (h *hotStep) wakeAt(at pod.Timestamp) { h.wake = pod.Earliest(h.wake, at) }
+// lasted reports whether the pod is confirmed to have been ready for the given time.
+func (h *hotStep) lasted(readySince pod.Timestamp, wait time.Duration) bool {
+	return h.waits.Lasted(proof.Evidence{Pod: pod.KeyOf(h.member.Pod), ReadySince: readySince, InspectedAt: h.member.InspectedAt}, wait, h.now)
+}
 
 func (h *hotStep) tell(warning bool, reason, format string, args ...any) {
 	h.events = append(h.events, Event{Warning: warning, Reason: reason, Message: fmt.Sprintf(format, args...)})
@@ -77,7 +81,7 @@ func (h *hotStep) run() (changed bool) {
 		case pod.SlotStarting, pod.SlotFailed:
 			all = false
 		case pod.SlotReady:
-			all = h.isOld(s.Since, h.extension.MinReady) && all
+			all = h.lasted(s.Since, h.extension.MinReady) && all
 		case pod.SlotStable, pod.SlotResetting, pod.SlotReverting:
 		}
 	}
@@ -107,7 +111,7 @@ func (h *hotStep) isOld(since pod.Timestamp, age time.Duration) bool {
 	if since.Since(h.now) >= age {
 		return true
 	}
-	h.wakeAt(since.Add(age))
+	h.waits.WakeAt = pod.Earliest(h.waits.WakeAt, since.Add(age))
 	return false
 }
 

@@ -39,6 +39,16 @@ func Keep(p *corev1.Pod, has pod.Sidecars, library Library) pod.Sidecars {
 	return out
 }
 
+// Remake is Keep for a pod that must equal a new one: its sidecars follow its present sizes and variables.
+func Remake(p *corev1.Pod, has pod.Sidecars, library Library) pod.Sidecars {
+	has = maps.Clone(has)
+	for name, of := range has {
+		of.Made = nil
+		has[name] = of
+	}
+	return Keep(p, has, library)
+}
+
 // asksPod reports whether a container is made from the pod's own.
 func asksPod(c *kruise.Container) bool { return c.ResourcesPolicy != nil || len(c.TransferEnv) > 0 }
 

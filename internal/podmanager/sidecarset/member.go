@@ -19,6 +19,8 @@ type Member struct {
 	// UpToDate says that what follows was seen after the newest change of the pod, by this
 	// agent.
 	UpToDate bool
+	// InspectedAt is that of [proof.Evidence].
+	InspectedAt pod.Timestamp
 	// Containers are those of the effective pod.
 	Containers map[string]Seen
 	// Barred is why the newest version cannot be put into this very pod, empty when that

@@ -8,10 +8,10 @@ import (
 	"nodelet.dev/nodelet/internal/apis/kruise"
 )
 
-// Injectable returns the revisions that new pods can get: the latest, and the one that set is pinned to.
+// Injectable returns the revisions that new pods can get: the latest or its fallback, and the one that set is pinned to.
 func (h History) Injectable(set *kruise.SidecarSet) (out []*kruise.SidecarSet) {
-	if latest, ok := h.Latest(); ok {
-		out = append(out, latest.Set)
+	if len(h) > 0 {
+		out = append(out, h.newestUsable().Set)
 	}
 	if pinned, err := h.pinned(set.Spec.InjectionStrategy.Revision); err == nil && pinned != nil {
 		out = append(out, pinned.Set)

@@ -46,7 +46,10 @@ func (d *decider) progress(matched []Matched) Progress {
 		case r.Error != "":
 			out.Message += "; " + r.Error
 		}
-		if state == StateOld && !u.Paused && u.Type != kruise.NotUpdate {
+		switch {
+		case state == StateOld && d.out.Fallback != "":
+			out.State, out.Message = StateFailed, message+"; revision "+d.latest.Name+" failed, and reaches no pod until the set is edited"
+		case state == StateOld && !u.Paused && u.Type != kruise.NotUpdate:
 			out.State = StateUpdating
 		}
 		return out

@@ -29,6 +29,8 @@ type Revision struct {
 	Number        int64     `json:"number"`
 	CustomVersion string    `json:"customVersion,omitempty"`
 	Created       time.Time `json:"created"`
+	// Fallback is set while this revision is the newest and has failed. New pods get the revision of that name instead.
+	Fallback string `json:"fallback,omitempty"`
 	// Set is the set with its defaults, as it last was with this revision.
 	Set *kruise.SidecarSet `json:"set"`
 }
@@ -67,7 +69,7 @@ func (h History) Revise(s *kruise.SidecarSet, now time.Time) History {
 	if at := slices.IndexFunc(out, func(r Revision) bool { return r.Name == name }); at >= 0 {
 		next.Created = out[at].Created
 		if at == len(out)-1 {
-			next.Number = out[at].Number
+			next.Number, next.Fallback = out[at].Number, out[at].Fallback
 			out[at] = next
 			return out
 		}
@@ -96,7 +98,7 @@ func (h History) Trim(used map[string]bool) History {
 	}
 	excess := len(h) - limit
 	return slices.DeleteFunc(slices.Clone(h), func(r Revision) bool {
-		if excess <= 0 || r.Name == latest.Name || r.Name == pinned || used[r.Name] {
+		if excess <= 0 || r.Name == latest.Name || r.Name == latest.Fallback || r.Name == pinned || used[r.Name] {
 			return false
 		}
 		excess--
@@ -169,15 +171,33 @@ func (h History) Choose(p *corev1.Pod) (Version, error) {
 	if !ok {
 		return Version{}, fmt.Errorf("it has no revision")
 	}
-	newest := Version{Set: latest.Set, Revision: latest.Name}
+	newest := h.newestUsable()
 	pinned, err := h.pinned(latest.Set.Spec.InjectionStrategy.Revision)
 	switch {
 	case err != nil:
 		return Version{}, fmt.Errorf("cannot inject SidecarSet %s: %w", latest.Set.Name, err)
 	case pinned == nil, !staysBehind(&latest.Set.Spec, p):
-		return newest, nil
+		return Version{Set: newest.Set, Revision: newest.Name}, nil
 	}
 	return Version{Set: pinned.Set, Revision: pinned.Name}, nil
+}
+
+// newestUsable returns the newest revision, or its fallback. The history must not be empty.
+func (h History) newestUsable() Revision {
+	latest := h[len(h)-1]
+	if at := slices.IndexFunc(h, func(r Revision) bool { return r.Name == latest.Fallback }); at >= 0 {
+		return h[at]
+	}
+	return latest
+}
+
+// Reaches reports whether the set's rollout is certain to bring a pod from the given version to the newest one.
+func (h History) Reaches(p *corev1.Pod, from *kruise.SidecarSet) bool {
+	latest, _ := h.Latest()
+	u := &latest.Set.Spec.UpdateStrategy
+	selected := u.Selector == nil || selects(u.Selector, labels.Set(p.Labels))
+	return selected && latest.Fallback == "" && u.Type != kruise.NotUpdate && !u.Paused && Partition(u.Partition, 1) == 0 &&
+		len(immutableChanges(from, latest.Set, kruise.ExtensionOf(latest.Set).Scope)) == 0
 }
 
 // staysBehind reports whether a pod gets the revision that is named.

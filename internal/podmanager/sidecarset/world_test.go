@@ -206,7 +206,8 @@ func (w *ward) wait(d time.Duration) {
 
 func (w *ward) member(p *patient) sidecarset.Member {
 	m := sidecarset.Member{
-		Pod: p.user, UpToDate: true, Ended: p.ended, Idle: p.idle, Begun: p.begun, Phase: corev1.PodRunning, Ready: !p.idle, Since: began, Created: began,
+		InspectedAt: w.now,
+		Pod:         p.user, UpToDate: true, Ended: p.ended, Idle: p.idle, Begun: p.begun, Phase: corev1.PodRunning, Ready: !p.idle, Since: began, Created: began,
 		Containers: map[string]sidecarset.Seen{},
 	}
 	if has, ok := p.has[setName]; ok {

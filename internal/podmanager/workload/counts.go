@@ -1,8 +1,6 @@
 package workload
 
 import (
-	"strings"
-
 	appsv1 "k8s.io/api/apps/v1"
 	batchv1 "k8s.io/api/batch/v1"
 
@@ -16,8 +14,7 @@ type Counts struct{ Pods, Updated, Ready, Available int32 }
 // update in place, the old container is still ready, and kubectl would take the rollout for complete.
 func Count(s apps.Status, state State, members map[string]Member) Counts {
 	var n Counts
-	available := s.Available
-	for name, m := range members {
+	for _, m := range members {
 		if m.Leaving {
 			continue
 		}
@@ -25,15 +22,11 @@ func Count(s apps.Status, state State, members map[string]Member) Counts {
 		if (m.Settled || !m.ready()) && state.Rollout.Declared != "" && RevisionOf(m.Pod) == state.Rollout.Declared {
 			n.Updated++
 		}
-		if !m.ready() {
-			continue
-		}
-		n.Ready++
-		if strings.HasSuffix(name, surgeSuffix) && m.Settled && s.Available < s.Replicas { // it stands in for a regular pod
-			available++
+		if m.ready() {
+			n.Ready++
 		}
 	}
-	n.Available = min(int32(available), n.Ready)
+	n.Available = min(int32(s.Available), n.Ready)
 	return n
 }
 

@@ -10,6 +10,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"nodelet.dev/nodelet/internal/apis/apps"
+	"nodelet.dev/nodelet/internal/pod"
 )
 
 // numberOf returns the number in the name of a pod that a workload made.
@@ -23,9 +24,7 @@ func numberOf(p *corev1.Pod) int {
 
 func (t template) name(number int) string { return apps.PodName(t.owner.GetName()+t.suffix, number) }
 
-const surgeSuffix = "-surge"
-
-func (t template) surgeName() string { return t.owner.GetName() + t.suffix + surgeSuffix }
+func (t template) surgeName() string { return t.owner.GetName() + t.suffix + pod.SurgeSuffix }
 
 // Suffixes keeps the pod names of workloads apart that differ only in kind: beside app-0 of a Deployment, a Job gets
 // app-job-0. Existing pods keep their names.

@@ -23,7 +23,12 @@ type replicas struct {
 	// slots are the regular pods, by ordinal.
 	slots []*slot
 	surge *slot
+	// standIns are surplus pods that keep serving in place of unavailable regular pods.
+	standIns []Member
 }
+
+// all returns the surge slot and the regular ones.
+func (r *replicas) all() []*slot { return slices.Concat([]*slot{r.surge}, r.slots) }
 
 // slot is the name of a pod, and the pod that has it.
 type slot struct {
@@ -32,6 +37,8 @@ type slot struct {
 	revision  string
 	exists    bool
 	available bool
+	// waiting says that the pod is still available with its old version, because its update is postponed.
+	waiting bool
 	// held says that the strategy does not update the pod.
 	held bool
 }
@@ -49,6 +56,8 @@ func decideReplicas(in Input) Decision {
 
 	r.trackRevisions()
 	r.observe()
+	r.trackFailure()
+	r.findStandIns()
 	r.trackCompletion()
 	r.trackDeadline()
 	r.fill()
@@ -72,7 +81,7 @@ func (in *Input) slot(name string) *slot {
 // assign gives the slot a pod. The pod manager recognizes an unchanged pod by its pointer.
 func (s *slot) assign(p *corev1.Pod, revision string) {
 	if s.revision != revision {
-		s.Pod, s.revision, s.available = p, revision, false
+		s.Pod, s.revision, s.available, s.waiting = p, revision, false, s.available && s.Postponed
 	} else if !apiequality.Semantic.DeepEqual(s.Pod, p) {
 		s.Pod = p
 	}
@@ -92,7 +101,7 @@ func (r *replicas) fill() {
 			continue
 		}
 		from := r.target
-		if !r.onDelete && (s.held || cautious && (i < r.state.Replicas || apps.KindOf(r.in.Workload) == "Deployment")) {
+		if !r.onDelete && (s.held || r.state.Failed || cautious && (i < r.state.Replicas || apps.KindOf(r.in.Workload) == "Deployment")) {
 			from = r.current
 		}
 		s.assign(from.pod(s.number), from.id)
@@ -109,6 +118,9 @@ func (r *replicas) budgets() (downtime, risk int) {
 		downtime, risk = 1, 1
 	case !r.updated(r.surge) && r.covering(): // the unavailable pod tries the target instead
 		risk = 1
+	}
+	if r.state.Failed && r.target.id == r.declared.id {
+		risk = 0
 	}
 	if r.ordered && len(r.surplus()) > 0 {
 		downtime = 0 // it scales down first
@@ -142,8 +154,18 @@ func (r *replicas) update() {
 		default:
 			continue
 		}
-		s.assign(r.target.pod(s.number), r.target.id)
+		s.assign(r.targetFor(s), r.target.id)
 	}
+}
+
+// targetFor returns the pod of the target revision for a slot. A running program can survive a memory limit that is too
+// low for its start, so a lower limit restarts containers until a pod has proven it.
+func (r *replicas) targetFor(s *slot) *corev1.Pod {
+	p := r.target.pod(s.number)
+	if s.exists && r.unproven(r.target.id) && (pod.ProvesLimits(s.Pod) || pod.LowersMemoryLimit(s.Pod, p)) {
+		p.Annotations[pod.ProveLimitsAnnotation] = "true"
+	}
+	return p
 }
 
 // changing reports whether a pod still serves while it waits for an earlier update, such as for an image.
@@ -155,6 +177,9 @@ func (r *replicas) changing(s *slot) bool {
 func (r *replicas) free(s *slot) bool {
 	if r.recreate || pod.Stopped(s.Pod) || r.target.spec.Annotations[pod.StoppedAnnotation] == pod.StoppedTrue {
 		return true // the manifest asks for downtime
+	}
+	if s.exists && withoutLabels(s.revision) == withoutLabels(r.target.id) && !r.in.Disrupts(r.targetFor(s)) {
+		return true // only its labels change
 	}
 	if reverting := r.target.id == r.current.id && !r.unproven(r.target.id); reverting {
 		return !s.ready() || r.unproven(s.revision)
@@ -171,7 +196,7 @@ func (r *replicas) rank(s *slot) int {
 		return 1
 	case !s.ready():
 		return 2
-	case r.changing(s):
+	case r.changing(s) || s.Postponed:
 		return 3
 	}
 	return 4
@@ -187,6 +212,9 @@ func (r *replicas) wantRegular() {
 		}
 		blocked = blocked || r.ordered && !s.available
 	}
+	for _, m := range r.standIns {
+		r.d.Pods = append(r.d.Pods, m.Pod)
+	}
 	if !r.ordered {
 		return
 	}
@@ -194,6 +222,26 @@ func (r *replicas) wantRegular() {
 	for i, m := range surplus {
 		if last := i == len(surplus)-1; !m.Leaving && (!last || blocked) {
 			r.d.Pods = append(r.d.Pods, m.Pod)
+		}
+	}
+}
+
+// findStandIns keeps a serving pod of a scale-down for each remaining pod that is unavailable. The pods of a StatefulSet
+// are not interchangeable.
+func (r *replicas) findStandIns() {
+	if apps.KindOf(r.in.Workload) == "StatefulSet" {
+		return
+	}
+	missing := 0
+	for _, s := range r.slots {
+		if !s.available && !s.Stopped {
+			missing++
+		}
+	}
+	for _, m := range r.surplus() {
+		id := RevisionOf(m.Pod)
+		if len(r.standIns) < missing && m.ready() && !m.Leaving && !pod.IsSurge(m.Pod) && !r.unproven(id) && (!r.recreate || id == r.target.id) {
+			r.standIns = append(r.standIns, m)
 		}
 	}
 }

@@ -5,6 +5,9 @@ import (
 	"slices"
 	"strings"
 
+	apiequality "k8s.io/apimachinery/pkg/api/equality"
+	"k8s.io/apimachinery/pkg/labels"
+
 	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
 
@@ -21,19 +24,55 @@ type revision struct {
 	id string
 }
 
-// RevisionOf identifies everything in a workload's pod whose change disrupts it. It is derived from the pod rather than
+// labelsMark precedes the part of a revision ID that covers labels.
+const labelsMark = "."
+
+// RevisionOf identifies everything in a workload's pod whose change can disrupt it. It is derived from the pod rather than
 // stored in it, so that an upgrade of nodelet finds the pods of an earlier release up to date.
 func RevisionOf(p *corev1.Pod) string {
-	spec := p.Spec
+	shared := corev1.Pod{ObjectMeta: p.ObjectMeta, Spec: p.Spec}
 	if owner, _ := apps.OwnerOf(p); owner.Kind == "StatefulSet" { // without what differs from pod to pod
-		spec.Hostname, spec.Volumes = "", slices.Clone(spec.Volumes)
-		for i := range spec.Volumes {
-			if v := &spec.Volumes[i]; v.PersistentVolumeClaim != nil && v.PersistentVolumeClaim.ClaimName == v.Name+"-"+p.Spec.Hostname {
+		shared.Labels = without(p.Labels, appsv1.StatefulSetPodNameLabel, appsv1.PodIndexLabel)
+		shared.Spec.Hostname, shared.Spec.Volumes = "", slices.Clone(p.Spec.Volumes)
+		for i := range shared.Spec.Volumes {
+			v := &shared.Spec.Volumes[i]
+			if v.PersistentVolumeClaim != nil && v.PersistentVolumeClaim.ClaimName == v.Name+"-"+p.Spec.Hostname {
 				v.PersistentVolumeClaim = nil
 			}
 		}
 	}
-	return hashOf([]any{spec, userAnnotations(p), p.Annotations[pod.RestartAnnotation], p.Annotations[pod.UsesAnnotation]})
+	return hashOf([]any{shared.Spec, userAnnotations(p), p.Annotations[pod.RestartAnnotation], p.Annotations[pod.UsesAnnotation]}) +
+		labelsMark + hashOf(effectiveLabels(&shared))
+}
+
+// effectiveLabels returns the labels of a pod. The template hash counts only if a container reads it, because it also
+// changes with the annotations that apply to a running pod.
+func effectiveLabels(p *corev1.Pod) []string {
+	out := []string{labels.FormatLabels(without(p.Labels, appsv1.DefaultDeploymentUniqueLabelKey, appsv1.ControllerRevisionHashLabelKey))}
+	for c := range pod.Containers(&p.Spec) {
+		out = append(out, pod.StartLabels(p, c)...)
+	}
+	return out
+}
+
+func without(m map[string]string, keys ...string) map[string]string {
+	out := maps.Clone(m)
+	for _, key := range keys {
+		delete(out, key)
+	}
+	return out
+}
+
+// withoutLabels returns the part of a revision ID that does not cover labels. Earlier releases stored only that.
+func withoutLabels(id string) string {
+	base, _, _ := strings.Cut(id, labelsMark)
+	return base
+}
+
+// Edited reports whether two versions of a pod differ in what a template edit changes, as opposed to a restart request
+// or another annotation that addresses nodelet.
+func Edited(before, after *corev1.Pod) bool {
+	return !apiequality.Semantic.DeepEqual(before.Spec, after.Spec) || !slices.Equal(effectiveLabels(before), effectiveLabels(after))
 }
 
 // userAnnotations omits the annotations that address nodelet: they apply to a running pod.
@@ -48,7 +87,8 @@ func userAnnotations(p *corev1.Pod) map[string]string {
 // Replaces reports whether a workload needs a new pod for a change, even if the change is possible in place. An
 // annotation such as checksum/config stands for input that init containers may read, too.
 func Replaces(o apps.Object, before, after *corev1.Pod) bool {
-	return !maps.Equal(userAnnotations(before), userAnnotations(after)) || Recreates(o) && RevisionOf(before) != RevisionOf(after)
+	return !maps.Equal(userAnnotations(before), userAnnotations(after)) ||
+		Recreates(o) && withoutLabels(RevisionOf(before)) != withoutLabels(RevisionOf(after))
 }
 
 // declared returns the revision that the manifest and the latest restart request ask for.
@@ -69,7 +109,9 @@ func (in *Input) declared(spec *corev1.PodTemplateSpec) revision {
 
 // templateFrom returns a template for more pods of the revision of p.
 func templateFrom(p *corev1.Pod) *corev1.PodTemplateSpec {
-	return &corev1.PodTemplateSpec{ObjectMeta: p.ObjectMeta, Spec: p.Spec}
+	t := &corev1.PodTemplateSpec{ObjectMeta: p.ObjectMeta, Spec: p.Spec}
+	t.Annotations = without(t.Annotations, pod.ProveLimitsAnnotation)
+	return t
 }
 
 // revision takes a result of templateFrom.

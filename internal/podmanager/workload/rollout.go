@@ -9,14 +9,8 @@ import (
 
 	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/podmanager/proof"
 )
-
-// ProofTime returns how long the first pod of a new revision must stay ready, unless minReadySeconds is longer. Without
-// a readiness probe, a program that crashes at startup is ready until the runtime reports its exit. On an overloaded
-// machine that takes seconds, about as long as the start did.
-func ProofTime(startLatency time.Duration) time.Duration {
-	return min(3*time.Second+3*startLatency, 30*time.Second)
-}
 
 // unprovenHistory is how many unproven revisions are remembered without a pod. A power failure can undo the latest
 // update of a pod, and bring such a revision back.
@@ -37,6 +31,9 @@ type Rollout struct {
 	Started pod.Timestamp `json:"started,omitzero"`
 	// InPlace says that the rollout needed a surge pod and could not have one.
 	InPlace bool `json:"inPlace,omitempty"`
+	// Failed says that the revision crashed or missed the progress deadline before any pod was available with it. It then
+	// reaches no further pod, even if the failed one is removed.
+	Failed bool `json:"failed,omitempty"`
 	// FailedPod is the pod that caused a rollback.
 	FailedPod string `json:"failedPod,omitempty"`
 }
@@ -56,6 +53,7 @@ func (r *replicas) trackRevisions() {
 		}
 	}
 	r.current = r.in.revision(state.Current)
+	r.migrateIDs()
 	inUse := func(id string) bool {
 		return id == r.current.id || id == r.surge.revision || slices.ContainsFunc(r.slots, func(s *slot) bool { return s.revision == id })
 	}
@@ -77,19 +75,58 @@ func (r *replicas) trackRevisions() {
 	}
 }
 
+// migrateIDs completes the revision IDs that an earlier release stored.
+func (r *replicas) migrateIDs() {
+	known := []string{r.declared.id, r.current.id}
+	for _, s := range r.all() {
+		known = append(known, s.revision)
+	}
+	migrate := func(id string) string {
+		if i := slices.IndexFunc(known, func(full string) bool { return withoutLabels(full) == id }); i >= 0 {
+			return known[i]
+		}
+		return id
+	}
+	r.state.Declared, r.state.Unproven = migrate(r.state.Declared), slices.Clone(r.state.Unproven)
+	for i, id := range r.state.Unproven {
+		r.state.Unproven[i] = migrate(id)
+	}
+}
+
+// lasted reports whether a pod is confirmed to have been ready for the given time.
+func (r *replicas) lasted(s *slot, wait time.Duration) bool {
+	return r.d.Lasted(proof.Evidence{Pod: pod.KeyOf(s.Pod), ReadySince: s.ReadySince, InspectedAt: s.InspectedAt}, wait, r.in.Now)
+}
+
 // observe finds the available pods, which prove their revision.
 func (r *replicas) observe() {
-	for _, s := range slices.Concat([]*slot{r.surge}, r.slots) {
+	for _, s := range r.all() {
 		if !s.ready() || !s.Settled {
 			continue
 		}
 		wait := r.minReady
 		if r.unproven(s.revision) && s.revision != r.current.id {
-			wait = max(wait, ProofTime(s.StartLatency))
+			wait = max(wait, proof.Time(s.StartLatency))
 		}
-		if s.available = r.d.reached(s.ReadySince.Add(wait), r.in.Now); s.available {
+		if s.available = r.lasted(s, wait); s.available {
 			r.state.Unproven = slices.DeleteFunc(r.state.Unproven, func(id string) bool { return id == s.revision })
 		}
+	}
+}
+
+// trackFailure remembers that the declared revision has failed, until a pod proves it after all.
+func (r *replicas) trackFailure() {
+	if !r.unproven(r.declared.id) || r.unproven(r.current.id) || r.recreate {
+		r.state.Failed = false
+		return
+	}
+	for _, m := range r.in.Members { // includes the pods that a scale-down is about to remove
+		if m.CrashLoops && RevisionOf(m.Pod) == r.declared.id {
+			r.state.Failed = true
+		}
+	}
+	if slices.ContainsFunc(r.all(), func(s *slot) bool { return s.revision == r.declared.id && s.Settled }) && r.overdue() {
+		r.state.Failed = true
 	}
 }
 
@@ -97,9 +134,9 @@ func (r *replicas) observe() {
 func (r *replicas) trackCompletion() {
 	state := r.state
 	everywhere := !slices.ContainsFunc(r.slots, func(s *slot) bool { return !r.updated(s) })
-	done := everywhere && !slices.ContainsFunc(r.slots, unavailable)
+	done := everywhere && !slices.ContainsFunc(r.slots, unavailable) && !state.Failed // no pod is no proof
 	// A first revision is available without a proof time.
-	lasts := func(s *slot) bool { return r.d.reached(s.ReadySince.Add(ProofTime(s.StartLatency)), r.in.Now) }
+	lasts := func(s *slot) bool { return r.lasted(s, proof.Time(s.StartLatency)) }
 	state.Complete = state.Complete && state.Replicas == r.replicas || done && (r.replicas == 0 || slices.ContainsFunc(r.slots, lasts))
 	// One pod that never becomes available must not keep an ancient revision current.
 	if !r.paused && (done || everywhere && !r.unproven(r.target.id)) {
@@ -125,7 +162,7 @@ func (r *replicas) overdue() bool {
 	if last.IsZero() {
 		return false
 	}
-	for _, s := range slices.Concat([]*slot{r.surge}, r.slots) {
+	for _, s := range r.all() {
 		if s.Unobserved {
 			return false
 		}

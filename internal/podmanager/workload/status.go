@@ -20,11 +20,11 @@ func (r *replicas) status() apps.Status {
 	}
 	s := apps.Status{
 		Replicas: r.replicas, Revision: r.declared.hash, Restart: r.in.State.Restart,
-		Updated:   count(func(s *slot) bool { return s.revision == r.declared.id }),
-		Ready:     count((*slot).ready),
-		Available: count(func(s *slot) bool { return s.available }),
+		Updated:   count(func(s *slot) bool { return s.revision == r.declared.id && !s.Postponed }),
+		Ready:     min(r.replicas, count((*slot).ready)+r.substitutes()),
+		Available: min(r.replicas, count(func(s *slot) bool { return s.available || s.waiting })+r.substitutes()),
 	}
-	steady := s.Available == s.Replicas && !slices.ContainsFunc(r.slots, r.outdated)
+	steady := !slices.ContainsFunc(r.slots, unavailable) && !slices.ContainsFunc(r.slots, r.outdated)
 	updated := fmt.Sprintf("%d of %d pods updated", s.Updated, s.Replicas)
 	switch {
 	case s.Replicas == 0:
@@ -45,10 +45,18 @@ func (r *replicas) status() apps.Status {
 	return s
 }
 
+// substitutes returns how many pods serve in place of regular ones.
+func (r *replicas) substitutes() int {
+	if r.surge.available {
+		return len(r.standIns) + 1
+	}
+	return len(r.standIns)
+}
+
 // describeWait says what an unfinished rollout waits for: preferably a pod of the target revision.
 func (r *replicas) describeWait(s *apps.Status, updated string) {
 	s.Reason, s.Message = apps.ReasonStarting, fmt.Sprintf("%d of %d pods available", s.Available, s.Replicas)
-	if r.target.id != r.current.id || slices.ContainsFunc(r.slots, r.outdated) {
+	if r.target.id != r.current.id || r.surge.exists || slices.ContainsFunc(r.slots, r.outdated) {
 		s.Reason, s.Message = apps.ReasonUpdating, updated
 	}
 	waiting := slices.DeleteFunc(slices.Concat(r.slots, []*slot{r.surge}), func(s *slot) bool { return s.available || s.Pod == nil })
@@ -58,6 +66,9 @@ func (r *replicas) describeWait(s *apps.Status, updated string) {
 	}
 	if r.overdue() {
 		s.Reason = apps.ReasonStuck
+	}
+	if r.state.Failed && !slices.ContainsFunc(r.all(), r.updated) {
+		s.Reason, s.Message = apps.ReasonStuck, updated+"; the revision failed, and is tried again after an edit or `nodelet restart`"
 	}
 }
 

@@ -14,7 +14,7 @@ const admissionCheck = 5 * time.Second
 func (r *replicas) surges() bool { return r.maxUnavailable == 0 && !r.state.InPlace }
 
 func (r *replicas) surgePod() *corev1.Pod {
-	p := r.target.pod(0)
+	p := r.targetFor(r.surge)
 	p.Name = r.target.surgeName()
 	return p
 }
@@ -44,7 +44,7 @@ func (r *replicas) covering() bool {
 // wantSurge adds the surge pod to the decision for as long as it is needed.
 func (r *replicas) wantSurge() {
 	meantToRun := slices.ContainsFunc(r.slots, func(s *slot) bool { return !s.Stopped })
-	failing := slices.ContainsFunc(r.slots, r.trying) // a surge pod would only repeat the attempt
+	failing := r.state.Failed || slices.ContainsFunc(r.slots, r.trying) // a surge pod would only repeat the attempt
 	switch {
 	case r.covering():
 	case r.surges() && meantToRun && (r.surge.exists || !failing) && slices.ContainsFunc(r.slots, r.outdated):

@@ -8,6 +8,7 @@ import (
 
 	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/podmanager/proof"
 )
 
 // Member is a pod of a workload that is there.
@@ -23,8 +24,12 @@ type Member struct {
 	Stopped bool
 	// Unobserved says that the status is the stored one: the runtime has not been asked yet.
 	Unobserved bool
-	// ReadySince is zero for one that is not ready.
-	ReadySince pod.Timestamp
+	// CrashLoops says that a container of this version keeps exiting.
+	CrashLoops bool
+	// Postponed says that a later version is wanted and cannot start yet. Pod is then the version that runs.
+	Postponed bool
+	// ReadySince is zero for one that is not ready. For InspectedAt, see [proof.Evidence].
+	ReadySince, InspectedAt pod.Timestamp
 	// StartLatency is how long the runtime took to start its slowest container.
 	StartLatency time.Duration
 	// Phase is PodSucceeded or PodFailed for one that ended, at Ended.
@@ -53,6 +58,8 @@ type Input struct {
 	Uses pod.UsesFunc
 	// CannotSurge returns why a surge pod cannot run beside so many replicas, or "".
 	CannotSurge func(surge *corev1.Pod, replicas int) string
+	// Disrupts reports whether updating the pod of this name to next would restart a container.
+	Disrupts func(next *corev1.Pod) bool
 }
 
 // Decision is what a workload wants now.
@@ -60,8 +67,7 @@ type Decision struct {
 	// Pods are all that it wants, in order of their names. What is not among them ends.
 	Pods  []*corev1.Pod
 	State State
-	// WakeAt is when to decide again if nothing happens before, zero for never.
-	WakeAt pod.Timestamp
+	proof.Waits
 	Events []Event
 	Status apps.Status
 }

@@ -64,7 +64,7 @@ func (w *world) ready(p *played) bool {
 func (w *world) members() map[string]workload.Member {
 	out := map[string]workload.Member{}
 	for name, p := range w.pods {
-		m := workload.Member{Pod: p.pod, Settled: true, Leaving: p.leaving > 0, Phase: p.phase, Created: w.at(p.created)}
+		m := workload.Member{Pod: p.pod, InspectedAt: w.at(w.now), Settled: true, Leaving: p.leaving > 0, Phase: p.phase, Created: w.at(p.created)}
 		if w.ready(p) {
 			m.ReadySince = w.at(p.changed + w.starts)
 		}

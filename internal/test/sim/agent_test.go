@@ -174,6 +174,10 @@ func (a *agent) carryOut(effect podmanager.Effect) podmanager.Event {
 		a.delete(a.workers[e.UID], e.Request)
 	case podmanager.Retry:
 		a.workers[e.UID].put(func(m *podsync.Mail) { m.Retry = true })
+	case podmanager.Release:
+		a.workers[e.UID].put(func(m *podsync.Mail) { m.Release = true })
+	case podmanager.Inspect:
+		a.workers[e.UID].put(func(m *podsync.Mail) { m.InspectAfter = e.After })
 	case podmanager.Observe:
 		a.workers[e.UID].putObserved(e.Observed)
 	case podmanager.Forget:

@@ -1,0 +1,53 @@
+// Package proof decides whether a pod has been ready for long enough to prove its revision. Workloads and SidecarSets
+// share this rule. It is pure.
+package proof
+
+import (
+	"slices"
+	"time"
+
+	"k8s.io/apimachinery/pkg/types"
+
+	"nodelet.dev/nodelet/internal/pod"
+)
+
+// Time returns how long the first pod of a new revision must stay ready, unless minReadySeconds is longer. Without
+// a readiness probe, a program that crashes at startup is ready until the runtime reports its exit. On an overloaded
+// machine that takes seconds, about as long as the start did.
+func Time(startLatency time.Duration) time.Duration {
+	return min(3*time.Second+3*startLatency, 30*time.Second)
+}
+
+// Evidence is what is known about a ready pod.
+type Evidence struct {
+	Pod        types.NamespacedName
+	ReadySince pod.Timestamp
+	// InspectedAt is the latest time at which the runtime is known to have confirmed the pod's status.
+	InspectedAt pod.Timestamp
+}
+
+// Waits collects what a decision waits for.
+type Waits struct {
+	// WakeAt is when to decide again if nothing happens before, zero for never.
+	WakeAt pod.Timestamp
+	// Inspect lists the pods whose wait is over, but not confirmed yet.
+	Inspect []types.NamespacedName
+}
+
+// Lasted reports whether a pod has been ready for the given time. The clock alone proves nothing, because a status
+// stays ready while the runtime is unreachable: an inspection after the wait must confirm it.
+func (w *Waits) Lasted(e Evidence, wait time.Duration, now pod.Timestamp) bool {
+	if wait == 0 {
+		return true
+	}
+	end := e.ReadySince.Add(wait)
+	switch {
+	case !end.Reached(now):
+		w.WakeAt = pod.Earliest(w.WakeAt, end)
+	case end.Reached(e.InspectedAt):
+		return true
+	case !slices.Contains(w.Inspect, e.Pod):
+		w.Inspect = append(w.Inspect, e.Pod)
+	}
+	return false
+}

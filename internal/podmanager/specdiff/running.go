@@ -1,0 +1,115 @@
+package specdiff
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+
+	corev1 "k8s.io/api/core/v1"
+	apiequality "k8s.io/apimachinery/pkg/api/equality"
+	"k8s.io/kubectl/pkg/util/qos"
+
+	"nodelet.dev/nodelet/internal/pod"
+)
+
+// Running is a workload's pod, as applied and as observed.
+type Running struct {
+	Pod      *corev1.Pod
+	Observed pod.Observation
+	// Uses reads today's ConfigMaps and Secrets.
+	Uses pod.UsesFunc
+}
+
+// Swaps returns the containers that an update in place to next recreates.
+func (r Running) Swaps(next *corev1.Pod) (names []string) {
+	for c := range pod.Containers(&next.Spec) {
+		if r.swaps(next, c) {
+			names = append(names, c.Name)
+		}
+	}
+	return names
+}
+
+func (r Running) swaps(next *corev1.Pod, c *corev1.Container) bool {
+	old, _ := pod.Find(&r.Pod.Spec, c.Name)
+	if old == nil || pod.KindOf(&next.Spec, c.Name) == pod.KindInit {
+		return false
+	}
+	if inst, found := r.Observed.Latest(c.Name); found { // it may still wait for an earlier swap
+		return !inst.Matches(next, c)
+	}
+	return pod.DefinitionHash(r.Pod, old) != pod.DefinitionHash(next, c)
+}
+
+// Leftover returns a difference from a new pod that an update in place would leave, or "" if there is none. next is the
+// pod after that update, and fresh the pod that would be created now.
+func (r Running) Leftover(next, fresh *corev1.Pod) string {
+	if why := cmp.Or(podLeftover(next, fresh), r.limitsLeftover(next)); why != "" {
+		return why
+	}
+	for c := range pod.Containers(&next.Spec) {
+		if why := r.containerLeftover(next, c); why != "" {
+			return why
+		}
+	}
+	return ""
+}
+
+// podLeftover compares what is fixed when a pod is created.
+func podLeftover(next, fresh *corev1.Pod) string {
+	a, b, same := &next.Spec, &fresh.Spec, apiequality.Semantic.DeepEqual
+	switch {
+	case !same(regularInitContainers(a), regularInitContainers(b)) || !same(a.Volumes, b.Volumes) ||
+		!same(a.ImagePullSecrets, b.ImagePullSecrets):
+		return "its SidecarSets inject other init containers, volumes or pull secrets now"
+	case pod.Priority(next) != pod.Priority(fresh) || !same(a.Overhead, b.Overhead):
+		return "its PriorityClass or RuntimeClass has changed"
+	}
+	return ""
+}
+
+func regularInitContainers(spec *corev1.PodSpec) []corev1.Container {
+	return slices.DeleteFunc(slices.Clone(spec.InitContainers), func(c corev1.Container) bool { return pod.IsSidecar(&c) })
+}
+
+// limitsLeftover finds what a resize cannot achieve.
+func (r Running) limitsLeftover(next *corev1.Pod) string {
+	if qos.GetPodQOS(r.Pod) != qos.GetPodQOS(next) {
+		return "its QoS class changes"
+	}
+	if pod.ProvesLimits(next) && pod.ResourcesOfPod(next).Shrinks(pod.ResourcesOfPod(r.Pod)) && next.Spec.Resources != nil {
+		return "it must start with its lower memory limit"
+	}
+	for i := range next.Spec.Volumes {
+		if v := &next.Spec.Volumes[i]; pod.InMemory(v) {
+			if before, after := pod.TmpfsBytes(r.Pod, v), pod.TmpfsBytes(next, v); after != 0 && (before == 0 || after < before) {
+				return fmt.Sprintf("emptyDir %s gets smaller, and its content may not fit", v.Name)
+			}
+		}
+	}
+	return ""
+}
+
+func (r Running) containerLeftover(next *corev1.Pod, c *corev1.Container) string {
+	old, _ := pod.Find(&r.Pod.Spec, c.Name)
+	if old == nil {
+		return ""
+	}
+	if r.swaps(next, c) {
+		if _, shared := pod.EmptyDirsToReset(next, c); len(shared) > 0 {
+			return fmt.Sprintf("container %s can write emptyDir %s, which another container uses", c.Name, shared[0])
+		}
+		return ""
+	}
+	inst, _ := r.Observed.Latest(c.Name)
+	initial := pod.KindOf(&next.Spec, c.Name) == pod.KindInit
+	switch {
+	case (initial || !inst.TracksStartValues()) && !slices.Equal(pod.StartValues(r.Pod, old), pod.StartValues(next, c)):
+		return fmt.Sprintf("container %s reads a changed label or resource when it starts", c.Name)
+	case initial && pod.ProvesLimits(next) && pod.ResourcesOf(&c.Resources).Shrinks(pod.ResourcesOf(&old.Resources)):
+		return fmt.Sprintf("container %s must run with its lower memory limit", c.Name)
+	case inst.Uses != "" && !slices.Contains(pod.RestartsOnChange(next), c.Name) && !pod.SameHash(inst.Uses, r.Uses(next, c.Name)):
+		return fmt.Sprintf("container %s has outdated values of a ConfigMap or Secret", c.Name)
+	}
+	return ""
+}

@@ -1,0 +1,234 @@
+package podmanager
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+
+	corev1 "k8s.io/api/core/v1"
+
+	"nodelet.dev/nodelet/internal/apis"
+	"nodelet.dev/nodelet/internal/apis/apps"
+	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/podmanager/admission"
+	"nodelet.dev/nodelet/internal/podmanager/sidecarset"
+	"nodelet.dev/nodelet/internal/podmanager/specdiff"
+	"nodelet.dev/nodelet/internal/podmanager/workload"
+)
+
+// successors decides how a running pod reaches its next version, and whether that version can start.
+type successors struct {
+	node      *node
+	sources   *sources
+	pods      *podTable
+	sidecars  *sidecars
+	queue     *queue
+	workloads *workloads
+}
+
+// updatePlan is the smallest action that brings an instance to a desired version.
+type updatePlan struct {
+	class specdiff.Class
+	// why explains a replacement that the edited fields alone do not require.
+	why string
+	// sidecars are those of the pod after an update in place.
+	sidecars pod.Sidecars
+	// For the update of a workload's pod in place, next is the resulting pod and swaps lists the recreated containers.
+	next  *corev1.Pod
+	swaps []string
+	// unobserved means that the plan depends on containers that were not inspected yet.
+	unobserved bool
+}
+
+// disrupts reports whether the plan stops a container because its definition changes.
+func (u updatePlan) disrupts() bool { return u.class == specdiff.Replace || len(u.swaps) > 0 }
+
+// plan compares an instance with a desired version. A workload's pod must end up equal to a new pod. Other pods follow
+// the rules of Kubernetes for updates, which compare only declared fields.
+func (s *successors) plan(c *instance, desired *corev1.Pod, now pod.Timestamp) updatePlan {
+	u := updatePlan{class: specdiff.Classify(c.desired, desired), sidecars: c.sidecars}
+	owner := s.sources.ownerOf(desired)
+	switch {
+	case u.class == specdiff.Replace && pod.FromCluster(c.pod):
+		u.class = specdiff.Swap // the API server allows only in-place changes
+	case owner != nil && workload.Replaces(owner, c.desired, desired):
+		u.class = specdiff.Replace
+	case owner == nil || u.class == specdiff.None || u.class == specdiff.Replace || !workload.Edited(c.desired, desired):
+	case c.report.Observed.TakenAt.IsZero():
+		u.unobserved = true
+	default:
+		s.compareWithNew(&u, c, desired, now)
+		if u.why != "" || workload.Recreates(owner) && u.disrupts() {
+			u.class = specdiff.Replace
+		}
+	}
+	return u
+}
+
+// compareWithNew plans an update in place, and sets u.why if its result would differ from a new pod.
+func (s *successors) compareWithNew(u *updatePlan, c *instance, desired *corev1.Pod, now pod.Timestamp) {
+	if c.suspended != nil && c.suspended.Reason == ReasonEvicted {
+		u.why = "it was evicted"
+		return
+	}
+	u.sidecars = sidecarset.Remake(desired, c.sidecars, s.sidecars.library)
+	var fresh *corev1.Pod
+	injected, err := s.sidecars.choose(desired, now)
+	if err == nil {
+		fresh, err = s.sidecars.inject(desired, injected)
+	}
+	if err == nil {
+		u.next, err = s.sidecars.render(c, desired, u.sidecars)
+	}
+	if err != nil {
+		u.why = err.Error() // admission reports it for the replacement
+		return
+	}
+	running := specdiff.Running{Pod: c.resize.wanted, Observed: c.report.Observed, Uses: s.node.Uses}
+	u.swaps = running.Swaps(u.next)
+	u.why = cmp.Or(s.sidecars.leftover(desired, c.sidecars, injected), running.Leftover(u.next, apis.Default(s.node.withClasses(fresh))))
+}
+
+// disruptionCheck adapts plan to [workload.Input].
+func (s *successors) disruptionCheck(now pod.Timestamp) func(*corev1.Pod) bool {
+	return func(next *corev1.Pod) bool {
+		c := s.pods.activeAt(pod.ScopedKey(next))
+		return c != nil && !c.deleting && s.plan(c, next, now).disrupts()
+	}
+}
+
+// Reasons for postponing an update that are a matter of time, and get no event.
+const (
+	reasonPulling    = "Pulling"
+	reasonUnobserved = "RuntimeNotReady"
+)
+
+// check returns why the instance of an entry must keep its version, or nil. It records the images to pull in the instance.
+// For a replacement, it also returns the pod that would start.
+func (s *successors) check(e *entry, u updatePlan, now pod.Timestamp) (*corev1.Pod, *rejection) {
+	c, next := e.active, u.next
+	if u.unobserved || u.class == specdiff.Replace && !s.pods.listed {
+		return nil, rejected(reasonUnobserved, "the container runtime has not reported the pod yet")
+	}
+	if u.class == specdiff.Replace {
+		in, why := s.queue.check(e.desired, nil, now)
+		if why != nil {
+			return nil, why
+		}
+		next = apis.Default(in.Pod)
+	}
+	if !u.disrupts() || !s.worthKeeping(e) {
+		return next, nil
+	}
+	if why := cmp.Or(s.checkRoom(e, u, next, now), s.checkPorts(c, next)); why != nil && !c.released {
+		return nil, why
+	}
+	if s.node.CheckObjects != nil {
+		if err := s.node.CheckObjects(next); err != nil {
+			return nil, rejected(pod.ReasonOf(err, "CreateContainerConfigError"), err.Error())
+		}
+	}
+	if u.class != specdiff.Replace && onlySwapsOneImage(c.pod, u) {
+		return next, nil
+	}
+	return next, c.awaitImages(next, u, s.node.images)
+}
+
+// worthKeeping reports whether an instance serves, or could serve again. Otherwise its update does not wait, so that a
+// fix or a revert heals at once.
+func (s *successors) worthKeeping(e *entry) bool {
+	c := e.active
+	if c.ended() || pod.Stopped(c.desired) || pod.Stopped(e.desired) {
+		return false
+	}
+	if owner, owned := apps.OwnerOf(c.desired); owned && c.readySince.at.IsZero() {
+		if slices.Contains(s.workloads.states[owner].Rollout.Unproven, workload.RevisionOf(c.desired)) {
+			return false
+		}
+	}
+	return c.hasRun()
+}
+
+// checkRoom rejects a successor that does not fit beside the other pods.
+func (s *successors) checkRoom(e *entry, u updatePlan, next *corev1.Pod, now pod.Timestamp) *rejection {
+	c := e.active
+	if u.class != specdiff.Replace {
+		request := []admission.Resize{admission.NewResize(c.pod, next, now)}
+		if v := admission.GrantResizes(admission.AmountsOf(s.node.Allocatable), s.pods.holders(), request)[0]; v.Reason != "" {
+			return &rejection{Wait: pod.Wait{Reason: "Resize" + v.Reason, Message: v.Message}, cause: v.Reason}
+		}
+		return nil
+	}
+	together := workload.Recreates(s.sources.ownerOf(e.desired))
+	var others []admission.Holder
+	for _, h := range s.pods.holders() {
+		switch {
+		case h.UID == c.pod.UID:
+		case together && s.pods.sibling(h, e.desired):
+			others = append(others, admission.NewHolder(next, false))
+		default:
+			others = append(others, h)
+		}
+	}
+	_, why := s.queue.check(e.desired, others, now)
+	if why != nil && why.forRoom && len(admission.Victims(s.node.forAdmission(next), others, next)) > 0 {
+		return nil // it preempts
+	}
+	return why
+}
+
+// checkPorts rejects a successor that needs a host port which another pod holds and is not about to give up.
+func (s *successors) checkPorts(c *instance, next *corev1.Pod) *rejection {
+	for _, port := range pod.HostPorts(&next.Spec) {
+		binds := func(p *corev1.Pod) bool { return slices.ContainsFunc(pod.HostPorts(&p.Spec), port.Conflicts) }
+		if slices.Contains(pod.HostPorts(&c.pod.Spec), port) {
+			continue
+		}
+		for _, e := range s.pods.updatable() {
+			other := e.active
+			if other != c && other.holds() && binds(other.pod) && (binds(e.desired) || !binds(other.desired)) {
+				return rejected(admission.ReasonPorts, fmt.Sprintf("pod %s holds host port %s", pod.KeyOf(other.pod), port))
+			}
+		}
+	}
+	return nil
+}
+
+// onlySwapsOneImage reports whether the worker can be left to pull. It keeps the old container until it has the image,
+// which amounts to the old version if nothing else changes.
+func onlySwapsOneImage(current *corev1.Pod, u updatePlan) bool {
+	old, _ := pod.Find(&current.Spec, u.swaps[0])
+	c, _ := pod.Find(&u.next.Spec, u.swaps[0])
+	return len(u.swaps) == 1 && pod.SameResources(current, u.next) && slices.Equal(pod.StartValues(current, old), pod.StartValues(u.next, c))
+}
+
+// awaitImages records the images that the update needs, and returns why it must wait for them, or nil.
+func (c *instance) awaitImages(next *corev1.Pod, u updatePlan, states map[string]pod.ImageState) *rejection {
+	if u.class != specdiff.Replace {
+		swapped := corev1.PodSpec{ImagePullSecrets: next.Spec.ImagePullSecrets}
+		for _, name := range u.swaps {
+			spec, _ := pod.Find(&next.Spec, name)
+			swapped.Containers = append(swapped.Containers, *spec)
+		}
+		next = &corev1.Pod{ObjectMeta: next.ObjectMeta, Spec: swapped}
+	}
+	needed := pod.NeededImages(next)
+	for _, running := range c.report.Observed.Containers {
+		if running.Live() && !needed[running.Image].Always {
+			delete(needed, running.Image)
+		}
+	}
+	c.update.images = needed // includes present images, to protect them from collection
+	var missing *rejection
+	for _, image := range slices.Sorted(maps.Keys(needed)) {
+		state := states[image]
+		switch {
+		case state.Failure != "":
+			return rejected("ErrImagePull", state.Failure)
+		case !state.Present && missing == nil:
+			missing = rejected(reasonPulling, fmt.Sprintf("image %q is being pulled for the next version", image))
+		}
+	}
+	return missing
+}
