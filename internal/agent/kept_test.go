@@ -9,6 +9,7 @@ import (
 	"google.golang.org/grpc/status"
 	corev1 "k8s.io/api/core/v1"
 
+	"nodelet.dev/nodelet/internal/apis"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
@@ -63,11 +64,11 @@ func TestReplaceLacksImage(t *testing.T) {
 	}
 }
 
-// TestReplaceWhileSwapPends: an image that a running container is still to be brought to is not
-// here, and one that is here is enough for the next version, though it is always pulled.
+// TestReplaceWhileSwapPends: the image of a pending swap does not count as present. With the policy Always, a local copy
+// counts only if the pod may fall back to it.
 func TestReplaceWhileSwapPends(t *testing.T) {
 	missing := fakecri.Image{Ref: "typo:1", PullError: status.Error(codes.NotFound, "no such tag")}
-	offline := fakecri.Image{Ref: "tool:latest", Present: true, PullError: status.Error(codes.Unavailable, "no route to host")}
+	offline := fakecri.Image{Ref: "tool:latest", Present: true, PullError: status.Error(codes.Unknown, "dial tcp: no route to host")}
 	onStage(t, fakecri.Options{Images: []fakecri.Image{missing, offline}}, file, func(s *stage) {
 		image := func(name string) *corev1.Pod {
 			return changed(newPod("a"), func(p *corev1.Pod) { p.Spec.Containers[0].Image = name })
@@ -83,7 +84,13 @@ func TestReplaceWhileSwapPends(t *testing.T) {
 		uid := s.uid("a")
 		s.send("file", changed(image("tool:latest"), other))
 		s.after(time.Minute)
+		require.Equal(s, before, s.containerID("a", "main"))
+		s.send("file", changed(changed(image("tool:latest"), other), func(p *corev1.Pod) {
+			p.Annotations = map[string]string{apis.AnnotationPullFallback: apis.PullFallbackLocal}
+		}))
+		s.after(time.Minute)
 		require.NotEqual(s, uid, s.uid("a"))
+		require.Equal(s, []string{"a main"}, s.running())
 	})
 }
 

@@ -9,10 +9,10 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"nodelet.dev/nodelet/internal/apis/agentapi"
-	"nodelet.dev/nodelet/internal/apis/config"
 	"nodelet.dev/nodelet/internal/host"
 	"nodelet.dev/nodelet/internal/images/pullprogress"
 	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/runtime"
 )
 
 func (m *Manager) newPrepuller() *prepuller {
@@ -64,17 +64,22 @@ func (m *Manager) pullAhead(ctx context.Context, image string, fresh bool) (pull
 		return false, fmt.Errorf("cannot use image %q: it is not on this machine, and its pull policy is Never", image)
 	}
 	auths, _ := m.secretAuths(need.Secrets, image) // the pods tell what is wrong with them
-	found, err := m.runtime.PullAhead(ctx, image, auths, fresh && !need.Local)
-	if err != nil && need.Always && m.Config.Load().ImagePullFallback == config.PullFallbackLocal {
-		found, err = m.runtime.PullAhead(ctx, image, auths, false)
+	if need.Always && fresh {                      // a local copy does not show that the pod can start
+		found, err := m.runtime.PullImage(ctx, runtime.ImageRequest{
+			Pod: need.Pod, Container: &corev1.Container{Image: image, ImagePullPolicy: corev1.PullAlways}, Auths: auths,
+			FallbackLocal: m.fallsBack(need.Pod),
+		})
+		return err == nil && !found.Present, err
 	}
+	found, err := m.runtime.PullAhead(ctx, image, auths, fresh && !need.Local)
 	return err == nil && !found.Present, err
 }
 
 // PullAhead makes the images those that are pulled before pods are brought to them.
 func (m *Manager) PullAhead(images map[string]pod.ImageNeed) {
 	same := func(a, b pod.ImageNeed) bool {
-		return a.Never == b.Never && a.Always == b.Always && a.Local == b.Local && slices.Equal(a.Secrets, b.Secrets)
+		return a.Never == b.Never && a.Local == b.Local && a.Always == b.Always && slices.Equal(a.Secrets, b.Secrets) &&
+			(!a.Always || m.fallsBack(a.Pod) == m.fallsBack(b.Pod))
 	}
 	if !maps.EqualFunc(images, *m.updates.Load(), same) {
 		m.updates.Store(&images)

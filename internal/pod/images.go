@@ -8,6 +8,8 @@ type ImageNeed struct {
 	Never   bool        // every use has the pull policy Never
 	Always  bool        // some use has the pull policy Always
 	Local   bool        // a local copy satisfies the pre-pull
+	// Pod is the version that needs the image, or nil for a SidecarSet. Its pull fallback applies to Always.
+	Pod *corev1.Pod
 }
 
 // ImageState is the result of pre-pulling an image.
@@ -22,10 +24,9 @@ func NeededImages(p *corev1.Pod) map[string]ImageNeed {
 	out := map[string]ImageNeed{}
 	add := func(image string, policy corev1.PullPolicy) {
 		before, there := out[image]
-		always := policy == corev1.PullAlways || before.Always
 		out[image] = ImageNeed{
 			Secrets: PullSecrets(p), Never: policy == corev1.PullNever && (before.Never || !there),
-			Always: always, Local: !always,
+			Always: policy == corev1.PullAlways || before.Always, Local: true, Pod: p,
 		}
 	}
 	for _, list := range [][]corev1.Container{p.Spec.InitContainers, p.Spec.Containers} {

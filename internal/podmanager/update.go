@@ -184,7 +184,7 @@ func addNeed(images map[string]pod.ImageNeed, image string, need pod.ImageNeed) 
 	secrets := slices.Concat(before.Secrets, need.Secrets)
 	slices.SortFunc(secrets, pod.ObjectKey.Compare)
 	images[image] = pod.ImageNeed{
-		Secrets: slices.Compact(secrets), Always: need.Always || before.Always,
+		Secrets: slices.Compact(secrets), Always: need.Always || before.Always, Pod: cmp.Or(before.Pod, need.Pod),
 		Never: need.Never && (before.Never || !there), Local: need.Local && (before.Local || !there),
 	}
 }
