@@ -83,24 +83,25 @@ func TestAdoptionAfterEarlyCleanup(t *testing.T) {
 	})
 }
 
-// TestSecondCopyIsDeleted: a pod without a record is deleted if a stored instance has its name (INV-4).
-func TestSecondCopyIsDeleted(t *testing.T) {
+// TestOutdatedRecordIsDropped: a running pod without a record takes precedence over a stored pod of its name (INV-4).
+func TestOutdatedRecordIsDropped(t *testing.T) {
 	onStage(t, fakecri.Options{}, file, func(s *stage) {
 		s.send("file", newPod("web"))
 		s.after(time.Minute)
-		stored, path := s.uid("web"), filepath.Join(s.cfg.RootDirectory, stateFile)
+		path := filepath.Join(s.cfg.RootDirectory, stateFile)
 		backup, err := os.ReadFile(path)
 		require.NoError(s, err)
 		s.send("file")
 		s.after(time.Minute)
 		s.send("file", newPod("web"))
+		running := s.uid("web")
 		s.stop()
 		require.NoError(s, os.WriteFile(path, backup, 0o600))
 		s.start()
 		s.send("file", newPod("web"))
 		s.after(time.Minute)
 		require.Equal(s, []string{"web main"}, s.running())
-		require.Equal(s, stored, s.uid("web"))
+		require.Equal(s, running, s.uid("web"))
 	})
 }
 

@@ -133,6 +133,8 @@
     because: replicas
   - spec: {replicas: 2}
     kubernetes: "[bad:unready v1] started=0 available=1 pods=4"
+    nodelet:    "[bad:unready v1 v1] started=0 available=2 pods=4"
+    because: replicas
 
 - name: Recreate
   steps:

@@ -1,0 +1,232 @@
+package agent
+
+import (
+	"context"
+	"os"
+	"path/filepath"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+	appsv1 "k8s.io/api/apps/v1"
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/api/resource"
+
+	"nodelet.dev/nodelet/internal/apis/apps"
+	"nodelet.dev/nodelet/internal/apis/objects"
+	"nodelet.dev/nodelet/internal/node/eviction"
+	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/podmanager"
+	"nodelet.dev/nodelet/runtime/fakecri"
+)
+
+func requestCPU(c *corev1.Container, cpu string) {
+	c.Resources.Requests = corev1.ResourceList{corev1.ResourceCPU: resource.MustParse(cpu)}
+}
+
+// neighbor adds a bare pod to the manifests.
+func (r *rolloutRig) neighbor(name, cpu string) *corev1.Container {
+	p := from("file", newPod(name))
+	p.Spec.Containers[0].Image = "other:1"
+	requestCPU(&p.Spec.Containers[0], cpu)
+	r.set.Pods = append(r.set.Pods, p)
+	return &p.Spec.Containers[0]
+}
+
+// withCPUs restarts the agent on a node of that size.
+func (r *rolloutRig) withCPUs(cpu string) {
+	r.node = corev1.ResourceList{corev1.ResourceCPU: resource.MustParse(cpu)}
+	r.restart()
+}
+
+func (r *rolloutRig) setValue(value string) {
+	r.main().Env = []corev1.EnvVar{{Name: "VALUE", Value: value}}
+}
+
+func (r *rolloutRig) updatePending(name string) string {
+	for _, c := range r.shown(name).Status.Conditions {
+		if c.Type == pod.ConditionUpdatePending {
+			return c.Reason
+		}
+	}
+	return ""
+}
+
+// INV-38.
+func TestUpdateWaitsUntilSuccessorCanStart(t *testing.T) {
+	unreachable := func(r *rolloutRig, present bool) (fix func()) {
+		r.cri.SetImage(fakecri.Image{Ref: "app:2", Present: present, PullError: status.Error(codes.Unavailable, "no route")})
+		r.setValue("x")
+		return func() { r.cri.SetImage(fakecri.Image{Ref: "app:2"}); r.after(6 * time.Minute) }
+	}
+	noNeighbor := func(r *rolloutRig) func() { return func() { r.set.Pods = nil } }
+	for name, c := range map[string]struct {
+		reason string
+		edit   func(r *rolloutRig) (fix func())
+	}{
+		"room for a replacement": {"OutOfcpu", func(r *rolloutRig) func() {
+			requestCPU(r.main(), "1500m")
+			r.setValue("x")
+			return noNeighbor(r)
+		}},
+		"room for a swap": {"ResizeDeferred", func(r *rolloutRig) func() { requestCPU(r.main(), "1500m"); return noNeighbor(r) }},
+		"host port": {"NodePorts", func(r *rolloutRig) func() {
+			r.main().Ports = r.set.Pods[0].Spec.Containers[0].Ports
+			return noNeighbor(r)
+		}},
+		"ConfigMap": {"CreateContainerConfigError", func(r *rolloutRig) func() { r.use("late"); return func() { r.config("late", "x") } }},
+		"claim": {"FailedMount", func(r *rolloutRig) func() {
+			r.mountClaim("data")
+			r.set.Objects = nil
+			return func() { r.mountClaim("data") }
+		}},
+		"image":         {"ErrImagePull", func(r *rolloutRig) func() { return unreachable(r, false) }},
+		"policy Always": {"ErrImagePull", func(r *rolloutRig) func() { r.main().ImagePullPolicy = corev1.PullAlways; return unreachable(r, true) }},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withRollouts(t, 1, func(r *rolloutRig) {
+				r.withCPUs("2")
+				r.budget(1)
+				requestCPU(r.main(), "500m")
+				r.neighbor("other", "1").Ports = []corev1.ContainerPort{{ContainerPort: 80, HostPort: 18081}}
+				r.apply()
+				fix := c.edit(r)
+				require.Empty(r, r.image("2"))
+				require.Equal(r, c.reason, r.updatePending("web-0"))
+				r.reboot()
+				r.expect(apps.ReasonUpdating, "web-0=1")
+				progress := r.a.Status(r.Context()).Workloads[0].Status
+				require.Equal(r, []int{0, 1}, []int{progress.Updated, progress.Available})
+
+				fix()
+				require.Contains(r, r.apply(), "-web-0 +web-0=2")
+				require.Empty(r, r.updatePending("web-0"))
+			})
+		})
+	}
+}
+
+func TestRecreateNeedsRoomForAllReplicas(t *testing.T) {
+	withRollouts(t, 2, func(r *rolloutRig) {
+		r.withCPUs("2")
+		r.web.Spec.Strategy = appsv1.DeploymentStrategy{Type: appsv1.RecreateDeploymentStrategyType}
+		requestCPU(r.main(), "500m")
+		r.apply()
+		requestCPU(r.main(), "1200m")
+		require.Empty(r, r.image("2"))
+		requestCPU(r.main(), "1")
+		r.apply()
+		r.expect(apps.ReasonAvailable, "web-0=2", "web-1=2")
+	})
+}
+
+func TestSuccessorKeepsItsRoom(t *testing.T) {
+	withRollouts(t, 1, func(r *rolloutRig) {
+		r.withCPUs("2")
+		r.budget(1)
+		requestCPU(r.main(), "500m")
+		r.apply()
+		requestCPU(r.main(), "1500m")
+		r.setValue("x")
+		r.neighbor("newcomer", "1") // it fits while web-0 takes 7 s to stop
+		require.Equal(r, "-web-0 +web-0=1x", r.apply())
+		require.Equal(r, "OutOfcpu", r.shown("newcomer").Status.Reason)
+	})
+}
+
+// INV-32.
+func TestRuntimeOutageProvesNothing(t *testing.T) {
+	late := func(_ context.Context, p *fakecri.Process) int { p.Sleep(8 * time.Second); return 1 }
+	onStage(t, fakecri.Options{Programs: map[string]fakecri.Program{"app:bad": late}}, file, func(s *stage) {
+		apply := func(image string) {
+			web := deploymentOf(1, image).(*appsv1.Deployment)
+			web.Spec.MinReadySeconds = 12
+			s.sendSet(objects.Set{Source: "file", Workloads: []apps.Object{web}})
+		}
+		apply("app:1")
+		s.after(time.Minute)
+		apply("app:bad")
+		s.after(2 * time.Second)
+		require.Contains(s, s.running(), "web-surge main")
+		s.cri.Crash()
+		s.after(time.Minute)
+		require.NoError(s, s.cri.Resume())
+		s.after(time.Minute)
+		require.Zero(s, s.reasons("web-0")["InPlaceUpdate"])
+		require.Empty(s, s.calls("StopContainer", "web-0"))
+	})
+}
+
+func TestFailedRevisionOutlivesItsPod(t *testing.T) {
+	withRollouts(t, 3, func(r *rolloutRig) {
+		r.budget(1)
+		r.apply()
+		require.Equal(r, "-web-2", r.image("bad"))
+		r.web.Spec.Replicas = new(int32(2))
+		require.Empty(r, r.apply())
+		r.reboot()
+		r.expect(apps.ReasonStuck, "web-0=1", "web-1=1")
+		for _, n := range []int32{0, 1} {
+			r.web.Spec.Replicas = &n
+			r.apply()
+		}
+		r.expect(apps.ReasonStuck, "web-0=1")
+		require.Equal(r, "-web-0 +web-0=2", r.image("2"))
+	})
+}
+
+func TestProgressCountsSurgePod(t *testing.T) {
+	withRollouts(t, 1, func(r *rolloutRig) {
+		r.apply()
+		r.sendSet(objects.Set{Source: "file", Workloads: []apps.Object{deploymentOf(1, "app:2")}})
+		for range 100 {
+			progress := r.a.Status(r.Context()).Workloads[0].Status
+			require.Equal(r, 1, progress.Available, progress.Message)
+			require.NotEqual(r, apps.ReasonStarting, progress.Reason)
+			r.after(250 * time.Millisecond)
+		}
+		r.expect(apps.ReasonAvailable, "web-0=2")
+	})
+}
+
+func TestRevertHealsEvictedPod(t *testing.T) {
+	withRollouts(t, 1, func(r *rolloutRig) {
+		r.budget(1)
+		r.apply()
+		r.image("2")
+		evicted := r.shown("web-0")
+		require.NoError(r, r.a.loop.Do(r.Context(), func(*podmanager.Manager) (podmanager.Event, error) {
+			why := podmanager.Eviction{UID: evicted.UID, Signal: eviction.EmptyDirLimit, At: r.a.loop.now(), Message: "too big"}
+			return podmanager.Evict{Key: pod.KeyOf(evicted), Eviction: why}, nil
+		}))
+		r.after(time.Second)
+		require.Equal(r, "-web-0 +web-0=1", r.image("1"))
+	})
+}
+
+// INV-4.
+func TestOldStateFileStartsNoSecondInstance(t *testing.T) {
+	withRollouts(t, 1, func(r *rolloutRig) {
+		r.budget(1)
+		r.apply()
+		r.stop()
+		path := filepath.Join(r.cfg.RootDirectory, stateFile)
+		old, err := os.ReadFile(path)
+		require.NoError(r, err)
+		r.start()
+		r.setValue("x")
+		require.Equal(r, "-web-0 +web-0=1x", r.apply())
+		uid := r.uid("web-0")
+
+		r.stop()
+		require.NoError(r, os.WriteFile(path, old, 0o600))
+		r.cri.Inject(fakecri.Fault{RPC: "ContainerStatus", UID: string(uid), Mode: fakecri.Slow, Delay: 10 * time.Second, Times: 2})
+		r.start()
+		r.after(time.Minute)
+		require.Empty(r, r.apply())
+		require.Equal(r, uid, r.uid("web-0"), "the running pod is adopted")
+		r.expect(apps.ReasonAvailable, "web-0=1x")
+	})
+}
