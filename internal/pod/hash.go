@@ -44,6 +44,13 @@ func DefinitionHash(p *corev1.Pod, c *corev1.Container) string {
 	return ContainerHash(c)
 }
 
+// Definition is what an instance of a container was created from.
+type Definition struct {
+	Hash    string `json:"hash,omitempty"` // DefinitionHash
+	Image   string `json:"image,omitempty"`
+	ImageID string `json:"imageID,omitempty"`
+}
+
 // Matches reports whether an instance was created from the current definition of its container.
 func (c Container) Matches(p *corev1.Pod, spec *corev1.Container) bool {
 	return SameHash(c.Hash, DefinitionHash(p, spec))

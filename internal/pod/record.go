@@ -154,8 +154,8 @@ type ContainerRecord struct {
 	Running string `json:"running,omitempty"`
 	// RunningIn is the sandbox of that instance.
 	RunningIn string `json:"runningIn,omitempty"`
-	// RunningHash is its DefinitionHash.
-	RunningHash string `json:"runningHash,omitempty"`
+	// RunningAs describes that instance, because a power failure can make the runtime forget it.
+	RunningAs Definition `json:"runningAs,omitzero"`
 	// LaunchedIn is the sandbox in which its turn came to start, where the containers
 	// of the pod wait for one another.
 	LaunchedIn string `json:"launchedIn,omitempty"`

@@ -142,7 +142,8 @@ func (s *successors) worthKeeping(e *entry) bool {
 	if c.ended() || pod.Stopped(c.desired) || pod.Stopped(e.desired) {
 		return false
 	}
-	if owner, owned := apps.OwnerOf(c.desired); owned && c.readySince.at.IsZero() {
+	// Until it has started its revision, a pod restarts with the containers that it had before.
+	if owner, owned := apps.OwnerOf(c.desired); owned && c.readySince.at.IsZero() && c.settled(c.desired) {
 		if slices.Contains(s.workloads.states[owner].Rollout.Unproven, workload.RevisionOf(c.desired)) {
 			return false
 		}

@@ -107,7 +107,7 @@ func recordRunning(cr pod.ContainerRecord, c pod.Container) pod.ContainerRecord 
 			cr.Failure = nil // else it is made as it was, and the image that it is to have is still missing
 		}
 	}
-	cr.RunningHash = c.Hash
+	cr.RunningAs = pod.Definition{Hash: c.Hash, Image: c.Image, ImageID: c.ImageID}
 	if cr.Replacing != c.ID {
 		cr.Replacing = "" // the successor runs
 	}
@@ -128,7 +128,7 @@ func interrupted(cr pod.ContainerRecord, c pod.Container) bool {
 func recordExit(cr pod.ContainerRecord, e pod.Exit) pod.ContainerRecord {
 	e.Replaced = cr.Replacing == e.ContainerID && !cr.Probed.Sick(e.ContainerID)
 	if cr.Running == e.ContainerID {
-		cr.Running, cr.RunningIn, cr.RunningHash = "", "", ""
+		cr.Running, cr.RunningIn, cr.RunningAs = "", "", pod.Definition{}
 		cr.StopFailure = nil
 	}
 	if cr.Probed.ContainerID == e.ContainerID {
@@ -183,7 +183,9 @@ func lostExit(cr pod.ContainerRecord, now pod.Timestamp) pod.Exit {
 		Message:     "The container could not be located when the pod was inspected",
 		FinishedAt:  now.Wall,
 		At:          now,
-		Hash:        cr.RunningHash,
+		Image:       cr.RunningAs.Image,
+		ImageID:     cr.RunningAs.ImageID,
+		Hash:        cr.RunningAs.Hash,
 	}
 }
 

@@ -31,7 +31,7 @@ func flatten(rec pod.Record) map[string]string {
 	}
 	out := map[string]string{}
 	flattenInto(out, "", tree)
-	maps.DeleteFunc(out, func(key, _ string) bool { return strings.HasSuffix(key, ".runningHash") }) // it changes with "running"
+	maps.DeleteFunc(out, func(key, _ string) bool { return strings.Contains(key, ".runningAs.") }) // it changes with "running"
 	return out
 }
 
