@@ -164,6 +164,9 @@ func (r run) command(ctx context.Context, a plan.Action, req HookRequest) error 
 }
 
 func (r run) createContainer(ctx context.Context, a plan.Action) error {
+	if err := r.resetEmptyDirs(ctx, a); err != nil {
+		return err
+	}
 	p := a.PodFor(r.pod)
 	var sandbox pod.Sandbox
 	for _, s := range r.observed.Sandboxes {
@@ -179,4 +182,11 @@ func (r run) createContainer(ctx context.Context, a plan.Action) error {
 		Pod: p, Name: a.Container, Attempt: a.Attempt, Sandbox: sandbox,
 		Image: a.Image, Mounts: mounts, SpecHash: r.specHash,
 	})
+}
+
+func (r run) startContainer(ctx context.Context, a plan.Action) error {
+	if err := r.resetEmptyDirs(ctx, a); err != nil {
+		return err
+	}
+	return r.deps.Runtime.StartContainer(ctx, a.ID)
 }

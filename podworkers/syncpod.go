@@ -134,9 +134,6 @@ func (r run) all(ctx context.Context, actions []plan.Action) []plan.Result {
 func (r run) one(ctx context.Context, a plan.Action) error {
 	klog.V(4).InfoS("Acting", "pod", klog.KObj(r.pod), "action", a.String())
 	defer r.acting(a)()
-	if err := r.resetEmptyDirs(ctx, a); err != nil {
-		return err
-	}
 	rt := r.deps.Runtime
 	switch a.Op {
 	case plan.OpSetUpVolumes, plan.OpRefreshVolumes, plan.OpTearDownVolumes:
@@ -153,7 +150,7 @@ func (r run) one(ctx context.Context, a plan.Action) error {
 	case plan.OpCreateContainer:
 		return r.createContainer(ctx, a)
 	case plan.OpStartContainer:
-		return rt.StartContainer(ctx, a.ID)
+		return r.startContainer(ctx, a)
 	case plan.OpPostStart, plan.OpPreStop:
 		r.killing(a)
 		return r.hook(ctx, a)
