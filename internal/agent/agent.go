@@ -134,7 +134,7 @@ func (a *Agent) start(loaded func()) {
 		inner.run("source "+s.Name, func(ctx context.Context) error { return s.run(ctx, loop.configCh) })
 	}
 	inner.run("pods", a.components.Run)
-	retries := &retrier{runtime: a.components.Client, pods: a.components.Pods}
+	retries := &retrier{runtime: a.components.Client, images: a.components.Images, pods: a.components.Pods}
 	inner.run("retries", func(ctx context.Context) error { return retries.run(ctx, loop.retry) })
 	inner.run("inventory", loop.takeInventory)
 	inner.run("networks", func(ctx context.Context) error { loop.housekeeper.ReleaseNetworks(ctx); return nil })

@@ -8,6 +8,7 @@ import (
 
 	"k8s.io/apimachinery/pkg/types"
 
+	"nodelet.dev/nodelet/internal/images"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podsync"
 	"nodelet.dev/nodelet/internal/podsync/cache"
@@ -21,6 +22,7 @@ const retryPeriod = 2 * time.Second
 // retrier ends a pod's back-off early when its image is imported or the pod network is repaired.
 type retrier struct {
 	runtime *runtime.Client
+	images  *images.Manager
 	pods    *cache.Cache
 	// seen records which images were present at the last poll.
 	seen map[string]bool
@@ -49,6 +51,19 @@ func (w *retrier) poll(ctx context.Context) (unblocked []types.UID) {
 		status, err := w.runtime.Status(ctx)
 		return err == nil && status.NetworkReady
 	})
+	appeared := func(image string, need pod.ImageNeed) bool {
+		if _, asked := seen[image]; !asked {
+			ref, err := w.runtime.ImageRef(ctx, image)
+			if err != nil {
+				return false
+			}
+			seen[image] = ref != ""
+		}
+		// With the policy Always, only an image that has just appeared justifies a retry.
+		before, known := w.seen[image]
+		return seen[image] && !before && (known || !need.Always)
+	}
+	w.images.RetryUpdates(appeared)
 	for _, r := range w.pods.Started() {
 		if f := r.Record.Sandbox.Failure; f != nil && f.Class == pod.ClassNetwork && networkReady() {
 			unblocked = append(unblocked, r.Pod.UID)
@@ -57,18 +72,7 @@ func (w *retrier) poll(ctx context.Context) (unblocked []types.UID) {
 			continue
 		}
 		for image, need := range pod.NeededImages(r.Pod) {
-			here, asked := seen[image]
-			if !asked {
-				ref, err := w.runtime.ImageRef(ctx, image)
-				if err != nil {
-					continue
-				}
-				here = ref != ""
-				seen[image] = here
-			}
-			// With the policy Always, only an image that has just appeared justifies a retry.
-			before, known := w.seen[image]
-			if here && !before && (known || !need.Always) {
+			if appeared(image, need) {
 				unblocked = append(unblocked, r.Pod.UID)
 			}
 		}

@@ -12,13 +12,13 @@ import (
 	"nodelet.dev/nodelet/internal/host"
 	"nodelet.dev/nodelet/internal/images/pullprogress"
 	"nodelet.dev/nodelet/internal/pod"
-	"nodelet.dev/nodelet/runtime"
 )
 
 func (m *Manager) newPrepuller() *prepuller {
 	return newPrepuller(prepullOptions{
 		Images: m.ahead, Changed: m.Config.Notify(m.aheadChanged), MayPull: m.mayPullAhead, Pull: m.pullAhead,
-		Shown: func() { host.Notify(m.pulled) },
+		Concurrent: func(image string) bool { return (*m.updates.Load())[image].Pod != nil },
+		Shown:      func() { host.Notify(m.pulled) },
 		Done: func(image string) {
 			m.Events.Node(corev1.EventTypeNormal, "ImagePrepulled", fmt.Sprintf("Pulled image %q before it is needed", image))
 		},
@@ -50,12 +50,8 @@ func (m *Manager) mayPullAhead(image string) bool {
 	return (sources.Complete() || updates && sources.Listed) && m.runtime.PullsWaiting() == 0
 }
 
-// pullAhead pulls one image, whose progress the node tells.
+// pullAhead pulls one image. The pull for a pod's update is queued and reported like the pod's own.
 func (m *Manager) pullAhead(ctx context.Context, image string, fresh bool) (pulled bool, err error) {
-	defer m.progress.Await(image, func(kind pullprogress.Kind, message string) {
-		eventType, reason := eventOf(kind)
-		m.Events.Node(eventType, reason, message)
-	})()
 	need := (*m.updates.Load())[image]
 	if need.Never {
 		if ref, err := m.runtime.ImageRef(ctx, image); err != nil || ref != "" {
@@ -63,16 +59,32 @@ func (m *Manager) pullAhead(ctx context.Context, image string, fresh bool) (pull
 		}
 		return false, fmt.Errorf("cannot use image %q: it is not on this machine, and its pull policy is Never", image)
 	}
-	auths, _ := m.secretAuths(need.Secrets, image) // the pods tell what is wrong with them
-	if need.Always && fresh {                      // a local copy does not show that the pod can start
-		found, err := m.runtime.PullImage(ctx, runtime.ImageRequest{
-			Pod: need.Pod, Container: &corev1.Container{Image: image, ImagePullPolicy: corev1.PullAlways}, Auths: auths,
-			FallbackLocal: m.fallsBack(need.Pod),
+	auths, _ := m.secretAuths(need.Secrets, image) // the pods report invalid secrets
+	if need.Pod != nil {
+		c := &corev1.Container{Image: image, ImagePullPolicy: corev1.PullIfNotPresent}
+		if need.Always && fresh { // a local copy does not show that the pod can start
+			c.ImagePullPolicy = corev1.PullAlways
+		}
+		found, err := m.pullWith(ctx, need.Pod, c, auths, func() {
+			m.Events.Pod(need.Pod, "", corev1.EventTypeNormal, "Pulling", fmt.Sprintf("Pulling image %q", image))
 		})
 		return err == nil && !found.Present, err
 	}
+	defer m.progress.Await(image, func(kind pullprogress.Kind, message string) {
+		eventType, reason := eventOf(kind)
+		m.Events.Node(eventType, reason, message)
+	})()
 	found, err := m.runtime.PullAhead(ctx, image, auths, fresh && !need.Local)
 	return err == nil && !found.Present, err
+}
+
+// RetryUpdates ends the back-off of failed pulls if an image that an update waits for has appeared.
+func (m *Manager) RetryUpdates(appeared func(image string, need pod.ImageNeed) bool) {
+	for _, s := range m.Prepulls() {
+		if need, waits := (*m.updates.Load())[s.Image]; waits && s.State == prepullFailed && appeared(s.Image, need) {
+			host.Notify(m.aheadChanged)
+		}
+	}
 }
 
 // PullAhead makes the images those that are pulled before pods are brought to them.

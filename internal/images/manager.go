@@ -104,10 +104,16 @@ func (m *Manager) meaning(ctx context.Context, image string) (string, error) {
 
 // pull pulls one image for a container of a pod, if that is needed.
 func (m *Manager) pull(ctx context.Context, p *corev1.Pod, c *corev1.Container, pulling func()) (podsync.Image, error) {
+	return m.pullWith(ctx, p, c, m.podAuths(p, c.Image), pulling)
+}
+
+func (m *Manager) pullWith(
+	ctx context.Context, p *corev1.Pod, c *corev1.Container, auths []runtime.Auth, pulling func(),
+) (podsync.Image, error) {
 	ctx, asking, end := m.observer.BeginPull(ctx, p, c)
 	left := func() {}
 	image, err := m.runtime.PullImage(ctx, runtime.ImageRequest{
-		Pod: p, Container: c, FallbackLocal: m.fallsBack(p), Auths: m.podAuths(p, c.Image), Pulling: func() {
+		Pod: p, Container: c, FallbackLocal: m.fallsBack(p), Auths: auths, Pulling: func() {
 			asking()
 			left = m.progress.Await(c.Image, func(kind pullprogress.Kind, message string) {
 				eventType, reason := eventOf(kind)

@@ -31,7 +31,9 @@ type prepullOptions struct {
 	Images func() []string
 	// Changed signals a change of the list.
 	Changed <-chan struct{}
-	// MayPull reports whether an image can be pulled now without delaying a pod's pull.
+	// Concurrent reports whether a pod's update waits for an image. Such pulls run side by side, the others one at a time.
+	Concurrent func(image string) bool
+	// MayPull reports whether any other image can be pulled now without delaying a pod's pull.
 	MayPull func(image string) bool
 	// Pull ensures that an image is present, and reports whether it pulled. fresh is true until the first success
 	// since the agent started or the image was listed; after that, only a missing image is pulled.
@@ -47,6 +49,10 @@ type prepullOptions struct {
 type prepuller struct {
 	o    prepullOptions
 	list []*prepullEntry
+	// results has one value for each of the running pulls. serial says that one of them is not concurrent.
+	results chan prepullResult
+	running int
+	serial  bool
 
 	mu     sync.Mutex // guards states
 	states []agentapi.PrepullState
@@ -60,9 +66,18 @@ type prepullEntry struct {
 	wait    time.Duration
 	state   string
 	failure string
+	cancel  context.CancelFunc // nil unless a pull is running
 }
 
-func newPrepuller(o prepullOptions) *prepuller { return &prepuller{o: o} }
+type prepullResult struct {
+	entry          *prepullEntry
+	serial, pulled bool
+	err            error
+}
+
+func newPrepuller(o prepullOptions) *prepuller {
+	return &prepuller{o: o, results: make(chan prepullResult)}
+}
 
 // States returns the state of each image, in list order.
 func (p *prepuller) States() []agentapi.PrepullState {
@@ -77,19 +92,22 @@ func (p *prepuller) Run(ctx context.Context) error {
 	for ctx.Err() == nil {
 		next, wait := p.next(time.Now())
 		if next != nil {
-			p.pull(ctx, next)
+			p.start(ctx, next)
 			continue
 		}
 		timer := time.NewTimer(wait)
 		select {
 		case <-ctx.Done():
-			timer.Stop()
-			return nil
+		case r := <-p.results:
+			p.finish(ctx, r)
 		case <-p.o.Changed:
 			p.adopt(time.Now())
 		case <-timer.C:
 		}
 		timer.Stop()
+	}
+	for p.running > 0 {
+		p.finish(ctx, <-p.results)
 	}
 	return nil
 }
@@ -110,6 +128,11 @@ func (p *prepuller) adopt(now time.Time) {
 		}
 		list = append(list, old)
 	}
+	for _, e := range p.list {
+		if e.cancel != nil && !slices.Contains(list, e) {
+			e.cancel()
+		}
+	}
 	p.list = list
 	p.show()
 }
@@ -120,8 +143,12 @@ func (p *prepuller) next(now time.Time) (*prepullEntry, time.Duration) {
 	var first *prepullEntry
 	for _, e := range p.list {
 		switch {
+		case e.cancel != nil:
 		case e.due.After(now):
 			wait = min(wait, e.due.Sub(now))
+		case p.o.Concurrent(e.image):
+			return e, 0
+		case p.serial:
 		case !p.o.MayPull(e.image):
 			wait = min(wait, prepullYield)
 		case first == nil || e.due.Before(first.due):
@@ -131,13 +158,27 @@ func (p *prepuller) next(now time.Time) (*prepullEntry, time.Duration) {
 	return first, max(wait, time.Millisecond)
 }
 
-func (p *prepuller) pull(ctx context.Context, e *prepullEntry) {
+func (p *prepuller) start(ctx context.Context, e *prepullEntry) {
 	if e.state == prepullWaiting {
 		e.state = prepullPulling
 		p.show()
 	}
-	pulled, err := p.o.Pull(ctx, e.image, !e.known)
-	if ctx.Err() != nil {
+	r, fresh := prepullResult{entry: e, serial: !p.o.Concurrent(e.image)}, !e.known
+	ctx, e.cancel = context.WithCancel(ctx)
+	p.running++
+	p.serial = p.serial || r.serial
+	go func() {
+		r.pulled, r.err = p.o.Pull(ctx, e.image, fresh)
+		p.results <- r
+	}()
+}
+
+func (p *prepuller) finish(ctx context.Context, r prepullResult) {
+	e, err := r.entry, r.err
+	e.cancel()
+	p.running--
+	e.cancel, p.serial = nil, p.serial && !r.serial
+	if ctx.Err() != nil || !slices.Contains(p.list, e) {
 		return
 	}
 	now := time.Now()
@@ -147,7 +188,7 @@ func (p *prepuller) pull(ctx context.Context, e *prepullEntry) {
 		e.state, e.failure, e.due = prepullFailed, err.Error(), now.Add(e.wait)
 		p.o.Missed(e.image, err)
 	default:
-		if pulled {
+		if r.pulled {
 			p.o.Done(e.image)
 		}
 		e.known, e.wait, e.state, e.failure, e.due = true, 0, prepullPulled, "", now.Add(prepullRecheck)

@@ -81,13 +81,14 @@ func inBubble(t *testing.T, r *registry, test func(p *prepuller, change func(...
 		var shown []agentapi.PrepullState
 		var p *prepuller
 		p = newPrepuller(prepullOptions{
-			Images:  func() (list []string) { r.do(func() { list = r.list }); return list },
-			Changed: changed,
-			MayPull: func(image string) (may bool) { r.do(func() { may = !r.busy && image != r.later }); return may },
-			Pull:    r.pull,
-			Done:    func(image string) { r.do(func() { r.note("done %s", image) }) },
-			Missed:  func(image string, err error) { r.do(func() { r.note("missed %s: %v", image, err) }) },
-			Shown:   func() { r.do(func() { shown = p.States() }) },
+			Images:     func() (list []string) { r.do(func() { list = r.list }); return list },
+			Changed:    changed,
+			MayPull:    func(image string) (may bool) { r.do(func() { may = !r.busy && image != r.later }); return may },
+			Concurrent: func(string) bool { return false },
+			Pull:       r.pull,
+			Done:       func(image string) { r.do(func() { r.note("done %s", image) }) },
+			Missed:     func(image string, err error) { r.do(func() { r.note("missed %s: %v", image, err) }) },
+			Shown:      func() { r.do(func() { shown = p.States() }) },
 		})
 		ctx, cancel := context.WithCancel(t.Context())
 		ended := make(chan error, 1)
