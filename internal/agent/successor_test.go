@@ -15,6 +15,7 @@ import (
 	"k8s.io/apimachinery/pkg/api/resource"
 
 	"nodelet.dev/nodelet/internal/apis/apps"
+	"nodelet.dev/nodelet/internal/apis/kruise"
 	"nodelet.dev/nodelet/internal/apis/objects"
 	"nodelet.dev/nodelet/internal/node/eviction"
 	"nodelet.dev/nodelet/internal/pod"
@@ -228,5 +229,129 @@ func TestOldStateFileStartsNoSecondInstance(t *testing.T) {
 		require.Empty(r, r.apply())
 		require.Equal(r, uid, r.uid("web-0"), "the running pod is adopted")
 		r.expect(apps.ReasonAvailable, "web-0=1x")
+	})
+}
+
+func TestOldStateFileSwapsNoImageBack(t *testing.T) {
+	withRollouts(t, 2, func(r *rolloutRig) {
+		r.apply()
+		r.stop()
+		path := filepath.Join(r.cfg.RootDirectory, stateFile)
+		old, err := os.ReadFile(path)
+		require.NoError(r, err)
+		r.start()
+		r.web.Spec.Replicas = new(int32(3))
+		r.image("2")
+		r.stop()
+		require.NoError(r, os.WriteFile(path, old, 0o600))
+		r.start()
+		r.after(time.Minute)
+		require.Empty(r, r.apply())
+		r.expect(apps.ReasonAvailable, "web-0=2", "web-1=2", "web-2=2")
+	})
+}
+
+func TestAbandonedPullNeitherSwapsNorDelays(t *testing.T) {
+	withRollouts(t, 1, func(r *rolloutRig) {
+		r.budget(1)
+		r.apply()
+		r.cri.SetImage(fakecri.Image{Ref: "app:bad", PullLatency: 100 * time.Second})
+		require.Empty(r, r.image("bad"))
+		r.use("late")
+		require.Empty(r, r.image("2"))
+		r.after(5 * time.Minute)
+		require.Empty(r, r.apply())
+
+		r.main().EnvFrom = nil
+		require.Empty(r, r.image("bad"))
+		require.Equal(r, "-web-0 +web-0=2", r.image("2"))
+	})
+}
+
+func TestSlowPullDelaysNoOtherUpdate(t *testing.T) {
+	withRollouts(t, 1, func(r *rolloutRig) {
+		r.budget(1)
+		r.neighbor("other", "1m")
+		r.apply()
+		r.cri.SetImage(fakecri.Image{Ref: "a-large:1", PullLatency: time.Hour})
+		r.set.Pods = nil
+		c := r.neighbor("other", "1m")
+		c.Image, c.WorkingDir = "a-large:1", "/new"
+		r.apply()
+		require.Equal(r, "-web-0 +web-0=2", r.image("2"))
+		require.Equal(r, "Pulling", r.updatePending("other"))
+	})
+}
+
+func TestImportEndsBackOffOfUpdate(t *testing.T) {
+	withRollouts(t, 1, func(r *rolloutRig) {
+		r.budget(1)
+		r.apply()
+		image := fakecri.Image{Ref: "app:2", PullError: status.Error(codes.Unavailable, "no route")}
+		r.cri.SetImage(image)
+		require.Empty(r, r.image("2"))
+		r.after(5 * time.Minute)
+		image.Present = true
+		r.cri.SetImage(image)
+		r.after(20 * time.Second)
+		r.expect(apps.ReasonAvailable, "web-0=2")
+	})
+}
+
+func TestResizeWithoutRoomKeepsOldRevision(t *testing.T) {
+	withRollouts(t, 1, func(r *rolloutRig) {
+		r.withCPUs("2")
+		requestCPU(r.main(), "500m")
+		r.neighbor("other", "1")
+		r.apply()
+		requestCPU(r.main(), "1500m")
+		require.Empty(r, r.apply())
+		require.Equal(r, "ResizeDeferred", r.updatePending("web-0"))
+		requestCPU(r.main(), "500m")
+		require.Empty(r, r.image("bad"))
+	})
+}
+
+func TestSurgePodYieldsItsRoom(t *testing.T) {
+	withRollouts(t, 1, func(r *rolloutRig) {
+		r.withCPUs("2")
+		r.web.Spec.MinReadySeconds = 45
+		requestCPU(r.main(), "500m")
+		r.apply()
+		r.after(time.Minute)
+		requestCPU(r.main(), "1")
+		require.Equal(r, "+web-surge=2", r.image("2"))
+		r.neighbor("newcomer", "500m")
+		r.apply()
+		r.after(2 * time.Minute)
+		r.expect(apps.ReasonAvailable, "web-0=2")
+	})
+}
+
+func TestRollbackAfterSecondBadEdit(t *testing.T) {
+	withRollouts(t, 1, func(r *rolloutRig) {
+		r.web.Spec.Template.Spec.HostNetwork = true
+		r.apply()
+		require.Equal(r, "-web-0", r.image("bad"))
+		r.setValue("x")
+		r.apply()
+		r.after(11 * time.Minute)
+		r.expect(apps.ReasonRolledBack, "web-0=1")
+	})
+}
+
+func TestCrashingSidecarFailsBeforeItsDeadline(t *testing.T) {
+	crash := func(context.Context, *fakecri.Process) int { return 1 }
+	onStage(t, fakecri.Options{Programs: map[string]fakecri.Program{"log:bad": crash}}, file, func(s *stage) {
+		apply := func(image string, pods ...*corev1.Pod) {
+			s.deliver([]*kruise.SidecarSet{s.setOf("logs", coldSet(image))}, pods...)
+			s.after(30 * time.Second)
+		}
+		apply("log:1", labelled("a"), labelled("b"))
+		apply("log:bad", labelled("a"), labelled("b"))
+		require.Equal(s, "main=app:1", s.images("a"))
+		apply("log:bad", labelled("b"), labelled("c"))
+		require.Equal(s, "log=log:1 main=app:1", s.images("b"))
+		require.Equal(s, "log=log:1 main=app:1", s.images("c"))
 	})
 }

@@ -39,7 +39,7 @@ func (e Recovered) apply(m *Manager) {
 		}
 		if in.Record.Deletion() == nil {
 			at.desired, in.Record.Held = in.User, true
-			m.pods.held[in.Pod.UID] = true
+			m.pods.held[in.Pod.UID] = in
 			in.Record = m.workloads.recoverFailedJob(in, m.now)
 			in.Sidecars = sidecarset.Keep(in.User, in.Sidecars, m.sidecars.library) // older records lack this
 		}
@@ -71,14 +71,7 @@ func (e Listed) apply(m *Manager) {
 		}
 	}
 	m.pods.listed, m.pods.clearedEarly = true, nil
-	if outdated := m.pods.outdatedRecords(e.Pods); len(outdated) > 0 {
-		for _, c := range outdated { // treat the record as lost, so that the running pod is adopted
-			m.pods.entries[c.key].desired = nil
-			m.workloads.forgetRollout(c.desired)
-			m.do(c.delete("Replaced")...)
-		}
-		m.wantPods()
-	}
+	m.correctRecords(e.Pods)
 	for _, key := range sortedKeys(m.pods.entries) {
 		m.settle(key, m.pods.entries[key])
 	}

@@ -21,7 +21,7 @@ type podTable struct {
 	entries   map[pod.ObjectKey]*entry
 	instances map[types.UID]*instance       // pods with a worker
 	orphans   map[types.UID]pod.Observation // pods in the runtime without a worker
-	held      map[types.UID]bool            // stored pods that may not create a sandbox yet
+	held      map[types.UID]pod.Instance    // as stored, until they may create a sandbox
 	// cleared is the time of the latest observation that found a pod removed. Older ones may still show that pod.
 	cleared time.Time
 	// clearedEarly has the pods that were removed before the first listing, which must lose no other pod as stale.
@@ -58,7 +58,7 @@ const (
 func newPodTable() *podTable {
 	return &podTable{
 		entries: map[pod.ObjectKey]*entry{}, instances: map[types.UID]*instance{}, orphans: map[types.UID]pod.Observation{},
-		held: map[types.UID]bool{}, clearedEarly: map[types.UID]bool{},
+		held: map[types.UID]pod.Instance{}, clearedEarly: map[types.UID]bool{},
 	}
 }
 
@@ -309,6 +309,22 @@ func (t *podTable) orphansOf(key pod.ObjectKey) []types.UID {
 		return cmp.Or(cmp.Compare(min(1, len(y.Containers)), min(1, len(x.Containers))), atY.Compare(atX), cmp.Compare(a, b))
 	})
 	return uids
+}
+
+// runsAsOrphan reports whether adoption would find a pod with the spec and images of p.
+func (t *podTable) runsAsOrphan(p *corev1.Pod) bool {
+	uids := t.orphansOf(pod.ScopedKey(p))
+	if len(uids) == 0 {
+		return false
+	}
+	o := t.orphans[uids[0]]
+	for c := range pod.Containers(&p.Spec) {
+		if inst, found := o.Latest(c.Name); found && inst.Image != c.Image {
+			return false
+		}
+	}
+	id, _ := o.Identity()
+	return slices.ContainsFunc(o.Containers, pod.Container.Live) && pod.SameHash(id.Spec, pod.SpecHash(p))
 }
 
 // adoptable reports whether an orphan of this name may be adopted later. declared says whether its source has the name.

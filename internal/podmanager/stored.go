@@ -1,16 +1,19 @@
 package podmanager
 
 import (
+	"cmp"
 	"maps"
 	"slices"
 
+	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
 
 	"nodelet.dev/nodelet/internal/pod"
 )
 
 // The state file can be older than the runtime's pods, for example after it was restored from a backup. A stored pod is
-// therefore held: it creates no sandbox until no other instance of it can be writing to its claims (INV-4).
+// therefore held: it creates no sandbox and swaps no container until its record has been compared with the runtime, and no
+// other instance of it can be writing to its claims (INV-4).
 
 // release lets the held pods start that have no rival.
 func (t *podTable) release(from *sources) (out []Effect) {
@@ -41,12 +44,54 @@ func (t *podTable) hasRival(c *instance, confirmed bool) bool {
 	return slices.ContainsFunc(t.entries[c.key].terminating, func(other *instance) bool { return !other.down() })
 }
 
-// outdatedRecords returns the stored pods that do not run although a pod of their name does.
-func (t *podTable) outdatedRecords(listing map[types.UID]pod.Observation) (out []*instance) {
+// correctRecords lets the first listing overrule the records that it shows to be outdated.
+func (m *Manager) correctRecords(listing map[types.UID]pod.Observation) {
 	runs := func(uid types.UID) bool { return slices.ContainsFunc(listing[uid].Containers, pod.Container.Live) }
-	for _, c := range t.live() {
-		if !c.key.Cluster && !runs(c.pod.UID) && slices.ContainsFunc(t.orphansOf(c.key), runs) {
-			out = append(out, c)
+	corrected := len(m.pods.orphans) > 0 && len(m.workloads.states) > 0
+	for key, e := range m.pods.entries {
+		if e.active == nil && e.desired != nil && pod.FromWorkload(e.desired) && len(m.pods.orphansOf(key)) > 0 {
+			e.desired = nil // its revision was chosen without knowing what runs
+		}
+	}
+	for _, c := range m.pods.live() {
+		e, stored := m.pods.entries[c.key], m.pods.held[c.pod.UID]
+		if c.key.Cluster {
+			continue
+		}
+		if !runs(c.pod.UID) && slices.ContainsFunc(m.pods.orphansOf(c.key), runs) { // the running pod is adopted instead
+			e.desired, corrected = nil, true
+			m.workloads.forgetRollout(c.desired)
+			m.do(m.suspensions.forgetEviction(c.key)...)
+			m.do(c.delete("Replaced")...)
+			continue
+		}
+		swapped := withLaterImages(stored, listing[c.pod.UID])
+		if swapped == nil || !pod.SameImages(c.desired, stored.User) || m.updateTo(c, swapped, c.sidecars) != nil {
+			continue
+		}
+		if corrected = true; c.owned() || !m.sources.decided(swapped) {
+			e.desired = swapped
+		}
+	}
+	if corrected {
+		m.workloads.invalidateAll()
+		m.wantPods()
+	}
+}
+
+// withLaterImages returns the stored pod with the images that were swapped in after its record was written, or nil if
+// there are none. Swapping them back could downgrade a database.
+func withLaterImages(stored pod.Instance, o pod.Observation) (out *corev1.Pod) {
+	for c := range pod.Containers(&stored.User.Spec) {
+		inst, found := o.Latest(c.Name)
+		applied, kind := pod.Find(&stored.Pod.Spec, c.Name)
+		if !found || applied == nil || kind == pod.KindInit || pod.Injected(applied) || inst.State == pod.StateCreated {
+			continue
+		}
+		if inst.Attempt >= stored.Record.Container(c.Name).Attempts && !pod.SameHash(inst.Hash, pod.ContainerHash(applied)) {
+			out = cmp.Or(out, stored.User.DeepCopy())
+			later, _ := pod.Find(&out.Spec, c.Name)
+			later.Image = inst.Image
 		}
 	}
 	return out

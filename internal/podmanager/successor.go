@@ -105,34 +105,43 @@ const (
 )
 
 // check returns why the instance of an entry must keep its version, or nil. It records the images to pull in the instance.
-// For a replacement, it also returns the pod that would start.
-func (s *successors) check(e *entry, u updatePlan, now pod.Timestamp) (*corev1.Pod, *rejection) {
-	c, next := e.active, u.next
-	if u.unobserved || u.class == specdiff.Replace && !s.pods.listed {
-		return nil, rejected(reasonUnobserved, "the container runtime has not reported the pod yet")
-	}
-	if u.class == specdiff.Replace {
+// For a replacement, it sets u.next to the pod whose room must be reserved.
+func (s *successors) check(e *entry, u *updatePlan, now pod.Timestamp) *rejection {
+	c := e.active
+	switch {
+	case u.unobserved || u.class == specdiff.Replace && !s.pods.listed:
+		return rejected(reasonUnobserved, "the container runtime has not reported the pod yet")
+	case u.class == specdiff.Replace:
 		in, why := s.queue.check(e.desired, nil, now)
 		if why != nil {
-			return nil, why
+			return why
 		}
-		next = apis.Default(in.Pod)
+		u.next = apis.Default(in.Pod)
+	case u.next == nil || !u.disrupts() && pod.SameResources(c.pod, u.next):
+		return nil
 	}
-	if !u.disrupts() || !s.worthKeeping(e) {
-		return next, nil
+	keep := s.worthKeeping(e)
+	if why := cmp.Or(s.checkRoom(e, u, now), s.checkPorts(c, u.next)); why != nil && !c.released {
+		if keep {
+			return why
+		}
+		// In place, the new version would run with the old resources.
+		u.class, u.next, u.why = specdiff.Replace, c.pod, "it does not serve, and its next version must wait for room"
 	}
-	if why := cmp.Or(s.checkRoom(e, u, next, now), s.checkPorts(c, next)); why != nil && !c.released {
-		return nil, why
+	if !keep || !u.disrupts() {
+		return nil
 	}
+	return s.checkInputs(c, u)
+}
+
+// checkInputs rejects a successor that lacks a ConfigMap, Secret, claim or image.
+func (s *successors) checkInputs(c *instance, u *updatePlan) *rejection {
 	if s.node.CheckObjects != nil {
-		if err := s.node.CheckObjects(next); err != nil {
-			return nil, rejected(pod.ReasonOf(err, "CreateContainerConfigError"), err.Error())
+		if err := s.node.CheckObjects(u.next); err != nil {
+			return rejected(pod.ReasonOf(err, "CreateContainerConfigError"), err.Error())
 		}
 	}
-	if u.class != specdiff.Replace && onlySwapsOneImage(c.pod, u) {
-		return next, nil
-	}
-	return next, c.awaitImages(next, u, s.node.images)
+	return c.awaitImages(u, s.node.images)
 }
 
 // worthKeeping reports whether an instance serves, or could serve again. Otherwise its update does not wait, so that a
@@ -152,8 +161,8 @@ func (s *successors) worthKeeping(e *entry) bool {
 }
 
 // checkRoom rejects a successor that does not fit beside the other pods.
-func (s *successors) checkRoom(e *entry, u updatePlan, next *corev1.Pod, now pod.Timestamp) *rejection {
-	c := e.active
+func (s *successors) checkRoom(e *entry, u *updatePlan, now pod.Timestamp) *rejection {
+	c, next := e.active, u.next
 	if u.class != specdiff.Replace {
 		request := []admission.Resize{admission.NewResize(c.pod, next, now)}
 		if v := admission.GrantResizes(admission.AmountsOf(s.node.Allocatable), s.pods.holders(), request)[0]; v.Reason != "" {
@@ -196,24 +205,18 @@ func (s *successors) checkPorts(c *instance, next *corev1.Pod) *rejection {
 	return nil
 }
 
-// onlySwapsOneImage reports whether the worker can be left to pull. It keeps the old container until it has the image,
-// which amounts to the old version if nothing else changes.
-func onlySwapsOneImage(current *corev1.Pod, u updatePlan) bool {
-	old, _ := pod.Find(&current.Spec, u.swaps[0])
-	c, _ := pod.Find(&u.next.Spec, u.swaps[0])
-	return len(u.swaps) == 1 && pod.SameResources(current, u.next) && slices.Equal(pod.StartValues(current, old), pod.StartValues(u.next, c))
-}
-
 // awaitImages records the images that the update needs, and returns why it must wait for them, or nil.
-func (c *instance) awaitImages(next *corev1.Pod, u updatePlan, states map[string]pod.ImageState) *rejection {
+func (c *instance) awaitImages(u *updatePlan, states map[string]pod.ImageState) *rejection {
+	spec := u.next.Spec
 	if u.class != specdiff.Replace {
-		swapped := corev1.PodSpec{ImagePullSecrets: next.Spec.ImagePullSecrets}
+		spec.InitContainers, spec.Containers, spec.Volumes = nil, nil, nil
 		for _, name := range u.swaps {
-			spec, _ := pod.Find(&next.Spec, name)
-			swapped.Containers = append(swapped.Containers, *spec)
+			swapped, _ := pod.Find(&u.next.Spec, name)
+			spec.Containers = append(spec.Containers, *swapped)
 		}
-		next = &corev1.Pod{ObjectMeta: next.ObjectMeta, Spec: swapped}
 	}
+	next := &corev1.Pod{ObjectMeta: u.next.ObjectMeta, Spec: spec}
+	next.UID = c.pod.UID // for the events of the pull
 	needed := pod.NeededImages(next)
 	for _, running := range c.report.Observed.Containers {
 		if running.Live() && !needed[running.Image].Always {

@@ -32,13 +32,12 @@ func (m *Manager) change(e *entry) {
 		m.do(c.clearPendingUpdate()...)
 		return
 	}
-	next, why := m.successors.check(e, u, m.now)
-	if why != nil {
+	if why := m.successors.check(e, &u, m.now); why != nil {
 		m.postpone(c, why)
 		return
 	}
 	if u.class == specdiff.Replace {
-		e.reserve(next)
+		e.reserve(u.next)
 		m.do(m.suspensions.forgetEviction(c.key)...) // admission rejects the successor if the pressure lasts
 		m.do(podEvent(c.pod, corev1.EventTypeNormal, "Replacing",
 			"Replacing the pod, because "+cmp.Or(u.why, "the change cannot be applied in place")))

@@ -49,7 +49,7 @@ func (d *decider) fallback() string {
 	fallback := d.latest.Fallback
 	for i := range d.Members {
 		has := d.Members[i].Has
-		if fallback == "" && has != nil && has.Good != d.latest.Name && failedWith(has, d.latest.Name) {
+		if fallback == "" && has != nil && has.Good != d.latest.Name && d.failed(&d.Members[i]) {
 			fallback = has.Good
 		}
 	}
@@ -59,8 +59,14 @@ func (d *decider) fallback() string {
 	return fallback
 }
 
-func failedWith(has *pod.Injection, revision string) bool {
+// failed reports whether the newest revision has missed its deadline in a pod or, as for workloads, keeps crashing there.
+func (d *decider) failed(m *Member) bool {
+	has, revision := m.Has, d.latest.Name
 	failed := has.Failed
+	for name := range d.names(*has) {
+		c := m.Containers[name]
+		failed = failed || m.UpToDate && len(has.Hot) == 0 && c.Settled && c.CrashLoops // slots count their own crashes
+	}
 	for _, s := range has.Hot {
 		failed = failed || s.Phase == pod.SlotFailed
 	}

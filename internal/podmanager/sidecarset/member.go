@@ -46,6 +46,8 @@ type Seen struct {
 	// Down says that the newest instance ended: another one may be on its way.
 	Down  bool
 	Ready bool
+	// CrashLoops says that it waits for a restart after repeated exits.
+	CrashLoops bool
 	// Restarts is how often it was restarted.
 	Restarts int32
 	ImageID  string

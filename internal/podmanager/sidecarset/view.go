@@ -59,6 +59,7 @@ func (s PodView) container(st *corev1.ContainerStatus) Seen {
 		if !onItsWay(w.Reason) {
 			out.Problem = w.Reason + ": " + w.Message
 		}
+		out.CrashLoops = out.CrashLoops || w.Reason == "CrashLoopBackOff"
 		out.Behind = out.Behind || w.Reason == pod.WaitsForSwap
 	}
 	return out

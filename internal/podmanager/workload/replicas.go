@@ -41,6 +41,8 @@ type slot struct {
 	waiting bool
 	// held says that the strategy does not update the pod.
 	held bool
+	// queued says that the pod is not created until its predecessors are available, so it cannot try a revision.
+	queued bool
 }
 
 func decideReplicas(in Input) Decision {
@@ -104,7 +106,11 @@ func (r *replicas) fill() {
 		if !r.onDelete && (s.held || r.state.Failed || cautious && (i < r.state.Replicas || apps.KindOf(r.in.Workload) == "Deployment")) {
 			from = r.current
 		}
+		if from.id != r.target.id && r.in.Adopts(r.target.pod(s.number)) {
+			from = r.target
+		}
 		s.assign(from.pod(s.number), from.id)
+		s.queued = r.ordered && slices.ContainsFunc(r.slots[:i], unavailable) && !r.in.Adopts(s.Pod)
 	}
 }
 
@@ -129,7 +135,7 @@ func (r *replicas) budgets() (downtime, risk int) {
 		if !s.available && !r.changing(s) {
 			downtime--
 		}
-		if r.trying(s) {
+		if r.trying(s) && !s.queued {
 			risk--
 		}
 	}
@@ -154,6 +160,7 @@ func (r *replicas) update() {
 		default:
 			continue
 		}
+		s.queued = s.queued && r.updated(s) // like a pod that is replaced, one that takes the update waits for no other
 		s.assign(r.targetFor(s), r.target.id)
 	}
 }
@@ -207,7 +214,7 @@ func (r *replicas) rank(s *slot) int {
 func (r *replicas) wantRegular() {
 	blocked := false
 	for _, s := range r.slots {
-		if s.exists || !blocked {
+		if !s.queued {
 			r.d.Pods = append(r.d.Pods, s.Pod)
 		}
 		blocked = blocked || r.ordered && !s.available

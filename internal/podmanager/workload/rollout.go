@@ -151,7 +151,7 @@ func (r *replicas) trackDeadline() {
 		state.Started = pod.Timestamp{}
 	case state.Started.IsZero() || state.Started.BootID != r.in.Now.BootID: // downtime of the machine does not count
 		state.Started = r.in.Now
-	case state.InPlace && r.overdue():
+	case (state.InPlace || r.maxUnavailable == 0) && r.overdue(): // an earlier rollout may have taken the pod down
 		r.rollBack()
 	}
 }
@@ -178,7 +178,7 @@ func (r *replicas) overdue() bool {
 
 // rollBack restores the current revision if the target has never been available.
 func (r *replicas) rollBack() {
-	i := slices.IndexFunc(r.slots, r.updated)
+	i := slices.IndexFunc(r.slots, func(s *slot) bool { return r.unproven(s.revision) })
 	sameTemplate := r.target.hash == r.current.hash // a restart or a changed ConfigMap cannot be undone
 	if i < 0 || sameTemplate || !r.unproven(r.target.id) || r.unproven(r.current.id) {
 		return

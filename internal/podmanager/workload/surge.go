@@ -21,7 +21,8 @@ func (r *replicas) surgePod() *corev1.Pod {
 
 // checkSurge falls back to an update in place if the rollout needs a surge pod that cannot run.
 func (r *replicas) checkSurge() {
-	started := r.updated(r.surge) && !r.surge.Created.IsZero()
+	postponed := slices.ContainsFunc(r.slots, func(s *slot) bool { return s.Postponed }) // perhaps for the surge pod's room
+	started := r.updated(r.surge) && !r.surge.Created.IsZero() && !postponed
 	if !r.surges() || started || !slices.ContainsFunc(r.slots, func(s *slot) bool { return r.outdated(s) && !r.free(s) }) {
 		return
 	}
@@ -38,7 +39,8 @@ func (r *replicas) checkSurge() {
 
 // covering reports whether the surge pod stands in for a regular pod. It is then neither updated nor removed.
 func (r *replicas) covering() bool {
-	return r.surge.exists && !r.unproven(r.surge.revision) && slices.ContainsFunc(r.slots, unavailable)
+	return r.surge.exists && !r.unproven(r.surge.revision) &&
+		slices.ContainsFunc(r.slots, func(s *slot) bool { return !s.available && (!s.waiting || r.surges()) })
 }
 
 // wantSurge adds the surge pod to the decision for as long as it is needed.

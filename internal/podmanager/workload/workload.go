@@ -60,6 +60,8 @@ type Input struct {
 	CannotSurge func(surge *corev1.Pod, replicas int) string
 	// Disrupts reports whether updating the pod of this name to next would restart a container.
 	Disrupts func(next *corev1.Pod) bool
+	// Adopts reports whether this version of a pod is running without a record.
+	Adopts func(*corev1.Pod) bool
 }
 
 // Decision is what a workload wants now.

@@ -100,6 +100,7 @@ func (w *world) step() {
 	d := workload.Decide(workload.Input{
 		Workload: w.workload, Members: w.members(), State: state, Stored: true, Node: w.node, Now: w.at(w.now),
 		CannotSurge: func(*corev1.Pod, int) string { return w.cannotSurge },
+		Adopts:      func(*corev1.Pod) bool { return false },
 	})
 	w.state, w.status = d.State, d.Status
 	for _, e := range d.Events {

@@ -105,7 +105,7 @@ func (b *builder) keep(c *corev1.Container, inst pod.Container) {
 		b.probeKill(c, inst, c.LivenessProbe, "liveness")
 	case mine && cr.Probed.Startup == pod.Failed && c.StartupProbe != nil:
 		b.probeKill(c, inst, c.StartupProbe, "startup")
-	case !inst.Matches(b.Pod, c) && swap{b, c, inst}.advance():
+	case !inst.Matches(b.Pod, c) && !b.rec.Held && swap{b, c, inst}.advance():
 	case cr.PostStart.ContainerID == inst.ID && cr.PostStart.Stage == pod.HookFailed:
 		b.stop(inst, grace, fmt.Sprintf("Container %s failed its postStart hook", c.Name))
 	case told:
@@ -191,6 +191,9 @@ func (b *builder) start(c *corev1.Container) bool {
 	cr := b.rec.Container(c.Name)
 	if !b.runsAgain(c, cr) {
 		return b.stillLive(c.Name)
+	}
+	if last := lastEnd(cr); b.rec.Held && last != nil && last.Image != c.Image {
+		return true // the record may be older than that instance
 	}
 	if b.stillLive(c.Name) || b.runOn(c) || !b.backoffOver(c) {
 		return true
