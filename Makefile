@@ -286,7 +286,7 @@ test-vm-kubeadm: package controlplane ## run kubeadm with the packages on a Debi
 	testdata/vm/kubeadm.sh $(BIN)/package $(KUBERNETES_DIR)/bin
 
 sim: ## run the simulator, with and without SidecarSets: N seeds starting at SEED
-	go test -count=1 -timeout 60m ./internal/test/sim -run '^Test(Simulator|Injections|Rollouts|Workloads|Claims|CSI)$$' -sim.n=$(N) -sim.seed=$(SEED)
+	go test -count=1 -timeout 60m ./internal/test/sim -run '^Test(Simulator|Injections|Rollouts|Workloads|Updates|Claims|CSI)$$' -sim.n=$(N) -sim.seed=$(SEED)
 
 kill: deps containerd build ## kill the agent at random times, N runs on each containerd
 	go test $(ISOLATED) -count=1 -timeout 80m ./cmd/nodelet/e2e -run '^TestRealKillAtAnyTime$$' -kill.n=$(N)

@@ -82,10 +82,15 @@ func (w *world) startAgent() {
 	w.storage.agentStarts()
 	w.csi.agentStarts()
 	w.logf("agent %d starts", w.gen)
-	a.manager = podmanager.New(podmanager.Settings{NodeName: "node", Sources: []string{objects.FileName}, NewUID: w.user.newUID, Guard: guard()})
+	settings := podmanager.Settings{NodeName: "node", Sources: []string{objects.FileName}, NewUID: w.user.newUID, Guard: guard()}
 	room := corev1.ResourceList{corev1.ResourceCPU: resource.MustParse("1000"), corev1.ResourceMemory: resource.MustParse("1Ti")}
+	if w.updates != nil {
+		room[corev1.ResourceCPU] = *resource.NewMilliQuantity(nodeMilliCPU, resource.DecimalSI)
+		w.updates.node.agentStarts(a, &settings)
+	}
+	a.manager = podmanager.New(settings)
 	a.handle(podmanager.Configured{Config: podmanager.Config{Allocatable: room, MaxPods: 1000}})
-	a.handle(podmanager.Recovered{Pods: w.disk.all(), SidecarSets: w.rollouts.saved(), Workloads: w.workloads.saved()})
+	a.handle(podmanager.Recovered{Pods: w.disk.all(), SidecarSets: w.rollouts.saved(), Workloads: maps.Clone(w.disk.workloads)})
 	w.after(w.between(time.Millisecond, time.Second), a.deliver)
 	w.after(w.between(time.Millisecond, time.Second), a.relist)
 	w.after(gcPeriod, a.collect)
@@ -117,7 +122,7 @@ func (a *agent) deliver() {
 	for _, key := range sortedByKey(a.w.user.wanted) {
 		set.Pods = append(set.Pods, a.w.user.wanted[key].pod)
 	}
-	changed := a.w.storage.deliver(&set)
+	changed := append(a.w.storage.deliver(&set), a.w.updates.deliver(&set)...)
 	a.handle(podmanager.Delivered{Set: set, Changed: changed})
 	if !a.alive() {
 		return
@@ -152,12 +157,18 @@ func (a *agent) handle(e podmanager.Event) {
 		if a.alive() && mine == a.timer {
 			a.w.woken()
 			a.handle(podmanager.Tick{DiskErr: a.w.disk.check()})
+			if u := a.w.updates; u != nil {
+				u.checks.ticked(a)
+			}
 		}
 	})
 }
 
 // carryOut does one thing, and returns how that went where that is of interest.
 func (a *agent) carryOut(effect podmanager.Effect) podmanager.Event {
+	if u := a.w.updates; u != nil {
+		u.checks.effect(effect)
+	}
 	switch e := effect.(type) {
 	case podmanager.Start:
 		a.start(e)
@@ -187,7 +198,7 @@ func (a *agent) carryOut(effect podmanager.Effect) podmanager.Event {
 	case podmanager.SaveSidecarSets:
 		return podmanager.SidecarSetsSaved{Err: a.w.rollouts.save(e)}
 	case podmanager.SaveWorkloads:
-		return podmanager.WorkloadsSaved{SaveWorkloads: e, Err: a.w.workloads.save(e)}
+		return podmanager.WorkloadsSaved{SaveWorkloads: e, Err: a.w.disk.saveWorkloads(e)}
 	case podmanager.ShowWorkloads:
 		a.w.workloads.shown(e.Workloads)
 	case podmanager.PullImages:

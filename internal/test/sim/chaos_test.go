@@ -215,7 +215,7 @@ func (c *chaos) crashLosingState(p float64) {
 		w.workloads.stateLost()
 		w.truth.stateLost()
 	}
-	if w.chance(0.1) && w.rollouts == nil && w.workloads == nil { // to it nothing that runs differs from what is wanted
+	if w.chance(0.1) && w.rollouts == nil && w.workloads == nil && w.updates == nil { // to it nothing that runs differs from what is wanted
 		c.upgrade()
 	}
 	w.after(w.between(0, 20*time.Second), w.startAgent)

@@ -11,6 +11,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/podmanager"
 )
 
 var errDiskFull = errors.New("cannot write: no space left on device")
@@ -29,6 +30,7 @@ type disk struct {
 	failing   bool              // the newest commit failed
 	instances map[string]stored // as the agent has them
 	kept      map[string]stored // as they are on the disk
+	workloads map[string][]byte // states, which are committed at once
 	lately    []committed       // what the next commit brings to the disk
 	due       bool
 	syncs     int // commits that are under way
@@ -156,7 +158,20 @@ func (d *disk) crash() {
 }
 
 // lose loses the file.
-func (d *disk) lose() { d.instances, d.kept = map[string]stored{}, map[string]stored{} }
+func (d *disk) lose() {
+	d.instances, d.kept, d.workloads = map[string]stored{}, map[string]stored{}, map[string][]byte{}
+}
+
+func (d *disk) saveWorkloads(e podmanager.SaveWorkloads) error {
+	if d.full {
+		return errDiskFull
+	}
+	maps.Copy(d.workloads, e.Put)
+	for _, key := range e.Drop {
+		delete(d.workloads, key)
+	}
+	return nil
+}
 
 // all returns what a new agent reads.
 func (d *disk) all() []pod.Instance {

@@ -21,5 +21,6 @@
 // The files: world (time), machine, calls, programs (the runtime), disk, worker,
 // wave, agent (what nodelet does), user, chaos (what happens to it), truth, and
 // the checks; of SidecarSets rollout (their author), rollout_disk, rollout_slots (the
-// programs), rollout_checks and rollout_goals.
+// programs), rollout_checks and rollout_goals; of updates on a small node updates (the author), updates_node
+// (objects, claims, eviction, image collection, old state files) and updates_checks.
 package sim

@@ -132,7 +132,7 @@ func (m *machine) pullImage(s *scope, uid types.UID, image string, reply func(re
 				finish(pod.Errorf(pod.ClassNotFound, "ErrImagePull", "cannot pull image %s: there is none", image))
 				return
 			}
-			if strings.HasPrefix(image, "flaky") && m.w.chaos.on && m.w.chance(0.7) {
+			if strings.HasPrefix(image, "flaky") && m.w.chaos.on && m.w.chance(0.7) || m.w.now < m.offlineUntil && !m.present[image] {
 				finish(pod.Errorf(pod.ClassUnavailable, "RegistryUnavailable", "cannot pull image %s: the registry is away", image))
 				return
 			}

@@ -25,6 +25,8 @@ type machine struct {
 	resizes    int // asked for so far
 	down       bool
 	calls      []*call
+	// offlineUntil is when the registry becomes reachable.
+	offlineUntil moment
 }
 
 type sandbox struct {
@@ -212,6 +214,9 @@ func (m *machine) begin(c *container) {
 	m.w.logs.begins(c)
 	m.w.rollouts.begins(c)
 	m.w.workloads.begins(c)
+	if u := m.w.updates; u != nil {
+		u.checks.begins(c)
+	}
 	m.hint(c.uid)
 	if life := c.life; !c.step.forever {
 		m.w.after(c.step.after, func() {
@@ -287,6 +292,9 @@ func (m *machine) stopContainer(s *scope, uid types.UID, id string, grace time.D
 				return
 			}
 			m.w.workloads.stops(c)
+			if u := m.w.updates; u != nil {
+				u.checks.stops(c)
+			}
 			m.signal(c)
 			killAt := m.w.now + grace
 			life := c.life

@@ -70,12 +70,18 @@ func (w *world) failIfHopeless(c *container) {
 	if hopeless(c.Image) {
 		c.upAt = never
 	}
-	if life := c.life; strings.HasPrefix(c.Image, "crash") {
-		w.after(4*time.Second, func() {
-			if c.life == life {
-				c.run.itself = true
-				w.machine.end(c, 1, "")
-			}
-		})
+	if strings.HasPrefix(c.Image, "crash") {
+		w.exitAfter(c, 4*time.Second)
 	}
+}
+
+// exitAfter lets a program crash, unless it ends earlier.
+func (w *world) exitAfter(c *container, d time.Duration) {
+	life := c.life
+	w.after(d, func() {
+		if c.life == life {
+			c.run.itself = true
+			w.machine.end(c, 1, "")
+		}
+	})
 }

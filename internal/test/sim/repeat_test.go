@@ -9,8 +9,8 @@ import (
 // A seed is worth something only if it gives the same history each time.
 func TestHistoryRepeats(t *testing.T) {
 	t.Parallel()
-	for seed := range uint64(3) {
-		with := []func(*world, uint64){nil, withInjections, withRollouts}[seed]
+	for seed := range uint64(4) {
+		with := []func(*world, uint64){nil, withInjections, withRollouts, withUpdates(t)}[seed]
 		_, first := history(newest(seed), with)
 		_, second := history(newest(seed), with)
 		require.Equal(t, first.lines, second.lines, "seed %d", seed)

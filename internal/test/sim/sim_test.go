@@ -126,7 +126,7 @@ func history(s seed, with func(w *world, seed uint64)) (failure string, w *world
 	if with != nil {
 		with(w, s.number)
 	}
-	if w.rollouts == nil && w.storage == nil && w.csi == nil {
+	if w.rollouts == nil && w.storage == nil && w.csi == nil && w.updates == nil {
 		w.startLogs(s.number)
 	}
 	defer func() {
@@ -145,7 +145,11 @@ func history(s seed, with func(w *world, seed uint64)) (failure string, w *world
 			failure = fmt.Sprintf("panic: %v\n%s", r, debug.Stack())
 		}
 	}()
-	w.play()
+	if w.updates != nil {
+		w.updates.play()
+	} else {
+		w.play()
+	}
 	return "", w
 }
 

@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"cmp"
 	"time"
 
 	"nodelet.dev/nodelet/internal/pod"
@@ -97,7 +98,7 @@ func (k *worker) perform(s *scope, a plan.Action, done func(error)) {
 			}
 			k.w.csi.perform(k, s, a.Op, func(err error) {
 				if err == nil {
-					err = k.w.storage.perform(k, a.Op)
+					err = cmp.Or(k.w.storage.perform(k, a.Op), k.w.updates.perform(k, a.Op))
 				}
 				done(err)
 			})
@@ -111,6 +112,10 @@ func (k *worker) perform(s *scope, a plan.Action, done func(error)) {
 	case plan.OpCreateContainer:
 		spec, kind := pod.Find(&a.PodFor(k.inWave).Spec, a.Container)
 		k.w.csi.creatingContainer(k)
+		if err := k.w.updates.perform(k, a.Op); err != nil {
+			k.w.after(0, func() { done(err) })
+			return
+		}
 		m.createContainer(s, k.inWave, spec, kind, a.ID, a.Attempt, done)
 	case plan.OpStartContainer:
 		m.startContainer(s, k.uid, a.ID, done)

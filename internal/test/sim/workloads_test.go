@@ -13,13 +13,11 @@ import (
 	appsv1 "k8s.io/api/apps/v1"
 	batchv1 "k8s.io/api/batch/v1"
 	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/apimachinery/pkg/util/intstr"
 
 	"nodelet.dev/nodelet/internal/apis"
 	"nodelet.dev/nodelet/internal/apis/apps"
-	"nodelet.dev/nodelet/internal/apis/objects"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podmanager"
 )
@@ -41,7 +39,6 @@ type workloads struct {
 	gone    bool
 	known   string // the image of the Job as the agent knows it
 
-	states map[string][]byte // in the state file
 	// down are the pods of the Deployment that an update took down and that are not back, by name.
 	down map[string]bool
 	// spoiled has the pods that were once available, and says whether a bad version started in them last.
@@ -70,10 +67,10 @@ func withWorkloads(w *world, seed uint64) { w.workloads = newWorkloads(w, seed) 
 func newWorkloads(w *world, seed uint64) *workloads {
 	u := &workloads{
 		w: w, rng: rand.New(rand.NewPCG(seed, 0x2026)), //nolint:gosec // a history has to be repeatable
-		states: map[string][]byte{}, down: map[string]bool{}, spoiled: map[string]bool{}, complete: map[string]bool{},
+		down: map[string]bool{}, spoiled: map[string]bool{}, complete: map[string]bool{},
 	}
 	unavailable := intstr.FromInt32(u.rng.Int32N(3))
-	u.web = &appsv1.Deployment{ObjectMeta: u.meta("web"), Spec: appsv1.DeploymentSpec{
+	u.web = &appsv1.Deployment{ObjectMeta: fileMeta("web"), Spec: appsv1.DeploymentSpec{
 		Replicas: new(2 + u.rng.Int32N(3)), Template: u.template("good-1", "forever"), MinReadySeconds: u.rng.Int32N(2) * 5,
 		Strategy: appsv1.DeploymentStrategy{Type: appsv1.RollingUpdateDeploymentStrategyType, RollingUpdate: &appsv1.RollingUpdateDeployment{MaxUnavailable: &unavailable}},
 	}}
@@ -82,16 +79,12 @@ func newWorkloads(w *world, seed uint64) *workloads {
 	u.web.Spec.Template.Spec.Containers[0].ReadinessProbe = &corev1.Probe{
 		ProbeHandler: corev1.ProbeHandler{TCPSocket: &corev1.TCPSocketAction{Port: intstr.FromInt32(80)}}, FailureThreshold: 2,
 	}
-	u.fill = &batchv1.Job{ObjectMeta: u.meta("fill")}
-	u.nightly = &batchv1.CronJob{ObjectMeta: u.meta("nightly"), Spec: batchv1.CronJobSpec{
+	u.fill = &batchv1.Job{ObjectMeta: fileMeta("fill")}
+	u.nightly = &batchv1.CronJob{ObjectMeta: fileMeta("nightly"), Spec: batchv1.CronJobSpec{
 		Schedule: "*/7 * * * *", ConcurrencyPolicy: batchv1.ForbidConcurrent, JobTemplate: batchv1.JobTemplateSpec{Spec: u.job("nightly")},
 	}}
 	u.fill.Spec = u.job("fill-0")
 	return u
-}
-
-func (u *workloads) meta(name string) metav1.ObjectMeta {
-	return metav1.ObjectMeta{Namespace: "default", Name: name, Annotations: map[string]string{pod.SourceAnnotation: objects.FileName}}
 }
 
 func (u *workloads) template(image string, program ...string) corev1.PodTemplateSpec {
@@ -194,34 +187,18 @@ func (u *workloads) deliver() []apps.Object {
 	}
 }
 
-func (u *workloads) saved() map[string][]byte {
-	if u == nil {
-		return nil
-	}
-	return maps.Clone(u.states)
-}
-
-// save writes states, as the agent asks.
-func (u *workloads) save(e podmanager.SaveWorkloads) error {
-	if u.w.disk.full {
-		return errDiskFull
-	}
-	maps.Copy(u.states, e.Put)
-	for _, key := range e.Drop {
-		delete(u.states, key)
-	}
-	return nil
-}
-
 // shown notes which Jobs are complete, if that is stored.
 func (u *workloads) shown(list []podmanager.WorkloadView) {
+	if u == nil {
+		return
+	}
 	for _, v := range list {
 		u.w.logf("%s: %s: %s", v.Key, v.Status.Reason, v.Status.Message)
 		if v.Key.Kind == "Deployment" {
 			u.noteGoodPods(&v.Status)
 			u.rolledBack = v.Status.Reason == apps.ReasonRolledBack
 		}
-		if v.Key.Kind == "Job" && v.Status.Reason == "Completed" && strings.Contains(string(u.states[v.Key.String()]), "Completed") {
+		if v.Key.Kind == "Job" && v.Status.Reason == "Completed" && strings.Contains(string(u.w.disk.workloads[v.Key.String()]), "Completed") {
 			u.complete[u.known] = true
 		}
 	}
@@ -229,7 +206,7 @@ func (u *workloads) shown(list []podmanager.WorkloadView) {
 
 func (u *workloads) stateLost() {
 	if u != nil {
-		u.states, u.complete, u.lost = map[string][]byte{}, map[string]bool{}, u.w.now
+		u.complete, u.lost = map[string]bool{}, u.w.now
 		clear(u.spoiled)
 	}
 }
@@ -303,10 +280,10 @@ func (u *workloads) goals() {
 	if running != int(*u.web.Spec.Replicas) {
 		u.w.violate("INV-22", "there are %d pods of the Deployment, which wants %d", running, *u.web.Spec.Replicas)
 	}
-	if state := string(u.states["job/fill"]); !strings.Contains(state, "result") {
+	if state := string(u.w.disk.workloads["job/fill"]); !strings.Contains(state, "result") {
 		u.w.violate("INV-22", "the Job has not ended: %s", state)
 	}
-	if state := string(u.states["cronjob/nightly"]); !strings.Contains(state, "scheduled") && len(u.w.jumps) == 0 {
+	if state := string(u.w.disk.workloads["cronjob/nightly"]); !strings.Contains(state, "scheduled") && len(u.w.jumps) == 0 {
 		u.w.violate("INV-22", "the CronJob has never run: %s", state)
 	}
 }

@@ -52,6 +52,7 @@ type world struct {
 	workloads *workloads // likewise
 	storage   *storage   // likewise
 	csi       *csiNode   // likewise
+	updates   *updates   // likewise
 
 	lines []string
 }

@@ -1,0 +1,300 @@
+package sim
+
+import (
+	"slices"
+	"strings"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/types"
+
+	"nodelet.dev/nodelet/internal/apis/apps"
+	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/podmanager"
+)
+
+// updateChecks judges the updates of TestUpdates by what runs on the machine.
+type updateChecks struct {
+	*updates
+	// doomed holds the serving containers that the agent has decided to stop, and stopping those that it has signalled.
+	doomed   map[*container]decision
+	stopping map[*container]bool
+	// successors holds the pod for which a serving pod of the same name was stopped, until it is admitted.
+	successors map[string]*corev1.Pod
+	// failed lists, for each image that the agent has seen in a crash loop, the pods that had it by then.
+	failed map[string][]string
+	// frozen says that nothing justifies stopping a container that is older than this moment.
+	frozen moment
+}
+
+// decision holds the circumstances in which the agent decided to stop a container.
+type decision struct {
+	at moment
+	// floor is how many pods must keep serving.
+	floor int
+	// ready are the containers that were last reported as ready. The agent cannot foresee their failures.
+	ready []*container
+}
+
+func newUpdateChecks(u *updates) *updateChecks {
+	return &updateChecks{
+		updates: u, doomed: map[*container]decision{}, stopping: map[*container]bool{},
+		successors: map[string]*corev1.Pod{}, failed: map[string][]string{},
+	}
+}
+
+func (s *service) budget() int {
+	if s.surgeSkipped {
+		return max(1, s.maxUnavailable)
+	}
+	return s.maxUnavailable
+}
+
+func (k *updateChecks) serves(c *container) bool {
+	return c.alive && !fails(c.Image) && !k.stopping[c] && (c.spec.ReadinessProbe == nil || k.w.now >= max(c.upAt, c.sick))
+}
+
+// pods returns the sorted names of a service's pods that have a matching container.
+func (k *updateChecks) pods(s *service, match func(*container) bool) (names []string) {
+	for _, c := range k.w.machine.containers {
+		if k.serviceOf(c.key.Name) == s && match(c) {
+			names = append(names, c.key.Name)
+		}
+	}
+	slices.Sort(names)
+	return slices.Compact(names)
+}
+
+func milliCPU(spec *corev1.PodSpec) int64 {
+	return spec.Containers[0].Resources.Requests.Cpu().MilliValue()
+}
+
+// milliCPUBeside sums the requests of the admitted pods of other names.
+func (k *updateChecks) milliCPUBeside(name string) (sum int64) {
+	if k.w.agent != nil {
+		for _, worker := range k.w.agent.currents() {
+			if worker.wanted.Name != name {
+				sum += milliCPU(&worker.wanted.Spec)
+			}
+		}
+	}
+	return sum
+}
+
+// effect sees each effect of the pod manager before it is carried out.
+func (k *updateChecks) effect(effect podmanager.Effect) {
+	switch e := effect.(type) {
+	case podmanager.Start:
+		delete(k.successors, e.Pod.Name)
+		if !e.Stored {
+			k.assigned(e.Pod)
+		}
+	case podmanager.Save:
+		k.assigned(e.Pod)
+		k.decided(e.Pod.UID, e.Pod)
+	case podmanager.StopPod:
+		if k.decided(e.UID, nil) && e.Request.Reason == "Replaced" {
+			k.replaced(k.w.truth.of(e.UID).key)
+		}
+	case podmanager.Pending:
+		if next := k.successors[e.Pod.Name]; next != nil && e.Why.Reason == "OutOfcpu" && milliCPU(&next.Spec) >= milliCPU(&e.Pod.Spec) {
+			k.w.violate("INV-38", "%s was stopped for a successor that has no room: %s", next.Name, e.Why.Message)
+		}
+	case podmanager.RecordEvent:
+		k.app.surgeSkipped = k.app.surgeSkipped || e.Reason == "SurgeSkipped"
+	case podmanager.ShowWorkloads:
+		k.shown(e.Workloads)
+	}
+}
+
+// decided records that a pod changes to next, or is deleted if next is nil. It reports whether that ends its service.
+func (k *updateChecks) decided(uid types.UID, next *corev1.Pod) (disrupts bool) {
+	for _, c := range k.w.truth.alive(uid) {
+		s := k.serviceOf(c.key.Name)
+		if next != nil && programOf(&next.Spec) == c.Image {
+			delete(k.doomed, c)
+			continue
+		}
+		ready := k.reportedReady()
+		proven := k.w.now-c.upAt > longUp || s != nil && s.onlyBad
+		if s != nil && proven && k.serves(c) && slices.Contains(ready, c) && !k.node.restored && !k.gone {
+			if _, known := k.doomed[c]; !known {
+				k.doomed[c] = decision{at: k.w.now, floor: s.delivered - s.budget(), ready: ready}
+			}
+			disrupts = true
+		}
+	}
+	return disrupts
+}
+
+func (k *updateChecks) reportedReady() (ready []*container) {
+	for _, worker := range k.w.agent.currents() {
+		if st := worker.rec().Status; st != nil && len(st.ContainerStatuses) > 0 && st.ContainerStatuses[0].Ready {
+			for _, r := range k.w.truth.of(worker.uid).runs {
+				if r.c.ID == st.ContainerStatuses[0].ContainerID {
+					ready = append(ready, r.c)
+				}
+			}
+		}
+	}
+	return ready
+}
+
+// replaced checks that the successor of a serving pod can start.
+func (k *updateChecks) replaced(key types.NamespacedName) {
+	next := k.w.agent.manager.Find(key).Desired
+	k.successors[key.Name] = next
+	switch c := &next.Spec.Containers[0]; {
+	case !k.w.machine.present[c.Image]:
+		k.w.violate("INV-38", "%s is stopped for a successor that lacks image %s", key.Name, c.Image)
+	case c.EnvFrom[0].ConfigMapRef.Name == "missing" || next.Spec.Volumes[0].PersistentVolumeClaim.ClaimName == "missing":
+		k.w.violate("INV-38", "%s is stopped for a successor that lacks its ConfigMap or claim", key.Name)
+	}
+}
+
+// stops checks that availability does not fall below the budget by the agent's doing.
+func (k *updateChecks) stops(c *container) {
+	if c.run.began < k.frozen {
+		k.w.violate("INV-21", "%s of %s is stopped although it runs the declared version", c.ID, c.key.Name)
+	}
+	d, doomed := k.doomed[c]
+	if worker := k.workerOf(c); !doomed || !k.serves(c) || k.node.restored || worker == nil || worker.rec().Suspension != nil {
+		return
+	}
+	k.stopping[c] = true
+	s := k.serviceOf(c.key.Name)
+	left := k.pods(s, k.serves)
+	for _, other := range d.ready {
+		if k.serviceOf(other.key.Name) == s && !k.stopping[other] && !fails(other.Image) && !slices.Contains(left, other.key.Name) {
+			left = append(left, other.key.Name)
+		}
+	}
+	if s.stateful && c.key.Name == "db-1" && s.fewest == 1 {
+		return // it cannot stand in for db-0
+	}
+	if floor := min(d.floor, s.delivered-s.budget()); len(left) < floor {
+		k.w.violate("INV-39", "stopping %s, as decided at %.3fs, leaves %v, and %d must serve", c.key.Name, d.at.Seconds(), left, floor)
+	}
+}
+
+func (k *updateChecks) workerOf(c *container) *worker {
+	if k.w.agent == nil {
+		return nil
+	}
+	return k.w.agent.workers[c.uid]
+}
+
+// begins runs the program of a container, and checks that a StatefulSet's pod is the only writer of its original claim.
+func (k *updateChecks) begins(c *container) {
+	w, s := k.w, k.serviceOf(c.key.Name)
+	w.failIfHopeless(c)
+	if strings.HasPrefix(c.Image, "late") {
+		w.exitAfter(c, max(s.minReady, 3*time.Second)*2/3)
+	}
+	if s != k.db {
+		return
+	}
+	if volume := c.spec.VolumeMounts[0].Name; volume != s.name {
+		w.violate("INV-31", "%s starts without its data, on claim template %s", c.key.Name, volume)
+	}
+	for _, other := range w.machine.containers {
+		if other != c && other.alive && other.key == c.key {
+			w.violate("INV-4", "%s of %s and %s of %s both write to the claim of %s", c.ID, c.uid, other.ID, other.uid, c.key.Name)
+		}
+	}
+}
+
+// ticked records the failures that the pod manager has just had the chance to store.
+func (k *updateChecks) ticked(a *agent) {
+	if sets, _ := a.manager.Delivered(); len(a.news) == 0 && len(sets) > 0 {
+		for _, worker := range a.currents() {
+			r, image := a.reports[worker.uid], programOf(&worker.wanted.Spec)
+			loops := slices.ContainsFunc(r.Waits, func(w pod.Wait) bool { return w.Reason == "CrashLoopBackOff" })
+			if !loops || r.Pod != worker.wanted || !fails(image) || k.failed[image] != nil {
+				continue
+			}
+			k.failed[image] = []string{worker.wanted.Name}
+			for _, p := range sets[0].Pods {
+				if programOf(&p.Spec) == image {
+					k.failed[image] = append(k.failed[image], p.Name)
+				}
+			}
+		}
+	}
+}
+
+// assigned checks that a failed version reaches no further pod.
+func (k *updateChecks) assigned(p *corev1.Pod) {
+	if len(p.Spec.Containers) == 0 || k.node.restored {
+		return
+	}
+	if had := k.failed[programOf(&p.Spec)]; had != nil && !slices.Contains(had, p.Name) {
+		k.w.violate("INV-32", "%s gets %s, which has failed in %v", p.Name, programOf(&p.Spec), had)
+	}
+}
+
+// shown checks that a version that never serves is not reported as rolled out.
+func (k *updateChecks) shown(list []podmanager.WorkloadView) {
+	for _, v := range list {
+		if k.serviceOf(v.Key.Name+"-") == nil {
+			continue
+		}
+		k.w.logf("%s: %s: %s", v.Key, v.Status.Reason, v.Status.Message)
+		first := k.w.agent.manager.Find(types.NamespacedName{Namespace: "default", Name: v.Key.Name + "-0"}).Desired
+		if v.Status.Reason == apps.ReasonAvailable && !k.node.restored && fails(programOf(&first.Spec)) {
+			k.w.violate("INV-32", "%s counts as available with %s", v.Key, programOf(&first.Spec))
+		}
+	}
+}
+
+// collected checks that no manifest and no revision that could be restored needs an image.
+func (k *updateChecks) collected(image string) {
+	needs := func(s *service) bool { return s.onlyBad && image == s.base.image && !k.node.restored }
+	if image == "good-cron" || image == "good-idle" || slices.ContainsFunc(k.services(), needs) {
+		k.w.violate("INV-40", "image %s is collected although it is needed", image)
+	}
+}
+
+// budgetServes checks that the old version has recovered from all faults while the last edit is still declared.
+func (k *updateChecks) budgetServes() {
+	for _, s := range k.services() {
+		floor := s.fewest - s.maxUnavailable // without a surge pod, the rollback is over by now
+		if !s.startable {
+			floor = s.fewest
+		}
+		if names := k.pods(s, k.serves); len(names) < floor && !k.node.restored {
+			k.w.violate("INV-39", "long after the last fault %v serve, and %d of %s must", names, floor, s.name)
+		}
+	}
+}
+
+func (k *updateChecks) reverted(s *service) {
+	if names := k.pods(s, k.serves); len(names) < s.fewest {
+		k.w.violate("INV-32", "%v after the revert %v serve, and %d of %s must", revertBound, names, s.fewest, s.name)
+	}
+}
+
+// allServe checks that exactly the declared pods run, at the declared version.
+func (k *updateChecks) allServe() {
+	for _, s := range k.services() {
+		alive := k.pods(s, func(c *container) bool { return c.alive })
+		updated := k.pods(s, func(c *container) bool {
+			v := s.declared
+			return k.serves(c) && c.Image == v.image && c.spec.EnvFrom[0].ConfigMapRef.Name == v.config &&
+				c.spec.VolumeMounts[0].Name == v.claim && k.workerOf(c).pod().Labels["label"] == v.label
+		})
+		if len(alive) != s.replicas || len(updated) != s.replicas {
+			k.w.violate("INV-22", "%v run and %v are updated, but %s declares %d", alive, updated, s.name, s.replicas)
+		}
+	}
+	clear(k.stopping)
+	clear(k.successors)
+}
+
+// undisturbed checks that a fault stops no container of an idle node.
+func (k *updateChecks) undisturbed(fault func()) {
+	k.frozen = k.w.now
+	fault()
+	k.w.run(k.w.now + recoveryBound)
+	k.frozen = 0
+}

@@ -1,0 +1,181 @@
+package sim
+
+import (
+	"cmp"
+	"context"
+	"maps"
+	"path/filepath"
+	"slices"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/types"
+
+	"nodelet.dev/nodelet/internal/apis/objects"
+	"nodelet.dev/nodelet/internal/node/eviction"
+	"nodelet.dev/nodelet/internal/node/volumes"
+	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/podmanager"
+	"nodelet.dev/nodelet/internal/podsync/plan"
+	"nodelet.dev/nodelet/internal/source/checkpoint"
+	"nodelet.dev/nodelet/internal/store"
+	"nodelet.dev/nodelet/runtime/convert"
+)
+
+const evictionHold = 5 * time.Minute
+
+// updateNode adds to the agent what updates depend on: the shipped object store and volume manager on real files, and
+// models of eviction and image collection.
+type updateNode struct {
+	w       *world
+	root    string
+	file    *store.Store // holds only the objects, which no fault reverts
+	held    *objects.Holder
+	objects *checkpoint.Store
+	volumes *volumes.Manager
+
+	backupPods      map[string]stored
+	backupWorkloads map[string][]byte
+	// restored says that an old state file was restored in this episode, so the agent may lack the history of revisions.
+	restored bool
+}
+
+func newUpdateNode(w *world, root string) *updateNode {
+	file, err := store.Open(filepath.Join(root, "state.db"))
+	if err != nil {
+		panic(err)
+	}
+	return &updateNode{w: w, root: root, file: file}
+}
+
+func (n *updateNode) close() {
+	if err := n.file.Close(); err != nil {
+		panic(err)
+	}
+}
+
+func (n *updateNode) agentStarts(a *agent, settings *podmanager.Settings) {
+	n.held = objects.NewHolder()
+	n.objects, n.volumes = checkpoint.Open(n.file, n.held), volumes.New(volumes.Options{Root: n.root, Objects: n.held})
+	settings.CheckObjects = func(p *corev1.Pod) error {
+		return cmp.Or(n.volumes.CheckSources(p), convert.CheckEnvSources(p, n.held))
+	}
+	n.housekeep(a)
+}
+
+func (n *updateNode) housekeep(a *agent) {
+	n.w.after(30*time.Second, func() {
+		if !a.alive() {
+			return
+		}
+		n.objects.DropUnused(a.manager.Needed)
+		if key, _, _, found := a.manager.NextRestored(n.w.stamp(), evictionHold); found {
+			a.handle(podmanager.Restore{Key: key})
+		}
+		n.housekeep(a)
+	})
+}
+
+// keep stores the objects of a set and binds its claims, as the sync loop does.
+func (n *updateNode) keep(set *objects.Set) (changed []objects.Ref) {
+	needed := n.w.agent.manager.NeededWith(*set)
+	*set, changed = n.objects.Keep(*set, true, needed)
+	set.Problems = slices.DeleteFunc(set.Problems, func(p objects.Problem) bool { return p.Field == "spec.volumeClaimTemplates" })
+	kept := n.volumes.Claims.KeepFor(needed.SupersededClaims())
+	for _, key := range append(kept, n.volumes.Claims.Bind(n.objects.Storage(), &corev1.Node{}, needed.ClaimInUse)...) {
+		changed = append(changed, objects.Ref{Kind: objects.Claim, NamespacedName: key})
+	}
+	return changed
+}
+
+// perform does the part of an operation that needs claims or ConfigMaps.
+func (u *updates) perform(k *worker, op plan.Op) error {
+	switch {
+	case u == nil || !k.alive():
+		return nil
+	case op == plan.OpCreateContainer:
+		return convert.CheckEnvSources(k.inWave, u.node.held)
+	case op == plan.OpTearDownVolumes:
+		return u.node.volumes.TearDown(context.Background(), k.uid)
+	}
+	return u.node.volumes.SetUp(context.Background(), k.inWave)
+}
+
+// collectImages removes and returns the images that neither the agent nor a running container needs.
+func (n *updateNode) collectImages() (removed []string) {
+	a, m := n.w.agent, n.w.machine
+	if a == nil || m.down {
+		return nil
+	}
+	needed := a.manager.Needed()
+	for _, image := range sortedKeys(m.present) {
+		used := slices.ContainsFunc(m.containers, func(c *container) bool { return c.alive && c.Image == image })
+		if needed.ImagesComplete() && needed.Images[image] == nil && !used && !slices.Contains(a.pulls.wanted, image) {
+			n.w.logf("image %s is collected", image)
+			delete(m.present, image)
+			removed = append(removed, image)
+		}
+	}
+	return removed
+}
+
+func (n *updateNode) loseRegistry() {
+	n.w.machine.offlineUntil = n.w.now + n.w.between(0, 3*time.Minute)
+	n.w.logf("the registry is unreachable until %v", n.w.machine.offlineUntil)
+}
+
+func (n *updateNode) evict(p *corev1.Pod, signal eviction.Signal) {
+	why := podmanager.Eviction{UID: p.UID, Signal: signal, At: n.w.stamp(), Message: string(signal), GraceSeconds: 1}
+	n.w.agent.handle(podmanager.Evict{Key: pod.KeyOf(p), Eviction: why})
+}
+
+// evictSomePod puts the node under disk pressure for a while.
+func (n *updateNode) evictSomePod() {
+	a := n.w.agent
+	if a == nil || len(a.manager.Evictable()) == 0 {
+		return
+	}
+	a.handle(podmanager.Pressured{Pressures: []eviction.Pressure{{Condition: corev1.NodeDiskPressure}}})
+	n.evict(pick(n.w, a.manager.Evictable()), "nodefs.available")
+	n.w.after(n.w.between(0, time.Minute), func() {
+		if a.alive() {
+			a.handle(podmanager.Pressured{})
+		}
+	})
+}
+
+// evictFailing evicts some pods of a bad version for exceeding their own limit.
+func (n *updateNode) evictFailing(s *service) {
+	for _, p := range n.w.agent.manager.Evictable() {
+		if n.w.updates.serviceOf(p.Name) == s && fails(programOf(&p.Spec)) && n.w.chance(0.5) {
+			n.evict(p, eviction.EmptyDirLimit)
+		}
+	}
+}
+
+func (n *updateNode) backUp() {
+	n.w.logf("the state file is backed up")
+	n.backupPods, n.backupWorkloads = maps.Clone(n.w.disk.kept), maps.Clone(n.w.disk.workloads)
+}
+
+// backupStopsPods reports whether the backup has an eviction, which the agent carries out again.
+func (n *updateNode) backupStopsPods() bool {
+	return slices.ContainsFunc(sortedKeys(n.backupPods), func(uid string) bool { return n.backupPods[uid].decode().Record.Suspension != nil })
+}
+
+// restoreBackup restarts the agent with the last backup, if there is one.
+func (n *updateNode) restoreBackup() {
+	if n.backupPods == nil {
+		return
+	}
+	w, d := n.w, n.w.disk
+	w.chaos.crashLosingState(0)
+	w.logf("an old state file is restored")
+	n.restored = true
+	d.instances, d.kept, d.workloads = maps.Clone(n.backupPods), maps.Clone(n.backupPods), maps.Clone(n.backupWorkloads)
+	w.truth.stateLost()
+	for _, uid := range sortedKeys(d.kept) {
+		w.truth.durable(types.UID(uid), d.kept[uid].decode().Record)
+	}
+	w.truth.agentDied()
+}

@@ -1,0 +1,338 @@
+package sim
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	appsv1 "k8s.io/api/apps/v1"
+	batchv1 "k8s.io/api/batch/v1"
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/api/resource"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/util/intstr"
+
+	"nodelet.dev/nodelet/internal/apis"
+	"nodelet.dev/nodelet/internal/apis/apps"
+	"nodelet.dev/nodelet/internal/apis/objects"
+	"nodelet.dev/nodelet/internal/pod"
+)
+
+// TestUpdates updates a Deployment and a StatefulSet on a small node. Each episode starts with all pods serving, mixes
+// edits with faults, waits with the last edit still declared, and then reverts or fixes it. See TestSimulator.
+func TestUpdates(t *testing.T) {
+	playHistories(t, defaultSeeds/2, "testdata/updates/*.txt", withUpdates(t))
+}
+
+func withUpdates(t *testing.T) func(*world, uint64) {
+	t.Helper()
+	return func(w *world, _ uint64) { w.updates = newUpdates(w, t.TempDir()) }
+}
+
+const (
+	episodes = 4
+	// recoveryBound covers a call that hangs, and then the longest back-off or the hold time of an eviction.
+	recoveryBound = 12 * time.Minute
+	// revertBound covers stopping and starting pods, but no long back-off.
+	revertBound = 45 * time.Second
+	// The node has room for the largest good versions of all pods, but not for a neighbor too.
+	nodeMilliCPU, baseMilliCPU, maxMilliCPU, maxReplicas = 4000, 300, 600, 4
+)
+
+// version holds the fields of a pod template that the author edits.
+type version struct {
+	image, label string
+	milliCPU     int64
+	// config and claim are declared beside the workload, unless they are named "missing".
+	config, claim string
+}
+
+// fails reports whether the program of an image never serves. A "late" one is ready, but exits before it is proven.
+func fails(image string) bool { return hopeless(image) || strings.HasPrefix(image, "late") }
+
+// service is a workload of TestUpdates.
+type service struct {
+	name                     string
+	stateful, probed, writes bool
+	maxUnavailable           int
+	minReady                 time.Duration
+
+	replicas int
+	declared version
+	// base is the version that served when the episode began, and onlyBad says that no usable one was declared since.
+	base    version
+	onlyBad bool
+	// startable says that a version was declared since whose pods can start.
+	startable bool
+	// fewest is the lowest number of replicas in this episode, and delivered the number that the agent read last.
+	fewest, delivered int
+	surgeSkipped      bool
+}
+
+// updates is the author of the manifests of TestUpdates.
+type updates struct {
+	w                *world
+	node             *updateNode
+	checks           *updateChecks
+	app, db          *service
+	neighborMilliCPU int64 // 0 for no neighbor
+	edits            int
+	gone             bool
+}
+
+func newUpdates(w *world, root string) *updates {
+	u := &updates{w: w, node: newUpdateNode(w, root)}
+	u.app, u.db, u.checks = u.newService("app"), u.newService("db"), newUpdateChecks(u)
+	u.db.stateful, u.db.writes, u.db.maxUnavailable, u.db.replicas = true, true, 1, 1+w.rng.IntN(2)
+	return u
+}
+
+func (u *updates) newService(name string) *service {
+	w := u.w
+	return &service{
+		name: name, probed: w.chance(0.6), writes: w.chance(0.3), maxUnavailable: pick(w, []int{0, 0, 1, 1, 2}),
+		minReady: pick(w, []time.Duration{0, 12 * time.Second}), replicas: 1 + w.rng.IntN(maxReplicas),
+		declared: version{image: "good-" + name, label: "first", milliCPU: baseMilliCPU, config: name, claim: name},
+	}
+}
+
+func (u *updates) services() []*service { return []*service{u.app, u.db} }
+
+// serviceOf returns the owner of a pod, or nil.
+func (u *updates) serviceOf(podName string) *service {
+	for _, s := range u.services() {
+		if strings.HasPrefix(podName, s.name+"-") {
+			return s
+		}
+	}
+	return nil
+}
+
+func (u *updates) play() {
+	w := u.w
+	defer u.node.close()
+	w.machine.present["good-cron"], w.machine.present["good-idle"] = true, true
+	w.startAgent()
+	w.run(3 * time.Minute)
+	for range episodes {
+		u.episode()
+	}
+	u.gone = true
+	w.user.tell()
+	w.run(w.now + endBound)
+	w.nothingLeft()
+}
+
+func (u *updates) episode() {
+	w := u.w
+	u.checks.allServe()
+	u.node.restored = false
+	for _, s := range u.services() {
+		s.base, s.onlyBad, s.fewest, s.startable, s.surgeSkipped = s.declared, true, s.replicas, false, false
+	}
+	if w.chance(0.5) {
+		u.node.backUp()
+	}
+	u.storm()
+	w.run(w.now + recoveryBound)
+	u.checks.budgetServes()
+	u.repair()
+	w.run(w.now + recoveryBound)
+	u.checks.allServe()
+	if w.chance(0.3) && !u.node.backupStopsPods() {
+		u.checks.undisturbed(u.node.restoreBackup)
+	}
+}
+
+// storm interleaves edits and faults.
+func (u *updates) storm() {
+	w, c := u.w, u.w.chaos
+	c.on, c.callRate, c.eventRate = true, pick(w, []float64{0, 0, 0, 0.03}), pick(w, []float64{0, 0, 0.5, 1})
+	edits := []func(*service){u.breakVersion, u.breakVersion, u.scale}
+	if w.chance(0.5) {
+		edits = append(edits, u.improve, u.improve)
+	}
+	faults := []func(){
+		c.outage, c.outage, c.reboot, c.killSomebody, c.blur, func() { c.crashLosingState(0) },
+		u.node.evictSomePod, u.node.loseRegistry, u.collectImages, u.changeNeighbor, u.changeNeighbor,
+	}
+	if w.chance(0.2) {
+		faults = append(faults, u.node.restoreBackup, u.node.backUp)
+	}
+	for range 3 + w.rng.IntN(12) {
+		if s := pick(w, []*service{u.app, u.app, u.db}); w.chance(0.45) {
+			pick(w, edits)(s)
+			u.apply(s)
+		} else {
+			pick(w, faults)()
+		}
+		w.run(w.now + w.between(0, pick(w, []time.Duration{8 * time.Second, time.Minute})))
+	}
+	c.on = false
+	w.logf("the storm is over")
+}
+
+func (u *updates) apply(s *service) {
+	u.w.logf("%s is declared: %d of %+v, maxUnavailable %d", s.name, s.replicas, s.declared, s.maxUnavailable)
+	u.w.user.tell()
+}
+
+func (u *updates) unique(prefix string) string {
+	u.edits++
+	return fmt.Sprintf("%s-%d", prefix, u.edits)
+}
+
+// vary returns the base version with harmless changes, of which some replace the pod.
+func (u *updates) vary(s *service) version {
+	w, v := u.w, s.base
+	if w.chance(0.7) {
+		v.image = u.unique(pick(w, []string{"good", "good", "slow"}))
+	}
+	if w.chance(0.2) {
+		v.label = u.unique("label")
+	}
+	if w.chance(0.3) {
+		v.milliCPU = pick(w, []int64{baseMilliCPU, maxMilliCPU})
+	}
+	if w.chance(0.3) {
+		v.config = u.unique("config")
+	}
+	if w.chance(0.2) && !s.stateful {
+		v.claim = u.unique("claim")
+	}
+	return v
+}
+
+func (u *updates) improve(s *service) { s.declared, s.onlyBad, s.startable = u.vary(s), false, true }
+
+// breakVersion declares a version that cannot start, cannot serve, or must be refused.
+func (u *updates) breakVersion(s *service) {
+	v := u.vary(s)
+	switch n := u.w.rng.IntN(9); {
+	case n == 0:
+		v.image = u.unique("bad")
+	case n == 1:
+		v.milliCPU = nodeMilliCPU // only an empty node has room
+	case n == 2:
+		v.config = "missing"
+	case n == 3:
+		v.claim = "missing" // for the StatefulSet, a renamed template
+	case n < 7 && s.probed:
+		v.image = u.unique(pick(u.w, []string{"crash", "sick"}))
+	default:
+		v.image = u.unique("late")
+	}
+	s.declared, s.startable = v, s.startable || fails(v.image)
+}
+
+func (u *updates) scale(s *service) {
+	if s.replicas = 1 + u.w.rng.IntN(maxReplicas); s.stateful {
+		s.replicas = min(s.replicas, 2)
+	}
+	s.fewest = min(s.fewest, s.replicas)
+}
+
+// changeNeighbor removes the neighbor, or adds one that takes most of the free room.
+func (u *updates) changeNeighbor() {
+	if u.neighborMilliCPU > 0 {
+		u.neighborMilliCPU = 0
+	} else {
+		u.neighborMilliCPU = max(0, nodeMilliCPU-u.checks.milliCPUBeside("neighbor")-pick(u.w, []int64{0, 100, baseMilliCPU}))
+	}
+	u.w.logf("the neighbor requests %dm", u.neighborMilliCPU)
+	u.w.user.tell()
+}
+
+func (u *updates) collectImages() {
+	for _, image := range u.node.collectImages() {
+		u.checks.collected(image)
+	}
+}
+
+// repair reverts the edits of the episode, or declares a new good version.
+func (u *updates) repair() {
+	w := u.w
+	u.collectImages()
+	u.neighborMilliCPU = 0
+	for _, s := range u.services() {
+		if w.chance(0.4) {
+			u.improve(s)
+			s.declared.image = u.unique("good")
+		} else if s.declared = s.base; s.onlyBad && !u.node.restored {
+			u.node.evictFailing(s)
+			w.after(revertBound, func() { u.checks.reverted(s) })
+		}
+		u.apply(s)
+	}
+}
+
+func fileMeta(name string) metav1.ObjectMeta {
+	return metav1.ObjectMeta{Namespace: "default", Name: name, Annotations: map[string]string{pod.SourceAnnotation: objects.FileName}}
+}
+
+func plainTemplate(image string, milliCPU int64) corev1.PodTemplateSpec {
+	requests := corev1.ResourceList{corev1.ResourceCPU: *resource.NewMilliQuantity(milliCPU, resource.DecimalSI)}
+	return corev1.PodTemplateSpec{Spec: corev1.PodSpec{TerminationGracePeriodSeconds: new(int64(5)), Containers: []corev1.Container{{
+		Name: "main", Image: image, ImagePullPolicy: corev1.PullIfNotPresent, Args: []string{"forever~3s"},
+		Resources: corev1.ResourceRequirements{Requests: requests},
+	}}}}
+}
+
+// manifests returns the workload and the objects of the declared version.
+func (s *service) manifests() (workload apps.Object, data []objects.Object) {
+	v := s.declared
+	t := plainTemplate(v.image, v.milliCPU)
+	t.Labels = map[string]string{"label": v.label}
+	c := &t.Spec.Containers[0]
+	c.EnvFrom = []corev1.EnvFromSource{{ConfigMapRef: &corev1.ConfigMapEnvSource{}}}
+	c.EnvFrom[0].ConfigMapRef.Name = v.config
+	c.VolumeMounts = []corev1.VolumeMount{{Name: v.claim, MountPath: "/data", ReadOnly: !s.writes}}
+	if s.probed {
+		c.ReadinessProbe = &corev1.Probe{PeriodSeconds: 5}
+		c.ReadinessProbe.TCPSocket = &corev1.TCPSocketAction{Port: intstr.FromInt32(80)}
+	}
+	if v.config != "missing" {
+		data = append(data, &corev1.ConfigMap{ObjectMeta: fileMeta(v.config)})
+	}
+	replicas, minReady := new(int32(s.replicas)), int32(s.minReady.Seconds())
+	if s.stateful {
+		return &appsv1.StatefulSet{ObjectMeta: fileMeta(s.name), Spec: appsv1.StatefulSetSpec{
+			Replicas: replicas, Template: t, MinReadySeconds: minReady, Selector: &metav1.LabelSelector{},
+			VolumeClaimTemplates: []corev1.PersistentVolumeClaim{{ObjectMeta: metav1.ObjectMeta{Name: v.claim}}},
+		}}, data
+	}
+	if v.claim != "missing" {
+		data = append(data, &corev1.PersistentVolumeClaim{ObjectMeta: fileMeta(v.claim)})
+	}
+	t.Spec.Volumes = []corev1.Volume{{Name: v.claim}}
+	t.Spec.Volumes[0].PersistentVolumeClaim = &corev1.PersistentVolumeClaimVolumeSource{ClaimName: v.claim}
+	rolling := &appsv1.RollingUpdateDeployment{MaxUnavailable: new(intstr.FromInt(s.maxUnavailable))}
+	return &appsv1.Deployment{ObjectMeta: fileMeta(s.name), Spec: appsv1.DeploymentSpec{
+		Replicas: replicas, Template: t, MinReadySeconds: minReady, ProgressDeadlineSeconds: new(int32(150)),
+		Strategy: appsv1.DeploymentStrategy{RollingUpdate: rolling},
+	}}, data
+}
+
+// deliver adds the manifests to a set, and returns the objects that changed.
+func (u *updates) deliver(set *objects.Set) []objects.Ref {
+	if u == nil || u.gone {
+		return nil
+	}
+	cron, idle := &batchv1.CronJob{ObjectMeta: fileMeta("cron")}, &appsv1.Deployment{ObjectMeta: fileMeta("idle")}
+	cron.Spec.Schedule, cron.Spec.JobTemplate.Spec.Template = "@yearly", plainTemplate("good-cron", 1)
+	idle.Spec.Replicas, idle.Spec.Template = new(int32(0)), plainTemplate("good-idle", 1)
+	set.Workloads = []apps.Object{apis.DefaultWorkload[apps.Object](cron), apis.DefaultWorkload[apps.Object](idle)}
+	for _, s := range u.services() {
+		workload, data := s.manifests()
+		set.Workloads, set.Objects = append(set.Workloads, apis.DefaultWorkload(workload)), append(set.Objects, data...)
+		if !s.stateful || s.declared.claim == s.name {
+			s.delivered = s.replicas
+		}
+	}
+	set.Pods = append(set.Pods, &corev1.Pod{ObjectMeta: fileMeta("resident"), Spec: plainTemplate("good-resident", 1).Spec})
+	if u.neighborMilliCPU > 0 {
+		set.Pods = append(set.Pods, &corev1.Pod{ObjectMeta: fileMeta("neighbor"), Spec: plainTemplate("good-neighbor", u.neighborMilliCPU).Spec})
+	}
+	return u.node.keep(set)
+}
