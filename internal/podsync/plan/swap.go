@@ -79,7 +79,8 @@ const unprobedProof = 3 * time.Second
 // runsWell is launchedWell, except that a container which crashes at startup does not count in the meantime.
 func (b *builder) runsWell(c *corev1.Container) bool {
 	inst, _ := b.Observed.LatestIn(b.active.ID, c.Name)
-	if inst.State == pod.StateRunning && c.ReadinessProbe == nil && !inst.StartedAt.After(b.Now.Wall) {
+	// A start far in the future predates a step of the clock. One slightly ahead has only just happened.
+	if inst.State == pod.StateRunning && c.ReadinessProbe == nil && inst.StartedAt.Sub(b.Now.Wall) < unprobedProof {
 		if at := pod.Back(inst.StartedAt, b.Now).Add(unprobedProof); !at.Reached(b.Now) {
 			b.wake(at)
 			return false
