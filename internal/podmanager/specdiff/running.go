@@ -95,21 +95,30 @@ func (r Running) containerLeftover(next *corev1.Pod, c *corev1.Container) string
 	if old == nil {
 		return ""
 	}
+	inst, _ := r.Observed.Latest(c.Name)
 	if r.swaps(next, c) {
 		if _, shared := pod.EmptyDirsToReset(next, c); len(shared) > 0 {
 			return fmt.Sprintf("container %s can write emptyDir %s, which another container uses", c.Name, shared[0])
 		}
+		if prepared, found := r.Observed.Successor(inst); found && prepared.Matches(next, c) { // by an earlier edit
+			return r.valuesLeftover(next, prepared)
+		}
 		return ""
 	}
-	inst, _ := r.Observed.Latest(c.Name)
 	initial := pod.KindOf(&next.Spec, c.Name) == pod.KindInit
 	switch {
 	case (initial || !inst.TracksStartValues()) && !slices.Equal(pod.StartValues(r.Pod, old), pod.StartValues(next, c)):
 		return fmt.Sprintf("container %s reads a changed label or resource when it starts", c.Name)
 	case initial && pod.ProvesLimits(next) && pod.ResourcesOf(&c.Resources).Shrinks(pod.ResourcesOf(&old.Resources)):
 		return fmt.Sprintf("container %s must run with its lower memory limit", c.Name)
-	case inst.Uses != "" && !slices.Contains(pod.RestartsOnChange(next), c.Name) && !pod.SameHash(inst.Uses, r.Uses(next, c.Name)):
-		return fmt.Sprintf("container %s has outdated values of a ConfigMap or Secret", c.Name)
 	}
-	return ""
+	return r.valuesLeftover(next, inst)
+}
+
+// valuesLeftover compares an instance that outlives the update with today's ConfigMaps and Secrets.
+func (r Running) valuesLeftover(next *corev1.Pod, inst pod.Container) string {
+	if inst.Uses == "" || slices.Contains(pod.RestartsOnChange(next), inst.Name) || pod.SameHash(inst.Uses, r.Uses(next, inst.Name)) {
+		return ""
+	}
+	return fmt.Sprintf("container %s has outdated values of a ConfigMap or Secret", inst.Name)
 }
