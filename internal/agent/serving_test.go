@@ -1,0 +1,96 @@
+package agent
+
+import (
+	"os"
+	"path/filepath"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+	corev1 "k8s.io/api/core/v1"
+	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
+
+	"nodelet.dev/nodelet/internal/apis/apps"
+	"nodelet.dev/nodelet/runtime/fakecri"
+)
+
+func TestSurgePodKeepsGroupOfSharedClaim(t *testing.T) {
+	withRollouts(t, 1, func(r *rolloutRig) {
+		page := writeBelowClaims(r.stage, "data/index.html")
+		requireGroup := func(want uint32) {
+			r.Helper()
+			for _, path := range []string{page, filepath.Dir(page)} {
+				info, err := os.Stat(path)
+				require.NoError(r, err)
+				require.Equal(r, want, info.Sys().(*syscall.Stat_t).Gid, path)
+			}
+		}
+		r.mountClaim("data")
+		r.main().VolumeMounts[0].ReadOnly = true
+		r.web.Spec.Template.Spec.SecurityContext = &corev1.PodSecurityContext{FSGroup: new(int64(1000))}
+		r.apply()
+		r.web.Spec.Template.Spec.SecurityContext = &corev1.PodSecurityContext{FSGroup: new(int64(2000))}
+		require.Empty(r, r.image("bad"))
+		requireGroup(1000)
+		surge := r.calls("CreateContainer", "web-surge")[0].Request.(*runtimeapi.CreateContainerRequest).GetConfig()
+		require.ElementsMatch(r, []int64{1000, 2000}, surge.GetLinux().GetSecurityContext().GetSupplementalGroups())
+		r.image("2")
+		r.expect(apps.ReasonAvailable, "web-0=2")
+		requireGroup(2000)
+	})
+}
+
+func TestScaleDownKeepsServingPod(t *testing.T) {
+	withRollouts(t, 4, func(r *rolloutRig) {
+		healthy := &corev1.ExecAction{Command: []string{"sh", "-c", "test ! -f /sick"}}
+		r.main().ReadinessProbe = &corev1.Probe{PeriodSeconds: 1, ProbeHandler: corev1.ProbeHandler{Exec: healthy}}
+		r.apply()
+		r.touch("web-0", "main", "/sick")
+		r.after(10 * time.Second)
+		require.Equal(r, "-web-0", r.image("bad"), "the unready pod is updated first")
+		r.web.Spec.Replicas = new(int32(1))
+		r.apply()
+		r.expect(apps.ReasonUpdating, "web-1=1")
+		require.Equal(r, "+web-0=1 -web-1", r.image("1"))
+	})
+}
+
+// After a power failure, the runtime may have forgotten a container whose swap waits for its image.
+func TestLostContainerRestartsWithOldImage(t *testing.T) {
+	withRollouts(t, 1, func(r *rolloutRig) {
+		r.budget(1)
+		r.apply()
+		r.cri.SetImage(fakecri.Image{Ref: "app:2", PullError: status.Error(codes.Unavailable, "no route")})
+		require.Empty(r, r.image("2"))
+		id := r.containerID("web-0", "main")
+		r.stop()
+		r.cri.Reboot()
+		require.NoError(r, r.cri.Resume())
+		_, err := r.cri.RemoveContainer(r.Context(), &runtimeapi.RemoveContainerRequest{ContainerId: id})
+		require.NoError(r, err)
+		r.start()
+		require.Equal(r, "-web-0 +web-0=1", r.apply())
+	})
+}
+
+// A pod whose swap waits for its image still has the proven version, even while that is down.
+func TestUpdateWaitsForPodThatRestartsWithOldImage(t *testing.T) {
+	withRollouts(t, 1, func(r *rolloutRig) {
+		r.budget(1)
+		r.apply()
+		r.cri.SetImage(fakecri.Image{Ref: "app:2", PullError: status.Error(codes.Unavailable, "no route")})
+		r.image("2")
+		uid := r.uid("web-0")
+		heal := r.cri.Inject(fakecri.Fault{RPC: "RunPodSandbox", Times: -1, Err: status.Error(codes.Unknown, "no network")})
+		r.reboot()
+		r.setValue("x")
+		r.apply()
+		heal()
+		r.after(5 * time.Minute)
+		require.Equal(r, uid, r.uid("web-0"))
+		require.Equal(r, "main=app:1", r.images("web-0"))
+	})
+}
