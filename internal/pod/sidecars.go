@@ -17,6 +17,8 @@ type Injection struct {
 	// ReadySince is since when the pod has been ready with that revision, zero while it
 	// is not.
 	ReadySince Timestamp `json:"readySince,omitzero"`
+	// ReadyRestarts is the pod's restart count at ReadySince. A quick restart may never show in the Ready condition.
+	ReadyRestarts int32 `json:"readyRestarts,omitempty"`
 	// Good is the last revision that the pod was ready with, and Refused one that was
 	// taken back from it. Failed says that the newest one did not become ready in time.
 	Good    string `json:"good,omitempty"`
@@ -78,6 +80,8 @@ type Slots struct {
 	// Former is an earlier version whose container may run on in the working slot until the
 	// image of the newest one is there. It may take over meanwhile.
 	Former int64 `json:"former,omitempty"`
+	// ReadyRestarts is the restart count of the working slot when SlotReady began.
+	ReadyRestarts int32 `json:"readyRestarts,omitempty"`
 }
 
 // Slot is one of them.

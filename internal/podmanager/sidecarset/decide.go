@@ -250,8 +250,8 @@ func (d *decider) prove(h *hotStep) (changed bool) {
 	has := &h.has
 	ready := h.member.UpToDate && h.member.Ready && d.settled(h.member, *has) && !underWay(*has)
 	switch {
-	case ready && has.ReadySince.IsZero():
-		has.ReadySince, changed = d.Now, true
+	case ready && (has.ReadySince.IsZero() || has.ReadyRestarts != h.member.Restarts):
+		has.ReadySince, has.ReadyRestarts, changed = d.Now, h.member.Restarts, true
 	case !ready && !has.ReadySince.IsZero():
 		has.ReadySince, changed = pod.Timestamp{}, true
 	}

@@ -124,13 +124,15 @@ func (h *hotStep) advance(base string, s *pod.Slots) {
 	case pod.SlotStarting, pod.SlotFailed:
 		followFormer(s, seen)
 		if works {
-			s.Phase, s.Since, s.Taken = pod.SlotReady, h.now, s.Slot[s.Working].Version
+			s.Phase, s.Since, s.Taken, s.ReadyRestarts = pod.SlotReady, h.now, s.Slot[s.Working].Version, seen.Restarts
 			return
 		}
 		h.fail(base, s, seen)
 	case pod.SlotReady:
 		if !works {
 			s.Phase, s.Since = pod.SlotStarting, h.now
+		} else if seen.Restarts != s.ReadyRestarts {
+			s.Since, s.ReadyRestarts = h.now, seen.Restarts
 		}
 	case pod.SlotResetting:
 		if other.Settled {
