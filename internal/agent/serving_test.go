@@ -60,19 +60,21 @@ func TestScaleDownKeepsServingPod(t *testing.T) {
 
 // After a power failure, the runtime may have forgotten a container whose swap waits for its image.
 func TestLostContainerRestartsWithOldImage(t *testing.T) {
-	withRollouts(t, 1, func(r *rolloutRig) {
-		r.budget(1)
+	withRollouts(t, 0, func(r *rolloutRig) {
+		r.neighbor("bare", "1m").Image = "app:1"
 		r.apply()
 		r.cri.SetImage(fakecri.Image{Ref: "app:2", PullError: status.Error(codes.Unavailable, "no route")})
-		require.Empty(r, r.image("2"))
-		id := r.containerID("web-0", "main")
+		r.set.Pods = nil
+		r.neighbor("bare", "1m").Image = "app:2"
+		require.Empty(r, r.apply())
+		id := r.containerID("bare", "main")
 		r.stop()
 		r.cri.Reboot()
 		require.NoError(r, r.cri.Resume())
 		_, err := r.cri.RemoveContainer(r.Context(), &runtimeapi.RemoveContainerRequest{ContainerId: id})
 		require.NoError(r, err)
 		r.start()
-		require.Equal(r, "-web-0 +web-0=1", r.apply())
+		require.Equal(r, "-bare +bare=1", r.apply())
 	})
 }
 

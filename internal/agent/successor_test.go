@@ -4,6 +4,7 @@ import (
 	"context"
 	"os"
 	"path/filepath"
+	"slices"
 	"testing"
 	"time"
 
@@ -14,6 +15,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/resource"
 
+	"nodelet.dev/nodelet/internal/apis/agentapi"
 	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/apis/kruise"
 	"nodelet.dev/nodelet/internal/apis/objects"
@@ -82,6 +84,19 @@ func TestUpdateWaitsUntilSuccessorCanStart(t *testing.T) {
 			r.mountClaim("data")
 			r.set.Objects = nil
 			return func() { r.mountClaim("data") }
+		}},
+		"host path": {"FailedMount", func(r *rolloutRig) func() {
+			disk := &corev1.HostPathVolumeSource{Path: filepath.Join(r.TempDir(), "disk"), Type: new(corev1.HostPathDirectory)}
+			r.mountClaim("data")
+			r.web.Spec.Template.Spec.Volumes[0].VolumeSource = corev1.VolumeSource{HostPath: disk}
+			return func() { require.NoError(r, os.Mkdir(disk.Path, 0o700)) }
+		}},
+		"local volume": {"FailedMount", func(r *rolloutRig) func() {
+			disk := &corev1.PersistentVolume{ObjectMeta: metaOf("disk")}
+			disk.Namespace, disk.Spec.Local = "", &corev1.LocalVolumeSource{Path: filepath.Join(r.TempDir(), "disk")}
+			r.mountClaim("data")
+			r.set.Objects = []objects.Object{disk, &corev1.PersistentVolumeClaim{ObjectMeta: metaOf("data")}}
+			return func() { require.NoError(r, os.Mkdir(disk.Spec.Local.Path, 0o700)) }
 		}},
 		"image":         {"ErrImagePull", func(r *rolloutRig) func() { return unreachable(r, false) }},
 		"policy Always": {"ErrImagePull", func(r *rolloutRig) func() { r.main().ImagePullPolicy = corev1.PullAlways; return unreachable(r, true) }},
@@ -354,4 +369,57 @@ func TestCrashingSidecarFailsBeforeItsDeadline(t *testing.T) {
 		require.Equal(s, "log=log:1 main=app:1", s.images("b"))
 		require.Equal(s, "log=log:1 main=app:1", s.images("c"))
 	})
+}
+
+func TestSidecarWaitsUntilSuccessorCanStart(t *testing.T) {
+	for why, next := range map[string]string{
+		"no route": `image: "log:late"`,
+		"Secret":   `image: "log:2", envFrom: [{secretRef: {name: late}}]`,
+	} {
+		t.Run(why, func(t *testing.T) {
+			withRollouts(t, 1, func(r *rolloutRig) {
+				r.budget(1)
+				r.web.Spec.Template.Labels = map[string]string{"app": "web"}
+				r.cri.SetImage(fakecri.Image{Ref: "log:late", PullError: status.Error(codes.Unavailable, "no route")})
+				for _, fields := range []string{`image: "log:1"`, next} {
+					spec := "selector: {matchLabels: {app: web}}\ncontainers: [{name: log, " + fields + "}]"
+					r.set.SidecarSets = []*kruise.SidecarSet{r.setOf("logs", spec, "nodelet.dev/update-scope: Container")}
+					r.apply()
+				}
+				r.reboot()
+				require.Equal(r, "log=log:1 main=app:1", r.images("web-0"))
+				require.Contains(r, r.stage.set("logs").Pods[0].Error, why)
+				r.after(10 * time.Minute)
+				rollouts, err := r.a.Rollouts(r.Context(), false)
+				require.NoError(r, err)
+				require.True(r, slices.ContainsFunc(rollouts.Items, func(o agentapi.Rollout) bool { return o.Phase == agentapi.RolloutFailed }))
+
+				r.cri.SetImage(fakecri.Image{Ref: "log:late", Present: true})
+				r.config("late", "x")
+				r.apply()
+				require.Equal(r, "1/1/1/1", counts(r.stage.set("logs").Status))
+			})
+		})
+	}
+}
+
+func TestDeletedPodReturnsAtOldVersionWhileUpdateWaits(t *testing.T) {
+	for _, strategy := range []appsv1.DeploymentStrategyType{"RollingUpdate", "Recreate"} {
+		t.Run(string(strategy), func(t *testing.T) {
+			withRollouts(t, 1, func(r *rolloutRig) {
+				r.budget(1)
+				r.web.Spec.Strategy.Type = strategy
+				r.apply()
+				r.cri.SetImage(fakecri.Image{Ref: "app:2", PullError: status.Error(codes.Unavailable, "no route")})
+				r.image("2")
+				r.handle(podmanager.DeletePod{Key: pod.KeyOf(r.shown("web-0"))})
+				require.Equal(r, "-web-0 +web-0=1", r.apply())
+				r.web.Spec.Replicas = new(int32(2))
+				require.Equal(r, "+web-1=1", r.apply())
+				r.cri.SetImage(fakecri.Image{Ref: "app:2", Present: true})
+				r.apply()
+				r.expect(apps.ReasonAvailable, "web-0=2", "web-1=2")
+			})
+		})
+	}
 }

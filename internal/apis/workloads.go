@@ -206,7 +206,7 @@ func workloadTable() map[string]rules {
 		"CronJob":         workloadRules(),
 		"PodTemplateSpec": honours("metadata", "spec"),
 		"DeploymentSpec": merge(honours("selector", "template", "strategy", "minReadySeconds"), history,
-			differs("a stuck rollout grows the old revision", "replicas"),
+			differs("a stuck rollout grows or keeps the old pods", "replicas"),
 			differs("starts its pods even if created paused", "paused"),
 			differs("rolls back if the surge was skipped", "progressDeadlineSeconds")),
 		"DeploymentStrategy": honours("type", "rollingUpdate"),

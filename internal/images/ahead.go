@@ -41,13 +41,9 @@ func (m *Manager) ahead() []string {
 	return out
 }
 
-// mayPullAhead reports whether the pods have what they want: they are known, and no pull of
-// theirs waits. What running pods are brought to does not wait for a source that is
-// silent: it may be so for days.
-func (m *Manager) mayPullAhead(image string) bool {
-	sources := m.pods.Sources()
-	_, updates := (*m.updates.Load())[image]
-	return (sources.Complete() || updates && sources.Listed) && m.runtime.PullsWaiting() == 0
+// mayPullAhead reports whether all pods are known, and none of their pulls is queued.
+func (m *Manager) mayPullAhead() bool {
+	return m.pods.Sources().Complete() && m.runtime.PullsWaiting() == 0
 }
 
 // pullAhead pulls one image. The pull for a pod's update is queued and reported like the pod's own.
@@ -74,7 +70,7 @@ func (m *Manager) pullAhead(ctx context.Context, image string, fresh bool) (pull
 		eventType, reason := eventOf(kind)
 		m.Events.Node(eventType, reason, message)
 	})()
-	found, err := m.runtime.PullAhead(ctx, image, auths, fresh && !need.Local)
+	found, err := m.runtime.PullAhead(ctx, image, auths, fresh)
 	return err == nil && !found.Present, err
 }
 
@@ -90,7 +86,7 @@ func (m *Manager) RetryUpdates(appeared func(image string, need pod.ImageNeed) b
 // PullAhead makes the images those that are pulled before pods are brought to them.
 func (m *Manager) PullAhead(images map[string]pod.ImageNeed) {
 	same := func(a, b pod.ImageNeed) bool {
-		return a.Never == b.Never && a.Local == b.Local && a.Always == b.Always && slices.Equal(a.Secrets, b.Secrets) &&
+		return a.Never == b.Never && a.Always == b.Always && slices.Equal(a.Secrets, b.Secrets) &&
 			(!a.Always || m.fallsBack(a.Pod) == m.fallsBack(b.Pod))
 	}
 	if !maps.EqualFunc(images, *m.updates.Load(), same) {

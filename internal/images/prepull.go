@@ -34,7 +34,7 @@ type prepullOptions struct {
 	// Concurrent reports whether a pod's update waits for an image. Such pulls run side by side, the others one at a time.
 	Concurrent func(image string) bool
 	// MayPull reports whether any other image can be pulled now without delaying a pod's pull.
-	MayPull func(image string) bool
+	MayPull func() bool
 	// Pull ensures that an image is present, and reports whether it pulled. fresh is true until the first success
 	// since the agent started or the image was listed; after that, only a missing image is pulled.
 	Pull func(ctx context.Context, image string, fresh bool) (pulled bool, err error)
@@ -149,7 +149,7 @@ func (p *prepuller) next(now time.Time) (*prepullEntry, time.Duration) {
 		case p.o.Concurrent(e.image):
 			return e, 0
 		case p.serial:
-		case !p.o.MayPull(e.image):
+		case !p.o.MayPull():
 			wait = min(wait, prepullYield)
 		case first == nil || e.due.Before(first.due):
 			first = e

@@ -22,7 +22,7 @@ type registry struct {
 	mu      sync.Mutex // guards the rest
 	list    []string
 	busy    bool   // pods wait
-	later   string // may not be pulled yet
+	update  string // an update waits for it
 	missing map[string]error
 	here    map[string]bool
 	took    time.Duration
@@ -83,8 +83,8 @@ func inBubble(t *testing.T, r *registry, test func(p *prepuller, change func(...
 		p = newPrepuller(prepullOptions{
 			Images:     func() (list []string) { r.do(func() { list = r.list }); return list },
 			Changed:    changed,
-			MayPull:    func(image string) (may bool) { r.do(func() { may = !r.busy && image != r.later }); return may },
-			Concurrent: func(string) bool { return false },
+			MayPull:    func() (may bool) { r.do(func() { may = !r.busy }); return may },
+			Concurrent: func(image string) bool { return image == r.update },
 			Pull:       r.pull,
 			Done:       func(image string) { r.do(func() { r.note("done %s", image) }) },
 			Missed:     func(image string, err error) { r.do(func() { r.note("missed %s: %v", image, err) }) },
@@ -168,11 +168,11 @@ func TestPullerStandsBack(t *testing.T) {
 
 // TestPullerPassesOver: an image that may not be pulled yet holds up no other.
 func TestPullerPassesOver(t *testing.T) {
-	r := &registry{list: []string{"a", "b"}, later: "a"}
+	r := &registry{list: []string{"a", "b"}, busy: true, update: "b"}
 	inBubble(t, r, func(_ *prepuller, _ func(...string)) {
 		time.Sleep(time.Hour)
 		require.Equal(t, []string{"0s b true", "0s done b"}, r.told()[:2])
-		r.do(func() { r.later = "" })
+		r.do(func() { r.busy = false })
 		time.Sleep(time.Second)
 		require.Contains(t, r.told()[0], "a true")
 	})

@@ -7,8 +7,7 @@ type ImageNeed struct {
 	Secrets []ObjectKey // image pull secrets
 	Never   bool        // every use has the pull policy Never
 	Always  bool        // some use has the pull policy Always
-	Local   bool        // a local copy satisfies the pre-pull
-	// Pod is the version that needs the image, or nil for a SidecarSet. Its pull fallback applies to Always.
+	// Pod is a pod that needs the image. It gets the events of the pull, and its pull fallback applies to Always.
 	Pod *corev1.Pod
 }
 
@@ -26,7 +25,7 @@ func NeededImages(p *corev1.Pod) map[string]ImageNeed {
 		before, there := out[image]
 		out[image] = ImageNeed{
 			Secrets: PullSecrets(p), Never: policy == corev1.PullNever && (before.Never || !there),
-			Always: policy == corev1.PullAlways || before.Always, Local: true, Pod: p,
+			Always: policy == corev1.PullAlways || before.Always, Pod: p,
 		}
 	}
 	for _, list := range [][]corev1.Container{p.Spec.InitContainers, p.Spec.Containers} {

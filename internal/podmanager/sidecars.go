@@ -42,8 +42,9 @@ type sidecars struct {
 
 	slots   slotVersions
 	blocked map[blockedKey]blocked
-	next    pod.Timestamp // deadline for the next rollout step
-	shown   bool          // the last ShowSidecarSets was not empty
+	barred  map[string]pod.Timestamp // by newest revision: since when some pod cannot get it
+	next    pod.Timestamp            // deadline for the next rollout step
+	shown   bool                     // the last ShowSidecarSets was not empty
 }
 
 // slotVersions issues unique numbers for hot-upgrade slots. Each number is stored before it is used.
@@ -60,7 +61,7 @@ func (v *slotVersions) next(now pod.Timestamp) int64 {
 func newSidecars(n *node, from *sources, pods *podTable) *sidecars {
 	return &sidecars{
 		histories: map[string]sidecarset.History{}, library: sidecarset.Library{}, saved: map[string][]byte{},
-		blocked: map[blockedKey]blocked{}, node: n, sources: from, pods: pods,
+		blocked: map[blockedKey]blocked{}, barred: map[string]pod.Timestamp{}, node: n, sources: from, pods: pods,
 	}
 }
 
@@ -162,6 +163,16 @@ func (s *sidecars) trimRevisions() {
 		}
 	}
 	s.library, s.dirty = sidecarset.LibraryOf(s.histories), true
+	maps.DeleteFunc(s.barred, func(revision string, _ pod.Timestamp) bool {
+		set := s.library[revision]
+		return set == nil || s.newest(set.Name) != revision
+	})
+}
+
+// newest returns the name of a set's newest revision.
+func (s *sidecars) newest(set string) string {
+	latest, _ := s.histories[set].Latest()
+	return latest.Name
 }
 
 // save returns the unsaved changes, or nil. A pod must never use a revision that a restarted agent would not find.

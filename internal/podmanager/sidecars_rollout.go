@@ -51,8 +51,13 @@ func (s *sidecars) step(name string, images map[string]pod.ImageNeed, now pod.Ti
 	if h := s.histories[name]; h[len(h)-1].Fallback != decision.Fallback {
 		h[len(h)-1].Fallback, s.dirty = decision.Fallback, true
 	}
+	if !slices.ContainsFunc(in.Members, func(m sidecarset.Member) bool { return m.Barred != "" }) {
+		delete(s.barred, s.newest(name))
+	} else if in.BarredSince.IsZero() {
+		s.barred[s.newest(name)] = now
+	}
 	if decision.Status.UpdatedPods < decision.Status.MatchedPods {
-		s.needImages(images, set, in.Members)
+		s.needImages(images, set)
 	}
 	decision.Status.ObservedGeneration = set.Generation
 	return decision, &SidecarSetView{Set: set, Status: decision.Status, Pods: decision.Rows, Revisions: slices.Clone(s.histories[name])}
@@ -70,8 +75,8 @@ func (s *sidecars) show(views []SidecarSetView) []Effect {
 func (s *sidecars) rolloutInput(name string, set *kruise.SidecarSet, now pod.Timestamp) sidecarset.Input {
 	in := sidecarset.Input{
 		Name: name, History: s.histories[name], Gone: set == nil, Library: s.library, Namespaces: s.node.Namespaces,
-		Version: s.slots.next(now), Now: now,
-		// Wait for pulls in progress. A failed pull does not hold the rollout, so that the pods report it.
+		Version: s.slots.next(now), Now: now, BarredSince: s.barred[s.newest(name)],
+		// Wait for pulls in progress. A failed pull holds only the pods that need the image.
 		Held: set != nil && slices.ContainsFunc(sidecarset.Images(set), func(image string) bool {
 			state := s.node.images[image]
 			return !state.Present && state.Failure == ""
@@ -85,10 +90,39 @@ func (s *sidecars) rolloutInput(name string, set *kruise.SidecarSet, now pod.Tim
 		if member.Has == nil && set != nil && sidecarset.Yields(set, s.inForce, c.desired, in.Namespaces) {
 			continue
 		}
+		if member.Barred == "" && set != nil {
+			member.Barred = s.cannotStart(name, c, now)
+		}
 		in.ProofTime = max(in.ProofTime, proof.Time(c.startLatency()))
 		in.Members = append(in.Members, member)
 	}
 	return in
+}
+
+// cannotStart returns why the newest revision of a set cannot replace the working sidecars of a pod, or "" (INV-38).
+func (s *sidecars) cannotStart(name string, c *instance, now pod.Timestamp) string {
+	latest, _ := s.histories[name].Latest()
+	has := c.sidecars[name]
+	if has.Good != has.Revision || has.Revision == latest.Name || s.library[has.Revision] == nil || len(has.ImmutableChanges) > 0 {
+		return ""
+	}
+	next := &corev1.Pod{ObjectMeta: c.pod.ObjectMeta}
+	next.Spec.Containers = sidecarset.ColdSwaps(s.library[has.Revision], latest.Set)
+	next.Spec.Volumes = slices.DeleteFunc(slices.Clone(latest.Set.Spec.Volumes), func(v corev1.Volume) bool {
+		return slices.ContainsFunc(c.pod.Spec.Volumes, func(own corev1.Volume) bool { return own.Name == v.Name })
+	})
+	for swapped := range pod.Containers(&next.Spec) {
+		if failure := s.node.images[swapped.Image].Failure; failure != "" {
+			return swapped.Name + ": ErrImagePull: " + failure
+		}
+	}
+	if len(next.Spec.Containers) > 0 && s.node.CheckObjects != nil {
+		if err := s.node.CheckObjects(next); err != nil {
+			s.next = pod.Earliest(s.next, now.Add(rolloutRetry))
+			return err.Error()
+		}
+	}
+	return ""
 }
 
 // member describes an instance to the rollout of a set.
@@ -176,8 +210,7 @@ type blocked struct {
 // blockReason returns why the last move of a pod failed, or "" if it is worth trying.
 func (s *sidecars) blockReason(name string, c *instance, now pod.Timestamp) string {
 	b := s.blocked[blockedKey{name, c.pod.UID}]
-	latest, _ := s.histories[name].Latest()
-	if b.retry || b.desired != c.desired || b.revision != latest.Name {
+	if b.retry || b.desired != c.desired || b.revision != s.newest(name) {
 		return ""
 	}
 	if b.next != nil {
@@ -191,8 +224,7 @@ func (s *sidecars) blockReason(name string, c *instance, now pod.Timestamp) stri
 
 // block records a failed move and reports it once. replan means that the rollout may now choose another pod.
 func (s *sidecars) block(name string, c *instance, err error, now pod.Timestamp) (out []Effect, replan bool) {
-	latest, _ := s.histories[name].Latest()
-	b := blocked{desired: c.desired, revision: latest.Name, why: err.Error()}
+	b := blocked{desired: c.desired, revision: s.newest(name), why: err.Error()}
 	if full, ok := errors.AsType[noRoom](err); ok {
 		b.next = full.next
 		s.next = pod.Earliest(s.next, now.Add(rolloutRetry))
@@ -220,17 +252,17 @@ func (s *sidecars) forget(uid types.UID) {
 	maps.DeleteFunc(s.blocked, func(k blockedKey, _ blocked) bool { return k.uid == uid })
 }
 
-// needImages adds the images of a set, with the pull secrets of its pods.
-func (s *sidecars) needImages(images map[string]pod.ImageNeed, set *kruise.SidecarSet, members []sidecarset.Member) {
-	var secrets []pod.ObjectKey
-	for i := range members {
-		if p := members[i].Pod; sidecarset.Matches(set, p, s.node.Namespaces) {
-			with := corev1.Pod{ObjectMeta: p.ObjectMeta}
-			with.Spec.ImagePullSecrets = slices.Concat(p.Spec.ImagePullSecrets, set.Spec.ImagePullSecrets)
-			secrets = append(secrets, pod.PullSecrets(&with)...)
+// needImages adds the images of a set, as each of its pods would pull them.
+func (s *sidecars) needImages(images map[string]pod.ImageNeed, set *kruise.SidecarSet) {
+	for _, c := range s.pods.live() {
+		if !sidecarset.Matches(set, c.desired, s.node.Namespaces) {
+			continue
 		}
-	}
-	for _, image := range sidecarset.Images(set) {
-		addNeed(images, image, pod.ImageNeed{Secrets: secrets})
+		p := &corev1.Pod{ObjectMeta: c.pod.ObjectMeta, Spec: *sidecarset.AsPodSpec(set)}
+		p.Spec.ImagePullSecrets = slices.Concat(c.desired.Spec.ImagePullSecrets, set.Spec.ImagePullSecrets)
+		needed := pod.NeededImages(p)
+		for _, image := range sidecarset.Images(set) {
+			addNeed(images, image, needed[image])
+		}
 	}
 }

@@ -151,13 +151,13 @@ func (s *successors) worthKeeping(e *entry) bool {
 	if c.ended() || pod.Stopped(c.desired) || pod.Stopped(e.desired) {
 		return false
 	}
-	// Until it has started its revision, a pod restarts with the containers that it had before.
-	if owner, owned := apps.OwnerOf(c.desired); owned && c.readySince.at.IsZero() && c.settled(c.desired) {
-		if slices.Contains(s.workloads.states[owner].Rollout.Unproven, workload.RevisionOf(c.desired)) {
-			return false
-		}
+	owner, owned := apps.OwnerOf(c.desired)
+	if owned && !slices.Contains(s.workloads.states[owner].Rollout.Unproven, workload.RevisionOf(c.desired)) {
+		return true
 	}
-	return c.hasRun()
+	// Until it has started its revision, a pod restarts with the containers that it had before.
+	failing := owned && c.readySince.at.IsZero() && c.settled(c.desired)
+	return !failing && c.hasRun()
 }
 
 // checkRoom rejects a successor that does not fit beside the other pods.

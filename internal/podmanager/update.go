@@ -184,6 +184,6 @@ func addNeed(images map[string]pod.ImageNeed, image string, need pod.ImageNeed) 
 	slices.SortFunc(secrets, pod.ObjectKey.Compare)
 	images[image] = pod.ImageNeed{
 		Secrets: slices.Compact(secrets), Always: need.Always || before.Always, Pod: cmp.Or(before.Pod, need.Pod),
-		Never: need.Never && (before.Never || !there), Local: need.Local && (before.Local || !there),
+		Never: need.Never && (before.Never || !there),
 	}
 }

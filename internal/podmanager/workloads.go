@@ -240,6 +240,7 @@ func workloadMembers(pods *podTable, suspended *suspensions, uses pod.UsesFunc) 
 func (e *entry) member(p *corev1.Pod, suspended *pod.SuspendRequest, uses pod.UsesFunc) workload.Member {
 	out := workload.Member{Pod: p, Leaving: e.desired == nil, Stopped: suspended != nil && suspended.Reason != ReasonEvicted}
 	c := e.active
+	out.Admitted = c != nil && !c.deleting
 	if c == nil || c.report.Status == nil {
 		return out
 	}

@@ -208,8 +208,7 @@ func TestRealColdUpgrade(t *testing.T) {
 			for _, p := range n.sidecarSet("logging").Pods {
 				states[p.State] = p.Error
 			}
-			_, waits := states["Old"]
-			return waits && strings.Contains(states["Updating"], "log: ImagePullBackOff: ")
+			return len(states) == 1 && strings.Contains(states["Old"], "log: ErrImagePull: ")
 		})
 		for name, old := range before {
 			now := n.awaitReady(name)

@@ -27,6 +27,8 @@ type Input struct {
 	Namespaces Namespaces
 	// Held says that nothing new is to be begun yet: images are still being pulled.
 	Held bool
+	// BarredSince is since when some member has been barred from the newest revision, or zero.
+	BarredSince pod.Timestamp
 	// ProofTime is how long the first pod of a new revision must stay ready if a sidecar has no readiness probe.
 	ProofTime time.Duration
 	// Version is the number that slots get that take over: one that none had before.

@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	corev1 "k8s.io/api/core/v1"
+	apiequality "k8s.io/apimachinery/pkg/api/equality"
 
 	"nodelet.dev/nodelet/internal/apis/kruise"
 )
@@ -31,6 +32,17 @@ func AsPodSpec(s *kruise.SidecarSet) *corev1.PodSpec {
 		out.Containers = append(out.Containers, c.Container)
 		if c.UpgradeStrategy.UpgradeType == kruise.HotUpgrade {
 			out.Containers = append(out.Containers, corev1.Container{Image: c.UpgradeStrategy.HotUpgradeEmptyImage})
+		}
+	}
+	return out
+}
+
+// ColdSwaps returns the new definitions of the containers that must stop for an update from one revision to another.
+func ColdSwaps(from, to *kruise.SidecarSet) (out []corev1.Container) {
+	for _, name := range upgradable(to) {
+		c := kruise.FindContainer(to, name)
+		if c.UpgradeStrategy.UpgradeType != kruise.HotUpgrade && !apiequality.Semantic.DeepEqual(kruise.FindContainer(from, name), c) {
+			out = append(out, c.Container)
 		}
 	}
 	return out

@@ -50,11 +50,20 @@ func (d *decider) progress(matched []Matched) Progress {
 		case state == StateOld && d.out.Fallback != "":
 			out.State, out.Message = StateFailed, message+"; revision "+d.latest.Name+" failed, and reaches no pod until the set is edited"
 		case state == StateOld && !u.Paused && u.Type != kruise.NotUpdate:
-			out.State = StateUpdating
+			out.State = d.waitingState(r)
 		}
 		return out
 	}
 	return Progress{State: StateUpdated, Message: message}
+}
+
+// waitingState returns the state of a rollout that has not reached a pod. Clients stop waiting after the progress deadline,
+// but the rollout continues when the pod is no longer barred.
+func (d *decider) waitingState(r Row) string {
+	if r.Error != "" && !d.BarredSince.IsZero() && d.BarredSince.Since(d.Now) >= d.ext.Deadline {
+		return StateFailed
+	}
+	return StateUpdating
 }
 
 // rolloutState returns the state of a pod with regard to the newest revision, or "" if the rollout does not wait for it.

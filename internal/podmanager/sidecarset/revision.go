@@ -135,15 +135,11 @@ func (h History) names() string {
 	return strings.Join(names, ", ")
 }
 
-// Images returns the images of the containers of a set that stay, but for those that are
-// never pulled.
+// Images returns the images of the long-running containers of a set.
 func Images(s *kruise.SidecarSet) []string {
 	var out []string
 	for _, name := range upgradable(s) {
 		c := kruise.FindContainer(s, name)
-		if c.ImagePullPolicy == corev1.PullNever {
-			continue
-		}
 		out = append(out, c.Image)
 		if c.UpgradeStrategy.UpgradeType == kruise.HotUpgrade {
 			out = append(out, c.UpgradeStrategy.HotUpgradeEmptyImage)

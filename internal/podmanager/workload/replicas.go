@@ -62,6 +62,7 @@ func decideReplicas(in Input) Decision {
 	r.findStandIns()
 	r.trackCompletion()
 	r.trackDeadline()
+	r.trackPostponement()
 	r.fill()
 	r.checkSurge()
 	r.update()
@@ -92,22 +93,26 @@ func (s *slot) assign(p *corev1.Pod, revision string) {
 func (r *replicas) updated(s *slot) bool  { return s.revision == r.target.id }
 func (r *replicas) outdated(s *slot) bool { return !s.held && !r.updated(s) }
 func (r *replicas) trying(s *slot) bool   { return r.updated(s) && !s.available }
+func postponed(s *slot) bool              { return s.Postponed }
 func unavailable(s *slot) bool            { return !s.available }
 
-// fill chooses the revision of each missing pod. While the target is unproven, a lost pod returns at the current
-// revision, so that deleting pods does not spread a bad update.
-func (r *replicas) fill() {
+// startsAtCurrent reports whether a missing pod gets the current revision. A lost pod does while the target is unproven,
+// so that deleting pods does not spread a bad update.
+func (r *replicas) startsAtCurrent(i int) bool {
 	cautious := !r.recreate && r.unproven(r.target.id) && !r.unproven(r.current.id) && r.state.Replicas > 0
+	return !r.onDelete && (r.slots[i].held || r.state.Failed || r.state.Postponed ||
+		cautious && (i < r.state.Replicas || apps.KindOf(r.in.Workload) == "Deployment"))
+}
+
+// fill chooses the revision of each missing pod.
+func (r *replicas) fill() {
 	for i, s := range r.slots {
 		if s.exists {
 			continue
 		}
 		from := r.target
-		if !r.onDelete && (s.held || r.state.Failed || cautious && (i < r.state.Replicas || apps.KindOf(r.in.Workload) == "Deployment")) {
+		if r.startsAtCurrent(i) && (r.current.id == r.target.id || !r.in.Adopts(r.target.pod(s.number))) {
 			from = r.current
-		}
-		if from.id != r.target.id && r.in.Adopts(r.target.pod(s.number)) {
-			from = r.target
 		}
 		s.assign(from.pod(s.number), from.id)
 		s.queued = r.ordered && slices.ContainsFunc(r.slots[:i], unavailable) && !r.in.Adopts(s.Pod)
@@ -153,6 +158,8 @@ func (r *replicas) update() {
 		serves := s.ready() && !r.unproven(s.revision)
 		switch {
 		case r.updated(s): // at most its metadata changes
+		case r.state.Postponed && !s.Admitted && !r.unproven(s.revision):
+			continue // only the update of an admitted pod is checked
 		case r.free(s) || !serves && risk > 0:
 			risk--
 		case risk > 0 && downtime > 0:

@@ -34,6 +34,8 @@ type Rollout struct {
 	// Failed says that the revision crashed or missed the progress deadline before any pod was available with it. It then
 	// reaches no further pod, even if the failed one is removed.
 	Failed bool `json:"failed,omitempty"`
+	// Postponed says that the revision could not start when it was last checked. A restarted agent checks again.
+	Postponed bool `json:"-"`
 	// FailedPod is the pod that caused a rollback.
 	FailedPod string `json:"failedPod,omitempty"`
 }
@@ -128,6 +130,12 @@ func (r *replicas) trackFailure() {
 	if slices.ContainsFunc(r.all(), func(s *slot) bool { return s.revision == r.declared.id && s.Settled }) && r.overdue() {
 		r.state.Failed = true
 	}
+}
+
+// trackPostponement remembers that the target cannot start, even if the pod that waited for it is deleted.
+func (r *replicas) trackPostponement() {
+	r.state.Postponed = (r.state.Postponed || slices.ContainsFunc(r.slots, postponed)) && !slices.ContainsFunc(r.slots, r.updated) &&
+		r.unproven(r.target.id) && !r.unproven(r.current.id)
 }
 
 // trackCompletion completes the rollout and advances the current revision.

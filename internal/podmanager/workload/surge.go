@@ -21,8 +21,8 @@ func (r *replicas) surgePod() *corev1.Pod {
 
 // checkSurge falls back to an update in place if the rollout needs a surge pod that cannot run.
 func (r *replicas) checkSurge() {
-	postponed := slices.ContainsFunc(r.slots, func(s *slot) bool { return s.Postponed }) // perhaps for the surge pod's room
-	started := r.updated(r.surge) && !r.surge.Created.IsZero() && !postponed
+	// A postponed update may need the room of the surge pod.
+	started := r.updated(r.surge) && !r.surge.Created.IsZero() && !slices.ContainsFunc(r.slots, postponed)
 	if !r.surges() || started || !slices.ContainsFunc(r.slots, func(s *slot) bool { return r.outdated(s) && !r.free(s) }) {
 		return
 	}

@@ -20,6 +20,8 @@ type Member struct {
 	Settled bool
 	// Leaving says that the pod ends since nobody wants it any more.
 	Leaving bool
+	// Admitted says that the pod has an instance which is not being deleted.
+	Admitted bool
 	// Stopped says that a user or a shutdown keeps the pod from running.
 	Stopped bool
 	// Unobserved says that the status is the stored one: the runtime has not been asked yet.
