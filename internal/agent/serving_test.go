@@ -96,3 +96,66 @@ func TestUpdateWaitsForPodThatRestartsWithOldImage(t *testing.T) {
 		require.Equal(r, "main=app:1", r.images("web-0"))
 	})
 }
+
+func TestLateConfigMapRestartsProgressDeadline(t *testing.T) {
+	withRollouts(t, 1, func(r *rolloutRig) {
+		r.web.Spec.Template.Spec.HostNetwork, r.web.Spec.ProgressDeadlineSeconds = true, new(int32(20))
+		r.apply()
+		r.use("late")
+		require.Empty(r, r.apply())
+		r.expect(apps.ReasonStuck, "web-0=1")
+		r.config("late", "x")
+		require.Equal(r, "-web-0 +web-0=1x", r.apply())
+		r.expect(apps.ReasonAvailable, "web-0=1x")
+	})
+}
+
+func TestLostStateKeepsAllPodsOfStatefulSet(t *testing.T) {
+	app := newWebApp("StatefulSet")
+	app.replicas = 3
+	withWebApp(t, app, func(r *webRig) {
+		r.cri.SetImage(fakecri.Image{Ref: "main:2", PullError: status.Error(codes.Unavailable, "no route")})
+		r.apply("image main 2")
+		before := r.running()
+		r.stop()
+		r.loseState()
+		r.start()
+		require.Empty(r, r.actions(""))
+		require.Equal(r, before, r.running())
+	})
+}
+
+func TestAdoptionGrantsOnlyResourcesThatFit(t *testing.T) {
+	withRollouts(t, 1, func(r *rolloutRig) {
+		r.withCPUs("2")
+		r.budget(1)
+		requestCPU(r.main(), "500m")
+		r.apply()
+		r.stop()
+		r.loseState()
+		r.start()
+		requestCPU(r.main(), "10")
+		r.neighbor("other", "1")
+		require.Empty(r, r.apply())
+		require.Equal(r, []string{"other main", "web-0 main"}, r.running())
+		require.NotNil(r, r.condition("web-0", corev1.PodResizePending))
+		requestCPU(r.main(), "1")
+		require.Empty(r, r.apply())
+		r.expect(apps.ReasonAvailable, "web-0=1")
+	})
+}
+
+func TestRelabelingKeepsUnreadyPodsProven(t *testing.T) {
+	withRollouts(t, 2, func(r *rolloutRig) {
+		healthy := &corev1.ExecAction{Command: []string{"sh", "-c", "test ! -f /sick"}}
+		r.main().ReadinessProbe = &corev1.Probe{PeriodSeconds: 1, ProbeHandler: corev1.ProbeHandler{Exec: healthy}}
+		r.budget(1)
+		r.apply()
+		r.touch("web-0", "main", "/sick")
+		r.touch("web-1", "main", "/sick")
+		r.after(10 * time.Second)
+		r.web.Spec.Template.Labels = map[string]string{"team": "shop"}
+		require.Empty(r, r.apply())
+		require.Equal(r, "-web-1", r.image("bad"))
+	})
+}

@@ -113,7 +113,9 @@ func (m *Manager) adopt(key pod.ObjectKey, e *entry) bool {
 	m.do(effects...)
 	p := specdiff.Apply(nil, composed, uid)
 	p.CreationTimestamp.Time, _ = sandboxTimes(o)
-	c := m.start(pod.Instance{User: e.desired, Pod: p, Sidecars: has}, o)
+	c := m.start(pod.Instance{User: e.desired, Pod: withGrantedResources(p, o), Sidecars: has}, o)
+	c.resize.wanted = pod.WithResources(c.pod, p)
+	m.due.resources = m.due.resources || c.resizes()
 	m.do(ClaimPorts{c.pod})
 	m.do(podEvent(c.pod, corev1.EventTypeNormal, "Adopted", "The pod was running already; its record was lost"))
 	return true

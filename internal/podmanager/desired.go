@@ -40,7 +40,7 @@ func (e Delivered) apply(m *Manager) {
 func (m *Manager) wantPods() {
 	generated, effects := m.workloads.plan(workloadMembers(m.pods, m.suspensions, m.node.Uses), workload.Input{
 		Node: m.node.object(), Now: m.now, Uses: m.node.Uses,
-		CannotSurge: m.queue.surgeCheck(m.now), Disrupts: m.successors.disruptionCheck(m.now), Adopts: m.pods.runsAsOrphan,
+		CannotSurge: m.queue.surgeCheck(m.now), Disrupts: m.successors.disruptionCheck(m.now),
 	})
 	m.do(effects...)
 	duplicates := m.sources.index(generated)

@@ -311,20 +311,20 @@ func (t *podTable) orphansOf(key pod.ObjectKey) []types.UID {
 	return uids
 }
 
-// runsAsOrphan reports whether adoption would find a pod with the spec and images of p.
-func (t *podTable) runsAsOrphan(p *corev1.Pod) bool {
+// runsAsOrphan reports whether an orphan of the name of p is running, and whether it has the spec and images of p.
+func (t *podTable) runsAsOrphan(p *corev1.Pod) (runs, same bool) {
 	uids := t.orphansOf(pod.ScopedKey(p))
-	if len(uids) == 0 {
-		return false
+	if len(uids) == 0 || !slices.ContainsFunc(t.orphans[uids[0]].Containers, pod.Container.Live) {
+		return false, false
 	}
 	o := t.orphans[uids[0]]
 	for c := range pod.Containers(&p.Spec) {
 		if inst, found := o.Latest(c.Name); found && inst.Image != c.Image {
-			return false
+			return true, false
 		}
 	}
 	id, _ := o.Identity()
-	return slices.ContainsFunc(o.Containers, pod.Container.Live) && pod.SameHash(id.Spec, pod.SpecHash(p))
+	return true, pod.SameHash(id.Spec, pod.SpecHash(p))
 }
 
 // adoptable reports whether an orphan of this name may be adopted later. declared says whether its source has the name.

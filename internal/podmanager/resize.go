@@ -2,9 +2,11 @@ package podmanager
 
 import (
 	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/api/resource"
 
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podmanager/admission"
+	"nodelet.dev/nodelet/internal/podmanager/specdiff"
 )
 
 // resize holds the requested resources. The granted ones are in instance.pod, the applied ones in the worker's record.
@@ -72,4 +74,31 @@ func (c *instance) grant(v admission.Verdict) (out []Effect) {
 	}
 	c.resize.pending = &pod.PendingResize{Reason: v.Reason, Message: v.Message, Since: c.resize.since, Generation: c.desired.Generation}
 	return append(out, Resize{c.pod, c.resize.pending}, c.describe())
+}
+
+// withGrantedResources returns an adopted pod with the resources that its containers were created with, where it requests
+// more now. The difference is a resize, which may not fit.
+func withGrantedResources(p *corev1.Pod, o pod.Observation) *corev1.Pod {
+	out := p.DeepCopy()
+	for c := range pod.Containers(&out.Spec) {
+		inst, _ := o.Latest(c.Name)
+		had, known := pod.DecodeResources(inst.Made)
+		if want := pod.ResourcesOf(&c.Resources); !known || want.CPURequest <= had.CPURequest && want.MemoryRequest <= had.MemoryRequest {
+			continue
+		}
+		set := func(list corev1.ResourceList, milliCPU, memory int64) {
+			if !list.Cpu().IsZero() {
+				list[corev1.ResourceCPU] = *resource.NewMilliQuantity(milliCPU, resource.DecimalSI)
+			}
+			if !list.Memory().IsZero() {
+				list[corev1.ResourceMemory] = *resource.NewQuantity(memory, resource.BinarySI)
+			}
+		}
+		set(c.Resources.Requests, had.CPURequest, had.MemoryRequest)
+		set(c.Resources.Limits, had.CPULimit, had.MemoryLimit)
+	}
+	if specdiff.ValidateUpdate(out, p) != nil {
+		return p // no resize changes the QoS class
+	}
+	return out
 }

@@ -133,7 +133,7 @@ func (w *workloads) decide(in workload.Input) workload.Decision {
 	if same && !last.WakeAt.Reached(in.Now) && maps.Equal(last.members, in.Members) {
 		return last.Decision
 	}
-	in.State, in.Stored = w.states[key], !w.failed
+	in.State, in.Stored, in.Orphan = w.states[key], !w.failed, w.pods.runsAsOrphan
 	d := workload.Decide(in)
 	last = cachedDecision{object: in.Workload, members: in.Members, suffix: in.Suffix, failed: w.failed, Decision: d}
 	last.Events = nil

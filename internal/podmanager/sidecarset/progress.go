@@ -48,7 +48,8 @@ func (d *decider) progress(matched []Matched) Progress {
 		}
 		switch {
 		case state == StateOld && d.out.Fallback != "":
-			out.State, out.Message = StateFailed, message+"; revision "+d.latest.Name+" failed, and reaches no pod until the set is edited"
+			message += "; revision " + d.latest.Name + " failed, and reaches no pod until the set is edited"
+			return Progress{State: StateFailed, Message: message}
 		case state == StateOld && !u.Paused && u.Type != kruise.NotUpdate:
 			out.State = d.waitingState(r)
 		}

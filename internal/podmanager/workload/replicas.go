@@ -111,11 +111,12 @@ func (r *replicas) fill() {
 			continue
 		}
 		from := r.target
-		if r.startsAtCurrent(i) && (r.current.id == r.target.id || !r.in.Adopts(r.target.pod(s.number))) {
+		runs, updated := r.in.Orphan(from.pod(s.number))
+		if r.startsAtCurrent(i) && !updated {
 			from = r.current
 		}
 		s.assign(from.pod(s.number), from.id)
-		s.queued = r.ordered && slices.ContainsFunc(r.slots[:i], unavailable) && !r.in.Adopts(s.Pod)
+		s.queued = r.ordered && slices.ContainsFunc(r.slots[:i], unavailable) && !runs
 	}
 }
 
@@ -187,13 +188,18 @@ func (r *replicas) changing(s *slot) bool {
 	return !r.updated(s) && s.ready() && !s.Settled && !r.unproven(s.revision)
 }
 
+// relabels reports whether the target differs from a pod only in labels that restart nothing.
+func (r *replicas) relabels(s *slot) bool {
+	return s.exists && withoutLabels(s.revision) == withoutLabels(r.target.id) && !r.in.Disrupts(r.targetFor(s))
+}
+
 // free reports whether a pod can be updated whatever the budget, which lets a fix or a revert heal at once.
 func (r *replicas) free(s *slot) bool {
 	if r.recreate || pod.Stopped(s.Pod) || r.target.spec.Annotations[pod.StoppedAnnotation] == pod.StoppedTrue {
 		return true // the manifest asks for downtime
 	}
-	if s.exists && withoutLabels(s.revision) == withoutLabels(r.target.id) && !r.in.Disrupts(r.targetFor(s)) {
-		return true // only its labels change
+	if r.relabels(s) {
+		return true
 	}
 	if reverting := r.target.id == r.current.id && !r.unproven(r.target.id); reverting {
 		return !s.ready() || r.unproven(s.revision)

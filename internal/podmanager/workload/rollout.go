@@ -29,6 +29,8 @@ type Rollout struct {
 	Complete bool   `json:"complete,omitempty"`
 	// Started is the start of the progress deadline, zero while the deadline is not running.
 	Started pod.Timestamp `json:"started,omitzero"`
+	// Tried says that a regular pod has received the revision.
+	Tried bool `json:"tried,omitempty"`
 	// InPlace says that the rollout needed a surge pod and could not have one.
 	InPlace bool `json:"inPlace,omitempty"`
 	// Failed says that the revision crashed or missed the progress deadline before any pod was available with it. It then
@@ -41,6 +43,10 @@ type Rollout struct {
 }
 
 func (r *replicas) unproven(id string) bool { return slices.Contains(r.state.Unproven, id) }
+
+func (r *replicas) prove(id string) {
+	r.state.Unproven = slices.DeleteFunc(r.state.Unproven, func(other string) bool { return other == id })
+}
 
 // trackRevisions finds the current and the target revision, and starts a rollout if another revision is declared.
 func (r *replicas) trackRevisions() {
@@ -103,6 +109,9 @@ func (r *replicas) lasted(s *slot, wait time.Duration) bool {
 // observe finds the available pods, which prove their revision.
 func (r *replicas) observe() {
 	for _, s := range r.all() {
+		if s.Settled && r.unproven(r.target.id) && !r.unproven(s.revision) && r.relabels(s) {
+			r.prove(r.target.id) // it is the same program, and reaches all pods at once even if none is ready
+		}
 		if !s.ready() || !s.Settled {
 			continue
 		}
@@ -111,7 +120,7 @@ func (r *replicas) observe() {
 			wait = max(wait, proof.Time(s.StartLatency))
 		}
 		if s.available = r.lasted(s, wait); s.available {
-			r.state.Unproven = slices.DeleteFunc(r.state.Unproven, func(id string) bool { return id == s.revision })
+			r.prove(s.revision)
 		}
 	}
 }
@@ -159,6 +168,8 @@ func (r *replicas) trackDeadline() {
 		state.Started = pod.Timestamp{}
 	case state.Started.IsZero() || state.Started.BootID != r.in.Now.BootID: // downtime of the machine does not count
 		state.Started = r.in.Now
+	case !state.Tried && r.target.id != r.current.id && slices.ContainsFunc(r.slots, r.updated): // nor does the wait for an input
+		state.Started, state.Tried = r.in.Now, true
 	case (state.InPlace || r.maxUnavailable == 0) && r.overdue(): // an earlier rollout may have taken the pod down
 		r.rollBack()
 	}
@@ -180,7 +191,9 @@ func (r *replicas) overdue() bool {
 	}
 	deadline := last.Add(r.deadline)
 	// A pod that was ready in time may finish its minReadySeconds.
-	inTime := func(s *slot) bool { return r.trying(s) && s.Settled && s.ready() && s.ReadySince.Before(deadline) }
+	inTime := func(s *slot) bool {
+		return r.trying(s) && !s.Postponed && s.Settled && s.ready() && s.ReadySince.Before(deadline)
+	}
 	return r.d.reached(deadline, r.in.Now) && !inTime(r.surge) && !slices.ContainsFunc(r.slots, inTime)
 }
 

@@ -57,7 +57,9 @@ func TestUpgradeDuringStuckRollout(t *testing.T) {
 func TestUpgradeWithRestartOnChange(t *testing.T) {
 	o := surging(2, "a:1")
 	o.Spec.Template.Annotations = map[string]string{pod.RestartOnChangeAnnotation: "true"}
-	in := workload.Input{Workload: o, Members: map[string]workload.Member{}, Uses: func(*corev1.Pod, string) string { return "sum" }}
+	in := workload.Input{
+		Workload: o, Orphan: noOrphan, Members: map[string]workload.Member{}, Uses: func(*corev1.Pod, string) string { return "sum" },
+	}
 	want := workload.Decide(in).Pods
 	for _, p := range workload.Decide(in).Pods {
 		delete(p.Annotations, pod.UsesAnnotation)

@@ -20,7 +20,7 @@ func (r *replicas) status() apps.Status {
 	}
 	s := apps.Status{
 		Replicas: r.replicas, Revision: r.declared.hash, Restart: r.in.State.Restart,
-		Updated:   count(func(s *slot) bool { return s.revision == r.declared.id && !s.Postponed }),
+		Updated:   count(func(s *slot) bool { return s.revision == r.declared.id && (s.available || !s.Postponed) }),
 		Ready:     min(r.replicas, count((*slot).ready)+r.substitutes()),
 		Available: min(r.replicas, count(func(s *slot) bool { return s.available || s.waiting })+r.substitutes()),
 	}

@@ -62,8 +62,8 @@ type Input struct {
 	CannotSurge func(surge *corev1.Pod, replicas int) string
 	// Disrupts reports whether updating the pod of this name to next would restart a container.
 	Disrupts func(next *corev1.Pod) bool
-	// Adopts reports whether this version of a pod is running without a record.
-	Adopts func(*corev1.Pod) bool
+	// Orphan reports whether a pod of this name is running without a record, and whether it has this version.
+	Orphan func(*corev1.Pod) (runs, same bool)
 }
 
 // Decision is what a workload wants now.

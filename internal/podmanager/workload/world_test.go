@@ -100,7 +100,7 @@ func (w *world) step() {
 	d := workload.Decide(workload.Input{
 		Workload: w.workload, Members: w.members(), State: state, Stored: true, Node: w.node, Now: w.at(w.now),
 		CannotSurge: func(*corev1.Pod, int) string { return w.cannotSurge },
-		Adopts:      func(*corev1.Pod) bool { return false },
+		Orphan:      noOrphan,
 	})
 	w.state, w.status = d.State, d.Status
 	for _, e := range d.Events {
@@ -139,3 +139,5 @@ func (w *world) play(seconds int) string {
 	}
 	return strings.Join(w.lines, "\n")
 }
+
+func noOrphan(*corev1.Pod) (runs, same bool) { return false, false }

@@ -261,6 +261,8 @@ func (k *updateChecks) budgetServes() {
 		floor := s.fewest - s.maxUnavailable // without a surge pod, the rollback is over by now
 		if !s.startable {
 			floor = s.fewest
+		} else if k.neighborMilliCPU > 0 {
+			floor = s.fewest - s.budget() // the neighbor may have taken the room of the failed pod
 		}
 		if names := k.pods(s, k.serves); len(names) < floor && !k.node.restored {
 			k.w.violate("INV-39", "long after the last fault %v serve, and %d of %s must", names, floor, s.name)

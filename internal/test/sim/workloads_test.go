@@ -198,7 +198,9 @@ func (u *workloads) shown(list []podmanager.WorkloadView) {
 			u.noteGoodPods(&v.Status)
 			u.rolledBack = v.Status.Reason == apps.ReasonRolledBack
 		}
-		if v.Key.Kind == "Job" && v.Status.Reason == "Completed" && strings.Contains(string(u.w.disk.workloads[v.Key.String()]), "Completed") {
+		state := string(u.w.disk.workloads[v.Key.String()]) // on a full disk, that of an earlier run
+		stored := strings.Contains(state, "Completed") && strings.Contains(state, strconv.Quote(u.known))
+		if v.Key.Kind == "Job" && v.Status.Reason == "Completed" && stored {
 			u.complete[u.known] = true
 		}
 	}
