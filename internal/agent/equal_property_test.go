@@ -91,7 +91,7 @@ func (g *editGenerator) change(app *webApp) string {
 	}
 }
 
-// TestUpdatedPodEqualsNewPod applies random edits, and compares the pods after each rollout with those of a new agent.
+// TestUpdatedPodEqualsNewPod applies random edits, and compares the pods after each rollout with those of a new agent (INV-37).
 func TestUpdatedPodEqualsNewPod(t *testing.T) {
 	if !inMountNamespace(t) {
 		return

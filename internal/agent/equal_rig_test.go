@@ -258,17 +258,17 @@ func (r *webRig) apply(edits string) {
 func (r *webRig) program(ctx context.Context, p *fakecri.Process) int {
 	created := r.created(p.UID, p.Name, p.Attempt)
 	image := created.GetAnnotations()[convert.AnnotationContainerImage]
-	input := fmt.Sprint(image, " ", p.Env)
+	input := fmt.Append(nil, image, " ", p.Env)
 	for _, m := range created.GetMounts() {
 		path := m.GetContainerPath()
 		if (strings.HasPrefix(path, "/config") || strings.HasPrefix(path, "/downward")) && (p.Name == "init" || strings.Contains(path, ".")) {
-			input += " " + contentOf(m.GetHostPath())
+			input = fmt.Append(input, " ", contentOf(m.GetHostPath()))
 		}
 	}
 	for _, m := range created.GetMounts() {
 		if path := m.GetContainerPath(); !m.GetReadonly() && (strings.HasPrefix(path, "/disk") || strings.HasPrefix(path, "/memory")) {
 			if _, err := os.Stat(filepath.Join(m.GetHostPath(), p.Name)); err != nil {
-				assert.NoError(r, os.WriteFile(filepath.Join(m.GetHostPath(), p.Name), []byte(input), 0o600))
+				assert.NoError(r, os.WriteFile(filepath.Join(m.GetHostPath(), p.Name), input, 0o600))
 			}
 		}
 	}

@@ -46,7 +46,7 @@ type Record struct {
 	// TornDown says that volumes and directories of the pod are released.
 	TornDown bool `json:"tornDown,omitempty"`
 
-	// Held keeps a stored pod from creating a sandbox until the node knows that no other instance of it runs.
+	// Held keeps a stored pod from creating a sandbox or swapping a container until the record is known to be current.
 	Held bool `json:"-"`
 	// VolumesReady says that the volumes are set up since the agent started.
 	VolumesReady bool `json:"-"`

@@ -46,7 +46,6 @@ func (t *podTable) hasRival(c *instance, confirmed bool) bool {
 
 // correctRecords lets the first listing overrule the records that it shows to be outdated.
 func (m *Manager) correctRecords(listing map[types.UID]pod.Observation) {
-	runs := func(uid types.UID) bool { return slices.ContainsFunc(listing[uid].Containers, pod.Container.Live) }
 	corrected := len(m.pods.orphans) > 0 && len(m.workloads.states) > 0
 	for key, e := range m.pods.entries {
 		if e.active == nil && e.desired != nil && pod.FromWorkload(e.desired) && len(m.pods.orphansOf(key)) > 0 {
@@ -54,29 +53,35 @@ func (m *Manager) correctRecords(listing map[types.UID]pod.Observation) {
 		}
 	}
 	for _, c := range m.pods.live() {
-		e, stored := m.pods.entries[c.key], m.pods.held[c.pod.UID]
-		if c.key.Cluster {
-			continue
-		}
-		if !runs(c.pod.UID) && slices.ContainsFunc(m.pods.orphansOf(c.key), runs) { // the running pod is adopted instead
-			e.desired, corrected = nil, true
-			m.workloads.forgetRollout(c.desired)
-			m.do(m.suspensions.forgetEviction(c.key)...)
-			m.do(c.delete("Replaced")...)
-			continue
-		}
-		swapped := withLaterImages(stored, listing[c.pod.UID])
-		if swapped == nil || !pod.SameImages(c.desired, stored.User) || m.updateTo(c, swapped, c.sidecars) != nil {
-			continue
-		}
-		if corrected = true; c.owned() || !m.sources.decided(swapped) {
-			e.desired = swapped
+		if !c.key.Cluster && m.correctRecord(c, listing) {
+			corrected = true
 		}
 	}
 	if corrected {
 		m.workloads.invalidateAll()
 		m.wantPods()
 	}
+}
+
+// correctRecord reports whether a stored pod was replaced or swapped after its record was written, and follows that.
+func (m *Manager) correctRecord(c *instance, listing map[types.UID]pod.Observation) bool {
+	e, stored := m.pods.entries[c.key], m.pods.held[c.pod.UID]
+	runs := func(uid types.UID) bool { return slices.ContainsFunc(listing[uid].Containers, pod.Container.Live) }
+	if !runs(c.pod.UID) && slices.ContainsFunc(m.pods.orphansOf(c.key), runs) { // the running pod is adopted instead
+		e.desired = nil
+		m.workloads.forgetRollout(c.desired)
+		m.do(m.suspensions.forgetEviction(c.key)...)
+		m.do(c.delete("Replaced")...)
+		return true
+	}
+	swapped := withLaterImages(stored, listing[c.pod.UID])
+	if swapped == nil || !pod.SameImages(c.desired, stored.User) || m.updateTo(c, swapped, c.sidecars) != nil {
+		return false
+	}
+	if c.owned() || !m.sources.decided(swapped) {
+		e.desired = swapped
+	}
+	return true
 }
 
 // withLaterImages returns the stored pod with the images that were swapped in after its record was written, or nil if

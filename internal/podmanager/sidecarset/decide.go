@@ -264,12 +264,18 @@ func (d *decider) prove(h *hotStep) (changed bool) {
 	if ready || has.Failed || underWay(*has) || !h.isOld(h.since(has.Updated), h.extension.Deadline) {
 		return changed
 	}
+	d.missDeadline(h)
+	return true
+}
+
+// missDeadline fails the pod's revision, and rolls it back if the set asks for that.
+func (d *decider) missDeadline(h *hotStep) {
+	has := &h.has
 	has.Failed = true
 	h.tell(true, "SidecarUpgradeFailed", "The pod is not ready with revision %s of SidecarSet %s in time", has.Revision, d.Name)
 	if h.extension.OnFailure == kruise.FailRollback && has.Good != "" {
 		d.rollback(h)
 	}
-	return true
 }
 
 // proofTime returns how long a pod must stay ready to prove its revision. A crashing container without a readiness

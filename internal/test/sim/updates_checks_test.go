@@ -213,7 +213,7 @@ func (k *updateChecks) ticked(a *agent) {
 			if !loops || r.Pod != worker.wanted || !fails(image) || k.failed[image] != nil {
 				continue
 			}
-			k.failed[image] = []string{worker.wanted.Name}
+			k.failed[image] = []string{worker.wanted.Name} // even if its next version is already desired
 			for _, p := range sets[0].Pods {
 				if programOf(&p.Spec) == image {
 					k.failed[image] = append(k.failed[image], p.Name)
