@@ -128,6 +128,9 @@ func applyContainer(cr pod.ContainerRecord, r Result, limits Limits, now pod.Tim
 		case pod.ClassNone, pod.ClassUnavailable, pod.ClassDeadline, pod.ClassConflict:
 			// Nothing was refused that we know of; a conflict is with the call of an
 			// agent that is gone.
+			if cr.StartFailed == r.Action.ID {
+				cr.StartFailed = "" // the instance outlived that refusal
+			}
 		default:
 			cr.StartFailed = r.Action.ID
 		}

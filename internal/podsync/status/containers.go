@@ -68,7 +68,7 @@ func (g *generator) container(c *corev1.Container) corev1.ContainerStatus {
 // restarts returns how often a container was started again. An instance that is about to start does not count yet.
 func (g *generator) restarts(name string, cr pod.ContainerRecord, newest pod.Container) int32 {
 	n := max(cr.Attempts, 1) - 1
-	if n > 0 && newest.State == pod.StateCreated {
+	if n > 0 && newest.State == pod.StateCreated && newest.Attempt >= n {
 		n--
 	}
 	count := int32(n) //nolint:gosec // attempts stay far below 2^31
