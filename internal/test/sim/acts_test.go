@@ -107,7 +107,7 @@ func (t *truth) creatingContainer(k *worker, p *podTruth, a plan.Action) {
 	}
 	runs := p.runsOf(a.Container)
 	for _, r := range runs {
-		if _, planned := k.input.Observed.ByID(r.c.ID); r.c.intruder && !planned {
+		if _, planned := k.input.Observed.ByID(r.c.ID); r.c.intruder && (!planned || t.newerExists(k, r.c)) {
 			continue // the number or the next look tells
 		}
 		if !r.over && pod.SameHash(r.c.Hash, pod.ContainerHash(spec)) { // only a swap creates its container early

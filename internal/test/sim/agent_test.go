@@ -239,7 +239,9 @@ func (a *agent) start(e podmanager.Start) {
 
 // delete has a pod end, with the grace that the user asked for.
 func (a *agent) delete(k *worker, req pod.StopRequest) {
-	k.deleting = k.deleting || req.Delete
+	if req.Delete && !k.deleting {
+		k.deleting, k.deletedAt = true, a.w.now
+	}
 	if grace, asked := a.w.user.graces[pod.KeyOf(k.pod())]; asked {
 		req.GraceSeconds = &grace
 	}

@@ -2,6 +2,7 @@ package sim
 
 import (
 	"slices"
+	"strings"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
@@ -41,6 +42,9 @@ func (w *world) goals() {
 	}
 	for _, uid := range sortedKeys(w.agent.workers) {
 		k := w.agent.workers[uid]
+		if p := w.truth.of(uid); strings.HasPrefix(p.key.Name, "nightly-") && k.deleting && w.now-k.deletedAt < terminationBound {
+			continue // the CronJob has just dropped an old run
+		}
 		if w.agent.current(pod.KeyOf(k.pod())) != k || w.user.wanted[pod.KeyOf(k.pod())] == nil && !w.workloads.owns(pod.KeyOf(k.pod())) && !w.storage.owns(pod.KeyOf(k.pod())) {
 			w.violate("INV-22", "%s is wanted by nobody and is still there in phase %v:\n%v", uid, k.rec().Phase, k.newest)
 		}

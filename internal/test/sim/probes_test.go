@@ -95,8 +95,10 @@ func (p *probeActor) conclude(r probes.Result) {
 		p.verdict = verdict
 		w.truth.concluded(p)
 		v := pod.ProbeResults{ContainerID: p.key.containerID}.With(p.target.Kind, verdict)
-		if c := w.machine.container(p.key.containerID); c != nil {
-			w.truth.judged(c, v)
+		for _, r := range w.truth.of(p.key.uid).runs { // the runtime may have removed it during the probe
+			if r.c.ID == p.key.containerID {
+				w.truth.judged(r.c, v)
+			}
 		}
 		w.logf("%s: %v of %s is %v", p.key.uid, p.target.Kind, p.key.containerID, verdict)
 		p.k.putProbed(v)

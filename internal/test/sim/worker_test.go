@@ -20,12 +20,13 @@ type worker struct {
 	uid      types.UID
 	specHash string
 	// wanted is the pod as the manager has it, and deleting says that it is to end for good.
-	wanted   *corev1.Pod
-	deleting bool
-	sync     *podsync.Syncer
-	mail     podsync.Mail
-	awake    bool
-	ended    bool
+	wanted    *corev1.Pod
+	deleting  bool
+	deletedAt moment
+	sync      *podsync.Syncer
+	mail      podsync.Mail
+	awake     bool
+	ended     bool
 
 	wave    *scope // of the actions of the wave that is under way
 	actions []*action
