@@ -68,8 +68,9 @@ func TestRealExport(t *testing.T) {
 		require.Equal(t, []string{"data-db-0"}, names(objects.Of[*corev1.PersistentVolumeClaim](s.Objects)))
 		require.ElementsMatch(t, []string{"web", "db", "old", "active", "nightly"}, names(s.Workloads))
 		var pods []string
+		noOrphan := func(*corev1.Pod) (runs, same bool) { return false, false }
 		for _, o := range s.Workloads {
-			pods = append(pods, names(workload.Decide(workload.Input{Workload: o}).Pods)...)
+			pods = append(pods, names(workload.Decide(workload.Input{Workload: o, Orphan: noOrphan}).Pods)...)
 		}
 		require.ElementsMatch(t, []string{"web-0", "web-1", "db-0", "old-0", "old-1", "active-0"}, pods)
 	}
