@@ -45,8 +45,8 @@ func inMountNamespace(t *testing.T) bool {
 	for _, arg := range os.Args[1:] {
 		if _, subtests, found := strings.Cut(arg, "/"); found && strings.HasPrefix(arg, "-test.run=") {
 			args[0] += "/" + subtests
-		} else if strings.HasPrefix(arg, "-equal.") || strings.HasPrefix(arg, "-test.timeout=") {
-			args = append(args, arg)
+		} else if strings.HasPrefix(arg, "-equal.") || strings.HasPrefix(arg, "-test.timeout=") || strings.HasPrefix(arg, "-test.cpu=") {
+			args = append(args, arg) // the race detector needs -cpu 1 for synctest
 		}
 	}
 	cmd := exec.CommandContext(t.Context(), os.Args[0], args...)
