@@ -31,7 +31,8 @@ func AsPodSpec(s *kruise.SidecarSet) *corev1.PodSpec {
 	for _, c := range slices.Concat(s.Spec.InitContainers, s.Spec.Containers) {
 		out.Containers = append(out.Containers, c.Container)
 		if c.UpgradeStrategy.UpgradeType == kruise.HotUpgrade {
-			out.Containers = append(out.Containers, corev1.Container{Image: c.UpgradeStrategy.HotUpgradeEmptyImage})
+			idle := corev1.Container{Image: c.UpgradeStrategy.HotUpgradeEmptyImage, ImagePullPolicy: c.ImagePullPolicy}
+			out.Containers = append(out.Containers, idle)
 		}
 	}
 	return out
