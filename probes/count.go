@@ -73,7 +73,7 @@ func Decided(kind pod.ProbeKind, v pod.ProbeResult) bool {
 		return v != pod.NoResult
 	case pod.Liveness:
 		return v == pod.Failed
-	case pod.Readiness:
+	case pod.Readiness, pod.Handover:
 		return false
 	}
 	return false

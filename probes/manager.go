@@ -77,6 +77,7 @@ type Manager struct {
 type key struct {
 	containerID string
 	kind        pod.ProbeKind
+	round       int32
 }
 
 // active is a probe that has a goroutine, or had one and is decided.
@@ -142,7 +143,7 @@ func (m *Manager) Set(p *corev1.Pod, targets []pod.ProbeTarget, inbox Inbox) {
 	before := m.pods[p.UID]
 	after := make(map[key]*active, len(targets))
 	for i := range targets {
-		k := key{targets[i].ContainerID, targets[i].Kind}
+		k := key{targets[i].ContainerID, targets[i].Kind, targets[i].Round}
 		if old := before[k]; old != nil && old.cancel != nil {
 			after[k] = old
 			continue
@@ -177,7 +178,7 @@ func (m *Manager) startLocked(p *corev1.Pod, t *pod.ProbeTarget, inbox Inbox, be
 	a := &active{cancel: cancel, done: make(chan struct{})}
 	w := m.newWorker(p, t, inbox)
 	m.wait.Go(func() {
-		defer m.ended(p.UID, key{t.ContainerID, t.Kind}, a)
+		defer m.ended(p.UID, key{t.ContainerID, t.Kind, t.Round}, a)
 		defer cancel()
 		if before != nil {
 			<-before.done

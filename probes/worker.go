@@ -164,7 +164,7 @@ func (w *worker) conclude(r Result) (decided bool) {
 	w.counter = counter
 	if verdict != w.verdict {
 		w.verdict = verdict
-		w.inbox.PutProbeResults(pod.ProbeResults{ContainerID: w.target.ContainerID}.With(w.target.Kind, verdict))
+		w.inbox.PutProbeResults(w.target.Results(verdict))
 	}
 	return Decided(w.target.Kind, verdict)
 }

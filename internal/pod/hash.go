@@ -73,6 +73,9 @@ type definition struct {
 func definitionOf(c *corev1.Container) *definition {
 	d := definition{Container: *c.DeepCopy(), Numbers: map[string]float64{}}
 	d.Container.Name, d.Container.Image, d.Container.ImagePullPolicy = "", "", ""
+	if IdleSlot(c) {
+		UseImageCommand(&d.Container) // its fallback is the same definition
+	}
 	d.Container.Resources.Limits, d.Container.Resources.Requests = nil, nil
 	for kind, list := range map[string]corev1.ResourceList{"limits.": c.Resources.Limits, "requests.": c.Resources.Requests} {
 		for name, q := range list {

@@ -14,6 +14,8 @@ const (
 	Startup ProbeKind = iota + 1
 	Liveness
 	Readiness
+	// Handover checks that a slot of a hot upgrade serves without the other one.
+	Handover
 )
 
 // String returns the kind as events begin with it.
@@ -25,6 +27,8 @@ func (k ProbeKind) String() string {
 		return "Liveness"
 	case Readiness:
 		return "Readiness"
+	case Handover:
+		return "Handover"
 	}
 	return "Unknown"
 }
@@ -38,8 +42,28 @@ func ProbeOf(c *corev1.Container, kind ProbeKind) *corev1.Probe {
 		return c.LivenessProbe
 	case Readiness:
 		return c.ReadinessProbe
+	case Handover:
+		return handoverProbe(c)
 	}
 	return nil
+}
+
+// handoverProbe repeats a probe of the container every second, because a failure means an outage. It prefers a network
+// probe, and tolerates the failures of a program that can bind its port only after the old slot has released it.
+func handoverProbe(c *corev1.Container) *corev1.Probe {
+	var best *corev1.Probe
+	for _, p := range []*corev1.Probe{c.ReadinessProbe, c.LivenessProbe, c.StartupProbe} {
+		if p != nil && (best == nil || best.Exec != nil && p.Exec == nil) {
+			best = p
+		}
+	}
+	if best == nil {
+		return nil
+	}
+	return &corev1.Probe{
+		ProbeHandler: best.ProbeHandler, TimeoutSeconds: best.TimeoutSeconds, PeriodSeconds: 1,
+		SuccessThreshold: best.SuccessThreshold, FailureThreshold: max(best.FailureThreshold, 3),
+	}
 }
 
 // HasProbes reports whether a container has a probe of any kind.
@@ -62,7 +86,14 @@ type ProbeTarget struct {
 	Known ProbeResult
 	// Inherited says that the instance was running before the agent started.
 	Inherited bool
+	// Round distinguishes the Handover probes of one instance.
+	Round int32
 }
 
 // Probe returns the probe that the target asks for.
 func (t *ProbeTarget) Probe() *corev1.Probe { return ProbeOf(t.Container, t.Kind) }
+
+// Results returns the report of a verdict.
+func (t *ProbeTarget) Results(verdict ProbeResult) ProbeResults {
+	return ProbeResults{ContainerID: t.ContainerID, Round: t.Round}.With(t.Kind, verdict)
+}

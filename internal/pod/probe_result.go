@@ -30,6 +30,9 @@ type ProbeResults struct {
 	Startup     ProbeResult `json:"startup,omitempty"`
 	Liveness    ProbeResult `json:"liveness,omitempty"`
 	Readiness   ProbeResult `json:"readiness,omitempty"`
+	// Handover is the result of the given Round. A restarted agent probes again.
+	Handover ProbeResult `json:"-"`
+	Round    int32       `json:"-"`
 }
 
 // Merge returns the results with newer ones about the same instance laid over
@@ -43,6 +46,9 @@ func (v ProbeResults) Merge(newer ProbeResults) ProbeResults {
 			v = v.With(kind, news)
 		}
 	}
+	if newer.Handover != NoResult && newer.Round >= v.Round {
+		v.Handover, v.Round = newer.Handover, newer.Round
+	}
 	return v
 }
 
@@ -55,6 +61,8 @@ func (v ProbeResults) Of(kind ProbeKind) ProbeResult {
 		return v.Liveness
 	case Readiness:
 		return v.Readiness
+	case Handover:
+		return v.Handover
 	}
 	return NoResult
 }
@@ -68,6 +76,8 @@ func (v ProbeResults) With(kind ProbeKind, verdict ProbeResult) ProbeResults {
 		v.Liveness = verdict
 	case Readiness:
 		v.Readiness = verdict
+	case Handover:
+		v.Handover = verdict
 	}
 	return v
 }

@@ -141,6 +141,11 @@ func (e *Exit) FromOutside() bool {
 	return e.Replaced || e.ExitCode == exitKilled || e.ExitCode == exitTerminated
 }
 
+// CrashOf reports whether an instance of the given definition exited by itself in the given sandbox.
+func (e *Exit) CrashOf(c *corev1.Container, sandboxID string) bool {
+	return e.SandboxID == sandboxID && !e.FromOutside() && e.Hash == ContainerHash(c)
+}
+
 // ContainerRecord is what is remembered of one container of a pod.
 type ContainerRecord struct {
 	// Attempts is the number of instances ever seen: the next attempt number,
@@ -168,6 +173,8 @@ type ContainerRecord struct {
 	// place, by an image swap or after a failed probe: however it ends, a new one
 	// starts.
 	Replacing string `json:"replacing,omitempty"`
+	// ImageCommand means that an idle slot cannot run its command, and runs the entrypoint of its image.
+	ImageCommand bool `json:"imageCommand,omitempty"`
 	// Swap is the newest image swap, nil when there was none.
 	Swap *Swap `json:"swap,omitempty"`
 	// Probed is what the probes concluded about the instance that it names. It is

@@ -10,7 +10,7 @@ type Sidecars map[string]Injection
 type Injection struct {
 	// Base is the name of the revision that was injected: what cannot change while the
 	// pod runs comes from it. Revision is the one that its containers are of now, since
-	// Updated.
+	// Updated. The names of revisions may end with sums of the containers' configuration.
 	Base     string    `json:"base"`
 	Revision string    `json:"revision"`
 	Updated  Timestamp `json:"updated"`
@@ -32,6 +32,8 @@ type Injection struct {
 	// Made is what was made for its containers from the pod as it was then: that does not
 	// follow the pod.
 	Made map[string]Made `json:"made,omitempty"`
+	// Retained holds the annotations of earlier revisions that patchPolicy Retain preserves.
+	Retained map[string]string `json:"retained,omitempty"`
 	// LastImages are the image IDs that containers had before the newest change.
 	LastImages map[string]string `json:"lastImages,omitempty"`
 	// ImmutableChanges are the fields of the newest revision that it cannot get while it runs; they
@@ -82,6 +84,12 @@ type Slots struct {
 	Former int64 `json:"former,omitempty"`
 	// ReadyRestarts is the restart count of the working slot when SlotReady began.
 	ReadyRestarts int32 `json:"readyRestarts,omitempty"`
+	// Previous is the revision to restore if the serving slot fails during SlotResetting. Restoring means that it did.
+	Previous  string `json:"previous,omitempty"`
+	Restoring bool   `json:"restoring,omitempty"`
+	// ProbeRound numbers the Handover probes. Alone means that the latest round began after the other slot was emptied.
+	ProbeRound int32 `json:"probeRound,omitempty"`
+	Alone      bool  `json:"alone,omitempty"`
 }
 
 // Slot is one of them.
@@ -89,6 +97,8 @@ type Slot struct {
 	// Revision is what its container is of, with the empty image if Empty.
 	Revision string `json:"revision"`
 	Empty    bool   `json:"empty,omitempty"`
+	// Bare means that an empty slot inherits no hooks or probes. Those of earlier releases do, and must not restart.
+	Bare bool `json:"bare,omitempty"`
 	// Version and Alt are what its program is told of itself and of the other slot.
 	Version int64 `json:"version"`
 	Alt     int64 `json:"alt"`

@@ -62,7 +62,7 @@ func waveEvents(results []plan.Result) []plan.Event {
 	var list []plan.Event
 	for _, r := range results {
 		class := pod.ClassOf(r.Err)
-		if class == pod.ClassCancelled || (class == pod.ClassConflict && r.Action.Op == plan.OpStartContainer) {
+		if class == pod.ClassCancelled || r.FallsBack() || (class == pod.ClassConflict && r.Action.Op == plan.OpStartContainer) {
 			continue
 		}
 		if e, ok := resultEvent(r); ok {

@@ -58,7 +58,7 @@ func (s *Syncer) probe(now pod.Timestamp) {
 
 func (s *Syncer) setProbes(targets []pod.ProbeTarget) {
 	same := slices.EqualFunc(s.probes.targets, targets, func(a, b pod.ProbeTarget) bool {
-		return a.ContainerID == b.ContainerID && a.Kind == b.Kind
+		return a.ContainerID == b.ContainerID && a.Kind == b.Kind && a.Round == b.Round
 	})
 	if same {
 		return

@@ -137,6 +137,9 @@ func (b *builder) probeKill(c *corev1.Container, inst pod.Container, probe *core
 	}
 	message := fmt.Sprintf("Container %s failed %s probe", c.Name, kind)
 	swaps := !inst.Matches(b.Pod, c)
+	if swaps && pod.OrderFor(b.Pod, c).Urgent {
+		grace = 0
+	}
 	if swaps && b.image(c) {
 		b.noteSwap(c, inst)
 	}
@@ -182,7 +185,7 @@ func (b *builder) startCreated(c *corev1.Container, inst pod.Container) {
 	}
 	b.owePostStart(c, inst)
 	reset := preparable(&b.Pod.Spec, c) && inst.Matches(b.Pod, c) && b.resetsEmptyDirs(c)
-	b.do(Action{Op: OpStartContainer, Container: c.Name, ID: inst.ID, ResetEmptyDirs: reset})
+	b.do(Action{Op: OpStartContainer, Container: c.Name, ID: inst.ID, ResetEmptyDirs: reset, TriesCommand: b.triesCommand(c)})
 }
 
 // start plans the next instance of a container that does not run. It returns
@@ -229,7 +232,10 @@ func (b *builder) createNow(c *corev1.Container, message string) {
 	b.wait(c.Name, "ContainerCreating", message)
 	// The predecessor of a preparable container may still be using the volumes, so its start resets them instead.
 	reset := !preparable(&b.Pod.Spec, c) && b.resetsEmptyDirs(c)
-	b.do(Action{Op: OpCreateContainer, Container: c.Name, ID: b.active.ID, Attempt: cr.Next(), Image: cr.Pulled.Ref, ResetEmptyDirs: reset})
+	b.do(Action{
+		Op: OpCreateContainer, Container: c.Name, ID: b.active.ID, Attempt: cr.Next(), Image: cr.Pulled.Ref, ResetEmptyDirs: reset,
+		ImageCommand: b.usesImageCommand(c),
+	})
 }
 
 // image wants the image of the container's next instance and reports whether it

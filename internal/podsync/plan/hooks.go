@@ -111,10 +111,10 @@ func (b *builder) mayPreStop(c pod.Container, grace time.Duration) bool {
 	return newest.ID == c.ID
 }
 
-// PreStopOf returns the preStop hook of an instance: as the spec has it, or as the
-// instance carries it when the spec does not know it.
+// PreStopOf returns the preStop hook of an instance. It carries its own, in case its definition leaves the spec: the
+// container was removed, or a SidecarSet changed it.
 func PreStopOf(spec *corev1.PodSpec, c pod.Container) *corev1.LifecycleHandler {
-	if known, _ := pod.Find(spec, c.Name); known != nil {
+	if known, _ := pod.Find(spec, c.Name); known != nil && (!pod.Injected(known) || pod.SameHash(c.Hash, pod.ContainerHash(known))) {
 		return pod.HookOf(known, pod.PreStop)
 	}
 	return pod.DecodeHandler(c.PreStop)

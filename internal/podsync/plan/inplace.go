@@ -12,7 +12,7 @@ import (
 // by was not in service.
 func (b swap) leaveService() bool {
 	c := b.c
-	if !pod.HasInPlaceGate(b.Pod) || pod.Standby(b.Pod)[c.Name] {
+	if !pod.HasInPlaceGate(b.Pod) || pod.Standby(b.Pod)[c.Name] || pod.OrderFor(b.Pod, c).Urgent {
 		return true
 	}
 	b.holdOut()

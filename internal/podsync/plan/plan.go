@@ -105,6 +105,8 @@ type Action struct {
 	PreviousImage string
 	// ResetEmptyDirs empties the container's exclusive emptyDir volumes before it is created or started.
 	ResetEmptyDirs bool
+	// TriesCommand marks the start of an idle slot that can fall back. ImageCommand creates the fallback.
+	TriesCommand, ImageCommand bool
 	// GraceSeconds is the time between the stop signal and the kill.
 	GraceSeconds int64
 	// Resources are what a sandbox or container is to have. Resource says which of them

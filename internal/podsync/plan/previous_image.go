@@ -54,11 +54,13 @@ func lastEnd(cr pod.ContainerRecord) *pod.Exit { return cmp.Or(cr.Exit, cr.Previ
 
 // PodFor returns the pod as an action is to see it.
 func (a Action) PodFor(p *corev1.Pod) *corev1.Pod {
-	if a.PreviousImage == "" {
+	if a.PreviousImage == "" && !a.ImageCommand {
 		return p
 	}
 	p = p.DeepCopy()
-	if c, _ := pod.Find(&p.Spec, a.Container); c != nil {
+	if c, _ := pod.Find(&p.Spec, a.Container); c != nil && a.ImageCommand {
+		pod.UseImageCommand(c)
+	} else if c != nil {
 		c.Image = a.PreviousImage
 	}
 	return p

@@ -1,6 +1,7 @@
 package plan
 
 import (
+	"slices"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
@@ -48,7 +49,7 @@ func Probes(in ProbeInput) []pod.ProbeTarget {
 	for _, list := range [][]corev1.Container{in.Pod.Spec.InitContainers, in.Pod.Spec.Containers} {
 		for i := range list {
 			if c := &list[i]; pod.HasProbes(c) {
-				targets = append(targets, in.of(c)...)
+				targets = slices.Concat(targets, in.of(c), in.handover(c))
 			}
 		}
 	}
@@ -89,6 +90,17 @@ func (in *ProbeInput) of(c *corev1.Container) []pod.ProbeTarget {
 		})
 	}
 	return targets
+}
+
+// handover returns the Handover probe of a slot, if its SidecarSet asks for one.
+func (in *ProbeInput) handover(c *corev1.Container) []pod.ProbeTarget {
+	inst, _ := in.Observed.Latest(c.Name)
+	round := pod.OrderFor(in.Pod, c).ProbeRound
+	requested := in.Record.Stop != nil || in.Record.Suspension != nil || in.Record.Restart.Begun(c.Name)
+	if round == 0 || inst.State != pod.StateRunning || requested {
+		return nil
+	}
+	return []pod.ProbeTarget{{Container: c, ContainerID: inst.ID, Kind: pod.Handover, IP: Address(in.Pod, &in.Record, in.HostIPs), Round: round}}
 }
 
 // Address returns where a pod is to be reached: its own address or, on the host's

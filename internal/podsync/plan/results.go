@@ -119,21 +119,7 @@ func applyContainer(cr pod.ContainerRecord, r Result, limits Limits, now pod.Tim
 			cr.Pulled = pod.Pulled{} // the image went away in between
 		}
 	case OpStartContainer:
-		if IsPull(cr.Failure) {
-			cr.FormerFailure = failed(cr.FormerFailure, r, "RunContainerError", "start", now)
-		} else {
-			cr.Failure = failed(cr.Failure, r, "RunContainerError", "start", now)
-		}
-		switch pod.ClassOf(r.Err) {
-		case pod.ClassNone, pod.ClassUnavailable, pod.ClassDeadline, pod.ClassConflict:
-			// Nothing was refused that we know of; a conflict is with the call of an
-			// agent that is gone.
-			if cr.StartFailed == r.Action.ID {
-				cr.StartFailed = "" // the instance outlived that refusal
-			}
-		default:
-			cr.StartFailed = r.Action.ID
-		}
+		return applyStart(cr, r, now)
 	case OpStopContainer, OpKillContainer, OpKillShim, OpRemoveContainer:
 		if r.Action.Op == OpKillContainer && r.Err == nil {
 			// The kill shows in the next observation; until then it counts as a try.
@@ -143,6 +129,29 @@ func applyContainer(cr pod.ContainerRecord, r Result, limits Limits, now pod.Tim
 	default:
 	}
 	return cr
+}
+
+func applyStart(cr pod.ContainerRecord, r Result, now pod.Timestamp) pod.ContainerRecord {
+	switch {
+	case r.FallsBack():
+		cr.ImageCommand = true // the instance now counts as interrupted, and is created again
+		return cr
+	case IsPull(cr.Failure):
+		cr.FormerFailure = failed(cr.FormerFailure, r, "RunContainerError", "start", now)
+	default:
+		cr.Failure = failed(cr.Failure, r, "RunContainerError", "start", now)
+	}
+	if startRefused(r.Err) {
+		cr.StartFailed = r.Action.ID
+	} else if cr.StartFailed == r.Action.ID {
+		cr.StartFailed = "" // the instance outlived that refusal
+	}
+	return cr
+}
+
+// startRefused reports whether the runtime is known to have refused a start. A conflict is with the call of an earlier agent.
+func startRefused(err error) bool {
+	return !slices.Contains([]pod.Class{pod.ClassNone, pod.ClassUnavailable, pod.ClassDeadline, pod.ClassConflict}, pod.ClassOf(err))
 }
 
 func applyPull(cr pod.ContainerRecord, r Result, limits Limits, now pod.Timestamp) pod.ContainerRecord {

@@ -42,7 +42,7 @@ func (b swap) advance() (stopped bool) {
 	}
 	b.noteSwap(c, inst)
 	b.markReplaced(c, inst)
-	b.stop(inst, seconds(pod.GracePeriod(b.Pod)), fmt.Sprintf("Container %s definition changed, will be restarted", c.Name))
+	b.stop(inst, pod.SwapGrace(b.Pod, c), fmt.Sprintf("Container %s definition changed, will be restarted", c.Name))
 	return true
 }
 
@@ -50,7 +50,7 @@ func (b swap) advance() (stopped bool) {
 // first. With the serial order, so do earlier containers of the same priority, and swaps in progress.
 func (b *builder) swapsBefore(c *corev1.Container) string {
 	serial, prioritized := pod.SwapsSerially(b.Pod), pod.HasLaunchPriorities(b.Pod)
-	if !serial && !prioritized {
+	if !serial && !prioritized || pod.OrderFor(b.Pod, c).Urgent {
 		return ""
 	}
 	inst, _ := b.Observed.LatestIn(b.active.ID, c.Name)

@@ -16,6 +16,7 @@ type probeKey struct {
 	uid         types.UID
 	containerID string
 	kind        pod.ProbeKind
+	round       int32
 }
 
 // probeActor goes through the motions of a probe of package probes.
@@ -34,7 +35,7 @@ type probeActor struct {
 func (a *agent) setProbes(k *worker, targets []pod.ProbeTarget) {
 	wanted := map[probeKey]bool{}
 	for _, t := range targets {
-		key := probeKey{k.uid, t.ContainerID, t.Kind}
+		key := probeKey{k.uid, t.ContainerID, t.Kind, t.Round}
 		wanted[key] = true
 		if a.probes[key] != nil {
 			continue
@@ -94,7 +95,7 @@ func (p *probeActor) conclude(r probes.Result) {
 	if verdict != p.verdict {
 		p.verdict = verdict
 		w.truth.concluded(p)
-		v := pod.ProbeResults{ContainerID: p.key.containerID}.With(p.target.Kind, verdict)
+		v := p.target.Results(verdict)
 		for _, r := range w.truth.of(p.key.uid).runs { // the runtime may have removed it during the probe
 			if r.c.ID == p.key.containerID {
 				w.truth.judged(r.c, v)
@@ -164,7 +165,7 @@ func (c *chaos) startTakes() time.Duration {
 // probed again, and nothing is charged to an instance that is not the newest.
 func (t *truth) probing(p *probeActor) {
 	c := t.w.machine.container(p.key.containerID)
-	if c == nil || c.run == nil {
+	if c == nil || c.run == nil || p.target.Kind == pod.Handover { // each of its rounds starts afresh
 		return
 	}
 	if p.target.Kind == pod.Startup && c.run.judged.Startup == pod.Passed {
