@@ -64,7 +64,8 @@ func (c *instance) spec() pod.Instance {
 func (c *instance) changed(before podsync.Report) bool {
 	r := &c.report
 	return r.Pod != before.Pod || r.Status != before.Status || !slices.Equal(r.Waits, before.Waits) ||
-		r.Observed.TakenAt.IsZero() != before.Observed.TakenAt.IsZero()
+		r.Observed.TakenAt.IsZero() != before.Observed.TakenAt.IsZero() ||
+		r.Pod.Annotations[pod.HandoverAnnotation] != "" // the status does not show Handover probes
 }
 
 // inspectedAt returns the latest time at which the runtime is known to have confirmed the pod's status.
@@ -217,7 +218,7 @@ func (c *instance) hasStaleValues(uses pod.UsesFunc) bool {
 	}
 	return slices.ContainsFunc(pod.RestartsOnChange(p), func(name string) bool {
 		running, _ := c.report.Observed.Latest(name)
-		if sum, _ := pod.RolledOutUses(p, name); owned { // restarts only when the rollout reaches the pod
+		if sum, paced := pod.RolledOutUses(p, name); owned || paced { // restarts only when the rollout reaches the pod
 			return !pod.SameHash(running.Uses, sum) && sum == uses(p, name)
 		}
 		return !pod.SameHash(running.Uses, uses(p, name))

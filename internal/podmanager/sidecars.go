@@ -41,10 +41,12 @@ type sidecars struct {
 	failure error             // of the last save
 
 	slots   slotVersions
-	blocked map[blockedKey]blocked
-	barred  map[string]pod.Timestamp // by newest revision: since when some pod cannot get it
-	next    pod.Timestamp            // deadline for the next rollout step
-	shown   bool                     // the last ShowSidecarSets was not empty
+	blocked map[memberKey]blocked
+	barred  map[string]pod.Timestamp   // by newest revision: since when some pod cannot get it
+	values  map[memberKey]cachedValues // cleared by each delivery
+	rolling map[string]string          // by set: the revision whose rollout was announced
+	next    pod.Timestamp              // deadline for the next rollout step
+	shown   bool                       // the last ShowSidecarSets was not empty
 }
 
 // slotVersions issues unique numbers for hot-upgrade slots. Each number is stored before it is used.
@@ -61,7 +63,8 @@ func (v *slotVersions) next(now pod.Timestamp) int64 {
 func newSidecars(n *node, from *sources, pods *podTable) *sidecars {
 	return &sidecars{
 		histories: map[string]sidecarset.History{}, library: sidecarset.Library{}, saved: map[string][]byte{},
-		blocked: map[blockedKey]blocked{}, barred: map[string]pod.Timestamp{}, node: n, sources: from, pods: pods,
+		blocked: map[memberKey]blocked{}, barred: map[string]pod.Timestamp{}, node: n, sources: from, pods: pods,
+		values: map[memberKey]cachedValues{}, rolling: map[string]string{},
 	}
 }
 
@@ -114,7 +117,7 @@ func (s *sidecars) settle(whitelist *corev1.ConfigMap, now pod.Timestamp) (out [
 	accepted, refusals := sidecarset.Settle(s.inForce, wanted, whitelist)
 	for i, set := range accepted {
 		before, known := s.histories[set.Name].Latest()
-		accepted[i] = withGeneration(set, before.Set)
+		accepted[i] = succeed(set, before.Set)
 		h := s.histories[set.Name].Revise(accepted[i], now.Wall)
 		s.histories[set.Name] = h
 		if latest, _ := h.Latest(); !known || before.Number != latest.Number {
@@ -124,15 +127,27 @@ func (s *sidecars) settle(whitelist *corev1.ConfigMap, now pod.Timestamp) (out [
 		}
 	}
 	s.inForce = accepted
+	clear(s.values)
+	maps.DeleteFunc(s.rolling, func(name, _ string) bool { return s.find(name) == nil })
 	s.trimRevisions()
 	return out, s.problems(refusals)
 }
 
-// withGeneration returns set with the generation of before, incremented if the spec changed. before may be nil.
-func withGeneration(set, before *kruise.SidecarSet) *kruise.SidecarSet {
+// restart gives a set a revision that recreates all its sidecars. This also retries a failed revision.
+func (s *sidecars) restart(name, token string, now pod.Timestamp) {
+	if at := slices.Index(s.inForce, s.find(name)); at >= 0 {
+		s.inForce[at] = sidecarset.WithRestartToken(s.inForce[at], token)
+		s.histories[name] = s.histories[name].Revise(s.inForce[at], now.Wall)
+		s.trimRevisions()
+	}
+}
+
+// succeed returns set with the restart token and the generation of before, incremented if the spec changed. before may be nil.
+func succeed(set, before *kruise.SidecarSet) *kruise.SidecarSet {
 	out := *set
 	out.Generation = 1
 	if before != nil {
+		out = *sidecarset.WithRestartToken(set, sidecarset.RestartToken(before))
 		out.Generation = before.Generation
 		if !apiequality.Semantic.DeepEqual(before.Spec, set.Spec) {
 			out.Generation++
@@ -288,7 +303,7 @@ func (s *sidecars) leftover(desired *corev1.Pod, has, fresh pod.Sidecars) string
 			return "SidecarSet " + name + " is injected now"
 		case !gets:
 			return "SidecarSet " + name + " is no longer injected"
-		case running.Revision != injected.Revision && !s.histories[name].Reaches(desired, s.library[running.Revision]):
+		case sidecarset.SetRevision(running.Revision) != injected.Revision && !s.histories[name].Reaches(desired, s.library.Of(running.Revision)):
 			return "a new pod gets another revision of SidecarSet " + name
 		}
 	}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
+	apiequality "k8s.io/apimachinery/pkg/api/equality"
 	"k8s.io/apimachinery/pkg/types"
 
 	"nodelet.dev/nodelet/internal/apis/kruise"
@@ -48,8 +49,8 @@ func (s *sidecars) step(name string, images map[string]pod.ImageNeed, now pod.Ti
 	if set == nil {
 		return decision, nil
 	}
-	if h := s.histories[name]; h[len(h)-1].Fallback != decision.Fallback {
-		h[len(h)-1].Fallback, s.dirty = decision.Fallback, true
+	if h := s.histories[name]; !apiequality.Semantic.DeepEqual(h[len(h)-1].Failure, decision.Failure) {
+		h[len(h)-1].Failure, s.dirty = decision.Failure, true
 	}
 	if !slices.ContainsFunc(in.Members, func(m sidecarset.Member) bool { return m.Barred != "" }) {
 		delete(s.barred, s.newest(name))
@@ -103,11 +104,12 @@ func (s *sidecars) rolloutInput(name string, set *kruise.SidecarSet, now pod.Tim
 func (s *sidecars) cannotStart(name string, c *instance, now pod.Timestamp) string {
 	latest, _ := s.histories[name].Latest()
 	has := c.sidecars[name]
-	if has.Good != has.Revision || has.Revision == latest.Name || s.library[has.Revision] == nil || len(has.ImmutableChanges) > 0 {
+	running := s.library.Of(has.Revision)
+	if has.Good != has.Revision || running == latest.Set || running == nil || len(has.ImmutableChanges) > 0 {
 		return ""
 	}
 	next := &corev1.Pod{ObjectMeta: c.pod.ObjectMeta}
-	next.Spec.Containers = sidecarset.ColdSwaps(s.library[has.Revision], latest.Set)
+	next.Spec.Containers = sidecarset.ColdSwaps(running, latest.Set)
 	next.Spec.Volumes = slices.DeleteFunc(slices.Clone(latest.Set.Spec.Volumes), func(v corev1.Volume) bool {
 		return slices.ContainsFunc(c.pod.Spec.Volumes, func(own corev1.Volume) bool { return own.Name == v.Name })
 	})
@@ -136,8 +138,30 @@ func (s *sidecars) member(name string, c *instance, now pod.Timestamp) sidecarse
 	if has, ok := c.sidecars[name]; ok {
 		out.Has = &has
 	}
-	out.See(sidecarset.PodView{Pod: c.pod, Observed: r.Observed, Status: r.Status, Waits: r.Waits, Now: now})
+	out.See(sidecarset.PodView{
+		Pod: c.pod, Observed: r.Observed, Status: r.Status, Waits: r.Waits, Record: r.Record, Uses: s.node.Uses, Now: now,
+	})
+	out.Values = s.newestValues(name, c)
 	return out
+}
+
+// cachedValues is a result of newestValues, which has to inject the pod.
+type cachedValues struct {
+	pod    *corev1.Pod
+	values sidecarset.Values
+}
+
+// newestValues returns the configuration that the newest revision of a set would get in a pod.
+func (s *sidecars) newestValues(name string, c *instance) sidecarset.Values {
+	latest, _ := s.histories[name].Latest()
+	if !sidecarset.MayRestartOnChange(c.pod, latest.Set) || !sidecarset.Matches(latest.Set, c.desired, s.node.Namespaces) {
+		return nil
+	}
+	key := memberKey{name, c.pod.UID}
+	if s.values[key].pod != c.pod {
+		s.values[key] = cachedValues{c.pod, sidecarset.ValuesFor(c.desired, c.sidecars, latest, s.library, s.node.Uses)}
+	}
+	return s.values[key].values
 }
 
 // prepareMove returns the sidecars that the pod has after a move. A set that is new to the pod must fit on the node.
@@ -164,14 +188,27 @@ func (s *sidecars) prepareMove(name string, c *instance, move sidecarset.Move, n
 
 // finishMove unblocks the pod and returns the events of a successful move.
 func (s *sidecars) finishMove(name string, c *instance, move sidecarset.Move) (out []Effect) {
-	delete(s.blocked, blockedKey{name, c.pod.UID})
+	delete(s.blocked, memberKey{name, c.pod.UID})
 	for _, e := range move.Events {
 		out = append(out, podEvent(c.pod, eventType(e.Warning), e.Reason, e.Message))
-		if e.Reason == sidecarset.ReasonNotUpgradable { // OpenKruise records this on the set
+		if newest := s.newest(name); s.rolling[name] != newest && (e.Reason == sidecarset.ReasonUpdate || e.Reason == sidecarset.ReasonInjected) {
+			s.rolling[name] = newest
+			out = append(out, sidecarSetEvent(name, corev1.EventTypeNormal, "RolloutStarted", "Updating pods to revision "+newest))
+		}
+		if e.Warning {
 			out = append(out, sidecarSetEvent(name, eventType(e.Warning), e.Reason, "Pod "+move.Key.String()+": "+e.Message))
 		}
 	}
 	return out
+}
+
+// finishRollout records the completion of a rollout once.
+func (s *sidecars) finishRollout(name string, p sidecarset.Progress) []Effect {
+	if s.rolling[name] == "" || p.State != sidecarset.StateUpdated {
+		return nil
+	}
+	delete(s.rolling, name)
+	return []Effect{sidecarSetEvent(name, corev1.EventTypeNormal, "RolloutComplete", "Revision "+s.newest(name)+": "+p.Message)}
 }
 
 // checkRoom returns noRoom if the node lacks the resources for an instance to grow into next.
@@ -192,8 +229,8 @@ type noRoom struct {
 
 func (e noRoom) Error() string { return "cannot add containers to the running pod: " + e.why }
 
-// blockedKey identifies a set and a pod that it failed to update.
-type blockedKey struct {
+// memberKey identifies a set and a pod.
+type memberKey struct {
 	set string
 	uid types.UID
 }
@@ -209,7 +246,7 @@ type blocked struct {
 
 // blockReason returns why the last move of a pod failed, or "" if it is worth trying.
 func (s *sidecars) blockReason(name string, c *instance, now pod.Timestamp) string {
-	b := s.blocked[blockedKey{name, c.pod.UID}]
+	b := s.blocked[memberKey{name, c.pod.UID}]
 	if b.retry || b.desired != c.desired || b.revision != s.newest(name) {
 		return ""
 	}
@@ -229,7 +266,7 @@ func (s *sidecars) block(name string, c *instance, err error, now pod.Timestamp)
 		b.next = full.next
 		s.next = pod.Earliest(s.next, now.Add(rolloutRetry))
 	}
-	key := blockedKey{name, c.pod.UID}
+	key := memberKey{name, c.pod.UID}
 	old := s.blocked[key]
 	s.blocked[key] = b
 	reported := old.desired == b.desired && old.revision == b.revision && (old.why == b.why || old.next != nil && b.next != nil)
@@ -247,9 +284,10 @@ func (s *sidecars) unblock() {
 	}
 }
 
-// forget drops the failed moves of a removed pod.
+// forget drops what is known of a removed pod.
 func (s *sidecars) forget(uid types.UID) {
-	maps.DeleteFunc(s.blocked, func(k blockedKey, _ blocked) bool { return k.uid == uid })
+	maps.DeleteFunc(s.blocked, func(k memberKey, _ blocked) bool { return k.uid == uid })
+	maps.DeleteFunc(s.values, func(k memberKey, _ cachedValues) bool { return k.uid == uid })
 }
 
 // needImages adds the images of a set, as each of its pods would pull them.

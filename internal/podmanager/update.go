@@ -124,6 +124,7 @@ func (m *Manager) rollOut(diskErr error) {
 		for _, move := range decision.Moves {
 			m.move(name, move)
 		}
+		m.do(m.sidecars.finishRollout(name, decision.Progress)...)
 		m.do(m.pods.inspect(decision.Inspect, m.now)...)
 		if view != nil {
 			views = append(views, *view)

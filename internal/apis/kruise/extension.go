@@ -28,6 +28,8 @@ const (
 	// take to become ready. Both are in seconds.
 	AnnotationMinReady = "nodelet.dev/min-ready-seconds"
 	AnnotationDeadline = "nodelet.dev/progress-deadline-seconds"
+	// AnnotationDrain is how many seconds the old slot of a hot upgrade has to stop. The default is the pod's grace period.
+	AnnotationDrain = "nodelet.dev/drain-seconds"
 	// AnnotationOnFailure is Hold or Rollback. It applies to a pod that misses the deadline.
 	AnnotationOnFailure = "nodelet.dev/on-failure"
 	// AnnotationPreGate and AnnotationPostGate are label selectors. A pod is not updated until it matches the first,
@@ -67,6 +69,7 @@ type Extension struct {
 	Scope, Existing, OnDelete, OnFailure string
 	MinReady, Deadline                   time.Duration
 	PreGate, PostGate                    labels.Selector // nil if unset
+	DrainSeconds                         *int64          // nil if unset
 	emptySlots                           map[string]EmptySlot
 }
 
@@ -88,7 +91,7 @@ func readExtension(s *SidecarSet) (Extension, field.ErrorList) {
 		PreGate:   r.selector(AnnotationPreGate),
 		PostGate:  r.selector(AnnotationPostGate),
 	}
-	out.emptySlots = r.slots(s)
+	out.emptySlots, out.DrainSeconds = r.slots(s), r.drain(s)
 	if out.Deadline <= out.MinReady {
 		r.refuse(AnnotationDeadline, "must be more than "+AnnotationMinReady+", or no pod could become ready in time")
 	}
@@ -128,6 +131,23 @@ func (r *reader) seconds(key string, otherwise time.Duration) time.Duration {
 		return otherwise
 	}
 	return time.Duration(n) * time.Second
+}
+
+// drainMax limits how long one pod can hold up a rollout.
+const drainMax = 24 * time.Hour
+
+func (r *reader) drain(s *SidecarSet) *int64 {
+	hot := func(c Container) bool { return c.UpgradeStrategy.UpgradeType == HotUpgrade }
+	switch drain := r.seconds(AnnotationDrain, -1); {
+	case drain < 0:
+	case drain > drainMax:
+		r.refuse(AnnotationDrain, fmt.Sprintf("must be at most %d", drainMax/time.Second))
+	case !slices.ContainsFunc(s.Spec.Containers, hot) && !slices.ContainsFunc(s.Spec.InitContainers, hot):
+		r.refuse(AnnotationDrain, "the set has no container with upgradeType HotUpgrade")
+	default:
+		return new(int64(drain / time.Second))
+	}
+	return nil
 }
 
 func (r *reader) selector(key string) labels.Selector {

@@ -3,7 +3,6 @@ package sidecarset
 import (
 	"cmp"
 	"maps"
-	"reflect"
 	"slices"
 
 	"nodelet.dev/nodelet/internal/apis/kruise"
@@ -12,14 +11,14 @@ import (
 
 // rollback gives the pod back the revision that it was ready with.
 func (d *decider) rollback(h *hotStep) {
-	good := d.Library[h.has.Good]
-	if good == nil {
+	good := d.Library.Of(h.has.Good)
+	if good == nil || d.hash(good) == d.hash(d.Library.Of(h.has.Revision)) { // earlier values are not stored
 		return
 	}
 	refused := h.has.Revision
-	h.has = d.upgraded(h.member, h.has, Revision{Name: h.has.Good, Set: good})
-	d.refuse(&h.has, refused)
-	h.tell(true, "SidecarRolledBack", "The pod goes back to revision %s of SidecarSet %s", h.has.Good, d.Name)
+	h.has = d.upgraded(h.member, h.has, h.has.Good)
+	d.refuse(h, refused)
+	h.tell(true, "SidecarRolledBack", "The pod goes back to revision %s of SidecarSet %s", SetRevision(h.has.Good), d.Name)
 }
 
 // takeBack gives the pod the version that its serving slots are of, where those that
@@ -33,51 +32,65 @@ func (d *decider) takeBack(h *hotStep) {
 		return
 	}
 	switch {
-	case refused != has.Good:
-		d.refuse(has, refused)
+	case refused != has.Good, refused == d.target(h.member) && h.numbered:
+		d.refuse(h, refused)
 	case has.Refused == to:
 		has.Refused = ""
 	}
 	unfit, since := has.ImmutableChanges, has.ImmutableSince
-	*has = d.upgraded(h.member, *has, Revision{Name: to, Set: d.Library[to]})
+	*has = d.upgraded(h.member, *has, to)
 	has.Failed, has.ImmutableChanges, has.ImmutableSince = refused == has.Good, unfit, since
 }
 
-// fallback returns the revision that replaces the newest one in new pods, because that one failed and no pod has proven
-// it. The result outlives the pods that failed.
-func (d *decider) fallback() string {
-	fallback := d.latest.Fallback
+// failure returns what to remember about the newest revision. The result outlives the pods that failed, but not the
+// configuration that they failed with.
+func (d *decider) failure() Failure {
+	out := d.latest.Failure
+	out.FailedValues = slices.DeleteFunc(slices.Clone(out.FailedValues), d.valuesChanged)
+	if len(out.FailedValues) == 0 && len(d.latest.FailedValues) > 0 {
+		out.Fallback = ""
+	}
 	for i := range d.Members {
-		has := d.Members[i].Has
-		if fallback == "" && has != nil && has.Good != d.latest.Name && d.failed(&d.Members[i]) {
-			fallback = has.Good
+		m := &d.Members[i]
+		if target := d.target(m); m.Has != nil && m.Has.Good != target && d.failed(m, target) {
+			out.Fallback = cmp.Or(out.Fallback, SetRevision(m.Has.Good))
+			if target != d.latest.Name && !slices.Contains(out.FailedValues, target) {
+				out.FailedValues = append(out.FailedValues, target)
+			}
 		}
 	}
-	if fallback == "" || d.provenVersions()[d.hash(d.latest.Set)] {
-		return ""
+	out.FailedValues = slices.DeleteFunc(out.FailedValues, d.isProven)
+	if out.Fallback != "" && d.isProven(d.latest.Name) {
+		out.Fallback = ""
 	}
-	return fallback
+	return out
 }
 
-// failed reports whether the newest revision has missed its deadline in a pod or, as for workloads, keeps crashing there.
-func (d *decider) failed(m *Member) bool {
-	has, revision := m.Has, d.latest.Name
-	failed := has.Failed
-	for name := range d.names(*has) {
-		c := m.Containers[name]
-		failed = failed || m.UpToDate && len(has.Hot) == 0 && c.Settled && c.CrashLoops // slots count their own crashes
+// valuesChanged reports whether the set has pods, and none of them would get the given revision now.
+func (d *decider) valuesChanged(revision string) bool {
+	return slices.ContainsFunc(d.Members, func(m Member) bool { return m.Has != nil }) &&
+		!slices.ContainsFunc(d.Members, func(m Member) bool { return d.target(&m) == revision })
+}
+
+// failed reports whether a revision has missed its deadline in a pod or, as for workloads, keeps crashing there.
+func (d *decider) failed(m *Member, revision string) bool {
+	has := m.Has
+	if has.Revision != revision {
+		return has.Refused == revision
 	}
-	for _, s := range has.Hot {
-		failed = failed || s.Phase == pod.SlotFailed
-	}
-	return has.Refused == revision || has.Revision == revision && failed
+	return has.Failed || has.Refused == revision || slices.ContainsFunc(upgradable(d.latest.Set), func(name string) bool {
+		if s, hot := has.Hot[name]; hot {
+			return s.Phase == pod.SlotFailed
+		}
+		return m.UpToDate && m.Containers[name].Settled && m.Containers[name].CrashLoops
+	})
 }
 
 // refuse notes that a pod did not become ready with a revision. Of the newest one it is
 // remembered until there is another: it would only fail again.
-func (d *decider) refuse(has *pod.Injection, revision string) {
-	if has.Refused != d.latest.Name {
-		has.Refused = revision
+func (d *decider) refuse(h *hotStep, revision string) {
+	if h.has.Refused != d.target(h.member) {
+		h.has.Refused = revision
 	}
 }
 
@@ -90,26 +103,21 @@ func (d *decider) served(has pod.Injection) string {
 		names = append(names, s.Slot[s.Serving].Revision)
 	}
 	for _, name := range names {
-		if set := d.Library[name]; set != nil && serves(has.Hot, set, d.Library) {
+		if d.made(has.Hot, name, func(s pod.Slots) int { return s.Serving }) {
 			return name
 		}
 	}
 	return cmp.Or(has.Good, has.Base)
 }
 
-// serves reports whether the serving slots are as a version of the set has them.
-func serves(hot map[string]pod.Slots, set *kruise.SidecarSet, library Library) bool {
-	return made(hot, set, library, func(s pod.Slots) int { return s.Serving })
-}
-
-// made reports whether one slot of each container is as a version of the set has it.
-func made(hot map[string]pod.Slots, set *kruise.SidecarSet, library Library, which func(pod.Slots) int) bool {
+// made reports whether one slot of each container is as a revision has it.
+func (d *decider) made(hot map[string]pod.Slots, revision string, which func(pod.Slots) int) bool {
+	set := d.Library.Of(revision)
+	if set == nil {
+		return false
+	}
 	for base, s := range hot {
-		of := library[s.Slot[which(s)].Revision]
-		if of == set {
-			continue
-		}
-		if c := kruise.FindContainer(set, base); c != nil && (of == nil || !reflect.DeepEqual(kruise.FindContainer(of, base), c)) {
+		if kruise.FindContainer(set, base) != nil && !d.Library.keeps(base, s.Slot[which(s)].Revision, revision) {
 			return false
 		}
 	}
@@ -119,14 +127,13 @@ func made(hot map[string]pod.Slots, set *kruise.SidecarSet, library Library, whi
 // whole reports whether all containers of a pod are of its revision, or on their way
 // there. They are not after stay.
 func (d *decider) whole(has pod.Injection) bool {
-	now := d.Library[has.Revision]
-	return now != nil && made(has.Hot, now, d.Library, func(s pod.Slots) int { return s.Working })
+	return d.made(has.Hot, has.Revision, func(s pod.Slots) int { return s.Working })
 }
 
 // stay leaves what serves where to go back failed as well, since no version of the set is
 // the one that serves in all containers. It is not tried again before there is another.
 func (d *decider) stay(h *hotStep) {
-	d.refuse(&h.has, h.has.Revision)
+	d.refuse(h, h.has.Revision)
 	h.has.Failed = true
 	for base, s := range h.has.Hot {
 		if s.Phase == pod.SlotFailed {

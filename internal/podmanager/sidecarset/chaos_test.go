@@ -83,7 +83,7 @@ func (r *referee) Errorf(format string, args ...any) { r.text += fmt.Sprintf(for
 func (r *referee) FailNow()                          { panic(wrong{r.text}) }
 
 func playChaos(seed uint64) (failure string, lines []string) {
-	h := &havoc{rng: rand.New(rand.NewPCG(seed, 1))} //nolint:gosec // a history has to be repeatable
+	h := &havoc{rng: rand.New(rand.NewPCG(seed, 1)), probed: seed%3 == 0} //nolint:gosec // a history has to be repeatable
 	defer func() {
 		lines = h.lines
 		switch r := recover().(type) {
@@ -112,6 +112,7 @@ type havoc struct {
 	made  int      // pods so far
 
 	wish    wish
+	probed  bool // hot sidecars have a probe, which version 3 passes only beside another one
 	deleted bool
 	quiet   bool // nothing goes wrong any more
 	// reports are what the agent last saw of each pod; there is none from before it was
@@ -140,7 +141,7 @@ type wish struct {
 
 type wanted struct {
 	name, image, args string
-	hot               bool
+	hot, probed       bool
 }
 
 func (s wish) spec() string {
@@ -150,6 +151,9 @@ func (s wish) spec() string {
 		fmt.Fprintf(&b, "- {name: %s, image: %q, args: [%q]", c.name, c.image, c.args)
 		if c.hot {
 			b.WriteString(", upgradeStrategy: {upgradeType: HotUpgrade, hotUpgradeEmptyImage: empty}")
+		}
+		if c.probed {
+			b.WriteString(", readinessProbe: {exec: {command: [check]}}")
 		}
 		b.WriteString("}\n")
 	}
@@ -180,7 +184,7 @@ func (h *havoc) somebody() (string, bool) {
 // begin draws what the set has, and how many pods there are.
 func (h *havoc) begin() {
 	h.reports, h.charged, h.given, h.left = map[string]*report{}, map[string]bool{}, map[string]int64{}, map[string]bool{}
-	hot := func(name string) wanted { return wanted{name: name, image: name + ":1", hot: true} }
+	hot := func(name string) wanted { return wanted{name: name, image: name + ":1", hot: true, probed: h.probed} }
 	cold := func(name string) wanted { return wanted{name: name, image: name + ":1"} }
 	h.wish = among(h,
 		wish{containers: []wanted{hot("mesh")}},
@@ -190,6 +194,7 @@ func (h *havoc) begin() {
 	)
 	h.wish.notes = map[string]string{}
 	h.ward = newWard(&referee{}, 0, h.wish.spec())
+	h.deaf = map[string]bool{"mesh:3": true, "log:3": true}
 	h.extend()
 	h.bad["mesh:bad"], h.bad["log:bad"], h.gone["mesh:gone"], h.gone["log:gone"] = true, true, true, true
 	for range 1 + h.rng.IntN(4) {

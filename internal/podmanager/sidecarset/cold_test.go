@@ -251,12 +251,15 @@ func TestExistingPods(t *testing.T) {
 	w.settle()
 	require.Equal(t, "0/0/0/0 p0:NotInjected p1:NotInjected", w.states())
 	w.annotate(kruise.AnnotationExistingPods, kruise.PodsInject)
+	require.Empty(t, w.decide().Moves)
+	require.Equal(t, "2/0/2/0 p0:NotUpgradable p1:NotUpgradable", w.states())
+	require.Contains(t, w.last.Progress.Message, "spec.initContainers[once] (init containers run only in a new pod)")
+	w.edit(coldSpec("v1", ""))
 	w.decide()
 	require.Empty(t, w.decide().Moves, "one at a time")
 	w.settle()
 	require.Equal(t, "2/2/2/2 p0:Updated p1:Updated", w.states())
 	require.Equal(t, "app=app:1 fixed=f:1 log=v1", w.images("p1"))
-	require.Empty(t, w.pods["p0"].effective.Spec.InitContainers, "what would have run before the pod does not run now")
 }
 
 // TestLeaves: a pod that the set is no longer for keeps its sidecars, or not.

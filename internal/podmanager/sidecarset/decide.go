@@ -1,7 +1,6 @@
 package sidecarset
 
 import (
-	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -30,6 +29,7 @@ type Input struct {
 	// BarredSince is since when some member has been barred from the newest revision, or zero.
 	BarredSince pod.Timestamp
 	// ProofTime is how long the first pod of a new revision must stay ready if a sidecar has no readiness probe.
+	// It applies to the new slot of a hot upgrade in every pod, with or without a probe.
 	ProofTime time.Duration
 	// Version is the number that slots get that take over: one that none had before.
 	Version int64
@@ -42,8 +42,8 @@ type Decision struct {
 	// Numbered says that Version was given to a slot.
 	Numbered bool
 	proof.Waits
-	// Fallback is the new value of the newest revision's field of that name.
-	Fallback string
+	// Failure is the new value of the newest revision's field of that name.
+	Failure
 	Status   kruise.Status
 	Rows     []Row
 	Progress Progress
@@ -79,7 +79,7 @@ func Decide(in Input) Decision {
 		}
 	}
 	if !in.Gone {
-		d.out.Fallback = d.fallback()
+		d.out.Failure = d.failure()
 		d.pick(matched)
 		d.out.Progress = d.progress(matched)
 	}
@@ -96,6 +96,7 @@ type decider struct {
 	ext    kruise.Extension
 	taken  map[types.NamespacedName]bool // pods that a step is taken in
 	hashes map[*kruise.SidecarSet]string
+	proven map[version]bool // cached
 	out    Decision
 }
 
@@ -107,29 +108,41 @@ func (d *decider) hash(s *kruise.SidecarSet) string {
 	return d.hashes[s]
 }
 
-// isNewest reports whether a version is the newest one, as far as pods are concerned.
-func (d *decider) isNewest(s *kruise.SidecarSet) bool {
-	return s == d.latest.Set || d.hash(s) == d.hash(d.latest.Set)
+// version is equal for revisions of a pod that run the same containers with the same configuration.
+type version struct{ hash, values string }
+
+func (d *decider) versionOf(revision string) version {
+	_, values, _ := strings.Cut(revision, valuesMark)
+	return version{d.hash(d.Library.Of(revision)), values}
 }
 
-// provenVersions returns the hashes of the versions that some pod was last available with. Pods store that, so it
-// survives a reboot.
-func (d *decider) provenVersions() map[string]bool {
-	proven := map[string]bool{}
+// isNewest reports whether a revision is equivalent to the one that a pod should get.
+func (d *decider) isNewest(m *Member, revision string) bool {
+	target := d.target(m)
+	return revision == target || d.Library.Of(revision) != nil && d.versionOf(revision) == d.versionOf(target)
+}
+
+// provenVersions returns the versions that some pod was last available with, each also without its values. Pods store
+// that, so it survives a reboot.
+func (d *decider) provenVersions() map[version]bool {
+	if d.proven != nil {
+		return d.proven
+	}
+	d.proven = map[version]bool{}
 	for i := range d.Members {
-		if m := &d.Members[i]; m.Has != nil {
-			if good := d.Library[m.Has.Good]; good != nil && (d.passed(m) || !d.isNewest(good)) {
-				proven[d.hash(good)] = true
-			}
+		if m := &d.Members[i]; m.Has != nil && d.Library.Of(m.Has.Good) != nil && (d.passed(m) || !d.isNewest(m, m.Has.Good)) {
+			v := d.versionOf(m.Has.Good)
+			d.proven[v], d.proven[version{hash: v.hash}] = true, true
 		}
 	}
-	return proven
+	return d.proven
 }
 
+func (d *decider) isProven(revision string) bool { return d.provenVersions()[d.versionOf(revision)] }
+
 // isUpdated reports whether a pod has the newest version, or is on its way there.
-func (d *decider) isUpdated(has pod.Injection) bool {
-	now := d.Library[has.Revision]
-	return now != nil && d.isNewest(now) && d.whole(has)
+func (d *decider) isUpdated(m *Member, has pod.Injection) bool {
+	return d.isNewest(m, has.Revision) && d.whole(has) && len(has.ImmutableChanges) == 0
 }
 
 func (d *decider) move(key types.NamespacedName, to *pod.Injection, events ...Event) {
@@ -151,7 +164,7 @@ func (d *decider) look(m *Member) (out Matched, counts bool) {
 	if m.Ended {
 		return Matched{}, false
 	}
-	now := d.Library[m.Has.Revision]
+	now := d.Library.Of(m.Has.Revision)
 	if now == nil {
 		d.out.Rows = append(d.out.Rows, Row{
 			Key: key, State: StateNotUpgradable,
@@ -174,9 +187,13 @@ func (d *decider) lookUninjected(m *Member, key types.NamespacedName) (out Match
 		d.out.Rows = append(d.out.Rows, Row{Key: key, State: StateNotInjected})
 		return Matched{}, false
 	}
-	d.out.Rows = append(d.out.Rows, Row{Key: key, State: StateOld, To: d.latest.Name, Error: m.Barred})
+	row := Row{Key: key, State: StateOld, To: d.latest.Name, Error: m.Barred}
+	if fields := newInitContainers(nil, d.latest.Set); len(fields) > 0 {
+		row.State, row.Error = StateNotUpgradable, strings.Join(fields, ", ")
+	}
+	d.out.Rows = append(d.out.Rows, row)
 	return Matched{
-		Key: key, Labels: m.Pod.Labels, Settled: true, Idle: m.Idle, Fits: m.UpToDate && m.Barred == "" && d.open(m),
+		Key: key, Labels: m.Pod.Labels, Settled: true, Idle: m.Idle, Fits: m.UpToDate && row.Error == "" && d.open(m),
 		Ready: m.Ready, ReadySince: m.Since, Phase: m.Phase, Restarts: m.Restarts, Created: m.Created,
 	}, true
 }
@@ -206,17 +223,23 @@ func underWay(has pod.Injection) bool {
 
 // advance takes the next step of what is under way, and returns what the pod has then.
 func (d *decider) advance(m *Member, key types.NamespacedName, now *kruise.SidecarSet, matches bool) pod.Injection {
-	step := hotStep{member: m, extension: d.ext, gone: !matches, now: d.Now, has: *m.Has, waits: &d.out.Waits}
+	step := hotStep{
+		member: m, extension: d.ext, gone: !matches, now: d.Now, has: *m.Has, waits: &d.out.Waits, proofTime: d.ProofTime, version: d.Version,
+	}
+	if underWay(*m.Has) && !d.isProven(m.Has.Revision) {
+		step.aloneTime = d.ProofTime
+	}
 	if d.Gone {
 		step.extension = kruise.ExtensionOf(now)
 	}
-	changed := step.run()
+	changed := step.trackValues(now) || step.run()
+	d.out.Numbered = d.out.Numbered || step.numbered
 	if step.back {
 		d.takeBack(&step)
 		changed = true
 	}
 	if matches {
-		changed = d.judge(&step, now) || changed
+		changed = d.judge(&step) || changed
 	}
 	if changed {
 		to := step.has
@@ -227,15 +250,12 @@ func (d *decider) advance(m *Member, key types.NamespacedName, now *kruise.Sidec
 
 // judge notes whether the pod is ready with what it has, whether that took too long, and
 // which fields keep it from the newest version.
-func (d *decider) judge(h *hotStep, now *kruise.SidecarSet) (changed bool) {
+func (d *decider) judge(h *hotStep) (changed bool) {
 	has := &h.has
 	if has.Good != has.Revision && !h.member.Idle && d.whole(*has) {
 		changed = d.prove(h)
 	}
-	var fields []string
-	if !d.isNewest(now) && d.latest.Set.Spec.UpdateStrategy.Type != kruise.NotUpdate {
-		fields = immutableChanges(now, d.latest.Set, d.ext.Scope)
-	}
+	fields := d.obstacles(h.member, *has)
 	if !slices.Equal(fields, has.ImmutableChanges) {
 		has.ImmutableChanges, has.ImmutableSince, changed = fields, d.Now, true
 		if len(fields) > 0 {
@@ -272,7 +292,7 @@ func (d *decider) prove(h *hotStep) (changed bool) {
 func (d *decider) missDeadline(h *hotStep) {
 	has := &h.has
 	has.Failed = true
-	h.tell(true, "SidecarUpgradeFailed", "The pod is not ready with revision %s of SidecarSet %s in time", has.Revision, d.Name)
+	h.tell(true, reasonFailed, "The pod is not ready with revision %s of SidecarSet %s in time", describe(has.Revision), d.Name)
 	if h.extension.OnFailure == kruise.FailRollback && has.Good != "" {
 		d.rollback(h)
 	}
@@ -284,10 +304,10 @@ func (d *decider) proofTime(has pod.Injection) time.Duration {
 	if d.latest.Set.Annotations[kruise.AnnotationMinReady] != "" {
 		return 0
 	}
-	set := d.Library[has.Revision]
+	set := d.Library.Of(has.Revision)
 	unprobed := slices.ContainsFunc(upgradable(set), func(name string) bool { return kruise.FindContainer(set, name).ReadinessProbe == nil })
-	proven := d.provenVersions()
-	if first := len(proven) == 0 && !has.Live; first || !unprobed || proven[d.hash(set)] { // the first revision replaces nothing
+	first := len(d.provenVersions()) == 0 && !has.Live // it replaces nothing
+	if first || !unprobed || d.isProven(has.Revision) {
 		return 0
 	}
 	return d.ProofTime
@@ -307,7 +327,7 @@ func (d *decider) settled(m *Member, has pod.Injection) bool {
 // names are those of the containers that stay, in the pod.
 func (d *decider) names(has pod.Injection) map[string]bool {
 	out := map[string]bool{}
-	now := d.Library[has.Revision]
+	now := d.Library.Of(has.Revision)
 	if now == nil {
 		return out
 	}
@@ -325,11 +345,11 @@ func (d *decider) names(has pod.Injection) map[string]bool {
 
 // matched returns a pod as one to choose from.
 func (d *decider) matched(m *Member, key types.NamespacedName, has pod.Injection) Matched {
-	updated := d.isUpdated(has)
+	updated := d.isUpdated(m, has)
 	settled := m.UpToDate && d.settled(m, has) && !d.taken[key]
 	ready := m.Ready && m.Phase == corev1.PodRunning && settled && !underWay(has) && (!updated || has.Good == has.Revision && d.passed(m))
 	return Matched{
-		Key: key, Labels: m.Pod.Labels, Updated: updated, Refused: has.Refused == d.latest.Name, Idle: m.Idle, Settled: settled,
+		Key: key, Labels: m.Pod.Labels, Updated: updated, Refused: has.Refused == d.target(m), Idle: m.Idle, Settled: settled,
 		Fits: m.UpToDate && m.Barred == "" && len(has.ImmutableChanges) == 0 && !d.taken[key] && !d.busy(m, has) && d.open(m), Ready: ready,
 		ReadySince: m.Since, Phase: m.Phase, Restarts: m.Restarts, Created: m.Created,
 	}
@@ -344,7 +364,9 @@ func (d *decider) busy(m *Member, has pod.Injection) bool {
 		case pod.SlotReady:
 			ready = true
 		case pod.SlotResetting, pod.SlotReverting:
-			if c := m.Containers[kruise.SlotNames(base)[1-s.Serving]]; c.Problem == "" && !c.Behind {
+			names := kruise.SlotNames(base)
+			awaitsValues := s.Taken != 0 && m.Containers[names[s.Serving]].Outdated // see resume
+			if c := m.Containers[names[1-s.Serving]]; c.Problem == "" && !c.Behind && (!c.Settled || !awaitsValues) {
 				return true
 			}
 		case pod.SlotStarting, pod.SlotFailed:
@@ -363,77 +385,4 @@ func (d *decider) open(m *Member) bool {
 // passed reports whether an updated pod counts as available, by the gate of the set.
 func (d *decider) passed(m *Member) bool {
 	return d.ext.PostGate == nil || d.ext.PostGate.Matches(labels.Set(m.Pod.Labels))
-}
-
-// pick chooses the pods to update now.
-func (d *decider) pick(matched []Matched) {
-	u := &d.latest.Set.Spec.UpdateStrategy
-	switch {
-	case u.Type == kruise.NotUpdate, u.Paused, d.out.Fallback != "":
-		return
-	case d.Held:
-		d.tellHeld()
-		return
-	}
-	members := map[types.NamespacedName]*Member{}
-	for i := range d.Members {
-		members[pod.KeyOf(d.Members[i].Pod)] = &d.Members[i]
-	}
-	if !slices.ContainsFunc(matched, func(m Matched) bool { return !m.Updated }) {
-		return // the usual case, which needs no hashes
-	}
-	proven := d.provenVersions()
-	for i := range matched {
-		has := members[matched[i].Key].Has
-		matched[i].Unproven = has != nil && !proven[d.hash(d.Library[has.Revision])]
-	}
-	for _, key := range Pick(u, matched, proven[d.hash(d.latest.Set)]) {
-		m := members[key]
-		if m.Has == nil {
-			has := Begin([]Version{{Set: d.latest.Set, Revision: d.latest.Name}}, d.Now)[d.latest.Set.Name]
-			has.Live = true
-			d.move(key, &has, Event{Reason: "SidecarsInjected", Message: "The containers of SidecarSet " + d.Name + " are added to the running pod"})
-			continue
-		}
-		has := d.upgraded(m, *m.Has, d.latest)
-		has.Refused = ""
-		d.move(key, &has, Event{Reason: "SidecarUpdate", Message: "SidecarSet " + d.Name + " updates the pod from revision " + m.Has.Revision +
-			" to " + d.latest.Name})
-	}
-}
-
-// upgraded returns what a pod has when it is brought to a revision.
-func (d *decider) upgraded(m *Member, has pod.Injection, to Revision) pod.Injection {
-	before := d.Library[has.Revision]
-	has.LastImages = maps.Clone(has.LastImages)
-	if has.LastImages == nil {
-		has.LastImages = map[string]string{}
-	}
-	note := func(name string) {
-		if id := m.Containers[name].ImageID; id != "" {
-			has.LastImages[name] = id
-		}
-	}
-	for _, name := range upgradable(to.Set) {
-		c, old := kruise.FindContainer(to.Set, name), kruise.FindContainer(before, name)
-		if _, hot := has.Hot[name]; !hot && old != nil && old.Image != c.Image {
-			note(name)
-		}
-	}
-	slots := newSlots(to.Set, to.Name, has.Hot)
-	for base, s := range slots {
-		names := kruise.SlotNames(base)
-		working := m.Containers[names[s.Working]]
-		s.Former = former(s, working)
-		took := s.Phase == pod.SlotReady && m.UpToDate && !m.Idle && working.Settled && working.Ready
-		next := upgradeHot(base, s, d.Library, to, d.Version, m.restarts(base, s), took, d.Now)
-		if next.Phase == pod.SlotStarting && next.Slot[next.Working].Version == d.Version {
-			d.out.Numbered = true
-			note(names[next.Working])
-		}
-		slots[base] = next
-	}
-	has.Revision, has.Updated, has.ReadySince, has.Failed, has.Hot = to.Name, d.Now, pod.Timestamp{}, false, slots
-	has.ImmutableChanges, has.ImmutableSince = nil, pod.Timestamp{}
-	return has
 }

@@ -15,7 +15,7 @@ func (p part) versions() []*kruise.SidecarSet {
 	out := []*kruise.SidecarSet{p.base, p.now}
 	for _, base := range slices.Sorted(maps.Keys(p.has.Hot)) {
 		for _, slot := range p.has.Hot[base].Slot {
-			if s := p.library[slot.Revision]; s != nil && !slices.Contains(out, s) {
+			if s := p.library.Of(slot.Revision); s != nil && !slices.Contains(out, s) {
 				out = append(out, s)
 			}
 		}
@@ -29,12 +29,7 @@ func (in *injection) volumes() {
 	used := map[string]bool{}
 	for _, list := range [][]corev1.Container{in.out.Spec.InitContainers, in.out.Spec.Containers} {
 		for i := range list {
-			for _, m := range list[i].VolumeMounts {
-				used[m.Name] = true
-			}
-			for _, d := range list[i].VolumeDevices {
-				used[d.Name] = true
-			}
+			addUsedVolumes(used, &list[i])
 		}
 	}
 	for _, p := range in.parts {
@@ -47,6 +42,15 @@ func (in *injection) volumes() {
 				}
 			}
 		}
+	}
+}
+
+func addUsedVolumes(used map[string]bool, c *corev1.Container) {
+	for _, m := range c.VolumeMounts {
+		used[m.Name] = true
+	}
+	for _, d := range c.VolumeDevices {
+		used[d.Name] = true
 	}
 }
 

@@ -3,7 +3,6 @@ package sidecarset
 import (
 	"fmt"
 	"maps"
-	"reflect"
 	"slices"
 	"time"
 
@@ -49,11 +48,15 @@ type hotStep struct {
 	// gone says that the set is: nobody can bring a better version.
 	gone bool
 	now  pod.Timestamp
+	// proofTime is how long a new slot must be ready beside the old one, and aloneTime how long without it.
+	proofTime, aloneTime time.Duration
+	version              int64 // unused so far
 
-	has    pod.Injection // the new value
-	back   bool          // the newest version is to be taken back
-	events []Event
-	waits  *proof.Waits
+	has      pod.Injection // the new value
+	back     bool          // the newest version is to be taken back
+	numbered bool          // version was used
+	events   []Event
+	waits    *proof.Waits
 }
 
 // lasted reports whether the pod is confirmed to have been ready for the given time.
@@ -81,12 +84,12 @@ func (h *hotStep) run() (changed bool) {
 		case pod.SlotStarting, pod.SlotFailed:
 			all = false
 		case pod.SlotReady:
-			all = h.lasted(s.Since, h.extension.MinReady) && all
+			all = h.lasted(s.Since, max(h.extension.MinReady, h.proofTime)) && all
 		case pod.SlotStable, pod.SlotResetting, pod.SlotReverting:
 		}
 	}
 	for base, s := range h.has.Hot {
-		if s.Phase == pod.SlotReady && all {
+		if s.Phase == pod.SlotReady && all && !h.back {
 			s = reset(s, h.now) // all of the set together: the pod has one version of it
 		}
 		checkSlots(base, s)
@@ -127,7 +130,7 @@ func (h *hotStep) advance(base string, s *pod.Slots) {
 			s.Phase, s.Since, s.Taken, s.ReadyRestarts = pod.SlotReady, h.now, s.Slot[s.Working].Version, seen.Restarts
 			return
 		}
-		h.fail(base, s, seen)
+		h.fail(names, s, seen, other)
 	case pod.SlotReady:
 		if !works {
 			s.Phase, s.Since = pod.SlotStarting, h.now
@@ -135,29 +138,10 @@ func (h *hotStep) advance(base string, s *pod.Slots) {
 			s.Since, s.ReadyRestarts = h.now, seen.Restarts
 		}
 	case pod.SlotResetting:
-		if other.Settled {
-			s.Phase, s.Since, s.Slot[1-s.Working].Again = pod.SlotStable, h.now, 0
-			h.tell(false, "ResetContainerSucceed", "Container %s serves, and %s runs the empty image", names[s.Working], names[1-s.Working])
-		}
+		h.verify(names, s, seen, other)
 	case pod.SlotReverting:
 		h.advanceBack(names, s, seen, other)
 	case pod.SlotStable:
-	}
-}
-
-// advanceBack is advance for an upgrade that is taken back: seen is the serving slot, and
-// other the one that goes back to the empty image.
-func (h *hotStep) advanceBack(names [2]string, s *pod.Slots, seen, other Seen) {
-	switch {
-	case !other.Settled:
-	case s.Taken != 0 && (s.Stood == notStarted || seen.Restarts == s.Stood):
-		// It has to be started anew to serve again, and not before: it could wait for what
-		// the other one holds, and that for its turn to be swapped.
-		s.Slot[s.Serving].Again, s.Taken = s.Taken, 0
-	case s.Slot[s.Serving].Again != 0 && !seen.Settled && seen.Problem == "": // it is yet to be
-	default:
-		s.Phase, s.Since, s.Slot[1-s.Working].Again, s.Taken = pod.SlotStable, h.now, 0, 0
-		h.tell(false, "SidecarReverted", "Container %s keeps serving; the upgrade in %s was rolled back", names[s.Working], names[1-s.Working])
 	}
 }
 
@@ -171,22 +155,20 @@ func followFormer(s *pod.Slots, working Seen) {
 	}
 }
 
-// fail notes that a slot does not take over, and takes the upgrade back where that is
-// asked for, or where nobody could bring another version.
-func (h *hotStep) fail(base string, s *pod.Slots, seen Seen) {
-	failed := s.Phase == pod.SlotFailed
-	if !failed {
+// fail notes that a slot does not take over. It requests a rollback if the set asks for one or is gone, or if the serving
+// slot has handed over to the failed one.
+func (h *hotStep) fail(names [2]string, s *pod.Slots, seen, serving Seen) {
+	outage := s.Taken != 0 && !serving.Ready && seen.Crashed
+	if s.Phase != pod.SlotFailed {
 		crashed := seen.Settled && seen.Restarts-s.Restarts >= crashesMax
-		if !h.isOld(h.since(s.Since), h.extension.Deadline) && !crashed && (!h.gone || seen.Problem == "") {
+		if !h.isOld(h.since(h.has.Updated), h.extension.Deadline) && !crashed && !outage && (!h.gone || seen.Problem == "") {
 			return
 		}
 		s.Phase = pod.SlotFailed
-		h.tell(true, "SidecarUpgradeFailed", "Container %s did not become ready with revision %s; %s keeps serving%s",
-			kruise.SlotNames(base)[s.Working], s.Slot[s.Working].Revision, kruise.SlotNames(base)[s.Serving], colon(seen.Problem))
+		h.tell(true, reasonFailed, "Container %s did not become ready with revision %s; %s keeps serving%s",
+			names[s.Working], describe(s.Slot[s.Working].Revision), names[s.Serving], colon(seen.Problem))
 	}
-	if h.extension.OnFailure == kruise.FailRollback || h.gone {
-		h.back = true
-	}
+	h.back = h.back || h.extension.OnFailure == kruise.FailRollback || h.gone || outage
 }
 
 func colon(text string) string {
@@ -220,17 +202,29 @@ func begin(s pod.Slots, revision string, version int64, restarts [2]int32, now p
 	}
 	s.Slot[to] = next
 	s.Slot[s.Serving].Alt = version
-	s.Working, s.Phase, s.Since, s.Restarts = to, pod.SlotStarting, now, restarts[to]
+	s.Working, s.Restarts = to, restarts[to]
+	return enter(s, pod.SlotStarting, now)
+}
+
+// enter begins a phase, and drops the state of the previous one.
+func enter(s pod.Slots, phase pod.SlotPhase, now pod.Timestamp) pod.Slots {
+	s.Phase, s.Since, s.Previous, s.Restoring, s.Alone = phase, now, "", false, false
 	return s
+}
+
+// stable ends an upgrade.
+func stable(s pod.Slots, now pod.Timestamp) pod.Slots {
+	s.Slot[1-s.Serving].Again, s.Taken = 0, 0
+	return enter(s, pod.SlotStable, now)
 }
 
 // reset lets the working slot serve, and sends the other one to the empty image.
 func reset(s pod.Slots, now pod.Timestamp) pod.Slots {
-	s.Serving = s.Working
+	s = enter(s, pod.SlotResetting, now)
+	s.Previous, s.Serving, s.Taken, s.ProbeRound = s.Slot[s.Serving].Revision, s.Working, 0, s.ProbeRound+1
 	s.Slot[s.Serving].Alt = 0
 	idle := &s.Slot[1-s.Serving]
-	idle.Revision, idle.Empty, idle.Version = s.Slot[s.Serving].Revision, true, 0
-	s.Phase, s.Since, s.Taken = pod.SlotResetting, now, 0
+	idle.Revision, idle.Empty, idle.Bare, idle.Version = s.Slot[s.Serving].Revision, true, true, 0
 	return s
 }
 
@@ -250,30 +244,25 @@ func revert(s pod.Slots, revision string, restarts [2]int32, now pod.Timestamp) 
 	s.Stood = restarts[s.Serving]
 	s.Working = s.Serving
 	s.Slot[s.Serving].Alt = 0
-	s.Slot[1-s.Serving] = pod.Slot{Revision: revision, Empty: true, Alt: s.Slot[s.Serving].Version, Again: s.Slot[1-s.Serving].Again}
-	s.Phase, s.Since = pod.SlotReverting, now
-	return s
+	s.Slot[1-s.Serving] = pod.Slot{Revision: revision, Empty: true, Bare: true, Alt: s.Slot[s.Serving].Version, Again: s.Slot[1-s.Serving].Again}
+	return enter(s, pod.SlotReverting, now)
 }
 
 // upgradeHot brings the slots of a container to a revision. took says that the working
 // slot is ready, so that what serves may have handed over to it.
 func upgradeHot(
-	base string, s pod.Slots, library Library, to Revision, version int64, restarts [2]int32, took bool, now pod.Timestamp,
+	base string, s pod.Slots, library Library, to string, version int64, restarts [2]int32, took bool, now pod.Timestamp,
 ) pod.Slots {
-	want := kruise.FindContainer(to.Set, base)
-	same := func(slot pod.Slot) bool {
-		of := library[slot.Revision]
-		return of != nil && reflect.DeepEqual(kruise.FindContainer(of, base), want)
-	}
+	same := func(slot pod.Slot) bool { return library.keeps(base, slot.Revision, to) }
 	idle := &s.Slot[1-s.Serving]
 	switch {
 	case same(s.Slot[s.Serving]) && !took:
-		s.Slot[s.Serving].Revision = to.Name
+		s.Slot[s.Serving].Revision = to
 		if !idle.Empty { // another version was on its way there
-			s = revert(s, to.Name, restarts, now)
+			s = revert(s, to, restarts, now)
 		}
 	case !idle.Empty && same(*idle):
-		idle.Revision = to.Name
+		idle.Revision = to
 		if s.Phase == pod.SlotFailed {
 			s.Phase, s.Since, s.Restarts = pod.SlotStarting, now, restarts[1-s.Serving]
 		}
@@ -281,7 +270,7 @@ func upgradeHot(
 		if took {
 			s = promote(s)
 		}
-		s = begin(s, to.Name, version, restarts, now)
+		s = begin(s, to, version, restarts, now)
 	}
 	checkSlots(base, s)
 	return s

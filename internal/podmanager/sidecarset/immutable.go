@@ -6,10 +6,59 @@ import (
 	"reflect"
 	"slices"
 
+	corev1 "k8s.io/api/core/v1"
+	apiequality "k8s.io/apimachinery/pkg/api/equality"
 	"k8s.io/apimachinery/pkg/util/sets"
 
 	"nodelet.dev/nodelet/internal/apis/kruise"
+	"nodelet.dev/nodelet/internal/pod"
 )
+
+// obstacles returns the fields that keep a running pod from the newest revision. An update is whole or does not happen.
+func (d *decider) obstacles(m *Member, has pod.Injection) []string {
+	next := d.latest.Set
+	p := part{has: has, base: d.Library.Of(has.Base), now: d.Library.Of(has.Revision), library: d.Library}
+	if p.base == nil || p.base == next && p.now == next || next.Spec.UpdateStrategy.Type == kruise.NotUpdate {
+		return nil
+	}
+	var fields []string
+	if d.hash(p.now) != d.hash(next) {
+		if fields = immutableChanges(p.now, next, d.ext.Scope); len(fields) == 0 {
+			fields = newInitContainers(slices.Concat(p.base.Spec.InitContainers, p.now.Spec.InitContainers), next)
+		}
+	}
+	return append(fields, p.changedVolumes(m.Pod, next)...)
+}
+
+// newInitContainers names the regular init containers of a set that are not known yet. Its sidecars may depend on them.
+func newInitContainers(known []kruise.Container, next *kruise.SidecarSet) (out []string) {
+	for _, c := range next.Spec.InitContainers {
+		if !kruise.IsNative(c) && !slices.ContainsFunc(known, func(k kruise.Container) bool { return k.Name == c.Name }) {
+			out = append(out, fmt.Sprintf("spec.initContainers[%s] (init containers run only in a new pod)", c.Name))
+		}
+	}
+	return out
+}
+
+// changedVolumes names the volumes that the sidecars of next use, and that the pod got with another source.
+func (p part) changedVolumes(own *corev1.Pod, next *kruise.SidecarSet) (out []string) {
+	var had []corev1.Volume
+	for _, s := range p.versions() {
+		had = append(had, s.Spec.Volumes...)
+	}
+	used := map[string]bool{}
+	for _, name := range upgradable(next) {
+		addUsedVolumes(used, &kruise.FindContainer(next, name).Container)
+	}
+	for _, v := range next.Spec.Volumes {
+		named := func(o corev1.Volume) bool { return o.Name == v.Name }
+		at := slices.IndexFunc(had, named)
+		if at >= 0 && used[v.Name] && !slices.ContainsFunc(own.Spec.Volumes, named) && !apiequality.Semantic.DeepEqual(had[at], v) {
+			out = append(out, fmt.Sprintf("spec.volumes[%s]", v.Name))
+		}
+	}
+	return out
+}
 
 // immutableChanges returns the fields by which a pod cannot come to a newer version of its set
 // while it runs, in their order; none when it can.

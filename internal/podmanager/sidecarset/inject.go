@@ -22,6 +22,15 @@ type Version struct {
 // Library is the sets as their revisions have them, by the name of the revision.
 type Library map[string]*kruise.SidecarSet
 
+// Of returns the set of a pod's revision, or nil.
+func (l Library) Of(revision string) *kruise.SidecarSet { return l[SetRevision(revision)] }
+
+// keeps reports whether a container keeps running in an update between two revisions of a pod.
+func (l Library) keeps(base, from, to string) bool {
+	sum := valuesOf(to)[base]
+	return l.Of(from) != nil && sameContainer(base, l.Of(from), l.Of(to)) && (sum == "" || sum == valuesOf(from)[base])
+}
+
 // Begin returns what a pod has of sets that are injected into it as it comes.
 func Begin(versions []Version, now pod.Timestamp) pod.Sidecars {
 	if len(versions) == 0 {
@@ -48,7 +57,7 @@ func newSlots(s *kruise.SidecarSet, revision string, old map[string]pod.Slots) m
 			}
 			slots, there := old[list[i].Name]
 			if !there {
-				slots = pod.Slots{Slot: [2]pod.Slot{{Revision: revision, Version: 1}, {Revision: revision, Empty: true, Alt: 1}}}
+				slots = pod.Slots{Slot: [2]pod.Slot{{Revision: revision, Version: 1}, {Revision: revision, Empty: true, Bare: true, Alt: 1}}}
 			}
 			out[list[i].Name] = slots
 		}
@@ -79,6 +88,7 @@ func Inject(p *corev1.Pod, has pod.Sidecars, library Library) (*corev1.Pod, erro
 	in.volumes()
 	in.pullSecrets()
 	in.record()
+	in.paceRestarts()
 	return in.out, nil
 }
 
@@ -115,7 +125,7 @@ type part struct {
 }
 
 func (p part) find(revision string) (*kruise.SidecarSet, error) {
-	s := p.library[revision]
+	s := p.library.Of(revision)
 	if s == nil {
 		return nil, fmt.Errorf("cannot inject SidecarSet %s: its revision %q is not known any more", p.name, revision)
 	}
@@ -173,6 +183,9 @@ func (in *injection) containers() error {
 func (in *injection) build(p part, c *kruise.Container) ([]placed, error) {
 	if c.UpgradeStrategy.UpgradeType != kruise.HotUpgrade {
 		one, err := in.one(p, c)
+		if slices.Contains(upgradable(p.now), c.Name) {
+			one.markRestart(p.now)
+		}
 		return []placed{one}, err
 	}
 	hot, there := p.has.Hot[c.Name]
@@ -213,13 +226,25 @@ func (in *injection) one(p part, c *kruise.Container) (placed, error) {
 	return one, err
 }
 
+// markRestart changes the container's definition with each restart of its set.
+func (p *placed) markRestart(set *kruise.SidecarSet) {
+	if token := RestartToken(set); token != "" {
+		p.Env = append(p.Env, corev1.EnvVar{Name: EnvRestart, Value: token})
+	}
+}
+
 // slot makes one of the two containers of a hot upgrade. Its variables are references,
 // so that to change the version changes no container, unless it has to be another one.
-func (p placed) slot(name string, set *kruise.SidecarSet, of *kruise.Container, has pod.Slot) placed {
+func (p *placed) slot(name string, set *kruise.SidecarSet, of *kruise.Container, has pod.Slot) placed {
 	p.Name = name
+	p.markRestart(set)
 	switch {
 	case has.Empty:
 		p.Image = of.UpgradeStrategy.HotUpgradeEmptyImage
+		if has.Bare {
+			p.Lifecycle, p.StartupProbe, p.LivenessProbe, p.ReadinessProbe = nil, nil, nil, nil
+			p.Env = append(p.Env, corev1.EnvVar{Name: pod.IdleEnv, Value: "true"})
+		}
 		kruise.ApplyEmptySlot(set, of.Name, &p.Container)
 	case has.Again != 0:
 		p.Env = append(p.Env, corev1.EnvVar{Name: EnvAgain, Value: strconv.FormatInt(has.Again, 10)})
@@ -233,7 +258,7 @@ func (p placed) slot(name string, set *kruise.SidecarSet, of *kruise.Container, 
 	p.Env = append(p.Env,
 		corev1.EnvVar{Name: EnvVersion, ValueFrom: from(versionPrefix + name)},
 		corev1.EnvVar{Name: EnvVersionAlt, ValueFrom: from(versionAltPrefix + name)})
-	return p
+	return *p
 }
 
 // merge puts sidecars before and after a pod's own containers. One that has the name of

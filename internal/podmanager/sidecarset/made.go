@@ -43,7 +43,7 @@ func Keep(p *corev1.Pod, has pod.Sidecars, library Library) pod.Sidecars {
 func Remake(p *corev1.Pod, has pod.Sidecars, library Library) pod.Sidecars {
 	has = maps.Clone(has)
 	for name, of := range has {
-		of.Made = nil
+		of.Made, of.Retained = nil, nil
 		has[name] = of
 	}
 	return Keep(p, has, library)

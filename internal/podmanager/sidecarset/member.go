@@ -23,6 +23,8 @@ type Member struct {
 	InspectedAt pod.Timestamp
 	// Containers are those of the effective pod.
 	Containers map[string]Seen
+	// Values is the result of ValuesFor for the newest revision.
+	Values Values
 	// Barred is why the newest version cannot be put into this very pod, empty when that
 	// is not known.
 	Barred string
@@ -48,6 +50,14 @@ type Seen struct {
 	Ready bool
 	// CrashLoops says that it waits for a restart after repeated exits.
 	CrashLoops bool
+	// Crashed means that its last exit was its own, with the present definition and sandbox.
+	Crashed bool
+	// Probe is its Handover probe, nil if it has no probes. Probed holds the results for the newest instance.
+	Probe  *corev1.Probe
+	Probed pod.ProbeResults
+	// Values is the sum of its configuration, if it restarts on changes. Outdated means that a restart would change it.
+	Values   string
+	Outdated bool
 	// Restarts is how often it was restarted.
 	Restarts int32
 	ImageID  string
@@ -72,6 +82,13 @@ type Event struct {
 	Warning         bool
 	Reason, Message string
 }
+
+// Reasons of events.
+const (
+	ReasonUpdate   = "SidecarUpdate"
+	ReasonInjected = "SidecarsInjected"
+	reasonFailed   = "SidecarUpgradeFailed"
+)
 
 // ReasonNotUpgradable is the reason of the event that names the fields that keep a pod
 // from the newest version.

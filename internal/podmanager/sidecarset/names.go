@@ -32,6 +32,8 @@ const (
 	// EnvAgain tells a container from one that was made of the same image before, and is
 	// there only where that matters.
 	EnvAgain = "NODELET_SLOT_AGAIN"
+	// EnvRestart holds the token of the set's latest restart.
+	EnvRestart = "NODELET_RESTART"
 )
 
 // AllowReplaceAnnotation of a pod names, with commas, its own containers that a sidecar

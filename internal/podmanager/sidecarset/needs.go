@@ -4,7 +4,6 @@ import (
 	"slices"
 
 	corev1 "k8s.io/api/core/v1"
-	apiequality "k8s.io/apimachinery/pkg/api/equality"
 
 	"nodelet.dev/nodelet/internal/apis/kruise"
 )
@@ -42,7 +41,7 @@ func AsPodSpec(s *kruise.SidecarSet) *corev1.PodSpec {
 func ColdSwaps(from, to *kruise.SidecarSet) (out []corev1.Container) {
 	for _, name := range upgradable(to) {
 		c := kruise.FindContainer(to, name)
-		if c.UpgradeStrategy.UpgradeType != kruise.HotUpgrade && !apiequality.Semantic.DeepEqual(kruise.FindContainer(from, name), c) {
+		if c.UpgradeStrategy.UpgradeType != kruise.HotUpgrade && !sameContainer(name, from, to) {
 			out = append(out, c.Container)
 		}
 	}

@@ -8,11 +8,17 @@ import (
 	jsonpatch "gopkg.in/evanphx/json-patch.v4"
 
 	"nodelet.dev/nodelet/internal/apis/kruise"
+	"nodelet.dev/nodelet/internal/pod"
 )
 
 // patchAll changes the annotations of the pod as all sets say.
 func (in *injection) patchAll() error {
 	for _, p := range in.parts {
+		for key, value := range p.has.Retained {
+			if _, there := in.out.Annotations[key]; !there {
+				in.annotate(key, value)
+			}
+		}
 		for i := range p.now.Spec.PatchPodMetadata {
 			if err := in.patch(&p.now.Spec.PatchPodMetadata[i]); err != nil {
 				return fmt.Errorf("cannot inject SidecarSet %s: spec.patchPodMetadata[%d]: %w", p.name, i, err)
@@ -39,6 +45,28 @@ func (in *injection) patch(m *kruise.MetadataPatch) error {
 		in.annotate(key, value)
 	}
 	return nil
+}
+
+// retained returns the annotations that keep their values in an update from one version of a set to another.
+func retained(has pod.Injection, from, to *kruise.SidecarSet) map[string]string {
+	if from == nil {
+		return has.Retained
+	}
+	out, policy := map[string]string{}, policies(to)
+	for _, m := range from.Spec.PatchPodMetadata {
+		for key, value := range m.Annotations {
+			if m.PatchPolicy == kruise.PatchRetain || policy[key] == kruise.PatchRetain {
+				out[key] = value
+			}
+		}
+	}
+	maps.Copy(out, has.Retained)
+	maps.DeleteFunc(out, func(key, _ string) bool { return policy[key] == kruise.PatchOverwrite })
+	delete(out, pod.RestartOnChangeAnnotation) // it names containers, so it must follow the set
+	if len(out) == 0 {
+		return nil
+	}
+	return out
 }
 
 func (in *injection) annotate(key, value string) {

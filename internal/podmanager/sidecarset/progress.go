@@ -47,8 +47,8 @@ func (d *decider) progress(matched []Matched) Progress {
 			out.Message += "; " + r.Error
 		}
 		switch {
-		case state == StateOld && d.out.Fallback != "":
-			message += "; revision " + d.latest.Name + " failed, and reaches no pod until the set is edited"
+		case state == StateOld && d.failedRevision() != "":
+			message += "; revision " + d.failedRevision() + " failed, and reaches no pod until it is changed or the set is restarted"
 			return Progress{State: StateFailed, Message: message}
 		case state == StateOld && !u.Paused && u.Type != kruise.NotUpdate:
 			out.State = d.waitingState(r)
@@ -56,6 +56,17 @@ func (d *decider) progress(matched []Matched) Progress {
 		return out
 	}
 	return Progress{State: StateUpdated, Message: message}
+}
+
+// failedRevision names the revision that has stopped the rollout, or returns "".
+func (d *decider) failedRevision() string {
+	switch {
+	case len(d.out.FailedValues) > 0:
+		return describe(d.out.FailedValues[0])
+	case d.out.Fallback != "":
+		return d.latest.Name
+	}
+	return ""
 }
 
 // waitingState returns the state of a rollout that has not reached a pod. Clients stop waiting after the progress deadline,

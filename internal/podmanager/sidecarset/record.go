@@ -40,7 +40,8 @@ func (in *injection) record() {
 	var injected, standby []string
 	for _, p := range in.parts {
 		at := p.has.Updated.Wall.UTC().Format(time.RFC3339)
-		r := Record{UpdateTimestamp: at, Hash: Hash(p.now), SidecarSetName: p.name, SidecarList: upgradable(p.now), Revision: p.has.Revision}
+		r := Record{UpdateTimestamp: at, Hash: Hash(p.now), SidecarSetName: p.name, SidecarList: upgradable(p.now)}
+		r.Revision = SetRevision(p.has.Revision)
 		with[p.name] = r
 		r.Hash, r.Revision = HashWithoutImage(p.now), ""
 		without[p.name] = r
@@ -63,10 +64,26 @@ func (in *injection) record() {
 	slices.Sort(injected)
 	in.annotate(AnnotationInjected, strings.Join(injected, ","))
 	in.stand(standby)
+	in.directHandover()
+}
+
+// directHandover writes the orders for the pod's worker.
+func (in *injection) directHandover() {
+	all := map[string]pod.SlotOrder{}
+	for _, p := range in.parts {
+		for base, s := range p.has.Hot {
+			// The emptied slot has the revision that began the drain, even after a rollback.
+			maps.Copy(all, orders(base, s, kruise.ExtensionOf(p.library.Of(s.Slot[1-s.Serving].Revision)).DrainSeconds))
+		}
+	}
+	delete(in.out.Annotations, pod.HandoverAnnotation)
+	if len(all) > 0 {
+		in.annotate(pod.HandoverAnnotation, string(kruise.Encode(all)))
+	}
 }
 
 func inPlaceState(has pod.Injection, at string) InPlaceState {
-	out := InPlaceState{Revision: has.Revision, UpdateTimestamp: at, LastStatuses: map[string]InPlaceImageID{}}
+	out := InPlaceState{Revision: SetRevision(has.Revision), UpdateTimestamp: at, LastStatuses: map[string]InPlaceImageID{}}
 	for name, id := range has.LastImages {
 		out.LastStatuses[name] = InPlaceImageID{ImageID: id}
 	}

@@ -23,16 +23,24 @@ import (
 
 // Revision is a version of a set that is kept: what it puts into pods (2.12).
 type Revision struct {
+	Failure
+
 	Name string `json:"name"`
 	// Number orders the revisions of a set, the newest last. One that is taken up again
 	// gets a new number.
 	Number        int64     `json:"number"`
 	CustomVersion string    `json:"customVersion,omitempty"`
 	Created       time.Time `json:"created"`
-	// Fallback is set while this revision is the newest and has failed. New pods get the revision of that name instead.
-	Fallback string `json:"fallback,omitempty"`
 	// Set is the set with its defaults, as it last was with this revision.
 	Set *kruise.SidecarSet `json:"set"`
+}
+
+// Failure is what is remembered while the newest revision has failed and no pod has proven it.
+type Failure struct {
+	// Fallback is the revision that new pods get instead.
+	Fallback string `json:"fallback,omitempty"`
+	// FailedValues lists the failed combinations of this revision with a configuration.
+	FailedValues []string `json:"failedValues,omitempty"`
 }
 
 // History is the revisions of a set, the newest last.
@@ -56,7 +64,7 @@ func revisionName(s *kruise.SidecarSet) string {
 		ImagePullSecrets: s.Spec.ImagePullSecrets, PatchPodMetadata: s.Spec.PatchPodMetadata,
 	})
 	// What the empty slots have beside that is injected, too.
-	sum := sha256.Sum256(append(text, s.Annotations[kruise.AnnotationEmptySlot]...))
+	sum := sha256.Sum256(append(text, s.Annotations[kruise.AnnotationEmptySlot]+RestartToken(s)...))
 	return s.Name + "-" + rand.SafeEncodeString(hex.EncodeToString(sum[:]))[:nameHashLength]
 }
 
@@ -69,7 +77,7 @@ func (h History) Revise(s *kruise.SidecarSet, now time.Time) History {
 	if at := slices.IndexFunc(out, func(r Revision) bool { return r.Name == name }); at >= 0 {
 		next.Created = out[at].Created
 		if at == len(out)-1 {
-			next.Number, next.Fallback = out[at].Number, out[at].Fallback
+			next.Number, next.Failure = out[at].Number, out[at].Failure
 			out[at] = next
 			return out
 		}
@@ -236,10 +244,12 @@ func Used(all []pod.Sidecars) map[string]bool {
 	for _, has := range all {
 		for of := range maps.Values(has) {
 			for _, name := range []string{of.Base, of.Revision, of.Good} {
-				out[name] = true
+				out[SetRevision(name)] = true
 			}
 			for _, s := range of.Hot {
-				out[s.Slot[0].Revision], out[s.Slot[1].Revision] = true, true
+				for _, name := range []string{s.Slot[0].Revision, s.Slot[1].Revision, s.Previous} {
+					out[SetRevision(name)] = true
+				}
 			}
 		}
 	}

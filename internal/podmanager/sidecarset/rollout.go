@@ -30,6 +30,8 @@ type Matched struct {
 	Refused, Idle bool
 	// Unproven means that no pod has been available with the revision that this pod has.
 	Unproven bool
+	// TargetProven means that a pod has been available with the revision that this pod should get.
+	TargetProven bool
 	// Ready says that it runs, is ready, and has no hot upgrade under way; since when
 	// is what ReadySince says.
 	Ready      bool
@@ -39,17 +41,17 @@ type Matched struct {
 	Created    time.Time
 }
 
-// Pick returns the pods to update now, in order. proven means that a pod has been available with the newest revision.
+// Pick returns the pods to update now, in order.
 //
 // Updating an unready pod is free, so that a good revision heals at once what a bad one broke. The exception is a move
 // from a proven to an unproven revision: that pod may only be restarting, and would not come back (INV-32).
-func Pick(s *kruise.UpdateStrategy, pods []Matched, proven bool) []types.NamespacedName {
+func Pick(s *kruise.UpdateStrategy, pods []Matched) []types.NamespacedName {
 	next := candidates(s, pods)
 	order(s, next)
 	limit := len(next) - Partition(s.Partition, len(pods))
 	budget := MaxUnavailable(s.MaxUnavailable, len(pods))
 	for i := range pods {
-		if pods[i].usesBudget(proven) {
+		if pods[i].usesBudget() {
 			budget--
 		}
 	}
@@ -58,7 +60,7 @@ func Pick(s *kruise.UpdateStrategy, pods []Matched, proven bool) []types.Namespa
 		switch {
 		case len(out) >= limit:
 			return out
-		case !p.Ready && (proven || p.Unproven):
+		case !p.Ready && (p.TargetProven || p.Unproven):
 		case budget <= 0, p.Idle: // a stopped pod cannot prove a revision
 			continue
 		default:
@@ -70,8 +72,8 @@ func Pick(s *kruise.UpdateStrategy, pods []Matched, proven bool) []types.Namespa
 }
 
 // usesBudget reports whether a pod counts against maxUnavailable.
-func (p *Matched) usesBudget(proven bool) bool {
-	if !proven { // includes earlier failed revisions, or each new attempt would break more pods
+func (p *Matched) usesBudget() bool {
+	if !p.TargetProven { // includes earlier failed revisions, or each new attempt would break more pods
 		return p.Refused || p.Updated || p.Unproven && !p.Ready
 	}
 	return p.Refused || p.Updated && !p.Idle && (!p.Settled || !p.Ready)

@@ -25,7 +25,7 @@ func fleet(n int) []sidecarset.Matched {
 	out := make([]sidecarset.Matched, n)
 	for i := range out {
 		out[i] = sidecarset.Matched{
-			Key: types.NamespacedName{Namespace: "shop", Name: fmt.Sprintf("p%04d", i)}, Fits: true, Settled: true, Ready: true,
+			Key: types.NamespacedName{Namespace: "shop", Name: fmt.Sprintf("p%04d", i)}, Fits: true, TargetProven: true, Settled: true, Ready: true,
 			Phase: corev1.PodRunning, Created: began, ReadySince: began, Labels: map[string]string{},
 		}
 	}
@@ -93,11 +93,11 @@ func TestPickOfMany(t *testing.T) {
 		pods[i].Updated, pods[i].Ready = true, i < 760
 	}
 	for partition, want := range map[string]int{"180": 20, "18%": 20, "10%": 60, "200": 0, "": 60} {
-		got := sidecarset.Pick(&kruise.UpdateStrategy{Partition: value(partition), MaxUnavailable: value("100")}, pods, true)
+		got := sidecarset.Pick(&kruise.UpdateStrategy{Partition: value(partition), MaxUnavailable: value("100")}, pods)
 		require.Len(t, got, want, partition)
 	}
 	for partition, want := range map[string]int{"99%": 1, "1%": 4, "100%": 0} {
-		got := sidecarset.Pick(&kruise.UpdateStrategy{Partition: value(partition), MaxUnavailable: value("100%")}, fleet(5), true)
+		got := sidecarset.Pick(&kruise.UpdateStrategy{Partition: value(partition), MaxUnavailable: value("100%")}, fleet(5))
 		require.Len(t, got, want, partition)
 	}
 }
@@ -180,7 +180,7 @@ func TestPick(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			pods := fleet(6)[1:]
 			c.change(pods)
-			require.Equal(t, c.want, names(sidecarset.Pick(&c.strategy, pods, true)))
+			require.Equal(t, c.want, names(sidecarset.Pick(&c.strategy, pods)))
 		})
 	}
 }
@@ -203,7 +203,7 @@ func TestPickProperties(t *testing.T) {
 		if rapid.Bool().Draw(t, "scatter") {
 			s.ScatterStrategy = []kruise.ScatterTerm{{Key: "rack", Value: "*"}}
 		}
-		picked := sidecarset.Pick(&s, pods, true)
+		picked := sidecarset.Pick(&s, pods)
 		seen := map[types.NamespacedName]bool{}
 		away := 0
 		candidates := 0
@@ -231,6 +231,6 @@ func TestPickProperties(t *testing.T) {
 		}
 		require.LessOrEqual(t, len(picked), max(candidates-sidecarset.Partition(s.Partition, len(pods)), 0))
 		shuffled := rapid.Permutation(pods).Draw(t, "order")
-		require.Equal(t, picked, sidecarset.Pick(&s, shuffled, true))
+		require.Equal(t, picked, sidecarset.Pick(&s, shuffled))
 	})
 }

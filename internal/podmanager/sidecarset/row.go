@@ -13,14 +13,14 @@ import (
 
 // row shows a pod in the status.
 func (d *decider) row(m *Member, key types.NamespacedName, has pod.Injection) {
-	r := Row{Key: key, State: StateUpdating, To: has.Revision, Since: has.Updated.Wall, Error: m.Barred}
+	r := Row{Key: key, State: StateUpdating, To: SetRevision(has.Revision), Since: has.Updated.Wall, Error: m.Barred}
 	if has.Good != has.Revision {
-		r.From = has.Good
+		r.From = SetRevision(has.Good)
 	}
-	updated := d.isUpdated(has)
+	updated := d.isUpdated(m, has)
 	switch {
-	case has.Refused == d.latest.Name:
-		r.State, r.Error = StateRolledBack, "revision "+has.Refused+" did not become ready"
+	case has.Refused == d.target(m):
+		r.State, r.Error = StateRolledBack, "revision "+describe(has.Refused)+" did not become ready"
 	case has.Failed || slices.ContainsFunc(slices.Collect(maps.Values(has.Hot)), func(s pod.Slots) bool { return s.Phase == pod.SlotFailed }):
 		r.State = StateFailed
 	case len(has.ImmutableChanges) > 0:

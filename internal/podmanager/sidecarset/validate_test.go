@@ -104,6 +104,6 @@ func TestNeverPanics(t *testing.T) {
 		if err != nil {
 			require.ErrorContains(rt, err, "cannot inject SidecarSet ")
 		}
-		sidecarset.Pick(&s.Spec.UpdateStrategy, fleet(3), true)
+		sidecarset.Pick(&s.Spec.UpdateStrategy, fleet(3))
 	})
 }

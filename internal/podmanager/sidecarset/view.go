@@ -16,6 +16,8 @@ type PodView struct {
 	// Status is nil while there is none.
 	Status *corev1.PodStatus
 	Waits  []pod.Wait
+	Record pod.Record
+	Uses   pod.UsesFunc
 	Now    pod.Timestamp
 }
 
@@ -52,6 +54,10 @@ func (s PodView) container(st *corev1.ContainerStatus) Seen {
 		Down:    inst.State == pod.StateExited,
 		Ready:   st.Ready, Restarts: st.RestartCount, ImageID: st.ImageID,
 	}
+	if spec != nil && pod.Injected(spec) {
+		s.seeHealth(spec, inst, &out)
+		s.seeValues(st.Name, inst, &out)
+	}
 	for _, w := range s.Waits {
 		if w.Container != st.Name {
 			continue
@@ -63,6 +69,17 @@ func (s PodView) container(st *corev1.ContainerStatus) Seen {
 		out.Behind = out.Behind || w.Reason == pod.WaitsForSwap
 	}
 	return out
+}
+
+// seeHealth adds what the worker remembers of a sidecar's exits and probes.
+func (s PodView) seeHealth(spec *corev1.Container, inst pod.Container, out *Seen) {
+	cr := s.Record.Container(spec.Name)
+	box, _ := s.Observed.Newest()
+	out.Crashed = box.Ready && s.Record.Suspension == nil && cr.Exit != nil && cr.Exit.CrashOf(spec, box.ID)
+	out.Probe = pod.ProbeOf(spec, pod.Handover)
+	if cr.Probed.ContainerID == inst.ID {
+		out.Probed = cr.Probed
+	}
 }
 
 // onItsWay reports whether a reason for waiting is that something takes its time.

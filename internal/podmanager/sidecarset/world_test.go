@@ -34,6 +34,7 @@ type ward struct {
 	number  int64
 	bad     map[string]bool // images that never become ready
 	gone    map[string]bool // images that cannot be pulled
+	deaf    map[string]bool // images that pass a probe only while the other slot answers it
 	behind  string          // a container that waits for the swap of others
 	proof   time.Duration
 	last    sidecarset.Decision
@@ -223,10 +224,24 @@ func (w *ward) member(p *patient) sidecarset.Member {
 		if w.gone[c.Image] {
 			seen.Problem = "ErrImagePull: no such image"
 		}
+		seen.Crashed = seen.Settled && (r.crashed || r.restarts > 0)
+		seen.Probe, seen.Probed = pod.ProbeOf(&c, pod.Handover), w.probe(p, &c)
 		m.Containers[c.Name] = seen
 		m.Ready = m.Ready && (seen.Ready || standby[c.Name])
 	}
 	return m
+}
+
+// probe returns the result of a slot's Handover probe, which either slot answers.
+func (w *ward) probe(p *patient, c *corev1.Container) pod.ProbeResults {
+	out := pod.ProbeResults{Round: pod.OrderFor(p.effective, c).ProbeRound, Handover: pod.Failed}
+	base, _, _ := strings.Cut(c.Name, "-")
+	for _, slot := range slotsOf(base) {
+		if r, runs := p.running[slot]; runs && !r.crashed && r.image != "empty" && !w.bad[r.image] && !w.deaf[r.image] {
+			out.Handover = pod.Passed
+		}
+	}
+	return out
 }
 
 // decide takes one pass, and stores and composes what it moves.
@@ -253,6 +268,9 @@ func (w *ward) decideOn(in sidecarset.Input) sidecarset.Decision {
 	}
 	for _, m := range d.Moves {
 		w.apply(m)
+	}
+	if len(w.history) > 0 && w.set != nil {
+		w.history[len(w.history)-1].Failure = d.Failure
 	}
 	w.last = d
 	return d

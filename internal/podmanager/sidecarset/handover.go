@@ -1,0 +1,122 @@
+package sidecarset
+
+import (
+	"nodelet.dev/nodelet/internal/apis/kruise"
+	"nodelet.dev/nodelet/internal/pod"
+)
+
+// Both slots share the pod's network, so either may answer the other's probe. When one slot is emptied, the remaining
+// one must therefore pass again, alone (INV-41).
+
+// verify advances a SlotResetting upgrade: seen is the new slot, and other the old one, which drains.
+func (h *hotStep) verify(names [2]string, s *pod.Slots, seen, other Seen) {
+	if s.Previous == "" { // begun by a release that kept no way back
+		if other.Settled {
+			*s = stable(*s, h.now)
+		}
+		return
+	}
+	if why := h.handoverFailure(s, seen); why != "" {
+		h.tell(true, reasonFailed, "Container %s %s after it took over with revision %s; starting revision %s again",
+			names[s.Serving], why, describe(s.Slot[s.Serving].Revision), SetRevision(s.Previous))
+		*s, h.back, h.numbered = restore(*s, h.version, h.now), true, true
+		return
+	}
+	works := seen.Settled && seen.Ready
+	if works && seen.Restarts != s.ReadyRestarts { // as after a reboot: failures during its startup do not count
+		s.Since, s.ReadyRestarts, s.ProbeRound = h.now, seen.Restarts, s.ProbeRound+1
+	}
+	if other.Settled && h.probeAlone(s, seen) == pod.Passed && works && h.lasted(s.Since, h.aloneTime) {
+		*s = stable(*s, h.now)
+		h.tell(false, "ResetContainerSucceed", "Container %s serves, and %s runs the empty image", names[s.Serving], names[1-s.Serving])
+	}
+}
+
+// handoverFailure returns how the slot that took over has failed, or "".
+func (h *hotStep) handoverFailure(s *pod.Slots, seen Seen) string {
+	restarted := seen.Down || seen.Restarts != s.ReadyRestarts
+	switch {
+	case restarted && seen.Crashed:
+		return "exited"
+	case !restarted && seen.handover(s.ProbeRound) == pod.Failed:
+		return "failed its probe"
+	case s.Alone && (!seen.Ready || seen.handover(s.ProbeRound) != pod.Passed) && h.isOld(h.since(s.Since), h.extension.Deadline):
+		return "missed the progress deadline"
+	}
+	return ""
+}
+
+// probeAlone returns the result of probes that began after the other slot was emptied. The first call requests them.
+func (h *hotStep) probeAlone(s *pod.Slots, seen Seen) pod.ProbeResult {
+	if !s.Alone {
+		s.Alone, s.Since, s.ProbeRound = true, h.now, s.ProbeRound+1
+	}
+	return seen.handover(s.ProbeRound)
+}
+
+// handover returns the result of a round of the Handover probe. A container without probes passes.
+func (c Seen) handover(round int32) pod.ProbeResult {
+	switch {
+	case c.Probe == nil:
+		return pod.Passed
+	case c.Probed.Round != round:
+		return pod.NoResult
+	}
+	return c.Probed.Handover
+}
+
+// restore replaces the slot that failed after it took over with the previous version. That one needs no handover from
+// a broken program, and the other slot continues to drain.
+func restore(s pod.Slots, version int64, now pod.Timestamp) pod.Slots {
+	s.Slot[s.Serving] = pod.Slot{Revision: s.Previous, Version: version, Again: version}
+	s = enter(s, pod.SlotReverting, now)
+	s.Restoring = true
+	return s
+}
+
+// advanceBack advances a SlotReverting upgrade: seen is the serving slot, and other the one that is emptied.
+func (h *hotStep) advanceBack(names [2]string, s *pod.Slots, seen, other Seen) {
+	if !other.Settled { // a restart must wait, because the other slot may hold what the serving one needs
+		return
+	}
+	if s.Taken != 0 && (s.Stood == notStarted || seen.Restarts == s.Stood) && !h.resume(s, seen) {
+		return
+	}
+	if s.Slot[s.Serving].Again != 0 && !seen.Settled && seen.Problem == "" {
+		return
+	}
+	*s = stable(*s, h.now)
+	h.tell(false, "SidecarReverted", "The upgrade was rolled back; container %s serves", names[s.Serving])
+}
+
+// resume restarts a slot that may have handed over its work, unless a network probe shows that it still serves.
+func (h *hotStep) resume(s *pod.Slots, seen Seen) (serves bool) {
+	if seen.Ready && seen.Probe != nil && seen.Probe.Exec == nil {
+		if result := h.probeAlone(s, seen); result != pod.Failed {
+			return result == pod.Passed
+		}
+	}
+	if !seen.Outdated { // otherwise it would restart with the configuration that has just failed
+		s.Slot[s.Serving].Again, s.Taken = s.Taken, 0
+	}
+	return false
+}
+
+// orders returns what the pod's worker must do differently for the slots of a container.
+func orders(base string, s pod.Slots, drainSeconds *int64) map[string]pod.SlotOrder {
+	var serving, other pod.SlotOrder
+	switch {
+	case s.Phase == pod.SlotResetting:
+		serving.ProbeRound, other.GraceSeconds = s.ProbeRound, drainSeconds
+	case s.Restoring:
+		serving.Urgent, serving.GraceSeconds, other.GraceSeconds = true, new(int64), drainSeconds
+	case s.Alone:
+		serving.ProbeRound = s.ProbeRound
+	case s.Phase == pod.SlotStarting && s.Former == 0 && s.Taken == 0 && s.Slot[s.Working].Again == 0:
+		other.GraceSeconds = new(int64) // the empty image has nothing to finish
+	default:
+		return nil
+	}
+	names := kruise.SlotNames(base)
+	return map[string]pod.SlotOrder{names[s.Serving]: serving, names[1-s.Serving]: other}
+}

@@ -1,0 +1,196 @@
+package sidecarset
+
+import (
+	"cmp"
+	"fmt"
+	"hash/fnv"
+	"maps"
+	"slices"
+	"strings"
+
+	corev1 "k8s.io/api/core/v1"
+
+	"nodelet.dev/nodelet/internal/apis/kruise"
+	"nodelet.dev/nodelet/internal/pod"
+)
+
+// With restart-on-change, the values that a sidecar reads from ConfigMaps and Secrets are part of its revision. They
+// differ between namespaces, so the set's history cannot hold them. A pod's revision is therefore named
+// "REVISION@CONTAINER=SUM,...", and a change of values is an update like any other.
+const valuesMark = "@"
+
+// Values maps containers of a set to sums of their configuration.
+type Values map[string]string
+
+// SetRevision returns the revision in the set's history that a pod's revision is based on.
+func SetRevision(name string) string {
+	revision, _, _ := strings.Cut(name, valuesMark)
+	return revision
+}
+
+func valuesOf(name string) Values {
+	out := Values{}
+	_, list, _ := strings.Cut(name, valuesMark)
+	for item := range strings.SplitSeq(list, ",") {
+		if container, sum, ok := strings.Cut(item, "="); ok {
+			out[container] = sum
+		}
+	}
+	return out
+}
+
+// withValues adds sums to the name of a revision. It ignores empty ones.
+func withValues(name string, values Values) string {
+	if len(values) == 0 {
+		return name
+	}
+	all := valuesOf(name)
+	maps.Copy(all, values)
+	maps.DeleteFunc(all, func(_, sum string) bool { return sum == "" })
+	return strings.TrimSuffix(SetRevision(name)+valuesMark+all.String(), valuesMark)
+}
+
+// String returns the values in the format of [pod.UsesAnnotation].
+func (v Values) String() string {
+	var list []string
+	for _, container := range slices.Sorted(maps.Keys(v)) {
+		list = append(list, container+"="+v[container])
+	}
+	return strings.Join(list, ",")
+}
+
+// describe abbreviates a pod's revision for messages.
+func describe(name string) string {
+	revision, values, found := strings.Cut(name, valuesMark)
+	if !found {
+		return name
+	}
+	h := fnv.New32a()
+	h.Write([]byte(values))
+	return fmt.Sprintf("%s (configuration %08x)", revision, h.Sum32())
+}
+
+// ValuesFor returns today's values of the containers of a revision that would restart on changes in a pod.
+func ValuesFor(p *corev1.Pod, has pod.Sidecars, to Revision, library Library, uses pod.UsesFunc) Values {
+	next := Begin([]Version{{Set: to.Set, Revision: to.Name}}, pod.Timestamp{})
+	for name, of := range has {
+		if name == to.Set.Name {
+			of.Retained = retained(of, library.Of(of.Revision), to.Set)
+			of.Revision, of.Hot = to.Name, next[name].Hot
+		}
+		next[name] = of
+	}
+	injected, err := Inject(p, next, library)
+	if err != nil {
+		return nil // the update reports it
+	}
+	out, watched := Values{}, pod.RestartsOnChange(injected)
+	for _, base := range upgradable(to.Set) {
+		if name := servingName(next[to.Set.Name], base); slices.Contains(watched, name) {
+			out[base] = uses(injected, name)
+		}
+	}
+	return out
+}
+
+// MayRestartOnChange is a cheap precondition of ValuesFor, for the effective pod.
+func MayRestartOnChange(p *corev1.Pod, s *kruise.SidecarSet) bool {
+	return p.Annotations[pod.RestartOnChangeAnnotation] != "" || policies(s)[pod.RestartOnChangeAnnotation] != ""
+}
+
+// servingName returns the pod's name for a container of the set.
+func servingName(has pod.Injection, base string) string {
+	if s, hot := has.Hot[base]; hot {
+		return kruise.SlotNames(base)[s.Serving]
+	}
+	return base
+}
+
+// target returns the newest revision with the values that a pod would get. A deleted object changes nothing.
+func (d *decider) target(m *Member) string {
+	values := maps.Clone(m.Values)
+	for base, sum := range values {
+		if sum == "" && m.Has != nil {
+			values[base] = valuesOf(m.Has.Revision)[base]
+		}
+	}
+	return withValues(d.latest.Name, values)
+}
+
+// trackValues records the values of containers that have none yet, without restarting them. If the set no longer
+// manages the pod, it drops all values, and the pod's worker follows changes by itself.
+func (h *hotStep) trackValues(set *kruise.SidecarSet) (changed bool) {
+	has := &h.has
+	if !h.member.UpToDate || underWay(*has) {
+		return false
+	}
+	known, missing := valuesOf(has.Revision), Values{}
+	for _, base := range upgradable(set) {
+		if known[base] == "" {
+			missing[base] = h.member.Containers[servingName(*has, base)].Values
+		}
+	}
+	rename := func(name string) string { return withValues(name, missing) }
+	if h.gone {
+		rename = SetRevision
+	}
+	if rename(has.Revision) == has.Revision {
+		return false
+	}
+	if has.Good == has.Revision {
+		has.Good = rename(has.Good)
+	}
+	has.Revision, has.Hot = rename(has.Revision), maps.Clone(has.Hot)
+	for base, s := range has.Hot {
+		s.Slot[s.Serving].Revision = rename(s.Slot[s.Serving].Revision)
+		has.Hot[base] = s
+	}
+	return true
+}
+
+// paceRestarts tells the pod's worker which values the rollout has released to each sidecar. It also expands the name
+// of a hot sidecar in the restart-on-change annotation to both slots.
+func (in *injection) paceRestarts() {
+	text, given := in.out.Annotations[pod.RestartOnChangeAnnotation]
+	if !given {
+		return
+	}
+	watched, released := strings.Split(text, ","), Values{}
+	for _, p := range in.parts {
+		maps.Copy(released, valuesOf(p.has.Revision))
+		for base, s := range p.has.Hot {
+			names := kruise.SlotNames(base)
+			if at := slices.Index(watched, base); at >= 0 {
+				watched = slices.Replace(watched, at, at+1, names[:]...)
+			}
+			delete(released, base)
+			for i, slot := range s.Slot {
+				if sum := valuesOf(slot.Revision)[base]; slot.Empty {
+					released[names[i]] = "" // matches no values
+				} else if sum != "" || s.Phase != pod.SlotStable {
+					released[names[i]] = sum
+				}
+			}
+		}
+	}
+	in.annotate(pod.RestartOnChangeAnnotation, strings.Join(watched, ","))
+	if len(released) > 0 { // a workload lists its own containers
+		in.annotate(pod.UsesAnnotation, strings.TrimSuffix(released.String()+","+in.out.Annotations[pod.UsesAnnotation], ","))
+	}
+}
+
+// seeValues compares the configuration of an instance with today's.
+func (s PodView) seeValues(name string, inst pod.Container, out *Seen) {
+	if !slices.Contains(pod.RestartsOnChange(s.Pod), name) {
+		return
+	}
+	today := s.Uses(s.Pod, name)
+	if pod.SameHash(inst.Uses, today) {
+		out.Values = cmp.Or(today, inst.Uses)
+		return
+	}
+	out.Values, out.Outdated = inst.Uses, true
+	if released, _ := pod.RolledOutUses(s.Pod, name); released == today {
+		out.Settled = false // the worker is about to restart it
+	}
+}
