@@ -39,7 +39,7 @@ func (d *decider) takeBack(h *hotStep) {
 	}
 	unfit, since := has.ImmutableChanges, has.ImmutableSince
 	*has = d.upgraded(h.member, *has, to)
-	has.Failed, has.ImmutableChanges, has.ImmutableSince = refused == has.Good, unfit, since
+	has.Failed, has.ImmutableChanges, has.ImmutableSince = refused == has.Good || !d.whole(*has), unfit, since
 }
 
 // failure returns what to remember about the newest revision. The result outlives the pods that failed, but not the

@@ -266,6 +266,7 @@ func upgradeHot(
 		if s.Phase == pod.SlotFailed {
 			s.Phase, s.Since, s.Restarts = pod.SlotStarting, now, restarts[1-s.Serving]
 		}
+	case s.Slot[s.Serving].Version == version: // restored in this step, so it has nothing to hand over yet
 	default:
 		if took {
 			s = promote(s)

@@ -47,6 +47,7 @@ type patient struct {
 	has       pod.Sidecars
 	effective *corev1.Pod
 	running   map[string]process
+	values    string // the sum of the configuration of mesh
 	ended     bool
 	idle      bool
 	begun     pod.Timestamp
@@ -209,7 +210,7 @@ func (w *ward) member(p *patient) sidecarset.Member {
 	m := sidecarset.Member{
 		InspectedAt: w.now,
 		Pod:         p.user, UpToDate: true, Ended: p.ended, Idle: p.idle, Begun: p.begun, Phase: corev1.PodRunning, Ready: !p.idle, Since: began, Created: began,
-		Containers: map[string]sidecarset.Seen{},
+		Containers: map[string]sidecarset.Seen{}, Values: sidecarset.Values{"mesh": p.values},
 	}
 	if has, ok := p.has[setName]; ok {
 		m.Has = &has
@@ -224,6 +225,7 @@ func (w *ward) member(p *patient) sidecarset.Member {
 		if w.gone[c.Image] {
 			seen.Problem = "ErrImagePull: no such image"
 		}
+		seen.Values = p.values
 		seen.Crashed = seen.Settled && (r.crashed || r.restarts > 0)
 		seen.Probe, seen.Probed = pod.ProbeOf(&c, pod.Handover), w.probe(p, &c)
 		m.Containers[c.Name] = seen

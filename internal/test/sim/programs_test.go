@@ -62,6 +62,9 @@ func mustCode(text string) int32 {
 
 // stepOf returns what the n-th run of a container does.
 func stepOf(c *corev1.Container, n int) step {
+	if len(c.Args) == 0 {
+		return parseStep("forever") // the entrypoint of the empty image
+	}
 	return parseStep(c.Args[min(n, len(c.Args)-1)])
 }
 

@@ -1,0 +1,238 @@
+package agent
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"nodelet.dev/nodelet/internal/apis/kruise"
+	"nodelet.dev/nodelet/internal/apis/objects"
+	"nodelet.dev/nodelet/runtime/fakecri"
+)
+
+// proxyFleet is pods with a proxy sidecar. The probe of a slot passes if any proxy of its pod listens.
+type proxyFleet struct {
+	*stage
+
+	fields            string // of the sidecar
+	pods, annotations []string
+	drain             time.Duration // how long a proxy runs after it has closed its listener
+
+	mu        sync.Mutex
+	listeners map[string]int // by pod
+	outages   map[string]int
+	hooks     []string
+}
+
+const (
+	hotProxy   = `upgradeStrategy: {upgradeType: HotUpgrade, hotUpgradeEmptyImage: "empty:1"}, `
+	proxyProbe = `Probe: {exec: {command: [connect, $(POD)]}}, `
+)
+
+func withProxies(t *testing.T, f *proxyFleet, test func(f *proxyFleet)) {
+	t.Helper()
+	f.listeners, f.outages, f.pods = map[string]int{}, map[string]int{}, []string{"a", "b", "c"}
+	programs := map[string]fakecri.Program{}
+	for _, tag := range []string{"1", "2", "hang", "crash", "late"} {
+		programs["proxy:"+tag] = func(ctx context.Context, p *fakecri.Process) int { return f.proxy(ctx, p, tag+p.Env["MODE"]) }
+	}
+	onStage(t, fakecri.Options{Programs: programs, Exec: f.exec}, file, func(s *stage) {
+		f.stage = s
+		f.apply("1", "good", 15*time.Second)
+		require.Equal(s, "Updated Updated Updated", f.states())
+		test(f)
+	})
+}
+
+func (f *proxyFleet) proxy(ctx context.Context, p *fakecri.Process, behavior string) int {
+	switch {
+	case strings.Contains(behavior, "hang"):
+		<-ctx.Done()
+		return 137
+	case strings.Contains(behavior, "crash"):
+		p.Sleep(2 * time.Second)
+		return 1
+	case strings.Contains(behavior, "late"):
+		p.Sleep(5 * time.Second)
+		return 1
+	}
+	f.listen(p.Pod, 1)
+	select {
+	case <-p.Terminated():
+	case <-ctx.Done():
+	}
+	f.listen(p.Pod, -1)
+	p.Sleep(f.drain)
+	return 0
+}
+
+func (f *proxyFleet) listen(name string, n int) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.listeners[name] += n; f.listeners[name] == 0 {
+		f.outages[name]++
+	}
+}
+
+func (f *proxyFleet) exec(_ context.Context, container string, command []string) (out fakecri.ExecResult, handled bool) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if command[0] != "connect" {
+		f.hooks = append(f.hooks, command[0]+" "+container)
+	} else if f.listeners[command[1]] == 0 {
+		out.ExitCode = 1
+	}
+	return out, true
+}
+
+// service returns, for each pod, whether it serves and how many outages it has had.
+func (f *proxyFleet) service() string {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	var out []string
+	for _, name := range f.pods {
+		out = append(out, fmt.Sprintf("%s/%d", []string{"down", "up", "up"}[f.listeners[name]], f.outages[name]))
+	}
+	return strings.Join(out, " ")
+}
+
+func (f *proxyFleet) states() string {
+	var out []string
+	for _, r := range f.set("mesh").Pods {
+		out = append(out, r.State)
+	}
+	return strings.Join(out, " ")
+}
+
+// apply delivers the manifests and waits. An empty mode deletes the ConfigMap, and an empty image the set.
+func (f *proxyFleet) apply(image, mode string, wait time.Duration) {
+	set := objects.Set{Source: objects.FileName}
+	if image != "" {
+		set.SidecarSets = []*kruise.SidecarSet{f.setOf("mesh", `
+selector: {matchLabels: {app: web}}
+patchPodMetadata: [{annotations: {nodelet.dev/restart-on-change: proxy}}]
+containers: [{name: proxy, image: "proxy:`+image+`", `+f.fields+`envFrom: [{configMapRef: {name: conf}}],
+  transferEnv: [{sourceContainerName: main, envName: POD}]}]`, f.annotations...)}
+	}
+	for _, name := range f.pods {
+		p := labelled(name)
+		p.Spec.Containers[0].Env = []corev1.EnvVar{{Name: "POD", Value: name}}
+		set.Pods = append(set.Pods, p)
+	}
+	if mode != "" {
+		meta := metav1.ObjectMeta{Namespace: set.Pods[0].Namespace, Name: "conf"}
+		set.Objects = []objects.Object{&corev1.ConfigMap{ObjectMeta: meta, Data: map[string]string{"MODE": mode}}}
+	}
+	f.sendSet(set)
+	f.after(wait)
+}
+
+// INV-41: whichever probe the old slot answers, and however long it drains.
+func TestHotUpgradeMustPassAlone(t *testing.T) {
+	for name, c := range map[string]struct {
+		probe, image string
+		drain        time.Duration
+	}{
+		"readiness":   {"readiness" + proxyProbe, "hang", 0},
+		"liveness":    {"liveness" + proxyProbe, "hang", 0},
+		"startup":     {"startup" + proxyProbe, "hang", 0},
+		"long drain":  {"readiness" + proxyProbe, "hang", 25 * time.Second},
+		"later crash": {"", "late", 0},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withProxies(t, &proxyFleet{fields: hotProxy + c.probe, drain: c.drain}, func(f *proxyFleet) {
+				f.apply(c.image, "good", 10*time.Second)
+				require.Equal(f, "up/1 up/0 up/0", f.service())
+				require.Len(f, f.withReason("mesh", "SidecarUpgradeFailed"), 1)
+				f.restart()
+				f.apply(c.image, "good", 30*time.Second)
+				require.Equal(f, "RolledBack Old Old", f.states())
+				f.apply("2", "good", 20*time.Second+3*c.drain)
+				require.Equal(f, "Updated Updated Updated", f.states())
+				require.Equal(f, "up/1 up/0 up/0", f.service())
+				require.Len(f, f.withReason("mesh", "RolloutStarted"), 2)
+				require.Len(f, f.withReason("mesh", "RolloutComplete"), 1)
+			})
+		})
+	}
+}
+
+func TestOldSlotOutlivesACrashingVersion(t *testing.T) {
+	withProxies(t, &proxyFleet{fields: hotProxy}, func(f *proxyFleet) {
+		f.apply("crash", "good", 30*time.Second)
+		require.Equal(f, "Failed Old Old", f.states())
+		require.Equal(f, "up/0 up/0 up/0", f.service())
+	})
+}
+
+func TestOldSlotDrains(t *testing.T) {
+	f := &proxyFleet{fields: hotProxy + "readiness" + proxyProbe, drain: time.Hour, annotations: []string{`nodelet.dev/drain-seconds: "50"`}}
+	withProxies(t, f, func(f *proxyFleet) {
+		f.apply("2", "good", 50*time.Second)
+		require.Equal(f, "main=app:1 proxy-1=proxy:1 proxy-2=proxy:2", f.images("a"))
+		f.after(15 * time.Second)
+		require.Equal(f, "Updated Updating Old", f.states())
+		f.powerCycle()
+		f.apply("2", "good", 15*time.Second)
+		require.Equal(f, "Updated Updated Updating", f.states(), "a reboot is no failure of the new version")
+	})
+}
+
+func TestIdleSlotNeedsNoShell(t *testing.T) {
+	hooks := "lifecycle: {postStart: {exec: {command: [start]}}, preStop: {exec: {command: [stop]}}}, "
+	for command, restarts := range map[string]int32{"[/usr/sbin/proxy]": 0, "[sh, -c, 'exit 127']": 1} {
+		withProxies(t, &proxyFleet{fields: hotProxy + hooks + "command: " + command + ", "}, func(f *proxyFleet) {
+			idle := f.shown("a").Status.ContainerStatuses[2]
+			require.Equal(f, "proxy-2", idle.Name)
+			require.True(f, idle.Ready)
+			require.Equal(f, restarts, idle.RestartCount)
+			f.apply("2", "good", 30*time.Second)
+			require.Equal(f, "main=app:1 proxy-1=empty:1 proxy-2=proxy:2", f.images("c"))
+			require.Empty(f, f.withReason("a", "Failed"))
+			require.Equal(f, strings.Repeat("start proxy-1,", 3)+strings.Repeat("start proxy-2,stop proxy-1,", 3), strings.Join(f.hooks, ",")+",")
+		})
+	}
+}
+
+func TestSidecarConfigurationRollsOut(t *testing.T) {
+	for name, c := range map[string]struct{ fields, policy, failed, fixed string }{
+		"cold":          {"", "Hold", "down/1 up/0 up/0", "up/1 up/1 up/1"},
+		"hot":           {hotProxy, "Hold", "up/0 up/0 up/0", "up/0 up/0 up/0"},
+		"hot, rollback": {hotProxy, "Rollback", "up/0 up/0 up/0", "up/0 up/0 up/0"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withProxies(t, &proxyFleet{fields: c.fields, annotations: []string{"nodelet.dev/on-failure: " + c.policy}}, func(f *proxyFleet) {
+				f.apply("1", "", 5*time.Second)
+				require.Equal(f, "Updated Updated Updated", f.states(), "a deleted ConfigMap changes nothing")
+				f.apply("1", "crash", 40*time.Second)
+				require.Equal(f, c.failed, f.service())
+				f.apply("1", "better", 30*time.Second)
+				require.Equal(f, c.fixed, f.service())
+				require.Equal(f, "Updated Updated Updated", f.states())
+				require.Len(f, f.withReason("c", "SidecarUpdate"), 1)
+			})
+		})
+	}
+}
+
+func TestFailedConfigurationOutlivesItsPod(t *testing.T) {
+	withProxies(t, &proxyFleet{}, func(f *proxyFleet) {
+		f.apply("1", "crash", 20*time.Second)
+		f.pods = f.pods[1:]
+		f.apply("1", "crash", 10*time.Second)
+		f.restart()
+		f.apply("1", "crash", 10*time.Second)
+		f.apply("1", "good", 10*time.Second)
+		require.Equal(f, "up/0 up/0", f.service())
+		require.Equal(f, "Updated Updated", f.states())
+		f.apply("", "better", 10*time.Second)
+		require.Equal(f, "up/1 up/1", f.service(), "without a set, each pod follows its annotation")
+	})
+}

@@ -1,0 +1,129 @@
+package sidecarset_test
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+	corev1 "k8s.io/api/core/v1"
+
+	"nodelet.dev/nodelet/internal/apis/kruise"
+	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/podmanager/sidecarset"
+)
+
+func TestUpdateIsWholeOrReported(t *testing.T) {
+	spec := func(image, volume, source, rest string) string {
+		return fmt.Sprintf("%s\n  volumeMounts: [{name: %s, mountPath: /c}]\nvolumes: [{name: %[2]s, configMap: {name: %s}}]\n%s",
+			hotSpec(image), volume, source, rest)
+	}
+	for next, obstacle := range map[string]string{
+		spec("v2", "conf", "new", ""):                                         "spec.volumes[conf]",
+		spec("v1", "conf", "new", ""):                                         "spec.volumes[conf]",
+		spec("v2", "other", "new", ""):                                        "",
+		spec("v2", "conf", "old", "initContainers: [{name: once, image: x}]"): "spec.initContainers[once]",
+	} {
+		w := proven(t, spec("v1", "conf", "old", ""), kruise.AnnotationUpdateScope, kruise.ScopeContainer)
+		w.edit(next)
+		w.settle()
+		if obstacle == "" {
+			require.Equal(t, "1/1/1/1 p0:Updated", w.states())
+			require.Equal(t, "new", w.pods["p0"].effective.Spec.Volumes[0].ConfigMap.Name)
+			continue
+		}
+		require.Equal(t, sidecarset.StateNotUpgradable, w.last.Progress.State, next)
+		require.Contains(t, w.last.Progress.Message, obstacle)
+		require.Equal(t, "app=app:1 mesh-1=v1 mesh-2=empty", w.images("p0"))
+	}
+	w := proven(t, spec("v1", "conf", "old", ""))
+	w.pods["p0"].user.Spec.Volumes = []corev1.Volume{{Name: "conf"}}
+	w.edit(spec("v2", "conf", "new", ""))
+	w.settle()
+	require.Equal(t, "1/1/1/1 p0:Updated", w.states(), "the pod's own volume takes precedence")
+}
+
+func TestRetainedAnnotations(t *testing.T) {
+	w := proven(t, coldSpec("v0", ""))
+	for i, step := range []struct{ policy, key, want string }{
+		{"Retain", "k", "0"}, {"Retain", "k", "0"}, {"Retain", "other", "0"}, {"Overwrite", "k", "3"}, {"Retain", "k", "3"},
+	} {
+		w.edit(coldSpec(fmt.Sprint("v", i+1), fmt.Sprintf(`patchPodMetadata: [{patchPolicy: %s, annotations: {%s: "%d"}}]`, step.policy, step.key, i)))
+		w.settle()
+		require.Equal(t, step.want, w.pods["p0"].effective.Annotations["k"], "step %d", i)
+	}
+}
+
+func TestRestartRetriesAFailedRevision(t *testing.T) {
+	w := proven(t, hotSpec("v1")+"\n- {name: log, image: l1}", kruise.AnnotationOnFailure, kruise.FailRollback)
+	w.bad["v2"] = true
+	w.edit(hotSpec("v2") + "\n- {name: log, image: l1}")
+	w.settle()
+	w.wait(time.Hour)
+	w.settle()
+	require.Equal(t, "1/0/1/0 p0:RolledBack", w.states())
+	w.bad["v2"] = false
+	for _, want := range []string{"mesh-1=empty mesh-2=v2", "mesh-1=v2 mesh-2=empty"} {
+		log := w.pods["p0"].running["log"]
+		w.put(sidecarset.WithRestartToken(w.set, want))
+		w.settle()
+		require.Equal(t, "app=app:1 log=l1 "+want, w.images("p0"))
+		require.NotEqual(t, log, w.pods["p0"].running["log"])
+	}
+}
+
+// After a rollback, a network probe shows whether the old slot has handed over.
+func TestRollbackRestartsOnlyASilentSlot(t *testing.T) {
+	const probe = "\n  readinessProbe: {tcpSocket: {port: 80}}"
+	for _, handedOver := range []bool{false, true} {
+		w := proven(t, hotSpec("v1")+probe, kruise.AnnotationOnFailure, kruise.FailRollback)
+		before := w.pods["p0"].running["mesh-1"]
+		w.proof = time.Minute
+		w.edit(hotSpec("v2") + probe)
+		w.settle()
+		w.bad["v2"], w.deaf = true, map[string]bool{"v1": handedOver}
+		w.wait(time.Hour)
+		w.settle()
+		require.Equal(t, "1/0/1/0 p0:RolledBack", w.states())
+		require.Equal(t, handedOver, before != w.pods["p0"].running["mesh-1"])
+	}
+}
+
+func TestOutageRollsBackWithoutBeingAsked(t *testing.T) {
+	w := proven(t, hotSpec("v1"))
+	w.proof = time.Minute
+	w.edit(hotSpec("v2"))
+	w.settle()
+	w.crash("p0", "mesh-1")
+	w.crash("p0", "mesh-2")
+	w.decide()
+	w.decide()
+	w.settle()
+	require.Equal(t, "1/0/1/0 p0:RolledBack", w.states())
+	require.Equal(t, "app=app:1 mesh-1=v1 mesh-2=empty", w.images("p0"))
+}
+
+// Each namespace has its own ConfigMaps.
+func TestValuesReachOnlyTheirPods(t *testing.T) {
+	w := newWard(t, 3, hotSpec("v1"))
+	w.pods["p0"].values, w.pods["p1"].values, w.pods["p2"].values = "a", "b", "b"
+	w.settle()
+	require.Empty(t, w.events, "the values that pods run with are only recorded")
+	w.pods["p1"].values, w.pods["p2"].values = "c", "c"
+	w.settle()
+	require.Equal(t, []string{"p1 SidecarUpdate", "p1 ResetContainerSucceed", "p2 SidecarUpdate", "p2 ResetContainerSucceed"}, w.events)
+}
+
+// An idle slot that an earlier release stored keeps its definition, so it is not restarted.
+func TestStoredIdleSlotIsUnchanged(t *testing.T) {
+	w := proven(t, hotSpec("v1")+"\n  command: [proxy]\n  livenessProbe: {exec: {command: [check]}}")
+	p := w.pods["p0"]
+	slots := p.has[setName].Hot["mesh"]
+	slots.Slot[1].Bare = false
+	p.has[setName].Hot["mesh"] = slots
+	w.compose(p)
+	idle, _ := pod.Find(&p.effective.Spec, "mesh-2")
+	require.NotNil(t, idle.LivenessProbe)
+	require.Len(t, idle.Env, 3)
+	require.Zero(t, w.settle())
+}
