@@ -73,16 +73,6 @@ func (w *workloads) due(now pod.Timestamp, changed bool) bool {
 	return len(w.states) > 0 && (changed || w.next.Reached(now) || w.planned.Stepped(now).Abs() > clockStep)
 }
 
-// statusOf returns the last published status of a workload.
-func (w *workloads) statusOf(key apps.Key) apps.Status {
-	for i := range w.shown {
-		if w.shown[i].Key == key {
-			return w.shown[i].Status
-		}
-	}
-	return apps.Status{}
-}
-
 // plan returns the pods that the workloads need now, by source. in holds the inputs that all workloads share.
 func (w *workloads) plan(members membersByOwner, in workload.Input) (generated map[string][]*corev1.Pod, out []Effect) {
 	if w.planned.Stepped(in.Now).Abs() > clockStep {
@@ -105,9 +95,6 @@ func (w *workloads) plan(members membersByOwner, in workload.Input) (generated m
 			w.next = pod.Earliest(w.next, d.WakeAt)
 			out = append(out, w.pods.inspect(d.Inspect, in.Now)...)
 			generated[set.Source] = append(generated[set.Source], d.Pods...)
-			if d.Status.Reason == apps.ReasonStuck && w.statusOf(key).Reason != apps.ReasonStuck {
-				d.Events = append(d.Events, workload.Event{Warning: true, Reason: apps.ReasonStuck, Message: d.Status.Message})
-			}
 			shown = append(shown, WorkloadView{Key: key, Source: set.Source, Origin: o.GetAnnotations()[pod.OriginAnnotation], Status: d.Status})
 			for _, e := range d.Events {
 				out = append(out, RecordEvent{Object: workloadReference(o), Type: eventType(e.Warning), Reason: e.Reason, Message: e.Message})

@@ -69,6 +69,7 @@ func decideReplicas(in Input) Decision {
 	r.wantRegular()
 	r.wantSurge()
 	d.Status = r.status()
+	r.recordEvents()
 	return d
 }
 

@@ -40,6 +40,8 @@ type Rollout struct {
 	Postponed bool `json:"-"`
 	// FailedPod is the pod that caused a rollback.
 	FailedPod string `json:"failedPod,omitempty"`
+	// Recorded lists the reasons of the rollout's events, so that a restarted agent does not repeat them.
+	Recorded []string `json:"recorded,omitempty"`
 }
 
 func (r *replicas) unproven(id string) bool { return slices.Contains(r.state.Unproven, id) }

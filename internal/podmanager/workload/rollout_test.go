@@ -141,3 +141,21 @@ func TestSuffixes(t *testing.T) {
 	}
 	require.Equal(t, want, workload.Suffixes(keys, nil))
 }
+
+// Each step starts from the stored state, as a restarted agent does.
+func TestRolloutEvents(t *testing.T) {
+	w := newWorld(t, nil)
+	w.broken = "hangs crashes"
+	apply := func(replicas int, image string) []string {
+		w.workload, w.crashes, w.events = surging(replicas, image), image == "crashes", nil
+		w.play(40)
+		return w.events
+	}
+	require.Equal(t, []string{"RolloutStarted", "RolloutComplete"}, apply(1, "a:1"))
+	require.Empty(t, apply(2, "a:1"), "scaling is no rollout")
+	require.Equal(t, []string{"RolloutStarted", apps.ReasonStuck}, apply(2, "hangs"))
+	require.Equal(t, []string{"RolloutStarted", "RolloutFailed", apps.ReasonStuck}, apply(2, "crashes"))
+	require.Equal(t, []string{"RolloutStarted", "RolloutComplete"}, apply(2, "a:2"))
+	w.state.Rollout.Recorded = nil
+	require.Empty(t, apply(2, "a:2"), "an earlier release completed it")
+}

@@ -27,6 +27,7 @@ type world struct {
 	node     *corev1.Node
 	pods     map[string]*played
 	lines    []string
+	events   []string // their reasons
 
 	// starts is how long a pod takes to become ready, and ends how long to go away.
 	starts, ends time.Duration
@@ -35,6 +36,7 @@ type world struct {
 	fails func(name string) bool
 	// broken lists the images that never become ready.
 	broken      string
+	crashes     bool // broken images keep exiting
 	cannotSurge string
 	status      apps.Status
 }
@@ -68,6 +70,7 @@ func (w *world) members() map[string]workload.Member {
 		if w.ready(p) {
 			m.ReadySince = w.at(p.changed + w.starts)
 		}
+		m.CrashLoops = w.crashes && strings.Contains(w.broken, p.pod.Spec.Containers[0].Image)
 		if p.ended > 0 {
 			m.Ended = w.at(p.ended)
 		}
@@ -104,7 +107,10 @@ func (w *world) step() {
 	})
 	w.state, w.status = d.State, d.Status
 	for _, e := range d.Events {
-		w.log("%s: %s", e.Reason, e.Message)
+		w.events = append(w.events, e.Reason)
+		if !slices.Contains(d.State.Rollout.Recorded, e.Reason) { // TestRolloutEvents has those
+			w.log("%s: %s", e.Reason, e.Message)
+		}
 	}
 	wanted := map[string]bool{}
 	for _, p := range d.Pods {
