@@ -1,6 +1,7 @@
 package kruise
 
 import (
+	"iter"
 	"regexp"
 	"slices"
 
@@ -237,4 +238,20 @@ func canary(s *SidecarSet) field.ErrorList {
 // PodField returns the pattern of a field path to a label or an annotation.
 func PodField() *regexp.Regexp {
 	return regexp.MustCompile(`^metadata\.(labels|annotations)\['(.+)'\]$`)
+}
+
+// ContainerPaths yields the init and regular containers of a set with their field paths.
+func ContainerPaths(s *SidecarSet) iter.Seq2[*field.Path, *Container] {
+	return func(yield func(*field.Path, *Container) bool) {
+		for i := range s.Spec.InitContainers {
+			if !yield(field.NewPath("spec", "initContainers").Index(i), &s.Spec.InitContainers[i]) {
+				return
+			}
+		}
+		for i := range s.Spec.Containers {
+			if !yield(field.NewPath("spec", "containers").Index(i), &s.Spec.Containers[i]) {
+				return
+			}
+		}
+	}
 }

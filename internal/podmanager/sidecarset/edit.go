@@ -12,9 +12,8 @@ import (
 	"nodelet.dev/nodelet/internal/apis/kruise"
 )
 
-// ValidateEdit checks a new version of a set against the one before: its containers can
-// be taken away, and not added or renamed, and each keeps its way to upgrade. A
-// canary stays one of its base (1.7).
+// ValidateEdit checks a new version of a set against the one before: each container keeps its upgrade type, and a
+// canary its base. Unlike in OpenKruise, containers can be added.
 func ValidateEdit(before, after *kruise.SidecarSet) field.ErrorList {
 	var all field.ErrorList
 	if base := baseOf(before); base != "" && baseOf(after) != base {
@@ -26,8 +25,6 @@ func ValidateEdit(before, after *kruise.SidecarSet) field.ErrorList {
 		path := field.NewPath("spec", "containers").Index(i)
 		at := slices.IndexFunc(before.Spec.Containers, func(o kruise.Container) bool { return o.Name == c.Name })
 		if at < 0 {
-			all = append(all, field.Forbidden(path.Child("name"),
-				fmt.Sprintf("the set had no container %q: containers cannot be added to it or renamed", c.Name)))
 			continue
 		}
 		if was := before.Spec.Containers[at].UpgradeStrategy.UpgradeType; was != c.UpgradeStrategy.UpgradeType {
@@ -65,6 +62,9 @@ func Conflicts(s, other *kruise.SidecarSet) field.ErrorList {
 			}
 		}
 	}
+	if len(all) == 0 && (implies(s, other) || implies(other, s)) {
+		return collisions(s, other)
+	}
 	return all
 }
 
@@ -95,4 +95,38 @@ func clash(a, b kruise.PatchPolicy) bool {
 		return false
 	}
 	return a == kruise.PatchOverwrite || b == kruise.PatchOverwrite
+}
+
+// collisions returns why no pod can have both sets. OpenKruise accepts such sets, so this must be checked only if
+// they are certain to meet.
+func collisions(s, other *kruise.SidecarSet) (all field.ErrorList) {
+	var taken []string
+	for _, c := range kruise.ContainerPaths(other) {
+		taken = append(taken, exclusiveClaims(other, c)...)
+	}
+	for path, c := range kruise.ContainerPaths(s) {
+		for _, claim := range exclusiveClaims(s, c) {
+			if slices.Contains(taken, claim) {
+				all = append(all, field.Forbidden(path, "SidecarSet "+other.Name+", which selects the same pods, also uses "+claim))
+			}
+		}
+	}
+	return all
+}
+
+// exclusiveClaims describes what a container of a set cannot share with another one in its pod.
+func exclusiveClaims(s *kruise.SidecarSet, c *kruise.Container) (claims []string) {
+	names := []string{c.Name}
+	if slots := kruise.SlotNames(c.Name); c.UpgradeStrategy.UpgradeType == kruise.HotUpgrade {
+		names = slots[:]
+	}
+	for _, name := range names {
+		claims = append(claims, "the container name "+name)
+	}
+	for _, port := range c.Ports {
+		if port.HostPort != 0 && slices.Contains(upgradable(s), c.Name) {
+			claims = append(claims, fmt.Sprintf("the host port %s:%d/%s", port.HostIP, port.HostPort, port.Protocol))
+		}
+	}
+	return claims
 }

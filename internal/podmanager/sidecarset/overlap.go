@@ -65,3 +65,22 @@ func covered(a, b *labels.Requirement) bool {
 func lists(r *labels.Requirement) bool {
 	return slices.Contains([]selection.Operator{selection.In, selection.Equals, selection.DoubleEquals}, r.Operator())
 }
+
+// implies reports whether every new pod that gets a is certain to get b too.
+func implies(a, b *kruise.SidecarSet) bool {
+	return !a.Spec.InjectionStrategy.Paused && !b.Spec.InjectionStrategy.Paused &&
+		narrows(a.Spec.NamespaceSelector, b.Spec.NamespaceSelector) && narrows(a.Spec.Selector, b.Spec.Selector)
+}
+
+// narrows reports whether each requirement of b follows from one of a.
+func narrows(a, b *metav1.LabelSelector) bool {
+	for _, r := range requirements(b) {
+		if !slices.ContainsFunc(requirements(a), func(l labels.Requirement) bool {
+			return l.Equal(r) || l.Key() == r.Key() && lists(&l) &&
+				!slices.ContainsFunc(l.ValuesUnsorted(), func(value string) bool { return !r.Matches(labels.Set{l.Key(): value}) })
+		}) {
+			return false
+		}
+	}
+	return true
+}

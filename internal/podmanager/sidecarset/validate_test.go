@@ -31,15 +31,14 @@ func said(list field.ErrorList) string {
 func TestEdit(t *testing.T) {
 	before := defaulted(t, "mesh", app+"containers: [{name: a, image: x}, {name: b, image: x}]")
 	require.Empty(t, sidecarset.ValidateEdit(before, defaulted(t, "mesh", app+"containers: [{name: b, image: z}]\ninitContainers: [{name: c, image: x}]")))
-	require.Equal(t, `spec.containers[0].name: Forbidden: the set had no container "c": containers cannot be added to it or renamed`,
-		said(sidecarset.ValidateEdit(before, defaulted(t, "mesh", app+"containers: [{name: c, image: x}]"))))
+	require.Empty(t, sidecarset.ValidateEdit(before, defaulted(t, "mesh", app+"containers: [{name: c, image: x}]")))
 	require.Equal(t, "spec.containers[0].upgradeStrategy.upgradeType: Forbidden: it was ColdUpgrade, which cannot change",
 		said(sidecarset.ValidateEdit(before, defaulted(t, "mesh", app+"containers: [{name: a, image: x, upgradeStrategy: {upgradeType: HotUpgrade, hotUpgradeEmptyImage: e}}]"))))
 }
 
 func TestConflicts(t *testing.T) {
 	mesh := defaulted(t, "mesh", app+`
-containers: [{name: c, image: x}]
+containers: [{name: c, image: x}, {name: h-2, image: x, ports: [{containerPort: 1, hostPort: 80}]}]
 initContainers: [{name: i, image: x}]
 volumes: [{name: v, emptyDir: {}}]
 patchPodMetadata: [{patchPolicy: Overwrite, annotations: {over: a}}, {patchPolicy: MergePatchJson, annotations: {json: a}}, {annotations: {kept: a}}]`)
@@ -47,7 +46,11 @@ patchPodMetadata: [{patchPolicy: Overwrite, annotations: {over: a}}, {patchPolic
 		"a container of one name":       {app + "containers: [{name: c, image: z}]", `spec.containers[0].name: Invalid value: "c": SidecarSet mesh, which may be for the same pods, has a container of this name`},
 		"for other pods":                {"selector: {matchLabels: {app: db}}\ncontainers: [{name: c, image: z}]", ""},
 		"an init container of one name": {app + "initContainers: [{name: i, image: z}]", `spec.initContainers[0].name: Invalid value: "i"`},
-		"a container and an init one":   {app + "containers: [{name: i, image: z}]", ""},
+		"a container and an init one":   {app + "containers: [{name: i, image: z}]", "also uses the container name i"},
+		"that may never meet":           {"selector: {matchLabels: {team: a}}\ncontainers: [{name: i, image: z}]", ""},
+		"with a wider selector":         {"selector: {matchExpressions: [{key: app, operator: Exists}]}\ncontainers: [{name: i, image: z}]", "container name i"},
+		"a slot":                        {app + "containers: [{name: h, image: z, upgradeStrategy: {upgradeType: HotUpgrade, hotUpgradeEmptyImage: e}}]", "container name h-2"},
+		"a host port":                   {app + "containers: [{name: p, image: z, ports: [{containerPort: 2, hostPort: 80}]}]", "host port :80/"},
 		"an equal volume":               {app + "volumes: [{name: v, emptyDir: {}}]", ""},
 		"another volume":                {app + "volumes: [{name: v, hostPath: {path: /}}]", `spec.volumes[0]: Invalid value: "v": SidecarSet mesh, which may be for the same pods, has another volume of this name`},
 		"both overwrite":                {app + "patchPodMetadata: [{patchPolicy: Overwrite, annotations: {over: b}}]", "spec.patchPodMetadata[0].annotations[over]: Invalid value"},
