@@ -124,7 +124,9 @@ func (a *Agent) start(loaded func()) {
 	loop.handle(podmanager.Configured{Config: loop.config()})
 	loop.handle(loop.power.Open(outer.ctx))
 	loop.handle(podmanager.Pressured{Pressures: a.evictor.Pressures()})
-	loop.handle(recovered(a.store, a.instances))
+	stored := recovered(a.store, a.instances)
+	stored.Namespaces = loop.objects.NamespaceLabels()
+	loop.handle(stored)
 	loop.publishSources() // stored objects apply until all sources have delivered
 	loaded()
 	if loop.power.Machine != nil {

@@ -3,6 +3,7 @@ package agent
 import (
 	"context"
 	"net/http"
+	"slices"
 	"time"
 
 	"github.com/google/uuid"
@@ -16,6 +17,7 @@ import (
 	"nodelet.dev/nodelet/internal/node/stats"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podmanager"
+	"nodelet.dev/nodelet/internal/podmanager/sidecarset"
 	"nodelet.dev/nodelet/internal/podmanager/workload"
 	"nodelet.dev/nodelet/internal/podsync/plan"
 	"nodelet.dev/nodelet/internal/podsync/status"
@@ -147,8 +149,10 @@ func (a api) Restart(ctx context.Context, namespace, name string, containers []s
 	case status.Terminal(r.Status.Phase):
 		return "", agentapi.Refuse(http.StatusConflict, "pod %q has ended: it is %s", name, r.Status.Phase)
 	}
-	for _, c := range containers {
-		if why := plan.CannotRestart(&r.Pod.Spec, c); why != "" {
+	containers = slices.Clone(containers)
+	for i, c := range containers {
+		containers[i] = sidecarset.ServingContainer(r.Pod, c)
+		if why := plan.CannotRestart(&r.Pod.Spec, containers[i]); why != "" {
 			return "", agentapi.Refuse(http.StatusBadRequest, "container %q of pod %q cannot be restarted: %s", c, name, why)
 		}
 	}

@@ -38,7 +38,7 @@ func podManagerConfig(c *config.Configuration, facts node.Facts) podmanager.Conf
 	}
 	return podmanager.Config{
 		Labels: nodeLabels(c.NodeLabels, facts.Name), Allocatable: facts.Allocatable, MaxPods: int(c.MaxPods),
-		RuntimeClasses: classes, Namespaces: c.NamespaceLabels,
+		RuntimeClasses: classes, NamespaceLabels: c.NamespaceLabels,
 		Security: admission.Policy{
 			AllowedUnsafeSysctls: c.AllowedUnsafeSysctls,
 			Enforce:              c.PodSecurity.Enforce, Warn: c.PodSecurity.Warn,

@@ -87,13 +87,14 @@ func (k *kubeView) snapshot(ctx context.Context) (out kubeapi.Snapshot, err erro
 		host.Sleep(ctx, 50*time.Millisecond)
 	}
 	in := apiview.Input{
-		Node: k.describeNode(ctx), Namespaces: a.Current.Load().NamespaceLabels,
+		Node:    k.describeNode(ctx),
 		Written: func(origin string) time.Time { _, changed := fileTimes(origin); return changed },
 		Binding: func(key types.NamespacedName) claims.Binding { c, _ := a.loop.claims.Get(key); return c.Binding },
 	}
 	// The channel is taken first, so that no later change is missed.
 	if err := a.loop.call(ctx, func() error {
 		out.StateChanged, in.Workloads = a.loop.changed.Next(), a.loop.manager.WorkloadDetails()
+		in.Namespaces = a.loop.manager.Namespaces()
 		return nil
 	}); err != nil {
 		return kubeapi.Snapshot{}, err
@@ -101,7 +102,9 @@ func (k *kubeView) snapshot(ctx context.Context) (out kubeapi.Snapshot, err erro
 	in.Events, _, out.EventsChanged = a.events.Since(0)
 	in.Now, in.Pods, in.Services = time.Now(), a.Pods(ctx).Items, a.services.States()
 	for _, kind := range apis.Kinds() {
-		in.Objects = append(in.Objects, a.components.Objects.List(objects.Kind(kind))...)
+		if kind != apis.KindNamespace { // in.Namespaces has their merged copies
+			in.Objects = append(in.Objects, a.components.Objects.List(objects.Kind(kind))...)
+		}
 	}
 	for _, s := range a.SidecarSets() {
 		set := &kruise.SidecarSet{}

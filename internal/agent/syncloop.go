@@ -123,7 +123,10 @@ func (l *syncLoop) handleConfig(set objects.Set) {
 		changed = append(changed, l.bindClaims(needed)...)
 	}
 	l.updateServices()
-	l.handle(podmanager.Delivered{Set: set, Changed: changed, PriorityClasses: l.objects.PriorityClasses(), Whitelist: l.objects.Whitelist()})
+	l.handle(podmanager.Delivered{
+		Set: set, Changed: changed,
+		PriorityClasses: l.objects.PriorityClasses(), Whitelist: l.objects.Whitelist(), Namespaces: l.objects.NamespaceLabels(),
+	})
 	l.publishSources()
 }
 
@@ -189,7 +192,7 @@ func (l *syncLoop) publishSources() {
 	sets, listed := l.manager.Delivered()
 	v := &cache.Sources{Delivered: map[string]int{}, Refused: map[string][]string{}, Listed: listed}
 	for _, set := range sets {
-		v.Delivered[set.Source] = len(set.Pods)
+		v.Delivered[set.Source], v.Refused[set.Source] = len(set.Pods), l.manager.RefusedSidecarSets(set)
 		for _, p := range set.Problems {
 			if p.Reason == checkpoint.ReasonImmutable {
 				v.Refused[set.Source] = append(v.Refused[set.Source], p.Message)

@@ -54,6 +54,7 @@ func TestExplainIsComplete(t *testing.T) {
 	visit(reflect.TypeFor[corev1.Pod](), "Pod")
 	visit(reflect.TypeFor[corev1.ConfigMap](), "ConfigMap")
 	visit(reflect.TypeFor[corev1.Secret](), "Secret")
+	visit(reflect.TypeFor[corev1.Namespace](), "Namespace")
 	visit(reflect.TypeFor[corev1.PersistentVolumeClaim](), "PersistentVolumeClaim")
 	visit(reflect.TypeFor[corev1.PersistentVolume](), "PersistentVolume")
 	visit(reflect.TypeFor[corev1.Service](), "Service")
@@ -102,8 +103,8 @@ func TestExplain(t *testing.T) {
 		require.True(t, strings.HasPrefix(row.Field, "spec.securityContext"), row.Field)
 	}
 	for path, want := range map[string]string{
-		"pood":                           `cannot explain "pood": the kinds are Pod, ConfigMap, Secret, Service, Endpoints, EndpointSlice, PersistentVolumeClaim, PersistentVolume, PriorityClass, SidecarSet, Deployment, ReplicaSet, StatefulSet, DaemonSet, Job, CronJob, ReplicationController; did you mean Pod?`,
-		"ingress":                        `cannot explain "ingress": the kinds are Pod, ConfigMap, Secret, Service, Endpoints, EndpointSlice, PersistentVolumeClaim, PersistentVolume, PriorityClass, SidecarSet, Deployment, ReplicaSet, StatefulSet, DaemonSet, Job, CronJob, ReplicationController`,
+		"pood":                           `cannot explain "pood": the kinds are Pod, ConfigMap, Secret, Service, Endpoints, EndpointSlice, PersistentVolumeClaim, PersistentVolume, Namespace, PriorityClass, SidecarSet, Deployment, ReplicaSet, StatefulSet, DaemonSet, Job, CronJob, ReplicationController; did you mean Pod?`,
+		"ingress":                        `cannot explain "ingress": the kinds are Pod, ConfigMap, Secret, Service, Endpoints, EndpointSlice, PersistentVolumeClaim, PersistentVolume, Namespace, PriorityClass, SidecarSet, Deployment, ReplicaSet, StatefulSet, DaemonSet, Job, CronJob, ReplicationController`,
 		"pod.spec.contaners.image":       `cannot explain Pod.spec.contaners.image: Pod.spec has no field "contaners"; did you mean containers?`,
 		"pod.spec.containers.imag":       `cannot explain Pod.spec.containers.imag: Pod.spec.containers has no field "imag"; did you mean image?`,
 		"pod.spek":                       `cannot explain Pod.spek: Pod has no field "spek"; did you mean spec?`,

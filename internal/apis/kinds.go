@@ -19,6 +19,7 @@ const (
 	KindConfigMap             = "ConfigMap"
 	KindEndpoints             = "Endpoints"
 	KindEndpointSlice         = "EndpointSlice"
+	KindNamespace             = "Namespace"
 	KindPersistentVolume      = "PersistentVolume"
 	KindPersistentVolumeClaim = "PersistentVolumeClaim"
 	KindPriorityClass         = "PriorityClass"
@@ -57,6 +58,7 @@ func kinds() []kind {
 			name: KindPersistentVolume, others: []string{"persistentvolumes", "pv"}, versions: core,
 			object: &corev1.PersistentVolume{}, ofNode: true,
 		},
+		{name: KindNamespace, others: []string{"namespaces", "ns"}, versions: core, object: &corev1.Namespace{}, ofNode: true},
 		{
 			name: KindPriorityClass, others: []string{"priorityclasses", "pc"}, versions: []string{schedulingv1.SchemeGroupVersion.String()},
 			object: &schedulingv1.PriorityClass{}, ofNode: true,

@@ -34,6 +34,10 @@ func checkKind(h header) (field, reason, detail string) {
 // checkOtherKind is checkKind for a kind that nodelet does not run.
 func checkOtherKind(h header) (field, reason, detail string) {
 	reason, detail = ignoredKind(h.kind)
+	unknown := "ignored: custom resources and other API objects need a cluster"
+	if advice := KruiseAdvice(groupOf(h.apiVersion), h.kind); advice != "" {
+		unknown = "ignored: " + advice
+	}
 	near := cmp.Or(KindCalled(h.kind), spelling.Nearest(h.kind, Kinds()))
 	switch group := groupOf(h.apiVersion); {
 	case h.kind == "Status" && group == "":
@@ -50,7 +54,7 @@ func checkOtherKind(h header) (field, reason, detail string) {
 	if path, problems := checkNames(h); len(problems) > 0 {
 		return path, "Invalid", problems[0]
 	}
-	return "", cmp.Or(reason, ReasonNeedsCluster), cmp.Or(detail, "ignored: custom resources and other API objects need a cluster")
+	return "", cmp.Or(reason, ReasonNeedsCluster), cmp.Or(detail, unknown)
 }
 
 // mayExist reports whether a cluster could serve a kind that nodelet does not know.
@@ -66,8 +70,6 @@ func checkNames(h header) (field string, problems []string) {
 	switch {
 	case h.name == "" && h.generateName == "":
 		problems = []string{"must be set; a document without a name is not a manifest"}
-	case h.kind == "Namespace" && h.name != "":
-		problems = validation.IsDNS1123Label(h.name)
 	default:
 		problems = content.IsPathSegmentName(h.name)
 	}
@@ -90,12 +92,15 @@ func mayMean(apiVersion, kind string) bool {
 		spelling.Nearest(group, []string{own}) != ""
 }
 
+// DetailWithoutEffect explains ReasonWithoutEffect.
+const DetailWithoutEffect = "has no effect on a single node"
+
 // ignoredKind returns the consequence of ignoring a well-known kind, or empty strings for other kinds.
 func ignoredKind(kind string) (reason, detail string) {
 	switch kind {
-	case "Namespace", "ServiceAccount", "Role", "ClusterRole", "PodDisruptionBudget", "IngressClass", "ControllerRevision",
+	case "ServiceAccount", "Role", "ClusterRole", "PodDisruptionBudget", "IngressClass", "ControllerRevision",
 		"PodTemplate", "Event", "Lease", "Node":
-		return ReasonWithoutEffect, "has no effect on a single node"
+		return ReasonWithoutEffect, DetailWithoutEffect
 	case "NetworkPolicy":
 		detail = "not enforced, all traffic is allowed: network policies need a cluster"
 	case "Ingress", "Gateway", "HTTPRoute", "GRPCRoute", "TLSRoute", "TCPRoute", "UDPRoute":
@@ -117,4 +122,33 @@ func ignoredKind(kind string) (reason, detail string) {
 		return "", ""
 	}
 	return ReasonNeedsCluster, detail
+}
+
+// KruiseAdvice says what to use instead of an OpenKruise kind that nodelet does not run, and is "" for any other kind.
+// kind may be qualified by its group.
+func KruiseAdvice(group, kind string) string {
+	if kind, _, _ = strings.Cut(kind, "."); !strings.HasSuffix(group, ".kruise.io") || kind == KindSidecarSet {
+		return ""
+	}
+	const prepull = "use prepullImages in the configuration"
+	return "of OpenKruise's kinds, nodelet runs only SidecarSet; " + cmp.Or(map[string]string{
+		"CloneSet":                 "use a Deployment, which nodelet updates in place",
+		"StatefulSet":              "use a StatefulSet of apps/v1, which nodelet updates in place",
+		"DaemonSet":                "use a DaemonSet of apps/v1, which nodelet updates in place",
+		"UnitedDeployment":         "use a Deployment or a StatefulSet",
+		"WorkloadSpread":           "use a Deployment for each subset",
+		"BroadcastJob":             "use a Job",
+		"AdvancedCronJob":          "use a CronJob",
+		"EphemeralJob":             "use nodelet debug",
+		"ContainerRecreateRequest": "use nodelet restart POD -c CONTAINER",
+		"ImagePullJob":             prepull,
+		"ImageListPullJob":         prepull,
+		"NodeImage":                prepull,
+		"ResourceDistribution":     "use nodelet apply -n for each namespace",
+		"PersistentPodState":       "use a StatefulSet, whose pods stay on this node",
+		"PodProbeMarker":           "use a readinessProbe",
+		"NodePodProbe":             "use a readinessProbe",
+		"PodUnavailableBudget":     "use maxUnavailable of the workload or SidecarSet",
+		"Rollout":                  "use the update strategy of the workload",
+	}[kind], "this kind has no equivalent")
 }

@@ -2,8 +2,10 @@ package apis
 
 import (
 	"cmp"
+	"maps"
 	"reflect"
 	"slices"
+	"strings"
 
 	corev1 "k8s.io/api/core/v1"
 	apivalidation "k8s.io/apimachinery/pkg/api/validation"
@@ -81,4 +83,42 @@ func emptySlots(s *kruise.SidecarSet) field.ErrorList {
 		all = append(all, field.Invalid(path, s.Annotations[kruise.AnnotationEmptySlot], e.Error()))
 	}
 	return all
+}
+
+// ValidateInjectable returns why no pod would be valid with a set. It is not part of ValidateObject, because a
+// stored set that fails there is dropped, and earlier releases stored such sets.
+func ValidateInjectable(s *kruise.SidecarSet) (all field.ErrorList) {
+	for path, c := range kruise.ContainerPaths(s) {
+		if c.UpgradeStrategy.UpgradeType != kruise.HotUpgrade {
+			continue
+		}
+		for i, port := range c.Ports {
+			if port.HostPort != 0 {
+				all = append(all, field.Forbidden(path.Child("ports").Index(i).Child("hostPort"),
+					"both slots of a HotUpgrade container would claim it; declare the port in the pod, or use a Service"))
+			}
+		}
+		all = append(all, validateInPod(path.Child("upgradeStrategy", "hotUpgradeEmptyImage"), c.UpgradeStrategy.HotUpgradeEmptyImage, nil)...)
+	}
+	for i, patch := range s.Spec.PatchPodMetadata {
+		path := field.NewPath("spec", "patchPodMetadata").Index(i).Child("annotations")
+		for _, key := range slices.Sorted(maps.Keys(patch.Annotations)) {
+			if !strings.HasPrefix(key, corev1.DeprecatedAppArmorBetaContainerAnnotationKeyPrefix) { // depends on the pod's containers
+				all = append(all, validateInPod(path.Key(key), "app", map[string]string{key: patch.Annotations[key]})...)
+			}
+		}
+	}
+	return all
+}
+
+// validateInPod applies the rules for pods to an image and to annotations, and reports the errors at path.
+func validateInPod(path *field.Path, image string, annotations map[string]string) field.ErrorList {
+	errs := Validate(Default(&corev1.Pod{
+		ObjectMeta: metav1.ObjectMeta{Name: "app", Annotations: annotations},
+		Spec:       corev1.PodSpec{Containers: []corev1.Container{{Name: "app", Image: image}}},
+	}))
+	for _, e := range errs {
+		e.Field = path.String()
+	}
+	return errs
 }

@@ -46,6 +46,7 @@ func podTable() map[string]rules {
 		"Pod":       merge(honours("apiVersion", "kind", "metadata", "spec"), ignores("the node reports it", "status")),
 		"ConfigMap": honours("apiVersion", "kind", "metadata", "data", "binaryData", "immutable"),
 		"Secret":    honours("apiVersion", "kind", "metadata", "data", "stringData", "type", "immutable"),
+		"Namespace": merge(honours("apiVersion", "kind", "metadata"), ignores("only the labels are used", "spec", "status")),
 		"PriorityClass": honours("apiVersion", "kind", "metadata", "value", "globalDefault", "description",
 			"preemptionPolicy"),
 		"ObjectMeta":                        metaRules(),

@@ -151,6 +151,8 @@ func ValidateObject(object runtime.Object) field.ErrorList {
 		return validateVolume(o)
 	case *schedulingv1.PriorityClass:
 		return judge(o, schedulingapi.Convert_v1_PriorityClass_To_scheduling_PriorityClass, schedulingvalidation.ValidatePriorityClass)
+	case *corev1.Namespace:
+		return judge(o, corev1api.Convert_v1_Namespace_To_core_Namespace, validation.ValidateNamespace)
 	case *corev1.Service:
 		return validateService(o)
 	case *corev1.Endpoints:

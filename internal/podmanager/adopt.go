@@ -19,6 +19,7 @@ import (
 
 // apply starts the workers of all stored pods, without waiting for their sources.
 func (e Recovered) apply(m *Manager) {
+	m.node.labelNamespaces(e.Namespaces)
 	m.suspensions.recover(e)
 	if e.DrainedSince != "" {
 		Drain{e.DrainedSince}.apply(m)

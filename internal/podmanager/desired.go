@@ -21,9 +21,10 @@ func (e Delivered) apply(m *Manager) {
 	m.do(m.problems.report("source "+e.Set.Source, e.Set.Problems)...)
 	newClasses := !apiequality.Semantic.DeepEqual(m.node.classes, e.PriorityClasses)
 	m.node.classes = e.PriorityClasses
+	m.node.labelNamespaces(e.Namespaces)
 	effects, refused := m.sidecars.settle(e.Whitelist, m.now)
 	m.do(effects...)
-	m.do(m.problems.report("SidecarSets", refused)...)
+	m.do(m.problems.report(topicSidecarSets, refused)...)
 	if len(e.Changed) > 0 {
 		m.workloads.invalidateAll() // with restart-on-change, values are part of a revision
 	}

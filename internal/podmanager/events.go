@@ -12,6 +12,7 @@ import (
 	"nodelet.dev/nodelet/internal/apis/objects"
 	"nodelet.dev/nodelet/internal/node/eviction"
 	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/podmanager/sidecarset"
 	"nodelet.dev/nodelet/internal/podsync"
 )
 
@@ -30,6 +31,8 @@ type (
 		SidecarSets  SavedSidecarSets
 		// Workloads holds the encoded workload states by Key.String.
 		Workloads map[string][]byte
+		// Namespaces are the labels of the stored Namespace manifests.
+		Namespaces sidecarset.Namespaces
 	}
 	// Configured is a new configuration.
 	Configured struct{ Config }
@@ -41,6 +44,8 @@ type (
 		// PriorityClasses come from all sources. Whitelist, if not nil, lists the annotations that SidecarSets may set.
 		PriorityClasses []*schedulingv1.PriorityClass
 		Whitelist       *corev1.ConfigMap
+		// Namespaces are the labels of the Namespace manifests of all sources.
+		Namespaces sidecarset.Namespaces
 	}
 	// Listed is the first listing of the runtime.
 	Listed struct{ Pods map[types.UID]pod.Observation }
@@ -137,6 +142,7 @@ type Eviction struct {
 
 func (e Configured) apply(m *Manager) {
 	m.node.Config = e.Config
+	m.node.labelNamespaces(m.node.declaredLabels)
 	m.workloads.invalidateAll() // decisions may depend on the node's labels
 	m.reconsider()
 }

@@ -34,9 +34,9 @@ type Config struct {
 	MaxPods     int
 	// RuntimeClasses maps each class of the node to its overhead.
 	RuntimeClasses map[string]corev1.ResourceList
-	// Namespaces are the labels of namespaces.
-	Namespaces sidecarset.Namespaces
-	Security   admission.Policy
+	// NamespaceLabels override those of Namespace manifests.
+	NamespaceLabels sidecarset.Namespaces
+	Security        admission.Policy
 }
 
 // Manager decides which pods the node runs. It calls its components in order and collects the effects that they

@@ -3,10 +3,12 @@ package podmanager
 import (
 	"cmp"
 	"fmt"
+	"maps"
 
 	corev1 "k8s.io/api/core/v1"
 	schedulingv1 "k8s.io/api/scheduling/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/labels"
 	"k8s.io/apimachinery/pkg/types"
 
 	"nodelet.dev/nodelet/internal/apis"
@@ -14,6 +16,7 @@ import (
 	"nodelet.dev/nodelet/internal/node/eviction"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podmanager/admission"
+	"nodelet.dev/nodelet/internal/podmanager/sidecarset"
 )
 
 // Reasons for rejecting a pod that this node cannot run.
@@ -33,6 +36,18 @@ type node struct {
 	pressures  []eviction.Pressure
 	images     map[string]pod.ImageState
 	devices    map[corev1.ResourceName]pod.DeviceResource
+
+	// Namespaces combines the labels of Namespace manifests, declaredLabels, with the configured ones.
+	Namespaces, declaredLabels sidecarset.Namespaces
+}
+
+// labelNamespaces replaces Namespaces. It never modifies the old value, which other goroutines may read.
+func (n *node) labelNamespaces(declared sidecarset.Namespaces) {
+	n.declaredLabels, n.Namespaces = declared, sidecarset.Namespaces{}
+	maps.Copy(n.Namespaces, declared)
+	for name, configured := range n.NamespaceLabels {
+		n.Namespaces[name] = labels.Merge(declared[name], configured)
+	}
 }
 
 // rejection is the reason why a pod cannot start now.

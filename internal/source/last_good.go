@@ -45,6 +45,9 @@ func newHeld(source string, lastGood map[string][]objects.Object) *lastGoodStore
 		o := h.origin(name)
 		for _, value := range good {
 			i := id{kind: apis.KindOf(value), key: pod.KeyOf(value)}
+			if i.kind == apis.KindNamespace {
+				i.key.Namespace = "" // see addNamespace
+			}
 			if apis.TemplateOf(value) != nil {
 				if strings.Contains(i.key.Namespace+i.key.Name, "/") {
 					continue // an earlier release stored Jobs whose names escape the log directory
@@ -153,7 +156,7 @@ func (h *lastGoodStore) set(extra ...objects.Problem) objects.Set {
 				})
 				continue
 			}
-			if owner[it.id] == name {
+			if owner[it.id] == name || it.kind == apis.KindNamespace {
 				addItem(&s, it)
 				continue
 			}
@@ -165,6 +168,8 @@ func (h *lastGoodStore) set(extra ...objects.Problem) objects.Set {
 	}
 	sortSet(&s)
 	h.limit(&s)
+	_, conflicts := objects.NamespaceLabels(s.Objects)
+	s.Problems = append(s.Problems, conflicts...)
 	slices.SortFunc(s.Problems, compareProblems)
 	s.Problems = slices.Compact(s.Problems)
 	return s

@@ -110,11 +110,13 @@ type candidate struct {
 // add records a candidate as accepted, broken or duplicate. seen has the lines of accepted objects.
 func (p *parsed) add(origin string, c candidate, seen map[id]int) {
 	first, double := seen[c.id]
-	switch {
+	switch namespace, _ := c.value.(*corev1.Namespace); {
 	case slices.ContainsFunc(c.problems, func(p objects.Problem) bool { return !p.Note() }):
 		p.broken = append(p.broken, c.id)
 		// An earlier release may have started pods for an oversized workload. Keep them.
 		p.unknown = p.unknown || slices.ContainsFunc(c.problems, func(p objects.Problem) bool { return p.Reason == reasonTooLarge })
+	case namespace != nil:
+		p.addNamespace(origin, c.item, namespace)
 	case c.isUpgradeHook(): // may share its name with an install hook, which it then replaces
 		p.upgradeHooks = append(p.upgradeHooks, c.item)
 		p.skip(c.id, c.line, apis.ReasonSkipped, skippedUpgradeHook)
@@ -203,6 +205,9 @@ func accept(source, origin string, d apis.Document) (item, []objects.Problem) {
 		it.value = full
 	}
 	report("Invalid", apis.ValidateObject(full))
+	if set, ok := full.(*kruise.SidecarSet); ok && len(problems) == 0 {
+		report("Invalid", apis.ValidateInjectable(set))
+	}
 	if o, ok := full.(apps.Object); ok {
 		if err := apps.CheckLimit(o); err != nil {
 			report(reasonTooLarge, field.ErrorList{err})

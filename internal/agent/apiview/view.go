@@ -26,7 +26,7 @@ import (
 type Input struct {
 	Now  time.Time
 	Node corev1.Node
-	// Namespaces are the configured labels by namespace.
+	// Namespaces are the declared and configured labels by namespace.
 	Namespaces map[string]map[string]string
 	// Pods are ordered by name and then by age.
 	Pods      []corev1.Pod

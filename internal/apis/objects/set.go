@@ -114,14 +114,16 @@ type Problem struct {
 // Note reports whether the problem is only informational.
 func (p Problem) Note() bool {
 	switch p.Reason {
-	case apis.ReasonNeedsCluster, apis.ReasonSkipped, apis.ReasonWithoutEffect, ReasonIgnored:
+	case apis.ReasonNeedsCluster, apis.ReasonSkipped, apis.ReasonWithoutEffect, ReasonIgnored, reasonOverridden:
 		return true
 	}
 	return false
 }
 
 // Warning reports whether the problem is a note about something ignored that would have changed behaviour.
-func (p Problem) Warning() bool { return p.Reason == apis.ReasonNeedsCluster }
+func (p Problem) Warning() bool {
+	return p.Reason == apis.ReasonNeedsCluster || p.Reason == reasonOverridden
+}
 
 // ReasonMissing is the reason of the problem that the path does not exist.
 const ReasonMissing = "Missing"

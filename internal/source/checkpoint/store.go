@@ -81,6 +81,19 @@ func (s *Store) Whitelist() *corev1.ConfigMap {
 // PriorityClasses returns those of all sources.
 func (s *Store) PriorityClasses() []*schedulingv1.PriorityClass { return s.held.PriorityClasses() }
 
+// NamespaceLabels returns the labels of the Namespace manifests. The stored ones apply until their source delivers.
+func (s *Store) NamespaceLabels() map[string]map[string]string {
+	current := slices.DeleteFunc(s.held.List(apis.KindNamespace), func(o objects.Object) bool {
+		_, delivered := s.standalone[o.GetAnnotations()[pod.SourceAnnotation]]
+		return delivered
+	})
+	for _, set := range s.standalone {
+		current = append(current, set.Objects...)
+	}
+	labels, _ := objects.NamespaceLabels(current) // the sources report conflicts
+	return labels
+}
+
 // Services returns the Services that this node proxies, with their defaults. A cluster has its own proxy.
 func (s *Store) Services() []*corev1.Service { return s.held.LocalServices() }
 

@@ -76,8 +76,21 @@ func (d *Dir) Apply(inputs []*Manifest, o ApplyOptions) (*Plan, error) {
 	if err := source.CheckTotal(objectsOf(kept)); err != nil && slices.ContainsFunc(objectsOf(a.inputs), isWorkload) {
 		return nil, err
 	}
+	plan.Installed, plan.Kept, plan.Inputs = objectsOf(d.files), objectsOf(kept[len(a.inputs):]), objectsOf(inputs)
+	plan.Unsupported = Unsupported(inputs)
+	plan.warnOfLabels()
 	a.place(plan)
 	return plan, nil
+}
+
+// warnOfLabels warns if another copy of an applied Namespace contradicts it.
+func (p *Plan) warnOfLabels() {
+	_, conflicts := objects.NamespaceLabels(slices.Concat(p.Kept, p.Inputs))
+	for _, c := range conflicts {
+		if slices.Contains(p.Applied(), NewRef(c.Kind, "", c.Object.Name)) {
+			p.Warnings = append(p.Warnings, c.Message)
+		}
+	}
 }
 
 func objectsOf(all []*Manifest) (objects []objects.Object) {
@@ -132,7 +145,7 @@ func (a *applier) match(f *Manifest) bool {
 // Deployment was deleted. A separate file with only a Namespace stays.
 func absorbs(in, f *Manifest) bool {
 	return len(f.active) == 0 && len(f.refs) > 0 && f.err() == nil && len(filter(f.refs, in.has)) == len(f.refs) &&
-		!strings.HasSuffix(f.name, appSuffix) && (f.identity()[0].kind != kindNamespace || filepath.Base(f.name) == fileName(in.name, 1))
+		!strings.HasSuffix(f.name, appSuffix) && (f.identity()[0].kind != apis.KindNamespace || filepath.Base(f.name) == fileName(in.name, 1))
 }
 
 // checkReplace returns why replacing a file would lose something that the user did not ask to delete.
@@ -197,7 +210,7 @@ func (a *applier) compare(plan *Plan) error {
 					result = "unchanged"
 				}
 			}
-			plan.Changes = append(plan.Changes, Change{Object: ref, Result: result, Skipped: !in.runs(ref)})
+			plan.Changes = append(plan.Changes, Change{Object: ref, Result: result, Skipped: !in.hasEffect(ref)})
 		}
 	}
 	return nil

@@ -158,7 +158,7 @@ func (p *Plan) cut(f *Manifest, refs []Ref) error {
 
 // warnOfNamespaces names the objects that a cluster would have deleted with their Namespace.
 func (d *Dir) warnOfNamespaces(plan *Plan) {
-	for _, c := range filter(plan.Changes, func(c Change) bool { return c.Object.kind == kindNamespace }) {
+	for _, c := range filter(plan.Changes, func(c Change) bool { return c.Object.kind == apis.KindNamespace }) {
 		var kept []Ref
 		for _, f := range d.files {
 			kept = append(kept, filter(f.refs, func(r Ref) bool { return r.namespace == c.Object.name && f.runs(r) && !plan.gone[r] })...)

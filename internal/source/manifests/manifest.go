@@ -3,6 +3,7 @@ package manifests
 import (
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 
 	"nodelet.dev/nodelet/internal/apis"
@@ -20,6 +21,7 @@ type Manifest struct {
 	refs     []Ref // all objects, in order
 	byRef    map[Ref]*apis.Part
 	// active are the objects that the agent does not skip. An invalid one is nil: its last good version may be running.
+	// Namespaces are left out, because several files may have the same one.
 	active map[Ref]objects.Object
 }
 
@@ -41,7 +43,25 @@ func newManifest(name string, parsed source.Manifest) *Manifest {
 	for _, o := range slices.Concat(m.Objects, m.UpgradeHooks) {
 		m.active[refOf(o)] = o
 	}
+	maps.DeleteFunc(m.active, func(r Ref, _ objects.Object) bool { return r.kind == apis.KindNamespace })
 	return m
+}
+
+func (m *Manifest) hasEffect(ref Ref) bool {
+	return m.runs(ref) ||
+		ref.kind == apis.KindNamespace && slices.ContainsFunc(m.Objects, func(o objects.Object) bool { return refOf(o) == ref })
+}
+
+// Unsupported returns an error for each OpenKruise object that nodelet does not run. Waiting for one cannot succeed.
+func Unsupported(inputs []*Manifest) (err error) {
+	for _, in := range inputs {
+		for _, ref := range in.refs {
+			if advice := apis.KruiseAdvice(in.byRef[ref].Group, ref.kind); advice != "" {
+				err = errors.Join(err, fmt.Errorf("cannot wait for %s: %s", ref, advice))
+			}
+		}
+	}
+	return err
 }
 
 func (m *Manifest) has(ref Ref) bool { return m.byRef[ref] != nil }
@@ -80,7 +100,7 @@ func (m *Manifest) unaccounted(named func(Ref) bool) error {
 func (m *Manifest) identity() []Ref {
 	refs := filter(m.refs, m.runs)
 	if len(refs) == 0 {
-		refs = filter(m.refs, func(r Ref) bool { return r.kind != kindNamespace })
+		refs = filter(m.refs, func(r Ref) bool { return r.kind != apis.KindNamespace })
 	}
 	if len(refs) == 0 {
 		return m.refs

@@ -30,6 +30,10 @@ type Plan struct {
 	// Deleted are the removed objects, except skipped and invalid ones.
 	Deleted  []objects.Object
 	Warnings []string
+	// For an apply, Installed are the objects of the directory before it, and Kept and Inputs those after it.
+	Installed, Kept, Inputs []objects.Object
+	// Unsupported is [Unsupported] for the inputs.
+	Unsupported error
 
 	dir   string
 	edits []edit // after any prefix of these, every object that stays is in some file

@@ -15,8 +15,6 @@ import (
 	"nodelet.dev/nodelet/internal/host/printable"
 )
 
-const kindNamespace = "Namespace"
-
 // Ref identifies an object.
 type Ref struct{ kind, namespace, name string }
 
@@ -59,7 +57,7 @@ func clusterScoped(kind string) bool {
 	return apis.OfNode(kind) || strings.HasPrefix(kind, "Cluster") || strings.HasSuffix(kind, "Class") ||
 		strings.HasPrefix(kind, "Validating") || strings.HasPrefix(kind, "Mutating") ||
 		slices.Contains([]string{
-			kindNamespace, "APIService", "CertificateSigningRequest", "ComponentStatus", "CSIDriver", "CSINode", "CustomResourceDefinition",
+			"APIService", "CertificateSigningRequest", "ComponentStatus", "CSIDriver", "CSINode", "CustomResourceDefinition",
 			"FlowSchema", "IPAddress", "Node", "PodSecurityPolicy", "PriorityLevelConfiguration", "ResourceSlice", "ServiceCIDR",
 			"VolumeAttachment",
 		}, kind)
@@ -75,7 +73,7 @@ func (d *Dir) KindCalled(text string) string {
 		return kind
 	}
 	for short, kind := range map[string]string{
-		"ns": kindNamespace, "sa": "ServiceAccount", "ing": "Ingress", "netpol": "NetworkPolicy", "crd": "CustomResourceDefinition",
+		"sa": "ServiceAccount", "ing": "Ingress", "netpol": "NetworkPolicy", "crd": "CustomResourceDefinition",
 		"hpa": "HorizontalPodAutoscaler", "pdb": "PodDisruptionBudget", "sc": "StorageClass", "quota": "ResourceQuota",
 		"limits": "LimitRange", "role": "Role", "rolebinding": "RoleBinding", "clusterrole": "ClusterRole",
 		"clusterrolebinding": "ClusterRoleBinding",

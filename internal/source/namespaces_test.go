@@ -1,0 +1,25 @@
+package source
+
+import (
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"nodelet.dev/nodelet/internal/apis/objects"
+)
+
+func TestCopiesOfANamespaceAreMerged(t *testing.T) {
+	text := func(labels string) []byte {
+		return []byte("---\n{apiVersion: v1, kind: Namespace, metadata: {name: shop, labels: {" + labels + "}}}\n")
+	}
+	held := newHeld(objects.FileName, map[string][]objects.Object{"b": Parse("b", text("mesh: joined, team: blue")).Objects})
+	held.replace("a", parse(objects.FileName, "a", append(text("team: red"), text("tier: web")...)))
+	held.replace("b", parse(objects.FileName, "b", text("mesh: not valid")))
+	set := held.set()
+	labels, _ := objects.NamespaceLabels(set.Objects)
+	require.Equal(t, map[string]string{"mesh": "joined", "team": "red", "tier": "web"}, labels["shop"])
+	require.Len(t, set.Problems, 2)
+	require.True(t, set.Problems[0].Warning())
+	require.Contains(t, set.Problems[0].Message, `metadata.labels[team] is "red" in a and "blue" in b`)
+	require.True(t, set.Problems[1].KeptLastGood)
+}
