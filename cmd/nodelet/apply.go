@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -57,6 +58,9 @@ func (f *applyFlags) withPlan(cmd *cobra.Command, fn func(*cobra.Command, *manif
 	printWarnings(cmd, warnings)
 	return f.withDir(cmd, func(dir *manifests.Dir) error {
 		plan, err := dir.Apply(inputs, manifests.ApplyOptions{App: f.app, Prune: f.prune, PruneApp: f.prune || !cmd.Flags().Changed("prune")})
+		if err == nil {
+			err = admitSidecarSets(cmd, plan)
+		}
 		if err != nil {
 			return fmt.Errorf("nothing was changed: %w", err)
 		}
@@ -129,19 +133,20 @@ func warnIfUnread(cmd *cobra.Command) {
 // applyAndWait releases the lock of the directory before it waits, so that a bad rollout can be reverted meanwhile.
 func (f *applyFlags) applyAndWait(cmd *cobra.Command, timeout time.Duration) error {
 	var applied []manifests.Ref
+	var unsupported error
 	err := f.withPlan(cmd, func(cmd *cobra.Command, plan *manifests.Plan) error {
-		applied = plan.Applied()
+		applied, unsupported = plan.Applied(), plan.Unsupported
 		return f.commit(cmd, plan)
 	})
-	if err != nil {
-		return err
+	if err != nil || len(applied) == 0 && unsupported != nil {
+		return cmp.Or(err, unsupported)
 	}
 	l, err := loadConfig(cmd)
 	if err != nil {
 		return err
 	}
 	w := rolloutWaiter{client: newClient(l.Config.RunDirectory), out: cmd.OutOrStdout(), appliedTo: l.Config.StaticPodPath}
-	return w.wait(cmd.Context(), applied, timeout)
+	return errors.Join(w.wait(cmd.Context(), applied, timeout), unsupported)
 }
 
 // exitDiffFailed distinguishes an error from a difference, as diff(1) and kubectl diff do.

@@ -82,6 +82,9 @@ func rolloutArgs(cmd *cobra.Command, f *manifestFlags, args []string, selector s
 		refs = append(refs, manifests.NewRef(q.Kind, q.Namespace, q.Name))
 	}
 	inputs, err := f.load(cmd, manifests.Load)
+	if err == nil {
+		err = manifests.Unsupported(inputs)
+	}
 	if err != nil {
 		return nil, err
 	}
