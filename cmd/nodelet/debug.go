@@ -93,7 +93,8 @@ The container runs once and is removed with the pod. A pod can have 20 of them.`
 
 func (f *debugFlags) run(cmd *cobra.Command, p *corev1.Pod, command []string) error {
 	if f.target != "" {
-		if _, _, err := target.Container(p, f.target); err != nil {
+		var err error
+		if f.target, _, err = target.Container(p, f.target); err != nil {
 			return fmt.Errorf("--target: %w", err)
 		}
 	}

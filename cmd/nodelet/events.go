@@ -46,6 +46,7 @@ its pods. Events survive agent restarts, and are also written to the journal.`,
 	cmd.Flags().BoolVarP(&f.watch, "watch", "w", false, "stream new events until interrupted")
 	cmd.Flags().StringVar(&f.types, "type", "", "show only events of this type: Normal or Warning")
 	f.out = addOutput(cmd)
+	f.SidecarSets = true
 	f.addForList(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		query := url.Values{}

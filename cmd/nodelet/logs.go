@@ -14,6 +14,7 @@ import (
 	"nodelet.dev/nodelet/cmd/nodelet/internal/logs"
 	"nodelet.dev/nodelet/cmd/nodelet/internal/target"
 	"nodelet.dev/nodelet/internal/apis/agentapi"
+	"nodelet.dev/nodelet/internal/podmanager/sidecarset"
 	"nodelet.dev/nodelet/internal/telemetry/logging"
 )
 
@@ -53,6 +54,7 @@ For a workload, a Service or a selector, it also follows pods that start later.`
 	flags.BoolVar(&f.printer.Prefix, "prefix", false, "prefix lines with pod and container (default: for several pods)")
 	flags.Int64Var(&f.limitBytes, "limit-bytes", 0, "maximum bytes per log; 0 means no limit")
 	flags.IntVar(&f.printer.MaxRequests, "max-log-requests", 100, "maximum number of logs to follow at once")
+	f.SidecarSets = true
 	f.add(cmd)
 	cmd.ValidArgsFunction = completeTargetAndContainer
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
@@ -140,14 +142,17 @@ func (f *logFlags) run(cmd *cobra.Command, q target.Query) error {
 	pods, noPods := t.CurrentPods()
 	p.Open, p.Stdout, p.Stderr = c.openLog, cmd.OutOrStdout(), cmd.ErrOrStderr()
 	if !cmd.Flags().Changed("prefix") {
-		p.Prefix = len(pods) > 1
+		p.Prefix = len(pods) > 1 || t.IsSidecarSet()
+	}
+	if t.IsSidecarSet() {
+		p.Sidecars = t.Sidecars
 	}
 	switch {
 	case noPods != nil && (!f.follow || t.Finished()):
 		return noPods
 	case !f.follow:
 		return p.Print(ctx, pods)
-	case t.IsPod():
+	case t.IsPod() && sidecarset.ServingContainer(pods[0], p.Container) == p.Container: // else the slot can change
 		return p.FollowPod(ctx, pods[0])
 	case noPods != nil:
 		fmt.Fprintf(logging.Printable(p.Stderr), "%v; waiting\n", noPods)

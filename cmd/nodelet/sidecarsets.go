@@ -49,7 +49,7 @@ state, revision, active slots and error of each pod. nodelet status reports reje
 		if out.machine() {
 			return out.print(w, set)
 		}
-		return printSidecarSet(w, set, time.Now())
+		return printSidecarSet(w, set, nil, time.Now())
 	}
 	return cmd
 }
@@ -91,13 +91,16 @@ func printSidecarSets(w io.Writer, sets []agentapi.SidecarSetState, now time.Tim
 }
 
 // printSidecarSet writes a set and its pods.
-func printSidecarSet(w io.Writer, s agentapi.SidecarSetState, now time.Time) error {
+func printSidecarSet(w io.Writer, s agentapi.SidecarSetState, rollouts []agentapi.Rollout, now time.Time) error {
 	table := newTable(w)
 	line := func(name, value string) { fmt.Fprintf(table, "%s:\t%s\n", name, value) }
 	line("name", s.Name)
 	line("from", s.Origin)
 	line("pods", fmt.Sprintf("%d matched, %d updated, %d ready, %d both",
 		s.Status.MatchedPods, s.Status.UpdatedPods, s.Status.ReadyPods, s.Status.UpdatedReadyPods))
+	for _, r := range rollouts {
+		line("rollout", printable.Line(progressLine(r)))
+	}
 	line("updates", cmp.Or(paused(s.Paused), s.UpdateType))
 	line("injection", cmp.Or(paused(s.InjectionPaused), "into new pods"))
 	for i, r := range slices.Backward(s.Revisions) {

@@ -50,6 +50,7 @@ func statusCommand() *cobra.Command {
 	}
 	cmd.Flags().BoolVarP(&watch, "watch", "w", false, "keep printing changes until interrupted")
 	out := addOutput(cmd, outputWide)
+	f.SidecarSets = true
 	f.addForList(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		q, err := f.query(cmd, args)
@@ -105,6 +106,12 @@ func (s *snapshot) document() any {
 		return statusView{Status: s.agent, Pods: s.Pods}
 	case s.IsPod():
 		return s.Pods[0]
+	case len(s.SidecarSets) > 0:
+		return struct {
+			agentapi.SidecarSetState `json:",inline"`
+
+			Rollout agentapi.Rollout `json:"rollout,omitzero"`
+		}{s.SidecarSets[0], cmp.Or(s.Rollouts...)}
 	}
 	view := struct {
 		*agentapi.WorkloadState `json:",inline"`
@@ -122,12 +129,28 @@ func (s *snapshot) print(w io.Writer, table podTable) error {
 	switch {
 	case s.IsPod():
 		return printPod(w, &s.Pods[0], table.now)
+	case s.IsSidecarSet():
+		if err := printSidecarSet(w, s.SidecarSets[0], s.Rollouts, table.now); err != nil {
+			return err
+		}
+		fmt.Fprintln(w)
 	case s.Kind == "" && (s.Namespace == "" && s.Selector == nil || s.agent.Problem != ""):
 		return printStatus(w, s.agent, s.Pods, table)
 	case s.Kind != "" && len(s.Workloads) > 0:
 		return printWorkload(w, &s.Workloads[0], s.Pods, table)
 	}
 	return table.print(w, s.Workloads, s.Pods)
+}
+
+// rows returns the table of a watch. A SidecarSet has a row before its pods.
+func (s *snapshot) rows(table podTable) []string {
+	rows := table.rows(s.Workloads, s.Pods)
+	if len(s.SidecarSets) == 0 {
+		return rows
+	}
+	counts, rollout := s.SidecarSets[0].Status, cmp.Or(s.Rollouts...)
+	cells := fmt.Sprintf("-\t%s\t%d/%d\t%s\t-\t-", s.Query, counts.ReadyPods, counts.MatchedPods, rollout.Reason)
+	return slices.Insert(rows, 1, table.row(cells, "-\t-", printable.Line(rollout.Message)))
 }
 
 // watchStatus prints the table and then its changed rows, or a document for each change, until it fails or ctx ends.
@@ -138,12 +161,12 @@ func watchStatus(ctx context.Context, w io.Writer, c *client, out *output, s sna
 	var before []string
 	var table growingTable
 	for {
-		rows := fixed.rows(s.Workloads, s.Pods)
+		rows := s.rows(fixed)
 		var err error
 		switch {
 		case slices.Equal(rows, before):
 		case !out.machine():
-			shown := podTable{now: time.Now(), wide: fixed.wide}.rows(s.Workloads, s.Pods)
+			shown := s.rows(podTable{now: time.Now(), wide: fixed.wide})
 			_, err = io.WriteString(w, table.changedRows(before, rows, shown))
 		case len(s.Pods) == 0 && s.IsPod(): // a deleted pod has no document
 		default:
@@ -251,14 +274,16 @@ func (t podTable) print(w io.Writer, workloads []agentapi.WorkloadState, pods []
 	return printFitted(w, t.rows(workloads, pods), "nodelet status NAMESPACE/NAME")
 }
 
+func (t podTable) row(cells, wide, why string) string {
+	if t.wide {
+		cells += "\t" + wide
+	}
+	return cells + "\t" + why
+}
+
 // rows returns the header, and a row for each workload followed by its pods.
 func (t podTable) rows(workloads []agentapi.WorkloadState, pods []corev1.Pod) (rows []string) {
-	add := func(cells, wide, why string) {
-		if t.wide {
-			cells += "\t" + wide
-		}
-		rows = append(rows, cells+"\t"+why)
-	}
+	add := func(cells, wide, why string) { rows = append(rows, t.row(cells, wide, why)) }
 	add("NAMESPACE\tNAME\tREADY\tSTATUS\tRESTARTS\tAGE", "IP\tIMAGES", "WHY")
 	podRow := func(p *corev1.Pod, indent string) {
 		row := status.RowOf(p)

@@ -173,7 +173,7 @@ func TestLongReasonsFitTheTerminal(t *testing.T) {
 	for name, write := range map[string]func(io.Writer) error{
 		"pod":        func(w io.Writer) error { return podTable{now: now}.print(w, nil, pods) },
 		"workload":   func(w io.Writer) error { return podTable{now: now}.print(w, workloads, nil) },
-		"sidecarset": func(w io.Writer) error { return printSidecarSet(w, set, now) },
+		"sidecarset": func(w io.Writer) error { return printSidecarSet(w, set, nil, now) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			for reported, width := range map[uint16]int{0: 80, 100: 100} {

@@ -42,7 +42,9 @@ func (f *targetFlags) add(cmd *cobra.Command) {
 	}
 	cmd.Flags().StringVarP(&f.Namespace, "namespace", "n", "", "namespace (default: "+scope+")")
 	addSelector(cmd, &f.Selector)
-	cmd.Long += targetHelp
+	if cmd.Long += targetHelp; f.SidecarSets {
+		cmd.Long += " TARGET may also be sidecarset/NAME."
+	}
 	cmd.ValidArgsFunction = completeTarget
 	completeFlags(cmd)
 }
@@ -84,6 +86,11 @@ func (c *client) resolve(ctx context.Context, q target.Query) (target.Target, er
 		var st agentapi.Status
 		err = c.get(ctx, "/status", &st)
 		in.Workloads = st.Workloads
+	case q.IsSidecarSet():
+		var list agentapi.RolloutList
+		if err = c.get(ctx, "/rollouts?sync=false", &list); err == nil || isNotFound(err) { // older agents lack the route
+			in.Rollouts, err = list.Items, c.get(ctx, "/sidecarsets", &in.SidecarSets)
+		}
 	case q.Kind == apis.KindService:
 		if err = c.get(ctx, "/services/"+pathOf(key), &in.Service); isNotFound(err) {
 			err = nil

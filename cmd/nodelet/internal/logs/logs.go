@@ -23,6 +23,8 @@ type Printer struct {
 	// Container is the name of the container, or empty for each pod's default one.
 	Container             string
 	AllContainers, Prefix bool
+	// Sidecars, if set, chooses the containers unless Container is set.
+	Sidecars func(of *corev1.Pod, all bool) ([]string, error)
 	// MaxRequests limits the logs that are followed at once.
 	MaxRequests    int
 	Stdout, Stderr io.Writer
@@ -32,6 +34,9 @@ type Printer struct {
 
 // containers returns the names of the selected containers of a pod.
 func (p *Printer) containers(of *corev1.Pod) ([]string, error) {
+	if p.Sidecars != nil && p.Container == "" {
+		return p.Sidecars(of, p.AllContainers)
+	}
 	if p.AllContainers {
 		return target.Containers(of), nil
 	}

@@ -10,6 +10,7 @@ import (
 	podutil "k8s.io/kubernetes/pkg/api/v1/pod"
 
 	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/podmanager/sidecarset"
 )
 
 // BestPod returns the pod to connect to: preferably a ready one, then one that runs or is about to.
@@ -65,10 +66,10 @@ func containersByKind(spec *corev1.PodSpec) (initial, regular, ephemeral []strin
 const defaultContainerAnnotation = "kubectl.kubernetes.io/default-container"
 
 // Container checks the name of a container. Without one it chooses the pod's default container, or else the first one
-// that was not injected, and returns a note if there were others to choose from.
+// that was not injected, and returns a note if there were others to choose from. A hot-upgrade sidecar is its serving slot.
 func Container(p *corev1.Pod, name string) (chosen, note string, err error) {
 	initial, regular, ephemeral := containersByKind(&p.Spec)
-	name = cmp.Or(name, p.Annotations[defaultContainerAnnotation])
+	name = sidecarset.ServingContainer(p, cmp.Or(name, p.Annotations[defaultContainerAnnotation]))
 	switch all := Containers(p); {
 	case slices.Contains(all, name):
 		return name, "", nil

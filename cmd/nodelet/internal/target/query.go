@@ -23,6 +23,8 @@ const kindNode = "Node"
 type Options struct {
 	Namespace, Selector string
 	AllNamespaces       bool
+	// SidecarSets lets a SidecarSet select its pods. Commands such as stop must not: the set does not own them.
+	SidecarSets bool
 	// Dir, if set, adds the custom kinds of the installed manifests.
 	Dir *manifests.Dir
 }
@@ -41,7 +43,8 @@ type Query struct {
 	PreferWorkload bool
 
 	// asPod is KIND/NAME read as NAMESPACE/POD. It is zero if the argument is unambiguous.
-	asPod types.NamespacedName
+	asPod       types.NamespacedName
+	sidecarSets bool // see Options
 }
 
 // Parse reads [NAMESPACE/]POD or [NAMESPACE/]KIND/NAME, or selects a list of pods if there is no argument.
@@ -99,7 +102,7 @@ func parseName(text string, o Options) (Query, error) {
 	if len(parts) > 3 || slices.Contains(parts, "") {
 		return Query{}, fmt.Errorf("%q is not a name: give POD or KIND/NAME, optionally after NAMESPACE/", text)
 	}
-	q := Query{Name: parts[len(parts)-1], Namespace: o.Namespace}
+	q := Query{Name: parts[len(parts)-1], Namespace: o.Namespace, sidecarSets: o.SidecarSets}
 	if len(parts) > 1 {
 		q.Kind = o.KindCalled(parts[len(parts)-2])
 	}
@@ -141,9 +144,12 @@ func (q Query) IsPod() bool { return q.Kind == apis.KindPod }
 // IsWorkload reports whether the query names a workload.
 func (q Query) IsWorkload() bool { return apis.WorkloadKind(q.Kind) != "" }
 
-// CanHavePods reports whether the query is a list, or names a pod, a workload or a Service.
+// IsSidecarSet reports whether the query names a SidecarSet, and the command accepts one.
+func (q Query) IsSidecarSet() bool { return q.sidecarSets && q.Kind == apis.KindSidecarSet }
+
+// CanHavePods reports whether the query is a list, or names a pod, a workload, a SidecarSet or a Service.
 func (q Query) CanHavePods() bool {
-	return q.Kind == "" || q.IsPod() || q.IsWorkload() || q.Kind == apis.KindService
+	return q.Kind == "" || q.IsPod() || q.IsWorkload() || q.IsSidecarSet() || q.Kind == apis.KindService
 }
 
 // IsNode reports whether the query names the node.

@@ -24,7 +24,10 @@ type Inventory struct {
 	Pods      []corev1.Pod
 	Workloads []agentapi.WorkloadState
 	// Service is the one that the query names, or nil.
-	Service *corev1.Service
+	Service     *corev1.Service
+	SidecarSets []agentapi.SidecarSetState
+	// Rollouts have the progress of SidecarSets, and the reasons for refusing them.
+	Rollouts []agentapi.Rollout
 }
 
 // Target is a resolved query. Its Inventory holds only the selected objects.
@@ -47,7 +50,11 @@ func notFound(format string, args ...any) error { return &NotFoundError{fmt.Spri
 // *NotFoundError, and the Target that comes with it can still match events.
 func (q Query) Resolve(in Inventory) (Target, error) {
 	t := Target{Query: q, allPods: in.Pods}
-	err := t.selectFrom(in)
+	selectFrom := t.selectFrom
+	if q.IsSidecarSet() {
+		selectFrom = t.selectSidecarSet
+	}
+	err := selectFrom(in)
 	if workloadWins := err == nil && q.PreferWorkload && q.IsWorkload(); !workloadWins && hasName(in.Pods, q.asPod) {
 		return Query{Kind: apis.KindPod, Namespace: q.asPod.Namespace, Name: q.asPod.Name}.Resolve(in)
 	}
@@ -182,12 +189,12 @@ func (t *Target) CurrentPods() (pods []*corev1.Pod, err error) {
 	return nil, notFound("%s has no pods", t.Query)
 }
 
-// Finished reports whether the target is a Job that will start no more pods.
+// Finished reports whether the target is a pod that has ended, or a Job that will start no more pods.
 func (t *Target) Finished() bool {
-	if t.Kind != "Job" {
+	if t.Kind != "Job" && !t.IsPod() {
 		return false
 	}
-	if len(t.Workloads) == 0 { // a run of a CronJob, or a Job of the cluster
+	if len(t.Workloads) == 0 { // a pod, a run of a CronJob, or a Job of the cluster
 		return !slices.ContainsFunc(t.Pods, func(p corev1.Pod) bool { return !podutil.IsPodTerminal(&p) })
 	}
 	reason := t.Workloads[0].Status.Reason
