@@ -15,6 +15,7 @@ import (
 	"nodelet.dev/nodelet/cmd/nodelet/internal/target"
 	"nodelet.dev/nodelet/internal/apis/agentapi"
 	"nodelet.dev/nodelet/internal/podsync/status"
+	"nodelet.dev/nodelet/internal/source/manifests"
 )
 
 func restartCommand() *cobra.Command {
@@ -27,13 +28,14 @@ func restartCommand() *cobra.Command {
 ready before the next restarts. The pod keeps its sandbox, addresses and volumes. Without
 --container, sidecars restart first, then regular containers. The pods of a workload, such
 as deployment/web, restart according to its update strategy. Those of a Service or a selector
-restart one after another.`,
+restart one after another. A SidecarSet restarts only its sidecars, as it would update them.`,
 		Example: `  nodelet restart web
   nodelet restart shop/web -c app,cache
   nodelet restart deployment/web
   nodelet restart web --no-wait`,
 	}
 	cmd.Flags().StringSliceVarP(&containers, "container", "c", nil, "containers to restart, in order")
+	f.SidecarSets = true
 	f.add(cmd, "do not wait for the containers to become ready")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		q, err := f.query(cmd, args)
@@ -45,6 +47,10 @@ restart one after another.`,
 		switch {
 		case t.IsWorkload() && len(containers) > 0:
 			return &exitError{exitUsage, errors.New("cannot restart: --container is for a pod, not for a workload")}
+		case t.IsSidecarSet() && (len(containers) > 0 || t.Namespace != ""):
+			return usageError(cmd, "a SidecarSet restarts all its sidecars in all namespaces: omit --container and the namespace")
+		case t.IsSidecarSet(): // the agent also knows a set that was just applied
+			return restartSidecarSet(cmd, &f, t.Query)
 		case err != nil:
 			return err
 		case t.IsWorkload():
@@ -60,6 +66,27 @@ restart one after another.`,
 		})
 	}
 	return cmd
+}
+
+// restartSidecarSet restarts the sidecars of a set and waits for the rollout.
+func restartSidecarSet(cmd *cobra.Command, f *changeFlags, q target.Query) error {
+	w := rolloutWaiter{client: agentOf(cmd), out: cmd.OutOrStdout()}
+	var accepted agentapi.RestartAccepted
+	if err := w.client.post(cmd.Context(), "restart", "/sidecarsets/"+url.PathEscape(q.Name)+"/restart", &accepted); err != nil {
+		return err
+	}
+	if f.noWait {
+		fmt.Fprintf(w.out, "restart of %s is asked for (request %s)\n", q, accepted.Token)
+		return nil
+	}
+	if err := w.wait(cmd.Context(), []manifests.Ref{manifests.NewRef(q.Kind, "", q.Name)}, f.timeout); err != nil {
+		return err
+	}
+	if r := w.rollouts[0]; r.state.Phase == agentapi.RolloutHeld {
+		return r.failure("was not restarted in all pods")
+	}
+	fmt.Fprintf(w.out, "%s restarted\n", q)
+	return nil
 }
 
 // awaitRestart follows the pod's condition until the restart is over.

@@ -61,3 +61,20 @@ func (a api) DeletePod(ctx context.Context, key types.NamespacedName, dryRun boo
 		return podmanager.DeletePod{Key: key}, nil
 	})
 }
+
+// RestartSidecarSet implements server.Workloads.
+func (a api) RestartSidecarSet(ctx context.Context, name string) (token string, err error) {
+	if !a.syncSources(ctx) { // the set may have just been paused or resumed
+		return "", agentapi.Refuse(http.StatusServiceUnavailable, "the manifest directory is unreadable or still being written")
+	}
+	token = newToken()
+	return token, a.loop.Do(ctx, func(m *podmanager.Manager) (podmanager.Event, error) {
+		switch found, err := m.CheckSidecarSetRestart(name); {
+		case err != nil:
+			return nil, agentapi.Refuse(http.StatusConflict, "SidecarSet %q: %v", name, err)
+		case !found:
+			return nil, agentapi.Refuse(http.StatusNotFound, "SidecarSet %q not found", name)
+		}
+		return podmanager.RestartSidecarSet{Name: name, Token: token}, nil
+	})
+}

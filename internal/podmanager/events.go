@@ -219,6 +219,14 @@ func (e RestartWorkload) apply(m *Manager) {
 	m.wantPods()
 }
 
+// RestartSidecarSet rolls out a restart that CheckSidecarSetRestart allowed. Token names the request.
+type RestartSidecarSet struct{ Name, Token string }
+
+func (e RestartSidecarSet) apply(m *Manager) {
+	m.sidecars.restart(e.Name, e.Token, m.now)
+	m.due.rollout = true
+}
+
 // ForgetJob drops the result of a Job that no source declares, so that the Job runs when it is applied again.
 type ForgetJob struct{ Key apps.Key }
 

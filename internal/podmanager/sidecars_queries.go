@@ -1,6 +1,7 @@
 package podmanager
 
 import (
+	"errors"
 	"slices"
 
 	"nodelet.dev/nodelet/internal/apis/kruise"
@@ -24,4 +25,22 @@ func (m *Manager) RefusedSidecarSets(of objects.Set) (messages []string) {
 	}
 	slices.Sort(messages)
 	return messages
+}
+
+// CheckSidecarSetRestart reports whether a set is declared, and returns an error if a restart would not roll out.
+func (m *Manager) CheckSidecarSetRestart(name string) (found bool, err error) {
+	for _, p := range m.Progress().Problems {
+		if p.Kind == kruise.Kind && p.Object.Name == name {
+			return true, errors.New(p.Message)
+		}
+	}
+	switch set := m.sidecars.find(name); {
+	case set == nil:
+		return false, nil
+	case set.Spec.UpdateStrategy.Paused:
+		return true, errors.New("spec.updateStrategy.paused is set")
+	case set.Spec.UpdateStrategy.Type == kruise.NotUpdate:
+		return true, errors.New("spec.updateStrategy.type is NotUpdate; use nodelet restart POD -c CONTAINER")
+	}
+	return true, nil
 }

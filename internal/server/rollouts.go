@@ -15,11 +15,17 @@ type Workloads interface {
 	Rollouts(ctx context.Context, sync bool) (agentapi.RolloutList, error)
 	// DeletePod deletes a pod of a workload. Any other name is not found.
 	DeletePod(ctx context.Context, key types.NamespacedName, dryRun bool) error
+	// RestartSidecarSet starts a rollout that restarts the sidecars of a set.
+	RestartSidecarSet(ctx context.Context, name string) (token string, err error)
 }
 
 func workloadRoutes(mux *http.ServeMux, w Workloads) {
 	mux.HandleFunc("GET /rollouts", answer(func(r *http.Request) (agentapi.RolloutList, error) {
 		return w.Rollouts(r.Context(), r.URL.Query().Get("sync") == "true")
+	}))
+	mux.HandleFunc("POST /sidecarsets/{name}/restart", answer(func(r *http.Request) (agentapi.RestartAccepted, error) {
+		token, err := w.RestartSidecarSet(r.Context(), r.PathValue("name"))
+		return agentapi.RestartAccepted{Token: token}, err
 	}))
 	mux.HandleFunc("POST /delete/pod/{namespace}/{name}", answer(func(r *http.Request) (done, error) {
 		key := types.NamespacedName{Namespace: r.PathValue("namespace"), Name: r.PathValue("name")}

@@ -69,6 +69,9 @@ func (r refuser) Rollouts(context.Context, bool) (agentapi.RolloutList, error) {
 	return agentapi.RolloutList{}, r.unknown()
 }
 
+// RestartSidecarSet implements server.Workloads.
+func (r refuser) RestartSidecarSet(context.Context, string) (string, error) { return "", r.unknown() }
+
 // DeletePod implements server.Workloads.
 func (r refuser) DeletePod(context.Context, types.NamespacedName, bool) error { return r.unknown() }
 
