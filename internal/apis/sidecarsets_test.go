@@ -153,3 +153,16 @@ func TestValidateSidecarSet(t *testing.T) {
 	require.Equal(t, "metadata.labels", list[0].Field)
 	require.Equal(t, "metadata.name", list[1].Field)
 }
+
+// ValidateObject decides whether a stored set is loaded, and earlier releases stored this one.
+func TestUninjectableSetStillLoads(t *testing.T) {
+	for d, err := range Decode([]byte(`{apiVersion: apps.kruise.io/v1beta1, kind: SidecarSet, metadata: {name: mesh}, spec: {
+selector: {matchLabels: {app: web}}, containers: [{name: proxy, image: x, ports: [{containerPort: 80, hostPort: 80}],
+upgradeStrategy: {upgradeType: HotUpgrade, hotUpgradeEmptyImage: e}}]}}`)) {
+		require.Nil(t, err)
+		set, ok := DefaultObject(d.Object).(*kruise.SidecarSet)
+		require.True(t, ok)
+		require.Empty(t, ValidateObject(set))
+		require.ErrorContains(t, ValidateInjectable(set).ToAggregate(), "spec.containers[0].ports[0].hostPort: Forbidden")
+	}
+}
