@@ -205,6 +205,9 @@ func (t *truth) readiness(k *worker, p *podTruth, s *corev1.ContainerStatus) {
 	if p.intruded || s.State.Running == nil || spec == nil || (kind != pod.KindNormal && kind != pod.KindSidecar) {
 		return
 	}
+	if next, _ := pod.Find(&k.pod().Spec, s.Name); next != nil && pod.IdleSlot(next) != pod.IdleSlot(spec) {
+		return // the slot gains or loses its probes with a version that is not stored yet
+	}
 	for _, r := range p.runs {
 		if r.c.ID != s.ContainerID {
 			continue
