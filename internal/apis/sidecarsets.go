@@ -13,6 +13,7 @@ import (
 	"k8s.io/apimachinery/pkg/util/validation/field"
 
 	"nodelet.dev/nodelet/internal/apis/kruise"
+	"nodelet.dev/nodelet/internal/pod"
 )
 
 // setAsPod returns a pod that consists of what a set would inject. What is said of a
@@ -103,12 +104,18 @@ func ValidateInjectable(s *kruise.SidecarSet) (all field.ErrorList) {
 	for i, patch := range s.Spec.PatchPodMetadata {
 		path := field.NewPath("spec", "patchPodMetadata").Index(i).Child("annotations")
 		for _, key := range slices.Sorted(maps.Keys(patch.Annotations)) {
-			if !strings.HasPrefix(key, corev1.DeprecatedAppArmorBetaContainerAnnotationKeyPrefix) { // depends on the pod's containers
+			if !dependsOnPod(key) {
 				all = append(all, validateInPod(path.Key(key), "app", map[string]string{key: patch.Annotations[key]})...)
 			}
 		}
 	}
 	return all
+}
+
+// dependsOnPod reports whether the validity of an annotation depends on the pod's spec.
+func dependsOnPod(key string) bool {
+	return key == pod.RestartOnChangeAnnotation || key == pod.InPlaceGraceAnnotation ||
+		strings.HasPrefix(key, corev1.DeprecatedAppArmorBetaContainerAnnotationKeyPrefix)
 }
 
 // validateInPod applies the rules for pods to an image and to annotations, and reports the errors at path.

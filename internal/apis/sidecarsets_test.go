@@ -11,6 +11,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"nodelet.dev/nodelet/internal/apis/kruise"
+	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podmanager/sidecarset"
 )
 
@@ -164,5 +165,25 @@ upgradeStrategy: {upgradeType: HotUpgrade, hotUpgradeEmptyImage: e}}]}}`)) {
 		require.True(t, ok)
 		require.Empty(t, ValidateObject(set))
 		require.ErrorContains(t, ValidateInjectable(set).ToAggregate(), "spec.containers[0].ports[0].hostPort: Forbidden")
+	}
+}
+
+func TestPatchMayDependOnThePod(t *testing.T) {
+	_, set := setsIn(t, "hot-v1alpha1.yaml")
+	set.Spec.PatchPodMetadata = []kruise.MetadataPatch{{
+		Annotations: map[string]string{pod.RestartOnChangeAnnotation: "proxy", pod.InPlaceGraceAnnotation: "5"},
+	}}
+	require.Empty(t, ValidateInjectable(set))
+}
+
+func TestDrainSeconds(t *testing.T) {
+	for _, c := range []struct{ file, value, want string }{
+		{"hot-v1alpha1.yaml", "10m", "must be a number of seconds"},
+		{"hot-v1alpha1.yaml", "86401", "must be at most 86400"},
+		{"cold-v1beta1.yaml", "60", "no container with upgradeType HotUpgrade"},
+	} {
+		_, set := setsIn(t, c.file)
+		set.Annotations = map[string]string{kruise.AnnotationDrain: c.value}
+		require.ErrorContains(t, ValidateObject(set).ToAggregate(), c.want)
 	}
 }
