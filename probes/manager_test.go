@@ -147,7 +147,7 @@ func target(id string, kind pod.ProbeKind, change ...func(*corev1.Probe)) pod.Pr
 		c.StartupProbe = p
 	case pod.Liveness:
 		c.LivenessProbe = p
-	case pod.Readiness:
+	case pod.Readiness, pod.Handover:
 		c.ReadinessProbe = p
 	}
 	return pod.ProbeTarget{Container: c, ContainerID: id, Kind: kind}

@@ -46,7 +46,7 @@ func withProxies(t *testing.T, f *proxyFleet, test func(f *proxyFleet)) {
 	onStage(t, fakecri.Options{Programs: programs, Exec: f.exec}, file, func(s *stage) {
 		f.stage = s
 		f.apply("1", "good", 15*time.Second)
-		require.Equal(s, "Updated Updated Updated", f.states())
+		require.Equal(s, "Updated,Updated,Updated", f.states())
 		test(f)
 	})
 }
@@ -100,7 +100,7 @@ func (f *proxyFleet) service() string {
 	for _, name := range f.pods {
 		out = append(out, fmt.Sprintf("%s/%d", []string{"down", "up", "up"}[f.listeners[name]], f.outages[name]))
 	}
-	return strings.Join(out, " ")
+	return strings.Join(out, ",")
 }
 
 func (f *proxyFleet) states() string {
@@ -108,7 +108,7 @@ func (f *proxyFleet) states() string {
 	for _, r := range f.set("mesh").Pods {
 		out = append(out, r.State)
 	}
-	return strings.Join(out, " ")
+	return strings.Join(out, ",")
 }
 
 // apply delivers the manifests and waits. An empty mode deletes the ConfigMap, and an empty image the set.
@@ -149,14 +149,14 @@ func TestHotUpgradeMustPassAlone(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			withProxies(t, &proxyFleet{fields: hotProxy + c.probe, drain: c.drain}, func(f *proxyFleet) {
 				f.apply(c.image, "good", 10*time.Second)
-				require.Equal(f, "up/1 up/0 up/0", f.service())
+				require.Equal(f, "up/1,up/0,up/0", f.service())
 				require.Len(f, f.withReason("mesh", "SidecarUpgradeFailed"), 1)
 				f.restart()
 				f.apply(c.image, "good", 30*time.Second)
-				require.Equal(f, "RolledBack Old Old", f.states())
+				require.Equal(f, "RolledBack,Old,Old", f.states())
 				f.apply("2", "good", 20*time.Second+3*c.drain)
-				require.Equal(f, "Updated Updated Updated", f.states())
-				require.Equal(f, "up/1 up/0 up/0", f.service())
+				require.Equal(f, "Updated,Updated,Updated", f.states())
+				require.Equal(f, "up/1,up/0,up/0", f.service())
 				require.Len(f, f.withReason("mesh", "RolloutStarted"), 2)
 				require.Len(f, f.withReason("mesh", "RolloutComplete"), 1)
 			})
@@ -167,8 +167,8 @@ func TestHotUpgradeMustPassAlone(t *testing.T) {
 func TestOldSlotOutlivesACrashingVersion(t *testing.T) {
 	withProxies(t, &proxyFleet{fields: hotProxy}, func(f *proxyFleet) {
 		f.apply("crash", "good", 30*time.Second)
-		require.Equal(f, "Failed Old Old", f.states())
-		require.Equal(f, "up/0 up/0 up/0", f.service())
+		require.Equal(f, "Failed,Old,Old", f.states())
+		require.Equal(f, "up/0,up/0,up/0", f.service())
 	})
 }
 
@@ -178,10 +178,10 @@ func TestOldSlotDrains(t *testing.T) {
 		f.apply("2", "good", 50*time.Second)
 		require.Equal(f, "main=app:1 proxy-1=proxy:1 proxy-2=proxy:2", f.images("a"))
 		f.after(15 * time.Second)
-		require.Equal(f, "Updated Updating Old", f.states())
+		require.Equal(f, "Updated,Updating,Old", f.states())
 		f.powerCycle()
 		f.apply("2", "good", 15*time.Second)
-		require.Equal(f, "Updated Updated Updating", f.states(), "a reboot is no failure of the new version")
+		require.Equal(f, "Updated,Updated,Updating", f.states(), "a reboot is no failure of the new version")
 	})
 }
 
@@ -203,19 +203,19 @@ func TestIdleSlotNeedsNoShell(t *testing.T) {
 
 func TestSidecarConfigurationRollsOut(t *testing.T) {
 	for name, c := range map[string]struct{ fields, policy, failed, fixed string }{
-		"cold":          {"", "Hold", "down/1 up/0 up/0", "up/1 up/1 up/1"},
-		"hot":           {hotProxy, "Hold", "up/0 up/0 up/0", "up/0 up/0 up/0"},
-		"hot, rollback": {hotProxy, "Rollback", "up/0 up/0 up/0", "up/0 up/0 up/0"},
+		"cold":          {"", "Hold", "down/1,up/0,up/0", "up/1,up/1,up/1"},
+		"hot":           {hotProxy, "Hold", "up/0,up/0,up/0", "up/0,up/0,up/0"},
+		"hot, rollback": {hotProxy, "Rollback", "up/0,up/0,up/0", "up/0,up/0,up/0"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			withProxies(t, &proxyFleet{fields: c.fields, annotations: []string{"nodelet.dev/on-failure: " + c.policy}}, func(f *proxyFleet) {
 				f.apply("1", "", 5*time.Second)
-				require.Equal(f, "Updated Updated Updated", f.states(), "a deleted ConfigMap changes nothing")
+				require.Equal(f, "Updated,Updated,Updated", f.states(), "a deleted ConfigMap changes nothing")
 				f.apply("1", "crash", 40*time.Second)
 				require.Equal(f, c.failed, f.service())
 				f.apply("1", "better", 30*time.Second)
 				require.Equal(f, c.fixed, f.service())
-				require.Equal(f, "Updated Updated Updated", f.states())
+				require.Equal(f, "Updated,Updated,Updated", f.states())
 				require.Len(f, f.withReason("c", "SidecarUpdate"), 1)
 			})
 		})
@@ -230,9 +230,9 @@ func TestFailedConfigurationOutlivesItsPod(t *testing.T) {
 		f.restart()
 		f.apply("1", "crash", 10*time.Second)
 		f.apply("1", "good", 10*time.Second)
-		require.Equal(f, "up/0 up/0", f.service())
-		require.Equal(f, "Updated Updated", f.states())
+		require.Equal(f, "up/0,up/0", f.service())
+		require.Equal(f, "Updated,Updated", f.states())
 		f.apply("", "better", 10*time.Second)
-		require.Equal(f, "up/1 up/1", f.service(), "without a set, each pod follows its annotation")
+		require.Equal(f, "up/1,up/1", f.service(), "without a set, each pod follows its annotation")
 	})
 }

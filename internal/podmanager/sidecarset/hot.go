@@ -244,7 +244,8 @@ func revert(s pod.Slots, revision string, restarts [2]int32, now pod.Timestamp) 
 	s.Stood = restarts[s.Serving]
 	s.Working = s.Serving
 	s.Slot[s.Serving].Alt = 0
-	s.Slot[1-s.Serving] = pod.Slot{Revision: revision, Empty: true, Bare: true, Alt: s.Slot[s.Serving].Version, Again: s.Slot[1-s.Serving].Again}
+	idle := &s.Slot[1-s.Serving]
+	*idle = pod.Slot{Revision: revision, Empty: true, Bare: true, Alt: s.Slot[s.Serving].Version, Again: idle.Again}
 	return enter(s, pod.SlotReverting, now)
 }
 

@@ -100,7 +100,8 @@ func (in *ProbeInput) handover(c *corev1.Container) []pod.ProbeTarget {
 	if round == 0 || inst.State != pod.StateRunning || requested {
 		return nil
 	}
-	return []pod.ProbeTarget{{Container: c, ContainerID: inst.ID, Kind: pod.Handover, IP: Address(in.Pod, &in.Record, in.HostIPs), Round: round}}
+	ip := Address(in.Pod, &in.Record, in.HostIPs)
+	return []pod.ProbeTarget{{Container: c, ContainerID: inst.ID, Kind: pod.Handover, IP: ip, Round: round}}
 }
 
 // Address returns where a pod is to be reached: its own address or, on the host's

@@ -49,8 +49,7 @@ func (b swap) advance() (stopped bool) {
 // swapsBefore returns the container that the swap of c waits for, or "". Containers of a higher launch priority come
 // first. With the serial order, so do earlier containers of the same priority, and swaps in progress.
 func (b *builder) swapsBefore(c *corev1.Container) string {
-	serial, prioritized := pod.SwapsSerially(b.Pod), pod.HasLaunchPriorities(b.Pod)
-	if !serial && !prioritized || pod.OrderFor(b.Pod, c).Urgent {
+	if !b.swapsInOrder(c) {
 		return ""
 	}
 	inst, _ := b.Observed.LatestIn(b.active.ID, c.Name)
@@ -66,11 +65,16 @@ func (b *builder) swapsBefore(c *corev1.Container) string {
 			if pending || b.isReady(c, inst) && !pod.Standby(b.Pod)[c.Name] && (begun || !b.runsWell(other)) {
 				return name
 			}
-		case serial && priority == mine && (begun || pending && !passed):
+		case pod.SwapsSerially(b.Pod) && priority == mine && (begun || pending && !passed):
 			return name
 		}
 	}
 	return ""
+}
+
+// swapsInOrder reports whether the swap of c may have to wait for others. The repair of a serving slot never does.
+func (b *builder) swapsInOrder(c *corev1.Container) bool {
+	return (pod.SwapsSerially(b.Pod) || pod.HasLaunchPriorities(b.Pod)) && !pod.OrderFor(b.Pod, c).Urgent
 }
 
 // unprobedProof is how long a container without a readiness probe must run before a lower priority is swapped.
