@@ -19,7 +19,10 @@ const (
 )
 
 // LaunchPriority returns the priority by which the normal container at a place in the
-// list of a pod starts. The annotation goes over the variables.
+// list of a pod starts. The annotation overrides the variables.
+//
+// Anything but a literal integer yields 0 and an error. Only validation acts on the error: a pod that a cluster has
+// admitted must start, as it does under the kubelet.
 func LaunchPriority(p *corev1.Pod, place int) (int, error) {
 	if p.Annotations[LaunchAnnotation] == LaunchOrdered {
 		return -place, nil

@@ -8,11 +8,8 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// Reasons of containers that wait for their turn.
-const (
-	reasonLaunch        = "LaunchPriority"
-	reasonInvalidLaunch = "InvalidLaunchPriority"
-)
+// reasonLaunch is the reason of a container that waits for its turn.
+const reasonLaunch = "LaunchPriority"
 
 // turn is whether a normal container may start as far as the others are concerned.
 type turn uint8
@@ -33,14 +30,9 @@ func (b *builder) turnOf(place int) turn {
 	if !pod.HasLaunchPriorities(b.Pod) || b.launched(c, cr) {
 		return turnCame
 	}
-	mine, err := pod.LaunchPriority(b.Pod, place)
-	if err != nil {
-		b.wait(c.Name, reasonInvalidLaunch, "cannot start the container: "+err.Error())
-		return turnLater
-	}
+	mine, _ := pod.LaunchPriority(b.Pod, place) // an invalid priority is 0
 	for i := range b.Pod.Spec.Containers {
 		other := &b.Pod.Spec.Containers[i]
-		// What is wrong with the number of another one is told there.
 		if n, _ := pod.LaunchPriority(b.Pod, i); n <= mine || b.launchedWell(other) {
 			continue
 		}
@@ -84,7 +76,7 @@ func (b *builder) launchedWell(c *corev1.Container) bool {
 // launchPlace returns how many normal containers start before the one at a place in
 // the list: those of a higher priority, and those of its own that are listed earlier.
 func (b *builder) launchPlace(place int) int {
-	mine, _ := pod.LaunchPriority(b.Pod, place) // what is no number never started
+	mine, _ := pod.LaunchPriority(b.Pod, place) // an invalid priority is 0
 	before := 0
 	for i := range b.Pod.Spec.Containers {
 		if n, _ := pod.LaunchPriority(b.Pod, i); n > mine || n == mine && i < place {
