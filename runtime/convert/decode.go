@@ -101,7 +101,7 @@ func Container(c *runtimeapi.Container) pod.Container {
 		State:     containerState(c.GetState()),
 		Image:     imageName(c.GetAnnotations(), c.GetImage()),
 		ImageID:   c.GetImageRef(),
-		Hash:      c.GetAnnotations()[AnnotationHash],
+		Hash:      cmp.Or(c.GetAnnotations()[annotationDefinitionHash], c.GetAnnotations()[AnnotationHash]),
 		Made:      c.GetAnnotations()[AnnotationSizes],
 		Uses:      c.GetAnnotations()[AnnotationUses],
 		PreStop:   c.GetAnnotations()[AnnotationPreStop],

@@ -46,6 +46,21 @@ func TestIdentityComesBack(t *testing.T) {
 	})
 }
 
+// TestContainerHash: a cluster pod carries the kubelet's hash, and nodelet still finds its own (INV-21).
+func TestContainerHash(t *testing.T) {
+	c := &corev1.Container{Name: "web", Image: "nginx:1.27", Args: []string{"-g", "daemon off;"}}
+	own := pod.ContainerHash(c)
+	for source, want := range map[string]string{
+		pod.ClusterSource: "b912efa4", // from HashContainer of Kubernetes 1.30.10
+		"file":            own,        // as earlier releases wrote it for all pods
+	} {
+		p := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Annotations: map[string]string{pod.SourceAnnotation: source}}}
+		annotations := containerAnnotations(ContainerInput{Pod: p, Container: c})
+		require.Equal(t, want, annotations[AnnotationHash], source)
+		require.Equal(t, own, Container(&runtimeapi.Container{Annotations: annotations}).Hash, source)
+	}
+}
+
 func TestOwned(t *testing.T) {
 	for name, test := range map[string]struct {
 		labels map[string]string

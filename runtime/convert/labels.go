@@ -2,6 +2,8 @@ package convert
 
 import (
 	"encoding/json"
+	"fmt"
+	"hash/fnv"
 	"maps"
 	"strconv"
 
@@ -36,6 +38,7 @@ const (
 	AnnotationPodGracePeriod      = "io.kubernetes.pod.terminationGracePeriod"
 	AnnotationContainerKind       = "nodelet.dev/container-kind"
 	AnnotationContainerImage      = "nodelet.dev/image"
+	annotationDefinitionHash      = "nodelet.dev/definition-hash" // where AnnotationHash holds kubeletHash instead
 	AnnotationSpecHash            = "nodelet.dev/spec-hash"
 	AnnotationSource              = "nodelet.dev/source"
 	AnnotationOrigin              = "nodelet.dev/origin"
@@ -112,6 +115,9 @@ func containerAnnotations(in ContainerInput) map[string]string {
 	maps.Copy(a, identityAnnotations(in.Pod, in.SpecHash))
 	c := in.Container
 	a[AnnotationHash] = pod.DefinitionHash(in.Pod, c)
+	if pod.FromCluster(in.Pod) {
+		a[annotationDefinitionHash], a[AnnotationHash] = a[AnnotationHash], kubeletHash(c)
+	}
 	a[AnnotationRestartCount] = strconv.FormatUint(uint64(in.Attempt), 10)
 	a[AnnotationContainerKind] = in.Kind.String()
 	a[AnnotationContainerImage] = c.Image
@@ -136,6 +142,16 @@ func containerAnnotations(in ContainerInput) map[string]string {
 		}
 	}
 	return a
+}
+
+// kubeletHash returns the container hash that kruise-daemon reports and OpenKruise's manager recomputes from the spec.
+// It covers the whole container, as in kubelets up to 1.30, because OpenKruise 1.8 does not know the later form.
+func kubeletHash(c *corev1.Container) string {
+	h := fnv.New32a()
+	if text, err := json.Marshal(c); err == nil { // API types always encode
+		h.Write(fmt.Appendf(nil, "([]uint8)%d", text)) // the kubelet hashes a go-spew dump of the bytes
+	}
+	return strconv.FormatUint(uint64(h.Sum32()), 16)
 }
 
 func setIf(m map[string]string, key, value string) {
