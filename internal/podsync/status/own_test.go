@@ -1,12 +1,14 @@
 package status_test
 
 import (
+	"errors"
 	"testing"
 
 	"github.com/stretchr/testify/require"
 	corev1 "k8s.io/api/core/v1"
 
 	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/podsync/plan"
 	"nodelet.dev/nodelet/internal/podsync/status"
 )
 
@@ -57,6 +59,70 @@ func TestSwapPending(t *testing.T) {
 			require.Equal(t, c.want, conditionOf(status.Compute(in), status.SwapPending))
 			in.Record.Phase = pod.PhaseTerminating
 			require.Empty(t, conditionOf(status.Compute(in), status.SwapPending))
+		})
+	}
+}
+
+// TestBlockedSidecars: OpenKruise skips a pod while any of its sidecars is outdated and ready.
+func TestBlockedSidecars(t *testing.T) {
+	type step func(*status.Input)
+	result := func(op plan.Op, name, image string, err error) step {
+		return func(in *status.Input) {
+			results := []plan.Result{{Action: plan.Action{Op: op, Container: name, Image: image}, Err: err}}
+			in.Record = plan.ApplyResults(in.Record, results, plan.Limits{}, in.Now)
+		}
+	}
+	refused := errors.New("refused")
+	pulled, pullFails := result(plan.OpPullImage, "mesh", "mesh:2", nil), result(plan.OpPullImage, "mesh", "mesh:2", refused)
+	createFails := result(plan.OpCreateContainer, "mesh", "", refused)
+	image := func(to string) step { return func(in *status.Input) { in.Pod.Spec.Containers[0].Image = to } }
+	queued := func(in *status.Input) { in.Waits = []pod.Wait{{Container: "log", Reason: pod.WaitsForSwap}} }
+	down := func(in *status.Input) { in.Observed.Containers[0].State = pod.StateCreated }
+	both := []string{"log", "mesh"}
+	for name, c := range map[string]struct {
+		steps   []step
+		unready []string
+	}{
+		"pulling":                   {nil, nil},
+		"failed pull":               {[]step{pullFails}, both},
+		"successful retry":          {[]step{pullFails, pulled}, nil},
+		"reverted":                  {[]step{pullFails, image("mesh:1")}, nil},
+		"pulling a fix":             {[]step{pullFails, image("mesh:3")}, nil},
+		"failed creation":           {[]step{pulled, createFails}, both},
+		"fix after failed creation": {[]step{pulled, createFails, image("mesh:3")}, nil},
+		"failed mount":              {[]step{pulled, result(plan.OpSetUpVolumes, "", "", refused)}, both},
+		"behind a ready sidecar":    {[]step{queued}, nil},
+		"behind an unready sidecar": {[]step{queued, down}, both},
+		"not a sidecar":             {[]step{result(plan.OpPullImage, "web", "web:2", refused)}, nil},
+		"local pod":                 {[]step{pullFails, func(in *status.Input) { in.Pod.Annotations = nil }}, nil},
+	} {
+		t.Run(name, func(t *testing.T) {
+			in := inputOf(t)
+			in.Pod = podOf(t, `
+containers:
+- {name: mesh, image: "mesh:2", env: [{name: IS_INJECTED, value: "true"}]}
+- {name: log, image: "log:2", env: [{name: IS_INJECTED, value: "true"}]}
+- {name: web, image: "web:2"}`)
+			in.Pod.Annotations = map[string]string{pod.SourceAnnotation: pod.ClusterSource}
+			for _, old := range in.Pod.Spec.Containers {
+				inst := running(old.Name+"-0", old.Name, 0)
+				old.Image = inst.Image
+				inst.Hash = pod.ContainerHash(&old)
+				in.Observed.Containers = append(in.Observed.Containers, inst)
+			}
+			for _, apply := range c.steps {
+				apply(&in)
+			}
+			st := status.Compute(in)
+			var unready []string
+			for _, s := range st.ContainerStatuses {
+				require.Equal(t, s.Name+":1 sha256:"+s.Name, s.Image+" "+s.ImageID, "the update must not look complete")
+				if !s.Ready {
+					unready = append(unready, s.Name)
+				}
+			}
+			require.Equal(t, c.unready, unready)
+			require.Equal(t, unready == nil, conditionOf(st, corev1.PodReady) == "True : ")
 		})
 	}
 }

@@ -42,6 +42,7 @@ func Compute(in Input) corev1.PodStatus {
 		ContainerStatuses:          g.statuses(in.Pod.Spec.Containers),
 		EphemeralContainerStatuses: g.ephemeral(),
 	}
+	g.markBlockedSidecars(&out)
 	cutMessages(&in.Pod.Spec, &out)
 	sortByName(out.ContainerStatuses)
 	sortByName(out.EphemeralContainerStatuses)

@@ -8,6 +8,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/podsync/plan"
 )
 
 // Conditions that only nodelet has.
@@ -63,6 +64,33 @@ func (g *generator) swapPending(spec *corev1.Container) (reason, message string)
 		return reason, "container " + spec.Name + " runs as it was defined before: " + why
 	}
 	return reason, "container " + spec.Name + " runs " + inst.Image + " and not yet " + spec.Image + ": " + why
+}
+
+// markBlockedSidecars reports the outdated sidecars of a cluster pod as not ready while one of them cannot be swapped,
+// although they keep running. OpenKruise sends no fix or revert to a pod with a sidecar that is outdated and ready.
+// The pod must become unready too, because only that wakes its controller. Image and image ID stay those of the running
+// instance, so the update does not count as complete.
+func (g *generator) markBlockedSidecars(out *corev1.PodStatus) {
+	if !pod.FromCluster(g.Pod) {
+		return
+	}
+	// Waiting for another swap is normal, and must not take a ready pod out of service.
+	unready := g.containersReady(*out).Status != corev1.ConditionTrue
+	var outdated []string
+	blocked := false
+	for i := range g.Pod.Spec.Containers {
+		c := &g.Pod.Spec.Containers[i]
+		if reason, _ := g.swapPending(c); reason != "" && pod.Injected(c) {
+			outdated = append(outdated, c.Name)
+			blocked = blocked || plan.SwapFailed(&g.Record, c) || unready && reason == pod.WaitsForSwap
+		}
+	}
+	if !blocked {
+		return
+	}
+	for _, name := range outdated {
+		find(out.ContainerStatuses, name).Ready = false
+	}
 }
 
 // inPlaceCondition returns the condition of a pod that goes out of service while

@@ -1,0 +1,17 @@
+package plan
+
+import (
+	corev1 "k8s.io/api/core/v1"
+
+	"nodelet.dev/nodelet/internal/pod"
+)
+
+// SwapFailed reports whether the last attempt to prepare the next instance of a container failed: its pull, its volumes
+// or its creation. Unlike the waits of a plan, the result does not change during a retry.
+func SwapFailed(rec *pod.Record, c *corev1.Container) bool {
+	cr := rec.Container(c.Name)
+	if cr.Pulled.Image != c.Image || cr.Pulled.Attempt != cr.Next() {
+		return cr.Failure != nil && cr.Failure.Key == pullKey(c.Image) // any other failure belongs to an earlier image
+	}
+	return rec.VolumesFailure != nil || cr.Failure != nil && !IsPull(cr.Failure)
+}
