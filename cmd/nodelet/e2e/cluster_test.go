@@ -64,7 +64,7 @@ func joined(t *testing.T, tools string) *user {
 	// However full the disk is of this machine, the images stay.
 	n.configure("imageGCHighThresholdPercent: 100\nserverTLSBootstrap: true\nauthentication: {x509: {clientCAFile: " + plane.CAFile() + "}}\n")
 	n.start()
-	u := &user{t: t, plane: plane, node: n, namespace: corev1.NamespaceDefault}
+	u := &user{t: t, plane: plane, containerd: containerd, node: n, namespace: corev1.NamespaceDefault}
 	u.kubectl("wait", "--for=create", "node/edge")
 	u.kubectl("wait", "--for=condition=Ready", "node/edge")
 	// Only an administrator knows which names and addresses are those of a node.
@@ -76,22 +76,23 @@ func joined(t *testing.T, tools string) *user {
 
 // user is somebody who works in a namespace of a cluster, with kubectl.
 type user struct {
-	t         *testing.T
-	plane     *controlplane.ControlPlane
-	node      *node
-	namespace string
+	t          *testing.T
+	plane      *controlplane.ControlPlane
+	containerd *testenv.Containerd
+	node       *node
+	namespace  string
 }
 
 // as returns the same user for another test.
 func (u *user) as(t *testing.T) *user {
 	t.Helper()
-	return &user{t: t, plane: u.plane, node: u.node, namespace: u.namespace}
+	return &user{t: t, plane: u.plane, containerd: u.containerd, node: u.node, namespace: u.namespace}
 }
 
 // in returns a user of a new namespace for a test. All that is in it goes with the test.
 func (u *user) in(t *testing.T, namespace string) *user {
 	t.Helper()
-	out := &user{t: t, plane: u.plane, node: u.node, namespace: namespace}
+	out := &user{t: t, plane: u.plane, containerd: u.containerd, node: u.node, namespace: namespace}
 	out.kubectl("create", "namespace", namespace)
 	t.Cleanup(func() { // with the context of the test around this one, whose own has ended
 		if t.Failed() {
