@@ -32,11 +32,11 @@ KUBEADM_DIR        := $(TOOLS)/kubeadm-$(KUBERNETES_VERSION)
 SUITE_DIR          := $(TOOLS)/conformance
 DEVICE_PLUGIN      := k8s.io/kubernetes/test/images/sample-device-plugin
 
-# Debian packages. The tests also build images from PostgreSQL, Redis and nginx.
+# Debian packages. The tests also build images from PostgreSQL, Redis, nginx and HAProxy, which needs the two libraries.
 DEMO_PACKAGES := containerd runc containernetworking-plugins busybox-static iptables nftables iproute2 systemd groff-base
-PACKAGES      := $(DEMO_PACKAGES) postgresql redis-tools xz-utils bind9-dnsutils musl-tools
-# Installing nginx or Prometheus would start a server, so their packages are only unpacked.
-NGINX_DIR      := $(BIN)/nginx
+PACKAGES      := $(DEMO_PACKAGES) postgresql redis-tools xz-utils bind9-dnsutils musl-tools liblua5.3-0 libopentracing-c-wrapper0
+# Installing nginx, HAProxy or Prometheus would start a server, so their packages are only unpacked.
+PROXIES        := nginx haproxy
 PROMETHEUS_DIR := $(BIN)/prometheus
 unpack = mkdir -p $(2); cd $(2); apt-get download -q $(1) || { apt-get update -q; apt-get download -q $(1); }; \
 	dpkg-deb -x $(1)_*.deb .; rm $(1)_*.deb
@@ -68,7 +68,7 @@ SOAK    ?= 30m
 ## First steps
 
 demo demo-hot: PACKAGES := $(DEMO_PACKAGES)
-demo demo-hot: NGINX_DIR :=
+demo demo-hot: PROXIES :=
 
 demo: deps build ## start a private containerd and nodelet with example pods
 	go run ./internal/test/demo up $(DEMO_DIR) $(BIN)/nodelet $(CURDIR)/testdata/examples
@@ -319,8 +319,8 @@ deps: ## install the Debian packages that are missing
 		if [[ $$missing == *postgresql* ]]; then trap 'rm -f $(NO_DATABASE)' EXIT; \
 			mkdir -p $(dir $(NO_DATABASE)); echo 'create_main_cluster = false' > $(NO_DATABASE); fi; \
 		apt-get update -q && DEBIAN_FRONTEND=noninteractive apt-get install -q -y --no-install-recommends $$missing; fi
-	@if [ -n "$(NGINX_DIR)" ] && [ ! -x $(NGINX_DIR)/usr/sbin/nginx ]; then echo "==> unpacking nginx"; \
-		$(call unpack,nginx,$(NGINX_DIR)); fi
+	@for p in $(PROXIES); do if [ ! -x $(BIN)/$$p/usr/sbin/$$p ]; then echo "==> unpacking $$p"; \
+		$(call unpack,$${p},$(BIN)/$$p); fi; done
 
 $(PROMETHEUS_DIR)/usr/bin/prometheus:
 	@echo "==> unpacking Prometheus"; $(call unpack,prometheus,$(PROMETHEUS_DIR))
