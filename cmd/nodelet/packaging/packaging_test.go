@@ -93,7 +93,7 @@ func TestInstall(t *testing.T) {
 	}, rest)
 	for _, name := range []string{
 		"man/man7/nodelet-updates.7", "man/man8/nodelet.8", "man/man8/nodelet-run.8", "man/man8/nodelet-config-view.8", "man/man8/nodelet-version.8",
-		"doc/nodelet/examples/web.yaml",
+		"doc/nodelet/examples/web.yaml", "doc/nodelet/examples/proxies/haproxy.yaml",
 	} {
 		require.Contains(t, many, "-rw-r--r-- /usr/local/share/"+name)
 	}

@@ -1,0 +1,206 @@
+package e2e
+
+import (
+	"context"
+	"net/http"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	v1 "github.com/google/go-containerregistry/pkg/v1"
+	"github.com/google/go-containerregistry/pkg/v1/mutate"
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+	corev1 "k8s.io/api/core/v1"
+
+	"nodelet.dev/nodelet/internal/test/testenv"
+)
+
+// proxyExample describes a file of testdata/examples/proxies.
+type proxyExample struct {
+	name, shipped, next string
+	build               func(context.Context) (v1.Image, error)
+	closes              []string // the outcomes that the proxy's graceful stop causes, as listed in the guide
+}
+
+// TestRealProxyExamples takes the HAProxy and nginx examples through a good image, a changed configuration, a crashing
+// image and a hanging one, while clients use new, keep-alive and streaming connections to every pod.
+func TestRealProxyExamples(t *testing.T) {
+	t.Parallel()
+	bin := binary(t)
+	for _, f := range testenv.Flavors(t) {
+		for _, example := range []proxyExample{
+			{name: "haproxy", shipped: "3.0", next: "3.2", build: testenv.OfficialHAProxy},
+			{name: "nginx", shipped: "1.28", next: "1.30", build: testenv.OfficialNginx, closes: []string{closedIdle}},
+		} {
+			t.Run(string(f)+"/"+example.name, func(t *testing.T) {
+				t.Parallel()
+				c := testenv.ForTest(t, f)
+				example.importImages(t, c)
+				n := &proxyNode{node: newNode(t, bin, c.Endpoint()), proxyExample: example, clients: map[string]*proxyClient{}}
+				n.deploy()
+				n.upgrade(example.next, "one")
+				n.upgrade(example.next, "two")
+				n.survivesCrash()
+				n.survivesHang()
+			})
+		}
+	}
+}
+
+func (e proxyExample) importImages(t *testing.T, c *testenv.Containerd) {
+	t.Helper()
+	pause, err := testenv.OfficialPause()
+	require.NoError(t, err)
+	images := map[string]v1.Image{"registry.k8s.io/pause:3.10": pause, "docker.io/library/busybox:1.37": busybox(t, "1.37")}
+	base, err := e.build(t.Context())
+	require.NoError(t, err)
+	file, err := base.ConfigFile()
+	require.NoError(t, err)
+	for tag, command := range map[string][]string{
+		e.shipped: file.Config.Cmd, e.next: file.Config.Cmd,
+		"crashing": {e.name, "-unknown-flag"},
+		"hanging":  {"sleep", "infinity"}, // never listens, and as PID 1 ignores the stop signal
+	} {
+		config := file.Config
+		config.Cmd, config.Labels = command, map[string]string{"version": tag}
+		images["docker.io/library/"+e.name+":"+tag], err = mutate.Config(base, config)
+		require.NoError(t, err)
+	}
+	require.NoError(t, c.Import(t.Context(), images))
+}
+
+// proxyNode runs one example, with a client for each pod.
+type proxyNode struct {
+	*node
+	proxyExample
+
+	good     string // the image tag of the last successful release
+	deployed map[string]corev1.Pod
+	clients  map[string]*proxyClient
+}
+
+func (n *proxyNode) deploy() {
+	n.start()
+	n.release(n.shipped, "one", 0)
+	n.deployed = n.pods()
+	require.Len(n.t, n.deployed, 2)
+	for name, p := range n.deployed {
+		n.eventually("the application listens", func() bool {
+			client := http.Client{Timeout: time.Minute, Transport: &http.Transport{DisableKeepAlives: true}}
+			resp, err := client.Get("http://" + p.Status.PodIP + ":8080/")
+			return err == nil && resp.Body.Close() == nil && resp.StatusCode == http.StatusOK
+		})
+		n.clients[name] = startProxyClient(n.t, p.Status.PodIP)
+	}
+}
+
+func (n *proxyNode) upgrade(tag, config string) {
+	before := n.serving()
+	n.release(tag, config, 0)
+	n.checkService(config, "")
+	for name, slot := range n.serving() {
+		require.NotEqual(n.t, before[name].Name, slot.Name, "%s changes slots", name)
+	}
+}
+
+func (n *proxyNode) survivesCrash() {
+	before := n.serving()
+	n.release("crashing", "two", exitFailure)
+	n.awaitRollback()
+	n.checkService("two", "")
+	for name, slot := range n.serving() {
+		require.Equal(n.t, before[name].ContainerID, slot.ContainerID, "the proxy of %s keeps running", name)
+	}
+	n.release(n.next, "two", 0)
+}
+
+// survivesHang covers a version whose probe the old slot answers. One pod has no listener until its rollback.
+func (n *proxyNode) survivesHang() {
+	before := n.serving()
+	n.release("hanging", "two", exitFailure)
+	canary := n.awaitRollback()
+	n.checkService("two", canary)
+	outage := n.clients[canary].outage()
+	n.t.Logf("%s refused connections for %s", canary, outage)
+	require.Less(n.t, outage, 50*time.Second, "the rollback must not wait for the drain time")
+	for name, slot := range n.serving() {
+		require.Equal(n.t, name == canary, before[name].ContainerID != slot.ContainerID, "whether the proxy of %s was replaced", name)
+	}
+}
+
+// release runs apply --wait on the shipped file, with an image tag and a value for the X-Config header.
+func (n *proxyNode) release(tag, config string, exitCode int) {
+	n.t.Helper()
+	manifest, err := os.ReadFile(filepath.Join(checkout, "testdata", "examples", "proxies", n.name+".yaml"))
+	require.NoError(n.t, err)
+	edit := strings.NewReplacer(n.name+":"+n.shipped, n.name+":"+tag, "X-Config one", "X-Config "+config)
+	cmd := n.command("apply", "--name", n.name, "-f", "-", "--wait", "--timeout", patience.String(),
+		"--config", n.config(), "--static-pod-path", n.manifests, "--run-dir", filepath.Join(n.dir, "run"))
+	cmd.Stdin = strings.NewReader(edit.Replace(string(manifest)))
+	start := time.Now()
+	out, err := cmd.CombinedOutput()
+	n.t.Logf("%s:%s with configuration %s, after %s:\n%s", n.name, tag, config, time.Since(start).Round(time.Second), out)
+	require.Equal(n.t, exitCode, cmd.ProcessState.ExitCode(), "%v", err)
+	if exitCode == 0 {
+		n.good = tag
+	}
+}
+
+// awaitRollback returns the pod that was rolled back.
+func (n *proxyNode) awaitRollback() string {
+	n.t.Helper()
+	var byState map[string]string
+	n.eventually("one pod is rolled back and the other is untouched", func() bool {
+		byState = map[string]string{}
+		for _, p := range n.sidecarSet(n.name).Pods {
+			byState[p.State] = p.Name
+		}
+		return byState["RolledBack"] != "" && byState["Old"] != ""
+	})
+	return byState["RolledBack"]
+}
+
+// serving waits until every pod has one idle slot and one that is ready with the last good image. It returns the latter by pod.
+func (n *proxyNode) serving() map[string]corev1.ContainerStatus {
+	n.t.Helper()
+	slots := map[string]corev1.ContainerStatus{}
+	for name, first := range n.deployed {
+		var busy []corev1.ContainerStatus
+		p := n.await(name, "only "+n.good+" runs", func(p *corev1.Pod) bool {
+			busy = slices.DeleteFunc(slices.Clone(p.Status.ContainerStatuses), func(s corev1.ContainerStatus) bool {
+				return !strings.Contains(s.Image, n.name)
+			})
+			return isReady(p) && len(busy) == 1 && busy[0].Ready && filepath.Base(busy[0].Image) == n.name+":"+n.good
+		})
+		require.Equal(n.t, containerID(&first, "app"), containerID(&p, "app"), "the application of %s keeps running", name)
+		slots[name] = busy[0]
+	}
+	return slots
+}
+
+// checkService checks that every pod serves all kinds of connection with the last good image, and has lost only what the
+// guide allows. The pod named by interrupted may also have turned away new connections.
+func (n *proxyNode) checkService(config, interrupted string) {
+	n.t.Helper()
+	successes := []string{servedNew, servedKeepAlive, servedStream}
+	for name := range n.serving() {
+		before, _ := n.clients[name].results()
+		n.eventually(name+" serves configuration "+config, func() bool {
+			now, header := n.clients[name].results()
+			return header == config && !slices.ContainsFunc(successes, func(kind string) bool { return now[kind] == before[kind] })
+		})
+		allowed := slices.Concat(successes, n.closes)
+		if name == interrupted {
+			allowed = append(allowed, closedRefused, closedQueued)
+		}
+		outcomes, _ := n.clients[name].results()
+		n.t.Logf("%s so far: %v", name, outcomes)
+		for outcome, count := range outcomes {
+			assert.Contains(n.t, allowed, outcome, "%d requests to %s", count, name)
+		}
+	}
+}
