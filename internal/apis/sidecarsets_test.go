@@ -187,3 +187,11 @@ func TestDrainSeconds(t *testing.T) {
 		require.ErrorContains(t, ValidateObject(set).ToAggregate(), c.want)
 	}
 }
+
+func TestUnknownSetAnnotation(t *testing.T) {
+	_, set := setsIn(t, "hot-v1alpha1.yaml")
+	set.Annotations = map[string]string{"nodelet.dev/drain": "5", kruise.AnnotationDrain: "5", pod.OriginAnnotation: "/a", "team": "a"}
+	ignored := IgnoredFields(set)
+	require.Len(t, ignored, 1)
+	require.Equal(t, "metadata.annotations[nodelet.dev/drain]", ignored[0].Field)
+}

@@ -91,10 +91,13 @@ func WithoutEffect(object runtime.Object) []string {
 	return notes
 }
 
+// ReasonUnknownAnnotation is the reason of the warning about a misspelled or misplaced annotation.
+const ReasonUnknownAnnotation = "UnknownAnnotation"
+
 // IgnoredField is a field that an object sets and nodelet ignores.
 type IgnoredField struct {
 	Field   string
-	Reason  string // ReasonNeedsCluster or ReasonWithoutEffect
+	Reason  string // ReasonNeedsCluster, ReasonWithoutEffect or ReasonUnknownAnnotation
 	Message string
 }
 
@@ -112,6 +115,12 @@ func IgnoredFields(object runtime.Object) []IgnoredField {
 			out = append(out, IgnoredField{at, ReasonWithoutEffect, at + " has no effect: " + r.reason})
 		}
 	})
+	if set, ok := object.(*kruise.SidecarSet); ok {
+		for _, key := range kruise.UnknownAnnotations(set) {
+			at := field.NewPath("metadata", "annotations").Key(key).String()
+			out = append(out, IgnoredField{at, ReasonUnknownAnnotation, at + " has no effect on a SidecarSet; see nodelet help sidecars"})
+		}
+	}
 	return out
 }
 

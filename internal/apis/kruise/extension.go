@@ -98,6 +98,17 @@ func readExtension(s *SidecarSet) (Extension, field.ErrorList) {
 	return out, r.errs
 }
 
+// UnknownAnnotations returns the keys in nodelet's domain that mean nothing on a set.
+func UnknownAnnotations(s *SidecarSet) []string {
+	known := []string{
+		AnnotationUpdateScope, AnnotationExistingPods, AnnotationOnDelete, AnnotationMinReady, AnnotationDeadline, AnnotationDrain,
+		AnnotationOnFailure, AnnotationPreGate, AnnotationPostGate, AnnotationEmptySlot,
+	}
+	return slices.DeleteFunc(slices.Sorted(maps.Keys(s.Annotations)), func(key string) bool {
+		return !strings.HasPrefix(key, "nodelet.dev/") || strings.HasPrefix(key, "nodelet.dev/config.") || slices.Contains(known, key)
+	})
+}
+
 // reader parses annotations and collects errors.
 type reader struct {
 	values map[string]string

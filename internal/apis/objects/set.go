@@ -114,7 +114,7 @@ type Problem struct {
 // Note reports whether the problem is only informational.
 func (p Problem) Note() bool {
 	switch p.Reason {
-	case apis.ReasonNeedsCluster, apis.ReasonSkipped, apis.ReasonWithoutEffect, ReasonIgnored, reasonOverridden:
+	case apis.ReasonNeedsCluster, apis.ReasonSkipped, apis.ReasonWithoutEffect, ReasonIgnored, reasonOverridden, apis.ReasonUnknownAnnotation:
 		return true
 	}
 	return false
@@ -122,7 +122,7 @@ func (p Problem) Note() bool {
 
 // Warning reports whether the problem is a note about something ignored that would have changed behaviour.
 func (p Problem) Warning() bool {
-	return p.Reason == apis.ReasonNeedsCluster || p.Reason == reasonOverridden
+	return p.Reason == apis.ReasonNeedsCluster || p.Reason == reasonOverridden || p.Reason == apis.ReasonUnknownAnnotation
 }
 
 // ReasonMissing is the reason of the problem that the path does not exist.
