@@ -1,6 +1,7 @@
 package agent
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"strings"
@@ -14,6 +15,7 @@ import (
 
 	"nodelet.dev/nodelet/internal/apis/kruise"
 	"nodelet.dev/nodelet/internal/apis/objects"
+	"nodelet.dev/nodelet/internal/podmanager"
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
 
@@ -22,6 +24,7 @@ type proxyFleet struct {
 	*stage
 
 	fields            string // of the sidecar
+	key, watched      string // override the ConfigMap's key and restart-on-change
 	pods, annotations []string
 	drain             time.Duration // how long a proxy runs after it has closed its listener
 
@@ -82,6 +85,7 @@ func (f *proxyFleet) listen(name string, n int) {
 }
 
 func (f *proxyFleet) exec(_ context.Context, container string, command []string) (out fakecri.ExecResult, handled bool) {
+	time.Sleep(time.Millisecond) // virtual time: a proxy that has just started listens first
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if command[0] != "connect" {
@@ -117,8 +121,8 @@ func (f *proxyFleet) apply(image, mode string, wait time.Duration) {
 	if image != "" {
 		set.SidecarSets = []*kruise.SidecarSet{f.setOf("mesh", `
 selector: {matchLabels: {app: web}}
-patchPodMetadata: [{annotations: {nodelet.dev/restart-on-change: proxy}}]
-containers: [{name: proxy, image: "proxy:`+image+`", `+f.fields+`envFrom: [{configMapRef: {name: conf}}],
+patchPodMetadata: [{annotations: {nodelet.dev/restart-on-change: `+cmp.Or(f.watched, "proxy")+`}}]
+containers: [{name: proxy, image: "proxy:`+image+`", `+f.fields+`env: [{name: MODE, valueFrom: {configMapKeyRef: {name: conf, key: MODE}}}],
   transferEnv: [{sourceContainerName: main, envName: POD}]}]`, f.annotations...)}
 	}
 	for _, name := range f.pods {
@@ -128,7 +132,7 @@ containers: [{name: proxy, image: "proxy:`+image+`", `+f.fields+`envFrom: [{conf
 	}
 	if mode != "" {
 		meta := metav1.ObjectMeta{Namespace: set.Pods[0].Namespace, Name: "conf"}
-		set.Objects = []objects.Object{&corev1.ConfigMap{ObjectMeta: meta, Data: map[string]string{"MODE": mode}}}
+		set.Objects = []objects.Object{&corev1.ConfigMap{ObjectMeta: meta, Data: map[string]string{cmp.Or(f.key, "MODE"): mode}}}
 	}
 	f.sendSet(set)
 	f.after(wait)
@@ -177,6 +181,7 @@ func TestOldSlotDrains(t *testing.T) {
 	withProxies(t, f, func(f *proxyFleet) {
 		f.apply("2", "good", 50*time.Second)
 		require.Equal(f, "main=app:1 proxy-1=proxy:1 proxy-2=proxy:2", f.images("a"))
+		require.Equal(f, "proxy-1 is draining, for at most 50 s", f.set("mesh").Pods[0].Error)
 		f.after(15 * time.Second)
 		require.Equal(f, "Updated,Updating,Old", f.states())
 		f.powerCycle()
@@ -234,5 +239,38 @@ func TestFailedConfigurationOutlivesItsPod(t *testing.T) {
 		require.Equal(f, "Updated,Updated", f.states())
 		f.apply("", "better", 10*time.Second)
 		require.Equal(f, "up/1,up/1", f.service(), "without a set, each pod follows its annotation")
+	})
+}
+
+func TestBadHandoverWithRebootAndNewPod(t *testing.T) {
+	withProxies(t, &proxyFleet{fields: hotProxy + "readiness" + proxyProbe}, func(f *proxyFleet) {
+		f.apply("hang", "good", 4*time.Second)
+		f.powerCycle()
+		f.pods = append(f.pods, "d")
+		f.apply("hang", "good", 45*time.Second)
+		require.NotContains(f, f.service(), "down")
+		require.Equal(f, "RolledBack,Old,Old,RolledBack", f.states())
+		require.Contains(f, f.set("mesh").Pods[0].Error, "failed its probe after it took over")
+	})
+}
+
+func TestMissingKeyStopsNoSidecar(t *testing.T) {
+	withProxies(t, &proxyFleet{}, func(f *proxyFleet) {
+		f.key = "TYPO"
+		f.apply("1", "good", 15*time.Second)
+		require.Equal(f, "up/0,up/0,up/0", f.service())
+		require.Contains(f, f.set("mesh").Pods[0].Error, "MODE")
+	})
+}
+
+func TestUninjectableEditFailsTheRollout(t *testing.T) {
+	withProxies(t, &proxyFleet{}, func(f *proxyFleet) {
+		f.watched = "prxy"
+		f.apply("1", "good", 15*time.Second)
+		var got podmanager.SetProgress
+		require.NoError(f, f.a.loop.call(f.Context(), func() error { got = f.a.loop.manager.Progress().Sets[0]; return nil }))
+		require.Equal(f, "Failed", got.State)
+		require.Contains(f, got.Message, `"prxy"`)
+		require.Equal(f, "up/0,up/0,up/0", f.service())
 	})
 }

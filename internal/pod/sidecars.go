@@ -24,6 +24,8 @@ type Injection struct {
 	Good    string `json:"good,omitempty"`
 	Refused string `json:"refused,omitempty"`
 	Failed  bool   `json:"failed,omitempty"`
+	// Cause is how the refused revision failed, if that is known.
+	Cause string `json:"cause,omitempty"`
 	// Live says that it was injected into a pod that ran already: init containers that
 	// end are not part of it.
 	Live bool `json:"live,omitempty"`

@@ -1,6 +1,7 @@
 package podmanager
 
 import (
+	"cmp"
 	"maps"
 	"slices"
 	"strings"
@@ -53,6 +54,9 @@ func (m *Manager) Progress() Progress {
 	out := Progress{Known: true, Complete: m.sources.complete(), Workloads: m.workloads.shown}
 	for _, set := range m.sidecars.inForce {
 		d := sidecarset.Decide(m.sidecars.rolloutInput(set.Name, set, m.now))
+		if d.Progress.State == sidecarset.StateUpdated || !m.sidecars.barred[d.Status.LatestRevision].IsZero() {
+			d.Progress = cmp.Or(m.sidecars.injectionFailure(set, m.now), d.Progress)
+		}
 		out.Sets = append(out.Sets, SetProgress{d.Progress, set.Name, set.Annotations[pod.OriginAnnotation], d.Status.LatestRevision})
 	}
 	for _, key := range sortedKeys(m.pods.entries) {

@@ -44,3 +44,31 @@ func (m *Manager) CheckSidecarSetRestart(name string) (found bool, err error) {
 	}
 	return true, nil
 }
+
+// injectionFailure finds a pod that the set keeps from starting, now or when it is recreated. A rollout does not notice
+// that if the edit changes no container. The result is zero if there is none.
+func (s *sidecars) injectionFailure(set *kruise.SidecarSet, now pod.Timestamp) sidecarset.Progress {
+	for _, key := range sortedKeys(s.pods.entries) {
+		e := s.pods.entries[key]
+		if e.desired == nil || !sidecarset.Matches(set, e.desired, s.node.Namespaces) {
+			continue
+		}
+		if e.active != nil {
+			if has, injected := e.active.sidecars[set.Name]; !injected || sidecarset.SetRevision(has.Revision) == s.newest(set.Name) {
+				continue
+			}
+		}
+		all, err := s.choose(e.desired, now)
+		own, gets := all[set.Name]
+		if err != nil || !gets {
+			continue // a missing pinned revision is a problem of its own
+		}
+		if _, err := s.inject(e.desired, all); err == nil {
+			continue
+		}
+		if _, err := s.inject(e.desired, pod.Sidecars{set.Name: own}); err != nil { // otherwise another set is the cause
+			return sidecarset.Progress{State: sidecarset.StateFailed, Message: "pod " + key.String() + ": " + err.Error()}
+		}
+	}
+	return sidecarset.Progress{}
+}

@@ -104,12 +104,11 @@ func (s *sidecars) rolloutInput(name string, set *kruise.SidecarSet, now pod.Tim
 func (s *sidecars) cannotStart(name string, c *instance, now pod.Timestamp) string {
 	latest, _ := s.histories[name].Latest()
 	has := c.sidecars[name]
-	running := s.library.Of(has.Revision)
-	if has.Good != has.Revision || running == latest.Set || running == nil || len(has.ImmutableChanges) > 0 {
+	if has.Good != has.Revision || has.Revision == latest.Name || s.library.Of(has.Revision) == nil || len(has.ImmutableChanges) > 0 {
 		return ""
 	}
 	next := &corev1.Pod{ObjectMeta: c.pod.ObjectMeta}
-	next.Spec.Containers = sidecarset.ColdSwaps(running, latest.Set)
+	next.Spec.Containers = s.library.ColdSwaps(has.Revision, latest, s.newestValues(name, c))
 	next.Spec.Volumes = slices.DeleteFunc(slices.Clone(latest.Set.Spec.Volumes), func(v corev1.Volume) bool {
 		return slices.ContainsFunc(c.pod.Spec.Volumes, func(own corev1.Volume) bool { return own.Name == v.Name })
 	})

@@ -21,6 +21,21 @@ func (d *decider) rollback(h *hotStep) {
 	h.tell(true, "SidecarRolledBack", "The pod goes back to revision %s of SidecarSet %s", SetRevision(h.has.Good), d.Name)
 }
 
+// fallBack repairs a pod that was created with the newest revision before that failed. It has no revision of its own to
+// return to, so it gets the one that new pods get now.
+func (d *decider) fallBack(h *hotStep) (changed bool) {
+	m, to, failed := h.member, d.latest.Fallback, h.has.Revision
+	unavailable := m.UpToDate && !m.Ready && h.has.Good == "" && h.has.Refused == "" && !underWay(*m.Has)
+	if !unavailable || d.Library[to] == nil || failed != d.target(m) || d.latest.Set.Spec.UpdateStrategy.Type == kruise.NotUpdate ||
+		len(d.obstacles(m, h.has, d.Library[to])) > 0 {
+		return false
+	}
+	h.has = d.upgraded(m, h.has, to)
+	d.refuse(h, failed)
+	h.tell(true, "SidecarRolledBack", "Revision %s of SidecarSet %s has failed; the pod gets revision %s", describe(failed), d.Name, to)
+	return true
+}
+
 // takeBack gives the pod the version that its serving slots are of, where those that
 // were to take over did not. One that did, beside others that did not, hands back what it
 // took over as it came.

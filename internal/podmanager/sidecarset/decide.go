@@ -253,9 +253,9 @@ func (d *decider) advance(m *Member, key types.NamespacedName, now *kruise.Sidec
 func (d *decider) judge(h *hotStep) (changed bool) {
 	has := &h.has
 	if has.Good != has.Revision && !h.member.Idle && d.whole(*has) {
-		changed = d.prove(h)
+		changed = d.prove(h) || !h.back && d.fallBack(h)
 	}
-	fields := d.obstacles(h.member, *has)
+	fields := d.obstacles(h.member, *has, d.latest.Set)
 	if !slices.Equal(fields, has.ImmutableChanges) {
 		has.ImmutableChanges, has.ImmutableSince, changed = fields, d.Now, true
 		if len(fields) > 0 {

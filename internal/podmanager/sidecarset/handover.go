@@ -1,6 +1,8 @@
 package sidecarset
 
 import (
+	"time"
+
 	"nodelet.dev/nodelet/internal/apis/kruise"
 	"nodelet.dev/nodelet/internal/pod"
 )
@@ -19,6 +21,7 @@ func (h *hotStep) verify(names [2]string, s *pod.Slots, seen, other Seen) {
 	if why := h.handoverFailure(s, seen); why != "" {
 		h.tell(true, reasonFailed, "Container %s %s after it took over with revision %s; starting revision %s again",
 			names[s.Serving], why, describe(s.Slot[s.Serving].Revision), SetRevision(s.Previous))
+		h.has.Cause = why + " after it took over"
 		*s, h.back, h.numbered = restore(*s, h.version, h.now), true, true
 		return
 	}
@@ -32,13 +35,16 @@ func (h *hotStep) verify(names [2]string, s *pod.Slots, seen, other Seen) {
 	}
 }
 
+// startupAllowance is how long an unverified slot may fail its probe after it was restarted from outside, as by a reboot.
+const startupAllowance = 30 * time.Second
+
 // handoverFailure returns how the slot that took over has failed, or "".
 func (h *hotStep) handoverFailure(s *pod.Slots, seen Seen) string {
 	restarted := seen.Down || seen.Restarts != s.ReadyRestarts
 	switch {
 	case restarted && seen.Crashed:
 		return "exited"
-	case !restarted && seen.handover(s.ProbeRound) == pod.Failed:
+	case seen.handover(s.ProbeRound) == pod.Failed && (!restarted || h.isOld(seen.Started, max(startupAllowance, h.extension.MinReady))):
 		return "failed its probe"
 	case s.Alone && (!seen.Ready || seen.handover(s.ProbeRound) != pod.Passed) && h.isOld(h.since(s.Since), h.extension.Deadline):
 		return "missed the progress deadline"
@@ -100,6 +106,14 @@ func (h *hotStep) resume(s *pod.Slots, seen Seen) (serves bool) {
 		s.Slot[s.Serving].Again, s.Taken = s.Taken, 0
 	}
 	return false
+}
+
+// drainSeconds reads the drain time from the emptied slot, which keeps the revision that began the drain.
+func (l Library) drainSeconds(s pod.Slots) *int64 {
+	if set := l.Of(s.Slot[1-s.Serving].Revision); set != nil {
+		return kruise.ExtensionOf(set).DrainSeconds
+	}
+	return nil
 }
 
 // orders returns what the pod's worker must do differently for the slots of a container.

@@ -14,11 +14,10 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// obstacles returns the fields that keep a running pod from the newest revision. An update is whole or does not happen.
-func (d *decider) obstacles(m *Member, has pod.Injection) []string {
-	next := d.latest.Set
+// obstacles returns the fields that keep a running pod from another version of its set. An update is whole or does not happen.
+func (d *decider) obstacles(m *Member, has pod.Injection, next *kruise.SidecarSet) []string {
 	p := part{has: has, base: d.Library.Of(has.Base), now: d.Library.Of(has.Revision), library: d.Library}
-	if p.base == nil || p.base == next && p.now == next || next.Spec.UpdateStrategy.Type == kruise.NotUpdate {
+	if p.base == nil || p.base == next && p.now == next || d.latest.Set.Spec.UpdateStrategy.Type == kruise.NotUpdate {
 		return nil
 	}
 	var fields []string

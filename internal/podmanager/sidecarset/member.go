@@ -50,6 +50,8 @@ type Seen struct {
 	Ready bool
 	// CrashLoops says that it waits for a restart after repeated exits.
 	CrashLoops bool
+	// Started is when the instance that Probed is about started.
+	Started pod.Timestamp
 	// Crashed means that its last exit was its own, with the present definition and sandbox.
 	Crashed bool
 	// Probe is its Handover probe, nil if it has no probes. Probed holds the results for the newest instance.

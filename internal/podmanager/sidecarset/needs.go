@@ -37,11 +37,11 @@ func AsPodSpec(s *kruise.SidecarSet) *corev1.PodSpec {
 	return out
 }
 
-// ColdSwaps returns the new definitions of the containers that must stop for an update from one revision to another.
-func ColdSwaps(from, to *kruise.SidecarSet) (out []corev1.Container) {
-	for _, name := range upgradable(to) {
-		c := kruise.FindContainer(to, name)
-		if c.UpgradeStrategy.UpgradeType != kruise.HotUpgrade && !sameContainer(name, from, to) {
+// ColdSwaps returns the new definitions of the containers that must stop for a pod to get a revision with the given values.
+func (l Library) ColdSwaps(from string, to Revision, values Values) (out []corev1.Container) {
+	for _, name := range upgradable(to.Set) {
+		c := kruise.FindContainer(to.Set, name)
+		if c.UpgradeStrategy.UpgradeType != kruise.HotUpgrade && !l.keeps(name, from, withValues(to.Name, values)) {
 			out = append(out, c.Container)
 		}
 	}

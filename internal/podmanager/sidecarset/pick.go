@@ -42,7 +42,7 @@ func (d *decider) pick(matched []Matched) {
 			continue
 		}
 		has := d.upgraded(m, *m.Has, d.target(m))
-		has.Refused = ""
+		has.Refused, has.Cause = "", ""
 		message := fmt.Sprintf("SidecarSet %s updates the pod from revision %s to %s", d.Name, describe(m.Has.Revision), describe(has.Revision))
 		d.move(key, &has, Event{Reason: ReasonUpdate, Message: message})
 	}

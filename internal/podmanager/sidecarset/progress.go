@@ -18,6 +18,9 @@ type Progress struct {
 	Pod types.NamespacedName
 }
 
+// stateStopped holds a rollout, because a stopped pod cannot prove a revision.
+const stateStopped = "Stopped"
+
 func (d *decider) progress(matched []Matched) Progress {
 	rows := map[types.NamespacedName]Row{}
 	for _, r := range d.out.Rows {
@@ -30,32 +33,39 @@ func (d *decider) progress(matched []Matched) Progress {
 		state := matched[i].rolloutState(u, r.State)
 		byState[state] = append(byState[state], r)
 	}
-	if len(byState[StateOld]) <= Partition(u.Partition, len(matched)) {
+	if len(byState[StateOld])+len(byState[stateStopped]) <= Partition(u.Partition, len(matched)) {
+		delete(byState, stateStopped)
 		delete(byState, StateOld)
 	}
 	message := fmt.Sprintf("%d of %d pods updated and ready", d.out.Status.UpdatedReadyPods, len(matched))
-	for _, state := range []string{StateRolledBack, StateFailed, StateUpdating, StateOld, StateNotUpgradable} {
-		if len(byState[state]) == 0 {
-			continue
+	for _, state := range []string{StateRolledBack, StateFailed, StateUpdating, StateOld, StateNotUpgradable, stateStopped} {
+		if len(byState[state]) > 0 {
+			return d.progressAt(state, byState[state][0], message)
 		}
-		r := byState[state][0]
-		out := Progress{State: state, Message: message, Pod: r.Key}
-		switch {
-		case state == StateNotUpgradable:
-			out.Message += "; recreate the other pods to change " + r.Error
-		case r.Error != "":
-			out.Message += "; " + r.Error
-		}
-		switch {
-		case state == StateOld && d.failedRevision() != "":
-			message += "; revision " + d.failedRevision() + " failed, and reaches no pod until it is changed or the set is restarted"
-			return Progress{State: StateFailed, Message: message}
-		case state == StateOld && !u.Paused && u.Type != kruise.NotUpdate:
-			out.State = d.waitingState(r)
-		}
-		return out
 	}
 	return Progress{State: StateUpdated, Message: message}
+}
+
+// progressAt describes a rollout by the pod that it has failed in or waits for.
+func (d *decider) progressAt(state string, r Row, message string) Progress {
+	u := &d.latest.Set.Spec.UpdateStrategy
+	out := Progress{State: state, Message: message, Pod: r.Key}
+	switch {
+	case state == stateStopped:
+		out.State, out.Message = StateOld, message+"; the other pods are stopped"
+	case state == StateNotUpgradable:
+		out.Message += "; recreate the other pods to change " + r.Error
+	case r.Error != "":
+		out.Message += "; " + r.Error
+	}
+	switch {
+	case state == StateOld && d.failedRevision() != "":
+		message += "; revision " + d.failedRevision() + " failed, and reaches no pod until it is changed or the set is restarted"
+		return Progress{State: StateFailed, Message: message}
+	case state == StateOld && !u.Paused && u.Type != kruise.NotUpdate:
+		out.State = d.waitingState(r)
+	}
+	return out
 }
 
 // failedRevision names the revision that has stopped the rollout, or returns "".
@@ -92,6 +102,8 @@ func (p *Matched) rolloutState(u *kruise.UpdateStrategy, row string) string {
 		return StateUpdating
 	case u.Selector != nil && !selects(u.Selector, labels.Set(p.Labels)):
 		return ""
+	case p.Idle:
+		return stateStopped
 	}
 	return StateOld
 }

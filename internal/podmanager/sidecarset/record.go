@@ -72,8 +72,7 @@ func (in *injection) directHandover() {
 	all := map[string]pod.SlotOrder{}
 	for _, p := range in.parts {
 		for base, s := range p.has.Hot {
-			// The emptied slot has the revision that began the drain, even after a rollback.
-			maps.Copy(all, orders(base, s, kruise.ExtensionOf(p.library.Of(s.Slot[1-s.Serving].Revision)).DrainSeconds))
+			maps.Copy(all, orders(base, s, p.library.drainSeconds(s)))
 		}
 	}
 	delete(in.out.Annotations, pod.HandoverAnnotation)

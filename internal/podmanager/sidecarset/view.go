@@ -78,7 +78,7 @@ func (s PodView) seeHealth(spec *corev1.Container, inst pod.Container, out *Seen
 	out.Crashed = box.Ready && s.Record.Suspension == nil && cr.Exit != nil && cr.Exit.CrashOf(spec, box.ID)
 	out.Probe = pod.ProbeOf(spec, pod.Handover)
 	if cr.Probed.ContainerID == inst.ID {
-		out.Probed = cr.Probed
+		out.Probed, out.Started = cr.Probed, pod.Back(inst.StartedAt, s.Now)
 	}
 }
 

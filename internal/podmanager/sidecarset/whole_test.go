@@ -127,3 +127,12 @@ func TestStoredIdleSlotIsUnchanged(t *testing.T) {
 	require.Len(t, idle.Env, 3)
 	require.Zero(t, w.settle())
 }
+
+func TestStoppedPodsHoldTheRollout(t *testing.T) {
+	w := proven(t, hotSpec("v1"))
+	w.pods["p0"].idle = true
+	w.edit(hotSpec("v2"))
+	w.settle()
+	require.Equal(t, sidecarset.StateOld, w.last.Progress.State)
+	require.Contains(t, w.last.Progress.Message, "stopped")
+}

@@ -102,7 +102,7 @@ func (b *builder) swapPriority(name string) int {
 	case place < 0:
 		return math.MaxInt
 	}
-	priority, _ := pod.LaunchPriority(b.Pod, place) // a container with an invalid priority never started
+	priority, _ := pod.LaunchPriority(b.Pod, place) // an invalid priority is 0
 	return priority
 }
 
