@@ -208,7 +208,7 @@ func TestRollbackWithoutSurge(t *testing.T) {
 				prepare(r)
 				r.apply()
 				require.Equal(r, "-web-0", r.image("bad"))
-				require.Contains(r, r.events("web")[0], why)
+				require.Contains(r, r.withReason("web", "SurgeSkipped")[0], why)
 				r.restart()
 				require.Equal(r, "+web-0=1", r.apply())
 				r.reboot()
