@@ -50,7 +50,7 @@ type hotStep struct {
 	now  pod.Timestamp
 	// proofTime is how long a new slot must be ready beside the old one, and aloneTime how long without it.
 	proofTime, aloneTime time.Duration
-	version              int64 // unused so far
+	version              int64 // a slot version that no slot has yet
 
 	has      pod.Injection // the new value
 	back     bool          // the newest version is to be taken back

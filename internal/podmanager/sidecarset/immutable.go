@@ -21,7 +21,7 @@ func (d *decider) obstacles(m *Member, has pod.Injection, next *kruise.SidecarSe
 		return nil
 	}
 	var fields []string
-	if d.hash(p.now) != d.hash(next) {
+	if p.now != next && d.hash(p.now) != d.hash(next) {
 		if fields = immutableChanges(p.now, next, d.ext.Scope); len(fields) == 0 {
 			fields = newInitContainers(slices.Concat(p.base.Spec.InitContainers, p.now.Spec.InitContainers), next)
 		}

@@ -49,9 +49,6 @@ func (in *injection) patch(m *kruise.MetadataPatch) error {
 
 // retained returns the annotations that keep their values in an update from one version of a set to another.
 func retained(has pod.Injection, from, to *kruise.SidecarSet) map[string]string {
-	if from == nil {
-		return has.Retained
-	}
 	out, policy := map[string]string{}, policies(to)
 	for _, m := range from.Spec.PatchPodMetadata {
 		for key, value := range m.Annotations {

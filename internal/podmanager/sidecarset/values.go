@@ -75,7 +75,6 @@ func ValuesFor(p *corev1.Pod, has pod.Sidecars, to Revision, library Library, us
 	next := Begin([]Version{{Set: to.Set, Revision: to.Name}}, pod.Timestamp{})
 	for name, of := range has {
 		if name == to.Set.Name {
-			of.Retained = retained(of, library.Of(of.Revision), to.Set)
 			of.Revision, of.Hot = to.Name, next[name].Hot
 		}
 		next[name] = of
@@ -126,8 +125,8 @@ func (h *hotStep) trackValues(set *kruise.SidecarSet) (changed bool) {
 	}
 	known, missing := valuesOf(has.Revision), Values{}
 	for _, base := range upgradable(set) {
-		if known[base] == "" {
-			missing[base] = h.member.Containers[servingName(*has, base)].Values
+		if sum := h.member.Containers[servingName(*has, base)].Values; sum != "" && known[base] == "" {
+			missing[base] = sum
 		}
 	}
 	rename := func(name string) string { return withValues(name, missing) }
