@@ -4,5 +4,6 @@
 //   - atomicfile replaces files atomically.
 //   - readlimit reads files and streams with a size limit.
 //   - printable escapes text for terminals.
+//   - sched abstracts goroutines and the clock for the simulator.
 //   - systemd notifies the service manager and delays shutdowns through logind.
 package host
