@@ -1,20 +1,18 @@
 package pleg
 
 import (
+	"cmp"
 	"slices"
 	"sync"
 	"time"
 
 	"k8s.io/apimachinery/pkg/types"
-
-	"nodelet.dev/nodelet/internal/pod"
 )
 
-// Change is a pod that changed, with the newest observation of it: an empty one
-// when nothing is left.
+// Change is a changed pod with its latest status, which is empty if the pod is gone.
 type Change struct {
 	UID      types.UID
-	Observed pod.Observation
+	Observed PodStatus
 	// Events are the state transitions since the last Take, up to the newest 1024.
 	Events []Event
 }
@@ -22,23 +20,21 @@ type Change struct {
 // maxEvents limits Change.Events while the consumer takes nothing.
 const maxEvents = 1024
 
-// Changes is a set of changed pods, the newest change of each. Putting never
-// blocks and loses nothing but what is out of date.
+// Changes is the set of changed pods. It keeps the latest status of each, so a slow consumer never blocks the PLEG.
 type Changes struct {
-	wake chan struct{} // one token
+	wake chan struct{}
 
-	mu      sync.Mutex // guards the fields below for a few lines at a time
+	mu      sync.Mutex
 	set     map[types.UID]Change
 	listing *Listed
 }
 
-// Listed is what the runtime listed, and when that began. A worker may know of its pod
-// what the PLEG never saw, such as one that came and went between two looks; so each of
-// them has to compare.
+// Listed is the result of a relist. Each pod worker must compare it with its own status, because a worker can know of a
+// container that the PLEG missed, such as one created and removed between two inspections.
 type Listed struct {
+	// TakenAt is when the relist started.
 	TakenAt time.Time
-	// Pods are all that the runtime knows. One that is about to be reported anyway has
-	// neither times nor states.
+	// Pods holds every pod in the runtime. A pod with a pending inspection has the zero status.
 	Pods Listing
 }
 
@@ -46,10 +42,10 @@ func newChanges() *Changes {
 	return &Changes{wake: make(chan struct{}, 1), set: map[types.UID]Change{}}
 }
 
-// Wait returns the channel that has a token when there is something to take.
+// Wait returns a channel that receives when Take or TakeListed has a new result.
 func (c *Changes) Wait() <-chan struct{} { return c.wake }
 
-// Take empties the set.
+// Take empties the set and returns its pods, sorted by UID.
 func (c *Changes) Take() []Change {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -58,10 +54,11 @@ func (c *Changes) Take() []Change {
 		out = append(out, change)
 	}
 	clear(c.set)
+	slices.SortFunc(out, func(a, b Change) int { return cmp.Compare(a.UID, b.UID) })
 	return out
 }
 
-// TakeListed returns the newest listing that was not taken yet, or nil.
+// TakeListed returns the latest relist, or nil if it has already been taken.
 func (c *Changes) TakeListed() *Listed {
 	c.mu.Lock()
 	defer c.mu.Unlock()

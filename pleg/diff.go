@@ -9,20 +9,30 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// Listing is what the runtime lists of all pods: states are what counts, other
-// details may be missing.
-type Listing map[types.UID]pod.Observation
+// Listing holds the sandbox and container states of all pods. Other details may be missing.
+type Listing map[types.UID]PodStatus
 
-// Diff returns the pods of two listings whose states differ, in order.
-func Diff(old, now Listing) []types.UID {
+// podOf returns the pod that has a container or sandbox, or "". Few events lack a UID, so a search needs no index.
+func (l Listing) podOf(id string) types.UID {
+	for uid, status := range l {
+		_, found := status.ByID(id)
+		if found || slices.ContainsFunc(status.Sandboxes, func(s pod.Sandbox) bool { return s.ID == id }) {
+			return uid
+		}
+	}
+	return ""
+}
+
+// Diff returns the sorted UIDs of the pods whose states changed between two listings.
+func Diff(old, current Listing) []types.UID {
 	var changed []types.UID
-	for uid, o := range now {
-		if differ(old[uid], o) {
+	for uid, status := range current {
+		if statesDiffer(old[uid], status) {
 			changed = append(changed, uid)
 		}
 	}
-	for uid, o := range old {
-		if _, still := now[uid]; !still && differ(o, pod.Observation{}) {
+	for uid, status := range old {
+		if _, exists := current[uid]; !exists && statesDiffer(status, PodStatus{}) {
 			changed = append(changed, uid)
 		}
 	}
@@ -30,5 +40,5 @@ func Diff(old, now Listing) []types.UID {
 	return changed
 }
 
-// differ reports whether a container or sandbox of a pod is new, gone or in another state.
-func differ(old, now pod.Observation) bool { return !maps.Equal(old.States(), now.States()) }
+// statesDiffer reports whether a container or sandbox of a pod is new, gone or in another state.
+func statesDiffer(old, current PodStatus) bool { return !maps.Equal(old.States(), current.States()) }

@@ -1,10 +1,7 @@
-// Package pleg is the pod lifecycle event generator: it notices what happens to
-// pods in the runtime and reports the pods that changed, each with its newest
-// observation.
+// Package pleg is the pod lifecycle event generator. It watches the container runtime and reports each changed pod with
+// its latest status.
 //
-// It follows the runtime's event stream, where events are hints only: state
-// always comes from asking. A slow relist catches what the stream lost. While
-// there is no stream, the relist runs every second, and after one came up its period
-// grows to the slow one. Pods are inspected side by
-// side with a bound, so one slow pod delays nobody else (INV-23).
+// A container event only triggers an inspection of its pod: state is never derived from events. A periodic relist
+// catches lost events. It runs every second while the event stream is down, and backs off to once a minute while the
+// stream is connected. A bounded number of pods are inspected concurrently, so a slow pod delays no other (INV-23).
 package pleg

@@ -9,18 +9,18 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// Kind says what happened to a container or sandbox.
+// Kind is the type of an [Event].
 type Kind uint8
 
 // The kinds of events.
 const (
-	Started Kind = iota + 1 // it runs now
-	Died                    // it ended, or vanished before it was seen to end
-	Removed                 // the runtime does not know it any more
-	Changed                 // it went into a state that says little: created or unknown
+	Started Kind = iota + 1 // is running
+	Died                    // exited, or was removed before its exit was observed
+	Removed                 // no longer exists in the runtime
+	Changed                 // entered the created or unknown state
 )
 
-// String returns the kind as a word.
+// String returns the kind's name.
 func (k Kind) String() string {
 	switch k {
 	case Started:
@@ -35,7 +35,7 @@ func (k Kind) String() string {
 	return "nothing"
 }
 
-// Event is one difference between two listings.
+// Event is a state transition of a container or sandbox.
 type Event struct {
 	UID  types.UID
 	ID   string // of the container or sandbox
@@ -43,27 +43,27 @@ type Event struct {
 	Kind Kind
 }
 
-// DiffPod compares two observations of one pod. The events are sorted by ID.
-func DiffPod(uid types.UID, old, now pod.Observation) []Event {
-	before, after := old.States(), now.States()
+// DiffPod compares two statuses of one pod. The events are sorted by ID.
+func DiffPod(uid types.UID, old, current PodStatus) []Event {
+	before, after := old.States(), current.States()
 	var events []Event
 	for id, a := range after {
 		b, known := before[id]
 		if known && b == a {
 			continue
 		}
-		if kind := appeared(a); kind != 0 {
-			events = append(events, Event{UID: uid, ID: id, Name: nameOf(now, id), Kind: kind})
+		if kind := kindOf(a); kind != 0 {
+			events = append(events, Event{UID: uid, ID: id, Name: containerName(current, id), Kind: kind})
 		}
 	}
 	for id, b := range before {
-		if _, still := after[id]; still {
+		if _, exists := after[id]; exists {
 			continue
 		}
 		if b != pod.StateExited {
-			events = append(events, Event{UID: uid, ID: id, Name: nameOf(old, id), Kind: Died})
+			events = append(events, Event{UID: uid, ID: id, Name: containerName(old, id), Kind: Died})
 		}
-		events = append(events, Event{UID: uid, ID: id, Name: nameOf(old, id), Kind: Removed})
+		events = append(events, Event{UID: uid, ID: id, Name: containerName(old, id), Kind: Removed})
 	}
 	slices.SortFunc(events, func(a, b Event) int {
 		return cmp.Or(cmp.Compare(a.ID, b.ID), cmp.Compare(a.Kind, b.Kind))
@@ -71,7 +71,7 @@ func DiffPod(uid types.UID, old, now pod.Observation) []Event {
 	return events
 }
 
-func appeared(s pod.State) Kind {
+func kindOf(s pod.State) Kind {
 	switch s {
 	case pod.StateRunning:
 		return Started
@@ -83,8 +83,8 @@ func appeared(s pod.State) Kind {
 	return 0
 }
 
-// nameOf returns the name of a container, empty for a sandbox.
-func nameOf(o pod.Observation, id string) string {
+// containerName returns the name of a container, empty for a sandbox.
+func containerName(o PodStatus, id string) string {
 	c, _ := o.ByID(id)
 	return c.Name
 }

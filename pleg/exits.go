@@ -1,79 +1,44 @@
 package pleg
 
 import (
+	"maps"
 	"time"
-
-	"k8s.io/apimachinery/pkg/types"
 
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// A runtime can tell of an end long before its listings show it: containerd publishes
-// the event first and takes note afterwards, and on a busy machine that takes seconds.
-// The pod is therefore looked at until the end shows. The suspends grow, so that a quick
-// runtime is believed quickly and a slow one is not asked without end; after endTimeout
-// the relist is left to find it.
+// containerd publishes an exit before its CRI plugin records it. The lag is usually tens of milliseconds, but seconds
+// on a busy node, so the PLEG polls the pod until CRI shows the exit.
 const (
-	endPauseMin = 5 * time.Millisecond
-	endPauseMax = time.Second
-	endTimeout  = time.Minute
+	minExitPollInterval = 5 * time.Millisecond
+	maxExitPollInterval = time.Second
+	// Within usualExitLag, polling adds at most a quarter to the lag. Afterwards the interval doubles.
+	usualExitLag = 200 * time.Millisecond
+	// After exitPollTimeout, the exit is left to the relist.
+	exitPollTimeout = time.Minute
 )
 
-// pendingExits are the containers and sandboxes, by ID, that were said to have ended and that
-// were not seen so yet.
-type pendingExits map[string]*pendingExit
+// pendingExits holds the arrival time of each exit event that CRI has yet to confirm, by container or sandbox ID.
+type pendingExits map[string]time.Time
 
-type pendingExit struct {
-	uid   types.UID // empty while nobody knows whose it is
-	told  time.Time
-	looks int
+// prune drops the exits that status confirms and those that timed out. If the inspection raced with an event, a missing
+// container confirms nothing, because it may have been created since.
+func (e pendingExits) prune(status PodStatus, raced bool, now time.Time) {
+	states := status.States()
+	maps.DeleteFunc(e, func(id string, receivedAt time.Time) bool {
+		state, exists := states[id]
+		return !exists && !raced || state == pod.StateExited || now.Sub(receivedAt) >= exitPollTimeout
+	})
 }
 
-// expect notes that an end was told.
-func (e pendingExits) expect(id string, uid types.UID, now time.Time) {
-	if id != "" {
-		e[id] = &pendingExit{uid: uid, told: now}
+// nextPoll returns when to inspect the pod again, or the zero time if no exit is pending.
+func (e pendingExits) nextPoll(now time.Time) (next time.Time) {
+	for _, receivedAt := range e {
+		interval := now.Sub(receivedAt)
+		if interval < usualExitLag {
+			interval /= 4
+		}
+		next = earliest(next, now.Add(min(max(interval, minExitPollInterval), maxExitPollInterval)))
 	}
-}
-
-// seen drops what a look at a pod shows to have ended. While some of it is late, it
-// returns true and how long to wait for the next look.
-func (e pendingExits) seen(uid types.UID, observed pod.Observation, now time.Time) (pause time.Duration, late bool) {
-	shown := observed.States()
-	for id, x := range e {
-		if x.uid != uid {
-			continue
-		}
-		s, there := shown[id]
-		// A look that began before may miss what was made since.
-		gone := !there && !observed.TakenAt.Before(x.told)
-		if gone || s == pod.StateExited || now.Sub(x.told) >= endTimeout {
-			delete(e, id)
-			continue
-		}
-		next := min(endPauseMin<<min(x.looks, 20), endPauseMax)
-		if !late || next < pause {
-			pause = next
-		}
-		x.looks++
-		late = true
-	}
-	return pause, late
-}
-
-// listed finds the pods of those that nobody knew, by a listing that began at a time.
-// What it does not show either is not of a pod.
-func (e pendingExits) listed(began time.Time, owners map[string]types.UID) []types.UID {
-	var found []types.UID
-	for id, x := range e {
-		switch {
-		case x.uid != "":
-		case owners[id] != "":
-			x.uid = owners[id]
-			found = append(found, x.uid)
-		case began.After(x.told):
-			delete(e, id)
-		}
-	}
-	return found
+	return next
 }

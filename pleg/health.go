@@ -12,72 +12,67 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// Health is what the PLEG knows about itself.
+// Health describes the state of the PLEG.
 type Health struct {
-	// Looped is when Run last went round, which it does every few seconds, also
-	// while the runtime does not answer; zero before it runs.
+	// Looped is the time of Run's last iteration, or zero before the first. It advances every few seconds, even while
+	// the runtime is unavailable.
 	Looped time.Time
-	// Relisted is when the newest successful relist started; zero for never.
+	// Relisted is when the last successful relist started, or zero.
 	Relisted time.Time
-	// Stream reports whether the runtime's event stream stands.
+	// Stream reports whether the event stream is connected.
 	Stream bool
-	// Err is why the newest relist failed, nil when it succeeded.
+	// Err is the error of the last relist.
 	Err error
-	// Slow is the pod that has been inspected in vain for longest, in one go or in
-	// several that took too long, and since when; empty when there is none.
+	// Slow is the pod with the longest-running inspection, if any. SlowSince is when that started, counting earlier
+	// attempts that timed out.
 	Slow      types.UID
 	SlowSince time.Time
 }
 
-// health is shared between Run and whoever asks.
+// health is written by Run and read by health checks.
 type health struct {
-	mu       sync.Mutex // guards the fields below for a few lines at a time
-	looped   time.Time
-	relist   time.Time
-	stream   bool
-	err      error
-	inFlight map[types.UID]time.Time
+	mu       sync.Mutex
+	current  Health
+	inFlight map[types.UID]time.Time // start of each inspection
 }
 
-func (h *health) loop() {
+func (h *health) recordHeartbeat(now time.Time) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.looped = time.Now()
+	h.current.Looped = now
 }
 
-// relisted notes a relist and returns how long after the last good one it began.
-func (h *health) relisted(r listing) (interval time.Duration) {
+// recordRelist returns the interval since the start of the last successful relist.
+func (h *health) recordRelist(startedAt time.Time, err error) (interval time.Duration) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if !h.relist.IsZero() {
-		interval = r.started.Sub(h.relist)
+	if !h.current.Relisted.IsZero() {
+		interval = startedAt.Sub(h.current.Relisted)
 	}
-	h.err = r.err
-	if r.err == nil {
-		h.relist = r.started
+	h.current.Err = err
+	if err == nil {
+		h.current.Relisted = startedAt
 	}
 	return interval
 }
 
-func (h *health) setStream(up bool) {
+func (h *health) recordStream(connected bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.stream = up
+	h.current.Stream = connected
 }
 
-func (h *health) begin(uid types.UID) {
+func (h *health) startInspection(uid types.UID, now time.Time) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if _, again := h.inFlight[uid]; !again {
-		h.inFlight[uid] = time.Now()
+	if _, retry := h.inFlight[uid]; !retry {
+		h.inFlight[uid] = now
 	}
 }
 
-// end notes the end of an inspection. One that took too long is going to be
-// repeated and counts from its first try.
-func (h *health) end(uid types.UID, err error) {
+func (h *health) finishInspection(uid types.UID, err error) {
 	if pod.ClassOf(err) == pod.ClassDeadline || errors.Is(err, context.DeadlineExceeded) {
-		return
+		return // the retry counts from the first attempt
 	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -89,17 +84,16 @@ func (p *PLEG) Health() Health {
 	h := &p.health
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	out := Health{Looped: h.looped, Relisted: h.relist, Stream: h.stream, Err: h.err}
+	out := h.current
 	for uid, since := range h.inFlight {
-		if out.Slow == "" || since.Before(out.SlowSince) {
+		if out.Slow == "" || since.Before(out.SlowSince) || since.Equal(out.SlowSince) && uid < out.Slow {
 			out.Slow, out.SlowSince = uid, since
 		}
 	}
 	return out
 }
 
-// Check returns an error when the PLEG cannot be relied on: no relist has
-// succeeded yet, or none for too long.
+// Check returns an error unless a relist has succeeded within Options.Stale.
 func (p *PLEG) Check(now time.Time) error {
 	h := p.Health()
 	slow := ""
@@ -111,8 +105,9 @@ func (p *PLEG) Check(now time.Time) error {
 		return fmt.Errorf("pleg has not listed the pods yet: %w%s", h.Err, slow)
 	case h.Relisted.IsZero():
 		return fmt.Errorf("pleg has not listed the pods yet%s", slow)
-	case now.Sub(h.Relisted) > p.o.Stale:
-		return fmt.Errorf("pleg was last seen active %s ago, the threshold is %s%s", now.Sub(h.Relisted).Round(time.Second), p.o.Stale, slow)
+	case now.Sub(h.Relisted) > p.options.Stale:
+		return fmt.Errorf("pleg was last seen active %s ago, the threshold is %s%s",
+			now.Sub(h.Relisted).Round(time.Second), p.options.Stale, slow)
 	}
 	return nil
 }

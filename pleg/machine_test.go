@@ -19,7 +19,7 @@ var errStream = errors.New("the stream broke")
 
 // machine is a runtime as the PLEG sees it.
 type machine struct {
-	hints  chan pleg.Hint
+	events chan pleg.ContainerEvent
 	breaks chan struct{}
 
 	mu        sync.Mutex // guards the fields below
@@ -38,7 +38,7 @@ type machine struct {
 
 func newMachine() *machine {
 	return &machine{
-		hints: make(chan pleg.Hint), breaks: make(chan struct{}), pods: map[types.UID]pod.Observation{},
+		events: make(chan pleg.ContainerEvent), breaks: make(chan struct{}), pods: map[types.UID]pod.Observation{},
 		refuse: map[types.UID]error{}, hang: map[types.UID]bool{}, inspects: map[types.UID][]time.Time{},
 	}
 }
@@ -58,7 +58,7 @@ func (m *machine) set(uid types.UID, parts ...string) {
 	})
 }
 
-func (m *machine) List(ctx context.Context) (pleg.Listing, error) {
+func (m *machine) ListPods(ctx context.Context) (map[types.UID]pleg.PodStatus, error) {
 	began := time.Now()
 	m.mu.Lock()
 	m.lists = append(m.lists, began)
@@ -96,7 +96,7 @@ func (m *machine) Inspect(ctx context.Context, uid types.UID) (pod.Observation, 
 	return o, err
 }
 
-func (m *machine) Events(ctx context.Context, out chan<- pleg.Hint) error {
+func (m *machine) WatchEvents(ctx context.Context, handle func(pleg.ContainerEvent)) error {
 	m.mu.Lock()
 	no := m.noStream
 	m.mu.Unlock()
@@ -109,12 +109,8 @@ func (m *machine) Events(ctx context.Context, out chan<- pleg.Hint) error {
 			return ctx.Err()
 		case <-m.breaks:
 			return errStream
-		case h := <-m.hints:
-			select {
-			case out <- h:
-			case <-ctx.Done():
-				return ctx.Err()
-			}
+		case h := <-m.events:
+			handle(h)
 		}
 	}
 }
@@ -147,7 +143,7 @@ func inBubble(t *testing.T, prepare func(*machine, *pleg.Options), test func(gen
 		if prepare != nil {
 			prepare(m, &o)
 		}
-		g := generator{t, pleg.New(m, o), m}
+		g := generator{t, pleg.NewEvented(m, o), m}
 		ctx, cancel := context.WithCancel(context.Background())
 		var running sync.WaitGroup
 		running.Go(func() { g.Run(ctx) })

@@ -136,7 +136,7 @@ func TestHint(t *testing.T) {
 		lists, before := g.listed(), g.inspected("a")
 		g.set("a", "box+", "web=running")
 		for range 10 {
-			g.hints <- pleg.Hint{UID: "a"}
+			g.events <- pleg.ContainerEvent{UID: "a"}
 		}
 		synctest.Wait()
 		require.Equal(g, before, g.inspected("a"), "it waits a moment for more")
@@ -147,11 +147,11 @@ func TestHint(t *testing.T) {
 
 		// A hint that tells only the ID finds its pod.
 		g.set("b", "bag-")
-		g.hints <- pleg.Hint{ID: "bag", Ended: true}
+		g.events <- pleg.ContainerEvent{ID: "bag", Exited: true}
 		require.Equal(g, changes{"b": {"bag=exited"}}, g.take())
 
 		// State comes from looking: a hint without a change reports nothing.
-		g.hints <- pleg.Hint{UID: "b"}
+		g.events <- pleg.ContainerEvent{UID: "b"}
 		time.Sleep(time.Second)
 		require.Empty(g, g.take())
 	})
@@ -165,7 +165,7 @@ func TestHintOfUnknown(t *testing.T) {
 		lists := g.listed()
 		g.set("new", "box+")
 		for range 50 {
-			g.hints <- pleg.Hint{ID: "who", Ended: true}
+			g.events <- pleg.ContainerEvent{ID: "who", Exited: true}
 			time.Sleep(20 * time.Millisecond)
 		}
 		require.Equal(g, changes{"new": {"box=running"}}, g.take())
@@ -179,10 +179,10 @@ func TestEnd(t *testing.T) {
 	inBubble(t, nil, func(g generator) {
 		g.set("a", "box+", "web=running", "log=running")
 		time.Sleep(2 * time.Second)
-		g.hints <- pleg.Hint{UID: "a"}
+		g.events <- pleg.ContainerEvent{UID: "a"}
 		g.settle()
 		before := g.inspected("a")
-		g.hints <- pleg.Hint{UID: "a", ID: "web", Ended: true}
+		g.events <- pleg.ContainerEvent{UID: "a", ID: "web", Exited: true}
 		synctest.Wait()
 		require.Equal(g, before+1, g.inspected("a"), "at once")
 		time.Sleep(30 * time.Millisecond)
@@ -195,7 +195,7 @@ func TestEnd(t *testing.T) {
 
 		// Something else that changes meanwhile is not what was told, and a machine can
 		// be slow.
-		g.hints <- pleg.Hint{UID: "a", ID: "log", Ended: true}
+		g.events <- pleg.ContainerEvent{UID: "a", ID: "log", Exited: true}
 		time.Sleep(20 * time.Millisecond)
 		g.set("a", "box+", "log=running")
 		time.Sleep(20 * time.Second)
@@ -213,7 +213,7 @@ func TestFalseEnd(t *testing.T) {
 		g.set("a", "box+", "web=running")
 		time.Sleep(2 * time.Second)
 		g.settle()
-		g.hints <- pleg.Hint{UID: "a", ID: "web", Ended: true}
+		g.events <- pleg.ContainerEvent{UID: "a", ID: "web", Exited: true}
 		time.Sleep(61 * time.Second)
 		seen := g.inspected("a")
 		time.Sleep(time.Hour)
@@ -222,11 +222,11 @@ func TestFalseEnd(t *testing.T) {
 
 		// Of nobody, and of a pod that is gone by then.
 		lists := g.listed()
-		g.hints <- pleg.Hint{ID: "who", Ended: true}
+		g.events <- pleg.ContainerEvent{ID: "who", Exited: true}
 		time.Sleep(time.Second)
 		require.Equal(g, lists+1, g.listed())
 		g.set("a")
-		g.hints <- pleg.Hint{ID: "web", Ended: true}
+		g.events <- pleg.ContainerEvent{ID: "web", Exited: true}
 		time.Sleep(10 * time.Second)
 		require.Equal(g, seen+1, g.inspected("a"))
 		require.Len(g, g.take(), 1)
@@ -239,7 +239,7 @@ func TestEndOfUnknown(t *testing.T) {
 	inBubble(t, nil, func(g generator) {
 		g.settle()
 		g.set("a", "box+", "web=running")
-		g.hints <- pleg.Hint{ID: "web", Ended: true}
+		g.events <- pleg.ContainerEvent{ID: "web", Exited: true}
 		time.Sleep(5 * time.Second)
 		require.Equal(g, changes{"a": {"box=running", "web=running"}}, g.take())
 		g.set("a", "box+", "web=exited")
@@ -312,7 +312,7 @@ func TestGonePod(t *testing.T) {
 		time.Sleep(time.Minute)
 		g.settle()
 		g.set("a")
-		g.hints <- pleg.Hint{ID: "web", Ended: true}
+		g.events <- pleg.ContainerEvent{ID: "web", Exited: true}
 		synctest.Wait()
 		list := g.Changes().Take()
 		require.Len(g, list, 1)
@@ -380,10 +380,10 @@ func TestHintDuringInspection(t *testing.T) {
 		time.Sleep(time.Minute)
 		g.settle()
 		g.change(func() { g.took = time.Second })
-		g.hints <- pleg.Hint{UID: "a", ID: "web", Ended: true}
+		g.events <- pleg.ContainerEvent{UID: "a", ID: "web", Exited: true}
 		synctest.Wait()
 		g.set("a", "box+", "web=exited")
-		g.hints <- pleg.Hint{UID: "a", ID: "web", Ended: true}
+		g.events <- pleg.ContainerEvent{UID: "a", ID: "web", Exited: true}
 		time.Sleep(1500 * time.Millisecond)
 		require.Empty(g, g.take())
 		time.Sleep(time.Second)
@@ -399,10 +399,10 @@ func TestEndDuringInspection(t *testing.T) {
 		time.Sleep(2 * time.Second)
 		g.settle()
 		g.change(func() { g.took = 2 * time.Second })
-		g.hints <- pleg.Hint{UID: "a"}
+		g.events <- pleg.ContainerEvent{UID: "a"}
 		time.Sleep(time.Second) // the look is under way
 		g.set("a", "box+", "web=running")
-		g.hints <- pleg.Hint{UID: "a", ID: "web", Ended: true}
+		g.events <- pleg.ContainerEvent{UID: "a", ID: "web", Exited: true}
 		time.Sleep(4 * time.Second)
 		require.Equal(g, changes{"a": {"box=running", "web=running"}}, g.take())
 		g.set("a", "box+", "web=exited")
@@ -422,7 +422,7 @@ func TestListingIsOlder(t *testing.T) {
 		g.set("a", "box+", "web=exited")
 		g.change(func() { g.noStream = false })
 		time.Sleep(2 * time.Second)
-		g.hints <- pleg.Hint{UID: "a", ID: "web", Ended: true}
+		g.events <- pleg.ContainerEvent{UID: "a", ID: "web", Exited: true}
 		require.Equal(g, changes{"a": {"box=running", "web=exited"}}, g.take())
 		time.Sleep(time.Minute)
 		require.Empty(g, g.take())
@@ -469,7 +469,7 @@ func TestChangesKeepTheNewest(t *testing.T) {
 // TestCheck: what is wrong, as users read it.
 func TestCheck(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		p := pleg.New(newMachine(), pleg.Defaults())
+		p := pleg.NewEvented(newMachine(), pleg.Defaults())
 		require.EqualError(t, p.Check(time.Now()), "pleg has not listed the pods yet")
 	})
 	inBubble(t, func(m *machine, _ *pleg.Options) { m.noStream, m.listErr = true, errors.New("nobody answers") }, func(g generator) {

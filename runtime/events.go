@@ -4,49 +4,60 @@ import (
 	"context"
 	"errors"
 	"io"
-	"sync"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
+	"k8s.io/apimachinery/pkg/types"
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
 
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/runtime/convert"
 )
 
-// Where hints come from.
+// Event sources, as reported in [Status].
 const (
 	EventsCRI        = "cri"        // GetContainerEvents
 	EventsContainerd = "containerd" // containerd's own event service
-	EventsNone       = "none"       // nothing is followed now
+	EventsNone       = "none"       // no stream is open
 )
 
-// Events follows the runtime's events and sends a hint for each, until ctx ends
-// or the stream breaks; it always returns an error that says which. Events are
-// lost when a stream breaks, when one begins, and in some runtimes also in
-// between, so whoever follows them lists everything after each start and now
-// and then. What happens to other agents' pods gives no hint where the runtime
-// says whose pod it is.
-func (c *Client) Events(ctx context.Context, out chan<- Hint) error {
+const (
+	eventCreated = "created"
+	eventStarted = "started"
+	eventStopped = "stopped"
+	eventDeleted = "deleted"
+	eventOOM     = "oom"
+)
+
+// streamEvent is an event decoded from either source.
+type streamEvent struct {
+	uid  types.UID
+	id   string
+	kind string
+}
+
+// WatchEvents calls handle for each container and sandbox event until ctx is done or the stream breaks. It always
+// returns an error. handle must not block, because a slow subscriber stalls containerd's publishers.
+//
+// An event can arrive before Inspect shows its effect, and events can be lost, so the caller must poll and relist as
+// package pleg does. Events of other agents' pods are dropped if the runtime identifies the pod, and otherwise have no
+// UID.
+func (c *Client) WatchEvents(ctx context.Context, handle func(ContainerEvent)) error {
+	return c.watch(ctx, func(e streamEvent) { handle(ContainerEvent{UID: e.uid, ID: e.id, Exited: e.kind == eventStopped}) })
+}
+
+func (c *Client) watch(ctx context.Context, handle func(streamEvent)) error {
 	if _, err := c.connection(ctx); err != nil {
 		return err
 	}
-	streamCtx, cancel := context.WithCancel(ctx)
-	queue := newHintQueue()
-	var forwarder sync.WaitGroup
-	forwarder.Go(func() { queue.forward(streamCtx, out) })
-	defer func() {
-		c.eventSource.Store(EventsNone)
-		cancel()
-		forwarder.Wait()
-	}()
 	c.eventSource.Store(EventsCRI)
-	err := c.followCRI(streamCtx, queue)
+	defer c.eventSource.Store(EventsNone)
+	err := c.watchCRI(ctx, handle)
 	if status.Code(err) == codes.Unimplemented {
-		err = c.followContainerd(streamCtx, queue)
+		err = c.watchContainerd(ctx, handle)
 	}
 	if ctx.Err() != nil {
-		return failed(ctx.Err(), "", "follow events of the container runtime")
+		err = ctx.Err()
 	}
 	if errors.Is(err, io.EOF) {
 		return pod.Errorf(pod.ClassUnavailable, "", "cannot follow events of the container runtime: it ended the stream")
@@ -54,40 +65,38 @@ func (c *Client) Events(ctx context.Context, out chan<- Hint) error {
 	return failed(err, "", "follow events of the container runtime")
 }
 
-// followCRI follows GetContainerEvents.
-func (c *Client) followCRI(ctx context.Context, queue *hintQueue) error {
+func (c *Client) watchCRI(ctx context.Context, handle func(streamEvent)) error {
 	stream, err := c.cri.GetContainerEvents(ctx, &runtimeapi.GetEventsRequest{})
 	if err != nil {
 		return err
 	}
 	for {
-		event, err := stream.Recv()
+		response, err := stream.Recv()
 		if err != nil {
 			return err
 		}
-		if hint, ok := c.criHint(event); ok {
-			queue.push(hint)
+		if event, owned := c.decodeCRIEvent(response); owned {
+			handle(event)
 		}
 	}
 }
 
-func (c *Client) criHint(event *runtimeapi.ContainerEventResponse) (Hint, bool) {
-	hint := Hint{ID: event.GetContainerId()}
-	switch event.GetContainerEventType() {
+func (c *Client) decodeCRIEvent(response *runtimeapi.ContainerEventResponse) (event streamEvent, owned bool) {
+	event.id = response.GetContainerId()
+	switch response.GetContainerEventType() {
 	case runtimeapi.ContainerEventType_CONTAINER_CREATED_EVENT:
-		hint.What = HintCreated
+		event.kind = eventCreated
 	case runtimeapi.ContainerEventType_CONTAINER_STARTED_EVENT:
-		hint.What = HintStarted
+		event.kind = eventStarted
 	case runtimeapi.ContainerEventType_CONTAINER_STOPPED_EVENT:
-		hint.What = HintStopped
+		event.kind = eventStopped
 	case runtimeapi.ContainerEventType_CONTAINER_DELETED_EVENT:
-		hint.What = HintDeleted
+		event.kind = eventDeleted
 	}
-	if sandbox := event.GetPodSandboxStatus(); sandbox != nil {
-		uid, ours := convert.Owned(sandbox.GetLabels())
-		hint.UID = uid
-		return hint, ours
+	if sandbox := response.GetPodSandboxStatus(); sandbox != nil {
+		event.uid, owned = convert.Owned(sandbox.GetLabels())
+		return event, owned
 	}
-	hint.UID = c.cache.owner(hint.ID)
-	return hint, true
+	event.uid = c.cache.owner(event.id)
+	return event, true
 }

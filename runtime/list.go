@@ -71,3 +71,9 @@ func (c *Client) List(ctx context.Context) (Listing, error) {
 	c.cache.retain(listed, out.TakenAt)
 	return out, nil
 }
+
+// ListPods returns the Pods of [Client.List].
+func (c *Client) ListPods(ctx context.Context) (map[types.UID]PodStatus, error) {
+	listing, err := c.List(ctx)
+	return listing.Pods, err
+}

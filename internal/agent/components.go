@@ -94,10 +94,10 @@ func newComponents(ctx context.Context, o shared, m machine) *components {
 	groups.Off = groups.Off || m.noCgroups
 	r.Cgroups = cgroups.New(groups)
 	r.Client = r.newClient(m, sources)
-	r.PLEG = newPLEG(r.Client, o.Metrics)
+	r.PLEG = pleg.NewEvented(r.Client, pleg.Options{Observe: o.Metrics.Relist})
 	r.Prober = workerdeps.NewProber(ctx, r.Client, o.Version, o.Events, r.Probed)
 	r.dead = &gc.Collector{
-		Runtime: gcRuntime{r.Client}, Worked: o.Pods.Has, PodLogsDir: o.Started.PodLogsDir, LinksDir: logLinksDir(o.Started),
+		Runtime: r.Client, Worked: o.Pods.Has, PodLogsDir: o.Started.PodLogsDir, LinksDir: logLinksDir(o.Started),
 		Failed: func(err error) { o.Events.Node(corev1.EventTypeWarning, "ContainerGCFailed", err.Error()) },
 	}
 	r.Images = images.New(sources, r.Client, o.Pods, o.Metrics, r.Activity, r.RemoveDead)

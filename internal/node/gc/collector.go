@@ -19,7 +19,7 @@ const Period = time.Minute
 
 // Runtime is what the collector asks of the runtime.
 type Runtime interface {
-	List(ctx context.Context) (map[types.UID]pod.Observation, error)
+	ListPods(ctx context.Context) (map[types.UID]pod.Observation, error)
 	RemoveContainer(ctx context.Context, id string) error
 	RemoveSandbox(ctx context.Context, id string) error
 }
@@ -57,7 +57,7 @@ func (c *Collector) Run(ctx context.Context) error {
 
 // Round removes what is garbage now. One failure does not hold up the rest.
 func (c *Collector) Round(ctx context.Context) error {
-	pods, err := c.Runtime.List(ctx)
+	pods, err := c.Runtime.ListPods(ctx)
 	if err != nil {
 		return fmt.Errorf("cannot list pods: %w", err)
 	}

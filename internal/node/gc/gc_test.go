@@ -161,7 +161,7 @@ type fakeRuntime struct {
 	fail    string
 }
 
-func (f *fakeRuntime) List(context.Context) (map[types.UID]pod.Observation, error) {
+func (f *fakeRuntime) ListPods(context.Context) (map[types.UID]pod.Observation, error) {
 	return f.pods, nil
 }
 

@@ -55,12 +55,12 @@ func TestContainerdHint(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			event, err := anypb.New(test.event)
 			require.NoError(t, err)
-			got, ok := containerdHint(&apitypes.Envelope{Topic: test.topic, Event: event})
+			got, ok := decodeContainerdEvent(&apitypes.Envelope{Topic: test.topic, Event: event})
 			require.Equal(t, test.ok, ok)
-			require.Equal(t, test.want, got)
+			require.Equal(t, test.want, Hint{UID: got.uid, ID: got.id, What: got.kind})
 		})
 	}
-	_, ok := containerdHint(&apitypes.Envelope{Topic: "/tasks/exit", Event: &anypb.Any{Value: []byte("\xff\xff")}})
+	_, ok := decodeContainerdEvent(&apitypes.Envelope{Topic: "/tasks/exit", Event: &anypb.Any{Value: []byte("\xff\xff")}})
 	require.False(t, ok, "what cannot be read is no hint")
 }
 

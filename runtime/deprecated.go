@@ -1,0 +1,184 @@
+package runtime
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+	"k8s.io/apimachinery/pkg/types"
+	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
+
+	"nodelet.dev/nodelet/runtime/convert"
+)
+
+// Values of Hint.What. HintOverflow means that hints were dropped.
+//
+// Deprecated: Use [ContainerEvent].
+const (
+	HintCreated  = eventCreated
+	HintStarted  = eventStarted
+	HintStopped  = eventStopped
+	HintDeleted  = eventDeleted
+	HintOOM      = eventOOM
+	HintOverflow = "overflow"
+)
+
+// Hint is an event of [Client.Events].
+//
+// Deprecated: Use [ContainerEvent].
+type Hint struct {
+	UID  types.UID
+	ID   string
+	What string
+}
+
+const (
+	maxHints        = 1024
+	maxDelayedHints = 32
+	maxHintDelay    = 2 * time.Second
+)
+
+// Events is WatchEvents for a channel. It buffers events, and delays those of containerd 1.6 until CRI shows them.
+//
+// Deprecated: Use [Client.WatchEvents] with package pleg.
+func (c *Client) Events(ctx context.Context, out chan<- Hint) error {
+	ctx, cancel := context.WithCancel(ctx)
+	queue := newHintQueue()
+	var forwarder sync.WaitGroup
+	forwarder.Go(func() { queue.forward(ctx, out) })
+	defer forwarder.Wait()
+	defer cancel()
+	var delayed errgroup.Group
+	delayed.SetLimit(maxDelayedHints)
+	err := c.watch(ctx, func(e streamEvent) {
+		hint := Hint{UID: e.uid, ID: e.id, What: e.kind}
+		delay := func() error { c.pushWhenVisible(ctx, hint, queue); return nil }
+		if c.eventSource.Load() != EventsContainerd || !delayed.TryGo(delay) {
+			queue.push(hint)
+		}
+	})
+	_ = delayed.Wait() // always nil
+	return err
+}
+
+func (c *Client) pushWhenVisible(ctx context.Context, hint Hint, queue *hintQueue) {
+	ctx, cancel := context.WithTimeout(ctx, maxHintDelay)
+	defer cancel()
+	for start := time.Now(); ctx.Err() == nil; {
+		view := c.view(ctx, hint.ID)
+		if view.exists {
+			var owned bool
+			if hint.UID, owned = convert.Owned(view.labels); !owned {
+				return
+			}
+			c.cache.setOwner(hint.ID, hint.UID)
+		}
+		if view.shows(hint.What) {
+			break
+		}
+		select {
+		case <-time.After(max(time.Since(start)/5, 2*time.Millisecond)):
+		case <-ctx.Done():
+		}
+	}
+	queue.push(hint)
+}
+
+// criView is the CRI state of a container or sandbox.
+type criView struct {
+	known   bool // false if the call failed
+	exists  bool
+	running bool
+	ended   bool
+	labels  map[string]string
+}
+
+// shows reports whether the view reflects the event.
+func (v criView) shows(what string) bool {
+	switch what {
+	case HintStarted:
+		return v.running || v.ended
+	case HintStopped:
+		return v.ended || v.known && !v.exists
+	case HintDeleted:
+		return v.known && !v.exists
+	}
+	return true
+}
+
+func (c *Client) view(ctx context.Context, id string) criView {
+	container, err := c.containerStatus(ctx, id)
+	if err == nil {
+		v := criView{known: true, exists: true}
+		v.running = container.GetState() == runtimeapi.ContainerState_CONTAINER_RUNNING
+		v.ended = container.GetState() == runtimeapi.ContainerState_CONTAINER_EXITED
+		v.labels = container.GetLabels()
+		return v
+	}
+	if !isNotFound(err) {
+		return criView{}
+	}
+	sandbox, err := c.sandboxStatus(ctx, id)
+	if err != nil {
+		return criView{known: isNotFound(err)}
+	}
+	v := criView{known: true, exists: true}
+	v.running = sandbox.GetState() == runtimeapi.PodSandboxState_SANDBOX_READY
+	v.ended = !v.running
+	v.labels = sandbox.GetLabels()
+	return v
+}
+
+// hintQueue keeps a slow reader from blocking the stream. When full, it drops the oldest hint.
+type hintQueue struct {
+	mu    sync.Mutex
+	hints []Hint
+	lost  bool
+	wake  chan struct{}
+}
+
+func newHintQueue() *hintQueue { return &hintQueue{wake: make(chan struct{}, 1)} }
+
+func (q *hintQueue) push(h Hint) {
+	q.mu.Lock()
+	if len(q.hints) == maxHints {
+		q.hints = q.hints[1:]
+		q.lost = true
+	}
+	q.hints = append(q.hints, h)
+	q.mu.Unlock()
+	select {
+	case q.wake <- struct{}{}:
+	default:
+	}
+}
+
+// take empties the queue. An overflow comes first.
+func (q *hintQueue) take() []Hint {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	hints := q.hints
+	if q.lost {
+		hints = append([]Hint{{What: HintOverflow}}, hints...)
+	}
+	q.hints, q.lost = nil, false
+	return hints
+}
+
+func (q *hintQueue) forward(ctx context.Context, out chan<- Hint) {
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-q.wake:
+		}
+		for _, h := range q.take() {
+			select {
+			case <-ctx.Done():
+				return
+			case out <- h:
+			}
+		}
+	}
+}
