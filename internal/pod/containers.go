@@ -7,7 +7,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 )
 
-// Kind tells how a container takes part in the life of its pod.
+// Kind is the role of a container in the lifecycle of its pod.
 type Kind uint8
 
 // The kinds of containers, in the order in which a pod starts them (ephemeral
@@ -20,7 +20,7 @@ const (
 	KindEphemeral             // spec.ephemeralContainers
 )
 
-// String returns the kind's name as it is written in annotations and messages.
+// String returns the name used in annotations and messages.
 func (k Kind) String() string {
 	switch k {
 	case KindInit:
@@ -82,8 +82,7 @@ func Find(spec *corev1.PodSpec, name string) (*corev1.Container, Kind) {
 	return nil, KindUnknown
 }
 
-// RestartPolicy returns the policy that decides about a container: its own
-// where it has one, else the pod's.
+// RestartPolicy returns the effective restart policy of a container: its own if set, otherwise the pod's.
 func RestartPolicy(spec *corev1.PodSpec, c *corev1.Container) corev1.RestartPolicy {
 	if c.RestartPolicy != nil {
 		return corev1.RestartPolicy(*c.RestartPolicy)
@@ -91,9 +90,8 @@ func RestartPolicy(spec *corev1.PodSpec, c *corev1.Container) corev1.RestartPoli
 	return spec.RestartPolicy
 }
 
-// MatchRule returns the action of the first restart rule of the container that
-// matches the exit code. Rules count only beside a container-level
-// restart policy.
+// MatchRule returns the action of the first restart rule that matches the exit code. Rules apply only if the container
+// has its own restart policy.
 func MatchRule(c *corev1.Container, exitCode int32) (corev1.ContainerRestartRuleAction, bool) {
 	if c.RestartPolicy == nil {
 		return "", false
@@ -117,8 +115,8 @@ func MatchRule(c *corev1.Container, exitCode int32) (corev1.ContainerRestartRule
 	return "", false
 }
 
-// RestartsAfter reports whether a container that ended with exitCode is to be
-// started again: first its restart rules, then its effective policy.
+// RestartsAfter reports whether a container that exited with exitCode should be restarted. Restart rules take
+// precedence over the restart policy.
 func RestartsAfter(spec *corev1.PodSpec, c *corev1.Container, exitCode int32) bool {
 	if action, ok := MatchRule(c, exitCode); ok {
 		return action == corev1.ContainerRestartRuleActionRestart ||

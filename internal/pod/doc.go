@@ -1,7 +1,8 @@
-// Package pod defines the values that the other packages exchange. It is pure.
+// Package pod defines the types that the other packages exchange, like the kubelet's container package. It is pure.
 //
-// A desired pod is an immutable *corev1.Pod with a UID, shared between goroutines. An [Observation] is what
-// the runtime reports about it, and a [Record] is what must survive a restart of the agent.
+// A desired pod is an immutable *corev1.Pod with a UID, shared between goroutines. An [Observation] is its runtime
+// status, and a [Record] is the worker state that survives a restart of the agent. An instance of a container is one
+// CRI container: each restart creates a new instance with the next attempt number.
 //
-//   - reach is the HTTP, TCP and exec transport of probes and hooks.
+// The subpackage reach is the HTTP, TCP and exec transport of probes and hooks.
 package pod

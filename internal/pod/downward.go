@@ -76,7 +76,8 @@ func labelValue(p *corev1.Pod, ref *corev1.ObjectFieldSelector) (value string, i
 	return value, true
 }
 
-// startRefs returns the references that are resolved once per instance of a container, variables in the form of files.
+// startRefs returns the downward API references that are resolved once per instance. Environment variables are
+// represented as files without a path.
 func startRefs(p *corev1.Pod, c *corev1.Container) (refs []corev1.DownwardAPIVolumeFile) {
 	for i := range c.Env {
 		if from := c.Env[i].ValueFrom; from != nil {

@@ -24,7 +24,7 @@ func TmpfsBytes(p *corev1.Pod, v *corev1.Volume) int64 {
 	for c := range Containers(&p.Spec) {
 		limited = limited && !c.Resources.Limits.Memory().IsZero()
 	}
-	if all := p.Spec.Resources; limited || all != nil && !all.Limits.Memory().IsZero() {
+	if podLevel := p.Spec.Resources; limited || podLevel != nil && !podLevel.Limits.Memory().IsZero() {
 		limits := resourcehelper.PodLimits(p, resourcehelper.PodResourcesOptions{})
 		size = limits.Memory().Value()
 	}

@@ -2,14 +2,13 @@ package pod
 
 import corev1 "k8s.io/api/core/v1"
 
-// Env returns the value that a container has of a variable by its spec, as it is
-// written there, and whether it has one: of two with a name the last one counts. What
-// comes from elsewhere is not known here and is the empty text.
-func Env(c *corev1.Container, name string) (value string, given bool) {
+// Env returns the literal value of an environment variable in a container's spec, and whether it is set. The last
+// duplicate wins. A variable with valueFrom has the value "".
+func Env(c *corev1.Container, name string) (value string, found bool) {
 	for i := range c.Env {
 		if e := &c.Env[i]; e.Name == name {
-			value, given = e.Value, true
+			value, found = e.Value, true
 		}
 	}
-	return value, given
+	return value, found
 }

@@ -10,27 +10,25 @@ import (
 	"k8s.io/apimachinery/pkg/api/resource"
 )
 
-// hashVersion is written in front of each hash. A hash of another version says
-// nothing about a container, so it is taken as equal (INV-21).
+// hashVersion prefixes each hash. Hashes of different versions cannot be compared and are treated as equal (INV-21).
 const hashVersion = "v1"
 
-// ContainerHash covers what a swap in place replaces: name and image and, of a
-// container that a SidecarSet put into its pod, everything else that it is made from.
-// Whatever else changes in another container is not done in place.
+// ContainerHash hashes the fields that an in-place swap can change: the name and image or, for an injected container,
+// the whole definition.
 func ContainerHash(c *corev1.Container) string {
-	of := struct {
+	fields := struct {
 		Name       string      `json:"name"`
 		Image      string      `json:"image"`
 		Definition *definition `json:"definition,omitempty"`
 	}{Name: c.Name, Image: c.Image}
 	if Injected(c) {
-		of.Definition = definitionOf(c)
+		fields.Definition = definitionOf(c)
 	}
-	return hashOf(of)
+	return hashOf(fields)
 }
 
-// startValuesMark separates the two parts of a DefinitionHash.
-const startValuesMark = "+"
+// startValuesSeparator separates the two parts of a DefinitionHash.
+const startValuesSeparator = "+"
 
 // DefinitionHash is the hash that an instance of a container carries. For a workload's own containers it adds the
 // StartValues to ContainerHash, so that a change of them swaps the container.
@@ -39,7 +37,7 @@ func DefinitionHash(p *corev1.Pod, c *corev1.Container) string {
 		return ContainerHash(c)
 	}
 	if values := StartValues(p, c); len(values) > 0 {
-		return ContainerHash(c) + startValuesMark + hashOf(values)
+		return ContainerHash(c) + startValuesSeparator + hashOf(values)
 	}
 	return ContainerHash(c)
 }
@@ -57,19 +55,17 @@ func (c Container) Matches(p *corev1.Pod, spec *corev1.Container) bool {
 }
 
 // TracksStartValues reports whether Matches notices a change of the StartValues. Older agents did not record them.
-func (c Container) TracksStartValues() bool { return strings.Contains(c.Hash, startValuesMark) }
+func (c Container) TracksStartValues() bool { return strings.Contains(c.Hash, startValuesSeparator) }
 
-// definition is what an injected container is made from beside its image, and the
-// probes that are run on it.
+// definition is the hashed form of an injected container, including its probes but not its image.
 type definition struct {
 	Container corev1.Container   `json:"container"`
 	Numbers   map[string]float64 `json:"numbers,omitempty"`
 }
 
-// definitionOf leaves out what is fetched by the name of the image, and how much cpu and
-// memory there is: that changes in a running container. Whether there is a limit at all
-// does not. Quantities are numbers here, since their text may differ between one that
-// was read from disk and one that was not.
+// definitionOf omits the image, its pull policy and the amounts of CPU and memory, which can be resized in place.
+// Adding or removing a request or limit does change the hash. Quantities become numbers because their text can change
+// when they are stored and read back.
 func definitionOf(c *corev1.Container) *definition {
 	d := definition{Container: *c.DeepCopy(), Numbers: map[string]float64{}}
 	d.Container.Name, d.Container.Image, d.Container.ImagePullPolicy = "", "", ""
@@ -95,9 +91,8 @@ func definitionOf(c *corev1.Container) *definition {
 	return &d
 }
 
-// SpecHash covers the replace-class fields of a pod as its author wrote it: the
-// spec without images, resources, tolerations and the active deadline. It is
-// read only when the durable record is lost; else whole specs are compared.
+// SpecHash hashes the fields of the user's spec that cannot change without replacing the pod: all except images,
+// resources, tolerations, ephemeral containers and the active deadline. It is used only if the stored spec is lost.
 func SpecHash(user *corev1.Pod) string {
 	spec := user.Spec.DeepCopy()
 	spec.Tolerations = nil
@@ -113,11 +108,10 @@ func SpecHash(user *corev1.Pod) string {
 	return hashOf(spec)
 }
 
-// SameHash reports whether two hashes can belong to the same meaning. Each part must be equal, absent, or made by
-// different versions of the rules.
+// SameHash reports whether two hashes match. Each part must be equal, absent, or of different hash versions.
 func SameHash(a, b string) bool {
-	a, valuesA, _ := strings.Cut(a, startValuesMark)
-	b, valuesB, _ := strings.Cut(b, startValuesMark)
+	a, valuesA, _ := strings.Cut(a, startValuesSeparator)
+	b, valuesB, _ := strings.Cut(b, startValuesSeparator)
 	return samePart(a, b) && samePart(valuesA, valuesB)
 }
 
@@ -130,7 +124,7 @@ func samePart(a, b string) bool {
 func hashOf(v any) string {
 	text, err := json.Marshal(v)
 	if err != nil {
-		// Only a type that JSON cannot express gets here: a bug in this file.
+		// Unreachable: all hashed types can be marshalled.
 		panic(fmt.Sprintf("cannot hash %T: %v", v, err))
 	}
 	h := fnv.New64a()

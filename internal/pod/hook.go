@@ -6,7 +6,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 )
 
-// HookKind is when a lifecycle hook runs.
+// HookKind is the type of a lifecycle hook.
 type HookKind uint8
 
 // The kinds of hooks.
@@ -15,7 +15,7 @@ const (
 	PreStop
 )
 
-// String returns the kind as events write it.
+// String returns the name used in events.
 func (k HookKind) String() string {
 	switch k {
 	case PostStart:
@@ -26,7 +26,7 @@ func (k HookKind) String() string {
 	return "Unknown"
 }
 
-// HookOf returns the hook of one kind that a container has, or nil.
+// HookOf returns the container's hook of the given kind, or nil.
 func HookOf(c *corev1.Container, kind HookKind) *corev1.LifecycleHandler {
 	switch {
 	case c.Lifecycle == nil:
@@ -39,14 +39,14 @@ func HookOf(c *corev1.Container, kind HookKind) *corev1.LifecycleHandler {
 	return nil
 }
 
-// HookStage is how far a hook has come.
+// HookStage is the progress of a lifecycle hook.
 type HookStage uint8
 
-// The stages of a hook. HookOwed stands for one that is to begin: the container of a
-// postStart hook is about to be started, or the runtime was away when it was its time.
+// The stages of a hook. HookPending means that the hook has yet to start: its container is about to start, or the
+// runtime was unavailable.
 const (
 	HookNone HookStage = iota
-	HookOwed
+	HookPending
 	HookBegun
 	HookDone
 	HookFailed
@@ -57,7 +57,7 @@ func (s HookStage) String() string {
 	switch s {
 	case HookNone:
 		return "none"
-	case HookOwed:
+	case HookPending:
 		return "owed"
 	case HookBegun:
 		return "begun"
@@ -69,36 +69,34 @@ func (s HookStage) String() string {
 	return "none"
 }
 
-// HookRun is what is remembered of a hook of one container instance, so that it
-// runs once, whatever becomes of the agent.
+// HookRun is the state of one hook of one container instance. It is stored so that the hook does not run again after an
+// agent restart.
 type HookRun struct {
 	ContainerID string    `json:"containerID"`
 	Stage       HookStage `json:"stage"`
-	// Until is when the grace is used up that a preStop hook and the stop signal
-	// after it share. It survives the agent.
+	// Until is the end of the grace period that a preStop hook shares with the stop signal.
 	Until Timestamp `json:"until,omitzero"`
-	// Message is why the hook failed.
+	// Message is the error of a failed hook.
 	Message string `json:"message,omitempty"`
-	// Mine says that this agent began the hook. One that an earlier agent began was
-	// cut off with that.
+	// Mine means that this agent process started the hook. A hook started by a previous one was interrupted.
 	Mine bool `json:"-"`
-	// Again is when to try again to begin it, after the runtime was away.
+	// Again is the time of the next attempt after the runtime was unavailable.
 	Again Timestamp `json:"-"`
 }
 
-// About reports whether the hook of an instance has come to a stage or beyond.
+// About reports whether the hook belongs to the given instance and has reached at least the given stage.
 func (h HookRun) About(containerID string, stage HookStage) bool {
 	return h.ContainerID == containerID && h.Stage >= stage
 }
 
-// EncodeHandler writes a hook as annotations carry it.
+// EncodeHandler encodes a hook for a container annotation.
 func EncodeHandler(h *corev1.LifecycleHandler) (string, error) {
 	text, err := json.Marshal(h)
 	return string(text), err
 }
 
-// DecodeHandler reads what EncodeHandler wrote; nil for "" and for what cannot be
-// read, since a container must be stopped in any case.
+// DecodeHandler is the inverse of EncodeHandler. It returns nil for empty or invalid input, which must not prevent the
+// container from stopping.
 func DecodeHandler(text string) *corev1.LifecycleHandler {
 	if text == "" {
 		return nil

@@ -10,40 +10,39 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 )
 
-// Annotations that a source writes on each pod that it delivers. The names are
-// the kubelet's own, so that tools which read them keep working.
+// Annotations that a source sets on each of its pods. SourceAnnotation has the kubelet's name, for tools that read it.
 const (
 	SourceAnnotation = "kubernetes.io/config.source" // "file", "http" or "api"
 	OriginAnnotation = "nodelet.dev/config.origin"   // the file path or URL
 )
 
-// Annotations that the source of a cluster's pods writes on what it delivers, since only it can ask the API server.
+// Annotations that the cluster source sets, because only it can query the API server.
 const (
-	// RuntimeHandlerAnnotation is, on a pod, the handler that its RuntimeClass names.
+	// RuntimeHandlerAnnotation holds the handler of a pod's RuntimeClass.
 	RuntimeHandlerAnnotation = "nodelet.dev/runtime-handler"
-	// VolumePathAnnotation is, on a PersistentVolumeClaim, where its volume is on the node, and
-	// VolumeProblemAnnotation why that cannot be mounted.
+	// VolumePathAnnotation holds the host path of a PersistentVolumeClaim's volume, and VolumeProblemAnnotation the
+	// reason why it cannot be mounted.
 	VolumePathAnnotation    = "nodelet.dev/volume-path"
 	VolumeProblemAnnotation = "nodelet.dev/volume-problem"
-	// VolumeTypeAnnotation is, on a PersistentVolumeClaim, the type of the volume at that path.
+	// VolumeTypeAnnotation holds the type of the volume at that path.
 	VolumeTypeAnnotation = "nodelet.dev/volume-type"
 )
 
-// ClusterSource is the source whose pods the API server of a cluster has.
+// ClusterSource is the name of the API server source.
 const ClusterSource = "api"
 
-// FromCluster reports whether the scheduler of a cluster placed the pod on this node. One that cannot run here
-// fails, and its controller makes another elsewhere; a pod of the machine itself waits until it can.
+// FromCluster reports whether a pod comes from the API server. A cluster pod that cannot run on this node fails, so
+// that its controller replaces it. A local pod waits instead.
 func FromCluster(p *corev1.Pod) bool { return Source(p) == ClusterSource }
 
-// ObjectKey names a pod, or an object that a pod refers to. A cluster and the machine itself may both have one of a name: a pod
-// means that of where it comes from.
+// ObjectKey identifies a pod or an object that a pod references. Local and cluster objects can share a name, and a pod
+// only sees those of its own scope.
 type ObjectKey struct {
 	types.NamespacedName
 	Cluster bool
 }
 
-// Refer returns the key of an object that a pod calls by a name.
+// Refer returns the key of the object that a pod references by name.
 func Refer(p *corev1.Pod, name string) ObjectKey {
 	return ObjectKey{types.NamespacedName{Namespace: p.Namespace, Name: name}, FromCluster(p)}
 }
@@ -51,7 +50,7 @@ func Refer(p *corev1.Pod, name string) ObjectKey {
 // ScopedKey returns the key that distinguishes a local pod from a cluster pod of the same name.
 func ScopedKey(p *corev1.Pod) ObjectKey { return Refer(p, p.Name) }
 
-// Compare orders by namespace, then name; what the machine itself has comes first.
+// Compare orders by namespace, then name, and local objects before cluster objects.
 func (k ObjectKey) Compare(other ObjectKey) int {
 	switch order := CompareKeys(k.NamespacedName, other.NamespacedName); {
 	case order != 0 || k.Cluster == other.Cluster:
@@ -63,14 +62,14 @@ func (k ObjectKey) Compare(other ObjectKey) int {
 	}
 }
 
-// OnlyStored reports whether, of all places, only the store of this machine is sure to have the pod: its API server may
-// be away, and what SidecarSets gave it is written nowhere else.
+// OnlyStored reports whether recovering a pod depends on the state file: the API server may be unavailable, and
+// injected containers are recorded nowhere else.
 func OnlyStored(p *corev1.Pod) bool {
 	injected := func(c corev1.Container) bool { return Injected(&c) }
 	return FromCluster(p) || slices.ContainsFunc(p.Spec.Containers, injected) || slices.ContainsFunc(p.Spec.InitContainers, injected)
 }
 
-// KeyOf returns the namespace and name of an object. A pod has them whatever instance of it is alive.
+// KeyOf returns the namespace and name of an object. Unlike the UID, they survive the replacement of a pod.
 func KeyOf(o metav1.Object) types.NamespacedName {
 	return types.NamespacedName{Namespace: o.GetNamespace(), Name: o.GetName()}
 }
@@ -86,16 +85,15 @@ func CompareKeys(a, b types.NamespacedName) int {
 	return cmp.Or(strings.Compare(a.Namespace, b.Namespace), strings.Compare(a.Name, b.Name))
 }
 
-// Instance is one incarnation of a pod together with what is remembered of it:
-// the unit that the durable store keeps.
+// Instance is the stored state of one pod UID.
 type Instance struct {
-	// User is the pod as its author wrote it: decoded, not defaulted.
+	// User is the pod as submitted, without defaults.
 	User *corev1.Pod `json:"user"`
-	// Pod is the effective pod: defaulted, with UID, what the workers run.
+	// Pod is the effective pod that the worker runs, with defaults and a UID.
 	Pod *corev1.Pod `json:"pod"`
-	// Sidecars is what the SidecarSets of the node put into it.
+	// Sidecars is the state of SidecarSet injection.
 	Sidecars Sidecars `json:"sidecars,omitempty"`
-	// Record is what the worker remembers.
+	// Record is the state of the pod worker.
 	Record Record `json:"record"`
 }
 

@@ -2,9 +2,8 @@ package pod
 
 import "fmt"
 
-// IDRange is what the user namespace of a pod maps to: Length users and groups
-// of the machine from First on, which the pod sees as 0 and up. The zero value
-// means that the pod has no user namespace of its own.
+// IDRange is the mapping of a pod's user namespace: Length host UIDs and GIDs, of which First maps to 0 in the pod. The
+// zero value means the host's user namespace.
 type IDRange struct {
 	First  uint32 `json:"first"`
 	Length uint32 `json:"length"`

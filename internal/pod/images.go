@@ -22,10 +22,10 @@ type ImageState struct {
 func NeededImages(p *corev1.Pod) map[string]ImageNeed {
 	out := map[string]ImageNeed{}
 	add := func(image string, policy corev1.PullPolicy) {
-		before, there := out[image]
+		previous, found := out[image]
 		out[image] = ImageNeed{
-			Secrets: PullSecrets(p), Never: policy == corev1.PullNever && (before.Never || !there),
-			Always: policy == corev1.PullAlways || before.Always, Pod: p,
+			Secrets: PullSecrets(p), Never: policy == corev1.PullNever && (previous.Never || !found),
+			Always: policy == corev1.PullAlways || previous.Always, Pod: p,
 		}
 	}
 	for _, list := range [][]corev1.Container{p.Spec.InitContainers, p.Spec.Containers} {

@@ -2,10 +2,10 @@ package pod
 
 import corev1 "k8s.io/api/core/v1"
 
-// InjectedEnv is VariableTrue in every container that a SidecarSet put into a pod.
+// InjectedEnv is set to VariableTrue in every container injected by a SidecarSet.
 const InjectedEnv = "IS_INJECTED"
 
-// Injected reports whether a SidecarSet put a container into its pod.
+// Injected reports whether a container was injected by a SidecarSet.
 func Injected(c *corev1.Container) bool {
 	value, _ := Env(c, InjectedEnv)
 	return value == VariableTrue

@@ -9,23 +9,20 @@ import (
 	corev1 "k8s.io/api/core/v1"
 )
 
-// InPlaceGate is the readiness gate by which a pod goes out of service while a
-// container of it is swapped in place. The name is that of OpenKruise.
+// InPlaceGate is OpenKruise's readiness gate that makes a pod unready during an in-place update.
 const InPlaceGate corev1.PodConditionType = "InPlaceUpdateReady"
 
-// InPlaceGraceAnnotation is how many seconds a pod with that gate is out of service
-// before the old container is stopped: for what is under way to end, and for others to
-// notice.
+// InPlaceGraceAnnotation is the number of seconds between closing InPlaceGate and stopping the old container, so that
+// clients notice and in-flight requests finish.
 const InPlaceGraceAnnotation = "nodelet.dev/inplace-update-grace-seconds"
 
-// HasInPlaceGate reports whether a pod has the readiness gate InPlaceGate. That of a cluster's pod is up to the
-// cluster.
+// HasInPlaceGate reports whether the agent manages InPlaceGate for a pod. For a cluster pod, a controller does.
 func HasInPlaceGate(p *corev1.Pod) bool {
 	isGate := func(g corev1.PodReadinessGate) bool { return g.ConditionType == InPlaceGate }
 	return !FromCluster(p) && slices.ContainsFunc(p.Spec.ReadinessGates, isGate)
 }
 
-// ParseInPlaceGrace reads the value of InPlaceGraceAnnotation for a pod.
+// ParseInPlaceGrace parses the value of InPlaceGraceAnnotation.
 func ParseInPlaceGrace(p *corev1.Pod, text string) (time.Duration, error) {
 	n, err := strconv.ParseInt(text, 10, 32)
 	switch {
@@ -37,25 +34,22 @@ func ParseInPlaceGrace(p *corev1.Pod, text string) (time.Duration, error) {
 	return time.Duration(n) * time.Second, nil
 }
 
-// InPlaceGrace returns how long a pod is out of service before a container of it is
-// stopped to be swapped.
+// InPlaceGrace returns the duration in a pod's InPlaceGraceAnnotation, or 0.
 func InPlaceGrace(p *corev1.Pod) time.Duration {
 	d, err := ParseInPlaceGrace(p, p.Annotations[InPlaceGraceAnnotation])
 	if err != nil {
-		return 0 // validation refuses it; a pod of before that goes on as it is
+		return 0 // unset, or stored before validation rejected such values
 	}
 	return d
 }
 
-// InPlace is the swap of containers of a pod with the gate InPlaceGate.
+// InPlace is the state of an in-place update that holds InPlaceGate closed.
 type InPlace struct {
-	// Since is when the pod went out of service for it.
+	// Since is when the gate closed.
 	Since Timestamp `json:"since"`
-	// Containers are those that are not ready again yet, each with the hash of the
-	// definition that it is swapped to.
+	// Containers maps each container that is not ready again yet to the hash of its desired definition.
 	Containers map[string]string `json:"containers"`
 }
 
-// ConditionUpdatePending is True while a newer version of the pod is not at work yet, since
-// the node does not allow it or lacks an image; its message says why.
+// ConditionUpdatePending is True while an update of the pod is blocked by admission or a missing image.
 const ConditionUpdatePending corev1.PodConditionType = "nodelet.dev/UpdatePending"

@@ -2,24 +2,22 @@ package pod
 
 import corev1 "k8s.io/api/core/v1"
 
-// Variables by which a normal container of a job says that it is only there for the
-// others, by the names of OpenKruise. They are VariableTrue or VariableFalse.
+// OpenKruise's environment variables for job sidecars. The boolean ones take VariableTrue or VariableFalse.
 const (
-	// JobSidecarEnv: it is ended when the others are done.
+	// JobSidecarEnv marks a normal container that is terminated when the main containers have completed.
 	JobSidecarEnv = "KRUISE_TERMINATE_SIDECAR_WHEN_JOB_EXIT"
-	// JobMuteEnv beside it: how it ends says nothing about how the pod did.
+	// JobMuteEnv excludes the exit code of a job sidecar from the pod phase.
 	JobMuteEnv = "KRUISE_TERMINATE_SIDECAR_IGNORE_EXIT_CODE"
-	// JobImageEnv is an image whose start ends the container, for kubelets that can do
-	// nothing else. It means nothing here.
+	// JobImageEnv names an image that exits immediately, for kubelets that cannot stop a sidecar otherwise. It has no
+	// effect here.
 	JobImageEnv = "KRUISE_TERMINATE_SIDECAR_WHEN_JOB_EXIT_WITH_IMAGE"
 
 	VariableTrue  = "true"
 	VariableFalse = "false"
 )
 
-// JobSidecars returns the names of the normal containers that end when the others of
-// their pod are done, nil when there are none: what always runs again is never done,
-// and where nothing else is there is nothing to be there for.
+// JobSidecars returns the names of a pod's job sidecars, or nil. A pod has none if its restart policy is Always,
+// because it never completes, or if it has no main container.
 func JobSidecars(spec *corev1.PodSpec) map[string]bool {
 	if spec.RestartPolicy == corev1.RestartPolicyAlways {
 		return nil
@@ -39,8 +37,7 @@ func JobSidecars(spec *corev1.PodSpec) map[string]bool {
 	return names
 }
 
-// MuteInJob reports whether the end of a container that is among the JobSidecars says
-// nothing about that of the pod.
+// MuteInJob reports whether the exit code of a job sidecar is excluded from the pod phase.
 func MuteInJob(c *corev1.Container) bool {
 	value, _ := Env(c, JobMuteEnv)
 	return value == VariableTrue

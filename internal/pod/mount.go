@@ -6,18 +6,16 @@ import (
 	corev1 "k8s.io/api/core/v1"
 )
 
-// Mount is a host path, or the files of an image, that a container sees at a path of
-// its own.
+// Mount is a host path or an image mounted into a container.
 type Mount struct {
 	HostPath string
-	// Image is what the author calls the image that is mounted instead of HostPath,
-	// ImageRef what the runtime resolved that to, and ImageSubPath the path inside.
+	// Image, if set, is mounted instead of HostPath. ImageRef is its resolved reference, and ImageSubPath a path within
+	// it.
 	Image, ImageRef, ImageSubPath string
 
 	ContainerPath string
 	ReadOnly      bool
-	// RecursiveReadOnly says whether the mounts below HostPath are to be read-only as
-	// well; empty is as Disabled.
+	// RecursiveReadOnly applies ReadOnly to submounts. Empty means Disabled.
 	RecursiveReadOnly corev1.RecursiveReadOnlyMode
 	Propagation       corev1.MountPropagationMode
 
@@ -26,7 +24,7 @@ type Mount struct {
 	DevicePermissions string
 }
 
-// HostPort is one port of the node that a pod asks for.
+// HostPort is a host port requested by a pod.
 type HostPort struct {
 	IP       string // empty means every address
 	Protocol corev1.Protocol
@@ -41,7 +39,7 @@ func HostPorts(spec *corev1.PodSpec) []HostPort {
 	for _, list := range [][]corev1.Container{spec.InitContainers, spec.Containers} {
 		for i := range list {
 			for _, p := range list[i].Ports {
-				hp := HostPort{IP: hostAddress(p.HostIP), Protocol: p.Protocol, Port: p.HostPort}
+				hp := HostPort{IP: normalizeHostIP(p.HostIP), Protocol: p.Protocol, Port: p.HostPort}
 				if hp.Protocol == "" {
 					hp.Protocol = corev1.ProtocolTCP
 				}
@@ -55,12 +53,11 @@ func HostPorts(spec *corev1.PodSpec) []HostPort {
 	return ports
 }
 
-// hostAddress writes an address of the node in the one way that can be compared, and
-// every address as nothing.
-func hostAddress(text string) string {
+// normalizeHostIP returns the canonical form of an IP, or "" for a wildcard address.
+func normalizeHostIP(text string) string {
 	ip, err := netip.ParseAddr(text)
 	switch {
-	case err != nil: // the older ways of writing that Kubernetes takes too
+	case err != nil: // a legacy notation that Kubernetes still accepts
 		return text
 	case ip.Unmap().IsUnspecified():
 		return ""

@@ -9,11 +9,10 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 )
 
-// State is what the runtime says about a container. A sandbox uses
-// StateRunning for ready and StateExited for not ready.
+// State is the CRI state of a container. A sandbox uses StateRunning for ready and StateExited for not ready.
 type State uint8
 
-// The states of CRI.
+// The CRI container states.
 const (
 	StateUnknown State = iota
 	StateCreated
@@ -36,13 +35,13 @@ func (s State) String() string {
 	return "unknown"
 }
 
-// Observation is all that the runtime said about one pod at one moment. It is
-// not changed after it was made.
+// Observation is the runtime status of a pod from one inspection, like the kubelet's container.PodStatus. It is
+// immutable once published.
 type Observation struct {
 	// TakenAt is when the listing started. It carries a monotonic reading, so
 	// two observations of one agent process can be ordered.
 	TakenAt time.Time
-	// DoneAt is when its last answer came; zero when that is not known.
+	// DoneAt is when the inspection finished, or zero if unknown.
 	DoneAt time.Time
 	// Sandboxes are ordered newest first: by attempt, then by creation time.
 	Sandboxes []Sandbox
@@ -50,14 +49,12 @@ type Observation struct {
 	Containers []Container
 }
 
-// Overlaps reports whether two looks were taken at the same time, so that either may show
-// the newer state, whichever began first.
+// Overlaps reports whether two inspections ran concurrently, in which case either may hold the newer state.
 func (o Observation) Overlaps(other Observation) bool {
 	return o.TakenAt.Before(other.DoneAt) && other.TakenAt.Before(o.DoneAt)
 }
 
-// States returns the state of each sandbox and container by ID: a sandbox that is ready
-// counts as running, another as exited.
+// States returns the state of each sandbox and container by ID.
 func (o Observation) States() map[string]State {
 	out := make(map[string]State, len(o.Sandboxes)+len(o.Containers))
 	for _, s := range o.Sandboxes {
@@ -72,12 +69,11 @@ func (o Observation) States() map[string]State {
 	return out
 }
 
-// Identity is what the labels and annotations of a sandbox or container say
-// about its pod, enough to stop it when the pod's spec is gone.
+// Identity is the pod metadata in CRI labels and annotations. It suffices to stop a pod whose spec is lost.
 type Identity struct {
 	UID  types.UID
 	Key  types.NamespacedName
-	Spec string // hash of the replace-class fields; see SpecHash
+	Spec string // see SpecHash
 	// GraceSeconds is the pod's own termination grace period.
 	GraceSeconds int64
 	// Source and Origin are where the pod came from.
@@ -85,27 +81,26 @@ type Identity struct {
 	Origin string
 }
 
-// Sandbox is one pod sandbox.
+// Sandbox is the runtime status of a pod sandbox.
 type Sandbox struct {
 	ID          string
 	Attempt     uint32
 	Ready       bool
 	HostNetwork bool
-	// EarlierBoot says that the machine was restarted since it was made: it has neither
-	// processes nor a network any more, whatever the runtime knows of it.
+	// EarlierBoot means that the sandbox predates the last reboot. It has no processes or network, regardless of what
+	// the runtime reports.
 	EarlierBoot bool
-	// Users is what its user namespace maps to, zero when it has none of its own.
+	// Users is the mapping of the user namespace, or zero for the host's.
 	Users     IDRange
 	CreatedAt time.Time
 	// IPs are the valid addresses, primary first; empty for host network.
 	IPs []string
-	// Made are the sizes of the pod that it was made with, as Sizes.Encode writes
-	// them; empty when it does not say.
+	// Made holds the pod's resources at creation, from [Resources.Encode]. It is empty if unknown.
 	Made string
 	Identity
 }
 
-// Container is one container instance.
+// Container is the runtime status of a container instance.
 type Container struct {
 	ID        string
 	SandboxID string
@@ -113,20 +108,18 @@ type Container struct {
 	Kind      Kind
 	Attempt   uint32
 	State     State
-	// Image is the reference the container was made from, as the spec had it.
+	// Image is the image in the spec at creation.
 	Image string
 	// ImageID is the digest form that the runtime reports.
 	ImageID string
-	Hash    string // see ContainerHash
-	Made    string // the sizes it was made with, as Sizes.Encode writes them; empty when it does not say
-	// Uses is a sum over what it was made from of ConfigMaps and Secrets, empty when it
-	// does not say.
+	Hash    string // see DefinitionHash
+	Made    string // resources at creation, from Resources.Encode; empty if unknown
+	// Uses is the hash of the ConfigMap and Secret values at creation. It is empty if unknown.
 	Uses string
-	// PreStop is the preStop hook in the form of EncodeHandler, empty when there is
-	// none: the spec may be gone when the container is to be stopped.
+	// PreStop is the preStop hook, if any, from EncodeHandler. The spec may be gone by the time the container stops.
 	PreStop string
-	// Signal is the stop signal that it was made with, empty for the image's or TERM;
-	// KnowsSignal says that the runtime sends it.
+	// Signal is the configured stop signal; empty means the image's or SIGTERM. KnowsSignal means that the runtime
+	// sends it.
 	Signal      string
 	KnowsSignal bool
 	CreatedAt   time.Time
@@ -136,16 +129,15 @@ type Container struct {
 	Reason      string // Completed, Error, OOMKilled, StartError … as given by CRI
 	Message     string
 	LogPath     string
-	// LogTells says that, when the instance fails without a termination message, the
-	// end of its log is the message (FallbackToLogsOnError).
+	// LogTells means that the termination message policy is FallbackToLogsOnError.
 	LogTells bool
 	// Resources are the runtime's effective limits, nil when it reports none.
 	Resources *corev1.ResourceRequirements
-	// ReadOnlyTrees are the paths in it at which what is mounted below is read-only too.
+	// ReadOnlyTrees are the container paths of recursively read-only mounts.
 	ReadOnlyTrees []string
 	// User is the identity of the first process, nil when not reported.
 	User *corev1.ContainerUser
-	// Devices are those that device plug-ins allocated for it.
+	// Devices are the devices allocated by device plug-ins.
 	Devices DeviceIDs
 }
 
@@ -159,12 +151,12 @@ func (o *Observation) Sort() {
 	})
 }
 
-// CodeUnseen is the exit code that containerd gives a container of which it does not know how
-// it ended. A program may end with the same one.
+// CodeUnseen is the exit code that containerd reports when it does not know the real one. A process can also exit with
+// this code.
 const CodeUnseen = 255
 
-// EndEarlierBoots ends, in the observation, what ran when the machine was restarted. A
-// runtime that lost its own notes in a power failure cannot tell how that ended.
+// EndEarlierBoots marks the sandboxes and containers that were running before a reboot as stopped. After a power
+// failure, the runtime may have lost their state.
 func (o *Observation) EndEarlierBoots() {
 	earlier := map[string]bool{}
 	for i := range o.Sandboxes {
@@ -238,8 +230,7 @@ func (o Observation) ByID(id string) (Container, bool) {
 // Live reports whether a container may have a process.
 func (c Container) Live() bool { return c.State == StateRunning || c.State == StateUnknown }
 
-// Live reports whether anything of the pod may still be running: a ready
-// sandbox, or a container that is neither exited nor merely created.
+// Live reports whether the pod has a ready sandbox or a live container.
 func (o Observation) Live() bool {
 	for _, s := range o.Sandboxes {
 		if s.Ready {

@@ -2,16 +2,16 @@ package pod
 
 import "fmt"
 
-// Phase is where a worker is in the life of its pod. It moves one way only.
-// It is not the pod phase that the status shows.
+// Phase is the lifecycle state of a pod worker, like the kubelet's PodWorkerState. It only moves forward, and is
+// distinct from status.phase.
 type Phase uint8
 
 // The phases, in order.
 const (
-	PhaseSyncing     Phase = iota // bring the pod to its spec and keep it there
-	PhaseTerminating              // stop everything; nothing is started any more
-	PhaseTerminated               // nothing runs; release what the pod held
-	PhaseFinished                 // nothing is left to do for this UID, ever
+	PhaseSyncing     Phase = iota // reconcile the pod with its spec
+	PhaseTerminating              // stop all containers and start none
+	PhaseTerminated               // all containers have stopped; release the pod's resources
+	PhaseFinished                 // cleanup is complete, and this UID never runs again
 )
 
 // String returns the phase in lower case.

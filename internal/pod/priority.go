@@ -2,15 +2,14 @@ package pod
 
 import corev1 "k8s.io/api/core/v1"
 
-// CriticalPriority is the least priority of pods that the node cannot do without:
-// that of the class system-cluster-critical.
+// CriticalPriority is the priority of system-cluster-critical, and the lowest of a critical pod.
 const CriticalPriority int32 = 2_000_000_000
 
-// NodeCriticalPriority is that of the class system-node-critical.
+// NodeCriticalPriority is the priority of system-node-critical.
 const NodeCriticalPriority int32 = CriticalPriority + 1000
 
-// Priority returns the priority of a pod. One that was made has that of its class as a
-// number; of one that was not the two classes are known that every cluster has.
+// Priority returns the priority of a pod. If spec.priority is not resolved yet, only the built-in classes are
+// recognized.
 func Priority(p *corev1.Pod) int32 {
 	if p.Spec.Priority != nil {
 		return *p.Spec.Priority
@@ -19,8 +18,8 @@ func Priority(p *corev1.Pod) int32 {
 	return n
 }
 
-// SystemPriority returns the priority of a class that every cluster has.
-func SystemPriority(class string) (n int32, is bool) {
+// SystemPriority returns the priority of a built-in PriorityClass.
+func SystemPriority(class string) (n int32, ok bool) {
 	switch class {
 	case "system-node-critical":
 		return NodeCriticalPriority, true
@@ -30,5 +29,5 @@ func SystemPriority(class string) (n int32, is bool) {
 	return 0, false
 }
 
-// Critical reports whether the node cannot do without a pod.
+// Critical reports whether a pod has a system-critical priority.
 func Critical(p *corev1.Pod) bool { return Priority(p) >= CriticalPriority }

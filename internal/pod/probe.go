@@ -6,7 +6,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 )
 
-// ProbeKind is what a probe is for.
+// ProbeKind is the type of a probe.
 type ProbeKind uint8
 
 // The kinds of probes.
@@ -18,7 +18,7 @@ const (
 	Handover
 )
 
-// String returns the kind as events begin with it.
+// String returns the name used in events.
 func (k ProbeKind) String() string {
 	switch k {
 	case Startup:
@@ -33,7 +33,7 @@ func (k ProbeKind) String() string {
 	return "Unknown"
 }
 
-// ProbeOf returns the probe of one kind that a container has, or nil.
+// ProbeOf returns the container's probe of the given kind, or nil.
 func ProbeOf(c *corev1.Container, kind ProbeKind) *corev1.Probe {
 	switch kind {
 	case Startup:
@@ -71,29 +71,28 @@ func HasProbes(c *corev1.Container) bool {
 	return c.StartupProbe != nil || c.LivenessProbe != nil || c.ReadinessProbe != nil
 }
 
-// ProbeTarget asks for one probe of one container instance.
+// ProbeTarget describes one probe to run on one container instance.
 type ProbeTarget struct {
-	// Container is the container in the spec. It gives the probe, the names of
-	// ports and the variables of commands.
+	// Container is the container's spec, which supplies the probe, named ports and environment variables.
 	Container   *corev1.Container
 	ContainerID string
 	Kind        ProbeKind
 	// IP is the address of the pod, empty when it has none.
 	IP string
-	// Age is how long the instance had been running when the target was made.
+	// Age is the uptime of the instance when the target was computed.
 	Age time.Duration
-	// Known is what the probes of this kind concluded already.
+	// Known is the last recorded result of this probe.
 	Known ProbeResult
-	// Inherited says that the instance was running before the agent started.
+	// Inherited means that the instance was running before the agent started.
 	Inherited bool
 	// Round distinguishes the Handover probes of one instance.
 	Round int32
 }
 
-// Probe returns the probe that the target asks for.
+// Probe returns the spec of the target's probe.
 func (t *ProbeTarget) Probe() *corev1.Probe { return ProbeOf(t.Container, t.Kind) }
 
-// Results returns the report of a verdict.
-func (t *ProbeTarget) Results(verdict ProbeResult) ProbeResults {
-	return ProbeResults{ContainerID: t.ContainerID, Round: t.Round}.With(t.Kind, verdict)
+// Results wraps a result of the target's probe for delivery to the pod worker.
+func (t *ProbeTarget) Results(result ProbeResult) ProbeResults {
+	return ProbeResults{ContainerID: t.ContainerID, Round: t.Round}.With(t.Kind, result)
 }

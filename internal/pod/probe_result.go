@@ -1,9 +1,9 @@
 package pod
 
-// ProbeResult is what the probes of one kind concluded about a container.
+// ProbeResult is the result of a probe after its thresholds are applied.
 type ProbeResult uint8
 
-// The results. NoResult means that the probe has not decided yet.
+// The probe results. NoResult means that no threshold has been reached yet.
 const (
 	NoResult ProbeResult = iota
 	Passed
@@ -23,8 +23,7 @@ func (v ProbeResult) String() string {
 	return "none"
 }
 
-// ProbeResults are the newest results about one container instance. They carry its
-// ID, so a result about a dead instance is void.
+// ProbeResults are the latest probe results of one container instance. They never apply to another instance.
 type ProbeResults struct {
 	ContainerID string      `json:"containerID"`
 	Startup     ProbeResult `json:"startup,omitempty"`
@@ -35,15 +34,14 @@ type ProbeResults struct {
 	Round    int32       `json:"-"`
 }
 
-// Merge returns the results with newer ones about the same instance laid over
-// them, kind by kind; about another instance the newer ones take their place.
+// Merge returns v updated with the results that are set in newer. Results of a different instance replace v entirely.
 func (v ProbeResults) Merge(newer ProbeResults) ProbeResults {
 	if v.ContainerID != newer.ContainerID {
 		return newer
 	}
 	for _, kind := range []ProbeKind{Startup, Liveness, Readiness} {
-		if news := newer.Of(kind); news != NoResult {
-			v = v.With(kind, news)
+		if result := newer.Of(kind); result != NoResult {
+			v = v.With(kind, result)
 		}
 	}
 	if newer.Handover != NoResult && newer.Round >= v.Round {
@@ -52,7 +50,7 @@ func (v ProbeResults) Merge(newer ProbeResults) ProbeResults {
 	return v
 }
 
-// Of returns the result of the probes of one kind.
+// Of returns the result of the given probe.
 func (v ProbeResults) Of(kind ProbeKind) ProbeResult {
 	switch kind {
 	case Startup:
@@ -67,22 +65,22 @@ func (v ProbeResults) Of(kind ProbeKind) ProbeResult {
 	return NoResult
 }
 
-// With returns the results with another one of one kind.
-func (v ProbeResults) With(kind ProbeKind, verdict ProbeResult) ProbeResults {
+// With returns a copy with the result of the given probe replaced.
+func (v ProbeResults) With(kind ProbeKind, result ProbeResult) ProbeResults {
 	switch kind {
 	case Startup:
-		v.Startup = verdict
+		v.Startup = result
 	case Liveness:
-		v.Liveness = verdict
+		v.Liveness = result
 	case Readiness:
-		v.Readiness = verdict
+		v.Readiness = result
 	case Handover:
-		v.Handover = verdict
+		v.Handover = result
 	}
 	return v
 }
 
-// Sick reports whether an instance failed a probe that a container does not survive.
+// Sick reports whether an instance failed its liveness or startup probe.
 func (v ProbeResults) Sick(containerID string) bool {
 	return v.ContainerID == containerID && (v.Liveness == Failed || v.Startup == Failed)
 }

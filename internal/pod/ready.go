@@ -2,14 +2,12 @@ package pod
 
 import corev1 "k8s.io/api/core/v1"
 
-// PostStartPending reports whether the postStart hook of a running instance has yet
-// to run, or to end well.
+// PostStartPending reports whether a running instance has a postStart hook that has not succeeded yet.
 func (c *ContainerRecord) PostStartPending(spec *corev1.Container, containerID string) bool {
 	return HookOf(spec, PostStart) != nil && c.PostStart.ContainerID == containerID && c.PostStart.Stage != HookDone
 }
 
-// StartedAs reports whether a running instance counts as started: its postStart
-// hook has ended, and its startup probe has passed if there is one (INV-8).
+// StartedAs reports whether a running instance has passed its postStart hook and startup probe, if any (INV-8).
 func (c *ContainerRecord) StartedAs(spec *corev1.Container, containerID string) bool {
 	passed := c.Probed.ContainerID == containerID && c.Probed.Startup == Passed
 	return !c.PostStartPending(spec, containerID) && (spec.StartupProbe == nil || passed)

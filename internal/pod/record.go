@@ -7,108 +7,103 @@ import (
 	corev1 "k8s.io/api/core/v1"
 )
 
-// Record is what a worker remembers of its pod. Fields with a JSON name are
-// durable: they must survive the agent. The others are cache: losing them costs
-// time, never correctness.
+// Record is the state that a worker keeps for its pod. Fields with a JSON name are stored and survive an agent restart.
+// The others are a cache: losing them costs time, never correctness.
 //
-// A record is a value: code that changes one clones it first.
+// A Record has value semantics: clone it before modifying it.
 type Record struct {
 	Phase Phase `json:"phase"`
 	// Started is when the agent first accepted the pod; activeDeadlineSeconds
 	// and status.startTime count from it.
 	Started Timestamp `json:"started"`
-	// Sandbox is what is known of the pod's sandboxes.
+	// Sandbox is the state of the pod's sandboxes.
 	Sandbox SandboxRecord `json:"sandbox"`
-	// Initialized says that the init containers are done, and for which sandbox.
+	// Initialized identifies the sandbox in which the init containers completed.
 	Initialized Initialization `json:"initialized"`
-	// Containers is keyed by container name, whatever its kind.
+	// Containers holds containers of all kinds by name.
 	Containers map[string]ContainerRecord `json:"containers,omitempty"`
 	// Stop is set once termination was requested, and never cleared.
 	Stop *Stop `json:"stop,omitempty"`
-	// Suspension is set while the pod is kept from running, nil otherwise.
+	// Suspension is set while the pod is suspended.
 	Suspension *Suspension `json:"pause,omitempty"`
 	// RestartAll is set while all containers are being restarted in place.
 	RestartAll *RestartAll `json:"restartAll,omitempty"`
-	// PendingResize is the resize that the node has not granted, if there is one,
-	// and Resizing the one that is being carried out.
+	// PendingResize is set while a resize is deferred or infeasible, and Resizing while one is in progress.
 	PendingResize *PendingResize `json:"pendingResize,omitempty"`
 	Resizing      *Resizing      `json:"resizing,omitempty"`
-	// Restart is the newest request to restart containers in place, and what became
-	// of it; nil until the pod was first looked at.
+	// Restart is the state of the latest request to restart containers in place. It is nil before the first sync.
 	Restart *Restart `json:"restart,omitempty"`
-	// InPlace is set while the pod is out of service since containers of it are swapped.
+	// InPlace is set while an in-place update holds InPlaceGate closed.
 	InPlace *InPlace `json:"inPlace,omitempty"`
-	// Outcome is the terminal phase once it is decided; it never changes then.
+	// Outcome is the terminal phase. Once set, it never changes.
 	Outcome *Outcome `json:"outcome,omitempty"`
 	// Status is the last published status. Conditions take their transition
 	// times from it.
 	Status *corev1.PodStatus `json:"status,omitempty"`
-	// TornDown says that volumes and directories of the pod are released.
+	// TornDown means that the pod's volumes and directories are released.
 	TornDown bool `json:"tornDown,omitempty"`
 
 	// Held keeps a stored pod from creating a sandbox or swapping a container until the record is known to be current.
 	Held bool `json:"-"`
-	// VolumesReady says that the volumes are set up since the agent started.
+	// VolumesReady means that this agent process has set up the volumes.
 	VolumesReady bool `json:"-"`
-	// VolumesOf are the names of these volumes, separated by commas.
+	// VolumesOf is the comma-separated list of those volumes.
 	VolumesOf string `json:"-"`
-	// VolumesFailure is why setting up or tearing down volumes last failed.
+	// VolumesFailure is the last failure to set up or tear down volumes.
 	VolumesFailure *Failure `json:"-"`
-	// VolumesWanted counts how often something changed that volumes are filled from,
-	// and VolumesFresh is its value when they were last filled. RefreshFailure is why
-	// that last failed.
+	// VolumesWanted is the desired generation of the volumes' content, and VolumesFresh the last one written.
+	// RefreshFailure is the last failure to write it.
 	VolumesWanted  uint32   `json:"-"`
 	VolumesFresh   uint32   `json:"-"`
 	RefreshFailure *Failure `json:"-"`
 }
 
-// SandboxRecord is what is remembered of a pod's sandboxes.
+// SandboxRecord is the worker's state for the sandboxes of a pod.
 type SandboxRecord struct {
 	// Attempts is the number of sandboxes ever seen: the next attempt number.
 	Attempts uint32 `json:"attempts"`
 	// IPs are the last known addresses, kept after the sandbox died (INV-17).
 	IPs []string `json:"ips,omitempty"`
-	// Failure is why the last creation failed.
+	// Failure is the last failure to create a sandbox.
 	Failure *Failure `json:"failure,omitempty"`
-	// StopFailure is why stopping or removing a sandbox last failed.
+	// StopFailure is the last failure to stop or remove a sandbox.
 	StopFailure *Failure `json:"-"`
-	// Stopped are the sandboxes that were stopped since the agent started. One
-	// that is not ready is stopped once more, since only that frees its network.
+	// Stopped lists the sandboxes that this agent process has stopped. Even a sandbox that is not ready must be
+	// stopped, to release its network.
 	Stopped []string `json:"-"`
-	// Until is when the grace is used up of what still runs while the sandbox is
-	// replaced, zero while it is not.
+	// Until is the deadline for containers to stop while the sandbox is being replaced, and otherwise zero.
 	Until Timestamp `json:"until,omitzero"`
-	// Applied is what a ready sandbox was told of the resources of its pod, nil while that
-	// is what it was made with. ResizeFailure is why telling it last failed.
+	// Applied holds the resources of a resized sandbox, and is nil before the first resize. ResizeFailure is the last
+	// failure to resize it.
 	Applied       *AppliedResources `json:"given,omitempty"`
 	ResizeFailure *Failure          `json:"-"`
-	// Announced is the sandbox whose replacement was reported by an event.
+	// Announced is the sandbox for which the SandboxChanged event was recorded.
 	Announced string `json:"-"`
 }
 
-// Initialization binds "the init containers are done" to one sandbox in one
-// boot, so that it is not believed of another.
+// Initialization identifies the sandbox and boot in which the init containers completed. They must run again in any
+// other.
 type Initialization struct {
 	SandboxID string `json:"sandboxID,omitempty"`
 	BootID    string `json:"bootID,omitempty"`
 }
 
-// Exit code and reason that stand for an end that nobody saw (INV-12).
+// The exit code and reason of a container whose exit was not observed (INV-12).
 const (
 	ExitLost   = 137
 	ReasonLost = "ContainerStatusUnknown"
 )
 
-// ReasonStartError is what containerd gives an instance that it could not start.
+// ReasonStartError is containerd's reason for a container that failed to start.
 const ReasonStartError = "StartError"
 
-// The exit codes of a process that SIGKILL or SIGTERM ended.
+// The exit codes of a process terminated by SIGKILL or SIGTERM.
 const (
 	exitKilled     = 128 + 9
 	exitTerminated = 128 + 15
 )
 
-// Exit is how a container instance ended.
+// Exit is the termination state of a container instance.
 type Exit struct {
 	ContainerID string    `json:"containerID"`
 	SandboxID   string    `json:"sandboxID,omitempty"`
@@ -118,19 +113,19 @@ type Exit struct {
 	Message     string    `json:"message,omitempty"`
 	StartedAt   time.Time `json:"startedAt,omitzero"`
 	FinishedAt  time.Time `json:"finishedAt,omitzero"`
-	// At is FinishedAt on the clocks that survive a step and a restart.
+	// At is FinishedAt as a Timestamp, which is safe against clock steps.
 	At Timestamp `json:"at"`
-	// Image and ImageID are what the instance ran, and Hash is that of its definition.
+	// Image, ImageID and Hash are the [Definition] of the instance.
 	Image   string `json:"image,omitempty"`
 	ImageID string `json:"imageID,omitempty"`
 	Hash    string `json:"hash,omitempty"`
-	// Replaced says that the instance was stopped so that another takes its place, and
-	// not for a failed probe: its exit code says nothing of the container.
+	// Replaced means that the instance was stopped for replacement and had not failed a probe, so its exit code does
+	// not indicate a failure.
 	Replaced bool `json:"replaced,omitempty"`
 }
 
-// FromOutside reports whether an instance ended by what was done to it, and not by itself: it
-// was stopped or killed, could not be started, or was lost with its machine.
+// FromOutside reports whether the exit had an external cause: the instance was stopped or killed, could not be started,
+// or was lost in a reboot.
 func (e *Exit) FromOutside() bool {
 	switch e.Reason {
 	case "OOMKilled":
@@ -146,66 +141,61 @@ func (e *Exit) CrashOf(c *corev1.Container, sandboxID string) bool {
 	return e.SandboxID == sandboxID && !e.FromOutside() && e.Hash == ContainerHash(c)
 }
 
-// ContainerRecord is what is remembered of one container of a pod.
+// ContainerRecord is the worker's state for one container, across its instances.
 type ContainerRecord struct {
 	// Attempts is the number of instances ever seen: the next attempt number,
 	// the next restartCount and the next log file index (INV-11).
 	Attempts uint32 `json:"attempts"`
-	// Retry says that the newest number belonged to an instance that never ran,
-	// because its start was interrupted: the next instance takes it over.
+	// Retry means that the next instance reuses the last attempt number, because that start was interrupted.
 	Retry bool `json:"retry,omitempty"`
-	// Running is the instance last seen running, empty when there is none. When
-	// it vanishes from the runtime its end is unknown (INV-12).
+	// Running is the ID of the instance last seen running, if any. If it disappears from the runtime, its exit status
+	// is unknown (INV-12).
 	Running string `json:"running,omitempty"`
 	// RunningIn is the sandbox of that instance.
 	RunningIn string `json:"runningIn,omitempty"`
 	// RunningAs describes that instance, because a power failure can make the runtime forget it.
 	RunningAs Definition `json:"runningAs,omitzero"`
-	// LaunchedIn is the sandbox in which its turn came to start, where the containers
-	// of the pod wait for one another.
+	// LaunchedIn is the sandbox in which the launch order allowed the container to start.
 	LaunchedIn string `json:"launchedIn,omitempty"`
-	// Exit is the newest known end of an instance. Run-once work that has one is
-	// not run again, whatever the runtime still lists.
+	// Exit is the latest known exit. It keeps a completed container from running again after the runtime has removed
+	// it.
 	Exit *Exit `json:"exit,omitempty"`
-	// Previous is the end before Exit: lastState while the newest is not running.
+	// Previous is the exit before Exit. It is the last termination state of a terminated container.
 	Previous *Exit `json:"previous,omitempty"`
-	// Replacing is the instance that is being stopped so that another takes its
-	// place, by an image swap or after a failed probe: however it ends, a new one
-	// starts.
+	// Replacing is the instance that is being stopped for replacement, for example by a swap or after a failed probe. A
+	// new one starts regardless of its exit code.
 	Replacing string `json:"replacing,omitempty"`
 	// ImageCommand means that an idle slot cannot run its command, and runs the entrypoint of its image.
 	ImageCommand bool `json:"imageCommand,omitempty"`
 	// Swap is the newest image swap, nil when there was none.
 	Swap *Swap `json:"swap,omitempty"`
-	// Probed is what the probes concluded about the instance that it names. It is
-	// void for any other (INV-10).
+	// Probed holds the probe results, which apply only to the instance that they name (INV-10).
 	Probed ProbeResults `json:"probed,omitzero"`
-	// PostStart and PreStop are how far the hooks of the newest instance have come.
+	// PostStart and PreStop are the hook states of the newest instance.
 	PostStart HookRun `json:"postStart,omitzero"`
 	PreStop   HookRun `json:"preStop,omitzero"`
-	// Applied are the resources that a running instance was given, nil while they are
-	// those that it was made with.
+	// Applied holds the resources of a resized instance, and is nil before the first resize.
 	Applied *AppliedResources `json:"given,omitempty"`
-	// MemoryFailure and CPUFailure are why changing them last failed. They are two,
-	// so that the one does not hold up the other.
+	// MemoryFailure and CPUFailure are the last resize failures. They are separate so that one resource does not delay
+	// the other.
 	MemoryFailure *Failure `json:"-"`
 	CPUFailure    *Failure `json:"-"`
 	// Backoff delays restarts.
 	Backoff Backoff `json:"backoff"`
-	// Failure is why pulling, creating or starting last failed.
+	// Failure is the last failure to pull, create or start.
 	Failure *Failure `json:"failure,omitempty"`
-	// FormerFailure is why creating or starting it with the image that it had last failed.
+	// FormerFailure is the last failure to create or start the container with its previous image.
 	FormerFailure *Failure `json:"-"`
 	// StopFailure counts failed attempts to stop the running instance.
 	StopFailure *Failure `json:"-"`
-	// StartFailed is the instance whose start the runtime refused. One that shows
-	// a start error without that was interrupted, by the end of an agent.
+	// StartFailed is the instance that the runtime refused to start. A start error on any other instance means that the
+	// call was interrupted.
 	StartFailed string `json:"-"`
 	// Pulled is the image that is ready for the next instance.
 	Pulled Pulled `json:"-"`
 }
 
-// Next returns the number of the next instance.
+// Next returns the attempt number of the next instance.
 func (c *ContainerRecord) Next() uint32 {
 	if c.Retry && c.Attempts > 0 {
 		return c.Attempts - 1
@@ -213,66 +203,63 @@ func (c *ContainerRecord) Next() uint32 {
 	return c.Attempts
 }
 
-// Pulled is an image that was looked up or pulled for one attempt.
+// Pulled is an image that was resolved or pulled for one attempt.
 type Pulled struct {
-	Image   string // as the spec has it
-	Ref     string // what the runtime resolved it to
+	Image   string // from the spec
+	Ref     string // resolved by the runtime
 	Attempt uint32
 }
 
-// Backoff is the restart delay of a container (BO rows).
+// Backoff is the CrashLoopBackOff state of a container.
 type Backoff struct {
-	// Key is what the delay is bound to: another image or other resources reset it.
+	// Key identifies the image, resources and definition. A change resets the back-off.
 	Key string `json:"key,omitempty"`
 	// Delay is the wait after the next exit.
 	Delay time.Duration `json:"delay,omitempty"`
 	// Updated is when Delay last grew; the entry expires after the reset window.
 	Updated Timestamp `json:"updated"`
-	// Charged is the exit for which Delay already grew: its restart is due.
+	// Charged is the exited instance whose back-off has expired and already increased Delay.
 	Charged string `json:"charged,omitempty"`
-	// Announced is the exit for which the BackOff event was emitted.
+	// Announced is the exited instance for which the BackOff event was recorded.
 	Announced string `json:"announced,omitempty"`
 }
 
-// Failure is a failed operation as data: shown in the status, and the reason
-// for a wait.
+// Failure is the error and retry state of a failed operation.
 type Failure struct {
 	Class   Class  `json:"class"`
 	Reason  string `json:"reason"`
 	Message string `json:"message"`
-	// Key is what failed, such as an image; another key is another failure.
+	// Key identifies the operation, such as the pull of one image. A different key resets Count.
 	Key   string    `json:"key,omitempty"`
 	Count int       `json:"count"`
 	Since Timestamp `json:"since"`
 	// Until is when to try again.
 	Until Timestamp `json:"until"`
-	// Announced is the Count for which the back-off of a pull was told by an event.
+	// Announced is the Count at which the BackOff event of a pull was last recorded.
 	Announced int `json:"announced,omitempty"`
 }
 
-// Stop is a request to end the pod.
+// Stop is the stored state of a termination request.
 type Stop struct {
 	RequestedAt  Timestamp `json:"requestedAt"`
 	GraceSeconds int64     `json:"graceSeconds"`
-	// Deadline is when the grace is used up. It survives restarts and only moves
-	// to an earlier moment (INV-5).
+	// Deadline is the end of the grace period. It survives restarts and can only move earlier (INV-5).
 	Deadline Timestamp `json:"deadline"`
-	// Delete says that the pod left the desired set: nothing of it is to remain.
+	// Delete means that the pod is no longer desired and must be removed completely.
 	Delete bool `json:"delete,omitempty"`
-	// Disrupts says that the node ended the pod for reasons of its own, such as want
-	// of memory: it has failed then, however its containers end.
+	// Disrupts means that the node terminated the pod, for example by eviction. The pod fails regardless of its exit
+	// codes.
 	Disrupts bool `json:"disrupts,omitempty"`
-	// JobDone says that the pod ends since its main containers are done, though others
-	// ran on that are only there for them.
+	// JobDone means that the main containers completed while job sidecars were still running.
 	JobDone bool `json:"jobDone,omitempty"`
-	// Reason and Message go into the status when the pod did not end by itself.
+	// Reason and Message are copied to the pod status. They are empty for a pod that completed by itself.
 	Reason  string `json:"reason,omitempty"`
 	Message string `json:"message,omitempty"`
 }
 
 // RestartAll is a restart of all containers of a pod in its sandbox.
 type RestartAll struct {
-	// Trigger is the container whose exit asked for it, and the instance.
+	// Trigger and TriggerID are the name and ID of the container whose exit caused the restart.
 	Trigger   string `json:"trigger"`
 	TriggerID string `json:"triggerID"`
 	// Started is when the restart began.
@@ -286,7 +273,7 @@ type Outcome struct {
 	Message string          `json:"message,omitempty"`
 }
 
-// Deletion returns the request to end a pod that nobody wants any more, or nil.
+// Deletion returns the termination request if the pod is being deleted, and otherwise nil.
 func (r Record) Deletion() *Stop {
 	if r.Stop == nil || !r.Stop.Delete {
 		return nil
@@ -294,18 +281,17 @@ func (r Record) Deletion() *Stop {
 	return r.Stop
 }
 
-// Clone returns a copy that shares no mutable memory with r. What the pointers
-// lead to is never changed in place, so it is shared.
+// Clone returns a copy that can be modified. Values behind pointers and slices are shared, and must never be modified
+// in place.
 func (r Record) Clone() Record {
 	r.Containers = maps.Clone(r.Containers)
 	return r
 }
 
-// Container returns what is remembered of the container called name.
+// Container returns the record of the named container, or the zero value.
 func (r *Record) Container(name string) ContainerRecord { return r.Containers[name] }
 
-// SetContainer stores what is remembered of the container called name. The
-// record must be a clone.
+// SetContainer sets the record of the named container. r must be a clone.
 func (r *Record) SetContainer(name string, c ContainerRecord) {
 	if r.Containers == nil {
 		r.Containers = map[string]ContainerRecord{}
@@ -313,19 +299,19 @@ func (r *Record) SetContainer(name string, c ContainerRecord) {
 	r.Containers[name] = c
 }
 
-// StopRequest asks a worker to end its pod.
+// StopRequest asks a worker to terminate its pod.
 type StopRequest struct {
-	// GraceSeconds overrides the pod's own grace; nil keeps it.
+	// GraceSeconds, if set, overrides the pod's grace period.
 	GraceSeconds *int64
 	Delete       bool
-	// Disrupts says that the node ends the pod for reasons of its own.
+	// Disrupts means that the node initiates the termination, as in an eviction.
 	Disrupts bool
 	Reason   string
 	Message  string
 }
 
-// Merge returns the request that is at least as strict as both: the smaller
-// grace, and deletion if either asks for it.
+// Merge combines two requests. The shorter grace period and the first reason win, and a flag is set if either request
+// sets it.
 func (s StopRequest) Merge(other StopRequest) StopRequest {
 	out := s
 	if g := other.GraceSeconds; g != nil && (out.GraceSeconds == nil || *g < *out.GraceSeconds) {

@@ -11,9 +11,8 @@ import (
 	resourcehelper "k8s.io/component-helpers/resource"
 )
 
-// Resources are the resources that can change while a container or a pod runs: CPU
-// in thousandths of a core, memory in bytes. Zero means none. Two of them are
-// compared with ==, whatever notation their author used.
+// Resources are the resizable resources of a container or pod: CPU in millicores and memory in bytes. Zero means unset.
+// Unlike quantities, they can be compared with ==.
 type Resources struct {
 	CPURequest    int64 `json:"cpuRequest,omitempty"`
 	CPULimit      int64 `json:"cpuLimit,omitempty"`
@@ -21,19 +20,18 @@ type Resources struct {
 	MemoryLimit   int64 `json:"memoryLimit,omitempty"`
 }
 
-// ResourcesOf reads requests and limits. A missing request is the limit.
+// ResourcesOf converts requests and limits. A missing request defaults to the limit.
 func ResourcesOf(r *corev1.ResourceRequirements) Resources { return resourcesOf(r.Requests, r.Limits) }
 
-// ResourcesOfContainer returns what a container of a pod may use: where it has no limit of its own, that of the pod as
-// a whole is its limit too.
+// ResourcesOfContainer returns the effective resources of a container. A missing limit defaults to the pod-level limit.
 func ResourcesOfContainer(spec *corev1.PodSpec, c *corev1.Container) Resources {
 	out := ResourcesOf(&c.Resources)
 	if spec.Resources == nil {
 		return out
 	}
-	whole := ResourcesOf(spec.Resources)
-	out.CPULimit = cmp.Or(out.CPULimit, whole.CPULimit)
-	out.MemoryLimit = cmp.Or(out.MemoryLimit, whole.MemoryLimit)
+	podLevel := ResourcesOf(spec.Resources)
+	out.CPULimit = cmp.Or(out.CPULimit, podLevel.CPULimit)
+	out.MemoryLimit = cmp.Or(out.MemoryLimit, podLevel.MemoryLimit)
 	return out
 }
 
@@ -51,21 +49,20 @@ func resourcesOf(requests, limits corev1.ResourceList) Resources {
 	}
 }
 
-// ResourcesOfPod returns what a pod as a whole may use, without its overhead.
-// A limit holds for the pod only when it has one of its own or every container
-// has one.
+// ResourcesOfPod returns the total resources of a pod, without overhead. The pod has a limit only if one is set at the
+// pod level or on every container.
 func ResourcesOfPod(p *corev1.Pod) Resources {
 	options := resourcehelper.PodResourcesOptions{ExcludeOverhead: true}
 	limits := resourcehelper.PodLimits(p, options)
 	for _, name := range []corev1.ResourceName{corev1.ResourceCPU, corev1.ResourceMemory} {
-		if !podLimited(p, name) {
+		if !hasPodLimit(p, name) {
 			delete(limits, name)
 		}
 	}
 	return resourcesOf(resourcehelper.PodRequests(p, options), limits)
 }
 
-func podLimited(p *corev1.Pod, name corev1.ResourceName) bool {
+func hasPodLimit(p *corev1.Pod, name corev1.ResourceName) bool {
 	if p.Spec.Resources != nil {
 		if _, ok := p.Spec.Resources.Limits[name]; ok {
 			return true
@@ -93,7 +90,7 @@ func (s Resources) With(name corev1.ResourceName, other Resources) Resources {
 	return s
 }
 
-// Union returns the least sizes that are enough for both. No limit is more than any.
+// Union returns the maximum of each request and limit. An unset limit is unlimited.
 func (s Resources) Union(other Resources) Resources {
 	limit := func(a, b int64) int64 {
 		if a == 0 || b == 0 {
@@ -113,13 +110,12 @@ func (s Resources) Same(name corev1.ResourceName, other Resources) bool {
 	return s == s.With(name, other)
 }
 
-// Shrinks reports whether a memory limit of s is a tighter one than before.
+// Shrinks reports whether s has a lower memory limit than before.
 func (s Resources) Shrinks(before Resources) bool {
 	return s.MemoryLimit > 0 && (before.MemoryLimit == 0 || s.MemoryLimit < before.MemoryLimit)
 }
 
-// String returns the sizes as messages show them: cpu=250m/1 memory=64Mi/128Mi,
-// the request before the limit.
+// String formats the resources as request/limit pairs, such as "cpu=250m/1 memory=64Mi/128Mi".
 func (s Resources) String() string {
 	cpu := func(n int64) string { return resource.NewMilliQuantity(n, resource.DecimalSI).String() }
 	memory := func(n int64) string { return resource.NewQuantity(n, resource.BinarySI).String() }
@@ -142,18 +138,17 @@ func (s Resources) String() string {
 	return strings.Join(parts, " ")
 }
 
-// Encode returns the sizes as an annotation holds them. It is the same text for
-// equal sizes, so that most comparisons need no decoding.
+// Encode encodes the resources for an annotation. The encoding is canonical, so it can be compared without decoding.
 func (s Resources) Encode() string {
 	text, err := json.Marshal(s)
 	if err != nil {
-		panic(fmt.Sprintf("cannot encode sizes: %v", err)) // four numbers always can be
+		panic(fmt.Sprintf("cannot encode sizes: %v", err)) // unreachable: integers always marshal
 	}
 	return string(text)
 }
 
-// DecodeResources reads what Encode wrote. It returns false for anything else:
-// nothing is known of a container that another version of nodelet made.
+// DecodeResources is the inverse of Encode. It returns false for empty or invalid input, as on a container created by
+// another version of nodelet.
 func DecodeResources(text string) (Resources, bool) {
 	var s Resources
 	if text == "" || json.Unmarshal([]byte(text), &s) != nil {
@@ -162,79 +157,77 @@ func DecodeResources(text string) (Resources, bool) {
 	return s, true
 }
 
-// AppliedResources is what a running container or a ready sandbox was given after it was
-// made. It is not changed in place.
+// AppliedResources tracks the resources of a resized container or sandbox, like the kubelet's actuated resources. It is
+// immutable.
 type AppliedResources struct {
-	// ID is the container or the sandbox; what is said of another one is void.
+	// ID is the container or sandbox that the values apply to.
 	ID string `json:"id"`
-	// Resources are what the runtime confirmed last.
+	// Resources are the last values that the runtime confirmed.
 	Resources Resources `json:"sizes"`
-	// Intent is set from before the runtime is asked until it confirms: in between
-	// the one or the other may hold, whatever happened to the agent (INV-19).
+	// Intent is set from before the runtime call until it succeeds. In between, either Resources or Intent may be in
+	// effect, even after an agent restart (INV-19).
 	Intent *Resources `json:"intent,omitempty"`
-	// Unknown says that nothing is known beside the intent.
+	// Unknown means that Resources is not valid.
 	Unknown bool `json:"unknown,omitempty"`
 }
 
-// Holds reports whether a resource is certain to be as wanted; an empty name
-// means both.
-func (g AppliedResources) Holds(name corev1.ResourceName, want Resources) bool {
-	return !g.Unknown && g.Resources.Same(name, want) && (g.Intent == nil || g.Intent.Same(name, want))
+// Holds reports whether a resource is known to have the desired value. An empty name checks both CPU and memory.
+func (a AppliedResources) Holds(name corev1.ResourceName, desired Resources) bool {
+	return !a.Unknown && a.Resources.Same(name, desired) && (a.Intent == nil || a.Intent.Same(name, desired))
 }
 
-// Covers reports whether it is certain that there is enough for what is wanted.
-func (g AppliedResources) Covers(want Resources) bool {
-	return !g.Unknown && g.Resources == g.Resources.Union(want) && (g.Intent == nil || *g.Intent == g.Intent.Union(want))
+// Covers reports whether the resources are known to be at least the desired ones.
+func (a AppliedResources) Covers(desired Resources) bool {
+	return !a.Unknown && a.Resources == a.Resources.Union(desired) && (a.Intent == nil || *a.Intent == a.Intent.Union(desired))
 }
 
-// Asked returns g with an intent for one resource, or for both.
-func (g AppliedResources) Asked(name corev1.ResourceName, want Resources) AppliedResources {
-	intent := g.Resources
-	if g.Intent != nil {
-		intent = *g.Intent
+// Asked returns a copy with the intent to resize one resource, or both if name is empty.
+func (a AppliedResources) Asked(name corev1.ResourceName, desired Resources) AppliedResources {
+	intent := a.Resources
+	if a.Intent != nil {
+		intent = *a.Intent
 	}
-	intent = intent.With(name, want)
-	g.Intent = &intent
-	return g
+	intent = intent.With(name, desired)
+	a.Intent = &intent
+	return a
 }
 
-// Confirmed returns g after the runtime did what was asked.
-func (g AppliedResources) Confirmed(name corev1.ResourceName, want Resources) AppliedResources {
+// Confirmed returns a copy that reflects a successful resize.
+func (a AppliedResources) Confirmed(name corev1.ResourceName, desired Resources) AppliedResources {
 	if name == "" {
-		return AppliedResources{ID: g.ID, Resources: want}
+		return AppliedResources{ID: a.ID, Resources: desired}
 	}
-	g.Resources = g.Resources.With(name, want)
-	if g.Intent != nil && *g.Intent == g.Resources {
-		g.Intent = nil
+	a.Resources = a.Resources.With(name, desired)
+	if a.Intent != nil && *a.Intent == a.Resources {
+		a.Intent = nil
 	}
-	return g
+	return a
 }
 
-// Reasons of a resize that is not granted.
+// Reasons of a pending resize.
 const (
 	ResizeDeferred   = corev1.PodReasonDeferred
 	ResizeInfeasible = corev1.PodReasonInfeasible
 )
 
-// PendingResize is a resize that the node has not granted: the pod runs on with
-// what it has.
+// PendingResize is a resize that has not been admitted. The pod keeps its allocated resources.
 type PendingResize struct {
 	Reason  string `json:"reason"` // ResizeDeferred or ResizeInfeasible
 	Message string `json:"message"`
-	// Since is when it was asked for: who waits longer comes first.
+	// Since is when the resize was requested. Older requests are retried first.
 	Since Timestamp `json:"since"`
-	// Generation is that of the spec which was judged.
+	// Generation is the pod generation that admission evaluated.
 	Generation int64 `json:"generation,omitempty"`
 }
 
-// Resizing is a resize that was granted and is being carried out.
+// Resizing is an admitted resize in progress.
 type Resizing struct {
 	// Since is when it began.
 	Since Timestamp `json:"since"`
 }
 
-// HugepagesOf returns the size of the pages of a resource such as hugepages-2Mi.
-func HugepagesOf(name corev1.ResourceName) (size string, is bool) {
+// HugepagesOf returns the page size of a resource such as hugepages-2Mi.
+func HugepagesOf(name corev1.ResourceName) (size string, ok bool) {
 	return strings.CutPrefix(string(name), corev1.ResourceHugePagesPrefix)
 }
 

@@ -23,7 +23,7 @@ func requirements(cpuRequest, cpuLimit, memoryRequest, memoryLimit string) corev
 	return r
 }
 
-func TestSizesOf(t *testing.T) {
+func TestResourcesOf(t *testing.T) {
 	of := func(a, b, c, d string) Resources {
 		r := requirements(a, b, c, d)
 		return ResourcesOf(&r)
@@ -36,7 +36,7 @@ func TestSizesOf(t *testing.T) {
 	require.Equal(t, Resources{CPURequest: 1}, of("100u", "", "", ""), "a part of a thousandth is one")
 }
 
-func TestSizesText(t *testing.T) {
+func TestResourcesText(t *testing.T) {
 	require.Equal(t, "none", Resources{}.String())
 	require.Equal(t, "cpu=100m/1 memory=64Mi/1Gi", Resources{100, 1000, 64 << 20, 1 << 30}.String())
 	require.Equal(t, "cpu=100m", Resources{CPURequest: 100}.String())
@@ -54,7 +54,7 @@ func TestSizesText(t *testing.T) {
 	}
 }
 
-func TestSizesOfPod(t *testing.T) {
+func TestResourcesOfPod(t *testing.T) {
 	always := corev1.ContainerRestartPolicyAlways
 	p := &corev1.Pod{Spec: corev1.PodSpec{
 		Overhead: corev1.ResourceList{corev1.ResourceCPU: resource.MustParse("5")},

@@ -7,12 +7,12 @@ import (
 	corev1 "k8s.io/api/core/v1"
 )
 
-// Annotations by which the author of a pod asks for something.
+// User annotations that control restarts and swaps.
 const (
-	// RestartAnnotation asks for a restart of containers in place, as "TOKEN
-	// CONTAINER[,CONTAINER…]" or "TOKEN *". It is carried out once for each token.
+	// RestartAnnotation requests an in-place restart, as "TOKEN CONTAINER[,CONTAINER…]" or "TOKEN *". Each new token
+	// causes one restart.
 	RestartAnnotation = "nodelet.dev/restart"
-	// SwapOrderAnnotation says in which order changed images are swapped.
+	// SwapOrderAnnotation selects the order in which changed images are swapped.
 	SwapOrderAnnotation = "nodelet.dev/swap-order"
 	// SwapSerial is the value for one container at a time, each ready before the
 	// next.
@@ -21,24 +21,24 @@ const (
 
 // RestartRequest asks for a restart of containers in place, one after another.
 type RestartRequest struct {
-	// Token names the request: two with one token are one.
+	// Token identifies the request and makes it idempotent.
 	Token string
-	// Containers are their names in order; none stands for all that run for long.
+	// Containers lists the containers in restart order. Empty means all long-running containers.
 	Containers []string
 }
 
-// ParseRestart reads the value of RestartAnnotation.
+// ParseRestart parses the value of RestartAnnotation.
 func ParseRestart(text string) (RestartRequest, error) {
-	words := strings.Fields(text)
-	if len(words) != 2 {
+	fields := strings.Fields(text)
+	if len(fields) != 2 {
 		return RestartRequest{}, errors.New(`want a token and the names of containers, such as "2 web,db", or "2 *" for all`)
 	}
-	r := RestartRequest{Token: words[0]}
-	if words[1] == "*" {
+	r := RestartRequest{Token: fields[0]}
+	if fields[1] == "*" {
 		return r, nil
 	}
 	seen := map[string]bool{}
-	for name := range strings.SplitSeq(words[1], ",") {
+	for name := range strings.SplitSeq(fields[1], ",") {
 		if name == "" || seen[name] {
 			return RestartRequest{}, errors.New("each container is named once, separated by commas and without spaces")
 		}
@@ -52,24 +52,23 @@ func ParseRestart(text string) (RestartRequest, error) {
 // a time.
 func SwapsSerially(p *corev1.Pod) bool { return p.Annotations[SwapOrderAnnotation] == SwapSerial }
 
-// RestartState is how far the restart of one container has come.
+// RestartState is the progress of one container's restart.
 type RestartState string
 
 // The states of a restart. The last three are final.
 const (
-	RestartWaits   RestartState = "waits"
-	RestartBegun   RestartState = "begun"
-	RestartDone    RestartState = "restarted"
-	RestartFailed  RestartState = "failed"
-	RestartSkipped RestartState = "skipped"
+	RestartPending    RestartState = "waits"
+	RestartInProgress RestartState = "begun"
+	RestartDone       RestartState = "restarted"
+	RestartFailed     RestartState = "failed"
+	RestartSkipped    RestartState = "skipped"
 )
 
-// Restart is what became of the newest request to restart containers.
+// Restart is the state of the latest RestartRequest.
 type Restart struct {
-	// Annotated is the token that the annotation had when it was looked at last:
-	// another one is a new request.
+	// Annotated is the last token seen in RestartAnnotation. A different one is a new request.
 	Annotated string `json:"annotated,omitempty"`
-	// Token is that of the newest request, empty when there was none yet.
+	// Token is the token of the latest request, if any.
 	Token string        `json:"token,omitempty"`
 	Asked Timestamp     `json:"asked,omitzero"`
 	Steps []RestartStep `json:"steps,omitempty"`
@@ -79,33 +78,33 @@ type Restart struct {
 type RestartStep struct {
 	Container string       `json:"container"`
 	State     RestartState `json:"state"`
-	// From is the least number of an instance that is the new one.
+	// From is the lowest attempt number that counts as restarted.
 	From    uint32 `json:"from,omitempty"`
 	Message string `json:"message,omitempty"`
-	// At is when the step came to its end.
+	// At is when the step finished.
 	At Timestamp `json:"at,omitzero"`
 }
 
-// Over reports whether nothing of the request is left to do.
+// Over reports whether all steps have finished. It is true for nil.
 func (r *Restart) Over() bool {
 	if r == nil {
 		return true
 	}
 	for _, s := range r.Steps {
-		if s.State == RestartWaits || s.State == RestartBegun {
+		if s.State == RestartPending || s.State == RestartInProgress {
 			return false
 		}
 	}
 	return true
 }
 
-// Begun reports whether the restart of a container is under way.
+// Begun reports whether the restart of a container is in progress.
 func (r *Restart) Begun(container string) bool {
 	if r == nil {
 		return false
 	}
 	for _, s := range r.Steps {
-		if s.Container == container && s.State == RestartBegun {
+		if s.Container == container && s.State == RestartInProgress {
 			return true
 		}
 	}
@@ -122,7 +121,7 @@ func (r *Restart) Succeeded() bool {
 	return true
 }
 
-// String tells what became of each container.
+// String lists the state of each step.
 func (r *Restart) String() string {
 	parts := make([]string, 0, len(r.Steps))
 	for _, s := range r.Steps {
@@ -135,14 +134,12 @@ func (r *Restart) String() string {
 	return "request " + r.Token + ": " + strings.Join(parts, ", ")
 }
 
-// Swap is what is remembered of the newest image swap of a container.
+// Swap is the state of a container's latest image swap.
 type Swap struct {
-	// Good is the last image that the container was ready with before, with the
-	// digest that it meant; empty when there was none.
+	// Good and GoodID are the last image, if any, with which the container was ready before the swap, and its digest.
 	Good   string `json:"good,omitempty"`
 	GoodID string `json:"goodID,omitempty"`
-	// To is the image that was swapped in, and Proven says that the container was
-	// ready with it.
+	// To is the new image. Proven means that the container has been ready with it.
 	To     string `json:"to"`
 	Proven bool   `json:"proven,omitempty"`
 }

@@ -2,87 +2,81 @@ package pod
 
 import corev1 "k8s.io/api/core/v1"
 
-// Sidecars is what an instance was injected with, by the name of the SidecarSet. It is
-// stored beside the pod, in one write with the effective pod that it leads to.
+// Sidecars holds the injections of a pod by SidecarSet name. It is stored atomically with the resulting effective pod.
 type Sidecars map[string]Injection
 
-// Injection is what an instance has of one SidecarSet.
+// Injection is the state of one SidecarSet in one pod.
 type Injection struct {
-	// Base is the name of the revision that was injected: what cannot change while the
-	// pod runs comes from it. Revision is the one that its containers are of now, since
-	// Updated. The names of revisions may end with sums of the containers' configuration.
+	// Base is the revision first injected, which supplies the immutable fields. Revision is the current one, applied at
+	// Updated. Revision names may end in hashes of the containers' configuration.
 	Base     string    `json:"base"`
 	Revision string    `json:"revision"`
 	Updated  Timestamp `json:"updated"`
-	// ReadySince is since when the pod has been ready with that revision, zero while it
-	// is not.
+	// ReadySince is when the pod became ready with Revision, or zero while it is not ready.
 	ReadySince Timestamp `json:"readySince,omitzero"`
 	// ReadyRestarts is the pod's restart count at ReadySince. A quick restart may never show in the Ready condition.
 	ReadyRestarts int32 `json:"readyRestarts,omitempty"`
-	// Good is the last revision that the pod was ready with, and Refused one that was
-	// taken back from it. Failed says that the newest one did not become ready in time.
+	// Good is the last revision with which the pod was ready, and Refused a revision that was rolled back. Failed means
+	// that the latest one did not become ready in time.
 	Good    string `json:"good,omitempty"`
 	Refused string `json:"refused,omitempty"`
 	Failed  bool   `json:"failed,omitempty"`
 	// Cause is how the refused revision failed, if that is known.
 	Cause string `json:"cause,omitempty"`
-	// Live says that it was injected into a pod that ran already: init containers that
-	// end are not part of it.
+	// Live means that the set was injected into a running pod, and so without its regular init containers.
 	Live bool `json:"live,omitempty"`
-	// Hot are the slots of containers that are upgraded hot, by the name in the set.
+	// Hot holds the slots of hot-upgrade containers, by their name in the SidecarSet.
 	Hot map[string]Slots `json:"hot,omitempty"`
-	// Made is what was made for its containers from the pod as it was then: that does not
-	// follow the pod.
+	// Made holds the values that each container derived from the pod. Later changes to the pod do not update them.
 	Made map[string]Made `json:"made,omitempty"`
 	// Retained holds the annotations of earlier revisions that patchPolicy Retain preserves.
 	Retained map[string]string `json:"retained,omitempty"`
 	// LastImages are the image IDs that containers had before the newest change.
 	LastImages map[string]string `json:"lastImages,omitempty"`
-	// ImmutableChanges are the fields of the newest revision that it cannot get while it runs; they
-	// are those, or none again, since UnfitSince.
+	// ImmutableChanges lists the fields of the latest revision that cannot be applied to the running pod.
+	// ImmutableSince is when the list last changed.
 	ImmutableChanges []string  `json:"unfit,omitempty"`
 	ImmutableSince   Timestamp `json:"unfitSince,omitzero"`
 }
 
-// Made is what a container of a SidecarSet got from the pod: its resources, nil when it has
-// its own, and variables.
+// Made holds the resources and environment variables that an injected container derived from its pod. Resources is nil
+// if the container specifies its own.
 type Made struct {
 	Resources *corev1.ResourceRequirements `json:"resources,omitempty"`
 	Env       []corev1.EnvVar              `json:"env,omitempty"`
 }
 
-// SlotPhase is how far a hot upgrade is.
+// SlotPhase is the progress of a hot upgrade.
 type SlotPhase string
 
-// The phases. Of a stable container one slot serves and the other runs the empty image.
+// The phases of a hot upgrade. In SlotStable, one slot serves and the other runs the empty image.
 const (
 	SlotStable    SlotPhase = ""
 	SlotStarting  SlotPhase = "Starting"  // the working slot starts with the newer image, and the other one serves
 	SlotReady     SlotPhase = "Ready"     // the working slot is ready
 	SlotFailed    SlotPhase = "Failed"    // the working slot did not become ready in time
 	SlotResetting SlotPhase = "Resetting" // the working slot serves, and the other one goes back to the empty image
-	SlotReverting SlotPhase = "Reverting" // the slot that was to work goes back to the empty image
+	SlotReverting SlotPhase = "Reverting" // the upgrade is rolled back, and its slot returns to the empty image
 )
 
 // Slots are the two containers of a hot upgrade.
 type Slots struct {
 	Phase SlotPhase `json:"phase,omitempty"`
 	Since Timestamp `json:"since,omitzero"`
-	// Working is the slot that the newest version went to, and Serving the one that must
-	// not be stopped. They differ while that version is not known to work.
+	// Working is the slot with the latest version, and Serving the one that must not be stopped. They differ until that
+	// version is proven.
 	Working int     `json:"working"`
 	Serving int     `json:"serving"`
 	Slot    [2]Slot `json:"slot"`
-	// Restarts is how often the container of the working slot had been restarted when the
-	// upgrade began, and Stood that of the serving slot, then or when the upgrade was
-	// taken back.
+	// Restarts is the restart count of the working slot at the start of the upgrade. Stood is that of the serving slot
+	// at the start of the upgrade or its rollback.
 	Restarts int32 `json:"restarts,omitempty"`
 	Stood    int32 `json:"stood,omitempty"`
-	// Taken is a version that may have taken over what the serving slot served: a program
-	// that handed that over, or was started beside a newer one, does not take it back.
+	// Taken is a version that may have taken over the traffic of the serving slot. A process that has handed over, or
+	// that started next to a newer version, does not take the traffic back.
 	Taken int64 `json:"taken,omitempty"`
-	// Former is an earlier version whose container may run on in the working slot until the
-	// image of the newest one is there. It may take over meanwhile.
+	// Former is an earlier version that may keep running in the working slot, and may take over, until the latest image
+	// is pulled.
 	Former int64 `json:"former,omitempty"`
 	// ReadyRestarts is the restart count of the working slot when SlotReady began.
 	ReadyRestarts int32 `json:"readyRestarts,omitempty"`
@@ -94,26 +88,23 @@ type Slots struct {
 	Alone      bool  `json:"alone,omitempty"`
 }
 
-// Slot is one of them.
+// Slot is one of the two containers of a hot upgrade.
 type Slot struct {
-	// Revision is what its container is of, with the empty image if Empty.
+	// Revision is the SidecarSet revision of the container. Empty means that it runs the empty image.
 	Revision string `json:"revision"`
 	Empty    bool   `json:"empty,omitempty"`
 	// Bare means that an empty slot inherits no hooks or probes. Those of earlier releases do, and must not restart.
 	Bare bool `json:"bare,omitempty"`
-	// Version and Alt are what its program is told of itself and of the other slot.
+	// Version and Alt are the versions of this slot and the other one, as exposed to the container.
 	Version int64 `json:"version"`
 	Alt     int64 `json:"alt"`
-	// Again is a version that was begun while a container of an older one, which had
-	// served, may still have been in the slot: were it taken for the new one, nobody
-	// would serve.
+	// Again is a version that is added to the container's environment to force a new instance. Otherwise an old
+	// instance that has already handed over could be mistaken for the new one, and neither slot would serve.
 	Again int64 `json:"again,omitempty"`
 }
 
-// ConditionSidecarSetUpgradable says whether all SidecarSets of a pod can bring it to
-// their newest version.
+// ConditionSidecarSetUpgradable reports whether all SidecarSets of a pod can update it in place.
 const ConditionSidecarSetUpgradable corev1.PodConditionType = "SidecarSetUpgradable"
 
-// ConditionSidecarSetOutdated is there while a SidecarSet cannot, and names the fields that
-// forbid it.
+// ConditionSidecarSetOutdated is present while a SidecarSet cannot, and lists the immutable fields.
 const ConditionSidecarSetOutdated corev1.PodConditionType = "nodelet.dev/SidecarSetOutdated"

@@ -21,7 +21,7 @@ type SlotOrder struct {
 	ProbeRound int32 `json:"probeRound,omitempty"`
 }
 
-// OrderFor returns the order for a container. Only slots have one.
+// OrderFor returns the overrides for a container. Only slots have any.
 func OrderFor(p *corev1.Pod, c *corev1.Container) SlotOrder {
 	var orders map[string]SlotOrder
 	text := p.Annotations[HandoverAnnotation]

@@ -8,13 +8,12 @@ import (
 	"k8s.io/apimachinery/pkg/util/validation"
 )
 
-// StandbyAnnotation names containers that stand by, separated by commas: the pod is
-// in service without them. Whether they are ready says nothing about whether the
-// pod is; their own status stays as it is.
+// StandbyAnnotation is a comma-separated list of containers that do not count for pod readiness. Their own statuses are
+// unaffected.
 const StandbyAnnotation = "nodelet.dev/standby-containers"
 
-// ParseStandby reads the value of StandbyAnnotation. A name that the pod does not
-// have is no error: a SidecarSet may add that container.
+// ParseStandby parses the value of StandbyAnnotation. Unknown names are allowed because a SidecarSet may add those
+// containers.
 func ParseStandby(text string) (map[string]bool, error) {
 	names := map[string]bool{}
 	for name := range strings.SplitSeq(text, ",") {
@@ -26,16 +25,15 @@ func ParseStandby(text string) (map[string]bool, error) {
 	return names, nil
 }
 
-// Standby returns the names of the containers of a pod that stand by, nil when there
-// are none.
+// Standby returns the names of a pod's standby containers, or nil.
 func Standby(p *corev1.Pod) map[string]bool {
-	text, given := p.Annotations[StandbyAnnotation]
-	if !given {
+	text, found := p.Annotations[StandbyAnnotation]
+	if !found {
 		return nil
 	}
 	names, err := ParseStandby(text)
 	if err != nil {
-		return nil // validation refuses it; a pod of before that goes on as it is
+		return nil // stored before validation rejected such values
 	}
 	return names
 }

@@ -5,8 +5,8 @@ import corev1 "k8s.io/api/core/v1"
 // StoppedAnnotation keeps a pod from running as long as its value is StoppedTrue.
 const StoppedAnnotation = "nodelet.dev/stopped"
 
-// GoodImagesAnnotation shows what the containers of a pod could go back to: the image that
-// each was ready with before its newest swap, as a JSON object.
+// GoodImagesAnnotation lists the rollback targets of a pod as a JSON object: the image with which each container was
+// ready before its latest swap.
 const GoodImagesAnnotation = "nodelet.dev/last-good-images"
 
 // The values of StoppedAnnotation.
@@ -15,7 +15,7 @@ const (
 	StoppedFalse = "false"
 )
 
-// Stopped reports whether the author of a pod wants it not to run. A cluster has no notion of a stopped pod.
+// Stopped reports whether the user has stopped a pod. Cluster pods cannot be stopped.
 func Stopped(p *corev1.Pod) bool {
 	return !FromCluster(p) && p.Annotations[StoppedAnnotation] == StoppedTrue
 }

@@ -1,14 +1,13 @@
 package pod
 
-// Suspension keeps a pod from running for a while. Its containers and sandbox end in
-// their order; the pod itself, its volumes and its record stay, and it goes on when
-// the suspension is over.
+// Suspension is the state of a temporarily stopped pod. Its containers and sandbox are stopped in termination order,
+// but its volumes and record are kept so that it can resume.
 type Suspension struct {
 	RequestedAt  Timestamp `json:"requestedAt"`
 	GraceSeconds int64     `json:"graceSeconds"`
-	// Deadline is when the grace is used up; it only moves to an earlier moment.
+	// Deadline is the end of the grace period. It can only move earlier.
 	Deadline Timestamp `json:"deadline"`
-	// Disrupts says that the node suspends the pod for reasons of its own.
+	// Disrupts means that the node initiated the suspension.
 	Disrupts bool   `json:"disrupts,omitempty"`
 	Reason   string `json:"reason"`
 	Message  string `json:"message,omitempty"`
@@ -16,17 +15,17 @@ type Suspension struct {
 
 // SuspendRequest asks a worker to suspend its pod.
 type SuspendRequest struct {
-	// GraceSeconds overrides the pod's own grace; nil keeps it.
+	// GraceSeconds, if set, overrides the pod's grace period.
 	GraceSeconds *int64
 	Disrupts     bool
-	// Reason is a word in CamelCase, and Message says more.
+	// Reason is a CamelCase identifier, and Message a human-readable explanation.
 	Reason  string
 	Message string
-	// Annotations are those of the event that tells of it, nil for none.
+	// Annotations are attached to the event for the suspension.
 	Annotations map[string]string
 }
 
-// Equal reports whether two requests ask for the same; how it is told is no part of it.
+// Equal reports whether two requests are equal, ignoring Annotations.
 func (r SuspendRequest) Equal(other SuspendRequest) bool {
 	same := (r.GraceSeconds == nil) == (other.GraceSeconds == nil)
 	if same && r.GraceSeconds != nil {

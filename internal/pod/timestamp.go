@@ -2,13 +2,12 @@ package pod
 
 import "time"
 
-// Timestamp is a moment that keeps its meaning when the agent restarts, the wall
-// clock steps or the machine reboots: wall time beside the time since boot.
-// Stamps are made by the shell and handed to the pure core as values.
+// Timestamp pairs the wall time with the time since boot, so that it stays valid across agent restarts, clock steps and
+// reboots. Pure packages receive timestamps as input and never read a clock.
 type Timestamp struct {
 	// Wall is the wall clock, without a monotonic reading.
 	Wall time.Time `json:"wall"`
-	// Boot is the time since the machine booted.
+	// Boot is the time since the host booted.
 	Boot time.Duration `json:"boot"`
 	// BootID names the boot that Boot counts from.
 	BootID string `json:"bootID,omitempty"`
@@ -29,15 +28,14 @@ func (s Timestamp) Add(d time.Duration) Timestamp {
 	return Timestamp{Wall: s.Wall.Add(d), Boot: s.Boot + d, BootID: s.BootID}
 }
 
-// Reached reports whether a moment that was set has come.
+// Reached reports whether s is set and not after now.
 func (s Timestamp) Reached(now Timestamp) bool { return !s.IsZero() && s.Until(now) == 0 }
 
-// Stepped returns how far the wall clock was set between two moments of one boot.
+// Stepped returns how far the wall clock was stepped between two timestamps of one boot.
 func (s Timestamp) Stepped(now Timestamp) time.Duration { return now.Wall.Sub(s.Wall) - now.diff(s) }
 
-// Rebase returns a timestamp of the past on the clock of now's boot. How far back it
-// was is what the wall clock says, and never less than nothing. The wall time
-// stays as it was told.
+// Rebase converts a past timestamp to the boot clock of now. Its age comes from the wall clock and is never negative.
+// Wall is unchanged.
 func (s Timestamp) Rebase(now Timestamp) Timestamp {
 	if s.IsZero() || s.BootID == now.BootID {
 		return s
@@ -45,20 +43,19 @@ func (s Timestamp) Rebase(now Timestamp) Timestamp {
 	return Timestamp{Wall: s.Wall, Boot: now.Boot - s.Since(now), BootID: now.BootID}
 }
 
-// RebaseAhead is Rebase for a timestamp of the future that was at most longest away
-// when it was made.
-func (s Timestamp) RebaseAhead(now Timestamp, longest time.Duration) Timestamp {
+// RebaseAhead is Rebase for a deadline. The result is at most maxDelay after now.
+func (s Timestamp) RebaseAhead(now Timestamp, maxDelay time.Duration) Timestamp {
 	if s.IsZero() || s.BootID == now.BootID {
 		return s
 	}
-	return now.Add(min(s.Until(now), longest))
+	return now.Add(min(s.Until(now), maxDelay))
 }
 
 // Before reports whether s comes before other.
 func (s Timestamp) Before(other Timestamp) bool { return s.diff(other) < 0 }
 
-// Back translates a wall-clock time that the runtime reported into a timestamp, as
-// seen at now. A time in the future, which a clock step can produce, becomes now.
+// Back converts a past wall-clock time, such as one from the runtime, to a Timestamp. A zero time becomes now, as does
+// a future one, which a clock step can produce.
 func Back(wall time.Time, now Timestamp) Timestamp {
 	if wall.IsZero() || wall.After(now.Wall) {
 		return now

@@ -11,9 +11,8 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// Address returns where a handler goes, as host:port: to the host that it names or
-// else to the pod, and to a port of the container. Errors are of
-// pod.ClassInvalid.
+// Address returns the host:port of a probe or hook. The host defaults to the pod IP, and a named port is resolved in c.
+// Errors have pod.ClassInvalid.
 func Address(c *corev1.Container, ip, host string, port intstr.IntOrString) (string, error) {
 	if host == "" {
 		host = ip
@@ -21,15 +20,15 @@ func Address(c *corev1.Container, ip, host string, port intstr.IntOrString) (str
 	if host == "" {
 		return "", pod.Errorf(pod.ClassInvalid, "", "the pod has no address to go to")
 	}
-	number, err := portOf(c, port)
+	number, err := resolvePort(c, port)
 	if err != nil {
 		return "", err
 	}
 	return net.JoinHostPort(host, strconv.Itoa(number)), nil
 }
 
-func portOf(c *corev1.Container, port intstr.IntOrString) (int, error) {
-	number := port.IntValue() // also of a number that was written as a text
+func resolvePort(c *corev1.Container, port intstr.IntOrString) (int, error) {
+	number := port.IntValue() // also parses a numeric string
 	if port.Type == intstr.String && number == 0 {
 		for _, named := range c.Ports {
 			if named.Name == port.StrVal {
@@ -46,17 +45,17 @@ func portOf(c *corev1.Container, port intstr.IntOrString) (int, error) {
 	return number, nil
 }
 
-// Dialer returns what makes connections that leave little behind: none is kept
-// alive, and closing one waits a second at most.
+// Dialer returns a dialer for short-lived connections. It disables keep-alives and lingers for at most a second, so
+// that frequent probes hold few sockets.
 func Dialer() *net.Dialer {
 	return &net.Dialer{KeepAlive: -1, Control: func(_, _ string, c syscall.RawConn) error {
-		var failed error
+		var sockoptErr error
 		err := c.Control(func(fd uintptr) {
-			failed = syscall.SetsockoptLinger(int(fd), syscall.SOL_SOCKET, syscall.SO_LINGER, &syscall.Linger{Onoff: 1, Linger: 1})
+			sockoptErr = syscall.SetsockoptLinger(int(fd), syscall.SOL_SOCKET, syscall.SO_LINGER, &syscall.Linger{Onoff: 1, Linger: 1})
 		})
 		if err != nil {
 			return err
 		}
-		return failed
+		return sockoptErr
 	}}
 }

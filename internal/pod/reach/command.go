@@ -5,20 +5,19 @@ import (
 	"k8s.io/kubernetes/third_party/forked/golang/expansion"
 )
 
-// Command replaces references to variables whose values the pod itself gives.
-// Others stay as they are written; a shell in the container
-// knows them all.
-func Command(words []string, env []corev1.EnvVar) []string {
+// Command expands $(VAR) references to environment variables with literal values. Other references are left unchanged;
+// a shell in the container can read every variable.
+func Command(args []string, env []corev1.EnvVar) []string {
 	values := map[string]string{}
-	known := expansion.MappingFuncFor(values)
+	mapping := expansion.MappingFuncFor(values)
 	for i := range env {
 		if env[i].ValueFrom == nil {
-			values[env[i].Name] = expansion.Expand(env[i].Value, known)
+			values[env[i].Name] = expansion.Expand(env[i].Value, mapping)
 		}
 	}
-	out := make([]string, 0, len(words))
-	for _, word := range words {
-		out = append(out, expansion.Expand(word, known))
+	out := make([]string, 0, len(args))
+	for _, arg := range args {
+		out = append(out, expansion.Expand(arg, mapping))
 	}
 	return out
 }

@@ -1,4 +1,3 @@
-// Package reach is how probes and lifecycle hooks get to a container: addresses
-// and named ports, HTTP requests by the kubelet's rules, commands with their
-// variables. It makes what is asked, and asks nothing itself.
+// Package reach builds the addresses, HTTP requests and commands of probes and lifecycle hooks, following the kubelet's
+// rules. Callers send the requests and run the commands.
 package reach

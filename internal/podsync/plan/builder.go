@@ -9,53 +9,52 @@ import (
 // builder accumulates the plan of one call of Compute. Each rule is a method.
 type builder struct {
 	Input
-	rec    pod.Record // the record that will be stored
-	active pod.Sandbox
-	untold bool // the sandbox has not been resized to fit its containers yet
-	plan   Plan
-	// blocker is the container whose postStart hook must finish before another one starts, or "".
-	blocker string
+	rec             pod.Record  // the record that will be stored
+	sandbox         pod.Sandbox // the active sandbox; zero unless the pod has a usable one
+	sandboxTooSmall bool        // the sandbox must grow before its containers are resized
+	plan            Plan
+	// postStartBlocker is the container whose postStart hook must finish before another one starts, or "".
+	postStartBlocker string
 }
 
-func (b *builder) do(a Action) { b.plan.Wave = append(b.plan.Wave, a) }
+func (b *builder) addAction(a Action) { b.plan.Wave = append(b.plan.Wave, a) }
 
-func (b *builder) background(a Action) { b.plan.Background = append(b.plan.Background, a) }
+func (b *builder) addBackground(a Action) { b.plan.Background = append(b.plan.Background, a) }
 
-func (b *builder) wake(at pod.Timestamp) { b.plan.WakeAt = pod.Earliest(b.plan.WakeAt, at) }
+func (b *builder) requeueAt(at pod.Timestamp) { b.plan.WakeAt = pod.Earliest(b.plan.WakeAt, at) }
 
-func (b *builder) wait(container, reason, message string) {
-	b.waitUntil(pod.Timestamp{}, container, reason, message)
+func (b *builder) setWaiting(container, reason, message string) {
+	b.setWaitingUntil(pod.Timestamp{}, container, reason, message)
 }
 
-func (b *builder) waitUntil(at pod.Timestamp, container, reason, message string) {
+func (b *builder) setWaitingUntil(at pod.Timestamp, container, reason, message string) {
 	b.plan.Why = append(b.plan.Why, pod.Wait{Container: container, Reason: reason, Message: message, Until: at})
 }
 
-func (b *builder) event(container, kind, reason, message string) {
-	b.plan.Events = append(b.plan.Events, Event{Container: container, Type: kind, Reason: reason, Message: message})
+func (b *builder) recordEvent(container, eventType, reason, message string) {
+	b.plan.Events = append(b.plan.Events, Event{Container: container, Type: eventType, Reason: reason, Message: message})
 }
 
-// backingOff reports whether a failure's back-off is still running, and schedules a wake-up for its end.
-func (b *builder) backingOff(f *pod.Failure) bool {
+// inBackoff reports whether a failed operation is still in back-off, and schedules a sync for the expiry.
+func (b *builder) inBackoff(f *pod.Failure) bool {
 	if f == nil || f.Until.Until(b.Now) <= 0 {
 		return false
 	}
-	b.wake(f.Until)
+	b.requeueAt(f.Until)
 	return true
 }
 
-// enter moves the record to the next phase.
-func (b *builder) enter(next pod.Phase) { b.rec.Phase = b.rec.Phase.To(next) }
+func (b *builder) setPhase(next pod.Phase) { b.rec.Phase = b.rec.Phase.To(next) }
 
-// pastDeadline ends a pod that outlived activeDeadlineSeconds (INV-28).
-func (b *builder) pastDeadline() bool {
+// enforceActiveDeadline fails a pod that has exceeded activeDeadlineSeconds, and reports whether it did (INV-28).
+func (b *builder) enforceActiveDeadline() bool {
 	limit := b.Pod.Spec.ActiveDeadlineSeconds
 	if limit == nil {
 		return false
 	}
 	at := b.rec.Started.Add(seconds(*limit))
 	if at.Until(b.Now) > 0 {
-		b.wake(at)
+		b.requeueAt(at)
 		return false
 	}
 	b.rec.Outcome = &pod.Outcome{
@@ -63,23 +62,23 @@ func (b *builder) pastDeadline() bool {
 		Reason:  "DeadlineExceeded",
 		Message: "Pod was active on the node longer than the specified deadline",
 	}
-	b.event("", corev1.EventTypeNormal, "DeadlineExceeded", b.rec.Outcome.Message)
-	b.finish()
+	b.recordEvent("", corev1.EventTypeNormal, "DeadlineExceeded", b.rec.Outcome.Message)
+	b.finishPod()
 	return true
 }
 
-// finish terminates a pod that has nothing left to run.
-func (b *builder) finish() {
+// finishPod terminates a pod that has nothing left to run.
+func (b *builder) finishPod() {
 	b.rec = RequestStop(b.rec, b.Pod, pod.StopRequest{}, b.Now)
 	b.beginTermination()
 }
 
 func (b *builder) beginTermination() {
-	b.enter(pod.PhaseTerminating)
+	b.setPhase(pod.PhaseTerminating)
 	b.rec.PendingResize, b.rec.Resizing, b.rec.InPlace, b.rec.RestartAll = nil, nil, nil, nil
 	if !b.rec.Restart.Over() {
-		giveUp(b.ownRestart(), podEnds, b.Now)
+		abortRestart(b.mutableRestart(), messagePodTerminating, b.Now)
 	}
 	b.plan.Wave, b.plan.Background, b.plan.Why, b.plan.WakeAt = nil, nil, nil, pod.Timestamp{}
-	b.terminate()
+	b.syncTerminating()
 }

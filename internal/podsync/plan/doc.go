@@ -1,11 +1,12 @@
-// Package plan decides what a pod needs next. It is pure: no goroutine, clock, I/O or logger.
+// Package plan computes the actions that move a pod towards its desired state. It is pure: it has no goroutines, clock,
+// I/O or logger.
 //
-// [Compute] takes the desired pod, the latest observation, the stored record and the time. It returns the
-// actions that can run now (a wave), the new record, the next deadline and the reasons for waiting.
-// syncpod.go shows the stages.
+// [Compute] is the equivalent of the kubelet's computePodActions. It takes the desired pod, its runtime status, the
+// stored record and the time. It returns the batch of actions that can run now, the updated record, the time of the
+// next sync and the waiting reasons. compute.go lists the stages.
 //
-// [RequestStop], [Settle] and [Probed] apply a stop request, the results of a wave and a probe result to
-// a record. [Probes] selects the probes to run. Phases only move forward:
+// [RequestStop], [ApplyResults] and [Probed] apply a termination request, action results and probe results to a record.
+// [Probes] selects the probes to run. Phases only move forward:
 //
 //	syncing -> terminating -> terminated -> finished
 package plan

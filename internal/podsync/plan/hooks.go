@@ -8,102 +8,97 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// Reasons of events about hooks that did not end well.
+// Event reasons for failed lifecycle hooks.
 const (
 	ReasonPostStartFailed = "FailedPostStartHook"
 	ReasonPreStopFailed   = "FailedPreStopHook"
 )
 
-// owePostStart remembers, before an instance is started, that its postStart hook
-// has to run: an agent that comes later could not tell whether it did.
-func (b *builder) owePostStart(c *corev1.Container, inst pod.Container) {
+// markPostStartPending records the pending postStart hook before the container starts, so that a restarted agent knows
+// whether the hook still has to run.
+func (b *builder) markPostStartPending(c *corev1.Container, inst pod.Container) {
 	if pod.HookOf(c, pod.PostStart) == nil {
 		return
 	}
 	cr := b.rec.Container(c.Name)
-	cr.PostStart = pod.HookRun{ContainerID: inst.ID, Stage: pod.HookOwed}
+	cr.PostStart = pod.HookRun{ContainerID: inst.ID, Stage: pod.HookPending}
 	b.rec.SetContainer(c.Name, cr)
-	b.blocker = c.Name
+	b.postStartBlocker = c.Name
 }
 
-// postStart plans the postStart hook of a running instance. Until it has ended
-// no other container is started.
-func (b *builder) postStart(c *corev1.Container, inst pod.Container) {
+// runPostStart plans the postStart hook of a running instance. Later containers do not start until it has finished.
+func (b *builder) runPostStart(c *corev1.Container, inst pod.Container) {
 	cr := b.rec.Container(c.Name)
 	if !cr.PostStartPending(c, inst.ID) {
 		return
 	}
 	h := &cr.PostStart
 	if h.Stage == pod.HookBegun && !h.Mine {
-		// It began once, and whether it did its work is not known: to run it twice is
-		// worse than to trust that it did.
+		// A previous agent started the hook and its result is unknown. Assuming success is safer than running it twice.
 		h.Stage = pod.HookDone
 		b.rec.SetContainer(c.Name, cr)
-		b.event(c.Name, corev1.EventTypeWarning, ReasonPostStartFailed,
+		b.recordEvent(c.Name, corev1.EventTypeWarning, ReasonPostStartFailed,
 			"PostStart hook was cut off when nodelet ended; it is not run again")
 		return
 	}
-	b.blocker = c.Name
-	b.wait(c.Name, "PostStartHook", "its postStart hook has not ended yet")
-	if b.mayBegin(h) {
+	b.postStartBlocker = c.Name
+	b.setWaiting(c.Name, "PostStartHook", "its postStart hook has not ended yet")
+	if b.tryStartHook(h) {
 		b.rec.SetContainer(c.Name, cr)
-		b.background(Action{Op: OpPostStart, Container: c.Name, ID: inst.ID})
+		b.addBackground(Action{Op: OpPostStart, Container: c.Name, ID: inst.ID})
 	}
 }
 
-// mayBegin reports whether a hook is to run now, and notes that it has begun then. When
-// the runtime was away it is tried again after a while.
-func (b *builder) mayBegin(h *pod.HookRun) bool {
+// tryStartHook marks a hook as started. It returns false during the retry delay after the runtime was unavailable.
+func (b *builder) tryStartHook(h *pod.HookRun) bool {
 	if h.Stage < pod.HookBegun && h.Again.Until(b.Now) > 0 {
-		b.wake(h.Again)
+		b.requeueAt(h.Again)
 		return false
 	}
 	h.Stage, h.Mine = pod.HookBegun, true
 	return true
 }
 
-// preStop plans the preStop hook of an instance that is to end within grace. It
-// returns busy while the hook is running, and else what is left of the grace for
-// the stop signal, and what is still to be told. Hook and signal share one grace,
-// which only gets shorter (INV-5); when it is used up the hook is ended.
-// A hook that an earlier agent began is not run again.
-func (b *builder) preStop(c pod.Container, grace time.Duration, message string) (busy bool, left time.Duration, tell string) {
+// runPreStop plans the preStop hook of an instance. It returns whether the hook is in progress, the grace period that
+// remains for the stop signal, and the message for the Killing event unless the hook has recorded it.
+//
+// The hook and the signal share one grace period, which can only shrink (INV-5). The hook is cancelled when it expires.
+// A hook that a previous agent started is not run again.
+func (b *builder) runPreStop(c pod.Container, grace time.Duration, message string) (pending bool, remaining time.Duration, event string) {
 	cr := b.rec.Container(c.Name)
-	if cr.PreStop.ContainerID != c.ID && !b.mayPreStop(c, grace) {
+	if cr.PreStop.ContainerID != c.ID && !b.shouldRunPreStop(c, grace) {
 		return false, grace, message
 	}
 	h := &cr.PreStop
 	if h.ContainerID != c.ID {
-		*h = pod.HookRun{ContainerID: c.ID, Stage: pod.HookOwed, Until: b.Now.Add(grace)}
+		*h = pod.HookRun{ContainerID: c.ID, Stage: pod.HookPending, Until: b.Now.Add(grace)}
 	}
 	h.Until = pod.Earliest(h.Until, b.Now.Add(grace))
-	left = h.Until.Until(b.Now)
+	remaining = h.Until.Until(b.Now)
 	switch {
 	case h.Stage >= pod.HookDone:
 	case h.Stage == pod.HookBegun && !h.Mine:
 		h.Stage = pod.HookDone
-		b.event(c.Name, corev1.EventTypeWarning, ReasonPreStopFailed, "PreStop hook was cut off when nodelet ended; it is not run again")
-	case left <= 0:
+		b.recordEvent(c.Name, corev1.EventTypeWarning, ReasonPreStopFailed, "PreStop hook was cut off when nodelet ended; it is not run again")
+	case remaining <= 0:
 		h.Stage = pod.HookDone
-		b.event(c.Name, corev1.EventTypeWarning, ReasonPreStopFailed, "PreStop hook did not end within the grace period and was ended")
+		b.recordEvent(c.Name, corev1.EventTypeWarning, ReasonPreStopFailed, "PreStop hook did not end within the grace period and was ended")
 	default:
-		busy = true
-		b.wake(h.Until)
+		pending = true
+		b.requeueAt(h.Until)
 		if !h.Again.IsZero() {
-			message = "" // it was told the first time
+			message = "" // the first attempt recorded the event
 		}
-		if b.mayBegin(h) {
-			b.background(Action{Op: OpPreStop, Container: c.Name, ID: c.ID, Message: message})
+		if b.tryStartHook(h) {
+			b.addBackground(Action{Op: OpPreStop, Container: c.Name, ID: c.ID, Message: message})
 		}
 	}
 	b.rec.SetContainer(c.Name, cr)
-	return busy, left, ""
+	return pending, remaining, ""
 }
 
-// mayPreStop reports whether the preStop hook of an instance is to run. Where
-// there are two of one name, only the newest one's is: the other should not be
-// there at all.
-func (b *builder) mayPreStop(c pod.Container, grace time.Duration) bool {
+// shouldRunPreStop reports whether to run the preStop hook of an instance. Among duplicates, only the newest runs it.
+func (b *builder) shouldRunPreStop(c pod.Container, grace time.Duration) bool {
 	if grace <= 0 || c.State != pod.StateRunning || PreStopOf(&b.Pod.Spec, c) == nil {
 		return false
 	}
@@ -111,17 +106,17 @@ func (b *builder) mayPreStop(c pod.Container, grace time.Duration) bool {
 	return newest.ID == c.ID
 }
 
-// PreStopOf returns the preStop hook of an instance. It carries its own, in case its definition leaves the spec: the
-// container was removed, or a SidecarSet changed it.
+// PreStopOf returns the preStop hook of an instance. It falls back to the copy stored on the instance if the container
+// was removed from the spec or changed by a SidecarSet.
 func PreStopOf(spec *corev1.PodSpec, c pod.Container) *corev1.LifecycleHandler {
-	if known, _ := pod.Find(spec, c.Name); known != nil && (!pod.Injected(known) || pod.SameHash(c.Hash, pod.ContainerHash(known))) {
-		return pod.HookOf(known, pod.PreStop)
+	if desired, _ := pod.Find(spec, c.Name); desired != nil && (!pod.Injected(desired) || pod.SameHash(c.Hash, pod.ContainerHash(desired))) {
+		return pod.HookOf(desired, pod.PreStop)
 	}
 	return pod.DecodeHandler(c.PreStop)
 }
 
-// applyHook notes how a hook ended. One that was given up is not run again, and one that
-// could not begin since the runtime is away is no failure of the container.
+// applyHook records the result of a hook. A cancelled hook is not run again. If the runtime was unavailable, the hook
+// is retried and the container does not fail.
 func applyHook(cr pod.ContainerRecord, r Result, now pod.Timestamp) pod.ContainerRecord {
 	h := &cr.PreStop
 	if r.Action.Op == OpPostStart {
@@ -133,19 +128,17 @@ func applyHook(cr pod.ContainerRecord, r Result, now pod.Timestamp) pod.Containe
 	h.Stage = pod.HookDone
 	switch class := pod.ClassOf(r.Err); {
 	case class == pod.ClassUnavailable:
-		h.Stage, h.Again = pod.HookOwed, now.Add(retryInitial)
+		h.Stage, h.Again = pod.HookPending, now.Add(retryInitial)
 	case class != pod.ClassNone && class != pod.ClassCancelled && r.Action.Op == OpPostStart:
 		h.Stage, h.Message = pod.HookFailed, r.Err.Error()
 	}
 	return cr
 }
 
-// CutOff returns the record after the agent ended a hook since it leaves. No runtime lets a
-// command go on whose caller has gone. A container whose postStart hook did not do its work is
-// not in service yet, so another instance takes its place, with a hook of its own. Under
-// Never none does, and the next agent goes on as after a crash: there it is not known
-// whether the hook had ended.
-func CutOff(rec pod.Record, p *corev1.Pod, a Action) (after pod.Record, replaced bool) {
+// CutOff returns the record after agent shutdown interrupted a hook; runtimes kill an exec whose caller has gone. A
+// container with an unfinished postStart hook is not in service yet, so it is replaced and the hook runs again. With
+// restart policy Never it is kept, and the next agent treats the hook's result as unknown, as after a crash.
+func CutOff(rec pod.Record, p *corev1.Pod, a Action) (updated pod.Record, replaced bool) {
 	c, _ := pod.Find(&p.Spec, a.Container)
 	cr := rec.Container(a.Container)
 	if a.Op != OpPostStart || c == nil || cr.PostStart.ContainerID != a.ID || pod.RestartPolicy(&p.Spec, c) == corev1.RestartPolicyNever {

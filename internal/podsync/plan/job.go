@@ -10,19 +10,18 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// endJob ends a pod whose main containers are done, while those that are only there
-// for them run on: they stop as at any end of a pod, in its order and within its grace.
-// How they end may count, so nothing is decided before that.
-func (b *builder) endJob(sidecars map[string]bool) {
-	b.event("", corev1.EventTypeNormal, "JobDone",
+// finishJob gracefully terminates a pod whose main containers have completed while its job sidecars still run. Their
+// exit codes may count, so the terminal phase is decided only after they have stopped.
+func (b *builder) finishJob(sidecars map[string]bool) {
+	b.recordEvent("", corev1.EventTypeNormal, "JobDone",
 		"The main containers are done; the pod ends with its sidecars: "+strings.Join(slices.Sorted(maps.Keys(sidecars)), ", "))
 	b.rec = RequestStop(b.rec, b.Pod, pod.StopRequest{}, b.Now)
-	b.rec.Stop.JobDone = true // RequestStop made it just now
+	b.rec.Stop.JobDone = true // safe to modify: RequestStop allocated it
 	b.beginTermination()
 }
 
-// podSucceeded reports whether all normal containers of a pod ended well. Of those
-// that are only there for the others, some have no say, and none that never ran.
+// podSucceeded reports whether all normal containers exited with code 0. It skips job sidecars that never ran or whose
+// exit code is ignored.
 func podSucceeded(spec *corev1.PodSpec, rec *pod.Record) bool {
 	sidecars := pod.JobSidecars(spec)
 	for i := range spec.Containers {

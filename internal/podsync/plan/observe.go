@@ -7,12 +7,11 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// recordObservation folds an observation into the record: what was seen once is remembered
-// when the runtime forgets it.
+// recordObservation merges the runtime status into the record, so that it outlives the runtime's own state.
 func recordObservation(in Input) pod.Record {
 	rec := rebaseTimestamps(in.Record.Clone(), in.Limits, in.Now)
 	recordSandboxes(&rec, in)
-	for _, name := range namesToLearn(in) {
+	for _, name := range knownContainerNames(in) {
 		rec.SetContainer(name, recordContainer(rec.Container(name), name, in))
 	}
 	return rec
@@ -37,10 +36,8 @@ func recordSandboxes(rec *pod.Record, in Input) {
 	if len(newest.IPs) > 0 {
 		rec.Sandbox.IPs = newest.IPs
 	}
-	// Only a normal container of this very sandbox proves that the init
-	// containers are done; a leftover of an older sandbox does not. Nor does one
-	// that never ran: a request from before a restart of all containers may land
-	// at any time.
+	// Only a normal container that has run in this sandbox proves initialization. A created one does not, because a
+	// request from before a restart of all containers may complete late.
 	if slices.ContainsFunc(in.Observed.Containers, func(c pod.Container) bool {
 		return c.SandboxID == newest.ID && c.State != pod.StateCreated && pod.KindOf(&in.Pod.Spec, c.Name) == pod.KindNormal
 	}) {
@@ -48,9 +45,8 @@ func recordSandboxes(rec *pod.Record, in Input) {
 	}
 }
 
-// namesToLearn returns every container name that is remembered or visible, in
-// a stable order.
-func namesToLearn(in Input) []string {
+// knownContainerNames returns the sorted names of the containers in the record or the runtime.
+func knownContainerNames(in Input) []string {
 	names := map[string]bool{}
 	for name := range in.Record.Containers {
 		names[name] = true
@@ -62,34 +58,34 @@ func namesToLearn(in Input) []string {
 }
 
 func recordContainer(cr pod.ContainerRecord, name string, in Input) pod.ContainerRecord {
-	newest, seen := in.Observed.Latest(name)
-	if seen {
+	newest, found := in.Observed.Latest(name)
+	if found {
 		cr.Attempts = max(cr.Attempts, newest.Attempt+1)
-		cr.Retry = false // the number is taken, until that instance is gone
+		cr.Retry = false // the attempt number is in use until that instance is removed
 		switch newest.State {
 		case pod.StateRunning:
 			cr = recordRunning(cr, newest)
 		case pod.StateExited:
-			if !interrupted(cr, newest) {
+			if !startInterrupted(cr, newest) {
 				cr = recordExit(cr, exitOf(newest, in.Now))
 			}
 		case pod.StateCreated:
-			// It was made before the disk took how the one before it ended.
-			if before := lastStarted(in.Observed, name); before.State == pod.StateExited && !interrupted(cr, before) {
-				cr = recordExit(cr, exitOf(before, in.Now))
+			// The instance may have been created before the exit of its predecessor was stored.
+			if previous := lastStarted(in.Observed, name); previous.State == pod.StateExited && !startInterrupted(cr, previous) {
+				cr = recordExit(cr, exitOf(previous, in.Now))
 			}
 		case pod.StateUnknown:
 		}
 	}
 	if cr.Running != "" {
-		if _, there := in.Observed.ByID(cr.Running); !there {
-			cr = recordExit(cr, lostExit(cr, in.Now))
+		if _, found := in.Observed.ByID(cr.Running); !found {
+			cr = recordExit(cr, unknownExit(cr, in.Now))
 		}
 	}
 	return cr
 }
 
-// lastStarted returns the newest instance of a container that is not merely created.
+// lastStarted returns the newest instance of a container that is past the created state.
 func lastStarted(o pod.Observation, name string) pod.Container {
 	for _, c := range o.Containers {
 		if c.Name == name && c.State != pod.StateCreated {
@@ -104,7 +100,7 @@ func recordRunning(cr pod.ContainerRecord, c pod.Container) pod.ContainerRecord 
 		cr.Running, cr.RunningIn = c.ID, c.SandboxID
 		cr.StopFailure = nil
 		if f := cr.Failure; f != nil && (!isPullKey(f.Key) || f.Key == pullKey(c.Image)) {
-			cr.Failure = nil // else it is made as it was, and the image that it is to have is still missing
+			cr.Failure = nil // a pull failure is kept while the previous image runs
 		}
 	}
 	cr.RunningAs = pod.Definition{Hash: c.Hash, Image: c.Image, ImageID: c.ImageID}
@@ -114,17 +110,16 @@ func recordRunning(cr pod.ContainerRecord, c pod.Container) pod.ContainerRecord 
 	return cr
 }
 
-// interrupted reports whether an instance never ran because the call that
-// started it was cut off, which containerd shows as a start error. A start that
-// the runtime refused was told to us, and is remembered. Without this, an agent
-// that dies at the wrong moment would fail a pod that must not be run again.
-func interrupted(cr pod.ContainerRecord, c pod.Container) bool {
+// startInterrupted reports whether an instance never ran because its StartContainer call was interrupted. containerd
+// reports that as a start error too, but real start errors are in the record. Without this distinction, an agent crash
+// could fail a pod that cannot be restarted.
+func startInterrupted(cr pod.ContainerRecord, c pod.Container) bool {
 	return c.Reason == pod.ReasonStartError && c.StartedAt.IsZero() &&
 		cr.StartFailed != c.ID && (cr.Exit == nil || cr.Exit.ContainerID != c.ID) &&
 		(cr.Previous == nil || cr.Previous.ContainerID != c.ID)
 }
 
-// recordExit remembers an end unless it is already known or older than what is.
+// recordExit records an exit, unless it or a newer one is already recorded.
 func recordExit(cr pod.ContainerRecord, e pod.Exit) pod.ContainerRecord {
 	e.Replaced = cr.Replacing == e.ContainerID && !cr.Probed.Sick(e.ContainerID)
 	if cr.Running == e.ContainerID {
@@ -132,7 +127,7 @@ func recordExit(cr pod.ContainerRecord, e pod.Exit) pod.ContainerRecord {
 		cr.StopFailure = nil
 	}
 	if cr.Probed.ContainerID == e.ContainerID {
-		cr.Probed = pod.ProbeResults{} // it is void now
+		cr.Probed = pod.ProbeResults{} // the results applied only to this instance
 	}
 	for _, h := range []*pod.HookRun{&cr.PostStart, &cr.PreStop} {
 		if h.ContainerID == e.ContainerID {
@@ -168,8 +163,8 @@ func exitOf(c pod.Container, now pod.Timestamp) pod.Exit {
 	}
 }
 
-// lostExit stands for the end of an instance that ran and is gone.
-func lostExit(cr pod.ContainerRecord, now pod.Timestamp) pod.Exit {
+// unknownExit synthesizes the exit of a running instance that has disappeared from the runtime.
+func unknownExit(cr pod.ContainerRecord, now pod.Timestamp) pod.Exit {
 	attempt := uint32(0)
 	if cr.Attempts > 0 {
 		attempt = cr.Attempts - 1
@@ -189,7 +184,6 @@ func lostExit(cr pod.ContainerRecord, now pod.Timestamp) pod.Exit {
 	}
 }
 
-// failedExit reports whether an end counts as a failure.
-func failedExit(e *pod.Exit) bool {
+func isFailedExit(e *pod.Exit) bool {
 	return e.ExitCode != 0 || e.Reason == "OOMKilled"
 }

@@ -10,31 +10,31 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// Input is everything a decision depends on.
+// Input is the input of [Compute].
 type Input struct {
 	Pod      *corev1.Pod
 	Observed pod.Observation
 	Record   pod.Record
-	// ActedAt is when the last wave ended. An older observation is refused
-	// (INV-13); it has a monotonic reading, as Observation.TakenAt has.
+	// ActedAt is when the last batch of actions finished. An older observation is rejected (INV-13). Like
+	// Observation.TakenAt, it has a monotonic reading.
 	ActedAt time.Time
 	Now     pod.Timestamp
 	Limits  Limits
-	// Uses are sums over what a container made now would use of ConfigMaps and
-	// Secrets, by its name: of those that are restarted when that changes.
+	// Uses maps each container that restarts on configuration changes to the hash of its current ConfigMap and Secret
+	// values.
 	Uses map[string]string
 }
 
-// Limits are the delays that an administrator may set.
+// Limits are the configurable back-off parameters.
 type Limits struct {
 	BackoffInitial time.Duration // first restart delay
 	BackoffMax     time.Duration // longest restart delay
-	BackoffReset   time.Duration // an entry older than this starts anew
+	BackoffReset   time.Duration // a back-off older than this is reset
 	PullInitial    time.Duration // first delay after a failed pull
 	PullMax        time.Duration // longest delay after a failed pull
 }
 
-// DefaultLimits are the kubelet's values.
+// DefaultLimits returns the kubelet's defaults.
 func DefaultLimits() Limits {
 	return Limits{
 		BackoffInitial: 10 * time.Second,
@@ -45,16 +45,16 @@ func DefaultLimits() Limits {
 	}
 }
 
-// Op is what an action does.
+// Op is the type of an [Action].
 type Op uint8
 
-// The operations. Each is one call to the runtime or to the volumes, or a hook.
+// Each operation is one runtime call, volume operation or lifecycle hook.
 const (
 	OpSetUpVolumes Op = iota + 1
 	OpCreateSandbox
 	OpCreateContainer
 	OpStartContainer
-	OpKillContainer // SIGKILL past the runtime, when stopping keeps failing
+	OpKillContainer // sends SIGKILL directly, after repeated failures to stop
 	OpRemoveContainer
 	OpStopSandbox
 	OpRemoveSandbox
@@ -62,17 +62,17 @@ const (
 	OpResizeSandbox
 	OpResizeContainer
 	OpRefreshVolumes
-	// OpKillShim ends the process that the runtime has beside the containers of a pod,
-	// when it does not tell that one of them is dead. ID is that container, or the sandbox.
+	// OpKillShim kills the pod's shim when the runtime fails to report an exit or to stop the sandbox. ID is the
+	// container or the sandbox.
 	OpKillShim
-	// What follows takes its time and is part of no wave; see Plan.Beside.
+	// The remaining operations can be slow, and run outside the batch; see Plan.Background.
 	OpPullImage
 	OpPostStart
 	OpPreStop
 	OpStopContainer
 )
 
-// String returns the operation as transcripts and logs write it.
+// String returns the name used in logs and transcripts.
 func (o Op) String() string {
 	names := [...]string{
 		"none", "set-up-volumes", "create-sandbox", "create-container", "start-container",
@@ -86,22 +86,21 @@ func (o Op) String() string {
 	return fmt.Sprintf("op(%d)", uint8(o))
 }
 
-// Action is one thing to do now.
+// Action is an operation and its arguments.
 type Action struct {
 	Op Op
 	// Container is the name of the container, empty for sandboxes and volumes.
 	Container string
-	// ID is the container or sandbox acted upon. For OpCreateContainer it is the
-	// sandbox to create it in.
+	// ID is the target container or sandbox. For OpCreateContainer it is the sandbox.
 	ID string
-	// Attempt is the number of the sandbox or container to make. The runtime
-	// reserves names by it, so a stale plan fails instead of making a second one. For
-	// volumes it is the VolumesWanted that is being done.
+	// Attempt is the attempt number of the sandbox or container to create. The runtime reserves names by attempt, so a
+	// stale plan fails instead of creating a duplicate. For volume operations it is the Record.VolumesWanted being
+	// applied.
 	Attempt uint32
-	// Image is the image as the spec has it (pull) or as it was resolved (create).
+	// Image is the image from the spec for a pull, and the resolved reference for a creation.
 	Image string
-	// PreviousImage is the image of a container that is made once more as it was, since that of
-	// its spec cannot be pulled; empty for any other. See PodFor.
+	// PreviousImage is set if the container is recreated with its previous image because the desired one cannot be
+	// pulled. See [Action.PodFor].
 	PreviousImage string
 	// ResetEmptyDirs empties the container's exclusive emptyDir volumes before it is created or started.
 	ResetEmptyDirs bool
@@ -109,18 +108,15 @@ type Action struct {
 	TriesCommand, ImageCommand bool
 	// GraceSeconds is the time between the stop signal and the kill.
 	GraceSeconds int64
-	// Resources are what a sandbox or container is to have. Resource says which of them
-	// are asked for: cpu or memory, or both when it is empty.
+	// Resources are the desired resources of a resize. Resource selects cpu or memory; empty means both.
 	Resources pod.Resources
 	Resource  corev1.ResourceName
-	// Shrinks says that a memory limit may be about to shrink, so that what is in
-	// use is to be looked at first.
+	// Shrinks means that the memory limit may decrease, so the usage must be checked first.
 	Shrinks bool
-	// Signal is what is sent first when a container is stopped, since the runtime does
-	// not do so itself; empty where it does.
+	// Signal is the stop signal that the agent must send itself. It is empty if the runtime sends it.
 	Signal string
-	// Message says why, for the Killing event that the first of preStop hook and
-	// stop begins with; empty when that was told already.
+	// Message is the message of the Killing event, which the preStop hook or else the stop records. It is empty if the
+	// event was already recorded.
 	Message string
 }
 
@@ -165,7 +161,7 @@ func (a Action) String() string {
 	return b.String()
 }
 
-// Event is something that happened by decision, to be told to the user.
+// Event is a Kubernetes event to record for the pod or one of its containers.
 type Event struct {
 	Container string
 	Type      string // corev1.EventTypeNormal or corev1.EventTypeWarning
@@ -173,37 +169,34 @@ type Event struct {
 	Message   string
 }
 
-// Plan is the answer of Compute.
+// Plan is the result of [Compute], like the kubelet's podActions.
 type Plan struct {
-	// Wave are the actions to run now, side by side; only starts run one after
-	// another, in the order given. When the wave is over the pod is inspected
-	// and computed again.
+	// Wave is the batch of actions to run now. They run concurrently, except that containers start sequentially in the
+	// given order. After the batch, the worker inspects the pod and computes a new plan.
 	Wave []Action
-	// Background is all that is wanted now and takes its time: pulls, hooks and stops,
-	// at most one of a kind for each container. They run beside the waves, so that a
-	// slow one holds up nobody else. What runs already goes on while it is listed,
-	// and is to be cancelled when it is not.
+	// Background lists all pulls, hooks and stops that should be in flight, at most one of each type per container.
+	// They run outside the batch, so that a slow one blocks nothing else. The worker cancels an in-flight action that
+	// is no longer listed.
 	Background []Action
-	// InspectFirst says that the observation is missing or stale; everything else
-	// in the plan is empty then, except the record as it was.
+	// InspectFirst means that the observation is missing or stale. The plan then holds only the unchanged record.
 	InspectFirst bool
-	// Record is what to remember. It is to be stored before the wave runs.
+	// Record is the updated record. It must be stored before the actions run.
 	Record pod.Record
-	// WakeAt is when to compute again if nothing happens; zero means never.
+	// WakeAt is the time of the next sync if no event arrives. Zero means never.
 	WakeAt pod.Timestamp
 	Why    []pod.Wait
 	Events []Event
 }
 
-// Result is how an action ended.
+// Result is the result of an [Action].
 type Result struct {
 	Action Action
 	Err    error
-	// Image is what the runtime resolved a pulled image to.
+	// Image is the resolved reference of a pulled image.
 	Image string
 }
 
-// String describes the plan in lines, for transcripts and the state dump.
+// String returns one line per action, waiting reason and event, for transcripts and the state dump.
 func (p Plan) String() string {
 	if p.InspectFirst {
 		return "inspect first\n"
@@ -223,7 +216,7 @@ func (p Plan) String() string {
 	return b.String()
 }
 
-// Strings returns actions as logs write them.
+// Strings formats actions for logging.
 func Strings(actions []Action) []string {
 	out := make([]string, 0, len(actions))
 	for _, a := range actions {

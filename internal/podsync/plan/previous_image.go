@@ -8,14 +8,12 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// withPreviousImage returns a container as its next instance is to be: as the spec has it or,
-// while the image of that cannot be pulled, with the image that it ran last. So a
-// swap that cannot be done takes nothing away, also when the old instance ends.
-// What is not to run again does not for that either, and the image of what was
-// injected is the business of its SidecarSet.
+// withPreviousImage returns c with the image that it last ran if the desired image cannot be pulled, and otherwise c. A
+// blocked swap thus causes no outage even if the old instance exits. There is no fallback with restart policy Never, or
+// for injected containers, whose image is managed by their SidecarSet.
 func (b *builder) withPreviousImage(c *corev1.Container) *corev1.Container {
 	cr := b.rec.Container(c.Name)
-	last := lastEnd(cr)
+	last := lastExit(cr)
 	switch f := cr.Failure; {
 	case f == nil, f.Key != pullKey(c.Image), last == nil, last.ImageID == "":
 		return c
@@ -27,11 +25,11 @@ func (b *builder) withPreviousImage(c *corev1.Container) *corev1.Container {
 	return &old
 }
 
-// runOn plans the next instance with the image of the last one, and reports whether that
-// is what is to be. While the image of the spec is asked for again, it waits for that.
-func (b *builder) runOn(c *corev1.Container) bool {
+// restartWithPreviousImage plans the next instance with the previous image, and reports whether that fallback applies.
+// It waits for an in-flight pull of the desired image.
+func (b *builder) restartWithPreviousImage(c *corev1.Container) bool {
 	old := b.withPreviousImage(c)
-	if old.Image == c.Image || b.image(c) {
+	if old.Image == c.Image || b.ensureImage(c) {
 		return false
 	}
 	cr := b.rec.Container(c.Name)
@@ -39,20 +37,19 @@ func (b *builder) runOn(c *corev1.Container) bool {
 		cr.Backoff.Key = b.backoffKey(old)
 		b.rec.SetContainer(c.Name, cr)
 	}
-	if b.setUpVolumesOnce() && b.backingOff(cr.Failure) && b.due(old) && !b.backingOff(cr.FormerFailure) {
-		b.do(Action{
-			Op: OpCreateContainer, Container: c.Name, ID: b.active.ID, Attempt: cr.Next(), Image: lastEnd(cr).ImageID,
+	if b.ensureVolumes() && b.inBackoff(cr.Failure) && b.mayRestart(old) && !b.inBackoff(cr.FormerFailure) {
+		b.addAction(Action{
+			Op: OpCreateContainer, Container: c.Name, ID: b.sandbox.ID, Attempt: cr.Next(), Image: lastExit(cr).ImageID,
 			PreviousImage: old.Image,
 		})
 	}
 	return true
 }
 
-// lastEnd returns the newest end of a container that is known, also after a restart of
-// all containers.
-func lastEnd(cr pod.ContainerRecord) *pod.Exit { return cmp.Or(cr.Exit, cr.Previous) }
+// lastExit returns the latest known exit of a container, even after a restart of all containers.
+func lastExit(cr pod.ContainerRecord) *pod.Exit { return cmp.Or(cr.Exit, cr.Previous) }
 
-// PodFor returns the pod as an action is to see it.
+// PodFor returns the pod to execute the action with: p, or a copy with the fallback image or command.
 func (a Action) PodFor(p *corev1.Pod) *corev1.Pod {
 	if a.PreviousImage == "" && !a.ImageCommand {
 		return p

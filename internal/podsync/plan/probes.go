@@ -9,25 +9,25 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// Probed returns the record with results about one container instance folded
-// in. It ignores results about an instance whose successor has started (INV-10).
-func Probed(rec pod.Record, o pod.Observation, v pod.ProbeResults) pod.Record {
-	about, ok := o.ByID(v.ContainerID)
-	if !ok || lastStarted(o, about.Name).ID != about.ID {
+// Probed returns the record with the probe results of one instance merged in. It ignores the results if a newer
+// instance has started (INV-10).
+func Probed(rec pod.Record, o pod.Observation, results pod.ProbeResults) pod.Record {
+	inst, ok := o.ByID(results.ContainerID)
+	if !ok || lastStarted(o, inst.Name).ID != inst.ID {
 		return rec
 	}
-	cr := rec.Container(about.Name)
-	merged := cr.Probed.Merge(v)
+	cr := rec.Container(inst.Name)
+	merged := cr.Probed.Merge(results)
 	if merged == cr.Probed {
 		return rec
 	}
 	cr.Probed = merged
 	rec = rec.Clone()
-	rec.SetContainer(about.Name, cr)
+	rec.SetContainer(inst.Name, cr)
 	return rec
 }
 
-// ProbeInput is everything that the choice of probes depends on.
+// ProbeInput is the input of [Probes].
 type ProbeInput struct {
 	Pod      *corev1.Pod
 	Observed pod.Observation
@@ -37,10 +37,9 @@ type ProbeInput struct {
 	Now     pod.Timestamp
 }
 
-// Probes returns the probes that are to run now, in spec order. A container is
-// probed while it runs, other than for its start only once that has succeeded,
-// and no longer for what was decided. While the pod ends, only
-// its readiness is told.
+// Probes returns the probes that should be running, in spec order. Only running containers are probed. Liveness and
+// readiness probes wait for the startup probe, and a probe stops once its result is final. A terminating pod runs only
+// readiness probes.
 func Probes(in ProbeInput) []pod.ProbeTarget {
 	if in.Record.Phase > pod.PhaseTerminating {
 		return nil
@@ -49,34 +48,33 @@ func Probes(in ProbeInput) []pod.ProbeTarget {
 	for _, list := range [][]corev1.Container{in.Pod.Spec.InitContainers, in.Pod.Spec.Containers} {
 		for i := range list {
 			if c := &list[i]; pod.HasProbes(c) {
-				targets = slices.Concat(targets, in.of(c), in.handover(c))
+				targets = slices.Concat(targets, in.containerTargets(c), in.handoverTargets(c))
 			}
 		}
 	}
 	return targets
 }
 
-// of returns the probes that are to run on one container.
-func (in *ProbeInput) of(c *corev1.Container) []pod.ProbeTarget {
+func (in *ProbeInput) containerTargets(c *corev1.Container) []pod.ProbeTarget {
 	inst, _ := in.Observed.Latest(c.Name)
 	if inst.State != pod.StateRunning {
 		return nil
 	}
 	cr := in.Record.Container(c.Name)
-	v := cr.Probed
-	if v.ContainerID != inst.ID {
-		v = pod.ProbeResults{ContainerID: inst.ID}
+	results := cr.Probed
+	if results.ContainerID != inst.ID {
+		results = pod.ProbeResults{ContainerID: inst.ID}
 	}
-	// One that is being stopped may fail for that: it is not to be judged again.
-	staying := in.Record.Stop == nil && cr.Replacing != inst.ID && cr.PreStop.ContainerID != inst.ID
+	// A stopping container is expected to fail its liveness and startup probes.
+	keepRunning := in.Record.Stop == nil && cr.Replacing != inst.ID && cr.PreStop.ContainerID != inst.ID
 	var kinds []pod.ProbeKind
 	switch {
-	case c.StartupProbe != nil && v.Startup != pod.Passed:
-		if staying && v.Startup == pod.NoResult {
+	case c.StartupProbe != nil && results.Startup != pod.Passed:
+		if keepRunning && results.Startup == pod.NoResult {
 			kinds = append(kinds, pod.Startup)
 		}
 	default:
-		if c.LivenessProbe != nil && staying && v.Liveness != pod.Failed {
+		if c.LivenessProbe != nil && keepRunning && results.Liveness != pod.Failed {
 			kinds = append(kinds, pod.Liveness)
 		}
 		if c.ReadinessProbe != nil {
@@ -86,26 +84,25 @@ func (in *ProbeInput) of(c *corev1.Container) []pod.ProbeTarget {
 	targets := make([]pod.ProbeTarget, 0, len(kinds))
 	for _, kind := range kinds {
 		targets = append(targets, pod.ProbeTarget{
-			Container: c, ContainerID: inst.ID, Kind: kind, IP: Address(in.Pod, &in.Record, in.HostIPs), Age: in.age(inst), Known: v.Of(kind),
+			Container: c, ContainerID: inst.ID, Kind: kind, IP: Address(in.Pod, &in.Record, in.HostIPs), Age: in.age(inst), Known: results.Of(kind),
 		})
 	}
 	return targets
 }
 
-// handover returns the Handover probe of a slot, if its SidecarSet asks for one.
-func (in *ProbeInput) handover(c *corev1.Container) []pod.ProbeTarget {
+// handoverTargets returns the Handover probe of a slot, if its SidecarSet requests one.
+func (in *ProbeInput) handoverTargets(c *corev1.Container) []pod.ProbeTarget {
 	inst, _ := in.Observed.Latest(c.Name)
 	round := pod.OrderFor(in.Pod, c).ProbeRound
-	requested := in.Record.Stop != nil || in.Record.Suspension != nil || in.Record.Restart.Begun(c.Name)
-	if round == 0 || inst.State != pod.StateRunning || requested {
+	stopping := in.Record.Stop != nil || in.Record.Suspension != nil || in.Record.Restart.Begun(c.Name)
+	if round == 0 || inst.State != pod.StateRunning || stopping {
 		return nil
 	}
 	ip := Address(in.Pod, &in.Record, in.HostIPs)
 	return []pod.ProbeTarget{{Container: c, ContainerID: inst.ID, Kind: pod.Handover, IP: ip, Round: round}}
 }
 
-// Address returns where a pod is to be reached: its own address or, on the host's
-// network, the node's first one; empty when there is none.
+// Address returns the primary IP of a pod, or "" if it has none. A host network pod has the node's IP.
 func Address(p *corev1.Pod, rec *pod.Record, hostIPs []string) string {
 	ips := rec.Sandbox.IPs
 	if p.Spec.HostNetwork {

@@ -10,63 +10,58 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// The pod that a plan is made for has the resources that the node granted it;
-// who grants them is not decided here. This file brings what runs to them: the pod as
-// a whole gets what it needs more first, then each running container is changed in
-// place, its memory before its CPU, or is restarted where its resize policy asks for
-// that, and then the pod gives up what it needs no more: the
-// containers never have more than the pod. What does not run takes the new sizes when it starts.
+// The input pod carries the resources that admission has allocated, and this file actuates them. The sandbox grows
+// first and shrinks last, so the containers never exceed it. In between, each running container is resized in place,
+// memory before CPU, or restarted if its resize policy requires that. Other containers get the new resources when they
+// start.
 
-// reasonResizeError is the reason of events and waits about a resize that does
-// not work.
+// reasonResizeError is the event and waiting reason of a failed resize.
 const reasonResizeError = "ResizeError"
 
-// trackResize notes when a resize begins and when it is done, and plans what
-// concerns the pod as a whole.
-func (b *builder) trackResize() {
-	want, given := pod.ResourcesOfPod(b.Pod), b.sandboxGiven()
-	// One that does not say what it was made with is left as it is.
-	b.untold = !given.Unknown && !given.Covers(want)
-	shrinks := !given.Unknown && !b.untold && !given.Holds("", want)
-	containers := b.containersBehind()
-	behind := b.untold || shrinks || containers
+// syncPodResize records the start and completion of a resize, and resizes the sandbox.
+func (b *builder) syncPodResize() {
+	desired, applied := pod.ResourcesOfPod(b.Pod), b.appliedSandboxResources()
+	// A sandbox whose resources are unknown is never resized.
+	b.sandboxTooSmall = !applied.Unknown && !applied.Covers(desired)
+	shrinks := !applied.Unknown && !b.sandboxTooSmall && !applied.Holds("", desired)
+	containers := b.containersResizing()
+	inProgress := b.sandboxTooSmall || shrinks || containers
 	switch {
-	case behind && b.rec.Resizing == nil:
+	case inProgress && b.rec.Resizing == nil:
 		b.rec.Resizing = &pod.Resizing{Since: b.Now}
-		b.event("", corev1.EventTypeNormal, "ResizeStarted", "Pod resize started: "+b.sizes())
-	case !behind && b.rec.Resizing != nil:
+		b.recordEvent("", corev1.EventTypeNormal, "ResizeStarted", "Pod resize started: "+b.describeResources())
+	case !inProgress && b.rec.Resizing != nil:
 		b.rec.Resizing = nil
-		b.event("", corev1.EventTypeNormal, "ResizeCompleted", "Pod resize completed: "+b.sizes())
+		b.recordEvent("", corev1.EventTypeNormal, "ResizeCompleted", "Pod resize completed: "+b.describeResources())
 	}
 	switch {
-	case b.untold:
-		b.resizeSandbox(given, given.Resources.Union(want))
-	case shrinks && !containers && !b.strayLives():
-		b.resizeSandbox(given, want)
+	case b.sandboxTooSmall:
+		b.resizeSandbox(applied, applied.Resources.Union(desired))
+	case shrinks && !containers && !b.hasLiveOrphan():
+		b.resizeSandbox(applied, desired)
 	}
 }
 
-// strayLives reports whether a container runs on that the spec does not have any more:
-// the pod keeps what it needs until it has ended.
-func (b *builder) strayLives() bool {
+// hasLiveOrphan reports whether a container that was removed from the spec may still be running. The sandbox must not
+// shrink until it exits.
+func (b *builder) hasLiveOrphan() bool {
 	return slices.ContainsFunc(b.Observed.Containers, func(c pod.Container) bool {
 		return c.Live() && pod.KindOf(&b.Pod.Spec, c.Name) == pod.KindUnknown
 	})
 }
 
-// resizeSandbox plans other sizes of the pod as a whole.
-func (b *builder) resizeSandbox(given pod.AppliedResources, to pod.Resources) {
-	if f := b.rec.Sandbox.ResizeFailure; b.backingOff(f) {
-		b.wait("", reasonResizeError, f.Message)
+func (b *builder) resizeSandbox(applied pod.AppliedResources, to pod.Resources) {
+	if f := b.rec.Sandbox.ResizeFailure; b.inBackoff(f) {
+		b.setWaiting("", reasonResizeError, f.Message)
 		return
 	}
-	given = given.Asked("", to)
-	b.rec.Sandbox.Applied = &given
-	b.do(Action{Op: OpResizeSandbox, ID: b.active.ID, Resources: to})
+	applied = applied.Asked("", to)
+	b.rec.Sandbox.Applied = &applied
+	b.addAction(Action{Op: OpResizeSandbox, ID: b.sandbox.ID, Resources: to})
 }
 
-// sizes describes what every container with sizes is to have.
-func (b *builder) sizes() string {
+// describeResources formats the desired resources of the pod and its containers for events.
+func (b *builder) describeResources() string {
 	var parts []string
 	if r := b.Pod.Spec.Resources; r != nil {
 		parts = append(parts, fmt.Sprintf("the pod %v", pod.ResourcesOf(r)))
@@ -84,26 +79,26 @@ func (b *builder) sizes() string {
 	return strings.Join(parts, ", ")
 }
 
-// sandboxGiven returns what the pod as a whole is known to have.
-func (b *builder) sandboxGiven() pod.AppliedResources {
-	if g := b.rec.Sandbox.Applied; g != nil && g.ID == b.active.ID {
-		return *g
+// appliedSandboxResources returns the last known resources of the active sandbox.
+func (b *builder) appliedSandboxResources() pod.AppliedResources {
+	if applied := b.rec.Sandbox.Applied; applied != nil && applied.ID == b.sandbox.ID {
+		return *applied
 	}
-	made, known := pod.DecodeResources(b.active.Made)
-	return pod.AppliedResources{ID: b.active.ID, Resources: made, Unknown: !known}
+	initial, known := pod.DecodeResources(b.sandbox.Made)
+	return pod.AppliedResources{ID: b.sandbox.ID, Resources: initial, Unknown: !known}
 }
 
-// containersBehind reports whether a running container has not got its sizes, or
-// one that was stopped to get them does not run again yet.
-func (b *builder) containersBehind() bool {
+// containersResizing reports whether a running container needs a resize, or one that was stopped for a resize has not
+// restarted yet.
+func (b *builder) containersResizing() bool {
 	for _, list := range [][]corev1.Container{b.Pod.Spec.InitContainers, b.Pod.Spec.Containers} {
 		for i := range list {
 			c := &list[i]
-			inst, seen := b.Observed.LatestIn(b.active.ID, c.Name)
+			inst, found := b.Observed.LatestIn(b.sandbox.ID, c.Name)
 			cr := b.rec.Container(c.Name)
 			switch {
-			case seen && inst.State == pod.StateRunning:
-				if behind(&b.Pod.Spec, c, cr, inst, "") {
+			case found && inst.State == pod.StateRunning:
+				if needsResize(&b.Pod.Spec, c, cr, inst, "") {
 					return true
 				}
 			case b.rec.Resizing != nil && cr.Exit != nil && cr.Replacing == cr.Exit.ContainerID:
@@ -114,148 +109,142 @@ func (b *builder) containersBehind() bool {
 	return false
 }
 
-// behind reports whether a running instance has not got what its spec says of
-// one resource, or of both when the name is empty.
-func behind(spec *corev1.PodSpec, c *corev1.Container, cr pod.ContainerRecord, inst pod.Container, name corev1.ResourceName) bool {
-	want := pod.ResourcesOfContainer(spec, c)
-	g, changed := given(cr, inst)
-	if g.Unknown && !changed && want == (pod.Resources{}) {
-		return false // nothing was ever asked for
+// needsResize reports whether a resource of a running instance differs from the spec. An empty name checks both CPU and
+// memory.
+func needsResize(spec *corev1.PodSpec, c *corev1.Container, cr pod.ContainerRecord, inst pod.Container, name corev1.ResourceName) bool {
+	desired := pod.ResourcesOfContainer(spec, c)
+	applied, resized := appliedResources(cr, inst)
+	if applied.Unknown && !resized && desired == (pod.Resources{}) {
+		return false // no resources were ever requested
 	}
-	if !g.Holds(name, want) {
+	if !applied.Holds(name, desired) {
 		return true
 	}
-	// What the runtime says counts once we have changed something. Before that it
-	// may differ for good: a plug-in of the runtime has its own ideas.
-	return changed && inst.Resources != nil && !confirms(inst.Resources, want, name)
+	// Compare with the runtime's values only after a resize. Before that, a runtime plug-in may have adjusted them
+	// permanently.
+	return resized && inst.Resources != nil && !resourcesMatch(inst.Resources, desired, name)
 }
 
-// given returns what an instance is known to have, and whether it was changed
-// since it was made.
-func given(cr pod.ContainerRecord, inst pod.Container) (g pod.AppliedResources, changed bool) {
+// appliedResources returns the last known resources of an instance, and whether it was resized since its creation.
+func appliedResources(cr pod.ContainerRecord, inst pod.Container) (applied pod.AppliedResources, resized bool) {
 	if cr.Applied != nil && cr.Applied.ID == inst.ID {
 		return *cr.Applied, true
 	}
-	made, known := pod.DecodeResources(inst.Made)
-	return pod.AppliedResources{ID: inst.ID, Resources: made, Unknown: !known}, false
+	initial, known := pod.DecodeResources(inst.Made)
+	return pod.AppliedResources{ID: inst.ID, Resources: initial, Unknown: !known}, false
 }
 
-// resize plans what brings a running container to the sizes that its spec says.
-// It returns true when the container is stopped for that.
-func (b *builder) resize(c *corev1.Container, inst pod.Container) (stopped bool) {
+// resizeContainer brings a running container to its desired resources, and reports whether that requires stopping it.
+func (b *builder) resizeContainer(c *corev1.Container, inst pod.Container) (stopped bool) {
 	cr := b.rec.Container(c.Name)
-	if b.untold || !behind(&b.Pod.Spec, c, cr, inst, "") {
+	if b.sandboxTooSmall || !needsResize(&b.Pod.Spec, c, cr, inst, "") {
 		return false
 	}
 	if pod.Injected(c) && !inst.Matches(b.Pod, c) {
-		return false // its swap brings all that changed together
+		return false // the swap applies all changes at once
 	}
-	g, _ := given(cr, inst)
-	if b.resizeRestarts(c, inst) {
+	applied, _ := appliedResources(cr, inst)
+	if b.resizeRequiresRestart(c, inst) {
 		if !inst.Matches(b.Pod, c) {
-			return false // the swap that it waits for restarts it anyway
+			return false // the pending swap restarts it anyway
 		}
-		if !b.image(c) && !toldToStop(cr, inst) {
-			return false // no outage before the next instance can be made
+		if !b.ensureImage(c) && !isStopping(cr, inst) {
+			return false // keep it running until the image is present
 		}
-		b.markReplaced(c, inst)
-		b.stop(inst, seconds(pod.GracePeriod(b.Pod)), fmt.Sprintf("Container %s resize requires restart", c.Name))
+		b.markForReplacement(c, inst)
+		b.stopContainer(inst, seconds(pod.GracePeriod(b.Pod)), fmt.Sprintf("Container %s resize requires restart", c.Name))
 		return true
 	}
 	if cr.Replacing == inst.ID {
-		return false // the next one is made with them
+		return false // its replacement gets the new resources
 	}
-	if g.Unknown {
-		b.resizeOne(c, inst, "")
+	if applied.Unknown {
+		b.updateContainerResources(c, inst, "")
 		return false
 	}
-	if behind(&b.Pod.Spec, c, cr, inst, corev1.ResourceMemory) && b.resizeOne(c, inst, corev1.ResourceMemory) {
+	if needsResize(&b.Pod.Spec, c, cr, inst, corev1.ResourceMemory) && b.updateContainerResources(c, inst, corev1.ResourceMemory) {
 		return false
 	}
-	if behind(&b.Pod.Spec, c, cr, inst, corev1.ResourceCPU) {
-		b.resizeOne(c, inst, corev1.ResourceCPU)
+	if needsResize(&b.Pod.Spec, c, cr, inst, corev1.ResourceCPU) {
+		b.updateContainerResources(c, inst, corev1.ResourceCPU)
 	}
 	return false
 }
 
-// resizeRestarts reports whether a container must restart to get its resources. A regular init container never does,
+// resizeRequiresRestart reports whether a container must restart to get its resources. A regular init container never does,
 // nor does one whose resources are unknown: there may be no change at all.
-func (b *builder) resizeRestarts(c *corev1.Container, inst pod.Container) bool {
+func (b *builder) resizeRequiresRestart(c *corev1.Container, inst pod.Container) bool {
 	cr := b.rec.Container(c.Name)
-	g, changed := given(cr, inst)
-	if g.Unknown || pod.KindOf(&b.Pod.Spec, c.Name) == pod.KindInit {
+	applied, resized := appliedResources(cr, inst)
+	if applied.Unknown || pod.KindOf(&b.Pod.Spec, c.Name) == pod.KindInit {
 		return false
 	}
-	want := pod.ResourcesOfContainer(&b.Pod.Spec, c)
+	desired := pod.ResourcesOfContainer(&b.Pod.Spec, c)
 	// A workload's pod must get its limit even if the running program uses more.
-	refused := changed && cr.MemoryFailure != nil && cr.MemoryFailure.Class != pod.ClassUnavailable && pod.FromWorkload(b.Pod)
-	if want.Shrinks(g.Resources) && !pod.Injected(c) && (refused || pod.ProvesLimits(b.Pod)) {
+	refused := resized && cr.MemoryFailure != nil && cr.MemoryFailure.Class != pod.ClassUnavailable && pod.FromWorkload(b.Pod)
+	if desired.Shrinks(applied.Resources) && !pod.Injected(c) && (refused || pod.ProvesLimits(b.Pod)) {
 		return true
 	}
 	return slices.ContainsFunc(c.ResizePolicy, func(p corev1.ContainerResizePolicy) bool {
-		return p.RestartPolicy == corev1.RestartContainer && !g.Resources.Same(p.ResourceName, want)
+		return p.RestartPolicy == corev1.RestartContainer && !applied.Resources.Same(p.ResourceName, desired)
 	})
 }
 
 // Resized reports whether a running instance is known to have the resources of its spec.
 func Resized(p *corev1.Pod, c *corev1.Container, rec *pod.Record, inst pod.Container) bool {
-	g, _ := given(rec.Container(c.Name), inst)
-	return g.Unknown || g.Holds("", pod.ResourcesOfContainer(&p.Spec, c))
+	applied, _ := appliedResources(rec.Container(c.Name), inst)
+	return applied.Unknown || applied.Holds("", pod.ResourcesOfContainer(&p.Spec, c))
 }
 
-// resizeOne plans the change of one resource, or of both when the name is empty.
-// It returns false when that failed and has to wait. The intent goes into the
-// record, which is on disk before the runtime is asked.
-func (b *builder) resizeOne(c *corev1.Container, inst pod.Container, name corev1.ResourceName) bool {
+// updateContainerResources resizes one resource, or both if name is empty. It returns false during the back-off after a
+// failure. The intent goes into the record, which is stored before the runtime is called.
+func (b *builder) updateContainerResources(c *corev1.Container, inst pod.Container, name corev1.ResourceName) bool {
 	cr := b.rec.Container(c.Name)
 	failure := cr.MemoryFailure
 	if name == corev1.ResourceCPU {
 		failure = cr.CPUFailure
 	}
-	if b.backingOff(failure) {
-		b.wait(c.Name, reasonResizeError, failure.Message)
+	if b.inBackoff(failure) {
+		b.setWaiting(c.Name, reasonResizeError, failure.Message)
 		return false
 	}
-	want := pod.ResourcesOfContainer(&b.Pod.Spec, c)
-	g, _ := given(cr, inst)
-	asked := g.Asked(name, want)
-	cr.Applied = &asked
+	desired := pod.ResourcesOfContainer(&b.Pod.Spec, c)
+	applied, _ := appliedResources(cr, inst)
+	intent := applied.Asked(name, desired)
+	cr.Applied = &intent
 	b.rec.SetContainer(c.Name, cr)
-	b.do(Action{
-		Op: OpResizeContainer, Container: c.Name, ID: inst.ID, Resource: name, Resources: want,
-		// Where it is not certain what the limit is, it may be about to shrink.
-		Shrinks: name != corev1.ResourceCPU && want.MemoryLimit > 0 &&
-			(g.Unknown || want.Shrinks(g.Resources) || g.Intent != nil && want.Shrinks(*g.Intent)),
+	b.addAction(Action{
+		Op: OpResizeContainer, Container: c.Name, ID: inst.ID, Resource: name, Resources: desired,
+		// If the current limit is uncertain, assume that it decreases.
+		Shrinks: name != corev1.ResourceCPU && desired.MemoryLimit > 0 &&
+			(applied.Unknown || desired.Shrinks(applied.Resources) || applied.Intent != nil && desired.Shrinks(*applied.Intent)),
 	})
 	return true
 }
 
-// madeOtherwise reports whether an instance that never ran has other sizes than
-// its spec: it is made anew then, as after any other change.
-func madeOtherwise(spec *corev1.PodSpec, c *corev1.Container, inst pod.Container) bool {
-	made, known := pod.DecodeResources(inst.Made)
-	return known && made != pod.ResourcesOfContainer(spec, c)
+// hasStaleResources reports whether an instance was created with resources that differ from the spec.
+func hasStaleResources(spec *corev1.PodSpec, c *corev1.Container, inst pod.Container) bool {
+	initial, known := pod.DecodeResources(inst.Made)
+	return known && initial != pod.ResourcesOfContainer(spec, c)
 }
 
-// applyResize folds the result of a resize into the record of a container.
 func applyResize(cr pod.ContainerRecord, r Result, now pod.Timestamp) pod.ContainerRecord {
 	if r.Action.Resource == corev1.ResourceCPU {
-		cr.CPUFailure = failed(cr.CPUFailure, r, reasonResizeError, "", now)
+		cr.CPUFailure = nextFailure(cr.CPUFailure, r, reasonResizeError, "", now)
 	} else {
-		cr.MemoryFailure = failed(cr.MemoryFailure, r, reasonResizeError, "", now)
+		cr.MemoryFailure = nextFailure(cr.MemoryFailure, r, reasonResizeError, "", now)
 	}
 	if r.Err == nil && cr.Applied != nil && cr.Applied.ID == r.Action.ID {
-		g := cr.Applied.Confirmed(r.Action.Resource, r.Action.Resources)
-		cr.Applied = &g
+		applied := cr.Applied.Confirmed(r.Action.Resource, r.Action.Resources)
+		cr.Applied = &applied
 	}
 	return cr
 }
 
-// applySandboxResize does so for the sandbox.
 func applySandboxResize(rec *pod.Record, r Result, now pod.Timestamp) {
-	rec.Sandbox.ResizeFailure = failed(rec.Sandbox.ResizeFailure, r, reasonResizeError, "", now)
+	rec.Sandbox.ResizeFailure = nextFailure(rec.Sandbox.ResizeFailure, r, reasonResizeError, "", now)
 	if r.Err == nil && rec.Sandbox.Applied != nil && rec.Sandbox.Applied.ID == r.Action.ID {
-		g := rec.Sandbox.Applied.Confirmed("", r.Action.Resources)
-		rec.Sandbox.Applied = &g
+		applied := rec.Sandbox.Applied.Confirmed("", r.Action.Resources)
+		rec.Sandbox.Applied = &applied
 	}
 }

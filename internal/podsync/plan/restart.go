@@ -10,41 +10,40 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// RequestRestart returns the record with a request to restart containers in
-// place, which replaces one that is under way. One that names what cannot be
-// restarted does nothing at all.
+// RequestRestart returns the record with a request to restart containers in place, replacing any request in progress.
+// If one of the containers cannot be restarted, none is.
 func RequestRestart(rec pod.Record, p *corev1.Pod, req pod.RestartRequest, now pod.Timestamp) pod.Record {
 	r := pod.Restart{Token: req.Token, Asked: now}
 	if rec.Restart != nil {
 		r.Annotated = rec.Restart.Annotated
-	} else if written, err := pod.ParseRestart(p.Annotations[pod.RestartAnnotation]); err == nil {
-		r.Annotated = written.Token // the pod was not looked at before; see takeRestart
+	} else if annotated, err := pod.ParseRestart(p.Annotations[pod.RestartAnnotation]); err == nil {
+		r.Annotated = annotated.Token // before the first sync; see readRestartAnnotation
 	}
-	wrong := false
+	invalid := false
 	names := req.Containers
 	if len(names) == 0 {
-		names = longLived(&p.Spec)
+		names = longRunningContainers(&p.Spec)
 	}
 	for _, name := range names {
-		s := pod.RestartStep{Container: name, State: pod.RestartWaits}
-		if why := CannotRestart(&p.Spec, name); why != "" {
-			s.State, s.Message, s.At = pod.RestartFailed, why, now
-			wrong = true
+		s := pod.RestartStep{Container: name, State: pod.RestartPending}
+		if reason := CannotRestart(&p.Spec, name); reason != "" {
+			s.State, s.Message, s.At = pod.RestartFailed, reason, now
+			invalid = true
 		}
 		r.Steps = append(r.Steps, s)
 	}
 	switch {
 	case rec.Stop != nil:
-		giveUp(&r, podEnds, now)
-	case wrong:
-		giveUp(&r, "the request is not valid", now)
+		abortRestart(&r, messagePodTerminating, now)
+	case invalid:
+		abortRestart(&r, "the request is not valid", now)
 	}
 	rec.Restart = &r
 	return rec
 }
 
-// longLived returns the names of the containers that run as long as the pod.
-func longLived(spec *corev1.PodSpec) []string {
+// longRunningContainers returns the names of the native sidecars and normal containers.
+func longRunningContainers(spec *corev1.PodSpec) []string {
 	var names []string
 	for i := range spec.InitContainers {
 		if c := &spec.InitContainers[i]; pod.IsSidecar(c) {
@@ -57,8 +56,7 @@ func longLived(spec *corev1.PodSpec) []string {
 	return names
 }
 
-// CannotRestart returns why a container cannot be restarted on request, empty when it
-// can.
+// CannotRestart returns the reason why a container cannot be restarted on request, or "" if it can.
 func CannotRestart(spec *corev1.PodSpec, name string) string {
 	switch pod.KindOf(spec, name) {
 	case pod.KindNormal, pod.KindSidecar:
@@ -69,33 +67,32 @@ func CannotRestart(spec *corev1.PodSpec, name string) string {
 		return "it is an ephemeral container, which runs once"
 	case pod.KindUnknown:
 	}
-	return "the pod has no such container; it has " + strings.Join(longLived(spec), ", ")
+	return "the pod has no such container; it has " + strings.Join(longRunningContainers(spec), ", ")
 }
 
-// podEnds is why a request is given up whose pod has to end.
-const podEnds = "the pod is being ended"
+// messagePodTerminating explains why the restart of a terminating pod was skipped.
+const messagePodTerminating = "the pod is being ended"
 
-// ownRestart returns the request that is remembered, to be changed: what the record
-// that was given leads to is left as it is.
-func (b *builder) ownRestart() *pod.Restart {
+// mutableRestart replaces the record's restart request with a copy and returns it, so that the input is not modified.
+func (b *builder) mutableRestart() *pod.Restart {
 	r := *b.rec.Restart
 	r.Steps = slices.Clone(r.Steps)
 	b.rec.Restart = &r
 	return &r
 }
 
-// giveUp ends what has not come to its end.
-func giveUp(r *pod.Restart, why string, now pod.Timestamp) {
+// abortRestart skips all unfinished steps.
+func abortRestart(r *pod.Restart, reason string, now pod.Timestamp) {
 	for i := range r.Steps {
-		if s := &r.Steps[i]; s.State == pod.RestartWaits || s.State == pod.RestartBegun {
-			s.State, s.Message, s.At = pod.RestartSkipped, why, now
+		if s := &r.Steps[i]; s.State == pod.RestartPending || s.State == pod.RestartInProgress {
+			s.State, s.Message, s.At = pod.RestartSkipped, reason, now
 		}
 	}
 }
 
-// takeRestart takes up a request from the pod's annotation. What the annotation
-// says when the pod is first looked at was carried out, or the pod was new then.
-func (b *builder) takeRestart() {
+// readRestartAnnotation accepts a new request from the pod's annotation. A token that is present at the first sync is
+// only recorded: either it was already handled or the pod is new.
+func (b *builder) readRestartAnnotation() {
 	req, err := pod.ParseRestart(b.Pod.Annotations[pod.RestartAnnotation])
 	r := b.rec.Restart
 	switch {
@@ -108,42 +105,42 @@ func (b *builder) takeRestart() {
 		b.rec = RequestRestart(b.rec, b.Pod, req, b.Now)
 		b.rec.Restart.Annotated = req.Token
 		if r := b.rec.Restart; r.Over() {
-			b.event("", corev1.EventTypeWarning, "RestartFailed", "Containers were not restarted: "+r.String())
+			b.recordEvent("", corev1.EventTypeWarning, "RestartFailed", "Containers were not restarted: "+r.String())
 		}
 	}
 }
 
-// restartOnRequest carries out the request to restart containers: one at a time,
-// the next when the one before is ready again. A failure ends it.
+// restartOnRequest restarts the requested containers one at a time, each after the previous one is ready. A failure
+// aborts the request.
 func (b *builder) restartOnRequest() {
-	b.takeRestart()
+	b.readRestartAnnotation()
 	if b.rec.Restart.Over() {
 		return
 	}
-	r := b.ownRestart()
+	r := b.mutableRestart()
 	for i := range r.Steps {
 		s := &r.Steps[i]
-		if s.State == pod.RestartWaits {
+		if s.State == pod.RestartPending {
 			b.beginRestart(s)
 		}
-		if s.State == pod.RestartBegun {
-			b.judgeRestart(s)
+		if s.State == pod.RestartInProgress {
+			b.advanceRestart(s)
 		}
 		switch s.State {
 		case pod.RestartDone:
 			continue
 		case pod.RestartFailed:
-			giveUp(r, "container "+s.Container+" failed", b.Now)
-			b.event("", corev1.EventTypeWarning, "RestartFailed", "Restart of containers failed: "+r.String())
+			abortRestart(r, "container "+s.Container+" failed", b.Now)
+			b.recordEvent("", corev1.EventTypeWarning, "RestartFailed", "Restart of containers failed: "+r.String())
 		default:
 		}
 		return
 	}
-	b.event("", corev1.EventTypeNormal, "Restarted", "Containers were restarted: "+r.String())
+	b.recordEvent("", corev1.EventTypeNormal, "Restarted", "Containers were restarted: "+r.String())
 }
 
-// beginRestart decides that the instance of a container is replaced. One that does
-// not run starts without its back-off, unless it is done for good.
+// beginRestart starts a step. A container that is not running skips its back-off, but one that has completed fails the
+// step.
 func (b *builder) beginRestart(s *pod.RestartStep) {
 	c, _ := pod.Find(&b.Pod.Spec, s.Container)
 	if c == nil {
@@ -151,40 +148,41 @@ func (b *builder) beginRestart(s *pod.RestartStep) {
 		return
 	}
 	cr := b.rec.Container(c.Name)
-	inst, seen := b.Observed.LatestIn(b.active.ID, c.Name)
+	inst, found := b.Observed.LatestIn(b.sandbox.ID, c.Name)
 	s.From = cr.Attempts
 	switch {
-	case seen && inst.State == pod.StateRunning && !b.image(c):
-		return // no outage before the next instance can be made
-	case seen && inst.State == pod.StateCreated:
+	case found && inst.State == pod.StateRunning && !b.ensureImage(c):
+		return // keep it running until the image is present
+	case found && inst.State == pod.StateCreated:
 		s.From = inst.Attempt // it is about to start
-	case cr.Exit != nil && !b.runsAgain(c, cr):
+	case cr.Exit != nil && !b.shouldStart(c, cr):
 		s.State, s.At = pod.RestartFailed, b.Now
 		s.Message = fmt.Sprintf("it ended with code %d and its restart policy is %s", cr.Exit.ExitCode, pod.RestartPolicy(&b.Pod.Spec, c))
 		return
 	}
-	s.State = pod.RestartBegun
-	b.event(c.Name, corev1.EventTypeNormal, "Restarting", fmt.Sprintf("Container %s is restarted on request %s", c.Name, b.rec.Restart.Token))
+	s.State = pod.RestartInProgress
+	b.recordEvent(c.Name, corev1.EventTypeNormal, "Restarting",
+		fmt.Sprintf("Container %s is restarted on request %s", c.Name, b.rec.Restart.Token))
 }
 
-// judgeRestart sees to it that the old instance goes, and looks at the new one.
-func (b *builder) judgeRestart(s *pod.RestartStep) {
+// advanceRestart marks the old instance for replacement, and finishes the step when the new one is ready or exits.
+func (b *builder) advanceRestart(s *pod.RestartStep) {
 	c, _ := pod.Find(&b.Pod.Spec, s.Container)
-	inst, _ := b.Observed.LatestIn(b.active.ID, s.Container)
+	inst, _ := b.Observed.LatestIn(b.sandbox.ID, s.Container)
 	switch e := b.rec.Container(s.Container).Exit; {
 	case c == nil:
 		s.State, s.Message, s.At = pod.RestartFailed, "the pod does not have it any more", b.Now
 	case inst.State == pod.StateRunning && inst.Attempt >= s.From && b.isReady(c, inst):
 		s.State, s.At = pod.RestartDone, b.Now
 	case inst.State == pod.StateRunning && inst.Attempt < s.From:
-		b.markReplaced(c, inst)
+		b.markForReplacement(c, inst)
 	case e != nil && e.Attempt >= s.From:
 		s.State, s.At = pod.RestartFailed, b.Now
 		s.Message = strings.TrimSpace(fmt.Sprintf("the new instance ended with code %d %s", e.ExitCode, e.Reason))
 	}
 }
 
-// isReady reports whether a running instance is ready, as its status says.
+// isReady reports whether a running instance is ready.
 func (b *builder) isReady(c *corev1.Container, inst pod.Container) bool {
 	cr := b.rec.Container(c.Name)
 	return cr.ReadyAs(c, inst.ID)

@@ -8,10 +8,8 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// restartAll plans a restart of all containers in place, and reports whether
-// one is under way: the containers are stopped and removed, normal ones first
-// and the one that asked for it last; sandbox, addresses and volumes
-// stay. When nothing is left the pod starts like a new one in its sandbox.
+// restartAll implements the RestartAllContainers rule and reports whether such a restart is in progress. It stops and
+// removes the containers, but keeps the sandbox, IPs and volumes. The pod is then initialized again.
 func (b *builder) restartAll() bool {
 	if b.rec.RestartAll == nil {
 		trigger := b.restartAllTrigger()
@@ -19,27 +17,25 @@ func (b *builder) restartAll() bool {
 			return false
 		}
 		b.rec.RestartAll = trigger
-		b.event(trigger.Trigger, corev1.EventTypeNormal, "RestartingAllContainers",
+		b.recordEvent(trigger.Trigger, corev1.EventTypeNormal, "RestartingAllContainers",
 			fmt.Sprintf("Container %s exited with a code that restarts all containers of the pod", trigger.Trigger))
 	}
-	b.wait("", "RestartingAllContainers", "the exit of container "+b.rec.RestartAll.Trigger+" restarts all containers")
+	b.setWaiting("", "RestartingAllContainers", "the exit of container "+b.rec.RestartAll.Trigger+" restarts all containers")
 	if b.stopForRestartAll() || b.removeForRestartAll() {
 		return true
 	}
-	b.forgetExits()
+	b.resetExits()
 	return false
 }
 
-// restartAllTrigger finds a container whose newest end in the active sandbox
-// asks for a restart of all. What was stopped to be replaced, as by a swap, has
-// no say. An end that was acted on is forgotten by forgetExits, so it cannot trigger
-// twice.
+// restartAllTrigger finds a container whose last exit in the active sandbox matches a RestartAllContainers rule. It
+// ignores instances that were stopped for replacement. resetExits keeps an exit from triggering twice.
 func (b *builder) restartAllTrigger() *pod.RestartAll {
 	for _, list := range [][]corev1.Container{b.Pod.Spec.Containers, b.Pod.Spec.InitContainers} {
 		for i := range list {
 			c := &list[i]
 			e := b.rec.Container(c.Name).Exit
-			if e == nil || e.Replaced || e.SandboxID != b.active.ID {
+			if e == nil || e.Replaced || e.SandboxID != b.sandbox.ID {
 				continue
 			}
 			if action, _ := pod.MatchRule(c, e.ExitCode); action == corev1.ContainerRestartRuleActionRestartAllContainers {
@@ -53,32 +49,32 @@ func (b *builder) restartAllTrigger() *pod.RestartAll {
 // stopForRestartAll stops the normal containers, then the init containers.
 func (b *builder) stopForRestartAll() bool {
 	for _, init := range []bool{false, true} {
-		busy := false
+		pending := false
 		for _, c := range b.restartAllTargets() {
 			isInit := c.Kind == pod.KindInit || c.Kind == pod.KindSidecar
 			if c.Live() && isInit == init {
-				busy = true
-				b.stop(c, 0, fmt.Sprintf("Container %s is restarted with all containers of the pod", c.Name))
+				pending = true
+				b.stopContainer(c, 0, fmt.Sprintf("Container %s is restarted with all containers of the pod", c.Name))
 			}
 		}
-		if busy {
+		if pending {
 			return true
 		}
 	}
 	return false
 }
 
-// removeForRestartAll removes the stopped containers; their logs stay.
+// removeForRestartAll removes the stopped containers, the trigger last. Their logs are kept.
 func (b *builder) removeForRestartAll() bool {
-	for _, source := range []bool{false, true} {
-		busy := false
+	for _, trigger := range []bool{false, true} {
+		pending := false
 		for _, c := range b.restartAllTargets() {
-			if (c.Name == b.rec.RestartAll.Trigger) == source {
-				busy = true
-				b.remove(c, "")
+			if (c.Name == b.rec.RestartAll.Trigger) == trigger {
+				pending = true
+				b.removeContainer(c, "")
 			}
 		}
-		if busy {
+		if pending {
 			return true
 		}
 	}
@@ -89,16 +85,16 @@ func (b *builder) restartAllTargets() []pod.Container {
 	var targets []pod.Container
 	for _, c := range b.Observed.Containers {
 		c.Kind = pod.KindOf(&b.Pod.Spec, c.Name)
-		if c.SandboxID == b.active.ID && c.Kind != pod.KindEphemeral {
+		if c.SandboxID == b.sandbox.ID && c.Kind != pod.KindEphemeral {
 			targets = append(targets, c)
 		}
 	}
 	return targets
 }
 
-// forgetExits makes every container count as one that never ended, so that the
-// pod starts anew; the ends become last states, and still delay restarts.
-func (b *builder) forgetExits() {
+// resetExits makes the pod start from its first init container. Exits become last termination states, and still count
+// for the back-off.
+func (b *builder) resetExits() {
 	for name, cr := range b.rec.Containers {
 		if pod.KindOf(&b.Pod.Spec, name) == pod.KindEphemeral {
 			continue

@@ -8,21 +8,20 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// Delays after failed operations of this machine. The first retry comes fast, since most
-// failures of a runtime are passing ones, and somebody waits for the pod.
+// Retry delays for operations other than pulls. The first retry is quick because most runtime failures are transient.
 const (
 	retryInitial = time.Second
 	retryMax     = 10 * time.Second
-	// What another pod holds is asked for often: it costs no call, and nobody
-	// tells when it is free.
+	// A resource held by another pod is polled often: the check needs no runtime call, and no event signals its
+	// release.
 	conflictMax = 2 * time.Second
 )
 
-// triesBeforeNewAttempt is how often a reserved name is tried again before its
-// number is given up: the request that holds it may still land.
-const triesBeforeNewAttempt = 8
+// maxNameConflicts is how often a reserved name is tried before its attempt number is skipped. The request that
+// reserved it may still complete.
+const maxNameConflicts = 8
 
-// ApplyResults returns the record with the results of finished actions folded in.
+// ApplyResults returns the record updated with the results of finished actions.
 func ApplyResults(rec pod.Record, results []Result, limits Limits, now pod.Timestamp) pod.Record {
 	rec = rec.Clone()
 	for _, r := range results {
@@ -34,7 +33,7 @@ func ApplyResults(rec pod.Record, results []Result, limits Limits, now pod.Times
 func applyResult(rec *pod.Record, r Result, limits Limits, now pod.Timestamp) {
 	hook := r.Action.Op == OpPostStart || r.Action.Op == OpPreStop
 	if pod.ClassOf(r.Err) == pod.ClassCancelled && !hook {
-		return // given up on purpose; the next observation tells what became of it
+		return // cancelled on purpose; the next inspection shows the effect
 	}
 	switch r.Action.Op {
 	case OpSetUpVolumes, OpRefreshVolumes, OpTearDownVolumes:
@@ -44,7 +43,7 @@ func applyResult(rec *pod.Record, r Result, limits Limits, now pod.Timestamp) {
 	case OpKillShim:
 		applyShim(rec, r, limits, now)
 	case OpStopSandbox, OpRemoveSandbox:
-		rec.Sandbox.StopFailure = stopFailed(rec.Sandbox.StopFailure, r, now)
+		rec.Sandbox.StopFailure = nextSandboxStopFailure(rec.Sandbox.StopFailure, r, now)
 		if r.Err == nil && r.Action.Op == OpStopSandbox && !slices.Contains(rec.Sandbox.Stopped, r.Action.ID) {
 			rec.Sandbox.Stopped = append(slices.Clone(rec.Sandbox.Stopped), r.Action.ID)
 		}
@@ -59,8 +58,7 @@ func applyResult(rec *pod.Record, r Result, limits Limits, now pod.Timestamp) {
 	}
 }
 
-// applyShim notes the end of a shim. It shows in the next observation; until then it counts
-// as a try.
+// applyShim records that a shim was killed. This counts as a failed stop until an inspection shows the exit.
 func applyShim(rec *pod.Record, r Result, limits Limits, now pod.Timestamp) {
 	if r.Err == nil {
 		r.Err = pod.Errorf(pod.ClassDeadline, "", "the runtime's shim was ended, and the runtime has not seen that yet")
@@ -69,18 +67,17 @@ func applyShim(rec *pod.Record, r Result, limits Limits, now pod.Timestamp) {
 		rec.SetContainer(name, applyContainer(rec.Container(name), r, limits, now))
 		return
 	}
-	rec.Sandbox.StopFailure = stopFailed(rec.Sandbox.StopFailure, r, now)
+	rec.Sandbox.StopFailure = nextSandboxStopFailure(rec.Sandbox.StopFailure, r, now)
 }
 
-// stopFailed returns the failure to end a sandbox after one more result. Its key is shimKey when the
-// end of the shim was tried last: then it is the turn of a stop. Tries of all kinds count, and those of
-// all sandboxes of the pod.
-func stopFailed(old *pod.Failure, r Result, now pod.Timestamp) *pod.Failure {
+// nextSandboxStopFailure is nextFailure for stopping a sandbox, with one count for all operations and all sandboxes of
+// the pod. The key is shimKey after the shim was killed, so that a regular stop is tried next.
+func nextSandboxStopFailure(old *pod.Failure, r Result, now pod.Timestamp) *pod.Failure {
 	key := ""
 	if old != nil {
 		key = old.Key
 	}
-	f := failed(old, r, "KillPodSandboxError", key, now)
+	f := nextFailure(old, r, "KillPodSandboxError", key, now)
 	if f == nil {
 		return nil
 	}
@@ -92,8 +89,8 @@ func stopFailed(old *pod.Failure, r Result, now pod.Timestamp) *pod.Failure {
 }
 
 func applySandbox(rec *pod.Record, r Result, now pod.Timestamp) {
-	rec.Sandbox.Failure = failed(rec.Sandbox.Failure, r, "CreatePodSandboxError", "", now)
-	if givesUpName(rec.Sandbox.Failure) {
+	rec.Sandbox.Failure = nextFailure(rec.Sandbox.Failure, r, "CreatePodSandboxError", "", now)
+	if shouldSkipAttempt(rec.Sandbox.Failure) {
 		rec.Sandbox.Attempts++
 	}
 }
@@ -104,28 +101,28 @@ func applyContainer(cr pod.ContainerRecord, r Result, limits Limits, now pod.Tim
 		return applyPull(cr, r, limits, now)
 	case OpCreateContainer:
 		if r.Action.PreviousImage != "" {
-			// That the image of the spec cannot be pulled is still so.
-			cr.FormerFailure = failed(cr.FormerFailure, r, "CreateContainerError", createKey, now)
-			if givesUpName(cr.FormerFailure) {
+			// cr.Failure must keep the pull failure of the desired image.
+			cr.FormerFailure = nextFailure(cr.FormerFailure, r, "CreateContainerError", createKey, now)
+			if shouldSkipAttempt(cr.FormerFailure) {
 				cr.Attempts++
 			}
 			return cr
 		}
-		cr.Failure = failed(cr.Failure, r, "CreateContainerError", createKey, now)
-		if givesUpName(cr.Failure) {
+		cr.Failure = nextFailure(cr.Failure, r, "CreateContainerError", createKey, now)
+		if shouldSkipAttempt(cr.Failure) {
 			cr.Attempts++
 		}
 		if pod.ClassOf(r.Err) == pod.ClassNotFound {
-			cr.Pulled = pod.Pulled{} // the image went away in between
+			cr.Pulled = pod.Pulled{} // the image was removed after the pull
 		}
 	case OpStartContainer:
 		return applyStart(cr, r, now)
 	case OpStopContainer, OpKillContainer, OpKillShim, OpRemoveContainer:
 		if r.Action.Op == OpKillContainer && r.Err == nil {
-			// The kill shows in the next observation; until then it counts as a try.
+			// The kill counts as failed until an inspection shows the exit.
 			r.Err = pod.Errorf(pod.ClassDeadline, "", "container %s was killed and has not ended yet", r.Action.Container)
 		}
-		cr.StopFailure = failed(cr.StopFailure, r, "KillContainerError", stopKey(r.Action.Op, cr.StopFailure), now)
+		cr.StopFailure = nextFailure(cr.StopFailure, r, "KillContainerError", stopKey(r.Action.Op, cr.StopFailure), now)
 	default:
 	}
 	return cr
@@ -137,9 +134,9 @@ func applyStart(cr pod.ContainerRecord, r Result, now pod.Timestamp) pod.Contain
 		cr.ImageCommand = true // the instance now counts as interrupted, and is created again
 		return cr
 	case IsPull(cr.Failure):
-		cr.FormerFailure = failed(cr.FormerFailure, r, "RunContainerError", "start", now)
+		cr.FormerFailure = nextFailure(cr.FormerFailure, r, "RunContainerError", "start", now)
 	default:
-		cr.Failure = failed(cr.Failure, r, "RunContainerError", "start", now)
+		cr.Failure = nextFailure(cr.Failure, r, "RunContainerError", "start", now)
 	}
 	if startRefused(r.Err) {
 		cr.StartFailed = r.Action.ID
@@ -149,7 +146,8 @@ func applyStart(cr pod.ContainerRecord, r Result, now pod.Timestamp) pod.Contain
 	return cr
 }
 
-// startRefused reports whether the runtime is known to have refused a start. A conflict is with the call of an earlier agent.
+// startRefused reports whether the runtime definitely refused a start. A conflict only means that the call of a
+// previous agent is still in flight.
 func startRefused(err error) bool {
 	return !slices.Contains([]pod.Class{pod.ClassNone, pod.ClassUnavailable, pod.ClassDeadline, pod.ClassConflict}, pod.ClassOf(err))
 }
@@ -163,17 +161,16 @@ func applyPull(cr pod.ContainerRecord, r Result, limits Limits, now pod.Timestam
 		}
 		return cr
 	}
-	cr.Failure = failed(cr.Failure, r, "ErrImagePull", key, now)
-	cr.Failure.Until = now.Add(retryAfter(cr.Failure.Count, limits.PullInitial, limits.PullMax))
+	cr.Failure = nextFailure(cr.Failure, r, "ErrImagePull", key, now)
+	cr.Failure.Until = now.Add(retryDelay(cr.Failure.Count, limits.PullInitial, limits.PullMax))
 	return cr
 }
 
-// RetryNow returns the record with every failure due to be tried again: a back-off is for
-// repeating what failed, and what that depended on is another thing now. The volumes are to
-// follow.
+// RetryNow returns the record with a volume refresh requested, and with the back-off of failed mounts, pulls, creations
+// and starts expired. Call it when the inputs of those operations have changed.
 func RetryNow(rec pod.Record, now pod.Timestamp) pod.Record {
 	rec = RefreshVolumes(rec.Clone())
-	due := func(f *pod.Failure) *pod.Failure {
+	expire := func(f *pod.Failure) *pod.Failure {
 		if f == nil || f.Until.Before(now) {
 			return f
 		}
@@ -181,17 +178,18 @@ func RetryNow(rec pod.Record, now pod.Timestamp) pod.Record {
 		out.Until = now
 		return &out
 	}
-	rec.VolumesFailure, rec.RefreshFailure, rec.Sandbox.Failure = due(rec.VolumesFailure), due(rec.RefreshFailure), due(rec.Sandbox.Failure)
+	rec.VolumesFailure, rec.RefreshFailure = expire(rec.VolumesFailure), expire(rec.RefreshFailure)
+	rec.Sandbox.Failure = expire(rec.Sandbox.Failure)
 	for name, cr := range rec.Containers {
-		cr.Failure, cr.FormerFailure = due(cr.Failure), due(cr.FormerFailure)
+		cr.Failure, cr.FormerFailure = expire(cr.Failure), expire(cr.FormerFailure)
 		rec.SetContainer(name, cr)
 	}
 	return rec
 }
 
-// failed returns the failure after one more result: nil after success, a first
-// one, or the old one counted up when the same thing failed before.
-func failed(old *pod.Failure, r Result, reason, key string, now pod.Timestamp) *pod.Failure {
+// nextFailure returns the failure state after a result, or nil on success. Consecutive failures with the same key
+// increase the count and the back-off.
+func nextFailure(old *pod.Failure, r Result, reason, key string, now pod.Timestamp) *pod.Failure {
 	if r.Err == nil {
 		return nil
 	}
@@ -200,24 +198,23 @@ func failed(old *pod.Failure, r Result, reason, key string, now pod.Timestamp) *
 		f = *old
 	}
 	f.Class = pod.ClassOf(r.Err)
-	// A runtime that is away says nothing about the pod: try again soon, and do
-	// not let the absence add up to stronger means.
+	// An unavailable runtime is not a fault of the pod, so it neither increases the back-off nor escalates a stop.
 	if f.Class != pod.ClassUnavailable || f.Count == 0 || r.Action.Op == OpPullImage {
 		f.Count++
 	}
 	f.Reason = pod.ReasonOf(r.Err, reason)
 	f.Message = r.Err.Error()
-	longest := retryMax
+	maxDelay := retryMax
 	if f.Class == pod.ClassConflict {
-		longest = conflictMax
+		maxDelay = conflictMax
 	}
-	f.Until = now.Add(retryAfter(f.Count, retryInitial, longest))
+	f.Until = now.Add(retryDelay(f.Count, retryInitial, maxDelay))
 	return &f
 }
 
-// givesUpName reports whether a reserved name has been tried often enough.
-func givesUpName(f *pod.Failure) bool {
-	return f != nil && f.Class == pod.ClassExists && f.Count%triesBeforeNewAttempt == 0
+// shouldSkipAttempt reports whether to give up on a reserved name and use the next attempt number.
+func shouldSkipAttempt(f *pod.Failure) bool {
+	return f != nil && f.Class == pod.ClassExists && f.Count%maxNameConflicts == 0
 }
 
 // Keys of a container's failures.
@@ -228,7 +225,7 @@ const (
 
 func pullKey(image string) string { return pullPrefix + image }
 
-// IsPull reports whether a failure is that of a pull; nil is none.
+// IsPull reports whether f is an image pull failure. f may be nil.
 func IsPull(f *pod.Failure) bool { return f != nil && isPullKey(f.Key) }
 
 func isPullKey(key string) bool { return strings.HasPrefix(key, pullPrefix) }

@@ -34,7 +34,7 @@ func TestFormerGivesUpName(t *testing.T) {
 	missing := &pod.Failure{Key: pullKey("web:2"), Count: 5}
 	rec := pod.Record{Containers: map[string]pod.ContainerRecord{"web": {Attempts: 3, Failure: missing}}}
 	result := Result{Action: Action{Op: OpCreateContainer, Container: "web", PreviousImage: "web:1"}, Err: pod.Errorf(pod.ClassExists, "", "reserved")}
-	for range triesBeforeNewAttempt {
+	for range maxNameConflicts {
 		require.EqualValues(t, 3, rec.Containers["web"].Attempts)
 		rec = ApplyResults(rec, []Result{result}, DefaultLimits(), now)
 	}

@@ -9,9 +9,9 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// sandboxFault says why the pod needs another sandbox; empty when the
-// one it has is good. Where there is none, newest is the zero value.
-func (b *builder) sandboxFault(newest pod.Sandbox) string {
+// sandboxChangeReason returns why the pod needs a new sandbox, or "" if the newest one is usable, like the kubelet's
+// PodSandboxChanged. newest is the zero value if the pod has no sandbox.
+func (b *builder) sandboxChangeReason(newest pod.Sandbox) string {
 	ready := 0
 	for _, s := range b.Observed.Sandboxes {
 		if s.Ready {
@@ -33,92 +33,89 @@ func (b *builder) sandboxFault(newest pod.Sandbox) string {
 	return ""
 }
 
-// killAll plans the end of everything in the pod's sandboxes, so that another
-// can take their place (INV-17). It returns false when all is down.
-func (b *builder) killAll(newest pod.Sandbox, fault string) bool {
-	if newest.ID != "" && b.rec.Sandbox.Announced != newest.ID && b.worthSandbox() {
+// killForNewSandbox stops all containers and then all sandboxes, so that a new sandbox can be created (INV-17). It
+// returns false once everything has stopped.
+func (b *builder) killForNewSandbox(newest pod.Sandbox, changeReason string) bool {
+	if newest.ID != "" && b.rec.Sandbox.Announced != newest.ID && b.shouldCreateSandbox() {
 		b.rec.Sandbox.Announced = newest.ID
-		b.event("", corev1.EventTypeNormal, "SandboxChanged",
-			"Pod sandbox changed, it will be killed and re-created: "+fault+".")
+		b.recordEvent("", corev1.EventTypeNormal, "SandboxChanged",
+			"Pod sandbox changed, it will be killed and re-created: "+changeReason+".")
 	}
 	if !slices.ContainsFunc(b.Observed.Containers, pod.Container.Live) {
 		return b.stopSandboxes()
 	}
-	b.interrupt()
+	b.markAllForReplacement()
 	b.rec.Sandbox.Until = pod.Earliest(b.rec.Sandbox.Until, b.Now.Add(seconds(pod.GracePeriod(b.Pod))))
 	return b.stopContainers(b.rec.Sandbox.Until, "The sandbox of the pod is replaced")
 }
 
-// stopSandboxes plans the stop of every sandbox that is ready or was not
-// stopped by this agent yet. It returns false when there is none. Sandboxes of an earlier boot
-// are left to housekeeping: their CNI DEL may fail forever, and must not block the pod.
+// stopSandboxes stops every sandbox that is ready or that this agent has not stopped yet, and returns false if there is
+// none. Sandboxes of an earlier boot are left to housekeeping: their CNI DEL may fail forever, and must not block the
+// pod.
 func (b *builder) stopSandboxes() bool {
-	busy := false
+	pending := false
 	for _, s := range b.Observed.Sandboxes {
 		if s.EarlierBoot || !s.Ready && slices.Contains(b.rec.Sandbox.Stopped, s.ID) {
 			continue
 		}
-		busy = true
+		pending = true
 		f := b.rec.Sandbox.StopFailure
 		switch {
-		case b.backingOff(f):
-			b.wait("", f.Reason, f.Message)
+		case b.inBackoff(f):
+			b.setWaiting("", f.Reason, f.Message)
 		case f != nil && f.Class == pod.ClassDeadline && f.Count >= stopsBeforeKill && f.Key != shimKey:
-			b.do(Action{Op: OpKillShim, ID: s.ID, Message: "The container runtime does not stop the sandbox, ending its shim"})
+			b.addAction(Action{Op: OpKillShim, ID: s.ID, Message: "The container runtime does not stop the sandbox, ending its shim"})
 		default:
-			b.do(Action{Op: OpStopSandbox, ID: s.ID})
+			b.addAction(Action{Op: OpStopSandbox, ID: s.ID})
 		}
 	}
-	return busy
+	return pending
 }
 
-// worthSandbox reports whether a replaced sandbox would have anything to run,
-// by the effective policy of each container. What is only
-// there for others is not worth one.
-func (b *builder) worthSandbox() bool {
-	if b.initFailedForGood() {
+// shouldCreateSandbox reports whether any normal container other than a job sidecar would run in a new sandbox.
+func (b *builder) shouldCreateSandbox() bool {
+	if b.initFailedPermanently() {
 		return false
 	}
 	sidecars := pod.JobSidecars(&b.Pod.Spec)
 	for i := range b.Pod.Spec.Containers {
 		c := &b.Pod.Spec.Containers[i]
-		if !sidecars[c.Name] && b.runsAgain(c, b.rec.Container(c.Name)) {
+		if !sidecars[c.Name] && b.shouldStart(c, b.rec.Container(c.Name)) {
 			return true
 		}
 	}
 	return false
 }
 
-// initFailedForGood reports whether an init container ended in a way that its
-// policy does not forgive, before the pod was initialised.
-func (b *builder) initFailedForGood() bool {
+// initFailedPermanently reports whether the pod is uninitialized and has a failed init container that will not be
+// restarted.
+func (b *builder) initFailedPermanently() bool {
 	if b.rec.Initialized.SandboxID != "" {
 		return false
 	}
 	for i := range b.Pod.Spec.InitContainers {
 		c := &b.Pod.Spec.InitContainers[i]
 		cr := b.rec.Container(c.Name)
-		if cr.Exit != nil && failedExit(cr.Exit) && !b.runsAgain(c, cr) {
+		if cr.Exit != nil && isFailedExit(cr.Exit) && !b.shouldStart(c, cr) {
 			return true
 		}
 	}
 	return false
 }
 
-// runsAgain reports whether a container that is not running is to be started:
-// because it never ended, because it was stopped only to be replaced, or
-// because its rules or policy say so.
-func (b *builder) runsAgain(c *corev1.Container, cr pod.ContainerRecord) bool {
+// shouldStart reports whether a container that is not running should be started: it has never exited, it was stopped
+// for replacement, or its restart rules or policy require it.
+func (b *builder) shouldStart(c *corev1.Container, cr pod.ContainerRecord) bool {
 	if cr.Exit == nil || cr.Replacing == cr.Exit.ContainerID {
 		return true
 	}
-	return pod.RestartsAfter(&b.Pod.Spec, c, exitCode(cr.Exit))
+	return pod.RestartsAfter(&b.Pod.Spec, c, effectiveExitCode(cr.Exit))
 }
 
-// exitCode returns the code by which policies judge an end: an OOM kill is a
-// failure even where the first process managed to exit with zero.
-func exitCode(e *pod.Exit) int32 {
-	if e.ExitCode == 0 && failedExit(e) {
+// effectiveExitCode returns the exit code for restart decisions. An OOM kill is a failure even if the main process
+// exited with 0.
+func effectiveExitCode(e *pod.Exit) int32 {
+	if e.ExitCode == 0 && isFailedExit(e) {
 		return pod.ExitLost
 	}
 	return e.ExitCode
@@ -128,37 +125,37 @@ func exitCode(e *pod.Exit) int32 {
 // the pod instead if no container would run.
 func (b *builder) createSandbox() {
 	if b.rec.RestartAll != nil {
-		b.forgetExits() // the new sandbox starts everything anyway
+		b.resetExits() // the new sandbox starts everything anyway
 	}
-	if !b.worthSandbox() {
-		b.finish()
+	if !b.shouldCreateSandbox() {
+		b.finishPod()
 		return
 	}
 	if b.rec.Held {
-		b.wait("", "ContainerCreating", "checking that no other instance of the pod is running")
+		b.setWaiting("", "ContainerCreating", "checking that no other instance of the pod is running")
 		return
 	}
-	b.prefetch()
+	b.prefetchImages()
 	b.setUpVolumes()
-	if f := b.rec.Sandbox.Failure; b.backingOff(f) {
-		b.wait("", f.Reason, f.Message)
+	if f := b.rec.Sandbox.Failure; b.inBackoff(f) {
+		b.setWaiting("", f.Reason, f.Message)
 		return
 	}
-	b.do(Action{Op: OpCreateSandbox, Attempt: b.rec.Sandbox.Attempts})
-	b.wait("", "ContainerCreating", "")
+	b.addAction(Action{Op: OpCreateSandbox, Attempt: b.rec.Sandbox.Attempts})
+	b.setWaiting("", "ContainerCreating", "")
 }
 
-// prefetch wants the images of the containers that start first in a new
-// sandbox: the first init container, or else all normal ones.
-func (b *builder) prefetch() {
+// prefetchImages pulls the images that a new sandbox needs first: that of the first init container, or else those of
+// all normal containers.
+func (b *builder) prefetchImages() {
 	if len(b.Pod.Spec.InitContainers) > 0 {
-		b.image(&b.Pod.Spec.InitContainers[0])
+		b.ensureImage(&b.Pod.Spec.InitContainers[0])
 		return
 	}
 	for i := range b.Pod.Spec.Containers {
 		c := &b.Pod.Spec.Containers[i]
-		if cr := b.rec.Container(c.Name); b.runsAgain(c, cr) {
-			b.image(c)
+		if cr := b.rec.Container(c.Name); b.shouldStart(c, cr) {
+			b.ensureImage(c)
 		}
 	}
 }

@@ -10,41 +10,40 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// graceMin is the shortest time that a container gets to stop.
-const graceMin = 2 * time.Second
+// minimumGracePeriod is the shortest time that a container gets to stop.
+const minimumGracePeriod = 2 * time.Second
 
-// When stronger means are taken.
+// Thresholds for escalating a stop that keeps failing.
 const (
-	// stopsBeforeKill is how many stops have to fail, besides that the grace is over: then
-	// the container gets SIGKILL past the runtime.
+	// stopsBeforeKill is how many stops must fail before the agent sends SIGKILL itself. The grace period must also
+	// have expired.
 	stopsBeforeKill = 2
-	// killPatience is how long a busy runtime may take to see that it is dead. Then its
-	// shim is ended, and with it the pod.
-	killPatience = 30 * time.Second
+	// killTimeout is how long a busy runtime may take to report the exit after SIGKILL. Then the shim is killed, which
+	// takes down the whole pod.
+	killTimeout = 30 * time.Second
 )
 
 func seconds(n int64) time.Duration { return time.Duration(n) * time.Second }
 
-// wholeSeconds rounds a duration up to seconds.
-func wholeSeconds(d time.Duration) int64 { return int64((d + time.Second - 1) / time.Second) }
+func ceilSeconds(d time.Duration) int64 { return int64((d + time.Second - 1) / time.Second) }
 
-// RequestStop returns the record with a request to end the pod merged in. The
-// grace only shrinks and the deadline only moves to an earlier moment (INV-5), so repeating a request changes nothing.
+// RequestStop returns the record with a termination request merged in. The grace period can only shrink and the
+// deadline can only move earlier (INV-5), so the call is idempotent.
 func RequestStop(rec pod.Record, p *corev1.Pod, req pod.StopRequest, now pod.Timestamp) pod.Record {
-	given := req.GraceSeconds
-	if d := p.DeletionGracePeriodSeconds; d != nil && (given == nil || *d < *given) {
-		given = d
+	override := req.GraceSeconds
+	if d := p.DeletionGracePeriodSeconds; d != nil && (override == nil || *d < *override) {
+		override = d
 	}
 	grace := pod.GracePeriod(p)
-	if given != nil {
-		grace = *given
+	if override != nil {
+		grace = *override
 	}
 	grace = max(grace, 1)
 	stop := pod.Stop{RequestedAt: now, GraceSeconds: grace, Deadline: now.Add(seconds(grace))}
 	if old := rec.Stop; old != nil {
 		stop = *old
-		// The pod's own grace, asked for again, does not restart the clock.
-		if given != nil && grace < old.GraceSeconds {
+		// Only an explicit, shorter grace period moves the deadline.
+		if override != nil && grace < old.GraceSeconds {
 			stop.GraceSeconds = grace
 			stop.Deadline = pod.Earliest(old.Deadline, now.Add(seconds(grace)))
 		}
@@ -58,42 +57,40 @@ func RequestStop(rec pod.Record, p *corev1.Pod, req pod.StopRequest, now pod.Tim
 	return rec
 }
 
-// stop plans the end of one container that is running or in an unknown state: its
-// preStop hook, and then the stop signal with what is left of the grace. When stopping it keeps
-// failing, stronger means are taken in turn, each after a wait; the pod's other containers do not
-// wait for it.
-func (b *builder) stop(c pod.Container, grace time.Duration, message string) {
+// stopContainer runs the preStop hook of a live container and then stops it with the remaining grace period. Repeated
+// failures escalate, each after a back-off that does not delay other containers.
+func (b *builder) stopContainer(c pod.Container, grace time.Duration, message string) {
 	cr := b.rec.Container(c.Name)
-	if b.backingOff(cr.StopFailure) {
-		b.wait(c.Name, cr.StopFailure.Reason, cr.StopFailure.Message)
+	if b.inBackoff(cr.StopFailure) {
+		b.setWaiting(c.Name, cr.StopFailure.Reason, cr.StopFailure.Message)
 		return
 	}
-	busy, grace, message := b.preStop(c, grace, message)
-	if busy {
+	pending, grace, message := b.runPreStop(c, grace, message)
+	if pending {
 		return
 	}
-	op, why := b.means(cr.StopFailure, grace)
+	op, format := b.escalateStop(cr.StopFailure, grace)
 	if op != OpStopContainer {
-		b.do(Action{Op: op, Container: c.Name, ID: c.ID, Message: fmt.Sprintf(why, c.Name)})
+		b.addAction(Action{Op: op, Container: c.Name, ID: c.ID, Message: fmt.Sprintf(format, c.Name)})
 		return
 	}
-	a := Action{Op: op, Container: c.Name, ID: c.ID, GraceSeconds: wholeSeconds(max(grace, graceMin)), Message: message}
+	a := Action{Op: op, Container: c.Name, ID: c.ID, GraceSeconds: ceilSeconds(max(grace, minimumGracePeriod)), Message: message}
 	if !c.KnowsSignal {
 		a.Signal = c.Signal
 	}
 	if f := cr.StopFailure; f != nil && f.Count >= stopsBeforeKill {
 		a.Signal = cmp.Or(c.Signal, "SIGTERM") // a runtime that fails may not have sent it
 	}
-	b.background(a)
+	b.addBackground(a)
 }
 
-// means returns how to end a container after f failed, and why so if not by a stop, as
-// a format for its name. The process has its grace, whatever the runtime says meanwhile.
-func (b *builder) means(f *pod.Failure, grace time.Duration) (op Op, why string) {
+// escalateStop selects the operation that follows the failure f. Unless that is a regular stop, it also returns a
+// message format that takes the container name. Runtime errors never shorten the grace period.
+func (b *builder) escalateStop(f *pod.Failure, grace time.Duration) (op Op, format string) {
 	switch {
 	case f == nil, f.Key == "" && (f.Count < stopsBeforeKill || grace > 0 && b.Now.Before(f.Since.Add(seconds(pod.GracePeriod(b.Pod))))):
 		return OpStopContainer, ""
-	case f.Key == "", f.Key == killKey && f.Since.Since(b.Now) < killPatience:
+	case f.Key == "", f.Key == killKey && f.Since.Since(b.Now) < killTimeout:
 		return OpKillContainer, "Stopping container %s failed, killing it"
 	case f.Key == killKey, f.Count%2 == 0:
 		return OpKillShim, "The container runtime does not see that container %s was killed, ending its shim"
@@ -102,19 +99,18 @@ func (b *builder) means(f *pod.Failure, grace time.Duration) (op Op, why string)
 	}
 }
 
-// Keys of failures to end a container, by the means that were taken; empty for a stop.
+// The key of a stop failure is its escalation level. It is empty for a regular stop.
 const (
 	killKey = "kill"
 	shimKey = "shim"
 )
 
-// stopKey returns the key of a failure to end a container. Removals are tried in turn with
-// the end of the shim.
-func stopKey(op Op, before *pod.Failure) string {
+// stopKey returns the failure key for op. Removals alternate with shim kills, so they share a key.
+func stopKey(op Op, previous *pod.Failure) string {
 	switch {
 	case op == OpKillContainer:
 		return killKey
-	case op == OpKillShim, op == OpRemoveContainer && before != nil && before.Key == shimKey:
+	case op == OpKillShim, op == OpRemoveContainer && previous != nil && previous.Key == shimKey:
 		return shimKey
 	default:
 		return ""

@@ -8,9 +8,8 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// RequestSuspend returns the record with a suspension merged in, or with the suspension over
-// when req is nil. As with a stop, the grace only shrinks, so repeating a request
-// changes nothing.
+// RequestSuspend returns the record with a suspension merged in. A nil request resumes the pod. As in [RequestStop],
+// the grace period can only shrink, so the call is idempotent.
 func RequestSuspend(rec pod.Record, p *corev1.Pod, req *pod.SuspendRequest, now pod.Timestamp) pod.Record {
 	if req == nil {
 		return resume(rec)
@@ -33,8 +32,7 @@ func RequestSuspend(rec pod.Record, p *corev1.Pod, req *pod.SuspendRequest, now 
 	return rec
 }
 
-// resume ends a suspension. That the containers ended is not their own doing, so none of
-// them is delayed for it.
+// resume clears the suspension, and the restart back-off, because the containers did not crash.
 func resume(rec pod.Record) pod.Record {
 	if rec.Suspension == nil {
 		return rec
@@ -50,38 +48,37 @@ func resume(rec pod.Record) pod.Record {
 	return rec
 }
 
-// suspend plans for a pod that is not to run for now: everything stops as at its end,
-// and nothing is started. What has no policy to run again has ended for good, and
-// when nothing else is left so has the pod (INV-7).
+// suspend stops the containers and the sandbox in termination order, and starts nothing. If no container could be
+// restarted on resume, the pod terminates (INV-7).
 func (b *builder) suspend() {
 	p := b.rec.Suspension
 	b.rec.Resizing = nil
-	if newest, there := b.Observed.Newest(); there {
-		b.rec.Sandbox.Announced = newest.ID // that it is replaced is no news
+	if newest, found := b.Observed.Newest(); found {
+		b.rec.Sandbox.Announced = newest.ID // suppress the SandboxChanged event on resume
 	}
 	if !b.rec.Restart.Over() {
-		giveUp(b.ownRestart(), "the pod is suspended", b.Now)
+		abortRestart(b.mutableRestart(), "the pod is suspended", b.Now)
 	}
-	b.interrupt()
+	b.markAllForReplacement()
 	if b.stopContainers(p.Deadline, "") || b.removeCreated() || b.stopSandboxes() {
-		b.wait("", p.Reason, p.Message)
+		b.setWaiting("", p.Reason, p.Message)
 		return
 	}
-	if !b.worthSandbox() {
+	if !b.shouldCreateSandbox() {
 		b.rec = RequestStop(b.rec, b.Pod, pod.StopRequest{Reason: p.Reason, Message: p.Message, Disrupts: p.Disrupts}, b.Now)
 		b.beginTermination()
 		return
 	}
-	b.wait("", p.Reason, p.Message)
+	b.setWaiting("", p.Reason, p.Message)
 }
 
-// interrupt notes that what runs is stopped for no reason of its own: however it ends,
-// it comes back, unless its policy is Never. Of two with one name the newest counts.
-func (b *builder) interrupt() {
+// markAllForReplacement makes all live containers restart regardless of their exit codes, unless their restart policy
+// is Never. Among duplicates, the newest instance is marked.
+func (b *builder) markAllForReplacement() {
 	for _, inst := range slices.Backward(b.Observed.Containers) {
 		c, kind := pod.Find(&b.Pod.Spec, inst.Name)
 		if inst.Live() && kind != pod.KindEphemeral && c != nil && pod.RestartPolicy(&b.Pod.Spec, c) != corev1.RestartPolicyNever {
-			b.markReplaced(c, inst)
+			b.markForReplacement(c, inst)
 		}
 	}
 }

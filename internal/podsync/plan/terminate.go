@@ -9,10 +9,10 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// terminate plans for a pod that is to end: containers stop in order within one
-// shared grace, then the sandboxes (TRM rows). Nothing is started (INV-3).
-func (b *builder) terminate() {
-	if b.endContainers() {
+// syncTerminating stops the containers in order within one shared grace period, and then the sandboxes. It starts
+// nothing (INV-3).
+func (b *builder) syncTerminating() {
+	if b.terminateContainers() {
 		return
 	}
 	if b.removeCreated() {
@@ -21,48 +21,47 @@ func (b *builder) terminate() {
 	if b.stopSandboxes() {
 		return
 	}
-	b.decideOutcome()
-	b.enter(pod.PhaseTerminated)
-	b.clean()
+	b.setTerminalPhase()
+	b.setPhase(pod.PhaseTerminated)
+	b.syncTerminated()
 }
 
-// endContainers stops what runs of a pod that ends, and says so.
-func (b *builder) endContainers() bool {
+// terminateContainers stops the containers of a terminating pod, and reports whether any is still live.
+func (b *builder) terminateContainers() bool {
 	if !b.stopContainers(b.rec.Stop.Deadline, "") {
 		return false
 	}
-	left := b.rec.Stop.Deadline.Until(b.Now)
-	b.wait("", "Terminating", fmt.Sprintf("stopping containers, %ds of grace left", wholeSeconds(left)))
+	remaining := b.rec.Stop.Deadline.Until(b.Now)
+	b.setWaiting("", "Terminating", fmt.Sprintf("stopping containers, %ds of grace left", ceilSeconds(remaining)))
 	return true
 }
 
-// stopContainers plans the stops whose turn it is: everything but sidecars at
-// once, then each sidecar when all before it are gone, the last started first
-// (INV-9): normal containers that were injected, and then native sidecars. The preStop hooks all begin at once. When the grace is
-// used up, nobody waits for anybody. why is told of each, if it is given.
-func (b *builder) stopContainers(deadline pod.Timestamp, why string) bool {
-	left := deadline.Until(b.Now)
-	busy := false
+// stopContainers stops the live containers and reports whether there are any. Main containers stop concurrently.
+// Injected containers and then native sidecars follow one at a time, in reverse start order (INV-9), until the deadline
+// lifts the ordering. All preStop hooks start immediately. A non-empty reason replaces the default event message.
+func (b *builder) stopContainers(deadline pod.Timestamp, reason string) bool {
+	remaining := deadline.Until(b.Now)
+	pending := false
 	for _, c := range b.Observed.Containers {
 		if !c.Live() {
 			continue
 		}
-		busy = true
-		message := cmp.Or(why, "Stopping container "+c.Name)
-		if left > 0 && !b.mayStop(c) {
-			b.preStop(c, left, message)
+		pending = true
+		message := cmp.Or(reason, "Stopping container "+c.Name)
+		if remaining > 0 && !b.mayStop(c) {
+			b.runPreStop(c, remaining, message)
 			continue
 		}
-		b.stop(c, left, message)
+		b.stopContainer(c, remaining, message)
 	}
-	if busy && left > 0 {
-		b.wake(deadline)
+	if pending && remaining > 0 {
+		b.requeueAt(deadline)
 	}
-	return busy
+	return pending
 }
 
-// mayStop reports whether the turn of a container has come. Order is by
-// instance, so a duplicate of one name cannot release the sidecars.
+// mayStop reports whether the termination order allows a container to stop. It checks instances rather than names, so
+// sidecars also wait for duplicates.
 func (b *builder) mayStop(c pod.Container) bool {
 	rank := b.sidecarRank(c.Name)
 	if rank < 0 {
@@ -79,9 +78,8 @@ func (b *builder) mayStop(c pod.Container) bool {
 	return true
 }
 
-// sidecarRank returns the position of a sidecar in the start order, or -1 for any
-// other container. Normal containers that were injected come behind the native
-// sidecars, in their own order.
+// sidecarRank returns the position of a sidecar in the start order, or -1 for any other container. Injected normal
+// containers follow the native sidecars, in launch order.
 func (b *builder) sidecarRank(name string) int {
 	spec := &b.Pod.Spec
 	for i := range spec.InitContainers {
@@ -91,37 +89,36 @@ func (b *builder) sidecarRank(name string) int {
 	}
 	for i := range spec.Containers {
 		if c := &spec.Containers[i]; c.Name == name && pod.Injected(c) {
-			return len(spec.InitContainers) + b.launchPlace(i)
+			return len(spec.InitContainers) + b.launchRank(i)
 		}
 	}
 	return -1
 }
 
-// removeCreated removes instances that were created and never ran: a start that
-// is still in flight in the runtime must find nothing.
+// removeCreated removes instances that never ran, so that a start still in flight in the runtime cannot succeed.
 func (b *builder) removeCreated() bool {
-	busy := false
+	pending := false
 	for _, c := range b.Observed.Containers {
 		if c.State != pod.StateCreated {
 			continue
 		}
-		busy = true
-		b.remove(c, "")
+		pending = true
+		b.removeContainer(c, "")
 	}
-	return busy
+	return pending
 }
 
-func (b *builder) remove(c pod.Container, message string) {
-	if f := b.rec.Container(c.Name).StopFailure; b.backingOff(f) {
-		b.wait(c.Name, f.Reason, f.Message)
+func (b *builder) removeContainer(c pod.Container, message string) {
+	if f := b.rec.Container(c.Name).StopFailure; b.inBackoff(f) {
+		b.setWaiting(c.Name, f.Reason, f.Message)
 		return
 	}
-	b.do(Action{Op: OpRemoveContainer, Container: c.Name, ID: c.ID, Message: message})
+	b.addAction(Action{Op: OpRemoveContainer, Container: c.Name, ID: c.ID, Message: message})
 }
 
-// decideOutcome settles the terminal phase by how the normal containers ended.
-// Sidecars have no say. Once settled it stays (INV-2).
-func (b *builder) decideOutcome() {
+// setTerminalPhase derives the terminal phase from the exits of the normal containers, ignoring native sidecars. Once
+// set, it never changes (INV-2).
+func (b *builder) setTerminalPhase() {
 	if b.rec.Outcome != nil {
 		return
 	}
@@ -135,49 +132,49 @@ func (b *builder) decideOutcome() {
 	b.rec.Outcome = &out
 }
 
-// clean releases what an ended pod holds. A pod that left the desired set is
-// removed without a trace; another keeps its dead containers and their logs.
-func (b *builder) clean() {
+// syncTerminated releases the resources of a terminated pod. A deleted pod is removed completely; any other keeps its
+// exited containers and their logs.
+func (b *builder) syncTerminated() {
 	if b.Observed.Live() {
-		// Something that was in flight landed late: down with it.
-		if !b.endContainers() {
+		// An in-flight runtime call completed after termination.
+		if !b.terminateContainers() {
 			b.stopSandboxes()
 		}
 		return
 	}
-	gone := true
+	finished := true
 	if !b.rec.Stop.Delete {
-		gone = false
+		finished = false
 	} else if len(b.Observed.Containers)+len(b.Observed.Sandboxes) > 0 {
-		gone = false
+		finished = false
 		b.removeAll()
 	}
 	if !b.rec.TornDown {
-		gone = false
-		if f := b.rec.VolumesFailure; f != nil && f.Key == tearDownKey && b.backingOff(f) {
-			b.wait("", f.Reason, f.Message)
+		finished = false
+		if f := b.rec.VolumesFailure; f != nil && f.Key == tearDownKey && b.inBackoff(f) {
+			b.setWaiting("", f.Reason, f.Message)
 		} else {
-			b.do(Action{Op: OpTearDownVolumes})
+			b.addAction(Action{Op: OpTearDownVolumes})
 		}
 	}
-	if gone {
-		b.enter(pod.PhaseFinished)
+	if finished {
+		b.setPhase(pod.PhaseFinished)
 	}
 }
 
 // removeAll removes the containers, and then the sandboxes.
 func (b *builder) removeAll() {
 	for _, c := range b.Observed.Containers {
-		b.remove(c, "")
+		b.removeContainer(c, "")
 	}
 	if len(b.Observed.Containers) > 0 {
 		return
 	}
 	for _, s := range b.Observed.Sandboxes {
-		if f := b.rec.Sandbox.StopFailure; b.backingOff(f) {
-			b.wait("", f.Reason, f.Message)
+		if f := b.rec.Sandbox.StopFailure; b.inBackoff(f) {
+			b.setWaiting("", f.Reason, f.Message)
 			continue
 		}
-		b.do(Action{Op: OpRemoveSandbox, ID: s.ID})
+		b.addAction(Action{Op: OpRemoveSandbox, ID: s.ID})
 	}
 }

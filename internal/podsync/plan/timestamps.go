@@ -2,10 +2,9 @@ package plan
 
 import "nodelet.dev/nodelet/internal/pod"
 
-// rebaseTimestamps brings the times of a record to the clock of this boot, once after each
-// boot. Between boots there is only the wall clock, and it may have been wrong:
-// what lies in the past stays there, and no wait gets longer than it ever is.
-// From then on a step of the wall clock has no effect any more.
+// rebaseTimestamps converts the timestamps of a record to the current boot's clock, after which wall clock steps no
+// longer affect them. The conversion has to use the wall clock, which may be wrong, so past times are kept in the past
+// and delays are capped at their maximum.
 func rebaseTimestamps(rec pod.Record, limits Limits, now pod.Timestamp) pod.Record {
 	rec.Started = rec.Started.Rebase(now)
 	if p := rec.PendingResize; p != nil && p.Since.BootID != now.BootID {
@@ -55,12 +54,12 @@ func rebaseFailure(f *pod.Failure, limits Limits, now pod.Timestamp) *pod.Failur
 	if f == nil || f.Until.BootID == now.BootID {
 		return f
 	}
-	longest := retryMax
+	maxDelay := retryMax
 	if isPullKey(f.Key) {
-		longest = limits.PullMax
+		maxDelay = limits.PullMax
 	}
 	out := *f
 	out.Since = f.Since.Rebase(now)
-	out.Until = f.Until.RebaseAhead(now, longest)
+	out.Until = f.Until.RebaseAhead(now, maxDelay)
 	return &out
 }

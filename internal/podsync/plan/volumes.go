@@ -9,23 +9,22 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// setUpVolumes plans the volumes and reports whether a container may be made with
-// them.
+// setUpVolumes plans the setup or refresh of the volumes, and reports whether containers can be created.
 func (b *builder) setUpVolumes() bool {
 	names := volumeNames(&b.Pod.Spec)
 	if b.rec.VolumesReady && b.rec.VolumesOf == names {
 		return b.refreshVolumes()
 	}
-	if f := b.rec.VolumesFailure; b.backingOff(f) {
-		b.wait("", f.Reason, f.Message)
+	if f := b.rec.VolumesFailure; b.inBackoff(f) {
+		b.setWaiting("", f.Reason, f.Message)
 		return false
 	}
 	b.rec.VolumesReady, b.rec.VolumesOf = false, names
-	b.do(Action{Op: OpSetUpVolumes, Attempt: b.rec.VolumesWanted})
+	b.addAction(Action{Op: OpSetUpVolumes, Attempt: b.rec.VolumesWanted})
 	return false
 }
 
-// volumeNames names the volumes of a pod: it can get more of them while it runs.
+// volumeNames identifies the set of volumes, which can grow while the pod runs.
 func volumeNames(spec *corev1.PodSpec) string {
 	names := make([]string, 0, len(spec.Volumes))
 	for i := range spec.Volumes {
@@ -34,53 +33,51 @@ func volumeNames(spec *corev1.PodSpec) string {
 	return strings.Join(names, ",")
 }
 
-// setUpVolumesOnce is setUpVolumes for many containers: one action is enough.
-func (b *builder) setUpVolumesOnce() bool {
+// ensureVolumes calls setUpVolumes unless the batch already has that action.
+func (b *builder) ensureVolumes() bool {
 	if slices.ContainsFunc(b.plan.Wave, func(a Action) bool { return a.Op == OpSetUpVolumes }) {
 		return false
 	}
 	return b.setUpVolumes()
 }
 
-// refreshVolumes plans that the content of volumes follows what it was made from,
-// and reports whether it does, or cannot for now. A container that is made waits
-// for that: a file that it mounts alone is never exchanged.
+// refreshVolumes updates the content of volumes from their sources. It returns true if they are current or the refresh
+// is in back-off. Container creation waits for it because subPath mounts are never updated.
 func (b *builder) refreshVolumes() bool {
-	if b.rec.VolumesFresh == b.rec.VolumesWanted || !pod.NeedsRefresh(b.Pod) || b.backingOff(b.rec.RefreshFailure) {
+	if b.rec.VolumesFresh == b.rec.VolumesWanted || !pod.NeedsRefresh(b.Pod) || b.inBackoff(b.rec.RefreshFailure) {
 		return true
 	}
 	if !slices.ContainsFunc(b.plan.Wave, func(a Action) bool { return a.Op == OpRefreshVolumes }) {
-		b.do(Action{Op: OpRefreshVolumes, Attempt: b.rec.VolumesWanted})
+		b.addAction(Action{Op: OpRefreshVolumes, Attempt: b.rec.VolumesWanted})
 	}
 	return false
 }
 
-// RefreshVolumes returns the record with the wish that the content of volumes is
-// looked at again: the pod or what it refers to is another one.
+// RefreshVolumes returns the record with a volume refresh requested. Call it when the pod or an object that it
+// references has changed.
 func RefreshVolumes(rec pod.Record) pod.Record {
 	rec.VolumesWanted++
 	return rec
 }
 
-// tearDownKey tells a failure to tear volumes down from one to set them up, which does not
-// hold it up.
+// tearDownKey marks teardown failures, so that the back-off of a failed setup does not delay the teardown.
 const tearDownKey = "tear down"
 
-// applyVolumes notes how far the volumes are. An object that is gone is no reason to
-// refresh them again: that it came will be told.
+// applyVolumes records the result of a volume operation. A refresh is not retried for a missing object, because the
+// creation of the object triggers another one.
 func applyVolumes(rec *pod.Record, r Result, now pod.Timestamp) {
 	switch r.Action.Op {
 	case OpSetUpVolumes:
 		rec.VolumesReady = r.Err == nil
-		rec.VolumesFailure = failed(rec.VolumesFailure, r, "FailedMount", "", now)
+		rec.VolumesFailure = nextFailure(rec.VolumesFailure, r, "FailedMount", "", now)
 		if r.Err == nil {
 			rec.VolumesFresh = r.Action.Attempt
 		}
 	case OpTearDownVolumes:
 		rec.TornDown = r.Err == nil
-		rec.VolumesFailure = failed(rec.VolumesFailure, r, "FailedUnMount", tearDownKey, now)
+		rec.VolumesFailure = nextFailure(rec.VolumesFailure, r, "FailedUnMount", tearDownKey, now)
 	case OpRefreshVolumes:
-		rec.RefreshFailure = failed(rec.RefreshFailure, r, "FailedMount", "", now)
+		rec.RefreshFailure = nextFailure(rec.RefreshFailure, r, "FailedMount", "", now)
 		if r.Err == nil || pod.ClassOf(r.Err) == pod.ClassMissing {
 			rec.VolumesFresh, rec.RefreshFailure = r.Action.Attempt, nil
 		}
@@ -88,10 +85,10 @@ func applyVolumes(rec *pod.Record, r Result, now pod.Timestamp) {
 	}
 }
 
-// resetsEmptyDirs reports whether the emptyDir volumes of a container hold what another definition of it wrote. That
+// shouldResetEmptyDirs reports whether the emptyDir volumes of a container hold data from a previous definition. That
 // stays true until an instance of the new definition has run, so an interrupted reset is repeated.
-func (b *builder) resetsEmptyDirs(c *corev1.Container) bool {
-	last := lastEnd(b.rec.Container(c.Name))
+func (b *builder) shouldResetEmptyDirs(c *corev1.Container) bool {
+	last := lastExit(b.rec.Container(c.Name))
 	exclusive, _ := pod.EmptyDirsToReset(b.Pod, c)
 	return last != nil && len(exclusive) > 0 && !pod.SameHash(last.Hash, pod.DefinitionHash(b.Pod, c))
 }

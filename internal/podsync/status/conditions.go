@@ -14,8 +14,7 @@ import (
 // AllContainersRestarting is the condition of a restart of all containers.
 const AllContainersRestarting corev1.PodConditionType = "AllContainersRestarting"
 
-// SidecarTerminated is the condition of a job that ended by its main containers, though
-// others ran on whose end says nothing about it. The name is that of OpenKruise.
+// SidecarTerminated is OpenKruise's condition for a job whose sidecars were terminated with their exit codes ignored.
 const SidecarTerminated corev1.PodConditionType = "SidecarTerminated"
 
 // Reasons of conditions.
@@ -24,17 +23,16 @@ const (
 	reasonPodFailed    = "PodFailed"
 )
 
-func second(t time.Time) metav1.Time { return metav1.NewTime(t).Rfc3339Copy() }
+func apiTime(t time.Time) metav1.Time { return metav1.NewTime(t).Rfc3339Copy() }
 
-// conditions returns the conditions in their order. Those of other
-// owners come first and are not touched.
+// conditions returns the pod's conditions in a stable order. External conditions come first, unchanged.
 func (g *generator) conditions(out corev1.PodStatus) []corev1.PodCondition {
-	containers := g.containersReady(out)
-	own := append(g.resizeConditions(), g.disruption(out)...)
+	containers := g.containersReadyCondition(out)
+	own := append(g.resizeConditions(), g.disruptionCondition(out)...)
 	own = append(own,
-		g.readyToStart(),
+		g.readyToStartCondition(),
 		g.initializedCondition(out),
-		g.ready(containers),
+		g.readyCondition(containers),
 		containers,
 		corev1.PodCondition{Type: corev1.PodScheduled, Status: corev1.ConditionTrue},
 	)
@@ -45,23 +43,24 @@ func (g *generator) conditions(out corev1.PodStatus) []corev1.PodCondition {
 		})
 	}
 	own = append(own, g.inPlaceCondition()...)
-	own = append(own, g.sidecarTerminated(out)...)
+	own = append(own, g.sidecarTerminatedCondition(out)...)
 	own = append(own, g.swapCondition()...)
 	own = append(own, g.restartCondition()...)
-	list := g.foreign()
+	list := g.externalConditions()
 	for _, c := range own {
 		c.ObservedGeneration = out.ObservedGeneration
 		if p := g.Record.PendingResize; p != nil && c.Type == corev1.PodResizePending {
 			c.ObservedGeneration = p.Generation
 		}
-		c.LastTransitionTime = g.transition(c)
+		c.LastTransitionTime = g.transitionTime(c)
 		list = append(list, c)
 	}
 	return list
 }
 
-// foreign returns the conditions of other owners. Those of a cluster's pod come with it.
-func (g *generator) foreign() (list []corev1.PodCondition) {
+// externalConditions returns the conditions that the node does not own. For a cluster pod they come from the API
+// server.
+func (g *generator) externalConditions() (list []corev1.PodCondition) {
 	from := g.Pod.Status.Conditions
 	if !pod.FromCluster(g.Pod) && g.Record.Status != nil {
 		from = g.Record.Status.Conditions
@@ -74,7 +73,7 @@ func (g *generator) foreign() (list []corev1.PodCondition) {
 	return list
 }
 
-// Ours reports whether a condition of a pod is one that the node writes.
+// Ours reports whether the node owns a pod condition type.
 func Ours(t corev1.PodConditionType) bool {
 	switch t {
 	case corev1.PodReadyToStartContainers, corev1.PodInitialized, corev1.PodReady, corev1.ContainersReady,
@@ -86,8 +85,8 @@ func Ours(t corev1.PodConditionType) bool {
 	}
 }
 
-// transition keeps the time of a condition whose status did not change.
-func (g *generator) transition(c corev1.PodCondition) metav1.Time {
+// transitionTime keeps the last transition time of a condition whose status has not changed.
+func (g *generator) transitionTime(c corev1.PodCondition) metav1.Time {
 	if g.Record.Status != nil {
 		for _, old := range g.Record.Status.Conditions {
 			if old.Type == c.Type && old.Status == c.Status && !old.LastTransitionTime.IsZero() {
@@ -95,17 +94,17 @@ func (g *generator) transition(c corev1.PodCondition) metav1.Time {
 			}
 		}
 	}
-	return second(g.Now.Wall)
+	return apiTime(g.Now.Wall)
 }
 
-// disruption tells that the node ended or suspended the pod for reasons of its own; of
-// an end it is told together with the terminal phase.
-func (g *generator) disruption(out corev1.PodStatus) []corev1.PodCondition {
+// disruptionCondition returns DisruptionTarget if the node suspended or terminated the pod. A termination is reported
+// only with the terminal phase.
+func (g *generator) disruptionCondition(out corev1.PodStatus) []corev1.PodCondition {
 	var message string
 	switch stop, suspension := g.Record.Stop, g.Record.Suspension; {
 	case stop != nil && stop.Disrupts && Terminal(out.Phase):
 		message = stop.Message
-	case suspension != nil && suspension.Disrupts && !Terminal(out.Phase) && !pod.FromCluster(g.Pod): // which would count as lost
+	case suspension != nil && suspension.Disrupts && !Terminal(out.Phase) && !pod.FromCluster(g.Pod): // controllers would replace it
 		message = suspension.Message
 	default:
 		return nil
@@ -116,9 +115,8 @@ func (g *generator) disruption(out corev1.PodStatus) []corev1.PodCondition {
 	}}
 }
 
-// sidecarTerminated tells, together with the terminal phase, that what ran beside the
-// main containers of a job was ended for them and had no say.
-func (g *generator) sidecarTerminated(out corev1.PodStatus) []corev1.PodCondition {
+// sidecarTerminatedCondition returns SidecarTerminated, if it applies, once the phase is terminal.
+func (g *generator) sidecarTerminatedCondition(out corev1.PodStatus) []corev1.PodCondition {
 	if g.Record.Stop == nil || !g.Record.Stop.JobDone || !Terminal(out.Phase) {
 		return nil
 	}
@@ -138,16 +136,16 @@ func (g *generator) sidecarTerminated(out corev1.PodStatus) []corev1.PodConditio
 	}}
 }
 
-// readyToStart is PodReadyToStartContainers: the sandbox is there and has an address.
-func (g *generator) readyToStart() corev1.PodCondition {
+// readyToStartCondition is true if the sandbox is ready and has a network.
+func (g *generator) readyToStartCondition() corev1.PodCondition {
 	c := corev1.PodCondition{Type: corev1.PodReadyToStartContainers, Status: corev1.ConditionFalse}
-	if g.active.Ready && (g.Pod.Spec.HostNetwork || len(g.active.IPs) > 0) {
+	if g.sandbox.Ready && (g.Pod.Spec.HostNetwork || len(g.sandbox.IPs) > 0) {
 		c.Status = corev1.ConditionTrue
 	}
 	return c
 }
 
-// initializedCondition is Initialized: all init containers are done, and sidecars have started.
+// initializedCondition is true if all regular init containers have completed and all sidecars have started.
 func (g *generator) initializedCondition(out corev1.PodStatus) corev1.PodCondition {
 	c := corev1.PodCondition{Type: corev1.PodInitialized, Status: corev1.ConditionTrue}
 	if out.Phase == corev1.PodSucceeded {
@@ -156,8 +154,8 @@ func (g *generator) initializedCondition(out corev1.PodStatus) corev1.PodConditi
 	}
 	for i := range out.ContainerStatuses {
 		s := &out.ContainerStatuses[i]
-		if s.State.Running != nil || lastEnd(s) != nil {
-			return c // a normal container has started, so they were done
+		if s.State.Running != nil || lastTermination(s) != nil {
+			return c // a normal container has run, which implies initialization
 		}
 	}
 	var incomplete []string
@@ -179,9 +177,8 @@ func (g *generator) initializedCondition(out corev1.PodStatus) corev1.PodConditi
 	return c
 }
 
-// containersReady is ContainersReady: all normal containers and sidecars are ready, but for
-// those that stand by.
-func (g *generator) containersReady(out corev1.PodStatus) corev1.PodCondition {
+// containersReadyCondition is true if all normal containers and sidecars are ready, except for standby containers.
+func (g *generator) containersReadyCondition(out corev1.PodStatus) corev1.PodCondition {
 	c := corev1.PodCondition{Type: corev1.ContainersReady, Status: corev1.ConditionFalse}
 	switch out.Phase {
 	case corev1.PodSucceeded:
@@ -213,8 +210,8 @@ func (g *generator) containersReady(out corev1.PodStatus) corev1.PodCondition {
 	return c
 }
 
-// ready is Ready: the containers are ready and every readiness gate is open.
-func (g *generator) ready(containers corev1.PodCondition) corev1.PodCondition {
+// readyCondition is true if the containers are ready and every readiness gate is open.
+func (g *generator) readyCondition(containers corev1.PodCondition) corev1.PodCondition {
 	c := containers
 	c.Type = corev1.PodReady
 	if c.Status != corev1.ConditionTrue {
@@ -234,13 +231,13 @@ func (g *generator) ready(containers corev1.PodCondition) corev1.PodCondition {
 	return c
 }
 
-// gateOpen reports whether a readiness gate is open. That of swaps in place is our own,
-// so it needs nobody else.
+// gateOpen reports whether the condition of a readiness gate is true. The agent itself manages pod.InPlaceGate for
+// local pods.
 func (g *generator) gateOpen(t corev1.PodConditionType) bool {
 	if t == pod.InPlaceGate && pod.HasInPlaceGate(g.Pod) {
 		return g.Record.InPlace == nil
 	}
-	for _, c := range g.foreign() {
+	for _, c := range g.externalConditions() {
 		if c.Type == t {
 			return c.Status == corev1.ConditionTrue
 		}

@@ -1,4 +1,3 @@
-// Package status derives the public PodStatus of a pod: phase, conditions and
-// container statuses. It is pure, like package plan, and looks at the same
-// facts: the desired pod, the observation and the record.
+// Package status computes the API status of a pod, like the kubelet's generateAPIPodStatus. It is pure, and has the
+// same inputs as package plan: the desired pod, its runtime status and the record.
 package status

@@ -63,7 +63,7 @@ func TestMessagesTogether(t *testing.T) {
 					total += len(end.Message) + len(last.Message)
 				}
 			}
-			require.LessOrEqual(t, total, pod.MessagesBytes)
+			require.LessOrEqual(t, total, pod.PodMessageBytes)
 			require.Equal(t, tt.message, in.Record.Containers["main0"].Exit.Message, "the record is left alone")
 		})
 	}

@@ -9,9 +9,8 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// volumeMounts tells how the volumes of a container are mounted. Whether a
-// read-only one is so all the way down is what the runtime was asked for, where the spec
-// leaves it open: nothing yet, while there is no instance.
+// volumeMounts returns the volume mount statuses of a container. A recursiveReadOnly of IfPossible resolves to the mode
+// that the instance was created with, or to Disabled if there is no instance.
 func volumeMounts(c *corev1.Container, inst pod.Container) []corev1.VolumeMountStatus {
 	var out []corev1.VolumeMountStatus
 	for i := range c.VolumeMounts {

@@ -159,7 +159,7 @@ func TestRestartCondition(t *testing.T) {
 	}
 	for want, r := range map[string]*pod.Restart{
 		"": {Annotated: "3"},
-		"False InProgress: request 7: a restarted, b begun": steps(pod.RestartDone, pod.RestartBegun),
+		"False InProgress: request 7: a restarted, b begun": steps(pod.RestartDone, pod.RestartInProgress),
 		"True Restarted: request 7: a restarted":            steps(pod.RestartDone),
 		"False Failed: request 7: a failed, b skipped":      steps(pod.RestartFailed, pod.RestartSkipped),
 	} {
@@ -175,7 +175,7 @@ func TestPostStartHolds(t *testing.T) {
 	in := inputOf(t)
 	in.Pod.Spec.Containers[0].Lifecycle = &corev1.Lifecycle{PostStart: &corev1.LifecycleHandler{Sleep: &corev1.SleepAction{Seconds: 1}}}
 	in.Observed.Containers = []pod.Container{running("web-0", "web", 0)}
-	for stage, want := range map[pod.HookStage]bool{pod.HookOwed: false, pod.HookBegun: false, pod.HookDone: true, pod.HookFailed: false} {
+	for stage, want := range map[pod.HookStage]bool{pod.HookPending: false, pod.HookBegun: false, pod.HookDone: true, pod.HookFailed: false} {
 		in.Record.Containers["web"] = pod.ContainerRecord{Attempts: 1, PostStart: pod.HookRun{ContainerID: "web-0", Stage: stage}}
 		for _, s := range status.Compute(in).ContainerStatuses {
 			if s.Name == "web" {

@@ -8,98 +8,94 @@ import (
 
 // Phase derives the phase of a pod from its container statuses alone.
 func Phase(spec *corev1.PodSpec, inits, containers []corev1.ContainerStatus, initialized bool) corev1.PodPhase {
-	var t tally
+	var counts phaseCounts
 	for i := range spec.InitContainers {
 		c := &spec.InitContainers[i]
 		if pod.IsSidecar(c) {
-			t.sidecar(find(inits, c.Name), initialized)
+			counts.addSidecar(findStatus(inits, c.Name), initialized)
 		} else {
-			t.init(spec, c, find(inits, c.Name))
+			counts.addInit(spec, c, findStatus(inits, c.Name))
 		}
 	}
 	for i := range spec.Containers {
-		t.normal(spec, &spec.Containers[i], find(containers, spec.Containers[i].Name))
+		counts.addNormal(spec, &spec.Containers[i], findStatus(containers, spec.Containers[i].Name))
 	}
 	switch {
-	case t.initFailed > 0:
+	case counts.initFailed > 0:
 		return corev1.PodFailed
-	case t.pending > 0 || t.down > 0 && t.normals == 0 || t.running+t.stopped == 0:
+	case counts.pending > 0 || counts.sidecarsDown > 0 && counts.normalRunning == 0 || counts.running+counts.stopped == 0:
 		return corev1.PodPending
-	case t.running > 0 || t.restartable > 0:
+	case counts.running > 0 || counts.restartable > 0:
 		return corev1.PodRunning
-	case t.stopped == t.succeeded:
+	case counts.stopped == counts.succeeded:
 		return corev1.PodSucceeded
 	}
 	return corev1.PodFailed
 }
 
-// tally counts the containers of a pod by what they mean for its phase. One
-// whose state nobody knows counts as pending.
-type tally struct {
+// phaseCounts counts containers by their effect on the pod phase. An unknown state counts as pending.
+type phaseCounts struct {
 	initFailed, pending, running    int
 	stopped, succeeded, restartable int
-	// down are the sidecars that are still to start in a new sandbox, and normals the
-	// normal containers that run.
-	down, normals int
+	// sidecarsDown counts the sidecars that have yet to start in a new sandbox.
+	sidecarsDown, normalRunning int
 }
 
-// init counts a plain init container.
-func (t *tally) init(spec *corev1.PodSpec, c *corev1.Container, s *corev1.ContainerStatus) {
-	ended := lastEnd(s)
+// addInit counts a regular init container.
+func (counts *phaseCounts) addInit(spec *corev1.PodSpec, c *corev1.Container, s *corev1.ContainerStatus) {
+	terminated := lastTermination(s)
 	switch {
-	case ended == nil:
-		t.pending++
-	case s.State.Waiting != nil && ended.ExitCode == 0:
-		t.pending++ // done before, and to be done again in another sandbox
-	case ended.ExitCode != 0 && !pod.RestartsAfter(spec, c, ended.ExitCode) && ended.Reason != "RestartingAllContainers":
-		t.initFailed++
-	case ended.ExitCode != 0:
-		t.pending++ // it is going to be tried again
+	case terminated == nil:
+		counts.pending++
+	case s.State.Waiting != nil && terminated.ExitCode == 0:
+		counts.pending++ // it must run again in a new sandbox
+	case terminated.ExitCode != 0 && !pod.RestartsAfter(spec, c, terminated.ExitCode) && terminated.Reason != "RestartingAllContainers":
+		counts.initFailed++
+	case terminated.ExitCode != 0:
+		counts.pending++ // it will be restarted
 	}
 }
 
-// sidecar counts a restartable init container: running counts as running, never having
-// run as waiting; how it ended never matters. Where the pod is being initialized anew, the
-// normal containers wait for it, whatever it did before.
-func (t *tally) sidecar(s *corev1.ContainerStatus, initialized bool) {
+// addSidecar counts a restartable init container, whose exit code never affects the phase. While the pod is initialized
+// again, normal containers wait for it even if it has run before.
+func (counts *phaseCounts) addSidecar(s *corev1.ContainerStatus, initialized bool) {
 	switch {
 	case s == nil || s.State == (corev1.ContainerState{}):
-		t.pending++
+		counts.pending++
 	case s.State.Running != nil:
-		t.running++
+		counts.running++
 		if !initialized && (s.Started == nil || !*s.Started) {
-			t.pending++
+			counts.pending++
 		}
 	case s.State.Waiting != nil && s.LastTerminationState.Terminated == nil:
-		t.pending++
+		counts.pending++
 	case !initialized:
-		t.down++
+		counts.sidecarsDown++
 	}
 }
 
-// normal counts a normal container.
-func (t *tally) normal(spec *corev1.PodSpec, c *corev1.Container, s *corev1.ContainerStatus) {
-	ended := lastEnd(s)
+func (counts *phaseCounts) addNormal(spec *corev1.PodSpec, c *corev1.Container, s *corev1.ContainerStatus) {
+	terminated := lastTermination(s)
 	switch {
 	case s != nil && s.State.Running != nil:
-		t.running++
-		t.normals++
+		counts.running++
+		counts.normalRunning++
 		return
-	case ended == nil:
-		t.pending++
+	case terminated == nil:
+		counts.pending++
 		return
 	}
-	t.stopped++
-	if ended.ExitCode == 0 {
-		t.succeeded++
+	counts.stopped++
+	if terminated.ExitCode == 0 {
+		counts.succeeded++
 	}
-	if pod.RestartsAfter(spec, c, ended.ExitCode) {
-		t.restartable++
+	if pod.RestartsAfter(spec, c, terminated.ExitCode) {
+		counts.restartable++
 	}
 }
 
-// lastEnd returns how a container that does not run ended last, if ever.
-func lastEnd(s *corev1.ContainerStatus) *corev1.ContainerStateTerminated {
+// lastTermination returns the latest termination state of a container that is not running, or nil.
+func lastTermination(s *corev1.ContainerStatus) *corev1.ContainerStateTerminated {
 	switch {
 	case s == nil:
 		return nil
@@ -111,7 +107,7 @@ func lastEnd(s *corev1.ContainerStatus) *corev1.ContainerStateTerminated {
 	return nil
 }
 
-func find(statuses []corev1.ContainerStatus, name string) *corev1.ContainerStatus {
+func findStatus(statuses []corev1.ContainerStatus, name string) *corev1.ContainerStatus {
 	for i := range statuses {
 		if statuses[i].Name == name {
 			return &statuses[i]

@@ -11,13 +11,12 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// reasonResizeError is the reason of a wait for a resize that does not work. The
-// pod runs on, so it is no reason in its status.
+// reasonResizeError is the waiting reason of a failed resize. The pod keeps running, so it is not used as
+// status.reason.
 const reasonResizeError = "ResizeError"
 
-// resizeConditions are those of a resize that waits for room, and of one that is
-// being carried out. A pod can have both: an older resize may not
-// be done when a newer one is asked for.
+// resizeConditions returns PodResizePending and PodResizeInProgress. A pod has both if a new resize is pending before
+// the previous one has completed.
 func (g *generator) resizeConditions() []corev1.PodCondition {
 	var list []corev1.PodCondition
 	if p := g.Record.PendingResize; p != nil {
@@ -35,7 +34,7 @@ func (g *generator) resizeConditions() []corev1.PodCondition {
 	return list
 }
 
-// resizeFailure says why a resize is not carried out, as of the last try.
+// resizeFailure returns the error message of the last resize attempt, or "".
 func (g *generator) resizeFailure() string {
 	if f := g.Record.Sandbox.ResizeFailure; f != nil {
 		return f.Message
@@ -53,9 +52,8 @@ func (g *generator) resizeFailure() string {
 	return ""
 }
 
-// pendingResize says in one line that a pod runs on with other sizes than its
-// author wants.
-func (g *generator) pendingResize() string {
+// pendingResizeMessage explains why a pod does not have its desired resources, or returns "".
+func (g *generator) pendingResizeMessage() string {
 	if w := g.waits[""]; w.Reason == reasonResizeError {
 		return "the resize does not work yet: " + w.Message
 	}
@@ -67,10 +65,9 @@ func (g *generator) pendingResize() string {
 	return ""
 }
 
-// resources fills in what an instance has: what it was given and, where
-// the runtime reports something that cannot come from that, what the runtime
-// says. What it was granted is what its spec says.
-func (g *generator) resources(s *corev1.ContainerStatus, inst pod.Container) {
+// setContainerResources reports the spec's requests as allocated, and the last applied resources as actual. If those
+// are unknown, it uses the runtime's values.
+func (g *generator) setContainerResources(s *corev1.ContainerStatus, inst pod.Container) {
 	spec, _ := pod.Find(&g.Pod.Spec, s.Name)
 	if spec == nil {
 		s.Resources = inst.Resources
@@ -79,29 +76,28 @@ func (g *generator) resources(s *corev1.ContainerStatus, inst pod.Container) {
 	if len(spec.Resources.Requests) > 0 {
 		s.AllocatedResources = spec.Resources.Requests
 	}
-	sizes, known := actual(g.Record.Container(s.Name), inst)
+	actual, known := appliedResources(g.Record.Container(s.Name), inst)
 	if !known {
 		s.Resources = inst.Resources
 		return
 	}
-	if own := pod.ResourcesOf(&spec.Resources); sizes == pod.ResourcesOfContainer(&g.Pod.Spec, spec) {
-		sizes = own // without the limits of the pod as a whole
+	if own := pod.ResourcesOf(&spec.Resources); actual == pod.ResourcesOfContainer(&g.Pod.Spec, spec) {
+		actual = own // omit inherited pod-level limits
 	}
 	out := corev1.ResourceRequirements{
-		Requests: withSizes(spec.Resources.Requests, sizes.CPURequest, sizes.MemoryRequest),
-		Limits:   withSizes(spec.Resources.Limits, sizes.CPULimit, sizes.MemoryLimit),
+		Requests: withCPUAndMemory(spec.Resources.Requests, actual.CPURequest, actual.MemoryRequest),
+		Limits:   withCPUAndMemory(spec.Resources.Limits, actual.CPULimit, actual.MemoryLimit),
 	}
-	if len(out.Requests)+len(out.Limits) > 0 || pod.FromCluster(g.Pod) { // whose clients go by it
+	if len(out.Requests)+len(out.Limits) > 0 || pod.FromCluster(g.Pod) { // API clients expect it even if empty
 		s.Resources = &out
 	}
 }
 
-// podResources fills in what a pod with resources of its own was granted, and what
-// it has as a whole.
-func (g *generator) podResources(s *corev1.PodStatus) {
+// setPodResources sets the allocated and actual pod-level resources.
+func (g *generator) setPodResources(s *corev1.PodStatus) {
 	spec := g.Pod.Spec.Resources
 	if spec == nil {
-		if pod.FromCluster(g.Pod) { // whose clients go by the sum of its containers
+		if pod.FromCluster(g.Pod) { // API clients expect the containers' total
 			o := helpers.PodResourcesOptions{}
 			s.AllocatedResources = helpers.PodRequests(g.Pod, o)
 			s.Resources = &corev1.ResourceRequirements{Requests: s.AllocatedResources, Limits: helpers.PodLimits(g.Pod, o)}
@@ -109,35 +105,34 @@ func (g *generator) podResources(s *corev1.PodStatus) {
 		return
 	}
 	s.AllocatedResources = spec.Requests
-	given := g.Record.Sandbox.Applied
-	if given != nil && (!g.hasSandbox || given.ID != g.active.ID) {
-		given = nil // that was another sandbox
+	applied := g.Record.Sandbox.Applied
+	if applied != nil && (!g.hasSandbox || applied.ID != g.sandbox.ID) {
+		applied = nil // it belongs to an older sandbox
 	}
-	sizes, known := pod.DecodeResources(g.active.Made)
-	if given != nil {
-		sizes, known = given.Resources, !given.Unknown
+	actual, known := pod.DecodeResources(g.sandbox.Made)
+	if applied != nil {
+		actual, known = applied.Resources, !applied.Unknown
 	}
 	if !g.hasSandbox || !known {
 		return
 	}
 	s.Resources = &corev1.ResourceRequirements{
-		Requests: withSizes(spec.Requests, sizes.CPURequest, sizes.MemoryRequest),
-		Limits:   withSizes(spec.Limits, sizes.CPULimit, sizes.MemoryLimit),
+		Requests: withCPUAndMemory(spec.Requests, actual.CPURequest, actual.MemoryRequest),
+		Limits:   withCPUAndMemory(spec.Limits, actual.CPULimit, actual.MemoryLimit),
 	}
 }
 
-// actual returns the sizes that an instance is known to have had last.
-func actual(cr pod.ContainerRecord, inst pod.Container) (sizes pod.Resources, known bool) {
-	sizes, known = pod.DecodeResources(inst.Made)
+// appliedResources returns the last known resources of an instance.
+func appliedResources(cr pod.ContainerRecord, inst pod.Container) (actual pod.Resources, known bool) {
+	actual, known = pod.DecodeResources(inst.Made)
 	if g := cr.Applied; g != nil && g.ID == inst.ID {
-		sizes, known = g.Resources, !g.Unknown
+		actual, known = g.Resources, !g.Unknown
 	}
-	return sizes, known
+	return actual, known
 }
 
-// withSizes returns a list with other amounts of cpu and memory; one that is in
-// the list already keeps the notation of its author when it is the same.
-func withSizes(list corev1.ResourceList, milliCPU, memory int64) corev1.ResourceList {
+// withCPUAndMemory returns a copy of list with the given amounts. Unchanged quantities keep their notation.
+func withCPUAndMemory(list corev1.ResourceList, milliCPU, memory int64) corev1.ResourceList {
 	out := corev1.ResourceList{}
 	maps.Copy(out, list)
 	set := func(name corev1.ResourceName, same bool, n int64, q *resource.Quantity) {

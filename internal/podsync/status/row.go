@@ -10,13 +10,13 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// Row is a pod in one line of a table, in the words that kubectl uses.
+// Row summarizes a pod like a row of kubectl get pods.
 type Row struct {
 	Ready    int // containers and sidecars that are ready
 	Total    int
 	Status   string
 	Restarts int32
-	Why      string // why it is not what it should be; empty when it is
+	Why      string // why the pod is not in its desired state, or ""
 }
 
 // RowOf summarises a pod with its status.
@@ -26,15 +26,15 @@ func RowOf(p *corev1.Pod) Row {
 		r.Status = p.Status.Reason
 	}
 	r.Why = p.Status.Message
-	initializing := r.inits(p)
-	for i := len(p.Status.ContainerStatuses) - 1; i >= 0; i-- { // the first one has the last word
+	initializing := r.addInitContainers(p)
+	for i := len(p.Status.ContainerStatuses) - 1; i >= 0; i-- { // in reverse, so that the first container wins
 		s := &p.Status.ContainerStatuses[i]
 		r.Restarts += s.RestartCount
 		if s.Ready {
 			r.Ready++
 		}
-		if !initializing && !mute(p, s) {
-			r.state(s)
+		if !initializing && !ignoreState(p, s) {
+			r.setContainerState(s)
 		}
 	}
 	if r.Why == "" {
@@ -50,7 +50,7 @@ func RowOf(p *corev1.Pod) Row {
 	return r
 }
 
-// updatePending returns why a pod that is well does not run its newest version.
+// updatePending returns the message of a pending update, or "".
 func updatePending(p *corev1.Pod) string {
 	for _, c := range p.Status.Conditions {
 		if c.Type == pod.ConditionUpdatePending && c.Status == corev1.ConditionTrue {
@@ -60,8 +60,8 @@ func updatePending(p *corev1.Pod) string {
 	return ""
 }
 
-// inits looks at the init containers and reports whether the pod waits for one.
-func (r *Row) inits(p *corev1.Pod) bool {
+// addInitContainers adds the init containers to the row, and reports whether the pod is waiting for one.
+func (r *Row) addInitContainers(p *corev1.Pod) bool {
 	waiting := false
 	for i := range p.Status.InitContainerStatuses {
 		s := &p.Status.InitContainerStatuses[i]
@@ -73,27 +73,26 @@ func (r *Row) inits(p *corev1.Pod) bool {
 				r.Ready++
 			}
 		}
-		if waiting || spec == nil || initDone(s, kind) || mute(p, s) {
+		if waiting || spec == nil || initDone(s, kind) || ignoreState(p, s) {
 			continue
 		}
 		waiting = true
 		r.Status = fmt.Sprintf("Init:%d/%d", i, len(p.Spec.InitContainers))
 		switch {
 		case s.State.Waiting != nil && s.State.Waiting.Reason != "PodInitializing" && s.State.Waiting.Reason != "ContainerCreating":
-			r.Status, r.Why = "Init:"+s.State.Waiting.Reason, because(s.Name, s.State.Waiting.Message)
+			r.Status, r.Why = "Init:"+s.State.Waiting.Reason, containerMessage(s.Name, s.State.Waiting.Message)
 		case s.State.Terminated != nil:
-			r.Status, r.Why = "Init:"+endReason(s.State.Terminated), because(s.Name, s.State.Terminated.Message)
+			r.Status, r.Why = "Init:"+terminationReason(s.State.Terminated), containerMessage(s.Name, s.State.Terminated.Message)
 		}
 	}
 	return waiting
 }
 
-// mute reports whether a container says nothing about its pod: when the pod is
-// over for a reason of its own, held up as a whole or not known, before the container came
-// to its turn, or when it was only there for a job that is over.
-func mute(p *corev1.Pod, s *corev1.ContainerStatus) bool {
-	held := p.Status.Phase == corev1.PodPending || p.Status.Phase == corev1.PodUnknown
-	if held && p.Status.Reason != "" && s.State.Running == nil {
+// ignoreState reports whether a container's state is left out of the row: a pod-level reason takes precedence, the pod
+// terminated before the container ran, or it is a sidecar of a finished job and its exit code is ignored.
+func ignoreState(p *corev1.Pod, s *corev1.ContainerStatus) bool {
+	blocked := p.Status.Phase == corev1.PodPending || p.Status.Phase == corev1.PodUnknown
+	if blocked && p.Status.Reason != "" && s.State.Running == nil {
 		return true
 	}
 	if !Terminal(p.Status.Phase) {
@@ -101,37 +100,37 @@ func mute(p *corev1.Pod, s *corev1.ContainerStatus) bool {
 		return strings.HasPrefix(p.Status.Reason, "Failed") && s.State.Terminated != nil
 	}
 	spec, _ := pod.Find(&p.Spec, s.Name)
-	aside := pod.JobSidecars(&p.Spec)[s.Name] && pod.MuteInJob(spec)
-	return aside || p.Status.Reason != "" || s.State.Terminated == nil
+	ignored := pod.JobSidecars(&p.Spec)[s.Name] && pod.MuteInJob(spec)
+	return ignored || p.Status.Reason != "" || s.State.Terminated == nil
 }
 
 func initDone(s *corev1.ContainerStatus, kind pod.Kind) bool {
 	if kind == pod.KindSidecar {
-		return s.Started != nil && *s.Started || lastEnd(s) != nil
+		return s.Started != nil && *s.Started || lastTermination(s) != nil
 	}
 	return s.State.Terminated != nil && s.State.Terminated.ExitCode == 0
 }
 
-// state lets a container that is not running speak for its pod.
-func (r *Row) state(s *corev1.ContainerStatus) {
+// setContainerState shows a waiting or failed container as the status of the pod.
+func (r *Row) setContainerState(s *corev1.ContainerStatus) {
 	switch {
 	case s.State.Waiting != nil && s.State.Waiting.Reason != "":
 		r.Status = s.State.Waiting.Reason
-		r.Why = because(s.Name, s.State.Waiting.Message)
+		r.Why = containerMessage(s.Name, s.State.Waiting.Message)
 	case s.State.Terminated != nil && s.State.Terminated.ExitCode != 0:
-		r.Status = endReason(s.State.Terminated)
-		r.Why = because(s.Name, fmt.Sprintf("exit code %d %s", s.State.Terminated.ExitCode, s.State.Terminated.Message))
+		r.Status = terminationReason(s.State.Terminated)
+		r.Why = containerMessage(s.Name, fmt.Sprintf("exit code %d %s", s.State.Terminated.ExitCode, s.State.Terminated.Message))
 	}
 }
 
-func endReason(t *corev1.ContainerStateTerminated) string {
+func terminationReason(t *corev1.ContainerStateTerminated) string {
 	if t.Reason != "" {
 		return t.Reason
 	}
 	return fmt.Sprintf("ExitCode:%d", t.ExitCode)
 }
 
-func because(name, message string) string {
+func containerMessage(name, message string) string {
 	if message = strings.TrimSpace(message); message == "" {
 		return ""
 	}

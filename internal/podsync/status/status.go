@@ -11,12 +11,12 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// Input is everything that a status depends on.
+// Input is the input of [Compute].
 type Input struct {
 	Pod      *corev1.Pod
 	Observed pod.Observation
 	Record   pod.Record
-	// Waits are the reasons that the newest plan gave.
+	// Waits are the waiting reasons of the latest plan.
 	Waits []pod.Wait
 	// HostIPs are the addresses of the node, primary first, at most two.
 	HostIPs []string
@@ -25,56 +25,56 @@ type Input struct {
 	Now     pod.Timestamp
 }
 
-// Compute returns the status of the pod. Equal input gives an equal status.
+// Compute returns the API status of a pod. It is deterministic.
 func Compute(in Input) corev1.PodStatus {
-	in.Waits = withEnds(in.Waits)
+	in.Waits = withRetryTimes(in.Waits)
 	g := generator{Input: in, waits: map[string]pod.Wait{}}
 	for _, w := range in.Waits {
-		if _, taken := g.waits[w.Container]; !taken {
+		if _, found := g.waits[w.Container]; !found {
 			g.waits[w.Container] = w
 		}
 	}
-	g.active, g.hasSandbox = in.Observed.Newest()
+	g.sandbox, g.hasSandbox = in.Observed.Newest()
 	out := corev1.PodStatus{
 		ObservedGeneration:         in.Pod.Generation,
 		QOSClass:                   qos.GetPodQOS(in.Pod),
-		InitContainerStatuses:      g.statuses(in.Pod.Spec.InitContainers),
-		ContainerStatuses:          g.statuses(in.Pod.Spec.Containers),
-		EphemeralContainerStatuses: g.ephemeral(),
+		InitContainerStatuses:      g.containerStatuses(in.Pod.Spec.InitContainers),
+		ContainerStatuses:          g.containerStatuses(in.Pod.Spec.Containers),
+		EphemeralContainerStatuses: g.ephemeralStatuses(),
 	}
 	g.markBlockedSidecars(&out)
-	cutMessages(&in.Pod.Spec, &out)
+	truncateMessages(&in.Pod.Spec, &out)
 	sortByName(out.ContainerStatuses)
 	sortByName(out.EphemeralContainerStatuses)
 	if !in.Record.Started.IsZero() {
 		start := metav1.NewTime(in.Record.Started.Wall).Rfc3339Copy()
 		out.StartTime = &start
 	}
-	g.podResources(&out)
-	g.addresses(&out)
+	g.setPodResources(&out)
+	g.setIPs(&out)
 	out.Phase, out.Reason, out.Message = g.phase(out)
 	out.Conditions = g.conditions(out)
 	return out
 }
 
-// generator makes the status of one pod.
+// generator holds the state of one call of Compute.
 type generator struct {
 	Input
 	waits      map[string]pod.Wait
-	active     pod.Sandbox // the newest sandbox
+	sandbox    pod.Sandbox // the newest sandbox
 	hasSandbox bool
 }
 
-// initialized reports whether the init containers are done for the newest
-// sandbox. Without any sandbox, what was done last counts.
+// initialized reports whether the init containers have completed in the newest sandbox or, if there is none, in any
+// earlier one.
 func (g *generator) initialized() bool {
 	id := g.Record.Initialized.SandboxID
-	return id != "" && (!g.hasSandbox || id == g.active.ID)
+	return id != "" && (!g.hasSandbox || id == g.sandbox.ID)
 }
 
-// addresses fills in host and pod addresses. Those of a dead sandbox are kept;
-// a pod on the host's network has the host's.
-func (g *generator) addresses(out *corev1.PodStatus) {
+// setIPs sets the host and pod IPs. The IPs of a stopped sandbox are kept, and a host network pod has those of the
+// host.
+func (g *generator) setIPs(out *corev1.PodStatus) {
 	for i, ip := range g.HostIPs {
 		if i == 0 {
 			out.HostIP = ip
@@ -93,12 +93,12 @@ func (g *generator) addresses(out *corev1.PodStatus) {
 	}
 }
 
-// phase returns the pod phase with its reason and message. A terminal phase is
-// told only once nothing can be running any more (INV-2).
+// phase returns the pod phase with its reason and message. A terminal phase is reported only after all containers have
+// stopped (INV-2).
 func (g *generator) phase(out corev1.PodStatus) (phase corev1.PodPhase, reason, message string) {
 	rec := &g.Record
 	if rec.Outcome != nil && rec.Phase >= pod.PhaseTerminated {
-		// What holds up its removal matters more than how it ended.
+		// An error that blocks cleanup takes precedence over the termination message.
 		return rec.Outcome.Phase, rec.Outcome.Reason, cmp.Or(g.waits[""].Message, rec.Outcome.Message)
 	}
 	phase = Phase(&g.Pod.Spec, out.InitContainerStatuses, out.ContainerStatuses, g.initialized())
@@ -112,23 +112,23 @@ func (g *generator) phase(out corev1.PodStatus) (phase corev1.PodPhase, reason, 
 		}
 	}
 	if rec.Suspension != nil && !g.Observed.Live() {
-		phase = corev1.PodPending // it is to run, and nothing of it does
+		phase = corev1.PodPending // it will run again on resume
 	}
 	switch w := g.waits[""]; w.Reason {
 	case "", "ContainerCreating", "PodInitializing", reasonResizeError:
-		message = g.held(out)
+		message = g.blockedMessage(out)
 	default:
 		reason, message = w.Reason, w.Message
 	}
 	return phase, reason, message
 }
 
-// held says why a container that runs is not yet what it should be, such as a
-// swap whose image cannot be pulled: its own status has no place for it.
-func (g *generator) held(out corev1.PodStatus) string {
+// blockedMessage explains why a running container is not in its desired state, for example because its new image cannot
+// be pulled. The running state of a container has no message field.
+func (g *generator) blockedMessage(out corev1.PodStatus) string {
 	for _, w := range g.Waits {
 		for _, list := range [][]corev1.ContainerStatus{out.InitContainerStatuses, out.ContainerStatuses} {
-			s := find(list, w.Container)
+			s := findStatus(list, w.Container)
 			switch {
 			case s == nil || s.State.Running == nil || w.Reason == "ContainerCreating":
 			case w.Reason == "PostStartHook":
@@ -138,7 +138,7 @@ func (g *generator) held(out corev1.PodStatus) string {
 			}
 		}
 	}
-	return g.pendingResize()
+	return g.pendingResizeMessage()
 }
 
 // Terminal reports whether a phase is final.

@@ -11,17 +11,16 @@ import (
 	"nodelet.dev/nodelet/internal/podsync/plan"
 )
 
-// Conditions that only nodelet has.
+// Conditions specific to nodelet.
 const (
-	// SwapPending is True while a container runs an image that is not the wanted one
-	// any more; reason and message say what it waits for.
+	// SwapPending is True while a container runs an outdated image or definition. Its reason and message explain the
+	// delay.
 	SwapPending corev1.PodConditionType = "nodelet.dev/SwapPending"
-	// ContainersRestarted tells what became of the newest request to restart
-	// containers in place.
+	// ContainersRestarted reports the state of the latest request to restart containers in place.
 	ContainersRestarted corev1.PodConditionType = "nodelet.dev/ContainersRestarted"
 )
 
-// swapCondition returns the condition of image swaps that are not done, if any.
+// swapCondition returns SwapPending if any swap is incomplete.
 func (g *generator) swapCondition() []corev1.PodCondition {
 	if g.Record.Phase > pod.PhaseSyncing {
 		return nil
@@ -48,22 +47,22 @@ func (g *generator) swapCondition() []corev1.PodCondition {
 }
 
 func (g *generator) swapPending(spec *corev1.Container) (reason, message string) {
-	inst, _ := g.Observed.LatestIn(g.active.ID, spec.Name)
+	inst, _ := g.Observed.LatestIn(g.sandbox.ID, spec.Name)
 	if inst.State != pod.StateRunning || inst.Matches(g.Pod, spec) ||
 		pod.KindOf(&g.Pod.Spec, spec.Name) == pod.KindInit {
 		return "", ""
 	}
-	reason, why := "Stopping", "the old instance is being stopped"
+	reason, detail := "Stopping", "the old instance is being stopped"
 	if w, ok := g.waits[spec.Name]; ok {
-		reason, why = w.Reason, w.Message
-		if reason == reasonCreating && why == "" {
-			reason, why = "Pulling", "the new image is being pulled"
+		reason, detail = w.Reason, w.Message
+		if reason == reasonCreating && detail == "" {
+			reason, detail = "Pulling", "the new image is being pulled"
 		}
 	}
 	if inst.Image == spec.Image {
-		return reason, "container " + spec.Name + " runs as it was defined before: " + why
+		return reason, "container " + spec.Name + " runs as it was defined before: " + detail
 	}
-	return reason, "container " + spec.Name + " runs " + inst.Image + " and not yet " + spec.Image + ": " + why
+	return reason, "container " + spec.Name + " runs " + inst.Image + " and not yet " + spec.Image + ": " + detail
 }
 
 // markBlockedSidecars reports the outdated sidecars of a cluster pod as not ready while one of them cannot be swapped,
@@ -75,7 +74,7 @@ func (g *generator) markBlockedSidecars(out *corev1.PodStatus) {
 		return
 	}
 	// Waiting for another swap is normal, and must not take a ready pod out of service.
-	unready := g.containersReady(*out).Status != corev1.ConditionTrue
+	unready := g.containersReadyCondition(*out).Status != corev1.ConditionTrue
 	var outdated []string
 	blocked := false
 	for i := range g.Pod.Spec.Containers {
@@ -89,12 +88,11 @@ func (g *generator) markBlockedSidecars(out *corev1.PodStatus) {
 		return
 	}
 	for _, name := range outdated {
-		find(out.ContainerStatuses, name).Ready = false
+		findStatus(out.ContainerStatuses, name).Ready = false
 	}
 }
 
-// inPlaceCondition returns the condition of a pod that goes out of service while
-// containers of it are swapped.
+// inPlaceCondition returns the condition for pod.InPlaceGate, if the pod has that gate.
 func (g *generator) inPlaceCondition() []corev1.PodCondition {
 	if !pod.HasInPlaceGate(g.Pod) {
 		return nil
@@ -107,8 +105,7 @@ func (g *generator) inPlaceCondition() []corev1.PodCondition {
 	return []corev1.PodCondition{c}
 }
 
-// restartCondition returns the condition of the newest request to restart
-// containers, if there was one.
+// restartCondition returns ContainersRestarted if a restart was ever requested.
 func (g *generator) restartCondition() []corev1.PodCondition {
 	r := g.Record.Restart
 	if r == nil || r.Token == "" {

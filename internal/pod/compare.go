@@ -7,18 +7,18 @@ import (
 	apiequality "k8s.io/apimachinery/pkg/api/equality"
 )
 
-// WithResources returns p with the resources of granted, so that other changes can apply while a resize is
-// pending. It modifies neither argument.
-func WithResources(p, granted *corev1.Pod) *corev1.Pod {
-	if SameResources(p, granted) {
+// WithResources returns p with the resources of allocated, so that other changes can apply while a resize is pending.
+// It modifies neither argument.
+func WithResources(p, allocated *corev1.Pod) *corev1.Pod {
+	if SameResources(p, allocated) {
 		return p
 	}
 	out := p.DeepCopy()
-	out.Spec.Resources = granted.Spec.Resources.DeepCopy()
+	out.Spec.Resources = allocated.Spec.Resources.DeepCopy()
 	for _, list := range [][]corev1.Container{out.Spec.Containers, out.Spec.InitContainers} {
 		for i := range list {
-			if g, _ := Find(&granted.Spec, list[i].Name); g != nil {
-				list[i].Resources = *g.Resources.DeepCopy()
+			if c, _ := Find(&allocated.Spec, list[i].Name); c != nil {
+				list[i].Resources = *c.Resources.DeepCopy()
 			}
 		}
 	}
@@ -28,23 +28,23 @@ func WithResources(p, granted *corev1.Pod) *corev1.Pod {
 // SameResources reports whether two versions of a pod have the same resources.
 func SameResources(a, b *corev1.Pod) bool {
 	return a == b || apiequality.Semantic.DeepEqual(a.Spec.Resources, b.Spec.Resources) &&
-		alike(a, b, func(c, d corev1.Container) bool { return apiequality.Semantic.DeepEqual(c.Resources, d.Resources) })
+		containersEqual(a, b, func(c, d corev1.Container) bool { return apiequality.Semantic.DeepEqual(c.Resources, d.Resources) })
 }
 
 // SameImages reports whether two versions of a pod have the same images.
 func SameImages(a, b *corev1.Pod) bool {
-	return alike(a, b, func(c, d corev1.Container) bool { return c.Image == d.Image })
+	return containersEqual(a, b, func(c, d corev1.Container) bool { return c.Image == d.Image })
 }
 
-// alike compares the containers of two pods pairwise.
-func alike(a, b *corev1.Pod, same func(c, d corev1.Container) bool) bool {
+// containersEqual compares the containers of two pods pairwise.
+func containersEqual(a, b *corev1.Pod, same func(c, d corev1.Container) bool) bool {
 	return slices.EqualFunc(a.Spec.Containers, b.Spec.Containers, same) &&
 		slices.EqualFunc(a.Spec.InitContainers, b.Spec.InitContainers, same)
 }
 
 // Description is the part of a pod's status that comes from the pod manager and not from the worker.
 type Description struct {
-	// Resized is the pod with its requested resources, or nil if they are granted.
+	// Resized is the pod with its desired resources, or nil if they are allocated.
 	Resized *corev1.Pod
 	// Conditions report updates and SidecarSets.
 	Conditions []corev1.PodCondition

@@ -2,41 +2,41 @@ package plan
 
 import "nodelet.dev/nodelet/internal/pod"
 
-// sync is the SyncPod pipeline. It plans only the actions that can run now: the worker executes them,
-// inspects the pod and calls [Compute] again, so a retry or a restart of the agent needs no special case.
-func (b *builder) sync() {
+// computePodActions plans only the actions that can run now. The worker executes them, inspects the pod and calls
+// [Compute] again, so a retry or a restart of the agent needs no special case.
+func (b *builder) computePodActions() {
 	sandbox, _ := b.Observed.Newest()
-	fault := b.sandboxFault(sandbox)
+	changeReason := b.sandboxChangeReason(sandbox)
 
 	// 1. Kill the pod if it must not run, or if its sandbox must be replaced.
-	if b.killPod(sandbox, fault) {
+	if b.killPod(sandbox, changeReason) {
 		return
 	}
 	// 2. Create the sandbox.
-	if fault != "" {
+	if changeReason != "" {
 		b.createSandbox()
 		return
 	}
-	b.active, b.rec.Sandbox.Until = sandbox, pod.Timestamp{}
+	b.sandbox, b.rec.Sandbox.Until = sandbox, pod.Timestamp{}
 
 	// 3. Kill the containers that must not keep running.
 	if all := b.killContainers(); all {
 		return
 	}
-	b.trackResize()
+	b.syncPodResize()
 
 	// 4. Start ephemeral containers.
-	b.ephemeralContainers()
+	b.syncEphemeralContainers()
 
 	// 5. Start the next init container or native sidecar.
-	if done := b.initContainers(); done {
-		// 6. Start normal containers. Those that run get image swaps and resizes in place.
-		b.normalContainers()
+	if done := b.syncInitContainers(); done {
+		// 6. Start normal containers, and swap or resize running ones in place.
+		b.syncNormalContainers()
 	}
-	b.returnToService()
+	b.syncReadinessGate()
 }
 
-// Compute decides what the pod needs next. Equal input gives an equal plan.
+// Compute returns the next actions for a pod. It is deterministic and does not modify its input.
 func Compute(in Input) Plan {
 	if in.Observed.TakenAt.IsZero() || in.Observed.TakenAt.Before(in.ActedAt) {
 		return Plan{InspectFirst: true, Record: in.Record}
@@ -44,11 +44,11 @@ func Compute(in Input) Plan {
 	b := &builder{Input: in, rec: recordObservation(in)}
 	switch b.rec.Phase {
 	case pod.PhaseSyncing:
-		b.sync()
+		b.computePodActions()
 	case pod.PhaseTerminating:
-		b.terminate()
+		b.syncTerminating()
 	case pod.PhaseTerminated:
-		b.clean()
+		b.syncTerminated()
 	case pod.PhaseFinished:
 	}
 	b.plan.Record = b.rec
@@ -56,15 +56,15 @@ func Compute(in Input) Plan {
 }
 
 // killPod reports whether the pod as a whole is being stopped.
-func (b *builder) killPod(sandbox pod.Sandbox, fault string) bool {
+func (b *builder) killPod(sandbox pod.Sandbox, changeReason string) bool {
 	switch {
 	case b.rec.Stop != nil:
 		b.beginTermination()
-	case b.pastDeadline():
+	case b.enforceActiveDeadline():
 	case b.rec.Suspension != nil:
 		b.suspend()
 	default:
-		return fault != "" && b.killAll(sandbox, fault)
+		return changeReason != "" && b.killForNewSandbox(sandbox, changeReason)
 	}
 	return true
 }
@@ -79,7 +79,7 @@ func (b *builder) killContainers() (all bool) {
 	if b.restartOnChange() {
 		b.restartOnRequest()
 	}
-	b.orphans()
-	b.forget()
+	b.killOrphans()
+	b.pruneContainerRecords()
 	return false
 }

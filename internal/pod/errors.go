@@ -5,24 +5,23 @@ import (
 	"fmt"
 )
 
-// Class says what kind of failure an error of the runtime is. Everything above
-// the runtime switches on the class and never on the text.
+// Class categorizes runtime errors, so that callers never have to match error text.
 type Class uint8
 
-// The classes of failures.
+// Error classes.
 const (
 	ClassNone         Class = iota // no failure
 	ClassUnknown                   // anything else
 	ClassNotFound                  // the object does not exist
 	ClassExists                    // the name is reserved or the object exists
 	ClassUnavailable               // the runtime or the registry cannot be reached
-	ClassDeadline                  // the call took too long
-	ClassCancelled                 // the caller gave up
-	ClassInvalid                   // the request can never succeed as it is
+	ClassDeadline                  // the call timed out
+	ClassCancelled                 // the caller cancelled the call
+	ClassInvalid                   // retrying the same request cannot succeed
 	ClassUnauthorized              // a registry refused the credentials
 	ClassNetwork                   // the pod network is not ready
 	ClassConflict                  // something else holds a resource, such as a host port
-	ClassMissing                   // an object that the pod refers to is not there
+	ClassMissing                   // an object that the pod references does not exist
 )
 
 // String returns the class as one lower-case word.
@@ -37,15 +36,14 @@ func (c Class) String() string {
 	return "unknown"
 }
 
-// Error is a failure with its class and, where Kubernetes has a word for it,
-// the reason that a container status shows.
+// Error is an error with a class and an optional Kubernetes reason for the container status.
 type Error struct {
 	Class  Class
 	Reason string
 	Err    error
 }
 
-// Errorf makes an Error; the format may wrap with %w.
+// Errorf returns a new Error. The format supports %w.
 func Errorf(class Class, reason, format string, args ...any) *Error {
 	return &Error{Class: class, Reason: reason, Err: fmt.Errorf(format, args...)}
 }
@@ -76,16 +74,14 @@ func ReasonOf(err error, fallback string) string {
 	return fallback
 }
 
-// Wait is one reason why a pod, or one of its containers, is not yet what it
-// should be.
+// Wait is a reason why a pod or container has not reached its desired state.
 type Wait struct {
 	Container string `json:"container,omitempty"` // empty for the pod as a whole
-	Reason    string `json:"reason"`              // as a container status shows it
+	Reason    string `json:"reason"`              // the reason in the container status
 	Message   string `json:"message,omitempty"`
-	// Until is when it ends by itself, zero when that is not known.
+	// Until is when the wait expires, or zero if unknown.
 	Until Timestamp `json:"until,omitzero"`
 }
 
-// WaitsForSwap is the reason of a container that others of its pod are swapped before,
-// one at a time (SWP).
+// WaitsForSwap is the waiting reason of a container whose swap is blocked by another container of the pod.
 const WaitsForSwap = "SwapWaits"

@@ -9,23 +9,22 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// Reasons of what the runtime was not asked about yet.
+// Reasons for pods and containers that have not been inspected yet.
 const (
 	reasonRuntimeNotReady = "RuntimeNotReady"
-	reasonContainerState  = "ContainerStatusUnknown"
+	reasonStatusUnknown   = "ContainerStatusUnknown"
 )
 
-// Unseen is why the runtime has not told yet what pods do.
+// Unseen explains why pods have not been inspected since the agent started.
 type Unseen struct {
-	// Since is when the agent began to ask, and BootID the boot that it runs in.
+	// Since is when the agent started, and BootID is the current boot.
 	Since   time.Time
 	BootID  string
 	Message string
 }
 
-// Status returns what can be told of a pod that was not looked at since the agent
-// started. Its last status is not the present: what ran may have ended meanwhile, and
-// has for sure when the machine was restarted. Ends, counts and addresses stay true.
+// Status returns the status of a pod that has not been inspected yet. Its stored status is stale: running containers
+// may have exited, and certainly have after a reboot. Terminated states, restart counts and IPs are kept.
 func (u Unseen) Status(rec *pod.Record) corev1.PodStatus {
 	out := *rec.Status.DeepCopy()
 	if Terminal(out.Phase) {
@@ -33,7 +32,7 @@ func (u Unseen) Status(rec *pod.Record) corev1.PodStatus {
 	}
 	state := corev1.ConditionUnknown
 	out.Phase, out.Reason, out.Message = corev1.PodUnknown, reasonRuntimeNotReady, "not known whether the pod runs: "+u.Message
-	// A record is brought to the boot in which the pod is looked at.
+	// The first sync after a reboot rebases the record to the new boot ID.
 	if rec.Started.BootID != u.BootID {
 		state = corev1.ConditionFalse
 		out.Phase, out.Message = corev1.PodPending, "not started since the machine restarted: "+u.Message
@@ -41,7 +40,7 @@ func (u Unseen) Status(rec *pod.Record) corev1.PodStatus {
 	for _, list := range [][]corev1.ContainerStatus{out.InitContainerStatuses, out.ContainerStatuses, out.EphemeralContainerStatuses} {
 		for i := range list {
 			if s := &list[i]; s.State.Running != nil {
-				s.State = corev1.ContainerState{Waiting: &corev1.ContainerStateWaiting{Reason: reasonContainerState}}
+				s.State = corev1.ContainerState{Waiting: &corev1.ContainerStateWaiting{Reason: reasonStatusUnknown}}
 				s.Ready, s.Started = false, new(bool)
 			}
 		}
@@ -51,7 +50,7 @@ func (u Unseen) Status(rec *pod.Record) corev1.PodStatus {
 		switch c := &out.Conditions[i]; c.Type {
 		case corev1.PodReadyToStartContainers, corev1.PodInitialized, corev1.PodReady, corev1.ContainersReady:
 			if c.Status == corev1.ConditionTrue {
-				c.Status, c.Reason, c.Message, c.LastTransitionTime = state, reasonRuntimeNotReady, u.Message, second(u.Since)
+				c.Status, c.Reason, c.Message, c.LastTransitionTime = state, reasonRuntimeNotReady, u.Message, apiTime(u.Since)
 			}
 		default:
 		}

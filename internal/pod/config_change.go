@@ -8,13 +8,12 @@ import (
 	corev1 "k8s.io/api/core/v1"
 )
 
-// RestartOnChangeAnnotation asks for the restart, in place, of containers when a
-// ConfigMap or Secret changes that they use in ways that do not follow it: through
-// variables and subPaths. It is "true" for all that run for long, "false" for none,
-// or their names, separated by commas.
+// RestartOnChangeAnnotation restarts containers in place when a ConfigMap or Secret changes that they consume through
+// environment variables or subPath mounts, which are never updated. Its value is "true" for all long-running
+// containers, "false", or a comma-separated list of names.
 const RestartOnChangeAnnotation = "nodelet.dev/restart-on-change"
 
-// ParseRestartOnChange reads the value of RestartOnChangeAnnotation for a pod.
+// ParseRestartOnChange parses the value of RestartOnChangeAnnotation.
 func ParseRestartOnChange(spec *corev1.PodSpec, text string) ([]string, error) {
 	var all []string
 	for _, list := range [][]corev1.Container{spec.InitContainers, spec.Containers} {
@@ -40,41 +39,40 @@ func ParseRestartOnChange(spec *corev1.PodSpec, text string) ([]string, error) {
 	return names, nil
 }
 
-// RestartsOnChange returns the names of the containers of a pod that are restarted
-// when what they use changes.
+// RestartsOnChange returns the names of the containers selected by RestartOnChangeAnnotation.
 func RestartsOnChange(p *corev1.Pod) []string {
-	text, given := p.Annotations[RestartOnChangeAnnotation]
-	if !given {
+	text, found := p.Annotations[RestartOnChangeAnnotation]
+	if !found {
 		return nil
 	}
 	names, err := ParseRestartOnChange(&p.Spec, text)
 	if err != nil {
-		return nil // validation refuses it; a pod of before that goes on as it is
+		return nil // stored before validation rejected such values
 	}
 	return names
 }
 
-// UsesAnnotation is how a rollout paces RestartOnChangeAnnotation. Its value is "CONTAINER=SUM,...": a listed container
-// is restarted only for the values that have this sum.
+// UsesAnnotation lets a rollout pace RestartOnChangeAnnotation. Its value is "CONTAINER=HASH,...": a listed container
+// is restarted only for the values with that hash.
 const UsesAnnotation = "nodelet.dev/config-revision"
 
-// UsesFunc returns a sum over the values that a container would get from ConfigMaps and Secrets now.
+// UsesFunc returns the hash of a container's current ConfigMap and Secret values.
 type UsesFunc func(p *corev1.Pod, container string) string
 
-// FormatUses returns the value of UsesAnnotation for the present values, empty if the pod does not restart on changes.
-func FormatUses(p *corev1.Pod, uses UsesFunc) string {
+// FormatUses returns the current value for UsesAnnotation, or "" if the pod does not restart on changes.
+func FormatUses(p *corev1.Pod, configHash UsesFunc) string {
 	var list []string
 	for _, name := range RestartsOnChange(p) {
-		list = append(list, name+"="+uses(p, name))
+		list = append(list, name+"="+configHash(p, name))
 	}
 	return strings.Join(list, ",")
 }
 
-// RolledOutUses returns the sum that UsesAnnotation lists for a container.
-func RolledOutUses(p *corev1.Pod, container string) (sum string, listed bool) {
+// RolledOutUses returns the hash that UsesAnnotation lists for a container.
+func RolledOutUses(p *corev1.Pod, container string) (hash string, listed bool) {
 	for item := range strings.SplitSeq(p.Annotations[UsesAnnotation], ",") {
-		if name, sum, ok := strings.Cut(item, "="); ok && name == container {
-			return sum, true
+		if name, hash, ok := strings.Cut(item, "="); ok && name == container {
+			return hash, true
 		}
 	}
 	return "", false

@@ -1,0 +1,141 @@
+package plan
+
+import (
+	"fmt"
+
+	corev1 "k8s.io/api/core/v1"
+
+	"nodelet.dev/nodelet/internal/pod"
+)
+
+// syncInitContainers plans the init containers and reports whether the pod is initialized: regular init containers have
+// completed and sidecars have started. From then on, only the sidecars are synced in that sandbox.
+func (b *builder) syncInitContainers() bool {
+	if b.initialized() {
+		for i := range b.Pod.Spec.InitContainers {
+			if c := &b.Pod.Spec.InitContainers[i]; pod.IsSidecar(c) {
+				b.syncContainer(c)
+			}
+		}
+		return true
+	}
+	progress := b.lastStartedInitIndex()
+	for i := range b.Pod.Spec.InitContainers {
+		c := &b.Pod.Spec.InitContainers[i]
+		switch {
+		case pod.IsSidecar(c):
+			b.syncContainer(c)
+			if !b.sidecarStarted(c) {
+				if i < progress {
+					continue // later init containers have started and do not wait for its restart
+				}
+				b.setWaiting("", "PodInitializing", fmt.Sprintf("sidecar %s has not started yet", c.Name))
+				return false
+			}
+		case i < progress:
+			// A later init container has started, so this one completed even if its exit was not observed.
+		case !b.syncInitContainer(c):
+			b.setWaiting("", "PodInitializing", fmt.Sprintf("init container %s has not finished yet", c.Name))
+			return false
+		}
+	}
+	if !b.allSidecarsStarted() {
+		return false // INV-8: nothing after a sidecar starts before it
+	}
+	b.rec.Initialized = pod.Initialization{SandboxID: b.sandbox.ID, BootID: b.Now.BootID}
+	return true
+}
+
+func (b *builder) initialized() bool {
+	return b.rec.Initialized.SandboxID == b.sandbox.ID && b.rec.Initialized.BootID == b.Now.BootID
+}
+
+// lastStartedInitIndex returns the index of the last init container that has run in the active sandbox, according to
+// the runtime or the record. Earlier ones must not run again (INV-7). Created containers do not count, because a
+// request from before a restart of all containers may complete late.
+func (b *builder) lastStartedInitIndex() int {
+	for i := len(b.Pod.Spec.InitContainers) - 1; i > 0; i-- {
+		name := b.Pod.Spec.InitContainers[i].Name
+		if inst, found := b.Observed.LatestIn(b.sandbox.ID, name); found && inst.State != pod.StateCreated {
+			return i
+		}
+		if e := b.rec.Container(name).Exit; e != nil && e.SandboxID == b.sandbox.ID {
+			return i
+		}
+	}
+	return 0
+}
+
+// syncInitContainer plans a regular init container and reports whether it has succeeded. If it failed and will not be
+// restarted, the pod fails.
+func (b *builder) syncInitContainer(c *corev1.Container) bool {
+	inst, found := b.Observed.LatestIn(b.sandbox.ID, c.Name)
+	cr := b.rec.Container(c.Name)
+	exited := cr.Exit != nil && cr.Exit.SandboxID == b.sandbox.ID
+	if found && (!exited || inst.Attempt >= cr.Exit.Attempt) {
+		switch inst.State {
+		case pod.StateRunning:
+			b.resizeContainer(c, inst)
+			return false // an image change does not restart it
+		case pod.StateCreated:
+			if b.mayRestart(c) { // see syncContainer
+				b.startCreated(c, inst)
+			}
+			return false
+		case pod.StateUnknown:
+			b.stopContainer(inst, seconds(pod.GracePeriod(b.Pod)), fmt.Sprintf("Init container %s is in unknown state", c.Name))
+			return false
+		case pod.StateExited:
+			if startInterrupted(cr, inst) {
+				b.retryInterruptedStart(c, inst)
+				return false
+			}
+		}
+	}
+	switch {
+	case !exited:
+		b.startInitContainer(c)
+		return false
+	case !isFailedExit(cr.Exit):
+		return true
+	case pod.RestartsAfter(&b.Pod.Spec, c, effectiveExitCode(cr.Exit)):
+		b.startInitContainer(c)
+		return false
+	}
+	b.rec.Outcome = &pod.Outcome{Phase: corev1.PodFailed}
+	b.finishPod()
+	return false
+}
+
+func (b *builder) startInitContainer(c *corev1.Container) {
+	if !b.hasLiveInstance(c.Name) && !b.restartWithPreviousImage(c) && b.mayRestart(c) {
+		b.createWhenReady(c)
+	}
+}
+
+// mayRestart extends backoffExpired to init containers. Their exits in an older sandbox cause no back-off. Exits in the
+// active sandbox do, because restarts of all containers can loop.
+func (b *builder) mayRestart(c *corev1.Container) bool {
+	e := lastExit(b.rec.Container(c.Name))
+	if pod.KindOf(&b.Pod.Spec, c.Name) == pod.KindInit && (e == nil || e.SandboxID != b.sandbox.ID) {
+		return true
+	}
+	return b.backoffExpired(c)
+}
+
+// sidecarStarted reports whether a sidecar is running and has passed its postStart hook and startup probe (INV-8).
+func (b *builder) sidecarStarted(c *corev1.Container) bool {
+	inst, _ := b.Observed.LatestIn(b.sandbox.ID, c.Name)
+	cr := b.rec.Container(c.Name)
+	return inst.State == pod.StateRunning && cr.StartedAs(c, inst.ID)
+}
+
+func (b *builder) allSidecarsStarted() bool {
+	for i := range b.Pod.Spec.InitContainers {
+		if c := &b.Pod.Spec.InitContainers[i]; pod.IsSidecar(c) && !b.sidecarStarted(c) {
+			b.setWaiting("", "PodInitializing", fmt.Sprintf("sidecar %s has not started yet", c.Name))
+			return false
+		}
+	}
+	return true
+}

@@ -1,0 +1,94 @@
+package plan
+
+import (
+	"fmt"
+	"maps"
+
+	"nodelet.dev/nodelet/internal/pod"
+)
+
+// drain closes the in-place update readiness gate before a swap, and reports whether the gate's grace period has
+// elapsed. Standby containers serve no traffic and need no draining.
+func (b swap) drain() bool {
+	c := b.c
+	if !pod.HasInPlaceGate(b.Pod) || pod.Standby(b.Pod)[c.Name] || pod.OrderFor(b.Pod, c).Urgent {
+		return true
+	}
+	b.closeGate()
+	grace := pod.InPlaceGrace(b.Pod)
+	until := b.rec.InPlace.Since.Add(grace)
+	if until.Until(b.Now) <= 0 {
+		return true
+	}
+	b.requeueAt(until)
+	b.setWaiting(c.Name, "InPlaceUpdateGrace", fmt.Sprintf("the pod is out of service for %v before the container is stopped", grace))
+	return false
+}
+
+// syncReadinessGate releases the gate for each container that is ready with its desired definition or will not be
+// restarted. The gate opens when no container holds it.
+func (b *builder) syncReadinessGate() {
+	if b.rec.InPlace == nil || b.rec.Phase != pod.PhaseSyncing {
+		return
+	}
+	b.retainGateHolders(func(name string) bool {
+		c, _ := pod.Find(&b.Pod.Spec, name)
+		if c == nil || !pod.HasInPlaceGate(b.Pod) {
+			return false
+		}
+		cr := b.rec.Container(name)
+		inst, _ := b.Observed.LatestIn(b.sandbox.ID, name)
+		if inst.State != pod.StateRunning {
+			return b.shouldStart(c, cr)
+		}
+		return cr.Replacing == inst.ID || !inst.Matches(b.Pod, c) || !b.isReady(c, inst)
+	})
+}
+
+// keepGateClosed keeps the pod unready between consecutive swaps, unless the next container cannot be created.
+func (b swap) keepGateClosed() {
+	c := b.c
+	switch f := b.rec.Container(c.Name).Failure; {
+	case b.rec.InPlace == nil:
+	case f != nil && f.Key == createKey || b.rec.VolumesFailure != nil:
+		b.retainGateHolders(func(name string) bool { return name != c.Name })
+	case !pod.Standby(b.Pod)[c.Name]:
+		b.closeGate()
+	}
+}
+
+// closeGate adds the container to those that hold the readiness gate closed.
+func (b swap) closeGate() {
+	c := b.c
+	u := pod.InPlace{Since: b.Now, Containers: map[string]string{}}
+	if old := b.rec.InPlace; old != nil {
+		u.Since = old.Since
+		maps.Copy(u.Containers, old.Containers)
+	}
+	u.Containers[c.Name] = pod.DefinitionHash(b.Pod, c)
+	b.rec.InPlace = &u
+}
+
+// releaseGateIfBlocked releases the gate if the swap that closed it is obsolete or cannot pull its image. Otherwise the
+// gate stays closed, because a restarted agent is only resolving the image again.
+func (b swap) releaseGateIfBlocked() {
+	c := b.c
+	if b.rec.InPlace == nil {
+		return
+	}
+	f := b.rec.Container(c.Name).Failure
+	if !pod.SameHash(b.rec.InPlace.Containers[c.Name], pod.DefinitionHash(b.Pod, c)) || f != nil && f.Key == pullKey(c.Image) {
+		b.retainGateHolders(func(name string) bool { return name != c.Name })
+	}
+}
+
+// retainGateHolders releases the gate for the containers for which keep returns false.
+func (b *builder) retainGateHolders(keep func(name string) bool) {
+	u := *b.rec.InPlace
+	u.Containers = maps.Clone(u.Containers)
+	maps.DeleteFunc(u.Containers, func(name, _ string) bool { return !keep(name) })
+	b.rec.InPlace = &u
+	if len(u.Containers) == 0 {
+		b.rec.InPlace = nil
+	}
+}
