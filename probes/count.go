@@ -6,22 +6,22 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// Result is how one run of a probe ended.
+// Result is the result of a single run of a probe, before thresholds are applied.
 type Result uint8
 
 // The results.
 const (
-	// None means that the container could not be asked; it counts for nothing.
+	// None means that the probe could not be run. It counts towards neither threshold.
 	None Result = iota
 	Success
 	Failure
-	// Timeout is a failure to answer in time.
+	// Timeout is a failure to respond in time.
 	Timeout
-	// Warning is a success that the author of the pod should know more about.
+	// Warning is a success that is reported with a warning event.
 	Warning
 )
 
-// String returns the result as metrics label it.
+// String returns the metric label of the result.
 func (r Result) String() string {
 	switch r {
 	case Success:
@@ -36,43 +36,41 @@ func (r Result) String() string {
 	return "unknown"
 }
 
-// Counter counts equal results in a row, of one probe of one container instance.
+// Counter counts the consecutive successes or failures of one probe of one container instance.
 type Counter struct {
-	passing bool
-	row     int32
+	passing   bool
+	resultRun int32
 }
 
-// Count returns the counter after one more result, and the result: the one that
-// held so far, until a result came so often in a row that the probe's threshold
-// for it is reached.
-func Count(c Counter, r Result, probe *corev1.Probe, held pod.ProbeResult) (Counter, pod.ProbeResult) {
+// Count adds r to the counter. It returns the new counter and the probe's result, which stays at current until the
+// success or failure threshold is reached.
+func Count(c Counter, r Result, probe *corev1.Probe, current pod.ProbeResult) (Counter, pod.ProbeResult) {
 	if r == None {
-		return c, held
+		return c, current
 	}
 	passing := r == Success || r == Warning
-	if c.row == 0 || c.passing != passing {
+	if c.resultRun == 0 || c.passing != passing {
 		c = Counter{passing: passing}
 	}
-	verdict, threshold := pod.Failed, probe.FailureThreshold
+	result, threshold := pod.Failed, probe.FailureThreshold
 	if passing {
-		verdict, threshold = pod.Passed, probe.SuccessThreshold
+		result, threshold = pod.Passed, probe.SuccessThreshold
 	}
-	// What was reached stays reached, however long it goes on.
-	c.row = min(c.row+1, max(threshold, 1))
-	if c.row < threshold {
-		return c, held
+	// Saturate at the threshold, so that the count cannot overflow.
+	c.resultRun = min(c.resultRun+1, max(threshold, 1))
+	if c.resultRun < threshold {
+		return c, current
 	}
-	return c, verdict
+	return c, result
 }
 
-// Decided reports whether a probe of a kind has nothing more to say about a
-// container instance: it failed for good, or its start succeeded.
-func Decided(kind pod.ProbeKind, v pod.ProbeResult) bool {
+// Decided reports whether a result is final for a container instance: any startup result, or a liveness failure.
+func Decided(kind pod.ProbeKind, result pod.ProbeResult) bool {
 	switch kind {
 	case pod.Startup:
-		return v != pod.NoResult
+		return result != pod.NoResult
 	case pod.Liveness:
-		return v == pod.Failed
+		return result == pod.Failed
 	case pod.Readiness, pod.Handover:
 		return false
 	}

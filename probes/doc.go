@@ -1,13 +1,9 @@
-// Package probes runs the probes of containers on schedule.
+// Package probes runs container probes, like the kubelet's prober.
 //
-// A [Manager] is told by each pod's worker which probes are to run (Set), and puts
-// what they conclude into the worker's inbox. One goroutine per active probe owns
-// its timer and its counter, so one probe never runs twice at a time, and what
-// one instance of a container did is never charged to the next. Schedules are
-// monotonic. [Count], which turns results into results by thresholds, is pure.
+// Each pod worker passes its desired probes to [Manager.Set] and receives changed results in its [Inbox]. Each probe of
+// each container instance has its own goroutine, monotonic timer and counter, so runs never overlap and results never
+// carry over to a restarted container. [Count] applies the success and failure thresholds, and is pure.
 //
-// What a probe does is a handler: a command in the container, an HTTP request, a
-// TCP connection or a gRPC health check, each by the kubelet's rules. A result
-// exists only when the container was asked: a runtime that is away, or a probe
-// that cannot be made, gives none.
+// Exec, HTTP, TCP and gRPC probes follow the kubelet's rules. A probe that cannot be run, because it is invalid or the
+// runtime is unavailable, neither succeeds nor fails.
 package probes

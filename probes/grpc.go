@@ -15,35 +15,35 @@ import (
 	"nodelet.dev/nodelet/internal/pod/reach"
 )
 
-// check is a gRPC probe: one call of grpc.health.v1.
-type check struct {
+// grpcProber calls grpc.health.v1.Health/Check.
+type grpcProber struct {
 	address, service, userAgent string
 	timeout                     time.Duration
 }
 
-func (h *check) ask(ctx context.Context) (r Result, said string, err error) {
-	ctx, cancel := context.WithTimeout(ctx, h.timeout)
+func (p *grpcProber) probe(ctx context.Context) (r Result, output string, err error) {
+	ctx, cancel := context.WithTimeout(ctx, p.timeout)
 	defer cancel()
-	conn, err := grpc.NewClient("passthrough:///"+h.address,
-		grpc.WithTransportCredentials(insecure.NewCredentials()), grpc.WithUserAgent(h.userAgent), grpc.WithNoProxy(),
+	conn, err := grpc.NewClient("passthrough:///"+p.address,
+		grpc.WithTransportCredentials(insecure.NewCredentials()), grpc.WithUserAgent(p.userAgent), grpc.WithNoProxy(),
 		grpc.WithDisableServiceConfig(), grpc.WithDisableRetry(), grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(maxBodyBytes)),
-		grpc.WithContextDialer(func(ctx context.Context, at string) (net.Conn, error) {
-			return reach.Dialer().DialContext(ctx, "tcp", at)
+		grpc.WithContextDialer(func(ctx context.Context, address string) (net.Conn, error) {
+			return reach.Dialer().DialContext(ctx, "tcp", address)
 		}))
 	if err != nil {
-		return None, "", fmt.Errorf("cannot make a gRPC client for %s: %w", h.address, err)
+		return None, "", fmt.Errorf("cannot make a gRPC client for %s: %w", p.address, err)
 	}
-	defer func() { _ = conn.Close() }() // it can only say that it is closed already
-	answer, err := healthv1.NewHealthClient(conn).Check(ctx, &healthv1.HealthCheckRequest{Service: h.service})
+	defer func() { _ = conn.Close() }() // fails only if already closed
+	response, err := healthv1.NewHealthClient(conn).Check(ctx, &healthv1.HealthCheckRequest{Service: p.service})
 	switch code := status.Code(err); {
 	case code == codes.Unimplemented:
 		return Failure, "this server does not implement the grpc health protocol (grpc.health.v1.Health): " + status.Convert(err).Message(), nil
 	case code == codes.DeadlineExceeded || timedOut(ctx, err):
-		return Timeout, fmt.Sprintf("timeout: health rpc did not complete within %v", h.timeout), nil
+		return Timeout, fmt.Sprintf("timeout: health rpc did not complete within %v", p.timeout), nil
 	case err != nil:
 		return Failure, "rpc error: " + status.Convert(err).Message(), nil
-	case answer.GetStatus() != healthv1.HealthCheckResponse_SERVING:
-		return Failure, fmt.Sprintf("service unhealthy (responded with %q)", answer.GetStatus()), nil
+	case response.GetStatus() != healthv1.HealthCheckResponse_SERVING:
+		return Failure, fmt.Sprintf("service unhealthy (responded with %q)", response.GetStatus()), nil
 	}
 	return Success, "service healthy", nil
 }

@@ -12,54 +12,53 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 
-	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/pod/reach"
 )
 
-// request is an HTTP probe.
-type request struct {
+// httpProber sends a GET request.
+type httpProber struct {
 	client  *http.Client
 	request *http.Request
 	timeout time.Duration
 }
 
-func newRequest(t *pod.ProbeTarget, get *corev1.HTTPGetAction, userAgent string, timeout time.Duration) (*request, error) {
+func newHTTPProber(t *ProbeTarget, get *corev1.HTTPGetAction, userAgent string, timeout time.Duration) (*httpProber, error) {
 	r, err := reach.Request(t.Container, t.IP, get, userAgent)
 	if err != nil {
 		return nil, err
 	}
-	return &request{request: r, timeout: timeout, client: reach.Client()}, nil
+	return &httpProber{request: r, timeout: timeout, client: reach.Client()}, nil
 }
 
-func (q *request) ask(ctx context.Context) (r Result, said string, err error) {
-	ctx, cancel := context.WithTimeout(ctx, q.timeout)
+func (p *httpProber) probe(ctx context.Context) (r Result, output string, err error) {
+	ctx, cancel := context.WithTimeout(ctx, p.timeout)
 	defer cancel()
-	response, err := q.client.Do(q.request.WithContext(ctx))
+	response, err := p.client.Do(p.request.WithContext(ctx))
 	if err != nil {
-		return failure(ctx, err), why(ctx, err, q.timeout), nil
+		return failureResult(ctx, err), describeHTTPError(ctx, err, p.timeout), nil
 	}
-	defer func() { _ = response.Body.Close() }() // what was read is what counts
-	var kept bytes.Buffer
+	defer func() { _ = response.Body.Close() }() // a failure to close does not fail the probe
+	var redirectBody bytes.Buffer
 	body := io.Discard
 	redirect := response.StatusCode >= http.StatusMultipleChoices && response.StatusCode < http.StatusBadRequest
 	if redirect {
-		body = &kept
+		body = &redirectBody
 	}
 	if _, err := io.Copy(body, io.LimitReader(response.Body, maxBodyBytes)); err != nil {
-		return failure(ctx, err), why(ctx, err, q.timeout), nil
+		return failureResult(ctx, err), describeHTTPError(ctx, err, p.timeout), nil
 	}
 	switch {
 	case redirect:
-		return Warning, "Probe terminated redirects, Response body: " + kept.String(), nil
+		return Warning, "Probe terminated redirects, Response body: " + redirectBody.String(), nil
 	case response.StatusCode >= http.StatusOK && response.StatusCode < http.StatusMultipleChoices:
 		return Success, "", nil
 	}
-	// The body may hold what is nobody's business, so it is not told.
+	// Omit the body, which may contain sensitive data.
 	return Failure, fmt.Sprintf("HTTP probe failed with statuscode: %d", response.StatusCode), nil
 }
 
-// why says why a request failed, without the words of the library around it.
-func why(ctx context.Context, err error, timeout time.Duration) string {
+// describeHTTPError returns the event message for a failed request.
+func describeHTTPError(ctx context.Context, err error, timeout time.Duration) string {
 	if timedOut(ctx, err) {
 		return fmt.Sprintf("no answer within %v: %v", timeout, err)
 	}

@@ -9,35 +9,31 @@ import (
 	"golang.org/x/sync/semaphore"
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
-
-	"nodelet.dev/nodelet/internal/pod"
 )
 
-// How many probes are in flight at one time, of all pods. More wait for their
-// turn, which is no failure. Commands have a limit of their own, so that a
-// runtime that hangs does not hold up the others.
+// Limits on concurrent probes across all pods. Further probes wait and do not fail. Exec probes have their own limit,
+// so that a hung runtime does not block network probes.
 const (
-	maxCommands = 128
-	maxRequests = 512
+	maxExecProbes    = 128
+	maxNetworkProbes = 512
 )
 
 // Execer runs commands in containers.
 type Execer interface {
-	// ExecSync runs a command and waits until it has ended, at most the timeout,
-	// after which nothing of it is left. The output is both streams, cut at limit
-	// bytes. A command that ran too long is an error of pod.ClassDeadline; a runtime
-	// that does not answer is one of pod.ClassUnavailable.
+	// ExecSync runs a command until it exits, or kills it after timeout. The output combines stdout and stderr,
+	// truncated to limit bytes. A timeout is an error of pod.ClassDeadline, and an unreachable runtime one of
+	// pod.ClassUnavailable.
 	ExecSync(
 		ctx context.Context, containerID string, command []string, timeout time.Duration, limit int,
 	) (output string, exitCode int, err error)
 }
 
-// Inbox takes what the probes of a pod conclude. Putting does not block.
+// Inbox receives the probe results of a pod when they change. PutProbeResults must not block.
 type Inbox interface {
-	PutProbeResults(v pod.ProbeResults)
+	PutProbeResults(results ProbeResults)
 }
 
-// Event is something to tell the author of a pod.
+// Event is a warning event about a container's probe.
 type Event struct {
 	Container string
 	Reason    string
@@ -47,111 +43,109 @@ type Event struct {
 // Options configure a Manager. Execer is required.
 type Options struct {
 	Execer Execer
-	// Event is told of failures and warnings. It must be quick and safe for
-	// concurrent use, as Observe must.
+	// Event is called for failures and warnings. It must be fast and safe for concurrent use.
 	Event func(p *corev1.Pod, e Event)
-	// Observe is told of every run that gave a result, or could have.
-	Observe func(p *corev1.Pod, container string, kind pod.ProbeKind, r Result, took time.Duration)
-	// UserAgent is what HTTP and gRPC probes say they are; default DefaultUserAgent.
+	// Observe is called after every run that was not cancelled. It must be fast and safe for concurrent use.
+	Observe func(p *corev1.Pod, container string, kind ProbeKind, r Result, duration time.Duration)
+	// UserAgent is sent by HTTP and gRPC probes. It defaults to DefaultUserAgent.
 	UserAgent string
 }
 
-// DefaultUserAgent begins like the kubelet's, since people filter logs by it.
+// DefaultUserAgent has the kubelet's prefix, because users filter access logs by it.
 const DefaultUserAgent = "kube-probe/1.37"
 
 // Manager runs the probes of all pods. Its methods are safe for concurrent use.
 type Manager struct {
-	o        Options
-	ctx      context.Context //nolint:containedctx // the life of all probes
-	cancel   context.CancelFunc
-	wait     sync.WaitGroup
-	commands *semaphore.Weighted
-	requests *semaphore.Weighted
+	opts         Options
+	ctx          context.Context //nolint:containedctx // bounds the lifetime of all probes
+	cancel       context.CancelFunc
+	wg           sync.WaitGroup
+	execSlots    *semaphore.Weighted
+	networkSlots *semaphore.Weighted
 
-	mu      sync.Mutex // guards the fields below for a few lines at a time
+	mu      sync.Mutex // guards the fields below
 	stopped bool
-	pods    map[types.UID]map[key]*active
+	workers map[types.UID]map[probeKey]*workerHandle
 }
 
-// key names a probe of one container instance.
-type key struct {
+// probeKey identifies a probe of one container instance.
+type probeKey struct {
 	containerID string
-	kind        pod.ProbeKind
+	kind        ProbeKind
 	round       int32
 }
 
-// active is a probe that has a goroutine, or had one and is decided.
-type active struct {
+// workerHandle tracks the goroutine of a probe. cancel is nil once Set has cancelled it.
+type workerHandle struct {
 	cancel context.CancelFunc
-	done   chan struct{} // closed when its goroutine has ended
+	done   chan struct{} // closed when the goroutine exits
 }
 
-// New returns a manager without probes. They end when ctx does, at the latest.
+// New returns a Manager. Cancelling ctx cancels all of its probes.
 func New(ctx context.Context, o Options) *Manager {
 	if o.Event == nil {
 		o.Event = func(*corev1.Pod, Event) {}
 	}
 	if o.Observe == nil {
-		o.Observe = func(*corev1.Pod, string, pod.ProbeKind, Result, time.Duration) {}
+		o.Observe = func(*corev1.Pod, string, ProbeKind, Result, time.Duration) {}
 	}
 	if o.UserAgent == "" {
 		o.UserAgent = DefaultUserAgent
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	return &Manager{
-		o: o, ctx: ctx, cancel: cancel, pods: map[types.UID]map[key]*active{},
-		commands: semaphore.NewWeighted(maxCommands), requests: semaphore.NewWeighted(maxRequests),
+		opts: o, ctx: ctx, cancel: cancel, workers: map[types.UID]map[probeKey]*workerHandle{},
+		execSlots: semaphore.NewWeighted(maxExecProbes), networkSlots: semaphore.NewWeighted(maxNetworkProbes),
 	}
 }
 
-// Run waits until ctx ends, and then until all probes have.
+// Run blocks until ctx is cancelled, and then calls Stop.
 func (m *Manager) Run(ctx context.Context) error {
 	<-ctx.Done()
 	m.Stop()
 	return nil
 }
 
-// Stop ends all probes and waits for them; none begins any more.
+// Stop cancels all probes and waits for them to exit. Later calls to Set have no effect.
 func (m *Manager) Stop() {
 	m.mu.Lock()
 	m.stopped = true
 	m.mu.Unlock()
 	m.cancel()
-	m.wait.Wait()
+	m.wg.Wait()
 }
 
-// Len returns how many probes are running or decided.
+// Len returns the number of probes that are running or have a final result.
 func (m *Manager) Len() int {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	n := 0
-	for _, of := range m.pods {
-		n += len(of)
+	for _, workers := range m.workers {
+		n += len(workers)
 	}
 	return n
 }
 
-// Set makes the targets the probes of a pod. Those that run already go on as they
-// are, others are cancelled, and nil ends all. It does not wait for probes in
-// flight, yet what is cancelled and asked for again begins only after its end.
-func (m *Manager) Set(p *corev1.Pod, targets []pod.ProbeTarget, inbox Inbox) {
+// Set reconciles the probes of a pod with targets: it starts new ones, leaves existing ones unchanged and cancels the
+// rest. It does not block. A probe that is cancelled and added again starts only after its previous run has returned.
+func (m *Manager) Set(p *corev1.Pod, targets []ProbeTarget, inbox Inbox) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.stopped {
 		return
 	}
-	before := m.pods[p.UID]
-	after := make(map[key]*active, len(targets))
+	previous := m.workers[p.UID]
+	next := make(map[probeKey]*workerHandle, len(targets))
 	for i := range targets {
-		k := key{targets[i].ContainerID, targets[i].Kind, targets[i].Round}
-		if old := before[k]; old != nil && old.cancel != nil {
-			after[k] = old
+		k := probeKey{targets[i].ContainerID, targets[i].Kind, targets[i].Round}
+		if old := previous[k]; old != nil && old.cancel != nil {
+			next[k] = old
 			continue
 		}
-		after[k] = m.startLocked(p, &targets[i], inbox, before[k])
+		next[k] = m.startLocked(p, &targets[i], inbox, previous[k])
 	}
-	for k, old := range before {
-		if after[k] != nil {
+	for k, old := range previous {
+		if next[k] != nil {
 			continue
 		}
 		if old.cancel != nil {
@@ -161,48 +155,46 @@ func (m *Manager) Set(p *corev1.Pod, targets []pod.ProbeTarget, inbox Inbox) {
 		select {
 		case <-old.done:
 		default:
-			after[k] = old // until it has ended, for whoever asks for it again
+			next[k] = old // kept until it exits, so that a replacement can wait for it
 		}
 	}
-	if len(targets) == 0 && len(after) == 0 {
-		delete(m.pods, p.UID)
+	if len(targets) == 0 && len(next) == 0 {
+		delete(m.workers, p.UID)
 		return
 	}
-	m.pods[p.UID] = after
+	m.workers[p.UID] = next
 }
 
-// startLocked starts the goroutine of a probe, which first waits for the one
-// before it, if that is still in flight.
-func (m *Manager) startLocked(p *corev1.Pod, t *pod.ProbeTarget, inbox Inbox, before *active) *active {
+// startLocked starts a worker, which first waits for the previous worker of the same probe to exit.
+func (m *Manager) startLocked(p *corev1.Pod, t *ProbeTarget, inbox Inbox, previous *workerHandle) *workerHandle {
 	ctx, cancel := context.WithCancel(m.ctx)
-	a := &active{cancel: cancel, done: make(chan struct{})}
+	h := &workerHandle{cancel: cancel, done: make(chan struct{})}
 	w := m.newWorker(p, t, inbox)
-	m.wait.Go(func() {
-		defer m.ended(p.UID, key{t.ContainerID, t.Kind, t.Round}, a)
+	m.wg.Go(func() {
+		defer m.workerExited(p.UID, probeKey{t.ContainerID, t.Kind, t.Round}, h)
 		defer cancel()
-		if before != nil {
-			<-before.done
+		if previous != nil {
+			<-previous.done
 		}
 		w.run(ctx)
 	})
-	return a
+	return h
 }
 
-// ended notes the end of a goroutine. One that was cancelled is forgotten; one
-// that decided is not, so that it is not started again.
-func (m *Manager) ended(uid types.UID, k key, a *active) {
-	close(a.done)
+// workerExited removes a cancelled worker. One with a final result is kept, so that Set does not start it again.
+func (m *Manager) workerExited(uid types.UID, k probeKey, h *workerHandle) {
+	close(h.done)
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if of := m.pods[uid]; of[k] == a && a.cancel == nil {
-		delete(of, k)
-		if len(of) == 0 {
-			delete(m.pods, uid)
+	if workers := m.workers[uid]; workers[k] == h && h.cancel == nil {
+		delete(workers, k)
+		if len(workers) == 0 {
+			delete(m.workers, uid)
 		}
 	}
 }
 
-// spread returns a random part of a period.
-func spread(period time.Duration) time.Duration {
-	return time.Duration(rand.Int64N(int64(period))) //nolint:gosec // only so that not all begin at once
+// jitter returns a random duration in [0, period).
+func jitter(period time.Duration) time.Duration {
+	return time.Duration(rand.Int64N(int64(period))) //nolint:gosec // jitter needs no secure randomness
 }

@@ -15,61 +15,58 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// tries is how often a probe that cannot be made is tried in one turn.
-const tries = 3
+// maxProbeAttempts is the number of attempts per period for a probe that returns an error.
+const maxProbeAttempts = 3
 
-// maxMessageBytes is how much of what a probe says goes into an event.
+// maxMessageBytes limits the length of an event message.
 const maxMessageBytes = 1 << 10
 
-// Reasons of events, as Kubernetes has them.
+// The kubelet's event reasons.
 const (
 	reasonUnhealthy = "Unhealthy"
 	reasonWarning   = "ProbeWarning"
 )
 
-// handler asks a container once. What it says is told to the author of the pod. An
-// error means that the container could not be asked.
-type handler interface {
-	ask(ctx context.Context) (r Result, said string, err error)
+// prober runs a probe once. The output is used in events. An error means that the probe could not be run.
+type prober interface {
+	probe(ctx context.Context) (r Result, output string, err error)
 }
 
 // worker runs one probe of one container instance. All its fields belong to the
 // goroutine of run.
 type worker struct {
-	m       *Manager
-	pod     *corev1.Pod
-	target  pod.ProbeTarget
-	inbox   Inbox
-	slots   *semaphore.Weighted
-	handler handler
-	failure error // why there is no handler
-	timeout time.Duration
-	period  time.Duration
+	m         *Manager
+	pod       *corev1.Pod
+	target    ProbeTarget
+	inbox     Inbox
+	slots     *semaphore.Weighted
+	prober    prober
+	proberErr error // set if the probe is invalid
+	timeout   time.Duration
+	period    time.Duration
 
 	counter Counter
-	verdict pod.ProbeResult
+	result  ProbeResult
 }
 
 func seconds(n int32) time.Duration { return time.Duration(n) * time.Second }
 
-func (m *Manager) newWorker(p *corev1.Pod, t *pod.ProbeTarget, inbox Inbox) *worker {
+func (m *Manager) newWorker(p *corev1.Pod, t *ProbeTarget, inbox Inbox) *worker {
 	probe := t.Probe()
 	w := &worker{
-		m: m, pod: p, target: *t, inbox: inbox, slots: m.requests, verdict: t.Known,
+		m: m, pod: p, target: *t, inbox: inbox, slots: m.networkSlots, result: t.Known,
 		timeout: seconds(max(probe.TimeoutSeconds, 1)), period: seconds(max(probe.PeriodSeconds, 1)),
 	}
 	if probe.Exec != nil {
-		w.slots = m.commands
+		w.slots = m.execSlots
 	}
-	w.handler, w.failure = m.newHandler(t, w.timeout)
+	w.prober, w.proberErr = m.newProber(t, w.timeout)
 	return w
 }
 
-// run asks until there is nothing more to say or ctx ends. A turn that takes
-// longer than the period costs the turns that it overlaps; they are not made up
-// for.
+// run probes periodically until the result is final or ctx is cancelled. Periods missed during a slow run are skipped.
 func (w *worker) run(ctx context.Context) {
-	next := time.Now().Add(w.first())
+	next := time.Now().Add(w.initialDelay())
 	timer := time.NewTimer(time.Until(next))
 	defer timer.Stop()
 	for {
@@ -79,14 +76,14 @@ func (w *worker) run(ctx context.Context) {
 		case <-timer.C:
 		}
 		if w.slots.Acquire(ctx, 1) != nil {
-			return // only the end of ctx gets here
+			return // ctx was cancelled
 		}
-		r := w.turn(ctx)
+		r := w.doProbe(ctx)
 		w.slots.Release(1)
 		if ctx.Err() != nil {
-			return // it was cut off, which says nothing
+			return // discard the result of an interrupted run
 		}
-		if w.conclude(r) {
+		if w.recordResult(r) {
 			return
 		}
 		next = next.Add(w.period)
@@ -97,80 +94,77 @@ func (w *worker) run(ctx context.Context) {
 	}
 }
 
-// first returns the wait before the first turn: what is left of the initial delay.
-// What was running when the agent started, and of which something is
-// known, is spread over a period, so that the probes of all pods do not begin at
-// once.
-func (w *worker) first() time.Duration {
+// initialDelay returns the remainder of initialDelaySeconds. After an agent restart it adds jitter, so that not all
+// probes run at once, except to those whose first result the pod is waiting for.
+func (w *worker) initialDelay() time.Duration {
 	delay := max(seconds(w.target.Probe().InitialDelaySeconds)-w.target.Age, 0)
 	urgent := w.target.Kind != pod.Liveness && w.target.Known == pod.NoResult
 	if delay == 0 && w.target.Inherited && !urgent {
-		return spread(w.period)
+		return jitter(w.period)
 	}
 	return delay
 }
 
-// turn asks once, or some times where that did not work, and tells of it.
-func (w *worker) turn(ctx context.Context) Result {
-	began := time.Now()
-	r, said, err := w.ask(ctx)
+// doProbe runs the probe and records its metrics and events.
+func (w *worker) doProbe(ctx context.Context) Result {
+	start := time.Now()
+	r, output, err := w.probeWithRetries(ctx)
 	if ctx.Err() != nil {
 		return None
 	}
-	w.m.o.Observe(w.pod, w.target.Container.Name, w.target.Kind, r, time.Since(began))
+	w.m.opts.Observe(w.pod, w.target.Container.Name, w.target.Kind, r, time.Since(start))
 	switch {
 	case pod.ClassOf(err) == pod.ClassUnavailable:
-		// That the runtime is away is told once, on the node.
+		// An unavailable runtime is reported once for the node, not for each pod.
 		klog.V(2).InfoS("Cannot probe a container while the runtime is away", "pod", klog.KObj(w.pod),
 			"container", w.target.Container.Name, "err", err)
 	case err != nil:
-		w.tell(reasonUnhealthy, "probe errored and resulted in unknown state: "+err.Error())
+		w.recordEvent(reasonUnhealthy, "probe errored and resulted in unknown state: "+err.Error())
 	case r == Failure || r == Timeout:
-		w.tell(reasonUnhealthy, "probe failed: "+said)
+		w.recordEvent(reasonUnhealthy, "probe failed: "+output)
 	case r == Warning:
-		w.tell(reasonWarning, "probe warning: "+said)
+		w.recordEvent(reasonWarning, "probe warning: "+output)
 	default:
 	}
 	return r
 }
 
-func (w *worker) ask(ctx context.Context) (r Result, said string, err error) {
-	if w.failure != nil {
-		return None, "", w.failure
+func (w *worker) probeWithRetries(ctx context.Context) (r Result, output string, err error) {
+	if w.proberErr != nil {
+		return None, "", w.proberErr
 	}
-	for range tries {
-		r, said, err = w.handler.ask(ctx)
+	for range maxProbeAttempts {
+		r, output, err = w.prober.probe(ctx)
 		if err == nil || ctx.Err() != nil {
-			return r, said, err
+			return r, output, err
 		}
 		if pod.ClassOf(err) == pod.ClassUnavailable {
-			break // the next turn is soon enough
+			break // retry in the next period
 		}
 	}
 	return None, "", err
 }
 
-func (w *worker) tell(reason, message string) {
-	w.m.o.Event(w.pod, Event{
+func (w *worker) recordEvent(reason, message string) {
+	w.m.opts.Event(w.pod, Event{
 		Container: w.target.Container.Name, Reason: reason,
-		Message: cut(fmt.Sprintf("%s %s", w.target.Kind, message), maxMessageBytes),
+		Message: truncate(fmt.Sprintf("%s %s", w.target.Kind, message), maxMessageBytes),
 	})
 }
 
-// conclude counts a result, puts a result that is new, and reports whether there
-// is nothing more to find out.
-func (w *worker) conclude(r Result) (decided bool) {
-	counter, verdict := Count(w.counter, r, w.target.Probe(), w.verdict)
+// recordResult applies the thresholds, publishes a changed result, and reports whether the result is final.
+func (w *worker) recordResult(r Result) (final bool) {
+	counter, result := Count(w.counter, r, w.target.Probe(), w.result)
 	w.counter = counter
-	if verdict != w.verdict {
-		w.verdict = verdict
-		w.inbox.PutProbeResults(w.target.Results(verdict))
+	if result != w.result {
+		w.result = result
+		w.inbox.PutProbeResults(w.target.Results(result))
 	}
-	return Decided(w.target.Kind, verdict)
+	return Decided(w.target.Kind, result)
 }
 
-// cut returns at most limit bytes of a text, in whole characters.
-func cut(text string, limit int) string {
+// truncate returns at most limit bytes of text, as valid UTF-8.
+func truncate(text string, limit int) string {
 	text = strings.ToValidUTF8(text, "\uFFFD")
 	if len(text) <= limit {
 		return text
@@ -181,15 +175,14 @@ func cut(text string, limit int) string {
 	return text[:limit]
 }
 
-// failure returns the result of a request that failed.
-func failure(ctx context.Context, err error) Result {
+// failureResult distinguishes a timeout from other failures.
+func failureResult(ctx context.Context, err error) Result {
 	if timedOut(ctx, err) {
 		return Timeout
 	}
 	return Failure
 }
 
-// timedOut reports whether a probe's own time was over.
 func timedOut(ctx context.Context, err error) bool {
 	return errors.Is(err, context.DeadlineExceeded) || errors.Is(ctx.Err(), context.DeadlineExceeded)
 }

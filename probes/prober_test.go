@@ -41,9 +41,9 @@ func target(probe corev1.ProbeHandler, change ...func(*pod.ProbeTarget)) *pod.Pr
 func ask(t *testing.T, target *pod.ProbeTarget, timeout time.Duration) (Result, string) {
 	t.Helper()
 	m := New(t.Context(), Options{})
-	h, err := m.newHandler(target, timeout)
+	h, err := m.newProber(target, timeout)
 	require.NoError(t, err)
-	r, said, err := h.ask(t.Context())
+	r, said, err := h.probe(t.Context())
 	require.NoError(t, err)
 	return r, said
 }
@@ -318,9 +318,9 @@ func TestExec(t *testing.T) {
 				require.Equal(t, oneSecond, timeout)
 				return "the output", c.code, c.err
 			})})
-			h, err := m.newHandler(target(corev1.ProbeHandler{Exec: &corev1.ExecAction{Command: []string{"check", "-x"}}}), oneSecond)
+			h, err := m.newProber(target(corev1.ProbeHandler{Exec: &corev1.ExecAction{Command: []string{"check", "-x"}}}), oneSecond)
 			require.NoError(t, err)
-			r, said, err := h.ask(t.Context())
+			r, said, err := h.probe(t.Context())
 			require.Equal(t, c.want, r)
 			require.Equal(t, c.failed, err != nil)
 			if c.said != "" {
@@ -340,14 +340,14 @@ func TestBadProbes(t *testing.T) {
 		"70000 is not a port":                                     target(corev1.ProbeHandler{GRPC: &corev1.GRPCAction{Port: 70000}}),
 		"the request cannot be made: parse \"http://a%20b:80/x\"": target(corev1.ProbeHandler{HTTPGet: &corev1.HTTPGetAction{Host: "a b", Path: "/x", Port: intstr.FromInt(80)}}),
 	} {
-		_, err := m.newHandler(one, oneSecond)
+		_, err := m.newProber(one, oneSecond)
 		require.ErrorContains(t, err, want)
 	}
 }
 
 func TestCut(t *testing.T) {
-	require.Equal(t, "abc", cut("abc", 3))
-	require.Equal(t, "ab", cut("abc", 2))
-	require.Equal(t, "a", cut("aé", 2), "no half of a character")
-	require.Equal(t, "a\uFFFD", cut("a\xff", 9))
+	require.Equal(t, "abc", truncate("abc", 3))
+	require.Equal(t, "ab", truncate("abc", 2))
+	require.Equal(t, "a", truncate("aé", 2), "no half of a character")
+	require.Equal(t, "a\uFFFD", truncate("a\xff", 9))
 }
