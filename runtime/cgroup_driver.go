@@ -7,9 +7,8 @@ import (
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
 )
 
-// CgroupDriver returns who manages the control groups of containers: "systemd" or
-// "cgroupfs". It is empty for a runtime that says it nowhere. A runtime without
-// the call for it, such as containerd before 2.0, shows its configuration.
+// CgroupDriver returns "systemd" or "cgroupfs", or "" if the runtime does not report its driver. containerd before 2.0
+// lacks RuntimeConfig, so its verbose status is used.
 func (c *Client) CgroupDriver(ctx context.Context) (string, error) {
 	config, err := c.cri.RuntimeConfig(ctx, &runtimeapi.RuntimeConfigRequest{})
 	if err == nil && config.GetLinux() != nil {
@@ -18,12 +17,12 @@ func (c *Client) CgroupDriver(ctx context.Context) (string, error) {
 		}
 		return "cgroupfs", nil
 	}
-	if err != nil && !unimplemented(err) {
-		return "", failed(err, "", "ask the container runtime for its cgroup driver")
+	if err != nil && !isUnimplemented(err) {
+		return "", wrapError(err, "", "ask the container runtime for its cgroup driver")
 	}
 	response, err := c.cri.Status(ctx, &runtimeapi.StatusRequest{Verbose: true})
 	if err != nil {
-		return "", failed(err, "", "get the configuration of the container runtime")
+		return "", wrapError(err, "", "get the configuration of the container runtime")
 	}
 	return configuredDriver(response.GetInfo()["config"]), nil
 }
@@ -39,13 +38,13 @@ func configuredDriver(config string) string {
 		} `json:"containerd"`
 	}
 	if err := json.Unmarshal([]byte(config), &parsed); err != nil {
-		return "" // not in a form that we know
+		return "" // unknown format
 	}
-	of, known := parsed.Containerd.Runtimes[parsed.Containerd.DefaultRuntimeName]
-	switch on, said := of.Options["SystemdCgroup"].(bool); {
+	handler, known := parsed.Containerd.Runtimes[parsed.Containerd.DefaultRuntimeName]
+	switch on, set := handler.Options["SystemdCgroup"].(bool); {
 	case !known:
 		return ""
-	case said && on:
+	case set && on:
 		return "systemd"
 	}
 	return "cgroupfs"

@@ -13,33 +13,31 @@ import (
 	"nodelet.dev/nodelet/runtime/convert"
 )
 
-// graceMin is the least that a container gets between the signals.
-const graceMin = 2 * time.Second
+// minGracePeriod is the minimum time between the stop signal and SIGKILL.
+const minGracePeriod = 2 * time.Second
 
-// ContainerRequest asks for one instance of a container.
+// ContainerRequest describes a container to create.
 type ContainerRequest struct {
 	Pod  *corev1.Pod
 	Name string
-	// Attempt is the compare-and-swap token: one that is taken fails with
-	// pod.ClassExists.
+	// Attempt makes creation idempotent: reusing a number fails with the error class Exists.
 	Attempt uint32
-	Sandbox pod.Sandbox
-	// ImageRef is Image.Ref of what PullImage returned.
+	Sandbox Sandbox
+	// ImageRef is the Ref of the image that PullImage returned.
 	ImageRef string
-	Mounts   []pod.Mount
+	Mounts   []Mount
 	// Devices are the additions of device plug-ins.
-	Devices pod.DeviceEdits
-	// ServiceEnv are the variables by which the container finds Services. Its own go first.
+	Devices DeviceEdits
+	// ServiceEnv holds the Service environment variables. The container's own take precedence.
 	ServiceEnv []corev1.EnvVar
-	// SpecHash is pod.SpecHash of the pod as its author wrote it.
+	// SpecHash is the hash of the pod's spec as submitted.
 	SpecHash string
-	// TargetID is the container whose processes an ephemeral container sees. When
-	// it is empty, the running one that the spec names is looked up.
+	// TargetID is the container whose PID namespace an ephemeral container joins. It defaults to the running instance
+	// of targetContainerName.
 	TargetID string
 }
 
-// CreateContainer makes a container in a sandbox, without starting it, and
-// returns its ID.
+// CreateContainer creates a container in a sandbox and returns its ID.
 func (c *Client) CreateContainer(ctx context.Context, r ContainerRequest) (string, error) {
 	key := pod.KeyOf(r.Pod)
 	container, kind := pod.Find(&r.Pod.Spec, r.Name)
@@ -47,7 +45,7 @@ func (c *Client) CreateContainer(ctx context.Context, r ContainerRequest) (strin
 		return "", pod.Errorf(pod.ClassInvalid, convert.ReasonContainerConfig,
 			"cannot create container %s of pod %s: the spec has no such container", r.Name, key)
 	}
-	if err := c.meets(ctx, r.Pod); err != nil { // the runtime may be another one than made the sandbox
+	if err := c.checkFeatures(ctx, r.Pod); err != nil { // the runtime may have been replaced since it created the sandbox
 		return "", err
 	}
 	sandbox, err := c.sandboxConfig(SandboxRequest{Pod: r.Pod, Attempt: r.Sandbox.Attempt, SpecHash: r.SpecHash}, r.Sandbox.Users)
@@ -58,17 +56,17 @@ func (c *Client) CreateContainer(ctx context.Context, r ContainerRequest) (strin
 	if err != nil {
 		return "", err
 	}
-	if err := checkProfile(r, config.GetLinux().GetSecurityContext().GetSeccomp()); err != nil {
+	if err := checkSeccompProfile(r, config.GetLinux().GetSecurityContext().GetSeccomp()); err != nil {
 		return "", err
 	}
 	if err := os.MkdirAll(filepath.Dir(filepath.Join(sandbox.GetLogDirectory(), config.GetLogPath())), logDirMode); err != nil {
-		return "", failed(err, ReasonCreateContainer, "create the log directory of container %s of pod %s", r.Name, key)
+		return "", wrapError(err, ReasonCreateContainer, "create the log directory of container %s of pod %s", r.Name, key)
 	}
 	created, err := c.cri.CreateContainer(ctx, &runtimeapi.CreateContainerRequest{
 		PodSandboxId: r.Sandbox.ID, Config: config, SandboxConfig: sandbox,
 	})
 	if err != nil {
-		return "", pod.Errorf(creationClass(err), ReasonCreateContainer, "cannot create container %s of pod %s: %w", r.Name, key, said(err))
+		return "", pod.Errorf(creationClass(err), ReasonCreateContainer, "cannot create container %s of pod %s: %w", r.Name, key, trimRPCPrefix(err))
 	}
 	c.cache.setOwner(created.GetContainerId(), r.Pod.UID)
 	return created.GetContainerId(), nil
@@ -77,11 +75,11 @@ func (c *Client) CreateContainer(ctx context.Context, r ContainerRequest) (strin
 func (c *Client) containerConfig(
 	ctx context.Context, r ContainerRequest, container *corev1.Container, kind pod.Kind,
 ) (*runtimeapi.ContainerConfig, error) {
-	user, err := c.imageUser(ctx, r.ImageRef)
+	user, err := c.images.imageUser(ctx, r.ImageRef)
 	if err != nil {
 		return nil, err
 	}
-	target, err := c.target(ctx, r)
+	target, err := c.targetContainerID(ctx, r)
 	if err != nil {
 		return nil, err
 	}
@@ -96,12 +94,12 @@ func (c *Client) containerConfig(
 	return convert.ContainerConfig(convert.ContainerInput{
 		Pod: r.Pod, Container: container, Kind: kind, Attempt: r.Attempt, Sandbox: r.Sandbox, TargetID: target,
 		ImageRef: r.ImageRef, ImageUser: user, Mounts: r.Mounts, SpecHash: r.SpecHash, ServiceEnv: r.ServiceEnv, Node: node,
-		Objects: c.o.Objects, Files: c.o.Files, UsesKey: c.o.UsesKey, RecursiveReadOnly: recursive, Devices: r.Devices,
+		Objects: c.options.Objects, Files: c.options.Files, UsesKey: c.options.UsesKey, RecursiveReadOnly: recursive, Devices: r.Devices,
 	})
 }
 
-// target returns the ID of the container that an ephemeral container looks into.
-func (c *Client) target(ctx context.Context, r ContainerRequest) (string, error) {
+// targetContainerID returns the ID of an ephemeral container's target, or "" if it has none.
+func (c *Client) targetContainerID(ctx context.Context, r ContainerRequest) (string, error) {
 	name := targetName(&r.Pod.Spec, r.Name)
 	if name == "" || r.TargetID != "" {
 		return r.TargetID, nil
@@ -113,7 +111,7 @@ func (c *Client) target(ctx context.Context, r ContainerRequest) (string, error)
 		State: &runtimeapi.ContainerStateValue{State: runtimeapi.ContainerState_CONTAINER_RUNNING},
 	}})
 	if err != nil {
-		return "", failed(err, ReasonCreateContainer, "find container %s of pod %s", name, pod.KeyOf(r.Pod))
+		return "", wrapError(err, ReasonCreateContainer, "find container %s of pod %s", name, pod.KeyOf(r.Pod))
 	}
 	if len(list.GetContainers()) == 0 {
 		return "", pod.Errorf(pod.ClassNotFound, convert.ReasonContainerConfig,
@@ -135,54 +133,61 @@ func targetName(spec *corev1.PodSpec, name string) string {
 func (c *Client) StartContainer(ctx context.Context, id string) error {
 	_, err := c.cri.StartContainer(ctx, &runtimeapi.StartContainerRequest{ContainerId: id})
 	if err != nil {
-		return pod.Errorf(startClass(err), ReasonRunContainer, "cannot start container %s: %w", id, said(err))
+		return pod.Errorf(startClass(err), ReasonRunContainer, "cannot start container %s: %w", id, trimRPCPrefix(err))
 	}
-	// The next inspection needs this status anyway and takes it from the cache.
-	// The container has started, so from here on nothing is a failure to start it.
-	status, err := c.containerStatus(ctx, id)
+	// This also caches the status for the next inspection. Errors are not returned, because the container has started.
+	status, err := c.cache.fetchContainer(ctx, id)
 	if err == nil {
-		began := time.Now()
+		startedAt := time.Now()
 		err = c.linkLog(status)
-		c.o.Observe("LinkLog", time.Since(began), err)
+		c.options.Observe("LinkLog", time.Since(startedAt), err)
 	}
 	return nil
 }
 
-// StopContainer asks a container to end, and kills it when grace is over. It
-// returns when the container has ended. One that is gone counts as stopped. When
-// ctx ends it returns at once, whatever the runtime then does.
+// StopContainer sends the stop signal, kills the container after the grace period, and waits until it has exited or ctx
+// is done. A missing container is not an error.
 //
-// containerd notes that it sends the stop signal before it does. A call that is cut off
-// in between, by the death of the agent within milliseconds, sends none, and no later one
-// does: the container is killed when its grace is over. To send it once more was rejected:
-// nobody can tell whether the first one arrived, and many programs end at once at a second.
+// containerd marks the signal as sent before sending it. If the agent dies in those milliseconds, no later call sends
+// it, and the container is killed after the grace period. Resending is unsafe: delivery of the first signal is unknown,
+// and many programs exit immediately on a second.
 func (c *Client) StopContainer(ctx context.Context, id string, grace time.Duration) error {
-	grace = max(grace, graceMin)
+	grace = max(grace, minGracePeriod)
 	seconds := int64((grace + time.Second - 1) / time.Second)
 	_, err := c.cri.StopContainer(ctx, &runtimeapi.StopContainerRequest{ContainerId: id, Timeout: seconds})
 	if isNotFound(err) {
 		return nil
 	}
-	return failed(err, ReasonKillContainer, "stop container %s", id)
+	return wrapError(err, ReasonKillContainer, "stop container %s", id)
 }
 
-// ReopenContainerLog makes the runtime write the log of a running container to
-// the name that it has, in a new file if there is none. An error says nothing
-// about whether it did.
+// KillContainer sends SIGKILL to a container's main process, for when the runtime fails to stop it. The runtime detects
+// the exit. A container that is not running is not an error.
+func (c *Client) KillContainer(ctx context.Context, id string) error {
+	return c.processes.killContainer(ctx, id)
+}
+
+// SignalContainer sends a signal such as "SIGINT" or "SIGRTMIN+3" to a container's main process, and waits up to wait
+// for it to exit. It is for runtimes that ignore lifecycle.stopSignal. A container that is not running is not an error.
+func (c *Client) SignalContainer(ctx context.Context, id, name string, wait time.Duration) error {
+	return c.processes.signalContainer(ctx, id, name, wait)
+}
+
+// ReopenContainerLog makes the runtime reopen a running container's log file, creating it if needed. It may have done
+// so even if it returns an error.
 func (c *Client) ReopenContainerLog(ctx context.Context, id string) error {
 	_, err := c.cri.ReopenContainerLog(ctx, &runtimeapi.ReopenContainerLogRequest{ContainerId: id})
-	return failed(err, "", "reopen the log of container %s", id)
+	return wrapError(err, "", "reopen the log of container %s", id)
 }
 
-// RemoveContainer removes a container and the link to its log; the log stays.
-// One that is gone counts as removed.
+// RemoveContainer removes a container and its log symlink, but not its log. A missing container is not an error.
 func (c *Client) RemoveContainer(ctx context.Context, id string) error {
 	_, err := c.cri.RemoveContainer(ctx, &runtimeapi.RemoveContainerRequest{ContainerId: id})
 	if err != nil && !isNotFound(err) {
-		return failed(err, "", "remove container %s", id)
+		return wrapError(err, "", "remove container %s", id)
 	}
-	began := time.Now()
+	startedAt := time.Now()
 	err = c.unlinkLog(id)
-	c.o.Observe("UnlinkLog", time.Since(began), err)
+	c.options.Observe("UnlinkLog", time.Since(startedAt), err)
 	return nil
 }

@@ -1,16 +1,93 @@
 package runtime
 
 import (
+	"cmp"
 	"context"
 	"sync"
 	"time"
 
 	"golang.org/x/sync/errgroup"
+	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
 
 	"nodelet.dev/nodelet/runtime/convert"
 )
+
+// Network updates the network settings of a node.
+//
+// Deprecated: Use the methods of [Client].
+type Network struct{ client *Client }
+
+// NewNetwork returns the Network of a client.
+//
+// Deprecated: Use the methods of [Client].
+func NewNetwork(c *Client) Network { return Network{c} }
+
+// SetPodCIDRs calls [Client.SetPodCIDRs].
+func (n Network) SetPodCIDRs(ctx context.Context, cidrs []string) error {
+	return n.client.SetPodCIDRs(ctx, cidrs)
+}
+
+// SetHostIPs calls [Client.SetHostIPs].
+func (n Network) SetHostIPs(ips []string) { n.client.SetHostIPs(ips) }
+
+// SandboxWarnings returns the warnings for a pod's sandbox.
+//
+// Deprecated: Use [Client.CheckSandbox].
+func (c *Client) SandboxWarnings(p *corev1.Pod) []convert.Warning {
+	return c.CheckSandbox(SandboxRequest{Pod: p})
+}
+
+// Warnings returns the warnings for the sandbox.
+//
+// Deprecated: Use [Client.CheckSandbox].
+func (r SandboxRequest) Warnings(c *Client) []convert.Warning { return c.CheckSandbox(r) }
+
+// PullAhead pulls an image before a pod needs it.
+//
+// Deprecated: Use [Client.PrePullImage].
+func (c *Client) PullAhead(ctx context.Context, image string, auths []Auth, refresh bool) (Image, error) {
+	return c.PrePullImage(ctx, image, auths, refresh)
+}
+
+// EndLeftShims kills leaked shims.
+//
+// Deprecated: Use [Client.KillOrphanedShims].
+func (c *Client) EndLeftShims() { c.KillOrphanedShims() }
+
+// withDeprecated fills unset options from their deprecated equivalents.
+func (o Options) withDeprecated() Options {
+	n := &o.Node
+	n.Name = cmp.Or(n.Name, o.NodeName)
+	n.PodLogsDir = cmp.Or(n.PodLogsDir, o.PodLogsDir)
+	n.ClusterDomain = cmp.Or(n.ClusterDomain, o.ClusterDomain)
+	n.MemoryCapacityBytes = cmp.Or(n.MemoryCapacityBytes, o.MemoryCapacityBytes)
+	n.MinOOMScoreAdj = cmp.Or(n.MinOOMScoreAdj, o.MinOOMScoreAdj)
+	n.CPU = cmp.Or(n.CPU, o.CPU)
+	n.Memory = cmp.Or(n.Memory, o.Memory)
+	n.SeccompDir = cmp.Or(n.SeccompDir, o.SeccompDir)
+	n.SeccompDefault = cmp.Or(n.SeccompDefault, o.SeccompDefault)
+	if n.HostIPs == nil {
+		n.HostIPs = o.HostIPs
+	}
+	if n.ClusterDNS == nil {
+		n.ClusterDNS = o.ClusterDNS
+	}
+	if n.Allocatable == nil {
+		n.Allocatable = o.Allocatable
+	}
+	if n.HugepageSizes == nil {
+		n.HugepageSizes = o.HugepageSizes
+	}
+	if o.WaitForImport == nil {
+		o.WaitForImport = o.Arriving
+	}
+	if o.PullStarted == nil {
+		o.PullStarted = o.Flying
+	}
+	return o
+}
 
 // Values of Hint.What. HintOverflow means that hints were dropped.
 //
@@ -108,7 +185,7 @@ func (v criView) shows(what string) bool {
 }
 
 func (c *Client) view(ctx context.Context, id string) criView {
-	container, err := c.containerStatus(ctx, id)
+	container, err := c.cache.fetchContainer(ctx, id)
 	if err == nil {
 		v := criView{known: true, exists: true}
 		v.running = container.GetState() == runtimeapi.ContainerState_CONTAINER_RUNNING
@@ -119,7 +196,7 @@ func (c *Client) view(ctx context.Context, id string) criView {
 	if !isNotFound(err) {
 		return criView{}
 	}
-	sandbox, err := c.sandboxStatus(ctx, id)
+	sandbox, err := c.cache.fetchSandbox(ctx, id)
 	if err != nil {
 		return criView{known: isNotFound(err)}
 	}

@@ -1,17 +1,10 @@
-// Package runtime speaks CRI: pods and containers in, gRPC out, and back.
+// Package runtime is a CRI client that takes Kubernetes pods and returns their status.
 //
-// A Client is given domain words and answers in them; no CRI type leaves the
-// package. Every error is a *pod.Error whose class comes from the gRPC status,
-// so nothing above reads error texts. The one place that does read them, because
-// CRI has nothing else there, is texts.go.
+// A [Client] works while [Client.Run] runs. While the runtime is unavailable, calls fail immediately, and the client
+// reconnects by itself. Every error is an [*Error] with a class, so callers never parse messages. Only sandboxes and
+// containers with nodelet's ownership label are reported as pods.
 //
-// Client.Run owns everything that runs in the background: the connection and the
-// pulls that several callers share. While the runtime cannot be reached every
-// call fails at once with pod.ClassUnavailable, and when it is back calls work
-// again, whichever process then answers on the socket.
-//
-// Only what carries the ownership label is listed as ours. State always comes
-// from listing; Events delivers hints about where to look.
-//
-// Inside the package the standard library's runtime is imported as goruntime.
+// Client translates requests with package convert, and delegates the rest: transport owns the gRPC connections,
+// statusCache the statuses, imageManager pull policies and credentials, and pullScheduler the sharing and limiting of
+// pulls. processKiller and execSession kill the processes that the runtime fails to stop.
 package runtime

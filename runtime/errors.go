@@ -27,36 +27,34 @@ const (
 	ReasonSignature       = "SignatureValidationFailed"
 )
 
-// failed wraps an error of the runtime. The format says what could not be done.
-func failed(err error, reason, format string, args ...any) error {
+// wrapError classifies err and prefixes it with "cannot " and the formatted operation. It returns nil for nil.
+func wrapError(err error, reason, format string, args ...any) error {
 	if err == nil {
 		return nil
 	}
-	return &pod.Error{Class: classOf(err), Reason: reason, Err: fmt.Errorf("cannot "+format+": %w", append(args, said(err))...)}
+	return &pod.Error{Class: classOf(err), Reason: reason, Err: fmt.Errorf("cannot "+format+": %w", append(args, trimRPCPrefix(err))...)}
 }
 
-// answer is an error of a call that reads as what the runtime said, without the
-// words of the protocol around it. Users meet it in events and statuses.
-type answer struct{ err error }
+// rpcError omits gRPC's prefix from an error message, which users read in events and statuses.
+type rpcError struct{ err error }
 
-func (a answer) Error() string {
-	if unserved(a.err) {
+func (e rpcError) Error() string {
+	if isCRIDisabled(e.err) {
 		return noCRI
 	}
-	return status.Convert(a.err).Message()
+	return status.Convert(e.err).Message()
 }
 
-func (a answer) Unwrap() error { return a.err }
+func (e rpcError) Unwrap() error { return e.err }
 
-func said(err error) error {
+func trimRPCPrefix(err error) error {
 	if _, ok := status.FromError(err); !ok {
 		return err
 	}
-	return answer{err}
+	return rpcError{err}
 }
 
-// classOf maps an error of a call to a class, by its gRPC status, and where that
-// is not enough to tell a runtime without CRI from a call that it lacks.
+// classOf classifies an error by its gRPC status. A runtime without a CRI service counts as unavailable.
 func classOf(err error) pod.Class {
 	if class := pod.ClassOf(err); class != pod.ClassUnknown {
 		return class
@@ -66,7 +64,7 @@ func classOf(err error) pod.Class {
 		return pod.ClassDeadline
 	case errors.Is(err, context.Canceled):
 		return pod.ClassCancelled
-	case unserved(err):
+	case isCRIDisabled(err):
 		return pod.ClassUnavailable
 	}
 	switch status.Code(err) {
@@ -92,5 +90,17 @@ func classOf(err error) pod.Class {
 	return pod.ClassUnknown
 }
 
-// isNotFound reports whether the object of a call does not exist.
 func isNotFound(err error) bool { return classOf(err) == pod.ClassNotFound }
+
+// isUnimplemented reports whether the runtime serves CRI but lacks the method.
+func isUnimplemented(err error) bool {
+	if err == nil || isCRIDisabled(err) {
+		return false
+	}
+	for e := err; e != nil; e = errors.Unwrap(e) {
+		if status.Code(e) == codes.Unimplemented {
+			return true
+		}
+	}
+	return false
+}

@@ -47,7 +47,7 @@ func (c *Client) WatchEvents(ctx context.Context, handle func(ContainerEvent)) e
 }
 
 func (c *Client) watch(ctx context.Context, handle func(streamEvent)) error {
-	if _, err := c.connection(ctx); err != nil {
+	if err := c.transport.ready(ctx); err != nil {
 		return err
 	}
 	c.eventSource.Store(EventsCRI)
@@ -62,7 +62,7 @@ func (c *Client) watch(ctx context.Context, handle func(streamEvent)) error {
 	if errors.Is(err, io.EOF) {
 		return pod.Errorf(pod.ClassUnavailable, "", "cannot follow events of the container runtime: it ended the stream")
 	}
-	return failed(err, "", "follow events of the container runtime")
+	return wrapError(err, "", "follow events of the container runtime")
 }
 
 func (c *Client) watchCRI(ctx context.Context, handle func(streamEvent)) error {

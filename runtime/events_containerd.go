@@ -16,7 +16,7 @@ const criNamespace = "k8s.io"
 // watchContainerd subscribes to containerd's event service on the CRI socket, because version 1.6 lacks
 // GetContainerEvents. It omits creations: they arrive long before CRI shows the container, and a start follows anyway.
 func (c *Client) watchContainerd(ctx context.Context, handle func(streamEvent)) error {
-	stream, err := eventsapi.NewEventsClient(calls{c}).Subscribe(
+	stream, err := eventsapi.NewEventsClient(c.transport).Subscribe(
 		metadata.AppendToOutgoingContext(ctx, "containerd-namespace", criNamespace),
 		&eventsapi.SubscribeRequest{Filters: []string{
 			"namespace==" + criNamespace + `,topic~="^/tasks/(start|exit|oom)$"`,

@@ -11,103 +11,95 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// Bounds of a command whose time is over.
 const (
-	// execSlack is what the runtime gets to start a command and to end it, before
-	// we do what it does not.
+	// execSlack is the time beyond the timeout that the runtime gets to start and kill a command.
 	execSlack = 2 * time.Second
-	// execEarly is how long before its time is over a command is looked for first,
-	// and execLook how often from then on.
-	execEarly = 500 * time.Millisecond
-	execLook  = 200 * time.Millisecond
-	// execAlive is how soon a runtime that is there answers.
-	execAlive = 5 * time.Second
-	// execGiveUp is how long a command that is given up is looked for, and
-	// execSeek how often: it may be about to begin.
-	execGiveUp = 2 * time.Second
-	execSeek   = 20 * time.Millisecond
+	// The search for a command's processes starts execScanLead before the timeout and repeats every execScanInterval.
+	execScanLead     = 500 * time.Millisecond
+	execScanInterval = 200 * time.Millisecond
+	// livenessTimeout is how long a healthy runtime may take to return a status.
+	livenessTimeout = 5 * time.Second
+	// A cancelled command may be about to start, so the search for it lasts up to execAbortTimeout.
+	execAbortTimeout  = 2 * time.Second
+	execAbortInterval = 20 * time.Millisecond
 )
 
-// execAnswer is what the runtime says of a command.
-type execAnswer struct {
+type execResult struct {
 	output string
 	code   int
 	err    error
 }
 
-// ExecSync runs a command in a container and waits for its end, or for the
-// timeout, in whole seconds. The output is both streams, cut at limit bytes.
+// ExecSync runs a command in a container and waits for it to exit. The timeout is in whole seconds. The output is
+// stdout followed by stderr, truncated to limit bytes.
 //
-// A command that ran too long is an error of pod.ClassDeadline, and no process
-// that it started is left: the runtimes end only its first one, and then wait for
-// whoever still holds its output. The same goes for one that is given up, which is
-// an error of pod.ClassCancelled. One that could not be run because the runtime
-// does not answer is an error of pod.ClassUnavailable.
+// The error's class is Deadline after a timeout, Cancelled if ctx is done, and Unavailable if the runtime does not
+// respond. A timeout or cancellation kills all of the command's processes, because runtimes kill only the main one and
+// then wait for the others to close its output.
 //
-// Only the first process counts. When that ended in time and others hold its output, they
-// are ended after the timeout, and its exit code is the answer.
+// If the main process exits in time but its children keep the output open, they are killed after the timeout and its
+// exit code is returned.
 func (c *Client) ExecSync(
 	ctx context.Context, containerID string, command []string, timeout time.Duration, limit int,
 ) (output string, exitCode int, err error) {
-	if _, err := c.connection(ctx); err != nil {
+	if err := c.transport.ready(ctx); err != nil {
 		return "", 0, err
 	}
-	life := c.life.Load()
-	began := time.Now()
-	// The call does not end with ctx: containerd leaves a command running whose
-	// caller has gone, so it is ended first.
-	call, cancel := context.WithCancel(onBehalf{*life, ctx})
+	s := &execSession{cri: c.cri, containerID: containerID, command: command, startedAt: time.Now(), leaders: map[int]time.Duration{}}
+	return s.run(ctx, *c.runCtx.Load(), timeout, limit)
+}
+
+// run executes the command. runCtx bounds the cleanup after ctx is done.
+func (s *execSession) run(ctx, runCtx context.Context, timeout time.Duration, limit int) (output string, exitCode int, err error) {
+	// The call must outlive ctx until the command is killed: containerd leaves the command of a cancelled call running.
+	call, cancel := context.WithCancel(valuesContext{runCtx, ctx})
 	defer cancel()
-	answers := make(chan execAnswer, 1)
-	go func() { answers <- c.exec(call, containerID, command, timeout, limit) }()
-	session := execSession{containerID: containerID, command: command, began: began, leaders: map[int]time.Duration{}}
-	timer := time.NewTimer(timeout - min(timeout/2, execEarly))
+	results := make(chan execResult, 1)
+	go func() { results <- s.exec(call, timeout, limit) }()
+	timer := time.NewTimer(timeout - min(timeout/2, execScanLead))
 	defer timer.Stop()
 	for {
 		select {
-		case a := <-answers:
-			if pod.ClassOf(a.err) == pod.ClassDeadline {
-				c.findSession(ctx, &session) // it may have begun after the last look
-				c.endSession(&session)
+		case result := <-results:
+			if pod.ClassOf(result.err) == pod.ClassDeadline {
+				s.scan(ctx) // it may have started since the last scan
+				s.killOrphans()
 			}
-			return a.output, a.code, a.err
+			return result.output, result.code, result.err
 		case <-ctx.Done():
-			c.giveUp(*life, &session, answers)
-			return "", 0, failed(ctx.Err(), "", "run %q in container %s", command, containerID)
+			s.abort(runCtx, results)
+			return "", 0, wrapError(ctx.Err(), "", "run %q in container %s", s.command, s.containerID)
 		case <-timer.C:
 		}
-		if time.Since(began) >= timeout+execSlack {
-			return c.overdue(ctx, &session, answers, cancel, timeout)
+		if time.Since(s.startedAt) >= timeout+execSlack {
+			return s.killOverdue(ctx, results, cancel, timeout)
 		}
-		// What the command started can be told from the rest only while its first
-		// process runs, so that is looked for before the runtime ends it.
-		c.findSession(ctx, &session)
-		if time.Since(began) >= timeout {
-			// A first process that ended in time may have left others that hold its output.
-			// The runtime tells its exit code when they are gone.
-			c.endSession(&session)
+		// The session can be identified only while its leader runs, so scan before the runtime kills it.
+		s.scan(ctx)
+		if time.Since(s.startedAt) >= timeout {
+			// The runtime withholds the exit code until all children have closed the output.
+			s.killOrphans()
 		}
-		timer.Reset(execLook)
+		timer.Reset(execScanInterval)
 	}
 }
 
-// giveUp ends a command that nobody waits for any more. One that has not begun
-// yet is waited for, since the runtime may begin it whatever we say.
-func (c *Client) giveUp(life context.Context, s *execSession, answers <-chan execAnswer) {
-	ctx, done := context.WithTimeout(life, execGiveUp)
+// abort kills a cancelled command. It waits for one that has yet to start, since the runtime may still start it.
+func (s *execSession) abort(runCtx context.Context, results <-chan execResult) {
+	ctx, done := context.WithTimeout(runCtx, execAbortTimeout)
 	defer done()
-	ticker := time.NewTicker(execSeek)
+	ticker := time.NewTicker(execAbortInterval)
 	defer ticker.Stop()
-	s.givenUp = sinceBoot()
+	s.abortedAt = sinceBoot()
 	for {
-		c.findSession(ctx, s)
-		if s.first == unseen {
+		s.scan(ctx)
+		if s.initPID == pidNotVisible {
 			return
 		}
-		c.breakSession(s)
+		s.kill()
 		select {
-		case <-answers:
-			c.endSession(s)
+		case <-results:
+			s.killOrphans()
 			return
 		case <-ctx.Done():
 			return
@@ -116,52 +108,51 @@ func (c *Client) giveUp(life context.Context, s *execSession, answers <-chan exe
 	}
 }
 
-// overdue ends a command that the runtime has not ended, and finds out whether
-// that was the command's fault or the runtime's.
-func (c *Client) overdue(
-	ctx context.Context, s *execSession, answers <-chan execAnswer, cancel context.CancelFunc, timeout time.Duration,
+// killOverdue kills a command that the runtime failed to time out, and determines which of the two hung.
+func (s *execSession) killOverdue(
+	ctx context.Context, results <-chan execResult, cancel context.CancelFunc, timeout time.Duration,
 ) (output string, exitCode int, err error) {
-	c.breakSession(s)
+	s.kill()
 	timer := time.NewTimer(execSlack)
 	defer timer.Stop()
-	late := pod.Errorf(pod.ClassDeadline, "", "cannot wait longer for %q in container %s: it timed out after %v",
+	timeoutErr := pod.Errorf(pod.ClassDeadline, "", "cannot wait longer for %q in container %s: it timed out after %v",
 		s.command, s.containerID, timeout)
-	var a execAnswer
+	var result execResult
 	select {
-	case a = <-answers:
+	case result = <-results:
 	case <-timer.C:
-		c.breakSession(s) // what it ended before may have been left by others
+		s.kill() // the first attempt may have killed another command's orphans
 		cancel()
-		a = <-answers
+		result = <-results
 	}
-	if class := pod.ClassOf(a.err); class == pod.ClassUnavailable || class == pod.ClassNotFound {
-		return "", 0, a.err
+	if class := pod.ClassOf(result.err); class == pod.ClassUnavailable || class == pod.ClassNotFound {
+		return "", 0, result.err
 	}
-	// Whose time was over, ours or the runtime's, does not show.
-	alive, done := context.WithTimeout(ctx, execAlive)
+	// The error does not show whether the command or the runtime timed out.
+	statusCtx, done := context.WithTimeout(ctx, livenessTimeout)
 	defer done()
-	if _, err := c.containerStatus(alive, s.containerID); err != nil && !isNotFound(err) {
+	if _, err := containerStatus(statusCtx, s.cri, s.containerID); err != nil && !isNotFound(err) {
 		return "", 0, pod.Errorf(pod.ClassUnavailable, "", "cannot run %q in container %s: the container runtime does not answer: %w",
 			s.command, s.containerID, err)
 	}
-	return "", 0, late
+	return "", 0, timeoutErr
 }
 
-// exec is the call itself.
-func (c *Client) exec(ctx context.Context, id string, command []string, timeout time.Duration, limit int) execAnswer {
-	r, err := c.cri.ExecSync(ctx, &runtimeapi.ExecSyncRequest{ContainerId: id, Cmd: command, Timeout: max(int64(timeout.Seconds()), 1)})
-	out := execAnswer{output: both(r.GetStdout(), r.GetStderr(), limit), code: int(r.GetExitCode())}
+func (s *execSession) exec(ctx context.Context, timeout time.Duration, limit int) execResult {
+	id, command := s.containerID, s.command
+	r, err := s.cri.ExecSync(ctx, &runtimeapi.ExecSyncRequest{ContainerId: id, Cmd: command, Timeout: max(int64(timeout.Seconds()), 1)})
+	out := execResult{output: combineOutput(r.GetStdout(), r.GetStderr(), limit), code: int(r.GetExitCode())}
 	switch {
 	case status.Code(err) == codes.DeadlineExceeded:
 		out.err = pod.Errorf(pod.ClassDeadline, "", "cannot wait longer for %q in container %s: it timed out after %v", command, id, timeout)
 	case err != nil:
-		out.err = failed(err, "", "run %q in container %s", command, id)
+		out.err = wrapError(err, "", "run %q in container %s", command, id)
 	}
 	return out
 }
 
-// both joins what a command said, cut at limit bytes.
-func both(stdout, stderr []byte, limit int) string {
+// combineOutput concatenates both streams, truncated to limit bytes.
+func combineOutput(stdout, stderr []byte, limit int) string {
 	n := min(len(stdout), limit)
 	out := make([]byte, 0, min(len(stdout)+len(stderr), limit))
 	out = append(out, stdout[:n]...)

@@ -19,8 +19,8 @@ import (
 type place struct {
 	t       *testing.T
 	id      string
-	first   int
-	answers chan execAnswer
+	initPID int
+	results chan execResult
 }
 
 func newPlace(t *testing.T) *place {
@@ -28,16 +28,16 @@ func newPlace(t *testing.T) *place {
 	text, err := os.ReadFile("/proc/self/cgroup")
 	require.NoError(t, err)
 	line, _, _ := bytes.Cut(text, []byte("\n"))
-	p := &place{t: t, id: string(line), answers: make(chan execAnswer, 1)}
-	first, _ := p.start("sleep", "1000")
-	p.first = first
+	p := &place{t: t, id: string(line), results: make(chan execResult, 1)}
+	initPID, _ := p.start("sleep", "1000")
+	p.initPID = initPID
 	return p
 }
 
 // start returns the process ID of a program, and what tells that it has ended.
-func (p *place) start(words ...string) (pid int, ended <-chan struct{}) {
+func (p *place) start(args ...string) (pid int, ended <-chan struct{}) {
 	p.t.Helper()
-	c := exec.Command(words[0], words[1:]...)
+	c := exec.Command(args[0], args[1:]...)
 	c.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
 	require.NoError(p.t, c.Start())
 	over := make(chan struct{})
@@ -52,8 +52,8 @@ func (p *place) start(words ...string) (pid int, ended <-chan struct{}) {
 	return c.Process.Pid, over
 }
 
-func (p *place) session(words ...string) *execSession {
-	return &execSession{containerID: p.id, command: words, began: time.Now(), first: p.first, leaders: map[int]time.Duration{}}
+func (p *place) session(args ...string) *execSession {
+	return &execSession{containerID: p.id, command: args, startedAt: time.Now(), initPID: p.initPID, leaders: map[int]time.Duration{}}
 }
 
 // runs reports whether a program goes on for a while.
@@ -70,7 +70,6 @@ func runs(ended <-chan struct{}) bool {
 // up, others begin in the container: hooks, and the next probe with the same words.
 func TestGiveUpOneCommand(t *testing.T) {
 	p := newPlace(t)
-	c := &Client{signal: signalByPidfd}
 	s := p.session("sleep", "1001")
 	_, probe := p.start("sleep", "1001")
 	others := make(chan []<-chan struct{}, 1)
@@ -78,11 +77,11 @@ func TestGiveUpOneCommand(t *testing.T) {
 		<-probe
 		_, hook := p.start("sleep", "1002")
 		_, next := p.start("sleep", "1001")
-		time.Sleep(10 * execSeek) // the runtime takes its time
+		time.Sleep(10 * execAbortInterval) // the runtime takes its time
 		others <- []<-chan struct{}{hook, next}
-		p.answers <- execAnswer{}
+		p.results <- execResult{}
 	}()
-	c.giveUp(t.Context(), s, p.answers)
+	s.abort(t.Context(), p.results)
 	for _, ended := range <-others {
 		require.True(t, runs(ended))
 	}
@@ -91,13 +90,12 @@ func TestGiveUpOneCommand(t *testing.T) {
 // TestGiveUpBeforeItBegan: the runtime begins a command that was given up already.
 func TestGiveUpBeforeItBegan(t *testing.T) {
 	p := newPlace(t)
-	c := &Client{signal: signalByPidfd}
 	s := p.session("sleep", "1001")
-	s.givenUp = sinceBoot()
+	s.abortedAt = sinceBoot()
 	time.Sleep(2 * clockTick) // by which processes tell when they began
 	look := func() {
-		c.findSession(t.Context(), s)
-		c.breakSession(s)
+		s.scan(t.Context())
+		s.kill()
 	}
 	_, hook := p.start("sleep", "1002")
 	look()
@@ -112,7 +110,6 @@ func TestGiveUpBeforeItBegan(t *testing.T) {
 // runtime waits for the oldest one.
 func TestBreakWhatIsLeft(t *testing.T) {
 	p := newPlace(t)
-	c := &Client{signal: signalByPidfd}
 	door := filepath.Join(t.TempDir(), "door")
 	t.Setenv("DOOR", door)
 	script := []string{"sh", "-c", `sleep 1001 & until [ -e "$DOOR" ]; do sleep 0.01; done; [ -z "$STAYS" ] || sleep 1002; true`}
@@ -121,17 +118,17 @@ func TestBreakWhatIsLeft(t *testing.T) {
 	t.Setenv("STAYS", "yes")
 	_, sibling := p.start(script...)
 	require.Eventually(t, func() bool {
-		c.findSession(t.Context(), s)
+		s.scan(t.Context())
 		return len(s.leaders) == 2
 	}, time.Minute, time.Millisecond)
 	require.NoError(t, os.WriteFile(door, nil, 0o600))
 	<-ended
-	c.breakSession(s)
+	s.kill()
 	require.Eventually(t, func() bool {
 		return !slices.ContainsFunc(processes(), func(q process) bool { return q.session == pid && !q.zombie })
 	}, time.Minute, time.Millisecond, "the sleep that it left")
 	require.True(t, runs(sibling))
-	c.breakSession(s)
+	s.kill()
 	<-sibling
 }
 
@@ -139,7 +136,6 @@ func TestBreakWhatIsLeft(t *testing.T) {
 // holds its output. What the container's own programs have in the background stays.
 func TestOrphans(t *testing.T) {
 	p := newPlace(t)
-	c := &Client{signal: signalByPidfd}
 	script := []string{"sh", "-c", "sleep 1001 & exit 0"}
 	s := p.session(script...)
 	other, ended := p.start(script...) // its output goes to /dev/null
@@ -151,9 +147,9 @@ func TestOrphans(t *testing.T) {
 	require.NoError(t, command.Start())
 	_, err = command.Process.Wait()
 	require.NoError(t, err)
-	c.findSession(t.Context(), s)
-	require.Len(t, s.left, 1)
-	require.NotZero(t, c.endSession(s))
+	s.scan(t.Context())
+	require.Len(t, s.orphans, 1)
+	require.NotZero(t, s.killOrphans())
 	_, err = io.ReadAll(output)
 	require.NoError(t, err, "nobody holds it any more")
 	require.True(t, slices.ContainsFunc(processes(), func(q process) bool { return q.session == other && !q.zombie }))
@@ -165,6 +161,6 @@ func TestWordsOfCommands(t *testing.T) {
 		"probe.sh\x00-v\x00": true, "/bin/sh\x00/usr/bin/probe.sh\x00-v\x00": true, "/bin/sh\x00probe.sh\x00-v\x00": true,
 		"probe.sh\x00": false, "myprobe.sh\x00-v\x00": false, "": false,
 	} {
-		require.Equal(t, is, s.shows(text), "%q", text)
+		require.Equal(t, is, s.matches(text), "%q", text)
 	}
 }

@@ -2,201 +2,131 @@ package runtime
 
 import (
 	"context"
-	"fmt"
-	"sync"
 	"time"
 
-	"github.com/distribution/reference"
 	corev1 "k8s.io/api/core/v1"
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
 
 	"nodelet.dev/nodelet/internal/pod"
-	"nodelet.dev/nodelet/runtime/convert"
 )
 
-// arrivalTimeout is how long a pull stands back for images that are on their way
-// without a registry.
-const arrivalTimeout = time.Minute
-
-// ImageRequest asks for the image of a container.
+// ImageRequest describes the image that a container needs.
 type ImageRequest struct {
 	Pod       *corev1.Pod
 	Container *corev1.Container
-	// Auths are the pod's own credentials for the registry, in the order in which
-	// to try them. Those of the node come after them.
+	// Auths are the pod's credentials. They are tried in order, before the node's.
 	Auths []Auth
-	// FallbackLocal lets an image that is always to be pulled come from the machine
-	// when no registry answers.
+	// FallbackLocal allows the local image despite pull policy Always if the registry is unavailable.
 	FallbackLocal bool
-	// Pulling, if set, is called once before a registry is asked.
+	// Pulling, if set, is called once before the registry is contacted.
 	Pulling func()
 }
 
-// Image is an image that is on the machine.
+// Image is an image on the node.
 type Image struct {
-	// Ref is what the runtime resolved the name to; it never means other content.
+	// Ref is the immutable reference that the runtime resolved the name to.
 	Ref       string
 	SizeBytes int64
-	// Took is how long the pull itself took, Waited how long it stood in line.
+	// Took is the duration of the pull, and Waited its time in the queue.
 	Took, Waited time.Duration
-	// Present says that nothing was pulled.
+	// Present reports that the image was already on the node.
 	Present bool
-	// Instead is why the registry was not heard, when the image is one that was
-	// always to be pulled and comes from the machine nevertheless.
+	// Instead is the pull error if FallbackLocal took effect.
 	Instead error
-	// UserUID and Username say whom the image runs as: a number, else a name,
-	// else root.
+	// UserUID or else Username is the image's user. If neither is set, it runs as root.
 	UserUID  *int64
 	Username string
 }
 
-// PullImage makes sure that a container's image is on the machine, as its pull
-// policy says, with the credentials that there are for it.
-// Callers that want the same image with the same credentials
-// share one pull, which ends early only when all of them gave up.
+// PullImage ensures that a container's image is on the node, according to its pull policy. Requests for the same image
+// and credentials share one pull, which is cancelled only when all of them are.
 func (c *Client) PullImage(ctx context.Context, r ImageRequest) (Image, error) {
-	name, err := imageWithTag(r.Container.Image)
+	return c.images.ensureImage(ctx, r)
+}
+
+// PrePullImage pulls an image before a pod needs it, with auths and then the node's credentials. It bypasses the
+// concurrency and rate limits, so callers should run one at a time. A pod that needs the image joins the pull.
+//
+// A local image is pulled again only if refresh is set and its tag is "latest".
+func (c *Client) PrePullImage(ctx context.Context, image string, auths []Auth, refresh bool) (Image, error) {
+	return c.images.prePull(ctx, image, auths, refresh)
+}
+
+// SetPullRate updates Options.PullQPS and PullBurst. Queued pulls keep their place.
+func (c *Client) SetPullRate(qps float64, burst int) {
+	c.images.pulls.setRate(qps, burst)
+}
+
+// PullsWaiting returns the number of queued pulls. A shared pull counts once.
+func (c *Client) PullsWaiting() int { return int(c.images.pulls.waiting.Load()) }
+
+// ImageRef resolves an image name on the node. It returns "" if the image is absent.
+func (c *Client) ImageRef(ctx context.Context, name string) (string, error) {
+	image, _, err := c.images.imageStatus(ctx, name)
+	return image.Ref, wrapError(err, ReasonInspectImage, "look up image %q", name)
+}
+
+// StoredImage is an image on the node, with all its names.
+type StoredImage struct {
+	ID        string
+	Names     []string // tags and digests
+	SizeBytes int64
+	// Pinned exempts the image from garbage collection. containerd 1.6 never sets it.
+	Pinned bool
+}
+
+// Images lists the images on the node.
+func (c *Client) Images(ctx context.Context) ([]StoredImage, error) {
+	list, err := c.cri.ListImages(ctx, &runtimeapi.ListImagesRequest{})
 	if err != nil {
-		return Image{}, pod.Errorf(pod.ClassInvalid, ReasonInvalidImage, "cannot use image %q of container %s of pod %s: %w",
-			r.Container.Image, r.Container.Name, pod.KeyOf(r.Pod), err)
+		return nil, wrapError(err, "", "list images")
 	}
-	policy := pullPolicy(r.Container.ImagePullPolicy, name)
-	if policy != corev1.PullAlways {
-		image, found, usable, err := c.present(ctx, name, r)
-		switch {
-		case err != nil:
-			return Image{}, failed(err, ReasonInspectImage, "look up image %q", name)
-		case usable:
-			return image, nil
-		case policy == corev1.PullNever && found:
-			return Image{}, pod.Errorf(pod.ClassUnauthorized, ReasonNeverPull,
-				"cannot use image %q: it is on this machine, but it was pulled with credentials that this pod does not have, and "+
-					"its pull policy is Never", name)
-		case policy == corev1.PullNever:
-			return Image{}, pod.Errorf(pod.ClassNotFound, ReasonNeverPull,
-				"cannot use image %q: it is not on this machine, and its pull policy is Never", name)
+	out := make([]StoredImage, 0, len(list.GetImages()))
+	for _, i := range list.GetImages() {
+		s := StoredImage{ID: i.GetId(), SizeBytes: int64(min(i.GetSize(), 1<<62)), Pinned: i.GetPinned()}
+		s.Names = append(append(s.Names, i.GetRepoTags()...), i.GetRepoDigests()...)
+		out = append(out, s)
+	}
+	return out, nil
+}
+
+// ImagesInUse returns the image names and IDs of all containers, whatever their owner and state. CRI does not report
+// the images of sandboxes.
+func (c *Client) ImagesInUse(ctx context.Context) ([]string, error) {
+	list, err := c.cri.ListContainers(ctx, &runtimeapi.ListContainersRequest{})
+	if err != nil {
+		return nil, wrapError(err, "", "list containers")
+	}
+	var out []string
+	for _, l := range list.GetContainers() {
+		for _, name := range []string{l.GetImageId(), l.GetImageRef(), l.GetImage().GetImage(), l.GetImage().GetUserSpecifiedImage()} {
+			if name != "" {
+				out = append(out, name)
+			}
 		}
 	}
-	if r.Pulling != nil {
-		r.Pulling()
+	return out, nil
+}
+
+// RemoveImage removes an image with all its names. A missing image is not an error.
+func (c *Client) RemoveImage(ctx context.Context, id string) error {
+	_, err := c.cri.RemoveImage(ctx, &runtimeapi.RemoveImageRequest{Image: &runtimeapi.ImageSpec{Image: id}})
+	if isNotFound(err) {
+		return nil
 	}
-	image, err := c.pullWith(ctx, name, r.Auths, false)
+	return wrapError(err, "", "remove image %s", id)
+}
+
+// ImageFilesystem returns a directory of the file system that holds the images.
+func (c *Client) ImageFilesystem(ctx context.Context) (string, error) {
+	info, err := c.cri.ImageFsInfo(ctx, &runtimeapi.ImageFsInfoRequest{})
 	if err != nil {
-		return c.fallBack(ctx, name, policy, r, err)
+		return "", wrapError(err, "", "ask for the file system of the images")
 	}
-	return image, nil
-}
-
-// awaitImage looks an image up, again and again while images arrive without a
-// registry.
-func (c *Client) awaitImage(ctx context.Context, name string) (Image, bool, error) {
-	image, found, err := c.imageStatus(ctx, name)
-	if err != nil || found || c.o.Arriving == nil {
-		return image, found, err
-	}
-	wait, cancel := context.WithTimeout(ctx, arrivalTimeout)
-	defer cancel()
-	for !found && err == nil && c.o.Arriving(wait) {
-		image, found, err = c.imageStatus(ctx, name)
-	}
-	return image, found, err
-}
-
-// pull pulls for everybody who waits for the flight.
-func (c *Client) pull(ctx context.Context, f *sharedPull) (Image, error) {
-	key, queued := f.key, time.Now()
-	over := func() {}
-	if !f.ahead {
-		if err := c.pullTurn(ctx); err != nil {
-			return Image{}, failed(err, ReasonPull, "pull image %q", key.image)
-		}
-		over = sync.OnceFunc(func() { c.pullSlots.Release(1) })
-	}
-	defer over()
-	defer c.o.Flying(key.image, over)()
-	began := time.Now()
-	pulled, err := c.cri.PullImage(ctx, &runtimeapi.PullImageRequest{
-		Image: &runtimeapi.ImageSpec{Image: key.image}, Auth: key.auth.message(),
-	})
-	took := time.Since(began)
-	if err != nil {
-		class, reason := registryFailure(err)
-		if class == pod.ClassCancelled && ctx.Err() == nil {
-			// Nobody here cancelled, so the runtime did: the registry sent nothing
-			// for too long.
-			class, reason = pod.ClassUnavailable, ReasonRegistry
-		}
-		return Image{}, pod.Errorf(class, reason, "cannot pull image %q: %w", key.image, pullProblem(class, reason, key.image, said(err)))
-	}
-	image, found, err := c.imageStatus(ctx, pulled.GetImageRef())
-	if err != nil {
-		return Image{}, failed(err, ReasonInspectImage, "look up image %q after its pull", key.image)
-	}
-	if !found {
-		return Image{}, pod.Errorf(pod.ClassNotFound, ReasonInspectImage, "cannot find image %q after its pull", key.image)
-	}
-	image.Took, image.Waited = took, began.Sub(queued)
-	c.o.Pulled(took, image.SizeBytes)
-	return image, nil
-}
-
-func (c *Client) imageStatus(ctx context.Context, name string) (Image, bool, error) {
-	response, err := c.cri.ImageStatus(ctx, &runtimeapi.ImageStatusRequest{Image: &runtimeapi.ImageSpec{Image: name}})
-	if err != nil || response.GetImage() == nil {
-		return Image{}, false, err
-	}
-	found := response.GetImage()
-	out := Image{Ref: found.GetId(), SizeBytes: int64(min(found.GetSize(), 1<<62)), Username: found.GetUsername()}
-	if uid := found.GetUid(); uid != nil {
-		value := uid.GetValue()
-		out.UserUID = &value
-	}
-	c.imageUsers.Add(out.Ref, convert.ImageUser{UID: out.UserUID, Name: out.Username})
-	return out, true, nil
-}
-
-// imageUser returns whom an image runs as. A reference never means other
-// content, so it is asked for once.
-func (c *Client) imageUser(ctx context.Context, ref string) (convert.ImageUser, error) {
-	cached, _ := c.imageUsers.Get(ref)
-	if user, ok := cached.(convert.ImageUser); ok {
-		return user, nil
-	}
-	image, found, err := c.imageStatus(ctx, ref)
-	if err != nil {
-		return convert.ImageUser{}, failed(err, ReasonInspectImage, "look up image %q", ref)
-	}
-	if !found {
-		return convert.ImageUser{}, pod.Errorf(pod.ClassNotFound, ReasonCreateContainer, "cannot use image %q: it is not on this machine", ref)
-	}
-	return convert.ImageUser{UID: image.UserUID, Name: image.Username}, nil
-}
-
-// imageWithTag checks an image name and adds the tag that is meant when there is
-// neither tag nor digest. The name is not normalised otherwise: the
-// runtime resolves short names by its own rules.
-func imageWithTag(name string) (string, error) {
-	named, err := reference.ParseNormalizedNamed(name)
-	if err != nil {
-		return "", fmt.Errorf("the name is not valid: %w", err)
-	}
-	if reference.IsNameOnly(named) {
-		return name + ":latest", nil
-	}
-	return name, nil
-}
-
-func pullPolicy(policy corev1.PullPolicy, name string) corev1.PullPolicy {
-	if policy != "" {
-		return policy
-	}
-	if named, err := reference.ParseNormalizedNamed(name); err == nil {
-		if tagged, ok := named.(reference.Tagged); ok && tagged.Tag() == "latest" {
-			return corev1.PullAlways
+	for _, f := range info.GetImageFilesystems() {
+		if dir := f.GetFsId().GetMountpoint(); dir != "" {
+			return dir, nil
 		}
 	}
-	return corev1.PullIfNotPresent
+	return "", pod.Errorf(pod.ClassUnknown, "", "cannot tell the file system of the images: the runtime does not name one")
 }
-
-// maxImageUsers limits what is remembered of images.
-const maxImageUsers = 1000

@@ -13,33 +13,33 @@ import (
 	"nodelet.dev/nodelet/runtime/convert"
 )
 
-// maxStatusCalls limits the status calls of one inspection at one time.
+// maxStatusCalls limits the concurrent status calls of one inspection.
 const maxStatusCalls = 8
 
-// Inspect returns everything that the runtime says about one pod.
-func (c *Client) Inspect(ctx context.Context, uid types.UID) (pod.Observation, error) {
-	o := pod.Observation{TakenAt: time.Now()}
-	sandboxes, containers, err := c.lists(ctx, convert.PodSelector(string(uid)), convert.PodSelector(string(uid)))
+// Inspect returns the full status of a pod.
+func (c *Client) Inspect(ctx context.Context, uid types.UID) (PodStatus, error) {
+	o := PodStatus{TakenAt: time.Now()}
+	sandboxes, containers, err := c.listSandboxesAndContainers(ctx, convert.PodSelector(string(uid)), convert.PodSelector(string(uid)))
 	if err != nil {
-		return pod.Observation{}, failed(err, "", "inspect pod %s", uid)
+		return PodStatus{}, wrapError(err, "", "inspect pod %s", uid)
 	}
-	earlier := map[string]bool{}
-	foundSandboxes := make([]*pod.Sandbox, len(sandboxes))
+	earlierBoot := map[string]bool{}
+	foundSandboxes := make([]*Sandbox, len(sandboxes))
 	foundContainers := make([]*pod.Container, len(containers))
 	group, gctx := errgroup.WithContext(ctx)
 	group.SetLimit(maxStatusCalls)
 	for i, s := range sandboxes {
-		earlier[s.GetId()] = convert.Sandbox(s, c.o.Node.BootID).EarlierBoot
+		earlierBoot[s.GetId()] = convert.Sandbox(s, c.options.Node.BootID).EarlierBoot
 		group.Go(func() (err error) {
-			foundSandboxes[i], err = c.detailedSandbox(gctx, s)
+			foundSandboxes[i], err = c.inspectSandbox(gctx, s)
 			return err
 		})
 	}
 	for i, l := range containers {
 		group.Go(func() (err error) {
-			foundContainers[i], err = c.detailedContainer(gctx, l)
-			if earlier[l.GetPodSandboxId()] && pod.ClassOf(err) == pod.ClassUnknown {
-				// The runtime's notes were damaged when the power failed. See EndEarlierBoots.
+			foundContainers[i], err = c.inspectContainer(gctx, l)
+			if earlierBoot[l.GetPodSandboxId()] && pod.ClassOf(err) == pod.ClassUnknown {
+				// A power failure corrupted the runtime's metadata. See EndEarlierBoots.
 				lost := convert.Container(l)
 				lost.State = pod.StateUnknown
 				foundContainers[i], err = &lost, nil
@@ -48,19 +48,19 @@ func (c *Client) Inspect(ctx context.Context, uid types.UID) (pod.Observation, e
 		})
 	}
 	if err := group.Wait(); err != nil {
-		return pod.Observation{}, failed(err, "", "inspect pod %s", uid)
+		return PodStatus{}, wrapError(err, "", "inspect pod %s", uid)
 	}
-	o.Sandboxes = present(foundSandboxes)
-	o.Containers = present(foundContainers)
+	o.Sandboxes = nonNil(foundSandboxes)
+	o.Containers = nonNil(foundContainers)
 	o.Sort()
 	o.EndEarlierBoots()
-	explainEnds(&o)
+	explainLostContainers(&o)
 	o.DoneAt = time.Now()
 	return o, nil
 }
 
-// lists asks for sandboxes and containers side by side.
-func (c *Client) lists(
+// listSandboxesAndContainers makes both list calls concurrently, each with its label selector.
+func (c *Client) listSandboxesAndContainers(
 	ctx context.Context, sandboxes, containers map[string]string,
 ) ([]*runtimeapi.PodSandbox, []*runtimeapi.Container, error) {
 	var s *runtimeapi.ListPodSandboxResponse
@@ -80,18 +80,17 @@ func (c *Client) lists(
 	return s.GetItems(), l.GetContainers(), err
 }
 
-// detailedSandbox returns a listed sandbox with its details, or nil when it is
-// gone by now.
-func (c *Client) detailedSandbox(ctx context.Context, listed *runtimeapi.PodSandbox) (*pod.Sandbox, error) {
-	out := convert.Sandbox(listed, c.o.Node.BootID)
+// inspectSandbox adds the status to a listed sandbox. It returns nil if the sandbox has been removed since.
+func (c *Client) inspectSandbox(ctx context.Context, listed *runtimeapi.PodSandbox) (*Sandbox, error) {
+	out := convert.Sandbox(listed, c.options.Node.BootID)
 	c.cache.setOwner(out.ID, out.UID)
 	if out.EarlierBoot {
-		return &out, nil // its status has addresses that are void, if it can be read at all
+		return &out, nil // its status is unreadable or has stale IPs
 	}
 	status, ok := c.cache.sandbox(listed.GetId(), listed.GetState())
 	if !ok {
 		var err error
-		if status, err = c.sandboxStatus(ctx, listed.GetId()); err != nil {
+		if status, err = c.cache.fetchSandbox(ctx, listed.GetId()); err != nil {
 			if isNotFound(err) {
 				return nil, nil //nolint:nilnil // gone is neither a sandbox nor an error
 			}
@@ -102,9 +101,9 @@ func (c *Client) detailedSandbox(ctx context.Context, listed *runtimeapi.PodSand
 	return &out, nil
 }
 
-// detailedContainer returns a listed container with its details, or nil when it
-// is gone by now. A created one has none yet.
-func (c *Client) detailedContainer(ctx context.Context, listed *runtimeapi.Container) (*pod.Container, error) {
+// inspectContainer adds the status to a listed container that has started. It returns nil if the container has been
+// removed since.
+func (c *Client) inspectContainer(ctx context.Context, listed *runtimeapi.Container) (*pod.Container, error) {
 	out := convert.Container(listed)
 	if uid, ok := convert.Owned(listed.GetLabels()); ok {
 		c.cache.setOwner(out.ID, uid)
@@ -115,7 +114,7 @@ func (c *Client) detailedContainer(ctx context.Context, listed *runtimeapi.Conta
 	status, ok := c.cache.container(listed.GetId(), listed.GetState())
 	if !ok {
 		var err error
-		if status, err = c.containerStatus(ctx, listed.GetId()); err != nil {
+		if status, err = c.cache.fetchContainer(ctx, listed.GetId()); err != nil {
 			if isNotFound(err) {
 				return nil, nil //nolint:nilnil // gone is neither a container nor an error
 			}
@@ -123,37 +122,13 @@ func (c *Client) detailedContainer(ctx context.Context, listed *runtimeapi.Conta
 		}
 	}
 	out = convert.ContainerDetails(out, status)
-	if !c.o.Node.CPU.Tells() {
-		out.Resources = nil // by which a resize would never seem to be done
+	if !c.options.Node.CPU.Reversible() {
+		out.Resources = nil // otherwise a resize would never appear complete
 	}
 	return &out, nil
 }
 
-func (c *Client) sandboxStatus(ctx context.Context, id string) (*runtimeapi.PodSandboxStatus, error) {
-	response, err := c.cri.PodSandboxStatus(ctx, &runtimeapi.PodSandboxStatusRequest{PodSandboxId: id})
-	if err != nil {
-		return nil, failed(err, "", "get the status of sandbox %s", id)
-	}
-	if response.GetStatus() == nil {
-		return nil, pod.Errorf(pod.ClassUnknown, "", "cannot get the status of sandbox %s: the answer is empty", id)
-	}
-	c.cache.keepSandbox(response.GetStatus())
-	return response.GetStatus(), nil
-}
-
-func (c *Client) containerStatus(ctx context.Context, id string) (*runtimeapi.ContainerStatus, error) {
-	response, err := c.cri.ContainerStatus(ctx, &runtimeapi.ContainerStatusRequest{ContainerId: id})
-	if err != nil {
-		return nil, failed(err, "", "get the status of container %s", id)
-	}
-	if response.GetStatus() == nil {
-		return nil, pod.Errorf(pod.ClassUnknown, "", "cannot get the status of container %s: the answer is empty", id)
-	}
-	c.cache.keepContainer(response.GetStatus())
-	return response.GetStatus(), nil
-}
-
-func present[T any](found []*T) []T {
+func nonNil[T any](found []*T) []T {
 	var out []T
 	for _, f := range slices.DeleteFunc(found, func(f *T) bool { return f == nil }) {
 		out = append(out, *f)

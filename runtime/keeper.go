@@ -13,50 +13,45 @@ import (
 	"k8s.io/klog/v2"
 )
 
-// A runtime that loses its client cancels the calls in flight. For a container
-// in the middle of its start that means: it may have run for a moment, it was
-// killed, and all that is left is a start error. Nothing tells whether it ran,
-// so a job could be run twice or not at all. Therefore the connection on which
-// sandboxes and containers are made and started is also held open by a process
-// that does nothing else. When the agent is killed, the runtime finishes these
-// calls, and the next agent finds what became of them.
+// A runtime cancels the calls of a client that disconnects. A container that was starting is then killed with a start
+// error that does not show whether it ran, so a job could run twice or never. A keeper process therefore holds the
+// connection for create and start calls open. If the agent is killed, the runtime completes them and the next agent
+// sees the results.
 
-// keeperScript waits until the agent is gone, and then a while for the calls.
-// Events do not come over this connection, so nothing piles up meanwhile.
+// keeperScript waits for the agent to exit, then gives its calls a minute. The connection carries no events, so no data
+// accumulates.
 const keeperScript = "read -r _ <&3; exec sleep 60"
 
 // keptConn is a connection that a keeper holds open too.
 type keptConn struct {
 	net.Conn
-	end func() // ends the keeper; once
+	stopKeeper func() // kills the keeper; idempotent
 }
 
-// Close closes the connection and ends its keeper.
+// Close closes the connection and kills its keeper.
 func (c *keptConn) Close() error {
 	err := c.Conn.Close()
-	c.end()
+	c.stopKeeper()
 	return err
 }
 
-// dialKept connects to a unix socket and starts the connection's keeper. Where
-// that is not possible, the connection works all the same.
+// dialKept connects to a Unix socket and starts a keeper on a best-effort basis.
 func dialKept(ctx context.Context, endpoint string) (net.Conn, error) {
 	conn, err := dialSocket(ctx, endpoint)
 	if err != nil {
 		return nil, err
 	}
-	end, err := startKeeper(conn)
+	stopKeeper, err := startKeeper(conn)
 	if err != nil {
 		klog.InfoS("Cannot hold the connection to the runtime open: a container that is starting when the agent is killed may start twice",
 			"err", err)
 		return conn, nil
 	}
-	return &keptConn{Conn: conn, end: end}, nil
+	return &keptConn{Conn: conn, stopKeeper: stopKeeper}, nil
 }
 
-// startKeeper starts a process that has the connection open and ends a while
-// after this one does. It returns what ends it at once.
-func startKeeper(conn net.Conn) (end func(), err error) {
+// startKeeper starts a keeper for conn and returns a function that kills it.
+func startKeeper(conn net.Conn) (stopKeeper func(), err error) {
 	socket, ok := conn.(*net.UnixConn)
 	if !ok {
 		return nil, fmt.Errorf("%T is not a unix socket", conn)
@@ -74,27 +69,25 @@ func startKeeper(conn net.Conn) (end func(), err error) {
 	defer func() { err = errors.Join(err, read.Close()) }()
 	keeper := exec.Command("/bin/sh", "-c", keeperScript) //nolint:noctx // it outlives every context on purpose
 	keeper.ExtraFiles = []*os.File{read, held}
-	keeper.SysProcAttr = &syscall.SysProcAttr{Setsid: true} // a terminal's signals are not for it
-	if err := errors.Join(keeper.Start(), nonblocking(socket)); err != nil {
+	keeper.SysProcAttr = &syscall.SysProcAttr{Setsid: true} // detach from terminal signals
+	if err := errors.Join(keeper.Start(), setNonblocking(socket)); err != nil {
 		return nil, errors.Join(err, write.Close())
 	}
 	return sync.OnceFunc(func() {
-		// It is killed, and waited for so that no zombie stays; neither can fail in
-		// a way that matters.
+		// Errors mean that it has already exited. Wait reaps it.
 		_ = keeper.Process.Kill()
 		_ = keeper.Wait()
 		_ = write.Close()
 	}), nil
 }
 
-// nonblocking undoes what handing a socket to a process does to it: the copy
-// shares the mode of the original, and is made blocking on the way.
-func nonblocking(socket *net.UnixConn) error {
+// setNonblocking restores the socket's mode. Passing a duplicate to a child process makes both descriptors blocking.
+func setNonblocking(socket *net.UnixConn) error {
 	raw, err := socket.SyscallConn()
 	if err != nil {
 		return err
 	}
-	var failed error
-	err = raw.Control(func(fd uintptr) { failed = syscall.SetNonblock(int(fd), true) })
-	return errors.Join(err, failed)
+	var setErr error
+	err = raw.Control(func(fd uintptr) { setErr = syscall.SetNonblock(int(fd), true) })
+	return errors.Join(err, setErr)
 }

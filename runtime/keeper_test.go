@@ -39,7 +39,7 @@ func TestKeptConnection(t *testing.T) {
 	_, err = peer.Read(make([]byte, 1))
 	require.ErrorIs(t, err, os.ErrDeadlineExceeded, "the connection is still open")
 
-	kept.end()
+	kept.stopKeeper()
 	require.NoError(t, peer.SetReadDeadline(time.Now().Add(time.Minute)))
 	_, err = peer.Read(make([]byte, 1))
 	require.NotErrorIs(t, err, os.ErrDeadlineExceeded, "the keeper is gone, and with it the connection")

@@ -6,28 +6,26 @@ import (
 
 	"k8s.io/apimachinery/pkg/types"
 
-	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/runtime/convert"
 )
 
-// Listing is what the runtime lists of all pods.
+// Listing is the result of [Client.List].
 type Listing struct {
 	// TakenAt is when the listing started.
 	TakenAt time.Time
-	// Pods holds what is listed of each of our pods: states and identities, and
-	// such details as an inspection found before. Reading exit codes or addresses
-	// from it is wrong; Inspect has them.
-	Pods map[types.UID]pod.Observation
-	// Foreign are the sandboxes that somebody else made.
+	// Pods holds the identities and states of nodelet's pods. Exit codes, IPs and other details are set only if cached,
+	// so use Inspect for those.
+	Pods map[types.UID]PodStatus
+	// Foreign holds the IDs of other agents' sandboxes.
 	Foreign []string
 }
 
-// List lists all pods in two calls. It also forgets the details of what is gone.
+// List lists all pods in two calls, and evicts removed sandboxes and containers from the cache.
 func (c *Client) List(ctx context.Context) (Listing, error) {
-	out := Listing{TakenAt: time.Now(), Pods: map[types.UID]pod.Observation{}}
-	sandboxes, containers, err := c.lists(ctx, nil, convert.OwnedSelector())
+	out := Listing{TakenAt: time.Now(), Pods: map[types.UID]PodStatus{}}
+	sandboxes, containers, err := c.listSandboxesAndContainers(ctx, nil, convert.OwnedSelector())
 	if err != nil {
-		return Listing{}, failed(err, "", "list pods")
+		return Listing{}, wrapError(err, "", "list pods")
 	}
 	listed := make(map[string]bool, len(sandboxes)+len(containers))
 	for _, s := range sandboxes {
@@ -38,7 +36,7 @@ func (c *Client) List(ctx context.Context) (Listing, error) {
 		}
 		listed[s.GetId()] = true
 		c.cache.setOwner(s.GetId(), uid)
-		sandbox := convert.Sandbox(s, c.o.Node.BootID)
+		sandbox := convert.Sandbox(s, c.options.Node.BootID)
 		if status, ok := c.cache.sandbox(s.GetId(), s.GetState()); ok {
 			sandbox = convert.SandboxDetails(sandbox, status)
 		}

@@ -12,10 +12,9 @@ import (
 	"nodelet.dev/nodelet/runtime/convert"
 )
 
-// linkLog makes the link that log collectors look for. A link with the
-// name is from an earlier attempt to make it.
+// linkLog creates the symlink that log collectors follow. An existing one is from an earlier attempt.
 func (c *Client) linkLog(status *runtimeapi.ContainerStatus) error {
-	dir := c.o.ContainerLogLinksDir
+	dir := c.options.ContainerLogLinksDir
 	if dir == "" || status.GetLogPath() == "" {
 		return nil
 	}
@@ -30,12 +29,12 @@ func (c *Client) linkLog(status *runtimeapi.ContainerStatus) error {
 	return nil
 }
 
-// unlinkLog removes the link of a container. Its name ends in the ID.
+// unlinkLog removes a container's log symlink.
 func (c *Client) unlinkLog(id string) error {
-	if c.o.ContainerLogLinksDir == "" {
+	if c.options.ContainerLogLinksDir == "" {
 		return nil
 	}
-	links, err := filepath.Glob(filepath.Join(c.o.ContainerLogLinksDir, "*-"+id+".log"))
+	links, err := filepath.Glob(filepath.Join(c.options.ContainerLogLinksDir, "*-"+id+".log"))
 	if err != nil {
 		return fmt.Errorf("cannot find the log link of container %s: %w", id, err)
 	}

@@ -11,8 +11,7 @@ import (
 	"nodelet.dev/nodelet/runtime/convert"
 )
 
-// SubPaths returns the path inside its volume of each volume mount of a container,
-// with the variables that it sees in the sandbox that has these addresses.
+// SubPaths returns the subpath of each of a container's volume mounts, with subPathExpr expanded.
 func (c *Client) SubPaths(p *corev1.Pod, container string, podIPs []string) ([]string, error) {
 	spec, kind := pod.Find(&p.Spec, container)
 	if spec == nil {
@@ -24,14 +23,12 @@ func (c *Client) SubPaths(p *corev1.Pod, container string, podIPs []string) ([]s
 		return nil, err
 	}
 	return convert.SubPaths(convert.ContainerInput{
-		Pod: p, Container: spec, Kind: kind, Sandbox: pod.Sandbox{IPs: podIPs}, Node: node, Objects: c.o.Objects, Files: c.o.Files,
+		Pod: p, Container: spec, Kind: kind, Sandbox: Sandbox{IPs: podIPs}, Node: node, Objects: c.options.Objects, Files: c.options.Files,
 	})
 }
 
-// recursiveReadOnly reports whether the runtime makes what is mounted below a
-// read-only mount read-only too. It is asked for containers alone that want it, and
-// each time: it may be another one after its restart, and one that cannot passes
-// over the field in silence.
+// recursiveReadOnly reports whether the container requests recursive read-only mounts and the runtime supports them.
+// The result is not cached, because the runtime can be replaced by one that silently ignores the field.
 func (c *Client) recursiveReadOnly(ctx context.Context, p *corev1.Pod, container *corev1.Container) (bool, error) {
 	wants := func(m corev1.VolumeMount) bool {
 		return m.RecursiveReadOnly != nil && *m.RecursiveReadOnly != corev1.RecursiveReadOnlyDisabled
@@ -39,13 +36,13 @@ func (c *Client) recursiveReadOnly(ctx context.Context, p *corev1.Pod, container
 	if !slices.ContainsFunc(container.VolumeMounts, wants) {
 		return false, nil
 	}
-	handler, err := c.o.RuntimeHandler(p)
+	handler, err := c.options.RuntimeHandler(p)
 	if err != nil {
 		return false, err
 	}
 	status, err := c.cri.Status(ctx, &runtimeapi.StatusRequest{})
 	if err != nil {
-		return false, failed(err, ReasonCreateContainer, "ask the container runtime what it can do for container %s", container.Name)
+		return false, wrapError(err, ReasonCreateContainer, "ask the container runtime what it can do for container %s", container.Name)
 	}
-	return featuresOf(status, handler).GetRecursiveReadOnlyMounts(), nil
+	return handlerFeatures(status, handler).GetRecursiveReadOnlyMounts(), nil
 }

@@ -18,72 +18,64 @@ import (
 type Options struct {
 	// RuntimeEndpoint is the CRI socket, as a path or a unix:// URL.
 	RuntimeEndpoint string
-	// ImageEndpoint is the socket of the image service, by default the same.
+	// ImageEndpoint is the socket of the image service. It defaults to RuntimeEndpoint.
 	ImageEndpoint string
-	// Node is what conversions need to know of the machine. PodLogsDir is by default
-	// /var/log/pods; the client itself finds out ResolvConf, SELinux and MaskedPaths.
+	// Node holds the node's settings. PodLogsDir defaults to /var/log/pods. The client sets ResolvConf, SELinux and
+	// MaskedPaths itself.
 	Node convert.Node
-	// ContainerLogLinksDir holds the links that log collectors follow; empty
-	// means none are made.
+	// ContainerLogLinksDir holds the symlinks that log collectors follow. Empty disables them.
 	ContainerLogLinksDir string
-	// ResolvConf is the path of the machine's resolver configuration; empty
-	// gives containers none of it.
+	// ResolvConf is the path of the node's resolv.conf. If empty, pods inherit no DNS settings.
 	ResolvConf string
-	// RequestTimeout limits each call; creating a sandbox gets twice that, a
-	// stop gets its grace period on top, a pull has no limit. Default 2 min.
+	// RequestTimeout bounds each call and defaults to two minutes. It is doubled for creating a sandbox, extended by
+	// the grace period for stopping a container, and does not apply to pulls.
 	RequestTimeout time.Duration
-	// MaxParallelPulls limits pulls at one time; default 4.
+	// MaxParallelPulls limits concurrent pulls. It defaults to 4.
 	MaxParallelPulls int
-	// PullQPS and PullBurst limit how often a pull begins. More requests wait,
-	// they do not fail. Zero means no limit.
+	// PullQPS and PullBurst rate limit pulls. Excess pulls wait rather than fail. Zero means no limit.
 	PullQPS   float64
 	PullBurst int
-	// MaxSandboxStarts limits sandboxes in the making; default twice the cores,
-	// at least four and at most eight.
+	// MaxSandboxStarts limits concurrent sandbox creations. It defaults to twice the number of CPUs, within 4 to 8.
 	MaxSandboxStarts int
-	// RuntimeHandler, if set, returns how the runtime is to run the containers of a
-	// pod; empty is its usual way.
+	// RuntimeHandler, if set, returns a pod's runtime handler, or "" for the default.
 	RuntimeHandler func(p *corev1.Pod) (string, error)
-	// CgroupParent, if set, returns the control group of a pod; empty lets the
-	// runtime choose.
+	// CgroupParent, if set, returns a pod's cgroup, or "" to let the runtime choose.
 	CgroupParent func(p *corev1.Pod) string
-	// Users are what user namespaces map to; nil means that there are none.
+	// Users allocates ID ranges. If nil, pods cannot have user namespaces.
 	Users Users
-	// MachineSecurity tells what the kernel has switched on; nil means to ask it.
+	// MachineSecurity, if set, replaces the detection of AppArmor and SELinux.
 	MachineSecurity func() MachineSecurity
-	// Credentials returns the node's credentials for an image, in the order in
-	// which to try them. What is returned beside an error is used; a pull that is
-	// refused then tells of the error. Nil means that there are none.
+	// Credentials, if set, returns the node's credentials for an image, in the order to try them. Partial results are
+	// used, and the error is reported only if the registry denies the pull.
 	Credentials func(ctx context.Context, image string) ([]Auth, error)
-	// Objects are the ConfigMaps and Secrets that containers refer to; nil for none.
+	// Objects, if set, provides the ConfigMaps and Secrets that containers refer to.
 	Objects convert.Objects
-	// UsesKey is the node's own, for what containers tell of the objects that they use.
+	// UsesKey is the node's key for hashing the ConfigMaps and Secrets that a container uses.
 	UsesKey convert.UsesKey
-	// Files are the files in volumes that variables come from; nil for none.
+	// Files, if set, resolves fileKeyRef environment variables.
 	Files convert.Files
-	// Access decides who may use an image that is present; nil means everybody.
+	// Access, if set, restricts which pods may use a local image.
 	Access ImageAccess
-	// Arriving waits for the next images that come without a registry, and reports
-	// whether there was anything to wait for. It is asked when an image is missing.
-	Arriving func(ctx context.Context) bool
-	// Dialer makes the connections instead, for runtimes that no socket leads to.
-	// RuntimeEndpoint is handed to it and need not be a socket then.
+	// WaitForImport, if set, is called when an image is missing. It waits for the next pending image import and reports
+	// whether there was one.
+	WaitForImport func(ctx context.Context) bool
+	// Dialer, if set, replaces the Unix socket dialer. It receives the endpoints unchanged.
 	Dialer func(ctx context.Context, endpoint string) (net.Conn, error)
-	// Observe is told of every call: its name, how long it took, and how it ended.
-	// It must be quick and safe for concurrent use.
+	// Observe, if set, receives the name, duration and error of each call. It must not block, and must be safe for
+	// concurrent use.
 	Observe func(op string, took time.Duration, err error)
-	// Trace, if set, is asked before every call: the call gets the context that it
-	// returns, and how the call ended is told to what it returns beside. A pull
-	// that callers share is traced for the first of them.
+	// Trace, if set, starts a span for each call. A shared pull belongs to its first caller's trace.
 	Trace func(ctx context.Context, op string) (traced context.Context, end func(error))
-	// Flying, if set, is told of every pull that has its turn, and what it returns is
-	// called when that is over. It may call stalled when nothing arrives any more: then
-	// another pull has the turn, since that may be from a registry that answers.
-	Flying func(image string, stalled func()) (landed func())
-	// Pulled, if set, is told of every pull that succeeded: how long it took
-	// without its wait for a turn, and the size of the image.
+	// PullStarted, if set, is called when a pull leaves the queue, and done when it finishes. Calling stalled frees the
+	// slot of a pull that makes no progress, so that it does not block pulls from other registries.
+	PullStarted func(image string, stalled func()) (done func())
+	// Pulled, if set, receives the duration, excluding time in the queue, and the image size of each successful pull.
 	Pulled func(took time.Duration, sizeBytes int64)
 
+	// Deprecated: Use WaitForImport.
+	Arriving func(ctx context.Context) bool
+	// Deprecated: Use PullStarted.
+	Flying func(image string, stalled func()) (done func())
 	// Deprecated: Use Node.Name.
 	NodeName string
 	// Deprecated: Use Node.HostIPs.
@@ -112,34 +104,7 @@ type Options struct {
 	SeccompDefault bool
 }
 
-// node returns Node, with its unset fields taken from the deprecated ones.
-func (o Options) node() convert.Node {
-	n := o.Node
-	n.Name = cmp.Or(n.Name, o.NodeName)
-	n.PodLogsDir = cmp.Or(n.PodLogsDir, o.PodLogsDir)
-	n.ClusterDomain = cmp.Or(n.ClusterDomain, o.ClusterDomain)
-	n.MemoryCapacityBytes = cmp.Or(n.MemoryCapacityBytes, o.MemoryCapacityBytes)
-	n.MinOOMScoreAdj = cmp.Or(n.MinOOMScoreAdj, o.MinOOMScoreAdj)
-	n.CPU = cmp.Or(n.CPU, o.CPU)
-	n.Memory = cmp.Or(n.Memory, o.Memory)
-	n.SeccompDir = cmp.Or(n.SeccompDir, o.SeccompDir)
-	n.SeccompDefault = cmp.Or(n.SeccompDefault, o.SeccompDefault)
-	if n.HostIPs == nil {
-		n.HostIPs = o.HostIPs
-	}
-	if n.ClusterDNS == nil {
-		n.ClusterDNS = o.ClusterDNS
-	}
-	if n.Allocatable == nil {
-		n.Allocatable = o.Allocatable
-	}
-	if n.HugepageSizes == nil {
-		n.HugepageSizes = o.HugepageSizes
-	}
-	return n
-}
-
-// noObjects has none.
+// noObjects is the default for Objects and Files.
 type noObjects struct{}
 
 func (noObjects) ConfigMap(pod.ObjectKey) (*corev1.ConfigMap, bool) { return nil, false }
@@ -153,18 +118,13 @@ func (noObjects) EnvValue(*corev1.Pod, *corev1.FileKeySelector) (string, bool, e
 const DefaultContainerLogLinksDir = "/var/log/containers"
 
 func (o Options) withDefaults() Options {
-	o = o.withPorts()
-	o.Node = o.node()
+	o = o.withDeprecated()
 	if o.Dialer == nil {
 		o.RuntimeEndpoint = endpointURL(o.RuntimeEndpoint)
 		o.ImageEndpoint = endpointURL(o.ImageEndpoint)
 	}
-	if o.ImageEndpoint == "" {
-		o.ImageEndpoint = o.RuntimeEndpoint
-	}
-	if o.Node.PodLogsDir == "" {
-		o.Node.PodLogsDir = "/var/log/pods"
-	}
+	o.ImageEndpoint = cmp.Or(o.ImageEndpoint, o.RuntimeEndpoint)
+	o.Node.PodLogsDir = cmp.Or(o.Node.PodLogsDir, "/var/log/pods")
 	if o.RequestTimeout <= 0 {
 		o.RequestTimeout = 2 * time.Minute
 	}
@@ -186,17 +146,6 @@ func (o Options) withDefaults() Options {
 	if o.Trace == nil {
 		o.Trace = func(ctx context.Context, _ string) (context.Context, func(error)) { return ctx, func(error) {} }
 	}
-	if o.Flying == nil {
-		o.Flying = func(string, func()) func() { return func() {} }
-	}
-	if o.Pulled == nil {
-		o.Pulled = func(time.Duration, int64) {}
-	}
-	return o
-}
-
-// withPorts fills in those that nobody is behind.
-func (o Options) withPorts() Options {
 	if o.Objects == nil {
 		o.Objects = noObjects{}
 	}

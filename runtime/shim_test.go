@@ -32,7 +32,7 @@ func TestKillShimSparesStrangers(t *testing.T) {
 		start(t, "containerd-shim-runc-v2", "-c", "kill -STOP $$", "x", "-id", "abcd"),
 		start(t, "sh", "-c", "kill -STOP $$", "x", "-id", "abc"),
 	}
-	c := &Client{signal: signalByPidfd}
+	c := New(Options{})
 	require.NoError(t, c.KillShim(t.Context(), "abc", ""))
 	require.ErrorContains(t, shim.Wait(), "killed")
 	require.EqualError(t, c.KillShim(t.Context(), "abc", ""), "cannot end the shim of sandbox abc: there is no such process")
@@ -45,14 +45,14 @@ func TestKillShimSparesStrangers(t *testing.T) {
 // TestLeftShims: a shim has a while to end by itself when its sandbox is removed.
 func TestLeftShims(t *testing.T) {
 	shim := start(t, "containerd-shim-runc-v2", "-c", "kill -STOP $$", "x", "-id", "gone")
-	c := &Client{}
-	c.removed.add("gone")
-	c.removed.add("other")
+	c := New(Options{})
+	c.processes.removed.add("gone")
+	c.processes.removed.add("other")
 	c.EndLeftShims()
 	require.Equal(t, "gone", shimOf(shim.Process.Pid))
 	c.EndLeftShims()
 	require.ErrorContains(t, shim.Wait(), "killed")
-	require.Empty(t, c.removed.shims())
+	require.Empty(t, c.processes.removed.shims())
 }
 
 func TestShimIsInNoContainer(t *testing.T) {

@@ -9,7 +9,7 @@ import (
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
 )
 
-// Status is what the runtime says about itself.
+// Status describes the runtime's version, conditions and features.
 type Status struct {
 	Name           string
 	Version        string
@@ -17,40 +17,38 @@ type Status struct {
 	RuntimeReady   bool
 	RuntimeMessage string
 	NetworkReady   bool
-	NetworkMessage string // of one that is not ready, with the directory that was searched where it tells
-	// Networks are the names of the networks that pods get, where the runtime tells them.
+	NetworkMessage string // why the network is not ready, with the CNI directory if known
+	// Networks are the names of the CNI networks, if the runtime reports them.
 	Networks []string
 	// AddressDirs are the directories in which host-local reserves the addresses of networks with a dataDir.
 	AddressDirs []string
 	// PodsBypassHost reports that the node is not the gateway of its pods, as with macvlan.
 	PodsBypassHost bool
-	// Events is where hints come from: EventsCRI, EventsContainerd or EventsNone.
+	// Events is the event source: EventsCRI, EventsContainerd or EventsNone.
 	Events string
-	// SandboxImage is the image of the pause process as containerd 1.6 and 1.7
-	// report it. It is empty with others: containerd 2 marks the image as pinned
-	// instead.
+	// SandboxImage is the pause image. Only containerd 1.6 and 1.7 report it; containerd 2 pins the image instead.
 	SandboxImage string
-	// Handlers are sorted by name. Runtimes that are older than containerd 2.0 tell of none.
+	// Handlers are sorted by name. containerd before 2.0 reports none.
 	Handlers []Handler
-	// SupplementalGroupsPolicy says that pods may have Strict as theirs.
+	// SupplementalGroupsPolicy reports support for the Strict policy.
 	SupplementalGroupsPolicy bool
 }
 
-// Handler is one that a RuntimeClass can name, and what pods may ask of it.
+// Handler is a runtime handler, as named by a RuntimeClass, with its features.
 type Handler struct {
 	Name                    string // empty for the default one
 	RecursiveReadOnlyMounts bool
 	UserNamespaces          bool
 }
 
-// Status asks the runtime about itself.
+// Status returns the runtime's status.
 func (c *Client) Status(ctx context.Context) (Status, error) {
-	if _, err := c.connection(ctx); err != nil {
-		return Status{}, err // people see this, so it comes without more words
+	if err := c.transport.ready(ctx); err != nil {
+		return Status{}, err // shown to users as is
 	}
 	version, err := c.cri.Version(ctx, &runtimeapi.VersionRequest{Version: "v1"})
 	if err != nil {
-		return Status{}, failed(err, "", "get the version of the container runtime")
+		return Status{}, wrapError(err, "", "get the version of the container runtime")
 	}
 	out, err := c.conditions(ctx)
 	if err != nil {
@@ -60,11 +58,11 @@ func (c *Client) Status(ctx context.Context) (Status, error) {
 	return out, nil
 }
 
-// conditions asks for the conditions alone.
+// conditions returns the status without the version.
 func (c *Client) conditions(ctx context.Context) (Status, error) {
 	response, err := c.cri.Status(ctx, &runtimeapi.StatusRequest{Verbose: true})
 	if err != nil {
-		return Status{}, failed(err, "", "get the status of the container runtime")
+		return Status{}, wrapError(err, "", "get the status of the container runtime")
 	}
 	out := Status{
 		SandboxImage: sandboxImage(response.GetInfo()["config"]),
@@ -89,7 +87,7 @@ func (c *Client) conditions(ctx context.Context) (Status, error) {
 	return out, nil
 }
 
-// handlers returns them in an order that stays: containerd lists them in another one each time.
+// handlers converts and sorts the handlers, which containerd lists in random order.
 func handlers(list []*runtimeapi.RuntimeHandler) (out []Handler) {
 	for _, h := range list {
 		out = append(out, Handler{
@@ -108,7 +106,7 @@ func sandboxImage(config string) string {
 		SandboxImage string `json:"sandboxImage"`
 	}
 	if err := json.Unmarshal([]byte(config), &parsed); err != nil {
-		return "" // not in a form that we know
+		return "" // unknown format
 	}
 	return parsed.SandboxImage
 }

@@ -108,7 +108,7 @@ func newComponents(ctx context.Context, o shared, m machine) *components {
 func (r *components) newClient(m machine, sources *images.Sources) *runtime.Client {
 	o := runtimeOptions(r.Started, r.Facts)
 	o.Dialer, o.CgroupParent = m.dial, r.Cgroups.Parent
-	o.Credentials, o.Arriving, o.Access, o.Flying = sources.Credentials, sources.Arriving, sources, sources.PullBegins
+	o.Credentials, o.WaitForImport, o.Access, o.PullStarted = sources.Credentials, sources.Arriving, sources, sources.PullBegins
 	o.Objects, o.Files, o.Users, o.UsesKey = r.Objects, r.Volumes, r.Users, r.usesKey
 	o.Observe = func(op string, took time.Duration, err error) { r.Metrics.Operation(op, took, err != nil) }
 	o.Pulled = r.Metrics.Pulled

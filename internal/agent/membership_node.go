@@ -18,7 +18,7 @@ import (
 func (m *membership) register(ctx context.Context, a api) error {
 	c := m.Started
 	describe := func(ctx context.Context) registration.Description { return m.describe(ctx, a) }
-	network := podNetwork{runtime: runtime.NewNetwork(a.client), events: m.Events}
+	network := podNetwork{runtime: a.client, events: m.Events}
 	return registration.New(registration.Options{
 		Client: m.client, Events: m.Events, Name: m.Facts.Name, Taints: taints(c.RegisterWithTaints), ProviderID: c.ProviderID,
 		AwaitNode: config.IsOff(c.RegisterNode), ExternalCloud: c.CloudProvider == config.CloudExternal, NodeIPs: c.NodeIPs(),
@@ -34,7 +34,7 @@ func (m *membership) register(ctx context.Context, a api) error {
 
 // podNetwork passes the Node's pod CIDRs to the runtime.
 type podNetwork struct {
-	runtime runtime.Network
+	runtime *runtime.Client
 	events  *events.Log
 	applied []string
 	failing bool
@@ -100,7 +100,7 @@ func (m *membership) describe(ctx context.Context, a api) registration.Descripti
 	}
 	if a.loop.addresses.Refresh() {
 		klog.InfoS("The node's addresses changed", "addresses", a.loop.addresses.Get())
-		runtime.NewNetwork(a.client).SetHostIPs(a.loop.addresses.Get())
+		a.client.SetHostIPs(a.loop.addresses.Get())
 	}
 	in.Facts.HostIPs = a.loop.addresses.Get()
 	now, err := m.gauge.Runtime.Status(ctx)

@@ -70,7 +70,7 @@ func (m *Manager) pullAhead(ctx context.Context, image string, fresh bool) (pull
 		eventType, reason := eventOf(kind)
 		m.Events.Node(eventType, reason, message)
 	})()
-	found, err := m.runtime.PullAhead(ctx, image, auths, fresh)
+	found, err := m.runtime.PrePullImage(ctx, image, auths, fresh)
 	return err == nil && !found.Present, err
 }
 

@@ -9,8 +9,7 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// Reasons of pods that ask for what the runtime or the machine does not have, as
-// the kubelet's admission says them where it has a word.
+// Reasons for rejecting a pod that needs an unsupported feature. They match the kubelet's where it has one.
 const (
 	ReasonUserNamespaces = "UserNamespacesNotSupported"
 	ReasonStrictGroups   = "SupplementalGroupsPolicyNotSupported"
@@ -18,57 +17,53 @@ const (
 	ReasonImageVolumes   = "ImageVolumesNotSupported"
 )
 
-// Abilities are what only some runtimes and machines can do. Runtimes pass over
-// fields that they do not know, so they must be asked before.
+// Abilities are the optional features of a runtime and its node. They must be checked in advance, because runtimes
+// ignore unknown fields.
 type Abilities struct {
-	// Runtime names the one that was asked, such as "containerd 2.4.2", and the
-	// handler when it is not the usual one.
+	// Runtime is the name and version, such as "containerd 2.4.2", plus the handler unless it is the default.
 	Runtime string
-	// UserNamespaces and StrictGroups are what the runtime says of itself.
+	// UserNamespaces and StrictGroups come from the runtime's status.
 	UserNamespaces bool
 	StrictGroups   bool
-	// ImageVolumes and ImageSubPaths follow from which runtime it is: none says so.
+	// ImageVolumes and ImageSubPaths are inferred from the runtime's version.
 	ImageVolumes, ImageSubPaths bool
-	// AppArmor says that the machine has it, and Profiles are those that are loaded;
-	// nil when that could not be read.
+	// AppArmor reports whether it is enabled. Profiles lists the loaded profiles, and is nil if they are unreadable.
 	AppArmor bool
 	Profiles []string
 }
 
-// NeedsAbilities reports whether a pod asks for something that not every runtime
-// or machine can do.
+// NeedsAbilities reports whether a pod needs any optional feature.
 func NeedsAbilities(p *corev1.Pod) bool {
 	return UserNamespace(p) || strictGroups(p) || imageVolume(p) != "" || len(appArmorNeeds(p)) > 0
 }
 
-// Unmet says why a pod cannot be run as it asks, nil when it can. It is asked
-// before a sandbox is made: a pod is never run with less protection than its
-// author wrote.
+// Unmet returns an error for the first feature that a pod needs and a lacks. Checking it before creating the sandbox
+// ensures that no pod runs with less isolation than it specifies.
 func Unmet(p *corev1.Pod, a Abilities) error {
-	refuse := func(reason, field, why string) error {
-		return pod.Errorf(pod.ClassInvalid, reason, "cannot run pod %s: %s %s", pod.KeyOf(p), field, why)
+	reject := func(reason, field, detail string) error {
+		return pod.Errorf(pod.ClassInvalid, reason, "cannot run pod %s: %s %s", pod.KeyOf(p), field, detail)
 	}
 	if UserNamespace(p) && !a.UserNamespaces {
-		return refuse(ReasonUserNamespaces, "spec.hostUsers is false,",
+		return reject(ReasonUserNamespaces, "spec.hostUsers is false,",
 			"and "+a.Runtime+" does not offer user namespaces (containerd 2.0 or newer and an OCI runtime with idmap mounts, such as runc 1.2, do)")
 	}
 	if strictGroups(p) && !a.StrictGroups {
-		return refuse(ReasonStrictGroups, "spec.securityContext.supplementalGroupsPolicy is Strict,",
+		return reject(ReasonStrictGroups, "spec.securityContext.supplementalGroupsPolicy is Strict,",
 			"and "+a.Runtime+" does not offer it (containerd 2.0 and newer do)")
 	}
 	if field := imageVolume(p); field != "" && !a.ImageVolumes {
-		return refuse(ReasonImageVolumes, field, "asks for an image volume, and "+a.Runtime+" does not offer them (containerd 2.1 and newer do)")
+		return reject(ReasonImageVolumes, field, "asks for an image volume, and "+a.Runtime+" does not offer them (containerd 2.1 and newer do)")
 	}
 	if field := imageSubPath(p); field != "" && !a.ImageSubPaths {
-		return refuse(ReasonImageVolumes, field,
+		return reject(ReasonImageVolumes, field,
 			"asks for a path inside an image volume, and "+a.Runtime+" does not offer that (containerd 2.2 and newer do)")
 	}
 	for _, need := range appArmorNeeds(p) {
 		switch {
 		case !a.AppArmor:
-			return refuse(ReasonAppArmor, need.field, "asks for an AppArmor profile, and AppArmor is not enabled on this machine")
+			return reject(ReasonAppArmor, need.field, "asks for an AppArmor profile, and AppArmor is not enabled on this machine")
 		case need.profile != "" && a.Profiles != nil && !slices.Contains(a.Profiles, need.profile):
-			return refuse(ReasonAppArmor, need.field, "asks for the AppArmor profile "+need.profile+", which is not loaded on this machine")
+			return reject(ReasonAppArmor, need.field, "asks for the AppArmor profile "+need.profile+", which is not loaded on this machine")
 		}
 	}
 	return nil
@@ -79,14 +74,12 @@ func strictGroups(p *corev1.Pod) bool {
 	return sc != nil && sc.SupplementalGroupsPolicy != nil && *sc.SupplementalGroupsPolicy == corev1.SupplementalGroupsPolicyStrict
 }
 
-// appArmorNeed is one profile that a pod asks for; the name is empty for the
-// runtime's own.
+// appArmorNeed is a required profile. An empty name means RuntimeDefault.
 type appArmorNeed struct {
 	field, profile string
 }
 
-// appArmorNeeds returns what a pod asks of AppArmor. Unconfined asks for nothing,
-// and so does a privileged container.
+// appArmorNeeds returns the profiles that a pod requires. Unconfined and privileged containers require none.
 func appArmorNeeds(p *corev1.Pod) []appArmorNeed {
 	var needs []appArmorNeed
 	add := func(field string, profile *corev1.AppArmorProfile) {

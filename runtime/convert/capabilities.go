@@ -10,17 +10,15 @@ import (
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
 )
 
-// allCapabilities stands for every capability, in both lists.
+// allCapabilities is the wildcard for add and drop.
 const allCapabilities = "ALL"
 
-// capabilities returns what is added to and dropped from the runtime's default
-// set. Runtimes pass over names that they do not know, so a misspelt one that
-// was to be dropped would stay: it is refused here. CRI's ambient set is left
-// empty as the kubelet does: a process that is not root gets an added
-// capability only from a file that carries it.
+// capabilities returns the changes to the runtime's default set. It rejects unknown names, because runtimes ignore them
+// and a misspelt drop would keep the capability. Like the kubelet, it sets no ambient capabilities, so a non-root
+// process gains an added one only through file capabilities.
 func capabilities(in ContainerInput, c *corev1.Capabilities) (*runtimeapi.Capability, error) {
 	if c == nil {
-		return nil, nil //nolint:nilnil // nothing is asked for
+		return nil, nil //nolint:nilnil // nil keeps the defaults
 	}
 	out := &runtimeapi.Capability{}
 	var err error
@@ -31,8 +29,7 @@ func capabilities(in ContainerInput, c *corev1.Capabilities) (*runtimeapi.Capabi
 	return out, err
 }
 
-// capabilityNames returns names in the form that every runtime takes: upper case,
-// without CAP_ in front.
+// capabilityNames validates names and normalises them to upper case without the CAP_ prefix.
 func capabilityNames(in ContainerInput, list string, names []corev1.Capability) ([]string, error) {
 	var out []string
 	for i, given := range names {

@@ -10,33 +10,32 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// ContainerInput is what a container configuration is made from.
+// ContainerInput is the input of [ContainerConfig].
 type ContainerInput struct {
 	Pod       *corev1.Pod
 	Container *corev1.Container
-	Kind      pod.Kind
+	Kind      ContainerKind
 	Attempt   uint32
-	// Sandbox is the one that the container is made in.
-	Sandbox pod.Sandbox
-	// TargetID is the container whose processes an ephemeral container sees.
+	// Sandbox is the container's sandbox.
+	Sandbox SandboxStatus
+	// TargetID is the container whose PID namespace an ephemeral container joins.
 	TargetID string
 	// ImageRef is what the runtime resolved the image to.
 	ImageRef  string
 	ImageUser ImageUser
-	Mounts    []pod.Mount
+	Mounts    []Mount
 	SpecHash  string
 	// Devices are the additions of device plug-ins. The container's own variables and mounts take precedence.
-	Devices pod.DeviceEdits
+	Devices DeviceEdits
 	// ServiceEnv are variables that the container's own override.
 	ServiceEnv []corev1.EnvVar
 	Node       Node
-	// Objects are the ConfigMaps and Secrets that variables come from.
+	// Objects resolves references to ConfigMaps and Secrets.
 	Objects Objects
 	UsesKey UsesKey
-	// Files are the files in volumes that variables come from.
+	// Files resolves fileKeyRef variables.
 	Files Files
-	// RecursiveReadOnly says that the runtime can make what is mounted below a
-	// read-only mount read-only too.
+	// RecursiveReadOnly is set if the runtime supports recursive read-only mounts.
 	RecursiveReadOnly bool
 }
 
@@ -48,8 +47,7 @@ type Objects interface {
 
 // Files reads files in volumes.
 type Files interface {
-	// EnvValue returns the value of a variable in a file of a volume, and whether the
-	// file is there and has it.
+	// EnvValue reads a variable from an env file in a volume. found is false if the file or the key is missing.
 	EnvValue(p *corev1.Pod, ref *corev1.FileKeySelector) (value string, found bool, err error)
 }
 
@@ -107,8 +105,7 @@ func mounts(in ContainerInput) ([]*runtimeapi.Mount, error) {
 		case corev1.MountPropagationHostToContainer:
 			propagation = runtimeapi.MountPropagation_PROPAGATION_HOST_TO_CONTAINER
 		case corev1.MountPropagationBidirectional:
-			// The mounts of a container that is not privileged must not reach the
-			// machine.
+			// An unprivileged container's mounts must not propagate to the host.
 			if !privileged(in.Container) {
 				return nil, in.invalid("volumeMounts", "has Bidirectional propagation at %s, which needs a privileged container", m.ContainerPath)
 			}
@@ -128,21 +125,21 @@ func mounts(in ContainerInput) ([]*runtimeapi.Mount, error) {
 			Readonly:          m.ReadOnly,
 			RecursiveReadOnly: recursive && in.RecursiveReadOnly,
 			Propagation:       propagation,
-			SelinuxRelabel:    relabels(in, m.ContainerPath),
+			SelinuxRelabel:    needsRelabel(in, m.ContainerPath),
 		})
 	}
 	return out, nil
 }
 
-// mountedImage names the image of a mount, nil when a path of the machine is mounted.
-func mountedImage(m pod.Mount) *runtimeapi.ImageSpec {
+// mountedImage returns the image of an image volume mount, or nil for a host path.
+func mountedImage(m Mount) *runtimeapi.ImageSpec {
 	if m.Image == "" {
 		return nil
 	}
 	return &runtimeapi.ImageSpec{Image: m.ImageRef, UserSpecifiedImage: m.Image}
 }
 
-// stopSignal returns the signal that a container is to be stopped with.
+// stopSignal converts lifecycle.stopSignal.
 func stopSignal(c *corev1.Container) runtimeapi.Signal {
 	if c.Lifecycle == nil || c.Lifecycle.StopSignal == nil {
 		return runtimeapi.Signal_SIGNAL_RUNTIME_DEFAULT

@@ -15,21 +15,19 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// Owned reports whether labels say that nodelet made the object, and for which
-// pod. An object without a pod UID is nobody's.
+// Owned returns the pod UID in labels, and whether nodelet owns the object. It owns none without a UID.
 func Owned(labels map[string]string) (types.UID, bool) {
 	uid := labels[LabelPodUID]
 	return types.UID(uid), labels[LabelOwned] == ownedValue && uid != ""
 }
 
-// Identity reads the identity from labels and annotations. A grace period that
-// cannot be read is the default one.
-func Identity(labels, annotations map[string]string) pod.Identity {
+// Identity decodes a pod's identity. An invalid grace period yields the default.
+func Identity(labels, annotations map[string]string) PodIdentity {
 	grace, err := strconv.ParseInt(annotations[AnnotationPodGracePeriod], 10, 64)
 	if err != nil || grace < 0 {
 		grace = defaultTerminationGracePeriod
 	}
-	return pod.Identity{
+	return PodIdentity{
 		UID:          types.UID(labels[LabelPodUID]),
 		Key:          types.NamespacedName{Namespace: labels[LabelPodNamespace], Name: labels[LabelPodName]},
 		Spec:         annotations[AnnotationSpecHash],
@@ -39,13 +37,13 @@ func Identity(labels, annotations map[string]string) pod.Identity {
 	}
 }
 
-// Sandbox reads a listed sandbox. The optional argument is the machine's boot ID; without it
-// EarlierBoot is false. Addresses and host network are not in a listing; see SandboxDetails.
+// Sandbox decodes a listed sandbox. The optional argument is the node's boot ID, without which EarlierBoot is false.
+// [SandboxDetails] adds the IPs and the network mode.
 func Sandbox(s *runtimeapi.PodSandbox, boot ...string) pod.Sandbox {
 	bootID := cmp.Or(boot...)
-	made := s.GetAnnotations()[AnnotationBootID]
-	return pod.Sandbox{
-		EarlierBoot: made != "" && bootID != "" && made != bootID,
+	createdIn := s.GetAnnotations()[AnnotationBootID]
+	return SandboxStatus{
+		EarlierBoot: createdIn != "" && bootID != "" && createdIn != bootID,
 		ID:          s.GetId(),
 		Attempt:     s.GetMetadata().GetAttempt(),
 		Ready:       s.GetState() == runtimeapi.PodSandboxState_SANDBOX_READY,
@@ -56,9 +54,8 @@ func Sandbox(s *runtimeapi.PodSandbox, boot ...string) pod.Sandbox {
 	}
 }
 
-// SandboxDetails adds what only the status of a sandbox says. A sandbox that
-// is not ready has no addresses.
-func SandboxDetails(to pod.Sandbox, status *runtimeapi.PodSandboxStatus) pod.Sandbox {
+// SandboxDetails adds the fields of a sandbox's status. Only a ready sandbox has IPs.
+func SandboxDetails(to SandboxStatus, status *runtimeapi.PodSandboxStatus) SandboxStatus {
 	to.Ready = status.GetState() == runtimeapi.PodSandboxState_SANDBOX_READY
 	to.HostNetwork = status.GetLinux().GetNamespaces().GetOptions().GetNetwork() == runtimeapi.NamespaceMode_NODE
 	to.IPs = nil
@@ -74,8 +71,7 @@ func SandboxDetails(to pod.Sandbox, status *runtimeapi.PodSandboxStatus) pod.San
 	return to
 }
 
-// podIPs returns the first address of each family, IPv4 first as those of the node are:
-// a pod has no more than that, and networks tell of them in any order.
+// podIPs returns the first address of each family. CNI's order is arbitrary, so IPv4 comes first, as for the node.
 func podIPs(addresses []string) []string {
 	var v4, v6 []string
 	for _, text := range addresses {
@@ -90,9 +86,9 @@ func podIPs(addresses []string) []string {
 	return slices.Concat(v4[:min(len(v4), 1)], v6[:min(len(v6), 1)])
 }
 
-// Container reads a listed container.
-func Container(c *runtimeapi.Container) pod.Container {
-	return pod.Container{
+// Container decodes a listed container.
+func Container(c *runtimeapi.Container) ContainerStatus {
+	return ContainerStatus{
 		ID:        c.GetId(),
 		SandboxID: c.GetPodSandboxId(),
 		Name:      containerName(c.GetLabels(), c.GetMetadata()),
@@ -112,15 +108,14 @@ func Container(c *runtimeapi.Container) pod.Container {
 	}
 }
 
-// ContainerDetails adds what only the status of a container says. The status is
-// newer than the listing, so its state counts.
-func ContainerDetails(to pod.Container, status *runtimeapi.ContainerStatus) pod.Container {
+// ContainerDetails adds the fields of a container's status, whose state is newer than the listed one.
+func ContainerDetails(to ContainerStatus, status *runtimeapi.ContainerStatus) ContainerStatus {
 	to.State = containerState(status.GetState())
 	to.ImageID = status.GetImageRef()
 	to.StartedAt = nanos(status.GetStartedAt())
 	to.FinishedAt = nanos(status.GetFinishedAt())
 	if !to.FinishedAt.IsZero() && to.StartedAt.After(to.FinishedAt) {
-		// containerd notes a start when it hears of it, which can be after the end.
+		// containerd timestamps a start when it processes it, which can be after the exit.
 		to.StartedAt = to.FinishedAt
 	}
 	to.ExitCode = status.GetExitCode()
@@ -172,8 +167,8 @@ func containerState(s runtimeapi.ContainerState) pod.State {
 	return pod.StateUnknown
 }
 
-// effectiveResources translates cgroup settings back into quantities. Shares
-// and quota at their minimum mean that nothing was asked for.
+// effectiveResources converts cgroup settings back to quantities. Minimum shares mean no request, and no quota means no
+// limit.
 func effectiveResources(r *runtimeapi.LinuxContainerResources) *corev1.ResourceRequirements {
 	if r == nil {
 		return nil
@@ -196,7 +191,7 @@ func effectiveResources(r *runtimeapi.LinuxContainerResources) *corev1.ResourceR
 	return out
 }
 
-// nanos reads a time of CRI, where zero means never.
+// nanos converts a CRI timestamp, in which zero means unset.
 func nanos(n int64) time.Time {
 	if n <= 0 {
 		return time.Time{}

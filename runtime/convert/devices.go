@@ -21,14 +21,14 @@ func devices(in ContainerInput) []*runtimeapi.Device {
 	return out
 }
 
-func cdiDevices(edits pod.DeviceEdits) (out []*runtimeapi.CDIDevice) {
+func cdiDevices(edits DeviceEdits) (out []*runtimeapi.CDIDevice) {
 	for _, name := range edits.CDI {
 		out = append(out, &runtimeapi.CDIDevice{Name: name})
 	}
 	return out
 }
 
-func deviceEnv(edits pod.DeviceEdits) (out []*runtimeapi.KeyValue) {
+func deviceEnv(edits DeviceEdits) (out []*runtimeapi.KeyValue) {
 	for _, name := range slices.Sorted(maps.Keys(edits.Env)) {
 		out = append(out, &runtimeapi.KeyValue{Key: name, Value: []byte(edits.Env[name])})
 	}
@@ -36,7 +36,7 @@ func deviceEnv(edits pod.DeviceEdits) (out []*runtimeapi.KeyValue) {
 }
 
 // deviceAnnotations returns the plug-ins' annotations and the record of the container's devices.
-func deviceAnnotations(edits pod.DeviceEdits) map[string]string {
+func deviceAnnotations(edits DeviceEdits) map[string]string {
 	a := map[string]string{}
 	maps.Copy(a, edits.Annotations)
 	if len(edits.IDs) > 0 {

@@ -26,12 +26,11 @@ const (
 	ReasonDNSConfigForming  = "DNSConfigForming"
 )
 
-// NoResolvConf is the resolver configuration of a node that was told to have
-// none: containers must not fall back to something that leaks in.
+// NoResolvConf is used when the node's resolvConf setting is empty. It keeps the runtime from falling back to the
+// host's file.
 const NoResolvConf = "nameserver 127.0.0.1\nsearch .\n"
 
-// DNS returns the resolver configuration of a pod, in
-// declaration order, and what had to be left out of it.
+// DNS returns a pod's resolver configuration in declaration order, with warnings about omitted entries.
 func DNS(p *corev1.Pod, node Node) (*runtimeapi.DNSConfig, []Warning, error) {
 	var warnings []Warning
 	config := &runtimeapi.DNSConfig{}
@@ -63,7 +62,7 @@ func DNS(p *corev1.Pod, node Node) (*runtimeapi.DNSConfig, []Warning, error) {
 				"cannot configure DNS of pod %s: spec.dnsConfig.options: %q contains a control character", pod.KeyOf(p), option)
 		}
 	}
-	if w, cut := cutToLimits(p, config); cut {
+	if w, cut := enforceDNSLimits(p, config); cut {
 		warnings = append(warnings, w)
 	}
 	return config, warnings, nil
@@ -103,8 +102,8 @@ func merge(config *runtimeapi.DNSConfig, own *corev1.PodDNSConfig) {
 	}
 }
 
-// cutToLimits drops what a resolver would not read.
-func cutToLimits(p *corev1.Pod, config *runtimeapi.DNSConfig) (Warning, bool) {
+// enforceDNSLimits drops the entries that exceed the resolver's limits.
+func enforceDNSLimits(p *corev1.Pod, config *runtimeapi.DNSConfig) (Warning, bool) {
 	var dropped []string
 	if len(config.Servers) > maxNameservers {
 		dropped = append(dropped, "nameservers "+strings.Join(config.Servers[maxNameservers:], " "))
@@ -132,8 +131,7 @@ func cutToLimits(p *corev1.Pod, config *runtimeapi.DNSConfig) (Warning, bool) {
 		pod.KeyOf(p), strings.Join(dropped, "; "))}, true
 }
 
-// ParseResolvConf reads a resolver configuration. As the C library does, the
-// last search or domain line counts; unknown lines are skipped.
+// ParseResolvConf parses resolv.conf. As in libc, the last search or domain line wins and unknown lines are ignored.
 func ParseResolvConf(text string) *runtimeapi.DNSConfig {
 	config := &runtimeapi.DNSConfig{}
 	for line := range strings.Lines(text) {

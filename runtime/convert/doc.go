@@ -1,10 +1,6 @@
-// Package convert turns pods and containers into CRI messages and reads
-// identities back from what the runtime lists. It is pure: the same input gives
-// the same bytes, in declaration order, and whatever is read of the
-// machine comes in as a Node.
+// Package convert translates pods and containers to CRI messages and back. It is pure and deterministic: output follows
+// declaration order, and node settings are passed in as a [Node].
 //
-// An impossible configuration is a *pod.Error with pod.ClassInvalid, the reason
-// that Kubernetes shows for it and a message that names the field. Decoding is
-// total: labels and annotations that another program wrote give zero values,
-// never a panic.
+// An invalid configuration yields an error of class Invalid, with the Kubernetes reason and the field's path. Decoding
+// never fails: malformed labels and annotations yield zero values.
 package convert

@@ -14,19 +14,18 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// Env returns the environment of a container in declaration order, that of Services and of envFrom
-// first. Of variables with one name the last stays, at its own place. A
-// value sees the variables above it.
+// Env returns a container's environment in declaration order, after the Service and envFrom variables. The last
+// duplicate wins and keeps its position. A value can refer to earlier variables.
 func Env(in ContainerInput) ([]*runtimeapi.KeyValue, error) {
 	var all []*runtimeapi.KeyValue
 	for _, v := range in.ServiceEnv {
 		all = append(all, &runtimeapi.KeyValue{Key: v.Name, Value: []byte(v.Value)})
 	}
-	whole, err := envFrom(in)
+	imported, err := envFrom(in)
 	if err != nil {
 		return nil, err
 	}
-	all = append(all, whole...)
+	all = append(all, imported...)
 	values := map[string]string{}
 	for _, v := range all {
 		values[v.GetKey()] = string(v.GetValue())
@@ -73,8 +72,7 @@ func CheckEnvSources(p *corev1.Pod, objects Objects) error {
 	return nil
 }
 
-// envFrom returns the variables that come from whole objects, those of one object
-// ordered by name.
+// envFrom resolves envFrom, sorting each object's keys.
 func envFrom(in ContainerInput) ([]*runtimeapi.KeyValue, error) {
 	var out []*runtimeapi.KeyValue
 	for i := range in.Container.EnvFrom {
@@ -104,8 +102,7 @@ const (
 	kindSecret    = "Secret"
 )
 
-// dataOf returns what an object has, and whether it is there. The binary data of a ConfigMap
-// makes no variables.
+// dataOf returns an object's data. A ConfigMap's binaryData is separate, because it yields no variables.
 func dataOf(objects Objects, kind string, key pod.ObjectKey) (data, binary map[string][]byte, found bool) {
 	if kind == kindSecret {
 		o, ok := objects.Secret(key)
@@ -144,15 +141,14 @@ func (in ContainerInput) object(field, kind, name string, optional *bool) (map[s
 	return data, nil
 }
 
-// envValue returns the value of a variable; set is false for one that comes from an
-// optional key that is missing.
-func envValue(in ContainerInput, i int, known func(string) string) (value string, set bool, err error) {
+// envValue resolves env[i]. set is false if it refers to a missing optional key.
+func envValue(in ContainerInput, i int, lookup func(string) string) (value string, set bool, err error) {
 	e := &in.Container.Env[i]
 	from := e.ValueFrom
 	field := "env[" + strconv.Itoa(i) + "].valueFrom"
 	switch {
 	case from == nil:
-		return expansion.Expand(e.Value, known), true, nil
+		return expansion.Expand(e.Value, lookup), true, nil
 	case from.FieldRef != nil:
 		value, err := FieldValue(in.Pod, from.FieldRef.FieldPath, in.Sandbox.IPs, in.Node)
 		if err != nil {
@@ -177,7 +173,7 @@ func envValue(in ContainerInput, i int, known func(string) string) (value string
 	return "", false, in.invalid(field, "names nothing that a value can come from")
 }
 
-// fromFile returns the value of a variable in a file of a volume.
+// fromFile resolves a fileKeyRef.
 func (in ContainerInput) fromFile(field string, ref *corev1.FileKeySelector) (value string, set bool, err error) {
 	value, found, err := in.Files.EnvValue(in.Pod, ref)
 	switch {
@@ -205,8 +201,8 @@ func (in ContainerInput) key(field, kind, name, key string, optional *bool) (val
 		key, kind, in.Pod.Namespace, name)
 }
 
-// FieldValue returns the value of a field of a pod for the downward API.
-// The addresses are those of the sandbox at hand, not of an older status.
+// FieldValue resolves a downward API fieldRef. It takes the current sandbox's IPs, because the pod's status may be
+// stale.
 func FieldValue(p *corev1.Pod, path string, podIPs []string, node Node) (string, error) {
 	if p.Spec.HostNetwork {
 		podIPs = node.HostIPs
@@ -239,8 +235,7 @@ func resourceValue(in ContainerInput, ref *corev1.ResourceFieldSelector) (string
 	return ResourceValue(in.Pod, ref, in.Node)
 }
 
-// ResourceValue returns the value of a resource of the container that ref names, for
-// the downward API.
+// ResourceValue resolves a downward API resourceFieldRef.
 func ResourceValue(p *corev1.Pod, ref *corev1.ResourceFieldSelector, node Node) (string, error) {
 	return pod.ResourceValue(p, ref, node.Allocatable)
 }
@@ -251,10 +246,10 @@ func expand(list []string, env []*runtimeapi.KeyValue) []string {
 	for _, e := range env {
 		values[e.GetKey()] = string(e.GetValue())
 	}
-	known := expansion.MappingFuncFor(values)
+	lookup := expansion.MappingFuncFor(values)
 	var out []string
 	for _, s := range list {
-		out = append(out, expansion.Expand(s, known))
+		out = append(out, expansion.Expand(s, lookup))
 	}
 	return out
 }

@@ -9,7 +9,7 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// maxHostname is the longest name that the kernel takes.
+// maxHostname is the kernel's limit.
 const maxHostname = 64
 
 // Hostname returns the host name and the domain of a pod. The
@@ -41,9 +41,8 @@ func Hostname(p *corev1.Pod, clusterDomain string) (hostname, domain string, err
 	return hostname, domain, nil
 }
 
-// sandboxHostname is what the kernel shows inside the pod: nothing for the host
-// network, whose name is the node's, the full name where the pod asks
-// for it.
+// sandboxHostname returns the hostname of the pod's UTS namespace, honouring setHostnameAsFQDN. It is empty on the host
+// network.
 func sandboxHostname(p *corev1.Pod, clusterDomain string) (string, error) {
 	hostname, domain, err := Hostname(p, clusterDomain)
 	if err != nil || p.Spec.HostNetwork {

@@ -7,7 +7,7 @@ import (
 )
 
 const (
-	// By these words tools tell the file from one of the image.
+	// Tools recognise a managed hosts file by this header.
 	podHostsHeader  = "# Kubernetes-managed hosts file.\n"
 	nodeHostsHeader = "# Copied by nodelet from the node's hosts file.\n"
 	localNames      = "127.0.0.1\tlocalhost\n" +
@@ -18,10 +18,8 @@ const (
 		"fe00::2\tip6-allrouters\n"
 )
 
-// HostsFile returns the text of a pod's /etc/hosts: its own names for each of
-// its addresses, or the node's file on the host network, and then
-// the host aliases. A host name that is not valid is left out: such a pod gets
-// no sandbox anyway.
+// HostsFile returns a pod's /etc/hosts: an entry for each pod IP, or the node's file on the host network, followed by
+// hostAliases. An invalid hostname is omitted, since it fails sandbox creation anyway.
 func HostsFile(p *corev1.Pod, ips []string, nodeHosts, clusterDomain string) string {
 	var b strings.Builder
 	if p.Spec.HostNetwork {

@@ -7,8 +7,7 @@ import (
 	"k8s.io/apimachinery/pkg/util/version"
 )
 
-// imageVolume returns the field of the first volume of a pod that is an image,
-// empty when there is none.
+// imageVolume returns the field path of a pod's first image volume, or "".
 func imageVolume(p *corev1.Pod) string {
 	for i := range p.Spec.Volumes {
 		if p.Spec.Volumes[i].Image != nil {
@@ -18,8 +17,7 @@ func imageVolume(p *corev1.Pod) string {
 	return ""
 }
 
-// imageSubPath returns the first field of a pod by which a container sees a part of
-// an image, empty when there is none.
+// imageSubPath returns the field path of the first subpath into an image volume, or "".
 func imageSubPath(p *corev1.Pod) string {
 	images := map[string]bool{}
 	for i := range p.Spec.Volumes {
@@ -40,21 +38,20 @@ func imageSubPath(p *corev1.Pod) string {
 	return ""
 }
 
-// MountsImages reports whether a runtime takes images for mounts, and paths inside
-// them. CRI has no field in which it could say so, and one that does not know them
-// mounts nothing or something else; so only those count that are known to.
+// MountsImages reports whether a runtime supports image volumes and their subpaths. It uses a list of known versions,
+// because CRI has no feature flag for them and other runtimes silently mount the wrong thing.
 func MountsImages(runtimeName, runtimeVersion string) (images, subPaths bool) {
-	first := map[string][2]string{
+	minVersions := map[string][2]string{
 		"containerd": {"2.1", "2.2"},
 		"cri-o":      {"1.31", "1.33"},
 	}
-	since, known := first[runtimeName]
+	since, known := minVersions[runtimeName]
 	if !known {
 		return false, false
 	}
-	is, err := version.ParseGeneric(runtimeVersion)
+	current, err := version.ParseGeneric(runtimeVersion)
 	if err != nil {
 		return false, false
 	}
-	return is.AtLeast(version.MustParseGeneric(since[0])), is.AtLeast(version.MustParseGeneric(since[1]))
+	return current.AtLeast(version.MustParseGeneric(since[0])), current.AtLeast(version.MustParseGeneric(since[1]))
 }

@@ -20,7 +20,7 @@ const (
 	LabelPodNamespace  = "io.kubernetes.pod.namespace"
 	LabelPodUID        = "io.kubernetes.pod.uid"
 	LabelContainerName = "io.kubernetes.container.name"
-	// LabelOwned marks what nodelet made. Nothing without it is ever changed.
+	// LabelOwned marks the objects that nodelet created. It never modifies others.
 	LabelOwned = "nodelet.dev/owned"
 
 	ownedValue = "true"
@@ -43,17 +43,17 @@ const (
 	AnnotationSource              = "nodelet.dev/source"
 	AnnotationOrigin              = "nodelet.dev/origin"
 	AnnotationUses                = "nodelet.dev/uses"  // see UsesKey
-	AnnotationSizes               = "nodelet.dev/sizes" // cpu and memory that it was made with
-	AnnotationUsers               = "nodelet.dev/users" // what the user namespace maps to
+	AnnotationSizes               = "nodelet.dev/sizes" // CPU and memory at creation
+	AnnotationUsers               = "nodelet.dev/users" // host ID range of the user namespace
 	AnnotationBootID              = "nodelet.dev/boot-id"
 	AnnotationDevices             = "nodelet.dev/devices" // device IDs by resource, as JSON
 	defaultTerminationGracePeriod = int64(corev1.DefaultTerminationGracePeriodSeconds)
 )
 
-// OwnedSelector selects everything that nodelet made.
+// OwnedSelector selects all of nodelet's sandboxes and containers.
 func OwnedSelector() map[string]string { return map[string]string{LabelOwned: ownedValue} }
 
-// PodSelector selects what nodelet made for one pod.
+// PodSelector selects the sandboxes and containers of one of nodelet's pods.
 func PodSelector(uid string) map[string]string {
 	return map[string]string{LabelOwned: ownedValue, LabelPodUID: uid}
 }
@@ -75,7 +75,7 @@ func identityAnnotations(p *corev1.Pod, specHash string) map[string]string {
 	return a
 }
 
-// sandboxLabels are the pod's own labels; the identity wins.
+// sandboxLabels returns the pod's labels, overridden by the identity labels.
 func sandboxLabels(p *corev1.Pod) map[string]string {
 	labels := maps.Clone(p.Labels)
 	if labels == nil {
@@ -85,9 +85,8 @@ func sandboxLabels(p *corev1.Pod) map[string]string {
 	return labels
 }
 
-// sandboxAnnotations are the pod's own annotations; the identity wins. A pod
-// that writes one of our annotations itself does not get it through, even where
-// we have nothing to write.
+// sandboxAnnotations returns the pod's annotations plus nodelet's. A pod cannot set a reserved annotation, even one
+// that nodelet leaves empty.
 func sandboxAnnotations(in SandboxInput) map[string]string {
 	p := in.Pod
 	annotations := maps.Clone(p.Annotations)
@@ -98,7 +97,7 @@ func sandboxAnnotations(in SandboxInput) map[string]string {
 		delete(annotations, name)
 	}
 	maps.Copy(annotations, identityAnnotations(p, in.SpecHash))
-	setIf(annotations, AnnotationUsers, usersText(in.Users))
+	setIf(annotations, AnnotationUsers, formatUsers(in.Users))
 	setIf(annotations, AnnotationBootID, in.Node.BootID)
 	annotations[AnnotationSizes] = pod.ResourcesOfPod(p).Encode()
 	return annotations
@@ -128,7 +127,7 @@ func containerAnnotations(in ContainerInput) map[string]string {
 	setIf(a, AnnotationTerminationPath, c.TerminationMessagePath)
 	setIf(a, AnnotationTerminationPolicy, string(c.TerminationMessagePolicy))
 	if len(c.Ports) > 0 {
-		// Ports hold numbers and strings only, which JSON can always express.
+		// API types always encode.
 		if text, err := json.Marshal(c.Ports); err == nil {
 			a[AnnotationPorts] = string(text)
 		}
@@ -137,7 +136,7 @@ func containerAnnotations(in ContainerInput) map[string]string {
 		a[AnnotationStopSignal] = string(*c.Lifecycle.StopSignal)
 	}
 	if h := pod.HookOf(c, pod.PreStop); h != nil {
-		if text, err := pod.EncodeHandler(withNumbers(c, h)); err == nil {
+		if text, err := pod.EncodeHandler(resolveNamedPorts(c, h)); err == nil {
 			a[AnnotationPreStop] = text
 		}
 	}
@@ -160,9 +159,8 @@ func setIf(m map[string]string, key, value string) {
 	}
 }
 
-// withNumbers returns a hook with the container's named ports as numbers: who
-// reads it has no spec to look them up in.
-func withNumbers(c *corev1.Container, h *corev1.LifecycleHandler) *corev1.LifecycleHandler {
+// resolveNamedPorts returns a hook with numeric ports, so that it can run without the spec.
+func resolveNamedPorts(c *corev1.Container, h *corev1.LifecycleHandler) *corev1.LifecycleHandler {
 	h = h.DeepCopy()
 	for _, port := range c.Ports {
 		if h.HTTPGet != nil && h.HTTPGet.Port.String() == port.Name {

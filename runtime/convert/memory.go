@@ -9,26 +9,23 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// MemoryPolicy is what containers get of the memory beside their limit: with cgroup
-// v2 alone, the zero value with v1.
+// MemoryPolicy holds the cgroup v2 memory settings other than the limit. It is zero on cgroup v1.
 type MemoryPolicy struct {
-	// OOMGroup makes the kernel kill a container as a whole.
+	// OOMGroup makes the OOM killer kill all of a container's processes.
 	OOMGroup bool
-	// LimitsSwap says that the swap of a container can be limited. It gets none, or a
-	// part of SwapBytes with LimitedSwap.
+	// LimitsSwap is set if the node can limit swap. Containers then get none or, with LimitedSwap, a share of
+	// SwapBytes.
 	LimitsSwap  bool
 	LimitedSwap bool
 	SwapBytes   int64
-	// ThrottlingFactor is the part of the way from request to limit from which on a
-	// container is slowed down, zero for none.
+	// ThrottlingFactor places memory.high between the request and the limit. Zero disables throttling.
 	ThrottlingFactor float64
-	// Reserves says that memory can be left to a container when the machine runs short
-	// of it. It gets none, or what it asks for with TieredReservation.
+	// Reserves is set if the node supports memory.min and memory.low. They are zero unless TieredReservation is set.
 	Reserves          bool
 	TieredReservation bool
 }
 
-// The files of a control group that are about its memory, beside the limit.
+// Interface files of the cgroup v2 memory controller.
 const (
 	FileOOMGroup = "memory.oom.group"
 	FileSwapMax  = "memory.swap.max"
@@ -37,20 +34,20 @@ const (
 	FileMin      = "memory.min"
 )
 
-// unified returns the files of cgroup v2 that CRI has no field for, nil for none.
+// unified returns the cgroup v2 settings that have no CRI field, or nil.
 func unified(p *corev1.Pod, c *corev1.Container, node Node) map[string]string {
 	files := map[string]string{}
 	if node.Memory.OOMGroup {
 		files[FileOOMGroup] = "1"
 	}
 	if node.Memory.LimitsSwap {
-		files[FileSwapMax] = strconv.FormatInt(swapOf(p, c, node), 10)
+		files[FileSwapMax] = strconv.FormatInt(swapLimit(p, c, node), 10)
 	}
 	if node.Memory.Reserves {
-		least, low := node.Memory.Reserved(p, pod.ResourcesOf(&c.Resources).MemoryRequest)
-		files[FileMin], files[FileLow] = strconv.FormatInt(least, 10), strconv.FormatInt(low, 10)
+		minimum, low := node.Memory.Reserved(p, pod.ResourcesOf(&c.Resources).MemoryRequest)
+		files[FileMin], files[FileLow] = strconv.FormatInt(minimum, 10), strconv.FormatInt(low, 10)
 	}
-	if high := highOf(p, c, node); high > 0 {
+	if high := memoryHigh(p, c, node); high > 0 {
 		files[FileHigh] = strconv.FormatInt(high, 10)
 	}
 	if len(files) == 0 {
@@ -59,40 +56,37 @@ func unified(p *corev1.Pod, c *corev1.Container, node Node) map[string]string {
 	return files
 }
 
-// swapOf returns how much of the swap a container may use: none, unless it is part of
-// a burstable pod, less important than the system, and says how much memory it needs
-// and that it may take more.
-func swapOf(p *corev1.Pod, c *corev1.Container, node Node) int64 {
-	sizes := pod.ResourcesOf(&c.Resources)
+// swapLimit returns a container's share of swap. It is zero unless the pod is Burstable and not critical, and the
+// container has a memory request below its limit.
+func swapLimit(p *corev1.Pod, c *corev1.Container, node Node) int64 {
+	resources := pod.ResourcesOf(&c.Resources)
 	total := node.MemoryCapacityBytes
-	if !node.Memory.LimitedSwap || total <= 0 || sizes.MemoryRequest <= 0 || sizes.MemoryRequest == sizes.MemoryLimit ||
+	if !node.Memory.LimitedSwap || total <= 0 || resources.MemoryRequest <= 0 || resources.MemoryRequest == resources.MemoryLimit ||
 		pod.Critical(p) || qos.ComputePodQOS(p) != corev1.PodQOSBurstable {
 		return 0
 	}
-	share := float64(min(sizes.MemoryRequest, total)) / float64(total)
+	share := float64(min(resources.MemoryRequest, total)) / float64(total)
 	return int64(share * float64(node.Memory.SwapBytes))
 }
 
-// pageBytes is what the kernel counts memory in.
+// pageBytes is the granularity of memory accounting.
 const pageBytes = 4096
 
-// highOf returns from how much memory on a container is slowed down, zero for none. One
-// without a limit has what the node has for pods, unless its pod has a limit: the group
-// of the pod slows it down then.
-func highOf(p *corev1.Pod, c *corev1.Container, node Node) int64 {
-	sizes := pod.ResourcesOf(&c.Resources)
-	limit := sizes.MemoryLimit
+// memoryHigh returns a container's memory.high, or zero for none. A missing limit defaults to node allocatable, unless
+// a pod-level limit lets the pod's cgroup throttle instead.
+func memoryHigh(p *corev1.Pod, c *corev1.Container, node Node) int64 {
+	resources := pod.ResourcesOf(&c.Resources)
+	limit := resources.MemoryLimit
 	if limit <= 0 {
 		if r := p.Spec.Resources; r != nil && r.Limits.Memory().Sign() > 0 {
 			return 0
 		}
 		limit = node.Allocatable.Memory().Value()
 	}
-	return node.Memory.High(sizes.MemoryRequest, limit)
+	return node.Memory.High(resources.MemoryRequest, limit)
 }
 
-// High returns from how much memory on a group is slowed down that asks for request and
-// may use limit, zero for none: one that asks for all it may use is let alone.
+// High returns memory.high, or zero for none. A cgroup whose request equals its limit is not throttled.
 func (m MemoryPolicy) High(request, limit int64) int64 {
 	if m.ThrottlingFactor <= 0 || limit <= request {
 		return 0
@@ -104,9 +98,9 @@ func (m MemoryPolicy) High(request, limit int64) int64 {
 	return high
 }
 
-// Reserved returns how much memory is never taken from a group of a pod, and how much
-// only when nothing else is left: what it asks for, by the class of the pod.
-func (m MemoryPolicy) Reserved(p *corev1.Pod, request int64) (least, low int64) {
+// Reserved returns memory.min and memory.low. The request goes to the former in a Guaranteed pod, and otherwise to the
+// latter.
+func (m MemoryPolicy) Reserved(p *corev1.Pod, request int64) (minimum, low int64) {
 	switch {
 	case !m.TieredReservation || request <= 0:
 		return 0, 0

@@ -14,45 +14,43 @@ const (
 	ReasonSandboxConfig   = "ConfigPodSandboxError"
 )
 
-// Node is what a conversion needs to know of the machine.
+// Node holds the node settings that conversions depend on.
 type Node struct {
 	Name string
-	// BootID names the current boot of the machine; empty when it is not known.
+	// BootID identifies the current boot. It is empty if unknown.
 	BootID string
-	// HostIPs are the addresses of the machine, primary first.
+	// HostIPs are the node's addresses, primary first.
 	HostIPs []string
 	// PodLogsDir holds one directory per pod.
 	PodLogsDir string
-	// ResolvConf is the text of the machine's resolv.conf.
+	// ResolvConf is the content of the node's resolv.conf.
 	ResolvConf    string
 	ClusterDNS    []string
 	ClusterDomain string
-	// Allocatable stands in for limits that a container does not have.
+	// Allocatable provides the defaults for unset container limits.
 	Allocatable corev1.ResourceList
 	// MemoryCapacityBytes is what oom_score_adj is relative to; zero
 	// means the allocatable memory.
 	MemoryCapacityBytes int64
-	// MinOOMScoreAdj is the lowest oom_score_adj that the machine lets the
-	// runtime set.
+	// MinOOMScoreAdj is the lowest oom_score_adj that the runtime is permitted to set.
 	MinOOMScoreAdj int64
-	// CPU says how limits of CPU time are kept.
+	// CPU configures the enforcement of CPU limits.
 	CPU CPUPolicy
-	// Memory is what the machine can do with it beside a limit, and what is wanted.
+	// Memory configures swap, throttling and memory protection.
 	Memory MemoryPolicy
-	// HugepageSizes are the sizes of huge pages that containers can be kept from, as 2MB.
+	// HugepageSizes are the page sizes that the hugetlb controller can limit, such as "2MB".
 	HugepageSizes []string
 	// SeccompDir is where relative Localhost profiles are looked up.
 	SeccompDir string
-	// SeccompDefault gives containers that ask for no profile the runtime's own.
+	// SeccompDefault applies RuntimeDefault to containers without a profile.
 	SeccompDefault bool
-	// SELinux says that the machine has it switched on.
+	// SELinux is set if it is enabled on the node.
 	SELinux bool
-	// MaskedPaths are hidden from containers besides the well-known ones.
+	// MaskedPaths are masked in addition to the defaults.
 	MaskedPaths []string
 }
 
-// Warning is something that a pod's author should know, and which does not
-// keep the pod from running. The reason is an event reason.
+// Warning is a non-fatal problem with a pod, to be recorded as an event.
 type Warning struct {
 	Reason  string
 	Message string

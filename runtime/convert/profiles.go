@@ -8,16 +8,15 @@ import (
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
 )
 
-// seccomp returns the profile of a container: unconfined unless it, its
-// pod or the configuration of the node says otherwise.
+// seccomp returns a container's profile. It is Unconfined unless the container, the pod or the node sets one.
 func seccomp(in ContainerInput, profile *corev1.SeccompProfile) (*runtimeapi.SecurityProfile, error) {
 	unconfined := &runtimeapi.SecurityProfile{ProfileType: runtimeapi.SecurityProfile_Unconfined}
-	byRuntime := &runtimeapi.SecurityProfile{ProfileType: runtimeapi.SecurityProfile_RuntimeDefault}
+	runtimeDefault := &runtimeapi.SecurityProfile{ProfileType: runtimeapi.SecurityProfile_RuntimeDefault}
 	switch {
 	case privileged(in.Container):
 		return unconfined, nil
 	case profile == nil && in.Node.SeccompDefault:
-		return byRuntime, nil
+		return runtimeDefault, nil
 	case profile == nil:
 		return unconfined, nil
 	}
@@ -25,7 +24,7 @@ func seccomp(in ContainerInput, profile *corev1.SeccompProfile) (*runtimeapi.Sec
 	case corev1.SeccompProfileTypeUnconfined:
 		return unconfined, nil
 	case corev1.SeccompProfileTypeRuntimeDefault:
-		return byRuntime, nil
+		return runtimeDefault, nil
 	case corev1.SeccompProfileTypeLocalhost:
 		if profile.LocalhostProfile == nil || *profile.LocalhostProfile == "" {
 			return nil, in.invalid("securityContext.seccompProfile.localhostProfile", "is required with type Localhost")
@@ -39,9 +38,8 @@ func seccomp(in ContainerInput, profile *corev1.SeccompProfile) (*runtimeapi.Sec
 	return nil, in.invalid("securityContext.seccompProfile.type", "has the unknown value %q", profile.Type)
 }
 
-// appArmor returns the profile of a container, nil when nobody asked for one:
-// then the runtime applies its own where the machine has AppArmor. What
-// is privileged is not confined.
+// appArmor returns a container's profile. It is nil, which leaves the choice to the runtime, if none is specified or
+// the container is privileged.
 func appArmor(in ContainerInput) *runtimeapi.SecurityProfile {
 	profile := appArmorOf(in.Pod, in.Container)
 	if profile == nil || privileged(in.Container) {
@@ -57,8 +55,8 @@ func appArmor(in ContainerInput) *runtimeapi.SecurityProfile {
 	return &runtimeapi.SecurityProfile{ProfileType: runtimeapi.SecurityProfile_Unconfined}
 }
 
-// appArmorOf returns what is asked for a container: by its own field, by the
-// annotation that came before the field, or by its pod.
+// appArmorOf returns the profile from the container's field, the deprecated annotation or the pod's field, in that
+// order.
 func appArmorOf(p *corev1.Pod, c *corev1.Container) *corev1.AppArmorProfile {
 	if c.SecurityContext != nil && c.SecurityContext.AppArmorProfile != nil {
 		return c.SecurityContext.AppArmorProfile
@@ -84,13 +82,12 @@ func annotatedAppArmor(value string) *corev1.AppArmorProfile {
 
 func localProfile(p *corev1.AppArmorProfile) string {
 	if p.LocalhostProfile == nil {
-		return "" // validation refuses it
+		return "" // rejected by validation
 	}
 	return *p.LocalhostProfile
 }
 
-// seLinux returns the label of a container or sandbox, nil for the runtime's own
-// choice.
+// seLinux converts SELinux options. With nil, the runtime chooses the label.
 func seLinux(o *corev1.SELinuxOptions) *runtimeapi.SELinuxOption {
 	if o == nil {
 		return nil
@@ -98,10 +95,9 @@ func seLinux(o *corev1.SELinuxOptions) *runtimeapi.SELinuxOption {
 	return &runtimeapi.SELinuxOption{User: o.User, Role: o.Role, Type: o.Type, Level: o.Level}
 }
 
-// relabels reports whether the runtime is to give a mount the label of the
-// container. Files of the machine keep theirs: changing them would take them
-// away from whoever has them now.
-func relabels(in ContainerInput, containerPath string) bool {
+// needsRelabel reports whether a mount gets the container's SELinux label. A hostPath does not, because the host's
+// processes would lose access to it.
+func needsRelabel(in ContainerInput, containerPath string) bool {
 	if !in.Node.SELinux {
 		return false
 	}

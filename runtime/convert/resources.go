@@ -22,11 +22,11 @@ const (
 	maxShares    = 262144
 	periodMicros = 100_000
 	minQuota     = 1000
-	// maxQuota keeps the arithmetic of a quota that others wrote inside int64.
+	// maxQuota prevents overflow when converting a quota.
 	maxQuota = math.MaxInt64 / 1000
 )
 
-// Scores by which the kernel chooses what it kills. The margins keep a burstable pod between the other classes.
+// oom_score_adj by QoS class. Burstable stays strictly between the other two.
 const (
 	oomGuaranteed   = -997
 	oomBestEffort   = 1000
@@ -45,15 +45,15 @@ func Shares(milliCPU int64) int64 {
 	return min(max(milliCPU*sharesPerCPU/1000, minShares), maxShares)
 }
 
-// CPUPolicy says how limits of CPU time are kept.
+// CPUPolicy configures the CFS quota that enforces CPU limits.
 type CPUPolicy struct {
-	// Unlimited says that they are not.
+	// Unlimited disables the quota.
 	Unlimited bool
-	// PeriodMicros is the time that a quota is for; zero means 100 ms.
+	// PeriodMicros is the CFS period. Zero means 100 ms.
 	PeriodMicros int64
 }
 
-// Period returns the time that a quota is for in microseconds.
+// Period returns the CFS period in microseconds.
 func (c CPUPolicy) Period() int64 { return cmp.Or(c.PeriodMicros, periodMicros) }
 
 // Quota returns the CPU quota in microseconds for each period for a limit of
@@ -65,13 +65,12 @@ func (c CPUPolicy) Quota(milliCPU int64) int64 {
 	return max(min(milliCPU, maxQuota/c.Period())*c.Period()/1000, minQuota)
 }
 
-// Tells reports whether a quota tells the limit that it was made from. None does not, and
-// for another time the kernel's least one is that of other limits.
-func (c CPUPolicy) Tells() bool { return !c.Unlimited && c.Period() == periodMicros }
+// Reversible reports whether a limit can be recovered from its quota. It cannot if quotas are disabled, or if a custom
+// period changes which limits round up to the minimum quota.
+func (c CPUPolicy) Reversible() bool { return !c.Unlimited && c.Period() == periodMicros }
 
-// ContainerResources returns the cgroup settings of a container: when it is made,
-// and when it is resized.
-func ContainerResources(p *corev1.Pod, c *corev1.Container, kind pod.Kind, node Node) *runtimeapi.LinuxContainerResources {
+// ContainerResources returns the cgroup settings for creating or resizing a container.
+func ContainerResources(p *corev1.Pod, c *corev1.Container, kind ContainerKind, node Node) *runtimeapi.LinuxContainerResources {
 	r := linuxResources(pod.ResourcesOfContainer(&p.Spec, c), node.CPU)
 	r.OomScoreAdj = OOMScoreAdj(p, c, kind, node)
 	r.Unified = unified(p, c, node)
@@ -79,9 +78,8 @@ func ContainerResources(p *corev1.Pod, c *corev1.Container, kind pod.Kind, node 
 	return r
 }
 
-// hugepageLimits returns how much a container may have in huge pages of each size: what
-// it says itself, else what its pod says as a whole, else nothing. The group of
-// the pod lets through what the other containers may have.
+// hugepageLimits returns a limit for each page size: the container's, the pod-level one, or zero. Without the zero, it
+// could use the other containers' share of the pod's cgroup.
 func hugepageLimits(p *corev1.Pod, c *corev1.Container, sizes []string) []*runtimeapi.HugepageLimit {
 	limits := map[string]uint64{}
 	for _, size := range sizes {
@@ -89,7 +87,7 @@ func hugepageLimits(p *corev1.Pod, c *corev1.Container, sizes []string) []*runti
 	}
 	set := func(from corev1.ResourceList) {
 		for name, q := range from {
-			if size, is := pod.HugepagesOf(name); is {
+			if size, ok := pod.HugepagesOf(name); ok {
 				limits[PageSize(size)] = uint64(max(q.Value(), 0)) //nolint:gosec // not negative
 			}
 		}
@@ -105,10 +103,9 @@ func hugepageLimits(p *corev1.Pod, c *corev1.Container, sizes []string) []*runti
 	return out
 }
 
-// PageSize writes 2Mi as the kernel does: 2MB.
+// PageSize converts a size such as "2Mi" to the kernel's notation, "2MB".
 func PageSize(size string) string { return strings.TrimSuffix(size, "i") + "B" }
 
-// linuxResources translates sizes.
 func linuxResources(s pod.Resources, cpu CPUPolicy) *runtimeapi.LinuxContainerResources {
 	return &runtimeapi.LinuxContainerResources{
 		CpuShares:          Shares(s.CPURequest),
@@ -118,20 +115,19 @@ func linuxResources(s pod.Resources, cpu CPUPolicy) *runtimeapi.LinuxContainerRe
 	}
 }
 
-// OOMScoreAdj returns the score of a container, raised to what the
-// machine allows.
-func OOMScoreAdj(p *corev1.Pod, c *corev1.Container, kind pod.Kind, node Node) int64 {
-	score := ownScore(p, c, node)
+// OOMScoreAdj returns a container's oom_score_adj, which is at least Node.MinOOMScoreAdj.
+func OOMScoreAdj(p *corev1.Pod, c *corev1.Container, kind ContainerKind, node Node) int64 {
+	score := qosOOMScore(p, c, node)
 	if kind == pod.KindSidecar {
 		// A sidecar must not be killed before the containers that it serves.
 		for i := range p.Spec.Containers {
-			score = min(score, ownScore(p, &p.Spec.Containers[i], node))
+			score = min(score, qosOOMScore(p, &p.Spec.Containers[i], node))
 		}
 	}
 	return max(score, node.MinOOMScoreAdj)
 }
 
-func ownScore(p *corev1.Pod, c *corev1.Container, node Node) int64 {
+func qosOOMScore(p *corev1.Pod, c *corev1.Container, node Node) int64 {
 	if pod.Priority(p) == pod.NodeCriticalPriority {
 		return oomGuaranteed
 	}
@@ -153,34 +149,32 @@ func ownScore(p *corev1.Pod, c *corev1.Container, node Node) int64 {
 	if !ok {
 		request = c.Resources.Limits[corev1.ResourceMemory]
 	}
-	// Whole thousandths of the capacity first: a request may be too big to multiply.
+	// Divide first, so that a huge request cannot overflow.
 	share := (float64(request.Value()) + shareOfPod(p)) / float64(capacity)
 	score := oomBestEffort - int64(math.Min(share, 1)*1000)
 	return min(max(score, oomBurstableMin), oomBurstableMax)
 }
 
-// shareOfPod returns what a container has of the memory that its pod asks for as a
-// whole and no container asks for: each has the same of it.
+// shareOfPod returns each container's equal share of the pod-level memory request that no container claims.
 func shareOfPod(p *corev1.Pod) float64 {
 	if p.Spec.Resources == nil {
 		return 0
 	}
-	request, asks := p.Spec.Resources.Requests[corev1.ResourceMemory]
-	of := resourcehelper.PodRequests(p, resourcehelper.PodResourcesOptions{ExcludeOverhead: true, SkipPodLevelResources: true})
+	request, ok := p.Spec.Resources.Requests[corev1.ResourceMemory]
+	claimed := resourcehelper.PodRequests(p, resourcehelper.PodResourcesOptions{ExcludeOverhead: true, SkipPodLevelResources: true})
 	n := len(p.Spec.Containers)
 	for i := range p.Spec.InitContainers {
 		if pod.IsSidecar(&p.Spec.InitContainers[i]) {
 			n++
 		}
 	}
-	if rest := request.Value() - of.Memory().Value(); asks && rest > 0 && n > 0 {
+	if rest := request.Value() - claimed.Memory().Value(); ok && rest > 0 && n > 0 {
 		return float64(rest) / float64(n)
 	}
 	return 0
 }
 
-// PodResources returns what the pod as a whole may use, and what its runtime
-// class takes beside that, nil for nothing.
+// PodResources returns a pod's cgroup settings and its RuntimeClass overhead, which is nil if it has none.
 func PodResources(p *corev1.Pod, sizes pod.Resources, cpu CPUPolicy) (resources, overhead *runtimeapi.LinuxContainerResources) {
 	if len(p.Spec.Overhead) > 0 {
 		overhead = linuxResources(pod.ResourcesOf(&corev1.ResourceRequirements{Requests: p.Spec.Overhead, Limits: p.Spec.Overhead}), cpu)

@@ -10,17 +10,17 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// SandboxInput is what a sandbox configuration is made from.
+// SandboxInput is the input of [SandboxConfig].
 type SandboxInput struct {
 	Pod     *corev1.Pod
 	Attempt uint32
-	// SpecHash is pod.SpecHash of the pod as its author wrote it.
+	// SpecHash is the hash of the pod's spec as submitted.
 	SpecHash string
 	Node     Node
-	// CgroupParent is the control group of the pod; empty lets the runtime choose.
+	// CgroupParent is the pod's cgroup. If empty, the runtime chooses.
 	CgroupParent string
-	// Users is what the pod's user namespace maps to, for a pod that asks for one.
-	Users pod.IDRange
+	// Users is the host ID range of the pod's user namespace, if it has one.
+	Users IDRange
 }
 
 // SandboxConfig returns the configuration of a pod's sandbox.
@@ -55,7 +55,7 @@ func SandboxConfig(in SandboxInput) (*runtimeapi.PodSandboxConfig, error) {
 	}, nil
 }
 
-// SandboxWarnings returns what is worth an event about a pod's sandbox.
+// SandboxWarnings returns the warnings to record as events for a pod's sandbox.
 func SandboxWarnings(p *corev1.Pod, node Node) []Warning {
 	_, warnings, err := DNS(p, node)
 	if err != nil {
@@ -64,8 +64,7 @@ func SandboxWarnings(p *corev1.Pod, node Node) []Warning {
 	return append(warnings, seLinuxWarnings(p, node)...)
 }
 
-// seLinuxWarnings tells that labels are not applied where nothing looks at them:
-// the kubelet says nothing of it.
+// seLinuxWarnings warns about seLinuxOptions on a node without SELinux. The kubelet ignores them silently.
 func seLinuxWarnings(p *corev1.Pod, node Node) []Warning {
 	if node.SELinux {
 		return nil
@@ -99,8 +98,8 @@ func portMappings(p *corev1.Pod) []*runtimeapi.PortMapping {
 	return mappings
 }
 
-// containerPort returns the port of the pod behind a host port. One that is declared
-// before as well, by a container that has ended when the others run, leads to them.
+// containerPort returns the target of a host port. Regular containers take precedence over init containers that declare
+// the same port.
 func containerPort(spec *corev1.PodSpec, hp pod.HostPort) (int32, bool) {
 	for _, list := range [][]corev1.Container{spec.Containers, spec.InitContainers} {
 		for _, c := range list {
@@ -127,8 +126,7 @@ func protocol(p corev1.Protocol) runtimeapi.Protocol {
 	return runtimeapi.Protocol_TCP
 }
 
-// sysctls returns the kernel parameters of the pod's namespaces, with dots as
-// CRI wants them.
+// sysctls returns the pod's sysctls in the dotted form that CRI requires.
 func sysctls(p *corev1.Pod) map[string]string {
 	sc := p.Spec.SecurityContext
 	if sc == nil || len(sc.Sysctls) == 0 {
@@ -141,7 +139,7 @@ func sysctls(p *corev1.Pod) map[string]string {
 	return out
 }
 
-func sandboxSecurity(p *corev1.Pod, users pod.IDRange) *runtimeapi.LinuxSandboxSecurityContext {
+func sandboxSecurity(p *corev1.Pod, users IDRange) *runtimeapi.LinuxSandboxSecurityContext {
 	out := &runtimeapi.LinuxSandboxSecurityContext{
 		NamespaceOptions: namespaces(p, ""),
 		// The pause process needs nothing that the default profile forbids.
@@ -157,8 +155,7 @@ func sandboxSecurity(p *corev1.Pod, users pod.IDRange) *runtimeapi.LinuxSandboxS
 	}
 	if sc.RunAsUser != nil {
 		out.RunAsUser = &runtimeapi.Int64Value{Value: *sc.RunAsUser}
-		// A group without a user is refused by runtimes, and the group of the
-		// pause process matters to nobody, so alone it is left out.
+		// Runtimes reject a group without a user, and the pause process does not need one.
 		if sc.RunAsGroup != nil {
 			out.RunAsGroup = &runtimeapi.Int64Value{Value: *sc.RunAsGroup}
 		}
@@ -168,7 +165,7 @@ func sandboxSecurity(p *corev1.Pod, users pod.IDRange) *runtimeapi.LinuxSandboxS
 	return out
 }
 
-// namespaces returns which namespaces are shared with whom.
+// namespaces returns the network, PID and IPC namespace modes.
 func namespaces(p *corev1.Pod, targetID string) *runtimeapi.NamespaceOption {
 	o := &runtimeapi.NamespaceOption{
 		Network: runtimeapi.NamespaceMode_POD,

@@ -11,8 +11,7 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// ImageUser is the user that an image names: a number, or a name that only the
-// image's own passwd file can resolve, or neither, which means root.
+// ImageUser is an image's user: a UID, or a name from the image's passwd file. The zero value means root.
 type ImageUser struct {
 	UID  *int64
 	Name string
@@ -25,28 +24,28 @@ func containerSecurity(in ContainerInput) (*runtimeapi.LinuxContainerSecurityCon
 	if own == nil {
 		own = &corev1.SecurityContext{}
 	}
-	ofPod := in.Pod.Spec.SecurityContext
-	if ofPod == nil {
-		ofPod = &corev1.PodSecurityContext{}
+	podContext := in.Pod.Spec.SecurityContext
+	if podContext == nil {
+		podContext = &corev1.PodSecurityContext{}
 	}
 	out := &runtimeapi.LinuxContainerSecurityContext{
 		NamespaceOptions: namespaces(in.Pod, in.TargetID),
 		Privileged:       privileged(in.Container),
 		ReadonlyRootfs:   own.ReadOnlyRootFilesystem != nil && *own.ReadOnlyRootFilesystem,
 		NoNewPrivs:       noNewPrivs(own),
-		SelinuxOptions:   seLinux(cmp.Or(own.SELinuxOptions, ofPod.SELinuxOptions)),
+		SelinuxOptions:   seLinux(cmp.Or(own.SELinuxOptions, podContext.SELinuxOptions)),
 		Apparmor:         appArmor(in),
 	}
-	out.SupplementalGroups, out.SupplementalGroupsPolicy = groups(ofPod)
-	if err := setUser(out, in, cmp.Or(own.RunAsUser, ofPod.RunAsUser), cmp.Or(own.RunAsGroup, ofPod.RunAsGroup),
-		cmp.Or(own.RunAsNonRoot, ofPod.RunAsNonRoot)); err != nil {
+	out.SupplementalGroups, out.SupplementalGroupsPolicy = groups(podContext)
+	if err := setUser(out, in, cmp.Or(own.RunAsUser, podContext.RunAsUser), cmp.Or(own.RunAsGroup, podContext.RunAsGroup),
+		cmp.Or(own.RunAsNonRoot, podContext.RunAsNonRoot)); err != nil {
 		return nil, err
 	}
 	var err error
 	if out.Capabilities, err = capabilities(in, own.Capabilities); err != nil {
 		return nil, err
 	}
-	if out.Seccomp, err = seccomp(in, cmp.Or(own.SeccompProfile, ofPod.SeccompProfile)); err != nil {
+	if out.Seccomp, err = seccomp(in, cmp.Or(own.SeccompProfile, podContext.SeccompProfile)); err != nil {
 		return nil, err
 	}
 	if own.ProcMount == nil || *own.ProcMount == corev1.DefaultProcMount {
@@ -56,15 +55,14 @@ func containerSecurity(in ContainerInput) (*runtimeapi.LinuxContainerSecurityCon
 	return out, nil
 }
 
-// setUser decides who the first process is, and refuses root where the spec
-// does.
+// setUser sets the user and group, and enforces runAsNonRoot.
 func setUser(out *runtimeapi.LinuxContainerSecurityContext, in ContainerInput, user, group *int64, nonRoot *bool) error {
-	mustNot := nonRoot != nil && *nonRoot
+	requireNonRoot := nonRoot != nil && *nonRoot
 	if group != nil {
 		out.RunAsGroup = &runtimeapi.Int64Value{Value: *group}
 	}
 	if user != nil {
-		if mustNot && *user == 0 {
+		if requireNonRoot && *user == 0 {
 			return in.invalid("securityContext.runAsUser", "is 0, and runAsNonRoot is set")
 		}
 		out.RunAsUser = &runtimeapi.Int64Value{Value: *user}
@@ -72,21 +70,21 @@ func setUser(out *runtimeapi.LinuxContainerSecurityContext, in ContainerInput, u
 	}
 	switch image := in.ImageUser; {
 	case image.UID != nil && (*image.UID < 0 || *image.UID > math.MaxInt32):
-		// Runtimes look such a number up as a name, and the image says who has that.
+		// Runtimes resolve an out-of-range UID as a name, which the image could map to root.
 		return in.invalid("image", "%q names user %d, and users go from 0 to %d; set runAsUser", in.Container.Image, *image.UID, math.MaxInt32)
 	case image.UID != nil:
-		if mustNot && *image.UID == 0 {
+		if requireNonRoot && *image.UID == 0 {
 			return in.invalid("securityContext.runAsNonRoot", "is set, and image %q runs as root", in.Container.Image)
 		}
 		out.RunAsUser = &runtimeapi.Int64Value{Value: *image.UID}
 	case image.Name != "":
-		if mustNot {
+		if requireNonRoot {
 			return in.invalid("securityContext.runAsNonRoot",
 				"is set, and image %q names its user %q, which cannot be told from root; set runAsUser", in.Container.Image, image.Name)
 		}
 		out.RunAsUsername = image.Name
 	default:
-		if mustNot {
+		if requireNonRoot {
 			return in.invalid("securityContext.runAsNonRoot", "is set, and image %q names no user, so it runs as root", in.Container.Image)
 		}
 		out.RunAsUser = &runtimeapi.Int64Value{}
@@ -94,8 +92,7 @@ func setUser(out *runtimeapi.LinuxContainerSecurityContext, in ContainerInput, u
 	return nil
 }
 
-// noNewPrivs follows allowPrivilegeEscalation; what is privileged already is
-// left alone.
+// noNewPrivs implements allowPrivilegeEscalation, which does not apply to privileged or SYS_ADMIN containers.
 func noNewPrivs(sc *corev1.SecurityContext) bool {
 	if sc.AllowPrivilegeEscalation == nil || *sc.AllowPrivilegeEscalation {
 		return false
@@ -108,8 +105,7 @@ func noNewPrivs(sc *corev1.SecurityContext) bool {
 	})
 }
 
-// maskedPaths are the files of /proc and /sys that say too much about the
-// machine; all runtimes and Kubernetes agree on them.
+// maskedPaths returns the standard paths in /proc and /sys that leak host information.
 func maskedPaths() []string {
 	return []string{
 		"/proc/asound", "/proc/acpi", "/proc/interrupts", "/proc/kcore", "/proc/keys", "/proc/latency_stats",
@@ -118,7 +114,7 @@ func maskedPaths() []string {
 	}
 }
 
-// readonlyPaths are the parts of /proc that change the machine when written.
+// readonlyPaths returns the paths in /proc through which a container could modify the host.
 func readonlyPaths() []string {
 	return []string{"/proc/bus", "/proc/fs", "/proc/irq", "/proc/sys", "/proc/sysrq-trigger"}
 }
@@ -128,7 +124,7 @@ func (in ContainerInput) invalid(field, format string, args ...any) error {
 	return pod.Errorf(pod.ClassInvalid, ReasonContainerConfig, "cannot configure container %s of pod %s: %s.%s "+format, args...)
 }
 
-// missing is invalid for what is right as soon as an object is there.
+// missing is like invalid, for an error that creating the missing object resolves.
 func (in ContainerInput) missing(field, format string, args ...any) error {
 	return pod.Errorf(pod.ClassMissing, ReasonContainerConfig, "%w", in.invalid(field, format, args...))
 }

@@ -12,11 +12,11 @@ import (
 )
 
 // securityInput is the container main of a pod, each with a security context.
-func securityInput(t *testing.T, ofPod, own string) ContainerInput {
+func securityInput(t *testing.T, podContext, own string) ContainerInput {
 	t.Helper()
 	p := podNamed("web", nil)
-	if ofPod != "" {
-		require.NoError(t, yaml.UnmarshalStrict([]byte(ofPod), &p.Spec.SecurityContext))
+	if podContext != "" {
+		require.NoError(t, yaml.UnmarshalStrict([]byte(podContext), &p.Spec.SecurityContext))
 	}
 	if own != "" {
 		require.NoError(t, yaml.UnmarshalStrict([]byte(own), &p.Spec.Containers[0].SecurityContext))

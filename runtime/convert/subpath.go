@@ -8,9 +8,8 @@ import (
 	"k8s.io/kubernetes/third_party/forked/golang/expansion"
 )
 
-// SubPaths returns the path inside its volume of each volume mount, with the
-// variables of the container in it. A variable that does not exist is an
-// error: what would be left as it is in a value would name some directory here.
+// SubPaths returns the subpath of each volume mount, with subPathExpr expanded. An undefined variable is an error,
+// because the literal reference would become a directory name.
 func SubPaths(in ContainerInput) ([]string, error) {
 	env, err := Env(in)
 	if err != nil {

@@ -11,46 +11,42 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// UserNamespace reports whether a pod asks for users of its own.
+// UserNamespace reports whether a pod sets hostUsers to false.
 func UserNamespace(p *corev1.Pod) bool { return p.Spec.HostUsers != nil && !*p.Spec.HostUsers }
 
-// userNamespace returns the mapping of the pod's users to those of the machine,
-// nil when they are the same.
-func userNamespace(ids pod.IDRange) *runtimeapi.UserNamespace {
+// userNamespace returns the ID mappings of a user namespace, or nil for the host's.
+func userNamespace(ids IDRange) *runtimeapi.UserNamespace {
 	if ids.IsZero() {
 		return nil
 	}
 	return &runtimeapi.UserNamespace{Mode: runtimeapi.NamespaceMode_POD, Uids: mapping(ids), Gids: mapping(ids)}
 }
 
-func mapping(ids pod.IDRange) []*runtimeapi.IDMapping {
+func mapping(ids IDRange) []*runtimeapi.IDMapping {
 	return []*runtimeapi.IDMapping{{HostId: ids.First, Length: ids.Length}}
 }
 
-// usersText writes the mapping of a sandbox for its annotation: not every
-// runtime tells the mapping in the status of a sandbox.
-func usersText(ids pod.IDRange) string {
+// formatUsers encodes AnnotationUsers. Not every runtime reports the mapping in the sandbox status.
+func formatUsers(ids IDRange) string {
 	if ids.IsZero() {
 		return ""
 	}
 	return fmt.Sprintf("%d+%d", ids.First, ids.Length)
 }
 
-// parseUsers reads the annotation of a sandbox. One that we did not write says
-// nothing.
-func parseUsers(text string) pod.IDRange {
+// parseUsers decodes AnnotationUsers. A malformed value yields zero.
+func parseUsers(text string) IDRange {
 	first, length, _ := strings.Cut(text, "+")
 	from, err := strconv.ParseUint(first, 10, 32)
 	count, err2 := strconv.ParseUint(length, 10, 32)
 	if err != nil || err2 != nil || count == 0 {
-		return pod.IDRange{}
+		return IDRange{}
 	}
-	return pod.IDRange{First: uint32(from), Length: uint32(count)}
+	return IDRange{First: uint32(from), Length: uint32(count)}
 }
 
-// mapUsers gives a container the mapping of its sandbox, and its mounts too, so
-// that what root of the machine made belongs to root of the pod. A container of a
-// pod that asks for users of its own is never made without them.
+// mapUsers applies the sandbox's ID mapping to a container and its mounts, so that the pod's root owns the files of the
+// host's root. It fails rather than omit a requested user namespace.
 func mapUsers(in ContainerInput, security *runtimeapi.LinuxContainerSecurityContext, mounts []*runtimeapi.Mount) error {
 	if !UserNamespace(in.Pod) {
 		return nil

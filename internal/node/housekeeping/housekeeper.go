@@ -84,7 +84,7 @@ func (h *Housekeeper) Round(ctx context.Context, m KnownPods) {
 	if !h.Pods.Sources().Complete() {
 		return
 	}
-	h.Runtime.EndLeftShims()
+	h.Runtime.KillOrphanedShims()
 	h.sweepCgroups(ctx, m)
 	bound, done := context.WithTimeout(ctx, sweepTime)
 	defer done()

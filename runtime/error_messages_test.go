@@ -20,8 +20,8 @@ func TestUnserved(t *testing.T) {
 	lacks := status.Error(codes.Unimplemented, "unknown method RuntimeConfig for service runtime.v1.RuntimeService")
 	require.Equal(t, pod.ClassUnavailable, classOf(none))
 	require.Equal(t, pod.ClassInvalid, classOf(lacks))
-	require.EqualError(t, failed(none, "", "list pods"), "cannot list pods: "+noCRI)
-	require.EqualError(t, failed(lacks, "", "list pods"), "cannot list pods: unknown method RuntimeConfig for service runtime.v1.RuntimeService")
+	require.EqualError(t, wrapError(none, "", "list pods"), "cannot list pods: "+noCRI)
+	require.EqualError(t, wrapError(lacks, "", "list pods"), "cannot list pods: unknown method RuntimeConfig for service runtime.v1.RuntimeService")
 }
 
 // TestUnreachable: what people read about a runtime that cannot be connected to.
@@ -33,8 +33,8 @@ func TestUnreachable(t *testing.T) {
 		"cannot open /x: permission denied":                                      status.Error(codes.Unavailable, "dial unix /x: connect: permission denied"),
 		"no answer at /x":                                                        context.DeadlineExceeded,
 	} {
-		require.EqualError(t, unreachable("unix:///x", failed(err, "", "connect to the container runtime at /x")), unreachable("unix:///x", err).Error(), "also when it is wrapped")
-		require.EqualError(t, unreachable("unix:///x", err), text)
+		require.EqualError(t, explainDialError("unix:///x", wrapError(err, "", "connect to the container runtime at /x")), explainDialError("unix:///x", err).Error(), "also when it is wrapped")
+		require.EqualError(t, explainDialError("unix:///x", err), text)
 	}
 }
 

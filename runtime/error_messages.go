@@ -12,49 +12,42 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// This file is the border where error texts are read, because CRI says these
-// things in no other way: an error of a registry reaches us as the text of an
-// error with code Unknown, as does a name that is reserved. All that is above
-// sees the class. A text that is not recognised is a plain failure, which is
-// retried all the same; so a runtime that words things differently costs a less
-// precise message and nothing else.
+// Only this file parses error messages. CRI reports registry errors and name conflicts as text with code Unknown. An
+// unrecognised message is retried like any other failure, so different wording only costs precision.
 
-// noCRI is what to do about a containerd whose CRI plug-in is disabled, as some
-// packages have it.
+// noCRI is the advice for a containerd whose CRI plug-in is disabled, as some packages ship it.
 const noCRI = "containerd answers but has no CRI service; remove cri from disabled_plugins in /etc/containerd/config.toml"
 
-// unserved reports whether somebody answers who does not speak CRI. gRPC has one
-// code for a service and for a method that is not there.
-func unserved(err error) bool {
-	var said interface{ GRPCStatus() *status.Status }
-	if !errors.As(err, &said) {
+// isCRIDisabled reports whether the server lacks the CRI service. gRPC uses the same code for a missing method.
+func isCRIDisabled(err error) bool {
+	var grpcErr interface{ GRPCStatus() *status.Status }
+	if !errors.As(err, &grpcErr) {
 		return false
 	}
-	answer := said.GRPCStatus() // as it came, without the words around it
-	return answer.Code() == codes.Unimplemented && strings.Contains(answer.Message(), "unknown service runtime.v1.")
+	st := grpcErr.GRPCStatus() // unwrapped
+	return st.Code() == codes.Unimplemented && strings.Contains(st.Message(), "unknown service runtime.v1.")
 }
 
-// unreachable is why there is no connection, as people read it.
-func unreachable(endpoint string, err error) error {
+// explainDialError rewords a connection error for users.
+func explainDialError(endpoint string, err error) error {
 	path := strings.TrimPrefix(endpoint, "unix://")
 	switch {
-	case unserved(err):
+	case isCRIDisabled(err):
 		return errors.New(noCRI)
-	case contains(err, "no such file or directory"):
+	case messageContains(err, "no such file or directory"):
 		return fmt.Errorf("no socket at %s; is it started, and is containerRuntimeEndpoint right?", path)
-	case contains(err, "connection refused"):
+	case messageContains(err, "connection refused"):
 		return fmt.Errorf("nobody answers at %s; is it started?", path)
-	case contains(err, "permission denied"):
+	case messageContains(err, "permission denied"):
 		return fmt.Errorf("cannot open %s: permission denied", path)
 	case classOf(err) == pod.ClassDeadline:
 		return fmt.Errorf("no answer at %s", path)
 	}
-	return said(err)
+	return trimRPCPrefix(err)
 }
 
-// networkProblem is what a runtime says about a network that is not ready.
-// containerd's condition does not name the directory that it has searched, but
-// its verbose status does.
+// networkProblem explains why the network is not ready. It prefers containerd's verbose status, which names the CNI
+// directory.
 func networkProblem(message string, info map[string]string) string {
 	load := strings.Trim(info["lastCNILoadStatus"], `"`)
 	if load == "" || load == "OK" {
@@ -63,11 +56,10 @@ func networkProblem(message string, info map[string]string) string {
 	return load
 }
 
-// nameReserved reports whether a sandbox or container of that name and attempt
-// exists or is in the making. containerd 1.6 sends this without a code, and 2.4
-// as a failed precondition.
+// nameReserved reports whether a sandbox or container with that name and attempt exists or is being created. containerd
+// 1.6 returns Unknown for this, and 2.4 FailedPrecondition.
 func nameReserved(err error) bool {
-	return contains(err, "is reserved for")
+	return messageContains(err, "is reserved for")
 }
 
 // creationClass is the class of a failure to create a sandbox or container.
@@ -78,11 +70,10 @@ func creationClass(err error) pod.Class {
 	return classOf(err)
 }
 
-// startClass is the class of a failure to start a container. One that is not in
-// the state to be started is a conflict and says nothing about the container:
-// an earlier call, whose caller is gone, is starting it or was cut off.
+// startClass classifies an error of StartContainer. A wrong state is a conflict rather than a container failure: an
+// earlier call is still starting it or was interrupted.
 func startClass(err error) pod.Class {
-	if contains(err, "failed to set starting state for container") {
+	if messageContains(err, "failed to set starting state for container") {
 		return pod.ClassConflict
 	}
 	return classOf(err)
@@ -91,9 +82,9 @@ func startClass(err error) pod.Class {
 // registryFailure returns class and reason of a failed pull.
 func registryFailure(err error) (pod.Class, string) {
 	switch {
-	case contains(err, crierrors.ErrSignatureValidationFailed.Error()):
+	case messageContains(err, crierrors.ErrSignatureValidationFailed.Error()):
 		return pod.ClassInvalid, ReasonSignature
-	case contains(err, crierrors.ErrRegistryUnavailable.Error()):
+	case messageContains(err, crierrors.ErrRegistryUnavailable.Error()):
 		return pod.ClassUnavailable, ReasonRegistry
 	}
 	switch class := classOf(err); class {
@@ -102,25 +93,23 @@ func registryFailure(err error) (pod.Class, string) {
 		return class, ReasonPull
 	default:
 	}
-	// A registry that wants credentials often says "not found" in the same breath,
-	// so the more telling words come first.
+	// Authentication errors often also say "not found", so they are matched first.
 	switch {
-	case contains(err, "401 unauthorized", "403 forbidden", "authorization failed", "no basic auth credentials",
+	case messageContains(err, "401 unauthorized", "403 forbidden", "authorization failed", "no basic auth credentials",
 		"insufficient_scope", "access denied", "unauthorized:"):
 		return pod.ClassUnauthorized, ReasonPull
-	case contains(err, "connection refused", "no such host", "network is unreachable", "no route to host", "i/o timeout",
+	case messageContains(err, "connection refused", "no such host", "network is unreachable", "no route to host", "i/o timeout",
 		"tls handshake timeout", "connection reset", "server misbehaving", "temporary failure in name resolution", "context deadline exceeded",
 		"500 internal server error", "502 bad gateway", "503 service unavailable", "504 gateway timeout", "429 too many requests",
 		"unexpected eof"):
 		return pod.ClassUnavailable, ReasonRegistry
-	case classOf(err) == pod.ClassNotFound, contains(err, "not found", "manifest unknown", "name unknown", "404"):
+	case classOf(err) == pod.ClassNotFound, messageContains(err, "not found", "manifest unknown", "name unknown", "404"):
 		return pod.ClassNotFound, ReasonPull
 	}
 	return classOf(err), ReasonPull
 }
 
-// pullProblem says in words of our own what went wrong, since those of registries
-// differ, and what to do about it. What they said follows.
+// pullProblem prefixes a registry's error with a uniform summary and advice.
 func pullProblem(class pod.Class, reason, image string, err error) error {
 	registry := registryOf(image)
 	switch {
@@ -135,15 +124,14 @@ func pullProblem(class pod.Class, reason, image string, err error) error {
 	return err
 }
 
-// contains reports whether the message of err contains one of the words, in any
-// case.
-func contains(err error, words ...string) bool {
+// messageContains reports whether err's message contains any of the substrings, ignoring case.
+func messageContains(err error, substrings ...string) bool {
 	if err == nil {
 		return false
 	}
 	text := strings.ToLower(status.Convert(err).Message())
-	for _, word := range words {
-		if strings.Contains(text, strings.ToLower(word)) {
+	for _, substring := range substrings {
+		if strings.Contains(text, strings.ToLower(substring)) {
 			return true
 		}
 	}

@@ -16,38 +16,35 @@ import (
 	"nodelet.dev/nodelet/runtime/convert"
 )
 
-// Users gives pods the ranges of users that their user namespaces map to.
+// Users allocates the host ID ranges of pods' user namespaces.
 type Users interface {
-	// Range returns the range of a pod: the same one each time, until it is given
-	// back by whoever ends the pod.
-	Range(p *corev1.Pod) (pod.IDRange, error)
+	// Range returns a pod's range. It stays the same until the pod is cleaned up.
+	Range(p *corev1.Pod) (IDRange, error)
 }
 
-// noUsers has no range for anybody.
+// noUsers rejects every pod that needs a user namespace.
 type noUsers struct{}
 
-func (noUsers) Range(p *corev1.Pod) (pod.IDRange, error) {
-	return pod.IDRange{}, pod.Errorf(pod.ClassInvalid, convert.ReasonUserNamespaces,
+func (noUsers) Range(p *corev1.Pod) (IDRange, error) {
+	return IDRange{}, pod.Errorf(pod.ClassInvalid, convert.ReasonUserNamespaces,
 		"cannot map the users of pod %s: there are no users to map to", pod.KeyOf(p))
 }
 
-// MachineSecurity is what the kernel of the machine has switched on.
+// MachineSecurity describes the security modules that the kernel has enabled.
 type MachineSecurity struct {
 	AppArmor bool
-	// AppArmorProfiles are those that are loaded; nil when that cannot be read.
+	// AppArmorProfiles lists the loaded profiles. It is nil if the list is unreadable.
 	AppArmorProfiles []string
 	SELinux          bool
 }
 
-// Files of the kernel that tell what it has switched on.
 const (
 	appArmorEnabled  = "/sys/module/apparmor/parameters/enabled"
 	appArmorProfiles = "/sys/kernel/security/apparmor/profiles"
 	seLinuxEnforce   = "/sys/fs/selinux/enforce"
 )
 
-// readMachineSecurity asks the kernel. What cannot be read is taken for off: a pod
-// that needs it waits.
+// readMachineSecurity treats a module whose state is unreadable as disabled, so pods that need it stay pending.
 func readMachineSecurity() MachineSecurity {
 	enabled, err := readlimit.File(appArmorEnabled, readlimit.System)
 	m := MachineSecurity{AppArmor: err == nil && bytes.HasPrefix(enabled, []byte("Y"))}
@@ -65,8 +62,7 @@ func readMachineSecurity() MachineSecurity {
 	return m
 }
 
-// parseProfiles reads the kernel's list of profiles: a name and a mode in
-// brackets per line.
+// parseProfiles parses the kernel's AppArmor profile list, whose lines read "name (mode)".
 func parseProfiles(text string) []string {
 	names := []string{}
 	for line := range strings.Lines(text) {
@@ -81,10 +77,9 @@ func parseProfiles(text string) []string {
 	return names
 }
 
-// meets refuses a pod that asks for what the runtime or the machine cannot do.
-// Both are asked each time, for such pods alone: a runtime may be another one
-// after its restart, and a profile may be loaded at any time.
-func (c *Client) meets(ctx context.Context, p *corev1.Pod) error {
+// checkFeatures rejects a pod that needs a feature that the runtime or the node lacks. The result is not cached,
+// because the runtime can be upgraded and profiles can be loaded at any time.
+func (c *Client) checkFeatures(ctx context.Context, p *corev1.Pod) error {
 	if !convert.NeedsAbilities(p) {
 		return nil
 	}
@@ -94,17 +89,17 @@ func (c *Client) meets(ctx context.Context, p *corev1.Pod) error {
 		version, err = c.cri.Version(ctx, &runtimeapi.VersionRequest{Version: "v1"})
 	}
 	if err != nil {
-		return failed(err, ReasonCreateSandbox, "ask the container runtime what it can do for pod %s", pod.KeyOf(p))
+		return wrapError(err, ReasonCreateSandbox, "ask the container runtime what it can do for pod %s", pod.KeyOf(p))
 	}
-	handler, err := c.o.RuntimeHandler(p)
+	handler, err := c.options.RuntimeHandler(p)
 	if err != nil {
 		return err
 	}
-	machine := c.o.MachineSecurity()
+	machine := c.options.MachineSecurity()
 	a := convert.Abilities{
 		Runtime:        strings.TrimSpace(version.GetRuntimeName() + " " + version.GetRuntimeVersion()),
 		StrictGroups:   status.GetFeatures().GetSupplementalGroupsPolicy(),
-		UserNamespaces: featuresOf(status, handler).GetUserNamespaces(),
+		UserNamespaces: handlerFeatures(status, handler).GetUserNamespaces(),
 		AppArmor:       machine.AppArmor, Profiles: machine.AppArmorProfiles,
 	}
 	if handler != "" {
@@ -114,9 +109,8 @@ func (c *Client) meets(ctx context.Context, p *corev1.Pod) error {
 	return convert.Unmet(p, a)
 }
 
-// featuresOf returns what a runtime says of one of its handlers: nothing, if it does
-// not know it.
-func featuresOf(status *runtimeapi.StatusResponse, handler string) *runtimeapi.RuntimeHandlerFeatures {
+// handlerFeatures returns the features of a runtime handler, or nil if the runtime does not list it.
+func handlerFeatures(status *runtimeapi.StatusResponse, handler string) *runtimeapi.RuntimeHandlerFeatures {
 	for _, h := range status.GetRuntimeHandlers() {
 		if h.GetName() == handler {
 			return h.GetFeatures()
@@ -125,18 +119,17 @@ func featuresOf(status *runtimeapi.StatusResponse, handler string) *runtimeapi.R
 	return nil
 }
 
-// users returns what the user namespace of a pod is to map to, zero for a pod
-// without one.
-func (c *Client) users(p *corev1.Pod) (pod.IDRange, error) {
+// userRange returns the host ID range of a pod's user namespace, or zero if it has none.
+func (c *Client) userRange(p *corev1.Pod) (IDRange, error) {
 	if !convert.UserNamespace(p) {
-		return pod.IDRange{}, nil
+		return IDRange{}, nil
 	}
-	return c.o.Users.Range(p)
+	return c.options.Users.Range(p)
 }
 
-// checkProfile refuses a container whose seccomp profile is not on the machine:
-// runtimes say it too, each in its own words and some as late as the start.
-func checkProfile(r ContainerRequest, profile *runtimeapi.SecurityProfile) error {
+// checkSeccompProfile rejects a container whose localhost profile is missing. Runtimes report this inconsistently, and
+// some only at start.
+func checkSeccompProfile(r ContainerRequest, profile *runtimeapi.SecurityProfile) error {
 	if profile.GetProfileType() != runtimeapi.SecurityProfile_Localhost {
 		return nil
 	}
@@ -145,9 +138,5 @@ func checkProfile(r ContainerRequest, profile *runtimeapi.SecurityProfile) error
 		return pod.Errorf(pod.ClassMissing, convert.ReasonContainerConfig,
 			"cannot configure container %s of pod %s: its seccomp profile %s does not exist", r.Name, pod.KeyOf(r.Pod), profile.GetLocalhostRef())
 	}
-	return failed(err, convert.ReasonContainerConfig, "read the seccomp profile of container %s of pod %s", r.Name, pod.KeyOf(r.Pod))
+	return wrapError(err, convert.ReasonContainerConfig, "read the seccomp profile of container %s of pod %s", r.Name, pod.KeyOf(r.Pod))
 }
-
-// SetSeccompDefault says whether containers that ask for no seccomp profile get
-// the runtime's own. It holds for those that are made from now on.
-func (c *Client) SetSeccompDefault(on bool) { c.seccompDefault.Store(on) }

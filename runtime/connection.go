@@ -1,0 +1,155 @@
+package runtime
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"strings"
+	"sync/atomic"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/backoff"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/credentials/insecure"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
+	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
+)
+
+// connection holds the gRPC connections to a runtime. Once established, they reconnect by themselves.
+type connection struct {
+	runtime, images *grpc.ClientConn
+	kept            *grpc.ClientConn // for calls that must not be interrupted; see keeper.go
+	unaryLists      atomic.Bool      // the runtime lacks the streaming list calls
+}
+
+func (c *connection) invoke(ctx context.Context, method string, request, reply any, options ...grpc.CallOption) error {
+	switch method {
+	case runtimeapi.RuntimeService_RunPodSandbox_FullMethodName, runtimeapi.RuntimeService_CreateContainer_FullMethodName,
+		runtimeapi.RuntimeService_StartContainer_FullMethodName:
+		return c.kept.Invoke(ctx, method, request, reply, options...)
+	}
+	if strings.HasPrefix(method, "/"+runtimeapi.ImageService_ServiceDesc.ServiceName+"/") {
+		return c.images.Invoke(ctx, method, request, reply, options...)
+	}
+	if streaming := streamingMethod(method); streaming != "" && !c.unaryLists.Load() {
+		err := c.streamList(ctx, streaming, request, reply)
+		if status.Code(err) != codes.Unimplemented {
+			return err
+		}
+		c.unaryLists.Store(true)
+	}
+	return c.runtime.Invoke(ctx, method, request, reply, options...)
+}
+
+// streamingMethod returns the streaming variant of a list call, or "". It has no size limit, and its messages are wire
+// compatible.
+func streamingMethod(method string) string {
+	return map[string]string{
+		runtimeapi.RuntimeService_ListPodSandbox_FullMethodName:     runtimeapi.RuntimeService_StreamPodSandboxes_FullMethodName,
+		runtimeapi.RuntimeService_ListContainers_FullMethodName:     runtimeapi.RuntimeService_StreamContainers_FullMethodName,
+		runtimeapi.RuntimeService_ListContainerStats_FullMethodName: runtimeapi.RuntimeService_StreamContainerStats_FullMethodName,
+	}[method]
+}
+
+// streamList merges the responses of a streaming list call into reply.
+func (c *connection) streamList(ctx context.Context, method string, request, reply any) error {
+	list, ok := reply.(proto.Message)
+	if !ok {
+		return fmt.Errorf("%T is not a message", reply)
+	}
+	stream, err := c.runtime.NewStream(ctx, &grpc.StreamDesc{ServerStreams: true}, method)
+	if err != nil {
+		return err
+	}
+	// After io.EOF, RecvMsg returns the actual error.
+	if err := stream.SendMsg(request); err != nil && !errors.Is(err, io.EOF) {
+		return err
+	}
+	if err := stream.CloseSend(); err != nil {
+		return err
+	}
+	for {
+		part := list.ProtoReflect().New().Interface()
+		switch err := stream.RecvMsg(part); {
+		case errors.Is(err, io.EOF):
+			return nil
+		case err != nil:
+			return err
+		}
+		proto.Merge(list, part)
+	}
+}
+
+// dial connects to both services and checks that they respond.
+func (t *transport) dial(ctx context.Context) (*connection, error) {
+	dialer := t.dialer
+	if dialer == nil {
+		dialer = dialSocket
+	}
+	runtime, err := connectTo(ctx, t.runtimeEndpoint, dialer, pingRuntime)
+	if err != nil {
+		return nil, wrapError(err, "", "connect to the container runtime at %s", t.runtimeEndpoint)
+	}
+	c := &connection{runtime: runtime, images: runtime, kept: runtime}
+	if t.imageEndpoint != t.runtimeEndpoint {
+		images, err := connectTo(ctx, t.imageEndpoint, dialer, pingImageService)
+		if err != nil {
+			c.close()
+			return nil, wrapError(err, "", "connect to the image service at %s", t.imageEndpoint)
+		}
+		c.images = images
+	}
+	if t.dialer == nil {
+		kept, err := connectTo(ctx, t.runtimeEndpoint, dialKept, pingRuntime)
+		if err != nil {
+			c.close()
+			return nil, wrapError(err, "", "connect to the container runtime at %s", t.runtimeEndpoint)
+		}
+		c.kept = kept
+	}
+	return c, nil
+}
+
+func pingRuntime(ctx context.Context, conn *grpc.ClientConn) error {
+	_, err := runtimeapi.NewRuntimeServiceClient(conn).Version(ctx, &runtimeapi.VersionRequest{})
+	return err
+}
+
+func pingImageService(ctx context.Context, conn *grpc.ClientConn) error {
+	_, err := runtimeapi.NewImageServiceClient(conn).ImageFsInfo(ctx, &runtimeapi.ImageFsInfoRequest{})
+	return err
+}
+
+// connectTo returns a connection on which ping has succeeded.
+func connectTo(
+	ctx context.Context, endpoint string, dialer func(context.Context, string) (net.Conn, error),
+	ping func(context.Context, *grpc.ClientConn) error,
+) (*grpc.ClientConn, error) {
+	// gRPC's default backoff would delay reconnecting by up to two minutes after a long outage.
+	delays := backoff.DefaultConfig
+	delays.BaseDelay, delays.MaxDelay = dialBackoffMin, dialBackoffMax
+	conn, err := grpc.NewClient("passthrough:///"+endpoint, grpc.WithContextDialer(dialer), grpc.WithAuthority("localhost"),
+		grpc.WithTransportCredentials(insecure.NewCredentials()),
+		grpc.WithConnectParams(grpc.ConnectParams{Backoff: delays, MinConnectTimeout: dialTimeout}),
+		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(maxMessageBytes)))
+	if err != nil {
+		return nil, err
+	}
+	if err := ping(ctx, conn); err != nil {
+		_ = conn.Close() // the ping error matters more
+		return nil, err
+	}
+	return conn, nil
+}
+
+func dialSocket(ctx context.Context, endpoint string) (net.Conn, error) {
+	return new(net.Dialer).DialContext(ctx, "unix", strings.TrimPrefix(endpoint, "unix://"))
+}
+
+func (c *connection) close() {
+	// Close fails only if the connection is already closed.
+	_, _, _ = c.kept.Close(), c.images.Close(), c.runtime.Close()
+}

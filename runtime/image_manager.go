@@ -1,0 +1,250 @@
+package runtime
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/distribution/reference"
+	corev1 "k8s.io/api/core/v1"
+	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
+	"k8s.io/utils/lru"
+
+	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/runtime/convert"
+)
+
+// importTimeout bounds how long a pull waits for image imports.
+const importTimeout = time.Minute
+
+// maxImageUsers bounds the cache of image users.
+const maxImageUsers = 1000
+
+// imageManager applies pull policies, credentials and access rules. Its hooks are documented in [Options].
+type imageManager struct {
+	cri        runtimeapi.ImageServiceClient
+	pulls      *pullScheduler
+	imageUsers *lru.Cache // convert.ImageUser by image reference
+
+	access        ImageAccess
+	credentials   func(ctx context.Context, image string) ([]Auth, error)
+	waitForImport func(ctx context.Context) bool
+	pullStarted   func(image string, stalled func()) (done func())
+	pulled        func(took time.Duration, sizeBytes int64)
+}
+
+func newImageManager(cri runtimeapi.ImageServiceClient, pulls *pullScheduler, o Options) *imageManager {
+	return &imageManager{
+		cri: cri, pulls: pulls, imageUsers: lru.New(maxImageUsers),
+		access: o.Access, credentials: o.Credentials, waitForImport: o.WaitForImport, pullStarted: o.PullStarted, pulled: o.Pulled,
+	}
+}
+
+func (m *imageManager) ensureImage(ctx context.Context, r ImageRequest) (Image, error) {
+	name, err := imageWithTag(r.Container.Image)
+	if err != nil {
+		return Image{}, pod.Errorf(pod.ClassInvalid, ReasonInvalidImage, "cannot use image %q of container %s of pod %s: %w",
+			r.Container.Image, r.Container.Name, pod.KeyOf(r.Pod), err)
+	}
+	policy := pullPolicy(r.Container.ImagePullPolicy, name)
+	if policy != corev1.PullAlways {
+		image, found, usable, err := m.localImage(ctx, name, r)
+		switch {
+		case err != nil:
+			return Image{}, wrapError(err, ReasonInspectImage, "look up image %q", name)
+		case usable:
+			return image, nil
+		case policy == corev1.PullNever && found:
+			return Image{}, pod.Errorf(pod.ClassUnauthorized, ReasonNeverPull,
+				"cannot use image %q: it is on this machine, but it was pulled with credentials that this pod does not have, and "+
+					"its pull policy is Never", name)
+		case policy == corev1.PullNever:
+			return Image{}, pod.Errorf(pod.ClassNotFound, ReasonNeverPull,
+				"cannot use image %q: it is not on this machine, and its pull policy is Never", name)
+		}
+	}
+	if r.Pulling != nil {
+		r.Pulling()
+	}
+	image, err := m.pullWithCredentials(ctx, name, r.Auths, false)
+	if err != nil {
+		return m.fallBack(ctx, name, policy, r, err)
+	}
+	return image, nil
+}
+
+func (m *imageManager) prePull(ctx context.Context, image string, auths []Auth, refresh bool) (Image, error) {
+	name, err := imageWithTag(image)
+	if err != nil {
+		return Image{}, pod.Errorf(pod.ClassInvalid, ReasonInvalidImage, "cannot pull image %q: %w", image, err)
+	}
+	if !refresh || pullPolicy("", name) != corev1.PullAlways {
+		found, _, usable, err := m.localImage(ctx, name, ImageRequest{Auths: auths})
+		if err != nil {
+			return Image{}, wrapError(err, ReasonInspectImage, "look up image %q", name)
+		}
+		if usable {
+			return found, nil
+		}
+	}
+	return m.pullWithCredentials(ctx, name, auths, true)
+}
+
+// fallBack implements ImageRequest.FallbackLocal, for sites that must start offline. It never overrides a registry's
+// response: the local image would hide revoked access or a deleted tag.
+func (m *imageManager) fallBack(ctx context.Context, name string, policy corev1.PullPolicy, r ImageRequest, failure error) (Image, error) {
+	if policy != corev1.PullAlways || !r.FallbackLocal || !isRegistryUnavailable(failure) {
+		return Image{}, failure
+	}
+	image, _, usable, err := m.localImage(ctx, name, r)
+	if err != nil || !usable {
+		return Image{}, failure // the root cause
+	}
+	image.Instead = failure
+	return image, nil
+}
+
+// isRegistryUnavailable reports whether the registry, rather than the runtime, was unreachable or had a server error.
+func isRegistryUnavailable(err error) bool {
+	return pod.ReasonOf(err, "") == ReasonRegistry || pod.ClassOf(err) == pod.ClassDeadline
+}
+
+// localImage reports whether an image is on the node, and whether the pod may use it.
+func (m *imageManager) localImage(ctx context.Context, name string, r ImageRequest) (image Image, found, usable bool, err error) {
+	image, found, err = m.awaitImage(ctx, name)
+	if err != nil || !found {
+		return image, found, false, err
+	}
+	image.Present = true
+	return image, true, m.access.MayUse(ctx, name, image.Ref, r.Auths), nil
+}
+
+// awaitImage returns an image's status. While it is missing, it checks again after each pending import.
+func (m *imageManager) awaitImage(ctx context.Context, name string) (Image, bool, error) {
+	image, found, err := m.imageStatus(ctx, name)
+	if err != nil || found || m.waitForImport == nil {
+		return image, found, err
+	}
+	wait, cancel := context.WithTimeout(ctx, importTimeout)
+	defer cancel()
+	for !found && err == nil && m.waitForImport(wait) {
+		image, found, err = m.imageStatus(ctx, name)
+	}
+	return image, found, err
+}
+
+// recordedPull records the intent before a pull and the result after it. ctx outlives pullCtx, so a cancelled pull is
+// recorded too. If the result cannot be determined, the intent remains.
+func (m *imageManager) recordedPull(ctx, pullCtx context.Context, shared *sharedPull) (Image, error) {
+	key := shared.key
+	before, _, err := m.imageStatus(pullCtx, key.image)
+	if err != nil {
+		return Image{}, wrapError(err, ReasonInspectImage, "look up image %q", key.image)
+	}
+	if err := m.access.Pulling(pullCtx, key.image, before.Ref); err != nil {
+		return Image{}, pod.Errorf(pod.ClassOf(err), ReasonPull, "cannot pull image %q: %w", key.image, err)
+	}
+	image, err := m.pull(pullCtx, shared)
+	if err == nil {
+		m.access.Pulled(ctx, key.image, image.Ref, key.auth)
+		return image, nil
+	}
+	if now, _, failure := m.imageStatus(ctx, key.image); failure == nil {
+		m.access.NotPulled(ctx, key.image, now.Ref)
+	}
+	return image, err
+}
+
+// pull waits for a slot and pulls the image.
+func (m *imageManager) pull(ctx context.Context, shared *sharedPull) (Image, error) {
+	key, queued := shared.key, time.Now()
+	release, err := m.pulls.acquire(ctx, shared)
+	if err != nil {
+		return Image{}, wrapError(err, ReasonPull, "pull image %q", key.image)
+	}
+	defer release()
+	if m.pullStarted != nil {
+		defer m.pullStarted(key.image, release)()
+	}
+	startedAt := time.Now()
+	pulled, err := m.cri.PullImage(ctx, &runtimeapi.PullImageRequest{
+		Image: &runtimeapi.ImageSpec{Image: key.image}, Auth: key.auth.message(),
+	})
+	took := time.Since(startedAt)
+	if err != nil {
+		class, reason := registryFailure(err)
+		if class == pod.ClassCancelled && ctx.Err() == nil {
+			// The runtime cancelled the pull because it made no progress.
+			class, reason = pod.ClassUnavailable, ReasonRegistry
+		}
+		return Image{}, pod.Errorf(class, reason, "cannot pull image %q: %w", key.image, pullProblem(class, reason, key.image, trimRPCPrefix(err)))
+	}
+	image, found, err := m.imageStatus(ctx, pulled.GetImageRef())
+	if err != nil {
+		return Image{}, wrapError(err, ReasonInspectImage, "look up image %q after its pull", key.image)
+	}
+	if !found {
+		return Image{}, pod.Errorf(pod.ClassNotFound, ReasonInspectImage, "cannot find image %q after its pull", key.image)
+	}
+	image.Took, image.Waited = took, startedAt.Sub(queued)
+	if m.pulled != nil {
+		m.pulled(took, image.SizeBytes)
+	}
+	return image, nil
+}
+
+func (m *imageManager) imageStatus(ctx context.Context, name string) (Image, bool, error) {
+	response, err := m.cri.ImageStatus(ctx, &runtimeapi.ImageStatusRequest{Image: &runtimeapi.ImageSpec{Image: name}})
+	if err != nil || response.GetImage() == nil {
+		return Image{}, false, err
+	}
+	found := response.GetImage()
+	out := Image{Ref: found.GetId(), SizeBytes: int64(min(found.GetSize(), 1<<62)), Username: found.GetUsername()}
+	if uid := found.GetUid(); uid != nil {
+		value := uid.GetValue()
+		out.UserUID = &value
+	}
+	m.imageUsers.Add(out.Ref, convert.ImageUser{UID: out.UserUID, Name: out.Username})
+	return out, true, nil
+}
+
+// imageUser returns an image's user. It is cached, because references are immutable.
+func (m *imageManager) imageUser(ctx context.Context, ref string) (convert.ImageUser, error) {
+	cached, _ := m.imageUsers.Get(ref)
+	if user, ok := cached.(convert.ImageUser); ok {
+		return user, nil
+	}
+	image, found, err := m.imageStatus(ctx, ref)
+	if err != nil {
+		return convert.ImageUser{}, wrapError(err, ReasonInspectImage, "look up image %q", ref)
+	}
+	if !found {
+		return convert.ImageUser{}, pod.Errorf(pod.ClassNotFound, ReasonCreateContainer, "cannot use image %q: it is not on this machine", ref)
+	}
+	return convert.ImageUser{UID: image.UserUID, Name: image.Username}, nil
+}
+
+// imageWithTag validates an image name and adds ":latest" if it has no tag or digest. Short names are left for the
+// runtime to resolve.
+func imageWithTag(name string) (string, error) {
+	named, err := reference.ParseNormalizedNamed(name)
+	if err != nil {
+		return "", fmt.Errorf("the name is not valid: %w", err)
+	}
+	if reference.IsNameOnly(named) {
+		return name + ":latest", nil
+	}
+	return name, nil
+}
+
+func pullPolicy(policy corev1.PullPolicy, name string) corev1.PullPolicy {
+	if policy != "" {
+		return policy
+	}
+	if named, err := reference.ParseNormalizedNamed(name); err == nil {
+		if tagged, ok := named.(reference.Tagged); ok && tagged.Tag() == "latest" {
+			return corev1.PullAlways
+		}
+	}
+	return corev1.PullIfNotPresent
+}

@@ -1,0 +1,41 @@
+package runtime
+
+import (
+	"nodelet.dev/nodelet/internal/pod"
+)
+
+// reasonUnknown is containerd's reason for a container that exited while containerd was down.
+const reasonUnknown = "Unknown"
+
+// explainLostContainers sets the reason and message of containers whose real exit code was lost.
+func explainLostContainers(o *PodStatus) {
+	for i := range o.Containers {
+		c := &o.Containers[i]
+		switch {
+		case c.State != pod.StateExited || c.ExitCode != pod.CodeUnseen || c.Reason == pod.ReasonLost:
+		case c.Reason == reasonUnknown:
+			c.Reason, c.Message = pod.ReasonLost, "The container ended while the container runtime was down; its exit code is not known"
+		case shimExited(c.SandboxID, o):
+			c.Reason = pod.ReasonLost
+			c.Message = "The containerd shim of the pod was killed or crashed, and the container ended with it; its exit code is not known"
+		}
+	}
+}
+
+// shimExited reports whether a sandbox's shim has exited. It checks processes first, because the sandbox's state lags
+// behind its containers'. It falls back to that state if no shim is visible at all.
+func shimExited(sandboxID string, o *PodStatus) bool {
+	others := false
+	for _, p := range processes() {
+		id, cleanup := shimCommand(p.pid)
+		if id == sandboxID && !cleanup {
+			return false
+		}
+		others = others || id != ""
+	}
+	ready := false
+	for _, s := range o.Sandboxes {
+		ready = ready || s.ID == sandboxID && s.Ready
+	}
+	return others || !ready
+}

@@ -1,0 +1,58 @@
+package runtime
+
+import (
+	"context"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
+
+	"nodelet.dev/nodelet/internal/host/readlimit"
+	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/runtime/convert"
+)
+
+// SetPodCIDRs passes the node's pod address ranges to the runtime, which may generate its CNI configuration from them.
+func (c *Client) SetPodCIDRs(ctx context.Context, cidrs []string) error {
+	list := strings.Join(cidrs, ",")
+	_, err := c.cri.UpdateRuntimeConfig(ctx, &runtimeapi.UpdateRuntimeConfigRequest{
+		RuntimeConfig: &runtimeapi.RuntimeConfig{NetworkConfig: &runtimeapi.NetworkConfig{PodCidr: list}},
+	})
+	return wrapError(err, "", "pass the pod CIDR %s to the container runtime", list)
+}
+
+// SetHostIPs replaces Options.Node.HostIPs for containers that are created from now on.
+func (c *Client) SetHostIPs(ips []string) { c.hostIPs.Store(new(slices.Clone(ips))) }
+
+// SetSeccompDefault sets whether new containers without a seccomp profile get RuntimeDefault.
+func (c *Client) SetSeccompDefault(on bool) { c.seccompDefault.Store(on) }
+
+// node returns the current node settings. It rereads resolv.conf, which can change at any time.
+func (c *Client) node() (convert.Node, error) {
+	resolv := convert.NoResolvConf
+	if c.options.ResolvConf != "" {
+		text, err := readlimit.File(c.options.ResolvConf, readlimit.System)
+		if err != nil {
+			return convert.Node{}, pod.Errorf(pod.ClassUnknown, convert.ReasonSandboxConfig, "cannot read the node's resolver configuration: %w",
+				err)
+		}
+		resolv = string(text)
+	}
+	node := c.options.Node
+	node.ResolvConf, node.SeccompDefault = resolv, c.seccompDefault.Load()
+	if ips := c.hostIPs.Load(); ips != nil {
+		node.HostIPs = *ips
+	}
+	return node, nil
+}
+
+// throttlePaths returns the CPUs' thermal throttle directories. They are masked because they leak the node's activity.
+func throttlePaths() []string {
+	paths, err := filepath.Glob("/sys/devices/system/cpu/cpu[0-9]*/thermal_throttle")
+	if err != nil {
+		return nil // the pattern is a constant and valid
+	}
+	slices.Sort(paths)
+	return paths
+}
