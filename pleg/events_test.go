@@ -5,6 +5,9 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+	"k8s.io/apimachinery/pkg/types"
+
+	"nodelet.dev/nodelet/pleg"
 )
 
 func TestChangeAccumulatesEvents(t *testing.T) {
@@ -21,5 +24,32 @@ func TestChangeAccumulatesEvents(t *testing.T) {
 			events = append(events, e.Name+" "+e.Kind.String())
 		}
 		require.Equal(g, []string{"web changed", "web started", "db started", "web died", "db died", "db removed", "web removed"}, events)
+	})
+}
+
+func TestLaterEventDoesNotDelayExit(t *testing.T) {
+	inBubble(t, func(m *machine, _ *pleg.Options) { m.took = 10 * time.Millisecond }, func(g generator) {
+		g.set("a", "web=running")
+		g.settle()
+		g.events <- pleg.ContainerEvent{UID: "a", ID: "web", Exited: true}
+		time.Sleep(time.Millisecond)
+		g.events <- pleg.ContainerEvent{UID: "a"}
+		g.set("a", "web=exited")
+		time.Sleep(50 * time.Millisecond)
+		require.Equal(g, changes{"a": {"web=exited"}}, g.take())
+	})
+}
+
+func TestTakeSortsByUID(t *testing.T) {
+	inBubble(t, noStream, func(g generator) {
+		for _, uid := range "dbfaec" {
+			g.set(types.UID(uid), "box+")
+			time.Sleep(2 * time.Second)
+		}
+		var order []types.UID
+		for _, change := range g.Changes().Take() {
+			order = append(order, change.UID)
+		}
+		require.Equal(g, []types.UID{"a", "b", "c", "d", "e", "f"}, order)
 	})
 }
