@@ -98,9 +98,6 @@ func fetchAgentSets(cmd *cobra.Command, plan *manifests.Plan) (known agentSets, 
 	}
 	known.histories = map[string]sidecarset.History{}
 	for _, state := range states {
-		if !slices.ContainsFunc(list.Items, func(r agentapi.Rollout) bool { return r.Kind == kruise.Kind && r.Name == state.Name }) {
-			continue // just deleted: states are published a moment after a delivery
-		}
 		set := &kruise.SidecarSet{}
 		if err := json.Unmarshal(state.Object, set); err != nil {
 			return known, fmt.Errorf("cannot read SidecarSet %s of the agent: %w", state.Name, err)

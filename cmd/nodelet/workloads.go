@@ -18,7 +18,7 @@ import (
 	"nodelet.dev/nodelet/internal/host/printable"
 )
 
-// printWorkload writes a workload and its pods as people read them.
+// printWorkload prints the details of a workload and the table of its pods.
 func printWorkload(w io.Writer, state *agentapi.WorkloadState, pods []corev1.Pod, table podTable) error {
 	s := &state.Status
 	fmt.Fprintf(w, "%-8s %s/%s, %s\n", strings.ToLower(state.Kind), state.Namespace, state.Name, s.Reason)
@@ -87,7 +87,13 @@ func restartWorkload(cmd *cobra.Command, f *changeFlags, q target.Query) error {
 		}
 		s := &t.Workloads[0].Status
 		last = s.Message
-		return restartFinished(name, s, accepted.Token)
+		switch phase := agentapi.RolloutPhase(q.Kind, s); {
+		case s.Restart != accepted.Token || phase == agentapi.RolloutProgressing:
+			return false, nil
+		case phase != agentapi.RolloutComplete:
+			return false, fmt.Errorf("cannot finish the restart of %s: %s", name, withDetail(s.Reason, s.Message))
+		}
+		return true, nil
 	})
 	if errors.Is(err, errTimeout) {
 		return fmt.Errorf("timed out waiting for the restart of %s, still in progress: %s", name, last)
@@ -96,18 +102,4 @@ func restartWorkload(cmd *cobra.Command, f *changeFlags, q target.Query) error {
 		fmt.Fprintf(cmd.OutOrStdout(), "%s restarted\n", name)
 	}
 	return err
-}
-
-// restartFinished reports whether a restart is complete, and fails if its rollout has stopped.
-func restartFinished(name string, s *apps.Status, token string) (bool, error) {
-	if s.Restart != token {
-		return false, nil
-	}
-	switch s.Reason {
-	case apps.ReasonAvailable, apps.ReasonPartitioned, apps.ReasonScaledDown:
-		return true, nil
-	case apps.ReasonStuck, apps.ReasonRolledBack, apps.ReasonPaused:
-		return false, fmt.Errorf("cannot finish the restart of %s: %s", name, withDetail(s.Reason, s.Message))
-	}
-	return false, nil
 }

@@ -37,12 +37,8 @@ func (a inspector) Usage(ctx context.Context) (*statsapi.Summary, error) {
 }
 
 // Service implements server.Inspection.
-func (a inspector) Service(ctx context.Context, key types.NamespacedName) (*corev1.Service, error) {
-	var all []*corev1.Service
-	if err := a.loop.call(ctx, func() error { all = a.loop.objects.Services(); return nil }); err != nil {
-		return nil, err
-	}
-	for _, s := range all {
+func (a inspector) Service(_ context.Context, key types.NamespacedName) (*corev1.Service, error) {
+	for _, s := range a.loop.objects.Services() {
 		if pod.KeyOf(s) == key {
 			return s, nil
 		}

@@ -7,7 +7,6 @@ import (
 
 	"k8s.io/apimachinery/pkg/types"
 
-	"nodelet.dev/nodelet/internal/agent/introspection"
 	"nodelet.dev/nodelet/internal/apis/agentapi"
 	"nodelet.dev/nodelet/internal/podmanager"
 )
@@ -15,21 +14,27 @@ import (
 // syncTimeout is how long one request waits for the manifest directory to be read.
 const syncTimeout = 10 * time.Second
 
-// Rollouts implements server.Workloads.
+// Rollouts implements server.Workloads. With sync, the result reflects every manifest that was written before the call.
 func (a api) Rollouts(ctx context.Context, sync bool) (agentapi.RolloutList, error) {
 	if sync && !a.syncSources(ctx) {
 		return agentapi.RolloutList{Pending: "the manifest directory is unreadable or still being written"}, nil
 	}
-	var progress podmanager.Progress
-	if err := a.loop.call(ctx, func() error { progress = a.loop.manager.Progress(); return nil }); err != nil {
+	if sync && a.waitForLoop(ctx) != nil {
 		return agentapi.RolloutList{Pending: "the agent is shutting down"}, nil //nolint:nilerr // clients wait for the next agent
 	}
-	if !progress.Known {
+	if a.Cache.Sources().Listed { // otherwise the response is Pending anyway
+		a.WaitForSync(ctx)
+	}
+	snapshot := a.Snapshot()
+	if !snapshot.Known {
 		return agentapi.RolloutList{Pending: "the agent has not read its manifests or reached the container runtime yet"}, nil
 	}
-	return agentapi.RolloutList{
-		ManifestDir: a.Started.StaticPodPath, Partial: !progress.Complete, Items: introspection.Rollouts(progress, a.Pods(ctx).Items),
-	}, nil
+	return agentapi.RolloutList{ManifestDir: a.Started.StaticPodPath, Partial: !snapshot.Complete, Items: a.RolloutsOf(snapshot)}, nil
+}
+
+// waitForLoop waits until the sync loop has handled, and thus published, the deliveries that it has received.
+func (a api) waitForLoop(ctx context.Context) error {
+	return a.loop.call(ctx, func() error { return nil })
 }
 
 // syncSources waits until the sync loop has received all earlier changes. It handles them before its next request.

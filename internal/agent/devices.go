@@ -25,7 +25,7 @@ func newDevices(o shared, listen bool) *devices.Manager {
 
 // activePods returns the admitted pods that have not terminated.
 func activePods(pods *cache.Cache) (out []*corev1.Pod) {
-	for _, r := range pods.All() {
+	for _, r := range pods.List().All() {
 		if r.Phase < pod.PhaseTerminated && pods.Has(r.Pod.UID) {
 			out = append(out, r.Pod)
 		}

@@ -39,8 +39,6 @@ type executor struct {
 	logs    *logs.Manager
 	cgroups *cgroups.Manager
 	ports   *network.HostPorts
-	// changed is notified of every event that may have changed the state of a pod or of another object.
-	changed host.Broadcast
 }
 
 // publisher applies the effects that only report: events, metrics and status.
@@ -65,11 +63,7 @@ func (x *executor) handle(e podmanager.Event) {
 		return
 	}
 	for next := []podmanager.Event{e}; len(next) > 0; next = next[1:] {
-		effects := x.manager.Handle(x.now(), next[0])
-		if _, periodic := next[0].(podmanager.Tick); !periodic || len(effects) > 0 {
-			x.changed.Notify()
-		}
-		for _, effect := range effects {
+		for _, effect := range x.manager.Handle(x.now(), next[0]) {
 			if result := x.apply(effect); result != nil {
 				next = append(next, result)
 			}
@@ -171,10 +165,10 @@ func (x publisher) publish(effect podmanager.Effect) {
 		x.pods.DropPending(e.Key)
 	case podmanager.Describe:
 		x.pods.Describe(e.UID, e.Description)
-	case podmanager.ShowWorkloads:
-		x.view.SetWorkloads(e.Workloads)
-	case podmanager.ShowSidecarSets:
-		x.view.SetSidecarSets(e.Sets)
+	case podmanager.Publish:
+		x.view.Publish(e.Status)
+	case podmanager.PublishPod:
+		x.view.PublishPod(e.Key, e.Progress)
 	case podmanager.NodeSuspended:
 		x.view.SetSuspended(e.Why)
 		host.Notify(x.nodeChanged)

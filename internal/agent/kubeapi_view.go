@@ -2,7 +2,6 @@ package agent
 
 import (
 	"context"
-	"encoding/json"
 	"net/http"
 	"path/filepath"
 	"sync"
@@ -18,7 +17,6 @@ import (
 	"nodelet.dev/nodelet/internal/agent/apiview"
 	"nodelet.dev/nodelet/internal/apis"
 	"nodelet.dev/nodelet/internal/apis/claims"
-	"nodelet.dev/nodelet/internal/apis/kruise"
 	"nodelet.dev/nodelet/internal/apis/objects"
 	"nodelet.dev/nodelet/internal/cluster/registration"
 	"nodelet.dev/nodelet/internal/host"
@@ -69,16 +67,17 @@ func (a *Agent) newKubeAPI(ctx context.Context) http.Handler {
 }
 
 // sync keeps `kubectl rollout status` after `nodelet apply` from reporting on the previous version.
-func (k *kubeView) sync(ctx context.Context) {
-	if k.a.Uptime() < time.Duration(k.syncAfter.Load()) {
-		return
+func (k *kubeView) sync(ctx context.Context) error {
+	if k.a.Uptime() >= time.Duration(k.syncAfter.Load()) {
+		bounded, cancel := context.WithTimeout(ctx, readSyncTimeout)
+		defer cancel()
+		if !k.a.syncSources(bounded) && ctx.Err() == nil {
+			k.syncAfter.Store(int64(k.a.Uptime() + readSyncPause))
+		}
 	}
-	bounded, cancel := context.WithTimeout(ctx, readSyncTimeout)
+	ctx, cancel := context.WithTimeout(ctx, syncTimeout)
 	defer cancel()
-	if !k.a.syncSources(bounded) && ctx.Err() == nil {
-		k.syncAfter.Store(int64(k.a.Uptime() + readSyncPause))
-	}
-	_ = k.a.loop.call(bounded, func() error { return nil }) // the loop has received the manifests, and must finish handling them
+	return k.a.waitForLoop(ctx)
 }
 
 func (k *kubeView) snapshot(ctx context.Context) (out kubeapi.Snapshot, err error) {
@@ -91,27 +90,18 @@ func (k *kubeView) snapshot(ctx context.Context) (out kubeapi.Snapshot, err erro
 		Written: func(origin string) time.Time { _, changed := fileTimes(origin); return changed },
 		Binding: func(key types.NamespacedName) claims.Binding { c, _ := a.loop.claims.Get(key); return c.Binding },
 	}
-	// The channel is taken first, so that no later change is missed.
-	if err := a.loop.call(ctx, func() error {
-		out.StateChanged, in.Workloads = a.loop.changed.Next(), a.loop.manager.WorkloadDetails()
-		in.Namespaces = a.loop.manager.Namespaces()
-		return nil
-	}); err != nil {
-		return kubeapi.Snapshot{}, err
-	}
+	a.WaitForSync(ctx)
+	snapshot := a.Snapshot()
+	out.StateChanged, in.Workloads, in.Namespaces = snapshot.Outdated, snapshot.Workloads, snapshot.Namespaces
 	in.Events, _, out.EventsChanged = a.events.Since(0)
-	in.Now, in.Pods, in.Services = time.Now(), a.Pods(ctx).Items, a.services.States()
+	in.Now, in.Pods, in.Services = time.Now(), a.PodList(snapshot).Items, a.services.States()
 	for _, kind := range apis.Kinds() {
 		if kind != apis.KindNamespace { // in.Namespaces has their merged copies
 			in.Objects = append(in.Objects, a.components.Objects.List(objects.Kind(kind))...)
 		}
 	}
-	for _, s := range a.SidecarSets() {
-		set := &kruise.SidecarSet{}
-		if err := json.Unmarshal(s.Object, set); err != nil {
-			return out, err
-		}
-		in.Objects = append(in.Objects, set)
+	for _, s := range snapshot.SidecarSets {
+		in.Objects = append(in.Objects, s.Object())
 	}
 	out.Objects = k.view.Project(in)
 	return out, nil

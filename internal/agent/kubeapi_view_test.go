@@ -174,7 +174,7 @@ func TestIdleAgentDoesNotWakeWatches(t *testing.T) {
 		s.after(time.Minute)
 		wakes := 0
 		for range 600 {
-			next := s.a.loop.changed.Next()
+			next := s.a.Snapshot().Outdated
 			s.after(time.Second)
 			select {
 			case <-next:

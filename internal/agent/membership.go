@@ -46,7 +46,7 @@ func newMembership(r shared, gauge *stats.Machine) *membership {
 	if r.Started.Joins() {
 		m.source, m.connected = cluster.NewSource(r.Facts.Name), make(chan struct{})
 		m.reporter = cluster.NewReporter(m.source, func() bool { return r.Pods.Sources().Complete() })
-		r.Pods.Follow(m.reporter.Put)
+		r.Pods.OnUpdate(m.reporter.Put)
 	}
 	return m
 }

@@ -15,7 +15,6 @@ import (
 
 	"nodelet.dev/nodelet/internal/apis/kruise"
 	"nodelet.dev/nodelet/internal/apis/objects"
-	"nodelet.dev/nodelet/internal/podmanager"
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
 
@@ -267,8 +266,7 @@ func TestUninjectableEditFailsTheRollout(t *testing.T) {
 	withProxies(t, &proxyFleet{}, func(f *proxyFleet) {
 		f.watched = "prxy"
 		f.apply("1", "good", 15*time.Second)
-		var got podmanager.SetProgress
-		require.NoError(f, f.a.loop.call(f.Context(), func() error { got = f.a.loop.manager.Progress().Sets[0]; return nil }))
+		got := f.a.Snapshot().SidecarSets[0].Progress
 		require.Equal(f, "Failed", got.State)
 		require.Contains(f, got.Message, `"prxy"`)
 		require.Equal(f, "up/0,up/0,up/0", f.service())

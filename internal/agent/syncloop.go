@@ -190,9 +190,9 @@ func (l *syncLoop) takeInventory(ctx context.Context) error {
 // publishSources copies the state of the sources to the status cache.
 func (l *syncLoop) publishSources() {
 	sets, listed := l.manager.Delivered()
-	v := &cache.Sources{Delivered: map[string]int{}, Refused: map[string][]string{}, Listed: listed}
+	v := &cache.Sources{Delivered: map[string]bool{}, Refused: map[string][]string{}, Listed: listed}
 	for _, set := range sets {
-		v.Delivered[set.Source], v.Refused[set.Source] = len(set.Pods), l.manager.RefusedSidecarSets(set)
+		v.Delivered[set.Source], v.Refused[set.Source] = true, l.manager.RefusedSidecarSets(set)
 		for _, p := range set.Problems {
 			if p.Reason == checkpoint.ReasonImmutable {
 				v.Refused[set.Source] = append(v.Refused[set.Source], p.Message)

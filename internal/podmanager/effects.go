@@ -4,10 +4,8 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
 
-	"nodelet.dev/nodelet/internal/apis/kruise"
 	"nodelet.dev/nodelet/internal/apis/objects"
 	"nodelet.dev/nodelet/internal/pod"
-	"nodelet.dev/nodelet/internal/podmanager/sidecarset"
 )
 
 // Effect is an action that the Manager's caller carries out.
@@ -129,10 +127,13 @@ type (
 		UID types.UID
 		pod.Description
 	}
-	// ShowWorkloads publishes the status of the workloads.
-	ShowWorkloads struct{ Workloads []WorkloadView }
-	// ShowSidecarSets publishes the status of the SidecarSets.
-	ShowSidecarSets struct{ Sets []SidecarSetView }
+	// Publish replaces the published status. It is the last effect of its event, and the receiver owns Status.BarePods.
+	Publish struct{ Status }
+	// PublishPod replaces one entry of Status.BarePods, so that a pod's report takes constant time.
+	PublishPod struct {
+		Key      pod.ObjectKey
+		Progress PodProgress
+	}
 	// NodeSuspended publishes why all pods are suspended. Why is empty when they resume.
 	NodeSuspended struct{ Why string }
 	// NodeDown reports that a drain or shutdown has finished. Left lists the pods that timed out.
@@ -141,14 +142,6 @@ type (
 		Left   []types.NamespacedName
 	}
 )
-
-// SidecarSetView is a set in force and its status.
-type SidecarSetView struct {
-	Set       *kruise.SidecarSet
-	Status    kruise.Status
-	Pods      []sidecarset.Row
-	Revisions sidecarset.History
-}
 
 func (Start) effect()            {}
 func (Save) effect()             {}
@@ -166,7 +159,7 @@ func (Forget) effect()           {}
 func (ForgetSuspension) effect() {}
 func (SaveSidecarSets) effect()  {}
 func (SaveWorkloads) effect()    {}
-func (ShowWorkloads) effect()    {}
+func (Publish) effect()          {}
 func (PullImages) effect()       {}
 func (RecordEvent) effect()      {}
 func (Problem) effect()          {}
@@ -179,6 +172,6 @@ func (NotPending) effect()       {}
 func (Reject) effect()           {}
 func (Deleted) effect()          {}
 func (Describe) effect()         {}
-func (ShowSidecarSets) effect()  {}
+func (PublishPod) effect()       {}
 func (NodeSuspended) effect()    {}
 func (NodeDown) effect()         {}

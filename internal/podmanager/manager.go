@@ -61,8 +61,8 @@ type Manager struct {
 
 // due marks the steps that must run again.
 type due struct {
-	admission, resources, save bool // before Handle returns
-	rollout                    bool // on the next Tick
+	admission, resources, save, publish bool // before Handle returns
+	rollout                             bool // on the next Tick
 }
 
 // New returns the Manager of a node. Its first events must be Configured and Recovered.
@@ -96,6 +96,7 @@ func (m *Manager) Handle(now pod.Timestamp, e Event) []Effect {
 	if m.due.resources {
 		m.grantResources()
 	}
+	m.publish(e)
 	out := m.effects
 	m.effects = nil
 	return out
@@ -124,6 +125,7 @@ func (e Tick) apply(m *Manager) {
 	}
 	m.checked = m.now
 	m.deleteOrphans()
+	clear(m.sidecars.injectable)
 	m.due.rollout = m.due.rollout || m.pods.postponed()
 	m.due.admission, m.due.resources, m.due.save = true, true, true
 }

@@ -56,12 +56,10 @@ func (m *Manager) Suspended(reason string) bool {
 	return slices.ContainsFunc(m.suspensions.node, func(n *nodeSuspension) bool { return n.waiting.Reason == reason })
 }
 
-// Delivered returns the latest set of each source, including generated pods, and whether the runtime was listed.
+// Delivered returns the latest set of each source, and whether the runtime was listed.
 func (m *Manager) Delivered() (sets []objects.Set, listed bool) {
 	for _, d := range m.sources.sorted() {
-		set := d.Set
-		set.Pods = slices.Concat(d.Pods, d.generated)
-		sets = append(sets, set)
+		sets = append(sets, d.Set)
 	}
 	return sets, m.pods.listed
 }

@@ -46,7 +46,10 @@ type sidecars struct {
 	values  map[memberKey]cachedValues // cleared by each delivery
 	rolling map[string]string          // by set: the revision whose rollout was announced
 	next    pod.Timestamp              // deadline for the next rollout step
-	shown   bool                       // the last ShowSidecarSets was not empty
+
+	// These caches make views cheap. Deliveries and commands clear them.
+	decisions  map[string]sidecarset.Decision // by set, from the last rollout step
+	injectable map[*corev1.Pod]bool           // desired pods that passed injectionFailure since the last periodic check
 }
 
 // slotVersions issues unique numbers for hot-upgrade slots. Each number is stored before it is used.
@@ -65,6 +68,7 @@ func newSidecars(n *node, from *sources, pods *podTable) *sidecars {
 		histories: map[string]sidecarset.History{}, library: sidecarset.Library{}, saved: map[string][]byte{},
 		blocked: map[memberKey]blocked{}, barred: map[string]pod.Timestamp{}, node: n, sources: from, pods: pods,
 		values: map[memberKey]cachedValues{}, rolling: map[string]string{},
+		decisions: map[string]sidecarset.Decision{}, injectable: map[*corev1.Pod]bool{},
 	}
 }
 

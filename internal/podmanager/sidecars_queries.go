@@ -1,6 +1,7 @@
 package podmanager
 
 import (
+	"cmp"
 	"errors"
 	"slices"
 
@@ -12,9 +13,6 @@ import (
 
 // topicSidecarSets is the topic of the problems that sidecars.settle returns.
 const topicSidecarSets = "SidecarSets"
-
-// Namespaces returns the labels that namespace selectors match. Other goroutines may read them.
-func (m *Manager) Namespaces() sidecarset.Namespaces { return m.node.Namespaces }
 
 // RefusedSidecarSets returns why valid SidecarSets of a delivery are not in force as declared.
 func (m *Manager) RefusedSidecarSets(of objects.Set) (messages []string) {
@@ -29,7 +27,7 @@ func (m *Manager) RefusedSidecarSets(of objects.Set) (messages []string) {
 
 // CheckSidecarSetRestart reports whether a set is declared, and returns an error if a restart would not roll out.
 func (m *Manager) CheckSidecarSetRestart(name string) (found bool, err error) {
-	for _, p := range m.Progress().Problems {
+	for _, p := range m.problems.sorted() {
 		if p.Kind == kruise.Kind && p.Object.Name == name {
 			return true, errors.New(p.Message)
 		}
@@ -45,12 +43,33 @@ func (m *Manager) CheckSidecarSetRestart(name string) (found bool, err error) {
 	return true, nil
 }
 
+// views returns the status of the active sets, which is unknown until the runtime is listed.
+func (s *sidecars) views(now pod.Timestamp) (out []SidecarSetView) {
+	if !s.pods.listed {
+		return nil
+	}
+	for _, set := range s.inForce {
+		d, cached := s.decisions[set.Name]
+		if !cached {
+			d = sidecarset.Decide(s.rolloutInput(set.Name, set, now))
+		}
+		if d.Progress.State == sidecarset.StateUpdated || !s.barred[d.Status.LatestRevision].IsZero() {
+			d.Progress = cmp.Or(s.injectionFailure(set, now), d.Progress)
+		}
+		d.Status.ObservedGeneration = set.Generation
+		out = append(out, SidecarSetView{
+			Set: set, Status: d.Status, Progress: d.Progress, Pods: d.Rows, Revisions: slices.Clone(s.histories[set.Name]),
+		})
+	}
+	return out
+}
+
 // injectionFailure finds a pod that the set keeps from starting, now or when it is recreated. A rollout does not notice
 // that if the edit changes no container. The result is zero if there is none.
 func (s *sidecars) injectionFailure(set *kruise.SidecarSet, now pod.Timestamp) sidecarset.Progress {
 	for _, key := range sortedKeys(s.pods.entries) {
 		e := s.pods.entries[key]
-		if e.desired == nil || !sidecarset.Matches(set, e.desired, s.node.Namespaces) {
+		if e.desired == nil || s.injectable[e.desired] || !sidecarset.Matches(set, e.desired, s.node.Namespaces) {
 			continue
 		}
 		if e.active != nil {
@@ -64,6 +83,7 @@ func (s *sidecars) injectionFailure(set *kruise.SidecarSet, now pod.Timestamp) s
 			continue // a missing pinned revision is a problem of its own
 		}
 		if _, err := s.inject(e.desired, all); err == nil {
+			s.injectable[e.desired] = true
 			continue
 		}
 		if _, err := s.inject(e.desired, pod.Sidecars{set.Name: own}); err != nil { // otherwise another set is the cause

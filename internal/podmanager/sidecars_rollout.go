@@ -1,6 +1,7 @@
 package podmanager
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"maps"
@@ -24,6 +25,7 @@ const rolloutRetry = 10 * time.Second
 // beginRollout returns the sets to advance. ready is false if steps could not be stored before they are taken.
 func (s *sidecars) beginRollout(diskErr error, now pod.Timestamp) (names []string, ready bool) {
 	s.next = pod.Timestamp{}
+	clear(s.decisions)
 	switch {
 	case !s.pods.listed || len(s.histories) == 0:
 		return nil, true
@@ -34,8 +36,8 @@ func (s *sidecars) beginRollout(diskErr error, now pod.Timestamp) (names []strin
 	return slices.Sorted(maps.Keys(s.histories)), true
 }
 
-// step returns the decision for a set and its status, which is nil for a deleted set. It adds what to pull to images.
-func (s *sidecars) step(name string, images map[string]pod.ImageNeed, now pod.Timestamp) (sidecarset.Decision, *SidecarSetView) {
+// step returns the decision for a set, and adds the images that it needs to images.
+func (s *sidecars) step(name string, images map[string]pod.ImageNeed, now pod.Timestamp) sidecarset.Decision {
 	set := s.find(name)
 	in := s.rolloutInput(name, set, now)
 	decision := sidecarset.Decide(in)
@@ -47,30 +49,25 @@ func (s *sidecars) step(name string, images map[string]pod.ImageNeed, now pod.Ti
 		s.slots.used = in.Version
 	}
 	if set == nil {
-		return decision, nil
+		return decision
 	}
 	if h := s.histories[name]; !apiequality.Semantic.DeepEqual(h[len(h)-1].Failure, decision.Failure) {
 		h[len(h)-1].Failure, s.dirty = decision.Failure, true
 	}
 	if !slices.ContainsFunc(in.Members, func(m sidecarset.Member) bool { return m.Barred != "" }) {
 		delete(s.barred, s.newest(name))
-	} else if in.BarredSince.IsZero() {
-		s.barred[s.newest(name)] = now
+	} else {
+		since := cmp.Or(in.BarredSince, now)
+		s.barred[s.newest(name)] = since
+		if deadline := since.Add(kruise.ExtensionOf(set).Deadline); !deadline.Reached(now) {
+			s.next = pod.Earliest(s.next, deadline) // to publish that the rollout has failed
+		}
 	}
 	if decision.Status.UpdatedPods < decision.Status.MatchedPods {
 		s.needImages(images, set)
 	}
-	decision.Status.ObservedGeneration = set.Generation
-	return decision, &SidecarSetView{Set: set, Status: decision.Status, Pods: decision.Rows, Revisions: slices.Clone(s.histories[name])}
-}
-
-// show publishes the status of the sets, but does not repeat an empty list.
-func (s *sidecars) show(views []SidecarSetView) []Effect {
-	if !s.shown && len(views) == 0 {
-		return nil
-	}
-	s.shown = len(views) > 0
-	return []Effect{ShowSidecarSets{views}}
+	s.decisions[name] = decision
+	return decision
 }
 
 func (s *sidecars) rolloutInput(name string, set *kruise.SidecarSet, now pod.Timestamp) sidecarset.Input {

@@ -161,3 +161,12 @@ func (ps problems) report(topic string, current []objects.Problem) (out []Effect
 	ps[topic] = known
 	return out
 }
+
+// sorted returns the problems of all topics, except notes.
+func (ps problems) sorted() (out []objects.Problem) {
+	for _, current := range ps {
+		out = slices.AppendSeq(out, maps.Keys(current))
+	}
+	slices.SortFunc(out, func(a, b objects.Problem) int { return cmp.Compare(a.Message, b.Message) })
+	return slices.DeleteFunc(out, objects.Problem.Note)
+}

@@ -104,7 +104,7 @@ func (m *Manager) postpone(c *instance, why *rejection) {
 // rollOut retries the postponed updates, advances all SidecarSets, and requests the images that both need. The workloads
 // must have decided first, because an update may have lost its place in the budget while it waited.
 func (m *Manager) rollOut(diskErr error) {
-	m.due.rollout = false
+	m.due.rollout, m.due.publish = false, true
 	images := map[string]pod.ImageNeed{}
 	for _, e := range m.pods.updatable() {
 		if e.active.update.why != nil {
@@ -118,20 +118,15 @@ func (m *Manager) rollOut(diskErr error) {
 	if !ready {
 		return
 	}
-	var views []SidecarSetView
 	for _, name := range names {
-		decision, view := m.sidecars.step(name, images, m.now)
+		decision := m.sidecars.step(name, images, m.now)
 		for _, move := range decision.Moves {
 			m.move(name, move)
 		}
 		m.do(m.sidecars.finishRollout(name, decision.Progress)...)
 		m.do(m.pods.inspect(decision.Inspect, m.now)...)
-		if view != nil {
-			views = append(views, *view)
-		}
 	}
 	m.do(PullImages{images})
-	m.do(m.sidecars.show(views)...)
 }
 
 // move applies one step of a SidecarSet's rollout to one pod.

@@ -20,13 +20,13 @@ type workloads struct {
 	sources *sources
 	pods    *podTable
 
-	states  map[apps.Key]workload.State
-	saved   map[string][]byte // states in the state file, by Key.String
-	failed  bool              // the last save failed
-	last    map[apps.Key]cachedDecision
-	shown   []WorkloadView
-	planned pod.Timestamp // time of the last plan
-	next    pod.Timestamp // deadline for the next plan
+	states   map[apps.Key]workload.State
+	saved    map[string][]byte // states in the state file, by Key.String
+	failed   bool              // the last save failed
+	last     map[apps.Key]cachedDecision
+	progress []workload.Progress // as of the last plan, without members
+	planned  pod.Timestamp       // time of the last plan
+	next     pod.Timestamp       // deadline for the next plan
 }
 
 // cachedDecision is the last decision for a workload, with its inputs.
@@ -37,13 +37,6 @@ type cachedDecision struct {
 	failed  bool
 	saved   bool // the state file has the resulting state
 	workload.Decision
-}
-
-// WorkloadView is the status of a workload.
-type WorkloadView struct {
-	Key            apps.Key
-	Source, Origin string
-	Status         apps.Status
 }
 
 func newWorkloads(from *sources, pods *podTable) *workloads {
@@ -78,11 +71,10 @@ func (w *workloads) plan(members membersByOwner, in workload.Input) (generated m
 	if w.planned.Stepped(in.Now).Abs() > clockStep {
 		w.invalidateAll()
 	}
-	w.next, w.planned = pod.Timestamp{}, in.Now
+	w.next, w.planned, w.progress = pod.Timestamp{}, in.Now, nil
 	generated = map[string][]*corev1.Pod{}
 	suffixes := workload.Suffixes(w.sources.workloadKeys(), members)
 	holder := map[apps.Key]string{}
-	var shown []WorkloadView
 	for _, set := range w.sources.sorted() {
 		for _, o := range set.Workloads {
 			key := apps.KeyOf(o)
@@ -95,7 +87,7 @@ func (w *workloads) plan(members membersByOwner, in workload.Input) (generated m
 			w.next = pod.Earliest(w.next, d.WakeAt)
 			out = append(out, w.pods.inspect(d.Inspect, in.Now)...)
 			generated[set.Source] = append(generated[set.Source], d.Pods...)
-			shown = append(shown, WorkloadView{Key: key, Source: set.Source, Origin: o.GetAnnotations()[pod.OriginAnnotation], Status: d.Status})
+			w.progress = append(w.progress, workload.Progress{Key: key, Source: set.Source, Object: o, Status: d.Status, State: d.State})
 			for _, e := range d.Events {
 				out = append(out, RecordEvent{Object: workloadReference(o), Type: eventType(e.Warning), Reason: e.Reason, Message: e.Message})
 			}
@@ -104,12 +96,7 @@ func (w *workloads) plan(members membersByOwner, in workload.Input) (generated m
 	if w.sources.complete() {
 		w.forgetUndeclared(holder, in.Now)
 	}
-	out = slices.Concat(out, w.save(), w.stopFailedJobs())
-	if !slices.Equal(shown, w.shown) {
-		w.shown = shown
-		out = append(out, ShowWorkloads{shown})
-	}
-	return generated, out
+	return generated, slices.Concat(out, w.save(), w.stopFailedJobs())
 }
 
 // decide is [workload.Decide] with a cache, because pods report often and each decision builds all of a workload's pods.

@@ -54,7 +54,7 @@ func TestWorkloadsReuseDecisionUntilInvalidated(t *testing.T) {
 		"nothing changed":         {func(*workloads, *corev1.Pod) {}, true},
 		"a pod was deleted":       {(*workloads).invalidateOwner, false},
 		"the node changed":        {func(w *workloads, _ *corev1.Pod) { w.invalidateAll() }, false},
-		"a restart was requested": {func(w *workloads, _ *corev1.Pod) { w.restart(w.shown[0].Key, "token") }, false},
+		"a restart was requested": {func(w *workloads, _ *corev1.Pod) { w.restart(w.progress[0].Key, "token") }, false},
 		"the clock jumped":        {func(w *workloads, _ *corev1.Pod) { w.planned.Wall = t0.Wall.Add(time.Hour) }, false},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -19,7 +19,7 @@ import (
 	"nodelet.dev/nodelet/internal/apis/objects"
 	"nodelet.dev/nodelet/internal/network/services"
 	"nodelet.dev/nodelet/internal/pod"
-	"nodelet.dev/nodelet/internal/podmanager"
+	"nodelet.dev/nodelet/internal/podmanager/workload"
 )
 
 // Input is the agent's state. Project modifies none of it.
@@ -30,7 +30,7 @@ type Input struct {
 	Namespaces map[string]map[string]string
 	// Pods are ordered by name and then by age.
 	Pods      []corev1.Pod
-	Workloads []podmanager.WorkloadDetail
+	Workloads []workload.Progress
 	// Objects are the other declared objects, with their defaults.
 	Objects  []objects.Object
 	Services []services.State

@@ -14,16 +14,16 @@ import (
 	"k8s.io/utils/ptr"
 
 	"nodelet.dev/nodelet/internal/apis"
+	"nodelet.dev/nodelet/internal/apis/agentapi"
 	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/apis/objects"
 	"nodelet.dev/nodelet/internal/pod"
-	"nodelet.dev/nodelet/internal/podmanager"
 	"nodelet.dev/nodelet/internal/podmanager/workload"
 )
 
 // addWorkload adds a workload with its status. The pod manager decides on a spec as soon as it has it, so the observed
 // generation is always the current one.
-func (p *projection) addWorkload(w podmanager.WorkloadDetail) {
+func (p *projection) addWorkload(w workload.Progress) {
 	o := withDefaults(w.Object)
 	o.SetUID(apps.KeyOf(o).UID())
 	latest := earliest(p.Now, w.State.Since)
@@ -38,31 +38,30 @@ func (p *projection) addWorkload(w podmanager.WorkloadDetail) {
 	o.SetGeneration(m.generation)
 	p.add(workload.VersionOf(o), apps.KindOf(o), o)
 
-	n := workload.Count(w.Status, w.State, w.Members)
 	switch o := o.(type) {
 	case *appsv1.Deployment:
-		o.Status = p.deploymentStatus(o, w.Status, n)
+		o.Status = p.deploymentStatus(o, w)
 	case *appsv1.ReplicaSet:
 		o.Status = appsv1.ReplicaSetStatus{
-			ObservedGeneration: o.Generation, Replicas: n.Pods, FullyLabeledReplicas: n.Pods, ReadyReplicas: n.Ready, AvailableReplicas: n.Available,
+			ObservedGeneration: o.Generation, Replicas: w.Pods, FullyLabeledReplicas: w.Pods, ReadyReplicas: w.Ready, AvailableReplicas: w.Available,
 		}
 	case *corev1.ReplicationController:
 		o.Status = corev1.ReplicationControllerStatus{
-			ObservedGeneration: o.Generation, Replicas: n.Pods, FullyLabeledReplicas: n.Pods, ReadyReplicas: n.Ready, AvailableReplicas: n.Available,
+			ObservedGeneration: o.Generation, Replicas: w.Pods, FullyLabeledReplicas: w.Pods, ReadyReplicas: w.Ready, AvailableReplicas: w.Available,
 		}
 	case *appsv1.StatefulSet:
-		o.Status = statefulSetStatus(o, w, n)
+		o.Status = statefulSetStatus(o, w)
 	case *appsv1.DaemonSet: // these count nodes
 		want := int32(w.Status.Replicas)
 		o.Status = appsv1.DaemonSetStatus{
-			ObservedGeneration: o.Generation, DesiredNumberScheduled: want, CurrentNumberScheduled: min(n.Pods, want),
-			NumberReady: min(n.Ready, want), NumberAvailable: min(n.Available, want), NumberUnavailable: max(0, want-n.Available),
+			ObservedGeneration: o.Generation, DesiredNumberScheduled: want, CurrentNumberScheduled: min(w.Pods, want),
+			NumberReady: min(w.Ready, want), NumberAvailable: min(w.Available, want), NumberUnavailable: max(0, want-w.Available),
 		}
-		if n.Updated == n.Pods && n.Pods <= want { // and the surge pod is gone
-			o.Status.UpdatedNumberScheduled = n.Updated
+		if w.Updated == w.Pods && w.Pods <= want { // and the surge pod is gone
+			o.Status.UpdatedNumberScheduled = w.Updated
 		}
 	case *batchv1.Job:
-		p.setJobStatus(o, w.State.Runs[o.Name], w.Status, n.Ready)
+		p.setJobStatus(o, w.State.Runs[o.Name], w.Status, w.Ready)
 	case *batchv1.CronJob:
 		p.addRuns(o, w)
 	}
@@ -80,27 +79,27 @@ func withDefaults[T apps.Object](o T) T {
 	return o
 }
 
-func (p *projection) deploymentStatus(o *appsv1.Deployment, s apps.Status, n workload.Counts) appsv1.DeploymentStatus {
-	want := int32(s.Replicas)
+func (p *projection) deploymentStatus(o *appsv1.Deployment, w workload.Progress) appsv1.DeploymentStatus {
+	want := int32(w.Status.Replicas)
 	available := appsv1.DeploymentCondition{Type: appsv1.DeploymentAvailable, Status: corev1.ConditionTrue, Reason: "MinimumReplicasAvailable"}
-	if int(n.Available) < workload.MinAvailable(o) {
+	if int(w.Available) < workload.MinAvailable(o) {
 		available.Status, available.Reason = corev1.ConditionFalse, "MinimumReplicasUnavailable"
 	}
 	// Tools depend on Kubernetes' reasons, although there are no ReplicaSets here.
 	progress := appsv1.DeploymentCondition{
-		Type: appsv1.DeploymentProgressing, Status: corev1.ConditionTrue, Reason: "ReplicaSetUpdated", Message: s.Message,
+		Type: appsv1.DeploymentProgressing, Status: corev1.ConditionTrue, Reason: "ReplicaSetUpdated", Message: w.Status.Message,
 	}
-	switch {
-	case s.Reason == apps.ReasonStuck || s.Reason == apps.ReasonRolledBack:
+	switch phase := agentapi.RolloutPhase(w.Key.Kind, &w.Status); {
+	case phase == agentapi.RolloutFailed:
 		progress.Status, progress.Reason = corev1.ConditionFalse, apps.ReasonStuck
 	case o.Spec.Paused:
 		progress.Status, progress.Reason = corev1.ConditionUnknown, "DeploymentPaused"
-	case n.Pods == want && n.Updated == want && n.Available == want:
+	case phase == agentapi.RolloutComplete:
 		progress.Reason = "NewReplicaSetAvailable"
 	}
 	out := appsv1.DeploymentStatus{
-		ObservedGeneration: o.Generation, Replicas: n.Pods, UpdatedReplicas: n.Updated, ReadyReplicas: n.Ready, AvailableReplicas: n.Available,
-		UnavailableReplicas: max(0, want-n.Available),
+		ObservedGeneration: o.Generation, Replicas: w.Pods, UpdatedReplicas: w.Updated, ReadyReplicas: w.Ready, AvailableReplicas: w.Available,
+		UnavailableReplicas: max(0, want-w.Available),
 	}
 	for _, c := range []appsv1.DeploymentCondition{available, progress} {
 		c.LastTransitionTime = p.since(o.UID, string(c.Type), c.Status)
@@ -110,13 +109,13 @@ func (p *projection) deploymentStatus(o *appsv1.Deployment, s apps.Status, n wor
 	return out
 }
 
-func statefulSetStatus(o *appsv1.StatefulSet, w podmanager.WorkloadDetail, n workload.Counts) appsv1.StatefulSetStatus {
+func statefulSetStatus(o *appsv1.StatefulSet, w workload.Progress) appsv1.StatefulSetStatus {
 	out := appsv1.StatefulSetStatus{
-		ObservedGeneration: o.Generation, Replicas: n.Pods, UpdatedReplicas: n.Updated, ReadyReplicas: n.Ready, AvailableReplicas: n.Available,
-		UpdateRevision: w.Status.Revision, CurrentRevision: w.Status.Revision, CurrentReplicas: n.Updated,
+		ObservedGeneration: o.Generation, Replicas: w.Pods, UpdatedReplicas: w.Updated, ReadyReplicas: w.Ready, AvailableReplicas: w.Available,
+		UpdateRevision: w.Status.Revision, CurrentRevision: w.Status.Revision, CurrentReplicas: w.Updated,
 	}
-	if current := w.State.Rollout.Current; current != nil && n.Updated < n.Pods {
-		out.CurrentRevision, out.CurrentReplicas = current.Labels[appsv1.ControllerRevisionHashLabelKey], n.Pods-n.Updated
+	if current := w.State.Rollout.Current; current != nil && w.Updated < w.Pods {
+		out.CurrentRevision, out.CurrentReplicas = current.Labels[appsv1.ControllerRevisionHashLabelKey], w.Pods-w.Updated
 	}
 	return out
 }
@@ -144,7 +143,7 @@ func (p *projection) setJobStatus(o *batchv1.Job, run workload.Run, s apps.Statu
 }
 
 // addRuns adds the Jobs of a CronJob and sets its status.
-func (p *projection) addRuns(o *batchv1.CronJob, w podmanager.WorkloadDetail) {
+func (p *projection) addRuns(o *batchv1.CronJob, w workload.Progress) {
 	o.Status = batchv1.CronJobStatus{LastScheduleTime: timeOrNil(w.Status.Last)}
 	for _, name := range slices.Sorted(maps.Keys(w.State.Runs)) {
 		run := w.State.Runs[name]

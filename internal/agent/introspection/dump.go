@@ -127,7 +127,7 @@ func (v *View) dump(ctx context.Context) Dump {
 	if h.Err != nil {
 		d.PLEG.Problem = h.Err.Error()
 	}
-	for _, r := range v.Cache.All() {
+	for _, r := range v.Snapshot().Pods.All() {
 		p := dumpOf(r)
 		p.HasWorker = v.Cache.Has(r.Pod.UID)
 		p.Doing = v.Activity.Doing(r.Pod.UID)

@@ -3,6 +3,7 @@ package introspection
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"slices"
 
 	corev1 "k8s.io/api/core/v1"
@@ -14,11 +15,13 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podmanager"
 	"nodelet.dev/nodelet/internal/podmanager/sidecarset"
+	"nodelet.dev/nodelet/internal/podmanager/workload"
 	"nodelet.dev/nodelet/internal/podsync/status"
 )
 
-// Rollouts describes the progress of all kinds of objects in the same terms.
-func Rollouts(progress podmanager.Progress, pods []corev1.Pod) []agentapi.Rollout {
+// RolloutsOf describes the progress of all kinds of objects in the same terms.
+func (v *View) RolloutsOf(snapshot *Snapshot) []agentapi.Rollout {
+	pods := v.PodList(snapshot).Items
 	var out []agentapi.Rollout
 	listed := map[apps.Key]bool{}
 	rejected := map[string]agentapi.Rollout{} // whole files
@@ -29,7 +32,7 @@ func Rollouts(progress podmanager.Progress, pods []corev1.Pod) []agentapi.Rollou
 			out, listed[id] = append(out, r), true
 		}
 	}
-	for _, p := range progress.Problems { // first, because the progress of such an object is that of an earlier version
+	for _, p := range snapshot.Problems { // first, because the progress of such an object is that of an earlier version
 		r := agentapi.Rollout{Phase: agentapi.RolloutFailed, Reason: p.Reason, Message: p.Message}
 		if p.Object.Name != "" {
 			add(p.Kind, p.Object, p.Origin, r)
@@ -37,23 +40,24 @@ func Rollouts(progress podmanager.Progress, pods []corev1.Pod) []agentapi.Rollou
 			rejected[p.Origin] = r
 		}
 	}
-	for _, w := range progress.Workloads {
-		add(w.Key.Kind, w.Key.NamespacedName, w.Origin, workloadRollout(w, pods))
+	for _, w := range snapshot.Workloads {
+		add(w.Key.Kind, w.Key.NamespacedName, w.Object.GetAnnotations()[pod.OriginAnnotation], workloadRollout(w, pods))
 	}
-	for _, s := range progress.Sets {
-		add(kruise.Kind, types.NamespacedName{Name: s.Name}, s.Origin, setRollout(s, pods))
+	for _, s := range snapshot.SidecarSets {
+		add(kruise.Kind, types.NamespacedName{Name: s.Set.Name}, s.Set.Annotations[pod.OriginAnnotation], setRollout(s, pods))
 	}
-	for _, p := range progress.Pods {
-		add("Pod", p.Key, p.Origin, podRollout(p, pods))
+	for _, key := range slices.SortedFunc(maps.Keys(snapshot.BarePods), pod.ObjectKey.Compare) {
+		p := snapshot.BarePods[key]
+		add("Pod", key.NamespacedName, p.Origin, podRollout(key.NamespacedName, p, pods))
 	}
 	return out
 }
 
-func workloadRollout(w podmanager.WorkloadView, pods []corev1.Pod) agentapi.Rollout {
+func workloadRollout(w workload.Progress, pods []corev1.Pod) agentapi.Rollout {
 	s := &w.Status
-	r := agentapi.Rollout{Phase: workloadPhase(w.Key.Kind, s.Reason), Reason: s.Reason, Message: s.Message, Revision: s.Revision}
+	r := agentapi.Rollout{Phase: agentapi.RolloutPhase(w.Key.Kind, s), Reason: s.Reason, Message: s.Message, Revision: s.Revision}
 	if s.Unconfirmed {
-		r.Phase, r.Reason, r.Message = agentapi.RolloutProgressing, apps.ReasonStarting, "checking that the pods stay ready"
+		r.Reason, r.Message = apps.ReasonStarting, "checking that the pods stay ready"
 	}
 	if r.Phase == agentapi.RolloutComplete {
 		return r
@@ -69,26 +73,9 @@ func workloadRollout(w podmanager.WorkloadView, pods []corev1.Pod) agentapi.Roll
 	return r
 }
 
-func workloadPhase(kind, reason string) string {
-	switch reason {
-	case apps.ReasonAvailable, apps.ReasonPartitioned, apps.ReasonScaledDown, "Completed":
-		return agentapi.RolloutComplete
-	case apps.ReasonPaused, apps.ReasonSuspended:
-		return agentapi.RolloutHeld
-	case apps.ReasonStuck, apps.ReasonRolledBack:
-		return agentapi.RolloutFailed
-	}
-	switch {
-	case kind == "CronJob":
-		return agentapi.RolloutComplete
-	case kind == "Job" && reason != apps.ReasonRunning:
-		return agentapi.RolloutFailed
-	}
-	return agentapi.RolloutProgressing
-}
-
-func setRollout(s podmanager.SetProgress, pods []corev1.Pod) agentapi.Rollout {
-	r := agentapi.Rollout{Reason: s.State, Message: s.Message, Revision: s.Revision, Pod: blockingPod(pods, named(s.Pod))}
+func setRollout(set podmanager.SidecarSetView, pods []corev1.Pod) agentapi.Rollout {
+	s := set.Progress
+	r := agentapi.Rollout{Reason: s.State, Message: s.Message, Revision: set.Status.LatestRevision, Pod: blockingPod(pods, named(s.Pod))}
 	switch s.State {
 	case sidecarset.StateUpdated:
 		r.Phase, r.Reason = agentapi.RolloutComplete, apps.ReasonAvailable
@@ -106,22 +93,22 @@ func setRollout(s podmanager.SetProgress, pods []corev1.Pod) agentapi.Rollout {
 	return r
 }
 
-func podRollout(p podmanager.PodProgress, pods []corev1.Pod) agentapi.Rollout {
+func podRollout(key types.NamespacedName, p podmanager.PodProgress, pods []corev1.Pod) agentapi.Rollout {
 	switch {
 	case p.Outdated:
 		return agentapi.Rollout{
 			Phase: agentapi.RolloutFailed, Reason: "Ended", Message: "it ran with the previous image; delete and apply it again",
 		}
 	case p.Phase == corev1.PodSucceeded:
-		return agentapi.Rollout{Phase: agentapi.RolloutComplete, Reason: "Completed"}
+		return agentapi.Rollout{Phase: agentapi.RolloutComplete, Reason: apps.ReasonCompleted}
 	case p.Phase == corev1.PodFailed:
-		return agentapi.Rollout{Phase: agentapi.RolloutFailed, Reason: "Failed", Pod: blockingPod(pods, named(p.Key))}
+		return agentapi.Rollout{Phase: agentapi.RolloutFailed, Reason: "Failed", Pod: blockingPod(pods, named(key))}
 	case p.Stopped:
 		return agentapi.Rollout{Phase: agentapi.RolloutHeld, Reason: podmanager.ReasonStopped}
 	case p.Ready:
 		return agentapi.Rollout{Phase: agentapi.RolloutComplete, Reason: "Ready"}
 	}
-	return agentapi.Rollout{Phase: agentapi.RolloutProgressing, Reason: apps.ReasonStarting, Pod: blockingPod(pods, named(p.Key))}
+	return agentapi.Rollout{Phase: agentapi.RolloutProgressing, Reason: apps.ReasonStarting, Pod: blockingPod(pods, named(key))}
 }
 
 func named(key types.NamespacedName) func(*corev1.Pod) bool {

@@ -9,9 +9,9 @@ import (
 	"nodelet.dev/nodelet/internal/telemetry/metrics"
 )
 
-// Scrape counts the node for the metrics. Pods that somebody else left in the runtime
-// are not in it.
+// Scrape returns the values of the gauges. It omits pods in the runtime that the agent does not manage.
 func (v *View) Scrape() metrics.State {
+	snapshot := v.Snapshot()
 	s := metrics.State{
 		Containers: map[string]int{}, Working: map[metrics.Working]int{}, Waits: map[string]int{}, Sources: map[string]metrics.Source{},
 		PullsWaiting: v.Runtime.PullsWaiting(), Pulls: map[string]metrics.Pull{}, Listed: v.PLEG.Health().Relisted,
@@ -20,17 +20,17 @@ func (v *View) Scrape() metrics.State {
 	for image, sample := range v.Images.Progress() {
 		s.Pulls[image] = metrics.Pull{DoneBytes: sample.DoneBytes, TotalBytes: sample.TotalBytes}
 	}
-	for _, source := range v.sourceStates() {
+	for _, source := range v.sourceStates(snapshot) {
 		s.Sources[source.Name] = metrics.Source{Pods: source.Pods, Problems: len(source.Problems)}
 		s.Desired += source.Pods
 		if source.Name == pod.ClusterSource {
 			s.Cluster = &metrics.ClusterPods{Desired: source.Pods}
 		}
 	}
-	for _, r := range v.Cache.Pending() {
+	for _, r := range snapshot.Pods.Pending {
 		countWaits(&s, r)
 	}
-	for _, r := range v.Cache.Started() {
+	for _, r := range snapshot.Pods.Started {
 		countWaits(&s, r)
 		if !status.Terminal(r.Status.Phase) {
 			s.Active++
@@ -96,7 +96,7 @@ func volumePlugin(v *corev1.Volume) string {
 	return "kubernetes.io/" + name
 }
 
-// working returns where a pod is, in the words of the kubelet.
+// working returns a pod's labels in kubelet_working_pods.
 func working(r *podsync.Report) metrics.Working {
 	w := metrics.Working{Lifecycle: "sync", Config: "desired", Cluster: pod.FromCluster(r.Pod)}
 	switch r.Phase {

@@ -2,22 +2,18 @@ package introspection
 
 import (
 	"encoding/json"
-	"maps"
 
 	"k8s.io/klog/v2"
 
 	"nodelet.dev/nodelet/internal/apis/agentapi"
-	"nodelet.dev/nodelet/internal/apis/kruise"
 	"nodelet.dev/nodelet/internal/pod"
-	"nodelet.dev/nodelet/internal/podmanager"
-	"nodelet.dev/nodelet/internal/podmanager/sidecarset"
 )
 
-// SetSidecarSets shows the SidecarSets that are in force.
-func (v *View) SetSidecarSets(sets []podmanager.SidecarSetView) {
+// SidecarSets implements server.Agent.
+func (v *View) SidecarSets() []agentapi.SidecarSetState {
 	out := []agentapi.SidecarSetState{}
-	for _, s := range sets {
-		raw, err := json.Marshal(withStatus(s))
+	for _, s := range v.Snapshot().SidecarSets {
+		raw, err := json.Marshal(s.Object())
 		if err != nil {
 			klog.ErrorS(err, "Cannot show a SidecarSet", "sidecarSet", s.Set.Name)
 			continue
@@ -44,22 +40,5 @@ func (v *View) SetSidecarSets(sets []podmanager.SidecarSetView) {
 		}
 		out = append(out, state)
 	}
-	v.sidecarSets.Store(&out)
+	return out
 }
-
-// withStatus returns the set as the API of a cluster would show it: with its hashes and its
-// status.
-func withStatus(s podmanager.SidecarSetView) *kruise.SidecarSet {
-	out := *s.Set
-	out.Status = s.Status
-	out.Annotations = maps.Clone(out.Annotations)
-	if out.Annotations == nil {
-		out.Annotations = map[string]string{}
-	}
-	out.Annotations[sidecarset.AnnotationHash] = sidecarset.Hash(s.Set)
-	out.Annotations[sidecarset.AnnotationHashWithoutImage] = sidecarset.HashWithoutImage(s.Set)
-	return &out
-}
-
-// SidecarSets implements server.Agent.
-func (v *View) SidecarSets() []agentapi.SidecarSetState { return *v.sidecarSets.Load() }

@@ -5,6 +5,7 @@ import (
 	"context"
 	"maps"
 	"slices"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -23,15 +24,13 @@ import (
 	"nodelet.dev/nodelet/internal/podsync/status"
 )
 
-// firstLook is how long after its start the agent has for the first look at all pods,
-// before it says that it does not know what they do.
-const firstLook = 5 * time.Second
+// startupSyncTimeout is how long after startup reads wait for the first inspection of the recovered pods.
+const startupSyncTimeout = 5 * time.Second
 
-// ViewOptions are what a View shows, beside what Health looks at.
+// ViewOptions are the dependencies of a View, in addition to those of Health.
 type ViewOptions struct {
 	Version string
-	// Started is the configuration with which the agent was started, and Current the one that is
-	// in force.
+	// Started is the configuration at startup, and Current the one after the latest reload.
 	Started  config.Configuration
 	Current  *config.Current
 	Facts    node.Facts
@@ -41,23 +40,24 @@ type ViewOptions struct {
 	Activity *activity.Tracker
 }
 
-// View shows the node and its pods to the server. Its methods are safe for concurrent use.
+// View serves the state of the node and its pods. Its methods are safe for concurrent use.
 type View struct {
 	*Health
 	ViewOptions
-	reload      atomic.Pointer[Reload]
-	suspended   atomic.Pointer[string]
-	sidecarSets atomic.Pointer[[]agentapi.SidecarSetState]
-	workloads   atomic.Pointer[[]agentapi.WorkloadState]
-	pressures   atomic.Pointer[[]eviction.Pressure]
-	devices     atomic.Pointer[map[corev1.ResourceName]pod.DeviceResource]
+	reload    atomic.Pointer[Reload]
+	suspended atomic.Pointer[string]
+	pressures atomic.Pointer[[]eviction.Pressure]
+	devices   atomic.Pointer[map[corev1.ResourceName]pod.DeviceResource]
+
+	mu        sync.Mutex // guards published
+	published podmanager.Status
 }
 
-// Reload is what the last reload of the configuration came to.
+// Reload is the result of the last configuration reload.
 type Reload struct {
-	// Problem is why the last configuration was not taken, empty when it was.
+	// Problem is why the configuration was rejected, or empty.
 	Problem string
-	// NeedsRestart are the fields that hold what they held when the agent was started.
+	// NeedsRestart lists the changed fields that take effect only after a restart.
 	NeedsRestart []string
 }
 
@@ -66,14 +66,12 @@ func NewView(h *Health, o ViewOptions) *View {
 	v := &View{Health: h, ViewOptions: o}
 	v.reload.Store(&Reload{})
 	v.suspended.Store(new(string))
-	v.sidecarSets.Store(&[]agentapi.SidecarSetState{})
-	v.workloads.Store(&[]agentapi.WorkloadState{})
 	v.pressures.Store(&[]eviction.Pressure{})
 	v.devices.Store(&map[corev1.ResourceName]pod.DeviceResource{})
 	return v
 }
 
-// SetDevices shows the resources of device plug-ins, and reports whether they changed.
+// SetDevices publishes the resources of device plug-ins, and reports whether they changed.
 func (v *View) SetDevices(resources map[corev1.ResourceName]pod.DeviceResource) bool {
 	return !maps.Equal(*v.devices.Swap(&resources), resources)
 }
@@ -87,40 +85,35 @@ func (v *View) NodeFacts() node.Facts {
 	return facts
 }
 
-// SetReload shows what a reload came to.
+// SetReload publishes the result of a reload.
 func (v *View) SetReload(r Reload) { v.reload.Store(&r) }
 
-// SetSuspended shows why no pod is to run; why is empty when they are.
+// SetSuspended publishes why all pods are suspended, or "" when they resume.
 func (v *View) SetSuspended(why string) { v.suspended.Store(&why) }
 
-// SetPressures shows the conditions of the node that hold.
+// SetPressures publishes the active pressure conditions.
 func (v *View) SetPressures(p []eviction.Pressure) { v.pressures.Store(&p) }
 
-// Suspended returns why no pod is to run, "" when they are.
+// Suspended returns why all pods are suspended, or "".
 func (v *View) Suspended() string { return *v.suspended.Load() }
 
-// Holding returns the conditions of the node that hold.
+// Holding returns the active pressure conditions.
 func (v *View) Holding() []eviction.Pressure { return *v.pressures.Load() }
-
-// SetWorkloads shows how far the workloads are.
-func (v *View) SetWorkloads(list []podmanager.WorkloadView) {
-	var out []agentapi.WorkloadState
-	for _, w := range list {
-		out = append(out, agentapi.WorkloadState{
-			Kind: w.Key.Kind, Namespace: w.Key.Namespace, Name: w.Key.Name, Source: w.Source, Origin: w.Origin, Status: w.Status,
-		})
-	}
-	v.workloads.Store(&out)
-}
 
 // Status implements server.Agent.
 func (v *View) Status(ctx context.Context) agentapi.Status {
-	reload, facts := v.reload.Load(), v.NodeFacts()
+	snapshot, reload, facts := v.Snapshot(), v.reload.Load(), v.NodeFacts()
 	out := agentapi.Status{
 		Version: v.Version, Node: v.Facts.Name, Started: v.began, RootDir: v.Started.RootDirectory,
 		ConfigProblem: reload.Problem, NeedsRestart: reload.NeedsRestart, Suspended: v.Suspended(),
 		Cgroups: v.cgroupState(), Capacity: facts.Capacity, Allocatable: facts.Allocatable,
-		Sources: v.sourceStates(), Workloads: *v.workloads.Load(),
+		Sources: v.sourceStates(snapshot),
+	}
+	for _, w := range snapshot.Workloads {
+		out.Workloads = append(out.Workloads, agentapi.WorkloadState{
+			Kind: w.Key.Kind, Namespace: w.Key.Namespace, Name: w.Key.Name, Status: w.Status,
+			Source: w.Source, Origin: w.Object.GetAnnotations()[pod.OriginAnnotation],
+		})
 	}
 	out.Allocatable[corev1.ResourcePods] = *resource.NewQuantity(int64(v.Current.Load().MaxPods), resource.DecimalSI)
 	for _, p := range *v.pressures.Load() {
@@ -165,11 +158,11 @@ func (v *View) cgroupState() agentapi.CgroupState {
 	return out
 }
 
-func (v *View) sourceStates() []agentapi.SourceState {
+func (v *View) sourceStates(snapshot *Snapshot) []agentapi.SourceState {
 	known := v.Cache.Sources()
 	list := []agentapi.SourceState{}
 	for _, s := range v.Sources {
-		pods, delivered := known.Delivered[s.Name]
+		pods, delivered := snapshot.DesiredPods[s.Name]
 		state := agentapi.SourceState{Name: s.Name, Origin: s.Origin, Delivered: delivered, Pods: pods}
 		for _, p := range s.Problems() {
 			if p.Warning() {
@@ -184,17 +177,22 @@ func (v *View) sourceStates() []agentapi.SourceState {
 	return list
 }
 
-// Pods implements server.Agent. Right after the start the answer waits until the pods were
-// looked at, so that one that runs on never looks as if it did not.
+// Pods implements server.Agent.
 func (v *View) Pods(ctx context.Context) *corev1.PodList {
-	ctx, cancel := context.WithTimeout(ctx, firstLook-time.Since(v.began))
-	defer cancel()
-	v.Cache.AwaitSeen(ctx)
-	return v.withProgress(v.Cache.PodList(v.unseen()))
+	v.WaitForSync(ctx)
+	return v.PodList(v.Snapshot())
 }
 
-// unseen tells why pods were not looked at yet.
-func (v *View) unseen() status.Unseen {
+// WaitForSync briefly waits after startup until the recovered pods are inspected, so that a running pod is not
+// reported as unknown.
+func (v *View) WaitForSync(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, startupSyncTimeout-time.Since(v.began))
+	defer cancel()
+	v.Cache.WaitForSync(ctx)
+}
+
+// uninspected explains why recovered pods have not been inspected.
+func (v *View) uninspected() status.Unseen {
 	why := "the container runtime has not answered since nodelet started at " + v.began.UTC().Format(time.RFC3339)
 	if err := v.PLEG.Health().Err; err != nil {
 		why += ": " + err.Error()
@@ -202,24 +200,23 @@ func (v *View) unseen() status.Unseen {
 	return status.Unseen{Since: v.began, BootID: v.Now().BootID, Message: why}
 }
 
-// withProgress says in the status of containers that wait for an image how far
-// its pull is, and in that of others which call takes long. The status itself knows nothing
-// of it: it is computed from what is durable, and this changes every few seconds.
-func (v *View) withProgress(list *corev1.PodList) *corev1.PodList {
+// PodList returns the pods of a snapshot, with messages about image pulls and slow runtime calls. These change every
+// few seconds, so they are not part of the workers' status, which is computed from durable state.
+func (v *View) PodList(s *Snapshot) *corev1.PodList {
+	list := s.Pods.PodList(v.uninspected())
 	for i := range list.Items {
 		p := &list.Items[i]
 		slow := v.Activity.Slow(p.UID)
 		p.Status.Message = cmp.Or(p.Status.Message, slow[""])
-		p.Status.InitContainerStatuses = v.progressIn(p.Status.InitContainerStatuses, slow)
-		p.Status.ContainerStatuses = v.progressIn(p.Status.ContainerStatuses, slow)
-		p.Status.EphemeralContainerStatuses = v.progressIn(p.Status.EphemeralContainerStatuses, slow)
+		p.Status.InitContainerStatuses = v.withProgress(p.Status.InitContainerStatuses, slow)
+		p.Status.ContainerStatuses = v.withProgress(p.Status.ContainerStatuses, slow)
+		p.Status.EphemeralContainerStatuses = v.withProgress(p.Status.EphemeralContainerStatuses, slow)
 	}
 	return list
 }
 
-// progressIn returns statuses with what is known of pulls and slow calls. Those that it is
-// given belong to others.
-func (v *View) progressIn(statuses []corev1.ContainerStatus, slow map[string]string) []corev1.ContainerStatus {
+// withProgress adds those messages to waiting containers. It copies statuses, which are shared, before changing them.
+func (v *View) withProgress(statuses []corev1.ContainerStatus, slow map[string]string) []corev1.ContainerStatus {
 	copied := false
 	for i, st := range statuses {
 		if st.State.Waiting == nil || st.State.Waiting.Message != "" || st.State.Waiting.Reason != "ContainerCreating" {

@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"time"
 
+	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/apis/kruise"
 )
 
@@ -81,6 +82,28 @@ const (
 	RolloutHeld        = "Held" // it needs an action of the user, such as unpausing
 	RolloutFailed      = "Failed"
 )
+
+// RolloutPhase decides whether the rollout of a workload has finished, for the commands and the Kubernetes API alike.
+func RolloutPhase(kind string, s *apps.Status) string {
+	switch s.Reason {
+	case apps.ReasonAvailable, apps.ReasonPartitioned, apps.ReasonScaledDown, apps.ReasonCompleted:
+		if s.Unconfirmed {
+			return RolloutProgressing
+		}
+		return RolloutComplete
+	case apps.ReasonPaused, apps.ReasonSuspended:
+		return RolloutHeld
+	case apps.ReasonStuck, apps.ReasonRolledBack:
+		return RolloutFailed
+	}
+	switch {
+	case kind == "CronJob":
+		return RolloutComplete
+	case kind == "Job" && s.Reason != apps.ReasonRunning:
+		return RolloutFailed
+	}
+	return RolloutProgressing
+}
 
 // RolloutList is the response of GET /rollouts.
 type RolloutList struct {

@@ -40,6 +40,7 @@ const (
 	ReasonPaused     = "Paused"
 	ReasonStuck      = "ProgressDeadlineExceeded"
 	ReasonRunning    = "Running"
+	ReasonCompleted  = "Completed"
 	ReasonSuspended  = "Suspended"
 	ReasonScheduled  = "Scheduled"
 	ReasonScaledDown = "ScaledToZero"

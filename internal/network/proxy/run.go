@@ -87,7 +87,7 @@ func (p *Proxy) Run(ctx context.Context) error {
 	meta, err := p.Store.Meta(metaActive)
 	l.active = err != nil || len(meta) > 0
 	look, cancel := context.WithTimeout(ctx, firstLook)
-	p.Pods.AwaitSeen(look)
+	p.Pods.WaitForSync(look)
 	cancel()
 	changes := make(chan struct{}, 1)
 	var watcher sync.WaitGroup

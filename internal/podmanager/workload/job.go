@@ -126,7 +126,7 @@ func (j *job) finish() {
 	case len(j.failed) > limit || int(restarts) >= max(limit, 1):
 		end(false, batchv1.JobReasonBackoffLimitExceeded, "Job has reached the specified backoff limit")
 	case j.isComplete():
-		end(true, "Completed", "Job completed")
+		end(true, apps.ReasonCompleted, "Job completed")
 	case spec.ActiveDeadlineSeconds != nil && !j.suspended():
 		at := j.run.Started.Add(time.Duration(*spec.ActiveDeadlineSeconds) * time.Second)
 		if j.d.reached(at, j.in.Now) {

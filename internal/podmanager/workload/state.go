@@ -8,8 +8,7 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// State is what is remembered of a workload beside its pods. It is stored before pods end because
-// of it.
+// State is the persistent state of a workload. It is stored before any pod is deleted because of it.
 type State struct {
 	// Restart names the newest request to restart all pods, empty for none.
 	Restart string `json:"restart,omitempty"`
@@ -26,16 +25,16 @@ type State struct {
 
 // Run is one run of a Job.
 type Run struct {
-	// Spec is the Job as it was when the run began. Another template makes another run.
+	// Spec is the Job as it was when the run began. A changed template starts a new run.
 	Spec    batchv1.JobSpec `json:"spec"`
 	Started pod.Timestamp   `json:"started"`
 	// First is the number of its first pod.
 	First int `json:"first,omitempty"`
-	// Result is nil while it goes on.
+	// Result is nil while the run is active.
 	Result *Result `json:"result,omitempty"`
 }
 
-// Result is how a run ended.
+// Result is the outcome of a run.
 type Result struct {
 	Complete bool          `json:"complete"`
 	Reason   string        `json:"reason,omitempty"`
@@ -43,7 +42,7 @@ type Result struct {
 	At       pod.Timestamp `json:"at"`
 }
 
-// Event is something to tell of a workload.
+// Event is an event to record for a workload.
 type Event struct {
 	Warning         bool
 	Reason, Message string

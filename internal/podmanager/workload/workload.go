@@ -11,52 +11,51 @@ import (
 	"nodelet.dev/nodelet/internal/podmanager/proof"
 )
 
-// Member is a pod of a workload that is there.
+// Member is an existing pod of a workload.
 type Member struct {
-	// Pod is the version that was wanted last. It is wanted again, as the same value, until it is
-	// the turn of the pod to change.
+	// Pod is the last desired version. Decisions return the same pointer until the rollout reaches the pod.
 	Pod *corev1.Pod
-	// Settled says that this version is at work, and that what follows was seen since.
+	// Settled means that all containers run this version, and that the fields below were observed since.
 	Settled bool
-	// Leaving says that the pod ends since nobody wants it any more.
+	// Leaving means that the pod is terminating because it is no longer desired.
 	Leaving bool
-	// Admitted says that the pod has an instance which is not being deleted.
+	// Admitted means that the pod has an instance which is not being deleted.
 	Admitted bool
-	// Stopped says that a user or a shutdown keeps the pod from running.
+	// Stopped means that a user or a shutdown keeps the pod from running.
 	Stopped bool
-	// Unobserved says that the status is the stored one: the runtime has not been asked yet.
+	// Unobserved means that the status is the stored one: the runtime has not been inspected yet.
 	Unobserved bool
-	// CrashLoops says that a container of this version keeps exiting.
+	// CrashLoops means that a container of this version keeps exiting.
 	CrashLoops bool
-	// Postponed says that a later version is wanted and cannot start yet. Pod is then the version that runs.
+	// Postponed means that a later version is desired and cannot start yet. Pod is then the version that runs.
 	Postponed bool
-	// ReadySince is zero for one that is not ready. For InspectedAt, see [proof.Evidence].
+	// ReadySince is zero for a pod that is not ready. For InspectedAt, see [proof.Evidence].
 	ReadySince, InspectedAt pod.Timestamp
 	// StartLatency is how long the runtime took to start its slowest container.
 	StartLatency time.Duration
-	// Phase is PodSucceeded or PodFailed for one that ended, at Ended.
+	// Phase is PodSucceeded or PodFailed for a pod that terminated, at Ended.
 	Phase          corev1.PodPhase
 	Created, Ended pod.Timestamp
-	// Restarts are those of its containers.
+	// Restarts is the sum of its containers' restart counts.
 	Restarts int32
 }
 
 func (m *Member) ready() bool { return !m.ReadySince.IsZero() }
 
-// Input is what is known of one workload.
+// Input is the desired and observed state of one workload.
 type Input struct {
 	Workload apps.Object
-	// Members are the pods that it made, by name.
+	// Members are its pods, by name.
 	Members map[string]Member
-	// State is what was remembered of it, and Stored says that it is in the state file.
+	// State is that of the previous decision, and Stored means that it is in the state file.
 	State  State
 	Stored bool
-	// Node is what a DaemonSet looks at.
+	// Node is matched against a DaemonSet's scheduling constraints.
 	Node *corev1.Node
 	Now  pod.Timestamp
 	// Suffix follows the name of the workload in the names of its pods. See [Suffixes].
 	Suffix string
-	// Uses sums up the values that a container would get from ConfigMaps and Secrets now.
+	// Uses hashes the values that a container would get from ConfigMaps and Secrets now.
 	Uses pod.UsesFunc
 	// CannotSurge returns why a surge pod cannot run beside so many replicas, or "".
 	CannotSurge func(surge *corev1.Pod, replicas int) string
@@ -66,9 +65,9 @@ type Input struct {
 	Orphan func(*corev1.Pod) (runs, same bool)
 }
 
-// Decision is what a workload wants now.
+// Decision is the result of reconciling a workload.
 type Decision struct {
-	// Pods are all that it wants, in order of their names. What is not among them ends.
+	// Pods are the desired pods, sorted by name. All other members are deleted.
 	Pods  []*corev1.Pod
 	State State
 	proof.Waits
@@ -86,7 +85,7 @@ func (d *Decision) reached(at, now pod.Timestamp) bool {
 	return at.Reached(now)
 }
 
-// Decide returns the pods that a workload wants now.
+// Decide returns the desired pods of a workload.
 func Decide(in Input) Decision {
 	switch o := in.Workload.(type) {
 	case *batchv1.Job:

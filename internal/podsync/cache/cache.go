@@ -12,83 +12,86 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 
+	"nodelet.dev/nodelet/internal/host"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podsync"
 )
 
-// Cache is safe for concurrent use. Reports that it returns are shared and not to be changed.
+// Cache is safe for concurrent use. Callers must not modify the reports that it returns.
 type Cache struct {
-	sources atomic.Pointer[Sources]
-	follow  func(*podsync.Report)
+	// Changed is notified after each change to a pod.
+	Changed host.Broadcast
 
-	mu      sync.Mutex // guards the fields below for a few lines at a time
-	reports map[types.UID]*podsync.Report
-	pending map[pod.ObjectKey]*podsync.Report
-	// descriptions are what workers do not know of their pods.
+	sources  atomic.Pointer[Sources]
+	onUpdate func(*podsync.Report)
+
+	mu           sync.Mutex // guards the fields below
+	reports      map[types.UID]*podsync.Report
+	pending      map[pod.ObjectKey]*podsync.Report
 	descriptions map[types.UID]pod.Description
-	// unseen counts the pods that were not looked at yet, and seen is closed when there are
-	// none any more.
-	unseen int
-	seen   chan struct{}
+	// uninspected counts the recovered pods that await their first inspection. synced is closed when it reaches zero.
+	uninspected int
+	synced      chan struct{}
 }
 
 // New returns an empty Cache.
 func New() *Cache {
 	c := &Cache{
 		reports: map[types.UID]*podsync.Report{}, pending: map[pod.ObjectKey]*podsync.Report{},
-		descriptions: map[types.UID]pod.Description{}, seen: make(chan struct{}), follow: func(*podsync.Report) {},
+		descriptions: map[types.UID]pod.Description{}, synced: make(chan struct{}), onUpdate: func(*podsync.Report) {},
 	}
 	c.sources.Store(&Sources{})
 	return c
 }
 
-// unseen reports whether all that is known of a pod was stored by the agent before this one.
-func unseen(r podsync.Report) bool { return r.Observed.TakenAt.IsZero() && r.Record.Status != nil }
+// uninspected reports whether a report holds only the status that the previous agent stored.
+func uninspected(r podsync.Report) bool { return r.Observed.TakenAt.IsZero() && r.Record.Status != nil }
 
-// countUnseen notes that one report takes the place of another. The caller holds mu.
-func (c *Cache) countUnseen(before, after podsync.Report) {
-	had := c.unseen > 0
-	if unseen(before) {
-		c.unseen--
+// countUninspected accounts for a replaced report. The caller must hold mu.
+func (c *Cache) countUninspected(before, after podsync.Report) {
+	waiting := c.uninspected > 0
+	if uninspected(before) {
+		c.uninspected--
 	}
-	if unseen(after) {
-		c.unseen++
+	if uninspected(after) {
+		c.uninspected++
 	}
-	if had && c.unseen == 0 {
-		close(c.seen)
-		c.seen = make(chan struct{})
+	if waiting && c.uninspected == 0 {
+		close(c.synced)
+		c.synced = make(chan struct{})
 	}
 }
 
-// AwaitSeen waits until all pods were looked at since the agent started, or ctx ends.
-func (c *Cache) AwaitSeen(ctx context.Context) {
+// WaitForSync blocks until every recovered pod has been inspected, or ctx is done.
+func (c *Cache) WaitForSync(ctx context.Context) {
 	c.mu.Lock()
-	left, seen := c.unseen, c.seen
+	remaining, synced := c.uninspected, c.synced
 	c.mu.Unlock()
-	if left == 0 {
+	if remaining == 0 {
 		return
 	}
 	select {
-	case <-seen:
+	case <-synced:
 	case <-ctx.Done():
 	}
 }
 
-// Follow has follow called with each newer report of a pod. It does not block, and is set before the first one.
-func (c *Cache) Follow(follow func(*podsync.Report)) { c.follow = follow }
+// OnUpdate sets the handler for updated reports. It must be called before the first write, and handler must not block.
+func (c *Cache) OnUpdate(handler func(*podsync.Report)) { c.onUpdate = handler }
 
-// Put takes in the newest report of a worker and returns the one before it.
+// Put stores a worker's latest report and returns the previous one.
 func (c *Cache) Put(r podsync.Report) (before podsync.Report) {
-	defer c.follow(&r)
+	defer c.Changed.Notify()
+	defer c.onUpdate(&r)
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	before = valueOf(c.reports[r.Pod.UID])
 	c.reports[r.Pod.UID] = &r
-	c.countUnseen(before, r)
+	c.countUninspected(before, r)
 	return before
 }
 
-// Get returns the newest report of a pod that has a worker.
+// Get returns the latest report of a pod that has a worker.
 func (c *Cache) Get(uid types.UID) (podsync.Report, bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -96,7 +99,6 @@ func (c *Cache) Get(uid types.UID) (podsync.Report, bool) {
 	return valueOf(r), ok
 }
 
-// valueOf returns a report, an empty one for nil.
 func valueOf(r *podsync.Report) podsync.Report {
 	if r == nil {
 		return podsync.Report{}
@@ -110,8 +112,8 @@ func (c *Cache) Has(uid types.UID) bool {
 	return has
 }
 
-// Find returns the report of a pod by its name: of the instance that is wanted or, if there is
-// none, of the one that came last. started is false for a pod that has no worker yet.
+// Find returns the report of a pod by name, preferring the instance that is not being deleted and then the newest.
+// started is false for a pod that has no worker yet.
 //
 // A local pod takes precedence over a cluster pod of the same name, which is found by its UID in place of the name.
 func (c *Cache) Find(key types.NamespacedName) (r podsync.Report, started, found bool) {
@@ -123,64 +125,67 @@ func (c *Cache) Find(key types.NamespacedName) (r podsync.Report, started, found
 		func(p *corev1.Pod) bool { return p.Name == key.Name },
 	} {
 		for _, other := range c.reports {
-			if other.Pod.Namespace == key.Namespace && matches(other.Pod) && (!found || precedes(*other, r)) {
+			if other.Pod.Namespace == key.Namespace && matches(other.Pod) && (!found || preferred(*other, r)) {
 				r, found = *other, true
 			}
 		}
 		if found {
 			return r, true, true
 		}
-		for _, waits := range c.pending {
-			if waits.Pod.Namespace == key.Namespace && matches(waits.Pod) {
-				return *waits, false, true
+		for _, queued := range c.pending {
+			if queued.Pod.Namespace == key.Namespace && matches(queued.Pod) {
+				return *queued, false, true
 			}
 		}
 	}
 	return r, false, false
 }
 
-func precedes(a, b podsync.Report) bool {
-	if wanted := a.Deletion == nil; wanted != (b.Deletion == nil) {
-		return wanted
+func preferred(a, b podsync.Report) bool {
+	if desired := a.Deletion == nil; desired != (b.Deletion == nil) {
+		return desired
 	}
 	return cmp.Or(a.Pod.CreationTimestamp.Compare(b.Pod.CreationTimestamp.Time), cmp.Compare(a.Pod.UID, b.Pod.UID)) > 0
 }
 
-// Len returns how many pods there are, started or not.
+// Len returns the number of pods, including pending ones.
 func (c *Cache) Len() int {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return len(c.reports) + len(c.pending)
 }
 
-// Forget drops a pod whose worker is gone.
+// Forget removes a pod whose worker has exited.
 func (c *Cache) Forget(uid types.UID) {
+	defer c.Changed.Notify()
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.countUnseen(valueOf(c.reports[uid]), podsync.Report{})
+	c.countUninspected(valueOf(c.reports[uid]), podsync.Report{})
 	delete(c.reports, uid)
 	delete(c.descriptions, uid)
 }
 
-// Describe takes in what the worker of a pod does not know.
+// Describe stores the pod manager's additions to the status of a pod.
 func (c *Cache) Describe(uid types.UID, d pod.Description) {
+	defer c.Changed.Notify()
 	c.mu.Lock()
 	c.descriptions[uid] = d
 	r := c.reports[uid]
 	c.mu.Unlock()
 	if r != nil {
-		c.follow(r)
+		c.onUpdate(r)
 	}
 }
 
-// PutPending takes in a pod that has no worker yet, and why.
-func (c *Cache) PutPending(user *corev1.Pod, why pod.Wait) {
-	key, p := pod.ScopedKey(user), *user
+// PutPending stores a pod that has no worker yet, with the reason.
+func (c *Cache) PutPending(desired *corev1.Pod, why pod.Wait) {
+	defer c.Changed.Notify()
+	key, p := pod.ScopedKey(desired), *desired
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if p.CreationTimestamp.IsZero() { // it counts as created when it was first seen
+	if p.CreationTimestamp.IsZero() { // its age counts from the first call
 		p.CreationTimestamp = metav1.Now()
-		if r, waits := c.pending[key]; waits {
+		if r, ok := c.pending[key]; ok {
 			p.CreationTimestamp = r.Pod.CreationTimestamp
 		}
 	}
@@ -190,19 +195,21 @@ func (c *Cache) PutPending(user *corev1.Pod, why pod.Wait) {
 	}
 }
 
-// PutRejected takes in a pod that the node did not take, and why.
+// PutRejected stores a pod that failed admission, with the reason.
 func (c *Cache) PutRejected(p *corev1.Pod, why pod.Wait) {
+	defer c.Changed.Notify()
 	r := &podsync.Report{Pod: p, Status: &corev1.PodStatus{
 		ObservedGeneration: p.Generation, Phase: corev1.PodFailed, Reason: why.Reason, Message: why.Message, StartTime: new(metav1.Now()),
 	}}
 	c.mu.Lock()
 	c.pending[pod.ScopedKey(p)] = r
 	c.mu.Unlock()
-	c.follow(r)
+	c.onUpdate(r)
 }
 
-// DropPending drops a pod that has a worker now, or that nobody wants any more.
+// DropPending removes a pending or rejected pod that has started or is no longer desired.
 func (c *Cache) DropPending(key pod.ObjectKey) {
+	defer c.Changed.Notify()
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	delete(c.pending, key)
@@ -213,21 +220,4 @@ func (c *Cache) Started() []*podsync.Report {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return slices.Collect(maps.Values(c.reports))
-}
-
-// Pending returns the reports of the pods that have no worker yet.
-func (c *Cache) Pending() []*podsync.Report {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return slices.Collect(maps.Values(c.pending))
-}
-
-// All returns the reports of all pods, by name and then by age.
-func (c *Cache) All() []*podsync.Report {
-	out := append(c.Started(), c.Pending()...)
-	slices.SortFunc(out, func(x, y *podsync.Report) int {
-		return cmp.Or(pod.CompareKeys(pod.KeyOf(x.Pod), pod.KeyOf(y.Pod)),
-			x.Pod.CreationTimestamp.Compare(y.Pod.CreationTimestamp.Time), cmp.Compare(x.Pod.UID, y.Pod.UID))
-	})
-	return out
 }

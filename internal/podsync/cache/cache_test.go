@@ -54,7 +54,7 @@ func TestPendingPodKeepsItsAgeWhenTheReasonChanges(t *testing.T) {
 	})
 }
 
-func TestAwaitSeenWaitsForEveryStoredPod(t *testing.T) {
+func TestWaitForSyncWaitsForEveryStoredPod(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, a, b := New(), report("a", 1), report("b", 1)
 		a.Record.Status, b.Record.Status = &corev1.PodStatus{}, &corev1.PodStatus{}
@@ -68,7 +68,7 @@ func TestAwaitSeenWaitsForEveryStoredPod(t *testing.T) {
 			c.Forget("b")
 		}()
 		began := time.Now()
-		c.AwaitSeen(t.Context())
+		c.WaitForSync(t.Context())
 		require.Equal(t, 2*time.Second, time.Since(began))
 	})
 }
@@ -79,6 +79,6 @@ func TestPodListAddsTheDescriptionWithoutChangingTheReport(t *testing.T) {
 	c.Put(r)
 	c.Describe("a", pod.Description{Conditions: []corev1.PodCondition{{Type: pod.ConditionUpdatePending}}})
 	require.Equal(t, []corev1.PodCondition{{Type: corev1.PodReady}, {Type: pod.ConditionUpdatePending}},
-		c.PodList(status.Unseen{}).Items[0].Status.Conditions)
+		c.List().PodList(status.Unseen{}).Items[0].Status.Conditions)
 	require.Len(t, r.Status.Conditions, 1)
 }

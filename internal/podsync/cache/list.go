@@ -1,6 +1,7 @@
 package cache
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"maps"
@@ -11,22 +12,46 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/podsync"
 	"nodelet.dev/nodelet/internal/podsync/status"
 )
 
-// PodList returns the pods with their status, as the Kubernetes API shows them. why is for those
-// that were not looked at yet.
-func (c *Cache) PodList(why status.Unseen) *corev1.PodList {
+// Pods is an immutable copy of the cached pods.
+type Pods struct {
+	// Started are the pods that have a worker, and Pending the others. Neither is sorted.
+	Started, Pending []*podsync.Report
+	descriptions     map[types.UID]pod.Description
+}
+
+// List returns all pods atomically. Readers pay for the copy, so that a write takes constant time.
+func (c *Cache) List() Pods {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return Pods{slices.Collect(maps.Values(c.reports)), slices.Collect(maps.Values(c.pending)), maps.Clone(c.descriptions)}
+}
+
+// All returns the reports of all pods, by name and then by age.
+func (ps Pods) All() []*podsync.Report {
+	out := slices.Concat(ps.Started, ps.Pending)
+	slices.SortFunc(out, func(x, y *podsync.Report) int {
+		return cmp.Or(pod.CompareKeys(pod.KeyOf(x.Pod), pod.KeyOf(y.Pod)),
+			x.Pod.CreationTimestamp.Compare(y.Pod.CreationTimestamp.Time), cmp.Compare(x.Pod.UID, y.Pod.UID))
+	})
+	return out
+}
+
+// PodList returns the pods as API objects. why provides the status of recovered pods that await their first inspection.
+func (ps Pods) PodList(why status.Unseen) *corev1.PodList {
 	list := &corev1.PodList{TypeMeta: metav1.TypeMeta{APIVersion: "v1", Kind: "PodList"}, Items: []corev1.Pod{}}
-	for _, r := range c.All() {
+	for _, r := range ps.All() {
 		p := *r.Pod
-		d := c.description(p.UID)
+		d := ps.descriptions[p.UID]
 		if d.Resized != nil {
 			p.Spec = pod.WithResources(&p, d.Resized).Spec
 		}
 		p.TypeMeta = metav1.TypeMeta{APIVersion: "v1", Kind: "Pod"}
 		switch {
-		case unseen(*r):
+		case uninspected(*r):
 			p.Status = why.Status(&r.Record)
 		case r.Status != nil:
 			p.Status = *r.Status
@@ -34,7 +59,7 @@ func (c *Cache) PodList(why status.Unseen) *corev1.PodList {
 		p.Status.Conditions = slices.Concat(p.Status.Conditions, d.Conditions)
 		p.Annotations = withGoodImages(p.Annotations, r.Record)
 		if stop := r.Deletion; stop != nil && p.DeletionTimestamp == nil {
-			// As the API shows it: when the grace is used up.
+			// As in Kubernetes, this is the end of the grace period.
 			p.DeletionTimestamp = &metav1.Time{Time: stop.Deadline.Wall}
 			p.DeletionGracePeriodSeconds = &stop.GraceSeconds
 		}
@@ -43,12 +68,7 @@ func (c *Cache) PodList(why status.Unseen) *corev1.PodList {
 	return list
 }
 
-func (c *Cache) description(uid types.UID) pod.Description {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return c.descriptions[uid]
-}
-
+// withGoodImages adds the annotation that lists the last working image of each swapped container.
 func withGoodImages(annotations map[string]string, rec pod.Record) map[string]string {
 	good := map[string]string{}
 	for name, cr := range rec.Containers {
@@ -61,7 +81,7 @@ func withGoodImages(annotations map[string]string, rec pod.Record) map[string]st
 	}
 	text, err := json.Marshal(good)
 	if err != nil {
-		panic(fmt.Sprintf("cannot encode names of images: %v", err)) // strings can always be
+		panic(fmt.Sprintf("cannot encode names of images: %v", err)) // unreachable for a map of strings
 	}
 	out := maps.Clone(annotations)
 	if out == nil {

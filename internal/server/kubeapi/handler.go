@@ -43,7 +43,8 @@ type Options struct {
 	// Snapshot returns the current state. Calls do not overlap.
 	Snapshot func(context.Context) (Snapshot, error)
 	// Sync runs before each read of a declared kind. It waits until the agent has read the manifests written so far.
-	Sync func(context.Context)
+	// An error fails the read, which could otherwise report on a previous version.
+	Sync func(context.Context) error
 	// Usage measures the node and the pods. It may return a partial result with an error.
 	Usage func(context.Context, []corev1.Pod) (*statsapi.Summary, error)
 }

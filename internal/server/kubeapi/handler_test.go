@@ -48,7 +48,7 @@ type fakeAgent struct {
 func newFakeAgent(ctx context.Context, initial ...objects.Object) *fakeAgent {
 	a := &fakeAgent{objects: initial}
 	a.api = New(ctx, Options{
-		Version: "v1.37.2+nodelet-1", Kubelet: a, Snapshot: a.snapshot, Sync: func(context.Context) {},
+		Version: "v1.37.2+nodelet-1", Kubelet: a, Snapshot: a.snapshot, Sync: func(context.Context) error { return nil },
 		Usage: func(context.Context, []corev1.Pod) (*statsapi.Summary, error) { return &statsapi.Summary{}, nil },
 	})
 	return a
@@ -286,7 +286,7 @@ func FuzzRequest(f *testing.F) {
 func TestFailedSnapshotIsUnavailable(t *testing.T) {
 	failing := func(context.Context) (Snapshot, error) { return Snapshot{}, errors.New("stuck") }
 	a := &fakeAgent{}
-	a.api = New(t.Context(), Options{Version: "v1.37.2", Kubelet: a, Snapshot: failing, Sync: func(context.Context) {}})
+	a.api = New(t.Context(), Options{Version: "v1.37.2", Kubelet: a, Snapshot: failing, Sync: func(context.Context) error { return nil }})
 	w := a.get(podsPath)
 	require.Equal(t, http.StatusServiceUnavailable, w.Code)
 	require.Contains(t, w.Body.String(), "stuck")

@@ -79,7 +79,9 @@ func (h *handler) begin(q request) (query, *state, error) {
 		return o, nil, err
 	}
 	if q.kind.measure == nil && q.kind.name != "Event" {
-		h.Sync(q.Context())
+		if err := h.Sync(q.Context()); err != nil {
+			return o, nil, failure(http.StatusServiceUnavailable, "cannot read the agent's state: %v", err)
+		}
 	}
 	st, err := h.store.state(q.Context(), 0, readMaxAge)
 	return o, st, err

@@ -199,12 +199,11 @@ func (a *agent) carryOut(effect podmanager.Effect) podmanager.Event {
 		return podmanager.SidecarSetsSaved{Err: a.w.rollouts.save(e)}
 	case podmanager.SaveWorkloads:
 		return podmanager.WorkloadsSaved{SaveWorkloads: e, Err: a.w.disk.saveWorkloads(e)}
-	case podmanager.ShowWorkloads:
+	case podmanager.Publish:
+		a.sets = e.SidecarSets
 		a.w.workloads.shown(e.Workloads)
 	case podmanager.PullImages:
 		a.pullAhead(e.Images)
-	case podmanager.ShowSidecarSets:
-		a.sets = e.Sets
 	case podmanager.Pending:
 		a.pending[pod.KeyOf(e.Pod)] = e.Why.Reason
 		a.w.logf("%s waits: %s: %s", pod.KeyOf(e.Pod), e.Why.Reason, e.Why.Message)

@@ -11,6 +11,7 @@ import (
 	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podmanager"
+	"nodelet.dev/nodelet/internal/podmanager/workload"
 )
 
 // updateChecks judges the updates of TestUpdates by what runs on the machine.
@@ -102,7 +103,7 @@ func (k *updateChecks) effect(effect podmanager.Effect) {
 		}
 	case podmanager.RecordEvent:
 		k.app.surgeSkipped = k.app.surgeSkipped || e.Reason == "SurgeSkipped"
-	case podmanager.ShowWorkloads:
+	case podmanager.Publish:
 		k.shown(e.Workloads)
 	}
 }
@@ -234,7 +235,7 @@ func (k *updateChecks) assigned(p *corev1.Pod) {
 }
 
 // shown checks that a version that never serves is not reported as rolled out.
-func (k *updateChecks) shown(list []podmanager.WorkloadView) {
+func (k *updateChecks) shown(list []workload.Progress) {
 	for _, v := range list {
 		if k.serviceOf(v.Key.Name+"-") == nil {
 			continue

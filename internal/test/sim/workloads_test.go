@@ -19,7 +19,7 @@ import (
 	"nodelet.dev/nodelet/internal/apis"
 	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/pod"
-	"nodelet.dev/nodelet/internal/podmanager"
+	"nodelet.dev/nodelet/internal/podmanager/workload"
 )
 
 // longUp is for how long a container has to be up before its pod surely counts as available to the
@@ -188,7 +188,7 @@ func (u *workloads) deliver() []apps.Object {
 }
 
 // shown notes which Jobs are complete, if that is stored.
-func (u *workloads) shown(list []podmanager.WorkloadView) {
+func (u *workloads) shown(list []workload.Progress) {
 	if u == nil {
 		return
 	}

@@ -1,0 +1,45 @@
+package introspection
+
+import (
+	"maps"
+
+	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/podmanager"
+	"nodelet.dev/nodelet/internal/podsync/cache"
+)
+
+// Snapshot is the immutable state of the pods, workloads and SidecarSets. The commands, the Kubernetes API and the
+// metrics all derive their responses from it.
+type Snapshot struct {
+	podmanager.Status
+	// Pods are at least as recent as Status, because a report reaches the cache before the sync loop.
+	Pods cache.Pods
+	// Outdated is closed at the next change.
+	Outdated <-chan struct{}
+}
+
+// Snapshot returns the published state. It does not wait for the sync loop.
+func (v *View) Snapshot() *Snapshot {
+	outdated := v.Cache.Changed.Next() // first, so that no change is missed
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	s := &Snapshot{Status: v.published, Pods: v.Cache.List(), Outdated: outdated}
+	s.BarePods = maps.Clone(s.BarePods)
+	return s
+}
+
+// Publish applies [podmanager.Publish].
+func (v *View) Publish(status podmanager.Status) {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	v.published = status
+	v.Cache.Changed.Notify()
+}
+
+// PublishPod applies [podmanager.PublishPod], which never precedes the first Publish.
+func (v *View) PublishPod(key pod.ObjectKey, progress podmanager.PodProgress) {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	v.published.BarePods[key] = progress
+	v.Cache.Changed.Notify()
+}

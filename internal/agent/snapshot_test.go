@@ -1,0 +1,117 @@
+package agent
+
+import (
+	"context"
+	"net/http"
+	"net/http/httptest"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+	appsv1 "k8s.io/api/apps/v1"
+	corev1 "k8s.io/api/core/v1"
+
+	"nodelet.dev/nodelet/internal/apis/agentapi"
+	"nodelet.dev/nodelet/internal/apis/apps"
+	"nodelet.dev/nodelet/internal/apis/kruise"
+	"nodelet.dev/nodelet/internal/apis/objects"
+	"nodelet.dev/nodelet/runtime/fakecri"
+)
+
+const webDeploymentPath = "/apis/apps/v1/namespaces/shop/deployments/web"
+
+func (s *stage) rollout(name string) agentapi.Rollout {
+	s.Helper()
+	list, err := s.a.Rollouts(s.Context(), true)
+	require.NoError(s, err)
+	i := slices.IndexFunc(list.Items, func(r agentapi.Rollout) bool { return r.Name == name })
+	require.NotEqual(s, -1, i, "%s is not in %+v", name, list)
+	return list.Items[i]
+}
+
+func TestSnapshotConsumersAgreeThroughRollout(t *testing.T) {
+	withRollouts(t, 1, func(r *rolloutRig) {
+		api, mostPods := r.a.newKubeAPI(r.Context()), 0
+		for _, image := range []string{"app:1", "app:2"} {
+			r.sendSet(objects.Set{Source: "file", Workloads: []apps.Object{deploymentOf(1, image)}})
+			for start, complete := time.Now(), false; !complete; r.after(500 * time.Millisecond) {
+				require.Less(r, time.Since(start), time.Minute)
+				rollout, status, gauges := r.rollout("web"), r.a.Status(r.Context()), r.scraped()
+				served := apiGet[appsv1.Deployment](r.stage, api, webDeploymentPath).Status
+				pods := len(apiGet[corev1.PodList](r.stage, api, "/api/v1/pods").Items)
+				complete, mostPods = rollout.Phase == agentapi.RolloutComplete, max(mostPods, pods)
+
+				require.Equal(r, complete, served.Conditions[1].Reason == "NewReplicaSetAvailable")
+				require.Equal(r, rollout.Revision, status.Workloads[0].Status.Revision)
+				require.EqualValues(r, served.Replicas, status.Sources[0].Pods)
+				require.InDelta(r, served.Replicas, gauges[`kubelet_desired_pods{static="true"}`], 0)
+				require.InDelta(r, pods, gauges[`kubelet_active_pods{static="true"}`], 0)
+				require.Len(r, r.a.Pods(r.Context()).Items, pods)
+				if complete {
+					require.Equal(r, []int32{1, 1, 1}, []int32{served.Replicas, served.UpdatedReplicas, served.AvailableReplicas})
+				}
+			}
+		}
+		require.Equal(r, 2, mostPods, "the samples include the surge pod")
+	})
+}
+
+func TestSnapshotReflectsDeliveryBeforeNextEvent(t *testing.T) {
+	onStage(t, fakecri.Options{}, file, func(s *stage) {
+		version := func(image string) objects.Set {
+			bare := changed(newPod("bare"), func(p *corev1.Pod) { p.Spec.Containers[0].Image = image })
+			set := objects.Set{Source: "file", Pods: []*corev1.Pod{from("file", bare)}, Workloads: []apps.Object{deploymentOf(1, image)}}
+			set.SidecarSets = append(set.SidecarSets, s.setOf("mesh", `
+selector: {matchExpressions: [{key: none, operator: DoesNotExist}]}
+containers: [{name: proxy, image: "`+image+`"}]`))
+			return set
+		}
+		s.sendSet(version("app:1"))
+		s.after(time.Minute)
+		before, next := s.a.Snapshot(), version("app:2")
+		var after []agentapi.Rollout
+		require.NoError(s, s.a.loop.call(s.Context(), func() error {
+			s.a.loop.handleConfig(next)
+			after = s.a.RolloutsOf(s.a.Snapshot())
+			return nil
+		}))
+		<-before.Outdated
+		require.Len(s, after, 3)
+		for i, old := range s.a.RolloutsOf(before) {
+			require.Equal(s, agentapi.RolloutComplete, old.Phase, old.Name)
+			require.Equal(s, agentapi.RolloutProgressing, after[i].Phase, old.Name)
+		}
+	})
+}
+
+func TestSnapshotIsNotServedToWaitersWhileLoopIsBusy(t *testing.T) {
+	withRollouts(t, 1, func(r *rolloutRig) {
+		r.apply()
+		release := make(chan struct{})
+		defer close(release)
+		go func() { _ = r.a.loop.call(r.Context(), func() error { <-release; return nil }) }()
+		r.settle()
+		require.Len(r, r.a.Status(r.Context()).Workloads, 1, "status does not need the loop")
+
+		ctx, cancel := context.WithTimeout(r.Context(), time.Second)
+		defer cancel()
+		list, err := r.a.Rollouts(ctx, true)
+		require.NoError(r, err)
+		require.NotEmpty(r, list.Pending)
+		w := httptest.NewRecorder()
+		r.a.newKubeAPI(r.Context()).ServeHTTP(w, httptest.NewRequest(http.MethodGet, webDeploymentPath, nil))
+		require.Equal(r, http.StatusServiceUnavailable, w.Code)
+	})
+}
+
+func TestSnapshotFailsBarredSidecarSetAtItsDeadline(t *testing.T) {
+	withProxies(t, &proxyFleet{}, func(f *proxyFleet) {
+		f.cri.Inject(fakecri.Fault{RPC: "PullImage", Times: -1})
+		f.apply("2", "good", time.Second)
+		f.after(kruise.ExtensionOf(f.a.Snapshot().SidecarSets[0].Set).Deadline - 3*time.Second)
+		require.Equal(f, agentapi.RolloutProgressing, f.rollout("mesh").Phase)
+		f.after(4 * time.Second)
+		require.Equal(f, agentapi.RolloutFailed, f.rollout("mesh").Phase)
+	})
+}

@@ -1,0 +1,126 @@
+package podmanager
+
+import (
+	"slices"
+
+	corev1 "k8s.io/api/core/v1"
+	podutil "k8s.io/kubernetes/pkg/api/v1/pod"
+
+	"nodelet.dev/nodelet/internal/apis/apps"
+	"nodelet.dev/nodelet/internal/apis/kruise"
+	"nodelet.dev/nodelet/internal/apis/objects"
+	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/podmanager/sidecarset"
+	"nodelet.dev/nodelet/internal/podmanager/workload"
+)
+
+// Status is the progress of the latest delivered version of each object. Other goroutines may read it.
+type Status struct {
+	// Known means that the manifest directory was read and the runtime listed. Until then, objects may be missing.
+	Known bool
+	// Complete means that all sources have delivered.
+	Complete    bool
+	Workloads   []workload.Progress
+	SidecarSets []SidecarSetView
+	BarePods    map[pod.ObjectKey]PodProgress
+	// DesiredPods counts the declared and generated pods of each source that has delivered.
+	DesiredPods map[string]int
+	// Namespaces are the labels that namespace selectors match.
+	Namespaces sidecarset.Namespaces
+	// Problems are the reasons why manifests were rejected.
+	Problems []objects.Problem
+}
+
+// SidecarSetView is an active SidecarSet and its status.
+type SidecarSetView struct {
+	Set       *kruise.SidecarSet
+	Status    kruise.Status
+	Progress  sidecarset.Progress
+	Pods      []sidecarset.Row
+	Revisions sidecarset.History
+}
+
+// Object returns the set as an API server would serve it, with its hashes and status.
+func (s SidecarSetView) Object() *kruise.SidecarSet {
+	out := *s.Set
+	out.Status = s.Status
+	out.Annotations = apps.Merge(out.Annotations, map[string]string{
+		sidecarset.AnnotationHash: sidecarset.Hash(s.Set), sidecarset.AnnotationHashWithoutImage: sidecarset.HashWithoutImage(s.Set),
+	})
+	return &out
+}
+
+// PodProgress is the state of a pod that belongs to no workload.
+type PodProgress struct {
+	Origin string
+	// Phase is empty until the pod has its newest version.
+	Phase          corev1.PodPhase
+	Ready, Stopped bool
+	// Outdated means that the pod terminated before its image was changed. It does not run again.
+	Outdated bool
+}
+
+// publish emits the status if the event may have changed it. A delivery or a command is published among its own
+// effects, so a client that waits for the sync loop to handle its change never reads an older status.
+func (m *Manager) publish(event Event) {
+	switch e := event.(type) {
+	case Reported:
+		key := pod.ScopedKey(e.Pod)
+		if at := m.pods.entries[key]; at != nil && at.bare() {
+			m.do(PublishPod{key, at.progress(m.node.Uses)})
+		}
+	case Tick, Observed, Finished, ImagesPulled, WorkloadsSaved, SidecarSetsSaved:
+		// These are frequent, and change the status only through wantPods, rollOut or a later report.
+	default:
+		m.due.publish = true
+		clear(m.sidecars.decisions)
+		clear(m.sidecars.injectable)
+	}
+	if m.due.publish && m.sidecars.saving == nil { // otherwise admission is still to come, with SidecarSetsSaved
+		m.due.publish = false
+		m.do(Publish{m.status()})
+	}
+}
+
+func (m *Manager) status() Status {
+	out := Status{
+		Known: m.pods.listed && m.sources.sidecarSetsKnown(), Complete: m.sources.complete(),
+		SidecarSets: m.sidecars.views(m.now), Namespaces: m.node.Namespaces, Problems: m.problems.sorted(),
+		BarePods: map[pod.ObjectKey]PodProgress{}, DesiredPods: map[string]int{},
+	}
+	members := workloadMembers(m.pods, m.suspensions, m.node.Uses) // the last plan has changed them
+	for _, w := range m.workloads.progress {
+		out.Workloads = append(out.Workloads, w.WithMembers(members[w.Key]))
+	}
+	for key, e := range m.pods.entries {
+		if e.bare() {
+			out.BarePods[key] = e.progress(m.node.Uses)
+		}
+	}
+	for source, d := range m.sources.latest {
+		out.DesiredPods[source] = len(d.Pods) + len(d.generated)
+	}
+	return out
+}
+
+// bare reports whether the entry has a desired pod that belongs to no workload.
+func (e *entry) bare() bool {
+	if e.desired == nil {
+		return false
+	}
+	_, owned := apps.OwnerOf(e.desired)
+	return !owned
+}
+
+func (e *entry) progress(uses pod.UsesFunc) PodProgress {
+	out := PodProgress{Origin: pod.Origin(e.desired), Stopped: pod.Stopped(e.desired)}
+	if c := e.active; c != nil && !c.deleting && c.update.why == nil && c.report.Status != nil {
+		out.Phase, out.Stopped = c.report.Status.Phase, c.suspended != nil && c.suspended.Reason == ReasonStopped
+		out.Ready = podutil.IsPodReadyConditionTrue(*c.report.Status) && c.settled(c.desired) && !c.hasStaleValues(uses)
+		out.Outdated = c.ended() && slices.ContainsFunc(c.pod.Spec.Containers, func(spec corev1.Container) bool {
+			ran := c.report.Record.Container(spec.Name).Exit
+			return ran != nil && ran.Hash != "" && !pod.SameHash(ran.Hash, pod.ContainerHash(&spec))
+		})
+	}
+	return out
+}

@@ -1,0 +1,62 @@
+package workload
+
+import (
+	appsv1 "k8s.io/api/apps/v1"
+	batchv1 "k8s.io/api/batch/v1"
+
+	"nodelet.dev/nodelet/internal/apis/apps"
+)
+
+// Progress is the published state of a workload.
+type Progress struct {
+	Key    apps.Key
+	Source string
+	Object apps.Object
+	// Status and State are those of the latest Decision.
+	Status  apps.Status
+	State   State
+	Members map[string]Member
+
+	// These are the replica counts of the Kubernetes API. They include the surge pod and omit terminating pods.
+	// Unlike in Status, a ready pod is updated only once it runs the declared revision: during an in-place update the
+	// old container is still ready, and kubectl would consider the rollout complete.
+	Pods, Updated, Ready, Available int32
+}
+
+// WithMembers returns p, which must have no members yet, with the given members and their counts.
+func (p Progress) WithMembers(members map[string]Member) Progress {
+	for _, m := range members {
+		if m.Leaving {
+			continue
+		}
+		p.Pods++
+		if declared := p.State.Rollout.Declared; (m.Settled || !m.ready()) && declared != "" && RevisionOf(m.Pod) == declared {
+			p.Updated++
+		}
+		if m.ready() {
+			p.Ready++
+		}
+	}
+	p.Members, p.Available = members, min(int32(p.Status.Available), p.Ready)
+	return p
+}
+
+// MinAvailable returns how many pods a Deployment needs for its Available condition.
+func MinAvailable(o *appsv1.Deployment) int {
+	s := deployment(o)
+	if s.recreate {
+		return s.replicas
+	}
+	return s.replicas - s.maxUnavailable
+}
+
+// RunStatus returns the status of one Job of a CronJob, and how many of its pods are ready.
+func RunStatus(o *batchv1.Job, run Run, members map[string]Member) (s apps.Status, ready int32) {
+	j := newJob(&Input{Members: members}, nil, o, run)
+	for _, m := range j.active {
+		if m.ready() {
+			ready++
+		}
+	}
+	return j.status(), ready
+}
