@@ -14,6 +14,7 @@ import (
 
 	"nodelet.dev/nodelet/cmd/nodelet/internal/target"
 	"nodelet.dev/nodelet/internal/apis/agentapi"
+	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/podsync/status"
 	"nodelet.dev/nodelet/internal/source/manifests"
 )
@@ -82,7 +83,7 @@ func restartSidecarSet(cmd *cobra.Command, f *changeFlags, q target.Query) error
 	if err := w.wait(cmd.Context(), []manifests.Ref{manifests.NewRef(q.Kind, "", q.Name)}, f.timeout); err != nil {
 		return err
 	}
-	if r := w.rollouts[0]; r.state.Phase == agentapi.RolloutHeld {
+	if r := w.rollouts[0]; r.state.Phase == apps.RolloutHeld {
 		return r.failure("was not restarted in all pods")
 	}
 	fmt.Fprintf(w.out, "%s restarted\n", q)

@@ -71,7 +71,7 @@ func (r *watchedRollout) failure(verdict string) error {
 func progressLine(s agentapi.Rollout) string {
 	line := withDetail(s.Reason, s.Message)
 	switch {
-	case s.Phase == agentapi.RolloutHeld:
+	case s.Phase == apps.RolloutHeld:
 		return "is held: " + line
 	case s.Reason == apps.ReasonAvailable:
 		return withDetail("successfully rolled out", s.Message)

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"nodelet.dev/nodelet/internal/apis/agentapi"
+	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/host/printable"
 	"nodelet.dev/nodelet/internal/source/manifests"
 )
@@ -47,7 +48,7 @@ func (w *rolloutWaiter) wait(ctx context.Context, refs []manifests.Ref, timeout 
 	}
 	err = fmt.Errorf("%w after %s; the rollout continues", err, timeout)
 	for _, r := range w.rollouts {
-		if r.state.Phase == agentapi.RolloutProgressing {
+		if r.state.Phase == apps.RolloutProgressing {
 			err = errors.Join(err, r.failure("is not finished"))
 		}
 	}
@@ -71,7 +72,7 @@ func (w *rolloutWaiter) poll(ctx context.Context) (done bool, err error) {
 		switch state, found := states[r.ref]; {
 		case found:
 			err = errors.Join(err, w.update(ctx, r, state))
-			done = done && state.Phase != agentapi.RolloutProgressing
+			done = done && state.Phase != apps.RolloutProgressing
 		case w.appliedTo != "" && r.state.Phase == "": // has no rollout, such as a ConfigMap or a Helm hook that is not due
 		case list.Partial:
 			return false, cmp.Or(err, w.postpone(r.ref.String()+" is not known, and a source has not delivered yet"))
@@ -118,7 +119,7 @@ func (w *rolloutWaiter) update(ctx context.Context, r *watchedRollout, state age
 	before := r.state
 	r.observe(ctx, w.client, state)
 	switch {
-	case state.Phase == agentapi.RolloutFailed:
+	case state.Phase == apps.RolloutFailed:
 		return r.failure("failed")
 	case w.appliedTo != "" && before.Phase != "" && before.Revision != state.Revision:
 		return fmt.Errorf("%s was changed again while waiting for its rollout", r.ref)

@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"nodelet.dev/nodelet/internal/apis/agentapi"
+	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/server"
 	"nodelet.dev/nodelet/internal/source/manifests"
 )
@@ -56,22 +57,22 @@ func waitOnScript(t *testing.T, steps ...agentStep) error {
 
 func TestWaitKeepsLogOfRolledBackContainer(t *testing.T) {
 	err := waitOnScript(t,
-		agentStep{phase: agentapi.RolloutProgressing, reason: "Updating", log: "panic\n"},
+		agentStep{phase: apps.RolloutProgressing, reason: "Updating", log: "panic\n"},
 		agentStep{dies: true},
-		agentStep{phase: agentapi.RolloutProgressing, reason: "Starting", log: "restored\n"},
-		agentStep{phase: agentapi.RolloutFailed, reason: "RolledBack", log: "restored\n"})
+		agentStep{phase: apps.RolloutProgressing, reason: "Starting", log: "restored\n"},
+		agentStep{phase: apps.RolloutFailed, reason: "RolledBack", log: "restored\n"})
 	require.EqualError(t, err, "deployment/web failed: RolledBack\npod/web-0: Error\nLast log lines of container main:\n  panic")
 }
 
 func TestWaitBoundsAndEscapesLog(t *testing.T) {
 	log := strings.Repeat(strings.Repeat("x", 5000)+"\n", 100) + "\x1b[2J\rend\n"
-	err := waitOnScript(t, agentStep{phase: agentapi.RolloutFailed, log: log})
+	err := waitOnScript(t, agentStep{phase: apps.RolloutFailed, log: log})
 	require.ErrorContains(t, err, "x...\n  "+`\x1b[2J\rend`)
 	require.Less(t, len(err.Error()), excerptLines*excerptLineRunes)
 }
 
 func TestWaitFailsIfSuperseded(t *testing.T) {
-	first := agentStep{phase: agentapi.RolloutProgressing, revision: "a"}
-	require.ErrorContains(t, waitOnScript(t, first, agentStep{phase: agentapi.RolloutComplete, revision: "b"}), "was changed again")
+	first := agentStep{phase: apps.RolloutProgressing, revision: "a"}
+	require.ErrorContains(t, waitOnScript(t, first, agentStep{phase: apps.RolloutComplete, revision: "b"}), "was changed again")
 	require.ErrorContains(t, waitOnScript(t, first, agentStep{deleted: true}), "not found")
 }

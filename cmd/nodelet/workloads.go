@@ -87,10 +87,10 @@ func restartWorkload(cmd *cobra.Command, f *changeFlags, q target.Query) error {
 		}
 		s := &t.Workloads[0].Status
 		last = s.Message
-		switch phase := agentapi.RolloutPhase(q.Kind, s); {
-		case s.Restart != accepted.Token || phase == agentapi.RolloutProgressing:
+		switch phase := apps.RolloutPhase(q.Kind, s); {
+		case s.Restart != accepted.Token || phase == apps.RolloutProgressing:
 			return false, nil
-		case phase != agentapi.RolloutComplete:
+		case phase != apps.RolloutComplete:
 			return false, fmt.Errorf("cannot finish the restart of %s: %s", name, withDetail(s.Reason, s.Message))
 		}
 		return true, nil

@@ -14,7 +14,6 @@ import (
 	"k8s.io/apimachinery/pkg/util/intstr"
 
 	"nodelet.dev/nodelet/internal/apis"
-	"nodelet.dev/nodelet/internal/apis/agentapi"
 	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/apis/objects"
 	"nodelet.dev/nodelet/internal/pod"
@@ -143,7 +142,7 @@ func TestCrashingFirstRevisionNeverCompletes(t *testing.T) {
 		for range 100 {
 			list, err := r.a.Rollouts(r.Context(), false)
 			require.NoError(r, err)
-			require.NotEqual(r, agentapi.RolloutComplete, list.Items[0].Phase)
+			require.NotEqual(r, apps.RolloutComplete, list.Items[0].Phase)
 			r.after(250 * time.Millisecond)
 		}
 		r.expect(apps.ReasonStuck)

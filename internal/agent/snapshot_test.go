@@ -40,7 +40,7 @@ func TestSnapshotConsumersAgreeThroughRollout(t *testing.T) {
 				rollout, status, gauges := r.rollout("web"), r.a.Status(r.Context()), r.scraped()
 				served := apiGet[appsv1.Deployment](r.stage, api, webDeploymentPath).Status
 				pods := len(apiGet[corev1.PodList](r.stage, api, "/api/v1/pods").Items)
-				complete, mostPods = rollout.Phase == agentapi.RolloutComplete, max(mostPods, pods)
+				complete, mostPods = rollout.Phase == apps.RolloutComplete, max(mostPods, pods)
 
 				require.Equal(r, complete, served.Conditions[1].Reason == "NewReplicaSetAvailable")
 				require.Equal(r, rollout.Revision, status.Workloads[0].Status.Revision)
@@ -79,8 +79,8 @@ containers: [{name: proxy, image: "`+image+`"}]`))
 		<-before.Outdated
 		require.Len(s, after, 3)
 		for i, old := range s.a.RolloutsOf(before) {
-			require.Equal(s, agentapi.RolloutComplete, old.Phase, old.Name)
-			require.Equal(s, agentapi.RolloutProgressing, after[i].Phase, old.Name)
+			require.Equal(s, apps.RolloutComplete, old.Phase, old.Name)
+			require.Equal(s, apps.RolloutProgressing, after[i].Phase, old.Name)
 		}
 	})
 }
@@ -110,8 +110,8 @@ func TestSnapshotFailsBarredSidecarSetAtItsDeadline(t *testing.T) {
 		f.cri.Inject(fakecri.Fault{RPC: "PullImage", Times: -1})
 		f.apply("2", "good", time.Second)
 		f.after(kruise.ExtensionOf(f.a.Snapshot().SidecarSets[0].Set).Deadline - 3*time.Second)
-		require.Equal(f, agentapi.RolloutProgressing, f.rollout("mesh").Phase)
+		require.Equal(f, apps.RolloutProgressing, f.rollout("mesh").Phase)
 		f.after(4 * time.Second)
-		require.Equal(f, agentapi.RolloutFailed, f.rollout("mesh").Phase)
+		require.Equal(f, apps.RolloutFailed, f.rollout("mesh").Phase)
 	})
 }

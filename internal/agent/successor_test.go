@@ -392,7 +392,7 @@ func TestSidecarWaitsUntilSuccessorCanStart(t *testing.T) {
 				r.after(10 * time.Minute)
 				rollouts, err := r.a.Rollouts(r.Context(), false)
 				require.NoError(r, err)
-				require.True(r, slices.ContainsFunc(rollouts.Items, func(o agentapi.Rollout) bool { return o.Phase == agentapi.RolloutFailed }))
+				require.True(r, slices.ContainsFunc(rollouts.Items, func(o agentapi.Rollout) bool { return o.Phase == apps.RolloutFailed }))
 
 				r.cri.SetImage(fakecri.Image{Ref: "log:late", Present: true})
 				r.config("late", "x")

@@ -14,7 +14,6 @@ import (
 	"k8s.io/utils/ptr"
 
 	"nodelet.dev/nodelet/internal/apis"
-	"nodelet.dev/nodelet/internal/apis/agentapi"
 	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/apis/objects"
 	"nodelet.dev/nodelet/internal/pod"
@@ -89,12 +88,12 @@ func (p *projection) deploymentStatus(o *appsv1.Deployment, w workload.Progress)
 	progress := appsv1.DeploymentCondition{
 		Type: appsv1.DeploymentProgressing, Status: corev1.ConditionTrue, Reason: "ReplicaSetUpdated", Message: w.Status.Message,
 	}
-	switch phase := agentapi.RolloutPhase(w.Key.Kind, &w.Status); {
-	case phase == agentapi.RolloutFailed:
+	switch phase := apps.RolloutPhase(w.Key.Kind, &w.Status); {
+	case phase == apps.RolloutFailed:
 		progress.Status, progress.Reason = corev1.ConditionFalse, apps.ReasonStuck
 	case o.Spec.Paused:
 		progress.Status, progress.Reason = corev1.ConditionUnknown, "DeploymentPaused"
-	case phase == agentapi.RolloutComplete:
+	case phase == apps.RolloutComplete:
 		progress.Reason = "NewReplicaSetAvailable"
 	}
 	out := appsv1.DeploymentStatus{

@@ -33,7 +33,7 @@ func (v *View) RolloutsOf(snapshot *Snapshot) []agentapi.Rollout {
 		}
 	}
 	for _, p := range snapshot.Problems { // first, because the progress of such an object is that of an earlier version
-		r := agentapi.Rollout{Phase: agentapi.RolloutFailed, Reason: p.Reason, Message: p.Message}
+		r := agentapi.Rollout{Phase: apps.RolloutFailed, Reason: p.Reason, Message: p.Message}
 		if p.Object.Name != "" {
 			add(p.Kind, p.Object, p.Origin, r)
 		} else if p.KeptLastGood {
@@ -55,11 +55,11 @@ func (v *View) RolloutsOf(snapshot *Snapshot) []agentapi.Rollout {
 
 func workloadRollout(w workload.Progress, pods []corev1.Pod) agentapi.Rollout {
 	s := &w.Status
-	r := agentapi.Rollout{Phase: agentapi.RolloutPhase(w.Key.Kind, s), Reason: s.Reason, Message: s.Message, Revision: s.Revision}
+	r := agentapi.Rollout{Phase: apps.RolloutPhase(w.Key.Kind, s), Reason: s.Reason, Message: s.Message, Revision: s.Revision}
 	if s.Unconfirmed {
 		r.Reason, r.Message = apps.ReasonStarting, "checking that the pods stay ready"
 	}
-	if r.Phase == agentapi.RolloutComplete {
+	if r.Phase == apps.RolloutComplete {
 		return r
 	}
 	r.Pod = blockingPod(pods, named(types.NamespacedName{Namespace: w.Key.Namespace, Name: s.Pod}))
@@ -78,17 +78,17 @@ func setRollout(set podmanager.SidecarSetView, pods []corev1.Pod) agentapi.Rollo
 	r := agentapi.Rollout{Reason: s.State, Message: s.Message, Revision: set.Status.LatestRevision, Pod: blockingPod(pods, named(s.Pod))}
 	switch s.State {
 	case sidecarset.StateUpdated:
-		r.Phase, r.Reason = agentapi.RolloutComplete, apps.ReasonAvailable
+		r.Phase, r.Reason = apps.RolloutComplete, apps.ReasonAvailable
 	case sidecarset.StateOld:
-		r.Phase, r.Reason = agentapi.RolloutHeld, apps.ReasonPaused
+		r.Phase, r.Reason = apps.RolloutHeld, apps.ReasonPaused
 	case sidecarset.StateNotUpgradable:
-		r.Phase = agentapi.RolloutHeld
+		r.Phase = apps.RolloutHeld
 	case sidecarset.StateFailed:
-		r.Phase, r.Reason = agentapi.RolloutFailed, apps.ReasonStuck
+		r.Phase, r.Reason = apps.RolloutFailed, apps.ReasonStuck
 	case sidecarset.StateRolledBack:
-		r.Phase, r.Reason = agentapi.RolloutFailed, apps.ReasonRolledBack
+		r.Phase, r.Reason = apps.RolloutFailed, apps.ReasonRolledBack
 	default:
-		r.Phase = agentapi.RolloutProgressing
+		r.Phase = apps.RolloutProgressing
 	}
 	return r
 }
@@ -97,18 +97,18 @@ func podRollout(key types.NamespacedName, p podmanager.PodProgress, pods []corev
 	switch {
 	case p.Outdated:
 		return agentapi.Rollout{
-			Phase: agentapi.RolloutFailed, Reason: "Ended", Message: "it ran with the previous image; delete and apply it again",
+			Phase: apps.RolloutFailed, Reason: "Ended", Message: "it ran with the previous image; delete and apply it again",
 		}
 	case p.Phase == corev1.PodSucceeded:
-		return agentapi.Rollout{Phase: agentapi.RolloutComplete, Reason: apps.ReasonCompleted}
+		return agentapi.Rollout{Phase: apps.RolloutComplete, Reason: apps.ReasonCompleted}
 	case p.Phase == corev1.PodFailed:
-		return agentapi.Rollout{Phase: agentapi.RolloutFailed, Reason: "Failed", Pod: blockingPod(pods, named(key))}
+		return agentapi.Rollout{Phase: apps.RolloutFailed, Reason: "Failed", Pod: blockingPod(pods, named(key))}
 	case p.Stopped:
-		return agentapi.Rollout{Phase: agentapi.RolloutHeld, Reason: podmanager.ReasonStopped}
+		return agentapi.Rollout{Phase: apps.RolloutHeld, Reason: podmanager.ReasonStopped}
 	case p.Ready:
-		return agentapi.Rollout{Phase: agentapi.RolloutComplete, Reason: "Ready"}
+		return agentapi.Rollout{Phase: apps.RolloutComplete, Reason: "Ready"}
 	}
-	return agentapi.Rollout{Phase: agentapi.RolloutProgressing, Reason: apps.ReasonStarting, Pod: blockingPod(pods, named(key))}
+	return agentapi.Rollout{Phase: apps.RolloutProgressing, Reason: apps.ReasonStarting, Pod: blockingPod(pods, named(key))}
 }
 
 func named(key types.NamespacedName) func(*corev1.Pod) bool {

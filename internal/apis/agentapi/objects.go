@@ -4,7 +4,6 @@ import (
 	"encoding/json"
 	"time"
 
-	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/apis/kruise"
 )
 
@@ -75,36 +74,6 @@ type SidecarPodState struct {
 	Error string            `json:"error,omitempty"`
 }
 
-// The phases of a rollout.
-const (
-	RolloutProgressing = "Progressing"
-	RolloutComplete    = "Complete"
-	RolloutHeld        = "Held" // it needs an action of the user, such as unpausing
-	RolloutFailed      = "Failed"
-)
-
-// RolloutPhase decides whether the rollout of a workload has finished, for the commands and the Kubernetes API alike.
-func RolloutPhase(kind string, s *apps.Status) string {
-	switch s.Reason {
-	case apps.ReasonAvailable, apps.ReasonPartitioned, apps.ReasonScaledDown, apps.ReasonCompleted:
-		if s.Unconfirmed {
-			return RolloutProgressing
-		}
-		return RolloutComplete
-	case apps.ReasonPaused, apps.ReasonSuspended:
-		return RolloutHeld
-	case apps.ReasonStuck, apps.ReasonRolledBack:
-		return RolloutFailed
-	}
-	switch {
-	case kind == "CronJob":
-		return RolloutComplete
-	case kind == "Job" && s.Reason != apps.ReasonRunning:
-		return RolloutFailed
-	}
-	return RolloutProgressing
-}
-
 // RolloutList is the response of GET /rollouts.
 type RolloutList struct {
 	// Pending is why there are no items yet.
@@ -121,7 +90,7 @@ type Rollout struct {
 	Namespace string `json:"namespace,omitempty"`
 	Name      string `json:"name"`
 	Revision  string `json:"revision,omitempty"`
-	Phase     string `json:"phase"`
+	Phase     string `json:"phase"` // see apps.RolloutPhase
 	Reason    string `json:"reason"`
 	Message   string `json:"message,omitempty"`
 	// Pod is the pod that failed or that the rollout waits for.

@@ -49,3 +49,33 @@ const (
 	// ReasonRolledBack: the template missed its progress deadline, and the previous revision was restored.
 	ReasonRolledBack = "RolledBack"
 )
+
+// The phases of a rollout.
+const (
+	RolloutProgressing = "Progressing"
+	RolloutComplete    = "Complete"
+	RolloutHeld        = "Held" // it needs an action of the user, such as unpausing
+	RolloutFailed      = "Failed"
+)
+
+// RolloutPhase decides whether the rollout of a workload has finished, for the commands and the Kubernetes API alike.
+func RolloutPhase(kind string, s *Status) string {
+	switch s.Reason {
+	case ReasonAvailable, ReasonPartitioned, ReasonScaledDown, ReasonCompleted:
+		if s.Unconfirmed {
+			return RolloutProgressing
+		}
+		return RolloutComplete
+	case ReasonPaused, ReasonSuspended:
+		return RolloutHeld
+	case ReasonStuck, ReasonRolledBack:
+		return RolloutFailed
+	}
+	switch {
+	case kind == "CronJob":
+		return RolloutComplete
+	case kind == "Job" && s.Reason != ReasonRunning:
+		return RolloutFailed
+	}
+	return RolloutProgressing
+}
