@@ -113,7 +113,7 @@ linters:
             - "**/internal/podmanager/admission/*.go"
             - "**/internal/podmanager/proof/*.go"
             - "**/internal/podmanager/sidecarset/*.go"
-            - "**/internal/podmanager/specdiff/*.go"
+            - "**/internal/apis/specdiff/*.go"
             - "**/internal/podmanager/workload/*.go"
             - "**/internal/podsync/*.go"
             - "**/internal/podsync/plan/*.go"
@@ -181,7 +181,7 @@ linters:
       - linters: [lll]
         source: //nolint
       # Only the pure packages are denied the clock.
-      - path-except: ^(internal/(agent/apiview|apis(/(apps|claims|kruise|objects|spelling))?|host/printable|network/services|node/(devices/ledger|eviction|volumes/csi/lifecycle)|pod|podmanager(/[a-z]+)?|podsync(/(plan|status))?)|runtime/convert|cmd/nodelet/internal/top)/[^/]+$
+      - path-except: ^(internal/(agent/apiview|apis(/(apps|claims|kruise|objects|specdiff|spelling))?|host/printable|network/services|node/(devices/ledger|eviction|volumes/csi/lifecycle)|pod|podmanager(/[a-z]+)?|podsync(/(plan|status))?)|runtime/convert|cmd/nodelet/internal/top)/[^/]+$
         linters: [forbidigo]
         text: the decision core takes now
 

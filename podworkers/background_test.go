@@ -42,10 +42,10 @@ func TestHookIsOnDiskFirst(t *testing.T) {
 
 		b.takes["hook"] = 10 * time.Second
 		asked := time.Now()
-		box.PutStop(pod.StopRequest{Delete: true})
+		box.Add(podworkers.Update{Stop: &pod.StopRequest{Delete: true}})
 		time.Sleep(9 * time.Second)
 		require.Equal(b, 3*time.Second, b.when("hook")[1].Sub(asked))
-		require.Equal(b, pod.HookBegun, b.disk.onDisk(p.UID).Containers["main"].PreStop.Stage)
+		require.Equal(b, pod.HookStarted, b.disk.onDisk(p.UID).Containers["main"].PreStop.Stage)
 		time.Sleep(time.Minute)
 		require.Equal(b, []string{"main 17s"}, b.graces(), "30s without the write and the hook")
 		require.Equal(b, 2, b.did("hook"))
@@ -61,7 +61,7 @@ func TestHookIsCutOff(t *testing.T) {
 		b.settle()
 		b.takes["hook"] = time.Hour
 		began := time.Now()
-		box.PutStop(pod.StopRequest{Delete: true})
+		box.Add(podworkers.Update{Stop: &pod.StopRequest{Delete: true}})
 		time.Sleep(time.Minute)
 		require.InDelta(b, 5, b.when("stop")[0].Sub(began).Seconds(), 0.1)
 		require.Equal(b, []string{"main 2s"}, b.graces())
@@ -100,7 +100,7 @@ func TestSlowStopHoldsUpNobody(t *testing.T) {
 		b.settle()
 		swapped := p.DeepCopy()
 		swapped.Spec.Containers[0].Image = "main:2"
-		box.PutPod(swapped)
+		box.Add(podworkers.Update{Pod: swapped})
 		b.settle()
 		require.Equal(b, []string{"main 30s"}, b.graces())
 		b.exit(p.UID, "db", 1)
@@ -111,7 +111,7 @@ func TestSlowStopHoldsUpNobody(t *testing.T) {
 		require.Less(b, time.Since(ended), time.Second)
 
 		b.takes["hook"] = 3 * time.Second
-		box.PutStop(pod.StopRequest{Delete: true})
+		box.Add(podworkers.Update{Stop: &pod.StopRequest{Delete: true}})
 		time.Sleep(4 * time.Second)
 		require.Equal(b, []string{"main 30s", "db 27s"}, b.graces(), "the signal comes right after the hook")
 		time.Sleep(time.Minute)
@@ -131,7 +131,7 @@ func TestLiesAboutStops(t *testing.T) {
 			b.inert["stop"] = true
 			b.change(func() { b.containers[p.UID][0].State = state })
 			*p.Spec.TerminationGracePeriodSeconds = 600
-			box.PutStop(pod.StopRequest{Delete: true})
+			box.Add(podworkers.Update{Stop: &pod.StopRequest{Delete: true}})
 			time.Sleep(time.Minute)
 			n := b.did("stop")
 			require.Greater(b, n, 5, state)
@@ -153,12 +153,12 @@ func TestLeavingDuringHook(t *testing.T) {
 		box := b.start(p)
 		b.settle()
 		b.takes["hook"] = time.Hour
-		box.PutStop(pod.StopRequest{Delete: true})
+		box.Add(podworkers.Update{Stop: &pod.StopRequest{Delete: true}})
 		b.settle()
 		bound, cancel := context.WithTimeout(context.Background(), 10*time.Second)
 		b.workers.Stop(bound)
 		cancel()
-		require.Equal(b, pod.HookBegun, b.disk.onDisk(p.UID).Containers["main"].PreStop.Stage)
+		require.Equal(b, pod.HookStarted, b.disk.onDisk(p.UID).Containers["main"].PreStop.Stage)
 		require.Empty(b, b.graces())
 
 		// Only what is durable is handed on.
@@ -167,7 +167,7 @@ func TestLeavingDuringHook(t *testing.T) {
 		main.PreStop.Mine = false
 		rec = rec.Clone()
 		rec.SetContainer("main", main)
-		b.workers = podworkers.New(context.Background(), b.deps)
+		b.restart()
 		b.resume(p, rec)
 		b.settle()
 		require.Equal(b, []string{"main 9m50s"}, b.graces())
@@ -190,7 +190,7 @@ func TestLeavingDuringPostStart(t *testing.T) {
 		cancel()
 		require.Contains(b, b.paper.take(), "Warning FailedPostStartHook main: PostStart hook was cut off since nodelet ends; the container is restarted by the next one")
 
-		b.workers = podworkers.New(context.Background(), b.deps)
+		b.restart()
 		b.resume(p, b.disk.record(p.UID))
 		time.Sleep(30 * time.Second)
 		require.Equal(b, 2, b.did("start", "main"))
@@ -211,7 +211,7 @@ func TestHookIsCutOffUnseen(t *testing.T) {
 		box := b.start(p)
 		b.settle()
 		b.takes["hook"] = time.Hour
-		box.PutStop(pod.StopRequest{Delete: true})
+		box.Add(podworkers.Update{Stop: &pod.StopRequest{Delete: true}})
 		time.Sleep(time.Millisecond)
 		b.change(func() { b.down = true })
 		time.Sleep(7 * time.Second)
@@ -237,7 +237,7 @@ func TestHookWithoutRuntime(t *testing.T) {
 		require.Contains(b, b.paper.take(), "Warning FailedPostStartHook main: PostStart hook was cut off when the container runtime went away; it is not run again")
 
 		b.change(func() { b.down = true })
-		box.PutStop(pod.StopRequest{Delete: true})
+		box.Add(podworkers.Update{Stop: &pod.StopRequest{Delete: true}})
 		time.Sleep(5500 * time.Millisecond)
 		require.Equal(b, 1, b.did("hook"))
 		b.change(func() { b.down = false })

@@ -11,6 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/stretchr/testify/require"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
@@ -18,6 +19,8 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podsync/plan"
 	"nodelet.dev/nodelet/podworkers"
+	"nodelet.dev/nodelet/probes"
+	"nodelet.dev/nodelet/runtime"
 )
 
 // bench is a set of workers with everything that they ask for.
@@ -30,7 +33,7 @@ type bench struct {
 	folders *folders
 	prober  *prober
 	workers *podworkers.Workers
-	deps    *podworkers.Deps
+	config  podworkers.Config
 	began   time.Time
 	// computed counts the plans that were made, by the limits that each asks for.
 	computed atomic.Int64
@@ -48,7 +51,7 @@ func inBubble(t *testing.T, test func(b *bench)) {
 	synctest.Test(t, func(t *testing.T) {
 		t.Helper()
 		b := newBench(t, newMachine())
-		b.deps.Runtime = b.machine
+		b.config.Runtime = b.machine
 		b.run(test)
 	})
 }
@@ -59,16 +62,16 @@ func newBench(t *testing.T, m *machine) *bench {
 		TB: t, machine: m, disk: &disk{staged: map[types.UID]pod.Record{}, records: map[types.UID]pod.Record{}}, paper: &paper{began: time.Now(), reports: map[types.UID]podworkers.Report{}},
 		ports: &ports{holders: map[int32]types.UID{}}, folders: &folders{}, prober: &prober{asked: map[types.UID][][]pod.ProbeTarget{}}, began: time.Now(),
 	}
-	b.deps = &podworkers.Deps{
+	b.config = podworkers.Config{
 		Volumes: b.folders, Messages: b.folders, Hooks: m, Ports: b.ports, Store: b.disk, Sink: b.paper, Now: b.now,
 		Settings: podworkers.Settings{Limits: b.limits, HostIPs: []string{"192.0.2.1"}, RuntimeName: "containerd"},
-		Prober:   b.prober, CallTimeout: 2 * time.Minute,
+		Prober:   b.prober,
 	}
 	return b
 }
 
 func (b *bench) run(test func(*bench)) {
-	b.workers = podworkers.New(context.Background(), b.deps)
+	b.restart()
 	defer func() {
 		bound, cancel := context.WithTimeout(context.Background(), time.Minute)
 		b.workers.Stop(bound)
@@ -83,16 +86,17 @@ func (b *bench) now() pod.Timestamp {
 }
 
 // start starts the worker of a pod that nobody knew before.
-func (b *bench) start(p *corev1.Pod) *podworkers.Mailbox { return b.resume(p, pod.Record{}) }
+func (b *bench) start(p *corev1.Pod) *podworkers.UpdateQueue { return b.resume(p, pod.Record{}) }
 
-func (b *bench) resume(p *corev1.Pod, rec pod.Record) *podworkers.Mailbox {
-	return b.workers.Start(p, pod.SpecHash(p), rec, pod.Observation{})
+func (b *bench) resume(p *corev1.Pod, rec pod.Record) *podworkers.UpdateQueue {
+	b.workers.StartWorker(p, pod.SpecHash(p), rec, pod.Observation{})
+	return b.workers.Queue(p.UID)
 }
 
 // seen hands the worker what a PLEG would see now.
-func (b *bench) seen(box *podworkers.Mailbox, p *corev1.Pod) {
+func (b *bench) seen(box *podworkers.UpdateQueue, p *corev1.Pod) {
 	time.Sleep(time.Millisecond)
-	box.PutObservation(b.look(p.UID))
+	box.Add(podworkers.Update{Status: new(b.look(p.UID))})
 	b.settle()
 }
 
@@ -312,7 +316,7 @@ type prober struct {
 	asked map[types.UID][][]pod.ProbeTarget
 }
 
-func (r *prober) Set(p *corev1.Pod, targets []pod.ProbeTarget, _ *podworkers.Mailbox) {
+func (r *prober) Set(p *corev1.Pod, targets []pod.ProbeTarget, _ probes.Inbox) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.asked[p.UID] = append(r.asked[p.UID], targets)
@@ -346,22 +350,26 @@ func (b *bench) leave() {
 }
 
 // restart is the next agent: it knows what is on disk.
-func (b *bench) restart() { b.workers = podworkers.New(context.Background(), b.deps) }
+func (b *bench) restart() {
+	var err error
+	b.workers, err = podworkers.Open(context.Background(), b.config)
+	require.NoError(b, err)
+}
 
 // make makes a pod run without a worker.
 func (b *bench) make(p *corev1.Pod) {
 	ctx := context.Background()
-	must := func(err error) {
+	must := func(_ string, err error) {
 		if err != nil {
 			b.Fatal(err)
 		}
 	}
-	must(b.CreateSandbox(ctx, p, pod.SpecHash(p), 0))
+	must(b.CreateSandbox(ctx, runtime.SandboxRequest{Pod: p, SpecHash: pod.SpecHash(p)}))
 	for i := range p.Spec.Containers {
-		must(b.CreateContainer(ctx, podworkers.ContainerRequest{Pod: p, Name: p.Spec.Containers[i].Name, Sandbox: b.look(p.UID).Sandboxes[0]}))
+		must(b.CreateContainer(ctx, runtime.ContainerRequest{Pod: p, Name: p.Spec.Containers[i].Name, Sandbox: b.look(p.UID).Sandboxes[0]}))
 	}
 	for _, c := range b.look(p.UID).Containers {
-		must(b.StartContainer(ctx, c.ID))
+		must(c.ID, b.StartContainer(ctx, c.ID))
 	}
 }
 

@@ -2,30 +2,26 @@ package podworkers
 
 import (
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
-
-	"nodelet.dev/nodelet/internal/pod"
+	corev1 "k8s.io/api/core/v1"
 )
 
-func TestDeprecatedNamesForward(t *testing.T) {
-	old, current := newMailbox(), newMailbox()
-	old.PutObjects()
-	old.PutPause(&pod.SuspendRequest{})
-	old.PutVerdicts(pod.ProbeResults{ContainerID: "c"})
-	current.Retry()
-	current.PutSuspend(&pod.SuspendRequest{})
-	current.PutProbeResults(pod.ProbeResults{ContainerID: "c"})
-	require.Equal(t, current.take(), old.take())
-
-	stop := &pod.Stop{}
-	stop.Delete = true
-	require.Same(t, stop, Deletion(pod.Record{Stop: stop}))
-
-	ips := []string{"192.0.2.1"}
-	for _, deps := range []*Deps{{HostIPs: ips, RuntimeName: "cri"}, {Settings: Settings{HostIPs: ips, RuntimeName: "cri"}}} {
-		New(t.Context(), deps).Stop(t.Context())
-		require.Equal(t, ips, deps.Settings.HostIPs)
-		require.Equal(t, "cri", deps.Settings.RuntimeName)
+func TestMailboxForwards(t *testing.T) {
+	p, s := &corev1.Pod{}, PodStatus{TakenAt: time.Now()}
+	for want, put := range map[Update]func(*Mailbox){
+		{}:                           (*Mailbox).Poke,
+		{Retry: true}:                (*Mailbox).PutObjects,
+		{Pod: p}:                     func(m *Mailbox) { m.PutPod(p) },
+		{Pod: p, Resize: true}:       func(m *Mailbox) { m.PutResize(p, nil) },
+		{Suspend: &SuspendRequest{}}: func(m *Mailbox) { m.PutPause(&SuspendRequest{}) },
+		{Resume: true}:               func(m *Mailbox) { m.PutSuspend(nil) },
+		{Restart: &RestartRequest{}}: func(m *Mailbox) { m.PutRestart(RestartRequest{}) },
+		{Status: &s}:                 func(m *Mailbox) { m.PutObservation(s) },
+	} {
+		q := newQueue()
+		put((*Mailbox)(q))
+		require.Equal(t, pendingWork{update: want, needsSync: true}, q.take())
 	}
 }

@@ -9,6 +9,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/podworkers"
 )
 
 // TestIntentIsWrittenFirst: DESIGN section 5. What the runtime cannot tell again
@@ -20,7 +21,7 @@ func TestIntentIsWrittenFirst(t *testing.T) {
 		b.settle()
 		b.disk.set(false, 3*time.Second)
 		began := time.Now()
-		box.PutStop(pod.StopRequest{Delete: true})
+		box.Add(podworkers.Update{Stop: &pod.StopRequest{Delete: true}})
 		time.Sleep(2 * time.Second)
 		require.Empty(b, b.graces())
 		time.Sleep(2 * time.Second)
@@ -75,7 +76,7 @@ func TestOnlyStored(t *testing.T) {
 			require.InDelta(b, 3, b.when("start")[0].Sub(started).Seconds(), 0.1)
 			written := b.disk.written()
 			for range 5 {
-				box.Poke()
+				box.Add(podworkers.Update{})
 				b.settle()
 			}
 			require.Equal(b, written, b.disk.written(), "once is enough")
@@ -83,7 +84,7 @@ func TestOnlyStored(t *testing.T) {
 			next := p.DeepCopy()
 			next.Spec.Containers[0].Image = "main:2"
 			changed := time.Now()
-			box.PutPod(next)
+			box.Add(podworkers.Update{Pod: next})
 			time.Sleep(time.Minute)
 			require.GreaterOrEqual(b, b.when("stop")[0].Sub(changed), 3*time.Second)
 		})
@@ -101,7 +102,7 @@ func TestIntentsInOrder(t *testing.T) {
 		b.exit(p.UID, "main", 1)
 		b.seen(box, p)
 		b.settle() // its end is on the way to the disk
-		box.PutStop(pod.StopRequest{Delete: true, GraceSeconds: new(int64(5))})
+		box.Add(podworkers.Update{Stop: &pod.StopRequest{Delete: true, GraceSeconds: new(int64(5))}})
 		b.settle()
 		require.Equal(b, 1, b.did("start"))
 		time.Sleep(time.Minute)
@@ -125,7 +126,7 @@ func TestFullDiskHoldsRestarts(t *testing.T) {
 		require.Equal(b, 1, b.did("start"))
 		require.InDelta(b, 120, b.disk.written()-before, 5, "every five seconds")
 		for range 50 {
-			box.Poke()
+			box.Add(podworkers.Update{})
 			b.settle()
 		}
 		require.LessOrEqual(b, b.disk.written()-before, 126, "mail does not hurry it")
@@ -147,7 +148,7 @@ func TestFullDiskLetsGo(t *testing.T) {
 		box := b.start(p)
 		b.settle()
 		b.disk.set(true, 0)
-		box.PutStop(pod.StopRequest{Delete: true})
+		box.Add(podworkers.Update{Stop: &pod.StopRequest{Delete: true}})
 		b.settle()
 		require.Equal(b, []string{"main 30s"}, b.graces())
 		require.Len(b, b.paper.gone(), 1)
@@ -186,7 +187,7 @@ func TestFinishedWaitsForTheDisk(t *testing.T) {
 		box := b.start(p)
 		b.settle()
 		b.disk.set(false, 5*time.Second)
-		box.PutStop(pod.StopRequest{Delete: true})
+		box.Add(podworkers.Update{Stop: &pod.StopRequest{Delete: true}})
 		deadline := time.Now().Add(5 * time.Minute)
 		for len(b.paper.gone()) == 0 && time.Now().Before(deadline) {
 			time.Sleep(100 * time.Millisecond)

@@ -1,10 +1,15 @@
-// Package podworkers runs one worker per pod UID. A worker tells the pod's Syncer, package
-// podsync, what happened, and carries out what that decides: it runs waves of actions against
-// the container runtime, with an inspection of the pod after each, and stops, pulls and hooks
-// in the background; it stores the record and publishes the status. Then it sleeps until
-// something changes or the Syncer wants to be woken.
+// Package podworkers runs one worker per pod, which syncs the pod's containers with its spec. With packages runtime,
+// pleg and probes it forms a complete pod engine: the example is a miniature node agent.
 //
-// Work enters through a [Mailbox] of latest-wins slots; results leave through
-// the one-way ports of [Deps]. Two signals end a worker, and they differ: a
-// stop request ends the pod, leaving ends the worker and lets the pod run on.
+// A sync loop passes desired pods and PLEG events to [Workers], and takes the resulting statuses. Each worker
+// coalesces its updates and calls SyncPod (syncpod.go), which differs from the kubelet's in three ways:
+//
+//   - It does not block. It starts the actions that can run now, and their completion triggers the next sync. Short
+//     actions run as one batch, after which the pod is inspected. Pulls, hooks and graceful stops run in the
+//     background, so that they delay no other container.
+//   - A pure function computes the actions from the spec, the runtime's status and the pod's stored record.
+//   - A decision that the runtime cannot report later, such as a deletion or a back-off, is on disk before the worker
+//     acts on it, so a restarted agent continues where the last one stopped.
+//
+// Stopping the workers leaves the pods running.
 package podworkers

@@ -10,6 +10,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/podworkers"
 )
 
 // TestRestartBackoff: 10 s, 20 s, 40 s … counted from the end of
@@ -46,7 +47,7 @@ func TestBackoffSurvives(t *testing.T) {
 		box := b.start(p)
 		time.Sleep(time.Minute + 15*time.Second) // the wait of 80 s has begun at 70 s
 		for range 20 {
-			box.Poke()
+			box.Add(podworkers.Update{})
 			b.seen(box, p)
 		}
 		require.Equal(b, 5, b.did("start"))
@@ -173,7 +174,8 @@ func TestLostReply(t *testing.T) {
 		inBubble(t, func(b *bench) {
 			p := newPod("p")
 			lossy := &lossy{machine: b.machine, op: op, lose: 1}
-			b.deps.Runtime = lossy
+			b.config.Runtime = lossy
+			b.restart()
 			b.start(p)
 			time.Sleep(time.Minute)
 			require.Equal(b, 1, b.did(op), op)

@@ -8,6 +8,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/podworkers"
 )
 
 // injected is a container that a SidecarSet puts into a pod.
@@ -34,7 +35,7 @@ func TestInjected(t *testing.T) {
 		}
 		after := func(next *corev1.Pod) []string {
 			before := len(b.ops())
-			box.PutPod(next)
+			box.Add(podworkers.Update{Pod: next})
 			b.settle()
 			return b.ops()[before:]
 		}
@@ -49,7 +50,7 @@ func TestInjected(t *testing.T) {
 		require.Equal(b, setUps+1, b.folders.setUps)
 
 		b.stopTakes["mesh"] = 5 * time.Second
-		box.PutPod(with("certificates", injected("mesh", "trace")))
+		box.Add(podworkers.Update{Pod: with("certificates", injected("mesh", "trace"))})
 		b.settle()
 		b.leave()
 		b.restart()
@@ -62,7 +63,7 @@ func TestInjected(t *testing.T) {
 		require.EqualValues(b, 2, mesh.RestartCount)
 
 		before := len(b.ops())
-		box.PutPod(with(""))
+		box.Add(podworkers.Update{Pod: with("")})
 		time.Sleep(10 * time.Second)
 		b.settle()
 		require.ElementsMatch(b, []string{"remove mesh", "remove mesh", "stop mesh 30s", "remove mesh"}, b.ops()[before:])

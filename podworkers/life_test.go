@@ -11,6 +11,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/podworkers"
 )
 
 // TestWholeLife: a pod from its first sight to nothing left of it, with every
@@ -43,7 +44,7 @@ func TestWholeLife(t *testing.T) {
 
 		before := len(b.ops())
 		b.stopTakes["main"], b.stopTakes["side"] = 2*time.Second, 5*time.Second
-		box.PutStop(pod.StopRequest{Delete: true})
+		box.Add(podworkers.Update{Stop: &pod.StopRequest{Delete: true}})
 		b.settle()
 		require.EqualValues(b, 30, b.paper.report(p.UID).Deletion.GraceSeconds)
 		time.Sleep(10 * time.Second)
@@ -72,7 +73,7 @@ func TestIdle(t *testing.T) {
 		time.Sleep(time.Hour)
 		require.Equal(b, calls, b.count())
 		require.Equal(b, writes, b.disk.written())
-		b.workers.Poke() // the resync of the loop
+		b.workers.Resync() // the resync of the loop
 		b.settle()
 		require.Equal(b, calls, b.count())
 	})
@@ -83,10 +84,10 @@ func TestOneWorkerPerUID(t *testing.T) {
 		p := newPod("web")
 		box := b.start(p)
 		require.PanicsWithValue(b, "a second worker for one UID", func() { b.start(p) })
-		require.Same(b, box, b.workers.Get(p.UID))
+		require.Same(b, box, b.workers.Queue(p.UID))
 		require.Equal(b, 1, b.workers.Len())
-		require.Nil(b, b.workers.Get("somebody"))
-		box.PutStop(pod.StopRequest{Delete: true})
+		require.False(b, b.workers.Dispatch("somebody", podworkers.Update{}))
+		box.Add(podworkers.Update{Stop: &pod.StopRequest{Delete: true}})
 		b.settle()
 		require.Equal(b, []types.UID{p.UID}, b.paper.gone())
 		b.workers.Forget(p.UID)
@@ -108,9 +109,9 @@ func TestMailIsCoalesced(t *testing.T) {
 		for i := range 100 {
 			next := p.DeepCopy()
 			next.Spec.Containers[0].Image = fmt.Sprint("main:", i)
-			box.PutPod(next)
-			box.PutObservation(pod.Observation{TakenAt: b.began.Add(time.Duration(i))})
-			box.Poke()
+			box.Add(podworkers.Update{Pod: next})
+			box.Add(podworkers.Update{Status: &pod.Observation{TakenAt: b.began.Add(time.Duration(i))}})
+			box.Add(podworkers.Update{})
 		}
 		time.Sleep(20 * time.Second)
 		b.settle()
@@ -140,13 +141,13 @@ func TestOverlappingLooks(t *testing.T) {
 			return o
 		}
 		before := b.did("inspect")
-		box.PutObservation(overlapping())
+		box.Add(podworkers.Update{Status: new(overlapping())})
 		time.Sleep(10 * time.Second)
 		b.settle()
 		require.Equal(b, before, b.did("inspect"), "it shows the same")
 
 		b.exit(p.UID, "main", 1)
-		box.PutObservation(overlapping())
+		box.Add(podworkers.Update{Status: new(overlapping())})
 		time.Sleep(10 * time.Second)
 		b.settle()
 		require.Equal(b, 2, b.did("start"))
@@ -165,20 +166,20 @@ func TestListingIsTheNet(t *testing.T) {
 		old := b.look(p.UID)
 		time.Sleep(time.Second)
 		b.exit(p.UID, "main", 1)
-		box.PutListed(b.bare(p.UID))
+		box.AddRelisted(b.bare(p.UID))
 		b.settle()
 		require.Equal(b, 2, b.did("start"))
 		require.Equal(b, map[string]string{"main": "running"}, b.states(p.UID))
 
 		before, computed := b.count(), b.computed.Load()
-		box.PutListed(old)
+		box.AddRelisted(old)
 		b.settle()
 		time.Sleep(time.Second)
-		box.PutListed(b.bare(p.UID))
+		box.AddRelisted(b.bare(p.UID))
 		b.settle()
 		require.Equal(b, before, b.count())
 		require.Equal(b, computed, b.computed.Load(), "nothing is computed either")
-		box.Poke()
+		box.Add(podworkers.Update{})
 		b.settle()
 		require.Greater(b, b.computed.Load(), computed)
 	})
@@ -194,18 +195,18 @@ func TestStaleObservation(t *testing.T) {
 		box := b.start(p)
 		b.settle()
 		before := b.count()
-		box.PutObservation(stale)
+		box.Add(podworkers.Update{Status: new(stale)})
 		b.settle()
 		require.Equal(b, before, b.count(), "older than what the worker saw itself")
 
 		// Taken while a wave runs, it is newer than what is known and yet too old.
 		b.takes["start"] = time.Minute
 		b.exit(p.UID, "main", 1)
-		box.PutObservation(b.look(p.UID))
+		box.Add(podworkers.Update{Status: new(b.look(p.UID))})
 		time.Sleep(10 * time.Second)
 		dead := b.look(p.UID)
 		time.Sleep(time.Minute)
-		box.PutObservation(dead)
+		box.Add(podworkers.Update{Status: new(dead)})
 		b.settle()
 		require.Equal(b, 2, b.did("create"))
 		require.Equal(b, 2, b.did("start"))
@@ -235,7 +236,7 @@ func TestRunsToCompletion(t *testing.T) {
 			require.Equal(b, []string{"main-2"}, b.folders.asked, "the last words are read once")
 			time.Sleep(time.Hour)
 			require.Equal(b, 1, b.did("start"))
-			box.PutStop(pod.StopRequest{Delete: true})
+			box.Add(podworkers.Update{Stop: &pod.StopRequest{Delete: true}})
 			b.settle()
 			require.Equal(b, []types.UID{p.UID}, b.paper.gone())
 			require.Len(b, b.folders.asked, 1)
@@ -254,7 +255,7 @@ func TestResume(t *testing.T) {
 		b.settle()
 		rec := b.disk.record(p.UID)
 		require.Equal(b, "box-1", rec.Initialized.SandboxID)
-		box.PutStop(pod.StopRequest{Delete: true})
+		box.Add(podworkers.Update{Stop: &pod.StopRequest{Delete: true}})
 		b.settle()
 
 		// The same again, with another agent in between.
@@ -401,7 +402,7 @@ func TestHostPorts(t *testing.T) {
 		require.Contains(b, b.paper.take(), "Warning FailedCreatePodSandBox : cannot use port 8080: uid-first has it")
 		why := b.paper.report(second.UID).Waits
 		require.Contains(b, why, pod.Wait{Reason: "HostPortConflict", Message: "cannot use port 8080: uid-first has it"})
-		box.PutStop(pod.StopRequest{Delete: true})
+		box.Add(podworkers.Update{Stop: &pod.StopRequest{Delete: true}})
 		time.Sleep(2 * time.Minute)
 		b.settle()
 		require.Equal(b, map[string]string{"main": "running"}, b.states(second.UID))

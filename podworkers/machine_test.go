@@ -8,11 +8,11 @@ import (
 	"sync"
 	"time"
 
-	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
 
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/podworkers"
+	"nodelet.dev/nodelet/runtime"
 )
 
 // machine is a container runtime in a few maps, with a say in how each call
@@ -134,8 +134,9 @@ func (m *machine) bare(uid types.UID) pod.Observation {
 	return o
 }
 
-func (m *machine) CreateSandbox(ctx context.Context, p *corev1.Pod, specHash string, attempt uint32) error {
-	return m.do(ctx, "create-sandbox", p.Name, func() error {
+func (m *machine) CreateSandbox(ctx context.Context, r runtime.SandboxRequest) (string, error) {
+	p, attempt := r.Pod, r.Attempt
+	return "", m.do(ctx, "create-sandbox", p.Name, func() error {
 		for _, s := range m.sandboxes[p.UID] {
 			if s.Attempt == attempt {
 				return pod.Errorf(pod.ClassExists, "", "name %s/%d is reserved", p.Name, attempt)
@@ -144,7 +145,7 @@ func (m *machine) CreateSandbox(ctx context.Context, p *corev1.Pod, specHash str
 		m.ids++
 		s := pod.Sandbox{
 			ID: fmt.Sprintf("box-%d", m.ids), Attempt: attempt, Ready: true, CreatedAt: time.Now(), IPs: []string{fmt.Sprintf("10.0.0.%d", m.ids)},
-			HostNetwork: p.Spec.HostNetwork, Made: pod.ResourcesOfPod(p).Encode(), Identity: pod.Identity{UID: p.UID, Key: pod.KeyOf(p), Spec: specHash},
+			HostNetwork: p.Spec.HostNetwork, Made: pod.ResourcesOfPod(p).Encode(), Identity: pod.Identity{UID: p.UID, Key: pod.KeyOf(p), Spec: r.SpecHash},
 		}
 		m.names[s.ID] = p.UID
 		m.sandboxes[p.UID] = append(m.sandboxes[p.UID], s)
@@ -172,24 +173,23 @@ func (m *machine) RemoveSandbox(ctx context.Context, id string) error {
 	})
 }
 
-func (m *machine) PullImage(ctx context.Context, _ *corev1.Pod, c *corev1.Container, pulling func()) (podworkers.Image, error) {
-	began := time.Now()
-	image := podworkers.Image{Ref: "sha256:" + c.Image, SizeBytes: 4096}
+func (m *machine) PullImage(ctx context.Context, r runtime.ImageRequest) (runtime.Image, error) {
+	c, began := r.Container, time.Now()
+	image := runtime.Image{Ref: "sha256:" + c.Image, SizeBytes: 4096}
 	m.mu.Lock()
 	image.Present = m.present[c.Image]
 	m.mu.Unlock()
 	if image.Present {
 		return image, m.do(ctx, "look-up", c.Image, func() error { return nil })
 	}
-	pulling()
+	r.Pulling()
 	err := m.do(ctx, "pull", c.Image, func() error { m.present[c.Image] = true; return nil })
 	image.Took = time.Since(began)
-	image.Waited = image.Took
 	return image, err
 }
 
-func (m *machine) CreateContainer(ctx context.Context, req podworkers.ContainerRequest) error {
-	return m.do(ctx, "create", req.Name, func() error {
+func (m *machine) CreateContainer(ctx context.Context, req runtime.ContainerRequest) (string, error) {
+	return "", m.do(ctx, "create", req.Name, func() error {
 		for _, c := range m.containers[req.Pod.UID] {
 			if c.Name == req.Name && c.Attempt == req.Attempt {
 				return pod.Errorf(pod.ClassExists, "", "name %s/%d is reserved", req.Name, req.Attempt)
@@ -199,7 +199,7 @@ func (m *machine) CreateContainer(ctx context.Context, req podworkers.ContainerR
 		m.ids++
 		c := pod.Container{
 			ID: fmt.Sprintf("%s-%d", req.Name, m.ids), SandboxID: req.Sandbox.ID, Name: req.Name, Kind: kind, Attempt: req.Attempt,
-			State: pod.StateCreated, Image: spec.Image, ImageID: req.Image, Hash: pod.ContainerHash(spec), Made: pod.ResourcesOf(&spec.Resources).Encode(), CreatedAt: time.Now(),
+			State: pod.StateCreated, Image: spec.Image, ImageID: req.ImageRef, Hash: pod.ContainerHash(spec), Made: pod.ResourcesOf(&spec.Resources).Encode(), CreatedAt: time.Now(),
 		}
 		m.names[c.ID] = req.Pod.UID
 		m.containers[req.Pod.UID] = append(m.containers[req.Pod.UID], c)
@@ -394,12 +394,14 @@ func (l *lossy) lost(op string, err error) error {
 	return pod.Errorf(pod.ClassUnavailable, "", "cannot %s: the connection broke", op)
 }
 
-func (l *lossy) CreateSandbox(ctx context.Context, p *corev1.Pod, specHash string, attempt uint32) error {
-	return l.lost("create-sandbox", l.machine.CreateSandbox(ctx, p, specHash, attempt))
+func (l *lossy) CreateSandbox(ctx context.Context, r runtime.SandboxRequest) (string, error) {
+	id, err := l.machine.CreateSandbox(ctx, r)
+	return id, l.lost("create-sandbox", err)
 }
 
-func (l *lossy) CreateContainer(ctx context.Context, req podworkers.ContainerRequest) error {
-	return l.lost("create", l.machine.CreateContainer(ctx, req))
+func (l *lossy) CreateContainer(ctx context.Context, r runtime.ContainerRequest) (string, error) {
+	id, err := l.machine.CreateContainer(ctx, r)
+	return id, l.lost("create", err)
 }
 
 func (l *lossy) StartContainer(ctx context.Context, id string) error {

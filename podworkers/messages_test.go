@@ -7,6 +7,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/podworkers"
 )
 
 // TestLastWords: each end is asked for its message once, be it known from this
@@ -18,7 +19,7 @@ func TestLastWords(t *testing.T) {
 		box := b.start(p)
 		b.settle()
 		b.exit(p.UID, "main", 1)
-		box.PutObservation(b.look(p.UID))
+		box.Add(podworkers.Update{Status: new(b.look(p.UID))})
 		b.settle()
 		require.Equal(b, "first", b.disk.record(p.UID).Containers["main"].Exit.Message)
 		require.Equal(b, []string{"main-2"}, b.folders.asked)
@@ -36,7 +37,7 @@ func TestLastWords(t *testing.T) {
 		rec := b.disk.record(p.UID)
 		b.leave()
 		b.restart()
-		b.workers.Start(p, pod.SpecHash(p), rec, pod.Observation{})
+		b.workers.StartWorker(p, pod.SpecHash(p), rec, pod.Observation{})
 		b.settle()
 		time.Sleep(time.Minute)
 		cr := b.disk.record(p.UID).Containers["main"]

@@ -47,10 +47,10 @@ func TestBegin(t *testing.T) {
 	}
 	inBubble(t, func(b *bench) {
 		m := &traced{machine: b.machine}
-		b.deps.Runtime = m
+		b.config.Runtime = m
 		b.fails["start"] = []error{errors.New("no")}
 		n := 0
-		b.deps.Begin = func(ctx context.Context, w podworkers.Wave) (in context.Context, end func([]plan.Result)) {
+		b.config.OnBatch = func(ctx context.Context, w podworkers.Batch) (in context.Context, end func([]plan.Result)) {
 			mu.Lock()
 			defer mu.Unlock()
 			n++
@@ -65,6 +65,7 @@ func TestBegin(t *testing.T) {
 				told = append(told, strings.Join(text, " "))
 			}
 		}
+		b.restart()
 		p := newPod("p")
 		box := b.start(p)
 		time.Sleep(time.Minute)
@@ -74,7 +75,7 @@ func TestBegin(t *testing.T) {
 		require.EqualValues(b, 1, r.Record.Containers["main"].Attempts)
 		require.NotNil(b, r.Record.Status)
 		zero := int64(0)
-		box.PutStop(pod.StopRequest{Delete: true, GraceSeconds: &zero})
+		box.Add(podworkers.Update{Stop: &pod.StopRequest{Delete: true, GraceSeconds: &zero}})
 		time.Sleep(time.Minute)
 		m.mu.Lock()
 		defer m.mu.Unlock()

@@ -8,6 +8,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/podworkers"
 )
 
 func probed(name string) corev1.Container {
@@ -59,7 +60,7 @@ func TestProbesOfALife(t *testing.T) {
 		b.settle()
 		b.prober.take(p.UID)
 		b.stopTakes["main"] = 20 * time.Second
-		box.PutStop(pod.StopRequest{Delete: true})
+		box.Add(podworkers.Update{Stop: &pod.StopRequest{Delete: true}})
 		b.settle()
 		require.Equal(b, []string{"Readiness main passed"}, b.prober.take(p.UID))
 		box.PutProbeResults(pod.ProbeResults{ContainerID: second, Readiness: pod.Failed})
@@ -84,7 +85,7 @@ func TestVerdictDuringAWave(t *testing.T) {
 		b.stopTakes["side"] = 25 * time.Second
 		swap := p.DeepCopy()
 		swap.Spec.Containers[1].Image = "side:2"
-		box.PutPod(swap)
+		box.Add(podworkers.Update{Pod: swap})
 		b.settle()
 		require.Equal(b, []string{"side 30s"}, b.graces())
 		b.prober.take(p.UID)
@@ -152,7 +153,7 @@ func TestToldOnceKept(t *testing.T) {
 		b.stopTakes["side"] = 25 * time.Second
 		swap := p.DeepCopy()
 		swap.Spec.Containers[1].Image = "side:2"
-		box.PutPod(swap)
+		box.Add(podworkers.Update{Pod: swap})
 		time.Sleep(500 * time.Millisecond)
 		box.PutProbeResults(pod.ProbeResults{ContainerID: id["main"], Readiness: pod.Failed})
 		time.Sleep(time.Second)

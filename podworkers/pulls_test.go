@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/podworkers"
 )
 
 // TestSlowPull: a slow pull of one container holds up neither another container
@@ -42,7 +43,7 @@ func TestImageChangesDuringPull(t *testing.T) {
 		b.paper.take()
 		next := p.DeepCopy()
 		next.Spec.Containers[0].Image = "main:2"
-		box.PutPod(next)
+		box.Add(podworkers.Update{Pod: next})
 		b.settle()
 		require.Equal(b, "main:2", b.look(p.UID).Containers[0].Image)
 		require.Equal(b, 1, b.did("pull", "main:1"))
@@ -63,9 +64,9 @@ func TestImageChangesBackDuringPull(t *testing.T) {
 		b.settle()
 		next := p.DeepCopy()
 		next.Spec.Containers[0].Image = "main:2"
-		box.PutPod(next)
+		box.Add(podworkers.Update{Pod: next})
 		b.settle()
-		box.PutPod(p)
+		box.Add(podworkers.Update{Pod: p})
 		time.Sleep(2 * time.Minute)
 		require.Equal(b, 2, b.did("pull", "main:1"))
 		require.Equal(b, "main:1", b.look(p.UID).Containers[0].Image)
@@ -83,7 +84,7 @@ func TestSwap(t *testing.T) {
 		b.fails["pull main:2"] = []error{pod.Errorf(pod.ClassNotFound, "ErrImagePull", "no such tag")}
 		next := p.DeepCopy()
 		next.Spec.Containers[0].Image = "main:2"
-		box.PutPod(next)
+		box.Add(podworkers.Update{Pod: next})
 		time.Sleep(61 * time.Second)
 		b.settle()
 		require.Empty(b, b.graces())
@@ -135,10 +136,10 @@ func TestRunsOnWithoutNewImage(t *testing.T) {
 		b.fails["pull"] = slices.Repeat([]error{errors.New("no such tag")}, 3)
 		swapped := p.DeepCopy()
 		swapped.Spec.Containers[0].Image = "main:2"
-		box.PutPod(swapped)
+		box.Add(podworkers.Update{Pod: swapped})
 		b.settle()
 		b.exit(p.UID, "main", 1)
-		box.PutObservation(b.look(p.UID))
+		box.Add(podworkers.Update{Status: new(b.look(p.UID))})
 		b.settle()
 		o := b.look(p.UID)
 		require.Equal(b, pod.StateRunning, o.Containers[0].State)

@@ -6,14 +6,14 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"nodelet.dev/nodelet/internal/pod"
-	"nodelet.dev/nodelet/podworkers"
+	"nodelet.dev/nodelet/runtime"
 )
 
 func (m *machine) ResizeSandbox(ctx context.Context, p *corev1.Pod, _ string, _ pod.Resources) error {
 	return m.do(ctx, "resize-sandbox", p.Name, func() error { return nil })
 }
 
-func (m *machine) ResizeContainer(ctx context.Context, req podworkers.ResizeRequest) error {
+func (m *machine) ResizeContainer(ctx context.Context, req runtime.ResizeRequest) error {
 	return m.do(ctx, "resize-container", req.Name, func() error {
 		list := m.containers[req.Pod.UID]
 		for i := range list {

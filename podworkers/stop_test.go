@@ -10,6 +10,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/podworkers"
 )
 
 // graces lists the stops of a container with their graces.
@@ -45,7 +46,7 @@ func TestEffectiveGrace(t *testing.T) {
 				p.Spec.TerminationGracePeriodSeconds, p.DeletionGracePeriodSeconds = c.spec, c.deletion
 				box := b.start(p)
 				b.settle()
-				box.PutStop(pod.StopRequest{GraceSeconds: c.request, Delete: true})
+				box.Add(podworkers.Update{Stop: &pod.StopRequest{GraceSeconds: c.request, Delete: true}})
 				b.settle()
 				require.Equal(b, []string{c.want}, b.graces())
 				require.Len(b, b.paper.gone(), 1)
@@ -63,13 +64,13 @@ func TestShorterGraceCutsTheStop(t *testing.T) {
 		box := b.start(p)
 		b.settle()
 		began := time.Now()
-		box.PutStop(pod.StopRequest{Delete: true})
+		box.Add(podworkers.Update{Stop: &pod.StopRequest{Delete: true}})
 		time.Sleep(10 * time.Second)
-		box.PutStop(pod.StopRequest{Delete: true})                               // again
-		box.PutStop(pod.StopRequest{Delete: true, GraceSeconds: new(int64(60))}) // longer: ignored
+		box.Add(podworkers.Update{Stop: &pod.StopRequest{Delete: true}})                               // again
+		box.Add(podworkers.Update{Stop: &pod.StopRequest{Delete: true, GraceSeconds: new(int64(60))}}) // longer: ignored
 		b.settle()
 		require.Equal(b, []string{"main 30s"}, b.graces())
-		box.PutStop(pod.StopRequest{Delete: true, GraceSeconds: new(int64(4))})
+		box.Add(podworkers.Update{Stop: &pod.StopRequest{Delete: true, GraceSeconds: new(int64(4))}})
 		b.settle()
 		require.Equal(b, []string{"main 30s", "main 4s"}, b.graces())
 		time.Sleep(5 * time.Second)
@@ -94,7 +95,7 @@ func TestGraceIsCountedFromTheRequest(t *testing.T) {
 		b.settle()
 		require.Equal(b, map[string]string{"main": "running", "proxy": "running"}, b.states(p.UID))
 		began := time.Now()
-		box.PutStop(pod.StopRequest{Delete: true})
+		box.Add(podworkers.Update{Stop: &pod.StopRequest{Delete: true}})
 		time.Sleep(40 * time.Second)
 		require.Equal(b, []string{"main 30s", "proxy 5s"}, b.graces(), "INV-9: the sidecar last, with what is left")
 		require.Len(b, b.paper.gone(), 1)
@@ -114,7 +115,7 @@ func TestStopCutsAStart(t *testing.T) {
 				b.settle()
 				require.Equal(b, 1, b.did(op))
 				began, before := time.Now(), len(b.ops())
-				box.PutStop(pod.StopRequest{Delete: true})
+				box.Add(podworkers.Update{Stop: &pod.StopRequest{Delete: true}})
 				b.settle()
 				require.Less(b, time.Since(began), time.Second)
 				require.Equal(b, []types.UID{p.UID}, b.paper.gone())
@@ -135,12 +136,12 @@ func TestNoStartAfterStop(t *testing.T) {
 		p := newPod("p")
 		box := b.start(p)
 		b.settle()
-		box.PutStop(pod.StopRequest{Delete: true})
+		box.Add(podworkers.Update{Stop: &pod.StopRequest{Delete: true}})
 		b.settle()
 		before := len(b.ops())
 		swap := p.DeepCopy()
 		swap.Spec.Containers[0].Image = "main:2"
-		box.PutPod(swap)
+		box.Add(podworkers.Update{Pod: swap})
 		box.PutProbeResults(pod.ProbeResults{ContainerID: "main-2", Liveness: pod.Failed})
 		b.seen(box, p)
 		time.Sleep(time.Minute)
@@ -161,7 +162,7 @@ func TestStopEscalates(t *testing.T) {
 		box := b.start(p)
 		b.settle()
 		b.fails["stop"] = slices.Repeat([]error{broken}, 50)
-		box.PutStop(pod.StopRequest{Delete: true})
+		box.Add(podworkers.Update{Stop: &pod.StopRequest{Delete: true}})
 		time.Sleep(time.Minute)
 		b.settle()
 		require.NotZero(b, b.did("signal"))
@@ -226,7 +227,7 @@ func TestLeavingDuringStop(t *testing.T) {
 		box := b.start(p)
 		b.settle()
 		began := time.Now()
-		box.PutStop(pod.StopRequest{Delete: true, Reason: "Evicted"})
+		box.Add(podworkers.Update{Stop: &pod.StopRequest{Delete: true, Reason: "Evicted"}})
 		time.Sleep(5 * time.Second)
 		b.leave() // ten seconds
 		rec := b.disk.record(p.UID)

@@ -8,6 +8,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/podworkers"
 )
 
 // TestPause: a pod that is suspended ends and stays; when the suspension is over it goes on.
@@ -17,7 +18,7 @@ func TestPause(t *testing.T) {
 		box := b.start(p)
 		b.settle()
 		require.Equal(b, corev1.PodRunning, b.paper.report(p.UID).Status.Phase)
-		box.PutSuspend(&pod.SuspendRequest{Reason: "Stopped", Message: "for a while", GraceSeconds: new(int64(7))})
+		box.Add(podworkers.Update{Suspend: &pod.SuspendRequest{Reason: "Stopped", Message: "for a while", GraceSeconds: new(int64(7))}})
 		b.settle()
 		require.Equal(b, []string{"main 7s"}, b.graces())
 		shown := b.paper.report(p.UID).Status
@@ -26,7 +27,7 @@ func TestPause(t *testing.T) {
 		time.Sleep(time.Hour)
 		require.Equal(b, []string{"main 7s"}, b.graces(), "nothing happens while it lasts")
 
-		box.PutSuspend(nil)
+		box.Add(podworkers.Update{Resume: true})
 		b.settle()
 		shown = b.paper.report(p.UID).Status
 		require.Equal(b, corev1.PodRunning, shown.Phase)
@@ -46,7 +47,7 @@ func TestPauseCutsAStart(t *testing.T) {
 				b.settle()
 				require.Equal(b, 1, b.did(op))
 				began, before := time.Now(), len(b.ops())
-				box.PutSuspend(&pod.SuspendRequest{Reason: "Stopped"})
+				box.Add(podworkers.Update{Suspend: &pod.SuspendRequest{Reason: "Stopped"}})
 				b.settle()
 				require.Less(b, time.Since(began), time.Second)
 				require.Equal(b, "Stopped", b.paper.report(p.UID).Status.Reason)
@@ -55,7 +56,7 @@ func TestPauseCutsAStart(t *testing.T) {
 					require.NotRegexp(b, "^(create|start|pull)", later)
 				}
 				b.takes[op] = 0
-				box.PutSuspend(nil)
+				box.Add(podworkers.Update{Resume: true})
 				time.Sleep(time.Minute)
 				require.Equal(b, map[string]string{"main": "running"}, b.states(p.UID))
 			})

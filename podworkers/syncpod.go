@@ -2,175 +2,130 @@ package podworkers
 
 import (
 	"context"
-	"sync"
+	"slices"
 	"time"
 
-	"k8s.io/klog/v2"
-
 	"nodelet.dev/nodelet/internal/pod"
-	"nodelet.dev/nodelet/internal/podsync"
 	"nodelet.dev/nodelet/internal/podsync/plan"
 )
 
-// SyncPod moves the pod one step towards its desired state. The stages, in internal/podsync/plan/syncpod.go, are:
-//
-//  1. Kill the pod.
-//  2. Create the sandbox.
-//  3. Kill containers.
-//  4. Start ephemeral containers.
-//  5. Start init containers.
-//  6. Start normal containers.
-//
-// Unlike the kubelet's, it does not block: it starts the actions that can run now, and their results trigger the next call.
-func (w *worker) SyncPod(ctx context.Context) {
-	for _, effect := range w.sync.Next(w.deps.Now()) {
-		switch e := effect.(type) {
-		case podsync.Event:
-			w.deps.Sink.Event(w.sync.Pod(), e.Event)
-		case podsync.Report:
-			w.deps.Sink.Publish(e)
-		case podsync.Probe:
-			w.deps.Prober.Set(w.sync.Pod(), e.Targets, w.box)
-		case podsync.Save:
-			w.save(e)
-		case podsync.StartWave:
-			w.startWave(ctx, e)
-		case podsync.CancelWave:
-			w.cancelWave()
-		case podsync.StartAction:
-			w.startAction(ctx, e)
-		case podsync.CancelAction:
-			w.cancelActions[podsync.KeyOf(e.Action)]()
-		case podsync.Delay:
-			klog.InfoS("The runtime reports no effect of a wave, waiting", "pod", klog.KObj(w.sync.Pod()), "wave", e.Wave, "delay", e.After)
-		case podsync.Wake:
-			w.timer.Stop()
-			if e.After >= 0 {
-				w.timer.Reset(e.After)
+// SyncPod moves the pod towards its desired state. Each step queues only the actions that can run now, and their
+// completion triggers the next sync. A new pod thus takes one sync for its sandbox, one to create its containers and
+// one to start them, and neither a retry nor a restart of the agent is a special case.
+func (w *podWorker) SyncPod(ctx context.Context) {
+	// Step 1: Compute the sandbox and container changes, and publish the status that they are based on.
+	actions := w.computePodActions()
+	w.updateStatus(actions.Plan)
+	s := w.newPodSync()
+
+	// Step 2: Kill the containers that must not keep running, and the sandbox if the pod terminates or needs a new one.
+	s.killContainers(actions.containersToKill)
+	s.killSandboxes(actions.sandboxesToKill)
+
+	// Step 3: Set up, refresh or tear down the volumes.
+	s.syncVolumes(actions.volumes)
+
+	// Step 4: Create the sandbox.
+	s.createSandbox(actions.sandboxToCreate)
+
+	// Step 5: Start ephemeral containers.
+	s.startContainers(actions.ephemeralContainersToStart)
+
+	// Step 6: Start the next init container or native sidecar.
+	s.startContainers(actions.initContainersToStart)
+
+	// Step 7: Resize the sandbox and running containers in place.
+	s.resize(actions.resizes)
+
+	// Step 8: Start normal containers. An image swap is a kill in step 2 and a start here.
+	s.startContainers(actions.containersToStart)
+
+	// Step 9: Store the decisions, run the queued actions, and inspect the pod.
+	w.execute(ctx, actions.Plan, s)
+}
+
+// podActions is a plan, with its actions grouped by the steps of SyncPod.
+type podActions struct {
+	plan.Plan
+	containersToKill           []Action
+	sandboxesToKill            []Action
+	volumes                    []Action
+	sandboxToCreate            *Action
+	ephemeralContainersToStart []Action
+	initContainersToStart      []Action
+	resizes                    []Action
+	containersToStart          []Action
+}
+
+// computePodActions calls the planner and adopts its record. If the cached status is stale, there are no actions and
+// InspectFirst is set.
+func (w *podWorker) computePodActions() podActions {
+	w.revertUnstoredKills()
+	actions := podActions{Plan: w.config.Plan(plan.Input{
+		Pod: w.pod, Observed: w.cache.get(), ActedAt: w.cache.staleBefore, Record: w.record,
+		Now: w.now, Limits: w.config.Limits(), Uses: w.configHashes(),
+	})}
+	w.record = actions.Record
+	for _, a := range slices.Concat(actions.Background, actions.Wave) {
+		switch a.Op {
+		case plan.OpPreStop, plan.OpStopContainer, plan.OpKillContainer, plan.OpRemoveContainer:
+			actions.containersToKill = append(actions.containersToKill, a)
+		case plan.OpStopSandbox, plan.OpKillShim, plan.OpRemoveSandbox:
+			actions.sandboxesToKill = append(actions.sandboxesToKill, a)
+		case plan.OpSetUpVolumes, plan.OpRefreshVolumes, plan.OpTearDownVolumes:
+			actions.volumes = append(actions.volumes, a)
+		case plan.OpCreateSandbox:
+			actions.sandboxToCreate = &a
+		case plan.OpResizeSandbox, plan.OpResizeContainer:
+			actions.resizes = append(actions.resizes, a)
+		case plan.OpPullImage, plan.OpCreateContainer, plan.OpStartContainer, plan.OpPostStart:
+			switch pod.KindOf(&w.pod.Spec, a.Container) {
+			case pod.KindEphemeral:
+				actions.ephemeralContainersToStart = append(actions.ephemeralContainersToStart, a)
+			case pod.KindInit, pod.KindSidecar:
+				actions.initContainersToStart = append(actions.initContainersToStart, a)
+			default:
+				actions.containersToStart = append(actions.containersToStart, a)
 			}
 		}
 	}
-	if w.sync.Record().Phase >= pod.PhaseTerminated {
-		w.deps.Ports.Release(w.sync.Pod().UID)
-	}
+	return actions
 }
 
-// startWave runs the actions of a wave in a goroutine and then inspects the pod.
-func (w *worker) startWave(ctx context.Context, e podsync.StartWave) {
-	if e.SaveFirst {
-		w.store()
+// configHashes hashes the ConfigMap and Secret values of each container that restarts when they change.
+func (w *podWorker) configHashes() map[string]string {
+	names := pod.RestartsOnChange(w.pod)
+	if w.config.Uses == nil || len(names) == 0 {
+		return nil
 	}
-	r := w.newRun(e.Observed)
-	ctx, end := w.begin(ctx, Wave{Pod: r.pod, Phase: r.record.Phase, Actions: e.Actions})
-	actions, cancel := context.WithCancel(ctx)
-	w.cancelWave = cancel
-	go func() {
-		var out podsync.WaveResult
-		var storeErr error
-		if e.SaveFirst {
-			storeErr = r.deps.Store.Sync(r.pod.UID)
-			w.results <- saved(r.pod, r.record, storeErr)
+	hashes := map[string]string{}
+	for _, name := range names {
+		if hash, paced := pod.RolloutConfigHash(w.pod, name); paced && hash != w.config.Uses(w.pod, name, "") {
+			continue // the rollout has not reached this pod
 		}
-		if storeErr == nil || r.record.Phase != pod.PhaseSyncing {
-			out.Results = r.all(actions, e.Actions)
-		}
-		out.Ended = time.Now()
-		look, done := context.WithTimeout(ctx, w.deps.CallTimeout)
-		defer done()
-		out.Observed, out.InspectErr = w.deps.Runtime.Inspect(look, r.pod.UID)
-		end(out.Results)
-		w.results <- podsync.News{Wave: &out}
-	}()
+		latest, _ := w.cache.status.LatestIn("", name)
+		hashes[name] = w.config.Uses(w.pod, name, latest.Uses)
+	}
+	return hashes
 }
 
-// startAction runs one action in the background.
-func (w *worker) startAction(ctx context.Context, e podsync.StartAction) {
-	key, r := podsync.KeyOf(e.Action), w.newRun(e.Observed)
-	if e.Timeout > 0 {
-		ctx, w.cancelActions[key] = context.WithTimeout(ctx, e.Timeout)
-	} else {
-		ctx, w.cancelActions[key] = context.WithCancel(ctx)
+// execute starts the queued actions. If there is no batch to run, it schedules the next sync.
+func (w *podWorker) execute(ctx context.Context, p plan.Plan, s *podSync) {
+	w.resyncAt = time.Time{}
+	if !p.InspectFirst {
+		w.syncBackground(ctx, s.background)
 	}
-	if e.Action.Op == plan.OpPullImage {
-		go func() { w.results <- podsync.News{Action: r.pull(ctx, e.Action)} }()
+	if w.record.Phase >= pod.PhaseTerminated {
+		w.config.Ports.Release(w.pod.UID)
+	}
+	if w.record.Phase == pod.PhaseFinished {
 		return
 	}
-	ctx, end := w.begin(ctx, Wave{Pod: r.pod, Phase: r.record.Phase, Actions: []plan.Action{e.Action}, Background: true, Beside: true})
-	go func() {
-		err := r.one(ctx, e.Action)
-		end([]plan.Result{{Action: e.Action, Err: err}})
-		w.results <- podsync.News{Action: &podsync.ActionResult{Action: e.Action, Err: err, Ended: time.Now()}}
-	}()
-}
-
-// begin records the start of a wave.
-func (w *worker) begin(ctx context.Context, wave Wave) (in context.Context, end func([]plan.Result)) {
-	if w.deps.Begin == nil {
-		return ctx, func([]plan.Result) {}
+	w.backOffRepeatedBatch(p)
+	if w.shouldStartBatch(p) {
+		w.startBatch(ctx, p, s)
+		return
 	}
-	return w.deps.Begin(ctx, wave)
-}
-
-// all runs the actions concurrently, except that containers start in order. A failure does not block the others.
-func (r run) all(ctx context.Context, actions []plan.Action) []plan.Result {
-	results := make([]plan.Result, len(actions))
-	var wait sync.WaitGroup
-	var starts []int
-	for i, a := range actions {
-		if a.Op == plan.OpStartContainer {
-			starts = append(starts, i)
-			continue
-		}
-		wait.Go(func() { results[i] = plan.Result{Action: a, Err: r.one(ctx, a)} })
-	}
-	for _, i := range starts {
-		results[i] = plan.Result{Action: actions[i], Err: r.one(ctx, actions[i])}
-	}
-	wait.Wait()
-	return results
-}
-
-// one dispatches an action to the runtime.
-func (r run) one(ctx context.Context, a plan.Action) error {
-	klog.V(4).InfoS("Acting", "pod", klog.KObj(r.pod), "action", a.String())
-	defer r.acting(a)()
-	rt := r.deps.Runtime
-	switch a.Op {
-	case plan.OpSetUpVolumes, plan.OpRefreshVolumes, plan.OpTearDownVolumes:
-		return r.volumes(ctx, a.Op)
-	case plan.OpCreateSandbox:
-		if err := r.deps.Ports.Claim(ctx, r.pod); err != nil {
-			return err
-		}
-		return rt.CreateSandbox(ctx, r.pod, r.specHash, a.Attempt)
-	case plan.OpStopSandbox:
-		return rt.StopSandbox(ctx, a.ID)
-	case plan.OpRemoveSandbox:
-		return rt.RemoveSandbox(ctx, a.ID)
-	case plan.OpCreateContainer:
-		return r.createContainer(ctx, a)
-	case plan.OpStartContainer:
-		return r.startContainer(ctx, a)
-	case plan.OpPostStart, plan.OpPreStop:
-		r.killing(a)
-		return r.hook(ctx, a)
-	case plan.OpStopContainer:
-		r.killing(a)
-		return r.stop(ctx, a)
-	case plan.OpKillContainer:
-		r.killing(a)
-		return rt.KillContainer(ctx, a.ID)
-	case plan.OpKillShim:
-		r.killing(a)
-		return r.killShim(ctx, a.ID)
-	case plan.OpRemoveContainer:
-		return r.remove(ctx, a.ID)
-	case plan.OpResizeSandbox:
-		return rt.ResizeSandbox(ctx, r.pod, a.ID, a.Resources)
-	case plan.OpResizeContainer:
-		return rt.ResizeContainer(ctx, ResizeRequest{Pod: r.pod, Name: a.Container, ID: a.ID, Resource: a.Resource, Shrinks: a.Shrinks})
-	case plan.OpPullImage:
-		panic("a pull is not part of a wave")
-	}
-	panic("unknown operation " + a.Op.String())
+	w.saveRecord()
+	w.scheduleResync(p.WakeAt)
 }

@@ -1,132 +1,175 @@
 package podworkers
 
 import (
+	"cmp"
 	"context"
-	"slices"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
-	"k8s.io/klog/v2"
 
+	"nodelet.dev/nodelet/internal/host/sched"
 	"nodelet.dev/nodelet/internal/pod"
-	"nodelet.dev/nodelet/internal/podsync"
+	"nodelet.dev/nodelet/internal/podsync/plan"
 )
 
-// worker runs one pod: it passes every event to the Syncer and calls SyncPod. Only the goroutine of run uses its fields.
-type worker struct {
-	deps     *Deps
-	box      *Mailbox
+// podWorker syncs one pod. Its fields belong to the goroutine of run, which never blocks on the runtime or the disk.
+type podWorker struct {
+	config   *Config
+	updates  *updateQueue
+	reports  *reportQueue
 	specHash string
-	sync     *podsync.Syncer
-	results  chan podsync.News // of waves, actions and writes
-	timer    *time.Timer
 
-	cancelWave    context.CancelFunc // cancels the wave in flight
-	cancelActions map[podsync.ActionKey]context.CancelFunc
+	pod    *corev1.Pod
+	record Record
+	cache  statusCache
+	// lastSync is the latest sync that had a fresh status. The pod's API status and probes are derived from it.
+	lastSync struct {
+		plan        plan.Plan
+		status      PodStatus
+		inspectedAt Timestamp
+	}
+
+	batch      batchState
+	background backgroundState
+	checkpoint checkpointState
+	probes     probeState
+
+	now      Timestamp // of the current iteration
+	resyncAt time.Time // zero if only an update can trigger a sync
+	exiting  bool
 }
 
-// run returns when the pod is finished, or when the agent stops and the actions in flight have completed.
-func (w *worker) run(ctx context.Context, leaving <-chan struct{}) {
-	w.timer = time.NewTimer(time.Hour)
-	defer w.timer.Stop()
-	w.loop(ctx, leaving)
-	w.sync.Leave()
-	w.SyncPod(ctx)
-	for !w.sync.Idle() {
-		w.receive(<-w.results)
-		w.SyncPod(ctx)
+func newPodWorker(c *Config, reports *reportQueue, p *corev1.Pod, specHash string, rec Record) *podWorker {
+	return &podWorker{
+		config: c, updates: &updateQueue{wakeup: c.Scheduler.NewSignal()}, reports: reports, specHash: specHash, pod: p,
+		record:     plan.RefreshVolumes(rec), // their sources may have changed while no agent ran
+		background: backgroundState{started: map[string]bool{}, stops: map[string]int{}},
+		checkpoint: checkpointState{record: rec}, probes: newProbeState(rec), resyncAt: c.Scheduler.Now(),
 	}
-	if w.finished() {
-		w.deps.Sink.Finished(w.sync.Pod())
-		return
-	}
-	w.store()
 }
 
-func (w *worker) loop(ctx context.Context, leaving <-chan struct{}) {
-	news, due := podsync.News{}, true
+// run is the pod worker loop. It returns when the pod is deleted or running is done. Actions use ctx.
+func (w *podWorker) run(running, ctx context.Context) {
 	for {
-		news.Mail = w.box.take()
-		if w.receive(news) || due {
+		changed := w.applyPendingWork()
+		switch {
+		case w.batch.inFlight():
+			// The runtime's status is in flux, so the next sync waits. What only waited for the disk can proceed.
+			w.publishDeferredStatus()
+			w.startBackground(ctx)
+		case changed || w.untilResync() <= 0:
 			w.SyncPod(ctx)
 		}
-		if w.finished() {
-			return
+		if w.record.Phase == pod.PhaseFinished {
+			break
 		}
-		news, due = podsync.News{}, false
-		select {
-		case <-ctx.Done():
-			return
-		case <-leaving:
-			return
-		case <-w.box.wake:
-		case news = <-w.results:
-		case <-w.timer.C:
-			due = true
+		if w.updates.wakeup.Wait(running, w.untilResync()); running.Err() != nil {
+			break
 		}
+	}
+	w.exit(ctx)
+}
+
+// applyPendingWork reports whether the pod needs a sync.
+func (w *podWorker) applyPendingWork() bool {
+	work := w.updates.take()
+	w.now = w.config.Now()
+	for _, complete := range work.completions {
+		complete()
+	}
+	w.applyUpdate(work.update)
+	w.applyProbeResults(work.probeResults)
+	missedEvent := work.relisted != nil && !w.batch.inFlight() && w.cache.checkRelist(*work.relisted)
+	return work.needsSync || missedEvent
+}
+
+func (w *podWorker) applyUpdate(u Update) {
+	w.pod = cmp.Or(u.Pod, w.pod)
+	if u.Resize {
+		w.record.PendingResize = u.PendingResize
+	}
+	if u.Stop != nil {
+		w.requestStop(*u.Stop)
+	}
+	if u.Suspend != nil || u.Resume {
+		w.requestSuspend(u.Suspend)
+	}
+	if u.Pod != nil || u.Retry {
+		w.record = plan.RetryNow(w.record, w.now)
+	}
+	if u.Release {
+		w.record.Held = false
+	}
+	if u.Restart != nil {
+		w.record = plan.RequestRestart(w.record, w.pod, *u.Restart, w.now)
+	}
+	w.batch.inspectAfter = cmp.Or(u.InspectAfter, w.batch.inspectAfter)
+	if u.Status != nil && w.cache.setFromPLEG(w.withTerminationMessages(*u.Status)) {
+		w.batch.resetBackoff()
 	}
 }
 
-func (w *worker) finished() bool { return w.sync.Record().Phase == pod.PhaseFinished }
-
-// receive passes news to the Syncer and reports whether the pod needs a sync.
-func (w *worker) receive(news podsync.News) bool {
-	if news.Wave != nil {
-		w.cancelWave()
-		w.addMessages(&news.Wave.Observed)
-		if err := news.Wave.InspectErr; err != nil {
-			klog.V(2).InfoS("Cannot inspect a pod", "pod", klog.KObj(w.sync.Pod()), "err", err)
-		}
-	}
-	if news.Action != nil {
-		key := podsync.KeyOf(news.Action.Action)
-		w.cancelActions[key]()
-		delete(w.cancelActions, key)
-	}
-	if news.Mail.Observed != nil {
-		w.addMessages(news.Mail.Observed)
-	}
-	return w.sync.Receive(w.deps.Now(), news)
-}
-
-// addMessages adds termination messages to the containers whose exit is about to be recorded.
-func (w *worker) addMessages(o *pod.Observation) {
-	p, own := w.sync.Pod(), false
-	for i, c := range o.Containers {
-		if !w.sync.EndUnrecorded(*o, c) {
-			continue
-		}
-		message := w.deps.Messages.TerminationMessage(p, c)
-		if message == "" {
-			continue
-		}
-		if c.Message != "" {
-			message = c.Message + ": " + message
-		}
-		if !own { // the observation is shared
-			o.Containers, own = slices.Clone(o.Containers), true
-		}
-		o.Containers[i].Message = message
+// requestStop begins the pod's termination or shortens its grace period. Either cancels the batch in flight.
+func (w *podWorker) requestStop(req StopRequest) {
+	old := w.record.Stop
+	w.record = plan.RequestStop(w.record, w.pod, req, w.now)
+	if w.batch.inFlight() && (old == nil || w.record.Stop.GraceSeconds < old.GraceSeconds) {
+		w.batch.cancel()
 	}
 }
 
-// save stores the record and, if requested, reports when it is durable.
-func (w *worker) save(e podsync.Save) {
-	w.store()
-	if !e.Wait {
+// requestSuspend is like requestStop for a suspension. A nil request resumes the pod.
+func (w *podWorker) requestSuspend(req *SuspendRequest) {
+	old := w.record.Suspension
+	w.record = plan.RequestSuspend(w.record, w.pod, req, w.now)
+	if current := w.record.Suspension; w.batch.inFlight() && req != nil && (old == nil || current.GraceSeconds < old.GraceSeconds) {
+		w.batch.cancel()
+	}
+}
+
+// scheduleResync sets the timer for the planner's deadline or the end of a back-off, whichever is first.
+func (w *podWorker) scheduleResync(deadline Timestamp) {
+	delay := sched.Forever
+	if !deadline.IsZero() {
+		delay = deadline.Until(w.now) + time.Millisecond // waking early would spin
+	}
+	if left := w.batch.notBefore.Until(w.now); left > 0 {
+		delay = min(delay, left)
+	}
+	if c := &w.checkpoint; c.err != nil && c.flushes == 0 {
+		delay = min(delay, c.retryAt.Until(w.now))
+	}
+	if delay != sched.Forever {
+		w.resyncAt = w.config.Scheduler.Now().Add(delay)
+	}
+}
+
+func (w *podWorker) untilResync() time.Duration {
+	if w.resyncAt.IsZero() {
+		return sched.Forever
+	}
+	return w.resyncAt.Sub(w.config.Scheduler.Now())
+}
+
+// exit waits for the work in flight and stores its results for the next agent.
+func (w *podWorker) exit(ctx context.Context) {
+	w.exiting = true
+	w.setProbes(nil)
+	w.background.cancelPulls()
+	for {
+		w.now = w.config.Now()
+		for _, complete := range w.updates.take().completions {
+			complete()
+		}
+		if !w.batch.inFlight() && len(w.background.running) == 0 && w.checkpoint.flushes == 0 {
+			break
+		}
+		w.updates.wakeup.Wait(context.WithoutCancel(ctx), sched.Forever)
+	}
+	if w.record.Phase != pod.PhaseFinished {
+		w.stageRecord()
 		return
 	}
-	p, rec := w.sync.Pod(), w.sync.Record()
-	go func() { w.results <- saved(p, rec, w.deps.Store.Sync(p.UID)) }()
-}
-
-func (w *worker) store() {
-	p := w.sync.Pod()
-	if err := w.deps.Store.PutRecord(p.UID, w.sync.Record()); err != nil {
-		klog.ErrorS(err, "Cannot store the record of a pod", "pod", klog.KObj(p))
-	}
-}
-
-func saved(p *corev1.Pod, rec pod.Record, err error) podsync.News {
-	return podsync.News{Saved: &podsync.SaveResult{Pod: p, Record: rec, Err: err}}
+	w.config.Sink.Finished(w.pod)
+	w.reports.addFinished(w.pod.UID)
 }

@@ -1,94 +1,150 @@
 package podworkers
 
 import (
+	"cmp"
 	"context"
-	"sync"
+	"fmt"
+	"maps"
+	"slices"
 
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
 
-	"nodelet.dev/nodelet/internal/pod"
-	"nodelet.dev/nodelet/internal/podsync"
-	"nodelet.dev/nodelet/internal/podsync/plan"
+	"nodelet.dev/nodelet/internal/host/sched"
+	"nodelet.dev/nodelet/pleg"
 )
 
-// Workers is the set of all workers. Its map belongs to the goroutine that
-// calls Start, Get, Forget and Stop: syncLoop.
+// Workers manages one worker per pod UID. Its methods must be called from one goroutine, the sync loop.
 type Workers struct {
-	deps    *Deps
-	ctx     context.Context //nolint:containedctx // the life of all workers, ended by Stop
-	cancel  context.CancelFunc
-	leaving chan struct{}
-	wait    sync.WaitGroup
-	boxes   map[types.UID]*Mailbox
+	config   func() *Config // a function because the deprecated Deps can change after New
+	defaults defaults
+	pods     map[types.UID]*podEntry
+	reports  *reportQueue
+	group    *sched.Group
+
+	// Workers exit when running is done. Their actions in flight continue until actions is done.
+	running, actions           context.Context //nolint:containedctx // they outlive the calls that start workers
+	stopWorkers, cancelActions context.CancelFunc
 }
 
-// New returns an empty set. Its workers end when ctx does, at the latest.
-func New(ctx context.Context, deps *Deps) *Workers {
-	deps.Plan = plan.Compute
-	deps.mergeDeprecated()
-	ctx, cancel := context.WithCancel(ctx)
-	return &Workers{deps: deps, ctx: ctx, cancel: cancel, leaving: make(chan struct{}), boxes: map[types.UID]*Mailbox{}}
+// podEntry is the sync loop's view of a worker.
+type podEntry struct {
+	updates  *updateQueue
+	pod      *corev1.Pod // the latest desired pod
+	declared *corev1.Pod // pod before defaulting, if it came from UpdatePod
+	deleted  bool
 }
 
-// Start starts the worker of a pod with its record and an optional observation,
-// which is ignored if it is zero. specHash is written on each sandbox (see
-// pod.SpecHash). There must be no worker for the UID yet.
-func (w *Workers) Start(p *corev1.Pod, specHash string, rec pod.Record, seen ...pod.Observation) *Mailbox {
-	if _, exists := w.boxes[p.UID]; exists {
+// Open returns workers that run until [Workers.Stop] is called or ctx is done. It resumes the pods of the default
+// state file.
+func Open(ctx context.Context, c Config) (*Workers, error) {
+	c.setDefaults()
+	c.RuntimeName = cmp.Or(c.RuntimeName, "containerd")
+	w := newWorkers(ctx, func() *Config { return &c })
+	err := w.defaults.open(ctx, &c)
+	if err == nil {
+		err = w.resumeStoredPods()
+	}
+	if err != nil {
+		w.Stop(ctx)
+		return nil, fmt.Errorf("cannot start the pod workers: %w", err)
+	}
+	return w, nil
+}
+
+func newWorkers(ctx context.Context, config func() *Config) *Workers {
+	w := &Workers{config: config, pods: map[types.UID]*podEntry{}, reports: newReportQueue(), group: sched.NewGroup(config().Scheduler)}
+	w.actions, w.cancelActions = context.WithCancel(ctx)
+	w.running, w.stopWorkers = context.WithCancel(w.actions)
+	return w
+}
+
+// StartWorker starts the worker of a pod that the caller has defaulted, validated and stored; [Workers.UpdatePod] does
+// all four. specHash labels the pod's sandboxes. A non-zero status saves the first inspection. It panics if the pod
+// has a worker.
+func (w *Workers) StartWorker(p *corev1.Pod, specHash string, rec Record, observed PodStatus) {
+	if w.pods[p.UID] != nil {
 		panic("a second worker for one UID")
 	}
-	box := newMailbox()
-	w.boxes[p.UID] = box
-	for _, o := range seen {
-		if !o.TakenAt.IsZero() {
-			box.PutObservation(o)
+	worker := newPodWorker(w.config(), w.reports, p, specHash, rec)
+	w.pods[p.UID] = &podEntry{updates: worker.updates, pod: p, declared: p, deleted: rec.Deletion() != nil}
+	if !observed.TakenAt.IsZero() {
+		worker.updates.add(Update{Status: &observed})
+	}
+	w.group.Go(func() { worker.run(w.running, w.actions) })
+}
+
+// Dispatch queues an update for a pod's worker without blocking. It returns false if there is no worker.
+func (w *Workers) Dispatch(uid types.UID, u Update) bool {
+	entry := w.pods[uid]
+	if entry == nil {
+		return false
+	}
+	entry.pod, entry.deleted = cmp.Or(u.Pod, entry.pod), entry.deleted || u.Stop != nil && u.Stop.Delete
+	entry.updates.add(u)
+	return true
+}
+
+// HandlePLEG dispatches the PLEG's pending changes. It returns them, and the relisted pods that have no worker.
+func (w *Workers) HandlePLEG(changes *pleg.Changes) (changed, orphans []pleg.Change) {
+	changed = changes.Take()
+	for _, c := range changed {
+		w.Dispatch(c.UID, Update{Status: &c.Observed})
+	}
+	relist := changes.TakeListed()
+	if relist == nil {
+		return changed, nil
+	}
+	// A worker may have seen a container that came and went between two relists, so each one checks the relist itself.
+	for _, uid := range w.UIDs() {
+		switch listed, exists := relist.Pods[uid]; {
+		case !exists:
+			w.Dispatch(uid, Update{Status: &PodStatus{TakenAt: relist.TakenAt}})
+		case !listed.TakenAt.IsZero():
+			w.pods[uid].updates.addRelisted(listed)
 		}
 	}
-	one := &worker{
-		deps: w.deps, box: box, specHash: specHash, sync: podsync.New(&w.deps.Settings, p, rec),
-		results: make(chan podsync.News, 1), cancelActions: map[podsync.ActionKey]context.CancelFunc{},
+	for _, uid := range slices.Sorted(maps.Keys(relist.Pods)) {
+		if listed := relist.Pods[uid]; w.pods[uid] == nil && !listed.TakenAt.IsZero() {
+			orphans = append(orphans, pleg.Change{UID: uid, Observed: listed})
+		}
 	}
-	w.wait.Go(func() { one.run(w.ctx, w.leaving) })
-	return box
+	return changed, orphans
 }
 
-// Get returns the mailbox of a pod's worker, or nil.
-func (w *Workers) Get(uid types.UID) *Mailbox { return w.boxes[uid] }
-
-// Each calls f with every worker's pod and mailbox.
-func (w *Workers) Each(f func(types.UID, *Mailbox)) {
-	for uid, box := range w.boxes {
-		f(uid, box)
+// Resync makes every worker sync its pod.
+func (w *Workers) Resync() {
+	for _, uid := range w.UIDs() {
+		w.Dispatch(uid, Update{})
 	}
 }
 
-// Forget drops a worker that has finished.
-func (w *Workers) Forget(uid types.UID) { delete(w.boxes, uid) }
+// ReportsReady signals that [Workers.TakeReports] has new results.
+func (w *Workers) ReportsReady() <-chan struct{} { return w.reports.ready }
+
+// TakeReports returns the latest report of each pod that synced since the last call, and the deleted pods whose
+// workers have finished. The caller must [Workers.Forget] those.
+func (w *Workers) TakeReports() (reports []Report, finished []types.UID) { return w.reports.take() }
+
+// Forget removes a finished worker, so that its UID can be used again.
+func (w *Workers) Forget(uid types.UID) {
+	if entry := w.pods[uid]; entry != nil {
+		w.defaults.forget(entry.pod)
+		delete(w.pods, uid)
+	}
+}
+
+// UIDs returns the pods that have a worker, sorted.
+func (w *Workers) UIDs() []types.UID { return slices.Sorted(maps.Keys(w.pods)) }
 
 // Len returns the number of workers.
-func (w *Workers) Len() int { return len(w.boxes) }
+func (w *Workers) Len() int { return len(w.pods) }
 
-// Poke makes every worker compute again.
-func (w *Workers) Poke() {
-	for _, box := range w.boxes {
-		box.Poke()
-	}
-}
-
-// Stop ends all workers and lets the pods run. Workers finish the wave they are
-// in until ctx ends; then its calls are cancelled.
+// Stop stops all workers and leaves their pods running. It waits for actions in flight, and cancels them when ctx is done.
 func (w *Workers) Stop(ctx context.Context) {
-	close(w.leaving)
-	done := make(chan struct{})
-	go func() {
-		w.wait.Wait()
-		close(done)
-	}()
-	select {
-	case <-done:
-	case <-ctx.Done():
-	}
-	w.cancel()
-	<-done
+	w.stopWorkers()
+	w.group.Wait(ctx)
+	w.cancelActions()
+	w.group.Wait(context.WithoutCancel(ctx))
+	w.defaults.close()
 }

@@ -83,7 +83,7 @@ func (c *Client) containerConfig(
 	if err != nil {
 		return nil, err
 	}
-	node, err := c.node()
+	node, err := c.Node()
 	if err != nil {
 		return nil, err
 	}

@@ -28,8 +28,8 @@ func (c *Client) SetHostIPs(ips []string) { c.hostIPs.Store(new(slices.Clone(ips
 // SetSeccompDefault sets whether new containers without a seccomp profile get RuntimeDefault.
 func (c *Client) SetSeccompDefault(on bool) { c.seccompDefault.Store(on) }
 
-// node returns the current node settings. It rereads resolv.conf, which can change at any time.
-func (c *Client) node() (convert.Node, error) {
+// Node returns the current node settings. It rereads resolv.conf, which can change at any time.
+func (c *Client) Node() (convert.Node, error) {
 	resolv := convert.NoResolvConf
 	if c.options.ResolvConf != "" {
 		text, err := readlimit.File(c.options.ResolvConf, readlimit.System)

@@ -32,7 +32,7 @@ func (c *Client) ResizeContainer(ctx context.Context, r ResizeRequest) error {
 	if container == nil {
 		return pod.Errorf(pod.ClassInvalid, ReasonResize, "cannot resize container %s of pod %s: the spec has no such container", r.Name, key)
 	}
-	node, err := c.node()
+	node, err := c.Node()
 	if err != nil {
 		return err
 	}

@@ -74,7 +74,7 @@ func (c *Client) CheckSandbox(r SandboxRequest) []convert.Warning {
 }
 
 func (c *Client) sandboxNode(r SandboxRequest) (convert.Node, error) {
-	node, err := c.node()
+	node, err := c.Node()
 	if r.ClusterDNS != "" {
 		node.ClusterDNS = []string{r.ClusterDNS}
 	}

@@ -63,7 +63,7 @@ func (r *watchedRollout) failure(verdict string) error {
 	text := fmt.Sprintf("%s %s: %s", r.ref, verdict, printable.Line(withDetail(r.state.Reason, r.state.Message)))
 	if p := r.latest.pod; p.Name != "" {
 		text += fmt.Sprintf("\n%s: %s", manifests.NewRef("Pod", p.Namespace, p.Name),
-			printable.Line(withDetail(p.Status, status.InTime(p.Why, time.Now()))))
+			printable.Line(withDetail(p.Status, status.WithCountdown(p.Why, time.Now()))))
 	}
 	return errors.New(text + r.latest.log)
 }

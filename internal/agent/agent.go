@@ -9,6 +9,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/klog/v2"
 
+	"nodelet.dev/nodelet/internal/agent/executor"
 	"nodelet.dev/nodelet/internal/agent/pressure"
 	"nodelet.dev/nodelet/internal/apis/config"
 	"nodelet.dev/nodelet/internal/network"
@@ -16,6 +17,7 @@ import (
 	"nodelet.dev/nodelet/internal/podmanager"
 	"nodelet.dev/nodelet/internal/server"
 	"nodelet.dev/nodelet/internal/server/kubeapi/access"
+	"nodelet.dev/nodelet/internal/source/checkpoint"
 	"nodelet.dev/nodelet/internal/store"
 	"nodelet.dev/nodelet/internal/telemetry/events"
 )
@@ -29,7 +31,7 @@ const SocketGroup = "nodelet"
 // stateFile is the name of the durable state in the root directory.
 const stateFile = "state.db"
 
-// stopTimeout limits the wait for in-flight waves when the agent stops.
+// stopTimeout limits the wait for in-flight actions when the agent stops.
 const stopTimeout = 10 * time.Second
 
 // Agent is the node agent.
@@ -121,12 +123,12 @@ func (a *Agent) start(loaded func()) {
 	}
 	outer.run("events", func(ctx context.Context) error { return a.events.Run(ctx, a.store.Soon()) })
 	loop.updateServices()
-	loop.handle(podmanager.Configured{Config: loop.config()})
-	loop.handle(loop.power.Open(outer.ctx))
-	loop.handle(podmanager.Pressured{Pressures: a.evictor.Pressures()})
-	stored := recovered(a.store, a.instances)
+	loop.Handle(podmanager.Configured{Config: loop.config()})
+	loop.Handle(loop.power.Open(outer.ctx))
+	loop.Handle(podmanager.Pressured{Pressures: a.evictor.Pressures()})
+	stored := executor.Recover(a.store, a.instances, checkpoint.SidecarSets(a.store))
 	stored.Namespaces = loop.objects.NamespaceLabels()
-	loop.handle(stored)
+	loop.Handle(stored)
 	loop.publishSources() // stored objects apply until all sources have delivered
 	loaded()
 	if loop.power.Machine != nil {

@@ -10,10 +10,13 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
 
+	"nodelet.dev/nodelet/internal/agent/executor"
 	"nodelet.dev/nodelet/internal/agent/introspection"
 	"nodelet.dev/nodelet/internal/apis/agentapi"
 	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/network/proxy"
+	"nodelet.dev/nodelet/internal/node"
+	"nodelet.dev/nodelet/internal/node/logs"
 	"nodelet.dev/nodelet/internal/node/stats"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podmanager"
@@ -22,6 +25,7 @@ import (
 	"nodelet.dev/nodelet/internal/podsync/plan"
 	"nodelet.dev/nodelet/internal/podsync/status"
 	"nodelet.dev/nodelet/internal/server"
+	"nodelet.dev/nodelet/podworkers"
 	"nodelet.dev/nodelet/runtime"
 )
 
@@ -34,28 +38,30 @@ type api struct {
 	gauge    *stats.Machine
 	// stateLost is the warning of an agent that found claims but no state.
 	stateLost string
+	logs      *logs.Manager
+	addresses *node.Addresses
 }
 
 var _ server.Agent = &Agent{}
 
 // Metrics implements server.Agent.
-func (a api) Metrics() http.Handler { return a.loop.metrics.Handler() }
+func (a api) Metrics() http.Handler { return a.loop.recorder.metrics.Handler() }
 
 // ProbeMetrics implements server.Agent.
-func (a api) ProbeMetrics() http.Handler { return a.loop.probed.Handler() }
+func (a api) ProbeMetrics() http.Handler { return a.loop.recorder.probed.Handler() }
 
 // EventsSince implements server.Agent.
 func (a api) EventsSince(revision uint64) (changed []corev1.Event, newest uint64, next <-chan struct{}) {
-	return a.loop.events.Since(revision)
+	return a.loop.recorder.events.Since(revision)
 }
 
 // Logs implements server.Agent.
-func (a api) Logs(q agentapi.LogRequest) (agentapi.LogStream, error) { return a.loop.logs.Logs(q) }
+func (a api) Logs(q agentapi.LogRequest) (agentapi.LogStream, error) { return a.logs.Logs(q) }
 
 // Services implements server.Agent.
 func (a api) Services() agentapi.ServiceList {
 	hostIP := ""
-	if ips := a.loop.addresses.Get(); len(ips) > 0 {
+	if ips := a.addresses.Get(); len(ips) > 0 {
 		hostIP = ips[0]
 	}
 	return a.services.List(hostIP)
@@ -107,7 +113,7 @@ func (a api) Drain(ctx context.Context) error {
 			return nil, nil
 		}
 		since := time.Now().UTC().Format(time.RFC3339)
-		return podmanager.Drain{Since: since}, a.Store.PutMeta(metaDrained, []byte(since))
+		return podmanager.Drain{Since: since}, a.Store.PutMeta(executor.MetaDrained, []byte(since))
 	})
 }
 
@@ -117,7 +123,7 @@ func (a api) Undrain(ctx context.Context) error {
 		if !m.Suspended(podmanager.ReasonDrained) {
 			return nil, agentapi.Refuse(http.StatusConflict, "the node is not drained")
 		}
-		return podmanager.Undrain{}, a.Store.PutMeta(metaDrained, nil)
+		return podmanager.Undrain{}, a.Store.PutMeta(executor.MetaDrained, nil)
 	})
 }
 
@@ -158,11 +164,9 @@ func (a api) Restart(ctx context.Context, namespace, name string, containers []s
 	}
 	req := pod.RestartRequest{Token: newToken(), Containers: containers}
 	return req.Token, a.loop.call(ctx, func() error {
-		box := a.loop.workers.Get(r.Pod.UID)
-		if box == nil {
+		if !a.loop.workers.Dispatch(r.Pod.UID, podworkers.Update{Restart: &req}) {
 			return agentapi.Refuse(http.StatusConflict, "pod %q has just ended", name)
 		}
-		box.PutRestart(req)
 		return nil
 	})
 }

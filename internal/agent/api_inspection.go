@@ -56,7 +56,9 @@ func (a inspector) AddDebugContainer(ctx context.Context, uid types.UID, c corev
 		return add, nil
 	})
 	if err == nil { // no manifest could restore the container after a crash
-		stored(uid, a.Store.Sync(uid))
+		if err := a.Store.Sync(uid); err != nil {
+			klog.ErrorS(err, "Cannot store a pod", "uid", uid)
+		}
 	}
 	return err
 }

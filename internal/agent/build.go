@@ -13,6 +13,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/klog/v2"
 
+	"nodelet.dev/nodelet/internal/agent/executor"
 	"nodelet.dev/nodelet/internal/agent/introspection"
 	"nodelet.dev/nodelet/internal/agent/pressure"
 	"nodelet.dev/nodelet/internal/agent/workerdeps"
@@ -23,6 +24,7 @@ import (
 	"nodelet.dev/nodelet/internal/node/gc"
 	"nodelet.dev/nodelet/internal/node/housekeeping"
 	"nodelet.dev/nodelet/internal/node/stats"
+	"nodelet.dev/nodelet/internal/node/volumes"
 	"nodelet.dev/nodelet/internal/podmanager"
 	"nodelet.dev/nodelet/internal/podmanager/admission"
 	"nodelet.dev/nodelet/internal/podsync/cache"
@@ -76,7 +78,7 @@ func build(cfg config.Configuration, version string, m machine) (*Agent, error) 
 	}
 	counts := metrics.New(metrics.Options{Node: facts.Name, Version: version})
 	db.Observe(func(took time.Duration, err error) { counts.Written(took, err != nil) })
-	fresh := loadMeta(db, metaBoot, "") == "" // newEvents stores it
+	fresh := executor.LoadMeta(db, metaBoot) == "" // newEvents stores it
 	a := &Agent{cfg: cfg, store: db, events: newEvents(facts, version, db, counts.Event), outer: newGroup(), inner: newGroup()}
 	if salvage != nil {
 		recordProblem(a.events, objects.Problem{
@@ -97,7 +99,9 @@ func build(cfg config.Configuration, version string, m machine) (*Agent, error) 
 		a.rules = &network.RuleWatcher{CNIDir: gc.CNIDir, Client: a.components.Client, Pods: a.components.Pods, Events: a.events}
 	}
 	a.noPlugins = m.noPlugins
-	a.buildLoop(m, guard)
+	if err := a.buildLoop(m, guard); err != nil {
+		return nil, errors.Join(err, db.Close())
+	}
 	if fresh {
 		a.stateLost = recordStateLost(a.events, a.components.Volumes.Claims)
 	}
@@ -105,7 +109,7 @@ func build(cfg config.Configuration, version string, m machine) (*Agent, error) 
 }
 
 // buildLoop wires the sync loop, eviction and the API.
-func (a *Agent) buildLoop(m machine, guard *admission.Guard) {
+func (a *Agent) buildLoop(m machine, guard *admission.Guard) error {
 	r := a.components
 	gauge := &stats.Machine{
 		Root: a.cfg.RootDirectory, LogsDir: a.cfg.PodLogsDir, MemoryBytes: r.Facts.MemoryBytes,
@@ -138,70 +142,83 @@ func (a *Agent) buildLoop(m machine, guard *admission.Guard) {
 		Activity: r.Activity,
 	})
 	r.Metrics.Watch(view.Scrape)
-	reports, ports := workerdeps.NewReports(), network.NewHostPorts()
 	addresses := node.NewAddresses(r.Facts.HostIPs, a.cfg.NodeIP != "")
 	power := shutdownHandler{
 		Machine: m.power, Levels: a.cfg.ShutdownLevels(), Store: a.store, Events: a.events, Metrics: r.Metrics, Health: health,
 	}
-	a.loop = &syncLoop{
-		executor: &executor{
-			manager: podmanager.New(podmanager.Settings{
-				NodeName: r.Facts.Name, Sources: names(m.sources), NewUID: newUID, Guard: guard,
-				Uses: func(p *corev1.Pod, container string) string { return r.usesLike(p, container, "") }, CheckObjects: r.checkObjects,
-			}),
-			workers: podworkers.New(a.outer.ctx, r.workerDeps(reports, ports, addresses)),
-			store:   a.store, now: r.Now, images: r.Images, logs: r.Logs, cgroups: r.Cgroups, ports: ports,
-			publisher: publisher{
-				pods: r.Pods, view: view, member: a.member, events: a.events, metrics: r.Metrics, probed: r.Probed, activity: r.Activity,
-				podsDown: power.PodsDown, addresses: addresses, nodeChanged: r.NodeChanged,
-			},
-		},
-		housekeeper: housekeeping.New(housekeeping.Options{
-			Endpoint: a.cfg.ContainerRuntimeEndpoint, LogsDir: a.cfg.PodLogsDir, Runtime: r.Client, PLEG: r.PLEG, Store: a.store,
-			Pods: r.Pods, Events: a.events, Logs: r.Logs, Cgroups: r.Cgroups, Volumes: r.Volumes, Now: r.Now,
-		}),
-		health: health, objects: kept, pleg: r.PLEG, claims: r.Volumes.Claims, users: r.Users, devices: r.Devices,
-		updateServices: func() { r.Services.SetEndpoints(r.Objects.Endpoints()); r.Services.Set(kept.Services()) },
-		config:         func() podmanager.Config { return podManagerConfig(r.Current.Load(), r.Facts) },
-		configCh:       make(chan objects.Set), reports: reports, requestCh: make(chan request), power: power,
-		reloadCh: r.Current.Notify(make(chan struct{}, 1)),
+	host := &hostNode{
+		images: r.Images, logs: r.Logs, cgroups: r.Cgroups, ports: network.NewHostPorts(), activity: r.Activity, view: view,
+		nodeChanged: r.NodeChanged, podsDown: power.PodsDown,
 	}
+	workers, err := podworkers.Open(a.outer.ctx, r.workerConfig(host.ports, addresses))
+	if err != nil {
+		return err
+	}
+	manager := podmanager.New(podmanager.Settings{
+		NodeName: r.Facts.Name, Sources: names(m.sources), NewUID: newUID, Guard: guard,
+		Uses: func(p *corev1.Pod, container string) string { return r.usesLike(p, container, "") }, CheckObjects: r.checkObjects,
+	})
+	a.loop = a.newSyncLoop(manager, workers, host, kept, power)
 	r.Images.Needed = a.loop.needed
 	a.evictor = pressure.New(pressure.Options{
 		Config: r.Current, Store: a.store, Events: a.events, Metrics: r.Metrics, Volumes: r.Volumes, Now: r.Now, Loop: evictionLoop{a.loop},
-		Show: a.loop.showPressures, Gauge: m.gauge, RemoveDead: r.RemoveDead, PurgeImages: r.Images.Purge,
+		Show: host.showPressures, Gauge: m.gauge, RemoveDead: r.RemoveDead, PurgeImages: r.Images.Purge,
 	})
-	a.api = api{View: view, loop: a.loop, client: r.Client, services: r.Services, gauge: gauge}
+	a.api = api{View: view, loop: a.loop, client: r.Client, services: r.Services, gauge: gauge, logs: r.Logs, addresses: addresses}
 	a.reloader = &reloader{
 		started: a.cfg, current: r.Current, facts: r.Facts, runtime: r.Client, sources: m.sources, events: a.events, metrics: r.Metrics,
 		view: view,
 	}
+	return nil
 }
 
-// workerDeps wires what the pod workers call.
-func (r *components) workerDeps(reports *workerdeps.Reports, ports *network.HostPorts, addresses *node.Addresses) *podworkers.Deps {
+func (a *Agent) newSyncLoop(
+	manager *podmanager.Manager, workers *podworkers.Workers, host *hostNode, kept *checkpoint.Store, power shutdownHandler,
+) *syncLoop {
+	r, view := a.components, host.view
+	record := recorder{events: a.events, metrics: r.Metrics, probed: r.Probed, activity: r.Activity}
+	return &syncLoop{
+		Executor: &executor.Executor{
+			Manager: manager, Workers: workers, Now: r.Now, Clock: time.Now, PodStore: a.store.Soon(), Notes: a.store,
+			Node: host, Pods: r.Pods, View: view, Cluster: a.member, Recorder: record,
+		},
+		manager: manager, workers: workers, store: a.store, pods: r.Pods, view: view, images: r.Images, nodeChanged: r.NodeChanged,
+		housekeeper: housekeeping.New(housekeeping.Options{
+			Endpoint: a.cfg.ContainerRuntimeEndpoint, LogsDir: a.cfg.PodLogsDir, Runtime: r.Client, PLEG: r.PLEG, Store: a.store,
+			Pods: r.Pods, Events: a.events, Logs: r.Logs, Cgroups: r.Cgroups, Volumes: r.Volumes, Now: r.Now,
+		}),
+		health: view.Health, objects: kept, pleg: r.PLEG, claims: r.Volumes.Claims, users: r.Users, devices: r.Devices,
+		updateServices: func() { r.Services.SetEndpoints(r.Objects.Endpoints()); r.Services.Set(kept.Services()) },
+		config:         func() podmanager.Config { return podManagerConfig(r.Current.Load(), r.Facts) },
+		configCh:       make(chan objects.Set), requestCh: make(chan request), power: power,
+		recorder: record, reloadCh: r.Current.Notify(make(chan struct{}, 1)),
+	}
+}
+
+// workerConfig replaces the defaults of the pod workers with the node's components.
+func (r *components) workerConfig(ports *network.HostPorts, addresses *node.Addresses) podworkers.Config {
 	sink := workerdeps.Sink{
-		Pods: r.Pods, Reports: reports, Activity: r.Activity, Services: r.Services, Events: r.Events, Logs: r.Logs, Users: r.Users,
+		Pods: r.Pods, Activity: r.Activity, Services: r.Services, Events: r.Events, Logs: r.Logs, Users: r.Users,
 		Devices: r.Devices,
 	}
-	return &podworkers.Deps{
+	return podworkers.Config{
 		Runtime: workerdeps.Runtime{
 			Client: r.Client, Cgroups: r.Cgroups, Images: r.Images, Events: r.Events, Services: r.Services, Objects: r.Objects, Volumes: r.Volumes,
 			Devices: r.Devices,
 		},
 		Volumes: workerdeps.Volumes{
-			Manager: r.Volumes, Client: r.Client, Cgroups: r.Cgroups, Images: r.Images, Services: r.Services, ClusterDomain: r.Started.ClusterDomain,
+			Mounter: volumes.Mounter{Manager: r.Volumes, SubPaths: r.Client.SubPaths, ClusterDomain: r.Started.ClusterDomain},
+			Cgroups: r.Cgroups, Images: r.Images, Services: r.Services,
 		},
-		Hooks: &workerdeps.Hooks{Execer: r.Client, FellBack: func(q podworkers.HookRequest, message string) {
+		Hooks: &podworkers.HookRunner{Execer: r.Client, Event: func(p *corev1.Pod, e podworkers.Event) {
 			r.Metrics.HookFellBack()
-			r.Events.Pod(q.Pod, q.Container.Name, corev1.EventTypeWarning, workerdeps.ReasonFallback, message)
+			sink.Event(p, e)
 		}},
 		ResetEmptyDir: r.Volumes.ResetEmptyDir,
 		Messages:      r.Logs, Ports: ports, Store: r.Store.Soon(), Sink: sink, Prober: r.Prober, Now: r.Now,
-		Begin: r.Activity.BeginWave, Acting: sink.BeginAction, CallTimeout: r.Started.RuntimeRequestTimeout.Duration,
+		OnBatch: r.Activity.BeginBatch, OnAction: sink.BeginAction, InspectTimeout: r.Started.RuntimeRequestTimeout.Duration,
 		Settings: podworkers.Settings{
-			Limits: func() plan.Limits { return planLimits(r.Current.Load()) }, HostIPs: r.Facts.HostIPs, RuntimeName: "containerd",
-			Uses: r.usesLike, CurrentHostIPs: addresses.Get,
+			Limits: func() plan.Limits { return planLimits(r.Current.Load()) }, Uses: r.usesLike, CurrentHostIPs: addresses.Get,
 		},
 	}
 }

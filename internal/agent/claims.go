@@ -52,12 +52,12 @@ func (l *syncLoop) bindClaims(needed objects.Needed) (changed []objects.Ref) {
 
 // rebindClaims is bindClaims outside a delivery.
 func (l *syncLoop) rebindClaims() {
-	l.handle(podmanager.ObjectsChanged{Changed: l.bindClaims(l.manager.Needed())})
+	l.Handle(podmanager.ObjectsChanged{Changed: l.bindClaims(l.manager.Needed())})
 }
 
 func (l *syncLoop) recordClaim(key types.NamespacedName, kind, reason, message string) {
 	ref := corev1.ObjectReference{APIVersion: "v1", Kind: string(objects.Claim), Namespace: key.Namespace, Name: key.Name}
-	l.events.Add(ref, kind, reason, message)
+	l.recorder.events.Add(ref, kind, reason, message)
 }
 
 func claimMessage(c volumes.Claim) string {

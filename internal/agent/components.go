@@ -33,6 +33,7 @@ import (
 	"nodelet.dev/nodelet/internal/telemetry/events"
 	"nodelet.dev/nodelet/internal/telemetry/metrics"
 	"nodelet.dev/nodelet/pleg"
+	"nodelet.dev/nodelet/probes"
 	"nodelet.dev/nodelet/runtime"
 	"nodelet.dev/nodelet/runtime/convert"
 )
@@ -66,7 +67,7 @@ type components struct {
 	Volumes  *volumes.Manager
 	Cgroups  *cgroups.Manager
 	Users    *node.UserRanges
-	Prober   workerdeps.Prober
+	Prober   *probes.Manager
 	Services *proxy.Proxy
 	Probed   *metrics.Probes
 
@@ -122,7 +123,7 @@ func (r *components) newServices(m machine) *proxy.Proxy {
 	o := proxy.Options{
 		ClusterDomain: r.Started.ClusterDomain, Networks: proxy.Networks(), Pods: r.Pods, Store: r.Store, Events: r.Events,
 		UpdateHosts: func(p *corev1.Pod, ips []string, names string) error {
-			text, err := workerdeps.HostsText(p, ips, names, r.Started.ClusterDomain)
+			text, err := volumes.HostsText(p, ips, names, r.Started.ClusterDomain)
 			if err != nil {
 				return err
 			}

@@ -282,10 +282,10 @@ func TestUserUID(t *testing.T) {
 // TestFairness: a flood on one channel does not keep the others waiting.
 func TestFairness(t *testing.T) {
 	onStage(t, fakecri.Options{}, both, func(s *stage) {
-		s.send("file")
+		s.send("file", newPod("a"))
 		floods := 0
 		for i := range 300 {
-			s.a.loop.reports.Finish("nobody")
+			s.a.loop.retry(s.Context(), []types.UID{s.uid("a")}) // the worker reports each time
 			if i == 100 {
 				go func() { s.wires["http"] <- objects.Set{Source: "http", Pods: nil} }()
 			}

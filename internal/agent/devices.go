@@ -9,6 +9,7 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podmanager"
 	"nodelet.dev/nodelet/internal/podsync/cache"
+	"nodelet.dev/nodelet/podworkers"
 )
 
 // newDevices returns the device manager. It serves its sockets only if listen is set.
@@ -39,10 +40,8 @@ func (l *syncLoop) handleDevices() {
 	if l.view.SetDevices(resources) {
 		host.Notify(l.nodeChanged)
 	}
-	l.handle(podmanager.DevicesChanged{Resources: resources})
+	l.Handle(podmanager.DevicesChanged{Resources: resources})
 	for _, uid := range l.devices.Holders() { // their status shows the health of their devices
-		if box := l.workers.Get(uid); box != nil {
-			box.Poke()
-		}
+		l.workers.Dispatch(uid, podworkers.Update{})
 	}
 }

@@ -1,6 +1,7 @@
 // Package agent wires the components together (build.go) and runs the sync loop (syncloop.go).
 //
-//   - workerdeps implements the interfaces that pod workers call.
+//   - executor applies the pod manager's decisions.
+//   - workerdeps extends the pod workers' dependencies with the node's cgroups, devices, images and Services.
 //   - pressure measures the node and evicts pods.
 //   - introspection assembles health, status and the state dump for the server.
 //   - apiview projects the state into the objects of the read-only Kubernetes API.

@@ -8,6 +8,7 @@ import (
 
 	"k8s.io/apimachinery/pkg/types"
 
+	"nodelet.dev/nodelet/internal/agent/executor"
 	"nodelet.dev/nodelet/internal/apis/agentapi"
 	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/podmanager"
@@ -23,7 +24,7 @@ func (a api) ForgetJob(ctx context.Context, name types.NamespacedName) (agentapi
 			return nil, nil
 		}
 		out.Forgotten = m.Remembers(key)
-		return podmanager.ForgetJob{Key: key}, a.Store.SaveNotes(noteWorkload, nil, []string{key.String()})
+		return podmanager.ForgetJob{Key: key}, a.Store.SaveNotes(executor.NoteWorkload, nil, []string{key.String()})
 	})
 	if err != nil {
 		return agentapi.ForgottenJob{}, err
@@ -41,9 +42,9 @@ func ForgetStoredJob(rootDir string, name types.NamespacedName) (forgotten bool,
 	if err != nil {
 		return false, err
 	}
-	states, err := db.LoadNotes(noteWorkload)
+	states, err := db.LoadNotes(executor.NoteWorkload)
 	if _, forgotten = states[key]; forgotten {
-		err = db.SaveNotes(noteWorkload, nil, []string{key})
+		err = db.SaveNotes(executor.NoteWorkload, nil, []string{key})
 	}
 	return forgotten, errors.Join(err, db.Close())
 }

@@ -98,11 +98,11 @@ func (m *membership) describe(ctx context.Context, a api) registration.Descripti
 		Facts: a.NodeFacts(), System: m.system(), MaxPods: c.MaxPods, Port: m.Started.Port,
 		Pressures: a.Holding(), DeclaredFeatures: declaredFeatures(),
 	}
-	if a.loop.addresses.Refresh() {
-		klog.InfoS("The node's addresses changed", "addresses", a.loop.addresses.Get())
-		a.client.SetHostIPs(a.loop.addresses.Get())
+	if a.addresses.Refresh() {
+		klog.InfoS("The node's addresses changed", "addresses", a.addresses.Get())
+		a.client.SetHostIPs(a.addresses.Get())
 	}
-	in.Facts.HostIPs = a.loop.addresses.Get()
+	in.Facts.HostIPs = a.addresses.Get()
 	now, err := m.gauge.Runtime.Status(ctx)
 	if err == nil {
 		m.lastRuntime = now

@@ -11,6 +11,7 @@ import (
 
 	"k8s.io/klog/v2"
 
+	"nodelet.dev/nodelet/internal/agent/executor"
 	"nodelet.dev/nodelet/internal/apis/config"
 	"nodelet.dev/nodelet/internal/cluster/certificates"
 	"nodelet.dev/nodelet/internal/cluster/registration"
@@ -22,7 +23,7 @@ import (
 const metaCluster = "clusterCA"
 
 func storedCluster(db *store.Store) certificates.Identity {
-	return strings.Fields(loadMeta(db, metaCluster, ""))
+	return strings.Fields(executor.LoadMeta(db, metaCluster))
 }
 
 // storeCluster records an identity, unless it is unknown or unchanged.

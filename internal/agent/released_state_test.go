@@ -17,6 +17,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/util/sets"
 
+	"nodelet.dev/nodelet/internal/agent/executor"
 	"nodelet.dev/nodelet/internal/apis"
 	"nodelet.dev/nodelet/internal/apis/objects"
 	"nodelet.dev/nodelet/internal/images"
@@ -80,7 +81,7 @@ func (rel release) requireOpensWhole(t *testing.T) {
 		instances, err := db.All()
 		require.NoError(t, err)
 		require.Len(t, instances, len(released["instances"]))
-		r := recovered(db, instances)
+		r := executor.Recover(db, instances, checkpoint.SidecarSets(db))
 		require.Len(t, r.Stopped, len(released["Stopped"]))
 		require.Len(t, r.Evicted, len(released["Evicted"]))
 		require.Len(t, r.Workloads, len(released["WorkloadState"]))

@@ -84,7 +84,7 @@ func (w *retrier) poll(ctx context.Context) (unblocked []types.UID) {
 // lacksImage reports whether a container waits after a failed pull.
 func lacksImage(r *podsync.Report) bool {
 	for _, cr := range r.Record.Containers {
-		if plan.IsPull(cr.Failure) {
+		if plan.IsPullFailure(cr.Failure) {
 			return true
 		}
 	}

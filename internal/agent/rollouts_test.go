@@ -288,7 +288,7 @@ func TestOldRevisionKeepsItsObjects(t *testing.T) {
 				switch order {
 				case "objects first":
 					r.apply()
-					_, served := r.a.components.Objects.Secret(pod.Refer(r.shown("web-0"), "env-a"))
+					_, served := r.a.components.Objects.Secret(pod.RefKey(r.shown("web-0"), "env-a"))
 					require.False(r, served, "removing an object that the template names takes effect")
 				case "agent stopped":
 					r.restart()

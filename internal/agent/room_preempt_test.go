@@ -38,7 +38,7 @@ func (s *stage) reconfigure() {
 	facts := s.a.components.Facts
 	require.NoError(s, s.a.loop.call(s.Context(), func() error {
 		s.a.loop.config = func() podmanager.Config { return podManagerConfig(s.a.current.Load(), facts) }
-		s.a.loop.handle(podmanager.Configured{Config: s.a.loop.config()})
+		s.a.loop.Handle(podmanager.Configured{Config: s.a.loop.config()})
 		return nil
 	}))
 }

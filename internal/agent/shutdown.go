@@ -111,11 +111,11 @@ func (h shutdownHandler) PodsDown(left []types.NamespacedName) {
 // shutdownLevels returns the configured levels, scaled down proportionally if logind allows less than their total.
 // Otherwise the most important pods, which stop last, would get no time.
 func shutdownLevels(configured []config.ShutdownLevel, within time.Duration) []podmanager.Level {
-	whole := config.ShutdownDelay(configured) - pod.LastGrace
+	whole := config.ShutdownDelay(configured) - pod.ShutdownSlack
 	levels := make([]podmanager.Level, 0, len(configured))
 	for _, l := range configured {
 		grace := l.Grace
-		if given := within - pod.LastGrace; within > 0 && given < whole {
+		if given := within - pod.ShutdownSlack; within > 0 && given < whole {
 			part := float64(grace) * float64(given) / float64(whole)
 			grace = max(time.Duration(part).Truncate(time.Second), time.Second)
 		}

@@ -14,6 +14,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
 
+	"nodelet.dev/nodelet/internal/agent/executor"
 	"nodelet.dev/nodelet/internal/apis"
 	"nodelet.dev/nodelet/internal/apis/agentapi"
 	"nodelet.dev/nodelet/internal/apis/kruise"
@@ -301,7 +302,7 @@ func TestSetGone(t *testing.T) {
 		s.deliver(nil, labelled("b"))
 		s.after(time.Minute)
 		s.deliver(nil, labelled("b"))
-		notes, err := s.a.store.LoadNotes(noteRevision)
+		notes, err := s.a.store.LoadNotes(executor.NoteRevision)
 		require.NoError(t, err)
 		require.Empty(t, notes, "nobody needs the revisions any more")
 	})

@@ -214,7 +214,7 @@ func TestRevertHealsEvictedPod(t *testing.T) {
 		r.image("2")
 		evicted := r.shown("web-0")
 		require.NoError(r, r.a.loop.Do(r.Context(), func(*podmanager.Manager) (podmanager.Event, error) {
-			why := podmanager.Eviction{UID: evicted.UID, Signal: eviction.EmptyDirLimit, At: r.a.loop.now(), Message: "too big"}
+			why := podmanager.Eviction{UID: evicted.UID, Signal: eviction.EmptyDirLimit, At: r.a.loop.Now(), Message: "too big"}
 			return podmanager.Evict{Key: pod.KeyOf(evicted), Eviction: why}, nil
 		}))
 		r.after(time.Second)

@@ -8,11 +8,12 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/klog/v2"
 
+	"nodelet.dev/nodelet/internal/agent/executor"
 	"nodelet.dev/nodelet/internal/agent/introspection"
 	"nodelet.dev/nodelet/internal/agent/pressure"
-	"nodelet.dev/nodelet/internal/agent/workerdeps"
 	"nodelet.dev/nodelet/internal/apis/objects"
 	"nodelet.dev/nodelet/internal/host"
+	"nodelet.dev/nodelet/internal/images"
 	"nodelet.dev/nodelet/internal/node"
 	"nodelet.dev/nodelet/internal/node/devices"
 	"nodelet.dev/nodelet/internal/node/housekeeping"
@@ -21,6 +22,7 @@ import (
 	"nodelet.dev/nodelet/internal/podmanager"
 	"nodelet.dev/nodelet/internal/podsync/cache"
 	"nodelet.dev/nodelet/internal/source/checkpoint"
+	"nodelet.dev/nodelet/internal/store"
 	"nodelet.dev/nodelet/pleg"
 	"nodelet.dev/nodelet/podworkers"
 )
@@ -36,33 +38,33 @@ func (l *syncLoop) run(ctx context.Context) error {
 	housekeepingCh := time.Tick(housekeeping.Period)
 	deadline := time.NewTimer(0)
 	for {
-		deadline.Reset(l.manager.WakeAt().Until(l.now()))
+		deadline.Reset(l.manager.WakeAt().Until(l.Now()))
 		select {
 		case set := <-l.configCh: // a source delivered its desired state
 			l.handleConfig(set)
 		case <-plegCh: // a container or sandbox changed
-			l.handlePLEG()
+			l.HandlePLEG(l.pleg.Changes())
 		case <-syncCh:
-			l.workers.Poke()
+			l.workers.Resync()
 		case <-housekeepingCh:
 			l.handleHousekeeping(ctx)
 
 		// The kubelet's loop does not have the remaining cases.
-		case <-l.reports.Ready: // a worker published a status
-			l.handleReports()
+		case <-l.workers.ReportsReady(): // a worker published a status
+			l.HandleReports()
 		case r := <-l.requestCh: // a command, an eviction or the inventory at startup
 			r.done <- r.fn()
 		case <-deadline.C:
-			l.handle(podmanager.Tick{DiskErr: l.store.Check()})
+			l.Handle(podmanager.Tick{DiskErr: l.store.Check()})
 		case <-l.images.PulledAhead():
-			l.handle(podmanager.ImagesPulled{States: l.images.States()})
+			l.Handle(podmanager.ImagesPulled{States: l.images.States()})
 		case <-l.devices.Changes():
 			l.handleDevices()
 		case <-l.reloadCh:
-			l.handle(podmanager.Configured{Config: l.config()})
+			l.Handle(podmanager.Configured{Config: l.config()})
 			host.Notify(l.nodeChanged)
 		case s := <-l.power.Changes():
-			l.handle(l.power.Changed(s, l.manager.Suspended(podmanager.ReasonShutdown)))
+			l.Handle(l.power.Changed(s, l.manager.Suspended(podmanager.ReasonShutdown)))
 		case <-ctx.Done():
 			return nil
 		}
@@ -73,14 +75,21 @@ func (l *syncLoop) run(ctx context.Context) error {
 
 // syncLoop is the state of the only goroutine that uses the pod manager and dispatches to the workers.
 type syncLoop struct {
-	*executor
+	*executor.Executor
+	manager   *podmanager.Manager
+	workers   *podworkers.Workers
 	configCh  chan objects.Set
 	requestCh chan request
 	reloadCh  chan struct{}
 	pleg      *pleg.PLEG
-	reports   *workerdeps.Reports
 	power     shutdownHandler
 
+	recorder       recorder
+	store          *store.Store
+	pods           *cache.Cache
+	view           *introspection.View
+	images         *images.Manager
+	nodeChanged    chan struct{} // triggers an update of the cluster's Node object
 	housekeeper    *housekeeping.Housekeeper
 	health         *introspection.Health
 	objects        *checkpoint.Store
@@ -99,13 +108,13 @@ func (l *syncLoop) serveWaiting() {
 	default:
 	}
 	select {
-	case <-l.reports.Ready:
-		l.handleReports()
+	case <-l.workers.ReportsReady():
+		l.HandleReports()
 	default:
 	}
 	select {
 	case <-l.pleg.Changes().Wait():
-		l.handlePLEG()
+		l.HandlePLEG(l.pleg.Changes())
 	default:
 	}
 }
@@ -123,44 +132,11 @@ func (l *syncLoop) handleConfig(set objects.Set) {
 		changed = append(changed, l.bindClaims(needed)...)
 	}
 	l.updateServices()
-	l.handle(podmanager.Delivered{
+	l.Handle(podmanager.Delivered{
 		Set: set, Changed: changed,
 		PriorityClasses: l.objects.PriorityClasses(), Whitelist: l.objects.Whitelist(), Namespaces: l.objects.NamespaceLabels(),
 	})
 	l.publishSources()
-}
-
-func (l *syncLoop) handlePLEG() {
-	for _, c := range l.pleg.Changes().Take() {
-		klog.V(3).InfoS("SyncLoop PLEG", "podUID", c.UID)
-		l.handle(podmanager.Observed{UID: c.UID, Observed: c.Observed})
-	}
-	// A pod that appeared and vanished between two relists causes no change, so each worker also gets the listing.
-	listed := l.pleg.Changes().TakeListed()
-	if listed == nil {
-		return
-	}
-	l.workers.Each(func(uid types.UID, box *podworkers.Mailbox) {
-		o, there := listed.Pods[uid]
-		switch {
-		case !there:
-			box.PutObservation(pod.Observation{TakenAt: listed.TakenAt})
-		case !o.TakenAt.IsZero():
-			box.PutListed(o)
-		}
-	})
-	// A change that arrived while its worker was exiting has not been handled.
-	for uid, o := range listed.Pods {
-		if !o.TakenAt.IsZero() && !l.manager.Knows(uid) {
-			l.handle(podmanager.Observed{UID: uid, Observed: o})
-		}
-	}
-}
-
-func (l *syncLoop) handleReports() {
-	for _, e := range l.reports.Take() {
-		l.handle(e)
-	}
 }
 
 func (l *syncLoop) handleHousekeeping(ctx context.Context) {
@@ -179,7 +155,7 @@ func (l *syncLoop) takeInventory(ctx context.Context) error {
 			l.users.Inventory(pods, l.manager.Knows)
 			l.devices.Reconcile(pods)
 			l.handleDevices() // admission must know the stored resources
-			l.handle(podmanager.Listed{Pods: pods})
+			l.Handle(podmanager.Listed{Pods: pods})
 			l.publishSources()
 			return nil
 		})
@@ -233,7 +209,7 @@ func (l *syncLoop) call(ctx context.Context, fn func() error) error {
 func (l *syncLoop) needed(ctx context.Context) (objects.Needed, error) {
 	var needed objects.Needed
 	err := l.call(ctx, func() error {
-		l.handleReports() // they have the images that workers pulled
+		l.HandleReports() // they have the images that workers pulled
 		needed = l.manager.Needed()
 		return nil
 	})
@@ -247,9 +223,7 @@ func (l *syncLoop) needed(ctx context.Context) (objects.Needed, error) {
 func (l *syncLoop) retry(ctx context.Context, pods []types.UID) {
 	_ = l.call(ctx, func() error { // fails only at shutdown
 		for _, uid := range pods {
-			if box := l.workers.Get(uid); box != nil {
-				box.Retry()
-			}
+			l.workers.Dispatch(uid, podworkers.Update{Retry: true})
 		}
 		return nil
 	})
@@ -269,7 +243,7 @@ func (l *syncLoop) Do(ctx context.Context, f func(*podmanager.Manager) (podmanag
 		if err != nil {
 			return err
 		}
-		l.handle(e)
+		l.Handle(e)
 		return nil
 	})
 }

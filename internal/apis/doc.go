@@ -8,5 +8,6 @@
 //   - objects is the desired set of a source, and the objects that pods refer to.
 //   - config is the NodeletConfiguration, and agentapi the types of the agent's HTTP API.
 //   - kubeclient has the REST clients for an API server.
+//   - specdiff decides whether a change applies in place or replaces the pod.
 //   - spelling suggests corrections for mistyped names.
 package apis

@@ -159,7 +159,7 @@ func walkField(table map[string]rules, parent reflect.Value, f jsonField, r rule
 	}
 	if list, ok := reflect.TypeAssert[corev1.ResourceList](value); ok && r.support == honoured && f.name != "capacity" {
 		for name := range list {
-			switch _, huge := pod.HugepagesOf(name); {
+			switch _, huge := pod.HugePageSize(name); {
 			case huge, pod.ExtendedResource(name):
 			case name == corev1.ResourceCPU, name == corev1.ResourceMemory, name == corev1.ResourceEphemeralStorage:
 			default:

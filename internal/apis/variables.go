@@ -23,7 +23,7 @@ func validateVariables(p *corev1.Pod) field.ErrorList {
 			value, _ := pod.Env(c, pod.LaunchEnv)
 			all = append(all, field.Invalid(variable("containers", i, pod.LaunchEnv), value, err.Error()))
 		}
-		for _, name := range []string{pod.JobSidecarEnv, pod.JobMuteEnv} {
+		for _, name := range []string{pod.JobSidecarEnv, pod.JobIgnoreExitCodeEnv} {
 			if value, given := pod.Env(c, name); given && value != pod.VariableTrue && value != pod.VariableFalse {
 				all = append(all, field.NotSupported(variable("containers", i, name), value, []string{pod.VariableTrue, pod.VariableFalse}))
 			}
@@ -40,7 +40,7 @@ func variablesWithoutEffect(p *corev1.Pod) []string {
 		notes = append(notes, fmt.Sprintf("%s has no effect: %s", variable(list, i, name), reason))
 	}
 	for i := range p.Spec.InitContainers {
-		for _, name := range []string{pod.LaunchEnv, pod.JobSidecarEnv, pod.JobMuteEnv, pod.JobImageEnv} {
+		for _, name := range []string{pod.LaunchEnv, pod.JobSidecarEnv, pod.JobIgnoreExitCodeEnv, pod.JobImageEnv} {
 			if _, given := pod.Env(&p.Spec.InitContainers[i], name); given {
 				note("initContainers", i, name, "it is for normal containers")
 			}
@@ -57,8 +57,8 @@ func variablesWithoutEffect(p *corev1.Pod) []string {
 		default:
 			note("containers", i, pod.JobSidecarEnv, "the pod has no other containers that could be done")
 		}
-		if pod.MuteInJob(c) && !sidecars[c.Name] {
-			note("containers", i, pod.JobMuteEnv, "it says something only of a container that ends with a job by "+pod.JobSidecarEnv)
+		if pod.IgnoresExitCode(c) && !sidecars[c.Name] {
+			note("containers", i, pod.JobIgnoreExitCodeEnv, "it says something only of a container that ends with a job by "+pod.JobSidecarEnv)
 		}
 		if _, given := pod.Env(c, pod.JobImageEnv); given {
 			note("containers", i, pod.JobImageEnv, "containers are stopped here, so none needs another image to end")

@@ -124,7 +124,7 @@ func changedConditions(has, wanted []corev1.PodCondition) (items []any, err erro
 	}
 	for _, c := range has {
 		// Who evicts a pod through the API says so by the same condition as the node.
-		if status.Ours(c.Type) && c.Type != corev1.DisruptionTarget && !slices.ContainsFunc(wanted, ofType(c.Type)) {
+		if status.OwnedByNode(c.Type) && c.Type != corev1.DisruptionTarget && !slices.ContainsFunc(wanted, ofType(c.Type)) {
 			items = append(items, map[string]any{"$patch": "delete", "type": c.Type})
 		}
 	}

@@ -13,7 +13,6 @@ import (
 	"nodelet.dev/nodelet/internal/apis/objects"
 	"nodelet.dev/nodelet/internal/images/pullprogress"
 	"nodelet.dev/nodelet/internal/pod"
-	"nodelet.dev/nodelet/internal/podsync"
 	"nodelet.dev/nodelet/internal/podsync/cache"
 	"nodelet.dev/nodelet/internal/telemetry/metrics"
 	"nodelet.dev/nodelet/runtime"
@@ -103,13 +102,13 @@ func (m *Manager) meaning(ctx context.Context, image string) (string, error) {
 }
 
 // pull pulls one image for a container of a pod, if that is needed.
-func (m *Manager) pull(ctx context.Context, p *corev1.Pod, c *corev1.Container, pulling func()) (podsync.Image, error) {
+func (m *Manager) pull(ctx context.Context, p *corev1.Pod, c *corev1.Container, pulling func()) (runtime.Image, error) {
 	return m.pullWith(ctx, p, c, m.podAuths(p, c.Image), pulling)
 }
 
 func (m *Manager) pullWith(
 	ctx context.Context, p *corev1.Pod, c *corev1.Container, auths []runtime.Auth, pulling func(),
-) (podsync.Image, error) {
+) (runtime.Image, error) {
 	ctx, asking, end := m.observer.BeginPull(ctx, p, c)
 	left := func() {}
 	image, err := m.runtime.PullImage(ctx, runtime.ImageRequest{
@@ -124,10 +123,7 @@ func (m *Manager) pullWith(
 	})
 	left()
 	end(err)
-	return podsync.Image{
-		Ref: image.Ref, SizeBytes: image.SizeBytes, Present: image.Present, Took: image.Took, Waited: image.Took + image.Waited,
-		Instead: image.Instead,
-	}, err
+	return image, err
 }
 
 // fallsBack reports whether a pod may start from the copy of an image that is on

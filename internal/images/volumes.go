@@ -12,14 +12,13 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"nodelet.dev/nodelet/internal/pod"
-	"nodelet.dev/nodelet/internal/podsync"
 	"nodelet.dev/nodelet/runtime"
 )
 
 // PullImage pulls what a container is made from: its own image and those of the volumes that it
 // mounts. It has its image when all of them are there, so a swap, a back-off and the reasons
 // for both hold for them too, and a failure is that of this container alone.
-func (m *Manager) PullImage(ctx context.Context, p *corev1.Pod, c *corev1.Container, pulling func()) (podsync.Image, error) {
+func (m *Manager) PullImage(ctx context.Context, p *corev1.Pod, c *corev1.Container, pulling func()) (runtime.Image, error) {
 	volumes := imageVolumes(p, c)
 	if len(volumes) == 0 {
 		return m.pull(ctx, p, c, pulling)
@@ -82,7 +81,7 @@ func (m *Manager) pullVolume(ctx context.Context, p *corev1.Pod, c *corev1.Conta
 
 // pullOnce is pull for one of several images: what the registry was asked for during this start
 // is only looked for on the machine.
-func (m *Manager) pullOnce(ctx context.Context, p *corev1.Pod, c *corev1.Container, pulling func()) (podsync.Image, error) {
+func (m *Manager) pullOnce(ctx context.Context, p *corev1.Pod, c *corev1.Container, pulling func()) (runtime.Image, error) {
 	i := answeredPull{c.Name, c.Image}
 	if c.ImagePullPolicy == corev1.PullAlways && m.answered.has(p.UID, i) {
 		local := *c

@@ -52,15 +52,15 @@ func RestartsOnChange(p *corev1.Pod) []string {
 	return names
 }
 
-// UsesAnnotation lets a rollout pace RestartOnChangeAnnotation. Its value is "CONTAINER=HASH,...": a listed container
-// is restarted only for the values with that hash.
-const UsesAnnotation = "nodelet.dev/config-revision"
+// ConfigHashAnnotation lets a rollout pace RestartOnChangeAnnotation. Its value is "CONTAINER=HASH,...": a listed
+// container is restarted only for the values with that hash.
+const ConfigHashAnnotation = "nodelet.dev/config-revision"
 
-// UsesFunc returns the hash of a container's current ConfigMap and Secret values.
-type UsesFunc func(p *corev1.Pod, container string) string
+// ConfigHashFunc returns the hash of a container's current ConfigMap and Secret values.
+type ConfigHashFunc func(p *corev1.Pod, container string) string
 
-// FormatUses returns the current value for UsesAnnotation, or "" if the pod does not restart on changes.
-func FormatUses(p *corev1.Pod, configHash UsesFunc) string {
+// FormatConfigHashes returns the current value for ConfigHashAnnotation, or "" if the pod does not restart on changes.
+func FormatConfigHashes(p *corev1.Pod, configHash ConfigHashFunc) string {
 	var list []string
 	for _, name := range RestartsOnChange(p) {
 		list = append(list, name+"="+configHash(p, name))
@@ -68,9 +68,9 @@ func FormatUses(p *corev1.Pod, configHash UsesFunc) string {
 	return strings.Join(list, ",")
 }
 
-// RolledOutUses returns the hash that UsesAnnotation lists for a container.
-func RolledOutUses(p *corev1.Pod, container string) (hash string, listed bool) {
-	for item := range strings.SplitSeq(p.Annotations[UsesAnnotation], ",") {
+// RolloutConfigHash returns the hash that ConfigHashAnnotation lists for a container.
+func RolloutConfigHash(p *corev1.Pod, container string) (hash string, listed bool) {
+	for item := range strings.SplitSeq(p.Annotations[ConfigHashAnnotation], ",") {
 		if name, hash, ok := strings.Cut(item, "="); ok && name == container {
 			return hash, true
 		}

@@ -115,9 +115,9 @@ func MatchRule(c *corev1.Container, exitCode int32) (corev1.ContainerRestartRule
 	return "", false
 }
 
-// RestartsAfter reports whether a container that exited with exitCode should be restarted. Restart rules take
+// ShouldRestart reports whether a container that exited with exitCode should be restarted. Restart rules take
 // precedence over the restart policy.
-func RestartsAfter(spec *corev1.PodSpec, c *corev1.Container, exitCode int32) bool {
+func ShouldRestart(spec *corev1.PodSpec, c *corev1.Container, exitCode int32) bool {
 	if action, ok := MatchRule(c, exitCode); ok {
 		return action == corev1.ContainerRestartRuleActionRestart ||
 			action == corev1.ContainerRestartRuleActionRestartAllContainers

@@ -83,7 +83,7 @@ func TestRestartsAfter(t *testing.T) {
 			spec := &corev1.PodSpec{RestartPolicy: c.pod}
 			cont := &corev1.Container{RestartPolicy: policy(c.container), RestartPolicyRules: c.rules}
 			for code, again := range c.again {
-				require.Equal(t, again, pod.RestartsAfter(spec, cont, code), "exit code %d", code)
+				require.Equal(t, again, pod.ShouldRestart(spec, cont, code), "exit code %d", code)
 			}
 		})
 	}

@@ -15,7 +15,7 @@ func TestEndEarlierBoots(t *testing.T) {
 		Sandboxes: []pod.Sandbox{{ID: "old", Ready: true, EarlierBoot: true}, {ID: "new", Ready: true}},
 		Containers: []pod.Container{
 			{ID: "running", SandboxID: "old", State: pod.StateRunning},
-			{ID: "reaped", SandboxID: "old", State: pod.StateExited, ExitCode: pod.CodeUnseen, Reason: "Error"},
+			{ID: "reaped", SandboxID: "old", State: pod.StateExited, ExitCode: pod.ExitCodeUnknown, Reason: "Error"},
 			{ID: "done", SandboxID: "old", State: pod.StateExited, Reason: "Completed"},
 			{ID: "now", SandboxID: "new", State: pod.StateRunning},
 		},
@@ -23,7 +23,7 @@ func TestEndEarlierBoots(t *testing.T) {
 	o.EndEarlierBoots()
 	require.False(t, o.Sandboxes[0].Ready)
 	require.True(t, o.Sandboxes[1].Ready)
-	for i, reason := range []string{pod.ReasonLost, pod.ReasonLost, "Completed", ""} {
+	for i, reason := range []string{pod.ReasonStatusUnknown, pod.ReasonStatusUnknown, "Completed", ""} {
 		require.Equal(t, reason, o.Containers[i].Reason, o.Containers[i].ID)
 	}
 	require.Equal(t, "The machine was restarted while the container ran", o.Containers[1].Message)

@@ -83,5 +83,5 @@ type Wait struct {
 	Until Timestamp `json:"until,omitzero"`
 }
 
-// WaitsForSwap is the waiting reason of a container whose swap is blocked by another container of the pod.
-const WaitsForSwap = "SwapWaits"
+// ReasonSwapBlocked is the waiting reason of a container whose swap is blocked by another container of the pod.
+const ReasonSwapBlocked = "SwapWaits"

@@ -47,7 +47,7 @@ type HookStage uint8
 const (
 	HookNone HookStage = iota
 	HookPending
-	HookBegun
+	HookStarted
 	HookDone
 	HookFailed
 )
@@ -59,7 +59,7 @@ func (s HookStage) String() string {
 		return "none"
 	case HookPending:
 		return "owed"
-	case HookBegun:
+	case HookStarted:
 		return "begun"
 	case HookDone:
 		return "done"

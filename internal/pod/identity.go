@@ -42,13 +42,13 @@ type ObjectKey struct {
 	Cluster bool
 }
 
-// Refer returns the key of the object that a pod references by name.
-func Refer(p *corev1.Pod, name string) ObjectKey {
+// RefKey returns the key of the object that a pod references by name.
+func RefKey(p *corev1.Pod, name string) ObjectKey {
 	return ObjectKey{types.NamespacedName{Namespace: p.Namespace, Name: name}, FromCluster(p)}
 }
 
 // ScopedKey returns the key that distinguishes a local pod from a cluster pod of the same name.
-func ScopedKey(p *corev1.Pod) ObjectKey { return Refer(p, p.Name) }
+func ScopedKey(p *corev1.Pod) ObjectKey { return RefKey(p, p.Name) }
 
 // Compare orders by namespace, then name, and local objects before cluster objects.
 func (k ObjectKey) Compare(other ObjectKey) int {
@@ -62,9 +62,9 @@ func (k ObjectKey) Compare(other ObjectKey) int {
 	}
 }
 
-// OnlyStored reports whether recovering a pod depends on the state file: the API server may be unavailable, and
+// NeedsCheckpoint reports whether recovering a pod depends on the state file: the API server may be unavailable, and
 // injected containers are recorded nowhere else.
-func OnlyStored(p *corev1.Pod) bool {
+func NeedsCheckpoint(p *corev1.Pod) bool {
 	injected := func(c corev1.Container) bool { return Injected(&c) }
 	return FromCluster(p) || slices.ContainsFunc(p.Spec.Containers, injected) || slices.ContainsFunc(p.Spec.InitContainers, injected)
 }

@@ -45,7 +45,7 @@ func NeededImages(p *corev1.Pod) map[string]ImageNeed {
 func PullSecrets(p *corev1.Pod) []ObjectKey {
 	var keys []ObjectKey
 	for _, ref := range p.Spec.ImagePullSecrets {
-		keys = append(keys, Refer(p, ref.Name))
+		keys = append(keys, RefKey(p, ref.Name))
 	}
 	return keys
 }

@@ -6,8 +6,8 @@ import corev1 "k8s.io/api/core/v1"
 const (
 	// JobSidecarEnv marks a normal container that is terminated when the main containers have completed.
 	JobSidecarEnv = "KRUISE_TERMINATE_SIDECAR_WHEN_JOB_EXIT"
-	// JobMuteEnv excludes the exit code of a job sidecar from the pod phase.
-	JobMuteEnv = "KRUISE_TERMINATE_SIDECAR_IGNORE_EXIT_CODE"
+	// JobIgnoreExitCodeEnv excludes the exit code of a job sidecar from the pod phase.
+	JobIgnoreExitCodeEnv = "KRUISE_TERMINATE_SIDECAR_IGNORE_EXIT_CODE"
 	// JobImageEnv names an image that exits immediately, for kubelets that cannot stop a sidecar otherwise. It has no
 	// effect here.
 	JobImageEnv = "KRUISE_TERMINATE_SIDECAR_WHEN_JOB_EXIT_WITH_IMAGE"
@@ -37,8 +37,8 @@ func JobSidecars(spec *corev1.PodSpec) map[string]bool {
 	return names
 }
 
-// MuteInJob reports whether the exit code of a job sidecar is excluded from the pod phase.
-func MuteInJob(c *corev1.Container) bool {
-	value, _ := Env(c, JobMuteEnv)
+// IgnoresExitCode reports whether the exit code of a job sidecar is excluded from the pod phase.
+func IgnoresExitCode(c *corev1.Container) bool {
+	value, _ := Env(c, JobIgnoreExitCodeEnv)
 	return value == VariableTrue
 }

@@ -151,9 +151,9 @@ func (o *Observation) Sort() {
 	})
 }
 
-// CodeUnseen is the exit code that containerd reports when it does not know the real one. A process can also exit with
-// this code.
-const CodeUnseen = 255
+// ExitCodeUnknown is the exit code that containerd reports when it does not know the real one. A process can also exit
+// with this code.
+const ExitCodeUnknown = 255
 
 // EndEarlierBoots marks the sandboxes and containers that were running before a reboot as stopped. After a power
 // failure, the runtime may have lost their state.
@@ -167,13 +167,13 @@ func (o *Observation) EndEarlierBoots() {
 	}
 	for i := range o.Containers {
 		c := &o.Containers[i]
-		if !earlier[c.SandboxID] || !c.Live() && c.ExitCode != CodeUnseen {
+		if !earlier[c.SandboxID] || !c.Live() && c.ExitCode != ExitCodeUnknown {
 			continue
 		}
 		if c.Live() {
-			c.State, c.ExitCode = StateExited, ExitLost
+			c.State, c.ExitCode = StateExited, ExitCodeLost
 		}
-		c.Reason, c.Message = ReasonLost, "The machine was restarted while the container ran"
+		c.Reason, c.Message = ReasonStatusUnknown, "The machine was restarted while the container ran"
 	}
 }
 

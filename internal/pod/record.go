@@ -90,8 +90,8 @@ type Initialization struct {
 
 // The exit code and reason of a container whose exit was not observed (INV-12).
 const (
-	ExitLost   = 137
-	ReasonLost = "ContainerStatusUnknown"
+	ExitCodeLost        = 137
+	ReasonStatusUnknown = "ContainerStatusUnknown"
 )
 
 // ReasonStartError is containerd's reason for a container that failed to start.
@@ -130,7 +130,7 @@ func (e *Exit) FromOutside() bool {
 	switch e.Reason {
 	case "OOMKilled":
 		return false
-	case ReasonLost, ReasonStartError, "Unknown":
+	case ReasonStatusUnknown, ReasonStartError, "Unknown":
 		return true
 	}
 	return e.Replaced || e.ExitCode == exitKilled || e.ExitCode == exitTerminated

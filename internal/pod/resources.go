@@ -226,8 +226,8 @@ type Resizing struct {
 	Since Timestamp `json:"since"`
 }
 
-// HugepagesOf returns the page size of a resource such as hugepages-2Mi.
-func HugepagesOf(name corev1.ResourceName) (size string, ok bool) {
+// HugePageSize returns the page size of a resource such as hugepages-2Mi.
+func HugePageSize(name corev1.ResourceName) (size string, ok bool) {
 	return strings.CutPrefix(string(name), corev1.ResourceHugePagesPrefix)
 }
 

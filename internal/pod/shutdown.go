@@ -2,6 +2,6 @@ package pod
 
 import "time"
 
-// LastGrace extends the last shutdown level before it times out, because killed containers take a moment to exit
+// ShutdownSlack extends the last shutdown level before it times out, because killed containers take a moment to exit
 // and be recorded.
-const LastGrace = 2 * time.Second
+const ShutdownSlack = 2 * time.Second

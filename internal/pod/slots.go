@@ -8,11 +8,11 @@ import (
 )
 
 // HandoverAnnotation is how a SidecarSet directs the pod's worker during a hot upgrade. Its value is a JSON object
-// that maps the names of slots to a [SlotOrder].
+// that maps the names of slots to a [SlotOverride].
 const HandoverAnnotation = "nodelet.dev/handover"
 
-// SlotOrder overrides how the worker treats one slot.
-type SlotOrder struct {
+// SlotOverride overrides how the worker treats one slot.
+type SlotOverride struct {
 	// GraceSeconds replaces the pod's grace period for an instance of an earlier definition.
 	GraceSeconds *int64 `json:"graceSeconds,omitempty"`
 	// Urgent means that the slot should serve and does not, so its swap waits for no other container.
@@ -21,19 +21,19 @@ type SlotOrder struct {
 	ProbeRound int32 `json:"probeRound,omitempty"`
 }
 
-// OrderFor returns the overrides for a container. Only slots have any.
-func OrderFor(p *corev1.Pod, c *corev1.Container) SlotOrder {
-	var orders map[string]SlotOrder
+// OverrideFor returns the overrides for a container. Only slots have any.
+func OverrideFor(p *corev1.Pod, c *corev1.Container) SlotOverride {
+	var orders map[string]SlotOverride
 	text := p.Annotations[HandoverAnnotation]
 	if text == "" || FromCluster(p) || !Injected(c) || json.Unmarshal([]byte(text), &orders) != nil {
-		return SlotOrder{}
+		return SlotOverride{}
 	}
 	return orders[c.Name]
 }
 
 // SwapGrace returns how long an instance has to stop when its definition is replaced by c.
 func SwapGrace(p *corev1.Pod, c *corev1.Container) time.Duration {
-	if grace := OrderFor(p, c).GraceSeconds; grace != nil {
+	if grace := OverrideFor(p, c).GraceSeconds; grace != nil {
 		return time.Duration(*grace) * time.Second
 	}
 	return time.Duration(GracePeriod(p)) * time.Second

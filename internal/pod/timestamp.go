@@ -54,9 +54,9 @@ func (s Timestamp) RebaseAhead(now Timestamp, maxDelay time.Duration) Timestamp 
 // Before reports whether s comes before other.
 func (s Timestamp) Before(other Timestamp) bool { return s.diff(other) < 0 }
 
-// Back converts a past wall-clock time, such as one from the runtime, to a Timestamp. A zero time becomes now, as does
-// a future one, which a clock step can produce.
-func Back(wall time.Time, now Timestamp) Timestamp {
+// FromWallTime converts a past wall-clock time, such as one from the runtime, to a Timestamp. A zero time becomes now,
+// as does a future one, which a clock step can produce.
+func FromWallTime(wall time.Time, now Timestamp) Timestamp {
 	if wall.IsZero() || wall.After(now.Wall) {
 		return now
 	}

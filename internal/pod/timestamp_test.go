@@ -99,10 +99,10 @@ func TestRecordNext(t *testing.T) {
 // TestBack translates what the runtime says about the past.
 func TestBack(t *testing.T) {
 	now := stamp("a", 0, time.Hour)
-	require.Equal(t, now.Add(-time.Minute), pod.Back(noon().Add(-time.Minute), now))
-	require.Equal(t, now, pod.Back(noon(), now))
-	require.Equal(t, now, pod.Back(noon().Add(time.Minute), now), "the future is now")
-	require.Equal(t, now, pod.Back(time.Time{}, now), "never is now")
+	require.Equal(t, now.Add(-time.Minute), pod.FromWallTime(noon().Add(-time.Minute), now))
+	require.Equal(t, now, pod.FromWallTime(noon(), now))
+	require.Equal(t, now, pod.FromWallTime(noon().Add(time.Minute), now), "the future is now")
+	require.Equal(t, now, pod.FromWallTime(time.Time{}, now), "never is now")
 }
 
 func TestStampSurvivesJSON(t *testing.T) {

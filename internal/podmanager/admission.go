@@ -3,9 +3,9 @@ package podmanager
 import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"nodelet.dev/nodelet/internal/apis/specdiff"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podmanager/admission"
-	"nodelet.dev/nodelet/internal/podmanager/specdiff"
 )
 
 // admit starts or resumes each waiting pod that the node accepts. A pod that does not fit blocks no others, and
@@ -44,7 +44,7 @@ func (m *Manager) start(in pod.Instance, observed pod.Observation) *instance {
 		in.Pod.CreationTimestamp = metav1.NewTime(m.now.Wall)
 	}
 	if in.Record.Started.IsZero() {
-		in.Record.Started = pod.Back(in.Pod.CreationTimestamp.Time, m.now)
+		in.Record.Started = pod.FromWallTime(in.Pod.CreationTimestamp.Time, m.now)
 	}
 	in.Pod = m.node.bind(m.node.withClasses(in.Pod))
 	isNew := len(observed.Sandboxes)+len(observed.Containers) == 0 && in.User.UID == ""

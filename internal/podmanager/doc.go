@@ -3,7 +3,6 @@
 // and the simulator to a model. The whole folder is pure: no goroutine, clock, I/O or logger.
 //
 //   - admission decides which pods and resizes the node accepts.
-//   - specdiff decides whether a change applies in place or replaces the pod.
 //   - proof decides when a ready pod has proven its revision.
 //   - sidecarset injects sidecars and rolls them out.
 //   - workload expands Deployments, Jobs and the other workloads into pods.

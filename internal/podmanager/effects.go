@@ -49,11 +49,6 @@ type (
 		UID   types.UID
 		After pod.Timestamp
 	}
-	// Observe passes the runtime's view of a pod to its worker.
-	Observe struct {
-		UID      types.UID
-		Observed pod.Observation
-	}
 	// ClaimPorts reserves the host ports of a running pod.
 	ClaimPorts struct{ Pod *corev1.Pod }
 	// FreeName releases the name of an instance for its successor.
@@ -152,7 +147,6 @@ func (StopPod) effect()          {}
 func (Retry) effect()            {}
 func (Release) effect()          {}
 func (Inspect) effect()          {}
-func (Observe) effect()          {}
 func (ClaimPorts) effect()       {}
 func (FreeName) effect()         {}
 func (Forget) effect()           {}

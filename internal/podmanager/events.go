@@ -172,7 +172,7 @@ func (e ObjectsChanged) apply(m *Manager) {
 }
 
 func (e Observed) apply(m *Manager) {
-	m.do(m.pods.observe(e)...)
+	m.pods.observe(e)
 	m.do(m.pods.release(m.sources)...)
 }
 

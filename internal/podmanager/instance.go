@@ -193,7 +193,7 @@ func (t *statusTime) set(wall time.Time, now pod.Timestamp) {
 	if wall.IsZero() {
 		*t = statusTime{}
 	} else if !wall.Equal(t.wall) {
-		*t = statusTime{wall, pod.Back(wall, now)}
+		*t = statusTime{wall, pod.FromWallTime(wall, now)}
 	}
 }
 
@@ -211,14 +211,14 @@ func (c *instance) readyTime(st *corev1.PodStatus) time.Time {
 }
 
 // hasStaleValues reports whether a container is about to restart for a changed ConfigMap or Secret.
-func (c *instance) hasStaleValues(uses pod.UsesFunc) bool {
+func (c *instance) hasStaleValues(uses pod.ConfigHashFunc) bool {
 	p, owned := c.pod, c.owned()
 	if owned {
 		p = c.desired
 	}
 	return slices.ContainsFunc(pod.RestartsOnChange(p), func(name string) bool {
 		running, _ := c.report.Observed.Latest(name)
-		if sum, paced := pod.RolledOutUses(p, name); owned || paced { // restarts only when the rollout reaches the pod
+		if sum, paced := pod.RolloutConfigHash(p, name); owned || paced { // restarts only when the rollout reaches the pod
 			return !pod.SameHash(running.Uses, sum) && sum == uses(p, name)
 		}
 		return !pod.SameHash(running.Uses, uses(p, name))

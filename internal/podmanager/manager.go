@@ -22,7 +22,7 @@ type Settings struct {
 	// Guard checks pods against Config.Security.
 	Guard *admission.Guard
 	// Uses reads the ConfigMaps and Secrets that were delivered last.
-	Uses pod.UsesFunc
+	Uses pod.ConfigHashFunc
 	// CheckObjects, if set, returns an error if a ConfigMap, Secret or claim that a pod needs to start is missing.
 	CheckObjects func(*corev1.Pod) error
 }

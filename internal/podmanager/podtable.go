@@ -273,18 +273,16 @@ func (t *podTable) retryUsers(changed []objects.Ref) (out []Effect) {
 	return out
 }
 
-// observe forwards an observation to the pod's worker, or tracks the pod as an orphan.
-func (t *podTable) observe(e Observed) []Effect {
+// observe tracks a pod without a worker as an orphan.
+func (t *podTable) observe(e Observed) {
 	switch {
-	case t.instances[e.UID] != nil:
-		return []Effect{Observe(e)}
+	case t.instances[e.UID] != nil: // its worker gets the change from the PLEG
 	case len(e.Observed.Sandboxes)+len(e.Observed.Containers) == 0:
 		delete(t.orphans, e.UID)
 	case e.Observed.TakenAt.Before(t.cleared) && (t.listed || t.clearedEarly[e.UID]): // possibly stale; the next listing decides
 	default:
 		t.orphans[e.UID] = e.Observed
 	}
-	return nil
 }
 
 func (t *podTable) takeOrphan(uid types.UID) pod.Observation {

@@ -54,21 +54,20 @@ func sandboxAt(at time.Time, containers ...pod.Container) pod.Observation {
 
 func TestTableRoutesObservations(t *testing.T) {
 	for name, tt := range map[string]struct {
-		event   Observed
-		effects string
-		orphan  bool
+		event  Observed
+		orphan bool
 	}{
-		"a known pod goes to its worker":      {Observed{"web", sandboxAt(t0.Wall)}, "Observe", false},
-		"an unknown pod becomes an orphan":    {Observed{"other", sandboxAt(t0.Wall)}, "", true},
-		"a vanished orphan is dropped":        {Observed{UID: "orphan"}, "", false},
-		"a stale view revives no removed pod": {Observed{"removed", sandboxAt(t0.Wall.Add(-time.Second))}, "", false},
+		"a known pod is no orphan":            {Observed{"web", sandboxAt(t0.Wall)}, false},
+		"an unknown pod becomes an orphan":    {Observed{"other", sandboxAt(t0.Wall)}, true},
+		"a vanished orphan is dropped":        {Observed{UID: "orphan"}, false},
+		"a stale view revives no removed pod": {Observed{"removed", sandboxAt(t0.Wall.Add(-time.Second))}, false},
 	} {
 		t.Run(name, func(t *testing.T) {
 			table := tableOf(testPod("web"), testPod("removed"))
 			table.observe(Observed{"orphan", sandboxAt(t0.Wall)})
 			table.instances["removed"].report.Observed.TakenAt = t0.Wall
 			table.remove(table.instances["removed"])
-			require.Equal(t, tt.effects, summary(table.observe(tt.event)))
+			table.observe(tt.event)
 			_, orphan := table.orphans[tt.event.UID]
 			require.Equal(t, tt.orphan, orphan)
 		})

@@ -4,9 +4,9 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/resource"
 
+	"nodelet.dev/nodelet/internal/apis/specdiff"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podmanager/admission"
-	"nodelet.dev/nodelet/internal/podmanager/specdiff"
 )
 
 // resize holds the requested resources. The granted ones are in instance.pod, the applied ones in the worker's record.

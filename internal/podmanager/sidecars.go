@@ -16,9 +16,9 @@ import (
 	"nodelet.dev/nodelet/internal/apis"
 	"nodelet.dev/nodelet/internal/apis/kruise"
 	"nodelet.dev/nodelet/internal/apis/objects"
+	"nodelet.dev/nodelet/internal/apis/specdiff"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podmanager/sidecarset"
-	"nodelet.dev/nodelet/internal/podmanager/specdiff"
 )
 
 // reasonInjection means that a pod's sidecars cannot be injected. The pod waits instead of starting without them.

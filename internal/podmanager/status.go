@@ -112,7 +112,7 @@ func (e *entry) bare() bool {
 	return !owned
 }
 
-func (e *entry) progress(uses pod.UsesFunc) PodProgress {
+func (e *entry) progress(uses pod.ConfigHashFunc) PodProgress {
 	out := PodProgress{Origin: pod.Origin(e.desired), Stopped: pod.Stopped(e.desired)}
 	if c := e.active; c != nil && !c.deleting && c.update.why == nil && c.report.Status != nil {
 		out.Phase, out.Stopped = c.report.Status.Phase, c.suspended != nil && c.suspended.Reason == ReasonStopped

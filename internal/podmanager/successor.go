@@ -10,10 +10,10 @@ import (
 
 	"nodelet.dev/nodelet/internal/apis"
 	"nodelet.dev/nodelet/internal/apis/apps"
+	"nodelet.dev/nodelet/internal/apis/specdiff"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podmanager/admission"
 	"nodelet.dev/nodelet/internal/podmanager/sidecarset"
-	"nodelet.dev/nodelet/internal/podmanager/specdiff"
 	"nodelet.dev/nodelet/internal/podmanager/workload"
 )
 

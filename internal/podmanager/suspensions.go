@@ -272,7 +272,7 @@ func (n *nodeSuspension) deadline() pod.Timestamp {
 	case grace == 0 || n.done:
 		return pod.Timestamp{}
 	case n.at == len(n.levels)-1:
-		grace += pod.LastGrace
+		grace += pod.ShutdownSlack
 	}
 	return n.since.Add(grace)
 }

@@ -8,9 +8,9 @@ import (
 	apiequality "k8s.io/apimachinery/pkg/api/equality"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"nodelet.dev/nodelet/internal/apis/specdiff"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podmanager/sidecarset"
-	"nodelet.dev/nodelet/internal/podmanager/specdiff"
 )
 
 // pendingUpdate describes a desired version that is not applied yet.

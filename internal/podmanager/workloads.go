@@ -191,7 +191,7 @@ func (w *workloads) finishSave(e WorkloadsSaved, now pod.Timestamp) {
 type membersByOwner map[apps.Key]map[string]workload.Member
 
 // workloadMembers returns the current state of all pods that belong to workloads.
-func workloadMembers(pods *podTable, suspended *suspensions, uses pod.UsesFunc) membersByOwner {
+func workloadMembers(pods *podTable, suspended *suspensions, uses pod.ConfigHashFunc) membersByOwner {
 	out := membersByOwner{}
 	for key, e := range pods.entries {
 		p := e.desired
@@ -211,7 +211,7 @@ func workloadMembers(pods *podTable, suspended *suspensions, uses pod.UsesFunc) 
 	return out
 }
 
-func (e *entry) member(p *corev1.Pod, suspended *pod.SuspendRequest, uses pod.UsesFunc) workload.Member {
+func (e *entry) member(p *corev1.Pod, suspended *pod.SuspendRequest, uses pod.ConfigHashFunc) workload.Member {
 	out := workload.Member{Pod: p, Leaving: e.desired == nil, Stopped: suspended != nil && suspended.Reason != ReasonEvicted}
 	c := e.active
 	out.Admitted = c != nil && !c.deleting

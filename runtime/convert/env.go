@@ -134,8 +134,8 @@ func mayBeAbsent(objects Objects, kind string, key pod.ObjectKey, optional *bool
 // object returns the data of an object of the pod's namespace. An optional one that is
 // missing is empty.
 func (in ContainerInput) object(field, kind, name string, optional *bool) (map[string][]byte, error) {
-	data, _, found := dataOf(in.Objects, kind, pod.Refer(in.Pod, name))
-	if !found && !mayBeAbsent(in.Objects, kind, pod.Refer(in.Pod, name), optional) {
+	data, _, found := dataOf(in.Objects, kind, pod.RefKey(in.Pod, name))
+	if !found && !mayBeAbsent(in.Objects, kind, pod.RefKey(in.Pod, name), optional) {
 		return nil, in.missing(field, "names %s %s/%s, which is not there; the container starts when it is", kind, in.Pod.Namespace, name)
 	}
 	return data, nil

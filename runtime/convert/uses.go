@@ -132,10 +132,10 @@ func keysUnder(path string, items []corev1.KeyToPath) func(string) bool {
 
 // object adds the keys of an object that match. A nil filter matches all.
 func (u *usesCollector) object(kind, name string, optional *bool, filter func(string) bool) {
-	data, binary, found := dataOf(u.objects, kind, pod.Refer(u.pod, name))
+	data, binary, found := dataOf(u.objects, kind, pod.RefKey(u.pod, name))
 	if !found {
 		u.used[kind+"/"+name] = nil
-		u.missing = u.missing || !mayBeAbsent(u.objects, kind, pod.Refer(u.pod, name), optional)
+		u.missing = u.missing || !mayBeAbsent(u.objects, kind, pod.RefKey(u.pod, name), optional)
 		return
 	}
 	u.used[kind+"/"+name] = []byte{} // distinguishes empty from missing

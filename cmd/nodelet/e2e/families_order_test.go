@@ -88,7 +88,7 @@ func jobSidecarOf(mute bool) with {
 	return func(c *corev1.Container) {
 		variable(pod.JobSidecarEnv, pod.VariableTrue)(c)
 		if mute {
-			variable(pod.JobMuteEnv, pod.VariableTrue)(c)
+			variable(pod.JobIgnoreExitCodeEnv, pod.VariableTrue)(c)
 		}
 	}
 }

@@ -17,7 +17,7 @@ func podAttributes(p *corev1.Pod) []attribute.KeyValue {
 	}
 }
 
-func (t *Tracker) traceWave(ctx context.Context, w podworkers.Wave) (in context.Context, end func(error)) {
+func (t *Tracker) traceBatch(ctx context.Context, w podworkers.Batch) (in context.Context, end func(error)) {
 	if t.tracer == nil {
 		return ctx, func(error) {}
 	}

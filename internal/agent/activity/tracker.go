@@ -114,8 +114,8 @@ func (t *Tracker) recordEnds(before pod.Record, r podsync.Report) {
 			continue
 		}
 		t.metrics.ContainerEnded(containerType(r.Pod, name), c.Exit.ExitCode)
-		if c.Exit.Reason == pod.ReasonLost {
-			t.events.Pod(r.Pod, name, corev1.EventTypeWarning, pod.ReasonLost, c.Exit.Message)
+		if c.Exit.Reason == pod.ReasonStatusUnknown {
+			t.events.Pod(r.Pod, name, corev1.EventTypeWarning, pod.ReasonStatusUnknown, c.Exit.Message)
 		}
 	}
 }
@@ -165,15 +165,15 @@ func allRun(r podsync.Report) bool {
 		!slices.ContainsFunc(r.Status.ContainerStatuses, func(st corev1.ContainerStatus) bool { return st.State.Running == nil })
 }
 
-// BeginWave follows a wave of actions, or a background action. Its calls get the context that it
+// BeginBatch follows a wave of actions, or a background action. Its calls get the context that it
 // returns, and how it ended is told to what it returns beside.
-func (t *Tracker) BeginWave(ctx context.Context, w podworkers.Wave) (in context.Context, end func([]plan.Result)) {
+func (t *Tracker) BeginBatch(ctx context.Context, w podworkers.Batch) (in context.Context, end func([]plan.Result)) {
 	if len(w.Actions) == 0 {
 		return ctx, func([]plan.Result) {}
 	}
 	began := time.Now()
 	operation := t.beginActions(w)
-	in, endSpan := t.traceWave(ctx, w)
+	in, endSpan := t.traceBatch(ctx, w)
 	return in, func(results []plan.Result) {
 		t.endActions(w)
 		t.metrics.Work(operation, time.Since(began))
@@ -187,7 +187,7 @@ func (t *Tracker) BeginWave(ctx context.Context, w podworkers.Wave) (in context.
 }
 
 // beginActions returns what the kubelet would call what is being done.
-func (t *Tracker) beginActions(w podworkers.Wave) (operation string) {
+func (t *Tracker) beginActions(w podworkers.Batch) (operation string) {
 	operation = metrics.WorkSync
 	t.change(w.Pod.UID, func(p *tracked) {
 		if w.Background {
@@ -205,7 +205,7 @@ func (t *Tracker) beginActions(w podworkers.Wave) (operation string) {
 	return operation
 }
 
-func (t *Tracker) endActions(w podworkers.Wave) {
+func (t *Tracker) endActions(w podworkers.Batch) {
 	t.change(w.Pod.UID, func(p *tracked) {
 		if w.Background {
 			delete(p.background, w.Actions[0].String())

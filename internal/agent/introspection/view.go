@@ -192,12 +192,12 @@ func (v *View) WaitForSync(ctx context.Context) {
 }
 
 // uninspected explains why recovered pods have not been inspected.
-func (v *View) uninspected() status.Unseen {
+func (v *View) uninspected() status.Uninspected {
 	why := "the container runtime has not answered since nodelet started at " + v.began.UTC().Format(time.RFC3339)
 	if err := v.PLEG.Health().Err; err != nil {
 		why += ": " + err.Error()
 	}
-	return status.Unseen{Since: v.began, BootID: v.Now().BootID, Message: why}
+	return status.Uninspected{Since: v.began, BootID: v.Now().BootID, Message: why}
 }
 
 // PodList returns the pods of a snapshot, with messages about image pulls and slow runtime calls. These change every

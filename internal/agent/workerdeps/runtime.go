@@ -14,12 +14,11 @@ import (
 	"nodelet.dev/nodelet/internal/node/volumes"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/telemetry/events"
-	"nodelet.dev/nodelet/podworkers"
 	"nodelet.dev/nodelet/runtime"
 	"nodelet.dev/nodelet/runtime/convert"
 )
 
-// Runtime implements podworkers.Runtime: CRI calls, with the cgroups and images that they require.
+// Runtime implements podworkers.ContainerRuntime: CRI calls, with the cgroups and images that they require.
 type Runtime struct {
 	*runtime.Client
 	Cgroups  *cgroups.Manager
@@ -33,20 +32,22 @@ type Runtime struct {
 
 // CreateSandbox creates the pod's cgroup and then its sandbox. Missing cluster DNS causes no event:
 // the default policy requests it, and the node reports once why it serves none.
-func (r Runtime) CreateSandbox(ctx context.Context, p *corev1.Pod, specHash string, attempt uint32) error {
+func (r Runtime) CreateSandbox(ctx context.Context, request runtime.SandboxRequest) (string, error) {
+	p := request.Pod
 	if err := r.Cgroups.Ensure(ctx, p); err != nil {
-		return err
+		return "", err
 	}
-	request := runtime.SandboxRequest{Pod: p, Attempt: attempt, SpecHash: specHash, ClusterDNS: r.nameserver(ctx, p)}
-	if _, err := r.Client.CreateSandbox(ctx, request); err != nil {
-		return err
+	request.ClusterDNS = r.nameserver(ctx, p)
+	id, err := r.Client.CreateSandbox(ctx, request)
+	if err != nil {
+		return "", err
 	}
-	for _, w := range request.Warnings(r.Client) {
+	for _, w := range r.CheckSandbox(request) {
 		if w.Reason != convert.ReasonMissingClusterDNS {
 			r.Events.Pod(p, "", corev1.EventTypeWarning, w.Reason, w.Message)
 		}
 	}
-	return nil
+	return id, nil
 }
 
 // nameserver returns the address of the node's DNS server, or "" if there is none that the pod can reach.
@@ -70,32 +71,26 @@ func (r Runtime) ResizeSandbox(ctx context.Context, p *corev1.Pod, id string, si
 }
 
 // PullImage pulls through the image manager, which checks access.
-func (r Runtime) PullImage(ctx context.Context, p *corev1.Pod, c *corev1.Container, pulling func()) (podworkers.Image, error) {
-	return r.Images.PullImage(ctx, p, c, pulling)
+func (r Runtime) PullImage(ctx context.Context, req runtime.ImageRequest) (runtime.Image, error) {
+	return r.Images.PullImage(ctx, req.Pod, req.Container, req.Pulling)
 }
 
 // CreateContainer adds image volumes, the groups of volumes, devices and Service variables to the request.
-func (r Runtime) CreateContainer(ctx context.Context, req podworkers.ContainerRequest) error {
+func (r Runtime) CreateContainer(ctx context.Context, req runtime.ContainerRequest) (id string, err error) {
+	p := req.Pod
 	// The sandbox may be older than this agent.
-	if err := r.Cgroups.Ensure(ctx, req.Pod); err != nil {
-		return err
+	if err := r.Cgroups.Ensure(ctx, p); err != nil {
+		return "", err
 	}
-	mounts, err := r.Images.ResolveMounts(ctx, req.Pod, req.Name, req.Mounts)
-	if err != nil {
-		return err
+	if req.Mounts, err = r.Images.ResolveMounts(ctx, p, req.Name, req.Mounts); err != nil {
+		return "", err
 	}
-	return r.Devices.Create(ctx, req.Pod, req.Name, func(edits pod.DeviceEdits) error {
-		_, err := r.Client.CreateContainer(ctx, runtime.ContainerRequest{
-			Pod: r.Volumes.WithVolumeGroups(req.Pod), Name: req.Name, Attempt: req.Attempt, Sandbox: req.Sandbox,
-			ImageRef: req.Image, Mounts: mounts, Devices: edits, SpecHash: req.SpecHash, ServiceEnv: r.serviceEnv(req.Pod),
-		})
+	err = r.Devices.Create(ctx, p, req.Name, func(edits pod.DeviceEdits) (err error) {
+		req.Pod, req.Devices, req.ServiceEnv = r.Volumes.WithVolumeGroups(p), edits, r.serviceEnv(p)
+		id, err = r.Client.CreateContainer(ctx, req)
 		return err
 	})
-}
-
-// ResizeContainer implements podworkers.Runtime.
-func (r Runtime) ResizeContainer(ctx context.Context, req podworkers.ResizeRequest) error {
-	return r.Client.ResizeContainer(ctx, runtime.ResizeRequest(req))
+	return id, err
 }
 
 // serviceEnv returns the Service environment variables of a pod.

@@ -21,7 +21,6 @@ import (
 // Sink implements podworkers.Sink: it distributes the workers' reports.
 type Sink struct {
 	Pods     *cache.Cache
-	Reports  *Reports
 	Activity *activity.Tracker
 	Services *proxy.Proxy
 	Events   *events.Log
@@ -30,14 +29,13 @@ type Sink struct {
 	Devices  *devices.Manager
 }
 
-// Publish passes a pod's status to the cache, the sync loop, the metrics and the Service proxy.
+// Publish passes a pod's status to the cache, the metrics and the Service proxy.
 func (s Sink) Publish(r podworkers.Report) {
-	// First, so that the devices are free when the sync loop admits a successor.
+	// This precedes the report to the sync loop, so the devices are free when it admits a successor.
 	s.Devices.Observe(r.Pod, r.Observed, r.Phase >= pod.PhaseTerminated || podmanager.Releases(r.Record.Suspension))
 	shown := r
 	shown.Status = s.Devices.WithHealth(r.Pod.UID, r.Status)
 	before := s.Pods.Put(shown)
-	s.Reports.Put(r)
 	s.Activity.Report(before, r)
 	s.Services.PodChanged(before, r)
 }
@@ -52,7 +50,6 @@ func (s Sink) Finished(p *corev1.Pod) {
 	s.Logs.Remove(p.UID, pod.KeyOf(p))
 	s.Activity.Forget(p.UID)
 	s.Users.Release(p.UID)
-	s.Reports.Finish(p.UID)
 }
 
 // BeginAction records the start of an action; done records its end. Service traffic is

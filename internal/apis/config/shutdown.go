@@ -61,7 +61,7 @@ func ShutdownDelay(levels []ShutdownLevel) time.Duration {
 	if len(levels) == 0 {
 		return 0
 	}
-	whole := pod.LastGrace
+	whole := pod.ShutdownSlack
 	for _, l := range levels {
 		whole += l.Grace
 	}

@@ -60,7 +60,7 @@ func TestCluster(t *testing.T) {
 
 	h := objects.NewHolder()
 	value := func(p *corev1.Pod) string {
-		o, ok := h.ConfigMap(pod.Refer(p, "a"))
+		o, ok := h.ConfigMap(pod.RefKey(p, "a"))
 		if !ok {
 			return ""
 		}

@@ -74,7 +74,7 @@ func hugepages(p *corev1.Pod, sizes []string) map[string]int64 {
 		out[size] = 0
 	}
 	for name, q := range resourcehelper.PodLimits(p, resourcehelper.PodResourcesOptions{}) {
-		if text, is := pod.HugepagesOf(name); is {
+		if text, is := pod.HugePageSize(name); is {
 			if size := convert.PageSize(text); slices.Contains(sizes, size) {
 				out[size] = q.Value()
 			}

@@ -132,7 +132,7 @@ func TestResources(t *testing.T) {
 
 func TestHugepageSize(t *testing.T) {
 	for name, want := range map[corev1.ResourceName]string{"hugepages-2Mi": "2MB", "hugepages-1Gi": "1GB", "hugepages-64Ki": "64KB"} {
-		text, is := pod.HugepagesOf(name)
+		text, is := pod.HugePageSize(name)
 		require.True(t, is)
 		require.Equal(t, want, convert.PageSize(text))
 	}

@@ -38,7 +38,7 @@ func (cp claimPlugin) source(ctx context.Context, p *corev1.Pod, v *corev1.Volum
 		return source{}, pod.Errorf(pod.ClassMissing, ReasonFailedMount, "cannot set up volume %q: %s", v.Name, problem)
 	}
 	if _, err := volume.GroupID(); err != nil && first {
-		return source{}, failed(v.Name, "the PersistentVolume of claim %s: %w", pod.Refer(p, name), err)
+		return source{}, failed(v.Name, "the PersistentVolume of claim %s: %w", pod.RefKey(p, name), err)
 	}
 	var path string
 	var err error
@@ -46,7 +46,7 @@ func (cp claimPlugin) source(ctx context.Context, p *corev1.Pod, v *corev1.Volum
 	case volume.Type == claims.TypeCSI:
 		return cp.csiClaim(ctx, p, v, name)
 	case usedAsDevice(p, v):
-		err = failed(v.Name, "volumeDevices needs a CSI volume, and PersistentVolume %s of claim %s is not one", volume.Name, pod.Refer(p, name))
+		err = failed(v.Name, "volumeDevices needs a CSI volume, and PersistentVolume %s of claim %s is not one", volume.Name, pod.RefKey(p, name))
 	case volume.Type == claims.TypeNFS:
 		if inline, exists := findVolume(&p.Spec, volume.Name); exists && inline.NFS != nil { // both would have one mount point
 			volume.Name = "pv~" + volume.Name
@@ -80,7 +80,7 @@ func (cp claimPlugin) directory(ctx context.Context, p *corev1.Pod, v *corev1.Vo
 	// group can read. As with the kubelet, it never applies to a hostPath volume, or to a local one that another pod uses.
 	path, applyGroup := volume.Path, false
 	if path == "" {
-		path = cp.Claims.dir(pod.Refer(p, name).NamespacedName)
+		path = cp.Claims.dir(pod.RefKey(p, name).NamespacedName)
 		created, err := cp.Claims.createDir(path)
 		if err != nil {
 			return "", failed(v.Name, "cannot create its directory: %w", err)
@@ -104,8 +104,8 @@ func (cp claimPlugin) directory(ctx context.Context, p *corev1.Pod, v *corev1.Vo
 // locate returns the volume of a claim, which is zero for its own directory, or why the pod must wait. first is false for
 // a pod that already uses the claim.
 func (cp claimPlugin) locate(p *corev1.Pod, name string, first bool) (volume claims.Volume, problem string) {
-	key := pod.Refer(p, name)
-	o, held := cp.objects.Claim(pod.Refer(p, pod.ResolvedClaimName(p, name)))
+	key := pod.RefKey(p, name)
+	o, held := cp.objects.Claim(pod.RefKey(p, pod.ResolvedClaimName(p, name)))
 	if !held { // a standalone claim, or a cluster's claim that an earlier release stored
 		o, held = cp.objects.Claim(key)
 	}

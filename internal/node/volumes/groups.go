@@ -47,7 +47,7 @@ func (m *Manager) claimGroups(p *corev1.Pod, claim string) (groups []int64) {
 	if !pod.IsSurge(p) || fsGroup(p) == nil || volume.Path != "" && volume.Type != claims.TypeLocal {
 		return groups
 	}
-	info, err := os.Stat(cmp.Or(volume.Path, m.Claims.dir(pod.Refer(p, claim).NamespacedName)))
+	info, err := os.Stat(cmp.Or(volume.Path, m.Claims.dir(pod.RefKey(p, claim).NamespacedName)))
 	if err != nil || info.Mode()&fs.ModeSetgid == 0 {
 		return groups
 	}

@@ -15,7 +15,7 @@ var errUndelivered = errors.New("waiting for the API server")
 
 // issued adds a source whose content the cluster issued: a token, a trust bundle or a pod certificate.
 func (f *filler) issued(s *corev1.VolumeProjection) error {
-	o, ok := f.plugin.objects.Secret(pod.Refer(f.pod, pod.IssuedName(f.pod, s)))
+	o, ok := f.plugin.objects.Secret(pod.RefKey(f.pod, pod.IssuedName(f.pod, s)))
 	switch {
 	case !ok && s.ServiceAccountToken != nil:
 		return f.fail(pod.ClassMissing, "the token of service account %s/%s is not there: %w",

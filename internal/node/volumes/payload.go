@@ -153,7 +153,7 @@ func firstOf[T any](fallback T, values ...*T) T {
 }
 
 func (f *filler) configMap(name string, items []corev1.KeyToPath, optional *bool) error {
-	o, ok := f.plugin.objects.ConfigMap(pod.Refer(f.pod, name))
+	o, ok := f.plugin.objects.ConfigMap(pod.RefKey(f.pod, name))
 	if !ok {
 		return f.missing("ConfigMap", name, optional)
 	}
@@ -168,9 +168,9 @@ func (f *filler) configMap(name string, items []corev1.KeyToPath, optional *bool
 }
 
 func (f *filler) secret(name string, items []corev1.KeyToPath, optional *bool) error {
-	o, ok := f.plugin.objects.Secret(pod.Refer(f.pod, name))
+	o, ok := f.plugin.objects.Secret(pod.RefKey(f.pod, name))
 	if !ok {
-		if _, withheld := f.plugin.objects.Secret(pod.Withheld(pod.Refer(f.pod, name))); withheld {
+		if _, withheld := f.plugin.objects.Secret(pod.Withheld(pod.RefKey(f.pod, name))); withheld {
 			return f.fail(pod.ClassMissing, "Secret %s/%s is not cached: %w", f.pod.Namespace, name, errUndelivered)
 		}
 		return f.missing("Secret", name, optional)

@@ -117,8 +117,8 @@ func (l Library) drainSeconds(s pod.Slots) *int64 {
 }
 
 // orders returns what the pod's worker must do differently for the slots of a container.
-func orders(base string, s pod.Slots, drainSeconds *int64) map[string]pod.SlotOrder {
-	var serving, other pod.SlotOrder
+func orders(base string, s pod.Slots, drainSeconds *int64) map[string]pod.SlotOverride {
+	var serving, other pod.SlotOverride
 	switch {
 	case s.Phase == pod.SlotResetting:
 		serving.ProbeRound, other.GraceSeconds = s.ProbeRound, drainSeconds
@@ -132,5 +132,5 @@ func orders(base string, s pod.Slots, drainSeconds *int64) map[string]pod.SlotOr
 		return nil
 	}
 	names := kruise.SlotNames(base)
-	return map[string]pod.SlotOrder{names[s.Serving]: serving, names[1-s.Serving]: other}
+	return map[string]pod.SlotOverride{names[s.Serving]: serving, names[1-s.Serving]: other}
 }

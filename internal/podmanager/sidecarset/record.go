@@ -69,7 +69,7 @@ func (in *injection) record() {
 
 // directHandover writes the orders for the pod's worker.
 func (in *injection) directHandover() {
-	all := map[string]pod.SlotOrder{}
+	all := map[string]pod.SlotOverride{}
 	for _, p := range in.parts {
 		for base, s := range p.has.Hot {
 			maps.Copy(all, orders(base, s, p.library.drainSeconds(s)))

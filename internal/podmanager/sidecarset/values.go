@@ -50,7 +50,7 @@ func withValues(name string, values Values) string {
 	return strings.TrimSuffix(SetRevision(name)+valuesMark+all.String(), valuesMark)
 }
 
-// String returns the values in the format of [pod.UsesAnnotation].
+// String returns the values in the format of [pod.ConfigHashAnnotation].
 func (v Values) String() string {
 	var list []string
 	for _, container := range slices.Sorted(maps.Keys(v)) {
@@ -71,7 +71,7 @@ func describe(name string) string {
 }
 
 // ValuesFor returns today's values of the containers of a revision that would restart on changes in a pod.
-func ValuesFor(p *corev1.Pod, has pod.Sidecars, to Revision, library Library, uses pod.UsesFunc) Values {
+func ValuesFor(p *corev1.Pod, has pod.Sidecars, to Revision, library Library, uses pod.ConfigHashFunc) Values {
 	next := Begin([]Version{{Set: to.Set, Revision: to.Name}}, pod.Timestamp{})
 	for name, of := range has {
 		if name == to.Set.Name {
@@ -174,7 +174,7 @@ func (in *injection) paceRestarts() {
 	}
 	in.annotate(pod.RestartOnChangeAnnotation, strings.Join(watched, ","))
 	if len(released) > 0 { // a workload lists its own containers
-		in.annotate(pod.UsesAnnotation, strings.TrimSuffix(released.String()+","+in.out.Annotations[pod.UsesAnnotation], ","))
+		in.annotate(pod.ConfigHashAnnotation, strings.TrimSuffix(released.String()+","+in.out.Annotations[pod.ConfigHashAnnotation], ","))
 	}
 }
 
@@ -189,7 +189,7 @@ func (s PodView) seeValues(name string, inst pod.Container, out *Seen) {
 		return
 	}
 	out.Values, out.Outdated = inst.Uses, true
-	if released, _ := pod.RolledOutUses(s.Pod, name); released == today {
+	if released, _ := pod.RolloutConfigHash(s.Pod, name); released == today {
 		out.Settled = false // the worker is about to restart it
 	}
 }

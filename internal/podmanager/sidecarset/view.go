@@ -17,7 +17,7 @@ type PodView struct {
 	Status *corev1.PodStatus
 	Waits  []pod.Wait
 	Record pod.Record
-	Uses   pod.UsesFunc
+	Uses   pod.ConfigHashFunc
 	Now    pod.Timestamp
 }
 
@@ -30,7 +30,7 @@ func (m *Member) See(s PodView) {
 	m.Phase = s.Status.Phase
 	// One from the future was made before the clock was set back, and tells nothing.
 	if box, ok := s.Observed.Newest(); ok && !box.CreatedAt.After(s.Now.Wall) {
-		m.Begun = pod.Back(box.CreatedAt, s.Now)
+		m.Begun = pod.FromWallTime(box.CreatedAt, s.Now)
 	}
 	for _, cond := range s.Status.Conditions {
 		if cond.Type == corev1.PodReady {
@@ -66,7 +66,7 @@ func (s PodView) container(st *corev1.ContainerStatus) Seen {
 			out.Problem = w.Reason + ": " + w.Message
 		}
 		out.CrashLoops = out.CrashLoops || w.Reason == "CrashLoopBackOff"
-		out.Behind = out.Behind || w.Reason == pod.WaitsForSwap
+		out.Behind = out.Behind || w.Reason == pod.ReasonSwapBlocked
 	}
 	return out
 }
@@ -78,14 +78,14 @@ func (s PodView) seeHealth(spec *corev1.Container, inst pod.Container, out *Seen
 	out.Crashed = box.Ready && s.Record.Suspension == nil && cr.Exit != nil && cr.Exit.CrashOf(spec, box.ID)
 	out.Probe = pod.ProbeOf(spec, pod.Handover)
 	if cr.Probed.ContainerID == inst.ID {
-		out.Probed, out.Started = cr.Probed, pod.Back(inst.StartedAt, s.Now)
+		out.Probed, out.Started = cr.Probed, pod.FromWallTime(inst.StartedAt, s.Now)
 	}
 }
 
 // onItsWay reports whether a reason for waiting is that something takes its time.
 func onItsWay(reason string) bool {
 	return slices.Contains([]string{
-		"ContainerCreating", "PodInitializing", "PostStartHook", pod.WaitsForSwap, "RestartingAllContainers",
+		"ContainerCreating", "PodInitializing", "PostStartHook", pod.ReasonSwapBlocked, "RestartingAllContainers",
 		"Terminating",
 	}, reason)
 }

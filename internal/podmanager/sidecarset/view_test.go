@@ -49,7 +49,7 @@ func TestSee(t *testing.T) {
 		Waits: []pod.Wait{
 			{Reason: "ImagesWait", Message: "of the pod as a whole"},
 			{Container: "made", Reason: "ContainerCreating"},
-			{Container: "old", Reason: pod.WaitsForSwap, Message: "main is first"},
+			{Container: "old", Reason: pod.ReasonSwapBlocked, Message: "main is first"},
 			{Container: "none", Reason: "ErrImagePull", Message: "no such image"},
 		},
 	}
@@ -59,7 +59,7 @@ func TestSee(t *testing.T) {
 	require.True(t, m.Ready)
 	require.True(t, began.Equal(m.Since))
 	require.EqualValues(t, 7, m.Restarts)
-	require.Equal(t, pod.Back(began, now), m.Begun)
+	require.Equal(t, pod.FromWallTime(began, now), m.Begun)
 	require.Equal(t, map[string]sidecarset.Seen{
 		"native": {Settled: true, Ready: true, Restarts: 1, ImageID: "sha256:native"},
 		"main":   {Settled: true, Ready: true, Restarts: 2, ImageID: "sha256:main"},

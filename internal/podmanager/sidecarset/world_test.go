@@ -236,7 +236,7 @@ func (w *ward) member(p *patient) sidecarset.Member {
 
 // probe returns the result of a slot's Handover probe, which either slot answers.
 func (w *ward) probe(p *patient, c *corev1.Container) pod.ProbeResults {
-	out := pod.ProbeResults{Round: pod.OrderFor(p.effective, c).ProbeRound, Handover: pod.Failed}
+	out := pod.ProbeResults{Round: pod.OverrideFor(p.effective, c).ProbeRound, Handover: pod.Failed}
 	base, _, _ := strings.Cut(c.Name, "-")
 	for _, slot := range slotsOf(base) {
 		if r, runs := p.running[slot]; runs && !r.crashed && r.image != "empty" && !w.bad[r.image] && !w.deaf[r.image] {

@@ -40,7 +40,7 @@ func RevisionOf(p *corev1.Pod) string {
 			}
 		}
 	}
-	return hashOf([]any{shared.Spec, userAnnotations(p), p.Annotations[pod.RestartAnnotation], p.Annotations[pod.UsesAnnotation]}) +
+	return hashOf([]any{shared.Spec, userAnnotations(p), p.Annotations[pod.RestartAnnotation], p.Annotations[pod.ConfigHashAnnotation]}) +
 		labelsMark + hashOf(effectiveLabels(&shared))
 }
 
@@ -100,8 +100,8 @@ func (in *Input) declared(spec *corev1.PodTemplateSpec) revision {
 	if token != "" {
 		p.Annotations[pod.RestartAnnotation] = token + " *"
 	}
-	if uses := pod.FormatUses(p, in.Uses); uses != "" {
-		p.Annotations[pod.UsesAnnotation] = uses
+	if uses := pod.FormatConfigHashes(p, in.Uses); uses != "" {
+		p.Annotations[pod.ConfigHashAnnotation] = uses
 	}
 	return in.revision(templateFrom(p))
 }
@@ -122,14 +122,15 @@ func (in *Input) revision(spec *corev1.PodTemplateSpec) revision {
 	return revision{template: t, id: RevisionOf(t.pod(0))}
 }
 
-// kept returns a pod that stays at its revision: p itself, unless its manifest has moved or it predates UsesAnnotation.
+// kept returns a pod that stays at its revision: p itself, unless its manifest has moved or it predates
+// ConfigHashAnnotation.
 func (in *Input) kept(p *corev1.Pod) *corev1.Pod {
-	marks, uses := in.Workload.GetAnnotations(), p.Annotations[pod.UsesAnnotation]
+	marks, uses := in.Workload.GetAnnotations(), p.Annotations[pod.ConfigHashAnnotation]
 	if uses == "" {
-		uses = pod.FormatUses(p, in.Uses)
+		uses = pod.FormatConfigHashes(p, in.Uses)
 	}
 	for key, value := range map[string]string{
-		pod.SourceAnnotation: marks[pod.SourceAnnotation], pod.OriginAnnotation: marks[pod.OriginAnnotation], pod.UsesAnnotation: uses,
+		pod.SourceAnnotation: marks[pod.SourceAnnotation], pod.OriginAnnotation: marks[pod.OriginAnnotation], pod.ConfigHashAnnotation: uses,
 	} {
 		if p.Annotations[key] != value {
 			p = p.DeepCopy()

@@ -62,7 +62,7 @@ func TestUpgradeWithRestartOnChange(t *testing.T) {
 	}
 	want := workload.Decide(in).Pods
 	for _, p := range workload.Decide(in).Pods {
-		delete(p.Annotations, pod.UsesAnnotation)
+		delete(p.Annotations, pod.ConfigHashAnnotation)
 		in.Members[p.Name] = workload.Member{Pod: p}
 	}
 	require.Equal(t, want, workload.Decide(in).Pods, "no surge pod")

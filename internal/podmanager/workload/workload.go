@@ -56,7 +56,7 @@ type Input struct {
 	// Suffix follows the name of the workload in the names of its pods. See [Suffixes].
 	Suffix string
 	// Uses hashes the values that a container would get from ConfigMaps and Secrets now.
-	Uses pod.UsesFunc
+	Uses pod.ConfigHashFunc
 	// CannotSurge returns why a surge pod cannot run beside so many replicas, or "".
 	CannotSurge func(surge *corev1.Pod, replicas int) string
 	// Disrupts reports whether updating the pod of this name to next would restart a container.

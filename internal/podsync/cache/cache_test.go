@@ -79,6 +79,6 @@ func TestPodListAddsTheDescriptionWithoutChangingTheReport(t *testing.T) {
 	c.Put(r)
 	c.Describe("a", pod.Description{Conditions: []corev1.PodCondition{{Type: pod.ConditionUpdatePending}}})
 	require.Equal(t, []corev1.PodCondition{{Type: corev1.PodReady}, {Type: pod.ConditionUpdatePending}},
-		c.List().PodList(status.Unseen{}).Items[0].Status.Conditions)
+		c.List().PodList(status.Uninspected{}).Items[0].Status.Conditions)
 	require.Len(t, r.Status.Conditions, 1)
 }

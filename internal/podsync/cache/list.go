@@ -41,7 +41,7 @@ func (ps Pods) All() []*podsync.Report {
 }
 
 // PodList returns the pods as API objects. why provides the status of recovered pods that await their first inspection.
-func (ps Pods) PodList(why status.Unseen) *corev1.PodList {
+func (ps Pods) PodList(why status.Uninspected) *corev1.PodList {
 	list := &corev1.PodList{TypeMeta: metav1.TypeMeta{APIVersion: "v1", Kind: "PodList"}, Items: []corev1.Pod{}}
 	for _, r := range ps.All() {
 		p := *r.Pod

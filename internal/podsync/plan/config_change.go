@@ -23,7 +23,7 @@ func (b *builder) restartOnChange() bool {
 	for _, name := range pod.RestartsOnChange(b.Pod) {
 		inst, _ := b.Observed.LatestIn(b.sandbox.ID, name)
 		// A rollout waits for the pod, so a corrected value must not wait for the crash back-off.
-		_, inRollout := pod.RolledOutUses(b.Pod, name)
+		_, inRollout := pod.RolloutConfigHash(b.Pod, name)
 		if eligible := inst.State == pod.StateRunning || inRollout && inst.State == pod.StateExited; !eligible || !b.hasStaleConfig(inst) {
 			continue
 		}

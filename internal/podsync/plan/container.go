@@ -133,7 +133,7 @@ func (b *builder) killUnhealthy(c *corev1.Container, inst pod.Container, probe *
 	}
 	message := fmt.Sprintf("Container %s failed %s probe", c.Name, kind)
 	specChanged := !inst.Matches(b.Pod, c)
-	if specChanged && pod.OrderFor(b.Pod, c).Urgent {
+	if specChanged && pod.OverrideFor(b.Pod, c).Urgent {
 		grace = 0
 	}
 	if specChanged && b.ensureImage(c) {
@@ -221,7 +221,7 @@ func (b *builder) createWhenReady(c *corev1.Container) {
 // createContainer creates the next instance, unless an earlier failure is in back-off.
 func (b *builder) createContainer(c *corev1.Container, message string) {
 	cr := b.rec.Container(c.Name)
-	if f := cr.Failure; !IsPull(f) && b.inBackoff(f) { // a pull failure here belongs to another image
+	if f := cr.Failure; !IsPullFailure(f) && b.inBackoff(f) { // a pull failure here belongs to another image
 		b.setWaitingUntil(f.Until, c.Name, f.Reason, f.Message)
 		return
 	}

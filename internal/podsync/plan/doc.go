@@ -5,8 +5,8 @@
 // stored record and the time. It returns the batch of actions that can run now, the updated record, the time of the
 // next sync and the waiting reasons. compute.go lists the stages.
 //
-// [RequestStop], [ApplyResults] and [Probed] apply a termination request, action results and probe results to a record.
-// [Probes] selects the probes to run. Phases only move forward:
+// [RequestStop], [ApplyResults] and [ApplyProbeResults] apply a termination request, action results and probe results
+// to a record. [Probes] selects the probes to run. Phases only move forward:
 //
 //	syncing -> terminating -> terminated -> finished
 package plan

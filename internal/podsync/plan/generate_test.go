@@ -34,7 +34,7 @@ func drawPod(t *rapid.T) *corev1.Pod {
 		if oneIn(t, 4, "priority") {
 			c.Env = append(c.Env, corev1.EnvVar{Name: pod.LaunchEnv, Value: rapid.SampledFrom([]string{"-1", "1", "2", "high"}).Draw(t, "of")})
 		}
-		for _, name := range []string{pod.JobSidecarEnv, pod.JobMuteEnv, pod.InjectedEnv} {
+		for _, name := range []string{pod.JobSidecarEnv, pod.JobIgnoreExitCodeEnv, pod.InjectedEnv} {
 			if oneIn(t, 5, name) {
 				c.Env = append(c.Env, corev1.EnvVar{Name: name, Value: pod.VariableTrue})
 			}

@@ -33,7 +33,7 @@ func (b *builder) runPostStart(c *corev1.Container, inst pod.Container) {
 		return
 	}
 	h := &cr.PostStart
-	if h.Stage == pod.HookBegun && !h.Mine {
+	if h.Stage == pod.HookStarted && !h.Mine {
 		// A previous agent started the hook and its result is unknown. Assuming success is safer than running it twice.
 		h.Stage = pod.HookDone
 		b.rec.SetContainer(c.Name, cr)
@@ -51,11 +51,11 @@ func (b *builder) runPostStart(c *corev1.Container, inst pod.Container) {
 
 // tryStartHook marks a hook as started. It returns false during the retry delay after the runtime was unavailable.
 func (b *builder) tryStartHook(h *pod.HookRun) bool {
-	if h.Stage < pod.HookBegun && h.Again.Until(b.Now) > 0 {
+	if h.Stage < pod.HookStarted && h.Again.Until(b.Now) > 0 {
 		b.requeueAt(h.Again)
 		return false
 	}
-	h.Stage, h.Mine = pod.HookBegun, true
+	h.Stage, h.Mine = pod.HookStarted, true
 	return true
 }
 
@@ -77,7 +77,7 @@ func (b *builder) runPreStop(c pod.Container, grace time.Duration, message strin
 	remaining = h.Until.Until(b.Now)
 	switch {
 	case h.Stage >= pod.HookDone:
-	case h.Stage == pod.HookBegun && !h.Mine:
+	case h.Stage == pod.HookStarted && !h.Mine:
 		h.Stage = pod.HookDone
 		b.recordEvent(c.Name, corev1.EventTypeWarning, ReasonPreStopFailed, "PreStop hook was cut off when nodelet ended; it is not run again")
 	case remaining <= 0:
@@ -135,10 +135,10 @@ func applyHook(cr pod.ContainerRecord, r Result, now pod.Timestamp) pod.Containe
 	return cr
 }
 
-// CutOff returns the record after agent shutdown interrupted a hook; runtimes kill an exec whose caller has gone. A
-// container with an unfinished postStart hook is not in service yet, so it is replaced and the hook runs again. With
-// restart policy Never it is kept, and the next agent treats the hook's result as unknown, as after a crash.
-func CutOff(rec pod.Record, p *corev1.Pod, a Action) (updated pod.Record, replaced bool) {
+// InterruptHook returns the record after agent shutdown interrupted a hook; runtimes kill an exec whose caller has
+// gone. A container with an unfinished postStart hook is not in service yet, so it is replaced and the hook runs again.
+// With restart policy Never it is kept, and the next agent treats the hook's result as unknown, as after a crash.
+func InterruptHook(rec pod.Record, p *corev1.Pod, a Action) (updated pod.Record, replaced bool) {
 	c, _ := pod.Find(&p.Spec, a.Container)
 	cr := rec.Container(a.Container)
 	if a.Op != OpPostStart || c == nil || cr.PostStart.ContainerID != a.ID || pod.RestartPolicy(&p.Spec, c) == corev1.RestartPolicyNever {

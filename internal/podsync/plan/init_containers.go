@@ -98,7 +98,7 @@ func (b *builder) syncInitContainer(c *corev1.Container) bool {
 		return false
 	case !isFailedExit(cr.Exit):
 		return true
-	case pod.RestartsAfter(&b.Pod.Spec, c, effectiveExitCode(cr.Exit)):
+	case pod.ShouldRestart(&b.Pod.Spec, c, effectiveExitCode(cr.Exit)):
 		b.startInitContainer(c)
 		return false
 	}

@@ -27,7 +27,7 @@ func podSucceeded(spec *corev1.PodSpec, rec *pod.Record) bool {
 	for i := range spec.Containers {
 		c := &spec.Containers[i]
 		e := rec.Container(c.Name).Exit
-		if sidecars[c.Name] && (e == nil || pod.MuteInJob(c)) {
+		if sidecars[c.Name] && (e == nil || pod.IgnoresExitCode(c)) {
 			continue
 		}
 		if e == nil || e.ExitCode != 0 {

@@ -21,7 +21,7 @@ func recordSandboxes(rec *pod.Record, in Input) {
 	started := in.Now
 	for _, s := range in.Observed.Sandboxes {
 		rec.Sandbox.Attempts = max(rec.Sandbox.Attempts, s.Attempt+1)
-		if at := pod.Back(s.CreatedAt, in.Now); at.Before(started) {
+		if at := pod.FromWallTime(s.CreatedAt, in.Now); at.Before(started) {
 			started = at
 		}
 	}
@@ -156,7 +156,7 @@ func exitOf(c pod.Container, now pod.Timestamp) pod.Exit {
 		Message:     c.Message,
 		StartedAt:   c.StartedAt,
 		FinishedAt:  c.FinishedAt,
-		At:          pod.Back(c.FinishedAt, now),
+		At:          pod.FromWallTime(c.FinishedAt, now),
 		Image:       c.Image,
 		ImageID:     c.ImageID,
 		Hash:        c.Hash,
@@ -173,8 +173,8 @@ func unknownExit(cr pod.ContainerRecord, now pod.Timestamp) pod.Exit {
 		ContainerID: cr.Running,
 		SandboxID:   cr.RunningIn,
 		Attempt:     attempt,
-		ExitCode:    pod.ExitLost,
-		Reason:      pod.ReasonLost,
+		ExitCode:    pod.ExitCodeLost,
+		Reason:      pod.ReasonStatusUnknown,
 		Message:     "The container could not be located when the pod was inspected",
 		FinishedAt:  now.Wall,
 		At:          now,

@@ -9,9 +9,9 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// Probed returns the record with the probe results of one instance merged in. It ignores the results if a newer
-// instance has started (INV-10).
-func Probed(rec pod.Record, o pod.Observation, results pod.ProbeResults) pod.Record {
+// ApplyProbeResults returns the record with the probe results of one instance merged in. It ignores the results if a
+// newer instance has started (INV-10).
+func ApplyProbeResults(rec pod.Record, o pod.Observation, results pod.ProbeResults) pod.Record {
 	inst, ok := o.ByID(results.ContainerID)
 	if !ok || lastStarted(o, inst.Name).ID != inst.ID {
 		return rec
@@ -93,7 +93,7 @@ func (in *ProbeInput) containerTargets(c *corev1.Container) []pod.ProbeTarget {
 // handoverTargets returns the Handover probe of a slot, if its SidecarSet requests one.
 func (in *ProbeInput) handoverTargets(c *corev1.Container) []pod.ProbeTarget {
 	inst, _ := in.Observed.Latest(c.Name)
-	round := pod.OrderFor(in.Pod, c).ProbeRound
+	round := pod.OverrideFor(in.Pod, c).ProbeRound
 	stopping := in.Record.Stop != nil || in.Record.Suspension != nil || in.Record.Restart.Begun(c.Name)
 	if round == 0 || inst.State != pod.StateRunning || stopping {
 		return nil
@@ -118,5 +118,5 @@ func (in *ProbeInput) age(c pod.Container) time.Duration {
 	if c.StartedAt.IsZero() {
 		return 0
 	}
-	return pod.Back(c.StartedAt, in.Now).Since(in.Now)
+	return pod.FromWallTime(c.StartedAt, in.Now).Since(in.Now)
 }

@@ -96,7 +96,7 @@ func (w *world) drawVerdict(t *rapid.T) {
 	}
 	c := rapid.SampledFrom(w.runtime.Containers).Draw(t, "probed")
 	draw := func() pod.ProbeResult { return pod.ProbeResult(rapid.IntRange(0, 2).Draw(t, "verdict")) } //nolint:gosec // a small number
-	w.rec = plan.Probed(w.rec, w.snapshot(), pod.ProbeResults{ContainerID: c.ID, Startup: draw(), Liveness: draw(), Readiness: draw()})
+	w.rec = plan.ApplyProbeResults(w.rec, w.snapshot(), pod.ProbeResults{ContainerID: c.ID, Startup: draw(), Liveness: draw(), Readiness: draw()})
 }
 
 func names(actions []plan.Action) []string {

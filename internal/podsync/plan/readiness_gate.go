@@ -11,7 +11,7 @@ import (
 // elapsed. Standby containers serve no traffic and need no draining.
 func (b swap) drain() bool {
 	c := b.c
-	if !pod.HasInPlaceGate(b.Pod) || pod.Standby(b.Pod)[c.Name] || pod.OrderFor(b.Pod, c).Urgent {
+	if !pod.HasInPlaceGate(b.Pod) || pod.Standby(b.Pod)[c.Name] || pod.OverrideFor(b.Pod, c).Urgent {
 		return true
 	}
 	b.closeGate()

@@ -133,7 +133,7 @@ func applyStart(cr pod.ContainerRecord, r Result, now pod.Timestamp) pod.Contain
 	case r.FallsBack():
 		cr.ImageCommand = true // the instance now counts as interrupted, and is created again
 		return cr
-	case IsPull(cr.Failure):
+	case IsPullFailure(cr.Failure):
 		cr.FormerFailure = nextFailure(cr.FormerFailure, r, "RunContainerError", "start", now)
 	default:
 		cr.Failure = nextFailure(cr.Failure, r, "RunContainerError", "start", now)
@@ -156,7 +156,7 @@ func applyPull(cr pod.ContainerRecord, r Result, limits Limits, now pod.Timestam
 	key := pullKey(r.Action.Image)
 	if r.Err == nil {
 		cr.Pulled = pod.Pulled{Image: r.Action.Image, Ref: r.Image, Attempt: r.Action.Attempt}
-		if IsPull(cr.Failure) {
+		if IsPullFailure(cr.Failure) {
 			cr.Failure = nil
 		}
 		return cr
@@ -225,7 +225,7 @@ const (
 
 func pullKey(image string) string { return pullPrefix + image }
 
-// IsPull reports whether f is an image pull failure. f may be nil.
-func IsPull(f *pod.Failure) bool { return f != nil && isPullKey(f.Key) }
+// IsPullFailure reports whether f is an image pull failure. f may be nil.
+func IsPullFailure(f *pod.Failure) bool { return f != nil && isPullKey(f.Key) }
 
 func isPullKey(key string) bool { return strings.HasPrefix(key, pullPrefix) }

@@ -109,14 +109,14 @@ func (b *builder) shouldStart(c *corev1.Container, cr pod.ContainerRecord) bool 
 	if cr.Exit == nil || cr.Replacing == cr.Exit.ContainerID {
 		return true
 	}
-	return pod.RestartsAfter(&b.Pod.Spec, c, effectiveExitCode(cr.Exit))
+	return pod.ShouldRestart(&b.Pod.Spec, c, effectiveExitCode(cr.Exit))
 }
 
 // effectiveExitCode returns the exit code for restart decisions. An OOM kill is a failure even if the main process
 // exited with 0.
 func effectiveExitCode(e *pod.Exit) int32 {
 	if e.ExitCode == 0 && isFailedExit(e) {
-		return pod.ExitLost
+		return pod.ExitCodeLost
 	}
 	return e.ExitCode
 }

@@ -30,7 +30,7 @@ func (b swap) advance() (stopped bool) {
 		return false
 	}
 	if blocker := b.swapBlocker(c); blocker != "" && !stopping {
-		b.setWaiting(c.Name, pod.WaitsForSwap, fmt.Sprintf("its image is swapped when container %s is ready with its new one", blocker))
+		b.setWaiting(c.Name, pod.ReasonSwapBlocked, fmt.Sprintf("its image is swapped when container %s is ready with its new one", blocker))
 		return false
 	}
 	if !stopping && !precreated && (exists || !b.precreate()) { // killOrphans first removes an obsolete successor
@@ -74,7 +74,7 @@ func (b *builder) swapBlocker(c *corev1.Container) string {
 
 // isSwapOrdered reports whether the swap of c may have to wait for others. The repair of a serving slot never does.
 func (b *builder) isSwapOrdered(c *corev1.Container) bool {
-	return (pod.SwapsSerially(b.Pod) || pod.HasLaunchPriorities(b.Pod)) && !pod.OrderFor(b.Pod, c).Urgent
+	return (pod.SwapsSerially(b.Pod) || pod.HasLaunchPriorities(b.Pod)) && !pod.OverrideFor(b.Pod, c).Urgent
 }
 
 // minUptimeWithoutProbe is how long a container without a readiness probe must run before a lower priority is swapped.
@@ -85,7 +85,7 @@ func (b *builder) isStable(c *corev1.Container) bool {
 	inst, _ := b.Observed.LatestIn(b.sandbox.ID, c.Name)
 	// A start far in the future predates a step of the clock. One slightly ahead has only just happened.
 	if inst.State == pod.StateRunning && c.ReadinessProbe == nil && inst.StartedAt.Sub(b.Now.Wall) < minUptimeWithoutProbe {
-		if at := pod.Back(inst.StartedAt, b.Now).Add(minUptimeWithoutProbe); !at.Reached(b.Now) {
+		if at := pod.FromWallTime(inst.StartedAt, b.Now).Add(minUptimeWithoutProbe); !at.Reached(b.Now) {
 			b.requeueAt(at)
 			return false
 		}

@@ -13,5 +13,5 @@ func SwapFailed(rec *pod.Record, c *corev1.Container) bool {
 	if cr.Pulled.Image != c.Image || cr.Pulled.Attempt != cr.Next() {
 		return cr.Failure != nil && cr.Failure.Key == pullKey(c.Image) // any other failure belongs to an earlier image
 	}
-	return rec.VolumesFailure != nil || cr.Failure != nil && !IsPull(cr.Failure)
+	return rec.VolumesFailure != nil || cr.Failure != nil && !IsPullFailure(cr.Failure)
 }

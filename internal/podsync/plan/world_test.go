@@ -214,7 +214,7 @@ func (w *world) verdict(d *datadriven.TestData) {
 			v.ContainerID = a.Vals[0]
 		}
 	}
-	w.rec = plan.Probed(w.rec, w.snapshot(), v)
+	w.rec = plan.ApplyProbeResults(w.rec, w.snapshot(), v)
 }
 
 func (w *world) probes() string {

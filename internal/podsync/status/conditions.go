@@ -66,15 +66,15 @@ func (g *generator) externalConditions() (list []corev1.PodCondition) {
 		from = g.Record.Status.Conditions
 	}
 	for _, c := range from {
-		if !Ours(c.Type) && (c.Type != pod.InPlaceGate || !pod.HasInPlaceGate(g.Pod)) {
+		if !OwnedByNode(c.Type) && (c.Type != pod.InPlaceGate || !pod.HasInPlaceGate(g.Pod)) {
 			list = append(list, c)
 		}
 	}
 	return list
 }
 
-// Ours reports whether the node owns a pod condition type.
-func Ours(t corev1.PodConditionType) bool {
+// OwnedByNode reports whether the node owns a pod condition type.
+func OwnedByNode(t corev1.PodConditionType) bool {
 	switch t {
 	case corev1.PodReadyToStartContainers, corev1.PodInitialized, corev1.PodReady, corev1.ContainersReady,
 		corev1.PodScheduled, AllContainersRestarting, SidecarTerminated, SwapPending, ContainersRestarted,
@@ -123,7 +123,7 @@ func (g *generator) sidecarTerminatedCondition(out corev1.PodStatus) []corev1.Po
 	var names []string
 	sidecars := pod.JobSidecars(&g.Pod.Spec)
 	for i := range g.Pod.Spec.Containers {
-		if c := &g.Pod.Spec.Containers[i]; sidecars[c.Name] && pod.MuteInJob(c) {
+		if c := &g.Pod.Spec.Containers[i]; sidecars[c.Name] && pod.IgnoresExitCode(c) {
 			names = append(names, c.Name)
 		}
 	}

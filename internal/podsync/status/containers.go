@@ -51,7 +51,7 @@ func (g *generator) containerStatus(c *corev1.Container) corev1.ContainerStatus 
 		s.LastTerminationState.Terminated = g.terminatedState(cmp.Or(cr.Exit, cr.Previous))
 	case found && inst.State == pod.StateUnknown && cr.Running == inst.ID:
 		s.State.Terminated = &corev1.ContainerStateTerminated{
-			ExitCode: pod.ExitLost, Reason: pod.ReasonLost, Message: "The state of the container is unknown to the runtime",
+			ExitCode: pod.ExitCodeLost, Reason: pod.ReasonStatusUnknown, Message: "The state of the container is unknown to the runtime",
 			ContainerID: g.containerID(inst.ID),
 		}
 	case found && (inst.State == pod.StateUnknown || inst.State == pod.StateCreated):

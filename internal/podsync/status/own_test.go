@@ -76,7 +76,7 @@ func TestBlockedSidecars(t *testing.T) {
 	pulled, pullFails := result(plan.OpPullImage, "mesh", "mesh:2", nil), result(plan.OpPullImage, "mesh", "mesh:2", refused)
 	createFails := result(plan.OpCreateContainer, "mesh", "", refused)
 	image := func(to string) step { return func(in *status.Input) { in.Pod.Spec.Containers[0].Image = to } }
-	queued := func(in *status.Input) { in.Waits = []pod.Wait{{Container: "log", Reason: pod.WaitsForSwap}} }
+	queued := func(in *status.Input) { in.Waits = []pod.Wait{{Container: "log", Reason: pod.ReasonSwapBlocked}} }
 	down := func(in *status.Input) { in.Observed.Containers[0].State = pod.StateCreated }
 	both := []string{"log", "mesh"}
 	for name, c := range map[string]struct {
@@ -175,7 +175,7 @@ func TestPostStartHolds(t *testing.T) {
 	in := inputOf(t)
 	in.Pod.Spec.Containers[0].Lifecycle = &corev1.Lifecycle{PostStart: &corev1.LifecycleHandler{Sleep: &corev1.SleepAction{Seconds: 1}}}
 	in.Observed.Containers = []pod.Container{running("web-0", "web", 0)}
-	for stage, want := range map[pod.HookStage]bool{pod.HookPending: false, pod.HookBegun: false, pod.HookDone: true, pod.HookFailed: false} {
+	for stage, want := range map[pod.HookStage]bool{pod.HookPending: false, pod.HookStarted: false, pod.HookDone: true, pod.HookFailed: false} {
 		in.Record.Containers["web"] = pod.ContainerRecord{Attempts: 1, PostStart: pod.HookRun{ContainerID: "web-0", Stage: stage}}
 		for _, s := range status.Compute(in).ContainerStatuses {
 			if s.Name == "web" {

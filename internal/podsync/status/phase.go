@@ -49,7 +49,7 @@ func (counts *phaseCounts) addInit(spec *corev1.PodSpec, c *corev1.Container, s 
 		counts.pending++
 	case s.State.Waiting != nil && terminated.ExitCode == 0:
 		counts.pending++ // it must run again in a new sandbox
-	case terminated.ExitCode != 0 && !pod.RestartsAfter(spec, c, terminated.ExitCode) && terminated.Reason != "RestartingAllContainers":
+	case terminated.ExitCode != 0 && !pod.ShouldRestart(spec, c, terminated.ExitCode) && terminated.Reason != "RestartingAllContainers":
 		counts.initFailed++
 	case terminated.ExitCode != 0:
 		counts.pending++ // it will be restarted
@@ -89,7 +89,7 @@ func (counts *phaseCounts) addNormal(spec *corev1.PodSpec, c *corev1.Container, 
 	if terminated.ExitCode == 0 {
 		counts.succeeded++
 	}
-	if pod.RestartsAfter(spec, c, terminated.ExitCode) {
+	if pod.ShouldRestart(spec, c, terminated.ExitCode) {
 		counts.restartable++
 	}
 }

@@ -34,9 +34,9 @@ func withRetryTimes(waits []pod.Wait) []pod.Wait {
 	return waits
 }
 
-// InTime rewrites the retry time in a status message as a countdown. It moves to the front because tables may truncate
-// the message.
-func InTime(message string, now time.Time) string {
+// WithCountdown rewrites the retry time in a status message as a countdown. It moves to the front because tables may
+// truncate the message.
+func WithCountdown(message string, now time.Time) string {
 	for _, prefix := range []string{restartTimePrefix, retryTimePrefix} {
 		before, rest, found := strings.Cut(message, prefix)
 		text := rest[:min(len(rest), len("2006-01-02T15:04:05Z"))]

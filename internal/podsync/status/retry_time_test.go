@@ -25,12 +25,12 @@ func TestUntil(t *testing.T) {
 		in.Now = at(61)
 		require.Equal(t, st.ContainerStatuses, status.Compute(in).ContainerStatuses)
 		in.Pod.Status = st
-		require.Equal(t, c.shown, status.InTime(status.RowOf(in.Pod).Why, clock(75)))
+		require.Equal(t, c.shown, status.WithCountdown(status.RowOf(in.Pod).Why, clock(75)))
 	}
 	for message, want := range map[string]string{
 		"why": "why", "": "", "x; restarts at": "x; restarts at", "x; restarts at some time": "x; restarts at some time",
 		"x; restarts at 2032-02-03T10:00:00Z; y": "restarts in 0s; x; y",
 	} {
-		require.Equal(t, want, status.InTime(message, clock(0).Add(time.Minute)))
+		require.Equal(t, want, status.WithCountdown(message, clock(0).Add(time.Minute)))
 	}
 }

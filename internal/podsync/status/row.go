@@ -100,7 +100,7 @@ func ignoreState(p *corev1.Pod, s *corev1.ContainerStatus) bool {
 		return strings.HasPrefix(p.Status.Reason, "Failed") && s.State.Terminated != nil
 	}
 	spec, _ := pod.Find(&p.Spec, s.Name)
-	ignored := pod.JobSidecars(&p.Spec)[s.Name] && pod.MuteInJob(spec)
+	ignored := pod.JobSidecars(&p.Spec)[s.Name] && pod.IgnoresExitCode(spec)
 	return ignored || p.Status.Reason != "" || s.State.Terminated == nil
 }
 

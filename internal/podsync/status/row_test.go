@@ -78,7 +78,7 @@ func TestRow(t *testing.T) {
 			"main:x3, main:x0", corev1.PodSucceeded,
 			func(p *corev1.Pod) {
 				p.Spec.RestartPolicy = corev1.RestartPolicyNever
-				for _, name := range []string{pod.JobSidecarEnv, pod.JobMuteEnv} {
+				for _, name := range []string{pod.JobSidecarEnv, pod.JobIgnoreExitCodeEnv} {
 					p.Spec.Containers[0].Env = append(p.Spec.Containers[0].Env, corev1.EnvVar{Name: name, Value: "true"})
 				}
 			},

@@ -81,7 +81,7 @@ func (g *generator) markBlockedSidecars(out *corev1.PodStatus) {
 		c := &g.Pod.Spec.Containers[i]
 		if reason, _ := g.swapPending(c); reason != "" && pod.Injected(c) {
 			outdated = append(outdated, c.Name)
-			blocked = blocked || plan.SwapFailed(&g.Record, c) || unready && reason == pod.WaitsForSwap
+			blocked = blocked || plan.SwapFailed(&g.Record, c) || unready && reason == pod.ReasonSwapBlocked
 		}
 	}
 	if !blocked {

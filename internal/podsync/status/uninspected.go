@@ -15,8 +15,8 @@ const (
 	reasonStatusUnknown   = "ContainerStatusUnknown"
 )
 
-// Unseen explains why pods have not been inspected since the agent started.
-type Unseen struct {
+// Uninspected explains why pods have not been inspected since the agent started.
+type Uninspected struct {
 	// Since is when the agent started, and BootID is the current boot.
 	Since   time.Time
 	BootID  string
@@ -25,7 +25,7 @@ type Unseen struct {
 
 // Status returns the status of a pod that has not been inspected yet. Its stored status is stale: running containers
 // may have exited, and certainly have after a reboot. Terminated states, restart counts and IPs are kept.
-func (u Unseen) Status(rec *pod.Record) corev1.PodStatus {
+func (u Uninspected) Status(rec *pod.Record) corev1.PodStatus {
 	out := *rec.Status.DeepCopy()
 	if Terminal(out.Phase) {
 		return out

@@ -39,7 +39,7 @@ func TestUnseen(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			p, rec := unseenPod(t)
 			before := rec.Status.DeepCopy()
-			p.Status = status.Unseen{Since: clock(90), BootID: c.boot, Message: why}.Status(&rec)
+			p.Status = status.Uninspected{Since: clock(90), BootID: c.boot, Message: why}.Status(&rec)
 			require.Equal(t, *before, *rec.Status, "it is kept for the next look")
 			require.Equal(t, c.phase, p.Status.Phase)
 			for _, kind := range []corev1.PodConditionType{corev1.PodReady, corev1.ContainersReady, corev1.PodInitialized, corev1.PodReadyToStartContainers} {
@@ -56,5 +56,5 @@ func TestUnseen(t *testing.T) {
 	}
 	_, rec := unseenPod(t)
 	rec.Status.Phase = corev1.PodSucceeded
-	require.Equal(t, *rec.Status, status.Unseen{BootID: "next"}.Status(&rec), "an end is final")
+	require.Equal(t, *rec.Status, status.Uninspected{BootID: "next"}.Status(&rec), "an end is final")
 }

@@ -25,8 +25,8 @@ const (
 var floors = map[string]int{
 	"cmd": 6, "test": 6,
 	"agent":      5,
-	"podmanager": 4, "server": 4, "cluster": 4,
-	"source": 3, "node": 3, "images": 3, "network": 3, "podworkers": 3,
+	"podmanager": 4, "server": 4, "cluster": 4, "podworkers": 4,
+	"source": 3, "node": 3, "images": 3, "network": 3,
 	"podsync": 2, "apis": 2, "store": 2, "runtime": 2, "pleg": 2, "probes": 2,
 	"pod": 1, "host": 1, "telemetry": 1,
 }

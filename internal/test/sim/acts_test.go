@@ -9,49 +9,35 @@ import (
 	"nodelet.dev/nodelet/internal/podsync/plan"
 )
 
-// acting holds an action against the truth at the moment when it is sent.
-func (t *truth) acting(k *worker, a plan.Action) {
+// mayStart checks that the pod is neither terminating (INV-3) nor suspended.
+func (t *truth) mayStart(k *worker, a plan.Action) {
 	p := t.of(k.uid)
-	switch a.Op {
-	case plan.OpCreateSandbox, plan.OpCreateContainer, plan.OpStartContainer:
-		if p.stop != nil {
-			t.w.violate("INV-3", "%s: %v after its end was asked for", k.uid, a)
-		}
-		t.notPaused(k, p, a)
-	default:
+	if p.stop != nil {
+		t.w.violate("INV-3", "%s: %v after its end was asked for", k.uid, a)
 	}
-	switch a.Op {
-	case plan.OpCreateSandbox:
-		t.creatingSandbox(k, p)
-	case plan.OpCreateContainer:
-		t.creatingContainer(k, p, a)
-	case plan.OpStartContainer:
-		t.existed(k, a)
-		if c := t.w.machine.container(a.ID); c != nil {
-			t.noneRuns(k, p, a)
-			t.inOrder(k, p, a.Container, c.SandboxID)
-			t.afterPostStart(k, a)
-		}
-	case plan.OpStopContainer, plan.OpKillContainer, plan.OpRemoveContainer:
-		t.existed(k, a)
-		t.endingContainer(k, p, a)
-	case plan.OpKillShim:
-		if a.Container == "" {
-			t.sandboxExisted(k, a)
-			return
-		}
-		t.existed(k, a)
-		t.endingContainer(k, p, a)
-	case plan.OpStopSandbox, plan.OpRemoveSandbox:
-		t.sandboxExisted(k, a)
-		if a.Op == plan.OpStopSandbox {
-			t.stoppingSandbox(k, p, a)
-		}
-	case plan.OpResizeSandbox:
-		t.sandboxExisted(k, a)
-	case plan.OpResizeContainer:
-		t.resizing(k, a)
-	default:
+	t.notPaused(k, p, a)
+}
+
+func (t *truth) startingContainer(k *worker, a plan.Action) {
+	if a != k.starts[0] {
+		t.w.violate("INV-8", "%s: %v before %v has returned", k.uid, a, k.starts[0])
+	}
+	if c := t.w.machine.container(a.ID); c != nil {
+		t.noneRuns(k, t.of(k.uid), a)
+		t.inOrder(k, t.of(k.uid), a.Container, c.SandboxID)
+		t.afterPostStart(k, a)
+	}
+}
+
+// intentStored checks that the decision behind an irreversible action is on disk. Only termination ignores a full disk.
+func (t *truth) intentStored(k *worker, a plan.Action) {
+	decided, stored := k.newest.Record, t.w.disk.keptRecord(k.uid)
+	if k.diskFailed && decided.Phase != pod.PhaseSyncing {
+		return
+	}
+	want, got := decided.Containers[a.Container], stored.Containers[a.Container]
+	if stored.Phase < decided.Phase || got.Replacing != want.Replacing || (got.Exit == nil) != (want.Exit == nil) {
+		t.w.violate("INV-42", "%s: %v before its record is on disk", k.uid, a)
 	}
 }
 
@@ -72,7 +58,8 @@ func (t *truth) sandboxExisted(k *worker, a plan.Action) {
 }
 
 // creatingSandbox: INV-17, INV-4.
-func (t *truth) creatingSandbox(k *worker, p *podTruth) {
+func (t *truth) creatingSandbox(k *worker, _ plan.Action) {
+	p := t.of(k.uid)
 	for _, c := range t.w.machine.containers {
 		switch {
 		case !c.alive, c.intruder:
@@ -90,7 +77,8 @@ func (t *truth) creatingSandbox(k *worker, p *podTruth) {
 }
 
 // stoppingSandbox: INV-15, containers go before their sandbox.
-func (t *truth) stoppingSandbox(k *worker, p *podTruth, a plan.Action) {
+func (t *truth) stoppingSandbox(k *worker, a plan.Action) {
+	p := t.of(k.uid)
 	for _, c := range t.w.machine.containers {
 		if _, planned := k.input.Observed.ByID(c.ID); c.uid == p.uid && c.alive && c.SandboxID == a.ID && planned {
 			t.w.violate("INV-15", "%s: %v while %s runs in it", k.uid, a, c.ID)
@@ -99,8 +87,9 @@ func (t *truth) stoppingSandbox(k *worker, p *podTruth, a plan.Action) {
 }
 
 // creatingContainer: INV-7, INV-8, INV-14.
-func (t *truth) creatingContainer(k *worker, p *podTruth, a plan.Action) {
-	spec, kind := pod.Find(&a.PodFor(k.inWave).Spec, a.Container)
+func (t *truth) creatingContainer(k *worker, a plan.Action) {
+	p := t.of(k.uid)
+	spec, kind := pod.Find(&a.PodFor(k.input.Pod).Spec, a.Container)
 	if spec == nil {
 		t.w.violate("INV-13", "%s: %v names a container that the spec does not have", k.uid, a)
 		return
@@ -143,13 +132,13 @@ func (t *truth) runsOnce(k *worker, p *podTruth, spec *corev1.Container, kind po
 	}
 	known := t.exitKnown(r)
 	if kind == pod.KindInit {
-		if known && r.c.SandboxID == a.ID && (r.code == 0 || !pod.RestartsAfter(&k.inWave.Spec, spec, r.code)) {
+		if known && r.c.SandboxID == a.ID && (r.code == 0 || !pod.ShouldRestart(&k.input.Pod.Spec, spec, r.code)) {
 			t.w.violate("INV-7", "%s: %v, and %s had ended with %d", k.uid, a, r.c.ID, r.code)
 		}
 		return
 	}
-	never := pod.RestartPolicy(&k.inWave.Spec, spec) == corev1.RestartPolicyNever && len(spec.RestartPolicyRules) == 0
-	if known && !pod.RestartsAfter(&k.inWave.Spec, spec, r.code) || never && (known || r.running.known(t.w)) {
+	never := pod.RestartPolicy(&k.input.Pod.Spec, spec) == corev1.RestartPolicyNever && len(spec.RestartPolicyRules) == 0
+	if known && !pod.ShouldRestart(&k.input.Pod.Spec, spec, r.code) || never && (known || r.running.known(t.w)) {
 		t.w.violate("INV-7", "%s: %v, and %s had ended with %d", k.uid, a, r.c.ID, r.code)
 	}
 }
@@ -157,24 +146,24 @@ func (t *truth) runsOnce(k *worker, p *podTruth, spec *corev1.Container, kind po
 // inOrder: INV-8. What comes first has to be done when a container is made or
 // started for the first time in its sandbox.
 func (t *truth) inOrder(k *worker, p *podTruth, name, sandbox string) {
-	kind := pod.KindOf(&k.inWave.Spec, name)
+	kind := pod.KindOf(&k.input.Pod.Spec, name)
 	if p.intruded { // a container that runs is taken for a sign that those before it are done
 		return
 	}
 	if kind == pod.KindEphemeral || kind == pod.KindUnknown {
 		return
 	}
-	at := len(k.inWave.Spec.InitContainers)
-	for i := range k.inWave.Spec.InitContainers {
-		if k.inWave.Spec.InitContainers[i].Name == name {
+	at := len(k.input.Pod.Spec.InitContainers)
+	for i := range k.input.Pod.Spec.InitContainers {
+		if k.input.Pod.Spec.InitContainers[i].Name == name {
 			at = i
 		}
 	}
 	if round, done := p.initialised[sandbox]; done && round == p.round && kind == pod.KindNormal || t.past(p, k, at, sandbox) {
 		return
 	}
-	for i := range k.inWave.Spec.InitContainers[:at] {
-		c := &k.inWave.Spec.InitContainers[i]
+	for i := range k.input.Pod.Spec.InitContainers[:at] {
+		c := &k.input.Pod.Spec.InitContainers[i]
 		if pod.IsSidecar(c) {
 			t.sidecarStarted(p, c, sandbox, name+" starts")
 		} else {
@@ -198,11 +187,11 @@ func (t *truth) sidecarStarted(p *podTruth, c *corev1.Container, sandbox, what s
 // there before in this sandbox.
 func (t *truth) past(p *podTruth, k *worker, at int, sandbox string) bool {
 	index := map[string]int{}
-	for i := range k.inWave.Spec.InitContainers {
-		index[k.inWave.Spec.InitContainers[i].Name] = i
+	for i := range k.input.Pod.Spec.InitContainers {
+		index[k.input.Pod.Spec.InitContainers[i].Name] = i
 	}
-	for i := range k.inWave.Spec.Containers {
-		index[k.inWave.Spec.Containers[i].Name] = len(k.inWave.Spec.InitContainers)
+	for i := range k.input.Pod.Spec.Containers {
+		index[k.input.Pod.Spec.Containers[i].Name] = len(k.input.Pod.Spec.InitContainers)
 	}
 	for _, r := range p.runs {
 		if i, ok := index[r.c.Name]; ok && r.round == p.round && r.c.SandboxID == sandbox && i >= at {
@@ -276,7 +265,10 @@ func (t *truth) patient(k *worker, p *podTruth, spec *corev1.Container, kind pod
 }
 
 // endingContainer: INV-21 while the pod is to run, INV-5 and INV-9 while it ends.
-func (t *truth) endingContainer(k *worker, p *podTruth, a plan.Action) {
+func (t *truth) endingContainer(k *worker, a plan.Action) {
+	t.intentStored(k, a)
+	t.existed(k, a)
+	p := t.of(k.uid)
 	c := t.w.machine.container(a.ID)
 	if c == nil || !c.alive {
 		return
@@ -297,7 +289,7 @@ func (t *truth) endingContainer(k *worker, p *podTruth, a plan.Action) {
 	}
 	if a.Op == plan.OpStopContainer && left > 0 {
 		t.injectedOrder(k, c, a.String())
-		if c.Kind == pod.KindSidecar && pod.KindOf(&k.inWave.Spec, c.Name) != pod.KindUnknown {
+		if c.Kind == pod.KindSidecar && pod.KindOf(&k.input.Pod.Spec, c.Name) != pod.KindUnknown {
 			t.sidecarOrder(k, a, c)
 		}
 	}
@@ -310,8 +302,8 @@ func runsAs(c *corev1.Container, image string) string {
 
 func (t *truth) sidecarOrder(k *worker, a plan.Action, c *container) {
 	rank := func(name string) int {
-		for i := range k.inWave.Spec.InitContainers {
-			if k.inWave.Spec.InitContainers[i].Name == name {
+		for i := range k.input.Pod.Spec.InitContainers {
+			if k.input.Pod.Spec.InitContainers[i].Name == name {
 				return i
 			}
 		}
@@ -331,7 +323,7 @@ func (t *truth) sidecarOrder(k *worker, a plan.Action, c *container) {
 // justified: INV-21. A container of a pod that is to run is ended only for one
 // of the known reasons.
 func (t *truth) justified(k *worker, p *podTruth, a plan.Action, c *container) {
-	spec, _ := pod.Find(&k.inWave.Spec, c.Name)
+	spec, _ := pod.Find(&k.input.Pod.Spec, c.Name)
 	newest, ok := k.input.Observed.Newest()
 	seen, _ := k.input.Observed.ByID(c.ID)
 	ready := 0
@@ -372,7 +364,7 @@ func (t *truth) justified(k *worker, p *podTruth, a plan.Action, c *container) {
 		c.run.ousted = c.run.ousted || c.run.replaced.known(t.w)
 	case k.rec().Containers[c.Name].PostStart.Stage == pod.HookFailed:
 	case c.run.failedVerdict:
-		c.run.ousted = pod.RestartPolicy(&k.inWave.Spec, spec) != corev1.RestartPolicyNever
+		c.run.ousted = pod.RestartPolicy(&k.input.Pod.Spec, spec) != corev1.RestartPolicyNever
 	default:
 		t.w.violate("INV-21", "%s: %v, and it is as it should be", k.uid, a)
 	}
@@ -382,7 +374,7 @@ func (t *truth) justified(k *worker, p *podTruth, a plan.Action, c *container) {
 // interrupts: INV-9. What is stopped for no reason of its own comes back, and its
 // sidecars are stopped after it.
 func (t *truth) interrupts(k *worker, a plan.Action, c *container, deadline pod.Timestamp) {
-	c.run.ousted = pod.RestartPolicy(&k.inWave.Spec, c.spec) != corev1.RestartPolicyNever
+	c.run.ousted = pod.RestartPolicy(&k.input.Pod.Spec, c.spec) != corev1.RestartPolicyNever
 	if a.Op == plan.OpStopContainer && deadline.Until(t.w.stamp()) > 0 && c.Kind == pod.KindSidecar {
 		t.sidecarOrder(k, a, c)
 	}

@@ -2,6 +2,7 @@ package sim
 
 import (
 	"cmp"
+	"context"
 	"maps"
 	"slices"
 	"sync"
@@ -11,43 +12,48 @@ import (
 	"k8s.io/apimachinery/pkg/api/resource"
 	"k8s.io/apimachinery/pkg/types"
 
+	"nodelet.dev/nodelet/internal/agent/executor"
 	"nodelet.dev/nodelet/internal/apis/objects"
 	"nodelet.dev/nodelet/internal/node/gc"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podmanager"
 	"nodelet.dev/nodelet/internal/podmanager/admission"
 	"nodelet.dev/nodelet/internal/podsync"
+	"nodelet.dev/nodelet/pleg"
+	"nodelet.dev/nodelet/podworkers"
 )
 
 const (
 	gcPeriod     = time.Minute
 	resyncPeriod = 90 * time.Second
+	relistPeriod = 30 * time.Second
 )
 
-// agent drives the pod manager as package agent does: one process of nodelet, with the workers
-// of its pods, the PLEG and the probes.
+// agent is one process of nodelet. The pod manager, executor, workers and PLEG are the shipped ones; the events of
+// the world stand in for the sync loop's select statement.
 type agent struct {
-	w       *world
-	gen     int
-	manager *podmanager.Manager
-	timer   int // the newest one of the manager; older ones are void
-	workers map[types.UID]*worker
-	// reports are what workers have said last, and news what the manager has yet to hear.
-	reports map[types.UID]podsync.Report
-	news    []podmanager.Event
-	pulls   pulls
-	sets    []podmanager.SidecarSetView // as they were shown last
-	// pending is why pods have no worker yet.
-	pending map[types.NamespacedName]string
-	// descriptions are what is shown of pods beside what their workers say.
-	descriptions map[types.UID]pod.Description
+	w          *world
+	scheduler  *scheduler
+	manager    *podmanager.Manager
+	executor   *executor.Executor
+	podWorkers *observedWorkers
+	pleg       *pleg.PLEG
+	onEvent    func(pod.ContainerEvent) // nil while the PLEG has no event stream
 
-	listed  bool // the runtime was listed once
-	last    map[types.UID]pod.Observation
-	looking map[types.UID]bool
-	probes  map[probeKey]*probeActor
-	// collections counts the rounds of the garbage collector.
-	collections int
+	timer          int // identifies the manager's current deadline
+	pendingReports int // scheduled calls of HandleReports
+	listed         bool
+	pulls          pulls
+	probes         map[probeKey]*probeActor
+	collections    int // rounds of the garbage collector
+
+	// The latest outputs, for the checks.
+	workers      map[types.UID]*worker
+	reports      map[types.UID]podsync.Report
+	added        types.UID // the last pod that was new to the state file
+	sets         []podmanager.SidecarSetView
+	pending      map[types.NamespacedName]string // why pods have no worker
+	descriptions map[types.UID]pod.Description
 }
 
 func sortedKeys[K cmp.Ordered, V any](m map[K]V) []K { return slices.Sorted(maps.Keys(m)) }
@@ -73,8 +79,8 @@ func (w *world) startAgent() {
 	}
 	w.gen++
 	a := &agent{
-		w: w, gen: w.gen, workers: map[types.UID]*worker{}, reports: map[types.UID]podsync.Report{}, pulls: pulls{states: map[string]pod.ImageState{}}, pending: map[types.NamespacedName]string{},
-		last: map[types.UID]pod.Observation{}, looking: map[types.UID]bool{}, probes: map[probeKey]*probeActor{},
+		w: w, scheduler: &scheduler{w: w}, workers: map[types.UID]*worker{}, reports: map[types.UID]podsync.Report{}, pulls: pulls{states: map[string]pod.ImageState{}}, pending: map[types.NamespacedName]string{},
+		probes:       map[probeKey]*probeActor{},
 		descriptions: map[types.UID]pod.Description{},
 	}
 	w.agent = a
@@ -88,13 +94,17 @@ func (w *world) startAgent() {
 		room[corev1.ResourceCPU] = *resource.NewMilliQuantity(nodeMilliCPU, resource.DecimalSI)
 		w.updates.node.agentStarts(a, &settings)
 	}
-	a.manager = podmanager.New(settings)
+	rt := modelRuntime{a.scheduler, a, w.machine, w.truth}
+	a.manager, a.podWorkers = podmanager.New(settings), openWorkers(a, rt)
+	a.executor = newExecutor(a)
+	a.pleg = pleg.NewEvented(rt, pleg.Options{Scheduler: a.scheduler, RelistSlow: relistPeriod, Timeout: inspectTimeout})
+	a.scheduler.Go(func() { a.pleg.Run(context.Background()) })
 	a.handle(podmanager.Configured{Config: podmanager.Config{Allocatable: room, MaxPods: 1000}})
-	a.handle(podmanager.Recovered{Pods: w.disk.all(), SidecarSets: w.rollouts.saved(), Workloads: maps.Clone(w.disk.workloads)})
+	a.handle(executor.Recover(w.disk, w.disk.all(), w.disk.sets))
 	w.after(w.between(time.Millisecond, time.Second), a.deliver)
-	w.after(w.between(time.Millisecond, time.Second), a.relist)
+	a.after(w.between(time.Millisecond, time.Second), a.takeInventory)
 	w.after(gcPeriod, a.collect)
-	w.after(resyncPeriod, a.resync)
+	a.after(resyncPeriod, a.resync)
 }
 
 // killAgent is kill -9.
@@ -103,6 +113,7 @@ func (w *world) killAgent() {
 		return
 	}
 	w.logf("agent %d is killed", w.gen)
+	w.agent.scheduler.kill()
 	w.agent = nil
 	w.gen++ // whatever still runs for the old one is void
 	w.machine.forsake()
@@ -111,7 +122,16 @@ func (w *world) killAgent() {
 	w.truth.agentDied()
 }
 
-func (a *agent) alive() bool { return a.gen == a.w.gen }
+func (a *agent) alive() bool { return a.w.agent == a }
+
+// after runs f after a delay, unless the agent has died.
+func (a *agent) after(d time.Duration, f func()) {
+	a.w.after(d, func() {
+		if a.alive() {
+			f()
+		}
+	})
+}
 
 // deliver is the source: the newest manifests, whole.
 func (a *agent) deliver() {
@@ -130,31 +150,26 @@ func (a *agent) deliver() {
 	for _, uid := range sortedKeys(a.workers) {
 		k := a.workers[uid]
 		if grace, asked := a.w.user.graces[pod.KeyOf(k.pod())]; asked && k.deleting {
-			k.putStop(pod.StopRequest{Delete: true, GraceSeconds: &grace})
+			a.podWorkers.Dispatch(uid, podworkers.Update{Stop: &pod.StopRequest{Delete: true, GraceSeconds: &grace}})
 		}
 		if a.w.sets.changed(k) {
-			k.want(k.wanted, nil)
+			a.podWorkers.Dispatch(uid, podworkers.Update{Pod: k.wanted})
 		}
 	}
 }
 
-// handle tells the manager what happened and carries out what it decides.
-func (a *agent) handle(e podmanager.Event) {
-	for next := []podmanager.Event{e}; len(next) > 0; next = next[1:] {
-		for _, effect := range a.manager.Handle(a.w.stamp(), next[0]) {
-			result := a.carryOut(effect)
-			if !a.alive() {
-				return
-			}
-			if result != nil {
-				next = append(next, result)
-			}
-		}
+func (a *agent) handle(e podmanager.Event) { a.iterate(func() { a.executor.Handle(e) }) }
+
+// iterate runs one iteration of the sync loop, during which the agent can be killed.
+func (a *agent) iterate(handle func()) {
+	if !a.alive() {
+		return
 	}
+	untilKilled(handle)
 	a.timer++
-	mine := a.timer
-	a.w.after(a.manager.WakeAt().Until(a.w.stamp())+time.Millisecond, func() {
-		if a.alive() && mine == a.timer {
+	timer := a.timer
+	a.after(a.manager.WakeAt().Until(a.w.stamp())+time.Millisecond, func() {
+		if timer == a.timer {
 			a.w.woken()
 			a.handle(podmanager.Tick{DiskErr: a.w.disk.check()})
 			if u := a.w.updates; u != nil {
@@ -164,118 +179,29 @@ func (a *agent) handle(e podmanager.Event) {
 	})
 }
 
-// carryOut does one thing, and returns how that went where that is of interest.
-func (a *agent) carryOut(effect podmanager.Effect) podmanager.Event {
-	if u := a.w.updates; u != nil {
-		u.checks.effect(effect)
+// pollChannels schedules an iteration for each of the sync loop's channels that is ready.
+func (a *agent) pollChannels() {
+	if ready := a.pleg.Changes().Wait(); len(ready) > 0 {
+		<-ready
+		a.after(a.w.chaos.eventDelay(), func() { a.iterate(func() { a.executor.HandlePLEG(a.pleg.Changes()) }) })
 	}
-	switch e := effect.(type) {
-	case podmanager.Start:
-		a.start(e)
-	case podmanager.Save:
-		a.w.disk.putPod(e.Instance)
-		a.w.rollouts.steps(e.Instance)
-	case podmanager.Update:
-		a.workers[e.Pod.UID].want(e.Pod, nil)
-	case podmanager.Resize:
-		a.workers[e.Pod.UID].want(e.Pod, &podsync.Resize{Pending: e.Pending})
-	case podmanager.Suspend:
-		a.workers[e.UID].put(func(m *podsync.Mail) { m.Suspend = &podsync.Suspend{Request: e.Why} })
-	case podmanager.StopPod:
-		a.delete(a.workers[e.UID], e.Request)
-	case podmanager.Retry:
-		a.workers[e.UID].put(func(m *podsync.Mail) { m.Retry = true })
-	case podmanager.Release:
-		a.workers[e.UID].put(func(m *podsync.Mail) { m.Release = true })
-	case podmanager.Inspect:
-		a.workers[e.UID].put(func(m *podsync.Mail) { m.InspectAfter = e.After })
-	case podmanager.Observe:
-		a.workers[e.UID].putObserved(e.Observed)
-	case podmanager.Forget:
-		delete(a.workers, e.UID)
-		delete(a.reports, e.UID)
-		a.w.disk.remove(e.UID)
-	case podmanager.SaveSidecarSets:
-		return podmanager.SidecarSetsSaved{Err: a.w.rollouts.save(e)}
-	case podmanager.SaveWorkloads:
-		return podmanager.WorkloadsSaved{SaveWorkloads: e, Err: a.w.disk.saveWorkloads(e)}
-	case podmanager.Publish:
-		a.sets = e.SidecarSets
-		a.w.workloads.shown(e.Workloads)
-	case podmanager.PullImages:
-		a.pullAhead(e.Images)
-	case podmanager.Pending:
-		a.pending[pod.KeyOf(e.Pod)] = e.Why.Reason
-		a.w.logf("%s waits: %s: %s", pod.KeyOf(e.Pod), e.Why.Reason, e.Why.Message)
-	case podmanager.Describe:
-		a.descriptions[e.UID] = e.Description
-	case podmanager.RecordEvent:
-		a.w.logf("%s: %s: %s", cmp.Or(string(e.Object.UID), e.Object.Name), e.Reason, e.Message)
-	case podmanager.Problem:
-		a.w.violate("INV-6", "a manifest is refused: %s", e.Message)
-	}
-	return nil
-}
-
-func (a *agent) start(e podmanager.Start) {
-	in := e.Instance
-	if !e.Stored {
-		if len(e.Observed.Sandboxes)+len(e.Observed.Containers) > 0 { // it runs without a record
-			a.w.truth.lost(a.w.truth.of(in.Pod.UID))
-		}
-		a.w.disk.put(in)
-	}
-	k := newWorker(a, in)
-	a.workers[in.Pod.UID] = k
-	a.w.truth.worker(k)
-	if e.New {
-		e.Observed = pod.Observation{TakenAt: a.w.steady(), DoneAt: a.w.steady()}
-	}
-	if !e.Observed.TakenAt.IsZero() {
-		k.putObserved(e.Observed)
+	if ready := a.podWorkers.ReportsReady(); len(ready) > 0 {
+		<-ready
+		a.pendingReports++
+		a.after(a.w.between(0, time.Millisecond), func() {
+			a.pendingReports--
+			a.iterate(a.executor.HandleReports)
+		})
 	}
 }
 
-// delete has a pod end, with the grace that the user asked for.
-func (a *agent) delete(k *worker, req pod.StopRequest) {
-	if req.Delete && !k.deleting {
-		k.deleting, k.deletedAt = true, a.w.now
-	}
-	if grace, asked := a.w.user.graces[pod.KeyOf(k.pod())]; asked {
-		req.GraceSeconds = &grace
-	}
-	k.putStop(req)
-}
-
-// hear takes what a worker says to the manager, soon.
-func (a *agent) hear(e podmanager.Event) {
-	a.news = append(a.news, e)
-	if len(a.news) > 1 {
+func (a *agent) takeInventory() {
+	if a.w.machine.down {
+		a.after(time.Second, a.takeInventory)
 		return
 	}
-	a.w.after(a.w.between(0, time.Millisecond), func() {
-		if !a.alive() {
-			return
-		}
-		news := a.news
-		a.news = nil
-		for _, e := range news {
-			if a.alive() {
-				a.handle(e)
-			}
-		}
-	})
-}
-
-func (a *agent) reported(k *worker, r podsync.Report) {
-	a.reports[k.uid] = r
-	a.hear(podmanager.Reported{Report: r})
-}
-
-func (a *agent) finished(k *worker) {
-	a.w.logf("%s is finished", k.uid)
-	a.w.truth.finished(k)
-	a.hear(podmanager.Finished{UID: k.uid})
+	a.listed = true
+	a.handle(podmanager.Listed{Pods: a.w.machine.list(a.w.steady())})
 }
 
 // uninjectable reports whether no pod can be made of what is wanted under a name and of its
@@ -320,10 +246,7 @@ func (a *agent) collect() {
 	if a.w.machine.down {
 		return
 	}
-	pods := map[types.UID]pod.Observation{}
-	for _, uid := range a.w.machine.uids() {
-		pods[uid] = a.w.machine.snapshot(uid)
-	}
+	pods := a.w.machine.list(a.w.steady())
 	var ended func(types.UID) bool
 	if a.collections++; a.collections%2 == 0 { // the disk is full: pods that ended lose all their containers
 		ended = func(uid types.UID) bool {
@@ -341,11 +264,6 @@ func (a *agent) collect() {
 }
 
 func (a *agent) resync() {
-	if !a.alive() {
-		return
-	}
-	a.w.after(resyncPeriod, a.resync)
-	for _, uid := range sortedKeys(a.workers) {
-		a.workers[uid].put(func(*podsync.Mail) {})
-	}
+	a.after(resyncPeriod, a.resync)
+	a.podWorkers.Resync()
 }

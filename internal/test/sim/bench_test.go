@@ -1,6 +1,8 @@
 package sim
 
-import "testing"
+import (
+	"testing"
+)
 
 // BenchmarkSimulator tells how fast histories are played. A step is one event
 // with the check of all invariants after it.

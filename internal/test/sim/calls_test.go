@@ -21,13 +21,13 @@ type scope struct {
 	calls     []*call
 }
 
-func (s *scope) cancel() {
+func (s *scope) cancel(class pod.Class) {
 	if s.cancelled {
 		return
 	}
 	s.cancelled = true
 	for _, c := range s.calls {
-		c.giveUp(pod.ClassCancelled)
+		c.giveUp(class)
 	}
 }
 

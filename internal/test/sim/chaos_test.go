@@ -8,7 +8,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"nodelet.dev/nodelet/internal/pod"
-	"nodelet.dev/nodelet/internal/podsync"
+	"nodelet.dev/nodelet/podworkers"
 )
 
 type fault uint8
@@ -115,9 +115,8 @@ func (c *chaos) strike() {
 		{2, c.blur},
 		{1, c.loseImage},
 		{2, c.gorge},
-	}
-	if c.w.generator >= 10 {
-		blows = append(blows, blow{1, c.retry}, blow{2, c.restart})
+		{1, c.retry},
+		{2, c.restart},
 	}
 	total := 0
 	for _, b := range blows {
@@ -351,7 +350,7 @@ func (c *chaos) loseImage() {
 // retry tells a pod that what it waits for may have come.
 func (c *chaos) retry() {
 	if k := c.someWorker(); k != nil {
-		k.put(func(m *podsync.Mail) { m.Retry = true })
+		k.a.podWorkers.Dispatch(k.uid, podworkers.Update{Retry: true})
 	}
 }
 
@@ -364,7 +363,7 @@ func (c *chaos) restart() {
 			req.Containers = []string{pick(c.w, list).Name}
 		}
 		c.w.logf("user asks for a restart of %s: %v", k.uid, req)
-		k.put(func(m *podsync.Mail) { m.Restart = &req })
+		k.a.podWorkers.Dispatch(k.uid, podworkers.Update{Restart: &req})
 	}
 }
 

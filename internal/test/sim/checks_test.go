@@ -49,11 +49,6 @@ func (t *truth) stopAsked(k *worker, req pod.StopRequest) {
 	}
 	grace = max(grace, 1)
 	t.stopBegins(k, grace, req.GraceSeconds != nil)
-	p := t.of(k.uid)
-	if p.grace > 0 && k.rec().Stop.GraceSeconds > p.grace {
-		t.w.violate("INV-5", "the grace of %s grew from %d s to %d s", k.uid, p.grace, k.rec().Stop.GraceSeconds)
-	}
-	p.grace = k.rec().Stop.GraceSeconds
 }
 
 func (t *truth) stopBegins(k *worker, grace int64, given bool) {
@@ -84,7 +79,12 @@ func (t *truth) computed(k *worker, in plan.Input, next plan.Plan) {
 	t.steps++
 	p := t.of(k.uid)
 	p.pod = in.Pod
-	k.input.Observed = in.Observed
+	if stop := in.Record.Stop; stop != nil {
+		if p.grace > 0 && stop.GraceSeconds > p.grace {
+			t.w.violate("INV-5", "the grace of %s grew from %d s to %d s", k.uid, p.grace, stop.GraceSeconds)
+		}
+		p.grace = stop.GraceSeconds
+	}
 	if t.steps%8 == 0 {
 		before := encode(in.Record)
 		if again := plan.Compute(in); !reflect.DeepEqual(again, next) {
@@ -158,10 +158,10 @@ func (t *truth) overByItself(p *podTruth, rec pod.Record) {
 	for i := range p.pod.Spec.InitContainers {
 		c := &p.pod.Spec.InitContainers[i]
 		runs := p.runsOf(c.Name)
-		if n := len(runs); n > 0 && !pod.IsSidecar(c) && runs[n-1].over && runs[n-1].code != 0 && !pod.RestartsAfter(&p.pod.Spec, c, runs[n-1].code) {
+		if n := len(runs); n > 0 && !pod.IsSidecar(c) && runs[n-1].over && runs[n-1].code != 0 && !pod.ShouldRestart(&p.pod.Spec, c, runs[n-1].code) {
 			return // it failed for good
 		}
-		if cr := rec.Containers[c.Name]; cr.Exit != nil && cr.Exit.ExitCode != 0 && !pod.IsSidecar(c) && !pod.RestartsAfter(&p.pod.Spec, c, 137) {
+		if cr := rec.Containers[c.Name]; cr.Exit != nil && cr.Exit.ExitCode != 0 && !pod.IsSidecar(c) && !pod.ShouldRestart(&p.pod.Spec, c, 137) {
 			return // it was lost, which is a failure
 		}
 	}
@@ -276,7 +276,7 @@ func (t *truth) published(k *worker, st *corev1.PodStatus) {
 			t.containerStatus(k, p, st, &list[i])
 		}
 	}
-	if newest, ok := k.learned.Newest(); ok && newest.Ready && !newest.HostNetwork && !k.pod().Spec.HostNetwork && st.PodIP != newest.IPs[0] {
+	if newest, ok := k.input.Observed.Newest(); ok && newest.Ready && !newest.HostNetwork && !k.pod().Spec.HostNetwork && st.PodIP != newest.IPs[0] {
 		t.w.violate("INV-17", "%s shows address %s, and its newest sandbox has %s", k.uid, st.PodIP, newest.IPs[0])
 	}
 }
@@ -293,7 +293,7 @@ func (t *truth) containerStatus(k *worker, p *podTruth, st *corev1.PodStatus, s 
 			continue
 		}
 		for _, r := range runs {
-			if r.c.ID != end.ContainerID {
+			if r.c.statusID() != end.ContainerID {
 				continue
 			}
 			if !r.over && end.Reason != "ContainerStatusUnknown" {

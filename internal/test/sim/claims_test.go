@@ -17,7 +17,6 @@ import (
 	"nodelet.dev/nodelet/internal/apis/objects"
 	"nodelet.dev/nodelet/internal/node/volumes"
 	"nodelet.dev/nodelet/internal/pod"
-	"nodelet.dev/nodelet/internal/podsync/plan"
 	"nodelet.dev/nodelet/internal/source/checkpoint"
 )
 
@@ -159,21 +158,25 @@ func (s *storage) deliver(set *objects.Set) (changed []objects.Ref) {
 	return changed
 }
 
-// perform runs a volume operation of a worker. The first pod of a claim writes a file that is named after the claim.
-func (s *storage) perform(k *worker, op plan.Op) error {
-	p := k.pod()
-	name, uses := strings.CutPrefix(p.Name, "uses-")
-	if s == nil || !uses || !k.alive() {
+func (s *storage) tearDown(ctx context.Context, uid types.UID) error {
+	if s == nil {
 		return nil
 	}
 	defer s.check()
-	if op == plan.OpTearDownVolumes {
-		return s.manager.TearDown(context.Background(), p.UID)
+	return s.manager.TearDown(ctx, uid)
+}
+
+// setUp mounts a pod's claim. The first pod of a claim writes a file that is named after the claim.
+func (s *storage) setUp(ctx context.Context, p *corev1.Pod) error {
+	name, uses := strings.CutPrefix(p.Name, "uses-")
+	if s == nil || !uses {
+		return nil
 	}
-	if err := s.manager.SetUp(context.Background(), p); err != nil {
+	defer s.check()
+	if err := s.manager.SetUp(ctx, p); err != nil {
 		return err
 	}
-	mounts, err := s.manager.Mounts(context.Background(), volumes.Request{Pod: p, Container: "main"})
+	mounts, err := s.manager.Mounts(ctx, volumes.Request{Pod: p, Container: "main"})
 	s.must(err)
 	switch dir := mounts[0].HostPath; s.data[name] {
 	case dir:
@@ -207,7 +210,7 @@ func (s *storage) finish() {
 	}
 	for _, name := range claimNames {
 		k := s.w.agent.current(types.NamespacedName{Namespace: "default", Name: "uses-" + name})
-		if k == nil || s.perform(k, plan.OpSetUpVolumes) != nil { // an intruder's container may run without a set-up
+		if k == nil || s.setUp(context.Background(), k.pod()) != nil { // an intruder's container may run without a set-up
 			s.w.violate("INV-31", "claim %s cannot be used although its manifests are back", name)
 		}
 		s.w.goal(k)

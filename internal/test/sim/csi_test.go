@@ -11,7 +11,6 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"nodelet.dev/nodelet/internal/node/volumes/csi/lifecycle"
-	"nodelet.dev/nodelet/internal/podsync/plan"
 )
 
 // TestCSI runs histories in which every pod uses one of two shared CSI volumes. The model carries out what package
@@ -145,31 +144,27 @@ func (n *csiNode) use(uid types.UID) (*csiVolume, *lifecycle.Use) {
 	return v, nil
 }
 
-// perform runs a volume operation of a worker.
-func (n *csiNode) perform(k *worker, s *scope, op plan.Op, done func(error)) {
-	if n == nil || !k.alive() || op == plan.OpRefreshVolumes {
-		done(nil)
-		return
+func (n *csiNode) tearDown(s *scope, uid types.UID, done func(error)) {
+	v, u := n.use(uid)
+	if u != nil {
+		v.Release(u)
 	}
-	v, u := n.use(k.uid)
-	if op == plan.OpTearDownVolumes {
-		if u != nil {
-			v.Release(u)
+	n.await(s, v, u, lifecycle.Absent, func(err error) {
+		if err == nil && n.driver.owed[string(uid)] != "" {
+			n.w.violate("INV-33", "%s is torn down, but its volume is published", uid)
 		}
-		n.await(s, v, u, lifecycle.Absent, func(err error) {
-			if err == nil && n.driver.owed[string(k.uid)] != "" {
-				n.w.violate("INV-33", "%s is torn down, but its volume is published", k.uid)
-			}
-			done(err)
-		})
-		return
-	}
-	if handle := handleOf(k.uid); v == nil {
+		done(err)
+	})
+}
+
+func (n *csiNode) setUp(s *scope, uid types.UID, done func(error)) {
+	v, u := n.use(uid)
+	if handle := handleOf(uid); v == nil {
 		v = &csiVolume{Volume: lifecycle.Volume{Handle: handle, Boot: n.w.stamp().BootID, Staging: lifecycle.Mount{Path: handle}}}
 		n.volumes[handle] = v
 	}
 	if u == nil {
-		u = &lifecycle.Use{Pod: k.uid, Target: lifecycle.Mount{Path: string(k.uid)}}
+		u = &lifecycle.Use{Pod: uid, Target: lifecycle.Mount{Path: string(uid)}}
 		u.Spec.Driver.RequiresRepublish = &n.republishes
 		if err := v.Add(u); err != nil {
 			panic(err)

@@ -10,8 +10,9 @@ import (
 
 	"k8s.io/apimachinery/pkg/types"
 
+	"nodelet.dev/nodelet/internal/agent/executor"
+	"nodelet.dev/nodelet/internal/apis/kruise"
 	"nodelet.dev/nodelet/internal/pod"
-	"nodelet.dev/nodelet/internal/podmanager"
 )
 
 var errDiskFull = errors.New("cannot write: no space left on device")
@@ -27,11 +28,12 @@ const (
 type disk struct {
 	w         *world
 	full      bool
-	failing   bool              // the newest commit failed
-	instances map[string]stored // as the agent has them
-	kept      map[string]stored // as they are on the disk
-	workloads map[string][]byte // states, which are committed at once
-	lately    []committed       // what the next commit brings to the disk
+	failing   bool                         // the newest commit failed
+	instances map[string]stored            // as the agent has them
+	kept      map[string]stored            // as they are on the disk
+	notes     map[string]map[string][]byte // by kind and key; committed at once
+	sets      []*kruise.SidecarSet
+	lately    []committed // what the next commit brings to the disk
 	due       bool
 	syncs     int // commits that are under way
 }
@@ -159,18 +161,45 @@ func (d *disk) crash() {
 
 // lose loses the file.
 func (d *disk) lose() {
-	d.instances, d.kept, d.workloads = map[string]stored{}, map[string]stored{}, map[string][]byte{}
+	d.instances, d.kept, d.notes, d.sets = map[string]stored{}, map[string]stored{}, map[string]map[string][]byte{}, nil
 }
 
-func (d *disk) saveWorkloads(e podmanager.SaveWorkloads) error {
+// SaveNotes implements executor.NoteStore.
+func (d *disk) SaveNotes(kind string, put map[string][]byte, drop []string) error {
 	if d.full {
 		return errDiskFull
 	}
-	maps.Copy(d.workloads, e.Put)
-	for _, key := range e.Drop {
-		delete(d.workloads, key)
+	if d.notes[kind] == nil {
+		d.notes[kind] = map[string][]byte{}
+	}
+	maps.Copy(d.notes[kind], put)
+	for _, key := range drop {
+		delete(d.notes[kind], key)
+	}
+	if kind == executor.NoteRevision {
+		d.w.rollouts.dies()
 	}
 	return nil
+}
+
+func (d *disk) LoadNotes(kind string) (map[string][]byte, error) {
+	return maps.Clone(d.notes[kind]), nil
+}
+
+func (d *disk) Meta(key string) ([]byte, error) { return d.notes["meta"][key], nil }
+
+func (d *disk) PutMeta(key string, value []byte) error {
+	return d.SaveNotes("meta", map[string][]byte{key: value}, nil)
+}
+
+// keptRecord returns the record that survives a crash.
+func (d *disk) keptRecord(uid types.UID) (rec pod.Record) {
+	if text := d.kept[string(uid)].record; text != nil {
+		if err := json.Unmarshal(text, &rec); err != nil {
+			panic(err)
+		}
+	}
+	return rec
 }
 
 // all returns what a new agent reads.

@@ -104,19 +104,19 @@ func (w *world) keptRunning(k *worker) {
 	for i := range k.pod().Spec.Containers {
 		c := &k.pod().Spec.Containers[i]
 		runs := w.truth.of(k.uid).runsOf(c.Name)
-		if n := len(runs); n > 0 && runs[n-1].over && !runs[n-1].ousted && !pod.RestartsAfter(&k.pod().Spec, c, runs[n-1].code) {
+		if n := len(runs); n > 0 && runs[n-1].over && !runs[n-1].ousted && !pod.ShouldRestart(&k.pod().Spec, c, runs[n-1].code) {
 			continue // done for good
 		}
 		ousted := len(runs) > 0 && runs[len(runs)-1].ousted && !w.truth.of(k.uid).adopted
 		cr := k.rec().Containers[c.Name]
-		if cr.Exit != nil && (!ousted || cr.Exit.ContainerID != runs[len(runs)-1].c.ID) && !pod.RestartsAfter(&k.pod().Spec, c, cr.Exit.ExitCode) {
+		if cr.Exit != nil && (!ousted || cr.Exit.ContainerID != runs[len(runs)-1].c.ID) && !pod.ShouldRestart(&k.pod().Spec, c, cr.Exit.ExitCode) {
 			continue // lost for good, or never started
 		}
 		if !w.truth.of(k.uid).intruded {
 			w.up(k, c, box)
 		}
 	}
-	if k.wave == nil && len(k.actions) == 0 {
+	if k.busy == 0 {
 		w.quiet(k)
 	}
 }
@@ -180,7 +180,7 @@ func (w *world) up(k *worker, c *corev1.Container, box *sandbox) {
 	switch {
 	case last.over && w.now-last.ended > restless+time.Minute:
 		w.violate("INV-22", "%s of %s has been down for %v:\n%v", c.Name, k.uid, w.now-last.ended, k.newest)
-	case last.over && k.newest.WakeAt.IsZero() && k.wave == nil && len(k.actions) == 0 && w.now-last.ended > time.Minute:
+	case last.over && k.newest.WakeAt.IsZero() && k.busy == 0 && w.now-last.ended > time.Minute:
 		w.violate("INV-22", "%s of %s is down and nothing will wake its worker:\n%v", c.Name, k.uid, k.newest)
 	case last.over:
 	case w.now-last.began > time.Minute && w.now > last.c.sick+time.Minute && !last.c.intruder && !w.ready(k, c.Name) && pod.KindOf(&k.pod().Spec, c.Name) != pod.KindInit:

@@ -12,14 +12,10 @@ import (
 
 // runHook runs a hook whose command is a step: how long it takes and the code
 // that it ends with.
-func (m *machine) runHook(s *scope, uid types.UID, a plan.Action, reply func(error)) {
-	kind := pod.PreStop
-	if a.Op == plan.OpPostStart {
-		kind = pod.PostStart
-	}
-	c := &call{m: m, what: kind.String() + " of " + a.ID, uid: uid, release: func() {}, reply: reply}
+func (m *machine) runHook(s *scope, uid types.UID, id string, kind pod.HookKind, reply func(error)) {
+	c := &call{m: m, what: kind.String() + " of " + id, uid: uid, release: func() {}, reply: reply}
 	s.calls, m.calls = append(s.calls, c), append(m.calls, c)
-	inst := m.container(a.ID)
+	inst := m.container(id)
 	if inst == nil || !inst.alive {
 		m.w.after(0, func() { c.answer(callError(pod.ClassNotFound, c.what)) })
 		return
@@ -29,12 +25,6 @@ func (m *machine) runHook(s *scope, uid types.UID, a plan.Action, reply func(err
 		return
 	}
 	m.w.truth.hookBegins(inst, kind, c)
-	c.reply = func(err error) {
-		if pod.ClassOf(err) == pod.ClassUnavailable { // what became of it nobody knows
-			err = callError(pod.ClassCancelled, c.what)
-		}
-		reply(err)
-	}
 	step := parseStep(pod.HookOf(inst.spec, kind).Exec.Command[0])
 	life := inst.life
 	var look func()
@@ -109,12 +99,12 @@ func (t *truth) afterHook(k *worker, a plan.Action, c *container) {
 // have ended.
 func (t *truth) afterPostStart(k *worker, a plan.Action) {
 	order := map[string]int{}
-	visit(&k.inWave.Spec, func(c *corev1.Container, _ *string) { order[c.Name] = len(order) + 1 })
-	if kind := pod.KindOf(&k.inWave.Spec, a.Container); kind == pod.KindEphemeral || kind == pod.KindInit {
+	visit(&k.input.Pod.Spec, func(c *corev1.Container, _ *string) { order[c.Name] = len(order) + 1 })
+	if kind := pod.KindOf(&k.input.Pod.Spec, a.Container); kind == pod.KindEphemeral || kind == pod.KindInit {
 		return
 	}
 	for _, other := range t.alive(k.uid) {
-		if other.run.hookRuns(pod.PostStart) && order[other.Name] < order[a.Container] && pod.KindOf(&k.inWave.Spec, a.Container) == pod.KindNormal {
+		if other.run.hookRuns(pod.PostStart) && order[other.Name] < order[a.Container] && pod.KindOf(&k.input.Pod.Spec, a.Container) == pod.KindNormal {
 			t.w.violate("hooks", "%s: %v while the postStart hook of %s runs", k.uid, a, other.Name)
 		}
 	}

@@ -84,7 +84,7 @@ func (m *machine) lose(box *sandbox) {
 	box.IPs = nil
 	m.w.logf("  sandbox %s of %s is not ready any more", box.ID, box.UID)
 	m.w.truth.dirty = true
-	m.hint(box.UID)
+	m.send(pod.ContainerEvent{UID: box.UID, ID: box.ID, Exited: true})
 }
 
 func (m *machine) removeSandbox(s *scope, uid types.UID, id string, reply func(error)) {
@@ -118,7 +118,7 @@ func (m *machine) dropSandbox(box *sandbox) {
 	m.hint(box.UID)
 }
 
-func (m *machine) pullImage(s *scope, uid types.UID, image string, reply func(ref string, err error)) {
+func (m *machine) pullImage(s *scope, uid types.UID, image string, reply func(error)) {
 	takes := m.w.between(20*time.Millisecond, 3*time.Second)
 	if m.present[image] {
 		takes = time.Millisecond
@@ -139,16 +139,16 @@ func (m *machine) pullImage(s *scope, uid types.UID, image string, reply func(re
 			m.present[image], m.pulled[image] = true, true
 			finish(nil)
 		},
-		reply: func(err error) { reply("ref-"+image, err) },
+		reply: reply,
 	})
 }
 
 // inspect answers with what the runtime says of a pod. Sandboxes and containers
 // are read at two moments, in either order, as two lists are.
-func (m *machine) inspect(s *scope, uid types.UID, timeout time.Duration, reply func(pod.Observation, error)) {
+func (m *machine) inspect(s *scope, uid types.UID, reply func(pod.Observation, error)) {
 	o := pod.Observation{TakenAt: m.w.steady()}
 	m.issue(s, request{
-		what: fmt.Sprintf("inspect %s", uid), uid: uid, timeout: timeout,
+		what: fmt.Sprintf("inspect %s", uid), uid: uid, timeout: callTimeout,
 		takes: m.w.between(100*time.Microsecond, 3*time.Millisecond),
 		effect: func(_ *call, finish func(error)) {
 			parts := []func(){
@@ -208,11 +208,34 @@ func (m *machine) uids() []types.UID {
 	return slices.Compact(list)
 }
 
-// hint is what the event stream says: something happened to a pod.
-func (m *machine) hint(uid types.UID) {
-	if m.w.agent != nil && !m.down && !m.w.chaos.eventLost() {
-		m.w.agent.hinted(uid)
+// list returns all pods, for a call that began at the given time.
+func (m *machine) list(began time.Time) map[types.UID]pod.Observation {
+	pods := map[types.UID]pod.Observation{}
+	for _, uid := range m.uids() {
+		o := m.snapshot(uid)
+		o.TakenAt, o.DoneAt = began, o.TakenAt
+		pods[uid] = o
 	}
+	return pods
+}
+
+// hint sends an event other than an exit.
+func (m *machine) hint(uid types.UID) { m.send(pod.ContainerEvent{UID: uid}) }
+
+// send delivers an event to the PLEG: late, without its pod, or not at all.
+func (m *machine) send(e pod.ContainerEvent) {
+	a := m.w.agent
+	if a == nil || m.down || m.w.chaos.eventLost() {
+		return
+	}
+	if m.w.chance(0.1) {
+		e.UID = ""
+	}
+	a.after(m.w.chaos.eventDelay(), func() {
+		if a.onEvent != nil {
+			a.onEvent(e)
+		}
+	})
 }
 
 // reboot takes everything down at once. The sandboxes that are left can be removed and not

@@ -60,6 +60,9 @@ type container struct {
 	slot    *slotProgram // of a hot upgrade
 }
 
+// statusID returns the ID as a pod's status has it.
+func (c *container) statusID() string { return "containerd://" + c.ID }
+
 func (m *machine) id(prefix string) string {
 	m.ids++
 	return fmt.Sprintf("%s%d", prefix, m.ids)
@@ -245,7 +248,7 @@ func (m *machine) end(c *container, code int32, reason string) {
 	m.w.truth.ended(c)
 	m.w.rollouts.ends(c)
 	m.w.logs.ends(c)
-	m.hint(c.uid)
+	m.send(pod.ContainerEvent{UID: c.uid, ID: c.ID, Exited: true})
 }
 
 // signal delivers the stop signal.
@@ -274,7 +277,8 @@ func (m *machine) kill(c *container) {
 	})
 }
 
-func (m *machine) stopContainer(s *scope, uid types.UID, id string, grace time.Duration, reply func(error)) {
+// stopContainer signals a container and waits for it. After the grace period it kills the container, or gives up.
+func (m *machine) stopContainer(s *scope, uid types.UID, id string, grace time.Duration, kill bool, reply func(error)) {
 	m.issue(s, request{
 		what: fmt.Sprintf("stop container %s", id), uid: uid, timeout: callTimeout + grace,
 		effect: func(call *call, finish func(error)) {
@@ -301,7 +305,7 @@ func (m *machine) stopContainer(s *scope, uid types.UID, id string, grace time.D
 			var wait func()
 			wait = func() {
 				switch {
-				case c.life != life:
+				case c.life != life, !kill && m.w.now >= killAt:
 					finish(nil)
 				case call.dropped:
 				case m.w.now >= killAt:

@@ -22,7 +22,7 @@ type probeKey struct {
 // probeActor goes through the motions of a probe of package probes.
 type probeActor struct {
 	a       *agent
-	k       *worker
+	inbox   probes.Inbox
 	key     probeKey
 	target  pod.ProbeTarget
 	counter probes.Counter
@@ -31,22 +31,22 @@ type probeActor struct {
 	ended   bool
 }
 
-// setProbes replaces the probes of a pod.
-func (a *agent) setProbes(k *worker, targets []pod.ProbeTarget) {
+// Set implements podworkers.ProbeManager.
+func (a *agent) Set(p *corev1.Pod, targets []pod.ProbeTarget, inbox probes.Inbox) {
 	wanted := map[probeKey]bool{}
 	for _, t := range targets {
-		key := probeKey{k.uid, t.ContainerID, t.Kind, t.Round}
+		key := probeKey{p.UID, t.ContainerID, t.Kind, t.Round}
 		wanted[key] = true
 		if a.probes[key] != nil {
 			continue
 		}
-		one := &probeActor{a: a, k: k, key: key, target: t, verdict: t.Known}
+		one := &probeActor{a: a, inbox: inbox, key: key, target: t, verdict: t.Known}
 		a.probes[key] = one
 		a.w.truth.probing(one)
 		a.w.after(one.first(), one.turn)
 	}
 	for key, one := range a.probes {
-		if key.uid == k.uid && !wanted[key] {
+		if key.uid == p.UID && !wanted[key] {
 			one.ended = true
 			delete(a.probes, key)
 		}
@@ -102,7 +102,7 @@ func (p *probeActor) conclude(r probes.Result) {
 			}
 		}
 		w.logf("%s: %v of %s is %v", p.key.uid, p.target.Kind, p.key.containerID, verdict)
-		p.k.putProbed(v)
+		p.inbox.PutProbeResults(v)
 	}
 	if probes.Decided(p.target.Kind, verdict) {
 		p.ended = true // and stays known, so that it is not begun again
@@ -209,7 +209,7 @@ func (t *truth) readiness(k *worker, p *podTruth, s *corev1.ContainerStatus) {
 		return // the slot gains or loses its probes with a version that is not stored yet
 	}
 	for _, r := range p.runs {
-		if r.c.ID != s.ContainerID {
+		if r.c.statusID() != s.ContainerID {
 			continue
 		}
 		if k.failure == nil && s.Ready && r.judged.Readiness != r.judgedOnDisk.Readiness {

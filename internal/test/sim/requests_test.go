@@ -32,11 +32,11 @@ func (k *worker) replacing(c *container) bool {
 // swapsSerially: where a pod asks for it no container is swapped while another
 // one is.
 func (t *truth) swapsSerially(k *worker, a plan.Action, c *container) {
-	if !pod.SwapsSerially(k.inWave) || c.run.told || k.replacing(c) {
+	if !pod.SwapsSerially(k.input.Pod) || c.run.told || k.replacing(c) {
 		return
 	}
 	for _, other := range t.alive(k.uid) {
-		gone := pod.KindOf(&k.inWave.Spec, other.Name) == pod.KindUnknown // nobody waits for it
+		gone := pod.KindOf(&k.input.Pod.Spec, other.Name) == pod.KindUnknown // nobody waits for it
 		if other != c && other.run.swapped && !other.intruder && !gone {
 			t.w.violate("swap", "%s: %v while %s (%s) is being swapped", k.uid, a, other.ID, other.Name)
 		}

@@ -9,6 +9,7 @@ import (
 
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podsync/plan"
+	"nodelet.dev/nodelet/runtime"
 )
 
 // sizes gives a container requests and limits, and sometimes a policy that asks
@@ -82,11 +83,12 @@ func (c *container) report() {
 
 // resizeContainer changes what a container has. The runtime does that for one
 // container in the order in which it was asked, so one that is late has no effect.
-func (m *machine) resizeContainer(s *scope, uid types.UID, a plan.Action, reply func(error)) {
+func (m *machine) resizeContainer(s *scope, a runtime.ResizeRequest, reply func(error)) {
+	spec, _ := pod.Find(&a.Pod.Spec, a.Name)
 	m.resizes++
 	turn := m.resizes
 	m.issue(s, request{
-		what: "resize container " + a.ID, uid: uid, timeout: callTimeout,
+		what: "resize container " + a.ID, uid: a.Pod.UID, timeout: callTimeout,
 		takes: m.w.between(time.Millisecond, 100*time.Millisecond),
 		effect: func(_ *call, finish func(error)) {
 			c := m.container(a.ID)
@@ -98,10 +100,10 @@ func (m *machine) resizeContainer(s *scope, uid types.UID, a plan.Action, reply 
 				finish(callError(pod.ClassUnknown, "resize container "+a.ID+": it is too late"))
 				return
 			}
-			after := c.has.With(a.Resource, a.Resources)
+			after := c.has.With(a.Resource, pod.ResourcesOf(&spec.Resources))
 			if m.w.now < c.hungry && c.alive && after.Shrinks(c.has) {
 				if !a.Shrinks {
-					m.w.violate("INV-19", "%s: %v lowers a limit below what is in use", uid, a)
+					m.w.violate("INV-19", "the resize of %s lowers a limit below what is in use", a.ID)
 				}
 				finish(callError(pod.ClassUnknown, "resize container "+a.ID+": it uses more"))
 				return
@@ -142,7 +144,7 @@ func (t *truth) resizing(k *worker, a plan.Action) {
 	if seen, _ := k.input.Observed.ByID(a.ID); seen.State != pod.StateRunning {
 		t.w.violate("resize", "%s: %v, and it does not run", k.uid, a)
 	}
-	if spec, _ := pod.Find(&k.inWave.Spec, a.Container); spec == nil || a.Resources != pod.ResourcesOf(&spec.Resources) {
+	if spec, _ := pod.Find(&k.input.Pod.Spec, a.Container); spec == nil || a.Resources != pod.ResourcesOf(&spec.Resources) {
 		t.w.violate("resize", "%s: %v is not what was granted", k.uid, a)
 	}
 }

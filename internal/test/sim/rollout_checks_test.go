@@ -10,7 +10,6 @@ import (
 
 	"nodelet.dev/nodelet/internal/apis/kruise"
 	"nodelet.dev/nodelet/internal/pod"
-	"nodelet.dev/nodelet/internal/podmanager"
 	"nodelet.dev/nodelet/internal/podmanager/sidecarset"
 	"nodelet.dev/nodelet/internal/podsync/plan"
 )
@@ -61,7 +60,6 @@ func (r *rollouts) stateLost() {
 	if r == nil {
 		return
 	}
-	r.file = podmanager.SavedSidecarSets{}
 	for _, p := range r.pods {
 		p.lost = true
 	}
@@ -363,7 +361,7 @@ func (r *rollouts) swaps(k *worker, a plan.Action, c *container) {
 		}
 	}
 	// What is started anew with its image idles, since it was started beside a newer one.
-	next, _ := pod.Find(&k.inWave.Spec, c.Name)
+	next, _ := pod.Find(&k.input.Pod.Spec, c.Name)
 	if other != nil && other.slot != nil && c.slot.was && other.slot.own > c.slot.own && !r.wasReady(k.uid, other) && next.Image != c.Image {
 		r.w.violate("SidecarSets", "%s: %v, and the other slot was never ready", k.uid, a)
 	}

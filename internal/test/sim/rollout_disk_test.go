@@ -24,36 +24,9 @@ func (r *rollouts) deliver() []*kruise.SidecarSet {
 	r.delivers()
 	manifests := r.manifests()
 	if !r.w.disk.full {
-		r.file.Wanted = manifests
+		r.w.disk.sets = manifests
 	}
 	return manifests
-}
-
-// saved is what the state file has of sets, beside the pods.
-func (r *rollouts) saved() podmanager.SavedSidecarSets {
-	if r == nil {
-		return podmanager.SavedSidecarSets{}
-	}
-	out := r.file
-	out.Revisions = maps.Clone(out.Revisions)
-	return out
-}
-
-// save stores revisions and numbers of slots.
-func (r *rollouts) save(e podmanager.SaveSidecarSets) error {
-	if r.w.disk.full {
-		return errDiskFull
-	}
-	if r.file.Revisions == nil {
-		r.file.Revisions = map[string][]byte{}
-	}
-	maps.Copy(r.file.Revisions, e.Put)
-	for _, name := range e.Drop {
-		delete(r.file.Revisions, name)
-	}
-	r.file.SlotVersion = max(r.file.SlotVersion, e.SlotVersion)
-	r.dies()
-	return nil
 }
 
 // steps notes that another version of a pod is on the disk.
@@ -70,6 +43,7 @@ func (r *rollouts) dies() {
 		r.w.killAgent()
 		r.w.truth.faultedAll(2 * time.Minute)
 		r.w.after(r.w.between(0, 20*time.Second), r.w.startAgent)
+		panic(processKilled{})
 	}
 }
 
@@ -96,7 +70,7 @@ func (a *agent) pullAhead(images map[string]pod.ImageNeed) {
 
 func (a *agent) pull(image string) {
 	p := &a.pulls
-	a.w.machine.pullImage(&scope{}, "", image, func(_ string, err error) {
+	a.w.machine.pullImage(&scope{}, "", image, func(err error) {
 		if !a.alive() || !slices.Contains(p.wanted, image) {
 			return
 		}

@@ -323,7 +323,7 @@ func (r *rollouts) over(k *worker, s *wish) bool {
 	return slices.ContainsFunc(k.pod().Spec.Containers, func(c corev1.Container) bool {
 		known := k.rec().Containers[c.Name]
 		return r.setOf(c.Name) == s && known.Running == "" && known.Exit != nil && known.Replacing != known.Exit.ContainerID &&
-			!pod.RestartsAfter(&k.pod().Spec, &c, known.Exit.ExitCode)
+			!pod.ShouldRestart(&k.pod().Spec, &c, known.Exit.ExitCode)
 	})
 }
 

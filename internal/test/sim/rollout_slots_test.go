@@ -169,7 +169,7 @@ func (t *truth) isReady(c *container) bool {
 	if h := pod.HookOf(c.spec, pod.PostStart); h != nil {
 		call, kept := c.run.hooks[pod.PostStart], t.of(c.uid).record.Containers[c.Name].PostStart
 		// One that was about to begin when the agent died counts as done.
-		cutOff := call == nil && kept.ContainerID == c.ID && (kept.Stage == pod.HookBegun || kept.Stage == pod.HookDone)
+		cutOff := call == nil && kept.ContainerID == c.ID && (kept.Stage == pod.HookStarted || kept.Stage == pod.HookDone)
 		if !cutOff && (call == nil || !call.replied || parseStep(h.Exec.Command[0]).code != 0) {
 			return false
 		}

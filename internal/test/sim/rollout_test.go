@@ -16,7 +16,6 @@ import (
 	"nodelet.dev/nodelet/internal/apis/kruise"
 	"nodelet.dev/nodelet/internal/apis/objects"
 	"nodelet.dev/nodelet/internal/pod"
-	"nodelet.dev/nodelet/internal/podmanager"
 )
 
 // emptyImage is what the slot of a hot upgrade runs that does not serve.
@@ -31,8 +30,6 @@ type rollouts struct {
 	wishes []*wish
 	labels map[types.NamespacedName]map[string]string
 
-	// file is what the state file has of sets, beside the pods.
-	file podmanager.SavedSidecarSets
 	// What is true, whatever the agent believes: pods, and the manifests as they were
 	// delivered last.
 	pods      map[types.UID]*rolled

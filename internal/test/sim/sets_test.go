@@ -137,11 +137,11 @@ func (t *truth) forgotten(k *worker, p *podTruth, before, after pod.Record) {
 // injectedOrder: what the sets put into a pod ends after the containers of the pod
 // itself.
 func (t *truth) injectedOrder(k *worker, c *container, what string) {
-	if spec, _ := pod.Find(&k.inWave.Spec, c.Name); spec == nil || !pod.Injected(spec) {
+	if spec, _ := pod.Find(&k.input.Pod.Spec, c.Name); spec == nil || !pod.Injected(spec) {
 		return
 	}
 	for _, other := range t.alive(k.uid) {
-		spec, kind := pod.Find(&k.inWave.Spec, other.Name)
+		spec, kind := pod.Find(&k.input.Pod.Spec, other.Name)
 		view, planned := k.input.Observed.ByID(other.ID)
 		if planned && view.State != pod.StateCreated && kind == pod.KindNormal && !pod.Injected(spec) {
 			t.w.violate("INV-9", "%s: %s while %s (%s) runs", k.uid, what, other.ID, other.Name)

@@ -14,14 +14,15 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+	"k8s.io/klog/v2"
 )
 
 // A seed gives the same history for ever only with the generator that it was found with.
 // generatorVersion grows with every change of what is drawn; what a version adds is left out
 // for seeds of those before it, down to oldestGenerator. Still older ones are only history.
 const (
-	generatorVersion = 10
-	oldestGenerator  = 9
+	generatorVersion = 11
+	oldestGenerator  = 11
 )
 
 // seed names a history.
@@ -42,6 +43,11 @@ var (
 	seedFirst       = flag.Uint64("sim.seed", 0, "seed of the first history; 0 means the fixed default (for random ones: -sim.seed=$RANDOM$RANDOM)")
 	transcriptLines = flag.Int("sim.lines", 45, "how many lines of its history a failure prints")
 )
+
+func TestMain(m *testing.M) {
+	klog.SetLogger(klog.Logger{}) // the shipped code logs every injected fault
+	m.Run()
+}
 
 // TestSimulator runs histories. On a failure the first line says how to run the
 // same history again.
@@ -130,6 +136,9 @@ func history(s seed, with func(w *world, seed uint64)) (failure string, w *world
 		w.startLogs(s.number)
 	}
 	defer func() {
+		if w.agent != nil {
+			w.agent.scheduler.kill()
+		}
 		if w.logs != nil {
 			if err := w.logs.close(); err != nil && failure == "" {
 				failure = err.Error()

@@ -242,11 +242,6 @@ func (t *truth) vanished(c *container) {
 	}
 }
 
-// viewed writes down what a worker sees.
-func (t *truth) viewed(uid types.UID, o pod.Observation) {
-	t.w.logf("%s: sees %s", uid, sight(t.w, o))
-}
-
 // observed notes what the worker of a pod knows now: what it planned from.
 func (t *truth) observed(uid types.UID, o pod.Observation) {
 	p := t.of(uid)

@@ -10,7 +10,6 @@ import (
 
 	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/pod"
-	"nodelet.dev/nodelet/internal/podmanager"
 	"nodelet.dev/nodelet/internal/podmanager/workload"
 )
 
@@ -82,29 +81,10 @@ func (k *updateChecks) milliCPUBeside(name string) (sum int64) {
 	return sum
 }
 
-// effect sees each effect of the pod manager before it is carried out.
-func (k *updateChecks) effect(effect podmanager.Effect) {
-	switch e := effect.(type) {
-	case podmanager.Start:
-		delete(k.successors, e.Pod.Name)
-		if !e.Stored {
-			k.assigned(e.Pod)
-		}
-	case podmanager.Save:
-		k.assigned(e.Pod)
-		k.decided(e.Pod.UID, e.Pod)
-	case podmanager.StopPod:
-		if k.decided(e.UID, nil) && e.Request.Reason == "Replaced" {
-			k.replaced(k.w.truth.of(e.UID).key)
-		}
-	case podmanager.Pending:
-		if next := k.successors[e.Pod.Name]; next != nil && e.Why.Reason == "OutOfcpu" && milliCPU(&next.Spec) >= milliCPU(&e.Pod.Spec) {
-			k.w.violate("INV-38", "%s was stopped for a successor that has no room: %s", next.Name, e.Why.Message)
-		}
-	case podmanager.RecordEvent:
-		k.app.surgeSkipped = k.app.surgeSkipped || e.Reason == "SurgeSkipped"
-	case podmanager.Publish:
-		k.shown(e.Workloads)
+// pending checks that the successor of a stopped pod has room.
+func (k *updateChecks) pending(p *corev1.Pod, why pod.Wait) {
+	if next := k.successors[p.Name]; next != nil && why.Reason == "OutOfcpu" && milliCPU(&next.Spec) >= milliCPU(&p.Spec) {
+		k.w.violate("INV-38", "%s was stopped for a successor that has no room: %s", next.Name, why.Message)
 	}
 }
 
@@ -132,7 +112,7 @@ func (k *updateChecks) reportedReady() (ready []*container) {
 	for _, worker := range k.w.agent.currents() {
 		if st := worker.rec().Status; st != nil && len(st.ContainerStatuses) > 0 && st.ContainerStatuses[0].Ready {
 			for _, r := range k.w.truth.of(worker.uid).runs {
-				if r.c.ID == st.ContainerStatuses[0].ContainerID {
+				if r.c.statusID() == st.ContainerStatuses[0].ContainerID {
 					ready = append(ready, r.c)
 				}
 			}
@@ -207,7 +187,7 @@ func (k *updateChecks) begins(c *container) {
 
 // ticked records the failures that the pod manager has just had the chance to store.
 func (k *updateChecks) ticked(a *agent) {
-	if sets, _ := a.manager.Delivered(); len(a.news) == 0 && len(sets) > 0 {
+	if sets, _ := a.manager.Delivered(); a.pendingReports == 0 && len(sets) > 0 {
 		for _, worker := range a.currents() {
 			r, image := a.reports[worker.uid], programOf(&worker.wanted.Spec)
 			loops := slices.ContainsFunc(r.Waits, func(w pod.Wait) bool { return w.Reason == "CrashLoopBackOff" })

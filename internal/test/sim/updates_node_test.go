@@ -11,12 +11,12 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
 
+	"nodelet.dev/nodelet/internal/agent/executor"
 	"nodelet.dev/nodelet/internal/apis/objects"
 	"nodelet.dev/nodelet/internal/node/eviction"
 	"nodelet.dev/nodelet/internal/node/volumes"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podmanager"
-	"nodelet.dev/nodelet/internal/podsync/plan"
 	"nodelet.dev/nodelet/internal/source/checkpoint"
 	"nodelet.dev/nodelet/internal/store"
 	"nodelet.dev/nodelet/runtime/convert"
@@ -88,17 +88,18 @@ func (n *updateNode) keep(set *objects.Set) (changed []objects.Ref) {
 	return changed
 }
 
-// perform does the part of an operation that needs claims or ConfigMaps.
-func (u *updates) perform(k *worker, op plan.Op) error {
-	switch {
-	case u == nil || !k.alive():
+func (u *updates) setUp(ctx context.Context, p *corev1.Pod) error {
+	if u == nil {
 		return nil
-	case op == plan.OpCreateContainer:
-		return convert.CheckEnvSources(k.inWave, u.node.held)
-	case op == plan.OpTearDownVolumes:
-		return u.node.volumes.TearDown(context.Background(), k.uid)
 	}
-	return u.node.volumes.SetUp(context.Background(), k.inWave)
+	return u.node.volumes.SetUp(ctx, p)
+}
+
+func (u *updates) tearDown(ctx context.Context, uid types.UID) error {
+	if u == nil {
+		return nil
+	}
+	return u.node.volumes.TearDown(ctx, uid)
 }
 
 // collectImages removes and returns the images that neither the agent nor a running container needs.
@@ -155,7 +156,7 @@ func (n *updateNode) evictFailing(s *service) {
 
 func (n *updateNode) backUp() {
 	n.w.logf("the state file is backed up")
-	n.backupPods, n.backupWorkloads = maps.Clone(n.w.disk.kept), maps.Clone(n.w.disk.workloads)
+	n.backupPods, n.backupWorkloads = maps.Clone(n.w.disk.kept), maps.Clone(n.w.disk.notes[executor.NoteWorkload])
 }
 
 // backupStopsPods reports whether the backup has an eviction, which the agent carries out again.
@@ -172,7 +173,7 @@ func (n *updateNode) restoreBackup() {
 	w.chaos.crashLosingState(0)
 	w.logf("an old state file is restored")
 	n.restored = true
-	d.instances, d.kept, d.workloads = maps.Clone(n.backupPods), maps.Clone(n.backupPods), maps.Clone(n.backupWorkloads)
+	d.instances, d.kept, d.notes[executor.NoteWorkload] = maps.Clone(n.backupPods), maps.Clone(n.backupPods), maps.Clone(n.backupWorkloads)
 	w.truth.stateLost()
 	for _, uid := range sortedKeys(d.kept) {
 		w.truth.durable(types.UID(uid), d.kept[uid].decode().Record)

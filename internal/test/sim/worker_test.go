@@ -1,231 +1,177 @@
 package sim
 
 import (
+	"cmp"
+	"context"
 	"slices"
-	"time"
 
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
 
 	"nodelet.dev/nodelet/internal/pod"
-	"nodelet.dev/nodelet/internal/podsync"
 	"nodelet.dev/nodelet/internal/podsync/plan"
+	"nodelet.dev/nodelet/podworkers"
 )
 
-// worker drives the Syncer of a pod as package podworkers does, against the machine of the
-// history.
+// worker is what the checks know of a shipped pod worker, from its inputs and its calls.
 type worker struct {
-	a        *agent
-	w        *world
-	uid      types.UID
-	specHash string
-	// wanted is the pod as the manager has it, and deleting says that it is to end for good.
-	wanted    *corev1.Pod
-	deleting  bool
-	deletedAt moment
-	sync      *podsync.Syncer
-	mail      podsync.Mail
-	awake     bool
-	ended     bool
+	a    *agent
+	uid  types.UID
+	loop *task // the worker's goroutine
+	// wanted is the pod as the manager has it, and received as the worker has it.
+	wanted, received *corev1.Pod
+	record           pod.Record
+	deleting         bool
+	deletedAt        moment
+	finished         bool
 
-	wave    *scope // of the actions of the wave that is under way
-	actions []*action
-	timer   int // the newest timer; older ones are void
-	failure error
+	busy       int           // batches and pulls in flight
+	starts     []plan.Action // of the batch in flight, in the planned order, that have not returned
+	diskFailed bool          // a flush has failed since the last plan that began with a working disk
+	failure    error         // of the last flush
 
-	// What the newest plan was made from, what it says, and for which pod the wave that is
-	// under way was planned; learned is what the newest plan was made from that had a view.
-	input   plan.Input
-	newest  plan.Plan
-	learned pod.Observation
-	inWave  *corev1.Pod
+	// input and newest belong to the last plan that had a fresh status.
+	input  plan.Input
+	newest plan.Plan
 }
 
-// action is one in the background.
-type action struct {
-	plan.Action
-	scope *scope
+func (k *worker) pod() *corev1.Pod { return k.received }
+func (k *worker) rec() pod.Record  { return k.record }
+
+// alive reports whether the worker and its agent still run.
+func (k *worker) alive() bool { return !k.finished && k.a.alive() }
+
+func (k *worker) beginWork() (done func()) {
+	k.busy++
+	return func() { k.busy-- }
 }
 
-func newWorker(a *agent, in pod.Instance) *worker {
-	k := &worker{a: a, w: a.w, uid: in.Pod.UID, specHash: pod.SpecHash(in.User), wanted: in.Pod, deleting: in.Record.Deletion() != nil}
-	p := a.w.sets.effective(in.Pod, in.Record.Stop != nil)
-	k.sync = podsync.New(&podsync.Settings{Plan: k.plan, Limits: plan.DefaultLimits, HostIPs: []string{"192.0.2.7"}}, p, in.Record)
-	k.put(func(*podsync.Mail) {})
-	return k
+// observedWorkers wraps the shipped workers. It passes their inputs and outputs to the checks, and adds what a history
+// changes past the pod manager: injected containers and shorter grace periods.
+type observedWorkers struct {
+	*podworkers.Workers
+	a *agent
+	w *world
 }
 
-func (k *worker) pod() *corev1.Pod { return k.sync.Pod() }
-func (k *worker) rec() pod.Record  { return k.sync.Record() }
-
-// alive says that neither the worker nor its agent has ended.
-func (k *worker) alive() bool { return !k.ended && k.a.gen == k.w.gen }
-
-// plan is plan.Compute, held against the truth.
-func (k *worker) plan(in plan.Input) plan.Plan {
-	next := plan.Compute(in)
-	k.input, k.newest = in, next
-	k.w.truth.computed(k, in, next)
-	if !next.InspectFirst {
-		k.learned = in.Observed
-	}
-	return next
-}
-
-// put changes the mail and wakes the worker.
-func (k *worker) put(change func(*podsync.Mail)) {
-	k.mail.News = true
-	change(&k.mail)
-	k.wake()
-}
-
-// want gives the worker another version of its pod.
-func (k *worker) want(p *corev1.Pod, resize *podsync.Resize) {
-	k.wanted = p
-	k.put(func(m *podsync.Mail) { m.Pod, m.Resize = k.w.sets.effective(p, k.rec().Stop != nil), resize })
-}
-
-func (k *worker) putStop(req pod.StopRequest)   { k.put(func(m *podsync.Mail) { m.AddStop(req) }) }
-func (k *worker) putObserved(o pod.Observation) { k.put(func(m *podsync.Mail) { m.AddObserved(o) }) }
-
-func (k *worker) putProbed(v pod.ProbeResults) { k.put(func(m *podsync.Mail) { m.AddProbed(v) }) }
-
-// putListed offers what a listing shows; what it changes is found out by the Syncer.
-func (k *worker) putListed(o pod.Observation) {
-	k.mail.Listed = &o
-	k.wake()
-}
-
-func (k *worker) wake() {
-	if k.awake {
-		return
-	}
-	k.awake = true
-	k.w.after(k.w.between(0, time.Millisecond), func() {
-		k.awake = false
-		k.turn(podsync.News{})
+func openWorkers(a *agent, rt modelRuntime) *observedWorkers {
+	o := &observedWorkers{a: a, w: a.w}
+	var err error
+	o.Workers, err = podworkers.Open(context.Background(), podworkers.Config{
+		Settings: podworkers.Settings{Plan: o.plan, HostIPs: []string{"192.0.2.7"}},
+		Runtime:  rt, Volumes: rt, Hooks: rt, Messages: rt, Prober: a, Store: o, Sink: o,
+		Scheduler: a.scheduler, Now: a.w.stamp, InspectTimeout: inspectTimeout, OnBatch: o.onBatch, OnAction: rt.onAction,
 	})
+	if err != nil {
+		panic(err)
+	}
+	return o
 }
 
-// turn is one round of the loop: what happened, the mail, and what comes of them.
-func (k *worker) turn(news podsync.News) {
-	if !k.alive() {
-		return
+func (o *observedWorkers) StartWorker(p *corev1.Pod, specHash string, rec pod.Record, observed pod.Observation) {
+	k := &worker{a: o.a, uid: p.UID, wanted: p, received: o.w.sets.effective(p, rec.Stop != nil), record: rec, deleting: rec.Deletion() != nil}
+	o.a.workers[p.UID] = k
+	if o.a.added == p.UID && len(observed.Sandboxes)+len(observed.Containers) > 0 { // it runs without a record
+		o.w.truth.lost(o.w.truth.of(p.UID))
 	}
-	news.Mail, k.mail = k.mail, podsync.Mail{}
-	due := k.sync.Receive(k.w.stamp(), news)
-	k.received(news)
-	if !due {
-		return
+	if u := o.w.updates; u != nil {
+		delete(u.checks.successors, p.Name)
 	}
-	for _, e := range k.sync.Next(k.w.stamp()) {
-		k.carryOut(e)
-	}
-	if k.rec().Phase == pod.PhaseFinished {
-		k.ended = true
-		k.a.setProbes(k, nil)
-		k.a.finished(k)
-	}
+	o.w.truth.worker(k)
+	o.Workers.StartWorker(k.received, specHash, rec, observed)
+	k.loop = o.a.scheduler.latest
 }
 
-// received tells the truth what the agent knows now.
-func (k *worker) received(news podsync.News) {
-	if news.Wave != nil && news.Wave.InspectErr == nil {
-		k.w.truth.viewed(k.uid, news.Wave.Observed)
+func (o *observedWorkers) Dispatch(uid types.UID, u podworkers.Update) bool {
+	k := o.a.workers[uid]
+	if u.Pod != nil {
+		k.wanted, u.Pod = u.Pod, o.w.sets.effective(u.Pod, k.rec().Stop != nil)
 	}
-	if news.Mail.Stop != nil {
-		k.w.truth.stopAsked(k, *news.Mail.Stop)
+	if u.Stop != nil {
+		o.stopping(k, u.Stop)
 	}
-	if news.Mail.Suspend != nil {
-		k.w.truth.pauseAsked(k, news.Mail.Suspend.Request != nil)
-	}
-	if o := news.Mail.Observed; o != nil && k.sync.Observed().TakenAt.Equal(o.TakenAt) {
-		k.w.truth.viewed(k.uid, *o)
-	}
-}
-
-func (k *worker) carryOut(effect podsync.Effect) {
-	switch e := effect.(type) {
-	case podsync.Report:
-		k.w.truth.published(k, e.Status)
-		k.a.reported(k, e)
-	case podsync.Probe:
-		k.a.setProbes(k, e.Targets)
-	case podsync.Save:
-		k.w.disk.putRecord(k.uid, k.rec())
-		if e.Wait {
-			k.save(func(error) {})
-		}
-	case podsync.StartWave:
-		k.startWave(e)
-	case podsync.CancelWave:
-		k.wave.cancel()
-	case podsync.StartAction:
-		k.startAction(e)
-	case podsync.CancelAction:
-		k.actions[k.find(e.Action)].scope.cancel()
-	case podsync.Wake:
-		k.wakeAfter(e.After)
-	}
-}
-
-func (k *worker) wakeAfter(d time.Duration) {
-	k.timer++
-	if mine := k.timer; d >= 0 {
-		k.w.after(d, func() {
-			if k.timer == mine {
-				k.w.woken()
-				k.mail.News = true
-				k.turn(podsync.News{})
+	if k.alive() {
+		k.loop.onResume = append(k.loop.onResume, func() {
+			k.received = cmp.Or(u.Pod, k.received)
+			if u.Stop != nil {
+				o.w.truth.stopAsked(k, *u.Stop)
+			}
+			if u.Suspend != nil || u.Resume {
+				o.w.truth.pauseAsked(k, !u.Resume)
 			}
 		})
 	}
+	return o.Workers.Dispatch(uid, u)
 }
 
-// save waits until the disk has what is stored.
-func (k *worker) save(then func(error)) {
-	p, rec := k.pod(), k.rec()
-	k.w.disk.sync(func(err error) {
-		k.failure = err
-		k.turn(podsync.News{Saved: &podsync.SaveResult{Pod: p, Record: rec, Err: err}})
-		then(err)
-	})
+func (o *observedWorkers) stopping(k *worker, req *pod.StopRequest) {
+	if u := o.w.updates; u != nil && u.checks.decided(k.uid, nil) && req.Reason == "Replaced" {
+		u.checks.replaced(pod.KeyOf(k.pod()))
+	}
+	if req.Delete && !k.deleting {
+		k.deleting, k.deletedAt = true, o.w.now
+	}
+	if grace, asked := o.w.user.graces[pod.KeyOf(k.pod())]; asked {
+		req.GraceSeconds = &grace
+	}
 }
 
-func (k *worker) find(a plan.Action) int {
-	return slices.IndexFunc(k.actions, func(o *action) bool { return podsync.KeyOf(o.Action) == podsync.KeyOf(a) })
+func (o *observedWorkers) Forget(uid types.UID) {
+	delete(o.a.workers, uid)
+	delete(o.a.reports, uid)
+	o.Workers.Forget(uid)
 }
 
-// startAction begins an action in the background.
-func (k *worker) startAction(e podsync.StartAction) {
-	one := &action{Action: e.Action, scope: &scope{}}
-	k.actions = append(k.actions, one)
-	done := func(ref string, err error) {
-		if !k.alive() {
-			return
+// plan is plan.Compute, with checks.
+func (o *observedWorkers) plan(in plan.Input) plan.Plan {
+	k, next := o.a.workers[in.Pod.UID], plan.Compute(in)
+	if !next.InspectFirst {
+		if !in.Observed.TakenAt.Equal(k.input.Observed.TakenAt) {
+			o.w.logf("%s: sees %s", k.uid, sight(o.w, in.Observed))
 		}
-		k.actions = slices.DeleteFunc(k.actions, func(o *action) bool { return o == one })
-		one.scope.cancel()
-		k.turn(podsync.News{Action: &podsync.ActionResult{Action: e.Action, Image: podsync.Image{Ref: ref}, Err: err, Ended: k.w.steady()}})
+		k.input, k.newest, k.diskFailed = in, next, k.failure != nil
 	}
-	if e.Action.Op == plan.OpPullImage {
-		k.w.machine.pullImage(one.scope, k.uid, e.Action.Image, done)
-		return
+	k.record = in.Record
+	o.w.truth.computed(k, in, next)
+	k.record = next.Record
+	return next
+}
+
+func (o *observedWorkers) onBatch(ctx context.Context, b podworkers.Batch) (_ context.Context, done func([]plan.Result)) {
+	k := o.a.workers[b.Pod.UID]
+	if !b.Background {
+		k.starts = slices.DeleteFunc(slices.Clone(b.Actions), func(a plan.Action) bool { return a.Op != plan.OpStartContainer })
 	}
-	k.w.logf("%s: %v", k.uid, e.Action)
-	plain := func(err error) { done("", err) }
-	// The truth judges by the pod that this was planned for.
-	other := k.inWave
-	k.inWave = k.pod()
-	k.w.truth.acting(k, e.Action)
-	k.inWave = other
-	if e.Action.Op == plan.OpStopContainer {
-		k.w.machine.stopContainer(one.scope, k.uid, e.Action.ID, time.Duration(e.Action.GraceSeconds)*time.Second, plain)
-		return
-	}
-	k.w.machine.runHook(one.scope, k.uid, e.Action, plain)
-	if e.Timeout > 0 {
-		k.w.after(e.Timeout, one.scope.cancel)
-		k.w.truth.hookEnds(e.Action.ID, e.Timeout)
-	}
+	end := k.beginWork()
+	return ctx, func([]plan.Result) { end() }
+}
+
+// PutRecord implements podworkers.Store.
+func (o *observedWorkers) PutRecord(uid types.UID, rec pod.Record) error {
+	o.a.workers[uid].record = rec
+	o.w.disk.putRecord(uid, rec)
+	return nil
+}
+
+func (o *observedWorkers) Sync(uid types.UID) error {
+	k := o.a.workers[uid]
+	k.failure = o.a.scheduler.await(context.Background(), func(_ *scope, reply func(error)) { o.w.disk.sync(reply) })
+	k.diskFailed = k.diskFailed || k.failure != nil
+	return k.failure
+}
+
+// Publish implements podworkers.Sink.
+func (o *observedWorkers) Publish(r podworkers.Report) {
+	k := o.a.workers[r.Pod.UID]
+	k.record, o.a.reports[k.uid] = r.Record, r
+	o.w.truth.published(k, r.Status)
+}
+
+func (*observedWorkers) Event(*corev1.Pod, plan.Event) {}
+
+func (o *observedWorkers) Finished(p *corev1.Pod) {
+	k := o.a.workers[p.UID]
+	k.finished = true
+	o.w.logf("%s is finished", k.uid)
+	o.w.truth.finished(k)
 }

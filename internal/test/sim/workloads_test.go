@@ -16,6 +16,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/apimachinery/pkg/util/intstr"
 
+	"nodelet.dev/nodelet/internal/agent/executor"
 	"nodelet.dev/nodelet/internal/apis"
 	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/pod"
@@ -198,7 +199,7 @@ func (u *workloads) shown(list []workload.Progress) {
 			u.noteGoodPods(&v.Status)
 			u.rolledBack = v.Status.Reason == apps.ReasonRolledBack
 		}
-		state := string(u.w.disk.workloads[v.Key.String()]) // on a full disk, that of an earlier run
+		state := string(u.w.disk.notes[executor.NoteWorkload][v.Key.String()]) // on a full disk, that of an earlier run
 		stored := strings.Contains(state, "Completed") && strings.Contains(state, strconv.Quote(u.known))
 		if v.Key.Kind == "Job" && v.Status.Reason == "Completed" && stored {
 			u.complete[u.known] = true
@@ -282,10 +283,10 @@ func (u *workloads) goals() {
 	if running != int(*u.web.Spec.Replicas) {
 		u.w.violate("INV-22", "there are %d pods of the Deployment, which wants %d", running, *u.web.Spec.Replicas)
 	}
-	if state := string(u.w.disk.workloads["job/fill"]); !strings.Contains(state, "result") {
+	if state := string(u.w.disk.notes[executor.NoteWorkload]["job/fill"]); !strings.Contains(state, "result") {
 		u.w.violate("INV-22", "the Job has not ended: %s", state)
 	}
-	if state := string(u.w.disk.workloads["cronjob/nightly"]); !strings.Contains(state, "scheduled") && len(u.w.jumps) == 0 {
+	if state := string(u.w.disk.notes[executor.NoteWorkload]["cronjob/nightly"]); !strings.Contains(state, "scheduled") && len(u.w.jumps) == 0 {
 		u.w.violate("INV-22", "the CronJob has never run: %s", state)
 	}
 }

@@ -54,6 +54,7 @@ type world struct {
 	csi       *csiNode   // likewise
 	updates   *updates   // likewise
 
+	sent  map[string]bool // the kinds of events that the pod manager received
 	lines []string
 }
 
@@ -61,7 +62,7 @@ type world struct {
 type violation struct{ text string }
 
 func newWorld(s seed) *world {
-	w := &world{generator: s.generator, rng: rand.New(rand.NewPCG(s.number, s.generator)), boots: 1} //nolint:gosec // a history has to be repeatable
+	w := &world{generator: s.generator, rng: rand.New(rand.NewPCG(s.number, s.generator)), boots: 1, sent: map[string]bool{}} //nolint:gosec // a history has to be repeatable
 	w.machine = &machine{w: w, names: map[string]string{}, starts: map[string]int{}, present: map[string]bool{}, pulled: map[string]bool{}}
 	w.disk = &disk{w: w}
 	w.disk.lose()

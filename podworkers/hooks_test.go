@@ -1,4 +1,4 @@
-package workerdeps_test
+package podworkers_test
 
 import (
 	"context"
@@ -14,7 +14,6 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/util/intstr"
 
-	"nodelet.dev/nodelet/internal/agent/workerdeps"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/podworkers"
 )
@@ -33,9 +32,9 @@ func request(h corev1.LifecycleHandler) podworkers.HookRequest {
 	}
 }
 
-// TestExec: the command is run as it is written, and what it says stays out
+// TestHookExec: the command is run as it is written, and what it says stays out
 // of the error.
-func TestExec(t *testing.T) {
+func TestHookExec(t *testing.T) {
 	for name, c := range map[string]struct {
 		code int
 		err  error
@@ -47,7 +46,7 @@ func TestExec(t *testing.T) {
 		"runtime is off": {err: pod.Errorf(pod.ClassUnavailable, "", "gone"), want: `cannot run "warm $(A)": gone`},
 	} {
 		t.Run(name, func(t *testing.T) {
-			r := workerdeps.Hooks{Execer: execer(func(_ context.Context, id string, command []string, timeout time.Duration, _ int) (string, int, error) {
+			r := podworkers.HookRunner{Execer: execer(func(_ context.Context, id string, command []string, timeout time.Duration, _ int) (string, int, error) {
 				require.Equal(t, "web-0", id)
 				require.Equal(t, []string{"warm", "$(A)"}, command)
 				require.Greater(t, timeout, 24*time.Hour, "it has no timeout of its own")
@@ -77,9 +76,9 @@ func get(t *testing.T, address string, change func(*corev1.HTTPGetAction)) corev
 	return corev1.LifecycleHandler{HTTPGet: action}
 }
 
-// TestHTTP: the pod is asked, with the headers of the hook; any answer
+// TestHookHTTP: the pod is asked, with the headers of the hook; any answer
 // will do, and certificates do not matter.
-func TestHTTP(t *testing.T) {
+func TestHookHTTP(t *testing.T) {
 	var got *http.Request
 	answer := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		got = r.Clone(context.Background())
@@ -88,13 +87,13 @@ func TestHTTP(t *testing.T) {
 	plain, secure := httptest.NewServer(answer), httptest.NewTLSServer(answer)
 	defer plain.Close()
 	defer secure.Close()
-	r := workerdeps.Hooks{}
+	r := podworkers.HookRunner{}
 	require.NoError(t, r.Run(t.Context(), request(get(t, plain.URL, func(a *corev1.HTTPGetAction) {
 		a.HTTPHeaders = []corev1.HTTPHeader{{Name: "X-Token", Value: "1"}}
 	}))))
 	require.Equal(t, "/hook", got.URL.Path)
 	require.Equal(t, "1", got.Header.Get("X-Token"))
-	require.Equal(t, workerdeps.HookUserAgent, got.UserAgent())
+	require.Equal(t, "kube-lifecycle/1.37", got.UserAgent())
 	require.NoError(t, r.Run(t.Context(), request(get(t, secure.URL, func(a *corev1.HTTPGetAction) { a.Scheme = corev1.URISchemeHTTPS }))))
 	plain.Close()
 	err := r.Run(t.Context(), request(get(t, plain.URL, nil)))
@@ -102,9 +101,9 @@ func TestHTTP(t *testing.T) {
 	require.Equal(t, pod.ClassUnknown, pod.ClassOf(err))
 }
 
-// TestRedirect: one to another host is the answer. It is not followed: the headers of the hook
+// TestHookRedirect: one to another host is the answer. It is not followed: the headers of the hook
 // are not for others, and nor is what the node can reach.
-func TestRedirect(t *testing.T) {
+func TestHookRedirect(t *testing.T) {
 	var asked []string
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		asked = append(asked, r.Host+r.URL.Path)
@@ -117,20 +116,20 @@ func TestRedirect(t *testing.T) {
 	_, port, err := net.SplitHostPort(at)
 	require.NoError(t, err)
 	for _, to := range []string{"http://localhost:" + port + "/elsewhere", "/here"} {
-		r := workerdeps.Hooks{}
+		r := podworkers.HookRunner{}
 		require.NoError(t, r.Run(t.Context(), request(get(t, server.URL, func(a *corev1.HTTPGetAction) { a.Path = "/hook?to=" + to }))))
 	}
 	require.Equal(t, []string{at + "/hook", at + "/hook", at + "/here"}, asked)
 }
 
-// TestFallback: a server that speaks no TLS gets the request without, and
+// TestHookFallback: a server that speaks no TLS gets the request without, and
 // without the credentials that TLS was to protect; that is told.
-func TestFallback(t *testing.T) {
+func TestHookFallback(t *testing.T) {
 	var got *http.Request
 	plain := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) { got = r.Clone(context.Background()) }))
 	defer plain.Close()
 	told := ""
-	r := workerdeps.Hooks{FellBack: func(_ podworkers.HookRequest, message string) { told = message }}
+	r := podworkers.HookRunner{Event: func(_ *corev1.Pod, e podworkers.Event) { told = e.Message }}
 	require.NoError(t, r.Run(t.Context(), request(get(t, plain.URL, func(a *corev1.HTTPGetAction) {
 		a.Scheme = corev1.URISchemeHTTPS
 		a.HTTPHeaders = []corev1.HTTPHeader{{Name: "Authorization", Value: "Basic x"}, {Name: "X-Token", Value: "1"}}
@@ -140,8 +139,8 @@ func TestFallback(t *testing.T) {
 	require.Contains(t, told, "sent again over HTTP")
 }
 
-// TestCutOff: a hook ends with its context, whatever it is doing.
-func TestCutOff(t *testing.T) {
+// TestHookCutOff: a hook ends with its context, whatever it is doing.
+func TestHookCutOff(t *testing.T) {
 	hang := make(chan struct{})
 	silent := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
 		select {
@@ -153,18 +152,18 @@ func TestCutOff(t *testing.T) {
 	defer close(hang)
 	ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
 	defer cancel()
-	r := workerdeps.Hooks{}
+	r := podworkers.HookRunner{}
 	require.Equal(t, pod.ClassCancelled, pod.ClassOf(r.Run(ctx, request(get(t, silent.URL, nil)))))
 	require.Equal(t, pod.ClassCancelled, pod.ClassOf(r.Run(ctx, request(corev1.LifecycleHandler{Sleep: &corev1.SleepAction{Seconds: 3600}}))))
 }
 
-// TestTCP: a connection that opens is all that is asked.
-func TestTCP(t *testing.T) {
+// TestHookTCP: a connection that opens is all that is asked.
+func TestHookTCP(t *testing.T) {
 	l, err := (&net.ListenConfig{}).Listen(t.Context(), "tcp", "127.0.0.1:0")
 	require.NoError(t, err)
 	_, port, err := net.SplitHostPort(l.Addr().String())
 	require.NoError(t, err)
-	r := workerdeps.Hooks{}
+	r := podworkers.HookRunner{}
 	h := corev1.LifecycleHandler{TCPSocket: &corev1.TCPSocketAction{Port: intstr.Parse(port)}}
 	require.NoError(t, r.Run(t.Context(), request(h)))
 	require.NoError(t, l.Close())
@@ -173,10 +172,10 @@ func TestTCP(t *testing.T) {
 	require.ErrorContains(t, r.Run(t.Context(), request(h)), `no port that is called "grpc"`)
 }
 
-func TestSleep(t *testing.T) {
+func TestHookSleep(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		began := time.Now()
-		r := workerdeps.Hooks{}
+		r := podworkers.HookRunner{}
 		require.NoError(t, r.Run(t.Context(), request(corev1.LifecycleHandler{Sleep: &corev1.SleepAction{Seconds: 7}})))
 		require.Equal(t, 7*time.Second, time.Since(began))
 		require.NoError(t, r.Run(t.Context(), request(corev1.LifecycleHandler{Sleep: &corev1.SleepAction{}})))

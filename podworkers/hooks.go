@@ -1,4 +1,4 @@
-package workerdeps
+package podworkers
 
 import (
 	"context"
@@ -9,19 +9,20 @@ import (
 	"strings"
 	"time"
 
+	corev1 "k8s.io/api/core/v1"
 	"k8s.io/klog/v2"
 
 	"nodelet.dev/nodelet/internal/host"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/pod/reach"
-	"nodelet.dev/nodelet/podworkers"
+	"nodelet.dev/nodelet/probes"
 )
 
 const (
-	// HookUserAgent is the User-Agent of HTTP hooks. It has the kubelet's prefix because users filter logs by it.
-	HookUserAgent = "kube-lifecycle/1.37"
-	// ReasonFallback is the event reason for a hook that fell back from HTTPS to HTTP.
-	ReasonFallback = "LifecycleHTTPFallback"
+	// hookUserAgent is the User-Agent of HTTP hooks. It has the kubelet's prefix because users filter logs by it.
+	hookUserAgent = "kube-lifecycle/1.37"
+	// reasonHTTPFallback is the event reason for a hook that fell back from HTTPS to HTTP.
+	reasonHTTPFallback = "LifecycleHTTPFallback"
 
 	// maxOutputBytes limits how much of a response or command output is read.
 	maxOutputBytes = 10 << 10
@@ -29,26 +30,17 @@ const (
 	unlimited = 365 * 24 * time.Hour
 )
 
-// Execer runs commands in containers.
-type Execer interface {
-	// ExecSync runs a command until it exits, the timeout expires or ctx is done, and leaves no process behind. The
-	// output is truncated to limit bytes.
-	ExecSync(
-		ctx context.Context, containerID string, command []string, timeout time.Duration, limit int,
-	) (output string, exitCode int, err error)
-}
-
-// Hooks runs lifecycle hooks. It is stateless.
-type Hooks struct {
-	Execer Execer
-	// FellBack is called when an HTTPS hook falls back to HTTP because the server does not support TLS. It must be
+// HookRunner implements [Hooks].
+type HookRunner struct {
+	Execer probes.Execer
+	// Event, if set, is called when an HTTPS hook falls back to HTTP because the server does not support TLS. It must be
 	// safe for concurrent use.
-	FellBack func(r podworkers.HookRequest, message string)
+	Event func(p *corev1.Pod, e Event)
 }
 
 // Run runs a hook, without retries, until it finishes or ctx is done. Its output may be sensitive, so it is logged
 // and not returned.
-func (r *Hooks) Run(ctx context.Context, q podworkers.HookRequest) error {
+func (r *HookRunner) Run(ctx context.Context, q HookRequest) error {
 	h := q.Handler
 	switch {
 	case h.Exec != nil:
@@ -56,15 +48,15 @@ func (r *Hooks) Run(ctx context.Context, q podworkers.HookRequest) error {
 	case h.HTTPGet != nil:
 		return r.get(ctx, q)
 	case h.TCPSocket != nil:
-		return connect(ctx, q)
+		return runTCPHook(ctx, q)
 	case h.Sleep != nil:
-		return sleep(ctx, time.Duration(h.Sleep.Seconds)*time.Second)
+		return runSleepHook(ctx, time.Duration(h.Sleep.Seconds)*time.Second)
 	}
 	return pod.Errorf(pod.ClassInvalid, "", "cannot run the hook: it has no handler, give one of exec, httpGet, tcpSocket and sleep")
 }
 
 // exec runs a command verbatim; variable expansion is left to the container's shell.
-func (r *Hooks) exec(ctx context.Context, q podworkers.HookRequest) error {
+func (r *HookRunner) exec(ctx context.Context, q HookRequest) error {
 	command := q.Handler.Exec.Command
 	output, code, err := r.Execer.ExecSync(ctx, q.ContainerID, command, unlimited, maxOutputBytes)
 	if err != nil {
@@ -79,26 +71,28 @@ func (r *Hooks) exec(ctx context.Context, q podworkers.HookRequest) error {
 }
 
 // get sends an HTTP request. Any response counts as success.
-func (r *Hooks) get(ctx context.Context, q podworkers.HookRequest) error {
-	request, err := reach.Request(q.Container, q.Address, q.Handler.HTTPGet, HookUserAgent)
+func (r *HookRunner) get(ctx context.Context, q HookRequest) error {
+	request, err := reach.Request(q.Container, q.Address, q.Handler.HTTPGet, hookUserAgent)
 	if err != nil {
 		return err
 	}
-	err = send(ctx, request)
-	if err != nil && speaksPlain(err) {
+	err = sendHookRequest(ctx, request)
+	if err != nil && isHTTPResponseError(err) {
 		// The server responded in plain HTTP. Resend without the credentials that TLS would have protected.
-		r.FellBack(q, "Request over HTTPS failed, sent again over HTTP: "+err.Error())
+		if r.Event != nil {
+			r.Event(q.Pod, warning(q.Container.Name, reasonHTTPFallback, "Request over HTTPS failed, sent again over HTTP: "+err.Error()))
+		}
 		request.URL.Scheme = "http"
 		request.Header.Del("Authorization")
-		err = send(ctx, request)
+		err = sendHookRequest(ctx, request)
 	}
 	if err != nil {
-		return failed(ctx, err, "cannot get %s: %w", request.URL.Redacted(), cause(err))
+		return hookError(ctx, err, "cannot get %s: %w", request.URL.Redacted(), unwrapURLError(err))
 	}
 	return nil
 }
 
-func send(ctx context.Context, request *http.Request) error {
+func sendHookRequest(ctx context.Context, request *http.Request) error {
 	response, err := reach.Client().Do(request.WithContext(ctx))
 	if err != nil {
 		return err
@@ -107,45 +101,45 @@ func send(ctx context.Context, request *http.Request) error {
 	return errors.Join(err, response.Body.Close())
 }
 
-// speaksPlain reports whether a server responded to a TLS handshake in plain HTTP. net/http replaces the TLS
+// isHTTPResponseError reports whether a server responded to a TLS handshake in plain HTTP. net/http replaces the TLS
 // record error in that case, so this matches the message.
-func speaksPlain(err error) bool {
+func isHTTPResponseError(err error) bool {
 	return strings.Contains(err.Error(), "server gave HTTP response to HTTPS client")
 }
 
-// cause unwraps a url.Error.
-func cause(err error) error {
+// unwrapURLError unwraps a url.Error.
+func unwrapURLError(err error) error {
 	if e, ok := errors.AsType[*url.Error](err); ok {
 		return e.Err
 	}
 	return err
 }
 
-// connect opens a TCP connection, and closes it.
-func connect(ctx context.Context, q podworkers.HookRequest) error {
+// runTCPHook opens a TCP connection, and closes it.
+func runTCPHook(ctx context.Context, q HookRequest) error {
 	at, err := reach.Address(q.Container, q.Address, q.Handler.TCPSocket.Host, q.Handler.TCPSocket.Port)
 	if err != nil {
 		return err
 	}
 	conn, err := reach.Dialer().DialContext(ctx, "tcp", at)
 	if err != nil {
-		return failed(ctx, err, "cannot connect: %w", err)
+		return hookError(ctx, err, "cannot connect: %w", err)
 	}
 	// The hook only requires that the connection opens.
 	_ = conn.Close()
 	return nil
 }
 
-// sleep runs a sleep hook.
-func sleep(ctx context.Context, d time.Duration) error {
+// runSleepHook runs a sleep hook.
+func runSleepHook(ctx context.Context, d time.Duration) error {
 	if !host.Sleep(ctx, d) {
 		return pod.Errorf(pod.ClassCancelled, "", "cannot sleep for %v: %w", d, ctx.Err())
 	}
 	return nil
 }
 
-// failed formats an error and classifies it as a cancellation or a hook failure.
-func failed(ctx context.Context, err error, format string, args ...any) error {
+// hookError formats an error and classifies it as a cancellation or a hook failure.
+func hookError(ctx context.Context, err error, format string, args ...any) error {
 	class := pod.ClassUnknown
 	if errors.Is(err, context.Canceled) || ctx.Err() != nil {
 		class = pod.ClassCancelled

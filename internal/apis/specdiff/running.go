@@ -17,7 +17,7 @@ type Running struct {
 	Pod      *corev1.Pod
 	Observed pod.Observation
 	// Uses reads today's ConfigMaps and Secrets.
-	Uses pod.UsesFunc
+	Uses pod.ConfigHashFunc
 }
 
 // Swaps returns the containers that an update in place to next recreates.

@@ -1,4 +1,4 @@
-package podsync
+package podworkers
 
 import (
 	"testing"
@@ -10,8 +10,8 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// TestCritical: what must be on disk before the runtime is asked to act on it.
-func TestCritical(t *testing.T) {
+// TestIntentChanged: what must be on disk before the runtime is asked to act on it.
+func TestIntentChanged(t *testing.T) {
 	container := func(c pod.ContainerRecord) pod.Record {
 		return pod.Record{Containers: map[string]pod.ContainerRecord{"a": c}}
 	}
@@ -25,8 +25,8 @@ func TestCritical(t *testing.T) {
 		"a number to be used again": container(pod.ContainerRecord{Retry: true}),
 		"a delay":                   container(pod.ContainerRecord{Backoff: pod.Backoff{Delay: time.Second}}),
 	} {
-		require.True(t, critical(pod.Record{}, after), name)
-		require.False(t, critical(after, after), name)
+		require.True(t, intentChanged(pod.Record{}, after), name)
+		require.False(t, intentChanged(after, after), name)
 	}
 	for name, after := range map[string]pod.Record{
 		"attempts":    container(pod.ContainerRecord{Attempts: 4}),
@@ -34,6 +34,6 @@ func TestCritical(t *testing.T) {
 		"the status":  {Status: &corev1.PodStatus{}},
 		"the sandbox": {Sandbox: pod.SandboxRecord{Attempts: 2, IPs: []string{"10.0.0.1"}}},
 	} {
-		require.False(t, critical(pod.Record{}, after), name)
+		require.False(t, intentChanged(pod.Record{}, after), name)
 	}
 }

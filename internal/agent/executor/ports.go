@@ -1,0 +1,85 @@
+package executor
+
+import (
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/types"
+
+	"nodelet.dev/nodelet/internal/apis/objects"
+	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/podmanager"
+	"nodelet.dev/nodelet/internal/podsync"
+	"nodelet.dev/nodelet/pleg"
+	"nodelet.dev/nodelet/podworkers"
+)
+
+// Manager is implemented by [podmanager.Manager].
+type Manager interface {
+	Handle(now pod.Timestamp, e podmanager.Event) []podmanager.Effect
+	Knows(uid types.UID) bool
+}
+
+// Workers is implemented by [podworkers.Workers].
+type Workers interface {
+	StartWorker(p *corev1.Pod, specHash string, rec pod.Record, observed pod.Observation)
+	Dispatch(uid types.UID, u podworkers.Update) bool
+	HandlePLEG(changes *pleg.Changes) (changed, orphans []pleg.Change)
+	TakeReports() (reports []podsync.Report, finished []types.UID)
+	Forget(uid types.UID)
+}
+
+// PodStore stages pods in the state file, without waiting for the disk.
+type PodStore interface {
+	Put(in pod.Instance) error
+	PutSpecs(in pod.Instance) error
+	Delete(uid types.UID) error
+}
+
+// NoteStore holds the manager's other state. Its writes wait for the disk.
+type NoteStore interface {
+	LoadNotes(kind string) (map[string][]byte, error)
+	SaveNotes(kind string, put map[string][]byte, drop []string) error
+	Meta(key string) ([]byte, error)
+	PutMeta(key string, value []byte) error
+}
+
+// Node manages the resources of the host.
+type Node interface {
+	// AddPod adopts what a pod may already have on the node, and returns the record that its worker starts with.
+	AddPod(p *corev1.Pod, rec pod.Record) pod.Record
+	ClaimPorts(p *corev1.Pod)
+	PullImages(needed map[string]pod.ImageNeed)
+	SetSuspended(reason string)
+	PodsStopped(e podmanager.NodeDown)
+}
+
+// PodCache is the writing side of the pod status cache.
+type PodCache interface {
+	Put(r podsync.Report) (previous podsync.Report)
+	PutPending(p *corev1.Pod, why pod.Wait)
+	PutRejected(p *corev1.Pod, why pod.Wait)
+	DropPending(key pod.ObjectKey)
+	Describe(uid types.UID, d pod.Description)
+	Forget(uid types.UID)
+}
+
+// View receives the manager's part of the published snapshot.
+type View interface {
+	Publish(s podmanager.Status)
+	PublishPod(key pod.ObjectKey, progress podmanager.PodProgress)
+}
+
+// Cluster reports to the API server, if there is one.
+type Cluster interface {
+	Waiting(p *corev1.Pod, why pod.Wait)
+	Deleted(p *corev1.Pod)
+	Forget(uid types.UID)
+}
+
+// Recorder records events and metrics.
+type Recorder interface {
+	RecordEvent(e podmanager.RecordEvent)
+	RecordProblem(p objects.Problem)
+	CountRejection(reason string)
+	CountResize(before, after *corev1.Pod)
+	DeleteMetrics(key types.NamespacedName, uid types.UID)
+}

@@ -1,0 +1,92 @@
+package agent
+
+import (
+	"slices"
+
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/types"
+
+	"nodelet.dev/nodelet/internal/agent/activity"
+	"nodelet.dev/nodelet/internal/agent/introspection"
+	"nodelet.dev/nodelet/internal/apis/objects"
+	"nodelet.dev/nodelet/internal/host"
+	"nodelet.dev/nodelet/internal/images"
+	"nodelet.dev/nodelet/internal/network"
+	"nodelet.dev/nodelet/internal/node/cgroups"
+	"nodelet.dev/nodelet/internal/node/eviction"
+	"nodelet.dev/nodelet/internal/node/logs"
+	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/podmanager"
+	"nodelet.dev/nodelet/internal/podsync"
+	"nodelet.dev/nodelet/internal/telemetry/events"
+	"nodelet.dev/nodelet/internal/telemetry/metrics"
+)
+
+// hostNode implements executor.Node.
+type hostNode struct {
+	images   *images.Manager
+	logs     *logs.Manager
+	cgroups  *cgroups.Manager
+	ports    *network.HostPorts
+	activity *activity.Tracker
+	view     *introspection.View
+	// nodeChanged triggers an update of the cluster's Node object.
+	nodeChanged chan struct{}
+	// podsDown is called when the pods have stopped for a shutdown, or their time is up.
+	podsDown func(left []types.NamespacedName)
+}
+
+func (n *hostNode) AddPod(p *corev1.Pod, rec pod.Record) pod.Record {
+	if rec.Sandbox.Attempts > 0 { // the pod may be running already
+		n.cgroups.Adopt(p)
+		if rec.Phase < pod.PhaseTerminated {
+			n.ports.Adopt(p)
+		}
+	}
+	n.activity.Begin(p.UID, podsync.Stored(p, rec).Status.Phase)
+	return n.logs.CountAttempts(p, rec)
+}
+
+func (n *hostNode) ClaimPorts(p *corev1.Pod) { n.ports.Adopt(p) }
+
+func (n *hostNode) PullImages(needed map[string]pod.ImageNeed) { n.images.PullAhead(needed) }
+
+func (n *hostNode) SetSuspended(reason string) {
+	n.view.SetSuspended(reason)
+	host.Notify(n.nodeChanged)
+}
+
+func (n *hostNode) PodsStopped(e podmanager.NodeDown) {
+	if e.Reason == podmanager.ReasonShutdown {
+		n.podsDown(e.Left)
+	}
+}
+
+// showPressures publishes the pressure conditions. Unlike the other methods, it runs on the evictor's goroutine.
+func (n *hostNode) showPressures(now []eviction.Pressure) {
+	before := n.view.Holding()
+	n.view.SetPressures(now)
+	if !slices.EqualFunc(before, now, func(a, b eviction.Pressure) bool { return a.Condition == b.Condition }) {
+		host.Notify(n.nodeChanged)
+	}
+}
+
+// recorder implements executor.Recorder.
+type recorder struct {
+	events   *events.Log
+	metrics  *metrics.Metrics
+	probed   *metrics.Probes
+	activity *activity.Tracker
+}
+
+func (r recorder) RecordEvent(e podmanager.RecordEvent) {
+	r.events.AddAnnotated(e.Object, e.Annotations, e.Type, e.Reason, e.Message)
+}
+
+func (r recorder) RecordProblem(p objects.Problem)       { recordProblem(r.events, p) }
+func (r recorder) CountRejection(reason string)          { r.metrics.Rejected(reason) }
+func (r recorder) CountResize(before, after *corev1.Pod) { r.activity.CountResize(before, after) }
+
+func (r recorder) DeleteMetrics(key types.NamespacedName, uid types.UID) {
+	r.probed.Forget(key.Namespace, key.Name, uid)
+}

@@ -1,0 +1,114 @@
+package sim
+
+import (
+	"cmp"
+	"reflect"
+
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/types"
+
+	"nodelet.dev/nodelet/internal/agent/executor"
+	"nodelet.dev/nodelet/internal/apis/objects"
+	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/podmanager"
+	"nodelet.dev/nodelet/internal/podsync"
+)
+
+// executorPorts implements the dependencies of the shipped executor, and passes what it does to the checks.
+type executorPorts struct {
+	a *agent
+	w *world
+}
+
+func newExecutor(a *agent) *executor.Executor {
+	p := executorPorts{a, a.w}
+	return &executor.Executor{
+		Manager: countingManager{a.manager, a.w}, Workers: a.podWorkers, Now: a.w.stamp, Clock: a.w.steady,
+		PodStore: podStore(p), Notes: a.w.disk, Node: p, Pods: p, View: p, Cluster: p, Recorder: p,
+	}
+}
+
+// countingManager records which kinds of events a history sends.
+type countingManager struct {
+	*podmanager.Manager
+	w *world
+}
+
+func (m countingManager) Handle(now pod.Timestamp, e podmanager.Event) []podmanager.Effect {
+	m.w.sent[reflect.TypeOf(e).Name()] = true
+	return m.Manager.Handle(now, e)
+}
+
+type podStore executorPorts
+
+func (s podStore) Put(in pod.Instance) error {
+	if u := s.w.updates; u != nil {
+		u.checks.assigned(in.Pod)
+	}
+	s.a.added = in.UID()
+	s.w.disk.put(in)
+	return nil
+}
+
+func (s podStore) PutSpecs(in pod.Instance) error {
+	if u := s.w.updates; u != nil {
+		u.checks.assigned(in.Pod)
+		u.checks.decided(in.UID(), in.Pod)
+	}
+	s.w.disk.putPod(in)
+	s.w.rollouts.steps(in)
+	return nil
+}
+
+func (s podStore) Delete(uid types.UID) error {
+	s.w.disk.remove(uid)
+	return nil
+}
+
+func (p executorPorts) PullImages(needed map[string]pod.ImageNeed) { p.a.pullAhead(needed) }
+
+func (p executorPorts) PutPending(pending *corev1.Pod, why pod.Wait) {
+	p.a.pending[pod.KeyOf(pending)] = why.Reason
+	p.w.logf("%s waits: %s: %s", pod.KeyOf(pending), why.Reason, why.Message)
+	if u := p.w.updates; u != nil {
+		u.checks.pending(pending, why)
+	}
+}
+
+func (p executorPorts) Describe(uid types.UID, d pod.Description) { p.a.descriptions[uid] = d }
+
+func (p executorPorts) Publish(s podmanager.Status) {
+	p.a.sets = s.SidecarSets
+	p.w.workloads.shown(s.Workloads)
+	if u := p.w.updates; u != nil {
+		u.checks.shown(s.Workloads)
+	}
+}
+
+func (p executorPorts) RecordEvent(e podmanager.RecordEvent) {
+	p.w.logf("%s: %s: %s", cmp.Or(string(e.Object.UID), e.Object.Name), e.Reason, e.Message)
+	if u := p.w.updates; u != nil && e.Reason == "SurgeSkipped" {
+		u.app.surgeSkipped = true
+	}
+}
+
+func (p executorPorts) RecordProblem(problem objects.Problem) {
+	p.w.violate("INV-6", "a manifest is refused: %s", problem.Message)
+}
+
+// No check reads the remaining outputs.
+
+func (executorPorts) AddPod(_ *corev1.Pod, rec pod.Record) pod.Record  { return rec }
+func (executorPorts) ClaimPorts(*corev1.Pod)                           {}
+func (executorPorts) SetSuspended(string)                              {}
+func (executorPorts) PodsStopped(podmanager.NodeDown)                  {}
+func (executorPorts) Put(podsync.Report) podsync.Report                { return podsync.Report{} }
+func (executorPorts) PutRejected(*corev1.Pod, pod.Wait)                {}
+func (executorPorts) DropPending(pod.ObjectKey)                        {}
+func (executorPorts) Forget(types.UID)                                 {}
+func (executorPorts) PublishPod(pod.ObjectKey, podmanager.PodProgress) {}
+func (executorPorts) Waiting(*corev1.Pod, pod.Wait)                    {}
+func (executorPorts) Deleted(*corev1.Pod)                              {}
+func (executorPorts) CountRejection(string)                            {}
+func (executorPorts) CountResize(_, _ *corev1.Pod)                     {}
+func (executorPorts) DeleteMetrics(types.NamespacedName, types.UID)    {}

@@ -1,0 +1,225 @@
+package sim
+
+import (
+	"cmp"
+	"context"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/types"
+
+	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/podsync/plan"
+	"nodelet.dev/nodelet/podworkers"
+	"nodelet.dev/nodelet/runtime"
+	"nodelet.dev/nodelet/runtime/convert"
+)
+
+// modelRuntime is the machine as the shipped workers and PLEG call it: their runtime, volumes and hooks. Each method
+// checks the invariants of its operation and then blocks on the model.
+type modelRuntime struct {
+	*scheduler
+	a *agent
+	m *machine
+	t *truth
+}
+
+// actionCall is a worker's action in flight.
+type actionCall struct {
+	k       *worker
+	action  plan.Action
+	checked bool
+}
+
+func (r modelRuntime) onAction(p *corev1.Pod, a plan.Action) (done func()) {
+	r.w.logf("%s: %v", p.UID, a)
+	r.current.call = actionCall{k: r.a.workers[p.UID], action: a}
+	return func() {}
+}
+
+// check applies checks to the current action, once, unless it is already cancelled.
+func (r modelRuntime) check(ctx context.Context, checks ...func(*worker, plan.Action)) *worker {
+	c := &r.current.call
+	if ctx.Err() == nil && !c.checked {
+		c.checked = true
+		for _, check := range checks {
+			check(c.k, c.action)
+		}
+	}
+	return c.k
+}
+
+func (r modelRuntime) Inspect(ctx context.Context, uid types.UID) (observed pod.Observation, err error) {
+	err = r.await(ctx, func(s *scope, reply func(error)) {
+		r.m.inspect(s, uid, func(o pod.Observation, err error) {
+			observed = o
+			reply(err)
+		})
+	})
+	return observed, err
+}
+
+func (r modelRuntime) ListPods(ctx context.Context) (map[types.UID]pod.Observation, error) {
+	var pods map[types.UID]pod.Observation
+	began := r.Now()
+	err := r.await(ctx, func(s *scope, reply func(error)) {
+		r.m.issue(s, request{what: "list pods", timeout: callTimeout, reply: reply, effect: func(_ *call, finish func(error)) {
+			pods = r.m.list(began)
+			finish(nil)
+		}})
+	})
+	return pods, err
+}
+
+func (r modelRuntime) WatchEvents(ctx context.Context, handle func(pod.ContainerEvent)) error {
+	if r.m.down {
+		return callError(pod.ClassUnavailable, "watch events")
+	}
+	r.a.onEvent = handle
+	defer func() { r.a.onEvent = nil }()
+	return r.await(ctx, func(s *scope, reply func(error)) {
+		stream := &call{m: r.m, what: "watch events", release: func() {}, reply: reply}
+		s.calls, r.m.calls = append(s.calls, stream), append(r.m.calls, stream)
+	})
+}
+
+func (r modelRuntime) PullImage(ctx context.Context, req runtime.ImageRequest) (runtime.Image, error) {
+	defer r.a.workers[req.Pod.UID].beginWork()()
+	return runtime.Image{Ref: "ref-" + req.Container.Image}, r.await(ctx, func(s *scope, reply func(error)) {
+		r.m.pullImage(s, req.Pod.UID, req.Container.Image, reply)
+	})
+}
+
+func (r modelRuntime) CreateSandbox(ctx context.Context, req runtime.SandboxRequest) (string, error) {
+	r.check(ctx, r.t.mayStart, r.t.creatingSandbox)
+	return "", r.await(ctx, func(s *scope, reply func(error)) { r.m.createSandbox(s, req.Pod, req.SpecHash, req.Attempt, reply) })
+}
+
+func (r modelRuntime) ResizeSandbox(ctx context.Context, p *corev1.Pod, id string, _ pod.Resources) error {
+	r.check(ctx, r.t.intentStored, r.t.sandboxExisted)
+	return r.await(ctx, func(s *scope, reply func(error)) { r.m.resizeSandbox(s, p.UID, id, reply) })
+}
+
+func (r modelRuntime) StopSandbox(ctx context.Context, id string) error {
+	k := r.check(ctx, r.t.intentStored, r.t.sandboxExisted, r.t.stoppingSandbox)
+	return r.await(ctx, func(s *scope, reply func(error)) { r.m.stopSandbox(s, k.uid, id, reply) })
+}
+
+func (r modelRuntime) RemoveSandbox(ctx context.Context, id string) error {
+	k := r.check(ctx, r.t.intentStored, r.t.sandboxExisted)
+	return r.await(ctx, func(s *scope, reply func(error)) { r.m.removeSandbox(s, k.uid, id, reply) })
+}
+
+func (r modelRuntime) CreateContainer(ctx context.Context, req runtime.ContainerRequest) (string, error) {
+	r.w.csi.creatingContainer(r.check(ctx, r.t.mayStart, r.t.creatingContainer))
+	if u := r.w.updates; u != nil {
+		if err := convert.CheckEnvSources(req.Pod, u.node.held); err != nil {
+			return "", err
+		}
+	}
+	spec, kind := pod.Find(&req.Pod.Spec, req.Name)
+	return "", r.await(ctx, func(s *scope, reply func(error)) {
+		r.m.createContainer(s, req.Pod, spec, kind, req.Sandbox.ID, req.Attempt, reply)
+	})
+}
+
+func (r modelRuntime) StartContainer(ctx context.Context, id string) error {
+	k := r.check(ctx, r.t.intentStored, r.t.mayStart, r.t.existed, r.t.startingContainer)
+	defer func() { k.starts = k.starts[1:] }()
+	return r.await(ctx, func(s *scope, reply func(error)) { r.m.startContainer(s, k.uid, id, reply) })
+}
+
+func (r modelRuntime) ResizeContainer(ctx context.Context, req runtime.ResizeRequest) error {
+	r.check(ctx, r.t.intentStored, r.t.resizing)
+	return r.await(ctx, func(s *scope, reply func(error)) { r.m.resizeContainer(s, req, reply) })
+}
+
+func (r modelRuntime) SignalContainer(ctx context.Context, id, _ string, wait time.Duration) error {
+	k := r.check(ctx, r.t.endingContainer)
+	return r.await(ctx, func(s *scope, reply func(error)) { r.m.stopContainer(s, k.uid, id, wait, false, reply) })
+}
+
+func (r modelRuntime) StopContainer(ctx context.Context, id string, grace time.Duration) error {
+	k := r.check(ctx, r.t.endingContainer)
+	return r.await(ctx, func(s *scope, reply func(error)) { r.m.stopContainer(s, k.uid, id, grace, true, reply) })
+}
+
+func (r modelRuntime) KillContainer(ctx context.Context, id string) error {
+	k := r.check(ctx, r.t.endingContainer)
+	return r.await(ctx, func(s *scope, reply func(error)) { r.m.killContainer(s, k.uid, id, reply) })
+}
+
+func (r modelRuntime) KillShim(ctx context.Context, sandboxID, containerID string) error {
+	check := r.t.endingContainer
+	if containerID == "" {
+		check = r.t.sandboxExisted
+	}
+	k := r.check(ctx, check)
+	return r.await(ctx, func(s *scope, reply func(error)) { r.m.killShim(s, k.uid, cmp.Or(containerID, sandboxID), reply) })
+}
+
+func (r modelRuntime) RemoveContainer(ctx context.Context, id string) error {
+	k := r.check(ctx, r.t.endingContainer)
+	return r.await(ctx, func(s *scope, reply func(error)) { r.m.removeContainer(s, k.uid, id, reply) })
+}
+
+// Run implements podworkers.Hooks.
+func (r modelRuntime) Run(ctx context.Context, req podworkers.HookRequest) error {
+	if ctx.Err() != nil {
+		return callError(pod.ClassCancelled, "run a hook")
+	}
+	kind := pod.PostStart
+	if req.Handler != pod.HookOf(req.Container, kind) {
+		kind = pod.PreStop
+		r.t.hookEnds(req.ContainerID, r.current.call.k.rec().Containers[req.Container.Name].PreStop.Until.Until(r.w.stamp())+time.Second)
+	}
+	return r.await(ctx, func(s *scope, reply func(error)) { r.m.runHook(s, req.Pod.UID, req.ContainerID, kind, reply) })
+}
+
+// SetUp implements podworkers.Volumes.
+func (r modelRuntime) SetUp(ctx context.Context, p *corev1.Pod) error {
+	return r.setUp(ctx, p, r.w.csi.setUp)
+}
+
+func (r modelRuntime) Refresh(ctx context.Context, p *corev1.Pod) error { return r.setUp(ctx, p, nil) }
+
+func (r modelRuntime) setUp(ctx context.Context, p *corev1.Pod, csi func(*scope, types.UID, func(error))) error {
+	if err := r.volumeCall(ctx, p.UID, csi); err != nil {
+		return err
+	}
+	ctx = context.WithoutCancel(ctx) // the real volume manager must not race with a cancellation
+	return cmp.Or(r.w.storage.setUp(ctx, p), r.w.updates.setUp(ctx, p))
+}
+
+func (r modelRuntime) TearDown(ctx context.Context, uid types.UID) error {
+	r.check(ctx, r.t.intentStored)
+	if err := r.volumeCall(ctx, uid, r.w.csi.tearDown); err != nil {
+		return err
+	}
+	ctx = context.WithoutCancel(ctx) // the real volume manager must not race with a cancellation
+	return cmp.Or(r.w.storage.tearDown(ctx, uid), r.w.updates.tearDown(ctx, uid))
+}
+
+// volumeCall takes time, may fail, and calls the CSI driver if the history has one.
+func (r modelRuntime) volumeCall(ctx context.Context, uid types.UID, csi func(*scope, types.UID, func(error))) error {
+	return r.await(ctx, func(s *scope, reply func(error)) {
+		r.a.after(r.w.between(0, 20*time.Millisecond), func() {
+			switch {
+			case r.w.chaos.volumeFails():
+				reply(callError(pod.ClassUnknown, "change the volumes"))
+			case r.w.csi != nil && csi != nil:
+				csi(s, uid, reply)
+			default:
+				reply(nil)
+			}
+		})
+	})
+}
+
+// The model has no files or host ports.
+
+func (modelRuntime) Mounts(context.Context, *corev1.Pod, string, uint32, []string) ([]pod.Mount, error) {
+	return nil, nil
+}
+
+func (modelRuntime) TerminationMessage(*corev1.Pod, pod.Container) string { return "" }

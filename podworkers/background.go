@@ -1,0 +1,137 @@
+package podworkers
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"time"
+
+	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/podsync/plan"
+)
+
+// preStopSlack is added to the timeout of a preStop hook. The planner cancels the hook on time, unless the pod cannot
+// be inspected.
+const preStopSlack = time.Second
+
+// backgroundState tracks pulls, hooks and graceful stops, which outlive the sync that started them.
+type backgroundState struct {
+	desired []*task // queued by the last sync and not completed since
+	running []*runningTask
+	started map[string]bool // the IDs of the containers whose hook or stop has started
+	stops   map[string]int  // successful stops of containers that still run, by ID
+}
+
+type runningTask struct {
+	*task
+	cancel   context.CancelFunc
+	deadline Timestamp // the end of a stop's grace period
+	obsolete bool      // a later sync did not queue it
+}
+
+// sameTarget reports whether two tasks do the same to the same container. Such tasks never run concurrently.
+func (t *task) sameTarget(other *task) bool {
+	return t.Op == other.Op && t.Container == other.Container && (t.Op == plan.OpPullImage || t.ID == other.ID)
+}
+
+// syncBackground cancels the tasks that are no longer desired and starts the missing ones.
+func (w *podWorker) syncBackground(ctx context.Context, desired []*task) {
+	w.background.desired = desired
+	for _, t := range w.background.running {
+		switch i := slices.IndexFunc(desired, t.sameTarget); {
+		case i < 0, t.Op == plan.OpPullImage && t.Action != desired[i].Action:
+			t.obsolete = true
+			t.cancel()
+		case t.Op == plan.OpStopContainer && t.deadline.Until(w.now) > time.Duration(desired[i].GraceSeconds+1)*time.Second:
+			t.cancel() // the next sync repeats it with the shorter grace period
+		}
+	}
+	maps.DeleteFunc(w.background.stops, func(id string, _ int) bool {
+		c, exists := w.cache.status.ByID(id)
+		return !exists || !c.Live()
+	})
+	w.startBackground(ctx)
+}
+
+// startBackground starts the desired tasks that are not running. Hooks and stops wait until the record is on disk.
+func (w *podWorker) startBackground(ctx context.Context) {
+	for _, t := range w.background.desired {
+		running := slices.ContainsFunc(w.background.running, func(r *runningTask) bool { return r.sameTarget(t) })
+		if !running && (t.Op == plan.OpPullImage || w.mayAct()) {
+			w.startTask(ctx, t)
+		}
+	}
+}
+
+func (w *podWorker) startTask(ctx context.Context, queued *task) {
+	scheduler := w.config.Scheduler
+	t := &runningTask{task: queued, deadline: w.now.Add(time.Duration(queued.GraceSeconds) * time.Second)}
+	w.background.running = append(w.background.running, t)
+	if t.Op == plan.OpPreStop {
+		ctx, t.cancel = scheduler.WithTimeout(ctx, w.record.Container(t.Container).PreStop.Until.Until(w.now)+preStopSlack)
+	} else {
+		ctx, t.cancel = context.WithCancel(ctx)
+	}
+	done := func([]ActionResult) {}
+	if t.Op != plan.OpPullImage {
+		w.background.started[t.ID] = true
+		ctx, done = w.config.OnBatch(ctx, Batch{Pod: w.pod, Phase: w.record.Phase, Actions: []Action{t.Action}, Background: true})
+	}
+	scheduler.Go(func() {
+		defer t.cancel()
+		err := t.run(ctx)
+		done([]ActionResult{{Action: t.Action, Err: err}})
+		finishedAt := scheduler.Now()
+		w.updates.complete(func() { w.applyTaskResult(t, finishedAt, err) })
+	})
+}
+
+// applyTaskResult records how a task ended. Only a later sync can start it again.
+func (w *podWorker) applyTaskResult(t *runningTask, finishedAt time.Time, err error) {
+	b := &w.background
+	b.running = slices.DeleteFunc(b.running, func(r *runningTask) bool { return r == t })
+	b.desired = slices.DeleteFunc(b.desired, t.sameTarget)
+	if t.Op == plan.OpStopContainer {
+		// The other tasks were computed from a status that is now stale (INV-13).
+		w.cache.requireInspection(finishedAt)
+		b.desired = nil
+		if err == nil {
+			err = b.countStop(t.ID)
+		}
+	}
+	interrupted := w.exiting && pod.ClassOf(err) == pod.ClassCancelled
+	if t.obsolete && (interrupted || t.Op == plan.OpPullImage) {
+		return
+	}
+	if interrupted {
+		if rec, restarts := plan.InterruptHook(w.record, w.pod, t.Action); restarts {
+			w.record = rec
+			w.recordEvent(hookWarning(t.Action, "was cut off since nodelet ends; the container is restarted by the next one"))
+		}
+		return
+	}
+	result := ActionResult{Action: t.Action, Err: err, Image: t.image.Ref}
+	w.record = plan.ApplyResults(w.record, []ActionResult{result}, w.config.Limits(), w.now)
+	if t.Op == plan.OpPullImage && err == nil {
+		w.recordEvent(pulledEvent(t.Action, t.image))
+	} else {
+		w.recordEvent(resultEvent(result))
+	}
+}
+
+// countStop fails the stop of a container that keeps running although the runtime reports success, so that the
+// planner escalates to a kill.
+func (b *backgroundState) countStop(id string) error {
+	if b.stops[id]++; b.stops[id] <= maxRepeats {
+		return nil
+	}
+	return pod.Errorf(pod.ClassDeadline, "", "the container runtime says that it stopped container %s, and that it runs", id)
+}
+
+func (b *backgroundState) cancelPulls() {
+	for _, t := range b.running {
+		if t.Op == plan.OpPullImage {
+			t.cancel()
+		}
+	}
+}

@@ -1,0 +1,147 @@
+package podworkers
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"k8s.io/klog/v2"
+
+	"nodelet.dev/nodelet/internal/host/sched"
+	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/podsync/plan"
+)
+
+// Back-off for failures of the runtime. The planner handles the failures of a pod.
+const (
+	inspectBackoff = 500 * time.Millisecond
+	repeatBackoff  = 100 * time.Millisecond
+	maxBackoff     = 10 * time.Second
+	// maxRepeats is how often an action may succeed without effect before that counts as a failure.
+	maxRepeats = 3
+	// inspectFailureThreshold is the number of consecutive failed inspections that causes an event.
+	inspectFailureThreshold = 3
+)
+
+// batchState tracks a worker's batches. At most one is in flight, and each ends with an inspection of the pod.
+type batchState struct {
+	cancel    context.CancelFunc // cancels the actions, but not the inspection; nil between batches
+	notBefore Timestamp          // the end of the back-off
+
+	last      []Action
+	repeats   int  // consecutive runs of last
+	backedOff bool // since the last run
+
+	inspectAfter    Timestamp // see Update.InspectAfter
+	inspectedAt     Timestamp // the start of the last batch whose inspection succeeded
+	inspectFailures int
+}
+
+func (b *batchState) inFlight() bool { return b.cancel != nil }
+
+func (b *batchState) resetBackoff() { b.inspectFailures, b.notBefore = 0, Timestamp{} }
+
+func backoff(initial time.Duration, doublings int) time.Duration {
+	return min(initial<<min(doublings, 10), maxBackoff)
+}
+
+// backOffRepeatedBatch keeps the worker from spinning on a runtime that reports success without any effect.
+func (w *podWorker) backOffRepeatedBatch(p plan.Plan) {
+	switch b := &w.batch; {
+	case p.InspectFirst:
+	case !slices.Equal(p.Wave, b.last):
+		b.last, b.repeats, b.backedOff = p.Wave, 0, false
+	case b.repeats >= maxRepeats && !b.backedOff:
+		delay := backoff(repeatBackoff, b.repeats)
+		b.notBefore, b.backedOff = w.now.Add(delay), true
+		klog.InfoS("Actions had no effect in the runtime, backing off", "pod", klog.KObj(w.pod), "actions", p.Wave, "delay", delay)
+	}
+}
+
+func (w *podWorker) shouldStartBatch(p plan.Plan) bool {
+	b := &w.batch
+	if b.notBefore.Until(w.now) > 0 || w.checkpoint.err != nil && !w.mayAct() {
+		return false
+	}
+	inspectionRequested := !b.inspectAfter.IsZero() && (b.inspectedAt.IsZero() || b.inspectedAt.Before(b.inspectAfter))
+	return len(p.Wave) > 0 || p.InspectFirst || inspectionRequested
+}
+
+// startBatch flushes the record if necessary, runs the actions and inspects the pod, all in a goroutine.
+func (w *podWorker) startBatch(ctx context.Context, p plan.Plan, s *podSync) {
+	flush := func() error { return nil }
+	if w.hasUnstoredIntent() && slices.ContainsFunc(p.Wave, isIrreversible) {
+		flush = w.prepareFlush()
+	} else {
+		w.saveRecord()
+	}
+	if len(p.Wave) > 0 {
+		w.batch.repeats++
+		w.batch.backedOff = false
+	}
+	w.cache.beginInspection()
+	startedAt := w.now
+	ctx, done := w.config.OnBatch(ctx, Batch{Pod: w.pod, Phase: w.record.Phase, Actions: p.Wave})
+	actionCtx, cancel := context.WithCancel(ctx)
+	w.batch.cancel = cancel
+
+	w.config.Scheduler.Go(func() {
+		defer cancel()
+		var results []ActionResult
+		if flush() == nil || proceedsWithoutDisk(s.record) {
+			results = s.runBatch(actionCtx, p.Wave)
+		}
+		actedAt := s.config.Scheduler.Now()
+		observed, err := s.inspect(ctx)
+		done(results)
+		w.updates.complete(func() {
+			w.batch.cancel = nil
+			if len(p.Wave) > 0 || p.InspectFirst { // a requested inspection that fails leaves the cache valid
+				w.cache.invalidateBefore(actedAt)
+			}
+			w.applyBatchResults(results)
+			w.applyInspection(startedAt, observed, err)
+		})
+	})
+}
+
+// runBatch returns the results in the order of the planned actions.
+func (s *podSync) runBatch(ctx context.Context, planned []Action) []ActionResult {
+	parallel := make([]ActionResult, len(s.parallel))
+	group := sched.NewGroup(s.config.Scheduler)
+	for i, t := range s.parallel {
+		group.Go(func() { parallel[i] = ActionResult{Action: t.Action, Err: t.run(ctx)} })
+	}
+	results := make([]ActionResult, 0, len(planned))
+	for _, t := range s.sequential {
+		results = append(results, ActionResult{Action: t.Action, Err: t.run(ctx)})
+	}
+	group.Wait(context.WithoutCancel(ctx))
+	results = append(results, parallel...)
+	slices.SortStableFunc(results, func(a, b ActionResult) int { return slices.Index(planned, a.Action) - slices.Index(planned, b.Action) })
+	return results
+}
+
+func (w *podWorker) applyBatchResults(results []ActionResult) {
+	w.record = plan.ApplyResults(w.record, results, w.config.Limits(), w.now)
+	for _, r := range results {
+		w.recordEvent(resultEvent(r))
+	}
+}
+
+func (w *podWorker) applyInspection(startedAt Timestamp, observed PodStatus, err error) {
+	b := &w.batch
+	if err == nil {
+		b.resetBackoff()
+		b.inspectedAt = startedAt
+		w.cache.set(w.withTerminationMessages(observed))
+		return
+	}
+	klog.V(2).InfoS("Cannot inspect a pod", "pod", klog.KObj(w.pod), "err", err)
+	b.notBefore = w.now.Add(backoff(inspectBackoff, b.inspectFailures))
+	b.inspectFailures++
+	if b.inspectFailures == inspectFailureThreshold && pod.ClassOf(err) != pod.ClassUnavailable { // the node reports an outage
+		w.recordEvent(warning("", "FailedSync", fmt.Sprintf("%v; it is tried again, and nothing is done to the pod before that works", err)))
+	}
+}

@@ -1,0 +1,157 @@
+package podworkers
+
+import (
+	"fmt"
+	"maps"
+	"reflect"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/klog/v2"
+
+	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/podsync/plan"
+)
+
+// flushRetryPeriod is the delay after a failed flush.
+const flushRetryPeriod = 5 * time.Second
+
+// checkpointState tracks what is on disk. The record is staged after every sync, but to spare flash storage it is
+// flushed only for probe results and intent: decisions that a restarted agent could not recover from the runtime.
+type checkpointState struct {
+	record  Record
+	pod     *corev1.Pod // nil before the first flush
+	flushes int         // in flight
+	err     error       // of the last flush
+	retryAt Timestamp
+}
+
+// saveRecord stages the record and, if necessary, flushes it asynchronously.
+func (w *podWorker) saveRecord() {
+	c := &w.checkpoint
+	switch {
+	case !w.hasUnstoredIntent() && !w.hasUnstoredProbeResults():
+		c.err = nil
+	case c.flushes == 0 && (c.err == nil || c.retryAt.Until(w.now) == 0):
+		flush := w.prepareFlush()
+		w.config.Scheduler.Go(func() { _ = flush() }) // applyFlush handles the error
+		return
+	}
+	w.stageRecord()
+}
+
+func (w *podWorker) stageRecord() {
+	if err := w.config.Store.PutRecord(w.pod.UID, w.record); err != nil {
+		klog.ErrorS(err, "Cannot store the record of a pod", "pod", klog.KObj(w.pod))
+	}
+}
+
+// prepareFlush stages the record. Another goroutine must call flush, which waits for the disk.
+func (w *podWorker) prepareFlush() (flush func() error) {
+	w.stageRecord()
+	w.checkpoint.flushes++
+	p, rec := w.pod, w.record
+	return func() error {
+		err := w.config.Store.Sync(p.UID)
+		w.updates.complete(func() { w.applyFlush(p, rec, err) })
+		return err
+	}
+}
+
+func (w *podWorker) applyFlush(p *corev1.Pod, rec Record, err error) {
+	c := &w.checkpoint
+	c.flushes--
+	if err == nil {
+		c.record, c.pod, c.err = rec, p, nil
+		return
+	}
+	if c.err == nil {
+		message := fmt.Sprintf("Cannot store the record of the pod: %v; nothing new is started for it until that works", err)
+		w.recordEvent(warning("", "FailedSync", message))
+	}
+	c.err, c.retryAt = err, w.now.Add(flushRetryPeriod)
+}
+
+// mayAct reports whether an irreversible action may start without a flush.
+func (w *podWorker) mayAct() bool {
+	return !w.hasUnstoredIntent() || w.checkpoint.err != nil && proceedsWithoutDisk(w.record)
+}
+
+// proceedsWithoutDisk reports whether actions run although the flush failed. A full disk must not block termination,
+// which frees space.
+func proceedsWithoutDisk(rec Record) bool { return rec.Phase != pod.PhaseSyncing }
+
+// isIrreversible reports whether an action must wait for a flush. A new sandbox or an unstarted container need not,
+// because a restarted agent finds it by its attempt number.
+func isIrreversible(a Action) bool {
+	return a.Op != plan.OpSetUpVolumes && a.Op != plan.OpRefreshVolumes && a.Op != plan.OpCreateSandbox && a.Op != plan.OpCreateContainer
+}
+
+func (w *podWorker) hasUnstoredIntent() bool {
+	return w.checkpoint.pod != w.pod && pod.NeedsCheckpoint(w.pod) || intentChanged(w.checkpoint.record, w.record)
+}
+
+func (w *podWorker) hasUnstoredProbeResults() bool {
+	for name, c := range w.record.Containers {
+		if w.checkpoint.record.Containers[name].Probed != c.Probed {
+			return true
+		}
+	}
+	return false
+}
+
+// revertUnstoredKills drops each decision to stop a container that is neither on disk nor acted on. The spec may have
+// changed while the disk was full, so the planner decides again.
+func (w *podWorker) revertUnstoredKills() {
+	started := w.background.started
+	maps.DeleteFunc(started, func(id string, _ bool) bool {
+		_, exists := w.cache.status.ByID(id)
+		return !exists
+	})
+	for name, c := range w.record.Containers {
+		stored, reverted := w.checkpoint.record.Containers[name], false
+		if id := c.Replacing; id != "" && id == c.Running && id != stored.Replacing && !started[id] {
+			c.Replacing, reverted = stored.Replacing, true
+		}
+		if id := c.PreStop.ContainerID; id != "" && c.PreStop.Mine && id != stored.PreStop.ContainerID && !started[id] {
+			c.PreStop, reverted = stored.PreStop, true
+		}
+		if reverted {
+			w.record = w.record.Clone()
+			w.record.SetContainer(name, c)
+		}
+	}
+}
+
+// intentChanged reports whether rec has a decision that must be flushed before the worker acts.
+func intentChanged(stored, rec Record) bool {
+	for name, c := range rec.Containers {
+		if containerIntentChanged(stored.Containers[name], c) {
+			return true
+		}
+	}
+	return stored.Phase != rec.Phase ||
+		!reflect.DeepEqual(stored.Stop, rec.Stop) ||
+		!reflect.DeepEqual(stored.Suspension, rec.Suspension) ||
+		!reflect.DeepEqual(stored.Outcome, rec.Outcome) ||
+		!reflect.DeepEqual(stored.RestartAll, rec.RestartAll) ||
+		rec.Restart != nil && rec.Restart.Token != "" && !reflect.DeepEqual(stored.Restart, rec.Restart) ||
+		resizeBegins(stored.Sandbox.Applied, rec.Sandbox.Applied)
+}
+
+func containerIntentChanged(stored, c pod.ContainerRecord) bool {
+	return stored.Replacing != c.Replacing || stored.Retry != c.Retry || stored.Backoff != c.Backoff ||
+		!reflect.DeepEqual(stored.Exit, c.Exit) || resizeBegins(stored.Applied, c.Applied) ||
+		hookAdvanced(stored.PostStart, c.PostStart) || hookAdvanced(stored.PreStop, c.PreStop)
+}
+
+// resizeBegins counts as intent because containerd 1.6 does not report a container's resources.
+func resizeBegins(stored, r *pod.AppliedResources) bool {
+	return r != nil && r.Intent != nil && !reflect.DeepEqual(stored, r)
+}
+
+// hookAdvanced ignores completion: a restarted agent treats the hook as interrupted and does not repeat it.
+func hookAdvanced(stored, h pod.HookRun) bool {
+	changed := stored.ContainerID != h.ContainerID || stored.Stage != h.Stage
+	return changed && h.Stage != pod.HookDone && h.Stage != pod.HookNone
+}

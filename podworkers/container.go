@@ -1,0 +1,160 @@
+package podworkers
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/klog/v2"
+
+	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/podsync/plan"
+	"nodelet.dev/nodelet/runtime"
+)
+
+// stopTimeout is the time that the runtime gets to stop a container, beyond its grace period.
+const stopTimeout = 30 * time.Second
+
+// startContainers advances each container by one stage: pull the image, create, start, run the postStart hook.
+func (s *podSync) startContainers(actions []Action) {
+	for _, a := range actions {
+		switch a.Op {
+		case plan.OpPullImage:
+			s.pullImage(a)
+		case plan.OpCreateContainer:
+			s.inParallel(a, s.createContainer)
+		case plan.OpStartContainer:
+			s.inSequence(a, s.startContainer) // pods rely on the order of their containers
+		default:
+			s.inBackground(a, s.runHook)
+		}
+	}
+}
+
+// killContainers advances each container by one stage: run the preStop hook, stop, kill if stopping fails, remove.
+func (s *podSync) killContainers(actions []Action) {
+	for _, a := range actions {
+		switch a.Op {
+		case plan.OpPreStop:
+			s.inBackground(a, s.runHook)
+		case plan.OpStopContainer:
+			s.inBackground(a, s.stopContainer)
+		case plan.OpKillContainer:
+			s.inParallel(a, func(ctx context.Context, a Action) error { return s.config.Runtime.KillContainer(ctx, a.ID) })
+		default:
+			s.inParallel(a, s.removeContainer)
+		}
+	}
+}
+
+// pullImage queues a pull in the background.
+func (s *podSync) pullImage(a Action) {
+	container, _ := pod.Find(&s.pod.Spec, a.Container)
+	pull := &task{Action: a}
+	pull.run = func(ctx context.Context) (err error) {
+		pull.image, err = s.config.Runtime.PullImage(ctx, runtime.ImageRequest{Pod: s.pod, Container: container, Pulling: func() {
+			s.config.Sink.Event(s.pod, normal(a.Container, "Pulling", fmt.Sprintf("Pulling image %q", a.Image)))
+		}})
+		return err
+	}
+	s.background = append(s.background, pull)
+}
+
+func (s *podSync) createContainer(ctx context.Context, a Action) error {
+	if err := s.resetEmptyDirs(ctx, a); err != nil {
+		return err
+	}
+	r := runtime.ContainerRequest{Pod: a.PodFor(s.pod), Name: a.Container, Attempt: a.Attempt, ImageRef: a.Image, SpecHash: s.specHash}
+	for _, sandbox := range s.status.Sandboxes {
+		if sandbox.ID == a.ID {
+			r.Sandbox = sandbox
+		}
+	}
+	var err error
+	if r.Mounts, err = s.config.Volumes.Mounts(ctx, r.Pod, r.Name, r.Attempt, r.Sandbox.IPs); err != nil {
+		return err
+	}
+	_, err = s.config.Runtime.CreateContainer(ctx, r)
+	return err
+}
+
+func (s *podSync) startContainer(ctx context.Context, a Action) error {
+	if err := s.resetEmptyDirs(ctx, a); err != nil {
+		return err
+	}
+	return s.config.Runtime.StartContainer(ctx, a.ID)
+}
+
+// resetEmptyDirs empties the volumes of a container if the action requires it.
+func (s *podSync) resetEmptyDirs(ctx context.Context, a Action) error {
+	if !a.ResetEmptyDirs || s.config.ResetEmptyDir == nil {
+		return nil
+	}
+	c, _ := pod.Find(&s.pod.Spec, a.Container)
+	names, _ := pod.EmptyDirsToReset(s.pod, c)
+	for _, name := range names {
+		if err := s.config.ResetEmptyDir(ctx, s.pod, name); err != nil {
+			return err
+		}
+	}
+	message := "Emptied the emptyDir volumes for the new container: " + strings.Join(names, ", ")
+	s.config.Sink.Event(s.pod, normal(a.Container, "VolumesEmptied", message))
+	return nil
+}
+
+// stopContainer stops a container gracefully. It sends a custom stop signal itself, because the runtime does not.
+func (s *podSync) stopContainer(ctx context.Context, a Action) error {
+	grace := time.Duration(a.GraceSeconds) * time.Second
+	if a.Signal != "" {
+		if err := s.config.Runtime.SignalContainer(ctx, a.ID, a.Signal, grace); err != nil {
+			klog.V(1).InfoS("Cannot send a stop signal, the runtime sends its own", "pod", klog.KObj(s.pod), "container", a.Container,
+				"signal", a.Signal, "err", err)
+		} else {
+			grace = 0 // SignalContainer has waited
+		}
+	}
+	ctx, cancel := s.config.Scheduler.WithTimeout(ctx, grace+stopTimeout)
+	defer cancel()
+	return s.config.Runtime.StopContainer(ctx, a.ID, grace)
+}
+
+func (s *podSync) removeContainer(ctx context.Context, a Action) error {
+	if c, ok := s.status.ByID(a.ID); ok && c.Live() { // the runtime stops it first, which may hang
+		var cancel context.CancelFunc
+		ctx, cancel = s.config.Scheduler.WithTimeout(ctx, stopTimeout)
+		defer cancel()
+	}
+	return s.config.Runtime.RemoveContainer(ctx, a.ID)
+}
+
+// runHook runs a postStart or preStop hook.
+func (s *podSync) runHook(ctx context.Context, a Action) error {
+	r := HookRequest{Pod: s.pod, ContainerID: a.ID, Address: plan.Address(s.pod, &s.record, s.config.CurrentHostIPs())}
+	if r.Container, _ = pod.Find(&s.pod.Spec, a.Container); r.Container == nil {
+		r.Container = &corev1.Container{Name: a.Container}
+	}
+	if a.Op == plan.OpPostStart {
+		r.Handler = pod.HookOf(r.Container, pod.PostStart)
+	} else if c, ok := s.status.ByID(a.ID); ok {
+		r.Handler = plan.PreStopOf(&s.pod.Spec, c)
+	}
+	switch {
+	case r.Handler == nil: // it was removed from the spec
+		return nil
+	case r.Handler.Exec == nil:
+		return s.config.Hooks.Run(ctx, r)
+	}
+	// An exec hook runs at most once, and its outcome is unknown if the runtime disconnects. The connection is checked
+	// first, so that ClassUnavailable, which is retried, means that the hook has not started.
+	if _, err := s.inspect(ctx); err != nil && ctx.Err() == nil {
+		return pod.Errorf(pod.ClassUnavailable, "", "cannot begin the hook: %w", err)
+	}
+	err := s.config.Hooks.Run(ctx, r)
+	if pod.ClassOf(err) != pod.ClassUnavailable {
+		return err
+	}
+	s.config.Sink.Event(s.pod, hookWarning(a, "was cut off when the container runtime went away; it is not run again"))
+	return pod.Errorf(pod.ClassCancelled, "", "cannot follow the hook: %w", err)
+}

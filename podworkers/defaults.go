@@ -1,0 +1,140 @@
+package podworkers
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"path/filepath"
+
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/klog/v2"
+
+	"nodelet.dev/nodelet/internal/apis/objects"
+	"nodelet.dev/nodelet/internal/network"
+	"nodelet.dev/nodelet/internal/node"
+	"nodelet.dev/nodelet/internal/node/logs"
+	"nodelet.dev/nodelet/internal/node/volumes"
+	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/podsync/cache"
+	"nodelet.dev/nodelet/internal/store"
+	"nodelet.dev/nodelet/probes"
+	"nodelet.dev/nodelet/runtime/convert"
+)
+
+// defaults holds the dependencies that [Open] created, which the workers must maintain and close. A field is nil if
+// the caller provided that dependency.
+type defaults struct {
+	store  *store.Store
+	ports  *network.HostPorts
+	logs   *logs.Manager
+	prober *probes.Manager
+}
+
+// nodeRuntime is what the default dependencies need from [runtime.Client].
+type nodeRuntime interface {
+	probes.Execer
+	Node() (convert.Node, error)
+	SubPaths(p *corev1.Pod, container string, podIPs []string) ([]string, error)
+}
+
+// open creates the dependencies that c lacks.
+func (d *defaults) open(ctx context.Context, c *Config) error {
+	if c.Runtime == nil {
+		return errors.New("Config.Runtime is required")
+	}
+	if (c.Store == nil || c.Volumes == nil) && !filepath.IsAbs(c.RootDir) {
+		return fmt.Errorf("Config.RootDir must be an absolute path for the default state file and volumes, not %q", c.RootDir)
+	}
+	if c.Now == nil || c.Prober == nil || c.Hooks == nil || c.Volumes == nil || c.Messages == nil {
+		if err := d.openNode(ctx, c); err != nil {
+			return err
+		}
+	}
+	if c.Ports == nil {
+		d.ports = network.NewHostPorts()
+		c.Ports = d.ports
+	}
+	if c.Store == nil {
+		file, err := store.Open(filepath.Join(c.RootDir, "state.db"))
+		if err != nil {
+			return err
+		}
+		d.store, c.Store = file, file.Soon()
+	}
+	return nil
+}
+
+// openNode creates the missing dependencies that use the host or the CRI client.
+func (d *defaults) openNode(ctx context.Context, c *Config) error {
+	client, ok := c.Runtime.(nodeRuntime)
+	if !ok {
+		return fmt.Errorf("Config.Runtime is a %T and no runtime.Client, so Now, Prober, Hooks, Volumes and Messages are required", c.Runtime)
+	}
+	info, err := client.Node()
+	if err != nil {
+		return err
+	}
+	facts, err := node.Read(info.Name)
+	if err != nil {
+		return err
+	}
+	if c.Now == nil {
+		clock, err := node.NewClock(facts.BootID)
+		if err != nil {
+			return err
+		}
+		c.Now = clock.Now
+	}
+	if c.HostIPs == nil {
+		if c.HostIPs = info.HostIPs; c.HostIPs == nil {
+			c.HostIPs = facts.HostIPs
+		}
+	}
+	if c.Prober == nil {
+		d.prober = probes.New(ctx, probes.Options{Execer: client, Event: func(p *corev1.Pod, e probes.Event) {
+			c.Sink.Event(p, warning(e.Container, e.Reason, e.Message))
+		}})
+		c.Prober = d.prober
+	}
+	if c.Hooks == nil {
+		c.Hooks = &HookRunner{Execer: client, Event: c.Sink.Event}
+	}
+	manager := volumes.New(volumes.Options{
+		Root: c.RootDir, Objects: objects.NewHolder(),
+		Resource: func(p *corev1.Pod, ref *corev1.ResourceFieldSelector) (string, error) {
+			return convert.ResourceValue(p, ref, convert.Node{Allocatable: facts.Allocatable})
+		},
+	})
+	if c.Volumes == nil {
+		c.Volumes = volumes.Mounter{Manager: manager, SubPaths: client.SubPaths, ClusterDomain: info.ClusterDomain}
+		c.ResetEmptyDir = manager.ResetEmptyDir
+	}
+	if c.Messages == nil {
+		d.logs = logs.New(info.PodLogsDir, cache.New(), manager, true)
+		c.Messages = d.logs
+	}
+	return nil
+}
+
+// forget removes the logs and the stored state of a finished pod.
+func (d *defaults) forget(p *corev1.Pod) {
+	if d.logs != nil {
+		d.logs.Remove(p.UID, pod.KeyOf(p))
+	}
+	if d.store != nil {
+		if err := d.store.Soon().Delete(p.UID); err != nil {
+			klog.ErrorS(err, "Cannot remove a pod from the state file", "pod", klog.KObj(p))
+		}
+	}
+}
+
+func (d *defaults) close() {
+	if d.prober != nil {
+		d.prober.Stop()
+	}
+	if d.store != nil {
+		if err := d.store.Close(); err != nil {
+			klog.ErrorS(err, "Cannot close the state file")
+		}
+	}
+}

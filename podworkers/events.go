@@ -1,0 +1,95 @@
+package podworkers
+
+import (
+	"fmt"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+
+	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/podsync/plan"
+	"nodelet.dev/nodelet/runtime"
+)
+
+// recordEvent ignores the zero event.
+func (w *podWorker) recordEvent(e Event) {
+	if e != (Event{}) {
+		w.config.Sink.Event(w.pod, e)
+	}
+}
+
+func normal(container, reason, message string) Event {
+	return Event{Container: container, Type: corev1.EventTypeNormal, Reason: reason, Message: message}
+}
+
+func warning(container, reason, message string) Event {
+	return Event{Container: container, Type: corev1.EventTypeWarning, Reason: reason, Message: message}
+}
+
+func hookWarning(a Action, problem string) Event {
+	if a.Op == plan.OpPostStart {
+		return warning(a.Container, plan.ReasonPostStartFailed, "PostStart hook "+problem)
+	}
+	return warning(a.Container, plan.ReasonPreStopFailed, "PreStop hook "+problem)
+}
+
+// resultEvent returns the event for the result of an action, or the zero event.
+func resultEvent(r ActionResult) Event {
+	switch a, class := r.Action, pod.ClassOf(r.Err); {
+	case r.Err == nil && a.Op == plan.OpCreateContainer:
+		return normal(a.Container, "Created", "Container created")
+	case r.Err == nil && a.Op == plan.OpStartContainer:
+		return normal(a.Container, "Started", "Container started")
+	case r.Err == nil, class == pod.ClassCancelled, r.FallsBack(), class == pod.ClassConflict && a.Op == plan.OpStartContainer:
+		return Event{}
+	default:
+		return failureEvent(a, r.Err)
+	}
+}
+
+func failureEvent(a Action, err error) Event {
+	e := warning(a.Container, "Failed", err.Error())
+	switch a.Op {
+	case plan.OpSetUpVolumes, plan.OpRefreshVolumes:
+		e.Reason = "FailedMount"
+	case plan.OpTearDownVolumes:
+		e.Reason = "FailedUnMount"
+	case plan.OpCreateSandbox:
+		e.Reason = "FailedCreatePodSandBox"
+		if pod.ClassOf(err) == pod.ClassNetwork {
+			e.Reason = "NetworkNotReady"
+		}
+	case plan.OpPullImage:
+		switch pod.ReasonOf(err, "") {
+		case runtime.ReasonNeverPull:
+			e.Reason = runtime.ReasonNeverPull
+		case runtime.ReasonInspectImage, runtime.ReasonInvalidImage:
+			e.Reason = "InspectFailed"
+		}
+		e.Message = fmt.Sprintf("Failed to pull image %q: %v", a.Image, err)
+	case plan.OpCreateContainer, plan.OpStartContainer:
+		e.Message = "Error: " + err.Error()
+	case plan.OpPostStart, plan.OpPreStop:
+		if pod.ClassOf(err) == pod.ClassUnavailable { // the node reports an outage
+			return Event{}
+		}
+		return hookWarning(a, "failed: "+err.Error())
+	case plan.OpResizeSandbox, plan.OpResizeContainer:
+		e.Reason = "ResizeError"
+	default:
+		e.Reason = "FailedKillPod"
+	}
+	return e
+}
+
+func pulledEvent(a Action, image runtime.Image) Event {
+	switch {
+	case image.Instead != nil:
+		return warning(a.Container, "PullFallback",
+			fmt.Sprintf("Using the copy of image %q that is on this machine, which may be old: %v", a.Image, image.Instead))
+	case image.Present:
+		return normal(a.Container, "Pulled", fmt.Sprintf("Container image %q already present on machine and can be accessed by the pod", a.Image))
+	}
+	return normal(a.Container, "Pulled", fmt.Sprintf("Successfully pulled image %q in %v (%v including waiting). Image size: %d bytes.",
+		a.Image, image.Took.Round(time.Millisecond), (image.Took+image.Waited).Round(time.Millisecond), image.SizeBytes))
+}

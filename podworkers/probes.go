@@ -1,0 +1,59 @@
+package podworkers
+
+import (
+	"maps"
+	"slices"
+
+	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/podsync/plan"
+)
+
+// probeState tracks the probes of a worker's pod.
+type probeState struct {
+	targets        []ProbeTarget
+	inherited      map[string]bool // the IDs of the containers that a previous agent started
+	statusDeferred bool            // see publishStatus
+}
+
+func newProbeState(rec Record) probeState {
+	p := probeState{inherited: map[string]bool{}}
+	for _, c := range rec.Containers {
+		if c.Running != "" {
+			p.inherited[c.Running] = true
+		}
+	}
+	return p
+}
+
+// applyProbeResults records results for the next sync. During a batch it also publishes them, so that a slow action
+// does not hide the readiness of another container.
+func (w *podWorker) applyProbeResults(results map[string]pod.ProbeResults) {
+	for _, id := range slices.Sorted(maps.Keys(results)) {
+		w.record = plan.ApplyProbeResults(w.record, w.cache.status, results[id])
+	}
+	if len(results) > 0 && w.batch.inFlight() {
+		w.generateAPIStatus()
+		w.publishStatus()
+		w.syncProbes()
+	}
+}
+
+func (w *podWorker) syncProbes() {
+	w.setProbes(plan.Probes(plan.ProbeInput{
+		Pod: w.pod, Observed: w.lastSync.status, Record: w.record, HostIPs: w.config.CurrentHostIPs(), Now: w.now,
+	}))
+}
+
+func (w *podWorker) setProbes(targets []ProbeTarget) {
+	unchanged := slices.EqualFunc(w.probes.targets, targets, func(a, b ProbeTarget) bool {
+		return a.ContainerID == b.ContainerID && a.Kind == b.Kind && a.Round == b.Round
+	})
+	if unchanged {
+		return
+	}
+	for i := range targets {
+		targets[i].Inherited = w.probes.inherited[targets[i].ContainerID]
+	}
+	w.probes.targets = targets
+	w.config.Prober.Set(w.pod, targets, w.updates)
+}

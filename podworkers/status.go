@@ -1,0 +1,87 @@
+package podworkers
+
+import (
+	"slices"
+
+	"k8s.io/apimachinery/pkg/api/equality"
+
+	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/podsync/plan"
+	"nodelet.dev/nodelet/internal/podsync/status"
+)
+
+// updateStatus records the events of a plan, publishes the pod's status and updates its probes.
+func (w *podWorker) updateStatus(p plan.Plan) {
+	if p.InspectFirst {
+		return
+	}
+	for _, e := range p.Events {
+		w.recordEvent(e)
+	}
+	w.lastSync.plan, w.lastSync.status, w.lastSync.inspectedAt = p, w.cache.status, w.batch.inspectedAt
+	w.generateAPIStatus()
+	w.publishStatus()
+	w.syncProbes()
+}
+
+func (w *podWorker) generateAPIStatus() {
+	generated := status.Compute(status.Input{
+		Pod: w.pod, Observed: w.lastSync.status, Record: w.record, Waits: w.lastSync.plan.Why,
+		HostIPs: w.config.CurrentHostIPs(), Runtime: w.config.RuntimeName, Now: w.now,
+	})
+	if w.record.Status == nil || !equality.Semantic.DeepEqual(*w.record.Status, generated) {
+		w.record.Status = &generated
+	}
+}
+
+// publishStatus defers a status until its probe results are on disk, so that readiness does not flip back after a
+// restart of the agent (INV-10). A failing disk defers nothing.
+func (w *podWorker) publishStatus() {
+	w.probes.statusDeferred = w.checkpoint.err == nil && w.hasUnstoredProbeResults()
+	if w.probes.statusDeferred {
+		return
+	}
+	r := Report{
+		Pod: w.pod, Status: w.record.Status, Phase: w.record.Phase, Waits: w.lastSync.plan.Why, Deletion: w.record.Deletion(),
+		Plan: w.lastSync.plan, Record: w.record, Observed: w.cache.status, InspectedAt: w.lastSync.inspectedAt,
+	}
+	w.config.Sink.Publish(r)
+	w.reports.add(r)
+}
+
+func (w *podWorker) publishDeferredStatus() {
+	if w.probes.statusDeferred {
+		w.saveRecord()
+		w.publishStatus()
+	}
+}
+
+// withTerminationMessages adds the messages of the containers whose exit the next sync records.
+func (w *podWorker) withTerminationMessages(s PodStatus) PodStatus {
+	for i, c := range s.Containers {
+		if !w.isNewExit(s, c) {
+			continue
+		}
+		message := w.config.Messages.TerminationMessage(w.pod, c)
+		if message == "" {
+			continue
+		}
+		if c.Message != "" {
+			message = c.Message + ": " + message
+		}
+		s.Containers = slices.Clone(s.Containers) // shared with the PLEG
+		s.Containers[i].Message = message
+	}
+	return s
+}
+
+// isNewExit reports whether c is the latest attempt of its container and has an exit that the record lacks.
+func (w *podWorker) isNewExit(s PodStatus, c ContainerStatus) bool {
+	if c.State != pod.StateExited {
+		return false
+	}
+	latest, _ := s.Latest(c.Name)
+	covers := func(e *pod.Exit) bool { return e != nil && (e.ContainerID == c.ID || e.Attempt > c.Attempt) }
+	rec := w.record.Container(c.Name)
+	return latest.ID == c.ID && !covers(rec.Exit) && !covers(rec.Previous)
+}

@@ -1,0 +1,85 @@
+package podworkers
+
+import (
+	"maps"
+	"reflect"
+	"slices"
+	"time"
+)
+
+// statusCache holds the latest runtime status of a pod, from the worker's own inspections or the PLEG's. The planner
+// rejects a status that predates the last action (INV-13).
+type statusCache struct {
+	status      PodStatus
+	staleBefore time.Time
+	// needsInspection also rejects a status that was taken at exactly staleBefore.
+	needsInspection bool
+}
+
+// get returns the status, or the zero value if the pod must be inspected first.
+func (c *statusCache) get() PodStatus {
+	if c.needsInspection {
+		return PodStatus{}
+	}
+	return c.status
+}
+
+func (c *statusCache) invalidateBefore(times ...time.Time) {
+	for _, t := range times {
+		if t.After(c.staleBefore) {
+			c.staleBefore = t
+		}
+	}
+}
+
+func (c *statusCache) requireInspection(after time.Time) {
+	c.invalidateBefore(after)
+	c.needsInspection = true
+}
+
+func (c *statusCache) beginInspection() { c.needsInspection = false }
+
+// set stores the result of the worker's inspection, unless the PLEG has delivered a newer one.
+func (c *statusCache) set(s PodStatus) {
+	c.checkOverlap(s)
+	if !s.TakenAt.Before(c.status.TakenAt) {
+		c.status = s
+	}
+}
+
+// setFromPLEG stores a status if it is newer, and reports whether it was.
+func (c *statusCache) setFromPLEG(s PodStatus) bool {
+	c.checkOverlap(s)
+	if !s.TakenAt.After(c.status.TakenAt) {
+		return false
+	}
+	c.status = s
+	c.needsInspection = c.needsInspection && !s.TakenAt.After(c.staleBefore)
+	return true
+}
+
+// checkOverlap invalidates two concurrent inspections that disagree: the one that began later may have the older state.
+func (c *statusCache) checkOverlap(s PodStatus) {
+	if s.Overlaps(c.status) && !equalStatus(s, c.status) {
+		c.invalidateBefore(s.DoneAt, c.status.DoneAt)
+	}
+}
+
+// checkRelist invalidates the cache if a newer relist shows other states, which means that an event was missed.
+func (c *statusCache) checkRelist(listed PodStatus) (invalidated bool) {
+	at := listed.TakenAt
+	newer := at.After(c.staleBefore) && at.After(c.status.TakenAt) && at.After(c.status.DoneAt)
+	if !newer || maps.Equal(listed.States(), c.status.States()) {
+		return false
+	}
+	c.invalidateBefore(listed.TakenAt, listed.DoneAt)
+	return true
+}
+
+// equalStatus ignores termination messages, which only one of the two may have.
+func equalStatus(a, b PodStatus) bool {
+	return reflect.DeepEqual(a.Sandboxes, b.Sandboxes) && slices.EqualFunc(a.Containers, b.Containers, func(x, y ContainerStatus) bool {
+		x.Message, y.Message = "", ""
+		return reflect.DeepEqual(x, y)
+	})
+}

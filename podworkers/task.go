@@ -1,0 +1,69 @@
+package podworkers
+
+import (
+	"context"
+
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/klog/v2"
+
+	"nodelet.dev/nodelet/internal/podsync/plan"
+	"nodelet.dev/nodelet/runtime"
+)
+
+// podSync is one call of SyncPod: a snapshot of the worker that other goroutines may read, and the queued actions.
+type podSync struct {
+	config   *Config
+	pod      *corev1.Pod
+	specHash string
+	status   PodStatus
+	record   Record
+
+	// The batch consists of parallel and sequential. A failure does not block the other actions.
+	parallel, sequential []*task
+	background           []*task
+}
+
+func (w *podWorker) newPodSync() *podSync {
+	return &podSync{config: w.config, pod: w.pod, specHash: w.specHash, status: w.cache.status, record: w.record}
+}
+
+// task is a queued action.
+type task struct {
+	Action
+	run   func(ctx context.Context) error
+	image runtime.Image // the result of a pull
+}
+
+type actionFunc func(ctx context.Context, a Action) error
+
+// inParallel adds an action to the batch.
+func (s *podSync) inParallel(a Action, f actionFunc) {
+	s.parallel = append(s.parallel, s.newTask(a, f))
+}
+
+// inSequence adds an action to the batch that waits for the ones that were added this way before.
+func (s *podSync) inSequence(a Action, f actionFunc) {
+	s.sequential = append(s.sequential, s.newTask(a, f))
+}
+
+// inBackground queues a slow action. It keeps running while later syncs queue it too, and is cancelled otherwise.
+func (s *podSync) inBackground(a Action, f actionFunc) {
+	s.background = append(s.background, s.newTask(a, f))
+}
+
+func (s *podSync) newTask(a Action, f actionFunc) *task {
+	return &task{Action: a, run: func(ctx context.Context) error {
+		klog.V(4).InfoS("Acting", "pod", klog.KObj(s.pod), "action", a)
+		defer s.config.OnAction(s.pod, a)()
+		if a.Message != "" && a.Op != plan.OpRemoveContainer {
+			s.config.Sink.Event(s.pod, normal(a.Container, "Killing", a.Message))
+		}
+		return f(ctx, a)
+	}}
+}
+
+func (s *podSync) inspect(ctx context.Context) (PodStatus, error) {
+	ctx, cancel := s.config.Scheduler.WithTimeout(ctx, s.config.InspectTimeout)
+	defer cancel()
+	return s.config.Runtime.Inspect(ctx, s.pod.UID)
+}
