@@ -66,7 +66,8 @@ func (c *Client) CreateContainer(ctx context.Context, r ContainerRequest) (strin
 		PodSandboxId: r.Sandbox.ID, Config: config, SandboxConfig: sandbox,
 	})
 	if err != nil {
-		return "", pod.Errorf(creationClass(err), ReasonCreateContainer, "cannot create container %s of pod %s: %w", r.Name, key, trimRPCPrefix(err))
+		return "", pod.Errorf(creationClass(err), ReasonCreateContainer, "cannot create container %s of pod %s: %w",
+			r.Name, key, trimRPCPrefix(err))
 	}
 	c.cache.setOwner(created.GetContainerId(), r.Pod.UID)
 	return created.GetContainerId(), nil

@@ -117,7 +117,8 @@ func (s *execSession) candidates(all []process, shim int) (same, other map[int]t
 	startedAt := sinceBoot() - time.Since(s.startedAt) - clockTick
 	same, other = map[int]time.Duration{}, map[int]time.Duration{}
 	for _, p := range all {
-		if p.parent != shim || p.pid == s.initPID || p.session != p.pid || p.zombie || p.started < startedAt || !inContainer(p.pid, s.containerID) {
+		if p.parent != shim || p.pid == s.initPID || p.session != p.pid || p.zombie || p.started < startedAt ||
+			!inContainer(p.pid, s.containerID) {
 			continue
 		}
 		if s.matches(readlimit.CommandLine("/proc", p.pid)) {

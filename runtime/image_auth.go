@@ -95,7 +95,8 @@ func (m *imageManager) pullWithCredentials(ctx context.Context, name string, aut
 	if len(tried) == 0 {
 		return Image{}, pullErr
 	}
-	return Image{}, withCredentialDetail(pullErr, fmt.Sprintf("registry %s refused the %s", registryOf(name), strings.Join(tried, ", and the ")), lookupErr)
+	return Image{}, withCredentialDetail(pullErr,
+		fmt.Sprintf("registry %s refused the %s", registryOf(name), strings.Join(tried, ", and the ")), lookupErr)
 }
 
 // withCredentialDetail adds the credentials that were tried, and any error in finding them, to a pull error.

@@ -177,7 +177,8 @@ func (m *imageManager) pull(ctx context.Context, shared *sharedPull) (Image, err
 			// The runtime cancelled the pull because it made no progress.
 			class, reason = pod.ClassUnavailable, ReasonRegistry
 		}
-		return Image{}, pod.Errorf(class, reason, "cannot pull image %q: %w", key.image, pullProblem(class, reason, key.image, trimRPCPrefix(err)))
+		return Image{}, pod.Errorf(class, reason, "cannot pull image %q: %w", key.image,
+			pullProblem(class, reason, key.image, trimRPCPrefix(err)))
 	}
 	image, found, err := m.imageStatus(ctx, pulled.GetImageRef())
 	if err != nil {

@@ -130,7 +130,9 @@ func (t *transport) Invoke(ctx context.Context, method string, request, reply an
 }
 
 // NewStream implements [grpc.ClientConnInterface].
-func (t *transport) NewStream(ctx context.Context, desc *grpc.StreamDesc, method string, options ...grpc.CallOption) (grpc.ClientStream, error) {
+func (t *transport) NewStream(
+	ctx context.Context, desc *grpc.StreamDesc, method string, options ...grpc.CallOption,
+) (grpc.ClientStream, error) {
 	conn, err := t.connection(ctx)
 	if err != nil {
 		return nil, err
