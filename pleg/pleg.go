@@ -87,7 +87,7 @@ func (p *PLEG) Run(ctx context.Context) {
 		next = earliest(next, p.startInspections(ctx, now))
 		p.queue.ready.Wait(ctx, next.Sub(now))
 	}
-	p.calls.Wait(context.WithoutCancel(ctx))
+	p.calls.Wait()
 }
 
 // earliest returns the earlier of two deadlines. The zero time means no deadline.

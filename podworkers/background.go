@@ -77,7 +77,7 @@ func (w *podWorker) startTask(ctx context.Context, queued *task) {
 		w.background.started[t.ID] = true
 		ctx, done = w.config.OnBatch(ctx, Batch{Pod: w.pod, Phase: w.record.Phase, Actions: []Action{t.Action}, Background: true})
 	}
-	scheduler.Go(func() {
+	w.goroutines.Go(func() {
 		defer t.cancel()
 		err := t.run(ctx)
 		done([]ActionResult{{Action: t.Action, Err: err}})

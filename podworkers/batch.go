@@ -86,7 +86,7 @@ func (w *podWorker) startBatch(ctx context.Context, p plan.Plan, s *podSync) {
 	actionCtx, cancel := context.WithCancel(ctx)
 	w.batch.cancel = cancel
 
-	w.config.Scheduler.Go(func() {
+	w.goroutines.Go(func() {
 		defer cancel()
 		var results []ActionResult
 		if flush() == nil || proceedsWithoutDisk(s.record) {
@@ -117,7 +117,7 @@ func (s *podSync) runBatch(ctx context.Context, planned []Action) []ActionResult
 	for _, t := range s.sequential {
 		results = append(results, ActionResult{Action: t.Action, Err: t.run(ctx)})
 	}
-	group.Wait(context.WithoutCancel(ctx))
+	group.Wait()
 	results = append(results, parallel...)
 	slices.SortStableFunc(results, func(a, b ActionResult) int { return slices.Index(planned, a.Action) - slices.Index(planned, b.Action) })
 	return results

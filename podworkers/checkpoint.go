@@ -34,7 +34,7 @@ func (w *podWorker) saveRecord() {
 		c.err = nil
 	case c.flushes == 0 && (c.err == nil || c.retryAt.Until(w.now) == 0):
 		flush := w.prepareFlush()
-		w.config.Scheduler.Go(func() { _ = flush() }) // applyFlush handles the error
+		w.goroutines.Go(func() { _ = flush() }) // applyFlush handles the error
 		return
 	}
 	w.stageRecord()
@@ -103,6 +103,9 @@ func (w *podWorker) hasUnstoredProbeResults() bool {
 // revertUnstoredKills drops each decision to stop a container that is neither on disk nor acted on. The spec may have
 // changed while the disk was full, so the planner decides again.
 func (w *podWorker) revertUnstoredKills() {
+	if w.checkpoint.flushes > 0 {
+		return // the flush would write the reverted record, and the decision would count as stored (INV-42)
+	}
 	started := w.background.started
 	maps.DeleteFunc(started, func(id string, _ bool) bool {
 		_, exists := w.cache.status.ByID(id)

@@ -42,7 +42,6 @@ func buildExample(t *testing.T) string {
 	copyFile("../go.mod", "go.mod", "module nodelet.dev/nodelet\n",
 		fmt.Sprintf("module example.com/agent\nrequire nodelet.dev/nodelet v0.0.0\nreplace nodelet.dev/nodelet => %q\n", root))
 	build := exec.CommandContext(t.Context(), "go", "build", "-C", dir, "-ldflags=-s -w", "-o", "agent")
-	build.Env = append(os.Environ(), "CGO_ENABLED=0") // reuses the build cache under the race detector
 	out, err := build.CombinedOutput()
 	require.NoError(t, err, "%s", out)
 	return filepath.Join(dir, "agent")
@@ -61,14 +60,25 @@ deleted
 `, string(out), log.String())
 }
 
-func TestExampleOnFakeRuntime(t *testing.T) {
-	fake, socket := fakecri.New(fakecri.Options{PullAny: true}), filepath.Join(t.TempDir(), "s")
+// The miniature agent also runs on the in-memory runtime.
+func Example_fakeRuntime() {
+	dir, err := os.MkdirTemp("", "fakecri")
+	check(err)
+	defer func() { check(os.RemoveAll(dir)) }()
+	fake, socket := fakecri.New(fakecri.Options{PullAny: true}), filepath.Join(dir, "cri.sock")
 	defer fake.Close()
-	require.NoError(t, fake.Listen(socket))
-	runExample(t, buildExample(t), socket)
-	require.Empty(t, fake.Snapshot().Sandboxes)
-	require.Equal(t, 1, countCalls(fake, "RunPodSandbox"), "the swap is in place")
-	require.GreaterOrEqual(t, countCalls(fake, "ExecSync"), 2, "each image is probed")
+	check(fake.Listen(socket))
+	check(os.Setenv("CONTAINER_RUNTIME_ENDPOINT", socket))
+
+	Example()
+	fmt.Println("probed:", countCalls(fake, "ExecSync") >= 2)
+	fmt.Println("sandboxes created:", countCalls(fake, "RunPodSandbox"), "left:", len(fake.Snapshot().Sandboxes))
+	// Output:
+	// docker.io/library/busybox:1.36 is ready, restart count 1
+	// docker.io/library/busybox:1.37 is ready, restart count 2
+	// deleted
+	// probed: true
+	// sandboxes created: 1 left: 0
 }
 
 func countCalls(fake *fakecri.Server, method string) int {

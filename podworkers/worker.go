@@ -29,6 +29,7 @@ type podWorker struct {
 		inspectedAt Timestamp
 	}
 
+	goroutines *sched.Group
 	batch      batchState
 	background backgroundState
 	checkpoint checkpointState
@@ -43,6 +44,7 @@ func newPodWorker(c *Config, reports *reportQueue, p *corev1.Pod, specHash strin
 	return &podWorker{
 		config: c, updates: &updateQueue{wakeup: c.Scheduler.NewSignal()}, reports: reports, specHash: specHash, pod: p,
 		record:     plan.RefreshVolumes(rec), // their sources may have changed while no agent ran
+		goroutines: sched.NewGroup(c.Scheduler),
 		background: backgroundState{started: map[string]bool{}, stops: map[string]int{}},
 		checkpoint: checkpointState{record: rec}, probes: newProbeState(rec), resyncAt: c.Scheduler.Now(),
 	}
@@ -67,7 +69,7 @@ func (w *podWorker) run(running, ctx context.Context) {
 			break
 		}
 	}
-	w.exit(ctx)
+	w.exit()
 }
 
 // applyPendingWork reports whether the pod needs a sync.
@@ -152,19 +154,14 @@ func (w *podWorker) untilResync() time.Duration {
 }
 
 // exit waits for the work in flight and stores its results for the next agent.
-func (w *podWorker) exit(ctx context.Context) {
+func (w *podWorker) exit() {
 	w.exiting = true
 	w.setProbes(nil)
 	w.background.cancelPulls()
-	for {
-		w.now = w.config.Now()
-		for _, complete := range w.updates.take().completions {
-			complete()
-		}
-		if !w.batch.inFlight() && len(w.background.running) == 0 && w.checkpoint.flushes == 0 {
-			break
-		}
-		w.updates.wakeup.Wait(context.WithoutCancel(ctx), sched.Forever)
+	w.goroutines.Wait()
+	w.now = w.config.Now()
+	for _, complete := range w.updates.take().completions {
+		complete()
 	}
 	if w.record.Phase != pod.PhaseFinished {
 		w.stageRecord()

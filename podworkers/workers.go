@@ -142,9 +142,9 @@ func (w *Workers) Len() int { return len(w.pods) }
 
 // Stop stops all workers and leaves their pods running. It waits for actions in flight, and cancels them when ctx is done.
 func (w *Workers) Stop(ctx context.Context) {
+	defer w.cancelActions()
+	defer context.AfterFunc(ctx, w.cancelActions)()
 	w.stopWorkers()
-	w.group.Wait(ctx)
-	w.cancelActions()
-	w.group.Wait(context.WithoutCancel(ctx))
+	w.group.Wait()
 	w.defaults.close()
 }

@@ -4,5 +4,5 @@
 // status, and a [Record] is the worker state that survives a restart of the agent. An instance of a container is one
 // CRI container: each restart creates a new instance with the next attempt number.
 //
-// The subpackage reach is the HTTP, TCP and exec transport of probes and hooks.
+//   - reach is the HTTP, TCP and exec transport of probes and hooks.
 package pod

@@ -165,7 +165,7 @@ func allRun(r podsync.Report) bool {
 		!slices.ContainsFunc(r.Status.ContainerStatuses, func(st corev1.ContainerStatus) bool { return st.State.Running == nil })
 }
 
-// BeginBatch follows a wave of actions, or a background action. Its calls get the context that it
+// BeginBatch follows a batch of actions, or a background action. Its calls get the context that it
 // returns, and how it ended is told to what it returns beside.
 func (t *Tracker) BeginBatch(ctx context.Context, w podworkers.Batch) (in context.Context, end func([]plan.Result)) {
 	if len(w.Actions) == 0 {
@@ -228,7 +228,7 @@ func (t *Tracker) BeginPull(ctx context.Context, p *corev1.Pod, c *corev1.Contai
 		}
 }
 
-// countResult counts the attempts to make sandboxes and containers, and the operations on volumes. took is the time of the wave.
+// countResult counts the attempts to make sandboxes and containers, and the operations on volumes. took is the time of the batch.
 func (t *Tracker) countResult(p *corev1.Pod, r plan.Result, took time.Duration) {
 	switch r.Action.Op {
 	case plan.OpSetUpVolumes, plan.OpRefreshVolumes:

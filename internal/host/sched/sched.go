@@ -93,9 +93,9 @@ func (g *Group) Go(f func()) {
 	})
 }
 
-// Wait blocks until every function has returned or ctx is done.
-func (g *Group) Wait(ctx context.Context) {
-	for g.running.Load() > 0 && ctx.Err() == nil {
-		g.idle.Wait(ctx, Forever)
+// Wait blocks until every function has returned.
+func (g *Group) Wait() {
+	for g.running.Load() > 0 {
+		g.idle.Wait(context.Background(), Forever) //nolint:forbidigo // the functions have their own contexts
 	}
 }

@@ -1,7 +1,6 @@
 package sched
 
 import (
-	"context"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -26,11 +25,7 @@ func TestGroupWaitsForTheLastFunction(t *testing.T) {
 		g.Go(func() {})
 		synctest.Wait() // leaves a stale notification
 		g.Go(func() { time.Sleep(time.Minute) })
-		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
-		defer cancel()
-		g.Wait(ctx)
-		require.Equal(t, time.Second, time.Since(start))
-		g.Wait(t.Context())
+		g.Wait()
 		require.Equal(t, time.Minute, time.Since(start))
 	})
 }

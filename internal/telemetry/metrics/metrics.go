@@ -215,7 +215,7 @@ func (m *Metrics) Relist(took, interval time.Duration) {
 	}
 }
 
-// Work counts a wave of actions: WorkCreate, WorkSync or WorkKill.
+// Work counts a batch of actions: WorkCreate, WorkSync or WorkKill.
 func (m *Metrics) Work(operation string, took time.Duration) {
 	m.workTime.WithLabelValues(operation).Observe(took.Seconds())
 }

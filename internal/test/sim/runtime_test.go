@@ -187,7 +187,7 @@ func (r modelRuntime) setUp(ctx context.Context, p *corev1.Pod, csi func(*scope,
 	if err := r.volumeCall(ctx, p.UID, csi); err != nil {
 		return err
 	}
-	ctx = context.WithoutCancel(ctx) // the real volume manager must not race with a cancellation
+	ctx = context.WithoutCancel(ctx) //nolint:forbidigo // the real volume manager must not race with a cancellation
 	return cmp.Or(r.w.storage.setUp(ctx, p), r.w.updates.setUp(ctx, p))
 }
 
@@ -196,7 +196,7 @@ func (r modelRuntime) TearDown(ctx context.Context, uid types.UID) error {
 	if err := r.volumeCall(ctx, uid, r.w.csi.tearDown); err != nil {
 		return err
 	}
-	ctx = context.WithoutCancel(ctx) // the real volume manager must not race with a cancellation
+	ctx = context.WithoutCancel(ctx) //nolint:forbidigo // the real volume manager must not race with a cancellation
 	return cmp.Or(r.w.storage.tearDown(ctx, uid), r.w.updates.tearDown(ctx, uid))
 }
 
