@@ -13,9 +13,10 @@ import (
 )
 
 // Config holds the dependencies of the workers. Runtime and RootDir are enough; every other field has a default.
+// The defaults have no pod cgroups, devices, pull secrets, log rotation or garbage collection.
 type Config struct {
 	Settings
-	// Runtime must be a [runtime.Client], or embed one, unless Prober, Hooks, Volumes and Messages are all set.
+	// Runtime must be a [runtime.Client], or embed one, unless Now, Prober, Hooks, Volumes and Messages are all set.
 	Runtime ContainerRuntime
 	// RootDir holds the default state file and volumes. No other agent may use it.
 	RootDir string
@@ -24,15 +25,17 @@ type Config struct {
 	Prober ProbeManager
 	// Hooks defaults to a [HookRunner] on Runtime.
 	Hooks Hooks
-	// Volumes defaults to the volume types that need no API object, such as emptyDir, hostPath and downwardAPI.
+	// Volumes defaults to emptyDir, hostPath and downwardAPI volumes. A pod that needs a ConfigMap, Secret or claim waits.
 	Volumes Volumes
 	// ResetEmptyDir empties an unused emptyDir volume. It belongs to Volumes, and is optional.
 	ResetEmptyDir func(ctx context.Context, p *corev1.Pod, volume string) error
 	// Messages defaults to the files of the default volumes and to container logs, which are then removed with their pod.
+	// Whoever replaces Volumes must mount and read the termination message files too.
 	Messages Messages
 	// Ports defaults to an in-memory table.
 	Ports HostPorts
-	// Store defaults to a state file, from which [Open] resumes the pods of the previous run.
+	// Store defaults to a state file, from which [Open] resumes the pods of the previous run. Another
+	// store works with [Workers.StartWorker], but not with [Workers.UpdatePod].
 	Store Store
 	// Sink defaults to logging events.
 	Sink Sink

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"path/filepath"
+	"time"
 
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/klog/v2"
@@ -25,14 +26,16 @@ import (
 // the caller provided that dependency.
 type defaults struct {
 	store  *store.Store
-	ports  *network.HostPorts
 	logs   *logs.Manager
 	prober *probes.Manager
+
+	nodeName string
 }
 
 // nodeRuntime is what the default dependencies need from [runtime.Client].
 type nodeRuntime interface {
 	probes.Execer
+	SetNodeDefaults(defaults convert.Node)
 	Node() (convert.Node, error)
 	SubPaths(p *corev1.Pod, container string, podIPs []string) ([]string, error)
 }
@@ -51,13 +54,15 @@ func (d *defaults) open(ctx context.Context, c *Config) error {
 		}
 	}
 	if c.Ports == nil {
-		d.ports = network.NewHostPorts()
-		c.Ports = d.ports
+		c.Ports = network.NewHostPorts()
 	}
 	if c.Store == nil {
-		file, err := store.Open(filepath.Join(c.RootDir, "state.db"))
+		file, salvage, err := store.OpenOrSalvage(filepath.Join(c.RootDir, "state.db"), time.Now())
 		if err != nil {
 			return err
+		}
+		if salvage != nil {
+			klog.ErrorS(salvage.Cause, "The state file is damaged; pods are adopted when they are next updated", "movedTo", salvage.MovedTo)
 		}
 		d.store, c.Store = file, file.Soon()
 	}
@@ -70,25 +75,27 @@ func (d *defaults) openNode(ctx context.Context, c *Config) error {
 	if !ok {
 		return fmt.Errorf("Config.Runtime is a %T and no runtime.Client, so Now, Prober, Hooks, Volumes and Messages are required", c.Runtime)
 	}
+	facts, err := node.Read("")
+	if err != nil {
+		return err
+	}
+	if c.HostIPs != nil {
+		facts.HostIPs = c.HostIPs
+	}
+	client.SetNodeDefaults(convert.Node{
+		Name: facts.Name, HostIPs: facts.HostIPs, Allocatable: facts.Allocatable, MinOOMScoreAdj: facts.MinOOMScoreAdj,
+	})
 	info, err := client.Node()
 	if err != nil {
 		return err
 	}
-	facts, err := node.Read(info.Name)
-	if err != nil {
-		return err
-	}
+	d.nodeName, c.HostIPs = info.Name, info.HostIPs
 	if c.Now == nil {
 		clock, err := node.NewClock(facts.BootID)
 		if err != nil {
 			return err
 		}
 		c.Now = clock.Now
-	}
-	if c.HostIPs == nil {
-		if c.HostIPs = info.HostIPs; c.HostIPs == nil {
-			c.HostIPs = facts.HostIPs
-		}
 	}
 	if c.Prober == nil {
 		d.prober = probes.New(ctx, probes.Options{Execer: client, Event: func(p *corev1.Pod, e probes.Event) {
@@ -102,7 +109,7 @@ func (d *defaults) openNode(ctx context.Context, c *Config) error {
 	manager := volumes.New(volumes.Options{
 		Root: c.RootDir, Objects: objects.NewHolder(),
 		Resource: func(p *corev1.Pod, ref *corev1.ResourceFieldSelector) (string, error) {
-			return convert.ResourceValue(p, ref, convert.Node{Allocatable: facts.Allocatable})
+			return convert.ResourceValue(p, ref, info)
 		},
 	})
 	if c.Volumes == nil {
@@ -119,6 +126,7 @@ func (d *defaults) openNode(ctx context.Context, c *Config) error {
 // forget removes the logs and the stored state of a finished pod.
 func (d *defaults) forget(p *corev1.Pod) {
 	if d.logs != nil {
+		d.logs.RetryRemovals()
 		d.logs.Remove(p.UID, pod.KeyOf(p))
 	}
 	if d.store != nil {

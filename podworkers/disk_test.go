@@ -221,3 +221,36 @@ func TestLeavingKeepsWhatItLearnt(t *testing.T) {
 		require.Equal(b, 1, b.did("start"), "INV-7")
 	})
 }
+
+func TestStopStoresThePendingUpdate(t *testing.T) {
+	inBubble(t, func(b *bench) {
+		b.takes["start"] = 4 * time.Second
+		p := newPod("p")
+		box := b.start(p)
+		b.settle()
+		time.AfterFunc(time.Second, func() { box.Add(podworkers.Update{Stop: &pod.StopRequest{Delete: true}}) })
+		b.leave()
+		require.NotNil(b, b.disk.record(p.UID).Stop)
+	})
+}
+
+// INV-42: a flush writes the latest staged record, so a sync during the flush must not revert the decision.
+func TestSyncDuringAFlushKeepsTheIntent(t *testing.T) {
+	inBubble(t, func(b *bench) {
+		p := newPod("p")
+		box := b.start(p)
+		b.settle()
+		b.disk.set(false, 5*time.Second)
+		swapped := p.DeepCopy()
+		swapped.Spec.Containers[0].Image = "main:2"
+		box.Add(podworkers.Update{Pod: swapped})
+		b.settle()
+		replacing := b.disk.record(p.UID).Containers["main"].Replacing
+		require.NotEmpty(b, replacing)
+
+		b.change(func() { b.takes["inspect"] = time.Second })
+		box.AddRelisted(pod.Observation{TakenAt: time.Now()}) // invalidates the cached status
+		b.settle()
+		require.Equal(b, replacing, b.disk.record(p.UID).Containers["main"].Replacing)
+	})
+}

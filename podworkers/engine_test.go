@@ -9,20 +9,12 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"testing/synctest"
-	"time"
 
 	v1 "github.com/google/go-containerregistry/pkg/v1"
 	"github.com/stretchr/testify/require"
-	corev1 "k8s.io/api/core/v1"
-	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
-	"k8s.io/apimachinery/pkg/types"
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
 
 	"nodelet.dev/nodelet/internal/test/testenv"
-	"nodelet.dev/nodelet/podworkers"
-	"nodelet.dev/nodelet/runtime"
-	"nodelet.dev/nodelet/runtime/convert"
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
 
@@ -102,87 +94,5 @@ func TestRealEngineExample(t *testing.T) {
 			require.NoError(t, errors.Join(err, conn.Close()))
 			require.Empty(t, left.GetItems())
 		})
-	}
-}
-
-// withDefaults runs a test in a bubble. Each call of open starts workers with all defaults, on the same directory.
-func withDefaults(t *testing.T, test func(t *testing.T, fake *fakecri.Server, open func() *podworkers.Workers)) {
-	t.Helper()
-	synctest.Test(t, func(t *testing.T) {
-		fake, dir := fakecri.New(fakecri.Options{PullAny: true}), t.TempDir()
-		defer fake.Close()
-		client := runtime.New(runtime.Options{RuntimeEndpoint: "fake", Dialer: fake.Bufconn(), Node: convert.Node{PodLogsDir: t.TempDir()}})
-		go func() { check(client.Run(t.Context())) }()
-		test(t, fake, func() *podworkers.Workers {
-			workers, err := podworkers.Open(t.Context(), podworkers.Config{Runtime: client, RootDir: dir})
-			require.NoError(t, err)
-			return workers
-		})
-	})
-}
-
-func TestDefaultStoreResumesPods(t *testing.T) {
-	withDefaults(t, func(t *testing.T, fake *fakecri.Server, open func() *podworkers.Workers) {
-		t.Helper()
-		p := crashOnce()
-		c := &p.Spec.Containers[0]
-		c.Command = []string{"sleep", "3600"}
-		c.Lifecycle = &corev1.Lifecycle{PostStart: &corev1.LifecycleHandler{Exec: &corev1.ExecAction{Command: []string{"touch", "/ready"}}}}
-		workers := open()
-		require.NoError(t, workers.UpdatePod(p))
-		time.Sleep(5 * time.Second)
-		workers.Stop(t.Context())
-
-		workers = open()
-		synctest.Wait()
-		reports, _ := workers.TakeReports()
-		require.True(t, reports[0].Status.ContainerStatuses[0].Ready, "the hook ran, and the probe's result was stored")
-		require.NoError(t, workers.UpdatePod(p))
-		time.Sleep(time.Second)
-		require.Equal(t, 1, countCalls(fake, "StartContainer"))
-
-		p.DeletionTimestamp = new(metav1.Now())
-		require.NoError(t, workers.UpdatePod(p))
-		time.Sleep(time.Minute)
-		_, finished := workers.TakeReports()
-		require.Equal(t, []types.UID{p.UID}, finished)
-		workers.Forget(p.UID)
-		workers.Stop(t.Context())
-
-		workers = open()
-		defer workers.Stop(t.Context())
-		require.Empty(t, workers.UIDs())
-	})
-}
-
-func TestUpdatePodRejectsWhatItCannotApply(t *testing.T) {
-	withDefaults(t, func(t *testing.T, _ *fakecri.Server, open func() *podworkers.Workers) {
-		t.Helper()
-		workers, running := open(), crashOnce()
-		defer workers.Stop(t.Context())
-		require.NoError(t, workers.UpdatePod(running))
-		for want, edit := range map[string]func(*corev1.Pod){
-			`metadata.uid: ""`:                   func(p *corev1.Pod) { p.UID = "" },
-			`metadata.uid: "../x"`:               func(p *corev1.Pod) { p.UID = "../x" },
-			"spec.containers[0].image: Required": func(p *corev1.Pod) { p.Spec.Containers[0].Image = "" },
-			"spec: the change cannot be applied": func(p *corev1.Pod) { p.Spec.HostNetwork = true },
-		} {
-			p := running.DeepCopy()
-			edit(p)
-			require.ErrorContains(t, workers.UpdatePod(p), "pod default/web: "+want)
-		}
-		workers.Dispatch(running.UID, podworkers.Update{Stop: &podworkers.StopRequest{Delete: true}})
-		require.ErrorContains(t, workers.UpdatePod(running), "it is being deleted")
-	})
-}
-
-func TestOpenNamesMissingFields(t *testing.T) {
-	for want, config := range map[string]podworkers.Config{
-		"Config.Runtime is required":              {},
-		"Config.RootDir must be an absolute path": {Runtime: newMachine()},
-		"Volumes and Messages are required":       {Runtime: newMachine(), RootDir: t.TempDir()},
-	} {
-		_, err := podworkers.Open(t.Context(), config)
-		require.ErrorContains(t, err, want)
 	}
 }

@@ -3,6 +3,7 @@ package podworkers_test
 import (
 	"context"
 	"fmt"
+	"log"
 	"os"
 	"path/filepath"
 	"slices"
@@ -27,13 +28,13 @@ func Example() {
 	check(err)
 	defer func() { check(os.RemoveAll(dir)) }()
 
-	options := runtime.Options{RuntimeEndpoint: os.Getenv("CONTAINER_RUNTIME_ENDPOINT")}
+	options := runtime.Options{RuntimeEndpoint: os.Getenv("CONTAINER_RUNTIME_ENDPOINT"), ResolvConf: "/etc/resolv.conf"}
 	options.Node.PodLogsDir = filepath.Join(dir, "logs")
 	client := runtime.New(options)
 	go func() { check(client.Run(ctx)) }()
 	generator := pleg.NewEvented(client, pleg.Options{})
 	go generator.Run(ctx)
-	prober := probes.New(ctx, probes.Options{Execer: client})
+	prober := probes.New(ctx, probes.Options{Execer: client, Event: func(p *corev1.Pod, e probes.Event) { log.Println(p.Name, e.Message) }})
 	defer prober.Stop()
 	workers, err := podworkers.Open(ctx, podworkers.Config{Runtime: client, Prober: prober, RootDir: dir})
 	check(err)

@@ -79,7 +79,12 @@ type HostPorts interface {
 	Release(uid types.UID)
 }
 
-// Store persists the records of pods.
+// portAdopter is an optional method of [HostPorts] that reserves the ports of a running pod without a conflict check.
+type portAdopter interface {
+	Adopt(p *corev1.Pod)
+}
+
+// Store persists the records of pods. Its owner stores, loads and deletes the pods themselves.
 type Store interface {
 	// PutRecord stages a record without waiting for the disk. A crash may lose it.
 	PutRecord(uid types.UID, rec Record) error

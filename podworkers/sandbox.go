@@ -3,6 +3,7 @@ package podworkers
 import (
 	"context"
 
+	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podsync/plan"
 	"nodelet.dev/nodelet/runtime"
 )
@@ -53,6 +54,18 @@ func (s *podSync) createSandbox(a *Action) {
 		_, err := s.config.Runtime.CreateSandbox(ctx, runtime.SandboxRequest{Pod: s.pod, Attempt: a.Attempt, SpecHash: s.specHash})
 		return err
 	})
+}
+
+// syncHostPorts releases the ports of a terminated pod, and reserves those of a sandbox that this agent did not create.
+func (w *podWorker) syncHostPorts() {
+	sandbox, _ := w.cache.status.Newest()
+	switch ports, canAdopt := w.config.Ports.(portAdopter); {
+	case w.record.Phase >= pod.PhaseTerminated:
+		w.config.Ports.Release(w.pod.UID)
+	case sandbox.Ready && canAdopt && !w.portsAdopted:
+		w.portsAdopted = true
+		ports.Adopt(w.pod)
+	}
 }
 
 func (s *podSync) resize(actions []Action) {

@@ -87,6 +87,8 @@ func (w *podWorker) computePodActions() podActions {
 			default:
 				actions.containersToStart = append(actions.containersToStart, a)
 			}
+		default:
+			panic("unknown operation " + a.Op.String())
 		}
 	}
 	return actions
@@ -115,9 +117,7 @@ func (w *podWorker) execute(ctx context.Context, p plan.Plan, s *podSync) {
 	if !p.InspectFirst {
 		w.syncBackground(ctx, s.background)
 	}
-	if w.record.Phase >= pod.PhaseTerminated {
-		w.config.Ports.Release(w.pod.UID)
-	}
+	w.syncHostPorts()
 	if w.record.Phase == pod.PhaseFinished {
 		return
 	}

@@ -2,10 +2,12 @@ package podworkers
 
 import (
 	"context"
+	"errors"
 
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/klog/v2"
 
+	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podsync/plan"
 	"nodelet.dev/nodelet/runtime"
 )
@@ -58,7 +60,11 @@ func (s *podSync) newTask(a Action, f actionFunc) *task {
 		if a.Message != "" && a.Op != plan.OpRemoveContainer {
 			s.config.Sink.Event(s.pod, normal(a.Container, "Killing", a.Message))
 		}
-		return f(ctx, a)
+		err := f(ctx, a)
+		if pod.ClassOf(err) == pod.ClassUnknown && errors.Is(err, context.Canceled) { // other modules cannot classify errors
+			return pod.Errorf(pod.ClassCancelled, "", "%w", err)
+		}
+		return err
 	}}
 }
 

@@ -26,8 +26,8 @@ type Update struct {
 	Restart *RestartRequest
 	// Retry ends the back-off of failed actions, because a missing object or image may have arrived.
 	Retry bool
-	// Release lets a restored pod create a sandbox, once no other pod of its name can be running.
-	Release bool
+	// AllowSandbox lets a restored pod create a sandbox, once no other pod of its name can be running.
+	AllowSandbox bool
 	// InspectAfter requests a report that is based on an inspection at or after this time.
 	InspectAfter Timestamp
 	// Status is the result of an inspection by the PLEG. The one that began last wins.
@@ -36,7 +36,7 @@ type Update struct {
 
 func (u *Update) merge(next Update) {
 	u.Pod, u.Restart = cmp.Or(next.Pod, u.Pod), cmp.Or(next.Restart, u.Restart)
-	u.Retry, u.Release = u.Retry || next.Retry, u.Release || next.Release
+	u.Retry, u.AllowSandbox = u.Retry || next.Retry, u.AllowSandbox || next.AllowSandbox
 	u.InspectAfter = cmp.Or(next.InspectAfter, u.InspectAfter)
 	if next.Resize {
 		u.Resize, u.PendingResize = true, next.PendingResize

@@ -12,7 +12,7 @@ import (
 	"nodelet.dev/nodelet/internal/podsync/plan"
 )
 
-// podWorker syncs one pod. Its fields belong to the goroutine of run, which never blocks on the runtime or the disk.
+// podWorker syncs one pod. Its fields belong to the goroutine of run, which never waits for the runtime or a flush.
 type podWorker struct {
 	config   *Config
 	updates  *updateQueue
@@ -35,9 +35,10 @@ type podWorker struct {
 	checkpoint checkpointState
 	probes     probeState
 
-	now      Timestamp // of the current iteration
-	resyncAt time.Time // zero if only an update can trigger a sync
-	exiting  bool
+	now          Timestamp // of the current iteration
+	resyncAt     time.Time // zero if only an update can trigger a sync
+	exiting      bool
+	portsAdopted bool
 }
 
 func newPodWorker(c *Config, reports *reportQueue, p *corev1.Pod, specHash string, rec Record) *podWorker {
@@ -99,7 +100,7 @@ func (w *podWorker) applyUpdate(u Update) {
 	if u.Pod != nil || u.Retry {
 		w.record = plan.RetryNow(w.record, w.now)
 	}
-	if u.Release {
+	if u.AllowSandbox {
 		w.record.Held = false
 	}
 	if u.Restart != nil {
@@ -153,17 +154,19 @@ func (w *podWorker) untilResync() time.Duration {
 	return w.resyncAt.Sub(w.config.Scheduler.Now())
 }
 
-// exit waits for the work in flight and stores its results for the next agent.
+// exit waits for the work in flight and stores its results and the pending update for the next agent.
 func (w *podWorker) exit() {
 	w.exiting = true
 	w.setProbes(nil)
 	w.background.cancelPulls()
 	w.goroutines.Wait()
 	w.now = w.config.Now()
-	for _, complete := range w.updates.take().completions {
+	work := w.updates.take()
+	for _, complete := range work.completions {
 		complete()
 	}
 	if w.record.Phase != pod.PhaseFinished {
+		w.applyUpdate(work.update)
 		w.stageRecord()
 		return
 	}

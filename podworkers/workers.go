@@ -41,13 +41,12 @@ func Open(ctx context.Context, c Config) (*Workers, error) {
 	c.setDefaults()
 	c.RuntimeName = cmp.Or(c.RuntimeName, "containerd")
 	w := newWorkers(ctx, func() *Config { return &c })
-	err := w.defaults.open(ctx, &c)
-	if err == nil {
-		err = w.resumeStoredPods()
-	}
-	if err != nil {
+	if err := w.defaults.open(ctx, &c); err != nil {
 		w.Stop(ctx)
 		return nil, fmt.Errorf("cannot start the pod workers: %w", err)
+	}
+	if w.defaults.store != nil {
+		w.resumeStoredPods()
 	}
 	return w, nil
 }
@@ -60,7 +59,7 @@ func newWorkers(ctx context.Context, config func() *Config) *Workers {
 }
 
 // StartWorker starts the worker of a pod that the caller has defaulted, validated and stored; [Workers.UpdatePod] does
-// all four. specHash labels the pod's sandboxes. A non-zero status saves the first inspection. It panics if the pod
+// all four. specHash, which may be empty, labels the pod's sandboxes. A non-zero status saves the first inspection. It panics if the pod
 // has a worker.
 func (w *Workers) StartWorker(p *corev1.Pod, specHash string, rec Record, observed PodStatus) {
 	if w.pods[p.UID] != nil {

@@ -21,8 +21,8 @@ const (
 // Execer runs commands in containers.
 type Execer interface {
 	// ExecSync runs a command until it exits, or kills it after timeout. The output combines stdout and stderr,
-	// truncated to limit bytes. A timeout is an error of pod.ClassDeadline, and an unreachable runtime one of
-	// pod.ClassUnavailable.
+	// truncated to limit bytes. Implementations other than runtime.Client report a timeout, which fails the probe, as
+	// context.DeadlineExceeded. Any other error leaves the result unknown.
 	ExecSync(
 		ctx context.Context, containerID string, command []string, timeout time.Duration, limit int,
 	) (output string, exitCode int, err error)

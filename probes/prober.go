@@ -2,6 +2,7 @@ package probes
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"strings"
 	"time"
@@ -68,7 +69,7 @@ type execProber struct {
 func (p *execProber) probe(ctx context.Context) (r Result, output string, err error) {
 	output, code, err := p.execer.ExecSync(ctx, p.containerID, p.command, p.timeout, maxBodyBytes)
 	switch {
-	case pod.ClassOf(err) == pod.ClassDeadline:
+	case pod.ClassOf(err) == pod.ClassDeadline, pod.ClassOf(err) == pod.ClassUnknown && errors.Is(err, context.DeadlineExceeded):
 		return Timeout, fmt.Sprintf("command timed out: %q timed out after %v", strings.Join(p.command, " "), p.timeout), nil
 	case err != nil:
 		return None, "", err

@@ -308,6 +308,7 @@ func TestExec(t *testing.T) {
 		"zero":             {want: Success},
 		"not zero":         {code: 3, want: Failure, said: "the output"},
 		"too long":         {err: pod.Errorf(pod.ClassDeadline, "", "late"), want: Timeout, said: `command timed out: "check -x" timed out after 1s`},
+		"plain deadline":   {err: context.DeadlineExceeded, want: Timeout, said: `command timed out: "check -x" timed out after 1s`},
 		"no such command":  {err: errors.New("not found"), want: None, failed: true},
 		"runtime not here": {err: pod.Errorf(pod.ClassUnavailable, "", "away"), want: None, failed: true},
 	} {

@@ -8,6 +8,7 @@ import (
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
 
 	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/runtime/convert"
 )
 
 // Client is a client of one CRI runtime. Its methods work while Run runs, and are safe for concurrent use.
@@ -25,7 +26,8 @@ type Client struct {
 	runCtx         atomic.Pointer[context.Context] // Run's context, for cleanup that outlives a caller
 	eventSource    atomic.Value                    // the string in Status.Events
 	seccompDefault atomic.Bool
-	hostIPs        atomic.Pointer[[]string] // nil before SetHostIPs
+	hostIPs        atomic.Pointer[[]string]     // nil before SetHostIPs
+	nodeDefaults   atomic.Pointer[convert.Node] // nil before SetNodeDefaults
 }
 
 // New returns a client that is not connected yet.

@@ -1,6 +1,7 @@
 package runtime
 
 import (
+	"cmp"
 	"context"
 	"path/filepath"
 	"slices"
@@ -28,6 +29,10 @@ func (c *Client) SetHostIPs(ips []string) { c.hostIPs.Store(new(slices.Clone(ips
 // SetSeccompDefault sets whether new containers without a seccomp profile get RuntimeDefault.
 func (c *Client) SetSeccompDefault(on bool) { c.seccompDefault.Store(on) }
 
+// SetNodeDefaults supplies the Name, HostIPs, Allocatable and MinOOMScoreAdj that Options.Node leaves unset.
+// podworkers.Open calls it with the host's values.
+func (c *Client) SetNodeDefaults(defaults convert.Node) { c.nodeDefaults.Store(&defaults) }
+
 // Node returns the current node settings. It rereads resolv.conf, which can change at any time.
 func (c *Client) Node() (convert.Node, error) {
 	resolv := convert.NoResolvConf
@@ -41,6 +46,15 @@ func (c *Client) Node() (convert.Node, error) {
 	}
 	node := c.options.Node
 	node.ResolvConf, node.SeccompDefault = resolv, c.seccompDefault.Load()
+	if d := c.nodeDefaults.Load(); d != nil {
+		node.Name, node.MinOOMScoreAdj = cmp.Or(node.Name, d.Name), cmp.Or(node.MinOOMScoreAdj, d.MinOOMScoreAdj)
+		if node.HostIPs == nil {
+			node.HostIPs = d.HostIPs
+		}
+		if node.Allocatable == nil {
+			node.Allocatable = d.Allocatable
+		}
+	}
 	if ips := c.hostIPs.Load(); ips != nil {
 		node.HostIPs = *ips
 	}

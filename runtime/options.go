@@ -135,7 +135,7 @@ func (o Options) withDefaults() Options {
 		o.MaxSandboxStarts = min(max(2*goruntime.NumCPU(), 4), 8)
 	}
 	if o.RuntimeHandler == nil {
-		o.RuntimeHandler = func(*corev1.Pod) (string, error) { return "", nil }
+		o.RuntimeHandler = defaultRuntimeHandler
 	}
 	if o.CgroupParent == nil {
 		o.CgroupParent = func(*corev1.Pod) string { return "" }
@@ -169,4 +169,13 @@ func endpointURL(endpoint string) string {
 		return endpoint
 	}
 	return "unix://" + endpoint
+}
+
+// defaultRuntimeHandler rejects every RuntimeClass, because the default handler may isolate less than the pod requires.
+func defaultRuntimeHandler(p *corev1.Pod) (string, error) {
+	if class := p.Spec.RuntimeClassName; class != nil && *class != "" {
+		return "", pod.Errorf(pod.ClassInvalid, "RuntimeClassNotFound",
+			"cannot create the sandbox of pod %s: spec.runtimeClassName is %q, and Options.RuntimeHandler is not set", pod.KeyOf(p), *class)
+	}
+	return "", nil
 }

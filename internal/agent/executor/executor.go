@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/klog/v2"
 
 	"nodelet.dev/nodelet/internal/pod"
@@ -79,19 +80,19 @@ func (x *Executor) apply(effect podmanager.Effect) podmanager.Event {
 	case podmanager.Start:
 		x.start(e)
 	case podmanager.Update:
-		x.Workers.Dispatch(e.Pod.UID, podworkers.Update{Pod: e.Pod})
+		x.dispatch(e.Pod.UID, podworkers.Update{Pod: e.Pod})
 	case podmanager.Resize:
-		x.Workers.Dispatch(e.Pod.UID, podworkers.Update{Pod: e.Pod, Resize: true, PendingResize: e.Pending})
+		x.dispatch(e.Pod.UID, podworkers.Update{Pod: e.Pod, Resize: true, PendingResize: e.Pending})
 	case podmanager.Suspend:
-		x.Workers.Dispatch(e.UID, podworkers.Update{Suspend: e.Why, Resume: e.Why == nil})
+		x.dispatch(e.UID, podworkers.Update{Suspend: e.Why, Resume: e.Why == nil})
 	case podmanager.StopPod:
-		x.Workers.Dispatch(e.UID, podworkers.Update{Stop: &e.Request})
+		x.dispatch(e.UID, podworkers.Update{Stop: &e.Request})
 	case podmanager.Retry:
-		x.Workers.Dispatch(e.UID, podworkers.Update{Retry: true})
+		x.dispatch(e.UID, podworkers.Update{Retry: true})
 	case podmanager.Release:
-		x.Workers.Dispatch(e.UID, podworkers.Update{Release: true})
+		x.dispatch(e.UID, podworkers.Update{AllowSandbox: true})
 	case podmanager.Inspect:
-		x.Workers.Dispatch(e.UID, podworkers.Update{InspectAfter: e.After})
+		x.dispatch(e.UID, podworkers.Update{InspectAfter: e.After})
 	case podmanager.Forget:
 		x.Workers.Forget(e.UID)
 		x.Pods.Forget(e.UID)
@@ -153,6 +154,12 @@ func (x *Executor) apply(effect podmanager.Effect) podmanager.Event {
 		panic(fmt.Sprintf("unknown effect %T", effect))
 	}
 	return nil
+}
+
+func (x *Executor) dispatch(uid types.UID, u podworkers.Update) {
+	if !x.Workers.Dispatch(uid, u) {
+		panic(fmt.Sprintf("the pod manager updated pod %s, which has no worker", uid))
+	}
 }
 
 // start stores a pod and starts its worker. It does not wait for the disk: a running pod can be adopted by its labels.

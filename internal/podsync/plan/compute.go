@@ -2,35 +2,35 @@ package plan
 
 import "nodelet.dev/nodelet/internal/pod"
 
-// computePodActions plans only the actions that can run now. The worker executes them, inspects the pod and calls
-// [Compute] again, so a retry or a restart of the agent needs no special case.
+// computePodActions is step 1 of SyncPod, in package podworkers. It plans only the actions that can run now: a stage
+// that is incomplete holds back the later ones.
 func (b *builder) computePodActions() {
 	sandbox, _ := b.Observed.Newest()
 	changeReason := b.sandboxChangeReason(sandbox)
 
-	// 1. Kill the pod if it must not run, or if its sandbox must be replaced.
+	// Kill the pod if it must not run, or if its sandbox must be replaced.
 	if b.killPod(sandbox, changeReason) {
 		return
 	}
-	// 2. Create the sandbox.
+	// Create the sandbox.
 	if changeReason != "" {
 		b.createSandbox()
 		return
 	}
 	b.sandbox, b.rec.Sandbox.Until = sandbox, pod.Timestamp{}
 
-	// 3. Kill the containers that must not keep running.
+	// Kill the containers that must not keep running.
 	if all := b.killContainers(); all {
 		return
 	}
 	b.syncPodResize()
 
-	// 4. Start ephemeral containers.
+	// Start ephemeral containers.
 	b.syncEphemeralContainers()
 
-	// 5. Start the next init container or native sidecar.
+	// Start the next init container or native sidecar.
 	if done := b.syncInitContainers(); done {
-		// 6. Start normal containers, and swap or resize running ones in place.
+		// Start normal containers, and swap or resize running ones in place.
 		b.syncNormalContainers()
 	}
 	b.syncReadinessGate()

@@ -104,7 +104,8 @@ type Action struct {
 	PreviousImage string
 	// ResetEmptyDirs empties the container's exclusive emptyDir volumes before it is created or started.
 	ResetEmptyDirs bool
-	// TriesCommand marks the start of an idle slot that can fall back. ImageCommand creates the fallback.
+	// TriesCommand marks the start of a hot upgrade's placeholder container, whose image may lack the sidecar's command.
+	// ImageCommand creates it again with the image's own command.
 	TriesCommand, ImageCommand bool
 	// GraceSeconds is the time between the stop signal and the kill.
 	GraceSeconds int64
@@ -180,7 +181,7 @@ type Plan struct {
 	Background []Action
 	// InspectFirst means that the observation is missing or stale. The plan then holds only the unchanged record.
 	InspectFirst bool
-	// Record is the updated record. It must be stored before the actions run.
+	// Record is the updated record. It must be stored before an irreversible action runs (INV-42).
 	Record pod.Record
 	// WakeAt is the time of the next sync if no event arrives. Zero means never.
 	WakeAt pod.Timestamp
