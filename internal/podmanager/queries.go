@@ -136,7 +136,7 @@ func (m *Manager) NextRestored(
 	var waiting []eviction.Evicted
 	for _, key := range sortedKeys(m.suspensions.evicted) {
 		e := m.pods.entries[key]
-		if e == nil || e.desired == nil || !e.down() {
+		if key.Cluster || e == nil || e.desired == nil || !e.down() { // an evicted cluster pod fails
 			continue
 		}
 		why := m.suspensions.evicted[key]

@@ -181,16 +181,18 @@ func (s *suspensions) forgetEviction(key pod.ObjectKey) []Effect {
 
 // podDown drops the eviction of a pod that has ended, because there is nothing to restore.
 func (s *suspensions) podDown(c *instance) (out []Effect) {
-	if _, evicted := s.evicted[c.key]; evicted && c.down() && c.ended() && s.pods.entries[c.key].active == c {
+	why, evicted := s.evicted[c.key]
+	applies := s.pods.activeAt(c.key) == c || c.key.Cluster && why.UID == c.pod.UID // a cluster pod's successor does not inherit it
+	if evicted && applies && c.down() && c.ended() {
 		out = s.forgetEviction(c.key)
 		c.suspended = s.reason(cmp.Or(s.pods.entries[c.key].desired, c.desired), c) // the manifest may be gone
 	}
 	return out
 }
 
-// podRemoved drops an eviction for exceeding the pod's own limit, because that usage disappears with the instance.
+// podRemoved drops an eviction that concerns only this instance: that of a cluster pod, or for exceeding its own limit.
 func (s *suspensions) podRemoved(c *instance) []Effect {
-	if why, evicted := s.evicted[c.key]; evicted && why.UID == c.pod.UID && why.Signal.Own() {
+	if why, evicted := s.evicted[c.key]; evicted && why.UID == c.pod.UID && (c.key.Cluster || why.Signal.Own()) {
 		return s.forgetEviction(c.key)
 	}
 	return nil
@@ -247,8 +249,8 @@ func (e Shutdown) suspension() *nodeSuspension {
 	}
 }
 
-// request returns the suspension of a pod, or nil before its level begins. A pod that is already suspended stays so,
-// because a restarted agent begins again with the first level.
+// request returns the suspension of a pod, or nil before its level begins. A pod that is already suspended stays so:
+// a restarted agent begins again with the first level, and a resumed pod would start only to be stopped.
 func (n *nodeSuspension) request(c *instance) *pod.SuspendRequest {
 	if c == nil {
 		waiting := n.waiting
@@ -256,7 +258,7 @@ func (n *nodeSuspension) request(c *instance) *pod.SuspendRequest {
 	}
 	req := n.ending
 	i := slices.IndexFunc(n.levels, func(l Level) bool { return int64(pod.Priority(c.pod)) < l.Below })
-	if ended := c.suspended != nil && c.suspended.Reason == req.Reason; i > n.at && !ended {
+	if ended := c.suspended != nil && (c.suspended.Reason == req.Reason || c.down()); i > n.at && !ended {
 		return nil
 	}
 	if g := int64(n.levels[i].Grace / time.Second); g > 0 && g < pod.GracePeriod(c.pod) {

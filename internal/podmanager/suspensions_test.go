@@ -99,3 +99,37 @@ func TestStoredStopAppliesToItsOwnPod(t *testing.T) {
 		require.Equal(t, !tt.cluster, s.reason(local.Pod, nil) != nil, name)
 	}
 }
+
+func TestSuccessorOfClusterPodDoesNotInheritEviction(t *testing.T) {
+	for name, notify := range map[string]func(*suspensions, *instance) []Effect{
+		"terminated": (*suspensions).podDown, "removed": (*suspensions).podRemoved,
+	} {
+		s := newSuspensions(tableOf(testPod("web", fromCluster)))
+		c, next := s.pods.instances["web"], testPod("web", fromCluster, func(p *corev1.Pod) { p.UID = "next" })
+		s.evict(c.key, Eviction{UID: "web", Signal: eviction.Memory})
+		reportFailed(c)
+		*s.pods.entry(c.key) = entry{desired: next, terminating: []*instance{c}}
+		require.Equal(t, "ForgetSuspension", summary(notify(s, c)), name)
+		require.Nil(t, s.reason(next, nil), name)
+	}
+}
+
+// Restore names a pod without its scope, so it would reach a local pod of the same name.
+func TestEvictedClusterPodIsNotRestored(t *testing.T) {
+	for _, p := range []*corev1.Pod{testPod("web"), testPod("web", fromCluster)} {
+		s := newSuspensions(tableOf(p))
+		s.evict(pod.ScopedKey(p), Eviction{UID: "web", Signal: eviction.Memory, At: t0})
+		reportSuspended(s.pods.instances["web"])
+		m := &Manager{node: testNode(t), pods: s.pods, suspensions: s}
+		_, _, _, found := m.NextRestored(t0.Add(time.Hour), time.Minute)
+		require.Equal(t, !pod.FromCluster(p), found)
+	}
+}
+
+func TestPodDoesNotResumeBeforeItsDrainLevel(t *testing.T) {
+	s := newSuspensions(tableOf(testPod("web"), testPod("dns", func(p *corev1.Pod) { p.Spec.Priority = new(int32(pod.CriticalPriority)) })))
+	s.evict(named("dns"), Eviction{Signal: eviction.EmptyDirLimit})
+	reportSuspended(s.pods.instances["dns"])
+	s.suspendNode(Drain{}.suspension(), t0)
+	require.Equal(t, "ForgetSuspension, event Drained, suspend dns Drained", summary(s.restore(named("dns"))))
+}
