@@ -180,3 +180,15 @@ func TestMemoryShortageCancelsSlowWork(t *testing.T) {
 		require.ErrorIs(t, e.unlessSudden(t.Context(), func(ctx context.Context) { <-ctx.Done() }), errSudden)
 	})
 }
+
+func TestEvictionNoteIsDeletedBeforeRestore(t *testing.T) {
+	withEvictor(t, func(t *testing.T, e *Evictor, n *fakeNode) {
+		t.Helper()
+		n.evicted = testPod("web")
+		require.NoError(t, e.Store.PutNote(podmanager.ReasonEvicted, "default/web", n.why))
+		require.NoError(t, e.round(t.Context()))
+		stored, err := e.Store.LoadNotes(podmanager.ReasonEvicted)
+		require.NoError(t, err)
+		require.Empty(t, stored)
+	})
+}

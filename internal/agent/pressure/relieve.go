@@ -162,6 +162,10 @@ func (e *Evictor) resume(ctx context.Context) error {
 		if now, evicted := m.Eviction(key); !evicted || now.At != why.At {
 			return nil, nil // it was evicted again meanwhile, or is gone
 		}
+		// A note that outlived the eviction would evict the pod again when the agent restarts.
+		if err := e.Store.SaveNotes(podmanager.ReasonEvicted, nil, []string{key.String()}); err != nil {
+			return nil, err
+		}
 		if empties {
 			e.Events.Pod(current, "", corev1.EventTypeWarning, "VolumesEmptied",
 				"The pod exceeded its limits and restarts with empty volumes: "+strings.Join(why.Volumes, ", "))
