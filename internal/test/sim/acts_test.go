@@ -65,7 +65,7 @@ func (t *truth) creatingSandbox(k *worker, _ plan.Action) {
 		case !c.alive, c.intruder:
 		case c.uid == k.uid:
 			t.w.violate("INV-17", "a new sandbox for %s while %s runs", k.uid, c.ID)
-		case c.key == p.key && !p.back:
+		case c.key == p.key && pod.FromCluster(t.of(c.uid).pod) == pod.FromCluster(p.pod) && !p.back:
 			t.w.violate("INV-4", "%s starts while %s of %s, the instance before it, runs", k.uid, c.ID, c.uid)
 		}
 	}
