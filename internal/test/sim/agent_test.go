@@ -94,12 +94,14 @@ func (w *world) startAgent() {
 		room[corev1.ResourceCPU] = *resource.NewMilliQuantity(nodeMilliCPU, resource.DecimalSI)
 		w.updates.node.agentStarts(a, &settings)
 	}
+	w.cluster.agentStarts(a, &settings)
 	rt := modelRuntime{a.scheduler, a, w.machine, w.truth}
 	a.manager, a.podWorkers = podmanager.New(settings), openWorkers(a, rt)
 	a.executor = newExecutor(a)
 	a.pleg = pleg.NewEvented(rt, pleg.Options{Scheduler: a.scheduler, RelistSlow: relistPeriod, Timeout: inspectTimeout})
 	a.scheduler.Go(func() { a.pleg.Run(context.Background()) })
 	a.handle(podmanager.Configured{Config: podmanager.Config{Allocatable: room, MaxPods: 1000}})
+	w.commands.agentStarts()
 	a.handle(executor.Recover(w.disk, w.disk.all(), w.disk.sets))
 	w.after(w.between(time.Millisecond, time.Second), a.deliver)
 	a.after(w.between(time.Millisecond, time.Second), a.takeInventory)
@@ -142,6 +144,7 @@ func (a *agent) deliver() {
 	for _, key := range sortedByKey(a.w.user.wanted) {
 		set.Pods = append(set.Pods, a.w.user.wanted[key].pod)
 	}
+	a.w.commands.deliver(&set)
 	changed := append(a.w.storage.deliver(&set), a.w.updates.deliver(&set)...)
 	a.handle(podmanager.Delivered{Set: set, Changed: changed})
 	if !a.alive() {

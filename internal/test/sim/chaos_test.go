@@ -214,7 +214,8 @@ func (c *chaos) crashLosingState(p float64) {
 		w.workloads.stateLost()
 		w.truth.stateLost()
 	}
-	if w.chance(0.1) && w.rollouts == nil && w.workloads == nil && w.updates == nil { // to it nothing that runs differs from what is wanted
+	// Hashes of another version match every spec, so histories that expect updates leave this out.
+	if w.chance(0.1) && w.rollouts == nil && w.workloads == nil && w.updates == nil && w.commands == nil && w.cluster == nil {
 		c.upgrade()
 	}
 	w.after(w.between(0, 20*time.Second), w.startAgent)

@@ -24,9 +24,14 @@ import (
 // between crashes, reboots and losses of the state file. The volume manager is the real one, on real files. Until a claim
 // is deleted by command, its data stays and every pod of the claim gets that data (INV-31). See TestSimulator.
 func TestClaims(t *testing.T) {
-	playHistories(t, defaultSeeds/3, "testdata/claims/*.txt", func(w *world, seed uint64) {
+	playHistories(t, defaultSeeds/3, "testdata/claims/*.txt", withClaims(t))
+}
+
+func withClaims(t *testing.T) func(*world, uint64) {
+	t.Helper()
+	return func(w *world, seed uint64) {
 		w.storage = &storage{w: w, rng: rand.New(rand.NewPCG(seed, 0x31)), root: t.TempDir(), absent: map[string]bool{}, data: map[string]string{}}
-	})
+	}
 }
 
 var (

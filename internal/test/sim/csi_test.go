@@ -16,9 +16,11 @@ import (
 // TestCSI runs histories in which every pod uses one of two shared CSI volumes. The model carries out what package
 // lifecycle decides, as package csi does, and checks INV-33, INV-34 and INV-35. See TestSimulator.
 func TestCSI(t *testing.T) {
-	playHistories(t, defaultSeeds/3, "testdata/csi/*.txt", func(w *world, _ uint64) {
-		w.csi = &csiNode{w: w, records: map[string][]byte{}, driver: newCSIDriver(w), republishes: w.chance(0.3)}
-	})
+	playHistories(t, defaultSeeds/3, "testdata/csi/*.txt", withCSI)
+}
+
+func withCSI(w *world, _ uint64) {
+	w.csi = &csiNode{w: w, records: map[string][]byte{}, driver: newCSIDriver(w), republishes: w.chance(0.3)}
 }
 
 const (

@@ -96,19 +96,27 @@ func (p executorPorts) RecordProblem(problem objects.Problem) {
 	p.w.violate("INV-6", "a manifest is refused: %s", problem.Message)
 }
 
+func (p executorPorts) PodsStopped(podmanager.NodeDown) { p.w.commands.suspensions.released = true }
+
+func (p executorPorts) PutRejected(rejected *corev1.Pod, _ pod.Wait) {
+	p.w.cluster.report(rejected, &corev1.PodStatus{Phase: corev1.PodFailed})
+}
+
+func (p executorPorts) Waiting(waiting *corev1.Pod, _ pod.Wait) {
+	p.w.cluster.report(waiting, &corev1.PodStatus{Phase: corev1.PodPending})
+}
+
+func (p executorPorts) Deleted(deleted *corev1.Pod) { p.w.cluster.confirmDeletion(deleted) }
+
 // No check reads the remaining outputs.
 
 func (executorPorts) AddPod(_ *corev1.Pod, rec pod.Record) pod.Record  { return rec }
 func (executorPorts) ClaimPorts(*corev1.Pod)                           {}
 func (executorPorts) SetSuspended(string)                              {}
-func (executorPorts) PodsStopped(podmanager.NodeDown)                  {}
 func (executorPorts) Put(podsync.Report) podsync.Report                { return podsync.Report{} }
-func (executorPorts) PutRejected(*corev1.Pod, pod.Wait)                {}
 func (executorPorts) DropPending(pod.ObjectKey)                        {}
 func (executorPorts) Forget(types.UID)                                 {}
 func (executorPorts) PublishPod(pod.ObjectKey, podmanager.PodProgress) {}
-func (executorPorts) Waiting(*corev1.Pod, pod.Wait)                    {}
-func (executorPorts) Deleted(*corev1.Pod)                              {}
 func (executorPorts) CountRejection(string)                            {}
 func (executorPorts) CountResize(_, _ *corev1.Pod)                     {}
 func (executorPorts) DeleteMetrics(types.NamespacedName, types.UID)    {}

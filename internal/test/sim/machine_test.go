@@ -106,6 +106,9 @@ func (m *machine) createSandbox(s *scope, p *corev1.Pod, specHash string, attemp
 				ID: m.id("s"), Attempt: attempt, Ready: true, Made: pod.ResourcesOfPod(p).Encode(), HostNetwork: p.Spec.HostNetwork, CreatedAt: m.w.wall(),
 				Identity: pod.Identity{UID: p.UID, Key: pod.KeyOf(p), Spec: specHash, GraceSeconds: pod.GracePeriod(p), Source: "file"},
 			}}
+			if pod.FromCluster(p) {
+				one.Source = pod.ClusterSource
+			}
 			if !one.HostNetwork {
 				one.IPs = []string{fmt.Sprintf("10.0.%d.%d", m.ids/250, m.ids%250)}
 			}
@@ -217,6 +220,12 @@ func (m *machine) begin(c *container) {
 	m.w.logs.begins(c)
 	m.w.rollouts.begins(c)
 	m.w.workloads.begins(c)
+	if m.w.commands != nil {
+		m.w.commands.suspensions.begins(c)
+	}
+	if m.w.cluster != nil {
+		m.w.cluster.begins(c)
+	}
 	if u := m.w.updates; u != nil {
 		u.checks.begins(c)
 	}

@@ -9,12 +9,21 @@ import (
 // A seed is worth something only if it gives the same history each time.
 func TestHistoryRepeats(t *testing.T) {
 	t.Parallel()
-	for seed := range uint64(4) {
-		with := []func(*world, uint64){nil, withInjections, withRollouts, withUpdates(t)}[seed]
-		_, first := history(newest(seed), with)
-		_, second := history(newest(seed), with)
-		require.Equal(t, first.lines, second.lines, "seed %d", seed)
-		require.Equal(t, first.steps, second.steps, "seed %d", seed)
+	for name, with := range map[string]func(*world, uint64){
+		"pods": nil, "injections": withInjections, "rollouts": withRollouts, "workloads": withWorkloads, "updates": withUpdates(t),
+		"claims": withClaims(t), "csi": withCSI, "commands": withCommands, "cluster": withCluster,
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			for i := range uint64(max(1, *seedCount)) {
+				s := newest(max(firstSeed, *seedFirst) + i)
+				_, first := history(s, with)
+				_, second := history(s, with)
+				require.Equal(t, first.lines, second.lines, "seed %d", s.number)
+				require.Equal(t, first.hash, second.hash, "seed %d differs earlier; raise -sim.lines to see where", s.number)
+				require.Equal(t, first.steps, second.steps, "seed %d", s.number)
+			}
+		})
 	}
 }
 

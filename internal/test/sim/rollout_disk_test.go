@@ -39,7 +39,7 @@ func (r *rollouts) steps(in pod.Instance) {
 
 // dies kills the agent at times when a step is on the disk and nobody knows of it yet.
 func (r *rollouts) dies() {
-	if r.w.chaos.on && r.chance(0.02) {
+	if r != nil && r.w.chaos.on && r.chance(0.02) {
 		r.w.killAgent()
 		r.w.truth.faultedAll(2 * time.Minute)
 		r.w.after(r.w.between(0, 20*time.Second), r.w.startAgent)

@@ -188,7 +188,7 @@ func (r modelRuntime) setUp(ctx context.Context, p *corev1.Pod, csi func(*scope,
 		return err
 	}
 	ctx = context.WithoutCancel(ctx) //nolint:forbidigo // the real volume manager must not race with a cancellation
-	return cmp.Or(r.w.storage.setUp(ctx, p), r.w.updates.setUp(ctx, p))
+	return cmp.Or(r.w.storage.setUp(ctx, p), r.w.updates.setUp(ctx, p), r.w.commands.setUp(p))
 }
 
 func (r modelRuntime) TearDown(ctx context.Context, uid types.UID) error {

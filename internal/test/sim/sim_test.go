@@ -132,7 +132,7 @@ func history(s seed, with func(w *world, seed uint64)) (failure string, w *world
 	if with != nil {
 		with(w, s.number)
 	}
-	if w.rollouts == nil && w.storage == nil && w.csi == nil && w.updates == nil {
+	if w.rollouts == nil && w.storage == nil && w.csi == nil && w.updates == nil && w.commands == nil && w.cluster == nil {
 		w.startLogs(s.number)
 	}
 	defer func() {
@@ -154,9 +154,14 @@ func history(s seed, with func(w *world, seed uint64)) (failure string, w *world
 			failure = fmt.Sprintf("panic: %v\n%s", r, debug.Stack())
 		}
 	}()
-	if w.updates != nil {
+	switch {
+	case w.updates != nil:
 		w.updates.play()
-	} else {
+	case w.commands != nil:
+		w.commands.play()
+	case w.cluster != nil:
+		w.cluster.play()
+	default:
 		w.play()
 	}
 	return "", w
@@ -186,6 +191,11 @@ func (w *world) play() {
 	w.csi.goals()
 	w.workloads.remove()
 	w.storage.finish()
+	w.removeAll()
+}
+
+// removeAll removes the user's pods, and checks that the node ends up empty.
+func (w *world) removeAll() {
 	for _, key := range sortedByKey(w.user.wanted) {
 		w.user.remove(key, nil)
 	}

@@ -154,7 +154,7 @@ func (u *updates) storm() {
 		edits = append(edits, u.improve, u.improve)
 	}
 	faults := []func(){
-		c.outage, c.outage, c.reboot, c.killSomebody, c.blur, func() { c.crashLosingState(0) },
+		c.outage, c.outage, c.reboot, c.killSomebody, c.blur, c.crashKeepingState,
 		u.node.evictSomePod, u.node.loseRegistry, u.collectImages, u.changeNeighbor, u.changeNeighbor,
 	}
 	if w.chance(0.2) {

@@ -165,6 +165,7 @@ func (o *observedWorkers) Publish(r podworkers.Report) {
 	k := o.a.workers[r.Pod.UID]
 	k.record, o.a.reports[k.uid] = r.Record, r
 	o.w.truth.published(k, r.Status)
+	o.w.cluster.report(r.Pod, r.Status)
 }
 
 func (*observedWorkers) Event(*corev1.Pod, plan.Event) {}

@@ -3,6 +3,7 @@ package sim
 import (
 	"container/heap"
 	"fmt"
+	"hash/crc32"
 	"math/rand/v2"
 	"slices"
 	"strings"
@@ -53,9 +54,12 @@ type world struct {
 	storage   *storage   // likewise
 	csi       *csiNode   // likewise
 	updates   *updates   // likewise
+	commands  *commands  // likewise
+	cluster   *cluster   // likewise
 
 	sent  map[string]bool // the kinds of events that the pod manager received
-	lines []string
+	lines []string        // the tail of the transcript
+	hash  uint32          // of the whole transcript
 }
 
 // violation is an invariant that did not hold. It travels as a panic.
@@ -119,7 +123,8 @@ func (w *world) jumped(from, to moment) bool {
 func (w *world) steady() time.Time { return epoch.Add(w.now) }
 
 func (w *world) logf(format string, args ...any) {
-	w.lines = append(w.lines, fmt.Sprintf("%12.3fs ", w.now.Seconds())+fmt.Sprintf(format, args...))
+	line := fmt.Sprintf("%12.3fs ", w.now.Seconds()) + fmt.Sprintf(format, args...)
+	w.lines, w.hash = append(w.lines, line), crc32.Update(w.hash, crc32.IEEETable, []byte(line))
 	if keep := *transcriptLines; len(w.lines) > 4*keep {
 		w.lines = append(w.lines[:0], w.lines[len(w.lines)-keep:]...)
 	}

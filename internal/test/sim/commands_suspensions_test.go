@@ -1,0 +1,203 @@
+package sim
+
+import (
+	"fmt"
+	"maps"
+	"math"
+	"time"
+
+	"nodelet.dev/nodelet/internal/agent/executor"
+	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/podmanager"
+)
+
+// suspensions stops, evicts, drains and shuts down the pods of TestCommands, and tracks which of them should run.
+type suspensions struct {
+	w *world
+
+	stopped, evicted, emptied map[string]bool // by pod name
+	drained, shuttingDown     bool
+	// down holds the pods that were found stopped and have been suspended ever since.
+	down map[string]bool
+	// released is set when the agent lets a drain or shutdown proceed.
+	released bool
+}
+
+func newSuspensions(w *world) *suspensions {
+	return &suspensions{w: w, stopped: map[string]bool{}, evicted: map[string]bool{}, emptied: map[string]bool{}, down: map[string]bool{}}
+}
+
+func shutdownEvent() podmanager.Shutdown {
+	return podmanager.Shutdown{Levels: []podmanager.Level{
+		{Below: int64(pod.CriticalPriority), Grace: 20 * time.Second}, {Below: math.MaxInt64, Grace: 10 * time.Second},
+	}}
+}
+
+func (s *suspensions) suspended(name string) bool {
+	return s.drained || s.shuttingDown || s.stopped[name] || s.evicted[name]
+}
+
+func (s *suspensions) mismatch() string {
+	for _, name := range residents {
+		if runs := s.w.runningLocal(name, "main") != nil; runs == s.suspended(name) {
+			return fmt.Sprintf("%s has running=%t and suspended=%t", name, runs, runs)
+		}
+		if s.evicted[name] != s.isEvicted(name) {
+			return fmt.Sprintf("%s should have evicted=%t", name, s.evicted[name])
+		}
+	}
+	return ""
+}
+
+func (s *suspensions) isEvicted(name string) bool {
+	_, evicted := s.w.agent.manager.Eviction(defaultKey(name))
+	return evicted
+}
+
+// episode mixes commands with faults, and then lifts all suspensions. The pods must keep their UIDs.
+func (s *suspensions) episode() {
+	w, c := s.w, s.w.chaos
+	before := c.aliveOnes()
+	stop := func() { s.toggleStop(pick(w, residents)) }
+	steps := []func(){c.crashKeepingState, c.outage, c.killSomebody, c.loseSandbox, c.fillDisk, s.reboot}
+	for _, command := range []func(){stop, stop, s.toggleDrain, s.toggleShutdown, s.evict, s.evict, s.emptyVolumes, s.restore} {
+		steps = append(steps, func() {
+			if w.agent != nil {
+				command()
+				s.forgetResumed()
+			}
+		})
+	}
+	for range 2 {
+		w.interleave(3+w.rng.IntN(8), steps...)
+		w.converge(s.mismatch)
+		s.emptyVolumes()
+		for _, name := range residents {
+			s.down[name] = s.suspended(name)
+		}
+	}
+	s.resumeAll()
+	for _, old := range before {
+		if now := w.runningLocal(old.key.Name, old.Name); now.uid != old.uid {
+			w.violate("pause", "%s resumed as %s", old.uid, now.uid)
+		}
+	}
+}
+
+func (s *suspensions) resumeAll() {
+	clear(s.down)
+	for _, name := range residents {
+		if s.stopped[name] {
+			s.toggleStop(name)
+		}
+	}
+	if s.drained {
+		s.toggleDrain()
+	}
+	if s.shuttingDown {
+		s.toggleShutdown()
+	}
+	s.w.converge(func() string {
+		if s.restore(); len(s.evicted) > 0 {
+			return fmt.Sprintf("%v are not restored", sortedKeys(s.evicted))
+		}
+		if s.w.runningLocal("web-0", "mesh") == nil || s.w.runningLocal("web-1", "mesh") == nil {
+			return "a sidecar has not resumed"
+		}
+		return s.mismatch()
+	})
+}
+
+func (s *suspensions) forgetResumed() {
+	maps.DeleteFunc(s.down, func(name string, _ bool) bool { return !s.suspended(name) })
+}
+
+// orderedShutdown checks that a drain or shutdown without faults stops the critical pod last, and reports its end.
+func (s *suspensions) orderedShutdown() {
+	w := s.w
+	critical, all := w.runningLocal("critical", "main"), w.chaos.aliveOnes()
+	s.released = false
+	pick(w, []func(){s.toggleDrain, s.toggleShutdown})()
+	w.converge(s.mismatch)
+	for _, c := range all {
+		if c != critical && c.run.ended > critical.run.ended-critical.step.dies {
+			w.violate("pause", "the critical pod was signalled while %s of %s ran", c.Name, c.key.Name)
+		}
+	}
+	if !s.released {
+		w.violate("pause", "all pods have stopped, and the agent has not reported it")
+	}
+	s.resumeAll()
+}
+
+// begins checks that a suspended pod stays down, also across restarts of the agent.
+func (s *suspensions) begins(c *container) {
+	if s.down[c.key.Name] {
+		s.w.violate("pause", "%s of %s starts while the pod is suspended", c.Name, c.key.Name)
+	}
+}
+
+func (s *suspensions) toggleStop(name string) {
+	w, key := s.w, defaultKey(name)
+	note := podmanager.Stopped{Since: w.wall(), Cluster: new(false)}
+	switch {
+	case !s.stopped[name] && w.putNote(podmanager.ReasonStopped, key, encode(note)):
+		s.stopped[name] = true
+		w.send(podmanager.Stop{Key: key, Stopped: note})
+	case s.stopped[name] && w.disk.SaveNotes(podmanager.ReasonStopped, nil, []string{key.String()}) == nil:
+		delete(s.stopped, name)
+		w.send(podmanager.Resume{Key: key})
+	}
+}
+
+func (s *suspensions) toggleDrain() {
+	switch since := s.w.wall().Format(time.RFC3339); {
+	case !s.drained && s.w.disk.PutMeta(executor.MetaDrained, []byte(since)) == nil:
+		s.drained = true
+		s.w.send(podmanager.Drain{Since: since})
+	case s.drained && s.w.disk.PutMeta(executor.MetaDrained, nil) == nil:
+		s.drained = false
+		s.w.send(podmanager.Undrain{})
+	}
+}
+
+func (s *suspensions) toggleShutdown() {
+	if s.shuttingDown = !s.shuttingDown; s.shuttingDown {
+		s.w.send(shutdownEvent())
+	} else {
+		s.w.send(podmanager.ShutdownCancelled{})
+	}
+}
+
+func (s *suspensions) reboot() {
+	s.shuttingDown = false
+	s.forgetResumed()
+	s.w.chaos.reboot()
+}
+
+func (s *suspensions) evict() {
+	if p := s.w.evictAny(); p != nil {
+		s.evicted[p.Name] = true
+	}
+}
+
+func (s *suspensions) restore() {
+	name := s.w.restoreNext()
+	delete(s.evicted, name)
+	delete(s.emptied, name)
+}
+
+// emptyVolumes checks that volumes are offered for emptying once per eviction, and only while nothing uses them.
+func (s *suspensions) emptyVolumes() {
+	w := s.w
+	for _, p := range w.agent.manager.Holding(diskSignal) {
+		if running := len(w.truth.alive(p.UID)); running > 0 || s.emptied[p.Name] {
+			w.violate("eviction", "the volumes of %s are emptied with %d running containers and emptied=%t", p.Name, running, s.emptied[p.Name])
+		}
+		why, _ := w.agent.manager.Eviction(pod.KeyOf(p))
+		if why.Emptied = true; w.putNote(podmanager.ReasonEvicted, pod.KeyOf(p), encode(why)) {
+			s.emptied[p.Name] = true
+			w.send(podmanager.VolumesEmptied{Key: pod.KeyOf(p), Volumes: []string{"scratch"}})
+		}
+	}
+}

@@ -1,0 +1,254 @@
+package sim
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"testing"
+	"time"
+
+	appsv1 "k8s.io/api/apps/v1"
+	batchv1 "k8s.io/api/batch/v1"
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/api/resource"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"nodelet.dev/nodelet/internal/agent/executor"
+	"nodelet.dev/nodelet/internal/apis"
+	"nodelet.dev/nodelet/internal/apis/apps"
+	"nodelet.dev/nodelet/internal/apis/kruise"
+	"nodelet.dev/nodelet/internal/apis/objects"
+	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/podmanager"
+)
+
+const commandSeeds = defaultSeeds / 5
+
+// TestCommands sends the events of the agent's API, evictor, shutdown handler and plug-ins, and checks their effect on
+// the running containers. See TestSimulator.
+func TestCommands(t *testing.T) {
+	playHistories(t, commandSeeds, "testdata/commands/*.txt", withCommands)
+}
+
+func withCommands(w *world, _ uint64) { w.commands = &commands{w: w, suspensions: newSuspensions(w)} }
+
+// residents are the pods that TestCommands declares throughout.
+var residents = []string{"critical", "plain", "web-0", "web-1"}
+
+// commands is the operator of TestCommands.
+type commands struct {
+	w           *world
+	suspensions *suspensions
+	devices     podmanager.DevicesChanged
+
+	jobDeclared, claimBound, gone bool
+}
+
+func (c *commands) play() {
+	w := c.w
+	critical := plainPod("critical")
+	critical.Spec.PriorityClassName = "system-node-critical"
+	w.user.want(critical)
+	w.user.want(plainPod("plain"))
+	w.startAgent()
+	w.converge(c.suspensions.mismatch)
+	steps := []func(){
+		c.suspensions.episode, c.suspensions.episode, c.suspensions.orderedShutdown,
+		c.restartWorkload, c.restartSidecarSet, c.deletePod, c.debug, c.forgetJob, c.registerDevice, c.bindClaim,
+	}
+	for _, i := range w.rng.Perm(len(steps)) {
+		steps[i]()
+	}
+	c.gone = true
+	w.removeAll()
+}
+
+// agentStarts repeats the events that a new agent gets from the host instead of the state file.
+func (c *commands) agentStarts() {
+	if c == nil {
+		return
+	}
+	if c.suspensions.shuttingDown {
+		c.w.send(shutdownEvent())
+	}
+	if c.devices.Resources != nil {
+		c.w.send(c.devices)
+	}
+}
+
+// deliver adds a Deployment, its SidecarSet and the Job to a set.
+func (c *commands) deliver(set *objects.Set) {
+	if c == nil || c.gone {
+		return
+	}
+	web := &appsv1.Deployment{ObjectMeta: fileMeta("web")}
+	web.Spec.Replicas, web.Spec.Template.Spec = new(int32(2)), plainPod("web").Spec
+	web.Spec.Template.Labels = map[string]string{"app": "web"}
+	set.Workloads = []apps.Object{apis.DefaultWorkload[apps.Object](web)}
+	if c.jobDeclared {
+		job := &batchv1.Job{ObjectMeta: fileMeta("job"), Spec: batchv1.JobSpec{Template: plainTemplate("good-job", 1)}}
+		job.Spec.Template.Spec.RestartPolicy, job.Spec.Template.Spec.Containers[0].Args = corev1.RestartPolicyOnFailure, []string{"5s:0"}
+		set.Workloads = append(set.Workloads, apis.DefaultWorkload[apps.Object](job))
+	}
+	mesh := &kruise.SidecarSet{ObjectMeta: fileMeta("mesh")}
+	mesh.Namespace, mesh.Spec.Selector = "", &metav1.LabelSelector{MatchLabels: web.Spec.Template.Labels}
+	mesh.Spec.Containers = []kruise.Container{{Container: corev1.Container{Name: "mesh", Image: "good-mesh", Args: []string{"forever~1s"}}}}
+	set.SidecarSets = []*kruise.SidecarSet{kruise.WithDefaults(mesh)}
+	c.w.disk.sets = set.SidecarSets
+}
+
+// disturb injects faults that justify no restart of a container.
+func (c *commands) disturb() { c.w.interleave(3, c.w.chaos.crashKeepingState, func() {}) }
+
+// expectRestarts sends an event, and checks that the matching containers start once more and no others do.
+func (c *commands) expectRestarts(e podmanager.Event, inPlace bool, matches func(*container) bool) {
+	w, before := c.w, c.w.chaos.aliveOnes()
+	w.send(e)
+	w.run(w.now + diskPatience) // these commands do not wait for the disk
+	c.disturb()
+	w.converge(func() string {
+		for _, old := range before {
+			now := w.runningLocal(old.key.Name, old.Name)
+			runs := w.truth.of(old.uid).runsOf(old.Name)
+			switch {
+			case !matches(old):
+				if now != old {
+					w.violate("INV-21", "%T stopped %s of %s", e, old.Name, old.key.Name)
+				}
+			case now == nil || now == old:
+				return fmt.Sprintf("%T has not restarted %s of %s", e, old.Name, old.key.Name)
+			case inPlace != (now.uid == old.uid):
+				w.violate("restart", "%T turned pod %s into %s", e, old.uid, now.uid)
+			case inPlace && runs[len(runs)-2] != old.run:
+				w.violate("restart", "%T restarted %s of %s more than once", e, old.Name, old.key.Name)
+			}
+		}
+		if w.runningLocal("web-2", "main") != nil {
+			return "the surge pod runs"
+		}
+		return ""
+	})
+}
+
+func (c *commands) restartWorkload() {
+	e := podmanager.RestartWorkload{Key: apps.Key{Kind: "Deployment", NamespacedName: defaultKey("web")}, Token: "workload"}
+	c.expectRestarts(e, true, func(x *container) bool { return pod.FromWorkload(c.w.truth.of(x.uid).pod) })
+}
+
+func (c *commands) restartSidecarSet() {
+	if found, err := c.w.agent.manager.CheckSidecarSetRestart("mesh"); !found || err != nil {
+		c.w.violate("command", "the SidecarSet cannot be restarted: %v", err)
+	}
+	c.expectRestarts(podmanager.RestartSidecarSet{Name: "mesh", Token: "set"}, true, func(x *container) bool { return x.Name == "mesh" })
+}
+
+func (c *commands) deletePod() {
+	key := defaultKey(pick(c.w, []string{"web-0", "web-1"}))
+	if owned, err := c.w.agent.manager.CheckDelete(key); !owned || err != nil {
+		c.w.violate("command", "%s cannot be deleted: %v", key, err)
+	}
+	c.expectRestarts(podmanager.DeletePod{Key: key}, false, func(x *container) bool { return x.key == key })
+}
+
+// debug checks that a debug container runs once and to its end, although no manifest declares it.
+func (c *commands) debug() {
+	w := c.w
+	e := podmanager.AddDebugContainer{UID: w.runningLocal(pick(w, residents), "main").uid}
+	e.Container.Name, e.Container.Image, e.Container.Args = "debugger", "good-debugger", []string{"60s:0"}
+	if err := e.Check(w.agent.manager); err != nil {
+		w.violate("command", "the debug container is refused: %v", err)
+	}
+	c.expectRestarts(e, true, func(*container) bool { return false })
+	w.converge(func() string {
+		p := w.truth.of(e.UID)
+		if runs := p.runsOf("debugger"); len(runs) == 1 && runs[0].itself || len(runs) == 0 && p.unstarted["debugger"] {
+			return ""
+		}
+		return "the debug container has not completed exactly once"
+	})
+}
+
+// forgetJob checks that a finished Job whose manifest returns runs again only after ForgetJob.
+func (c *commands) forgetJob() {
+	c.applyAndRemoveJob(1)
+	c.applyAndRemoveJob(1)
+	key := apps.Key{Kind: "Job", NamespacedName: defaultKey("job")}
+	if c.w.disk.SaveNotes(executor.NoteWorkload, nil, []string{key.String()}) == nil {
+		c.w.send(podmanager.ForgetJob{Key: key})
+	}
+	c.applyAndRemoveJob(2)
+}
+
+func (c *commands) applyAndRemoveJob(totalRuns int) {
+	w := c.w
+	for _, c.jobDeclared = range []bool{true, false} {
+		w.logf("the Job is declared: %t", c.jobDeclared)
+		w.user.tell()
+		c.disturb()
+		w.converge(func() string {
+			runs := 0
+			for _, uid := range w.truth.order {
+				for _, r := range w.truth.of(uid).runs {
+					if r.c.Image == "good-job" && r.itself {
+						runs++
+					}
+				}
+			}
+			if runs != totalRuns {
+				return fmt.Sprintf("the Job has run %d times instead of %d", runs, totalRuns)
+			}
+			return ""
+		})
+	}
+}
+
+func (c *commands) registerDevice() {
+	const name = "example.com/device"
+	p, one := plainPod("device"), resource.MustParse("1")
+	p.Spec.Containers[0].Resources.Limits = corev1.ResourceList{name: one}
+	c.expectUnblocked(p, func() {
+		c.devices.Resources = map[corev1.ResourceName]pod.DeviceResource{name: {Capacity: 1, Healthy: 1, Ready: true}}
+		c.w.send(c.devices)
+	})
+}
+
+func (c *commands) bindClaim() {
+	p := plainPod("claimant")
+	p.Spec.Volumes[0].VolumeSource = corev1.VolumeSource{PersistentVolumeClaim: &corev1.PersistentVolumeClaimVolumeSource{ClaimName: "data"}}
+	c.expectUnblocked(p, func() {
+		c.claimBound = true
+		c.w.send(podmanager.ObjectsChanged{Changed: []objects.Ref{{Kind: objects.Claim, NamespacedName: defaultKey("data")}}})
+	})
+}
+
+// setUp fails for a pod whose claim is not bound.
+func (c *commands) setUp(p *corev1.Pod) error {
+	if c != nil && !c.claimBound && slices.ContainsFunc(p.Spec.Volumes, func(v corev1.Volume) bool { return v.PersistentVolumeClaim != nil }) {
+		return errors.New("the claim is not bound")
+	}
+	return nil
+}
+
+// expectUnblocked checks that a new pod waits for an event, and then starts without a back-off.
+func (c *commands) expectUnblocked(p *corev1.Pod, unblock func()) {
+	const startBound = 6 * time.Second // a pull, a sandbox and a container
+	w := c.w
+	absent := func() string {
+		if w.runningLocal(p.Name, "main") != nil {
+			return p.Name + " runs"
+		}
+		return ""
+	}
+	w.machine.present[programOf(&p.Spec)] = true
+	w.user.want(p)
+	w.run(w.now + w.between(0, 2*time.Minute))
+	w.chaos.crashKeepingState()
+	w.converge(absent)
+	unblock()
+	if w.run(w.now + startBound); w.runningLocal(p.Name, "main") == nil {
+		w.violate("INV-22", "%s does not run %v after it was unblocked", p.Name, startBound)
+	}
+	w.user.remove(pod.KeyOf(p), nil)
+	c.disturb()
+	w.converge(absent)
+}

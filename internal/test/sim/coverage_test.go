@@ -1,0 +1,57 @@
+package sim
+
+import (
+	"go/ast"
+	"go/parser"
+	"go/token"
+	"go/types"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"nodelet.dev/nodelet/internal/pod"
+)
+
+// TestDefaultSeedsSendEveryEvent replays default seeds until they have covered everything, so it depends on no other test.
+func TestDefaultSeedsSendEveryEvent(t *testing.T) {
+	t.Parallel()
+	missing, clusterPodRan := managerEvents(t), false
+	require.Contains(t, missing, "Tick")
+	play := func(number uint64, with func(*world, uint64)) {
+		failure, w := history(newest(number), with)
+		require.Empty(t, failure)
+		missing = slices.DeleteFunc(missing, func(event string) bool { return w.sent[event] })
+		for _, p := range w.truth.pods {
+			clusterPodRan = clusterPodRan || len(p.runs) > 0 && pod.FromCluster(p.pod)
+		}
+	}
+	for i := uint64(0); i < min(commandSeeds, clusterSeeds) && (len(missing) > 0 || !clusterPodRan); i++ {
+		play(firstSeed+i, withCommands)
+		play(firstSeed+i, withCluster)
+		play(firstSeed+i, withUpdates(t))
+	}
+	require.Empty(t, missing, "no default seed sends these events")
+	require.True(t, clusterPodRan, "no default seed runs a cluster pod")
+}
+
+// managerEvents returns the names of the types that implement podmanager.Event.
+func managerEvents(t *testing.T) (names []string) {
+	t.Helper()
+	paths, err := filepath.Glob("../../podmanager/*.go")
+	require.NoError(t, err)
+	for _, path := range slices.DeleteFunc(paths, func(path string) bool { return strings.HasSuffix(path, "_test.go") }) {
+		file, err := parser.ParseFile(token.NewFileSet(), path, nil, parser.SkipObjectResolution)
+		require.NoError(t, err)
+		for _, decl := range file.Decls {
+			f, ok := decl.(*ast.FuncDecl)
+			if ok && f.Recv != nil && f.Name.Name == "apply" &&
+				f.Type.Params.NumFields() == 1 && types.ExprString(f.Type.Params.List[0].Type) == "*Manager" {
+				names = append(names, types.ExprString(f.Recv.List[0].Type))
+			}
+		}
+	}
+	return names
+}
