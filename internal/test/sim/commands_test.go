@@ -41,7 +41,7 @@ type commands struct {
 	suspensions *suspensions
 	devices     podmanager.DevicesChanged
 
-	jobDeclared, claimBound, gone bool
+	jobDeclared, claimBound, claimMounted, gone bool
 }
 
 func (c *commands) play() {
@@ -67,6 +67,11 @@ func (c *commands) play() {
 func (c *commands) agentStarts() {
 	if c == nil {
 		return
+	}
+	for _, in := range c.w.disk.all() {
+		if s := in.Record.Suspension; s != nil && s.Reason == podmanager.ReasonEvicted {
+			c.suspensions.evicted[in.Pod.Name] = true // a Restore is durable only with the pod's record, and the evictor repeats it
+		}
 	}
 	if c.suspensions.shuttingDown {
 		c.w.send(shutdownEvent())
@@ -218,14 +223,21 @@ func (c *commands) bindClaim() {
 	c.expectUnblocked(p, func() {
 		c.claimBound = true
 		c.w.send(podmanager.ObjectsChanged{Changed: []objects.Ref{{Kind: objects.Claim, NamespacedName: defaultKey("data")}}})
+		if c.w.run(c.w.now + 100*time.Millisecond); !c.claimMounted {
+			c.w.violate("INV-22", "the claim is bound, and its pod waits for the next retry")
+		}
 	})
 }
 
 // setUp fails for a pod whose claim is not bound.
 func (c *commands) setUp(p *corev1.Pod) error {
-	if c != nil && !c.claimBound && slices.ContainsFunc(p.Spec.Volumes, func(v corev1.Volume) bool { return v.PersistentVolumeClaim != nil }) {
+	if c == nil || !slices.ContainsFunc(p.Spec.Volumes, func(v corev1.Volume) bool { return v.PersistentVolumeClaim != nil }) {
+		return nil
+	}
+	if !c.claimBound {
 		return errors.New("the claim is not bound")
 	}
+	c.claimMounted = true
 	return nil
 }
 

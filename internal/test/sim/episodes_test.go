@@ -94,8 +94,9 @@ const diskSignal eviction.Signal = "nodefs.available"
 // restoreNext resumes an evicted pod as package pressure does, and returns its name or "".
 func (w *world) restoreNext() string {
 	key, _, _, found := w.agent.manager.NextRestored(w.stamp(), time.Second)
-	if found {
-		w.send(podmanager.Restore{Key: key})
+	if !found || w.disk.SaveNotes(podmanager.ReasonEvicted, nil, []string{key.String()}) != nil {
+		return ""
 	}
+	w.send(podmanager.Restore{Key: key})
 	return key.Name
 }

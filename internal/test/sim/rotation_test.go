@@ -215,7 +215,7 @@ func (l *logs) rotate(b *book) {
 		err = r.Tidy(ctx, b.path)
 	}
 	if acted || err != nil {
-		l.w.logf("the log of %s is rotated: %v", b.c.ID, err)
+		l.w.logf("the log of %s is rotated: %s", b.c.ID, strings.ReplaceAll(fmt.Sprint(err), l.dir, "")) // the directory is random
 	}
 }
 
