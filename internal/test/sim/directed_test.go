@@ -1,0 +1,380 @@
+package sim
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"slices"
+	"strconv"
+	"testing"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/api/resource"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"nodelet.dev/nodelet/internal/agent/executor"
+	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/podworkers"
+)
+
+// TestDirected runs scripted histories for cases that random ones rarely reach, or in which a later fault hides the
+// damage. The usual checks apply, and the seed only varies latencies.
+func TestDirected(t *testing.T) {
+	scripts := map[string]func(*directed){
+		"ExitEvent":          (*directed).exitEvent,
+		"LostExitEvent":      (*directed).lostExitEvent,
+		"UnlistedContainer":  (*directed).unlistedContainer,
+		"UnlistedPod":        (*directed).unlistedPod,
+		"MissedOrphan":       (*directed).missedOrphan,
+		"CrashLoop":          (*directed).crashLoop,
+		"ImageSwap":          (*directed).imageSwap,
+		"FullDisk":           (*directed).fullDisk,
+		"StopDuringStart":    (*directed).stopDuringStart,
+		"LateStatus":         (*directed).lateStatus,
+		"FailedInspection":   (*directed).failedInspection,
+		"GraceChanges":       (*directed).graceChanges,
+		"DuplicateContainer": (*directed).duplicateContainer,
+		"SidecarOrder":       (*directed).sidecarOrder,
+		"SidecarSetState":    (*directed).sidecarSetState,
+		"Readiness":          (*directed).readiness,
+		"Reboot":             (*directed).reboot,
+		"FullNode":           (*directed).fullNode,
+		"SlowBatch":          (*directed).slowBatch,
+		"Shutdown":           (*directed).shutdown,
+	}
+	for _, name := range sortedKeys(scripts) {
+		t.Run(name, func(t *testing.T) {
+			for i := range cmp.Or(*seedCount, 3) {
+				runDirected(t, cmp.Or(*seedFirst, firstSeed)+uint64(i), scripts[name])
+			}
+		})
+	}
+}
+
+// directed is a world with one pod and no random faults.
+type directed struct {
+	*world
+	manifest *corev1.Pod
+}
+
+func runDirected(t *testing.T, number uint64, script func(*directed)) {
+	t.Helper()
+	d := &directed{newWorld(newest(number)), &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: "default", Name: "alpha"}}}
+	for _, name := range []string{"first", "second", "third"} {
+		d.manifest.Spec.Containers = append(d.manifest.Spec.Containers, corev1.Container{Name: name, Image: "good-a"})
+	}
+	d.manifest.Spec.TerminationGracePeriodSeconds = new(int64(300))
+	defer func() {
+		if d.agent != nil {
+			d.agent.scheduler.kill()
+		}
+		switch r := recover().(type) {
+		case nil:
+		case violation:
+			t.Errorf("seed %d fails:\n%s\n%s", number, r.text, d.transcript())
+		default:
+			panic(r)
+		}
+	}()
+	d.startAgent()
+	d.sleep(resyncPeriod) // the relist period backs off, and the next resync is as late as possible
+	script(d)
+}
+
+func (d *directed) sleep(duration time.Duration) { d.run(d.now + duration) }
+
+// await runs the world until cond holds, and reports a violation if that takes longer than timeout.
+func (d *directed) await(invariant, expected string, timeout time.Duration, cond func() bool) {
+	for deadline := d.now + timeout; !cond(); d.run(d.events[0].at) {
+		if d.events[0].at > deadline {
+			d.violate(invariant, "expected within %v: %s", timeout, expected)
+		}
+	}
+}
+
+func (d *directed) apply()          { d.user.want(d.manifest.DeepCopy()) }
+func (d *directed) worker() *worker { return d.agent.current(pod.KeyOf(d.manifest)) }
+
+func (d *directed) awaitRunning(name string) *container {
+	i := -1
+	d.await("INV-22", name+" runs", 15*time.Second, func() bool {
+		i = slices.IndexFunc(d.machine.containers, func(c *container) bool { return c.Name == name && c.alive })
+		return i >= 0
+	})
+	return d.machine.containers[i]
+}
+
+// start applies the manifest, and waits until a container runs and the agent is idle.
+func (d *directed) start(name string) *container {
+	d.apply()
+	c := d.awaitRunning(name)
+	d.sleep(5 * time.Second)
+	return c
+}
+
+func (d *directed) awaitExitObserved(c *container, timeout time.Duration) {
+	d.await("INV-22", "the worker observes the exit of "+c.ID, timeout, func() bool {
+		observed, exists := d.worker().input.Observed.ByID(c.ID)
+		return !exists || observed.State == pod.StateExited
+	})
+}
+
+// relist forces a relist, so that the next one is almost a whole period away.
+func (d *directed) relist() {
+	d.agent.pleg.Relist()
+	d.sleep(time.Second)
+}
+
+// dropEvents loses all further events, although the stream stays connected.
+func (d *directed) dropEvents() {
+	d.agent.onEvent = nil
+	d.relist()
+}
+
+// An event reaches the worker without a relist.
+func (d *directed) exitEvent() {
+	c := d.start("first")
+	d.relist()
+	d.machine.end(c, 1, "")
+	d.awaitExitObserved(c, time.Second)
+}
+
+// A relist replaces a lost event, for the worker and for the pod manager.
+func (d *directed) lostExitEvent() {
+	c := d.start("first")
+	d.dropEvents()
+	clear(d.sent)
+	d.machine.end(c, 1, "")
+	d.awaitExitObserved(c, relistPeriod)
+	d.await("INV-22", "the pod manager observes the exit", time.Second, func() bool { return d.sent["Observed"] })
+}
+
+// A container starts and disappears between two relists, so the PLEG sees no change.
+func (d *directed) unlistedContainer() {
+	d.start("first")
+	d.dropEvents()
+	d.manifest.Spec.EphemeralContainers = []corev1.EphemeralContainer{
+		{EphemeralContainerCommon: corev1.EphemeralContainerCommon{Name: "debug", Image: "good-a"}},
+	}
+	c := d.start("debug")
+	d.machine.end(c, 1, "")
+	_ = d.machine.drop(c) // it has exited
+	d.awaitExitObserved(c, relistPeriod)
+}
+
+// A whole pod starts and disappears between two relists.
+func (d *directed) unlistedPod() {
+	d.dropEvents()
+	c := d.start("first")
+	d.machine.removeSandbox(&scope{}, c.uid, c.SandboxID, func(error) {})
+	d.awaitExitObserved(c, relistPeriod)
+}
+
+// The only change of an orphan is discarded, as when it arrives while the pod's worker exits.
+func (d *directed) missedOrphan() {
+	d.manifest.UID = "orphan"
+	d.machine.createSandbox(&scope{}, d.manifest, "", 0, func(error) {})
+	d.await("INV-22", "the PLEG reports the orphan", relistPeriod, func() bool { return len(d.agent.pleg.Changes().Take()) > 0 })
+	d.await("INV-22", "the orphan is removed", 2*relistPeriod, func() bool { return len(d.machine.sandboxes) == 0 })
+}
+
+// The second restart follows a back-off of 10 seconds, and must not wait for the periodic resync.
+func (d *directed) crashLoop() {
+	c := d.start("first")
+	for range 2 {
+		d.machine.end(c, 1, "")
+		c = d.awaitRunning("first")
+		d.sleep(time.Second)
+	}
+}
+
+// An idle pod's spec and record are on disk, before and after an in-place update.
+func (d *directed) imageSwap() {
+	for _, image := range []string{"good-a", "good-b"} {
+		d.manifest.Spec.Containers[0].Image = image
+		d.apply()
+		d.sleep(time.Minute)
+		k := d.worker()
+		kept := d.disk.kept[string(k.uid)]
+		if kept.specs == nil || kept.decode().Pod.Spec.Containers[0].Image != image {
+			d.violate("INV-42", "the spec of %s with image %s is not on disk", k.uid, image)
+		}
+		if !bytes.Equal(kept.record, encode(k.rec())) {
+			d.violate("INV-42", "the record of %s is not on disk", k.uid)
+		}
+	}
+}
+
+// The disk fills up during an image swap. The new container waits until the old one's exit is stored.
+func (d *directed) fullDisk() {
+	c := d.start("first")
+	d.manifest.Spec.Containers[0].Image = "good-b"
+	d.apply()
+	d.await("INV-22", c.ID+" is stopped", time.Minute, func() bool { return !c.alive })
+	d.disk.full = true
+	d.sleep(20 * time.Second)
+	d.disk.full = false
+	d.awaitRunning("first")
+}
+
+// A stop request cancels the remaining starts of a batch.
+func (d *directed) stopDuringStart() {
+	for i := range 20 { // pulls finish at random times, so a few containers may not share a batch
+		d.manifest.Spec.Containers = append(d.manifest.Spec.Containers, corev1.Container{Name: "extra" + strconv.Itoa(i), Image: "good-a"})
+	}
+	d.apply()
+	d.await("INV-22", "a batch starts three containers", time.Minute, func() bool { return d.worker() != nil && len(d.worker().starts) >= 3 })
+	k := d.worker()
+	d.awaitRunning(k.starts[0].Container)
+	d.agent.podWorkers.Dispatch(k.uid, podworkers.Update{Stop: &pod.StopRequest{}})
+	d.await("INV-5", "the pod terminates", terminationBound, func() bool { return k.rec().Phase >= pod.PhaseTerminated })
+}
+
+// A status from the PLEG arrives after a newer one.
+func (d *directed) lateStatus() {
+	d.manifest.Spec.RestartPolicy = corev1.RestartPolicyNever
+	c := d.start("first")
+	late := d.machine.snapshot(c.uid)
+	d.machine.end(c, 0, "")
+	d.sleep(5 * time.Second)
+	d.agent.podWorkers.Dispatch(c.uid, podworkers.Update{Status: &late})
+	d.sleep(10 * time.Millisecond)
+	if !d.worker().input.Observed.TakenAt.After(late.TakenAt) {
+		d.violate("INV-13", "%s is planned from a superseded status", c.uid)
+	}
+}
+
+// The runtime becomes unavailable between a batch and its inspection.
+func (d *directed) failedInspection() {
+	d.manifest.Spec.Containers = d.manifest.Spec.Containers[:1]
+	d.apply()
+	c := d.awaitRunning("first")
+	plannedAt := d.worker().input.Now
+	d.machine.down = true
+	d.sleep(5 * time.Second)
+	if plannedAt.Before(d.worker().input.Now) {
+		d.violate("INV-13", "%s is planned from a status that predates its last batch", c.uid)
+	}
+}
+
+// A longer grace period is ignored, and a shorter one applies to the stop in flight.
+func (d *directed) graceChanges() {
+	d.manifest.Spec.Containers[0].Args = []string{"forever!"}
+	c := d.start("first")
+	for _, grace := range []int64{100, 200, 1} {
+		d.user.remove(pod.KeyOf(d.manifest), &grace)
+		d.sleep(time.Second)
+	}
+	d.await("INV-5", c.ID+" is killed", terminationBound, func() bool { return !c.alive })
+	d.sleep(time.Minute)
+	d.nothingLeft()
+}
+
+// Another client of the runtime starts a second instance of a container.
+func (d *directed) duplicateContainer() {
+	d.manifest.Spec.Containers[0].Args = []string{"forever"}
+	c := d.start("first")
+	for !d.truth.of(c.uid).intruded { // the random attempt number may be taken
+		d.machine.intrudeContainer(d.machine.sandbox(c.SandboxID), c.spec, d.worker().pod())
+	}
+	d.await("INV-1", "one instance is stopped", time.Minute, func() bool { return len(d.truth.alive(c.uid)) == len(d.manifest.Spec.Containers) })
+}
+
+// A sidecar is in back-off when the last init container completes. It must still start first and stop last.
+func (d *directed) sidecarOrder() {
+	d.manifest.Spec.InitContainers = []corev1.Container{
+		{Name: "sidecar", Image: "good-a", Args: []string{"3s:1", "1s:1", "forever"}, RestartPolicy: new(corev1.ContainerRestartPolicyAlways)},
+		{Name: "init", Image: "good-a", Args: []string{"8s:0"}},
+	}
+	d.apply()
+	d.sleep(time.Minute)
+	d.awaitRunning("first")
+	d.user.remove(pod.KeyOf(d.manifest), nil)
+	d.sleep(time.Minute)
+	d.nothingLeft()
+}
+
+// An injected pod starts only when its spec is on disk, and a hot upgrade stores its revision and slot version.
+func (d *directed) sidecarSetState() {
+	r := newRollouts(d.world, firstSeed)
+	mesh := &wish{name: "mesh", label: "app", notes: map[string]string{}, containers: []wished{
+		{Container: corev1.Container{Name: "mesh", Image: "good-1", Args: []string{"forever"}, ReadinessProbe: r.probe()}, hot: true},
+	}}
+	d.rollouts, r.wishes = r, []*wish{mesh}
+	r.labels[pod.KeyOf(d.manifest)] = map[string]string{"app": "yes"}
+	r.tell(mesh)
+	d.sleep(time.Minute)
+
+	d.disk.full = true
+	d.apply()
+	d.sleep(time.Minute)
+	if slices.ContainsFunc(d.machine.containers, func(c *container) bool { return c.alive }) {
+		d.violate("INV-42", "an injected pod starts before its spec is on disk")
+	}
+	d.disk.full = false
+	d.sleep(time.Minute)
+
+	mesh.containers[0].Image = "good-2"
+	r.tell(mesh)
+	d.sleep(time.Minute)
+	if saved := executor.Recover(d.disk, nil, nil).SidecarSets; len(saved.Revisions) == 0 || saved.SlotVersion == 0 {
+		d.violate("INV-42", "a hot upgrade stored %d revisions and slot version %d", len(saved.Revisions), saved.SlotVersion)
+	}
+}
+
+// Readiness is published once it is on disk.
+func (d *directed) readiness() {
+	d.manifest.Spec.Containers[0].ReadinessProbe = &corev1.Probe{
+		ProbeHandler: corev1.ProbeHandler{Exec: &corev1.ExecAction{Command: []string{"check"}}},
+	}
+	d.start("first")
+	d.await("INV-22", "the container is ready", time.Minute, func() bool { return d.ready(d.worker(), "first") })
+}
+
+// A stored pod gets a new sandbox after a reboot.
+func (d *directed) reboot() {
+	d.start("first")
+	d.chaos.reboot()
+	d.sleep(time.Minute)
+	d.awaitRunning("first")
+}
+
+// A terminating pod holds its requests until its containers have exited.
+func (d *directed) fullNode() {
+	first := &d.manifest.Spec.Containers[0]
+	first.Args = []string{"forever~60s"}
+	first.Resources.Requests = corev1.ResourceList{corev1.ResourceCPU: resource.MustParse("600")} // of 1000
+	c := d.start("first")
+	d.user.remove(pod.KeyOf(d.manifest), nil)
+	d.manifest.Name = "beta"
+	d.apply()
+	d.await("INV-22", "the second pod is admitted", 2*time.Minute, func() bool { return d.worker() != nil })
+	if c.alive {
+		d.violate("INV-20", "%s is admitted while %s still uses the CPUs", d.worker().uid, c.ID)
+	}
+}
+
+// The start time is staged before the first batch, which may hang until the agent is killed.
+func (d *directed) slowBatch() {
+	d.apply()
+	d.await("INV-22", "a batch starts", time.Minute, func() bool { return d.worker() != nil && d.worker().busy > 0 })
+	if k := d.worker(); !bytes.Equal(d.disk.instances[string(k.uid)].record, encode(k.rec())) {
+		d.violate("INV-28", "the record of %s is not staged during its first batch", k.uid)
+	}
+}
+
+// A graceful shutdown interrupts a postStart hook, and records that the next agent must restart the container.
+func (d *directed) shutdown() {
+	d.manifest.Spec.Containers = d.manifest.Spec.Containers[:1]
+	d.manifest.Spec.Containers[0].Lifecycle = &corev1.Lifecycle{
+		PostStart: &corev1.LifecycleHandler{Exec: &corev1.ExecAction{Command: []string{"forever"}}},
+	}
+	c := d.start("first")
+	ctx, cancel := d.agent.scheduler.WithTimeout(context.Background(), time.Second)
+	defer cancel()
+	d.agent.scheduler.Go(func() { d.agent.podWorkers.Stop(ctx) })
+	d.await("INV-42", "the interrupted hook is on disk", 10*time.Second, func() bool {
+		return d.disk.keptRecord(c.uid).Containers[c.Name].Replacing == c.ID
+	})
+}
