@@ -227,10 +227,11 @@ test-unit: $(TOOLS)/gotestsum ## run the tests that need no container runtime
 
 # The end-to-end tests start a release build, which has no race detector.
 # The scripts run hundreds of commands, and by default the detector sleeps for a second at each exit.
+# A simulated history runs one coroutine at a time, so only parallel histories can race, and four of them suffice.
 test-race: export GORACE = atexit_sleep_ms=50
-test-race: export TEST_HALF = $(HALF)
-test-race: $(TOOLS)/gotestsum ## run the unit tests and scripts with the race detector; HALF=1 or 2 takes half of the simulator's seeds
-	$(call gotest-race,$(filter-out ./cmd/nodelet ./cmd/nodelet/e2e,$(ALL)),$(UNIT))
+test-race: $(TOOLS)/gotestsum ## run the unit tests and scripts with the race detector
+	$(call gotest-race,$(filter-out ./cmd/nodelet ./cmd/nodelet/e2e ./internal/test/sim,$(ALL)),$(UNIT))
+	$(call gotest,./internal/test/sim,$(UNIT) -race -args -sim.n=4,-sim)
 	$(call gotest-race,./cmd/nodelet,$(UNIT) -run '^TestScripts$$')
 
 # Isolated tests have no network, so what they build is downloaded first.
@@ -285,8 +286,11 @@ test-vm-nfs: package ## mount exports of a real NFS server on a Debian machine; 
 test-vm-kubeadm: package controlplane ## run kubeadm with the packages on a Debian machine; see testdata/vm/kubeadm.sh
 	testdata/vm/kubeadm.sh $(BIN)/package $(KUBERNETES_DIR)/bin
 
-sim: ## run the simulator, with and without SidecarSets: N seeds starting at SEED
-	go test -count=1 -timeout 60m ./internal/test/sim -run '^Test(Simulator|Injections|Rollouts|Workloads|Updates|Claims|CSI)$$' -sim.n=$(N) -sim.seed=$(SEED)
+sim: ## run every kind of simulated history: N seeds starting at SEED
+	go test -count=1 -timeout 60m ./internal/test/sim -skip '^TestPlantedFaults$$' -sim.n=$(N) -sim.seed=$(SEED)
+
+sim-faults: ## plant the faults that match RUN in shipped code, and check that the simulator detects each
+	go test -count=1 -v -timeout 60m ./internal/test/sim -run '^TestPlantedFaults$$/$(RUN)' -sim.faults
 
 kill: deps containerd build ## kill the agent at random times, N runs on each containerd
 	go test $(ISOLATED) -count=1 -timeout 80m ./cmd/nodelet/e2e -run '^TestRealKillAtAnyTime$$' -kill.n=$(N)
@@ -380,4 +384,4 @@ $(TOOLS)/nfpm:
 help: ## list the targets
 	@awk 'BEGIN {FS = ":.*## "} /^## / {sub(/^## /, ""); printf "\n%s\n", $$0} /^[a-z-]+:.*## / {printf "  %-16s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
 
-.PHONY: demo demo-down demo-hot test test-all build docs tree install uninstall package packages test-packages test-go-install check fmt vet lint arch compat surface api-baseline deadcode lean test-unit test-race test-real test-cluster test-openkruise test-kubeadm suite test-conformance test-storage test-clients test-prometheus test-vm test-vm-nfs test-vm-kubeadm sim kill soak bench fuzz golden deps tools containerd controlplane help
+.PHONY: demo demo-down demo-hot test test-all build docs tree install uninstall package packages test-packages test-go-install check fmt vet lint arch compat surface api-baseline deadcode lean test-unit test-race test-real test-cluster test-openkruise test-kubeadm suite test-conformance test-storage test-clients test-prometheus test-vm test-vm-nfs test-vm-kubeadm sim sim-faults kill soak bench fuzz golden deps tools containerd controlplane help

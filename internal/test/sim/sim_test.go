@@ -7,7 +7,6 @@ import (
 	"os"
 	"path/filepath"
 	"runtime/debug"
-	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -70,10 +69,6 @@ func playHistories(t *testing.T, count int, pattern string, with func(w *world, 
 	}
 	for i := range n {
 		seeds = append(seeds, seed{first + uint64(i), *seedGenerator})
-	}
-	// make test-race HALF=1 or 2: the race detector triples the time, and make test-unit runs every seed without it.
-	if half, err := strconv.ParseUint(os.Getenv("TEST_HALF"), 10, 64); err == nil {
-		seeds = slices.DeleteFunc(seeds, func(s seed) bool { return s.number%2 != half%2 })
 	}
 	const lanes = 4
 	test := t.Name()
