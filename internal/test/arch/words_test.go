@@ -1,6 +1,7 @@
 package arch
 
 import (
+	"cmp"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -32,28 +33,40 @@ func eachGoFile(t *testing.T, f func(path, text string)) {
 	}))
 }
 
-// TestInvariants: each invariant that the code cites is defined, and some test is about each that is
-// defined.
+// TestInvariants checks that each cited invariant is defined, and that each definition names existing checks or tests.
 func TestInvariants(t *testing.T) {
 	page, err := os.ReadFile("../../INVARIANTS.md")
 	require.NoError(t, err)
-	defined := map[string]bool{}
-	for _, m := range regexp.MustCompile(`(?m)^\| (INV-\d+) \|`).FindAllStringSubmatch(string(page), -1) {
-		defined[m[1]] = true
+	enforcedBy := map[string]string{}
+	for _, row := range regexp.MustCompile(`(?m)^\| (INV-\d+) \|[^|]*\|(.*)`).FindAllStringSubmatch(string(page), -1) {
+		enforcedBy[row[1]] = row[2]
 	}
-	require.NotEmpty(t, defined)
-	tested := map[string]bool{}
+	require.NotEmpty(t, enforcedBy)
+
+	citation := regexp.MustCompile(`INV-\d+`)
+	function := regexp.MustCompile(`(?m)^func (?:\(\w+ \*?(\w+)\) )?(\w+)\(`)
+	declared := map[string]bool{} // receiver.method or directory.Function
 	eachGoFile(t, func(path, text string) {
-		for _, name := range regexp.MustCompile(`INV-\d+`).FindAllString(text, -1) {
-			if !defined[name] {
+		for _, name := range citation.FindAllString(text, -1) {
+			if _, defined := enforcedBy[name]; !defined {
 				t.Errorf("%s cites %s, which internal/INVARIANTS.md does not define", path, name)
 			}
-			tested[name] = tested[name] || strings.HasSuffix(path, "_test.go")
+		}
+		if strings.HasSuffix(path, "_test.go") {
+			for _, m := range function.FindAllStringSubmatch(text, -1) {
+				declared[cmp.Or(m[1], filepath.Base(filepath.Dir(path)))+"."+m[2]] = true
+			}
 		}
 	})
-	for name := range defined {
-		if !tested[name] {
-			t.Errorf("no test is about %s", name)
+	for invariant, cell := range enforcedBy {
+		names := regexp.MustCompile("`([^`]+)`").FindAllStringSubmatch(cell, -1)
+		if len(names) == 0 {
+			t.Errorf("%s names no check or test", invariant)
+		}
+		for _, name := range names {
+			if !declared[name[1]] {
+				t.Errorf("%s names %s, which no test file declares", invariant, name[1])
+			}
 		}
 	}
 }
