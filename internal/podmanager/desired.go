@@ -40,7 +40,7 @@ func (e Delivered) apply(m *Manager) {
 // keeps running when it moves between sources.
 func (m *Manager) wantPods() {
 	m.due.publish = true
-	generated, effects := m.workloads.plan(workloadMembers(m.pods, m.suspensions, m.node.Uses), workload.Input{
+	generated, effects := m.workloads.plan(workloadMembers(m.pods.entries, m.suspensions, m.node.Uses), workload.Input{
 		Node: m.node.object(), Now: m.now, Uses: m.node.Uses,
 		CannotSurge: m.queue.surgeCheck(m.now), Disrupts: m.successors.disruptionCheck(m.now),
 	})

@@ -86,11 +86,8 @@ func (m *Manager) status() Status {
 	out := Status{
 		Known: m.pods.listed && m.sources.sidecarSetsKnown(), Complete: m.sources.complete(),
 		SidecarSets: m.sidecars.views(m.now), Namespaces: m.node.Namespaces, Problems: m.problems.sorted(),
-		BarePods: map[pod.ObjectKey]PodProgress{}, DesiredPods: map[string]int{},
-	}
-	members := workloadMembers(m.pods, m.suspensions, m.node.Uses) // the last plan has changed them
-	for _, w := range m.workloads.progress {
-		out.Workloads = append(out.Workloads, w.WithMembers(members[w.Key]))
+		Workloads: m.workloads.currentProgress(m.suspensions, m.node.Uses),
+		BarePods:  map[pod.ObjectKey]PodProgress{}, DesiredPods: map[string]int{},
 	}
 	for key, e := range m.pods.entries {
 		if e.bare() {

@@ -21,10 +21,11 @@ type workloads struct {
 	pods    *podTable
 
 	states   map[apps.Key]workload.State
-	saved    map[string][]byte // states in the state file, by Key.String
-	failed   bool              // the last save failed
+	saved    map[string][]byte          // states in the state file, by Key.String
+	failed   bool                       // the last save failed
+	decided  map[apps.Key][]*corev1.Pod // the desired pods of each decision of the last plan that was not cached
 	last     map[apps.Key]cachedDecision
-	progress []workload.Progress // as of the last plan, without members
+	progress []workload.Progress // as of the last plan
 	planned  pod.Timestamp       // time of the last plan
 	next     pod.Timestamp       // deadline for the next plan
 }
@@ -71,7 +72,7 @@ func (w *workloads) plan(members membersByOwner, in workload.Input) (generated m
 	if w.planned.Stepped(in.Now).Abs() > clockStep {
 		w.invalidateAll()
 	}
-	w.next, w.planned, w.progress = pod.Timestamp{}, in.Now, nil
+	w.next, w.planned, w.progress, w.decided = pod.Timestamp{}, in.Now, nil, map[apps.Key][]*corev1.Pod{}
 	generated = map[string][]*corev1.Pod{}
 	suffixes := workload.Suffixes(w.sources.workloadKeys(), members)
 	holder := map[apps.Key]string{}
@@ -87,7 +88,9 @@ func (w *workloads) plan(members membersByOwner, in workload.Input) (generated m
 			w.next = pod.Earliest(w.next, d.WakeAt)
 			out = append(out, w.pods.inspect(d.Inspect, in.Now)...)
 			generated[set.Source] = append(generated[set.Source], d.Pods...)
-			w.progress = append(w.progress, workload.Progress{Key: key, Source: set.Source, Object: o, Status: d.Status, State: d.State})
+			w.progress = append(w.progress, workload.Progress{
+				Key: key, Source: set.Source, Object: o, Status: d.Status, State: d.State, Members: in.Members,
+			})
 			for _, e := range d.Events {
 				out = append(out, RecordEvent{Object: workloadReference(o), Type: eventType(e.Warning), Reason: e.Reason, Message: e.Message})
 			}
@@ -111,7 +114,7 @@ func (w *workloads) decide(in workload.Input) workload.Decision {
 	d := workload.Decide(in)
 	last = cachedDecision{object: in.Workload, members: in.Members, suffix: in.Suffix, failed: w.failed, Decision: d}
 	last.Events = nil
-	w.states[key], w.last[key] = d.State, last
+	w.states[key], w.last[key], w.decided[key] = d.State, last, d.Pods
 	return d
 }
 
@@ -187,13 +190,38 @@ func (w *workloads) finishSave(e WorkloadsSaved, now pod.Timestamp) {
 	}
 }
 
+// currentProgress returns the progress of the last plan, with the members that its new decisions have changed since.
+func (w *workloads) currentProgress(suspended *suspensions, uses pod.ConfigHashFunc) []workload.Progress {
+	out := slices.Clone(w.progress)
+	for i, p := range out {
+		pods, isNew := w.decided[p.Key]
+		if !isNew {
+			continue
+		}
+		entries := map[pod.ObjectKey]*entry{}
+		add := func(member *corev1.Pod) {
+			if key := pod.ScopedKey(member); w.pods.entries[key] != nil {
+				entries[key] = w.pods.entries[key]
+			}
+		}
+		for _, m := range p.Members {
+			add(m.Pod)
+		}
+		for _, desired := range pods {
+			add(desired)
+		}
+		out[i].Members = workloadMembers(entries, suspended, uses)[p.Key]
+	}
+	return out
+}
+
 // membersByOwner holds the pods of each workload by name.
 type membersByOwner map[apps.Key]map[string]workload.Member
 
-// workloadMembers returns the current state of all pods that belong to workloads.
-func workloadMembers(pods *podTable, suspended *suspensions, uses pod.ConfigHashFunc) membersByOwner {
+// workloadMembers returns the current state of those entries that belong to workloads.
+func workloadMembers(entries map[pod.ObjectKey]*entry, suspended *suspensions, uses pod.ConfigHashFunc) membersByOwner {
 	out := membersByOwner{}
-	for key, e := range pods.entries {
+	for key, e := range entries {
 		p := e.desired
 		if p == nil && e.active != nil {
 			p = e.active.desired

@@ -37,30 +37,34 @@ func (p *projection) addWorkload(w workload.Progress) {
 	o.SetGeneration(m.generation)
 	p.add(workload.VersionOf(o), apps.KindOf(o), o)
 
+	n := w.Replicas()
 	switch o := o.(type) {
 	case *appsv1.Deployment:
-		o.Status = p.deploymentStatus(o, w)
+		o.Status = p.deploymentStatus(o, w, n)
 	case *appsv1.ReplicaSet:
 		o.Status = appsv1.ReplicaSetStatus{
-			ObservedGeneration: o.Generation, Replicas: w.Pods, FullyLabeledReplicas: w.Pods, ReadyReplicas: w.Ready, AvailableReplicas: w.Available,
+			ObservedGeneration: o.Generation, Replicas: n.Replicas, FullyLabeledReplicas: n.Replicas,
+			ReadyReplicas: n.ReadyReplicas, AvailableReplicas: n.AvailableReplicas,
 		}
 	case *corev1.ReplicationController:
 		o.Status = corev1.ReplicationControllerStatus{
-			ObservedGeneration: o.Generation, Replicas: w.Pods, FullyLabeledReplicas: w.Pods, ReadyReplicas: w.Ready, AvailableReplicas: w.Available,
+			ObservedGeneration: o.Generation, Replicas: n.Replicas, FullyLabeledReplicas: n.Replicas,
+			ReadyReplicas: n.ReadyReplicas, AvailableReplicas: n.AvailableReplicas,
 		}
 	case *appsv1.StatefulSet:
-		o.Status = statefulSetStatus(o, w)
+		o.Status = statefulSetStatus(o, w, n)
 	case *appsv1.DaemonSet: // these count nodes
 		want := int32(w.Status.Replicas)
 		o.Status = appsv1.DaemonSetStatus{
-			ObservedGeneration: o.Generation, DesiredNumberScheduled: want, CurrentNumberScheduled: min(w.Pods, want),
-			NumberReady: min(w.Ready, want), NumberAvailable: min(w.Available, want), NumberUnavailable: max(0, want-w.Available),
+			ObservedGeneration: o.Generation, DesiredNumberScheduled: want, CurrentNumberScheduled: min(n.Replicas, want),
+			NumberReady: min(n.ReadyReplicas, want), NumberAvailable: min(n.AvailableReplicas, want),
+			NumberUnavailable: max(0, want-n.AvailableReplicas),
 		}
-		if w.Updated == w.Pods && w.Pods <= want { // and the surge pod is gone
-			o.Status.UpdatedNumberScheduled = w.Updated
+		if n.UpdatedReplicas == n.Replicas && n.Replicas <= want { // and the surge pod is gone
+			o.Status.UpdatedNumberScheduled = n.UpdatedReplicas
 		}
 	case *batchv1.Job:
-		p.setJobStatus(o, w.State.Runs[o.Name], w.Status, w.Ready)
+		p.setJobStatus(o, w.State.Runs[o.Name], w.Status, n.ReadyReplicas)
 	case *batchv1.CronJob:
 		p.addRuns(o, w)
 	}
@@ -78,10 +82,10 @@ func withDefaults[T apps.Object](o T) T {
 	return o
 }
 
-func (p *projection) deploymentStatus(o *appsv1.Deployment, w workload.Progress) appsv1.DeploymentStatus {
+func (p *projection) deploymentStatus(o *appsv1.Deployment, w workload.Progress, n appsv1.DeploymentStatus) appsv1.DeploymentStatus {
 	want := int32(w.Status.Replicas)
 	available := appsv1.DeploymentCondition{Type: appsv1.DeploymentAvailable, Status: corev1.ConditionTrue, Reason: "MinimumReplicasAvailable"}
-	if int(w.Available) < workload.MinAvailable(o) {
+	if int(n.AvailableReplicas) < workload.MinAvailable(o) {
 		available.Status, available.Reason = corev1.ConditionFalse, "MinimumReplicasUnavailable"
 	}
 	// Tools depend on Kubernetes' reasons, although there are no ReplicaSets here.
@@ -96,10 +100,8 @@ func (p *projection) deploymentStatus(o *appsv1.Deployment, w workload.Progress)
 	case phase == apps.RolloutComplete:
 		progress.Reason = "NewReplicaSetAvailable"
 	}
-	out := appsv1.DeploymentStatus{
-		ObservedGeneration: o.Generation, Replicas: w.Pods, UpdatedReplicas: w.Updated, ReadyReplicas: w.Ready, AvailableReplicas: w.Available,
-		UnavailableReplicas: max(0, want-w.Available),
-	}
+	out := n
+	out.ObservedGeneration, out.UnavailableReplicas = o.Generation, max(0, want-n.AvailableReplicas)
 	for _, c := range []appsv1.DeploymentCondition{available, progress} {
 		c.LastTransitionTime = p.since(o.UID, string(c.Type), c.Status)
 		c.LastUpdateTime = c.LastTransitionTime
@@ -108,13 +110,14 @@ func (p *projection) deploymentStatus(o *appsv1.Deployment, w workload.Progress)
 	return out
 }
 
-func statefulSetStatus(o *appsv1.StatefulSet, w workload.Progress) appsv1.StatefulSetStatus {
+func statefulSetStatus(o *appsv1.StatefulSet, w workload.Progress, n appsv1.DeploymentStatus) appsv1.StatefulSetStatus {
 	out := appsv1.StatefulSetStatus{
-		ObservedGeneration: o.Generation, Replicas: w.Pods, UpdatedReplicas: w.Updated, ReadyReplicas: w.Ready, AvailableReplicas: w.Available,
-		UpdateRevision: w.Status.Revision, CurrentRevision: w.Status.Revision, CurrentReplicas: w.Updated,
+		ObservedGeneration: o.Generation, Replicas: n.Replicas, UpdatedReplicas: n.UpdatedReplicas,
+		ReadyReplicas: n.ReadyReplicas, AvailableReplicas: n.AvailableReplicas,
+		UpdateRevision: w.Status.Revision, CurrentRevision: w.Status.Revision, CurrentReplicas: n.UpdatedReplicas,
 	}
-	if current := w.State.Rollout.Current; current != nil && w.Updated < w.Pods {
-		out.CurrentRevision, out.CurrentReplicas = current.Labels[appsv1.ControllerRevisionHashLabelKey], w.Pods-w.Updated
+	if current := w.State.Rollout.Current; current != nil && n.UpdatedReplicas < n.Replicas {
+		out.CurrentRevision, out.CurrentReplicas = current.Labels[appsv1.ControllerRevisionHashLabelKey], n.Replicas-n.UpdatedReplicas
 	}
 	return out
 }

@@ -16,29 +16,28 @@ type Progress struct {
 	Status  apps.Status
 	State   State
 	Members map[string]Member
-
-	// These are the replica counts of the Kubernetes API. They include the surge pod and omit terminating pods.
-	// Unlike in Status, a ready pod is updated only once it runs the declared revision: during an in-place update the
-	// old container is still ready, and kubectl would consider the rollout complete.
-	Pods, Updated, Ready, Available int32
 }
 
-// WithMembers returns p, which must have no members yet, with the given members and their counts.
-func (p Progress) WithMembers(members map[string]Member) Progress {
-	for _, m := range members {
+// Replicas returns the counts of the Kubernetes API. They include the surge pod and omit terminating pods. Unlike in
+// Status, a ready pod is updated only once it runs the declared revision: during an in-place update the old container
+// is still ready, and kubectl would consider the rollout complete.
+//
+// It hashes every pod, so it is left to readers and not called on the sync loop.
+func (p *Progress) Replicas() (s appsv1.DeploymentStatus) {
+	for _, m := range p.Members {
 		if m.Leaving {
 			continue
 		}
-		p.Pods++
+		s.Replicas++
 		if declared := p.State.Rollout.Declared; (m.Settled || !m.ready()) && declared != "" && RevisionOf(m.Pod) == declared {
-			p.Updated++
+			s.UpdatedReplicas++
 		}
 		if m.ready() {
-			p.Ready++
+			s.ReadyReplicas++
 		}
 	}
-	p.Members, p.Available = members, min(int32(p.Status.Available), p.Ready)
-	return p
+	s.AvailableReplicas = min(int32(p.Status.Available), s.ReadyReplicas)
+	return s
 }
 
 // MinAvailable returns how many pods a Deployment needs for its Available condition.
