@@ -228,7 +228,10 @@ func TestStopStoresThePendingUpdate(t *testing.T) {
 		p := newPod("p")
 		box := b.start(p)
 		b.settle()
-		time.AfterFunc(time.Second, func() { box.Add(podworkers.Update{Stop: &pod.StopRequest{Delete: true}}) })
+		go func() {
+			time.Sleep(time.Second)
+			box.Add(podworkers.Update{Stop: &pod.StopRequest{Delete: true}})
+		}()
 		b.leave()
 		require.NotNil(b, b.disk.record(p.UID).Stop)
 	})

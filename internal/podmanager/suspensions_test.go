@@ -127,7 +127,7 @@ func TestEvictedClusterPodIsNotRestored(t *testing.T) {
 }
 
 func TestPodDoesNotResumeBeforeItsDrainLevel(t *testing.T) {
-	s := newSuspensions(tableOf(testPod("web"), testPod("dns", func(p *corev1.Pod) { p.Spec.Priority = new(int32(pod.CriticalPriority)) })))
+	s := newSuspensions(tableOf(testPod("web"), testPod("dns", func(p *corev1.Pod) { p.Spec.Priority = new(pod.CriticalPriority) })))
 	s.evict(named("dns"), Eviction{Signal: eviction.EmptyDirLimit})
 	reportSuspended(s.pods.instances["dns"])
 	s.suspendNode(Drain{}.suspension(), t0)

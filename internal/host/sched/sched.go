@@ -96,6 +96,6 @@ func (g *Group) Go(f func()) {
 // Wait blocks until every function has returned.
 func (g *Group) Wait() {
 	for g.running.Load() > 0 {
-		g.idle.Wait(context.Background(), Forever) //nolint:forbidigo // the functions have their own contexts
+		g.idle.Wait(context.Background(), Forever)
 	}
 }

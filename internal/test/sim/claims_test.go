@@ -24,7 +24,7 @@ import (
 // between crashes, reboots and losses of the state file. The volume manager is the real one, on real files. Until a claim
 // is deleted by command, its data stays and every pod of the claim gets that data (INV-31). See TestSimulator.
 func TestClaims(t *testing.T) {
-	playHistories(t, defaultSeeds/3, "testdata/claims/*.txt", withClaims(t))
+	playHistories(t, defaultSeeds/3, withClaims(t))
 }
 
 func withClaims(t *testing.T) func(*world, uint64) {

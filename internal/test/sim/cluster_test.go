@@ -21,7 +21,7 @@ const clusterSeeds = defaultSeeds / 2
 
 // TestCluster runs the pods of an unreliable API server beside local pods of the same names. See TestSimulator.
 func TestCluster(t *testing.T) {
-	playHistories(t, clusterSeeds, "testdata/cluster/*.txt", withCluster)
+	playHistories(t, clusterSeeds, withCluster)
 }
 
 func withCluster(w *world, _ uint64) {

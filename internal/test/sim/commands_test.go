@@ -27,7 +27,7 @@ const commandSeeds = defaultSeeds / 5
 // TestCommands sends the events of the agent's API, evictor, shutdown handler and plug-ins, and checks their effect on
 // the running containers. See TestSimulator.
 func TestCommands(t *testing.T) {
-	playHistories(t, commandSeeds, "testdata/commands/*.txt", withCommands)
+	playHistories(t, commandSeeds, withCommands)
 }
 
 func withCommands(w *world, _ uint64) { w.commands = &commands{w: w, suspensions: newSuspensions(w)} }

@@ -21,7 +21,7 @@ func TestDefaultSeedsSendEveryEvent(t *testing.T) {
 	missing, clusterPodRan := managerEvents(t), false
 	require.Contains(t, missing, "Tick")
 	play := func(number uint64, with func(*world, uint64)) {
-		failure, w := history(newest(number), with)
+		failure, w := history(number, with)
 		require.Empty(t, failure)
 		missing = slices.DeleteFunc(missing, func(event string) bool { return w.sent[event] })
 		for _, p := range w.truth.pods {

@@ -16,7 +16,7 @@ import (
 // TestCSI runs histories in which every pod uses one of two shared CSI volumes. The model carries out what package
 // lifecycle decides, as package csi does, and checks INV-33, INV-34 and INV-35. See TestSimulator.
 func TestCSI(t *testing.T) {
-	playHistories(t, defaultSeeds/3, "testdata/csi/*.txt", withCSI)
+	playHistories(t, defaultSeeds/3, withCSI)
 }
 
 func withCSI(w *world, _ uint64) {

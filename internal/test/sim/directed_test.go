@@ -60,7 +60,7 @@ type directed struct {
 
 func runDirected(t *testing.T, number uint64, script func(*directed)) {
 	t.Helper()
-	d := &directed{newWorld(newest(number)), &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: "default", Name: "alpha"}}}
+	d := &directed{newWorld(number), &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: "default", Name: "alpha"}}}
 	for _, name := range []string{"first", "second", "third"} {
 		d.manifest.Spec.Containers = append(d.manifest.Spec.Containers, corev1.Container{Name: name, Image: "good-a"})
 	}

@@ -16,12 +16,12 @@ func TestHistoryRepeats(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			for i := range uint64(max(1, *seedCount)) {
-				s := newest(max(firstSeed, *seedFirst) + i)
+				s := max(firstSeed, *seedFirst) + i
 				_, first := history(s, with)
 				_, second := history(s, with)
-				require.Equal(t, first.lines, second.lines, "seed %d", s.number)
-				require.Equal(t, first.hash, second.hash, "seed %d differs earlier; raise -sim.lines to see where", s.number)
-				require.Equal(t, first.steps, second.steps, "seed %d", s.number)
+				require.Equal(t, first.lines, second.lines, "seed %d", s)
+				require.Equal(t, first.hash, second.hash, "seed %d differs earlier; raise -sim.lines to see where", s)
+				require.Equal(t, first.steps, second.steps, "seed %d", s)
 			}
 		})
 	}

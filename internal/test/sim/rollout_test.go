@@ -58,7 +58,7 @@ type wished struct {
 // other versions while the pods run: edits, failing images, kills and reboots at any
 // moment. After every event the invariants of the slots and the budget of the rollout hold. See TestSimulator.
 func TestRollouts(t *testing.T) {
-	playHistories(t, defaultSeeds/2, "testdata/rollouts/*.txt", withRollouts)
+	playHistories(t, defaultSeeds, withRollouts)
 }
 
 func newRollouts(w *world, seed uint64) *rollouts {

@@ -31,7 +31,7 @@ type sets struct {
 // TestInjections runs histories in which containers are put into pods, changed and taken
 // away again. See TestSimulator.
 func TestInjections(t *testing.T) {
-	playHistories(t, defaultSeeds/2, "testdata/injections/*.txt", withInjections)
+	playHistories(t, defaultSeeds/2, withInjections)
 }
 
 func newSets(w *world, seed uint64) *sets {

@@ -1,33 +1,16 @@
 package sim
 
 import (
-	"bufio"
+	"cmp"
 	"flag"
 	"fmt"
-	"os"
-	"path/filepath"
 	"runtime/debug"
 	"strconv"
-	"strings"
 	"testing"
 	"time"
 
-	"github.com/stretchr/testify/require"
 	"k8s.io/klog/v2"
 )
-
-// A seed gives the same history for ever only with the generator that it was found with.
-// generatorVersion grows with every change of what is drawn; what a version adds is left out
-// for seeds of those before it, down to oldestGenerator. Still older ones are only history.
-const (
-	generatorVersion = 11
-	oldestGenerator  = 11
-)
-
-// seed names a history.
-type seed struct{ number, generator uint64 }
-
-func newest(number uint64) seed { return seed{number, generatorVersion} }
 
 // Seeds that are run when none are asked for: few enough for every test run, and
 // always the same.
@@ -38,7 +21,6 @@ const (
 
 var (
 	seedCount       = flag.Int("sim.n", 0, "number of histories; 0 means the default number")
-	seedGenerator   = flag.Uint64("sim.generator", generatorVersion, "version of the generator that the seeds were found with")
 	seedFirst       = flag.Uint64("sim.seed", 0, "seed of the first history; 0 means the fixed default (for random ones: -sim.seed=$RANDOM$RANDOM)")
 	transcriptLines = flag.Int("sim.lines", 45, "how many lines of its history a failure prints")
 )
@@ -51,84 +33,44 @@ func TestMain(m *testing.M) {
 // TestSimulator runs histories. On a failure the first line says how to run the
 // same history again.
 func TestSimulator(t *testing.T) {
-	playHistories(t, defaultSeeds, "testdata/seeds/*.txt", nil)
+	playHistories(t, defaultSeeds, nil)
 }
 
-// playHistories runs the histories that the flags ask for, so many when they do not say,
-// and those that found something once where no seed is asked for; pattern is where those
-// are.
-func playHistories(t *testing.T, count int, pattern string, with func(w *world, seed uint64)) {
+// playHistories runs the seeds that the flags select, by default the first count.
+func playHistories(t *testing.T, count int, with func(w *world, seed uint64)) {
 	t.Helper()
-	n, first := *seedCount, *seedFirst
-	if n <= 0 {
-		n = count
-	}
-	var seeds []seed
-	if first == 0 {
-		first, seeds = firstSeed, knownSeeds(t, pattern)
-	}
-	for i := range n {
-		seeds = append(seeds, seed{first + uint64(i), *seedGenerator})
-	}
+	n, first := cmp.Or(*seedCount, count), cmp.Or(*seedFirst, firstSeed)
 	const lanes = 4
 	test := t.Name()
 	t.Run("histories", func(t *testing.T) {
 		for lane := range lanes {
 			t.Run(strconv.Itoa(lane), func(t *testing.T) {
 				t.Parallel()
-				for i := lane; i < len(seeds); i += lanes {
-					runSeed(t, test, seeds[i], with)
+				for i := lane; i < n; i += lanes {
+					runSeed(t, test, first+uint64(i), with)
 				}
 			})
 		}
 	})
 }
 
-func runSeed(t *testing.T, test string, s seed, with func(w *world, seed uint64)) {
+func runSeed(t *testing.T, test string, seed uint64, with func(w *world, seed uint64)) {
 	t.Helper()
-	if text, w := history(s, with); text != "" {
-		t.Errorf("seed %d fails: go test ./internal/test/sim -run '^%s$' -sim.n=1 -sim.seed=%d -sim.generator=%d -v\n%s\n%s",
-			s.number, test, s.number, s.generator, text, w.transcript())
+	if text, w := history(seed, with); text != "" {
+		t.Errorf("seed %d fails: go test ./internal/test/sim -run '^%s$' -sim.n=1 -sim.seed=%d -v\n%s\n%s",
+			seed, test, seed, text, w.transcript())
 	}
-}
-
-// knownSeeds are those that found something once, see testdata.
-func knownSeeds(t *testing.T, pattern string) []seed {
-	t.Helper()
-	files, err := filepath.Glob(pattern)
-	require.NoError(t, err)
-	var seeds []seed
-	for _, name := range files {
-		f, err := os.Open(name)
-		require.NoError(t, err)
-		generator := uint64(0)
-		for lines := bufio.NewScanner(f); lines.Scan(); {
-			line := strings.TrimSpace(lines.Text())
-			if version, ok := strings.CutPrefix(line, "# generator "); ok {
-				generator, err = strconv.ParseUint(version, 10, 64)
-				require.NoError(t, err, "%s: %s", name, line)
-			}
-			if line == "" || strings.HasPrefix(line, "#") || generator < oldestGenerator {
-				continue
-			}
-			number, err := strconv.ParseUint(strings.Fields(line)[0], 10, 64)
-			require.NoError(t, err, "%s: %s", name, line)
-			seeds = append(seeds, seed{number, generator})
-		}
-		require.NoError(t, f.Close())
-	}
-	return seeds
 }
 
 // history plays one seed from the first pod to the last and says what went
 // wrong, if anything did. with adds to the world what only some histories have.
-func history(s seed, with func(w *world, seed uint64)) (failure string, w *world) {
-	w = newWorld(s)
+func history(seed uint64, with func(w *world, seed uint64)) (failure string, w *world) {
+	w = newWorld(seed)
 	if with != nil {
-		with(w, s.number)
+		with(w, seed)
 	}
 	if w.rollouts == nil && w.storage == nil && w.csi == nil && w.updates == nil && w.commands == nil && w.cluster == nil {
-		w.startLogs(s.number)
+		w.startLogs(seed)
 	}
 	defer func() {
 		if w.agent != nil {

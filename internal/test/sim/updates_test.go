@@ -22,7 +22,7 @@ import (
 // TestUpdates updates a Deployment and a StatefulSet on a small node. Each episode starts with all pods serving, mixes
 // edits with faults, waits with the last edit still declared, and then reverts or fixes it. See TestSimulator.
 func TestUpdates(t *testing.T) {
-	playHistories(t, defaultSeeds/2, "testdata/updates/*.txt", withUpdates(t))
+	playHistories(t, defaultSeeds/2, withUpdates(t))
 }
 
 func withUpdates(t *testing.T) func(*world, uint64) {

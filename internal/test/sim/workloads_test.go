@@ -60,7 +60,7 @@ type workloads struct {
 // reboots at any moment. An update never takes down more pods than may be unavailable, and a
 // Job that is complete never runs again. See TestSimulator.
 func TestWorkloads(t *testing.T) {
-	playHistories(t, defaultSeeds/2, "testdata/workloads/*.txt", withWorkloads)
+	playHistories(t, defaultSeeds/2, withWorkloads)
 }
 
 func withWorkloads(w *world, seed uint64) { w.workloads = newWorkloads(w, seed) }

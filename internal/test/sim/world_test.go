@@ -25,8 +25,7 @@ const wakesMax = 500
 
 // world holds everything of one history.
 type world struct {
-	generator uint64
-	rng       *rand.Rand
+	rng *rand.Rand
 
 	now    moment
 	seq    uint64
@@ -65,8 +64,8 @@ type world struct {
 // violation is an invariant that did not hold. It travels as a panic.
 type violation struct{ text string }
 
-func newWorld(s seed) *world {
-	w := &world{generator: s.generator, rng: rand.New(rand.NewPCG(s.number, s.generator)), boots: 1, sent: map[string]bool{}} //nolint:gosec // a history has to be repeatable
+func newWorld(seed uint64) *world {
+	w := &world{rng: rand.New(rand.NewPCG(seed, 11)), boots: 1, sent: map[string]bool{}} //nolint:gosec // a history has to be repeatable
 	w.machine = &machine{w: w, names: map[string]string{}, starts: map[string]int{}, present: map[string]bool{}, pulled: map[string]bool{}}
 	w.disk = &disk{w: w}
 	w.disk.lose()

@@ -220,8 +220,8 @@
 
 - name: executor/release-dropped
   file: internal/agent/executor/executor.go
-  old: 'x.Workers.Dispatch(e.UID, podworkers.Update{Release: true})'
-  new: 'if false { x.Workers.Dispatch(e.UID, podworkers.Update{Release: true}) }'
+  old: 'x.dispatch(e.UID, podworkers.Update{AllowSandbox: true})'
+  new: 'if false { x.dispatch(e.UID, podworkers.Update{AllowSandbox: true}) }'
   history: TestDirected
 
 - name: planner/stale-status-accepted
