@@ -84,6 +84,8 @@ linters:
       forbid:
         - pattern: ^time\.AfterFunc$
           msg: a wake-up time is a return value of the planner and one timer of its owner
+        - pattern: ^context\.(AfterFunc|With(Timeout|Deadline)(Cause)?)$
+          msg: simulated code must use its Scheduler, or a seed does not replay
         - pattern: ^context\.(TODO|WithoutCancel)$
           msg: pass the context on
         - pattern: ^time\.(Now|Since|Until|Sleep|After|Tick|NewTimer|NewTicker)$
@@ -184,6 +186,13 @@ linters:
       - path-except: ^(internal/(agent/apiview|apis(/(apps|claims|kruise|objects|specdiff|spelling))?|host/printable|network/services|node/(devices/ledger|eviction|volumes/csi/lifecycle)|pod|podmanager(/[a-z]+)?|podsync(/(plan|status))?)|runtime/convert|cmd/nodelet/internal/top)/[^/]+$
         linters: [forbidigo]
         text: the decision core takes now
+
+      - path-except: ^(podworkers|pleg|internal/agent/executor)/
+        linters: [forbidigo]
+        text: simulated code
+      - path: _test\.go$
+        linters: [forbidigo]
+        text: simulated code
 
       # Tests and what serves them read what they have written themselves.
       - path: (_test\.go$|internal/test/|runtime/fakecri/|runtime/conformance/|cmd/nodelet/packaging/mkdocs/)

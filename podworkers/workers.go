@@ -142,7 +142,13 @@ func (w *Workers) Len() int { return len(w.pods) }
 // Stop stops all workers and leaves their pods running. It waits for actions in flight, and cancels them when ctx is done.
 func (w *Workers) Stop(ctx context.Context) {
 	defer w.cancelActions()
-	defer context.AfterFunc(ctx, w.cancelActions)()
+	scheduler := w.config().Scheduler
+	stopped := scheduler.NewSignal()
+	defer stopped.Notify()
+	scheduler.Go(func() {
+		stopped.Wait(ctx, sched.Forever)
+		w.cancelActions()
+	})
 	w.stopWorkers()
 	w.group.Wait()
 	w.defaults.close()
