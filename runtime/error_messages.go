@@ -109,13 +109,25 @@ func registryFailure(err error) (pod.Class, string) {
 	return classOf(err), ReasonPull
 }
 
+// registryUnreachableError has the advice for an image that is not on the node.
+type registryUnreachableError struct {
+	registry string
+	cause    error
+}
+
+func (e *registryUnreachableError) Error() string {
+	return fmt.Sprintf("registry unreachable: see that %s can be reached from this machine, or bring the image with nodelet images import: %v",
+		e.registry, e.cause)
+}
+
+func (e *registryUnreachableError) Unwrap() error { return e.cause }
+
 // pullProblem prefixes a registry's error with a uniform summary and advice.
 func pullProblem(class pod.Class, reason, image string, err error) error {
 	registry := registryOf(image)
 	switch {
 	case reason == ReasonRegistry:
-		return fmt.Errorf("registry unreachable: see that %s can be reached from this machine, or bring the image with nodelet images import: %w",
-			registry, err)
+		return &registryUnreachableError{registry, err}
 	case reason == ReasonPull && class == pod.ClassNotFound:
 		return fmt.Errorf("not found: see that the name is right and that %s has it: %w", registry, err)
 	case reason == ReasonPull && class == pod.ClassUnauthorized:

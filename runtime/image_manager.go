@@ -2,6 +2,7 @@ package runtime
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"time"
 
@@ -93,14 +94,23 @@ func (m *imageManager) prePull(ctx context.Context, image string, auths []Auth, 
 // fallBack implements ImageRequest.FallbackLocal, for sites that must start offline. It never overrides a registry's
 // response: the local image would hide revoked access or a deleted tag.
 func (m *imageManager) fallBack(ctx context.Context, name string, policy corev1.PullPolicy, r ImageRequest, failure error) (Image, error) {
-	if policy != corev1.PullAlways || !r.FallbackLocal || !isRegistryUnavailable(failure) {
+	if policy != corev1.PullAlways || !isRegistryUnavailable(failure) {
 		return Image{}, failure
 	}
 	image, _, usable, err := m.localImage(ctx, name, r)
 	if err != nil || !usable {
 		return Image{}, failure // the root cause
 	}
-	image.Instead = failure
+	cause := failure
+	if e, ok := errors.AsType[*registryUnreachableError](failure); ok {
+		cause = e.cause // the advice to import the image does not apply
+	}
+	class, reason := pod.ClassOf(failure), pod.ReasonOf(failure, ReasonPull)
+	if !r.FallbackLocal {
+		return Image{}, pod.Errorf(class, reason, "cannot pull image %q: registry unreachable: to use the local copy, "+
+			"set imagePullFallback: Local in the configuration or imagePullPolicy: IfNotPresent in the pod: %w", name, cause)
+	}
+	image.Instead = pod.Errorf(class, reason, "cannot pull image %q: registry unreachable: %w", name, cause)
 	return image, nil
 }
 

@@ -1,0 +1,29 @@
+package runtime_test
+
+import (
+	"regexp"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+	corev1 "k8s.io/api/core/v1"
+
+	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/runtime"
+	"nodelet.dev/nodelet/runtime/fakecri"
+)
+
+func TestAdviceForAnUnreachableRegistry(t *testing.T) {
+	offline := status.Error(codes.Unknown, "dial tcp: no route to host")
+	images := []fakecri.Image{{Ref: "local:1", Present: true, PullError: offline}, {Ref: "remote:1", PullError: offline}}
+	inBubble(t, fakecri.Options{Images: images}, runtime.Options{}, func(f fake) {
+		for image, advice := range map[string]string{"local:1": "imagePullFallback", "remote:1": "images import"} {
+			p := newPod("a", corev1.Container{Name: "main", Image: image, ImagePullPolicy: corev1.PullAlways})
+			_, err := f.PullImage(f.Context(), runtime.ImageRequest{Pod: p, Container: &p.Spec.Containers[0]})
+			require.Equal(f, runtime.ReasonRegistry, pod.ReasonOf(err, ""))
+			require.ErrorContains(f, err, "no route to host")
+			require.Equal(f, []string{advice}, regexp.MustCompile("imagePullFallback|images import").FindAllString(err.Error(), -1))
+		}
+	})
+}
