@@ -11,6 +11,7 @@ import (
 	"k8s.io/klog/v2"
 
 	"nodelet.dev/nodelet/internal/apis/objects"
+	"nodelet.dev/nodelet/internal/host/hostnet"
 	"nodelet.dev/nodelet/internal/network"
 	"nodelet.dev/nodelet/internal/node"
 	"nodelet.dev/nodelet/internal/node/logs"
@@ -79,11 +80,11 @@ func (d *defaults) openNode(ctx context.Context, c *Config) error {
 	if err != nil {
 		return err
 	}
-	if c.HostIPs != nil {
-		facts.HostIPs = c.HostIPs
+	if c.HostIPs == nil {
+		c.HostIPs = hostnet.ReadAddresses().NodeIPs
 	}
 	client.SetNodeDefaults(convert.Node{
-		Name: facts.Name, HostIPs: facts.HostIPs, Allocatable: facts.Allocatable, MinOOMScoreAdj: facts.MinOOMScoreAdj,
+		Name: facts.Name, HostIPs: c.HostIPs, Allocatable: facts.Allocatable, MinOOMScoreAdj: facts.MinOOMScoreAdj,
 	})
 	info, err := client.Node()
 	if err != nil {

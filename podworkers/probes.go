@@ -25,16 +25,10 @@ func newProbeState(rec Record) probeState {
 	return p
 }
 
-// applyProbeResults records results for the next sync. During a batch it also publishes them, so that a slow action
-// does not hide the readiness of another container.
+// applyProbeResults records results for the next sync.
 func (w *podWorker) applyProbeResults(results map[string]pod.ProbeResults) {
 	for _, id := range slices.Sorted(maps.Keys(results)) {
 		w.record = plan.ApplyProbeResults(w.record, w.cache.status, results[id])
-	}
-	if len(results) > 0 && w.batch.inFlight() {
-		w.generateAPIStatus()
-		w.publishStatus()
-		w.syncProbes()
 	}
 }
 
@@ -46,7 +40,7 @@ func (w *podWorker) syncProbes() {
 
 func (w *podWorker) setProbes(targets []ProbeTarget) {
 	unchanged := slices.EqualFunc(w.probes.targets, targets, func(a, b ProbeTarget) bool {
-		return a.ContainerID == b.ContainerID && a.Kind == b.Kind && a.Round == b.Round
+		return a.ContainerID == b.ContainerID && a.Kind == b.Kind && a.Round == b.Round && a.IP == b.IP
 	})
 	if unchanged {
 		return

@@ -3,6 +3,7 @@ package podworkers
 import (
 	"slices"
 
+	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/equality"
 
 	"nodelet.dev/nodelet/internal/pod"
@@ -32,6 +33,13 @@ func (w *podWorker) generateAPIStatus() {
 	if w.record.Status == nil || !equality.Semantic.DeepEqual(*w.record.Status, generated) {
 		w.record.Status = &generated
 	}
+}
+
+// hostIPsChanged reports whether the status of this worker's last sync has other addresses than the node.
+func (w *podWorker) hostIPsChanged() bool {
+	same := func(reported corev1.HostIP, current string) bool { return reported.IP == current }
+	return !w.lastSync.status.TakenAt.IsZero() && w.record.Status != nil &&
+		!slices.EqualFunc(w.record.Status.HostIPs, w.config.CurrentHostIPs(), same)
 }
 
 // publishStatus defers a status until its probe results are on disk, so that readiness does not flip back after a

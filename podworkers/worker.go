@@ -82,6 +82,12 @@ func (w *podWorker) applyPendingWork() bool {
 	}
 	w.applyUpdate(work.update)
 	w.applyProbeResults(work.probeResults)
+	// A slow action must not hide the readiness of another container, or leave its probes at a lost address.
+	if w.batch.inFlight() && (len(work.probeResults) > 0 || w.hostIPsChanged()) {
+		w.generateAPIStatus()
+		w.publishStatus()
+		w.syncProbes()
+	}
 	missedEvent := work.relisted != nil && !w.batch.inFlight() && w.cache.checkRelist(*work.relisted)
 	return work.needsSync || missedEvent
 }

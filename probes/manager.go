@@ -4,6 +4,7 @@ import (
 	"context"
 	"math/rand/v2"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"golang.org/x/sync/semaphore"
@@ -78,7 +79,8 @@ type probeKey struct {
 // workerHandle tracks the goroutine of a probe. cancel is nil once Set has cancelled it.
 type workerHandle struct {
 	cancel context.CancelFunc
-	done   chan struct{} // closed when the goroutine exits
+	done   chan struct{}           // closed when the goroutine exits
+	ip     *atomic.Pointer[string] // of the worker
 }
 
 // New returns a Manager. Cancelling ctx cancels all of its probes.
@@ -126,7 +128,7 @@ func (m *Manager) Len() int {
 	return n
 }
 
-// Set reconciles the probes of a pod with targets: it starts new ones, leaves existing ones unchanged and cancels the
+// Set reconciles the probes of a pod with targets: it starts new ones, updates the IP of existing ones and cancels the
 // rest. It does not block. A probe that is cancelled and added again starts only after its previous run has returned.
 func (m *Manager) Set(p *corev1.Pod, targets []ProbeTarget, inbox Inbox) {
 	m.mu.Lock()
@@ -139,6 +141,7 @@ func (m *Manager) Set(p *corev1.Pod, targets []ProbeTarget, inbox Inbox) {
 	for i := range targets {
 		k := probeKey{targets[i].ContainerID, targets[i].Kind, targets[i].Round}
 		if old := previous[k]; old != nil && old.cancel != nil {
+			old.ip.Store(new(targets[i].IP))
 			next[k] = old
 			continue
 		}
@@ -168,8 +171,8 @@ func (m *Manager) Set(p *corev1.Pod, targets []ProbeTarget, inbox Inbox) {
 // startLocked starts a worker, which first waits for the previous worker of the same probe to exit.
 func (m *Manager) startLocked(p *corev1.Pod, t *ProbeTarget, inbox Inbox, previous *workerHandle) *workerHandle {
 	ctx, cancel := context.WithCancel(m.ctx)
-	h := &workerHandle{cancel: cancel, done: make(chan struct{})}
 	w := m.newWorker(p, t, inbox)
+	h := &workerHandle{cancel: cancel, done: make(chan struct{}), ip: &w.ip}
 	m.wg.Go(func() {
 		defer m.workerExited(p.UID, probeKey{t.ContainerID, t.Kind, t.Round}, h)
 		defer cancel()

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+	"sync/atomic"
 	"time"
 	"unicode/utf8"
 
@@ -32,8 +33,7 @@ type prober interface {
 	probe(ctx context.Context) (r Result, output string, err error)
 }
 
-// worker runs one probe of one container instance. All its fields belong to the
-// goroutine of run.
+// worker runs one probe of one container instance. All fields except ip belong to the goroutine of run.
 type worker struct {
 	m         *Manager
 	pod       *corev1.Pod
@@ -44,6 +44,9 @@ type worker struct {
 	proberErr error // set if the probe is invalid
 	timeout   time.Duration
 	period    time.Duration
+
+	// ip is the latest address from Set. That of a host network pod changes with the node's.
+	ip atomic.Pointer[string]
 
 	counter Counter
 	result  ProbeResult
@@ -130,6 +133,10 @@ func (w *worker) doProbe(ctx context.Context) Result {
 }
 
 func (w *worker) probeWithRetries(ctx context.Context) (r Result, output string, err error) {
+	if ip := w.ip.Load(); ip != nil && *ip != w.target.IP {
+		w.target.IP = *ip
+		w.prober, w.proberErr = w.m.newProber(&w.target, w.timeout)
+	}
 	if w.proberErr != nil {
 		return None, "", w.proberErr
 	}

@@ -84,10 +84,7 @@ func (c *Client) containerConfig(
 	if err != nil {
 		return nil, err
 	}
-	node, err := c.Node()
-	if err != nil {
-		return nil, err
-	}
+	node := c.node()
 	recursive, err := c.recursiveReadOnly(ctx, r.Pod, container)
 	if err != nil {
 		return nil, err

@@ -428,8 +428,8 @@ func TestBadRequests(t *testing.T) {
 		require.Equal(f, pod.ClassInvalid, pod.ClassOf(err))
 		require.ErrorContains(f, err, "container other of pod shop/a")
 		_, err = f.CreateSandbox(f.Context(), runtime.SandboxRequest{Pod: p})
-		require.Equal(f, "ConfigPodSandboxError", pod.ReasonOf(err, ""))
-		require.ErrorContains(f, err, "/nonexistent/resolv.conf")
+		require.NoError(f, err, "a missing resolv.conf is only a warning")
+		require.Contains(f, fmt.Sprint(f.CheckSandbox(runtime.SandboxRequest{Pod: p})), "pod shop/a has no nameserver")
 		require.Zero(f, f.count("RunPodSandbox"))
 	})
 	inBubble(t, fakecri.Options{}, runtime.Options{}, func(f fake) {

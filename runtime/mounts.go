@@ -18,10 +18,7 @@ func (c *Client) SubPaths(p *corev1.Pod, container string, podIPs []string) ([]s
 		return nil, pod.Errorf(pod.ClassInvalid, convert.ReasonContainerConfig,
 			"cannot mount for container %s of pod %s: the spec has no such container", container, pod.KeyOf(p))
 	}
-	node, err := c.Node()
-	if err != nil {
-		return nil, err
-	}
+	node := c.node()
 	return convert.SubPaths(convert.ContainerInput{
 		Pod: p, Container: spec, Kind: kind, Sandbox: Sandbox{IPs: podIPs}, Node: node, Objects: c.options.Objects, Files: c.options.Files,
 	})

@@ -9,8 +9,7 @@ import (
 
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
 
-	"nodelet.dev/nodelet/internal/host/readlimit"
-	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/host/hostnet"
 	"nodelet.dev/nodelet/runtime/convert"
 )
 
@@ -33,19 +32,21 @@ func (c *Client) SetSeccompDefault(on bool) { c.seccompDefault.Store(on) }
 // podworkers.Open calls it with the host's values.
 func (c *Client) SetNodeDefaults(defaults convert.Node) { c.nodeDefaults.Store(&defaults) }
 
-// Node returns the current node settings. It rereads resolv.conf, which can change at any time.
+// Node returns the current node settings. It rereads resolv.conf, which counts as empty if it cannot be read.
+// The error is always nil.
 func (c *Client) Node() (convert.Node, error) {
-	resolv := convert.NoResolvConf
+	node := c.node()
+	node.ResolvConf = convert.NoResolvConf
 	if c.options.ResolvConf != "" {
-		text, err := readlimit.File(c.options.ResolvConf, readlimit.System)
-		if err != nil {
-			return convert.Node{}, pod.Errorf(pod.ClassUnknown, convert.ReasonSandboxConfig, "cannot read the node's resolver configuration: %w",
-				err)
-		}
-		resolv = string(text)
+		node.ResolvConf = hostnet.ReadResolvConf(c.options.ResolvConf).Text
 	}
+	return node, nil
+}
+
+// node returns the settings without resolv.conf, which only sandboxes need.
+func (c *Client) node() convert.Node {
 	node := c.options.Node
-	node.ResolvConf, node.SeccompDefault = resolv, c.seccompDefault.Load()
+	node.SeccompDefault = c.seccompDefault.Load()
 	if d := c.nodeDefaults.Load(); d != nil {
 		node.Name, node.MinOOMScoreAdj = cmp.Or(node.Name, d.Name), cmp.Or(node.MinOOMScoreAdj, d.MinOOMScoreAdj)
 		if node.HostIPs == nil {
@@ -58,7 +59,7 @@ func (c *Client) Node() (convert.Node, error) {
 	if ips := c.hostIPs.Load(); ips != nil {
 		node.HostIPs = *ips
 	}
-	return node, nil
+	return node
 }
 
 // throttlePaths returns the CPUs' thermal throttle directories. They are masked because they leak the node's activity.

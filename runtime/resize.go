@@ -32,10 +32,7 @@ func (c *Client) ResizeContainer(ctx context.Context, r ResizeRequest) error {
 	if container == nil {
 		return pod.Errorf(pod.ClassInvalid, ReasonResize, "cannot resize container %s of pod %s: the spec has no such container", r.Name, key)
 	}
-	node, err := c.Node()
-	if err != nil {
-		return err
-	}
+	node := c.node()
 	resources := filterResources(convert.ContainerResources(r.Pod, container, kind, node), r.Resource)
 	if c.options.Node.CPU.Unlimited && r.Resource != corev1.ResourceMemory {
 		resources.CpuQuota = -1 // the container may be older than the policy
@@ -45,7 +42,7 @@ func (c *Client) ResizeContainer(ctx context.Context, r ResizeRequest) error {
 			return err
 		}
 	}
-	_, err = c.cri.UpdateContainerResources(ctx, &runtimeapi.UpdateContainerResourcesRequest{ContainerId: r.ID, Linux: resources})
+	_, err := c.cri.UpdateContainerResources(ctx, &runtimeapi.UpdateContainerResourcesRequest{ContainerId: r.ID, Linux: resources})
 	c.cache.invalidateContainer(r.ID) // even a failed call may have taken effect
 	return wrapError(err, ReasonResize, "resize container %s of pod %s to %v", r.Name, key, pod.ResourcesOf(&container.Resources))
 }

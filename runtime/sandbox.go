@@ -24,6 +24,8 @@ type SandboxRequest struct {
 	SpecHash string
 	// ClusterDNS, if set, is the nameserver that replaces Node.ClusterDNS for this sandbox.
 	ClusterDNS string
+	// Forwarder, if set, is a nameserver that forwards to the host's. It replaces them if the pod can reach none.
+	Forwarder string
 }
 
 // CreateSandbox creates and starts a sandbox and returns its ID. Calls beyond Options.MaxSandboxStarts wait.
@@ -66,19 +68,8 @@ func (c *Client) CreateSandbox(ctx context.Context, r SandboxRequest) (string, e
 
 // CheckSandbox returns the warnings to record as events for a sandbox, such as too many nameservers.
 func (c *Client) CheckSandbox(r SandboxRequest) []convert.Warning {
-	node, err := c.sandboxNode(r)
-	if err != nil {
-		return nil // CreateSandbox reports it
-	}
+	node := c.sandboxNode(r, nil)
 	return convert.SandboxWarnings(r.Pod, node)
-}
-
-func (c *Client) sandboxNode(r SandboxRequest) (convert.Node, error) {
-	node, err := c.Node()
-	if r.ClusterDNS != "" {
-		node.ClusterDNS = []string{r.ClusterDNS}
-	}
-	return node, err
 }
 
 // StopSandbox stops a sandbox and its containers. A missing sandbox is not an error.
@@ -122,10 +113,7 @@ func (c *Client) KillOrphanedShims() {
 }
 
 func (c *Client) sandboxConfig(r SandboxRequest, users IDRange) (*runtimeapi.PodSandboxConfig, error) {
-	node, err := c.sandboxNode(r)
-	if err != nil {
-		return nil, err
-	}
+	node := c.sandboxNode(r, nil)
 	return convert.SandboxConfig(convert.SandboxInput{
 		Pod: r.Pod, Attempt: r.Attempt, SpecHash: r.SpecHash, Node: node, CgroupParent: c.options.CgroupParent(r.Pod), Users: users,
 	})

@@ -48,8 +48,8 @@ type Agent struct {
 	member     *membership
 	gate       *access.Gate // nil in a cluster; set before the socket is served
 	// instances are the pods that the previous agent stored.
-	instances []pod.Instance
-	noPlugins bool // in tests
+	instances            []pod.Instance
+	noPlugins, noInotify bool // in tests
 
 	// Callers stop before their dependencies: first inner (sources, PLEG and the sync loop), then the workers, then
 	// outer, which the workers call.
@@ -138,6 +138,12 @@ func (a *Agent) start(loaded func()) {
 		inner.run("source "+s.Name, func(ctx context.Context) error { return s.run(ctx, loop.configCh) })
 	}
 	inner.run("pods", a.components.Run)
+	if !a.noInotify {
+		initial := a.components.Network.NodeIPs()
+		inner.run("host network", a.components.Network.Run)
+		inner.run("addresses", func(ctx context.Context) error { return a.followAddresses(ctx, initial) })
+		inner.run("pod DNS", a.components.PodDNS.Run)
+	}
 	retries := &retrier{runtime: a.components.Client, images: a.components.Images, pods: a.components.Pods}
 	inner.run("retries", func(ctx context.Context) error { return retries.run(ctx, loop.retry) })
 	inner.run("inventory", loop.takeInventory)

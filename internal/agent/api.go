@@ -15,7 +15,6 @@ import (
 	"nodelet.dev/nodelet/internal/apis/agentapi"
 	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/network/proxy"
-	"nodelet.dev/nodelet/internal/node"
 	"nodelet.dev/nodelet/internal/node/logs"
 	"nodelet.dev/nodelet/internal/node/stats"
 	"nodelet.dev/nodelet/internal/pod"
@@ -39,7 +38,6 @@ type api struct {
 	// stateLost is the warning of an agent that found claims but no state.
 	stateLost string
 	logs      *logs.Manager
-	addresses *node.Addresses
 }
 
 var _ server.Agent = &Agent{}
@@ -60,11 +58,7 @@ func (a api) Logs(q agentapi.LogRequest) (agentapi.LogStream, error) { return a.
 
 // Services implements server.Agent.
 func (a api) Services() agentapi.ServiceList {
-	hostIP := ""
-	if ips := a.addresses.Get(); len(ips) > 0 {
-		hostIP = ips[0]
-	}
-	return a.services.List(hostIP)
+	return a.services.List()
 }
 
 // StopPod implements server.Agent. The pod stays stopped until StartPod, across agent restarts and reboots.

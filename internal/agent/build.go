@@ -12,6 +12,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/klog/v2"
+	"k8s.io/utils/ptr"
 
 	"nodelet.dev/nodelet/internal/agent/executor"
 	"nodelet.dev/nodelet/internal/agent/introspection"
@@ -19,6 +20,7 @@ import (
 	"nodelet.dev/nodelet/internal/agent/workerdeps"
 	"nodelet.dev/nodelet/internal/apis/config"
 	"nodelet.dev/nodelet/internal/apis/objects"
+	"nodelet.dev/nodelet/internal/host/hostnet"
 	"nodelet.dev/nodelet/internal/network"
 	"nodelet.dev/nodelet/internal/node"
 	"nodelet.dev/nodelet/internal/node/gc"
@@ -94,11 +96,12 @@ func build(cfg config.Configuration, version string, m machine) (*Agent, error) 
 	a.components = newComponents(a.inner.ctx, shared{
 		Version: version, Started: cfg, Current: config.NewCurrent(cfg), Facts: facts, Now: m.clock.Now, Store: db, Events: a.events,
 		Metrics: counts, Pods: cache.New(), Objects: objects.NewHolder(),
+		Network: hostnet.NewMonitor(cfg.NodeIPs(), ptr.Deref(cfg.ResolvConf, "")),
 	}, m)
 	if !m.noNetfilter {
 		a.rules = &network.RuleWatcher{CNIDir: gc.CNIDir, Client: a.components.Client, Pods: a.components.Pods, Events: a.events}
 	}
-	a.noPlugins = m.noPlugins
+	a.noPlugins, a.noInotify = m.noPlugins, m.noInotify
 	if err := a.buildLoop(m, guard); err != nil {
 		return nil, errors.Join(err, db.Close())
 	}
@@ -142,7 +145,6 @@ func (a *Agent) buildLoop(m machine, guard *admission.Guard) error {
 		Activity: r.Activity,
 	})
 	r.Metrics.Watch(view.Scrape)
-	addresses := node.NewAddresses(r.Facts.HostIPs, a.cfg.NodeIP != "")
 	power := shutdownHandler{
 		Machine: m.power, Levels: a.cfg.ShutdownLevels(), Store: a.store, Events: a.events, Metrics: r.Metrics, Health: health,
 	}
@@ -150,7 +152,7 @@ func (a *Agent) buildLoop(m machine, guard *admission.Guard) error {
 		images: r.Images, logs: r.Logs, cgroups: r.Cgroups, ports: network.NewHostPorts(), activity: r.Activity, view: view,
 		nodeChanged: r.NodeChanged, podsDown: power.PodsDown,
 	}
-	workers, err := podworkers.Open(a.outer.ctx, r.workerConfig(host.ports, addresses))
+	workers, err := podworkers.Open(a.outer.ctx, r.workerConfig(host.ports))
 	if err != nil {
 		return err
 	}
@@ -164,7 +166,7 @@ func (a *Agent) buildLoop(m machine, guard *admission.Guard) error {
 		Config: r.Current, Store: a.store, Events: a.events, Metrics: r.Metrics, Volumes: r.Volumes, Now: r.Now, Loop: evictionLoop{a.loop},
 		Show: host.showPressures, Gauge: m.gauge, RemoveDead: r.RemoveDead, PurgeImages: r.Images.Purge,
 	})
-	a.api = api{View: view, loop: a.loop, client: r.Client, services: r.Services, gauge: gauge, logs: r.Logs, addresses: addresses}
+	a.api = api{View: view, loop: a.loop, client: r.Client, services: r.Services, gauge: gauge, logs: r.Logs}
 	a.reloader = &reloader{
 		started: a.cfg, current: r.Current, facts: r.Facts, runtime: r.Client, sources: m.sources, events: a.events, metrics: r.Metrics,
 		view: view,
@@ -196,7 +198,7 @@ func (a *Agent) newSyncLoop(
 }
 
 // workerConfig replaces the defaults of the pod workers with the node's components.
-func (r *components) workerConfig(ports *network.HostPorts, addresses *node.Addresses) podworkers.Config {
+func (r *components) workerConfig(ports *network.HostPorts) podworkers.Config {
 	sink := workerdeps.Sink{
 		Pods: r.Pods, Activity: r.Activity, Services: r.Services, Events: r.Events, Logs: r.Logs, Users: r.Users,
 		Devices: r.Devices,
@@ -204,11 +206,11 @@ func (r *components) workerConfig(ports *network.HostPorts, addresses *node.Addr
 	return podworkers.Config{
 		Runtime: workerdeps.Runtime{
 			Client: r.Client, Cgroups: r.Cgroups, Images: r.Images, Events: r.Events, Services: r.Services, Objects: r.Objects, Volumes: r.Volumes,
-			Devices: r.Devices,
+			Devices: r.Devices, DNS: r.PodDNS,
 		},
 		Volumes: workerdeps.Volumes{
 			Mounter: volumes.Mounter{Manager: r.Volumes, SubPaths: r.Client.SubPaths, ClusterDomain: r.Started.ClusterDomain},
-			Cgroups: r.Cgroups, Images: r.Images, Services: r.Services,
+			Cgroups: r.Cgroups, Images: r.Images, Services: r.Services, DNS: r.PodDNS,
 		},
 		Hooks: &podworkers.HookRunner{Execer: r.Client, Event: func(p *corev1.Pod, e podworkers.Event) {
 			r.Metrics.HookFellBack()
@@ -218,7 +220,7 @@ func (r *components) workerConfig(ports *network.HostPorts, addresses *node.Addr
 		Messages:      r.Logs, Ports: ports, Store: r.Store.Soon(), Sink: sink, Prober: r.Prober, Now: r.Now,
 		OnBatch: r.Activity.BeginBatch, OnAction: sink.BeginAction, InspectTimeout: r.Started.RuntimeRequestTimeout.Duration,
 		Settings: podworkers.Settings{
-			Limits: func() plan.Limits { return planLimits(r.Current.Load()) }, Uses: r.usesLike, CurrentHostIPs: addresses.Get,
+			Limits: func() plan.Limits { return planLimits(r.Current.Load()) }, Uses: r.usesLike, CurrentHostIPs: r.Network.NodeIPs,
 		},
 	}
 }

@@ -16,7 +16,9 @@ import (
 	"nodelet.dev/nodelet/internal/agent/workerdeps"
 	"nodelet.dev/nodelet/internal/apis/config"
 	"nodelet.dev/nodelet/internal/apis/objects"
+	"nodelet.dev/nodelet/internal/host/hostnet"
 	"nodelet.dev/nodelet/internal/images"
+	"nodelet.dev/nodelet/internal/network/poddns"
 	"nodelet.dev/nodelet/internal/network/proxy"
 	"nodelet.dev/nodelet/internal/node"
 	"nodelet.dev/nodelet/internal/node/cgroups"
@@ -44,6 +46,7 @@ type shared struct {
 	Started config.Configuration // at startup
 	Current *config.Current      // after reloads
 	Facts   node.Facts
+	Network *hostnet.Monitor
 	Now     func() pod.Timestamp
 	Store   *store.Store
 	Events  *events.Log
@@ -69,6 +72,7 @@ type components struct {
 	Users    *node.UserRanges
 	Prober   *probes.Manager
 	Services *proxy.Proxy
+	PodDNS   *poddns.Manager
 	Probed   *metrics.Probes
 
 	usesKey convert.UsesKey
@@ -95,6 +99,7 @@ func newComponents(ctx context.Context, o shared, m machine) *components {
 	groups.Off = groups.Off || m.noCgroups
 	r.Cgroups = cgroups.New(groups)
 	r.Client = r.newClient(m, sources)
+	r.PodDNS = poddns.New(r.Client, r.Services, o.Pods, o.Network)
 	r.PLEG = pleg.NewEvented(r.Client, pleg.Options{Observe: o.Metrics.Relist})
 	r.Prober = workerdeps.NewProber(ctx, r.Client, o.Version, o.Events, r.Probed)
 	r.dead = &gc.Collector{
@@ -108,6 +113,7 @@ func newComponents(ctx context.Context, o shared, m machine) *components {
 
 func (r *components) newClient(m machine, sources *images.Sources) *runtime.Client {
 	o := runtimeOptions(r.Started, r.Facts)
+	o.Node.HostIPs = r.Network.NodeIPs() // followAddresses updates them
 	o.Dialer, o.CgroupParent = m.dial, r.Cgroups.Parent
 	o.Credentials, o.WaitForImport, o.Access, o.PullStarted = sources.Credentials, sources.Arriving, sources, sources.PullBegins
 	o.Objects, o.Files, o.Users, o.UsesKey = r.Objects, r.Volumes, r.Users, r.usesKey
@@ -121,7 +127,7 @@ func (r *components) newClient(m machine, sources *images.Sources) *runtime.Clie
 
 func (r *components) newServices(m machine) *proxy.Proxy {
 	o := proxy.Options{
-		ClusterDomain: r.Started.ClusterDomain, Networks: proxy.Networks(), Pods: r.Pods, Store: r.Store, Events: r.Events,
+		ClusterDomain: r.Started.ClusterDomain, Config: r.Current, Host: r.Network, Pods: r.Pods, Store: r.Store, Events: r.Events,
 		UpdateHosts: func(p *corev1.Pod, ips []string, names string) error {
 			text, err := volumes.HostsText(p, ips, names, r.Started.ClusterDomain)
 			if err != nil {

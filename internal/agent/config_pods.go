@@ -14,7 +14,7 @@ import (
 	"nodelet.dev/nodelet/internal/podsync/plan"
 )
 
-// nodeFacts reads the machine's facts and applies the configured root directory, node IPs and reservations.
+// nodeFacts reads the machine's facts and applies the configured root directory and reservations.
 func nodeFacts(cfg config.Configuration) (node.Facts, error) {
 	facts, err := node.Read(cfg.NodeName)
 	if err != nil {
@@ -22,9 +22,6 @@ func nodeFacts(cfg config.Configuration) (node.Facts, error) {
 	}
 	if facts, err = facts.WithStorage(cfg.RootDirectory); err != nil {
 		return facts, err
-	}
-	if ips := cfg.NodeIPs(); len(ips) > 0 {
-		facts.HostIPs = ips
 	}
 	facts.Allocatable = node.Allocatable(facts.Capacity, append(cfg.Reserved(), cfg.EvictionReserve(facts.Capacity))...)
 	return facts, nil

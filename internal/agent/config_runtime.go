@@ -34,7 +34,7 @@ func runtimeOptions(c config.Configuration, facts node.Facts) runtime.Options {
 		RuntimeEndpoint: c.ContainerRuntimeEndpoint, ImageEndpoint: c.ImageServiceEndpoint,
 		ContainerLogLinksDir: logLinksDir(c), RequestTimeout: c.RuntimeRequestTimeout.Duration, PullBurst: int(c.RegistryBurst),
 		Node: convert.Node{
-			Name: facts.Name, BootID: facts.BootID, HostIPs: facts.HostIPs, PodLogsDir: c.PodLogsDir,
+			Name: facts.Name, BootID: facts.BootID, PodLogsDir: c.PodLogsDir,
 			ClusterDNS: c.ClusterDNS, ClusterDomain: c.ClusterDomain,
 			SeccompDir: filepath.Join(c.RootDirectory, seccompDir), SeccompDefault: c.SeccompDefault,
 			Allocatable: facts.Allocatable, MemoryCapacityBytes: facts.MemoryBytes, MinOOMScoreAdj: facts.MinOOMScoreAdj,
@@ -56,7 +56,7 @@ func runtimeOptions(c config.Configuration, facts node.Facts) runtime.Options {
 func dnsOptions(c config.Configuration, facts node.Facts, table string) proxy.DNSOptions {
 	return proxy.DNSOptions{
 		Serve: !c.Joins() && !c.Services.Off() && len(c.ClusterDNS) == 0 && c.ClusterDomain != "",
-		Agent: strings.TrimPrefix(table, "nodelet"), ResolvConf: ptr.Deref(c.ResolvConf, ""), BootID: facts.BootID, HostIPs: facts.HostIPs,
+		Agent: strings.TrimPrefix(table, "nodelet"), ResolvConf: ptr.Deref(c.ResolvConf, ""), BootID: facts.BootID,
 	}
 }
 

@@ -16,7 +16,7 @@ func (a *Agent) openKubeAPI() {
 		return
 	}
 	a.gate = access.Open(a.outer.ctx, access.Options{
-		Store: a.store, NodeName: a.components.Facts.Name, HostIPs: a.addresses.Get, NewHandler: a.newKubeAPI,
+		Store: a.store, NodeName: a.components.Facts.Name, HostIPs: a.components.Network.NodeIPs, NewHandler: a.newKubeAPI,
 		Report: a.recordListening("KubeAPI", "The Kubernetes API is served"),
 	})
 	a.outer.run("kubeapi", func(ctx context.Context) error {

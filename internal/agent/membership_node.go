@@ -69,7 +69,7 @@ func (m *membership) hosts() (out []string) {
 	case node == nil && m.Started.CloudProvider == config.CloudExternal:
 		return nil
 	case node == nil:
-		return append(slices.Clone(m.Facts.HostIPs), m.Facts.Name)
+		return append(slices.Clone(m.Network.NodeIPs()), m.Facts.Name)
 	}
 	for _, a := range node.Status.Addresses {
 		out = append(out, a.Address)
@@ -95,14 +95,9 @@ func taints(list []config.Taint) (out []corev1.Taint) {
 func (m *membership) describe(ctx context.Context, a api) registration.Description {
 	c := m.Current.Load()
 	in := registration.Input{
-		Facts: a.NodeFacts(), System: m.system(), MaxPods: c.MaxPods, Port: m.Started.Port,
+		Facts: a.NodeFacts(), HostIPs: m.Network.NodeIPs(), System: m.system(), MaxPods: c.MaxPods, Port: m.Started.Port,
 		Pressures: a.Holding(), DeclaredFeatures: declaredFeatures(),
 	}
-	if a.addresses.Refresh() {
-		klog.InfoS("The node's addresses changed", "addresses", a.addresses.Get())
-		a.client.SetHostIPs(a.addresses.Get())
-	}
-	in.Facts.HostIPs = a.addresses.Get()
 	now, err := m.gauge.Runtime.Status(ctx)
 	if err == nil {
 		m.lastRuntime = now

@@ -17,6 +17,7 @@ func (m *membership) serve(ctx context.Context, a api) error {
 	m.watchMetrics(ctx, usage)
 	o := kubeletapi.Options{
 		Config: m.Current, Facts: m.Facts, Agent: mirroredAPI{a}, Bound: m.source.HasPod, Cluster: m.client, Events: m.Events, Stats: usage,
+		HostIPs: m.Network.NodeIPs,
 	}
 	if !m.Started.ServerTLSBootstrap || m.Started.TLSCertFile != "" {
 		return kubeletapi.Run(ctx, o)

@@ -2,6 +2,7 @@
 // and the filtering of repeated errors.
 //
 //   - atomicfile replaces files atomically.
+//   - hostnet follows the host's addresses and resolv.conf.
 //   - readlimit reads files and streams with a size limit.
 //   - printable escapes text for terminals.
 //   - sched abstracts goroutines and the clock for the simulator.

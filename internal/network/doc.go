@@ -3,4 +3,5 @@
 //   - services computes the addresses, endpoints and names of Services.
 //   - dns serves the names and forwards other queries.
 //   - proxy writes them to nftables and hosts files, and runs the DNS server.
+//   - poddns keeps the resolv.conf of pods up to date.
 package network

@@ -3,7 +3,6 @@ package node
 import (
 	"fmt"
 	"maps"
-	"net"
 	"os"
 	goruntime "runtime"
 	"strconv"
@@ -18,10 +17,9 @@ import (
 
 // Facts are what does not change while the agent runs.
 type Facts struct {
-	Name    string   // of the node, in lower case
-	HostIPs []string // at most one of each family, IPv4 first
-	BootID  string
-	Kernel  string // the release of Linux, such as 6.1.0-18-amd64
+	Name   string // of the node, in lower case
+	BootID string
+	Kernel string // the release of Linux, such as 6.1.0-18-amd64
 	// Capacity is what the machine has, and Allocatable what pods may use of it: all
 	// of it, as long as nothing is reserved.
 	Capacity    corev1.ResourceList
@@ -64,7 +62,6 @@ func Read(name string) (Facts, error) {
 	}
 	maps.Copy(f.Capacity, hugepages("/sys/kernel/mm/hugepages"))
 	f.Allocatable = f.Capacity
-	f.HostIPs = hostIPs()
 	f.MinOOMScoreAdj, err = minOOMScoreAdj()
 	return f, err
 }
@@ -89,61 +86,4 @@ func minOOMScoreAdj() (int64, error) {
 		return 0, fmt.Errorf("cannot read our oom_score_adj: %w", err)
 	}
 	return score, nil
-}
-
-// hostIPs returns the first global address of each family, of interfaces that
-// are up. No packet is sent: a machine without a network has an address too.
-func hostIPs() []string {
-	interfaces, err := net.Interfaces()
-	if err != nil {
-		return []string{"127.0.0.1"}
-	}
-	var v4, v6 string
-	for _, i := range interfaces {
-		if i.Flags&net.FlagUp == 0 || i.Flags&net.FlagLoopback != 0 || virtual(i.Name) {
-			continue
-		}
-		addresses, err := i.Addrs()
-		if err != nil {
-			continue
-		}
-		for _, a := range addresses {
-			n, ok := a.(*net.IPNet)
-			if !ok || !n.IP.IsGlobalUnicast() {
-				continue
-			}
-			if n.IP.To4() != nil {
-				v4 = first(v4, n.IP.String())
-			} else {
-				v6 = first(v6, n.IP.String())
-			}
-		}
-	}
-	var out []string
-	for _, ip := range []string{v4, v6} {
-		if ip != "" {
-			out = append(out, ip)
-		}
-	}
-	if len(out) == 0 {
-		return []string{"127.0.0.1"}
-	}
-	return out
-}
-
-// virtual reports whether an interface belongs to pods and not to the machine.
-func virtual(name string) bool {
-	for _, prefix := range []string{"veth", "cni", "docker", "virbr", "nodelet"} {
-		if strings.HasPrefix(name, prefix) {
-			return true
-		}
-	}
-	return false
-}
-
-func first(old, found string) string {
-	if old != "" {
-		return old
-	}
-	return found
 }

@@ -10,7 +10,6 @@ func TestFactsAndClock(t *testing.T) {
 	f, err := Read("Edge-7")
 	require.NoError(t, err)
 	require.Equal(t, "edge-7", f.Name)
-	require.NotEmpty(t, f.HostIPs)
 	require.NotEmpty(t, f.BootID)
 	require.Positive(t, f.MemoryBytes)
 	c, err := NewClock(f.BootID)

@@ -65,6 +65,14 @@ func DNS(p *corev1.Pod, node Node) (*runtimeapi.DNSConfig, []Warning, error) {
 	if w, cut := enforceDNSLimits(p, config); cut {
 		warnings = append(warnings, w)
 	}
+	if len(config.Servers) == 0 {
+		warnings = append(warnings, Warning{ReasonDNSConfigForming, fmt.Sprintf(
+			"pod %s has no nameserver: the node's resolvConf file lists none that a pod can reach", pod.KeyOf(p))})
+		if len(config.Searches)+len(config.Options) == 0 {
+			// Given an empty configuration, containerd copies the host's file, and fails if that is missing.
+			config.Options = []string{"ndots:1"}
+		}
+	}
 	return config, warnings, nil
 }
 
@@ -158,6 +166,22 @@ func ParseResolvConf(text string) *runtimeapi.DNSConfig {
 		}
 	}
 	return config
+}
+
+// FormatResolvConf is the inverse of [ParseResolvConf].
+func FormatResolvConf(config *runtimeapi.DNSConfig) string {
+	var text strings.Builder
+	line := func(key string, values ...string) {
+		if len(values) > 0 {
+			fmt.Fprintln(&text, key, strings.Join(values, " "))
+		}
+	}
+	line("search", config.GetSearches()...)
+	for _, server := range config.GetServers() {
+		line("nameserver", server)
+	}
+	line("options", config.GetOptions()...)
+	return text.String()
 }
 
 func appendNew(list, more []string) []string {

@@ -182,6 +182,7 @@ func TestRealDNS(t *testing.T) {
 		n.apply("old", resolverPod("old", ""))
 		old := enter("old")
 		require.False(t, serving())
+		require.Equal(t, "192.0.2.2", old.nameserver())
 		n.stop()
 		n.configure("resolvConf: /etc/resolv.conf\n")
 		n.start()
@@ -195,7 +196,7 @@ func TestRealDNS(t *testing.T) {
 		client, host, db := enter("client"), enter("host"), enter("db-0")
 		server, dbIP := client.nameserver(), n.pods()["db-0"].Status.PodIP
 		require.Equal(t, old, enter("old"))
-		require.Equal(t, "192.0.2.2", old.nameserver())
+		n.eventually("the old pod gets the server", func() bool { return old.nameserver() == server })
 		require.Contains(t, client.output("cat /etc/resolv.conf"), "search default.svc.cluster.local svc.cluster.local cluster.local corp.test")
 
 		const domain = ".default.svc.cluster.local."
@@ -305,7 +306,7 @@ func secondAgent(t *testing.T, bin, first string) {
 	}
 	n.wrap = func(_ *testing.T, cmd *exec.Cmd) *exec.Cmd { cmd.Env = append(cmd.Env, "PATH="+os.DevNull); return cmd }
 	n.start()
-	require.Equal(t, "127.0.0.53", nameserverOf("without"))
+	require.Equal(t, "192.0.2.2", nameserverOf("without"))
 	require.Contains(t, strings.Join(n.nodeEvents("DNSUnavailable"), "\n"), "the program nft is missing")
 	n.stop()
 	n.wrap = nil

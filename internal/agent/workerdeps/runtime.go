@@ -7,6 +7,7 @@ import (
 
 	"nodelet.dev/nodelet/internal/apis/objects"
 	"nodelet.dev/nodelet/internal/images"
+	"nodelet.dev/nodelet/internal/network/poddns"
 	"nodelet.dev/nodelet/internal/network/proxy"
 	"nodelet.dev/nodelet/internal/network/services"
 	"nodelet.dev/nodelet/internal/node/cgroups"
@@ -25,6 +26,7 @@ type Runtime struct {
 	Images   *images.Manager
 	Events   *events.Log
 	Services *proxy.Proxy
+	DNS      *poddns.Manager
 	Objects  *objects.Holder
 	Volumes  *volumes.Manager
 	Devices  *devices.Manager
@@ -37,29 +39,16 @@ func (r Runtime) CreateSandbox(ctx context.Context, request runtime.SandboxReque
 	if err := r.Cgroups.Ensure(ctx, p); err != nil {
 		return "", err
 	}
-	request.ClusterDNS = r.nameserver(ctx, p)
-	id, err := r.Client.CreateSandbox(ctx, request)
+	id, warnings, err := r.DNS.CreateSandbox(ctx, request)
 	if err != nil {
 		return "", err
 	}
-	for _, w := range r.CheckSandbox(request) {
+	for _, w := range warnings {
 		if w.Reason != convert.ReasonMissingClusterDNS {
 			r.Events.Pod(p, "", corev1.EventTypeWarning, w.Reason, w.Message)
 		}
 	}
 	return id, nil
-}
-
-// nameserver returns the address of the node's DNS server, or "" if there is none that the pod can reach.
-func (r Runtime) nameserver(ctx context.Context, p *corev1.Pod) string {
-	address := r.Services.AwaitDNS(ctx, p, nil)
-	if address == "" || p.Spec.HostNetwork {
-		return address
-	}
-	if status, err := r.Status(ctx); err == nil && status.PodsBypassHost { // creating the sandbox reports an error
-		return ""
-	}
-	return address
 }
 
 // ResizeSandbox resizes the pod's cgroup and notifies the runtime.
@@ -85,6 +74,7 @@ func (r Runtime) CreateContainer(ctx context.Context, req runtime.ContainerReque
 	if req.Mounts, err = r.Images.ResolveMounts(ctx, p, req.Name, req.Mounts); err != nil {
 		return "", err
 	}
+	r.DNS.Prepare(ctx, p, req.Sandbox.ID, req.Sandbox.IPs)
 	err = r.Devices.Create(ctx, p, req.Name, func(edits pod.DeviceEdits) (err error) {
 		req.Pod, req.Devices, req.ServiceEnv = r.Volumes.WithVolumeGroups(p), edits, r.serviceEnv(p)
 		id, err = r.Client.CreateContainer(ctx, req)

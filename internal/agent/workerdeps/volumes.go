@@ -7,6 +7,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"nodelet.dev/nodelet/internal/images"
+	"nodelet.dev/nodelet/internal/network/poddns"
 	"nodelet.dev/nodelet/internal/network/proxy"
 	"nodelet.dev/nodelet/internal/node/cgroups"
 	"nodelet.dev/nodelet/internal/node/housekeeping"
@@ -20,11 +21,13 @@ type Volumes struct {
 	Cgroups  *cgroups.Manager
 	Images   *images.Manager
 	Services *proxy.Proxy
+	DNS      *poddns.Manager
 }
 
 // TearDown removes the cgroup and volumes of a terminated pod.
 func (v Volumes) TearDown(ctx context.Context, uid types.UID) error {
 	v.Images.Forget(uid)
+	v.DNS.Forget(uid)
 	return housekeeping.TearDown(ctx, v.Cgroups, v.Manager, uid)
 }
 

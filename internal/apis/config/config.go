@@ -117,8 +117,8 @@ type Configuration struct {
 	// CacheClusterSecrets stores the Secrets and service account tokens of cluster pods in the state file, so
 	// that these pods start after a reboot without the API server. Unset means true.
 	CacheClusterSecrets *bool `json:"cacheClusterSecrets,omitempty"`
-	// NodeIP is the node's address in a cluster, or an IPv4 and an IPv6 address separated by a comma.
-	// Empty means the machine's first address.
+	// NodeIP is the node's address, or an IPv4 and an IPv6 address separated by a comma.
+	// Empty follows the address of the default route's interface.
 	NodeIP string `json:"nodeIP,omitempty"`
 	// ProviderID identifies the machine to its cloud provider.
 	ProviderID string `json:"providerID,omitempty"`
@@ -244,6 +244,9 @@ type Configuration struct {
 	PodSecurity PodSecurity `json:"podSecurity,omitzero"`
 	// Services configures Service addresses, names and routing.
 	Services Services `json:"services,omitzero"`
+	// RoutedAccess is what other machines can reach by adding a route to this one: None, Pods (pod addresses) or
+	// All (ClusterIPs too). Node ports and host ports are always open, and so are pod addresses in a cluster.
+	RoutedAccess string `json:"routedAccess,omitempty" live:"true"`
 	// CrashLoopBackOff sets the longest restart delay.
 	CrashLoopBackOff CrashLoopBackOff `json:"crashLoopBackOff,omitzero"`
 	// Logging configures the agent's log.
@@ -354,7 +357,8 @@ func Default() Configuration {
 		ImageGCLowThresholdPercent:  &low,
 		ImageMinimumGCAge:           metav1.Duration{Duration: 2 * time.Minute},
 
-		Services: Services{ClusterIPRange: "10.96.0.0/12"},
+		Services:     Services{ClusterIPRange: "10.96.0.0/12"},
+		RoutedAccess: RoutedPods,
 
 		Address: "0.0.0.0", Port: 10250, NodeLeaseDurationSeconds: 40,
 		NodeStatusReportFrequency: metav1.Duration{Duration: 5 * time.Minute},

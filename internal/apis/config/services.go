@@ -1,6 +1,9 @@
 package config
 
-import "net/netip"
+import (
+	"net/netip"
+	"slices"
+)
 
 // Services configures how Services work.
 type Services struct {
@@ -12,10 +15,19 @@ type Services struct {
 	ClusterIPRange string `json:"clusterIPRange,omitempty"`
 }
 
+// The values of routedAccess.
+const (
+	RoutedNone = "None"
+	RoutedPods = "Pods"
+	RoutedAll  = "All"
+)
+
 // Off reports whether Services are switched off.
 func (s Services) Off() bool { return IsOff(s.Enabled) }
 
 func (c *Configuration) checkServices(l *faultList) {
+	l.check(slices.Contains([]string{RoutedNone, RoutedPods, RoutedAll}, c.RoutedAccess), "routedAccess",
+		"%q is not %s, %s or %s", c.RoutedAccess, RoutedNone, RoutedPods, RoutedAll)
 	p, err := netip.ParsePrefix(c.Services.ClusterIPRange)
 	l.check(err == nil && p.Addr().Is4() && p.Bits() >= 8 && p.Bits() <= 29, "services.clusterIPRange",
 		"%q is not a range of IPv4 addresses between /8 and /29, such as 10.96.0.0/12", c.Services.ClusterIPRange)

@@ -36,7 +36,7 @@ func Settings() []Setting {
 		{Flag: "runtime-endpoint", Field: "containerRuntimeEndpoint", Usage: "socket of the CRI runtime"},
 		{Flag: "pod-logs-dir", Field: "podLogsDir", Usage: "directory for pod logs", Path: true},
 		{Flag: "node-name", Field: "nodeName", Usage: "name of this node (default: the host name)"},
-		{Flag: "node-ip", Field: "nodeIP", Usage: "node address in a cluster (default: the machine's first)"},
+		{Flag: "node-ip", Field: "nodeIP", Usage: "node address (default: that of the default route)"},
 		{Flag: "kubeconfig", Field: "kubeconfig", Usage: "kubeconfig file of the cluster to join", Path: true},
 		{Flag: "bootstrap-kubeconfig", Field: "bootstrapKubeconfig", Usage: "kubeconfig file with a bootstrap token", Path: true},
 		{Flag: "log-format", Field: "logging.format", Usage: "log format: text or json"},

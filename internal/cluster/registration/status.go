@@ -22,8 +22,9 @@ const (
 
 // Input is what is known of a node.
 type Input struct {
-	Facts  node.Facts
-	System corev1.NodeSystemInfo // as SystemInfo returns it
+	Facts   node.Facts
+	HostIPs []string
+	System  corev1.NodeSystemInfo // as SystemInfo returns it
 	// MaxPods is how many pods may run at one time.
 	MaxPods int32
 	// Port is where the API server asks for logs and runs commands.
@@ -60,7 +61,7 @@ func Status(in Input) corev1.NodeStatus {
 	if in.Runtime.Name != "" {
 		out.NodeInfo.ContainerRuntimeVersion = in.Runtime.Name + "://" + in.Runtime.Version
 	}
-	for _, ip := range in.Facts.HostIPs {
+	for _, ip := range in.HostIPs {
 		out.Addresses = append(out.Addresses, corev1.NodeAddress{Type: corev1.NodeInternalIP, Address: ip})
 	}
 	out.Addresses = append(out.Addresses, corev1.NodeAddress{Type: corev1.NodeHostName, Address: in.Facts.Name})

@@ -20,11 +20,11 @@ import (
 func TestStatus(t *testing.T) {
 	memory := resource.MustParse("2Gi")
 	facts := node.Facts{
-		Name: "edge", HostIPs: []string{"10.0.0.1", "fd00::1"},
+		Name:     "edge",
 		Capacity: corev1.ResourceList{corev1.ResourceMemory: memory}, Allocatable: corev1.ResourceList{corev1.ResourceMemory: memory},
 	}
 	got := Status(Input{
-		Facts: facts, System: corev1.NodeSystemInfo{MachineID: "m"}, MaxPods: 110, Port: 10250,
+		Facts: facts, HostIPs: []string{"10.0.0.1", "fd00::1"}, System: corev1.NodeSystemInfo{MachineID: "m"}, MaxPods: 110, Port: 10250,
 		Runtime: runtime.Status{
 			Name: "containerd", Version: "2.4.2", SupplementalGroupsPolicy: true,
 			Handlers: []runtime.Handler{{UserNamespaces: true}, {Name: "kata", RecursiveReadOnlyMounts: true}},

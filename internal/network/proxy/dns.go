@@ -37,8 +37,6 @@ type DNSOptions struct {
 	Agent      string
 	ResolvConf string
 	BootID     string
-	// HostIPs identify the networks that the machine shares with others.
-	HostIPs []string
 }
 
 // dnsRecord is the address in the resolv.conf of sandboxes, none of which survives a reboot.
@@ -73,22 +71,24 @@ func (r *dnsRequests) add(uid types.UID, client netip.Addr) chan struct{} {
 	return r.served
 }
 
-// AwaitDNS waits until the DNS server answers a pod with these addresses, which are empty before it has a
-// sandbox. It returns the server's address, or "" if the pod must use other resolvers.
+// AwaitDNS waits until the rules of DNS and Services admit a pod with these addresses, which are empty before it has
+// a sandbox. It returns the server's address, or "" if the pod must use other resolvers.
 func (p *Proxy) AwaitDNS(ctx context.Context, of *corev1.Pod, ips []string) string {
-	if !p.DNS.Serve {
+	if !p.tracksPods() {
 		return ""
 	}
 	var client netip.Addr
 	if !of.Spec.HostNetwork {
-		client = firstIPv4(ips)
+		if client = firstIPv4(ips); len(ips) > 0 && !client.IsValid() {
+			return "" // the server has only IPv4
+		}
 	}
 	ctx, cancel := context.WithTimeout(ctx, dnsWait)
 	defer cancel()
-	// A sandbox keeps its resolvers for life, so it is worth waiting for a further round after nft has timed out.
+	// Many programs read resolv.conf once, so it is worth waiting for a further round after nft has timed out.
 	for last := chan struct{}(nil); ctx.Err() == nil; {
 		served, f := p.dnsRequests.add(of.UID, client), p.facts.Load().dns
-		pending := !f.settled || f.address.IsValid() && client.IsValid() && !contains(f.clients, client)
+		pending := p.DNS.Serve && !f.settled || client.IsValid() && !contains(f.clients, client)
 		if !pending || served == last || last != nil && !f.slow {
 			break
 		}
@@ -105,6 +105,9 @@ func (p *Proxy) AwaitDNS(ctx context.Context, of *corev1.Pod, ips []string) stri
 	return ""
 }
 
+// DNSChanged returns a channel that is closed when the server next becomes available or unavailable.
+func (p *Proxy) DNSChanged() <-chan struct{} { return p.dnsChanged.Next() }
+
 func contains(networks []netip.Prefix, ip netip.Addr) bool {
 	return slices.ContainsFunc(networks, func(p netip.Prefix) bool { return p.Contains(ip) })
 }
@@ -113,6 +116,7 @@ func contains(networks []netip.Prefix, ip netip.Addr) bool {
 type nameserver struct {
 	proxy     *Proxy
 	route     DNSRoute
+	clients   []netip.Prefix // the networks of all pods
 	resolvers *dns.Resolvers
 	link      *dns.Link
 	server    *dns.Server
@@ -161,14 +165,13 @@ func (n *nameserver) store() {
 // function that releases the pods that wait in AwaitDNS.
 func (n *nameserver) demand() (clients []netip.Addr, release func()) {
 	p := n.proxy
-	if !p.DNS.Serve && !n.route.Address.IsValid() {
-		return nil, func() {}
-	}
-	for _, one := range p.pods() {
-		if one.Spec.HostNetwork {
-			one.Address = netip.Addr{}
+	if p.tracksPods() || n.route.Address.IsValid() {
+		for _, one := range p.pods() {
+			if one.Spec.HostNetwork {
+				one.Address = netip.Addr{}
+			}
+			clients = append(clients, one.Address)
 		}
-		clients = append(clients, one.Address)
 	}
 	r := &p.dnsRequests
 	r.mu.Lock()
@@ -186,18 +189,24 @@ func (n *nameserver) demand() (clients []netip.Addr, release func()) {
 
 // wanted reports whether DNS needs rules. Once started, the server outlives the last pod, so that the next
 // one starts without delay.
-func (n *nameserver) wanted(clients []netip.Addr) bool { return len(clients) > 0 || n.server != nil }
+func (n *nameserver) wanted(clients []netip.Addr) bool {
+	return n.server != nil || len(clients) > 0 && (n.proxy.DNS.Serve || n.route.Address.IsValid())
+}
 
 // prepare starts or stops the server, and updates the route.
 func (n *nameserver) prepare(ctx context.Context, clients []netip.Addr, states []services.State) {
 	p := n.proxy
+	if len(clients) == 0 && n.server == nil {
+		n.clients = nil
+	}
+	n.clients = clientNetworks(n.clients, clients, p.Host.NodeIPs(), currentNetworks)
 	if n.failure = nil; !n.wanted(clients) || p.facts.Load().other != "" {
 		n.stop()
 		n.forget()
 		return
 	}
 	if !n.route.Address.IsValid() {
-		ranges := services.Ranges{ClusterIPs: p.ClusterIPs, Networks: p.Networks}
+		ranges := services.Ranges{ClusterIPs: p.ClusterIPs, Networks: p.Host.Addresses().Networks}
 		address, found := services.DNSAddress(p.active(), ranges, p.DNS.Agent, dns.Routed)
 		if !found {
 			n.failure = fmt.Errorf("cannot serve DNS: no address is free in services.clusterIPRange %s", p.ClusterIPs)
@@ -219,44 +228,27 @@ func (n *nameserver) prepare(ctx context.Context, clients []netip.Addr, states [
 		p.Events.Node(corev1.EventTypeWarning, "DNSUpstreamProblem", upstream.Problem)
 	}
 	n.upstreamProblem, n.route.Fallback = upstream.Problem, upstream.Fallback
-	n.route.Clients = clientNetworks(n.route.Clients, clients, p.DNS.HostIPs, Networks)
+	n.route.Clients = n.clients
 }
 
 // apply sets the rules of Services and of the route. Services keep working on a kernel that refuses only the route's.
 func (n *nameserver) apply(ctx context.Context, states []services.State) error {
-	rules := n.proxy.Rules
+	rules, access := n.proxy.Rules, n.proxy.access(n.clients)
+	needsFIB := n.route.Address.IsValid() || len(access.Local) > 0
 	if n.refusal == nil || time.Since(n.refusedAt) >= retryPeriod {
 		rules.SetDNS(n.route)
+		rules.SetAccess(access)
 		err := rules.Apply(ctx, states)
-		n.refusal, n.accepted = nil, n.accepted || err == nil && n.route.Address.IsValid()
-		if err == nil || errors.Is(err, errSlow) || n.accepted || !n.route.Address.IsValid() || len(states) == 0 {
+		n.refusal, n.accepted = nil, n.accepted || err == nil && needsFIB
+		if err == nil || errors.Is(err, errSlow) || n.accepted || !needsFIB || len(states) == 0 {
 			return err
 		}
 		n.refusal, n.refusedAt = fmt.Errorf("cannot add the rules of DNS, which need nft_fib: %w", err), time.Now()
 	}
+	access.TrustSource = true
 	rules.SetDNS(DNSRoute{})
+	rules.SetAccess(access)
 	return rules.Apply(ctx, states)
-}
-
-// clientNetworks returns the prefixes that cover the pods. A bridge's whole network is admitted and kept, so that
-// the rules do not change with each pod. A pod in a network with other machines is admitted alone.
-func clientNetworks(before []netip.Prefix, pods []netip.Addr, hostIPs []string, networks func() []netip.Prefix) []netip.Prefix {
-	out := slices.DeleteFunc(slices.Clone(before), netip.Prefix.IsSingleIP)
-	networks = sync.OnceValue(networks)
-	for _, ip := range pods {
-		if !ip.IsValid() || contains(out, ip) {
-			continue
-		}
-		prefix := netip.PrefixFrom(ip, ip.BitLen())
-		for _, p := range networks() {
-			if p.Contains(ip) && !p.Contains(firstIPv4(hostIPs)) {
-				prefix = p
-			}
-		}
-		out = append(out, prefix)
-	}
-	slices.SortFunc(out, netip.Prefix.Compare)
-	return out
 }
 
 func (n *nameserver) zone(states []services.State) *dns.Zone {
@@ -267,7 +259,7 @@ func (n *nameserver) zone(states []services.State) *dns.Zone {
 // address that leads nowhere yet.
 func (n *nameserver) publish(states []services.State, rulesErr error) dnsFacts {
 	if n.server == nil && n.failure == nil {
-		return dnsFacts{settled: n.proxy.facts.Load().other != ""}
+		return dnsFacts{settled: n.proxy.facts.Load().other != "", clients: n.clients}
 	}
 	if n.server != nil {
 		n.server.SetZone(n.zone(states))
@@ -277,16 +269,16 @@ func (n *nameserver) publish(states []services.State, rulesErr error) dnsFacts {
 		f.slow = true
 		return f
 	}
-	f, problem := dnsFacts{settled: true, address: n.route.Address, clients: n.route.Clients}, ""
+	f, problem := dnsFacts{settled: true, address: n.route.Address, clients: n.clients}, ""
 	if err := cmp.Or(n.failure, rulesErr, n.refusal); err != nil {
-		f, problem = dnsFacts{settled: true}, err.Error()
+		f, problem = dnsFacts{settled: true, clients: n.clients}, err.Error()
 	}
 	switch {
 	case problem == n.problem:
 	case problem != "":
-		n.proxy.Events.Node(corev1.EventTypeWarning, "DNSUnavailable", problem+"; new pods use the machine's resolvers and their hosts files")
+		n.proxy.Events.Node(corev1.EventTypeWarning, "DNSUnavailable", problem+"; pods use the machine's resolvers and their hosts files")
 	default:
-		n.proxy.Events.Node(corev1.EventTypeNormal, "DNSAvailable", "New pods use the DNS server at "+f.address.String())
+		n.proxy.Events.Node(corev1.EventTypeNormal, "DNSAvailable", "Pods use the DNS server at "+f.address.String())
 	}
 	n.problem = problem
 	return f

@@ -44,11 +44,7 @@ func writeDNS(tx *contents, r DNSRoute) {
 		tx.Add(&knftables.Rule{Chain: chainDNSPods, Rule: "fib daddr " + fallback})
 		output = append(output, query+" "+fallback)
 	}
-	tx.Add(&knftables.Chain{Name: chainDNSClients})
-	for _, p := range r.Clients {
-		// The reverse path check excludes other machines that use the address of a pod.
-		tx.Add(&knftables.Rule{Chain: chainDNSClients, Rule: fmt.Sprintf("ip saddr %s fib saddr . iif oif exists goto %s", p, chainDNSPods)})
-	}
+	Access{Local: r.Clients}.writeLocal(tx, chainDNSClients, "goto "+chainDNSPods)
 	tx.base("dns-prerouting", knftables.NATType, knftables.PreroutingHook, dnsPriority, query+" jump "+chainDNSClients)
 	tx.base("dns-output", knftables.NATType, knftables.OutputHook, dnsPriority, output...)
 	tx.Add(&knftables.Rule{Chain: "nat-postrouting", Rule: fmt.Sprintf("%s ct original ip daddr %s masquerade", isRemote, r.Address)})

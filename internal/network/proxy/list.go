@@ -11,15 +11,15 @@ import (
 	"nodelet.dev/nodelet/internal/network/services"
 )
 
-// List returns the Services of the node and the pods behind them. hostIP is the address of the machine.
-func (p *Proxy) List(hostIP string) agentapi.ServiceList {
+// List returns the Services of the node and the pods behind them.
+func (p *Proxy) List() agentapi.ServiceList {
 	f := p.facts.Load()
 	out := agentapi.ServiceList{Problem: cmp.Or(p.Off, f.problem), Items: []agentapi.ServiceState{}}
 	if f.other != "" {
 		out.Problem = f.other + " serves the Services of this machine"
 	}
 	for _, s := range p.States() {
-		out.Items = append(out.Items, stateOf(&s, hostIP))
+		out.Items = append(out.Items, stateOf(&s, p.Host.NodeIPs()[0]))
 	}
 	return out
 }

@@ -14,7 +14,9 @@ import (
 	"k8s.io/klog/v2"
 	podutil "k8s.io/kubernetes/pkg/api/v1/pod"
 
+	"nodelet.dev/nodelet/internal/apis/config"
 	"nodelet.dev/nodelet/internal/host"
+	"nodelet.dev/nodelet/internal/host/hostnet"
 	"nodelet.dev/nodelet/internal/network/services"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podsync"
@@ -37,11 +39,11 @@ type Options struct {
 	// ClusterIPs is the range of their addresses, and ClusterDomain the end of their names.
 	ClusterIPs    netip.Prefix
 	ClusterDomain string
-	// Networks are those that the machine is in.
-	Networks []netip.Prefix
-	Pods     *cache.Cache
-	Store    *store.Store
-	Events   *events.Log
+	Config        *config.Current
+	Host          *hostnet.Monitor
+	Pods          *cache.Cache
+	Store         *store.Store
+	Events        *events.Log
 	// Rules lead traffic to pods; nil for pods that use nothing of the machine.
 	Rules Rules
 	// DNS requires Rules.
@@ -57,6 +59,7 @@ type Proxy struct {
 	wake        chan struct{} // one token
 	stops       *stops
 	dnsRequests dnsRequests
+	dnsChanged  host.Broadcast
 	// allocated is what the state file has. It belongs to the goroutine that calls Set.
 	allocated map[types.NamespacedName]services.Allocation
 	// declared belongs to the same goroutine.
@@ -84,6 +87,9 @@ func New(o Options) *Proxy {
 	p := &Proxy{Options: o, wake: make(chan struct{}, 1), stops: newStops(), allocated: map[types.NamespacedName]services.Allocation{}}
 	p.services.Store(&[]services.Service{})
 	p.facts.Store(&facts{})
+	o.Config.Notify(p.wake)
+	o.Host.NotifyAddresses(p.wake)
+	o.Host.NotifyResolvConf(p.wake)
 	p.dnsRequests.pods, p.dnsRequests.served = map[types.UID]netip.Addr{}, make(chan struct{})
 	notes, err := o.Store.LoadNotes(noteAllocation)
 	if err != nil {
@@ -111,7 +117,7 @@ func (p *Proxy) Set(list []*corev1.Service) {
 	if p.Off != "" || len(list)+len(p.allocated) == 0 {
 		return
 	}
-	reserved := append(slices.Clip(p.Networks), netip.PrefixFrom(p.facts.Load().dns.address, 32))
+	reserved := append(slices.Clip(p.Host.Addresses().Networks), netip.PrefixFrom(p.facts.Load().dns.address, 32))
 	next := services.Allocate(list, p.allocated, services.Ranges{ClusterIPs: p.ClusterIPs, Networks: reserved})
 	p.declared.Attach(next)
 	put, left := map[string][]byte{}, p.allocated
@@ -148,7 +154,7 @@ func (p *Proxy) PodChanged(before, r podsync.Report) {
 	moved := before.Status == nil || r.Status == nil || before.Status.Phase != r.Status.Phase ||
 		!slices.Equal(before.Status.PodIPs, r.Status.PodIPs)
 	if len(*p.services.Load()) == 0 {
-		if moved && p.DNS.Serve {
+		if moved && p.tracksPods() {
 			p.Wake()
 		}
 		return
@@ -205,6 +211,9 @@ func (p *Proxy) pods() []services.Pod {
 		stopping, ending := p.stops.of(r.Pod.UID)
 		one := services.Pod{Pod: r.Pod, Ready: isReady(r.Status), Stopping: r.Deletion != nil || stopping, Ending: ending}
 		one.Address = firstIPv4(podIPs(r.Status))
+		if networks := p.Host.Addresses().Networks; one.Address.IsLoopback() && len(networks) > 0 {
+			one.Address = networks[0].Addr() // while the node has no address, pods reach its network through their bridge
+		}
 		out = append(out, one)
 	}
 	slices.SortFunc(out, func(a, b services.Pod) int {

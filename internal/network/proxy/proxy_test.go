@@ -14,6 +14,8 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
 
+	"nodelet.dev/nodelet/internal/apis/config"
+	"nodelet.dev/nodelet/internal/host/hostnet"
 	"nodelet.dev/nodelet/internal/network/services"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podsync"
@@ -56,6 +58,8 @@ func (r *rules) Check() string {
 
 func (*rules) SetDNS(DNSRoute) {}
 
+func (*rules) SetAccess(Access) {}
+
 func (*rules) Watch(context.Context, func()) {}
 
 func (*rules) Listening() map[services.LocalPort]bool { return nil }
@@ -87,7 +91,7 @@ func newBench(t *testing.T) *bench {
 func (b *bench) start() (stop func()) {
 	b.t.Helper()
 	b.Proxy = New(Options{
-		Off:        b.off,
+		Off: b.off, Config: config.NewCurrent(config.Default()), Host: hostnet.NewMonitor([]string{"192.0.2.7"}, ""),
 		ClusterIPs: netip.MustParsePrefix("10.96.0.0/12"), Pods: cache.New(), Store: b.store, Events: events.NewLog("nodelet", "edge"), Rules: b.rules,
 		UpdateHosts: func(*corev1.Pod, []string, string) error { return nil },
 	})

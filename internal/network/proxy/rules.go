@@ -2,7 +2,6 @@ package proxy
 
 import (
 	"fmt"
-	"net"
 	"net/netip"
 	"slices"
 	"strconv"
@@ -11,6 +10,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"sigs.k8s.io/knftables"
 
+	"nodelet.dev/nodelet/internal/host/hostnet"
 	"nodelet.dev/nodelet/internal/host/readlimit"
 	"nodelet.dev/nodelet/internal/network"
 	"nodelet.dev/nodelet/internal/network/services"
@@ -35,6 +35,7 @@ type topology struct {
 	// the answer has to be sent to the machine.
 	bridges []netip.Prefix
 	dns     DNSRoute
+	access  Access
 }
 
 // readNetwork looks at the networks of the pods behind Services. Where the kernel shows us the traffic
@@ -45,7 +46,7 @@ func readNetwork(states []services.State) topology {
 		return topology{}
 	}
 	var out topology
-	for _, p := range Networks() {
+	for _, p := range currentNetworks() {
 		for i := range states {
 			inside := func(e services.Pod) bool { return !e.Spec.HostNetwork && p.Contains(e.Address) }
 			declared := func(b services.Backend) bool { return p.Contains(b.Address) }
@@ -58,19 +59,12 @@ func readNetwork(states []services.State) topology {
 	return out
 }
 
-// Networks returns the IPv4 networks that the machine is in.
-func Networks() []netip.Prefix {
-	addrs, err := net.InterfaceAddrs()
-	if err != nil {
-		return nil
+// currentNetworks asks the kernel and not the monitor, because a pod must not wait for the event of its new bridge.
+func currentNetworks() (out []netip.Prefix) {
+	for _, p := range hostnet.ReadAddresses().Networks {
+		out = append(out, p.Masked())
 	}
-	var out []netip.Prefix
-	for _, a := range addrs {
-		if p, err := netip.ParsePrefix(a.String()); err == nil && p.Addr().Is4() && p.Bits() < 31 {
-			out = append(out, p.Masked())
-		}
-	}
-	slices.SortFunc(out, func(a, b netip.Prefix) int { return strings.Compare(a.String(), b.String()) })
+	slices.SortFunc(out, netip.Prefix.Compare)
 	return slices.Compact(out)
 }
 
@@ -87,7 +81,8 @@ func write(tx *knftables.Transaction, states []services.State, n topology) {
 
 // contentsOf returns the table for the Services, or nothing if they need none.
 func contentsOf(states []services.State, n topology) contents {
-	if !n.dns.Address.IsValid() && !slices.ContainsFunc(states, func(s services.State) bool { return s.HasRules() }) {
+	closesPods := len(n.access.ClosedPods) > 0
+	if !closesPods && !n.dns.Address.IsValid() && !slices.ContainsFunc(states, func(s services.State) bool { return s.HasRules() }) {
 		return nil
 	}
 	tx := &contents{}
@@ -106,6 +101,9 @@ func contentsOf(states []services.State, n topology) contents {
 	if n.dns.Address.IsValid() {
 		writeDNS(tx, n.dns)
 	}
+	if closesPods {
+		n.access.writeClosedPods(tx)
+	}
 	hairpin := map[netip.Addr]bool{}
 	for i := range states {
 		if s := &states[i]; s.HasRules() {
@@ -120,6 +118,10 @@ func writeBase(tx *contents, local bool, n topology) {
 	tx.Add(&knftables.Chain{Name: chainServices})
 	tx.Add(&knftables.Rule{Chain: chainServices, Rule: "ip daddr . meta l4proto . th dport vmap @" + mapServices})
 	incoming, outgoing := []string{"jump " + chainServices}, []string{"jump " + chainServices}
+	if n.access.CloseClusterIPs { // what is not translated is rejected below
+		n.access.writeLocal(tx, chainClusterIPs, "goto "+chainServices)
+		incoming = []string{"ip daddr @" + setIPs + " jump " + chainClusterIPs}
+	}
 	if local {
 		// A program of the machine that listens keeps its port, also one that starts after the rules were made.
 		const toMachine, lead = "fib daddr type local ip daddr != 127.0.0.0/8", "meta l4proto . th dport vmap @" + mapMachine

@@ -45,6 +45,8 @@ type Rules interface {
 	Apply(ctx context.Context, states []services.State) error
 	// SetDNS sets the route that the next Apply includes.
 	SetDNS(r DNSRoute)
+	// SetAccess sets the restrictions that the next Apply includes.
+	SetAccess(a Access)
 	// Check returns who else serves Services on this machine, "" for nobody. Rules that somebody has
 	// removed are made anew by the next Apply.
 	Check() (other string)
@@ -125,6 +127,9 @@ func (p *Proxy) Run(ctx context.Context) error {
 func (l *loop) leave(ctx context.Context) {
 	if route, changed := l.nameserver.leave(); changed && l.states != nil {
 		l.Rules.SetDNS(route)
+		if l.Pods.Len() == 0 {
+			l.Rules.SetAccess(l.access(nil))
+		}
 		if err := l.Rules.Apply(ctx, l.states); err != nil {
 			klog.ErrorS(err, "Cannot update the rules of DNS before shutting down")
 		}
@@ -143,7 +148,7 @@ func (l *loop) round(ctx context.Context) time.Duration {
 	clients, releaseClients := l.nameserver.demand()
 	defer releaseClients()
 	hasServices := len(*l.services.Load()) > 0
-	wanted := hasServices || l.nameserver.wanted(clients)
+	wanted := hasServices || l.nameserver.wanted(clients) || len(clients) > 0 && l.closesPods()
 	if !wanted && !l.active {
 		return 0
 	}
@@ -163,7 +168,7 @@ func (l *loop) round(ctx context.Context) time.Duration {
 		return 0
 	}
 	served := l.nameserver.publish(states, err)
-	l.change(func(f *facts) { f.dns = served })
+	l.setDNS(served)
 	l.updateHosts(states)
 	l.tell(states)
 	if !wanted && err == nil {
@@ -238,6 +243,14 @@ func (l *loop) change(f func(*facts)) {
 	next := *l.facts.Load()
 	f(&next)
 	l.facts.Store(&next)
+}
+
+func (l *loop) setDNS(next dnsFacts) {
+	before := l.facts.Load().dns
+	l.change(func(f *facts) { f.dns = next })
+	if next.address != before.address {
+		l.dnsChanged.Notify()
+	}
 }
 
 func (l *loop) check() {

@@ -36,7 +36,9 @@ type Table struct {
 	// applied is the transaction that made the table as it is, "" when that is not known.
 	applied string
 	flows   udpFlows
+	routes  fallbackRoutes
 	dns     DNSRoute
+	access  Access
 	// generation is that of our last transaction, and modified that of the last one by any program.
 	generation uint32
 	modified   atomic.Uint32
@@ -51,6 +53,9 @@ func (t *Table) SetDNS(r DNSRoute) {
 	t.dns, t.flows.dns = r, r.Address
 }
 
+// SetAccess implements Rules.
+func (t *Table) SetAccess(a Access) { t.access = a }
+
 // Apply implements Rules. The whole table changes in one step, so that no packet meets a part of
 // it; connections that are open keep their pod.
 func (t *Table) Apply(ctx context.Context, states []services.State) error {
@@ -58,7 +63,7 @@ func (t *Table) Apply(ctx context.Context, states []services.State) error {
 		return err
 	}
 	tx, n := t.nft.NewTransaction(), readNetwork(states)
-	n.dns = t.dns
+	n.dns, n.access = t.dns, t.access
 	write(tx, states, n)
 	if t.applied == "" || t.modified.Load() > t.generation {
 		t.applied, t.flows.dirty = "", true
@@ -75,6 +80,9 @@ func (t *Table) Apply(ctx context.Context, states []services.State) error {
 		}
 		t.applied = text
 		klog.V(2).InfoS("The rules of Services are in force", "took", time.Since(began))
+	}
+	if err := t.routes.update(t.name, states, t.dns.Address); err != nil {
+		klog.ErrorS(err, "Cannot set the routes of Services; the machine reaches them only while it has a default route")
 	}
 	if err := t.flows.update(states); err != nil {
 		klog.ErrorS(err, "Cannot clear stale UDP flows; clients that keep sending may not reach their Service")
@@ -149,6 +157,7 @@ func (t *Table) open() error {
 
 // Check implements Rules.
 func (t *Table) Check() (other string) {
+	t.routes.installed = nil
 	// What these do is not to be seen in nftables.
 	for link, name := range map[string]string{"kube-ipvs0": "kube-proxy", "cilium_host": "Cilium"} {
 		if _, err := net.InterfaceByName(link); err == nil {

@@ -10,6 +10,7 @@ import (
 	"golang.org/x/sys/unix"
 	"k8s.io/apimachinery/pkg/types"
 
+	hostos "nodelet.dev/nodelet/internal/host"
 	"nodelet.dev/nodelet/internal/host/readlimit"
 )
 
@@ -55,8 +56,7 @@ func updateHosts(file, text string) error {
 		return err
 	}
 	old, err := readlimit.All(f, hostsMax)
-	_, large := errors.AsType[*readlimit.TooLargeError](err)
-	if large {
+	if _, large := errors.AsType[*readlimit.TooLargeError](err); large {
 		err = nil
 	}
 	_, kept, _ := bytes.Cut(old, []byte(hostsEnd))
@@ -65,12 +65,7 @@ func updateHosts(file, text string) error {
 	}
 	next := append([]byte(text+hostsEnd), kept...)
 	if err == nil && !bytes.Equal(old, next) {
-		size := int64(len(next))
-		if missing := len(old) - len(next); missing > 0 && !large {
-			next = append(next, bytes.Repeat([]byte{'\n'}, missing)...)
-		}
-		_, err = f.WriteAt(next, 0)
-		err = errors.Join(err, f.Truncate(size))
+		err = hostos.Overwrite(f, len(old), next)
 	}
 	return errors.Join(err, f.Close())
 }

@@ -6,7 +6,9 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -14,7 +16,6 @@ import (
 	"k8s.io/klog/v2"
 
 	"nodelet.dev/nodelet/internal/host/atomicfile"
-	"nodelet.dev/nodelet/internal/node"
 )
 
 // selfSignedFor is how long a certificate holds that the node made for itself. Nobody trusts it by its
@@ -36,19 +37,39 @@ func (o Options) certificate() (func(*tls.ClientHelloInfo) (*tls.Certificate, er
 		_, err := pair.get()
 		return func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return pair.get() }, err
 	}
-	own, err := selfSigned(filepath.Join(c.CertDir(), "kubelet-server.pem"), o.Facts)
-	return func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return &own, err }, err
+	var mu sync.Mutex
+	var own *tls.Certificate
+	get := func(*tls.ClientHelloInfo) (*tls.Certificate, error) {
+		mu.Lock()
+		defer mu.Unlock()
+		if ips := o.HostIPs(); own == nil || !usable(own, ips) {
+			next, err := selfSigned(filepath.Join(c.CertDir(), "kubelet-server.pem"), o.Facts.Name, ips)
+			if err != nil {
+				return nil, err
+			}
+			own = &next
+		}
+		return own, nil
+	}
+	_, err := get(nil)
+	return get, err
 }
 
-// selfSigned returns the certificate that the node made for itself, which is in one file with its key. If there
-// is none that can be used, another one is made.
-func selfSigned(path string, of node.Facts) (tls.Certificate, error) {
+// usable reports whether a certificate has not expired and covers the node's addresses. A boot without a network or
+// with an old clock does not replace it.
+func usable(pair *tls.Certificate, ips []string) bool {
+	uncovered := func(ip string) bool { return !net.ParseIP(ip).IsLoopback() && pair.Leaf.VerifyHostname(ip) != nil }
+	return time.Now().Before(pair.Leaf.NotAfter) && !slices.ContainsFunc(ips, uncovered)
+}
+
+// selfSigned loads the node's self-signed certificate and key from one file, or replaces it if it is not usable.
+func selfSigned(path, nodeName string, ips []string) (tls.Certificate, error) {
 	pair, err := tls.LoadX509KeyPair(path, path)
-	if err == nil && time.Now().Before(pair.Leaf.NotAfter) {
+	if err == nil && usable(&pair, ips) {
 		return pair, nil
 	}
-	o := cert.SelfSignedCertKeyOptions{Host: of.Name, MaxAge: selfSignedFor}
-	for _, ip := range of.HostIPs {
+	o := cert.SelfSignedCertKeyOptions{Host: nodeName, MaxAge: selfSignedFor}
+	for _, ip := range ips {
 		o.AlternateIPs = append(o.AlternateIPs, net.ParseIP(ip))
 	}
 	certificate, key, err := cert.GenerateSelfSignedCertKeyWithOptions(o)

@@ -44,8 +44,10 @@ type Options struct {
 	Config *config.Current
 	// Facts are those of the node, with its name in the cluster.
 	Facts node.Facts
-	Agent server.Kubelet
-	Stats Stats
+	// HostIPs returns the node's current addresses.
+	HostIPs func() []string
+	Agent   server.Kubelet
+	Stats   Stats
 	// Bound reports whether the cluster has bound a pod to the node, even if the agent has not admitted it yet.
 	Bound func(types.NamespacedName) bool
 	// Cluster judges clients.

@@ -23,7 +23,6 @@ import (
 	statsapi "k8s.io/kubelet/pkg/apis/stats/v1alpha1"
 
 	"nodelet.dev/nodelet/internal/apis/config"
-	"nodelet.dev/nodelet/internal/node"
 	"nodelet.dev/nodelet/internal/node/stats"
 )
 
@@ -254,16 +253,16 @@ func TestRun(t *testing.T) {
 func TestCertificate(t *testing.T) {
 	dir := t.TempDir()
 	path := filepath.Join(dir, "pki", "kubelet-server.pem")
-	facts := node.Facts{Name: "edge", HostIPs: []string{"192.0.2.7"}}
-	first, err := selfSigned(path, facts)
+	ips := []string{"192.0.2.7"}
+	first, err := selfSigned(path, "edge", ips)
 	require.NoError(t, err)
-	again, err := selfSigned(path, facts)
+	again, err := selfSigned(path, "edge", ips)
 	require.NoError(t, err)
 	require.Equal(t, first.Certificate, again.Certificate)
 	require.NoError(t, again.Leaf.VerifyHostname("edge"))
 	require.NoError(t, again.Leaf.VerifyHostname("192.0.2.7"))
 	require.NoError(t, os.WriteFile(path, []byte("half"), 0o600))
-	other, err := selfSigned(path, facts)
+	other, err := selfSigned(path, "edge", ips)
 	require.NoError(t, err)
 	require.NotEqual(t, first.Certificate, other.Certificate)
 
@@ -279,4 +278,16 @@ func TestCertificate(t *testing.T) {
 	served, err := get(nil)
 	require.NoError(t, err)
 	require.Equal(t, other.Certificate, served.Certificate)
+}
+
+func TestCertificateFollowsTheAddress(t *testing.T) {
+	o, ip := options(nil, nil, config.Configuration{CertDirectory: t.TempDir()}), "127.0.0.1"
+	o.HostIPs = func() []string { return []string{ip} }
+	get, err := o.certificate()
+	require.NoError(t, err)
+	for _, ip = range []string{"192.0.2.8", "127.0.0.1"} { // going offline keeps it
+		served, err := get(nil)
+		require.NoError(t, err)
+		require.NoError(t, served.Leaf.VerifyHostname("192.0.2.8"))
+	}
 }

@@ -18,6 +18,7 @@ import (
 	"sigs.k8s.io/yaml"
 
 	"nodelet.dev/nodelet/internal/apis"
+	"nodelet.dev/nodelet/internal/host/hostnet"
 	"nodelet.dev/nodelet/internal/node"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/test/testenv"
@@ -47,7 +48,8 @@ func newRaw(conn *grpc.ClientConn, dir string, hostNetwork bool) (*raw, error) {
 	r := &raw{rt: runtimeapi.NewRuntimeServiceClient(conn), images: runtimeapi.NewImageServiceClient(conn), dir: dir}
 	r.hostNetwork = hostNetwork
 	r.node = convert.Node{
-		Name: facts.Name, HostIPs: facts.HostIPs, PodLogsDir: dir, ResolvConf: string(resolv), ClusterDomain: "cluster.local",
+		Name: facts.Name, HostIPs: hostnet.ReadAddresses().NodeIPs, PodLogsDir: dir,
+		ResolvConf: string(resolv), ClusterDomain: "cluster.local",
 		Allocatable: facts.Allocatable, MemoryCapacityBytes: facts.MemoryBytes, MinOOMScoreAdj: facts.MinOOMScoreAdj,
 	}
 	return r, os.MkdirAll(dir, 0o755)

@@ -10,6 +10,7 @@ import (
 	"encoding/pem"
 	"fmt"
 	"net"
+	"sync/atomic"
 	"time"
 
 	"k8s.io/client-go/util/keyutil"
@@ -38,21 +39,37 @@ func issueClient(ca keyPair, name string) (keyPair, error) {
 	})
 }
 
-// serverTLS returns a configuration with a new serving certificate. It admits only the clients of ca.
-func serverTLS(ca keyPair, ip net.IP) (*tls.Config, error) {
+// issueServer returns a serving certificate for an IP address.
+func issueServer(ca keyPair, ip string) (tls.Certificate, error) {
 	issued, err := sign(&ca, &x509.Certificate{
 		Subject: pkix.Name{CommonName: serverName}, KeyUsage: x509.KeyUsageDigitalSignature,
 		ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth},
-		DNSNames:    []string{serverName, "localhost"}, IPAddresses: []net.IP{ip},
+		DNSNames:    []string{serverName, "localhost"}, IPAddresses: []net.IP{net.ParseIP(ip)},
 	})
 	if err != nil {
-		return nil, err
+		return tls.Certificate{}, err
 	}
-	own, err := tls.X509KeyPair(issued.Certificate, issued.Key)
+	return tls.X509KeyPair(issued.Certificate, issued.Key)
+}
+
+// serverTLS returns a configuration that admits only the clients of ca. Its certificate follows the result of ip.
+func serverTLS(ca keyPair, ip func() string) (*tls.Config, error) {
+	var current atomic.Pointer[tls.Certificate]
+	get := func(*tls.ClientHelloInfo) (*tls.Certificate, error) {
+		if own := current.Load(); own != nil && own.Leaf.VerifyHostname(ip()) == nil {
+			return own, nil
+		}
+		own, err := issueServer(ca, ip())
+		if err == nil {
+			current.Store(&own)
+		}
+		return &own, err
+	}
+	_, err := get(nil)
 	clients := x509.NewCertPool()
 	clients.AppendCertsFromPEM(ca.Certificate)
 	return &tls.Config{
-		Certificates: []tls.Certificate{own}, ClientCAs: clients, ClientAuth: tls.RequireAndVerifyClientCert,
+		GetCertificate: get, ClientCAs: clients, ClientAuth: tls.RequireAndVerifyClientCert,
 		MinVersion: tls.VersionTLS12, NextProtos: []string{"h2", "http/1.1"},
 	}, err
 }

@@ -165,7 +165,7 @@ func (g *Gate) serve(ctx context.Context, s settings, l net.Listener) error {
 	if l != nil {
 		defer func() { _ = l.Close() }()
 	}
-	config, err := serverTLS(s.Authority, net.ParseIP(g.host(s)))
+	config, err := serverTLS(s.Authority, func() string { return g.host(s) })
 	if err != nil {
 		return err
 	}

@@ -235,3 +235,15 @@ func TestDamagedSettingsAreReported(t *testing.T) {
 	require.NoError(t, g.Disable())
 	m.awaitServed(m.enable(g, anyPort, false))
 }
+
+func TestCertificateFollowsTheAddress(t *testing.T) {
+	ca, err := newAuthority()
+	require.NoError(t, err)
+	ip := "127.0.0.1"
+	config, err := serverTLS(ca, func() string { return ip })
+	require.NoError(t, err)
+	ip = "192.0.2.8"
+	served, err := config.GetCertificate(nil)
+	require.NoError(t, err)
+	require.NoError(t, served.Leaf.VerifyHostname(ip))
+}

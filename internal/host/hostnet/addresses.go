@@ -1,0 +1,155 @@
+package hostnet
+
+import (
+	"errors"
+	"math"
+	"net"
+	"net/netip"
+	"regexp"
+	"slices"
+
+	"github.com/vishvananda/netlink"
+	"golang.org/x/sys/unix"
+)
+
+// Addresses describe the host's IP configuration.
+type Addresses struct {
+	// NodeIPs has at most one address of each family, IPv4 first. Without a network it is 127.0.0.1.
+	NodeIPs []string
+	// Networks are the host's IPv4 addresses with their prefix lengths, except loopback and point-to-point ones.
+	Networks []netip.Prefix
+	// ContainerNetworks are the Networks on the interfaces of container runtimes and CNI plug-ins.
+	ContainerNetworks []netip.Prefix
+}
+
+// ReadAddresses returns the addresses now, for callers that have no [Monitor] or cannot wait for it.
+func ReadAddresses() Addresses {
+	assigned, _ := listAddresses() // a partial result is the best available
+	return summarize(assigned, nil)
+}
+
+// noDefaultRoute is worse than any metric.
+const noDefaultRoute = math.MaxInt64
+
+// address is a global unicast address on an interface that is up.
+type address struct {
+	prefix netip.Prefix
+	link   string
+	// metric is that of the best default route through the interface, and routeSource is set if a default route
+	// names the address as its source.
+	metric      int64
+	routeSource bool
+
+	noCarrier, bridge bool
+	// auxiliary is set for secondary, temporary and deprecated addresses.
+	auxiliary bool
+}
+
+// internalLinks matches the interfaces that loopback, container runtimes and common CNI plug-ins use.
+var internalLinks = regexp.MustCompile(
+	`^(lo$|veth|cni|docker|podman|br-[0-9a-f]{12}$|virbr|nodelet|flannel|cali|tunl|vxlan[.-]|cilium|kube-|nodelocaldns)`)
+
+func (a address) internal() bool {
+	return a.metric == noDefaultRoute && internalLinks.MatchString(a.link)
+}
+
+// summarize chooses the node's IPs. Among equals it keeps the current ones.
+func summarize(assigned []address, current []string) (out Addresses) {
+	var v4, v6 []address
+	for _, a := range assigned {
+		if a.prefix.Addr().Is4() && a.prefix.Bits() < 31 {
+			out.Networks = append(out.Networks, a.prefix)
+			if a.internal() {
+				out.ContainerNetworks = append(out.ContainerNetworks, a.prefix)
+			}
+		}
+		switch {
+		case a.internal():
+		case a.prefix.Addr().Is4():
+			v4 = append(v4, a)
+		default:
+			v6 = append(v6, a)
+		}
+	}
+	byPreference := func(a, b address) int { return slices.Compare(a.rank(current), b.rank(current)) }
+	if len(v4) > 0 {
+		primary := slices.MinFunc(v4, byPreference)
+		out.NodeIPs = append(out.NodeIPs, primary.prefix.Addr().String())
+		// A VPN or an overlay network must not make the node dual-stack.
+		v6 = slices.DeleteFunc(v6, func(a address) bool { return a.metric == noDefaultRoute && a.link != primary.link })
+	}
+	if len(v6) > 0 {
+		out.NodeIPs = append(out.NodeIPs, slices.MinFunc(v6, byPreference).prefix.Addr().String())
+	}
+	if out.NodeIPs == nil {
+		// Keeping a lost address would fail the liveness probes of host network pods.
+		out.NodeIPs = []string{"127.0.0.1"}
+	}
+	return out
+}
+
+// rank orders the addresses of a family. The lowest is the node's.
+func (a address) rank(current []string) []int64 {
+	penalty := func(applies bool) int64 {
+		if applies {
+			return 1
+		}
+		return 0
+	}
+	return []int64{
+		a.metric, penalty(a.noCarrier), penalty(a.bridge), penalty(!a.routeSource),
+		penalty(a.auxiliary), penalty(a.prefix.IsSingleIP()), // virtual IPs are one or the other
+		penalty(!slices.Contains(current, a.prefix.Addr().String())),
+	}
+}
+
+// listAddresses queries the kernel. It looks up only the interfaces that have an address, not those of all pods.
+func listAddresses() (out []address, err error) {
+	list, err := netlink.AddrList(nil, netlink.FAMILY_ALL)
+	var routes []netlink.Route
+	for _, family := range []int{unix.AF_INET, unix.AF_INET6} {
+		// A filter without a destination selects the default routes.
+		found, listErr := netlink.RouteListFiltered(family, &netlink.Route{Type: unix.RTN_UNICAST}, netlink.RT_FILTER_DST|netlink.RT_FILTER_TYPE)
+		routes, err = append(routes, found...), errors.Join(err, listErr)
+	}
+	links := map[int]netlink.Link{}
+	for _, a := range list {
+		prefix, _ := netip.ParsePrefix(a.IPNet.String())
+		if !prefix.Addr().IsGlobalUnicast() || a.Flags&unix.IFA_F_TENTATIVE != 0 {
+			continue
+		}
+		if links[a.LinkIndex] == nil {
+			links[a.LinkIndex], _ = netlink.LinkByIndex(a.LinkIndex) // it may be gone
+		}
+		link := links[a.LinkIndex]
+		if link == nil || link.Attrs().Flags&net.FlagUp == 0 {
+			continue
+		}
+		next := address{
+			prefix: prefix, link: link.Attrs().Name, bridge: link.Type() == "bridge", noCarrier: link.Attrs().RawFlags&unix.IFF_LOWER_UP == 0,
+			auxiliary: a.Flags&(unix.IFA_F_SECONDARY|unix.IFA_F_DEPRECATED) != 0, // for IPv6, the first bit means temporary
+		}
+		next.metric, next.routeSource = defaultRouteOf(a, routes)
+		out = append(out, next)
+	}
+	return out, err
+}
+
+// defaultRouteOf returns the lowest metric of the default routes that use an address or its interface.
+func defaultRouteOf(a netlink.Addr, routes []netlink.Route) (metric int64, source bool) {
+	metric = noDefaultRoute
+	for _, r := range routes {
+		sameFamily := (r.Family == unix.AF_INET) == (a.IP.To4() != nil)
+		sameLink := r.LinkIndex == a.LinkIndex ||
+			slices.ContainsFunc(r.MultiPath, func(hop *netlink.NexthopInfo) bool { return hop.LinkIndex == a.LinkIndex })
+		if !sameFamily || !sameLink && !r.Src.Equal(a.IP) {
+			continue
+		}
+		cost := int64(r.Priority)
+		if r.Flags&unix.RTNH_F_LINKDOWN != 0 {
+			cost += math.MaxUint32 // a pulled cable changes the address only if there is another uplink
+		}
+		metric, source = min(metric, cost), source || r.Src.Equal(a.IP)
+	}
+	return metric, source
+}

@@ -1,0 +1,99 @@
+package hostnet
+
+import (
+	"context"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+
+	"github.com/fsnotify/fsnotify"
+
+	"nodelet.dev/nodelet/internal/host/readlimit"
+)
+
+const (
+	// resolvedUplinks lists the servers behind the stub resolver of systemd-resolved.
+	resolvedUplinks = "/run/systemd/resolve/resolv.conf"
+	// maxSymlinks is the kernel's limit for one path.
+	maxSymlinks = 40
+)
+
+var resolvedStub = regexp.MustCompile(`(?m)^\s*nameserver\s+127\.0\.0\.5[34]\b`)
+
+// ResolvConf is the host's resolver configuration.
+type ResolvConf struct {
+	// Path is empty if the node is configured to use no resolvers.
+	Path string
+	Text string
+	// Uplinks is the resolv.conf with the servers of systemd-resolved, if Text names its stub.
+	Uplinks string
+	// Problem is the reason why the file cannot be read. That is normal while a host is offline.
+	Problem string
+}
+
+// ReadResolvConf returns the configuration now, for callers that have no [Monitor].
+func ReadResolvConf(path string) ResolvConf {
+	if path == "" {
+		return ResolvConf{}
+	}
+	text, err := readlimit.File(path, readlimit.System)
+	if err != nil {
+		return ResolvConf{Path: path, Problem: err.Error()}
+	}
+	var uplinks []byte
+	if resolvedStub.Match(text) {
+		uplinks, _ = readlimit.File(resolvedUplinks, readlimit.System) // callers report the lack of a usable server
+	}
+	return ResolvConf{Path: path, Text: string(text), Uplinks: string(uplinks)}
+}
+
+// watchFiles watches files, which may be missing, and every directory and symlink on the way to them.
+func watchFiles(paths ...string) (waitFunc, error) {
+	w, err := fsnotify.NewWatcher()
+	if err != nil {
+		return nil, err
+	}
+	relevant := map[string]bool{}
+	for _, path := range paths {
+		target := walkPath(path, func(entry string) {
+			relevant[entry] = true
+			_ = w.Add(filepath.Dir(entry)) // if it is missing, its parent reports its creation
+		})
+		_ = w.Add(target) // writes to a bind-mounted file cause no event in this directory
+	}
+	return func(ctx context.Context) {
+		defer func() { _ = w.Close() }()
+		for {
+			select {
+			case e := <-w.Events:
+				if !relevant[filepath.Clean(e.Name)] {
+					continue
+				}
+			case <-w.Errors: // lost events count as a change
+			case <-ctx.Done():
+			}
+			return
+		}
+	}, nil
+}
+
+// walkPath resolves an absolute path. It visits each entry before reading it.
+func walkPath(path string, visit func(entry string)) (resolved string) {
+	resolved = "/"
+	for rest, links := strings.Split(path, "/"), 0; len(rest) > 0 && links < maxSymlinks; {
+		entry := filepath.Join(resolved, rest[0])
+		rest = rest[1:]
+		visit(entry)
+		target, err := os.Readlink(entry)
+		if err != nil {
+			resolved = entry
+			continue
+		}
+		if filepath.IsAbs(target) {
+			resolved = "/"
+		}
+		rest, links = append(strings.Split(target, "/"), rest...), links+1
+	}
+	return resolved
+}

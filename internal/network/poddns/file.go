@@ -1,0 +1,47 @@
+package poddns
+
+import (
+	"errors"
+	"fmt"
+	"hash/crc32"
+	"os"
+	"strings"
+
+	"golang.org/x/sys/unix"
+
+	"nodelet.dev/nodelet/internal/host"
+	"nodelet.dev/nodelet/internal/host/readlimit"
+	"nodelet.dev/nodelet/runtime/convert"
+)
+
+// maxFileBytes is far above what the limits of DNS settings allow. A container can make the file any size.
+const maxFileBytes = 64 << 10
+
+// header returns a comment with a checksum, by which any later agent recognizes a file that no container has edited.
+func header(text string) string {
+	return fmt.Sprintf("# Updated by nodelet until it is edited (%08x).\n", crc32.ChecksumIEEE([]byte(text)))
+}
+
+// rewrite sets the content of a sandbox's resolv.conf, unless a container has edited it, as VPN clients do.
+// created is the content that the runtime wrote.
+func rewrite(path, created, text string) error {
+	f, err := os.OpenFile(path, os.O_RDWR|unix.O_NOFOLLOW|unix.O_NONBLOCK, 0)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = f.Close() }()
+	old, err := readlimit.All(f, maxFileBytes)
+	if _, edited := errors.AsType[*readlimit.TooLargeError](err); edited {
+		return nil
+	} else if err != nil {
+		return err
+	}
+	current := normalize(string(old))
+	unedited := current == normalize(created) || strings.HasPrefix(string(old), header(current))
+	if current == normalize(text) || !unedited {
+		return nil
+	}
+	return host.Overwrite(f, len(old), []byte(header(normalize(text))+text))
+}
+
+func normalize(text string) string { return convert.FormatResolvConf(convert.ParseResolvConf(text)) }

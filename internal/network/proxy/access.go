@@ -1,0 +1,100 @@
+package proxy
+
+import (
+	"fmt"
+	"net/netip"
+	"slices"
+	"sync"
+
+	"sigs.k8s.io/knftables"
+
+	"nodelet.dev/nodelet/internal/apis/config"
+)
+
+const (
+	chainClusterIPs = "cluster-ip-clients"
+	chainPodClients = "pod-clients"
+)
+
+// Access restricts the machines that route to this one. The zero value restricts nothing.
+type Access struct {
+	// Local are the addresses of the pods and other containers on this machine.
+	Local []netip.Prefix
+	// CloseClusterIPs limits ClusterIPs to Local and the machine itself.
+	CloseClusterIPs bool
+	// ClosedPods are the pod addresses that others reach only through node ports and host ports.
+	ClosedPods []netip.Prefix
+	// TrustSource omits the reverse path check, for a kernel without nft_fib.
+	TrustSource bool
+}
+
+// closesPods reports whether pod addresses are closed. In a cluster, other nodes must reach them.
+func (p *Proxy) closesPods() bool {
+	c := p.Config.Load()
+	return c.RoutedAccess == config.RoutedNone && !c.Joins()
+}
+
+// tracksPods reports whether the rules depend on the addresses of all pods.
+func (p *Proxy) tracksPods() bool {
+	return p.Rules != nil && (p.DNS.Serve || p.closesPods() || len(*p.services.Load()) > 0)
+}
+
+// access applies the routedAccess setting to the networks of the pods.
+func (p *Proxy) access(pods []netip.Prefix) Access {
+	a := Access{Local: slices.Clone(pods), CloseClusterIPs: p.Config.Load().RoutedAccess != config.RoutedAll}
+	for _, n := range p.Host.Addresses().ContainerNetworks {
+		if !contains(a.Local, n.Addr()) {
+			a.Local = append(a.Local, n.Masked())
+		}
+	}
+	if p.closesPods() && p.facts.Load().other == "" {
+		a.ClosedPods = pods
+	}
+	return a
+}
+
+// writeLocal adds a chain that applies a verdict to the packets of local clients.
+func (a Access) writeLocal(tx *contents, chain, verdict string) {
+	if !a.TrustSource {
+		// The reverse path check excludes other machines that use the address of a pod.
+		verdict = "fib saddr . iif oif exists " + verdict
+	}
+	tx.Add(&knftables.Chain{Name: chain})
+	for _, p := range a.Local {
+		tx.Add(&knftables.Rule{Chain: chain, Rule: fmt.Sprintf("ip saddr %s %s", p, verdict)})
+	}
+}
+
+// writeClosedPods rejects the connections of other machines to pods, unless a node port or host port translated them.
+func (a Access) writeClosedPods(tx *contents) {
+	a.writeLocal(tx, chainPodClients, "accept")
+	tx.Add(&knftables.Rule{Chain: chainPodClients, Rule: "ct state invalid drop"}) // rejecting could reset a connection
+	tx.Add(&knftables.Rule{Chain: chainPodClients, Rule: "reject"})
+	rules := []string{"ct state established,related accept", "ct status dnat accept"}
+	for _, p := range a.ClosedPods {
+		rules = append(rules, fmt.Sprintf("ip daddr %s goto %s", p, chainPodClients))
+	}
+	tx.base("pods-forward", knftables.FilterType, knftables.ForwardHook, knftables.FilterPriority, rules...)
+}
+
+// clientNetworks returns the prefixes that cover the pods. A bridge's whole network is admitted and kept, so that
+// the rules do not change with each pod. A pod in a network with other machines is admitted alone.
+func clientNetworks(before []netip.Prefix, pods []netip.Addr, hostIPs []string, networks func() []netip.Prefix) []netip.Prefix {
+	shared := func(p netip.Prefix) bool { return p.Contains(firstIPv4(hostIPs)) }
+	out := slices.DeleteFunc(slices.Clone(before), func(p netip.Prefix) bool { return p.IsSingleIP() || shared(p) })
+	networks = sync.OnceValue(networks)
+	for _, ip := range pods {
+		if !ip.IsValid() || contains(out, ip) {
+			continue
+		}
+		prefix := netip.PrefixFrom(ip, ip.BitLen())
+		for _, p := range networks() {
+			if p.Contains(ip) && !shared(p) {
+				prefix = p
+			}
+		}
+		out = append(out, prefix)
+	}
+	slices.SortFunc(out, netip.Prefix.Compare)
+	return out
+}

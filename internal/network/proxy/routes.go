@@ -1,0 +1,66 @@
+package proxy
+
+import (
+	"cmp"
+	"hash/crc32"
+	"maps"
+	"net/netip"
+
+	"github.com/vishvananda/netlink"
+	"golang.org/x/sys/unix"
+
+	"nodelet.dev/nodelet/internal/network/services"
+)
+
+const (
+	// routeProtocol marks our routes. The number is unassigned, and the packages' removal scripts use it too.
+	routeProtocol = 110
+	loopbackIndex = 1
+)
+
+// fallbackRoutes make ClusterIPs reachable from a machine without a default route, where connect fails before any
+// rule can translate the address. They are in the table "default", which the kernel consults last.
+type fallbackRoutes struct {
+	// installed is nil while it is unknown.
+	installed map[netip.Addr]bool
+}
+
+// update sets the routes of the agent that owns an nftables table.
+func (f *fallbackRoutes) update(table string, states []services.State, dns netip.Addr) error {
+	desired := map[netip.Addr]bool{}
+	if dns.IsValid() {
+		desired[dns] = true
+	}
+	for i := range states {
+		if s := &states[i]; s.HasRules() {
+			desired[netip.MustParseAddr(s.Spec.ClusterIP)] = true
+		}
+	}
+	if f.installed != nil && maps.Equal(f.installed, desired) {
+		return nil
+	}
+	f.installed = nil
+	own := netlink.Route{
+		Table: unix.RT_TABLE_DEFAULT, Protocol: routeProtocol, LinkIndex: loopbackIndex, Scope: netlink.SCOPE_LINK,
+		Priority: int(crc32.ChecksumIEEE([]byte(table)) >> 1), // distinguishes the agents of a machine
+	}
+	existing, err := netlink.RouteListFiltered(unix.AF_INET, &own, netlink.RT_FILTER_TABLE|netlink.RT_FILTER_PROTOCOL)
+	missing := maps.Clone(desired)
+	for _, r := range existing {
+		switch ip, _ := netip.AddrFromSlice(r.Dst.IP.To4()); {
+		case r.Priority != own.Priority:
+		case desired[ip]:
+			delete(missing, ip)
+		default:
+			err = cmp.Or(err, netlink.RouteDel(&r))
+		}
+	}
+	for ip := range missing {
+		own.Dst = netlink.NewIPNet(ip.AsSlice())
+		err = cmp.Or(err, netlink.RouteReplace(&own))
+	}
+	if err == nil {
+		f.installed = desired
+	}
+	return err
+}
