@@ -31,7 +31,9 @@ func addConfigFlags(flags *pflag.FlagSet) {
 
 // loadConfig loads the configuration that the flags of a command, the
 // environment and the files make.
-func loadConfig(cmd *cobra.Command) (config.Loaded, error) {
+func loadConfig(cmd *cobra.Command) (config.Loaded, error) { return loadSources(configSources(cmd)) }
+
+func configSources(cmd *cobra.Command) config.Sources {
 	given := map[string]string{}
 	names := []string{config.FlagConfig, config.FlagConfigDir}
 	for _, s := range config.Settings() {
@@ -42,7 +44,7 @@ func loadConfig(cmd *cobra.Command) (config.Loaded, error) {
 			given[name] = f.Value.String()
 		}
 	}
-	return loadSources(config.Find(os.Environ(), given))
+	return config.Find(os.Environ(), given)
 }
 
 func loadSources(s config.Sources) (config.Loaded, error) {

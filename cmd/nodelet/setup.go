@@ -11,6 +11,7 @@ import (
 	"os/exec"
 	"slices"
 	"strings"
+	"syscall"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -35,6 +36,7 @@ func setupCommand() *cobra.Command {
 		Short: "Prepare this machine to run pods",
 		Long: `Fix these problems if nodelet check reports them: the pod network, IPv4 forwarding, the iptables
 FORWARD policy, containerd's cgroup driver and CNI plugin directory, and the sandbox image.
+On a new standalone machine, also set imagePullFallback: Local and routedAccess: None.
 Each change is shown first. --undo restores the files that setup changed.`,
 		Example: `  sudo nodelet setup
   sudo nodelet setup --dry-run
@@ -58,8 +60,9 @@ Each change is shown first. --undo restores the files that setup changed.`,
 		if err != nil {
 			return err
 		}
-		s := setupRun{cmd: cmd, options: o, config: &l.Config, looks: machine, changes: setup.Machine{
+		s := setupRun{cmd: cmd, options: o, loaded: &l, looks: machine, changes: setup.Machine{
 			Root: o.root, Dir: l.Config.RootDirectory, Restart: restartRuntime,
+			Reload: func() error { return reloadAgent(machine, l.Config.RootDirectory) },
 			Images: sandboxImages{cmp.Or(l.Config.ImageServiceEndpoint, l.Config.ContainerRuntimeEndpoint)},
 		}}
 		switch {
@@ -80,7 +83,7 @@ Each change is shown first. --undo restores the files that setup changed.`,
 type setupRun struct {
 	cmd     *cobra.Command
 	options setupOptions
-	config  *config.Configuration
+	loaded  *config.Loaded
 	looks   preflight.Machine
 	changes setup.Machine
 }
@@ -90,9 +93,12 @@ type setupRun struct {
 const setupRounds = 3
 
 func (s *setupRun) run(ctx context.Context) error {
-	results := preflight.Run(ctx, s.looks, s.config)
+	results := preflight.Run(ctx, s.looks, &s.loaded.Config)
 	for round := range setupRounds {
 		plan, err := s.changes.Plan(results)
+		if err == nil {
+			err = s.changes.AddDefaults(&plan, s.loaded, configSources(s.cmd).Dir)
+		}
 		if err != nil {
 			return err
 		}
@@ -133,7 +139,7 @@ func (s *setupRun) undo(ctx context.Context) error {
 func (s *setupRun) awaitNoPods(ctx context.Context) error {
 	var pods []string
 	err := waitFor(ctx, settleTimeout, func(ctx context.Context) (bool, error) {
-		pods = preflight.Running(ctx, s.looks, s.config)
+		pods = preflight.Running(ctx, s.looks, &s.loaded.Config)
 		return len(pods) == 0, nil
 	})
 	if err != nil && len(pods) > 0 {
@@ -192,7 +198,7 @@ const settleTimeout = 20 * time.Second
 func (s *setupRun) settled(ctx context.Context, before []preflight.Result) (results []preflight.Result) {
 	// What still fails after that time is for conclude to tell.
 	_ = waitFor(ctx, settleTimeout, func(ctx context.Context) (bool, error) {
-		results = preflight.Run(ctx, s.looks, s.config)
+		results = preflight.Run(ctx, s.looks, &s.loaded.Config)
 		return !slices.ContainsFunc(results, func(r preflight.Result) bool {
 			return r.Status == preflight.Fail && r.Changes == nil &&
 				!slices.ContainsFunc(before, func(b preflight.Result) bool { return b.Name == r.Name && b.Message == r.Message })
@@ -222,7 +228,7 @@ func (s *setupRun) conclude(plan *setup.Plan, results []preflight.Result, change
 		s.say("Nothing to do: this machine is ready.")
 		return nil
 	}
-	s.say("This machine is ready. Next: put a manifest into " + s.config.StaticPodPath + " and run nodelet status")
+	s.say("This machine is ready. Next: put a manifest into " + s.loaded.Config.StaticPodPath + " and run nodelet status")
 	return nil
 }
 
@@ -233,6 +239,16 @@ func restartRuntime(ctx context.Context) error {
 		if out, err := exec.CommandContext(ctx, "systemctl", args...).CombinedOutput(); err != nil {
 			return fmt.Errorf("cannot restart containerd and nodelet: systemctl %s: %w: %s; restart them by hand",
 				strings.Join(args, " "), err, strings.TrimSpace(string(out)))
+		}
+	}
+	return nil
+}
+
+// reloadAgent signals the agent that uses a root directory, if there is one.
+func reloadAgent(machine preflight.Machine, rootDir string) error {
+	if pid := preflight.AgentPID(machine, rootDir); pid > 0 && machine.Root == "" {
+		if err := syscall.Kill(pid, syscall.SIGHUP); err != nil {
+			return fmt.Errorf("cannot reload nodelet: %w; run systemctl reload nodelet", err)
 		}
 	}
 	return nil

@@ -11,6 +11,9 @@ import (
 	"strings"
 )
 
+// NetworkFile is the name of the CNI configuration that setup writes.
+const NetworkFile = "10-nodelet.conflist"
+
 // bridgeName is the bridge of the network that newNetwork makes.
 const bridgeName = "nodelet0"
 
@@ -64,7 +67,7 @@ func newNetwork(m Machine, dir string, none Result) (Result, cniNetwork) {
 	if err := json.Unmarshal([]byte(text), &network); err != nil {
 		return none, cniNetwork{}
 	}
-	return none.by(Change{File: dir + "/10-nodelet.conflist", Edit: holds(text)}), network
+	return none.by(Change{File: dir + "/" + NetworkFile, Edit: holds(text)}), network
 }
 
 // route is a destination that the machine has a way to.

@@ -57,6 +57,9 @@ func lock(m Machine, dir string) holder {
 	}
 }
 
+// AgentPID returns the process that holds the lock of a root directory, or 0.
+func AgentPID(m Machine, rootDir string) int { return lock(m, rootDir).pid }
+
 // lockHolder finds who has locked a file. Some file systems show another device
 // in the list than the one of the file; then the process ID in the file has to
 // be the same.

@@ -88,7 +88,7 @@ func (m Machine) Undo() (Plan, error) {
 		case err != nil:
 			return p, fmt.Errorf("cannot take back the change of %s: %w", f.Path, err)
 		case same(now, f.After):
-			p.Files = append(p.Files, File{Path: f.Path, Before: now, After: f.Before, Restart: f.Restart})
+			p.Files = append(p.Files, File{Path: f.Path, Before: now, After: f.Before, Restart: f.Restart, Reload: f.Reload})
 		case !same(now, f.Before):
 			p.kept = append(p.kept, f.Path)
 			p.Notes = append(p.Notes, fmt.Sprintf("%s stays: somebody else has changed it since. What it held before is in %s",

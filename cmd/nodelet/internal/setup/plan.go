@@ -23,7 +23,9 @@ type Machine struct {
 	Dir string
 	// Restart restarts the container runtime, and the agent if it runs.
 	Restart func(ctx context.Context) error
-	Images  Images
+	// Reload makes the agent, if it runs, reload its configuration.
+	Reload func() error
+	Images Images
 }
 
 // Images are those of the container runtime.
@@ -42,6 +44,8 @@ type File struct {
 	After  *string `json:"after"`
 	// Restart says that the runtime reads it at its start alone.
 	Restart bool `json:"restart,omitempty"`
+	// Reload is set for the agent's configuration.
+	Reload bool `json:"reload,omitempty"`
 }
 
 // Plan is what is to be done, in this order: files, a restart of the runtime if one of them

@@ -16,7 +16,10 @@ func (f File) isUnit() bool {
 // install writes or removes a file. A unit is stopped first, while its old stop commands still exist.
 func (m Machine) install(ctx context.Context, f File) error {
 	if !f.isUnit() || m.Root != "" {
-		return m.put(f.Path, f.After)
+		if err := m.put(f.Path, f.After); err != nil || !f.Reload {
+			return err
+		}
+		return m.Reload()
 	}
 	name := path.Base(f.Path)
 	if f.Before != nil {

@@ -1,0 +1,39 @@
+package setup_test
+
+import (
+	"cmp"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"nodelet.dev/nodelet/cmd/nodelet/internal/setup"
+	"nodelet.dev/nodelet/internal/apis/config"
+)
+
+func TestOnlyANewMachineGetsDefaults(t *testing.T) {
+	const pod, network = "/var/lib/nodelet/pods/uid/etc-hosts", "/etc/cni/net.d/10-nodelet.conflist"
+	for name, c := range map[string]struct{ existing, planned, configured, want string }{
+		"new":                     {want: "Local None"},
+		"pods wait for a network": {existing: pod, planned: network, want: "Local None"},
+		"in use":                  {existing: pod, want: "Never Pods"},
+		"set up before":           {existing: "/var/lib/nodelet/setup.json", planned: network, want: "Never Pods"},
+		"in a cluster":            {configured: "kubeconfig: /etc/kubeconfig", want: "Never Pods"},
+		"an explicit fallback":    {configured: "imagePullFallback: Never", want: "Never None"},
+		"explicit access":         {configured: "routedAccess: All", want: "Local All"},
+	} {
+		m, reloaded := newMachine(t, t.TempDir()), false
+		m.Reload = func() error { reloaded = true; return nil }
+		m.put(cmp.Or(c.existing, "/other"), "{}")
+		m.put("/config.yaml", "apiVersion: config.nodelet.dev/v1alpha1\nkind: NodeletConfiguration\n"+c.configured)
+		sources := config.Sources{File: m.Root + "/config.yaml", Dir: m.Root + "/config.d"}
+		loaded, err := config.Load(sources)
+		require.NoError(t, err, name)
+		p := setup.Plan{Files: []setup.File{{Path: cmp.Or(c.planned, "/another"), After: new("{}")}}}
+		require.NoError(t, m.AddDefaults(&p, &loaded, "/config.d"))
+		require.NoError(t, m.Apply(t.Context(), &p, func(string) {}))
+		loaded, err = config.Load(sources)
+		require.NoError(t, err, name)
+		require.Equal(t, c.want, loaded.Config.ImagePullFallback+" "+loaded.Config.RoutedAccess, name)
+		require.Equal(t, c.want != "Never Pods", reloaded, name)
+	}
+}
