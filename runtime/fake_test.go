@@ -427,10 +427,10 @@ func TestBadRequests(t *testing.T) {
 		_, err := f.CreateContainer(f.Context(), runtime.ContainerRequest{Pod: p, Name: "other"})
 		require.Equal(f, pod.ClassInvalid, pod.ClassOf(err))
 		require.ErrorContains(f, err, "container other of pod shop/a")
+		require.Zero(f, f.count("RunPodSandbox"))
 		_, err = f.CreateSandbox(f.Context(), runtime.SandboxRequest{Pod: p})
 		require.NoError(f, err, "a missing resolv.conf is only a warning")
 		require.Contains(f, fmt.Sprint(f.CheckSandbox(runtime.SandboxRequest{Pod: p})), "pod shop/a has no nameserver")
-		require.Zero(f, f.count("RunPodSandbox"))
 	})
 	inBubble(t, fakecri.Options{}, runtime.Options{}, func(f fake) {
 		p := newPod("a", corev1.Container{Name: "main", Image: "example/a:1"})

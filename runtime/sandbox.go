@@ -2,6 +2,7 @@ package runtime
 
 import (
 	"context"
+	"fmt"
 	"os"
 
 	corev1 "k8s.io/api/core/v1"
@@ -68,8 +69,12 @@ func (c *Client) CreateSandbox(ctx context.Context, r SandboxRequest) (string, e
 
 // CheckSandbox returns the warnings to record as events for a sandbox, such as too many nameservers.
 func (c *Client) CheckSandbox(r SandboxRequest) []convert.Warning {
-	node := c.sandboxNode(r, nil)
-	return convert.SandboxWarnings(r.Pod, node)
+	warnings := convert.SandboxWarnings(r.Pod, c.sandboxNode(r, nil))
+	if config, err := c.SandboxDNS(r, nil); err == nil && len(config.GetServers()) == 0 {
+		warnings = append(warnings, convert.Warning{Reason: convert.ReasonDNSConfigForming, Message: fmt.Sprintf(
+			"pod %s has no nameserver until %s (resolvConf) lists one that is not loopback", pod.KeyOf(r.Pod), c.options.ResolvConf)})
+	}
+	return warnings
 }
 
 // StopSandbox stops a sandbox and its containers. A missing sandbox is not an error.
@@ -114,9 +119,14 @@ func (c *Client) KillOrphanedShims() {
 
 func (c *Client) sandboxConfig(r SandboxRequest, users IDRange) (*runtimeapi.PodSandboxConfig, error) {
 	node := c.sandboxNode(r, nil)
-	return convert.SandboxConfig(convert.SandboxInput{
+	config, err := convert.SandboxConfig(convert.SandboxInput{
 		Pod: r.Pod, Attempt: r.Attempt, SpecHash: r.SpecHash, Node: node, CgroupParent: c.options.CgroupParent(r.Pod), Users: users,
 	})
+	if err == nil && convert.FormatResolvConf(config.GetDnsConfig()) == "" {
+		// Given an empty configuration, containerd copies the host's file, and fails if that is missing.
+		config.DnsConfig = &runtimeapi.DNSConfig{Options: []string{"ndots:1"}} // the default
+	}
+	return config, err
 }
 
 // sandboxFailure classifies an error of RunPodSandbox.

@@ -65,14 +65,6 @@ func DNS(p *corev1.Pod, node Node) (*runtimeapi.DNSConfig, []Warning, error) {
 	if w, cut := enforceDNSLimits(p, config); cut {
 		warnings = append(warnings, w)
 	}
-	if len(config.Servers) == 0 {
-		warnings = append(warnings, Warning{ReasonDNSConfigForming, fmt.Sprintf(
-			"pod %s has no nameserver: the node's resolvConf file lists none that a pod can reach", pod.KeyOf(p))})
-		if len(config.Searches)+len(config.Options) == 0 {
-			// Given an empty configuration, containerd copies the host's file, and fails if that is missing.
-			config.Options = []string{"ndots:1"}
-		}
-	}
 	return config, warnings, nil
 }
 

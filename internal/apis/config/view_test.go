@@ -76,6 +76,7 @@ imageMinimumGCAge: 2m0s # default
 evictionPressureTransitionPeriod: 5m0s # default
 services:
   clusterIPRange: 10.96.0.0/12 # default
+routedAccess: Pods # default
 logging:
   format: text # default
   verbosity: 3 # flag --v

@@ -64,7 +64,7 @@ func TestMonitorFollowsResolvConf(t *testing.T) {
 		{"ln -s run var-run; ln -sf ../var-run/manager/file etc/resolv.conf", ""},
 		{"mkdir -p run/manager; printf c > run/manager/file", "c"},
 		{"printf d > new; mv new run/manager/file", "d"},
-		{"ln -sf $PWD/etc/resolv.conf new; mv new run/manager/file", ""}, // a loop
+		{"ln -s $PWD/run/manager/file new; rm run/manager/file; mv new run/manager/file", ""}, // a loop
 		{"rm -r run; mkdir -p run/manager; printf e > run/manager/file", "e"},
 		{"mkfifo new; mv new etc/resolv.conf", ""},
 	} {

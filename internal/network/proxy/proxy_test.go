@@ -247,7 +247,7 @@ func TestKubeProxy(t *testing.T) {
 	defer b.start()()
 	b.report("a", corev1.ConditionTrue, nil)
 	b.Set(web())
-	require.Eventually(t, func() bool { return b.List("").Problem == "kube-proxy serves the Services of this machine" }, 10*time.Second, time.Millisecond)
+	require.Eventually(t, func() bool { return b.List().Problem == "kube-proxy serves the Services of this machine" }, 10*time.Second, time.Millisecond)
 	require.Empty(t, b.Hosts("shop"))
 	require.Empty(t, b.rules.now())
 }
@@ -264,7 +264,7 @@ func TestOff(t *testing.T) {
 	defer b.start()()
 	b.Set(web())
 	b.until("")
-	require.Equal(t, "Services are off", b.List("").Problem)
+	require.Equal(t, "Services are off", b.List().Problem)
 	require.Empty(t, b.Env(&corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: "shop"}}))
 }
 

@@ -105,6 +105,7 @@ func purityRules(t *testing.T) (files, denied []string, noClock *regexp.Regexp) 
 	}
 	type exclusion struct {
 		PathExcept string `json:"path-except"`
+		Text       string
 	}
 	var config struct {
 		Linters struct {
@@ -122,7 +123,7 @@ func purityRules(t *testing.T) (files, denied []string, noClock *regexp.Regexp) 
 		denied = append(denied, d.Pkg)
 	}
 	for _, r := range config.Linters.Exclusions.Rules {
-		if r.PathExcept != "" {
+		if r.PathExcept != "" && r.Text == "the decision core takes now" {
 			noClock = regexp.MustCompile(r.PathExcept)
 		}
 	}

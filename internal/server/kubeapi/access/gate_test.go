@@ -197,7 +197,7 @@ func TestCertificatesIgnoreTheClock(t *testing.T) {
 	certificate, err := tls.X509KeyPair(issued.Certificate, issued.Key)
 	require.NoError(t, err)
 	for _, year := range []int{1970, 2000, 2200} {
-		config, err := serverTLS(ca, net.IPv6loopback)
+		config, err := serverTLS(ca, net.IPv6loopback.String)
 		require.NoError(t, err)
 		config.Time = func() time.Time { return time.Date(year, time.January, 1, 0, 0, 5, 0, time.UTC) }
 		config.SessionTicketsDisabled = true // nobody reads them from the pipe
