@@ -1,6 +1,7 @@
 package podworkers_test
 
 import (
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -171,5 +172,30 @@ func TestToldOnceKept(t *testing.T) {
 		require.True(b, ready(b, p, "main"), "a full disk makes nobody look sick")
 		b.disk.set(false, 0)
 		time.Sleep(time.Minute)
+	})
+}
+
+func TestProbesFollowTheNodeDuringASlowAction(t *testing.T) {
+	inBubble(t, func(b *bench) {
+		var ip atomic.Pointer[string]
+		ip.Store(new("192.0.2.1"))
+		b.leave()
+		b.config.CurrentHostIPs = func() []string { return []string{*ip.Load()} }
+		b.restart()
+		p := newPod("p", container("main"), container("db"))
+		p.Spec.HostNetwork, p.Spec.Containers[0].LivenessProbe = true, &corev1.Probe{}
+		box := b.start(p)
+		b.settle()
+		b.takes["start"] = 30 * time.Second
+		b.exit(p.UID, "db", 1)
+		b.seen(box, p)
+		require.Equal(b, "created", b.states(p.UID)["db"])
+
+		ip.Store(new("192.0.2.2"))
+		b.workers.Resync()
+		b.settle()
+		asked := b.prober.asked[p.UID]
+		require.Equal(b, "192.0.2.2", asked[len(asked)-1][0].IP)
+		require.Equal(b, "192.0.2.2", b.paper.report(p.UID).Status.PodIP)
 	})
 }

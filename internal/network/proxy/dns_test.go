@@ -13,6 +13,8 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
 
+	"nodelet.dev/nodelet/internal/apis/config"
+	"nodelet.dev/nodelet/internal/host/hostnet"
 	"nodelet.dev/nodelet/internal/network/dns"
 	"nodelet.dev/nodelet/internal/network/services"
 	"nodelet.dev/nodelet/internal/podsync/cache"
@@ -56,7 +58,7 @@ func (r *pickyRules) Apply(context.Context, []services.State) error {
 func TestServicesWorkWhenOnlyTheRulesOfDNSAreRefused(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := &pickyRules{refuse: true}
-		n := &nameserver{proxy: &Proxy{Options: Options{Rules: r}}, route: DNSRoute{Address: addr("10.96.0.10")}}
+		n := &nameserver{proxy: &Proxy{Options: withHost(Options{Rules: r})}, route: DNSRoute{Address: addr("10.96.0.10")}}
 		states := services.Resolve([]services.Service{service()}, nil, nil)
 		for range 2 {
 			require.NoError(t, n.apply(t.Context(), states))
@@ -78,7 +80,7 @@ func TestServicesWorkWhenOnlyTheRulesOfDNSAreRefused(t *testing.T) {
 func TestSandboxWaitsForSlowRules(t *testing.T) {
 	for timeouts, want := range map[int]string{0: "10.96.0.10", 2: "10.96.0.10", 7: ""} {
 		synctest.Test(t, func(t *testing.T) {
-			p := &Proxy{Options: Options{Rules: &pickyRules{timeouts: timeouts}, DNS: DNSOptions{Serve: true}, Pods: cache.New()}}
+			p := &Proxy{Options: withHost(Options{Rules: &pickyRules{timeouts: timeouts}, DNS: DNSOptions{Serve: true}, Pods: cache.New()})}
 			p.dnsRequests.pods, p.dnsRequests.served = map[types.UID]netip.Addr{}, make(chan struct{})
 			p.facts.Store(&facts{})
 			n := &nameserver{proxy: p, route: DNSRoute{Address: addr("10.96.0.10")}, server: &dns.Server{}}
@@ -95,4 +97,21 @@ func TestSandboxWaitsForSlowRules(t *testing.T) {
 			require.NoError(t, n.refusal)
 		})
 	}
+}
+
+func withHost(o Options) Options {
+	o.Config, o.Host = config.NewCurrent(config.Default()), hostnet.NewMonitor([]string{"192.0.2.7"}, "")
+	return o
+}
+
+func TestClusterNodeKeepsPodAddressesOpen(t *testing.T) {
+	p, c := &Proxy{Options: withHost(Options{})}, config.Default()
+	p.facts.Store(&facts{})
+	pods := []netip.Prefix{netip.MustParsePrefix("10.9.0.0/24")}
+	c.RoutedAccess = config.RoutedNone
+	p.Config.Store(c)
+	require.Equal(t, pods, p.access(pods).ClosedPods)
+	c.Kubeconfig = "/etc/kubeconfig"
+	p.Config.Store(c)
+	require.Empty(t, p.access(pods).ClosedPods)
 }
