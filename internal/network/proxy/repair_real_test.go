@@ -14,6 +14,8 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"nodelet.dev/nodelet/internal/network"
+	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/podsync"
 	"nodelet.dev/nodelet/internal/podsync/cache"
 	"nodelet.dev/nodelet/internal/telemetry/events"
 )
@@ -39,9 +41,14 @@ func (t lanTable) Watch(ctx context.Context, changed func()) {
 
 // proxy runs a Proxy in the machine. The result sets the Endpoints of its only Service.
 func (l *lan) proxy(affinity corev1.ServiceAffinity) (set func(ips ...string)) {
-	p := New(Options{
+	p := New(withHost(Options{
 		ClusterIPs: netip.MustParsePrefix("10.96.0.0/12"), Pods: cache.New(), Store: newBench(l.t).store,
 		Events: events.NewLog("nodelet", "edge"), Rules: lanTable{NewTable("nodelet"), l},
+		UpdateHosts: func(*corev1.Pod, []string, string) error { return nil },
+	}))
+	p.Pods.Put(podsync.Report{ // only pods and the machine reach a ClusterIP
+		Pod: &corev1.Pod{}, Status: &corev1.PodStatus{PodIPs: []corev1.PodIP{{IP: l.c.ip}}},
+		Observed: pod.Observation{TakenAt: time.Now()},
 	})
 	ended := make(chan error)
 	go func() { l.enter(); ended <- p.Run(l.t.Context()) }()
