@@ -28,6 +28,8 @@ func validateService(s *corev1.Service) field.ErrorList {
 	return append(errs, unsupported(reflect.ValueOf(s))...)
 }
 
+const ipv4Only = "Services have no IPv6 address; connect over IPv4 and set ipFamilyPolicy to PreferDualStack"
+
 // serviceTable is the part of the support table about Services.
 func serviceTable() map[string]rules {
 	const oneNode = "all pods of a Service are on this node"
@@ -40,8 +42,11 @@ func serviceTable() map[string]rules {
 			warns(machine, "externalIPs", "loadBalancerIP"),
 			quiet(machine, "loadBalancerClass"),
 			quiet(oneNode, "externalTrafficPolicy", "internalTrafficPolicy", "trafficDistribution", "healthCheckNodePort"),
-			quiet("a Service has an IPv4 address", "ipFamilyPolicy"),
 			rules{
+				"ipFamilyPolicy": {
+					support: pointless, reason: ipv4Only, warns: always,
+					accepts: only(string(corev1.IPFamilyPolicySingleStack), string(corev1.IPFamilyPolicyPreferDualStack)),
+				},
 				"ipFamilies":               {support: refused, reason: "Services without an IPv4 address", accepts: withIPv4()},
 				"loadBalancerSourceRanges": {support: refused, reason: "source ranges; use the firewall of the machine", accepts: eachOf("0.0.0.0/0")},
 			},

@@ -115,6 +115,9 @@ func IgnoredFields(object runtime.Object) []IgnoredField {
 			out = append(out, IgnoredField{at, ReasonWithoutEffect, at + " has no effect: " + r.reason})
 		}
 	})
+	if s, ok := object.(*corev1.Service); ok && s.Spec.IPFamilyPolicy == nil && len(s.Spec.IPFamilies) > 1 {
+		out = append(out, IgnoredField{"spec.ipFamilies", ReasonNeedsCluster, "spec.ipFamilies is ignored and needs a cluster: " + ipv4Only})
+	}
 	if set, ok := object.(*kruise.SidecarSet); ok {
 		for _, key := range kruise.UnknownAnnotations(set) {
 			at := field.NewPath("metadata", "annotations").Key(key).String()

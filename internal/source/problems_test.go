@@ -39,6 +39,8 @@ func TestSeverities(t *testing.T) {
 		{"warning", "Device a", document("example.com/v1", "Device", "a", "")},
 		{"warning", "AllowList a", document("example.com/v1", "AllowList", "a", "")},
 		{"warning", "Service.serving.knative.dev a", document("serving.knative.dev/v1", "Service", "a", "")},
+		{"warning", "no IPv6", document("v1", "Service", "a", "ports: [{port: 1}], ipFamilies: [IPv4, IPv6]")},
+		{"warning", "ipFamilyPolicy is ignored", document("v1", "Service", "a", "ports: [{port: 1}], ipFamilyPolicy: RequireDualStack")},
 		{"warning", "externalIPs is ignored and needs a cluster", document("v1", "Service", "a", "ports: [{port: 1}], externalIPs: [192.0.2.1]")},
 		{"warning", "loadBalancerIP", document("v1", "Service", "a", "ports: [{port: 1}], type: LoadBalancer, loadBalancerIP: 192.0.2.1")},
 		{"warning", "no token", pod("serviceAccountName: robot")},
