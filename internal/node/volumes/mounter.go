@@ -51,7 +51,7 @@ func HostsText(p *corev1.Pod, ips []string, services, clusterDomain string) (str
 	}
 	text := convert.HostsFile(p, ips, string(node), clusterDomain)
 	if services != "" {
-		text += "\n# Services.\n" + services
+		text += "\n# Services.\n" + shuffleHosts(services, p.UID)
 	}
 	return text, nil
 }
