@@ -273,6 +273,10 @@ suite: deps containerd
 test-conformance: suite build ## run the Conformance specs that match RUN on two nodes, as root; see testdata/conformance
 	$(SUITE_TEST) -run '^TestConformance$$'
 
+test-dns: ## send the same queries to nodelet's DNS server and to CoreDNS
+	testdata/conformance/build.sh $(TOOLS)/dns coredns
+	go test -count=1 ./internal/network/dns -run '^TestCoreDNS$$' -coredns $(TOOLS)/dns/coredns
+
 test-storage: suite build ## test CSI and device plug-ins on two nodes, and run the CSI specs that match RUN, as root
 	testdata/conformance/sidecars.sh $(SUITE_DIR)
 	go build -o $(SUITE_DIR)/ ./internal/test/csidriver $(DEVICE_PLUGIN)
@@ -385,4 +389,4 @@ $(TOOLS)/nfpm:
 help: ## list the targets
 	@awk 'BEGIN {FS = ":.*## "} /^## / {sub(/^## /, ""); printf "\n%s\n", $$0} /^[a-z-]+:.*## / {printf "  %-16s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
 
-.PHONY: demo demo-down demo-hot test test-all build docs tree install uninstall package packages test-packages test-go-install check fmt vet lint arch compat surface api-baseline deadcode lean test-unit test-race test-real test-cluster test-openkruise test-kubeadm suite test-conformance test-storage test-clients test-prometheus test-vm test-vm-nfs test-vm-kubeadm sim sim-faults kill soak bench fuzz golden deps tools containerd controlplane help
+.PHONY: demo demo-down demo-hot test test-all build docs tree install uninstall package packages test-packages test-go-install check fmt vet lint arch compat surface api-baseline deadcode lean test-unit test-race test-real test-cluster test-openkruise test-kubeadm suite test-conformance test-dns test-storage test-clients test-prometheus test-vm test-vm-nfs test-vm-kubeadm sim sim-faults kill soak bench fuzz golden deps tools containerd controlplane help

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # build.sh DIR [COMPONENT] builds Kubernetes, its end-to-end suite and the programs of the suite's images from Go modules
-# into DIR, or only one component of Kubernetes. It skips the programs that exist.
+# into DIR, or only coredns or one component of Kubernetes. It skips the programs that exist.
 set -euo pipefail
 kubernetes=v1.37.2 coredns=v1.14.6
 here=$(cd "$(dirname "$0")" && pwd)
@@ -33,6 +33,16 @@ build() {
 	[ -x "../$name" ] || { echo "==> building $name"; go "${@:-build}" -ldflags "$flags" -o "../$name" "$package"; }
 }
 
+build_coredns() {
+	go mod edit -require "github.com/coredns/coredns@$coredns"
+	cp "$here/coredns.go.txt" coredns.go
+	build coredns ./coredns.go
+}
+if [ "${2:-}" = coredns ]; then
+	build_coredns
+	exit
+fi
+
 for name in ${2:-kube-apiserver kube-controller-manager kube-scheduler kube-proxy kubeadm kubectl kubelet}; do
 	build "$name" "k8s.io/kubernetes/cmd/$name"
 done
@@ -46,6 +56,4 @@ build e2e.test k8s.io/kubernetes/test/e2e test -c -vet=off
 build ginkgo github.com/onsi/ginkgo/v2/ginkgo
 build etcd go.etcd.io/etcd/server/v3
 build sample-apiserver k8s.io/sample-apiserver
-go mod edit -require "github.com/coredns/coredns@$coredns"
-cp "$here/coredns.go.txt" coredns.go
-build coredns ./coredns.go
+build_coredns

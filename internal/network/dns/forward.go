@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net/netip"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/miekg/dns"
@@ -13,8 +14,12 @@ import (
 	"k8s.io/klog/v2"
 )
 
-// forwardTimeout is shared by all resolvers. It is below the 5 seconds after which clients give up.
-const forwardTimeout = 4 * time.Second
+const (
+	// forwardTimeout limits a query to all resolvers. It is below the 5 seconds after which clients give up.
+	forwardTimeout = 4 * time.Second
+	// hedgeDelay is how long a resolver can be silent before the next one is queried too.
+	hedgeDelay = time.Second
+)
 
 // forwarder sends queries to the machine's resolvers.
 type forwarder struct {
@@ -42,32 +47,61 @@ func (f *forwarder) forward(ctx context.Context, client *dns.Msg, name string) *
 	return nil
 }
 
-// ask tries each resolver until one gives a definite answer.
+// ask returns the first definite answer, or else the last error reply. Earlier exchanges stay open when the next
+// one starts, because a slow resolver cannot be distinguished from a dead one.
 func (f *forwarder) ask(ctx context.Context, query *dns.Msg) (last *dns.Msg) {
+	var exchanges sync.WaitGroup
+	defer exchanges.Wait()
+	ctx, cancel := context.WithTimeout(ctx, forwardTimeout)
+	defer cancel()
+	type response struct {
+		server netip.Addr
+		reply  *dns.Msg
+	}
 	servers := f.resolvers.current()
-	for i, server := range servers {
-		attempt, cancel := context.WithTimeout(ctx, forwardTimeout/time.Duration(len(servers)))
-		address := netip.AddrPortFrom(server, f.resolvers.port).String()
-		reply, err := exchange(attempt, "udp", address, query)
-		if reply != nil && reply.Truncated {
-			if whole, tcpErr := exchange(attempt, "tcp", address, query); tcpErr == nil {
-				reply, err = whole, nil
+	responses := make(chan response, len(servers))
+	for started, finished := 0, 0; finished < len(servers); {
+		var hedge <-chan time.Time
+		if started < len(servers) {
+			server, own := servers[started], query.Copy() // packing modifies the OPT record
+			exchanges.Go(func() { responses <- response{server, f.askServer(ctx, server, own)} })
+			started++
+			hedge = time.After(hedgeDelay)
+		}
+		select {
+		case <-hedge:
+		case r := <-responses:
+			finished++
+			if r.reply == nil {
+				continue
 			}
-		}
-		cancel()
-		if err != nil {
-			klog.V(4).InfoS("Cannot forward a DNS query", "resolver", server, "err", err)
-			continue
-		}
-		if reply.Rcode == dns.RcodeSuccess || reply.Rcode == dns.RcodeNameError {
-			if i > 0 && last == nil {
-				f.resolvers.prefer(server)
+			if r.reply.Rcode == dns.RcodeSuccess || r.reply.Rcode == dns.RcodeNameError {
+				if r.server != servers[0] && last == nil {
+					f.resolvers.prefer(r.server)
+				}
+				return r.reply
 			}
-			return reply
+			last = r.reply
 		}
-		last = reply
 	}
 	return last
+}
+
+// askServer returns the reply of one resolver, or nil. It retries over TCP if the datagram is truncated, or is
+// malformed because it exceeds the read buffer.
+func (f *forwarder) askServer(ctx context.Context, server netip.Addr, query *dns.Msg) *dns.Msg {
+	address := netip.AddrPortFrom(server, f.resolvers.port).String()
+	reply, err := exchange(ctx, "udp", address, query)
+	if reply != nil && (reply.Truncated || err != nil) {
+		if whole, tcpErr := exchange(ctx, "tcp", address, query); tcpErr == nil {
+			return whole
+		}
+	}
+	if err != nil {
+		klog.V(4).InfoS("Cannot forward a DNS query", "resolver", server, "err", err)
+		return nil
+	}
+	return reply
 }
 
 // exchange can return a partial reply with an error.

@@ -2,6 +2,7 @@ package dns
 
 import (
 	"context"
+	"math/rand/v2"
 	"slices"
 	"strings"
 	"sync"
@@ -57,7 +58,7 @@ func (h *handler) handle(ctx context.Context, wire []byte, c client) {
 	reply.Authoritative = r.forward != q.Name
 	matched := h.searches.observe(c.udpPort, q.Name, reply.Authoritative && r.rcode == dns.RcodeSuccess)
 	finish := func() {
-		if matched && reply.Rcode != dns.RcodeSuccess {
+		if matched && query.IsEdns0() == nil && reply.Rcode != dns.RcodeSuccess {
 			reply.Rcode, reply.Ns = dns.RcodeSuccess, nil
 		}
 		c.reply(query, reply)
@@ -115,6 +116,7 @@ func (c client) reply(query, reply *dns.Msg) {
 	if c.udpPort == 0 {
 		size = dns.MaxMsgSize
 	}
+	shuffle(reply.Answer)
 	reply.Truncate(size)
 	wire, err := reply.Pack()
 	if err != nil {
@@ -125,10 +127,25 @@ func (c client) reply(query, reply *dns.Msg) {
 	}
 }
 
+// shuffle randomizes each set of address or MX records, like the loadbalance plug-in of CoreDNS, because many
+// clients use only the first. Aliases stay before their targets.
+func shuffle(records []dns.RR) {
+	first := 0
+	for i, r := range records {
+		switch h, set := r.Header(), records[first].Header(); {
+		case h.Rrtype != set.Rrtype || h.Name != set.Name:
+			first = i
+		case h.Rrtype == dns.TypeA || h.Rrtype == dns.TypeAAAA || h.Rrtype == dns.TypeMX:
+			j := first + rand.IntN(i-first+1) //nolint:gosec // load balancing needs no secrecy
+			records[i], records[j] = records[j], records[i]
+		}
+	}
+}
+
 // searches recognizes clients that query all search domains at once.
 //
-// The nslookup of busybox does so, from one socket, and fails if any of the names does not exist. Once a
-// socket has found db.shop.svc.cluster.local, errors for its other names db.* are therefore sent as empty
+// The nslookup of busybox does so, from one socket and without EDNS, and fails if any of the names does not exist.
+// Once a socket has found db.shop.svc.cluster.local, errors for its other names db.* are therefore sent as empty
 // answers. That must not apply to other clients: musl ends its search at an empty answer.
 type searches struct {
 	mu     sync.Mutex
@@ -144,13 +161,16 @@ func (s *searches) observe(port uint16, name string, found bool) bool {
 	if port == 0 {
 		return false
 	}
-	label, _, _ := strings.Cut(name, ".")
+	label, domain, _ := strings.Cut(name, ".")
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	last := &s.recent[int(port)%len(s.recent)]
 	if found {
 		last.port, last.label, last.at = port, label, time.Now()
 		return false
+	}
+	if strings.Contains(strings.ToLower(domain), ".svc.") {
+		return false // the default search list has one namespace, so this client reuses its socket for another lookup
 	}
 	return last.port == port && last.label == label && time.Since(last.at) < searchWindow
 }

@@ -54,7 +54,7 @@ func newRig(t *testing.T, resolvConf string, upstream func(r *rig, query *dns.Ms
 		s.NotifyStartedFunc = func() { close(started) }
 		s.Handler = dns.HandlerFunc(func(w dns.ResponseWriter, query *dns.Msg) {
 			if reply := upstream(r, query); reply != nil {
-				if s.PacketConn != nil {
+				if s.PacketConn != nil && query.Question[0].Name != "oversized.example.test." {
 					reply.Truncate(dns.MinMsgSize)
 				}
 				_ = w.WriteMsg(reply)
@@ -74,7 +74,16 @@ func example(_ *rig, query *dns.Msg) *dns.Msg {
 	switch name {
 	case "www.example.test.":
 		reply.Answer = []dns.RR{addressRecord(name, netip.MustParseAddr("192.0.2.80"))}
-	case "large.example.test.":
+	case "slow.example.test.":
+		time.Sleep(1500 * time.Millisecond)
+		reply.Answer = []dns.RR{addressRecord(name, netip.MustParseAddr("192.0.2.80"))}
+	case "silent.example.test.":
+		return nil
+	case "servfail.example.test.":
+		reply.Rcode = dns.RcodeServerFailure
+	case "refused.example.test.":
+		reply.Rcode = dns.RcodeRefused
+	case "large.example.test.", "oversized.example.test.":
 		for i := range byte(200) {
 			reply.Answer = append(reply.Answer, addressRecord(name, netip.AddrFrom4([4]byte{192, 0, 2, i})))
 		}
@@ -121,9 +130,42 @@ func TestForwarding(t *testing.T) {
 	require.Equal(t, "[127.0.0.1 127.0.0.2]", fmt.Sprint(r.server.handler.forwarder.resolvers.current()))
 }
 
+// threeResolvers spells the upstream's address in three ways, because duplicate lines are dropped.
+const threeResolvers = "nameserver 127.0.0.1\nnameserver ::ffff:127.0.0.1\nnameserver ::ffff:7f00:1"
+
+func TestSlowResolversAnswer(t *testing.T) {
+	t.Parallel()
+	r := newRig(t, threeResolvers, example)
+	require.Len(t, r.server.handler.forwarder.resolvers.current(), 3)
+	require.Equal(t, "NOERROR, 192.0.2.80", r.ask(r.dial("udp"), "slow.example.test."))
+}
+
+func TestSilentResolverIsSkipped(t *testing.T) {
+	t.Parallel()
+	var queries atomic.Int32
+	r := newRig(t, threeResolvers, func(r *rig, query *dns.Msg) *dns.Msg {
+		if queries.Add(1) == 1 {
+			return nil
+		}
+		return example(r, query)
+	})
+	require.Equal(t, "NOERROR, 192.0.2.80", r.ask(r.dial("udp"), "www.example.test."))
+}
+
+func (r *rig) requireRotation() {
+	r.t.Helper()
+	conn, orders := r.dial("udp"), map[string]bool{}
+	for range 40 {
+		orders[r.ask(conn, "db.shop.svc.cluster.local.")] = true
+	}
+	require.Len(r.t, orders, 2)
+}
+
+func TestAddressesRotate(t *testing.T) { newRig(t, "", example).requireRotation() }
+
 func TestLargeAnswersNeedTCP(t *testing.T) {
 	r := newRig(t, "nameserver 127.0.0.1", example)
-	for _, name := range []string{"large.example.test.", "many.shop.svc.cluster.local."} {
+	for _, name := range []string{"large.example.test.", "oversized.example.test.", "many.shop.svc.cluster.local."} {
 		plain := r.exchange(r.dial("udp"), question(name))
 		extended := r.exchange(r.dial("udp"), question(name).SetEdns0(4096, false))
 		require.True(t, plain.Truncated && extended.Truncated, name)
@@ -227,6 +269,7 @@ func TestOnlyAParallelSearchGetsEmptyAnswers(t *testing.T) {
 		{2, web, dns.RcodeSuccess},
 		{2, "web.svc.cluster.local.", dns.RcodeSuccess},
 		{2, "web.corp.test.", dns.RcodeSuccess},
+		{2, "web.other.svc.cluster.local.", dns.RcodeNameError},
 		{2, "gone.svc.cluster.local.", dns.RcodeNameError},
 		{258, "web.svc.cluster.local.", dns.RcodeNameError},
 	} {

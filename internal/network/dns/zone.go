@@ -1,9 +1,7 @@
 package dns
 
 import (
-	"cmp"
 	"net/netip"
-	"slices"
 	"strings"
 
 	"github.com/miekg/dns"
@@ -37,11 +35,18 @@ func NewZone(domain string, states []services.State) *Zone {
 		Hdr: header(z.origin, dns.TypeSOA), Ns: server, Mbox: "hostmaster." + z.origin,
 		Serial: 1, Refresh: 7200, Retry: 1800, Expire: 86400, Minttl: ttl,
 	}
+	z.records["pod."+z.origin] = nil
 	z.add(z.soa)
 	z.add(&dns.NS{Hdr: header(z.origin, dns.TypeNS), Ns: server})
 	z.add(&dns.TXT{Hdr: header("dns-version."+z.origin, dns.TypeTXT), Txt: []string{schemaVersion}})
+	named := map[netip.Addr]bool{}
 	for i := range states {
-		z.addService(&states[i])
+		for _, e := range states[i].Published() {
+			named[e.Address] = named[e.Address] || e.Hostname != ""
+		}
+	}
+	for i := range states {
+		z.addService(&states[i], named)
 	}
 	for name, records := range z.records {
 		if len(records) > 1 { // pods can share an address or a hostname
@@ -56,6 +61,9 @@ func header(name string, kind uint16) dns.RR_Header {
 }
 
 func addressRecord(name string, ip netip.Addr) dns.RR {
+	if ip.Is6() {
+		return &dns.AAAA{Hdr: header(name, dns.TypeAAAA), AAAA: ip.AsSlice()}
+	}
 	return &dns.A{Hdr: header(name, dns.TypeA), A: ip.AsSlice()}
 }
 
@@ -70,7 +78,9 @@ func (z *Zone) add(r dns.RR) {
 	}
 }
 
-func (z *Zone) addService(s *services.State) {
+// addService adds the records of a Service. The addresses in named have a hostname in some Service. They get no
+// generated reverse name, since clients use only one PTR record.
+func (z *Zone) addService(s *services.State, named map[netip.Addr]bool) {
 	name := s.Name + "." + s.Namespace + ".svc." + z.origin
 	if s.Spec.Type == corev1.ServiceTypeExternalName {
 		target := dns.CanonicalName(s.Spec.ExternalName)
@@ -90,35 +100,22 @@ func (z *Zone) addService(s *services.State) {
 	} else if s.Spec.ClusterIP != corev1.ClusterIPNone {
 		return // no address could be allocated
 	}
-	for _, e := range endpointsOf(s) {
-		host := cmp.Or(e.Hostname, strings.ReplaceAll(e.Address.String(), ".", "-")) + "." + name
+	for _, e := range s.Published() {
+		host := e.Label() + "." + name
 		z.add(addressRecord(host, e.Address))
+		if e.Hostname != "" || !named[e.Address] {
+			z.addPointer(e.Address, host)
+		}
 		if s.Spec.ClusterIP != corev1.ClusterIPNone {
 			continue
 		}
 		z.add(addressRecord(name, e.Address))
-		z.addPointer(e.Address, host)
 		for i := range s.Ports {
-			for _, target := range s.Ports[i].Targets {
-				if target.Addr() == e.Address {
-					z.addPort(name, &s.Ports[i], host, target.Port())
-				}
+			if number := e.Port(&s.Ports[i].ServicePort); number != 0 {
+				z.addPort(name, &s.Ports[i], host, number)
 			}
 		}
 	}
-}
-
-// endpointsOf returns the ready pods and declared backends of a Service.
-func endpointsOf(s *services.State) []services.Backend {
-	out := slices.Clone(s.Backends)
-	for _, p := range s.Endpoints {
-		e := services.Backend{Address: p.Address}
-		if p.Spec.Subdomain == s.Name {
-			e.Hostname = p.Spec.Hostname
-		}
-		out = append(out, e)
-	}
-	return out
 }
 
 func (z *Zone) addPointer(ip netip.Addr, target string) {
@@ -126,10 +123,10 @@ func (z *Zone) addPointer(ip netip.Addr, target string) {
 	z.add(&dns.PTR{Hdr: header(name, dns.TypePTR), Ptr: target})
 }
 
-// addPort adds the SRV record of a named port. Like CoreDNS, it also lists every port under the Service's
-// own name, where the peer discovery of many StatefulSets looks.
+// addPort adds the SRV record of a named port. Like CoreDNS, it also lists every port under the target's and
+// the Service's own name, where the peer discovery of many StatefulSets looks.
 func (z *Zone) addPort(service string, p *services.Port, target string, number uint16) {
-	names := []string{service}
+	names := []string{service, target}
 	if p.Name != "" {
 		names = append(names, "_"+p.Name+"._"+strings.ToLower(string(p.Protocol))+"."+service)
 	}
@@ -183,8 +180,14 @@ func (z *Zone) lookup(name string, kind uint16) (r result) {
 func (z *Zone) find(name string) (records []dns.RR, exists bool) {
 	if rest, isPod := strings.CutSuffix(name, ".pod."+z.origin); isPod {
 		host, namespace, below := strings.Cut(rest, ".")
+		if !below {
+			return nil, true // NXDOMAIN would deny the names below the namespace too (RFC 8020)
+		}
 		ip, err := netip.ParseAddr(strings.ReplaceAll(host, "-", "."))
-		if below && err == nil && ip.Is4() && !strings.Contains(namespace, ".") {
+		if err != nil {
+			ip, err = netip.ParseAddr(strings.ReplaceAll(host, "-", ":"))
+		}
+		if err == nil && ip.Zone() == "" && !strings.Contains(namespace, ".") {
 			return []dns.RR{addressRecord(name, ip)}, true
 		}
 	}

@@ -17,7 +17,9 @@ import (
 
 var self = netip.MustParseAddr("10.96.0.10")
 
-func testZone() *Zone {
+func testZone() *Zone { return NewZone("Cluster.Local", testStates()) }
+
+func testStates() []services.State {
 	labels := map[string]string{"app": "db"}
 	service := func(name, clusterIP string, selector map[string]string, backends ...services.Backend) services.Service {
 		return services.Service{Backends: backends, Service: &corev1.Service{
@@ -41,7 +43,13 @@ func testZone() *Zone {
 	for i := range byte(200) {
 		many = append(many, services.Backend{Address: netip.AddrFrom4([4]byte{198, 51, 100, i})})
 	}
+	peers := service("peers", "None", map[string]string{"app": "peer"})
+	peers.Spec.PublishNotReadyAddresses = true
+	terminating, front := pod("last", "10.1.0.5", false), pod("", "10.1.0.6", true)
+	terminating.Labels, terminating.Spec.Subdomain, terminating.Stopping, terminating.Ending = peers.Spec.Selector, "peers", true, true
+	front.Labels = map[string]string{"app": "front"}
 	states := services.Resolve([]services.Service{
+		peers, service("front", "10.96.1.2", front.Labels), service("read", "10.96.1.3", labels),
 		service("web", "10.96.1.1", nil), service("db", "None", labels), service("empty", "None", map[string]string{"app": "none"}),
 		service("unallocated", "", labels), service("many", "None", nil, many...),
 		service("manual", "None", nil, services.Backend{
@@ -49,11 +57,12 @@ func testZone() *Zone {
 			Ports: []discoveryv1.EndpointPort{{Name: new("sql"), Protocol: new(corev1.ProtocolTCP), Port: new(int32(7))}},
 		}),
 		alias("out", "www.example.test"), alias("in", "web.shop.svc"), alias("loop", "loop.shop.svc.cluster.local."),
-		alias("dangling", "gone.shop.svc"),
+		alias("full", web), alias("dangling", "gone.shop.svc"),
 	}, []services.Pod{
+		terminating, front,
 		pod("db-0", "10.1.0.2", true), pod("db-1", "10.1.0.3", false), pod("", "10.1.0.4", true), pod("", "10.1.0.4", true),
 	}, nil)
-	return NewZone("Cluster.Local", services.WithDNS(states, self))
+	return services.WithDNS(states, self)
 }
 
 // summary returns the code and the data of the records, with @ for the domain of the namespace.
@@ -86,6 +95,11 @@ func TestLookupFollowsTheSpecification(t *testing.T) {
 		"SRV _sql._tcp.db@":                  "NOERROR, 0 100 5432 db-0.db@, 0 100 5432 10-1-0-4.db@, 10.1.0.2, 10.1.0.4",
 		"PTR 2.0.1.10.in-addr.arpa.":         "NOERROR, db-0.db@",
 		"SRV manual@":                        "NOERROR, 0 100 7 one.manual@, 192.0.2.7",
+		"SRV _sql._tcp.peers@":               "NOERROR, 0 100 5432 last.peers@, 10.1.0.5",
+		"PTR 6.0.1.10.in-addr.arpa.":         "NOERROR, 10-1-0-6.front@",
+		"AAAA fd00--9.a.pod.cluster.local.":  "NOERROR, fd00::9",
+		"A shop.pod.cluster.local.":          "NOERROR, SOA",
+		"SRV db-0.db@":                       "NOERROR, 0 100 5432 db-0.db@, 10.1.0.2",
 		"A empty@":                           "NXDOMAIN, SOA",
 		"A unallocated@":                     "NXDOMAIN, SOA",
 		"A out@":                             "NOERROR, www.example.test. -> www.example.test.",

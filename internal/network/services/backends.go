@@ -1,8 +1,10 @@
 package services
 
 import (
+	"cmp"
 	"net/netip"
 	"slices"
+	"strings"
 
 	corev1 "k8s.io/api/core/v1"
 	discoveryv1 "k8s.io/api/discovery/v1"
@@ -18,11 +20,26 @@ const (
 	nodeTargetsMax    = 2000
 )
 
-// Backend is an address that a manifest declares for a Service without a selector.
+// Backend is an endpoint of a Service, as an EndpointSlice lists it.
 type Backend struct {
 	Address  netip.Addr
 	Hostname string
 	Ports    []discoveryv1.EndpointPort
+}
+
+// Label returns the backend's DNS label below the name of its Service.
+func (b Backend) Label() string {
+	return cmp.Or(b.Hostname, strings.ReplaceAll(b.Address.String(), ".", "-"))
+}
+
+// Port returns the backend's port with the name and protocol of a Service port, or 0.
+func (b Backend) Port(p *corev1.ServicePort) uint16 {
+	for _, port := range b.Ports {
+		if port.Port != nil && *port.Name == p.Name && *port.Protocol == p.Protocol {
+			return uint16(*port.Port) //nolint:gosec // it was validated
+		}
+	}
+	return 0
 }
 
 // Declared holds EndpointSlices by the Service that they belong to.
@@ -107,15 +124,12 @@ func (s *Service) chooseBackends(declared []*discoveryv1.EndpointSlice) {
 	}
 }
 
-// targetBackends sets the targets of a port from the backends, which match by port name and protocol.
+// targetBackends sets the targets of a port from the backends.
 func (s *State) targetBackends(p *Port, pods []Pod) {
 	for _, b := range s.Backends {
-		for _, port := range b.Ports {
-			if port.Port != nil && *port.Name == p.Name && *port.Protocol == p.Protocol {
-				p.Targets = append(p.Targets, netip.AddrPortFrom(b.Address, uint16(*port.Port))) //nolint:gosec // it was validated
-				p.Remote = p.Remote || !slices.ContainsFunc(pods, func(local Pod) bool { return local.Address == b.Address })
-				break
-			}
+		if number := b.Port(&p.ServicePort); number != 0 {
+			p.Targets = append(p.Targets, netip.AddrPortFrom(b.Address, number))
+			p.Remote = p.Remote || !slices.ContainsFunc(pods, func(local Pod) bool { return local.Address == b.Address })
 		}
 	}
 	slices.SortFunc(p.Targets, netip.AddrPort.Compare)

@@ -40,7 +40,7 @@ func TestBackends(t *testing.T) {
 		s := resolve("{"+c.spec+"}", c.owner, c.endpoints)[0]
 		require.Contains(t, fmt.Sprint(s.Ports[0].Targets, s.Problems), c.want)
 	}
-	require.Equal(t, "192.0.2.1\tdb.shop.svc\tdb.shop\n192.0.2.1\tone.db.shop.svc\tone.db.shop\n",
+	require.Equal(t, "192.0.2.1\tone.db.shop.svc\tone.db.shop\n192.0.2.1\tdb.shop.svc\tdb.shop\n",
 		NamesOf(resolve("{clusterIP: None}", "db", ready+down), "", nil).Hosts("default"))
 }
 

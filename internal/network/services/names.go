@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	corev1 "k8s.io/api/core/v1"
+	discoveryv1 "k8s.io/api/discovery/v1"
 	"k8s.io/kubernetes/pkg/kubelet/envvars"
 
 	"nodelet.dev/nodelet/internal/pod"
@@ -56,8 +57,16 @@ type entry struct {
 // of the names that ExternalNames returns.
 func NamesOf(states []State, domain string, resolved map[string][]netip.Addr) Names {
 	n := Names{domain: domain}
+	// A reverse lookup returns the first line with the address, so hostnames precede all Service names.
 	for i := range states {
-		n.addService(&states[i])
+		n.addHostnames(&states[i])
+	}
+	named := map[netip.Addr]bool{}
+	for _, e := range n.entries {
+		named[e.address] = true
+	}
+	for i := range states {
+		n.addService(&states[i], named)
 	}
 	inside := slices.Clone(n.entries)
 	for i := range states {
@@ -78,25 +87,61 @@ func NamesOf(states []State, domain string, resolved map[string][]netip.Addr) Na
 	return n
 }
 
-// addService adds the names of a Service, and of the pods that have one through it.
-func (n *Names) addService(s *State) {
-	if ip, err := netip.ParseAddr(s.Spec.ClusterIP); err == nil {
-		n.add(s, s.Name, ip)
-	} else {
-		for _, p := range s.Endpoints {
-			n.add(s, s.Name, p.Address)
+// Published returns the endpoints that have DNS records. With publishNotReadyAddresses these include terminating
+// pods, which their peers must still find although they get no new traffic.
+func (s *State) Published() []Backend {
+	out, pods := slices.Clone(s.Backends), s.Endpoints
+	if s.Spec.PublishNotReadyAddresses {
+		pods = s.Matched
+	}
+	for _, p := range pods {
+		if !p.Address.IsValid() {
+			continue
 		}
-		for _, b := range s.Backends {
-			n.add(s, s.Name, b.Address)
-			if b.Hostname != "" {
-				n.add(s, b.Hostname+"."+s.Name, b.Address)
-			}
+		b := Backend{Address: p.Address}
+		if p.Spec.Subdomain == s.Name {
+			b.Hostname = p.Spec.Hostname
+		}
+		for i := range s.Spec.Ports {
+			port := &s.Spec.Ports[i]
+			b.Ports = append(b.Ports, discoveryv1.EndpointPort{
+				Name: &port.Name, Protocol: &port.Protocol, Port: new(int32(TargetPort(p.Pod, port))),
+			})
+		}
+		out = append(out, b)
+	}
+	return out
+}
+
+// addHostnames adds the names of the endpoints that have a hostname.
+func (n *Names) addHostnames(s *State) {
+	for _, b := range s.Backends {
+		if b.Hostname != "" && !s.hasIP() {
+			n.add(s, b.Hostname+"."+s.Name, b.Address)
 		}
 	}
 	for _, p := range s.Matched {
 		if p.Spec.Subdomain == s.Name && p.Spec.Hostname != "" && p.Address.IsValid() {
 			n.add(s, p.Spec.Hostname+"."+s.Name, p.Address)
 		}
+	}
+}
+
+// addService adds the name of a Service. If it is headless, endpoints that are not yet named get a generated name first.
+func (n *Names) addService(s *State, named map[netip.Addr]bool) {
+	if ip, err := netip.ParseAddr(s.Spec.ClusterIP); err == nil {
+		n.add(s, s.Name, ip)
+		return
+	}
+	published := s.Published()
+	for _, b := range published {
+		if !named[b.Address] {
+			named[b.Address] = true
+			n.add(s, b.Label()+"."+s.Name, b.Address)
+		}
+	}
+	for _, b := range published {
+		n.add(s, s.Name, b.Address)
 	}
 }
 

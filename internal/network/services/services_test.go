@@ -196,9 +196,9 @@ func TestNames(t *testing.T) {
 	}, nil, ranges)
 	require.Equal(t, []string{"db.example.com"}, ExternalNames(list, "cluster.local"))
 	names := NamesOf(Resolve(list, []Pod{member, sick}, nil), "cluster.local", map[string][]netip.Addr{"db.example.com": {netip.MustParseAddr("192.0.2.7")}})
-	require.Equal(t, `10.1.0.1	db.shop.svc.cluster.local	db.shop.svc	db.shop	db
-10.1.0.1	db-0.db.shop.svc.cluster.local	db-0.db.shop.svc	db-0.db.shop	db-0.db
+	require.Equal(t, `10.1.0.1	db-0.db.shop.svc.cluster.local	db-0.db.shop.svc	db-0.db.shop	db-0.db
 10.1.0.2	db-1.db.shop.svc.cluster.local	db-1.db.shop.svc	db-1.db.shop	db-1.db
+10.1.0.1	db.shop.svc.cluster.local	db.shop.svc	db.shop	db
 10.96.0.9	web.shop.svc.cluster.local	web.shop.svc	web.shop	web
 192.0.2.7	far.shop.svc.cluster.local	far.shop.svc	far.shop	far
 10.96.0.9	near.shop.svc.cluster.local	near.shop.svc	near.shop	near
@@ -226,4 +226,17 @@ func TestEnv(t *testing.T) {
 	}
 	require.True(t, slices.Contains(got, "MY_WEB_SERVICE_HOST=10.96.0.9") && slices.Contains(got, "MY_WEB_SERVICE_PORT_HTTP=80"), "%v", got)
 	require.Empty(t, Env(list, "other"))
+}
+
+func TestTerminatingPodsStayPublished(t *testing.T) {
+	running, terminating := newPod(t, "a", "10.1.0.1", `{}`), newPod(t, "b", "10.1.0.2", `{}`)
+	terminating.Stopping, terminating.Ending = true, true
+	const spec = `{clusterIP: None, selector: {app: web}, ports: [{port: 80, targetPort: 80}], publishNotReadyAddresses: `
+	s := resolveOne(t, spec+"false}", nil, running, terminating)
+	require.Len(t, s.Published(), 1)
+	s = resolveOne(t, spec+"true}", nil, running, terminating)
+	require.Len(t, s.Endpoints, 1)
+	require.Len(t, s.Published(), 2)
+	require.EqualValues(t, 80, s.Published()[1].Port(&s.Spec.Ports[0]))
+	require.Regexp(t, `^10.1.0.1\t10-1-0-1\..*\n10.1.0.2\t10-1-0-2\.`, NamesOf([]State{s}, "", nil).Hosts("shop"))
 }
