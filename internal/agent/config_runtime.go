@@ -5,7 +5,6 @@ import (
 	"strings"
 
 	corev1 "k8s.io/api/core/v1"
-	"k8s.io/utils/ptr"
 
 	"nodelet.dev/nodelet/internal/apis/config"
 	"nodelet.dev/nodelet/internal/network/proxy"
@@ -56,7 +55,7 @@ func runtimeOptions(c config.Configuration, facts node.Facts) runtime.Options {
 func dnsOptions(c config.Configuration, facts node.Facts, table string) proxy.DNSOptions {
 	return proxy.DNSOptions{
 		Serve: !c.Joins() && !c.Services.Off() && len(c.ClusterDNS) == 0 && c.ClusterDomain != "",
-		Agent: strings.TrimPrefix(table, "nodelet"), ResolvConf: ptr.Deref(c.ResolvConf, ""), BootID: facts.BootID,
+		Agent: strings.TrimPrefix(table, "nodelet"), BootID: facts.BootID,
 	}
 }
 

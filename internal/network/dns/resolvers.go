@@ -5,9 +5,8 @@ import (
 	"net/netip"
 	"slices"
 	"sync"
-	"time"
 
-	"nodelet.dev/nodelet/internal/host/readlimit"
+	"nodelet.dev/nodelet/internal/host/hostnet"
 	"nodelet.dev/nodelet/runtime/convert"
 )
 
@@ -16,22 +15,16 @@ const (
 	Port = 53
 	// maxResolvers is the C library's limit.
 	maxResolvers = 3
-	// rereadAfter is the age at which a query causes resolv.conf to be read again. An idle server reads nothing.
-	rereadAfter = time.Second
-	// resolvedStub is the address of systemd-resolved, and resolvedUplinks lists the servers behind it.
-	resolvedStub    = "127.0.0.53"
-	resolvedUplinks = "/run/systemd/resolve/resolv.conf"
 )
 
 // Resolvers follows the nameservers of the machine. It is safe for concurrent use.
 type Resolvers struct {
-	path, uplinksPath string
-	port              uint16
-	self              netip.Addr
-	changed           func()
+	source func() hostnet.ResolvConf
+	port   uint16
+	self   netip.Addr
 
 	mu        sync.Mutex // guards the fields below
-	read      time.Time
+	parsed    hostnet.ResolvConf
 	servers   []netip.Addr // the one that answered last comes first
 	preferred netip.Addr
 	status    Upstream
@@ -45,13 +38,12 @@ type Upstream struct {
 	Problem string
 }
 
-// NewResolvers follows the file at path; "" means no resolvers. self is the server's own address, which is
-// never used. changed must not block, and is called when the result of Upstream changes.
-func NewResolvers(path string, self netip.Addr, changed func()) *Resolvers {
-	return &Resolvers{path: path, uplinksPath: resolvedUplinks, port: Port, self: self, changed: changed}
+// NewResolvers follows source. self is the server's own address, which is never used.
+func NewResolvers(source func() hostnet.ResolvConf, self netip.Addr) *Resolvers {
+	return &Resolvers{source: source, port: Port, self: self}
 }
 
-// Upstream reads the configuration and returns its current state.
+// Upstream returns the current state.
 func (r *Resolvers) Upstream() Upstream {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -63,7 +55,7 @@ func (r *Resolvers) Upstream() Upstream {
 func (r *Resolvers) current() []netip.Addr {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if time.Since(r.read) >= rereadAfter {
+	if r.source() != r.parsed {
 		r.refresh()
 	}
 	return r.servers
@@ -78,42 +70,29 @@ func (r *Resolvers) prefer(server netip.Addr) {
 }
 
 func (r *Resolvers) refresh() {
-	if r.read = time.Now(); r.path == "" {
-		return
+	conf := r.source()
+	if r.parsed = conf; conf.Path == "" || conf.Problem != "" && len(r.servers) > 0 {
+		return // without the file, the last servers are the best available
 	}
-	servers, err := r.load(r.path)
-	if err != nil && len(r.servers) > 0 {
-		return // the file is probably being replaced
-	}
-	r.servers = servers
-	if slices.Contains(servers, netip.MustParseAddr(resolvedStub)) {
-		uplinks, _ := r.load(r.uplinksPath) // reported below as a missing fallback
-		servers = slices.Concat(servers, uplinks)
-	}
+	r.servers = r.parse(conf.Text)
+	servers := slices.Concat(r.servers, r.parse(conf.Uplinks))
 	var next Upstream
 	switch at := slices.IndexFunc(servers, func(ip netip.Addr) bool { return ip.Is4() && !ip.IsLoopback() && !ip.IsUnspecified() }); {
-	case err != nil:
-		next.Problem = fmt.Sprintf("Pods cannot resolve outside names: cannot read resolvConf: %v", err)
+	case conf.Problem != "":
+		next.Problem = "Pods cannot resolve outside names: cannot read resolvConf: " + conf.Problem
 	case len(servers) == 0:
-		next.Problem = fmt.Sprintf("Pods cannot resolve outside names: %s lists no nameserver other than nodelet's own, %s", r.path, r.self)
+		next.Problem = fmt.Sprintf("Pods cannot resolve outside names: %s lists no nameserver other than nodelet's own, %s", conf.Path, r.self)
 	case at < 0:
-		next.Problem = fmt.Sprintf("Pods cannot resolve outside names while nodelet is stopped: %s has no routable IPv4 nameserver", r.path)
+		next.Problem = fmt.Sprintf("Pods cannot resolve outside names while nodelet is stopped: %s has no routable IPv4 nameserver", conf.Path)
 	default:
 		next.Fallback = servers[at]
 	}
-	if next != r.status {
-		r.status = next
-		r.changed()
-	}
+	r.status = next
 }
 
-func (r *Resolvers) load(path string) ([]netip.Addr, error) {
-	text, err := readlimit.File(path, readlimit.System)
-	if err != nil {
-		return nil, err
-	}
+func (r *Resolvers) parse(text string) []netip.Addr {
 	var out []netip.Addr
-	for _, server := range convert.ParseResolvConf(string(text)).GetServers() {
+	for _, server := range convert.ParseResolvConf(text).GetServers() {
 		switch ip, err := netip.ParseAddr(server); {
 		case err != nil || ip.Unmap() == r.self || len(out) == maxResolvers:
 		case ip == r.preferred:
@@ -122,5 +101,5 @@ func (r *Resolvers) load(path string) ([]netip.Addr, error) {
 			out = append(out, ip)
 		}
 	}
-	return out, nil
+	return out
 }

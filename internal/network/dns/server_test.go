@@ -5,7 +5,6 @@ import (
 	"net"
 	"net/netip"
 	"os"
-	"path/filepath"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -46,9 +45,8 @@ func newRig(t *testing.T, resolvConf string, upstream func(r *rig, query *dns.Ms
 	udp, tcp := listen(t)
 	upUDP, upTCP := listen(t)
 	r := &rig{t: t, address: tcp.Addr().String()}
-	resolvers := NewResolvers(filepath.Join(t.TempDir(), "resolv.conf"), self, func() {})
+	resolvers := fixedResolvers(resolvConf)
 	resolvers.port = netip.MustParseAddrPort(upTCP.Addr().String()).Port()
-	require.NoError(t, os.WriteFile(resolvers.path, []byte(resolvConf), 0o600))
 	for _, s := range []*dns.Server{{PacketConn: upUDP}, {Listener: upTCP}} {
 		started := make(chan struct{})
 		s.NotifyStartedFunc = func() { close(started) }
@@ -245,7 +243,7 @@ func answer(t *testing.T, h *handler, port uint16, wire []byte) (replies []*dns.
 }
 
 func offlineHandler() *handler {
-	h := &handler{forwarder: forwarder{resolvers: NewResolvers("", self, nil)}, forwards: make(chan struct{}, 1)}
+	h := &handler{forwarder: forwarder{resolvers: fixedResolvers("")}, forwards: make(chan struct{}, 1)}
 	h.zone.Store(testZone())
 	return h
 }

@@ -34,9 +34,8 @@ type DNSOptions struct {
 	// still reach the machine's resolver.
 	Serve bool
 	// Agent distinguishes the agents of a machine, and is "" for the usual one.
-	Agent      string
-	ResolvConf string
-	BootID     string
+	Agent  string
+	BootID string
 }
 
 // dnsRecord is the address in the resolv.conf of sandboxes, none of which survives a reboot.
@@ -147,7 +146,7 @@ func newNameserver(p *Proxy) *nameserver {
 
 func (n *nameserver) setAddress(address netip.Addr) {
 	n.route = DNSRoute{Address: address, Link: dns.LinkName(n.proxy.DNS.Agent)}
-	n.resolvers = dns.NewResolvers(n.proxy.DNS.ResolvConf, address, n.proxy.Wake)
+	n.resolvers = dns.NewResolvers(n.proxy.Host.ResolvConf, address)
 }
 
 // store saves the address, or that there is none.
