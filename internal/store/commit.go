@@ -58,6 +58,7 @@ func run(path string, db *bbolt.DB, lock *os.File) *Store {
 		path: path, db: db, lock: lock, staged: map[place]value{},
 		gathering: make(chan struct{}, 1), hurry: make(chan struct{}, 1), stop: make(chan struct{}), done: make(chan struct{}),
 	}
+	preallocate(path, db)
 	go f.committer()
 	return &Store{file: f}
 }
@@ -143,6 +144,7 @@ func (f *file) commit() error {
 	if len(values) > 0 {
 		began := time.Now()
 		err = classify(f.path, f.db.Update(func(tx *bbolt.Tx) error { return write(tx, values) }))
+		preallocate(f.path, f.db)
 		if observe != nil {
 			observe(time.Since(began), err)
 		}

@@ -31,6 +31,7 @@ func (s *Store) Compact() error {
 	if err != nil {
 		return fmt.Errorf("cannot compact %s: %w", s.path, errors.Join(err, db.Close(), os.Remove(path)))
 	}
+	preallocate(s.path, db)
 	s.mu.Lock()
 	db, s.db = s.db, db
 	s.mu.Unlock()

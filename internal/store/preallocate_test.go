@@ -1,0 +1,26 @@
+package store
+
+import (
+	"os"
+	"path/filepath"
+	"strconv"
+	"syscall"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+)
+
+func TestRealCommitsOnFullDisk(t *testing.T) {
+	dir := t.TempDir()
+	require.NoError(t, syscall.Mount("tmpfs", dir, "tmpfs", 0, "size=24m"))
+	t.Cleanup(func() { require.NoError(t, syscall.Unmount(dir, 0)) })
+	s, err := Open(filepath.Join(dir, "state.db"))
+	require.NoError(t, err)
+	defer func() { require.NoError(t, s.Close()) }()
+	require.NoError(t, s.PutMeta("large", make([]byte, headroom)), "it uses up the first headroom")
+	require.ErrorIs(t, os.WriteFile(filepath.Join(dir, "filler"), make([]byte, 24<<20), 0o600), syscall.ENOSPC)
+	s = reopen(t, s)
+	for i := range 100 {
+		require.NoError(t, s.Put(instance(strconv.Itoa(i))))
+	}
+}
