@@ -4,6 +4,7 @@
 //   - atomicfile replaces files atomically.
 //   - hostnet follows the host's addresses and resolv.conf.
 //   - readlimit reads files and streams with a size limit.
+//   - reserve sets aside disk space for cleaning up a full file system.
 //   - printable escapes text for terminals.
 //   - sched abstracts goroutines and the clock for the simulator.
 //   - systemd notifies the service manager and delays shutdowns through logind.
