@@ -77,9 +77,11 @@ func (w *podWorker) mayAct() bool {
 	return !w.hasUnstoredIntent() || w.checkpoint.err != nil && proceedsWithoutDisk(w.record)
 }
 
-// proceedsWithoutDisk reports whether actions run although the flush failed. A full disk must not block termination,
-// which frees space.
-func proceedsWithoutDisk(rec Record) bool { return rec.Phase != pod.PhaseSyncing }
+// proceedsWithoutDisk reports whether actions run although the flush failed. A full disk must not block termination
+// or eviction, which free space.
+func proceedsWithoutDisk(rec Record) bool {
+	return rec.Phase != pod.PhaseSyncing || rec.Suspension != nil && rec.Suspension.Reason == pod.ReasonEvicted
+}
 
 // isIrreversible reports whether an action must wait for a flush. A new sandbox or an unstarted container need not,
 // because a restarted agent finds it by its attempt number.
