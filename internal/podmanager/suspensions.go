@@ -17,9 +17,9 @@ import (
 
 // Reasons for suspension, as shown in a pod's status. Package admission defines those for missing resources.
 const (
-	ReasonStopped    = "Stopped"    // by a command or an annotation
-	ReasonEvicted    = "Evicted"    // by node pressure, or for exceeding a limit
-	ReasonPreempting = "Preempting" // a critical pod needs its resources
+	ReasonStopped    = "Stopped"         // by a command or an annotation
+	ReasonEvicted    = pod.ReasonEvicted // by node pressure, or for exceeding a limit
+	ReasonPreempting = "Preempting"      // a critical pod needs its resources
 	ReasonDrained    = "Drained"
 	ReasonShutdown   = "NodeShutdown" // for pods that have not started
 	ReasonTerminated = "Terminated"   // for pods that a shutdown stopped

@@ -29,10 +29,12 @@ func (t *truth) startingContainer(k *worker, a plan.Action) {
 	}
 }
 
-// intentStored checks that the decision behind an irreversible action is on disk. Only termination ignores a full disk.
+// intentStored checks that the decision behind an irreversible action is on disk. Only termination and eviction ignore
+// a full disk.
 func (t *truth) intentStored(k *worker, a plan.Action) {
 	decided, stored := k.newest.Record, t.w.disk.keptRecord(k.uid)
-	if k.diskFailed && decided.Phase != pod.PhaseSyncing {
+	evicted := decided.Suspension != nil && decided.Suspension.Reason == pod.ReasonEvicted
+	if k.diskFailed && (decided.Phase != pod.PhaseSyncing || evicted) {
 		return
 	}
 	want, got := decided.Containers[a.Container], stored.Containers[a.Container]
