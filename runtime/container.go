@@ -171,6 +171,17 @@ func (c *Client) SignalContainer(ctx context.Context, id, name string, wait time
 	return c.processes.signalContainer(ctx, id, name, wait)
 }
 
+// ProcessExited reports whether a container's main process is gone, even if the runtime has failed to record the exit,
+// as on a full disk. The caller must share the runtime's PID namespace. It returns false if the runtime does not respond.
+func (c *Client) ProcessExited(ctx context.Context, id string) bool {
+	response, err := c.cri.ContainerStatus(ctx, &runtimeapi.ContainerStatusRequest{ContainerId: id, Verbose: true})
+	if err != nil {
+		return isNotFound(err)
+	}
+	pid, err := pidOf(response.GetInfo())
+	return err != nil || !inContainer(pid, id)
+}
+
 // ReopenContainerLog makes the runtime reopen a running container's log file, creating it if needed. It may have done
 // so even if it returns an error.
 func (c *Client) ReopenContainerLog(ctx context.Context, id string) error {

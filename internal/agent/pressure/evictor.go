@@ -33,6 +33,8 @@ const (
 	// is looked for, and lookPeriod how often it is looked at meanwhile.
 	evictionTimeout = 30 * time.Second
 	lookPeriod      = time.Second
+	// exitRetryTimeout exceeds containerd's longest delay between two attempts to record an exit.
+	exitRetryTimeout = 6 * time.Minute
 	// limitsShare bounds what it costs to look at the limits of pods: the time between
 	// two looks is at least so many times what one takes.
 	limitsShare = 50
@@ -58,7 +60,7 @@ type Loop interface {
 	Do(ctx context.Context, f func(Pods) (podmanager.Event, error)) error
 }
 
-// Options are what an Evictor works with. All of them are needed but Gauge.
+// Options are what an Evictor works with. All of them are needed but Gauge and Disk.
 type Options struct {
 	Config  *config.Current
 	Store   *store.Store
@@ -74,6 +76,10 @@ type Options struct {
 	// RemoveDead removes dead containers, as many as possible, and PurgeImages all images that
 	// nothing needs.
 	RemoveDead, PurgeImages func(ctx context.Context) error
+	// ReclaimLogs removes the large logs of exited containers from the file system of a directory.
+	ReclaimLogs func(dir string) error
+	// Disk is nil if the disks are not real.
+	Disk *DiskRecovery
 }
 
 // Evictor belongs to the goroutine of Run.
@@ -83,6 +89,11 @@ type Evictor struct {
 	// limitsAt is when the limits of pods are looked at next.
 	limitsAt  time.Time
 	pressures []eviction.Pressure
+	// deferred means that an eviction for a full disk is waiting for fresh measurements.
+	deferred bool
+	// victims are the pods that were evicted for a full disk, and victimsUntil limits the wait for their exits.
+	victims      []*corev1.Pod
+	victimsUntil time.Time
 }
 
 // New returns an Evictor that knows which pressures there were before the agent started.
@@ -211,6 +222,7 @@ func (e *Evictor) round(ctx context.Context) error {
 	if len(v.Met) > 0 {
 		return e.relieve(ctx, v.Met[0])
 	}
+	e.deferred, e.victims = false, nil
 	return e.resume(ctx)
 }
 
@@ -298,7 +310,7 @@ func (e *Evictor) evict(ctx context.Context, p *corev1.Pod, why podmanager.Evict
 			return nil, nil
 		}
 		key := pod.KeyOf(p)
-		if err := e.Store.PutNote(podmanager.ReasonEvicted, key.String(), why); err != nil {
+		if err := e.storeEviction(key, why); err != nil {
 			return nil, err
 		}
 		does = true
@@ -309,6 +321,15 @@ func (e *Evictor) evict(ctx context.Context, p *corev1.Pod, why podmanager.Evict
 		e.Metrics.Evicted(string(why.Signal), time.Since(measuredAt))
 	}
 	return does, err
+}
+
+// storeEviction flushes an eviction. A full disk must not block it, so the store then retries in the background (INV-42).
+func (e *Evictor) storeEviction(key types.NamespacedName, why podmanager.Eviction) error {
+	err := e.Store.PutNote(podmanager.ReasonEvicted, key.String(), why)
+	if errors.As(err, new(*store.FullError)) {
+		return e.Store.Soon().PutNote(podmanager.ReasonEvicted, key.String(), why)
+	}
+	return err
 }
 
 // await waits until nothing runs of pods that give way, within a bound.

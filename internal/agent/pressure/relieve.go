@@ -5,6 +5,7 @@ import (
 	"errors"
 	"slices"
 	"strings"
+	"time"
 
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
@@ -20,8 +21,9 @@ import (
 func (e *Evictor) relieve(ctx context.Context, t eviction.Threshold) error {
 	e.Events.Node(corev1.EventTypeWarning, "EvictionThresholdMet",
 		"Attempting to reclaim "+t.Signal.Resource())
+	full := t.Signal.OnDisk() && len(e.Disk.fullDirs()) > 0
 	enough, now, err := e.reclaim(ctx, t)
-	if enough || err != nil {
+	if enough || err != nil || t.Signal.OnDisk() && e.deferEviction(ctx, full) {
 		return err
 	}
 	reading := now.Readings[t.Signal]
@@ -50,6 +52,9 @@ func (e *Evictor) relieve(ctx context.Context, t eviction.Threshold) error {
 	if err != nil || !does {
 		return err
 	}
+	if full {
+		e.victims, e.victimsUntil = append(e.victims, victim.Pod), time.Now().Add(exitRetryTimeout)
+	}
 	if err := e.await(ctx, victim.Pod); err != nil {
 		return err
 	}
@@ -59,6 +64,24 @@ func (e *Evictor) relieve(ctx context.Context, t eviction.Threshold) error {
 	return e.emptyHeld(ctx, t, split)
 }
 
+// deferEviction reports whether to skip this round, because a full disk would make it evict the wrong pod.
+func (e *Evictor) deferEviction(ctx context.Context, full bool) bool {
+	if full { // the runtime's sample of the writable layers may predate the writes
+		first := !e.deferred
+		e.deferred = true
+		return first
+	}
+	if len(e.victims) == 0 {
+		return false
+	}
+	// Released space has stayed free, so the writers have exited. Their files are removed once the runtime records that.
+	down := false
+	if err := e.ask(ctx, func(m Pods) { down = m.Down(e.victims) }); err != nil || down || time.Now().After(e.victimsUntil) {
+		e.victims = nil
+	}
+	return true
+}
+
 // met measures again and reports whether a threshold is met still.
 func (e *Evictor) met(ctx context.Context, t eviction.Threshold) (bool, sample, error) {
 	v, m, err := e.judge(ctx)
@@ -66,19 +89,29 @@ func (e *Evictor) met(ctx context.Context, t eviction.Threshold) (bool, sample, 
 }
 
 // reclaim frees what nobody needs: dead containers and images, where a disk is full,
-// and in the end what pods that gave way before hold by their emptyDirs. It reports
-// whether that is enough, or else the newest measurement.
+// and in the end what pods that gave way before hold by their emptyDirs, and large logs of exited containers.
+// It reports whether that is enough, or else the newest measurement.
 func (e *Evictor) reclaim(ctx context.Context, t eviction.Threshold) (enough bool, newest sample, err error) {
 	split := e.Gauge.Split(ctx)
 	if images := t.Signal == eviction.ImageFS || t.Signal == eviction.ImageFSInodes; images || (t.Signal.OnDisk() && !split) {
-		if err := errors.Join(e.RemoveDead(ctx), e.PurgeImages(ctx)); err != nil {
+		err := errors.Join(e.RemoveDead(ctx), e.PurgeImages(ctx))
+		if err != nil {
 			klog.InfoS("Cannot remove all that nobody needs", "err", err)
+		}
+		if e.Disk != nil {
+			e.Disk.gcFailed.Store(err != nil)
 		}
 	}
 	if err := e.emptyHeld(ctx, t, split); err != nil {
 		return false, newest, err
 	}
 	still, newest, err := e.met(ctx, t)
+	if err == nil && still && (t.Signal == eviction.NodeFS || t.Signal == eviction.ImageFS && !split) {
+		if err := e.ReclaimLogs(e.Config.Load().RootDirectory); err != nil {
+			klog.InfoS("Cannot remove the logs of exited containers", "err", err)
+		}
+		still, newest, err = e.met(ctx, t)
+	}
 	if err == nil && !still {
 		klog.InfoS("The node has enough again without an eviction", "signal", t.Signal)
 	}
@@ -130,7 +163,7 @@ func (e *Evictor) recordEmptied(ctx context.Context, p *corev1.Pod, volumes []st
 	return e.Loop.Do(ctx, func(m Pods) (podmanager.Event, error) {
 		if why, evicted := m.Eviction(key); evicted && why.UID == p.UID {
 			why.Emptied = true
-			if err := e.Store.PutNote(podmanager.ReasonEvicted, key.String(), why); err != nil {
+			if err := e.storeEviction(key, why); err != nil {
 				return nil, err
 			}
 		}

@@ -1,0 +1,46 @@
+package logs
+
+import (
+	"errors"
+	"path/filepath"
+	"slices"
+
+	"k8s.io/klog/v2"
+
+	"nodelet.dev/nodelet/internal/host"
+	"nodelet.dev/nodelet/internal/node/logs/logfile"
+	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/runtime/convert"
+)
+
+// keepLogBytes is the size up to which a log is kept for diagnosis even under disk pressure.
+const keepLogBytes = 1 << 20
+
+// Reclaim removes the large logs of exited containers, if that frees space on the file system of root.
+func (m *Manager) Reclaim(root string) error {
+	if same, err := host.SameFileSystem(root, m.dir); err != nil || !same {
+		return err
+	}
+	var errs []error
+	for _, r := range m.pods.Started() {
+		if r.Observed.TakenAt.IsZero() {
+			continue
+		}
+		for _, name := range containerNames(&r.Pod.Spec) {
+			dir := filepath.Join(convert.LogDir(m.dir, r.Pod), name)
+			attempts, err := logfile.Attempts(dir)
+			errs = append(errs, err)
+			for _, n := range attempts {
+				active := func(c pod.Container) bool { return c.Name == name && c.Attempt == n && c.State != pod.StateExited }
+				if n >= r.Record.Container(name).Attempts || slices.ContainsFunc(r.Observed.Containers, active) {
+					continue // it is newer than the inspection, or has not exited
+				}
+				if size, _, _ := logfile.Usage(dir, n); size > keepLogBytes {
+					klog.InfoS("Removing a log to reclaim disk space", "pod", klog.KObj(r.Pod), "container", name, "attempt", n, "bytes", size)
+					errs = append(errs, logfile.Remove(dir, n))
+				}
+			}
+		}
+	}
+	return errors.Join(errs...)
+}
