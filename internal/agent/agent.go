@@ -152,6 +152,9 @@ func (a *Agent) start(loaded func()) {
 		inner.run("rules", a.rules.Run)
 	}
 	inner.run("eviction", a.evictor.Run)
+	if disk := a.evictor.Disk; disk != nil {
+		inner.run("disk", disk.Run)
+	}
 	inner.run("syncLoop", loop.run)
 }
 

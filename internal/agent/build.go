@@ -130,8 +130,12 @@ func (a *Agent) buildLoop(m machine, guard *admission.Guard) error {
 	if !m.noLogind {
 		m.power = newShutdownWatcher(a.cfg, a.events)
 	}
+	var disk *pressure.DiskRecovery
 	if !m.noHostGauge {
 		m.gauge = gauge
+		disk = &pressure.DiskRecovery{
+			Root: a.cfg.RootDirectory, Runtime: r.Client, Pods: r.Pods, Volumes: r.Volumes, Store: a.store, Events: a.events, Now: r.Now,
+		}
 	}
 	health := introspection.NewHealth(introspection.HealthOptions{
 		Endpoint: a.cfg.ContainerRuntimeEndpoint, CallTimeout: a.cfg.RuntimeRequestTimeout.Duration,
@@ -164,7 +168,7 @@ func (a *Agent) buildLoop(m machine, guard *admission.Guard) error {
 	r.Images.Needed = a.loop.needed
 	a.evictor = pressure.New(pressure.Options{
 		Config: r.Current, Store: a.store, Events: a.events, Metrics: r.Metrics, Volumes: r.Volumes, Now: r.Now, Loop: evictionLoop{a.loop},
-		Show: host.showPressures, Gauge: m.gauge, RemoveDead: r.RemoveDead, PurgeImages: r.Images.Purge,
+		Show: host.showPressures, Gauge: m.gauge, RemoveDead: r.RemoveDead, PurgeImages: r.Images.Purge, ReclaimLogs: r.Logs.Reclaim, Disk: disk,
 	})
 	a.api = api{View: view, loop: a.loop, client: r.Client, services: r.Services, gauge: gauge, logs: r.Logs}
 	a.reloader = &reloader{
