@@ -28,6 +28,7 @@ type manifestFlags struct {
 }
 
 func (f *manifestFlags) add(cmd *cobra.Command) {
+	cmd.PreRun = warnIfDiskFull
 	flags := cmd.Flags()
 	addConfigFlags(flags)
 	// All flags of the agent are accepted, so that one list serves every command. Few of them matter here.

@@ -102,7 +102,7 @@ func (f *manifestFlags) delete(cmd *cobra.Command, dir *manifests.Dir, selection
 		return fmt.Errorf("nothing was deleted: %w", err)
 	}
 	printWarnings(cmd, plan.Warnings)
-	if err := f.commit(cmd, plan); err != nil {
+	if err := f.commitDeletion(cmd, plan); err != nil {
 		return err
 	}
 	return deleteWorkloadPods(cmd, pods, f.dryRun)

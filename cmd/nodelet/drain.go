@@ -28,6 +28,7 @@ last. Each pod gets its normal termination order and grace period. Manifests and
 	addRunDir(cmd)
 	flags := cmd.Flags()
 	flags.BoolVar(&noWait, "no-wait", false, "do not wait for the pods to stop")
+	cmd.PreRun = warnIfDiskFull
 	flags.DurationVar(&timeout, "timeout", 10*time.Minute, "how long to wait")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		c := agentOf(cmd)

@@ -44,6 +44,7 @@ expires, print the reason and the last log lines of the failing container, and e
 	flags.StringArrayVarP(&f.files, "filename", "f", nil, "`FILE`, directory, URL, or - for standard input; may be repeated")
 	flags.BoolVarP(&f.recursive, "recursive", "R", false, "also read the subdirectories of -f")
 	flags.StringVarP(&f.namespace, "namespace", "n", "", "namespace of the objects (default: default)")
+	cmd.PreRun = warnIfDiskFull
 	timeout := flags.Duration("timeout", 0, "how long to wait; 0 means no limit")
 	watch := flags.BoolP("watch", "w", true, "wait until the rollouts finish")
 	addSelector(cmd, &selector)

@@ -27,7 +27,7 @@ type changeFlags struct {
 }
 
 func (f *changeFlags) add(cmd *cobra.Command, noWait string) {
-	cmd.Args = atMost(1)
+	cmd.Args, cmd.PreRun = atMost(1), warnIfDiskFull
 	cmd.Flags().BoolVar(&f.noWait, "no-wait", false, noWait)
 	cmd.Flags().DurationVar(&f.timeout, "timeout", 5*time.Minute, "how long to wait for each pod or workload")
 	f.targetFlags.add(cmd)

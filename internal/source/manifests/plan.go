@@ -70,6 +70,9 @@ func (p *Plan) Applied() (refs []Ref) {
 	return refs
 }
 
+// ErrUnchanged marks a failure of Commit that can be retried.
+var ErrUnchanged = errors.New("nothing was changed")
+
 // Commit changes the files. The caller has held the lock since before Open. All content is staged before the first file
 // is replaced, so a full disk or a cancellation changes nothing.
 func (p *Plan) Commit(ctx context.Context) error {
@@ -82,10 +85,10 @@ func (p *Plan) Commit(ctx context.Context) error {
 			staged[i], err = atomicfile.Stage(e.path, e.after, 0o600) // it may hold Secrets
 		}
 		if err != nil {
-			return fmt.Errorf("nothing was changed: cannot write %s: %w", e.path, readlimit.Cause(err))
+			return fmt.Errorf("%w: cannot write %s: %w", ErrUnchanged, e.path, readlimit.Cause(err))
 		}
 		if ctx.Err() != nil {
-			return fmt.Errorf("nothing was changed: %w", context.Cause(ctx))
+			return fmt.Errorf("%w: %w", ErrUnchanged, context.Cause(ctx))
 		}
 	}
 	for i, e := range p.edits {
@@ -93,7 +96,7 @@ func (p *Plan) Commit(ctx context.Context) error {
 		if e.after != nil {
 			err = os.Rename(staged[i], e.path)
 		} else if err = atomicfile.SyncDir(p.dir); err == nil { // the new file of a moved object must survive a power failure
-			if err = os.Rename(e.path, atomicfile.DeletedName(e.path)); errors.Is(err, syscall.ENAMETOOLONG) {
+			if err = os.Rename(e.path, atomicfile.DeletedName(e.path)); errors.Is(err, syscall.ENAMETOOLONG) || errors.Is(err, syscall.ENOSPC) {
 				err = os.Remove(e.path)
 			}
 		}

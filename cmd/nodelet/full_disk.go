@@ -1,0 +1,38 @@
+package main
+
+import (
+	"errors"
+	"syscall"
+
+	"github.com/spf13/cobra"
+
+	"nodelet.dev/nodelet/internal/agent/pressure"
+	"nodelet.dev/nodelet/internal/host"
+	"nodelet.dev/nodelet/internal/host/reserve"
+	"nodelet.dev/nodelet/internal/source/manifests"
+)
+
+// warnIfDiskFull explains why a command that changes pods may have no effect until its timeout.
+func warnIfDiskFull(cmd *cobra.Command, _ []string) {
+	if l, err := loadConfig(cmd); err == nil && reserve.DiskFull(l.Config.RootDirectory) {
+		printWarnings(cmd, []string{pressure.FullDiskMessage(l.Config.RootDirectory)})
+	}
+}
+
+// commitDeletion falls back on the agent's disk reserve, because deleting some objects of a file rewrites it.
+func (f *manifestFlags) commitDeletion(cmd *cobra.Command, plan *manifests.Plan) error {
+	err := f.commit(cmd, plan)
+	if !errors.Is(err, syscall.ENOSPC) || !errors.Is(err, manifests.ErrUnchanged) {
+		return err
+	}
+	if l, configErr := loadConfig(cmd); configErr == nil {
+		root := l.Config.RootDirectory
+		if same, _ := host.SameFileSystem(root, l.Config.StaticPodPath); same && reserve.Release(root) {
+			err = f.commit(cmd, plan)
+		}
+	}
+	if errors.Is(err, syscall.ENOSPC) {
+		return errors.Join(err, errors.New("stop the pod that fills the disk with nodelet stop, or delete all objects of that file"))
+	}
+	return err
+}
