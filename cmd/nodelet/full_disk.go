@@ -14,7 +14,13 @@ import (
 
 // warnIfDiskFull explains why a command that changes pods may have no effect until its timeout.
 func warnIfDiskFull(cmd *cobra.Command, _ []string) {
-	if l, err := loadConfig(cmd); err == nil && reserve.DiskFull(l.Config.RootDirectory) {
+	const minBytes, minInodes = 1 << 20, 16 // more than the agent releases from its reserve at a time
+	l, err := loadConfig(cmd)
+	if err != nil {
+		return
+	}
+	disk, err := host.FileSystemOf(l.Config.RootDirectory)
+	if err == nil && (disk.Total > 0 && disk.Free < minBytes || disk.Inodes > 0 && disk.InodesFree < minInodes) {
 		printWarnings(cmd, []string{pressure.FullDiskMessage(l.Config.RootDirectory)})
 	}
 }

@@ -376,3 +376,22 @@ func TestEvictionWhileMeasuring(t *testing.T) {
 		require.Equal(s, []string{"files main"}, s.running())
 	})
 }
+
+// TestEvictionReclaimsLogs: only the large log of an exited container is removed.
+func TestEvictionReclaimsLogs(t *testing.T) {
+	onShortStage(t, func(s *stage, g *play) {
+		s.send("file", newPod("a"), newPod("b"), newPod("c"))
+		logs := map[string]string{}
+		for name, size := range map[string]int{"a": 2 << 20, "b": 100, "c": 2 << 20} {
+			logs[name] = filepath.Join(s.cfg.PodLogsDir, "shop_"+name+"_"+string(s.shown(name).UID), "main", "0.log")
+			require.NoError(s, os.MkdirAll(filepath.Dir(logs[name]), 0o700))
+			require.NoError(s, os.WriteFile(logs[name], make([]byte, size), 0o600))
+		}
+		g.left(eviction.NodeFS, 1)
+		s.after(35 * time.Second) // c was running during the last reclaim
+		require.Empty(s, s.running())
+		require.NoFileExists(s, logs["a"])
+		require.FileExists(s, logs["b"])
+		require.FileExists(s, logs["c"])
+	})
+}

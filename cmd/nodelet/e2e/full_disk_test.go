@@ -44,13 +44,13 @@ const (
 )
 
 // newSmallNode returns a node with hogPod. Its state, logs, manifests and containerd share one small file system.
-func newSmallNode(t *testing.T, flavor testenv.Flavor, mount, write string) (n *node, disk string) {
+func newSmallNode(t *testing.T, flavor testenv.Flavor, mount, write string) (n *node, c *testenv.Containerd, disk string) {
 	t.Helper()
 	dir := t.TempDir()
 	disk = filepath.Join(dir, "disk")
 	shellOutput(t, dir, "mkdir disk && "+mount)
 	t.Cleanup(func() { require.NoError(t, unix.Unmount(disk, unix.MNT_DETACH)) })
-	c := testenv.ForTest(t, flavor)
+	c = testenv.ForTest(t, flavor)
 	n = newNode(t, binary(t), c.Endpoint())
 	t.Cleanup(func() { // the node's own cleanup cannot remove mount points
 		n.clear()
@@ -64,25 +64,26 @@ func newSmallNode(t *testing.T, flavor testenv.Flavor, mount, write string) (n *
 		shellOutput(t, disk, `mkdir -p "$DIR" && to=$(mktemp -d -p .) && cp -a "$DIR/." "$to" && mount --bind "$to" "$DIR"`, "DIR="+path)
 	}
 	require.NoError(t, c.Restart(t.Context()))
-	return n, disk
+	return n, c, disk
 }
 
 // TestRealFullDisk checks that a pod which takes every freed byte or inode can be evicted and deleted.
 func TestRealFullDisk(t *testing.T) {
 	cases := []struct {
-		name, mount, write string
-		evict              bool
+		name, mount, write    string
+		evict, restartRuntime bool
 	}{
-		{"evict ext4 layer", smallExt4, "cat /dev/zero >>/x; dd if=/dev/zero >>/x", true}, // only small writes take the last blocks
-		{"evict tmpfs emptyDir", smallTmpfs, "cat /dev/zero >>/scratch/x", true},
-		{"delete ext4 inodes", smallExt4, "while true >/scratch/f$i; do i=$((i+1)); done", false},
-		{"delete tmpfs claim", smallTmpfs, "cat /dev/zero >>/data/x", false},
+		{"evict ext4 layer", smallExt4, "cat /dev/zero >>/x; dd if=/dev/zero >>/x", true, false}, // only small writes take the last blocks
+		{"evict tmpfs emptyDir", smallTmpfs, "cat /dev/zero >>/scratch/x", true, false},
+		{"delete ext4 inodes", smallExt4, "while true >/scratch/f$i; do i=$((i+1)); done", false, false},
+		{"delete tmpfs claim", smallTmpfs, "cat /dev/zero >>/data/x", false, false},
+		{"delete tmpfs layer after a runtime restart", smallTmpfs, "cat /dev/zero >>/x", false, true},
 	}
 	for _, flavor := range testenv.Flavors(t) {
 		for _, tc := range cases {
 			t.Run(string(flavor)+" "+tc.name, func(t *testing.T) {
 				t.Parallel()
-				n, disk := newSmallNode(t, flavor, tc.mount, tc.write)
+				n, c, disk := newSmallNode(t, flavor, tc.mount, tc.write)
 				root := filepath.Join(n.dir, "root")
 				if tc.evict {
 					shellOutput(t, n.dir, `sed -i 's/^evictionHard.*/evictionHard: {nodefs.available: 10%}/' `+n.config())
@@ -97,9 +98,12 @@ func TestRealFullDisk(t *testing.T) {
 					n.await("hog", "evicted", evictedFor("ephemeral-storage"))
 				} else {
 					out := n.output("delete", "pod/hog", "--config", n.config(), "--root-dir", root, "--static-pod-path", n.manifests)
-					require.Contains(t, out, "has no free space or inodes")
+					require.Contains(t, out, "is out of space or inodes")
 				}
 				n.kill()
+				if tc.restartRuntime {
+					require.NoError(t, c.Restart(t.Context()))
+				}
 				n.start()
 				if tc.evict {
 					n.await("hog", "still evicted", evictedFor("ephemeral-storage"))

@@ -54,8 +54,10 @@ type DiskRecovery struct {
 	imagesDir atomic.Pointer[string] // nil unless it is on another file system than Root
 	gcFailed  atomic.Bool            // set by the evictor
 	located   bool                   // the runtime has reported its image directory
-	refillAt  time.Time
-	backoff   releaseBackoff
+	// mayHaveDropped means that the disk was full after the last successful removeDropped.
+	mayHaveDropped bool
+	refillAt       time.Time
+	backoff        releaseBackoff
 }
 
 // Run checks the disks until ctx is done.
@@ -67,12 +69,16 @@ func (d *DiskRecovery) Run(ctx context.Context) error {
 	defer ticker.Stop()
 	for reported := false; ; {
 		full := d.fullDirs()
-		if len(full) > 0 {
+		switch {
+		case len(full) > 0:
 			if !reported {
 				d.Events.Node(corev1.EventTypeWarning, "DiskFull", FullDiskMessage(full[0]))
 			}
 			d.unblock(ctx, full)
-		} else if time.Now().After(d.refillAt) {
+			d.mayHaveDropped = true
+		case d.mayHaveDropped:
+			d.removeDropped(ctx)
+		case time.Now().After(d.refillAt):
 			d.refill(ctx)
 		}
 		reported = len(full) > 0
@@ -86,7 +92,7 @@ func (d *DiskRecovery) Run(ctx context.Context) error {
 
 // FullDiskMessage tells the user what to do about the full file system of dir.
 func FullDiskMessage(dir string) string {
-	return fmt.Sprintf("The disk of %s has no free space or inodes, so pods cannot start and may be slow to terminate; "+
+	return fmt.Sprintf("The disk of %s is out of space or inodes, so pods cannot start and may be slow to terminate; "+
 		"if it stays full, delete files there or unused claims (see nodelet claims)", dir)
 }
 
@@ -164,7 +170,7 @@ func (d *DiskRecovery) blockedWork(ctx context.Context) (causes sets.Set[string]
 	if _, err := d.Runtime.ImageFilesystem(ctx); err != nil {
 		return sets.New("runtime startup"), nil
 	}
-	causes = sets.New[string]()
+	causes = sets.New(d.removeDropped(ctx)...)
 	if d.gcFailed.Load() {
 		causes.Insert("garbage collection")
 	}
@@ -182,15 +188,25 @@ func (d *DiskRecovery) blockedWork(ctx context.Context) (causes sets.Set[string]
 			}
 		}
 		if deadline, discarded := discardDeadline(r); discarded && !running {
-			if r.Deletion != nil {
-				causes.Insert("deletion of pod " + string(r.Pod.UID))
-			}
+			causes.Insert(fmt.Sprintf("cleanup of pod %s (deleted: %t)", r.Pod.UID, r.Deletion != nil))
 			if deadline.Before(d.Now()) { // the agent may be unable to see processes that use their grace period
 				exited = append(exited, r.Pod)
 			}
 		}
 	}
 	return causes, exited
+}
+
+// removeDropped removes the containers that a runtime dropped when it started on a full disk, and returns their IDs.
+func (d *DiskRecovery) removeDropped(ctx context.Context) []string {
+	ctx, cancel := context.WithTimeout(ctx, runtimeTimeout)
+	defer cancel()
+	found, err := d.Runtime.RemoveDroppedContainers(ctx)
+	if len(found) > 0 {
+		klog.InfoS("Removing containers that the runtime failed to load", "containerIDs", found, "err", err)
+	}
+	d.mayHaveDropped = err != nil
+	return found
 }
 
 // discardDeadline returns the end of the grace period of a pod that is terminating or evicted.

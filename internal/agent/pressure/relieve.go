@@ -106,16 +106,25 @@ func (e *Evictor) reclaim(ctx context.Context, t eviction.Threshold) (enough boo
 		return false, newest, err
 	}
 	still, newest, err := e.met(ctx, t)
-	if err == nil && still && (t.Signal == eviction.NodeFS || t.Signal == eviction.ImageFS && !split) {
-		if err := e.ReclaimLogs(e.Config.Load().RootDirectory); err != nil {
-			klog.InfoS("Cannot remove the logs of exited containers", "err", err)
-		}
+	if err == nil && still && e.reclaimLogs(t.Signal, split) {
 		still, newest, err = e.met(ctx, t)
 	}
 	if err == nil && !still {
 		klog.InfoS("The node has enough again without an eviction", "signal", t.Signal)
 	}
 	return !still, newest, err
+}
+
+// reclaimLogs removes logs if that relieves a signal, and reports whether there were any.
+func (e *Evictor) reclaimLogs(s eviction.Signal, split bool) bool {
+	if s != eviction.NodeFS && (s != eviction.ImageFS || split) {
+		return false
+	}
+	removed, err := e.ReclaimLogs(e.Config.Load().RootDirectory)
+	if err != nil {
+		klog.InfoS("Cannot remove the logs of exited containers", "err", err)
+	}
+	return removed
 }
 
 // emptyHeld empties the emptyDirs of pods that gave way, as long as that was not

@@ -17,9 +17,9 @@ import (
 const keepLogBytes = 1 << 20
 
 // Reclaim removes the large logs of exited containers, if that frees space on the file system of root.
-func (m *Manager) Reclaim(root string) error {
+func (m *Manager) Reclaim(root string) (removed bool, err error) {
 	if same, err := host.SameFileSystem(root, m.dir); err != nil || !same {
-		return err
+		return false, err
 	}
 	var errs []error
 	for _, r := range m.pods.Started() {
@@ -37,10 +37,10 @@ func (m *Manager) Reclaim(root string) error {
 				}
 				if size, _, _ := logfile.Usage(dir, n); size > keepLogBytes {
 					klog.InfoS("Removing a log to reclaim disk space", "pod", klog.KObj(r.Pod), "container", name, "attempt", n, "bytes", size)
-					errs = append(errs, logfile.Remove(dir, n))
+					removed, errs = true, append(errs, logfile.Remove(dir, n))
 				}
 			}
 		}
 	}
-	return errors.Join(errs...)
+	return removed, errors.Join(errs...)
 }
