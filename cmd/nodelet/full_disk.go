@@ -8,7 +8,7 @@ import (
 
 	"nodelet.dev/nodelet/internal/agent/pressure"
 	"nodelet.dev/nodelet/internal/host"
-	"nodelet.dev/nodelet/internal/host/reserve"
+	diskreserve "nodelet.dev/nodelet/internal/host/reserve"
 	"nodelet.dev/nodelet/internal/source/manifests"
 )
 
@@ -33,7 +33,7 @@ func (f *manifestFlags) commitDeletion(cmd *cobra.Command, plan *manifests.Plan)
 	}
 	if l, configErr := loadConfig(cmd); configErr == nil {
 		root := l.Config.RootDirectory
-		if same, _ := host.SameFileSystem(root, l.Config.StaticPodPath); same && reserve.Release(root) {
+		if same, _ := host.SameFileSystem(root, l.Config.StaticPodPath); same && diskreserve.Release(root) {
 			err = f.commit(cmd, plan)
 		}
 	}
