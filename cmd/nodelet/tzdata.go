@@ -1,0 +1,3 @@
+package main
+
+import _ "time/tzdata" // a CronJob's timeZone must work on a host without the tzdata package
