@@ -67,9 +67,9 @@ type ImageUse struct {
 // idle returns how long the image has been unused.
 func (u ImageUse) idle(now pod.Timestamp) time.Duration {
 	if u.LastUsed.IsZero() {
-		return u.Detected.Since(now)
+		return u.Detected.Age(now)
 	}
-	return u.LastUsed.Since(now)
+	return u.LastUsed.Age(now)
 }
 
 // refSet is a set of normalized image names and IDs.
@@ -112,12 +112,14 @@ func updateUse(seen map[string]ImageUse, images []gcImage, needed refSet, now po
 	for _, i := range images {
 		before, known := seen[i.ID]
 		u := before
+		u.Detected, u.LastUsed = u.Detected.Corrected(now), u.LastUsed.Corrected(now)
+		changed = changed || u != before
 		if !known {
 			u.Detected = now
 		}
 		u.InUse = needed.contains(i)
 		if u.InUse || before.InUse { // a use may have ended at any time since the last round
-			u.LastUsed = now
+			u.LastUsed = u.LastUsed.Renew(now)
 		}
 		next[i.ID] = u
 		changed = changed || !known || u.InUse != before.InUse
@@ -142,14 +144,14 @@ func (c gcSnapshot) Spare() []gcImage {
 	var out []gcImage
 	for _, i := range c.Images {
 		seen, known := c.Seen[i.ID]
-		if known && !i.Pinned && !c.Needed.contains(i) && seen.Detected.Since(c.Now) >= c.Limits.MinAge {
+		if known && !i.Pinned && !c.Needed.contains(i) && seen.Detected.Age(c.Now) >= c.Limits.MinAge {
 			out = append(out, i)
 		}
 	}
 	slices.SortFunc(out, func(a, b gcImage) int {
 		x, y := c.Seen[a.ID], c.Seen[b.ID]
 		return cmp.Or(cmp.Compare(y.lastUsedAgo(c.Now), x.lastUsedAgo(c.Now)),
-			cmp.Compare(y.Detected.Since(c.Now), x.Detected.Since(c.Now)), cmp.Compare(a.ID, b.ID))
+			cmp.Compare(y.Detected.Age(c.Now), x.Detected.Age(c.Now)), cmp.Compare(a.ID, b.ID))
 	})
 	return out
 }
@@ -161,7 +163,7 @@ func (u ImageUse) lastUsedAgo(now pod.Timestamp) time.Duration {
 	if u.LastUsed.IsZero() {
 		return never
 	}
-	return u.LastUsed.Since(now)
+	return u.LastUsed.Age(now)
 }
 
 // Aged returns the images that have been unused for longer than MaxAge. It returns none until the agent has run

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"time"
 
 	corev1 "k8s.io/api/core/v1"
 
@@ -59,17 +58,14 @@ func (w *workloads) recover(saved map[string][]byte) error {
 	return nil
 }
 
-// clockStep is the largest jump of the wall clock that leaves schedules valid.
-const clockStep = time.Second
-
 // due reports whether plan must run, because a pod changed, a deadline passed or the clock jumped.
 func (w *workloads) due(now pod.Timestamp, changed bool) bool {
-	return len(w.states) > 0 && (changed || w.next.Reached(now) || w.planned.Stepped(now).Abs() > clockStep)
+	return len(w.states) > 0 && (changed || w.next.Reached(now) || w.planned.Stepped(now).Abs() > pod.MinClockStep)
 }
 
 // plan returns the pods that the workloads need now, by source. in holds the inputs that all workloads share.
 func (w *workloads) plan(members membersByOwner, in workload.Input) (generated map[string][]*corev1.Pod, out []Effect) {
-	if w.planned.Stepped(in.Now).Abs() > clockStep {
+	if w.planned.Stepped(in.Now).Abs() > pod.MinClockStep {
 		w.invalidateAll()
 	}
 	w.next, w.planned, w.progress, w.decided = pod.Timestamp{}, in.Now, nil, map[apps.Key][]*corev1.Pod{}

@@ -27,15 +27,17 @@ func (w *workloads) forgetUndeclared(holder map[apps.Key]string, now pod.Timesta
 			continue
 		}
 		delete(w.last, key)
-		if state.Absent.IsZero() {
-			state.Absent = now
+		state = state.Corrected(now)
+		result := state.Runs[key.Name].Result
+		if result != nil && state.Absent.IsZero() {
+			state.Absent = result.At.Renew(now)
 		}
-		expiry := state.Absent.Add(rememberJobsFor)
-		if key.Kind != "Job" || state.Runs[key.Name].Result == nil || expiry.Reached(now) {
+		expiry := state.Absent.Expiry(rememberJobsFor, now)
+		if key.Kind != "Job" || result == nil || expiry.Reached(now) {
 			delete(w.states, key)
 			continue
 		}
-		w.states[key], w.next = state, pod.Earliest(w.next, now.Add(expiry.Until(now)))
+		w.states[key], w.next = state, pod.Earliest(w.next, expiry)
 		remembered = append(remembered, key)
 	}
 	if excess := len(remembered) - rememberedJobsMax; excess > 0 {

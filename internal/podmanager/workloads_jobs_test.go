@@ -26,3 +26,15 @@ func TestOnlyNewestFinishedJobsAreRemembered(t *testing.T) {
 	require.NotContains(t, w.states, apps.ParseKey("job/unfinished"))
 	require.NotContains(t, w.states, apps.ParseKey("job/"+strconv.Itoa(rememberedJobsMax)))
 }
+
+func TestJobRemovedUnderOldClockIsRemembered(t *testing.T) {
+	key := apps.ParseKey("job/fill")
+	w := workloads{states: map[apps.Key]workload.State{key: {Runs: map[string]workload.Run{"fill": {Result: &workload.Result{}}}}}}
+	right := time.Unix(1e9, 0)
+	w.forgetUndeclared(nil, pod.Timestamp{Wall: time.Unix(0, 0), BootID: "a"})
+	w.forgetUndeclared(nil, pod.Timestamp{Wall: right, BootID: "a"})
+	w.forgetUndeclared(nil, pod.Timestamp{Wall: right.Add(time.Hour), BootID: "b"})
+	require.Contains(t, w.states, key)
+	w.forgetUndeclared(nil, pod.Timestamp{Wall: right.Add(rememberJobsFor), BootID: "c"})
+	require.Empty(t, w.states)
+}

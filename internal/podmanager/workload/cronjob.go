@@ -12,6 +12,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"nodelet.dev/nodelet/internal/apis/apps"
+	"nodelet.dev/nodelet/internal/pod"
 )
 
 // decideCronJob returns the pods of all runs of a CronJob, and begins the next run when it is time.
@@ -22,8 +23,10 @@ func decideCronJob(in Input, o *batchv1.CronJob) Decision {
 		d.State.Runs = map[string]Run{}
 	}
 	if d.State.Since.IsZero() {
-		d.State.Since = in.Now.Wall
+		d.State.Created = in.Now
 	}
+	// A step forward must not make runs due that predate the CronJob.
+	d.State.Since = pod.Latest(d.State.Since, d.State.Created.Wall)
 	c := cronJob{in: &in, d: &d, o: o}
 	c.begin()
 	c.forgetOld()
@@ -40,9 +43,8 @@ func decideCronJob(in Input, o *batchv1.CronJob) Decision {
 	return d
 }
 
-// clockError is by how much a clock that is right may be set back. After more than that, what ran
-// later than now does not count.
-const clockError = time.Hour
+// clockTolerance is how far the clock may be behind a CronJob's stored times without a warning.
+const clockTolerance = time.Minute
 
 type cronJob struct {
 	in *Input
@@ -50,6 +52,8 @@ type cronJob struct {
 	o  *batchv1.CronJob
 	// next is when it is to run again, zero for never.
 	next time.Time
+	// warning is set while the clock is behind.
+	warning string
 }
 
 // jobOf returns a run as the Job that Kubernetes would make of it.
@@ -76,20 +80,18 @@ func (c *cronJob) missed() time.Time {
 	if err != nil {
 		return time.Time{} // validation has refused it
 	}
-	now, last := c.in.Now.Wall, c.d.State.Since
-	if c.d.State.Scheduled.After(last) {
-		last = c.d.State.Scheduled
+	now := c.in.Now.Wall
+	last := pod.Latest(c.d.State.Since, c.d.State.Scheduled).In(now.Location()) // a schedule defaults to its argument's zone
+	if behind := last.Sub(now); behind > clockTolerance {
+		c.warning = fmt.Sprintf("no Job starts until the clock passes %s, when this CronJob was created or last scheduled; "+
+			"set the clock, or if it is right, delete the CronJob and apply it again", last.UTC().Format(time.RFC3339))
+		c.d.Events = append(c.d.Events, Event{Warning: true, Reason: "ClockBehind", Message: c.warning})
+		c.d.wakeAt(c.in.Now.Add(behind))
 	}
-	if last.After(now) { // the clock was set back
-		if last.Sub(now) > clockError { // it had been wrong
-			c.d.State.Since, c.d.State.Scheduled = now, time.Time{}
-		}
-		last = now
-	}
-	if c.next = schedule.Next(now); !c.next.IsZero() {
+	if c.next = schedule.Next(pod.Latest(last, now)); !c.next.IsZero() {
 		c.d.wakeAt(c.in.Now.Add(c.next.Sub(now)))
 	}
-	return newest(schedule, last.In(now.Location()), now) // a schedule goes by the zone of what it is asked
+	return newest(schedule, last, now)
 }
 
 // begin begins the run whose time has come. Of several that were missed only the newest is made up

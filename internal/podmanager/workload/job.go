@@ -34,7 +34,7 @@ func decideJob(in Input, o *batchv1.Job) Decision {
 		}
 	}
 	if was := run.Spec.Suspend; was != nil && *was {
-		run.Started = in.Now // the deadline counts from the resumption
+		run.Started = run.Started.Renew(in.Now) // the deadline counts from the resumption
 	}
 	run.Spec = o.Spec
 	j := newJob(&in, &d, o, run)
@@ -112,7 +112,7 @@ func (j *job) decide() {
 func (j *job) finish() {
 	spec := &j.o.Spec
 	end := func(complete bool, reason, message string) {
-		j.run.Result = &Result{Complete: complete, Reason: reason, Message: message, At: j.in.Now}
+		j.run.Result = &Result{Complete: complete, Reason: reason, Message: message, At: j.run.Started.Renew(j.in.Now)}
 		j.d.Events = append(j.d.Events, Event{Warning: !complete, Reason: reason, Message: message})
 	}
 	restarts := int32(0) // of pods that restart their containers themselves
@@ -128,7 +128,7 @@ func (j *job) finish() {
 	case j.isComplete():
 		end(true, apps.ReasonCompleted, "Job completed")
 	case spec.ActiveDeadlineSeconds != nil && !j.suspended():
-		at := j.run.Started.Add(time.Duration(*spec.ActiveDeadlineSeconds) * time.Second)
+		at := j.run.Started.Expiry(time.Duration(*spec.ActiveDeadlineSeconds)*time.Second, j.in.Now)
 		if j.d.reached(at, j.in.Now) {
 			end(false, batchv1.JobReasonDeadlineExceeded, "Job was active longer than specified deadline")
 		}
@@ -174,7 +174,7 @@ func (j *job) indexed() bool {
 // go when it is on disk that the run has ended.
 func (j *job) keepEnded() {
 	if ttl := j.o.Spec.TTLSecondsAfterFinished; ttl != nil {
-		at := j.run.Result.At.Add(time.Duration(*ttl) * time.Second)
+		at := j.run.Result.At.Expiry(time.Duration(*ttl)*time.Second, j.in.Now)
 		stored := j.in.Stored && j.in.State.Runs[j.o.Name].Result != nil
 		if stored && at.Until(j.in.Now) == 0 {
 			return

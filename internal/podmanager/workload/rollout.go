@@ -169,9 +169,9 @@ func (r *replicas) trackDeadline() {
 	case state.Complete || r.paused || r.deadline == 0 || slices.ContainsFunc(r.slots, func(s *slot) bool { return s.Stopped }):
 		state.Started = pod.Timestamp{}
 	case state.Started.IsZero() || state.Started.BootID != r.in.Now.BootID: // downtime of the machine does not count
-		state.Started = r.in.Now
+		state.Started = state.Started.Renew(r.in.Now)
 	case !state.Tried && r.target.id != r.current.id && slices.ContainsFunc(r.slots, r.updated): // nor does the wait for an input
-		state.Started, state.Tried = r.in.Now, true
+		state.Started, state.Tried = state.Started.Renew(r.in.Now), true
 	case (state.InPlace || r.maxUnavailable == 0) && r.overdue(): // an earlier rollout may have taken the pod down
 		r.rollBack()
 	}

@@ -90,7 +90,7 @@ func (j *job) status() apps.Status {
 }
 
 func (c *cronJob) status() apps.Status {
-	s := apps.Status{Last: c.d.State.Scheduled, Next: c.next, Reason: apps.ReasonScheduled}
+	s := apps.Status{Last: c.d.State.Scheduled, Next: c.next, Reason: apps.ReasonScheduled, Message: c.warning}
 	for _, name := range slices.Sorted(maps.Keys(c.d.State.Runs)) {
 		switch result := c.d.State.Runs[name].Result; {
 		case result == nil:

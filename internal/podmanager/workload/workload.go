@@ -87,6 +87,7 @@ func (d *Decision) reached(at, now pod.Timestamp) bool {
 
 // Decide returns the desired pods of a workload.
 func Decide(in Input) Decision {
+	in.State = in.State.Corrected(in.Now)
 	switch o := in.Workload.(type) {
 	case *batchv1.Job:
 		return decideJob(in, o)
