@@ -51,11 +51,7 @@ type Evicted struct {
 // goes first, then the one that waits for longest.
 func Next(waiting []Evicted, pressures []Pressure, now pod.Timestamp, hold time.Duration) (Evicted, bool) {
 	may := slices.DeleteFunc(slices.Clone(waiting), func(e Evicted) bool {
-		waited := e.At.Since(now)
-		if e.At.BootID != now.BootID { // the reboot may have set the wall clock back
-			waited = max(waited, now.Boot)
-		}
-		if waited < hold || Refuses(pressures, e.Pod) != "" {
+		if e.At.Age(now) < hold || Refuses(pressures, e.Pod) != "" {
 			return true
 		}
 		return slices.ContainsFunc(pressures, func(p Pressure) bool { return e.Signal == "" || p.Condition == e.Signal.Condition() })
