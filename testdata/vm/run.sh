@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
 # Plays the life of an installation on a Debian machine that is there for it: install, setup, an
-# application of several parts, an update, a reboot, power failures, memory pressure, removal.
+# application of several parts, an update, a reboot, a late network and a wrong clock (see edge.sh for what
+# they need), power failures, memory pressure, removal.
 #
 #   VM='ssh root@192.0.2.7' testdata/vm/run.sh bin/packages
 #
@@ -56,6 +57,8 @@ reboot_machine
 until_shows 'In stock: 0 apples' "$ask"
 until_shows 'Address: 10\.' 'nodelet exec front -- nslookup store'
 until_shows '"name":"stock-0"' 'cd /root; curl -sS --cacert certificate-authority --cert client-certificate --key client-key https://localhost:6443/api/v1/pods'
+
+. "$(dirname "$0")/edge.sh"
 
 if [ -n "${VM_CUT:-}" ]; then
 	step "${CUTS:=10} power failures in the middle of writes"
