@@ -142,6 +142,7 @@ func (a *Agent) start(loaded func()) {
 		initial := a.components.Network.NodeIPs()
 		inner.run("host network", a.components.Network.Run)
 		inner.run("addresses", func(ctx context.Context) error { return a.followAddresses(ctx, initial) })
+		inner.run("clock", loop.followClock)
 		inner.run("pod DNS", a.components.PodDNS.Run)
 	}
 	retries := &retrier{runtime: a.components.Client, images: a.components.Images, pods: a.components.Pods}
