@@ -16,6 +16,8 @@ type Record struct {
 	// Started is when the agent first accepted the pod; activeDeadlineSeconds
 	// and status.startTime count from it.
 	Started Timestamp `json:"started"`
+	// CorrectedStart replaces Started for activeDeadlineSeconds after a clock step. Started itself is constant (INV-28).
+	CorrectedStart Timestamp `json:"correctedStart,omitzero"`
 	// Sandbox is the state of the pod's sandboxes.
 	Sandbox SandboxRecord `json:"sandbox"`
 	// Initialized identifies the sandbox in which the init containers completed.

@@ -52,7 +52,7 @@ func (b *builder) enforceActiveDeadline() bool {
 	if limit == nil {
 		return false
 	}
-	at := b.rec.Started.Add(seconds(*limit))
+	at := activeSince(&b.rec).Add(seconds(*limit))
 	if at.Until(b.Now) > 0 {
 		b.requeueAt(at)
 		return false

@@ -28,6 +28,9 @@ func recordSandboxes(rec *pod.Record, in Input) {
 	if rec.Started.IsZero() {
 		rec.Started = started
 	}
+	if at := activeSince(rec).Corrected(in.Now); in.Pod.Spec.ActiveDeadlineSeconds != nil && at.Wall.After(rec.Started.Wall) {
+		rec.CorrectedStart = at
+	}
 	newest, _ := in.Observed.Newest()
 	if !newest.Ready {
 		return

@@ -6,7 +6,7 @@ import "nodelet.dev/nodelet/internal/pod"
 // longer affect them. The conversion has to use the wall clock, which may be wrong, so past times are kept in the past
 // and delays are capped at their maximum.
 func rebaseTimestamps(rec pod.Record, limits Limits, now pod.Timestamp) pod.Record {
-	rec.Started = rec.Started.Rebase(now)
+	rec.Started, rec.CorrectedStart = rec.Started.Rebase(now), rec.CorrectedStart.Rebase(now)
 	if p := rec.PendingResize; p != nil && p.Since.BootID != now.BootID {
 		pending := *p
 		pending.Since = p.Since.Rebase(now)
@@ -39,6 +39,14 @@ func rebaseTimestamps(rec pod.Record, limits Limits, now pod.Timestamp) pod.Reco
 		rec.Suspension = &suspension
 	}
 	return rec
+}
+
+// activeSince returns the time from which activeDeadlineSeconds counts.
+func activeSince(rec *pod.Record) pod.Timestamp {
+	if rec.CorrectedStart.IsZero() {
+		return rec.Started
+	}
+	return rec.CorrectedStart
 }
 
 func rebaseExit(e *pod.Exit, now pod.Timestamp) *pod.Exit {
