@@ -16,7 +16,7 @@ func WatchClockSteps(ctx context.Context, stepped func()) error {
 		return fmt.Errorf("cannot create a timer: %w", err)
 	}
 	timer := os.NewFile(uintptr(fd), "timerfd")
-	defer timer.Close()
+	defer func() { _ = timer.Close() }()
 	// The timer is not armed, but each step still fails one read with ECANCELED.
 	if err := unix.TimerfdSettime(fd, unix.TFD_TIMER_ABSTIME|unix.TFD_TIMER_CANCEL_ON_SET, &unix.ItimerSpec{}, nil); err != nil {
 		return fmt.Errorf("cannot subscribe to clock steps: %w", err)

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/fsnotify/fsnotify"
+	"k8s.io/klog/v2"
 
 	"nodelet.dev/nodelet/internal/host/readlimit"
 )
@@ -70,7 +71,8 @@ func watchFiles(paths ...string) (waitFunc, error) {
 				if !relevant[filepath.Clean(e.Name)] {
 					continue
 				}
-			case <-w.Errors: // lost events count as a change
+			case err := <-w.Errors:
+				klog.V(2).InfoS("Rereading resolv.conf after lost events", "err", err)
 			case <-ctx.Done():
 			}
 			return

@@ -105,11 +105,11 @@ func (m *Manager) Run(ctx context.Context) error {
 				failure = cmp.Or(failure, m.sync(ctx, r.Pod, s.ID, r.Record.Sandbox.IPs))
 			}
 		}
-		if ctx.Err() != nil {
-			break
+		if ctx.Err() == nil {
+			report(failure)
 		}
 		var retry <-chan time.Time
-		if report(failure); failure != nil || uninspected {
+		if failure != nil || uninspected {
 			retry = time.After(retryPeriod)
 		}
 		select {
