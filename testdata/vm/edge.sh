@@ -97,7 +97,8 @@ SCRIPT
 cat >offline <<'SCRIPT'
 #!/bin/sh -ex
 cd /var/tmp/edge
-for name in hub cluster-dns host-dns; do
+until nodelet exec hub -- true; do sleep 5; done # on the host network, the stub resolver is reachable
+for name in cluster-dns host-dns; do
 	until nodelet exec $name -- sh -c '! grep 127.0.0.53 /etc/resolv.conf'; do sleep 5; done
 done
 until curl -s --max-time 10 "http://$(nodelet services front | awk 'NR == 2 { print $4 }')/cgi-bin/stock" | grep 'In stock'; do sleep 5; done
