@@ -94,5 +94,5 @@ func age(t, now time.Time) string {
 	if t.IsZero() {
 		return "-"
 	}
-	return duration.HumanDuration(now.Sub(t))
+	return duration.HumanDuration(max(now.Sub(t), 0)) // the clock may be behind
 }
