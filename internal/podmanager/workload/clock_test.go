@@ -37,6 +37,7 @@ func TestWrongClock(t *testing.T) {
 		"due before step": {daily, []reading{{"a", 0, unset, ""}, {"a", 2, 4, run}}},
 		"set back":        {daily, []reading{{"a", 0, 2, ""}, {"a", 1, 3, run}, {"a", 1, 2, behind}, {"a", 2, 3, ""}}},
 		"never set":       {daily, []reading{{"a", 0, unset, ""}, {"a", 3, unset + 3, run}}},
+		"briefly ahead":   {daily, []reading{{"a", 0, 8, ""}, {"a", 1, 9009, ""}, {"a", 2, 10, ""}, {"b", 0, 27, run}}},
 		"was ahead":       {daily, []reading{{"a", 0, 9000, ""}, {"a", 1, 3, behind}}},
 
 		"Job started behind":  {limited, []reading{{"a", 0, unset, ""}, {"a", 1, 1, ""}, {"b", 0, 4, ""}, {"b", 1, 5, expired}}},

@@ -23,10 +23,12 @@ func decideCronJob(in Input, o *batchv1.CronJob) Decision {
 		d.State.Runs = map[string]Run{}
 	}
 	if d.State.Since.IsZero() {
-		d.State.Created = in.Now
+		d.State.Since, d.State.Created = in.Now.Wall, in.Now
 	}
-	// A step forward must not make runs due that predate the CronJob.
-	d.State.Since = pod.Latest(d.State.Since, d.State.Created.Wall)
+	// A step forward must not make runs due that predate the CronJob, and a step back must undo that correction.
+	if created := &d.State.Created; !created.IsZero() && created.Stepped(in.Now).Abs() > pod.MinClockStep {
+		created.Wall = pod.Latest(d.State.Since, created.Wall.Add(created.Stepped(in.Now)))
+	}
 	c := cronJob{in: &in, d: &d, o: o}
 	c.begin()
 	c.forgetOld()
@@ -81,7 +83,8 @@ func (c *cronJob) missed() time.Time {
 		return time.Time{} // validation has refused it
 	}
 	now := c.in.Now.Wall
-	last := pod.Latest(c.d.State.Since, c.d.State.Scheduled).In(now.Location()) // a schedule defaults to its argument's zone
+	created := pod.Latest(c.d.State.Since, c.d.State.Created.Wall)
+	last := pod.Latest(created, c.d.State.Scheduled).In(now.Location()) // a schedule defaults to its argument's zone
 	if behind := last.Sub(now); behind > clockTolerance {
 		c.warning = fmt.Sprintf("no Job starts until the clock passes %s, when this CronJob was created or last scheduled; "+
 			"set the clock, or if it is right, delete the CronJob and apply it again", last.UTC().Format(time.RFC3339))

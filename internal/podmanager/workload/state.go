@@ -20,7 +20,7 @@ type State struct {
 	// Since is when a CronJob was first seen, and Scheduled the newest time for which it ran.
 	Since     time.Time `json:"since,omitzero"`
 	Scheduled time.Time `json:"scheduled,omitzero"`
-	// Created is Since with the boot clock. It is zero in the states of older releases.
+	// Created is Since, corrected for the clock steps of its boot. It is zero in the states of older releases.
 	Created pod.Timestamp `json:"created,omitzero"`
 	// Absent is when the manifest of a finished Job disappeared, zero while a source declares the Job.
 	Absent pod.Timestamp `json:"absent,omitzero"`
@@ -29,7 +29,7 @@ type State struct {
 // Corrected returns the state with [pod.Timestamp.Corrected] applied to the times that matter after a reboot.
 func (s *State) Corrected(now pod.Timestamp) State {
 	out := *s
-	out.Created, out.Absent, out.Runs = s.Created.Corrected(now), s.Absent.Corrected(now), maps.Clone(s.Runs)
+	out.Absent, out.Runs = s.Absent.Corrected(now), maps.Clone(s.Runs)
 	for name, run := range out.Runs {
 		run.Started = run.Started.Corrected(now)
 		if run.Result != nil {
