@@ -19,6 +19,7 @@ type Client struct {
 	cache     *statusCache
 	images    *imageManager
 	processes *processKiller
+	dropped   *droppedContainers
 
 	sandboxStarts     *semaphore.Weighted
 	hostNetworkStarts *semaphore.Weighted
@@ -44,6 +45,7 @@ func New(o Options) *Client {
 		cache:             newStatusCache(cri),
 		images:            newImageManager(cri, newPullScheduler(t.ready, o), o),
 		processes:         &processKiller{cri: cri},
+		dropped:           &droppedContainers{transport: t, busy: semaphore.NewWeighted(1)},
 		sandboxStarts:     semaphore.NewWeighted(int64(o.MaxSandboxStarts)),
 		hostNetworkStarts: semaphore.NewWeighted(int64(o.MaxSandboxStarts)),
 	}

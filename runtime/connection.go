@@ -89,7 +89,11 @@ func (t *transport) dial(ctx context.Context) (*connection, error) {
 	if dialer == nil {
 		dialer = dialSocket
 	}
-	runtime, err := connectTo(ctx, t.runtimeEndpoint, dialer, pingRuntime)
+	counted := func(ctx context.Context, endpoint string) (net.Conn, error) {
+		t.dials.Add(1)
+		return dialer(ctx, endpoint)
+	}
+	runtime, err := connectTo(ctx, t.runtimeEndpoint, counted, pingRuntime)
 	if err != nil {
 		return nil, wrapError(err, "", "connect to the container runtime at %s", t.runtimeEndpoint)
 	}

@@ -1,57 +1,156 @@
 package runtime
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"io"
+	"maps"
+	"slices"
+	"sync/atomic"
 	"time"
 
 	containersapi "github.com/containerd/containerd/api/services/containers/v1"
 	tasksapi "github.com/containerd/containerd/api/services/tasks/v1"
+	"golang.org/x/sync/semaphore"
 	"golang.org/x/sys/unix"
+	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
+	"k8s.io/apimachinery/pkg/types"
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
 
 	"nodelet.dev/nodelet/runtime/convert"
 )
 
-// creationTime is how long a new container may exist in containerd before CRI lists it.
-const creationTime = 5 * time.Second
+const (
+	// creationTime is how long a new container may exist in containerd before CRI lists it.
+	creationTime = 5 * time.Second
+	// droppedTimeout limits each wait for a dropped container's shim.
+	droppedTimeout = 5 * time.Second
+)
 
-// RemoveDroppedContainers kills and removes nodelet's containers that exist in containerd but not in CRI, and returns
-// the IDs that it found, even with an error. When containerd starts on a full disk, its CRI plugin drops each container
-// whose status file it cannot rewrite. The processes and the writable layer remain, and no CRI call can remove them.
+// droppedContainers cleans up nodelet's containers that exist in containerd but not in CRI. When containerd starts on
+// a full disk, its CRI plugin drops each container whose status file it cannot rewrite. The processes and the writable
+// layer remain, and no CRI call can remove them. A failed creation can leave a container too.
+type droppedContainers struct {
+	transport       *transport
+	failedCreations atomic.Int64
+
+	// killed and removed are the epochs that need no further work.
+	killed, removed atomic.Int64
+	// busy serializes the work. Starts wait for kill, so one that is still in creation has no task to kill.
+	busy *semaphore.Weighted
+}
+
+// epoch changes whenever containers may have been dropped.
+func (d *droppedContainers) epoch() int64 { return d.transport.dials.Load() + d.failedCreations.Load() }
+
+// kill kills all dropped containers, so that none runs beside its replacement or after its pod has stopped. It fails
+// if one of the given pod may have survived.
+func (d *droppedContainers) kill(ctx context.Context, uid types.UID) error {
+	var own []error
+	err := d.each(ctx, &d.killed, func(ctx context.Context, conn *grpc.ClientConn, c *containersapi.Container) bool {
+		err := killTask(ctx, conn, c.GetID())
+		if c.GetLabels()[convert.LabelPodUID] == string(uid) {
+			own = append(own, wrapError(err, "", "kill container %s, which the runtime failed to load", c.GetID()))
+		}
+		return err == nil
+	})
+	return cmp.Or(err, cmp.Or(own...))
+}
+
+// RemoveDroppedContainers kills and removes nodelet's containers that exist in containerd but not in CRI, as after it
+// started on a full disk. It returns the IDs that it found, even with an error. After a success, it calls the runtime
+// again only if that has restarted or failed to create a container.
 func (c *Client) RemoveDroppedContainers(ctx context.Context) (found []string, err error) {
-	ctx = metadata.AppendToOutgoingContext(ctx, "containerd-namespace", criNamespace)
-	containers, tasks := containersapi.NewContainersClient(c.transport), tasksapi.NewTasksClient(c.transport)
+	var errs []error
+	err = c.dropped.each(ctx, &c.dropped.removed, func(ctx context.Context, conn *grpc.ClientConn, one *containersapi.Container) bool {
+		id := one.GetID()
+		if time.Since(one.GetCreatedAt().AsTime()).Abs() < creationTime {
+			return false
+		}
+		_ = killTask(ctx, conn, id) // Delete fails if it still runs
+		_, err := tasksapi.NewTasksClient(conn).Delete(ctx, &tasksapi.DeleteTaskRequest{ContainerID: id})
+		if err == nil || isNotFound(err) { // containerd then collects the snapshot
+			_, err = containersapi.NewContainersClient(conn).Delete(ctx, &containersapi.DeleteContainerRequest{ID: id})
+		}
+		found, errs = append(found, id), append(errs, wrapError(err, "", "remove container %s", id))
+		return err == nil
+	})
+	return found, errors.Join(append(errs, err)...)
+}
+
+// each calls handle for every dropped container, unless done is the current epoch. It sets done if all calls succeed.
+func (d *droppedContainers) each(
+	ctx context.Context, done *atomic.Int64, handle func(context.Context, *grpc.ClientConn, *containersapi.Container) bool,
+) error {
+	conn, err := d.transport.connection(ctx)
+	if err != nil || done.Load() == d.epoch() {
+		return err
+	}
+	if err := d.busy.Acquire(ctx, 1); err != nil {
+		return err
+	}
+	defer d.busy.Release(1)
+	epoch := d.epoch()
+	if done.Load() == epoch {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(metadata.AppendToOutgoingContext(ctx, "containerd-namespace", criNamespace), d.transport.timeout)
+	defer cancel()
+	dropped, err := d.list(ctx, conn.runtime)
+	complete := err == nil
+	for _, c := range dropped {
+		complete = handle(ctx, conn.runtime, c) && complete
+	}
+	if complete {
+		done.Store(epoch)
+	}
+	return err
+}
+
+func (d *droppedContainers) list(ctx context.Context, conn *grpc.ClientConn) ([]*containersapi.Container, error) {
 	filter := fmt.Sprintf(`labels."io.cri-containerd.kind"==container,labels.%q`, convert.LabelOwned)
-	list, err := containers.List(ctx, &containersapi.ListContainersRequest{Filters: []string{filter}})
-	if status.Code(err) == codes.Unimplemented { // another runtime
+	// A stream, because each container includes its OCI spec.
+	stream, err := containersapi.NewContainersClient(conn).ListStream(ctx, &containersapi.ListContainersRequest{Filters: []string{filter}})
+	all := map[string]*containersapi.Container{}
+	for err == nil {
+		var m *containersapi.ListContainerMessage
+		if m, err = stream.Recv(); err == nil {
+			c := m.GetContainer()
+			all[c.GetID()] = &containersapi.Container{ID: c.GetID(), Labels: c.GetLabels(), CreatedAt: c.GetCreatedAt()}
+		}
+	}
+	if !errors.Is(err, io.EOF) && status.Code(err) != codes.Unimplemented { // another runtime has no such containers
+		return nil, err
+	}
+	if len(all) == 0 {
 		return nil, nil
 	}
-	errs := []error{wrapError(err, "", "list the containers of containerd")}
-	for _, container := range list.GetContainers() {
-		id, age := container.GetID(), time.Since(container.GetCreatedAt().AsTime())
-		known, err := c.cri.ListContainers(ctx, &runtimeapi.ListContainersRequest{Filter: &runtimeapi.ContainerFilter{Id: id}})
-		if err != nil || len(known.GetContainers()) > 0 {
-			errs = append(errs, wrapError(err, "", "look up container %s", id))
-			continue
-		}
-		if age.Abs() < creationTime {
-			errs = append(errs, fmt.Errorf("container %s may still be in creation", id))
-			continue
-		}
-		found = append(found, id)
-		if _, err := tasks.Kill(ctx, &tasksapi.KillRequest{ContainerID: id, Signal: uint32(unix.SIGKILL), All: true}); err == nil {
-			_, _ = tasks.Wait(ctx, &tasksapi.WaitRequest{ContainerID: id}) // Delete fails if it still runs
-		}
-		_, err = tasks.Delete(ctx, &tasksapi.DeleteTaskRequest{ContainerID: id})
-		if err == nil || isNotFound(err) { // containerd then collects the snapshot
-			_, err = containers.Delete(ctx, &containersapi.DeleteContainerRequest{ID: id})
-		}
-		errs = append(errs, wrapError(err, "", "remove container %s", id))
+	known, err := runtimeapi.NewRuntimeServiceClient(d.transport).ListContainers(ctx, &runtimeapi.ListContainersRequest{})
+	if err != nil {
+		return nil, err
 	}
-	return found, errors.Join(errs...)
+	for _, c := range known.GetContainers() {
+		delete(all, c.GetId())
+	}
+	return slices.Collect(maps.Values(all)), nil
+}
+
+// killTask kills the processes of a container and waits for their exit. A missing task is not an error.
+func killTask(ctx context.Context, conn *grpc.ClientConn, id string) error {
+	ctx, cancel := context.WithTimeout(ctx, droppedTimeout)
+	defer cancel()
+	tasks := tasksapi.NewTasksClient(conn)
+	_, err := tasks.Kill(ctx, &tasksapi.KillRequest{ContainerID: id, Signal: uint32(unix.SIGKILL), All: true})
+	if err == nil {
+		_, err = tasks.Wait(ctx, &tasksapi.WaitRequest{ContainerID: id})
+	}
+	if isNotFound(err) {
+		return nil
+	}
+	return err
 }

@@ -41,6 +41,7 @@ type transport struct {
 	trace                          func(ctx context.Context, op string) (context.Context, func(error))
 
 	conn      atomic.Pointer[connection] // nil until the runtime first responds
+	dials     atomic.Int64               // increases with each reconnection
 	dialErr   atomic.Pointer[error]
 	connected chan struct{} // closed once conn is set
 	attempted chan struct{} // closed after the first dial

@@ -120,3 +120,26 @@ func TestRealFullDisk(t *testing.T) {
 		}
 	}
 }
+
+// TestRealDroppedContainer restarts containerd on a full disk while no agent runs. CRI then omits the running container.
+func TestRealDroppedContainer(t *testing.T) {
+	for _, flavor := range testenv.Flavors(t) {
+		t.Run(string(flavor), func(t *testing.T) {
+			t.Parallel()
+			n, c, disk := newSmallNode(t, flavor, smallTmpfs, "true")
+			n.start()
+			p := n.awaitReady("hog")
+			pid := pidOf(t, c, containerID(&p, "main"))
+			n.awaitRan("hog", "ran")
+			n.stop()
+			require.NoError(t, c.Kill9(t.Context()))
+			shellOutput(t, disk, "! cat /dev/zero >foreign")
+			require.NoError(t, c.Restart(t.Context()))
+			shellOutput(t, disk, "rm foreign")
+			require.DirExists(t, "/proc/"+pid)
+			n.start()
+			n.awaitRan("hog", "ran", "ran")
+			require.NoDirExists(t, "/proc/"+pid, "two instances must never share a claim")
+		})
+	}
+}

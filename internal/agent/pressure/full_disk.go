@@ -54,10 +54,8 @@ type DiskRecovery struct {
 	imagesDir atomic.Pointer[string] // nil unless it is on another file system than Root
 	gcFailed  atomic.Bool            // set by the evictor
 	located   bool                   // the runtime has reported its image directory
-	// mayHaveDropped means that the disk was full after the last successful removeDropped.
-	mayHaveDropped bool
-	refillAt       time.Time
-	backoff        releaseBackoff
+	refillAt  time.Time
+	backoff   releaseBackoff
 }
 
 // Run checks the disks until ctx is done.
@@ -75,11 +73,10 @@ func (d *DiskRecovery) Run(ctx context.Context) error {
 				d.Events.Node(corev1.EventTypeWarning, "DiskFull", FullDiskMessage(full[0]))
 			}
 			d.unblock(ctx, full)
-			d.mayHaveDropped = true
-		case d.mayHaveDropped:
-			d.removeDropped(ctx)
 		case time.Now().After(d.refillAt):
 			d.refill(ctx)
+		default:
+			d.removeDropped(ctx)
 		}
 		reported = len(full) > 0
 		select {
@@ -205,7 +202,6 @@ func (d *DiskRecovery) removeDropped(ctx context.Context) []string {
 	if len(found) > 0 {
 		klog.InfoS("Removing containers that the runtime failed to load", "containerIDs", found, "err", err)
 	}
-	d.mayHaveDropped = err != nil
 	return found
 }
 
