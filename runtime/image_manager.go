@@ -115,8 +115,10 @@ func (m *imageManager) fallBack(ctx context.Context, name string, policy corev1.
 }
 
 // isRegistryUnavailable reports whether the registry, rather than the runtime, was unreachable or had a server error.
+// A failed TLS handshake counts: a captive portal or a wrong clock causes it, and the registry has not responded.
 func isRegistryUnavailable(err error) bool {
-	return pod.ReasonOf(err, "") == ReasonRegistry || pod.ClassOf(err) == pod.ClassDeadline
+	return pod.ReasonOf(err, "") == ReasonRegistry || pod.ClassOf(err) == pod.ClassDeadline ||
+		messageContains(err, "x509: ", "server gave HTTP response to HTTPS client")
 }
 
 // localImage reports whether an image is on the node, and whether the pod may use it.
