@@ -3,6 +3,7 @@ package agent
 import (
 	"context"
 	"fmt"
+	"net/netip"
 	"slices"
 	"strings"
 
@@ -15,7 +16,15 @@ import (
 func (a *Agent) followAddresses(ctx context.Context, known []string) error {
 	r := a.components
 	changed := r.Network.NotifyAddresses(make(chan struct{}, 1))
-	for {
+	for reported := []netip.Prefix(nil); ; {
+		conflicts := r.Network.Addresses().Conflicts
+		for _, p := range conflicts {
+			if !slices.Contains(reported, p) {
+				r.Events.Node(corev1.EventTypeWarning, "NetworkConflict", fmt.Sprintf("The container network %s overlaps another network of "+
+					"this machine, so their addresses cannot reach each other; choose another subnet, for pods in the CNI configuration", p))
+			}
+		}
+		reported = conflicts
 		if ips := r.Network.NodeIPs(); !slices.Equal(ips, known) {
 			r.Client.SetHostIPs(ips)
 			r.Events.Node(corev1.EventTypeNormal, "NodeAddressChanged",

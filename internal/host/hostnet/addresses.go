@@ -1,12 +1,14 @@
 package hostnet
 
 import (
+	"cmp"
 	"errors"
 	"math"
 	"net"
 	"net/netip"
 	"regexp"
 	"slices"
+	"strings"
 
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
@@ -20,12 +22,18 @@ type Addresses struct {
 	Networks []netip.Prefix
 	// ContainerNetworks are the Networks on the interfaces of container runtimes and CNI plug-ins.
 	ContainerNetworks []netip.Prefix
+	// Conflicts are the container networks that overlap a network with other machines. ContainerNetworks omits them.
+	Conflicts []netip.Prefix
+	// ContainerGateway is an IPv4 address at which containers reach a host that has no other. It may be invalid.
+	ContainerGateway netip.Addr
+
+	hadIPv4 bool
 }
 
 // ReadAddresses returns the addresses now, for callers that have no [Monitor] or cannot wait for it.
 func ReadAddresses() Addresses {
 	assigned, _ := listAddresses() // a partial result is the best available
-	return summarize(assigned, nil)
+	return summarize(assigned, Addresses{})
 }
 
 // noDefaultRoute is worse than any metric.
@@ -53,16 +61,38 @@ func (a address) internal() bool {
 	return a.metric == noDefaultRoute && internalLinks.MatchString(a.link)
 }
 
-// summarize chooses the node's IPs. Among equals it keeps the current ones.
-func summarize(assigned []address, current []string) (out Addresses) {
+func summarize(assigned []address, before Addresses) (out Addresses) {
+	out.NodeIPs, out.hadIPv4 = chooseNodeIPs(assigned, before.NodeIPs), before.hadIPv4
+	switch {
+	case len(out.NodeIPs) > 0 && !strings.Contains(out.NodeIPs[0], ":"):
+		out.hadIPv4 = true
+	case len(out.NodeIPs) == 0 || out.hadIPv4:
+		// A lost address, or a switch to IPv6, would fail the liveness probes of host network pods.
+		out.NodeIPs = slices.Insert(out.NodeIPs, 0, "127.0.0.1")
+	}
+	for _, a := range assigned {
+		if a.prefix.Addr().Is4() && a.internal() {
+			out.ContainerGateway = cmp.Or(out.ContainerGateway, a.prefix.Addr())
+		}
+		if !a.prefix.Addr().Is4() || a.prefix.Bits() >= 31 {
+			continue
+		}
+		out.Networks = append(out.Networks, a.prefix)
+		switch {
+		case !a.internal():
+		case slices.ContainsFunc(assigned, func(b address) bool { return b.prefix.Overlaps(a.prefix) && !b.internal() }):
+			out.Conflicts = append(out.Conflicts, a.prefix.Masked())
+		default:
+			out.ContainerNetworks = append(out.ContainerNetworks, a.prefix)
+		}
+	}
+	return out
+}
+
+// chooseNodeIPs returns the best address of each family. Among equals it keeps the current one.
+func chooseNodeIPs(assigned []address, current []string) (ips []string) {
 	var v4, v6 []address
 	for _, a := range assigned {
-		if a.prefix.Addr().Is4() && a.prefix.Bits() < 31 {
-			out.Networks = append(out.Networks, a.prefix)
-			if a.internal() {
-				out.ContainerNetworks = append(out.ContainerNetworks, a.prefix)
-			}
-		}
 		switch {
 		case a.internal():
 		case a.prefix.Addr().Is4():
@@ -74,18 +104,14 @@ func summarize(assigned []address, current []string) (out Addresses) {
 	byPreference := func(a, b address) int { return slices.Compare(a.rank(current), b.rank(current)) }
 	if len(v4) > 0 {
 		primary := slices.MinFunc(v4, byPreference)
-		out.NodeIPs = append(out.NodeIPs, primary.prefix.Addr().String())
+		ips = append(ips, primary.prefix.Addr().String())
 		// A VPN or an overlay network must not make the node dual-stack.
 		v6 = slices.DeleteFunc(v6, func(a address) bool { return a.metric == noDefaultRoute && a.link != primary.link })
 	}
 	if len(v6) > 0 {
-		out.NodeIPs = append(out.NodeIPs, slices.MinFunc(v6, byPreference).prefix.Addr().String())
+		ips = append(ips, slices.MinFunc(v6, byPreference).prefix.Addr().String())
 	}
-	if out.NodeIPs == nil {
-		// Keeping a lost address would fail the liveness probes of host network pods.
-		out.NodeIPs = []string{"127.0.0.1"}
-	}
-	return out
+	return ips
 }
 
 // rank orders the addresses of a family. The lowest is the node's.

@@ -133,7 +133,7 @@ func (m *Monitor) refreshAddresses() {
 		klog.V(2).InfoS("Cannot list the host's addresses", "err", err) // a change during the listing causes another one
 		return
 	}
-	next := summarize(assigned, before.NodeIPs)
+	next := summarize(assigned, before)
 	if len(m.nodeIPs) > 0 {
 		next.NodeIPs = m.nodeIPs
 	}

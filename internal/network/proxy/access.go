@@ -9,6 +9,7 @@ import (
 	"sigs.k8s.io/knftables"
 
 	"nodelet.dev/nodelet/internal/apis/config"
+	"nodelet.dev/nodelet/internal/host/hostnet"
 )
 
 const (
@@ -79,8 +80,10 @@ func (a Access) writeClosedPods(tx *contents) {
 
 // clientNetworks returns the prefixes that cover the pods. A bridge's whole network is admitted and kept, so that
 // the rules do not change with each pod. A pod in a network with other machines is admitted alone.
-func clientNetworks(before []netip.Prefix, pods []netip.Addr, hostIPs []string, networks func() []netip.Prefix) []netip.Prefix {
-	shared := func(p netip.Prefix) bool { return p.Contains(firstIPv4(hostIPs)) }
+func clientNetworks(before []netip.Prefix, pods []netip.Addr, node hostnet.Addresses, networks func() []netip.Prefix) []netip.Prefix {
+	shared := func(p netip.Prefix) bool {
+		return p.Contains(firstIPv4(node.NodeIPs)) || slices.ContainsFunc(node.Conflicts, p.Overlaps)
+	}
 	out := slices.DeleteFunc(slices.Clone(before), func(p netip.Prefix) bool { return p.IsSingleIP() || shared(p) })
 	networks = sync.OnceValue(networks)
 	for _, ip := range pods {

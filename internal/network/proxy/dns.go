@@ -198,7 +198,7 @@ func (n *nameserver) prepare(ctx context.Context, clients []netip.Addr, states [
 	if len(clients) == 0 && n.server == nil {
 		n.clients = nil
 	}
-	n.clients = clientNetworks(n.clients, clients, p.Host.NodeIPs(), currentNetworks)
+	n.clients = clientNetworks(n.clients, clients, p.Host.Addresses(), currentNetworks)
 	if n.failure = nil; !n.wanted(clients) || p.facts.Load().other != "" {
 		n.stop()
 		n.forget()

@@ -25,9 +25,11 @@ func TestClientNetworksExcludeOtherMachines(t *testing.T) {
 		return []netip.Prefix{netip.MustParsePrefix("10.9.0.0/24"), netip.MustParsePrefix("192.0.2.0/24")}
 	}
 	host := []string{"2001:db8::1", "192.0.2.1"}
-	got := clientNetworks(nil, []netip.Addr{addr("192.0.2.7"), {}, addr("10.9.0.2"), addr("10.9.0.3"), addr("10.8.0.2")}, host, networks)
+	got := clientNetworks(nil, []netip.Addr{addr("192.0.2.7"), {}, addr("10.9.0.2"), addr("10.9.0.3"), addr("10.8.0.2")}, hostnet.Addresses{NodeIPs: host}, networks)
 	require.Equal(t, "[10.8.0.2/32 10.9.0.0/24 192.0.2.7/32]", fmt.Sprint(got))
-	require.Equal(t, "[10.9.0.0/24]", fmt.Sprint(clientNetworks(got, nil, host, networks)), "only the bridge outlives its pods")
+	require.Equal(t, "[10.9.0.0/24]", fmt.Sprint(clientNetworks(got, nil, hostnet.Addresses{NodeIPs: host}, networks)), "only the bridge outlives its pods")
+	conflict := hostnet.Addresses{Conflicts: []netip.Prefix{netip.MustParsePrefix("10.9.0.0/24")}}
+	require.Equal(t, "[10.9.0.2/32]", fmt.Sprint(clientNetworks(got, []netip.Addr{addr("10.9.0.2")}, conflict, networks)))
 }
 
 // pickyRules refuses the rules of DNS while refuse is set.

@@ -211,8 +211,8 @@ func (p *Proxy) pods() []services.Pod {
 		stopping, ending := p.stops.of(r.Pod.UID)
 		one := services.Pod{Pod: r.Pod, Ready: isReady(r.Status), Stopping: r.Deletion != nil || stopping, Ending: ending}
 		one.Address = firstIPv4(podIPs(r.Status))
-		if networks := p.Host.Addresses().Networks; one.Address.IsLoopback() && len(networks) > 0 {
-			one.Address = networks[0].Addr() // while the node has no address, pods reach its network through their bridge
+		if r.Pod.Spec.HostNetwork && !one.Address.IsGlobalUnicast() { // the node has no IPv4 address that pods can reach
+			one.Address = cmp.Or(p.Host.Addresses().ContainerGateway, one.Address)
 		}
 		out = append(out, one)
 	}
