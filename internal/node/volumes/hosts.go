@@ -56,8 +56,9 @@ func updateHosts(file, text string) error {
 		return err
 	}
 	old, err := readlimit.All(f, hostsMax)
+	padTo := len(old)
 	if _, large := errors.AsType[*readlimit.TooLargeError](err); large {
-		err = nil
+		padTo, err = 0, nil // padding could not cover the rest of the file
 	}
 	_, kept, _ := bytes.Cut(old, []byte(hostsEnd))
 	if len(kept) > hostsKept {
@@ -65,7 +66,7 @@ func updateHosts(file, text string) error {
 	}
 	next := append([]byte(text+hostsEnd), kept...)
 	if err == nil && !bytes.Equal(old, next) {
-		err = hostos.Overwrite(f, len(old), next)
+		err = hostos.Overwrite(f, padTo, next)
 	}
 	return errors.Join(err, f.Close())
 }
