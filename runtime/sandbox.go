@@ -69,8 +69,9 @@ func (c *Client) CreateSandbox(ctx context.Context, r SandboxRequest) (string, e
 
 // CheckSandbox returns the warnings to record as events for a sandbox, such as too many nameservers.
 func (c *Client) CheckSandbox(r SandboxRequest) []convert.Warning {
-	warnings := convert.SandboxWarnings(r.Pod, c.sandboxNode(r, nil))
-	if config, err := c.SandboxDNS(r, nil); err == nil && len(config.GetServers()) == 0 {
+	node := c.sandboxNode(r, nil)
+	warnings := convert.SandboxWarnings(r.Pod, node)
+	if config, _, err := convert.DNS(r.Pod, node); err == nil && len(config.GetServers()) == 0 {
 		warnings = append(warnings, convert.Warning{Reason: convert.ReasonDNSConfigForming, Message: fmt.Sprintf(
 			"pod %s has no nameserver until %s (resolvConf) lists one that is not loopback", pod.KeyOf(r.Pod), c.options.ResolvConf)})
 	}

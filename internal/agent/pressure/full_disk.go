@@ -117,7 +117,8 @@ func (d *DiskRecovery) fullDirs() []string {
 
 func (d *DiskRecovery) refill(ctx context.Context) {
 	d.refillAt = time.Now().Add(refillPeriod)
-	if stored, _ := d.Store.Meta(metaImagesDir); !d.located {
+	if !d.located {
+		stored, _ := d.Store.Meta(metaImagesDir)
 		ctx, cancel := context.WithTimeout(ctx, runtimeTimeout)
 		defer cancel()
 		dir, err := d.Runtime.ImageFilesystem(ctx)

@@ -67,8 +67,8 @@ func (m *Manager) CreateSandbox(ctx context.Context, r runtime.SandboxRequest) (
 		s.applied = before
 	}
 	m.mu.Lock()
-	defer m.mu.Unlock()
 	m.sandboxes[r.Pod.UID] = s
+	m.mu.Unlock()
 	return id, m.client.CheckSandbox(r), nil
 }
 
