@@ -202,12 +202,12 @@ func (s *scene) seen() (corev1.Pod, bool) {
 	return p, ok
 }
 
-// wait returns after the next look at the pods.
-func (s *scene) wait() {
+// wait returns after the next poll of the pods, or after a second.
+func (st *stage) wait() {
 	look := func() int {
-		s.mu.Lock()
-		defer s.mu.Unlock()
-		return s.looks
+		st.mu.Lock()
+		defer st.mu.Unlock()
+		return st.looks
 	}
 	began := time.Now()
 	for now := look(); look() == now && time.Since(began) < time.Second; {
@@ -372,7 +372,16 @@ func TestRealFamilies(t *testing.T) {
 	aloneOnFlavors(t, func(t *testing.T, c *testenv.Containerd, bin string) {
 		t.Helper()
 		importTwo(t, c)
-		st := newStage(t, newNode(t, bin, c.Endpoint()), *storyCrowd)
+		n, proxy := newProxiedNode(t, bin, c)
+		st := newStage(t, n, *storyCrowd)
+		// A deleted pod has its final phase for a few milliseconds. The second poll is the first to start after this call.
+		proxy.Hook(func(method string, stage testenv.Stage) error {
+			if method == "RemovePodSandbox" && stage == testenv.Before {
+				st.wait()
+				st.wait()
+			}
+			return nil
+		})
 		st.oom, st.deadline = []string{"tail", "/dev/zero"}, 30
 		mine := map[testenv.Flavor]string{testenv.Debian: " (always|never)$", testenv.V2: " onfailure$"}[c.Flavor()]
 		st.except = func(name string) bool {
