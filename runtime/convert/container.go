@@ -125,7 +125,7 @@ func mounts(in ContainerInput) ([]*runtimeapi.Mount, error) {
 			Readonly:          m.ReadOnly,
 			RecursiveReadOnly: recursive && in.RecursiveReadOnly,
 			Propagation:       propagation,
-			SelinuxRelabel:    needsRelabel(in, m.ContainerPath),
+			SelinuxRelabel:    needsRelabel(in, m),
 		})
 	}
 	return out, nil

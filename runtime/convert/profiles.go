@@ -95,19 +95,19 @@ func seLinux(o *corev1.SELinuxOptions) *runtimeapi.SELinuxOption {
 	return &runtimeapi.SELinuxOption{User: o.User, Role: o.Role, Type: o.Type, Level: o.Level}
 }
 
-// needsRelabel reports whether a mount gets the container's SELinux label. A hostPath does not, because the host's
-// processes would lose access to it.
-func needsRelabel(in ContainerInput, containerPath string) bool {
-	if !in.Node.SELinux {
+// needsRelabel reports whether a mount gets the container's SELinux label. Files that the pod shares with
+// the host or other nodes do not, because their other users would lose access.
+func needsRelabel(in ContainerInput, mount Mount) bool {
+	if !in.Node.SELinux || mount.KeepLabel {
 		return false
 	}
 	for _, m := range in.Container.VolumeMounts {
-		if filepath.Clean(m.MountPath) != filepath.Clean(containerPath) {
+		if filepath.Join("/", m.MountPath) != filepath.Join("/", mount.ContainerPath) {
 			continue
 		}
 		for i := range in.Pod.Spec.Volumes {
 			if v := &in.Pod.Spec.Volumes[i]; v.Name == m.Name {
-				return v.HostPath == nil
+				return v.HostPath == nil && v.NFS == nil && v.Image == nil
 			}
 		}
 	}

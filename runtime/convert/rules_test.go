@@ -365,3 +365,23 @@ func TestDNSRows(t *testing.T) {
 	require.Equal(t, []string{"corp.example", "example", "own.example"}, got.Searches)
 	require.ElementsMatch(t, []string{"timeout:5", "rotate", "debug", "ndots:3"}, got.Options)
 }
+
+func TestSharedFilesAreNotRelabelled(t *testing.T) {
+	for _, tt := range []struct {
+		source     corev1.VolumeSource
+		keep, want bool
+	}{
+		{want: true},
+		{keep: true},
+		{source: corev1.VolumeSource{HostPath: &corev1.HostPathVolumeSource{}}},
+		{source: corev1.VolumeSource{NFS: &corev1.NFSVolumeSource{}}},
+		{source: corev1.VolumeSource{Image: &corev1.ImageVolumeSource{}}},
+	} {
+		in := ContainerInput{
+			Node:      Node{SELinux: true},
+			Pod:       &corev1.Pod{Spec: corev1.PodSpec{Volumes: []corev1.Volume{{Name: "v", VolumeSource: tt.source}}}},
+			Container: &corev1.Container{VolumeMounts: []corev1.VolumeMount{{Name: "v", MountPath: "relative"}}},
+		}
+		require.Equal(t, tt.want, needsRelabel(in, Mount{ContainerPath: "/relative", KeepLabel: tt.keep}), "%+v", tt)
+	}
+}
