@@ -166,7 +166,7 @@ func newVolumes(o shared) *volumes.Manager {
 	c, facts := o.Started, o.Facts
 	return volumes.New(volumes.Options{
 		Root: c.RootDirectory, ClaimsDir: c.ClaimsDirectory, MemoryBytes: facts.Allocatable.Memory().Value(), Objects: o.Objects,
-		CSI: o.CSI.manager,
+		CSI: o.CSI.manager, Events: o.Events,
 		Resource: func(p *corev1.Pod, ref *corev1.ResourceFieldSelector) (string, error) {
 			return convert.ResourceValue(p, ref, convert.Node{Allocatable: facts.Allocatable})
 		},

@@ -30,9 +30,10 @@ func newClusterCSI(o shared) clusterCSI {
 	}
 	storage := cluster.NewStorage(o.Facts.Name)
 	return clusterCSI{storage: storage, manager: csi.New(csi.Options{
-		Root: o.Started.RootDirectory, BootID: o.Facts.BootID, Cluster: storage, Events: o.Events, SetGroup: volumes.SetGroup,
-		Accept:  func(d csi.Registered) error { return registration.CheckDriver(d, storage.Node()) },
-		Changed: func() { host.Notify(o.NodeChanged) },
+		Root: o.Started.RootDirectory, NodeName: o.Facts.Name, BootID: o.Facts.BootID, Cluster: storage, Events: o.Events,
+		ApplyFSGroup: volumes.Ownership{Events: o.Events}.Apply,
+		Accept:       func(d csi.Registered) error { return registration.CheckDriver(d, storage.Node()) },
+		Changed:      func() { host.Notify(o.NodeChanged) },
 	})}
 }
 

@@ -1,9 +1,12 @@
 package pod
 
 import (
+	"errors"
 	"slices"
+	"strings"
 
 	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/api/resource"
 	resourcehelper "k8s.io/component-helpers/resource"
 )
 
@@ -15,6 +18,35 @@ func IsEmptyDir(v *corev1.Volume) bool {
 // InMemory reports whether a volume is an emptyDir on a tmpfs.
 func InMemory(v *corev1.Volume) bool {
 	return v.EmptyDir != nil && v.EmptyDir.Medium == corev1.StorageMediumMemory
+}
+
+// OnHugePages reports whether a volume is an emptyDir with the medium HugePages or HugePages-SIZE.
+func OnHugePages(v *corev1.Volume) bool {
+	return v.EmptyDir != nil && strings.HasPrefix(string(v.EmptyDir.Medium)+"-", string(corev1.StorageMediumHugePagesPrefix))
+}
+
+// HugePageBytes returns the page size of an emptyDir on huge pages. The pod must have a limit for that size.
+func HugePageBytes(p *corev1.Pod, v *corev1.Volume) (int64, error) {
+	bytesOf := func(text string) int64 {
+		size, _ := resource.ParseQuantity(text) // zero is no page size
+		return size.Value()
+	}
+	named, hasSize := strings.CutPrefix(string(v.EmptyDir.Medium), string(corev1.StorageMediumHugePagesPrefix))
+	var found int64
+	for name := range resourcehelper.PodLimits(p, resourcehelper.PodResourcesOptions{}) {
+		text, huge := HugePageSize(name)
+		switch size := bytesOf(text); {
+		case !huge || size <= 0 || hasSize && size != bytesOf(named):
+		case found != 0 && found != size:
+			return 0, errors.New("the pod uses huge pages of several sizes, so the medium must name one, as in HugePages-2Mi")
+		default:
+			found = size
+		}
+	}
+	if found == 0 {
+		return 0, errors.New("the pod needs a resource limit for the medium's page size, such as hugepages-2Mi")
+	}
+	return found, nil
 }
 
 // TmpfsBytes returns the size of a memory emptyDir: the smaller of its sizeLimit and the pod's memory limit, or 0 for none.

@@ -7,10 +7,13 @@ import (
 	"k8s.io/component-helpers/storage/ephemeral"
 )
 
-// NeedsRefresh reports whether a pod has volumes that must be updated when the pod or a referenced object changes.
+// NeedsRefresh reports whether a pod has volumes that must be updated when the pod is adopted, or when it or a
+// referenced object changes.
 func NeedsRefresh(p *corev1.Pod) bool {
 	return slices.ContainsFunc(p.Spec.Volumes, func(v corev1.Volume) bool {
-		return v.ConfigMap != nil || v.Secret != nil || v.DownwardAPI != nil || v.Projected != nil || InMemory(&v) && FromWorkload(p)
+		_, _, isClaim := ClaimOf(p, &v)
+		return v.ConfigMap != nil || v.Secret != nil || v.DownwardAPI != nil || v.Projected != nil ||
+			InMemory(&v) && FromWorkload(p) || isClaim && FromCluster(p)
 	})
 }
 

@@ -2,8 +2,6 @@ package volumes
 
 import (
 	"context"
-	"crypto/sha256"
-	"encoding/hex"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -15,9 +13,6 @@ import (
 	"nodelet.dev/nodelet/internal/apis/claims"
 	"nodelet.dev/nodelet/internal/pod"
 )
-
-// marksDir holds, below the volumes of a pod, a directory for each claim that is set up.
-const marksDir = "nodelet.dev~local"
 
 // claimPlugin mounts the storage of a PersistentVolumeClaim.
 type claimPlugin struct{ *host }
@@ -31,7 +26,7 @@ func (cp claimPlugin) setUp(ctx context.Context, p *corev1.Pod, v *corev1.Volume
 // the disk may have been unmounted since, and the runtime would create the missing path.
 func (cp claimPlugin) source(ctx context.Context, p *corev1.Pod, v *corev1.Volume) (source, error) {
 	name, readOnly, _ := pod.ClaimOf(p, v)
-	mark := filepath.Join(cp.PodDir(p.UID), volumesDir, marksDir, v.Name)
+	mark := cp.markPath(p, v)
 	first := !exists(mark)
 	volume, problem := cp.locate(p, name, first)
 	if problem != "" {
@@ -40,7 +35,7 @@ func (cp claimPlugin) source(ctx context.Context, p *corev1.Pod, v *corev1.Volum
 	if _, err := volume.GroupID(); err != nil && first {
 		return source{}, failed(v.Name, "the PersistentVolume of claim %s: %w", pod.RefKey(p, name), err)
 	}
-	var path string
+	from := source{name: volume.Name, readOnly: readOnly, remote: volume.Type == claims.TypeNFS, keepLabel: keepsLabel(volume, readOnly)}
 	var err error
 	switch {
 	case volume.Type == claims.TypeCSI:
@@ -51,20 +46,29 @@ func (cp claimPlugin) source(ctx context.Context, p *corev1.Pod, v *corev1.Volum
 		if inline, exists := findVolume(&p.Spec, volume.Name); exists && inline.NFS != nil { // both would have one mount point
 			volume.Name = "pv~" + volume.Name
 		}
-		path, err = nfsPlugin(cp).mount(ctx, p, v.Name, volume)
+		from.path, err = nfsPlugin(cp).mount(ctx, p, v.Name, volume)
 	default:
-		path, err = cp.directory(ctx, p, v, volume, first)
+		from.path, err = cp.directory(ctx, p, v, volume, first)
 	}
 	if err != nil {
 		return source{}, err
 	}
 	if volume.Type == claims.TypeLocal || volume.Path == "" {
-		mark = filepath.Join(mark, digest(path), digest(pod.KeyOf(p).String()))
+		mark = filepath.Join(mark, digest(from.path), digest(pod.KeyOf(p).String()))
 	}
 	if err := os.MkdirAll(mark, dirMode); err != nil {
 		return source{}, failed(v.Name, "cannot record that it is set up: %w", err)
 	}
-	return source{path: path, readOnly: readOnly, remote: volume.Type == claims.TypeNFS}, nil
+	if target := cp.localPath(p, volume); target != "" {
+		from.path, err = cp.mountLocal(ctx, p, v, from.path, target)
+	}
+	return from, err
+}
+
+// keepsLabel reports whether SELinux relabelling skips a claim. As with the kubelet, a PersistentVolume is relabelled only
+// if it is local and writable.
+func keepsLabel(volume claims.Volume, readOnly bool) bool {
+	return volume.Path != "" && (volume.Type != claims.TypeLocal || readOnly)
 }
 
 func usedAsDevice(p *corev1.Pod, v *corev1.Volume) bool {
@@ -93,9 +97,9 @@ func (cp claimPlugin) directory(ctx context.Context, p *corev1.Pod, v *corev1.Vo
 	if volume.Type == claims.TypeLocal {
 		applyGroup = first && !cp.usedByOthers(p, path)
 	}
-	if group := fsGroup(p); group != nil && applyGroup && !readOnly {
-		if err := SetGroup(ctx, path, *group, p.Spec.SecurityContext.FSGroupChangePolicy); err != nil {
-			return "", failed(v.Name, "cannot give it to group %d: %w", *group, err)
+	if applyGroup && !readOnly {
+		if err := (Ownership{cp.events}).Apply(ctx, p, path); err != nil {
+			return "", failed(v.Name, "%w", err)
 		}
 	}
 	return path, nil
@@ -153,19 +157,6 @@ func checkVolume(name string, v claims.Volume) error {
 		return failed(name, "path %q of its local PersistentVolume must be a directory, but is %s", v.Path, nameOfMode(info.Mode()))
 	}
 	return nil
-}
-
-// usedByOthers reports whether a pod of another name has set up the directory of a claim. An earlier pod of the same name has
-// stopped, even if its directory is still there.
-func (cp claimPlugin) usedByOthers(p *corev1.Pod, path string) bool {
-	marks, _ := fs.Glob(os.DirFS(cp.pods), filepath.Join("*", volumesDir, marksDir, "*", digest(path), "*")) // the pattern is valid
-	return slices.ContainsFunc(marks, func(mark string) bool { return filepath.Base(mark) != digest(pod.KeyOf(p).String()) })
-}
-
-// digest turns any text into a file name.
-func digest(text string) string {
-	sum := sha256.Sum256([]byte(text))
-	return hex.EncodeToString(sum[:8])
 }
 
 func exists(path string) bool {

@@ -124,7 +124,7 @@ func TestGiveToGroup(t *testing.T) {
 	}
 	give := func(group int64, policy corev1.PodFSGroupChangePolicy) {
 		t.Helper()
-		require.NoError(t, SetGroup(t.Context(), dir, group, &policy))
+		applyFSGroup(t, dir, group, &policy)
 	}
 	give(77, corev1.FSGroupChangeAlways)
 	for _, path := range []string{"", "d", "d/e"} {
@@ -142,6 +142,14 @@ func TestGiveToGroup(t *testing.T) {
 	give(78, corev1.FSGroupChangeOnRootMismatch)
 	check(filepath.Join(dir, "d/e/f"), 0o761, 78)
 	require.NoError(t, os.Lchown(filepath.Join(dir, "d/e/f"), -1, 0))
-	require.NoError(t, SetGroup(t.Context(), dir, 78, nil))
+	applyFSGroup(t, dir, 78, nil)
 	check(filepath.Join(dir, "d/e/f"), 0o761, 78)
+}
+
+func applyFSGroup(t *testing.T, dir string, group int64, policy *corev1.PodFSGroupChangePolicy) {
+	t.Helper()
+	p, log := testPod(nil), newManager(t).events
+	p.Spec.SecurityContext = &corev1.PodSecurityContext{FSGroup: &group, FSGroupChangePolicy: policy}
+	require.NoError(t, Ownership{log}.Apply(t.Context(), p, dir))
+	require.Empty(t, log.List())
 }

@@ -99,7 +99,7 @@ func (c contentPlugin) mountContent(p *corev1.Pod, v *corev1.Volume, dir string)
 	if fsGroup(p) != nil {
 		mode |= setgidBit
 	}
-	return mountTmpfs(v.Name, dir, 0, tmpfsOptions(mode, fsGroup(p)), c.memoryBytes)
+	return mountTmpfs(v.Name, dir, 0, accessOptions(mode, fsGroup(p)), c.memoryBytes)
 }
 
 // Refresh brings the content of a running pod's volumes up to date with the pod
@@ -114,7 +114,7 @@ func (m *Manager) Refresh(ctx context.Context, p *corev1.Pod) error {
 	var errs []error
 	for i := range p.Spec.Volumes {
 		v := &p.Spec.Volumes[i]
-		errs = append(errs, emptyDirPlugin(c).grow(p, v))
+		errs = append(errs, emptyDirPlugin(c).grow(p, v), claimPlugin(c).adoptLocal(ctx, p, v))
 		if !hasContent(v) || !hasSome(c.contentDir(p.UID, v)) {
 			continue // to make it is up to SetUp
 		}

@@ -8,7 +8,9 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 
+	"github.com/moby/sys/mountinfo"
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
 	statsapi "k8s.io/kubelet/pkg/apis/stats/v1alpha1"
@@ -55,7 +57,30 @@ func (h *host) publish(ctx context.Context, v *corev1.Volume, r csi.Request) (so
 	if err := checkMode(r.Pod, v, published.Block); err != nil {
 		return source{}, err
 	}
-	return source{path: published.Path, readOnly: r.ReadOnly, block: published.Block, remote: true}, nil
+	return source{
+		path: published.Path, name: published.Name, readOnly: r.ReadOnly, block: published.Block, remote: true,
+		keepLabel: r.ReadOnly || !hasLabels(published.Path),
+	}, nil
+}
+
+// hasLabels reports whether the file system of a path has an SELinux label for each file. It does not access the path.
+func hasLabels(path string) bool {
+	parent, err := filepath.EvalSymlinks(filepath.Dir(path))
+	if err != nil {
+		return false
+	}
+	mounts, _ := mountinfo.GetMounts(nil) // Publish has just read the table
+	return hasSeclabel(mounts, filepath.Join(parent, filepath.Base(path)))
+}
+
+func hasSeclabel(mounts []*mountinfo.Info, path string) bool {
+	innermost := &mountinfo.Info{}
+	for _, m := range mounts {
+		if strings.HasPrefix(path+"/", strings.TrimSuffix(m.Mountpoint, "/")+"/") && len(m.Mountpoint) >= len(innermost.Mountpoint) {
+			innermost = m
+		}
+	}
+	return slices.Contains(strings.Split(innermost.VFSOptions, ","), "seclabel")
 }
 
 // checkMode holds a pod that uses a device as a directory, or the reverse.

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	spec "github.com/container-storage-interface/spec/lib/go/csi"
+	"github.com/moby/sys/mountinfo"
 	"github.com/stretchr/testify/require"
 	"golang.org/x/sys/unix"
 	"google.golang.org/grpc"
@@ -22,7 +23,6 @@ import (
 	"nodelet.dev/nodelet/internal/apis/claims"
 	"nodelet.dev/nodelet/internal/node/volumes/csi"
 	"nodelet.dev/nodelet/internal/pod"
-	"nodelet.dev/nodelet/internal/telemetry/events"
 )
 
 // bindDriver publishes a directory with a bind mount, and is its own API server.
@@ -81,7 +81,7 @@ func withCSIClaim(t *testing.T, mode corev1.PersistentVolumeMode) (*Manager, *co
 	spec.RegisterNodeServer(server, d)
 	go func() { _ = server.Serve(listener) }()
 	m.csi = csi.New(csi.Options{
-		Root: filepath.Dir(m.pods), Cluster: d, Events: events.NewLog("test", "node"), SetGroup: SetGroup,
+		Root: filepath.Dir(m.pods), Cluster: d, Events: m.events, ApplyFSGroup: Ownership{m.events}.Apply,
 		Accept: func(csi.Registered) error { return nil }, Changed: func() {},
 	})
 	done := make(chan error)
@@ -135,7 +135,7 @@ func TestCSIVolumeModeMustMatchItsUse(t *testing.T) {
 		devices, deviceErr := m.Mounts(t.Context(), Request{Pod: p, Container: "c"})
 		if mode == corev1.PersistentVolumeBlock {
 			require.ErrorContains(t, mountErr, "has volumeMode Block, but is specified in volumeMounts")
-			path := filepath.Join(filepath.Dir(m.pods), "plugins/kubernetes.io/csi/volumeDevices/publish/pv", string(uid))
+			path := filepath.Join(m.PodDir(uid), "volumeDevices/kubernetes.io~csi/pv")
 			require.Equal(t, []pod.Mount{{HostPath: path, ContainerPath: "/dev/xvda", DevicePermissions: "mrw"}}, devices)
 		} else {
 			require.NoError(t, mountErr)
@@ -174,4 +174,15 @@ func TestHungJobRunsOnceAndKeepsItsFailure(t *testing.T) {
 		require.EqualValues(t, 1, runs.Load())
 		require.Empty(t, js.byKey)
 	})
+}
+
+func TestCSIVolumeIsRelabelledOnlyIfWritableAndLabelled(t *testing.T) {
+	m, p, _ := withCSIClaim(t, corev1.PersistentVolumeFilesystem)
+	p.Spec.Volumes[0].PersistentVolumeClaim.ReadOnly = true
+	require.True(t, firstMount(t, m, p).KeepLabel)
+
+	table := []*mountinfo.Info{{Mountpoint: "/nfs", VFSOptions: "rw"}, {Mountpoint: "/", VFSOptions: "rw,seclabel"}}
+	for path, want := range map[string]bool{"/nfs": false, "/nfs/a": false, "/nfs2": true} {
+		require.Equal(t, want, hasSeclabel(table, path), path)
+	}
 }

@@ -20,7 +20,7 @@ import (
 // emptyDirs is the directory of a pod's emptyDir volumes.
 const emptyDirs = "kubernetes.io~empty-dir"
 
-// emptyDirPlugin provides a directory on disk or in memory that lasts as long as its pod.
+// emptyDirPlugin provides a directory on disk, in memory or on huge pages that lasts as long as its pod.
 type emptyDirPlugin struct{ *host }
 
 func (e emptyDirPlugin) source(_ context.Context, p *corev1.Pod, v *corev1.Volume) (source, error) {
@@ -57,7 +57,7 @@ func (e emptyDirPlugin) setUp(_ context.Context, p *corev1.Pod, v *corev1.Volume
 	} else if err != nil {
 		return failed(v.Name, "cannot look at its directory: %w", err)
 	}
-	if !pod.InMemory(v) {
+	if !pod.InMemory(v) && !pod.OnHugePages(v) {
 		return nil
 	}
 	mounted, err := isMounted(dir)
@@ -66,8 +66,10 @@ func (e emptyDirPlugin) setUp(_ context.Context, p *corev1.Pod, v *corev1.Volume
 		return err
 	case mounted:
 		return e.grow(p, v)
+	case pod.OnHugePages(v):
+		return mountHugePages(p, v, dir)
 	}
-	return mountTmpfs(v.Name, dir, 0, tmpfsOptions(emptyDirMode(p, v), fsGroup(p)), e.tmpfsBytes(p, v))
+	return mountTmpfs(v.Name, dir, 0, accessOptions(emptyDirMode(p, v), fsGroup(p)), e.tmpfsBytes(p, v))
 }
 
 // grow gives the tmpfs of a workload's pod the size that a new pod would get. A smaller size replaces the pod, because
@@ -114,7 +116,7 @@ func (e emptyDirPlugin) tmpfsBytes(p *corev1.Pod, v *corev1.Volume) int64 {
 	return size
 }
 
-func tmpfsOptions(mode uint32, group *int64) string {
+func accessOptions(mode uint32, group *int64) string {
 	options := fmt.Sprintf("mode=%#o", mode)
 	if group != nil {
 		options += fmt.Sprintf(",gid=%d", *group)
@@ -133,6 +135,24 @@ func mountTmpfs(volume, dir string, flags uintptr, options string, size int64) e
 	}
 	if err != nil {
 		return failed(volume, "cannot mount a tmpfs on %s: %w", dir, err)
+	}
+	return nil
+}
+
+func mountHugePages(p *corev1.Pod, v *corev1.Volume, dir string) error {
+	page, err := pod.HugePageBytes(p, v)
+	if err != nil {
+		return failed(v.Name, "cannot use medium %q: %w", v.EmptyDir.Medium, err)
+	}
+	options := fmt.Sprintf("%s,pagesize=%d", accessOptions(emptyDirMode(p, v), fsGroup(p)), page)
+	if limit := v.EmptyDir.SizeLimit; limit != nil && limit.Value() > 0 {
+		options += fmt.Sprintf(",size=%d", max(limit.Value(), page)) // the kernel rounds down to whole pages
+	}
+	if err := unix.Mount("nodev", dir, "hugetlbfs", 0, options); err != nil {
+		return failed(v.Name, "cannot mount a hugetlbfs with pages of %d bytes: %w; see /sys/kernel/mm/hugepages for the sizes", page, err)
+	}
+	if err := unix.Chmod(dir, emptyDirMode(p, v)); err != nil { // the mount option has no setgid bit
+		return failed(v.Name, "cannot set the mode of its directory: %w", err)
 	}
 	return nil
 }

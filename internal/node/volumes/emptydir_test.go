@@ -1,6 +1,8 @@
 package volumes
 
 import (
+	"errors"
+	"io/fs"
 	"os"
 	"path/filepath"
 	"testing"
@@ -8,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"golang.org/x/sys/unix"
 	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/api/resource"
 )
 
 // TestEmpty: what is in an emptyDir goes, and the directory stays as it was.
@@ -53,4 +56,30 @@ func TestEmpty(t *testing.T) {
 	require.NoError(t, os.WriteFile(filepath.Join(inside, "f"), nil, 0o600))
 	require.ErrorContains(t, m.Empty(t.Context(), p.UID, "e"), "it is a mount")
 	require.FileExists(t, filepath.Join(inside, "f"))
+}
+
+func TestHugePagesEmptyDir(t *testing.T) {
+	m, v := newManager(t), memoryVolume("huge", "5Mi")
+	v.EmptyDir.Medium = corev1.StorageMediumHugePages
+	p := testPod([]corev1.Volume{v})
+	p.Spec.SecurityContext = &corev1.PodSecurityContext{FSGroup: new(int64(7))}
+	require.ErrorContains(t, m.SetUp(t.Context(), p), "needs a resource limit")
+	p.Spec.Containers[0].Resources.Limits = corev1.ResourceList{"hugepages-2Mi": resource.MustParse("8Mi"), "hugepages-1Gi": resource.MustParse("1Gi")}
+	require.ErrorContains(t, m.SetUp(t.Context(), p), "several sizes")
+	v.EmptyDir.Medium = "HugePages-4Mi"
+	require.ErrorContains(t, m.SetUp(t.Context(), p), "needs a resource limit")
+
+	v.EmptyDir.Medium = "HugePages-2048Ki"
+	require.NoError(t, m.SetUp(t.Context(), p))
+	dir := m.emptyDir(uid, "huge")
+	var stat unix.Statfs_t
+	require.NoError(t, unix.Statfs(dir, &stat))
+	require.EqualValues(t, unix.HUGETLBFS_MAGIC, stat.Type)
+	require.EqualValues(t, 2<<20, stat.Bsize)
+	require.EqualValues(t, 2, stat.Blocks)
+	require.Equal(t, fs.ModeDir|fs.ModeSetgid|0o777, modeOf(t, dir))
+	require.NoError(t, errors.Join(os.Mkdir(dir+"/map", 0o700), m.SetUp(t.Context(), p)))
+	require.DirExists(t, dir+"/map")
+	require.NoError(t, m.TearDown(t.Context(), uid))
+	require.NoDirExists(t, dir)
 }

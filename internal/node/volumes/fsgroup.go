@@ -1,14 +1,19 @@
 package volumes
 
 import (
+	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"io/fs"
 	"os"
 	"strconv"
 	"syscall"
 
 	corev1 "k8s.io/api/core/v1"
+	"k8s.io/utils/ptr"
+
+	"nodelet.dev/nodelet/internal/telemetry/events"
 )
 
 // setgidBit is the bit in a mode of the system.
@@ -36,37 +41,78 @@ const (
 	groupDirBits  = 0o770
 )
 
-// SetGroup makes a group the owner of all that is in a directory, and lets it read
-// and write there. It follows no links and leaves alone what is mounted inside. With
-// the policy OnRootMismatch it looks at the directory itself alone.
-func SetGroup(ctx context.Context, dir string, group int64, policy *corev1.PodFSGroupChangePolicy) error {
-	top, err := os.Open(dir)
-	if err != nil {
-		return err
+// Ownership applies the fsGroup of pods to persistent and CSI volumes.
+type Ownership struct{ Events *events.Log }
+
+// Apply gives the pod's fsGroup ownership of, and access to, the files below dir. It follows no links and skips other file
+// systems. As with the kubelet, files that cannot be changed do not hold the pod: an NFS server may squash root.
+func (o Ownership) Apply(ctx context.Context, p *corev1.Pod, dir string) error {
+	group := fsGroup(p)
+	if group == nil {
+		return nil
 	}
-	err = giveAll(ctx, top, group, policy != nil && *policy == corev1.FSGroupChangeOnRootMismatch)
-	return errors.Join(err, top.Close())
+	c := groupChange{group: *group}
+	top, err := os.Open(dir)
+	if err == nil {
+		err = errors.Join(c.changeTree(ctx, top, ptr.Deref(p.Spec.SecurityContext.FSGroupChangePolicy, "")), top.Close())
+	}
+	if err != nil && !c.skipDenied(err) {
+		return fmt.Errorf("cannot apply fsGroup %d: %w", *group, err)
+	}
+	if c.skipped > 0 {
+		o.Events.Pod(p, "", corev1.EventTypeWarning, "FSGroupNotApplied", fmt.Sprintf(
+			"Cannot apply fsGroup %d to %d of the files in %q: %v; if the pod lacks access, set their group on the storage system",
+			*group, c.skipped, dir, withoutPath(c.firstErr)))
+	}
+	return nil
 }
 
-func giveAll(ctx context.Context, top *os.File, group int64, onMismatch bool) error {
+// groupChange is one pass over a volume.
+type groupChange struct {
+	group    int64
+	skipped  int
+	firstErr error
+}
+
+// skip counts a file that could not be changed, unless another pod has removed it.
+func (c *groupChange) skip(err error) {
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		c.skipped++
+		c.firstErr = cmp.Or(c.firstErr, err)
+	}
+}
+
+// skipDenied skips a directory that root may not read. Other read errors mean that the volume is broken.
+func (c *groupChange) skipDenied(err error) bool {
+	denied := errors.Is(err, fs.ErrPermission)
+	if denied {
+		c.skip(fs.ErrPermission)
+	}
+	return denied
+}
+
+func (c *groupChange) changeTree(ctx context.Context, top *os.File, policy corev1.PodFSGroupChangePolicy) error {
 	info, err := top.Stat()
 	if err != nil {
 		return err
 	}
-	if _, gid := ownerOf(info); onMismatch && gid == group && info.Mode()&fs.ModeSetgid != 0 &&
+	if _, gid := ownerOf(info); policy == corev1.FSGroupChangeOnRootMismatch && gid == c.group && info.Mode()&fs.ModeSetgid != 0 &&
 		info.Mode().Perm()&groupDirBits == groupDirBits {
 		return nil
 	}
-	w := walker{enter: func(dir *os.File) ([]string, error) { return giveBelow(ctx, dir, deviceOf(info), group) }}
+	w := walker{skip: c.skipDenied, enter: func(dir *os.File) ([]string, error) { return c.changeEntries(ctx, dir, deviceOf(info)) }}
 	if err := w.walk(ctx, top); err != nil {
 		return err
 	}
-	// The directory itself comes last: it tells that the rest is done.
-	return inRoot(top, func(root *os.Root) error { return give(root, ".", info, group) })
+	// The top comes last, because OnRootMismatch takes it as proof of a complete pass.
+	return inRoot(top, func(root *os.Root) error {
+		c.skip(changeGroup(root, ".", info, c.group))
+		return nil
+	})
 }
 
-// giveBelow gives what is in a directory to the group, unless it is on another device.
-func giveBelow(ctx context.Context, dir *os.File, device uint64, group int64) (below []string, err error) {
+// changeEntries changes the entries of a directory that are on the device, and returns the subdirectories among them.
+func (c *groupChange) changeEntries(ctx context.Context, dir *os.File, device uint64) (below []string, err error) {
 	err = inRoot(dir, func(root *os.Root) error {
 		return eachName(ctx, dir, func(name string) error {
 			info, err := root.Lstat(name)
@@ -74,12 +120,10 @@ func giveBelow(ctx context.Context, dir *os.File, device uint64, group int64) (b
 				if info.IsDir() {
 					below = append(below, name)
 				}
-				err = give(root, name, info, group)
+				err = changeGroup(root, name, info, c.group)
 			}
-			if errors.Is(err, fs.ErrNotExist) {
-				return nil // another pod that uses the claim removed it
-			}
-			return err
+			c.skip(err)
+			return nil
 		})
 	})
 	return below, err
@@ -94,7 +138,7 @@ func inRoot(dir *os.File, f func(*os.Root) error) error {
 	return errors.Join(f(root), root.Close())
 }
 
-func give(root *os.Root, path string, info fs.FileInfo, group int64) error {
+func changeGroup(root *os.Root, path string, info fs.FileInfo, group int64) error {
 	if _, gid := ownerOf(info); gid != group {
 		if err := root.Lchown(path, -1, int(group)); err != nil {
 			return err

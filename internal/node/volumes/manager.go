@@ -16,6 +16,7 @@ import (
 	"nodelet.dev/nodelet/internal/apis/claims"
 	"nodelet.dev/nodelet/internal/node/volumes/csi"
 	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/telemetry/events"
 )
 
 // ReasonFailedMount is the reason of errors of SetUp and Mounts.
@@ -42,6 +43,8 @@ type Options struct {
 	Resource func(p *corev1.Pod, ref *corev1.ResourceFieldSelector) (string, error)
 	// CSI publishes CSI volumes. It is nil on a standalone node.
 	CSI *csi.Manager
+	// Events receives warnings that do not hold a pod. Nil discards them.
+	Events *events.Log
 }
 
 // Manager sets up and tears down the volumes of pods.
@@ -61,15 +64,17 @@ type host struct {
 	objects     Objects
 	resource    func(p *corev1.Pod, ref *corev1.ResourceFieldSelector) (string, error)
 	csi         *csi.Manager
+	events      *events.Log
 	jobs        jobs
 }
 
-// New returns a manager. Nothing is created before the first SetUp.
+// New returns a manager, and migrates the pod directories of earlier releases. Nothing is created before the first SetUp.
 func New(o Options) *Manager {
 	h := &host{
 		pods: filepath.Join(o.Root, "pods"), Claims: newClaimStore(cmp.Or(o.ClaimsDir, filepath.Join(o.Root, "claims"))),
-		memoryBytes: o.MemoryBytes, objects: o.Objects, resource: o.Resource, csi: o.CSI,
+		memoryBytes: o.MemoryBytes, objects: o.Objects, resource: o.Resource, csi: o.CSI, events: cmp.Or(o.Events, events.NewLog("", "")),
 	}
+	h.migrateMarks()
 	return &Manager{host: h, types: volumeTypes(h)}
 }
 

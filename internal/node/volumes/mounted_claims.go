@@ -1,8 +1,6 @@
 package volumes
 
 import (
-	"path/filepath"
-
 	corev1 "k8s.io/api/core/v1"
 
 	"nodelet.dev/nodelet/internal/apis/claims"
@@ -22,7 +20,7 @@ func (m *Manager) ClusterClaims(p *corev1.Pod) map[string]MountedClaim {
 	for i := range p.Spec.Volumes {
 		v := &p.Spec.Volumes[i]
 		name, _, isClaim := pod.ClaimOf(p, v)
-		if !isClaim || !exists(filepath.Join(m.PodDir(p.UID), volumesDir, marksDir, v.Name)) {
+		if !isClaim || !exists(m.markPath(p, v)) {
 			continue
 		}
 		if volume, problem := (claimPlugin{m.host}).locate(p, name, false); problem == "" && volume.Type != claims.TypeNFS {

@@ -2,6 +2,7 @@ package volumes
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -107,11 +108,12 @@ func (m *Manager) volumeMount(ctx context.Context, r Request, c *corev1.Containe
 	mount := pod.Mount{
 		HostPath: from.path, Image: from.image, ContainerPath: filepath.Join("/", vm.MountPath), ReadOnly: vm.ReadOnly || from.readOnly,
 		Propagation: ptr.Deref(vm.MountPropagation, corev1.MountPropagationNone), RecursiveReadOnly: ptr.Deref(vm.RecursiveReadOnly, ""),
+		KeepLabel: from.keepLabel,
 	}
 	if from.path == "" {
 		mount.ImageSubPath = subPath
 	} else if subPath != "" {
-		target := filepath.Join(m.PodDir(p.UID), subPathsDir, v.Name, c.Name, strconv.Itoa(index))
+		target := filepath.Join(m.PodDir(p.UID), subPathsDir, cmp.Or(from.name, v.Name), c.Name, strconv.Itoa(index))
 		shown := subPath
 		err := m.bindSubPathOf(ctx, from, subPath, target)
 		if errors.Is(err, fs.ErrNotExist) && from.optional {

@@ -19,7 +19,9 @@ type plugin interface {
 // source is the host path or the image that backs a volume.
 type source struct {
 	path, image string
+	name        string // of the PersistentVolume, if there is one
 	readOnly    bool
+	keepLabel   bool // see pod.Mount
 	generated   bool // nodelet writes the files, so a missing subPath is awaited instead of created
 	optional    bool // a missing subPath is mounted empty
 	block       bool // path is a device
@@ -42,7 +44,7 @@ func volumeTypes(h *host) []volumeType {
 		{contentPlugin{h}, hasContent, contentDirs()},
 		{csiPlugin{h}, func(v *corev1.Volume) bool { return v.CSI != nil }, nil},
 		{nfsPlugin{h}, func(v *corev1.Volume) bool { return v.NFS != nil }, []string{nfsDir}},
-		{claimPlugin{h}, func(v *corev1.Volume) bool { return v.PersistentVolumeClaim != nil || v.Ephemeral != nil }, nil},
+		{claimPlugin{h}, func(v *corev1.Volume) bool { return v.PersistentVolumeClaim != nil || v.Ephemeral != nil }, []string{localDir}},
 	}
 }
 

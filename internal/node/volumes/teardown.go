@@ -39,11 +39,11 @@ func (m *Manager) TearDown(ctx context.Context, uid types.UID) (err error) {
 	return nil
 }
 
-// MayHang reports whether the teardown of a pod depends on a CSI driver or a file server.
+// MayHang reports whether the teardown of a pod depends on a CSI driver, a file server or another disk.
 func (h *host) MayHang(uid types.UID) bool {
 	dir := filepath.Join(h.PodDir(uid), volumesDir)
 	return h.jobs.running(h.PodDir(uid)) || slices.Contains(h.csiPods(), uid) ||
-		exists(filepath.Join(dir, csi.PodDir)) || exists(filepath.Join(dir, nfsDir))
+		exists(filepath.Join(dir, csi.PodDir)) || exists(filepath.Join(dir, nfsDir)) || exists(filepath.Join(dir, localDir))
 }
 
 func (m *Manager) tearDown(ctx context.Context, uid types.UID) error {

@@ -22,6 +22,8 @@ type walker struct {
 	enter func(dir *os.File) (below []string, err error)
 	// leave is told of a directory that all is done below; nil for nobody.
 	leave func(parent *os.File, name string) error
+	// skip, if set, reports whether to continue without a directory that cannot be opened.
+	skip func(error) bool
 
 	top, at *os.File
 	way     []place // from the top to where it is
@@ -87,7 +89,7 @@ func (w *walker) path(name string) string {
 
 func (w *walker) down(name string) error {
 	dir, id, err := openDir(w.at, name)
-	if vanished(err) {
+	if vanished(err) || err != nil && w.skip != nil && w.skip(err) {
 		return nil
 	}
 	if err != nil {

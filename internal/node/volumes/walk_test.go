@@ -53,7 +53,7 @@ func TestDeep(t *testing.T) {
 	u, err := m.Usage(t.Context(), uid, "e")
 	require.NoError(t, err)
 	require.EqualValues(t, levels+2, u.Inodes)
-	require.NoError(t, SetGroup(t.Context(), dir, 77, nil))
+	applyFSGroup(t, dir, 77, nil)
 	require.Less(t, time.Since(began), 5*time.Second) // it takes half a minute by paths
 	var files unix.Rlimit
 	require.NoError(t, unix.Getrlimit(unix.RLIMIT_NOFILE, &files))

@@ -222,14 +222,15 @@ func (n *csiNode) serve(v *csiVolume) {
 		v.busy = false
 		n.serve(v)
 	}
-	first := s.Op == lifecycle.Stage && v.Staging.State == lifecycle.Absent
+	first := s.Op == lifecycle.Stage && v.Staging.State == lifecycle.Absent ||
+		s.Op == lifecycle.Publish && s.Use.Target.State == lifecycle.Absent
 	end := func(err error) {
 		if first && errors.Is(err, errFinal) {
-			v.Refused()
+			v.Withdraw(s)
 		}
 		v.End(n.w.steady(), s, n.driver.mounts, err)
 		n.soon(func() {
-			if err == nil {
+			if err == nil || errors.Is(err, errFinal) {
 				_ = n.store(v) // the stored state stays uncertain
 			}
 			next()

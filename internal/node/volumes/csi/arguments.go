@@ -108,12 +108,15 @@ func (o *operation) stagingPath() string {
 	return o.volume.Staging.Path
 }
 
-// pod returns as much of the pod as tokens and events need.
+// pod returns as much of the pod as tokens, events and fsGroup need.
 func (o *operation) pod() *corev1.Pod {
 	s := &o.use.Spec
 	return &corev1.Pod{
 		ObjectMeta: metav1.ObjectMeta{Namespace: s.Namespace, Name: s.PodName, UID: o.use.Pod},
-		Spec:       corev1.PodSpec{ServiceAccountName: s.ServiceAccount},
+		Spec: corev1.PodSpec{
+			ServiceAccountName: s.ServiceAccount,
+			SecurityContext:    &corev1.PodSecurityContext{FSGroup: s.FSGroup, FSGroupChangePolicy: s.FSGroupChange},
+		},
 	}
 }
 

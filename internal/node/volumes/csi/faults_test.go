@@ -79,6 +79,46 @@ func TestOnlyARefusedFirstStageIsNotUndone(t *testing.T) {
 	})
 }
 
+func TestRefusedFirstPublishIsNotUndone(t *testing.T) {
+	run(t, service.Config{}, func(n *node) {
+		n.handle("Publish", fails(codes.InvalidArgument))
+		n.refused(claimOf("a", "1"), "injected")
+		n.refused(claimOf("a", "1"), "injected")
+		require.NoDirExists(n.t, n.root+"/pods/a/volumes/kubernetes.io~csi/pv-1")
+		n.restart()
+		n.register()
+		n.remove("a")
+		n.called("Stage", "Publish", "Publish", "Unstage")
+
+		n.handle("Publish", func(context.Context, func() (any, error)) (any, error) {
+			time.Sleep(patience + time.Second) // the pod is deleted meanwhile
+			return nil, status.Error(codes.Unknown, "injected")
+		})
+		n.refused(claimOf("a", "1"), "still waiting")
+		n.remove("a")
+		n.called("Stage", "Publish", "Unstage")
+	})
+}
+
+func TestDriverMayRefuseToUndoOnlyARefusedPublish(t *testing.T) {
+	run(t, service.Config{}, func(n *node) {
+		n.handle("Unpublish", fails(codes.Unknown))
+		n.handle("Publish", fails(codes.DeadlineExceeded))
+		n.refused(claimOf("a", "1"), "injected")
+		require.ErrorContains(n.t, n.Unpublish(n.t.Context(), "a"), "injected")
+		n.handle("Publish", fails(codes.InvalidArgument))
+		n.refused(claimOf("a", "1"), "injected")
+		n.restart()
+		n.register()
+		n.remove("a")
+		n.called("Stage", "Publish", "Unpublish", "Publish", "Unpublish", "Unstage")
+
+		n.handle("Publish", failsAfter)
+		n.refused(claimOf("a", "1"), "injected")
+		require.ErrorContains(n.t, n.Unpublish(n.t.Context(), "a"), "injected", "it is mounted")
+	})
+}
+
 func TestRestartNeedsNeitherDriverNorAPIServer(t *testing.T) {
 	run(t, service.Config{}, func(n *node) {
 		path := n.publish(claimOf("a", "1"))

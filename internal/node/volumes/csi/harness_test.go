@@ -100,8 +100,9 @@ func run(t *testing.T, config service.Config, test func(n *node)) {
 func (n *node) start() {
 	n.Manager = New(Options{
 		Root: n.root, BootID: n.boot, Cluster: n, Events: n.events, Accept: func(Registered) error { return nil }, Changed: func() {},
-		SetGroup: func(_ context.Context, _ string, group int64, _ *corev1.PodFSGroupChangePolicy) error {
-			n.set(func() { n.groups = append(n.groups, group) })
+		NodeName: "edge",
+		ApplyFSGroup: func(_ context.Context, p *corev1.Pod, _ string) error {
+			n.set(func() { n.groups = append(n.groups, *p.Spec.SecurityContext.FSGroup) })
 			return nil
 		},
 	})

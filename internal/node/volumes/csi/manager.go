@@ -30,16 +30,17 @@ const (
 
 // Options configure a Manager.
 type Options struct {
-	Root    string // the agent's root directory
-	BootID  string
-	Cluster Cluster
-	Events  *events.Log
+	Root     string // the agent's root directory
+	NodeName string
+	BootID   string
+	Cluster  Cluster
+	Events   *events.Log
 	// Accept can refuse a driver that has answered NodeGetInfo.
 	Accept func(Registered) error
 	// Changed is called when Drivers or InUse may have changed. It must not block or call the Manager.
 	Changed func()
-	// SetGroup applies a pod's fsGroup to the files below dir.
-	SetGroup func(ctx context.Context, dir string, group int64, policy *corev1.PodFSGroupChangePolicy) error
+	// ApplyFSGroup applies a pod's fsGroup to the files below dir.
+	ApplyFSGroup func(ctx context.Context, p *corev1.Pod, dir string) error
 }
 
 // Manager stages and publishes volumes. Each volume has one goroutine that makes all its calls, so a hung driver

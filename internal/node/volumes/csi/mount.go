@@ -24,24 +24,50 @@ func (o *operation) stage(ctx, wanted context.Context) error {
 	if err != nil {
 		return err
 	}
-	if err := o.begin(); err != nil {
-		return err
-	}
 	path := r.GetStagingTargetPath()
-	if err := os.MkdirAll(filepath.Dir(path), dirMode); err != nil {
+	prepare := func() error {
+		if err := prepareStaging(&o.volume); err != nil {
+			return err
+		}
+		// MkdirAll would stat the path, which fails on the broken mount that this call is to repair.
+		if err := os.Mkdir(path, dirMode); !errors.Is(err, fs.ErrExist) {
+			return err
+		}
+		return nil
+	}
+	return o.mount(o.volume.Staging, prepare, func() error {
+		_, err := call(ctx, o.m, o.driver, "NodeStageVolume", spec.NodeClient.NodeStageVolume, r)
+		return err
+	})
+}
+
+// mount stores the intent to stage or publish at a path, prepares the path and calls the driver. A first attempt that
+// had no effect is withdrawn, because some drivers fail to undo what they never did.
+func (o *operation) mount(at lifecycle.Mount, prepare, callDriver func() error) error {
+	err := o.begin()
+	if err == nil {
+		err = prepare()
+	}
+	called := err == nil
+	if called {
+		err = callDriver()
+	}
+	if err == nil {
+		points, err := o.m.mountsBelow(at.Path)
+		o.mounted = slices.Contains(points, at.Path)
 		return err
 	}
-	// MkdirAll would stat the path, which fails on the broken mount that this call is to repair.
-	if err := os.Mkdir(path, dirMode); err != nil && !errors.Is(err, fs.ErrExist) {
+	if errors.Is(err, errObsolete) {
 		return err
 	}
-	if _, err = call(ctx, o.m, o.driver, "NodeStageVolume", spec.NodeClient.NodeStageVolume, r); err == nil {
-		return o.noteMount(path)
+	withdraw := at.State == lifecycle.Absent && (!called || isFinal(err)) && o.removePath(at.Path, nil) == nil
+	o.m.mu.Lock()
+	defer o.m.mu.Unlock()
+	if called {
+		o.of.Answered(o.step, isFinal(err))
 	}
-	if isFinal(err) && o.volume.Staging.State == lifecycle.Absent && o.removePath(path, nil) == nil {
-		o.m.mu.Lock()
-		defer o.m.mu.Unlock()
-		o.of.Refused()
+	if withdraw {
+		o.of.Withdraw(o.step)
 	}
 	return err
 }
@@ -51,17 +77,11 @@ func (o *operation) publish(ctx, wanted context.Context) error {
 	if err != nil {
 		return err
 	}
-	if err := o.begin(); err != nil {
-		return err
-	}
 	path := r.GetTargetPath()
-	if err := os.MkdirAll(filepath.Dir(path), dirMode); err != nil { // the driver creates the target itself
+	if err := o.mount(o.use.Target, func() error { return o.m.o.prepareTarget(&o.volume, &o.use) }, func() error {
+		_, err := call(ctx, o.m, o.driver, "NodePublishVolume", spec.NodeClient.NodePublishVolume, r)
 		return err
-	}
-	if _, err := call(ctx, o.m, o.driver, "NodePublishVolume", spec.NodeClient.NodePublishVolume, r); err != nil {
-		return err
-	}
-	if err := o.noteMount(path); err != nil {
+	}); err != nil {
 		return err
 	}
 	// The runtime would create the path, and the pod would write to the node's disk.
@@ -69,9 +89,9 @@ func (o *operation) publish(ctx, wanted context.Context) error {
 		return fmt.Errorf("CSI driver %s reported success, but %s does not exist; the driver must mount %s at the same path "+
 			"with mountPropagation Bidirectional", o.volume.Driver, path, o.m.o.Root)
 	}
-	if s := &o.use.Spec; !o.volume.Block && o.use.ChangesGroup(o.driver.Capabilities) {
-		if err := o.m.o.SetGroup(wanted, path, *s.FSGroup, s.FSGroupChange); err != nil {
-			return fmt.Errorf("cannot apply fsGroup %d: %w", *s.FSGroup, err)
+	if !o.volume.Block && o.use.ChangesGroup(o.driver.Capabilities) {
+		if err := o.m.o.ApplyFSGroup(wanted, o.pod(), path); err != nil {
+			return err
 		}
 	}
 	if o.step.Op == lifecycle.Publish {
@@ -85,18 +105,15 @@ func exists(path string) bool {
 	return err == nil
 }
 
-func (o *operation) noteMount(path string) error {
-	points, err := o.m.mountsBelow(path)
-	o.mounted = slices.Contains(points, path)
-	return err
-}
-
 func (o *operation) unpublish(ctx context.Context) error {
 	if err := o.begin(); err != nil {
 		return err
 	}
 	r := &spec.NodeUnpublishVolumeRequest{VolumeId: o.volume.Handle, TargetPath: o.use.Target.Path}
 	_, err := call(ctx, o.m, o.driver, "NodeUnpublishVolume", spec.NodeClient.NodeUnpublishVolume, r)
+	if o.use.Refused && isFinal(err) && o.removePath(r.GetTargetPath(), nil) == nil {
+		return nil
+	}
 	return o.removePath(r.GetTargetPath(), err)
 }
 
@@ -127,8 +144,10 @@ func (o *operation) removePath(path string, result error) error {
 	if err := os.Remove(path); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("%s of CSI driver %s left files, which nodelet does not delete: %w", o.step.Op, o.volume.Driver, err)
 	}
-	if !o.volume.Block || o.step.Op == lifecycle.Unpublish { // the staging paths of block volumes share their parent
-		_ = os.Remove(filepath.Dir(path)) // fails while it has other entries
+	if path == o.volume.Staging.Path {
+		cleanStaging(&o.volume)
+	} else {
+		o.m.o.cleanTarget(&o.volume, &o.use)
 	}
 	return nil
 }

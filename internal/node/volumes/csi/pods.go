@@ -25,8 +25,9 @@ type Request struct {
 
 // Published is a volume that containers may use.
 type Published struct {
+	Name  string // of the PersistentVolume or the inline volume
 	Path  string
-	Block bool // Path is a device
+	Block bool // Path is a link to a device
 }
 
 // Publish stages and publishes a volume for a pod. If that was done in this boot and the mount is still there, it needs
@@ -41,7 +42,10 @@ func (m *Manager) Publish(ctx context.Context, r Request) (Published, error) {
 	if err != nil {
 		return Published{}, err
 	}
-	return Published{Path: u.Target.Path, Block: v.Block}, nil
+	if v.Block {
+		return Published{Name: specName(u), Path: m.o.deviceLink(u), Block: true}, m.o.linkDevice(u)
+	}
+	return Published{Name: specName(u), Path: u.Target.Path}, nil
 }
 
 // verify returns the use of a request, if there is one, and whether it is still published.

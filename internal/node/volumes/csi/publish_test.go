@@ -148,7 +148,7 @@ func TestBlockVolume(t *testing.T) {
 		published, err := n.Publish(n.t.Context(), claimOf("a", "1"))
 		require.NoError(n.t, err)
 		devices := n.root + "/plugins/kubernetes.io/csi/volumeDevices"
-		require.Equal(n.t, Published{Path: devices + "/publish/pv-1/a", Block: true}, published)
+		require.Equal(n.t, Published{Name: "pv-1", Path: n.root + "/pods/a/volumeDevices/kubernetes.io~csi/pv-1", Block: true}, published)
 		r := last[*spec.NodePublishVolumeRequest](n, "Publish")
 		require.Equal(n.t, devices+"/staging/pv-1", r.GetStagingTargetPath())
 		require.NotNil(n.t, r.GetVolumeCapability().GetBlock())

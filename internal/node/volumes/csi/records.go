@@ -52,7 +52,12 @@ func (m *Manager) load() {
 			m.markDamaged(path, err)
 			continue
 		}
-		m.add(record).stored = data
+		v := m.add(record)
+		v.stored = data
+		if err := m.o.restoreLayout(&v.Volume); err != nil {
+			m.o.Events.Node(corev1.EventTypeWarning, "FailedMount", fmt.Sprintf(
+				"cannot write the metadata of CSI volume %s, which its driver may need: %v; correct that and restart nodelet", v.Handle, err))
+		}
 	}
 }
 

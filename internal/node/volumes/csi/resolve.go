@@ -33,7 +33,7 @@ func (o *Options) resolve(ctx context.Context, r Request) (v lifecycle.Volume, u
 	if sc := p.Spec.SecurityContext; sc != nil {
 		s.FSGroup, s.FSGroupChange = sc.FSGroup, sc.FSGroupChangePolicy
 	}
-	name, mode := r.Name, storagev1.VolumeLifecycleEphemeral
+	name := r.Name
 	if u.Inline {
 		s.CSI = inlineSource(r)
 	} else {
@@ -41,7 +41,7 @@ func (o *Options) resolve(ctx context.Context, r Request) (v lifecycle.Volume, u
 		if err != nil {
 			return v, nil, err
 		}
-		name, mode = pv.Name, storagev1.VolumeLifecyclePersistent
+		name = pv.Name
 		s.CSI, s.AccessModes, s.MountOptions = *pv.Spec.CSI, pv.Spec.AccessModes, pv.Spec.MountOptions
 		v.Block, v.Size = ptr.Deref(pv.Spec.VolumeMode, "") == corev1.PersistentVolumeBlock, claim.Status.Capacity.Storage().Value()
 	}
@@ -51,7 +51,7 @@ func (o *Options) resolve(ctx context.Context, r Request) (v lifecycle.Volume, u
 			return v, nil, fmt.Errorf("cannot use %q as the name of a directory", part)
 		}
 	}
-	if s.Driver, err = o.driverSpec(ctx, v.Driver, mode); err != nil {
+	if s.Driver, err = o.driverSpec(ctx, v.Driver, lifecycleMode(u)); err != nil {
 		return v, nil, err
 	}
 	v.Attachable = !u.Inline && ptr.Deref(s.Driver.AttachRequired, true)
@@ -65,6 +65,13 @@ func (o *Options) resolve(ctx context.Context, r Request) (v lifecycle.Volume, u
 		v.Staging.Path = filepath.Join(plugin, v.Driver, digest(v.Handle), "globalmount")
 	}
 	return v, u, nil
+}
+
+func lifecycleMode(u *lifecycle.Use) storagev1.VolumeLifecycleMode {
+	if u.Inline {
+		return storagev1.VolumeLifecycleEphemeral
+	}
+	return storagev1.VolumeLifecyclePersistent
 }
 
 func digest(text string) string { return fmt.Sprintf("%x", sha256.Sum256([]byte(text))) }

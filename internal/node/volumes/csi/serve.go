@@ -21,6 +21,7 @@ type operation struct {
 	volume lifecycle.Volume
 	use    lifecycle.Use
 
+	began   bool // the intent was recorded, so the result must be too
 	mounted bool // the result of a stage or publish
 }
 
@@ -107,6 +108,7 @@ func (o *operation) begin() error {
 	if !wanted {
 		return errObsolete
 	}
+	o.began = true
 	return o.m.store(o.of)
 }
 
@@ -123,7 +125,7 @@ func (o *operation) end(err error) bool {
 		m.o.Changed()
 	}
 	m.mu.Unlock()
-	if err == nil && !forgotten {
+	if (err == nil || o.began) && !forgotten {
 		// The stored state stays uncertain if this fails, which costs one repeated call.
 		if err := m.store(v); err != nil {
 			klog.ErrorS(err, "Cannot store the result of a CSI call", "volume", v.Handle)

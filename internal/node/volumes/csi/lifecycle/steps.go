@@ -116,12 +116,24 @@ func (v *Volume) changedBy(s Step) *Mount {
 	}
 }
 
-// Refused withdraws the intent of a first Stage that ended with a final error and left nothing at its path.
-// As with the kubelet, the driver then gets no Unstage.
-func (v *Volume) Refused() { v.Staging.State = Absent }
+// Answered records whether the error with which the driver answered a step was final.
+func (v *Volume) Answered(s Step, final bool) {
+	if s.Op == Publish {
+		s.Use.Refused = final && !s.Use.Target.Mounted
+	}
+}
+
+// Withdraw reverts Begin for a first Stage or Publish that failed for good and left nothing at its path. As with the
+// kubelet, the driver is then not asked to undo it.
+func (v *Volume) Withdraw(s Step) {
+	v.changedBy(s).State = Absent
+	if s.Op == Publish && s.Use.request == Unpublish { // the pod was deleted during the call
+		v.remove(s.Use)
+	}
+}
 
 // End records the result of a step, also of one that failed before Begin. mounted says whether the step's path is now
-// a mount point. A failed call leaves its path uncertain, unless it was Refused.
+// a mount point. A failed call leaves its path uncertain, unless it was withdrawn.
 func (v *Volume) End(now time.Time, s Step, mounted bool, err error) {
 	u := s.Use
 	switch {
@@ -139,7 +151,7 @@ func (v *Volume) End(now time.Time, s Step, mounted bool, err error) {
 	case s.Op == Stage:
 		v.Staging.State, v.Staging.Mounted = Done, mounted
 	case s.Op == Publish:
-		u.Target.State, u.Target.Mounted, u.Err = Done, mounted, nil
+		u.Target.State, u.Target.Mounted, u.Refused, u.Err = Done, mounted, false, nil
 		u.republishAt, v.checkAt = now.Add(Period), now
 		if u.request == Publish {
 			u.request = None

@@ -62,6 +62,9 @@ type Use struct {
 	Inline bool   `json:"inline,omitempty"`
 	Target Mount  `json:"target"`
 	Spec   Spec   `json:"spec"`
+	// Refused means that the target was never mounted and its last publish ended with a final error. If an interrupted call
+	// has left it uncertain, the driver is asked to unpublish it, but may refuse that too.
+	Refused bool `json:"refused,omitempty"`
 	// Err is the result of the last request.
 	Err error `json:"-"`
 

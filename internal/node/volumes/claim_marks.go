@@ -1,0 +1,57 @@
+package volumes
+
+import (
+	"context"
+	"crypto/sha256"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+
+	corev1 "k8s.io/api/core/v1"
+
+	"nodelet.dev/nodelet/internal/pod"
+)
+
+const (
+	// marksDir holds, in a pod's directory, an empty directory for each claim that is set up.
+	marksDir = "claim-marks"
+	// legacyMarksDir is where earlier releases kept them. Backup tools mistake them for the volumes there.
+	legacyMarksDir = volumesDir + "/nodelet.dev~local"
+)
+
+func (h *host) markPath(p *corev1.Pod, v *corev1.Volume) string {
+	return filepath.Join(h.PodDir(p.UID), marksDir, v.Name)
+}
+
+// usedByOthers reports whether a pod of another name has set up the directory of a claim. An earlier pod of the same name has
+// stopped, even if its directory is still there.
+func (cp claimPlugin) usedByOthers(p *corev1.Pod, path string) bool {
+	marks, _ := fs.Glob(os.DirFS(cp.pods), filepath.Join("*", marksDir, "*", digest(path), "*")) // the pattern is valid
+	return slices.ContainsFunc(marks, func(mark string) bool { return filepath.Base(mark) != digest(pod.KeyOf(p).String()) })
+}
+
+// migrateMarks moves the marks of all pods out of legacyMarksDir.
+func (h *host) migrateMarks() {
+	pods, _ := os.ReadDir(h.pods) // Leftovers reports the error
+	for _, entry := range pods {
+		dir := filepath.Join(h.pods, entry.Name())
+		err := os.Rename(filepath.Join(dir, legacyMarksDir), filepath.Join(dir, marksDir))
+		if errors.Is(err, fs.ErrExist) { // a downgraded agent has written them again
+			err = removeTree(context.Background(), filepath.Join(dir, legacyMarksDir))
+		}
+		if err != nil && !vanished(err) {
+			h.events.Node(corev1.EventTypeWarning, ReasonFailedMount, fmt.Sprintf(
+				"Cannot migrate the volumes of pod %s, so their backups may be empty: %v; correct that and restart nodelet", entry.Name(), err))
+		}
+	}
+}
+
+// digest turns any text into a file name.
+func digest(text string) string {
+	sum := sha256.Sum256([]byte(text))
+	return hex.EncodeToString(sum[:8])
+}
