@@ -8,6 +8,8 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/util/validation/field"
+
+	"nodelet.dev/nodelet/internal/pod"
 )
 
 // memoryMin is less than any container can start with.
@@ -24,10 +26,7 @@ func validateMeant(p *corev1.Pod) field.ErrorList {
 			all = append(all, field.Invalid(path.Child("hostPath", "path"), v.HostPath.Path,
 				"must be an absolute path: a manifest has no directory of its own"))
 		}
-		if v.EmptyDir != nil && !isMedium(v.EmptyDir.Medium) {
-			all = append(all, field.NotSupported(path.Child("emptyDir", "medium"), v.EmptyDir.Medium,
-				[]corev1.StorageMedium{corev1.StorageMediumMemory}))
-		}
+		all = append(all, validateMedium(p, v, path.Child("emptyDir", "medium"))...)
 	}
 	limits := func(path *field.Path, r *corev1.ResourceRequirements) {
 		limit, ok := r.Limits[corev1.ResourceMemory]
@@ -68,10 +67,15 @@ func validateDNSOptions(config *corev1.PodDNSConfig) field.ErrorList {
 	return all
 }
 
-func isMedium(m corev1.StorageMedium) bool {
-	return m == corev1.StorageMediumDefault || m == corev1.StorageMediumMemory || isHugePages(m)
-}
-
-func isHugePages(m corev1.StorageMedium) bool {
-	return strings.HasPrefix(string(m), string(corev1.StorageMediumHugePages))
+func validateMedium(p *corev1.Pod, v *corev1.Volume, path *field.Path) field.ErrorList {
+	if v.EmptyDir == nil || v.EmptyDir.Medium == corev1.StorageMediumDefault || pod.InMemory(v) {
+		return nil
+	}
+	if !pod.OnHugePages(v) {
+		return field.ErrorList{field.NotSupported(path, v.EmptyDir.Medium, []string{"Memory", "HugePages", "HugePages-SIZE"})}
+	}
+	if _, err := pod.HugePageBytes(p, v); err != nil {
+		return field.ErrorList{field.Invalid(path, v.EmptyDir.Medium, err.Error())}
+	}
+	return nil
 }

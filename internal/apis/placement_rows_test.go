@@ -24,7 +24,7 @@ func TestPlacementRows(t *testing.T) {
 		{name: "another system", spec: "os: {name: windows}", refused: "spec.os"},
 		{name: "taints that it bears", spec: "tolerations: [{operator: Exists, effect: NoExecute}]", note: "spec.tolerations has no effect: a single node has no taints"},
 		{name: "an extended resource", spec: "containers: [{name: a, image: b, resources: {limits: {example.com/gpu: 1}}}]"},
-		{name: "huge pages", spec: "containers: [{name: a, image: b, resources: {limits: {hugepages-2Mi: 4Mi, memory: 1Gi}}}]"},
+		{name: "huge pages", spec: "containers: [{name: a, image: b, resources: {limits: {hugepages-2Mi: 4Mi, memory: 1Gi}}}]\nvolumes: [{name: v, emptyDir: {medium: HugePages}}]"},
 		{name: "the usual scheduler", spec: "schedulerName: default-scheduler"},
 		{name: "another scheduler", spec: "schedulerName: mine", note: "spec.schedulerName" + placed},
 		{name: "spread over nodes", spec: "topologySpreadConstraints: [{maxSkew: 1, topologyKey: zone, whenUnsatisfiable: DoNotSchedule}]", note: "spec.topologySpreadConstraints" + placed},

@@ -199,10 +199,7 @@ func projectionRules() rules {
 
 func emptyDirRules() rules {
 	return rules{
-		"medium": {
-			support: refused, reason: "volumes made of huge pages; a container that asks for hugepages can map them without one",
-			accepts: otherMedia(),
-		},
+		"medium":    {support: honoured},
 		"sizeLimit": {support: honoured},
 		"mode":      {support: honoured},
 	}
@@ -277,9 +274,4 @@ func sameAccount() acceptance {
 	return acceptance{"what serviceAccountName says", func(parent, v reflect.Value) bool {
 		return parent.FieldByName("ServiceAccountName").String() == v.String()
 	}}
-}
-
-// otherMedia accepts what is not of huge pages; validation judges the rest.
-func otherMedia() acceptance {
-	return acceptance{"Memory", func(_, v reflect.Value) bool { return !isHugePages(corev1.StorageMedium(v.String())) }}
 }

@@ -89,10 +89,9 @@ volumes:
 - {name: t, projected: {sources: [{secret: {name: s}}, {serviceAccountToken: {path: t}}, {clusterTrustBundle: {name: c, path: c}}, {podCertificate: {signerName: a/b, keyType: ED25519, credentialBundlePath: c}}]}}
 - {name: w, emptyDir: {sizeLimit: 1Gi}}
 - {name: x, emptyDir: {medium: Memory, sizeLimit: 1Gi}}
-- {name: huge, emptyDir: {medium: HugePages}}
 - {name: z, hostPath: {path: /tmp, type: Directory}}`, want: []string{
 			"spec.volumes[1].projected.sources[1].serviceAccountToken", "spec.volumes[1].projected.sources[2].clusterTrustBundle",
-			"spec.volumes[1].projected.sources[3].podCertificate", "spec.volumes[4].emptyDir.medium",
+			"spec.volumes[1].projected.sources[3].podCertificate",
 		}},
 		{name: "resources", spec: `
 containers:
