@@ -2,14 +2,12 @@ package cluster
 
 import (
 	"context"
-	"crypto/sha256"
 	"errors"
 	"fmt"
 	"net/http"
 	"slices"
 	"sync/atomic"
 
-	authenticationv1 "k8s.io/api/authentication/v1"
 	corev1 "k8s.io/api/core/v1"
 	storagev1 "k8s.io/api/storage/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
@@ -28,11 +26,14 @@ type Storage struct {
 	node      atomic.Pointer[corev1.Node]
 	connected chan struct{} // closed once client is set
 	client    *kubeclient.Client
+	tokens    tokenCache
 }
 
 // NewStorage returns the Storage of a node, which is offline until Connect.
 func NewStorage(name string) *Storage {
-	return &Storage{Flush: make(chan chan<- error), name: name, connected: make(chan struct{})}
+	return &Storage{
+		Flush: make(chan chan<- error), name: name, connected: make(chan struct{}), tokens: tokenCache{tokens: map[tokenKey]cachedToken{}},
+	}
 }
 
 // Connect sets the client. It is called once.
@@ -98,10 +99,9 @@ func (s *Storage) Driver(ctx context.Context, name string) (*storagev1.CSIDriver
 	return driver, nil
 }
 
-// Attachment implements csi.Cluster. A node may neither list nor watch attachments, so it derives the name as the
-// attach/detach controller does.
+// Attachment implements csi.Cluster. A node may neither list nor watch attachments, so it derives the name.
 func (s *Storage) Attachment(ctx context.Context, driver, handle string) (*storagev1.VolumeAttachment, error) {
-	name, attachment := fmt.Sprintf("csi-%x", sha256.Sum256([]byte(handle+driver+s.name))), &storagev1.VolumeAttachment{}
+	name, attachment := csi.AttachmentName(driver, handle, s.name), &storagev1.VolumeAttachment{}
 	switch err := s.call(ctx, func(ctx context.Context) error {
 		return s.client.Storage.Get().Resource("volumeattachments").Name(name).Do(ctx).Into(attachment)
 	}); {
@@ -126,18 +126,6 @@ func (s *Storage) Secret(ctx context.Context, key types.NamespacedName) (map[str
 		data[name] = string(value)
 	}
 	return data, nil
-}
-
-// Token implements csi.Cluster.
-func (s *Storage) Token(
-	ctx context.Context, p *corev1.Pod, request storagev1.TokenRequest,
-) (token authenticationv1.TokenRequestStatus, err error) {
-	err = s.call(ctx, func(ctx context.Context) (err error) {
-		token, _, err = requestToken(ctx, s.client, p,
-			&corev1.ServiceAccountTokenProjection{Audience: request.Audience, ExpirationSeconds: request.ExpirationSeconds})
-		return err
-	})
-	return token, err
 }
 
 // AwaitInUse implements csi.Cluster. It waits for an update that starts after the call: the Node may list the volume

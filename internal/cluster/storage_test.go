@@ -4,9 +4,11 @@ import (
 	"errors"
 	"net/http"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 	corev1 "k8s.io/api/core/v1"
+	storagev1 "k8s.io/api/storage/v1"
 	"k8s.io/apimachinery/pkg/api/resource"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
@@ -68,4 +70,34 @@ func TestExpansionAddsNoPhaseForOldResizer(t *testing.T) {
 		Capacity:   corev1.ResourceList{corev1.ResourceStorage: size},
 		Conditions: []corev1.PersistentVolumeClaimCondition{{Type: corev1.PersistentVolumeClaimVolumeModifyingVolume}},
 	}, expansionStatus(claim, csi.ExpansionDone, size, nil, metav1.Now()))
+}
+
+func TestCSITokensAreCachedUntilTheyNearExpiry(t *testing.T) {
+	onStage(t, nil, func(s *stage) {
+		storage := NewStorage("edge")
+		storage.Connect(s.source.client)
+		token := func(uid types.UID, audience string) string {
+			p := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", UID: uid}, Spec: corev1.PodSpec{ServiceAccountName: "web"}}
+			status, err := storage.Token(s.Context(), p, storagev1.TokenRequest{Audience: audience})
+			if err != nil {
+				return err.Error()
+			}
+			return status.Token
+		}
+		require.Equal(s, "shop/web/cloud/1", token("a", "cloud"))
+		require.Equal(s, "shop/web/vault/2", token("b", "vault"))
+		for range 45 {
+			require.Equal(s, "shop/web/vault/3", token("a", "vault"))
+			time.Sleep(time.Minute)
+		}
+		require.Len(s, storage.tokens.tokens, 1, "unused tokens are dropped")
+		time.Sleep(4 * time.Minute)
+		require.Equal(s, "shop/web/vault/4", token("a", "vault"))
+
+		s.api.Fail(fakeapi.Fault{Code: http.StatusServiceUnavailable})
+		time.Sleep(55 * time.Minute)
+		require.Equal(s, "shop/web/vault/4", token("a", "vault"))
+		time.Sleep(5 * time.Minute)
+		require.Contains(s, token("a", "vault"), "not reachable")
+	})
 }
