@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -332,4 +333,33 @@ func TestMemberAdvertisesDevicesAndWaitsForTheirPlugin(t *testing.T) {
 	m.eventually("the pod runs", func() string { return m.different(1) })
 	require.Equal(t, "x", m.env("web")["DEVICES"])
 	advertises("1/1")
+}
+
+func TestTensOfThousandsOfDevices(t *testing.T) {
+	onStage(t, fakecri.Options{}, file, func(s *stage) {
+		ids := make([]string, 24576)
+		for i := range ids {
+			ids[i] = "GPU-8a2f-" + strconv.Itoa(100000+i)
+		}
+		last := len(ids) - 1
+		large := changed(newPod("large"), func(p *corev1.Pod) { p.Spec.Containers[0].Resources = gpus(int64(last)) })
+		s.plugin(ids...)
+		s.send("file", large)
+		require.Equal(s, []string{"large main"}, s.running())
+		require.Less(s, len(s.cri.Snapshot().Containers[0].Annotations[convert.AnnotationDevices]), 100<<10)
+
+		s.stop()
+		require.NoError(s, os.Remove(filepath.Join(s.cfg.RootDirectory, stateFile)))
+		s.start()
+		plugin := s.plugin(ids...)
+		s.send("file", large, gpuPod("small"))
+		require.Equal(s, []string{"Allocate " + ids[last]}, plugin.Calls())
+
+		ids[5000] += "!"
+		plugin.List(ids...)
+		s.after(time.Second)
+		shown := s.shown("large").Status.ContainerStatuses[0].AllocatedResourcesStatus[0].Resources
+		require.Len(s, shown, 1024)
+		require.Equal(s, corev1.ResourceHealthStatusUnhealthy, shown[0].Health)
+	})
 }

@@ -1,9 +1,14 @@
 package convert
 
 import (
+	"bytes"
+	"compress/gzip"
+	"encoding/base64"
 	"encoding/json"
+	"io"
 	"maps"
 	"slices"
+	"strings"
 
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
 
@@ -39,17 +44,50 @@ func deviceEnv(edits DeviceEdits) (out []*runtimeapi.KeyValue) {
 func deviceAnnotations(edits DeviceEdits) map[string]string {
 	a := map[string]string{}
 	maps.Copy(a, edits.Annotations)
-	if len(edits.IDs) > 0 {
-		if text, err := json.Marshal(edits.IDs); err == nil { // strings always encode
-			a[AnnotationDevices] = string(text)
-		}
-	}
+	delete(a, AnnotationDevices)
+	setIf(a, AnnotationDevices, formatDevices(edits.IDs))
 	return a
+}
+
+// Limits of AnnotationDevices. The annotations of all containers must fit in one ListContainers response.
+const (
+	maxPlainDevicesBytes      = 16 << 10
+	maxCompressedDevicesBytes = 512 << 10
+	maxDecodedDevicesBytes    = 16 << 20
+	compressedPrefix          = "gzip:" // followed by base64
+)
+
+// formatDevices returns the value of AnnotationDevices. It is empty for IDs beyond the limits, which only the state
+// file records.
+func formatDevices(ids pod.DeviceIDs) string {
+	text, err := json.Marshal(ids)
+	if err != nil || len(ids) == 0 || len(text) > maxDecodedDevicesBytes {
+		return ""
+	}
+	if len(text) <= maxPlainDevicesBytes {
+		return string(text)
+	}
+	var compressed bytes.Buffer
+	w := gzip.NewWriter(&compressed)
+	_, _ = w.Write(text) // Close repeats the error
+	if w.Close() != nil || compressed.Len() > maxCompressedDevicesBytes {
+		return ""
+	}
+	return compressedPrefix + base64.StdEncoding.EncodeToString(compressed.Bytes())
 }
 
 // parseDevices reads AnnotationDevices. A value that nodelet did not write names no devices.
 func parseDevices(text string) (ids pod.DeviceIDs) {
-	if text == "" || json.Unmarshal([]byte(text), &ids) != nil {
+	if text == "" {
+		return nil
+	}
+	text, compressed := strings.CutPrefix(text, compressedPrefix)
+	var r io.Reader = strings.NewReader(text)
+	var err error
+	if compressed {
+		r, err = gzip.NewReader(base64.NewDecoder(base64.StdEncoding, r))
+	}
+	if err != nil || json.NewDecoder(io.LimitReader(r, maxDecodedDevicesBytes)).Decode(&ids) != nil {
 		return nil
 	}
 	return ids

@@ -46,7 +46,7 @@ const (
 	AnnotationSizes               = "nodelet.dev/sizes" // CPU and memory at creation
 	AnnotationUsers               = "nodelet.dev/users" // host ID range of the user namespace
 	AnnotationBootID              = "nodelet.dev/boot-id"
-	AnnotationDevices             = "nodelet.dev/devices" // device IDs by resource, as JSON
+	AnnotationDevices             = "nodelet.dev/devices" // device IDs by resource, as JSON; compressed if large
 	defaultTerminationGracePeriod = int64(corev1.DefaultTerminationGracePeriodSeconds)
 )
 

@@ -9,7 +9,6 @@ import (
 	"slices"
 	"time"
 
-	"google.golang.org/grpc"
 	corev1 "k8s.io/api/core/v1"
 	pluginapi "k8s.io/kubelet/pkg/apis/deviceplugin/v1beta1"
 
@@ -17,12 +16,8 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-const (
-	// callTimeout limits each call for a container, and the wait for the plug-in's turn.
-	callTimeout = pluginapi.KubeletPreStartContainerRPCTimeoutInSecs * time.Second
-	// maxEditsBytes limits the response of Allocate, which is stored.
-	maxEditsBytes = 256 << 10
-)
+// callTimeout limits each call for a container, and the wait for other containers' allocations.
+const callTimeout = pluginapi.KubeletPreStartContainerRPCTimeoutInSecs * time.Second
 
 // Reasons of a container whose plug-in failed.
 const (
@@ -134,7 +129,7 @@ func (m *Manager) preferred(ctx context.Context, p *plugin, r ledger.Request) ([
 	reply, err := p.client.GetPreferredAllocation(bound, &pluginapi.PreferredAllocationRequest{
 		ContainerRequests: []*pluginapi.ContainerPreferredAllocationRequest{{
 			AvailableDeviceIDs: slices.Concat(must, free), MustIncludeDeviceIDs: must,
-			AllocationSize: int32(r.Count), //nolint:gosec // Offer limits it
+			AllocationSize: int32(r.Count), //nolint:gosec // Begin limits it
 		}},
 	})
 	if err != nil {
@@ -150,7 +145,7 @@ func (p *plugin) allocate(ctx context.Context, ids []string) (pod.DeviceEdits, e
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 	request := &pluginapi.AllocateRequest{ContainerRequests: []*pluginapi.ContainerAllocateRequest{{DevicesIds: ids}}}
-	reply, err := p.client.Allocate(ctx, request, grpc.MaxCallRecvMsgSize(maxEditsBytes))
+	reply, err := p.client.Allocate(ctx, request)
 	if err != nil {
 		return pod.DeviceEdits{}, err
 	}

@@ -196,9 +196,13 @@ func (m *Manager) WithHealth(uid types.UID, status *corev1.PodStatus) *corev1.Po
 	return status
 }
 
-// health returns the health of assigned devices. The caller holds mu.
+// maxStatusDevices limits the devices of one assignment in a pod's status, which must fit in the API server's storage.
+const maxStatusDevices = 1024
+
+// health returns the health of assigned devices. Healthy ones are the first to be omitted. The caller holds mu.
 func (m *Manager) health(a ledger.Assignment) corev1.ResourceStatus {
 	out := corev1.ResourceStatus{Name: a.Resource}
+	excess := len(a.IDs) - maxStatusDevices
 	for _, id := range a.IDs {
 		health := corev1.ResourceHealthStatusUnknown
 		if d, listed := m.ledger.Device(a.Resource, id); d.Healthy {
@@ -206,7 +210,11 @@ func (m *Manager) health(a ledger.Assignment) corev1.ResourceStatus {
 		} else if listed {
 			health = corev1.ResourceHealthStatusUnhealthy
 		}
-		out.Resources = append(out.Resources, corev1.ResourceHealth{ResourceID: corev1.ResourceID(id), Health: health})
+		if excess > 0 && health == corev1.ResourceHealthStatusHealthy {
+			excess--
+		} else if len(out.Resources) < maxStatusDevices {
+			out.Resources = append(out.Resources, corev1.ResourceHealth{ResourceID: corev1.ResourceID(id), Health: health})
+		}
 	}
 	return out
 }

@@ -195,7 +195,7 @@ func TestBadRegistrationsAreRejected(t *testing.T) {
 	require.Empty(t, r.Resources())
 
 	r.plugin("a", "x").List("")
-	r.awaitEvent(`DevicePluginDisconnected The device plug-in of example.com/gpu disconnected: device ID "" must have 1 to 256 bytes`)
+	r.awaitEvent(`DevicePluginDisconnected The device plug-in of example.com/gpu disconnected: it lists a device without an ID`)
 	require.Equal(t, pod.DeviceResource{Capacity: 1}, r.Resources()[gpu])
 }
 

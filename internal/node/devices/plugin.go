@@ -24,7 +24,7 @@ import (
 
 const (
 	connectTimeout = 10 * time.Second
-	maxReplyBytes  = 4 << 20
+	maxReplyBytes  = 4 << 20 // the kubelet's limit
 )
 
 // plugin is a connection to a device plug-in.

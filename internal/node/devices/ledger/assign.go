@@ -3,9 +3,11 @@ package ledger
 import (
 	"cmp"
 	"maps"
+	"math"
 	"slices"
 
 	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/util/sets"
 
 	"nodelet.dev/nodelet/internal/pod"
 )
@@ -35,7 +37,7 @@ func (l *Ledger) Begin(p *corev1.Pod, c *corev1.Container) (out []Request) {
 	for _, name := range slices.Sorted(maps.Keys(c.Resources.Limits)) {
 		_, known := l.capacity[name]
 		if limit := c.Resources.Limits[name]; pod.ExtendedResource(name) && limit.Sign() > 0 && (known || !pod.FromCluster(p)) {
-			out = append(out, Request{Pod: p, Container: c.Name, Resource: name, Count: int(min(limit.Value(), maxRequest+1))})
+			out = append(out, Request{Pod: p, Container: c.Name, Resource: name, Count: int(min(limit.Value(), math.MaxInt32))})
 		}
 	}
 	l.drop(p.UID, func(a Assignment) bool {
@@ -56,10 +58,7 @@ func (l *Ledger) Confirmed(r Request) (Assignment, bool) {
 // Offer returns the devices that a request must take, and the free ones from which it takes the rest. It must take
 // those that the pod already holds, or the pod would hold more than admission counted.
 func (l *Ledger) Offer(r Request) (must, free []string, err error) {
-	switch {
-	case r.Count > maxRequest:
-		return nil, nil, r.Errorf(pod.ClassInvalid, pod.ReasonNoDevices, "the limit is %d devices per container", maxRequest)
-	case l.listed[r.Resource] == nil:
+	if l.listed[r.Resource] == nil {
 		return nil, nil, r.NoPlugin()
 	}
 	use := l.usage(r)
@@ -125,11 +124,13 @@ func (l *Ledger) Reserve(r Request, preferred []string) ([]string, error) {
 	if err != nil {
 		return nil, err
 	}
+	remaining := sets.New(free...)
 	for _, id := range slices.Concat(preferred, free) {
 		if len(ids) == r.Count {
 			break
 		}
-		if _, isFree := slices.BinarySearch(free, id); isFree && !slices.Contains(ids, id) {
+		if remaining.Has(id) {
+			remaining.Delete(id)
 			ids = append(ids, id)
 		}
 	}
@@ -156,17 +157,22 @@ func Merge(held []Assignment) pod.DeviceEdits {
 		maps.Copy(out.Env, a.Edits.Env)
 		maps.Copy(out.Annotations, a.Edits.Annotations)
 	}
+	type target struct {
+		path   string
+		device bool
+	}
+	targets, cdi := sets.New[target](), sets.New[string]()
 	for _, a := range held {
 		out.IDs[a.Resource] = a.IDs
 		for _, m := range a.Edits.Mounts {
-			if !slices.ContainsFunc(out.Mounts, func(o pod.Mount) bool {
-				return o.ContainerPath == m.ContainerPath && (o.DevicePermissions == "") == (m.DevicePermissions == "")
-			}) {
+			if t := (target{m.ContainerPath, m.DevicePermissions != ""}); !targets.Has(t) {
+				targets.Insert(t)
 				out.Mounts = append(out.Mounts, m)
 			}
 		}
 		for _, name := range a.Edits.CDI {
-			if !slices.Contains(out.CDI, name) {
+			if !cdi.Has(name) {
+				cdi.Insert(name)
 				out.CDI = append(out.CDI, name)
 			}
 		}

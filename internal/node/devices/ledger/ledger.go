@@ -7,6 +7,7 @@ package ledger
 
 import (
 	"encoding/json"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -17,13 +18,9 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-const (
-	maxResources = 256
-	maxDevices   = 16384 // of one resource
-	maxIDBytes   = 256
-	// maxRequest limits the devices of one resource in a container, whose annotation lists them.
-	maxRequest = 1024
-)
+// maxResources limits the resources. The devices of each are limited only by the size of the plug-in's message, because
+// some plug-ins list one for each MiB of GPU memory.
+const maxResources = 256
 
 // Device is an entry in a plug-in's list.
 type Device struct {
@@ -111,13 +108,10 @@ func (l *Ledger) Disconnect(name corev1.ResourceName) { delete(l.listed, name) }
 
 // Update replaces the devices of a resource, and returns the IDs of those that became unhealthy.
 func (l *Ledger) Update(name corev1.ResourceName, devices []Device) (failed []string, err error) {
-	if len(devices) > maxDevices {
-		return nil, fmt.Errorf("it lists %d devices; the limit is %d", len(devices), maxDevices)
-	}
 	next := make(map[string]Device, len(devices))
 	for _, d := range devices {
-		if d.ID == "" || len(d.ID) > maxIDBytes {
-			return nil, fmt.Errorf("device ID %.64q must have 1 to %d bytes", d.ID, maxIDBytes)
+		if d.ID == "" {
+			return nil, errors.New("it lists a device without an ID")
 		}
 		if before, known := l.listed[name][d.ID]; !d.Healthy && (!known || before.Healthy) {
 			failed = append(failed, d.ID)
@@ -132,7 +126,13 @@ func (l *Ledger) Update(name corev1.ResourceName, devices []Device) (failed []st
 func (l *Ledger) Resources() map[corev1.ResourceName]pod.DeviceResource {
 	out := map[corev1.ResourceName]pod.DeviceResource{}
 	for name, capacity := range l.capacity {
-		out[name] = pod.DeviceResource{Capacity: capacity, Healthy: int64(len(l.Healthy(name))), Ready: l.listed[name] != nil}
+		r := pod.DeviceResource{Capacity: capacity, Ready: l.listed[name] != nil}
+		for _, d := range l.listed[name] {
+			if d.Healthy {
+				r.Healthy++
+			}
+		}
+		out[name] = r
 	}
 	return out
 }

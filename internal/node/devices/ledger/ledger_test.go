@@ -94,12 +94,10 @@ func TestClusterPodNeedsDevicesOnlyForResourcesOfPlugins(t *testing.T) {
 func TestLimits(t *testing.T) {
 	l := ledgerOf(t, "x", "x")
 	require.Equal(t, pod.DeviceResource{Capacity: 1, Healthy: 1, Ready: true}, l.Resources()[gpu])
-	_, err := l.Update(gpu, make([]Device, maxDevices+1))
-	require.EqualError(t, err, "it lists 16385 devices; the limit is 16384")
-	_, err = l.Update(gpu, []Device{{ID: strings.Repeat("x", maxIDBytes+1)}})
-	require.ErrorContains(t, err, "must have 1 to 256 bytes")
+	_, err := l.Update(gpu, []Device{{ID: strings.Repeat("x", 1000), Healthy: true}})
+	require.NoError(t, err)
 	_, err = reserve(l, podOf("a", containerOf("main", 1<<40)), "main")
-	require.ErrorContains(t, err, "the limit is 1024 devices per container")
+	require.ErrorContains(t, err, "available 1 (1 of 1 devices are healthy)")
 	for i := range maxResources - 1 {
 		require.NoError(t, l.Register(corev1.ResourceName("example.com/"+strconv.Itoa(i))))
 	}
