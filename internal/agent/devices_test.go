@@ -156,7 +156,9 @@ func TestAssignmentsSurviveRestartsAndReboots(t *testing.T) {
 			s.send("file", a)
 			s.after(time.Hour)
 			require.Equal(s, pod.ReasonNoDevicePlugin, s.waitingReason("a"))
+			sandboxes := len(s.calls("RunPodSandbox", "a"))
 			plugin := s.plugin("x", boot.second)
+			require.Len(s, s.calls("RunPodSandbox", "a"), sandboxes+1, "the sandbox waits for the devices")
 			require.Equal(s, []string{"Allocate " + boot.want}, plugin.Calls())
 			require.Equal(s, []string{"a main " + boot.want}, s.devicesInUse())
 		}
@@ -361,5 +363,29 @@ func TestTensOfThousandsOfDevices(t *testing.T) {
 		shown := s.shown("large").Status.ContainerStatuses[0].AllocatedResourcesStatus[0].Resources
 		require.Len(s, shown, 1024)
 		require.Equal(s, corev1.ResourceHealthStatusUnhealthy, shown[0].Health)
+	})
+}
+
+func TestDevicesAreHeldFromCNIAddToCNIDel(t *testing.T) {
+	onStage(t, fakecri.Options{}, file, func(s *stage) {
+		plugin := connectPlugin(s, s.a, gpu, &pluginapi.DevicePluginOptions{PreStartRequired: true}, "x", "y")
+		s.settle()
+		p := gpuPod("a")
+		p.Spec.InitContainers = []corev1.Container{{Name: "init", Image: "app:1", Resources: gpus(2), Command: []string{"true"}}}
+		s.cri.Inject(fakecri.Fault{RPC: "RunPodSandbox", Mode: fakecri.Slow, Delay: 20 * time.Second})
+		s.send("file", p)
+		require.Empty(s, s.cri.Snapshot().Sandboxes)
+		require.Equal(s, []string{"Allocate x,y", "Allocate x"}, plugin.Calls())
+		require.Len(s, activePods(s.a.components.Pods), 1)
+		s.after(time.Minute)
+		require.Equal(s, []string{"PreStartContainer x,y", "PreStartContainer x"}, plugin.Calls()[2:])
+
+		repair := s.cri.Inject(fakecri.Fault{RPC: "StopPodSandbox", Mode: fakecri.FailAfter, Times: -1, Err: errors.New("CNI DEL failed")})
+		s.handle(podmanager.Stop{Key: pod.KeyOf(p)})
+		require.Empty(s, s.running())
+		require.Len(s, s.a.components.Devices.Holders(), 1)
+		repair()
+		s.after(time.Minute)
+		require.Empty(s, s.a.components.Devices.Holders())
 	})
 }

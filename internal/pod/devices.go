@@ -9,7 +9,13 @@ import (
 const (
 	ReasonNoDevicePlugin = "WaitingForDevicePlugin"
 	ReasonNoDevices      = "DevicesUnavailable" // too few are healthy and free
+	ReasonAllocateFailed = "DeviceAllocationFailed"
 )
+
+// IsDeviceReason reports whether a waiting reason means that devices could not be assigned.
+func IsDeviceReason(reason string) bool {
+	return reason == ReasonNoDevicePlugin || reason == ReasonNoDevices || reason == ReasonAllocateFailed
+}
 
 // DeviceResource is an extended resource that a device plug-in provides.
 type DeviceResource struct {

@@ -100,6 +100,12 @@ type Sandbox struct {
 	Identity
 }
 
+// NeedsStop reports whether a sandbox is ready or still has its network, given the IDs that the agent has stopped.
+// Sandboxes of an earlier boot are left to housekeeping: their CNI DEL may fail forever, and must not block the pod.
+func (s Sandbox) NeedsStop(stopped []string) bool {
+	return !s.EarlierBoot && (s.Ready || !slices.Contains(stopped, s.ID))
+}
+
 // Container is the runtime status of a container instance.
 type Container struct {
 	ID        string

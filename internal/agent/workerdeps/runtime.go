@@ -32,14 +32,18 @@ type Runtime struct {
 	Devices  *devices.Manager
 }
 
-// CreateSandbox creates the pod's cgroup and then its sandbox. Missing cluster DNS causes no event:
-// the default policy requests it, and the node reports once why it serves none.
-func (r Runtime) CreateSandbox(ctx context.Context, request runtime.SandboxRequest) (string, error) {
+// CreateSandbox creates the pod's cgroup, assigns its devices and creates its sandbox. Missing cluster DNS causes no
+// event: the default policy requests it, and the node reports once why it serves none.
+func (r Runtime) CreateSandbox(ctx context.Context, request runtime.SandboxRequest) (id string, err error) {
 	p := request.Pod
 	if err := r.Cgroups.Ensure(ctx, p); err != nil {
 		return "", err
 	}
-	id, warnings, err := r.DNS.CreateSandbox(ctx, request)
+	var warnings []convert.Warning
+	err = r.Devices.CreateSandbox(ctx, p, func() (err error) {
+		id, warnings, err = r.DNS.CreateSandbox(ctx, request)
+		return err
+	})
 	if err != nil {
 		return "", err
 	}

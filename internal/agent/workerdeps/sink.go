@@ -32,12 +32,19 @@ type Sink struct {
 // Publish passes a pod's status to the cache, the metrics and the Service proxy.
 func (s Sink) Publish(r podworkers.Report) {
 	// This precedes the report to the sync loop, so the devices are free when it admits a successor.
-	s.Devices.Observe(r.Pod, r.Observed, r.Phase >= pod.PhaseTerminated || podmanager.Releases(r.Record.Suspension))
+	s.Devices.Observe(r.Pod, r.Observed, releasesDevices(r))
 	shown := r
 	shown.Status = s.Devices.WithHealth(r.Pod.UID, r.Status)
 	before := s.Pods.Put(shown)
 	s.Activity.Report(before, r)
 	s.Services.PodChanged(before, r)
+}
+
+// releasesDevices reports whether a pod has given up its devices. It keeps them until CNI DEL, which returns a network
+// device to the host.
+func releasesDevices(r podworkers.Report) bool {
+	attached := slices.ContainsFunc(r.Observed.Sandboxes, func(s pod.Sandbox) bool { return s.NeedsStop(r.Record.Sandbox.Stopped) })
+	return r.Phase >= pod.PhaseTerminated || podmanager.Releases(r.Record.Suspension) && !attached
 }
 
 // Event records an event of a pod.

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/types"
 	pluginapi "k8s.io/kubelet/pkg/apis/deviceplugin/v1beta1"
 
 	"nodelet.dev/nodelet/internal/node/devices/ledger"
@@ -19,42 +20,36 @@ import (
 // callTimeout limits each call for a container, and the wait for other containers' allocations.
 const callTimeout = pluginapi.KubeletPreStartContainerRPCTimeoutInSecs * time.Second
 
-// Reasons of a container whose plug-in failed.
-const (
-	reasonAllocate = "DeviceAllocationFailed"
-	reasonPreStart = "DevicePreStartFailed"
-)
+const reasonPreStart = "DevicePreStartFailed"
 
-// Create assigns a container's devices, stores them, and calls create. No instance of the container may be running.
+// CreateSandbox assigns and stores the devices of all of a pod's containers, and calls create. CNI plug-ins such as
+// Multus read them from the pod-resources API while the sandbox is created. No container of the pod may be running.
+func (m *Manager) CreateSandbox(ctx context.Context, p *corev1.Pod, create func() error) error {
+	containers := slices.Concat(p.Spec.InitContainers, p.Spec.Containers)
+	containers = slices.DeleteFunc(containers, func(c corev1.Container) bool { return !m.concerns(p, &c) })
+	if len(containers) == 0 {
+		return create()
+	}
+	defer m.beginCreation(p.UID)()
+	for i := range containers {
+		if _, _, err := m.assignContainer(ctx, p, &containers[i]); err != nil {
+			return err
+		}
+	}
+	return create()
+}
+
+// Create prepares a container's devices and calls create. It first assigns those that CreateSandbox did not, as for a
+// sidecar that was injected later. No instance of the container may be running.
 func (m *Manager) Create(ctx context.Context, p *corev1.Pod, container string, create func(pod.DeviceEdits) error) error {
 	c, _ := pod.Find(&p.Spec, container)
 	if c == nil || !m.concerns(p, c) {
 		return create(pod.DeviceEdits{})
 	}
-	select {
-	case <-m.reconciled:
-	case <-ctx.Done():
-		return pod.Errorf(pod.ClassCancelled, "", "cannot assign devices: %w", ctx.Err())
-	}
-	m.mu.Lock()
-	requests := m.ledger.Begin(p, c)
-	m.creations[p.UID] = creations{running: m.creations[p.UID].running + 1}
-	m.mu.Unlock()
-	defer func() {
-		m.mu.Lock()
-		defer m.mu.Unlock()
-		m.creations[p.UID] = creations{running: m.creations[p.UID].running - 1, ended: time.Now()}
-	}()
-
-	held := make([]ledger.Assignment, len(requests))
-	for i, r := range requests {
-		var err error
-		if held[i], err = m.assign(ctx, r); err != nil {
-			return err
-		}
-	}
-	if err := m.save(); err != nil {
-		return pod.Errorf(pod.ClassUnknown, reasonAllocate, "cannot store the devices of container %s of pod %s: %w", c.Name, pod.KeyOf(p), err)
+	defer m.beginCreation(p.UID)()
+	requests, held, err := m.assignContainer(ctx, p, c)
+	if err != nil {
+		return err
 	}
 	for i, r := range requests {
 		if err := m.preStart(ctx, r, held[i]); err != nil {
@@ -62,6 +57,43 @@ func (m *Manager) Create(ctx context.Context, p *corev1.Pod, container string, c
 		}
 	}
 	return create(ledger.Merge(held))
+}
+
+// beginCreation keeps a pod's devices from being released by any inspection that starts before done is called.
+func (m *Manager) beginCreation(uid types.UID) (done func()) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.creations[uid] = creations{running: m.creations[uid].running + 1}
+	return func() {
+		m.mu.Lock()
+		defer m.mu.Unlock()
+		m.creations[uid] = creations{running: m.creations[uid].running - 1, ended: time.Now()}
+	}
+}
+
+// assignContainer returns a container's requests and the assignment of each, once these are on disk.
+func (m *Manager) assignContainer(
+	ctx context.Context, p *corev1.Pod, c *corev1.Container,
+) (requests []ledger.Request, held []ledger.Assignment, err error) {
+	select {
+	case <-m.reconciled:
+	case <-ctx.Done():
+		return nil, nil, pod.Errorf(pod.ClassCancelled, "", "cannot assign devices: %w", ctx.Err())
+	}
+	m.mu.Lock()
+	requests = m.ledger.Begin(p, c)
+	m.mu.Unlock()
+	held = make([]ledger.Assignment, len(requests))
+	for i, r := range requests {
+		if held[i], err = m.assign(ctx, r); err != nil {
+			return nil, nil, err
+		}
+	}
+	if err := m.save(); err != nil {
+		return nil, nil, pod.Errorf(pod.ClassUnknown, pod.ReasonAllocateFailed,
+			"cannot store the devices of container %s of pod %s: %w", c.Name, pod.KeyOf(p), err)
+	}
+	return requests, held, nil
 }
 
 // concerns reports whether a container requests an extended resource, or its pod holds devices.
@@ -93,9 +125,10 @@ func (m *Manager) assign(ctx context.Context, r ledger.Request) (ledger.Assignme
 	case p.turn <- struct{}{}:
 		defer func() { <-p.turn }()
 	case <-time.After(callTimeout):
-		return a, r.Errorf(pod.ClassDeadline, reasonAllocate, "the device plug-in has been busy with other containers for %s", callTimeout)
+		return a, r.Errorf(pod.ClassDeadline, pod.ReasonAllocateFailed,
+			"the device plug-in has been busy with other containers for %s", callTimeout)
 	case <-ctx.Done():
-		return a, callFailed(ctx, r, reasonAllocate, "Allocate", ctx.Err())
+		return a, callFailed(ctx, r, pod.ReasonAllocateFailed, "Allocate", ctx.Err())
 	}
 	preferred, err := m.preferred(ctx, p, r)
 	if err != nil {
@@ -109,7 +142,7 @@ func (m *Manager) assign(ctx context.Context, r ledger.Request) (ledger.Assignme
 	}
 	edits, err := p.allocate(ctx, ids)
 	if err != nil {
-		return a, callFailed(ctx, r, reasonAllocate, "Allocate", err)
+		return a, callFailed(ctx, r, pod.ReasonAllocateFailed, "Allocate", err)
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -133,7 +166,7 @@ func (m *Manager) preferred(ctx context.Context, p *plugin, r ledger.Request) ([
 		}},
 	})
 	if err != nil {
-		return nil, callFailed(ctx, r, reasonAllocate, "GetPreferredAllocation", err)
+		return nil, callFailed(ctx, r, pod.ReasonAllocateFailed, "GetPreferredAllocation", err)
 	}
 	if len(reply.GetContainerResponses()) == 0 {
 		return nil, nil

@@ -66,7 +66,7 @@ type Manager struct {
 	saved  []byte
 }
 
-// creations tracks the calls of Create for a pod with devices.
+// creations tracks the calls of CreateSandbox and Create for a pod with devices.
 type creations struct {
 	running int
 	ended   time.Time
@@ -170,7 +170,7 @@ func (m *Manager) Observe(p *corev1.Pod, o pod.Observation, done bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if c := m.creations[p.UID]; c.running > 0 || o.TakenAt.IsZero() || o.TakenAt.Before(c.ended) {
-		return // the observation may lack a container
+		return // the observation may lack a sandbox or container
 	}
 	if m.ledger.Observe(p, o, done) {
 		host.Notify(m.dirty)

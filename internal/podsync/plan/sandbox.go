@@ -49,13 +49,11 @@ func (b *builder) killForNewSandbox(newest pod.Sandbox, changeReason string) boo
 	return b.stopContainers(b.rec.Sandbox.Until, "The sandbox of the pod is replaced")
 }
 
-// stopSandboxes stops every sandbox that is ready or that this agent has not stopped yet, and returns false if there is
-// none. Sandboxes of an earlier boot are left to housekeeping: their CNI DEL may fail forever, and must not block the
-// pod.
+// stopSandboxes stops every sandbox that needs it, and returns false if there is none.
 func (b *builder) stopSandboxes() bool {
 	pending := false
 	for _, s := range b.Observed.Sandboxes {
-		if s.EarlierBoot || !s.Ready && slices.Contains(b.rec.Sandbox.Stopped, s.ID) {
+		if !s.NeedsStop(b.rec.Sandbox.Stopped) {
 			continue
 		}
 		pending = true
@@ -138,11 +136,26 @@ func (b *builder) createSandbox() {
 	b.prefetchImages()
 	b.setUpVolumes()
 	if f := b.rec.Sandbox.Failure; b.inBackoff(f) {
-		b.setWaiting("", f.Reason, f.Message)
+		b.reportSandboxFailure(f)
 		return
 	}
 	b.addAction(Action{Op: OpCreateSandbox, Attempt: b.rec.Sandbox.Attempts})
 	b.setWaiting("", "ContainerCreating", "")
+}
+
+// reportSandboxFailure sets the pod's waiting reason. Missing devices are also the reason of the containers that wait
+// for the sandbox, because kubectl shows a container's state in place of the pod's reason.
+func (b *builder) reportSandboxFailure(f *pod.Failure) {
+	b.setWaiting("", f.Reason, f.Message)
+	if !pod.IsDeviceReason(f.Reason) {
+		return
+	}
+	for _, c := range slices.Concat(b.Pod.Spec.InitContainers, b.Pod.Spec.Containers) {
+		cr := b.rec.Container(c.Name)
+		if cr.Exit == nil || pod.KindOf(&b.Pod.Spec, c.Name) == pod.KindNormal && b.shouldStart(&c, cr) {
+			b.setWaiting(c.Name, f.Reason, f.Message)
+		}
+	}
 }
 
 // prefetchImages pulls the images that a new sandbox needs first: that of the first init container, or else those of

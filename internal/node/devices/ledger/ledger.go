@@ -2,7 +2,7 @@
 // the ledger.
 //
 // A container's devices are reserved, confirmed with the plug-in's response, and stored, in that order, before the
-// container is created. They stay assigned until the pod has released them and nothing of it runs.
+// sandbox or container is created. They stay assigned until the pod has released them and nothing of it runs.
 package ledger
 
 import (
