@@ -40,6 +40,8 @@ type Options struct {
 	Objects Objects
 	// Resource returns the value of a resource of a container, for the downward API.
 	Resource func(p *corev1.Pod, ref *corev1.ResourceFieldSelector) (string, error)
+	// Named returns a pod under the name of its sandbox, for the downward API and the hosts file. It may be nil.
+	Named func(p *corev1.Pod) *corev1.Pod
 	// CSI publishes CSI volumes. It is nil on a standalone node.
 	CSI *csi.Manager
 }
@@ -60,15 +62,19 @@ type host struct {
 	memoryBytes int64
 	objects     Objects
 	resource    func(p *corev1.Pod, ref *corev1.ResourceFieldSelector) (string, error)
+	named       func(p *corev1.Pod) *corev1.Pod
 	csi         *csi.Manager
 	jobs        jobs
 }
 
 // New returns a manager. Nothing is created before the first SetUp.
 func New(o Options) *Manager {
+	if o.Named == nil {
+		o.Named = func(p *corev1.Pod) *corev1.Pod { return p }
+	}
 	h := &host{
 		pods: filepath.Join(o.Root, "pods"), Claims: newClaimStore(cmp.Or(o.ClaimsDir, filepath.Join(o.Root, "claims"))),
-		memoryBytes: o.MemoryBytes, objects: o.Objects, resource: o.Resource, csi: o.CSI,
+		memoryBytes: o.MemoryBytes, objects: o.Objects, resource: o.Resource, named: o.Named, csi: o.CSI,
 	}
 	return &Manager{host: h, types: volumeTypes(h)}
 }

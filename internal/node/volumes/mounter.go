@@ -28,12 +28,12 @@ func (m Mounter) Mounts(ctx context.Context, p *corev1.Pod, container string, at
 	r := Request{Pod: p, Container: container, Attempt: attempt}
 	c, _ := pod.Find(&p.Spec, container)
 	if c != nil && slices.ContainsFunc(c.VolumeMounts, func(m corev1.VolumeMount) bool { return m.SubPathExpr != "" }) {
-		if r.SubPaths, err = m.SubPaths(p, container, ips); err != nil {
+		if r.SubPaths, err = m.SubPaths(m.named(p), container, ips); err != nil {
 			return nil, err
 		}
 	}
 	if p.Spec.HostNetwork || len(ips) > 0 {
-		if r.HostsText, err = HostsText(p, ips, m.ServiceHosts, m.ClusterDomain); err != nil {
+		if r.HostsText, err = HostsText(m.named(p), ips, m.ServiceHosts, m.ClusterDomain); err != nil {
 			return nil, err
 		}
 	}

@@ -214,7 +214,7 @@ func (f *filler) downward(items []corev1.DownwardAPIVolumeFile) error {
 		var err error
 		switch {
 		case item.FieldRef != nil:
-			value, err = fieldpath.ExtractFieldPathAsString(f.pod, item.FieldRef.FieldPath)
+			value, err = fieldpath.ExtractFieldPathAsString(f.plugin.named(f.pod), item.FieldRef.FieldPath)
 		case item.ResourceFieldRef != nil:
 			value, err = f.plugin.resource(f.pod, item.ResourceFieldRef)
 		default:
