@@ -3,12 +3,9 @@ package gc
 import (
 	"errors"
 	"fmt"
-	"io/fs"
 	"maps"
 	"os"
-	"path/filepath"
 	"slices"
-	"strings"
 
 	"k8s.io/apimachinery/pkg/types"
 
@@ -50,52 +47,24 @@ func (c *Collector) removeLogs(pods map[types.UID]pod.Observation, removed map[s
 				present[x.Name] = append(present[x.Name], x.Attempt)
 			}
 		}
-		dir := logDir(c.PodLogsDir, identity.Key, uid)
-		containers, err := os.ReadDir(dir)
-		if err != nil && !errors.Is(err, fs.ErrNotExist) {
-			failed = append(failed, fmt.Errorf("cannot look for old logs of pod %s: %w", identity.Key, err))
+		logs, err := logfile.Find(c.PodLogsDir, uid)
+		if err != nil {
+			failed = append(failed, fmt.Errorf("cannot list the old logs of pod %s: %w", identity.Key, err))
 		}
-		for _, e := range containers {
-			if e.IsDir() {
-				failed = append(failed, removeOldLogs(filepath.Join(dir, e.Name()), present[e.Name()]))
+		for container, index := range logs {
+			for _, n := range LogVictims(index.Attempts(), present[container]) {
+				failed = append(failed, logfile.Remove(index[n], n))
 			}
 		}
 	}
 	return errors.Join(failed...)
 }
 
-func removeOldLogs(dir string, present []uint32) error {
-	logs, err := logfile.Attempts(dir)
-	if err != nil {
-		return err
-	}
-	failed := []error{}
-	for _, n := range LogVictims(logs, present) {
-		failed = append(failed, logfile.Remove(dir, n))
-	}
-	return errors.Join(failed...)
-}
-
-func logDir(podLogsDir string, key types.NamespacedName, uid types.UID) string {
-	return filepath.Join(podLogsDir, fmt.Sprintf("%s_%s_%s", key.Namespace, key.Name, uid))
-}
-
-// RemoveLogs removes the logs of a pod of which nothing is left.
-func RemoveLogs(podLogsDir string, key types.NamespacedName, uid types.UID) error {
-	return os.RemoveAll(logDir(podLogsDir, key, uid))
-}
-
-// RemoveLogsOf is RemoveLogs for a pod of which only the UID is known.
+// RemoveLogsOf removes all logs of a pod.
 func RemoveLogsOf(podLogsDir string, uid types.UID) error {
-	entries, err := os.ReadDir(podLogsDir)
-	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return fmt.Errorf("cannot look for the logs of pod %s: %w", uid, err)
+	dirs, err := logfile.PodDirs(podLogsDir, uid)
+	for _, dir := range dirs {
+		err = errors.Join(err, os.RemoveAll(dir))
 	}
-	var failed []error
-	for _, e := range entries {
-		if e.IsDir() && strings.HasSuffix(e.Name(), "_"+string(uid)) {
-			failed = append(failed, os.RemoveAll(filepath.Join(podLogsDir, e.Name())))
-		}
-	}
-	return errors.Join(failed...)
+	return err
 }

@@ -70,3 +70,20 @@ func TestRemoveLogsOf(t *testing.T) {
 	require.NoDirExists(t, filepath.Join(logs, "a_b_u1"))
 	require.NoError(t, RemoveLogsOf(filepath.Join(logs, "none"), "u1"))
 }
+
+func TestLogsAreCollectedUnderEveryNameOfAPod(t *testing.T) {
+	logs := t.TempDir()
+	var files []string
+	for _, name := range []string{"shop_web_u/a/0.log", "shop_web-edge_u/a/1.log", "shop_web-edge_u/a/2.log", "shop_web-edge_u/a/3.log"} {
+		path := filepath.Join(logs, name)
+		require.NoError(t, os.MkdirAll(filepath.Dir(path), 0o700))
+		require.NoError(t, os.WriteFile(path, nil, 0o600))
+		files = append(files, path)
+	}
+	rt := &fakeRuntime{pods: map[types.UID]pod.Observation{"u": {Sandboxes: []pod.Sandbox{box("s", 0, true)}}}}
+	c := Collector{Runtime: rt, Worked: all, PodLogsDir: logs}
+	require.NoError(t, c.Round(t.Context()))
+	left, err := filepath.Glob(filepath.Join(logs, "*/*/*"))
+	require.NoError(t, err)
+	require.Equal(t, files[2:], left)
+}

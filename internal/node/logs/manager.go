@@ -50,6 +50,9 @@ func (m *Manager) path(p *corev1.Pod, c pod.Container) string {
 	if c.LogPath != "" {
 		return c.LogPath
 	}
+	if logs, _ := logfile.Find(m.dir, p.UID); logs[c.Name][c.Attempt] != "" { // opening the log reports errors
+		return logfile.Path(logs[c.Name][c.Attempt], c.Attempt)
+	}
 	return filepath.Join(convert.LogDir(m.dir, p), convert.LogPath(c.Name, c.Attempt))
 }
 
@@ -58,12 +61,12 @@ func (m *Manager) path(p *corev1.Pod, c pod.Container) string {
 // is written twice.
 func (m *Manager) CountAttempts(p *corev1.Pod, rec pod.Record) pod.Record {
 	rec = rec.Clone()
+	logs, err := logfile.Find(m.dir, p.UID)
+	if err != nil {
+		klog.ErrorS(err, "Cannot list the logs of earlier instances", "pod", klog.KObj(p))
+	}
 	for _, name := range containerNames(&p.Spec) {
-		attempts, err := logfile.Attempts(filepath.Join(convert.LogDir(m.dir, p), name))
-		if err != nil {
-			klog.ErrorS(err, "Cannot look for the logs of earlier instances", "pod", klog.KObj(p), "container", name)
-			continue
-		}
+		attempts := logs[name].Attempts()
 		cr := rec.Container(name)
 		if len(attempts) == 0 || slices.Max(attempts) < cr.Attempts {
 			continue
@@ -106,7 +109,7 @@ func (m *Manager) TerminationMessage(p *corev1.Pod, c pod.Container) string {
 
 // Remove removes the logs of a pod of which nothing is left, now or at the next RetryRemovals.
 func (m *Manager) Remove(uid types.UID, key types.NamespacedName) {
-	err := gc.RemoveLogs(m.dir, key, uid)
+	err := gc.RemoveLogsOf(m.dir, uid)
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if err == nil {

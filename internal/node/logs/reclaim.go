@@ -2,7 +2,6 @@ package logs
 
 import (
 	"errors"
-	"path/filepath"
 	"slices"
 
 	"k8s.io/klog/v2"
@@ -10,7 +9,6 @@ import (
 	"nodelet.dev/nodelet/internal/host"
 	"nodelet.dev/nodelet/internal/node/logs/logfile"
 	"nodelet.dev/nodelet/internal/pod"
-	"nodelet.dev/nodelet/runtime/convert"
 )
 
 // keepLogBytes is the size up to which a log is kept for diagnosis even under disk pressure.
@@ -26,11 +24,10 @@ func (m *Manager) Reclaim(root string) (removed bool, err error) {
 		if r.Observed.TakenAt.IsZero() {
 			continue
 		}
+		logs, err := logfile.Find(m.dir, r.Pod.UID)
+		errs = append(errs, err)
 		for _, name := range containerNames(&r.Pod.Spec) {
-			dir := filepath.Join(convert.LogDir(m.dir, r.Pod), name)
-			attempts, err := logfile.Attempts(dir)
-			errs = append(errs, err)
-			for _, n := range attempts {
+			for n, dir := range logs[name] {
 				active := func(c pod.Container) bool { return c.Name == name && c.Attempt == n && c.State != pod.StateExited }
 				if n >= r.Record.Container(name).Attempts || slices.ContainsFunc(r.Observed.Containers, active) {
 					continue // it is newer than the inspection, or has not exited

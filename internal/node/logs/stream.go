@@ -5,6 +5,7 @@ import (
 	"errors"
 	"io"
 	"io/fs"
+	"maps"
 	"net/http"
 	"path/filepath"
 	"slices"
@@ -17,7 +18,6 @@ import (
 	"nodelet.dev/nodelet/internal/node/logs/logfile"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podsync"
-	"nodelet.dev/nodelet/runtime/convert"
 )
 
 // nextInstancePoll is how often the next instance of a container is looked for.
@@ -29,16 +29,12 @@ func (m *Manager) Logs(q agentapi.LogRequest) (agentapi.LogStream, error) {
 	if err != nil {
 		return nil, err
 	}
-	l := podLog{Manager: m, uid: r.Pod.UID, container: q.Container, dir: filepath.Join(convert.LogDir(m.dir, r.Pod), q.Container)}
-	for _, c := range r.Observed.Containers {
-		if c.Name == q.Container && c.LogPath != "" {
-			l.dir = filepath.Dir(c.LogPath) // the directory may have been another one then
-		}
-	}
-	logs, err := logfile.Attempts(l.dir)
+	l := podLog{Manager: m, pod: r.Pod, container: q.Container}
+	index, err := l.index()
 	if err != nil {
 		return nil, err
 	}
+	logs := index.Attempts()
 	attempt, err := instanceOf(r, q.Container, q.Options.Previous, logs)
 	if err != nil {
 		return nil, err
@@ -48,7 +44,7 @@ func (m *Manager) Logs(q agentapi.LogRequest) (agentapi.LogStream, error) {
 		return nil, agentapi.Refuse(http.StatusBadRequest, "the log of container %q in pod %q is not there any more", q.Container, q.Pod)
 	}
 	return func(ctx context.Context, w io.Writer, flush func() error) error {
-		return l.send(ctx, logfile.NewOutput(w, flush, shownOf(&q.Options, time.Now())), q, attempt)
+		return l.send(ctx, logfile.NewOutput(w, flush, shownOf(&q.Options, time.Now())), q, attempt, l.file(index, attempt))
 	}, nil
 }
 
@@ -94,66 +90,94 @@ func shownOf(o *corev1.PodLogOptions, now time.Time) logfile.Options {
 // podLog is the log of one container of one pod.
 type podLog struct {
 	*Manager
-	uid       types.UID
+	pod       *corev1.Pod
 	container string
-	dir       string
+}
+
+// index returns the container's logs, including those that the runtime keeps under an earlier podLogsDir.
+func (l podLog) index() (logfile.Index, error) {
+	logs, err := logfile.Find(l.dir, l.pod.UID)
+	index := logfile.Index{}
+	maps.Copy(index, logs[l.container])
+	r, _ := l.pods.Get(l.pod.UID)
+	for _, c := range r.Observed.Containers {
+		if dir := filepath.Dir(c.LogPath); c.Name == l.container && c.LogPath != "" && index[c.Attempt] != dir {
+			attempts, listErr := logfile.Attempts(dir)
+			err = errors.Join(err, listErr)
+			for _, n := range attempts {
+				index[n] = dir
+			}
+		}
+	}
+	return index, err
+}
+
+// file returns the log of an attempt, which may not exist yet.
+func (l podLog) file(index logfile.Index, attempt uint32) string {
+	if dir, found := index[attempt]; found {
+		return logfile.Path(dir, attempt)
+	}
+	r, _ := l.pods.Get(l.pod.UID)
+	if c, found := r.Observed.Latest(l.container); found && c.Attempt == attempt {
+		return l.path(l.pod, c)
+	}
+	return l.path(l.pod, pod.Container{Name: l.container, Attempt: attempt})
 }
 
 // send passes on the log of an instance and, if that is wanted, those that follow.
-func (l podLog) send(ctx context.Context, out *logfile.Output, q agentapi.LogRequest, attempt uint32) error {
+func (l podLog) send(ctx context.Context, out *logfile.Output, q agentapi.LogRequest, attempt uint32, file string) error {
 	tail := int64(-1)
 	if q.Options.TailLines != nil {
 		tail = *q.Options.TailLines
 	}
 	if !q.Options.Follow {
-		err := logfile.Read(out, logfile.Path(l.dir, attempt), tail)
+		err := logfile.Read(out, file, tail)
 		if errors.Is(err, fs.ErrNotExist) {
 			return nil // it runs, and has written nothing
 		}
 		return err
 	}
-	changes, stop, _ := l.watch(l.dir) // without it, the log is looked at from time to time
-	defer stop()
 	for {
-		err := logfile.Follow(ctx, out, logfile.Path(l.dir, attempt), tail, changes, func() bool { return l.over(attempt) })
+		changes, stop, _ := l.watch(filepath.Dir(file)) // without a watch, the log is polled
+		err := logfile.Follow(ctx, out, file, tail, changes, func() bool { return l.over(attempt) })
+		stop()
 		if err != nil || !q.Restarts || out.Full() {
 			return err
 		}
-		next, ok, err := l.next(ctx, attempt)
-		if err != nil || !ok {
+		if attempt, file, err = l.next(ctx, attempt); err != nil || file == "" {
 			return err
 		}
-		attempt, tail = next, -1
+		tail = -1
 	}
 }
 
 func (l podLog) over(attempt uint32) bool {
-	r, ok := l.pods.Get(l.uid)
+	r, ok := l.pods.Get(l.pod.UID)
 	return !ok || instanceOver(r, l.container, attempt)
 }
 
-// next waits for the log of the next instance; ok is false when there will be
-// none.
-func (l podLog) next(ctx context.Context, attempt uint32) (next uint32, ok bool, err error) {
+// next waits for the log of the next instance; file is empty if there will be none.
+func (l podLog) next(ctx context.Context, attempt uint32) (next uint32, file string, err error) {
 	ticker := time.NewTicker(nextInstancePoll)
 	defer ticker.Stop()
 	for {
-		r, there := l.pods.Get(l.uid)
+		r, there := l.pods.Get(l.pod.UID)
 		over := !there || containerOver(r, l.container)
 		// After the look at the pod: an instance that came and went is not missed.
-		logs, err := logfile.Attempts(l.dir)
+		index, err := l.index()
 		if err != nil {
-			return 0, false, err
+			return 0, "", err
 		}
+		logs := index.Attempts()
 		if i := slices.IndexFunc(logs, func(n uint32) bool { return n > attempt }); i >= 0 {
-			return logs[i], true, nil
+			return logs[i], l.file(index, logs[i]), nil
 		}
 		if over {
-			return 0, false, nil
+			return 0, "", nil
 		}
 		select {
 		case <-ctx.Done():
-			return 0, false, ctx.Err()
+			return 0, "", ctx.Err()
 		case <-ticker.C:
 		}
 	}

@@ -2,7 +2,6 @@ package stats
 
 import (
 	"context"
-	"path/filepath"
 	"sync/atomic"
 	"time"
 
@@ -17,7 +16,6 @@ import (
 	"nodelet.dev/nodelet/internal/node/logs/logfile"
 	"nodelet.dev/nodelet/internal/node/volumes"
 	"nodelet.dev/nodelet/runtime"
-	"nodelet.dev/nodelet/runtime/convert"
 )
 
 // Machine measures the resource usage of this machine and its pods. It is safe for concurrent use.
@@ -153,8 +151,15 @@ func (g *Machine) containers(ctx context.Context, pods []*corev1.Pod) map[types.
 
 // addLogs measures the logs of running instances. Logs of earlier instances are kept for users and not charged to the pod.
 func (g *Machine) addLogs(m *eviction.Pod, used []runtime.ContainerUsage) {
+	logs, err := logfile.Find(g.LogsDir, m.Pod.UID)
+	if err != nil {
+		klog.V(2).InfoS("Cannot list the logs of a pod", "pod", klog.KObj(m.Pod), "err", err)
+	}
 	for i, c := range used {
-		dir := filepath.Join(convert.LogDir(g.LogsDir, m.Pod), c.Name)
+		dir, found := logs[c.Name][c.Attempt]
+		if !found {
+			continue
+		}
 		bytes, files, err := logfile.Usage(dir, c.Attempt)
 		if err != nil {
 			klog.V(2).InfoS("Cannot measure a log", "pod", klog.KObj(m.Pod), "container", c.Name, "err", err)
