@@ -48,7 +48,9 @@ func (c *Client) CreateContainer(ctx context.Context, r ContainerRequest) (strin
 	if err := c.checkFeatures(ctx, r.Pod); err != nil { // the runtime may have been replaced since it created the sandbox
 		return "", err
 	}
-	sandbox, err := c.sandboxConfig(SandboxRequest{Pod: r.Pod, Attempt: r.Sandbox.Attempt, SpecHash: r.SpecHash}, r.Sandbox.Users)
+	sandbox, err := c.sandboxConfig(SandboxRequest{
+		Pod: r.Pod, Attempt: r.Sandbox.Attempt, SpecHash: r.SpecHash, MirrorName: r.Sandbox.MirrorName,
+	}, r.Sandbox.Users)
 	if err != nil {
 		return "", err
 	}

@@ -27,6 +27,9 @@ type SandboxRequest struct {
 	ClusterDNS string
 	// Forwarder, if set, is a nameserver that forwards to the host's. It replaces them if the pod can reach none.
 	Forwarder string
+	// MirrorName, if set, replaces the pod's name in the sandbox and its containers. CNI plug-ins and log collectors
+	// look that name up in the API server, where a static pod is represented by its mirror pod.
+	MirrorName string
 }
 
 // CreateSandbox creates and starts a sandbox and returns its ID. Calls beyond Options.MaxSandboxStarts wait.
@@ -125,6 +128,7 @@ func (c *Client) sandboxConfig(r SandboxRequest, users IDRange) (*runtimeapi.Pod
 	node := c.sandboxNode(r, nil)
 	config, err := convert.SandboxConfig(convert.SandboxInput{
 		Pod: r.Pod, Attempt: r.Attempt, SpecHash: r.SpecHash, Node: node, CgroupParent: c.options.CgroupParent(r.Pod), Users: users,
+		MirrorName: r.MirrorName,
 	})
 	if err == nil && convert.FormatResolvConf(config.GetDnsConfig()) == "" {
 		// Given an empty configuration, containerd copies the host's file, and fails if that is missing.

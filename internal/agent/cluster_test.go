@@ -166,7 +166,7 @@ func TestAPIServerAway(t *testing.T) {
 		}
 	}
 	require.Equal(t, "red", m.env("crashing")["color"])
-	require.Equal(t, "blue", m.env("plain")["color"])
+	require.Equal(t, "blue", m.env("plain-edge")["color"])
 
 	m.api.Start()
 	m.eventually("the cluster knows", func() string {

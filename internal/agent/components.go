@@ -55,6 +55,7 @@ type shared struct {
 	Objects *objects.Holder
 	CSI     clusterCSI
 	Devices *devices.Manager
+	Names   workerdeps.Names
 	// NodeChanged triggers an update of the cluster's Node object.
 	NodeChanged chan struct{}
 }
@@ -83,6 +84,7 @@ type components struct {
 // newComponents constructs the components. Probes stop when ctx is done.
 func newComponents(ctx context.Context, o shared, m machine) *components {
 	o.NodeChanged = make(chan struct{}, 1)
+	o.Names = workerdeps.Names{Node: o.Facts.Name, Cluster: o.Started.Joins(), LogsDir: o.Started.PodLogsDir, Pods: o.Pods}
 	o.CSI, o.Devices = newClusterCSI(o), newDevices(o, !m.noPlugins)
 	r := &components{
 		shared: o, Users: node.NewUserRanges(o.Store), Probed: metrics.NewProbes(o.Pods.Has),
@@ -129,7 +131,7 @@ func (r *components) newServices(m machine) *proxy.Proxy {
 	o := proxy.Options{
 		ClusterDomain: r.Started.ClusterDomain, Config: r.Current, Host: r.Network, Pods: r.Pods, Store: r.Store, Events: r.Events,
 		UpdateHosts: func(p *corev1.Pod, ips []string, names string) error {
-			text, err := volumes.HostsText(p, ips, names, r.Started.ClusterDomain)
+			text, err := volumes.HostsText(r.Names.Named(p), ips, names, r.Started.ClusterDomain)
 			if err != nil {
 				return err
 			}
@@ -166,7 +168,7 @@ func newVolumes(o shared) *volumes.Manager {
 	c, facts := o.Started, o.Facts
 	return volumes.New(volumes.Options{
 		Root: c.RootDirectory, ClaimsDir: c.ClaimsDirectory, MemoryBytes: facts.Allocatable.Memory().Value(), Objects: o.Objects,
-		CSI: o.CSI.manager,
+		CSI: o.CSI.manager, Named: o.Names.Named,
 		Resource: func(p *corev1.Pod, ref *corev1.ResourceFieldSelector) (string, error) {
 			return convert.ResourceValue(p, ref, convert.Node{Allocatable: facts.Allocatable})
 		},

@@ -8,7 +8,6 @@ import (
 	"nodelet.dev/nodelet/internal/node/devices"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podmanager"
-	"nodelet.dev/nodelet/internal/podsync/cache"
 	"nodelet.dev/nodelet/podworkers"
 )
 
@@ -16,7 +15,7 @@ import (
 func newDevices(o shared, listen bool) *devices.Manager {
 	options := devices.Options{
 		BootID: o.Now().BootID, Cluster: o.Started.Joins(), Store: o.Store, Event: o.Events.Node,
-		Pods: func() []*corev1.Pod { return activePods(o.Pods) },
+		Pods: o.activePods,
 	}
 	if listen {
 		options.Root = config.PluginRoot(o.Started.RootDirectory)
@@ -24,11 +23,11 @@ func newDevices(o shared, listen bool) *devices.Manager {
 	return devices.New(options)
 }
 
-// activePods returns the admitted pods that have not terminated.
-func activePods(pods *cache.Cache) (out []*corev1.Pod) {
-	for _, r := range pods.List().All() {
-		if r.Phase < pod.PhaseTerminated && pods.Has(r.Pod.UID) {
-			out = append(out, r.Pod)
+// activePods returns the admitted pods that have not terminated, under the names that CNI plug-ins are given.
+func (o shared) activePods() (out []*corev1.Pod) {
+	for _, r := range o.Pods.List().All() {
+		if r.Phase < pod.PhaseTerminated && o.Pods.Has(r.Pod.UID) {
+			out = append(out, o.Names.Named(r.Pod))
 		}
 	}
 	return out

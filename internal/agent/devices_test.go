@@ -376,7 +376,7 @@ func TestDevicesAreHeldFromCNIAddToCNIDel(t *testing.T) {
 		s.send("file", p)
 		require.Empty(s, s.cri.Snapshot().Sandboxes)
 		require.Equal(s, []string{"Allocate x,y", "Allocate x"}, plugin.Calls())
-		require.Len(s, activePods(s.a.components.Pods), 1)
+		require.Len(s, s.a.components.activePods(), 1)
 		s.after(time.Minute)
 		require.Equal(s, []string{"PreStartContainer x,y", "PreStartContainer x"}, plugin.Calls()[2:])
 

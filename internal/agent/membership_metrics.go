@@ -9,7 +9,6 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
 
-	"nodelet.dev/nodelet/internal/cluster"
 	"nodelet.dev/nodelet/internal/node/cgroups"
 	"nodelet.dev/nodelet/internal/node/stats"
 	"nodelet.dev/nodelet/internal/pod"
@@ -51,7 +50,7 @@ func (a mirroredAPI) ProbeMetrics() http.Handler {
 		names := map[types.NamespacedName]string{}
 		for _, r := range a.Cache.Started() {
 			if !pod.FromCluster(r.Pod) {
-				names[pod.KeyOf(r.Pod)] = cluster.MirrorName(r.Pod.Name, a.Facts.Name)
+				names[pod.KeyOf(r.Pod)] = pod.MirrorName(r.Pod.Name, a.Facts.Name)
 			}
 		}
 		return names

@@ -88,7 +88,7 @@ func (r *Reporter) involve(e *corev1.Event) bool {
 		e.Namespace, about.UID = corev1.NamespaceDefault, types.UID(about.Name) // by which kubectl looks for them
 	case "Pod":
 		if r.local(about.UID) { // kubectl looks for the name of the mirror pod, and for the UID of the one that it shows
-			about.Name = MirrorName(about.Name, r.source.node)
+			about.Name = pod.MirrorName(about.Name, r.source.node)
 		}
 	default:
 		return false

@@ -16,14 +16,11 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// MirrorName returns the name that a pod of a machine itself has in its cluster: others may have one of that name too.
-func MirrorName(name, node string) string { return name + "-" + node }
-
 // mirror returns the pod by which a cluster sees one of the machine itself. A node may create none that refers to
 // objects of the cluster, and those of the machine are not there: what refers to them is left out.
 func mirror(p *corev1.Pod, node *corev1.Node) *corev1.Pod {
 	out := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{
-		Namespace: p.Namespace, Name: MirrorName(p.Name, node.Name), Labels: p.Labels,
+		Namespace: p.Namespace, Name: pod.MirrorName(p.Name, node.Name), Labels: p.Labels,
 		Annotations: map[string]string{corev1.MirrorPodAnnotationKey: string(p.UID), pod.SourceAnnotation: pod.Source(p)},
 		OwnerReferences: []metav1.OwnerReference{{
 			APIVersion: "v1", Kind: "Node", Name: node.Name, UID: node.UID, Controller: new(true),

@@ -35,6 +35,19 @@ const ClusterSource = "api"
 // that its controller replaces it. A local pod waits instead.
 func FromCluster(p *corev1.Pod) bool { return Source(p) == ClusterSource }
 
+// MirrorName returns the name of a local pod's mirror pod, which is unique in the cluster.
+func MirrorName(name, node string) string { return name + "-" + node }
+
+// WithName returns a shallow copy of a pod with another name, or the pod itself if name is empty.
+func WithName(p *corev1.Pod, name string) *corev1.Pod {
+	if name == "" {
+		return p
+	}
+	named := *p
+	named.Name = name
+	return &named
+}
+
 // ObjectKey identifies a pod or an object that a pod references. Local and cluster objects can share a name, and a pod
 // only sees those of its own scope.
 type ObjectKey struct {

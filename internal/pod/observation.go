@@ -97,6 +97,8 @@ type Sandbox struct {
 	IPs []string
 	// Made holds the pod's resources at creation, from [Resources.Encode]. It is empty if unknown.
 	Made string
+	// MirrorName is the name that the sandbox has in place of Key.Name, if any: that of a static pod's mirror pod.
+	MirrorName string
 	Identity
 }
 

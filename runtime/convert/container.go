@@ -80,7 +80,7 @@ func ContainerConfig(in ContainerInput) (*runtimeapi.ContainerConfig, error) {
 		Mounts:      mounts,
 		Devices:     devices(in),
 		CDIDevices:  cdiDevices(in.Devices),
-		Labels:      containerLabels(in.Pod, c.Name),
+		Labels:      containerLabels(pod.WithName(in.Pod, in.Sandbox.MirrorName), c.Name),
 		Annotations: containerAnnotations(in),
 		LogPath:     LogPath(c.Name, in.Attempt),
 		Stdin:       c.Stdin,

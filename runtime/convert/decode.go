@@ -27,9 +27,10 @@ func Identity(labels, annotations map[string]string) PodIdentity {
 	if err != nil || grace < 0 {
 		grace = defaultTerminationGracePeriod
 	}
+	name := cmp.Or(annotations[annotationManifestName], labels[LabelPodName])
 	return PodIdentity{
 		UID:          types.UID(labels[LabelPodUID]),
-		Key:          types.NamespacedName{Namespace: labels[LabelPodNamespace], Name: labels[LabelPodName]},
+		Key:          types.NamespacedName{Namespace: labels[LabelPodNamespace], Name: name},
 		Spec:         annotations[AnnotationSpecHash],
 		GraceSeconds: grace,
 		Source:       annotations[AnnotationSource],
@@ -42,6 +43,10 @@ func Identity(labels, annotations map[string]string) PodIdentity {
 func Sandbox(s *runtimeapi.PodSandbox, boot ...string) pod.Sandbox {
 	bootID := cmp.Or(boot...)
 	createdIn := s.GetAnnotations()[AnnotationBootID]
+	var mirrorName string
+	if s.GetAnnotations()[annotationManifestName] != "" {
+		mirrorName = s.GetLabels()[LabelPodName]
+	}
 	return SandboxStatus{
 		EarlierBoot: createdIn != "" && bootID != "" && createdIn != bootID,
 		ID:          s.GetId(),
@@ -50,6 +55,7 @@ func Sandbox(s *runtimeapi.PodSandbox, boot ...string) pod.Sandbox {
 		CreatedAt:   nanos(s.GetCreatedAt()),
 		Made:        s.GetAnnotations()[AnnotationSizes],
 		Users:       parseUsers(s.GetAnnotations()[AnnotationUsers]),
+		MirrorName:  mirrorName,
 		Identity:    Identity(s.GetLabels(), s.GetAnnotations()),
 	}
 }

@@ -39,6 +39,7 @@ const (
 	AnnotationContainerKind       = "nodelet.dev/container-kind"
 	AnnotationContainerImage      = "nodelet.dev/image"
 	annotationDefinitionHash      = "nodelet.dev/definition-hash" // where AnnotationHash holds kubeletHash instead
+	annotationManifestName        = "nodelet.dev/manifest-name"   // where LabelPodName holds the mirror pod's name instead
 	AnnotationSpecHash            = "nodelet.dev/spec-hash"
 	AnnotationSource              = "nodelet.dev/source"
 	AnnotationOrigin              = "nodelet.dev/origin"
@@ -93,10 +94,15 @@ func sandboxAnnotations(in SandboxInput) map[string]string {
 	if annotations == nil {
 		annotations = map[string]string{}
 	}
-	for _, name := range []string{AnnotationSpecHash, AnnotationSource, AnnotationOrigin, AnnotationUsers, AnnotationBootID} {
+	for _, name := range []string{
+		AnnotationSpecHash, AnnotationSource, AnnotationOrigin, AnnotationUsers, AnnotationBootID, annotationManifestName,
+	} {
 		delete(annotations, name)
 	}
 	maps.Copy(annotations, identityAnnotations(p, in.SpecHash))
+	if in.MirrorName != "" {
+		annotations[annotationManifestName] = p.Name
+	}
 	setIf(annotations, AnnotationUsers, formatUsers(in.Users))
 	setIf(annotations, AnnotationBootID, in.Node.BootID)
 	annotations[AnnotationSizes] = pod.ResourcesOfPod(p).Encode()

@@ -21,11 +21,13 @@ type SandboxInput struct {
 	CgroupParent string
 	// Users is the host ID range of the pod's user namespace, if it has one.
 	Users IDRange
+	// MirrorName, if set, replaces the pod's name in the metadata, labels, hostname and log directory.
+	MirrorName string
 }
 
 // SandboxConfig returns the configuration of a pod's sandbox.
 func SandboxConfig(in SandboxInput) (*runtimeapi.PodSandboxConfig, error) {
-	p := in.Pod
+	p := pod.WithName(in.Pod, in.MirrorName)
 	hostname, err := sandboxHostname(p, in.Node.ClusterDomain)
 	if err != nil {
 		return nil, err

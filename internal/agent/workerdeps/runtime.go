@@ -30,6 +30,7 @@ type Runtime struct {
 	Objects  *objects.Holder
 	Volumes  *volumes.Manager
 	Devices  *devices.Manager
+	Names    Names
 }
 
 // CreateSandbox creates the pod's cgroup, assigns its devices and creates its sandbox. Missing cluster DNS causes no
@@ -39,6 +40,7 @@ func (r Runtime) CreateSandbox(ctx context.Context, request runtime.SandboxReque
 	if err := r.Cgroups.Ensure(ctx, p); err != nil {
 		return "", err
 	}
+	request.MirrorName = r.Names.mirrorName(p)
 	var warnings []convert.Warning
 	err = r.Devices.CreateSandbox(ctx, p, func() (err error) {
 		id, warnings, err = r.DNS.CreateSandbox(ctx, request)

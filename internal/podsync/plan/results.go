@@ -93,6 +93,9 @@ func applySandbox(rec *pod.Record, r Result, now pod.Timestamp) {
 	if shouldSkipAttempt(rec.Sandbox.Failure) {
 		rec.Sandbox.Attempts++
 	}
+	if r.Action.Attempt > 0 {
+		*rec = RefreshVolumes(*rec) // the downward API shows the sandbox's name, which may differ from that of the last one
+	}
 }
 
 func applyContainer(cr pod.ContainerRecord, r Result, limits Limits, now pod.Timestamp) pod.ContainerRecord {

@@ -27,7 +27,7 @@ func (a clusterAgent) nameOf(p *corev1.Pod) string {
 	if pod.FromCluster(p) {
 		return p.Name
 	}
-	return p.Name + "-" + a.node
+	return pod.MirrorName(p.Name, a.node)
 }
 
 // Pods implements server.Kubelet.
