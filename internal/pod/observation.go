@@ -97,7 +97,15 @@ type Sandbox struct {
 	IPs []string
 	// Made holds the pod's resources at creation, from [Resources.Encode]. It is empty if unknown.
 	Made string
+	// MirrorName is the name that the sandbox has in place of Key.Name, if any: that of a static pod's mirror pod.
+	MirrorName string
 	Identity
+}
+
+// NeedsStop reports whether a sandbox is ready or still has its network, given the IDs that the agent has stopped.
+// Sandboxes of an earlier boot are left to housekeeping: their CNI DEL may fail forever, and must not block the pod.
+func (s Sandbox) NeedsStop(stopped []string) bool {
+	return !s.EarlierBoot && (s.Ready || !slices.Contains(stopped, s.ID))
 }
 
 // Container is the runtime status of a container instance.

@@ -66,7 +66,7 @@ type Manager struct {
 	saved  []byte
 }
 
-// creations tracks the calls of Create for a pod with devices.
+// creations tracks the calls of CreateSandbox and Create for a pod with devices.
 type creations struct {
 	running int
 	ended   time.Time
@@ -170,7 +170,7 @@ func (m *Manager) Observe(p *corev1.Pod, o pod.Observation, done bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if c := m.creations[p.UID]; c.running > 0 || o.TakenAt.IsZero() || o.TakenAt.Before(c.ended) {
-		return // the observation may lack a container
+		return // the observation may lack a sandbox or container
 	}
 	if m.ledger.Observe(p, o, done) {
 		host.Notify(m.dirty)
@@ -196,9 +196,13 @@ func (m *Manager) WithHealth(uid types.UID, status *corev1.PodStatus) *corev1.Po
 	return status
 }
 
-// health returns the health of assigned devices. The caller holds mu.
+// maxStatusDevices limits the devices of one assignment in a pod's status, which must fit in the API server's storage.
+const maxStatusDevices = 1024
+
+// health returns the health of assigned devices. Healthy ones are the first to be omitted. The caller holds mu.
 func (m *Manager) health(a ledger.Assignment) corev1.ResourceStatus {
 	out := corev1.ResourceStatus{Name: a.Resource}
+	excess := len(a.IDs) - maxStatusDevices
 	for _, id := range a.IDs {
 		health := corev1.ResourceHealthStatusUnknown
 		if d, listed := m.ledger.Device(a.Resource, id); d.Healthy {
@@ -206,7 +210,11 @@ func (m *Manager) health(a ledger.Assignment) corev1.ResourceStatus {
 		} else if listed {
 			health = corev1.ResourceHealthStatusUnhealthy
 		}
-		out.Resources = append(out.Resources, corev1.ResourceHealth{ResourceID: corev1.ResourceID(id), Health: health})
+		if excess > 0 && health == corev1.ResourceHealthStatusHealthy {
+			excess--
+		} else if len(out.Resources) < maxStatusDevices {
+			out.Resources = append(out.Resources, corev1.ResourceHealth{ResourceID: corev1.ResourceID(id), Health: health})
+		}
 	}
 	return out
 }
