@@ -19,7 +19,7 @@ type Mount struct {
 	RecursiveReadOnly corev1.RecursiveReadOnlyMode
 	Propagation       corev1.MountPropagationMode
 	// KeepLabel exempts HostPath from SELinux relabelling.
-	KeepLabel bool
+	KeepLabel bool `json:"-"`
 
 	// DevicePermissions, if set, makes HostPath a device node that the container gets at ContainerPath
 	// instead of a bind mount. It holds the letters r (read), w (write) and m (mknod).

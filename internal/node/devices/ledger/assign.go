@@ -167,6 +167,7 @@ func Merge(held []Assignment) pod.DeviceEdits {
 		for _, m := range a.Edits.Mounts {
 			if t := (target{m.ContainerPath, m.DevicePermissions != ""}); !targets.Has(t) {
 				targets.Insert(t)
+				m.KeepLabel = true // these are the host's files, such as a driver's libraries
 				out.Mounts = append(out.Mounts, m)
 			}
 		}

@@ -112,6 +112,7 @@ func TestFirstPluginWinsAConflict(t *testing.T) {
 		}}
 	}
 	want := of("a").Edits
+	want.Mounts[0].KeepLabel = true
 	want.Annotations, want.IDs = map[string]string{}, pod.DeviceIDs{"a": {"a"}, "b": {"b"}}
 	require.Equal(t, want, Merge([]Assignment{of("a"), of("b")}))
 }
