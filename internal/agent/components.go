@@ -131,7 +131,7 @@ func (r *components) newServices(m machine) *proxy.Proxy {
 	o := proxy.Options{
 		ClusterDomain: r.Started.ClusterDomain, Config: r.Current, Host: r.Network, Pods: r.Pods, Store: r.Store, Events: r.Events,
 		UpdateHosts: func(p *corev1.Pod, ips []string, names string) error {
-			text, err := volumes.HostsText(r.Names.Named(p), ips, names, r.Started.ClusterDomain)
+			text, err := volumes.HostsText(r.Names.Inner(p), ips, names, r.Started.ClusterDomain)
 			if err != nil {
 				return err
 			}
@@ -168,7 +168,7 @@ func newVolumes(o shared) *volumes.Manager {
 	c, facts := o.Started, o.Facts
 	return volumes.New(volumes.Options{
 		Root: c.RootDirectory, ClaimsDir: c.ClaimsDirectory, MemoryBytes: facts.Allocatable.Memory().Value(), Objects: o.Objects,
-		CSI: o.CSI.manager, Events: o.Events, Named: o.Names.Named,
+		CSI: o.CSI.manager, Events: o.Events, Named: o.Names.Inner,
 		Resource: func(p *corev1.Pod, ref *corev1.ResourceFieldSelector) (string, error) {
 			return convert.ResourceValue(p, ref, convert.Node{Allocatable: facts.Allocatable})
 		},

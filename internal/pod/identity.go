@@ -48,6 +48,15 @@ func WithName(p *corev1.Pod, name string) *corev1.Pod {
 	return &named
 }
 
+// WithInnerName is WithName for the hostname and the downward API. A workload's pod keeps its own name there, because
+// applications derive their ordinal and their data paths from it.
+func WithInnerName(p *corev1.Pod, name string) *corev1.Pod {
+	if FromWorkload(p) {
+		return p
+	}
+	return WithName(p, name)
+}
+
 // ObjectKey identifies a pod or an object that a pod references. Local and cluster objects can share a name, and a pod
 // only sees those of its own scope.
 type ObjectKey struct {

@@ -150,7 +150,7 @@ func envValue(in ContainerInput, i int, lookup func(string) string) (value strin
 	case from == nil:
 		return expansion.Expand(e.Value, lookup), true, nil
 	case from.FieldRef != nil:
-		value, err := FieldValue(pod.WithName(in.Pod, in.Sandbox.MirrorName), from.FieldRef.FieldPath, in.Sandbox.IPs, in.Node)
+		value, err := FieldValue(pod.WithInnerName(in.Pod, in.Sandbox.MirrorName), from.FieldRef.FieldPath, in.Sandbox.IPs, in.Node)
 		if err != nil {
 			return "", false, in.invalid(field+".fieldRef.fieldPath", "cannot be read: %w", err)
 		}

@@ -385,3 +385,18 @@ func TestSharedFilesAreNotRelabelled(t *testing.T) {
 		require.Equal(t, tt.want, needsRelabel(in, Mount{ContainerPath: "/relative", KeepLabel: tt.keep}), "%+v", tt)
 	}
 }
+
+func TestWorkloadPodKeepsItsNameInsideAMirroredSandbox(t *testing.T) {
+	for workload, want := range map[string]string{"": "db-0-edge", "StatefulSet/db": "db-0"} {
+		p := &corev1.Pod{}
+		p.Name, p.Annotations = "db-0", map[string]string{pod.WorkloadAnnotation: workload}
+		config, err := SandboxConfig(SandboxInput{Pod: p, MirrorName: "db-0-edge"})
+		require.NoError(t, err)
+		require.Equal(t, []string{"db-0-edge", want}, []string{config.GetMetadata().GetName(), config.GetHostname()})
+
+		c := &corev1.Container{Env: []corev1.EnvVar{{ValueFrom: &corev1.EnvVarSource{FieldRef: &corev1.ObjectFieldSelector{FieldPath: "metadata.name"}}}}}
+		name, _, err := envValue(ContainerInput{Pod: p, Container: c, Sandbox: pod.Sandbox{MirrorName: "db-0-edge"}}, 0, nil)
+		require.NoError(t, err)
+		require.Equal(t, want, name)
+	}
+}

@@ -28,7 +28,7 @@ type SandboxInput struct {
 // SandboxConfig returns the configuration of a pod's sandbox.
 func SandboxConfig(in SandboxInput) (*runtimeapi.PodSandboxConfig, error) {
 	p := pod.WithName(in.Pod, in.MirrorName)
-	hostname, err := sandboxHostname(p, in.Node.ClusterDomain)
+	hostname, err := sandboxHostname(pod.WithInnerName(in.Pod, in.MirrorName), in.Node.ClusterDomain)
 	if err != nil {
 		return nil, err
 	}

@@ -48,3 +48,6 @@ func (n Names) Named(p *corev1.Pod) *corev1.Pod {
 	}
 	return pod.WithName(p, name)
 }
+
+// Inner returns a pod under the name that its own containers see.
+func (n Names) Inner(p *corev1.Pod) *corev1.Pod { return pod.WithInnerName(p, n.Named(p).Name) }

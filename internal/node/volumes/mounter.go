@@ -28,7 +28,8 @@ func (m Mounter) Mounts(ctx context.Context, p *corev1.Pod, container string, at
 	r := Request{Pod: p, Container: container, Attempt: attempt}
 	c, _ := pod.Find(&p.Spec, container)
 	if c != nil && slices.ContainsFunc(c.VolumeMounts, func(m corev1.VolumeMount) bool { return m.SubPathExpr != "" }) {
-		if r.SubPaths, err = m.SubPaths(m.named(p), container, ips); err != nil {
+		// The manifest's name, so that a pod keeps its data when its node joins or leaves a cluster.
+		if r.SubPaths, err = m.SubPaths(p, container, ips); err != nil {
 			return nil, err
 		}
 	}
