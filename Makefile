@@ -9,6 +9,8 @@ TOOLS      := $(BIN)/tools
 LOGS       := $(BIN)/test-logs
 DEMO_DIR   ?= /var/tmp/nodelet-demo
 VERSION    ?= $(shell git describe --tags --always --dirty 2>/dev/null || echo unknown)
+# Aligning functions to 16 bytes instead of 32 saves 0.4 MB.
+GO_LDFLAGS := -s -w -funcalign 16
 
 # Pinned tools. They are built from modules and never enter go.mod.
 GOLANGCI_VERSION   := v2.15.0
@@ -89,7 +91,7 @@ test-all: ## run test, test-race and the other real tests, as root; HALF=1 or 2 
 	$(MAKE) -j1 --no-print-directory test-race test-real $(if $(HALF),EXCEPT='$(SCENARIOS)')
 
 build: ## build the programs into bin/
-	go build -ldflags '-s -w -X main.version=$(VERSION)' -o $(BIN)/ ./cmd/nodelet ./cmd/fakecri
+	go build -ldflags '$(GO_LDFLAGS) -X main.version=$(VERSION)' -o $(BIN)/ ./cmd/nodelet ./cmd/fakecri
 
 docs: build ## write the manual pages and the example configuration into bin/docs
 	@rm -rf $(BIN)/docs
@@ -180,7 +182,7 @@ deadcode: $(TOOLS)/deadcode ## find unreachable code
 # One reflective method call, as in a template, makes the linker keep every exported method: a fifth of the binary.
 lean: ## check that the program is under 48 MB, and that the linker can drop unused methods
 	@mkdir -p $(BIN)
-	@go build -ldflags '-s -w -dumpdep' -o $(BIN)/lean ./cmd/nodelet 2> $(BIN)/links.txt || { tail $(BIN)/links.txt; exit 1; }
+	@go build -ldflags '$(GO_LDFLAGS) -dumpdep' -o $(BIN)/lean ./cmd/nodelet 2> $(BIN)/links.txt || { tail $(BIN)/links.txt; exit 1; }
 	@size=$$(stat -c %s $(BIN)/lean); rm $(BIN)/lean; [ $$size -lt 48000000 ] || { echo "nodelet has $$size bytes"; exit 1; }
 	@if grep -o '^[^ ]* <ReflectMethod> ->' $(BIN)/links.txt; then echo "these keep every method alive"; exit 1; fi
 
