@@ -66,7 +66,7 @@ func TestPodsAndSecretsOfAnotherClusterAreDiscarded(t *testing.T) {
 	m.api.Stop() // as during kubeadm init
 	calls := len(m.cri.Calls())
 	m.start()
-	m.awaitCall(calls, "plain", "StartContainer")
+	m.awaitCall(calls, "plain-edge", "StartContainer")
 	m.api.Start()
 	m.eventually("only the local pod is left", func() string { return m.different(1) })
 	m.stop()
@@ -93,7 +93,7 @@ func TestUncachedSecretsAreAwaitedNotOmitted(t *testing.T) {
 	require.NoError(t, m.cri.Resume())
 	calls := len(m.cri.Calls())
 	m.start()
-	m.awaitCall(calls, "plain", "StartContainer")
+	m.awaitCall(calls, "plain-edge", "StartContainer")
 	m.awaitCall(calls, "web", "RunPodSandbox")
 	m.api.Start()
 	m.awaitCall(calls, "web", "StartContainer")

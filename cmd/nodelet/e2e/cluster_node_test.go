@@ -26,6 +26,7 @@ func testMirrorPods(u *user) {
 	u.kubectl("wait", "--for=create", "pod/local-edge")
 	u.kubectl("wait", "--for=condition=Ready", "pod/local-edge")
 	first := u.pod("local-edge")
+	require.Equal(u.t, "local-edge\n", u.kubectl("exec", "local-edge", "--", "cat", "/etc/hostname"))
 
 	u.kubectl("delete", "pod", "local-edge")
 	u.kubectl("wait", "--for=create", "pod/local-edge")
