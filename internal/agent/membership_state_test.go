@@ -93,7 +93,7 @@ func TestUncachedSecretsAreAwaitedNotOmitted(t *testing.T) {
 	require.NoError(t, m.cri.Resume())
 	calls := len(m.cri.Calls())
 	m.start()
-	m.awaitCall(calls, "plain-edge", "StartContainer")
+	m.awaitCall(calls, "plain", "StartContainer")
 	m.awaitCall(calls, "web", "RunPodSandbox")
 	m.api.Start()
 	m.awaitCall(calls, "web", "StartContainer")
