@@ -7,9 +7,9 @@ import (
 )
 
 const (
-	// Tools recognise a managed hosts file by this header.
+	// Tools recognise a managed hosts file by these headers.
 	podHostsHeader  = "# Kubernetes-managed hosts file.\n"
-	nodeHostsHeader = "# Copied by nodelet from the node's hosts file.\n"
+	nodeHostsHeader = "# Kubernetes-managed hosts file (host network).\n"
 	localNames      = "127.0.0.1\tlocalhost\n" +
 		"::1\tlocalhost ip6-localhost ip6-loopback\n" +
 		"fe00::0\tip6-localnet\n" +

@@ -40,6 +40,7 @@ const (
 	AnnotationContainerImage      = "nodelet.dev/image"
 	annotationDefinitionHash      = "nodelet.dev/definition-hash" // where AnnotationHash holds kubeletHash instead
 	annotationManifestName        = "nodelet.dev/manifest-name"   // where LabelPodName holds the mirror pod's name instead
+	annotationConfigHash          = "kubernetes.io/config.hash"   // the UID of a static pod
 	AnnotationSpecHash            = "nodelet.dev/spec-hash"
 	AnnotationSource              = "nodelet.dev/source"
 	AnnotationOrigin              = "nodelet.dev/origin"
@@ -102,6 +103,7 @@ func sandboxAnnotations(in SandboxInput) map[string]string {
 	maps.Copy(annotations, identityAnnotations(p, in.SpecHash))
 	if in.MirrorName != "" {
 		annotations[annotationManifestName] = p.Name
+		annotations[annotationConfigHash] = string(p.UID)
 	}
 	setIf(annotations, AnnotationUsers, formatUsers(in.Users))
 	setIf(annotations, AnnotationBootID, in.Node.BootID)

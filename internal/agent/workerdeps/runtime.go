@@ -89,10 +89,12 @@ func (r Runtime) CreateContainer(ctx context.Context, req runtime.ContainerReque
 	return id, err
 }
 
-// serviceEnv returns the Service environment variables of a pod.
+// serviceEnv returns the Service environment variables of a pod. A local pod gets those of the cluster too, like the
+// kubelet's static pods; local Services take precedence.
 func (r Runtime) serviceEnv(p *corev1.Pod) []corev1.EnvVar {
+	env := services.ClusterEnv(r.Objects.Services(), p)
 	if pod.FromCluster(p) {
-		return services.ClusterEnv(r.Objects.Services(), p)
+		return env
 	}
-	return r.Services.Env(p)
+	return append(env, r.Services.Env(p)...)
 }
