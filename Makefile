@@ -259,9 +259,10 @@ test-clients: deps controlplane $(TOOLS)/clients/bin/k9s ## use the read-only Ku
 test-openkruise: deps containerd controlplane $(TOOLS)/openkruise/manager $(TOOLS)/gotestsum ## test in-place updates by OpenKruise in a cluster, as root
 	$(SUM) --packages=./cmd/nodelet/e2e -- -count=1 -timeout 20m -run '^TestRealOpenKruise$$'
 
+test-kubeadm: PACKAGES += curl
 test-kubeadm: deps containerd controlplane $(KUBEADM_DIR)/bin/helm build ## test two nodes with kubeadm, as root; KUBELET=real tests the kubelet
-	go test -count=1 -v -timeout 30m ./internal/test/kubeadm -run '^TestKubeadm' -steps '$(RUN)' -logs $(LOGS)-kubeadm \
-		-kubelet $(if $(filter real,$(KUBELET)),$(KUBEADM_DIR)/bin/kubelet,$(BIN)/nodelet) \
+	go test -count=1 -v -timeout 30m ./internal/test/kubeadm -run '^TestKubeadm$(if $(filter surface,$(RUN)),Replaces)' \
+		-steps '$(RUN)' -logs $(LOGS)-kubeadm -kubelet $(if $(filter real,$(KUBELET)),$(KUBEADM_DIR)/bin/kubelet,$(BIN)/nodelet) \
 		-tools $(KUBEADM_DIR)/bin -control-plane $(KUBERNETES_DIR)/bin -containerd $(CONTAINERD_DIR)
 
 SUITE_TEST = go test -count=1 -v -timeout 4h ./internal/test/kubeadm -focus '$(RUN)' -logs $(LOGS)-$(@:test-%=%) \

@@ -10,4 +10,5 @@
 //	make test-kubeadm                       # nodelet
 //	make test-kubeadm KUBELET=real          # the kubelet
 //	make test-kubeadm RUN='drain|upgrade'   # init, join and these steps
+//	make test-kubeadm RUN=surface           # replace a kubelet, and compare what add-ons observe of both agents
 package kubeadm

@@ -120,6 +120,11 @@ func (n *Node) Log(unit string) string {
 	return string(text)
 }
 
+// HostPath returns the path at which the host reaches a file of the node.
+func (n *Node) HostPath(path string) string {
+	return fmt.Sprintf("/proc/%d/root%s", n.init.Process.Pid, path)
+}
+
 func (n *Node) logPath(unit string) string { return filepath.Join(n.dir, "root/var/log", unit+".log") }
 
 // connect joins two nodes with a veth pair whose ends are created inside their network namespaces.

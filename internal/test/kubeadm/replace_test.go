@@ -1,31 +1,31 @@
 package kubeadm
 
 import (
-	"fmt"
 	"path/filepath"
 	"testing"
 
 	"github.com/stretchr/testify/require"
-	"google.golang.org/grpc"
-	"google.golang.org/grpc/credentials/insecure"
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
 
 	"nodelet.dev/nodelet/internal/test/testenv"
 )
 
 // TestKubeadmReplacesAKubelet follows "Replace a kubelet" of the cluster guide, on the node that runs the control plane.
+// It runs the same pods before and after, and compares what add-ons can observe of them.
 func TestKubeadmReplacesAKubelet(t *testing.T) {
 	if filepath.Base(*kubeletPath) != "nodelet" {
 		t.Skip("run it with make test-kubeadm")
 	}
 	s := newScenario(t, filepath.Join(*toolsDir, "kubelet"), *kubeletPath)
-	t.Cleanup(s.describeFailure)
+	defer s.describeFailure() // in a cleanup, the context would be canceled
 	n := s.ControlPlane
+	addOns := s.installAddOns()
 	_, err := s.Init(s.ctx)
 	require.NoError(t, err)
 	s.awaitControlPlane(s.Version)
 	s.admin("kubectl rollout status --timeout=%s -n kube-system daemonset/kube-proxy", patience)
 	uid := s.admin("kubectl get node %s -o jsonpath={.metadata.uid}", n.Name)
+	kubelet := addOns.observe("kubelet")
 
 	s.admin("kubectl drain %s --ignore-daemonsets --delete-emptydir-data; systemctl stop kubelet", n.Name)
 	refusal := s.admin("ln -s /usr/local/bin/nodelet /tmp/kubelet; /tmp/kubelet --config /var/lib/kubelet/config.yaml 2>&1 || true")
@@ -41,6 +41,7 @@ func TestKubeadmReplacesAKubelet(t *testing.T) {
 	s.admin("kubectl uncordon %s", n.Name)
 	require.Equal(t, uid, s.admin("kubectl get node %s -o jsonpath={.metadata.uid}", n.Name))
 	s.await("1", "nodelet status | grep -c 'kube-proxy.* 1/1 *Running'")
+	s.compareSurfaces(kubelet, addOns.observe("nodelet"))
 	s.admin(`kubectl run after --image=%s --restart=Never --overrides='{"spec":{"nodeName":"%s"}}' -- true`, testenv.BusyboxImage, n.Name)
 	s.await("Succeeded", "kubectl get pod after -o jsonpath={.status.phase}")
 }
@@ -48,11 +49,7 @@ func TestKubeadmReplacesAKubelet(t *testing.T) {
 // removeSandboxes does what crictl rmp -fa does.
 func (s *scenario) removeSandboxes(n *Node) {
 	s.Helper()
-	conn, err := grpc.NewClient(fmt.Sprintf("unix:///proc/%d/root/run/containerd/containerd.sock", n.init.Process.Pid),
-		grpc.WithTransportCredentials(insecure.NewCredentials()))
-	require.NoError(s, err)
-	defer func() { require.NoError(s, conn.Close()) }()
-	cri := runtimeapi.NewRuntimeServiceClient(conn)
+	cri := runtimeapi.NewRuntimeServiceClient(s.dial(n, containerdSocket))
 	list, err := cri.ListPodSandbox(s.ctx, &runtimeapi.ListPodSandboxRequest{})
 	require.NoError(s, err)
 	for _, sandbox := range list.GetItems() {
