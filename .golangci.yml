@@ -104,6 +104,7 @@ linters:
             - "**/internal/apis/claims/*.go"
             - "**/internal/apis/kruise/*.go"
             - "**/internal/apis/objects/*.go"
+            - "**/internal/apis/rbac/*.go"
             - "**/internal/apis/spelling/*.go"
             - "**/internal/host/printable/*.go"
             - "**/internal/network/services/*.go"

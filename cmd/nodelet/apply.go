@@ -57,7 +57,13 @@ func (f *applyFlags) withPlan(cmd *cobra.Command, fn func(*cobra.Command, *manif
 	}
 	printWarnings(cmd, warnings)
 	return f.withDir(cmd, func(dir *manifests.Dir) error {
-		plan, err := dir.Apply(inputs, manifests.ApplyOptions{App: f.app, Prune: f.prune, PruneApp: f.prune || !cmd.Flags().Changed("prune")})
+		l, err := loadConfig(cmd)
+		if err != nil {
+			return err
+		}
+		plan, err := dir.Apply(inputs, manifests.ApplyOptions{
+			App: f.app, Prune: f.prune, PruneApp: f.prune || !cmd.Flags().Changed("prune"), PodAPIAccess: l.Config.PodAPIAccess,
+		})
 		if err == nil {
 			err = admitSidecarSets(cmd, plan)
 		}

@@ -156,7 +156,7 @@ func (f *manifestFlags) commit(cmd *cobra.Command, plan *manifests.Plan) error {
 	var out strings.Builder
 	for _, c := range plan.Changes {
 		fmt.Fprintf(&out, "%s %s", c.Object, c.Result)
-		if c.Skipped {
+		if c.Skipped && !c.Served {
 			out.WriteString(" (no effect)")
 		}
 		if f.dryRun {

@@ -23,7 +23,9 @@ type podSource struct {
 func newSources(c config.Configuration, good map[string]map[string][]objects.Object) []podSource {
 	var list []podSource
 	if c.StaticPodPath != "" {
-		f := &source.File{Path: c.StaticPodPath, ScanEvery: c.FileCheckFrequency.Duration, LastGood: good[objects.FileName]}
+		f := &source.File{
+			Path: c.StaticPodPath, ScanEvery: c.FileCheckFrequency.Duration, LastGood: good[objects.FileName], PodAPIAccess: c.PodAPIAccess,
+		}
 		list = append(list, podSource{
 			Source: introspection.Source{Name: objects.FileName, Origin: c.StaticPodPath, Problems: f.Problems, Sync: f.Sync}, run: f.Run,
 			reload: func(c config.Configuration) { f.Rescan(c.FileCheckFrequency.Duration) },
@@ -32,7 +34,7 @@ func newSources(c config.Configuration, good map[string]map[string][]objects.Obj
 	if c.StaticPodURL != "" {
 		h := &source.HTTP{
 			URL: c.StaticPodURL, Header: c.StaticPodURLHeader, Every: c.HTTPCheckFrequency.Duration,
-			LastGood: good[source.HTTPName],
+			LastGood: good[source.HTTPName], PodAPIAccess: c.PodAPIAccess,
 		}
 		origin := c.StaticPodURL
 		if u, err := url.Parse(origin); err == nil {

@@ -144,6 +144,15 @@ func (h header) isList() bool {
 	return strings.HasSuffix(h.kind, "List") && (h.hasItems || h.name == "" || !strings.Contains(groupOf(h.apiVersion), "."))
 }
 
+// distinctKind adds the group to a custom kind that is named like a supported one, such as Knative's Service. reason is
+// the result of checkKind.
+func (h header) distinctKind(reason string) string {
+	if (reason == ReasonNeedsCluster || reason == ReasonPassive) && KindCalled(h.kind) != "" {
+		return h.kind + "." + groupOf(h.apiVersion)
+	}
+	return h.kind
+}
+
 // document decodes an object or a list.
 func (d *decoder) document(n *yaml3.Node, h header) {
 	if h.isList() {
@@ -228,10 +237,12 @@ func (d *decoder) object(n *yaml3.Node, h header) {
 		return
 	}
 	if field, reason, detail := checkKind(h); detail != "" {
-		if reason == ReasonNeedsCluster && KindCalled(h.kind) != "" {
-			h.kind += "." + groupOf(h.apiVersion) // a Knative Service is not the Service of the same name
+		e := Error{Line: d.tree.first + lineOf(n, field) - 1, Field: field, Reason: reason, Detail: detail}
+		if e.Skipped() && reason != ReasonSkipped {
+			e = d.passive(n, h, e)
 		}
-		d.report(h, []Error{{Line: d.tree.first + lineOf(n, field) - 1, Field: field, Reason: reason, Detail: detail}})
+		h.kind = h.distinctKind(reason)
+		d.report(h, []Error{e})
 		return
 	}
 	if d.sizes.size(n) > objectBytesMax {

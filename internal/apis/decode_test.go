@@ -115,7 +115,7 @@ func TestDecodeErrors(t *testing.T) {
 		{"not an object", "- a\n- b\n", "cannot decode object 1 of the file at line 1: the document is not an object with apiVersion and kind"},
 		{"text", "hello", "the document is not an object"},
 		{"no kind", "apiVersion: v1\nmetadata: {name: a}", "kind: must be set, for example to Pod"},
-		{"a kind without effect", "apiVersion: v1\nkind: ServiceAccount\nmetadata: {name: a}", `ServiceAccount "a" at line 1: has no effect on a single node`},
+		{"a kind without effect", "apiVersion: v1\nkind: PodTemplate\nmetadata: {name: a}", `PodTemplate "a" at line 1: has no effect on a single node`},
 		{"a kind of nothing", "kind: Thing\nmetadata: {name: a}", "apiVersion: must be set"},
 		{"misspelt kind", "apiVersion: v1\nkind: pod\nmetadata: {name: a}", `did you mean "Pod"?`},
 		{"version", "apiVersion: v2\nkind: Pod\nmetadata: {name: a}", `cannot decode Pod "a" at line 1: apiVersion: Pod has no version "v2" here; use v1`},

@@ -8,6 +8,7 @@
 //   - objects is the desired set of a source, and the objects that pods refer to.
 //   - config is the NodeletConfiguration, and agentapi the types of the agent's HTTP API.
 //   - kubeclient has the REST clients for an API server.
+//   - rbac evaluates Roles and bindings.
 //   - specdiff decides whether a change applies in place or replaces the pod.
 //   - spelling suggests corrections for mistyped names.
 package apis

@@ -2,6 +2,7 @@ package apis
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 )
 
@@ -15,6 +16,10 @@ const (
 	ReasonNeedsCluster = "NeedsCluster"
 	// ReasonSkipped marks an object of a supported kind that must not run, such as a Helm test hook.
 	ReasonSkipped = "Skipped"
+	// ReasonPassive marks a passive object whose effect depends on the other objects.
+	ReasonPassive = "Passive"
+	// ReasonMalformed marks a passive object that is ignored because of a mistake in it.
+	ReasonMalformed = "Malformed"
 )
 
 // Error is one thing that is wrong with one object of a file.
@@ -27,11 +32,13 @@ type Error struct {
 	Field     string // path of the field, "" when the whole object is meant
 	Reason    string // one word: Syntax, Kind, UnknownField, DuplicateField, Type, or one of the above
 	Detail    string // what is wrong, in words
+	// Passive is the object, if it is skipped but to be stored.
+	Passive *Passive
 }
 
-// Skipped reports whether the object is valid and merely not run.
+// Skipped reports whether the object is not run, which is no error of its file.
 func (e *Error) Skipped() bool {
-	return e.Reason == ReasonWithoutEffect || e.Reason == ReasonNeedsCluster || e.Reason == ReasonSkipped
+	return slices.Contains([]string{ReasonWithoutEffect, ReasonNeedsCluster, ReasonSkipped, ReasonPassive, ReasonMalformed}, e.Reason)
 }
 
 // Error names the object, the line, the field and the reason.

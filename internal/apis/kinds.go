@@ -106,7 +106,13 @@ func findKind(name string) kind {
 }
 
 // KindOf returns the kind of an object from Decode, whose TypeMeta may be empty. Each Go type has the name of its kind.
-func KindOf(o runtime.Object) string { return reflect.TypeOf(o).Elem().Name() }
+// The kind of a Passive is qualified by its group, as in Role.rbac.authorization.k8s.io.
+func KindOf(o runtime.Object) string {
+	if p, ok := o.(*Passive); ok {
+		return p.GroupKind().String()
+	}
+	return reflect.TypeOf(o).Elem().Name()
+}
 
 // VersionOf returns the newest API version of an object that Decode makes.
 func VersionOf(o runtime.Object) string {

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"k8s.io/apimachinery/pkg/api/validate/content"
+	"k8s.io/apimachinery/pkg/runtime/schema"
 	"k8s.io/apimachinery/pkg/util/validation"
 
 	"nodelet.dev/nodelet/internal/apis/spelling"
@@ -34,15 +35,16 @@ func checkKind(h header) (field, reason, detail string) {
 // checkOtherKind is checkKind for a kind that nodelet does not run.
 func checkOtherKind(h header) (field, reason, detail string) {
 	reason, detail = ignoredKind(h.kind)
-	unknown := "ignored: custom resources and other API objects need a cluster"
+	unknown := "ignored: it has no name, or nodelet does not serve this kind in this apiVersion"
 	if advice := KruiseAdvice(groupOf(h.apiVersion), h.kind); advice != "" {
 		unknown = "ignored: " + advice
 	}
 	near := cmp.Or(KindCalled(h.kind), spelling.Nearest(h.kind, Kinds()))
+	_, builtin := BuiltinResource(schema.GroupKind{Group: groupOf(h.apiVersion), Kind: h.kind})
 	switch group := groupOf(h.apiVersion); {
 	case h.kind == "Status" && group == "":
 		return "kind", "Kind", "a Status is an API server's response, not a manifest"
-	case reason == "" && near != "" && mayMean(h.apiVersion, near):
+	case reason == "" && !builtin && near != "" && mayMean(h.apiVersion, near):
 		return "kind", "Kind", fmt.Sprintf("%s is not a kind that this node takes; did you mean %q?", h.kind, near)
 	case reason == "" && !mayExist(group, h.kind):
 		return "kind", "Kind", fmt.Sprintf("%s has no kind %+q", h.apiVersion, h.kind)
@@ -54,7 +56,19 @@ func checkOtherKind(h header) (field, reason, detail string) {
 	if path, problems := checkNames(h); len(problems) > 0 {
 		return path, "Invalid", problems[0]
 	}
+	if h.name != "" && DependsOnOthers(schema.GroupKind{Group: groupOf(h.apiVersion), Kind: h.kind}) {
+		return "", ReasonPassive, "stored for the Kubernetes API"
+	}
 	return "", cmp.Or(reason, ReasonNeedsCluster), cmp.Or(detail, unknown)
+}
+
+// DependsOnOthers reports whether a passive kind can have the effect that it has in a cluster, given suitable other objects.
+func DependsOnOthers(kind schema.GroupKind) bool {
+	if _, builtin := BuiltinResource(kind); builtin {
+		return newTyped(kind) != nil || slices.Contains([]string{KindIngress, KindIngressClass, KindNetworkPolicy, KindCRD}, kind.String())
+	}
+	known, _ := ignoredKind(kind.Kind)
+	return known == "" && IsCustomGroup(kind.Group) && KruiseAdvice(kind.Group, kind.Kind) == ""
 }
 
 // mayExist reports whether a cluster could serve a kind that nodelet does not know.
@@ -98,16 +112,11 @@ const DetailWithoutEffect = "has no effect on a single node"
 // ignoredKind returns the consequence of ignoring a well-known kind, or empty strings for other kinds.
 func ignoredKind(kind string) (reason, detail string) {
 	switch kind {
-	case "ServiceAccount", "Role", "ClusterRole", "PodDisruptionBudget", "IngressClass", "ControllerRevision",
-		"PodTemplate", "Event", "Lease", "Node":
+	case "PodDisruptionBudget", "ControllerRevision", "PodTemplate", "Event", "Lease", "Node":
 		return ReasonWithoutEffect, DetailWithoutEffect
-	case "NetworkPolicy":
-		detail = "not enforced, all traffic is allowed: network policies need a cluster"
-	case "Ingress", "Gateway", "HTTPRoute", "GRPCRoute", "TLSRoute", "TCPRoute", "UDPRoute":
-		detail = "not served: ingresses and gateways need a cluster; use a Service of type LoadBalancer or NodePort"
-	case "RoleBinding", "ClusterRoleBinding":
-		detail = "ignored: pods that use the Kubernetes API need a cluster"
-	case "CustomResourceDefinition", "APIService":
+	case "Gateway", "HTTPRoute", "GRPCRoute", "TLSRoute", "TCPRoute", "UDPRoute":
+		detail = "not served: gateway controllers write to the API, which needs a cluster; use an Ingress"
+	case "APIService":
 		detail = "ignored: API extensions need a cluster"
 	case "HorizontalPodAutoscaler", "VerticalPodAutoscaler":
 		detail = "ignored: autoscalers need a cluster"

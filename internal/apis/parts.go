@@ -73,9 +73,9 @@ func (d *decoder) parts(n *yaml3.Node, defaults header, text []byte) (parts []Pa
 		d.report(h, []Error{{Line: d.tree.line(n), Field: "kind", Reason: "Kind", Detail: "must be set"}})
 		return nil
 	}
-	p := Part{Kind: h.kind, Group: groupOf(h.apiVersion), Namespace: h.namespace, Name: cmp.Or(h.name, h.generateName), text: text}
-	if _, reason, _ := checkKind(h); reason == ReasonNeedsCluster && KindCalled(h.kind) != "" {
-		p.Kind += "." + p.Group
+	_, reason, _ := checkKind(h)
+	p := Part{
+		Kind: h.distinctKind(reason), Group: groupOf(h.apiVersion), Namespace: h.namespace, Name: cmp.Or(h.name, h.generateName), text: text,
 	}
 	var raw bytes.Buffer
 	var value map[string]any

@@ -126,21 +126,18 @@ func metaRules() rules {
 
 func podSpecRules() rules {
 	const placed = "the pod is on this node because its manifest is"
-	const noAccounts = "only an API server has service accounts, so the pod gets no token"
 	return merge(
 		honours("volumes", "initContainers", "containers", "ephemeralContainers", "restartPolicy",
 			"terminationGracePeriodSeconds", "activeDeadlineSeconds", "dnsPolicy", "dnsConfig", "hostNetwork",
 			"hostPID", "hostIPC", "shareProcessNamespace", "securityContext", "hostname", "subdomain",
 			"hostUsers", "setHostnameAsFQDN", "hostnameOverride", "hostAliases", "imagePullSecrets", "readinessGates", "enableServiceLinks"),
 		honours("nodeSelector", "affinity", "priority", "priorityClassName", "preemptionPolicy", "resources", "runtimeClassName"),
+		honours("serviceAccountName", "serviceAccount", "automountServiceAccountToken"),
 		ignores(placed, "nodeName", "topologySpreadConstraints"),
 		rules{"schedulerName": {support: pointless, reason: placed, accepts: only(corev1.DefaultSchedulerName)}},
 		ignores("a single node has no taints", "tolerations"),
 		rules{
-			"automountServiceAccountToken": {support: pointless, reason: noAccounts, accepts: only("false"), warns: always},
-			"serviceAccount":               {support: pointless, reason: noAccounts, accepts: sameAccount(), warns: expectsToken},
-			"serviceAccountName":           {support: pointless, reason: noAccounts, warns: expectsToken},
-			"os":                           {support: refused, reason: "operating systems other than linux", accepts: linux()},
+			"os": {support: refused, reason: "operating systems other than linux", accepts: linux()},
 		},
 		needsCluster("overhead that is not that of a runtime class, which runtimeClasses of the configuration says", "overhead"),
 		needsCluster("scheduling gates, which would never be lifted here", "schedulingGates"),
@@ -234,12 +231,6 @@ func warns(reason string, names ...string) rules {
 
 func always(_, _ reflect.Value) bool { return true }
 
-// expectsToken selects pods with their own service account. An explicit automountServiceAccountToken
-// either declines the token or has its own warning.
-func expectsToken(spec, account reflect.Value) bool {
-	return account.String() != "default" && spec.FieldByName("AutomountServiceAccountToken").IsNil()
-}
-
 // hasRequiredTerms selects pod affinities that could keep a pod from being scheduled.
 func hasRequiredTerms(_, affinity reflect.Value) bool {
 	return affinity.Elem().FieldByName("RequiredDuringSchedulingIgnoredDuringExecution").Len() > 0
@@ -266,12 +257,5 @@ func linux() acceptance {
 	return acceptance{"name: linux", func(_, v reflect.Value) bool {
 		os, ok := reflect.TypeAssert[*corev1.PodOS](v)
 		return ok && os.Name == corev1.Linux
-	}}
-}
-
-// sameAccount accepts the old name of the field next to the new one.
-func sameAccount() acceptance {
-	return acceptance{"what serviceAccountName says", func(parent, v reflect.Value) bool {
-		return parent.FieldByName("ServiceAccountName").String() == v.String()
 	}}
 }

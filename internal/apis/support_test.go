@@ -166,7 +166,6 @@ ephemeralContainers: [{name: d, image: e, targetContainerName: a, volumeMounts: 
 func TestWithoutEffect(t *testing.T) {
 	pod := decodePod(t, `{apiVersion: v1, kind: Pod, metadata: {name: p}, spec: {nodeName: other, serviceAccountName: robot, priorityClassName: gold, nodeSelector: {a: b}, priority: 3, containers: [{name: a, image: b}]}}`)
 	require.Equal(t, []string{
-		"spec.serviceAccountName has no effect: only an API server has service accounts, so the pod gets no token",
 		"spec.nodeName has no effect: the pod is on this node because its manifest is",
 	}, WithoutEffect(Default(pod)))
 }

@@ -27,6 +27,8 @@ type File struct {
 	// LastGood is what the source delivered before the agent was started again, by
 	// origin. It stands in for broken files.
 	LastGood map[string][]objects.Object
+	// PodAPIAccess is the setting of that name, for Review.
+	PodAPIAccess bool
 
 	problems
 	rescans latestValue[time.Duration]
@@ -77,7 +79,7 @@ func (f *File) Run(ctx context.Context, out chan<- objects.Set) error {
 		return fmt.Errorf("cannot watch %q: the path is not absolute", f.Path)
 	}
 	s := newScanner(filepath.Clean(f.Path), f.LastGood)
-	s.every = f.ScanEvery
+	s.every, s.held.podAPIAccess = f.ScanEvery, f.PodAPIAccess
 	if f.parse != nil {
 		s.parse = f.parse
 	}

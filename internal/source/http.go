@@ -31,6 +31,8 @@ type HTTP struct {
 	// LastGood is what was delivered before the agent was started again, by origin,
 	// which is the URL without its password.
 	LastGood map[string][]objects.Object
+	// PodAPIAccess is the setting of that name, for Review.
+	PodAPIAccess bool
 
 	problems
 	fetches latestValue[fetching]
@@ -61,7 +63,7 @@ func (h *HTTP) Run(ctx context.Context, out chan<- objects.Set) error {
 		url: h.URL, origin: target.Redacted(), header: h.Header,
 		held: newHeld(HTTPName, h.LastGood), client: &http.Client{Timeout: httpTimeout},
 	}
-	f.client.CheckRedirect = f.redirect
+	f.client.CheckRedirect, f.held.podAPIAccess = f.redirect, h.PodAPIAccess
 	defer f.client.CloseIdleConnections()
 	for name := range h.LastGood {
 		if name != f.origin {

@@ -27,7 +27,8 @@ type lastGoodStore struct {
 	// object while it holds it, however the files are named.
 	owner map[id]string
 	// admitted are the workloads of the last set.
-	admitted map[apps.Key]apps.Object
+	admitted     map[apps.Key]apps.Object
+	podAPIAccess bool
 }
 
 type origin struct {
@@ -76,7 +77,7 @@ func (h *lastGoodStore) origin(name string) *origin {
 func (h *lastGoodStore) replace(name string, now parsed) {
 	o := h.origin(name)
 	next := map[id]item{}
-	for _, it := range slices.Concat(now.items, o.dueHooks(&now)) {
+	for _, it := range slices.Concat(now.items, now.passive, o.dueHooks(&now)) {
 		if old, ok := o.items[it.id]; ok && apiequality.Semantic.DeepEqual(old.value, it.value) {
 			it.value = old.value // share: equal sets then compare by pointer
 		}
@@ -160,19 +161,30 @@ func (h *lastGoodStore) set(extra ...objects.Problem) objects.Set {
 				addItem(&s, it)
 				continue
 			}
-			s.Problems = append(s.Problems, objects.Problem{
-				Origin: name, Line: it.line, Object: it.key, Kind: it.kind, Field: "metadata.name", Reason: objects.ReasonDuplicate,
-				Message: fmt.Sprintf("cannot use %s of %s: %s already holds one of this name", it.id, name, owner[it.id]),
-			})
+			s.Problems = append(s.Problems, h.duplicate(name, it)...)
 		}
 	}
 	sortSet(&s)
 	h.limit(&s)
 	_, conflicts := objects.NamespaceLabels(s.Objects)
-	s.Problems = append(s.Problems, conflicts...)
+	all := objects.Append(objects.Append(slices.Clip(s.Objects), s.Pods...), s.Workloads...)
+	s.Problems = slices.Concat(s.Problems, conflicts, Review(all, h.podAPIAccess))
 	slices.SortFunc(s.Problems, compareProblems)
 	s.Problems = slices.Compact(s.Problems)
 	return s
+}
+
+// duplicate returns the problem of an item whose name another origin holds.
+func (h *lastGoodStore) duplicate(origin string, it item) []objects.Problem {
+	owner := h.owner[it.id]
+	if other, isPassive := it.value.(*apis.Passive); isPassive {
+		used, _ := h.origins[owner].items[it.id].value.(*apis.Passive)
+		return PassiveConflict(used, other)
+	}
+	return []objects.Problem{{
+		Origin: origin, Line: it.line, Object: it.key, Kind: it.kind, Field: "metadata.name", Reason: objects.ReasonDuplicate,
+		Message: fmt.Sprintf("cannot use %s of %s: %s already holds one of this name", it.id, origin, owner),
+	}}
 }
 
 func addItem(s *objects.Set, it item) {

@@ -49,6 +49,7 @@ type item struct {
 // parsed is what one file or body holds.
 type parsed struct {
 	items    []item
+	passive  []item
 	problems []objects.Problem
 	skipped  []id // objects that are recognised but not run
 	broken   []id // objects that cannot be accepted and whose name is known
@@ -73,6 +74,9 @@ func parse(source, origin string, data []byte) parsed {
 		if err != nil {
 			present[idOf(err)] = true
 			out.reject(origin, err)
+			if err.Passive != nil {
+				out.addPassive(source, origin, err.Passive, err.Line)
+			}
 			continue
 		}
 		leftover := exportLeftover(d.Object)
@@ -148,7 +152,13 @@ func idOf(e *apis.Error) id {
 }
 
 func (p *parsed) reject(origin string, e *apis.Error) {
-	if e.Skipped() {
+	switch {
+	case e.Reason == apis.ReasonPassive: // Review reports it, if need be
+		return
+	case e.Reason == apis.ReasonMalformed:
+		p.report(objects.Problem{Origin: origin, Line: e.Line, Reason: e.Reason, Message: fmt.Sprintf("%s: ignored %s", origin, e)})
+		return
+	case e.Skipped():
 		p.skip(idOf(e), e.Line, e.Reason, e.Detail)
 		return
 	}

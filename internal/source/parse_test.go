@@ -60,9 +60,9 @@ func TestManyProblems(t *testing.T) {
 	require.Equal(t, 100, out.problems[99].Line)
 	require.Equal(t, "/m: and 200 more problems", out.problems[100].Message)
 	require.True(t, out.unknown, "any pod may be among them")
-	services := parse(objects.FileName, "/m", []byte(strings.Repeat("---\n{apiVersion: networking.k8s.io/v1, kind: Ingress, metadata: {name: web}}\n", 300)))
+	services := parse(objects.FileName, "/m", []byte(strings.Repeat("---\n{apiVersion: v1, kind: LimitRange, metadata: {name: web}}\n", 300)))
 	require.Len(t, services.problems, 1, "one line names them")
-	require.Contains(t, services.problems[0].Message, ", Ingress web and 280 more")
+	require.Contains(t, services.problems[0].Message, ", LimitRange web and 280 more")
 	require.False(t, services.unknown)
 }
 

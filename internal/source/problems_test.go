@@ -34,16 +34,16 @@ func TestSeverities(t *testing.T) {
 
 		{"note", "Namespace a", document("v1", "Namespace", "a", "")},
 		{"warning", "not enforced", document("networking.k8s.io/v1", "NetworkPolicy", "a", "")},
-		{"warning", "need a cluster", document("rbac.authorization.k8s.io/v1", "RoleBinding", "system:a", "")},
-		{"warning", "need a cluster", document("apiextensions.k8s.io/v1", "CustomResourceDefinition", "a", "")},
-		{"warning", "Device a", document("example.com/v1", "Device", "a", "")},
-		{"warning", "AllowList a", document("example.com/v1", "AllowList", "a", "")},
-		{"warning", "Service.serving.knative.dev a", document("serving.knative.dev/v1", "Service", "a", "")},
+		{"warning", "spec: unknown field", document("rbac.authorization.k8s.io/v1", "RoleBinding", "system:a", "")},
+		{"warning", "must have a valid group", document("apiextensions.k8s.io/v1", "CustomResourceDefinition", "a", "")},
+		{"warning", "Device default/a", document("example.com/v1", "Device", "a", "")},
+		{"warning", "AllowList default/a", document("example.com/v1", "AllowList", "a", "")},
+		{"warning", "defines Service.serving.knative.dev", document("serving.knative.dev/v1", "Service", "a", "")},
 		{"warning", "no IPv6", document("v1", "Service", "a", "ports: [{port: 1}], ipFamilies: [IPv4, IPv6]")},
 		{"warning", "ipFamilyPolicy is ignored", document("v1", "Service", "a", "ports: [{port: 1}], ipFamilyPolicy: RequireDualStack")},
 		{"warning", "externalIPs is ignored and needs a cluster", document("v1", "Service", "a", "ports: [{port: 1}], externalIPs: [192.0.2.1]")},
 		{"warning", "loadBalancerIP", document("v1", "Service", "a", "ports: [{port: 1}], type: LoadBalancer, loadBalancerIP: 192.0.2.1")},
-		{"warning", "no token", pod("serviceAccountName: robot")},
+		{"", "", pod("serviceAccountName: robot")},
 		{"", "", pod("serviceAccountName: robot, automountServiceAccountToken: false")},
 		{"error", `did you mean "Deployment"`, document("apps/v1", "Deploymnt", "a", "")},
 		{"error", "use apps/v1", document("extensions/v1beta1", "Deployment", "a", "")},
@@ -67,6 +67,7 @@ func TestSeverities(t *testing.T) {
 	} {
 		t.Run(tt.message, func(t *testing.T) {
 			m, severity := Parse("/m", []byte(tt.text)), ""
+			m.Problems = append(m.Problems, Review(append(m.Objects, m.Passive...), false)...)
 			switch {
 			case len(m.Broken()) > 0:
 				severity = "error"
@@ -95,10 +96,10 @@ func TestProblemLimitHidesNoWarningOrVolume(t *testing.T) {
 	for i := range problemsMax + 5 {
 		b.WriteString("---\n{}\n" + document("v1", "Service", fmt.Sprint("s", i), "ports: [{port: 1}], externalIPs: [192.0.2.1]"))
 	}
-	b.WriteString(document("v1", "PersistentVolume", "v", volumeSpec+"fc: {wwids: [d]}") + document("networking.k8s.io/v1", "NetworkPolicy", "a", ""))
+	b.WriteString(document("v1", "PersistentVolume", "v", volumeSpec+"fc: {wwids: [d]}") + document("v1", "ResourceQuota", "a", ""))
 	problems := Parse("/m", []byte(b.String())).Problems
 	require.Contains(t, messages(problems), "and 5 more warnings")
-	require.Contains(t, messages(problems), "NetworkPolicy a: not enforced")
+	require.Contains(t, messages(problems), "ResourceQuota a: not enforced")
 	require.True(t, slices.ContainsFunc(problems, func(p objects.Problem) bool { return p.Kind == apis.KindPersistentVolume && p.Object.Name == "v" }))
 }
 

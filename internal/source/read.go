@@ -16,6 +16,8 @@ type Manifest struct {
 	Data []byte
 	// Objects have the marks of their source.
 	Objects []objects.Object
+	// Passive are the objects that the agent stores and serves, but does not run.
+	Passive []objects.Object
 	// UpgradeHooks are Helm hooks that the agent applies only once the manifest changes.
 	UpgradeHooks []objects.Object
 	// Problems are what is wrong with it, and notes.
@@ -30,15 +32,15 @@ func (m *Manifest) Broken() []objects.Problem {
 // Parse reads a manifest as the agent does.
 func Parse(origin string, data []byte) Manifest {
 	in := parse(objects.FileName, origin, data)
-	out := Manifest{Data: data, Problems: in.problems}
-	for _, it := range in.items {
-		if o, ok := it.value.(objects.Object); ok {
-			out.Objects = append(out.Objects, o)
-		}
+	return Manifest{
+		Data: data, Problems: in.problems, Objects: valuesOf(in.items), Passive: valuesOf(in.passive), UpgradeHooks: valuesOf(in.upgradeHooks),
 	}
-	for _, it := range in.upgradeHooks {
+}
+
+func valuesOf(items []item) (out []objects.Object) {
+	for _, it := range items {
 		if o, ok := it.value.(objects.Object); ok {
-			out.UpgradeHooks = append(out.UpgradeHooks, o)
+			out = append(out, o)
 		}
 	}
 	return out

@@ -247,6 +247,8 @@ type Configuration struct {
 	// RoutedAccess is what other machines can reach by adding a route to this one: None, Pods (pod addresses) or
 	// All (ClusterIPs too). Node ports and host ports are always open, and so are pod addresses in a cluster.
 	RoutedAccess string `json:"routedAccess,omitempty" live:"true"`
+	// PodAPIAccess gives pods whose ServiceAccount has an RBAC binding a token for the read-only Kubernetes API.
+	PodAPIAccess bool `json:"podAPIAccess,omitempty"`
 	// CrashLoopBackOff sets the longest restart delay.
 	CrashLoopBackOff CrashLoopBackOff `json:"crashLoopBackOff,omitzero"`
 	// Logging configures the agent's log.

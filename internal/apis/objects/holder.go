@@ -147,3 +147,30 @@ func (h *Holder) LocalServices() []*corev1.Service {
 func (h *Holder) Endpoints() ([]*corev1.Endpoints, []*discoveryv1.EndpointSlice) {
 	return Of[*corev1.Endpoints](h.List(apis.KindEndpoints)), Of[*discoveryv1.EndpointSlice](h.List(apis.KindEndpointSlice))
 }
+
+// Passive lists the objects of all passive kinds.
+func (h *Holder) Passive() (out []Object) {
+	kinds := map[Kind]bool{}
+	h.mu.RLock()
+	for _, source := range h.sources {
+		for kind := range source {
+			kinds[kind] = true
+		}
+	}
+	h.mu.RUnlock()
+	for _, kind := range apis.Kinds() {
+		delete(kinds, Kind(kind))
+	}
+	for _, kind := range slices.Sorted(maps.Keys(kinds)) {
+		out = append(out, h.List(kind)...)
+	}
+	return out
+}
+
+// ServiceAccount returns a local ServiceAccount without its metadata, or nil.
+func (h *Holder) ServiceAccount(key types.NamespacedName) (account *corev1.ServiceAccount) {
+	if p, ok := h.Get(apis.KindServiceAccount, pod.ObjectKey{NamespacedName: key}).(*apis.Passive); ok {
+		account, _ = p.Typed.(*corev1.ServiceAccount)
+	}
+	return account
+}

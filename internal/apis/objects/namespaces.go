@@ -13,8 +13,8 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// reasonOverridden is the reason of the warning that copies of a Namespace disagree.
-const reasonOverridden = "Overridden"
+// ReasonOverridden is the reason of the warning that copies of an object disagree.
+const ReasonOverridden = "Overridden"
 
 // NamespaceLabels merges the labels of the Namespaces in a list, by name. Applications often repeat a Namespace. If
 // its copies disagree, the first origin by name wins, and there is a warning.
@@ -34,7 +34,7 @@ func NamespaceLabels(list []Object) (labels map[string]map[string]string, warnin
 				labels[n.Name][key], setBy[label] = n.Labels[key], origin(n)
 			} else if first != n.Labels[key] {
 				warnings = append(warnings, Problem{
-					Origin: origin(n), Object: types.NamespacedName{Name: n.Name}, Kind: apis.KindNamespace, Reason: reasonOverridden,
+					Origin: origin(n), Object: types.NamespacedName{Name: n.Name}, Kind: apis.KindNamespace, Reason: ReasonOverridden,
 					Message: fmt.Sprintf("Namespace %s: metadata.labels[%s] is %q in %s and %q in %s; the first installed file by name wins",
 						n.Name, key, first, setBy[label], n.Labels[key], origin(n)),
 				})

@@ -3,6 +3,7 @@ package objects
 import (
 	"cmp"
 	"reflect"
+	"slices"
 
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -113,16 +114,12 @@ type Problem struct {
 
 // Note reports whether the problem is only informational.
 func (p Problem) Note() bool {
-	switch p.Reason {
-	case apis.ReasonNeedsCluster, apis.ReasonSkipped, apis.ReasonWithoutEffect, ReasonIgnored, reasonOverridden, apis.ReasonUnknownAnnotation:
-		return true
-	}
-	return false
+	return p.Warning() || p.Reason == apis.ReasonSkipped || p.Reason == apis.ReasonWithoutEffect || p.Reason == ReasonIgnored
 }
 
 // Warning reports whether the problem is a note about something ignored that would have changed behaviour.
 func (p Problem) Warning() bool {
-	return p.Reason == apis.ReasonNeedsCluster || p.Reason == reasonOverridden || p.Reason == apis.ReasonUnknownAnnotation
+	return slices.Contains([]string{apis.ReasonNeedsCluster, apis.ReasonMalformed, apis.ReasonUnknownAnnotation, ReasonOverridden}, p.Reason)
 }
 
 // ReasonMissing is the reason of the problem that the path does not exist.

@@ -51,9 +51,10 @@ func (s *Store) save(set objects.Set) {
 			encode(put, []objects.Object{o})
 		}
 	}
-	for ref := range before.objects {
+	for ref, o := range before.objects {
 		if next.objects[ref] == nil {
-			drop[string(ref.Kind)] = append(drop[string(ref.Kind)], ref.String())
+			kind, key := storedKey(o)
+			drop[kind] = append(drop[kind], key)
 		}
 	}
 	for kind := range put {

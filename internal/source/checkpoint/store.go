@@ -53,7 +53,7 @@ func Open(disk *store.Store, held *objects.Holder) *Store {
 		disk: disk, held: held, retained: map[types.NamespacedName]objects.Object{}, standalone: map[string]objects.Set{},
 		defaults: map[string]map[objects.Object]objects.Object{}, saved: map[bool]savedSet{},
 	}
-	var stored []objects.Object
+	stored := load[objects.Object](disk, passiveKind)
 	for _, kind := range apis.Kinds() {
 		if objects.IsData(apis.New(kind)) {
 			stored = append(stored, defaulted(load[objects.Object](disk, kind))...)
@@ -135,7 +135,10 @@ func load[T objects.Object](disk *store.Store, kind string, wanted ...func(store
 		if slices.ContainsFunc(wanted, func(is func(store.Object) bool) bool { return !is(s) }) {
 			continue
 		}
-		o := apis.New(kind)
+		var o runtime.Object = &apis.Passive{}
+		if kind != passiveKind {
+			o = apis.New(kind)
+		}
 		if err := json.Unmarshal(s.Raw, o); err != nil {
 			klog.ErrorS(err, "Cannot take up an object", "kind", kind, "object", s.Key)
 			continue
@@ -180,7 +183,19 @@ func (s *Store) LastGood(instances []pod.Instance) map[string]map[string][]objec
 
 // storedKinds are all but pods, which are stored with their records.
 func storedKinds() []string {
-	return slices.DeleteFunc(apis.Kinds(), func(kind string) bool { return kind == apis.KindPod })
+	return append(slices.DeleteFunc(apis.Kinds(), func(kind string) bool { return kind == apis.KindPod }), passiveKind)
+}
+
+// passiveKind is the stored kind of all passive objects. Earlier releases do not read it.
+const passiveKind = "Passive"
+
+// storedKey returns the kind and the key under which an object is stored.
+func storedKey(o objects.Object) (kind, key string) {
+	kind, key = apis.KindOf(o), pod.KeyOf(o).String()
+	if _, ok := o.(*apis.Passive); ok {
+		return passiveKind, key + "%" + kind // no name has a percent sign
+	}
+	return kind, key
 }
 
 // unusable reports whether a stored SidecarSet is not to be taken up: agents before this
@@ -217,13 +232,13 @@ func (s *Store) Keep(set objects.Set, last bool, needed objects.Needed) (kept ob
 // encode adds the stored form of objects to a map by kind and key.
 func encode[T objects.Object](into map[string]map[string][]byte, list []T) {
 	for _, o := range list {
-		kind, key := apis.KindOf(o), pod.KeyOf(o)
+		kind, key := storedKey(o)
 		raw, err := json.Marshal(o)
 		if err != nil {
 			klog.ErrorS(err, "Cannot encode an object", "kind", kind, "object", key)
 			continue
 		}
-		into[kind][key.String()] = raw
+		into[kind][key] = raw
 	}
 }
 

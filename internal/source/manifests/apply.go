@@ -30,6 +30,8 @@ type ApplyOptions struct {
 	App string
 	// PruneApp allows deleting the objects of that file which the inputs lack. Prune allows it for other replaced files.
 	Prune, PruneApp bool
+	// PodAPIAccess is the setting of that name, for warnings.
+	PodAPIAccess bool
 }
 
 // applier plans one apply.
@@ -79,6 +81,7 @@ func (d *Dir) Apply(inputs []*Manifest, o ApplyOptions) (*Plan, error) {
 	plan.Installed, plan.Kept, plan.Inputs = objectsOf(d.files), objectsOf(kept[len(a.inputs):]), objectsOf(inputs)
 	plan.Unsupported = Unsupported(inputs)
 	plan.warnOfLabels()
+	plan.review(passiveOf(inputs), passiveOf(kept[len(a.inputs):]), o.PodAPIAccess)
 	a.place(plan)
 	return plan, nil
 }
@@ -91,6 +94,33 @@ func (p *Plan) warnOfLabels() {
 			p.Warnings = append(p.Warnings, c.Message)
 		}
 	}
+}
+
+// review adds the warnings that depend on passive objects. An installed workload gets one if the inputs cause it.
+func (p *Plan) review(inputs, kept []objects.Object, podAPIAccess bool) {
+	others := slices.Concat(p.Kept, kept)
+	all := slices.Concat(p.Inputs, inputs, others)
+	known := source.Review(others, podAPIAccess)
+	warnings := filter(source.Review(all, podAPIAccess), func(w objects.Problem) bool { return !slices.Contains(known, w) })
+	installed := map[Ref]*apis.Passive{}
+	for _, o := range objects.Of[*apis.Passive](kept) {
+		installed[refOf(o)] = o
+	}
+	for _, o := range objects.Of[*apis.Passive](inputs) {
+		if used := installed[refOf(o)]; used != nil {
+			warnings = append(warnings, source.PassiveConflict(used, o)...)
+		}
+	}
+	for _, w := range warnings {
+		p.Warnings = append(p.Warnings, w.Message)
+	}
+}
+
+func passiveOf(all []*Manifest) (out []objects.Object) {
+	for _, m := range all {
+		out = append(out, m.Passive...)
+	}
+	return out
 }
 
 func objectsOf(all []*Manifest) (objects []objects.Object) {
@@ -210,7 +240,7 @@ func (a *applier) compare(plan *Plan) error {
 					result = "unchanged"
 				}
 			}
-			plan.Changes = append(plan.Changes, Change{Object: ref, Result: result, Skipped: !in.hasEffect(ref)})
+			plan.Changes = append(plan.Changes, Change{Object: ref, Result: result, Skipped: !in.hasEffect(ref), Served: in.serves(ref)})
 		}
 	}
 	return nil

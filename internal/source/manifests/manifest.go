@@ -5,6 +5,9 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
+
+	"k8s.io/apimachinery/pkg/runtime/schema"
 
 	"nodelet.dev/nodelet/internal/apis"
 	"nodelet.dev/nodelet/internal/apis/objects"
@@ -50,6 +53,12 @@ func newManifest(name string, parsed source.Manifest) *Manifest {
 func (m *Manifest) hasEffect(ref Ref) bool {
 	return m.runs(ref) ||
 		ref.kind == apis.KindNamespace && slices.ContainsFunc(m.Objects, func(o objects.Object) bool { return refOf(o) == ref })
+}
+
+func (m *Manifest) serves(ref Ref) bool {
+	kind, _, _ := strings.Cut(ref.kind, ".")
+	return !m.runs(ref) && kind != "NetworkPolicy" && apis.DependsOnOthers(schema.GroupKind{Group: m.byRef[ref].Group, Kind: kind}) &&
+		slices.ContainsFunc(m.Passive, func(o objects.Object) bool { return o.GetName() == ref.name })
 }
 
 // Unsupported returns an error for each OpenKruise object that nodelet does not run. Waiting for one cannot succeed.

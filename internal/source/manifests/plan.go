@@ -22,6 +22,7 @@ type Change struct {
 	Object  Ref
 	Result  string // created, configured, unchanged or deleted
 	Skipped bool   // the object is stored, but the agent does not act on it
+	Served  bool   // it is skipped, but may have an effect through the Kubernetes API
 }
 
 // Plan is everything that one command changes.

@@ -1,0 +1,171 @@
+package apis
+
+import (
+	"bytes"
+	"cmp"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+
+	yaml3 "go.yaml.in/yaml/v3"
+	corev1 "k8s.io/api/core/v1"
+	rbacv1 "k8s.io/api/rbac/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/runtime"
+	"k8s.io/apimachinery/pkg/runtime/schema"
+	"k8s.io/apimachinery/pkg/util/validation"
+	kjson "sigs.k8s.io/json"
+)
+
+// Passive is an object that nodelet stores and serves, but does not run: a ServiceAccount, an Ingress or a custom
+// resource, for example.
+type Passive struct {
+	metav1.TypeMeta
+	metav1.ObjectMeta
+	// Fields are the other top-level fields. Their values are never modified.
+	Fields map[string]json.RawMessage
+	// Typed is the decoded form of a ServiceAccount or an RBAC object, and nil for other kinds. Its metadata is empty.
+	Typed runtime.Object
+	// Defines is the resource of a valid CustomResourceDefinition.
+	Defines *Resource
+}
+
+// The passive kinds that nodelet reads, as KindOf returns them.
+const (
+	KindServiceAccount = "ServiceAccount"
+	KindIngress        = "Ingress.networking.k8s.io"
+	KindIngressClass   = "IngressClass.networking.k8s.io"
+	KindNetworkPolicy  = "NetworkPolicy.networking.k8s.io"
+	KindCRD            = "CustomResourceDefinition.apiextensions.k8s.io"
+)
+
+type passiveHeader struct {
+	metav1.TypeMeta `json:",inline"`
+	Metadata        metav1.ObjectMeta `json:"metadata"`
+}
+
+// newTyped returns an empty value for Passive.Typed.
+func newTyped(kind schema.GroupKind) runtime.Object {
+	switch kind.String() {
+	case KindServiceAccount:
+		return &corev1.ServiceAccount{}
+	case "Role." + rbacv1.GroupName:
+		return &rbacv1.Role{}
+	case "ClusterRole." + rbacv1.GroupName:
+		return &rbacv1.ClusterRole{}
+	case "RoleBinding." + rbacv1.GroupName, "ClusterRoleBinding." + rbacv1.GroupName: // they have the same fields
+		return &rbacv1.RoleBinding{}
+	}
+	return nil
+}
+
+// GroupKind returns the object's group and kind.
+func (p *Passive) GroupKind() schema.GroupKind { return p.GroupVersionKind().GroupKind() }
+
+// DeepCopyObject implements runtime.Object.
+func (p *Passive) DeepCopyObject() runtime.Object {
+	return &Passive{TypeMeta: p.TypeMeta, ObjectMeta: *p.DeepCopy(), Fields: maps.Clone(p.Fields), Typed: p.Typed, Defines: p.Defines}
+}
+
+// UnmarshalJSON implements json.Unmarshaler.
+func (p *Passive) UnmarshalJSON(data []byte) error {
+	var h passiveHeader
+	if err := errors.Join(kjson.UnmarshalCaseSensitivePreserveInts(data, &h), json.Unmarshal(data, &p.Fields)); err != nil {
+		return err
+	}
+	p.TypeMeta, p.ObjectMeta = h.TypeMeta, h.Metadata
+	for _, name := range []string{"apiVersion", "kind", "metadata"} {
+		delete(p.Fields, name)
+	}
+	if KindOf(p) == KindCRD {
+		p.Defines = definedResource(p.Fields["spec"])
+	}
+	if p.Typed = newTyped(p.GroupKind()); p.Typed == nil {
+		return nil
+	}
+	body, err := json.Marshal(p.Fields)
+	return errors.Join(err, json.Unmarshal(body, p.Typed))
+}
+
+// MarshalJSON implements json.Marshaler.
+func (p *Passive) MarshalJSON() ([]byte, error) {
+	metadata, err := json.Marshal(&p.ObjectMeta)
+	if err != nil {
+		return nil, err
+	}
+	all := map[string]json.RawMessage{"apiVersion": quoted(p.APIVersion), "kind": quoted(p.Kind), "metadata": metadata}
+	maps.Copy(all, p.Fields)
+	return json.Marshal(all)
+}
+
+// passive adds the object to the report of a kind that nodelet does not run. A malformed object is only a warning, because
+// earlier releases accepted it. It is not kept: a misspelled resourceNames would widen a Role.
+func (d *decoder) passive(n *yaml3.Node, h header, report Error) Error {
+	kind := schema.FromAPIVersionAndKind(h.apiVersion, h.kind)
+	r, builtin := BuiltinResource(kind.GroupKind())
+	if h.name == "" || !builtin && !IsCustomGroup(kind.Group) {
+		return report
+	}
+	p := &Passive{}
+	var problems []Error
+	switch typed := newTyped(kind.GroupKind()); {
+	case builtin && !slices.Contains(r.Versions, kind.Version):
+		problems = []Error{{Field: "apiVersion", Detail: "must be " + r.WithVersion(r.Versions[0]).GroupVersion().String()}}
+	case len(validation.IsDNS1035Label(kind.Version)) > 0:
+		problems = []Error{{Field: "apiVersion", Detail: "must end with a version, such as v1"}}
+	case d.sizes.size(n) > objectBytesMax:
+		problems = []Error{{Detail: fmt.Sprintf("the object is larger than %d MiB", objectBytesMax>>20)}}
+	case typed != nil:
+		problems = d.tree.strict(n, typed)
+	}
+	if len(problems) == 0 {
+		problems = d.decodePassive(n, kind, p)
+	}
+	if d.tree.fault != nil {
+		problems, d.tree.fault = []Error{*d.tree.fault}, nil
+	}
+	if len(problems) > 0 {
+		first := problems[0]
+		return Error{Line: cmp.Or(first.Line, report.Line), Field: first.Field, Reason: ReasonMalformed, Detail: first.Detail}
+	}
+	report.Passive = p
+	return report
+}
+
+func (d *decoder) decodePassive(n *yaml3.Node, kind schema.GroupVersionKind, p *Passive) []Error {
+	var raw bytes.Buffer
+	if d.tree.json(&raw, n, 0); d.tree.fault != nil {
+		return nil
+	}
+	// The items of a typed list have no kind of their own.
+	text := fmt.Appendf(nil, `{"apiVersion":%s,"kind":%s,%s`, quoted(kind.GroupVersion().String()), quoted(kind.Kind), raw.Bytes()[1:])
+	if p.UnmarshalJSON(text) != nil {
+		return []Error{{Field: "metadata", Detail: "has a value of the wrong type; put labels and annotations in quotes"}}
+	}
+	delete(p.Fields, "status")
+	if b, ok := p.Typed.(*rbacv1.RoleBinding); ok {
+		return checkBinding(b, p.Kind == "RoleBinding")
+	}
+	if KindOf(p) == KindCRD && p.Defines == nil {
+		return []Error{{Field: "spec", Detail: "must have a valid group, names.kind and names.plural, and a served version"}}
+	}
+	return nil
+}
+
+// checkBinding finds the mistakes with which a binding would silently grant nothing.
+func checkBinding(b *rbacv1.RoleBinding, namespaced bool) []Error {
+	if b.RoleRef.Kind != "ClusterRole" && (b.RoleRef.Kind != "Role" || !namespaced) {
+		return []Error{{Field: "roleRef.kind", Detail: "must be ClusterRole, or Role in a RoleBinding"}}
+	}
+	for i, s := range b.Subjects {
+		switch {
+		case !slices.Contains([]string{rbacv1.ServiceAccountKind, rbacv1.UserKind, rbacv1.GroupKind}, s.Kind):
+			return []Error{{Field: fmt.Sprintf("subjects[%d].kind", i), Detail: "must be ServiceAccount, User or Group"}}
+		case s.Kind == rbacv1.ServiceAccountKind && s.Namespace == "" && !namespaced:
+			return []Error{{Field: fmt.Sprintf("subjects[%d].namespace", i), Detail: "must be set in a ClusterRoleBinding"}}
+		}
+	}
+	return nil
+}

@@ -1,0 +1,178 @@
+package source
+
+import (
+	"cmp"
+	"encoding/json"
+	"fmt"
+	"slices"
+	"strings"
+
+	corev1 "k8s.io/api/core/v1"
+	rbacv1 "k8s.io/api/rbac/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/labels"
+	"k8s.io/apimachinery/pkg/types"
+	"k8s.io/apimachinery/pkg/util/intstr"
+
+	"nodelet.dev/nodelet/internal/apis"
+	"nodelet.dev/nodelet/internal/apis/objects"
+	"nodelet.dev/nodelet/internal/apis/rbac"
+	"nodelet.dev/nodelet/internal/host/printable"
+	"nodelet.dev/nodelet/internal/pod"
+)
+
+// Review returns a warning for each object that behaves differently here than in a cluster, given the other objects
+// and the setting podAPIAccess.
+func Review(all []objects.Object, podAPIAccess bool) []objects.Problem {
+	r := review{all: all, podAPIAccess: podAPIAccess, kinds: map[string]bool{}, accounts: map[types.NamespacedName]*corev1.ServiceAccount{}}
+	passive := objects.Of[*apis.Passive](all)
+	if len(passive) == 0 {
+		return nil
+	}
+	r.policy = rbac.New(all)
+	for _, b := range apis.BuiltinResources() {
+		r.kinds[b.String()] = true
+	}
+	for _, o := range passive {
+		if account, ok := o.Typed.(*corev1.ServiceAccount); ok {
+			r.accounts[pod.KeyOf(o)] = account
+		} else if o.Defines != nil {
+			r.kinds[o.Defines.String()] = true
+		}
+		r.hasIngressClass = r.hasIngressClass || apis.KindOf(o) == apis.KindIngressClass
+	}
+	var warnings []objects.Problem
+	for _, o := range all {
+		if difference := r.difference(o); difference != "" {
+			kind, _, _ := strings.Cut(apis.KindOf(o), ".")
+			origin, i := o.GetAnnotations()[pod.OriginAnnotation], id{kind: kind, key: pod.KeyOf(o)}
+			warnings = append(warnings, objects.Problem{
+				Origin: origin, Reason: apis.ReasonNeedsCluster, Message: printable.Line(fmt.Sprintf("%s: %s: %s", origin, i, difference)),
+			})
+		}
+	}
+	if more := len(warnings) - problemsMax; more > 1 {
+		warnings = warnings[:problemsMax+1]
+		warnings[problemsMax].Message = fmt.Sprintf("%d more objects behave differently than in a cluster", more)
+	}
+	return warnings
+}
+
+type review struct {
+	all                           []objects.Object
+	policy                        rbac.Policy
+	kinds                         map[string]bool // built in or defined
+	accounts                      map[types.NamespacedName]*corev1.ServiceAccount
+	podAPIAccess, hasIngressClass bool
+}
+
+func (r review) difference(o objects.Object) string {
+	if template := podTemplate(o); template != nil {
+		return r.accountDifference(o.GetNamespace(), &template.Spec)
+	}
+	p, isPassive := o.(*apis.Passive)
+	switch kind := apis.KindOf(o); {
+	case !isPassive || !apis.DependsOnOthers(p.GroupKind()):
+	case kind == apis.KindIngress && !r.hasIngressClass:
+		return "not served, because no IngressClass is installed; see nodelet help ingress"
+	case kind == apis.KindNetworkPolicy && r.restricts(p):
+		return "not enforced, all traffic is allowed: network policies need a cluster"
+	case !r.kinds[kind]:
+		return "no CustomResourceDefinition defines " + kind + "; install it with its controller, or remove the object"
+	}
+	return ""
+}
+
+func (r review) accountDifference(namespace string, spec *corev1.PodSpec) string {
+	account := rbac.AccountOf(namespace, spec)
+	rules := r.policy.Rules(account, rbac.AnyNamespace)
+	if len(rules) == 0 || !rbac.Automounts(spec, r.accounts[account]) {
+		return ""
+	}
+	var differences []string
+	if !r.podAPIAccess {
+		differences = append(differences, "has RBAC rules, but its pods get no token until the configuration has podAPIAccess: true")
+	}
+	if written := writable(rules); len(written) > 0 {
+		differences = append(differences, fmt.Sprintf("may write %.200s, but the API is read-only; writes need a cluster", strings.Join(written, ", ")))
+	}
+	if len(differences) == 0 {
+		return ""
+	}
+	return "ServiceAccount " + account.Name + " " + strings.Join(differences, "; it ")
+}
+
+// writable returns the resources that rules may change. Events and statuses only report, so programs work without them.
+func writable(rules []rbacv1.PolicyRule) (resources []string) {
+	writes := []string{rbacv1.VerbAll, "create", "update", "patch", "delete", "deletecollection"}
+	for _, rule := range rules {
+		if slices.ContainsFunc(rule.Verbs, func(verb string) bool { return slices.Contains(writes, verb) }) {
+			resources = append(resources, rule.Resources...)
+		}
+	}
+	slices.Sort(resources)
+	return slices.DeleteFunc(slices.Compact(resources), func(name string) bool { return name == "events" || strings.HasSuffix(name, "/status") })
+}
+
+// networkRule is an ingress or egress rule of a NetworkPolicy.
+type networkRule struct {
+	From  []json.RawMessage `json:"from"`
+	To    []json.RawMessage `json:"to"`
+	Ports []struct {
+		Protocol corev1.Protocol     `json:"protocol"`
+		Port     *intstr.IntOrString `json:"port"`
+		EndPort  int32               `json:"endPort"`
+	} `json:"ports"`
+}
+
+func (n networkRule) allowsAll() bool { return len(n.From)+len(n.To)+len(n.Ports) == 0 }
+
+// opens reports whether any peer may connect to a port.
+func (n networkRule) opens(port corev1.ContainerPort) bool {
+	for _, p := range n.Ports {
+		if cmp.Or(p.Protocol, corev1.ProtocolTCP) == cmp.Or(port.Protocol, corev1.ProtocolTCP) && (p.Port == nil || p.Port.String() == port.Name ||
+			p.Port.IntVal <= port.ContainerPort && port.ContainerPort <= max(p.Port.IntVal, p.EndPort)) {
+			return len(n.From) == 0
+		}
+	}
+	return false
+}
+
+// restricts reports whether a NetworkPolicy would block any egress, or ingress to a declared port. The default policy
+// of many charts blocks neither.
+func (r review) restricts(policy *apis.Passive) bool {
+	var spec struct {
+		PodSelector metav1.LabelSelector `json:"podSelector"`
+		PolicyTypes []string             `json:"policyTypes"`
+		Ingress     []networkRule        `json:"ingress"`
+		Egress      []networkRule        `json:"egress"`
+	}
+	decodeErr := json.Unmarshal(policy.Fields["spec"], &spec)
+	selector, err := metav1.LabelSelectorAsSelector(&spec.PodSelector)
+	switch {
+	case decodeErr != nil || err != nil,
+		(len(spec.Egress) > 0 || slices.Contains(spec.PolicyTypes, "Egress")) && !slices.ContainsFunc(spec.Egress, networkRule.allowsAll):
+		return true
+	case slices.Equal(spec.PolicyTypes, []string{"Egress"}), slices.ContainsFunc(spec.Ingress, networkRule.allowsAll):
+		return false
+	}
+	ports := r.declaredPorts(policy.Namespace, selector)
+	return len(ports) == 0 || slices.ContainsFunc(ports, func(port corev1.ContainerPort) bool {
+		return !slices.ContainsFunc(spec.Ingress, func(n networkRule) bool { return n.opens(port) })
+	})
+}
+
+func (r review) declaredPorts(namespace string, selector labels.Selector) (ports []corev1.ContainerPort) {
+	for _, o := range r.all {
+		template := apis.TemplateOf(o)
+		if p, ok := o.(*corev1.Pod); ok {
+			template = &corev1.PodTemplateSpec{ObjectMeta: p.ObjectMeta, Spec: p.Spec}
+		}
+		if template != nil && o.GetNamespace() == namespace && selector.Matches(labels.Set(template.Labels)) {
+			for c := range pod.Containers(&template.Spec) {
+				ports = append(ports, c.Ports...)
+			}
+		}
+	}
+	return ports
+}
