@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"path/filepath"
+	"sync"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
@@ -13,6 +14,7 @@ import (
 	"nodelet.dev/nodelet/internal/agent/pressure"
 	"nodelet.dev/nodelet/internal/apis/config"
 	"nodelet.dev/nodelet/internal/network"
+	"nodelet.dev/nodelet/internal/node/stats"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podmanager"
 	"nodelet.dev/nodelet/internal/server"
@@ -46,7 +48,8 @@ type Agent struct {
 	evictor    *pressure.Evictor
 	loop       *syncLoop
 	member     *membership
-	gate       *access.Gate // nil in a cluster; set before the socket is served
+	gate       *access.Gate                    // nil in a cluster; set before the socket is served
+	meter      func() (*stats.Provider, error) // created on first use
 	// instances are the pods that the previous agent stored.
 	instances            []pod.Instance
 	noPlugins, noInotify bool // in tests
@@ -78,6 +81,7 @@ func (a *Agent) Run(ctx context.Context, ready func()) error {
 	defer stop()
 	a.start(func() {
 		// Serving before the pods are loaded would report an empty list.
+		a.meter = sync.OnceValues(func() (*stats.Provider, error) { return a.gauge.NewProvider(a.Facts.Name) })
 		a.openKubeAPI()
 		a.outer.run("server", func(ctx context.Context) error { return server.Serve(ctx, listener, a) })
 		if address := a.cfg.MetricsBindAddress; address != "" {

@@ -4,7 +4,6 @@ import (
 	"context"
 	"net/http"
 	"path/filepath"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -20,7 +19,6 @@ import (
 	"nodelet.dev/nodelet/internal/apis/objects"
 	"nodelet.dev/nodelet/internal/cluster/registration"
 	"nodelet.dev/nodelet/internal/host"
-	"nodelet.dev/nodelet/internal/node/stats"
 	"nodelet.dev/nodelet/internal/server/kubeapi"
 )
 
@@ -53,11 +51,10 @@ func (a *Agent) newKubeAPI(ctx context.Context) http.Handler {
 	born, _ := fileTimes(a.cfg.RootDirectory)
 	k := &kubeView{a: a, created: metav1.NewTime(born)}
 	k.node.System = registration.SystemInfo("/", a.Facts, version)
-	meter := sync.OnceValues(func() (*stats.Provider, error) { return a.gauge.NewProvider(a.Facts.Name) })
 	return kubeapi.New(ctx, kubeapi.Options{
-		Version: version, Kubelet: a.api, Snapshot: k.snapshot, Sync: k.sync,
+		Version: version, Kubelet: a, Snapshot: k.snapshot, Sync: k.sync,
 		Usage: func(ctx context.Context, pods []corev1.Pod) (*statsapi.Summary, error) {
-			p, err := meter()
+			p, err := a.meter()
 			if err != nil {
 				return nil, err
 			}
@@ -100,6 +97,7 @@ func (k *kubeView) snapshot(ctx context.Context) (out kubeapi.Snapshot, err erro
 			in.Objects = append(in.Objects, a.components.Objects.List(objects.Kind(kind))...)
 		}
 	}
+	in.Passive = a.components.Objects.Passive()
 	for _, s := range snapshot.SidecarSets {
 		in.Objects = append(in.Objects, s.Object())
 	}

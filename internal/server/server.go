@@ -110,6 +110,7 @@ func serve(ctx context.Context, l net.Listener, h http.Handler, answerTimeout ti
 func Handler(a Agent) http.Handler {
 	mux := http.NewServeMux()
 	KubeletRoutes(mux, a)
+	UsageRoutes(mux, a)
 	mux.HandleFunc("GET /livez", live(a))
 	mux.HandleFunc("GET /readyz", ready(a))
 	mux.HandleFunc("GET /events", listEvents(a))

@@ -16,20 +16,21 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// addServices adds the Services with their addresses, and the EndpointSlices that controllers would create.
+// addServices adds the Services with their addresses, and the Endpoints and EndpointSlices that controllers would create.
 func (p *projection) addServices() {
 	mirrored := services.Declare(objects.Of[*corev1.Endpoints](p.Objects), nil)
 	for i := range p.Services {
 		s := &p.Services[i]
 		o := objects.Copy(s.Service.Service)
 		o.Status = corev1.ServiceStatus{}
-		if all := p.Node.Status.Addresses; o.Spec.Type == corev1.ServiceTypeLoadBalancer && all[0].Type == corev1.NodeInternalIP {
-			o.Status.LoadBalancer.Ingress = []corev1.LoadBalancerIngress{{IP: all[0].Address}}
+		if o.Spec.Type == corev1.ServiceTypeLoadBalancer {
+			o.Status.LoadBalancer = p.loadBalancer()
 		}
 		p.add("v1", apis.KindService, o)
 		list := mirrored[pod.KeyOf(o)]
 		if len(o.Spec.Selector) > 0 && o.Spec.Type != corev1.ServiceTypeExternalName {
 			list = p.slicesOf(s)
+			p.add("v1", apis.KindEndpoints, endpointsOf(o, list))
 		}
 		derived := metav1.ObjectMeta{Namespace: o.Namespace, CreationTimestamp: o.CreationTimestamp, OwnerReferences: ownedBy(o)}
 		derived.Labels = apps.Merge(o.Labels, map[string]string{discoveryv1.LabelServiceName: o.Name, discoveryv1.LabelManagedBy: "nodelet.dev"})
@@ -39,6 +40,14 @@ func (p *projection) addServices() {
 			p.add(discoveryv1.SchemeGroupVersion.String(), apis.KindEndpointSlice, slice)
 		}
 	}
+}
+
+// loadBalancer returns the node's address, if it has one.
+func (p *projection) loadBalancer() (status corev1.LoadBalancerStatus) {
+	if all := p.Node.Status.Addresses; len(all) > 0 && all[0].Type == corev1.NodeInternalIP {
+		status.Ingress = []corev1.LoadBalancerIngress{{IP: all[0].Address}}
+	}
+	return status
 }
 
 // slicesOf returns one slice for each combination of target ports, and an empty one if no pod has an address.

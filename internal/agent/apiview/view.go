@@ -31,9 +31,9 @@ type Input struct {
 	// Pods are ordered by name and then by age.
 	Pods      []corev1.Pod
 	Workloads []workload.Progress
-	// Objects are the other declared objects, with their defaults.
-	Objects  []objects.Object
-	Services []services.State
+	// Objects and Passive are the other declared objects, with their defaults.
+	Objects, Passive []objects.Object
+	Services         []services.State
 	// Binding returns the storage of a claim.
 	Binding func(types.NamespacedName) claims.Binding
 	Events  []corev1.Event
@@ -74,6 +74,8 @@ func (v *View) Project(in Input) []objects.Object {
 	}
 	p.addServices()
 	p.addClaims()
+	p.addVolumes()
+	p.addPassive()
 	for _, o := range in.Objects { // those that have no status; add ignores the others by now
 		p.add(apis.VersionOf(o), apis.KindOf(o), objects.Copy(o))
 	}
@@ -89,7 +91,7 @@ func keyOf(kind string, o metav1.Object) apps.Key {
 
 // add completes the metadata of an object and appends it, unless its name is taken.
 func (p *projection) add(apiVersion, kind string, o objects.Object) {
-	key := keyOf(kind, o)
+	key := keyOf(apis.KindOf(o), o)
 	if p.byKey[key] != nil {
 		return
 	}
@@ -223,6 +225,23 @@ func (p *projection) addClaims() {
 				c.Status.AccessModes, c.Status.Capacity = v.Spec.AccessModes, v.Spec.Capacity
 			}
 		}
+	}
+}
+
+// addVolumes adds the PersistentVolumes with the claims that are bound to them.
+func (p *projection) addVolumes() {
+	claimOf := map[string]*corev1.ObjectReference{}
+	for _, c := range objects.Of[*corev1.PersistentVolumeClaim](p.out) {
+		if c.Status.Phase == corev1.ClaimBound {
+			claimOf[c.Spec.VolumeName] = &corev1.ObjectReference{APIVersion: "v1", Kind: c.Kind, Namespace: c.Namespace, Name: c.Name, UID: c.UID}
+		}
+	}
+	for _, v := range objects.Of[*corev1.PersistentVolume](p.Objects) {
+		v = objects.Copy(v)
+		if v.Status.Phase = corev1.VolumeAvailable; claimOf[v.Name] != nil {
+			v.Status.Phase, v.Spec.ClaimRef = corev1.VolumeBound, claimOf[v.Name]
+		}
+		p.add("v1", apis.KindPersistentVolume, v)
 	}
 }
 

@@ -14,11 +14,13 @@ import (
 	authorizationv1 "k8s.io/api/authorization/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/runtime"
+	"k8s.io/apimachinery/pkg/runtime/schema"
 	"k8s.io/apimachinery/pkg/runtime/serializer"
 
 	"nodelet.dev/nodelet/internal/apis"
 	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/apis/objects"
+	"nodelet.dev/nodelet/internal/apis/rbac"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/server/kubeapi/access"
 )
@@ -26,13 +28,13 @@ import (
 var (
 	errReadOnly  = errors.New("nodelet's Kubernetes API is read-only")
 	errNotServed = errors.New("nodelet does not serve this request")
-	errViewOnly  = errors.New("a credential from `nodelet kubeconfig --view` excludes Secrets, exec, attach and port forwarding")
+	errViewOnly  = errors.New("a credential from `nodelet kubeconfig --view` excludes Secrets, exec, attach, port forwarding and custom resources")
 )
 
 // authorize decides both requests and access reviews.
 func authorize(user access.User, verb string, k *kind, subresource string) error {
 	switch {
-	case user.View && (k.name == apis.KindSecret || slices.Contains([]string{"exec", "attach", "portforward"}, subresource)):
+	case user.View && (k.id == apis.KindSecret || k.custom || isSession(subresource)):
 		return errViewOnly
 	case slices.Contains(k.verbs[subresource], verb):
 		return nil
@@ -51,7 +53,7 @@ func reviewDecoder() runtime.Decoder {
 }
 
 // review serves kubectl auth can-i.
-func (h *handler) review(w *response, q request, user access.User) error {
+func (h *handler) review(w *response, q request) error {
 	_ = w.control.SetReadDeadline(time.Now().Add(stallTimeout))
 	body, err := io.ReadAll(io.LimitReader(q.Body, maxBody+1))
 	switch {
@@ -65,42 +67,52 @@ func (h *handler) review(w *response, q request, user access.User) error {
 	if err != nil || *got != want {
 		return failure(http.StatusBadRequest, "the body is not a %s", want.Kind)
 	}
+	st, err := h.current(q, false)
+	if err != nil {
+		return err
+	}
 	o.GetObjectKind().SetGroupVersionKind(want)
 	switch o := o.(type) {
 	case *authorizationv1.SelfSubjectAccessReview:
 		o.Status = authorizationv1.SubjectAccessReviewStatus{Allowed: true}
-		if err := h.decide(user, o.Spec); err != nil {
+		if err := st.decide(q.user, o.Spec); err != nil {
 			o.Status = authorizationv1.SubjectAccessReviewStatus{Reason: err.Error()}
 		}
 	case *authorizationv1.SelfSubjectRulesReview:
-		o.Status = h.rules(user)
+		o.Status = st.rules(q.user, o.Spec.Namespace)
 	}
 	writeJSON(w, http.StatusCreated, o)
 	return nil
 }
 
-func (h *handler) decide(user access.User, spec authorizationv1.SelfSubjectAccessReviewSpec) error {
-	if a := spec.NonResourceAttributes; a != nil && a.Verb == "get" && h.documents[a.Path] != nil {
-		return nil
+func (s *state) decide(user access.User, spec authorizationv1.SelfSubjectAccessReviewSpec) error {
+	if a := spec.NonResourceAttributes; a != nil && a.Verb == "get" &&
+		(s.catalog.documents[a.Path] != nil || isHealthPath(a.Path) || isMetricsPath(a.Path)) {
+		return s.authorizePod(user, rbac.Request{Verb: a.Verb, Path: a.Path})
 	}
-	for _, k := range h.kinds {
-		if a := spec.ResourceAttributes; a != nil && a.Group == k.version.Group && a.Resource == k.resource {
-			return authorize(user, a.Verb, k, a.Subresource)
+	if a := spec.ResourceAttributes; a != nil {
+		if k := s.catalog.find(schema.GroupVersionResource{Group: a.Group, Resource: a.Resource}); k != nil {
+			return cmp.Or(authorize(user, a.Verb, k, a.Subresource), s.authorizePod(user, rbac.Request{
+				Verb: a.Verb, Group: a.Group, Resource: resourcePath(a.Resource, a.Subresource), Namespace: a.Namespace, Name: a.Name,
+			}))
 		}
 	}
 	return errNotServed
 }
 
-func (h *handler) rules(user access.User) (out authorizationv1.SubjectRulesReviewStatus) {
+func (s *state) rules(user access.User, namespace string) (out authorizationv1.SubjectRulesReviewStatus) {
+	if user.Pod != "" {
+		return s.podRules(user, namespace)
+	}
 	out.NonResourceRules = []authorizationv1.NonResourceRule{
 		{Verbs: []string{"get"}, NonResourceURLs: []string{"/api", "/api/*", "/apis", "/apis/*", "/openapi/*", "/version"}},
 	}
-	for _, k := range h.kinds {
+	for _, k := range s.catalog.kinds {
 		for _, sub := range slices.Sorted(maps.Keys(k.verbs)) {
 			verbs := slices.DeleteFunc(slices.Clone(k.verbs[sub]), func(verb string) bool { return authorize(user, verb, k, sub) != nil })
 			if len(verbs) > 0 {
 				out.ResourceRules = append(out.ResourceRules, authorizationv1.ResourceRule{
-					Verbs: verbs, APIGroups: []string{k.version.Group}, Resources: []string{k.path(sub)},
+					Verbs: verbs, APIGroups: []string{k.version.Group}, Resources: []string{resourcePath(k.resource, sub)},
 				})
 			}
 		}

@@ -210,3 +210,27 @@ func namespaceCells(o *corev1.Namespace) []any { return []any{o.Status.Phase} }
 func sidecarSetCells(o *kruise.SidecarSet) []any {
 	return []any{o.Status.MatchedPods, o.Status.UpdatedPods, o.Status.ReadyPods}
 }
+
+func endpointsCells(e *corev1.Endpoints) []any {
+	var all []string
+	for _, subset := range e.Subsets {
+		for _, address := range subset.Addresses {
+			for _, port := range subset.Ports {
+				all = append(all, fmt.Sprint(address.IP, ":", port.Port))
+			}
+		}
+	}
+	const shown = 3
+	if len(all) > shown {
+		return []any{fmt.Sprintf("%s + %d more...", strings.Join(all[:shown], ","), len(all)-shown)}
+	}
+	return []any{cmp.Or(strings.Join(all, ","), "<none>")}
+}
+
+func volumeCells(v *corev1.PersistentVolume) []any {
+	claim := ""
+	if ref := v.Spec.ClaimRef; ref != nil {
+		claim = ref.Namespace + "/" + ref.Name
+	}
+	return []any{v.Spec.Capacity.Storage(), v.Status.Phase, claim, v.Spec.StorageClassName}
+}

@@ -8,11 +8,12 @@ import (
 	"strings"
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/runtime/schema"
 	utilversion "k8s.io/apimachinery/pkg/util/version"
 	"k8s.io/apimachinery/pkg/version"
 )
 
-// documents returns the constant responses by path: the version, discovery and OpenAPI.
+// documents returns the responses by path: the version, discovery and OpenAPI.
 func documents(all []*kind, gitVersion string) map[string]any {
 	v := utilversion.MustParseGeneric(gitVersion)
 	typeMeta := func(kind string) metav1.TypeMeta { return metav1.TypeMeta{APIVersion: "v1", Kind: kind} }
@@ -26,32 +27,45 @@ func documents(all []*kind, gitVersion string) map[string]any {
 		"/apis":       groups,
 		"/openapi/v3": map[string]any{"paths": openAPI},
 	}
-	var resources *metav1.APIResourceList
-	var paths, schemas map[string]any
-	for _, k := range all { // ordered by group
-		if prefix := k.prefix(); out[prefix] == nil {
-			resources = &metav1.APIResourceList{TypeMeta: typeMeta("APIResourceList"), GroupVersion: k.version.String()}
-			out[prefix], paths, schemas = resources, map[string]any{}, map[string]any{}
-			out["/openapi/v3"+prefix] = map[string]any{
-				"openapi": "3.0.0", "info": map[string]string{"title": "nodelet", "version": gitVersion}, "paths": paths,
-				"components": map[string]any{"schemas": schemas},
+	byVersion, versions := map[schema.GroupVersion][]*kind{}, map[string][]string{}
+	var names []string // clients resolve an ambiguous name to the first group
+	for _, k := range all {
+		if name := k.version.Group; byVersion[k.version] == nil && name != "" {
+			if versions[name] == nil {
+				names = append(names, name)
 			}
-			openAPI[prefix[1:]] = map[string]string{"serverRelativeURL": "/openapi/v3" + prefix}
-			if name := k.version.Group; name != "" {
-				only := []metav1.GroupVersionForDiscovery{{GroupVersion: k.version.String(), Version: k.version.Version}}
-				g := metav1.APIGroup{TypeMeta: typeMeta("APIGroup"), Name: name, Versions: only, PreferredVersion: only[0]}
-				out["/apis/"+name], groups.Groups = g, append(groups.Groups, g)
-			}
+			versions[name] = append(versions[name], k.version.Version)
 		}
-		resources.APIResources = append(resources.APIResources, k.apiResources()...)
-		paths[k.prefix()+"/"+k.resource+"/{name}"], schemas[k.name] = k.openAPI()
+		byVersion[k.version] = append(byVersion[k.version], k)
+	}
+	for _, name := range names {
+		g := metav1.APIGroup{TypeMeta: typeMeta("APIGroup"), Name: name}
+		for _, v := range slices.Backward(slices.SortedFunc(slices.Values(versions[name]), version.CompareKubeAwareVersionStrings)) {
+			g.Versions = append(g.Versions, metav1.GroupVersionForDiscovery{GroupVersion: name + "/" + v, Version: v})
+		}
+		g.PreferredVersion = g.Versions[0]
+		out["/apis/"+name], groups.Groups = g, append(groups.Groups, g)
+	}
+	for groupVersion, list := range byVersion {
+		resources := &metav1.APIResourceList{TypeMeta: typeMeta("APIResourceList"), GroupVersion: groupVersion.String()}
+		prefix, paths, schemas := list[0].prefix(), map[string]any{}, map[string]any{}
+		for _, k := range list {
+			resources.APIResources = append(resources.APIResources, k.apiResources()...)
+			paths[prefix+"/"+k.resource+"/{name}"], schemas[k.name] = k.openAPI()
+		}
+		out[prefix] = resources
+		out["/openapi/v3"+prefix] = map[string]any{
+			"openapi": "3.0.0", "info": map[string]string{"title": "nodelet", "version": gitVersion}, "paths": paths,
+			"components": map[string]any{"schemas": schemas},
+		}
+		openAPI[prefix[1:]] = map[string]string{"serverRelativeURL": "/openapi/v3" + prefix}
 	}
 	return out
 }
 
 func (k *kind) apiResources() (out []metav1.APIResource) {
 	for _, sub := range slices.Sorted(maps.Keys(k.verbs)) {
-		r := metav1.APIResource{Name: k.path(sub), Kind: k.name, Namespaced: !k.clusterScoped, Verbs: k.verbs[sub]}
+		r := metav1.APIResource{Name: resourcePath(k.resource, sub), Kind: k.name, Namespaced: !k.clusterScoped, Verbs: k.verbs[sub]}
 		if sub == "" {
 			r.SingularName, r.ShortNames = strings.ToLower(k.name), strings.Fields(k.short)
 		}
@@ -63,14 +77,9 @@ func (k *kind) apiResources() (out []metav1.APIResource) {
 	return out
 }
 
-// path returns a name such as pods or pods/log.
-func (k *kind) path(subresource string) string {
-	return strings.TrimSuffix(k.resource+"/"+subresource, "/")
-}
-
 // openAPI declares server-side field validation instead of schemas. Otherwise kubectl apply and edit would fail before
 // they send the request whose error explains what to do.
-func (k *kind) openAPI() (path, schema map[string]any) {
+func (k *kind) openAPI() (path, definition map[string]any) {
 	const extension = "x-kubernetes-group-version-kind"
 	gvk := metav1.GroupVersionKind(k.version.WithKind(k.name))
 	patch := map[string]any{

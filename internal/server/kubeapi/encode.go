@@ -14,6 +14,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime"
 
+	"nodelet.dev/nodelet/internal/apis"
 	"nodelet.dev/nodelet/internal/apis/objects"
 )
 
@@ -57,6 +58,10 @@ func (e encoder) object(o objects.Object) any {
 
 // item returns an element of a list.
 func (e encoder) item(o objects.Object) any {
+	if p, ok := o.(*apis.Passive); ok { // the conversion strategy None: only apiVersion differs between versions
+		p = objects.Copy(p)
+		p.APIVersion, o = e.kind.version.String(), p
+	}
 	switch e.as {
 	case asTable:
 		return e.row(o)

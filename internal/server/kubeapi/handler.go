@@ -22,12 +22,9 @@ import (
 
 	"nodelet.dev/nodelet/internal/apis/objects"
 	"nodelet.dev/nodelet/internal/server"
-	"nodelet.dev/nodelet/internal/server/kubeapi/access"
 )
 
 const (
-	// Limits on concurrent requests. Streams are logs, exec, attach and port forwarding.
-	maxReads, maxWatches, maxStreams = 64, 256, 256
 	// maxBody limits the body of an access review. No other body is read.
 	maxBody = 16 << 10
 	// stallTimeout is how long a client may take to send a body, or to accept one write.
@@ -51,22 +48,22 @@ type Options struct {
 
 type handler struct {
 	Options
-	kinds                   []*kind
-	documents               map[string]any // by path
+	builtin                 *catalog
 	store                   *store
 	kubelet                 *http.ServeMux
 	reviews                 runtime.Decoder
-	reads, watches, streams limiter
+	reads, watches, streams *limiter
 }
 
 // New returns the API's handler, which expects authenticated requests. Open requests end when ctx is done.
 func New(ctx context.Context, o Options) http.Handler {
 	h := &handler{
-		Options: o, kinds: kinds(), store: newStore(o.Snapshot), kubelet: http.NewServeMux(), reviews: reviewDecoder(),
-		reads: make(limiter, maxReads), watches: make(limiter, maxWatches), streams: make(limiter, maxStreams),
+		Options: o, builtin: newCatalog(nil, o.Version), kubelet: http.NewServeMux(), reviews: reviewDecoder(),
+		reads: newLimiter(maxReads, maxPodReads), watches: newLimiter(maxWatches, maxPodWatches), streams: newLimiter(maxStreams, maxPodStreams),
 	}
-	h.documents = documents(h.kinds, o.Version)
+	h.store = newStore(o.Snapshot, h.builtin)
 	server.KubeletRoutes(h.kubelet, o.Kubelet)
+	server.UsageRoutes(h.kubelet, o.Kubelet)
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		bounded, cancel := context.WithCancel(r.Context())
 		defer cancel()
@@ -79,95 +76,94 @@ func New(ctx context.Context, o Options) http.Handler {
 	})
 }
 
-// request is a request for a resource.
-type request struct {
-	*http.Request
-	kind                         *kind
-	namespace, name, subresource string
-}
-
 // serve returns an error only if it has written nothing.
 func (h *handler) serve(w *response, r *http.Request) error {
 	if r.Header.Get("Impersonate-User") != "" {
 		return failure(http.StatusForbidden, "nodelet does not support impersonation")
 	}
-	if document, ok := h.documents[strings.TrimSuffix(r.URL.Path, "/")]; ok && r.Method == http.MethodGet {
+	q, limit := parseRequest(r), h.reads
+	if q.verb() == "watch" {
+		limit = h.watches
+	} else if q.subresource == "log" || isSession(q.subresource) {
+		limit = h.streams
+	}
+	return limit.run(q.user, func() error {
+		c, err := h.admit(q)
+		if err != nil {
+			return err
+		}
+		if q.resource.Empty() {
+			return h.servePath(w, q, c)
+		}
+		if q.kind = c.find(q.resource); !q.fitsKind() {
+			return errNoRoute()
+		}
+		return h.serveResource(w, q)
+	})
+}
+
+// admit applies the rules of a pod's account, and returns the catalog for a request. It reads the agent's state only if
+// one of them depends on it, so that health checks and logs work while the agent is stuck.
+func (h *handler) admit(q request) (*catalog, error) {
+	a, first := q.attributes(), firstSegment(q.URL.Path)
+	mayBeCustom := (first == "apis" || first == "openapi") && h.builtin.find(q.resource) == nil
+	if !mayBeCustom && (q.user.Pod == "" || isPublic(a)) {
+		return h.builtin, nil
+	}
+	st, err := h.current(q, q.URL.Path == "/apis" || !q.resource.Empty()) // discovery begins with /apis
+	if err != nil {
+		return nil, err
+	}
+	return st.catalog, st.authorizePod(q.user, a)
+}
+
+// current returns the current state. With sync, it includes the manifests that the user has just written. A pod writes
+// none, and must not make the agent scan them.
+func (h *handler) current(q request, sync bool) (*state, error) {
+	if sync && q.user.Pod == "" {
+		if err := h.Sync(q.Context()); err != nil {
+			return nil, failure(http.StatusServiceUnavailable, "cannot read the agent's state: %v", err)
+		}
+	}
+	return h.store.state(q.Context(), 0, readMaxAge)
+}
+
+func (h *handler) servePath(w *response, q request, c *catalog) error {
+	if q.Method != http.MethodGet {
+		return errNoRoute()
+	}
+	if document, ok := c.documents[strings.TrimSuffix(q.URL.Path, "/")]; ok {
 		writeJSON(w, http.StatusOK, document)
 		return nil
 	}
-	q, found := h.route(r)
-	if !found {
-		return errNoRoute()
-	}
-	verb, user := q.verb(), access.UserOf(r.Context())
-	switch err := authorize(user, verb, q.kind, q.subresource); {
+	return h.serveNode(w, q, q.URL.Path)
+}
+
+func (h *handler) serveResource(w *response, q request) error {
+	verb := q.verb()
+	switch err := authorize(q.user, verb, q.kind, q.subresource); {
 	case errors.Is(err, errReadOnly):
-		return h.reads.run(func() error { return h.refuseWrite(q) })
+		return h.refuseWrite(q)
 	case errors.Is(err, errNotServed) && q.subresource != "":
 		return errNoRoute()
 	case errors.Is(err, errNotServed):
 		return apierrors.NewMethodNotSupported(q.kind.groupResource(), verb)
 	case err != nil:
 		return apierrors.NewForbidden(q.kind.groupResource(), q.name, err)
+	case q.subresource == "proxy":
+		return h.proxyNode(w, q)
 	case q.subresource != "":
-		return h.streams.run(func() error { return h.stream(w, q) })
+		return h.stream(w, q)
 	case verb == "create":
-		return h.reads.run(func() error { return h.review(w, q, user) })
+		return h.review(w, q)
 	case verb == "watch":
-		return h.watches.run(func() error { return h.watch(w, q) })
+		return h.watch(w, q)
 	}
-	return h.reads.run(func() error { return h.read(w, q) })
+	return h.read(w, q)
 }
 
 func errNoRoute() error {
 	return failure(http.StatusNotFound, "the server could not find the requested resource")
-}
-
-// route parses PREFIX/[namespaces/NAMESPACE/]RESOURCE[/NAME[/SUBRESOURCE]].
-func (h *handler) route(r *http.Request) (q request, found bool) {
-	for _, k := range h.kinds {
-		rest, ok := strings.CutPrefix(r.URL.Path, k.prefix()+"/")
-		if !ok {
-			continue
-		}
-		q = request{Request: r, kind: k}
-		parts := strings.Split(strings.TrimSuffix(rest, "/"), "/")
-		if len(parts) > 2 && parts[0] == "namespaces" {
-			q.namespace, parts = parts[1], parts[2:]
-		}
-		if parts[0] == k.resource && len(parts) <= 3 {
-			parts = append(parts, "", "")
-			q.name, q.subresource = parts[1], parts[2]
-			if k.clusterScoped {
-				return q, q.namespace == ""
-			}
-			return q, q.namespace != "" || q.name == ""
-		}
-	}
-	return q, false
-}
-
-func (q request) verb() string {
-	switch {
-	case q.Method == http.MethodPost:
-		return "create"
-	case q.Method == http.MethodPut:
-		return "update"
-	case q.Method != http.MethodGet:
-		return strings.ToLower(q.Method)
-	case q.name != "":
-		return "get"
-	case q.flag("watch"):
-		return "watch"
-	}
-	return "list"
-}
-
-// flag parses a boolean parameter as the API server does.
-func (q request) flag(name string) (set bool) {
-	values := q.URL.Query()[name]
-	_ = runtime.Convert_Slice_string_To_bool(&values, &set, nil) // it accepts any text
-	return set
 }
 
 // get returns the object that a request names.
@@ -176,24 +172,11 @@ func (h *handler) get(q request) (objects.Object, error) {
 	if err != nil {
 		return nil, err
 	}
-	o := all.objects[key{q.kind.name, q.namespace, q.name}]
+	o := all.objects[key{q.kind.id, q.namespace, q.name}]
 	if o == nil {
 		return nil, apierrors.NewNotFound(q.kind.groupResource(), q.name)
 	}
 	return o, nil
-}
-
-// limiter bounds the number of concurrent requests.
-type limiter chan struct{}
-
-func (l limiter) run(serve func() error) error {
-	select {
-	case l <- struct{}{}:
-		defer func() { <-l }()
-		return serve()
-	default:
-		return apierrors.NewTooManyRequests(fmt.Sprintf("nodelet serves at most %d such requests at a time", cap(l)), 1)
-	}
 }
 
 // response disconnects a client that stops reading. The deadline is cleared after each write, because HTTP/2 also

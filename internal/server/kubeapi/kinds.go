@@ -1,6 +1,7 @@
 package kubeapi
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strconv"
@@ -26,7 +27,9 @@ import (
 type kind struct {
 	version               schema.GroupVersion
 	name, resource, short string
-	clusterScoped         bool
+	// id is the kind of its objects in the store.
+	id                    string
+	clusterScoped, custom bool
 	// all puts the kind into `kubectl get all`.
 	all bool
 	// verbs are what is served, by subresource; "" is the resource itself.
@@ -68,10 +71,14 @@ func kinds() []*kind {
 		&kind{
 			name: "Node", short: "no", clusterScoped: true, cells: typed(nodeCells), fields: typed(nodeFields),
 			columns: "Name,Status,Roles,Age,Version|Internal-IP,External-IP,OS-Image,Kernel-Version,Container-Runtime",
+			verbs:   map[string][]string{"": {"get", "list", "watch"}, "proxy": {"get"}},
 		},
 		&kind{name: "Namespace", short: "ns", clusterScoped: true, columns: "Name,Status,Age", cells: typed(namespaceCells)},
-		&kind{name: "LimitRange", short: "limits"}, // always empty, like the next
-		&kind{name: "ResourceQuota", short: "quota"},
+		&kind{name: "Endpoints", short: "ep", columns: "Name,Endpoints,Age", cells: typed(endpointsCells)},
+		&kind{
+			name: "PersistentVolume", short: "pv", clusterScoped: true, cells: typed(volumeCells),
+			columns: "Name,Capacity,Status,Claim,StorageClass,Age",
+		},
 	), group(appsv1.SchemeGroupVersion,
 		&kind{
 			name: "DaemonSet", short: "ds", all: true, cells: typed(daemonSetCells),
@@ -94,6 +101,8 @@ func kinds() []*kind {
 		&kind{name: "EndpointSlice", columns: "Name,AddressType,Ports,Endpoints,Age", cells: typed(sliceCells)},
 	), group(schema.GroupVersion{Group: kruise.Group, Version: "v1beta1"},
 		&kind{name: kruise.Kind, clusterScoped: true, columns: "Name,Matched,Updated,Ready,Age", cells: typed(sidecarSetCells)},
+	), group(schema.GroupVersion{Group: "scheduling.k8s.io", Version: "v1"},
+		&kind{name: "PriorityClass", short: "pc", clusterScoped: true},
 	), group(metricsv1beta1.SchemeGroupVersion,
 		&kind{name: "NodeMetrics", resource: "nodes", clusterScoped: true, verbs: measured, measure: nodeMetrics},
 		&kind{name: "PodMetrics", resource: "pods", verbs: measured, measure: podMetrics},
@@ -106,7 +115,7 @@ func kinds() []*kind {
 // group completes the kinds of an API version.
 func group(version schema.GroupVersion, list ...*kind) []*kind {
 	for _, k := range list {
-		k.version = version
+		k.version, k.id = version, cmp.Or(k.id, k.name)
 		if plural, _ := meta.UnsafeGuessKindToResource(version.WithKind(k.name)); k.resource == "" {
 			k.resource = plural.Resource
 		}

@@ -1,8 +1,10 @@
 package kubeapi
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
+	"io"
 	"net/http"
 	"slices"
 	"strconv"
@@ -14,6 +16,7 @@ import (
 	"k8s.io/apimachinery/pkg/labels"
 	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/apimachinery/pkg/watch"
+	"k8s.io/streaming/pkg/httpstream/wsstream"
 
 	"nodelet.dev/nodelet/internal/apis/objects"
 	"nodelet.dev/nodelet/internal/host"
@@ -78,12 +81,7 @@ func (h *handler) begin(q request) (query, *state, error) {
 	if err != nil {
 		return o, nil, err
 	}
-	if q.kind.measure == nil && q.kind.name != "Event" {
-		if err := h.Sync(q.Context()); err != nil {
-			return o, nil, failure(http.StatusServiceUnavailable, "cannot read the agent's state: %v", err)
-		}
-	}
-	st, err := h.store.state(q.Context(), 0, readMaxAge)
+	st, err := h.current(q, q.kind.measure == nil && q.kind.id != "Event")
 	return o, st, err
 }
 
@@ -96,7 +94,7 @@ func (h *handler) read(w *response, q request) error {
 	if o.ResourceVersionMatch == metav1.ResourceVersionMatchExact && o.version != st.version {
 		return st.expired(o.version)
 	}
-	list := st.list(q.kind.name)
+	list := st.list(q.kind.id)
 	if q.kind.measure != nil {
 		if list, err = h.measure(q, st); err != nil {
 			return err
@@ -116,7 +114,8 @@ func (h *handler) read(w *response, q request) error {
 // watcher writes the events of one watch.
 type watcher struct {
 	query
-	out *json.Encoder
+	out   *json.Encoder
+	flush func() error
 }
 
 func (w watcher) send(what watch.EventType, object any) {
@@ -147,19 +146,30 @@ func (h *handler) watch(w *response, q request) error {
 		ctx, cancel = context.WithTimeout(ctx, time.Duration(min(*seconds, maxWatchSeconds))*time.Second)
 		defer cancel()
 	}
+	if wsstream.IsWebSocketRequest(q.Request) {
+		return serveWebSocket(ctx, w, q, func(ctx context.Context, messages io.Writer) {
+			h.follow(ctx, q, watcher{o, json.NewEncoder(messages), ctx.Err}, st)
+		})
+	}
 	w.Header().Set("Content-Type", runtime.ContentTypeJSON)
-	out := watcher{o, json.NewEncoder(w)}
+	h.follow(ctx, q, watcher{o, json.NewEncoder(w), w.FlushError}, st)
+	return nil
+}
+
+// follow sends events until ctx is done, or the client loses the right to watch.
+func (h *handler) follow(ctx context.Context, q request, out watcher, st *state) {
+	attributes := q.attributes()
 	seen := out.start(st)
 	bookmarks := time.NewTicker(bookmarkPeriod)
 	defer bookmarks.Stop()
 	for {
-		changes, err := st.since(q.kind.name, seen)
-		if err == nil {
+		changes, err := st.since(q.kind.id, seen)
+		if err = cmp.Or(st.authorizePod(q.user, attributes), err); err == nil {
 			for _, c := range changes {
 				out.sendChange(c)
 			}
-			if seen = st.version; !out.wait(ctx, w, st, bookmarks.C) {
-				return nil
+			if seen = st.version; !out.wait(ctx, st, bookmarks.C) {
+				return
 			}
 			st, err = h.store.state(ctx, watchPause, bookmarkPeriod-time.Second)
 		}
@@ -167,7 +177,7 @@ func (h *handler) watch(w *response, q request) error {
 			if ctx.Err() == nil { // like the API server, which reports even 410 in the stream
 				out.send(watch.Error, statusOf(err))
 			}
-			return nil
+			return
 		}
 	}
 }
@@ -179,7 +189,7 @@ func (w watcher) start(st *state) uint64 {
 		return w.version
 	}
 	if requested || w.SendInitialEvents == nil {
-		for _, o := range w.filter(st.list(w.kind.name)) {
+		for _, o := range w.filter(st.list(w.kind.id)) {
 			w.send(watch.Added, w.object(o))
 		}
 	}
@@ -190,8 +200,8 @@ func (w watcher) start(st *state) uint64 {
 }
 
 // wait flushes, and waits until st may be outdated. It returns false if the watch is over.
-func (w watcher) wait(ctx context.Context, r *response, st *state, bookmarks <-chan time.Time) bool {
-	if r.FlushError() != nil {
+func (w watcher) wait(ctx context.Context, st *state, bookmarks <-chan time.Time) bool {
+	if w.flush() != nil {
 		return false
 	}
 	select {

@@ -14,7 +14,9 @@ import (
 
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 
+	"nodelet.dev/nodelet/internal/apis"
 	"nodelet.dev/nodelet/internal/apis/objects"
+	"nodelet.dev/nodelet/internal/apis/rbac"
 	"nodelet.dev/nodelet/internal/pod"
 )
 
@@ -40,6 +42,9 @@ type Snapshot struct {
 type key struct{ kind, namespace, name string }
 
 func keyOf(o objects.Object) key {
+	if p, ok := o.(*apis.Passive); ok {
+		return key{apis.KindOf(p), p.Namespace, p.Name}
+	}
 	return key{o.GetObjectKind().GroupVersionKind().Kind, o.GetNamespace(), o.GetName()}
 }
 
@@ -55,6 +60,8 @@ type change struct {
 type state struct {
 	Snapshot
 	taken   time.Time
+	catalog *catalog
+	policy  rbac.Policy
 	objects map[key]objects.Object
 	// first and version are the oldest and the newest resource version of this store.
 	first, version uint64
@@ -69,11 +76,11 @@ type store struct {
 	current chan *state
 }
 
-func newStore(snapshot func(context.Context) (Snapshot, error)) *store {
+func newStore(snapshot func(context.Context) (Snapshot, error), builtin *catalog) *store {
 	// The time makes versions grow across restarts. The random part keeps two processes apart if the clock repeats.
 	first := uint64(max(time.Now().Unix(), 1))<<30 | rand.Uint64N(1<<30)
 	s := &store{snapshot: snapshot, current: make(chan *state, 1)}
-	s.current <- &state{first: first, version: first, dropped: map[string]uint64{}}
+	s.current <- &state{catalog: builtin, first: first, version: first, dropped: map[string]uint64{}}
 	return s
 }
 
@@ -111,6 +118,7 @@ func (s *store) state(ctx context.Context, minAge, maxAge time.Duration) (*state
 func (s *state) next(snapshot Snapshot) *state {
 	out := &state{
 		Snapshot: snapshot, taken: time.Now(), objects: make(map[key]objects.Object, len(snapshot.Objects)), first: s.first, version: s.version,
+		catalog: s.catalog.update(snapshot.Objects), policy: rbac.New(snapshot.Objects),
 	}
 	out.Objects = nil // only the changed ones are retained
 	out.history, out.dropped = s.trimmed()

@@ -101,7 +101,7 @@ func newHandler(o Options) http.Handler {
 	mux.HandleFunc("/logs/", func(w http.ResponseWriter, _ *http.Request) {
 		http.Error(w, "this node does not serve the logs of the machine: use journalctl there", http.StatusNotFound)
 	})
-	usage{agent, o}.routes(mux)
+	usage{agent.nameOf, o}.routes(mux)
 	guard := &guard{next: mux, authenticator: newAuthenticator(o), authorizer: newAuthorizer(o)}
 	if config.IsOff(o.Config.Load().EnableDebuggingHandlers) {
 		guard.next = withoutDebugging(mux)

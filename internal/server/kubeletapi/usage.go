@@ -17,8 +17,16 @@ import (
 
 // usage serves what the node and its pods use.
 type usage struct {
-	agent clusterAgent
-	o     Options
+	nameOf func(*corev1.Pod) string
+	o      Options
+}
+
+// UsageHandler serves the container metrics with the pods' own names, and without authentication. It uses Config, Facts,
+// Agent and Stats.
+func UsageHandler(o Options) http.Handler {
+	mux := http.NewServeMux()
+	usage{(*corev1.Pod).GetName, o}.routes(mux)
+	return mux
 }
 
 func (u usage) routes(mux *http.ServeMux) {
@@ -28,7 +36,7 @@ func (u usage) routes(mux *http.ServeMux) {
 		metrics.HandlerFor(gathered(resourceMetrics(used, err))).ServeHTTP(w, r)
 	})
 	mux.HandleFunc("GET /metrics/cadvisor", u.cadvisor)
-	mux.Handle("GET /metrics/slis", sliHandler(u.agent.Live))
+	mux.Handle("GET /metrics/slis", sliHandler(u.o.Agent.Live))
 }
 
 func (u usage) cadvisor(w http.ResponseWriter, r *http.Request) {
@@ -66,7 +74,7 @@ func (u usage) summary(w http.ResponseWriter, r *http.Request) {
 func (u usage) measure(
 	ctx context.Context, by func(context.Context, []corev1.Pod) (*statsapi.Summary, error),
 ) (*statsapi.Summary, map[types.UID]*corev1.Pod, error) {
-	list := u.agent.Kubelet.Pods(ctx).Items // their logs are found by their own names
+	list := u.o.Agent.Pods(ctx).Items // their logs are found by their own names
 	used, err := by(ctx, list)
 	if err != nil {
 		klog.V(2).InfoS("Cannot measure all that is used", "err", err)
@@ -81,7 +89,7 @@ func (u usage) measure(
 	out := statsapi.Summary{Node: used.Node, Pods: []statsapi.PodStats{}}
 	for _, stats := range used.Pods {
 		if p := pods[types.UID(stats.PodRef.UID)]; p != nil { // it may have gone since
-			stats.PodRef.Name = u.agent.nameOf(p)
+			stats.PodRef.Name = u.nameOf(p)
 			out.Pods = append(out.Pods, stats)
 		}
 	}

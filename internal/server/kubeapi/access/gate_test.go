@@ -45,7 +45,8 @@ func (m *machine) open() *Gate {
 		Report: func(err error) { m.reports <- err },
 		NewHandler: func(context.Context) http.Handler {
 			return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-				fmt.Fprint(w, UserOf(r.Context()))
+				user := UserOf(r.Context())
+				fmt.Fprintf(w, "{%s %t}", user.Name, user.View)
 				if r.URL.Path == "/watch" {
 					w.(http.Flusher).Flush()
 					<-r.Context().Done()

@@ -5,6 +5,8 @@ package access
 import (
 	"context"
 	"net/http"
+
+	"k8s.io/apimachinery/pkg/types"
 )
 
 // The common names of the client certificates.
@@ -18,6 +20,9 @@ type User struct {
 	Name string
 	// View excludes exec, attach, port forwarding and Secrets.
 	View bool
+	// Pod is set for the token of a pod. The RBAC rules of Account then decide what it may read.
+	Pod     types.UID
+	Account types.NamespacedName
 }
 
 type userKey struct{}
