@@ -242,6 +242,8 @@ func printStatus(w io.Writer, st agentapi.Status, pods []corev1.Pod, table podTa
 	}
 	printCgroups(w, st.Cgroups)
 	printDevices(w, st)
+	printListener(w, "kubeconfigs", st.KubeAPI)
+	printListener(w, "pods", st.PodAPI)
 	for _, s := range st.Sources {
 		if s.Delivered {
 			fmt.Fprintf(w, "source   %s %s: %s\n", s.Name, s.Origin, count(s.Pods, "pod"))
@@ -333,6 +335,18 @@ func printCgroups(w io.Writer, c agentapi.CgroupState) {
 		fmt.Fprintf(w, "cgroups  %s, version %d, made with the first pod\n", c.Root, c.Version)
 	default:
 		fmt.Fprintf(w, "cgroups  %s, version %d, by %s\n", c.Root, c.Version, c.Driver)
+	}
+}
+
+// printListener prints a line for a listener of the Kubernetes API, unless it is off.
+func printListener(w io.Writer, clients string, l agentapi.ListenerState) {
+	switch {
+	case l.Problem != "":
+		fmt.Fprintf(w, "api      %s\n", l.Problem)
+	case l.Service != "" && l.Service != l.Address:
+		fmt.Fprintf(w, "api      Kubernetes API for %s on %s, Service %s\n", clients, l.Address, l.Service)
+	case l.Address != "":
+		fmt.Fprintf(w, "api      Kubernetes API for %s on %s\n", clients, l.Address)
 	}
 }
 

@@ -210,7 +210,7 @@ func (r *components) workerConfig(ports *network.HostPorts) podworkers.Config {
 	return podworkers.Config{
 		Runtime: workerdeps.Runtime{
 			Client: r.Client, Cgroups: r.Cgroups, Images: r.Images, Events: r.Events, Services: r.Services, Objects: r.Objects, Volumes: r.Volumes,
-			Devices: r.Devices, DNS: r.PodDNS, Names: r.Names,
+			Devices: r.Devices, DNS: r.PodDNS, Names: r.Names, PodAPI: r.PodAPI,
 		},
 		Volumes: workerdeps.Volumes{
 			Mounter: volumes.Mounter{Manager: r.Volumes, SubPaths: r.Client.SubPaths, ClusterDomain: r.Started.ClusterDomain},

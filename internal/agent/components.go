@@ -30,6 +30,7 @@ import (
 	"nodelet.dev/nodelet/internal/podmanager"
 	"nodelet.dev/nodelet/internal/podsync/cache"
 	"nodelet.dev/nodelet/internal/podsync/status"
+	"nodelet.dev/nodelet/internal/server/kubeapi/access"
 	"nodelet.dev/nodelet/internal/store"
 	"nodelet.dev/nodelet/internal/telemetry"
 	"nodelet.dev/nodelet/internal/telemetry/events"
@@ -75,6 +76,7 @@ type components struct {
 	Services *proxy.Proxy
 	PodDNS   *poddns.Manager
 	Probed   *metrics.Probes
+	PodAPI   *access.PodGate // nil without podAPIAccess, and in a cluster
 
 	usesKey convert.UsesKey
 	tracer  *telemetry.Tracer // nil when tracing is off
@@ -92,6 +94,9 @@ func newComponents(ctx context.Context, o shared, m machine) *components {
 	}
 	r.Activity = activity.New(o.Metrics, r.tracer, o.Events, o.Now)
 	r.Volumes = newVolumes(o)
+	if o.Started.PodAPIAccess && !o.Started.Joins() {
+		r.PodAPI = access.NewPodGate(o.Store, o.Pods, o.Objects)
+	}
 	r.Services = r.newServices(m)
 	sources := images.NewSources(images.Options{
 		Config: o.Current, Store: o.Store, Objects: o.Objects, Events: o.Events, Now: o.Now, NoSocket: m.noContainerdAPI,
@@ -137,6 +142,9 @@ func (r *components) newServices(m machine) *proxy.Proxy {
 			}
 			return r.Volumes.UpdateHosts(p.UID, text)
 		},
+	}
+	if r.PodAPI != nil {
+		o.APIPort = r.Started.Port
 	}
 	if r.Started.Services.Off() {
 		o.Off = "Services are off: services.enabled is false in the configuration"

@@ -2,7 +2,9 @@ package agent
 
 import (
 	"context"
+	"fmt"
 	"net/http"
+	"strings"
 
 	clientcmdv1 "k8s.io/client-go/tools/clientcmd/api/v1"
 
@@ -24,6 +26,38 @@ func (a *Agent) openKubeAPI() {
 		a.gate.Close()
 		return nil
 	})
+	if gate := a.components.PodAPI; gate != nil {
+		a.outer.run("pod API", func(ctx context.Context) error {
+			// The node's addresses change, so the listener binds all and checks the client's instead.
+			gate.Serve(ctx, fmt.Sprintf("0.0.0.0:%d", a.services.APIPort), a.podAPIHosts, a.newKubeAPI(ctx),
+				a.recordListening("PodAPI", "The Kubernetes API is served to pods"))
+			return nil
+		})
+	}
+}
+
+// podAPIHosts returns the names and addresses under which pods expect an API server or a kubelet.
+func (a *Agent) podAPIHosts() []string {
+	return append([]string{
+		"kubernetes", "kubernetes.default", "kubernetes.default.svc", strings.TrimRight("kubernetes.default.svc."+a.cfg.ClusterDomain, "."),
+		a.services.APIService().Spec.ClusterIP, a.services.APIAddress().String(), a.Facts.Name, "localhost", "127.0.0.1",
+	}, a.components.Network.NodeIPs()...)
+}
+
+// Status adds the listeners of the Kubernetes API to the agent's status.
+func (a *Agent) Status(ctx context.Context) agentapi.Status {
+	out := a.api.Status(ctx)
+	if a.gate != nil {
+		out.KubeAPI = agentapi.ListenerState{Address: a.gate.Address(), Problem: a.gate.Problem()}
+	}
+	if gate := a.components.PodAPI; gate != nil {
+		service := a.services.APIService().Spec
+		out.PodAPI = agentapi.ListenerState{
+			Address: fmt.Sprintf("%s:%d", a.services.APIAddress(), a.services.APIPort),
+			Service: fmt.Sprintf("%s:%d", service.ClusterIP, service.Ports[0].Port), Problem: gate.Problem(),
+		}
+	}
+	return out
 }
 
 // EnableKubeAPI implements server.Credentials.

@@ -50,7 +50,7 @@ func (a *Agent) newKubeAPI(ctx context.Context) http.Handler {
 	version := registration.StandaloneVersion(a.Version)
 	born, _ := fileTimes(a.cfg.RootDirectory)
 	k := &kubeView{a: a, created: metav1.NewTime(born)}
-	k.node.System = registration.SystemInfo("/", a.Facts, version)
+	k.node.System, k.node.Port = registration.SystemInfo("/", a.Facts, version), a.services.APIPort
 	return kubeapi.New(ctx, kubeapi.Options{
 		Version: version, Kubelet: a, Snapshot: k.snapshot, Sync: k.sync,
 		Usage: func(ctx context.Context, pods []corev1.Pod) (*statsapi.Summary, error) {
@@ -96,6 +96,9 @@ func (k *kubeView) snapshot(ctx context.Context) (out kubeapi.Snapshot, err erro
 		if kind != apis.KindNamespace { // in.Namespaces has their merged copies
 			in.Objects = append(in.Objects, a.components.Objects.List(objects.Kind(kind))...)
 		}
+	}
+	if endpoints := a.services.APIEndpoints(); endpoints != nil {
+		in.Objects = append(in.Objects, endpoints)
 	}
 	in.Passive = a.components.Objects.Passive()
 	for _, s := range snapshot.SidecarSets {

@@ -2,6 +2,7 @@ package server
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -24,6 +25,8 @@ type Endpoint struct {
 	// Name is what is served, and Setting where the address is configured, both for errors.
 	Name, Setting string
 	Address       string
+	// Network is "tcp" if empty.
+	Network string
 	// Listener, if set, is already bound to Address.
 	Listener net.Listener
 	Handler  http.Handler
@@ -31,6 +34,8 @@ type Endpoint struct {
 	TLS *tls.Config
 	// MaxConnections is how many clients are served at once. More wait.
 	MaxConnections int
+	// Limit, if set, wraps the listener in place of MaxConnections.
+	Limit func(net.Listener) net.Listener
 	// AnswerTimeout is how long an answer may take; zero means for ever.
 	AnswerTimeout time.Duration
 }
@@ -41,16 +46,20 @@ type Endpoint struct {
 func (e Endpoint) Serve(ctx context.Context, tell func(error)) error {
 	l, err := e.Listener, error(nil)
 	if l == nil {
-		l, err = listenTCP(ctx, e.Address)
+		l, err = e.listen(ctx)
 	}
 	if err != nil {
 		tell(fmt.Errorf("cannot serve %s on %s (%s): %w; it is tried again every %s", e.Name, e.Address, e.Setting, err, listenAgain))
-		if l = keepListening(ctx, e.Address); l == nil {
+		if l = e.keepListening(ctx); l == nil {
 			return nil
 		}
 		tell(nil)
 	}
-	l = netutil.LimitListener(l, e.MaxConnections)
+	if e.Limit != nil {
+		l = e.Limit(l)
+	} else {
+		l = netutil.LimitListener(l, e.MaxConnections)
+	}
 	if e.TLS != nil {
 		l = tls.NewListener(l, e.TLS)
 	}
@@ -58,7 +67,7 @@ func (e Endpoint) Serve(ctx context.Context, tell func(error)) error {
 }
 
 // keepListening returns nil when ctx ended first.
-func keepListening(ctx context.Context, address string) net.Listener {
+func (e Endpoint) keepListening(ctx context.Context) net.Listener {
 	tick := time.NewTicker(listenAgain)
 	defer tick.Stop()
 	for {
@@ -67,15 +76,15 @@ func keepListening(ctx context.Context, address string) net.Listener {
 			return nil
 		case <-tick.C:
 		}
-		if l, err := listenTCP(ctx, address); err == nil {
+		if l, err := e.listen(ctx); err == nil {
 			return l
 		}
 	}
 }
 
-func listenTCP(ctx context.Context, address string) (net.Listener, error) {
+func (e Endpoint) listen(ctx context.Context) (net.Listener, error) {
 	var c net.ListenConfig
-	return c.Listen(ctx, "tcp", address)
+	return c.Listen(ctx, cmp.Or(e.Network, "tcp"), e.Address)
 }
 
 // errorLog takes what an [http.Server] has to say. A client that gives up while it connects, such as

@@ -4,6 +4,7 @@ import (
 	"context"
 
 	corev1 "k8s.io/api/core/v1"
+	"k8s.io/kubernetes/pkg/kubelet/envvars"
 
 	"nodelet.dev/nodelet/internal/apis/objects"
 	"nodelet.dev/nodelet/internal/images"
@@ -14,6 +15,7 @@ import (
 	"nodelet.dev/nodelet/internal/node/devices"
 	"nodelet.dev/nodelet/internal/node/volumes"
 	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/server/kubeapi/access"
 	"nodelet.dev/nodelet/internal/telemetry/events"
 	"nodelet.dev/nodelet/runtime"
 	"nodelet.dev/nodelet/runtime/convert"
@@ -31,6 +33,7 @@ type Runtime struct {
 	Volumes  *volumes.Manager
 	Devices  *devices.Manager
 	Names    Names
+	PodAPI   *access.PodGate // nil without podAPIAccess
 }
 
 // CreateSandbox creates the pod's cgroup, assigns its devices and creates its sandbox. Missing cluster DNS causes no
@@ -70,7 +73,7 @@ func (r Runtime) PullImage(ctx context.Context, req runtime.ImageRequest) (runti
 	return r.Images.PullImage(ctx, req.Pod, req.Container, req.Pulling)
 }
 
-// CreateContainer adds image volumes, the groups of volumes, devices and Service variables to the request.
+// CreateContainer adds image volumes, the groups of volumes, devices, Service variables and API credentials to the request.
 func (r Runtime) CreateContainer(ctx context.Context, req runtime.ContainerRequest) (id string, err error) {
 	p := req.Pod
 	// The sandbox may be older than this agent.
@@ -80,13 +83,30 @@ func (r Runtime) CreateContainer(ctx context.Context, req runtime.ContainerReque
 	if req.Mounts, err = r.Images.ResolveMounts(ctx, p, req.Name, req.Mounts); err != nil {
 		return "", err
 	}
+	req.ServiceEnv = r.serviceEnv(p)
+	if err := r.addAPIAccess(ctx, &req); err != nil {
+		return "", err
+	}
 	r.DNS.Prepare(ctx, p, req.Sandbox.ID, req.Sandbox.IPs)
 	err = r.Devices.Create(ctx, p, req.Name, func(edits pod.DeviceEdits) (err error) {
-		req.Pod, req.Devices, req.ServiceEnv = r.Volumes.WithVolumeGroups(p), edits, r.serviceEnv(p)
+		req.Pod, req.Devices = r.Volumes.WithVolumeGroups(p), edits
 		id, err = r.Client.CreateContainer(ctx, req)
 		return err
 	})
 	return id, err
+}
+
+// addAPIAccess adds the token and the variables of the API. They are not part of the spec, so neither the setting nor a
+// binding restarts a container.
+func (r Runtime) addAPIAccess(ctx context.Context, req *runtime.ContainerRequest) (err error) {
+	if r.PodAPI == nil {
+		return nil
+	}
+	if files := r.PodAPI.Issue(req.Pod, req.Sandbox.IPs); files != nil {
+		req.ServiceEnv = append(req.ServiceEnv, envvars.FromServices([]*corev1.Service{r.Services.APIService()})...)
+		req.Mounts, err = r.Volumes.MountServiceAccount(ctx, req.Pod, req.Mounts, files)
+	}
+	return err
 }
 
 // serviceEnv returns the Service environment variables of a pod. A local pod gets those of the cluster too, like the

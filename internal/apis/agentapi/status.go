@@ -35,12 +35,24 @@ type Status struct {
 	Cgroups CgroupState   `json:"cgroups,omitzero"`
 	Runtime RuntimeState  `json:"runtime"`
 	Sources []SourceState `json:"sources"`
+	// KubeAPI and PodAPI are the listeners of the Kubernetes API for kubeconfigs and for pods. They are zero while off.
+	KubeAPI ListenerState `json:"kubeAPI,omitzero"`
+	PodAPI  ListenerState `json:"podAPI,omitzero"`
 	// Warnings report lost state, and claims that do not have the storage that they request.
 	Warnings []string `json:"warnings,omitempty"`
 	// Workloads are ordered by source, namespace and name.
 	Workloads []WorkloadState `json:"workloads,omitempty"`
 	// Prepull lists the images of prepullImages in their configured order.
 	Prepull []PrepullState `json:"prepull,omitempty"`
+}
+
+// ListenerState describes a listener of the Kubernetes API.
+type ListenerState struct {
+	Address string `json:"address,omitempty"`
+	// Service is the address in the KUBERNETES_SERVICE variables of pods.
+	Service string `json:"service,omitempty"`
+	// Problem, if set, is the reason why the listener does not serve.
+	Problem string `json:"problem,omitempty"`
 }
 
 // PressureState is an active pressure condition and its cause.

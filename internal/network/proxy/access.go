@@ -25,6 +25,8 @@ type Access struct {
 	CloseClusterIPs bool
 	// ClosedPods are the pod addresses that others reach only through node ports and host ports.
 	ClosedPods []netip.Prefix
+	// APIPort, if set, is a TCP port of the host that only Local and the host itself reach.
+	APIPort int32
 	// TrustSource omits the reverse path check, for a kernel without nft_fib.
 	TrustSource bool
 }
@@ -42,7 +44,7 @@ func (p *Proxy) tracksPods() bool {
 
 // access applies the routedAccess setting to the networks of the pods.
 func (p *Proxy) access(pods []netip.Prefix) Access {
-	a := Access{Local: slices.Clone(pods), CloseClusterIPs: p.Config.Load().RoutedAccess != config.RoutedAll}
+	a := Access{Local: slices.Clone(pods), CloseClusterIPs: p.Config.Load().RoutedAccess != config.RoutedAll, APIPort: p.APIPort}
 	for _, n := range p.Host.Addresses().ContainerNetworks {
 		if !contains(a.Local, n.Addr()) {
 			a.Local = append(a.Local, n.Masked())

@@ -46,6 +46,8 @@ type Options struct {
 	Events        *events.Log
 	// Rules lead traffic to pods; nil for pods that use nothing of the machine.
 	Rules Rules
+	// APIPort is the host port of the Kubernetes API for pods, or 0 if that is off.
+	APIPort int32
 	// DNS requires Rules.
 	DNS DNSOptions
 	// UpdateHosts writes the names of Services into the hosts file of a pod, if it has one.
@@ -114,11 +116,15 @@ func (p *Proxy) SetEndpoints(endpoints []*corev1.Endpoints, endpointSlices []*di
 // Set takes all Services of the node, which have their defaults. Pods that start from then on know
 // their names and addresses.
 func (p *Proxy) Set(list []*corev1.Service) {
-	if p.Off != "" || len(list)+len(p.allocated) == 0 {
+	manifests := len(list)
+	if list = p.withAPIService(list); p.Off != "" || len(list)+len(p.allocated) == 0 {
 		return
 	}
 	reserved := append(slices.Clip(p.Host.Addresses().Networks), netip.PrefixFrom(p.facts.Load().dns.address, 32))
 	next := services.Allocate(list, p.allocated, services.Ranges{ClusterIPs: p.ClusterIPs, Networks: reserved})
+	if len(next) > manifests {
+		next[manifests].API = true
+	}
 	p.declared.Attach(next)
 	put, left := map[string][]byte{}, p.allocated
 	p.allocated = map[types.NamespacedName]services.Allocation{}
@@ -198,7 +204,7 @@ func (p *Proxy) names(states []services.State) services.Names {
 
 // States returns the Services that this node serves, with their addresses and current pods.
 func (p *Proxy) States() []services.State {
-	return services.Resolve(p.active(), p.pods(), p.facts.Load().listening)
+	return services.Resolve(p.withAPIBackend(p.active()), p.pods(), p.facts.Load().listening)
 }
 
 // pods returns the pods that have not ended, by name.
@@ -211,8 +217,8 @@ func (p *Proxy) pods() []services.Pod {
 		stopping, ending := p.stops.of(r.Pod.UID)
 		one := services.Pod{Pod: r.Pod, Ready: isReady(r.Status), Stopping: r.Deletion != nil || stopping, Ending: ending}
 		one.Address = firstIPv4(podIPs(r.Status))
-		if r.Pod.Spec.HostNetwork && !one.Address.IsGlobalUnicast() { // the node has no IPv4 address that pods can reach
-			one.Address = cmp.Or(p.Host.Addresses().ContainerGateway, one.Address)
+		if r.Pod.Spec.HostNetwork {
+			one.Address = p.hostAddress(one.Address)
 		}
 		out = append(out, one)
 	}
@@ -220,6 +226,14 @@ func (p *Proxy) pods() []services.Pod {
 		return cmp.Or(pod.CompareKeys(pod.KeyOf(a.Pod), pod.KeyOf(b.Pod)), cmp.Compare(a.UID, b.UID))
 	})
 	return out
+}
+
+// hostAddress replaces a node IP that pods cannot reach, as on a node that is offline.
+func (p *Proxy) hostAddress(nodeIP netip.Addr) netip.Addr {
+	if nodeIP.IsGlobalUnicast() {
+		return nodeIP
+	}
+	return cmp.Or(p.Host.Addresses().ContainerGateway, nodeIP)
 }
 
 func podIPs(st *corev1.PodStatus) (ips []string) {

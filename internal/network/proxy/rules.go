@@ -104,6 +104,9 @@ func contentsOf(states []services.State, n topology) contents {
 	if closesPods {
 		n.access.writeClosedPods(tx)
 	}
+	if n.access.APIPort != 0 {
+		n.access.writeClosedAPI(tx)
+	}
 	hairpin := map[netip.Addr]bool{}
 	for i := range states {
 		if s := &states[i]; s.HasRules() {

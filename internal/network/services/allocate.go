@@ -37,6 +37,8 @@ type Service struct {
 	Backends []Backend
 	// Problems say what of it does not work, and what to do.
 	Problems []string
+	// API marks the Service of the agent's own API, which has no manifest.
+	API bool
 }
 
 // Ranges say where addresses come from.

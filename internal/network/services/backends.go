@@ -76,7 +76,7 @@ func (d Declared) Attach(list []Service) {
 	for i := range list {
 		s := &list[i]
 		switch declared := d[pod.KeyOf(s.Service)]; {
-		case s.Spec.Type == corev1.ServiceTypeExternalName:
+		case s.API, s.Spec.Type == corev1.ServiceTypeExternalName:
 		case len(s.Spec.Selector) > 0:
 			// Endpoints are not reported: exports contain them, and a cluster overwrites them too.
 			if len(declared) > 0 && declared[0].Name != "" {
@@ -129,7 +129,7 @@ func (s *State) targetBackends(p *Port, pods []Pod) {
 	for _, b := range s.Backends {
 		if number := b.Port(&p.ServicePort); number != 0 {
 			p.Targets = append(p.Targets, netip.AddrPortFrom(b.Address, number))
-			p.Remote = p.Remote || !slices.ContainsFunc(pods, func(local Pod) bool { return local.Address == b.Address })
+			p.Remote = p.Remote || !s.API && !slices.ContainsFunc(pods, func(local Pod) bool { return local.Address == b.Address })
 		}
 	}
 	slices.SortFunc(p.Targets, netip.AddrPort.Compare)

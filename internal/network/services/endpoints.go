@@ -58,7 +58,8 @@ func Resolve(list []Service, pods []Pod, listening map[LocalPort]bool) []State {
 	out := make([]State, 0, len(list))
 	local := localPorts{listening: listening, pods: pods, taken: map[LocalPort]types.NamespacedName{}}
 	for _, s := range list {
-		st := State{Service: Service{Service: s.Service, Backends: s.Backends, Problems: slices.Clone(s.Problems)}}
+		st := State{Service: s}
+		st.Problems = slices.Clone(s.Problems)
 		st.choosePods(pods)
 		for i := range s.Spec.Ports {
 			p := Port{ServicePort: s.Spec.Ports[i]}

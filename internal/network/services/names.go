@@ -16,7 +16,7 @@ import (
 func Env(list []Service, namespace string) []corev1.EnvVar {
 	var own []*corev1.Service
 	for i := range list {
-		if s := &list[i]; s.Namespace == namespace && s.hasIP() {
+		if s := &list[i]; s.Namespace == namespace && s.hasIP() && !s.API { // a pod without a token must not assume a cluster
 			own = append(own, s.Service)
 		}
 	}

@@ -59,25 +59,29 @@ func (c contentPlugin) contentDir(uid types.UID, v *corev1.Volume) string {
 // something of before, which stays: an object that is deleted takes nothing away
 // from pods that run.
 func (c contentPlugin) write(ctx context.Context, p *corev1.Pod, v *corev1.Volume) (kept bool, err error) {
-	dir := c.contentDir(p.UID, v)
 	want, err := c.payload(p, v)
 	if err != nil {
-		return hasSome(dir), err
+		return hasSome(c.contentDir(p.UID, v)), err
 	}
+	return false, c.writePayload(ctx, p, v, want)
+}
+
+func (c contentPlugin) writePayload(ctx context.Context, p *corev1.Pod, v *corev1.Volume, want payload) error {
+	dir := c.contentDir(p.UID, v)
 	if !hasSome(dir) {
 		if err := c.mountContent(p, v, dir); err != nil {
-			return false, err
+			return err
 		}
 	}
 	d, err := openDisk(dir)
 	if err != nil {
-		return false, failed(v.Name, "cannot open its directory: %w", err)
+		return failed(v.Name, "cannot open its directory: %w", err)
 	}
 	_, err = writer{disk: d, group: fsGroup(p), now: time.Now}.write(ctx, want)
 	if err = errors.Join(err, d.Close()); err != nil {
-		return false, failed(v.Name, "%w", err)
+		return failed(v.Name, "%w", err)
 	}
-	return false, nil
+	return nil
 }
 
 // hasSome reports whether content was written to a volume before. After the

@@ -9,6 +9,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"sync"
 
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
@@ -54,6 +55,8 @@ type Manager struct {
 	*host
 
 	types []volumeType
+	// serviceAccountMu serializes MountServiceAccount, because the containers of a pod are created concurrently.
+	serviceAccountMu sync.Mutex
 }
 
 // host is the state that the plugins share.

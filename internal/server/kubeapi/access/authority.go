@@ -10,6 +10,7 @@ import (
 	"encoding/pem"
 	"fmt"
 	"net"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -39,39 +40,50 @@ func issueClient(ca keyPair, name string) (keyPair, error) {
 	})
 }
 
-// issueServer returns a serving certificate for an IP address.
-func issueServer(ca keyPair, ip string) (tls.Certificate, error) {
-	issued, err := sign(&ca, &x509.Certificate{
+// issueServer returns a serving certificate for names and IP addresses.
+func issueServer(ca keyPair, hosts []string) (tls.Certificate, error) {
+	template := &x509.Certificate{
 		Subject: pkix.Name{CommonName: serverName}, KeyUsage: x509.KeyUsageDigitalSignature,
 		ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth},
-		DNSNames:    []string{serverName, "localhost"}, IPAddresses: []net.IP{net.ParseIP(ip)},
-	})
+	}
+	for _, host := range hosts {
+		if ip := net.ParseIP(host); ip != nil {
+			template.IPAddresses = append(template.IPAddresses, ip)
+		} else {
+			template.DNSNames = append(template.DNSNames, host)
+		}
+	}
+	issued, err := sign(&ca, template)
 	if err != nil {
 		return tls.Certificate{}, err
 	}
 	return tls.X509KeyPair(issued.Certificate, issued.Key)
 }
 
-// serverTLS returns a configuration that admits only the clients of ca. Its certificate follows the result of ip.
-func serverTLS(ca keyPair, ip func() string) (*tls.Config, error) {
+// servingTLS returns a configuration whose certificate follows the result of hosts.
+func servingTLS(ca keyPair, hosts func() []string) *tls.Config {
 	var current atomic.Pointer[tls.Certificate]
 	get := func(*tls.ClientHelloInfo) (*tls.Certificate, error) {
-		if own := current.Load(); own != nil && own.Leaf.VerifyHostname(ip()) == nil {
+		names := hosts()
+		if own := current.Load(); own != nil && !slices.ContainsFunc(names, func(n string) bool { return own.Leaf.VerifyHostname(n) != nil }) {
 			return own, nil
 		}
-		own, err := issueServer(ca, ip())
+		own, err := issueServer(ca, names)
 		if err == nil {
 			current.Store(&own)
 		}
 		return &own, err
 	}
-	_, err := get(nil)
-	clients := x509.NewCertPool()
-	clients.AppendCertsFromPEM(ca.Certificate)
-	return &tls.Config{
-		GetCertificate: get, ClientCAs: clients, ClientAuth: tls.RequireAndVerifyClientCert,
-		MinVersion: tls.VersionTLS12, NextProtos: []string{"h2", "http/1.1"},
-	}, err
+	return &tls.Config{GetCertificate: get, MinVersion: tls.VersionTLS12, NextProtos: []string{"h2", "http/1.1"}}
+}
+
+// mutualTLS returns a configuration that admits only the clients of ca. Its certificate follows the result of ip.
+func mutualTLS(ca keyPair, ip func() string) (*tls.Config, error) {
+	config := servingTLS(ca, func() []string { return []string{serverName, "localhost", ip()} })
+	config.ClientCAs, config.ClientAuth = x509.NewCertPool(), tls.RequireAndVerifyClientCert
+	config.ClientCAs.AppendCertsFromPEM(ca.Certificate)
+	_, err := config.GetCertificate(nil)
+	return config, err
 }
 
 // sign makes a key and its certificate, which is self-signed if ca is nil. The certificate is valid at any time,

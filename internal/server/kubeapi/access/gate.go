@@ -13,6 +13,8 @@ import (
 	"sync/atomic"
 
 	clientcmdv1 "k8s.io/client-go/tools/clientcmd/api/v1"
+	"k8s.io/klog/v2"
+	"k8s.io/utils/ptr"
 
 	"nodelet.dev/nodelet/internal/apis/agentapi"
 	"nodelet.dev/nodelet/internal/server"
@@ -22,7 +24,7 @@ import (
 const (
 	// defaultAddress has the usual port of an API server.
 	defaultAddress = "127.0.0.1:6443"
-	// maxConnections is the number of clients that are served at once. More wait.
+	// maxConnections applies separately to administrators and to view credentials.
 	maxConnections = 128
 	// metaKey names the stored settings.
 	metaKey = "kubeAPI"
@@ -48,19 +50,22 @@ type Options struct {
 
 // Gate enables and disables the API.
 type Gate struct {
+	health
 	o Options
 
 	mu        sync.Mutex
 	life      context.Context //nolint:containedctx // listeners outlive the requests that enable them
 	stop      func()          // closes the listener and waits for it
 	listening atomic.Bool
+	address   atomic.Pointer[string]
 }
 
 // Open returns a gate that serves until ctx is done, at once if the API was left enabled. Close it afterwards.
 func Open(ctx context.Context, o Options) *Gate {
 	g := &Gate{o: o, life: ctx, stop: func() {}}
+	g.o.Report = g.recording(o.Report)
 	if s, err := g.load(); err != nil {
-		o.Report(err)
+		g.o.Report(err)
 	} else if s != nil {
 		g.start(*s, nil)
 	}
@@ -112,7 +117,14 @@ func (g *Gate) Disable() error {
 	if err := g.o.Store.PutMeta(metaKey, nil); err != nil {
 		return fmt.Errorf("the listener is closed, but the credentials are not revoked: %w", err)
 	}
+	g.last.Store(nil)
+	klog.InfoS("Revoked all kubeconfig credentials of the Kubernetes API, and closed its listener")
 	return nil
+}
+
+// Address returns the address of the listener, or "" if the API is disabled.
+func (g *Gate) Address() string {
+	return ptr.Deref(g.address.Load(), "")
 }
 
 // load returns nil if the API is disabled.
@@ -150,7 +162,9 @@ func (g *Gate) listen(s *settings) error {
 func (g *Gate) start(s settings, l net.Listener) {
 	ctx, cancel := context.WithCancel(g.life)
 	var served sync.WaitGroup
-	g.stop = func() { cancel(); served.Wait() }
+	g.stop = func() { cancel(); served.Wait(); g.address.Store(nil) }
+	g.address.Store(new(s.Address.String()))
+	g.last.Store(nil)
 	g.listening.Store(true)
 	served.Go(func() {
 		defer g.listening.Store(false)
@@ -165,13 +179,13 @@ func (g *Gate) serve(ctx context.Context, s settings, l net.Listener) error {
 	if l != nil {
 		defer func() { _ = l.Close() }()
 	}
-	config, err := serverTLS(s.Authority, func() string { return g.host(s) })
+	config, err := mutualTLS(s.Authority, func() string { return g.host(s) })
 	if err != nil {
 		return err
 	}
 	return server.Endpoint{
 		Name: "the Kubernetes API", Setting: "nodelet kubeconfig --address", Address: s.Address.String(), Listener: l, TLS: config,
-		Handler: authenticate(g.o.NewHandler(ctx)), MaxConnections: maxConnections,
+		Handler: authenticate(g.o.NewHandler(ctx)), Limit: limitConnections(maxConnections, nil),
 	}.Serve(ctx, func(err error) {
 		g.listening.Store(err == nil)
 		g.o.Report(err)

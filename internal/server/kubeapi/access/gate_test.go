@@ -198,7 +198,7 @@ func TestCertificatesIgnoreTheClock(t *testing.T) {
 	certificate, err := tls.X509KeyPair(issued.Certificate, issued.Key)
 	require.NoError(t, err)
 	for _, year := range []int{1970, 2000, 2200} {
-		config, err := serverTLS(ca, net.IPv6loopback.String)
+		config, err := mutualTLS(ca, net.IPv6loopback.String)
 		require.NoError(t, err)
 		config.Time = func() time.Time { return time.Date(year, time.January, 1, 0, 0, 5, 0, time.UTC) }
 		config.SessionTicketsDisabled = true // nobody reads them from the pipe
@@ -241,7 +241,7 @@ func TestCertificateFollowsTheAddress(t *testing.T) {
 	ca, err := newAuthority()
 	require.NoError(t, err)
 	ip := "127.0.0.1"
-	config, err := serverTLS(ca, func() string { return ip })
+	config, err := mutualTLS(ca, func() string { return ip })
 	require.NoError(t, err)
 	ip = "192.0.2.8"
 	served, err := config.GetCertificate(nil)

@@ -5,6 +5,7 @@ import (
 	"strconv"
 
 	clientcmdv1 "k8s.io/client-go/tools/clientcmd/api/v1"
+	"k8s.io/klog/v2"
 )
 
 // kubeconfig issues a credential. All names include the node's, so that the files of several machines can be merged.
@@ -17,6 +18,7 @@ func (g *Gate) kubeconfig(s settings, view bool) (*clientcmdv1.Config, error) {
 	if err != nil {
 		return nil, err
 	}
+	klog.InfoS("Issued a credential for the Kubernetes API", "user", user, "address", s.Address)
 	cluster, name := "nodelet-"+g.o.NodeName, user+"@"+g.o.NodeName
 	return &clientcmdv1.Config{
 		APIVersion: "v1", Kind: "Config", CurrentContext: name,

@@ -1,5 +1,5 @@
-// Package access decides who reaches the read-only Kubernetes API. It issues client certificates, and runs the TLS
-// listener that requires them.
+// Package access decides who reaches the read-only Kubernetes API. It issues client certificates to users and tokens
+// to pods, and runs a TLS listener for each.
 package access
 
 import (
@@ -44,6 +44,6 @@ func UserOf(ctx context.Context) User {
 func authenticate(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		name := r.TLS.VerifiedChains[0][0].Subject.CommonName
-		next.ServeHTTP(w, r.WithContext(WithUser(r.Context(), User{Name: name, View: name != adminName})))
+		serveAs(User{Name: name, View: name != adminName}, next, w, r)
 	})
 }

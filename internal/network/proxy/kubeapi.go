@@ -1,0 +1,96 @@
+package proxy
+
+import (
+	"cmp"
+	"fmt"
+	"net/netip"
+	"slices"
+
+	corev1 "k8s.io/api/core/v1"
+	discoveryv1 "k8s.io/api/discovery/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/util/intstr"
+	"sigs.k8s.io/knftables"
+
+	"nodelet.dev/nodelet/internal/network/services"
+	"nodelet.dev/nodelet/internal/pod"
+)
+
+const (
+	chainAPIClients = "api-clients"
+	apiPortName     = "https"
+)
+
+// newAPIService returns the Service kubernetes without an address.
+func (p *Proxy) newAPIService() *corev1.Service {
+	return &corev1.Service{
+		ObjectMeta: metav1.ObjectMeta{
+			Namespace: corev1.NamespaceDefault, Name: "kubernetes", Labels: map[string]string{"component": "apiserver", "provider": "kubernetes"},
+		},
+		Spec: corev1.ServiceSpec{
+			Type: corev1.ServiceTypeClusterIP, SessionAffinity: corev1.ServiceAffinityNone,
+			Ports: []corev1.ServicePort{{Name: apiPortName, Protocol: corev1.ProtocolTCP, Port: 443, TargetPort: intstr.FromInt32(p.APIPort)}},
+		},
+	}
+}
+
+// withAPIService appends the Service kubernetes, unless the API is off or a manifest has the name.
+func (p *Proxy) withAPIService(list []*corev1.Service) []*corev1.Service {
+	if p.APIPort == 0 {
+		return list
+	}
+	api := p.newAPIService()
+	if slices.ContainsFunc(list, func(s *corev1.Service) bool { return pod.KeyOf(s) == pod.KeyOf(api) }) {
+		return list
+	}
+	return append(slices.Clip(list), api)
+}
+
+func isAPI(s services.Service) bool { return s.API }
+
+// withAPIBackend points the Service kubernetes at the node's current address.
+func (p *Proxy) withAPIBackend(list []services.Service) []services.Service {
+	if i := slices.IndexFunc(list, isAPI); i >= 0 {
+		list = slices.Clone(list)
+		list[i].Backends = []services.Backend{{
+			Address: p.APIAddress(),
+			Ports:   []discoveryv1.EndpointPort{{Name: new(apiPortName), Protocol: new(corev1.ProtocolTCP), Port: &p.APIPort}},
+		}}
+	}
+	return list
+}
+
+// APIAddress returns the host address at which pods reach the API.
+func (p *Proxy) APIAddress() netip.Addr {
+	return cmp.Or(p.hostAddress(firstIPv4(p.Host.NodeIPs())), netip.AddrFrom4([4]byte{127, 0, 0, 1}))
+}
+
+// APIService returns the Service kubernetes. If the node does not serve it, it has the host's address and port instead.
+func (p *Proxy) APIService() *corev1.Service {
+	list := p.active()
+	if i := slices.IndexFunc(list, isAPI); i >= 0 && list[i].Spec.ClusterIP != "" {
+		return list[i].Service
+	}
+	s := p.newAPIService()
+	s.Spec.ClusterIP, s.Spec.Ports[0].Port = p.APIAddress().String(), p.APIPort
+	return s
+}
+
+// APIEndpoints returns the Endpoints of the Service kubernetes, or nil if the node does not serve it.
+func (p *Proxy) APIEndpoints() *corev1.Endpoints {
+	if !slices.ContainsFunc(p.active(), isAPI) {
+		return nil
+	}
+	return &corev1.Endpoints{ObjectMeta: p.newAPIService().ObjectMeta, Subsets: []corev1.EndpointSubset{{
+		Addresses: []corev1.EndpointAddress{{IP: p.APIAddress().String()}},
+		Ports:     []corev1.EndpointPort{{Name: apiPortName, Protocol: corev1.ProtocolTCP, Port: p.APIPort}},
+	}}}
+}
+
+// writeClosedAPI rejects the connections of other machines to the API for pods, including those that a Service translated.
+func (a Access) writeClosedAPI(tx *contents) {
+	a.writeLocal(tx, chainAPIClients, "accept")
+	tx.Add(&knftables.Rule{Chain: chainAPIClients, Rule: "reject"})
+	tx.base("api-input", knftables.FilterType, knftables.InputHook, knftables.FilterPriority,
+		fmt.Sprintf(`tcp dport %d iifname != "lo" goto %s`, a.APIPort, chainAPIClients))
+}

@@ -1,0 +1,74 @@
+package access
+
+import (
+	"crypto/hmac"
+	"crypto/rand"
+	"crypto/sha256"
+	"encoding/base64"
+	"encoding/json"
+	"errors"
+	"strings"
+
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/types"
+
+	"nodelet.dev/nodelet/internal/apis/rbac"
+	"nodelet.dev/nodelet/internal/store"
+)
+
+// podMetaKey names the stored podKeys.
+const podMetaKey = "podAPI"
+
+// podKeys are separate from the authority of kubeconfigs, so that revoking those does not affect pods.
+type podKeys struct {
+	Authority keyPair `json:"authority"`
+	TokenKey  string  `json:"tokenKey"`
+}
+
+// loadPodKeys creates the keys if they are missing or damaged. After an error of the store they work until a restart.
+func loadPodKeys(db *store.Store) (k podKeys, err error) {
+	text, readErr := db.Meta(podMetaKey)
+	if readErr == nil && json.Unmarshal(text, &k) == nil && k.TokenKey != "" {
+		return k, nil
+	}
+	k.TokenKey = rand.Text() + rand.Text()
+	if k.Authority, err = newAuthority(); err != nil || readErr != nil {
+		return k, errors.Join(err, readErr)
+	}
+	if text, err = json.Marshal(k); err != nil {
+		return k, err
+	}
+	return k, db.PutMeta(podMetaKey, text)
+}
+
+// claims have no times, because the node's clock may be wrong. A token is valid while its pod runs.
+type claims struct {
+	Subject string    `json:"sub"`
+	Pod     types.UID `json:"nodelet.dev/pod-uid"`
+}
+
+func podUser(p *corev1.Pod) User {
+	account := rbac.AccountOf(p.Namespace, &p.Spec)
+	return User{Name: rbac.UserName(account), Pod: p.UID, Account: account}
+}
+
+// token returns the only token of a pod. It is a JWT, because some clients read their account's name from it.
+func (k podKeys) token(user User) []byte {
+	encode := base64.RawURLEncoding.AppendEncode
+	payload, _ := json.Marshal(claims{Subject: user.Name, Pod: user.Pod}) // strings always encode
+	signed := encode(append(encode(nil, []byte(`{"alg":"HS256","typ":"JWT"}`)), '.'), payload)
+	mac := hmac.New(sha256.New, []byte(k.TokenKey))
+	mac.Write(signed)
+	return encode(append(signed, '.'), mac.Sum(nil))
+}
+
+// claimedPod returns the pod that an unverified token names, or "".
+func claimedPod(token string) types.UID {
+	_, rest, _ := strings.Cut(token, ".")
+	encoded, _, _ := strings.Cut(rest, ".")
+	var c claims
+	if payload, err := base64.RawURLEncoding.DecodeString(encoded); err != nil || json.Unmarshal(payload, &c) != nil {
+		return ""
+	}
+	return c.Pod
+}
