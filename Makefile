@@ -29,6 +29,8 @@ ETCD_VERSION       := 3.4.16
 OPENKRUISE_VERSION := v1.8.0
 HELM_VERSION       := 4.2.0
 CLIENTS            := k9s=0.50.18 stern=1.34.0 prometheus=2.34.0
+# Debian builds Prometheus without Kubernetes discovery.
+APPLICATIONS       := traefik=3.7.1 prometheus=2.34.0
 KUBERNETES_DIR     := $(TOOLS)/kubernetes-$(KUBERNETES_VERSION)
 KUBEADM_DIR        := $(TOOLS)/kubeadm-$(KUBERNETES_VERSION)
 SUITE_DIR          := $(TOOLS)/conformance
@@ -256,6 +258,10 @@ test-clients: PACKAGES += tmux
 test-clients: deps controlplane $(TOOLS)/clients/bin/k9s ## use the read-only Kubernetes API with k9s, stern and Prometheus, as root
 	E2E_CLIENTS=$(TOOLS)/clients/bin go test -count=1 -timeout 20m ./cmd/nodelet/e2e -run '^TestKubernetesClients$$'
 
+test-applications: deps containerd $(KUBEADM_DIR)/bin/helm $(TOOLS)/applications/bin/traefik ## run charts of Traefik, Prometheus and PostgreSQL, as root
+	PATH="$(KUBEADM_DIR)/bin:$$PATH" E2E_APPLICATIONS=$(TOOLS)/applications/bin \
+		go test $(ISOLATED) -count=1 -timeout 30m ./cmd/nodelet/e2e -run '^TestApplication'
+
 test-openkruise: deps containerd controlplane $(TOOLS)/openkruise/manager $(TOOLS)/gotestsum ## test in-place updates by OpenKruise in a cluster, as root
 	$(SUM) --packages=./cmd/nodelet/e2e -- -count=1 -timeout 20m -run '^TestRealOpenKruise$$'
 
@@ -361,6 +367,10 @@ $(TOOLS)/clients/bin/k9s:
 	@command -v micromamba > /dev/null || { echo "install micromamba, or put these into $(@D): k9s, stern, prometheus"; exit 1; }
 	micromamba create -q -y -p $(TOOLS)/clients -c conda-forge $(CLIENTS)
 
+$(TOOLS)/applications/bin/traefik:
+	@command -v micromamba > /dev/null || { echo "install micromamba, or put these into $(@D): traefik, prometheus"; exit 1; }
+	micromamba create -q -y -p $(TOOLS)/applications -c conda-forge $(APPLICATIONS)
+
 # $(call download,MODULE@VERSION) is the module's directory.
 download = "$$(go -C / mod download -json $(1) | sed -n 's/.*"Dir": "\(.*\)".*/\1/p')"
 
@@ -392,4 +402,4 @@ $(TOOLS)/nfpm:
 help: ## list the targets
 	@awk 'BEGIN {FS = ":.*## "} /^## / {sub(/^## /, ""); printf "\n%s\n", $$0} /^[a-z-]+:.*## / {printf "  %-16s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
 
-.PHONY: demo demo-down demo-hot test test-all build docs tree install uninstall package packages test-packages test-go-install check fmt vet lint arch compat surface api-baseline deadcode lean test-unit test-race test-real test-cluster test-openkruise test-kubeadm suite test-conformance test-dns test-storage test-clients test-prometheus test-vm test-vm-nfs test-vm-kubeadm sim sim-faults kill soak bench fuzz golden deps tools containerd controlplane help
+.PHONY: demo demo-down demo-hot test test-all build docs tree install uninstall package packages test-packages test-go-install check fmt vet lint arch compat surface api-baseline deadcode lean test-unit test-race test-real test-cluster test-openkruise test-kubeadm suite test-conformance test-dns test-storage test-clients test-applications test-prometheus test-vm test-vm-nfs test-vm-kubeadm sim sim-faults kill soak bench fuzz golden deps tools containerd controlplane help

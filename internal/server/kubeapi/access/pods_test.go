@@ -1,0 +1,112 @@
+package access
+
+import (
+	"io"
+	"net"
+	"net/http"
+	"net/http/httptest"
+	"net/netip"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"nodelet.dev/nodelet/internal/apis/objects"
+	"nodelet.dev/nodelet/internal/podsync"
+	"nodelet.dev/nodelet/internal/podsync/cache"
+)
+
+func TestTokenEndsWithItsPod(t *testing.T) {
+	m, pods := newMachine(t), cache.New()
+	p := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "web", UID: "1"}}
+	tokenOf := func(m *machine) string { return string(NewPodGate(m.store, pods, nil).keys.token(podUser(p))) }
+	token := tokenOf(m)
+	require.NoError(t, m.open().Disable())
+	g := NewPodGate(m.store, pods, objects.NewHolder()) // the next agent
+	require.Nil(t, g.Issue(p, nil), "the account has no binding")
+
+	s := httptest.NewUnstartedServer(g.authenticate(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		_, _ = io.WriteString(w, UserOf(r.Context()).Name)
+		w.(http.Flusher).Flush()
+		<-r.Context().Done()
+	})))
+	s.Listener = limitConnections(2, nil)(s.Listener)
+	s.Start()
+	t.Cleanup(s.Close)
+	s.Client().Timeout = time.Minute
+	watch := func(token string, code int) io.Reader {
+		r, err := http.NewRequestWithContext(t.Context(), http.MethodGet, s.URL, http.NoBody)
+		require.NoError(t, err)
+		r.Header.Set("Authorization", "Bearer "+token)
+		response, err := s.Client().Do(r)
+		require.NoError(t, err)
+		t.Cleanup(func() { _ = response.Body.Close() })
+		require.Equal(t, code, response.StatusCode)
+		return response.Body
+	}
+	watch(token, http.StatusUnauthorized)
+	pods.Put(podsync.Report{Pod: p})
+	for _, bad := range []string{"", "..", token[:len(token)-1], tokenOf(newMachine(t))} {
+		watch(bad, http.StatusUnauthorized)
+	}
+	open := watch(token, http.StatusOK)
+	watch(token, http.StatusOK)
+	watch(token, http.StatusTooManyRequests)
+
+	pods.Put(podsync.Report{Pod: p, Status: &corev1.PodStatus{Phase: corev1.PodSucceeded}})
+	user, err := io.ReadAll(open)
+	require.NoError(t, err)
+	require.Equal(t, "system:serviceaccount:shop:default", string(user))
+	watch(token, http.StatusUnauthorized)
+}
+
+func TestOnlyPodAddressesAreAdmitted(t *testing.T) {
+	pods := cache.New()
+	g := NewPodGate(newMachine(t).store, pods, nil)
+	admitted := func() (out []string) {
+		for _, ip := range []string{"198.51.100.2", "198.51.100.3", "127.0.0.1"} {
+			if g.admits(netip.MustParseAddr(ip)) {
+				out = append(out, ip)
+			}
+		}
+		return out
+	}
+	pods.Put(podsync.Report{Pod: &corev1.Pod{}, Status: &corev1.PodStatus{PodIPs: []corev1.PodIP{{IP: "198.51.100.2"}}}})
+	require.Equal(t, []string{"198.51.100.2"}, admitted())
+	pods.Put(podsync.Report{Pod: &corev1.Pod{Spec: corev1.PodSpec{HostNetwork: true}}})
+	require.Equal(t, []string{"127.0.0.1"}, admitted())
+}
+
+func TestOtherClientsLeaveTheAdministratorConnections(t *testing.T) {
+	m := newMachine(t)
+	g := m.open()
+	admin, view := m.enable(g, anyPort, false), m.enable(g, "", true)
+	require.Equal(t, addressOf(admin), g.Address())
+	var watch io.ReadCloser
+	for range maxConnections {
+		body, err := m.request(view, "/watch")
+		require.NoError(t, err)
+		t.Cleanup(func() { _ = body.Close() })
+		watch = body
+	}
+	require.Contains(t, m.whoami(view), "TooManyRequests")
+
+	var idle []net.Conn
+	for range maxConnections + 1 {
+		conn, err := new(net.Dialer).DialContext(t.Context(), "tcp", g.Address())
+		require.NoError(t, err)
+		t.Cleanup(func() { _ = conn.Close() })
+		idle = append(idle, conn)
+	}
+	require.NoError(t, idle[0].SetDeadline(time.Now().Add(5*time.Second))) // before the handshake times out
+	_, err := idle[0].Read(make([]byte, 1))
+	require.ErrorIs(t, err, io.EOF)
+	require.Equal(t, "{nodelet-admin false}", m.whoami(admin))
+
+	require.NoError(t, watch.Close())
+	require.Eventually(t, func() bool { return m.whoami(view) == "{nodelet-view true}" }, time.Minute, 10*time.Millisecond)
+	require.NoError(t, g.Disable())
+	require.Empty(t, g.Address())
+}
