@@ -1,6 +1,7 @@
 package volumes
 
 import (
+	"cmp"
 	"context"
 	"io/fs"
 	"os"
@@ -54,15 +55,12 @@ func (cp claimPlugin) source(ctx context.Context, p *corev1.Pod, v *corev1.Volum
 		return source{}, err
 	}
 	if volume.Type == claims.TypeLocal || volume.Path == "" {
-		mark = filepath.Join(mark, digest(from.path), digest(pod.KeyOf(p).String()))
+		mark = filepath.Join(mark, digest(cmp.Or(volume.Path, from.path)), digest(pod.KeyOf(p).String()))
 	}
 	if err := os.MkdirAll(mark, dirMode); err != nil {
 		return source{}, failed(v.Name, "cannot record that it is set up: %w", err)
 	}
-	if target := cp.localPath(p, volume); target != "" {
-		from.path, err = cp.mountLocal(ctx, p, v, from.path, target)
-	}
-	return from, err
+	return from, nil
 }
 
 // keepsLabel reports whether SELinux relabelling skips a claim. As with the kubelet, a PersistentVolume is relabelled only
@@ -80,6 +78,10 @@ func usedAsDevice(p *corev1.Pod, v *corev1.Volume) bool {
 // directory prepares a claim whose data is in a directory of the host.
 func (cp claimPlugin) directory(ctx context.Context, p *corev1.Pod, v *corev1.Volume, volume claims.Volume, first bool) (string, error) {
 	name, readOnly, _ := pod.ClaimOf(p, v)
+	target := cp.localPath(p, volume)
+	if !first && isBound(target) {
+		return cp.mountLocal(ctx, p, v, volume.Path, target)
+	}
 	// fsGroup applies once per pod, so that modes set by its containers survive: databases and ssh refuse keys that a
 	// group can read. As with the kubelet, it never applies to a hostPath volume, or to a local one that another pod uses.
 	path, applyGroup := volume.Path, false
@@ -101,6 +103,9 @@ func (cp claimPlugin) directory(ctx context.Context, p *corev1.Pod, v *corev1.Vo
 		if err := (Ownership{cp.events}).Apply(ctx, p, path); err != nil {
 			return "", failed(v.Name, "%w", err)
 		}
+	}
+	if target != "" {
+		return cp.mountLocal(ctx, p, v, path, target)
 	}
 	return path, nil
 }

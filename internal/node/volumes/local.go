@@ -27,11 +27,28 @@ func (cp claimPlugin) localPath(p *corev1.Pod, volume claims.Volume) string {
 	return filepath.Join(cp.PodDir(p.UID), volumesDir, localDir, volume.Name)
 }
 
+// isBound reports whether something is mounted at a result of localPath. It does not access the volume.
+func isBound(target string) bool {
+	if target == "" {
+		return false
+	}
+	points, _ := mountsBelow(filepath.Dir(target)) // the directory may be missing
+	return slices.Contains(points, target)
+}
+
+// errPathChanged means that the path of a local volume no longer leads to the directory that its pod uses.
+var errPathChanged = errors.New("the path has changed")
+
 // mountLocal binds the directory of a local volume to target, and returns the path that containers mount. That is the
 // directory itself if they need its submounts, which the bind mount lacks.
 func (cp claimPlugin) mountLocal(ctx context.Context, p *corev1.Pod, v *corev1.Volume, dir, target string) (string, error) {
 	// The job also keeps two containers of the pod from mounting at once.
-	if err := cp.jobs.run(ctx, target, func() error { return bindPrivate(dir, target) }); err != nil {
+	switch err := cp.jobs.run(ctx, target, func() error { return ensureBound(dir, target) }); {
+	case errors.Is(err, errPathChanged):
+		cp.events.Pod(p, "", corev1.EventTypeWarning, "VolumePathChanged", fmt.Sprintf(
+			"Volume %q keeps its files, but a new pod would not find them at %q; was a disk mounted or unmounted there?", v.Name, dir))
+		return target, nil
+	case err != nil:
 		return "", failed(v.Name, "cannot mount path %q of its PersistentVolume: %w", dir, err)
 	}
 	points, err := mountsBelow(dir)
@@ -49,25 +66,31 @@ func (cp claimPlugin) mountLocal(ctx context.Context, p *corev1.Pod, v *corev1.V
 	return target, nil
 }
 
-// bindPrivate makes target a bind mount of what is at dir now. A shared mount would receive a copy of a disk that is later
-// mounted on dir, and unmounting the copy would unmount the disk.
-func bindPrivate(dir, target string) (err error) {
+// ensureBound keeps an existing mount, so that a restarted container finds its files even if the disk was unmounted from dir.
+// The exception is an empty directory that a late disk has covered.
+func ensureBound(dir, target string) error {
+	if isBound(target) {
+		current, _ := os.Stat(target)
+		if desired, _ := os.Stat(dir); os.SameFile(current, desired) {
+			return makePrivate(target) // an agent may have been killed before this step
+		}
+		if mayHaveData(target) || !mayHaveData(dir+"/") { // the slash follows a link
+			return errPathChanged
+		}
+	}
 	file, err := os.OpenFile(dir, unix.O_PATH|unix.O_DIRECTORY, 0)
 	if err != nil {
 		return err
 	}
-	defer func() { err = errors.Join(err, file.Close()) }()
-	desired, err := file.Stat()
-	if err != nil {
+	if err := errors.Join(bind(file, target), file.Close()); err != nil {
 		return err
 	}
-	if current, err := os.Lstat(target); err != nil || !os.SameFile(current, desired) {
-		if err := bind(file, target); err != nil {
-			return err
-		}
-	}
-	return unix.Mount("", target, "", unix.MS_PRIVATE, "")
+	return makePrivate(target)
 }
+
+// makePrivate keeps a bind mount from receiving a copy of a disk that is later mounted on its source. Unmounting that copy would
+// unmount the disk.
+func makePrivate(target string) error { return unix.Mount("", target, "", unix.MS_PRIVATE, "") }
 
 func usesPropagation(p *corev1.Pod, v *corev1.Volume) bool {
 	for c := range pod.Containers(&p.Spec) {
@@ -80,8 +103,7 @@ func usesPropagation(p *corev1.Pod, v *corev1.Volume) bool {
 	return false
 }
 
-// adoptLocal adds the mount of a local volume to a pod that an earlier release started. An existing mount stays, because
-// it shows the files that the running containers use.
+// adoptLocal adds the mount of a local volume to a pod that an earlier release started.
 func (cp claimPlugin) adoptLocal(ctx context.Context, p *corev1.Pod, v *corev1.Volume) error {
 	name, _, isClaim := pod.ClaimOf(p, v)
 	if !isClaim || isUnused(p, v) || !exists(cp.PodDir(p.UID)) {
@@ -92,11 +114,14 @@ func (cp claimPlugin) adoptLocal(ctx context.Context, p *corev1.Pod, v *corev1.V
 	if target == "" {
 		return nil
 	}
-	if points, _ := mountsBelow(filepath.Dir(target)); slices.Contains(points, target) { // the directory may be missing
-		return nil
-	}
-	if err := checkVolume(v.Name, volume); err != nil {
-		return err
+	if !isBound(target) {
+		if err := checkVolume(v.Name, volume); err != nil {
+			return err
+		}
+		if exists(cp.markPath(p, v)) && !exists(target) && !mayHaveData(volume.Path+"/") {
+			cp.events.Pod(p, "", corev1.EventTypeWarning, "VolumePathChanged", fmt.Sprintf(
+				"Backups of volume %q read %q, which is empty; if the pod has files, mount their disk there and restart nodelet", v.Name, volume.Path))
+		}
 	}
 	_, err := cp.mountLocal(ctx, p, v, volume.Path, target)
 	return err

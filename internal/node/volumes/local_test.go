@@ -76,13 +76,26 @@ func TestLocalVolumeHasTheKubeletsLayout(t *testing.T) {
 	require.FileExists(t, dir+"/rows", "INV-15")
 }
 
-func TestLocalVolumeFollowsALateDiskAndLeavesItMounted(t *testing.T) {
+func TestLocalVolumeKeepsItsFilesWhenThePathChanges(t *testing.T) {
 	m, p, dir := withLocalVolume(t)
 	require.NoError(t, m.SetUp(t.Context(), p))
+	require.NoError(t, os.Rename(dir, dir+".old"))
+	require.FileExists(t, firstMount(t, m, p).HostPath+"/rows")
 	mountDisk(t, dir)
+	require.NoError(t, os.Mkdir(dir+"/other", 0o700))
+	require.FileExists(t, firstMount(t, m, p).HostPath+"/rows")
+	require.Contains(t, fmt.Sprint(m.events.List()), "a new pod would not find them")
+}
+
+func TestEmptyLocalVolumeFollowsALateDiskAndLeavesItMounted(t *testing.T) {
+	m, p, dir := withLocalVolume(t)
+	require.NoError(t, errors.Join(os.Remove(dir+"/rows"), os.MkdirAll(m.markPath(p, &p.Spec.Volumes[0]), 0o700)))
 	require.NoError(t, m.Refresh(t.Context(), p))
-	onlyVolume(t, m) // the files of the running container
-	require.NoFileExists(t, firstMount(t, m, p).HostPath+"/rows")
+	require.Contains(t, fmt.Sprint(m.events.List()), "which is empty")
+	mountDisk(t, dir)
+	require.NoError(t, os.WriteFile(dir+"/rows", nil, 0o600))
+	require.NoError(t, m.Refresh(t.Context(), p))
+	onlyVolume(t, m)
 	require.NoError(t, m.TearDown(t.Context(), uid))
 }
 

@@ -296,3 +296,15 @@ func TestDamagedRecordBlocksOnlyItsVolume(t *testing.T) {
 		n.publish(claimOf("b", "2"))
 	})
 }
+
+func TestUpgradeReleasesAPodThatIsStuckOnARefusal(t *testing.T) {
+	run(t, service.Config{}, func(n *node) {
+		n.handle("Unpublish", fails(codes.Unknown))
+		n.handle("Publish", fails(codes.DeadlineExceeded)) // earlier releases recorded every failure like this one
+		n.refused(claimOf("a", "1"), "injected")
+		require.NoError(n.t, os.Remove(n.root+"/pods/a/volumes/kubernetes.io~csi/pv-1/vol_data.json"))
+		n.restart()
+		n.register()
+		n.remove("a")
+	})
+}

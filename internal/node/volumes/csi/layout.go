@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 
+	"nodelet.dev/nodelet/internal/host/atomicfile"
 	"nodelet.dev/nodelet/internal/host/readlimit"
 	"nodelet.dev/nodelet/internal/node/volumes/csi/lifecycle"
 )
@@ -15,7 +16,7 @@ import (
 import storagev1 "k8s.io/api/storage/v1"
 
 // The kubelet keeps a vol_data.json beside each staging and target path, and links block devices into the pod's directory.
-// Drivers and backup tools read them. nodelet derives them from its records, and never reads them.
+// Drivers and backup tools read them. nodelet derives them from its records.
 
 const volumeDataFile = "vol_data.json"
 
@@ -108,12 +109,14 @@ func (o *Options) restoreLayout(v *lifecycle.Volume) (err error) {
 	for _, u := range v.Uses {
 		if u.Ready() {
 			err = errors.Join(err, o.prepareTarget(v, u))
+		} else if !v.Block && !u.Target.Mounted && !exists(filepath.Join(filepath.Dir(u.Target.Path), volumeDataFile)) {
+			u.Refused = true // that release did not record refusals, so its pod may be stuck on one
 		}
 	}
 	return err
 }
 
-// write leaves a current file alone, since a driver may be reading it.
+// write leaves a current file alone, so that republishing costs no disk write.
 func (d volumeData) write(dir string) error {
 	text, err := json.Marshal(d)
 	if err = errors.Join(err, os.MkdirAll(dir, dirMode)); err != nil {
@@ -124,7 +127,7 @@ func (d volumeData) write(dir string) error {
 	if old, err := readlimit.File(path, len(text)); err == nil && bytes.Equal(old, text) {
 		return nil
 	}
-	return os.WriteFile(path, text, 0o644) //nolint:gosec // the kubelet's mode; it holds no secret
+	return atomicfile.Replace(path, text, 0o644)
 }
 
 // removeVolumeData also removes the directory, unless the driver keeps files there.
