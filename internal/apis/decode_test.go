@@ -218,6 +218,7 @@ func TestObjects(t *testing.T) {
 // defaulting, validation and the support check take whatever came out.
 func FuzzDecode(f *testing.F) {
 	f.Add([]byte(fmt.Sprintf(plain, "a")))
+	f.Add([]byte(`{"apiVersion":"apiextensions.k8s.io/v1","kind":"CustomResourceDefinitionList","items":[{"metadata":{"name":"a"},"spec":{}}]}`))
 	f.Add([]byte("a: &a [*a]\n---\n{"))
 	f.Add([]byte(`{"apiVersion":"v1","kind":"List","items":[null,1,{"kind":"Pod"}]}`))
 	if text, err := os.ReadFile("testdata/wide.yaml"); err == nil {

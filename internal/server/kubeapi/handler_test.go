@@ -75,6 +75,7 @@ func (a *fakeAgent) set(list ...objects.Object) {
 	a.changed.Notify()
 }
 
+func (*fakeAgent) Live() error                { return nil }
 func (*fakeAgent) Metrics() http.Handler      { return http.NotFoundHandler() }
 func (*fakeAgent) ProbeMetrics() http.Handler { return http.NotFoundHandler() }
 

@@ -1,0 +1,37 @@
+package agent
+
+import (
+	"testing"
+
+	"github.com/stretchr/testify/require"
+	corev1 "k8s.io/api/core/v1"
+
+	"nodelet.dev/nodelet/internal/apis"
+	"nodelet.dev/nodelet/internal/apis/objects"
+	"nodelet.dev/nodelet/internal/source"
+)
+
+func TestKubeAPIServesPassiveObjectsAfterAnOfflineRestart(t *testing.T) {
+	m := source.Parse("/m", []byte(`---
+{apiVersion: networking.k8s.io/v1, kind: Ingress, metadata: {name: web}, spec: {ingressClassName: edge}}
+---
+{apiVersion: v1, kind: ServiceAccount, metadata: {name: web}, imagePullSecrets: [{name: registry}]}
+---
+{apiVersion: v1, kind: PersistentVolume, metadata: {name: disk}, spec: {accessModes: [ReadWriteOnce], capacity: {storage: 1Gi}, hostPath: {path: /d}}}
+`))
+	withRollouts(t, 1, func(r *rolloutRig) {
+		r.sendSet(objects.Set{Source: "file", Objects: append(m.Objects, m.Passive...)})
+		r.restart()
+		api := r.a.newKubeAPI(r.Context())
+		ingress := apiGet[apis.Passive](r.stage, api, "/apis/networking.k8s.io/v1/namespaces/default/ingresses/web")
+		address := apiGet[corev1.NodeList](r.stage, api, "/api/v1/nodes").Items[0].Status.Addresses[0].Address
+		require.JSONEq(r, `{"loadBalancer": {"ingress": [{"ip": "`+address+`"}]}}`, string(ingress.Fields["status"]))
+		require.Len(r, apiGet[corev1.ServiceAccount](r.stage, api, "/api/v1/namespaces/default/serviceaccounts/web").ImagePullSecrets, 1)
+		require.Equal(r, corev1.VolumeAvailable, apiGet[corev1.PersistentVolume](r.stage, api, "/api/v1/persistentvolumes/disk").Status.Phase)
+
+		r.sendSet(objects.Set{Source: "file", Objects: m.Passive})
+		r.sendSet(objects.Set{Source: "file", Objects: m.Passive[:1]})
+		r.restart()
+		require.Len(r, r.a.components.Objects.Passive(), 1)
+	})
+}

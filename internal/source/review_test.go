@@ -1,0 +1,69 @@
+package source
+
+import (
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"nodelet.dev/nodelet/internal/apis/objects"
+	"nodelet.dev/nodelet/internal/pod"
+)
+
+func role(name, rule string) string {
+	return "---\n{apiVersion: rbac.authorization.k8s.io/v1, kind: Role, metadata: {name: " + name + "}, rules: [{apiGroups: [''], " + rule + "}]}\n"
+}
+
+func TestReviewWarnsOnlyWhereBehaviourDiffers(t *testing.T) {
+	const binding = "---\n{apiVersion: rbac.authorization.k8s.io/v1, kind: RoleBinding, metadata: {name: b}, " +
+		"roleRef: {kind: Role, name: r}, subjects: [{kind: ServiceAccount, name: default}]}\n"
+	const declines = "---\n{apiVersion: v1, kind: ServiceAccount, metadata: {name: default}, automountServiceAccountToken: false}\n"
+	reads := binding + role("r", "verbs: [get], resources: [pods]")
+	policy := func(spec string) string { return document("networking.k8s.io/v1", "NetworkPolicy", "a", spec) }
+	ingress, route := document("networking.k8s.io/v1", "Ingress", "a", ""), document("example.com/v1", "Route", "a", "")
+	for _, tt := range []struct {
+		text   string
+		access bool
+		want   string
+	}{
+		{text: reads, want: "podAPIAccess: true"},
+		{text: reads, access: true},
+		{text: reads + declines},
+		{text: binding},
+		{text: binding + role("r", "verbs: [patch], resources: [events, pods/status]"), access: true},
+		{text: binding + role("r", "verbs: ['*'], resources: [secrets]"), access: true, want: "may write secrets"},
+		{text: binding + role("r", "verbs: [get], resources: [secrets], resourceName: [a]"), want: `did you mean "resourceNames"`},
+		{text: ingress, want: "no IngressClass"},
+		{text: ingress + document("networking.k8s.io/v1", "IngressClass", "a", "")},
+		{text: document("networking.k8s.io/v1beta1", "Ingress", "a", ""), want: "must be networking.k8s.io/v1"},
+		{text: route, want: "no CustomResourceDefinition"},
+		{text: route + document("apiextensions.k8s.io/v1", "CustomResourceDefinition", "routes.example.com",
+			"group: example.com, names: {kind: Route, plural: routes}, versions: [{name: v1, served: true}]")},
+		{text: document("example.com/v1", "Route", "a, labels: {a: 1}", ""), want: "in quotes"},
+		{text: policy("egress: [{}], ingress: [{ports: [{port: 80}]}]")},
+		{text: policy("ingress: [{ports: [{port: http}]}]")},
+		{text: policy("ingress: [{ports: [{port: 81}]}]"), want: "not enforced"},
+		{text: policy("ingress: [{ports: [{port: 80}], from: [{podSelector: {}}]}]"), want: "not enforced"},
+		{text: policy("policyTypes: [Ingress, Egress], ingress: [{}]"), want: "not enforced"},
+	} {
+		h := newHeld(objects.FileName, nil)
+		h.podAPIAccess = tt.access
+		deliver(h, "/pod", document("v1", "Pod", "p", "containers: [{name: c, image: i, ports: [{name: http, containerPort: 80}]}]"))
+		problems := deliver(h, "/m", tt.text).Problems
+		require.Len(t, problems, min(len(tt.want), 1), tt.text)
+		require.Contains(t, messages(problems), tt.want)
+		require.True(t, tt.want == "" || problems[0].Warning())
+	}
+}
+
+func TestApplicationsMayRepeatAPassiveObject(t *testing.T) {
+	h := newHeld(objects.FileName, nil)
+	first := deliver(h, "/b", role("r", "verbs: [get], resources: [pods]")).Objects
+	require.Len(t, first, 1)
+	require.Empty(t, deliver(h, "/a", role("r", "resources: [pods], verbs: [get]")).Problems)
+	s := deliver(h, "/a", role("r", "resources: [secrets], verbs: [get]"))
+	require.Contains(t, messages(s.Problems), "differs from its copy in /b")
+	require.Equal(t, first, s.Objects)
+	require.Equal(t, first, deliver(h, "/b", "{").Objects, "the last good version stays")
+	h.forget("/b")
+	require.Equal(t, "/a", h.set().Objects[0].GetAnnotations()[pod.OriginAnnotation])
+}
