@@ -127,7 +127,8 @@ func judgedRequests() []string {
 	for _, list := range []string{
 		podsPath, "/api/v1/namespaces/default/secrets", "/api/v1/nodes", "/apis/apps/v1/namespaces/shop/deployments", "/api/v1/namespaces",
 	} {
-		for _, form := range []string{"", "/x", "/y", "?watch=1", "?fieldSelector=metadata.name%3Dx", "?watch=1&fieldSelector=metadata.name%3Dshop"} {
+		const watch = "?watch=1&resourceVersion=0" // without a version, the API server waits for its cache
+		for _, form := range []string{"", "/x", "/y", watch, "?fieldSelector=metadata.name%3Dx", watch + "&fieldSelector=metadata.name%3Dshop"} {
 			targets = append(targets, list+form)
 		}
 	}
