@@ -94,7 +94,8 @@ func (r review) accountDifference(namespace string, spec *corev1.PodSpec) string
 		differences = append(differences, "has RBAC rules, but its pods get no token until the configuration has podAPIAccess: true")
 	}
 	if written := writable(rules); len(written) > 0 {
-		differences = append(differences, fmt.Sprintf("may write %.200s, but the API is read-only; writes need a cluster", strings.Join(written, ", ")))
+		differences = append(differences,
+			fmt.Sprintf("may write %.200s, but the API is read-only; writes need a cluster", strings.Join(written, ", ")))
 	}
 	if len(differences) == 0 {
 		return ""
@@ -111,7 +112,9 @@ func writable(rules []rbacv1.PolicyRule) (resources []string) {
 		}
 	}
 	slices.Sort(resources)
-	return slices.DeleteFunc(slices.Compact(resources), func(name string) bool { return name == "events" || strings.HasSuffix(name, "/status") })
+	return slices.DeleteFunc(slices.Compact(resources), func(name string) bool {
+		return name == "events" || strings.HasSuffix(name, "/status")
+	})
 }
 
 // networkRule is an ingress or egress rule of a NetworkPolicy.
@@ -130,8 +133,9 @@ func (n networkRule) allowsAll() bool { return len(n.From)+len(n.To)+len(n.Ports
 // opens reports whether any peer may connect to a port.
 func (n networkRule) opens(port corev1.ContainerPort) bool {
 	for _, p := range n.Ports {
-		if cmp.Or(p.Protocol, corev1.ProtocolTCP) == cmp.Or(port.Protocol, corev1.ProtocolTCP) && (p.Port == nil || p.Port.String() == port.Name ||
-			p.Port.IntVal <= port.ContainerPort && port.ContainerPort <= max(p.Port.IntVal, p.EndPort)) {
+		if cmp.Or(p.Protocol, corev1.ProtocolTCP) == cmp.Or(port.Protocol, corev1.ProtocolTCP) &&
+			(p.Port == nil || p.Port.String() == port.Name ||
+				p.Port.IntVal <= port.ContainerPort && port.ContainerPort <= max(p.Port.IntVal, p.EndPort)) {
 			return len(n.From) == 0
 		}
 	}

@@ -107,7 +107,9 @@ func (p Policy) Rules(account types.NamespacedName, namespace string) (rules []r
 	return rules
 }
 
-func (p Policy) appendRules(rules []rbacv1.PolicyRule, key types.NamespacedName, visited map[types.NamespacedName]bool) []rbacv1.PolicyRule {
+func (p Policy) appendRules(
+	rules []rbacv1.PolicyRule, key types.NamespacedName, visited map[types.NamespacedName]bool,
+) []rbacv1.PolicyRule {
 	if visited[key] {
 		return rules
 	}

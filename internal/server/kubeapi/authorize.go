@@ -28,7 +28,8 @@ import (
 var (
 	errReadOnly  = errors.New("nodelet's Kubernetes API is read-only")
 	errNotServed = errors.New("nodelet does not serve this request")
-	errViewOnly  = errors.New("a credential from `nodelet kubeconfig --view` excludes Secrets, exec, attach, port forwarding and custom resources")
+	errViewOnly  = errors.New(
+		"a credential from `nodelet kubeconfig --view` excludes Secrets, exec, attach, port forwarding and custom resources")
 )
 
 // authorize decides both requests and access reviews.

@@ -50,7 +50,8 @@ func isPublic(a rbac.Request) bool {
 		return a.Verb == "create" && a.Group == authorizationv1.GroupName &&
 			(a.Resource == "selfsubjectaccessreviews" || a.Resource == "selfsubjectrulesreviews")
 	}
-	return a.Verb == "get" && slices.Contains([]string{"api", "apis", "openapi", "version", "healthz", "livez", "readyz"}, firstSegment(a.Path))
+	return a.Verb == "get" &&
+		slices.Contains([]string{"api", "apis", "openapi", "version", "healthz", "livez", "readyz"}, firstSegment(a.Path))
 }
 
 // allowsKubeletPath applies the kubelet's rule to its paths: /metrics needs nodes/metrics, and /stats needs nodes/stats.

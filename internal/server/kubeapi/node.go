@@ -16,7 +16,9 @@ func isHealthPath(path string) bool {
 
 // isMetricsPath lists the paths one by one, because the kubelet's other routes include exec.
 func isMetricsPath(path string) bool {
-	return slices.Contains([]string{"/metrics", "/metrics/cadvisor", "/metrics/probes", "/metrics/resource", "/metrics/slis", "/stats/summary"}, path)
+	return slices.Contains([]string{
+		"/metrics", "/metrics/cadvisor", "/metrics/probes", "/metrics/resource", "/metrics/slis", "/stats/summary",
+	}, path)
 }
 
 // serveNode serves a health or metrics path of the kubelet.
