@@ -8,11 +8,10 @@ import (
 
 	authenticationv1 "k8s.io/api/authentication/v1"
 	corev1 "k8s.io/api/core/v1"
+	storagev1 "k8s.io/api/storage/v1"
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/utils/ptr"
 )
-
-import storagev1 "k8s.io/api/storage/v1"
 
 // tokenIdleTime is how long an unused token stays cached. Republishing uses a token every minute.
 const tokenIdleTime = 10 * time.Minute

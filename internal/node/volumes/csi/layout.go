@@ -8,12 +8,12 @@ import (
 	"os"
 	"path/filepath"
 
+	storagev1 "k8s.io/api/storage/v1"
+
 	"nodelet.dev/nodelet/internal/host/atomicfile"
 	"nodelet.dev/nodelet/internal/host/readlimit"
 	"nodelet.dev/nodelet/internal/node/volumes/csi/lifecycle"
 )
-
-import storagev1 "k8s.io/api/storage/v1"
 
 // The kubelet keeps a vol_data.json beside each staging and target path, and links block devices into the pod's directory.
 // Drivers and backup tools read them. nodelet derives them from its records.
