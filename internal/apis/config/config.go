@@ -138,7 +138,7 @@ type Configuration struct {
 	EnableServer            *bool `json:"enableServer,omitempty"`
 	EnableDebuggingHandlers *bool `json:"enableDebuggingHandlers,omitempty"`
 	// Address and Port are where a cluster node serves the kubelet API: logs, exec, port-forward and
-	// metrics.
+	// metrics. With podAPIAccess, a standalone node serves its pods on Port.
 	Address string `json:"address,omitempty"`
 	Port    int32  `json:"port,omitempty"`
 	// TLSCertFile and TLSPrivateKeyFile hold the serving certificate of the kubelet API. If unset, nodelet
