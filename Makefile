@@ -259,7 +259,7 @@ test-clients: deps controlplane $(TOOLS)/clients/bin/k9s ## use the read-only Ku
 	E2E_CLIENTS=$(TOOLS)/clients/bin go test -count=1 -timeout 20m ./cmd/nodelet/e2e -run '^TestKubernetesClients$$'
 
 test-applications: deps containerd $(KUBEADM_DIR)/bin/helm $(TOOLS)/applications/bin/traefik ## run charts of Traefik, Prometheus and PostgreSQL, as root
-	PATH="$(KUBEADM_DIR)/bin:$$PATH" E2E_APPLICATIONS=$(TOOLS)/applications/bin \
+	E2E_HELM=$(KUBEADM_DIR)/bin/helm E2E_APPLICATIONS=$(TOOLS)/applications/bin \
 		go test $(ISOLATED) -count=1 -timeout 30m ./cmd/nodelet/e2e -run '^TestApplication'
 
 test-openkruise: deps containerd controlplane $(TOOLS)/openkruise/manager $(TOOLS)/gotestsum ## test in-place updates by OpenKruise in a cluster, as root
