@@ -2,11 +2,11 @@ package agent
 
 import (
 	"context"
-	"net/url"
 
 	"nodelet.dev/nodelet/internal/agent/introspection"
 	"nodelet.dev/nodelet/internal/apis/config"
 	"nodelet.dev/nodelet/internal/apis/objects"
+	"nodelet.dev/nodelet/internal/host/printable"
 	"nodelet.dev/nodelet/internal/source"
 )
 
@@ -36,12 +36,8 @@ func newSources(c config.Configuration, good map[string]map[string][]objects.Obj
 			URL: c.StaticPodURL, Header: c.StaticPodURLHeader, Every: c.HTTPCheckFrequency.Duration,
 			LastGood: good[source.HTTPName], PodAPIAccess: c.PodAPIAccess,
 		}
-		origin := c.StaticPodURL
-		if u, err := url.Parse(origin); err == nil {
-			origin = u.Redacted()
-		}
 		list = append(list, podSource{
-			Source: introspection.Source{Name: source.HTTPName, Origin: origin, Problems: h.Problems}, run: h.Run,
+			Source: introspection.Source{Name: source.HTTPName, Origin: printable.URL(c.StaticPodURL), Problems: h.Problems}, run: h.Run,
 			reload: func(c config.Configuration) { h.Fetch(c.StaticPodURLHeader, c.HTTPCheckFrequency.Duration) },
 		})
 	}

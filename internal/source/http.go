@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"nodelet.dev/nodelet/internal/apis/objects"
+	"nodelet.dev/nodelet/internal/host/printable"
 	"nodelet.dev/nodelet/internal/host/readlimit"
 )
 
@@ -29,7 +30,7 @@ type HTTP struct {
 	// Every is how often to fetch; 20 s when zero.
 	Every time.Duration
 	// LastGood is what was delivered before the agent was started again, by origin,
-	// which is the URL without its password.
+	// which is the masked URL.
 	LastGood map[string][]objects.Object
 	// PodAPIAccess is the setting of that name, for Review.
 	PodAPIAccess bool
@@ -55,12 +56,11 @@ func (h *HTTP) Fetch(header http.Header, every time.Duration) {
 // delivered before it was fetched for the first time.
 func (h *HTTP) Run(ctx context.Context, out chan<- objects.Set) error {
 	how := fetching{h.Header, h.Every}
-	target, err := url.Parse(h.URL)
-	if err != nil {
-		return fmt.Errorf("cannot use the URL of the HTTP source: %w", err)
+	if _, err := url.Parse(h.URL); err != nil { // the error quotes the URL
+		return errors.New("cannot use the URL of the HTTP source: it is invalid; correct staticPodURL")
 	}
 	f := fetcher{
-		url: h.URL, origin: target.Redacted(), header: h.Header,
+		url: h.URL, origin: printable.URL(h.URL), header: h.Header,
 		held: newHeld(HTTPName, h.LastGood), client: &http.Client{Timeout: httpTimeout},
 	}
 	f.client.CheckRedirect, f.held.podAPIAccess = f.redirect, h.PodAPIAccess
@@ -100,7 +100,7 @@ func (h *HTTP) Run(ctx context.Context, out chan<- objects.Set) error {
 // fetcher does one round after the other. The goroutine of Run owns it.
 type fetcher struct {
 	url      string
-	origin   string // the URL without its password
+	origin   string // the masked URL
 	header   http.Header
 	client   *http.Client
 	held     *lastGoodStore
@@ -143,10 +143,11 @@ func (f *fetcher) redirect(r *http.Request, via []*http.Request) error {
 	case len(via) >= most:
 		return fmt.Errorf("stopped after %d redirects", most)
 	case first.Scheme == "https" && r.URL.Scheme != "https":
-		return fmt.Errorf("it redirects to %s, which is without TLS", r.URL.Redacted())
+		return fmt.Errorf("it redirects to %s, which is without TLS", printable.URL(r.URL.String()))
 	case r.URL.Hostname() == first.Hostname():
 		return nil
 	}
+	r.Header.Del("Referer") // it has the query of the previous URL
 	for name := range f.header {
 		r.Header.Del(name)
 	}
@@ -165,11 +166,8 @@ func (f *fetcher) fetch(ctx context.Context) ([]byte, error) {
 		request.Host = host // net/http takes it from here alone
 	}
 	response, err := f.client.Do(request)
-	if e, ok := errors.AsType[*url.Error](err); ok {
-		err = e.Err // it would name method and URL once more
-	}
 	if err != nil {
-		return nil, fmt.Errorf("cannot fetch %s: %w", f.origin, err)
+		return nil, fmt.Errorf("cannot fetch %s: %w", f.origin, printable.HTTPError(err))
 	}
 	body, err := readlimit.All(response.Body, bytesMax)
 	if err = errors.Join(err, response.Body.Close()); err != nil {

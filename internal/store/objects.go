@@ -32,6 +32,7 @@ func (s *Store) Objects(kind string) ([]Object, error) {
 		if err := json.Unmarshal(values[key], &o); err != nil {
 			return nil, fmt.Errorf("cannot read %s %s: %w", kind, key, err)
 		}
+		o.Raw = maskOrigins(o.Raw)
 		objects = append(objects, o)
 	}
 	return objects, nil
@@ -89,7 +90,7 @@ func (s *Store) LoadNotes(kind string) (map[string][]byte, error) {
 		if err := json.Unmarshal(text, &o); err != nil {
 			return nil, fmt.Errorf("cannot read %s %s: %w", kind, key, err)
 		}
-		notes[key] = o.Raw
+		notes[key] = maskOrigins(o.Raw)
 	}
 	return notes, err
 }

@@ -131,7 +131,7 @@ func (s *Store) All() ([]pod.Instance, error) {
 
 func decodeInstance(value, record []byte) (pod.Instance, error) {
 	var found specs
-	if err := json.Unmarshal(value, &found); err != nil {
+	if err := json.Unmarshal(maskOrigins(value), &found); err != nil {
 		return pod.Instance{}, err
 	}
 	if found.Pod == nil {

@@ -12,6 +12,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
 
+	"nodelet.dev/nodelet/internal/host/printable"
 	"nodelet.dev/nodelet/internal/pod"
 )
 
@@ -34,7 +35,7 @@ func Identity(labels, annotations map[string]string) PodIdentity {
 		Spec:         annotations[AnnotationSpecHash],
 		GraceSeconds: grace,
 		Source:       annotations[AnnotationSource],
-		Origin:       annotations[AnnotationOrigin],
+		Origin:       printable.Origin(annotations[AnnotationOrigin]), // earlier releases did not mask it
 	}
 }
 

@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"net/url"
 	"os"
 	"path/filepath"
 	"slices"
@@ -119,7 +118,7 @@ func (v *View) Debug() server.Debug {
 func (v *View) dump(ctx context.Context) Dump {
 	h := v.PLEG.Health()
 	d := Dump{
-		TakenAt: time.Now(), Agent: v.Status(ctx), Config: shownConfig(*v.Current.Load()),
+		TakenAt: time.Now(), Agent: v.Status(ctx), Config: v.Current.Load().Redacted(),
 		InRound: v.sinceBeat().Round(time.Millisecond).String(),
 		PLEG:    &plegDump{Looped: h.Looped, Relisted: h.Relisted, Stream: h.Stream, Slow: string(h.Slow), SlowSince: h.SlowSince},
 		Pods:    []podDump{},
@@ -178,21 +177,6 @@ func imagesOf(spec *corev1.PodSpec) map[string]string {
 		out[spec.EphemeralContainers[i].Name] = spec.EphemeralContainers[i].Image
 	}
 	return out
-}
-
-// shownConfig returns a configuration without what is secret in it.
-func shownConfig(c config.Configuration) config.Configuration {
-	header := map[string][]string{}
-	for name := range c.StaticPodURLHeader {
-		header[name] = []string{"REDACTED"}
-	}
-	c.StaticPodURLHeader = header
-	if u, err := url.Parse(c.StaticPodURL); err == nil {
-		c.StaticPodURL = u.Redacted()
-	} else {
-		c.StaticPodURL = "REDACTED"
-	}
-	return c
 }
 
 // keptDumps is how many files of WriteState stay.

@@ -56,7 +56,7 @@ func (r *Refusal) Debug() server.Debug {
 	d := server.Debug{Profiling: r.config.EnableProfilingHandler}
 	if r.config.EnableStateDump {
 		d.State = func(ctx context.Context) any {
-			return Dump{TakenAt: time.Now(), Agent: r.Status(ctx), Config: shownConfig(r.config)}
+			return Dump{TakenAt: time.Now(), Agent: r.Status(ctx), Config: r.config.Redacted()}
 		}
 	}
 	return d

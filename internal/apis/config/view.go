@@ -4,8 +4,12 @@ import (
 	"bytes"
 	"fmt"
 	"net/url"
+	"slices"
+	"strings"
 
 	yaml3 "go.yaml.in/yaml/v3"
+
+	"nodelet.dev/nodelet/internal/host/printable"
 )
 
 // hidden stands for a value that is not to be shown.
@@ -19,7 +23,7 @@ type Field struct {
 }
 
 // Fields returns the values in the order of the type. Secrets, which are the
-// headers and the password of the URL of manifests, are shown when raw is set.
+// headers and the credentials of the URL of manifests, are shown when raw is set.
 func (l *Loaded) Fields(raw bool) []Field {
 	var out []Field
 	l.shown(raw).each(ownSchema(), "", func(path string, leaf *value) {
@@ -119,12 +123,18 @@ func (l *Loaded) shown(raw bool) *value {
 	return merge(l.tree, patch)
 }
 
+// redactURL masks a URL, but keeps a user name that has a password. With an empty password or a conventional
+// placeholder, the name is the token.
 func redactURL(text string) string {
 	u, err := url.Parse(text)
 	if err != nil {
 		return hidden
 	}
-	return u.Redacted()
+	masked := printable.URL(text)
+	if password, _ := u.User.Password(); slices.Contains([]string{"", "x", "x-oauth-basic"}, strings.ToLower(password)) {
+		return masked
+	}
+	return strings.Replace(masked, printable.Mask+"@", url.UserPassword(u.User.Username(), printable.Mask).String()+"@", 1)
 }
 
 // Redacted returns the configuration without the secrets that [Loaded.Values] leaves out too.
