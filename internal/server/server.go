@@ -76,7 +76,7 @@ func giveTo(path, group string) error {
 // that are being answered: no client is served by an agent that has left.
 func Serve(ctx context.Context, l net.Listener, a Agent) error {
 	// Logs and streams take as long as they take.
-	return serve(ctx, netutil.LimitListener(l, maxConnections), Handler(a), 0)
+	return serve(ctx, netutil.LimitListener(peerListener{l}, maxConnections), Handler(a), 0)
 }
 
 // serve is Serve for any endpoints. An answer may take as long as given; zero means for ever.

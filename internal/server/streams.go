@@ -48,7 +48,7 @@ func stream(a Streams, kind agentapi.StreamKind) http.HandlerFunc {
 			refused(w, err)
 			return
 		}
-		klog.V(2).InfoS("Connecting into a pod", "kind", kind, "pod", q.Namespace+"/"+q.Pod, "container", q.Container)
+		logSession(r, q)
 		handler := proxy.NewUpgradeAwareHandler(at, &http.Transport{DialContext: dialStream}, false, true, responder{})
 		// The proxy calls it an error when a runtime that has sent everything closes the connection.
 		quiet := klog.NewContext(r.Context(), klog.Logger{})

@@ -9,6 +9,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/server"
 )
 
 // stream serves a pod's log, exec, attach and portforward by translating the request for the kubelet's routes.
@@ -41,7 +42,7 @@ func (h *handler) stream(w *response, q request) error {
 			return err
 		}
 	}
-	r := q.Clone(q.Context())
+	r := q.Clone(server.WithUser(q.Context(), q.user.Name))
 	r.URL.Path, r.URL.RawPath, r.URL.RawQuery = path.Join("/", route, p.Namespace, p.Name, container), "", query.Encode()
 	out := &textErrors{response: w}
 	h.kubelet.ServeHTTP(out, r)

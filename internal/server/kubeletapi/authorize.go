@@ -15,6 +15,7 @@ import (
 	"k8s.io/klog/v2"
 
 	"nodelet.dev/nodelet/internal/apis/agentapi"
+	"nodelet.dev/nodelet/internal/server"
 )
 
 // The default cache periods of decisions, as in the kubelet.
@@ -40,7 +41,7 @@ func (g *guard) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		err = g.authorizer.authorize(r.Context(), user, r)
 	}
 	if err == nil {
-		g.next.ServeHTTP(w, r)
+		g.next.ServeHTTP(w, r.WithContext(server.WithUser(r.Context(), user.Username)))
 		return
 	}
 	code := http.StatusServiceUnavailable // the cluster did not answer
