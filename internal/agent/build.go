@@ -161,7 +161,7 @@ func (a *Agent) buildLoop(m machine, guard *admission.Guard) error {
 		return err
 	}
 	manager := podmanager.New(podmanager.Settings{
-		NodeName: r.Facts.Name, Sources: names(m.sources), NewUID: newUID, Guard: guard,
+		NodeName: r.Facts.Name, Sources: names(m.sources), NewUID: newUID, Guard: guard, AccountSecrets: r.Images.AccountSecrets,
 		Uses: func(p *corev1.Pod, container string) string { return r.usesLike(p, container, "") }, CheckObjects: r.checkObjects,
 	})
 	a.loop = a.newSyncLoop(manager, workers, host, kept, power)

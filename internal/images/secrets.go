@@ -2,10 +2,12 @@ package images
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 
 	corev1 "k8s.io/api/core/v1"
 
+	"nodelet.dev/nodelet/internal/apis/rbac"
 	"nodelet.dev/nodelet/internal/images/credentials"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/runtime"
@@ -15,12 +17,29 @@ import (
 // order of its imagePullSecrets. What is missing or cannot be used is told
 // and holds up nothing: the image may need no credentials.
 func (m *Manager) podAuths(p *corev1.Pod, image string) []runtime.Auth {
-	auths, problems := m.secretAuths(pod.PullSecrets(p), image)
+	auths, problems := m.secretAuths(append(pod.PullSecrets(p), m.AccountSecrets(p)...), image)
 	if len(problems) > 0 {
 		m.Events.Pod(p, "", corev1.EventTypeWarning, "FailedToRetrieveImagePullSecret",
 			fmt.Sprintf("Cannot use all imagePullSecrets: %s; the pull is tried without", strings.Join(problems, "; ")))
 	}
 	return auths
+}
+
+// AccountSecrets returns the imagePullSecrets that a local pod without its own inherits from its ServiceAccount. They
+// are not written into the pod, so changing them restarts nothing. A pod with injected containers always inherits them,
+// because the secrets in its spec may be those of a SidecarSet.
+func (m *Manager) AccountSecrets(p *corev1.Pod) (keys []pod.ObjectKey) {
+	if pod.FromCluster(p) || len(p.Spec.ImagePullSecrets) > 0 && !pod.HasInjected(p) {
+		return nil
+	}
+	if account := m.Objects.ServiceAccount(rbac.AccountOf(p.Namespace, &p.Spec)); account != nil {
+		for _, ref := range account.ImagePullSecrets {
+			if ref.Name != "" && !slices.Contains(p.Spec.ImagePullSecrets, ref) {
+				keys = append(keys, pod.RefKey(p, ref.Name))
+			}
+		}
+	}
+	return keys
 }
 
 // secretAuths returns what Secrets have for an image, and what is wrong with them.

@@ -86,9 +86,12 @@ func (k ObjectKey) Compare(other ObjectKey) int {
 
 // NeedsCheckpoint reports whether recovering a pod depends on the state file: the API server may be unavailable, and
 // injected containers are recorded nowhere else.
-func NeedsCheckpoint(p *corev1.Pod) bool {
+func NeedsCheckpoint(p *corev1.Pod) bool { return FromCluster(p) || HasInjected(p) }
+
+// HasInjected reports whether a pod has a container of a SidecarSet.
+func HasInjected(p *corev1.Pod) bool {
 	injected := func(c corev1.Container) bool { return Injected(&c) }
-	return FromCluster(p) || slices.ContainsFunc(p.Spec.Containers, injected) || slices.ContainsFunc(p.Spec.InitContainers, injected)
+	return slices.ContainsFunc(p.Spec.Containers, injected) || slices.ContainsFunc(p.Spec.InitContainers, injected)
 }
 
 // KeyOf returns the namespace and name of an object. Unlike the UID, they survive the replacement of a pod.

@@ -49,6 +49,7 @@ func (e Recovered) apply(m *Manager) {
 			m.due.resources = m.due.resources || c.resizes()
 		}
 	}
+	m.warnOfViolations()
 }
 
 // compareDeletion sorts deleted pods last.

@@ -29,7 +29,9 @@ func (e Delivered) apply(m *Manager) {
 		m.workloads.invalidateAll() // with restart-on-change, values are part of a revision
 	}
 	m.wantPods()
+	m.warnOfViolations()
 	m.do(m.pods.retryUsers(e.Changed)...)
+	m.retryAccountUsers(e.Changed)
 	if newClasses {
 		m.do(m.problems.report("PriorityClasses", m.node.duplicateDefaults())...)
 	}

@@ -143,6 +143,7 @@ type Eviction struct {
 func (e Configured) apply(m *Manager) {
 	m.node.Config = e.Config
 	m.node.labelNamespaces(m.node.declaredLabels)
+	m.warnOfViolations()
 	m.workloads.invalidateAll() // decisions may depend on the node's labels
 	m.reconsider()
 }

@@ -33,6 +33,8 @@ type instance struct {
 	compared            comparison
 	since               pod.Timestamp // when this agent started the worker
 	inspecting          pod.Timestamp // when an outstanding inspection was requested
+
+	violation string // of the Pod Security labels, as last reported
 }
 
 // down reports whether the pod has terminated or is fully suspended.

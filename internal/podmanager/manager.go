@@ -25,6 +25,8 @@ type Settings struct {
 	Uses pod.ConfigHashFunc
 	// CheckObjects, if set, returns an error if a ConfigMap, Secret or claim that a pod needs to start is missing.
 	CheckObjects func(*corev1.Pod) error
+	// AccountSecrets, if set, returns the pull secrets that a pod inherits from its ServiceAccount.
+	AccountSecrets func(*corev1.Pod) []pod.ObjectKey
 }
 
 // Config holds the node's capacity and its policies for pods.

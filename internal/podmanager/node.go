@@ -70,7 +70,7 @@ func (n *node) check(composed *corev1.Pod, holders []admission.Holder) (*corev1.
 			return p, why
 		}
 	}
-	if why := n.Guard.Forbids(p, n.Security); why != nil {
+	if why := n.Guard.Forbids(p, n.policyFor(p)); why != nil {
 		return p, rejected(why.Reason, why.Message)
 	}
 	if why := eviction.Refuses(n.pressures, p); why != "" {
@@ -174,8 +174,8 @@ func (n *node) warnings(c *instance) (out []Effect) {
 	for _, note := range apis.WithoutEffect(c.desired) {
 		out = append(out, podEvent(c.pod, corev1.EventTypeNormal, "WithoutEffect", note))
 	}
-	if warning := n.Guard.Warns(c.desired, n.Security); warning != "" {
-		out = append(out, podEvent(c.pod, corev1.EventTypeWarning, "PodSecurity", warning))
+	if warning := n.Guard.Warns(c.desired, n.policyFor(c.pod)); warning != "" {
+		out = append(out, podEvent(c.pod, corev1.EventTypeWarning, reasonPodSecurity, warning))
 	}
 	return out
 }

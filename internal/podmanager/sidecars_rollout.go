@@ -296,7 +296,7 @@ func (s *sidecars) needImages(images map[string]pod.ImageNeed, set *kruise.Sidec
 		p.Spec.ImagePullSecrets = slices.Concat(c.desired.Spec.ImagePullSecrets, set.Spec.ImagePullSecrets)
 		needed := pod.NeededImages(p)
 		for _, image := range sidecarset.Images(set) {
-			addNeed(images, image, needed[image])
+			addNeed(images, image, s.node.withAccountSecrets(needed[image], c.desired))
 		}
 	}
 }

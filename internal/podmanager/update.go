@@ -32,6 +32,10 @@ func (m *Manager) change(e *entry) {
 		m.do(c.clearPendingUpdate()...)
 		return
 	}
+	if why := m.node.checkSwap(e, &u); why != nil {
+		m.postpone(c, why)
+		return
+	}
 	if why := m.successors.check(e, &u, m.now); why != nil {
 		m.postpone(c, why)
 		return
@@ -71,7 +75,7 @@ func (m *Manager) updateTo(c *instance, desired *corev1.Pod, has pod.Sidecars) e
 	if err := specdiff.ValidateUpdate(c.resize.wanted, wanted); err != nil {
 		return err
 	}
-	if why := m.node.Guard.ForbidsChange(c.resize.wanted, wanted, m.node.Security); why != nil {
+	if why := m.node.Guard.ForbidsChange(c.resize.wanted, wanted, m.node.policyFor(c.pod)); why != nil {
 		return pod.Errorf(pod.ClassInvalid, why.Reason, "%s", why.Message)
 	}
 	c.desired, c.sidecars = desired, has
@@ -111,7 +115,7 @@ func (m *Manager) rollOut(diskErr error) {
 			m.change(e)
 		}
 		for image, need := range e.active.update.images {
-			addNeed(images, image, need)
+			addNeed(images, image, m.node.withAccountSecrets(need, e.desired))
 		}
 	}
 	names, ready := m.sidecars.beginRollout(diskErr, m.now)

@@ -18,9 +18,6 @@ func (p *parsed) addNamespace(origin string, it item, n *corev1.Namespace) {
 		p.skip(it.id, it.line, apis.ReasonWithoutEffect, apis.DetailWithoutEffect)
 		return
 	}
-	if n.Labels["pod-security.kubernetes.io/enforce"] != "" {
-		p.skip(it.id, it.line, apis.ReasonSkipped, "Pod Security labels are not enforced; use podSecurity in the configuration")
-	}
 	if i := slices.IndexFunc(p.items, func(other item) bool { return other.id == it.id }); i >= 0 {
 		if first, ok := p.items[i].value.(*corev1.Namespace); ok {
 			maps.Copy(first.Labels, n.Labels)

@@ -56,7 +56,7 @@ func (h *Holder) Replace(source string, all ...Object) (changes []Ref) {
 	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	for _, kind := range []Kind{ConfigMap, Secret, Claim, PriorityClass} {
+	for _, kind := range []Kind{ConfigMap, Secret, Claim, PriorityClass, apis.KindServiceAccount} {
 		changes = append(changes, changed(kind, h.sources[source][kind], next[kind])...)
 	}
 	h.sources[source] = next

@@ -21,6 +21,8 @@ type Policy struct {
 	AllowedUnsafeSysctls []string
 	// Enforce and Warn are levels of the Pod Security Standards; empty is privileged.
 	Enforce, Warn string
+	// NamespaceLabels are those of the pod's Namespace. Their levels apply in addition to Enforce and Warn.
+	NamespaceLabels map[string]string
 	// Kernel is the release of the machine's Linux.
 	Kernel string
 }
@@ -44,9 +46,12 @@ func (g *Guard) Forbids(p *corev1.Pod, by Policy) *pod.Wait {
 	if faults := forbiddenSysctls(p, by.AllowedUnsafeSysctls, by.Kernel); len(faults) > 0 {
 		return refuse(p, reasonSysctl, strings.Join(faults, "; "))
 	}
-	if detail := g.below(p, by.Enforce); detail != "" {
+	if detail := g.below(p, latest(by.Enforce)); detail != "" {
 		return refuse(p, reasonStandard,
 			fmt.Sprintf("it violates the Pod Security Standard %s, which podSecurity.enforce of the node asks for: %s", by.Enforce, detail))
+	}
+	if violation := g.NamespaceViolation(p, by.NamespaceLabels); violation != "" {
+		return refuse(p, reasonStandard, "it "+violation)
 	}
 	return nil
 }
@@ -68,17 +73,24 @@ func (g *Guard) ForbidsChange(before, after *corev1.Pod, by Policy) *pod.Wait {
 // faults returns each rule that a pod breaks, with where it does.
 func (g *Guard) faults(p *corev1.Pod, by Policy) []string {
 	faults := forbiddenSysctls(p, by.AllowedUnsafeSysctls, by.Kernel)
-	all := g.evaluate(p, by.Enforce)
-	for i, reason := range all.ForbiddenReasons {
-		faults = append(faults, reason+" "+all.ForbiddenDetails[i])
+	namespace, _ := NamespacePolicy(by.NamespaceLabels)
+	for _, level := range []api.LevelVersion{latest(by.Enforce), namespace.Enforce} {
+		all := g.evaluate(p, level)
+		for i, reason := range all.ForbiddenReasons {
+			faults = append(faults, reason+" "+all.ForbiddenDetails[i])
+		}
 	}
 	return faults
 }
 
 // Warns returns what is to be told of a pod that is let in, empty for nothing.
 func (g *Guard) Warns(p *corev1.Pod, by Policy) string {
-	if detail := g.below(p, by.Warn); detail != "" {
+	if detail := g.below(p, latest(by.Warn)); detail != "" {
 		return fmt.Sprintf("The pod would violate the Pod Security Standard %s: %s", by.Warn, detail)
+	}
+	namespace, _ := NamespacePolicy(by.NamespaceLabels)
+	if detail := g.below(p, namespace.Warn); detail != "" {
+		return fmt.Sprintf("The pod would violate PodSecurity %q of Namespace %s: %s", namespace.Warn, p.Namespace, detail)
 	}
 	return ""
 }
@@ -89,7 +101,7 @@ func refuse(p *corev1.Pod, reason, why string) *pod.Wait {
 
 // below returns in which ways a pod is below a level, in the words of the
 // standards.
-func (g *Guard) below(p *corev1.Pod, level string) string {
+func (g *Guard) below(p *corev1.Pod, level api.LevelVersion) string {
 	all := g.evaluate(p, level)
 	if all.Allowed {
 		return ""
@@ -97,10 +109,34 @@ func (g *Guard) below(p *corev1.Pod, level string) string {
 	return all.ForbiddenDetail()
 }
 
-func (g *Guard) evaluate(p *corev1.Pod, level string) policy.AggregateCheckResult {
-	if level == "" {
+func (g *Guard) evaluate(p *corev1.Pod, level api.LevelVersion) policy.AggregateCheckResult {
+	if level.Level == "" {
 		return policy.AggregateCheckResult{Allowed: true}
 	}
-	version := api.LevelVersion{Level: api.Level(level), Version: api.LatestVersion()}
-	return policy.AggregateCheckResults(g.standards.EvaluatePod(version, &p.ObjectMeta, &p.Spec))
+	return policy.AggregateCheckResults(g.standards.EvaluatePod(level, &p.ObjectMeta, &p.Spec))
+}
+
+func latest(level string) api.LevelVersion {
+	return api.LevelVersion{Level: api.Level(level), Version: api.LatestVersion()}
+}
+
+// NamespacePolicy parses the Pod Security labels of a Namespace. The policy is usable despite an error: as in
+// Kubernetes, an invalid enforce level means restricted, and an invalid version means latest.
+func NamespacePolicy(labels map[string]string) (api.Policy, error) {
+	open := latest(string(api.LevelPrivileged))
+	parsed, errs := api.PolicyToEvaluate(labels, api.Policy{Enforce: open, Audit: open, Warn: open})
+	return parsed, errs.ToAggregate()
+}
+
+// NamespaceViolation describes how a pod violates the level that the labels of its Namespace enforce, or returns "".
+func (g *Guard) NamespaceViolation(p *corev1.Pod, labels map[string]string) string {
+	namespace, err := NamespacePolicy(labels)
+	detail := g.below(p, namespace.Enforce)
+	if detail == "" {
+		return ""
+	}
+	if err != nil {
+		detail += "; correct the Namespace: " + err.Error()
+	}
+	return fmt.Sprintf("violates PodSecurity %q of Namespace %s: %s", namespace.Enforce, p.Namespace, detail)
 }

@@ -1,0 +1,87 @@
+package agent
+
+import (
+	"fmt"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+	corev1 "k8s.io/api/core/v1"
+
+	"nodelet.dev/nodelet/internal/apis/objects"
+	"nodelet.dev/nodelet/internal/source"
+	"nodelet.dev/nodelet/runtime/fakecri"
+)
+
+// sendWith delivers pods with the objects of a manifest.
+func (s *stage) sendWith(manifest string, pods ...*corev1.Pod) {
+	m := source.Parse("objects.yaml", []byte(manifest))
+	require.Empty(s, m.Broken())
+	s.sendSet(objects.Set{Source: objects.FileName, Pods: pods, Objects: slices.Concat(m.Objects, m.Passive)})
+	s.after(3 * time.Second)
+}
+
+func TestPodSecurityLabels(t *testing.T) {
+	namespace := func(level string) string {
+		return "{apiVersion: v1, kind: Namespace, metadata: {name: shop, labels: {pod-security.kubernetes.io/enforce: " + level + "}}}"
+	}
+	onStage(t, fakecri.Options{}, file, func(s *stage) {
+		old, later := changed(newPod("old"), hostNetwork), changed(newPod("later"), hostNetwork)
+		s.send("file", old)
+		s.sendWith(namespace("baseline"), old, later)
+		s.sendWith(namespace("baseline"), old, later)
+		require.Equal(s, "PodSecurity", s.shown("later").Status.Reason)
+		require.Equal(s, 1, s.reasons("old")["PodSecurity"])
+		s.sendWith(namespace("baseline"), changed(old, func(p *corev1.Pod) { p.Spec.HostPID = true }))
+		s.sendWith(namespace("baseline"), changed(old, func(p *corev1.Pod) { p.Spec.Containers[0].Image = "app:2" }))
+		require.Empty(s, s.graces(""), "a refused version stops nothing")
+		s.powerCycle()
+		s.sendWith(namespace("typo"), old, newPod("plain"))
+		s.after(time.Minute)
+		require.Equal(s, []string{"old main"}, s.running(), "an invalid level is restricted")
+		s.reloadWith(enforce("baseline"))
+		s.sendWith(namespace("privileged"), old, later, newPod("plain"))
+		require.Equal(s, []string{"old main", "plain main"}, s.running(), "a label cannot weaken the setting")
+	})
+}
+
+func TestServiceAccountPullSecrets(t *testing.T) {
+	const secret = `{apiVersion: v1, kind: Secret, metadata: {name: registry, namespace: shop}, type: kubernetes.io/dockerconfigjson,
+  stringData: {.dockerconfigjson: '{"auths": {"registry.test": {"username": "u", "password": "p"}}}'}}`
+	const account = "\n---\n{apiVersion: v1, kind: ServiceAccount, metadata: {name: default, namespace: shop}, imagePullSecrets: [{name: registry}]}"
+	private := []fakecri.Image{{Ref: "registry.test/a:1", Username: "u", Password: "p"}, {Ref: "registry.test/a:2", Username: "u", Password: "p"}}
+	onStage(t, fakecri.Options{Images: private}, file, func(s *stage) {
+		a := changed(newPod("a"), func(p *corev1.Pod) { p.Spec.Containers[0].Image = private[0].Ref })
+		own := changed(a, func(p *corev1.Pod) {
+			p.Name, p.Spec.ImagePullSecrets = "own", []corev1.LocalObjectReference{{Name: "other"}}
+		})
+		s.sendWith(secret, a, own)
+		s.after(3 * time.Minute)
+		require.Empty(s, s.running())
+		s.sendWith(secret+account, a, own)
+		require.Equal(s, []string{"a main"}, s.running())
+		next := changed(a, func(p *corev1.Pod) { p.Spec.HostPID, p.Spec.Containers[0].Image = true, private[1].Ref })
+		s.sendWith(secret, next)
+		s.after(3 * time.Minute)
+		require.Empty(s, s.graces("a"))
+		s.sendWith(secret+account, next)
+		require.True(s, s.shown("a").Spec.HostPID, "the pre-pull of a successor is retried too")
+	})
+}
+
+func TestStoredOriginsAreMasked(t *testing.T) {
+	const origin = "https://host.test/a?b=1&token=SECRET"
+	onStage(t, fakecri.Options{}, file, func(s *stage) {
+		m := source.Parse(origin, []byte(`{apiVersion: v1, kind: ConfigMap, metadata: {name: a, namespace: shop}}`))
+		a := changed(newPod("a"), func(p *corev1.Pod) { p.Annotations = m.Objects[0].GetAnnotations() })
+		s.sendSet(objects.Set{Source: objects.FileName, Pods: []*corev1.Pod{a}, Objects: m.Objects})
+		s.a.events.Pod(s.shown("a"), "", corev1.EventTypeWarning, "FailedValidation", origin+": invalid")
+		s.after(time.Minute)
+		s.restart()
+		shown := fmt.Sprint(s.shown("a"), s.events("a"), s.a.components.Objects.List(objects.ConfigMap))
+		require.NotContains(s, shown, "SECRET")
+		require.Contains(s, shown, "https://host.test/a?xxxxx")
+		require.Empty(s, s.graces(""))
+	})
+}

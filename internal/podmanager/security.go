@@ -1,0 +1,50 @@
+package podmanager
+
+import (
+	"cmp"
+
+	corev1 "k8s.io/api/core/v1"
+
+	"nodelet.dev/nodelet/internal/apis/specdiff"
+	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/podmanager/admission"
+)
+
+const reasonPodSecurity = "PodSecurity"
+
+// policyFor returns the node's policy with the labels of the pod's Namespace. A cluster enforces its own labels.
+func (n *node) policyFor(p *corev1.Pod) admission.Policy {
+	policy := n.Security
+	if !pod.FromCluster(p) {
+		policy.NamespaceLabels = n.Namespaces[p.Namespace]
+	}
+	return policy
+}
+
+func (n *node) namespaceViolation(p *corev1.Pod) string {
+	return n.Guard.NamespaceViolation(p, n.policyFor(p).NamespaceLabels)
+}
+
+// checkSwap applies the labels of the Namespace to an in-place update that Kubernetes would evaluate in full: a new
+// image, or a revision that recreates containers.
+func (n *node) checkSwap(e *entry, u *updatePlan) *rejection {
+	if u.class == specdiff.Replace || !u.disrupts() && pod.SameImages(e.active.desired, e.desired) {
+		return nil
+	}
+	if violation := n.namespaceViolation(cmp.Or(u.next, e.desired)); violation != "" {
+		return rejected(reasonPodSecurity, "its next version "+violation)
+	}
+	return nil
+}
+
+// warnOfViolations records an event, once, for each admitted pod that its Namespace would now refuse.
+func (m *Manager) warnOfViolations() {
+	for _, c := range m.pods.live() {
+		violation := m.node.namespaceViolation(c.pod)
+		if violation != "" && violation != c.violation && !c.ended() {
+			m.do(podEvent(c.pod, corev1.EventTypeWarning, reasonPodSecurity,
+				"The pod keeps running, but must be corrected before it can be replaced: it "+violation))
+		}
+		c.violation = violation
+	}
+}
