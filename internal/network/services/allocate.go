@@ -19,6 +19,15 @@ const (
 	lastNodePort  = 32767
 )
 
+// CheckNodePort returns an error if a port is outside the range of node ports.
+func CheckNodePort(port int32) error {
+	if port < firstNodePort || port > lastNodePort {
+		return fmt.Errorf("nodePort %d is not between %d and %d; type LoadBalancer gives a Service its own port on the machine",
+			port, firstNodePort, lastNodePort)
+	}
+	return nil
+}
+
 // staticAddresses is how many addresses at the beginning of the range are left for Services that ask
 // for a certain one.
 const staticAddresses = 256
@@ -142,7 +151,7 @@ func (a *allocator) takeIP(s *Service, ip netip.Addr) bool {
 func (a *allocator) takePort(s *Service, i int, port int32) bool {
 	p := &s.Spec.Ports[i]
 	local := LocalPort{p.Protocol, port}
-	if _, taken := a.ports[local]; taken || port < firstNodePort || port > lastNodePort {
+	if _, taken := a.ports[local]; taken || CheckNodePort(port) != nil {
 		return false
 	}
 	a.ports[local] = pod.KeyOf(s.Service)
@@ -189,8 +198,7 @@ func (a *allocator) request(s *Service, asked *corev1.Service, _ Allocation) {
 			s.problem("nodePort %d belongs to Service %s; leave it out to get another one", p.NodePort, holder)
 			continue
 		}
-		s.problem("nodePort %d is not between %d and %d; type LoadBalancer gives a Service its own port on the machine",
-			p.NodePort, firstNodePort, lastNodePort)
+		s.problem("%v", CheckNodePort(p.NodePort))
 	}
 }
 
