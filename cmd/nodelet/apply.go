@@ -65,7 +65,7 @@ func (f *applyFlags) withPlan(cmd *cobra.Command, fn func(*cobra.Command, *manif
 			App: f.app, Prune: f.prune, PruneApp: f.prune || !cmd.Flags().Changed("prune"), PodAPIAccess: l.Config.PodAPIAccess,
 		})
 		if err == nil {
-			err = admitSidecarSets(cmd, plan)
+			err = errors.Join(admitSidecarSets(cmd, plan), admitObjects(&l.Config, inputs, plan))
 		}
 		if err != nil {
 			return fmt.Errorf("nothing was changed: %w", err)

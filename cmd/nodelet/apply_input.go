@@ -16,6 +16,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"nodelet.dev/nodelet/internal/apis"
+	"nodelet.dev/nodelet/internal/host/printable"
 	"nodelet.dev/nodelet/internal/host/readlimit"
 	"nodelet.dev/nodelet/internal/source"
 	"nodelet.dev/nodelet/internal/source/manifests"
@@ -57,6 +58,9 @@ func (r *inputReader) read(arg string) error {
 	}
 	if _, err := os.Lstat(arg); err == nil {
 		return r.readPath(arg)
+	}
+	if printable.Origin(arg) != arg {
+		return usageError(r.cmd, "-f has an invalid URL; percent-encode its special characters")
 	}
 	names, read := strings.Split(arg, ","), r.read
 	if len(names) == 1 {
@@ -167,7 +171,7 @@ func download(ctx context.Context, u *url.URL) (data []byte, err error) {
 	}
 	resp, err := http.DefaultClient.Do(req)
 	if err != nil {
-		return nil, err
+		return nil, printable.HTTPError(err)
 	}
 	defer func() { err = errors.Join(err, resp.Body.Close()) }()
 	if resp.StatusCode != http.StatusOK {
