@@ -75,7 +75,13 @@ func (s *Store) UpdateObjects(kind, source string, put map[string][]byte, drop [
 const kindEvent = "Event"
 
 // LoadEvents returns the events that were saved, by key text.
-func (s *Store) LoadEvents() (map[string][]byte, error) { return s.LoadNotes(kindEvent) }
+func (s *Store) LoadEvents() (map[string][]byte, error) {
+	all, err := s.LoadNotes(kindEvent)
+	for key, raw := range all {
+		all[key] = maskEvent(raw)
+	}
+	return all, err
+}
 
 // SaveEvents stores events by key text and forgets others, in one commit.
 func (s *Store) SaveEvents(put map[string][]byte, drop []string) error {

@@ -1,9 +1,12 @@
 package store
 
 import (
+	"bytes"
 	"encoding/json"
 	"regexp"
 	"strconv"
+
+	corev1 "k8s.io/api/core/v1"
 
 	"nodelet.dev/nodelet/internal/host/printable"
 	"nodelet.dev/nodelet/internal/pod"
@@ -26,4 +29,19 @@ func maskOrigins(raw []byte) []byte {
 		}
 		return strconv.AppendQuote([]byte(originKey), printable.Origin(origin))
 	})
+}
+
+// maskEvent masks the origins that earlier releases quoted in an event. The URLs in container events are those of
+// probes and hooks.
+func maskEvent(raw []byte) []byte {
+	var e corev1.Event
+	if !bytes.Contains(raw, []byte("://")) || json.Unmarshal(raw, &e) != nil || e.InvolvedObject.FieldPath != "" {
+		return raw
+	}
+	e.Message = printable.URLs(e.Message)
+	masked, err := json.Marshal(&e)
+	if err != nil {
+		return nil // the caller drops an unreadable event
+	}
+	return masked
 }

@@ -10,8 +10,6 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/klog/v2"
-
-	"nodelet.dev/nodelet/internal/host/printable"
 )
 
 // How often the log is saved at most, and looked through for what is too old.
@@ -48,9 +46,6 @@ func (l *Log) Load(k Keeper) error {
 			broken = append(broken, fmt.Errorf("cannot read event %s: %w", key, err))
 			l.unsaved[key] = nil
 			continue
-		}
-		if e.InvolvedObject.FieldPath == "" { // the URLs in container events are those of probes and hooks
-			e.Message = printable.URLs(e.Message) // earlier releases stored the credentials of staticPodURL
 		}
 		loaded = append(loaded, &e)
 	}
