@@ -32,6 +32,7 @@ func (s *Store) Objects(kind string) ([]Object, error) {
 		if err := json.Unmarshal(values[key], &o); err != nil {
 			return nil, fmt.Errorf("cannot read %s %s: %w", kind, key, err)
 		}
+		o.Raw = maskOrigins(o.Raw)
 		objects = append(objects, o)
 	}
 	return objects, nil
@@ -74,7 +75,13 @@ func (s *Store) UpdateObjects(kind, source string, put map[string][]byte, drop [
 const kindEvent = "Event"
 
 // LoadEvents returns the events that were saved, by key text.
-func (s *Store) LoadEvents() (map[string][]byte, error) { return s.LoadNotes(kindEvent) }
+func (s *Store) LoadEvents() (map[string][]byte, error) {
+	all, err := s.LoadNotes(kindEvent)
+	for key, raw := range all {
+		all[key] = maskEvent(raw)
+	}
+	return all, err
+}
 
 // SaveEvents stores events by key text and forgets others, in one commit.
 func (s *Store) SaveEvents(put map[string][]byte, drop []string) error {
@@ -89,7 +96,7 @@ func (s *Store) LoadNotes(kind string) (map[string][]byte, error) {
 		if err := json.Unmarshal(text, &o); err != nil {
 			return nil, fmt.Errorf("cannot read %s %s: %w", kind, key, err)
 		}
-		notes[key] = o.Raw
+		notes[key] = maskOrigins(o.Raw)
 	}
 	return notes, err
 }
