@@ -14,17 +14,22 @@ import (
 	"nodelet.dev/nodelet/internal/source/manifests"
 )
 
-// applyFlags are the flags of apply and diff.
+// applyFlags are the flags of apply, diff and rollout undo.
 type applyFlags struct {
 	manifestFlags
 
 	prune, strict bool
+	undo          bool // the input is the previous manifest of the application
+}
+
+func (f *applyFlags) addChecks(cmd *cobra.Command) {
+	cmd.Flags().BoolVar(&f.prune, "prune", f.prune, "delete the objects of a replaced file that the input lacks")
+	cmd.Flags().BoolVar(&f.strict, "strict", false, "treat warnings as errors")
 }
 
 func (f *applyFlags) add(cmd *cobra.Command) {
 	f.manifestFlags.add(cmd)
-	cmd.Flags().BoolVar(&f.prune, "prune", f.prune, "delete the objects of a replaced file that the input lacks")
-	cmd.Flags().BoolVar(&f.strict, "strict", false, "treat warnings as errors")
+	f.addChecks(cmd)
 	cmd.Args = func(cmd *cobra.Command, args []string) error {
 		if len(args) > 0 {
 			return usageError(cmd, "unknown argument %q: each manifest needs its own -f", args[0])
@@ -38,31 +43,33 @@ func (f *applyFlags) withPlan(cmd *cobra.Command, fn func(*cobra.Command, *manif
 	if err := f.validate(cmd); err != nil {
 		return err
 	}
-	if len(f.files) == 0 {
+	if len(f.files) == 0 && !f.undo {
 		return usageError(cmd, "which manifest? give -f FILE, -f URL or -f -")
 	}
-	inputs, err := f.load(cmd, manifests.Load)
+	load := manifests.Load
+	if f.app != "" {
+		load = manifests.LoadApp
+	}
+	inputs, err := f.load(cmd, load)
 	if err != nil {
 		return fmt.Errorf("nothing was changed: %w", err)
 	}
-	var warnings []string
-	for _, in := range inputs {
-		for _, p := range in.Problems {
-			if p.Warning() {
-				warnings = append(warnings, p.Message)
-			} else {
-				fmt.Fprintln(cmd.ErrOrStderr(), "Note:", printable.Line(p.Message))
-			}
-		}
-	}
-	printWarnings(cmd, warnings)
 	return f.withDir(cmd, func(dir *manifests.Dir) error {
 		l, err := loadConfig(cmd)
 		if err != nil {
 			return err
 		}
+		if f.undo { // read under the lock
+			previous, err := dir.Previous(f.app)
+			if err != nil {
+				return fmt.Errorf("nothing was changed: %w", err)
+			}
+			inputs = []*manifests.Manifest{previous}
+		}
+		warnings := printProblems(cmd, inputs)
 		plan, err := dir.Apply(inputs, manifests.ApplyOptions{
 			App: f.app, Prune: f.prune, PruneApp: f.prune || !cmd.Flags().Changed("prune"), PodAPIAccess: l.Config.PodAPIAccess,
+			Undo: f.undo, Failing: failingHooks(cmd.Context(), l.Config.RunDirectory, l.Config.StaticPodPath),
 		})
 		if err == nil {
 			err = admitSidecarSets(cmd, plan)
@@ -70,12 +77,34 @@ func (f *applyFlags) withPlan(cmd *cobra.Command, fn func(*cobra.Command, *manif
 		if err != nil {
 			return fmt.Errorf("nothing was changed: %w", err)
 		}
+		printNotes(cmd, plan.Notes...)
 		printWarnings(cmd, plan.Warnings)
 		if n := len(warnings) + len(plan.Warnings); f.strict && n > 0 {
 			return fmt.Errorf("nothing was changed: %s, and --strict is set", count(n, "warning"))
 		}
 		return fn(cmd, plan)
 	})
+}
+
+// printProblems prints the notes and warnings of the inputs, and returns the warnings.
+func printProblems(cmd *cobra.Command, inputs []*manifests.Manifest) (warnings []string) {
+	for _, in := range inputs {
+		for _, p := range in.Problems {
+			if p.Warning() {
+				warnings = append(warnings, p.Message)
+			} else {
+				printNotes(cmd, p.Message)
+			}
+		}
+	}
+	printWarnings(cmd, warnings)
+	return warnings
+}
+
+func printNotes(cmd *cobra.Command, notes ...string) {
+	for _, note := range notes {
+		fmt.Fprintln(cmd.ErrOrStderr(), "Note:", printable.Line(note))
+	}
 }
 
 // applyTimeout is longer than the default progress deadline, so that apply --wait reports a missed deadline.
@@ -93,9 +122,16 @@ See nodelet help applying.`,
 		Example: `  sudo nodelet apply -f shop.yaml -f https://example.com/blog.yaml
   sudo nodelet apply -R -f manifests/ -n shop --dry-run
   sudo nodelet apply -f shop.yaml --wait --timeout 5m
-  helm template shop ./chart | sudo nodelet apply --name shop -f -`,
+  helm template shop ./chart --dry-run=server --take-ownership |
+    sudo nodelet apply --name shop -f -`,
 	}
 	f.add(cmd)
+	f.addRun(cmd)
+	return cmd
+}
+
+// addRun sets up a command to commit the plan and optionally wait for its rollouts.
+func (f *applyFlags) addRun(cmd *cobra.Command) {
 	f.addDryRun(cmd)
 	wait := cmd.Flags().Bool("wait", false, "wait until rollouts and Jobs finish and Pods are ready")
 	timeout := cmd.Flags().Duration("timeout", applyTimeout, "how long --wait waits; 0 means no limit")
@@ -114,7 +150,6 @@ See nodelet help applying.`,
 		warnIfUnread(cmd)
 		return nil
 	}
-	return cmd
 }
 
 // unreadTimeout keeps a stuck agent from delaying apply.

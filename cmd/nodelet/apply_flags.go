@@ -27,7 +27,8 @@ type manifestFlags struct {
 	dryRun                    bool
 }
 
-func (f *manifestFlags) add(cmd *cobra.Command) {
+// addDirFlags adds the flags that locate the manifest directory and the agent.
+func addDirFlags(cmd *cobra.Command) {
 	cmd.PreRun = warnIfDiskFull
 	flags := cmd.Flags()
 	addConfigFlags(flags)
@@ -35,6 +36,11 @@ func (f *manifestFlags) add(cmd *cobra.Command) {
 	flags.VisitAll(func(flag *pflag.Flag) {
 		flag.Hidden = !slices.Contains([]string{config.FlagConfig, config.FlagConfigDir, "static-pod-path", "run-dir"}, flag.Name)
 	})
+}
+
+func (f *manifestFlags) add(cmd *cobra.Command) {
+	addDirFlags(cmd)
+	flags := cmd.Flags()
 	flags.StringArrayVarP(&f.files, "filename", "f", nil, "`FILE`, directory, URL, or - for standard input; may be repeated")
 	flags.BoolVarP(&f.recursive, "recursive", "R", false, "also read the subdirectories of -f")
 	flags.StringVarP(&f.namespace, "namespace", "n", "", "namespace of the objects (default: their own, or default)")
@@ -109,7 +115,7 @@ func shellWord(text string) string {
 func (f *manifestFlags) load(
 	cmd *cobra.Command, parse func(name string, data []byte, namespace string) (*manifests.Manifest, error),
 ) (loaded []*manifests.Manifest, err error) {
-	r := inputReader{cmd: cmd, recursive: f.recursive, seen: map[string]bool{}}
+	r := inputReader{cmd: cmd, app: f.app, recursive: f.recursive, seen: map[string]bool{}}
 	for _, arg := range f.files {
 		if err := r.read(arg); err != nil {
 			return nil, err

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -37,6 +38,7 @@ type input struct {
 // inputReader collects the manifests that the -f flags of a command name.
 type inputReader struct {
 	cmd       *cobra.Command
+	app       string // names standard input in messages
 	recursive bool
 	seen      map[string]bool
 	bytes     int
@@ -49,7 +51,7 @@ func (r *inputReader) read(arg string) error {
 		return usageError(r.cmd, "-f has an empty value")
 	}
 	if arg == "-" {
-		return r.add(arg, "stdin.yaml", func() ([]byte, error) { return readlimit.All(r.cmd.InOrStdin(), source.BytesMax) })
+		return r.add(arg, cmp.Or(r.app, "stdin.yaml"), func() ([]byte, error) { return readlimit.All(r.cmd.InOrStdin(), source.BytesMax) })
 	}
 	if u, err := url.Parse(arg); err == nil && (u.Scheme == "http" || u.Scheme == "https") {
 		// The name omits the user and the query, which may be credentials.

@@ -14,14 +14,14 @@ import (
 func rolloutCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "rollout",
-		Short: "Follow the rollout of a workload or SidecarSet",
-		Long: `Follow the rollout of a workload or SidecarSet. To undo, pause or resume a rollout, apply
-a changed manifest. To restart the pods, use nodelet restart.`,
+		Short: "Follow a rollout, or undo the upgrade of an application",
+		Long: `Follow the rollout of a workload or SidecarSet, or undo the upgrade of an application.
+To pause or resume a rollout, apply a changed manifest. To restart the pods, use nodelet restart.`,
 		Example: "  nodelet rollout status deployment/web",
 		Args:    cobra.ArbitraryArgs,
 		RunE:    onlyHelp,
 	}
-	cmd.AddCommand(rolloutStatusCommand())
+	cmd.AddCommand(rolloutStatusCommand(), rolloutUndoCommand())
 	return cmd
 }
 

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"net/url"
+	"slices"
 	"strings"
 	"time"
 
@@ -33,6 +34,8 @@ type watchedRollout struct {
 	// latest may have been read just after a rollback. It is confirmed when the next state shows that it was not.
 	latest, confirmed evidence
 	readAt            time.Time
+	// reported has the containers whose crash was printed, and whether that included a log.
+	reported map[string]bool
 }
 
 // evidence is a pod that blocks a rollout, and the formatted log excerpt of its failing container.
@@ -58,14 +61,36 @@ func (r *watchedRollout) observe(ctx context.Context, c *client, state agentapi.
 	}
 }
 
+// hasCrashed reports whether a container of the pod has exited with an error or could not be started.
+func hasCrashed(p agentapi.RolloutPod) bool {
+	reason, _, _ := strings.Cut(strings.TrimPrefix(p.Status, "Init:"), ":")
+	return strings.HasSuffix(reason, "Error") || slices.Contains([]string{"CrashLoopBackOff", "OOMKilled", "ExitCode", "Signal"}, reason)
+}
+
+// newCrash returns the evidence for the first crash of each container, and otherwise "". A crash does not fail the
+// rollout, because many programs exit until their database is up.
+func (r *watchedRollout) newCrash() string {
+	p, hasLog := r.state.Pod, r.latest.log != ""
+	if hadLog, seen := r.reported[p.Container]; !hasCrashed(p) || p.Why == "" || seen && (hadLog || !hasLog) {
+		return ""
+	}
+	r.reported[p.Container] = hasLog
+	return r.latest.String() + "\n"
+}
+
+// String returns the status of the pod, followed by the log excerpt.
+func (e evidence) String() string {
+	return fmt.Sprintf("%s: %s%s", manifests.NewRef("Pod", e.pod.Namespace, e.pod.Name),
+		printable.Line(withDetail(e.pod.Status, status.WithCountdown(e.pod.Why, time.Now()))), e.log)
+}
+
 // failure explains why the rollout has not succeeded.
 func (r *watchedRollout) failure(verdict string) error {
 	text := fmt.Sprintf("%s %s: %s", r.ref, verdict, printable.Line(withDetail(r.state.Reason, r.state.Message)))
-	if p := r.latest.pod; p.Name != "" {
-		text += fmt.Sprintf("\n%s: %s", manifests.NewRef("Pod", p.Namespace, p.Name),
-			printable.Line(withDetail(p.Status, status.WithCountdown(p.Why, time.Now()))))
+	if r.latest.pod.Name != "" {
+		text += "\n" + r.latest.String()
 	}
-	return errors.New(text + r.latest.log)
+	return errors.New(text)
 }
 
 func progressLine(s agentapi.Rollout) string {

@@ -34,7 +34,7 @@ type rolloutWaiter struct {
 // wait returns when all rollouts are complete or held, or one has failed. A timeout of 0 means no limit.
 func (w *rolloutWaiter) wait(ctx context.Context, refs []manifests.Ref, timeout time.Duration) error {
 	for _, ref := range refs {
-		w.rollouts = append(w.rollouts, &watchedRollout{ref: ref})
+		w.rollouts = append(w.rollouts, &watchedRollout{ref: ref, reported: map[string]bool{}})
 	}
 	err := waitFor(ctx, cmp.Or(timeout, math.MaxInt64), w.poll)
 	if ctx.Err() != nil {
@@ -126,6 +126,7 @@ func (w *rolloutWaiter) update(ctx context.Context, r *watchedRollout, state age
 	case progressLine(before) != progressLine(state):
 		fmt.Fprintln(w.out, r.ref, printable.Line(progressLine(state)))
 	}
+	fmt.Fprint(w.out, r.newCrash())
 	return nil
 }
 

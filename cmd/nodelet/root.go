@@ -35,7 +35,7 @@ func root() *cobra.Command {
 	cmd.CompletionOptions.DisableDefaultCmd = true // ours fits a screen
 	cmd.SetHelpCommand(helpCommand(cmd))
 	cmd.SetUsageFunc(showUsage)
-	addGroup(cmd, "Deploy Commands", applyCommand(), diffCommand(), deleteCommand(), rolloutCommand())
+	addGroup(cmd, "Deploy Commands", applyCommand(), diffCommand(), deleteCommand(), rolloutCommand(), applicationsCommand())
 	addGroup(cmd, "Inspection Commands", statusCommand(), eventsCommand(), logsCommand(), topCommand(), servicesCommand(),
 		sidecarSetsCommand())
 	addGroup(cmd, "Debugging Commands", execCommand(), debugCommand(), portForwardCommand())

@@ -27,3 +27,15 @@ func IsUpgradeHook(annotations map[string]string) bool {
 	install, upgrade := hookEvents(annotations[hookAnnotation])
 	return upgrade && !install
 }
+
+// IsInstallHook reports whether annotations mark a Helm hook that runs at the first install but not at upgrades.
+func IsInstallHook(annotations map[string]string) bool {
+	install, upgrade := hookEvents(annotations[hookAnnotation])
+	return install && !upgrade
+}
+
+// IsInstalled reports whether Helm creates an object with these annotations at the first install.
+func IsInstalled(annotations map[string]string) bool {
+	install, _ := hookEvents(annotations[hookAnnotation])
+	return install
+}

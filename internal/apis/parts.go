@@ -91,6 +91,11 @@ func (p *Part) Equal(other *Part) bool {
 	return reflect.DeepEqual(p.value, other.value) && (p.value != nil || p.text != nil && bytes.Equal(bare(p.text), bare(other.text)))
 }
 
+// Annotations returns metadata.annotations, or nil if they are malformed.
+func (p *Part) Annotations() map[string]string {
+	return (&unstructured.Unstructured{Object: p.value}).GetAnnotations()
+}
+
 func bare(text []byte) []byte { return bytes.TrimSpace(bytes.TrimPrefix(text, []byte("---"))) }
 
 // The start of the metadata of a document, in block style with the indentation of its first field, and in flow style.

@@ -98,7 +98,7 @@ func (h *lastGoodStore) replace(name string, now parsed) {
 			keep(i)
 		}
 	}
-	problems := slices.Clone(now.problems)
+	problems := slices.Concat(now.problems, o.holdInstallHooks(name, next))
 	for i := range problems {
 		p := &problems[i]
 		_, kept := o.items[id{kind: p.Kind, key: p.Object}]

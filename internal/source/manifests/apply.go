@@ -18,12 +18,6 @@ import (
 	"nodelet.dev/nodelet/internal/source"
 )
 
-// appSuffix ends the file name of a named application. No other input gets such a name, so --name never selects
-// a file by coincidence.
-const appSuffix = ".app.yaml"
-
-func (d *Dir) appPath(app string) string { return filepath.Join(d.path, app+appSuffix) }
-
 // ApplyOptions select what Apply may replace.
 type ApplyOptions struct {
 	// App, a DNS subdomain, makes all inputs one application in one file.
@@ -32,6 +26,10 @@ type ApplyOptions struct {
 	Prune, PruneApp bool
 	// PodAPIAccess is the setting of that name, for warnings.
 	PodAPIAccess bool
+	// Undo means that the input is the previous manifest of App.
+	Undo bool
+	// Failing, if set, reports whether an install hook of App has failed or cannot start. Such a hook may be corrected.
+	Failing func(Ref) bool
 }
 
 // applier plans one apply.
@@ -52,6 +50,9 @@ func (d *Dir) Apply(inputs []*Manifest, o ApplyOptions) (*Plan, error) {
 		return nil, err
 	}
 	plan := &Plan{dir: d.path}
+	if err := a.pinInstallHooks(plan); err != nil {
+		return nil, err
+	}
 	for _, f := range d.files {
 		if a.match(f) {
 			a.replaced = append(a.replaced, f)
@@ -64,9 +65,31 @@ func (d *Dir) Apply(inputs []*Manifest, o ApplyOptions) (*Plan, error) {
 		return nil, err
 	}
 	kept := slices.Concat(a.inputs, filter(d.files, func(f *Manifest) bool { return !slices.Contains(a.replaced, f) }))
+	if err := a.prune(plan, kept); err != nil {
+		return nil, err
+	}
+	// A directory that is over the limit already must not block changes that stay clear of workloads.
+	if err := source.CheckTotal(objectsOf(kept)); err != nil && slices.ContainsFunc(objectsOf(a.inputs), isWorkload) {
+		return nil, err
+	}
+	plan.Installed, plan.Kept, plan.Inputs = objectsOf(d.files), objectsOf(kept[len(a.inputs):]), objectsOf(a.inputs)
+	plan.Unsupported = Unsupported(inputs)
+	plan.warnOfLabels()
+	plan.review(passiveOf(a.inputs), passiveOf(kept[len(a.inputs):]), o.PodAPIAccess)
+	plan.warnOfSecrets(o)
+	a.place(plan)
+	d.keepPrevious(plan, a.changesObjects)
+	if o.Undo {
+		plan.saveLast()
+	}
+	return plan, nil
+}
+
+// prune records the objects of the replaced files that no kept manifest has.
+func (a *applier) prune(plan *Plan, kept []*Manifest) error {
 	for _, f := range a.replaced {
 		if err := a.checkReplace(f); err != nil {
-			return nil, fmt.Errorf("cannot replace %s: %w", f.name, err)
+			return fmt.Errorf("cannot replace %s: %w", f.name, err)
 		}
 		for _, ref := range f.refs {
 			if !slices.ContainsFunc(kept, func(m *Manifest) bool { return m.runs(ref) || m.has(ref) && !f.runs(ref) }) {
@@ -74,16 +97,12 @@ func (d *Dir) Apply(inputs []*Manifest, o ApplyOptions) (*Plan, error) {
 			}
 		}
 	}
-	// A directory that is over the limit already must not block changes that stay clear of workloads.
-	if err := source.CheckTotal(objectsOf(kept)); err != nil && slices.ContainsFunc(objectsOf(a.inputs), isWorkload) {
-		return nil, err
-	}
-	plan.Installed, plan.Kept, plan.Inputs = objectsOf(d.files), objectsOf(kept[len(a.inputs):]), objectsOf(inputs)
-	plan.Unsupported = Unsupported(inputs)
-	plan.warnOfLabels()
-	plan.review(passiveOf(inputs), passiveOf(kept[len(a.inputs):]), o.PodAPIAccess)
-	a.place(plan)
-	return plan, nil
+	return nil
+}
+
+// changesObjects reports whether the apply changes more than the formatting and order of a replaced file.
+func (a *applier) changesObjects(path string) bool {
+	return slices.ContainsFunc(a.replaced, func(f *Manifest) bool { return f.name == path && !slices.ContainsFunc(a.inputs, f.equivalent) })
 }
 
 // warnOfLabels warns if another copy of an applied Namespace contradicts it.
@@ -148,7 +167,7 @@ func (a *applier) index() error {
 	if a.App == "" || len(a.inputs) == 1 {
 		return nil
 	}
-	all, err := join(a.App+appSuffix, parts)
+	all, err := join(a.App, parts)
 	if err != nil {
 		return err
 	}
@@ -175,7 +194,7 @@ func (a *applier) match(f *Manifest) bool {
 // Deployment was deleted. A separate file with only a Namespace stays.
 func absorbs(in, f *Manifest) bool {
 	return len(f.active) == 0 && len(f.refs) > 0 && f.err() == nil && len(filter(f.refs, in.has)) == len(f.refs) &&
-		!strings.HasSuffix(f.name, appSuffix) && (f.identity()[0].kind != apis.KindNamespace || filepath.Base(f.name) == fileName(in.name, 1))
+		!strings.HasSuffix(f.name, source.AppSuffix) && (f.identity()[0].kind != apis.KindNamespace || filepath.Base(f.name) == fileName(in.name, 1))
 }
 
 // checkReplace returns why replacing a file would lose something that the user did not ask to delete.
@@ -187,7 +206,7 @@ func (a *applier) checkReplace(f *Manifest) error {
 		return fmt.Errorf("correct or remove it first: %w", err)
 	}
 	shared := list(filter(f.identity(), supplied))
-	if other, named := strings.CutSuffix(filepath.Base(f.name), appSuffix); named && a.App != "" && other != a.App {
+	if other, named := appOf(f.name); named && a.App != "" && other != a.App {
 		return fmt.Errorf("%s belongs to the application %q", shared, other)
 	}
 	missing := filter(f.identity(), func(r Ref) bool { return !supplied(r) })
@@ -204,15 +223,18 @@ func (a *applier) checkReplace(f *Manifest) error {
 	return nil
 }
 
-// inOtherNamespaces reports whether an input uses none of the namespaces of a file. That is usually a forgotten -n, or a
-// second instance: Helm allows one release name in several namespaces.
+// inOtherNamespaces reports whether an input uses none of the namespaces of a file, or moves a workload out of one that it
+// no longer uses. That is usually a forgotten -n, or a second instance: Helm allows one release name in several namespaces.
 func inOtherNamespaces(in, f *Manifest) bool {
-	used := map[string]bool{}
-	for ref := range f.active {
-		used[ref.namespace] = true
-	}
-	delete(used, "")
-	return len(used) > 0 && !slices.ContainsFunc(in.refs, func(r Ref) bool { return used[r.namespace] })
+	used := f.namespaces()
+	vacated := filter(used, func(name string) bool {
+		return !slices.ContainsFunc(in.refs, func(r Ref) bool { return r.namespace == name })
+	})
+	return len(used) > 0 && len(vacated) == len(used) || slices.ContainsFunc(f.Objects, func(o objects.Object) bool {
+		old := refOf(o)
+		return isWorkload(o) && slices.Contains(vacated, old.namespace) &&
+			slices.ContainsFunc(in.refs, func(r Ref) bool { return r.kind == old.kind && r.name == old.name && !f.has(r) })
+	})
 }
 
 // hasSuccessor reports whether some input is a version of this file and of no other.
@@ -315,7 +337,7 @@ func fileName(input string, n int) string {
 		return '-'
 	}, strings.TrimLeft(strings.TrimSuffix(stem, ext), "./"))
 	stem = cmp.Or(strings.ToValidUTF8(stem[:min(len(stem), stemBytesMax)], ""), "manifest")
-	if n > 1 || strings.HasSuffix(stem+ext, appSuffix) {
+	if n > 1 || strings.HasSuffix(stem+ext, source.AppSuffix) {
 		return fmt.Sprintf("%s-%d%s", stem, n, ext)
 	}
 	return stem + ext

@@ -34,6 +34,7 @@ func (d *Dir) Delete(s Selection) (*Plan, error) {
 			}
 		}
 	}
+	d.keepPrevious(plan, func(string) bool { return false })
 	d.warnOfNamespaces(plan)
 	d.warnOfOrphans(plan)
 	if len(missing) > 0 {

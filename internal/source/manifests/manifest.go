@@ -1,6 +1,7 @@
 package manifests
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"maps"
@@ -129,8 +130,18 @@ func filter[T any](all []T, keep func(T) bool) []T {
 	return slices.DeleteFunc(slices.Clone(all), func(v T) bool { return !keep(v) })
 }
 
-// Load parses and validates an input to apply. A namespace other than "" is written into the objects that have none.
+// Load parses and validates an input to apply. A namespace other than "" is written into the objects that have none,
+// and an object of another namespace is an error, as with kubectl.
 func Load(name string, data []byte, namespace string) (*Manifest, error) {
+	m, err := LoadApp(name, data, namespace)
+	if err != nil {
+		return nil, err
+	}
+	return m, m.checkNamespace(namespace)
+}
+
+// LoadApp is Load for a named application, whose objects may be in other namespaces, as with Helm.
+func LoadApp(name string, data []byte, namespace string) (*Manifest, error) {
 	m := parse(name, data) // before any rewriting, so that errors have the user's line numbers
 	if err := m.err(); err != nil {
 		return nil, err
@@ -145,10 +156,54 @@ func Load(name string, data []byte, namespace string) (*Manifest, error) {
 // Identify parses an input to delete. Its objects need not be valid, but each must be identifiable.
 func Identify(name string, data []byte, namespace string) (*Manifest, error) {
 	m := parse(name, data)
-	if err := m.unaccounted(m.has); err != nil {
+	if err := cmp.Or(m.unaccounted(m.has), m.checkNamespace(namespace)); err != nil {
 		return nil, err
 	}
 	return m.inNamespace(namespace)
+}
+
+func (m *Manifest) checkNamespace(namespace string) error {
+	for _, p := range m.parts {
+		if namespace != "" && p.Namespace != "" && p.Namespace != namespace && m.namespaced(&p) {
+			return fmt.Errorf("%s: the namespace %q of %s %q does not match --namespace %q", m.name, p.Namespace, p.Kind, p.Name, namespace)
+		}
+	}
+	return nil
+}
+
+// namespaced reports whether -n applies to a part. A custom kind that is defined elsewhere is assumed to be namespaced;
+// if it is not, the API ignores the namespace.
+func (m *Manifest) namespaced(p *apis.Part) bool {
+	kind, _, _ := strings.Cut(p.Kind, ".")
+	for _, o := range m.Passive {
+		if crd, ok := o.(*apis.Passive); ok && crd.Defines != nil && crd.Defines.GroupKind == (schema.GroupKind{Group: p.Group, Kind: kind}) {
+			return !crd.Defines.ClusterScoped
+		}
+	}
+	custom := apis.IsCustomGroup(p.Group) && !strings.HasSuffix(p.Group, ".k8s.io") && !apis.OfNode(p.Kind)
+	return p.Kind != "" && (custom || !clusterScoped(p.Kind))
+}
+
+// namespaces returns the sorted namespaces of the active objects.
+func (m *Manifest) namespaces() (names []string) {
+	for ref := range m.active {
+		if ref.namespace != "" {
+			names = append(names, ref.namespace)
+		}
+	}
+	slices.Sort(names)
+	return slices.Compact(names)
+}
+
+// equivalent reports whether two manifests have the same objects, however they are formatted and ordered.
+func (m *Manifest) equivalent(other *Manifest) bool {
+	return len(m.refs) == len(other.refs) && !slices.ContainsFunc(m.refs, func(r Ref) bool {
+		a, b := m.active[r], other.active[r]
+		if a != nil && b != nil {
+			return !same(a, b)
+		}
+		return !other.has(r) || !m.byRef[r].Equal(other.byRef[r])
+	})
 }
 
 func (m *Manifest) inNamespace(namespace string) (*Manifest, error) {
@@ -157,11 +212,7 @@ func (m *Manifest) inNamespace(namespace string) (*Manifest, error) {
 	}
 	changed := false
 	for i := range m.parts {
-		switch p := &m.parts[i]; {
-		case namespace == "", p.Kind == "", clusterScoped(p.Kind), p.Namespace == namespace:
-		case p.Namespace != "":
-			return nil, fmt.Errorf("%s: the namespace %q of %s %q does not match --namespace %q", m.name, p.Namespace, p.Kind, p.Name, namespace)
-		default:
+		if p := &m.parts[i]; namespace != "" && p.Namespace == "" && m.namespaced(p) {
 			if err := p.SetNamespace(namespace); err != nil {
 				return nil, fmt.Errorf("%s: %w", m.name, err)
 			}

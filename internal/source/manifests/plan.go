@@ -1,6 +1,7 @@
 package manifests
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -29,8 +30,8 @@ type Change struct {
 type Plan struct {
 	Changes []Change
 	// Deleted are the removed objects, except skipped and invalid ones.
-	Deleted  []objects.Object
-	Warnings []string
+	Deleted         []objects.Object
+	Warnings, Notes []string
 	// For an apply, Installed are the objects of the directory before it, and Kept and Inputs those after it.
 	Installed, Kept, Inputs []objects.Object
 	// Unsupported is [Unsupported] for the inputs.
@@ -45,6 +46,8 @@ type Plan struct {
 type edit struct {
 	path          string
 	before, after []byte
+	// previousOf is set for a previous manifest. It is the application's file, whose mode and owner are copied.
+	previousOf string
 }
 
 func (p *Plan) recordDeleted(ref Ref, o objects.Object) {
@@ -83,7 +86,7 @@ func (p *Plan) Commit(ctx context.Context) error {
 	for i, e := range p.edits {
 		var err error
 		if e.after != nil {
-			staged[i], err = atomicfile.Stage(e.path, e.after, 0o600) // it may hold Secrets
+			staged[i], err = atomicfile.Stage(cmp.Or(e.previousOf, e.path), e.after, 0o600) // it may hold Secrets
 		}
 		if err != nil {
 			return fmt.Errorf("%w: cannot write %s: %w", ErrUnchanged, e.path, readlimit.Cause(err))
@@ -121,6 +124,9 @@ func (p *Plan) removeStaged() {
 func (p *Plan) Diff() string {
 	var out strings.Builder
 	for _, e := range p.edits {
+		if e.previousOf != "" {
+			continue
+		}
 		from, to := e.path, e.path+" (new)"
 		if e.before == nil {
 			from = os.DevNull

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync"
 
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/meta"
@@ -52,16 +53,23 @@ func list(refs []Ref) string {
 	return strings.Join(names, ", ")
 }
 
-// clusterScoped reports whether a kind has no namespace. For custom kinds, which never run, it relies on naming conventions.
+// clusterScoped reports whether a built-in kind has no namespace.
 func clusterScoped(kind string) bool {
-	return apis.OfNode(kind) || strings.HasPrefix(kind, "Cluster") || strings.HasSuffix(kind, "Class") ||
-		strings.HasPrefix(kind, "Validating") || strings.HasPrefix(kind, "Mutating") ||
-		slices.Contains([]string{
-			"APIService", "CertificateSigningRequest", "ComponentStatus", "CSIDriver", "CSINode", "CustomResourceDefinition",
-			"FlowSchema", "IPAddress", "Node", "PodSecurityPolicy", "PriorityLevelConfiguration", "ResourceSlice", "ServiceCIDR",
-			"VolumeAttachment",
-		}, kind)
+	return apis.OfNode(kind) || slices.Contains(otherClusterKinds(), kind)
 }
+
+// otherClusterKinds returns the cluster-scoped built-in kinds that nodelet does not run.
+var otherClusterKinds = sync.OnceValue(func() []string {
+	kinds := []string{ // these are not passive kinds either
+		"ClusterTrustBundle", "ComponentStatus", "CSINode", "DeviceClass", "IPAddress", "Node", "PodSecurityPolicy", "ResourceSlice", "ServiceCIDR",
+	}
+	for _, r := range apis.BuiltinResources() {
+		if r.ClusterScoped {
+			kinds = append(kinds, r.Kind)
+		}
+	}
+	return kinds
+})
 
 // KindCalled resolves a resource name as kubectl takes it, such as cm, ingresses or deployments.apps. It knows the kinds
 // that nodelet runs, common built-in ones, and those in the directory. It returns "" for any other.

@@ -1,0 +1,34 @@
+package main
+
+import (
+	"strings"
+
+	"github.com/spf13/cobra"
+)
+
+func rolloutUndoCommand() *cobra.Command {
+	f := applyFlags{undo: true}
+	cmd := &cobra.Command{
+		Use:   "undo APP | --name APP",
+		Short: "Restore the previous manifest of an application",
+		Long: `Apply the manifest that an application had before apply --name last changed it.
+A second undo reverts the first. The data in volumes is not restored.
+See nodelet help applying.`,
+		Example: `  sudo nodelet rollout undo shop --wait
+  sudo nodelet rollout undo shop --dry-run`,
+		Args: func(cmd *cobra.Command, args []string) error {
+			switch named := cmd.Flags().Changed("name"); {
+			case named && len(args) == 0:
+				return nil
+			case named || len(args) != 1 || strings.Contains(args[0], "/"):
+				return usageError(cmd, "undo restores a whole application: give one name from nodelet applications")
+			}
+			return cmd.Flags().Set("name", args[0])
+		},
+	}
+	addDirFlags(cmd)
+	cmd.Flags().StringVar(&f.app, "name", "", "the application `APP` to restore")
+	f.addChecks(cmd)
+	f.addRun(cmd)
+	return cmd
+}

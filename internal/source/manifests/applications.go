@@ -1,0 +1,102 @@
+package manifests
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"nodelet.dev/nodelet/internal/host/readlimit"
+	"nodelet.dev/nodelet/internal/source"
+)
+
+func (d *Dir) appPath(app string) string { return filepath.Join(d.path, app+source.AppSuffix) }
+
+// appOf returns the application that a file holds.
+func appOf(path string) (app string, ok bool) {
+	return strings.CutSuffix(filepath.Base(path), source.AppSuffix)
+}
+
+// previousPath returns where the previous version of an application's file is kept. The agent ignores hidden files.
+func previousPath(path string) string {
+	return filepath.Join(filepath.Dir(path), "."+filepath.Base(path)+".previous")
+}
+
+// Application is a manifest that was applied with a name.
+type Application struct {
+	Name        string    `json:"name"`
+	Path        string    `json:"path"`
+	Namespaces  []string  `json:"namespaces,omitempty"`
+	Objects     int       `json:"objects"`
+	Updated     time.Time `json:"updated,omitzero"`
+	HasPrevious bool      `json:"hasPrevious"`
+	// Problem is the first error in the file.
+	Problem string `json:"problem,omitempty"`
+}
+
+// Applications lists the installed applications.
+func (d *Dir) Applications() []Application {
+	all := []Application{}
+	for _, f := range d.files {
+		name, ok := appOf(f.name)
+		if !ok {
+			continue
+		}
+		app := Application{Name: name, Path: f.name, Namespaces: f.namespaces(), Objects: len(f.refs), HasPrevious: d.taken[previousPath(f.name)]}
+		if info, err := os.Stat(f.name); err == nil {
+			app.Updated = info.ModTime().Truncate(time.Second)
+		}
+		if broken := f.Broken(); len(broken) > 0 {
+			app.Problem = broken[0].Message
+		}
+		all = append(all, app)
+	}
+	return all
+}
+
+// Previous loads the manifest that an application had before the last apply that changed it.
+func (d *Dir) Previous(app string) (*Manifest, error) {
+	path := d.appPath(app)
+	if !d.taken[path] {
+		return nil, fmt.Errorf("the application %q is not installed; see nodelet applications", app)
+	}
+	data, err := readlimit.File(previousPath(path), source.BytesMax)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, fmt.Errorf("the application %q has no previous manifest; to remove it, use nodelet delete --name %s", app, app)
+	} else if err != nil {
+		return nil, fmt.Errorf("cannot read the previous manifest of the application %q: %w", app, err)
+	}
+	return Load(app, data, "")
+}
+
+// keepPrevious adds the edits that maintain the previous manifests of the applications in a plan. upgraded reports
+// whether the old content of a file becomes its previous manifest.
+func (d *Dir) keepPrevious(plan *Plan, upgraded func(path string) bool) {
+	var edits []edit
+	for _, e := range plan.edits {
+		previous := edit{path: previousPath(e.path), previousOf: e.path}
+		switch _, isApp := appOf(e.path); {
+		case !isApp:
+		case e.before == nil || e.after == nil: // a new application must not inherit from one that was removed by hand
+			if d.taken[previous.path] {
+				edits = append(edits, previous)
+			}
+		case upgraded(e.path):
+			previous.after = e.before
+			edits = append(edits, previous)
+		}
+		edits = append(edits, e)
+	}
+	plan.edits = edits
+}
+
+// saveLast moves the edit of the previous manifest to the end, so that an interrupted undo does not lose its target.
+func (p *Plan) saveLast() {
+	isPrevious := func(e edit) bool { return e.previousOf != "" }
+	previous := filter(p.edits, isPrevious)
+	p.edits = append(slices.DeleteFunc(p.edits, isPrevious), previous...)
+}

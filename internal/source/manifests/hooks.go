@@ -1,0 +1,76 @@
+package manifests
+
+import (
+	"fmt"
+	"slices"
+
+	"nodelet.dev/nodelet/internal/apis"
+)
+
+// pinInstallHooks replaces the install-only Helm hooks of each upgrade with the installed ones. The result is written to
+// the file, so it does not depend on the agent's state.
+func (a *applier) pinInstallHooks(plan *Plan) error {
+	a.inputs = slices.Clone(a.inputs)
+	for i, in := range a.inputs {
+		installed := filter(a.dir.files, func(f *Manifest) bool { return a.isApp(f) || len(f.active) > 0 && in.versionOf(f) })
+		parts, ignored := a.upgradeParts(in, installed)
+		if len(ignored) == 0 {
+			continue
+		}
+		pinned, err := join(in.name, parts)
+		if err != nil {
+			return err
+		}
+		if err := pinned.err(); err != nil {
+			return err
+		}
+		a.inputs[i] = pinned
+		plan.Notes = append(plan.Notes, fmt.Sprintf(
+			"%s: Helm install hooks do not run or change at an upgrade: %s; to install again, delete the application first", in.name, list(ignored)))
+	}
+	return a.index()
+}
+
+// upgradeParts returns the parts to install for an input, and the hooks whose addition, change or removal is ignored.
+func (a *applier) upgradeParts(in *Manifest, installed []*Manifest) (parts []apis.Part, ignored []Ref) {
+	upgraded := filter(installed, func(f *Manifest) bool { return upgrades(in, f) })
+	for _, p := range in.parts {
+		if ref := refOfPart(&p); apis.IsInstallHook(p.Annotations()) {
+			switch old, valid := installedPart(installed, ref); {
+			case old == nil && len(upgraded) > 0:
+				ignored = append(ignored, ref)
+				continue
+			case valid && !old.Equal(&p) && !a.mayRetry(ref):
+				p, ignored = *old, append(ignored, ref)
+			}
+		}
+		parts = append(parts, p)
+	}
+	// Helm does not delete hooks either, and charts omit generated Secrets unless .Release.IsInstall is set.
+	for _, f := range filter(upgraded, a.isApp) {
+		for _, p := range f.parts {
+			if ref := refOfPart(&p); !in.has(ref) && apis.IsInstallHook(p.Annotations()) && !a.mayRetry(ref) {
+				parts, ignored = append(parts, p), append(ignored, ref)
+			}
+		}
+	}
+	return parts, ignored
+}
+
+// upgrades reports whether replacing a file is an upgrade. Moving an application to another namespace is an install, and
+// so is replacing a file that runs nothing, such as the CustomResourceDefinitions of a chart.
+func upgrades(in, f *Manifest) bool { return len(f.active) > 0 && !inOtherNamespaces(in, f) }
+
+func (a *applier) mayRetry(hook Ref) bool { return a.App != "" && a.Failing != nil && a.Failing(hook) }
+
+// installedPart finds an object, ignoring an upgrade hook of the same name.
+func installedPart(files []*Manifest, ref Ref) (part *apis.Part, valid bool) {
+	for _, f := range files {
+		for i := range f.parts {
+			if p := &f.parts[i]; refOfPart(p) == ref && apis.IsInstalled(p.Annotations()) {
+				return p, !f.runs(ref) || f.active[ref] != nil
+			}
+		}
+	}
+	return nil, false
+}
