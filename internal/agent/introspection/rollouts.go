@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
@@ -131,9 +132,22 @@ func blockingPod(pods []corev1.Pod, matches func(*corev1.Pod) bool) agentapi.Rol
 	if row.Status == string(corev1.PodRunning) && row.Ready < row.Total {
 		row.Status = "NotReady"
 	}
+	container := failingContainer(newest)
 	return agentapi.RolloutPod{
-		Namespace: newest.Namespace, Name: newest.Name, Status: row.Status, Why: row.Why, Container: failingContainer(newest),
+		Namespace: newest.Namespace, Name: newest.Name, Status: row.Status, Why: row.Why,
+		Container: container, LastExit: lastExit(newest, container),
 	}
+}
+
+// lastExit returns RolloutPod.LastExit. The message of CrashLoopBackOff does not include it.
+func lastExit(p *corev1.Pod, container string) string {
+	for _, s := range slices.Concat(p.Status.ContainerStatuses, p.Status.InitContainerStatuses) {
+		exit := cmp.Or(s.State.Terminated, s.LastTerminationState.Terminated)
+		if s.Name == container && s.State.Running == nil && exit != nil && (exit.ExitCode != 0 || s.State.Waiting != nil) {
+			return strings.TrimSpace(fmt.Sprintf("exit code %d (%s) %.500s", exit.ExitCode, exit.Reason, exit.Message))
+		}
+	}
+	return ""
 }
 
 // failingContainer prefers a crashed container to an unready one. It ignores containers that wait for an image or a

@@ -106,6 +106,8 @@ type RolloutPod struct {
 	Why    string `json:"why,omitempty"`
 	// Container has crashed or is not ready.
 	Container string `json:"container,omitempty"`
+	// LastExit is the exit code and reason of Container, if it has failed and is not running.
+	LastExit string `json:"lastExit,omitempty"`
 }
 
 // The states of a claim.
