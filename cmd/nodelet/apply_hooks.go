@@ -27,7 +27,12 @@ func failingHooks(ctx context.Context, runDir, manifestDir string) func(manifest
 	return func(hook manifests.Ref) bool {
 		return slices.ContainsFunc(rollouts(), func(r agentapi.Rollout) bool {
 			return (r.Kind == "Job" || r.Kind == apis.KindPod) && manifests.NewRef(r.Kind, r.Namespace, r.Name) == hook &&
-				(r.Phase == apps.RolloutFailed || hasCrashed(r.Pod) || strings.Contains(r.Pod.Status, "Image"))
+				(r.Phase == apps.RolloutFailed || r.Pod.LastExit != "" || cannotStart(r.Pod.Status))
 		})
 	}
+}
+
+// cannotStart matches waiting reasons such as ImagePullBackOff and CreateContainerConfigError.
+func cannotStart(status string) bool {
+	return strings.Contains(status, "Image") || strings.HasSuffix(status, "Error")
 }

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"io"
 	"net/url"
-	"slices"
 	"strings"
 	"time"
 
@@ -61,27 +60,25 @@ func (r *watchedRollout) observe(ctx context.Context, c *client, state agentapi.
 	}
 }
 
-// hasCrashed reports whether a container of the pod has exited with an error or could not be started.
-func hasCrashed(p agentapi.RolloutPod) bool {
-	reason, _, _ := strings.Cut(strings.TrimPrefix(p.Status, "Init:"), ":")
-	return strings.HasSuffix(reason, "Error") || slices.Contains([]string{"CrashLoopBackOff", "OOMKilled", "ExitCode", "Signal"}, reason)
-}
-
 // newCrash returns the evidence for the first crash of each container, and otherwise "". A crash does not fail the
 // rollout, because many programs exit until their database is up.
 func (r *watchedRollout) newCrash() string {
 	p, hasLog := r.state.Pod, r.latest.log != ""
-	if hadLog, seen := r.reported[p.Container]; !hasCrashed(p) || p.Why == "" || seen && (hadLog || !hasLog) {
+	if hadLog, seen := r.reported[p.Container]; p.LastExit == "" || seen && (hadLog || !hasLog) {
 		return ""
 	}
 	r.reported[p.Container] = hasLog
 	return r.latest.String() + "\n"
 }
 
-// String returns the status of the pod, followed by the log excerpt.
+// String returns the status of the pod, the exit reason and the log excerpt.
 func (e evidence) String() string {
-	return fmt.Sprintf("%s: %s%s", manifests.NewRef("Pod", e.pod.Namespace, e.pod.Name),
-		printable.Line(withDetail(e.pod.Status, status.WithCountdown(e.pod.Why, time.Now()))), e.log)
+	text := fmt.Sprintf("%s: %s", manifests.NewRef("Pod", e.pod.Namespace, e.pod.Name),
+		printable.Line(withDetail(e.pod.Status, status.WithCountdown(e.pod.Why, time.Now()))))
+	if e.pod.LastExit != "" {
+		text += fmt.Sprintf("\nContainer %s terminated with %s", e.pod.Container, printable.Line(e.pod.LastExit))
+	}
+	return text + e.log
 }
 
 // failure explains why the rollout has not succeeded.

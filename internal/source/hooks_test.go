@@ -30,3 +30,17 @@ func TestHelmHooks(t *testing.T) {
 	require.ElementsMatch(t, upgraded, names(objects.Of[*corev1.ConfigMap](s.Objects)))
 	require.ElementsMatch(t, upgraded, names(objects.Of[*corev1.ConfigMap](deliver(restarted(t, s), "/m", chart("a:2")).Objects)))
 }
+
+func TestInstallHookKeepsFirstVersion(t *testing.T) {
+	chart := func(value string) string {
+		return "{apiVersion: v1, kind: ConfigMap, metadata: {name: key, annotations: {helm.sh/hook: pre-install}}, data: {k: " + value + "}}"
+	}
+	for origin, want := range map[string]string{"/m": "one", "http://host/shop" + AppSuffix: "one", "/shop" + AppSuffix: "two"} {
+		s := deliver(newHeld(objects.FileName, nil), origin, chart("one"))
+		require.Empty(t, deliver(newHeld(objects.FileName, map[string][]objects.Object{origin: s.Objects}), origin, chart("one")).Problems)
+		for range 2 {
+			s = deliver(newHeld(objects.FileName, map[string][]objects.Object{origin: s.Objects}), origin, chart("two"))
+			require.Equal(t, want, objects.Of[*corev1.ConfigMap](s.Objects)[0].Data["k"], origin)
+		}
+	}
+}

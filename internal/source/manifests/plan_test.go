@@ -90,7 +90,7 @@ func TestAgentReadsEveryFileName(t *testing.T) {
 	}
 	require.NoError(t, planApply(t, path, files).Commit(t.Context()))
 	require.Len(t, installed(t, path), len(files))
-	require.NoFileExists(t, filepath.Join(path, "shop"+appSuffix))
+	require.NoFileExists(t, filepath.Join(path, "shop"+".app.yaml"))
 }
 
 func TestVolumesAreWrittenFirst(t *testing.T) {

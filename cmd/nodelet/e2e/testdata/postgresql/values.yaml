@@ -1,0 +1,2 @@
+maxConnections: 20
+autoscaling: false
