@@ -46,7 +46,9 @@ func (d *Dir) Applications() []Application {
 		if !ok {
 			continue
 		}
-		app := Application{Name: name, Path: f.name, Namespaces: f.namespaces(), Objects: len(f.refs), HasPrevious: d.taken[previousPath(f.name)]}
+		app := Application{
+			Name: name, Path: f.name, Namespaces: f.namespaces(), Objects: len(f.refs), HasPrevious: d.taken[previousPath(f.name)],
+		}
 		if info, err := os.Stat(f.name); err == nil {
 			app.Updated = info.ModTime().Truncate(time.Second)
 		}

@@ -194,7 +194,8 @@ func (a *applier) match(f *Manifest) bool {
 // Deployment was deleted. A separate file with only a Namespace stays.
 func absorbs(in, f *Manifest) bool {
 	return len(f.active) == 0 && len(f.refs) > 0 && f.err() == nil && len(filter(f.refs, in.has)) == len(f.refs) &&
-		!strings.HasSuffix(f.name, source.AppSuffix) && (f.identity()[0].kind != apis.KindNamespace || filepath.Base(f.name) == fileName(in.name, 1))
+		!strings.HasSuffix(f.name, source.AppSuffix) &&
+		(f.identity()[0].kind != apis.KindNamespace || filepath.Base(f.name) == fileName(in.name, 1))
 }
 
 // checkReplace returns why replacing a file would lose something that the user did not ask to delete.

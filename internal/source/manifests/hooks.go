@@ -26,7 +26,8 @@ func (a *applier) pinInstallHooks(plan *Plan) error {
 		}
 		a.inputs[i] = pinned
 		plan.Notes = append(plan.Notes, fmt.Sprintf(
-			"%s: Helm install hooks do not run or change at an upgrade: %s; to install again, delete the application first", in.name, list(ignored)))
+			"%s: Helm install hooks do not run or change at an upgrade: %s; to install again, delete the application first",
+			in.name, list(ignored)))
 	}
 	return a.index()
 }

@@ -61,7 +61,8 @@ func clusterScoped(kind string) bool {
 // otherClusterKinds returns the cluster-scoped built-in kinds that nodelet does not run.
 var otherClusterKinds = sync.OnceValue(func() []string {
 	kinds := []string{ // these are not passive kinds either
-		"ClusterTrustBundle", "ComponentStatus", "CSINode", "DeviceClass", "IPAddress", "Node", "PodSecurityPolicy", "ResourceSlice", "ServiceCIDR",
+		"ClusterTrustBundle", "ComponentStatus", "CSINode", "DeviceClass", "IPAddress", "Node", "PodSecurityPolicy",
+		"ResourceSlice", "ServiceCIDR",
 	}
 	for _, r := range apis.BuiltinResources() {
 		if r.ClusterScoped {

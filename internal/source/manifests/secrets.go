@@ -33,7 +33,8 @@ func (p *Plan) warnOfSecrets(o ApplyOptions) {
 			}
 		}
 		if slices.Sort(keys); len(keys) > 0 {
-			p.Warnings = append(p.Warnings, fmt.Sprintf("%s: %s gets a different value for %.1000s; %s", o.App, refOf(s), strings.Join(keys, ", "), advice))
+			p.Warnings = append(p.Warnings,
+				fmt.Sprintf("%s: %s gets a different value for %.1000s; %s", o.App, refOf(s), strings.Join(keys, ", "), advice))
 		}
 	}
 }
