@@ -3,8 +3,7 @@ package runtime
 import (
 	"context"
 	"encoding/json"
-	"slices"
-	"strings"
+	"sort"
 
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
 )
@@ -96,7 +95,7 @@ func handlers(list []*runtimeapi.RuntimeHandler) (out []Handler) {
 			UserNamespaces:          h.GetFeatures().GetUserNamespaces(),
 		})
 	}
-	slices.SortFunc(out, func(a, b Handler) int { return strings.Compare(a.Name, b.Name) })
+	sort.Slice(out, func(i, j int) bool { return out[i].Name < out[j].Name })
 	return out
 }
 

@@ -3,6 +3,7 @@ package objects
 import (
 	"maps"
 	"slices"
+	"sort"
 	"sync" //nolint:depguard // Holder is shared state; the decision cores do not use it
 
 	corev1 "k8s.io/api/core/v1"
@@ -75,7 +76,7 @@ func changed(kind Kind, before, after byKey) []Ref {
 			refs = append(refs, Ref{kind, key.NamespacedName})
 		}
 	}
-	slices.SortFunc(refs, func(a, b Ref) int { return pod.CompareKeys(a.NamespacedName, b.NamespacedName) })
+	sort.Slice(refs, func(i, j int) bool { return pod.CompareKeys(refs[i].NamespacedName, refs[j].NamespacedName) < 0 })
 	return refs
 }
 

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"regexp"
 	"slices"
+	"sort"
 	"strings"
 
 	"github.com/distribution/reference"
@@ -121,7 +122,7 @@ func near(list []Image, want string) []string {
 			found = append(found, candidate{name, rank})
 		}
 	}
-	slices.SortStableFunc(found, func(a, b candidate) int { return a.rank - b.rank })
+	sort.SliceStable(found, func(i, j int) bool { return found[i].rank < found[j].rank })
 	var out []string
 	for _, c := range found[:min(len(found), maxNear)] {
 		out = append(out, familiar(c.name))

@@ -2,6 +2,7 @@ package sidecarset
 
 import (
 	"slices"
+	"sort"
 	"strings"
 	"time"
 
@@ -83,8 +84,8 @@ func Decide(in Input) Decision {
 		d.pick(matched)
 		d.out.Progress = d.progress(matched)
 	}
-	slices.SortFunc(d.out.Moves, func(a, b Move) int { return pod.CompareKeys(a.Key, b.Key) })
-	slices.SortFunc(d.out.Rows, func(a, b Row) int { return pod.CompareKeys(a.Key, b.Key) })
+	sort.Slice(d.out.Moves, func(i, j int) bool { return pod.CompareKeys(d.out.Moves[i].Key, d.out.Moves[j].Key) < 0 })
+	sort.Slice(d.out.Rows, func(i, j int) bool { return pod.CompareKeys(d.out.Rows[i].Key, d.out.Rows[j].Key) < 0 })
 	return d.out
 }
 

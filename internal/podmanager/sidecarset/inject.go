@@ -1,9 +1,9 @@
 package sidecarset
 
 import (
-	"cmp"
 	"fmt"
 	"slices"
+	"sort"
 	"strconv"
 
 	corev1 "k8s.io/api/core/v1"
@@ -111,7 +111,7 @@ func newInjection(p *corev1.Pod, has pod.Sidecars, library Library) (injection, 
 		}
 		in.parts = append(in.parts, part)
 	}
-	slices.SortFunc(in.parts, func(a, b part) int { return cmp.Compare(a.name, b.name) })
+	sort.Slice(in.parts, func(i, j int) bool { return in.parts[i].name < in.parts[j].name })
 	return in, nil
 }
 
@@ -170,7 +170,7 @@ func (in *injection) containers() error {
 	if err != nil {
 		return err
 	}
-	slices.SortStableFunc(inits, func(a, b placed) int { return cmp.Compare(a.Name, b.Name) })
+	sort.SliceStable(inits, func(i, j int) bool { return inits[i].Name < inits[j].Name })
 	if in.out.Spec.InitContainers, err = in.merge("initContainers", in.out.Spec.InitContainers, inits); err != nil {
 		return err
 	}

@@ -1,13 +1,13 @@
 package sidecarset
 
 import (
-	"cmp"
 	"crypto/sha256"
 	"encoding/hex"
 	"fmt"
 	"hash/fnv"
 	"maps"
 	"slices"
+	"sort"
 	"strings"
 	"time"
 
@@ -259,5 +259,5 @@ func Used(all []pod.Sidecars) map[string]bool {
 
 // SortHistory orders revisions that were read from somewhere.
 func SortHistory(h History) {
-	slices.SortFunc(h, func(a, b Revision) int { return cmp.Compare(a.Number, b.Number) })
+	sort.Slice(h, func(i, j int) bool { return h[i].Number < h[j].Number })
 }

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"maps"
 	"slices"
+	"sort"
 
 	corev1 "k8s.io/api/core/v1"
 	apiequality "k8s.io/apimachinery/pkg/api/equality"
@@ -54,7 +55,7 @@ func Settle(inForce, wanted []*kruise.SidecarSet, config *corev1.ConfigMap) (now
 	for _, name := range sortedNames(s.now) {
 		now = append(now, s.now[name])
 	}
-	slices.SortStableFunc(s.refused, func(a, b Refusal) int { return cmp.Compare(a.Set.Name, b.Set.Name) })
+	sort.SliceStable(s.refused, func(i, j int) bool { return s.refused[i].Set.Name < s.refused[j].Set.Name })
 	return now, s.refused
 }
 

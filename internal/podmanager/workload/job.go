@@ -1,9 +1,9 @@
 package workload
 
 import (
-	"cmp"
 	"fmt"
 	"slices"
+	"sort"
 	"strconv"
 	"time"
 
@@ -70,7 +70,7 @@ func newJob(in *Input, d *Decision, o *batchv1.Job, run Run) *job {
 			}
 		}
 	}
-	slices.SortFunc(j.pods, func(a, b Member) int { return cmp.Compare(numberOf(a.Pod), numberOf(b.Pod)) })
+	sort.Slice(j.pods, func(i, k int) bool { return numberOf(j.pods[i].Pod) < numberOf(j.pods[k].Pod) })
 	for _, m := range j.pods {
 		switch m.Phase {
 		case corev1.PodSucceeded:

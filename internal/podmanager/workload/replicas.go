@@ -3,6 +3,7 @@ package workload
 import (
 	"cmp"
 	"slices"
+	"sort"
 
 	corev1 "k8s.io/api/core/v1"
 	apiequality "k8s.io/apimachinery/pkg/api/equality"
@@ -275,6 +276,6 @@ func (r *replicas) surplus() []Member {
 			out = append(out, m)
 		}
 	}
-	slices.SortFunc(out, func(a, b Member) int { return cmp.Compare(numberOf(a.Pod), numberOf(b.Pod)) })
+	sort.Slice(out, func(i, j int) bool { return numberOf(out[i].Pod) < numberOf(out[j].Pod) })
 	return out
 }

@@ -2,8 +2,7 @@ package status
 
 import (
 	"cmp"
-	"slices"
-	"strings"
+	"sort"
 
 	corev1 "k8s.io/api/core/v1"
 
@@ -177,5 +176,5 @@ func (g *generator) containerID(id string) string {
 }
 
 func sortByName(list []corev1.ContainerStatus) {
-	slices.SortStableFunc(list, func(a, b corev1.ContainerStatus) int { return strings.Compare(a.Name, b.Name) })
+	sort.SliceStable(list, func(i, j int) bool { return list[i].Name < list[j].Name })
 }

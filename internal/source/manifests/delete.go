@@ -3,6 +3,7 @@ package manifests
 import (
 	"fmt"
 	"slices"
+	"sort"
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/types"
@@ -61,7 +62,7 @@ func (s *Selection) sort(changes []Change) {
 	for i, ref := range slices.Backward(refs) {
 		fromEnd[ref] = len(refs) - i
 	}
-	slices.SortStableFunc(changes, func(a, b Change) int { return fromEnd[b.Object] - fromEnd[a.Object] })
+	sort.SliceStable(changes, func(i, j int) bool { return fromEnd[changes[j].Object] < fromEnd[changes[i].Object] })
 }
 
 // resolveMissing handles the selected objects that are in no file. It runs last because ForgetJob cannot be undone.

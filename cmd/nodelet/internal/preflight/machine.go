@@ -7,7 +7,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"slices"
+	"sort"
 	"strconv"
 	"strings"
 	"time"
@@ -173,7 +173,7 @@ func (m Machine) processes(name string) []process {
 			list = append(list, process{pid, m.command(pid)})
 		}
 	}
-	slices.SortFunc(list, func(a, b process) int { return a.pid - b.pid })
+	sort.Slice(list, func(i, j int) bool { return list[i].pid < list[j].pid })
 	return list
 }
 
