@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"path/filepath"
-	"sync"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
@@ -81,7 +80,6 @@ func (a *Agent) Run(ctx context.Context, ready func()) error {
 	defer stop()
 	a.start(func() {
 		// Serving before the pods are loaded would report an empty list.
-		a.meter = sync.OnceValues(func() (*stats.Provider, error) { return a.gauge.NewProvider(a.Facts.Name) })
 		a.openKubeAPI()
 		a.outer.run("server", func(ctx context.Context) error { return server.Serve(ctx, listener, a) })
 		if address := a.cfg.MetricsBindAddress; address != "" {

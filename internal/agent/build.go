@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net"
 	"path/filepath"
+	"sync"
 	"time"
 
 	"github.com/google/uuid"
@@ -82,6 +83,7 @@ func build(cfg config.Configuration, version string, m machine) (*Agent, error) 
 	db.Observe(func(took time.Duration, err error) { counts.Written(took, err != nil) })
 	fresh := executor.LoadMeta(db, metaBoot) == "" // newEvents stores it
 	a := &Agent{cfg: cfg, store: db, events: newEvents(facts, version, db, counts.Event), outer: newGroup(), inner: newGroup()}
+	a.meter = sync.OnceValues(func() (*stats.Provider, error) { return a.gauge.NewProvider(facts.Name) })
 	if salvage != nil {
 		recordProblem(a.events, objects.Problem{
 			Origin: cfg.RootDirectory, Reason: "StateDamaged",

@@ -18,7 +18,9 @@ const (
 
 // MountServiceAccount writes a pod's API credentials to a tmpfs, and adds it to the mounts of a container. As in a
 // cluster, the container's own mount at that path takes precedence.
-func (m *Manager) MountServiceAccount(ctx context.Context, p *corev1.Pod, mounts []pod.Mount, files map[string][]byte) ([]pod.Mount, error) {
+func (m *Manager) MountServiceAccount(
+	ctx context.Context, p *corev1.Pod, mounts []pod.Mount, files map[string][]byte,
+) ([]pod.Mount, error) {
 	if slices.ContainsFunc(mounts, func(own pod.Mount) bool { return filepath.Clean(own.ContainerPath) == serviceAccountPath }) {
 		return mounts, nil
 	}

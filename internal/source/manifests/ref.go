@@ -59,6 +59,8 @@ func clusterScoped(kind string) bool {
 }
 
 // otherClusterKinds returns the cluster-scoped built-in kinds that nodelet does not run.
+//
+//nolint:gochecknoglobals // read-only, and needed for every Ref
 var otherClusterKinds = sync.OnceValue(func() []string {
 	kinds := []string{ // these are not passive kinds either
 		"ClusterTrustBundle", "ComponentStatus", "CSINode", "DeviceClass", "IPAddress", "Node", "PodSecurityPolicy",
