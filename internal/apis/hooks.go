@@ -1,6 +1,8 @@
 package apis
 
-import "strings"
+import (
+	"strings"
+)
 
 // hookAnnotation lists the events at which Helm creates an object. `helm template` prints all hooks.
 const hookAnnotation = "helm.sh/hook"
@@ -38,4 +40,11 @@ func IsInstallHook(annotations map[string]string) bool {
 func IsInstalled(annotations map[string]string) bool {
 	install, _ := hookEvents(annotations[hookAnnotation])
 	return install
+}
+
+// SurvivesUpgrade reports whether an object stays when the next version of its chart omits it. Charts render a generated
+// Secret only while it does not exist, and rely on Helm deleting neither hooks nor objects with the policy keep.
+func SurvivesUpgrade(kind string, annotations map[string]string) bool {
+	holdsData := kind == KindSecret || kind == KindConfigMap || kind == KindPersistentVolumeClaim
+	return annotations["helm.sh/resource-policy"] == "keep" || IsInstallHook(annotations) || holdsData && annotations[hookAnnotation] != ""
 }

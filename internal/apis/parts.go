@@ -3,8 +3,10 @@ package apis
 import (
 	"bytes"
 	"cmp"
+	"encoding/base64"
 	"encoding/json"
 	"fmt"
+	"maps"
 	"reflect"
 	"regexp"
 	"slices"
@@ -84,6 +86,22 @@ func (d *decoder) parts(n *yaml3.Node, defaults header, text []byte) (parts []Pa
 		p.value = value
 	}
 	return []Part{p}
+}
+
+// SecretValues returns the decoded values of a Secret, even if the object is invalid, and nil for other kinds.
+func (p *Part) SecretValues() map[string]string {
+	if p.Kind != KindSecret {
+		return nil
+	}
+	values := map[string]string{}
+	encoded, _, _ := unstructured.NestedNullCoercingStringMap(p.value, "data") // a malformed map has no values to compare
+	for key, text := range encoded {
+		value, _ := base64.StdEncoding.DecodeString(text)
+		values[key] = string(value)
+	}
+	plain, _, _ := unstructured.NestedNullCoercingStringMap(p.value, "stringData")
+	maps.Copy(values, plain)
+	return values
 }
 
 // Equal reports whether two parts have the same fields and values, however they are formatted.

@@ -38,8 +38,9 @@ func Review(all []objects.Object, podAPIAccess bool) []objects.Problem {
 			r.accounts[pod.KeyOf(o)] = account
 		} else if o.Defines != nil {
 			r.kinds[o.Defines.String()] = true
+		} else if apis.KindOf(o) == apis.KindIngressClass {
+			r.ingressClasses = append(r.ingressClasses, o.Name)
 		}
-		r.hasIngressClass = r.hasIngressClass || apis.KindOf(o) == apis.KindIngressClass
 	}
 	var warnings []objects.Problem
 	for _, o := range all {
@@ -59,11 +60,12 @@ func Review(all []objects.Object, podAPIAccess bool) []objects.Problem {
 }
 
 type review struct {
-	all                           []objects.Object
-	policy                        rbac.Policy
-	kinds                         map[string]bool // built in or defined
-	accounts                      map[types.NamespacedName]*corev1.ServiceAccount
-	podAPIAccess, hasIngressClass bool
+	all            []objects.Object
+	policy         rbac.Policy
+	kinds          map[string]bool // built in or defined
+	accounts       map[types.NamespacedName]*corev1.ServiceAccount
+	ingressClasses []string
+	podAPIAccess   bool
 }
 
 func (r review) difference(o objects.Object) string {
@@ -73,14 +75,22 @@ func (r review) difference(o objects.Object) string {
 	p, isPassive := o.(*apis.Passive)
 	switch kind := apis.KindOf(o); {
 	case !isPassive || !apis.DependsOnOthers(p.GroupKind()):
-	case kind == apis.KindIngress && !r.hasIngressClass:
-		return "not served, because no IngressClass is installed; see nodelet help ingress"
+	case kind == apis.KindIngress && !r.hasClass(p):
+		return "not served, because no IngressClass is installed for it; see nodelet help ingress"
 	case kind == apis.KindNetworkPolicy && r.restricts(p):
 		return "not enforced, all traffic is allowed: network policies need a cluster"
 	case !r.kinds[kind]:
 		return "no CustomResourceDefinition defines " + kind + "; install it with its controller, or remove the object"
 	}
 	return ""
+}
+
+func (r review) hasClass(ingress *apis.Passive) bool {
+	var spec struct {
+		Class string `json:"ingressClassName"`
+	}
+	_ = json.Unmarshal(ingress.Fields["spec"], &spec) // without a name, any controller may take it
+	return slices.ContainsFunc(r.ingressClasses, func(name string) bool { return spec.Class == "" || name == spec.Class })
 }
 
 func (r review) accountDifference(namespace string, spec *corev1.PodSpec) string {

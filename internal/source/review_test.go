@@ -35,6 +35,7 @@ func TestReviewWarnsOnlyWhereBehaviourDiffers(t *testing.T) {
 		{text: ingress, want: "no IngressClass"},
 		{text: ingress + document("networking.k8s.io/v1", "IngressClass", "a", "")},
 		{text: document("networking.k8s.io/v1beta1", "Ingress", "a", ""), want: "must be networking.k8s.io/v1"},
+		{text: document("networking.k8s.io/v1", "Ingress", "a", "ingressClassName: b") + document("networking.k8s.io/v1", "IngressClass", "a", ""), want: "no IngressClass"},
 		{text: route, want: "no CustomResourceDefinition"},
 		{text: route + document("apiextensions.k8s.io/v1", "CustomResourceDefinition", "routes.example.com",
 			"group: example.com, names: {kind: Route, plural: routes}, versions: [{name: v1, served: true}]")},

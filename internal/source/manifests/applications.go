@@ -63,7 +63,7 @@ func (d *Dir) Applications() []Application {
 // Previous loads the manifest that an application had before the last apply that changed it.
 func (d *Dir) Previous(app string) (*Manifest, error) {
 	path := d.appPath(app)
-	if !d.taken[path] {
+	if !d.taken[path] && !d.taken[previousPath(path)] {
 		return nil, fmt.Errorf("the application %q is not installed; see nodelet applications", app)
 	}
 	data, err := readlimit.File(previousPath(path), source.BytesMax)
@@ -72,7 +72,11 @@ func (d *Dir) Previous(app string) (*Manifest, error) {
 	} else if err != nil {
 		return nil, fmt.Errorf("cannot read the previous manifest of the application %q: %w", app, err)
 	}
-	return Load(app, data, "")
+	m, err := Load(app, data, "")
+	if err != nil {
+		return nil, fmt.Errorf("correct %s first: %w", previousPath(path), err)
+	}
+	return m, nil
 }
 
 // keepPrevious adds the edits that maintain the previous manifests of the applications in a plan. upgraded reports
@@ -82,8 +86,8 @@ func (d *Dir) keepPrevious(plan *Plan, upgraded func(path string) bool) {
 	for _, e := range plan.edits {
 		previous := edit{path: previousPath(e.path), previousOf: e.path}
 		switch _, isApp := appOf(e.path); {
-		case !isApp:
-		case e.before == nil || e.after == nil: // a new application must not inherit from one that was removed by hand
+		case !isApp, e.before == nil: // after a file was removed by hand, the previous one may have the only copy of a password
+		case e.after == nil:
 			if d.taken[previous.path] {
 				edits = append(edits, previous)
 			}

@@ -76,7 +76,7 @@ func (d *Dir) Apply(inputs []*Manifest, o ApplyOptions) (*Plan, error) {
 	plan.Unsupported = Unsupported(inputs)
 	plan.warnOfLabels()
 	plan.review(passiveOf(a.inputs), passiveOf(kept[len(a.inputs):]), o.PodAPIAccess)
-	plan.warnOfSecrets(o)
+	a.warnOfSecrets(plan)
 	a.place(plan)
 	d.keepPrevious(plan, a.changesObjects)
 	if o.Undo {

@@ -7,17 +7,18 @@ import (
 	"nodelet.dev/nodelet/internal/apis"
 )
 
-// pinInstallHooks replaces the install-only Helm hooks of each upgrade with the installed ones. The result is written to
-// the file, so it does not depend on the agent's state.
+// pinInstallHooks replaces the install-only Helm hooks of each upgrade with the installed ones, and adds the objects that
+// survive it. The result is written to the file, so it does not depend on the agent's state.
 func (a *applier) pinInstallHooks(plan *Plan) error {
 	a.inputs = slices.Clone(a.inputs)
 	for i, in := range a.inputs {
 		installed := filter(a.dir.files, func(f *Manifest) bool { return a.isApp(f) || len(f.active) > 0 && in.versionOf(f) })
 		parts, ignored := a.upgradeParts(in, installed)
-		if len(ignored) == 0 {
+		survivors, kept := a.survivors(in, installed)
+		if len(ignored)+len(kept) == 0 {
 			continue
 		}
-		pinned, err := join(in.name, parts)
+		pinned, err := join(in.name, append(parts, survivors...))
 		if err != nil {
 			return err
 		}
@@ -25,6 +26,13 @@ func (a *applier) pinInstallHooks(plan *Plan) error {
 			return err
 		}
 		a.inputs[i] = pinned
+		if len(kept) > 0 {
+			plan.Notes = append(plan.Notes, fmt.Sprintf(
+				"%s: kept as a Helm hook or by helm.sh/resource-policy: %s; nodelet delete removes such an object", in.name, list(kept)))
+		}
+		if len(ignored) == 0 {
+			continue
+		}
 		plan.Notes = append(plan.Notes, fmt.Sprintf(
 			"%s: Helm install hooks do not run or change at an upgrade: %s; to install again, delete the application first",
 			in.name, list(ignored)))
@@ -32,13 +40,13 @@ func (a *applier) pinInstallHooks(plan *Plan) error {
 	return a.index()
 }
 
-// upgradeParts returns the parts to install for an input, and the hooks whose addition, change or removal is ignored.
+// upgradeParts returns the parts to install for an input, and the hooks whose addition or change is ignored.
 func (a *applier) upgradeParts(in *Manifest, installed []*Manifest) (parts []apis.Part, ignored []Ref) {
-	upgraded := filter(installed, func(f *Manifest) bool { return upgrades(in, f) })
+	upgraded := slices.ContainsFunc(installed, func(f *Manifest) bool { return upgrades(in, f) && !a.dropsFailedHook(in, f) })
 	for _, p := range in.parts {
 		if ref := refOfPart(&p); apis.IsInstallHook(p.Annotations()) {
 			switch old, valid := installedPart(installed, ref); {
-			case old == nil && len(upgraded) > 0:
+			case old == nil && upgraded:
 				ignored = append(ignored, ref)
 				continue
 			case valid && !old.Equal(&p) && !a.mayRetry(ref):
@@ -47,15 +55,26 @@ func (a *applier) upgradeParts(in *Manifest, installed []*Manifest) (parts []api
 		}
 		parts = append(parts, p)
 	}
-	// Helm does not delete hooks either, and charts omit generated Secrets unless .Release.IsInstall is set.
-	for _, f := range filter(upgraded, a.isApp) {
+	return parts, ignored
+}
+
+// dropsFailedHook reports whether an input retries a failed install with a hook of another name.
+func (a *applier) dropsFailedHook(in, f *Manifest) bool {
+	return slices.ContainsFunc(f.refs, func(r Ref) bool {
+		return !in.has(r) && apis.IsInstallHook(f.byRef[r].Annotations()) && a.mayRetry(r)
+	})
+}
+
+// survivors returns the objects of the application that the input lacks, but that Helm would not delete.
+func (a *applier) survivors(in *Manifest, installed []*Manifest) (parts []apis.Part, refs []Ref) {
+	for _, f := range filter(installed, func(f *Manifest) bool { return a.isApp(f) && upgrades(in, f) }) {
 		for _, p := range f.parts {
-			if ref := refOfPart(&p); !in.has(ref) && apis.IsInstallHook(p.Annotations()) && !a.mayRetry(ref) {
-				parts, ignored = append(parts, p), append(ignored, ref)
+			if ref := refOfPart(&p); !in.has(ref) && apis.SurvivesUpgrade(p.Kind, p.Annotations()) && !a.mayRetry(ref) {
+				parts, refs = append(parts, p), append(refs, ref)
 			}
 		}
 	}
-	return parts, ignored
+	return parts, refs
 }
 
 // upgrades reports whether replacing a file is an upgrade. Moving an application to another namespace is an install, and

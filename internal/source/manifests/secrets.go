@@ -6,44 +6,36 @@ import (
 	"slices"
 	"strings"
 
-	corev1 "k8s.io/api/core/v1"
-
-	"nodelet.dev/nodelet/internal/apis/objects"
+	"nodelet.dev/nodelet/internal/apis"
 )
 
-// warnOfSecrets names the keys of installed Secrets whose values the inputs change. A chart that is rendered without the
+// warnOfSecrets names the keys of installed Secrets that the inputs change or drop. A chart that is rendered without the
 // API generates new passwords, which no longer match the stored data.
-func (p *Plan) warnOfSecrets(o ApplyOptions) {
-	if o.App == "" {
+func (a *applier) warnOfSecrets(plan *Plan) {
+	if a.App == "" {
 		return
 	}
-	installed := map[Ref]map[string]string{}
-	for _, s := range objects.Of[*corev1.Secret](p.Installed) {
-		installed[refOf(s)] = secretValues(s)
+	installed := a.dir.files
+	if !slices.ContainsFunc(installed, a.isApp) { // its file may have been removed by hand
+		if previous, err := a.dir.Previous(a.App); err == nil {
+			installed = append(slices.Clip(installed), previous)
+		}
 	}
 	advice := "to keep or restore a value that a chart generated, see nodelet help applying"
-	if o.Undo {
+	if a.Undo {
 		advice = "running containers keep the value in their environment until nodelet restart"
 	}
-	for _, s := range objects.Of[*corev1.Secret](p.Inputs) {
-		var keys []string
-		for key, value := range secretValues(s) {
-			if old, ok := installed[refOf(s)][key]; ok && old != value {
-				keys = append(keys, key)
-			}
+	in := a.inputs[0] // an application is one input
+	for _, ref := range filter(in.refs, func(r Ref) bool { return r.kind == apis.KindSecret && in.runs(r) }) {
+		i := slices.IndexFunc(installed, func(f *Manifest) bool { return f.runs(ref) && f.has(ref) })
+		if i < 0 {
+			continue
 		}
-		if slices.Sort(keys); len(keys) > 0 {
-			p.Warnings = append(p.Warnings,
-				fmt.Sprintf("%s: %s gets a different value for %.1000s; %s", o.App, refOf(s), strings.Join(keys, ", "), advice))
+		changed, next := installed[i].byRef[ref].SecretValues(), in.byRef[ref].SecretValues()
+		maps.DeleteFunc(changed, func(key, old string) bool { return next[key] == old })
+		if len(changed) > 0 {
+			plan.Warnings = append(plan.Warnings, fmt.Sprintf("%s: %s gets a different value for %.1000s; %s",
+				a.App, ref, strings.Join(slices.Sorted(maps.Keys(changed)), ", "), advice))
 		}
 	}
-}
-
-func secretValues(s *corev1.Secret) map[string]string {
-	values := map[string]string{}
-	for key, value := range s.Data {
-		values[key] = string(value)
-	}
-	maps.Copy(values, s.StringData)
-	return values
 }
