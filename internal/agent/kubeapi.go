@@ -56,6 +56,13 @@ func (a *Agent) Status(ctx context.Context) agentapi.Status {
 			Address: fmt.Sprintf("%s:%d", a.services.APIAddress(), a.services.APIPort),
 			Service: fmt.Sprintf("%s:%d", service.ClusterIP, service.Ports[0].Port), Problem: gate.Problem(),
 		}
+		for _, r := range a.components.Pods.Started() {
+			if token := a.components.Volumes.ServiceAccountToken(r.Pod.UID); len(token) > 0 && r.Observed.Live() && !gate.Accepts(r.Pod, token) {
+				out.Warnings = append(out.Warnings, fmt.Sprintf(
+					"pod %[1]s/%[2]s cannot read the Kubernetes API, because the keys of its token were lost; run: nodelet restart %[2]s -n %[1]s",
+					r.Pod.Namespace, r.Pod.Name))
+			}
+		}
 	}
 	return out
 }

@@ -8,6 +8,7 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"os"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -109,10 +110,13 @@ func TestRealPodAPI(t *testing.T) {
 
 		n.kill()
 		runShell(t, "ip address add 192.0.2.1/24 dev lan")
+		// Watches must not depend on the LAN address. The agent recognises a pod bridge by its name, which the test's own lacks.
+		runShell(t, "ip link add cni0 type bridge && ip address add 198.51.100.1/24 dev cni0 && ip link set cni0 up")
 		n.start()
 		n.awaitReady("bound")
 		n.output("kubeconfig")
-		require.Regexp(t, `kubeconfigs on 127.0.0.1:6443\n.* pods on 192.0.2.1:10250, Service `+bound.address, n.output("status"))
+		require.Regexp(t, `kubeconfigs on 127.0.0.1:6443\n.* pods on 198.51.100.1:10250, Service `+bound.address, n.output("status"))
+		require.NotContains(t, n.output("status"), "were lost")
 		n.output("kubeconfig", "--disable")
 		require.NotContains(t, n.output("status", "-o", "yaml"), "kubeAPI:")
 		require.Regexp(t, "(?s)Issued a token.*Issued a credential.*Revoked all", n.log())
@@ -125,5 +129,11 @@ func TestRealPodAPI(t *testing.T) {
 		n.awaitGone("bound")
 		host.token = bound.token
 		require.Regexp(t, "^401", host.get(api+"pods"))
+
+		n.kill()
+		require.NoError(t, os.Remove(filepath.Join(n.dir, "root", "state.db")))
+		n.start()
+		n.awaitReady("host")
+		require.Contains(t, n.output("status"), "run: nodelet restart host -n default")
 	})
 }

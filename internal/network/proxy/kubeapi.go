@@ -48,7 +48,7 @@ func (p *Proxy) withAPIService(list []*corev1.Service) []*corev1.Service {
 
 func isAPI(s services.Service) bool { return s.API }
 
-// withAPIBackend points the Service kubernetes at the node's current address.
+// withAPIBackend points the Service kubernetes at APIAddress.
 func (p *Proxy) withAPIBackend(list []services.Service) []services.Service {
 	if i := slices.IndexFunc(list, isAPI); i >= 0 {
 		list = slices.Clone(list)
@@ -60,9 +60,10 @@ func (p *Proxy) withAPIBackend(list []services.Service) []services.Service {
 	return list
 }
 
-// APIAddress returns the host address at which pods reach the API.
+// APIAddress returns the host address at which pods reach the API. It prefers the pod network's gateway, because
+// watches stall when the address of their connection is removed.
 func (p *Proxy) APIAddress() netip.Addr {
-	return cmp.Or(p.hostAddress(firstIPv4(p.Host.NodeIPs())), netip.AddrFrom4([4]byte{127, 0, 0, 1}))
+	return cmp.Or(p.Host.Addresses().ContainerGateway, firstIPv4(p.Host.NodeIPs()), netip.AddrFrom4([4]byte{127, 0, 0, 1}))
 }
 
 // APIService returns the Service kubernetes. If the node does not serve it, it has the host's address and port instead.

@@ -217,8 +217,8 @@ func (p *Proxy) pods() []services.Pod {
 		stopping, ending := p.stops.of(r.Pod.UID)
 		one := services.Pod{Pod: r.Pod, Ready: isReady(r.Status), Stopping: r.Deletion != nil || stopping, Ending: ending}
 		one.Address = firstIPv4(podIPs(r.Status))
-		if r.Pod.Spec.HostNetwork {
-			one.Address = p.hostAddress(one.Address)
+		if r.Pod.Spec.HostNetwork && !one.Address.IsGlobalUnicast() { // the node has no IPv4 address that pods can reach
+			one.Address = cmp.Or(p.Host.Addresses().ContainerGateway, one.Address)
 		}
 		out = append(out, one)
 	}
@@ -226,14 +226,6 @@ func (p *Proxy) pods() []services.Pod {
 		return cmp.Or(pod.CompareKeys(pod.KeyOf(a.Pod), pod.KeyOf(b.Pod)), cmp.Compare(a.UID, b.UID))
 	})
 	return out
-}
-
-// hostAddress replaces a node IP that pods cannot reach, as on a node that is offline.
-func (p *Proxy) hostAddress(nodeIP netip.Addr) netip.Addr {
-	if nodeIP.IsGlobalUnicast() {
-		return nodeIP
-	}
-	return cmp.Or(p.Host.Addresses().ContainerGateway, nodeIP)
 }
 
 func podIPs(st *corev1.PodStatus) (ips []string) {

@@ -6,7 +6,9 @@ import (
 	"slices"
 
 	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/types"
 
+	"nodelet.dev/nodelet/internal/host/readlimit"
 	"nodelet.dev/nodelet/internal/pod"
 )
 
@@ -34,4 +36,11 @@ func (m *Manager) MountServiceAccount(
 	return append(slices.Clip(mounts), pod.Mount{
 		HostPath: c.contentDir(p.UID, v), ContainerPath: serviceAccountPath, ReadOnly: true, Propagation: corev1.MountPropagationNone,
 	}), c.writePayload(ctx, p, v, want)
+}
+
+// ServiceAccountToken returns the token that MountServiceAccount last wrote for a pod, or nil.
+func (m *Manager) ServiceAccountToken(uid types.UID) []byte {
+	dir := contentPlugin{m.host}.contentDir(uid, &corev1.Volume{Name: serviceAccountVolume})
+	token, _ := readlimit.File(filepath.Join(dir, corev1.ServiceAccountTokenKey), readlimit.System) // most pods have none
+	return token
 }

@@ -80,10 +80,10 @@ func (g *PodGate) Serve(ctx context.Context, address string, hosts func() []stri
 	}
 }
 
-// active returns a pod that has neither terminated nor been removed, or nil. A pod is active during its grace period.
+// active returns a pod that is not terminated, stopped or removed, or nil. A pod is active during its grace period.
 func (g *PodGate) active(uid types.UID) *corev1.Pod {
 	r, _ := g.pods.Get(uid)
-	if r.Status != nil && status.Terminal(r.Status.Phase) {
+	if r.Status != nil && status.Terminal(r.Status.Phase) || r.Record.Suspension != nil && !r.Observed.Live() {
 		return nil
 	}
 	return r.Pod
@@ -110,12 +110,17 @@ func (g *PodGate) admits(source netip.Addr) bool {
 	return slices.ContainsFunc(own, func(a net.Addr) bool { return strings.HasPrefix(a.String(), ip+"/") })
 }
 
+// Accepts reports whether a token is the one that the current keys give a pod.
+func (g *PodGate) Accepts(p *corev1.Pod, token []byte) bool {
+	return hmac.Equal(token, g.keys.token(podUser(p)))
+}
+
 // authenticate requires the token of an active pod, and cancels the request when that pod terminates.
 func (g *PodGate) authenticate(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		scheme, token, _ := strings.Cut(r.Header.Get("Authorization"), " ")
 		p := g.active(claimedPod(token))
-		if p == nil || !strings.EqualFold(scheme, "Bearer") || !hmac.Equal([]byte(token), g.keys.token(podUser(p))) {
+		if p == nil || !strings.EqualFold(scheme, "Bearer") || !g.Accepts(p, []byte(token)) {
 			refuse(w, apierrors.NewUnauthorized("Unauthorized"))
 			return
 		}

@@ -14,6 +14,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"nodelet.dev/nodelet/internal/apis/objects"
+	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podsync"
 	"nodelet.dev/nodelet/internal/podsync/cache"
 )
@@ -46,6 +47,8 @@ func TestTokenEndsWithItsPod(t *testing.T) {
 		require.Equal(t, code, response.StatusCode)
 		return response.Body
 	}
+	watch(token, http.StatusUnauthorized)
+	pods.Put(podsync.Report{Pod: p, Record: pod.Record{Suspension: &pod.Suspension{}}})
 	watch(token, http.StatusUnauthorized)
 	pods.Put(podsync.Report{Pod: p})
 	for _, bad := range []string{"", "..", token[:len(token)-1], tokenOf(newMachine(t))} {
@@ -109,4 +112,14 @@ func TestOtherClientsLeaveTheAdministratorConnections(t *testing.T) {
 	require.Eventually(t, func() bool { return m.whoami(view) == "{nodelet-view true}" }, time.Minute, 10*time.Millisecond)
 	require.NoError(t, g.Disable())
 	require.Empty(t, g.Address())
+}
+
+func FuzzToken(f *testing.F) {
+	keys := podKeys{TokenKey: "key"}
+	f.Add(string(keys.token(User{Pod: "a"})))
+	f.Add("..")
+	f.Fuzz(func(t *testing.T, token string) {
+		uid := claimedPod(token)
+		require.Equal(t, uid, claimedPod(string(keys.token(User{Pod: uid}))))
+	})
 }
