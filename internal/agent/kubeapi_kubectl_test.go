@@ -102,6 +102,8 @@ func TestKubectlReadsTheAgent(t *testing.T) {
 		`2 desired \| 2 updated \| 2 total`, `Completed \w+ nodelet Job completed`, `Pods Status: 1 Running`, `Endpoints: 10\.\S+:8080,10`,
 		`ClaimBound`, `Starting \w+ nodelet`, `Non-terminated Pods: \(6 in total\)`, `No resource quota`, `Controlled By: Deployment/web`,
 		`Warning OutOfcpu`)
+	prints("get ep,pv", `endpoints/web 10\.\S+:8080,10\.\S+:8080`, `outside 192.0.2.7:80`, `disk 5Gi Bound default/files`)
+	prints("get --raw /api/v1/nodes/edge/proxy/metrics/cadvisor", `^container_cpu_usage_seconds_total\{.*pod="web-1"`)
 	prints("events --for job/fill", `Normal Completed Job/fill`)
 	prints("logs deploy/web --tail=1", `\ntwo\n\z`)
 	prints("logs job/fill", `^filled$`)

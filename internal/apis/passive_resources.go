@@ -20,8 +20,13 @@ type Resource struct {
 }
 
 // BuiltinResources returns the passive kinds that every cluster has. Helm fails on a kind that discovery lacks, so they are
-// served even without objects.
-func BuiltinResources() (out []Resource) {
+// served even without objects. Callers must not modify them.
+func BuiltinResources() []Resource { return slices.Clip(builtinResources) }
+
+//nolint:gochecknoglobals // read-only, and consulted several times for each object
+var builtinResources = listBuiltinResources()
+
+func listBuiltinResources() (out []Resource) {
 	for _, g := range []struct{ group, versions, namespaced, clusterScoped string }{ // kinds are KIND[,SHORT...]
 		{"", "v1", "ServiceAccount,sa LimitRange,limits ResourceQuota,quota PodTemplate", ""},
 		{rbacv1.GroupName, "v1", "Role RoleBinding", "ClusterRole ClusterRoleBinding"},

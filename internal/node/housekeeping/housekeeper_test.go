@@ -54,7 +54,8 @@ func TestSweepDoesNotWaitForCSI(t *testing.T) {
 		root, log := t.TempDir(), events.NewLog("test", "node")
 		require.NoError(t, os.Mkdir(filepath.Join(root, "csi-volumes"), 0o700))
 		require.NoError(t, os.WriteFile(filepath.Join(root, "csi-volumes", "53dac1436b2cd98151ec35cba9f5a061eb936f50105208adfd8ad75c0f7ce767.json"),
-			[]byte(`{"driver": "d", "handle": "h", "uses": [{"pod": "a-orphan", "source": "data", "target": {"state": "done"}},
+			[]byte(`{"driver": "d", "handle": "h", "uses": [{"pod": "a-orphan", "source": "data",
+				"target": {"state": "done", "path": "`+root+`/target/mount"}},
 				{"pod": "ended", "target": {}}, {"pod": "running", "target": {}}]}`), 0o600))
 		drivers := csi.New(csi.Options{Root: root, Events: log}) // until it runs, every call hangs
 		h := New(Options{

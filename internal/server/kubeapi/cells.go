@@ -220,11 +220,10 @@ func endpointsCells(e *corev1.Endpoints) []any {
 			}
 		}
 	}
-	const shown = 3
-	if len(all) > shown {
-		return []any{fmt.Sprintf("%s + %d more...", strings.Join(all[:shown], ","), len(all)-shown)}
+	if len(all) == 0 {
+		return []any{none}
 	}
-	return []any{cmp.Or(strings.Join(all, ","), "<none>")}
+	return []any{abridged(all)}
 }
 
 func volumeCells(v *corev1.PersistentVolume) []any {

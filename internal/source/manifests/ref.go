@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"sync"
 
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/api/meta"
@@ -55,24 +54,13 @@ func list(refs []Ref) string {
 
 // clusterScoped reports whether a built-in kind has no namespace.
 func clusterScoped(kind string) bool {
-	return apis.OfNode(kind) || slices.Contains(otherClusterKinds(), kind)
-}
-
-// otherClusterKinds returns the cluster-scoped built-in kinds that nodelet does not run.
-//
-//nolint:gochecknoglobals // read-only, and needed for every Ref
-var otherClusterKinds = sync.OnceValue(func() []string {
-	kinds := []string{ // these are not passive kinds either
+	unserved := []string{
 		"ClusterTrustBundle", "ComponentStatus", "CSINode", "DeviceClass", "IPAddress", "Node", "PodSecurityPolicy",
 		"ResourceSlice", "ServiceCIDR",
 	}
-	for _, r := range apis.BuiltinResources() {
-		if r.ClusterScoped {
-			kinds = append(kinds, r.Kind)
-		}
-	}
-	return kinds
-})
+	return apis.OfNode(kind) || slices.Contains(unserved, kind) ||
+		slices.ContainsFunc(apis.BuiltinResources(), func(r apis.Resource) bool { return r.ClusterScoped && r.Kind == kind })
+}
 
 // KindCalled resolves a resource name as kubectl takes it, such as cm, ingresses or deployments.apps. It knows the kinds
 // that nodelet runs, common built-in ones, and those in the directory. It returns "" for any other.
