@@ -103,3 +103,17 @@ func TestDeleteIsRecognizedByAWatcher(t *testing.T) {
 		}
 	}
 }
+
+func TestClusterIssuerIsDeletedWithOrWithoutNamespace(t *testing.T) {
+	dir := t.TempDir()
+	in, err := Load("a.yaml", []byte("apiVersion: example.com/v1\nkind: ClusterIssuer\nmetadata: {name: ca}\n"), "shop")
+	require.NoError(t, err)
+	plan, err := open(t, dir).Apply([]*Manifest{in}, ApplyOptions{})
+	require.NoError(t, err)
+	require.NoError(t, plan.Commit(t.Context()))
+	for _, namespace := range []string{"", "shop"} {
+		plan, err := open(t, dir).Delete(Selection{Refs: []Ref{NewRef("ClusterIssuer", namespace, "ca")}})
+		require.NoError(t, err)
+		require.Equal(t, "clusterissuer/ca", plan.Changes[0].Object.String())
+	}
+}

@@ -164,7 +164,7 @@ func Identify(name string, data []byte, namespace string) (*Manifest, error) {
 
 func (m *Manifest) checkNamespace(namespace string) error {
 	for _, p := range m.parts {
-		if namespace != "" && p.Namespace != "" && p.Namespace != namespace && m.namespaced(&p) {
+		if namespace != "" && p.Namespace != "" && p.Namespace != namespace && m.namespaced(&p) && !clusterScoped(p.Kind) {
 			return fmt.Errorf("%s: the namespace %q of %s %q does not match --namespace %q", m.name, p.Namespace, p.Kind, p.Name, namespace)
 		}
 	}

@@ -52,13 +52,12 @@ func list(refs []Ref) string {
 	return strings.Join(names, ", ")
 }
 
-// clusterScoped reports whether a built-in kind has no namespace.
+// clusterScoped reports whether objects of a kind are named without a namespace. For custom kinds, such as ClusterIssuer,
+// it relies on naming conventions.
 func clusterScoped(kind string) bool {
-	unserved := []string{
-		"ClusterTrustBundle", "ComponentStatus", "CSINode", "DeviceClass", "IPAddress", "Node", "PodSecurityPolicy",
-		"ResourceSlice", "ServiceCIDR",
-	}
-	return apis.OfNode(kind) || slices.Contains(unserved, kind) ||
+	unserved := []string{"ComponentStatus", "CSINode", "IPAddress", "Node", "PodSecurityPolicy", "ResourceSlice", "ServiceCIDR"}
+	return apis.OfNode(kind) || slices.Contains(unserved, kind) || strings.HasPrefix(kind, "Cluster") && kind != "Cluster" ||
+		strings.HasSuffix(kind, "Class") || strings.HasPrefix(kind, "Validating") || strings.HasPrefix(kind, "Mutating") ||
 		slices.ContainsFunc(apis.BuiltinResources(), func(r apis.Resource) bool { return r.ClusterScoped && r.Kind == kind })
 }
 
