@@ -114,7 +114,7 @@ func (s *Source) Run(ctx context.Context, client *kubeclient.Client, out chan<- 
 		if !next.IsZero() {
 			timer.Reset(time.Until(next))
 		}
-		if complete && (!delivered && waiting == nil || !same(set, newest)) {
+		if complete && (!delivered && waiting == nil || !set.Equal(&newest)) {
 			newest, waiting = set, out
 		}
 	}
@@ -322,10 +322,4 @@ func earliest(a, b time.Time) time.Time {
 		return b
 	}
 	return a
-}
-
-// same reports whether two sets have the same objects. One that changed is another object.
-func same(a, b objects.Set) bool {
-	return a.Source == b.Source && slices.Equal(a.Pods, b.Pods) && slices.Equal(a.Objects, b.Objects) && slices.Equal(a.Unknown, b.Unknown) &&
-		a.Node == b.Node && slices.Equal(a.Blocked, b.Blocked)
 }

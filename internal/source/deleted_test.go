@@ -29,6 +29,7 @@ func TestDeletedFileIsNotAwaited(t *testing.T) {
 			if tt.unread {
 				write(t, filepath.Join(dir, "b"), manifest("p", "i")) // an unusual name is read after a delay
 			}
+			s.noteChange(path)
 			_, err := s.scan(now)
 			require.NoError(t, err)
 			require.Equal(t, tt.forgotten, len(s.held.set().Pods) == 0)

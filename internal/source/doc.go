@@ -1,6 +1,7 @@
 // Package source delivers the desired state from files and HTTP.
 //
-// A source sends its whole set, and only when it changes. A file that cannot be read or accepted is reported
+// A source sends its whole set, and only when it changes. Unchanged objects keep their pointers, so receivers find
+// the changes with objects.Diff. A file that cannot be read or accepted is reported
 // as a problem and keeps its last good objects (INV-25). A source that was never read sends nothing, which
 // is not the same as an empty set.
 //

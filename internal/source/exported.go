@@ -93,12 +93,5 @@ func controllersOf(kind string, o metav1.Object) []id {
 
 // controlled reports whether any origin has a controller of an item.
 func (h *lastGoodStore) controlled(it item) bool {
-	return slices.ContainsFunc(it.controllers, func(controller id) bool {
-		for _, o := range h.origins {
-			if _, held := o.items[controller]; held || slices.Contains(o.skipped, controller) {
-				return true
-			}
-		}
-		return false
-	})
+	return slices.ContainsFunc(it.controllers, func(controller id) bool { return len(h.holders[controller])+h.skipped[controller] > 0 })
 }

@@ -2,20 +2,13 @@ package source
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"os"
 	"path/filepath"
 	"slices"
 	"sync/atomic"
 	"time"
 
-	"golang.org/x/sync/errgroup"
-	apiequality "k8s.io/apimachinery/pkg/api/equality"
-
 	"nodelet.dev/nodelet/internal/apis/objects"
-	"nodelet.dev/nodelet/internal/host/atomicfile"
-	"nodelet.dev/nodelet/internal/host/readlimit"
 )
 
 // File is a source that reads manifests from a directory or from one file.
@@ -59,6 +52,8 @@ const (
 	vanish = 150 * time.Millisecond
 	// moment is how long to wait for the objects of a file before others are looked at.
 	moment = 100 * time.Millisecond
+	// bulk is the number of changed files from which the whole directory is listed, so that they take effect together.
+	bulk = 8
 	// slowFiles is how many files may take longer than that at one time: each needs memory.
 	slowFiles = 4
 	// tick is longer than the steps in which file systems count time. A file
@@ -100,6 +95,10 @@ func (f *File) Run(ctx context.Context, out chan<- objects.Set) error {
 			timer.Reset(time.Until(at))
 		}
 	}
+	relist := func() {
+		s.relist = true
+		soon()
+	}
 	for {
 		if !delivery.waiting {
 			f.synced.Store(delivery.scanned)
@@ -113,6 +112,7 @@ func (f *File) Run(ctx context.Context, out chan<- objects.Set) error {
 		case event, ok := <-w.event:
 			s.noteDeletion(event.Name)
 			if w.relevant(event, ok) {
+				s.noteChange(event.Name)
 				soon()
 			}
 			continue
@@ -120,13 +120,13 @@ func (f *File) Run(ctx context.Context, out chan<- objects.Set) error {
 			if !ok {
 				w.close() // it is opened again
 			}
-			soon()
+			relist()
 			continue
 		case s.every = <-f.rescans.channel():
-			soon()
+			relist()
 			continue
 		case <-f.syncs.channel():
-			soon()
+			relist()
 			continue
 		case <-timer.C:
 		}
@@ -140,15 +140,20 @@ func (f *File) Run(ctx context.Context, out chan<- objects.Set) error {
 // scan looks once, and says when to look again.
 func (f *File) scan(s *scanner, w *watching, d *delivery) time.Duration {
 	// Watches come before the listing, so that no change falls between.
-	w.follow(s.path, s.links)
-	links, began := s.links, time.Now()
-	settled, err := s.scan(began)
-	d.recordScan(began, settled, err)
+	if s.relist = s.relist || s.untilRelist(w) <= 0; s.relist || len(s.links) > 0 {
+		w.follow(s.path, s.links)
+	}
+	links := s.links
+	settled, err := s.scan(time.Now())
+	d.recordScan(s.listed, settled, err)
 	if !slices.Equal(links, s.links) {
 		w.follow(s.path, s.links)
 		s.young = true // a target may have changed before it was watched
 	}
-	extra := slices.Clone(s.notes)
+	var extra []objects.Problem
+	for _, name := range s.ignored {
+		extra = append(extra, ignoredNote(name, ignoredName(filepath.Base(name))))
+	}
 	if p, ok := w.problem(s.path); ok {
 		extra = append(extra, p)
 	}
@@ -181,6 +186,11 @@ func (f *File) scan(s *scanner, w *watching, d *delivery) time.Duration {
 	if s.young {
 		return tick
 	}
+	return s.untilRelist(w)
+}
+
+// untilRelist returns the time until the periodic listing, which finds changes without an event.
+func (s *scanner) untilRelist(w *watching) time.Duration {
 	every := s.every
 	if every <= 0 {
 		every = scanEvery
@@ -188,7 +198,7 @@ func (f *File) scan(s *scanner, w *watching, d *delivery) time.Duration {
 	if w.fault != nil {
 		every = min(every, scanEveryBlind)
 	}
-	return every
+	return every - time.Since(s.listed)
 }
 
 // delivery holds the newest set until someone takes it. The goroutine of Run
@@ -207,7 +217,7 @@ func (d *delivery) recordScan(began time.Time, settled bool, err error) {
 }
 
 func (d *delivery) offer(s objects.Set) {
-	if d.any && apiequality.Semantic.DeepEqual(s, d.set) {
+	if d.any && s.Equal(&d.set) {
 		return
 	}
 	d.set, d.waiting, d.any = s, true, true
@@ -221,163 +231,4 @@ func (d *delivery) channel(out chan<- objects.Set) chan<- objects.Set {
 		return out
 	}
 	return nil
-}
-
-// scanner turns listings into held objects. The goroutine of Run owns it.
-type scanner struct {
-	path   string
-	held   *lastGoodStore
-	files  map[string]*followed
-	links  []string
-	every  time.Duration
-	absent bool
-	young  bool // some file is to be read once more
-	notes  []objects.Problem
-	// parsers read the objects of files, so that a large file does not hold up others.
-	parsers errgroup.Group
-	parse   func(source, origin string, data []byte) parsed
-}
-
-// followed is what is known of one file.
-type followed struct {
-	taken bool  // the version with this timestamp was read and parsed
-	young bool  // it may have been changed since without a trace
-	stamp stamp // of the version that was read
-	seen  stamp // of the version that is being waited for
-	since time.Time
-	gone  time.Time // when it was first missed
-	// deleted is set if a command removed the file, so that it is not expected back.
-	deleted bool
-	// objects gets what a parser finds in the file; nil when none is at work.
-	objects chan parsed
-}
-
-func newScanner(path string, lastGood map[string][]objects.Object) *scanner {
-	s := &scanner{path: path, held: newHeld(objects.FileName, lastGood), files: map[string]*followed{}, parse: parse}
-	for origin := range lastGood {
-		s.files[origin] = &followed{}
-	}
-	s.parsers.SetLimit(slowFiles)
-	return s
-}
-
-// scan lists the path and reads what has changed. It says whether everything
-// is settled; what is not stays as it was.
-func (s *scanner) scan(now time.Time) (bool, error) {
-	l, err := list(s.path)
-	if err != nil {
-		return true, err
-	}
-	s.links, s.absent, s.young, s.notes = l.links, l.missing, false, nil
-	for _, name := range l.ignored {
-		s.notes = append(s.notes, ignoredNote(name, ignoredName(filepath.Base(name))))
-	}
-	settled, parsing := true, false
-	for name, file := range l.files {
-		if !s.look(name, file, now) {
-			settled = false
-		}
-		parsing = parsing || s.files[name].objects != nil
-	}
-	complete := settled // otherwise the objects of a deleted file may have moved to one that is unread
-	for name, known := range s.files {
-		if _, there := l.files[name]; there {
-			continue
-		}
-		if known.gone.IsZero() {
-			known.gone = now
-		}
-		// A file that is still parsed may be this one under another name.
-		if now.Sub(known.gone) < vanish && (!known.deleted || !complete) || parsing {
-			settled = false
-			continue
-		}
-		delete(s.files, name)
-		s.held.forget(name)
-	}
-	return settled, nil
-}
-
-// noteDeletion handles the name of an event.
-func (s *scanner) noteDeletion(name string) {
-	if path, ok := atomicfile.DeletedFile(name); ok && s.files[path] != nil {
-		s.files[path].deleted = true
-	}
-}
-
-// look reads a file if there is a new version and nobody is writing it.
-func (s *scanner) look(name string, file listed, now time.Time) bool {
-	known, ok := s.files[name]
-	if !ok {
-		known = &followed{}
-		s.files[name] = known
-	}
-	known.gone, known.deleted = time.Time{}, false
-	if known.objects != nil && !s.take(name, known, 0) {
-		return false
-	}
-	if file.err != nil {
-		known.taken = false
-		s.held.fail(name, "Unreadable", file.err.Error())
-		return true
-	}
-	if known.taken && known.stamp == file.stamp && !known.young {
-		return true
-	}
-	if known.since.IsZero() || known.seen != file.stamp {
-		known.seen, known.since = file.stamp, now
-	}
-	if now.Sub(known.since) < settling(name) {
-		return false
-	}
-	data, err := read(name, file.stamp)
-	if errors.Is(err, errTorn) {
-		return false
-	}
-	known.young = now.Sub(file.stamp.changed).Abs() < tick
-	s.young = s.young || known.young
-	known.taken, known.stamp, known.since = err == nil, file.stamp, time.Time{}
-	if err != nil {
-		s.held.fail(name, "Unreadable", err.Error())
-		return true
-	}
-	result := make(chan parsed, 1)
-	s.parsers.Go(func() error {
-		result <- s.parse(objects.FileName, name, data)
-		return nil
-	})
-	known.objects = result
-	return s.take(name, known, moment)
-}
-
-// settling returns how long a file must not have changed before it is read.
-func settling(name string) time.Duration {
-	file, err := os.Open(name)
-	if err != nil {
-		return quiet
-	}
-	writing, known := readlimit.BeingWritten(file)
-	known = file.Close() == nil && known
-	switch {
-	case writing:
-		return patience
-	case !known || !isUsual(name):
-		return quiet
-	}
-	return 0
-}
-
-// take takes over the objects of a file, if its parser is done within a time.
-func (s *scanner) take(name string, known *followed, patience time.Duration) bool {
-	select {
-	case result := <-known.objects:
-		known.objects = nil
-		if result.unrelated && !isUsual(name) && name != s.path && len(s.held.origin(name).items) == 0 {
-			result = parsed{problems: []objects.Problem{ignoredNote(name, "it is not a manifest")}}
-		}
-		s.held.replace(name, result)
-		return true
-	case <-time.After(patience):
-		return false
-	}
 }

@@ -1,19 +1,13 @@
 package source
 
 import (
-	"cmp"
-	"fmt"
-	"maps"
 	"slices"
 	"strings"
 
-	corev1 "k8s.io/api/core/v1"
 	apiequality "k8s.io/apimachinery/pkg/api/equality"
 	"k8s.io/apimachinery/pkg/types"
 
 	"nodelet.dev/nodelet/internal/apis"
-	"nodelet.dev/nodelet/internal/apis/apps"
-	"nodelet.dev/nodelet/internal/apis/kruise"
 	"nodelet.dev/nodelet/internal/apis/objects"
 	"nodelet.dev/nodelet/internal/pod"
 )
@@ -23,12 +17,16 @@ import (
 type lastGoodStore struct {
 	source  string
 	origins map[string]*origin
-	// owner is the origin that delivers an object in the last set; it keeps the
-	// object while it holds it, however the files are named.
-	owner map[id]string
-	// admitted are the workloads of the last set.
-	admitted     map[apps.Key]apps.Object
-	podAPIAccess bool
+	// troubled are the origins with problems or notes.
+	troubled map[string]*origin
+	// holders are the sorted origins of each object, and skipped counts the origins that skip it.
+	holders map[id][]string
+	skipped map[id]int
+	// changed are the objects that the next set must resolve again. shrank means that one of them has left an origin.
+	changed map[id]bool
+	shrank  bool
+
+	assembly
 }
 
 type origin struct {
@@ -41,9 +39,12 @@ type origin struct {
 // newHeld returns what a source holds that delivered some objects from each origin before
 // the agent was started again.
 func newHeld(source string, lastGood map[string][]objects.Object) *lastGoodStore {
-	h := &lastGoodStore{source: source, origins: map[string]*origin{}, owner: map[id]string{}, admitted: map[apps.Key]apps.Object{}}
+	h := &lastGoodStore{
+		source: source, origins: map[string]*origin{}, troubled: map[string]*origin{},
+		holders: map[id][]string{}, skipped: map[id]int{}, changed: map[id]bool{}, assembly: newAssembly(),
+	}
 	for name, good := range lastGood {
-		o := h.origin(name)
+		o := &origin{items: map[id]item{}}
 		for _, value := range good {
 			i := id{kind: apis.KindOf(value), key: pod.KeyOf(value)}
 			if i.kind == apis.KindNamespace {
@@ -53,11 +54,12 @@ func newHeld(source string, lastGood map[string][]objects.Object) *lastGoodStore
 				if strings.Contains(i.key.Namespace+i.key.Name, "/") {
 					continue // an earlier release stored Jobs whose names escape the log directory
 				}
-				h.admitted[apps.KeyOf(value)] = value
+				h.budget.stored[i] = value
 			}
 			o.items[i] = item{id: i, value: value}
 			h.owner[i] = name
 		}
+		h.put(name, o)
 	}
 	return h
 }
@@ -110,7 +112,7 @@ func (h *lastGoodStore) replace(name string, now parsed) {
 			p.Message += "; the last good version stays in force"
 		}
 	}
-	o.items, o.skipped, o.problems, o.unknown = next, now.skipped, problems, now.unknown
+	h.put(name, &origin{items: next, skipped: now.skipped, problems: problems, unknown: now.unknown})
 }
 
 // fail notes that an origin exists and could not be read.
@@ -121,92 +123,43 @@ func (h *lastGoodStore) fail(name, reason, message string) {
 		p.KeptLastGood = true
 		p.Message += "; the last good version stays in force"
 	}
-	o.problems, o.unknown = []objects.Problem{p}, true
+	o.problems, o.unknown, h.troubled[name] = []objects.Problem{p}, true, o
 }
 
 // forget drops an origin that is gone.
-func (h *lastGoodStore) forget(name string) { delete(h.origins, name) }
-
-// set builds the whole set from what is held, and settles who owns an object
-// that several origins hold.
-func (h *lastGoodStore) set(extra ...objects.Problem) objects.Set {
-	s := objects.Set{Source: h.source, Problems: slices.Clone(extra)}
-	names := slices.Sorted(maps.Keys(h.origins))
-	owner := map[id]string{}
-	for _, name := range names {
-		for i := range h.origins[name].items {
-			if _, taken := owner[i]; !taken {
-				owner[i] = name
-			}
-			if h.owner[i] == name {
-				owner[i] = name
-			}
-		}
-	}
-	h.owner = owner
-	for _, name := range names {
-		o := h.origins[name]
-		s.Problems = append(s.Problems, o.problems...)
-		if o.unknown {
-			s.Unknown = append(s.Unknown, name)
-		}
-		for _, it := range o.items {
-			if h.controlled(it) {
-				s.Problems = append(s.Problems, objects.Problem{
-					Origin: name, Line: it.line, Reason: apis.ReasonSkipped, Message: fmt.Sprintf("%s: %s: %s", name, it.id, skippedControlled),
-				})
-				continue
-			}
-			if owner[it.id] == name || it.kind == apis.KindNamespace {
-				addItem(&s, it)
-				continue
-			}
-			s.Problems = append(s.Problems, h.duplicate(name, it)...)
-		}
-	}
-	sortSet(&s)
-	h.limit(&s)
-	_, conflicts := objects.NamespaceLabels(s.Objects)
-	all := objects.Append(objects.Append(slices.Clip(s.Objects), s.Pods...), s.Workloads...)
-	s.Problems = slices.Concat(s.Problems, conflicts, Review(all, h.podAPIAccess))
-	slices.SortFunc(s.Problems, compareProblems)
-	s.Problems = slices.Compact(s.Problems)
-	return s
+func (h *lastGoodStore) forget(name string) {
+	h.put(name, &origin{})
+	delete(h.origins, name)
 }
 
-// duplicate returns the problem of an item whose name another origin holds.
-func (h *lastGoodStore) duplicate(origin string, it item) []objects.Problem {
-	owner := h.owner[it.id]
-	if other, isPassive := it.value.(*apis.Passive); isPassive {
-		used, _ := h.origins[owner].items[it.id].value.(*apis.Passive)
-		return PassiveConflict(used, other)
+// put replaces an origin and updates the indexes.
+func (h *lastGoodStore) put(name string, next *origin) {
+	before := h.origin(name)
+	for i := range before.items {
+		if _, stays := next.items[i]; stays {
+			continue
+		}
+		if h.holders[i] = slices.DeleteFunc(h.holders[i], func(other string) bool { return other == name }); len(h.holders[i]) == 0 {
+			delete(h.holders, i)
+		}
+		h.changed[i], h.shrank = true, true
 	}
-	return []objects.Problem{{
-		Origin: origin, Line: it.line, Object: it.key, Kind: it.kind, Field: "metadata.name", Reason: objects.ReasonDuplicate,
-		Message: fmt.Sprintf("cannot use %s of %s: %s already holds one of this name", it.id, origin, owner),
-	}}
-}
-
-func addItem(s *objects.Set, it item) {
-	switch o := it.value.(type) {
-	case *corev1.Pod:
-		s.Pods = append(s.Pods, o)
-	case *kruise.SidecarSet:
-		s.SidecarSets = append(s.SidecarSets, o)
-	case objects.Object:
-		if objects.IsData(o) {
-			s.Objects = append(s.Objects, o)
-		} else {
-			s.Workloads = append(s.Workloads, o)
+	for i := range next.items {
+		if at, found := slices.BinarySearch(h.holders[i], name); !found {
+			h.holders[i] = slices.Insert(h.holders[i], at, name)
+		}
+		h.changed[i] = true
+	}
+	for _, i := range before.skipped {
+		if h.skipped[i]--; h.skipped[i] == 0 {
+			delete(h.skipped, i)
 		}
 	}
-}
-
-func sortSet(s *objects.Set) {
-	slices.SortFunc(s.Pods, objects.Compare)
-	slices.SortFunc(s.Objects, objects.Compare)
-	slices.SortFunc(s.SidecarSets, objects.Compare)
-	slices.SortFunc(s.Workloads, func(a, b apps.Object) int {
-		return cmp.Compare(apps.KeyOf(a).String(), apps.KeyOf(b).String())
-	})
+	for _, i := range next.skipped {
+		h.skipped[i]++
+	}
+	h.origins[name] = next
+	if delete(h.troubled, name); len(next.problems) > 0 || next.unknown {
+		h.troubled[name] = next
+	}
 }

@@ -3,7 +3,9 @@ package source
 import (
 	"fmt"
 	"slices"
+	"sort"
 
+	"nodelet.dev/nodelet/internal/apis"
 	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/apis/objects"
 	"nodelet.dev/nodelet/internal/pod"
@@ -24,54 +26,61 @@ func CheckTotal(objects []objects.Object) error {
 // budget is a set of workloads that stays within the limits.
 type budget struct {
 	total    apps.Demand
-	admitted map[apps.Key]apps.Object
+	admitted map[id]objects.Object
+	// stored are the workloads that the previous agent delivered, until the first set.
+	stored map[id]objects.Object
 }
 
 // admit adds a workload, or replaces its previous version, if the result is within the limits.
-func (b *budget) admit(o apps.Object) error {
-	key := apps.KeyOf(o)
-	if b.admitted[key] == o {
+func (b *budget) admit(i id, o objects.Object) error {
+	if b.admitted[i] == o {
 		return nil
 	}
 	if err := apps.CheckLimit(o); err != nil { // an earlier release may have stored it
 		return err
 	}
-	total := b.total.Sub(apps.DemandOf(b.admitted[key])).Add(apps.DemandOf(o))
+	total := b.total.Sub(apps.DemandOf(b.admitted[i])).Add(apps.DemandOf(o))
 	if err := total.CheckTotal(); err != nil {
 		return err
 	}
-	b.total, b.admitted[key] = total, o
+	b.total, b.admitted[i] = total, o
 	return nil
 }
 
-// limit removes from a sorted set the workloads that exceed the limits. Previously delivered versions are
-// admitted first, so that a new or grown workload never displaces a running one.
-func (h *lastGoodStore) limit(s *objects.Set) {
-	b := budget{admitted: map[apps.Key]apps.Object{}}
-	for _, o := range s.Workloads {
-		if previous := h.admitted[apps.KeyOf(o)]; previous != nil {
-			_ = b.admit(previous) // the last pass reports errors
+// limit replaces each changed workload that exceeds the limits with its previous version, if any, so that a new or grown
+// workload never displaces a running one. It records problems in s, and returns the refused workloads.
+func (b *budget) limit(changed map[id][]objects.Object, s *objects.Set) (refused []id) {
+	var declared []id
+	for i, list := range changed {
+		if len(list) > 0 && apis.TemplateOf(list[0]) != nil {
+			declared = append(declared, i)
+		} else if before := b.admitted[i]; before != nil {
+			b.total = b.total.Sub(apps.DemandOf(before))
+			delete(b.admitted, i)
 		}
 	}
-	for _, o := range s.Workloads {
-		_ = b.admit(o) // workloads that shrank make room for the last pass
-	}
-	wanted := s.Workloads
-	s.Workloads = nil
-	for _, o := range wanted {
-		err := b.admit(o)
-		version := b.admitted[apps.KeyOf(o)]
-		if version != nil {
-			s.Workloads = append(s.Workloads, version)
-		}
-		if err != nil {
-			refuseWorkload(s, o, err, version != nil)
+	sort.Slice(declared, func(i, j int) bool { return declared[i].String() < declared[j].String() })
+	for _, i := range declared {
+		if previous := b.stored[i]; previous != nil {
+			_ = b.admit(i, previous) // the last pass reports errors
 		}
 	}
-	h.admitted = b.admitted
+	b.stored = nil
+	for _, i := range declared {
+		_ = b.admit(i, changed[i][0]) // workloads that shrank make room for the last pass
+	}
+	for _, i := range declared {
+		if err := b.admit(i, changed[i][0]); err != nil {
+			refuseWorkload(s, changed[i][0], err, b.admitted[i] != nil)
+			if refused, changed[i] = append(refused, i), nil; b.admitted[i] != nil {
+				changed[i] = []objects.Object{b.admitted[i]}
+			}
+		}
+	}
+	return refused
 }
 
-// refuse records that a workload exceeds a limit.
+// refuseWorkload records that a workload exceeds a limit.
 func refuseWorkload(s *objects.Set, o apps.Object, err error, kept bool) {
 	i, origin := id{kind: apps.KeyOf(o).Kind, key: pod.KeyOf(o)}, o.GetAnnotations()[pod.OriginAnnotation]
 	p := objects.Problem{

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"maps"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -74,27 +75,40 @@ func list(path string) (listing, error) {
 		return l, fmt.Errorf("cannot list %s: %w", path, err)
 	}
 	for _, entry := range entries {
-		name := filepath.Join(path, entry.Name())
-		switch {
-		case strings.HasPrefix(entry.Name(), "."):
-			continue
-		case ignoredName(entry.Name()) != "":
-			l.ignored = append(l.ignored, name)
-			continue
-		}
-		if entry.Type()&fs.ModeSymlink != 0 {
-			l.links = append(l.links, name)
-		}
-		info, err := os.Stat(name)
-		if errors.Is(err, fs.ErrNotExist) && entry.Type()&fs.ModeSymlink == 0 {
-			continue // went away since the directory was read
-		}
-		if err == nil && info.IsDir() {
-			continue
-		}
-		l.add(name, info, err)
+		l.addEntry(filepath.Join(path, entry.Name()), entry.Type())
 	}
 	return l, nil
+}
+
+// listEntries is list for some entries of a directory.
+func listEntries(names map[string]bool) (listing, error) {
+	l := listing{files: map[string]listed{}}
+	for _, name := range slices.Sorted(maps.Keys(names)) {
+		if info, err := os.Lstat(name); err == nil {
+			l.addEntry(name, info.Mode())
+		} else if !errors.Is(err, fs.ErrNotExist) {
+			return l, err
+		}
+	}
+	return l, nil
+}
+
+func (l *listing) addEntry(name string, mode fs.FileMode) {
+	isLink := mode&fs.ModeSymlink != 0
+	switch base := filepath.Base(name); {
+	case strings.HasPrefix(base, "."):
+		return
+	case ignoredName(base) != "":
+		l.ignored = append(l.ignored, name)
+		return
+	case isLink:
+		l.links = append(l.links, name)
+	}
+	info, err := os.Stat(name)
+	if errors.Is(err, fs.ErrNotExist) && !isLink || err == nil && info.IsDir() { // removed meanwhile, or a directory
+		return
+	}
+	l.add(name, info, err)
 }
 
 func (l *listing) add(path string, info fs.FileInfo, err error) {

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"encoding/json"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 
@@ -24,48 +25,79 @@ import (
 // Review returns a warning for each object that behaves differently here than in a cluster, given the other objects
 // and the setting podAPIAccess.
 func Review(all []objects.Object, podAPIAccess bool) []objects.Problem {
-	r := review{all: all, podAPIAccess: podAPIAccess, kinds: map[string]bool{}, accounts: map[types.NamespacedName]*corev1.ServiceAccount{}}
-	passive := objects.Of[*apis.Passive](all)
+	r := newReview(func() []objects.Object { return all }, podAPIAccess)
+	return r.warnings()
+}
+
+// review holds the differences from a cluster. Its zero value is that of objects without a passive one.
+type review struct {
+	policy          rbac.Policy
+	kinds           map[string]bool // built in or defined
+	accounts        map[types.NamespacedName]*corev1.ServiceAccount
+	ingressClasses  []string
+	networkPolicies []objects.Object
+	podAPIAccess    bool
+
+	all         func() []objects.Object
+	differences map[objects.Object]objects.Problem
+}
+
+func newReview(all func() []objects.Object, podAPIAccess bool) review {
+	list := all()
+	passive := objects.Of[*apis.Passive](list)
 	if len(passive) == 0 {
-		return nil
+		return review{}
 	}
-	r.policy = rbac.New(all)
+	r := review{
+		all: all, podAPIAccess: podAPIAccess, policy: rbac.New(list), kinds: map[string]bool{},
+		accounts: map[types.NamespacedName]*corev1.ServiceAccount{}, differences: map[objects.Object]objects.Problem{},
+	}
 	for _, b := range apis.BuiltinResources() {
 		r.kinds[b.String()] = true
 	}
 	for _, o := range passive {
-		if account, ok := o.Typed.(*corev1.ServiceAccount); ok {
+		switch account, _ := o.Typed.(*corev1.ServiceAccount); {
+		case account != nil:
 			r.accounts[pod.KeyOf(o)] = account
-		} else if o.Defines != nil {
+		case o.Defines != nil:
 			r.kinds[o.Defines.String()] = true
-		} else if apis.KindOf(o) == apis.KindIngressClass {
+		case apis.KindOf(o) == apis.KindIngressClass:
 			r.ingressClasses = append(r.ingressClasses, o.Name)
+		case apis.KindOf(o) == apis.KindNetworkPolicy:
+			r.networkPolicies = append(r.networkPolicies, o)
 		}
 	}
-	var warnings []objects.Problem
-	for _, o := range all {
+	r.update(nil, list)
+	return r
+}
+
+// update reviews changed objects. A change to a passive object needs a new review instead.
+func (r review) update(removed, added []objects.Object) {
+	if r.all == nil || len(removed)+len(added) == 0 {
+		return
+	}
+	for _, o := range removed {
+		delete(r.differences, o)
+	}
+	for _, o := range slices.Concat(added, r.networkPolicies) { // these depend on the ports of pods
+		delete(r.differences, o)
 		if difference := r.difference(o); difference != "" {
 			kind, _, _ := strings.Cut(apis.KindOf(o), ".")
 			origin, i := o.GetAnnotations()[pod.OriginAnnotation], id{kind: kind, key: pod.KeyOf(o)}
-			warnings = append(warnings, objects.Problem{
+			r.differences[o] = objects.Problem{
 				Origin: origin, Reason: apis.ReasonNeedsCluster, Message: printable.Line(fmt.Sprintf("%s: %s: %s", origin, i, difference)),
-			})
+			}
 		}
 	}
+}
+
+func (r review) warnings() []objects.Problem {
+	warnings := slices.SortedFunc(maps.Values(r.differences), compareProblems)
 	if more := len(warnings) - problemsMax; more > 1 {
 		warnings = warnings[:problemsMax+1]
 		warnings[problemsMax].Message = fmt.Sprintf("%d more objects behave differently than in a cluster", more)
 	}
 	return warnings
-}
-
-type review struct {
-	all            []objects.Object
-	policy         rbac.Policy
-	kinds          map[string]bool // built in or defined
-	accounts       map[types.NamespacedName]*corev1.ServiceAccount
-	ingressClasses []string
-	podAPIAccess   bool
 }
 
 func (r review) difference(o objects.Object) string {
@@ -177,7 +209,7 @@ func (r review) restricts(policy *apis.Passive) bool {
 }
 
 func (r review) declaredPorts(namespace string, selector labels.Selector) (ports []corev1.ContainerPort) {
-	for _, o := range r.all {
+	for _, o := range r.all() {
 		template := apis.TemplateOf(o)
 		if p, ok := o.(*corev1.Pod); ok {
 			template = &corev1.PodTemplateSpec{ObjectMeta: p.ObjectMeta, Spec: p.Spec}

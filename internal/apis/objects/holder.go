@@ -45,22 +45,55 @@ type byKey map[pod.ObjectKey]Object
 // NewHolder returns an empty holder.
 func NewHolder() *Holder { return &Holder{sources: map[string]map[Kind]byKey{}} }
 
-// Replace replaces all objects of a source. It returns the changes that can affect a pod, ordered by kind and name.
+// Replace is Update with all objects of a source removed.
 func (h *Holder) Replace(source string, all ...Object) (changes []Ref) {
-	next := map[Kind]byKey{}
-	for _, o := range all {
-		kind := Kind(apis.KindOf(o))
-		if next[kind] == nil {
-			next[kind] = byKey{}
-		}
-		next[kind][pod.ObjectKey{NamespacedName: pod.KeyOf(o), Cluster: o.GetAnnotations()[pod.SourceAnnotation] == pod.ClusterSource}] = o
-	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	for _, kind := range []Kind{ConfigMap, Secret, Claim, PriorityClass, apis.KindServiceAccount} {
-		changes = append(changes, changed(kind, h.sources[source][kind], next[kind])...)
+	before := h.sources[source]
+	h.sources[source] = byKind(all)
+	return changesOf(before, h.sources[source])
+}
+
+// Update removes and then adds objects of a source. It returns the changes that can affect a pod, ordered by kind and name.
+func (h *Holder) Update(source string, removed, added []Object) (changes []Ref) {
+	before, after := byKind(removed), byKind(added)
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if h.sources[source] == nil {
+		h.sources[source] = map[Kind]byKey{}
 	}
-	h.sources[source] = next
+	held := h.sources[source]
+	for kind, list := range before {
+		for key := range list {
+			list[key] = held[kind][key] // has the defaults
+			delete(held[kind], key)
+		}
+	}
+	for kind, list := range after {
+		if held[kind] == nil {
+			held[kind] = byKey{}
+		}
+		maps.Copy(held[kind], list)
+	}
+	return changesOf(before, after)
+}
+
+func byKind(list []Object) map[Kind]byKey {
+	out := map[Kind]byKey{}
+	for _, o := range list {
+		kind := Kind(apis.KindOf(o))
+		if out[kind] == nil {
+			out[kind] = byKey{}
+		}
+		out[kind][pod.ObjectKey{NamespacedName: pod.KeyOf(o), Cluster: o.GetAnnotations()[pod.SourceAnnotation] == pod.ClusterSource}] = o
+	}
+	return out
+}
+
+func changesOf(before, after map[Kind]byKey) (changes []Ref) {
+	for _, kind := range []Kind{ConfigMap, Secret, Claim, PriorityClass, apis.KindServiceAccount} {
+		changes = append(changes, changed(kind, before[kind], after[kind])...)
+	}
 	return changes
 }
 

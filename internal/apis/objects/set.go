@@ -25,7 +25,8 @@ type Object interface {
 // FileName is what pods of a file source carry in pod.SourceAnnotation.
 const FileName = "file"
 
-// Set is the complete desired state of one source. It is immutable once sent.
+// Set is the complete desired state of one source. It is immutable once sent, and shares its unchanged objects with the
+// previous set.
 type Set struct {
 	// Source is the name that the pods carry in pod.SourceAnnotation.
 	Source string
@@ -47,6 +48,13 @@ type Set struct {
 	Node *corev1.Node
 	// Blocked are cluster pods that are left out of Pods because an object that they need cannot be read.
 	Blocked []Blocked
+}
+
+// Equal compares objects by pointer, like [Diff].
+func (s *Set) Equal(other *Set) bool {
+	return s.Source == other.Source && slices.Equal(s.Pods, other.Pods) && slices.Equal(s.Objects, other.Objects) &&
+		slices.Equal(s.SidecarSets, other.SidecarSets) && slices.Equal(s.Workloads, other.Workloads) && s.Node == other.Node &&
+		slices.Equal(s.Problems, other.Problems) && slices.Equal(s.Unknown, other.Unknown) && slices.Equal(s.Blocked, other.Blocked)
 }
 
 // Blocked is a pod that its source cannot deliver yet.

@@ -1,0 +1,180 @@
+package source
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"sort"
+
+	corev1 "k8s.io/api/core/v1"
+
+	"nodelet.dev/nodelet/internal/apis"
+	"nodelet.dev/nodelet/internal/apis/kruise"
+	"nodelet.dev/nodelet/internal/apis/objects"
+)
+
+// assembly is the last set of a source, from which the next is built by applying the changed objects.
+type assembly struct {
+	last objects.Set // without problems
+	// delivered has the objects of last by name. Only a Namespace can have several copies.
+	delivered map[id][]objects.Object
+	// owner is the origin that delivers an object. It stays the owner while it has the object, however files are named.
+	owner        map[id]string
+	budget       budget
+	review       review
+	podAPIAccess bool
+}
+
+func newAssembly() assembly {
+	return assembly{
+		delivered: map[id][]objects.Object{}, owner: map[id]string{},
+		budget: budget{admitted: map[id]objects.Object{}, stored: map[id]objects.Object{}},
+	}
+}
+
+// set returns the whole set. It visits only the objects that changed, and those that depend on other origins.
+func (h *lastGoodStore) set(extra ...objects.Problem) objects.Set {
+	s := objects.Set{Source: h.source, Problems: slices.Clone(extra)}
+	for _, name := range slices.Sorted(maps.Keys(h.troubled)) {
+		if s.Problems = append(s.Problems, h.troubled[name].problems...); h.troubled[name].unknown {
+			s.Unknown = append(s.Unknown, name)
+		}
+	}
+	changed, next := h.changed, map[id][]objects.Object{}
+	h.changed, h.shrank = map[id]bool{}, false
+	for i := range changed {
+		next[i] = h.resolve(i, &s)
+	}
+	for _, i := range h.budget.limit(next, &s) {
+		h.changed[i] = true // another change may make room
+	}
+	h.apply(next)
+	s.Pods, s.Objects, s.SidecarSets, s.Workloads = h.last.Pods, h.last.Objects, h.last.SidecarSets, h.last.Workloads
+	_, conflicts := objects.NamespaceLabels(s.Objects)
+	s.Problems = slices.Concat(s.Problems, conflicts, h.review.warnings())
+	slices.SortFunc(s.Problems, compareProblems)
+	s.Problems = slices.Compact(s.Problems)
+	return s
+}
+
+// resolve returns the copies of an object to deliver, and adds a problem to s for each of the others.
+func (h *lastGoodStore) resolve(i id, s *objects.Set) (copies []objects.Object) {
+	holders := h.holders[i]
+	if len(holders) == 0 {
+		delete(h.owner, i)
+	} else if !slices.Contains(holders, h.owner[i]) {
+		h.owner[i] = holders[0]
+	}
+	for _, name := range holders {
+		it, before := h.origins[name].items[i], len(s.Problems)
+		switch {
+		case h.controlled(it):
+			s.Problems = append(s.Problems, objects.Problem{
+				Origin: name, Line: it.line, Reason: apis.ReasonSkipped, Message: fmt.Sprintf("%s: %s: %s", name, i, skippedControlled),
+			})
+		case h.owner[i] == name || i.kind == apis.KindNamespace:
+			copies = append(copies, valuesOf([]item{it})...)
+		default:
+			s.Problems = append(s.Problems, h.duplicate(name, it)...)
+		}
+		if len(it.controllers) > 0 || len(s.Problems) > before {
+			h.changed[i] = true // its controller may come or go, and each set repeats its problems
+		}
+	}
+	return copies
+}
+
+// duplicate returns the problem of an item whose name another origin holds.
+func (h *lastGoodStore) duplicate(origin string, it item) []objects.Problem {
+	owner := h.owner[it.id]
+	if other, isPassive := it.value.(*apis.Passive); isPassive {
+		used, _ := h.origins[owner].items[it.id].value.(*apis.Passive)
+		return PassiveConflict(used, other)
+	}
+	return []objects.Problem{{
+		Origin: origin, Line: it.line, Object: it.key, Kind: it.kind, Field: "metadata.name", Reason: objects.ReasonDuplicate,
+		Message: fmt.Sprintf("cannot use %s of %s: %s already holds one of this name", it.id, origin, owner),
+	}}
+}
+
+// apply replaces the objects of some names.
+func (a *assembly) apply(next map[id][]objects.Object) {
+	var removed, added []objects.Object
+	for i, copies := range next {
+		if !slices.Equal(a.delivered[i], copies) {
+			removed, added = append(removed, a.delivered[i]...), append(added, copies...)
+		}
+		if a.delivered[i] = copies; len(copies) == 0 {
+			delete(a.delivered, i)
+		}
+	}
+	drop, add, s := sortedSet(removed), sortedSet(added), &a.last
+	s.Pods = patch(s.Pods, drop.Pods, add.Pods)
+	s.Objects = patch(s.Objects, drop.Objects, add.Objects)
+	s.SidecarSets = patch(s.SidecarSets, drop.SidecarSets, add.SidecarSets)
+	s.Workloads = patch(s.Workloads, drop.Workloads, add.Workloads)
+	if len(objects.Of[*apis.Passive](slices.Concat(removed, added))) > 0 {
+		a.review = newReview(a.reviewed, a.podAPIAccess)
+	} else {
+		a.review.update(removed, added)
+	}
+}
+
+func (a *assembly) reviewed() []objects.Object {
+	return objects.Append(objects.Append(slices.Clip(a.last.Objects), a.last.Pods...), a.last.Workloads...)
+}
+
+// sortedSet sorts a list, and distributes it by kind.
+func sortedSet(list []objects.Object) (s objects.Set) {
+	slices.SortFunc(list, compareInSet)
+	for _, o := range list {
+		switch typed := o.(type) {
+		case *corev1.Pod:
+			s.Pods = append(s.Pods, typed)
+		case *kruise.SidecarSet:
+			s.SidecarSets = append(s.SidecarSets, typed)
+		default:
+			if objects.IsData(o) {
+				s.Objects = append(s.Objects, o)
+			} else {
+				s.Workloads = append(s.Workloads, o)
+			}
+		}
+	}
+	return s
+}
+
+// compareInSet orders workloads by kind first, and other objects by namespace and name.
+func compareInSet(a, b objects.Object) int {
+	workloadKind := func(o objects.Object) string {
+		if apis.TemplateOf(o) == nil {
+			return ""
+		}
+		return apis.KindOf(o)
+	}
+	return cmp.Or(cmp.Compare(workloadKind(a), workloadKind(b)), objects.Compare(a, b))
+}
+
+// patch returns a list with some of its objects removed and others added. All are sorted. It does not modify list,
+// which receivers may still read.
+func patch[T objects.Object](list, removed, added []T) []T {
+	if len(removed)+len(added) == 0 {
+		return list
+	}
+	out := make([]T, 0, len(list)+len(added))
+	copyUpTo := func(o T) {
+		at := sort.Search(len(list), func(i int) bool { return compareInSet(list[i], o) >= 0 })
+		out, list = append(out, list[:at]...), list[at:]
+	}
+	for len(removed)+len(added) > 0 {
+		if len(added) == 0 || len(removed) > 0 && compareInSet(removed[0], added[0]) <= 0 {
+			copyUpTo(removed[0])
+			list, removed = list[1:], removed[1:]
+		} else {
+			copyUpTo(added[0])
+			out, added = append(out, added[0]), added[1:]
+		}
+	}
+	return append(out, list...)
+}

@@ -1,0 +1,55 @@
+package source
+
+import (
+	"os"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+)
+
+func settle(t *testing.T, s *scanner) string {
+	t.Helper()
+	require.Eventually(t, func() bool { settled, _ := s.scan(time.Now()); return settled && !s.young }, patient, pause)
+	return summary(s.held.set())
+}
+
+func TestEventReadsOnlyItsFile(t *testing.T) {
+	dir := t.TempDir()
+	a, b, s := filepath.Join(dir, "a.yaml"), filepath.Join(dir, "b.yaml"), newScanner(dir, nil)
+	var parses atomic.Int32
+	s.parse = func(source, origin string, data []byte) parsed { parses.Add(1); return parse(source, origin, data) }
+	require.Empty(t, settle(t, s))
+
+	write(t, a, manifest("a", "1"))
+	write(t, b, manifest("b", "1")) // its event is lost
+	s.noteChange(a)
+	require.Equal(t, "a=1", settle(t, s))
+	require.EqualValues(t, 1, parses.Load())
+
+	write(t, b, manifest("a", "1"))
+	write(t, a, manifest("c", "1"))
+	s.noteChange(a)
+	require.Equal(t, "a=1 c=1", settle(t, s), "a pod that moves must not be missing from a set")
+}
+
+func TestEventsDoNotPostponePeriodicListing(t *testing.T) {
+	dir, outside := t.TempDir(), filepath.Join(t.TempDir(), "a.yaml")
+	write(t, outside, manifest("a", "1"))
+	require.NoError(t, os.Link(outside, filepath.Join(dir, "a.yaml")))
+	out := start(t, &File{Path: dir, ScanEvery: 200 * time.Millisecond})
+	until(t, out, "a=1")
+	time.Sleep(3 * tick)
+	require.NoError(t, os.WriteFile(outside, []byte(manifest("a", "2")), 0o600)) // causes no event in dir
+	for i, end := 0, time.Now().Add(patient); ; i++ {
+		write(t, filepath.Join(dir, "b.yaml"), manifest("b", strconv.Itoa(i)))
+		if strings.HasPrefix(summary(<-out), "a=2") {
+			return
+		}
+		require.True(t, time.Now().Before(end), "the change without an event was not found")
+	}
+}
