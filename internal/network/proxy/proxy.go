@@ -10,6 +10,7 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 	discoveryv1 "k8s.io/api/discovery/v1"
+	"k8s.io/apimachinery/pkg/labels"
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/klog/v2"
 	podutil "k8s.io/kubernetes/pkg/api/v1/pod"
@@ -168,9 +169,21 @@ func (p *Proxy) PodChanged(before, r podsync.Report) {
 	if !isReady(r.Status) {
 		p.stops.settle(r.Pod.UID)
 	}
-	if moved || before.Pod != r.Pod || isReady(before.Status) != isReady(r.Status) || (before.Deletion == nil) != (r.Deletion == nil) {
+	if moved || p.reselects(before.Pod, r.Pod) ||
+		isReady(before.Status) != isReady(r.Status) || (before.Deletion == nil) != (r.Deletion == nil) {
 		p.Wake()
 	}
+}
+
+// reselects reports whether an update of a pod can change the endpoints of a Service. A round visits all pods.
+func (p *Proxy) reselects(before, after *corev1.Pod) bool {
+	if before == after {
+		return false
+	}
+	return !reflect.DeepEqual(&before.Spec, &after.Spec) || slices.ContainsFunc(*p.services.Load(), func(s services.Service) bool {
+		selector := labels.ValidatedSetSelector(s.Spec.Selector)
+		return selector.Matches(labels.Set(before.Labels)) != selector.Matches(labels.Set(after.Labels))
+	})
 }
 
 // active returns the Services that this node serves itself.
