@@ -131,9 +131,16 @@ func standaloneCost(
 }
 
 func changeWithPods(ctx context.Context, o options, dir string, r *results) error {
-	return growth{"Pods", "pods of Deployments", 100}.run(dir, r, func(dir string, size int) (time.Duration, error) {
+	deployments := growth{"Pods", "pods of Deployments", 200}.run(dir, r, func(dir string, size int) (time.Duration, error) {
 		return standaloneCost(ctx, o, dir, map[string]string{"workloads": workloads(size/10, 10, 0)}, size, nil)
 	})
+	return errors.Join(deployments, growth{"Bare", "pods with a file each", 200}.run(dir, r, func(dir string, size int) (time.Duration, error) {
+		files := map[string]string{}
+		for _, name := range numbered("pod", size) {
+			files[name] = manifest(name, false)
+		}
+		return standaloneCost(ctx, o, dir, files, size, nil)
+	}))
 }
 
 func changeWithFiles(ctx context.Context, o options, dir string, r *results) error {
