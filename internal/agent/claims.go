@@ -28,8 +28,9 @@ const (
 
 // bindClaims assigns storage to the declared claims, records what changed and returns it.
 func (l *syncLoop) bindClaims(needed objects.Needed) (changed []objects.Ref) {
-	store := l.claims
-	for _, key := range store.KeepFor(needed.SupersededClaims()) { // first, so that no pod misses a claim that Bind releases
+	store, superseded := l.claims, needed.SupersededClaims()
+	l.keepsClaims = len(superseded) > 0
+	for _, key := range store.KeepFor(superseded) { // first, so that no pod misses a claim that Bind releases
 		changed = append(changed, objects.Ref{Kind: objects.Claim, NamespacedName: key})
 	}
 	node := &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: l.view.Facts.Name, Labels: l.config().Labels}}

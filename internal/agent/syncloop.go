@@ -3,6 +3,7 @@ package agent
 import (
 	"context"
 	"slices"
+	"sync"
 	"time"
 
 	"k8s.io/apimachinery/pkg/types"
@@ -94,6 +95,7 @@ type syncLoop struct {
 	health         *introspection.Health
 	objects        *checkpoint.Store
 	claims         *volumes.ClaimStore
+	keepsClaims    bool // for superseded revisions, which any local delivery may end
 	users          *node.UserRanges
 	devices        *devices.Manager
 	config         func() podmanager.Config
@@ -122,18 +124,16 @@ func (l *syncLoop) serveWaiting() {
 func (l *syncLoop) handleConfig(set objects.Set) {
 	klog.V(2).InfoS("SyncLoop SET", "source", set.Source, "pods", len(set.Pods), "problems", len(set.Problems))
 	others := slices.DeleteFunc(slices.Clone(l.pods.Sources().Missing), func(name string) bool { return name == set.Source })
-	var needed objects.Needed
-	local := set.Source != pod.ClusterSource
-	if local {
-		needed = l.manager.NeededWith(set)
+	needed := sync.OnceValue(func() objects.Needed { return l.manager.NeededWith(set) })
+	kept, changed := l.objects.Keep(set, len(others) == 0, needed)
+	if changed.Storage || set.Source != pod.ClusterSource && l.keepsClaims {
+		changed.Objects = append(changed.Objects, l.bindClaims(needed())...)
 	}
-	set, changed := l.objects.Keep(set, len(others) == 0, needed)
-	if local {
-		changed = append(changed, l.bindClaims(needed)...)
+	if changed.Services {
+		l.updateServices()
 	}
-	l.updateServices()
 	l.Handle(podmanager.Delivered{
-		Set: set, Changed: changed,
+		Set: kept, Changed: changed.Objects,
 		PriorityClasses: l.objects.PriorityClasses(), Whitelist: l.objects.Whitelist(), Namespaces: l.objects.NamespaceLabels(),
 	})
 	l.publishSources()

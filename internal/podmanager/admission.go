@@ -27,6 +27,9 @@ func (m *Manager) admit() {
 		}
 		admitted, effects := m.queue.admit(c, holders, m.now)
 		m.do(effects...)
+		if c.suspended != nil && (len(effects) > 0 || !c.suspended.released) {
+			m.pods.reindex(c.key)
+		}
 		if admitted == nil {
 			continue
 		}
@@ -67,6 +70,7 @@ func (m *Manager) run(s Start, as role) *instance {
 func (m *Manager) syncSuspension(c *instance) {
 	effects, readmit := m.suspensions.sync(c)
 	m.do(effects...)
+	m.pods.reindex(c.key)
 	m.due.admission = m.due.admission || readmit
 }
 

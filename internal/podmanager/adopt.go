@@ -49,7 +49,8 @@ func (e Recovered) apply(m *Manager) {
 			m.due.resources = m.due.resources || c.resizes()
 		}
 	}
-	m.warnOfViolations()
+	m.pods.reindexAll()
+	m.warnOfViolations(m.pods.live())
 }
 
 // compareDeletion sorts deleted pods last.

@@ -65,6 +65,7 @@ func (e AddDebugContainer) Check(m *Manager) error {
 func (e AddDebugContainer) apply(m *Manager) {
 	c := m.pods.instances[e.UID]
 	m.do(c.setVersion(e.addTo(c.resize.wanted), m.now)...)
+	m.pods.reindex(c.key)
 	m.do(podEvent(c.pod, corev1.EventTypeNormal, "DebugContainerAdded",
 		fmt.Sprintf("Added debug container %s with image %s", e.Container.Name, e.Container.Image)))
 }

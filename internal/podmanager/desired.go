@@ -1,12 +1,14 @@
 package podmanager
 
 import (
+	"maps"
 	"slices"
 
 	corev1 "k8s.io/api/core/v1"
 	apiequality "k8s.io/apimachinery/pkg/api/equality"
 	podutil "k8s.io/kubernetes/pkg/api/v1/pod"
 
+	"nodelet.dev/nodelet/internal/apis"
 	"nodelet.dev/nodelet/internal/apis/objects"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podmanager/workload"
@@ -17,74 +19,123 @@ func (e Delivered) apply(m *Manager) {
 		m.node.registered = e.Set.Node
 		m.do(m.sources.reportBlocked(e.Set, m.Knows)...)
 	}
-	m.sources.put(e.Set)
-	m.do(m.problems.report("source "+e.Set.Source, e.Set.Problems)...)
+	first := m.sources.latest[e.Set.Source] == nil
+	before := m.sources.put(e.Set)
+	if !slices.Equal(before.Problems, e.Set.Problems) {
+		m.do(m.problems.report("source "+e.Set.Source, e.Set.Problems)...)
+	}
 	newClasses := !apiequality.Semantic.DeepEqual(m.node.classes, e.PriorityClasses)
+	newLabels := !apiequality.Semantic.DeepEqual(m.node.declaredLabels, e.Namespaces)
 	m.node.classes = e.PriorityClasses
 	m.node.labelNamespaces(e.Namespaces)
-	effects, refused := m.sidecars.settle(e.Whitelist, m.now)
-	m.do(effects...)
-	m.do(m.problems.report(topicSidecarSets, refused)...)
-	if len(e.Changed) > 0 {
-		m.workloads.invalidateAll() // with restart-on-change, values are part of a revision
+	if first || newLabels || len(e.Changed) > 0 || !slices.Equal(before.SidecarSets, e.Set.SidecarSets) || m.sidecars.hasDeleted() {
+		effects, refused := m.sidecars.settle(e.Whitelist, m.now)
+		m.do(effects...)
+		m.do(m.problems.report(topicSidecarSets, refused)...)
 	}
-	m.wantPods()
-	m.warnOfViolations()
-	m.do(m.pods.retryUsers(e.Changed)...)
-	m.retryAccountUsers(e.Changed)
+	if first || newClasses || newLabels || !slices.Equal(before.Unknown, e.Set.Unknown) { // these can affect any pod
+		m.pods.reindexAll()
+		m.workloads.invalidateAll()
+	}
+	m.invalidateUsers(e.Changed)
+	m.warnOfViolations(m.pods.liveAt(m.wantPods()))
+	m.retryUsers(e.Changed)
 	if newClasses {
 		m.do(m.problems.report("PriorityClasses", m.node.duplicateDefaults())...)
 	}
 	m.due.admission, m.due.rollout = true, true
 }
 
-// wantPods recomputes the desired pods from the sources and their workloads. Deletions come last, so that a pod
-// keeps running when it moves between sources.
-func (m *Manager) wantPods() {
+// invalidateUsers repeats the decisions that depend on changed objects: with restart-on-change, values are part of a revision.
+func (m *Manager) invalidateUsers(changed []objects.Ref) {
+	for _, ref := range changed {
+		for key := range m.pods.users[ref] {
+			m.pods.reindex(key)
+			m.workloads.invalidateOwner(m.pods.entries[key].lastDesired())
+		}
+	}
+	m.workloads.invalidateUsers(changed)
+}
+
+// retryUsers wakes the pods that refer to changed objects, or inherit pull secrets from a changed ServiceAccount. It
+// skips deleted pods, whose objects are often deleted too.
+func (m *Manager) retryUsers(changed []objects.Ref) {
+	users := nameSet{}
+	for _, ref := range changed {
+		for key := range m.pods.users[ref] {
+			if ref.Kind != apis.KindServiceAccount || len(m.node.accountSecrets(m.pods.activeAt(key).pod)) > 0 {
+				users[key] = true
+			}
+		}
+	}
+	for _, c := range m.pods.liveAt(sortedKeys(users)) {
+		m.do(Retry{c.pod.UID})
+	}
+}
+
+// wantPods updates the desired pods from the sources and their workloads, and returns the names that it visited: those
+// that changed or still wait. Deletions come last, so that a pod keeps running when it moves between sources.
+func (m *Manager) wantPods() []pod.ObjectKey {
 	m.due.publish = true
-	generated, effects := m.workloads.plan(workloadMembers(m.pods.entries, m.suspensions, m.node.Uses), workload.Input{
+	m.do(m.workloads.plan(workload.Input{
 		Node: m.node.object(), Now: m.now, Uses: m.node.Uses,
 		CannotSurge: m.queue.surgeCheck(m.now), Disrupts: m.successors.disruptionCheck(m.now),
-	})
-	m.do(effects...)
-	duplicates := m.sources.index(generated)
-	for _, set := range m.sources.sorted() {
-		duplicates = append(duplicates, m.wantAll(set)...)
+	})...)
+	for _, key := range m.sources.changedPods.take() {
+		m.pods.toSettle[key] = true
 	}
-	m.do(m.problems.report("duplicates", duplicates)...)
-	for _, key := range sortedKeys(m.pods.entries) {
-		if e := m.pods.entries[key]; e.desired != nil && m.sources.decided(e.desired) && !m.sources.wants(e.desired) {
+	maps.Copy(m.pods.toSettle, m.pods.unfinished)
+	for p := range m.problems[topicDuplicates] {
+		m.pods.toSettle[pod.ObjectKey{NamespacedName: p.Object}] = true
+	}
+	keys := m.pods.toSettle.take()
+	var duplicates []objects.Problem
+	for _, set := range m.sources.sorted() {
+		for _, key := range keys {
+			duplicates = append(duplicates, m.want(set, key)...)
+		}
+	}
+	m.do(m.problems.report(topicDuplicates, duplicates)...)
+	for _, key := range keys {
+		if e := m.pods.entries[key]; e != nil && e.desired != nil && m.sources.dropped(e.desired) {
 			e.desired = nil
 			m.settle(key, e)
 		}
 	}
 	m.deleteOrphans()
+	return keys
 }
 
-// wantAll marks the pods of a set as desired, and returns a problem for each name that another local source holds.
-func (m *Manager) wantAll(set *delivery) (duplicates []objects.Problem) {
-	for _, p := range slices.Concat(set.Pods, set.generated) {
-		key := pod.ScopedKey(p)
-		e := m.pods.entry(key)
-		if e.desired != nil && pod.Source(e.desired) != set.Source {
-			switch {
-			case m.sources.wants(e.desired):
-				duplicates = append(duplicates, duplicate(p, pod.Origin(e.desired)))
-				continue
-			case m.sources.pending(pod.Source(e.desired)):
-				continue // that source may still declare the pod
-			}
+const topicDuplicates = "duplicates"
+
+// want marks the pod that a set declares under a name as desired, and returns a problem for each pod that cannot have the name.
+func (m *Manager) want(set *delivery, key pod.ObjectKey) (duplicates []objects.Problem) {
+	pods := set.pods[key]
+	if len(pods) == 0 {
+		return nil
+	}
+	for _, other := range pods[1:] {
+		duplicates = append(duplicates, duplicate(other, "another object"))
+	}
+	p, e := pods[0], m.pods.entry(key)
+	if e.desired != nil && pod.Source(e.desired) != set.Source {
+		switch {
+		case m.sources.wants(e.desired):
+			return append(duplicates, duplicate(p, pod.Origin(e.desired)))
+		case m.sources.pending(pod.Source(e.desired)):
+			return duplicates // that source may still declare the pod
 		}
-		if e.desired != p || e.active == nil { // an unchanged manifest keeps its pointer
-			e.desired = p
-			m.settle(key, e)
-		}
+	}
+	if e.desired != p || e.active == nil { // an unchanged manifest keeps its pointer
+		e.desired = p
+		m.settle(key, e)
 	}
 	return duplicates
 }
 
 // settle takes the next step from the actual to the desired state of a name.
 func (m *Manager) settle(key pod.ObjectKey, e *entry) {
+	defer m.pods.reindex(key)
 	if e.desired == nil {
 		e.reserved = nil
 	}
@@ -149,6 +200,7 @@ func (e Reported) apply(m *Manager) {
 	before, wasDown := c.report, c.down()
 	c.report = e.Report
 	c.recordTimes(m.now)
+	m.pods.reindex(c.key)
 	if len(m.sidecars.histories) > 0 || c.update.why != nil || c.owned() {
 		m.due.rollout = c.inspectionArrived() || m.due.rollout || c.changed(before)
 	}

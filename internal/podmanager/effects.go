@@ -122,7 +122,8 @@ type (
 		UID types.UID
 		pod.Description
 	}
-	// Publish replaces the published status. It is the last effect of its event, and the receiver owns Status.BarePods.
+	// Publish updates the published status through [Status.Apply]: BarePods has only the changes. It is the last effect
+	// of its event.
 	Publish struct{ Status }
 	// PublishPod replaces one entry of Status.BarePods, so that a pod's report takes constant time.
 	PublishPod struct {

@@ -39,7 +39,7 @@ type (
 	// Delivered is the newest set of a source.
 	Delivered struct {
 		Set objects.Set
-		// Changed lists the objects that differ from the previous delivery.
+		// Changed lists the objects that differ from the previous delivery. A ServiceAccount changes with its pull secrets.
 		Changed []objects.Ref
 		// PriorityClasses come from all sources. Whitelist, if not nil, lists the annotations that SidecarSets may set.
 		PriorityClasses []*schedulingv1.PriorityClass
@@ -143,7 +143,7 @@ type Eviction struct {
 func (e Configured) apply(m *Manager) {
 	m.node.Config = e.Config
 	m.node.labelNamespaces(m.node.declaredLabels)
-	m.warnOfViolations()
+	m.warnOfViolations(m.pods.live())
 	m.workloads.invalidateAll() // decisions may depend on the node's labels
 	m.reconsider()
 }
@@ -161,6 +161,7 @@ func (m *Manager) reconsider() {
 
 func (e ImagesPulled) apply(m *Manager) {
 	m.node.images = e.States
+	clear(m.sidecars.resting)
 	m.due.rollout = true
 }
 
@@ -168,7 +169,7 @@ func (e ImagesPulled) apply(m *Manager) {
 type ObjectsChanged struct{ Changed []objects.Ref }
 
 func (e ObjectsChanged) apply(m *Manager) {
-	m.do(m.pods.retryUsers(e.Changed)...)
+	m.retryUsers(e.Changed)
 	m.due.rollout = m.due.rollout || m.pods.postponed()
 }
 
@@ -231,7 +232,10 @@ func (e RestartSidecarSet) apply(m *Manager) {
 // ForgetJob drops the result of a Job that no source declares, so that the Job runs when it is applied again.
 type ForgetJob struct{ Key apps.Key }
 
-func (e ForgetJob) apply(m *Manager) { m.do(m.workloads.forget(e.Key)...) }
+func (e ForgetJob) apply(m *Manager) {
+	m.workloads.forget(e.Key)
+	m.do(m.workloads.save()...)
+}
 
 // DeletePod deletes a pod that CheckDelete allowed. Its workload decides on the replacement.
 type DeletePod struct{ Key types.NamespacedName }

@@ -9,6 +9,7 @@ import (
 
 	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/podmanager/admission"
 	"nodelet.dev/nodelet/internal/podsync"
 	"nodelet.dev/nodelet/internal/podsync/plan"
 )
@@ -34,6 +35,9 @@ type instance struct {
 	since               pod.Timestamp // when this agent started the worker
 	inspecting          pod.Timestamp // when an outstanding inspection was requested
 
+	holder   admission.Holder // caches asHolder
+	holderOf *corev1.Pod
+
 	violation string // of the Pod Security labels, as last reported
 }
 
@@ -48,6 +52,15 @@ func (c *instance) ended() bool { return podutil.IsPodPhaseTerminal(c.report.Sta
 
 // holds reports whether the pod holds node resources. A terminating pod still does (INV-20).
 func (c *instance) holds() bool { return !c.ended() && (!c.released || !c.down()) }
+
+// asHolder describes the pod to admission, which compares each new pod with all others.
+func (c *instance) asHolder(leaving bool) admission.Holder {
+	if c.holderOf != c.pod {
+		c.holder, c.holderOf = admission.NewHolder(c.pod, false), c.pod
+	}
+	c.holder.Leaving = leaving
+	return c.holder
+}
 
 // evictable reports whether the pod is allowed to run, so that evicting it would have an effect.
 func (c *instance) evictable() bool { return !c.deleting && c.suspended == nil && !c.ended() }

@@ -73,7 +73,7 @@ func New(settings Settings) *Manager {
 	m.suspensions = newSuspensions(m.pods)
 	m.sidecars = newSidecars(m.node, m.sources, m.pods)
 	m.queue = newQueue(m.node, m.sources, m.pods, m.suspensions, m.sidecars)
-	m.workloads = newWorkloads(m.sources, m.pods)
+	m.workloads = newWorkloads(m.node, m.sources, m.pods, m.suspensions)
 	m.successors = &successors{m.node, m.sources, m.pods, m.sidecars, m.queue, m.workloads}
 	return m
 }

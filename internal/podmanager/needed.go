@@ -29,7 +29,7 @@ func (m *Manager) Needed() objects.Needed {
 // must be kept before its pods are updated.
 func (m *Manager) NeededWith(next objects.Set) objects.Needed {
 	from := &sources{names: m.sources.names, latest: maps.Clone(m.sources.latest)}
-	from.put(next)
+	from.latest[next.Source] = &delivery{Set: next}
 	return collectNeeded(from, m.pods, m.workloads, m.sidecars)
 }
 
@@ -221,11 +221,8 @@ func (n *needs) addSpec(user objects.User, namespace string, spec *corev1.PodSpe
 }
 
 func (n *needs) addObjects(user objects.User, namespace string, spec *corev1.PodSpec) {
-	configMaps, secrets, claims := apis.References(&corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: user.Pod}, Spec: *spec})
-	for kind, names := range map[objects.Kind]map[string]bool{objects.ConfigMap: configMaps, objects.Secret: secrets, objects.Claim: claims} {
-		for name := range names {
-			n.addObject(user, kind, namespace, name)
-		}
+	for _, ref := range objects.ReferencesOf(&corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: user.Pod}, Spec: *spec}) {
+		n.addObject(user, ref.Kind, namespace, ref.Name)
 	}
 }
 

@@ -9,8 +9,6 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
 
-	"nodelet.dev/nodelet/internal/apis"
-	"nodelet.dev/nodelet/internal/apis/objects"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podmanager/admission"
 	"nodelet.dev/nodelet/internal/podsync"
@@ -28,6 +26,8 @@ type podTable struct {
 	clearedEarly map[types.UID]bool
 	// listed is set by the first runtime listing. No pod starts earlier, because it may be running already.
 	listed bool
+
+	podIndex
 }
 
 // entry holds the desired and actual state of one name. Local and cluster pods have separate names.
@@ -38,6 +38,7 @@ type entry struct {
 	rejected    types.UID   // of the cluster pod that admission rejected
 	// reserved is the room that is kept for the successor of a replaced instance until its admission, or nil.
 	reserved *admission.Holder
+	indexed  indexed
 }
 
 // reserve keeps other pods from taking the room of the active instance, and whatever more its successor needs.
@@ -58,7 +59,7 @@ const (
 func newPodTable() *podTable {
 	return &podTable{
 		entries: map[pod.ObjectKey]*entry{}, instances: map[types.UID]*instance{}, orphans: map[types.UID]pod.Observation{},
-		held: map[types.UID]pod.Instance{}, clearedEarly: map[types.UID]bool{},
+		held: map[types.UID]pod.Instance{}, clearedEarly: map[types.UID]bool{}, podIndex: newPodIndex(),
 	}
 }
 
@@ -111,6 +112,7 @@ func (t *podTable) add(in pod.Instance, as role, now pod.Timestamp) *instance {
 	} else {
 		e.terminating = append(e.terminating, c)
 	}
+	t.reindex(c.key)
 	return c
 }
 
@@ -146,6 +148,7 @@ func (t *podTable) remove(c *instance) *entry {
 // prune drops an entry if it is empty.
 func (t *podTable) prune(key pod.ObjectKey) {
 	if e := t.entries[key]; e.desired == nil && e.active == nil && len(e.terminating) == 0 {
+		t.reindex(key)
 		delete(t.entries, key)
 	}
 }
@@ -217,7 +220,7 @@ func (t *podTable) levelDown(l Level) bool {
 
 // holders returns the instances and reservations that hold node resources. A reservation includes its instance.
 func (t *podTable) holders() []admission.Holder {
-	var out []admission.Holder
+	out := make([]admission.Holder, 0, len(t.instances)+1)
 	for _, e := range t.entries {
 		if e.reserved != nil {
 			out = append(out, *e.reserved)
@@ -225,7 +228,7 @@ func (t *podTable) holders() []admission.Holder {
 	}
 	for _, c := range t.instances {
 		if e := t.entries[c.key]; c.holds() && (e.reserved == nil || e.active != c) {
-			out = append(out, admission.NewHolder(c.pod, c.deleting || c.released || e.active != c))
+			out = append(out, c.asHolder(c.deleting || c.released || e.active != c))
 		}
 	}
 	return out
@@ -239,8 +242,8 @@ func (t *podTable) sibling(h admission.Holder, p *corev1.Pod) bool {
 
 // postponed reports whether any update is waiting.
 func (t *podTable) postponed() bool {
-	for _, c := range t.instances {
-		if c.update.why != nil && !c.deleting {
+	for key := range t.unfinished {
+		if c := t.activeAt(key); c != nil && c.update.why != nil {
 			return true
 		}
 	}
@@ -253,21 +256,6 @@ func (t *podTable) inspect(names []types.NamespacedName, now pod.Timestamp) (out
 		if c := t.activeAt(pod.ObjectKey{NamespacedName: name}); c != nil && c.inspecting.IsZero() {
 			c.inspecting = now
 			out = append(out, Inspect{c.pod.UID, now})
-		}
-	}
-	return out
-}
-
-// retryUsers wakes the pods that refer to changed objects. It skips deleted pods, whose objects are often deleted too.
-func (t *podTable) retryUsers(changed []objects.Ref) (out []Effect) {
-	if len(changed) == 0 {
-		return nil
-	}
-	for _, c := range t.live() {
-		configMaps, secrets, claims := apis.References(c.pod)
-		names := map[objects.Kind]map[string]bool{objects.ConfigMap: configMaps, objects.Secret: secrets, objects.Claim: claims}
-		if slices.ContainsFunc(changed, func(r objects.Ref) bool { return r.Namespace == c.key.Namespace && names[r.Kind][r.Name] }) {
-			out = append(out, Retry{c.pod.UID})
 		}
 	}
 	return out

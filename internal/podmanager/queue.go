@@ -77,9 +77,9 @@ func (q *queue) nextRound() (out []candidate) {
 		}
 		out = append(out, c)
 	}
-	for key, e := range q.pods.entries {
-		if c := e.active; c != nil && c.released && !c.deleting && e.desired != nil {
-			out = append(out, candidate{key: key, suspended: c, priority: pod.Priority(c.pod), rank: 1})
+	for _, c := range q.pods.liveUnfinished() {
+		if c.released && q.pods.entries[c.key].desired != nil {
+			out = append(out, candidate{key: c.key, suspended: c, priority: pod.Priority(c.pod), rank: 1})
 		}
 	}
 	slices.SortFunc(out, func(a, b candidate) int {
@@ -170,6 +170,7 @@ func (q *queue) preempt(holders []admission.Holder, critical *corev1.Pod) (out [
 			Message: "The pod ends to make room for the critical Pod " + pod.KeyOf(critical).String() +
 				"; it starts again when there is room for both",
 		})...)
+		q.pods.reindex(c.key)
 	}
 	return out
 }

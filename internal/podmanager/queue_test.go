@@ -93,6 +93,7 @@ func TestQueueDecidesOnResize(t *testing.T) {
 			q := queueBeside(t, testPod("web"), testPod("other", withCPU("500m")))
 			c := q.pods.instances["web"]
 			c.setVersion(testPod("web", withCPU(tt.wanted)), t0)
+			q.pods.reindex(c.key)
 			require.Equal(t, tt.effects, summary(q.grantResizes()))
 			require.Equal(t, tt.granted, c.pod.Spec.Containers[0].Resources.Requests.Cpu().String())
 			require.Empty(t, q.grantResizes(), "effects are not repeated")

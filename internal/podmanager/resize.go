@@ -39,8 +39,8 @@ func (q *queue) recoverResize(c *instance, rec pod.Record) []Effect {
 // grantResizes decides all pending resizes. It is cheap enough to run whenever a pod changes or terminates.
 func (q *queue) grantResizes() (out []Effect) {
 	var requests []admission.Resize
-	for _, c := range q.pods.instances {
-		if !c.resizes() || q.pods.entries[c.key].active != c {
+	for _, c := range q.pods.liveUnfinished() {
+		if !c.resizes() {
 			continue
 		}
 		request := admission.NewResize(c.pod, c.resize.wanted, c.resize.since)
@@ -49,23 +49,25 @@ func (q *queue) grantResizes() (out []Effect) {
 			continue
 		}
 		// The pod holds no resources, and needs admission to resume.
-		out = append(out, c.grant(admission.GrantResizes(admission.AmountsOf(q.node.Allocatable), nil, []admission.Resize{request})[0])...)
+		out = append(out, q.grant(admission.GrantResizes(admission.AmountsOf(q.node.Allocatable), nil, []admission.Resize{request})[0])...)
 	}
 	if len(requests) == 0 {
 		return out
 	}
 	for _, v := range admission.GrantResizes(admission.AmountsOf(q.node.Allocatable), q.pods.holders(), requests) {
-		out = append(out, q.pods.instances[v.UID].grant(v)...)
+		out = append(out, q.grant(v)...)
 	}
 	return out
 }
 
 // grant applies the verdict on a resize.
-func (c *instance) grant(v admission.Verdict) (out []Effect) {
+func (q *queue) grant(v admission.Verdict) (out []Effect) {
+	c := q.pods.instances[v.UID]
 	old := c.resize.pending
 	switch {
 	case v.Reason == "":
 		c.pod, c.resize.pending = c.resize.wanted, nil
+		q.pods.reindex(c.key)
 		return []Effect{Save{c.spec()}, Resize{c.pod, nil}, c.describe()}
 	case old != nil && old.Reason == v.Reason && old.Message == v.Message && old.Generation == c.desired.Generation:
 		return nil

@@ -37,9 +37,9 @@ func (n *node) checkSwap(e *entry, u *updatePlan) *rejection {
 	return nil
 }
 
-// warnOfViolations records an event, once, for each admitted pod that its Namespace would now refuse.
-func (m *Manager) warnOfViolations() {
-	for _, c := range m.pods.live() {
+// warnOfViolations records an event, once, for each of the pods that its Namespace would now refuse.
+func (m *Manager) warnOfViolations(pods []*instance) {
+	for _, c := range pods {
 		violation := m.node.namespaceViolation(c.pod)
 		if violation != "" && violation != c.violation && !c.ended() {
 			m.do(podEvent(c.pod, corev1.EventTypeWarning, reasonPodSecurity,

@@ -43,9 +43,10 @@ type sidecars struct {
 	slots   slotVersions
 	blocked map[memberKey]blocked
 	barred  map[string]pod.Timestamp   // by newest revision: since when some pod cannot get it
-	values  map[memberKey]cachedValues // cleared by each delivery
+	values  map[memberKey]cachedValues // cleared when objects or sets change
 	rolling map[string]string          // by set: the revision whose rollout was announced
-	next    pod.Timestamp              // deadline for the next rollout step
+	resting map[string]*restingSet
+	next    pod.Timestamp // deadline for the next rollout step
 
 	// These caches make views cheap. Deliveries and commands clear them.
 	decisions  map[string]sidecarset.Decision // by set, from the last rollout step
@@ -67,7 +68,7 @@ func newSidecars(n *node, from *sources, pods *podTable) *sidecars {
 	return &sidecars{
 		histories: map[string]sidecarset.History{}, library: sidecarset.Library{}, saved: map[string][]byte{},
 		blocked: map[memberKey]blocked{}, barred: map[string]pod.Timestamp{}, node: n, sources: from, pods: pods,
-		values: map[memberKey]cachedValues{}, rolling: map[string]string{},
+		values: map[memberKey]cachedValues{}, rolling: map[string]string{}, resting: map[string]*restingSet{},
 		decisions: map[string]sidecarset.Decision{}, injectable: map[*corev1.Pod]bool{},
 	}
 }
@@ -132,6 +133,7 @@ func (s *sidecars) settle(whitelist *corev1.ConfigMap, now pod.Timestamp) (out [
 	}
 	s.inForce = accepted
 	clear(s.values)
+	clear(s.resting)
 	maps.DeleteFunc(s.rolling, func(name, _ string) bool { return s.find(name) == nil })
 	s.trimRevisions()
 	return out, s.problems(refusals)
@@ -160,8 +162,14 @@ func succeed(set, before *kruise.SidecarSet) *kruise.SidecarSet {
 	return &out
 }
 
+// hasDeleted reports whether revisions of a deleted set remain.
+func (s *sidecars) hasDeleted() bool { return len(s.histories) > len(s.inForce) }
+
 // trimRevisions drops unused revisions.
 func (s *sidecars) trimRevisions() {
+	if len(s.histories) == 0 {
+		return
+	}
 	var all []pod.Sidecars
 	for _, e := range s.pods.entries {
 		if e.active != nil {

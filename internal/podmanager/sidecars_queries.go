@@ -45,23 +45,33 @@ func (m *Manager) CheckSidecarSetRestart(name string) (found bool, err error) {
 
 // views returns the status of the active sets, which is unknown until the runtime is listed.
 func (s *sidecars) views(now pod.Timestamp) (out []SidecarSetView) {
-	if !s.pods.listed {
+	if s.wakeChanged(); !s.pods.listed {
 		return nil
 	}
 	for _, set := range s.inForce {
-		d, cached := s.decisions[set.Name]
-		if !cached {
-			d = sidecarset.Decide(s.rolloutInput(set.Name, set, now))
+		rest := s.resting[set.Name]
+		if rest == nil {
+			out = append(out, s.view(set, now))
+			continue
 		}
-		if d.Progress.State == sidecarset.StateUpdated || !s.barred[d.Status.LatestRevision].IsZero() {
-			d.Progress = cmp.Or(s.injectionFailure(set, now), d.Progress)
+		if rest.view == nil {
+			rest.view = new(s.view(set, now))
 		}
-		d.Status.ObservedGeneration = set.Generation
-		out = append(out, SidecarSetView{
-			Set: set, Status: d.Status, Progress: d.Progress, Pods: d.Rows, Revisions: slices.Clone(s.histories[set.Name]),
-		})
+		out = append(out, *rest.view)
 	}
 	return out
+}
+
+func (s *sidecars) view(set *kruise.SidecarSet, now pod.Timestamp) SidecarSetView {
+	d, cached := s.decisions[set.Name]
+	if !cached {
+		d = sidecarset.Decide(s.rolloutInput(set.Name, set, now))
+	}
+	if d.Progress.State == sidecarset.StateUpdated || !s.barred[d.Status.LatestRevision].IsZero() {
+		d.Progress = cmp.Or(s.injectionFailure(set, now), d.Progress)
+	}
+	d.Status.ObservedGeneration = set.Generation
+	return SidecarSetView{Set: set, Status: d.Status, Progress: d.Progress, Pods: d.Rows, Revisions: slices.Clone(s.histories[set.Name])}
 }
 
 // injectionFailure finds a pod that the set keeps from starting, now or when it is recreated. A rollout does not notice

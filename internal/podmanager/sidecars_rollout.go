@@ -38,6 +38,10 @@ func (s *sidecars) beginRollout(diskErr error, now pod.Timestamp) (names []strin
 
 // step returns the decision for a set, and adds the images that it needs to images.
 func (s *sidecars) step(name string, images map[string]pod.ImageNeed, now pod.Timestamp) sidecarset.Decision {
+	if s.wakeChanged(); s.resting[name] != nil {
+		s.decisions[name] = s.resting[name].Decision
+		return s.decisions[name]
+	}
 	set := s.find(name)
 	in := s.rolloutInput(name, set, now)
 	decision := sidecarset.Decide(in)
@@ -56,6 +60,9 @@ func (s *sidecars) step(name string, images map[string]pod.ImageNeed, now pod.Ti
 	}
 	if !slices.ContainsFunc(in.Members, func(m sidecarset.Member) bool { return m.Barred != "" }) {
 		delete(s.barred, s.newest(name))
+		if atRest(decision) {
+			s.rest(name, decision)
+		}
 	} else {
 		since := cmp.Or(in.BarredSince, now)
 		s.barred[s.newest(name)] = since

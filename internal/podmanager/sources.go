@@ -18,20 +18,62 @@ import (
 type sources struct {
 	names  []string // of all configured sources
 	latest map[string]*delivery
+
+	// These collect changed declarations until the desired pods are updated.
+	changedPods      nameSet
+	changedWorkloads []apps.Key
 }
 
 type delivery struct {
 	objects.Set
-	generated []*corev1.Pod                 // by the set's workloads
-	has       map[types.NamespacedName]bool // names of the declared and generated pods
+	// pods has the declared pods and those that the set's workloads generated. The first of a name holds it.
+	pods      map[pod.ObjectKey][]*corev1.Pod
+	workloads map[apps.Key]apps.Object
 }
 
 func newSources(names []string) *sources {
-	return &sources{names: names, latest: map[string]*delivery{}}
+	return &sources{names: names, latest: map[string]*delivery{}, changedPods: nameSet{}}
 }
 
-// put replaces the set of a source. The caller must run index before the next call of wants.
-func (s *sources) put(set objects.Set) { s.latest[set.Source] = &delivery{Set: set} }
+// put replaces the set of a source, and returns the previous one.
+func (s *sources) put(set objects.Set) (before objects.Set) {
+	d := s.latest[set.Source]
+	if d == nil {
+		d = &delivery{pods: map[pod.ObjectKey][]*corev1.Pod{}, workloads: map[apps.Key]apps.Object{}}
+		s.latest[set.Source] = d
+	}
+	before, d.Set = d.Set, set
+	s.replacePods(d, before.Pods, set.Pods)
+	removed, added := objects.Diff(before.Workloads, set.Workloads)
+	for _, o := range removed {
+		delete(d.workloads, apps.KeyOf(o))
+		s.changedWorkloads = append(s.changedWorkloads, apps.KeyOf(o))
+	}
+	for _, o := range added {
+		d.workloads[apps.KeyOf(o)] = o
+		s.changedWorkloads = append(s.changedWorkloads, apps.KeyOf(o))
+	}
+	return before
+}
+
+// replacePods replaces some of the pods of a delivery. A bare pod takes precedence over a workload's pod of the same name.
+func (s *sources) replacePods(d *delivery, before, after []*corev1.Pod) {
+	removed, added := objects.Diff(before, after)
+	for _, p := range removed {
+		key := pod.ScopedKey(p)
+		if d.pods[key] = slices.DeleteFunc(d.pods[key], func(other *corev1.Pod) bool { return other == p }); len(d.pods[key]) == 0 {
+			delete(d.pods, key)
+		}
+		s.changedPods[key] = true
+	}
+	for _, p := range added {
+		key := pod.ScopedKey(p)
+		d.pods[key], s.changedPods[key] = append(d.pods[key], p), true
+		slices.SortFunc(d.pods[key], func(a, b *corev1.Pod) int {
+			return cmp.Compare(a.Annotations[apps.Annotation], b.Annotations[apps.Annotation])
+		})
+	}
+}
 
 // reportBlocked reports the pods that next blocks for a new reason. It must precede put. Running pods keep their status
 // and use the stored objects.
@@ -50,25 +92,6 @@ func (s *sources) reportBlocked(next objects.Set, running func(types.UID) bool) 
 
 func (s *sources) sorted() []*delivery {
 	return slices.SortedFunc(maps.Values(s.latest), func(a, b *delivery) int { return cmp.Compare(a.Source, b.Source) })
-}
-
-// index adds the pods that each source's workloads generated, and returns a problem for each name that is taken.
-func (s *sources) index(generated map[string][]*corev1.Pod) (duplicates []objects.Problem) {
-	for _, set := range s.sorted() {
-		set.generated, set.has = nil, map[types.NamespacedName]bool{}
-		for _, p := range set.Pods {
-			set.has[pod.KeyOf(p)] = true
-		}
-		for _, p := range generated[set.Source] {
-			if set.has[pod.KeyOf(p)] {
-				duplicates = append(duplicates, duplicate(p, "another object"))
-				continue
-			}
-			set.has[pod.KeyOf(p)] = true
-			set.generated = append(set.generated, p)
-		}
-	}
-	return duplicates
 }
 
 // duplicate describes a pod whose name is taken.
@@ -91,7 +114,7 @@ func (s *sources) complete() bool { return len(s.latest) >= len(s.names) }
 // wants reports whether the pod's source declares it, or may do so in an unreadable origin (INV-25).
 func (s *sources) wants(p *corev1.Pod) bool {
 	set := s.latest[pod.Source(p)]
-	return set != nil && (set.has[pod.KeyOf(p)] || slices.Contains(set.Unknown, pod.Origin(p)))
+	return set != nil && (len(set.pods[pod.ScopedKey(p)]) > 0 || slices.Contains(set.Unknown, pod.Origin(p)))
 }
 
 // decided reports whether the result of wants is reliable (INV-6). A pod from an unknown source waits for all sources.
@@ -101,6 +124,9 @@ func (s *sources) decided(p *corev1.Pod) bool {
 	}
 	return s.complete()
 }
+
+// dropped reports whether the pod's source is known not to declare it.
+func (s *sources) dropped(p *corev1.Pod) bool { return s.decided(p) && !s.wants(p) }
 
 // sidecarSetsKnown reports whether the local manifests were read, so that no pod starts without its sidecars. Remote
 // sources can be unreachable for days, so their stored sets apply instead.
@@ -119,14 +145,20 @@ func (s *sources) deletionGrace(current, desired *corev1.Pod) *int64 {
 
 // workload returns a declared workload, or nil.
 func (s *sources) workload(key apps.Key) apps.Object {
-	for _, set := range s.sorted() {
-		for _, o := range set.Workloads {
-			if apps.KeyOf(o) == key {
-				return o
-			}
-		}
+	if set := s.declaring(key); set != nil {
+		return set.workloads[key]
 	}
 	return nil
+}
+
+// declaring returns the first source by name that has a workload, or nil.
+func (s *sources) declaring(key apps.Key) (first *delivery) {
+	for _, set := range s.latest {
+		if set.workloads[key] != nil && (first == nil || set.Source < first.Source) {
+			first = set
+		}
+	}
+	return first
 }
 
 // ownerOf returns the declared workload of a pod, or nil.
@@ -135,15 +167,6 @@ func (s *sources) ownerOf(p *corev1.Pod) apps.Object {
 		return s.workload(key)
 	}
 	return nil
-}
-
-func (s *sources) workloadKeys() (keys []apps.Key) {
-	for _, set := range s.latest {
-		for _, o := range set.Workloads {
-			keys = append(keys, apps.KeyOf(o))
-		}
-	}
-	return keys
 }
 
 // problems holds the current problems by topic.
@@ -165,8 +188,12 @@ func (ps problems) report(topic string, current []objects.Problem) (out []Effect
 // sorted returns the problems of all topics, except notes.
 func (ps problems) sorted() (out []objects.Problem) {
 	for _, current := range ps {
-		out = slices.AppendSeq(out, maps.Keys(current))
+		for p := range current {
+			if !p.Note() {
+				out = append(out, p)
+			}
+		}
 	}
 	slices.SortFunc(out, func(a, b objects.Problem) int { return cmp.Compare(a.Message, b.Message) })
-	return slices.DeleteFunc(out, objects.Problem.Note)
+	return out
 }

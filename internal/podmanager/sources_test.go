@@ -24,9 +24,11 @@ func TestSourcesDecideWhetherPodIsWanted(t *testing.T) {
 		"wanted if generated, but only once":  {set: objects.Set{Source: objects.FileName}, generated: []*corev1.Pod{web, web}, decided: true, wanted: true, duplicates: 1},
 	} {
 		t.Run(name, func(t *testing.T) {
-			s := newSources([]string{objects.FileName, "http"})
+			m := New(Settings{Sources: []string{objects.FileName, "http"}})
+			s := m.sources
 			s.put(tt.set)
-			require.Len(t, s.index(map[string][]*corev1.Pod{objects.FileName: tt.generated}), tt.duplicates)
+			s.replacePods(s.latest[tt.set.Source], nil, tt.generated)
+			require.Len(t, m.want(s.latest[tt.set.Source], named("web")), tt.duplicates)
 			require.Equal(t, tt.decided, s.decided(web))
 			require.Equal(t, tt.wanted, s.wants(web))
 			require.False(t, s.decided(testPod("web", fromCluster)), "a pod of an unknown source waits for all sources")

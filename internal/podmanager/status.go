@@ -31,6 +31,23 @@ type Status struct {
 	Problems []objects.Problem
 }
 
+// Apply applies the status of a [Publish] effect. It modifies the map s.BarePods.
+func (s *Status) Apply(next Status) {
+	all := s.BarePods
+	if all == nil {
+		all = map[pod.ObjectKey]PodProgress{}
+	}
+	for key, p := range next.BarePods {
+		if p.removed {
+			delete(all, key)
+		} else {
+			all[key] = p
+		}
+	}
+	*s = next
+	s.BarePods = all
+}
+
 // SidecarSetView is an active SidecarSet and its status.
 type SidecarSetView struct {
 	Set       *kruise.SidecarSet
@@ -58,6 +75,8 @@ type PodProgress struct {
 	Ready, Stopped bool
 	// Outdated means that the pod terminated before its image was changed. It does not run again.
 	Outdated bool
+
+	removed bool // only in a Publish effect
 }
 
 // publish emits the status if the event may have changed it. A delivery or a command is published among its own
@@ -75,6 +94,9 @@ func (m *Manager) publish(event Event) {
 		m.due.publish = true
 		clear(m.sidecars.decisions)
 		clear(m.sidecars.injectable)
+		if _, is := e.(Delivered); !is { // a delivery knows what it has changed
+			clear(m.sidecars.resting)
+		}
 	}
 	if m.due.publish && m.sidecars.saving == nil { // otherwise admission is still to come, with SidecarSetsSaved
 		m.due.publish = false
@@ -86,16 +108,18 @@ func (m *Manager) status() Status {
 	out := Status{
 		Known: m.pods.listed && m.sources.sidecarSetsKnown(), Complete: m.sources.complete(),
 		SidecarSets: m.sidecars.views(m.now), Namespaces: m.node.Namespaces, Problems: m.problems.sorted(),
-		Workloads: m.workloads.currentProgress(m.suspensions, m.node.Uses),
+		Workloads: m.workloads.currentProgress(),
 		BarePods:  map[pod.ObjectKey]PodProgress{}, DesiredPods: map[string]int{},
 	}
-	for key, e := range m.pods.entries {
-		if e.bare() {
+	for _, key := range m.pods.toPublish.take() {
+		if e := m.pods.entries[key]; e != nil && e.bare() {
 			out.BarePods[key] = e.progress(m.node.Uses)
+		} else {
+			out.BarePods[key] = PodProgress{removed: true}
 		}
 	}
 	for source, d := range m.sources.latest {
-		out.DesiredPods[source] = len(d.Pods) + len(d.generated)
+		out.DesiredPods[source] = len(d.pods)
 	}
 	return out
 }

@@ -57,6 +57,7 @@ func (m *Manager) correctRecords(listing map[types.UID]pod.Observation) {
 			corrected = true
 		}
 	}
+	m.pods.reindexAll()
 	if corrected {
 		m.workloads.invalidateAll()
 		m.wantPods()

@@ -133,6 +133,7 @@ func (s *suspensions) syncName(key pod.ObjectKey) (out []Effect) {
 	if c := s.pods.activeAt(key); c != nil {
 		out, _ = s.sync(c)
 	}
+	s.pods.reindex(key)
 	return out
 }
 
@@ -174,6 +175,7 @@ func (s *suspensions) forget(key pod.ObjectKey) (out []Effect) {
 func (s *suspensions) forgetEviction(key pod.ObjectKey) []Effect {
 	if _, is := s.evicted[key]; is {
 		delete(s.evicted, key)
+		s.pods.reindex(key)
 		return []Effect{ForgetSuspension{key.NamespacedName, ReasonEvicted}}
 	}
 	return nil

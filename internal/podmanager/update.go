@@ -23,6 +23,7 @@ type pendingUpdate struct {
 // change updates the active instance to the desired version, in place if possible.
 func (m *Manager) change(e *entry) {
 	c := e.active
+	defer m.pods.reindex(c.key)
 	c.update.images = nil
 	u := m.successors.plan(c, e.desired, m.now)
 	if u.class == specdiff.None && pod.Origin(c.desired) == pod.Origin(e.desired) {
@@ -81,9 +82,11 @@ func (m *Manager) updateTo(c *instance, desired *corev1.Pod, has pod.Sidecars) e
 	c.desired, c.sidecars = desired, has
 	if apiequality.Semantic.DeepEqual(wanted, c.resize.wanted) {
 		m.do(Save{c.spec()}, c.describe())
+		m.pods.reindex(c.key)
 		return nil
 	}
 	m.do(c.setVersion(wanted, m.now)...)
+	m.pods.reindex(c.key)
 	m.grantResources()
 	return nil
 }
@@ -110,11 +113,15 @@ func (m *Manager) postpone(c *instance, why *rejection) {
 func (m *Manager) rollOut(diskErr error) {
 	m.due.rollout, m.due.publish = false, true
 	images := map[string]pod.ImageNeed{}
-	for _, e := range m.pods.updatable() {
-		if e.active.update.why != nil {
+	for _, c := range m.pods.liveUnfinished() {
+		e := m.pods.entries[c.key]
+		if e.desired == nil {
+			continue
+		}
+		if c.update.why != nil {
 			m.change(e)
 		}
-		for image, need := range e.active.update.images {
+		for image, need := range c.update.images {
 			addNeed(images, image, m.node.withAccountSecrets(need, e.desired))
 		}
 	}

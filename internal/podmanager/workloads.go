@@ -2,47 +2,62 @@ package podmanager
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"maps"
 	"slices"
+	"sort"
 
 	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
+	"nodelet.dev/nodelet/internal/apis"
 	"nodelet.dev/nodelet/internal/apis/apps"
+	"nodelet.dev/nodelet/internal/apis/objects"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podmanager/workload"
 )
 
 // workloads holds the state of each workload and generates its pods, which count as declared by the workload's source.
 type workloads struct {
-	sources *sources
-	pods    *podTable
+	node        *node
+	sources     *sources
+	pods        *podTable
+	suspensions *suspensions
 
-	states   map[apps.Key]workload.State
-	saved    map[string][]byte          // states in the state file, by Key.String
-	failed   bool                       // the last save failed
-	decided  map[apps.Key][]*corev1.Pod // the desired pods of each decision of the last plan that was not cached
-	last     map[apps.Key]cachedDecision
-	progress []workload.Progress // as of the last plan
-	planned  pod.Timestamp       // time of the last plan
-	next     pod.Timestamp       // deadline for the next plan
+	states     map[apps.Key]workload.State
+	undeclared map[apps.Key]bool // states without a manifest
+	saved      map[string][]byte // states in the state file, by Key.String
+	unsaved    map[apps.Key]bool // states that may differ from saved
+	failed     bool              // the last save failed
+
+	plans    map[apps.Key]*workloadPlan              // of the declared workloads
+	members  map[apps.Key]map[string]workload.Member // as of the last plan
+	timers   map[apps.Key]pod.Timestamp              // when decisions expire
+	order    []*workloadPlan                         // by source and key
+	decided  map[apps.Key]bool                       // by the last plan
+	progress []workload.Progress                     // as published; nil if outdated
+	planned  pod.Timestamp                           // time of the last plan
+	next     pod.Timestamp                           // deadline for the next plan
 }
 
-// cachedDecision is the last decision for a workload, with its inputs.
-type cachedDecision struct {
-	object  apps.Object
-	members map[string]workload.Member
-	suffix  string
-	failed  bool
-	saved   bool // the state file has the resulting state
+// workloadPlan is a declared workload with its last decision.
+type workloadPlan struct {
+	key    apps.Key
+	from   *delivery
+	object apps.Object
+	refs   []objects.Ref // of its template
+	suffix string
+	valid  bool // no input has changed since the decision
 	workload.Decision
 }
 
-func newWorkloads(from *sources, pods *podTable) *workloads {
+func newWorkloads(n *node, from *sources, pods *podTable, suspended *suspensions) *workloads {
 	return &workloads{
-		sources: from, pods: pods,
-		states: map[apps.Key]workload.State{}, saved: map[string][]byte{}, last: map[apps.Key]cachedDecision{},
+		node: n, sources: from, pods: pods, suspensions: suspended,
+		states: map[apps.Key]workload.State{}, undeclared: map[apps.Key]bool{}, saved: map[string][]byte{}, unsaved: map[apps.Key]bool{},
+		plans: map[apps.Key]*workloadPlan{}, members: map[apps.Key]map[string]workload.Member{}, timers: map[apps.Key]pod.Timestamp{},
 	}
 }
 
@@ -53,7 +68,8 @@ func (w *workloads) recover(saved map[string][]byte) error {
 			return fmt.Errorf("cannot read the state of workload %s: %w", text, err)
 		}
 		w.saved[text] = raw
-		w.states[apps.ParseKey(text)] = s
+		key := apps.ParseKey(text)
+		w.states[key], w.undeclared[key] = s, true
 	}
 	return nil
 }
@@ -63,62 +79,141 @@ func (w *workloads) due(now pod.Timestamp, changed bool) bool {
 	return len(w.states) > 0 && (changed || w.next.Reached(now) || w.planned.Stepped(now).Abs() > pod.MinClockStep)
 }
 
-// plan returns the pods that the workloads need now, by source. in holds the inputs that all workloads share.
-func (w *workloads) plan(members membersByOwner, in workload.Input) (generated map[string][]*corev1.Pod, out []Effect) {
+// plan decides for the workloads whose manifest, pods or deadline require it, and declares their pods in their sources.
+// in holds the inputs that all workloads share.
+func (w *workloads) plan(in workload.Input) (out []Effect) {
 	if w.planned.Stepped(in.Now).Abs() > pod.MinClockStep {
 		w.invalidateAll()
 	}
-	w.next, w.planned, w.progress, w.decided = pod.Timestamp{}, in.Now, nil, map[apps.Key][]*corev1.Pod{}
-	generated = map[string][]*corev1.Pod{}
-	suffixes := workload.Suffixes(w.sources.workloadKeys(), members)
-	holder := map[apps.Key]string{}
-	for _, set := range w.sources.sorted() {
-		for _, o := range set.Workloads {
-			key := apps.KeyOf(o)
-			if _, taken := holder[key]; taken {
-				continue
-			}
-			holder[key] = set.Source
-			in.Workload, in.Members, in.Suffix = o, members[key], suffixes[key]
-			d := w.decide(in)
-			w.next = pod.Earliest(w.next, d.WakeAt)
-			out = append(out, w.pods.inspect(d.Inspect, in.Now)...)
-			generated[set.Source] = append(generated[set.Source], d.Pods...)
-			w.progress = append(w.progress, workload.Progress{
-				Key: key, Source: set.Source, Object: o, Status: d.Status, State: d.State, Members: in.Members,
-			})
-			for _, e := range d.Events {
-				out = append(out, RecordEvent{Object: workloadReference(o), Type: eventType(e.Warning), Reason: e.Reason, Message: e.Message})
+	for key, at := range w.timers {
+		if at.Reached(in.Now) {
+			w.invalidate(key)
+		}
+	}
+	if newKeys, newNames := w.readManifests(), w.readMembers(); newKeys || newNames {
+		w.assignSuffixes()
+	}
+	keys := slices.Collect(maps.Keys(w.pods.toPlan))
+	sort.Slice(keys, func(i, j int) bool { return keys[i].String() < keys[j].String() })
+	w.next, w.planned, w.decided, w.pods.toPlan = pod.Timestamp{}, in.Now, map[apps.Key]bool{}, map[apps.Key]bool{}
+	for _, key := range keys {
+		w.progress = nil
+		if p := w.plans[key]; p != nil {
+			events := w.decide(p, in)
+			out = append(append(out, w.pods.inspect(p.Inspect, in.Now)...), events...)
+		}
+	}
+	for _, at := range w.timers {
+		w.next = pod.Earliest(w.next, at)
+	}
+	if w.sources.complete() {
+		w.forgetUndeclared(in.Now)
+	}
+	return slices.Concat(out, w.save(), w.stopFailedJobs(keys))
+}
+
+// readManifests applies the changed manifests to the plans, and reports whether a plan was added or removed.
+func (w *workloads) readManifests() (newKeys bool) {
+	for _, key := range w.sources.changedWorkloads {
+		from, p := w.sources.declaring(key), w.plans[key]
+		w.invalidate(key)
+		if p != nil && p.from != from {
+			w.sources.replacePods(p.from, p.Pods, nil)
+			delete(w.plans, key)
+			delete(w.members, key)
+			delete(w.timers, key)
+			p, newKeys, w.undeclared[key] = nil, true, true
+		}
+		if from == nil {
+			continue
+		}
+		if p == nil {
+			p, newKeys = &workloadPlan{key: key, from: from}, true
+			w.plans[key] = p
+			delete(w.undeclared, key)
+		}
+		p.object = from.workloads[key]
+		p.refs = objects.ReferencesOf(&corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: key.Namespace}, Spec: apis.TemplateOf(p.object).Spec})
+	}
+	if w.sources.changedWorkloads = nil; newKeys {
+		w.order = slices.SortedFunc(maps.Values(w.plans), func(a, b *workloadPlan) int {
+			return cmp.Or(cmp.Compare(a.from.Source, b.from.Source), cmp.Compare(a.key.Kind, b.key.Kind),
+				pod.CompareKeys(a.key.NamespacedName, b.key.NamespacedName))
+		})
+	}
+	return newKeys
+}
+
+// readMembers updates the members of the workloads whose pods changed, and reports whether that can affect the suffixes.
+func (w *workloads) readMembers() (newNames bool) {
+	for key := range w.pods.toPlan {
+		if before, members := w.members[key], w.currentMembers(key); w.plans[key] != nil && !maps.Equal(before, members) {
+			w.members[key], w.plans[key].valid = members, false
+			newNames = newNames || len(before) == 0 || len(members) == 0 || workload.SuffixOf(key, before) != workload.SuffixOf(key, members)
+		}
+	}
+	return newNames
+}
+
+func (w *workloads) assignSuffixes() {
+	for key, suffix := range workload.Suffixes(slices.Collect(maps.Keys(w.plans)), w.members) {
+		if p := w.plans[key]; p.suffix != suffix {
+			p.suffix = suffix
+			w.invalidate(key)
+		}
+	}
+}
+
+// decide renews a decision unless it is still valid, because pods report often and each decision builds all of a
+// workload's pods. It returns the events.
+func (w *workloads) decide(p *workloadPlan, in workload.Input) (out []Effect) {
+	if p.valid {
+		return nil
+	}
+	in.Workload, in.Members, in.Suffix = p.object, w.members[p.key], p.suffix
+	in.State, in.Stored, in.Orphan = w.states[p.key], !w.failed, w.pods.runsAsOrphan
+	d := workload.Decide(in)
+	w.sources.replacePods(p.from, p.Pods, d.Pods)
+	p.Decision, p.valid = d, true
+	w.states[p.key], w.unsaved[p.key], w.decided[p.key] = d.State, true, true
+	if delete(w.timers, p.key); !d.WakeAt.IsZero() {
+		w.timers[p.key] = d.WakeAt
+	}
+	for _, e := range d.Events {
+		out = append(out, RecordEvent{Object: workloadReference(p.object), Type: eventType(e.Warning), Reason: e.Reason, Message: e.Message})
+	}
+	return out
+}
+
+// invalidate makes the next plan decide for a workload.
+func (w *workloads) invalidate(key apps.Key) {
+	w.pods.toPlan[key] = true
+	if p := w.plans[key]; p != nil {
+		p.valid = false
+	}
+}
+
+func (w *workloads) invalidateAll() {
+	for key := range w.plans {
+		w.invalidate(key)
+	}
+}
+
+func (w *workloads) invalidateOwner(p *corev1.Pod) {
+	if owner, owned := apps.OwnerOf(p); owned {
+		w.invalidate(owner)
+	}
+}
+
+// invalidateUsers invalidates the workloads whose templates name one of the objects.
+func (w *workloads) invalidateUsers(changed []objects.Ref) {
+	for _, ref := range changed {
+		for _, p := range w.order {
+			if p.valid && slices.Contains(p.refs, ref) {
+				w.invalidate(p.key)
 			}
 		}
 	}
-	if w.sources.complete() {
-		w.forgetUndeclared(holder, in.Now)
-	}
-	return generated, slices.Concat(out, w.save(), w.stopFailedJobs())
-}
-
-// decide is [workload.Decide] with a cache, because pods report often and each decision builds all of a workload's pods.
-func (w *workloads) decide(in workload.Input) workload.Decision {
-	key := apps.KeyOf(in.Workload)
-	last, known := w.last[key]
-	same := known && last.object == in.Workload && last.failed == w.failed && last.suffix == in.Suffix
-	if same && !last.WakeAt.Reached(in.Now) && maps.Equal(last.members, in.Members) {
-		return last.Decision
-	}
-	in.State, in.Stored, in.Orphan = w.states[key], !w.failed, w.pods.runsAsOrphan
-	d := workload.Decide(in)
-	last = cachedDecision{object: in.Workload, members: in.Members, suffix: in.Suffix, failed: w.failed, Decision: d}
-	last.Events = nil
-	w.states[key], w.last[key], w.decided[key] = d.State, last, d.Pods
-	return d
-}
-
-func (w *workloads) invalidateAll() { clear(w.last) }
-
-func (w *workloads) invalidateOwner(p *corev1.Pod) {
-	owner, _ := apps.OwnerOf(p)
-	delete(w.last, owner)
 }
 
 // forgetRollout drops the rollout state of a pod's workload, which is then derived from the manifest and the pods.
@@ -126,46 +221,44 @@ func (w *workloads) forgetRollout(p *corev1.Pod) {
 	owner, _ := apps.OwnerOf(p)
 	if state, known := w.states[owner]; known {
 		state.Rollout = workload.Rollout{}
-		w.states[owner] = state
-		delete(w.last, owner)
+		w.states[owner], w.unsaved[owner] = state, true
+		w.invalidate(owner)
 	}
 }
 
 // restart makes the next plan restart the pods of a workload.
 func (w *workloads) restart(key apps.Key, token string) {
-	state := w.states[key]
-	state.Restart = token
-	w.states[key] = state
-	delete(w.last, key)
+	if state, known := w.states[key]; known {
+		state.Restart = token
+		w.states[key], w.unsaved[key] = state, true
+		w.invalidate(key)
+	}
 }
 
-func (w *workloads) forget(key apps.Key) []Effect {
+// forget drops the state of a workload. The next save removes it from the state file.
+func (w *workloads) forget(key apps.Key) {
 	delete(w.states, key)
-	delete(w.last, key)
-	return w.save()
+	delete(w.undeclared, key)
+	w.unsaved[key] = true
 }
 
-// save returns the effect that stores the changed states, if there are any.
+// save returns the effect that stores the changed states, if there are any. They stay unsaved until the next call finds
+// them in the state file.
 func (w *workloads) save() []Effect {
 	save := SaveWorkloads{Put: map[string][]byte{}}
-	for key, state := range w.states {
-		if w.last[key].saved {
-			continue // a state holds a pod template, and most decisions change no state
-		}
+	for key := range w.unsaved {
+		state, known := w.states[key]
 		raw, err := json.Marshal(state)
 		if err != nil {
 			panic(fmt.Sprintf("cannot encode the state of %s: %v", key, err)) // a bug in the types
 		}
-		if text := key.String(); !bytes.Equal(raw, w.saved[text]) && string(raw) != "{}" {
-			save.Put[text] = raw
-		} else if last, known := w.last[key]; known {
-			last.saved = true
-			w.last[key] = last
-		}
-	}
-	for text := range w.saved {
-		if _, still := w.states[apps.ParseKey(text)]; !still {
+		switch text := key.String(); {
+		case !known && w.saved[text] != nil:
 			save.Drop = append(save.Drop, text)
+		case known && !bytes.Equal(raw, w.saved[text]) && string(raw) != "{}":
+			save.Put[text] = raw
+		default:
+			delete(w.unsaved, key)
 		}
 	}
 	if len(save.Put)+len(save.Drop) > 0 {
@@ -176,6 +269,9 @@ func (w *workloads) save() []Effect {
 
 // finishSave records the result of save.
 func (w *workloads) finishSave(e WorkloadsSaved, now pod.Timestamp) {
+	if w.failed != (e.Err != nil) {
+		w.invalidateAll()
+	}
 	if w.failed = e.Err != nil; w.failed {
 		w.next = pod.Earliest(w.next, now.Add(rolloutRetry))
 		return
@@ -187,50 +283,28 @@ func (w *workloads) finishSave(e WorkloadsSaved, now pod.Timestamp) {
 }
 
 // currentProgress returns the progress of the last plan, with the members that its new decisions have changed since.
-func (w *workloads) currentProgress(suspended *suspensions, uses pod.ConfigHashFunc) []workload.Progress {
-	out := slices.Clone(w.progress)
-	for i, p := range out {
-		pods, isNew := w.decided[p.Key]
-		if !isNew {
-			continue
-		}
-		entries := map[pod.ObjectKey]*entry{}
-		add := func(member *corev1.Pod) {
-			if key := pod.ScopedKey(member); w.pods.entries[key] != nil {
-				entries[key] = w.pods.entries[key]
-			}
-		}
-		for _, m := range p.Members {
-			add(m.Pod)
-		}
-		for _, desired := range pods {
-			add(desired)
-		}
-		out[i].Members = workloadMembers(entries, suspended, uses)[p.Key]
+func (w *workloads) currentProgress() []workload.Progress {
+	if w.progress != nil && len(w.decided) == 0 {
+		return w.progress
 	}
-	return out
+	w.progress = make([]workload.Progress, len(w.order))
+	for i, p := range w.order {
+		members := w.members[p.key]
+		if w.decided[p.key] {
+			members = w.currentMembers(p.key)
+		}
+		w.progress[i] = workload.Progress{Key: p.key, Source: p.from.Source, Object: p.object, Status: p.Status, State: p.State, Members: members}
+	}
+	return w.progress
 }
 
-// membersByOwner holds the pods of each workload by name.
-type membersByOwner map[apps.Key]map[string]workload.Member
-
-// workloadMembers returns the current state of those entries that belong to workloads.
-func workloadMembers(entries map[pod.ObjectKey]*entry, suspended *suspensions, uses pod.ConfigHashFunc) membersByOwner {
-	out := membersByOwner{}
-	for key, e := range entries {
-		p := e.desired
-		if p == nil && e.active != nil {
-			p = e.active.desired
-		}
-		if p == nil || key.Cluster {
-			continue
-		}
-		if owner, owned := apps.OwnerOf(p); owned {
-			if out[owner] == nil {
-				out[owner] = map[string]workload.Member{}
-			}
-			out[owner][key.Name] = e.member(p, suspended.reason(p, nil), uses)
-		}
+// currentMembers returns the pods of a workload by name.
+func (w *workloads) currentMembers(owner apps.Key) map[string]workload.Member {
+	out := make(map[string]workload.Member, len(w.pods.byOwner[owner]))
+	for key := range w.pods.byOwner[owner] {
+		e := w.pods.entries[key]
+		p := e.lastDesired()
+		out[key.Name] = e.member(p, w.suspensions.reason(p, nil), w.node.Uses)
 	}
 	return out
 }

@@ -20,22 +20,22 @@ const (
 )
 
 // forgetUndeclared drops the states of workloads that no source holds, except those of recently removed finished Jobs.
-func (w *workloads) forgetUndeclared(holder map[apps.Key]string, now pod.Timestamp) {
+func (w *workloads) forgetUndeclared(now pod.Timestamp) {
 	var remembered []apps.Key
-	for key, state := range w.states {
-		if holder[key] != "" {
-			continue
-		}
-		delete(w.last, key)
-		state = state.Corrected(now)
+	for key := range w.undeclared {
+		before := w.states[key]
+		state := before.Corrected(now)
 		result := state.Runs[key.Name].Result
 		if result != nil && state.Absent.IsZero() {
 			state.Absent = result.At.Renew(now)
 		}
 		expiry := state.Absent.Expiry(rememberJobsFor, now)
 		if key.Kind != "Job" || result == nil || expiry.Reached(now) {
-			delete(w.states, key)
+			w.forget(key)
 			continue
+		}
+		if state.Absent != before.Absent {
+			w.unsaved[key] = true
 		}
 		w.states[key], w.next = state, pod.Earliest(w.next, expiry)
 		remembered = append(remembered, key)
@@ -45,17 +45,20 @@ func (w *workloads) forgetUndeclared(holder map[apps.Key]string, now pod.Timesta
 			return cmp.Or(w.states[a].Absent.Wall.Compare(w.states[b].Absent.Wall), pod.CompareKeys(a.NamespacedName, b.NamespacedName))
 		})
 		for _, key := range remembered[:excess] {
-			delete(w.states, key)
+			w.forget(key)
 		}
 	}
 }
 
 // stopFailedJobs terminates the remaining pods of failed Jobs. Kubernetes deletes them, and their logs with them.
-func (w *workloads) stopFailedJobs() (out []Effect) {
-	for _, c := range w.pods.live() {
-		if request, failed := w.jobFailure(c.desired); failed && !c.failing && !c.ended() {
-			c.failing, c.released = true, false // a suspended pod no longer waits for admission
-			out = append(out, StopPod{c.pod.UID, request})
+func (w *workloads) stopFailedJobs(among []apps.Key) (out []Effect) {
+	for _, owner := range among {
+		for _, c := range w.pods.liveAt(sortedKeys(w.pods.byOwner[owner])) {
+			if request, failed := w.jobFailure(c.desired); failed && !c.failing && !c.ended() {
+				c.failing, c.released = true, false // a suspended pod no longer waits for admission
+				w.pods.reindex(c.key)
+				out = append(out, StopPod{c.pod.UID, request})
+			}
 		}
 	}
 	return out

@@ -21,7 +21,7 @@ func TestOnlyNewestFinishedJobsAreRemembered(t *testing.T) {
 			Absent: now.Add(-time.Duration(i) * time.Second), Runs: map[string]workload.Run{name: {Result: &workload.Result{}}},
 		}
 	}
-	w.forgetUndeclared(nil, now)
+	forgetAllUndeclared(&w, now)
 	require.Len(t, w.states, rememberedJobsMax)
 	require.NotContains(t, w.states, apps.ParseKey("job/unfinished"))
 	require.NotContains(t, w.states, apps.ParseKey("job/"+strconv.Itoa(rememberedJobsMax)))
@@ -31,10 +31,18 @@ func TestJobRemovedUnderOldClockIsRemembered(t *testing.T) {
 	key := apps.ParseKey("job/fill")
 	w := workloads{states: map[apps.Key]workload.State{key: {Runs: map[string]workload.Run{"fill": {Result: &workload.Result{}}}}}}
 	right := time.Unix(1e9, 0)
-	w.forgetUndeclared(nil, pod.Timestamp{Wall: time.Unix(0, 0), BootID: "a"})
-	w.forgetUndeclared(nil, pod.Timestamp{Wall: right, BootID: "a"})
-	w.forgetUndeclared(nil, pod.Timestamp{Wall: right.Add(time.Hour), BootID: "b"})
+	forgetAllUndeclared(&w, pod.Timestamp{Wall: time.Unix(0, 0), BootID: "a"})
+	forgetAllUndeclared(&w, pod.Timestamp{Wall: right, BootID: "a"})
+	forgetAllUndeclared(&w, pod.Timestamp{Wall: right.Add(time.Hour), BootID: "b"})
 	require.Contains(t, w.states, key)
-	w.forgetUndeclared(nil, pod.Timestamp{Wall: right.Add(rememberJobsFor), BootID: "c"})
+	forgetAllUndeclared(&w, pod.Timestamp{Wall: right.Add(rememberJobsFor), BootID: "c"})
 	require.Empty(t, w.states)
+}
+
+func forgetAllUndeclared(w *workloads, now pod.Timestamp) {
+	w.undeclared, w.unsaved = map[apps.Key]bool{}, map[apps.Key]bool{}
+	for key := range w.states {
+		w.undeclared[key] = true
+	}
+	w.forgetUndeclared(now)
 }

@@ -17,7 +17,7 @@ import (
 
 // webWorkloads returns workloads in which each source declares the same Deployment with two replicas.
 func webWorkloads(names ...string) *workloads {
-	w, p := newWorkloads(newSources(names), tableOf()), testPod("web")
+	w, p := New(Settings{Sources: names}).workloads, testPod("web")
 	d := apis.DefaultWorkload(&appsv1.Deployment{ObjectMeta: p.ObjectMeta, Spec: appsv1.DeploymentSpec{
 		Replicas: new(int32(2)), Selector: &metav1.LabelSelector{MatchLabels: p.Labels},
 		Template: corev1.PodTemplateSpec{ObjectMeta: metav1.ObjectMeta{Labels: p.Labels}, Spec: p.Spec},
@@ -30,7 +30,13 @@ func webWorkloads(names ...string) *workloads {
 
 // planAndSave plans at t0 and completes any save with saveErr.
 func planAndSave(w *workloads, saveErr error) (generated map[string][]*corev1.Pod, saved SaveWorkloads) {
-	generated, effects := w.plan(nil, workload.Input{Node: &corev1.Node{}, Now: t0})
+	generated = map[string][]*corev1.Pod{}
+	effects := w.plan(workload.Input{Node: &corev1.Node{}, Now: t0})
+	for name, set := range w.sources.latest {
+		for _, key := range sortedKeys(set.pods) {
+			generated[name] = append(generated[name], set.pods[key]...)
+		}
+	}
 	for _, e := range effects {
 		if save, ok := e.(SaveWorkloads); ok {
 			saved = save
@@ -54,7 +60,7 @@ func TestWorkloadsReuseDecisionUntilInvalidated(t *testing.T) {
 		"nothing changed":         {func(*workloads, *corev1.Pod) {}, true},
 		"a pod was deleted":       {(*workloads).invalidateOwner, false},
 		"the node changed":        {func(w *workloads, _ *corev1.Pod) { w.invalidateAll() }, false},
-		"a restart was requested": {func(w *workloads, _ *corev1.Pod) { w.restart(w.progress[0].Key, "token") }, false},
+		"a restart was requested": {func(w *workloads, _ *corev1.Pod) { w.restart(w.order[0].key, "token") }, false},
 		"the clock jumped":        {func(w *workloads, _ *corev1.Pod) { w.planned.Wall = t0.Wall.Add(time.Hour) }, false},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -80,7 +86,7 @@ func TestWorkloadsRetryFailedSave(t *testing.T) {
 
 func TestWorkloadsDropStateOnlyAfterAllSourcesDelivered(t *testing.T) {
 	_, stored := planAndSave(webWorkloads("file"), nil)
-	w := newWorkloads(newSources([]string{"file"}), tableOf())
+	w := New(Settings{Sources: []string{"file"}}).workloads
 	require.NoError(t, w.recover(stored.Put))
 	_, saved := planAndSave(w, nil)
 	require.Empty(t, saved.Drop)

@@ -32,7 +32,7 @@ func (v *View) Snapshot() *Snapshot {
 func (v *View) Publish(status podmanager.Status) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	v.published = status
+	v.published.Apply(status)
 	v.Cache.Changed.Notify()
 }
 

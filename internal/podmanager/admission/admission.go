@@ -149,7 +149,7 @@ func room(node Node, holders []Holder, p *corev1.Pod) *Refusal {
 			parts = append(parts, fmt.Sprintf("%s: requested %s, the node has %s for pods", name, want.String(), amount(name, has)))
 			continue
 		}
-		used := sum(holders)[name]
+		used := sum(holders, name)
 		parts = append(parts, fmt.Sprintf("%s: requested %s, other pods hold %s of %s",
 			name, want.String(), amount(name, used), amount(name, has)))
 	}
@@ -179,12 +179,11 @@ func missing(node Node, holders []Holder, requests corev1.ResourceList) corev1.R
 	if more := len(holders) + 1 - node.MaxPods; more > 0 {
 		out[corev1.ResourcePods] = *resource.NewQuantity(int64(more), resource.DecimalSI)
 	}
-	used := sum(holders)
 	for name, want := range requests {
 		if want.IsZero() {
 			continue
 		}
-		lack := used[name].DeepCopy()
+		lack := sum(holders, name)
 		lack.Add(want)
 		lack.Sub(node.Allocatable[name])
 		if lack.Sign() > 0 {
@@ -194,14 +193,9 @@ func missing(node Node, holders []Holder, requests corev1.ResourceList) corev1.R
 	return out
 }
 
-func sum(holders []Holder) corev1.ResourceList {
-	total := corev1.ResourceList{}
-	for _, h := range holders {
-		for name, q := range h.Requests {
-			have := total[name]
-			have.Add(q)
-			total[name] = have
-		}
+func sum(holders []Holder, name corev1.ResourceName) (total resource.Quantity) {
+	for i := range holders {
+		total.Add(holders[i].Requests[name])
 	}
 	return total
 }

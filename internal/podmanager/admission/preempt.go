@@ -83,10 +83,16 @@ func compareVictims(a, b []Holder) int {
 			return d
 		}
 	}
-	return compareRequests(sum(a), sum(b))
+	return compareRequests(totalRequests(a), totalRequests(b))
 }
 
 // cost orders classes by how bad it is to end one of their pods.
 func cost(class corev1.PodQOSClass) int {
 	return slices.Index([]corev1.PodQOSClass{corev1.PodQOSBestEffort, corev1.PodQOSBurstable, corev1.PodQOSGuaranteed}, class)
+}
+
+func totalRequests(holders []Holder) corev1.ResourceList {
+	return corev1.ResourceList{
+		corev1.ResourceMemory: sum(holders, corev1.ResourceMemory), corev1.ResourceCPU: sum(holders, corev1.ResourceCPU),
+	}
 }

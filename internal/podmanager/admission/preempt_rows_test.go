@@ -49,7 +49,7 @@ func TestPreemptionRows(t *testing.T) {
 				p.Spec.Priority = new(int32(1_000_000_000))
 			}
 			holders := held(tt.pods...)
-			whole := sum(append(held(tt.pods...), NewHolder(p, false)))
+			whole := totalRequests(append(held(tt.pods...), NewHolder(p, false)))
 			for name, lack := range map[corev1.ResourceName]string{"cpu": tt.cpu, "memory": tt.memory} {
 				if lack != "" {
 					q := whole[name]

@@ -47,7 +47,7 @@ func Suffixes(declared []apps.Key, members map[apps.Key]map[string]Member) map[a
 	})
 	for _, key := range keys {
 		if len(members[key]) > 0 {
-			take(key, suffixOf(key, members[key]))
+			take(key, SuffixOf(key, members[key]))
 		}
 	}
 	for _, key := range keys {
@@ -61,8 +61,8 @@ func Suffixes(declared []apps.Key, members map[apps.Key]map[string]Member) map[a
 	return out
 }
 
-// suffixOf returns the longest suffix in the names of a workload's pods.
-func suffixOf(key apps.Key, members map[string]Member) (longest string) {
+// SuffixOf returns the longest suffix in the names of a workload's pods.
+func SuffixOf(key apps.Key, members map[string]Member) (longest string) {
 	for name := range members {
 		if suffix, ok := strings.CutPrefix(name[:max(0, strings.LastIndexByte(name, '-'))], key.Name); ok {
 			longest = max(longest, suffix)

@@ -3,6 +3,9 @@ package checkpoint
 import (
 	"slices"
 
+	appsv1 "k8s.io/api/apps/v1"
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/klog/v2"
 
 	"nodelet.dev/nodelet/internal/apis"
@@ -10,27 +13,65 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// withDefaults returns the objects of a set with their defaults. It copies only those that are new.
-func (s *Store) withDefaults(set objects.Set) []objects.Object {
-	before, next := s.defaults[set.Source], make(map[objects.Object]objects.Object, len(set.Objects))
-	out := make([]objects.Object, 0, len(set.Objects))
-	for _, o := range set.Objects {
-		full, ok := before[o]
-		if !ok {
-			full, ok = apis.DefaultObject(o).(objects.Object)
-		}
-		if ok {
-			next[o], out = full, append(out, full)
+// Changes is what a set has changed.
+type Changes struct {
+	// Objects are the changes that can affect a pod. A ServiceAccount changes with its pull secrets.
+	Objects []objects.Ref
+	// Services means that Services or their endpoints may differ, and Storage that claims, volumes or their users may.
+	Services, Storage bool
+}
+
+// classify sets Services and Storage from the differences between two sets of a local source.
+func (c *Changes) classify(before, after *objects.Set) {
+	changed := slices.Concat(objects.Diff(before.Objects, after.Objects))
+	changed = objects.Append(changed, slices.Concat(objects.Diff(before.Pods, after.Pods))...)
+	changed = objects.Append(changed, slices.Concat(objects.Diff(before.Workloads, after.Workloads))...)
+	c.Storage = c.Storage || !slices.Equal(before.SidecarSets, after.SidecarSets) || !slices.Equal(before.Problems, after.Problems)
+	for _, o := range changed {
+		switch apis.KindOf(o) {
+		case apis.KindService, apis.KindEndpoints, apis.KindEndpointSlice:
+			c.Services = true
+		case apis.KindPersistentVolume, apis.KindPersistentVolumeClaim:
+			c.Storage = true
+		default:
+			c.Storage = c.Storage || usesClaims(o)
 		}
 	}
-	s.defaults[set.Source] = next
-	return out
+}
+
+func usesClaims(o objects.Object) bool {
+	if set, is := o.(*appsv1.StatefulSet); is && len(set.Spec.VolumeClaimTemplates) > 0 {
+		return true
+	}
+	p, _ := o.(*corev1.Pod)
+	if template := apis.TemplateOf(o); template != nil {
+		p = &corev1.Pod{Spec: template.Spec}
+	}
+	return p != nil && slices.ContainsFunc(objects.ReferencesOf(p), func(r objects.Ref) bool { return r.Kind == objects.Claim })
+}
+
+// accountsUsing returns the ServiceAccounts that have one of the objects as a pull secret.
+func (s *Store) accountsUsing(changed []objects.Ref) (accounts []objects.Ref) {
+	if !slices.ContainsFunc(changed, func(r objects.Ref) bool { return r.Kind == objects.Secret }) {
+		return nil
+	}
+	for _, o := range s.held.List(apis.KindServiceAccount) {
+		key := pod.KeyOf(o)
+		isChanged := func(secret corev1.LocalObjectReference) bool {
+			name := types.NamespacedName{Namespace: key.Namespace, Name: secret.Name}
+			return slices.Contains(changed, objects.Ref{Kind: objects.Secret, NamespacedName: name})
+		}
+		if account := s.held.ServiceAccount(key); account != nil && slices.ContainsFunc(account.ImagePullSecrets, isChanged) {
+			accounts = append(accounts, objects.Ref{Kind: apis.KindServiceAccount, NamespacedName: key})
+		}
+	}
+	return accounts
 }
 
 // savedSet is the last set that was written to the state file.
 type savedSet struct {
 	source  string
-	objects map[objects.Ref]objects.Object
+	objects []objects.Object
 }
 
 // save writes the objects of a set that changed. Local sources share their keys, so after another one all are compared.
@@ -40,20 +81,22 @@ func (s *Store) save(set objects.Set) {
 		list = withheld(list)
 	}
 	list = objects.Append(objects.Append(slices.Clip(list), set.SidecarSets...), set.Workloads...)
-	before, next := s.saved[cluster], savedSet{set.Source, byRef(list)}
+	before, next := s.saved[cluster], savedSet{set.Source, list}
 	known := before.source == set.Source
+	if !known {
+		before.objects = nil
+	}
+	removed, added := objects.Diff(before.objects, list)
+	if known && len(removed)+len(added) == 0 {
+		return
+	}
 	put, drop := map[string]map[string][]byte{}, map[string][]string{}
 	for _, kind := range storedKinds() {
 		put[kind] = map[string][]byte{}
 	}
-	for ref, o := range next.objects {
-		if !known || before.objects[ref] != o {
-			encode(put, []objects.Object{o})
-		}
-	}
-	for ref, o := range before.objects {
-		if next.objects[ref] == nil {
-			kind, key := storedKey(o)
+	encode(put, added)
+	for _, o := range removed {
+		if kind, key := storedKey(o); put[kind][key] == nil {
 			drop[kind] = append(drop[kind], key)
 		}
 	}

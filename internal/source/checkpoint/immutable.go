@@ -20,26 +20,22 @@ func (s *Store) keepImmutable(set objects.Set) objects.Set {
 	if set.Source == pod.ClusterSource {
 		return set // an API server keeps them so, and one that changed was deleted and made anew
 	}
-	set.Problems, set.Objects, set.Workloads = slices.Clone(set.Problems), slices.Clone(set.Objects), slices.Clone(set.Workloads)
-	keepSame(&set, apis.KindConfigMap, s.held.ConfigMap, s.defaults[set.Source])
-	keepSame(&set, apis.KindSecret, s.held.Secret, s.defaults[set.Source])
-	s.keepClaimTemplates(&set)
-	return set
-}
-
-func keepSame[T objects.Object](set *objects.Set, kind string, held func(pod.ObjectKey) (T, bool), kept map[objects.Object]objects.Object) {
-	for i, o := range set.Objects {
-		if _, is := o.(T); !is || kept[o] != nil {
+	set.Problems = slices.Clip(set.Problems)
+	_, added := objects.Diff(s.delivered[set.Source], set.Objects)
+	for _, o := range added {
+		kind := apis.KindOf(o)
+		if kind != apis.KindConfigMap && kind != apis.KindSecret {
 			continue
 		}
-		before, ok := held(pod.ObjectKey{NamespacedName: pod.KeyOf(o)})
-		if !ok || before.GetAnnotations()[pod.SourceAnnotation] != set.Source {
-			continue // that of another source is another object
-		}
-		if refuseUpdate(set, kind, before, o) {
-			set.Objects[i] = before
+		before := s.held.Get(objects.Kind(kind), pod.ObjectKey{NamespacedName: pod.KeyOf(o)})
+		// That of another source is another object.
+		if before != nil && before.GetAnnotations()[pod.SourceAnnotation] == set.Source && refuseUpdate(&set, kind, before, o) {
+			set.Objects = slices.Clone(set.Objects)
+			set.Objects[slices.Index(set.Objects, o)] = before
 		}
 	}
+	s.keepClaimTemplates(&set)
+	return set
 }
 
 // keepClaimTemplates reverts the StatefulSets whose pods would lose their claims.
@@ -50,14 +46,16 @@ func (s *Store) keepClaimTemplates(set *objects.Set) {
 		last.Workloads = load[apps.Object](s.disk, kind, func(o store.Object) bool { return o.Origin == set.Source })
 	}
 	inForce := map[apps.Key]apps.Object{}
-	for _, o := range last.Workloads {
+	removed, added := objects.Diff(last.Workloads, set.Workloads)
+	for _, o := range removed {
 		if apps.KindOf(o) == kind && apps.CheckLimit(o) == nil { // an earlier release may have stored one that is too large
 			inForce[apps.KeyOf(o)] = o
 		}
 	}
-	for i, o := range set.Workloads {
-		if before := inForce[apps.KeyOf(o)]; before != nil && before != o && refuseUpdate(set, kind, before, o) {
-			set.Workloads[i] = before
+	for _, o := range added {
+		if before := inForce[apps.KeyOf(o)]; before != nil && refuseUpdate(set, kind, before, o) {
+			set.Workloads = slices.Clone(set.Workloads)
+			set.Workloads[slices.Index(set.Workloads, o)] = before
 		}
 	}
 }

@@ -70,6 +70,17 @@ func (s *Store) retire(from string, declared map[objects.Ref]objects.Object, nee
 	return s.serveRetired()
 }
 
+// dropsAny reports whether a change removes a ConfigMap or a Secret without replacing it.
+func dropsAny(removed, added []objects.Object) bool {
+	stays := byRef(added)
+	for ref := range byRef(removed) {
+		if stays[ref] == nil && (ref.Kind == objects.ConfigMap || ref.Kind == objects.Secret) {
+			return true
+		}
+	}
+	return false
+}
+
 // heldFrom returns the object that pods get now, if it came from the source.
 func (s *Store) heldFrom(from string, ref objects.Ref) retired {
 	key := pod.ObjectKey{NamespacedName: ref.NamespacedName}

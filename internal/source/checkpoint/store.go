@@ -39,8 +39,8 @@ type Store struct {
 	standalone map[string]objects.Set
 	retired    map[objects.Ref]retired
 	// Sources never modify a delivered object, so these find the unchanged ones by their pointers.
-	defaults map[string]map[objects.Object]objects.Object // by source
-	saved    map[bool]savedSet                            // by whether the source is the cluster
+	delivered map[string][]objects.Object // by source
+	saved     map[bool]savedSet           // by whether the source is the cluster
 }
 
 // retainedSource is the name under which such claims are held and stored.
@@ -51,7 +51,7 @@ const retainedSource = "StatefulSet"
 func Open(disk *store.Store, held *objects.Holder) *Store {
 	s := &Store{
 		disk: disk, held: held, retained: map[types.NamespacedName]objects.Object{}, standalone: map[string]objects.Set{},
-		defaults: map[string]map[objects.Object]objects.Object{}, saved: map[bool]savedSet{},
+		delivered: map[string][]objects.Object{}, saved: map[bool]savedSet{},
 	}
 	stored := load[objects.Object](disk, passiveKind)
 	for _, kind := range apis.Kinds() {
@@ -88,7 +88,7 @@ func (s *Store) NamespaceLabels() map[string]map[string]string {
 		return delivered
 	})
 	for _, set := range s.standalone {
-		current = append(current, set.Objects...)
+		current = objects.Append(current, objects.Of[*corev1.Namespace](set.Objects)...)
 	}
 	labels, _ := objects.NamespaceLabels(current) // the sources report conflicts
 	return labels
@@ -205,28 +205,38 @@ func unusable(s *kruise.SidecarSet) bool {
 }
 
 // Keep stores all objects of a set except pods, and forgets those that its source no longer has. last means that all other
-// sources have delivered. It returns the set with changes to immutable objects reverted, and the objects that changed.
-// needed must already reflect the set; a cluster's set does not use it.
+// sources have delivered. It returns the set with changes to immutable objects reverted, and what has changed.
+// needed must already reflect the set. It visits all pods, so it is called only if a local object may have to be retired.
 //
 // While the cluster has pods whose references are unresolved, its set may lack their objects, so the stored ones are kept.
-func (s *Store) Keep(set objects.Set, last bool, needed objects.Needed) (kept objects.Set, changed []objects.Ref) {
+func (s *Store) Keep(set objects.Set, last bool, needed func() objects.Needed) (kept objects.Set, c Changes) {
 	set = s.keepImmutable(set)
-	if set.Source != pod.ClusterSource {
-		s.standalone[set.Source] = set
-		declared := byRef(set.Objects)
-		changed = s.retire(set.Source, declared, needed)
-		defer s.dropRetired(func(ref objects.Ref) bool { return declared[ref] != nil }) // last, so that pods never miss the object
-	}
 	if set.Source == pod.ClusterSource && len(set.Unknown) > 0 {
 		set.Objects = s.withStored(set.Source, set.Objects)
 	}
-	changed = append(changed, s.retain(set.Workloads)...)
-	changed = append(changed, s.held.Replace(set.Source, s.withDefaults(set)...)...)
+	previous, known := s.delivered[set.Source]
+	removed, added := objects.Diff(previous, set.Objects)
+	s.delivered[set.Source], c.Services = set.Objects, !known
+	if set.Source != pod.ClusterSource {
+		before := s.standalone[set.Source]
+		s.standalone[set.Source], c.Storage = set, !known
+		c.classify(&before, &set)
+		if !known || len(s.retired) > 0 || dropsAny(removed, added) {
+			declared := byRef(set.Objects)
+			c.Objects = s.retire(set.Source, declared, needed())
+			defer s.dropRetired(func(ref objects.Ref) bool { return declared[ref] != nil }) // last, so that pods never miss the object
+		}
+	}
+	if c.Storage {
+		c.Objects = append(c.Objects, s.retain(set.Workloads)...)
+	}
+	c.Objects = append(c.Objects, s.held.Update(set.Source, removed, defaulted(added))...)
 	if last {
 		s.held.Replace(storedSource)
 	}
+	c.Objects = append(c.Objects, s.accountsUsing(c.Objects)...)
 	s.save(set)
-	return set, changed
+	return set, c
 }
 
 // encode adds the stored form of objects to a map by kind and key.

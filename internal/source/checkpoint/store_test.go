@@ -41,8 +41,8 @@ func TestEveryDataKindSurvivesRestartUntilRemoved(t *testing.T) {
 	for _, kind := range kinds {
 		t.Run(kind, func(t *testing.T) {
 			disk, o := newDisk(t), newObject(kind, "file")
-			_, changed := Open(disk, objects.NewHolder()).Keep(objects.Set{Source: "file", Objects: []objects.Object{o}}, true, objects.Needed{})
-			require.Equal(t, slices.Contains([]string{"ConfigMap", "Secret", "PersistentVolumeClaim", "PriorityClass"}, kind), len(changed) == 1)
+			_, changed := Open(disk, objects.NewHolder()).Keep(objects.Set{Source: "file", Objects: []objects.Object{o}}, true, nothingNeeded)
+			require.Equal(t, slices.Contains([]string{"ConfigMap", "Secret", "PersistentVolumeClaim", "PriorityClass"}, kind), len(changed.Objects) == 1)
 			raw, err := json.Marshal(o)
 			require.NoError(t, err)
 			stored, err := disk.Objects(kind)
@@ -54,7 +54,7 @@ func TestEveryDataKindSurvivesRestartUntilRemoved(t *testing.T) {
 			require.Equal(t, apis.DefaultObject(o), held.Get(objects.Kind(kind), pod.ObjectKey{NamespacedName: pod.KeyOf(o)}))
 			require.Equal(t, []objects.Object{o}, restarted.LastGood(nil)["file"]["/m/web.yaml"])
 
-			restarted.Keep(objects.Set{Source: "file"}, true, objects.Needed{})
+			restarted.Keep(objects.Set{Source: "file"}, true, nothingNeeded)
 			require.Empty(t, held.List(objects.Kind(kind)))
 			require.Empty(t, restarted.LastGood(nil))
 		})
@@ -79,8 +79,8 @@ func TestDifferencesGiveTheSameState(t *testing.T) {
 			current[source][n] = o
 		}
 		set := objects.Set{Source: source, Objects: slices.Collect(maps.Values(current[source]))}
-		s.Keep(set, true, objects.Needed{})
-		Open(reference, objects.NewHolder()).Keep(set, true, objects.Needed{})
+		s.Keep(set, true, nothingNeeded)
+		Open(reference, objects.NewHolder()).Keep(set, true, nothingNeeded)
 		for _, kind := range kinds {
 			want, err := reference.Objects(kindOf(kind, source))
 			require.NoError(t, err)
@@ -95,13 +95,13 @@ func TestImmutableObjectKeepsItsData(t *testing.T) {
 	s := Open(newDisk(t), objects.NewHolder())
 	before, secret := newObject("ConfigMap", "file").(*corev1.ConfigMap), newObject("Secret", "file")
 	before.Immutable, before.Data = new(true), map[string]string{"key": "old"}
-	s.Keep(objects.Set{Source: "file", Objects: []objects.Object{before, secret}}, true, objects.Needed{})
+	s.Keep(objects.Set{Source: "file", Objects: []objects.Object{before, secret}}, true, nothingNeeded)
 
 	after := before.DeepCopy()
 	after.Data["key"] = "new"
 	set := objects.Set{Source: "file", Objects: []objects.Object{after, secret}}
-	kept, changed := s.Keep(set, true, objects.Needed{})
-	require.Empty(t, changed)
+	kept, changed := s.Keep(set, true, nothingNeeded)
+	require.Empty(t, changed.Objects)
 	require.Equal(t, []objects.Object{before, secret}, kept.Objects)
 	require.Len(t, kept.Problems, 1)
 	require.Equal(t, ReasonImmutable, kept.Problems[0].Reason)
@@ -111,13 +111,15 @@ func TestImmutableObjectKeepsItsData(t *testing.T) {
 func TestIncompleteClusterSetKeepsReferencedObjects(t *testing.T) {
 	s := Open(newDisk(t), objects.NewHolder())
 	all := []objects.Object{newObject("ConfigMap", pod.ClusterSource), newObject("Secret", pod.ClusterSource), newObject("Service", pod.ClusterSource)}
-	s.Keep(objects.Set{Source: "file", Objects: []objects.Object{newObject("Secret", "file")}}, false, objects.Needed{})
-	s.Keep(objects.Set{Source: pod.ClusterSource, Objects: all}, true, objects.Needed{})
+	s.Keep(objects.Set{Source: "file", Objects: []objects.Object{newObject("Secret", "file")}}, false, nothingNeeded)
+	s.Keep(objects.Set{Source: pod.ClusterSource, Objects: all}, true, nothingNeeded)
 
-	kept, changed := s.Keep(objects.Set{Source: pod.ClusterSource, Objects: all[:1], Unknown: []string{"shop/web"}}, true, objects.Needed{})
-	require.Empty(t, changed)
+	kept, changed := s.Keep(objects.Set{Source: pod.ClusterSource, Objects: all[:1], Unknown: []string{"shop/web"}}, true, nothingNeeded)
+	require.Empty(t, changed.Objects)
 	require.Equal(t, all[:2], kept.Objects)
 
-	_, changed = s.Keep(objects.Set{Source: pod.ClusterSource, Objects: all[:1]}, true, objects.Needed{})
-	require.Equal(t, []objects.Ref{{Kind: objects.Secret, NamespacedName: pod.KeyOf(all[1])}}, changed)
+	_, changed = s.Keep(objects.Set{Source: pod.ClusterSource, Objects: all[:1]}, true, nothingNeeded)
+	require.Equal(t, []objects.Ref{{Kind: objects.Secret, NamespacedName: pod.KeyOf(all[1])}}, changed.Objects)
 }
+
+func nothingNeeded() objects.Needed { return objects.Needed{} }

@@ -23,20 +23,33 @@ type executorPorts struct {
 func newExecutor(a *agent) *executor.Executor {
 	p := executorPorts{a, a.w}
 	return &executor.Executor{
-		Manager: countingManager{a.manager, a.w}, Workers: a.podWorkers, Now: a.w.stamp, Clock: a.w.steady,
+		Manager: countingManager{a.manager, a.w, &podmanager.Status{}}, Workers: a.podWorkers, Now: a.w.stamp, Clock: a.w.steady,
 		PodStore: podStore(p), Notes: a.w.disk, Node: p, Pods: p, View: p, Cluster: p, Recorder: p,
 	}
 }
 
-// countingManager records which kinds of events a history sends.
+// countingManager records which kinds of events a history sends, and checks the manager's caches after each.
 type countingManager struct {
 	*podmanager.Manager
-	w *world
+	w         *world
+	published *podmanager.Status
 }
 
 func (m countingManager) Handle(now pod.Timestamp, e podmanager.Event) []podmanager.Effect {
 	m.w.sent[reflect.TypeOf(e).Name()] = true
-	return m.Manager.Handle(now, e)
+	effects := m.Manager.Handle(now, e)
+	for _, effect := range effects {
+		switch p := effect.(type) {
+		case podmanager.Publish:
+			m.published.Apply(p.Status)
+		case podmanager.PublishPod:
+			m.published.BarePods[p.Key] = p.Progress
+		}
+	}
+	if err := m.CheckCaches(m.published.BarePods); err != nil {
+		m.w.violate("INV-43", "after %T: %v", e, err)
+	}
+	return effects
 }
 
 type podStore executorPorts

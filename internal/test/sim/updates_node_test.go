@@ -79,8 +79,9 @@ func (n *updateNode) housekeep(a *agent) {
 // keep stores the objects of a set and binds its claims, as the sync loop does.
 func (n *updateNode) keep(set *objects.Set) (changed []objects.Ref) {
 	needed := n.w.agent.manager.NeededWith(*set)
-	*set, changed = n.objects.Keep(*set, true, needed)
-	set.Problems = slices.DeleteFunc(set.Problems, func(p objects.Problem) bool { return p.Field == "spec.volumeClaimTemplates" })
+	accepted, changes := n.objects.Keep(*set, true, func() objects.Needed { return needed })
+	*set, changed = accepted, changes.Objects
+	set.Problems = slices.DeleteFunc(slices.Clone(set.Problems), func(p objects.Problem) bool { return p.Field == "spec.volumeClaimTemplates" })
 	kept := n.volumes.Claims.KeepFor(needed.SupersededClaims())
 	for _, key := range append(kept, n.volumes.Claims.Bind(n.objects.Storage(), &corev1.Node{}, needed.ClaimInUse)...) {
 		changed = append(changed, objects.Ref{Kind: objects.Claim, NamespacedName: key})

@@ -1,0 +1,73 @@
+package podmanager
+
+import (
+	"errors"
+	"fmt"
+	"maps"
+	"reflect"
+	"slices"
+
+	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/podmanager/sidecarset"
+	"nodelet.dev/nodelet/internal/podmanager/workload"
+)
+
+// CheckCaches recomputes what the Manager maintains incrementally, and returns an error for a difference that is not
+// queued for an update. published is the result of all Publish and PublishPod effects. It is meant for tests.
+func (m *Manager) CheckCaches(published map[pod.ObjectKey]PodProgress) error {
+	for key, e := range m.pods.entries {
+		if what := m.staleIn(key, e); what != "" {
+			return fmt.Errorf("pod %s: stale %s", key, what)
+		}
+		if p, found := published[key]; !m.pods.toPublish[key] && (found != e.bare() || found && p != e.progress(m.node.Uses)) {
+			return fmt.Errorf("pod %s: stale progress %+v", key, p)
+		}
+	}
+	for key := range published {
+		if m.pods.entries[key] == nil && !m.pods.toPublish[key] {
+			return fmt.Errorf("pod %s: published after its removal", key)
+		}
+	}
+	return errors.Join(m.workloads.checkCaches(), m.sidecars.checkCaches(m.now))
+}
+
+func (m *Manager) staleIn(key pod.ObjectKey, e *entry) string {
+	switch {
+	case e.indexed.owner != e.owner() || e.indexed.pod != e.activePod() || m.pods.unfinished[key] != e.unfinished():
+		return "index"
+	case m.pods.toSettle[key]:
+	case e.desired != nil && m.sources.dropped(e.desired):
+		return "desired pod"
+	default:
+		for _, set := range m.sources.latest {
+			if pods := set.pods[key]; len(pods) > 0 && (e.desired == nil || pod.Source(e.desired) == set.Source && e.desired != pods[0]) {
+				return "desired version"
+			}
+		}
+	}
+	return ""
+}
+
+func (w *workloads) checkCaches() error {
+	suffixes := workload.Suffixes(slices.Collect(maps.Keys(w.plans)), w.members)
+	for key, p := range w.plans {
+		switch {
+		case p.object != w.sources.workload(key) || p.suffix != suffixes[key]:
+			return fmt.Errorf("%s: stale manifest or suffix", key)
+		case !w.pods.toPlan[key] && !maps.Equal(w.members[key], w.currentMembers(key)):
+			return fmt.Errorf("%s: stale members", key)
+		}
+	}
+	return nil
+}
+
+func (s *sidecars) checkCaches(now pod.Timestamp) error {
+	s.wakeChanged()
+	for name, rest := range s.resting {
+		d := sidecarset.Decide(s.rolloutInput(name, s.find(name), now))
+		if !atRest(d) || d.Progress != rest.Progress || !reflect.DeepEqual(d.Status, rest.Status) || !reflect.DeepEqual(d.Rows, rest.Rows) {
+			return fmt.Errorf("SidecarSet %s: stale decision %+v, want %+v", name, rest.Decision, d)
+		}
+	}
+	return nil
+}

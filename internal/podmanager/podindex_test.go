@@ -1,0 +1,51 @@
+package podmanager
+
+import (
+	"fmt"
+	"slices"
+	"strconv"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+	appsv1 "k8s.io/api/apps/v1"
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/types"
+
+	"nodelet.dev/nodelet/internal/apis"
+	"nodelet.dev/nodelet/internal/apis/objects"
+)
+
+func TestCostOfChangeIsIndependentOfOtherPods(t *testing.T) {
+	allocations := func(n int) float64 {
+		settings, uids := testNode(t).Settings, 0
+		settings.Sources, settings.NewUID = []string{objects.FileName}, func() types.UID { uids++; return types.UID(strconv.Itoa(uids)) }
+		m, set := New(settings), objects.Set{Source: objects.FileName}
+		for i := range n {
+			p := testPod(fmt.Sprint("pod", i))
+			set.Pods = append(set.Pods, p)
+			set.Workloads = append(set.Workloads, apis.DefaultWorkload(&appsv1.Deployment{
+				ObjectMeta: p.ObjectMeta, Spec: appsv1.DeploymentSpec{Template: corev1.PodTemplateSpec{Spec: p.Spec}},
+			}))
+		}
+		handle := func(events ...Event) {
+			for _, e := range events {
+				for _, effect := range m.Handle(t0, e) {
+					if save, is := effect.(SaveWorkloads); is {
+						m.Handle(t0, WorkloadsSaved{SaveWorkloads: save})
+					}
+				}
+			}
+		}
+		handle(Configured{Config{Allocatable: cpus("1000"), MaxPods: 1000}}, Recovered{}, Listed{}, Delivered{Set: set}, Tick{})
+		require.Len(t, m.pods.instances, 2*n)
+		step := ""
+		return testing.AllocsPerRun(5, func() {
+			step += "x"
+			set.Pods = slices.Clone(set.Pods)
+			set.Pods[0] = testPod("pod0", func(p *corev1.Pod) { p.Labels["step"] = step })
+			handle(Delivered{Set: set, Changed: []objects.Ref{{Kind: objects.ConfigMap}}}, Tick{})
+			require.Equal(t, step, m.pods.activeAt(named("pod0")).pod.Labels["step"])
+		})
+	}
+	require.InDelta(t, allocations(10), allocations(200), 50)
+}
