@@ -65,7 +65,8 @@ func (s *Server) CreateContainer(_ context.Context, r *runtimeapi.CreateContaine
 	if dir := b.config.GetLogDirectory(); dir != "" && config.GetLogPath() != "" {
 		c.logPath = filepath.Join(dir, config.GetLogPath())
 	}
-	s.containers[id] = c
+	s.containers[id], b.containers[id] = c, c
+	s.podContainers.add(c.config.GetLabels(), id, c)
 	s.publishLocked(b, id, runtimeapi.ContainerEventType_CONTAINER_CREATED_EVENT)
 	return &runtimeapi.CreateContainerResponse{ContainerId: id}, nil
 }
@@ -156,7 +157,9 @@ func (s *Server) removeContainerLocked(c *container) {
 	}
 	delete(s.containers, c.id)
 	s.releaseLocked(containerKind, c.name)
+	s.podContainers.remove(c.config.GetLabels(), c.id)
 	if b, found := s.sandboxes[c.sandboxID]; found {
+		delete(b.containers, c.id)
 		s.publishLocked(b, c.id, runtimeapi.ContainerEventType_CONTAINER_DELETED_EVENT)
 	}
 }
@@ -191,12 +194,12 @@ func (s *Server) matchingLocked(filter *runtimeapi.ContainerFilter) []*container
 	if c, err := s.findContainerLocked(id); err == nil {
 		id = c.id
 	}
+	candidates := s.podContainers.candidates(s.containers, filter.GetLabelSelector())
 	if b, err := s.findSandboxLocked(sandboxID); err == nil {
-		sandboxID = b.id
+		sandboxID, candidates = b.id, b.containers
 	}
-	// Sorted last: an event looks at one pod's containers among the thousands of a scale test.
 	matching := map[string]*container{}
-	for _, c := range s.containers {
+	for _, c := range candidates {
 		if id != "" && id != c.id || sandboxID != "" && sandboxID != c.sandboxID ||
 			filter.GetState() != nil && filter.GetState().GetState() != c.state ||
 			!selected(c.config.GetLabels(), filter.GetLabelSelector()) {
@@ -237,7 +240,7 @@ func (s *Server) statusLocked(c *container) *runtimeapi.ContainerStatus {
 		ExitCode:    c.exitCode,
 		Image:       spec,
 		ImageRef:    imageRef,
-		Reason:      c.reason,
+		Reason:      c.statusReason(),
 		Message:     c.message,
 		Labels:      c.config.GetLabels(),
 		Annotations: c.config.GetAnnotations(),
@@ -253,13 +256,17 @@ func (s *Server) statusLocked(c *container) *runtimeapi.ContainerStatus {
 		answer.ImageId = c.imageID
 		answer.StopSignal = s.stopSignalLocked(c)
 	}
-	if c.state == runtimeapi.ContainerState_CONTAINER_EXITED && c.reason == "" {
-		answer.Reason = "Error"
-		if c.exitCode == 0 {
-			answer.Reason = "Completed"
-		}
-	}
 	return answer
+}
+
+func (c *container) statusReason() string {
+	switch {
+	case c.state != runtimeapi.ContainerState_CONTAINER_EXITED || c.reason != "":
+		return c.reason
+	case c.exitCode == 0:
+		return "Completed"
+	}
+	return "Error"
 }
 
 func sorted[T any](all map[string]*T, created func(*T) int64) []*T {

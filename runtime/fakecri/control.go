@@ -47,11 +47,10 @@ func (s *Server) Snapshot() Snapshot {
 		})
 	}
 	for _, c := range sorted(s.containers, func(c *container) int64 { return c.createdAt }) {
-		state := s.statusLocked(c)
 		snapshot.Containers = append(snapshot.Containers, ContainerState{
 			ID: c.id, SandboxID: c.sandboxID, UID: s.keyLocked(c).UID, Name: c.config.GetMetadata().GetName(),
 			Image: c.config.GetImage().GetImage(), Attempt: c.config.GetMetadata().GetAttempt(), State: c.state,
-			ExitCode: c.exitCode, Reason: state.GetReason(), Labels: c.config.GetLabels(), Annotations: c.config.GetAnnotations(),
+			ExitCode: c.exitCode, Reason: c.statusReason(), Labels: c.config.GetLabels(), Annotations: c.config.GetAnnotations(),
 		})
 	}
 	for _, i := range s.presentLocked() {

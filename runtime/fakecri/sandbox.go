@@ -25,6 +25,8 @@ func (s *Server) RunPodSandbox(_ context.Context, r *runtimeapi.RunPodSandboxReq
 		config:  proto.CloneOf(r.GetConfig()),
 		handler: r.GetRuntimeHandler(),
 		ready:   true,
+
+		containers: map[string]*container{},
 	}
 	if err := s.reserveLocked(sandboxKind, b.name, b.id); err != nil {
 		return nil, err
@@ -34,6 +36,7 @@ func (s *Server) RunPodSandbox(_ context.Context, r *runtimeapi.RunPodSandboxReq
 		b.ip = s.newAddressLocked()
 	}
 	s.sandboxes[b.id] = b
+	s.podSandboxes.add(b.config.GetLabels(), b.id, b)
 	s.publishLocked(b, b.id, runtimeapi.ContainerEventType_CONTAINER_CREATED_EVENT)
 	s.publishLocked(b, b.id, runtimeapi.ContainerEventType_CONTAINER_STARTED_EVENT)
 	return &runtimeapi.RunPodSandboxResponse{PodSandboxId: b.id}, nil
@@ -62,8 +65,8 @@ func (s *Server) StopPodSandbox(_ context.Context, r *runtimeapi.StopPodSandboxR
 }
 
 func (s *Server) stopSandboxLocked(b *sandbox) {
-	for _, c := range s.containers {
-		if c.sandboxID == b.id && c.state == runtimeapi.ContainerState_CONTAINER_RUNNING {
+	for _, c := range b.containers {
+		if c.state == runtimeapi.ContainerState_CONTAINER_RUNNING {
 			s.endLocked(c, killedCode, "")
 		}
 	}
@@ -82,14 +85,13 @@ func (s *Server) RemovePodSandbox(_ context.Context, r *runtimeapi.RemovePodSand
 		return &runtimeapi.RemovePodSandboxResponse{}, nil
 	}
 	s.stopSandboxLocked(b)
-	for _, c := range s.containers {
-		if c.sandboxID == b.id {
-			s.removeContainerLocked(c)
-		}
+	for _, c := range b.containers {
+		s.removeContainerLocked(c)
 	}
 	// The event still finds the sandbox, as containerd's does.
 	s.publishLocked(b, b.id, runtimeapi.ContainerEventType_CONTAINER_DELETED_EVENT)
 	delete(s.sandboxes, b.id)
+	s.podSandboxes.remove(b.config.GetLabels(), b.id)
 	s.releaseLocked(sandboxKind, b.name)
 	return &runtimeapi.RemovePodSandboxResponse{}, nil
 }
@@ -144,7 +146,8 @@ func (s *Server) ListPodSandbox(_ context.Context, r *runtimeapi.ListPodSandboxR
 		id = b.id
 	}
 	answer := &runtimeapi.ListPodSandboxResponse{}
-	for _, b := range sorted(s.sandboxes, func(b *sandbox) int64 { return b.createdAt }) {
+	candidates := s.podSandboxes.candidates(s.sandboxes, filter.GetLabelSelector())
+	for _, b := range sorted(candidates, func(b *sandbox) int64 { return b.createdAt }) {
 		if id != "" && id != b.id || filter.GetState() != nil && filter.GetState().GetState() != b.state() ||
 			!selected(b.config.GetLabels(), filter.GetLabelSelector()) {
 			continue

@@ -51,6 +51,9 @@ type Server struct {
 	endpoints  []*endpoint
 	streams    *streamServer // nil before its first client
 	memory     *endpoint     // the one that Bufconn uses, nil before its first call
+
+	podSandboxes  podIndex[sandbox]
+	podContainers podIndex[container]
 }
 
 // endpoint is one place where clients connect; it comes back after a crash.
@@ -79,6 +82,9 @@ func New(o Options) *Server {
 		images:     map[string]*image{},
 		journal:    newJournal(),
 		ready:      readiness{runtime: true, network: true},
+
+		podSandboxes:  podIndex[sandbox]{},
+		podContainers: podIndex[container]{},
 	}
 	for _, i := range o.Images {
 		s.SetImage(i)
@@ -241,6 +247,8 @@ func (s *Server) Wipe() {
 	}
 	clear(s.sandboxes)
 	clear(s.containers)
+	clear(s.podSandboxes)
+	clear(s.podContainers)
 	clear(s.names)
 	for _, i := range s.images {
 		i.present = false

@@ -22,6 +22,8 @@ type sandbox struct {
 	createdAt int64
 	ip        string
 	ports     map[int32]string // that programs listen on, and where that is
+
+	containers map[string]*container
 }
 
 func (b *sandbox) hostNetwork() bool {
@@ -120,9 +122,12 @@ func find[T any](all map[string]*T, id string) (*T, error) {
 	if item, found := all[id]; found {
 		return item, nil
 	}
+	if id == "" || len(id) == hex.EncodedLen(sha256.Size) { // not a prefix
+		return nil, fmt.Errorf("cannot find %q", id)
+	}
 	var match *T
 	for key, item := range all {
-		if id != "" && strings.HasPrefix(key, id) {
+		if strings.HasPrefix(key, id) {
 			if match != nil {
 				return nil, fmt.Errorf("cannot tell which of several is meant by %q", id)
 			}
