@@ -1,9 +1,8 @@
 package pleg
 
 import (
-	"cmp"
+	"container/heap"
 	"context"
-	"slices"
 	"time"
 
 	"k8s.io/apimachinery/pkg/types"
@@ -13,6 +12,7 @@ import (
 type inspection struct {
 	uid     types.UID
 	running bool
+	index   int       // in PLEG.scheduled, unless it is running
 	due     time.Time // zero while the inspection runs and no other is requested
 	listed  PodStatus // change that a relist found while the inspection ran
 	exits   pendingExits
@@ -24,29 +24,24 @@ func (p *PLEG) scheduleInspection(uid types.UID, delay time.Duration) *inspectio
 	if in == nil {
 		in = &inspection{uid: uid, exits: pendingExits{}}
 		p.inspections[uid] = in
+		heap.Push(&p.scheduled, in)
 	}
 	in.due = earliest(in.due, p.clock.Now().Add(delay))
+	if !in.running {
+		heap.Fix(&p.scheduled, in.index)
+	}
 	return in
 }
 
 // startInspections starts the due inspections, oldest first, up to the concurrency limit. It returns its next
 // deadline, if any.
-func (p *PLEG) startInspections(ctx context.Context, now time.Time) (next time.Time) {
-	var due []*inspection
-	for _, in := range p.inspections {
-		switch {
-		case in.running:
-		case now.Before(in.due):
-			next = earliest(next, in.due)
-		default:
-			due = append(due, in)
+func (p *PLEG) startInspections(ctx context.Context, now time.Time) time.Time {
+	for len(p.scheduled) > 0 && p.inspecting < p.options.Inspections {
+		in := p.scheduled[0]
+		if now.Before(in.due) {
+			return in.due
 		}
-	}
-	slices.SortFunc(due, func(a, b *inspection) int { return cmp.Or(a.due.Compare(b.due), cmp.Compare(a.uid, b.uid)) })
-	for _, in := range due {
-		if p.inspecting >= p.options.Inspections {
-			break
-		}
+		heap.Pop(&p.scheduled)
 		p.inspecting++
 		in.running, in.due, in.listed = true, time.Time{}, PodStatus{}
 		p.health.startInspection(in.uid, now)
@@ -57,7 +52,7 @@ func (p *PLEG) startInspections(ctx context.Context, now time.Time) (next time.T
 			p.queue.addCompletion(func() { p.handleInspection(in, status, err) })
 		})
 	}
-	return next
+	return time.Time{}
 }
 
 // handleInspection reports the pod if it changed, and inspects it again if the status may already be stale.
@@ -68,6 +63,7 @@ func (p *PLEG) handleInspection(in *inspection, status PodStatus, err error) {
 	p.health.finishInspection(in.uid, err)
 	if err != nil {
 		in.due = now.Add(p.options.RelistFast)
+		heap.Push(&p.scheduled, in)
 		return
 	}
 
@@ -78,6 +74,8 @@ func (p *PLEG) handleInspection(in *inspection, status PodStatus, err error) {
 	}
 	if in.due.IsZero() {
 		delete(p.inspections, in.uid)
+	} else {
+		heap.Push(&p.scheduled, in)
 	}
 
 	if events := DiffPod(in.uid, p.statuses[in.uid], status); len(events) > 0 {

@@ -35,8 +35,9 @@ type PLEG struct {
 	// Only Run's goroutine uses the fields below.
 	statuses       Listing // last known status of each pod
 	inspections    map[types.UID]*inspection
-	inspecting     int          // number of inspections in flight
-	unmatchedExits pendingExits // exits whose pod the next relist must identify
+	scheduled      inspectionHeap // the inspections that are not in flight
+	inspecting     int            // number of inspections in flight
+	unmatchedExits pendingExits   // exits whose pod the next relist must identify
 	relist         relistState
 	stream         streamState
 }
