@@ -59,6 +59,7 @@ type Options struct {
 type Proxy struct {
 	Options
 	wake        chan struct{} // one token
+	wakeLater   chan struct{} // likewise, for a round within batchDelay
 	stops       *stops
 	dnsRequests dnsRequests
 	dnsChanged  host.Broadcast
@@ -87,6 +88,7 @@ type facts struct {
 // New returns a Proxy without Services.
 func New(o Options) *Proxy {
 	p := &Proxy{Options: o, wake: make(chan struct{}, 1), stops: newStops(), allocated: map[types.NamespacedName]services.Allocation{}}
+	p.wakeLater = make(chan struct{}, 1)
 	p.services.Store(&[]services.Service{})
 	p.facts.Store(&facts{})
 	o.Config.Notify(p.wake)
@@ -160,7 +162,11 @@ func (p *Proxy) PodChanged(before, r podsync.Report) {
 	moved := before.Status == nil || r.Status == nil || before.Status.Phase != r.Status.Phase ||
 		!slices.Equal(before.Status.PodIPs, r.Status.PodIPs)
 	if len(*p.services.Load()) == 0 {
-		if moved && p.tracksPods() {
+		switch {
+		case !moved || !p.tracksPods():
+		case p.keepsRules(before, r):
+			host.Notify(p.wakeLater)
+		default:
 			p.Wake()
 		}
 		return
@@ -171,6 +177,21 @@ func (p *Proxy) PodChanged(before, r podsync.Report) {
 	if moved || before.Pod != r.Pod || isReady(before.Status) != isReady(r.Status) || (before.Deletion == nil) != (r.Deletion == nil) {
 		p.Wake()
 	}
+}
+
+// keepsRules reports whether a pod's change leaves the rules and the hosts files of a node without Services as they are.
+func (p *Proxy) keepsRules(before, r podsync.Report) bool {
+	f := p.facts.Load().dns
+	if before.Status == nil || r.Status == nil || !f.address.IsValid() {
+		return false
+	}
+	old, current := podIPs(before.Status), podIPs(r.Status)
+	if len(old) > 0 && len(current) > 0 && !slices.Equal(old, current) {
+		return false
+	}
+	ip := firstIPv4(append(old, current...))
+	return r.Pod.Spec.HostNetwork || !ip.IsValid() ||
+		slices.ContainsFunc(f.clients, func(n netip.Prefix) bool { return !n.IsSingleIP() && n.Contains(ip) })
 }
 
 // active returns the Services that this node serves itself.

@@ -28,6 +28,8 @@ const (
 	checkPeriod = time.Minute
 	// repairDelay limits the rate of repairs when another program keeps changing the table.
 	repairDelay = 250 * time.Millisecond
+	// batchDelay coalesces pod changes that affect no rule, because a round visits all pods.
+	batchDelay = 3 * time.Second
 	// retryPeriod is how soon rules are tried again that were refused.
 	retryPeriod = 10 * time.Second
 	// lookupPeriod is how often external names are looked up, and lookupRetry how soon one that failed.
@@ -97,7 +99,7 @@ func (p *Proxy) Run(ctx context.Context) error {
 	if p.Rules != nil {
 		watcher.Go(func() { p.Rules.Watch(ctx, func() { host.Notify(changes) }) })
 	}
-	var repair <-chan time.Time
+	var repair, batch <-chan time.Time
 	timer := time.NewTimer(0)
 	defer timer.Stop()
 	for {
@@ -111,6 +113,13 @@ func (p *Proxy) Run(ctx context.Context) error {
 				repair = time.After(repairDelay)
 			}
 			continue
+		case <-p.wakeLater:
+			if batch == nil {
+				batch = time.After(batchDelay)
+			}
+			continue
+		case <-batch:
+			batch = nil
 		case <-repair:
 			repair = nil
 		case a := <-l.answers:
