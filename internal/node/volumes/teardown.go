@@ -50,7 +50,8 @@ func (m *Manager) tearDown(ctx context.Context, uid types.UID) error {
 	dir := m.PodDir(uid)
 	_, err := os.Lstat(dir)
 	gone := errors.Is(err, fs.ErrNotExist)
-	if !gone {
+	mounted := !gone && mayHaveMounts(dir)
+	if mounted {
 		// SubPaths go first: each keeps its volume mounted.
 		if err := m.unmountOwn(dir); err != nil {
 			return err
@@ -64,12 +65,14 @@ func (m *Manager) tearDown(ctx context.Context, uid types.UID) error {
 	if gone {
 		return nil
 	}
-	points, err := mountsBelow(dir)
-	if err != nil {
-		return err
-	}
-	if len(points) > 0 {
-		return fmt.Errorf("%s is mounted by someone else; nothing is removed until it is unmounted", points[0])
+	if (mounted || m.csi != nil) && mayHaveMounts(dir) { // a driver may have mounted since
+		points, err := mountsBelow(dir)
+		if err != nil {
+			return err
+		}
+		if len(points) > 0 {
+			return fmt.Errorf("%s is mounted by someone else; nothing is removed until it is unmounted", points[0])
+		}
 	}
 	if err := m.checkUnpublished(uid); err != nil {
 		return err
@@ -144,6 +147,9 @@ func mountsBelow(dir string) ([]string, error) {
 }
 
 func isMounted(path string) (bool, error) {
+	if mounted, known := probeMountPoint(path); known {
+		return mounted, nil
+	}
 	points, err := mountsBelow(path)
 	return slices.Contains(points, path), err
 }
