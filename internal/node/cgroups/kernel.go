@@ -5,6 +5,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"slices"
 
 	"github.com/opencontainers/cgroups"
 	"github.com/opencontainers/cgroups/manager"
@@ -36,8 +37,8 @@ type kernel interface {
 	stats(group string) (Stats, error)
 	// remove removes a group and all below it. There must be no processes.
 	remove(n Name, d Driver) error
-	// removeEmpty removes a group that has nothing below it, if it is there.
-	removeEmpty(n Name, d Driver)
+	// removeEmpty removes a group that has nothing below it, and reports whether it is gone.
+	removeEmpty(n Name, d Driver) bool
 }
 
 // linux is the kernel of this machine, through the library of runc.
@@ -131,7 +132,10 @@ func (l *linux) dirs(n Name, d Driver) []string {
 	return found
 }
 
-func (l *linux) exists(n Name, d Driver) bool { return len(l.dirs(n, d)) > 0 }
+func (l *linux) exists(n Name, d Driver) bool {
+	path := n.Path(d)
+	return slices.ContainsFunc(l.tops, func(top string) bool { return unix.Access(filepath.Join(top, path), unix.F_OK) == nil })
+}
 
 var errClaimed = errors.New("another agent that runs has its pods in it: each needs a cgroupRoot of its own")
 
@@ -204,8 +208,11 @@ func (l *linux) remove(n Name, d Driver) error {
 	return errors.Join(failures...)
 }
 
-func (l *linux) removeEmpty(n Name, d Driver) {
-	for _, dir := range l.dirs(n, d) {
-		_ = os.Remove(dir) // one that is in use stays, which is as it should be
+func (l *linux) removeEmpty(n Name, d Driver) bool {
+	path, gone := n.Path(d), true
+	for _, top := range l.tops {
+		err := unix.Rmdir(filepath.Join(top, path))
+		gone = gone && (err == nil || errors.Is(err, unix.ENOENT))
 	}
+	return gone
 }

@@ -88,10 +88,10 @@ func (k *memory) remove(n Name, d Driver) error {
 	return nil
 }
 
-func (k *memory) removeEmpty(n Name, d Driver) {
-	if below, _ := k.below(n, d); len(below) == 0 {
-		_ = k.remove(n, d)
-	}
+func (k *memory) removeEmpty(n Name, d Driver) bool {
+	below, _ := k.below(n, d)
+	pids, _ := k.pids(n, d)
+	return len(below)+len(pids) == 0 && k.remove(n, d) == nil
 }
 
 func (k *memory) all() []string {

@@ -41,3 +41,12 @@ func (t timed) remove(n Name, d Driver) error {
 	defer t.report("destroy", time.Now())
 	return t.kernel.remove(n, d)
 }
+
+func (t timed) removeEmpty(n Name, d Driver) bool {
+	began := time.Now()
+	gone := t.kernel.removeEmpty(n, d)
+	if gone {
+		t.report("destroy", began)
+	}
+	return gone
+}

@@ -57,7 +57,8 @@ func (m *Manager) existing(ctx context.Context) (Driver, error) {
 }
 
 func (m *Manager) removeOne(ctx context.Context, name Name, d Driver) error {
-	if !m.kernel.exists(name, d) {
+	// The kernel refuses to remove a cgroup that is in use, so an empty one needs no search for processes.
+	if !m.kernel.exists(name, d) || d == Cgroupfs && m.kernel.removeEmpty(name, d) {
 		return nil
 	}
 	var err error
