@@ -115,6 +115,7 @@ func newComponents(ctx context.Context, o shared, m machine) *components {
 	}
 	r.Images = images.New(sources, r.Client, o.Pods, o.Metrics, r.Activity, r.RemoveDead)
 	r.Logs = logs.New(o.Started.PodLogsDir, o.Pods, r.Volumes, m.noInotify)
+	r.Logs.NodeName = o.Facts.Name
 	return r
 }
 

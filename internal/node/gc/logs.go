@@ -35,7 +35,8 @@ func LogVictims(logs, present []uint32) []uint32 {
 // removed, and those of which an agent before this one, or anybody else, removed
 // only the container.
 func (c *Collector) removeLogs(pods map[types.UID]pod.Observation, removed map[string]bool) error {
-	var failed []error
+	dirs, err := logfile.ListPodDirs(c.PodLogsDir)
+	failed := []error{err}
 	for _, uid := range slices.Sorted(maps.Keys(pods)) {
 		identity, known := pods[uid].Identity()
 		if !known || !c.Worked(uid) {
@@ -47,7 +48,7 @@ func (c *Collector) removeLogs(pods map[types.UID]pod.Observation, removed map[s
 				present[x.Name] = append(present[x.Name], x.Attempt)
 			}
 		}
-		logs, err := logfile.Find(c.PodLogsDir, uid)
+		logs, err := logfile.Find(dirs[uid])
 		if err != nil {
 			failed = append(failed, fmt.Errorf("cannot list the old logs of pod %s: %w", identity.Key, err))
 		}

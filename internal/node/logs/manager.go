@@ -1,8 +1,10 @@
 package logs
 
 import (
+	"errors"
 	"fmt"
 	"maps"
+	"os"
 	"path/filepath"
 	"slices"
 	"sync"
@@ -12,7 +14,6 @@ import (
 	"k8s.io/klog/v2"
 
 	"nodelet.dev/nodelet/internal/host"
-	"nodelet.dev/nodelet/internal/node/gc"
 	"nodelet.dev/nodelet/internal/node/logs/logfile"
 	"nodelet.dev/nodelet/internal/node/volumes"
 	"nodelet.dev/nodelet/internal/pod"
@@ -22,6 +23,9 @@ import (
 
 // Manager knows where the logs of pods are. It is safe for concurrent use.
 type Manager struct {
+	// NodeName is part of the names of mirror pods. It must be set before first use.
+	NodeName string
+
 	// dir is the directory of all logs.
 	dir     string
 	pods    *cache.Cache
@@ -29,7 +33,9 @@ type Manager struct {
 	// watch tells of changes in a directory.
 	watch func(dir string) (changes <-chan struct{}, stop func(), err error)
 
-	mu sync.Mutex // guards left for a few lines at a time
+	mu sync.Mutex // guards the fields below
+	// inherited are the directories that existed at first use, possibly under an earlier node name. It is nil until then.
+	inherited map[types.UID][]string
 	// left are the pods that are gone and whose logs could not be removed.
 	left map[types.UID]types.NamespacedName
 }
@@ -50,7 +56,7 @@ func (m *Manager) path(p *corev1.Pod, c pod.Container) string {
 	if c.LogPath != "" {
 		return c.LogPath
 	}
-	if logs, _ := logfile.Find(m.dir, p.UID); logs[c.Name][c.Attempt] != "" { // opening the log reports errors
+	if logs, _ := m.find(p); logs[c.Name][c.Attempt] != "" { // opening the log reports errors
 		return logfile.Path(logs[c.Name][c.Attempt], c.Attempt)
 	}
 	return filepath.Join(convert.LogDir(m.dir, p), convert.LogPath(c.Name, c.Attempt))
@@ -61,7 +67,7 @@ func (m *Manager) path(p *corev1.Pod, c pod.Container) string {
 // is written twice.
 func (m *Manager) CountAttempts(p *corev1.Pod, rec pod.Record) pod.Record {
 	rec = rec.Clone()
-	logs, err := logfile.Find(m.dir, p.UID)
+	logs, err := m.find(p)
 	if err != nil {
 		klog.ErrorS(err, "Cannot list the logs of earlier instances", "pod", klog.KObj(p))
 	}
@@ -109,11 +115,15 @@ func (m *Manager) TerminationMessage(p *corev1.Pod, c pod.Container) string {
 
 // Remove removes the logs of a pod of which nothing is left, now or at the next RetryRemovals.
 func (m *Manager) Remove(uid types.UID, key types.NamespacedName) {
-	err := gc.RemoveLogsOf(m.dir, uid)
+	dirs, err := m.podDirs(uid, key)
+	for _, dir := range dirs {
+		err = errors.Join(err, os.RemoveAll(dir))
+	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if err == nil {
 		delete(m.left, uid)
+		delete(m.inherited, uid)
 		return
 	}
 	if _, known := m.left[uid]; !known {

@@ -24,7 +24,7 @@ func (m *Manager) Reclaim(root string) (removed bool, err error) {
 		if r.Observed.TakenAt.IsZero() {
 			continue
 		}
-		logs, err := logfile.Find(m.dir, r.Pod.UID)
+		logs, err := m.find(r.Pod)
 		errs = append(errs, err)
 		for _, name := range containerNames(&r.Pod.Spec) {
 			for n, dir := range logs[name] {

@@ -96,7 +96,7 @@ type podLog struct {
 
 // index returns the container's logs, including those that the runtime keeps under an earlier podLogsDir.
 func (l podLog) index() (logfile.Index, error) {
-	logs, err := logfile.Find(l.dir, l.pod.UID)
+	logs, err := l.find(l.pod)
 	index := logfile.Index{}
 	maps.Copy(index, logs[l.container])
 	r, _ := l.pods.Get(l.pod.UID)

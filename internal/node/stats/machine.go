@@ -108,6 +108,14 @@ func (g *Machine) Measure(ctx context.Context, pods []*corev1.Pod, s eviction.Si
 	if s != "" && s != eviction.PIDs {
 		all = g.containers(ctx, pods)
 	}
+	var logDirs map[types.UID][]string
+	onDisk := s == "" || s.OnDisk()
+	if onDisk {
+		var err error
+		if logDirs, err = logfile.ListPodDirs(g.LogsDir); err != nil {
+			klog.V(2).InfoS("Cannot measure the logs of pods", "err", err)
+		}
+	}
 	out := make([]eviction.Pod, 0, len(pods))
 	for _, p := range pods {
 		if ctx.Err() != nil {
@@ -124,8 +132,8 @@ func (g *Machine) Measure(ctx context.Context, pods []*corev1.Pod, s eviction.Si
 				Name: c.Name, MemoryBytes: c.MemoryBytes, RootFS: eviction.Usage{Bytes: c.WrittenBytes, Inodes: c.WrittenInodes},
 			})
 		}
-		if s == "" || s.OnDisk() {
-			g.addLogs(&m, used)
+		if onDisk {
+			addLogs(&m, logDirs[p.UID], used)
 			g.addVolumes(ctx, &m)
 		} else if group, known, err := g.Cgroups.UsageOfPod(ctx, p); err != nil {
 			klog.V(2).InfoS("Cannot measure a pod", "pod", klog.KObj(p), "err", err)
@@ -150,8 +158,8 @@ func (g *Machine) containers(ctx context.Context, pods []*corev1.Pod) map[types.
 }
 
 // addLogs measures the logs of running instances. Logs of earlier instances are kept for users and not charged to the pod.
-func (g *Machine) addLogs(m *eviction.Pod, used []runtime.ContainerUsage) {
-	logs, err := logfile.Find(g.LogsDir, m.Pod.UID)
+func addLogs(m *eviction.Pod, dirs []string, used []runtime.ContainerUsage) {
+	logs, err := logfile.Find(dirs)
 	if err != nil {
 		klog.V(2).InfoS("Cannot list the logs of a pod", "pod", klog.KObj(m.Pod), "err", err)
 	}

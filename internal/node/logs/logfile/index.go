@@ -13,19 +13,27 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 )
 
-// PodDirs returns the log directories of a pod: one for each name that its sandboxes have had.
-func PodDirs(root string, uid types.UID) (dirs []string, err error) {
+// ListPodDirs returns the log directories of all pods. A pod has one for each name that its sandboxes have had.
+func ListPodDirs(root string) (map[types.UID][]string, error) {
 	entries, err := os.ReadDir(root)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return nil, fmt.Errorf("cannot list the logs of pod %s: %w", uid, err)
+		return nil, fmt.Errorf("cannot list the logs of pods: %w", err)
 	}
-	suffix := "_" + string(uid)
+	dirs := map[types.UID][]string{}
 	for _, e := range entries {
-		if !e.Type().IsRegular() && strings.HasSuffix(e.Name(), suffix) {
-			dirs = append(dirs, filepath.Join(root, e.Name()))
+		// The format is NAMESPACE_NAME_UID, and only a UID can contain an underscore.
+		if parts := strings.SplitN(e.Name(), "_", 3); len(parts) == 3 && !e.Type().IsRegular() {
+			uid := types.UID(parts[2])
+			dirs[uid] = append(dirs[uid], filepath.Join(root, e.Name()))
 		}
 	}
 	return dirs, nil
+}
+
+// PodDirs returns the log directories of one pod. It lists those of all pods, so loops should use ListPodDirs.
+func PodDirs(root string, uid types.UID) ([]string, error) {
+	dirs, err := ListPodDirs(root)
+	return dirs[uid], err
 }
 
 // Index maps the attempts of one container to the directories of their logs.
@@ -34,10 +42,10 @@ type Index map[uint32]string
 // Attempts returns the sorted attempts that have a log.
 func (x Index) Attempts() []uint32 { return slices.Sorted(maps.Keys(x)) }
 
-// Find returns the logs of a pod by container name. With an error, it returns those that it could list.
-func Find(root string, uid types.UID) (map[string]Index, error) {
-	podDirs, err := PodDirs(root, uid)
-	out, errs := map[string]Index{}, []error{err}
+// Find returns the logs in a pod's directories by container name. With an error, it returns those that it could list.
+func Find(podDirs []string) (map[string]Index, error) {
+	out := map[string]Index{}
+	var errs []error
 	for _, podDir := range podDirs {
 		entries, err := os.ReadDir(podDir)
 		if !errors.Is(err, fs.ErrNotExist) {
