@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"sort"
 	"time"
 
 	"k8s.io/klog/v2"
@@ -119,7 +120,9 @@ func (s *podSync) runBatch(ctx context.Context, planned []Action) []ActionResult
 	}
 	group.Wait()
 	results = append(results, parallel...)
-	slices.SortStableFunc(results, func(a, b ActionResult) int { return slices.Index(planned, a.Action) - slices.Index(planned, b.Action) })
+	sort.SliceStable(results, func(i, j int) bool {
+		return slices.Index(planned, results[i].Action) < slices.Index(planned, results[j].Action)
+	})
 	return results
 }
 

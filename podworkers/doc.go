@@ -11,5 +11,6 @@
 //   - A decision that the runtime cannot report later, such as a deletion or a back-off, is on disk before the worker
 //     acts on it, so a restarted agent continues where the last one stopped.
 //
+// A worker has a goroutine only while it has actions, probes or a timer, so a terminated pod has none.
 // Stopping the workers leaves the pods running.
 package podworkers

@@ -68,9 +68,12 @@ type pendingWork struct {
 // updateQueue is the only part of a worker that other goroutines use. Adding never blocks.
 type updateQueue struct {
 	wakeup Signal
+	start  func() // starts the worker's goroutine
 
-	mu      sync.Mutex
-	pending pendingWork
+	mu         sync.Mutex // guards the fields below
+	pending    pendingWork
+	parked     bool // the worker has no goroutine
+	terminated bool // the pod's phase when the worker parked
 }
 
 func (q *updateQueue) add(u Update) {
@@ -101,10 +104,29 @@ func (q *updateQueue) PutProbeResults(r pod.ProbeResults) {
 
 func (q *updateQueue) modify(needsSync bool, change func(*pendingWork)) {
 	q.mu.Lock()
+	defer q.mu.Unlock()
 	change(&q.pending)
 	q.pending.needsSync = q.pending.needsSync || needsSync
-	q.mu.Unlock()
 	q.wakeup.Notify()
+	if q.parked {
+		q.parked = false
+		q.start() // under the lock, so that Workers.Stop cannot miss the goroutine
+	}
+}
+
+// park reports whether the worker's goroutine may return, which requires that no work is pending.
+func (q *updateQueue) park(terminated bool) bool {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	q.parked, q.terminated = !q.pending.needsSync && q.pending.relisted == nil, terminated
+	return q.parked
+}
+
+// isTerminated reports whether the pod has terminated and its worker has nothing left to do.
+func (q *updateQueue) isTerminated() bool {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	return q.parked && q.terminated
 }
 
 func (q *updateQueue) take() pendingWork {

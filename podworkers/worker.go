@@ -13,6 +13,7 @@ import (
 )
 
 // podWorker syncs one pod. Its fields belong to the goroutine of run, which never waits for the runtime or a flush.
+// An idle worker has no goroutine; its update queue starts one on demand.
 type podWorker struct {
 	config   *Config
 	updates  *updateQueue
@@ -43,17 +44,21 @@ type podWorker struct {
 
 func newPodWorker(c *Config, reports *reportQueue, p *corev1.Pod, specHash string, rec Record) *podWorker {
 	return &podWorker{
-		config: c, updates: &updateQueue{wakeup: c.Scheduler.NewSignal()}, reports: reports, specHash: specHash, pod: p,
+		config: c, updates: &updateQueue{wakeup: c.Scheduler.NewSignal(), parked: true}, reports: reports, specHash: specHash, pod: p,
 		record:     plan.RefreshVolumes(rec), // their sources may have changed while no agent ran
 		goroutines: sched.NewGroup(c.Scheduler),
 		background: backgroundState{started: map[string]bool{}, stops: map[string]int{}},
-		checkpoint: checkpointState{record: rec}, probes: newProbeState(rec), resyncAt: c.Scheduler.Now(),
+		checkpoint: checkpointState{record: rec}, probes: newProbeState(rec),
 	}
 }
 
-// run is the pod worker loop. It returns when the pod is deleted or running is done. Actions use ctx.
+// run is the pod worker loop. It returns when the worker is idle, and exits for good when the pod is deleted or running
+// is done. Actions use ctx.
 func (w *podWorker) run(running, ctx context.Context) {
 	for {
+		if w.updates.wakeup.Wait(running, w.untilResync()); running.Err() != nil {
+			break
+		}
 		changed := w.applyPendingWork()
 		switch {
 		case w.batch.inFlight():
@@ -66,11 +71,17 @@ func (w *podWorker) run(running, ctx context.Context) {
 		if w.record.Phase == pod.PhaseFinished {
 			break
 		}
-		if w.updates.wakeup.Wait(running, w.untilResync()); running.Err() != nil {
-			break
+		if w.isIdle() && w.updates.park(w.record.Phase == pod.PhaseTerminated) {
+			return
 		}
 	}
 	w.exit()
+}
+
+// isIdle reports whether the worker has no timer, and nothing that exit must stop or wait for.
+func (w *podWorker) isIdle() bool {
+	return w.resyncAt.IsZero() && !w.batch.inFlight() && len(w.background.running) == 0 && w.checkpoint.flushes == 0 &&
+		len(w.probes.targets) == 0
 }
 
 // applyPendingWork reports whether the pod needs a sync.

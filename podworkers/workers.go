@@ -67,10 +67,12 @@ func (w *Workers) StartWorker(p *corev1.Pod, specHash string, rec Record, observ
 	}
 	worker := newPodWorker(w.config(), w.reports, p, specHash, rec)
 	w.pods[p.UID] = &podEntry{updates: worker.updates, pod: p, declared: p, deleted: rec.Deletion() != nil}
+	worker.updates.start = func() { w.group.Go(func() { worker.run(w.running, w.actions) }) }
+	var first Update
 	if !observed.TakenAt.IsZero() {
-		worker.updates.add(Update{Status: &observed})
+		first.Status = &observed
 	}
-	w.group.Go(func() { worker.run(w.running, w.actions) })
+	worker.updates.add(first)
 }
 
 // Dispatch queues an update for a pod's worker without blocking. It returns false if there is no worker.
@@ -97,6 +99,8 @@ func (w *Workers) HandlePLEG(changes *pleg.Changes) (changed, orphans []pleg.Cha
 	// A worker may have seen a container that came and went between two relists, so each one checks the relist itself.
 	for _, uid := range w.UIDs() {
 		switch listed, exists := relist.Pods[uid]; {
+		case !exists && w.pods[uid].updates.isTerminated(): // garbage collected, which needs only one sync
+			w.pods[uid].updates.addRelisted(PodStatus{TakenAt: relist.TakenAt})
 		case !exists:
 			w.Dispatch(uid, Update{Status: &PodStatus{TakenAt: relist.TakenAt}})
 		case !listed.TakenAt.IsZero():
@@ -115,6 +119,15 @@ func (w *Workers) HandlePLEG(changes *pleg.Changes) (changed, orphans []pleg.Cha
 func (w *Workers) Resync() {
 	for _, uid := range w.UIDs() {
 		w.Dispatch(uid, Update{})
+	}
+}
+
+// ResyncActive is the periodic form of [Workers.Resync]: it skips the pods that have terminated and been cleaned up.
+func (w *Workers) ResyncActive() {
+	for _, uid := range w.UIDs() {
+		if !w.pods[uid].updates.isTerminated() {
+			w.Dispatch(uid, Update{})
+		}
 	}
 }
 
@@ -150,6 +163,7 @@ func (w *Workers) Stop(ctx context.Context) {
 		w.cancelActions()
 	})
 	w.stopWorkers()
+	w.Resync() // idle workers must exit too, or a late update would start them
 	w.group.Wait()
 	w.defaults.close()
 }

@@ -268,5 +268,5 @@ func (a *agent) collect() {
 
 func (a *agent) resync() {
 	a.after(resyncPeriod, a.resync)
-	a.podWorkers.Resync()
+	a.podWorkers.ResyncActive()
 }

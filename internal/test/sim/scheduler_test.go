@@ -19,7 +19,7 @@ type scheduler struct {
 	tasks   []*task
 	idle    []*task // reused, because growing a new stack dominates a short task
 	current *task
-	latest  *task // started by the last call of Go
+	signals []*signal // in the order of their creation, since the last worker started
 	killed  bool
 }
 
@@ -32,8 +32,6 @@ type task struct {
 	// While the task is blocked, onCancel is called once ctx is done.
 	ctx      context.Context //nolint:containedctx // of the blocked call
 	onCancel func()
-	// onResume is called once, before the task next runs.
-	onResume []func()
 	// call is the action that the task runs, if any.
 	call actionCall
 }
@@ -62,8 +60,8 @@ func (s *scheduler) Go(f func()) {
 		s.idle = append(s.idle, s.newTask())
 	}
 	t := s.idle[len(s.idle)-1]
-	s.idle, s.latest = s.idle[:len(s.idle)-1], t
-	t.f, t.onResume = f, nil
+	s.idle = s.idle[:len(s.idle)-1]
+	t.f = f
 	s.resume(t, 0)
 }
 
@@ -89,10 +87,7 @@ func (s *scheduler) resume(t *task, delay time.Duration) {
 		if s.killed {
 			return
 		}
-		for _, f := range t.onResume {
-			f()
-		}
-		s.current, t.onCancel, t.onResume = t, nil, nil
+		s.current, t.onCancel = t, nil
 		t.next()
 		s.current = nil
 		s.pollContexts()
@@ -153,13 +148,19 @@ func (s *scheduler) kill() {
 	}
 }
 
-func (s *scheduler) NewSignal() sched.Signal { return &signal{s: s} }
+func (s *scheduler) NewSignal() sched.Signal {
+	g := &signal{s: s}
+	s.signals = append(s.signals, g)
+	return g
+}
 
 type signal struct {
 	s        *scheduler
 	notified bool
 	waiter   *task
 	waits    int // identifies the current timeout
+	// onWake is called once, before Wait next returns.
+	onWake []func()
 }
 
 func (g *signal) Notify() {
@@ -189,6 +190,9 @@ func (g *signal) Wait(ctx context.Context, timeout time.Duration) (notified bool
 		})
 	}
 	g.s.block(ctx, g.wake)
-	notified, g.notified = g.notified, false
+	for _, f := range g.onWake {
+		f()
+	}
+	notified, g.notified, g.onWake = g.notified, false, nil
 	return notified
 }

@@ -15,9 +15,9 @@ import (
 
 // worker is what the checks know of a shipped pod worker, from its inputs and its calls.
 type worker struct {
-	a    *agent
-	uid  types.UID
-	loop *task // the worker's goroutine
+	a      *agent
+	uid    types.UID
+	wakeup *signal // of the worker's update queue
 	// wanted is the pod as the manager has it, and received as the worker has it.
 	wanted, received *corev1.Pod
 	record           pod.Record
@@ -78,8 +78,9 @@ func (o *observedWorkers) StartWorker(p *corev1.Pod, specHash string, rec pod.Re
 		delete(u.checks.successors, p.Name)
 	}
 	o.w.truth.worker(k)
+	o.a.scheduler.signals = nil
 	o.Workers.StartWorker(k.received, specHash, rec, observed)
-	k.loop = o.a.scheduler.latest
+	k.wakeup = o.a.scheduler.signals[0]
 }
 
 func (o *observedWorkers) Dispatch(uid types.UID, u podworkers.Update) bool {
@@ -91,7 +92,7 @@ func (o *observedWorkers) Dispatch(uid types.UID, u podworkers.Update) bool {
 		o.stopping(k, u.Stop)
 	}
 	if k.alive() {
-		k.loop.onResume = append(k.loop.onResume, func() {
+		k.wakeup.onWake = append(k.wakeup.onWake, func() {
 			k.received = cmp.Or(u.Pod, k.received)
 			if u.Stop != nil {
 				o.w.truth.stopAsked(k, *u.Stop)

@@ -1,0 +1,77 @@
+package podworkers_test
+
+import (
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+
+	"github.com/stretchr/testify/require"
+	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/types"
+
+	"nodelet.dev/nodelet/internal/host/sched"
+	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/podworkers"
+)
+
+type countingScheduler struct {
+	sched.Real
+	goroutines atomic.Int64
+}
+
+func (s *countingScheduler) Go(f func()) {
+	s.goroutines.Add(1)
+	go func() {
+		defer s.goroutines.Add(-1)
+		f()
+	}()
+}
+
+func TestIdleWorkerHasNoGoroutine(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b, scheduler := newBench(t, newMachine()), &countingScheduler{}
+		b.config.Runtime, b.config.Scheduler = b.machine, scheduler
+		b.run(func(b *bench) {
+			p := newPod("job")
+			p.Spec.RestartPolicy = corev1.RestartPolicyNever
+			queue := b.start(p)
+			syncs := func(resync func()) int64 {
+				b.settle()
+				before := b.computed.Load()
+				resync()
+				b.settle()
+				require.Zero(b, scheduler.goroutines.Load())
+				return b.computed.Load() - before
+			}
+			require.Positive(b, syncs(b.workers.ResyncActive))
+
+			b.exit(p.UID, "main", 0)
+			b.seen(queue, p)
+			require.Equal(b, corev1.PodSucceeded, b.paper.report(p.UID).Status.Phase)
+			require.Zero(b, syncs(b.workers.ResyncActive))
+			require.Positive(b, syncs(b.workers.Resync))
+
+			labeled := p.DeepCopy()
+			labeled.Labels = map[string]string{"a": "b"}
+			syncs(func() { queue.Add(podworkers.Update{Pod: labeled}) })
+			require.Same(b, labeled, b.paper.report(p.UID).Pod)
+
+			syncs(func() { queue.Add(podworkers.Update{Stop: &pod.StopRequest{Delete: true}}) })
+			require.Zero(b, syncs(b.workers.Resync))
+			require.Equal(b, []types.UID{p.UID}, b.paper.gone())
+		})
+	})
+}
+
+func TestUpdateAfterStopIsIgnored(t *testing.T) {
+	inBubble(t, func(b *bench) {
+		p := newPod("web")
+		queue := b.start(p)
+		b.settle()
+		b.workers.Stop(b.Context())
+		queue.Add(podworkers.Update{Stop: &pod.StopRequest{Delete: true}})
+		b.settle()
+		require.Nil(b, b.disk.staged[p.UID].Stop, "the store may be closed")
+		require.Equal(b, map[string]string{"main": "running"}, b.states(p.UID))
+	})
+}
