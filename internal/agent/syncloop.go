@@ -45,7 +45,7 @@ func (l *syncLoop) run(ctx context.Context) error {
 		case <-plegCh: // a container or sandbox changed
 			l.HandlePLEG(l.pleg.Changes())
 		case <-syncCh:
-			l.workers.Resync()
+			l.workers.ResyncActive()
 		case <-housekeepingCh:
 			l.handleHousekeeping(ctx)
 
