@@ -8,6 +8,7 @@ import (
 	"io"
 	"os"
 	"slices"
+	"sort"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -147,8 +148,9 @@ func configFiles(l *config.Loaded) []string {
 			origins = append(origins, o)
 		}
 	}
-	slices.SortFunc(origins, func(a, b config.Origin) int {
-		return cmp.Or(cmp.Compare(a.Kind, b.Kind), cmp.Compare(a.Name, b.Name))
+	sort.Slice(origins, func(i, j int) bool {
+		a, b := origins[i], origins[j]
+		return cmp.Or(cmp.Compare(a.Kind, b.Kind), cmp.Compare(a.Name, b.Name)) < 0
 	})
 	files := make([]string, 0, len(origins))
 	for _, o := range origins {

@@ -3,6 +3,7 @@ package images
 import (
 	"cmp"
 	"slices"
+	"sort"
 	"strings"
 	"time"
 
@@ -148,10 +149,11 @@ func (c gcSnapshot) Spare() []gcImage {
 			out = append(out, i)
 		}
 	}
-	slices.SortFunc(out, func(a, b gcImage) int {
+	sort.Slice(out, func(i, j int) bool {
+		a, b := out[i], out[j]
 		x, y := c.Seen[a.ID], c.Seen[b.ID]
 		return cmp.Or(cmp.Compare(y.lastUsedAgo(c.Now), x.lastUsedAgo(c.Now)),
-			cmp.Compare(y.Detected.Age(c.Now), x.Detected.Age(c.Now)), cmp.Compare(a.ID, b.ID))
+			cmp.Compare(y.Detected.Age(c.Now), x.Detected.Age(c.Now)), cmp.Compare(a.ID, b.ID)) < 0
 	})
 	return out
 }

@@ -1,10 +1,10 @@
 package config
 
 import (
-	"cmp"
 	"fmt"
 	"math"
 	"slices"
+	"sort"
 	"time"
 
 	"nodelet.dev/nodelet/internal/pod"
@@ -34,7 +34,8 @@ type ShutdownLevel struct {
 // disabled. Each level gets at least one second, the shortest grace period of a container.
 func (c *Configuration) ShutdownLevels() []ShutdownLevel {
 	if list := c.ShutdownGracePeriodByPodPriority; len(list) > 0 {
-		list = slices.SortedFunc(slices.Values(list), func(a, b ShutdownPriority) int { return cmp.Compare(a.Priority, b.Priority) })
+		list = slices.Clone(list)
+		sort.Slice(list, func(i, j int) bool { return list[i].Priority < list[j].Priority })
 		levels := make([]ShutdownLevel, 0, len(list))
 		for i, entry := range list {
 			below := int64(math.MaxInt64)

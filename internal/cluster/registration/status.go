@@ -3,6 +3,7 @@ package registration
 import (
 	"cmp"
 	"slices"
+	"sort"
 	"strings"
 
 	corev1 "k8s.io/api/core/v1"
@@ -99,8 +100,10 @@ func conditions(pressures []eviction.Pressure, problems []string) []corev1.NodeC
 
 // images returns the largest images, in an order that stays.
 func images(stored []runtime.StoredImage) []corev1.ContainerImage {
-	stored = slices.SortedFunc(slices.Values(stored), func(a, b runtime.StoredImage) int {
-		return cmp.Or(cmp.Compare(b.SizeBytes, a.SizeBytes), cmp.Compare(a.ID, b.ID))
+	stored = slices.Clone(stored)
+	sort.Slice(stored, func(i, j int) bool {
+		a, b := stored[i], stored[j]
+		return cmp.Or(cmp.Compare(b.SizeBytes, a.SizeBytes), cmp.Compare(a.ID, b.ID)) < 0
 	})
 	var out []corev1.ContainerImage
 	for _, i := range stored {

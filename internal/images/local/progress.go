@@ -8,6 +8,7 @@ import (
 	"maps"
 	"net/url"
 	"slices"
+	"sort"
 	"strings"
 	"time"
 
@@ -134,8 +135,9 @@ func (p *Pulls) find(ctx context.Context, name string, began time.Time, active m
 	if err != nil {
 		return nil, fmt.Errorf("cannot look for the manifest of image %s in the content store of containerd: %w", name, err)
 	}
-	slices.SortFunc(candidates, func(a, b content.Info) int {
-		return cmp.Or(cmp.Compare(min(1, arrives(b, active)), min(1, arrives(a, active))), touched(a).Compare(touched(b)))
+	sort.Slice(candidates, func(i, j int) bool {
+		a, b := candidates[i], candidates[j]
+		return cmp.Or(cmp.Compare(min(1, arrives(b, active)), min(1, arrives(a, active))), touched(a).Compare(touched(b))) < 0
 	})
 	at := slices.IndexFunc(candidates, func(i content.Info) bool { return !p.taken(name, i.Digest) })
 	borrowed := at < 0

@@ -1,8 +1,8 @@
 package eviction
 
 import (
-	"cmp"
 	"slices"
+	"sort"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
@@ -135,5 +135,7 @@ func sorted(thresholds []Threshold) []Threshold {
 		}
 		return 2*slices.Index(order, t.Signal) + soft
 	}
-	return slices.SortedStableFunc(slices.Values(thresholds), func(a, b Threshold) int { return cmp.Compare(rank(a), rank(b)) })
+	sorted := slices.Clone(thresholds)
+	sort.SliceStable(sorted, func(i, j int) bool { return rank(sorted[i]) < rank(sorted[j]) })
+	return sorted
 }

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"maps"
 	"slices"
+	"sort"
 
 	"k8s.io/apimachinery/pkg/types"
 
@@ -58,8 +59,9 @@ func (c *Choice) pod(o pod.Observation, keep int) {
 		}
 		used[x.SandboxID] = true
 	}
-	slices.SortFunc(victims, func(a, b pod.Container) int {
-		return cmp.Or(cmp.Compare(a.Attempt, b.Attempt), cmp.Compare(a.ID, b.ID))
+	sort.Slice(victims, func(i, j int) bool {
+		a, b := victims[i], victims[j]
+		return cmp.Or(cmp.Compare(a.Attempt, b.Attempt), cmp.Compare(a.ID, b.ID)) < 0
 	})
 	for _, v := range victims {
 		c.Containers = append(c.Containers, v.ID)

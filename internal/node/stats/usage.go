@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"sort"
 	"strings"
 	"time"
 
@@ -102,8 +103,9 @@ func interfaceOf(l procfs.NetDevLine) statsapi.InterfaceStats {
 // running returns the containers that run, by name. The runtime tells of those before them too, as long as it has them.
 func running(all []runtime.ContainerUsage) []runtime.ContainerUsage {
 	all = slices.DeleteFunc(all, func(c runtime.ContainerUsage) bool { return c.MeasuredAt.IsZero() })
-	slices.SortFunc(all, func(a, b runtime.ContainerUsage) int {
-		return cmp.Or(cmp.Compare(a.Name, b.Name), cmp.Compare(b.Attempt, a.Attempt))
+	sort.Slice(all, func(i, j int) bool {
+		a, b := all[i], all[j]
+		return cmp.Or(cmp.Compare(a.Name, b.Name), cmp.Compare(b.Attempt, a.Attempt)) < 0
 	})
 	return slices.CompactFunc(all, func(a, b runtime.ContainerUsage) bool { return a.Name == b.Name })
 }

@@ -7,6 +7,7 @@ import (
 	"io/fs"
 	"path/filepath"
 	"slices"
+	"sort"
 	"strconv"
 	"strings"
 	"time"
@@ -91,8 +92,9 @@ func segments(path string) ([]segment, error) {
 			out = append(out, segment{path: dir + name, stamp: stamp, gzip: compressed})
 		}
 	}
-	slices.SortFunc(out, func(a, b segment) int {
-		return cmp.Or(strings.Compare(a.stamp, b.stamp), strings.Compare(a.path, b.path))
+	sort.Slice(out, func(i, j int) bool {
+		a, b := out[i], out[j]
+		return cmp.Or(strings.Compare(a.stamp, b.stamp), strings.Compare(a.path, b.path)) < 0
 	})
 	out = slices.CompactFunc(out, func(a, b segment) bool { return a.stamp == b.stamp })
 	if slices.Contains(names, base) {
