@@ -50,7 +50,7 @@ type kind struct {
 	until   time.Time // end of its window
 	written int
 	held    int
-	newest  slog.Record // of those held
+	newest  *slog.Record // of those held; a pointer because most lines never repeat
 	next    slog.Handler
 }
 
@@ -151,7 +151,7 @@ func (r *repeats) count(key string, record slog.Record, next slog.Handler) (writ
 		return true, evicted
 	}
 	k.held++
-	k.newest, k.next = record.Clone(), next
+	k.newest, k.next = new(record.Clone()), next
 	select {
 	case r.wake <- struct{}{}:
 	default:
@@ -247,6 +247,6 @@ func tellAll(ctx context.Context, list []*kind) {
 func (k *kind) tell(ctx context.Context) {
 	line := slog.NewRecord(k.newest.Time, k.newest.Level, fmt.Sprintf("%s (repeated %d times in the last minute)", k.newest.Message, k.held),
 		k.newest.PC)
-	line.AddAttrs(attrsOf(k.newest)...)
+	line.AddAttrs(attrsOf(*k.newest)...)
 	_ = k.next.Handle(ctx, line) // a log that cannot be written has nobody to be told to
 }

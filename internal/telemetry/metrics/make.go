@@ -48,31 +48,31 @@ func pullBuckets() []float64 {
 
 func writeBuckets() []float64 { return prometheus.ExponentialBuckets(.0005, 2, 15) }
 
-// operationType returns the kubelet's word for a call of CRI, or nothing.
-func operationType(call string) string {
-	return map[string]string{
-		"Version":          "version",
-		"Status":           "status",
-		"RunPodSandbox":    "run_podsandbox",
-		"StopPodSandbox":   "stop_podsandbox",
-		"RemovePodSandbox": "remove_podsandbox",
-		"PodSandboxStatus": "podsandbox_status",
-		"ListPodSandbox":   "list_podsandbox",
-		"CreateContainer":  "create_container",
-		"StartContainer":   "start_container",
-		"StopContainer":    "stop_container",
-		"RemoveContainer":  "remove_container",
-		"ExecSync":         "exec_sync",
-		"ListContainers":   "list_containers",
-		"ContainerStatus":  "container_status",
-		"ImageStatus":      "image_status",
-		"PullImage":        "pull_image",
+// operationTypes maps CRI methods to the kubelet's operation_type label.
+//
+//nolint:gochecknoglobals // read-only, and consulted for each call
+var operationTypes = map[string]string{
+	"Version":          "version",
+	"Status":           "status",
+	"RunPodSandbox":    "run_podsandbox",
+	"StopPodSandbox":   "stop_podsandbox",
+	"RemovePodSandbox": "remove_podsandbox",
+	"PodSandboxStatus": "podsandbox_status",
+	"ListPodSandbox":   "list_podsandbox",
+	"CreateContainer":  "create_container",
+	"StartContainer":   "start_container",
+	"StopContainer":    "stop_container",
+	"RemoveContainer":  "remove_container",
+	"ExecSync":         "exec_sync",
+	"ListContainers":   "list_containers",
+	"ContainerStatus":  "container_status",
+	"ImageStatus":      "image_status",
+	"PullImage":        "pull_image",
 
-		"UpdateContainerResources":  "update_container",
-		"UpdatePodSandboxResources": "update_podsandbox_resources",
-		"ContainerStats":            "container_stats",
-		"ListContainerStats":        "list_container_stats",
-	}[call]
+	"UpdateContainerResources":  "update_container",
+	"UpdatePodSandboxResources": "update_podsandbox_resources",
+	"ContainerStats":            "container_stats",
+	"ListContainerStats":        "list_container_stats",
 }
 
 const (

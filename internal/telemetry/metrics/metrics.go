@@ -195,7 +195,7 @@ func (scrapeLog) Println(v ...any) { klog.InfoS("Cannot answer a scrape", "err",
 // Operation counts a call of the container runtime by its name in CRI, such as
 // RunPodSandbox. Other names are left out.
 func (m *Metrics) Operation(call string, took time.Duration, failed bool) {
-	op := operationType(call)
+	op := operationTypes[call]
 	if op == "" {
 		return
 	}
