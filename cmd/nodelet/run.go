@@ -5,13 +5,14 @@ import (
 	"errors"
 	"os"
 	"os/signal"
-	"runtime/debug"
+	goruntime "runtime"
 	"sync"
 	"syscall"
 
 	"github.com/spf13/cobra"
 	"k8s.io/klog/v2"
 
+	"nodelet.dev/nodelet/cmd/nodelet/internal/heap"
 	"nodelet.dev/nodelet/internal/agent"
 	"nodelet.dev/nodelet/internal/apis/config"
 	"nodelet.dev/nodelet/internal/host/systemd"
@@ -40,15 +41,9 @@ Each flag has an environment variable, such as NODELET_ROOT_DIR for --root-dir.`
 	return cmd
 }
 
-// gcPercent is GOGC unless the environment has one. An agent is idle most of the time, so that its memory
-// counts more than the work of its garbage collector: with 100 pods it takes 28 MB instead of 35.
-const gcPercent = 50
-
 // run runs the agent. load reads the configuration, again for each reload; prepare, unless nil, precedes the start.
 func run(cmd *cobra.Command, load func() (config.Loaded, error), prepare func(rootDir string) error) error {
-	if os.Getenv("GOGC") == "" {
-		debug.SetGCPercent(gcPercent)
-	}
+	go heap.Run(cmd.Context())
 	reloads, stop := requests(syscall.SIGHUP)
 	defer stop()
 	dumps, stopDumps := requests(syscall.SIGUSR1)
@@ -58,6 +53,9 @@ func run(cmd *cobra.Command, load func() (config.Loaded, error), prepare func(ro
 		return err
 	}
 	c := l.Config
+	if !c.EnableProfilingHandler {
+		goruntime.MemProfileRate = 0 // the samples would grow to about 2 MB
+	}
 	flush, err := logging.Setup(cmd.Context(), logging.Options{
 		Format: c.Logging.Format, Verbosity: int(c.Logging.Verbosity),
 		Destination: logging.Stderr(),
