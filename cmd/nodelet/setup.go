@@ -26,7 +26,7 @@ import (
 // setupOptions are the flags of nodelet setup.
 type setupOptions struct {
 	yes, dryRun, undo bool
-	root              string
+	root, ociRuntime  string
 }
 
 func setupCommand() *cobra.Command {
@@ -37,9 +37,13 @@ func setupCommand() *cobra.Command {
 		Long: `Fix these problems if nodelet check reports them: the pod network, IPv4 forwarding, the iptables
 FORWARD policy, containerd's cgroup driver and CNI plugin directory, and the sandbox image.
 On a new standalone machine, also set imagePullFallback: Local and routedAccess: None.
-Each change is shown first. --undo restores the files that setup changed.`,
+Each change is shown first. --undo restores the files that setup changed.
+
+--oci-runtime changes only the OCI runtime of new pods, after a trial sandbox has started with it.
+Pods start faster with crun than with runc; see nodelet help installation.`,
 		Example: `  sudo nodelet setup
   sudo nodelet setup --dry-run
+  sudo nodelet setup --oci-runtime crun
   sudo nodelet setup --undo`,
 		Args: noArgs,
 	}
@@ -47,11 +51,16 @@ Each change is shown first. --undo restores the files that setup changed.`,
 	cmd.Flags().BoolVarP(&o.yes, "yes", "y", false, "skip the confirmation prompt")
 	cmd.Flags().BoolVar(&o.dryRun, "dry-run", false, "show the changes without applying them")
 	cmd.Flags().BoolVar(&o.undo, "undo", false, "revert the changes of setup")
+	cmd.Flags().StringVar(&o.ociRuntime, "oci-runtime", "", "OCI runtime to select for new pods: crun, runc or the path of either")
 	cmd.Flags().StringVar(&o.root, "machine-root", "", "root of the machine's file system")
 	if err := cmd.Flags().MarkHidden("machine-root"); err != nil {
 		panic(err) // the flag is there
 	}
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		selects := cmd.Flags().Changed("oci-runtime")
+		if selects && o.undo {
+			return usageError(cmd, "--undo reverts all changes; to revert only the OCI runtime, use --oci-runtime runc without --undo")
+		}
 		l, err := loadConfig(cmd)
 		if err != nil {
 			return err
@@ -73,6 +82,9 @@ Each change is shown first. --undo restores the files that setup changed.`,
 		}
 		if o.undo {
 			return s.undo(cmd.Context())
+		}
+		if selects {
+			return s.selectOCIRuntime(cmd.Context())
 		}
 		return s.run(cmd.Context())
 	}
@@ -113,6 +125,31 @@ func (s *setupRun) run(ctx context.Context) error {
 	return s.conclude(&setup.Plan{}, results, true)
 }
 
+func (s *setupRun) selectOCIRuntime(ctx context.Context) (err error) {
+	defer func() {
+		if err != nil {
+			err = fmt.Errorf("cannot select the OCI runtime %q: %w", s.options.ociRuntime, err)
+		}
+	}()
+	change, err := preflight.NewRuntimeSwitch(ctx, s.looks, &s.loaded.Config, s.options.ociRuntime)
+	if err != nil {
+		return err
+	}
+	if change.From == change.To {
+		s.say("Nothing to do: containerd already uses " + change.To + ".")
+		return nil
+	}
+	plan, err := s.changes.PlanSwitch(change)
+	if err != nil {
+		return err
+	}
+	if done, err := s.apply(ctx, &plan); err != nil || !done {
+		return err
+	}
+	s.say("New pods use " + change.To + ". Keep " + change.From + " installed: existing pods use it until they are recreated.")
+	return nil
+}
+
 func (s *setupRun) undo(ctx context.Context) error {
 	plan, err := s.changes.Undo()
 	if err != nil {
@@ -122,7 +159,7 @@ func (s *setupRun) undo(ctx context.Context) error {
 		s.say(plan.String() + "Nothing to undo.")
 		return nil
 	}
-	if !s.options.dryRun {
+	if !s.options.dryRun && plan.NeedsDrain() {
 		if err := s.awaitNoPods(ctx); err != nil {
 			return err
 		}
@@ -143,7 +180,8 @@ func (s *setupRun) awaitNoPods(ctx context.Context) error {
 		return len(pods) == 0, nil
 	})
 	if err != nil && len(pods) > 0 {
-		return fmt.Errorf("cannot undo the setup while pods run: %s, such as %s; stop them first, with nodelet drain",
+		return fmt.Errorf("cannot undo the setup while pods run: %s, such as %s; stop them first, with nodelet drain\n"+
+			"to revert only the OCI runtime and keep the pods, run nodelet setup --oci-runtime runc",
 			count(len(pods), "pod"), pods[0])
 	}
 	return err

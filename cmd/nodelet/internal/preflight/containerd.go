@@ -28,6 +28,11 @@ type set struct {
 	path  []string
 }
 
+// handlerSetting is a value in the table of a runtime handler.
+func handlerSetting(handler string, value any, path ...string) set {
+	return set{value, append([]string{"containerd", "runtimes", handler}, path...)}
+}
+
 // configure returns the change that sets values in containerd's configuration. values gets the
 // version of the file. The file itself is changed and not one that it imports: until 2.0 what is
 // imported replaces all that the file says of a plug-in.
@@ -87,12 +92,12 @@ func (r *found) drive(driver string, result Result) Result {
 		result.Fix = "end the pods first: nodelet drain; then run nodelet setup, or " + result.Fix
 		return result
 	}
-	kind := cmp.Or(r.config.Containerd.Runtimes[name].Type, "io.containerd.runc.v2")
+	kind := cmp.Or(r.config.Containerd.Runtimes[name].Type, runcShim)
 	return result.by(r.configure(func(int) []set {
 		return []set{
 			// What a file says of a runtime replaces all of its defaults.
-			{kind, []string{"containerd", "runtimes", name, "runtime_type"}},
-			{driver == config.CgroupDriverSystemd, []string{"containerd", "runtimes", name, "options", "SystemdCgroup"}},
+			handlerSetting(name, kind, "runtime_type"),
+			handlerSetting(name, driver == config.CgroupDriverSystemd, "options", "SystemdCgroup"),
 		}
 	}))
 }

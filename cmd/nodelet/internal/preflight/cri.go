@@ -95,6 +95,12 @@ func (c criConfig) systemdCgroup() bool {
 	return is && on
 }
 
+// binary returns the OCI runtime that a handler names, or "" for the shim's default.
+func (c criConfig) binary(handler string) string {
+	name, _ := c.Containerd.Runtimes[handler].Options[binaryOption].(string)
+	return name
+}
+
 // confDir and binDirs are where the runtime looks for CNI, or where containerd
 // looks by default.
 func (c criConfig) confDir() string { return cmp.Or(c.CNI.ConfDir, "/etc/cni/net.d") }

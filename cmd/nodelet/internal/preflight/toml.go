@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"reflect"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/pelletier/go-toml/v2"
@@ -18,23 +19,38 @@ func setTOML(text string, value any, key ...string) (string, error) {
 	if err := toml.Unmarshal([]byte(text), &before); err != nil {
 		return "", fmt.Errorf("it is not valid: %w", err)
 	}
-	want, err := toml.Marshal(map[string]any{"x": value})
-	if err != nil {
-		return "", fmt.Errorf("cannot write %v: %w", value, err)
-	}
+	literal := formatTOML(value)
 	var as map[string]any
-	if err := toml.Unmarshal(want, &as); err != nil {
+	if err := toml.Unmarshal([]byte("x = "+literal), &as); err != nil {
 		return "", fmt.Errorf("cannot write %v: %w", value, err)
 	}
 	if reflect.DeepEqual(lookUp(before, key), as["x"]) {
 		return text, nil
 	}
-	changed := findTOMLKey(text, key).set(text, key, strings.TrimSpace(strings.TrimPrefix(string(want), "x = ")))
+	changed := findTOMLKey(text, key).set(text, key, literal)
 	var after map[string]any
 	if err := toml.Unmarshal([]byte(changed), &after); err != nil || !reflect.DeepEqual(lookUp(after, key), as["x"]) {
 		return "", fmt.Errorf("cannot set %s to %v: set it by hand", dotted(key), value)
 	}
 	return changed, nil
+}
+
+// formatTOML formats a value of setTOML, which validates the result. toml.Marshal would add 130 KB to the binary.
+func formatTOML(value any) string {
+	switch v := value.(type) {
+	case string:
+		if strings.Contains(v, "'") || !strconv.CanBackquote(v) {
+			return strconv.Quote(v)
+		}
+		return "'" + v + "'"
+	case []string:
+		items := make([]string, len(v))
+		for i := range v {
+			items[i] = formatTOML(v[i])
+		}
+		return "[" + strings.Join(items, ", ") + "]"
+	}
+	return fmt.Sprint(value)
 }
 
 func lookUp(table map[string]any, key []string) any {

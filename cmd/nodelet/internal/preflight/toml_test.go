@@ -38,6 +38,7 @@ func TestSet(t *testing.T) {
 		"a list over lines": {
 			"off = [\n  \"cri\", # why\n  \"x\",\n] # end\nz = 1\n", []string{"x"}, []string{"off"}, "off = ['x'] # end\nz = 1\n",
 		},
+		"special characters":   {"", []string{"it's", "a\nb", `c\"`}, []string{"x"}, `x = ["it's", "a\nb", 'c\"']` + "\n"},
 		"an empty list":        {"off = [\"cri\"]\n", []string{}, []string{"off"}, "off = []\n"},
 		"dotted":               {"[a]\nb.on = false\n", true, []string{"a", "b", "on"}, "[a]\nb.on = true\n"},
 		"one of many":          {"[[a]]\non = false\n[b]\n", true, []string{"b", "on"}, "[[a]]\non = false\n[b]\n  on = true\n"},

@@ -15,6 +15,9 @@ import (
 
 // Apply does what a plan says, and tells of each step that takes time.
 func (m Machine) Apply(ctx context.Context, p *Plan, say func(string)) error {
+	if p.runtimeSwitch != nil {
+		return m.applySwitch(ctx, p, say)
+	}
 	notes, err := m.read()
 	if err != nil {
 		return err

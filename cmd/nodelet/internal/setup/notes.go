@@ -54,6 +54,7 @@ func (n *notes) with(f File) notes {
 	} else {
 		if same(f.Before, n.Files[i].After) {
 			f.Before = n.Files[i].Before
+			f.OnlyOCIRuntime = f.OnlyOCIRuntime && n.Files[i].OnlyOCIRuntime
 		}
 		f.Restart = f.Restart || n.Files[i].Restart
 		n.Files[i] = f
@@ -88,7 +89,8 @@ func (m Machine) Undo() (Plan, error) {
 		case err != nil:
 			return p, fmt.Errorf("cannot take back the change of %s: %w", f.Path, err)
 		case same(now, f.After):
-			p.Files = append(p.Files, File{Path: f.Path, Before: now, After: f.Before, Restart: f.Restart, Reload: f.Reload})
+			f.Before, f.After = f.After, f.Before
+			p.Files = append(p.Files, f)
 		case !same(now, f.Before):
 			p.kept = append(p.kept, f.Path)
 			p.Notes = append(p.Notes, fmt.Sprintf("%s stays: somebody else has changed it since. What it held before is in %s",

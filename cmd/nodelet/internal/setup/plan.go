@@ -46,6 +46,8 @@ type File struct {
 	Restart bool `json:"restart,omitempty"`
 	// Reload is set for the agent's configuration.
 	Reload bool `json:"reload,omitempty"`
+	// OnlyOCIRuntime is set if the change only selects the OCI runtime, which does not affect running pods.
+	OnlyOCIRuntime bool `json:"onlyOCIRuntime,omitempty"`
 }
 
 // Plan is what is to be done, in this order: files, a restart of the runtime if one of them
@@ -59,10 +61,18 @@ type Plan struct {
 	undo bool
 	// kept are files that an undo leaves alone.
 	kept []string
+	// runtimeSwitch, if set, must pass its trial first, during which the only file holds trialConfig.
+	runtimeSwitch RuntimeSwitch
+	trialConfig   *string
 }
 
 // Empty reports whether there is nothing to do.
 func (p *Plan) Empty() bool { return len(p.Files) == 0 && len(p.Images) == 0 }
+
+// NeedsDrain reports whether an undo may remove something that running pods depend on.
+func (p *Plan) NeedsDrain() bool {
+	return len(p.Images) > 0 || slices.ContainsFunc(p.Files, func(f File) bool { return !f.OnlyOCIRuntime })
+}
 
 // Restarts reports whether the runtime has to be restarted.
 func (p *Plan) Restarts() bool {
@@ -138,6 +148,9 @@ func same(a, b *string) bool { return a == b || a != nil && b != nil && *a == *b
 // String shows a plan as people read it: each file with what is new in it, or what changes.
 func (p *Plan) String() string {
 	var b strings.Builder
+	if p.runtimeSwitch != nil {
+		b.WriteString("restart containerd with a temporary runtime handler, and start a trial sandbox; if it starts:\n")
+	}
 	for _, f := range p.Files {
 		switch {
 		case f.After == nil:

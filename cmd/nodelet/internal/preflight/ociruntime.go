@@ -1,0 +1,188 @@
+package preflight
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"google.golang.org/grpc/status"
+	"k8s.io/apimachinery/pkg/util/wait"
+	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
+
+	"nodelet.dev/nodelet/internal/apis/config"
+)
+
+const (
+	// runcShim is the runtime type that runs runc and compatible binaries.
+	runcShim = "io.containerd.runc.v2"
+	// binaryOption is the shim's option that names the binary.
+	binaryOption = "BinaryName"
+	// trialName names the trial sandbox and its temporary runtime handler.
+	trialName = "nodelet-trial"
+	// trialTimeout bounds each step of a trial: containerd's startup, and the sandbox's start and removal.
+	trialTimeout = time.Minute
+)
+
+// RuntimeSwitch replaces the OCI runtime binary of containerd's default handler. The handler keeps its name and other
+// settings, and containerd stores the binary with each sandbox, so existing pods are not affected.
+type RuntimeSwitch struct {
+	// From and To are the paths of the current and the desired binary.
+	From, To string
+
+	machine Machine
+	socket  string
+	runtime found
+}
+
+// NewRuntimeSwitch prepares the switch to a binary, given by path or by a name in PATH. It changes nothing.
+func NewRuntimeSwitch(ctx context.Context, m Machine, c *config.Configuration, binary string) (*RuntimeSwitch, error) {
+	path, err := exec.LookPath(binary)
+	if err == nil {
+		path, err = filepath.Abs(path)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("%w; install it, or give the path of its binary", err)
+	}
+	r := look(ctx, m, c)
+	for _, result := range r.results {
+		switch {
+		case slices.ContainsFunc(result.Changes, func(c Change) bool { return result.Status == Fail || c.Image != "" }):
+			return nil, fmt.Errorf("%s: %s; run nodelet setup without --oci-runtime first", result.Name, result.Message)
+		case result.Status == Fail && r.status == nil:
+			return nil, fmt.Errorf("%s: %s; %s", result.Name, result.Message, result.Fix)
+		}
+	}
+	name := r.config.Containerd.DefaultRuntimeName
+	if r.config.Containerd.Runtimes[name].Type != runcShim {
+		return nil, fmt.Errorf("the default runtime handler of %s is not of type %s; change its configuration by hand", r.name, runcShim)
+	}
+	current := cmp.Or(r.config.binary(name), "runc")
+	resolved, _ := exec.LookPath(current) // a binary that is missing can be replaced too
+	return &RuntimeSwitch{
+		From: cmp.Or(resolved, current), To: path, machine: m, socket: socketPath(c.ContainerRuntimeEndpoint), runtime: r,
+	}, nil
+}
+
+func (s *RuntimeSwitch) defaultHandler() string {
+	return s.runtime.config.Containerd.DefaultRuntimeName
+}
+
+// Changes returns two alternative changes to containerd's configuration. The first adds a handler that only the trial
+// uses, so that no pod starts with an untested binary. The second selects the binary.
+func (s *RuntimeSwitch) Changes() (trial, final Change) {
+	name := s.defaultHandler()
+	// A handler in the file replaces containerd's built-in one, so the default handler needs its type in both.
+	keepDefault := handlerSetting(name, runcShim, "runtime_type")
+	settings := []set{keepDefault, handlerSetting(trialName, runcShim, "runtime_type")}
+	options := s.runtime.config.Containerd.Runtimes[name].Options
+	for _, key := range slices.Sorted(maps.Keys(options)) {
+		value := options[key]
+		if number, ok := value.(float64); ok {
+			value = int64(number) // decoded from JSON; the shim has only integers
+		}
+		settings = append(settings, handlerSetting(trialName, value, "options", key))
+	}
+	settings = append(settings, handlerSetting(trialName, s.To, "options", binaryOption))
+	trial = s.runtime.configure(func(int) []set { return settings })
+	final = s.runtime.configure(func(int) []set { return []set{keepDefault, handlerSetting(name, s.To, "options", binaryOption)} })
+	return trial, final
+}
+
+// Try starts and removes a sandbox with the trial handler.
+func (s *RuntimeSwitch) Try(ctx context.Context) error {
+	if err := s.awaitHandler(ctx, trialName); err != nil {
+		return err
+	}
+	cri, err := s.machine.Runtime(s.socket, s.socket)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = cri.Close() }()
+	ctx = context.WithoutCancel(ctx) //nolint:forbidigo // an interrupted start would outlive its handler
+	if err = s.runSandbox(ctx, cri); err != nil {
+		reason := strings.TrimSpace(status.Convert(err).Message())
+		err = fmt.Errorf("the trial sandbox did not start: %s\n%s", reason, s.advice(reason))
+	}
+	return errors.Join(err, removeTrialSandboxes(ctx, cri))
+}
+
+// Verify checks that containerd's default handler uses the desired binary.
+func (s *RuntimeSwitch) Verify(ctx context.Context) error {
+	return s.awaitHandler(ctx, s.defaultHandler())
+}
+
+// awaitHandler waits for a restarted containerd, and checks that a handler has the desired binary.
+func (s *RuntimeSwitch) awaitHandler(ctx context.Context, name string) error {
+	cri, err := s.machine.Runtime(s.socket, s.socket)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = cri.Close() }()
+	var response *runtimeapi.StatusResponse
+	if wait.PollUntilContextTimeout(ctx, 100*time.Millisecond, trialTimeout, true, func(ctx context.Context) (bool, error) {
+		response, err = cri.Status(ctx, &runtimeapi.StatusRequest{Verbose: true})
+		return err == nil, nil
+	}) != nil {
+		return fmt.Errorf("containerd is not ready after its restart: %w; see journalctl -u containerd", err)
+	}
+	if parseConfig(response.GetInfo()).binary(name) != s.To {
+		return fmt.Errorf("containerd did not apply the change to %s; if an imported file overrides it, set %s there by hand",
+			s.runtime.file, binaryOption)
+	}
+	return nil
+}
+
+func trialLabels() map[string]string { return map[string]string{"nodelet.dev/trial": "true"} }
+
+func (s *RuntimeSwitch) runSandbox(ctx context.Context, cri Runtime) error {
+	ctx, cancel := context.WithTimeout(ctx, trialTimeout)
+	defer cancel()
+	// An existing parent cgroup and the host network leave nothing to clean up but the sandbox.
+	parent := "/"
+	if s.runtime.config.systemdCgroup() {
+		parent = "/system.slice"
+	}
+	_, err := cri.RunPodSandbox(ctx, &runtimeapi.RunPodSandboxRequest{RuntimeHandler: trialName, Config: &runtimeapi.PodSandboxConfig{
+		Metadata: &runtimeapi.PodSandboxMetadata{Name: trialName, Namespace: trialName, Uid: fmt.Sprint(s.machine.Now.UnixNano())},
+		Labels:   trialLabels(),
+		Linux: &runtimeapi.LinuxPodSandboxConfig{CgroupParent: parent, SecurityContext: &runtimeapi.LinuxSandboxSecurityContext{
+			NamespaceOptions: &runtimeapi.NamespaceOption{Network: runtimeapi.NamespaceMode_NODE},
+			Seccomp:          &runtimeapi.SecurityProfile{ProfileType: runtimeapi.SecurityProfile_RuntimeDefault},
+		}},
+	}})
+	return err
+}
+
+// removeTrialSandboxes selects by label, because a failed start or a killed setup can leave a sandbox too.
+func removeTrialSandboxes(ctx context.Context, cri Runtime) error {
+	ctx, cancel := context.WithTimeout(ctx, trialTimeout)
+	defer cancel()
+	list, err := cri.ListPodSandbox(ctx, &runtimeapi.ListPodSandboxRequest{Filter: &runtimeapi.PodSandboxFilter{LabelSelector: trialLabels()}})
+	for _, sandbox := range list.GetItems() {
+		_, errStop := cri.StopPodSandbox(ctx, &runtimeapi.StopPodSandboxRequest{PodSandboxId: sandbox.GetId()})
+		_, errRemove := cri.RemovePodSandbox(ctx, &runtimeapi.RemovePodSandboxRequest{PodSandboxId: sandbox.GetId()})
+		err = errors.Join(err, errStop, errRemove)
+	}
+	if err != nil {
+		return fmt.Errorf("cannot remove the sandbox %s: %w; remove it with crictl rmp -f", trialName, err)
+	}
+	return nil
+}
+
+// advice says what to do about a failed trial.
+func (s *RuntimeSwitch) advice(reason string) string {
+	switch {
+	case strings.Contains(reason, "unknown version specified"):
+		return fmt.Sprintf("%s is too old for containerd %s: install a newer release, such as crun 1.27", s.To, s.runtime.version)
+	case strings.Contains(reason, "hybrid mode"):
+		return "crun does not support hybrid cgroups: boot with systemd.unified_cgroup_hierarchy=1 to use cgroup v2"
+	}
+	return fmt.Sprintf("check that %s is a current OCI runtime that supports containerd's cgroup driver; see journalctl -u containerd", s.To)
+}

@@ -1,0 +1,81 @@
+package setup
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"nodelet.dev/nodelet/cmd/nodelet/internal/preflight"
+)
+
+// rollbackTimeout bounds the restart of containerd after a failed switch.
+const rollbackTimeout = 2 * time.Minute
+
+// RuntimeSwitch is a change of the OCI runtime, as implemented by [preflight.RuntimeSwitch].
+type RuntimeSwitch interface {
+	// Changes returns two alternative changes to one file.
+	Changes() (trial, final preflight.Change)
+	// Try runs after containerd has restarted with the trial change.
+	Try(ctx context.Context) error
+	// Verify runs after containerd has restarted with the final change.
+	Verify(ctx context.Context) error
+}
+
+// PlanSwitch returns the plan that changes the OCI runtime if its trial succeeds.
+func (m Machine) PlanSwitch(s RuntimeSwitch) (Plan, error) {
+	trial, final := s.Changes()
+	var p, temporary Plan
+	err := m.edit(&p, final)
+	if err == nil {
+		err = m.edit(&temporary, trial)
+	}
+	if err != nil {
+		return Plan{}, fmt.Errorf("cannot change %s: %w", final.File, err)
+	}
+	p.Files[0].OnlyOCIRuntime = true
+	p.runtimeSwitch, p.trialConfig = s, temporary.Files[0].After
+	return p, nil
+}
+
+// applySwitch applies a plan of PlanSwitch. After a failure or an interrupt, it restores the file and the notes.
+func (m Machine) applySwitch(ctx context.Context, p *Plan, say func(string)) error {
+	original := p.Files[0]
+	saved, err := m.read()
+	if err != nil {
+		return err
+	}
+	if err = m.tryAndSwitch(ctx, p, say); err == nil {
+		return nil
+	}
+	if ctx.Err() != nil {
+		err = errors.New("interrupted")
+	}
+	if now, errRead := m.content(original.Path); errRead == nil && same(now, original.Before) && !same(now, original.After) {
+		return errors.Join(err, m.write(saved)) // the first write failed
+	}
+	say("restoring " + original.Path + " and restarting containerd")
+	if errPut := m.put(original.Path, original.Before); errPut != nil {
+		return fmt.Errorf("%w\n%w; restore it with nodelet setup --undo", err, errPut)
+	}
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), rollbackTimeout) //nolint:forbidigo // also after an interrupt
+	defer cancel()
+	return errors.Join(err, m.write(saved), m.Restart(ctx))
+}
+
+// tryAndSwitch records both steps in the notes, so that an undo also works after a crash between them.
+func (m Machine) tryAndSwitch(ctx context.Context, p *Plan, say func(string)) error {
+	trial, final := p.Files[0], p.Files[0]
+	trial.After, final.Before = p.trialConfig, p.trialConfig
+	if err := m.Apply(ctx, &Plan{Files: []File{trial}}, say); err != nil {
+		return err
+	}
+	say("starting a trial sandbox")
+	if err := errors.Join(p.runtimeSwitch.Try(ctx), ctx.Err()); err != nil {
+		return err
+	}
+	if err := m.Apply(ctx, &Plan{Files: []File{final}}, say); err != nil {
+		return err
+	}
+	return p.runtimeSwitch.Verify(ctx)
+}
