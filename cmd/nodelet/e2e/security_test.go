@@ -261,11 +261,11 @@ func waiting(p *corev1.Pod, container string) corev1.ContainerStateWaiting {
 	return corev1.ContainerStateWaiting{}
 }
 
-// idmapMounts reports whether the runc of the machine can do what user namespaces
+// idmapMounts reports whether the OCI runtime can do what user namespaces
 // of pods need.
 func idmapMounts(t *testing.T) bool {
 	t.Helper()
-	out, err := exec.CommandContext(t.Context(), "runc", "features").Output()
+	out, err := exec.CommandContext(t.Context(), testenv.OCIRuntime(), "features").Output()
 	require.NoError(t, err)
 	var features struct {
 		Linux struct {

@@ -44,6 +44,7 @@ disabled_plugins = [%[11]s]
       [plugins."io.containerd.grpc.v1.cri".containerd.runtimes.runc.options]
         SystemdCgroup = %[12]t
         Root = %[10]q
+        BinaryName = %[14]q
 
     [plugins."io.containerd.grpc.v1.cri".containerd.runtimes.other]
       runtime_type = "io.containerd.runc.v2"
@@ -51,6 +52,7 @@ disabled_plugins = [%[11]s]
       [plugins."io.containerd.grpc.v1.cri".containerd.runtimes.other.options]
         SystemdCgroup = %[12]t
         Root = %[10]q
+        BinaryName = %[14]q
 `
 
 const configV2 = `version = 3
@@ -89,6 +91,7 @@ disabled_plugins = [%[11]s]
     [plugins.'io.containerd.cri.v1.runtime'.containerd.runtimes.runc.options]
       SystemdCgroup = %[12]t
       Root = %[10]q
+      BinaryName = %[14]q
 
   [plugins.'io.containerd.cri.v1.runtime'.containerd.runtimes.other]
     runtime_type = 'io.containerd.runc.v2'
@@ -96,6 +99,7 @@ disabled_plugins = [%[11]s]
     [plugins.'io.containerd.cri.v1.runtime'.containerd.runtimes.other.options]
       SystemdCgroup = %[12]t
       Root = %[10]q
+      BinaryName = %[14]q
 
 [plugins.'io.containerd.grpc.v1.cri']
   stream_server_address = '127.0.0.1'
@@ -127,7 +131,7 @@ type Settings struct {
 	SystemdCgroup bool
 }
 
-func writeConfig(l layout, flavor Flavor, s Settings) error {
+func writeConfig(l layout, flavor Flavor, ociRuntime string, s Settings) error {
 	format := configDebian
 	if flavor == V2 {
 		format = configV2
@@ -137,7 +141,7 @@ func writeConfig(l layout, flavor Flavor, s Settings) error {
 		disabled = strconv.Quote("io.containerd.grpc.v1.cri")
 	}
 	text := fmt.Sprintf(format, l.file("root"), l.state(), l.socket(), l.file("opt"), PauseImage, !mayLowerOOMScore(),
-		cniPluginDir, l.cniConf(), "overlayfs", l.runcRoot(), disabled, s.SystemdCgroup, l.file(CDIDir))
+		cniPluginDir, l.cniConf(), "overlayfs", l.runcRoot(), disabled, s.SystemdCgroup, l.file(CDIDir), ociRuntime)
 	if err := os.WriteFile(l.config(), []byte(text), 0o600); err != nil {
 		return fmt.Errorf("cannot write containerd's configuration: %w", err)
 	}
@@ -184,7 +188,7 @@ func writeCNI(l layout, n network, masquerade bool) error {
 
 // pathEnv puts the flavor's own binaries first: containerd finds its shim on PATH.
 func pathEnv(b binaries) []string {
-	path := filepath.Dir(b.Containerd) + ":" + filepath.Dir(b.Runc) + ":/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
+	path := filepath.Dir(b.Containerd) + ":/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 	return []string{"PATH=" + path, "HOME=/root", "TMPDIR=" + os.TempDir(), "GOMAXPROCS=" + strconv.Itoa(maxProcs)}
 }
 

@@ -102,7 +102,7 @@ func (c *Containerd) prepare(ctx context.Context, o Options) error {
 	if err := mountStore(c.layout.file("root"), o.StoreBytes); err != nil {
 		return err
 	}
-	if err := writeConfig(c.layout, o.Flavor, Settings{}); err != nil {
+	if err := writeConfig(c.layout, o.Flavor, c.saved.Binaries.Runc, Settings{}); err != nil {
 		return err
 	}
 	return writeCNI(c.layout, c.saved.Network, o.Masquerade)
@@ -214,7 +214,7 @@ func (c *Containerd) Restart(ctx context.Context) error {
 // Reconfigure writes the configuration anew and restarts the daemon with it. It waits until CRI is ready, or where that
 // is disabled until containerd answers.
 func (c *Containerd) Reconfigure(ctx context.Context, s Settings) error {
-	if err := writeConfig(c.layout, c.saved.Flavor, s); err != nil {
+	if err := writeConfig(c.layout, c.saved.Flavor, c.saved.Binaries.Runc, s); err != nil {
 		return err
 	}
 	if !s.DisableCRI {

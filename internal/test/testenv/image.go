@@ -168,21 +168,13 @@ func buildLayer(entries []entry) (v1.Layer, error) {
 // Import loads images under the given names, such as "nodelet.local/busybox:2", and waits until CRI shows them. They
 // stay usable without any registry.
 func (c *Containerd) Import(ctx context.Context, images map[string]v1.Image) error {
-	tagged := make(map[name.Tag]v1.Image, len(images))
-	for ref, image := range images {
-		tag, err := name.NewTag(ref)
-		if err != nil {
-			return fmt.Errorf("cannot import image %q: %w", ref, err)
-		}
-		tagged[tag] = image
-	}
 	archive, err := os.CreateTemp(string(c.layout), "import-*.tar")
 	if err != nil {
 		return fmt.Errorf("cannot write an image archive: %w", err)
 	}
 	defer func() { _ = os.Remove(archive.Name()) }()
 	defer func() { _ = archive.Close() }()
-	if err := tarball.MultiWrite(tagged, archive); err != nil {
+	if err := WriteArchive(archive, images); err != nil {
 		return fmt.Errorf("cannot write an image archive: %w", err)
 	}
 	out, err := exec.CommandContext(ctx, c.saved.Binaries.Ctr, "--address", c.Address(), "--namespace", "k8s.io",
@@ -196,4 +188,17 @@ func (c *Containerd) Import(ctx context.Context, images map[string]v1.Image) err
 		}
 	}
 	return nil
+}
+
+// WriteArchive writes images, keyed by name, in the format of docker save.
+func WriteArchive(w io.Writer, images map[string]v1.Image) error {
+	tagged := make(map[name.Tag]v1.Image, len(images))
+	for ref, image := range images {
+		tag, err := name.NewTag(ref)
+		if err != nil {
+			return fmt.Errorf("invalid image name %q: %w", ref, err)
+		}
+		tagged[tag] = image
+	}
+	return tarball.MultiWrite(tagged, w)
 }

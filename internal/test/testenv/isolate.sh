@@ -27,6 +27,7 @@ mount --rbind /sys/fs/cgroup /run/cgroup
 umount --lazy /sys
 mount -t sysfs sysfs /sys
 mount --move /run/cgroup /sys/fs/cgroup
+if [ -n "${TEST_OCI_RUNTIME:-}" ]; then "$(dirname "$0")/legacy-cgroups.sh"; fi
 
 # Nothing listens on this address, so lookups fail at once. With systemd-resolved, the file is a link into /run.
 echo 'nameserver 198.51.100.1' >/run/resolv.conf

@@ -1,6 +1,7 @@
 package testenv
 
 import (
+	"cmp"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -36,6 +37,8 @@ type Options struct {
 	// BinDir holds containerd, containerd-shim-runc-v2 and ctr of the V2 flavor. Default: bin/containerd-2.4.2 of the
 	// repository that the working directory belongs to.
 	BinDir string
+	// OCIRuntime is the name or path of the OCI runtime. Default: [OCIRuntime].
+	OCIRuntime string
 	// Masquerade lets pods reach the world outside the machine. It costs iptables calls for every sandbox.
 	Masquerade bool
 	// StoreBytes puts the images and their content on a file system of that size of their own, in memory. Zero means on
@@ -45,7 +48,11 @@ type Options struct {
 	Owned bool
 }
 
+// OCIRuntime returns the OCI runtime of this run: $TEST_OCI_RUNTIME, which make CRUN=1 sets, or runc.
+func OCIRuntime() string { return cmp.Or(os.Getenv("TEST_OCI_RUNTIME"), "runc") }
+
 func (o Options) withDefaults() (Options, error) {
+	o.OCIRuntime = cmp.Or(o.OCIRuntime, OCIRuntime())
 	if !filepath.IsAbs(o.Dir) {
 		return o, fmt.Errorf("cannot start containerd in %q: the directory must be an absolute path", o.Dir)
 	}

@@ -53,7 +53,7 @@ func findBinaries(o Options) (binaries, error) {
 		b.Containerd, b.Ctr = find("containerd", "containerd"), find("ctr", "containerd")
 		find("containerd-shim-runc-v2", "containerd")
 	}
-	b.Runc = find("runc", "runc")
+	b.Runc = find(o.OCIRuntime, filepath.Base(o.OCIRuntime))
 	find("iptables", "iptables")
 	find("ip", "iproute2")
 	for _, plugin := range []string{"bridge", "host-local", "loopback", "portmap"} {
