@@ -27,6 +27,9 @@ CONTAINERD_DIR     := $(BIN)/containerd-$(CONTAINERD_VERSION:v%=%)
 KUBERNETES_VERSION := 1.34.3
 ETCD_VERSION       := 3.4.16
 OPENKRUISE_VERSION := v1.8.0
+# Debian 12's crun is too old for containerd 2.
+CRUN_VERSION       := 1.27
+CRUN_BINARY        := $(TOOLS)/crun-$(CRUN_VERSION)/bin/crun
 HELM_VERSION       := 4.2.0
 CLIENTS            := k9s=0.50.18 stern=1.34.0 prometheus=2.34.0
 # Debian builds Prometheus without Kubernetes discovery.
@@ -42,6 +45,9 @@ PACKAGES      := $(DEMO_PACKAGES) postgresql redis-tools xz-utils bind9-dnsutils
 # Installing nginx, HAProxy or Prometheus would start a server, so their packages are only unpacked.
 PROXIES        := nginx haproxy
 PROMETHEUS_DIR := $(BIN)/prometheus
+# Installing podman would enable services and add a CNI network, so only its dependencies are installed.
+PODMAN_DIR      := $(BIN)/podman
+PODMAN_PACKAGES := conmon golang-github-containers-common libdevmapper1.02.1 libgpgme11 libsubid4
 unpack = mkdir -p $(2); cd $(2); apt-get download -q $(1) || { apt-get update -q; apt-get download -q $(1); }; \
 	dpkg-deb -x $(1)_*.deb .; rm $(1)_*.deb
 # While this file exists, installing PostgreSQL creates no database, and so starts none.
@@ -68,6 +74,12 @@ HALF    ?=
 SEED    ?= 0
 FUZZTIME ?= 30s
 SOAK    ?= 30m
+
+# CRUN=1 runs test-real and bench on crun instead of runc.
+ifeq ($(CRUN),1)
+test-real bench: export TEST_OCI_RUNTIME := $(CRUN_BINARY)
+test-real: $(CRUN_BINARY)
+endif
 
 ## First steps
 
@@ -320,10 +332,12 @@ fuzz: ## fuzz the parsers and the planner, FUZZTIME each
 
 # The kubelet is built from source: conda-forge's is older, and it is slower and larger.
 # The benchmark has no network, so the simulator's modules are downloaded first.
-bench: deps containerd controlplane build ## compare nodelet with the kubelet in the stages that match RUN, as root
+bench: PACKAGES += $(PODMAN_PACKAGES)
+bench: deps containerd controlplane build $(CRUN_BINARY) $(PODMAN_DIR)/usr/bin/podman ## compare nodelet with the kubelet and podman in the stages that match RUN, as root
 	testdata/conformance/build.sh $(SUITE_DIR) kubelet
 	go list -deps -test ./internal/test/sim > /dev/null
-	go run ./internal/test/bench -nodelet $(BIN)/nodelet -kubelet $(SUITE_DIR)/kubelet -run '$(RUN)'
+	go run ./internal/test/bench -nodelet $(BIN)/nodelet -kubelet $(SUITE_DIR)/kubelet -run '$(RUN)' \
+		-crun $(CRUN_BINARY) -podman $(PODMAN_DIR)/usr/bin/podman -baseline '$(BASELINE)'
 
 golden: ## rewrite the transcripts
 	go test ./internal/podsync/plan -count=1 -args -rewrite
@@ -342,6 +356,13 @@ deps: ## install the Debian packages that are missing
 
 $(PROMETHEUS_DIR)/usr/bin/prometheus:
 	@echo "==> unpacking Prometheus"; $(call unpack,prometheus,$(PROMETHEUS_DIR))
+
+$(PODMAN_DIR)/usr/bin/podman:
+	@echo "==> unpacking podman"; $(call unpack,podman,$(PODMAN_DIR))
+
+$(CRUN_BINARY):
+	@command -v micromamba > /dev/null || { echo "install micromamba, or put crun into $(@D)"; exit 1; }
+	micromamba create -q -y -p $(TOOLS)/crun-$(CRUN_VERSION) -c conda-forge crun=$(CRUN_VERSION)
 
 tools: $(TOOLS)/golangci-lint $(TOOLS)/deadcode $(TOOLS)/gotestsum containerd ## build the pinned tools
 

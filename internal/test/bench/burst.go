@@ -14,13 +14,15 @@ const settles = 8 * time.Second
 // burstConcurrency is how many pods the direct calls start at a time. It keeps a small machine busy.
 const burstConcurrency = 8
 
+func burstMeasure(n int) measure {
+	return measure{key: fmt.Sprint("Burst", n), title: fmt.Sprintf("%d pods at once, to the last start", n), unit: unitTime}
+}
+
 // burst starts and removes many pods at once.
 func (b *bench) burst(ctx context.Context) error {
 	n := b.o.burst
-	last := measure{
-		key: fmt.Sprint("Burst", n), title: fmt.Sprintf("%d pods at once, to the last start", n), unit: unitTime, goal: "0.5 x kubelet",
-	}
-	removal := measure{
+	last := burstMeasure(n)
+	stop := measure{
 		key: fmt.Sprint("Remove", n), title: fmt.Sprintf("%d pods removed, to the last stop", n), unit: unitTime, goal: "below the kubelet",
 	}
 	if err := b.burstOnce(ctx, last); err != nil {
@@ -30,8 +32,11 @@ func (b *bench) burst(ctx context.Context) error {
 	if err := b.footprint(strconv.Itoa(n), fmt.Sprintf("%d pods", n)); err != nil {
 		return err
 	}
+	if err := stackMemory(ctx, b.results, b.agent.subject, b.runtime.Dir(), n, b.agent.pid()); err != nil {
+		return err
+	}
 	// nodelet's CPU time includes the cleanup, which the kubelet defers.
-	var took time.Duration
+	var took removal
 	spent, err := cpuDuring(b.agent.pid(), func() (err error) {
 		took, err = b.removeAll(ctx, pollCoarse)
 		return err
@@ -39,8 +44,11 @@ func (b *bench) burst(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	b.results.took(removal, b.agent.subject, took)
-	b.results.took(removal.agentCPU(), b.agent.subject, spent)
+	b.results.took(stop, b.agent.subject, took.stopped)
+	b.results.took(stop.agentCPU("1 x kubelet"), b.agent.subject, spent)
+	if b.isNodelet() {
+		b.results.took(cleanupMeasure(n), b.agent.subject, took.removed)
+	}
 	if !b.direct() {
 		return nil
 	}
@@ -49,7 +57,7 @@ func (b *bench) burst(ctx context.Context) error {
 		return err
 	}
 	b.results.took(last, subjectRaw, started)
-	b.results.took(removal, subjectRaw, stopped)
+	b.results.took(stop, subjectRaw, stopped)
 	return nil
 }
 
@@ -77,12 +85,12 @@ func (b *bench) burstOnce(ctx context.Context, last measure) error {
 		longest = max(longest, at.Sub(began))
 	}
 	b.results.took(last, b.agent.subject, longest)
-	b.results.took(last.agentCPU(), b.agent.subject, spent)
+	b.results.took(last.agentCPU("0.5 x kubelet"), b.agent.subject, spent)
 	b.results.add(measure{key: last.key + "Median", title: "the same, median pod", unit: unitTime}, b.agent.subject, median(starts))
 	return nil
 }
 
 // agentCPU is the measure of the agent's CPU time during m.
-func (m measure) agentCPU() measure {
-	return measure{key: m.key + "CPU", title: "the same, CPU time of the agent", unit: unitTime}
+func (m measure) agentCPU(goal string) measure {
+	return measure{key: m.key + "CPU", title: "the same, CPU time of the agent", unit: unitTime, goal: goal}
 }

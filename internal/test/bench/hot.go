@@ -16,17 +16,17 @@ import (
 // the image of all other pods.
 func hotVersions() []string { return []string{"nodelet.local/busybox:2", "nodelet.local/busybox:3"} }
 
-// importHot puts these images on the runtime.
-func importHot(ctx context.Context, c *testenv.Containerd) error {
+// hotImages builds these images.
+func hotImages(ctx context.Context) (map[string]v1.Image, error) {
 	images := map[string]v1.Image{}
 	for i, name := range hotVersions() {
 		image, err := testenv.Busybox(ctx, strconv.Itoa(i+2))
 		if err != nil {
-			return err
+			return nil, err
 		}
 		images[name] = image
 	}
-	return c.Import(ctx, images)
+	return images, nil
 }
 
 // hotSet is a set with one sidecar that is upgraded hot.

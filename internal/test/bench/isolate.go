@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"os/exec"
 	goruntime "runtime"
 	"strings"
 	"syscall"
@@ -28,8 +29,12 @@ func isolate(ctx context.Context) error {
 		return fmt.Errorf("cannot make the mounts private: %w", err)
 	}
 	errs := []error{testenv.SetUpOwnNetwork(ctx)}
-	for _, dir := range []string{"/var/lib", "/var/log"} {
+	for _, dir := range []string{"/var/lib", "/var/log", "/dev/shm"} { // podman keeps its locks in /dev/shm
 		errs = append(errs, syscall.Mount("tmpfs", dir, "tmpfs", 0, "size=64m"))
+	}
+	// Only crun needs this, but all subjects must run with the same cgroups.
+	if out, err := exec.CommandContext(ctx, "internal/test/testenv/legacy-cgroups.sh").CombinedOutput(); err != nil {
+		errs = append(errs, fmt.Errorf("cannot hide hybrid cgroups: %w: %s", err, out))
 	}
 	for _, name := range []string{
 		"vm/overcommit_memory", "vm/panic_on_oom", "kernel/panic", "kernel/panic_on_oops",

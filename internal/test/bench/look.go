@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"golang.org/x/sync/errgroup"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
 )
 
@@ -71,6 +73,9 @@ func (r *raw) instances(ctx context.Context, name string) ([]*runtimeapi.Contain
 			continue
 		}
 		s, err := r.rt.ContainerStatus(ctx, &runtimeapi.ContainerStatusRequest{ContainerId: c.GetId()})
+		if status.Code(err) == codes.NotFound {
+			continue // the agent has removed it since
+		}
 		if err != nil {
 			return nil, fmt.Errorf("cannot get the status of a container: %w", err)
 		}

@@ -1,5 +1,5 @@
-// Command bench compares nodelet with the kubelet and with direct CRI calls in one run, because figures of two runs on
-// a shared machine are not comparable. It is the program behind make bench.
+// Command bench compares nodelet with the kubelet, podman and direct CRI calls in one run, because figures of two runs
+// on a shared machine are not comparable. It is the program behind make bench.
 package main
 
 import (
@@ -20,6 +20,8 @@ import (
 // options are the flags.
 type options struct {
 	nodelet, kubelet string
+	podman, crun     string
+	baseline         string
 	flavor           string
 	stages           *regexp.Regexp
 	hostNetwork      bool
@@ -38,6 +40,9 @@ func main() {
 	o := options{stages: regexp.MustCompile("")}
 	flag.StringVar(&o.nodelet, "nodelet", "bin/nodelet", "the binary to measure")
 	flag.StringVar(&o.kubelet, "kubelet", "", "a kubelet to compare it with")
+	flag.StringVar(&o.podman, "podman", "", "a podman to compare it with, in the stage podman")
+	flag.StringVar(&o.crun, "crun", "", "absolute path of a crun to compare with runc, in the stages single, swap, burst and podman")
+	flag.StringVar(&o.baseline, "baseline", "", "an earlier nodelet to compare it with, in the stage command")
 	flag.StringVar(&o.flavor, "flavor", string(testenv.V2), "containerd to measure on: debian or v2")
 	flag.Func("run", "regular expression for the stages to run", func(text string) (err error) {
 		o.stages, err = regexp.Compile(text)
@@ -77,7 +82,9 @@ func run(ctx context.Context, o options) (err error) {
 		name string
 		run  func(context.Context, options, string, *results) error
 	}{
+		{"command", commandStart},
 		{"", onContainerd}, // selects its own stages
+		{"podman", onPodman},
 		{"change-pods", changeWithPods},
 		{"change-files", changeWithFiles},
 		{"change-watchers", changeWithWatchers},
@@ -92,7 +99,12 @@ func run(ctx context.Context, o options) (err error) {
 		}
 	}
 	// The results before a failure are worth reading too.
+	fmt.Fprintf(os.Stdout, "The OCI runtime is %s, except in columns that name crun.\n\n", testenv.OCIRuntime())
 	r.comparison(os.Stdout)
+	r.pair(os.Stdout, subjectCrun, subjectNodelet)
+	r.pair(os.Stdout, subjectNodelet, subjectPodman)
+	r.pair(os.Stdout, subjectCrun, subjectPodmanCrun)
+	r.pair(os.Stdout, subjectNodelet, subjectBaseline)
 	r.growth(os.Stdout)
 	r.samples(os.Stdout)
 	return err

@@ -24,27 +24,43 @@ func (b *bench) running(ctx context.Context, n int) error {
 	})
 }
 
-// gone waits until the runtime has no ready sandbox of the agent, and returns the time since began. That is the end of
-// a deletion for both agents: nodelet then removes the sandboxes at once, and the kubelet within a minute.
-func (b *bench) gone(ctx context.Context, began time.Time, every time.Duration) (took time.Duration, err error) {
+// removal holds the times from a deletion until the sandboxes have stopped, and until they are removed. The kubelet
+// leaves the latter to its garbage collection, so it is measured only for nodelet.
+type removal struct{ stopped, removed time.Duration }
+
+// cleanupMeasure is the time until n pods are removed from the runtime, which is when podman kube down returns.
+func cleanupMeasure(n int) measure {
+	title := fmt.Sprintf("%d pods removed, to an empty runtime", n)
+	if n == 1 {
+		title = "delete command to an empty runtime"
+	}
+	return measure{key: fmt.Sprint("Cleanup", n), title: title, unit: unitTime}
+}
+
+func startMeasure() measure {
+	return measure{key: "Start", title: "manifest written to container started", unit: unitTime, goal: "1.05 x direct"}
+}
+
+// gone waits for the end of a deletion of all pods.
+func (b *bench) gone(ctx context.Context, began time.Time, every time.Duration) (took removal, err error) {
 	none := func(ready bool) error {
 		return b.agent.await(ctx, every, func() (bool, error) {
 			left, err := b.raw.left(ctx, ready)
 			return left == 0, err
 		})
 	}
-	err, took = none(true), time.Since(began)
-	if err == nil && b.direct() {
-		err = none(false)
+	err, took.stopped = none(true), time.Since(began)
+	if err == nil && b.isNodelet() {
+		err, took.removed = none(false), time.Since(began)
 	}
 	return took, err
 }
 
 // removeAll removes all manifests, and returns how long their pods took to stop.
-func (b *bench) removeAll(ctx context.Context, every time.Duration) (time.Duration, error) {
+func (b *bench) removeAll(ctx context.Context, every time.Duration) (removal, error) {
 	began, err := b.agent.clear()
 	if err != nil {
-		return 0, err
+		return removal{}, err
 	}
 	return b.gone(ctx, began, every)
 }
@@ -62,7 +78,7 @@ func (b *bench) memoryIdle(context.Context) error {
 func (b *bench) footprint(key, title string) error {
 	resident, anonymous, err := memory(b.agent.pid())
 	goals := map[string][2]string{
-		"0": {"40 MB", "18 MB"}, "50": {"", "0.5 x kubelet"}, "100": {"", "30 MB"}, "Cluster": {"99 MB", "38 MB"},
+		"0": {"40 MB", "18 MB"}, "50": {"", "0.5 x kubelet"}, "100": {"", "0.5 x kubelet"}, "Cluster": {"99 MB", "38 MB"},
 	}[key]
 	who := b.agent.subject
 	b.results.add(measure{key: "Resident" + key, title: "resident memory, " + title, unit: unitBytes, goal: goals[0]}, who, resident)
@@ -72,7 +88,7 @@ func (b *bench) footprint(key, title string) error {
 
 // single starts and stops one pod at a time, in turn with the direct calls, so that both meet the same noise.
 func (b *bench) single(ctx context.Context) error {
-	start := measure{key: "Start", title: "manifest written to container started", unit: unitTime, goal: "1.05 x direct"}
+	start := startMeasure()
 	remove := measure{key: "Remove", title: "manifest removed to pod stopped", unit: unitTime}
 	command := measure{key: "Delete", title: "the same, nodelet with nodelet delete", unit: unitTime, goal: "1 x kubelet"}
 	for i := range 2 * b.o.samples {
@@ -85,40 +101,44 @@ func (b *bench) single(ctx context.Context) error {
 			b.results.took(start, subjectRaw, started)
 			b.results.took(stop, subjectRaw, stopped)
 		}
-		started, stopped, err := b.once(ctx, fmt.Sprint("single-", i), b.direct() && stop == command)
+		byCommand := b.isNodelet() && stop == command
+		started, took, err := b.once(ctx, fmt.Sprint("single-", i), byCommand)
 		if err != nil {
 			return err
 		}
 		b.results.took(start, b.agent.subject, started)
-		b.results.took(stop, b.agent.subject, stopped)
+		b.results.took(stop, b.agent.subject, took.stopped)
+		if byCommand {
+			b.results.took(cleanupMeasure(1), b.agent.subject, took.removed)
+		}
 	}
 	return nil
 }
 
-func (b *bench) once(ctx context.Context, name string, byCommand bool) (started, stopped time.Duration, err error) {
+func (b *bench) once(ctx context.Context, name string, byCommand bool) (started time.Duration, took removal, err error) {
 	time.Sleep(5 * pollCoarse) // for the cleanup of the previous pod
 	began, err := b.agent.apply(name)
 	if err != nil {
-		return 0, 0, err
+		return 0, took, err
 	}
 	if err := b.running(ctx, 1); err != nil {
-		return 0, 0, err
+		return 0, took, err
 	}
 	at, err := b.raw.startOf(ctx, name)
 	if err != nil {
-		return 0, 0, err
+		return 0, took, err
 	}
 	time.Sleep(pollCoarse) // the shell must install its trap
 	if !byCommand {
-		stopped, err = b.removeAll(ctx, pollFine)
-		return at.Sub(began), stopped, err
+		took, err = b.removeAll(ctx, pollFine)
+		return at.Sub(began), took, err
 	}
 	deleted := time.Now()
 	if _, err := b.agent.command(ctx, "delete", "bench/pod/"+name, "--static-pod-path", b.agent.path("manifests")); err != nil {
-		return 0, 0, err
+		return 0, took, err
 	}
-	stopped, err = b.gone(ctx, deleted, pollFine)
-	return at.Sub(began), stopped, err
+	took, err = b.gone(ctx, deleted, pollFine)
+	return at.Sub(began), took, err
 }
 
 // restart kills containers and measures from the end of one instance to the
@@ -228,7 +248,7 @@ func (b *bench) watch(ctx context.Context, n int, key, title string) error {
 	}
 	goal := ""
 	if n == 100 {
-		goal = "0.3 %, kubelet / 30"
+		goal = "0.3 %, kubelet / 40"
 	}
 	b.results.add(measure{key: "Idle" + key, title: "idle CPU, " + title, unit: unitCPU, goal: goal},
 		b.agent.subject, float64(spent)/float64(watch)*100)

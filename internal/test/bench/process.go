@@ -1,9 +1,9 @@
 package main
 
 import (
+	"errors"
 	"fmt"
 	"os"
-	"strconv"
 	"strings"
 	"time"
 
@@ -33,22 +33,20 @@ func cpuDuring(pid int, work func() error) (time.Duration, error) {
 
 // memory returns the resident and the anonymous memory of a process in bytes.
 func memory(pid int) (resident, anonymous float64, err error) {
-	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))
+	rss, errRSS := procValue(pid, "status", "VmRSS")
+	anon, errAnon := procValue(pid, "status", "RssAnon")
+	return float64(rss) * 1024, float64(anon) * 1024, errors.Join(errRSS, errAnon)
+}
+
+// procValue returns the number of a key in a file below /proc/PID. Sizes are in kB.
+func procValue(pid int, file, key string) (value int, err error) {
+	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/%s", pid, file))
 	if err != nil {
-		return 0, 0, err
+		return 0, err
 	}
-	for line := range strings.Lines(string(text)) {
-		f := strings.Fields(line)
-		if len(f) < 2 {
-			continue
-		}
-		kb, _ := strconv.ParseFloat(f[1], 64)
-		switch f[0] {
-		case "VmRSS:":
-			resident = kb * 1024
-		case "RssAnon:":
-			anonymous = kb * 1024
-		}
+	_, rest, _ := strings.Cut(string(text), "\n"+key+":")
+	if _, err := fmt.Sscan(rest, &value); err != nil {
+		return 0, fmt.Errorf("cannot read %s of process %d: %w", key, pid, err)
 	}
-	return resident, anonymous, nil
+	return value, nil
 }

@@ -10,9 +10,13 @@ import (
 
 // Who is measured.
 const (
-	subjectRaw     = "direct" // the CRI calls that every agent must make
-	subjectNodelet = "nodelet"
-	subjectKubelet = "kubelet"
+	subjectRaw        = "direct" // the CRI calls that every agent must make
+	subjectNodelet    = "nodelet"
+	subjectKubelet    = "kubelet"
+	subjectCrun       = "nodelet-crun"
+	subjectPodman     = "podman"
+	subjectPodmanCrun = "podman-crun"
+	subjectBaseline   = "baseline" // an earlier nodelet
 	// The sizes of a node in a measure of growth.
 	subjectUsual   = "usual"
 	subjectTenfold = "tenfold"
@@ -62,6 +66,17 @@ func (r *results) comparison(w io.Writer) {
 		if direct, ours, kubelet := v[subjectRaw], v[subjectNodelet], v[subjectKubelet]; len(ours) > 0 {
 			fmt.Fprintf(w, "| %s | %s | %s | %s | %s | %s | %s |\n",
 				m.title, m.text(direct), m.text(ours), m.text(kubelet), ratio(ours, direct), ratio(ours, kubelet), m.goal)
+		}
+	}
+}
+
+// pair writes the results of two subjects side by side, if they have a measure in common.
+func (r *results) pair(w io.Writer, a, b string) {
+	header := fmt.Sprintf("\n| measure | %[1]s | %[2]s | %[1]s / %[2]s |\n|---|---|---|---|\n", a, b)
+	for _, m := range r.order {
+		if v := r.values[m.key]; len(v[a]) > 0 && len(v[b]) > 0 {
+			fmt.Fprintf(w, "%s| %s | %s | %s | %s |\n", header, m.title, m.text(v[a]), m.text(v[b]), ratio(v[a], v[b]))
+			header = ""
 		}
 	}
 }

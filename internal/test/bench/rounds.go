@@ -17,6 +17,7 @@ type bench struct {
 	raw     *raw
 	results *results
 	agent   *agent
+	runtime *testenv.Containerd
 }
 
 // stage is one measurement of a running agent.
@@ -25,63 +26,90 @@ type stage struct {
 	run         func(context.Context) error
 	once        bool // only in the first round
 	onlyNodelet bool
+	crun        bool // also with crun
 }
 
-func (b *bench) stages() []stage {
+// stages returns the selected stages of a subject in a round.
+func (b *bench) stages(subject string, round int) []stage {
 	return slices.DeleteFunc([]stage{
 		{name: "empty", run: b.memoryIdle},
-		{name: "single", run: b.single},
+		{name: "single", run: b.single, crun: true},
 		{name: "restart", run: b.restart},
-		{name: "swap", run: b.swap, onlyNodelet: true},
+		{name: "swap", run: b.swap, onlyNodelet: true, crun: true},
 		{name: "hot", run: b.hot, onlyNodelet: true},
-		{name: "burst", run: b.burst},
+		{name: "burst", run: b.burst, crun: true},
 		{name: "idle", run: b.idle},
 		{name: "flushes", run: b.flushes, once: true, onlyNodelet: true},
 		{name: "workloads", run: b.workloads, once: true, onlyNodelet: true},
 		{name: "cluster", run: b.cluster, once: true}, // last: it restarts the agent as a node
-	}, func(s stage) bool { return !b.o.stages.MatchString(s.name) })
+	}, func(s stage) bool {
+		return !b.o.stages.MatchString(s.name) || s.once && round > 0 ||
+			s.onlyNodelet && subject == subjectKubelet || !s.crun && subject == subjectCrun
+	})
 }
 
 // direct reports whether the direct calls are measured now. A kubelet would delete their pods.
 func (b *bench) direct() bool { return b.agent.subject == subjectNodelet }
 
-// onContainerd gives the agents turns on one containerd, in an order that alternates between rounds.
-func onContainerd(ctx context.Context, o options, dir string, r *results) (err error) {
-	b := &bench{o: o, results: r}
-	if len(b.stages()) == 0 {
+// isNodelet reports whether the agent is nodelet, on any OCI runtime.
+func (b *bench) isNodelet() bool { return b.agent.subject != subjectKubelet }
+
+// onContainerd gives the agents turns, in an order that alternates between rounds.
+func onContainerd(ctx context.Context, o options, dir string, r *results) error {
+	subjects := []string{subjectNodelet}
+	if o.crun != "" {
+		subjects = append(subjects, subjectCrun)
+	}
+	if o.kubelet != "" {
+		subjects = append(subjects, subjectKubelet)
+	}
+	for round := range o.rounds {
+		for _, subject := range subjects {
+			b := &bench{o: o, results: r}
+			if err := b.onNewContainerd(ctx, subject, filepath.Join(dir, fmt.Sprint(subject, round)), round); err != nil {
+				return err
+			}
+		}
+		slices.Reverse(subjects)
+	}
+	return nil
+}
+
+// onNewContainerd runs a turn on its own containerd, whose memory then does not depend on earlier turns.
+func (b *bench) onNewContainerd(ctx context.Context, subject, dir string, round int) (err error) {
+	if len(b.stages(subject, round)) == 0 {
 		return nil
 	}
-	c, err := testenv.Start(ctx, testenv.Options{Dir: filepath.Join(dir, "c"), Flavor: testenv.Flavor(o.flavor)})
+	images, err := hotImages(ctx)
 	if err != nil {
 		return err
 	}
-	defer func() { err = errors.Join(err, c.Stop(context.WithoutCancel(ctx))) }() //nolint:forbidigo // to clean up after an interrupt
-	if err := importHot(ctx, c); err != nil {
+	o := testenv.Options{Dir: filepath.Join(dir, "c"), Flavor: testenv.Flavor(b.o.flavor)}
+	if subject == subjectCrun {
+		o.OCIRuntime = b.o.crun
+	}
+	if b.runtime, err = testenv.Start(ctx, o); err != nil {
 		return err
 	}
-	conn, err := c.Dial()
+	defer func() { err = errors.Join(err, b.runtime.Stop(context.WithoutCancel(ctx))) }() //nolint:forbidigo // to clean up after an interrupt
+	if err := b.runtime.Import(ctx, images); err != nil {
+		return err
+	}
+	conn, err := b.runtime.Dial()
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, conn.Close()) }()
-	if b.raw, err = newRaw(conn, filepath.Join(dir, "r"), o.hostNetwork); err != nil {
+	if b.raw, err = newRaw(conn, filepath.Join(dir, "r"), b.o.hostNetwork); err != nil {
 		return err
 	}
-	for round := range o.rounds {
-		agents := []*agent{newNodelet(o.nodelet, filepath.Join(dir, fmt.Sprint("n", round)), c.Endpoint())}
-		if o.kubelet != "" {
-			agents = append(agents, newKubelet(o.kubelet, filepath.Join(dir, fmt.Sprint("k", round)), c.Endpoint()))
-		}
-		if round%2 == 1 {
-			slices.Reverse(agents)
-		}
-		for _, b.agent = range agents {
-			if err := b.turn(ctx, round); err != nil {
-				return err
-			}
-		}
+	if subject == subjectKubelet {
+		b.agent = newKubelet(b.o.kubelet, filepath.Join(dir, "a"), b.runtime.Endpoint())
+	} else {
+		b.agent = newNodelet(b.o.nodelet, filepath.Join(dir, "a"), b.runtime.Endpoint())
+		b.agent.subject = subject
 	}
-	return nil
+	return b.turn(ctx, round)
 }
 
 // turn starts the agent, runs its stages, and leaves the runtime empty.
@@ -101,10 +129,7 @@ func (b *bench) turn(ctx context.Context, round int) (err error) {
 	if err := b.clear(ctx); err != nil {
 		return err
 	}
-	for _, s := range b.stages() {
-		if s.once && round > 0 || s.onlyNodelet && !b.direct() {
-			continue
-		}
+	for _, s := range b.stages(b.agent.subject, round) {
 		fmt.Fprintf(os.Stderr, "round %d: %s: %s\n", round+1, b.agent.subject, s.name)
 		if err := s.run(ctx); err != nil {
 			return fmt.Errorf("%s: %w", s.name, err)

@@ -1,0 +1,107 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+
+	"nodelet.dev/nodelet/internal/test/testenv"
+)
+
+// processTable is a snapshot of the host's processes, by pid.
+type processTable struct {
+	args     map[int][]string
+	children map[int][]int
+}
+
+func readProcesses() (processTable, error) {
+	t := processTable{args: map[int][]string{}, children: map[int][]int{}}
+	dirs, err := filepath.Glob("/proc/[0-9]*")
+	for _, dir := range dirs {
+		pid, _ := strconv.Atoi(filepath.Base(dir))
+		cmdline, _ := os.ReadFile(dir + "/cmdline")
+		parent, err := procValue(pid, "status", "PPid")
+		if err != nil || len(cmdline) == 0 {
+			continue // it has exited, or is a kernel thread
+		}
+		t.args[pid] = strings.Split(strings.TrimSuffix(string(cmdline), "\x00"), "\x00")
+		t.children[parent] = append(t.children[parent], pid)
+	}
+	return t, err
+}
+
+// find returns the processes of the named programs that have a path below dir as an argument.
+func (t processTable) find(dir string, programs ...string) (pids []int) {
+	for pid, args := range t.args {
+		if slices.Contains(programs, filepath.Base(args[0])) &&
+			slices.ContainsFunc(args, func(arg string) bool { return strings.HasPrefix(arg, dir+"/") }) {
+			pids = append(pids, pid)
+		}
+	}
+	return pids
+}
+
+// stackMemory records the proportional set size of the agent, if any, and of the runtime whose files are in dir.
+// PSS counts a shared page once, so the parts add up. The pods' own containers are left out.
+func stackMemory(ctx context.Context, r *results, subject, dir string, pods int, agent ...int) error {
+	image, err := testenv.Pause(ctx)
+	if err != nil {
+		return err
+	}
+	config, err := image.ConfigFile()
+	if err != nil {
+		return err
+	}
+	t, err := readProcesses()
+	if err != nil {
+		return err
+	}
+	monitors := t.find(dir, "containerd-shim-runc-v2", "conmon")
+	var pauses []int
+	for _, monitor := range monitors {
+		for _, pid := range t.children[monitor] {
+			if slices.Equal(t.args[pid], config.Config.Entrypoint) {
+				pauses = append(pauses, pid)
+			}
+		}
+	}
+	if len(pauses) != pods {
+		return fmt.Errorf("found %d pause processes for %d pods of %s", len(pauses), pods, subject)
+	}
+	for _, pid := range pauses {
+		pauses = append(pauses, t.children[pid]...) // the test image's pause is a shell
+	}
+	total := 0
+	record := func(key, title string, kB int) {
+		r.add(measure{key: fmt.Sprint("PSS", pods, key), title: fmt.Sprintf("PSS with %d pods: %s", pods, title), unit: unitBytes},
+			subject, float64(kB)*1024)
+	}
+	for _, part := range []struct {
+		key, title string
+		pids       []int
+	}{
+		{"Agent", "agent", agent},
+		{"Containerd", "containerd", t.find(dir, "containerd")},
+		{"Shims", "shims or conmon", monitors},
+		{"Pause", "pause or infra processes", pauses},
+	} {
+		sum := 0
+		for _, pid := range part.pids {
+			kB, err := procValue(pid, "smaps_rollup", "Pss")
+			if err != nil {
+				return err
+			}
+			sum += kB
+		}
+		if len(part.pids) > 0 {
+			record(part.key, part.title, sum)
+		}
+		total += sum
+	}
+	record("", "whole stack", total)
+	return nil
+}
