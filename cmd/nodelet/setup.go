@@ -38,9 +38,7 @@ func setupCommand() *cobra.Command {
 FORWARD policy, containerd's cgroup driver and CNI plugin directory, and the sandbox image.
 On a new standalone machine, also set imagePullFallback: Local and routedAccess: None.
 Each change is shown first. --undo restores the files that setup changed.
-
---oci-runtime changes only the OCI runtime of new pods, after a trial sandbox has started with it.
-Pods start faster with crun than with runc; see nodelet help installation.`,
+--oci-runtime changes only the runtime of new pods, after a trial; see nodelet help installation.`,
 		Example: `  sudo nodelet setup
   sudo nodelet setup --dry-run
   sudo nodelet setup --oci-runtime crun
@@ -51,7 +49,7 @@ Pods start faster with crun than with runc; see nodelet help installation.`,
 	cmd.Flags().BoolVarP(&o.yes, "yes", "y", false, "skip the confirmation prompt")
 	cmd.Flags().BoolVar(&o.dryRun, "dry-run", false, "show the changes without applying them")
 	cmd.Flags().BoolVar(&o.undo, "undo", false, "revert the changes of setup")
-	cmd.Flags().StringVar(&o.ociRuntime, "oci-runtime", "", "OCI runtime to select for new pods: crun, runc or the path of either")
+	cmd.Flags().StringVar(&o.ociRuntime, "oci-runtime", "", "OCI runtime for new pods: crun, runc or a path")
 	cmd.Flags().StringVar(&o.root, "machine-root", "", "root of the machine's file system")
 	if err := cmd.Flags().MarkHidden("machine-root"); err != nil {
 		panic(err) // the flag is there
