@@ -16,7 +16,12 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
+
+	"nodelet.dev/nodelet/runtime/convert"
 )
+
+// windowBytes is the size of the HTTP/2 flow control windows.
+const windowBytes = 1 << 20
 
 // connection holds the gRPC connections to a runtime. Once established, they reconnect by themselves.
 type connection struct {
@@ -34,7 +39,7 @@ func (c *connection) invoke(ctx context.Context, method string, request, reply a
 	if strings.HasPrefix(method, "/"+runtimeapi.ImageService_ServiceDesc.ServiceName+"/") {
 		return c.images.Invoke(ctx, method, request, reply, options...)
 	}
-	if streaming := streamingMethod(method); streaming != "" && !c.unaryLists.Load() {
+	if streaming := streamingMethod(method); streaming != "" && !c.unaryLists.Load() && !selectsOnePod(request) {
 		err := c.streamList(ctx, streaming, request, reply)
 		if status.Code(err) != codes.Unimplemented {
 			return err
@@ -54,6 +59,17 @@ func streamingMethod(method string) string {
 	}[method]
 }
 
+// selectsOnePod reports whether a list request is for one pod. Its response is small, and a unary call is cheaper.
+func selectsOnePod(request any) bool {
+	switch r := request.(type) {
+	case *runtimeapi.ListPodSandboxRequest:
+		return r.GetFilter().GetLabelSelector()[convert.LabelPodUID] != ""
+	case *runtimeapi.ListContainersRequest:
+		return r.GetFilter().GetLabelSelector()[convert.LabelPodUID] != ""
+	}
+	return false
+}
+
 // streamList merges the responses of a streaming list call into reply.
 func (c *connection) streamList(ctx context.Context, method string, request, reply any) error {
 	list, ok := reply.(proto.Message)
@@ -71,15 +87,15 @@ func (c *connection) streamList(ctx context.Context, method string, request, rep
 	if err := stream.CloseSend(); err != nil {
 		return err
 	}
-	for {
-		part := list.ProtoReflect().New().Interface()
+	for part := list; ; part = list.ProtoReflect().New().Interface() {
 		switch err := stream.RecvMsg(part); {
 		case errors.Is(err, io.EOF):
 			return nil
 		case err != nil:
 			return err
+		case part != list: // the first response needs no copy
+			proto.Merge(list, part)
 		}
-		proto.Merge(list, part)
 	}
 }
 
@@ -138,6 +154,8 @@ func connectTo(
 	conn, err := grpc.NewClient("passthrough:///"+endpoint, grpc.WithContextDialer(dialer), grpc.WithAuthority("localhost"),
 		grpc.WithTransportCredentials(insecure.NewCredentials()),
 		grpc.WithConnectParams(grpc.ConnectParams{Backoff: delays, MinConnectTimeout: dialTimeout}),
+		// To size dynamic windows, gRPC follows nearly every response with a ping.
+		grpc.WithStaticStreamWindowSize(windowBytes), grpc.WithStaticConnWindowSize(windowBytes),
 		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(maxMessageBytes)))
 	if err != nil {
 		return nil, err

@@ -1,6 +1,7 @@
 package runtime
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"time"
@@ -16,27 +17,52 @@ import (
 // maxStatusCalls limits the concurrent status calls of one inspection.
 const maxStatusCalls = 8
 
+// maxSequentialItems is the number of sandboxes and containers up to which a pod is inspected without goroutines, which
+// cost more than they save: most statuses are cached.
+const maxSequentialItems = 3
+
 // Inspect returns the full status of a pod.
 func (c *Client) Inspect(ctx context.Context, uid types.UID) (PodStatus, error) {
-	o := PodStatus{TakenAt: time.Now()}
+	takenAt := time.Now()
 	sandboxes, containers, err := c.listSandboxesAndContainers(ctx, convert.PodSelector(string(uid)), convert.PodSelector(string(uid)))
 	if err != nil {
 		return PodStatus{}, wrapError(err, "", "inspect pod %s", uid)
 	}
+	return c.inspectItems(ctx, uid, takenAt, sandboxes, containers)
+}
+
+// InspectListed is Inspect without its list calls. The status is as old as the listing, which must come from List.
+func (c *Client) InspectListed(ctx context.Context, l Listing, uid types.UID) (PodStatus, error) {
+	return c.inspectItems(ctx, uid, l.TakenAt, l.sandboxes[uid], l.containers[uid])
+}
+
+func (c *Client) inspectItems(
+	ctx context.Context, uid types.UID, takenAt time.Time, sandboxes []*runtimeapi.PodSandbox, containers []*runtimeapi.Container,
+) (PodStatus, error) {
+	o := PodStatus{TakenAt: takenAt}
 	earlierBoot := map[string]bool{}
 	foundSandboxes := make([]*Sandbox, len(sandboxes))
 	foundContainers := make([]*pod.Container, len(containers))
 	group, gctx := errgroup.WithContext(ctx)
 	group.SetLimit(maxStatusCalls)
+	run := group.Go
+	var failure error
+	if len(sandboxes)+len(containers) <= maxSequentialItems {
+		run = func(inspect func() error) {
+			if failure == nil {
+				failure = inspect()
+			}
+		}
+	}
 	for i, s := range sandboxes {
 		earlierBoot[s.GetId()] = convert.Sandbox(s, c.options.Node.BootID).EarlierBoot
-		group.Go(func() (err error) {
+		run(func() (err error) {
 			foundSandboxes[i], err = c.inspectSandbox(gctx, s)
 			return err
 		})
 	}
 	for i, l := range containers {
-		group.Go(func() (err error) {
+		run(func() (err error) {
 			foundContainers[i], err = c.inspectContainer(gctx, l)
 			if earlierBoot[l.GetPodSandboxId()] && pod.ClassOf(err) == pod.ClassUnknown {
 				// A power failure corrupted the runtime's metadata. See EndEarlierBoots.
@@ -47,7 +73,7 @@ func (c *Client) Inspect(ctx context.Context, uid types.UID) (PodStatus, error) 
 			return err
 		})
 	}
-	if err := group.Wait(); err != nil {
+	if err := cmp.Or(group.Wait(), failure); err != nil {
 		return PodStatus{}, wrapError(err, "", "inspect pod %s", uid)
 	}
 	o.Sandboxes = nonNil(foundSandboxes)

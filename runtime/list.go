@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"k8s.io/apimachinery/pkg/types"
+	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
 
 	"nodelet.dev/nodelet/runtime/convert"
 )
@@ -18,11 +19,18 @@ type Listing struct {
 	Pods map[types.UID]PodStatus
 	// Foreign holds the IDs of other agents' sandboxes.
 	Foreign []string
+
+	// The list items by pod, for InspectListed.
+	sandboxes  map[types.UID][]*runtimeapi.PodSandbox
+	containers map[types.UID][]*runtimeapi.Container
 }
 
 // List lists all pods in two calls, and evicts removed sandboxes and containers from the cache.
 func (c *Client) List(ctx context.Context) (Listing, error) {
-	out := Listing{TakenAt: time.Now(), Pods: map[types.UID]PodStatus{}}
+	out := Listing{
+		TakenAt: time.Now(), Pods: map[types.UID]PodStatus{},
+		sandboxes: map[types.UID][]*runtimeapi.PodSandbox{}, containers: map[types.UID][]*runtimeapi.Container{},
+	}
 	sandboxes, containers, err := c.listSandboxesAndContainers(ctx, nil, convert.OwnedSelector())
 	if err != nil {
 		return Listing{}, wrapError(err, "", "list pods")
@@ -34,7 +42,7 @@ func (c *Client) List(ctx context.Context) (Listing, error) {
 			out.Foreign = append(out.Foreign, s.GetId())
 			continue
 		}
-		listed[s.GetId()] = true
+		listed[s.GetId()], out.sandboxes[uid] = true, append(out.sandboxes[uid], s)
 		c.cache.setOwner(s.GetId(), uid)
 		sandbox := convert.Sandbox(s, c.options.Node.BootID)
 		if status, ok := c.cache.sandbox(s.GetId(), s.GetState()); ok {
@@ -49,7 +57,7 @@ func (c *Client) List(ctx context.Context) (Listing, error) {
 		if !ok {
 			continue
 		}
-		listed[l.GetId()] = true
+		listed[l.GetId()], out.containers[uid] = true, append(out.containers[uid], l)
 		c.cache.setOwner(l.GetId(), uid)
 		container := convert.Container(l)
 		if status, ok := c.cache.container(l.GetId(), l.GetState()); ok {

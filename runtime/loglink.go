@@ -6,7 +6,9 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"strings"
 
+	"k8s.io/apimachinery/pkg/types"
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
 
 	"nodelet.dev/nodelet/runtime/convert"
@@ -33,6 +35,14 @@ func (c *Client) linkLog(status *runtimeapi.ContainerStatus) error {
 func (c *Client) unlinkLog(id string) error {
 	if c.options.ContainerLogLinksDir == "" {
 		return nil
+	}
+	// The path NAMESPACE_NAME_UID/CONTAINER/N.log yields the link's name, which saves a search among those of all pods.
+	dir := filepath.Dir(c.cache.logPath(id))
+	if parts := strings.SplitN(filepath.Base(filepath.Dir(dir)), "_", 3); len(parts) == 3 {
+		name := convert.LogLink(types.NamespacedName{Namespace: parts[0], Name: parts[1]}, filepath.Base(dir), id)
+		if os.Remove(filepath.Join(c.options.ContainerLogLinksDir, name)) == nil {
+			return nil
+		}
 	}
 	links, err := filepath.Glob(filepath.Join(c.options.ContainerLogLinksDir, "*-"+id+".log"))
 	if err != nil {

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"sync"
 
+	"github.com/prometheus/procfs"
 	"golang.org/x/sys/unix"
 	"k8s.io/apimachinery/pkg/util/sets"
 	"k8s.io/klog/v2"
@@ -65,9 +66,10 @@ func (r *removedSandboxes) shims() map[int]string {
 		return nil // avoid scanning /proc
 	}
 	leaked := map[int]string{}
-	for _, p := range processes() {
-		if id := shimOf(p.pid); ids.Has(id) {
-			leaked[p.pid] = id
+	all, _ := procfs.AllProcs() // none without /proc
+	for _, p := range all {
+		if id := shimOf(p.PID); ids.Has(id) {
+			leaked[p.PID] = id
 		}
 	}
 	return leaked

@@ -75,6 +75,13 @@ func (c *statusCache) container(id string, state runtimeapi.ContainerState) (*ru
 	return entry, ok && entry.GetState() == state
 }
 
+// logPath returns the log path of a container, or "" if its status is not cached.
+func (c *statusCache) logPath(id string) string {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.containers[id].GetLogPath()
+}
+
 // storeContainer caches the status of a running or exited container.
 func (c *statusCache) storeContainer(status *runtimeapi.ContainerStatus) {
 	switch status.GetState() {
