@@ -16,6 +16,9 @@ type inspection struct {
 	due     time.Time // zero while the inspection runs and no other is requested
 	listed  PodStatus // change that a relist found while the inspection ran
 	exits   pendingExits
+
+	requestedAt time.Time // of the latest request
+	attempted   bool
 }
 
 // scheduleInspection requests an inspection after a delay, unless one is due earlier.
@@ -26,7 +29,8 @@ func (p *PLEG) scheduleInspection(uid types.UID, delay time.Duration) *inspectio
 		p.inspections[uid] = in
 		heap.Push(&p.scheduled, in)
 	}
-	in.due = earliest(in.due, p.clock.Now().Add(delay))
+	in.requestedAt = p.clock.Now()
+	in.due = earliest(in.due, in.requestedAt.Add(delay))
 	if !in.running {
 		heap.Fix(&p.scheduled, in.index)
 	}
@@ -44,6 +48,7 @@ func (p *PLEG) startInspections(ctx context.Context, now time.Time) time.Time {
 		heap.Pop(&p.scheduled)
 		p.inspecting++
 		in.running, in.due, in.listed = true, time.Time{}, PodStatus{}
+		in.attempted = true
 		p.health.startInspection(in.uid, now)
 		p.calls.Go(func() {
 			ctx, cancel := p.clock.WithTimeout(ctx, p.options.Timeout)
@@ -81,9 +86,30 @@ func (p *PLEG) handleInspection(in *inspection, status PodStatus, err error) {
 	if events := DiffPod(in.uid, p.statuses[in.uid], status); len(events) > 0 {
 		p.changes.put(Change{UID: in.uid, Observed: status, Events: events})
 	}
+	p.setStatus(in.uid, status)
+}
+
+// handleConsumerInspection cancels a scheduled inspection that status makes redundant. Exits and containers that are
+// still starting need the PLEG's own, because their events precede the change in CRI.
+func (p *PLEG) handleConsumerInspection(uid types.UID, status PodStatus) {
+	in := p.inspections[uid]
+	if in == nil || in.attempted || len(in.exits) > 0 || !status.TakenAt.After(in.requestedAt) {
+		return
+	}
+	for i := range status.Containers {
+		if kindOf(status.Containers[i].State) == Changed {
+			return
+		}
+	}
+	heap.Remove(&p.scheduled, in.index)
+	delete(p.inspections, uid)
+	p.setStatus(uid, status)
+}
+
+func (p *PLEG) setStatus(uid types.UID, status PodStatus) {
 	if len(status.Sandboxes)+len(status.Containers) == 0 {
-		delete(p.statuses, in.uid)
+		delete(p.statuses, uid)
 	} else {
-		p.statuses[in.uid] = status
+		p.statuses[uid] = status
 	}
 }

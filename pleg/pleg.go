@@ -65,6 +65,22 @@ func (p *PLEG) Changes() *Changes { return p.changes }
 // Relist requests a relist. Requests are coalesced and rate limited.
 func (p *PLEG) Relist() { p.queue.requestRelist() }
 
+// Seed sets the statuses that the consumer already has, so that those pods are inspected and reported only once they
+// change. It ignores a status whose TakenAt is zero, and must be called before Run.
+func (p *PLEG) Seed(pods Listing) {
+	for uid, status := range pods {
+		if !status.TakenAt.IsZero() {
+			p.statuses[uid] = status
+		}
+	}
+}
+
+// Inspected passes on the result of the consumer's own inspection. The PLEG may then skip the inspection for events that
+// echo the consumer's actions, and does not report those changes. It never blocks.
+func (p *PLEG) Inspected(uid types.UID, status PodStatus) {
+	p.queue.addCompletion(func() { p.handleConsumerInspection(uid, status) })
+}
+
 // Run watches the runtime until ctx is done, then waits for the calls in flight.
 func (p *PLEG) Run(ctx context.Context) {
 	p.scheduleRelist(0)
