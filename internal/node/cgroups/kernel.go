@@ -3,9 +3,11 @@ package cgroups
 import (
 	"errors"
 	"io"
+	"maps"
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 
 	"github.com/opencontainers/cgroups"
 	"github.com/opencontainers/cgroups/manager"
@@ -15,6 +17,9 @@ import (
 
 // mountPoint is where the hierarchies are.
 const mountPoint = "/sys/fs/cgroup"
+
+// kernelCPUPeriod is the CPU period of a new cgroup, in microseconds.
+const kernelCPUPeriod = 100_000
 
 // kernel changes groups.
 type kernel interface {
@@ -104,6 +109,18 @@ func (l *linux) apply(n Name, d Driver, v Values) error {
 	m, err := l.groupOf(config(n, d, r))
 	if err != nil {
 		return err
+	}
+	if d == Cgroupfs && !l.known.V2 && len(n) > 1 && strings.HasPrefix(n.last(d), podPrefix) {
+		// For each write to a cpuset or a CPU quota, the kernel visits the cgroups of all pods. The runtime creates the
+		// cpuset, in which nothing is set here, and a new cgroup already has no quota.
+		if r.CpuQuota == -1 && r.CpuPeriod == kernelCPUPeriod && !l.exists(n, d) {
+			r.CpuQuota, r.CpuPeriod = 0, 0
+		}
+		paths := maps.Clone(m.GetPaths())
+		delete(paths, "cpuset")
+		if m, err = manager.NewWithPaths(config(n, d, r), paths); err != nil {
+			return err
+		}
 	}
 	if err := m.Apply(-1); err != nil {
 		return asked(n, d, err)
