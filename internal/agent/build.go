@@ -193,7 +193,7 @@ func (a *Agent) newSyncLoop(
 		manager: manager, workers: workers, store: a.store, pods: r.Pods, view: view, images: r.Images, nodeChanged: r.NodeChanged,
 		housekeeper: housekeeping.New(housekeeping.Options{
 			Endpoint: a.cfg.ContainerRuntimeEndpoint, LogsDir: a.cfg.PodLogsDir, Runtime: r.Client, PLEG: r.PLEG, Store: a.store,
-			Pods: r.Pods, Events: a.events, Logs: r.Logs, Cgroups: r.Cgroups, Volumes: r.Volumes, Now: r.Now,
+			Pods: r.Pods, Events: a.events, Logs: r.Logs, Cgroups: r.Cgroups, Volumes: r.Volumes, Now: r.Now, Adoption: r.Adoption,
 		}),
 		health: view.Health, objects: kept, pleg: r.PLEG, claims: r.Volumes.Claims, users: r.Users, devices: r.Devices,
 		updateServices: func() { r.Services.SetEndpoints(r.Objects.Endpoints()); r.Services.Set(kept.Services()) },
@@ -212,7 +212,7 @@ func (r *components) workerConfig(ports *network.HostPorts) podworkers.Config {
 	return podworkers.Config{
 		Runtime: workerdeps.Runtime{
 			Client: r.Client, Cgroups: r.Cgroups, Images: r.Images, Events: r.Events, Services: r.Services, Objects: r.Objects, Volumes: r.Volumes,
-			Devices: r.Devices, DNS: r.PodDNS, Names: r.Names, PodAPI: r.PodAPI,
+			Devices: r.Devices, DNS: r.PodDNS, Names: r.Names, PodAPI: r.PodAPI, PLEG: r.PLEG, Adoption: r.Adoption,
 		},
 		Volumes: workerdeps.Volumes{
 			Mounter: volumes.Mounter{Manager: r.Volumes, SubPaths: r.Client.SubPaths, ClusterDomain: r.Started.ClusterDomain},

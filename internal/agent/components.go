@@ -24,6 +24,7 @@ import (
 	"nodelet.dev/nodelet/internal/node/cgroups"
 	"nodelet.dev/nodelet/internal/node/devices"
 	"nodelet.dev/nodelet/internal/node/gc"
+	"nodelet.dev/nodelet/internal/node/housekeeping"
 	"nodelet.dev/nodelet/internal/node/logs"
 	"nodelet.dev/nodelet/internal/node/volumes"
 	"nodelet.dev/nodelet/internal/pod"
@@ -66,6 +67,7 @@ type components struct {
 	shared
 	Client   *runtime.Client
 	PLEG     *pleg.PLEG
+	Adoption *housekeeping.Adoption
 	Images   *images.Manager
 	Logs     *logs.Manager
 	Activity *activity.Tracker
@@ -90,7 +92,7 @@ func newComponents(ctx context.Context, o shared, m machine) *components {
 	o.CSI, o.Devices = newClusterCSI(o), newDevices(o, !m.noPlugins)
 	r := &components{
 		shared: o, Users: node.NewUserRanges(o.Store), Probed: metrics.NewProbes(o.Pods.Has),
-		usesKey: usesKey(o.Store), tracer: newTracer(o.Started, o.Facts.Name, o.Version),
+		usesKey: usesKey(o.Store), tracer: newTracer(o.Started, o.Facts.Name, o.Version), Adoption: housekeeping.NewAdoption(),
 	}
 	r.Activity = activity.New(o.Metrics, r.tracer, o.Events, o.Now)
 	r.Volumes = newVolumes(o)
@@ -110,7 +112,7 @@ func newComponents(ctx context.Context, o shared, m machine) *components {
 	r.PLEG = pleg.NewEvented(r.Client, pleg.Options{Observe: o.Metrics.Relist})
 	r.Prober = workerdeps.NewProber(ctx, r.Client, o.Version, o.Events, r.Probed)
 	r.dead = &gc.Collector{
-		Runtime: r.Client, Worked: o.Pods.Has, PodLogsDir: o.Started.PodLogsDir, LinksDir: logLinksDir(o.Started),
+		Runtime: r.Client, Worked: o.Pods.Has, Reports: o.Pods.Started, PodLogsDir: o.Started.PodLogsDir, LinksDir: logLinksDir(o.Started),
 		Failed: func(err error) { o.Events.Node(corev1.EventTypeWarning, "ContainerGCFailed", err.Error()) },
 	}
 	r.Images = images.New(sources, r.Client, o.Pods, o.Metrics, r.Activity, r.RemoveDead)
@@ -198,7 +200,11 @@ func (r *components) Connect(ctx context.Context) error {
 // Run runs the background loops until ctx is done.
 func (r *components) Run(ctx context.Context) error {
 	parts, ctx := errgroup.WithContext(ctx)
-	parts.Go(func() error { r.PLEG.Run(ctx); return nil })
+	parts.Go(func() error {
+		r.PLEG.Seed(r.Adoption.Join().Wait(ctx))
+		r.PLEG.Run(ctx)
+		return nil
+	})
 	parts.Go(func() error { return r.Prober.Run(ctx) })
 	parts.Go(func() error { return r.Images.Run(ctx) })
 	parts.Go(func() error { return r.Services.Run(ctx) })

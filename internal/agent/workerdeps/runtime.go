@@ -4,6 +4,7 @@ import (
 	"context"
 
 	corev1 "k8s.io/api/core/v1"
+	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/kubernetes/pkg/kubelet/envvars"
 
 	"nodelet.dev/nodelet/internal/apis/objects"
@@ -13,10 +14,12 @@ import (
 	"nodelet.dev/nodelet/internal/network/services"
 	"nodelet.dev/nodelet/internal/node/cgroups"
 	"nodelet.dev/nodelet/internal/node/devices"
+	"nodelet.dev/nodelet/internal/node/housekeeping"
 	"nodelet.dev/nodelet/internal/node/volumes"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/server/kubeapi/access"
 	"nodelet.dev/nodelet/internal/telemetry/events"
+	"nodelet.dev/nodelet/pleg"
 	"nodelet.dev/nodelet/runtime"
 	"nodelet.dev/nodelet/runtime/convert"
 )
@@ -33,7 +36,21 @@ type Runtime struct {
 	Volumes  *volumes.Manager
 	Devices  *devices.Manager
 	Names    Names
+	PLEG     *pleg.PLEG
+	Adoption *housekeeping.Adoption
 	PodAPI   *access.PodGate // nil without podAPIAccess
+}
+
+// Inspect returns the status of a pod. At startup it comes from the inventory.
+func (r Runtime) Inspect(ctx context.Context, uid types.UID) (runtime.PodStatus, error) {
+	if status := r.Adoption.Join().Wait(ctx)[uid]; !status.TakenAt.IsZero() {
+		return status, nil
+	}
+	status, err := r.Client.Inspect(ctx, uid)
+	if err == nil {
+		r.PLEG.Inspected(uid, status)
+	}
+	return status, err
 }
 
 // CreateSandbox creates the pod's cgroup, assigns its devices and creates its sandbox. Missing cluster DNS causes no

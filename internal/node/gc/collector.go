@@ -12,6 +12,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/podsync"
 )
 
 // Period is the time between two rounds.
@@ -29,6 +30,8 @@ type Collector struct {
 	Runtime Runtime
 	// Worked reports whether a pod has a worker.
 	Worked func(types.UID) bool
+	// Reports returns the latest reports of the workers. With it, Run lists the runtime only if they show garbage.
+	Reports func() []*podsync.Report
 	// Ended reports whether a pod ran to its end and needs its dead containers no
 	// more; nil, as usual, keeps the last ones for people to look at.
 	Ended func(types.UID) bool
@@ -49,10 +52,26 @@ func (c *Collector) Run(ctx context.Context) error {
 			return nil
 		case <-ticker.C:
 		}
-		if err := c.Round(ctx); err != nil && ctx.Err() == nil && pod.ClassOf(err) != pod.ClassUnavailable {
+		if err := c.periodicRound(ctx); err != nil && ctx.Err() == nil && pod.ClassOf(err) != pod.ClassUnavailable {
 			c.Failed(err)
 		}
 	}
+}
+
+// periodicRound is Round without the listing, unless there are containers or sandboxes to remove. The PLEG's relist keeps
+// the reports current even if events are lost.
+func (c *Collector) periodicRound(ctx context.Context) error {
+	if c.Reports == nil {
+		return c.Round(ctx)
+	}
+	pods := map[types.UID]pod.Observation{}
+	for _, r := range c.Reports() {
+		pods[r.Pod.UID] = r.Observed
+	}
+	if victims := Victims(pods, c.Worked, c.Ended); len(victims.Containers)+len(victims.Sandboxes) > 0 {
+		return c.Round(ctx)
+	}
+	return errors.Join(c.removeLogs(pods, nil), removeDeadLinks(c.LinksDir, c.PodLogsDir))
 }
 
 // Round removes what is garbage now. One failure does not hold up the rest.

@@ -39,7 +39,7 @@ func (c *Collector) removeLogs(pods map[types.UID]pod.Observation, removed map[s
 	failed := []error{err}
 	for _, uid := range slices.Sorted(maps.Keys(pods)) {
 		identity, known := pods[uid].Identity()
-		if !known || !c.Worked(uid) {
+		if !known || !c.Worked(uid) || hasFewAttempts(pods[uid]) {
 			continue
 		}
 		present := map[string][]uint32{}
@@ -59,6 +59,11 @@ func (c *Collector) removeLogs(pods map[types.UID]pod.Observation, removed map[s
 		}
 	}
 	return errors.Join(failed...)
+}
+
+// hasFewAttempts reports whether no container of a pod has run often enough to have more than keepLogs logs.
+func hasFewAttempts(o pod.Observation) bool {
+	return len(o.Containers) > 0 && !slices.ContainsFunc(o.Containers, func(c pod.Container) bool { return c.Attempt >= keepLogs })
 }
 
 // RemoveLogsOf removes all logs of a pod.

@@ -40,6 +40,7 @@ type Options struct {
 	LogsDir  string // of all pods
 	Runtime  *runtime.Client
 	PLEG     *pleg.PLEG
+	Adoption *Adoption
 	Store    *store.Store
 	Pods     *cache.Cache
 	Events   *events.Log

@@ -39,31 +39,37 @@ func (h *Housekeeper) Inventory(ctx context.Context) map[types.UID]pod.Observati
 
 // inspectAll lists all pods and inspects them for exit codes and addresses. A pod that cannot be inspected
 // in time is returned as stale, so that it blocks no other (INV-23); its worker inspects it again.
-func (h *Housekeeper) inspectAll(ctx context.Context) (map[types.UID]pod.Observation, error) {
+func (h *Housekeeper) inspectAll(ctx context.Context) (out map[types.UID]pod.Observation, err error) {
+	status, err := h.Runtime.Status(ctx)
+	shared := h.Adoption.begin()
+	defer func() { shared.publish(out) }()
+	if err != nil {
+		return nil, err
+	}
 	listing, err := h.Runtime.List(ctx)
 	if err != nil {
 		return nil, err
 	}
+	shared.steps.Add(1)
 	if len(listing.Foreign) > 0 {
 		klog.InfoS("The runtime runs sandboxes of others, which are left alone", "count", len(listing.Foreign))
 	}
-	if err := h.clearNetworks(ctx, listing); err != nil {
-		return nil, err
-	}
+	h.clearNetworks(status, listing)
 	ctx, cancel := context.WithTimeout(ctx, inventoryTimeout)
 	defer cancel()
 	var all errgroup.Group
 	all.SetLimit(inventoryInspections)
 	var mu sync.Mutex // guards out while the inspections run
-	out := map[types.UID]pod.Observation{}
+	out = map[types.UID]pod.Observation{}
 	for uid, listed := range listing.Pods {
 		all.Go(func() error {
-			o, err := h.Runtime.Inspect(ctx, uid)
+			o, err := h.Runtime.InspectListed(ctx, listing, uid)
 			if err != nil {
 				klog.InfoS("Cannot inspect a pod for the inventory", "podUID", uid, "err", err)
 				o = listed
 				o.TakenAt = time.Time{} // older than anything
 			}
+			shared.steps.Add(1)
 			mu.Lock()
 			defer mu.Unlock()
 			out[uid] = o

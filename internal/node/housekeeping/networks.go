@@ -24,11 +24,7 @@ const (
 
 // clearNetworks removes damaged files of earlier boots, which make CNI DEL fail, and then passes the
 // sandboxes of those boots to ReleaseNetworks.
-func (h *Housekeeper) clearNetworks(ctx context.Context, listing runtime.Listing) error {
-	status, err := h.Runtime.Status(ctx)
-	if err != nil {
-		return err
-	}
+func (h *Housekeeper) clearNetworks(status runtime.Status, listing runtime.Listing) {
 	state := gc.NetworkStateOf(listing.Pods, listing.Foreign, status.Networks, h.Now())
 	state.AddressDirs = status.AddressDirs
 	removed, empty, err := state.Clear()
@@ -46,13 +42,12 @@ func (h *Housekeeper) clearNetworks(ctx context.Context, listing runtime.Listing
 		}
 	}
 	if boot, _ := h.Store.Meta(metaReleased); len(sandboxes) == 0 || string(boot) == h.Now().BootID {
-		return nil
+		return
 	}
 	select {
 	case h.unreleased <- sandboxes:
 	default:
 	}
-	return nil
 }
 
 // release stops sandboxes of earlier boots, so that the runtime runs CNI DEL. It returns those that

@@ -6,9 +6,9 @@ import (
 	"io/fs"
 	"os"
 	"sync"
+	"sync/atomic"
 	"time"
 
-	"golang.org/x/sync/errgroup"
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/klog/v2"
 
@@ -48,7 +48,7 @@ type logState struct {
 // runningLog is the log of a container that runs.
 type runningLog struct {
 	pod       *corev1.Pod
-	container pod.Container
+	container *pod.Container
 	path      string
 }
 
@@ -83,21 +83,21 @@ func (r *Rotator) round(ctx context.Context, cfg *config.Configuration) {
 		logs = nil
 	}
 	policy := logfile.Policy{MaxBytes: size, MaxFiles: int(cfg.ContainerLogMaxFiles)}
-	var all errgroup.Group
-	all.SetLimit(int(cfg.ContainerLogMaxWorkers))
-	var mu sync.Mutex // guards next
-	next := map[string]logState{}
-	for _, l := range logs {
-		before := r.known[l.container.ID]
-		all.Go(func() error {
-			after := r.check(ctx, l, policy, before)
-			mu.Lock()
-			defer mu.Unlock()
-			next[l.container.ID] = after
-			return nil
+	states := make([]logState, len(logs))
+	var workers sync.WaitGroup
+	var taken atomic.Int64
+	for range min(int(cfg.ContainerLogMaxWorkers), len(logs)) {
+		workers.Go(func() {
+			for i := taken.Add(1) - 1; i < int64(len(logs)); i = taken.Add(1) - 1 {
+				states[i] = r.check(ctx, logs[i], policy, r.known[logs[i].container.ID])
+			}
 		})
 	}
-	_ = all.Wait() // no part of it fails
+	workers.Wait()
+	next := make(map[string]logState, len(logs))
+	for i := range logs {
+		next[logs[i].container.ID] = states[i]
+	}
 	r.known = next
 }
 
@@ -152,9 +152,9 @@ func missing(path string) bool {
 func (r *Rotator) running() []runningLog {
 	var out []runningLog
 	for _, report := range r.logs.pods.Started() {
-		for _, c := range report.Observed.Containers {
-			if c.State == pod.StateRunning {
-				out = append(out, runningLog{pod: report.Pod, container: c, path: r.logs.path(report.Pod, c)})
+		for i := range report.Observed.Containers {
+			if c := &report.Observed.Containers[i]; c.State == pod.StateRunning {
+				out = append(out, runningLog{pod: report.Pod, container: c, path: r.logs.path(report.Pod, *c)})
 			}
 		}
 	}
