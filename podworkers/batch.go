@@ -24,7 +24,8 @@ const (
 	inspectFailureThreshold = 3
 )
 
-// batchState tracks a worker's batches. At most one is in flight, and each ends with an inspection of the pod.
+// batchState tracks a worker's batches. At most one is in flight, and each that calls the runtime ends with an
+// inspection of the pod.
 type batchState struct {
 	cancel    context.CancelFunc // cancels the actions, but not the inspection; nil between batches
 	notBefore Timestamp          // the end of the back-off
@@ -92,6 +93,14 @@ func (w *podWorker) startBatch(ctx context.Context, p plan.Plan, s *podSync) {
 		if flush() == nil || proceedsWithoutDisk(s.record) {
 			results = s.runBatch(actionCtx, p.Wave)
 		}
+		if onlyChangedVolumes(results) {
+			done(results)
+			w.updates.complete(func() {
+				w.batch.cancel = nil
+				w.applyBatchResults(results)
+			})
+			return
+		}
 		actedAt := s.config.Scheduler.Now()
 		observed, err := s.inspect(ctx)
 		done(results)
@@ -104,6 +113,15 @@ func (w *podWorker) startBatch(ctx context.Context, p plan.Plan, s *podSync) {
 			w.applyInspection(startedAt, observed, err)
 		})
 	})
+}
+
+// onlyChangedVolumes reports whether a batch just set up or tore down volumes, which leaves the cached status valid.
+func onlyChangedVolumes(results []ActionResult) bool {
+	if len(results) != 1 || results[0].Err != nil {
+		return false
+	}
+	op := results[0].Action.Op
+	return op == plan.OpSetUpVolumes || op == plan.OpTearDownVolumes
 }
 
 // runBatch returns the results in the order of the planned actions.
