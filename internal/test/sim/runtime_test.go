@@ -59,6 +59,17 @@ func (r modelRuntime) Inspect(ctx context.Context, uid types.UID) (observed pod.
 	return observed, err
 }
 
+// workerRuntime passes the workers' inspections to the PLEG, as the agent does.
+type workerRuntime struct{ modelRuntime }
+
+func (r workerRuntime) Inspect(ctx context.Context, uid types.UID) (pod.Observation, error) {
+	observed, err := r.modelRuntime.Inspect(ctx, uid)
+	if err == nil {
+		r.a.pleg.Inspected(uid, observed)
+	}
+	return observed, err
+}
+
 func (r modelRuntime) ListPods(ctx context.Context) (map[types.UID]pod.Observation, error) {
 	var pods map[types.UID]pod.Observation
 	began := r.Now()

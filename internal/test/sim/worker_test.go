@@ -59,7 +59,7 @@ func openWorkers(a *agent, rt modelRuntime) *observedWorkers {
 	var err error
 	o.Workers, err = podworkers.Open(context.Background(), podworkers.Config{
 		Settings: podworkers.Settings{Plan: o.plan, HostIPs: []string{"192.0.2.7"}},
-		Runtime:  rt, Volumes: rt, Hooks: rt, Messages: rt, Prober: a, Store: o, Sink: o,
+		Runtime:  workerRuntime{rt}, Volumes: rt, Hooks: rt, Messages: rt, Prober: a, Store: o, Sink: o,
 		Scheduler: a.scheduler, Now: a.w.stamp, InspectTimeout: inspectTimeout, OnBatch: o.onBatch, OnAction: rt.onAction,
 	})
 	if err != nil {
