@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -201,6 +202,12 @@ func (c *commands) applyAndRemoveJob(totalRuns int) {
 			}
 			if runs != totalRuns {
 				return fmt.Sprintf("the Job has run %d times instead of %d", runs, totalRuns)
+			}
+			// A Job that is removed before its pod has terminated is not recorded as finished.
+			for _, k := range w.agent.workers {
+				if c.jobDeclared && strings.HasPrefix(k.wanted.Name, "job-") && !k.finished && k.record.Phase < pod.PhaseTerminated {
+					return "the Job's pod has not terminated"
+				}
 			}
 			return ""
 		})
