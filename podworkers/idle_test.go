@@ -4,6 +4,7 @@ import (
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/stretchr/testify/require"
 	corev1 "k8s.io/api/core/v1"
@@ -16,11 +17,12 @@ import (
 
 type countingScheduler struct {
 	sched.Real
-	goroutines atomic.Int64
+	goroutines, started atomic.Int64
 }
 
 func (s *countingScheduler) Go(f func()) {
 	s.goroutines.Add(1)
+	s.started.Add(1)
 	go func() {
 		defer s.goroutines.Add(-1)
 		f()
@@ -50,6 +52,11 @@ func TestIdleWorkerHasNoGoroutine(t *testing.T) {
 			require.Equal(b, corev1.PodSucceeded, b.paper.report(p.UID).Status.Phase)
 			require.Zero(b, syncs(b.workers.ResyncActive))
 			require.Positive(b, syncs(b.workers.Resync))
+
+			started := scheduler.started.Load()
+			queue.AddRelisted(b.look(p.UID))
+			require.Equal(b, started, scheduler.started.Load(), "the relist shows nothing new")
+			require.Positive(b, syncs(func() { queue.AddRelisted(pod.Observation{TakenAt: time.Now()}) }))
 
 			labeled := p.DeepCopy()
 			labeled.Labels = map[string]string{"a": "b"}

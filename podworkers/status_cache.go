@@ -67,13 +67,17 @@ func (c *statusCache) checkOverlap(s PodStatus) {
 
 // checkRelist invalidates the cache if a newer relist shows other states, which means that an event was missed.
 func (c *statusCache) checkRelist(listed PodStatus) (invalidated bool) {
-	at := listed.TakenAt
-	newer := at.After(c.staleBefore) && at.After(c.status.TakenAt) && at.After(c.status.DoneAt)
-	if !newer || maps.Equal(listed.States(), c.status.States()) {
+	if !c.isOutdatedBy(listed) {
 		return false
 	}
 	c.invalidateBefore(listed.TakenAt, listed.DoneAt)
 	return true
+}
+
+func (c *statusCache) isOutdatedBy(listed PodStatus) bool {
+	at := listed.TakenAt
+	newer := at.After(c.staleBefore) && at.After(c.status.TakenAt) && at.After(c.status.DoneAt)
+	return newer && !maps.Equal(listed.States(), c.status.States())
 }
 
 // equalStatus ignores termination messages, which only one of the two may have.

@@ -70,10 +70,10 @@ type updateQueue struct {
 	wakeup Signal
 	start  func() // starts the worker's goroutine
 
-	mu         sync.Mutex // guards the fields below
-	pending    pendingWork
-	parked     bool // the worker has no goroutine
-	terminated bool // the pod's phase when the worker parked
+	mu      sync.Mutex // guards the fields below
+	pending pendingWork
+	// parked is the worker while it has no goroutine. Its state can then be read under mu.
+	parked *podWorker
 }
 
 func (q *updateQueue) add(u Update) {
@@ -81,7 +81,12 @@ func (q *updateQueue) add(u Update) {
 }
 
 func (q *updateQueue) addRelisted(s PodStatus) {
-	q.modify(false, func(p *pendingWork) { p.relisted = &s })
+	q.mu.Lock()
+	unchanged := q.parked != nil && !q.parked.cache.isOutdatedBy(s)
+	q.mu.Unlock()
+	if !unchanged {
+		q.modify(false, func(p *pendingWork) { p.relisted = new(s) })
+	}
 }
 
 // complete runs f on the worker's goroutine.
@@ -108,25 +113,28 @@ func (q *updateQueue) modify(needsSync bool, change func(*pendingWork)) {
 	change(&q.pending)
 	q.pending.needsSync = q.pending.needsSync || needsSync
 	q.wakeup.Notify()
-	if q.parked {
-		q.parked = false
+	if q.parked != nil {
+		q.parked = nil
 		q.start() // under the lock, so that Workers.Stop cannot miss the goroutine
 	}
 }
 
 // park reports whether the worker's goroutine may return, which requires that no work is pending.
-func (q *updateQueue) park(terminated bool) bool {
+func (q *updateQueue) park(w *podWorker) bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	q.parked, q.terminated = !q.pending.needsSync && q.pending.relisted == nil, terminated
-	return q.parked
+	if q.pending.needsSync || q.pending.relisted != nil {
+		return false
+	}
+	q.parked = w
+	return true
 }
 
 // isTerminated reports whether the pod has terminated and its worker has nothing left to do.
 func (q *updateQueue) isTerminated() bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	return q.parked && q.terminated
+	return q.parked != nil && q.parked.record.Phase == pod.PhaseTerminated
 }
 
 func (q *updateQueue) take() pendingWork {

@@ -44,7 +44,7 @@ type podWorker struct {
 
 func newPodWorker(c *Config, reports *reportQueue, p *corev1.Pod, specHash string, rec Record) *podWorker {
 	return &podWorker{
-		config: c, updates: &updateQueue{wakeup: c.Scheduler.NewSignal(), parked: true}, reports: reports, specHash: specHash, pod: p,
+		config: c, updates: &updateQueue{wakeup: c.Scheduler.NewSignal()}, reports: reports, specHash: specHash, pod: p,
 		record:     plan.RefreshVolumes(rec), // their sources may have changed while no agent ran
 		goroutines: sched.NewGroup(c.Scheduler),
 		background: backgroundState{started: map[string]bool{}, stops: map[string]int{}},
@@ -71,7 +71,7 @@ func (w *podWorker) run(running, ctx context.Context) {
 		if w.record.Phase == pod.PhaseFinished {
 			break
 		}
-		if w.isIdle() && w.updates.park(w.record.Phase == pod.PhaseTerminated) {
+		if w.isIdle() && w.updates.park(w) {
 			return
 		}
 	}

@@ -68,6 +68,7 @@ func (w *Workers) StartWorker(p *corev1.Pod, specHash string, rec Record, observ
 	worker := newPodWorker(w.config(), w.reports, p, specHash, rec)
 	w.pods[p.UID] = &podEntry{updates: worker.updates, pod: p, declared: p, deleted: rec.Deletion() != nil}
 	worker.updates.start = func() { w.group.Go(func() { worker.run(w.running, w.actions) }) }
+	worker.updates.parked = worker
 	var first Update
 	if !observed.TakenAt.IsZero() {
 		first.Status = &observed
