@@ -17,8 +17,8 @@ const (
 	// startupPercent defers the first collection until the heap has 16 MB, which most commands never reach.
 	startupPercent = 400
 	defaultPercent = 100
-	// idlePercent trades CPU time for memory while collections are rare.
-	idlePercent = 50
+	// compactPercent trades CPU time for memory while collections are rare: when idle, or with a large heap.
+	compactPercent = 50
 )
 
 const (
@@ -29,6 +29,8 @@ const (
 	quietSamples = 2
 	// releaseBytes is the allocation of the smallest burst that is worth an extra collection.
 	releaseBytes = 4 << 20
+	// smallHeapBytes is the live heap below which compactPercent would collect too often during a burst.
+	smallHeapBytes = 12 << 20
 )
 
 //nolint:gochecknoglobals // the collector is global too
@@ -51,8 +53,7 @@ func Run(ctx context.Context) {
 		return
 	}
 	endStartup()
-	debug.SetGCPercent(idlePercent)
-	gc := collector{allocated: allocatedBytes, setPercent: debug.SetGCPercent, release: debug.FreeOSMemory}
+	gc := collector{read: readStats, setPercent: debug.SetGCPercent, release: debug.FreeOSMemory}
 	for ctx.Err() == nil {
 		gc.followBurst(ctx)
 		collected, notify := context.WithCancel(ctx)
@@ -63,42 +64,46 @@ func Run(ctx context.Context) {
 
 // collector is the Go runtime, or a fake in tests.
 type collector struct {
-	allocated  func() uint64
+	read       func() stats
 	setPercent func(int) int
 	release    func()
 }
 
-// followBurst collects less often while the agent is busy, and then returns the free memory to the kernel. The Go
-// runtime would keep it for minutes.
+// followBurst collects a small heap less often while the agent is busy, and then returns the free memory to the
+// kernel. The Go runtime would keep it for minutes.
 func (c collector) followBurst(ctx context.Context) {
 	var burst uint64
 	for quiet := 0; quiet < quietSamples; {
-		before := c.allocated()
+		before := c.read()
 		select {
 		case <-ctx.Done():
 			return
 		case <-time.After(samplePeriod):
 		}
-		sample := c.allocated() - before
+		after := c.read()
+		sample := after.allocated - before.allocated
 		if sample < busyBytes {
 			quiet++
 			continue
 		}
-		if burst == 0 {
+		if after.live < smallHeapBytes {
 			c.setPercent(defaultPercent)
+		} else {
+			c.setPercent(compactPercent)
 		}
 		burst, quiet = burst+sample, 0
 	}
 	if burst >= releaseBytes {
 		c.release()
 	}
-	if burst > 0 {
-		c.setPercent(idlePercent)
-	}
+	c.setPercent(compactPercent)
 }
 
-func allocatedBytes() uint64 {
-	samples := []metrics.Sample{{Name: "/gc/heap/allocs:bytes"}}
+// stats are the bytes allocated since the start, and those that survived the last collection.
+type stats struct{ allocated, live uint64 }
+
+func readStats() stats {
+	samples := []metrics.Sample{{Name: "/gc/heap/allocs:bytes"}, {Name: "/gc/heap/live:bytes"}}
 	metrics.Read(samples)
-	return samples[0].Value.Uint64()
+	return stats{allocated: samples[0].Value.Uint64(), live: samples[1].Value.Uint64()}
 }

@@ -15,19 +15,21 @@ func TestFollowBurst(t *testing.T) {
 		samples []uint64
 		want    []string
 	}{
-		"idle":               {[]uint64{busyBytes - 1, busyBytes - 1}, nil},
+		"idle":               {[]uint64{busyBytes - 1, busyBytes - 1}, []string{"50"}},
+		"large heap":         {[]uint64{smallHeapBytes, 0, 0}, []string{"50", "release", "50"}},
 		"small burst":        {[]uint64{busyBytes, 0, 0}, []string{"100", "50"}},
-		"burst with a pause": {[]uint64{releaseBytes / 2, 0, releaseBytes / 2, 0, 0}, []string{"100", "release", "50"}},
+		"burst with a pause": {[]uint64{releaseBytes / 2, 0, releaseBytes / 2, 0, 0}, []string{"100", "100", "release", "50"}},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			var calls []string
 			start := time.Now()
 			collector{
-				allocated: func() (total uint64) {
+				read: func() stats {
+					var total uint64
 					for _, sample := range tc.samples[:time.Since(start)/samplePeriod] {
 						total += sample
 					}
-					return total
+					return stats{allocated: total, live: total}
 				},
 				setPercent: func(percent int) int {
 					calls = append(calls, strconv.Itoa(percent))
