@@ -17,8 +17,8 @@ const (
 	// startupPercent defers the first collection until the heap has 16 MB, which most commands never reach.
 	startupPercent = 400
 	defaultPercent = 100
-	// compactPercent trades CPU time for memory while collections are rare: when idle, or with a large heap.
-	compactPercent = 50
+	// agentPercent trades CPU time for memory, even in a burst: the heap stays fragmented up to its peak size.
+	agentPercent = 50
 )
 
 const (
@@ -27,10 +27,8 @@ const (
 	busyBytes = 512 << 10
 	// quietSamples is the number of consecutive samples below busyBytes that ends a burst.
 	quietSamples = 2
-	// releaseBytes is the allocation of the smallest burst that is worth an extra collection.
-	releaseBytes = 4 << 20
-	// smallHeapBytes is the live heap below which compactPercent would collect too often during a burst.
-	smallHeapBytes = 12 << 20
+	// releaseBytes is the allocation of the smallest burst that is worth two extra collections.
+	releaseBytes = 8 << 20
 )
 
 //nolint:gochecknoglobals // the collector is global too
@@ -53,57 +51,38 @@ func Run(ctx context.Context) {
 		return
 	}
 	endStartup()
-	gc := collector{read: readStats, setPercent: debug.SetGCPercent, release: debug.FreeOSMemory}
+	debug.SetGCPercent(agentPercent)
 	for ctx.Err() == nil {
-		gc.followBurst(ctx)
+		if waitForQuiet(ctx, allocatedBytes) >= releaseBytes {
+			runtime.GC()         // a sync.Pool survives one collection
+			debug.FreeOSMemory() // the Go runtime would keep it for minutes
+		}
 		collected, notify := context.WithCancel(ctx)
 		afterNextGC(notify)
 		<-collected.Done()
 	}
 }
 
-// collector is the Go runtime, or a fake in tests.
-type collector struct {
-	read       func() stats
-	setPercent func(int) int
-	release    func()
-}
-
-// followBurst collects a small heap less often while the agent is busy, and then returns the free memory to the
-// kernel. The Go runtime would keep it for minutes.
-func (c collector) followBurst(ctx context.Context) {
-	var burst uint64
+// waitForQuiet waits until the current burst ends, and returns the bytes that it allocated.
+func waitForQuiet(ctx context.Context, allocated func() uint64) (burst uint64) {
 	for quiet := 0; quiet < quietSamples; {
-		before := c.read()
+		before := allocated()
 		select {
 		case <-ctx.Done():
-			return
+			return 0
 		case <-time.After(samplePeriod):
 		}
-		after := c.read()
-		sample := after.allocated - before.allocated
-		if sample < busyBytes {
-			quiet++
-			continue
-		}
-		if after.live < smallHeapBytes {
-			c.setPercent(defaultPercent)
+		if sample := allocated() - before; sample >= busyBytes {
+			burst, quiet = burst+sample, 0
 		} else {
-			c.setPercent(compactPercent)
+			quiet++
 		}
-		burst, quiet = burst+sample, 0
 	}
-	if burst >= releaseBytes {
-		c.release()
-	}
-	c.setPercent(compactPercent)
+	return burst
 }
 
-// stats are the bytes allocated since the start, and those that survived the last collection.
-type stats struct{ allocated, live uint64 }
-
-func readStats() stats {
-	samples := []metrics.Sample{{Name: "/gc/heap/allocs:bytes"}, {Name: "/gc/heap/live:bytes"}}
+func allocatedBytes() uint64 {
+	samples := []metrics.Sample{{Name: "/gc/heap/allocs:bytes"}}
 	metrics.Read(samples)
-	return stats{allocated: samples[0].Value.Uint64(), live: samples[1].Value.Uint64()}
+	return samples[0].Value.Uint64()
 }

@@ -2,7 +2,6 @@ package heap
 
 import (
 	"runtime"
-	"strconv"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -10,35 +9,21 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-func TestFollowBurst(t *testing.T) {
-	for name, tc := range map[string]struct {
-		samples []uint64
-		want    []string
-	}{
-		"idle":               {[]uint64{busyBytes - 1, busyBytes - 1}, []string{"50"}},
-		"large heap":         {[]uint64{smallHeapBytes, 0, 0}, []string{"50", "release", "50"}},
-		"small burst":        {[]uint64{busyBytes, 0, 0}, []string{"100", "50"}},
-		"burst with a pause": {[]uint64{releaseBytes / 2, 0, releaseBytes / 2, 0, 0}, []string{"100", "100", "release", "50"}},
+func TestWaitForQuiet(t *testing.T) {
+	for want, samples := range map[uint64][]uint64{
+		0:             {busyBytes - 1, busyBytes - 1},
+		busyBytes:     {busyBytes, 0, 0},
+		3 * busyBytes: {busyBytes, 1, 2 * busyBytes, 0, 0},
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			var calls []string
 			start := time.Now()
-			collector{
-				read: func() stats {
-					var total uint64
-					for _, sample := range tc.samples[:time.Since(start)/samplePeriod] {
-						total += sample
-					}
-					return stats{allocated: total, live: total}
-				},
-				setPercent: func(percent int) int {
-					calls = append(calls, strconv.Itoa(percent))
-					return 0
-				},
-				release: func() { calls = append(calls, "release") },
-			}.followBurst(t.Context())
-			require.Equal(t, tc.want, calls, name)
-			require.EqualValues(t, len(tc.samples), time.Since(start)/samplePeriod, name)
+			require.Equal(t, want, waitForQuiet(t.Context(), func() (total uint64) {
+				for _, sample := range samples[:time.Since(start)/samplePeriod] {
+					total += sample
+				}
+				return total
+			}))
+			require.EqualValues(t, len(samples), time.Since(start)/samplePeriod)
 		})
 	}
 }
