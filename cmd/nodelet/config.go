@@ -3,7 +3,6 @@ package main
 import (
 	"fmt"
 	"os"
-	"sync"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
@@ -11,28 +10,20 @@ import (
 	"nodelet.dev/nodelet/internal/apis/config"
 )
 
-// configDefaults returns the default values by field. They are loaded once, because many commands have these flags.
-//
-//nolint:gochecknoglobals // read-only
-var configDefaults = sync.OnceValue(func() map[string]string {
-	values := map[string]string{}
-	if l, err := config.Load(config.Sources{}); err == nil {
-		for _, f := range l.Fields(true) {
-			values[f.Field] = fmt.Sprint(f.Value)
-		}
-	}
-	return values
-})
-
 // addConfigFlags gives a command the flags of the configuration.
 func addConfigFlags(flags *pflag.FlagSet) {
 	flags.String(config.FlagConfig, config.DefaultFile, "configuration file")
 	flags.String(config.FlagConfigDir, config.DefaultDir, "directory of drop-ins, *.yaml (with --config: config.d beside that file)")
+	c := config.Default() // config.Load would delay the start of every command
+	defaults := map[string]string{
+		"rootDirectory": c.RootDirectory, "runDirectory": c.RunDirectory, "staticPodPath": c.StaticPodPath,
+		"containerRuntimeEndpoint": c.ContainerRuntimeEndpoint, "podLogsDir": c.PodLogsDir, "logging.format": c.Logging.Format,
+	}
 	for _, s := range config.Settings() {
 		if s.Number {
 			flags.IntP(s.Flag, s.Short, 0, s.Usage)
 		} else {
-			flags.StringP(s.Flag, s.Short, configDefaults()[s.Field], s.Usage)
+			flags.StringP(s.Flag, s.Short, defaults[s.Field], s.Usage)
 		}
 	}
 }
