@@ -17,8 +17,8 @@ const (
 	// startupPercent defers the first collection until the heap has 16 MB, which most commands never reach.
 	startupPercent = 400
 	defaultPercent = 100
-	// idlePercent trades CPU time for memory while collections are rare.
-	idlePercent = 50
+	// agentPercent trades CPU time for memory, even in a burst: the heap stays fragmented up to its peak size.
+	agentPercent = 50
 )
 
 const (
@@ -27,8 +27,8 @@ const (
 	busyBytes = 512 << 10
 	// quietSamples is the number of consecutive samples below busyBytes that ends a burst.
 	quietSamples = 2
-	// releaseBytes is the allocation of the smallest burst that is worth an extra collection.
-	releaseBytes = 4 << 20
+	// releaseBytes is the allocation of the smallest burst that is worth two extra collections.
+	releaseBytes = 8 << 20
 )
 
 //nolint:gochecknoglobals // the collector is global too
@@ -51,50 +51,34 @@ func Run(ctx context.Context) {
 		return
 	}
 	endStartup()
-	debug.SetGCPercent(idlePercent)
-	gc := collector{allocated: allocatedBytes, setPercent: debug.SetGCPercent, release: debug.FreeOSMemory}
+	debug.SetGCPercent(agentPercent)
 	for ctx.Err() == nil {
-		gc.followBurst(ctx)
+		if waitForQuiet(ctx, allocatedBytes) >= releaseBytes {
+			runtime.GC()         // a sync.Pool survives one collection
+			debug.FreeOSMemory() // the Go runtime would keep it for minutes
+		}
 		collected, notify := context.WithCancel(ctx)
 		afterNextGC(notify)
 		<-collected.Done()
 	}
 }
 
-// collector is the Go runtime, or a fake in tests.
-type collector struct {
-	allocated  func() uint64
-	setPercent func(int) int
-	release    func()
-}
-
-// followBurst collects less often while the agent is busy, and then returns the free memory to the kernel. The Go
-// runtime would keep it for minutes.
-func (c collector) followBurst(ctx context.Context) {
-	var burst uint64
+// waitForQuiet waits until the current burst ends, and returns the bytes that it allocated.
+func waitForQuiet(ctx context.Context, allocated func() uint64) (burst uint64) {
 	for quiet := 0; quiet < quietSamples; {
-		before := c.allocated()
+		before := allocated()
 		select {
 		case <-ctx.Done():
-			return
+			return 0
 		case <-time.After(samplePeriod):
 		}
-		sample := c.allocated() - before
-		if sample < busyBytes {
+		if sample := allocated() - before; sample >= busyBytes {
+			burst, quiet = burst+sample, 0
+		} else {
 			quiet++
-			continue
 		}
-		if burst == 0 {
-			c.setPercent(defaultPercent)
-		}
-		burst, quiet = burst+sample, 0
 	}
-	if burst >= releaseBytes {
-		c.release()
-	}
-	if burst > 0 {
-		c.setPercent(idlePercent)
-	}
+	return burst
 }
 
 func allocatedBytes() uint64 {
