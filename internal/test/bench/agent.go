@@ -27,13 +27,13 @@ type agent struct {
 }
 
 // newNodelet returns nodelet with a limit of pods that no measurement reaches.
-func newNodelet(bin, dir, endpoint string) *agent {
+func newNodelet(o options, dir, endpoint string) *agent {
 	a := &agent{subject: subjectNodelet, dir: dir, files: map[string]string{
 		"config.yaml": "apiVersion: config.nodelet.dev/v1alpha1\nkind: NodeletConfiguration\nmaxPods: 10000\nevictionHard: {}\n" +
-			"enableProfilingHandler: true\n",
+			fmt.Sprintln("enableProfilingHandler:", o.profiles != ""),
 	}}
 	a.args = []string{
-		bin, "run", "--config", a.path("config.yaml"), "--root-dir", a.path("root"), "--run-dir", a.path("run"),
+		o.nodelet, "run", "--config", a.path("config.yaml"), "--root-dir", a.path("root"), "--run-dir", a.path("run"),
 		"--pod-logs-dir", a.path("logs"), "--static-pod-path", a.path("manifests"), "--runtime-endpoint", endpoint,
 		"--node-name", "bench",
 	}

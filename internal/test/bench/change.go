@@ -21,7 +21,7 @@ import (
 )
 
 const (
-	changes = 20
+	changes = 25
 	// changeInterval keeps the agent from handling two changes together.
 	changeInterval = 400 * time.Millisecond
 )
@@ -36,7 +36,7 @@ type fakeNode struct {
 func onFakeNode(ctx context.Context, o options, dir string, prepare, measure func(fakeNode) error) error {
 	socket := filepath.Join(dir, "cri.sock")
 	cri := fakecri.New(fakecri.Options{PullAny: true, JournalSize: 1000})
-	n := fakeNode{newNodelet(o.nodelet, filepath.Join(dir, "n"), "unix://"+socket), cri}
+	n := fakeNode{newNodelet(o, filepath.Join(dir, "n"), "unix://"+socket), cri}
 	defer n.cri.Close()
 	err := errors.Join(os.MkdirAll(n.path("manifests"), 0o700), n.cri.Listen(socket))
 	if err == nil && prepare != nil {
@@ -57,7 +57,7 @@ type growth struct {
 	usual     int
 }
 
-func (g growth) run(dir string, r *results, cost func(dir string, size int) (time.Duration, error)) error {
+func (g growth) run(dir string, r *results, cost func(dir string, size int) ([]time.Duration, error)) error {
 	m := measure{key: "Change" + g.key, title: fmt.Sprintf("%d or %d %s", g.usual, 10*g.usual, g.what), unit: unitTime}
 	for subject, size := range map[string]int{subjectUsual: g.usual, subjectTenfold: 10 * g.usual} {
 		fmt.Fprintf(os.Stderr, "one change with %d %s\n", size, g.what)
@@ -65,31 +65,36 @@ func (g growth) run(dir string, r *results, cost func(dir string, size int) (tim
 		if err != nil {
 			return fmt.Errorf("with %d %s: %w", size, g.what, err)
 		}
-		r.took(m, subject, took)
+		for _, sample := range took {
+			r.took(m, subject, sample)
+		}
 	}
 	return nil
 }
 
-// changeCost returns the agent's CPU time for changing one label of the pod "changed", among so many ready pods.
-func (n fakeNode) changeCost(ctx context.Context, o options, pods int, setLabel func(value string) error) (time.Duration, error) {
+// changeCost returns the agent's CPU time for each change of a label of the pod "changed", among so many ready pods. Some
+// samples include periodic work.
+func (n fakeNode) changeCost(ctx context.Context, o options, pods int, setLabel func(value string) error) ([]time.Duration, error) {
 	if err := n.shows(ctx, pods); err != nil {
-		return 0, err
+		return nil, err
 	}
-	time.Sleep(5 * time.Second) // for deferred writes
+	time.Sleep(15 * time.Second) // for deferred writes and the first round of housekeeping
 	profiled := make(chan error, 1)
 	go func() {
 		profiled <- n.profile(ctx, o, fmt.Sprint("profile?seconds=", int(changes*changeInterval/time.Second)))
 	}()
-	before, err := cpu(n.pid())
+	samples := make([]time.Duration, changes)
+	var err error
 	for i := 0; i < changes && err == nil; i++ {
-		err = setLabel(fmt.Sprint("v", i))
-		time.Sleep(changeInterval)
+		samples[i], err = cpuDuring(n.pid(), func() error {
+			defer time.Sleep(changeInterval)
+			return setLabel(fmt.Sprint("v", i))
+		})
 	}
-	after, cpuErr := cpu(n.pid())
-	if err := errors.Join(err, cpuErr, <-profiled); err != nil {
-		return 0, err
+	if err := errors.Join(err, <-profiled); err != nil {
+		return nil, err
 	}
-	return (after - before) / changes, n.showsPods(ctx, 1, func(p *corev1.Pod) bool { return p.Labels["step"] == fmt.Sprint("v", changes-1) })
+	return samples, n.showsPods(ctx, 1, func(p *corev1.Pod) bool { return p.Labels["step"] == fmt.Sprint("v", changes-1) })
 }
 
 // profile saves a profile if they are wanted. Profiling adds to the measured cost.
@@ -110,7 +115,7 @@ func labelled(value string) string {
 // standaloneCost is changeCost for a node that has these files too. around, if not nil, wraps the measurement.
 func standaloneCost(
 	ctx context.Context, o options, dir string, files map[string]string, pods int, around func(fakeNode, func() error) error,
-) (cost time.Duration, err error) {
+) (cost []time.Duration, err error) {
 	files["changed"] = labelled("first")
 	err = onFakeNode(ctx, o, dir, func(n fakeNode) (err error) {
 		for name, text := range files {
@@ -131,20 +136,21 @@ func standaloneCost(
 }
 
 func changeWithPods(ctx context.Context, o options, dir string, r *results) error {
-	deployments := growth{"Pods", "pods of Deployments", 200}.run(dir, r, func(dir string, size int) (time.Duration, error) {
+	deployments := growth{"Pods", "pods of Deployments", 200}.run(dir, r, func(dir string, size int) ([]time.Duration, error) {
 		return standaloneCost(ctx, o, dir, map[string]string{"workloads": workloads(size/10, 10, 0)}, size, nil)
 	})
-	return errors.Join(deployments, growth{"Bare", "pods with a file each", 200}.run(dir, r, func(dir string, size int) (time.Duration, error) {
+	bare := growth{"Bare", "pods with a file each", 200}.run(dir, r, func(dir string, size int) ([]time.Duration, error) {
 		files := map[string]string{}
 		for _, name := range numbered("pod", size) {
 			files[name] = manifest(name, false)
 		}
 		return standaloneCost(ctx, o, dir, files, size, nil)
-	}))
+	})
+	return errors.Join(deployments, bare)
 }
 
 func changeWithFiles(ctx context.Context, o options, dir string, r *results) error {
-	return growth{"Files", "files with a ConfigMap each", 100}.run(dir, r, func(dir string, size int) (time.Duration, error) {
+	return growth{"Files", "files with a ConfigMap each", 100}.run(dir, r, func(dir string, size int) ([]time.Duration, error) {
 		files := map[string]string{}
 		for _, name := range numbered("settings", size) {
 			files[name] = fmt.Sprintf("apiVersion: v1\nkind: ConfigMap\nmetadata: {name: %s}\ndata: {text: %s}\n", name, strings.Repeat("x", 1000))
@@ -155,7 +161,7 @@ func changeWithFiles(ctx context.Context, o options, dir string, r *results) err
 
 func changeWithWatchers(ctx context.Context, o options, dir string, r *results) error {
 	const pods = 100
-	return growth{"Watchers", "watches of 100 pods", 10}.run(dir, r, func(dir string, size int) (time.Duration, error) {
+	return growth{"Watchers", "watches of 100 pods", 10}.run(dir, r, func(dir string, size int) ([]time.Duration, error) {
 		files := map[string]string{"workloads": workloads(pods/10, 10, 0)}
 		return standaloneCost(ctx, o, dir, files, pods, func(n fakeNode, measure func() error) error {
 			var readers sync.WaitGroup
@@ -202,10 +208,10 @@ func (n fakeNode) watchPods(ctx context.Context, count int, readers *sync.WaitGr
 }
 
 func changeWithServices(ctx context.Context, o options, dir string, r *results) error {
-	return growth{"Services", "Services of a cluster", 200}.run(dir, r, func(dir string, size int) (cost time.Duration, err error) {
+	return growth{"Services", "Services of a cluster", 200}.run(dir, r, func(dir string, size int) (cost []time.Duration, err error) {
 		plane, err := startCluster(ctx, filepath.Join(dir, "controlplane"))
 		if err != nil {
-			return 0, err
+			return nil, err
 		}
 		defer plane.Stop()
 		err = onFakeNode(ctx, o, dir, func(n fakeNode) error {
@@ -225,13 +231,13 @@ func changeWithServices(ctx context.Context, o options, dir string, r *results) 
 func job(ctx context.Context, o options, dir string, r *results) error {
 	const completions = 500
 	return onFakeNode(ctx, o, filepath.Join(dir, "Job"), nil, func(n fakeNode) error {
-		footprint := func(key, title string) error {
+		footprint := func(key, title, goal string) error {
 			time.Sleep(10 * time.Second) // for deferred writes
 			_, anonymous, err := memory(n.pid())
-			r.add(measure{key: key, title: title, unit: unitBytes}, subjectNodelet, anonymous)
+			r.add(measure{key: key, title: title, unit: unitBytes, goal: goal}, subjectNodelet, anonymous)
 			return err
 		}
-		if err := errors.Join(n.shows(ctx, 0), footprint("JobBefore", "anonymous memory before a Job")); err != nil {
+		if err := errors.Join(n.shows(ctx, 0), footprint("JobBefore", "anonymous memory before a Job", "")); err != nil {
 			return err
 		}
 		if err := n.write("job", fmt.Sprintf(`{apiVersion: batch/v1, kind: Job, metadata: {name: job}, spec: {completions: %d, parallelism: 10,
@@ -249,6 +255,7 @@ func job(ctx context.Context, o options, dir string, r *results) error {
 		}); err != nil {
 			return err
 		}
-		return errors.Join(footprint("JobAfter", fmt.Sprintf("the same, after its %d completions", completions)), n.profile(ctx, o, "heap?gc=1"))
+		title := fmt.Sprintf("the same, after its %d completions", completions)
+		return errors.Join(footprint("JobAfter", title, "10 MB more"), n.profile(ctx, o, "heap?gc=1"))
 	})
 }

@@ -54,7 +54,7 @@ func main() {
 	flag.IntVar(&o.samples, "samples", 5, "samples of each single-pod measure in a round")
 	flag.IntVar(&o.burst, "burst", 50, "pods of a burst")
 	flag.IntVar(&o.many, "many", 100, "pods for the idle figures")
-	flag.IntVar(&o.idle, "idle", 30, "seconds to watch an idle agent")
+	flag.IntVar(&o.idle, "idle", 120, "seconds to watch an idle agent; Go collects garbage every 120")
 	flag.StringVar(&o.scale, "scale", "1000,5000", "numbers of pods on a runtime in memory")
 	flag.IntVar(&o.probed, "probed", 1000, "pods with three probes each on a runtime in memory")
 	flag.IntVar(&o.sim, "sim", 40, "histories that the simulator plays")

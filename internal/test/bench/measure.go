@@ -275,7 +275,7 @@ func (b *bench) adoption(ctx context.Context) error {
 		key: fmt.Sprintf("Adopt%d", b.o.many), title: fmt.Sprintf("adoption of %d pods after a restart", b.o.many),
 		unit: unitTime, goal: "3 x direct",
 	}
-	for range 3 {
+	for range 9 {
 		if err := b.agent.stop(); err != nil {
 			return err
 		}

@@ -49,7 +49,7 @@ func probed(ctx context.Context, o options, dir string, r *results) (err error) 
 		return err
 	}
 	for _, probes := range []string{"", threeProbes()} {
-		p.agent = newNodelet(o.nodelet, filepath.Join(dir, fmt.Sprint("n", len(probes))), "unix://"+socket)
+		p.agent = newNodelet(o, filepath.Join(dir, fmt.Sprint("n", len(probes))), "unix://"+socket)
 		p.agent.probes = probes
 		if err := p.agent.start(ctx); err != nil {
 			return err

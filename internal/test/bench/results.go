@@ -83,10 +83,11 @@ func (r *results) pair(w io.Writer, a, b string) {
 
 // growth writes the cost of one change at two sizes.
 func (r *results) growth(w io.Writer) {
-	fmt.Fprintln(w, "\n| CPU time of one label change with | usual | tenfold | ratio |\n|---|---|---|---|")
+	fmt.Fprintln(w, "\n| CPU time of one label change with | usual | tenfold | ratio | ratio of the means |\n|---|---|---|---|---|")
 	for _, m := range r.order {
 		if usual, tenfold := r.values[m.key][subjectUsual], r.values[m.key][subjectTenfold]; len(usual) > 0 {
-			fmt.Fprintf(w, "| %s | %s | %s | %s |\n", m.title, m.text(usual), m.text(tenfold), ratio(tenfold, usual))
+			fmt.Fprintf(w, "| %s | %s | %s | %s | %.3g |\n",
+				m.title, m.text(usual), m.text(tenfold), ratio(tenfold, usual), mean(tenfold)/mean(usual))
 		}
 	}
 }
@@ -101,6 +102,13 @@ func (r *results) samples(w io.Writer) {
 			}
 		}
 	}
+}
+
+func mean(samples []float64) (out float64) {
+	for _, v := range samples {
+		out += v / float64(len(samples))
+	}
+	return out
 }
 
 func median(samples []float64) float64 {

@@ -38,7 +38,7 @@ func (b *bench) stages(subject string, round int) []stage {
 		{name: "swap", run: b.swap, onlyNodelet: true, crun: true},
 		{name: "hot", run: b.hot, onlyNodelet: true},
 		{name: "burst", run: b.burst, crun: true},
-		{name: "idle", run: b.idle},
+		{name: "idle", run: b.idle, once: true},
 		{name: "flushes", run: b.flushes, once: true, onlyNodelet: true},
 		{name: "workloads", run: b.workloads, once: true, onlyNodelet: true},
 		{name: "cluster", run: b.cluster, once: true}, // last: it restarts the agent as a node
@@ -106,7 +106,7 @@ func (b *bench) onNewContainerd(ctx context.Context, subject, dir string, round 
 	if subject == subjectKubelet {
 		b.agent = newKubelet(b.o.kubelet, filepath.Join(dir, "a"), b.runtime.Endpoint())
 	} else {
-		b.agent = newNodelet(b.o.nodelet, filepath.Join(dir, "a"), b.runtime.Endpoint())
+		b.agent = newNodelet(b.o, filepath.Join(dir, "a"), b.runtime.Endpoint())
 		b.agent.subject = subject
 	}
 	return b.turn(ctx, round)
