@@ -29,7 +29,7 @@ import (
 )
 
 // syncPeriod is how often every worker syncs its pod. It only guards against a lost wake-up.
-const syncPeriod = 90 * time.Second
+const syncPeriod = 5 * time.Minute
 
 // run is the sync loop. It turns every change into an event for the pod manager, whose decisions
 // are dispatched to the pod workers.

@@ -250,7 +250,7 @@ func (d *decoder) object(n *yaml3.Node, h header) {
 			"the object is larger than %d MiB, counting aliases (*) and %d bytes for each key and value", objectBytesMax>>20, nodeBytes)}})
 		return
 	}
-	object := kindNamed(h.kind).object
+	object := New(h.kind)
 	if h.apiVersion == kruise.V1Alpha1 {
 		object = &kruise.AlphaSidecarSet{}
 	}

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"reflect"
 	"strings"
+	"sync"
 
 	"nodelet.dev/nodelet/internal/apis/spelling"
 )
@@ -15,10 +16,16 @@ type jsonField struct {
 	index []int
 }
 
+var fieldCache sync.Map //nolint:gochecknoglobals // the results of fieldsOf, which took a third of parsing
+
 // fieldsOf lists the JSON fields of a struct type; embedded structs without a
-// name of their own are flattened, as JSON does.
+// name of their own are flattened, as JSON does. Callers must not modify the result.
 func fieldsOf(t reflect.Type) []jsonField {
-	var fields []jsonField
+	cached, found := fieldCache.Load(t)
+	fields, _ := cached.([]jsonField)
+	if found {
+		return fields
+	}
 	for i := range t.NumField() {
 		f := t.Field(i)
 		name, _, _ := strings.Cut(f.Tag.Get("json"), ",")
@@ -35,6 +42,7 @@ func fieldsOf(t reflect.Type) []jsonField {
 			fields = append(fields, jsonField{name: name, t: f.Type, index: []int{i}})
 		}
 	}
+	fieldCache.Store(t, fields)
 	return fields
 }
 

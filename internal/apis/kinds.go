@@ -4,6 +4,7 @@ import (
 	"reflect"
 	"slices"
 	"strings"
+	"sync"
 
 	corev1 "k8s.io/api/core/v1"
 	discoveryv1 "k8s.io/api/discovery/v1"
@@ -38,7 +39,7 @@ type kind struct {
 	template string         // path of the template of its pods, empty for none
 }
 
-func kinds() []kind {
+var kinds = sync.OnceValue(func() []kind { //nolint:gochecknoglobals // read-only, and consulted several times for each object
 	core := []string{"v1"}
 	return append([]kind{
 		{name: KindPod, others: []string{"pods", "po"}, versions: core, object: &corev1.Pod{}},
@@ -68,7 +69,7 @@ func kinds() []kind {
 			object: &kruise.SidecarSet{}, ofNode: true,
 		},
 	}, workloadKinds()...)
-}
+})
 
 // Kinds returns all kinds that this node takes.
 func Kinds() []string {

@@ -8,7 +8,7 @@ import (
 	"runtime"
 	"runtime/debug"
 	"runtime/metrics"
-	"sync"
+	"sync/atomic"
 	"time"
 )
 
@@ -32,12 +32,16 @@ const (
 )
 
 //nolint:gochecknoglobals // the collector is global too
-var endStartup = sync.OnceFunc(func() { debug.SetGCPercent(defaultPercent) })
+var isAgent atomic.Bool
 
 func init() { //nolint:gochecknoinits // package initialization alone would trigger a collection
 	if os.Getenv("GOGC") == "" {
 		debug.SetGCPercent(startupPercent)
-		afterNextGC(endStartup)
+		afterNextGC(func() {
+			if debug.SetGCPercent(defaultPercent); isAgent.Load() { // in this order, so that Run's setting is never undone
+				debug.SetGCPercent(agentPercent)
+			}
+		})
 	}
 }
 
@@ -50,10 +54,10 @@ func Run(ctx context.Context) {
 	if os.Getenv("GOGC") != "" {
 		return
 	}
-	endStartup()
-	debug.SetGCPercent(agentPercent)
-	for ctx.Err() == nil {
-		if waitForQuiet(ctx, allocatedBytes) >= releaseBytes {
+	isAgent.Store(true) // adoption keeps startupPercent
+	for startup := true; ctx.Err() == nil; startup = false {
+		if waitForQuiet(ctx, allocatedBytes) >= releaseBytes || startup {
+			debug.SetGCPercent(agentPercent)
 			runtime.GC()         // a sync.Pool survives one collection
 			debug.FreeOSMemory() // the Go runtime would keep it for minutes
 		}
