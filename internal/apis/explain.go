@@ -38,7 +38,7 @@ type FieldSupport struct {
 func Explain(path string) ([]FieldSupport, error) {
 	var all []FieldSupport
 	if path == "" {
-		for _, k := range kinds() {
+		for _, k := range kinds {
 			all = append(all, k.explain()...)
 		}
 		return all, nil

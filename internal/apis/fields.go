@@ -4,7 +4,9 @@ import (
 	"fmt"
 	"reflect"
 	"strings"
-	"sync"
+
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"nodelet.dev/nodelet/internal/apis/spelling"
 )
@@ -16,23 +18,37 @@ type jsonField struct {
 	index []int
 }
 
-var fieldCache sync.Map //nolint:gochecknoglobals // the results of fieldsOf, which took a third of parsing
+// podFields has the largest types of a pod, because reflecting on them for each object took a third of parsing.
+var podFields = fieldTable( //nolint:gochecknoglobals // read-only
+	reflect.TypeFor[corev1.Pod](), reflect.TypeFor[metav1.ObjectMeta](), reflect.TypeFor[corev1.PodSpec](),
+	reflect.TypeFor[corev1.Container](), reflect.TypeFor[corev1.Volume](),
+)
+
+func fieldTable(structs ...reflect.Type) map[reflect.Type][]jsonField {
+	table := map[reflect.Type][]jsonField{}
+	for _, t := range structs {
+		table[t] = reflectFields(t)
+	}
+	return table
+}
 
 // fieldsOf lists the JSON fields of a struct type; embedded structs without a
 // name of their own are flattened, as JSON does. Callers must not modify the result.
 func fieldsOf(t reflect.Type) []jsonField {
-	cached, found := fieldCache.Load(t)
-	fields, _ := cached.([]jsonField)
-	if found {
+	if fields, found := podFields[t]; found {
 		return fields
 	}
+	return reflectFields(t)
+}
+
+func reflectFields(t reflect.Type) (fields []jsonField) {
 	for i := range t.NumField() {
 		f := t.Field(i)
 		name, _, _ := strings.Cut(f.Tag.Get("json"), ",")
 		switch {
 		case name == "-" || !f.IsExported():
 		case name == "" && f.Anonymous:
-			for _, inner := range fieldsOf(f.Type) {
+			for _, inner := range reflectFields(f.Type) {
 				inner.index = append([]int{i}, inner.index...)
 				fields = append(fields, inner)
 			}
@@ -42,7 +58,6 @@ func fieldsOf(t reflect.Type) []jsonField {
 			fields = append(fields, jsonField{name: name, t: f.Type, index: []int{i}})
 		}
 	}
-	fieldCache.Store(t, fields)
 	return fields
 }
 

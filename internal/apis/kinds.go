@@ -4,7 +4,6 @@ import (
 	"reflect"
 	"slices"
 	"strings"
-	"sync"
 
 	corev1 "k8s.io/api/core/v1"
 	discoveryv1 "k8s.io/api/discovery/v1"
@@ -39,7 +38,9 @@ type kind struct {
 	template string         // path of the template of its pods, empty for none
 }
 
-var kinds = sync.OnceValue(func() []kind { //nolint:gochecknoglobals // read-only, and consulted several times for each object
+var kinds = newKinds() //nolint:gochecknoglobals // read-only, and consulted several times for each object
+
+func newKinds() []kind {
 	core := []string{"v1"}
 	return append([]kind{
 		{name: KindPod, others: []string{"pods", "po"}, versions: core, object: &corev1.Pod{}},
@@ -69,12 +70,12 @@ var kinds = sync.OnceValue(func() []kind { //nolint:gochecknoglobals // read-onl
 			object: &kruise.SidecarSet{}, ofNode: true,
 		},
 	}, workloadKinds()...)
-})
+}
 
 // Kinds returns all kinds that this node takes.
 func Kinds() []string {
 	var names []string
-	for _, k := range kinds() {
+	for _, k := range kinds {
 		names = append(names, k.name)
 	}
 	return names
@@ -85,7 +86,7 @@ func New(kind string) runtime.Object { return kindNamed(kind).object.DeepCopyObj
 
 // kindNamed returns the kind of a name, nothing for one that is not taken.
 func kindNamed(name string) kind {
-	for _, k := range kinds() {
+	for _, k := range kinds {
 		if k.name == name {
 			return k
 		}
@@ -98,7 +99,7 @@ func KindCalled(name string) string { return findKind(name).name }
 
 // findKind returns the kind that a name stands for, nothing for none.
 func findKind(name string) kind {
-	for _, k := range kinds() {
+	for _, k := range kinds {
 		if strings.EqualFold(k.name, name) || slices.Contains(k.others, strings.ToLower(name)) {
 			return k
 		}

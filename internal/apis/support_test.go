@@ -58,7 +58,7 @@ func TestSupportTableIsComplete(t *testing.T) {
 		default:
 		}
 	}
-	for _, k := range kinds() {
+	for _, k := range kinds {
 		visit(k.typ())
 	}
 	for name := range table {

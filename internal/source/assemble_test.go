@@ -29,7 +29,7 @@ func TestIncrementalSetEqualsFreshOne(t *testing.T) {
 			case 0, 1:
 				h.forget(name)
 			case 2:
-				h.fail(name, "Unreadable", name)
+				h.fail(name, name)
 			default:
 				text := documents[rng.IntN(len(documents))] + documents[rng.IntN(len(documents))]
 				h.replace(name, parse(objects.FileName, name, []byte(text)))

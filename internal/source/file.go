@@ -150,27 +150,7 @@ func (f *File) scan(s *scanner, w *watching, d *delivery) time.Duration {
 		w.follow(s.path, s.links)
 		s.young = true // a target may have changed before it was watched
 	}
-	var extra []objects.Problem
-	for _, name := range s.ignored {
-		extra = append(extra, ignoredNote(name, ignoredName(filepath.Base(name))))
-	}
-	if p, ok := w.problem(s.path); ok {
-		extra = append(extra, p)
-	}
-	if err != nil {
-		p := objects.Problem{Origin: s.path, Reason: "Unreadable", Message: err.Error()}
-		if d.any {
-			p.KeptLastGood = true
-			p.Message += "; the last good set stays in force"
-		}
-		extra = append(extra, p)
-	} else if s.absent {
-		extra = append(extra, objects.Problem{
-			Origin: s.path, Reason: objects.ReasonMissing,
-			Message: fmt.Sprintf("cannot find %s: no pods are taken from it", s.path),
-		})
-	}
-	set := s.held.set(extra...)
+	set := s.held.set(s.pathProblems(w, err, d.any)...)
 	f.newest.Store(&set.Problems)
 	switch {
 	case err != nil && !d.any:
@@ -187,6 +167,31 @@ func (f *File) scan(s *scanner, w *watching, d *delivery) time.Duration {
 		return tick
 	}
 	return s.untilRelist(w)
+}
+
+// pathProblems returns the problems that concern no manifest. err is the result of the last scan.
+func (s *scanner) pathProblems(w *watching, err error, delivered bool) []objects.Problem {
+	var out []objects.Problem
+	for _, name := range s.ignored {
+		out = append(out, ignoredNote(name, ignoredName(filepath.Base(name))))
+	}
+	if p, ok := w.problem(s.path); ok {
+		out = append(out, p)
+	}
+	if err != nil {
+		p := objects.Problem{Origin: s.path, Reason: "Unreadable", Message: err.Error()}
+		if delivered {
+			p.KeptLastGood = true
+			p.Message += "; the last good set stays in force"
+		}
+		out = append(out, p)
+	} else if s.absent {
+		out = append(out, objects.Problem{
+			Origin: s.path, Reason: objects.ReasonMissing,
+			Message: fmt.Sprintf("cannot find %s: no pods are taken from it", s.path),
+		})
+	}
+	return out
 }
 
 // untilRelist returns the time until the periodic listing, which finds changes without an event.

@@ -116,9 +116,9 @@ func (h *lastGoodStore) replace(name string, now parsed) {
 }
 
 // fail notes that an origin exists and could not be read.
-func (h *lastGoodStore) fail(name, reason, message string) {
+func (h *lastGoodStore) fail(name, message string) {
 	o := h.origin(name)
-	p := objects.Problem{Origin: name, Reason: reason, Message: message}
+	p := objects.Problem{Origin: name, Reason: "Unreadable", Message: message}
 	if len(o.items) > 0 {
 		p.KeptLastGood = true
 		p.Message += "; the last good version stays in force"

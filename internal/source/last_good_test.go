@@ -29,7 +29,7 @@ func TestHeldProperties(t *testing.T) {
 			mayGo := map[string]bool{} // of this origin
 			switch rapid.SampledFrom([]string{"replace", "replace", "fail", "forget"}).Draw(t, "what") {
 			case "fail":
-				h.fail(origin, "Unreadable", "x")
+				h.fail(origin, "x")
 			case "forget":
 				h.forget(origin)
 				mayGo["x"], mayGo["y"] = true, true

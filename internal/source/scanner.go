@@ -153,7 +153,7 @@ func (s *scanner) look(name string, file listed, now time.Time) bool {
 	}
 	if file.err != nil {
 		known.taken = false
-		s.held.fail(name, "Unreadable", file.err.Error())
+		s.held.fail(name, file.err.Error())
 		return true
 	}
 	if known.taken && known.stamp == file.stamp && !known.young {
@@ -175,7 +175,7 @@ func (s *scanner) look(name string, file listed, now time.Time) bool {
 	unchanged := known.taken && known.hash == hash
 	known.taken, known.stamp, known.hash, known.since = err == nil, file.stamp, hash, time.Time{}
 	if err != nil {
-		s.held.fail(name, "Unreadable", err.Error())
+		s.held.fail(name, err.Error())
 		return true
 	}
 	if unchanged {

@@ -9,6 +9,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -150,7 +151,7 @@ func (s *RuntimeSwitch) runSandbox(ctx context.Context, cri Runtime) error {
 		parent = "/system.slice"
 	}
 	_, err := cri.RunPodSandbox(ctx, &runtimeapi.RunPodSandboxRequest{RuntimeHandler: trialName, Config: &runtimeapi.PodSandboxConfig{
-		Metadata: &runtimeapi.PodSandboxMetadata{Name: trialName, Namespace: trialName, Uid: fmt.Sprint(s.machine.Now.UnixNano())},
+		Metadata: &runtimeapi.PodSandboxMetadata{Name: trialName, Namespace: trialName, Uid: strconv.FormatInt(s.machine.Now.UnixNano(), 10)},
 		Labels:   trialLabels(),
 		Linux: &runtimeapi.LinuxPodSandboxConfig{CgroupParent: parent, SecurityContext: &runtimeapi.LinuxSandboxSecurityContext{
 			NamespaceOptions: &runtimeapi.NamespaceOption{Network: runtimeapi.NamespaceMode_NODE},
