@@ -359,7 +359,7 @@ func child(path string) {
 	for w := range 8 {
 		wg.Go(func() {
 			for i := uint32(1); ; i++ {
-				uid := fmt.Sprintf("%d-%d", w, i)
+				uid := fmt.Sprintf("%d-%d-%d", os.Getpid(), w, i) // a later child must not overwrite an acknowledged record
 				if s.Put(instance(uid)) != nil || s.PutRecord(types.UID(uid), record(i)) != nil {
 					return
 				}
