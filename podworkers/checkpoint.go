@@ -24,6 +24,8 @@ type checkpointState struct {
 	flushes int         // in flight
 	err     error       // of the last flush
 	retryAt Timestamp
+	// adopted means that the disk may still have the record of a deleted pod with this UID, whose sandbox appeared late.
+	adopted bool
 }
 
 // saveRecord stages the record and, if necessary, flushes it asynchronously.
@@ -62,7 +64,7 @@ func (w *podWorker) applyFlush(p *corev1.Pod, rec Record, err error) {
 	c := &w.checkpoint
 	c.flushes--
 	if err == nil {
-		c.record, c.pod, c.err = rec, p, nil
+		c.record, c.pod, c.err, c.adopted = rec, p, nil, false
 		return
 	}
 	if c.err == nil {
@@ -90,7 +92,7 @@ func isIrreversible(a Action) bool {
 }
 
 func (w *podWorker) hasUnstoredIntent() bool {
-	return w.checkpoint.pod != w.pod && pod.NeedsCheckpoint(w.pod) || intentChanged(w.checkpoint.record, w.record)
+	return w.checkpoint.adopted || w.checkpoint.pod != w.pod && pod.NeedsCheckpoint(w.pod) || intentChanged(w.checkpoint.record, w.record)
 }
 
 func (w *podWorker) hasUnstoredProbeResults() bool {

@@ -69,6 +69,7 @@ func (w *Workers) StartWorker(p *corev1.Pod, specHash string, rec Record, observ
 	w.pods[p.UID] = &podEntry{updates: worker.updates, pod: p, declared: p, deleted: rec.Deletion() != nil}
 	worker.updates.start = func() { w.group.Go(func() { worker.run(w.running, w.actions) }) }
 	worker.updates.parked = worker
+	worker.checkpoint.adopted = rec.Sandbox.Attempts == 0 && len(observed.Sandboxes) > 0
 	var first Update
 	if !observed.TakenAt.IsZero() {
 		first.Status = &observed
