@@ -147,6 +147,9 @@ func (s *stage) sendSet(set objects.Set) {
 	for i, p := range set.Pods {
 		set.Pods[i] = from(set.Source, p)
 	}
+	// A sent set is immutable, and tests reuse their slices.
+	set.Pods, set.Objects = slices.Clone(set.Pods), slices.Clone(set.Objects)
+	set.Workloads, set.SidecarSets = slices.Clone(set.Workloads), slices.Clone(set.SidecarSets)
 	s.wires[set.Source] <- set
 	s.settle()
 }
