@@ -116,10 +116,8 @@ func (f *File) Run(ctx context.Context, out chan<- objects.Set) error {
 				soon()
 			}
 			continue
-		case _, ok := <-w.err: // an overflow only means to look
-			if !ok {
-				w.close() // it is opened again
-			}
+		case <-w.err: // an overflow may hide the loss of a watch
+			w.close() // the next scan reopens it
 			relist()
 			continue
 		case s.every = <-f.rescans.channel():

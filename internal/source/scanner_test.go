@@ -1,6 +1,7 @@
 package source
 
 import (
+	"errors"
 	"os"
 	"path/filepath"
 	"strconv"
@@ -51,5 +52,16 @@ func TestEventsDoNotPostponePeriodicListing(t *testing.T) {
 			return
 		}
 		require.True(t, time.Now().Before(end), "the change without an event was not found")
+	}
+}
+
+func TestWatchSurvivesDirectoryThatReturns(t *testing.T) {
+	dir := t.TempDir()
+	out := start(t, &File{Path: dir, ScanEvery: time.Hour})
+	for _, image := range []string{"1", "2", "3"} {
+		write(t, filepath.Join(dir, "a.yaml"), manifest("a", image))
+		until(t, out, "a="+image)
+		require.NoError(t, errors.Join(os.Rename(dir, dir+".away"), os.Rename(dir+".away", dir)))
+		time.Sleep(4 * tick) // for the scans that the renames cause
 	}
 }

@@ -77,6 +77,10 @@ func (w *watching) relevant(e fsnotify.Event, ok bool) bool {
 		w.close()
 		return true
 	}
+	if _, itself := w.dirs[e.Name]; itself && e.Has(fsnotify.Remove|fsnotify.Rename) {
+		w.drop(e.Name) // its watch is gone, even if the directory returns with the same inode
+		return true
+	}
 	if d, itself := w.dirs[e.Name]; itself && d.names == nil {
 		return true
 	}
