@@ -5,6 +5,9 @@ import (
 	"fmt"
 	"path"
 	"slices"
+	"strings"
+
+	"k8s.io/utils/ptr"
 )
 
 // notes are what setup did to a machine. They are what an undo needs.
@@ -95,6 +98,9 @@ func (m Machine) Undo() (Plan, error) {
 			p.kept = append(p.kept, f.Path)
 			p.Notes = append(p.Notes, fmt.Sprintf("%s stays: somebody else has changed it since. What it held before is in %s",
 				f.Path, m.notesPath()))
+			if strings.Contains(ptr.Deref(f.After, ""), "BinaryName") {
+				p.Notes = append(p.Notes, "The OCI runtime stays too; to return to runc, run nodelet setup --oci-runtime runc")
+			}
 		}
 	}
 	return p, nil

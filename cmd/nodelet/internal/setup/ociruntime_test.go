@@ -70,3 +70,12 @@ func TestUndoOfSwitch(t *testing.T) {
 		require.Regexp(t, "^mine\n(driver\n)?crun\n$", m.files()["/config.toml"])
 	}
 }
+
+func TestUndoOfEditedFileNamesTheOCIRuntime(t *testing.T) {
+	m := newMachine(t, t.TempDir())
+	require.NoError(t, m.apply(m.Plan(results(appends("/config.toml", "BinaryName = 'crun'\n")))))
+	m.put("/config.toml", "BinaryName = 'crun' # mine\n")
+	undo, err := m.Undo()
+	require.NoError(t, err)
+	require.Contains(t, undo.String(), "--oci-runtime runc")
+}
