@@ -58,7 +58,7 @@ func TestRealTerminationMessages(t *testing.T) {
 			require.ElementsMatch(t, []string{"out", "err"}, strings.Fields(strings.ReplaceAll(message(p, "log"), "err", "err ")))
 			require.Empty(t, message(p, "fine"))
 			require.Empty(t, message(p, "policy"))
-			require.Contains(t, message(p, "absent"), "no such file")
+			require.Contains(t, message(p, "absent"), "/no/such/file")
 			require.NotContains(t, message(p, "absent"), "cannot read", "it has no log, and needs none")
 		}
 		p := n.await("speakers", "all but one ended", func(p *corev1.Pod) bool {
