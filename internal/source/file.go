@@ -116,7 +116,7 @@ func (f *File) Run(ctx context.Context, out chan<- objects.Set) error {
 				soon()
 			}
 			continue
-		case <-w.err: // an overflow may hide the loss of a watch
+		case w.fault = <-w.err: // an overflow may hide the loss of a watch
 			w.close() // the next scan reopens it
 			relist()
 			continue
