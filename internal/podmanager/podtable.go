@@ -170,16 +170,7 @@ func (t *podTable) activeAt(key pod.ObjectKey) *instance {
 }
 
 // live returns the active instances that are not being deleted, sorted by name.
-func (t *podTable) live() []*instance {
-	out := make([]*instance, 0, len(t.entries))
-	for _, e := range t.entries {
-		if e.active != nil && !e.active.deleting {
-			out = append(out, e.active)
-		}
-	}
-	slices.SortFunc(out, func(a, b *instance) int { return a.key.Compare(b.key) })
-	return out
-}
+func (t *podTable) live() []*instance { return t.liveAt(sortedKeys(t.entries)) }
 
 // updatable returns the entries that have a live instance and a desired pod, sorted by name.
 func (t *podTable) updatable() (out []*entry) {

@@ -72,8 +72,9 @@ func (b *budget) limit(changed map[id][]objects.Object, s *objects.Set) (refused
 	for _, i := range declared {
 		if err := b.admit(i, changed[i][0]); err != nil {
 			refuseWorkload(s, changed[i][0], err, b.admitted[i] != nil)
-			if refused, changed[i] = append(refused, i), nil; b.admitted[i] != nil {
-				changed[i] = []objects.Object{b.admitted[i]}
+			refused, changed[i] = append(refused, i), nil
+			if previous := b.admitted[i]; previous != nil {
+				changed[i] = []objects.Object{previous}
 			}
 		}
 	}

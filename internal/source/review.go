@@ -25,8 +25,7 @@ import (
 // Review returns a warning for each object that behaves differently here than in a cluster, given the other objects
 // and the setting podAPIAccess.
 func Review(all []objects.Object, podAPIAccess bool) []objects.Problem {
-	r := newReview(func() []objects.Object { return all }, podAPIAccess)
-	return r.warnings()
+	return newReview(func() []objects.Object { return all }, podAPIAccess).warnings()
 }
 
 // review holds the differences from a cluster. Its zero value is that of objects without a passive one.

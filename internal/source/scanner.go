@@ -128,7 +128,9 @@ func (f *followed) mayReturn(now time.Time, othersRead bool) bool {
 
 // noteChange records the name of an event for the next scan.
 func (s *scanner) noteChange(name string) {
-	if s.relist = s.relist || filepath.Dir(name) != s.path || len(s.changed) >= bulk; !s.relist {
+	if filepath.Dir(name) != s.path || len(s.changed) >= bulk {
+		s.relist = true
+	} else {
 		s.changed[name] = true
 	}
 }

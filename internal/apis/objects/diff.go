@@ -1,12 +1,5 @@
 package objects
 
-import (
-	corev1 "k8s.io/api/core/v1"
-	"k8s.io/apimachinery/pkg/types"
-
-	"nodelet.dev/nodelet/internal/apis"
-)
-
 // Diff returns the objects that only before has, and those that only after has. Delivered objects are immutable, so it
 // compares pointers and reads no object: an updated object is in both results.
 func Diff[T comparable](before, after []T) (removed, added []T) {
@@ -32,15 +25,4 @@ func Diff[T comparable](before, after []T) (removed, added []T) {
 		}
 	}
 	return removed, added
-}
-
-// ReferencesOf returns the ConfigMaps, Secrets and claims that a pod names, in no particular order.
-func ReferencesOf(p *corev1.Pod) (refs []Ref) {
-	configMaps, secrets, claims := apis.References(p)
-	for kind, names := range map[Kind]map[string]bool{ConfigMap: configMaps, Secret: secrets, Claim: claims} {
-		for name := range names {
-			refs = append(refs, Ref{kind, types.NamespacedName{Namespace: p.Namespace, Name: name}})
-		}
-	}
-	return refs
 }

@@ -33,6 +33,17 @@ type Ref struct {
 	types.NamespacedName
 }
 
+// ReferencesOf returns the ConfigMaps, Secrets and claims that a pod names, in no particular order.
+func ReferencesOf(p *corev1.Pod) (refs []Ref) {
+	configMaps, secrets, claims := apis.References(p)
+	for kind, names := range map[Kind]map[string]bool{ConfigMap: configMaps, Secret: secrets, Claim: claims} {
+		for name := range names {
+			refs = append(refs, Ref{kind, types.NamespacedName{Namespace: p.Namespace, Name: name}})
+		}
+	}
+	return refs
+}
+
 // Holder indexes the current objects of all sources by kind and key. If two sources have the same object, the first
 // source by name wins. It is safe for concurrent use. Callers must not modify the objects.
 type Holder struct {
