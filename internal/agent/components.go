@@ -201,7 +201,7 @@ func (r *components) Connect(ctx context.Context) error {
 func (r *components) Run(ctx context.Context) error {
 	parts, ctx := errgroup.WithContext(ctx)
 	parts.Go(func() error {
-		r.PLEG.Seed(r.Adoption.Join().Wait(ctx))
+		r.PLEG.Seed(r.Adoption.Wait(ctx))
 		r.PLEG.Run(ctx)
 		return nil
 	})

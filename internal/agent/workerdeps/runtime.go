@@ -43,7 +43,7 @@ type Runtime struct {
 
 // Inspect returns the status of a pod. At startup it comes from the inventory.
 func (r Runtime) Inspect(ctx context.Context, uid types.UID) (runtime.PodStatus, error) {
-	if status := r.Adoption.Join().Wait(ctx)[uid]; !status.TakenAt.IsZero() {
+	if status := r.Adoption.Wait(ctx)[uid]; !status.TakenAt.IsZero() {
 		return status, nil
 	}
 	status, err := r.Client.Inspect(ctx, uid)

@@ -1,7 +1,6 @@
 package housekeeping
 
 import (
-	"cmp"
 	"context"
 	"maps"
 	"sync/atomic"
@@ -19,46 +18,41 @@ const adoptionWait = time.Second
 // Adoption shares the first inventory with the pod workers and the PLEG, so that each pod is inspected once at startup.
 // It is safe for concurrent use.
 type Adoption struct {
-	pending atomic.Pointer[SharedInventory] // nil once the inventory has started
+	// pending is nil once any call of Wait has returned. Until then no worker has acted and the PLEG has reported
+	// nothing, so the inventory is newer than every action and event (INV-13).
+	pending atomic.Pointer[sharedInventory]
+	steps   atomic.Int64 // finished runtime operations
 }
 
-// SharedInventory is the future result of the first inventory.
-type SharedInventory struct {
-	done  chan struct{}
-	steps atomic.Int64 // finished runtime operations
-	pods  map[types.UID]pod.Observation
+type sharedInventory struct {
+	done chan struct{}
+	pods map[types.UID]pod.Observation
 }
 
-// NewAdoption returns an Adoption whose inventory has yet to start.
+// NewAdoption returns an Adoption whose inventory has yet to finish.
 func NewAdoption() *Adoption {
 	a := &Adoption{}
-	a.pending.Store(&SharedInventory{done: make(chan struct{})})
+	a.pending.Store(&sharedInventory{done: make(chan struct{})})
 	return a
 }
 
-// Join returns the inventory, or nil if it has started: its statuses must be newer than the caller's actions (INV-13).
-func (a *Adoption) Join() *SharedInventory { return a.pending.Load() }
-
-// begin must be called before the runtime is listed. Only the first attempt has callers that wait for it.
-func (a *Adoption) begin() *SharedInventory {
-	s := cmp.Or(a.pending.Swap(nil), &SharedInventory{done: make(chan struct{})})
-	s.steps.Add(1)
-	return s
+// publish releases the callers of Wait. Only the first call has an effect.
+func (a *Adoption) publish(pods map[types.UID]pod.Observation) {
+	if s := a.pending.Swap(nil); s != nil {
+		s.pods = maps.Clone(pods) // the pod manager owns the original
+		close(s.done)
+	}
 }
 
-func (s *SharedInventory) publish(pods map[types.UID]pod.Observation) {
-	s.pods = maps.Clone(pods) // the pod manager owns the original
-	close(s.done)
-}
-
-// Wait returns the read-only statuses, or nil if s is nil or the inventory fails or stalls. The caller must inspect a
-// pod whose TakenAt is zero.
-func (s *SharedInventory) Wait(ctx context.Context) map[types.UID]pod.Observation {
+// Wait returns the read-only statuses, or nil if the inventory fails, stalls or finished before the call. The caller must
+// inspect a pod whose TakenAt is zero.
+func (a *Adoption) Wait(ctx context.Context) map[types.UID]pod.Observation {
+	s := a.pending.Load()
 	if s == nil {
 		return nil
 	}
-	for seen := int64(-1); seen != s.steps.Load() && ctx.Err() == nil; {
-		seen = s.steps.Load()
+	for seen := int64(-1); seen != a.steps.Load() && ctx.Err() == nil; {
+		seen = a.steps.Load()
 		select {
 		case <-s.done:
 			return s.pods
@@ -66,5 +60,6 @@ func (s *SharedInventory) Wait(ctx context.Context) map[types.UID]pod.Observatio
 		case <-ctx.Done():
 		}
 	}
+	a.publish(nil)
 	return nil
 }

@@ -41,8 +41,8 @@ func (h *Housekeeper) Inventory(ctx context.Context) map[types.UID]pod.Observati
 // in time is returned as stale, so that it blocks no other (INV-23); its worker inspects it again.
 func (h *Housekeeper) inspectAll(ctx context.Context) (out map[types.UID]pod.Observation, err error) {
 	status, err := h.Runtime.Status(ctx)
-	shared := h.Adoption.begin()
-	defer func() { shared.publish(out) }()
+	h.Adoption.steps.Add(1)
+	defer func() { h.Adoption.publish(out) }()
 	if err != nil {
 		return nil, err
 	}
@@ -50,7 +50,7 @@ func (h *Housekeeper) inspectAll(ctx context.Context) (out map[types.UID]pod.Obs
 	if err != nil {
 		return nil, err
 	}
-	shared.steps.Add(1)
+	h.Adoption.steps.Add(1)
 	if len(listing.Foreign) > 0 {
 		klog.InfoS("The runtime runs sandboxes of others, which are left alone", "count", len(listing.Foreign))
 	}
@@ -69,7 +69,7 @@ func (h *Housekeeper) inspectAll(ctx context.Context) (out map[types.UID]pod.Obs
 				o = listed
 				o.TakenAt = time.Time{} // older than anything
 			}
-			shared.steps.Add(1)
+			h.Adoption.steps.Add(1)
 			mu.Lock()
 			defer mu.Unlock()
 			out[uid] = o

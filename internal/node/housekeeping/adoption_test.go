@@ -1,0 +1,29 @@
+package housekeeping
+
+import (
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+	"k8s.io/apimachinery/pkg/types"
+
+	"nodelet.dev/nodelet/internal/pod"
+)
+
+// TestAdoption checks INV-13: a caller that may have acted never gets the inventory.
+func TestAdoption(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		pods := map[types.UID]pod.Observation{"a": {TakenAt: time.Now()}}
+		running := NewAdoption()
+		running.steps.Add(1)
+		time.AfterFunc(adoptionWait/2, func() { running.publish(pods) })
+		require.Equal(t, pods, running.Wait(t.Context()), "a worker may start after the inventory")
+		require.Nil(t, running.Wait(t.Context()))
+
+		stalled := NewAdoption()
+		require.Nil(t, stalled.Wait(t.Context()))
+		defer time.AfterFunc(adoptionWait/2, func() { stalled.publish(pods) }).Stop()
+		require.Nil(t, stalled.Wait(t.Context()))
+	})
+}
