@@ -88,6 +88,7 @@ func clientNetworks(before []netip.Prefix, pods []netip.Addr, node hostnet.Addre
 	}
 	out := slices.DeleteFunc(slices.Clone(before), func(p netip.Prefix) bool { return p.IsSingleIP() || shared(p) })
 	networks = sync.OnceValue(networks)
+	var single []netip.Prefix // separate, so that the search in out does not grow with the pods
 	for _, ip := range pods {
 		if !ip.IsValid() || contains(out, ip) {
 			continue
@@ -98,8 +99,13 @@ func clientNetworks(before []netip.Prefix, pods []netip.Addr, node hostnet.Addre
 				prefix = p
 			}
 		}
-		out = append(out, prefix)
+		if prefix.IsSingleIP() {
+			single = append(single, prefix)
+		} else {
+			out = append(out, prefix)
+		}
 	}
+	out = append(out, single...)
 	slices.SortFunc(out, netip.Prefix.Compare)
-	return out
+	return slices.Compact(out)
 }

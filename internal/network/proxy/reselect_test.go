@@ -1,0 +1,26 @@
+package proxy
+
+import (
+	"testing"
+
+	"github.com/stretchr/testify/require"
+	corev1 "k8s.io/api/core/v1"
+	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"nodelet.dev/nodelet/internal/network/services"
+)
+
+func TestReselects(t *testing.T) {
+	newPod := func(app, tier, hostname string) *corev1.Pod {
+		return &corev1.Pod{
+			ObjectMeta: metav1.ObjectMeta{Labels: map[string]string{"app": app, "tier": tier}}, Spec: corev1.PodSpec{Hostname: hostname},
+		}
+	}
+	var p Proxy
+	p.services.Store(&[]services.Service{{Service: &corev1.Service{Spec: corev1.ServiceSpec{Selector: map[string]string{"app": "web"}}}}})
+	web := newPod("web", "a", "")
+	require.False(t, p.reselects(web, newPod("web", "b", "")))
+	require.True(t, p.reselects(web, newPod("db", "a", "")))
+	require.True(t, p.reselects(newPod("db", "a", ""), web))
+	require.True(t, p.reselects(web, newPod("web", "a", "other")))
+}
