@@ -201,7 +201,7 @@ func (s *scanner) untilRelist(w *watching) time.Duration {
 	if w.fault != nil {
 		every = min(every, scanEveryBlind)
 	}
-	return every - time.Since(s.listed)
+	return every + s.listingTook - time.Since(s.listed) // from its end, or a slow listing would repeat at once
 }
 
 // delivery holds the newest set until someone takes it. The goroutine of Run

@@ -31,6 +31,7 @@ type scanner struct {
 	changed, unsettled map[string]bool
 	relist             bool
 	listed             time.Time // when the whole path was last listed
+	listingTook        time.Duration
 	// parsers read the objects of files, so that a large file does not hold up others.
 	parsers errgroup.Group
 	parse   func(source, origin string, data []byte) parsed
@@ -80,6 +81,7 @@ func (s *scanner) scan(now time.Time) (settled bool, err error) {
 		}
 	}
 	s.relist, s.listed = true, now
+	defer func() { s.listingTook = time.Since(now) }()
 	l, err := list(s.path)
 	if err != nil {
 		return true, err
