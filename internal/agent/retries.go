@@ -8,6 +8,7 @@ import (
 
 	"k8s.io/apimachinery/pkg/types"
 
+	"nodelet.dev/nodelet/internal/host"
 	"nodelet.dev/nodelet/internal/images"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podsync"
@@ -30,28 +31,33 @@ type retrier struct {
 
 // run calls retry with the unblocked pods until ctx is done.
 func (w *retrier) run(ctx context.Context, retry func(context.Context, []types.UID)) error {
-	ticker := time.NewTicker(retryPeriod)
-	defer ticker.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			return nil
-		case <-ticker.C:
-		}
-		if unblocked := w.poll(ctx); len(unblocked) > 0 {
+	for host.Sleep(ctx, retryPeriod) {
+		podChanged, pullChanged := w.pods.Changed.Next(), w.images.PrepullsChanged.Next()
+		unblocked, waiting := w.poll(ctx)
+		if len(unblocked) > 0 {
 			retry(ctx, unblocked)
 		}
+		if !waiting {
+			select {
+			case <-ctx.Done():
+			case <-podChanged:
+			case <-pullChanged:
+			}
+		}
 	}
+	return nil
 }
 
-// poll returns the pods whose image or network has become available.
-func (w *retrier) poll(ctx context.Context) (unblocked []types.UID) {
+// poll returns the pods whose image or network has become available, and whether anything waits for either.
+func (w *retrier) poll(ctx context.Context) (unblocked []types.UID, waiting bool) {
 	seen := map[string]bool{}
 	networkReady := sync.OnceValue(func() bool {
+		waiting = true
 		status, err := w.runtime.Status(ctx)
 		return err == nil && status.NetworkReady
 	})
 	appeared := func(image string, need pod.ImageNeed) bool {
+		waiting = true
 		if _, asked := seen[image]; !asked {
 			ref, err := w.runtime.ImageRef(ctx, image)
 			if err != nil {
@@ -78,7 +84,7 @@ func (w *retrier) poll(ctx context.Context) (unblocked []types.UID) {
 		}
 	}
 	w.seen = seen
-	return slices.Compact(unblocked)
+	return slices.Compact(unblocked), waiting
 }
 
 // lacksImage reports whether a container waits after a failed pull.

@@ -18,7 +18,7 @@ func (m *Manager) newPrepuller() *prepuller {
 	return newPrepuller(prepullOptions{
 		Images: m.ahead, Changed: m.Config.Notify(m.aheadChanged), MayPull: m.mayPullAhead, Pull: m.pullAhead,
 		Concurrent: func(image string) bool { return (*m.updates.Load())[image].Pod != nil },
-		Shown:      func() { host.Notify(m.pulled) },
+		Shown:      func() { host.Notify(m.pulled); m.PrepullsChanged.Notify() },
 		Done: func(image string) {
 			m.Events.Node(corev1.EventTypeNormal, "ImagePrepulled", fmt.Sprintf("Pulled image %q before it is needed", image))
 		},
@@ -91,6 +91,7 @@ func (m *Manager) PullAhead(images map[string]pod.ImageNeed) {
 	}
 	if !maps.EqualFunc(images, *m.updates.Load(), same) {
 		m.updates.Store(&images)
+		m.PrepullsChanged.Notify()
 		host.Notify(m.aheadChanged)
 	}
 }

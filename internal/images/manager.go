@@ -11,6 +11,7 @@ import (
 	"nodelet.dev/nodelet/internal/apis"
 	"nodelet.dev/nodelet/internal/apis/config"
 	"nodelet.dev/nodelet/internal/apis/objects"
+	"nodelet.dev/nodelet/internal/host"
 	"nodelet.dev/nodelet/internal/images/pullprogress"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podsync/cache"
@@ -43,6 +44,9 @@ type Manager struct {
 	updates      atomic.Pointer[map[string]pod.ImageNeed]
 	aheadChanged chan struct{} // one token: other images are to be pulled ahead
 	pulled       chan struct{} // one token, see PulledAhead
+
+	// PrepullsChanged is notified when the set of pre-pulled images or their state changes.
+	PrepullsChanged host.Broadcast
 }
 
 // New returns a Manager. removeDead removes dead containers, as many as possible: their images
