@@ -2,10 +2,11 @@
 // and the filtering of repeated errors.
 //
 //   - atomicfile replaces files atomically.
+//   - backoff computes exponential delays.
 //   - hostnet follows the host's addresses and resolv.conf.
 //   - readlimit reads files and streams with a size limit.
 //   - reserve sets aside disk space for cleaning up a full file system.
-//   - printable escapes text for terminals.
+//   - printable escapes text for terminals, and formats sizes and counts.
 //   - sched abstracts goroutines and the clock for the simulator.
 //   - systemd notifies the service manager and delays shutdowns through logind.
 package host

@@ -6,6 +6,8 @@ import (
 	"path/filepath"
 
 	"golang.org/x/sys/unix"
+
+	"nodelet.dev/nodelet/internal/host/printable"
 )
 
 // FileSystem is the usage of a mounted file system. Sizes are in bytes; Free excludes the blocks reserved for root.
@@ -35,22 +37,7 @@ func (f FileSystem) String() string {
 	if f.Inodes > 0 && f.InodesFree == 0 {
 		return fmt.Sprintf("the file system at %s has no free inodes of %d", f.Mount, f.Inodes)
 	}
-	return fmt.Sprintf("the file system at %s has %d bytes free of %s", f.Mount, f.Free, Size(f.Total))
-}
-
-// Size formats a size in binary units, such as 1.5 GiB.
-func Size(bytes uint64) string {
-	const step = 1024
-	if bytes < step {
-		return fmt.Sprintf("%d B", bytes)
-	}
-	value, unit := float64(bytes), ""
-	for _, unit = range []string{"KiB", "MiB", "GiB", "TiB"} {
-		if value /= step; value < step {
-			break
-		}
-	}
-	return fmt.Sprintf("%.1f %s", value, unit)
+	return fmt.Sprintf("the file system at %s has %d bytes free of %s", f.Mount, f.Free, printable.Bytes(f.Total))
 }
 
 // mountOf returns the highest ancestor on the same device. It misses bind mounts within a file system, which do

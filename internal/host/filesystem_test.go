@@ -31,12 +31,6 @@ func TestFileSystemText(t *testing.T) {
 	require.Equal(t, "the file system at /var has no free inodes of 10", f.String())
 }
 
-func TestSize(t *testing.T) {
-	for bytes, want := range map[uint64]string{0: "0 B", 1023: "1023 B", 1024: "1.0 KiB", 5 << 20: "5.0 MiB", 1 << 40: "1.0 TiB", 5000 << 40: "5000.0 TiB"} {
-		require.Equal(t, want, Size(bytes))
-	}
-}
-
 func TestSameFileSystem(t *testing.T) {
 	same, err := SameFileSystem(t.TempDir(), t.TempDir())
 	require.NoError(t, err)

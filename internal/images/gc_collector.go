@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"nodelet.dev/nodelet/internal/host"
+	"nodelet.dev/nodelet/internal/host/printable"
 	"nodelet.dev/nodelet/internal/pod"
 )
 
@@ -237,7 +238,7 @@ func (c *garbageCollector) makeRoom(ctx context.Context, removed *removal) error
 		missing := limits.missing(usage)
 		err = fmt.Errorf("cannot free enough space for images: %s of %s are still to be freed to come down to %d%% of the image file system, "+
 			"and no image is left that nothing needs; "+
-			"remove what else fills the disk, or pods that are not needed", host.Size(uint64(missing)), host.Size(uint64(goal)), limits.LowPercent)
+			"remove what else fills the disk, or pods that are not needed", printable.Bytes(uint64(missing)), printable.Bytes(uint64(goal)), limits.LowPercent)
 		c.Event("Warning", "FreeDiskSpaceFailed", err.Error())
 	}
 	return errors.Join(dead, failed, err)

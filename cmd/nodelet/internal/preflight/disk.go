@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"nodelet.dev/nodelet/internal/host"
+	"nodelet.dev/nodelet/internal/host/printable"
 )
 
 // Below these a disk is nearly full. The shares are those at which a kubelet
@@ -64,7 +65,7 @@ func existing(m Machine, path string) string {
 }
 
 func rate(fs host.FileSystem) (Status, string) {
-	text := fmt.Sprintf("%s of %s free", host.Size(fs.Free), host.Size(fs.Total))
+	text := fmt.Sprintf("%s of %s free", printable.Bytes(fs.Free), printable.Bytes(fs.Total))
 	lowInodes := fs.Inodes > 0 && fs.InodesFree*100 < fs.Inodes*inodesMinPercent
 	if lowInodes {
 		text += fmt.Sprintf(", and %d of %d inodes", fs.InodesFree, fs.Inodes)

@@ -1,0 +1,80 @@
+package store
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+)
+
+// MetaStore is the part of a Store that holds single values.
+type MetaStore interface {
+	Meta(key string) ([]byte, error)
+	PutMeta(key string, value []byte) error
+}
+
+// Value is the key of a single value that is stored as JSON. Declare it as a constant:
+//
+//	const shutdownTimes store.Value[times] = "shutdown"
+type Value[T any] string
+
+// Load returns the stored value. It returns the zero value if none is stored, and after an error.
+func (v Value[T]) Load(db MetaStore) (value T, err error) {
+	raw, err := db.Meta(string(v))
+	if err == nil && len(raw) > 0 {
+		value, err = decodeValue[T](raw)
+	}
+	return value, loadError(string(v), err)
+}
+
+// Save stores the value.
+func (v Value[T]) Save(db MetaStore, value T) error {
+	raw, err := json.Marshal(value)
+	if err != nil {
+		return fmt.Errorf("cannot encode %s for the state file: %w", v, err)
+	}
+	return db.PutMeta(string(v), raw)
+}
+
+// Delete removes the value.
+func (v Value[T]) Delete(db MetaStore) error { return db.PutMeta(string(v), nil) }
+
+// NoteLoader is the part of a Store that reads notes.
+type NoteLoader interface {
+	LoadNotes(kind string) (map[string][]byte, error)
+}
+
+// Notes is a kind of notes that are stored as JSON, each under its own key.
+type Notes[T any] string
+
+// Load returns the notes by key, or nil if the store is unreadable. A note that cannot be decoded has the zero value and
+// is named in the error, so that it does not hide the others.
+func (n Notes[T]) Load(db NoteLoader) (map[string]T, error) {
+	stored, err := db.LoadNotes(string(n))
+	if err != nil {
+		return nil, loadError(string(n), err)
+	}
+	notes := make(map[string]T, len(stored))
+	var errs []error
+	for key, raw := range stored {
+		if notes[key], err = decodeValue[T](raw); err != nil {
+			errs = append(errs, loadError(fmt.Sprintf("%s %q", n, key), err))
+		}
+	}
+	return notes, errors.Join(errs...)
+}
+
+// decodeValue never returns a partly decoded value.
+func decodeValue[T any](raw []byte) (T, error) {
+	var value, zero T
+	if err := json.Unmarshal(raw, &value); err != nil {
+		return zero, err
+	}
+	return value, nil
+}
+
+func loadError(name string, err error) error {
+	if err == nil {
+		return nil
+	}
+	return fmt.Errorf("cannot load %s from the state file: %w", name, err)
+}
