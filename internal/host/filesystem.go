@@ -23,7 +23,7 @@ type FileSystem struct {
 func FileSystemOf(path string) (FileSystem, error) {
 	var st unix.Statfs_t
 	if err := unix.Statfs(path, &st); err != nil {
-		return FileSystem{}, fmt.Errorf("cannot look at the file system of %s: %w", path, err)
+		return FileSystem{}, fmt.Errorf("cannot stat the file system of %s: %w", path, err)
 	}
 	block := uint64(max(st.Frsize, 0))
 	return FileSystem{
@@ -37,7 +37,7 @@ func (f FileSystem) String() string {
 	if f.Inodes > 0 && f.InodesFree == 0 {
 		return fmt.Sprintf("the file system at %s has no free inodes of %d", f.Mount, f.Inodes)
 	}
-	return fmt.Sprintf("the file system at %s has %d bytes free of %s", f.Mount, f.Free, printable.Bytes(f.Total))
+	return fmt.Sprintf("the file system at %s has %s free of %s", f.Mount, printable.Bytes(f.Free), printable.Bytes(f.Total))
 }
 
 // mountOf returns the highest ancestor on the same device. It misses bind mounts within a file system, which do
@@ -67,10 +67,10 @@ func mountOf(path string) string {
 func SameFileSystem(a, b string) (bool, error) {
 	var x, y unix.Stat_t
 	if err := unix.Stat(a, &x); err != nil {
-		return false, fmt.Errorf("cannot look at %s: %w", a, err)
+		return false, fmt.Errorf("cannot stat %s: %w", a, err)
 	}
 	if err := unix.Stat(b, &y); err != nil {
-		return false, fmt.Errorf("cannot look at %s: %w", b, err)
+		return false, fmt.Errorf("cannot stat %s: %w", b, err)
 	}
 	return x.Dev == y.Dev, nil
 }

@@ -21,12 +21,12 @@ func TestFileSystemOf(t *testing.T) {
 	require.NoError(t, err)
 	require.Equal(t, own.Mount, above.Mount)
 	_, err = FileSystemOf(filepath.Join(dir, "none"))
-	require.ErrorContains(t, err, "cannot look at the file system of "+dir+"/none: no such file")
+	require.ErrorContains(t, err, "cannot stat the file system of "+dir+"/none: no such file")
 }
 
 func TestFileSystemText(t *testing.T) {
 	f := FileSystem{Mount: "/var", Total: 3 << 29, Free: 4096, Inodes: 10, InodesFree: 1}
-	require.Equal(t, "the file system at /var has 4096 bytes free of 1.5 GiB", f.String())
+	require.Equal(t, "the file system at /var has 4.0 KiB free of 1.5 GiB", f.String())
 	f.InodesFree = 0
 	require.Equal(t, "the file system at /var has no free inodes of 10", f.String())
 }

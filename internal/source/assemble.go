@@ -36,8 +36,8 @@ func newAssembly() assembly {
 // set returns the whole set. It visits only the objects that changed, and those that depend on other origins.
 func (h *lastGoodStore) set(extra ...objects.Problem) objects.Set {
 	s := objects.Set{Source: h.source, Problems: slices.Clone(extra)}
-	for _, name := range slices.Sorted(maps.Keys(h.troubled)) {
-		if s.Problems = append(s.Problems, h.troubled[name].problems...); h.troubled[name].unknown {
+	for _, name := range slices.Sorted(maps.Keys(h.withProblems)) {
+		if s.Problems = append(s.Problems, h.withProblems[name].problems...); h.withProblems[name].unknown {
 			s.Unknown = append(s.Unknown, name)
 		}
 	}
@@ -60,13 +60,13 @@ func (h *lastGoodStore) set(extra ...objects.Problem) objects.Set {
 
 // resolve returns the copies of an object to deliver, and adds a problem to s for each of the others.
 func (h *lastGoodStore) resolve(i id, s *objects.Set) (copies []objects.Object) {
-	holders := h.holders[i]
-	if len(holders) == 0 {
+	definedIn := h.definedIn[i]
+	if len(definedIn) == 0 {
 		delete(h.owner, i)
-	} else if !slices.Contains(holders, h.owner[i]) {
-		h.owner[i] = holders[0]
+	} else if !slices.Contains(definedIn, h.owner[i]) {
+		h.owner[i] = definedIn[0]
 	}
-	for _, name := range holders {
+	for _, name := range definedIn {
 		it, before := h.origins[name].items[i], len(s.Problems)
 		switch {
 		case h.controlled(it):
@@ -94,7 +94,7 @@ func (h *lastGoodStore) duplicate(origin string, it item) []objects.Problem {
 	}
 	return []objects.Problem{{
 		Origin: origin, Line: it.line, Object: it.key, Kind: it.kind, Field: "metadata.name", Reason: objects.ReasonDuplicate,
-		Message: fmt.Sprintf("cannot use %s of %s: %s already holds one of this name", it.id, origin, owner),
+		Message: fmt.Sprintf("cannot use %s of %s: %s already defines it; remove or rename one of them", it.id, origin, owner),
 	}}
 }
 

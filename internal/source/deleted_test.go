@@ -21,7 +21,7 @@ func TestDeletedFileIsNotAwaited(t *testing.T) {
 			path := filepath.Join(dir, "a.yaml")
 			write(t, path, manifest("p", "i"))
 			s := newScanner(dir, nil)
-			require.Eventually(t, func() bool { settled, _ := s.scan(time.Now()); return settled }, patient, pause)
+			require.Eventually(t, func() bool { settled, _ := s.scan(time.Now()); return settled }, testTimeout, minScanInterval)
 			require.NoError(t, os.Rename(path, atomicfile.DeletedName(path)))
 			if tt.command {
 				s.noteDeletion(atomicfile.DeletedName(path))
@@ -32,7 +32,7 @@ func TestDeletedFileIsNotAwaited(t *testing.T) {
 			s.noteChange(path)
 			_, err := s.scan(now)
 			require.NoError(t, err)
-			require.Equal(t, tt.forgotten, len(s.held.set().Pods) == 0)
+			require.Equal(t, tt.forgotten, len(s.lastGood.set().Pods) == 0)
 		})
 	}
 }
@@ -45,14 +45,14 @@ func TestRunRecognizesADeletion(t *testing.T) {
 	for range 20 {
 		write(t, deleted, manifest("deleted", "i"))
 		write(t, vanished, manifest("vanished", "i"))
-		until(t, out, "deleted=i vanished=i")
+		waitForSet(t, out, "deleted=i vanished=i")
 		require.NoError(t, os.Remove(vanished))
 		require.NoError(t, os.Rename(deleted, atomicfile.DeletedName(deleted)))
 		switch summary(<-out) {
 		case "vanished=i":
 			return
 		case "deleted=i":
-			until(t, out, "")
+			waitForSet(t, out, "")
 		}
 	}
 	t.Fatal("the deleted file was awaited like the vanished one")

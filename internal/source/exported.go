@@ -18,13 +18,13 @@ import (
 // skippedControlled explains why an exported pod, ReplicaSet, Job or EndpointSlice is skipped.
 const skippedControlled = "skipped: the controller is present and replaces this object"
 
-// exportLeftover returns why an object exported from a cluster must not run here, or "". It reads the
+// exportSkipReason returns why an object exported from a cluster must not run here, or "". It reads the
 // status, so it must be called before adopt.
-func exportLeftover(object runtime.Object) string {
+func exportSkipReason(object runtime.Object) string {
 	const finished = "skipped: already finished; remove the status to run it again"
 	switch o := object.(type) {
 	case *batchv1.Job:
-		if slices.ContainsFunc(o.Status.Conditions, endsJob) {
+		if slices.ContainsFunc(o.Status.Conditions, isTerminalCondition) {
 			return finished
 		}
 	case *corev1.Pod:
@@ -37,9 +37,9 @@ func exportLeftover(object runtime.Object) string {
 			return skippedAPIServer
 		}
 	case *corev1.Endpoints:
-		return endpointsLeftover(o)
+		return endpointsSkipReason(o)
 	case *discoveryv1.EndpointSlice:
-		return endpointsLeftover(o)
+		return endpointsSkipReason(o)
 	}
 	return ""
 }
@@ -50,8 +50,8 @@ func isAPIServer(o metav1.Object) bool {
 	return o.GetName() == "kubernetes" && (o.GetNamespace() == "" || o.GetNamespace() == corev1.NamespaceDefault)
 }
 
-// endpointsLeftover is exportLeftover for Endpoints and EndpointSlices.
-func endpointsLeftover(o metav1.Object) string {
+// endpointsSkipReason is exportSkipReason for Endpoints and EndpointSlices.
+func endpointsSkipReason(o metav1.Object) string {
 	switch labels := o.GetLabels(); {
 	case isAPIServer(o):
 		return skippedAPIServer
@@ -62,7 +62,7 @@ func endpointsLeftover(o metav1.Object) string {
 	return ""
 }
 
-func endsJob(c batchv1.JobCondition) bool {
+func isTerminalCondition(c batchv1.JobCondition) bool {
 	final := []batchv1.JobConditionType{batchv1.JobComplete, batchv1.JobFailed, batchv1.JobSuccessCriteriaMet, batchv1.JobFailureTarget}
 	return c.Status == corev1.ConditionTrue && slices.Contains(final, c.Type)
 }
@@ -93,5 +93,5 @@ func controllersOf(kind string, o metav1.Object) []id {
 
 // controlled reports whether any origin has a controller of an item.
 func (h *lastGoodStore) controlled(it item) bool {
-	return slices.ContainsFunc(it.controllers, func(controller id) bool { return len(h.holders[controller])+h.skipped[controller] > 0 })
+	return slices.ContainsFunc(it.controllers, func(controller id) bool { return len(h.definedIn[controller])+h.skipped[controller] > 0 })
 }

@@ -15,12 +15,11 @@ import (
 type File struct {
 	// Path is an absolute path.
 	Path string
-	// ScanEvery is how often to look when no event told to; 20 s when zero.
+	// ScanEvery is the period of the full directory listing. The default is 20 s.
 	ScanEvery time.Duration
-	// LastGood is what the source delivered before the agent was started again, by
-	// origin. It stands in for broken files.
+	// LastGood are the objects delivered before the agent restarted, by origin. They are used in place of broken files.
 	LastGood map[string][]objects.Object
-	// PodAPIAccess is the setting of that name, for Review.
+	// PodAPIAccess is the podAPIAccess setting, which affects the warnings about manifests.
 	PodAPIAccess bool
 
 	problems
@@ -32,64 +31,57 @@ type File struct {
 	parse      func(source, origin string, data []byte) parsed
 }
 
-// How long to wait for what. Everything that a rename put into place is read at
-// once; only what is being written, or went away, gets time.
+// A file that is renamed into place is read at once. Only files that are being written or have disappeared are delayed.
 const (
-	scanEvery      = 20 * time.Second
-	scanEveryBlind = time.Second // without events
-	// coalesce gathers the events of one change.
-	coalesce = 2 * time.Millisecond
-	// pause lies between two scans, however many events there are.
-	pause = 10 * time.Millisecond
-	// quiet is how long a file must not have changed when it cannot be told
-	// whether someone is writing it.
-	quiet = 50 * time.Millisecond
-	// patience is how long to wait for someone who has the file open and does
-	// not write.
-	patience = 2 * time.Second
-	// vanish is how long a file must be gone before its pods are: editors move
-	// the old version away before they write the new one.
-	vanish = 150 * time.Millisecond
-	// moment is how long to wait for the objects of a file before others are looked at.
-	moment = 100 * time.Millisecond
-	// bulk is the number of changed files from which the whole directory is listed, so that they take effect together.
-	bulk = 8
-	// slowFiles is how many files may take longer than that at one time: each needs memory.
-	slowFiles = 4
-	// tick is longer than the steps in which file systems count time. A file
-	// that was changed less than that before it was read is read once more,
-	// since a second change within the step leaves no trace in its times.
-	tick = 25 * time.Millisecond
+	defaultScanPeriod = 20 * time.Second
+	pollPeriod        = time.Second // while inotify is unavailable
+	// coalesceDelay batches the events of one change.
+	coalesceDelay = 2 * time.Millisecond
+	// minScanInterval is the minimum interval between scans.
+	minScanInterval = 10 * time.Millisecond
+	// quietPeriod is how long a file must be unchanged if it is unknown whether a writer has it open.
+	quietPeriod = 50 * time.Millisecond
+	// writerTimeout is how long to wait for an idle writer to close the file.
+	writerTimeout = 2 * time.Second
+	// removalDelay is how long a file must be missing before its objects are removed. Editors move the old version away
+	// before they write the new one.
+	removalDelay = 150 * time.Millisecond
+	// parseWait is how long a scan waits for one file's parser before it continues with other files.
+	parseWait = 100 * time.Millisecond
+	// bulkChangeFiles is the number of changed files from which the whole directory is listed, so that they take effect together.
+	bulkChangeFiles = 8
+	// maxParsers limits concurrent parsers, to bound their memory.
+	maxParsers = 4
+	// mtimeGranularity exceeds the granularity of file timestamps. A file that was modified this recently is read again, because a
+	// second write might not change its mtime.
+	mtimeGranularity = 25 * time.Millisecond
 )
 
-// Rescan makes Run look now, and from then on as often as given.
-func (f *File) Rescan(every time.Duration) { f.rescans.put(every) }
+// Rescan triggers a full scan and sets the period of later ones.
+func (f *File) Rescan(period time.Duration) { f.rescans.put(period) }
 
-// Run delivers the set whenever it has changed, until the context ends. Sends
-// never delay the reading: a set that nobody took yet is replaced by a newer
-// one. A directory that does not exist is an empty set; one that cannot be read
-// leaves the last set in force.
+// Run sends the set after each change until ctx is done. A newer set replaces one that has not been received, so a slow
+// receiver never delays scans. A missing directory is an empty set; an unreadable one keeps the last set.
 func (f *File) Run(ctx context.Context, out chan<- objects.Set) error {
 	if !filepath.IsAbs(f.Path) {
 		return fmt.Errorf("cannot watch %q: the path is not absolute", f.Path)
 	}
 	s := newScanner(filepath.Clean(f.Path), f.LastGood)
-	s.every, s.held.podAPIAccess = f.ScanEvery, f.PodAPIAccess
+	s.period, s.lastGood.podAPIAccess = f.ScanEvery, f.PodAPIAccess
 	if f.parse != nil {
 		s.parse = f.parse
 	}
-	// A parser ends by itself, within seconds, and reports no error.
+	// Parsers finish within seconds and return no error.
 	defer func() { _ = s.parsers.Wait() }()
-	w := newWatching(f.newWatcher)
+	w := newWatchSet(f.newWatcher)
 	defer w.close()
 	var delivery delivery
 	timer := time.NewTimer(0)
 	defer timer.Stop()
 	next, scanned := time.Now(), time.Time{}
-	// Events only bring the next look forward: a stream of them must not put it
-	// off for ever.
-	soon := func() {
-		at := time.Now().Add(max(coalesce, pause-time.Since(scanned)))
+	// Events only move the next scan earlier, so a stream of them cannot postpone it.
+	scheduleScan := func() {
+		at := time.Now().Add(max(coalesceDelay, minScanInterval-time.Since(scanned)))
 		if at.Before(next) {
 			next = at
 			timer.Reset(time.Until(at))
@@ -97,7 +89,7 @@ func (f *File) Run(ctx context.Context, out chan<- objects.Set) error {
 	}
 	relist := func() {
 		s.relist = true
-		soon()
+		scheduleScan()
 	}
 	for {
 		if !delivery.waiting {
@@ -113,14 +105,14 @@ func (f *File) Run(ctx context.Context, out chan<- objects.Set) error {
 			s.noteDeletion(event.Name)
 			if w.relevant(event, ok) {
 				s.noteChange(event.Name)
-				soon()
+				scheduleScan()
 			}
 			continue
-		case w.fault = <-w.err: // an overflow may hide the loss of a watch
+		case w.lastErr = <-w.err: // an overflow may hide the loss of a watch
 			w.close() // the next scan reopens it
 			relist()
 			continue
-		case s.every = <-f.rescans.channel():
+		case s.period = <-f.rescans.channel():
 			relist()
 			continue
 		case <-f.syncs.channel():
@@ -135,40 +127,40 @@ func (f *File) Run(ctx context.Context, out chan<- objects.Set) error {
 	}
 }
 
-// scan looks once, and says when to look again.
-func (f *File) scan(s *scanner, w *watching, d *delivery) time.Duration {
-	// Watches come before the listing, so that no change falls between.
+// scan runs one scan and returns the delay until the next.
+func (f *File) scan(s *scanner, w *watchSet, d *delivery) time.Duration {
+	// Watch before listing, so that no change is missed.
 	if s.relist = s.relist || s.untilRelist(w) <= 0; s.relist || len(s.links) > 0 {
-		w.follow(s.path, s.links)
+		w.update(s.path, s.links)
 	}
 	links := s.links
 	settled, err := s.scan(time.Now())
-	d.recordScan(s.listed, settled, err)
+	d.recordScan(s.listedAt, settled, err)
 	if !slices.Equal(links, s.links) {
-		w.follow(s.path, s.links)
-		s.young = true // a target may have changed before it was watched
+		w.update(s.path, s.links)
+		s.recentlyModified = true // a target may have changed before it was watched
 	}
-	set := s.held.set(s.pathProblems(w, err, d.any)...)
+	set := s.lastGood.set(s.pathProblems(w, err, d.offered)...)
 	f.newest.Store(&set.Problems)
 	switch {
-	case err != nil && !d.any:
-		// Silence keeps the source not ready; an empty set would kill pods.
-	case !settled && !d.any:
-		// The first set must be whole.
+	case err != nil && !d.offered:
+		// Sending nothing keeps the source unready; an empty set would kill pods.
+	case !settled && !d.offered:
+		// The first set must be complete.
 	default:
 		d.offer(set)
 	}
 	if !settled {
-		return pause
+		return minScanInterval
 	}
-	if s.young {
-		return tick
+	if s.recentlyModified {
+		return mtimeGranularity
 	}
 	return s.untilRelist(w)
 }
 
 // pathProblems returns the problems that concern no manifest. err is the result of the last scan.
-func (s *scanner) pathProblems(w *watching, err error, delivered bool) []objects.Problem {
+func (s *scanner) pathProblems(w *watchSet, err error, delivered bool) []objects.Problem {
 	var out []objects.Problem
 	for _, name := range s.ignored {
 		out = append(out, ignoredNote(name, ignoredName(filepath.Base(name))))
@@ -186,30 +178,29 @@ func (s *scanner) pathProblems(w *watching, err error, delivered bool) []objects
 	} else if s.absent {
 		out = append(out, objects.Problem{
 			Origin: s.path, Reason: objects.ReasonMissing,
-			Message: fmt.Sprintf("cannot find %s: no pods are taken from it", s.path),
+			Message: fmt.Sprintf("cannot find %s: treating it as empty", s.path),
 		})
 	}
 	return out
 }
 
 // untilRelist returns the time until the periodic listing, which finds changes without an event.
-func (s *scanner) untilRelist(w *watching) time.Duration {
-	every := s.every
-	if every <= 0 {
-		every = scanEvery
+func (s *scanner) untilRelist(w *watchSet) time.Duration {
+	period := s.period
+	if period <= 0 {
+		period = defaultScanPeriod
 	}
-	if w.fault != nil {
-		every = min(every, scanEveryBlind)
+	if w.lastErr != nil {
+		period = min(period, pollPeriod)
 	}
-	return every + s.listingTook - time.Since(s.listed) // from its end, or a slow listing would repeat at once
+	return period + s.listingTook - time.Since(s.listedAt) // from its end, or a slow listing would repeat at once
 }
 
-// delivery holds the newest set until someone takes it. The goroutine of Run
-// owns it.
+// delivery holds the latest set until it is received. It is owned by Run's goroutine.
 type delivery struct {
 	set     objects.Set
 	waiting bool
-	any     bool       // a set was offered before
+	offered bool       // a set was offered before
 	scanned *time.Time // start of the last complete scan
 }
 
@@ -220,10 +211,10 @@ func (d *delivery) recordScan(began time.Time, settled bool, err error) {
 }
 
 func (d *delivery) offer(s objects.Set) {
-	if d.any && s.Equal(&d.set) {
+	if d.offered && s.Equal(&d.set) {
 		return
 	}
-	d.set, d.waiting, d.any = s, true, true
+	d.set, d.waiting, d.offered = s, true, true
 }
 
 func (d *delivery) sent() { d.waiting = false }

@@ -20,14 +20,13 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// patient is how long a test waits for what must happen.
-const patient = 20 * time.Second
+const testTimeout = 20 * time.Second
 
 func manifest(name, image string) string {
 	return fmt.Sprintf("apiVersion: v1\nkind: Pod\nmetadata: {name: %s}\nspec:\n  containers:\n  - {name: main, image: %q}\n", name, image)
 }
 
-// write puts a file into place by a rename.
+// write replaces a file atomically.
 func write(t *testing.T, path, text string) {
 	t.Helper()
 	tmp := filepath.Join(filepath.Dir(path), ".tmp")
@@ -54,7 +53,7 @@ func start(t *testing.T, r runner) chan objects.Set {
 	return out
 }
 
-// summary writes a set as "namespace/name=image" and its problems.
+// summary formats a set as "namespace/name=image" and its problems.
 func summary(s objects.Set) string {
 	var b strings.Builder
 	for _, p := range s.Pods {
@@ -70,10 +69,10 @@ func summary(s objects.Set) string {
 	return strings.TrimSpace(b.String())
 }
 
-// until takes sets until one has the wanted summary.
-func until(t *testing.T, out <-chan objects.Set, want string) objects.Set {
+// waitForSet receives sets until one has the given summary.
+func waitForSet(t *testing.T, out <-chan objects.Set, want string) objects.Set {
 	t.Helper()
-	deadline := time.After(patient)
+	deadline := time.After(testTimeout)
 	last := "no set"
 	for {
 		select {
@@ -87,15 +86,15 @@ func until(t *testing.T, out <-chan objects.Set, want string) objects.Set {
 	}
 }
 
-// never takes sets for a while and fails on a bad one.
-func never(t *testing.T, out <-chan objects.Set, d time.Duration, bad func(objects.Set) bool) {
+// requireNoSet fails if a set that matches bad arrives within d.
+func requireNoSet(t *testing.T, out <-chan objects.Set, d time.Duration, bad func(objects.Set) bool) {
 	t.Helper()
 	end := time.After(d)
 	for {
 		select {
 		case s := <-out:
 			if bad(s) {
-				t.Fatalf("set that must not be: %q", summary(s))
+				t.Fatalf("unexpected set: %q", summary(s))
 			}
 		case <-end:
 			return
@@ -103,9 +102,9 @@ func never(t *testing.T, out <-chan objects.Set, d time.Duration, bad func(objec
 	}
 }
 
-func any1(objects.Set) bool { return true }
+func anySet(objects.Set) bool { return true }
 
-// Which files count, and that one may hold several documents.
+// TestDirectory covers the choice of files, and files with several documents.
 func TestDirectory(t *testing.T) {
 	dir := t.TempDir()
 	write(t, filepath.Join(dir, "b.yml"), manifest("b", "i")+"---\n"+manifest("c", "i")+"---\napiVersion: v1\nkind: ConfigMap\nmetadata: {name: m}\n")
@@ -154,43 +153,43 @@ func TestLastGoodStays(t *testing.T) {
 	file := filepath.Join(dir, "a.yaml")
 	write(t, file, manifest("a", "one")+"---\n"+manifest("b", "one"))
 	out := start(t, &File{Path: dir})
-	until(t, out, "a=one b=one")
+	waitForSet(t, out, "a=one b=one")
 
 	write(t, file, manifest("a", "two")+"---\n"+strings.Replace(manifest("b", "two"), "spec:", "spec:\n  schedulingGates: [{name: wait}]", 1))
-	s := until(t, out, "a=two b=one !Unsupported(kept)")
+	s := waitForSet(t, out, "a=two b=one !Unsupported(kept)")
 	require.Equal(t, file+`: cannot accept Pod default/b at line 12: spec.schedulingGates: Forbidden: not supported yet: scheduling gates, which would never be lifted here; the last good version stays in force`, s.Problems[0].Message)
 	require.Empty(t, s.Unknown, "every name is known")
 
 	write(t, file, manifest("a", "three")+"---\n{broken")
-	s = until(t, out, "a=three b=one !Syntax(kept)")
+	s = waitForSet(t, out, "a=three b=one !Syntax(kept)")
 	require.Equal(t, []string{file}, s.Unknown)
 
 	write(t, file, "")
-	until(t, out, "a=three b=one !Empty(kept)")
+	waitForSet(t, out, "a=three b=one !Empty(kept)")
 
 	write(t, file, manifest("a", "four"))
-	until(t, out, "a=four")
+	waitForSet(t, out, "a=four")
 	require.NoError(t, os.Remove(file))
-	until(t, out, "")
+	waitForSet(t, out, "")
 }
 
-// TestOtherKinds: manifests of clusters hold more than pods, with which nothing is wrong.
+// TestOtherKinds checks that kinds other than Pod are not errors.
 func TestOtherKinds(t *testing.T) {
 	dir := t.TempDir()
 	file := filepath.Join(dir, "a.yaml")
 	write(t, file, manifest("a", "i")+"---\napiVersion: v1\nkind: Ingress\nmetadata: {name: web}\n---\napiVersion: v1\nkind: Namespace\nmetadata: {name: old}\n---\nkind: PodDisruptionBudget\napiVersion: policy/v1\nmetadata: {name: reader}\n")
 	out := start(t, &File{Path: dir})
-	s := until(t, out, "a=i !NeedsCluster !WithoutEffect")
+	s := waitForSet(t, out, "a=i !NeedsCluster !WithoutEffect")
 	require.Equal(t, file+`: no effect on one node: Namespace old, PodDisruptionBudget reader`, s.Problems[1].Message)
 	require.Contains(t, s.Problems[0].Message, file+": Ingress web: ignored")
 	require.True(t, s.Problems[0].Note())
 	require.Empty(t, s.Unknown)
 	write(t, file, strings.Replace(manifest("a", "i"), "Pod", "pod", 1))
-	until(t, out, "a=i !Kind")
+	waitForSet(t, out, "a=i !Kind")
 }
 
-// TestSlowFile: a file that takes long to parse keeps its pods and holds up no others. One
-// that is gone meanwhile may be the same under another name.
+// TestSlowFile checks that a file that is slow to parse keeps its pods and delays no other file. Files that disappear
+// meanwhile are kept, because it may be one of them, renamed.
 func TestSlowFile(t *testing.T) {
 	dir := t.TempDir()
 	slow, next := filepath.Join(dir, "slow.yaml"), filepath.Join(dir, "next.yaml")
@@ -202,38 +201,38 @@ func TestSlowFile(t *testing.T) {
 		}
 		return parse(source, origin, data)
 	}})
-	until(t, out, "slow=one")
+	waitForSet(t, out, "slow=one")
 	write(t, slow, manifest("slow", "two"))
 	write(t, next, manifest("next", "i"))
-	until(t, out, "next=i slow=one")
+	waitForSet(t, out, "next=i slow=one")
 	require.NoError(t, os.Remove(next))
-	never(t, out, 2*vanish, any1)
+	requireNoSet(t, out, 2*removalDelay, anySet)
 	close(done)
-	until(t, out, "slow=two")
+	waitForSet(t, out, "slow=two")
 }
 
-// The file that holds a name keeps it, whatever the order of names.
+// The file that first defined an object keeps it, regardless of the order of file names.
 func TestDuplicates(t *testing.T) {
 	dir := t.TempDir()
 	write(t, filepath.Join(dir, "m.yaml"), manifest("p", "m"))
 	out := start(t, &File{Path: dir})
-	until(t, out, "p=m")
+	waitForSet(t, out, "p=m")
 	write(t, filepath.Join(dir, "a.yaml"), manifest("p", "a"))
-	s := until(t, out, "p=m !Duplicate")
+	s := waitForSet(t, out, "p=m !Duplicate")
 	require.Equal(t, fmt.Sprintf("cannot use Pod default/p of %s/a.yaml: %s/m.yaml already holds one of this name", dir, dir), s.Problems[0].Message)
 	require.NoError(t, os.Remove(filepath.Join(dir, "m.yaml")))
-	until(t, out, "p=a")
+	waitForSet(t, out, "p=a")
 	write(t, filepath.Join(dir, "a.yaml"), manifest("p", "a")+"---\n"+manifest("p", "b"))
-	s = until(t, out, "p=a !Duplicate")
+	s = waitForSet(t, out, "p=a !Duplicate")
 	require.Contains(t, s.Problems[0].Message, "the first is at line 1")
 }
 
-// A renamed file never lets its pod go.
+// Renaming a file does not remove its pod.
 func TestRenamedFile(t *testing.T) {
 	dir := t.TempDir()
 	write(t, filepath.Join(dir, "a.yaml"), manifest("p", "i"))
 	out := start(t, &File{Path: dir})
-	until(t, out, "p=i")
+	waitForSet(t, out, "p=i")
 	require.NoError(t, os.Rename(filepath.Join(dir, "a.yaml"), filepath.Join(dir, "b.yaml")))
 	for {
 		s := <-out
@@ -250,7 +249,7 @@ func TestMoveAwayThenWrite(t *testing.T) {
 	file := filepath.Join(dir, "a.yaml")
 	write(t, file, manifest("p", "one"))
 	out := start(t, &File{Path: dir})
-	until(t, out, "p=one")
+	waitForSet(t, out, "p=one")
 	require.NoError(t, os.Rename(file, file+"~"))
 	f, err := os.Create(file)
 	require.NoError(t, err)
@@ -265,25 +264,24 @@ func TestMoveAwayThenWrite(t *testing.T) {
 	}
 }
 
-// A file that someone is still writing is not read, although what is there by
-// now would be a valid pod (INV-25).
+// A file that is still being written is not read, even if its content so far is valid (INV-25).
 func TestHalfWritten(t *testing.T) {
 	dir := t.TempDir()
 	out := start(t, &File{Path: dir})
-	until(t, out, "")
+	waitForSet(t, out, "")
 	f, err := os.Create(filepath.Join(dir, "a.yaml"))
 	require.NoError(t, err)
 	_, err = f.WriteString(manifest("p", "i"))
 	require.NoError(t, err)
-	never(t, out, 300*time.Millisecond, any1)
+	requireNoSet(t, out, 300*time.Millisecond, anySet)
 	_, err = f.WriteString("  - {name: second, image: i}\n")
 	require.NoError(t, err)
 	require.NoError(t, f.Close())
-	s := until(t, out, "p=i")
+	s := waitForSet(t, out, "p=i")
 	require.Len(t, s.Pods[0].Spec.Containers, 2)
 }
 
-// A writer that keeps the file open for ever is waited for, but not for ever.
+// The wait for a writer that never closes the file times out.
 func TestOpenForEver(t *testing.T) {
 	dir := t.TempDir()
 	f, err := os.Create(filepath.Join(dir, "a.yaml"))
@@ -294,7 +292,7 @@ func TestOpenForEver(t *testing.T) {
 	require.Equal(t, "p=i", summary(<-start(t, &File{Path: dir})), "the first set is whole")
 }
 
-// The way in which mounted ConfigMaps are swapped.
+// A mounted ConfigMap is updated by swapping the symlink ..data.
 func TestDataSwap(t *testing.T) {
 	dir := t.TempDir()
 	version := func(name, image string) {
@@ -306,81 +304,79 @@ func TestDataSwap(t *testing.T) {
 	version("..1", "one")
 	require.NoError(t, os.Symlink("..data/a.yaml", filepath.Join(dir, "a.yaml")))
 	out := start(t, &File{Path: dir, ScanEvery: time.Hour})
-	until(t, out, "p=one")
+	waitForSet(t, out, "p=one")
 	version("..2", "two")
-	until(t, out, "p=two")
+	waitForSet(t, out, "p=two")
 }
 
-// A link leads out of the directory, and its target is changed there.
+// A change to a symlink's target outside the directory is detected.
 func TestLinkTarget(t *testing.T) {
 	dir, away := t.TempDir(), t.TempDir()
 	write(t, filepath.Join(away, "real.yaml"), manifest("p", "one"))
 	require.NoError(t, os.Symlink(filepath.Join(away, "real.yaml"), filepath.Join(dir, "a.yaml")))
 	out := start(t, &File{Path: dir, ScanEvery: time.Hour})
-	until(t, out, "p=one")
+	waitForSet(t, out, "p=one")
 	write(t, filepath.Join(away, "real.yaml"), manifest("p", "two"))
-	until(t, out, "p=two")
+	waitForSet(t, out, "p=two")
 	require.NoError(t, os.Remove(filepath.Join(away, "real.yaml")))
-	until(t, out, "p=two !Unreadable(kept)")
+	waitForSet(t, out, "p=two !Unreadable(kept)")
 }
 
 // A path that does not exist is an empty set; it may appear later.
 func TestMissing(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "manifests")
 	out := start(t, &File{Path: dir, ScanEvery: time.Hour})
-	until(t, out, "!Missing")
+	waitForSet(t, out, "!Missing")
 	next := filepath.Join(filepath.Dir(dir), "next")
 	require.NoError(t, os.Mkdir(next, 0o700))
 	write(t, filepath.Join(next, "a.yaml"), manifest("p", "one"))
 	require.NoError(t, os.Rename(next, dir))
-	until(t, out, "p=one")
+	waitForSet(t, out, "p=one")
 	write(t, filepath.Join(dir, "a.yaml"), manifest("p", "two"))
-	until(t, out, "p=two")
+	waitForSet(t, out, "p=two")
 	require.NoError(t, os.RemoveAll(dir))
-	until(t, out, "!Missing")
+	waitForSet(t, out, "!Missing")
 }
 
-// None of the directories is there yet.
 func TestMissingAncestors(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "a", "b", "c")
 	out := start(t, &File{Path: dir, ScanEvery: time.Hour})
-	until(t, out, "!Missing")
+	waitForSet(t, out, "!Missing")
 	require.NoError(t, os.MkdirAll(dir, 0o700))
 	write(t, filepath.Join(dir, "a.yaml"), manifest("p", "one"))
-	until(t, out, "p=one")
+	waitForSet(t, out, "p=one")
 	write(t, filepath.Join(dir, "a.yaml"), manifest("p", "two"))
-	until(t, out, "p=two")
+	waitForSet(t, out, "p=two")
 }
 
-// A link that comes later is followed as well.
+// A symlink that is created later is followed too.
 func TestLaterLink(t *testing.T) {
 	dir, away := t.TempDir(), t.TempDir()
 	out := start(t, &File{Path: dir, ScanEvery: time.Hour})
-	until(t, out, "")
+	waitForSet(t, out, "")
 	write(t, filepath.Join(away, "real.yaml"), manifest("p", "one"))
 	require.NoError(t, os.Symlink(filepath.Join(away, "real.yaml"), filepath.Join(dir, "a.yaml")))
-	until(t, out, "p=one")
+	waitForSet(t, out, "p=one")
 	write(t, filepath.Join(away, "real.yaml"), manifest("p", "two"))
-	until(t, out, "p=two")
+	waitForSet(t, out, "p=two")
 }
 
 func TestSingleFile(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "pods")
 	write(t, file, manifest("p", "one"))
 	out := start(t, &File{Path: file, ScanEvery: time.Hour})
-	until(t, out, "p=one")
+	waitForSet(t, out, "p=one")
 	write(t, file, manifest("p", "two"))
-	until(t, out, "p=two")
+	waitForSet(t, out, "p=two")
 }
 
-// INV-6: what cannot be read is not empty. The path is a link to itself, since
-// permissions mean nothing to root.
+// INV-6: an unreadable path is not an empty set. The test uses a symlink loop, because root ignores permissions.
 func TestUnreadable(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "m")
 	require.NoError(t, os.Symlink("m", dir))
 	f := &File{Path: dir, ScanEvery: 20 * time.Millisecond}
 	out := start(t, f)
-	never(t, out, 300*time.Millisecond, any1)
+	requireNoSet(t, out, 300*time.Millisecond, anySet)
 	require.Equal(t, "Unreadable", f.Problems()[0].Reason)
 	good := filepath.Join(filepath.Dir(dir), "good")
 	require.NoError(t, os.Mkdir(good, 0o700))
@@ -390,12 +386,12 @@ func TestUnreadable(t *testing.T) {
 		require.NoError(t, os.Rename(dir+".new", dir))
 	}
 	swap("good")
-	until(t, out, "p=i")
+	waitForSet(t, out, "p=i")
 	swap("m")
-	until(t, out, "p=i !Unreadable(kept)")
+	waitForSet(t, out, "p=i !Unreadable(kept)")
 }
 
-func TestUnfit(t *testing.T) {
+func TestUnreadableFileTypes(t *testing.T) {
 	dir := t.TempDir()
 	write(t, filepath.Join(dir, "big.yaml"), manifest("p", "i"))
 	require.NoError(t, os.Truncate(filepath.Join(dir, "big.yaml"), bytesMax+1))
@@ -406,7 +402,7 @@ func TestUnfit(t *testing.T) {
 	require.Contains(t, s.Problems[1].Message, "a pipe")
 }
 
-// The last good version outlives the agent; a file that is gone does not.
+// The last good version survives a restart, unless its file was removed.
 func TestLastGoodAcrossRestart(t *testing.T) {
 	dir := t.TempDir()
 	file := filepath.Join(dir, "a.yaml")
@@ -422,7 +418,7 @@ func TestLastGoodAcrossRestart(t *testing.T) {
 		}
 		return all
 	}
-	// What pods refer to stays as well, and so do the files of a claim.
+	// So do ConfigMaps and claims.
 	const words = "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: words}\n---\napiVersion: v1\nkind: PersistentVolumeClaim\nmetadata: {name: data}\n" +
 		"spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}}}\n"
 	beside := filepath.Join(dir, "words.yaml")
@@ -446,7 +442,7 @@ func (n noWatcher) Add(string) error    { return n.error }
 func (n noWatcher) Remove(string) error { return nil }
 func (n noWatcher) Close() error        { return nil }
 
-// Without inotify the source looks by itself, and says so.
+// Without inotify the source polls, and reports a problem.
 func TestInotifyLimits(t *testing.T) {
 	for name, open := range map[string]func() (watcher, error){
 		"instances": func() (watcher, error) { return nil, syscall.EMFILE },
@@ -455,10 +451,10 @@ func TestInotifyLimits(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			dir := t.TempDir()
 			out := start(t, &File{Path: dir, ScanEvery: time.Hour, newWatcher: open})
-			s := until(t, out, "!NoEvents")
-			require.Contains(t, s.Problems[0].Message, "a limit of inotify is reached")
+			s := waitForSet(t, out, "!NoEvents")
+			require.Contains(t, s.Problems[0].Message, "an inotify limit is reached")
 			write(t, filepath.Join(dir, "a.yaml"), manifest("p", "i"))
-			until(t, out, "p=i !NoEvents")
+			waitForSet(t, out, "p=i !NoEvents")
 		})
 	}
 }
@@ -473,11 +469,11 @@ func TestLatestWins(t *testing.T) {
 		write(t, file, manifest("p", fmt.Sprintf("i%d", i)))
 		time.Sleep(30 * time.Millisecond)
 	}
-	require.Eventually(t, func() bool { return summary(<-out) == "p=i4" }, patient, 50*time.Millisecond)
-	never(t, out, 200*time.Millisecond, any1)
+	require.Eventually(t, func() bool { return summary(<-out) == "p=i4" }, testTimeout, 50*time.Millisecond)
+	requireNoSet(t, out, 200*time.Millisecond, anySet)
 	now := time.Now()
 	require.NoError(t, os.Chtimes(file, now, now))
-	never(t, out, 200*time.Millisecond, any1) // an equal set is not sent again
+	requireNoSet(t, out, 200*time.Millisecond, anySet) // an equal set is not sent again
 }
 
 func TestRelativePath(t *testing.T) {

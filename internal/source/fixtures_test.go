@@ -58,7 +58,7 @@ func restarted(t *testing.T, s objects.Set) *lastGoodStore {
 	for _, o := range s.Objects {
 		add(o)
 	}
-	return newHeld(objects.FileName, map[string][]objects.Object{"/m": stored})
+	return newLastGoodStore(objects.FileName, map[string][]objects.Object{"/m": stored})
 }
 
 func names[T objects.Object](objects []T) []string {

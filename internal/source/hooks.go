@@ -49,15 +49,15 @@ func (o *origin) holdInstallHooks(name string, next map[id]item) (notes []object
 
 // dueHooks returns the upgrade-only hooks that are in force. A hook that was delivered once is stored
 // like any object, so the decision survives a restart without extra state.
-func (o *origin) dueHooks(now *parsed) []item {
-	if len(now.upgradeHooks) == 0 {
+func (o *origin) dueHooks(content *parsed) []item {
+	if len(content.upgradeHooks) == 0 {
 		return nil
 	}
-	upgraded := slices.ContainsFunc(now.items, func(it item) bool {
+	upgraded := slices.ContainsFunc(content.items, func(it item) bool {
 		old, held := o.items[it.id]
 		return held && !apiequality.Semantic.DeepEqual(podTemplate(old.value), podTemplate(it.value))
 	})
-	return slices.DeleteFunc(slices.Clone(now.upgradeHooks), func(hook item) bool {
+	return slices.DeleteFunc(slices.Clone(content.upgradeHooks), func(hook item) bool {
 		return !upgraded && !o.items[hook.id].isUpgradeHook()
 	})
 }

@@ -15,59 +15,56 @@ import (
 	"nodelet.dev/nodelet/internal/host/readlimit"
 )
 
-// HTTPName is what pods of an HTTP source carry in pod.SourceAnnotation.
+// HTTPName is the value of pod.SourceAnnotation for the HTTP source.
 const HTTPName = "http"
 
 const (
-	httpEvery   = 20 * time.Second
-	httpTimeout = 10 * time.Second
+	defaultHTTPPeriod = 20 * time.Second
+	httpTimeout       = 10 * time.Second
 )
 
 // HTTP is a source that fetches manifests from a URL.
 type HTTP struct {
 	URL    string
 	Header http.Header
-	// Every is how often to fetch; 20 s when zero.
+	// Every is the polling period. The default is 20 s.
 	Every time.Duration
-	// LastGood is what was delivered before the agent was started again, by origin,
-	// which is the masked URL.
+	// LastGood are the objects delivered before the agent restarted, keyed by the masked URL.
 	LastGood map[string][]objects.Object
-	// PodAPIAccess is the setting of that name, for Review.
+	// PodAPIAccess is the podAPIAccess setting, which affects the warnings about manifests.
 	PodAPIAccess bool
 
 	problems
-	fetches latestValue[fetching]
+	settings latestValue[fetchSettings]
 }
 
-// fetching is how to fetch from now on.
-type fetching struct {
+// fetchSettings holds the settings that a reload can change.
+type fetchSettings struct {
 	header http.Header
-	every  time.Duration
+	period time.Duration
 }
 
-// Fetch makes Run fetch now, and from then on with these headers and as often as
-// given.
-func (h *HTTP) Fetch(header http.Header, every time.Duration) {
-	h.fetches.put(fetching{header.Clone(), every})
+// Fetch triggers a fetch, and sets the headers and the polling period.
+func (h *HTTP) Fetch(header http.Header, period time.Duration) {
+	h.settings.put(fetchSettings{header.Clone(), period})
 }
 
-// Run delivers the set whenever it has changed, until the context ends. While
-// the URL cannot be fetched the last set stays in force, and nothing is
-// delivered before it was fetched for the first time.
+// Run sends the set after each change until ctx is done. It sends nothing before the first successful fetch, and keeps
+// the last set while the URL is unreachable.
 func (h *HTTP) Run(ctx context.Context, out chan<- objects.Set) error {
-	how := fetching{h.Header, h.Every}
+	settings := fetchSettings{h.Header, h.Every}
 	if _, err := url.Parse(h.URL); err != nil { // the error quotes the URL
 		return errors.New("cannot use the URL of the HTTP source: it is invalid; correct staticPodURL")
 	}
 	f := fetcher{
 		url: h.URL, origin: printable.URL(h.URL), header: h.Header,
-		held: newHeld(HTTPName, h.LastGood), client: &http.Client{Timeout: httpTimeout},
+		lastGood: newLastGoodStore(HTTPName, h.LastGood), client: &http.Client{Timeout: httpTimeout},
 	}
-	f.client.CheckRedirect, f.held.podAPIAccess = f.redirect, h.PodAPIAccess
+	f.client.CheckRedirect, f.lastGood.podAPIAccess = f.redirect, h.PodAPIAccess
 	defer f.client.CloseIdleConnections()
 	for name := range h.LastGood {
 		if name != f.origin {
-			f.held.forget(name) // of a URL that was configured before
+			f.lastGood.forget(name) // a previously configured URL
 		}
 	}
 	var d delivery
@@ -80,35 +77,35 @@ func (h *HTTP) Run(ctx context.Context, out chan<- objects.Set) error {
 		case d.channel(out) <- d.set:
 			d.sent()
 			continue
-		case how = <-h.fetches.channel():
-			f.header = how.header
+		case settings = <-h.settings.channel():
+			f.header = settings.header
 		case <-timer.C:
 		}
-		set, deliver := f.round(ctx, d.any)
+		set, deliver := f.poll(ctx, d.offered)
 		h.newest.Store(&set.Problems)
 		if deliver {
 			d.offer(set)
 		}
-		every := how.every
-		if every <= 0 {
-			every = httpEvery
+		period := settings.period
+		if period <= 0 {
+			period = defaultHTTPPeriod
 		}
-		timer.Reset(every)
+		timer.Reset(period)
 	}
 }
 
-// fetcher does one round after the other. The goroutine of Run owns it.
+// fetcher is owned by Run's goroutine.
 type fetcher struct {
 	url      string
 	origin   string // the masked URL
 	header   http.Header
 	client   *http.Client
-	held     *lastGoodStore
+	lastGood *lastGoodStore
 	accepted []byte // the last body without a problem
 }
 
-// round fetches once and says whether the set is one to deliver.
-func (f *fetcher) round(ctx context.Context, delivered bool) (objects.Set, bool) {
+// poll fetches once and reports whether the set should be delivered.
+func (f *fetcher) poll(ctx context.Context, delivered bool) (objects.Set, bool) {
 	body, err := f.fetch(ctx)
 	if err != nil {
 		p := objects.Problem{Origin: f.origin, Reason: "Unreachable", Message: err.Error()}
@@ -116,34 +113,32 @@ func (f *fetcher) round(ctx context.Context, delivered bool) (objects.Set, bool)
 			p.KeptLastGood = true
 			p.Message += "; the last good set stays in force"
 		}
-		return f.held.set(p), delivered
+		return f.lastGood.set(p), delivered
 	}
 	if f.accepted == nil || !bytes.Equal(body, f.accepted) {
-		now := parse(HTTPName, f.origin, body)
-		f.held.replace(f.origin, now)
+		content := parse(HTTPName, f.origin, body)
+		f.lastGood.replace(f.origin, content)
 		f.accepted = nil
-		if !slices.ContainsFunc(now.problems, func(p objects.Problem) bool { return !p.Note() }) {
+		if !slices.ContainsFunc(content.problems, func(p objects.Problem) bool { return !p.Note() }) {
 			f.accepted = body
 		}
 	} else {
-		return f.held.set(), true
+		return f.lastGood.set(), true
 	}
-	// A first answer that holds nothing one can use, with nothing to fall back
-	// on, says nothing about which pods are wanted.
-	o := f.held.origin(f.origin)
-	return f.held.set(), delivered || !o.unknown || len(o.items) > 0
+	// If the first response is unusable and nothing is stored, the desired state is still unknown.
+	o := f.lastGood.origin(f.origin)
+	return f.lastGood.set(), delivered || !o.unknown || len(o.items) > 0
 }
 
-// redirect follows a redirect. The configured headers are for the configured host alone: they
-// may have a token.
+// redirect drops the configured headers on a redirect to another host, because they may contain a token.
 func (f *fetcher) redirect(r *http.Request, via []*http.Request) error {
-	const most = 10
+	const maxRedirects = 10
 	first := via[0].URL
 	switch {
-	case len(via) >= most:
-		return fmt.Errorf("stopped after %d redirects", most)
+	case len(via) >= maxRedirects:
+		return fmt.Errorf("stopped after %d redirects", maxRedirects)
 	case first.Scheme == "https" && r.URL.Scheme != "https":
-		return fmt.Errorf("it redirects to %s, which is without TLS", printable.URL(r.URL.String()))
+		return fmt.Errorf("it redirects to %s, which does not use TLS", printable.URL(r.URL.String()))
 	case r.URL.Hostname() == first.Hostname():
 		return nil
 	}
@@ -163,7 +158,7 @@ func (f *fetcher) fetch(ctx context.Context) ([]byte, error) {
 		request.Header[http.CanonicalHeaderKey(name)] = slices.Clone(values)
 	}
 	if host := request.Header.Get("Host"); host != "" {
-		request.Host = host // net/http takes it from here alone
+		request.Host = host // net/http ignores the Host header
 	}
 	response, err := f.client.Do(request)
 	if err != nil {

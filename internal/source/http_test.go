@@ -14,7 +14,7 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// page is a server whose one answer a test can change.
+// page is an HTTP handler whose response a test can change.
 type page struct {
 	mu     sync.Mutex
 	status int
@@ -44,13 +44,13 @@ func TestHTTP(t *testing.T) {
 	defer server.Close()
 	h := &HTTP{URL: server.URL, Every: 10 * time.Millisecond, Header: http.Header{"x-token": {"secret"}}}
 	out := start(t, h)
-	never(t, out, 200*time.Millisecond, any1)
+	requireNoSet(t, out, 200*time.Millisecond, anySet)
 	require.Contains(t, h.Problems()[0].Message, "503")
 	p.set(http.StatusOK, "<html>please log in</html>")
-	never(t, out, 200*time.Millisecond, any1)
+	requireNoSet(t, out, 200*time.Millisecond, anySet)
 
 	p.set(http.StatusOK, manifest("a", "one"))
-	s := until(t, out, "a=one")
+	s := waitForSet(t, out, "a=one")
 	require.Equal(t, "http", pod.Source(s.Pods[0]))
 	require.Equal(t, server.URL, pod.Origin(s.Pods[0]))
 	p.mu.Lock()
@@ -58,29 +58,28 @@ func TestHTTP(t *testing.T) {
 	p.mu.Unlock()
 
 	p.set(http.StatusOK, `{"apiVersion":"v1","kind":"PodList","items":[{"metadata":{"name":"b"},"spec":{"containers":[{"name":"x","image":"y"}]}}]}`)
-	until(t, out, "b=y")
+	waitForSet(t, out, "b=y")
 	p.set(http.StatusOK, "{broken")
-	until(t, out, "b=y !Syntax(kept)")
+	waitForSet(t, out, "b=y !Syntax(kept)")
 	p.set(http.StatusNotFound, "")
-	until(t, out, "b=y !Unreachable(kept) !Syntax(kept)")
+	waitForSet(t, out, "b=y !Unreachable(kept) !Syntax(kept)")
 	p.set(http.StatusOK, "")
-	until(t, out, "b=y !Empty(kept)")
+	waitForSet(t, out, "b=y !Empty(kept)")
 	p.set(http.StatusOK, `{"apiVersion":"v1","kind":"PodList","items":[]}`)
-	until(t, out, "")
+	waitForSet(t, out, "")
 	server.Close()
-	until(t, out, "!Unreachable(kept)")
+	waitForSet(t, out, "!Unreachable(kept)")
 }
 
-// A password in the URL shows nowhere.
+// A password in the URL is never shown.
 func TestHTTPRedacted(t *testing.T) {
 	h := &HTTP{URL: "http://user:hunter2@127.0.0.1:1/", Every: 10 * time.Millisecond}
 	start(t, h)
-	require.Eventually(t, func() bool { return len(h.Problems()) > 0 }, patient, time.Millisecond)
+	require.Eventually(t, func() bool { return len(h.Problems()) > 0 }, testTimeout, time.Millisecond)
 	require.NotContains(t, h.Problems()[0].Message, "hunter2")
 }
 
-// TestHTTPRedirect: the headers stay with the host that they are for, and what began with TLS
-// goes on with it.
+// TestHTTPRedirect checks that redirects neither leak headers to another host nor drop TLS.
 func TestHTTPRedirect(t *testing.T) {
 	elsewhere := &page{status: http.StatusOK, body: manifest("a", "one")}
 	plain := httptest.NewServer(elsewhere)
@@ -91,7 +90,7 @@ func TestHTTPRedirect(t *testing.T) {
 	defer first.Close()
 	defer secure.Close()
 
-	until(t, start(t, &HTTP{URL: first.URL, Every: time.Hour, Header: http.Header{"x-token": {"secret"}}}), "a=one")
+	waitForSet(t, start(t, &HTTP{URL: first.URL, Every: time.Hour, Header: http.Header{"x-token": {"secret"}}}), "a=one")
 	elsewhere.mu.Lock()
 	require.Empty(t, elsewhere.header.Get("X-Token"))
 	elsewhere.mu.Unlock()

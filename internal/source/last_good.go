@@ -12,16 +12,16 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// lastGoodStore is what a source holds of each origin: the newest good version of every
-// object. It does no I/O. The goroutine of Run owns it.
+// lastGoodStore holds the latest valid version of every object, by origin (a file or URL). It does no I/O and is owned
+// by Run's goroutine.
 type lastGoodStore struct {
 	source  string
 	origins map[string]*origin
-	// troubled are the origins with problems or notes.
-	troubled map[string]*origin
-	// holders are the sorted origins of each object, and skipped counts the origins that skip it.
-	holders map[id][]string
-	skipped map[id]int
+	// withProblems are the origins with problems or notes.
+	withProblems map[string]*origin
+	// definedIn are the sorted origins of each object, and skipped counts the origins that skip it.
+	definedIn map[id][]string
+	skipped   map[id]int
 	// changed are the objects that the next set must resolve again. shrank means that one of them has left an origin.
 	changed map[id]bool
 	shrank  bool
@@ -36,12 +36,11 @@ type origin struct {
 	unknown  bool
 }
 
-// newHeld returns what a source holds that delivered some objects from each origin before
-// the agent was started again.
-func newHeld(source string, lastGood map[string][]objects.Object) *lastGoodStore {
+// newLastGoodStore returns a store with the objects that were delivered before the agent restarted.
+func newLastGoodStore(source string, lastGood map[string][]objects.Object) *lastGoodStore {
 	h := &lastGoodStore{
-		source: source, origins: map[string]*origin{}, troubled: map[string]*origin{},
-		holders: map[id][]string{}, skipped: map[id]int{}, changed: map[id]bool{}, assembly: newAssembly(),
+		source: source, origins: map[string]*origin{}, withProblems: map[string]*origin{},
+		definedIn: map[id][]string{}, skipped: map[id]int{}, changed: map[id]bool{}, assembly: newAssembly(),
 	}
 	for name, good := range lastGood {
 		o := &origin{items: map[id]item{}}
@@ -73,13 +72,12 @@ func (h *lastGoodStore) origin(name string) *origin {
 	return o
 }
 
-// replace takes over what an origin holds now. Of objects that are broken the
-// last good version stays; when something broken has no name, everything that
-// is missing may be it, and stays.
-func (h *lastGoodStore) replace(name string, now parsed) {
+// replace sets the content of an origin. An invalid object keeps its last good version. If an invalid document has no
+// name, all missing objects are kept, because it could be any of them.
+func (h *lastGoodStore) replace(name string, content parsed) {
 	o := h.origin(name)
 	next := map[id]item{}
-	for _, it := range slices.Concat(now.items, now.passive, o.dueHooks(&now)) {
+	for _, it := range slices.Concat(content.items, content.passive, o.dueHooks(&content)) {
 		if old, ok := o.items[it.id]; ok && apiequality.Semantic.DeepEqual(old.value, it.value) {
 			it.value = old.value // share: equal sets then compare by pointer
 		}
@@ -92,30 +90,30 @@ func (h *lastGoodStore) replace(name string, now parsed) {
 			}
 		}
 	}
-	for _, i := range now.broken {
+	for _, i := range content.broken {
 		keep(i)
 	}
-	if now.unknown {
+	if content.unknown {
 		for i := range o.items {
 			keep(i)
 		}
 	}
-	problems := slices.Concat(now.problems, o.holdInstallHooks(name, next))
+	problems := slices.Concat(content.problems, o.holdInstallHooks(name, next))
 	for i := range problems {
 		p := &problems[i]
 		_, kept := o.items[id{kind: p.Kind, key: p.Object}]
 		if p.Object == (types.NamespacedName{}) {
-			kept = now.unknown && len(o.items) > 0
+			kept = content.unknown && len(o.items) > 0
 		}
 		if kept && p.Reason != objects.ReasonDuplicate && p.Reason != reasonMore && !p.Note() {
 			p.KeptLastGood = true
 			p.Message += "; the last good version stays in force"
 		}
 	}
-	h.put(name, &origin{items: next, skipped: now.skipped, problems: problems, unknown: now.unknown})
+	h.put(name, &origin{items: next, skipped: content.skipped, problems: problems, unknown: content.unknown})
 }
 
-// fail notes that an origin exists and could not be read.
+// fail records that an origin exists but is unreadable.
 func (h *lastGoodStore) fail(name, message string) {
 	o := h.origin(name)
 	p := objects.Problem{Origin: name, Reason: "Unreadable", Message: message}
@@ -123,7 +121,7 @@ func (h *lastGoodStore) fail(name, message string) {
 		p.KeptLastGood = true
 		p.Message += "; the last good version stays in force"
 	}
-	o.problems, o.unknown, h.troubled[name] = []objects.Problem{p}, true, o
+	o.problems, o.unknown, h.withProblems[name] = []objects.Problem{p}, true, o
 }
 
 // forget drops an origin that is gone.
@@ -139,14 +137,14 @@ func (h *lastGoodStore) put(name string, next *origin) {
 		if _, stays := next.items[i]; stays {
 			continue
 		}
-		if h.holders[i] = slices.DeleteFunc(h.holders[i], func(other string) bool { return other == name }); len(h.holders[i]) == 0 {
-			delete(h.holders, i)
+		if h.definedIn[i] = slices.DeleteFunc(h.definedIn[i], func(other string) bool { return other == name }); len(h.definedIn[i]) == 0 {
+			delete(h.definedIn, i)
 		}
 		h.changed[i], h.shrank = true, true
 	}
 	for i := range next.items {
-		if at, found := slices.BinarySearch(h.holders[i], name); !found {
-			h.holders[i] = slices.Insert(h.holders[i], at, name)
+		if at, found := slices.BinarySearch(h.definedIn[i], name); !found {
+			h.definedIn[i] = slices.Insert(h.definedIn[i], at, name)
 		}
 		h.changed[i] = true
 	}
@@ -159,7 +157,7 @@ func (h *lastGoodStore) put(name string, next *origin) {
 		h.skipped[i]++
 	}
 	h.origins[name] = next
-	if delete(h.troubled, name); len(next.problems) > 0 || next.unknown {
-		h.troubled[name] = next
+	if delete(h.withProblems, name); len(next.problems) > 0 || next.unknown {
+		h.withProblems[name] = next
 	}
 }

@@ -13,16 +13,15 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// Whatever files say and however they break: no name is delivered twice, a name
-// stays with the origin that has it as long as that holds it, and a pod
-// goes only when its origin is gone or, being sound, leaves it out (INV-25).
-func TestHeldProperties(t *testing.T) {
+// For any sequence of edits: no name is delivered twice, an origin owns a name for as long as it defines it, and a pod
+// is removed only if its origin is removed, or is valid and omits it (INV-25).
+func TestLastGoodProperties(t *testing.T) {
 	origins, names := []string{"a", "b", "c"}, []string{"x", "y"}
 	key := func(name string) id {
 		return id{kind: apis.KindPod, key: types.NamespacedName{Namespace: "default", Name: name}}
 	}
 	rapid.Check(t, func(t *rapid.T) {
-		h := newHeld(objects.FileName, nil)
+		h := newLastGoodStore(objects.FileName, nil)
 		had := map[string]string{} // pod name -> origin
 		for range rapid.IntRange(1, 20).Draw(t, "steps") {
 			origin := rapid.SampledFrom(origins).Draw(t, "origin")

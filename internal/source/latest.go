@@ -1,17 +1,17 @@
 package source
 
-import "sync"
+import (
+	"sync"
+)
 
-// latestValue passes values on to the goroutine of Run: the newest takes the place of one that
-// was not taken yet. The zero value is ready.
+// latestValue is a channel in which a new value replaces an unreceived one. The zero value is ready for use.
 type latestValue[T any] struct {
-	made   sync.Once
+	once   sync.Once
 	values chan T
 }
 
-// channel returns what Run receives from.
 func (l *latestValue[T]) channel() chan T {
-	l.made.Do(func() { l.values = make(chan T, 1) })
+	l.once.Do(func() { l.values = make(chan T, 1) })
 	return l.values
 }
 
@@ -20,7 +20,7 @@ func (l *latestValue[T]) put(v T) {
 		select {
 		case values <- v:
 			return
-		case <-values: // nobody took it
+		case <-values: // discard the stale value
 		}
 	}
 }

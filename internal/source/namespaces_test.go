@@ -12,7 +12,7 @@ func TestCopiesOfANamespaceAreMerged(t *testing.T) {
 	text := func(labels string) []byte {
 		return []byte("---\n{apiVersion: v1, kind: Namespace, metadata: {name: shop, labels: {" + labels + "}}}\n")
 	}
-	held := newHeld(objects.FileName, map[string][]objects.Object{"b": Parse("b", text("mesh: joined, team: blue")).Objects})
+	held := newLastGoodStore(objects.FileName, map[string][]objects.Object{"b": Parse("b", text("mesh: joined, team: blue")).Objects})
 	held.replace("a", parse(objects.FileName, "a", append(text("team: red"), text("tier: web")...)))
 	held.replace("b", parse(objects.FileName, "b", text("mesh: not valid")))
 	set := held.set()

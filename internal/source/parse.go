@@ -37,7 +37,7 @@ func (i id) String() string {
 	return i.kind + " " + i.key.String()
 }
 
-// item is one good object of an origin.
+// item is a valid object of an origin.
 type item struct {
 	id
 	line  int
@@ -46,14 +46,14 @@ type item struct {
 	controllers []id
 }
 
-// parsed is what one file or body holds.
+// parsed is the content of one file or HTTP response.
 type parsed struct {
 	items    []item
 	passive  []item
 	problems []objects.Problem
 	skipped  []id // objects that are recognised but not run
-	broken   []id // objects that cannot be accepted and whose name is known
-	unknown  bool // something is broken that has no known name
+	broken   []id // invalid objects with a known name
+	unknown  bool // an invalid document has no known name
 	// upgradeHooks are skipped at first install; see dueHooks.
 	upgradeHooks []item
 	// unrelated means that the text does not resemble a manifest.
@@ -63,9 +63,8 @@ type parsed struct {
 	errors, warnings, notes tally
 }
 
-// parse decodes, defaults and checks all objects of one origin. Objects stay as
-// written, apart from the namespace and the marks of the source; SidecarSets have their
-// defaults.
+// parse decodes and validates all objects of an origin, and sets their namespace and source annotations. Only workloads
+// and SidecarSets are returned with defaults applied.
 func parse(source, origin string, data []byte) parsed {
 	var out parsed
 	seen, present := map[id]int{}, map[id]bool{}
@@ -79,12 +78,12 @@ func parse(source, origin string, data []byte) parsed {
 			}
 			continue
 		}
-		leftover := exportLeftover(d.Object)
-		it, problems := accept(source, origin, d)
+		skipReason := exportSkipReason(d.Object)
+		it, problems := validateDocument(source, origin, d)
 		present[it.id] = true
 		switch {
-		case leftover != "":
-			out.skip(it.id, it.line, apis.ReasonSkipped, leftover)
+		case skipReason != "":
+			out.skip(it.id, it.line, apis.ReasonSkipped, skipReason)
 		case len(it.controllers) > 0:
 			owned = append(owned, candidate{it, problems})
 		default:
@@ -113,7 +112,7 @@ type candidate struct {
 
 // add records a candidate as accepted, broken or duplicate. seen has the lines of accepted objects.
 func (p *parsed) add(origin string, c candidate, seen map[id]int) {
-	first, double := seen[c.id]
+	first, duplicate := seen[c.id]
 	switch namespace, _ := c.value.(*corev1.Namespace); {
 	case slices.ContainsFunc(c.problems, func(p objects.Problem) bool { return !p.Note() }):
 		p.broken = append(p.broken, c.id)
@@ -124,7 +123,7 @@ func (p *parsed) add(origin string, c candidate, seen map[id]int) {
 	case c.isUpgradeHook(): // may share its name with an install hook, which it then replaces
 		p.upgradeHooks = append(p.upgradeHooks, c.item)
 		p.skip(c.id, c.line, apis.ReasonSkipped, skippedUpgradeHook)
-	case double:
+	case duplicate:
 		c.problems = []objects.Problem{{
 			Origin: origin, Line: c.line, Object: c.key, Kind: c.kind, Field: "metadata.name", Reason: objects.ReasonDuplicate,
 			Message: fmt.Sprintf("cannot use the second %s of %s (line %d): the first is at line %d", c.id, origin, c.line, first),
@@ -170,22 +169,21 @@ func (p *parsed) reject(origin string, e *apis.Error) {
 	p.report(objects.Problem{Origin: origin, Line: e.Line, Object: key, Kind: e.Kind, Field: e.Field, Reason: e.Reason, Message: message})
 	switch {
 	case e.Name == "" || e.Reason == "Kind" || e.Reason == apis.ReasonEmpty:
-		// Whoever means "nothing" removes the file or sends an empty list; a file without
-		// objects is most likely being written.
+		// An empty file is most likely being written. To delete everything, remove the file or send an empty List.
 		p.unknown = true
 	default:
 		p.broken = append(p.broken, id{kind: e.Kind, key: key})
 	}
 }
 
-// accept checks one object and marks it with its source.
-func accept(source, origin string, d apis.Document) (item, []objects.Problem) {
+// validateDocument validates an object and annotates it with its source.
+func validateDocument(source, origin string, d apis.Document) (item, []objects.Problem) {
 	object, ok := d.Object.(metav1.Object)
 	if !ok {
-		// Decode makes only kinds with metadata.
+		// Decode returns only kinds with metadata.
 		panic(fmt.Sprintf("%T has no metadata", d.Object))
 	}
-	adopt(object, d.Kind, source, origin)
+	normalize(object, d.Kind, source, origin)
 	it := item{
 		id:          id{kind: d.Kind, key: pod.KeyOf(object)},
 		line:        d.Line,
@@ -241,9 +239,9 @@ func ignoredFields(origin string, i id, d apis.Document) []objects.Problem {
 	return problems
 }
 
-// adopt gives an object its namespace and the marks of its source, and takes
-// away what only a server may set: manifests are often exported from a cluster.
-func adopt(object metav1.Object, kind, source, origin string) {
+// normalize defaults the namespace, sets the source annotations, and clears the fields that only an API server sets,
+// because manifests are often exported from a cluster.
+func normalize(object metav1.Object, kind, source, origin string) {
 	switch {
 	case apis.OfNode(kind): // an API server drops the namespace as well
 		object.SetNamespace("")
@@ -261,7 +259,7 @@ func adopt(object metav1.Object, kind, source, origin string) {
 	switch o := object.(type) {
 	case *corev1.Pod:
 		o.Status = corev1.PodStatus{}
-		dropToken(&o.Spec)
+		dropTokenVolume(&o.Spec)
 	case *corev1.PersistentVolumeClaim:
 		o.Status = corev1.PersistentVolumeClaimStatus{}
 		if o.Annotations[boundByController] != "" {
@@ -275,26 +273,25 @@ func adopt(object metav1.Object, kind, source, origin string) {
 	case *kruise.SidecarSet:
 		o.Status = kruise.Status{}
 	}
-	marks := map[string]string{}
-	maps.Copy(marks, object.GetAnnotations())
-	delete(marks, apps.Annotation) // of a pod that was exported from a node
-	marks[pod.SourceAnnotation] = source
-	marks[pod.OriginAnnotation] = origin
-	object.SetAnnotations(marks)
+	annotations := map[string]string{}
+	maps.Copy(annotations, object.GetAnnotations())
+	delete(annotations, apps.Annotation) // of a pod that was exported from a node
+	annotations[pod.SourceAnnotation] = source
+	annotations[pod.OriginAnnotation] = origin
+	object.SetAnnotations(annotations)
 }
 
 // boundByController marks a claim for which a cluster, and not its author, chose the volume.
 const boundByController = "pv.kubernetes.io/bound-by-controller"
 
-// tokenVolume is how the names of volumes begin by which an API server gives each pod the
-// token of its service account.
-const tokenVolume = "kube-api-access-"
+// tokenVolumePrefix is the name prefix of the service account token volumes that an API server injects.
+const tokenVolumePrefix = "kube-api-access-"
 
-// dropToken takes the volume with the token out of a pod.
-func dropToken(spec *corev1.PodSpec) {
+// dropTokenVolume removes the injected token volume and its mounts.
+func dropTokenVolume(spec *corev1.PodSpec) {
 	isToken := func(name string) bool {
 		return slices.ContainsFunc(spec.Volumes, func(v corev1.Volume) bool {
-			return v.Name == name && strings.HasPrefix(name, tokenVolume) && v.Projected != nil
+			return v.Name == name && strings.HasPrefix(name, tokenVolumePrefix) && v.Projected != nil
 		})
 	}
 	unmount := func(mounts []corev1.VolumeMount) []corev1.VolumeMount {

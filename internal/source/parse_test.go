@@ -12,8 +12,7 @@ import (
 	"nodelet.dev/nodelet/internal/apis/objects"
 )
 
-// TestCostOfParsing: a file of four times the size takes about four times the work, with
-// whatever it is filled.
+// TestCostOfParsing checks that the cost is linear in the file size, for any content.
 func TestCostOfParsing(t *testing.T) {
 	list := func(item string) func(n int) string {
 		return func(n int) string {
@@ -52,7 +51,7 @@ func TestCostOfParsing(t *testing.T) {
 	}
 }
 
-// TestManyProblems: a hundred are enough to read, and the rest is counted.
+// TestManyProblems checks that problems beyond the limit are only counted.
 func TestManyProblems(t *testing.T) {
 	out := parse(objects.FileName, "/m", []byte(strings.Repeat("{}\n", 300)))
 	require.Len(t, out.problems, 101)
@@ -117,7 +116,7 @@ status:
   podIP: 10.0.0.7
 `
 
-// TestExportedPod: a pod of a cluster runs here without the token that its server gave it.
+// TestExportedPod checks that the token volume of an exported pod is dropped.
 func TestExportedPod(t *testing.T) {
 	out := parse(objects.FileName, "/m", []byte(exported))
 	var messages []string
@@ -133,5 +132,5 @@ func TestExportedPod(t *testing.T) {
 	require.NotContains(t, string(text), "kube-api-access")
 	require.Len(t, p.Spec.Volumes, 1)
 	require.Len(t, p.Spec.Containers[0].VolumeMounts, 1)
-	require.Empty(t, messages, "the agent tells it when the pod starts")
+	require.Empty(t, messages, "it is reported when the pod starts")
 }

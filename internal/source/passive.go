@@ -14,7 +14,7 @@ import (
 
 // addPassive records an object that is stored and served, but not run. Within an origin the last copy counts, as with kubectl.
 func (p *parsed) addPassive(source, origin string, o *apis.Passive, line int) {
-	adopt(o, apis.KindOf(o), source, origin)
+	normalize(o, apis.KindOf(o), source, origin)
 	if r, _ := apis.BuiltinResource(o.GroupKind()); r.ClusterScoped {
 		o.Namespace = ""
 	}

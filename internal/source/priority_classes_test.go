@@ -30,8 +30,7 @@ func classes(t *testing.T, out <-chan objects.Set, want string) objects.Set {
 	}
 }
 
-// TestPriorityClassesOfFiles: a bad edit keeps the last good version, also of an
-// agent before, and a name stays with the file that holds it.
+// TestPriorityClassesOfFiles covers last good versions, also across a restart, and duplicate names.
 func TestPriorityClassesOfFiles(t *testing.T) {
 	dir := t.TempDir()
 	file := filepath.Join(dir, "classes.yaml")
@@ -53,7 +52,7 @@ func TestPriorityClassesOfFiles(t *testing.T) {
 	classes(t, again, "gold=1000 silver=501")
 
 	write(t, filepath.Join(dir, "a.yaml"), class("silver", "7"))
-	s = until(t, out, "!Duplicate !Invalid(kept)")
+	s = waitForSet(t, out, "!Duplicate !Invalid(kept)")
 	require.Equal(t, int32(501), objects.Of[*schedulingv1.PriorityClass](s.Objects)[1].Value)
 	require.NoError(t, os.Remove(file))
 	classes(t, out, "silver=7")

@@ -111,12 +111,12 @@ func compareProblems(p, other objects.Problem) int {
 	)
 }
 
-// problems are those of the newest round of a source, for whoever asks.
+// problems publishes the problems of a source's latest scan to other goroutines.
 type problems struct {
 	newest atomic.Pointer[[]objects.Problem]
 }
 
-// Problems returns what is wrong at the moment, also before the first set.
+// Problems returns the current problems, even before the first set is delivered.
 func (p *problems) Problems() []objects.Problem {
 	if newest := p.newest.Load(); newest != nil {
 		return slices.Clone(*newest)

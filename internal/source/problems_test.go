@@ -84,7 +84,7 @@ func TestSeverities(t *testing.T) {
 
 func TestExportedVolume(t *testing.T) {
 	text := document("v1", "PersistentVolume", "v, namespace: x", volumeSpec+"hostPath: {path: /d}, claimRef: {namespace: a, name: b, uid: u, resourceVersion: '1'}")
-	s := deliver(newHeld(objects.FileName, nil), "/m", text+"status: {phase: Bound}\n")
+	s := deliver(newLastGoodStore(objects.FileName, nil), "/m", text+"status: {phase: Bound}\n")
 	require.Empty(t, s.Problems)
 	require.Empty(t, objects.Of[*corev1.PersistentVolume](s.Objects)[0].Namespace)
 	require.Empty(t, objects.Of[*corev1.PersistentVolume](s.Objects)[0].Status)
@@ -108,11 +108,11 @@ func TestAnswerWithoutManifestKeepsLastGood(t *testing.T) {
 	p := &page{}
 	server := httptest.NewServer(p)
 	defer server.Close()
-	f := fetcher{url: server.URL, origin: server.URL, client: server.Client(), held: newHeld(HTTPName, nil)}
+	f := fetcher{url: server.URL, origin: server.URL, client: server.Client(), lastGood: newLastGoodStore(HTTPName, nil)}
 	afterGood := func(body string) (s objects.Set) {
 		for _, text := range []string{manifest("a", "i"), body} {
 			p.set(http.StatusOK, text)
-			s, _ = f.round(t.Context(), true)
+			s, _ = f.poll(t.Context(), true)
 		}
 		return s
 	}
@@ -141,7 +141,7 @@ func TestFilesThatAreNotManifests(t *testing.T) {
 	write(t, filepath.Join(dir, "b.yaml.txt"), manifest("b", "i"))
 	write(t, filepath.Join(dir, "c.json.yaml"), manifest("c", "i"))
 	out := start(t, &File{Path: dir})
-	require.Empty(t, until(t, out, "a=i b=i c=i"+strings.Repeat(" !Ignored", 7)).Unknown)
+	require.Empty(t, waitForSet(t, out, "a=i b=i c=i"+strings.Repeat(" !Ignored", 7)).Unknown)
 	write(t, filepath.Join(dir, "a.conf"), "")
-	until(t, out, "a=i b=i c=i !Ignored !Ignored !Empty(kept)"+strings.Repeat(" !Ignored", 5))
+	waitForSet(t, out, "a=i b=i c=i !Ignored !Ignored !Empty(kept)"+strings.Repeat(" !Ignored", 5))
 }

@@ -7,24 +7,24 @@ import (
 	"nodelet.dev/nodelet/internal/apis/objects"
 )
 
-// BytesMax is the size that a manifest may have.
+// BytesMax is the size limit of a manifest.
 const BytesMax = bytesMax
 
-// Manifest is what a file holds, as the agent takes it.
+// Manifest is a file as the agent parses it.
 type Manifest struct {
 	// Data is the content of the file, nil if it is unreadable.
 	Data []byte
-	// Objects have the marks of their source.
+	// Objects have the source annotations.
 	Objects []objects.Object
 	// Passive are the objects that the agent stores and serves, but does not run.
 	Passive []objects.Object
 	// UpgradeHooks are Helm hooks that the agent applies only once the manifest changes.
 	UpgradeHooks []objects.Object
-	// Problems are what is wrong with it, and notes.
+	// Problems are the errors, warnings and notes.
 	Problems []objects.Problem
 }
 
-// Broken returns what is wrong, without the notes.
+// Broken returns only the errors.
 func (m *Manifest) Broken() []objects.Problem {
 	return slices.DeleteFunc(slices.Clone(m.Problems), objects.Problem.Note)
 }
@@ -56,7 +56,7 @@ func ReadDir(dir string) (map[string]Manifest, error) {
 	for _, path := range slices.Sorted(maps.Keys(l.files)) {
 		file := l.files[path]
 		var data []byte
-		if err = file.err; err == nil { // else it may be a pipe, which nobody opens
+		if err = file.err; err == nil { // otherwise it may be a FIFO, and opening it would block
 			data, err = read(path, file.stamp)
 		}
 		if err != nil {

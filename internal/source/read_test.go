@@ -8,7 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// TestReadDir: what cannot be read is a problem of its own, and a pipe is not waited for.
+// TestReadDir checks that each unreadable file is reported, and that a FIFO does not block.
 func TestReadDir(t *testing.T) {
 	dir := t.TempDir()
 	pipe, good := filepath.Join(dir, "pipe.yaml"), filepath.Join(dir, "web.yaml")

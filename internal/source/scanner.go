@@ -13,54 +13,55 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"nodelet.dev/nodelet/internal/apis/objects"
+	"nodelet.dev/nodelet/internal/host"
 	"nodelet.dev/nodelet/internal/host/atomicfile"
 	"nodelet.dev/nodelet/internal/host/readlimit"
 )
 
-// scanner turns listings into held objects. The goroutine of Run owns it.
+// scanner reads changed files into a lastGoodStore. It is owned by Run's goroutine.
 type scanner struct {
-	path    string
-	held    *lastGoodStore
-	files   map[string]*followed
-	links   []string
-	every   time.Duration
-	absent  bool
-	young   bool // some file is to be read once more
-	ignored []string
+	path             string
+	lastGood         *lastGoodStore
+	files            map[string]*fileState
+	links            []string
+	period           time.Duration
+	absent           bool
+	recentlyModified bool // a file must be read again; see mtimeGranularity
+	ignored          []string
 	// The next scan reads only the entries that events named, the unsettled ones and the links, unless relist is set.
 	changed, unsettled map[string]bool
 	relist             bool
-	listed             time.Time // when the whole path was last listed
+	listedAt           time.Time // when the whole path was last listed
 	listingTook        time.Duration
-	// parsers read the objects of files, so that a large file does not hold up others.
+	// parsers run concurrently, so that a large file does not delay the others.
 	parsers errgroup.Group
 	parse   func(source, origin string, data []byte) parsed
 }
 
-// followed is what is known of one file.
-type followed struct {
-	taken bool              // the version with this timestamp was read and parsed
-	young bool              // it may have been changed since without a trace
-	stamp stamp             // of the version that was read
-	seen  stamp             // of the version that is being waited for
-	hash  [sha256.Size]byte // of the version that was parsed
-	since time.Time
-	gone  time.Time // when it was first missed
+// fileState is the scanner's state for one file.
+type fileState struct {
+	loaded           bool              // the version with this stamp was read and parsed
+	recentlyModified bool              // it may have changed without a new mtime
+	stamp            host.FileStamp    // of the version that was read
+	pending          host.FileStamp    // of the version that has yet to settle
+	hash             [sha256.Size]byte // of the version that was parsed
+	pendingSince     time.Time
+	missingSince     time.Time
 	// deleted is set if a command removed the file, so that it is not expected back.
 	deleted bool
-	// objects gets what a parser finds in the file; nil when none is at work.
-	objects chan parsed
+	// parseResult receives the parser's result. It is nil unless a parser is running.
+	parseResult chan parsed
 }
 
 func newScanner(path string, lastGood map[string][]objects.Object) *scanner {
 	s := &scanner{
-		path: path, held: newHeld(objects.FileName, lastGood), files: map[string]*followed{}, parse: parse,
+		path: path, lastGood: newLastGoodStore(objects.FileName, lastGood), files: map[string]*fileState{}, parse: parse,
 		changed: map[string]bool{}, unsettled: map[string]bool{}, relist: true,
 	}
 	for origin := range lastGood {
-		s.files[origin] = &followed{}
+		s.files[origin] = &fileState{}
 	}
-	s.parsers.SetLimit(slowFiles)
+	s.parsers.SetLimit(maxParsers)
 	return s
 }
 
@@ -75,12 +76,12 @@ func (s *scanner) scan(now time.Time) (settled bool, err error) {
 		}
 		// A removed object may have moved to a file whose event is still to come.
 		if l, err := listEntries(names); err == nil {
-			if settled := s.read(l, maps.Keys(names), now); !s.held.shrank && !s.relist {
+			if settled := s.read(l, maps.Keys(names), now); !s.lastGood.shrank && !s.relist {
 				return settled, nil
 			}
 		}
 	}
-	s.relist, s.listed = true, now
+	s.relist, s.listedAt = true, now
 	defer func() { s.listingTook = time.Since(now) }()
 	l, err := list(s.path)
 	if err != nil {
@@ -93,17 +94,17 @@ func (s *scanner) scan(now time.Time) (settled bool, err error) {
 
 // read applies a listing of the given names. Only a complete listing forgets files; a partial one requests it.
 func (s *scanner) read(l listing, names iter.Seq[string], now time.Time) (settled bool) {
-	s.links, s.absent, s.young, s.ignored, s.unsettled = l.links, l.missing, false, l.ignored, map[string]bool{}
+	s.links, s.absent, s.recentlyModified, s.ignored, s.unsettled = l.links, l.missing, false, l.ignored, map[string]bool{}
 	settled, parsing := true, false
 	for name, file := range l.files {
-		if done := s.look(name, file, now); !done || s.files[name].young {
+		if done := s.scanFile(name, file, now); !done || s.files[name].recentlyModified {
 			settled, s.unsettled[name] = settled && done, true
 		}
-		parsing = parsing || s.files[name].objects != nil
+		parsing = parsing || s.files[name].parseResult != nil
 	}
 	complete := settled // otherwise the objects of a deleted file may have moved to one that is unread
 	for name := range names {
-		if _, there := l.files[name]; there || s.files[name] == nil {
+		if _, exists := l.files[name]; exists || s.files[name] == nil {
 			continue
 		}
 		switch {
@@ -114,23 +115,23 @@ func (s *scanner) read(l listing, names iter.Seq[string], now time.Time) (settle
 			return false
 		default:
 			delete(s.files, name)
-			s.held.forget(name)
+			s.lastGood.forget(name)
 		}
 	}
 	return settled
 }
 
 // mayReturn notes that a file is missing, and reports whether its objects must stay for now.
-func (f *followed) mayReturn(now time.Time, othersRead bool) bool {
-	if f.gone.IsZero() {
-		f.gone = now
+func (f *fileState) mayReturn(now time.Time, othersRead bool) bool {
+	if f.missingSince.IsZero() {
+		f.missingSince = now
 	}
-	return now.Sub(f.gone) < vanish && (!f.deleted || !othersRead)
+	return now.Sub(f.missingSince) < removalDelay && (!f.deleted || !othersRead)
 }
 
 // noteChange records the name of an event for the next scan.
 func (s *scanner) noteChange(name string) {
-	if filepath.Dir(name) != s.path || len(s.changed) >= bulk {
+	if filepath.Dir(name) != s.path || len(s.changed) >= bulkChangeFiles {
 		s.relist = true
 	} else {
 		s.changed[name] = true
@@ -144,42 +145,42 @@ func (s *scanner) noteDeletion(name string) {
 	}
 }
 
-// look reads a file if there is a new version and nobody is writing it.
-func (s *scanner) look(name string, file listed, now time.Time) bool {
-	known, ok := s.files[name]
+// scanFile reads a file if it has changed and is not being written. It reports whether the file has settled.
+func (s *scanner) scanFile(name string, file listedFile, now time.Time) bool {
+	state, ok := s.files[name]
 	if !ok {
-		known = &followed{}
-		s.files[name] = known
+		state = &fileState{}
+		s.files[name] = state
 	}
-	known.gone, known.deleted = time.Time{}, false
-	if known.objects != nil && !s.take(name, known, 0) {
+	state.missingSince, state.deleted = time.Time{}, false
+	if state.parseResult != nil && !s.awaitParse(name, state, 0) {
 		return false
 	}
 	if file.err != nil {
-		known.taken = false
-		s.held.fail(name, file.err.Error())
+		state.loaded = false
+		s.lastGood.fail(name, file.err.Error())
 		return true
 	}
-	if known.taken && known.stamp == file.stamp && !known.young {
+	if state.loaded && state.stamp == file.stamp && !state.recentlyModified {
 		return true
 	}
-	if known.since.IsZero() || known.seen != file.stamp {
-		known.seen, known.since = file.stamp, now
+	if state.pendingSince.IsZero() || state.pending != file.stamp {
+		state.pending, state.pendingSince = file.stamp, now
 	}
-	if now.Sub(known.since) < settling(name) {
+	if now.Sub(state.pendingSince) < settleDelay(name) {
 		return false
 	}
 	data, err := read(name, file.stamp)
-	if errors.Is(err, errTorn) {
+	if errors.Is(err, errModified) {
 		return false
 	}
-	known.young = now.Sub(file.stamp.changed).Abs() < tick
-	s.young = s.young || known.young
+	state.recentlyModified = now.Sub(file.stamp.ModTime).Abs() < mtimeGranularity
+	s.recentlyModified = s.recentlyModified || state.recentlyModified
 	hash := sha256.Sum256(data)
-	unchanged := known.taken && known.hash == hash
-	known.taken, known.stamp, known.hash, known.since = err == nil, file.stamp, hash, time.Time{}
+	unchanged := state.loaded && state.hash == hash
+	state.loaded, state.stamp, state.hash, state.pendingSince = err == nil, file.stamp, hash, time.Time{}
 	if err != nil {
-		s.held.fail(name, err.Error())
+		s.lastGood.fail(name, err.Error())
 		return true
 	}
 	if unchanged {
@@ -190,38 +191,38 @@ func (s *scanner) look(name string, file listed, now time.Time) bool {
 		result <- s.parse(objects.FileName, name, data)
 		return nil
 	})
-	known.objects = result
-	return s.take(name, known, moment)
+	state.parseResult = result
+	return s.awaitParse(name, state, parseWait)
 }
 
-// settling returns how long a file must not have changed before it is read.
-func settling(name string) time.Duration {
+// settleDelay returns how long a file must be unchanged before it is read.
+func settleDelay(name string) time.Duration {
 	file, err := os.Open(name)
 	if err != nil {
-		return quiet
+		return quietPeriod
 	}
 	writing, known := readlimit.BeingWritten(file)
 	known = file.Close() == nil && known
 	switch {
 	case writing:
-		return patience
-	case !known || !isUsual(name):
-		return quiet
+		return writerTimeout
+	case !known || !hasManifestExtension(name):
+		return quietPeriod
 	}
 	return 0
 }
 
-// take takes over the objects of a file, if its parser is done within a time.
-func (s *scanner) take(name string, known *followed, patience time.Duration) bool {
+// awaitParse stores the parser's result, and reports whether it arrived within the timeout.
+func (s *scanner) awaitParse(name string, state *fileState, timeout time.Duration) bool {
 	select {
-	case result := <-known.objects:
-		known.objects = nil
-		if result.unrelated && !isUsual(name) && name != s.path && len(s.held.origin(name).items) == 0 {
+	case result := <-state.parseResult:
+		state.parseResult = nil
+		if result.unrelated && !hasManifestExtension(name) && name != s.path && len(s.lastGood.origin(name).items) == 0 {
 			result = parsed{problems: []objects.Problem{ignoredNote(name, "it is not a manifest")}}
 		}
-		s.held.replace(name, result)
+		s.lastGood.replace(name, result)
 		return true
-	case <-time.After(patience):
+	case <-time.After(timeout):
 		return false
 	}
 }

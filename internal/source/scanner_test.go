@@ -15,8 +15,8 @@ import (
 
 func settle(t *testing.T, s *scanner) string {
 	t.Helper()
-	require.Eventually(t, func() bool { settled, _ := s.scan(time.Now()); return settled && !s.young }, patient, pause)
-	return summary(s.held.set())
+	require.Eventually(t, func() bool { settled, _ := s.scan(time.Now()); return settled && !s.recentlyModified }, testTimeout, minScanInterval)
+	return summary(s.lastGood.set())
 }
 
 func TestEventReadsOnlyItsFile(t *testing.T) {
@@ -43,10 +43,10 @@ func TestEventsDoNotPostponePeriodicListing(t *testing.T) {
 	write(t, outside, manifest("a", "1"))
 	require.NoError(t, os.Link(outside, filepath.Join(dir, "a.yaml")))
 	out := start(t, &File{Path: dir, ScanEvery: 200 * time.Millisecond})
-	until(t, out, "a=1")
-	time.Sleep(3 * tick)
+	waitForSet(t, out, "a=1")
+	time.Sleep(3 * mtimeGranularity)
 	require.NoError(t, os.WriteFile(outside, []byte(manifest("a", "2")), 0o600)) // causes no event in dir
-	for i, end := 0, time.Now().Add(patient); ; i++ {
+	for i, end := 0, time.Now().Add(testTimeout); ; i++ {
 		write(t, filepath.Join(dir, "b.yaml"), manifest("b", strconv.Itoa(i)))
 		if strings.HasPrefix(summary(<-out), "a=2") {
 			return
@@ -60,8 +60,8 @@ func TestWatchSurvivesDirectoryThatReturns(t *testing.T) {
 	out := start(t, &File{Path: dir, ScanEvery: time.Hour})
 	for _, image := range []string{"1", "2", "3"} {
 		write(t, filepath.Join(dir, "a.yaml"), manifest("a", image))
-		until(t, out, "a="+image)
+		waitForSet(t, out, "a="+image)
 		require.NoError(t, errors.Join(os.Rename(dir, dir+".away"), os.Rename(dir+".away", dir)))
-		time.Sleep(4 * tick) // for the scans that the renames cause
+		time.Sleep(4 * mtimeGranularity) // for the scans that the renames cause
 	}
 }

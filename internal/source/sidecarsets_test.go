@@ -38,8 +38,7 @@ func images(t *testing.T, out <-chan objects.Set, want map[string]string) object
 	}
 }
 
-// A bad edit of a SidecarSet keeps the last good version, and a name stays with the
-// file that holds it.
+// TestSidecarSetsOfFiles covers last good versions and duplicate names.
 func TestSidecarSetsOfFiles(t *testing.T) {
 	dir := t.TempDir()
 	file := filepath.Join(dir, "mesh.yaml")
@@ -48,21 +47,21 @@ func TestSidecarSetsOfFiles(t *testing.T) {
 	images(t, out, map[string]string{"mesh": "v1"})
 
 	write(t, file, setManifest("mesh", "proxy", " v2"))
-	s := until(t, out, "!Invalid(kept)")
+	s := waitForSet(t, out, "!Invalid(kept)")
 	require.Equal(t, file+`: cannot accept SidecarSet mesh at line 7: spec.containers[0].image: Invalid value: " v2": must not have leading or trailing whitespace; the last good version stays in force`, s.Problems[0].Message)
 	require.Equal(t, types.NamespacedName{Name: "mesh"}, s.Problems[0].Object)
 	require.Equal(t, "v1", s.SidecarSets[0].Spec.Containers[0].Image)
 
 	write(t, file, "apiVersion: apps.kruise.io/v1beta1\nkind: SidecarSet\nmetadata: {name: mesh, namespace: x}\nspec: {containres: []}\n")
-	s = until(t, out, "!UnknownField(kept)")
+	s = waitForSet(t, out, "!UnknownField(kept)")
 	require.Len(t, s.SidecarSets, 1)
 
 	write(t, file, setManifest("mesh", "proxy", "v3"))
 	images(t, out, map[string]string{"mesh": "v3"})
 	write(t, filepath.Join(dir, "a.yaml"), setManifest("mesh", "proxy", "v4"))
-	s = until(t, out, "!Duplicate")
+	s = waitForSet(t, out, "!Duplicate")
 	require.Equal(t, "v3", s.SidecarSets[0].Spec.Containers[0].Image)
-	require.Equal(t, "cannot use SidecarSet mesh of "+filepath.Join(dir, "a.yaml")+": "+file+" already holds one of this name", s.Problems[0].Message)
+	require.Equal(t, "cannot use SidecarSet mesh of "+filepath.Join(dir, "a.yaml")+": "+file+" already defines it; remove or rename one of them", s.Problems[0].Message)
 	require.NoError(t, os.Remove(file))
 	images(t, out, map[string]string{"mesh": "v4"})
 }

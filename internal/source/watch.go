@@ -12,67 +12,64 @@ import (
 	"github.com/fsnotify/fsnotify"
 
 	"nodelet.dev/nodelet/internal/apis/objects"
+	"nodelet.dev/nodelet/internal/host"
 )
 
-// watcher is what is needed of fsnotify.Watcher.
+// watcher is the subset of fsnotify.Watcher that tests replace.
 type watcher interface {
 	Add(path string) error
 	Remove(path string) error
 	Close() error
 }
 
-// watching keeps watches on the directories that a source depends on: its own,
-// the parents, and those that symbolic links lead to. Events are hints to look;
-// when they cannot be had, the source looks more often. The goroutine of Run
-// owns it.
-type watching struct {
-	open  func() (watcher, error)
-	w     watcher
-	event <-chan fsnotify.Event
-	err   <-chan error
-	dirs  map[string]watched
-	fault error
+// watchSet watches the manifest directory, its parents and the directories of symlink targets. Events only trigger
+// scans, so the source falls back to polling without them. It is owned by Run's goroutine.
+type watchSet struct {
+	open    func() (watcher, error)
+	w       watcher
+	event   <-chan fsnotify.Event
+	err     <-chan error
+	dirs    map[string]watchedDir
+	lastErr error
 }
 
-// watched is one directory under watch.
-type watched struct {
-	inode stamp
+type watchedDir struct {
+	inode host.FileStamp
 	names map[string]bool // entries that matter; nil means all
 }
 
-func newWatching(open func() (watcher, error)) *watching {
+func newWatchSet(open func() (watcher, error)) *watchSet {
 	if open == nil {
 		open = func() (watcher, error) { return fsnotify.NewWatcher() }
 	}
-	return &watching{open: open, dirs: map[string]watched{}}
+	return &watchSet{open: open, dirs: map[string]watchedDir{}}
 }
 
-func (w *watching) close() {
+func (w *watchSet) close() {
 	if w.w != nil {
-		// Closing an inotify descriptor has no failure that matters.
 		_ = w.w.Close()
 	}
 	w.w, w.event, w.err = nil, nil, nil
-	w.dirs = map[string]watched{}
+	w.dirs = map[string]watchedDir{}
 }
 
-// problem says why there are no events.
-func (w *watching) problem(origin string) (objects.Problem, bool) {
-	if w.fault == nil {
+// problem returns the reason why watching failed, if it did.
+func (w *watchSet) problem(origin string) (objects.Problem, bool) {
+	if w.lastErr == nil {
 		return objects.Problem{}, false
 	}
 	detail := ""
-	if errors.Is(w.fault, syscall.EMFILE) || errors.Is(w.fault, syscall.ENOSPC) {
-		detail = " (a limit of inotify is reached: raise fs.inotify.max_user_instances or max_user_watches)"
+	if errors.Is(w.lastErr, syscall.EMFILE) || errors.Is(w.lastErr, syscall.ENOSPC) {
+		detail = " (an inotify limit is reached: raise fs.inotify.max_user_instances or max_user_watches)"
 	}
 	return objects.Problem{
 		Origin: origin, Reason: "NoEvents",
-		Message: fmt.Sprintf("cannot watch %s: %v%s; it is read every %s instead", origin, w.fault, detail, scanEveryBlind),
+		Message: fmt.Sprintf("cannot watch %s: %v%s; it is read every %s instead", origin, w.lastErr, detail, pollPeriod),
 	}, true
 }
 
-// relevant says whether an event can have changed the set.
-func (w *watching) relevant(e fsnotify.Event, ok bool) bool {
+// relevant reports whether an event can affect the set.
+func (w *watchSet) relevant(e fsnotify.Event, ok bool) bool {
 	if !ok {
 		w.close()
 		return true
@@ -88,13 +85,13 @@ func (w *watching) relevant(e fsnotify.Event, ok bool) bool {
 	return !ok || d.names == nil || d.names[filepath.Base(e.Name)]
 }
 
-// follow brings the watches in line with a path and the links in it.
-func (w *watching) follow(path string, links []string) {
-	w.fault = nil
+// update updates the watches for a path and the symlinks in it.
+func (w *watchSet) update(path string, links []string) {
+	w.lastErr = nil
 	if w.w == nil {
 		opened, err := w.open()
 		if err != nil {
-			w.fault = err
+			w.lastErr = err
 			return
 		}
 		w.w = opened
@@ -102,8 +99,8 @@ func (w *watching) follow(path string, links []string) {
 			w.event, w.err = f.Events, f.Errors
 		}
 	}
-	// What appears while watches are being set may need watches of its own.
-	want := wanted(path, links)
+	// A directory that appears meanwhile may need a watch too.
+	want := desiredWatches(path, links)
 	for range 5 {
 		for dir := range w.dirs {
 			if _, still := want[dir]; !still {
@@ -114,37 +111,37 @@ func (w *watching) follow(path string, links []string) {
 			w.add(dir, names)
 		}
 		before := want
-		if want = wanted(path, links); maps.EqualFunc(before, want, maps.Equal) {
+		if want = desiredWatches(path, links); maps.EqualFunc(before, want, maps.Equal) {
 			return
 		}
 	}
 }
 
-func (w *watching) add(dir string, names map[string]bool) {
+func (w *watchSet) add(dir string, names map[string]bool) {
 	info, err := os.Stat(dir)
 	if err != nil {
 		w.drop(dir)
-		return // its parent is watched and tells when it appears
+		return // the parent's watch reports its creation
 	}
-	// Size and times of a directory change with its entries.
-	s := stampOf(info)
-	inode := stamp{dev: s.dev, inode: s.inode}
+	// A directory's size and mtime change with its entries, so only its inode is compared.
+	s := host.NewFileStamp(info)
+	inode := host.FileStamp{Device: s.Device, Inode: s.Inode}
 	old, ok := w.dirs[dir]
 	if ok && old.inode == inode {
-		w.dirs[dir] = watched{inode: inode, names: names}
+		w.dirs[dir] = watchedDir{inode: inode, names: names}
 		return
 	}
 	w.drop(dir)
 	if err := w.w.Add(dir); err != nil {
 		if !errors.Is(err, fs.ErrNotExist) {
-			w.fault = err
+			w.lastErr = err
 		}
 		return
 	}
-	w.dirs[dir] = watched{inode: inode, names: names}
+	w.dirs[dir] = watchedDir{inode: inode, names: names}
 }
 
-func (w *watching) drop(dir string) {
+func (w *watchSet) drop(dir string) {
 	if _, ok := w.dirs[dir]; ok {
 		// The kernel drops the watch of a removed directory by itself.
 		_ = w.w.Remove(dir)
@@ -152,8 +149,8 @@ func (w *watching) drop(dir string) {
 	}
 }
 
-// wanted returns the directories to watch and the entries in them that matter.
-func wanted(path string, links []string) map[string]map[string]bool {
+// desiredWatches returns the directories to watch and the entries in them that matter.
+func desiredWatches(path string, links []string) map[string]map[string]bool {
 	want := map[string]map[string]bool{}
 	entry := func(p string) {
 		dir := filepath.Dir(p)
@@ -168,12 +165,11 @@ func wanted(path string, links []string) map[string]map[string]bool {
 		names[filepath.Base(p)] = true
 	}
 	if info, err := os.Stat(path); err == nil && info.IsDir() {
-		// In the directory itself dot names matter as well: ..data is swapped.
+		// Hidden entries count too, because a ConfigMap mount swaps ..data.
 		want[path] = nil
 	}
 	entry(path)
-	// Of a path that is missing, the first directory that is there tells when
-	// the next one appears.
+	// For a missing path, watch the nearest ancestor that exists.
 	for dir := filepath.Dir(path); dir != filepath.Dir(dir); dir = filepath.Dir(dir) {
 		if _, err := os.Stat(dir); err == nil {
 			break

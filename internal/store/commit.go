@@ -14,74 +14,72 @@ import (
 	"nodelet.dev/nodelet/internal/host"
 )
 
-// How long a write that nobody waits for may gather company, and how soon writes that the
-// disk did not take are tried again.
+// The longest delay of an asynchronous write, and the interval between retries of a failed commit.
 const (
-	patience = 3 * time.Second
-	retry    = 5 * time.Second
+	flushDelay = 3 * time.Second
+	retryDelay = 5 * time.Second
 )
 
-// place is where a value stands. Only objects have a kind.
-type place struct{ bucket, kind, key string }
+// location locates a value. kind names a nested bucket, which only objects have.
+type location struct{ bucket, kind, key string }
 
-// value is what is to stand there; nil removes it.
-type value struct {
-	text []byte
-	kept bool // until the disk takes it; else who wrote it was told that it did not
+// pendingWrite is a pending write. Nil data deletes the key.
+type pendingWrite struct {
+	data  []byte
+	retry bool // retry after a failed commit; synchronous writers get the error instead
 }
 
-// file is the state file with the writes that it has yet to take. These count as written for whoever reads.
+// file is the database and its pending writes. Reads see the pending writes.
 type file struct {
 	path string
 	db   *bbolt.DB
 	lock *os.File
 
-	mu      sync.Mutex
-	staged  map[place]value // for the next commit
-	flying  map[place]value // in the commit under way
-	waiting []chan error    // for the end of the next commit
-	closed  bool
-	failure error // of the newest commit
-	// committed is told of each commit, if anybody asks.
-	committed func(took time.Duration, err error)
+	mu         sync.Mutex
+	staged     map[location]pendingWrite // for the next commit
+	committing map[location]pendingWrite // in the current commit
+	waiters    []chan error              // receive the result of the next commit
+	closed     bool
+	lastErr    error // of the last commit
+	// committed, if set, is called after each commit.
+	onCommit func(took time.Duration, err error)
 
-	gathering chan struct{} // one token: something is staged
-	hurry     chan struct{} // one token: somebody waits
-	stop      chan struct{} // closed by Close
-	done      chan struct{} // closed when the committer has ended
-	closing   sync.Once
-	ended     error // what Close returned; written inside closing
+	flushLater chan struct{} // signals an asynchronous write
+	flushNow   chan struct{} // signals a synchronous write
+	stop       chan struct{} // closed by Close
+	done       chan struct{} // closed when the committer has exited
+	closeOnce  sync.Once
+	closeErr   error // set inside closeOnce
 }
 
-func run(path string, db *bbolt.DB, lock *os.File) *Store {
+func newStore(path string, db *bbolt.DB, lock *os.File) *Store {
 	f := &file{
-		path: path, db: db, lock: lock, staged: map[place]value{},
-		gathering: make(chan struct{}, 1), hurry: make(chan struct{}, 1), stop: make(chan struct{}), done: make(chan struct{}),
+		path: path, db: db, lock: lock, staged: map[location]pendingWrite{},
+		flushLater: make(chan struct{}, 1), flushNow: make(chan struct{}, 1), stop: make(chan struct{}), done: make(chan struct{}),
 	}
 	preallocate(path, db)
 	go f.committer()
 	return &Store{file: f}
 }
 
-// Close writes what is left to write and gives the file free.
+// Close commits pending writes and releases the file.
 func (f *file) Close() error {
-	f.closing.Do(func() {
+	f.closeOnce.Do(func() {
 		f.mu.Lock()
 		f.closed = true
 		f.mu.Unlock()
 		close(f.stop)
 		<-f.done
-		f.ended = errors.Join(f.commit(), f.db.Close(), f.lock.Close())
+		f.closeErr = errors.Join(f.commit(), f.db.Close(), f.lock.Close())
 	})
-	return f.ended
+	return f.closeErr
 }
 
-// put writes values, all or none of them. Once it returned they are on disk, or, for a
-// store of Soon, will be.
-func (s *Store) put(values map[place][]byte) error {
+// put writes values atomically. It waits for the commit unless the store is asynchronous.
+func (s *Store) put(values map[location][]byte) error {
 	for p := range values {
 		if p.key == "" || len(p.key) > bbolt.MaxKeySize {
-			return fmt.Errorf("cannot store anything by the name %.40q", p.key)
+			return fmt.Errorf("cannot store a value: invalid key %.40q", p.key)
 		}
 	}
 	f := s.file
@@ -91,26 +89,26 @@ func (s *Store) put(values map[place][]byte) error {
 		return ErrClosed
 	}
 	for p, text := range values {
-		f.staged[p] = value{text: text, kept: s.soon}
+		f.staged[p] = pendingWrite{data: text, retry: s.async}
 	}
-	if s.soon {
+	if s.async {
 		f.mu.Unlock()
-		host.Notify(f.gathering)
+		host.Notify(f.flushLater)
 		return nil
 	}
-	return f.await()
+	return f.unlockAndFlush()
 }
 
-// await waits for the next commit. It is called with the lock, which it gives free.
-func (f *file) await() error {
+// unlockAndFlush unlocks mu, which the caller must hold, and waits for the next commit.
+func (f *file) unlockAndFlush() error {
 	done := make(chan error, 1)
-	f.waiting = append(f.waiting, done)
+	f.waiters = append(f.waiters, done)
 	f.mu.Unlock()
-	host.Notify(f.hurry)
+	host.Notify(f.flushNow)
 	return <-done
 }
 
-// committer commits at once when somebody waits, and otherwise what has gathered for a while.
+// committer commits at once for a synchronous write, and otherwise after flushDelay.
 func (f *file) committer() {
 	defer close(f.done)
 	var due <-chan time.Time
@@ -118,27 +116,27 @@ func (f *file) committer() {
 		select {
 		case <-f.stop:
 			return
-		case <-f.gathering:
+		case <-f.flushLater:
 			if due == nil {
-				due = time.After(patience)
+				due = time.After(flushDelay)
 			}
 			continue
-		case <-f.hurry:
+		case <-f.flushNow:
 		case <-due:
 		}
 		due = nil
 		if f.commit() != nil {
-			due = time.After(retry)
+			due = time.After(retryDelay)
 		}
 	}
 }
 
-// commit writes what is staged in one transaction, and answers those who wait.
+// commit writes the staged values in one transaction and notifies the waiters.
 func (f *file) commit() error {
 	f.mu.Lock()
-	f.flying, f.staged = f.staged, map[place]value{}
-	values, waiting, observe := f.flying, f.waiting, f.committed
-	f.waiting = nil
+	f.committing, f.staged = f.staged, map[location]pendingWrite{}
+	values, waiting, observe := f.committing, f.waiters, f.onCommit
+	f.waiters = nil
 	f.mu.Unlock()
 	var err error
 	if len(values) > 0 {
@@ -150,14 +148,14 @@ func (f *file) commit() error {
 		}
 	}
 	f.mu.Lock()
-	for p, v := range f.flying {
-		if _, newer := f.staged[p]; err != nil && v.kept && !newer {
+	for p, v := range f.committing {
+		if _, newer := f.staged[p]; err != nil && v.retry && !newer {
 			f.staged[p] = v
 		}
 	}
-	f.flying = nil
+	f.committing = nil
 	if len(values) > 0 {
-		f.failure = err
+		f.lastErr = err
 	}
 	f.mu.Unlock()
 	for _, done := range waiting {
@@ -166,7 +164,7 @@ func (f *file) commit() error {
 	return err
 }
 
-func write(tx *bbolt.Tx, values map[place]value) error {
+func write(tx *bbolt.Tx, values map[location]pendingWrite) error {
 	for p, v := range values {
 		b := tx.Bucket([]byte(p.bucket))
 		if p.kind != "" {
@@ -175,8 +173,8 @@ func write(tx *bbolt.Tx, values map[place]value) error {
 				return err
 			}
 		}
-		change := func() error { return b.Put([]byte(p.key), v.text) }
-		if v.text == nil {
+		change := func() error { return b.Put([]byte(p.key), v.data) }
+		if v.data == nil {
 			change = func() error { return b.Delete([]byte(p.key)) }
 		}
 		if err := change(); err != nil {
@@ -186,19 +184,19 @@ func write(tx *bbolt.Tx, values map[place]value) error {
 	return nil
 }
 
-// get returns the newest value of a place, nil when there is none.
-func (f *file) get(p place) (text []byte, err error) {
+// get returns the latest value, or nil.
+func (f *file) get(p location) (text []byte, err error) {
 	f.mu.Lock()
-	v, unwritten := f.flying[p]
-	if newer, there := f.staged[p]; there {
+	v, unwritten := f.committing[p]
+	if newer, ok := f.staged[p]; ok {
 		v, unwritten = newer, true
 	}
 	f.mu.Unlock()
 	if unwritten {
-		return v.text, nil
+		return v.data, nil
 	}
 	return text, f.db.View(func(tx *bbolt.Tx) error {
-		if b := p.in(tx); b != nil {
+		if b := p.findBucket(tx); b != nil {
 			text = slices.Clone(b.Get([]byte(p.key))) // the bytes belong to the transaction
 		}
 		return nil
@@ -209,7 +207,7 @@ func (f *file) get(p place) (text []byte, err error) {
 func (f *file) all(bucket, kind string) (map[string][]byte, error) {
 	f.mu.Lock()
 	unwritten := maps.Clone(f.staged)
-	for p, v := range f.flying {
+	for p, v := range f.committing {
 		if _, newer := unwritten[p]; !newer {
 			unwritten[p] = v
 		}
@@ -217,7 +215,7 @@ func (f *file) all(bucket, kind string) (map[string][]byte, error) {
 	f.mu.Unlock()
 	found := map[string][]byte{}
 	err := f.db.View(func(tx *bbolt.Tx) error {
-		b := place{bucket: bucket, kind: kind}.in(tx)
+		b := location{bucket: bucket, kind: kind}.findBucket(tx)
 		if b == nil {
 			return nil
 		}
@@ -227,15 +225,15 @@ func (f *file) all(bucket, kind string) (map[string][]byte, error) {
 		if p.bucket != bucket || p.kind != kind {
 			continue
 		}
-		if found[p.key] = v.text; v.text == nil {
+		if found[p.key] = v.data; v.data == nil {
 			delete(found, p.key)
 		}
 	}
 	return found, err
 }
 
-// in returns the bucket of a place, nil when nothing was ever written there.
-func (p place) in(tx *bbolt.Tx) *bbolt.Bucket {
+// findBucket returns the bucket, or nil if it does not exist.
+func (p location) findBucket(tx *bbolt.Tx) *bbolt.Bucket {
 	b := tx.Bucket([]byte(p.bucket))
 	if p.kind != "" {
 		b = b.Bucket([]byte(p.kind))

@@ -7,6 +7,8 @@ import (
 	"path/filepath"
 
 	"go.etcd.io/bbolt"
+
+	"nodelet.dev/nodelet/internal/host/atomicfile"
 )
 
 // compactSuffix names the copy that Compact renames over the state file.
@@ -16,7 +18,7 @@ const compactSuffix = ".new"
 // values such as Secrets. No other goroutine may use the store meanwhile.
 func (s *Store) Compact() error {
 	s.mu.Lock()
-	if err := s.await(); err != nil {
+	if err := s.unlockAndFlush(); err != nil {
 		return err
 	}
 	path := s.path + compactSuffix
@@ -35,5 +37,5 @@ func (s *Store) Compact() error {
 	s.mu.Lock()
 	db, s.db = s.db, db
 	s.mu.Unlock()
-	return errors.Join(db.Close(), syncDir(filepath.Dir(s.path)))
+	return errors.Join(db.Close(), atomicfile.SyncDir(filepath.Dir(s.path)))
 }

@@ -12,7 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// However a file is damaged, it is found out at once, and moved aside.
+// Any damage is detected when the file is opened, and the file is moved aside.
 func TestDamaged(t *testing.T) {
 	good := func(t *testing.T) []byte {
 		t.Helper()
@@ -61,7 +61,7 @@ func TestDamaged(t *testing.T) {
 	}
 }
 
-// A full disk is an error with a type, and nothing that was stored is lost.
+// A full disk yields a FullError and loses no stored data.
 func TestFullDisk(t *testing.T) {
 	dir := t.TempDir()
 	require.NoError(t, syscall.Mount("tmpfs", dir, "tmpfs", 0, "size=512k"))
@@ -104,8 +104,8 @@ func TestFullDisk(t *testing.T) {
 	require.Equal(t, stored, found)
 }
 
-// What nobody waits for is kept until the disk takes it, and the store tells that it does not.
-func TestSoonOnFullDisk(t *testing.T) {
+// Asynchronous writes are retried on a full disk, and Check reports the failure.
+func TestAsyncOnFullDisk(t *testing.T) {
 	dir := t.TempDir()
 	require.NoError(t, syscall.Mount("tmpfs", dir, "tmpfs", 0, "size=512k"))
 	t.Cleanup(func() { require.NoError(t, syscall.Unmount(dir, 0)) })
@@ -122,7 +122,7 @@ func TestSoonOnFullDisk(t *testing.T) {
 		require.ErrorIs(t, s.Check(), syscall.ENOSPC)
 		require.ErrorIs(t, s.Sync("7"), syscall.ENOSPC)
 		require.NoError(t, os.Remove(filler))
-		time.Sleep(retry)
+		time.Sleep(retryDelay)
 		synctest.Wait()
 		require.NoError(t, s.Check())
 		s = reopen(t, s)
@@ -133,7 +133,6 @@ func TestSoonOnFullDisk(t *testing.T) {
 	})
 }
 
-// A new file on a disk that is full from the start.
 func TestFullDiskAtOpen(t *testing.T) {
 	dir := t.TempDir()
 	require.NoError(t, syscall.Mount("tmpfs", dir, "tmpfs", 0, "size=16k"))

@@ -9,8 +9,7 @@ import (
 	"nodelet.dev/nodelet/internal/host"
 )
 
-// NewerFormatError says that the file was written by a newer nodelet. The file
-// is unchanged.
+// NewerFormatError means that a newer nodelet wrote the file. The file is unchanged.
 type NewerFormatError struct {
 	Path      string
 	Format    int
@@ -22,13 +21,13 @@ func (e *NewerFormatError) Error() string {
 	return fmt.Sprintf("cannot use %s: state format %d is newer than supported %d; pods were not touched", e.Path, e.Format, e.Supported)
 }
 
-// LockedError says that another process holds the state.
+// LockedError means that another process has locked the state file.
 type LockedError struct {
 	Path string
-	PID  int // 0 when it cannot be told
+	PID  int // 0 if unknown
 }
 
-// Error names the process as far as it is known.
+// Error names the process, if known.
 func (e *LockedError) Error() string {
 	if e.PID == 0 {
 		return fmt.Sprintf("cannot use %s: another process holds it", e.Path)
@@ -36,7 +35,7 @@ func (e *LockedError) Error() string {
 	return fmt.Sprintf("cannot use %s: another instance (pid %d) holds %s", e.Path, e.PID, lockFile(e.Path))
 }
 
-// CorruptError says that the file is no state file, or a damaged one.
+// CorruptError means that the file is damaged or is not a state file.
 type CorruptError struct {
 	Path string
 	Err  error
@@ -50,30 +49,28 @@ func (e *CorruptError) Error() string {
 // Unwrap returns the cause.
 func (e *CorruptError) Unwrap() error { return e.Err }
 
-// FullError says that the disk or the quota is used up. Nothing of the write
-// was kept, and everything before it still is.
+// FullError means that the disk or the quota is full. The write had no effect, and earlier data is intact.
 type FullError struct {
 	Path string
-	Left string // what there is left, empty when it cannot be told
+	Left string // describes the free space, if known
 	Err  error
 }
 
-// full is the error of a write that the disk did not take.
-func full(path string, err error) *FullError {
+func newFullError(path string, err error) *FullError {
 	e := &FullError{Path: path, Err: err}
-	if fs, lookErr := host.FileSystemOf(filepath.Dir(path)); lookErr == nil {
+	if fs, statErr := host.FileSystemOf(filepath.Dir(path)); statErr == nil {
 		e.Left = fs.String()
 	}
 	return e
 }
 
-// Error names the file, its file system and what there is left.
+// Error names the file and the free space of its file system.
 func (e *FullError) Error() string {
 	text := fmt.Sprintf("cannot write %s: the disk is full", e.Path)
 	if e.Left != "" {
 		text += ": " + e.Left
 	}
-	return fmt.Sprintf("%s: %v; make room there", text, e.Err)
+	return fmt.Sprintf("%s: %v; free some space", text, e.Err)
 }
 
 // Unwrap returns the cause.
@@ -82,13 +79,13 @@ func (e *FullError) Unwrap() error { return e.Err }
 // ErrClosed is returned by writes after Close.
 var ErrClosed = errors.New("cannot write the state: the store is closed")
 
-// classify gives a failed write its type.
+// classify wraps a write error, as a FullError where that applies.
 func classify(path string, err error) error {
 	switch {
 	case err == nil:
 		return nil
 	case errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT):
-		return full(path, err)
+		return newFullError(path, err)
 	}
 	return fmt.Errorf("cannot write %s: %w", path, err)
 }

@@ -12,7 +12,7 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// Object is an object that was stored as its source wrote it.
+// Object is a stored API object in its encoded form.
 type Object struct {
 	Kind   string               `json:"-"`
 	Key    types.NamespacedName `json:"-"`
@@ -38,9 +38,7 @@ func (s *Store) Objects(kind string) ([]Object, error) {
 	return objects, nil
 }
 
-// KeepObjects makes the objects of one kind that a source delivered what is
-// stored of that source, by key text: new ones are stored, others forgotten.
-// Nothing is written when nothing changed.
+// KeepObjects replaces a source's stored objects of one kind, keyed by namespace/name. It writes only the differences.
 func (s *Store) KeepObjects(kind, source string, objects map[string][]byte) error {
 	stored, err := s.Objects(kind)
 	if err != nil {
@@ -65,16 +63,15 @@ func (s *Store) UpdateObjects(kind, source string, put map[string][]byte, drop [
 	put = maps.Clone(put)
 	maps.DeleteFunc(put, func(key string, raw []byte) bool {
 		var o Object
-		text, err := s.get(place{bucketObjects, kind, key})
+		text, err := s.get(location{bucketObjects, kind, key})
 		return err == nil && json.Unmarshal(text, &o) == nil && o.Origin == source && bytes.Equal(raw, o.Raw)
 	})
 	return s.changeObjects(kind, source, put, drop)
 }
 
-// kindEvent is the kind under which events are kept.
 const kindEvent = "Event"
 
-// LoadEvents returns the events that were saved, by key text.
+// LoadEvents returns the stored events by key.
 func (s *Store) LoadEvents() (map[string][]byte, error) {
 	all, err := s.LoadNotes(kindEvent)
 	for key, raw := range all {
@@ -83,12 +80,13 @@ func (s *Store) LoadEvents() (map[string][]byte, error) {
 	return all, err
 }
 
-// SaveEvents stores events by key text and forgets others, in one commit.
+// SaveEvents stores and deletes events in one commit.
 func (s *Store) SaveEvents(put map[string][]byte, drop []string) error {
 	return s.SaveNotes(kindEvent, put, drop)
 }
 
-// LoadNotes returns what was saved of one kind that no source delivered, by key.
+// LoadNotes returns the notes of one kind by key. A note is a record that the agent itself stores, as opposed to an
+// object from a source.
 func (s *Store) LoadNotes(kind string) (map[string][]byte, error) {
 	notes, err := s.all(bucketObjects, kind)
 	for key, text := range notes {
@@ -101,7 +99,7 @@ func (s *Store) LoadNotes(kind string) (map[string][]byte, error) {
 	return notes, err
 }
 
-// SaveNotes stores notes of one kind by key and forgets others, in one commit.
+// SaveNotes stores and deletes notes of one kind in one commit.
 func (s *Store) SaveNotes(kind string, put map[string][]byte, drop []string) error {
 	return s.changeObjects(kind, "", put, drop)
 }
@@ -115,18 +113,17 @@ func (s *Store) PutNote(kind, key string, note any) error {
 	return s.SaveNotes(kind, map[string][]byte{key: text}, nil)
 }
 
-// changeObjects stores and forgets objects of one kind.
 func (s *Store) changeObjects(kind, origin string, put map[string][]byte, drop []string) error {
-	values := map[place][]byte{}
+	values := map[location][]byte{}
 	for _, key := range drop {
-		values[place{bucketObjects, kind, key}] = nil
+		values[location{bucketObjects, kind, key}] = nil
 	}
 	for key, raw := range put {
 		text, err := json.Marshal(Object{Origin: origin, Raw: raw})
 		if err != nil {
 			return fmt.Errorf("cannot encode %s %s: %w", kind, key, err)
 		}
-		values[place{bucketObjects, kind, key}] = text
+		values[location{bucketObjects, kind, key}] = text
 	}
 	if len(values) == 0 {
 		return nil

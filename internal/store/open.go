@@ -18,18 +18,19 @@ import (
 	bbolterrors "go.etcd.io/bbolt/errors"
 	"golang.org/x/sys/unix"
 
+	"nodelet.dev/nodelet/internal/host/atomicfile"
 	"nodelet.dev/nodelet/internal/host/readlimit"
 )
 
 // Format is the version of the layout that this package writes. Open migrates older files.
 const Format = 2
 
-// lockTimeout is how long to wait for a foreign lock on the file itself. An
-// agent that holds the state is found by the lock file, without waiting.
+// lockTimeout limits the wait for another program's lock on the database. Another agent is detected at once, by the
+// lock file.
 const lockTimeout = time.Second
 
-// room is what the file grows to at first. Each time that it grows costs a flush of its own.
-const room = 1 << 20
+// initialSize is the initial file size. Each later growth costs an extra fsync.
+const initialSize = 1 << 20
 
 const (
 	bucketMeta      = "meta"
@@ -39,10 +40,8 @@ const (
 	keyFormat       = "format"
 )
 
-// Open opens the state file at path, or creates it, and holds it against other
-// processes until Close. The directory is made with mode 0700. It fails with
-// *NewerFormatError, *LockedError, *CorruptError or *FullError where these
-// apply.
+// Open opens or creates the state file, and locks it until Close. A missing directory is created with mode 0700. Errors
+// include *NewerFormatError, *LockedError, *CorruptError and *FullError.
 func Open(path string) (*Store, error) {
 	if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {
 		return nil, openError(path, err)
@@ -55,24 +54,23 @@ func Open(path string) (*Store, error) {
 	if err != nil {
 		return nil, errors.Join(err, lock.Close())
 	}
-	return run(path, db, lock), nil
+	return newStore(path, db, lock), nil
 }
 
-// Salvage says what OpenOrSalvage had to give up.
+// Salvage describes a damaged file that OpenOrSalvage moved aside.
 type Salvage struct {
 	MovedTo string // where the damaged file is now
 	Cause   error
 }
 
-// OpenOrSalvage is Open, but moves a damaged file aside and starts empty. The
-// salvage is nil when there was no need to.
+// OpenOrSalvage is Open, but moves a damaged file aside and starts empty. The Salvage is nil if the file was intact.
 func OpenOrSalvage(path string, now time.Time) (*Store, *Salvage, error) {
 	s, err := Open(path)
 	damage, ok := errors.AsType[*CorruptError](err)
 	if !ok {
 		return s, nil, err
 	}
-	aside := path + damagedMark + now.UTC().Format(damagedTime)
+	aside := path + damagedSuffix + now.UTC().Format(damagedTime)
 	if err := os.Rename(path, aside); err != nil {
 		return nil, nil, fmt.Errorf("cannot move the damaged state aside: %w", err)
 	}
@@ -80,14 +78,14 @@ func OpenOrSalvage(path string, now time.Time) (*Store, *Salvage, error) {
 	return s, &Salvage{MovedTo: aside, Cause: damage}, err
 }
 
-// DamagedDays is how many days a damaged file stays for somebody to look at. It may hold
-// Secrets, also those that are gone.
+// DamagedDays is how long a damaged file is kept for inspection. It is limited because the file may contain deleted
+// Secrets.
 const DamagedDays = 7
 
-// What the name of a damaged file has behind that of the state file.
+// The suffix of a damaged file's name.
 const (
-	damagedMark = ".corrupt-"
-	damagedTime = "20060102T150405Z"
+	damagedSuffix = ".corrupt-"
+	damagedTime   = "20060102T150405Z"
 )
 
 // RemoveDamaged removes the damaged files that have been there for DamagedDays.
@@ -95,11 +93,11 @@ func (s *Store) RemoveDamaged(now time.Time) error {
 	dir, name := filepath.Split(s.path)
 	entries, err := os.ReadDir(dir)
 	if err != nil {
-		return fmt.Errorf("cannot look for damaged state files: %w", err)
+		return fmt.Errorf("cannot list damaged state files: %w", err)
 	}
 	var failed []error
 	for _, e := range entries {
-		since, is := strings.CutPrefix(e.Name(), name+damagedMark)
+		since, is := strings.CutPrefix(e.Name(), name+damagedSuffix)
 		moved, err := time.Parse(damagedTime, since)
 		if is && err == nil && now.After(moved.AddDate(0, 0, DamagedDays)) {
 			failed = append(failed, os.Remove(dir+e.Name()))
@@ -111,22 +109,19 @@ func (s *Store) RemoveDamaged(now time.Time) error {
 	return nil
 }
 
-// lockPatience is how long a lock is waited for whose holder is dead: a process
-// that it was about to start may have a copy of the file for a moment.
-const lockPatience = 5 * time.Second
+// staleLockTimeout limits the wait for a dead process's lock, which a forked child may hold until it calls exec.
+const staleLockTimeout = 5 * time.Second
 
-// lockFile is the lock beside the state.
 func lockFile(path string) string { return filepath.Join(filepath.Dir(path), "lock") }
 
-// takeLock holds the lock file beside the state. It carries the process ID, so
-// that a second instance can say who is in its way.
+// takeLock locks the lock file and writes the PID to it, for the error message of a second agent.
 func takeLock(path string) (*os.File, error) {
 	name := lockFile(path)
 	lock, err := os.OpenFile(name, os.O_RDWR|os.O_CREATE, 0o600)
 	if err != nil {
 		return nil, openError(path, err)
 	}
-	deadline := time.Now().Add(lockPatience)
+	deadline := time.Now().Add(staleLockTimeout)
 	for {
 		err := unix.Flock(int(lock.Fd()), unix.LOCK_EX|unix.LOCK_NB)
 		if err == nil {
@@ -135,21 +130,21 @@ func takeLock(path string) (*os.File, error) {
 		if !errors.Is(err, unix.EWOULDBLOCK) {
 			return nil, errors.Join(fmt.Errorf("cannot lock %s: %w", name, err), lock.Close())
 		}
-		pid := holder(name)
+		pid := lockHolder(name)
 		if pid == 0 || alive(pid) || time.Now().After(deadline) {
 			return nil, errors.Join(&LockedError{Path: path, PID: pid}, lock.Close())
 		}
 		time.Sleep(10 * time.Millisecond)
 	}
-	// The process ID only informs; on a full disk the lock counts without it.
+	// The PID is informational, so a full disk is not an error.
 	if err := lock.Truncate(0); err == nil {
 		_, _ = lock.WriteAt([]byte(strconv.Itoa(os.Getpid())+"\n"), 0)
 	}
 	return lock, nil
 }
 
-// holder returns the process ID in the lock file, 0 when it is not there yet.
-func holder(name string) int {
+// lockHolder returns the PID in the lock file, or 0.
+func lockHolder(name string) int {
 	text, err := readlimit.File(name, readlimit.System)
 	if err != nil {
 		return 0
@@ -171,9 +166,8 @@ func alive(pid int) bool {
 	return err == nil && stat.State != "Z"
 }
 
-// openFile opens and checks the file. bbolt panics, or faults on memory that is
-// mapped from a file that is too short, when the pages of a damaged file lead
-// it astray; all of that is damage.
+// openFile opens and validates the database. bbolt panics or faults on a damaged or truncated file, so both become a
+// CorruptError.
 func openFile(path string) (db *bbolt.DB, err error) {
 	var file *os.File
 	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
@@ -198,7 +192,7 @@ func openFile(path string) (db *bbolt.DB, err error) {
 		return nil, openError(path, err)
 	}
 	if err = prepare(path, db); err == nil && fresh {
-		err = syncDir(filepath.Dir(path))
+		err = atomicfile.SyncDir(filepath.Dir(path))
 	}
 	if err != nil {
 		return nil, errors.Join(err, db.Close())
@@ -207,7 +201,7 @@ func openFile(path string) (db *bbolt.DB, err error) {
 }
 
 func boltOptions() *bbolt.Options {
-	return &bbolt.Options{Timeout: lockTimeout, FreelistType: bbolt.FreelistMapType, InitialMmapSize: room}
+	return &bbolt.Options{Timeout: lockTimeout, FreelistType: bbolt.FreelistMapType, InitialMmapSize: initialSize}
 }
 
 func openError(path string, err error) error {
@@ -217,11 +211,11 @@ func openError(path string, err error) error {
 	case errors.Is(err, bbolterrors.ErrInvalid), errors.Is(err, bbolterrors.ErrChecksum), errors.Is(err, bbolterrors.ErrVersionMismatch):
 		return &CorruptError{Path: path, Err: err}
 	case errors.Is(err, syscall.ENOSPC), errors.Is(err, syscall.EDQUOT):
-		return full(path, err)
+		return newFullError(path, err)
 	case errors.As(err, new(*fs.PathError)), errors.As(err, new(syscall.Errno)):
 		return fmt.Errorf("cannot open %s: %w", path, err)
 	}
-	// What is left are complaints about the content, which bbolt does not type.
+	// bbolt's remaining errors are untyped, and concern the content.
 	return &CorruptError{Path: path, Err: err}
 }
 
@@ -235,7 +229,7 @@ func prepare(path string, db *bbolt.DB) error {
 			return fmt.Errorf("cannot open %s: %w", path, err)
 		}
 		if info.Size() < tx.Size() {
-			return &CorruptError{Path: path, Err: fmt.Errorf("it has %d bytes of %d", info.Size(), tx.Size())}
+			return &CorruptError{Path: path, Err: fmt.Errorf("it is truncated to %d of %d bytes", info.Size(), tx.Size())}
 		}
 		meta := tx.Bucket([]byte(bucketMeta))
 		if meta == nil {
@@ -266,8 +260,7 @@ func prepare(path string, db *bbolt.DB) error {
 	}))
 }
 
-// readAll touches every value once, so that damage shows now and not in the
-// middle of work.
+// readAll reads every value, so that damage is detected at startup.
 func readAll(path string, tx *bbolt.Tx) error {
 	for _, name := range []string{bucketInstances, bucketRecords, bucketObjects} {
 		if tx.Bucket([]byte(name)) == nil {
@@ -280,21 +273,9 @@ func readAll(path string, tx *bbolt.Tx) error {
 			if v == nil {
 				return walk(b.Bucket(k))
 			}
-			crc32.ChecksumIEEE(v) // reads every byte; the sum itself says nothing
+			crc32.ChecksumIEEE(v) // only to touch every page
 			return nil
 		})
 	}
 	return tx.ForEach(func(_ []byte, b *bbolt.Bucket) error { return walk(b) })
-}
-
-// syncDir makes the name of a new file durable.
-func syncDir(dir string) error {
-	d, err := os.Open(dir)
-	if err != nil {
-		return fmt.Errorf("cannot open %s: %w", dir, err)
-	}
-	if err := errors.Join(d.Sync(), d.Close()); err != nil {
-		return fmt.Errorf("cannot sync %s: %w", dir, err)
-	}
-	return nil
 }

@@ -16,43 +16,40 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// Store is an open state file. Its methods may be called from any goroutine. A write that
-// returned without an error is on disk, unless the store is one of Soon.
+// Store is an open state file. It is safe for concurrent use. Successful writes are durable, except those made through
+// [Store.Async].
 type Store struct {
 	*file
-	soon bool
+	async bool
 }
 
-// Soon returns the same store for what a crash may take back: its writes return at once,
-// and reach the disk with the next write that somebody waits for, or after some seconds.
-// While the disk takes nothing they are tried again; Check tells of it.
-func (s *Store) Soon() *Store { return &Store{file: s.file, soon: true} }
+// Soon returns a view of the store whose writes do not wait for the disk, so a crash can lose them. They are committed
+// with the next synchronous write, or within flushDelay. Failed commits are retried, and reported by Check.
+func (s *Store) Soon() *Store { return &Store{file: s.file, async: true} }
 
-// Observe has f called after each commit, before those who wait for it are answered: the
-// file is then as a crash would leave it. f must not use the store.
+// Observe registers f to be called after each commit, before the writers are released. f must not use the store.
 func (s *Store) Observe(f func(took time.Duration, err error)) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.committed = f
+	s.onCommit = f
 }
 
-// Check returns why the newest commit failed, or nil: the state of the disk as far as
-// this store met it.
+// Check returns the error of the last commit.
 func (s *Store) Check() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.failure
+	return s.lastErr
 }
 
-// specs is the value of an instance, which is stored without its record.
+// specs is the stored form of an instance without its record.
 type specs struct {
 	User     *corev1.Pod  `json:"user"`
 	Pod      *corev1.Pod  `json:"pod"`
 	Sidecars pod.Sidecars `json:"sidecars,omitempty"`
 }
 
-func instanceAt(uid types.UID) place { return place{bucket: bucketInstances, key: string(uid)} }
-func recordAt(uid types.UID) place   { return place{bucket: bucketRecords, key: string(uid)} }
+func instanceAt(uid types.UID) location { return location{bucket: bucketInstances, key: string(uid)} }
+func recordAt(uid types.UID) location   { return location{bucket: bucketRecords, key: string(uid)} }
 
 // Put stores an instance: specs and record.
 func (s *Store) Put(i pod.Instance) error {
@@ -67,21 +64,19 @@ func (s *Store) Put(i pod.Instance) error {
 	if err != nil {
 		return fmt.Errorf("cannot encode the record of pod %s: %w", pod.KeyOf(i.Pod), err)
 	}
-	return s.put(map[place][]byte{instanceAt(i.Pod.UID): text, recordAt(i.Pod.UID): record})
+	return s.put(map[location][]byte{instanceAt(i.Pod.UID): text, recordAt(i.Pod.UID): record})
 }
 
-// PutSpecs replaces all of an instance that was Put before but its record, which its
-// worker may be writing at the same time.
+// PutSpecs updates a stored instance except for its record, which the pod worker may be writing concurrently.
 func (s *Store) PutSpecs(i pod.Instance) error {
 	text, err := json.Marshal(specs{i.User, i.Pod, i.Sidecars})
 	if err != nil {
 		return fmt.Errorf("cannot encode pod %s: %w", pod.KeyOf(i.Pod), err)
 	}
-	return s.put(map[place][]byte{instanceAt(i.UID()): text})
+	return s.put(map[location][]byte{instanceAt(i.UID()): text})
 }
 
-// PutRecord stores the record of an instance that was Put before. One that is stored already
-// is not written again.
+// PutRecord updates the record of a stored instance, if it has changed.
 func (s *Store) PutRecord(uid types.UID, r pod.Record) error {
 	record, err := json.Marshal(r)
 	if err != nil {
@@ -90,29 +85,28 @@ func (s *Store) PutRecord(uid types.UID, r pod.Record) error {
 	if old, err := s.get(recordAt(uid)); err == nil && bytes.Equal(old, record) {
 		return nil
 	}
-	return s.put(map[place][]byte{recordAt(uid): record})
+	return s.put(map[location][]byte{recordAt(uid): record})
 }
 
-// Sync returns once all that was stored of an instance is on disk.
+// Sync waits until all writes to an instance are durable.
 func (s *Store) Sync(uid types.UID) error {
 	s.mu.Lock()
-	for _, p := range []place{instanceAt(uid), recordAt(uid)} {
+	for _, p := range []location{instanceAt(uid), recordAt(uid)} {
 		_, staged := s.staged[p]
-		if _, flying := s.flying[p]; staged || flying {
-			return s.await()
+		if _, committing := s.committing[p]; staged || committing {
+			return s.unlockAndFlush()
 		}
 	}
 	s.mu.Unlock()
 	return nil
 }
 
-// Delete removes an instance. One that does not exist is no error.
+// Delete removes an instance, if it exists.
 func (s *Store) Delete(uid types.UID) error {
-	return s.put(map[place][]byte{instanceAt(uid): nil, recordAt(uid): nil})
+	return s.put(map[location][]byte{instanceAt(uid): nil, recordAt(uid): nil})
 }
 
-// All returns all instances, ordered by UID. Those that cannot be decoded are
-// left out and named in the error, which comes beside the others.
+// All returns the instances, ordered by UID. Undecodable ones are skipped and named in the error.
 func (s *Store) All() ([]pod.Instance, error) {
 	values, err := s.all(bucketInstances, "")
 	records, recordsErr := s.all(bucketRecords, "")
@@ -147,19 +141,18 @@ func decodeInstance(value, record []byte) (pod.Instance, error) {
 // metaPrefix keeps the caller's keys apart from the store's own.
 const metaPrefix = "user."
 
-func metaAt(key string) place { return place{bucket: bucketMeta, key: metaPrefix + key} }
+func metaAt(key string) location { return location{bucket: bucketMeta, key: metaPrefix + key} }
 
 // PutMeta stores a small value under a name; nil removes it.
 func (s *Store) PutMeta(key string, value []byte) error {
-	return s.put(map[place][]byte{metaAt(key): value})
+	return s.put(map[location][]byte{metaAt(key): value})
 }
 
-// Meta returns the value of a name, nil when there is none.
+// Meta returns the value of a key, or nil.
 func (s *Store) Meta(key string) ([]byte, error) { return s.get(metaAt(key)) }
 
-// RandomKey returns the key that this store has by a name, and makes it when it is asked for
-// the first time. A hash with it says nothing to anybody else. A key that cannot be stored is
-// good until the agent ends, and comes with an error.
+// RandomKey returns a persistent secret for keyed hashes, generating it on first use. If it cannot be stored, it is
+// returned with an error and is valid only for this process.
 func (s *Store) RandomKey(name string) ([]byte, error) {
 	const size = 32
 	value, err := s.Meta(name)

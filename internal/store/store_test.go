@@ -117,7 +117,7 @@ func TestObjects(t *testing.T) {
 	require.Empty(t, none)
 }
 
-// Notes have names of any form.
+// A note's key can be any string.
 func TestNotes(t *testing.T) {
 	s := open(t, filepath.Join(t.TempDir(), "state.db"))
 	notes := map[string][]byte{"busybox": []byte("1"), "example.com/a/b:1": []byte("2")}
@@ -134,7 +134,7 @@ func TestNotes(t *testing.T) {
 	require.ErrorContains(t, s.SaveNotes("Mark", map[string][]byte{"": nil}, nil), `by the name ""`)
 }
 
-// What a source no longer delivers is forgotten, what others delivered is not.
+// Replacing one source's objects leaves those of other sources.
 func TestKeepObjects(t *testing.T) {
 	s := open(t, filepath.Join(t.TempDir(), "state.db"))
 	require.NoError(t, s.KeepObjects("Secret", "file", map[string][]byte{"n/a": []byte("1"), "n/b": []byte("1")}))
@@ -191,7 +191,7 @@ func TestLocked(t *testing.T) {
 	require.Equal(t, fmt.Sprintf("cannot use %s: another instance (pid %d) holds %s", path, os.Getpid(), lockFile(path)), err.Error())
 }
 
-// Something that is no instance holds the file itself.
+// Another program has locked the database itself.
 func TestLockedByOther(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "state.db")
 	s, err := Open(path)
@@ -248,11 +248,11 @@ func TestForeignDatabase(t *testing.T) {
 	require.ErrorContains(t, err, "another program")
 }
 
-// One value that does not decode takes no other with it.
+// An undecodable value does not hide the others.
 func TestBadValue(t *testing.T) {
 	s := open(t, filepath.Join(t.TempDir(), "state.db"))
 	require.NoError(t, s.Put(instance("a")))
-	require.NoError(t, s.put(map[place][]byte{instanceAt("bad"): []byte("{")}))
+	require.NoError(t, s.put(map[location][]byte{instanceAt("bad"): []byte("{")}))
 	all, err := s.All()
 	require.ErrorContains(t, err, "cannot read instance bad")
 	require.Len(t, all, 1)
@@ -265,7 +265,7 @@ func commits(s *Store) *atomic.Int64 {
 	return &n
 }
 
-// Writers that come together pay for few commits.
+// Concurrent writers share commits.
 func TestGroupCommit(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := open(t, filepath.Join(t.TempDir(), "state.db"))
@@ -286,15 +286,15 @@ func TestGroupCommit(t *testing.T) {
 	})
 }
 
-// TestSoon: what nobody waits for is there for every reader at once, and reaches the disk
-// with the next commit that somebody waits for, after a while, or when the store is closed.
-func TestSoon(t *testing.T) {
+// TestAsync checks that asynchronous writes are visible at once, and are committed with the next synchronous write,
+// after a delay, or on Close.
+func TestAsync(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		path := filepath.Join(t.TempDir(), "state.db")
 		s, err := Open(path)
 		require.NoError(t, err)
 		n := commits(s)
-		soon := s.Soon()
+		async := s.Soon()
 		on := func() (found []string) { // the disk, as a crash would leave it
 			image, err := os.ReadFile(path)
 			require.NoError(t, err)
@@ -310,28 +310,28 @@ func TestSoon(t *testing.T) {
 			return found
 		}
 
-		require.NoError(t, soon.Put(instance("a")))
-		require.NoError(t, soon.PutRecord("a", record(2)))
-		require.NoError(t, soon.PutMeta("m", []byte("v")))
+		require.NoError(t, async.Put(instance("a")))
+		require.NoError(t, async.PutRecord("a", record(2)))
+		require.NoError(t, async.PutMeta("m", []byte("v")))
 		require.Empty(t, on())
-		all, err := soon.All()
+		all, err := async.All()
 		require.NoError(t, err)
 		require.EqualValues(t, 2, all[0].Record.Container("c").Attempts)
 		v, err := s.Meta("m")
 		require.NoError(t, err)
 		require.Equal(t, "v", string(v))
-		time.Sleep(patience)
+		time.Sleep(flushDelay)
 		synctest.Wait()
 		require.Equal(t, []string{"a 2"}, on())
 		require.EqualValues(t, 1, n.Load())
 
-		require.NoError(t, soon.Put(instance("b")))
+		require.NoError(t, async.Put(instance("b")))
 		require.NoError(t, s.Put(instance("c")))
 		require.Equal(t, []string{"a 2", "b 1", "c 1"}, on(), "together")
 		require.NoError(t, s.Sync("b"))
 		require.EqualValues(t, 2, n.Load(), "nothing is left to write")
 
-		require.NoError(t, soon.Delete("a"))
+		require.NoError(t, async.Delete("a"))
 		all, err = s.All()
 		require.NoError(t, err)
 		require.Len(t, all, 2)
@@ -340,14 +340,14 @@ func TestSoon(t *testing.T) {
 		require.EqualValues(t, 3, n.Load())
 
 		time.Sleep(time.Hour)
-		require.EqualValues(t, 3, n.Load(), "at rest it writes nothing")
-		require.NoError(t, soon.Put(instance("d")))
+		require.EqualValues(t, 3, n.Load(), "an idle store writes nothing")
+		require.NoError(t, async.Put(instance("d")))
 		require.NoError(t, s.Close())
 		require.Equal(t, []string{"b 1", "c 1", "d 1"}, on())
 	})
 }
 
-// child writes as fast as it can, and says which writes were acknowledged.
+// child writes in a loop and prints the acknowledged writes.
 func child(path string) {
 	s, err := Open(path)
 	if err != nil {
@@ -372,7 +372,7 @@ func child(path string) {
 	wg.Wait()
 }
 
-// Every acknowledged write is there after a kill -9 in the middle.
+// Acknowledged writes survive SIGKILL.
 func TestKill(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "state.db")
 	acked := map[string]uint32{}
@@ -440,7 +440,6 @@ func TestFormat1(t *testing.T) {
 	require.Equal(t, "n1", string(node))
 }
 
-// Errors that wrap keep their cause.
 func TestErrorsUnwrap(t *testing.T) {
 	cause := errors.New("x")
 	require.ErrorIs(t, &CorruptError{Err: cause}, cause)
@@ -448,7 +447,7 @@ func TestErrorsUnwrap(t *testing.T) {
 	require.NoError(t, classify("p", nil))
 }
 
-// TestRandomKey: a key stays the same for as long as its store, and is nobody else's.
+// TestRandomKey checks that a key is stable and unique to its store.
 func TestRandomKey(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "state.db")
 	key := func(path, name string) []byte {

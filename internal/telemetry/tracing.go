@@ -15,36 +15,32 @@ import (
 	"k8s.io/klog/v2"
 )
 
-// Bounds of one attempt to send spans, and of all that is sent at the end: an agent
-// that leaves does not wait long for a collector that is not there.
+// Timeouts of one export and of the final flush, so that an unreachable collector does not delay shutdown.
 const (
-	exportTimeout = 5 * time.Second
-	leaveTimeout  = 2 * time.Second
+	exportTimeout   = 5 * time.Second
+	shutdownTimeout = 2 * time.Second
 )
 
-// million is what rates are a part of.
 const million = 1_000_000
 
-// Options say where spans go and how many.
+// Options configures a Tracer.
 type Options struct {
 	// Endpoint is the host:port of the collector. The connection is not encrypted.
 	Endpoint string
-	// PerMillion is how many of a million traces are kept.
+	// PerMillion is the sampling rate.
 	PerMillion int32
 	// Node and Version describe the agent in each span's resource.
 	Node, Version string
 }
 
-// Tracer makes spans. Its methods are safe for concurrent use, and do nothing on
-// a nil Tracer.
+// Tracer creates spans. It is safe for concurrent use, and a nil Tracer does nothing.
 type Tracer struct {
 	provider *sdktrace.TracerProvider
 	tracer   trace.Tracer
 	connect  func(context.Context) error
 }
 
-// Connect makes the connection, without waiting for the collector. It comes
-// before any span.
+// Connect starts the exporter without waiting for the collector. Call it before starting any span.
 func (t *Tracer) Connect(ctx context.Context) error {
 	if t == nil {
 		return nil
@@ -56,12 +52,12 @@ func (t *Tracer) Connect(ctx context.Context) error {
 func New(o Options) *Tracer {
 	exporter := otlptracegrpc.NewUnstarted(otlptracegrpc.WithEndpoint(o.Endpoint), otlptracegrpc.WithInsecure(),
 		otlptracegrpc.WithTimeout(exportTimeout))
-	t := with(exporter, o)
+	t := newWithExporter(exporter, o)
 	t.connect = exporter.Start
 	return t
 }
 
-func with(exporter sdktrace.SpanExporter, o Options) *Tracer {
+func newWithExporter(exporter sdktrace.SpanExporter, o Options) *Tracer {
 	provider := sdktrace.NewTracerProvider(
 		sdktrace.WithBatcher(&loggedExporter{SpanExporter: exporter, endpoint: o.Endpoint}),
 		sdktrace.WithSampler(sdktrace.ParentBased(sdktrace.TraceIDRatioBased(float64(o.PerMillion)/million))),
@@ -72,29 +68,27 @@ func with(exporter sdktrace.SpanExporter, o Options) *Tracer {
 	return &Tracer{provider: provider, tracer: provider.Tracer("nodelet.dev/nodelet")}
 }
 
-// Shutdown sends what is left and ends the tracer.
+// Shutdown flushes the remaining spans and stops the tracer.
 func (t *Tracer) Shutdown(ctx context.Context) error {
 	if t == nil {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, leaveTimeout)
+	ctx, cancel := context.WithTimeout(ctx, shutdownTimeout)
 	defer cancel()
 	return t.provider.Shutdown(ctx)
 }
 
-// Start begins a span. Its context is for what belongs to it; how it ended is told
-// to end.
-func (t *Tracer) Start(ctx context.Context, name string, attributes ...attribute.KeyValue) (in context.Context, end func(error)) {
+// Start starts a span, and returns its context and the function that ends it.
+func (t *Tracer) Start(ctx context.Context, name string, attributes ...attribute.KeyValue) (spanCtx context.Context, end func(error)) {
 	if t == nil {
 		return ctx, func(error) {}
 	}
-	in, span := t.tracer.Start(ctx, name, trace.WithAttributes(attributes...))
-	return in, ending(span)
+	spanCtx, span := t.tracer.Start(ctx, name, trace.WithAttributes(attributes...))
+	return spanCtx, endFunc(span)
 }
 
-// Call begins a span of a call of the runtime, if the call belongs to a span. The
-// runtime learns of it, so that its own spans join.
-func (t *Tracer) Call(ctx context.Context, method string) (in context.Context, end func(error)) {
+// Call starts a span for a CRI call if ctx has a sampled parent, and propagates the trace context to the runtime.
+func (t *Tracer) Call(ctx context.Context, method string) (spanCtx context.Context, end func(error)) {
 	if t == nil || !trace.SpanContextFromContext(ctx).IsSampled() {
 		return ctx, func(error) {}
 	}
@@ -102,19 +96,19 @@ func (t *Tracer) Call(ctx context.Context, method string) (in context.Context, e
 	if method == "PullImage" || method == "ImageStatus" {
 		service = "runtime.v1.ImageService"
 	}
-	in, span := t.tracer.Start(ctx, service+"/"+method, trace.WithSpanKind(trace.SpanKindClient), trace.WithAttributes(
+	spanCtx, span := t.tracer.Start(ctx, service+"/"+method, trace.WithSpanKind(trace.SpanKindClient), trace.WithAttributes(
 		attribute.String("rpc.system", "grpc"), attribute.String("rpc.service", service), attribute.String("rpc.method", method),
 	))
 	carrier := propagation.MapCarrier{}
-	propagation.TraceContext{}.Inject(in, carrier)
+	propagation.TraceContext{}.Inject(spanCtx, carrier)
 	var pairs []string
 	for key, value := range carrier {
 		pairs = append(pairs, key, value)
 	}
-	return metadata.AppendToOutgoingContext(in, pairs...), ending(span)
+	return metadata.AppendToOutgoingContext(spanCtx, pairs...), endFunc(span)
 }
 
-func ending(span trace.Span) func(error) {
+func endFunc(span trace.Span) func(error) {
 	return func(err error) {
 		if err != nil {
 			span.SetStatus(codes.Error, err.Error())
@@ -123,8 +117,7 @@ func ending(span trace.Span) func(error) {
 	}
 }
 
-// loggedExporter logs that spans were lost. The library would tell a handler that
-// the whole process shares.
+// loggedExporter logs export errors, which OpenTelemetry would pass to a process-wide handler.
 type loggedExporter struct {
 	sdktrace.SpanExporter
 	endpoint string

@@ -18,20 +18,19 @@ import (
 	"google.golang.org/grpc/metadata"
 )
 
-// TestShape: a span per thing that is done, one per call below it, and none for a
-// call that belongs to nothing.
-func TestShape(t *testing.T) {
+// TestSpanTree checks for a span per action, a child span per CRI call, and none for a call without a parent.
+func TestSpanTree(t *testing.T) {
 	exporter := tracetest.NewInMemoryExporter()
-	tr := with(exporter, Options{PerMillion: million, Node: "edge", Version: "v1"})
+	tr := newWithExporter(exporter, Options{PerMillion: million, Node: "edge", Version: "v1"})
 	loose, end := tr.Call(t.Context(), "ListContainers")
 	require.Equal(t, t.Context(), loose)
 	end(nil)
-	in, endWave := tr.Start(t.Context(), "wave", attribute.String("k8s.pod.name", "web"))
-	call, endCall := tr.Call(in, "StartContainer")
+	spanCtx, endWave := tr.Start(t.Context(), "wave", attribute.String("k8s.pod.name", "web"))
+	call, endCall := tr.Call(spanCtx, "StartContainer")
 	sent, ok := metadata.FromOutgoingContext(call)
 	require.True(t, ok)
 	endCall(errors.New("no such container"))
-	_, endPull := tr.Call(in, "PullImage")
+	_, endPull := tr.Call(spanCtx, "PullImage")
 	endPull(nil)
 	endWave(nil)
 	require.NoError(t, tr.provider.ForceFlush(t.Context()))
@@ -53,8 +52,8 @@ func TestShape(t *testing.T) {
 	require.NoError(t, tr.Shutdown(t.Context()))
 }
 
-// TestNothing: without a tracer nothing happens, and nothing is allocated.
-func TestNothing(t *testing.T) {
+// TestNilTracer checks that a nil Tracer does not allocate.
+func TestNilTracer(t *testing.T) {
 	var tr *Tracer
 	require.NoError(t, tr.Connect(t.Context()))
 	ctx := t.Context()
@@ -67,13 +66,13 @@ func TestNothing(t *testing.T) {
 	require.NoError(t, tr.Shutdown(t.Context()))
 }
 
-// TestRate: a rate keeps about that many traces, whole ones only.
-func TestRate(t *testing.T) {
+// TestSampling checks that whole traces are sampled at about the configured rate.
+func TestSampling(t *testing.T) {
 	exporter := tracetest.NewInMemoryExporter()
-	tr := with(exporter, Options{PerMillion: 500_000})
+	tr := newWithExporter(exporter, Options{PerMillion: 500_000})
 	for range 400 {
-		in, end := tr.Start(t.Context(), "wave")
-		_, endCall := tr.Call(in, "Status")
+		spanCtx, end := tr.Start(t.Context(), "wave")
+		_, endCall := tr.Call(spanCtx, "Status")
 		endCall(nil)
 		end(nil)
 	}
@@ -105,7 +104,7 @@ func (s *sink) Export(_ context.Context, r *collector.ExportTraceServiceRequest)
 	return &collector.ExportTraceServiceResponse{}, nil
 }
 
-// TestOTLP: spans reach a collector, the last of them at the end.
+// TestOTLP checks that spans reach a collector, including those flushed at shutdown.
 func TestOTLP(t *testing.T) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	require.NoError(t, err)
@@ -125,7 +124,7 @@ func TestOTLP(t *testing.T) {
 	require.NoError(t, <-ended)
 }
 
-// TestNoCollector: a collector that is not there holds up nobody.
+// TestNoCollector checks that an unreachable collector blocks nothing.
 func TestNoCollector(t *testing.T) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	require.NoError(t, err)
@@ -136,5 +135,5 @@ func TestNoCollector(t *testing.T) {
 	end(nil)
 	began := time.Now()
 	require.ErrorIs(t, tr.Shutdown(t.Context()), context.DeadlineExceeded)
-	require.Less(t, time.Since(began), 10*leaveTimeout)
+	require.Less(t, time.Since(began), 10*shutdownTimeout)
 }

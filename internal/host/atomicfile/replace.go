@@ -1,4 +1,4 @@
-// Package atomicfile replaces files so that a reader sees the old one or the new one, also after a power
+// Package atomicfile replaces files so that a reader sees either the old or the new content, even after a power
 // failure.
 package atomicfile
 
@@ -10,8 +10,7 @@ import (
 	"syscall"
 )
 
-// Replace writes a file as a whole or not at all, and makes its directory. A file that is there keeps its
-// mode and owner; mode is that of a new one.
+// Replace writes a file atomically, creating its directory if needed. An existing file keeps its mode and owner.
 func Replace(path string, data []byte, mode fs.FileMode) error {
 	staged, err := Stage(path, data, mode)
 	if err != nil {
@@ -49,7 +48,7 @@ func Stage(path string, data []byte, mode fs.FileMode) (string, error) {
 			mode, uid, gid = info.Mode().Perm(), int(st.Uid), int(st.Gid)
 		}
 	}
-	// The name says nothing to a program that reads all files of a directory.
+	// The name is hidden, so that programs that read the whole directory skip it.
 	f, err := os.CreateTemp(filepath.Dir(path), "."+filepath.Base(path)+".new-*")
 	if err != nil {
 		return "", err

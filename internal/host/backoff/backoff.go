@@ -7,7 +7,7 @@ import (
 	"k8s.io/apimachinery/pkg/util/wait"
 )
 
-// maxDoublings takes any positive duration past any limit.
+// maxDoublings bounds the loop: any positive duration reaches the limit within this many steps.
 const maxDoublings = 63
 
 // Delay returns the delay after n consecutive failures: initial for n <= 1, then doubling up to limit.

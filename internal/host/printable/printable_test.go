@@ -11,7 +11,7 @@ func TestLine(t *testing.T) {
 		`it's "größer" \n`:    `it's "größer" \n`,
 		"a\r\n\tb":            `a\r\n\tb`,
 		"\x1b[2J\u202e\u00a0": `\x1b[2J\u202e\u00a0`,
-		"\xff":                "\ufffd",
+		"\xff":                `\xff`,
 	} {
 		require.Equal(t, want, Line(text))
 		require.Equal(t, want, Line(want))

@@ -1,30 +1,28 @@
-// Package readlimit reads files and streams that others write: containers, users, other
-// processes. It never holds more of them than the caller can use, however long they are.
+// Package readlimit reads untrusted files and streams with a size limit.
 package readlimit
 
 import (
 	"errors"
-	"fmt"
 	"io"
 	"os"
 	"path/filepath"
 	"strconv"
 
 	"golang.org/x/sys/unix"
+
+	"nodelet.dev/nodelet/internal/host/printable"
 )
 
-// System is the limit for files of the system that have no business to be larger: those of
-// the kernel, and configuration.
+// System is the limit for kernel and configuration files.
 const System = 16 << 20
 
-// TooLargeError says that there was more than the caller asked for.
+// TooLargeError reports input that exceeds the limit.
 type TooLargeError struct{ Limit int }
 
 // Error implements error.
-func (e *TooLargeError) Error() string { return fmt.Sprintf("it is larger than %d bytes", e.Limit) }
+func (e *TooLargeError) Error() string { return "it is larger than " + printable.Bytes(e.Limit) }
 
-// All reads to the end of a stream. When that has more bytes than limit, it returns the
-// first ones and a TooLargeError.
+// All reads a stream to EOF. If the stream exceeds limit, it returns the first limit bytes and a TooLargeError.
 func All(r io.Reader, limit int) ([]byte, error) {
 	data, err := io.ReadAll(io.LimitReader(r, int64(limit)+1))
 	if len(data) > limit {
@@ -33,7 +31,7 @@ func All(r io.Reader, limit int) ([]byte, error) {
 	return data, err
 }
 
-// File is All for a file. It has to be a regular one: others may keep the reader waiting.
+// File is All for a regular file. Other file types are rejected, because reading them can block.
 func File(name string, limit int) ([]byte, error) {
 	f, err := os.OpenFile(name, os.O_RDONLY|unix.O_NONBLOCK, 0)
 	if err != nil {
@@ -54,7 +52,7 @@ func File(name string, limit int) ([]byte, error) {
 	return data, nil
 }
 
-// Cause returns an error of a file without the operation and the path, for messages that name both.
+// Cause strips the operation and the path from a PathError, for messages that already name both.
 func Cause(err error) error {
 	if e, ok := errors.AsType[*os.PathError](err); ok {
 		return e.Err
@@ -62,13 +60,12 @@ func Cause(err error) error {
 	return err
 }
 
-// CommandLineBytes is how much is read of a command line. A process can make its own as
-// long as its memory, and it costs that much of the reader's.
+// CommandLineBytes limits CommandLine, because a process can make its command line as large as its address space.
 const CommandLineBytes = 4096
 
-// CommandLine returns the arguments of a process, each with a zero byte behind it, and cut
-// at CommandLineBytes; empty when there is no such process. proc is where /proc is.
+// CommandLine returns the NUL-terminated arguments of a process, truncated to CommandLineBytes, or "" if the process
+// does not exist. proc is the mount point of procfs.
 func CommandLine(proc string, pid int) string {
-	text, _ := File(filepath.Join(proc, strconv.Itoa(pid), "cmdline"), CommandLineBytes) // too large is as good
+	text, _ := File(filepath.Join(proc, strconv.Itoa(pid), "cmdline"), CommandLineBytes) // a truncated result is fine
 	return string(text)
 }

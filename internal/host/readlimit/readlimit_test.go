@@ -14,7 +14,7 @@ import (
 	"nodelet.dev/nodelet/internal/host/readlimit"
 )
 
-// endless never ends, and counts what was taken of it.
+// endless is an infinite reader that counts the bytes read.
 type endless struct{ taken int }
 
 func (e *endless) Read(p []byte) (int, error) {
@@ -40,7 +40,7 @@ func TestAll(t *testing.T) {
 	}
 	var e endless
 	got, err := readlimit.All(&e, 4096)
-	require.EqualError(t, err, "it is larger than 4096 bytes")
+	require.EqualError(t, err, "it is larger than 4.0 KiB")
 	require.Len(t, got, 4096)
 	require.Equal(t, 4097, e.taken)
 }
@@ -64,8 +64,7 @@ func TestFile(t *testing.T) {
 	require.ErrorIs(t, err, fs.ErrNotExist)
 }
 
-// TestCommandLine: a process that gives itself a command line of a terabyte costs no more
-// than another one.
+// TestCommandLine checks that a terabyte-sized command line is truncated.
 func TestCommandLine(t *testing.T) {
 	proc := t.TempDir()
 	file := filepath.Join(proc, "7", "cmdline")

@@ -7,11 +7,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// BeingWritten reports whether a process has a file open for writing. The kernel grants a lease for
-// reading only while nobody has, which tells a finished file from one that is half written, at once
-// and for sure. A writer that comes while the lease is held waits the few microseconds until it is
-// given back; the signal about it has no effect on a Go program. Where leases are refused, as on a
-// foreign file system or without CAP_LEASE, known is false.
+// BeingWritten reports whether any process has the file open for writing, in which case the kernel refuses a read
+// lease. A writer that opens the file during the check blocks for a few microseconds; Go ignores the resulting SIGIO.
+// known is false if leases are unavailable, as on a network file system or without CAP_LEASE.
 func BeingWritten(f *os.File) (is, known bool) {
 	_, err := unix.FcntlInt(f.Fd(), unix.F_SETLEASE, unix.F_RDLCK)
 	if err != nil {

@@ -26,8 +26,8 @@ const (
 // callTimeout limits each call and each connection attempt. Timeouts during a slow boot are retried.
 const callTimeout = 5 * time.Second
 
-// signalsKept is the number of signals buffered during a call.
-const signalsKept = 16
+// signalBuffer is the number of signals buffered during a call.
+const signalBuffer = 16
 
 // logindConn is a connection to logind. It is not safe for concurrent use.
 //
@@ -44,26 +44,26 @@ type logindConn struct {
 
 // dialLogind connects to the system bus, honouring DBUS_SYSTEM_BUS_ADDRESS, and subscribes to logind's signals.
 // The connection closes when life is done.
-func dialLogind(life, ctx context.Context) (*logindConn, error) {
-	life, cancel := context.WithCancel(life)
-	bound, over := context.WithTimeout(ctx, callTimeout)
-	defer over()
-	stop := context.AfterFunc(bound, cancel) // the peer may never respond
-	conn, err := dbus.ConnectSystemBus(dbus.WithContext(life))
+func dialLogind(connCtx, ctx context.Context) (*logindConn, error) {
+	connCtx, cancel := context.WithCancel(connCtx)
+	callCtx, cancelCall := context.WithTimeout(ctx, callTimeout)
+	defer cancelCall()
+	stop := context.AfterFunc(callCtx, cancel) // the peer may never respond
+	conn, err := dbus.ConnectSystemBus(dbus.WithContext(connCtx))
 	if err != nil {
 		cancel()
 		return nil, fmt.Errorf("cannot reach the system bus: %w", err)
 	}
-	l := &logindConn{conn: conn, cancel: cancel, signals: make(chan *dbus.Signal, signalsKept)}
+	l := &logindConn{conn: conn, cancel: cancel, signals: make(chan *dbus.Signal, signalBuffer)}
 	conn.Signal(l.signals)
-	err = conn.AddMatchSignalContext(bound, dbus.WithMatchSender(logindName), dbus.WithMatchObjectPath(logindPath),
+	err = conn.AddMatchSignalContext(callCtx, dbus.WithMatchSender(logindName), dbus.WithMatchObjectPath(logindPath),
 		dbus.WithMatchInterface(logindIface), dbus.WithMatchMember(logindSignal))
 	if err == nil && !stop() {
-		err = bound.Err()
+		err = callCtx.Err()
 	}
 	if err != nil {
 		l.close()
-		return nil, fmt.Errorf("cannot follow systemd-logind on the system bus: %w", err)
+		return nil, fmt.Errorf("cannot subscribe to systemd-logind on the system bus: %w", err)
 	}
 	return l, nil
 }
@@ -82,10 +82,10 @@ func (l *logindConn) call(ctx context.Context, name string, path dbus.ObjectPath
 // inhibit takes a lock that delays a shutdown.
 func (l *logindConn) inhibit(ctx context.Context) (*os.File, error) {
 	var fd dbus.UnixFD
-	err := l.call(ctx, logindName, logindPath, logindIface+".Inhibit", "shutdown", "nodelet", "The pods of the node end first",
+	err := l.call(ctx, logindName, logindPath, logindIface+".Inhibit", "shutdown", "nodelet", "Terminating the node's pods",
 		"delay").Store(&fd)
 	if err != nil {
-		return nil, fmt.Errorf("cannot take a lock of systemd-logind that delays a shutdown: %w", err)
+		return nil, fmt.Errorf("cannot take a shutdown inhibitor lock from systemd-logind: %w", err)
 	}
 	unix.CloseOnExec(int(fd)) // child processes must not inherit the lock
 	return os.NewFile(uintptr(fd), "shutdown lock"), nil
@@ -114,7 +114,7 @@ func (l *logindConn) property(ctx context.Context, name string, into any) error 
 		err = v.Store(into)
 	}
 	if err != nil {
-		return fmt.Errorf("cannot ask systemd-logind for %s: %w", name, err)
+		return fmt.Errorf("cannot read the property %s of systemd-logind: %w", name, err)
 	}
 	return nil
 }
@@ -123,13 +123,13 @@ func (l *logindConn) property(ctx context.Context, name string, into any) error 
 func (l *logindConn) reload(ctx context.Context) error {
 	err := l.call(ctx, systemdName, systemdPath, systemdIface+".KillUnit", logindUnit, "main", int32(unix.SIGHUP)).Err
 	if err != nil {
-		return fmt.Errorf("cannot make systemd-logind read its configuration: %w", err)
+		return fmt.Errorf("cannot reload systemd-logind: %w", err)
 	}
 	return nil
 }
 
-// prepares decodes a PrepareForShutdown signal.
-func prepares(s *dbus.Signal) (begins, ok bool) {
+// parsePrepareForShutdown decodes a PrepareForShutdown signal.
+func parsePrepareForShutdown(s *dbus.Signal) (begins, ok bool) {
 	if s.Path != logindPath || s.Name != logindIface+"."+logindSignal || len(s.Body) != 1 {
 		return false, false
 	}

@@ -11,20 +11,18 @@ import (
 	"k8s.io/klog/v2"
 )
 
-// Notifier speaks to the service manager that started the daemon. It is safe for
-// concurrent use. The socket is the one that NOTIFY_SOCKET names, in a directory
-// or abstract (@name); without one every method does nothing.
+// Notifier sends sd_notify messages to NOTIFY_SOCKET, which may be abstract (@name). Without that variable, its methods
+// do nothing. It is safe for concurrent use.
 type Notifier struct {
 	watchdog time.Duration
 
-	mu     sync.Mutex // guards the fields below for a few lines at a time
-	status string     // the last one that was told
-	failed bool       // the newest message did not get through
+	mu     sync.Mutex // guards the fields below
+	status string     // last status sent
+	failed bool       // the last send failed
 }
 
-// New reads WATCHDOG_USEC and WATCHDOG_PID. It fails if the manager asks for a
-// watchdog in words that cannot be understood: a daemon that went on would be
-// killed for its silence.
+// New reads WATCHDOG_USEC and WATCHDOG_PID. It fails if they are invalid, because systemd would kill a daemon that
+// ignored them.
 func New() (*Notifier, error) {
 	interval, err := daemon.SdWatchdogEnabled(false)
 	if err != nil {
@@ -33,28 +31,25 @@ func New() (*Notifier, error) {
 	return &Notifier{watchdog: interval}, nil
 }
 
-// Ready says that the daemon has started, or that it has reloaded.
+// Ready reports that startup or a reload is complete.
 func (n *Notifier) Ready() { n.send(daemon.SdNotifyReady) }
 
-// Reloading says that the configuration is being read again; Ready ends that.
-// The time lets a manager that waits for the reload (Type=notify-reload) tell
-// this reload from an older one; others ignore it.
+// Reloading reports the start of a reload. Type=notify-reload needs the timestamp to distinguish it from earlier ones.
 func (n *Notifier) Reloading() {
 	var now unix.Timespec
 	if err := unix.ClockGettime(unix.CLOCK_MONOTONIC, &now); err != nil {
-		klog.ErrorS(err, "Cannot read the monotonic clock; the service manager is not told of the reload")
+		klog.ErrorS(err, "Cannot read the monotonic clock; not notifying systemd of the reload")
 		return
 	}
 	n.send(fmt.Sprintf("%s\nMONOTONIC_USEC=%d", daemon.SdNotifyReloading, now.Nano()/int64(time.Microsecond)))
 }
 
-// Stopping says that the daemon is on its way out.
+// Stopping reports that the daemon is shutting down.
 func (n *Notifier) Stopping() { n.send(daemon.SdNotifyStopping) }
 
-// Status says in one line what the daemon is doing. A text that was told already
-// is not told again.
+// Status sets the unit's status line, if it has changed.
 func (n *Notifier) Status(text string) {
-	// The protocol knows no quoting: a second line would be another message.
+	// The protocol has no quoting, so a newline would start another message.
 	text = strings.Join(strings.Fields(text), " ")
 	n.mu.Lock()
 	same := n.status == text
@@ -65,15 +60,14 @@ func (n *Notifier) Status(text string) {
 	}
 }
 
-// send tells the manager something. What does not get through is logged once
-// until something does: the daemon works just as well without being heard.
+// send logs only the first of consecutive failures.
 func (n *Notifier) send(state string) {
 	_, err := daemon.SdNotify(false, state)
 	n.mu.Lock()
-	first := err != nil && !n.failed
+	initial := err != nil && !n.failed
 	n.failed = err != nil
 	n.mu.Unlock()
-	if first {
-		klog.ErrorS(err, "Cannot reach the service manager; it may take this daemon for dead", "message", state)
+	if initial {
+		klog.ErrorS(err, "Cannot notify systemd; it may restart the agent", "message", state)
 	}
 }

@@ -45,14 +45,14 @@ type ShutdownOptions struct {
 // ShutdownWatcher reports and delays shutdowns through logind. Open may be called once before Run, by the same
 // goroutine; Changes and Release are safe for concurrent use.
 type ShutdownWatcher struct {
-	o       ShutdownOptions
-	changes chan ShutdownSignal // holds the latest signal
-	first   *logindConn         // passed from Open to Run
-	told    string              // last reported error; owned by Run
+	o            ShutdownOptions
+	changes      chan ShutdownSignal // holds the latest signal
+	initial      *logindConn         // passed from Open to Run
+	lastReported string              // last reported error; owned by Run
 
-	mu    sync.Mutex // guards the fields below
-	lock  *os.File   // nil when none is held
-	going bool       // a shutdown is in progress
+	mu           sync.Mutex // guards the fields below
+	lock         *os.File   // nil when none is held
+	shuttingDown bool       // a shutdown is in progress
 }
 
 // NewShutdownWatcher returns a watcher that is not yet connected.
@@ -69,13 +69,13 @@ func (w *ShutdownWatcher) Changes() <-chan ShutdownSignal { return w.changes }
 // Open tries to connect and reports whether a shutdown is already in progress, in which case nothing should be
 // started. Run reuses the connection.
 func (w *ShutdownWatcher) Open(ctx context.Context) (now ShutdownSignal) {
-	bound, cancel := context.WithTimeout(ctx, openTimeout)
+	callCtx, cancel := context.WithTimeout(ctx, openTimeout)
 	defer cancel()
-	l, err := w.connect(ctx, bound)
+	l, err := w.connect(ctx, callCtx)
 	if err != nil {
 		return ShutdownSignal{} // Run retries and reports the error
 	}
-	w.first = l
+	w.initial = l
 	return ShutdownSignal{Begins: l.preparing, Within: l.delay}
 }
 
@@ -83,20 +83,20 @@ func (w *ShutdownWatcher) Open(ctx context.Context) (now ShutdownSignal) {
 func (w *ShutdownWatcher) Release() {
 	w.mu.Lock()
 	var lock *os.File
-	if w.going {
+	if w.shuttingDown {
 		lock, w.lock = w.lock, nil
 	}
 	w.mu.Unlock()
 	if lock != nil {
-		klog.InfoS("The machine may go down")
+		klog.InfoS("Releasing the shutdown inhibitor lock")
 		closeLock(lock)
 	}
 }
 
 // Run watches logind, reconnecting as needed, until ctx is done.
 func (w *ShutdownWatcher) Run(ctx context.Context) error {
-	defer w.hold(nil)
-	l, retry := w.first, retryAbsent
+	defer w.setLock(nil)
+	l, retry := w.initial, retryAbsent
 	for {
 		var err error
 		if l == nil {
@@ -107,7 +107,7 @@ func (w *ShutdownWatcher) Run(ctx context.Context) error {
 		}
 		if err == nil {
 			retry = retryLost
-			err = w.follow(ctx, l)
+			err = w.forwardSignals(ctx, l)
 			l.close()
 			l = nil
 		}
@@ -122,8 +122,8 @@ func (w *ShutdownWatcher) Run(ctx context.Context) error {
 }
 
 // connect connects to logind and takes the lock. The connection closes when life is done.
-func (w *ShutdownWatcher) connect(life, ctx context.Context) (*logindConn, error) {
-	l, err := dialLogind(life, ctx)
+func (w *ShutdownWatcher) connect(connCtx, ctx context.Context) (*logindConn, error) {
+	l, err := dialLogind(connCtx, ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -134,10 +134,10 @@ func (w *ShutdownWatcher) connect(life, ctx context.Context) (*logindConn, error
 		l.close()
 		return nil, err
 	}
-	was := w.setGoing(l.preparing)
+	was := w.setShuttingDown(l.preparing)
 	switch {
 	case lockErr == nil:
-		w.hold(lock)
+		w.setLock(lock)
 	case !l.preparing: // logind refuses locks during a shutdown
 		l.close()
 		return nil, lockErr
@@ -148,9 +148,9 @@ func (w *ShutdownWatcher) connect(life, ctx context.Context) (*logindConn, error
 	return l, nil
 }
 
-// follow forwards logind's signals until ctx is done. It fails if the connection is lost.
-func (w *ShutdownWatcher) follow(ctx context.Context, l *logindConn) error {
-	w.report(w.raise(ctx, l))
+// forwardSignals forwards logind's signals until ctx is done. It fails if the connection is lost.
+func (w *ShutdownWatcher) forwardSignals(ctx context.Context, l *logindConn) error {
+	w.report(w.raiseDelay(ctx, l))
 	for {
 		select {
 		case <-ctx.Done():
@@ -159,19 +159,19 @@ func (w *ShutdownWatcher) follow(ctx context.Context, l *logindConn) error {
 			if !open {
 				return errors.New("the connection to the system bus is lost")
 			}
-			begins, ok := prepares(s)
+			begins, ok := parsePrepareForShutdown(s)
 			if !ok {
 				continue
 			}
-			klog.InfoS("systemd-logind tells of a shutdown", "begins", begins)
-			w.setGoing(begins)
+			klog.InfoS("Received PrepareForShutdown from systemd-logind", "begins", begins)
+			w.setShuttingDown(begins)
 			if !begins {
 				lock, err := l.inhibit(ctx)
 				if err != nil {
 					w.publish(ShutdownSignal{Within: l.delay})
 					return err
 				}
-				w.hold(lock)
+				w.setLock(lock)
 			}
 			w.publish(ShutdownSignal{Begins: begins, Within: l.delay})
 		}
@@ -192,21 +192,21 @@ func (w *ShutdownWatcher) report(err error) {
 	if err != nil {
 		text = err.Error()
 	}
-	if text != w.told {
-		w.told = text
+	if text != w.lastReported {
+		w.lastReported = text
 		w.o.Report(err)
 	}
 }
 
-func (w *ShutdownWatcher) setGoing(going bool) (was bool) {
+func (w *ShutdownWatcher) setShuttingDown(shuttingDown bool) (was bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	was, w.going = w.going, going
+	was, w.shuttingDown = w.shuttingDown, shuttingDown
 	return was
 }
 
-// hold replaces the held lock.
-func (w *ShutdownWatcher) hold(lock *os.File) {
+// setLock replaces the held lock.
+func (w *ShutdownWatcher) setLock(lock *os.File) {
 	w.mu.Lock()
 	old := w.lock
 	w.lock = lock
@@ -219,6 +219,6 @@ func closeLock(lock *os.File) {
 		return
 	}
 	if err := lock.Close(); err != nil {
-		klog.ErrorS(err, "Cannot let go of the lock that delays a shutdown")
+		klog.ErrorS(err, "Cannot release the shutdown inhibitor lock")
 	}
 }

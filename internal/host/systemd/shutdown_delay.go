@@ -23,10 +23,10 @@ const (
 	reloadPause = 200 * time.Millisecond
 )
 
-var errTooShort = errors.New("it did not take it over")
+var errDelayUnchanged = errors.New("the drop-in had no effect")
 
-// raise increases logind's delay to the required one. After an error, the watcher still works with the shorter delay.
-func (w *ShutdownWatcher) raise(ctx context.Context, l *logindConn) error {
+// raiseDelay increases logind's delay to the required one. After an error, the watcher still works with the shorter delay.
+func (w *ShutdownWatcher) raiseDelay(ctx context.Context, l *logindConn) error {
 	if l.delay >= w.o.Delay || l.preparing {
 		return nil
 	}
@@ -46,22 +46,22 @@ func (w *ShutdownWatcher) raise(ctx context.Context, l *logindConn) error {
 		err = l.refresh(ctx)
 	}
 	if err == nil && l.delay < w.o.Delay {
-		err = errTooShort
+		err = errDelayUnchanged
 	}
 	if err != nil {
-		return fmt.Errorf("cannot make systemd-logind wait for %s, it waits for %s: %w; set InhibitDelayMaxSec in logind.conf",
+		return fmt.Errorf("cannot raise systemd-logind's shutdown delay to %s from %s: %w; set InhibitDelayMaxSec in logind.conf",
 			w.o.Delay, l.delay, err)
 	}
-	klog.InfoS("systemd-logind waits longer for a shutdown", "before", before, "now", l.delay, "file", path)
+	klog.InfoS("Raised systemd-logind's shutdown delay", "before", before, "now", l.delay, "file", path)
 	return nil
 }
 
 func writeDropIn(path string, delay time.Duration) error {
 	if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
-		return fmt.Errorf("cannot make the directory of drop-ins: %w", err)
+		return fmt.Errorf("cannot create the drop-in directory: %w", err)
 	}
 	seconds := int64((delay + time.Second - 1) / time.Second)
-	text := fmt.Sprintf("# Written by nodelet: its pods need this time to end in (shutdownGracePeriod).\n[Login]\nInhibitDelayMaxSec=%d\n",
+	text := fmt.Sprintf("# Written by nodelet: its pods need this time to terminate (shutdownGracePeriod).\n[Login]\nInhibitDelayMaxSec=%d\n",
 		seconds)
 	if err := atomicfile.Replace(path, []byte(text), 0o644); err != nil {
 		return fmt.Errorf("cannot write %s: %w", path, err)

@@ -14,16 +14,15 @@ import (
 	"nodelet.dev/nodelet/internal/test/testenv"
 )
 
-// patience is how long a test waits for what must come.
-const patience = 30 * time.Second
+const testTimeout = 30 * time.Second
 
-// machine is one with a logind, and a Watcher on it.
-type machine struct {
+// fixture is a fake logind with a ShutdownWatcher.
+type fixture struct {
 	t       *testing.T
 	logind  *testenv.Logind
 	w       *systemd.ShutdownWatcher
 	reports chan error
-	now     systemd.ShutdownSignal // what Open said
+	now     systemd.ShutdownSignal // result of Open
 	stop    func()
 }
 
@@ -41,9 +40,9 @@ func logind(t *testing.T, delay time.Duration) *testenv.Logind {
 	return l
 }
 
-func watch(t *testing.T, l *testenv.Logind, delay time.Duration) *machine {
+func watch(t *testing.T, l *testenv.Logind, delay time.Duration) *fixture {
 	t.Helper()
-	m := &machine{t: t, logind: l, reports: make(chan error, 100)}
+	m := &fixture{t: t, logind: l, reports: make(chan error, 100)}
 	m.w = systemd.NewShutdownWatcher(systemd.ShutdownOptions{Delay: delay, DropInDir: l.DropIns(), Report: func(err error) { m.reports <- err }})
 	ctx, cancel := context.WithCancel(t.Context())
 	m.now = m.w.Open(ctx)
@@ -63,34 +62,33 @@ func watch(t *testing.T, l *testenv.Logind, delay time.Duration) *machine {
 	return m
 }
 
-func (m *machine) next() systemd.ShutdownSignal {
+func (m *fixture) next() systemd.ShutdownSignal {
 	m.t.Helper()
 	select {
 	case s := <-m.w.Changes():
 		return s
-	case <-time.After(patience):
+	case <-time.After(testTimeout):
 		m.t.Fatal("nothing is told")
 		return systemd.ShutdownSignal{}
 	}
 }
 
-func (m *machine) report() error {
+func (m *fixture) report() error {
 	m.t.Helper()
 	select {
 	case err := <-m.reports:
 		return err
-	case <-time.After(patience):
+	case <-time.After(testTimeout):
 		return errors.New("nothing is reported")
 	}
 }
 
-func (m *machine) locks(n int) {
+func (m *fixture) locks(n int) {
 	m.t.Helper()
-	require.Eventually(m.t, func() bool { return m.logind.Locks() == n }, patience, 10*time.Millisecond)
+	require.Eventually(m.t, func() bool { return m.logind.Locks() == n }, testTimeout, 10*time.Millisecond)
 }
 
-// TestShutdown: a lock is held until it is let go, and again after the shutdown was
-// called off.
+// TestShutdown checks that the lock is held until Release, and taken again after a cancellation.
 func TestShutdown(t *testing.T) {
 	m := watch(t, logind(t, time.Minute), 40*time.Second)
 	require.Equal(t, systemd.ShutdownSignal{Within: time.Minute}, m.now)
@@ -99,7 +97,7 @@ func TestShutdown(t *testing.T) {
 	require.Equal(t, 1, m.logind.Locks(), "nothing goes on")
 	require.NoError(t, m.logind.Prepare(true))
 	require.Equal(t, systemd.ShutdownSignal{Begins: true, Within: time.Minute}, m.next())
-	require.Equal(t, 1, m.logind.Locks(), "somebody is to end the pods first")
+	require.Equal(t, 1, m.logind.Locks(), "the pods must terminate first")
 	m.w.Release()
 	m.locks(0)
 	m.w.Release()
@@ -107,14 +105,14 @@ func TestShutdown(t *testing.T) {
 	require.Equal(t, systemd.ShutdownSignal{Within: time.Minute}, m.next())
 	m.locks(1)
 	m.w.Release()
-	require.Equal(t, 1, m.logind.Locks(), "the shutdown that this was about is over")
-	require.Zero(t, m.logind.Reloads(), "it waits long enough as it is")
+	require.Equal(t, 1, m.logind.Locks(), "Release has no effect after a cancellation")
+	require.Zero(t, m.logind.Reloads(), "the delay is already sufficient")
 	m.stop()
 	require.Empty(t, m.reports)
 }
 
-// TestCalledOff: who calls it off while the lock is held still has one.
-func TestCalledOff(t *testing.T) {
+// TestCancelledShutdown checks that a lock remains after a cancellation that precedes Release.
+func TestCancelledShutdown(t *testing.T) {
 	m := watch(t, logind(t, time.Minute), time.Second)
 	require.NoError(t, m.logind.Prepare(true))
 	require.True(t, m.next().Begins)
@@ -127,12 +125,11 @@ func TestCalledOff(t *testing.T) {
 	m.locks(0)
 }
 
-// TestDelay: logind is made to wait longer by a file, and what it does not take over
-// is told.
+// TestDelay checks that a drop-in raises logind's delay, and that a failure to raise it is reported.
 func TestDelay(t *testing.T) {
 	t.Run("taken over", func(t *testing.T) {
 		m := watch(t, logind(t, 5*time.Second), 33*time.Second+time.Millisecond)
-		require.Eventually(t, func() bool { return m.logind.Reloads() == 1 }, patience, 10*time.Millisecond)
+		require.Eventually(t, func() bool { return m.logind.Reloads() == 1 }, testTimeout, 10*time.Millisecond)
 		text, err := os.ReadFile(filepath.Join(m.logind.DropIns(), "99-nodelet.conf"))
 		require.NoError(t, err)
 		require.Contains(t, string(text), "\n[Login]\nInhibitDelayMaxSec=34\n")
@@ -152,7 +149,7 @@ func TestDelay(t *testing.T) {
 		require.NoError(t, m.logind.Prepare(true))
 		require.Equal(t, systemd.ShutdownSignal{Begins: true, Within: 5 * time.Second}, m.next())
 	})
-	t.Run("no place for the file", func(t *testing.T) {
+	t.Run("unwritable directory", func(t *testing.T) {
 		l := logind(t, 5*time.Second)
 		require.NoError(t, os.WriteFile(l.DropIns(), nil, 0o600))
 		m := watch(t, l, 33*time.Second)
@@ -162,9 +159,8 @@ func TestDelay(t *testing.T) {
 	})
 }
 
-// TestLost: a bus that goes away is looked for again, and what it told meanwhile is
-// known then. The lock is held all the time.
-func TestLost(t *testing.T) {
+// TestReconnect checks that the watcher keeps its lock while it reconnects, and catches up with missed signals.
+func TestReconnect(t *testing.T) {
 	m := watch(t, logind(t, time.Minute), time.Second)
 	m.locks(1)
 	m.logind.Drop()
@@ -180,16 +176,15 @@ func TestLost(t *testing.T) {
 	require.NoError(t, m.report())
 	m.locks(1)
 	m.logind.Drop()
-	require.NoError(t, m.logind.Prepare(false)) // nobody is there to hear it, or just so
+	require.NoError(t, m.logind.Prepare(false)) // the watcher may or may not have reconnected
 	for m.next().Begins {
 		continue
 	}
 	m.locks(1)
 }
 
-// TestLate: an agent that comes while the machine goes down knows at once. It gets no
-// lock any more.
-func TestLate(t *testing.T) {
+// TestStartDuringShutdown checks that an agent that starts during a shutdown detects it, although it gets no lock.
+func TestStartDuringShutdown(t *testing.T) {
 	l := logind(t, time.Minute)
 	require.NoError(t, l.Prepare(true))
 	m := watch(t, l, time.Second)
@@ -200,8 +195,8 @@ func TestLate(t *testing.T) {
 	m.locks(1)
 }
 
-// TestWithout: a machine without a bus is told of once, and nothing fails.
-func TestWithout(t *testing.T) {
+// TestWithoutBus checks that a missing bus is reported once and is not fatal.
+func TestWithoutBus(t *testing.T) {
 	l := logind(t, time.Minute)
 	t.Setenv("DBUS_SYSTEM_BUS_ADDRESS", "unix:path=/nonexistent/bus")
 	m := watch(t, l, time.Second)

@@ -31,7 +31,6 @@ func listen(t *testing.T, name string) *manager {
 	return &manager{t: t, conn: conn}
 }
 
-// next returns the next message.
 func (m *manager) next() string {
 	m.t.Helper()
 	require.NoError(m.t, m.conn.SetReadDeadline(time.Now().Add(30*time.Second)))
@@ -48,8 +47,7 @@ func notifier(t *testing.T) *systemd.Notifier {
 	return n
 }
 
-// TestMessages: what is said arrives, on a socket in a directory and on an
-// abstract one.
+// TestMessages covers both a socket path and an abstract socket.
 func TestMessages(t *testing.T) {
 	for name, socket := range map[string]string{
 		"a path": filepath.Join(t.TempDir(), "notify"), "abstract": "@nodelet-test-" + strconv.Itoa(os.Getpid()),
@@ -63,11 +61,11 @@ func TestMessages(t *testing.T) {
 			n.Status("waiting for runtime")
 			n.Status("2 pods,\nruntime ready")
 			require.Equal(t, "STATUS=waiting for runtime", m.next())
-			require.Equal(t, "STATUS=2 pods, runtime ready", m.next(), "the same text is told once, and on one line")
+			require.Equal(t, "STATUS=2 pods, runtime ready", m.next(), "the same text is sent once, and on one line")
 			n.Reloading()
-			first, second, ok := strings.Cut(m.next(), "\n")
+			initial, second, ok := strings.Cut(m.next(), "\n")
 			require.True(t, ok)
-			require.Equal(t, "RELOADING=1", first)
+			require.Equal(t, "RELOADING=1", initial)
 			usec, err := strconv.ParseInt(strings.TrimPrefix(second, "MONOTONIC_USEC="), 10, 64)
 			require.NoError(t, err)
 			require.Positive(t, usec)
@@ -77,8 +75,7 @@ func TestMessages(t *testing.T) {
 	}
 }
 
-// TestWithoutManager: a daemon that nobody supervises is not disturbed by that,
-// nor is one whose manager has gone.
+// TestWithoutManager checks that an unset or dead notify socket is harmless.
 func TestWithoutManager(t *testing.T) {
 	t.Setenv("NOTIFY_SOCKET", "")
 	n := notifier(t)
@@ -93,7 +90,7 @@ func TestWithoutManager(t *testing.T) {
 	n.Stopping()
 }
 
-// TestWatchdogEnvironment: the interval counts for the process that it names.
+// TestWatchdogEnvironment checks that the interval applies only to WATCHDOG_PID.
 func TestWatchdogEnvironment(t *testing.T) {
 	t.Setenv("WATCHDOG_USEC", "soon")
 	_, err := systemd.New()
@@ -107,8 +104,7 @@ func TestWatchdogEnvironment(t *testing.T) {
 	})
 }
 
-// TestStalledLoop: a stuck loop ends the feeding, and its going on begins it
-// again.
+// TestStalledLoop checks that pings stop while a loop is stuck, and resume when it recovers.
 func TestStalledLoop(t *testing.T) {
 	m := listen(t, filepath.Join(t.TempDir(), "notify"))
 	t.Setenv("WATCHDOG_USEC", "30000")
@@ -134,7 +130,7 @@ func TestStalledLoop(t *testing.T) {
 	stuck.Store(true)
 	begun := asked.Load()
 	require.Eventually(t, func() bool { return asked.Load() > begun+2 }, 30*time.Second, time.Millisecond)
-	// All that was sent before is in the socket; the mark comes after it.
+	// The marker follows all earlier pings in the socket.
 	n.Status("mark")
 	for message := m.next(); message != "STATUS=mark"; message = m.next() {
 		require.Equal(t, "WATCHDOG=1", message)
@@ -142,7 +138,7 @@ func TestStalledLoop(t *testing.T) {
 	begun = asked.Load()
 	require.Eventually(t, func() bool { return asked.Load() > begun+5 }, 30*time.Second, time.Millisecond)
 	n.Status("still stuck")
-	require.Equal(t, "STATUS=still stuck", m.next(), "nothing is fed while the loop is stuck")
+	require.Equal(t, "STATUS=still stuck", m.next(), "no ping is sent while the loop is stuck")
 	stuck.Store(false)
 	require.Equal(t, "WATCHDOG=1", m.next())
 	cancel()

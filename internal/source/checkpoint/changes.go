@@ -13,7 +13,7 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// Changes is what a set has changed.
+// Changes describes the effect of a new set.
 type Changes struct {
 	// Objects are the changes that can affect a pod. A ServiceAccount changes with its pull secrets.
 	Objects []objects.Ref
@@ -55,13 +55,13 @@ func (s *Store) accountsUsing(changed []objects.Ref) (accounts []objects.Ref) {
 	if !slices.ContainsFunc(changed, func(r objects.Ref) bool { return r.Kind == objects.Secret }) {
 		return nil
 	}
-	for _, o := range s.held.List(apis.KindServiceAccount) {
+	for _, o := range s.cache.List(apis.KindServiceAccount) {
 		key := pod.KeyOf(o)
 		isChanged := func(secret corev1.LocalObjectReference) bool {
 			name := types.NamespacedName{Namespace: key.Namespace, Name: secret.Name}
 			return slices.Contains(changed, objects.Ref{Kind: objects.Secret, NamespacedName: name})
 		}
-		if account := s.held.ServiceAccount(key); account != nil && slices.ContainsFunc(account.ImagePullSecrets, isChanged) {
+		if account := s.cache.ServiceAccount(key); account != nil && slices.ContainsFunc(account.ImagePullSecrets, isChanged) {
 			accounts = append(accounts, objects.Ref{Kind: apis.KindServiceAccount, NamespacedName: key})
 		}
 	}
@@ -103,9 +103,9 @@ func (s *Store) save(set objects.Set) {
 	for kind := range put {
 		var err error
 		if known {
-			err = s.disk.Soon().UpdateObjects(kindOf(kind, set.Source), set.Source, put[kind], drop[kind])
+			err = s.disk.Soon().UpdateObjects(storageKind(kind, set.Source), set.Source, put[kind], drop[kind])
 		} else {
-			err = s.disk.Soon().KeepObjects(kindOf(kind, set.Source), set.Source, put[kind])
+			err = s.disk.Soon().KeepObjects(storageKind(kind, set.Source), set.Source, put[kind])
 		}
 		if err != nil {
 			klog.ErrorS(err, "Cannot store objects", "kind", kind, "source", set.Source)

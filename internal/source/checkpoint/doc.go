@@ -1,3 +1,3 @@
-// Package checkpoint keeps the objects that sources deliver beside pods: for the pods that refer to
-// them, and on disk, so that they outlive the agent and a manifest that breaks.
+// Package checkpoint caches the non-pod objects that sources deliver, and persists them so that they survive a restart
+// of the agent and a broken manifest.
 package checkpoint

@@ -11,14 +11,14 @@ import (
 	"nodelet.dev/nodelet/internal/store"
 )
 
-// ReasonImmutable is the reason of a problem with an object that may not change, and did.
+// ReasonImmutable is the reason of the problem that an immutable field was changed.
 const ReasonImmutable = "Immutable"
 
-// keepImmutable returns the set with those objects as they were that may not change,
-// each of which is a problem. What the last agent took up counts as well.
-func (s *Store) keepImmutable(set objects.Set) objects.Set {
+// revertImmutable reverts changes to immutable objects, including those stored before a restart, and adds a problem for
+// each.
+func (s *Store) revertImmutable(set objects.Set) objects.Set {
 	if set.Source == pod.ClusterSource {
-		return set // an API server keeps them so, and one that changed was deleted and made anew
+		return set // the API server enforces this, so a changed object was recreated
 	}
 	set.Problems = slices.Clip(set.Problems)
 	_, added := objects.Diff(s.delivered[set.Source], set.Objects)
@@ -27,33 +27,33 @@ func (s *Store) keepImmutable(set objects.Set) objects.Set {
 		if kind != apis.KindConfigMap && kind != apis.KindSecret {
 			continue
 		}
-		before := s.held.Get(objects.Kind(kind), pod.ObjectKey{NamespacedName: pod.KeyOf(o)})
-		// That of another source is another object.
+		before := s.cache.Get(objects.Kind(kind), pod.ObjectKey{NamespacedName: pod.KeyOf(o)})
+		// An object from another source is unrelated.
 		if before != nil && before.GetAnnotations()[pod.SourceAnnotation] == set.Source && refuseUpdate(&set, kind, before, o) {
 			set.Objects = slices.Clone(set.Objects)
 			set.Objects[slices.Index(set.Objects, o)] = before
 		}
 	}
-	s.keepClaimTemplates(&set)
+	s.revertClaimTemplates(&set)
 	return set
 }
 
-// keepClaimTemplates reverts the StatefulSets whose pods would lose their claims.
-func (s *Store) keepClaimTemplates(set *objects.Set) {
+// revertClaimTemplates reverts the StatefulSets whose pods would lose their claims.
+func (s *Store) revertClaimTemplates(set *objects.Set) {
 	const kind = "StatefulSet"
 	last, delivered := s.standalone[set.Source]
 	if !delivered {
 		last.Workloads = load[apps.Object](s.disk, kind, func(o store.Object) bool { return o.Origin == set.Source })
 	}
-	inForce := map[apps.Key]apps.Object{}
+	current := map[apps.Key]apps.Object{}
 	removed, added := objects.Diff(last.Workloads, set.Workloads)
 	for _, o := range removed {
 		if apps.KindOf(o) == kind && apps.CheckLimit(o) == nil { // an earlier release may have stored one that is too large
-			inForce[apps.KeyOf(o)] = o
+			current[apps.KeyOf(o)] = o
 		}
 	}
 	for _, o := range added {
-		if before := inForce[apps.KeyOf(o)]; before != nil && refuseUpdate(set, kind, before, o) {
+		if before := current[apps.KeyOf(o)]; before != nil && refuseUpdate(set, kind, before, o) {
 			set.Workloads = slices.Clone(set.Workloads)
 			set.Workloads[slices.Index(set.Workloads, o)] = before
 		}

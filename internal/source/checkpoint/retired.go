@@ -1,7 +1,6 @@
 package checkpoint
 
 import (
-	"encoding/json"
 	"slices"
 
 	corev1 "k8s.io/api/core/v1"
@@ -9,6 +8,7 @@ import (
 
 	"nodelet.dev/nodelet/internal/apis/objects"
 	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/store"
 )
 
 const (
@@ -17,12 +17,13 @@ const (
 	noteRetired   = "RetiredObject"
 )
 
-// retired is a ConfigMap or Secret that has left the manifests while it is needed.
+// retired is a ConfigMap or Secret that was removed from the manifests while pods still use it.
 type retired struct {
 	ConfigMap *corev1.ConfigMap `json:"configMap,omitempty"`
 	Secret    *corev1.Secret    `json:"secret,omitempty"`
-	// Served says that an earlier version needs the object. If its users' manifests still name it, its removal takes
-	// effect as in a cluster. It is kept even so, because the new manifest may arrive a moment later, in another file.
+	// Served means that a superseded revision needs the object. If its users' manifests still name it, its removal
+	// takes effect as in a cluster. It is kept even so, because the new manifest may arrive a moment later, in another
+	// file.
 	Served bool `json:"served,omitempty"`
 }
 
@@ -30,15 +31,12 @@ func noteKey(ref objects.Ref) string { return string(ref.Kind) + "/" + ref.Strin
 
 func (s *Store) loadRetired() {
 	s.retired = map[objects.Ref]retired{}
-	notes, err := s.disk.LoadNotes(noteRetired)
+	notes, err := store.Notes[retired](noteRetired).Load(s.disk)
 	if err != nil {
 		klog.ErrorS(err, "Cannot load the objects of old revisions")
 	}
-	for key, raw := range notes {
-		var r retired
-		switch err := json.Unmarshal(raw, &r); {
-		case err != nil:
-			klog.ErrorS(err, "Cannot read an object of an old revision", "object", key)
+	for _, r := range notes {
+		switch {
 		case r.ConfigMap != nil:
 			s.retired[objects.Ref{Kind: objects.ConfigMap, NamespacedName: pod.KeyOf(r.ConfigMap)}] = r
 		case r.Secret != nil:
@@ -56,7 +54,7 @@ func (s *Store) retire(from string, declared map[objects.Ref]objects.Object, nee
 		}
 		r, known := s.retired[ref]
 		if !known {
-			if r = s.heldFrom(from, ref); r == (retired{}) {
+			if r = s.cachedFrom(from, ref); r == (retired{}) {
 				continue
 			}
 		}
@@ -81,19 +79,19 @@ func dropsAny(removed, added []objects.Object) bool {
 	return false
 }
 
-// heldFrom returns the object that pods get now, if it came from the source.
-func (s *Store) heldFrom(from string, ref objects.Ref) retired {
+// cachedFrom returns the object that pods get now, if it came from the source.
+func (s *Store) cachedFrom(from string, ref objects.Ref) retired {
 	key := pod.ObjectKey{NamespacedName: ref.NamespacedName}
-	if o, ok := s.held.ConfigMap(key); ok && ref.Kind == objects.ConfigMap && o.Annotations[pod.SourceAnnotation] == from {
+	if o, ok := s.cache.ConfigMap(key); ok && ref.Kind == objects.ConfigMap && o.Annotations[pod.SourceAnnotation] == from {
 		return retired{ConfigMap: o}
 	}
-	if o, ok := s.held.Secret(key); ok && ref.Kind == objects.Secret && o.Annotations[pod.SourceAnnotation] == from {
+	if o, ok := s.cache.Secret(key); ok && ref.Kind == objects.Secret && o.Annotations[pod.SourceAnnotation] == from {
 		return retired{Secret: o}
 	}
 	return retired{}
 }
 
-// served reports whether pods get a retired object. If the manifests of its users are absent, the answer stays what it was.
+// served reports whether pods can use a retired object. While its users have no manifest, the previous result holds.
 func served(users []objects.User, was bool) bool {
 	return slices.ContainsFunc(users, func(u objects.User) bool { return u.Superseded }) ||
 		was && !slices.ContainsFunc(users, func(u objects.User) bool { return u.Use == objects.InManifest })
@@ -133,5 +131,5 @@ func (s *Store) serveRetired() (changed []objects.Ref) {
 			all = append(all, r.Secret)
 		}
 	}
-	return s.held.Replace(retiredSource, all...)
+	return s.cache.Replace(retiredSource, all...)
 }

@@ -40,7 +40,7 @@ func StorageOf(sets ...objects.Set) claims.Manifests {
 			}
 		}
 	}
-	out.Claims, out.Volumes = firstOfName(append(out.Claims, templated...)), firstOfName(out.Volumes)
+	out.Claims, out.Volumes = uniqueByName(append(out.Claims, templated...)), uniqueByName(out.Volumes)
 	return out
 }
 
@@ -57,11 +57,11 @@ func templateClaims(workloads []apps.Object) (out []*corev1.PersistentVolumeClai
 	return out
 }
 
-func firstOfName[T objects.Object](list []T) []T {
+func uniqueByName[T objects.Object](list []T) []T {
 	seen := map[types.NamespacedName]bool{}
 	return slices.DeleteFunc(list, func(o T) bool {
-		again := seen[pod.KeyOf(o)]
+		duplicate := seen[pod.KeyOf(o)]
 		seen[pod.KeyOf(o)] = true
-		return again
+		return duplicate
 	})
 }

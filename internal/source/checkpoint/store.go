@@ -20,20 +20,18 @@ import (
 	"nodelet.dev/nodelet/internal/store"
 )
 
-// storedSource is the name under which the objects of the last agent are held until
-// the sources deliver: a pod that restarts meanwhile needs them. It sorts behind all
-// names of sources, so what they say counts.
+// storedSource is the pseudo-source of the objects loaded from disk, which restarting pods need before the sources
+// deliver. It sorts after all real sources, so they take precedence.
 const storedSource = "~stored"
 
-// Store belongs to one goroutine.
+// Store is not safe for concurrent use.
 type Store struct {
 	// WithholdSecrets keeps the cluster's Secrets off the disk.
 	WithholdSecrets bool
 
-	disk *store.Store
-	held *objects.Holder
-	// retained are the claims that StatefulSets made for their pods, with defaults. They stay when these are
-	// gone, and whoever made them.
+	disk  *store.Store
+	cache *objects.Holder
+	// retained are the defaulted claims from volumeClaimTemplates. They outlive their pods and their StatefulSet.
 	retained map[types.NamespacedName]objects.Object
 	// standalone holds the newest set of each source except the cluster, which binds its own claims.
 	standalone map[string]objects.Set
@@ -43,14 +41,13 @@ type Store struct {
 	saved     map[bool]savedSet           // by whether the source is the cluster
 }
 
-// retainedSource is the name under which such claims are held and stored.
+// retainedSource is the pseudo-source of the retained claims.
 const retainedSource = "StatefulSet"
 
-// Open returns a Store that has taken up the objects of the last agent. They are in held from
-// then on.
-func Open(disk *store.Store, held *objects.Holder) *Store {
+// Open loads the stored objects into cache.
+func Open(disk *store.Store, cache *objects.Holder) *Store {
 	s := &Store{
-		disk: disk, held: held, retained: map[types.NamespacedName]objects.Object{}, standalone: map[string]objects.Set{},
+		disk: disk, cache: cache, retained: map[types.NamespacedName]objects.Object{}, standalone: map[string]objects.Set{},
 		delivered: map[string][]objects.Object{}, saved: map[bool]savedSet{},
 	}
 	stored := load[objects.Object](disk, passiveKind)
@@ -64,26 +61,25 @@ func Open(disk *store.Store, held *objects.Holder) *Store {
 			s.retained[pod.KeyOf(c)] = c
 		}
 	}
-	held.Replace(retainedSource, slices.Collect(maps.Values(s.retained))...)
-	held.Replace(storedSource, stored...)
+	cache.Replace(retainedSource, slices.Collect(maps.Values(s.retained))...)
+	cache.Replace(storedSource, stored...)
 	s.loadRetired()
 	return s
 }
 
-// Whitelist returns the ConfigMap that says which annotations SidecarSets may set, nil when there is
-// none.
+// Whitelist returns the ConfigMap that lists the annotations which SidecarSets may set, or nil.
 func (s *Store) Whitelist() *corev1.ConfigMap {
 	key := types.NamespacedName{Namespace: kruise.ConfigNamespace, Name: kruise.ConfigName}
-	out, _ := s.held.ConfigMap(pod.ObjectKey{NamespacedName: key})
+	out, _ := s.cache.ConfigMap(pod.ObjectKey{NamespacedName: key})
 	return out
 }
 
-// PriorityClasses returns those of all sources.
-func (s *Store) PriorityClasses() []*schedulingv1.PriorityClass { return s.held.PriorityClasses() }
+// PriorityClasses returns the PriorityClasses of all sources.
+func (s *Store) PriorityClasses() []*schedulingv1.PriorityClass { return s.cache.PriorityClasses() }
 
 // NamespaceLabels returns the labels of the Namespace manifests. The stored ones apply until their source delivers.
 func (s *Store) NamespaceLabels() map[string]map[string]string {
-	current := slices.DeleteFunc(s.held.List(apis.KindNamespace), func(o objects.Object) bool {
+	current := slices.DeleteFunc(s.cache.List(apis.KindNamespace), func(o objects.Object) bool {
 		_, delivered := s.standalone[o.GetAnnotations()[pod.SourceAnnotation]]
 		return delivered
 	})
@@ -95,14 +91,14 @@ func (s *Store) NamespaceLabels() map[string]map[string]string {
 }
 
 // Services returns the Services that this node proxies, with their defaults. A cluster has its own proxy.
-func (s *Store) Services() []*corev1.Service { return s.held.LocalServices() }
+func (s *Store) Services() []*corev1.Service { return s.cache.LocalServices() }
 
-// SidecarSets returns those that the last agent stored.
+// SidecarSets returns the stored SidecarSets.
 func SidecarSets(disk *store.Store) []*kruise.SidecarSet {
 	return load[*kruise.SidecarSet](disk, kruise.Kind)
 }
 
-// defaulted returns objects as the API server would hold them.
+// defaulted returns copies with API defaults applied.
 func defaulted[T runtime.Object](list []T) []T {
 	out := make([]T, 0, len(list))
 	for _, o := range list {
@@ -113,26 +109,25 @@ func defaulted[T runtime.Object](list []T) []T {
 	return out
 }
 
-// kindOf returns the kind under which the objects of a source are stored: a cluster may have one of the same name as the
-// machine.
-func kindOf(kind, from string) string {
+// storageKind returns the storage kind for a source. The cluster's objects are separate, because they may share names with
+// local ones.
+func storageKind(kind, from string) string {
 	if from == pod.ClusterSource {
 		return "cluster/" + kind
 	}
 	return kind
 }
 
-// load returns the objects of a kind that are stored, or those for which all of wanted are true. Those that cannot be
-// read are left out.
-func load[T objects.Object](disk *store.Store, kind string, wanted ...func(store.Object) bool) []T {
+// load returns the stored objects of a kind that pass all filters. Undecodable ones are logged and skipped.
+func load[T objects.Object](disk *store.Store, kind string, filters ...func(store.Object) bool) []T {
 	stored, err := disk.Objects(kind)
-	ofCluster, clusterErr := disk.Objects(kindOf(kind, pod.ClusterSource))
+	ofCluster, clusterErr := disk.Objects(storageKind(kind, pod.ClusterSource))
 	if err := errors.Join(err, clusterErr); err != nil {
-		klog.ErrorS(err, "Cannot take up objects", "kind", kind)
+		klog.ErrorS(err, "Cannot load stored objects", "kind", kind)
 	}
 	var list []T
 	for _, s := range append(stored, ofCluster...) {
-		if slices.ContainsFunc(wanted, func(is func(store.Object) bool) bool { return !is(s) }) {
+		if slices.ContainsFunc(filters, func(is func(store.Object) bool) bool { return !is(s) }) {
 			continue
 		}
 		var o runtime.Object = &apis.Passive{}
@@ -140,7 +135,7 @@ func load[T objects.Object](disk *store.Store, kind string, wanted ...func(store
 			o = apis.New(kind)
 		}
 		if err := json.Unmarshal(s.Raw, o); err != nil {
-			klog.ErrorS(err, "Cannot take up an object", "kind", kind, "object", s.Key)
+			klog.ErrorS(err, "Cannot decode a stored object", "kind", kind, "object", s.Key)
 			continue
 		}
 		if typed, ok := o.(T); ok {
@@ -150,20 +145,19 @@ func load[T objects.Object](disk *store.Store, kind string, wanted ...func(store
 	return list
 }
 
-// LastGood returns what the last agent took from its sources, by source and origin:
-// without it a file that is broken now would take all that it held out of force.
+// LastGood returns the stored objects by source and origin, so that a file that is broken at startup keeps its objects.
 func (s *Store) LastGood(instances []pod.Instance) map[string]map[string][]objects.Object {
 	good := map[string]map[string][]objects.Object{}
 	add := func(o objects.Object) {
-		marks := o.GetAnnotations()
-		name, origin := marks[pod.SourceAnnotation], marks[pod.OriginAnnotation]
+		annotations := o.GetAnnotations()
+		name, origin := annotations[pod.SourceAnnotation], annotations[pod.OriginAnnotation]
 		if good[name] == nil {
 			good[name] = map[string][]objects.Object{}
 		}
 		good[name][origin] = append(good[name][origin], o)
 	}
 	for _, in := range instances {
-		if _, made := apps.OwnerOf(in.User); !made && (in.Record.Stop == nil || !in.Record.Stop.Delete) {
+		if _, owned := apps.OwnerOf(in.User); !owned && (in.Record.Stop == nil || !in.Record.Stop.Delete) {
 			add(in.User)
 		}
 	}
@@ -181,7 +175,7 @@ func (s *Store) LastGood(instances []pod.Instance) map[string]map[string][]objec
 	return good
 }
 
-// storedKinds are all but pods, which are stored with their records.
+// storedKinds excludes Pod, because pods are stored with their records.
 func storedKinds() []string {
 	return append(slices.DeleteFunc(apis.Kinds(), func(kind string) bool { return kind == apis.KindPod }), passiveKind)
 }
@@ -198,8 +192,8 @@ func storedKey(o objects.Object) (kind, key string) {
 	return kind, key
 }
 
-// unusable reports whether a stored SidecarSet is not to be taken up: agents before this
-// one stored them as they came, in either version and with whatever is wrong with them.
+// unusable reports whether a stored SidecarSet must be ignored. Earlier releases stored them without conversion or
+// validation.
 func unusable(s *kruise.SidecarSet) bool {
 	return s.APIVersion != kruise.V1Beta1 || len(apis.ValidateObject(apis.DefaultObject(s))) > 0
 }
@@ -210,7 +204,7 @@ func unusable(s *kruise.SidecarSet) bool {
 //
 // While the cluster has pods whose references are unresolved, its set may lack their objects, so the stored ones are kept.
 func (s *Store) Keep(set objects.Set, last bool, needed func() objects.Needed) (kept objects.Set, c Changes) {
-	set = s.keepImmutable(set)
+	set = s.revertImmutable(set)
 	if set.Source == pod.ClusterSource && len(set.Unknown) > 0 {
 		set.Objects = s.withStored(set.Source, set.Objects)
 	}
@@ -230,9 +224,9 @@ func (s *Store) Keep(set objects.Set, last bool, needed func() objects.Needed) (
 	if c.Storage {
 		c.Objects = append(c.Objects, s.retain(set.Workloads)...)
 	}
-	c.Objects = append(c.Objects, s.held.Update(set.Source, removed, defaulted(added))...)
+	c.Objects = append(c.Objects, s.cache.Update(set.Source, removed, defaulted(added))...)
 	if last {
-		s.held.Replace(storedSource)
+		s.cache.Replace(storedSource)
 	}
 	c.Objects = append(c.Objects, s.accountsUsing(c.Objects)...)
 	s.save(set)
@@ -263,7 +257,7 @@ func (s *Store) withStored(from string, delivered []objects.Object) []objects.Ob
 	return all
 }
 
-// retain makes the claims that StatefulSets have for their pods, and returns those that are new.
+// retain creates and stores the claims of StatefulSets' pods, and returns the new ones.
 func (s *Store) retain(workloads []apps.Object) []objects.Ref {
 	before := len(s.retained)
 	for _, c := range templateClaims(workloads) {
@@ -281,5 +275,5 @@ func (s *Store) retain(workloads []apps.Object) []objects.Ref {
 	if err := s.disk.Soon().KeepObjects(kind, retainedSource, stored[kind]); err != nil {
 		klog.ErrorS(err, "Cannot store the claims of StatefulSets")
 	}
-	return s.held.Replace(retainedSource, all...)
+	return s.cache.Replace(retainedSource, all...)
 }

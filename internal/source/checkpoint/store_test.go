@@ -49,13 +49,13 @@ func TestEveryDataKindSurvivesRestartUntilRemoved(t *testing.T) {
 			require.NoError(t, err)
 			require.Equal(t, []store.Object{{Kind: kind, Key: pod.KeyOf(o), Origin: "file", Raw: raw}}, stored)
 
-			held := objects.NewHolder()
-			restarted := Open(disk, held)
-			require.Equal(t, apis.DefaultObject(o), held.Get(objects.Kind(kind), pod.ObjectKey{NamespacedName: pod.KeyOf(o)}))
+			cache := objects.NewHolder()
+			restarted := Open(disk, cache)
+			require.Equal(t, apis.DefaultObject(o), cache.Get(objects.Kind(kind), pod.ObjectKey{NamespacedName: pod.KeyOf(o)}))
 			require.Equal(t, []objects.Object{o}, restarted.LastGood(nil)["file"]["/m/web.yaml"])
 
 			restarted.Keep(objects.Set{Source: "file"}, true, nothingNeeded)
-			require.Empty(t, held.List(objects.Kind(kind)))
+			require.Empty(t, cache.List(objects.Kind(kind)))
 			require.Empty(t, restarted.LastGood(nil))
 		})
 	}
@@ -82,9 +82,9 @@ func TestDifferencesGiveTheSameState(t *testing.T) {
 		s.Keep(set, true, nothingNeeded)
 		Open(reference, objects.NewHolder()).Keep(set, true, nothingNeeded)
 		for _, kind := range kinds {
-			want, err := reference.Objects(kindOf(kind, source))
+			want, err := reference.Objects(storageKind(kind, source))
 			require.NoError(t, err)
-			got, err := disk.Objects(kindOf(kind, source))
+			got, err := disk.Objects(storageKind(kind, source))
 			require.NoError(t, err)
 			require.Equal(t, want, got, "step %d", step)
 		}

@@ -77,7 +77,7 @@ func (d *Dir) Apply(inputs []*Manifest, o ApplyOptions) (*Plan, error) {
 	plan.warnOfLabels()
 	plan.review(passiveOf(a.inputs), passiveOf(kept[len(a.inputs):]), o.PodAPIAccess)
 	a.warnOfSecrets(plan)
-	a.place(plan)
+	a.assignFiles(plan)
 	d.keepPrevious(plan, a.changesObjects)
 	if o.Undo {
 		plan.saveLast()
@@ -203,23 +203,24 @@ func (a *applier) checkReplace(f *Manifest) error {
 	supplied := func(r Ref) bool {
 		return a.supplier[r] != nil || !f.runs(r) && slices.ContainsFunc(a.inputs, func(in *Manifest) bool { return in.has(r) })
 	}
-	if err := f.unaccounted(supplied); err != nil {
+	if err := f.unconfinedError(supplied); err != nil {
 		return fmt.Errorf("correct or remove it first: %w", err)
 	}
-	shared := list(filter(f.identity(), supplied))
+	shared := formatRefs(filter(f.identity(), supplied))
 	if other, named := appOf(f.name); named && a.App != "" && other != a.App {
 		return fmt.Errorf("%s belongs to the application %q", shared, other)
 	}
 	missing := filter(f.identity(), func(r Ref) bool { return !supplied(r) })
 	switch {
 	case len(missing) > 0 && a.isApp(f) && !a.Prune && inOtherNamespaces(a.inputs[0], f):
-		return fmt.Errorf("the application is installed in another namespace; check -n and --name, or use --prune to delete %s", list(missing))
+		return fmt.Errorf("the application is installed in another namespace; check -n and --name, or use --prune to delete %s",
+			formatRefs(missing))
 	case len(missing) == 0, a.isApp(f) && a.PruneApp:
 		return nil
 	case !a.isApp(f) && !a.hasSuccessor(f):
-		return fmt.Errorf("it has %s, but also %s, which may be another application; delete one or the other first", shared, list(missing))
+		return fmt.Errorf("it has %s, but also %s, which may be another application; delete one or the other first", shared, formatRefs(missing))
 	case !a.Prune:
-		return fmt.Errorf("it also has %s, which the input lacks; --prune deletes what is missing", list(missing))
+		return fmt.Errorf("it also has %s, which the input lacks; --prune deletes what is missing", formatRefs(missing))
 	}
 	return nil
 }
@@ -278,12 +279,12 @@ func same(a, b objects.Object) bool {
 	return ok && apiequality.Semantic.DeepEqual(a, b)
 }
 
-// place chooses the file of each input, and removes the replaced files that are left over last.
-func (a *applier) place(plan *Plan) {
+// assignFiles chooses the file of each input, and removes the replaced files that are left over last.
+func (a *applier) assignFiles(plan *Plan) {
 	left, taken := slices.Clone(a.replaced), maps.Clone(a.dir.taken)
 	var changed []*Manifest
 	for _, in := range a.inputs {
-		if i := slices.IndexFunc(left, func(f *Manifest) bool { return bytes.Equal(f.Data, in.Data) && a.fits(in, f) }); i >= 0 {
+		if i := slices.IndexFunc(left, func(f *Manifest) bool { return bytes.Equal(f.Data, in.Data) && a.mayOverwrite(in, f) }); i >= 0 {
 			left = slices.Delete(left, i, i+1)
 		} else {
 			changed = append(changed, in)
@@ -296,7 +297,7 @@ func (a *applier) place(plan *Plan) {
 	volumes := filter(changed, hasVolume)
 	for _, in := range append(volumes, slices.DeleteFunc(changed, hasVolume)...) {
 		e := edit{after: in.Data}
-		if i := slices.IndexFunc(left, func(f *Manifest) bool { return a.fits(in, f) }); i >= 0 {
+		if i := slices.IndexFunc(left, func(f *Manifest) bool { return a.mayOverwrite(in, f) }); i >= 0 {
 			e.path, e.before = left[i].name, left[i].Data
 			left = slices.Delete(left, i, i+1)
 		} else if a.App != "" {
@@ -314,9 +315,9 @@ func (a *applier) place(plan *Plan) {
 	}
 }
 
-// fits reports whether an input may overwrite a replaced file. A file that loses an object to another input is not
+// mayOverwrite reports whether an input may overwrite a replaced file. A file that loses an object to another input is not
 // overwritten: the object must be in some file at every moment, or the agent would stop it.
-func (a *applier) fits(in, f *Manifest) bool {
+func (a *applier) mayOverwrite(in, f *Manifest) bool {
 	if a.App != "" {
 		return a.isApp(f)
 	}

@@ -30,7 +30,7 @@ func (d *Dir) Delete(s Selection) (*Plan, error) {
 	}
 	for _, f := range d.files {
 		if refs, ok := targets[f]; ok {
-			if err := plan.cut(f, refs); err != nil {
+			if err := plan.removeFrom(f, refs); err != nil {
 				return nil, err
 			}
 		}
@@ -68,8 +68,8 @@ func (s *Selection) sort(changes []Change) {
 // resolveMissing handles the selected objects that are in no file. It runs last because ForgetJob cannot be undone.
 func (d *Dir) resolveMissing(plan *Plan, s Selection, missing []Ref) error {
 	for _, f := range d.files {
-		if err := f.unaccounted(f.has); err != nil {
-			return fmt.Errorf("cannot find %s, which may be in a file that must be corrected or removed first: %w", list(missing), err)
+		if err := f.unconfinedError(f.has); err != nil {
+			return fmt.Errorf("cannot find %s, which may be in a file that must be corrected or removed first: %w", formatRefs(missing), err)
 		}
 	}
 	jobs := filter(missing, func(r Ref) bool { return r.kind == "Job" })
@@ -92,9 +92,9 @@ func (d *Dir) resolveMissing(plan *Plan, s Selection, missing []Ref) error {
 	if len(unknown) > 1 {
 		verb = "are"
 	}
-	err := fmt.Errorf("%s %s in no manifest of %s", list(unknown), verb, d.path)
+	err := fmt.Errorf("%s %s in no manifest of %s", formatRefs(unknown), verb, d.path)
 	if forgotten := filter(jobs, func(r Ref) bool { return plan.gone[r] }); len(forgotten) > 0 {
-		return fmt.Errorf("%w; only the record of the finished %s was removed", err, list(forgotten))
+		return fmt.Errorf("%w; only the record of the finished %s was removed", err, formatRefs(forgotten))
 	}
 	return err
 }
@@ -131,8 +131,8 @@ func (d *Dir) locate(s Selection) (targets map[*Manifest][]Ref, missing []Ref) {
 	return targets, missing
 }
 
-// cut plans the removal of objects from one file.
-func (p *Plan) cut(f *Manifest, refs []Ref) error {
+// removeFrom plans the removal of objects from one file.
+func (p *Plan) removeFrom(f *Manifest, refs []Ref) error {
 	gone := map[Ref]bool{}
 	rest := f
 	for len(refs) > 0 {
@@ -147,7 +147,7 @@ func (p *Plan) cut(f *Manifest, refs []Ref) error {
 		// An object that was skipped because its controller was present would start now. Kubernetes deletes such dependents.
 		refs = filter(rest.refs, func(r Ref) bool { return rest.runs(r) && !f.runs(r) && !gone[r] })
 	}
-	if err := f.unaccounted(func(r Ref) bool { return gone[r] }); err != nil {
+	if err := f.unconfinedError(func(r Ref) bool { return gone[r] }); err != nil {
 		return fmt.Errorf("cannot change %s: correct or remove it first: %w", f.name, err)
 	}
 	e := edit{path: f.name, before: f.Data}
@@ -166,7 +166,7 @@ func (d *Dir) warnOfNamespaces(plan *Plan) {
 			kept = append(kept, filter(f.refs, func(r Ref) bool { return r.namespace == c.Object.name && f.runs(r) && !plan.gone[r] })...)
 		}
 		if len(kept) > 0 {
-			plan.Warnings = append(plan.Warnings, fmt.Sprintf("deleting %s does not delete the objects in it: %s", c.Object, list(kept)))
+			plan.Warnings = append(plan.Warnings, fmt.Sprintf("deleting %s does not delete the objects in it: %s", c.Object, formatRefs(kept)))
 		}
 	}
 }
@@ -181,6 +181,6 @@ func (d *Dir) warnOfOrphans(plan *Plan) {
 		}
 	}
 	if len(orphans) > 0 {
-		plan.Warnings = append(plan.Warnings, "dependents in other files are not deleted, and run without their controller: "+list(orphans))
+		plan.Warnings = append(plan.Warnings, "dependents in other files are not deleted, and run without their controller: "+formatRefs(orphans))
 	}
 }

@@ -28,14 +28,14 @@ func (a *applier) pinInstallHooks(plan *Plan) error {
 		a.inputs[i] = pinned
 		if len(kept) > 0 {
 			plan.Notes = append(plan.Notes, fmt.Sprintf(
-				"%s: kept as a Helm hook or by helm.sh/resource-policy: %s; nodelet delete removes such an object", in.name, list(kept)))
+				"%s: kept as a Helm hook or by helm.sh/resource-policy: %s; nodelet delete removes such an object", in.name, formatRefs(kept)))
 		}
 		if len(ignored) == 0 {
 			continue
 		}
 		plan.Notes = append(plan.Notes, fmt.Sprintf(
 			"%s: Helm install hooks do not run or change at an upgrade: %s; to install again, delete the application first",
-			in.name, list(ignored)))
+			in.name, formatRefs(ignored)))
 	}
 	return a.index()
 }

@@ -93,9 +93,9 @@ func (m *Manifest) err() error {
 	return errors.Join(errs...)
 }
 
-// unaccounted returns the first error that is not confined to an object which the user named. A file with such an error
+// unconfinedError returns the first error that is not confined to an object which the user named. A file with such an error
 // may hold anything: a duplicate field, for example, can be a second object that lost its "---".
-func (m *Manifest) unaccounted(named func(Ref) bool) error {
+func (m *Manifest) unconfinedError(named func(Ref) bool) error {
 	for _, p := range m.Broken() {
 		confined := slices.Contains([]string{"Invalid", "Unsupported", "UnknownField", "Type"}, p.Reason) && p.Object.Name != ""
 		if !confined || !named(NewRef(p.Kind, p.Object.Namespace, p.Object.Name)) {
@@ -156,7 +156,7 @@ func LoadApp(name string, data []byte, namespace string) (*Manifest, error) {
 // Identify parses an input to delete. Its objects need not be valid, but each must be identifiable.
 func Identify(name string, data []byte, namespace string) (*Manifest, error) {
 	m := parse(name, data)
-	if err := cmp.Or(m.unaccounted(m.has), m.checkNamespace(namespace)); err != nil {
+	if err := cmp.Or(m.unconfinedError(m.has), m.checkNamespace(namespace)); err != nil {
 		return nil, err
 	}
 	return m.inNamespace(namespace)

@@ -39,8 +39,8 @@ func (r Ref) String() string {
 	return printable.Line(name) // the names of skipped objects are not validated
 }
 
-// list names objects in a message.
-func list(refs []Ref) string {
+// formatRefs names objects in a message.
+func formatRefs(refs []Ref) string {
 	const namedMax = 20
 	var names []string
 	for _, r := range refs[:min(len(refs), namedMax)] {

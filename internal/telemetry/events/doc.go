@@ -1,8 +1,5 @@
-// Package events records what happens to objects, as Kubernetes Events with the
-// kubelet's reasons: counted when repeated, combined when similar, bounded in
-// number and age, kept across restarts by a Keeper, and written to the
-// program's log.
+// Package events records Kubernetes Events with the kubelet's reasons. Repeated events are counted and similar ones are
+// aggregated. The log is bounded in size and age, persisted across restarts, and mirrored to the agent's log.
 //
-// The correlator of client-go was not taken: it throws away what comes too
-// often, has a cache of its own beside the log, and brings a REST client.
+// It does not use client-go's correlator, which drops frequent events, keeps a second cache and links a REST client.
 package events

@@ -11,147 +11,146 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
+
+	"nodelet.dev/nodelet/internal/host"
 )
 
 // Bounds of the log.
 const (
 	maxEvents = 1000
 	maxAge    = time.Hour
-	// maxSimilar is how many events of one object may differ in nothing but the
-	// message; what comes beyond is told in one event with the newest message.
+	// maxSimilar limits the events that differ only in their message. Further ones are aggregated into one event with
+	// the latest message.
 	maxSimilar = 10
 )
 
-// Combined begins the message of an event that stands for several messages.
+// Combined is the message prefix of an aggregated event.
 const Combined = "(combined from similar events): "
 
 // Log is a bounded log of events. It is safe for concurrent use.
 type Log struct {
 	component string
 	host      string
-	count     func(kind, reason string) // see Observe
+	count     func(eventType, reason string) // see Observe
 
-	mu       sync.Mutex // guards the fields below for a few lines at a time
-	order    *list.List // of *corev1.Event, the one that happened last at the end
-	same     map[identity]*list.Element
-	similar  map[kin]int // how many events differ in nothing but the message
-	revision uint64      // of the newest change
+	mu       sync.Mutex // guards the fields below
+	order    *list.List // of *corev1.Event, oldest first
+	byKey    map[eventKey]*list.Element
+	similar  map[aggregateKey]int
+	revision uint64 // of the newest change
 	changed  chan struct{}
 
-	unsaved map[string]*corev1.Event // by key; nil for one that is to be forgotten
-	kept    map[string]bool          // keys that a Keeper may have
-	dirty   chan struct{}            // one token
+	unsaved map[string]*corev1.Event // by key; nil is a pending deletion
+	stored  map[string]bool          // keys that may be in the Store
+	dirty   chan struct{}
 }
 
-// kin is what events have in common that differ in nothing but the message.
-type kin struct {
-	object corev1.ObjectReference
-	kind   string
-	reason string
+// aggregateKey is shared by events that differ only in their message.
+type aggregateKey struct {
+	object    corev1.ObjectReference
+	eventType string
+	reason    string
 }
 
-// identity is what two events must have in common to be one that happened twice.
-type identity struct {
-	kin
-	message string // empty for one that combines several
+// eventKey is shared by repeats of one event.
+type eventKey struct {
+	aggregateKey
+	message string // empty for an aggregated event
 }
 
-func identityOf(e *corev1.Event) identity {
-	id := identity{kin: kin{object: e.InvolvedObject, kind: e.Type, reason: e.Reason}, message: e.Message}
+func eventKeyOf(e *corev1.Event) eventKey {
+	id := eventKey{aggregateKey: aggregateKey{object: e.InvolvedObject, eventType: e.Type, reason: e.Reason}, message: e.Message}
 	if len(e.Message) >= len(Combined) && e.Message[:len(Combined)] == Combined {
 		id.message = ""
 	}
 	return id
 }
 
-// NewLog returns an empty log. Component and host, which is the name of the node, go into
-// each event's source.
-func NewLog(component, host string) *Log {
+// NewLog returns an empty log. component and host, the node name, are the source of its events.
+func NewLog(component, nodeName string) *Log {
 	return &Log{
-		component: component, host: host, count: func(_, _ string) {}, order: list.New(), same: map[identity]*list.Element{},
-		similar: map[kin]int{},
-		changed: make(chan struct{}), unsaved: map[string]*corev1.Event{}, kept: map[string]bool{}, dirty: make(chan struct{}, 1),
+		component: component, host: nodeName, count: func(_, _ string) {}, order: list.New(), byKey: map[eventKey]*list.Element{},
+		similar: map[aggregateKey]int{},
+		changed: make(chan struct{}), unsaved: map[string]*corev1.Event{}, stored: map[string]bool{}, dirty: make(chan struct{}, 1),
 	}
 }
 
-// Observe has count called with the type and the reason of each event. It is called before
-// the first Add.
-func (l *Log) Observe(count func(kind, reason string)) { l.count = count }
+// Observe registers a function that gets the type and reason of each event. Call it before the first Add.
+func (l *Log) Observe(count func(eventType, reason string)) { l.count = count }
 
-// Add records that something happened to an object. The same thing again only
-// raises a count; it goes to the program's log once per doubling.
-func (l *Log) Add(ref corev1.ObjectReference, kind, reason, message string) {
-	l.AddAnnotated(ref, nil, kind, reason, message)
+// Add records an event. A repeat increments its count, and is logged when the count is a power of two.
+func (l *Log) Add(ref corev1.ObjectReference, eventType, reason, message string) {
+	l.AddAnnotated(ref, nil, eventType, reason, message)
 }
 
-// AddAnnotated is Add for an event that tells programs more by its annotations. Of the
-// same thing that happened again it has the newest.
-func (l *Log) AddAnnotated(ref corev1.ObjectReference, annotations map[string]string, kind, reason, message string) {
-	l.count(kind, reason)
-	e := l.add(identity{kin: kin{object: ref, kind: kind, reason: reason}, message: message}, annotations, metav1.Now())
+// AddAnnotated is Add with annotations. A repeat replaces them.
+func (l *Log) AddAnnotated(ref corev1.ObjectReference, annotations map[string]string, eventType, reason, message string) {
+	l.count(eventType, reason)
+	e := l.add(eventKey{aggregateKey: aggregateKey{object: ref, eventType: eventType, reason: reason}, message: message}, annotations,
+		metav1.Now())
 	if e.Count&(e.Count-1) == 0 {
-		write(e, message)
+		logEvent(e, message)
 	}
 }
 
 // Node records an event of the node.
-func (l *Log) Node(kind, reason, message string) {
-	l.Add(corev1.ObjectReference{APIVersion: "v1", Kind: "Node", Name: l.host}, kind, reason, message)
+func (l *Log) Node(eventType, reason, message string) {
+	l.Add(corev1.ObjectReference{APIVersion: "v1", Kind: "Node", Name: l.host}, eventType, reason, message)
 }
 
 // Pod records an event of a pod or, unless its name is empty, of one of its containers.
-func (l *Log) Pod(p *corev1.Pod, container, kind, reason, message string) {
-	l.Add(Pod(p, Container(&p.Spec, container)), kind, reason, message)
+func (l *Log) Pod(p *corev1.Pod, container, eventType, reason, message string) {
+	l.Add(Pod(p, Container(&p.Spec, container)), eventType, reason, message)
 }
 
-func (l *Log) add(id identity, annotations map[string]string, now metav1.Time) *corev1.Event {
+func (l *Log) add(id eventKey, annotations map[string]string, now metav1.Time) *corev1.Event {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	message := id.message
-	at, known := l.same[id]
-	if !known && l.similar[id.kin] >= maxSimilar {
+	at, known := l.byKey[id]
+	if !known && l.similar[id.aggregateKey] >= maxSimilar {
 		id.message, message = "", Combined+message
-		at, known = l.same[id]
+		at, known = l.byKey[id]
 	}
 	var e corev1.Event
 	if known {
-		e = *eventOf(at) // readers keep what they got
+		e = *eventOf(at) // copied, because readers share the old one
 		l.order.Remove(at)
 	} else {
-		e = l.fresh(id, now)
-		l.similar[id.kin]++
+		e = l.newEvent(id, now)
+		l.similar[id.aggregateKey]++
 	}
 	e.Message, e.Annotations = message, annotations
 	e.Count++
 	e.LastTimestamp = now
 	l.push(id, &e)
 	l.prune(now.Time)
-	l.tell()
+	l.notify()
 	return &e
 }
 
-// fresh returns an event that has not happened yet.
-func (l *Log) fresh(id identity, now metav1.Time) corev1.Event {
+// newEvent returns an event with a count of zero.
+func (l *Log) newEvent(id eventKey, now metav1.Time) corev1.Event {
 	return corev1.Event{
 		TypeMeta: metav1.TypeMeta{APIVersion: "v1", Kind: "Event"},
 		ObjectMeta: metav1.ObjectMeta{
 			Namespace: id.object.Namespace, Name: fmt.Sprintf("%s.%x.%d", id.object.Name, now.UnixNano(), l.revision), CreationTimestamp: now,
 		},
-		InvolvedObject: id.object, Type: id.kind, Reason: id.reason, FirstTimestamp: now,
+		InvolvedObject: id.object, Type: id.eventType, Reason: id.reason, FirstTimestamp: now,
 		Source:              corev1.EventSource{Component: l.component, Host: l.host},
 		ReportingController: l.component, ReportingInstance: l.host,
 	}
 }
 
-// push puts an event at the end, as the newest change.
-func (l *Log) push(id identity, e *corev1.Event) {
+// push appends an event with the next revision.
+func (l *Log) push(id eventKey, e *corev1.Event) {
 	l.revision++
 	e.ResourceVersion = strconv.FormatUint(l.revision, 10)
-	l.same[id] = l.order.PushBack(e)
-	l.unsaved[keyOf(e)] = e
+	l.byKey[id] = l.order.PushBack(e)
+	l.unsaved[storageKey(e)] = e
 }
 
-// prune drops what is too old or too much.
+// prune enforces maxEvents and maxAge.
 func (l *Log) prune(now time.Time) {
 	for at := l.order.Front(); at != nil; at = l.order.Front() {
 		e := eventOf(at)
@@ -159,39 +158,33 @@ func (l *Log) prune(now time.Time) {
 			return
 		}
 		l.order.Remove(at)
-		id := identityOf(e)
-		delete(l.same, id)
-		if l.similar[id.kin]--; l.similar[id.kin] == 0 {
-			delete(l.similar, id.kin)
+		id := eventKeyOf(e)
+		delete(l.byKey, id)
+		if l.similar[id.aggregateKey]--; l.similar[id.aggregateKey] == 0 {
+			delete(l.similar, id.aggregateKey)
 		}
-		delete(l.unsaved, keyOf(e))
-		if l.kept[keyOf(e)] {
-			l.unsaved[keyOf(e)] = nil
+		delete(l.unsaved, storageKey(e))
+		if l.stored[storageKey(e)] {
+			l.unsaved[storageKey(e)] = nil
 		}
 	}
 }
 
-// tell wakes those who wait for a change and the one who saves.
-func (l *Log) tell() {
+// notify wakes the watchers and Run.
+func (l *Log) notify() {
 	close(l.changed)
 	l.changed = make(chan struct{})
-	select {
-	case l.dirty <- struct{}{}:
-	default:
-	}
+	host.Notify(l.dirty)
 }
 
-// List returns the events, the one that happened last at the end.
+// List returns the events, oldest first.
 func (l *Log) List() []corev1.Event {
 	list, _, _ := l.Since(0)
 	return list
 }
 
-// Since returns the events that changed after a revision in the order of their
-// changes, the revision of the newest change, and a channel that is closed at
-// the next one. Revision 0 is before everything. An event's revision is its
-// resourceVersion. Whoever is slow misses steps of a count, never an event that
-// is still kept.
+// Since returns the events that changed after a revision (their resourceVersion) in order, the latest revision, and a
+// channel that the next change closes. A slow caller can miss intermediate counts, but no retained event.
 func (l *Log) Since(revision uint64) (changed []corev1.Event, newest uint64, next <-chan struct{}) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -209,10 +202,10 @@ func (l *Log) Since(revision uint64) (changed []corev1.Event, newest uint64, nex
 }
 
 func eventOf(at *list.Element) *corev1.Event {
-	return at.Value.(*corev1.Event) //nolint:errcheck,forcetypeassert // nothing else is put in
+	return at.Value.(*corev1.Event) //nolint:errcheck,forcetypeassert // the list holds only events
 }
 
-// revisionOf returns when an event changed last; 0 when that cannot be read.
+// revisionOf returns an event's resourceVersion, or 0 if it is invalid.
 func revisionOf(e *corev1.Event) uint64 {
 	n, err := strconv.ParseUint(e.ResourceVersion, 10, 64)
 	if err != nil {
@@ -221,8 +214,6 @@ func revisionOf(e *corev1.Event) uint64 {
 	return n
 }
 
-// keyOf names an event among all.
-func keyOf(e *corev1.Event) string { return e.Namespace + "/" + e.Name }
+func storageKey(e *corev1.Event) string { return e.Namespace + "/" + e.Name }
 
-// byChange orders events by their changes.
-func byChange(a, b *corev1.Event) int { return cmp.Compare(revisionOf(a), revisionOf(b)) }
+func byRevision(a, b *corev1.Event) int { return cmp.Compare(revisionOf(a), revisionOf(b)) }

@@ -35,7 +35,7 @@ func TestRepeatsAreCounted(t *testing.T) {
 	require.NotEqual(t, list[0].Name, list[1].Name)
 }
 
-// TestAnnotations: an event tells programs more, and the newest of the same.
+// TestAnnotations checks that a repeat replaces the annotations.
 func TestAnnotations(t *testing.T) {
 	l := NewLog("nodelet", "edge")
 	for _, used := range []string{"1Gi", "2Gi"} {
@@ -46,8 +46,7 @@ func TestAnnotations(t *testing.T) {
 	require.Equal(t, map[string]string{"offending_containers_usage": "2Gi"}, list[0].Annotations)
 }
 
-// TestSimilarAreCombined: an object whose messages differ each time takes ten
-// places and one more, not the whole log.
+// TestSimilarAreCombined checks that one object's varying messages cannot fill the log.
 func TestSimilarAreCombined(t *testing.T) {
 	l := NewLog("nodelet", "edge")
 	for i := range 100 {
@@ -71,16 +70,15 @@ func TestBounds(t *testing.T) {
 		require.Len(t, l.List(), maxEvents)
 		require.Equal(t, "10", l.List()[0].InvolvedObject.Name, "the oldest go first")
 		time.Sleep(maxAge + time.Minute)
-		require.Empty(t, l.List(), "what is over an hour old is not shown")
+		require.Empty(t, l.List(), "events expire after an hour")
 		l.Add(Pod(web, ""), corev1.EventTypeNormal, "Step", "late")
 		require.Len(t, l.List(), 1)
-		require.Len(t, l.same, 1, "nor kept")
+		require.Len(t, l.byKey, 1, "nor kept")
 		require.Len(t, l.similar, 1)
 	})
 }
 
-// TestSince: who watches gets each change once, and the newest state of what
-// changed more than once meanwhile.
+// TestSince checks that a watcher gets each changed event once, in its latest state.
 func TestSince(t *testing.T) {
 	l := NewLog("nodelet", "edge")
 	list, revision, next := l.Since(0)
@@ -119,12 +117,11 @@ func TestContainerField(t *testing.T) {
 	}
 }
 
-// TestWeek: a week of crash loops, image failures and restarts of the agent, some
-// of them without warning, with a disk that fails for hours, leaves no more
-// behind than the bounds say.
+// TestWeek checks that the log stays bounded through a week of crash loops, pull failures, restarts, crashes and disk
+// outages.
 func TestWeek(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		k := newMemory()
+		k := newFakeStore()
 		began := time.Now()
 		for day := 0; time.Since(began) < 7*24*time.Hour; day++ {
 			l, stop := running(t, k)
@@ -154,7 +151,7 @@ func bounded(t *testing.T, l *Log) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	require.LessOrEqual(t, l.order.Len(), maxEvents)
-	require.Len(t, l.same, l.order.Len())
+	require.Len(t, l.byKey, l.order.Len())
 	require.LessOrEqual(t, len(l.unsaved), 2*maxEvents)
-	require.LessOrEqual(t, len(l.kept), 2*maxEvents)
+	require.LessOrEqual(t, len(l.stored), 2*maxEvents)
 }

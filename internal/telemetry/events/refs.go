@@ -30,7 +30,7 @@ func Container(spec *corev1.PodSpec, name string) string {
 	return fmt.Sprintf("spec.containers{%s}", name)
 }
 
-// containerOf is the inverse of Container: the name in a field path, or nothing.
+// containerOf is the inverse of Container.
 func containerOf(field string) string {
 	_, rest, _ := strings.Cut(field, "{")
 	return strings.TrimSuffix(rest, "}")

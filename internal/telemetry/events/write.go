@@ -7,8 +7,8 @@ import (
 	"k8s.io/klog/v2"
 )
 
-// write puts an event into the program's log, and so into the journal.
-func write(e *corev1.Event, message string) {
+// logEvent mirrors an event to the agent's log.
+func logEvent(e *corev1.Event, message string) {
 	o := e.InvolvedObject
 	subject := []any{"object", o.Kind + "/" + klog.KRef(o.Namespace, o.Name).String()}
 	if o.Kind == "Pod" {
@@ -19,7 +19,7 @@ func write(e *corev1.Event, message string) {
 	}
 	subject = append(subject, "reason", e.Reason, "message", message, "count", e.Count)
 	if e.Type == corev1.EventTypeWarning {
-		// klog has no warnings with fields; slog goes to the same place.
+		// klog has no structured warnings; slog uses the same handler.
 		slog.Warn("Warning event", subject...)
 		return
 	}

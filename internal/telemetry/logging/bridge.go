@@ -32,8 +32,8 @@ func logLine(ctx context.Context, logger *slog.Logger, line []byte) {
 	if _, text, ok := bytes.Cut(line, []byte("] ")); ok {
 		line = text
 	}
-	// The place in the code would be klog's own.
+	// No caller is recorded, because it would be klog itself.
 	record := slog.NewRecord(time.Now(), level, string(bytes.TrimRight(line, "\n")), 0)
-	// A log that cannot be written has nobody to be told to.
+	// There is nowhere to report a logging error.
 	_ = logger.Handler().Handle(ctx, record)
 }

@@ -1,9 +1,6 @@
-// Package logging sends what the program logs through klog and log/slog to one
-// place, in one of four forms: klog's own text, short lines for people at a
-// terminal, JSON, or fields for the journal of systemd. What repeats itself is
-// counted instead of written.
+// Package logging routes klog and log/slog to one of four formats: klog text, short terminal lines, JSON, or journal
+// fields. Repeated lines are rate limited.
 //
-// Everything is a slog.Handler. JSON comes from the standard library's handler,
-// which klog links anyway; the zap of k8s.io/component-base/logs/json would add
-// two megabytes for the same lines.
+// Each format is a slog.Handler. JSON uses the standard library, because k8s.io/component-base/logs/json would add 2 MB
+// for zap.
 package logging

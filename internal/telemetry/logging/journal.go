@@ -15,7 +15,7 @@ import (
 	"unicode"
 )
 
-// journalSocket is where journald takes entries with fields.
+// journalSocket is the socket of journald's native protocol.
 const journalSocket = "/run/systemd/journal/socket"
 
 // identifier is what journalctl shows before each line.
@@ -41,19 +41,16 @@ func priorityOf(level slog.Level) int {
 	return priorityDebug
 }
 
-// journal sends entries to journald in its native protocol: one datagram of
-// fields each. That is written here in a few lines, since the journal package of
-// go-systemd knows one fixed socket, which no test can stand in for, and hides
-// from its callers whether that socket is there.
+// journal sends entries in journald's native protocol, one datagram each. The journal package of go-systemd is not
+// used, because its socket path is fixed and it hides whether the socket exists.
 //
-// An entry that does not get through (no journald, or too long for a datagram)
-// goes to the stream instead, with the priority in front as journald expects it
-// there: the fields are lost, the line is not.
+// An entry that cannot be sent, because journald is down or the entry is too long, is written to the stream with a
+// priority prefix and without its fields.
 type journal struct {
 	socket string
 	stream io.Writer
 
-	mu   sync.Mutex // guards conn and keeps the lines of the stream apart
+	mu   sync.Mutex // guards conn and stream
 	conn *net.UnixConn
 }
 
@@ -65,7 +62,7 @@ func (j *journal) write(r slog.Record, attrs []slog.Attr, text string) error {
 	entry := entryOf(r, attrs, text)
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	// A second try is for a journald that was started again.
+	// Retry once, in case journald was restarted.
 	for range 2 {
 		if j.conn == nil {
 			conn, err := net.DialUnix("unixgram", nil, &net.UnixAddr{Name: j.socket, Net: "unixgram"})
@@ -77,7 +74,7 @@ func (j *journal) write(r slog.Record, attrs []slog.Attr, text string) error {
 		if _, err := j.conn.Write(entry); err == nil {
 			return nil
 		}
-		_ = j.conn.Close() // it is of no more use
+		_ = j.conn.Close()
 		j.conn = nil
 	}
 	prefix := fmt.Sprintf("<%d>", priorityOf(r.Level))
@@ -98,14 +95,14 @@ func entryOf(r slog.Record, attrs []slog.Attr, text string) []byte {
 		field(&out, "CODE_FUNC", frame.Function)
 	}
 	for _, a := range attrs {
-		for _, part := range subject(a) {
+		for _, part := range normalizeAttr(a) {
 			field(&out, fieldName(part.Key), part.Value.Resolve().String())
 		}
 	}
 	return out.Bytes()
 }
 
-// field writes a field. A value of several lines goes with its length.
+// field writes a field. A multi-line value is length-prefixed.
 func field(out *bytes.Buffer, name, value string) {
 	out.WriteString(name)
 	if !strings.Contains(value, "\n") {
@@ -113,12 +110,11 @@ func field(out *bytes.Buffer, name, value string) {
 		return
 	}
 	out.WriteByte('\n')
-	_ = binary.Write(out, binary.LittleEndian, uint64(len(value))) // a buffer takes it
+	_ = binary.Write(out, binary.LittleEndian, uint64(len(value))) // writing to a Buffer cannot fail
 	out.WriteString(value + "\n")
 }
 
-// fieldName turns a key such as podUID into a field such as POD_UID. What would
-// be one of the journal's own fields gets a prefix.
+// fieldName converts a key such as podUID to POD_UID. Reserved names get a prefix.
 func fieldName(key string) string {
 	switch key {
 	case "pod":
@@ -129,7 +125,7 @@ func fieldName(key string) string {
 		return "CONTAINER_NAME"
 	}
 	var name strings.Builder
-	lower := false // the last letter was one
+	lower := false // the previous character was lowercase or a digit
 	for _, c := range key {
 		switch {
 		case c > unicode.MaxASCII || !unicode.IsLetter(c) && !unicode.IsDigit(c):
@@ -144,7 +140,7 @@ func fieldName(key string) string {
 	if out == "" || unicode.IsDigit(rune(out[0])) || reserved(out) {
 		out = "NODELET_" + out
 	}
-	return out[:min(len(out), 64)] // the journal's bound
+	return out[:min(len(out), 64)] // journald's limit
 }
 
 // reserved reports whether a field has a meaning for the journal.

@@ -54,8 +54,7 @@ func receive(t *testing.T, conn *net.UnixConn) map[string]string {
 	return parse(t, buf[:n])
 }
 
-// TestJournal: each line is an entry with priority and fields, by which journalctl
-// can select.
+// TestJournal checks that each entry has a priority and fields for journalctl to filter by.
 func TestJournal(t *testing.T) {
 	socket := filepath.Join(t.TempDir(), "journal")
 	conn := journald(t, socket)
@@ -85,13 +84,12 @@ func TestJournal(t *testing.T) {
 	entry = receive(t, conn)
 	require.Equal(t, "main", entry["CONTAINER_NAME"])
 	require.Equal(t, "web", entry["POD_NAME"])
-	require.Equal(t, "told", entry["NODELET_MESSAGE"], "a field of ours is not the journal's")
+	require.Equal(t, "told", entry["NODELET_MESSAGE"], "reserved names get a prefix")
 	require.Empty(t, out.String())
 }
 
-// TestJournalAway: without journald, and for what does not fit, lines go to the
-// stream with their priority; a new journald gets the next ones.
-func TestJournalAway(t *testing.T) {
+// TestJournalUnavailable checks the fallback to the stream, and the reconnection to a restarted journald.
+func TestJournalUnavailable(t *testing.T) {
 	socket := filepath.Join(t.TempDir(), "journal")
 	out := setup(t, Options{Format: Text, Destination: Destination{Journal: true, JournalSocket: socket}})
 	klog.ErrorS(errors.New("line\nbreak"), "Alone")
@@ -115,7 +113,6 @@ func TestJournalAway(t *testing.T) {
 	require.Equal(t, "After it", receive(t, conn)["MESSAGE"])
 }
 
-// TestFieldNames: keys become what the journal accepts as a field.
 func TestFieldNames(t *testing.T) {
 	for key, want := range map[string]string{
 		"pod": "POD_NAME", "namespace": "POD_NAMESPACE", "container": "CONTAINER_NAME", "podUID": "POD_UID", "maxPods": "MAX_PODS",

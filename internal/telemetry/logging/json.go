@@ -17,12 +17,11 @@ func newJSON(out io.Writer) slog.Handler {
 
 func (h jsonLines) Enabled(_ context.Context, level slog.Level) bool { return enabled(level) }
 
-// Handle lays the parts of a pod's name side by side, as everything that collects
-// logs wants them: {"pod":"web","namespace":"shop"}.
+// Handle flattens pod references for log collectors: {"pod":"web","namespace":"shop"}.
 func (h jsonLines) Handle(ctx context.Context, r slog.Record) error {
 	flat := slog.NewRecord(r.Time, r.Level, r.Message, r.PC)
 	r.Attrs(func(a slog.Attr) bool {
-		flat.AddAttrs(subject(a)...)
+		flat.AddAttrs(normalizeAttr(a)...)
 		return true
 	})
 	if v := levelOf(r); v > 0 {
@@ -34,7 +33,7 @@ func (h jsonLines) Handle(ctx context.Context, r slog.Record) error {
 func (h jsonLines) WithAttrs(attrs []slog.Attr) slog.Handler {
 	var flat []slog.Attr
 	for _, a := range attrs {
-		flat = append(flat, subject(a)...)
+		flat = append(flat, normalizeAttr(a)...)
 	}
 	return jsonLines{h.Handler.WithAttrs(flat)}
 }
@@ -68,9 +67,8 @@ func levelName(level slog.Level) string {
 	return "debug"
 }
 
-// subject names what a line is about in the same words whoever wrote it: pod,
-// namespace, podUID and container.
-func subject(a slog.Attr) []slog.Attr {
+// normalizeAttr normalizes object references to the keys pod, namespace and container.
+func normalizeAttr(a slog.Attr) []slog.Attr {
 	a.Value = a.Value.Resolve()
 	switch a.Key {
 	case "pod":

@@ -9,58 +9,56 @@ import (
 	"strings"
 	"sync"
 	"time"
+
+	"nodelet.dev/nodelet/internal/host"
 )
 
-// Bounds of repetition.
 const (
-	window    = time.Minute
-	perWindow = 3    // lines of one kind that are written in a window
-	kinds     = 1000 // that are known at one time
-	// limitedTo is the most verbose level that is limited: whoever asks for more
-	// wants to see each step.
-	limitedTo = slog.Level(-1)
+	window     = time.Minute
+	perWindow  = 3    // repeats of a line that are written per window
+	maxTracked = 1000 // distinct lines that are tracked
+	// minLimitedLevel is the most verbose level that is rate limited. Debug output is always complete.
+	minLimitedLevel = slog.Level(-1)
 )
 
-// limiter is a handler that writes the same line three times a minute at most.
-// What it holds back it tells at the end of that minute in one line, with the
-// newest fields. Lines are the same if they have the same severity, message and
-// fields, whatever the numbers, durations and times among the fields, and the
-// digits of an error.
+// limiter is a handler that writes a line at most perWindow times per window, and then one summary with the latest
+// attributes. Lines are equal if their level, message and attributes are, ignoring numbers, durations, times and the
+// digits in errors.
 type limiter struct {
 	next   slog.Handler
-	prefix string // of the kind: what WithAttrs and WithGroup gave
-	*repeats
+	prefix string // of the line's key, from WithAttrs and WithGroup
+	*limiterState
 }
 
-// repeats is what the handlers of one limiter share.
-type repeats struct {
-	wake   chan struct{} // one token: a line was held back
-	ending chan struct{}
-	ended  chan struct{}
+// limiterState is shared by a limiter and the handlers derived from it.
+type limiterState struct {
+	wake   chan struct{} // signals a suppressed line
+	stopCh chan struct{}
+	doneCh chan struct{}
 
-	mu      sync.Mutex // guards the fields below for a few lines at a time
-	kinds   map[string]*list.Element
-	order   *list.List // of *kind, the newest use first
+	mu      sync.Mutex // guards the fields below
+	entries map[string]*list.Element
+	order   *list.List // of *lineState, most recently used first
 	stopped bool
 }
 
-// kind is one kind of line.
-type kind struct {
-	key     string
-	until   time.Time // end of its window
-	written int
-	held    int
-	newest  *slog.Record // of those held; a pointer because most lines never repeat
-	next    slog.Handler
+// lineState tracks the repeats of one line.
+type lineState struct {
+	key        string
+	until      time.Time // end of its window
+	written    int
+	suppressed int
+	newest     *slog.Record // last suppressed record; a pointer because most lines never repeat
+	next       slog.Handler
 }
 
 func newLimiter(ctx context.Context, next slog.Handler) *limiter {
-	r := &repeats{
-		wake: make(chan struct{}, 1), ending: make(chan struct{}), ended: make(chan struct{}),
-		kinds: map[string]*list.Element{}, order: list.New(),
+	r := &limiterState{
+		wake: make(chan struct{}, 1), stopCh: make(chan struct{}), doneCh: make(chan struct{}),
+		entries: map[string]*list.Element{}, order: list.New(),
 	}
 	go r.run(ctx)
-	return &limiter{next: next, repeats: r}
+	return &limiter{next: next, limiterState: r}
 }
 
 func (l *limiter) Enabled(ctx context.Context, level slog.Level) bool {
@@ -72,20 +70,20 @@ func (l *limiter) WithAttrs(attrs []slog.Attr) slog.Handler {
 	for _, a := range attrs {
 		fingerprint(&prefix, a)
 	}
-	return &limiter{next: l.next.WithAttrs(attrs), prefix: l.prefix + prefix.String(), repeats: l.repeats}
+	return &limiter{next: l.next.WithAttrs(attrs), prefix: l.prefix + prefix.String(), limiterState: l.limiterState}
 }
 
 func (l *limiter) WithGroup(name string) slog.Handler {
-	return &limiter{next: l.next.WithGroup(name), prefix: l.prefix + name + "{", repeats: l.repeats}
+	return &limiter{next: l.next.WithGroup(name), prefix: l.prefix + name + "{", limiterState: l.limiterState}
 }
 
 func (l *limiter) Handle(ctx context.Context, r slog.Record) error {
-	if r.Level < limitedTo {
+	if r.Level < minLimitedLevel {
 		return l.next.Handle(ctx, r)
 	}
-	write, evicted := l.count(l.kindOf(r), r, l.next)
+	write, evicted := l.count(l.keyOf(r), r, l.next)
 	if evicted != nil {
-		evicted.tell(ctx)
+		evicted.writeSummary(ctx)
 	}
 	if !write {
 		return nil
@@ -93,7 +91,7 @@ func (l *limiter) Handle(ctx context.Context, r slog.Record) error {
 	return l.next.Handle(ctx, r)
 }
 
-func (l *limiter) kindOf(r slog.Record) string {
+func (l *limiter) keyOf(r slog.Record) string {
 	var key strings.Builder
 	fmt.Fprintf(&key, "%d %q%s", r.Level, r.Message, l.prefix)
 	r.Attrs(func(a slog.Attr) bool {
@@ -103,7 +101,7 @@ func (l *limiter) kindOf(r slog.Record) string {
 	return key.String()
 }
 
-// fingerprint writes what counts of a field.
+// fingerprint appends the stable part of an attribute to key.
 func fingerprint(key *strings.Builder, a slog.Attr) {
 	v := a.Value.Resolve()
 	if slices.Contains([]slog.Kind{slog.KindInt64, slog.KindUint64, slog.KindFloat64, slog.KindDuration, slog.KindTime}, v.Kind()) {
@@ -116,7 +114,7 @@ func fingerprint(key *strings.Builder, a slog.Attr) {
 	fmt.Fprintf(key, " %s=%q", a.Key, text)
 }
 
-// withoutDigits makes errors the same that differ in a count, a time or a port.
+// withoutDigits equates errors that differ only in a count, a time or a port.
 func withoutDigits(text string) string {
 	return strings.Map(func(c rune) rune {
 		if c >= '0' && c <= '9' {
@@ -126,94 +124,88 @@ func withoutDigits(text string) string {
 	}, text)
 }
 
-// count decides about a line. A kind that is forgotten to make room is returned
-// if it held something back.
-func (r *repeats) count(key string, record slog.Record, next slog.Handler) (write bool, evicted *kind) {
+// count records a line and reports whether to write it. It also returns an evicted entry that needs a summary.
+func (r *limiterState) count(key string, record slog.Record, next slog.Handler) (write bool, evicted *lineState) {
 	now := time.Now()
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.stopped {
 		return true, nil
 	}
-	e := r.kinds[key]
+	e := r.entries[key]
 	if e == nil {
-		e = r.order.PushFront(&kind{key: key, until: now.Add(window)})
-		r.kinds[key] = e
+		e = r.order.PushFront(&lineState{key: key, until: now.Add(window)})
+		r.entries[key] = e
 		evicted = r.evict()
 	}
 	r.order.MoveToFront(e)
-	k := kindIn(e)
-	if k.held == 0 && !now.Before(k.until) {
+	k := stateOf(e)
+	if k.suppressed == 0 && !now.Before(k.until) {
 		k.until, k.written = now.Add(window), 0
 	}
 	if k.written < perWindow {
 		k.written++
 		return true, evicted
 	}
-	k.held++
+	k.suppressed++
 	k.newest, k.next = new(record.Clone()), next
-	select {
-	case r.wake <- struct{}{}:
-	default:
-	}
+	host.Notify(r.wake)
 	return false, evicted
 }
 
-// evict forgets the kind that was not used for longest, if there are too many.
-func (r *repeats) evict() *kind {
-	if r.order.Len() <= kinds {
+// evict removes the least recently used entry if there are too many.
+func (r *limiterState) evict() *lineState {
+	if r.order.Len() <= maxTracked {
 		return nil
 	}
-	k := kindIn(r.order.Back())
+	k := stateOf(r.order.Back())
 	r.order.Remove(r.order.Back())
-	delete(r.kinds, k.key)
-	if k.held == 0 {
+	delete(r.entries, k.key)
+	if k.suppressed == 0 {
 		return nil
 	}
 	return k
 }
 
-func kindIn(e *list.Element) *kind {
-	k, ok := e.Value.(*kind)
+func stateOf(e *list.Element) *lineState {
+	k, ok := e.Value.(*lineState)
 	if !ok {
-		panic("the list of a limiter holds something else")
+		panic("unexpected type in the limiter's list")
 	}
 	return k
 }
 
-// run tells at the end of each window what was held back in it. It sleeps while
-// nothing is.
-func (r *repeats) run(ctx context.Context) {
-	defer close(r.ended)
+// run writes the summaries at the end of each window.
+func (r *limiterState) run(ctx context.Context) {
+	defer close(r.doneCh)
 	timer := time.NewTimer(window)
 	timer.Stop()
 	for {
 		select {
-		case <-r.ending:
+		case <-r.stopCh:
 			return
 		case <-r.wake:
 		case <-timer.C:
 		}
-		due, next := r.take(time.Now())
-		tellAll(ctx, due)
+		due, next := r.takeDue(time.Now())
+		writeSummaries(ctx, due)
 		if !next.IsZero() {
 			timer.Reset(time.Until(next))
 		}
 	}
 }
 
-// take forgets the kinds whose window has ended with something held back and
-// returns them, and when the next one ends.
-func (r *repeats) take(now time.Time) (due []*kind, next time.Time) {
+// takeDue removes and returns the entries whose summary is due, and the time of the next one.
+func (r *limiterState) takeDue(now time.Time) (due []*lineState, next time.Time) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for e := r.order.Back(); e != nil; {
-		k, previous := kindIn(e), e.Prev()
+		k, previous := stateOf(e), e.Prev()
 		switch {
-		case k.held == 0:
+		case k.suppressed == 0:
 		case !now.Before(k.until):
 			r.order.Remove(e)
-			delete(r.kinds, k.key)
+			delete(r.entries, k.key)
 			due = append(due, k)
 		case next.IsZero() || k.until.Before(next):
 			next = k.until
@@ -223,30 +215,31 @@ func (r *repeats) take(now time.Time) (due []*kind, next time.Time) {
 	return due, next
 }
 
-// stop ends the limiting and tells what is held back.
-func (r *repeats) stop(ctx context.Context) {
+// stop disables rate limiting and writes the pending summaries.
+func (r *limiterState) stop(ctx context.Context) {
 	r.mu.Lock()
 	first := !r.stopped
 	r.stopped = true
 	r.mu.Unlock()
 	if first {
-		close(r.ending)
+		close(r.stopCh)
 	}
-	<-r.ended
-	rest, _ := r.take(time.Now().Add(window))
-	tellAll(ctx, rest)
+	<-r.doneCh
+	rest, _ := r.takeDue(time.Now().Add(window))
+	writeSummaries(ctx, rest)
 }
 
-func tellAll(ctx context.Context, list []*kind) {
+func writeSummaries(ctx context.Context, list []*lineState) {
 	for _, k := range list {
-		k.tell(ctx)
+		k.writeSummary(ctx)
 	}
 }
 
-// tell writes the one line for those held back. It has the time of the newest.
-func (k *kind) tell(ctx context.Context) {
-	line := slog.NewRecord(k.newest.Time, k.newest.Level, fmt.Sprintf("%s (repeated %d times in the last minute)", k.newest.Message, k.held),
+// writeSummary writes the summary of the suppressed lines, with the time of the last.
+func (k *lineState) writeSummary(ctx context.Context) {
+	line := slog.NewRecord(k.newest.Time, k.newest.Level,
+		fmt.Sprintf("%s (repeated %d times in the last minute)", k.newest.Message, k.suppressed),
 		k.newest.PC)
 	line.AddAttrs(attrsOf(*k.newest)...)
-	_ = k.next.Handle(ctx, line) // a log that cannot be written has nobody to be told to
+	_ = k.next.Handle(ctx, line) // there is nowhere to report a logging error
 }

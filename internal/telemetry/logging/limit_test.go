@@ -25,7 +25,7 @@ func limited(t *testing.T, test func(b *bubble)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
 		out := &plain{}
-		l := newLimiter(t.Context(), &lines{writer: out})
+		l := newLimiter(t.Context(), &lineHandler{writer: out})
 		defer l.stop(t.Context())
 		test(&bubble{t: t, l: l, lines: func() []string {
 			synctest.Wait()
@@ -34,7 +34,7 @@ func limited(t *testing.T, test func(b *bubble)) {
 	})
 }
 
-// plain keeps lines.
+// plain records lines.
 type plain struct {
 	mu    sync.Mutex // guards lines
 	lines []string
@@ -55,8 +55,7 @@ func (p *plain) take() []string {
 	return lines
 }
 
-// TestRepeats: three lines a minute, then one that says how many more there were,
-// with the newest fields. What is volatile makes no difference.
+// TestRepeats checks for three lines a minute and then a summary, regardless of volatile attributes.
 func TestRepeats(t *testing.T) {
 	limited(t, func(b *bubble) {
 		t, l, lines := b.t, b.l, b.lines
@@ -77,8 +76,8 @@ func TestRepeats(t *testing.T) {
 	})
 }
 
-// TestNotTheSame: another severity, message, error or logger is another line.
-func TestNotTheSame(t *testing.T) {
+// TestDistinctLines checks that the level, message, error and logger distinguish lines.
+func TestDistinctLines(t *testing.T) {
 	limited(t, func(b *bubble) {
 		t, l, lines := b.t, b.l, b.lines
 		for range 3 {
@@ -93,8 +92,7 @@ func TestNotTheSame(t *testing.T) {
 	})
 }
 
-// TestSteady: a line that comes every second is told of every minute, and never
-// silenced for longer.
+// TestSteady checks that a constantly repeated line appears every minute.
 func TestSteady(t *testing.T) {
 	limited(t, func(b *bubble) {
 		t, l, lines := b.t, b.l, b.lines
@@ -114,7 +112,6 @@ func TestSteady(t *testing.T) {
 	})
 }
 
-// TestDebugIsNotLimited: whoever asks for each step gets it.
 func TestDebugIsNotLimited(t *testing.T) {
 	require.NoError(t, SetVerbosity(2))
 	defer func() { require.NoError(t, SetVerbosity(0)) }()
@@ -128,8 +125,7 @@ func TestDebugIsNotLimited(t *testing.T) {
 	})
 }
 
-// TestBounded: however many kinds of lines there are, few are remembered, and
-// none is forgotten without what it held back being told.
+// TestBounded checks that the number of entries is limited, and that an evicted one gets its summary.
 func TestBounded(t *testing.T) {
 	limited(t, func(b *bubble) {
 		t, l, lines := b.t, b.l, b.lines
@@ -137,16 +133,16 @@ func TestBounded(t *testing.T) {
 			handle(t, l, slog.LevelInfo, "first")
 		}
 		require.Len(t, lines(), 3)
-		for i := range 3 * kinds {
+		for i := range 3 * maxTracked {
 			handle(t, l, slog.LevelInfo, "other", "name", fmt.Sprint("n", i))
 		}
 		require.Contains(t, lines(), "first (repeated 2 times in the last minute)")
-		require.LessOrEqual(t, len(l.kinds), kinds)
-		require.Equal(t, len(l.kinds), l.order.Len())
+		require.LessOrEqual(t, len(l.entries), maxTracked)
+		require.Equal(t, len(l.entries), l.order.Len())
 	})
 }
 
-// TestStop tells what is held back at the end.
+// TestStop checks that stop writes the pending summaries.
 func TestStop(t *testing.T) {
 	limited(t, func(b *bubble) {
 		t, l, lines := b.t, b.l, b.lines
@@ -156,6 +152,6 @@ func TestStop(t *testing.T) {
 		l.stop(t.Context())
 		require.Equal(t, "last words (repeated 2 times in the last minute)", lines()[3])
 		handle(t, l, slog.LevelError, "last words")
-		require.Len(t, lines(), 1, "after the end nothing is held back")
+		require.Len(t, lines(), 1, "nothing is suppressed after stop")
 	})
 }

@@ -12,29 +12,31 @@ import (
 	"time"
 
 	"k8s.io/klog/v2/textlogger"
+
+	"nodelet.dev/nodelet/internal/host/printable"
 )
 
-// writer takes a record and the same as text, without a time or a severity.
+// writer outputs a record. text is its message and attributes, without the time and the level.
 type writer interface {
 	write(r slog.Record, attrs []slog.Attr, text string) error
 }
 
-// lines turns records into the text "message key=value", as klog writes it.
-type lines struct {
+// lineHandler turns records into the text "message key=value", as klog writes it.
+type lineHandler struct {
 	writer writer
 	attrs  []slog.Attr // of the handler
-	group  string      // prefix of the keys to come, with its dot
+	group  string      // key prefix, including the dot
 }
 
-func (*lines) Enabled(_ context.Context, level slog.Level) bool { return enabled(level) }
+func (*lineHandler) Enabled(_ context.Context, level slog.Level) bool { return enabled(level) }
 
-func (h *lines) WithAttrs(attrs []slog.Attr) slog.Handler {
+func (h *lineHandler) WithAttrs(attrs []slog.Attr) slog.Handler {
 	next := *h
-	next.attrs = append(slices.Clip(h.attrs), h.named(attrs)...)
+	next.attrs = append(slices.Clip(h.attrs), h.qualify(attrs)...)
 	return &next
 }
 
-func (h *lines) WithGroup(name string) slog.Handler {
+func (h *lineHandler) WithGroup(name string) slog.Handler {
 	next := *h
 	if name != "" {
 		next.group += name + "."
@@ -42,8 +44,8 @@ func (h *lines) WithGroup(name string) slog.Handler {
 	return &next
 }
 
-// named puts the group before the keys.
-func (h *lines) named(attrs []slog.Attr) []slog.Attr {
+// qualify prefixes the keys with the group.
+func (h *lineHandler) qualify(attrs []slog.Attr) []slog.Attr {
 	if h.group == "" {
 		return attrs
 	}
@@ -54,13 +56,13 @@ func (h *lines) named(attrs []slog.Attr) []slog.Attr {
 	return out
 }
 
-func (h *lines) Handle(ctx context.Context, r slog.Record) error {
-	attrs := append(slices.Clip(h.attrs), h.named(attrsOf(r))...)
-	text, err := pairs(ctx, attrs)
+func (h *lineHandler) Handle(ctx context.Context, r slog.Record) error {
+	attrs := append(slices.Clip(h.attrs), h.qualify(attrsOf(r))...)
+	text, err := formatAttrs(ctx, attrs)
 	if err != nil {
 		return err
 	}
-	return h.writer.write(r, attrs, printable(r.Message+text))
+	return h.writer.write(r, attrs, printable.Text(r.Message+text))
 }
 
 func attrsOf(r slog.Record) []slog.Attr {
@@ -72,9 +74,8 @@ func attrsOf(r slog.Record) []slog.Attr {
 	return attrs
 }
 
-// textual gives values that have a text that text, where slog would take them
-// apart: pod="dock/web" is what people search for.
-func textual(attrs []slog.Attr) []slog.Attr {
+// stringify replaces a LogValuer with its String, because users search for pod="shop/web".
+func stringify(attrs []slog.Attr) []slog.Attr {
 	out := slices.Clone(attrs)
 	for i, a := range out {
 		if s, ok := a.Value.Any().(fmt.Stringer); ok && a.Value.Kind() == slog.KindLogValuer {
@@ -84,40 +85,39 @@ func textual(attrs []slog.Attr) []slog.Attr {
 	return out
 }
 
-// pairs returns ` key="value"` for each attribute, in the way of klog.
-func pairs(ctx context.Context, attrs []slog.Attr) (string, error) {
+// formatAttrs formats the attributes as klog does: ` key="value"`.
+func formatAttrs(ctx context.Context, attrs []slog.Attr) (string, error) {
 	var out bytes.Buffer
 	text := sink(textlogger.NewLogger(textlogger.NewConfig(textlogger.Output(&out), textlogger.WithHeader(false))))
 	record := slog.NewRecord(time.Time{}, slog.LevelInfo, "", 0)
-	record.AddAttrs(textual(attrs)...)
+	record.AddAttrs(stringify(attrs)...)
 	if err := text.Handle(ctx, record); err != nil {
 		return "", err
 	}
 	return strings.TrimSuffix(strings.TrimPrefix(out.String(), `""`), "\n"), nil
 }
 
-// terminal writes short lines: the time of day, the severity where it matters,
-// and the text.
+// terminal writes short lines: the time of day, the level of warnings and errors, and the text.
 type terminal struct {
 	out   io.Writer
 	color bool
 
-	mu sync.Mutex // keeps lines apart
+	mu sync.Mutex // serializes writes
 }
 
 func (t *terminal) write(r slog.Record, _ []slog.Attr, text string) error {
-	name, paint := "", ""
+	name, color := "", ""
 	switch {
 	case r.Level >= slog.LevelError:
-		name, paint = "error: ", "\x1b[31m"
+		name, color = "error: ", "\x1b[31m"
 	case r.Level >= slog.LevelWarn:
-		name, paint = "warning: ", "\x1b[33m"
+		name, color = "warning: ", "\x1b[33m"
 	case r.Level < slog.LevelInfo:
-		paint = "\x1b[2m"
+		color = "\x1b[2m"
 	}
 	line := r.Time.Format(time.TimeOnly) + " " + name + text
-	if t.color && paint != "" {
-		line = paint + line + "\x1b[0m"
+	if t.color && color != "" {
+		line = color + line + "\x1b[0m"
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -14,8 +14,8 @@ import (
 func TestPrintable(t *testing.T) {
 	for text, want := range map[string]string{
 		"plain, über 日本\tend\n":         "plain, über 日本\tend\n",
-		"\x1b]0;owned\a\x1b[2J\rgone":   `\x1b]0;owned\x07\x1b[2J\x0dgone`,
-		"\u009b31m \x9b31m \x7f \ufffd": "\\xc2\\x9b31m \\x9b31m \\x7f \ufffd",
+		"\x1b]0;owned\a\x1b[2J\rgone":   `\x1b]0;owned\x07\x1b[2J\rgone`,
+		"\u009b31m \x9b31m \x7f \ufffd": "\\u009b31m \\x9b31m \\x7f \ufffd",
 	} {
 		var out bytes.Buffer
 		w := Printable(&out)
@@ -27,8 +27,8 @@ func TestPrintable(t *testing.T) {
 	}
 }
 
-// TestLogIsPrintable: no form of the log passes on what containers say to steer a terminal.
-// Texts of several lines are not quoted.
+// TestLogIsPrintable checks that every format escapes control characters, including in multi-line values, which klog
+// does not quote.
 func TestLogIsPrintable(t *testing.T) {
 	for _, d := range []Destination{{}, {Terminal: true}, {Journal: true, JournalSocket: "/none"}} {
 		for _, format := range []string{Text, JSON} {

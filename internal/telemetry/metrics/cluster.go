@@ -152,11 +152,12 @@ func secondsLeft(notAfter func() time.Time) float64 {
 }
 
 func (c Claim) collect(gauge gaugeFunc) {
-	of := prometheus.Labels{"namespace": c.Namespace, "persistentvolumeclaim": c.Name}
-	gauge(float64(c.CapacityBytes), "kubelet_volume_stats_capacity_bytes", "Size of the file system of a claim.", of)
-	gauge(float64(c.AvailableBytes), "kubelet_volume_stats_available_bytes", "Space available in the file system of a claim.", of)
-	gauge(float64(c.UsedBytes), "kubelet_volume_stats_used_bytes", "Space used in the file system of a claim.", of)
-	gauge(float64(c.Inodes), "kubelet_volume_stats_inodes", "Inodes of the file system of a claim.", of)
-	gauge(float64(c.InodesFree), "kubelet_volume_stats_inodes_free", "Free inodes in the file system of a claim.", of)
-	gauge(float64(c.Inodes-min(c.Inodes, c.InodesFree)), "kubelet_volume_stats_inodes_used", "Used inodes in the file system of a claim.", of)
+	labels := prometheus.Labels{"namespace": c.Namespace, "persistentvolumeclaim": c.Name}
+	gauge(float64(c.CapacityBytes), "kubelet_volume_stats_capacity_bytes", "Size of the file system of a claim.", labels)
+	gauge(float64(c.AvailableBytes), "kubelet_volume_stats_available_bytes", "Space available in the file system of a claim.", labels)
+	gauge(float64(c.UsedBytes), "kubelet_volume_stats_used_bytes", "Space used in the file system of a claim.", labels)
+	gauge(float64(c.Inodes), "kubelet_volume_stats_inodes", "Inodes of the file system of a claim.", labels)
+	gauge(float64(c.InodesFree), "kubelet_volume_stats_inodes_free", "Free inodes in the file system of a claim.", labels)
+	gauge(float64(c.Inodes-min(c.Inodes, c.InodesFree)), "kubelet_volume_stats_inodes_used", "Used inodes in the file system of a claim.",
+		labels)
 }

@@ -1,10 +1,6 @@
-// Package metrics counts what the agent does, in the text format of Prometheus.
+// Package metrics exports the agent's Prometheus metrics.
 //
-// What means the same as in the kubelet has the kubelet's name and labels, so
-// that dashboards and alerts work; the rest begins with nodelet_. The values of a
-// Metrics are its own: there is no global registry. Events are counted when they
-// happen; the state of the node is counted at a scrape, so that nothing is kept
-// up to date while nobody asks. No label holds the name of a pod, a container or
-// an image, and every label has a bounded number of values; Probes, which are
-// scraped for themselves, and the series of a cluster's claims are the exceptions.
+// A metric that the kubelet also has uses the kubelet's name and labels, so that existing dashboards and alerts work.
+// The others start with nodelet_. There is no global registry. Node state is computed at scrape time. Label cardinality
+// is bounded; only the series of probes, claims and running pulls name an object.
 package metrics

@@ -13,7 +13,7 @@ import (
 	"k8s.io/klog/v2"
 )
 
-// maxScrapes is how many scrapes are answered at one time.
+// maxScrapes limits concurrent scrapes.
 const maxScrapes = 4
 
 // The values of the label container_type, which are the kubelet's.
@@ -27,12 +27,11 @@ const (
 const (
 	WorkCreate = "create" // until the pod has run for the first time
 	WorkSync   = "sync"   // from then on
-	WorkKill   = "kill"   // on its way out
+	WorkKill   = "kill"   // while it terminates
 )
 
-// Options say what the agent is.
+// Options identifies the agent.
 type Options struct {
-	// Node is the name of the node, Version that of the agent.
 	Node, Version string
 }
 
@@ -61,7 +60,7 @@ type Metrics struct {
 	writes          writeMetrics
 	reloads         *prometheus.CounterVec
 	events          *prometheus.CounterVec
-	reasons         *bounded
+	reasons         *labelLimiter
 	rejections      *prometheus.CounterVec
 	evictions       *prometheus.CounterVec
 	evictionAge     *prometheus.HistogramVec
@@ -77,63 +76,62 @@ type writeMetrics struct {
 
 type shutdownMetrics struct{ start, end prometheus.Gauge }
 
-// New returns metrics that start from nothing.
+// New returns metrics with their own registry.
 func New(o Options) *Metrics {
-	m := &Metrics{registry: registry{prometheus.NewRegistry()}, reasons: newBounded(maxReasons)}
+	m := &Metrics{registry: registry{prometheus.NewRegistry()}, reasons: newLabelLimiter(maxReasons)}
 	m.registry.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
-	m.registry.gauges("nodelet_build_info", "What this program was built from; the value is always 1.", "version", "commit", "goversion").
+	m.registry.gauges("nodelet_build_info", "Build information of nodelet; the value is always 1.", "version", "commit", "goversion").
 		WithLabelValues(o.Version, commit(), goruntime.Version()).Set(1)
 	m.registry.gauges("kubelet_node_name", "The name of this node; the value is always 1.", "node").WithLabelValues(o.Node).Set(1)
-	m.makeKubelet()
-	m.makeManagement()
-	m.makeOwn()
+	m.registerKubelet()
+	m.registerManagement()
+	m.registerNodelet()
 	m.cluster, m.resources = newCluster(m.registry), newResources(m.registry)
 	return m
 }
 
-// Watch has each scrape look at the state of the node, too.
-func (m *Metrics) Watch(look func() State) {
-	state := &stateCollector{look, newBounded(maxReasons)}
+// Watch registers a function that returns the node's state at each scrape.
+func (m *Metrics) Watch(getState func() State) {
+	state := &stateCollector{getState, newLabelLimiter(maxReasons)}
 	m.registry.MustRegister(collector(state.collect))
 }
 
-// makeKubelet makes what the kubelet has too.
-func (m *Metrics) makeKubelet() {
+// registerKubelet registers the kubelet's runtime, pod and image metrics.
+func (m *Metrics) registerKubelet() {
 	m.operations = m.registry.counters("kubelet_runtime_operations_total",
-		"Calls of the container runtime, by call.", "operation_type")
+		"Number of CRI calls, by operation.", "operation_type")
 	m.operationErrors = m.registry.counters("kubelet_runtime_operations_errors_total",
-		"Calls of the container runtime that failed, by call.", "operation_type")
+		"Number of failed CRI calls, by operation.", "operation_type")
 	m.operationTime = m.registry.histograms("kubelet_runtime_operations_duration_seconds",
-		"How long calls of the container runtime took, by call.", operationBuckets(), "operation_type")
+		"Duration of CRI calls, by operation.", operationBuckets(), "operation_type")
 	m.relistTime = m.registry.histograms("kubelet_pleg_relist_duration_seconds",
-		"How long it took to list all pods of the runtime.", prometheus.DefBuckets).WithLabelValues()
+		"Duration of PLEG relists.", prometheus.DefBuckets).WithLabelValues()
 	m.relistInterval = m.registry.histograms("kubelet_pleg_relist_interval_seconds",
-		"From the start of the last listing of all pods that succeeded to the start of the next. It is a minute while the runtime sends events.",
+		"Interval since the last successful PLEG relist. It is a minute while the event stream works.",
 		relistBuckets()).WithLabelValues()
 	m.workTime = m.registry.histograms("kubelet_pod_worker_duration_seconds",
-		"How long a pod worker took for one wave of actions and the look at the pod after it: create until the pod has run, sync from then "+
-			"on, kill on its way out.", prometheus.DefBuckets, "operation_type")
+		"Duration of a batch of pod actions and the following inspection: create until the pod has run, then sync, "+
+			"and kill during termination.", prometheus.DefBuckets, "operation_type")
 	m.podStart = m.registry.histograms("kubelet_pod_start_duration_seconds",
-		"From the start of a pod's worker to its phase Running. Pods that this agent adopted running are not counted.",
+		"Time from the start of a pod's worker to the phase Running, excluding adopted pods.",
 		startBuckets()).WithLabelValues()
 	m.podStartSLI = m.registry.histograms("kubelet_pod_start_sli_duration_seconds",
-		"From the start of a pod's worker to all its containers having started, without the time in which it waited for a registry or an init "+
-			"container ran.",
+		"Time from the start of a pod's worker until all containers have started, excluding image pulls and init containers.",
 		startBuckets()).WithLabelValues()
-	m.pods = m.registry.counters("kubelet_started_pods_total", "Attempts to make a pod sandbox.").WithLabelValues()
-	m.podErrors = m.registry.counters("kubelet_started_pods_errors_total", "Attempts to make a pod sandbox that failed.").WithLabelValues()
+	m.pods = m.registry.counters("kubelet_started_pods_total", "Attempts to create a pod sandbox.").WithLabelValues()
+	m.podErrors = m.registry.counters("kubelet_started_pods_errors_total", "Failed attempts to create a pod sandbox.").WithLabelValues()
 	m.containers = m.registry.counters("kubelet_started_containers_total",
-		"Attempts to make and start a container whose image was there.", "container_type")
+		"Attempts to create and start a container, after its image was pulled.", "container_type")
 	m.containerErrors = m.registry.counters("kubelet_started_containers_errors_total",
-		"Attempts to make and start a container that failed, by the reason in its status.", "container_type", "code")
+		"Failed attempts to create and start a container, by status reason.", "container_type", "code")
 	m.terminated = m.registry.counters("kubelet_terminated_containers_total",
-		"Containers that ended, by exit code.", "container_type", "exit_code")
+		"Terminated containers, by exit code.", "container_type", "exit_code")
 	m.hookFallbacks = m.registry.counters("kubelet_lifecycle_handler_http_fallbacks_total",
-		"HTTPS hooks that were sent again over HTTP, since the server does not speak TLS.").WithLabelValues()
+		"HTTPS lifecycle hooks that fell back to HTTP.").WithLabelValues()
 	m.pullTime = m.registry.histograms("kubelet_image_pull_duration_seconds",
-		"How long pulls took that succeeded, without their wait for a turn, by the size of the image.", pullBuckets(), "image_size_in_bytes")
+		"Duration of successful image pulls, excluding time in the queue, by image size.", pullBuckets(), "image_size_in_bytes")
 	m.imagesRemoved = m.registry.counters("kubelet_image_garbage_collected_total",
-		"Images that were removed because nothing needed them: for space, or for age.", "reason")
+		"Images removed by garbage collection, by reason: space or age.", "reason")
 	for _, reason := range []string{"space", "age"} {
 		m.imagesRemoved.WithLabelValues(reason)
 	}
@@ -142,58 +140,57 @@ func (m *Metrics) makeKubelet() {
 	}
 }
 
-// makeManagement makes what the kubelet has on the management of pods and of the node.
-func (m *Metrics) makeManagement() {
+// registerManagement registers the kubelet's admission, eviction, resize and shutdown metrics.
+func (m *Metrics) registerManagement() {
 	m.rejections = m.registry.counters("kubelet_admission_rejections_total",
-		"Pods that the node did not let start, by reason, counted once for each cause; they wait.", "reason")
+		"Pods that failed admission, counted once per pod and reason.", "reason")
 	m.evictions = m.registry.counters("kubelet_evictions",
-		"Pods that were evicted since the node ran short of something, or since they passed a limit of their own.", "eviction_signal")
+		"Pods evicted for node pressure or for exceeding their storage limits.", "eviction_signal")
 	m.evictionAge = m.registry.histograms("kubelet_eviction_stats_age_seconds",
-		"From the measurement to the eviction of a pod because of it.", prometheus.DefBuckets, "eviction_signal")
+		"Age of the stats on which an eviction was based.", prometheus.DefBuckets, "eviction_signal")
 	m.resizes = m.registry.counters("kubelet_container_requested_resizes_total",
-		"Changes of requests and limits that were asked for, each counted for itself.", "resource", "requirement", "operation")
+		"Requested changes to container requests and limits.", "resource", "requirement", "operation")
 	m.resizeTime = m.registry.histograms("kubelet_pod_resize_duration_milliseconds",
-		"How long it took to carry out a resize of a pod that the node granted. One that its pod did not live to see is no success.",
+		"Duration of admitted pod resizes. A resize fails if the pod terminates first.",
 		[]float64{10, 50, 100, 500, 1000, 2000, 5000, 10000, 20000, 30000, 60000, 120000, 300000, 600000}, "success")
 	m.shutdown.start = m.registry.gauges("kubelet_graceful_shutdown_start_time_seconds",
-		"When pods last began to end for a shutdown of the machine, in seconds since 1970; 0 if they never did.").WithLabelValues()
+		"Unix time at which the last graceful node shutdown started, or 0.").WithLabelValues()
 	m.shutdown.end = m.registry.gauges("kubelet_graceful_shutdown_end_time_seconds",
-		"When they had ended, or were out of time; 0 while that is not so.").WithLabelValues()
+		"Unix time at which the last graceful node shutdown finished or timed out, or 0.").WithLabelValues()
 }
 
-// makeOwn makes what only nodelet has.
-func (m *Metrics) makeOwn() {
+// registerNodelet registers the metrics that the kubelet does not have.
+func (m *Metrics) registerNodelet() {
 	m.writes.time = m.registry.histograms("nodelet_state_write_duration_seconds",
-		"How long writes of the durable state took.", writeBuckets()).WithLabelValues()
-	m.writes.errors = m.registry.counters("nodelet_state_write_errors_total", "Writes of the durable state that failed.").WithLabelValues()
+		"Duration of state file commits.", writeBuckets()).WithLabelValues()
+	m.writes.errors = m.registry.counters("nodelet_state_write_errors_total", "Failed state file commits.").WithLabelValues()
 	m.reloads = m.registry.counters("nodelet_config_reloads_total",
-		"How often the configuration was loaded again, and whether it was applied or refused.", "result")
+		"Configuration reloads, by result.", "result")
 	m.events = m.registry.counters("nodelet_events_total", "Events of pods and of the node, by type and reason.", "type", "reason")
 	for _, result := range []string{"applied", "refused"} {
 		m.reloads.WithLabelValues(result)
 	}
 }
 
-// Handler answers a scrape in the format that the client asks for.
+// Handler serves the metrics.
 func (m *Metrics) Handler() http.Handler { return HandlerFor(m.registry) }
 
-// HandlerFor answers scrapes of any metrics in the format that the client asks for.
+// HandlerFor serves a Gatherer in the negotiated format.
 func HandlerFor(g prometheus.Gatherer) http.Handler {
 	return promhttp.HandlerFor(g, promhttp.HandlerOpts{
-		ErrorHandling:     promhttp.ContinueOnError, // one series that is wrong hides no other
+		ErrorHandling:     promhttp.ContinueOnError, // one invalid series must not hide the others
 		EnableOpenMetrics: true, MaxRequestsInFlight: maxScrapes, ErrorLog: scrapeLog{},
-		// A zstd encoder holds megabytes, more than all that it could save here.
+		// zstd is omitted, because its encoder needs megabytes of memory.
 		OfferedCompressions: []promhttp.Compression{promhttp.Identity, promhttp.Gzip},
 	})
 }
 
-// scrapeLog takes what goes wrong at a scrape.
+// scrapeLog implements promhttp.Logger.
 type scrapeLog struct{}
 
-func (scrapeLog) Println(v ...any) { klog.InfoS("Cannot answer a scrape", "err", v) }
+func (scrapeLog) Println(v ...any) { klog.InfoS("Cannot serve metrics", "err", v) }
 
-// Operation counts a call of the container runtime by its name in CRI, such as
-// RunPodSandbox. Other names are left out.
+// Operation records a CRI call such as RunPodSandbox. Unknown methods are ignored.
 func (m *Metrics) Operation(call string, took time.Duration, failed bool) {
 	op := operationTypes[call]
 	if op == "" {
@@ -206,8 +203,7 @@ func (m *Metrics) Operation(call string, took time.Duration, failed bool) {
 	}
 }
 
-// Relist counts a listing of all pods. interval is the time since the last one
-// that succeeded, zero when there was none.
+// Relist records a PLEG relist. interval is the time since the last successful one, or zero.
 func (m *Metrics) Relist(took, interval time.Duration) {
 	m.relistTime.Observe(took.Seconds())
 	if interval > 0 {
@@ -220,7 +216,7 @@ func (m *Metrics) Work(operation string, took time.Duration) {
 	m.workTime.WithLabelValues(operation).Observe(took.Seconds())
 }
 
-// SandboxTried counts an attempt to make a sandbox.
+// SandboxTried counts an attempt to create a sandbox.
 func (m *Metrics) SandboxTried(failed bool) {
 	m.pods.Inc()
 	if failed {
@@ -228,8 +224,7 @@ func (m *Metrics) SandboxTried(failed bool) {
 	}
 }
 
-// ContainerTried counts an attempt to make and start a container, and why it
-// failed, if it did, in the word of the container status.
+// ContainerTried counts an attempt to create and start a container. failure is the status reason, or "" for success.
 func (m *Metrics) ContainerTried(containerType, failure string) {
 	m.containers.WithLabelValues(containerType).Inc()
 	if failure != "" {
@@ -237,40 +232,38 @@ func (m *Metrics) ContainerTried(containerType, failure string) {
 	}
 }
 
-// ContainerEnded counts the end of a container.
+// ContainerEnded counts a container's termination.
 func (m *Metrics) ContainerEnded(containerType string, exitCode int32) {
-	m.terminated.WithLabelValues(containerType, exitText(exitCode)).Inc()
+	m.terminated.WithLabelValues(containerType, exitCodeLabel(exitCode)).Inc()
 }
 
-// PodRunning counts a pod that has come to run.
+// PodRunning records the time until a pod reached the phase Running.
 func (m *Metrics) PodRunning(took time.Duration) { m.podStart.Observe(took.Seconds()) }
 
-// PodStarted counts a pod all of whose containers have started; took leaves out
-// pulls and init containers.
+// PodStarted records the time until all containers started, excluding pulls and init containers.
 func (m *Metrics) PodStarted(took time.Duration) { m.podStartSLI.Observe(took.Seconds()) }
 
-// HookFellBack counts a hook that asked for TLS and went without.
+// HookFellBack counts an HTTPS hook that fell back to HTTP.
 func (m *Metrics) HookFellBack() { m.hookFallbacks.Inc() }
 
 // Pulled counts a pull that succeeded.
 func (m *Metrics) Pulled(took time.Duration, sizeBytes int64) {
-	m.pullTime.WithLabelValues(sizeText(sizeBytes)).Observe(took.Seconds())
+	m.pullTime.WithLabelValues(sizeLabel(sizeBytes)).Observe(took.Seconds())
 }
 
 // ImageRemoved counts an image that was removed, for space or for age.
 func (m *Metrics) ImageRemoved(reason string) { m.imagesRemoved.WithLabelValues(reason).Inc() }
 
-// Rejected counts a pod that the node does not let start for now.
+// Rejected counts a pod that failed admission.
 func (m *Metrics) Rejected(reason string) { m.rejections.WithLabelValues(reason).Inc() }
 
-// Evicted counts a pod that gave way, and how old the measurement was by then.
+// Evicted records an eviction and the age of its stats.
 func (m *Metrics) Evicted(signal string, age time.Duration) {
 	m.evictions.WithLabelValues(signal).Inc()
 	m.evictionAge.WithLabelValues(signal).Observe(age.Seconds())
 }
 
-// ResizeRequested counts the change of one request or limit of a container, in
-// any unit. One that is the same is not counted.
+// ResizeRequested counts a change to one request or limit, in any unit. Equal values are ignored.
 func (m *Metrics) ResizeRequested(resource, requirement string, before, after int64) {
 	operation := "increase"
 	switch {
@@ -286,13 +279,12 @@ func (m *Metrics) ResizeRequested(resource, requirement string, before, after in
 	m.resizes.WithLabelValues(resource, requirement, operation).Inc()
 }
 
-// Resized tells how long a resize of a pod took, and whether it came to its end.
+// Resized records the duration and the result of a pod resize.
 func (m *Metrics) Resized(took time.Duration, success bool) {
 	m.resizeTime.WithLabelValues(strconv.FormatBool(success)).Observe(float64(took.Milliseconds()))
 }
 
-// Shutdown tells when pods last began to end for a shutdown of the machine and when
-// that was over; zero if it was not.
+// Shutdown records the start and the end of the last graceful node shutdown. Either may be zero.
 func (m *Metrics) Shutdown(start, end time.Time) {
 	for gauge, at := range map[prometheus.Gauge]time.Time{m.shutdown.start: start, m.shutdown.end: end} {
 		seconds := 0.0
@@ -303,7 +295,7 @@ func (m *Metrics) Shutdown(start, end time.Time) {
 	}
 }
 
-// Written counts a write of the durable state.
+// Written records a commit of the state file.
 func (m *Metrics) Written(took time.Duration, failed bool) {
 	m.writes.time.Observe(took.Seconds())
 	if failed {
@@ -311,7 +303,7 @@ func (m *Metrics) Written(took time.Duration, failed bool) {
 	}
 }
 
-// Reloaded counts a configuration that was loaded again.
+// Reloaded counts a configuration reload.
 func (m *Metrics) Reloaded(refused bool) {
 	result := "applied"
 	if refused {
@@ -322,10 +314,10 @@ func (m *Metrics) Reloaded(refused bool) {
 
 // Event counts an event.
 func (m *Metrics) Event(kind, reason string) {
-	m.events.WithLabelValues(kind, m.reasons.keep(reason)).Inc()
+	m.events.WithLabelValues(kind, m.reasons.label(reason)).Inc()
 }
 
-// commit returns what the program was built from, as far as the build tells.
+// commit returns the VCS revision of the build.
 func commit() string {
 	if info, ok := debug.ReadBuildInfo(); ok {
 		for _, s := range info.Settings {

@@ -18,8 +18,8 @@ import (
 	"nodelet.dev/nodelet/internal/telemetry/metrics"
 )
 
-// busy returns metrics in which everything has a value.
-func busy() *metrics.Metrics {
+// populated returns metrics in which every series has a value.
+func populated() *metrics.Metrics {
 	m := metrics.New(metrics.Options{Node: "edge", Version: "v1.2.3"})
 	m.Watch(func() metrics.State {
 		return metrics.State{
@@ -72,8 +72,7 @@ func families(t *testing.T, m *metrics.Metrics) map[string]*dto.MetricFamily {
 	return found
 }
 
-// TestExposed holds the name, type and labels of everything that is exposed:
-// dashboards and alerts are written against them.
+// TestExposed pins the names, types and labels on which dashboards and alerts depend.
 func TestExposed(t *testing.T) {
 	want := []string{
 		"kubelet_active_pods GAUGE static",
@@ -114,7 +113,7 @@ func TestExposed(t *testing.T) {
 	}
 	var got []string
 	standard := 0
-	for name, family := range families(t, busy()) {
+	for name, family := range families(t, populated()) {
 		require.NotEmpty(t, family.GetHelp(), name)
 		if strings.HasPrefix(name, "go_") || strings.HasPrefix(name, "process_") {
 			standard++
@@ -129,13 +128,13 @@ func TestExposed(t *testing.T) {
 	slices.Sort(got)
 	require.Equal(t, want, got)
 	require.Greater(t, standard, 20)
-	require.Contains(t, families(t, busy()), "process_cpu_seconds_total")
-	require.Contains(t, families(t, busy()), "go_goroutines")
+	require.Contains(t, families(t, populated()), "process_cpu_seconds_total")
+	require.Contains(t, families(t, populated()), "go_goroutines")
 }
 
-// TestValues: what was counted is shown under the kubelet's labels.
+// TestValues checks the recorded values under the kubelet's labels.
 func TestValues(t *testing.T) {
-	_, body := scrape(t, busy(), "")
+	_, body := scrape(t, populated(), "")
 	for _, line := range []string{
 		`kubelet_node_name{node="edge"} 1`,
 		`kubelet_desired_pods{static="true"} 3`,
@@ -176,14 +175,14 @@ func TestValues(t *testing.T) {
 	} {
 		require.Contains(t, body, "\n"+line+"\n")
 	}
-	require.NotContains(t, body, "Connect", "it is no call of CRI")
+	require.NotContains(t, body, "Connect", "it is not a CRI method")
 	require.Regexp(t, `nodelet_build_info\{commit="[^"]+",goversion="go[^"]+",version="v1.2.3"\} 1`, body)
 }
 
-// TestOwnNames: our own names keep the rules of Prometheus.
+// TestOwnNames lints the metrics that start with nodelet_.
 func TestOwnNames(t *testing.T) {
 	var own []*dto.MetricFamily
-	for name, family := range families(t, busy()) {
+	for name, family := range families(t, populated()) {
 		if strings.HasPrefix(name, "nodelet_") {
 			own = append(own, family)
 		}
@@ -194,12 +193,12 @@ func TestOwnNames(t *testing.T) {
 }
 
 func TestOpenMetrics(t *testing.T) {
-	kind, body := scrape(t, busy(), "application/openmetrics-text;version=1.0.0")
+	kind, body := scrape(t, populated(), "application/openmetrics-text;version=1.0.0")
 	require.Contains(t, kind, "application/openmetrics-text")
 	require.True(t, strings.HasSuffix(body, "# EOF\n"))
 }
 
-// TestBoundedReasons: no caller can make a label grow without end.
+// TestBoundedReasons checks the cardinality limit.
 func TestBoundedReasons(t *testing.T) {
 	waits := map[string]int{}
 	for i := range 1000 {
@@ -233,15 +232,15 @@ func TestSizes(t *testing.T) {
 	require.Equal(t, map[string]uint64{"0-10MB": 2, "10MB-100MB": 1, "1GB-5GB": 1, "60GB-100GB": 1, "GT100GB": 1}, got)
 }
 
-// TestWithoutState: an agent that has no pods to show still shows itself.
+// TestWithoutState checks a scrape before Watch is called.
 func TestWithoutState(t *testing.T) {
 	_, body := scrape(t, metrics.New(metrics.Options{Node: "edge"}), "")
 	require.Contains(t, body, `kubelet_node_name{node="edge"} 1`)
 	require.NotContains(t, body, "kubelet_running_pods")
 }
 
-// TestTwo: two agents in one process count apart.
-func TestTwo(t *testing.T) {
+// TestSeparateRegistries checks that two agents in one process have separate metrics.
+func TestSeparateRegistries(t *testing.T) {
 	a, b := metrics.New(metrics.Options{}), metrics.New(metrics.Options{})
 	a.SandboxTried(false)
 	_, body := scrape(t, b, "")

@@ -11,7 +11,7 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 )
 
-// Probe says of which probe a run was, in the words of the kubelet.
+// Probe holds the kubelet's labels for a probe.
 type Probe struct {
 	Namespace, Pod, Container string
 
@@ -19,36 +19,34 @@ type Probe struct {
 	Type string // Liveness, Readiness or Startup
 }
 
-// Probes are the metrics of probes. They have labels of pods, as the
-// kubelet's have, and so a registry of their own that is scraped for itself, and
-// no series of a pod that is gone. Its methods are safe for concurrent use.
+// Probes are the probe metrics. As in the kubelet, they have per-pod labels and a separate registry. A pod's series are
+// deleted with it. It is safe for concurrent use.
 type Probes struct {
 	registry registry
 	known    func(types.UID) bool
 
-	mu    sync.Mutex // no series comes while those of its pod go
-	total *prometheus.CounterVec
-	late  *prometheus.CounterVec
-	took  *prometheus.HistogramVec
+	mu       sync.Mutex // prevents a series from being added while its pod's are deleted
+	total    *prometheus.CounterVec
+	timeouts *prometheus.CounterVec
+	duration *prometheus.HistogramVec
 }
 
-// NewProbes returns metrics of the probes of pods that are known: what is told of
-// another one is late.
+// NewProbes returns probe metrics. Late results for pods that are no longer known are ignored.
 func NewProbes(known func(types.UID) bool) *Probes {
 	r := registry{prometheus.NewRegistry()}
 	return &Probes{
 		registry: r, known: known,
 		total: r.counters("prober_probe_total",
-			"Runs of the probes of containers, by what came of them: unknown when a container could not be asked.",
+			"Number of probes, by result. It is unknown if the probe could not be run.",
 			"probe_type", "result", "container", "pod", "namespace", "pod_uid"),
-		late: r.counters("nodelet_probe_timeouts_total", "Runs of the probes of containers that failed since no answer came in time.",
+		timeouts: r.counters("nodelet_probe_timeouts_total", "Number of probes that timed out.",
 			"probe_type", "container", "pod", "namespace", "pod_uid"),
-		took: r.histograms("prober_probe_duration_seconds", "How long runs of the probes of containers took.", prometheus.DefBuckets,
+		duration: r.histograms("prober_probe_duration_seconds", "Duration of probes.", prometheus.DefBuckets,
 			"probe_type", "container", "pod", "namespace"),
 	}
 }
 
-// Handler answers a scrape.
+// Handler serves the metrics.
 func (p *Probes) Handler() http.Handler { return HandlerFor(p.registry) }
 
 // HandlerWithNames is Handler with other values for the label pod. names is called once for each scrape.
@@ -80,27 +78,26 @@ func renamePod(labels []*dto.LabelPair, names map[types.NamespacedName]string) [
 	return out
 }
 
-// Ran counts a run of a probe with its result: successful, failed or unknown. timedOut
-// says that it failed since its time was over.
-func (p *Probes) Ran(of Probe, result string, timedOut bool, took time.Duration) {
+// Ran records a probe's result: successful, failed or unknown.
+func (p *Probes) Ran(labels Probe, result string, timedOut bool, took time.Duration) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if !p.known(of.UID) {
+	if !p.known(labels.UID) {
 		return
 	}
-	p.total.WithLabelValues(of.Type, result, of.Container, of.Pod, of.Namespace, string(of.UID)).Inc()
+	p.total.WithLabelValues(labels.Type, result, labels.Container, labels.Pod, labels.Namespace, string(labels.UID)).Inc()
 	if timedOut {
-		p.late.WithLabelValues(of.Type, of.Container, of.Pod, of.Namespace, string(of.UID)).Inc()
+		p.timeouts.WithLabelValues(labels.Type, labels.Container, labels.Pod, labels.Namespace, string(labels.UID)).Inc()
 	}
-	p.took.WithLabelValues(of.Type, of.Container, of.Pod, of.Namespace).Observe(took.Seconds())
+	p.duration.WithLabelValues(labels.Type, labels.Container, labels.Pod, labels.Namespace).Observe(took.Seconds())
 }
 
-// Forget drops the series of a pod that has ended. It has to be called before the next pod of
-// its name begins, since what has no UID in it goes as well.
+// Forget deletes a pod's series. Call it before another pod of that name starts, because the durations have no UID
+// label.
 func (p *Probes) Forget(namespace, name string, uid types.UID) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.total.DeletePartialMatch(prometheus.Labels{"pod_uid": string(uid)})
-	p.late.DeletePartialMatch(prometheus.Labels{"pod_uid": string(uid)})
-	p.took.DeletePartialMatch(prometheus.Labels{"namespace": namespace, "pod": name})
+	p.timeouts.DeletePartialMatch(prometheus.Labels{"pod_uid": string(uid)})
+	p.duration.DeletePartialMatch(prometheus.Labels{"namespace": namespace, "pod": name})
 }

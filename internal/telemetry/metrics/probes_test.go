@@ -19,7 +19,6 @@ import (
 	"nodelet.dev/nodelet/internal/telemetry/metrics"
 )
 
-// known are the pods that a test has.
 type known map[types.UID]bool
 
 func (k known) has(uid types.UID) bool { return k[uid] }
@@ -28,8 +27,8 @@ func web(uid types.UID, kind string) metrics.Probe {
 	return metrics.Probe{Namespace: "shop", Pod: "web", Container: "main", UID: uid, Type: kind}
 }
 
-// shown returns the families of a scrape by name.
-func shown(t *testing.T, p *metrics.Probes) map[string]*dto.MetricFamily {
+// scrapeFamilies returns the families of a scrape by name.
+func scrapeFamilies(t *testing.T, p *metrics.Probes) map[string]*dto.MetricFamily {
 	t.Helper()
 	w := httptest.NewRecorder()
 	p.Handler().ServeHTTP(w, httptest.NewRequestWithContext(t.Context(), http.MethodGet, "/metrics/probes", http.NoBody))
@@ -55,15 +54,15 @@ func lines(found map[string]*dto.MetricFamily) []string {
 	return out
 }
 
-// TestProbesValues: names and labels are the kubelet's, and keep the rules of Prometheus.
+// TestProbesValues checks the kubelet's names and labels, and lints them.
 func TestProbesValues(t *testing.T) {
 	p := metrics.NewProbes(known{"u1": true}.has)
-	require.Empty(t, shown(t, p))
+	require.Empty(t, scrapeFamilies(t, p))
 	p.Ran(web("u1", "Liveness"), "successful", false, 20*time.Millisecond)
 	p.Ran(web("u1", "Liveness"), "successful", false, 2*time.Second)
 	p.Ran(web("u1", "Readiness"), "failed", true, time.Second)
 	p.Ran(web("u1", "Readiness"), "unknown", false, time.Second)
-	found := shown(t, p)
+	found := scrapeFamilies(t, p)
 	require.Len(t, found, 3)
 	late := found["nodelet_probe_timeouts_total"].GetMetric()
 	require.Len(t, late, 1)
@@ -84,8 +83,7 @@ func TestProbesValues(t *testing.T) {
 	require.Empty(t, problems)
 }
 
-// TestProbesForgotten: pods may come and go; nothing is kept of those that went,
-// and a run that ends late brings nothing back.
+// TestProbesForgotten checks that a removed pod leaves no series, even after a late result.
 func TestProbesForgotten(t *testing.T) {
 	pods := known{}
 	p := metrics.NewProbes(pods.has)
@@ -96,15 +94,15 @@ func TestProbesForgotten(t *testing.T) {
 			p.Ran(web(uid, kind), "failed", true, time.Second)
 			p.Ran(web(uid, kind), "successful", false, time.Second)
 		}
-		require.Len(t, lines(shown(t, p)), 6)
+		require.Len(t, lines(scrapeFamilies(t, p)), 6)
 		delete(pods, uid)
 		p.Forget("shop", "web", uid)
 		p.Ran(web(uid, "Liveness"), "failed", false, time.Second)
 	}
-	require.Empty(t, shown(t, p))
+	require.Empty(t, scrapeFamilies(t, p))
 }
 
-// TestProbesApart: that one pod goes is nothing to another one.
+// TestProbesApart checks that removing a pod leaves the series of others.
 func TestProbesApart(t *testing.T) {
 	pods := known{"u1": true, "u2": true}
 	p := metrics.NewProbes(pods.has)
@@ -113,8 +111,8 @@ func TestProbesApart(t *testing.T) {
 	p.Ran(other, "failed", false, time.Second)
 	delete(pods, "u1")
 	p.Forget("shop", "web", "u1")
-	require.Equal(t, []string{"container=main namespace=other pod=web pod_uid=u2 probe_type=Liveness result=failed 1"}, lines(shown(t, p)))
-	require.Len(t, shown(t, p)["prober_probe_duration_seconds"].GetMetric(), 1)
+	require.Equal(t, []string{"container=main namespace=other pod=web pod_uid=u2 probe_type=Liveness result=failed 1"}, lines(scrapeFamilies(t, p)))
+	require.Len(t, scrapeFamilies(t, p)["prober_probe_duration_seconds"].GetMetric(), 1)
 }
 
 func TestRenamedPodsLeaveTheRegistryUnchanged(t *testing.T) {
@@ -126,5 +124,5 @@ func TestRenamedPodsLeaveTheRegistryUnchanged(t *testing.T) {
 	}).ServeHTTP(w, httptest.NewRequestWithContext(t.Context(), http.MethodGet, "/metrics/probes", http.NoBody))
 	require.Contains(t, w.Body.String(), `prober_probe_duration_seconds_count{container="main",namespace="shop",pod="web-edge",`)
 	require.NotContains(t, w.Body.String(), `pod="web"`)
-	require.Contains(t, lines(shown(t, p))[0], "pod=web ")
+	require.Contains(t, lines(scrapeFamilies(t, p))[0], "pod=web ")
 }

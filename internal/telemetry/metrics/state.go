@@ -6,14 +6,13 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// State is what is counted when somebody asks.
+// State is the node's state at scrape time.
 type State struct {
-	// Desired are the pods that the sources want, Active those that count towards
-	// maxPods: all but the ones that ran to their end.
+	// Desired counts the pods of all sources. Active excludes finished pods, and counts towards maxPods.
 	Desired, Active int
 	// Cluster is the share of the API server in Desired and Active; nil on a standalone node.
 	Cluster *ClusterPods
-	// Volumes are those of the pods that have a worker, by the kubelet's name of their plugin.
+	// Volumes counts the volumes of pods that have a worker, by the kubelet's plugin name.
 	Volumes map[string]Volumes
 	// RunningPods are the pods that have a ready sandbox.
 	RunningPods int
@@ -22,23 +21,22 @@ type State struct {
 	Containers map[string]int
 	// Working are the pods that have a worker.
 	Working map[Working]int
-	// Waits are the reasons for which pods or their containers wait.
+	// Waits counts waiting pods and containers by reason.
 	Waits   map[string]int
 	Sources map[string]Source
-	// PullsWaiting are the pulls that wait for their turn.
+	// PullsWaiting counts queued pulls.
 	PullsWaiting int
-	// Pulls are those that run and of which the size is known, by image.
+	// Pulls are the running pulls of known size, by image.
 	Pulls map[string]Pull
-	// Listed is when the newest listing of all pods that succeeded began; zero for
-	// never.
+	// Listed is the start of the last successful relist, or zero.
 	Listed time.Time
 }
 
-// Working is where pods with a worker are.
+// Working holds the labels of kubelet_working_pods.
 type Working struct {
 	// Lifecycle is sync, terminating or terminated.
 	Lifecycle string
-	// Config is desired, or orphan for pods that no source wants any more.
+	// Config is desired, or orphan for a pod that is in no source.
 	Config string
 	// Cluster is true for pods from the API server.
 	Cluster bool
@@ -50,33 +48,32 @@ type ClusterPods struct{ Desired, Active int }
 // Volumes counts the volumes that pods need, and those that are set up.
 type Volumes struct{ Desired, Actual int }
 
-// Pull is a pull that runs: what has arrived of how much.
+// Pull is the progress of an image pull.
 type Pull struct {
 	DoneBytes, TotalBytes int64
 }
 
-// Source is one source of pods.
+// Source holds the counts of one source.
 type Source struct {
 	Pods, Problems int
 }
 
-// stateCollector shows the state at each scrape.
 type stateCollector struct {
-	look    func() State
-	reasons *bounded
+	getState func() State
+	reasons  *labelLimiter
 }
 
 // collectPods uses the kubelet's label static, which is empty for pods from the API server.
 func collectPods(gauge gaugeFunc, s State) {
 	collect := func(static string, desired, active int) {
-		of := prometheus.Labels{"static": static}
-		gauge(float64(desired), "kubelet_desired_pods", "Pods that the sources want.", of)
-		gauge(float64(active), "kubelet_active_pods", "Pods that count towards maxPods: all but those that ran to their end.", of)
+		labels := prometheus.Labels{"static": static}
+		gauge(float64(desired), "kubelet_desired_pods", "Pods in the desired state.", labels)
+		gauge(float64(active), "kubelet_active_pods", "Pods that count towards maxPods, which excludes finished pods.", labels)
 		for _, lifecycle := range []string{"sync", "terminating", "terminated"} {
 			for _, config := range []string{"desired", "orphan"} {
 				n := s.Working[Working{lifecycle, config, static == ""}]
 				gauge(float64(n), "kubelet_working_pods",
-					"Pods that have a worker, by where they are in their life and whether a source still wants them.",
+					"Pods that have a worker, by lifecycle state and by whether they are still desired.",
 					prometheus.Labels{"lifecycle": lifecycle, "config": config, "static": static})
 			}
 		}
@@ -90,7 +87,7 @@ func collectPods(gauge gaugeFunc, s State) {
 }
 
 func (c *stateCollector) collect(gauge gaugeFunc) {
-	s := c.look()
+	s := c.getState()
 	collectPods(gauge, s)
 	for plugin, n := range s.Volumes {
 		for state, count := range map[string]int{"desired_state_of_world": n.Desired, "actual_state_of_world": n.Actual} {
@@ -98,34 +95,34 @@ func (c *stateCollector) collect(gauge gaugeFunc) {
 				prometheus.Labels{"plugin_name": plugin, "state": state})
 		}
 	}
-	if !s.Listed.IsZero() { // before that nobody knows what runs, and 0 would be a claim
+	if !s.Listed.IsZero() { // these are unknown before the first relist, so 0 would be wrong
 		gauge(float64(s.Listed.UnixNano())/1e9, "kubelet_pleg_last_seen_seconds",
-			"Unix time at which the newest listing of all pods that succeeded began.", nil)
+			"Unix time at which the last successful PLEG relist started.", nil)
 		gauge(float64(s.RunningPods), "kubelet_running_pods", "Pods that have a ready sandbox.", nil)
 		for _, state := range []string{"running", "exited", "created", "unknown"} {
 			gauge(float64(s.Containers[state]), "kubelet_running_containers",
-				"Container instances that the runtime has of these pods, by state.", prometheus.Labels{"container_state": state})
+				"Containers in the runtime, by state.", prometheus.Labels{"container_state": state})
 		}
 	}
-	waits := map[string]int{} // two reasons may both be other
+	waits := map[string]int{} // several reasons can map to "other"
 	for reason, n := range s.Waits {
-		waits[c.reasons.keep(reason)] += n
+		waits[c.reasons.label(reason)] += n
 	}
 	for reason, n := range waits {
 		gauge(float64(n), "nodelet_pod_waits",
-			"Reasons for which a pod or a container is not yet what it should be.", prometheus.Labels{"reason": reason})
+			"Waiting pods and containers, by reason.", prometheus.Labels{"reason": reason})
 	}
 	for name, source := range s.Sources {
-		of := prometheus.Labels{"source": name}
-		gauge(float64(source.Pods), "nodelet_source_pods", "Pods in the newest set of a source.", of)
-		gauge(float64(source.Problems), "nodelet_source_problems", "What a source cannot accept at present.", of)
+		labels := prometheus.Labels{"source": name}
+		gauge(float64(source.Pods), "nodelet_source_pods", "Pods in the newest set of a source.", labels)
+		gauge(float64(source.Problems), "nodelet_source_problems", "Current problems of a source.", labels)
 	}
-	gauge(float64(s.PullsWaiting), "nodelet_pulls_waiting", "Pulls that wait for their turn.", nil)
+	gauge(float64(s.PullsWaiting), "nodelet_pulls_waiting", "Queued image pulls.", nil)
 	for image, p := range s.Pulls {
-		of := prometheus.Labels{"image": image}
+		labels := prometheus.Labels{"image": image}
 		gauge(float64(p.DoneBytes), "nodelet_image_pull_bytes",
-			"What has arrived of an image that is being pulled. It is gone when the pull is over.", of)
+			"Bytes downloaded by a running image pull.", labels)
 		gauge(float64(p.TotalBytes), "nodelet_image_pull_size_bytes",
-			"The size of an image that is being pulled, as the registry sends it. It is gone when the pull is over.", of)
+			"Compressed size of an image that is being pulled.", labels)
 	}
 }

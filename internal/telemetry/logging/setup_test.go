@@ -34,7 +34,7 @@ func setup(t *testing.T, o Options) *bytes.Buffer {
 	return &out
 }
 
-// logAll writes a line of each kind that the program knows.
+// logAll logs through each API that the program uses.
 func logAll() {
 	klog.ErrorS(errors.New("disk full"), "Cannot store", "pod", klog.KRef("dock", "web"), "podUID", "1-2")
 	klog.InfoS("Ready", "node", "edge", "count", 2)
@@ -44,8 +44,7 @@ func logAll() {
 	slog.Warn("Event", "pod", "dock/web", "object", "Node/edge", "containerName", "main", "message", "told")
 }
 
-// TestText: what is not read by people at once is klog's own text, with the place
-// in the code that logged.
+// TestText checks the default format: klog's text, with the caller's location.
 func TestText(t *testing.T) {
 	out := setup(t, Options{Format: Text, Verbosity: 1})
 	logAll()
@@ -59,7 +58,7 @@ func TestText(t *testing.T) {
 	require.NotContains(t, out.String(), "hidden")
 }
 
-// TestTerminal: short lines, coloured by severity only if that is wanted.
+// TestTerminal checks the short format, with and without colors.
 func TestTerminal(t *testing.T) {
 	for _, color := range []bool{false, true} {
 		out := setup(t, Options{Format: Text, Verbosity: 1, Destination: Destination{Terminal: true, Color: color}})
@@ -75,7 +74,7 @@ func TestTerminal(t *testing.T) {
 	}
 }
 
-// TestJSON: one object a line, with the names that collectors look for.
+// TestJSON checks the keys that log collectors expect.
 func TestJSON(t *testing.T) {
 	out := setup(t, Options{Format: JSON, Verbosity: 1})
 	logAll()
@@ -97,7 +96,7 @@ func TestJSON(t *testing.T) {
 	}, lines)
 }
 
-// TestVerbosityWhileRunning: a change counts at once, for klog and for slog.
+// TestVerbosityWhileRunning checks that a change applies at once, to klog and slog.
 func TestVerbosityWhileRunning(t *testing.T) {
 	out := setup(t, Options{Format: JSON})
 	debug := func() { klog.V(3).InfoS("three"); slog.Debug("four") }
@@ -111,15 +110,14 @@ func TestVerbosityWhileRunning(t *testing.T) {
 	out.Reset()
 	debug()
 	require.NotContains(t, out.String(), "four")
-	require.ErrorContains(t, SetVerbosity(11), "cannot set the log verbosity to 11: it is a number from 0 to 10")
+	require.ErrorContains(t, SetVerbosity(11), "cannot set the log verbosity to 11: must be from 0 to 10")
 	_, err := Setup(t.Context(), Options{Format: "xml"})
 	require.ErrorContains(t, err, `cannot log in the format "xml": it is text or json`)
 	_, err = Setup(t.Context(), Options{Format: Text, Verbosity: -1})
 	require.ErrorContains(t, err, "cannot set the log verbosity")
 }
 
-// TestHandlers: the JSON form keeps the rules of slog's handlers, with its own
-// names for the time and the level.
+// TestHandlers runs slog's conformance tests on the JSON handler.
 func TestHandlers(t *testing.T) {
 	var out bytes.Buffer
 	slogtest.Run(t, func(*testing.T) slog.Handler {
@@ -139,13 +137,12 @@ func TestHandlers(t *testing.T) {
 // TestGroups: attributes and groups of a logger reach every line of text.
 func TestGroups(t *testing.T) {
 	var out bytes.Buffer
-	h := slog.New(&lines{writer: &terminal{out: &out}}).With("a", 1).WithGroup("g").With("b", "x")
+	h := slog.New(&lineHandler{writer: &terminal{out: &out}}).With("a", 1).WithGroup("g").With("b", "x")
 	h.Info("one", "c", true)
 	require.Contains(t, out.String(), ` one a=1 g.b="x" g.c=true`)
 }
 
-// TestDestination: only the very stream of the journal counts, and NO_COLOR and a
-// dumb terminal are respected.
+// TestDestination checks the handling of JOURNAL_STREAM, NO_COLOR and TERM=dumb.
 func TestDestination(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "stream")
 	f, err := os.Create(path)

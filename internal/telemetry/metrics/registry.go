@@ -7,8 +7,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// registry makes metrics that a scrape shows. Without labels they have one series, which
-// WithLabelValues returns.
+// registry creates and registers metrics. For a metric without labels, WithLabelValues returns its only series.
 type registry struct{ *prometheus.Registry }
 
 func (r registry) counters(name, help string, labels ...string) *prometheus.CounterVec {
@@ -29,9 +28,8 @@ func (r registry) histograms(name, help string, buckets []float64, labels ...str
 	return h
 }
 
-// Buckets in seconds. Those of the kubelet's metrics are the kubelet's, but for
-// relists: with its steps up to ten seconds, the minute that usually lies between
-// two would be in none.
+// Histogram buckets, in seconds. They match the kubelet's, except that the relist interval needs buckets above ten
+// seconds.
 func operationBuckets() []float64 { return prometheus.ExponentialBuckets(.005, 2.5, 14) }
 
 func relistBuckets() []float64 {
@@ -80,8 +78,8 @@ const (
 	gibibyte = 1 << 30
 )
 
-// sizeText returns the kubelet's word for the size of an image.
-func sizeText(bytes int64) string {
+// sizeLabel returns the kubelet's image_size_in_bytes label.
+func sizeLabel(bytes int64) string {
 	steps := []struct {
 		below int64
 		text  string
@@ -106,39 +104,39 @@ func sizeText(bytes int64) string {
 	return "GT100GB"
 }
 
-// exitText returns an exit code as a label. A process ends with 0 to 255; what a
-// runtime makes up beyond that is one value.
-func exitText(code int32) string {
+// exitCodeLabel returns the exit_code label. Codes outside 0 to 255 share one value.
+func exitCodeLabel(code int32) string {
 	if code < 0 || code > 255 {
 		return other
 	}
 	return strconv.Itoa(int(code))
 }
 
-// maxReasons is how many values a label of reasons has at most. All of them are
-// words of the code, of which there are fewer.
+// maxReasons bounds the cardinality of reason labels. The code has fewer distinct reasons.
 const maxReasons = 100
 
-// other stands for what is beyond a bound.
+// other is the label value that replaces those beyond a limit.
 const other = "other"
 
-// bounded keeps the first values that it is given; later ones are other.
-type bounded struct {
-	most int
+// labelLimiter limits a label to the first values that it sees.
+type labelLimiter struct {
+	limit int
 
-	mu   sync.Mutex // guards seen for a few lines at a time
+	mu   sync.Mutex // guards seen
 	seen map[string]bool
 }
 
-func newBounded(most int) *bounded { return &bounded{most: most, seen: map[string]bool{}} }
+func newLabelLimiter(limit int) *labelLimiter {
+	return &labelLimiter{limit: limit, seen: map[string]bool{}}
+}
 
-func (b *bounded) keep(value string) string {
+func (b *labelLimiter) label(value string) string {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if b.seen[value] {
 		return value
 	}
-	if len(b.seen) >= b.most {
+	if len(b.seen) >= b.limit {
 		return other
 	}
 	b.seen[value] = true

@@ -13,23 +13,23 @@ import (
 	corev1 "k8s.io/api/core/v1"
 )
 
-// memory is a Keeper that can be full.
-type memory struct {
+// fakeStore is an in-memory Store that can simulate a full disk.
+type fakeStore struct {
 	mu     sync.Mutex // guards the rest
 	events map[string][]byte
 	full   bool
 	saves  int
 }
 
-func newMemory() *memory { return &memory{events: map[string][]byte{}} }
+func newFakeStore() *fakeStore { return &fakeStore{events: map[string][]byte{}} }
 
-func (m *memory) LoadEvents() (map[string][]byte, error) {
+func (m *fakeStore) LoadEvents() (map[string][]byte, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return maps.Clone(m.events), nil
 }
 
-func (m *memory) SaveEvents(put map[string][]byte, drop []string) error {
+func (m *fakeStore) SaveEvents(put map[string][]byte, drop []string) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.full {
@@ -43,20 +43,20 @@ func (m *memory) SaveEvents(put map[string][]byte, drop []string) error {
 	return nil
 }
 
-func (m *memory) setFull(full bool) {
+func (m *fakeStore) setFull(full bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.full = full
 }
 
-func (m *memory) len() int {
+func (m *fakeStore) len() int {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return len(m.events)
 }
 
-// running returns a log over what is kept that saves itself until stop.
-func running(t *testing.T, k Keeper) (l *Log, stop func()) {
+// running loads a log and runs it until stop is called.
+func running(t *testing.T, k Store) (l *Log, stop func()) {
 	t.Helper()
 	l = NewLog("nodelet", "edge")
 	require.NoError(t, l.Load(k))
@@ -69,10 +69,10 @@ func running(t *testing.T, k Keeper) (l *Log, stop func()) {
 	}
 }
 
-// TestKept: events survive the agent, with their counts, and are counted on.
-func TestKept(t *testing.T) {
+// TestPersistence checks that events and their counts survive a restart.
+func TestPersistence(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		k := newMemory()
+		k := newFakeStore()
 		l, stop := running(t, k)
 		l.Add(named("a"), corev1.EventTypeWarning, "BackOff", "again")
 		l.Add(named("a"), corev1.EventTypeWarning, "BackOff", "again")
@@ -89,23 +89,23 @@ func TestKept(t *testing.T) {
 		after := l.List()
 		require.Len(t, after, len(before))
 		require.Equal(t, int32(3), after[len(after)-2].Count)
-		require.Equal(t, int32(6), after[len(after)-1].Count, "combined ones go on as one")
+		require.Equal(t, int32(6), after[len(after)-1].Count, "aggregation continues after a restart")
 		require.Greater(t, revisionOf(&after[len(after)-1]), revisionOf(&before[len(before)-1]))
 		stop()
 	})
 }
 
-// TestSavedSoon: a crash loses a second at most, and a burst is few writes.
+// TestSavedSoon checks that events are saved within a second, and that a burst needs few writes.
 func TestSavedSoon(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		k := newMemory()
+		k := newFakeStore()
 		l, stop := running(t, k)
 		defer stop()
 		for range 30 {
 			l.Add(named("a"), corev1.EventTypeWarning, "BackOff", "again")
 			time.Sleep(100 * time.Millisecond)
 		}
-		time.Sleep(saveEvery)
+		time.Sleep(savePeriod)
 		synctest.Wait()
 		again := NewLog("nodelet", "edge")
 		require.NoError(t, again.Load(k))
@@ -116,20 +116,19 @@ func TestSavedSoon(t *testing.T) {
 	})
 }
 
-// TestFullDisk: what cannot be saved is saved later, and what went meanwhile is
-// not.
+// TestFullDisk checks that a failed save is retried, without the events that were pruned meanwhile.
 func TestFullDisk(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		k := newMemory()
+		k := newFakeStore()
 		l, stop := running(t, k)
 		l.Add(named("old"), corev1.EventTypeNormal, "Started", "x")
 		time.Sleep(5 * time.Second)
 		require.Equal(t, 1, k.len())
 		k.setFull(true)
 		l.Add(named("brief"), corev1.EventTypeNormal, "Started", "x")
-		time.Sleep(maxAge + pruneEvery)
+		time.Sleep(maxAge + prunePeriod)
 		synctest.Wait()
-		require.Equal(t, 1, waiting(l), "only that the saved one is to be forgotten")
+		require.Equal(t, 1, waiting(l), "only the deletion of the stored event is pending")
 		l.Add(named("new"), corev1.EventTypeNormal, "Started", "x")
 		k.setFull(false)
 		time.Sleep(2 * retryAfter)
@@ -142,10 +141,10 @@ func TestFullDisk(t *testing.T) {
 	})
 }
 
-// TestDamage: an event that cannot be read costs itself alone.
+// TestDamage checks that an undecodable event does not affect the others.
 func TestDamage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		k := newMemory()
+		k := newFakeStore()
 		l, stop := running(t, k)
 		l.Add(named("a"), corev1.EventTypeNormal, "Started", "x")
 		stop()
@@ -158,7 +157,7 @@ func TestDamage(t *testing.T) {
 	})
 }
 
-// waiting returns how many changes wait to be saved.
+// waiting returns the number of unsaved changes.
 func waiting(l *Log) int {
 	l.mu.Lock()
 	defer l.mu.Unlock()

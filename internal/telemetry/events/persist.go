@@ -10,27 +10,27 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/klog/v2"
+
+	"nodelet.dev/nodelet/internal/host"
 )
 
-// How often the log is saved at most, and looked through for what is too old.
-// A crash can lose the last saveEvery of events; no decision depends on them.
+// A crash can lose the most recent events. No decision depends on them.
 const (
-	saveEvery  = time.Second
-	retryAfter = time.Minute
-	pruneEvery = 10 * time.Minute
+	savePeriod  = time.Second
+	retryAfter  = time.Minute
+	prunePeriod = 10 * time.Minute
 )
 
-// Keeper keeps events beyond the life of the process.
-type Keeper interface {
-	// LoadEvents returns what was kept, as JSON by key.
+// Store persists events.
+type Store interface {
+	// LoadEvents returns the stored events as JSON, by key.
 	LoadEvents() (map[string][]byte, error)
-	// SaveEvents stores events by key and forgets others, in one step.
+	// SaveEvents stores and deletes events atomically.
 	SaveEvents(put map[string][]byte, drop []string) error
 }
 
-// Load takes up what a log before this one left. It is called before the first
-// Add. What cannot be read is dropped and told in the error; the rest is there.
-func (l *Log) Load(k Keeper) error {
+// Load restores the stored events, and must precede the first Add. Undecodable ones are dropped and named in the error.
+func (l *Log) Load(k Store) error {
 	raw, err := k.LoadEvents()
 	if err != nil {
 		return fmt.Errorf("cannot load the events: %w", err)
@@ -40,7 +40,7 @@ func (l *Log) Load(k Keeper) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for key, text := range raw {
-		l.kept[key] = true
+		l.stored[key] = true
 		var e corev1.Event
 		if err := json.Unmarshal(text, &e); err != nil {
 			broken = append(broken, fmt.Errorf("cannot read event %s: %w", key, err))
@@ -49,20 +49,20 @@ func (l *Log) Load(k Keeper) error {
 		}
 		loaded = append(loaded, &e)
 	}
-	slices.SortFunc(loaded, byChange)
+	slices.SortFunc(loaded, byRevision)
 	for _, e := range loaded {
-		id := identityOf(e)
-		l.similar[id.kin]++
-		l.same[id] = l.order.PushBack(e)
+		id := eventKeyOf(e)
+		l.similar[id.aggregateKey]++
+		l.byKey[id] = l.order.PushBack(e)
 		l.revision = max(l.revision, revisionOf(e))
 	}
 	l.prune(time.Now())
 	return errors.Join(broken...)
 }
 
-// Run saves the log from time to time until ctx ends, and then once more.
-func (l *Log) Run(ctx context.Context, k Keeper) error {
-	prune := time.NewTicker(pruneEvery)
+// Run saves changes periodically, and a last time when ctx is done.
+func (l *Log) Run(ctx context.Context, k Store) error {
+	prune := time.NewTicker(prunePeriod)
 	defer prune.Stop()
 	for {
 		select {
@@ -74,7 +74,7 @@ func (l *Log) Run(ctx context.Context, k Keeper) error {
 			continue
 		case <-l.dirty:
 		}
-		wait := saveEvery
+		wait := savePeriod
 		if !l.save(k) {
 			wait = retryAfter
 		}
@@ -85,10 +85,8 @@ func (l *Log) Run(ctx context.Context, k Keeper) error {
 	}
 }
 
-// save stores what changed since the last time, and drops what is too old: while
-// saving fails, nothing but the next try may come. What could not be stored is tried
-// again with what comes then.
-func (l *Log) save(k Keeper) bool {
+// save prunes the log and stores the changes. After a failure they remain pending, and it returns false.
+func (l *Log) save(k Store) bool {
 	l.mu.Lock()
 	l.prune(time.Now())
 	l.mu.Unlock()
@@ -119,29 +117,27 @@ func (l *Log) save(k Keeper) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for _, key := range drop {
-		delete(l.kept, key)
+		delete(l.stored, key)
 	}
 	return true
 }
 
-// takeUnsaved returns what is to be saved, and which keys are saved for the
-// first time.
+// takeUnsaved removes and returns the pending changes, with the keys that were never stored.
 func (l *Log) takeUnsaved() (unsaved map[string]*corev1.Event, first []string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	unsaved = l.unsaved
 	l.unsaved = map[string]*corev1.Event{}
 	for key, e := range unsaved {
-		if e != nil && !l.kept[key] {
+		if e != nil && !l.stored[key] {
 			first = append(first, key)
-			l.kept[key] = true
+			l.stored[key] = true
 		}
 	}
 	return unsaved, first
 }
 
-// returnUnsaved takes back what could not be saved, but for what happened to it
-// meanwhile.
+// returnUnsaved restores pending changes after a failed save, except those that were superseded meanwhile.
 func (l *Log) returnUnsaved(unsaved map[string]*corev1.Event, first []string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -151,13 +147,10 @@ func (l *Log) returnUnsaved(unsaved map[string]*corev1.Event, first []string) {
 		}
 	}
 	for _, key := range first {
-		delete(l.kept, key)
-		if e, there := l.unsaved[key]; there && e == nil {
-			delete(l.unsaved, key) // came and went, and was never stored
+		delete(l.stored, key)
+		if e, ok := l.unsaved[key]; ok && e == nil {
+			delete(l.unsaved, key) // pruned before it was ever stored
 		}
 	}
-	select {
-	case l.dirty <- struct{}{}:
-	default:
-	}
+	host.Notify(l.dirty)
 }
