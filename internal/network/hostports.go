@@ -51,7 +51,7 @@ func (h *HostPorts) Claim(ctx context.Context, p *corev1.Pod) error {
 	if len(ports) == 0 {
 		return nil
 	}
-	held, err := h.enter(p, ports)
+	held, err := h.reserve(p, ports)
 	if held || err != nil || p.Spec.HostNetwork {
 		// With the host's network the container itself binds the port.
 		return err
@@ -65,8 +65,8 @@ func (h *HostPorts) Claim(ctx context.Context, p *corev1.Pod) error {
 	return nil
 }
 
-// enter reserves the ports and reports whether the pod already held them.
-func (h *HostPorts) enter(p *corev1.Pod, ports []pod.HostPort) (held bool, err error) {
+// reserve reserves the ports and reports whether the pod already held them.
+func (h *HostPorts) reserve(p *corev1.Pod, ports []pod.HostPort) (held bool, err error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if _, mine := h.holders[p.UID]; mine {
@@ -113,7 +113,7 @@ func probePort(ctx context.Context, p pod.HostPort) error {
 	if !errors.Is(err, unix.EADDRINUSE) {
 		return nil // the runtime reports other errors
 	}
-	return fmt.Errorf("a process of the machine listens on it%s", listener(p))
+	return fmt.Errorf("a host process listens on it%s", listener(p))
 }
 
 // listener describes the process bound to a TCP or UDP port, or returns "" if it is unknown.

@@ -12,36 +12,35 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// TestHostPortRows: the list on which ports of two pods are the same port of
-// the node. Who comes second does not matter.
+// TestHostPortRows checks which host ports of two pods conflict, in either order.
 func TestHostPortRows(t *testing.T) {
 	ports := func(list string) string { return "containers: [{name: a, ports: [" + list + "]}]" }
 	for _, tt := range []struct {
 		name, one, other string
-		taken            string // empty when both go
+		taken            string // empty without a conflict
 	}{
 		{"no ports", ports(""), ports(""), ""},
-		{"ports of the containers alone", ports("{containerPort: 80}"), ports("{containerPort: 80}"), ""},
+		{"only container ports", ports("{containerPort: 80}"), ports("{containerPort: 80}"), ""},
 		{"other ports", ports("{hostPort: 8001}"), ports("{hostPort: 8002}"), ""},
 		{"the same port", ports("{hostPort: 8001}"), ports("{hostPort: 8001}"), "8001/TCP"},
 		{"TCP is what it is without a word", ports("{hostPort: 8001}"), ports("{hostPort: 8001, protocol: TCP}"), "8001/TCP"},
 		{"another protocol", ports("{hostPort: 8001, protocol: UDP}"), ports("{hostPort: 8001, protocol: TCP}"), ""},
 		{"a third protocol", ports("{hostPort: 8001, protocol: SCTP}"), ports("{hostPort: 8001, protocol: UDP}"), ""},
-		{"the same of a third", ports("{hostPort: 8001, protocol: SCTP}"), ports("{hostPort: 8001, protocol: SCTP}"), "8001/SCTP"},
+		{"the same SCTP port", ports("{hostPort: 8001, protocol: SCTP}"), ports("{hostPort: 8001, protocol: SCTP}"), "8001/SCTP"},
 		{"other addresses", ports("{hostPort: 8001, hostIP: 127.0.0.1}"), ports("{hostPort: 8001, hostIP: 127.0.0.2}"), ""},
 		{"the same address", ports("{hostPort: 8001, hostIP: 127.0.0.1}"), ports("{hostPort: 8001, hostIP: 127.0.0.1}"), "127.0.0.1:8001/TCP"},
 		{"the same address, another protocol", ports("{hostPort: 8001, hostIP: 127.0.0.1, protocol: UDP}"), ports("{hostPort: 8001, hostIP: 127.0.0.1}"), ""},
 		{"every address and one", ports("{hostPort: 8001}"), ports("{hostPort: 8001, hostIP: 127.0.0.1}"), "127.0.0.1:8001/TCP"},
 		{"zeros are every address", ports("{hostPort: 8001, hostIP: 0.0.0.0}"), ports("{hostPort: 8001, hostIP: 127.0.0.1}"), "127.0.0.1:8001/TCP"},
-		{"so are those of IPv6", ports(`{hostPort: 8001, hostIP: "::"}`), ports("{hostPort: 8001, hostIP: 127.0.0.1}"), "127.0.0.1:8001/TCP"},
+		{"the IPv6 wildcard", ports(`{hostPort: 8001, hostIP: "::"}`), ports("{hostPort: 8001, hostIP: 127.0.0.1}"), "127.0.0.1:8001/TCP"},
 		{"every address twice", ports("{hostPort: 8001, hostIP: 0.0.0.0}"), ports("{hostPort: 8001}"), "8001/TCP"},
 		{"one address in two ways", ports(`{hostPort: 8001, hostIP: "::ffff:10.0.0.1"}`), ports("{hostPort: 8001, hostIP: 10.0.0.1}"), "10.0.0.1:8001/TCP"},
 		{"the second of several", ports("{hostPort: 8001}, {hostPort: 8002}"), ports("{hostPort: 8003}, {hostPort: 8002}"), "8002/TCP"},
 		{"of a second container", "containers: [{name: a}, {name: b, ports: [{hostPort: 8001}]}]", ports("{hostPort: 8001}"), "8001/TCP"},
 		{"of an init container", "initContainers: [{name: i, ports: [{hostPort: 8001}]}]", ports("{hostPort: 8001}"), "8001/TCP"},
 		{"of a sidecar", "initContainers: [{name: s, restartPolicy: Always, ports: [{hostPort: 8001}]}]", ports("{hostPort: 8001}"), "8001/TCP"},
-		{"on the network of the node", "hostNetwork: true\n" + ports("{containerPort: 8001, hostPort: 8001}"), ports("{hostPort: 8001}"), "8001/TCP"},
-		{"two on the network of the node", "hostNetwork: true\n" + ports("{containerPort: 8001, hostPort: 8001}"), "hostNetwork: true\n" + ports("{containerPort: 8001, hostPort: 8001}"), "8001/TCP"},
+		{"host network", "hostNetwork: true\n" + ports("{containerPort: 8001, hostPort: 8001}"), ports("{hostPort: 8001}"), "8001/TCP"},
+		{"both on the host network", "hostNetwork: true\n" + ports("{containerPort: 8001, hostPort: 8001}"), "hostNetwork: true\n" + ports("{containerPort: 8001, hostPort: 8001}"), "8001/TCP"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			named := func(name, spec string) *corev1.Pod {
@@ -53,7 +52,7 @@ func TestHostPortRows(t *testing.T) {
 			for _, pair := range [][2]*corev1.Pod{{one, other}, {other, one}} {
 				h := NewHostPorts()
 				h.Adopt(pair[0])
-				_, err := h.enter(pair[1], pod.HostPorts(&pair[1].Spec))
+				_, err := h.reserve(pair[1], pod.HostPorts(&pair[1].Spec))
 				if tt.taken == "" {
 					require.NoError(t, err)
 					continue
@@ -61,13 +60,13 @@ func TestHostPortRows(t *testing.T) {
 				require.ErrorContains(t, err, "for pod n/"+pair[1].Name+": pod n/"+pair[0].Name+" holds it")
 				require.Equal(t, ReasonHostPort, pod.ReasonOf(err, ""))
 				h.Release(pair[0].UID)
-				_, err = h.enter(pair[1], pod.HostPorts(&pair[1].Spec))
+				_, err = h.reserve(pair[1], pod.HostPorts(&pair[1].Spec))
 				require.NoError(t, err)
 			}
 			if tt.taken != "" {
 				h := NewHostPorts()
 				h.Adopt(one)
-				_, err := h.enter(other, pod.HostPorts(&other.Spec))
+				_, err := h.reserve(other, pod.HostPorts(&other.Spec))
 				require.ErrorContains(t, err, "cannot use host port "+tt.taken+" for pod")
 			}
 		})

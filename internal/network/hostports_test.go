@@ -35,7 +35,7 @@ func TestHostPortsArbitration(t *testing.T) {
 	second := withPorts("second", corev1.ContainerPort{HostPort: port, HostIP: "127.0.0.1"})
 	udp := withPorts("udp", corev1.ContainerPort{HostPort: port, Protocol: corev1.ProtocolUDP})
 	require.NoError(t, h.Claim(t.Context(), first))
-	require.NoError(t, h.Claim(t.Context(), first), "claiming again what it holds")
+	require.NoError(t, h.Claim(t.Context(), first), "Claim is idempotent")
 	err := h.Claim(t.Context(), second)
 	require.Equal(t, pod.ClassConflict, pod.ClassOf(err), "one address conflicts with all")
 	require.ErrorContains(t, err, "default/first holds it")
@@ -44,7 +44,6 @@ func TestHostPortsArbitration(t *testing.T) {
 	require.NoError(t, h.Claim(t.Context(), second), "released")
 }
 
-// TestConflicts: which ports of two pods are one.
 func TestConflicts(t *testing.T) {
 	const udp, sctp = corev1.ProtocolUDP, corev1.ProtocolSCTP
 	for _, tt := range []struct {
@@ -53,7 +52,7 @@ func TestConflicts(t *testing.T) {
 		want bool
 	}{
 		{"none", nil, nil, false},
-		{"ports of the containers alone", []corev1.ContainerPort{{ContainerPort: 80}}, []corev1.ContainerPort{{ContainerPort: 80}}, false},
+		{"only container ports", []corev1.ContainerPort{{ContainerPort: 80}}, []corev1.ContainerPort{{ContainerPort: 80}}, false},
 		{"the same", []corev1.ContainerPort{{HostPort: 80}}, []corev1.ContainerPort{{HostPort: 80}}, true},
 		{"whatever it leads to", []corev1.ContainerPort{{HostPort: 80, ContainerPort: 1}}, []corev1.ContainerPort{{HostPort: 80, ContainerPort: 2}}, true},
 		{"another one", []corev1.ContainerPort{{HostPort: 80}}, []corev1.ContainerPort{{HostPort: 81}}, false},
@@ -73,7 +72,7 @@ func TestConflicts(t *testing.T) {
 				h, second := NewHostPorts(), withPorts("second", order[1]...)
 				h.Adopt(withPorts("first", order[0]...))
 				second.Spec.HostNetwork = onHost
-				_, err := h.enter(second, pod.HostPorts(&second.Spec))
+				_, err := h.reserve(second, pod.HostPorts(&second.Spec))
 				require.Equal(t, tt.want, err != nil, tt.name)
 			}
 		}

@@ -40,16 +40,16 @@ func (f *forwarder) forward(ctx context.Context, client *dns.Msg, name string) *
 		query.SetEdns0(maxUDPSize, dnssec)
 	}
 	key := fmt.Sprint(strings.ToLower(name), " ", query.Question[0].Qtype, query.CheckingDisabled, query.AuthenticatedData, dnssec)
-	shared, _, _ := f.flights.Do(key, func() (any, error) { return f.ask(ctx, query), nil })
+	shared, _, _ := f.flights.Do(key, func() (any, error) { return f.queryAll(ctx, query), nil })
 	if reply, _ := shared.(*dns.Msg); reply != nil {
 		return reply.Copy()
 	}
 	return nil
 }
 
-// ask returns the first definite answer, or else the last error reply. Earlier exchanges stay open when the next
+// queryAll returns the first definite answer, or else the last error reply. Earlier exchanges stay open when the next
 // one starts, because a slow resolver cannot be distinguished from a dead one.
-func (f *forwarder) ask(ctx context.Context, query *dns.Msg) (last *dns.Msg) {
+func (f *forwarder) queryAll(ctx context.Context, query *dns.Msg) (last *dns.Msg) {
 	var exchanges sync.WaitGroup
 	defer exchanges.Wait()
 	ctx, cancel := context.WithTimeout(ctx, forwardTimeout)
@@ -64,7 +64,7 @@ func (f *forwarder) ask(ctx context.Context, query *dns.Msg) (last *dns.Msg) {
 		var hedge <-chan time.Time
 		if started < len(servers) {
 			server, own := servers[started], query.Copy() // packing modifies the OPT record
-			exchanges.Go(func() { responses <- response{server, f.askServer(ctx, server, own)} })
+			exchanges.Go(func() { responses <- response{server, f.queryServer(ctx, server, own)} })
 			started++
 			hedge = time.After(hedgeDelay)
 		}
@@ -87,9 +87,9 @@ func (f *forwarder) ask(ctx context.Context, query *dns.Msg) (last *dns.Msg) {
 	return last
 }
 
-// askServer returns the reply of one resolver, or nil. It retries over TCP if the datagram is truncated, or is
+// queryServer returns the reply of one resolver, or nil. It retries over TCP if the datagram is truncated, or is
 // malformed because it exceeds the read buffer.
-func (f *forwarder) askServer(ctx context.Context, server netip.Addr, query *dns.Msg) *dns.Msg {
+func (f *forwarder) queryServer(ctx context.Context, server netip.Addr, query *dns.Msg) *dns.Msg {
 	address := netip.AddrPortFrom(server, f.resolvers.port).String()
 	reply, err := exchange(ctx, "udp", address, query)
 	if reply != nil && (reply.Truncated || err != nil) {

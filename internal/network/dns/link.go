@@ -39,7 +39,7 @@ func OpenLink(name string, address netip.Addr) (*Link, error) {
 		_ = netlink.LinkDel(old) // the kernel may be removing it already
 	}
 	l := &Link{address: address}
-	err := inNewNamespace(func(machine netns.NsHandle) error { return l.listen(name, machine) })
+	err := inNewNamespace(func(hostNS netns.NsHandle) error { return l.listen(name, hostNS) })
 	if err == nil {
 		l.Index, err = connect(name, Peer(), address)
 	}
@@ -51,35 +51,35 @@ func OpenLink(name string, address netip.Addr) (*Link, error) {
 }
 
 // inNewNamespace runs f in a network namespace that lasts as long as the sockets that f opens.
-func inNewNamespace(f func(machine netns.NsHandle) error) error {
+func inNewNamespace(f func(hostNS netns.NsHandle) error) error {
 	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
-	machine, err := netns.Get()
+	hostNS, err := netns.Get()
 	if err != nil {
 		return fmt.Errorf("cannot open the machine's network namespace: %w", err)
 	}
-	defer func() { _ = machine.Close() }()
+	defer func() { _ = hostNS.Close() }()
 	if err := unix.Unshare(unix.CLONE_NEWNET); err != nil {
 		return fmt.Errorf("cannot create a network namespace: %w", err)
 	}
 	defer func() {
 		// Any goroutine could run on this thread next, and would lose the network.
-		if err := netns.Set(machine); err != nil {
+		if err := netns.Set(hostNS); err != nil {
 			panic("cannot return to the machine's network namespace: " + err.Error())
 		}
 	}()
-	return f(machine)
+	return f(hostNS)
 }
 
 // listen runs in the server's namespace.
-func (l *Link) listen(name string, machine netns.NsHandle) error {
+func (l *Link) listen(name string, hostNS netns.NsHandle) error {
 	const inside = "eth0"
 	// udev replaces an address that the kernel chose, which would leave a stale ARP entry here.
 	mac := make(net.HardwareAddr, 6)
 	_, _ = rand.Read(mac) // it never fails
 	mac[0] = 0x02         // locally administered
 	pair := netlink.NewVeth(netlink.NewLinkAttrs())
-	pair.Name, pair.PeerName, pair.PeerHardwareAddr, pair.PeerNamespace = inside, name, mac, netlink.NsFd(machine)
+	pair.Name, pair.PeerName, pair.PeerHardwareAddr, pair.PeerNamespace = inside, name, mac, netlink.NsFd(hostNS)
 	if err := netlink.LinkAdd(pair); err != nil {
 		return fmt.Errorf("cannot create the veth interface %s: %w", name, err)
 	}

@@ -16,8 +16,8 @@ import (
 )
 
 const (
-	patience = time.Minute
-	web      = "web.shop.svc.cluster.local."
+	testTimeout = time.Minute
+	web         = "web.shop.svc.cluster.local."
 )
 
 // listen opens the same loopback port for UDP and TCP.
@@ -105,7 +105,7 @@ func (r *rig) dial(network string) *dns.Conn {
 
 func (r *rig) exchange(conn *dns.Conn, query *dns.Msg) *dns.Msg {
 	r.t.Helper()
-	reply, _, err := (&dns.Client{Timeout: patience}).ExchangeWithConn(query, conn)
+	reply, _, err := (&dns.Client{Timeout: testTimeout}).ExchangeWithConn(query, conn)
 	require.NoError(r.t, err)
 	return reply
 }
@@ -220,7 +220,7 @@ func TestConnectionsAreBounded(t *testing.T) {
 	_, _, err := (&dns.Client{Timeout: 100 * time.Millisecond}).ExchangeWithConn(question(web), extra)
 	require.ErrorIs(t, err, os.ErrDeadlineExceeded)
 	require.NoError(t, conn.Close())
-	require.NoError(t, extra.SetDeadline(time.Now().Add(patience)))
+	require.NoError(t, extra.SetDeadline(time.Now().Add(testTimeout)))
 	reply, err := extra.ReadMsg()
 	require.NoError(t, err)
 	require.Len(t, reply.Answer, 1)

@@ -46,7 +46,7 @@ func testStates() []services.State {
 	peers := service("peers", "None", map[string]string{"app": "peer"})
 	peers.Spec.PublishNotReadyAddresses = true
 	terminating, front := pod("last", "10.1.0.5", false), pod("", "10.1.0.6", true)
-	terminating.Labels, terminating.Spec.Subdomain, terminating.Stopping, terminating.Ending = peers.Spec.Selector, "peers", true, true
+	terminating.Labels, terminating.Spec.Subdomain, terminating.Stopping, terminating.Terminating = peers.Spec.Selector, "peers", true, true
 	front.Labels = map[string]string{"app": "front"}
 	states := services.Resolve([]services.Service{
 		peers, service("front", "10.96.1.2", front.Labels), service("read", "10.96.1.3", labels),

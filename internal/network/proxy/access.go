@@ -50,7 +50,7 @@ func (p *Proxy) access(pods []netip.Prefix) Access {
 			a.Local = append(a.Local, n.Masked())
 		}
 	}
-	if p.closesPods() && p.facts.Load().other == "" {
+	if p.closesPods() && p.snapshot.Load().otherProxy == "" {
 		a.ClosedPods = pods
 	}
 	return a

@@ -49,8 +49,7 @@ func writeAffinity(tx *contents, s *services.State, p *services.Port) {
 	tx.Add(&knftables.Rule{Chain: portChain(s, p), Rule: "goto " + targetName(s, p, p.Targets[0])}) // see writePort
 }
 
-// preferred returns the pod of a bucket. When pods come and go only the buckets change that they had or
-// get.
+// preferred picks a bucket's target by rendezvous hashing, so adding or removing a target moves only its own buckets.
 func preferred(targets []netip.AddrPort, bucket int) netip.AddrPort {
 	return slices.MaxFunc(targets, func(a, b netip.AddrPort) int {
 		weight := func(t netip.AddrPort) uint64 {

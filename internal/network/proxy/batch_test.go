@@ -19,9 +19,9 @@ func TestKeepsRules(t *testing.T) {
 		return r
 	}
 	p := &Proxy{}
-	p.facts.Store(&facts{})
+	p.snapshot.Store(&snapshot{})
 	require.False(t, p.keepsRules(at(), at()), "the DNS server has not started")
-	p.facts.Store(&facts{dns: dnsFacts{
+	p.snapshot.Store(&snapshot{dns: dnsStatus{
 		address: netip.MustParseAddr("10.96.0.10"),
 		clients: []netip.Prefix{netip.MustParsePrefix("10.88.0.0/16"), netip.MustParsePrefix("192.0.2.5/32")},
 	}})

@@ -3,7 +3,6 @@ package proxy
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"net/netip"
@@ -19,12 +18,13 @@ import (
 	"nodelet.dev/nodelet/internal/network/dns"
 	"nodelet.dev/nodelet/internal/network/services"
 	"nodelet.dev/nodelet/internal/podsync/status"
+	"nodelet.dev/nodelet/internal/store"
 )
 
 const (
-	// metaDNS is the key of the dnsRecord in the state file.
-	metaDNS = "dnsAddress"
-	// dnsWait limits how long a pod's start waits for the rules of DNS.
+	// metaDNS is stored so that the server keeps its address across restarts.
+	metaDNS store.Value[dnsRecord] = "dnsAddress"
+	// dnsWait limits how long a pod's start waits for the DNS rules.
 	dnsWait = time.Minute
 )
 
@@ -33,7 +33,7 @@ type DNSOptions struct {
 	// Serve starts the server with the first pod. Without it, pods that were given its address earlier
 	// still reach the machine's resolver.
 	Serve bool
-	// Agent distinguishes the agents of a machine, and is "" for the usual one.
+	// Agent distinguishes several agents on one host. It is "" for the default agent.
 	Agent  string
 	BootID string
 }
@@ -44,8 +44,8 @@ type dnsRecord struct {
 	BootID  string     `json:"bootID"`
 }
 
-// dnsFacts are the outcome of the last round.
-type dnsFacts struct {
+// dnsStatus is the result of the last sync.
+type dnsStatus struct {
 	// settled is false until the first attempt to serve, and address is valid if the last one succeeded.
 	settled bool
 	address netip.Addr
@@ -58,11 +58,11 @@ type dnsFacts struct {
 type dnsRequests struct {
 	mu   sync.Mutex // guards the fields below
 	pods map[types.UID]netip.Addr
-	// served is closed after the next round.
+	// served is closed after the next sync.
 	served chan struct{}
 }
 
-// add records a request, and returns the channel of the round that will see it.
+// add records a request, and returns the channel of the sync that will handle it.
 func (r *dnsRequests) add(uid types.UID, client netip.Addr) chan struct{} {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -72,21 +72,21 @@ func (r *dnsRequests) add(uid types.UID, client netip.Addr) chan struct{} {
 
 // AwaitDNS waits until the rules of DNS and Services admit a pod with these addresses, which are empty before it has
 // a sandbox. It returns the server's address, or "" if the pod must use other resolvers.
-func (p *Proxy) AwaitDNS(ctx context.Context, of *corev1.Pod, ips []string) string {
+func (p *Proxy) AwaitDNS(ctx context.Context, target *corev1.Pod, ips []string) string {
 	if !p.tracksPods() {
 		return ""
 	}
 	var client netip.Addr
-	if !of.Spec.HostNetwork {
+	if !target.Spec.HostNetwork {
 		if client = firstIPv4(ips); len(ips) > 0 && !client.IsValid() {
 			return "" // the server has only IPv4
 		}
 	}
 	ctx, cancel := context.WithTimeout(ctx, dnsWait)
 	defer cancel()
-	// Many programs read resolv.conf once, so it is worth waiting for a further round after nft has timed out.
+	// Many programs read resolv.conf only once, so wait for another sync if nft timed out.
 	for last := chan struct{}(nil); ctx.Err() == nil; {
-		served, f := p.dnsRequests.add(of.UID, client), p.facts.Load().dns
+		served, f := p.dnsRequests.add(target.UID, client), p.snapshot.Load().dns
 		pending := p.DNS.Serve && !f.settled || client.IsValid() && !contains(f.clients, client)
 		if !pending || served == last || last != nil && !f.slow {
 			break
@@ -98,7 +98,7 @@ func (p *Proxy) AwaitDNS(ctx context.Context, of *corev1.Pod, ips []string) stri
 		case <-ctx.Done():
 		}
 	}
-	if address := p.facts.Load().dns.address; address.IsValid() {
+	if address := p.snapshot.Load().dns.address; address.IsValid() {
 		return address.String()
 	}
 	return ""
@@ -111,7 +111,7 @@ func contains(networks []netip.Prefix, ip netip.Addr) bool {
 	return slices.ContainsFunc(networks, func(p netip.Prefix) bool { return p.Contains(ip) })
 }
 
-// nameserver runs the DNS server and computes its route. It belongs to the goroutine of Run.
+// nameserver runs the DNS server and computes its route. It is owned by Run's goroutine.
 type nameserver struct {
 	proxy     *Proxy
 	route     DNSRoute
@@ -131,13 +131,9 @@ type nameserver struct {
 
 func newNameserver(p *Proxy) *nameserver {
 	n := &nameserver{proxy: p}
-	var stored dnsRecord
-	text, err := p.Store.Meta(metaDNS)
-	if err == nil && len(text) > 0 {
-		err = json.Unmarshal(text, &stored)
-	}
+	stored, err := metaDNS.Load(p.Store)
 	if err != nil {
-		klog.ErrorS(err, "Cannot read the address of the DNS server; it may get another one")
+		klog.ErrorS(err, "Cannot load the DNS server's address; it may change")
 	} else if stored.Address.Is4() && stored.BootID == p.DNS.BootID {
 		n.setAddress(stored.Address)
 	}
@@ -151,18 +147,20 @@ func (n *nameserver) setAddress(address netip.Addr) {
 
 // store saves the address, or that there is none.
 func (n *nameserver) store() {
-	var text []byte
-	if n.route.Address.IsValid() {
-		text, _ = json.Marshal(dnsRecord{n.route.Address, n.proxy.DNS.BootID}) // it never fails
+	var err error
+	if db := n.proxy.Store.Soon(); n.route.Address.IsValid() {
+		err = metaDNS.Save(db, dnsRecord{n.route.Address, n.proxy.DNS.BootID})
+	} else {
+		err = metaDNS.Delete(db)
 	}
-	if err := n.proxy.Store.Soon().PutMeta(metaDNS, text); err != nil {
+	if err != nil {
 		klog.ErrorS(err, "Cannot store the address of the DNS server")
 	}
 }
 
-// demand returns the addresses of all pods, with an invalid one for a pod that has none of its own, and a
+// takeClients returns the addresses of all pods, with an invalid one for a pod that has none of its own, and a
 // function that releases the pods that wait in AwaitDNS.
-func (n *nameserver) demand() (clients []netip.Addr, release func()) {
+func (n *nameserver) takeClients() (clients []netip.Addr, release func()) {
 	p := n.proxy
 	if p.tracksPods() || n.route.Address.IsValid() {
 		for _, one := range p.pods() {
@@ -186,9 +184,9 @@ func (n *nameserver) demand() (clients []netip.Addr, release func()) {
 	return clients, func() { close(served) }
 }
 
-// wanted reports whether DNS needs rules. Once started, the server outlives the last pod, so that the next
+// needed reports whether DNS needs rules. Once started, the server outlives the last pod, so that the next
 // one starts without delay.
-func (n *nameserver) wanted(clients []netip.Addr) bool {
+func (n *nameserver) needed(clients []netip.Addr) bool {
 	return n.server != nil || len(clients) > 0 && (n.proxy.DNS.Serve || n.route.Address.IsValid())
 }
 
@@ -199,7 +197,7 @@ func (n *nameserver) prepare(ctx context.Context, clients []netip.Addr, states [
 		n.clients = nil
 	}
 	n.clients = clientNetworks(n.clients, clients, p.Host.Addresses(), currentNetworks)
-	if n.failure = nil; !n.wanted(clients) || p.facts.Load().other != "" {
+	if n.failure = nil; !n.needed(clients) || p.snapshot.Load().otherProxy != "" {
 		n.stop()
 		n.forget()
 		return
@@ -239,10 +237,10 @@ func (n *nameserver) apply(ctx context.Context, states []services.State) error {
 		rules.SetAccess(access)
 		err := rules.Apply(ctx, states)
 		n.refusal, n.accepted = nil, n.accepted || err == nil && needsFIB
-		if err == nil || errors.Is(err, errSlow) || n.accepted || !needsFIB || len(states) == 0 {
+		if err == nil || errors.Is(err, errNFTTimeout) || n.accepted || !needsFIB || len(states) == 0 {
 			return err
 		}
-		n.refusal, n.refusedAt = fmt.Errorf("cannot add the rules of DNS, which need nft_fib: %w", err), time.Now()
+		n.refusal, n.refusedAt = fmt.Errorf("cannot add the DNS rules, which need nft_fib: %w", err), time.Now()
 	}
 	access.TrustSource = true
 	rules.SetDNS(DNSRoute{})
@@ -254,23 +252,22 @@ func (n *nameserver) zone(states []services.State) *dns.Zone {
 	return dns.NewZone(n.proxy.ClusterDomain, services.WithDNS(states, n.route.Address))
 }
 
-// publish takes the outcome of applying the rules. Names follow the rules, so that no client connects to an
-// address that leads nowhere yet.
-func (n *nameserver) publish(states []services.State, rulesErr error) dnsFacts {
+// publish updates the zone after the rules were applied, so that no name resolves to an address without rules.
+func (n *nameserver) publish(states []services.State, rulesErr error) dnsStatus {
 	if n.server == nil && n.failure == nil {
-		return dnsFacts{settled: n.proxy.facts.Load().other != "", clients: n.clients}
+		return dnsStatus{settled: n.proxy.snapshot.Load().otherProxy != "", clients: n.clients}
 	}
 	if n.server != nil {
 		n.server.SetZone(n.zone(states))
 	}
-	if n.failure == nil && errors.Is(rulesErr, errSlow) {
-		f := n.proxy.facts.Load().dns
+	if n.failure == nil && errors.Is(rulesErr, errNFTTimeout) {
+		f := n.proxy.snapshot.Load().dns
 		f.slow = true
 		return f
 	}
-	f, problem := dnsFacts{settled: true, address: n.route.Address, clients: n.clients}, ""
+	f, problem := dnsStatus{settled: true, address: n.route.Address, clients: n.clients}, ""
 	if err := cmp.Or(n.failure, rulesErr, n.refusal); err != nil {
-		f, problem = dnsFacts{settled: true, clients: n.clients}, err.Error()
+		f, problem = dnsStatus{settled: true, clients: n.clients}, err.Error()
 	}
 	switch {
 	case problem == n.problem:
@@ -298,12 +295,12 @@ func (n *nameserver) forget() {
 	}
 }
 
-// leave stops the server. It returns the route for the time without an agent, and whether that differs.
-func (n *nameserver) leave() (route DNSRoute, changed bool) {
+// shutdown stops the server. It returns the route that applies while the agent is down, and whether that has changed.
+func (n *nameserver) shutdown() (route DNSRoute, changed bool) {
 	n.stop()
 	r := &n.proxy.dnsRequests
 	r.mu.Lock()
-	close(r.served) // no further round will release a pod
+	close(r.served) // no further sync will release waiting pods
 	r.mu.Unlock()
 	before := n.route
 	if n.proxy.Pods.Len() == 0 {

@@ -32,22 +32,22 @@ func TestClientNetworksExcludeOtherMachines(t *testing.T) {
 	require.Equal(t, "[10.9.0.2/32]", fmt.Sprint(clientNetworks(got, []netip.Addr{addr("10.9.0.2")}, conflict, networks)))
 }
 
-// pickyRules refuses the rules of DNS while refuse is set.
-type pickyRules struct {
-	rules
+// failingDNSRules refuses the rules of DNS while refuse is set.
+type failingDNSRules struct {
+	fakeRules
 	refuse        bool
 	next, inForce DNSRoute
 	refusals      int
 	timeouts      int // the number of calls that will time out
 }
 
-func (r *pickyRules) SetDNS(route DNSRoute) { r.next = route }
+func (r *failingDNSRules) SetDNS(route DNSRoute) { r.next = route }
 
-func (r *pickyRules) Apply(context.Context, []services.State) error {
+func (r *failingDNSRules) Apply(context.Context, []services.State) error {
 	if r.timeouts > 0 {
 		r.timeouts--
-		time.Sleep(applyLimit)
-		return errSlow
+		time.Sleep(nftTimeout)
+		return errNFTTimeout
 	}
 	if r.refuse && r.next.Address.IsValid() {
 		r.refusals++
@@ -59,7 +59,7 @@ func (r *pickyRules) Apply(context.Context, []services.State) error {
 
 func TestServicesWorkWhenOnlyTheRulesOfDNSAreRefused(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		r := &pickyRules{refuse: true}
+		r := &failingDNSRules{refuse: true}
 		n := &nameserver{proxy: &Proxy{Options: withHost(Options{Rules: r})}, route: DNSRoute{Address: addr("10.96.0.10")}}
 		states := services.Resolve([]services.Service{service()}, nil, nil)
 		for range 2 {
@@ -82,17 +82,17 @@ func TestServicesWorkWhenOnlyTheRulesOfDNSAreRefused(t *testing.T) {
 func TestSandboxWaitsForSlowRules(t *testing.T) {
 	for timeouts, want := range map[int]string{0: "10.96.0.10", 2: "10.96.0.10", 7: ""} {
 		synctest.Test(t, func(t *testing.T) {
-			p := &Proxy{Options: withHost(Options{Rules: &pickyRules{timeouts: timeouts}, DNS: DNSOptions{Serve: true}, Pods: cache.New()})}
+			p := &Proxy{Options: withHost(Options{Rules: &failingDNSRules{timeouts: timeouts}, DNS: DNSOptions{Serve: true}, Pods: cache.New()})}
 			p.dnsRequests.pods, p.dnsRequests.served = map[types.UID]netip.Addr{}, make(chan struct{})
-			p.facts.Store(&facts{})
+			p.snapshot.Store(&snapshot{})
 			n := &nameserver{proxy: p, route: DNSRoute{Address: addr("10.96.0.10")}, server: &dns.Server{}}
 			got := make(chan string, 1)
 			go func() { got <- p.AwaitDNS(t.Context(), &corev1.Pod{}, nil) }()
 			for synctest.Wait(); len(got) == 0; synctest.Wait() {
-				_, release := n.demand()
+				_, release := n.takeClients()
 				states := services.Resolve([]services.Service{service()}, nil, nil)
 				served := n.publish(states, n.apply(t.Context(), states))
-				p.facts.Store(&facts{dns: served})
+				p.snapshot.Store(&snapshot{dns: served})
 				release()
 			}
 			require.Equal(t, want, <-got, "after %d timeouts", timeouts)
@@ -108,7 +108,7 @@ func withHost(o Options) Options {
 
 func TestClusterNodeKeepsPodAddressesOpen(t *testing.T) {
 	p, c := &Proxy{Options: withHost(Options{})}, config.Default()
-	p.facts.Store(&facts{})
+	p.snapshot.Store(&snapshot{})
 	pods := []netip.Prefix{netip.MustParsePrefix("10.9.0.0/24")}
 	c.RoutedAccess = config.RoutedNone
 	p.Config.Store(c)

@@ -1,8 +1,6 @@
-// Package proxy makes Services work on this machine: it leads traffic for their addresses to
-// pods, by rules of nftables, and keeps their names in the hosts files of pods. Both work on while the
-// agent is not running. What package services decides is all that it carries out.
+// Package proxy implements Services on the node with nftables rules, a DNS server and the pods' hosts files. The rules
+// and hosts files keep working while the agent is down. All decisions are made in package services.
 //
-// The rules are few and our own. The proxier of kube-proxy takes 10 MB of program and 1.3 MB of memory,
-// where these take 1 and 0.4; its table is that of a kube-proxy which the machine may have, and nobody
-// learns from it when rules are in force.
+// It does not use kube-proxy's proxier, which needs 10 MB of code and 1.3 MB of memory instead of 1 and 0.4, shares its
+// table with any real kube-proxy, and does not report when rules take effect.
 package proxy

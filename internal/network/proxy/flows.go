@@ -26,7 +26,7 @@ type udpFlows struct {
 
 type udpTargets map[udpPort]map[netip.AddrPort]bool
 
-// udpPort is a port of a Service. The address is not valid for one of the machine.
+// udpPort is a Service port. For a node port the address is the zero value.
 type udpPort struct {
 	address netip.Addr
 	port    uint16
@@ -58,7 +58,7 @@ func udpTargetsOf(states []services.State) udpTargets {
 	return next
 }
 
-// update takes the Services whose rules are in force.
+// update deletes the stale entries after the rules for states were applied.
 func (f *udpFlows) update(states []services.State) error {
 	next := udpTargetsOf(states)
 	if len(next)+len(f.targets) == 0 && !f.dns.IsValid() || !f.dirty && maps.EqualFunc(next, f.targets, maps.Equal) {
@@ -67,7 +67,7 @@ func (f *udpFlows) update(states []services.State) error {
 	f.dirty = true
 	addrs, err := netlink.AddrList(nil, unix.AF_INET)
 	if err != nil {
-		return fmt.Errorf("cannot list the addresses of the machine: %w", err)
+		return fmt.Errorf("cannot list the host's addresses: %w", err)
 	}
 	stale := staleFlows{before: f.targets, now: next, dns: f.dns, local: map[netip.Addr]bool{}}
 	for _, a := range addrs {

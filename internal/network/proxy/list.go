@@ -11,12 +11,12 @@ import (
 	"nodelet.dev/nodelet/internal/network/services"
 )
 
-// List returns the Services of the node and the pods behind them.
+// List returns the node's Services with their endpoints.
 func (p *Proxy) List() agentapi.ServiceList {
-	f := p.facts.Load()
+	f := p.snapshot.Load()
 	out := agentapi.ServiceList{Problem: cmp.Or(p.Off, f.problem), Items: []agentapi.ServiceState{}}
-	if f.other != "" {
-		out.Problem = f.other + " serves the Services of this machine"
+	if f.otherProxy != "" {
+		out.Problem = f.otherProxy + " serves the Services of this machine"
 	}
 	for _, s := range p.States() {
 		out.Items = append(out.Items, stateOf(&s, p.Host.NodeIPs()[0]))

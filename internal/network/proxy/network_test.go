@@ -17,29 +17,28 @@ import (
 	"github.com/vishvananda/netns"
 )
 
-// place is a network namespace with an address in it.
-type place struct {
+// peer is a network namespace and its address.
+type peer struct {
 	ns netns.NsHandle
 	ip string
 }
 
-// lan is a machine with a bridge for its pods, and a computer beside it. Everything is in network
-// namespaces of the test.
+// lan simulates a node with a pod bridge, and a remote client, in network namespaces.
 type lan struct {
 	t               *testing.T
-	machine         netns.NsHandle
-	client, a, b, c place
+	node            netns.NsHandle
+	client, a, b, c peer
 }
 
-// newLAN moves the goroutine of the test into the machine.
+// newLAN moves the test's goroutine into the node's namespace.
 func newLAN(t *testing.T) *lan {
 	t.Helper()
 	if os.Geteuid() != 0 {
 		t.Fatal("this test makes network namespaces: run it as root")
 	}
-	goruntime.LockOSThread() // for good: the thread ends with the test
+	goruntime.LockOSThread() // never unlocked, so the thread exits with the test
 	l := &lan{t: t}
-	l.machine = l.namespace()
+	l.node = l.namespace()
 	l.up("lo")
 	bridge := &netlink.Bridge{LinkAttrs: netlink.LinkAttrs{Name: "pods"}}
 	require.NoError(t, netlink.LinkAdd(bridge))
@@ -52,7 +51,7 @@ func newLAN(t *testing.T) *lan {
 	return l
 }
 
-// namespace makes a network namespace and leaves the thread in it.
+// namespace creates a network namespace and enters it.
 func (l *lan) namespace() netns.NsHandle {
 	l.t.Helper()
 	ns, err := netns.New()
@@ -78,12 +77,12 @@ func (l *lan) address(link, cidr string) {
 	l.up(link)
 }
 
-// join makes a namespace that a cable leads to from the machine, or from a bridge of it.
-func (l *lan) join(name, ip, gateway string, bridge *netlink.Bridge) place {
+// join creates a namespace with a veth pair to the node or to its bridge.
+func (l *lan) join(name, ip, gateway string, bridge *netlink.Bridge) peer {
 	l.t.Helper()
-	p := place{ns: l.namespace(), ip: ip}
+	p := peer{ns: l.namespace(), ip: ip}
 	l.up("lo")
-	l.in(l.machine, func() {
+	l.in(l.node, func() {
 		cable := &netlink.Veth{LinkAttrs: netlink.LinkAttrs{Name: name}, PeerName: "eth0", PeerNamespace: netlink.NsFd(p.ns)}
 		require.NoError(l.t, netlink.LinkAdd(cable))
 		l.up(name)
@@ -94,7 +93,7 @@ func (l *lan) join(name, ip, gateway string, bridge *netlink.Bridge) place {
 	})
 	l.address("eth0", ip+"/24")
 	require.NoError(l.t, netlink.RouteAdd(&netlink.Route{Gw: net.ParseIP(gateway)}))
-	require.NoError(l.t, netns.Set(l.machine))
+	require.NoError(l.t, netns.Set(l.node))
 	return p
 }
 
@@ -152,8 +151,8 @@ type replyTo struct {
 
 func (r replyTo) Write(b []byte) (int, error) { return r.WriteTo(b, r.to) }
 
-// ask connects and returns what the server says, or the error.
-func (l *lan) ask(ns netns.NsHandle, address string) (answer string) {
+// request returns the server's reply, or the error text.
+func (l *lan) request(ns netns.NsHandle, address string) (answer string) {
 	l.t.Helper()
 	l.in(ns, func() {
 		conn, err := net.DialTimeout("tcp", address, 2*time.Second)
@@ -173,18 +172,18 @@ func (l *lan) ask(ns netns.NsHandle, address string) (answer string) {
 	return answer
 }
 
-// servers asks many times, and returns which servers answered.
+// servers counts the replies of each server over many connections.
 func (l *lan) servers(ns netns.NsHandle, address string) map[string]int {
 	l.t.Helper()
 	found := map[string]int{}
 	for range 30 {
-		name, _, _ := strings.Cut(l.ask(ns, address), " ")
+		name, _, _ := strings.Cut(l.request(ns, address), " ")
 		found[name]++
 	}
 	return found
 }
 
-// sender returns a client of UDP that keeps its port.
+// sender returns a UDP client with a fixed source port.
 func (l *lan) sender(ns netns.NsHandle, address string) func() string {
 	l.t.Helper()
 	var conn net.Conn

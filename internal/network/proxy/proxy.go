@@ -27,17 +27,17 @@ import (
 	"nodelet.dev/nodelet/internal/telemetry/events"
 )
 
-// What the state file has of Services.
+// Keys in the state file.
 const (
 	noteAllocation = "ServiceAllocation"
-	metaActive     = "servicesActive" // there may be rules, and names in hosts files
+	metaActive     = "servicesActive" // set while rules or hosts entries may exist
 )
 
-// Options are what a Proxy is built from.
+// Options configures a Proxy.
 type Options struct {
-	// Off says why Services do nothing on this node, "" when they work.
+	// Off is the reason why Services are disabled, or "".
 	Off string
-	// ClusterIPs is the range of their addresses, and ClusterDomain the end of their names.
+	// ClusterIPs is the Service CIDR.
 	ClusterIPs    netip.Prefix
 	ClusterDomain string
 	Config        *config.Current
@@ -45,7 +45,7 @@ type Options struct {
 	Pods          *cache.Cache
 	Store         *store.Store
 	Events        *events.Log
-	// Rules lead traffic to pods; nil for pods that use nothing of the machine.
+	// Rules is nil with a fake runtime.
 	Rules Rules
 	// APIPort is the host port of the Kubernetes API for pods, or 0 if that is off.
 	APIPort int32
@@ -55,75 +55,69 @@ type Options struct {
 	UpdateHosts func(p *corev1.Pod, ips []string, names string) error
 }
 
-// Proxy keeps rules and names as the Services of the node want them. Its methods are safe for
-// concurrent use, except Set and SetEndpoints.
+// Proxy reconciles rules and names with the node's Services. Its methods are safe for concurrent use, except Set and
+// SetEndpoints.
 type Proxy struct {
 	Options
-	wake        chan struct{} // one token
-	wakeLater   chan struct{} // likewise, for a round within batchDelay
-	stops       *stops
+	wake        chan struct{} // requests a sync
+	wakeLater   chan struct{} // requests a sync within batchDelay
+	stops       *stopTracker
 	dnsRequests dnsRequests
 	dnsChanged  host.Broadcast
-	// allocated is what the state file has. It belongs to the goroutine that calls Set.
+	// allocated mirrors the state file. It is owned by the goroutine that calls Set.
 	allocated map[types.NamespacedName]services.Allocation
-	// declared belongs to the same goroutine.
+	// declared is owned by the same goroutine.
 	declared services.Declared
 
 	services atomic.Pointer[[]services.Service]
-	facts    atomic.Pointer[facts]
+	snapshot atomic.Pointer[snapshot]
 }
 
-// facts are what Run found out about the machine. They are immutable.
-type facts struct {
-	// other says who else serves Services on this machine, "" for nobody: names and rules are theirs.
-	other string
-	// problem is why there are no rules, "" when they are as they should be.
+// snapshot is an immutable snapshot of the host's state, published by Run.
+type snapshot struct {
+	// otherProxy names another Service proxy on the host, such as kube-proxy. If set, nodelet writes no rules or names.
+	otherProxy string
+	// problem is the reason why the rules could not be applied, or "".
 	problem string
-	// listening are the ports on which programs of the machine listen.
+	// listening are the ports that host processes listen on.
 	listening map[services.LocalPort]bool
 	// resolved has the addresses of external names.
 	resolved map[string][]netip.Addr
-	dns      dnsFacts
+	dns      dnsStatus
 }
 
 // New returns a Proxy without Services.
 func New(o Options) *Proxy {
-	p := &Proxy{Options: o, wake: make(chan struct{}, 1), stops: newStops(), allocated: map[types.NamespacedName]services.Allocation{}}
+	p := &Proxy{Options: o, wake: make(chan struct{}, 1), stops: newStopTracker(), allocated: map[types.NamespacedName]services.Allocation{}}
 	p.wakeLater = make(chan struct{}, 1)
 	p.services.Store(&[]services.Service{})
-	p.facts.Store(&facts{})
+	p.snapshot.Store(&snapshot{})
 	o.Config.Notify(p.wake)
 	o.Host.NotifyAddresses(p.wake)
 	o.Host.NotifyResolvConf(p.wake)
 	p.dnsRequests.pods, p.dnsRequests.served = map[types.UID]netip.Addr{}, make(chan struct{})
-	notes, err := o.Store.LoadNotes(noteAllocation)
+	notes, err := store.Notes[services.Allocation](noteAllocation).Load(o.Store)
 	if err != nil {
-		klog.ErrorS(err, "Cannot read which addresses Services have; some may get others")
+		klog.ErrorS(err, "Cannot load all Service allocations; some Services may get new addresses")
 	}
-	for key, text := range notes {
-		var a services.Allocation
-		if err := json.Unmarshal(text, &a); err != nil {
-			klog.ErrorS(err, "Cannot read the address of a Service; it may get another one", "service", key)
-			continue
-		}
+	for key, a := range notes {
 		p.allocated[pod.ParseKey(key)] = a
 	}
 	return p
 }
 
-// SetEndpoints takes all Endpoints and EndpointSlices, with their defaults, for the next call of Set.
+// SetEndpoints sets the defaulted Endpoints and EndpointSlices for the next call of Set.
 func (p *Proxy) SetEndpoints(endpoints []*corev1.Endpoints, endpointSlices []*discoveryv1.EndpointSlice) {
 	p.declared = services.Declare(endpoints, endpointSlices)
 }
 
-// Set takes all Services of the node, which have their defaults. Pods that start from then on know
-// their names and addresses.
+// Set replaces the node's Services, which must be defaulted. Pods that start afterwards see their names and addresses.
 func (p *Proxy) Set(list []*corev1.Service) {
 	manifests := len(list)
 	if list = p.withAPIService(list); p.Off != "" || len(list)+len(p.allocated) == 0 {
 		return
 	}
-	reserved := append(slices.Clip(p.Host.Addresses().Networks), netip.PrefixFrom(p.facts.Load().dns.address, 32))
+	reserved := append(slices.Clip(p.Host.Addresses().Networks), netip.PrefixFrom(p.snapshot.Load().dns.address, 32))
 	next := services.Allocate(list, p.allocated, services.Ranges{ClusterIPs: p.ClusterIPs, Networks: reserved})
 	if len(next) > manifests {
 		next[manifests].API = true
@@ -149,16 +143,16 @@ func (p *Proxy) Set(list []*corev1.Service) {
 		}
 	}
 	if err := p.Store.Soon().SaveNotes(noteAllocation, put, drop); err != nil {
-		klog.ErrorS(err, "Cannot store which addresses Services have")
+		klog.ErrorS(err, "Cannot store the Service allocations")
 	}
 	p.services.Store(&next)
 	p.Wake()
 }
 
-// Wake has rules and names looked at again.
+// Wake requests a sync.
 func (p *Proxy) Wake() { host.Notify(p.wake) }
 
-// PodChanged takes the newest report of a pod, which is in the cache already, and the one before it.
+// PodChanged handles a pod's new report, which must already be in the cache.
 func (p *Proxy) PodChanged(before, r podsync.Report) {
 	moved := before.Status == nil || r.Status == nil || before.Status.Phase != r.Status.Phase ||
 		!slices.Equal(before.Status.PodIPs, r.Status.PodIPs)
@@ -181,7 +175,7 @@ func (p *Proxy) PodChanged(before, r podsync.Report) {
 	}
 }
 
-// reselects reports whether an update of a pod can change the endpoints of a Service. A round visits all pods.
+// reselects reports whether an update of a pod can change the endpoints of a Service. A sync visits all pods.
 func (p *Proxy) reselects(before, after *corev1.Pod) bool {
 	if before == after {
 		return false
@@ -194,7 +188,7 @@ func (p *Proxy) reselects(before, after *corev1.Pod) bool {
 
 // keepsRules reports whether a pod's change leaves the rules and the hosts files of a node without Services as they are.
 func (p *Proxy) keepsRules(before, r podsync.Report) bool {
-	f := p.facts.Load().dns
+	f := p.snapshot.Load().dns
 	if before.Status == nil || r.Status == nil || !f.address.IsValid() {
 		return false
 	}
@@ -209,21 +203,21 @@ func (p *Proxy) keepsRules(before, r podsync.Report) bool {
 
 // active returns the Services that this node serves itself.
 func (p *Proxy) active() []services.Service {
-	if p.facts.Load().other != "" {
+	if p.snapshot.Load().otherProxy != "" {
 		return nil
 	}
 	return *p.services.Load()
 }
 
-// Env returns the variables by which the containers of a pod find Services.
-func (p *Proxy) Env(of *corev1.Pod) []corev1.EnvVar {
-	if links := of.Spec.EnableServiceLinks; links != nil && !*links {
+// Env returns a pod's Service environment variables.
+func (p *Proxy) Env(target *corev1.Pod) []corev1.EnvVar {
+	if links := target.Spec.EnableServiceLinks; links != nil && !*links {
 		return nil
 	}
-	return services.Env(p.active(), of.Namespace)
+	return services.Env(p.active(), target.Namespace)
 }
 
-// Hosts returns the names of Services as lines of the hosts files of a namespace.
+// Hosts returns the Service lines of the hosts files in a namespace.
 func (p *Proxy) Hosts(namespace string) string {
 	if len(p.active()) == 0 {
 		return p.names(nil).Hosts(namespace)
@@ -232,24 +226,24 @@ func (p *Proxy) Hosts(namespace string) string {
 }
 
 func (p *Proxy) names(states []services.State) services.Names {
-	f := p.facts.Load()
+	f := p.snapshot.Load()
 	return services.NamesOf(services.WithDNS(states, f.dns.address), p.ClusterDomain, f.resolved)
 }
 
 // States returns the Services that this node serves, with their addresses and current pods.
 func (p *Proxy) States() []services.State {
-	return services.Resolve(p.withAPIBackend(p.active()), p.pods(), p.facts.Load().listening)
+	return services.Resolve(p.withAPIBackend(p.active()), p.pods(), p.snapshot.Load().listening)
 }
 
-// pods returns the pods that have not ended, by name.
+// pods returns the non-terminal pods, sorted by name.
 func (p *Proxy) pods() []services.Pod {
 	var out []services.Pod
 	for _, r := range p.Pods.Started() {
 		if r.Status == nil || status.Terminal(r.Status.Phase) {
 			continue
 		}
-		stopping, ending := p.stops.of(r.Pod.UID)
-		one := services.Pod{Pod: r.Pod, Ready: isReady(r.Status), Stopping: r.Deletion != nil || stopping, Ending: ending}
+		stopping, terminating := p.stops.state(r.Pod.UID)
+		one := services.Pod{Pod: r.Pod, Ready: isReady(r.Status), Stopping: r.Deletion != nil || stopping, Terminating: terminating}
 		one.Address = firstIPv4(podIPs(r.Status))
 		if r.Pod.Spec.HostNetwork && !one.Address.IsGlobalUnicast() { // the node has no IPv4 address that pods can reach
 			one.Address = cmp.Or(p.Host.Addresses().ContainerGateway, one.Address)

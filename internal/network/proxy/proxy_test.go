@@ -24,8 +24,8 @@ import (
 	"nodelet.dev/nodelet/internal/telemetry/events"
 )
 
-// rules notes to which pods the traffic of the one Service goes.
-type rules struct {
+// fakeRules records the targets of a single Service.
+type fakeRules struct {
 	mu      sync.Mutex // guards the fields below
 	targets string
 	applied int
@@ -33,7 +33,7 @@ type rules struct {
 	takes   time.Duration
 }
 
-func (r *rules) Apply(_ context.Context, states []services.State) error {
+func (r *fakeRules) Apply(_ context.Context, states []services.State) error {
 	r.mu.Lock()
 	takes := r.takes
 	r.mu.Unlock()
@@ -50,45 +50,45 @@ func (r *rules) Apply(_ context.Context, states []services.State) error {
 	return nil
 }
 
-func (r *rules) Check() string {
+func (r *fakeRules) Check() string {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.other
 }
 
-func (*rules) SetDNS(DNSRoute) {}
+func (*fakeRules) SetDNS(DNSRoute) {}
 
-func (*rules) SetAccess(Access) {}
+func (*fakeRules) SetAccess(Access) {}
 
-func (*rules) Watch(context.Context, func()) {}
+func (*fakeRules) Watch(context.Context, func()) {}
 
-func (*rules) Listening() map[services.LocalPort]bool { return nil }
+func (*fakeRules) Listening() map[services.LocalPort]bool { return nil }
 
-func (r *rules) now() string {
+func (r *fakeRules) now() string {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.targets
 }
 
-// bench is a Proxy with a Service and its pods.
-type bench struct {
+// fixture is a Proxy with a Service and its pods.
+type fixture struct {
 	t *testing.T
 	*Proxy
-	rules *rules
+	rules *fakeRules
 	store *store.Store
 	off   string
 }
 
-func newBench(t *testing.T) *bench {
+func newFixture(t *testing.T) *fixture {
 	t.Helper()
 	db, err := store.Open(filepath.Join(t.TempDir(), "state.db"))
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, db.Close()) })
-	return &bench{t: t, store: db, rules: &rules{}}
+	return &fixture{t: t, store: db, rules: &fakeRules{}}
 }
 
-// start starts the Proxy of another agent.
-func (b *bench) start() (stop func()) {
+// start starts a new Proxy on the same store.
+func (b *fixture) start() (stop func()) {
 	b.t.Helper()
 	b.Proxy = New(Options{
 		Off: b.off, Config: config.NewCurrent(config.Default()), Host: hostnet.NewMonitor([]string{"192.0.2.7"}, ""),
@@ -104,7 +104,7 @@ func (b *bench) start() (stop func()) {
 	}
 }
 
-func (b *bench) report(name string, ready corev1.ConditionStatus, stop *pod.Stop) {
+func (b *fixture) report(name string, ready corev1.ConditionStatus, stop *pod.Stop) {
 	r := podsync.Report{
 		Pod: &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: name, UID: types.UID(name), Labels: map[string]string{"app": "web"}}},
 		Status: &corev1.PodStatus{
@@ -116,17 +116,17 @@ func (b *bench) report(name string, ready corev1.ConditionStatus, stop *pod.Stop
 	b.PodChanged(b.Pods.Put(r), r)
 }
 
-func (b *bench) until(targets string) {
+func (b *fixture) until(targets string) {
 	b.t.Helper()
 	require.Eventually(b.t, func() bool { return b.rules.now() == targets }, 10*time.Second, time.Millisecond, "last it was %q", b.rules.now())
 }
 
 func web() []*corev1.Service { return []*corev1.Service{service().Service} }
 
-// TestStopping: a container that is to stop waits until the traffic of its pod goes to another one, and
-// the pod gets none before it is ready again. Nobody else waits.
+// TestStopping checks that a stop waits only until traffic has moved to another pod, and that the pod gets none until
+// it is ready again.
 func TestStopping(t *testing.T) {
-	b := newBench(t)
+	b := newFixture(t)
 	defer b.start()()
 	b.report("a", corev1.ConditionTrue, nil)
 	b.Set(web())
@@ -160,7 +160,7 @@ func TestStopping(t *testing.T) {
 	b.report("a", corev1.ConditionTrue, nil)
 	b.until("ab")
 
-	// The other one became ready just now, and no rules know it yet.
+	// The other pod has just become ready, and is not in the rules yet.
 	b.report("b", corev1.ConditionFalse, nil)
 	b.until("a")
 	b.report("b", corev1.ConditionTrue, nil)
@@ -174,10 +174,10 @@ func TestStopping(t *testing.T) {
 	b.until("a")
 	began = time.Now()
 	b.Stopping("b", true)()
-	require.Greater(t, time.Since(began), drainTime/2, "requests may be on their way")
+	require.Greater(t, time.Since(began), drainTime/2, "requests may be in flight")
 }
 
-// TestMarkWaiting: connections to a Service wait for a while when it has no pod yet, or none any more.
+// TestMarkWaiting checks the wait of a Service that has no endpoints.
 func TestMarkWaiting(t *testing.T) {
 	l, now := &loop{}, time.Now()
 	look := func(pods ...services.Pod) (waits bool, expires time.Duration) {
@@ -192,15 +192,15 @@ func TestMarkWaiting(t *testing.T) {
 		waits   bool
 		expires time.Duration
 	}{
-		{name: "it is new", waits: true, expires: waitTime},
-		{name: "nobody comes", after: waitTime},
+		{name: "it is new", waits: true, expires: endpointWait},
+		{name: "nobody comes", after: endpointWait},
 		{name: "it has one", pods: []services.Pod{podAt("a", "10.1.0.1")}},
-		{name: "that one goes", waits: true, expires: waitTime},
-		{name: "none comes", after: waitTime - time.Second, waits: true, expires: time.Second},
+		{name: "that one goes", waits: true, expires: endpointWait},
+		{name: "none comes", after: endpointWait - time.Second, waits: true, expires: time.Second},
 		{name: "none has come", after: time.Second},
 		{name: "and none comes", after: time.Hour},
 		{name: "it is back", pods: []services.Pod{podAt("a", "10.1.0.1")}},
-		{name: "it goes again", waits: true, expires: waitTime},
+		{name: "it goes again", waits: true, expires: endpointWait},
 	} {
 		now = now.Add(step.after)
 		waits, expires := look(step.pods...)
@@ -209,10 +209,10 @@ func TestMarkWaiting(t *testing.T) {
 	}
 }
 
-// TestWithoutServices: without Services nothing is done, and what the last one left is removed, also by
-// the next agent.
+// TestWithoutServices checks that the proxy is idle without Services, and cleans up after the last one, even across a
+// restart.
 func TestWithoutServices(t *testing.T) {
-	b := newBench(t)
+	b := newFixture(t)
 	stop := b.start()
 	b.report("a", corev1.ConditionTrue, nil)
 	b.Set(nil)
@@ -240,9 +240,9 @@ func TestWithoutServices(t *testing.T) {
 	require.Equal(t, before, b.rules.applied)
 }
 
-// TestKubeProxy: a machine whose Services somebody else serves is left alone.
+// TestKubeProxy checks that the proxy defers to kube-proxy.
 func TestKubeProxy(t *testing.T) {
-	b := newBench(t)
+	b := newFixture(t)
 	b.rules.other = "kube-proxy"
 	defer b.start()()
 	b.report("a", corev1.ConditionTrue, nil)
@@ -252,9 +252,9 @@ func TestKubeProxy(t *testing.T) {
 	require.Empty(t, b.rules.now())
 }
 
-// TestOff: an agent that is to have no Services removes what the one before it made.
+// TestOff checks that disabling Services removes the existing rules.
 func TestOff(t *testing.T) {
-	b := newBench(t)
+	b := newFixture(t)
 	stop := b.start()
 	b.report("a", corev1.ConditionTrue, nil)
 	b.Set(web())
@@ -268,9 +268,9 @@ func TestOff(t *testing.T) {
 	require.Empty(t, b.Env(&corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: "shop"}}))
 }
 
-// TestExternalName: names outside are looked up by the resolver of the machine.
+// TestExternalName checks that ExternalNames are resolved by the host's resolver.
 func TestExternalName(t *testing.T) {
-	b := newBench(t)
+	b := newFixture(t)
 	defer b.start()()
 	s := service().Service
 	s.Spec = corev1.ServiceSpec{Type: corev1.ServiceTypeExternalName, ExternalName: "localhost"}
@@ -278,9 +278,9 @@ func TestExternalName(t *testing.T) {
 	require.Eventually(t, func() bool { return strings.HasPrefix(b.Hosts("shop"), "127.0.0.1\tweb.shop") }, 10*time.Second, time.Millisecond)
 }
 
-// TestWithoutNFT: what is missing is said.
+// TestWithoutNFT checks that the error names the missing package.
 func TestWithoutNFT(t *testing.T) {
 	t.Setenv("PATH", t.TempDir())
 	err := NewTable("nodelet").Apply(t.Context(), []services.State{{Service: service()}})
-	require.EqualError(t, err, "cannot lead traffic to Services: the program nft is missing; install the package nftables")
+	require.EqualError(t, err, "cannot apply the Service rules: the program nft is missing; install the package nftables")
 }

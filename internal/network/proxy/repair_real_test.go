@@ -20,10 +20,10 @@ import (
 	"nodelet.dev/nodelet/internal/telemetry/events"
 )
 
-// enter moves a goroutine into the machine for the rest of its life.
+// enter moves a goroutine into the node's namespace permanently.
 func (l *lan) enter() {
 	goruntime.LockOSThread()
-	if err := netns.Set(l.machine); err != nil {
+	if err := netns.Set(l.node); err != nil {
 		panic(err) // never continue in the namespace of the host
 	}
 }
@@ -42,7 +42,7 @@ func (t lanTable) Watch(ctx context.Context, changed func()) {
 // proxy runs a Proxy in the machine. The result sets the Endpoints of its only Service.
 func (l *lan) proxy(affinity corev1.ServiceAffinity) (set func(ips ...string)) {
 	p := New(withHost(Options{
-		ClusterIPs: netip.MustParsePrefix("10.96.0.0/12"), Pods: cache.New(), Store: newBench(l.t).store,
+		ClusterIPs: netip.MustParsePrefix("10.96.0.0/12"), Pods: cache.New(), Store: newFixture(l.t).store,
 		Events: events.NewLog("nodelet", "edge"), Rules: lanTable{NewTable("nodelet"), l},
 		UpdateHosts: func(*corev1.Pod, []string, string) error { return nil },
 	}))
@@ -75,18 +75,18 @@ func (l *lan) await(what string, holds func() bool) {
 
 func (l *lan) awaitServer(name, what string) {
 	l.t.Helper()
-	l.await(what, func() bool { return strings.HasPrefix(l.ask(l.client.ns, "192.0.2.1:30080"), name+" ") })
+	l.await(what, func() bool { return strings.HasPrefix(l.request(l.client.ns, "192.0.2.1:30080"), name+" ") })
 }
 
 func TestRealEndpointsOutsidePodNetwork(t *testing.T) {
 	l := newLAN(t)
 	set := l.proxy(corev1.ServiceAffinityNone)
-	for name, server := range map[string]place{"nas": l.client, "host": {ns: l.machine, ip: "192.0.2.1"}} {
+	for name, server := range map[string]peer{"nas": l.client, "host": {ns: l.node, ip: "192.0.2.1"}} {
 		l.serve(server.ns, name, "tcp", 8080)
 		set(server.ip)
 		l.awaitServer(name, "the node port works")
-		require.Contains(t, l.ask(l.c.ns, "10.96.0.10:80"), name+" ")
-		require.Contains(t, l.ask(l.machine, "10.96.0.10:80"), name+" ")
+		require.Contains(t, l.request(l.c.ns, "10.96.0.10:80"), name+" ")
+		require.Contains(t, l.request(l.node, "10.96.0.10:80"), name+" ")
 	}
 }
 

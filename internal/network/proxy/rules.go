@@ -18,28 +18,27 @@ import (
 
 // Names in the table.
 const (
-	chainServices = "services"
-	chainMachine  = "machine-ports"
-	mapServices   = "service-ips"
-	mapMachine    = "machine-ports"
-	setIPs        = "cluster-ips"
-	setHairpin    = "hairpin"
+	chainServices  = "services"
+	chainNodePorts = "machine-ports"
+	mapServices    = "service-ips"
+	mapNodePorts   = "machine-ports"
+	setIPs         = "cluster-ips"
+	setHairpin     = "hairpin"
 )
 
 // isRemote matches connections with network.RemoteMark.
 const isRemote = "ct mark and " + network.RemoteMark + " != 0"
 
-// topology is what the rules have to know of the machine.
+// topology is the host configuration on which the rules depend.
 type topology struct {
-	// bridges are the networks in which pods answer each other without the machine seeing it: there
-	// the answer has to be sent to the machine.
+	// bridges are the networks whose pod-to-pod replies bypass netfilter, and so need masquerading.
 	bridges []netip.Prefix
 	dns     DNSRoute
 	access  Access
 }
 
-// readNetwork looks at the networks of the pods behind Services. Where the kernel shows us the traffic
-// within bridges, answers find their way and clients keep their address.
+// readNetwork finds the bridges of the endpoints. With br_netfilter there are none to masquerade, and clients keep
+// their source address.
 func readNetwork(states []services.State) topology {
 	text, err := readlimit.File("/proc/sys/net/bridge/bridge-nf-call-iptables", readlimit.System)
 	if err == nil && strings.TrimSpace(string(text)) == "1" {
@@ -68,11 +67,10 @@ func currentNetworks() (out []netip.Prefix) {
 	return slices.Compact(out)
 }
 
-// write adds to a transaction what makes the table as the Services want it. Without traffic to lead
-// there is no table.
+// write adds the steps that replace the table. If no rules are needed, they only delete it.
 func write(tx *knftables.Transaction, states []services.State, n topology) {
 	table := &knftables.Table{}
-	tx.Add(table) // so that there is one to delete
+	tx.Add(table) // deleting a missing table would fail
 	tx.Delete(table)
 	for _, o := range contentsOf(states, n) {
 		tx.Add(o)
@@ -92,7 +90,7 @@ func contentsOf(states []services.State, n topology) contents {
 	tx.Add(&knftables.Map{Name: mapServices, Type: "ipv4_addr . inet_proto . inet_service : verdict"})
 	local := anyPort(states, func(p services.Port) bool { return len(p.Local) > 0 })
 	if local {
-		tx.Add(&knftables.Map{Name: mapMachine, Type: "inet_proto . inet_service : verdict"})
+		tx.Add(&knftables.Map{Name: mapNodePorts, Type: "inet_proto . inet_service : verdict"})
 	}
 	writeBase(tx, local, n)
 	if anyPort(states, func(p services.Port) bool { return p.Remote }) {
@@ -116,33 +114,33 @@ func contentsOf(states []services.State, n topology) contents {
 	return *tx
 }
 
-// writeBase adds the chains that packets come to.
+// writeBase adds the base chains.
 func writeBase(tx *contents, local bool, n topology) {
 	tx.Add(&knftables.Chain{Name: chainServices})
 	tx.Add(&knftables.Rule{Chain: chainServices, Rule: "ip daddr . meta l4proto . th dport vmap @" + mapServices})
 	incoming, outgoing := []string{"jump " + chainServices}, []string{"jump " + chainServices}
-	if n.access.CloseClusterIPs { // what is not translated is rejected below
+	if n.access.CloseClusterIPs { // untranslated packets are rejected below
 		n.access.writeLocal(tx, chainClusterIPs, "goto "+chainServices)
 		incoming = []string{"ip daddr @" + setIPs + " jump " + chainClusterIPs}
 	}
 	if local {
-		// A program of the machine that listens keeps its port, also one that starts after the rules were made.
-		const toMachine, lead = "fib daddr type local ip daddr != 127.0.0.0/8", "meta l4proto . th dport vmap @" + mapMachine
-		tx.Add(&knftables.Chain{Name: chainMachine})
-		tx.Add(&knftables.Rule{Chain: chainMachine, Rule: "socket transparent { 0, 1 } return"})
-		tx.Add(&knftables.Rule{Chain: chainMachine, Rule: lead})
-		incoming = append(incoming, toMachine+" jump "+chainMachine)
-		outgoing = append(outgoing, toMachine+" "+lead)
+		// A host process keeps its port, even if it starts listening after the rules were written.
+		const toHost, dispatch = "fib daddr type local ip daddr != 127.0.0.0/8", "meta l4proto . th dport vmap @" + mapNodePorts
+		tx.Add(&knftables.Chain{Name: chainNodePorts})
+		tx.Add(&knftables.Rule{Chain: chainNodePorts, Rule: "socket transparent { 0, 1 } return"})
+		tx.Add(&knftables.Rule{Chain: chainNodePorts, Rule: dispatch})
+		incoming = append(incoming, toHost+" jump "+chainNodePorts)
+		outgoing = append(outgoing, toHost+" "+dispatch)
 	}
 	tx.base("nat-prerouting", knftables.NATType, knftables.PreroutingHook, knftables.DNATPriority, incoming...)
 	tx.base("nat-output", knftables.NATType, knftables.OutputHook, knftables.DNATPriority, outgoing...)
-	// A pod that reaches itself must take the answer for one of the machine.
+	// Hairpin traffic must be masqueraded, so that the reply returns through the host.
 	masquerade := []string{"ct status dnat ip saddr . ip daddr @" + setHairpin + " masquerade"}
 	for _, p := range n.bridges {
 		masquerade = append(masquerade, fmt.Sprintf("ct status dnat ip saddr %s ip daddr %s masquerade", p, p))
 	}
 	tx.base("nat-postrouting", knftables.NATType, knftables.PostroutingHook, knftables.SNATPriority, masquerade...)
-	// What still goes to the address of a Service leads nowhere: the client is told at once.
+	// Reject untranslated packets to a ClusterIP, so that clients fail fast.
 	reject := []string{"ip daddr @" + setIPs + " reject"}
 	if n.dns.Address.IsValid() {
 		reject = slices.Insert(reject, 0, fmt.Sprintf("oifname %q %s accept", n.dns.Link, isRemote))
@@ -157,7 +155,7 @@ func writeService(tx *contents, s *services.State, hairpin map[netip.Addr]bool) 
 	for i := range s.Ports {
 		p := &s.Ports[i]
 		protocol := strings.ToLower(string(p.Protocol))
-		verdict := "drop" // the client tries again by itself
+		verdict := "drop" // the client retransmits
 		if len(p.Targets) > 0 {
 			writePort(tx, s, p)
 			verdict = "goto " + portChain(s, p)
@@ -169,7 +167,7 @@ func writeService(tx *contents, s *services.State, hairpin map[netip.Addr]bool) 
 			Value: []string{verdict},
 		})
 		for _, port := range p.Local {
-			tx.Add(&knftables.Element{Map: mapMachine, Key: []string{protocol, strconv.Itoa(int(port))}, Value: []string{verdict}})
+			tx.Add(&knftables.Element{Map: mapNodePorts, Key: []string{protocol, strconv.Itoa(int(port))}, Value: []string{verdict}})
 		}
 		for _, t := range p.Targets {
 			if ip := t.Addr(); !hairpin[ip] {

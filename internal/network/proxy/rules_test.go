@@ -14,8 +14,8 @@ import (
 	"nodelet.dev/nodelet/internal/network/services"
 )
 
-// TestRules shows the rules of Services and pods, which are given as manifests with their defaults and
-// addresses. Lines begin with the bridges of pods whose traffic the kernel does not show.
+// TestRules compares the rules for Service and pod manifests with golden files. The arguments name the bridges that
+// bypass netfilter.
 func TestRules(t *testing.T) {
 	datadriven.RunTest(t, "testdata/rules", func(t *testing.T, d *datadriven.TestData) string {
 		t.Helper()

@@ -21,77 +21,76 @@ import (
 )
 
 const (
-	// firstLook is how long the pods of the agent before this one may take to be looked at: until
-	// then the rules stay as they are.
-	firstLook = 10 * time.Second
+	// initialSyncTimeout limits the wait for adopted pods to be inspected. The rules are unchanged until then.
+	initialSyncTimeout = 10 * time.Second
 	// checkPeriod is how often the machine is checked for other proxies and listening programs.
 	checkPeriod = time.Minute
 	// repairDelay limits the rate of repairs when another program keeps changing the table.
 	repairDelay = 250 * time.Millisecond
-	// batchDelay coalesces pod changes that affect no rule, because a round visits all pods.
+	// batchDelay coalesces pod changes that affect no rule, because a sync visits all pods.
 	batchDelay = 3 * time.Second
-	// retryPeriod is how soon rules are tried again that were refused.
+	// retryPeriod is the delay after the rules failed to apply.
 	retryPeriod = 10 * time.Second
-	// lookupPeriod is how often external names are looked up, and lookupRetry how soon one that failed.
+	// lookupPeriod is how often ExternalNames are resolved, and lookupRetry the delay after a failure.
 	lookupPeriod  = 5 * time.Minute
 	lookupRetry   = 30 * time.Second
 	lookupTimeout = 5 * time.Second
-	// waitTime is how long new connections to a Service without a ready pod wait for one: as long as
-	// most updates, and the start of all pods after a boot, take. Later they are refused.
-	waitTime = 30 * time.Second
+	// endpointWait is how long packets to a Service without endpoints are dropped instead of rejected, so that clients
+	// retry. It covers most updates and a boot.
+	endpointWait = 30 * time.Second
 )
 
-// Rules lead the traffic of Services to pods.
+// Rules programs the kernel to route Service traffic.
 type Rules interface {
-	// Apply makes the rules those of the Services, and removes them when there is nothing to lead.
+	// Apply sets the rules for the Services, or removes them if none are needed.
 	Apply(ctx context.Context, states []services.State) error
 	// SetDNS sets the route that the next Apply includes.
 	SetDNS(r DNSRoute)
 	// SetAccess sets the restrictions that the next Apply includes.
 	SetAccess(a Access)
-	// Check returns who else serves Services on this machine, "" for nobody. Rules that somebody has
-	// removed are made anew by the next Apply.
+	// Check returns the name of another Service proxy on the host, or "". If the table has been removed, the next Apply
+	// recreates it.
 	Check() (other string)
 	// Watch calls changed whenever the rules may have been modified, until ctx ends. The next Apply
 	// repairs them.
 	Watch(ctx context.Context, changed func())
-	// Listening returns the ports on which programs of this machine listen.
+	// Listening returns the ports that host processes listen on.
 	Listening() map[services.LocalPort]bool
 }
 
-// loop is what Run knows. It belongs to its goroutine.
+// loop is the state of Run's goroutine.
 type loop struct {
 	*Proxy
-	// active says that there may be rules, and names in hosts files.
+	// active means that rules or hosts entries may exist.
 	active     bool
 	checked    time.Time
 	nameserver *nameserver
-	// states are those of the last round, and nil before the first.
+	// states are those of the last sync, and nil before the first.
 	states []services.State
-	// hosts are the addresses and names that the hosts files of pods have.
+	// hosts is the last content written to each pod's hosts file.
 	hosts map[types.UID]hostsLines
-	// empty is since when Services have no pod that could get their traffic.
-	empty map[types.NamespacedName]time.Time
-	// told are the problems that events tell of, by Service.
-	told map[types.NamespacedName][]string
+	// emptySince records since when each Service has had no endpoints.
+	emptySince map[types.NamespacedName]time.Time
+	// reported are the problems that have been recorded as events, by Service.
+	reported map[types.NamespacedName][]string
 
-	lookups  sync.WaitGroup
-	answers  chan answer
-	external []string // names that were looked up last
-	lookupAt time.Time
+	lookups       sync.WaitGroup
+	lookupResults chan lookupResult
+	external      []string // names that were looked up last
+	lookupAt      time.Time
 }
 
-// Run works until ctx ends. Without Services and DNS it only waits.
+// Run syncs until ctx is done.
 func (p *Proxy) Run(ctx context.Context) error {
 	defer p.stops.close()
-	l := &loop{Proxy: p, told: map[types.NamespacedName][]string{}, answers: make(chan answer, 1)}
+	l := &loop{Proxy: p, reported: map[types.NamespacedName][]string{}, lookupResults: make(chan lookupResult, 1)}
 	defer l.lookups.Wait()
 	l.nameserver = newNameserver(p)
-	defer l.leave(context.WithoutCancel(ctx)) //nolint:forbidigo // it runs after ctx has ended, and Apply has its own limit
+	defer l.shutdown(context.WithoutCancel(ctx)) //nolint:forbidigo // it runs after ctx has ended, and Apply has its own limit
 	meta, err := p.Store.Meta(metaActive)
 	l.active = err != nil || len(meta) > 0
-	look, cancel := context.WithTimeout(ctx, firstLook)
-	p.Pods.WaitForSync(look)
+	syncCtx, cancel := context.WithTimeout(ctx, initialSyncTimeout)
+	p.Pods.WaitForSync(syncCtx)
 	cancel()
 	changes := make(chan struct{}, 1)
 	var watcher sync.WaitGroup
@@ -122,46 +121,46 @@ func (p *Proxy) Run(ctx context.Context) error {
 			batch = nil
 		case <-repair:
 			repair = nil
-		case a := <-l.answers:
-			l.take(a)
+		case a := <-l.lookupResults:
+			l.applyLookups(a)
 		}
 		timer.Stop()
-		if next := l.round(ctx); next > 0 {
+		if next := l.sync(ctx); next > 0 {
 			timer.Reset(next)
 		}
 	}
 }
 
-// leave stops the DNS server and updates the fallback, or removes its rules if no pod is left.
-func (l *loop) leave(ctx context.Context) {
-	if route, changed := l.nameserver.leave(); changed && l.states != nil {
+// shutdown stops the DNS server and updates the fallback, or removes its rules if no pod is left.
+func (l *loop) shutdown(ctx context.Context) {
+	if route, changed := l.nameserver.shutdown(); changed && l.states != nil {
 		l.Rules.SetDNS(route)
 		if l.Pods.Len() == 0 {
 			l.Rules.SetAccess(l.access(nil))
 		}
 		if err := l.Rules.Apply(ctx, l.states); err != nil {
-			klog.ErrorS(err, "Cannot update the rules of DNS before shutting down")
+			klog.ErrorS(err, "Cannot update the DNS rules before shutting down")
 		}
 	}
 }
 
-// round brings everything up to date, and returns when to look again at the latest, 0 for never.
-func (l *loop) round(ctx context.Context) time.Duration {
-	waiting, more := l.stops.requests()
+// sync updates the rules, DNS and hosts files. It returns the delay until the next sync, or 0 if none is needed.
+func (l *loop) sync(ctx context.Context) time.Duration {
+	waiting, more := l.stops.takeWaiters()
 	release := sync.OnceFunc(func() {
 		for _, c := range waiting {
 			close(c)
 		}
 	})
 	defer release()
-	clients, releaseClients := l.nameserver.demand()
+	clients, releaseClients := l.nameserver.takeClients()
 	defer releaseClients()
 	hasServices := len(*l.services.Load()) > 0
-	wanted := hasServices || l.nameserver.wanted(clients) || len(clients) > 0 && l.closesPods()
-	if !wanted && !l.active {
+	needed := hasServices || l.nameserver.needed(clients) || len(clients) > 0 && l.closesPods()
+	if !needed && !l.active {
 		return 0
 	}
-	if wanted && !l.active {
+	if needed && !l.active {
 		l.setActive(true)
 	}
 	if time.Since(l.checked) >= checkPeriod {
@@ -179,8 +178,8 @@ func (l *loop) round(ctx context.Context) time.Duration {
 	served := l.nameserver.publish(states, err)
 	l.setDNS(served)
 	l.updateHosts(states)
-	l.tell(states)
-	if !wanted && err == nil {
+	l.recordProblems(states)
+	if !needed && err == nil {
 		l.setActive(false)
 		return 0
 	}
@@ -188,11 +187,11 @@ func (l *loop) round(ctx context.Context) time.Duration {
 	if !hasServices && !more && served.address.IsValid() {
 		return 0 // DNS alone needs no periodic check
 	}
-	return l.nextRound(cmp.Or(err, l.nameserver.failure, l.nameserver.refusal) != nil, more, expires)
+	return l.nextSync(cmp.Or(err, l.nameserver.failure, l.nameserver.refusal) != nil, more, expires)
 }
 
-// nextRound returns the time until the earliest check, retry, lookup or expiry.
-func (l *loop) nextRound(failed, stopping bool, expires time.Duration) time.Duration {
+// nextSync returns the time until the earliest check, retry, lookup or expiry.
+func (l *loop) nextSync(failed, stopping bool, expires time.Duration) time.Duration {
 	next := time.Until(l.checked.Add(checkPeriod))
 	if failed {
 		next = min(next, retryPeriod)
@@ -209,11 +208,11 @@ func (l *loop) nextRound(failed, stopping bool, expires time.Duration) time.Dura
 	return max(next, time.Millisecond)
 }
 
-// markWaiting finds the Services that wait for a pod, and returns after how long the first of them
-// counts as down, 0 for none.
+// markWaiting sets Waiting on the Services that recently lost their endpoints, and returns the time until the first
+// such wait expires, or 0.
 func (l *loop) markWaiting(states []services.State, now time.Time) (expires time.Duration) {
-	before := l.empty
-	l.empty = map[types.NamespacedName]time.Time{}
+	before := l.emptySince
+	l.emptySince = map[types.NamespacedName]time.Time{}
 	for i := range states {
 		s := &states[i]
 		if len(s.Endpoints)+len(s.Backends) > 0 {
@@ -224,8 +223,8 @@ func (l *loop) markWaiting(states []services.State, now time.Time) (expires time
 		if !known {
 			since = now
 		}
-		l.empty[key] = since
-		if left := waitTime - now.Sub(since); left > 0 {
+		l.emptySince[key] = since
+		if left := endpointWait - now.Sub(since); left > 0 {
 			s.Waiting = true
 			if expires == 0 || left < expires {
 				expires = left
@@ -235,7 +234,7 @@ func (l *loop) markWaiting(states []services.State, now time.Time) (expires time
 	return expires
 }
 
-// setActive notes on disk that there is something to clean up when the last Service has gone.
+// setActive persists whether there may be rules to clean up.
 func (l *loop) setActive(active bool) {
 	var value []byte
 	if active {
@@ -247,16 +246,16 @@ func (l *loop) setActive(active bool) {
 	l.active = active
 }
 
-// change puts other facts in force.
-func (l *loop) change(f func(*facts)) {
-	next := *l.facts.Load()
+// updateSnapshot publishes a modified copy of the snapshot.
+func (l *loop) updateSnapshot(f func(*snapshot)) {
+	next := *l.snapshot.Load()
 	f(&next)
-	l.facts.Store(&next)
+	l.snapshot.Store(&next)
 }
 
-func (l *loop) setDNS(next dnsFacts) {
-	before := l.facts.Load().dns
-	l.change(func(f *facts) { f.dns = next })
+func (l *loop) setDNS(next dnsStatus) {
+	before := l.snapshot.Load().dns
+	l.updateSnapshot(func(f *snapshot) { f.dns = next })
 	if next.address != before.address {
 		l.dnsChanged.Notify()
 	}
@@ -267,19 +266,19 @@ func (l *loop) check() {
 	if l.Rules == nil {
 		return
 	}
-	other, before := l.Rules.Check(), l.facts.Load().other
-	l.change(func(f *facts) { f.other, f.listening = other, l.Rules.Listening() })
+	other, before := l.Rules.Check(), l.snapshot.Load().otherProxy
+	l.updateSnapshot(func(f *snapshot) { f.otherProxy, f.listening = other, l.Rules.Listening() })
 	switch {
 	case other == before:
 	case other != "":
 		l.Events.Node(corev1.EventTypeNormal, "ServicesOff",
-			other+" serves the Services of this machine, and nodelet leaves them to it; if it is gone, remove its rules")
+			other+" serves the Services of this machine, so nodelet does not; if it was uninstalled, remove its rules")
 	default:
-		l.Events.Node(corev1.EventTypeNormal, "ServicesOn", "Nobody else serves the Services of this machine any more; nodelet does")
+		l.Events.Node(corev1.EventTypeNormal, "ServicesOn", "The other Service proxy is gone; nodelet serves Services again")
 	}
 }
 
-// apply brings the rules up to date. What fails is told once, and tried again with the next check.
+// apply updates the rules, and records an event when they start or stop failing.
 func (l *loop) apply(ctx context.Context, states []services.State) error {
 	if l.Rules == nil {
 		return nil
@@ -294,10 +293,10 @@ func (l *loop) apply(ctx context.Context, states []services.State) error {
 	} else {
 		l.stops.applied(states)
 	}
-	if before := l.facts.Load().problem; problem != before {
-		l.change(func(f *facts) { f.problem = problem })
+	if before := l.snapshot.Load().problem; problem != before {
+		l.updateSnapshot(func(f *snapshot) { f.problem = problem })
 		if problem != "" {
-			l.Events.Node(corev1.EventTypeWarning, "ServicesUnavailable", problem+"; pods run, and do not reach Services by their addresses")
+			l.Events.Node(corev1.EventTypeWarning, "ServicesUnavailable", problem+"; pods keep running but cannot reach ClusterIPs")
 		} else {
 			l.Events.Node(corev1.EventTypeNormal, "ServicesAvailable", "Services work again")
 		}
@@ -305,16 +304,16 @@ func (l *loop) apply(ctx context.Context, states []services.State) error {
 	return err
 }
 
-// hostsLines is what changes in the hosts file of a pod. Pods of a namespace share the text of the names.
+// hostsLines is the variable part of a pod's hosts file. Pods in one namespace share names.
 type hostsLines struct{ addresses, names string }
 
-// updateHosts brings the hosts files up to date of pods that have other names now, or other addresses.
+// updateHosts rewrites the hosts files whose names or addresses have changed.
 func (l *loop) updateHosts(states []services.State) {
 	names, lines := l.names(states), map[string]string{}
 	next := map[types.UID]hostsLines{}
 	for _, r := range l.Pods.Started() {
 		if r.Status == nil || len(r.Status.PodIPs) == 0 {
-			continue // its file is written with its containers
+			continue // the file is written when its containers start
 		}
 		ns, uid := r.Pod.Namespace, r.Pod.UID
 		if _, known := lines[ns]; !known {
@@ -333,8 +332,8 @@ func (l *loop) updateHosts(states []services.State) {
 	l.hosts = next
 }
 
-// tell records an event for each problem of a Service that is new.
-func (l *loop) tell(states []services.State) {
+// recordProblems records an event for each new problem of a Service.
+func (l *loop) recordProblems(states []services.State) {
 	next := map[types.NamespacedName][]string{}
 	for i := range states {
 		s := &states[i]
@@ -343,22 +342,22 @@ func (l *loop) tell(states []services.State) {
 			next[key] = s.Problems
 		}
 		for _, text := range s.Problems {
-			if !slices.Contains(l.told[key], text) {
+			if !slices.Contains(l.reported[key], text) {
 				l.Events.Add(corev1.ObjectReference{APIVersion: "v1", Kind: "Service", Namespace: key.Namespace, Name: key.Name},
 					corev1.EventTypeWarning, "ServiceProblem", text)
 			}
 		}
 	}
-	l.told = next
+	l.reported = next
 }
 
-// answer is what became of a round of lookups.
-type answer struct {
+// lookupResult is the result of resolving all ExternalNames.
+type lookupResult struct {
 	found  map[string][]netip.Addr
 	failed bool
 }
 
-// lookUp looks up external names in the background when it is time.
+// lookUp resolves the ExternalNames in the background, if they have changed or are due.
 func (l *loop) lookUp(ctx context.Context) {
 	names := services.ExternalNames(*l.services.Load(), l.ClusterDomain)
 	if len(names) == 0 || slices.Equal(names, l.external) && time.Now().Before(l.lookupAt) {
@@ -367,10 +366,10 @@ func (l *loop) lookUp(ctx context.Context) {
 	}
 	l.external, l.lookupAt = names, time.Now().Add(lookupPeriod)
 	l.lookups.Go(func() {
-		a := answer{found: map[string][]netip.Addr{}}
+		a := lookupResult{found: map[string][]netip.Addr{}}
 		for _, name := range names {
-			bound, cancel := context.WithTimeout(ctx, lookupTimeout)
-			ips, err := net.DefaultResolver.LookupNetIP(bound, "ip4", name)
+			lookupCtx, cancel := context.WithTimeout(ctx, lookupTimeout)
+			ips, err := net.DefaultResolver.LookupNetIP(lookupCtx, "ip4", name)
 			cancel()
 			if err != nil {
 				klog.V(1).InfoS("Cannot look up the external name of a Service", "name", name, "err", err)
@@ -384,15 +383,15 @@ func (l *loop) lookUp(ctx context.Context) {
 			a.found[name] = ips
 		}
 		select {
-		case l.answers <- a:
+		case l.lookupResults <- a:
 		case <-ctx.Done():
 		}
 	})
 }
 
-// take takes the addresses of external names. One that cannot be looked up now keeps what it had.
-func (l *loop) take(a answer) {
-	l.change(func(f *facts) {
+// applyLookups publishes the resolved addresses. A name that failed keeps its previous ones.
+func (l *loop) applyLookups(a lookupResult) {
+	l.updateSnapshot(func(f *snapshot) {
 		resolved := map[string][]netip.Addr{}
 		for _, name := range l.external {
 			if had, known := f.resolved[name]; known {

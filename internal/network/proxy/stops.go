@@ -10,45 +10,44 @@ import (
 )
 
 const (
-	// applyTimeout is how long a container that is to stop waits at most until its pod is out of the
-	// rules.
+	// applyTimeout limits how long stopping a container waits for its pod's removal from the rules.
 	applyTimeout = time.Second
-	// drainTime is how long it goes on then, for requests that were on their way.
+	// drainTime is the additional wait for requests in flight.
 	drainTime = 100 * time.Millisecond
-	// settleTime is how long a pod counts as stopping after one of its containers was stopped, if it
-	// is ready all the same.
+	// settleTime is how long a pod that stays ready counts as stopping after one of its containers was stopped.
 	settleTime = time.Second
 )
 
-// stops knows the pods of which a container is about to be stopped.
-type stops struct {
-	mu      sync.Mutex // guards the fields below for a few lines at a time
+// stopTracker tracks the pods in which a container is being stopped.
+type stopTracker struct {
+	mu      sync.Mutex // guards the fields below
 	pods    map[types.UID]stop
-	waiting []chan struct{} // closed when the rules know of all above
-	// behind are the pods that get traffic by the rules.
-	behind map[types.UID]bool
-	// left is when pods were taken out of the rules, for a short time.
-	left   map[types.UID]time.Time
-	closed bool
+	waiting []chan struct{} // closed once the rules reflect pods
+	// endpoints are the pods that are endpoints in the applied rules.
+	endpoints map[types.UID]bool
+	// removedAt records when pods were recently removed from the rules.
+	removedAt map[types.UID]time.Time
+	closed    bool
 }
 
 type stop struct {
-	running int       // calls that stop a container
-	ended   time.Time // the last one
-	ending  bool      // one of them sends the stop signal to a server
+	running     int       // stops in progress
+	ended       time.Time // when the last one finished
+	terminating bool      // a serving container is getting its stop signal
 }
 
-func newStops() *stops { return &stops{pods: map[types.UID]stop{}, left: map[types.UID]time.Time{}} }
+func newStopTracker() *stopTracker {
+	return &stopTracker{pods: map[types.UID]stop{}, removedAt: map[types.UID]time.Time{}}
+}
 
-// Stopping is called before a container of a pod is stopped, and what it returns afterwards. Traffic
-// of Services goes to other pods meanwhile: when there are some it returns only after that is so. Where
-// there are none, new connections wait once a server is ending, and go on to this pod until then. Pods
-// that no Service selects do not wait.
-func (p *Proxy) Stopping(uid types.UID, ending bool) (done func()) {
+// Stopping must be called before a container is stopped, and done afterwards. It blocks until the pod's Service traffic
+// has moved to other endpoints. A Service's last endpoint keeps its traffic unless terminating is set; new connections
+// then wait for a new endpoint. It does not block for a pod that no Service selects.
+func (p *Proxy) Stopping(uid types.UID, terminating bool) (done func()) {
 	if len(*p.services.Load()) == 0 {
 		return func() {}
 	}
-	if applied := p.stops.begin(uid, ending); applied != nil {
+	if applied := p.stops.begin(uid, terminating); applied != nil {
 		p.Wake()
 		select {
 		case <-applied:
@@ -62,34 +61,33 @@ func (p *Proxy) Stopping(uid types.UID, ending bool) (done func()) {
 	}
 }
 
-// begin notes that a container of a pod is about to be stopped. The result is closed when the rules
-// know it; it is nil when the pod is in none. Whether another pod can take the traffic only the next
-// rules tell: that one may have become ready just now.
-func (s *stops) begin(uid types.UID, ending bool) (applied chan struct{}) {
+// begin records a stop. The result is closed once the rules reflect it, and is nil if the pod is not an endpoint. Even
+// a sole endpoint waits for a sync, because another pod may have just become ready.
+func (s *stopTracker) begin(uid types.UID, terminating bool) (applied chan struct{}) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	one := s.pods[uid]
 	one.running++
-	one.ending = one.ending || ending
+	one.terminating = one.terminating || terminating
 	s.pods[uid] = one
-	if s.behind[uid] && !s.closed {
+	if s.endpoints[uid] && !s.closed {
 		applied = make(chan struct{})
 		s.waiting = append(s.waiting, applied)
 	}
 	return applied
 }
 
-// drained returns until when requests may be on their way to a pod that was taken out of the rules.
-func (s *stops) drained(uid types.UID) time.Time {
+// drained returns the time until which requests to a removed endpoint may be in flight.
+func (s *stopTracker) drained(uid types.UID) time.Time {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if at, left := s.left[uid]; left {
+	if at, left := s.removedAt[uid]; left {
 		return at.Add(drainTime)
 	}
 	return time.Time{}
 }
 
-func (s *stops) end(uid types.UID) {
+func (s *stopTracker) end(uid types.UID) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if one, known := s.pods[uid]; known {
@@ -99,9 +97,8 @@ func (s *stops) end(uid types.UID) {
 	}
 }
 
-// settle forgets that a container was stopped: the pod is not ready for it, and counts again as soon as
-// it is.
-func (s *stops) settle(uid types.UID) {
+// settle clears the finished stops of an unready pod, so that it gets traffic as soon as it is ready again.
+func (s *stopTracker) settle(uid types.UID) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.pods[uid].running == 0 {
@@ -109,18 +106,16 @@ func (s *stops) settle(uid types.UID) {
 	}
 }
 
-// of reports whether a container of a pod is about to be stopped, or was just now, and whether it is a
-// server.
-func (s *stops) of(uid types.UID) (stopping, ending bool) {
+// state returns a pod's values for services.Pod.
+func (s *stopTracker) state(uid types.UID) (stopping, terminating bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	one, known := s.pods[uid]
-	return known, one.ending
+	return known, one.terminating
 }
 
-// requests returns those who wait for the next rules, and forgets what is long over. more says that
-// there is something left to forget.
-func (s *stops) requests() (waiting []chan struct{}, more bool) {
+// takeWaiters expires old entries and returns the callers that wait for the next sync. more means that entries remain.
+func (s *stopTracker) takeWaiters() (waiting []chan struct{}, more bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for uid, one := range s.pods {
@@ -128,37 +123,37 @@ func (s *stops) requests() (waiting []chan struct{}, more bool) {
 			delete(s.pods, uid)
 		}
 	}
-	for uid, at := range s.left {
+	for uid, at := range s.removedAt {
 		if time.Since(at) >= settleTime {
-			delete(s.left, uid)
+			delete(s.removedAt, uid)
 		}
 	}
 	waiting, s.waiting = s.waiting, nil
-	return waiting, len(s.pods)+len(s.left) > 0
+	return waiting, len(s.pods)+len(s.removedAt) > 0
 }
 
-// applied takes the rules that are in force.
-func (s *stops) applied(states []services.State) {
-	behind := map[types.UID]bool{}
+// applied records the endpoints of the applied rules.
+func (s *stopTracker) applied(states []services.State) {
+	endpoints := map[types.UID]bool{}
 	for i := range states {
 		if st := &states[i]; st.HasRules() {
 			for _, e := range st.Endpoints {
-				behind[e.UID] = true
+				endpoints[e.UID] = true
 			}
 		}
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for uid := range s.behind {
-		if _, still := behind[uid]; !still {
-			s.left[uid] = time.Now()
+	for uid := range s.endpoints {
+		if _, still := endpoints[uid]; !still {
+			s.removedAt[uid] = time.Now()
 		}
 	}
-	s.behind = behind
+	s.endpoints = endpoints
 }
 
-// close lets everybody go who waits: no rules are made any more.
-func (s *stops) close() {
+// close releases all waiters at shutdown.
+func (s *stopTracker) close() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.closed = true

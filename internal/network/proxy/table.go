@@ -20,20 +20,20 @@ import (
 	"nodelet.dev/nodelet/internal/network/services"
 )
 
-// applyLimit bounds a call of nft.
-const applyLimit = 10 * time.Second
+// nftTimeout bounds a call of nft.
+const nftTimeout = 10 * time.Second
 
-// errSlow is not a refusal: on a slow machine, the first call after a boot waits for kernel modules.
-var errSlow = fmt.Errorf("cannot set the rules of Services: nft did not finish within %s", applyLimit)
+// errNFTTimeout is not a refusal: on a slow machine, the first call after a boot waits for kernel modules.
+var errNFTTimeout = fmt.Errorf("cannot apply the Service rules: nft did not finish within %s", nftTimeout)
 
-// Table is a table of nftables with the rules of all Services. It belongs to one goroutine, except Watch.
+// Table is the nftables table of all Services. Only Watch is safe for concurrent use.
 type Table struct {
 	name string
-	nft  knftables.Interface // nil while it does not work
-	// failure is why it did not work when it was last tried.
+	nft  knftables.Interface // nil while nftables is unavailable
+	// failure is the error of the last attempt to open nftables.
 	failure error
 	tried   time.Time
-	// applied is the transaction that made the table as it is, "" when that is not known.
+	// applied is the text of the last applied transaction, or "" if the table's state is unknown.
 	applied string
 	flows   udpFlows
 	routes  fallbackRoutes
@@ -44,7 +44,7 @@ type Table struct {
 	modified   atomic.Uint32
 }
 
-// NewTable returns the table of a name. Nothing is done before the first Apply.
+// NewTable does not touch nftables before the first Apply.
 func NewTable(name string) *Table { return &Table{name: name} }
 
 // SetDNS implements Rules.
@@ -56,8 +56,7 @@ func (t *Table) SetDNS(r DNSRoute) {
 // SetAccess implements Rules.
 func (t *Table) SetAccess(a Access) { t.access = a }
 
-// Apply implements Rules. The whole table changes in one step, so that no packet meets a part of
-// it; connections that are open keep their pod.
+// Apply implements Rules. The update is atomic, and established connections keep their endpoint.
 func (t *Table) Apply(ctx context.Context, states []services.State) error {
 	if err := t.open(); err != nil {
 		return err
@@ -72,14 +71,14 @@ func (t *Table) Apply(ctx context.Context, states []services.State) error {
 		began := time.Now()
 		if !t.update(ctx, states, n) {
 			if err := t.run(ctx, tx); err != nil {
-				if t.applied = ""; errors.Is(err, errSlow) {
+				if t.applied = ""; errors.Is(err, errNFTTimeout) {
 					return err
 				}
-				return fmt.Errorf("cannot lead traffic to Services: nft refuses the rules; the kernel needs nf_tables with NAT: %w", err)
+				return fmt.Errorf("cannot apply the Service rules: nft rejected them; the kernel needs nf_tables with NAT: %w", err)
 			}
 		}
 		t.applied = text
-		klog.V(2).InfoS("The rules of Services are in force", "took", time.Since(began))
+		klog.V(2).InfoS("Applied the Service rules", "took", time.Since(began))
 	}
 	if err := t.routes.update(t.name, states, t.dns.Address); err != nil {
 		klog.ErrorS(err, "Cannot set the routes of Services; the machine reaches them only while it has a default route")
@@ -98,7 +97,7 @@ func (t *Table) update(ctx context.Context, states []services.State, n topology)
 	if len(want) == 0 {
 		return false
 	}
-	ctx, cancel := context.WithTimeout(ctx, applyLimit)
+	ctx, cancel := context.WithTimeout(ctx, nftTimeout)
 	defer cancel()
 	existing, err := t.nft.ListAll(ctx)
 	if err == nil {
@@ -120,10 +119,10 @@ func (t *Table) run(ctx context.Context, tx *knftables.Transaction) error {
 		return err
 	}
 	t.generation = before + 1
-	ctx, cancel := context.WithTimeout(ctx, applyLimit)
+	ctx, cancel := context.WithTimeout(ctx, nftTimeout)
 	defer cancel()
 	if err = t.nft.Run(ctx, tx); err != nil && ctx.Err() != nil {
-		return errSlow
+		return errNFTTimeout
 	}
 	return err
 }
@@ -136,7 +135,7 @@ func (t *Table) Watch(ctx context.Context, changed func()) {
 	})
 }
 
-// open finds out whether nftables works. What does not is tried again after a while.
+// open initializes nft. A failure is cached for half a check period.
 func (t *Table) open() error {
 	if t.nft != nil || t.failure != nil && time.Since(t.tried) < checkPeriod/2 {
 		return t.failure
@@ -147,9 +146,9 @@ func (t *Table) open() error {
 	case t.failure == nil:
 		return nil
 	case errors.Is(t.failure, exec.ErrNotFound):
-		t.failure = errors.New("cannot lead traffic to Services: the program nft is missing; install the package nftables")
+		t.failure = errors.New("cannot apply the Service rules: the program nft is missing; install the package nftables")
 	default:
-		t.failure = fmt.Errorf("cannot lead traffic to Services: nftables does not work on this machine: %w", t.failure)
+		t.failure = fmt.Errorf("cannot apply the Service rules: nftables does not work on this machine: %w", t.failure)
 	}
 	t.nft = nil
 	return t.failure
@@ -158,7 +157,7 @@ func (t *Table) open() error {
 // Check implements Rules.
 func (t *Table) Check() (other string) {
 	t.routes.installed = nil
-	// What these do is not to be seen in nftables.
+	// IPVS and eBPF proxies are not visible in nftables.
 	for link, name := range map[string]string{"kube-ipvs0": "kube-proxy", "cilium_host": "Cilium"} {
 		if _, err := net.InterfaceByName(link); err == nil {
 			return name
@@ -166,7 +165,7 @@ func (t *Table) Check() (other string) {
 	}
 	conn, err := nftables.New()
 	if err != nil {
-		return "" // Apply says what is wrong
+		return "" // Apply reports the error
 	}
 	chains, err := conn.ListChainsOfTableFamily(nftables.TableFamilyIPv4)
 	if err != nil {
@@ -187,8 +186,7 @@ func (t *Table) Check() (other string) {
 	return other
 }
 
-// Listening implements Rules. What the kernel does not tell counts as free: the rules themselves leave
-// the packets alone for which a program of the machine listens.
+// Listening implements Rules. Errors are tolerated, because the rules themselves skip ports with a listening socket.
 func (*Table) Listening() map[services.LocalPort]bool {
 	out := map[services.LocalPort]bool{}
 	for protocol, list := range map[corev1.Protocol]func(family uint8) ([]*netlink.Socket, error){
@@ -197,11 +195,11 @@ func (*Table) Listening() map[services.LocalPort]bool {
 		for _, family := range []uint8{unix.AF_INET, unix.AF_INET6} {
 			sockets, err := list(family)
 			if err != nil {
-				klog.V(2).InfoS("Cannot list the sockets of the machine", "protocol", protocol, "err", err)
+				klog.V(2).InfoS("Cannot list the host's sockets", "protocol", protocol, "err", err)
 				continue
 			}
 			for _, s := range sockets {
-				// One of UDP that has no peer gets what anybody sends.
+				// An unconnected UDP socket counts as listening.
 				if (protocol == corev1.ProtocolUDP || s.State == netlink.TCP_LISTEN) && s.ID.DestinationPort == 0 && !s.ID.Source.IsLoopback() {
 					out[services.LocalPort{Protocol: protocol, Port: int32(s.ID.SourcePort)}] = true
 				}

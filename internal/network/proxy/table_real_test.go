@@ -33,8 +33,7 @@ func service(ports ...corev1.ServicePort) services.Service {
 	}}
 }
 
-// TestRealTable leads traffic between network namespaces, with and without a kernel that shows what
-// is sent within a bridge.
+// TestRealTable routes traffic between network namespaces, with and without br_netfilter.
 func TestRealTable(t *testing.T) {
 	const shown = "/proc/sys/net/bridge/bridge-nf-call-iptables"
 	for _, filter := range []string{"1", "0"} {
@@ -51,13 +50,13 @@ func TestRealTable(t *testing.T) {
 			s := service(web, ssh, dns)
 			a, b := podAt("a", l.a.ip), podAt("b", l.b.ip)
 			for _, p := range []struct {
-				place
+				peer
 				name string
 			}{{l.a, "a"}, {l.b, "b"}} {
 				l.serve(p.ns, p.name, "tcp", 8080)
 				l.serve(p.ns, p.name, "udp", 5353)
 			}
-			l.serve(l.machine, "sshd", "tcp", 22)
+			l.serve(l.node, "sshd", "tcp", 22)
 			table := NewTable("nodelet")
 			apply := func(pods ...services.Pod) {
 				t.Helper()
@@ -69,8 +68,8 @@ func TestRealTable(t *testing.T) {
 			require.True(t, listening[services.LocalPort{Protocol: corev1.ProtocolTCP, Port: 22}])
 			require.Len(t, listening, 1)
 
-			// From a pod, from one that is behind the Service itself, from the machine and from outside.
-			for _, from := range []place{l.c, l.a, {ns: l.machine}} {
+			// From another pod, from an endpoint, from the host and from outside.
+			for _, from := range []peer{l.c, l.a, {ns: l.node}} {
 				found := l.servers(from.ns, "10.96.0.10:80")
 				require.Equal(t, 30, found["a"]+found["b"], "%v", found)
 				require.Len(t, found, 2)
@@ -79,14 +78,14 @@ func TestRealTable(t *testing.T) {
 				found := l.servers(l.client.ns, address)
 				require.Equal(t, 30, found["a"]+found["b"], "%v", found)
 			}
-			require.Contains(t, l.ask(l.client.ns, "192.0.2.1:80"), " 192.0.2.2", "the address of the client")
+			require.Contains(t, l.request(l.client.ns, "192.0.2.1:80"), " 192.0.2.2", "the address of the client")
 			if filter == "1" {
-				require.Contains(t, l.ask(l.c.ns, "10.96.0.10:80"), " "+l.c.ip, "the address of the client")
+				require.Contains(t, l.request(l.c.ns, "10.96.0.10:80"), " "+l.c.ip, "the address of the client")
 			}
-			require.Contains(t, l.ask(l.client.ns, "192.0.2.1:22"), "sshd", "a program of the machine keeps its port")
-			require.Contains(t, l.ask(l.c.ns, "10.96.0.10:81"), "refused")
+			require.Contains(t, l.request(l.client.ns, "192.0.2.1:22"), "sshd", "a host process keeps its port")
+			require.Contains(t, l.request(l.c.ns, "10.96.0.10:81"), "refused")
 
-			// A client that goes on sending comes to another pod when its own is gone.
+			// An active UDP flow moves to another pod when its endpoint is removed.
 			send := l.sender(l.c.ns, "10.96.0.10:53")
 			first := send()
 			require.Contains(t, []string{"a", "b"}, first)
@@ -96,26 +95,26 @@ func TestRealTable(t *testing.T) {
 			require.Equal(t, map[string]int{stays.Name: 30}, l.servers(l.c.ns, "10.96.0.10:80"))
 
 			apply()
-			for _, from := range []place{l.c, {ns: l.machine}} {
-				require.Contains(t, l.ask(from.ns, "10.96.0.10:80"), "refused")
+			for _, from := range []peer{l.c, {ns: l.node}} {
+				require.Contains(t, l.request(from.ns, "10.96.0.10:80"), "refused")
 			}
 
 			// Connections wait for a pod that is expected.
 			states := services.Resolve([]services.Service{s}, nil, nil)
 			states[0].Waiting = true
 			require.NoError(t, table.Apply(t.Context(), states))
-			answers := make(chan string, 3)
-			for from, address := range map[*place]string{&l.c: "10.96.0.10:80", {ns: l.machine}: "10.96.0.10:80", &l.client: "192.0.2.1:30080"} {
+			lookupResults := make(chan string, 3)
+			for from, address := range map[*peer]string{&l.c: "10.96.0.10:80", {ns: l.node}: "10.96.0.10:80", &l.client: "192.0.2.1:30080"} {
 				go func() {
-					goruntime.LockOSThread() // for good: it changes the namespace
-					answers <- l.ask(from.ns, address)
+					goruntime.LockOSThread() // never unlocked, because it changes the namespace
+					lookupResults <- l.request(from.ns, address)
 				}()
 			}
 			time.Sleep(time.Second / 4)
-			require.Empty(t, answers)
+			require.Empty(t, lookupResults)
 			apply(a)
-			for range cap(answers) {
-				require.Contains(t, <-answers, "a ")
+			for range cap(lookupResults) {
+				require.Contains(t, <-lookupResults, "a ")
 			}
 
 			s.Spec.SessionAffinity = corev1.ServiceAffinityClientIP

@@ -69,7 +69,7 @@ func TestRealStaleUDPFlows(t *testing.T) {
 func affinityLAN(t *testing.T) (l *lan, pods []services.Pod, ask func(first byte) string) {
 	t.Helper()
 	l = newLAN(t)
-	for i, p := range []place{l.a, l.b, l.c} {
+	for i, p := range []peer{l.a, l.b, l.c} {
 		pods = append(pods, podAt("abc"[i:i+1], p.ip))
 		l.serve(p.ns, pods[i].Name, "tcp", 8080)
 	}

@@ -28,14 +28,13 @@ func CheckNodePort(port int32) error {
 	return nil
 }
 
-// staticAddresses is how many addresses at the beginning of the range are left for Services that ask
-// for a certain one.
+// staticAddresses is the size of the band at the start of the range that is reserved for explicit clusterIPs.
 const staticAddresses = 256
 
-// Allocation is what the node gave a Service, which keeps it as long as it exists.
+// Allocation is a Service's ClusterIP and node ports. They are stable while the Service exists.
 type Allocation struct {
 	ClusterIP string `json:"clusterIP,omitempty"`
-	// NodePorts are by port of the Service, as in TCP/80.
+	// NodePorts are keyed by Service port, such as TCP/80.
 	NodePorts map[string]int32 `json:"nodePorts,omitempty"`
 }
 
@@ -44,17 +43,17 @@ type Service struct {
 	*corev1.Service
 	// Backends get the traffic of a Service without a selector.
 	Backends []Backend
-	// Problems say what of it does not work, and what to do.
+	// Problems are messages for the user.
 	Problems []string
 	// API marks the Service of the agent's own API, which has no manifest.
 	API bool
 }
 
-// Ranges say where addresses come from.
+// Ranges constrains the allocation of ClusterIPs.
 type Ranges struct {
 	// ClusterIPs is a range of IPv4 addresses.
 	ClusterIPs netip.Prefix
-	// Networks are those that the machine is in. No Service is given an address of theirs.
+	// Networks are the host's networks, whose addresses are never allocated.
 	Networks []netip.Prefix
 }
 
@@ -62,23 +61,23 @@ func (r Ranges) inNetwork(ip netip.Addr) bool {
 	return slices.ContainsFunc(r.Networks, func(p netip.Prefix) bool { return p.Contains(ip) })
 }
 
-// Allocate gives the Services, which have their defaults, addresses and node ports. A Service keeps
-// what was stored for it, whoever else asks for that. The result is in the order of the list.
+// Allocate assigns ClusterIPs and node ports to defaulted Services, and returns them in order. Stored allocations take
+// precedence over requests.
 func Allocate(list []*corev1.Service, stored map[types.NamespacedName]Allocation, r Ranges) []Service {
 	a := allocator{Ranges: r, ips: map[netip.Addr]types.NamespacedName{}, ports: map[LocalPort]types.NamespacedName{}}
 	out := make([]Service, 0, len(list))
 	for _, s := range list {
 		out = append(out, Service{Service: unallocated(s)})
 	}
-	for _, pass := range []func(s *Service, asked *corev1.Service, stored Allocation){a.keep, a.request, a.choose} {
-		for i, asked := range list {
-			pass(&out[i], asked, stored[pod.KeyOf(asked)])
+	for _, pass := range []func(s *Service, desired *corev1.Service, stored Allocation){a.restore, a.request, a.choose} {
+		for i, desired := range list {
+			pass(&out[i], desired, stored[pod.KeyOf(desired)])
 		}
 	}
 	return out
 }
 
-// Allocation returns what is to be stored for a Service.
+// Allocation returns the allocation to store.
 func (s *Service) Allocation() Allocation {
 	out := Allocation{}
 	if s.hasIP() {
@@ -105,7 +104,7 @@ func (s *Service) problem(format string, args ...any) {
 
 func portKey(p *corev1.ServicePort) string { return fmt.Sprintf("%s/%d", p.Protocol, p.Port) }
 
-// unallocated returns a copy of a Service without the address and the node ports that it asks for.
+// unallocated returns a copy without the requested ClusterIP and node ports.
 func unallocated(s *corev1.Service) *corev1.Service {
 	out := *s
 	if wantsIP(s) {
@@ -134,7 +133,7 @@ func wantsNodePort(s *corev1.Service, p *corev1.ServicePort) bool {
 	}
 }
 
-// allocator knows who has what.
+// allocator maps addresses and ports to their owners.
 type allocator struct {
 	Ranges
 	ips   map[netip.Addr]types.NamespacedName
@@ -168,32 +167,32 @@ func (a *allocator) requestsIP(s *corev1.Service) bool {
 	return err == nil && a.ClusterIPs.Contains(ip)
 }
 
-// keep gives a Service again what it had, unless it asks for something else now.
-func (a *allocator) keep(s *Service, asked *corev1.Service, stored Allocation) {
-	if ip, err := netip.ParseAddr(stored.ClusterIP); err == nil && wantsIP(asked) &&
-		(!a.requestsIP(asked) || asked.Spec.ClusterIP == stored.ClusterIP) {
+// restore restores the stored allocation, unless the spec now requests another.
+func (a *allocator) restore(s *Service, desired *corev1.Service, stored Allocation) {
+	if ip, err := netip.ParseAddr(stored.ClusterIP); err == nil && wantsIP(desired) &&
+		(!a.requestsIP(desired) || desired.Spec.ClusterIP == stored.ClusterIP) {
 		a.takeIP(s, ip)
 	}
-	for i := range asked.Spec.Ports {
-		p := &asked.Spec.Ports[i]
-		if had := stored.NodePorts[portKey(p)]; had != 0 && wantsNodePort(asked, p) && (p.NodePort == 0 || p.NodePort == had) {
+	for i := range desired.Spec.Ports {
+		p := &desired.Spec.Ports[i]
+		if had := stored.NodePorts[portKey(p)]; had != 0 && wantsNodePort(desired, p) && (p.NodePort == 0 || p.NodePort == had) {
 			a.takePort(s, i, had)
 		}
 	}
 }
 
-// request gives a Service what its manifest asks for, or says why not.
-func (a *allocator) request(s *Service, asked *corev1.Service, _ Allocation) {
-	switch ip, err := netip.ParseAddr(asked.Spec.ClusterIP); {
-	case err != nil || !wantsIP(asked):
-	case !a.requestsIP(asked):
+// request allocates the values in the spec, or records a problem.
+func (a *allocator) request(s *Service, desired *corev1.Service, _ Allocation) {
+	switch ip, err := netip.ParseAddr(desired.Spec.ClusterIP); {
+	case err != nil || !wantsIP(desired):
+	case !a.requestsIP(desired):
 		s.problem("spec.clusterIP %s is not in services.clusterIPRange %s; another address is allocated", ip, a.ClusterIPs)
 	case !s.hasIP() && !a.takeIP(s, ip):
 		s.problem("spec.clusterIP %s belongs to Service %s; leave it out to get another one", ip, a.ips[ip])
 	}
-	for i := range asked.Spec.Ports {
-		p := &asked.Spec.Ports[i]
-		if p.NodePort == 0 || !wantsNodePort(asked, p) || s.Spec.Ports[i].NodePort != 0 || a.takePort(s, i, p.NodePort) {
+	for i := range desired.Spec.Ports {
+		p := &desired.Spec.Ports[i]
+		if p.NodePort == 0 || !wantsNodePort(desired, p) || s.Spec.Ports[i].NodePort != 0 || a.takePort(s, i, p.NodePort) {
 			continue
 		}
 		if holder, taken := a.ports[LocalPort{p.Protocol, p.NodePort}]; taken {
@@ -204,15 +203,15 @@ func (a *allocator) request(s *Service, asked *corev1.Service, _ Allocation) {
 	}
 }
 
-// choose gives a Service what it needs and does not name. Where the search begins follows from its
-// name, so that a node which lost its state most likely chooses the same.
-func (a *allocator) choose(s *Service, asked *corev1.Service, _ Allocation) {
-	if wantsIP(asked) && !a.requestsIP(asked) && !s.hasIP() && !a.chooseIP(s) {
+// choose allocates the remaining values. The search starts at a hash of the name, so a node that lost its state usually
+// picks the same ones.
+func (a *allocator) choose(s *Service, desired *corev1.Service, _ Allocation) {
+	if wantsIP(desired) && !a.requestsIP(desired) && !s.hasIP() && !a.chooseIP(s) {
 		s.problem("no address is free in %s; set a larger services.clusterIPRange in the configuration", a.ClusterIPs)
 	}
-	for i := range asked.Spec.Ports {
-		p := &asked.Spec.Ports[i]
-		if p.NodePort != 0 || !wantsNodePort(asked, p) || s.Spec.Ports[i].NodePort != 0 {
+	for i := range desired.Spec.Ports {
+		p := &desired.Spec.Ports[i]
+		if p.NodePort != 0 || !wantsNodePort(desired, p) || s.Spec.Ports[i].NodePort != 0 {
 			continue
 		}
 		const size = lastNodePort - firstNodePort + 1

@@ -1,7 +1,6 @@
 package services
 
 import (
-	"fmt"
 	"net/netip"
 	"slices"
 
@@ -10,50 +9,49 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/apimachinery/pkg/util/intstr"
 
+	"nodelet.dev/nodelet/internal/host/printable"
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// Pod is a pod as Services see it.
+// Pod is a candidate endpoint.
 type Pod struct {
 	*corev1.Pod
-	// Address is its IPv4 address, that of the machine on the host network. It is not valid while
-	// the pod has none.
+	// Address is the pod's IPv4 address, or the zero value while it has none.
 	Address netip.Addr
 	Ready   bool
-	// Stopping says that the pod is deleted, or that one of its containers is about to be stopped.
-	// Then others are preferred. Ending says that it gets the stop signal, and no traffic any more.
-	Stopping, Ending bool
+	// Stopping means that the pod is deleted or that a container is about to stop, so other endpoints are preferred.
+	// Terminating means that it is getting the stop signal and must receive no traffic.
+	Stopping, Terminating bool
 }
 
-// LocalPort is a port of the machine.
+// LocalPort is a port on the host.
 type LocalPort struct {
 	Protocol corev1.Protocol
 	Port     int32
 }
 
-// State is a Service and the pods behind it.
+// State is a Service with its endpoints.
 type State struct {
 	Service
-	// Matched are the pods that its selector chooses, and Endpoints those that get its traffic.
+	// Matched are the pods that the selector matches, and Endpoints those that receive traffic.
 	Matched, Endpoints []Pod
 	Ports              []Port
-	// Waiting says that no pod gets the traffic, but one is expected soon: new connections wait for it
-	// instead of being refused.
+	// Waiting means that an endpoint is expected soon, so new connections are delayed instead of refused.
 	Waiting bool
 }
 
-// Port is a port of a Service, and where it leads.
+// Port is a Service port with its targets.
 type Port struct {
 	corev1.ServicePort
 	Targets []netip.AddrPort
-	// Local are the ports of the machine that lead there too.
+	// Local are the host's ports that forward to the same targets.
 	Local []int32
 	// Remote means that a target is not a pod of this node, so its replies may bypass this machine.
 	Remote bool
 }
 
-// Resolve finds the pods behind the Services. Pods that have ended are left out by the caller.
-// listening are the ports of the machine on which its own programs listen: no Service takes them away.
+// Resolve computes the endpoints of Services from the non-terminal pods. A port in listening belongs to a host process,
+// and no Service gets it.
 func Resolve(list []Service, pods []Pod, listening map[LocalPort]bool) []State {
 	out := make([]State, 0, len(list))
 	local := localPorts{listening: listening, pods: pods, taken: map[LocalPort]types.NamespacedName{}}
@@ -69,12 +67,12 @@ func Resolve(list []Service, pods []Pod, listening map[LocalPort]bool) []State {
 				}
 			}
 			if len(p.Targets) == 0 && len(st.Endpoints) > 0 {
-				st.problem("port %d leads nowhere: no ready pod has a port named %s", p.Port, p.TargetPort.String())
+				st.problem("port %d has no endpoints: no ready pod has a port named %s", p.Port, p.TargetPort.String())
 			}
 			if len(st.Backends) > 0 {
 				st.targetBackends(&p, pods)
 			}
-			p.Local = local.of(&st, &p)
+			p.Local = local.assign(&st, &p)
 			st.Ports = append(st.Ports, p)
 		}
 		out = append(out, st)
@@ -82,8 +80,7 @@ func Resolve(list []Service, pods []Pod, listening map[LocalPort]bool) []State {
 	return out
 }
 
-// choosePods finds the pods that get the traffic: those that are ready or, when all of these are
-// about to stop, even them.
+// choosePods selects the ready pods. Stopping ones are used only if there are no others.
 func (s *State) choosePods(pods []Pod) {
 	if s.Spec.Type == corev1.ServiceTypeExternalName || len(s.Spec.Selector) == 0 {
 		return
@@ -96,7 +93,7 @@ func (s *State) choosePods(pods []Pod) {
 		}
 		s.Matched = append(s.Matched, p)
 		switch {
-		case p.Ending || !p.Address.IsValid() || !p.Ready && !s.Spec.PublishNotReadyAddresses:
+		case p.Terminating || !p.Address.IsValid() || !p.Ready && !s.Spec.PublishNotReadyAddresses:
 		case p.Stopping:
 			stopping = append(stopping, p)
 		default:
@@ -108,7 +105,7 @@ func (s *State) choosePods(pods []Pod) {
 	}
 }
 
-// Why returns why no pod gets the traffic of a Service, "" when one does.
+// Why returns the reason why a Service has no endpoints, or "".
 func (s *State) Why() string {
 	switch {
 	case len(s.Endpoints) > 0 || len(s.Backends) > 0 || s.Spec.Type == corev1.ServiceTypeExternalName:
@@ -118,7 +115,7 @@ func (s *State) Why() string {
 	case len(s.Matched) == 0:
 		return "no pod in namespace " + s.Namespace + " has the labels " + labels.Set(s.Spec.Selector).String()
 	}
-	return fmt.Sprintf("%d pods match, and none is ready", len(s.Matched))
+	return "the selector matches " + printable.Count(len(s.Matched), "pod") + ", but none is ready"
 }
 
 // TargetPort returns the pod's port for a port of a Service, or 0 if it has none of that name.
@@ -145,16 +142,15 @@ func protocolOf(p corev1.Protocol) corev1.Protocol {
 	return p
 }
 
-// localPorts says which ports of the machine Services can have.
+// localPorts assigns the host's ports to Services.
 type localPorts struct {
 	listening map[LocalPort]bool
 	pods      []Pod
 	taken     map[LocalPort]types.NamespacedName
 }
 
-// of returns the ports of the machine that lead to one of a Service: its node port and, for type
-// LoadBalancer, the port itself.
-func (l *localPorts) of(s *State, p *Port) []int32 {
+// assign returns the host's ports for a Service port: its node port and, for a LoadBalancer, the port itself.
+func (l *localPorts) assign(s *State, p *Port) []int32 {
 	var out []int32
 	if p.NodePort != 0 && l.take(s, p, p.NodePort) {
 		out = append(out, p.NodePort)
@@ -168,7 +164,7 @@ func (l *localPorts) of(s *State, p *Port) []int32 {
 func (l *localPorts) take(s *State, p *Port, number int32) bool {
 	port := LocalPort{p.Protocol, number}
 	if other, taken := l.taken[port]; taken {
-		s.problem("port %d of the machine leads to Service %s; use another port", number, other)
+		s.problem("host port %d is used by Service %s; use another port", number, other)
 		return false
 	}
 	for _, e := range s.Matched {
@@ -181,17 +177,17 @@ func (l *localPorts) take(s *State, p *Port, number int32) bool {
 			continue
 		}
 		if !slices.ContainsFunc(s.Matched, func(m Pod) bool { return m.UID == other.UID }) {
-			s.problem("port %d of the machine is a host port of pod %s; use another port", number, pod.KeyOf(other.Pod))
+			s.problem("host port %d is used by pod %s; use another port", number, pod.KeyOf(other.Pod))
 		}
-		return false // it leads to the pod without a rule
+		return false // the host port mapping takes the traffic
 	}
 	if l.listening[port] {
-		s.problem("a program of the machine listens on port %d, which stays its own; use another port", number)
+		s.problem("a host process listens on port %d; use another port", number)
 		return false
 	}
 	l.taken[port] = pod.KeyOf(s.Service.Service)
 	return true
 }
 
-// HasRules reports whether traffic of a Service is led by rules, and not by names alone.
+// HasRules reports whether a Service has a ClusterIP, and so needs rules.
 func (s *State) HasRules() bool { return s.hasIP() }

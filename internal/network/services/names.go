@@ -12,7 +12,7 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// Env returns the variables by which containers of a namespace find its Services.
+// Env returns the Service environment variables of a namespace.
 func Env(list []Service, namespace string) []corev1.EnvVar {
 	var own []*corev1.Service
 	for i := range list {
@@ -23,8 +23,8 @@ func Env(list []Service, namespace string) []corev1.EnvVar {
 	return envvars.FromServices(own)
 }
 
-// ClusterEnv returns the variables by which containers of a cluster's pod find the Services of the cluster: that of
-// its API server, and those of its namespace if it wants them.
+// ClusterEnv returns the environment variables for the cluster's Services: the API server's and, with
+// enableServiceLinks, those in the pod's namespace.
 func ClusterEnv(list []*corev1.Service, p *corev1.Pod) []corev1.EnvVar {
 	const apiServer = "kubernetes"
 	links := p.Spec.EnableServiceLinks == nil || *p.Spec.EnableServiceLinks
@@ -41,7 +41,7 @@ func ClusterEnv(list []*corev1.Service, p *corev1.Pod) []corev1.EnvVar {
 	return envvars.FromServices(own)
 }
 
-// Names are the names of Services, and those that pods have through them.
+// Names are the hostnames of Services and their endpoints.
 type Names struct {
 	domain  string
 	entries []entry
@@ -153,7 +153,7 @@ func externalName(s *corev1.Service) string {
 	return strings.ToLower(strings.TrimSuffix(s.Spec.ExternalName, "."))
 }
 
-// ExternalNames returns the names outside of the node to which Services lead, in order.
+// ExternalNames returns the sorted ExternalName targets outside the cluster domain.
 func ExternalNames(list []Service, domain string) []string {
 	var out []string
 	for _, s := range list {
@@ -168,7 +168,7 @@ func ExternalNames(list []Service, domain string) []string {
 	return slices.Compact(out)
 }
 
-// lineMax is the length of a line of a hosts file that every C library reads.
+// lineMax is the longest hosts file line that every C library accepts.
 const lineMax = 500
 
 // Hosts returns the names as lines of the hosts files of a namespace, which has short names for its

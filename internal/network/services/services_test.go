@@ -42,7 +42,7 @@ func newPod(t *testing.T, name, ip, spec string) Pod {
 	return p
 }
 
-// TestAllocate: what a manifest asks for is honoured or refused with a reason.
+// TestAllocate checks that each request is granted or rejected with a reason.
 func TestAllocate(t *testing.T) {
 	list := []*corev1.Service{
 		newService(t, "a", `{clusterIP: 10.96.0.9, ports: [{port: 1}]}`),
@@ -70,14 +70,13 @@ func TestAllocate(t *testing.T) {
 	require.NotEmpty(t, got[4].Spec.ClusterIP)
 	require.Equal(t, Allocation{}, got[5].Allocation())
 	require.Equal(t, Allocation{}, got[6].Allocation())
-	require.Equal(t, "192.168.1.1", list[2].Spec.ClusterIP, "what goes in is not changed")
+	require.Equal(t, "192.168.1.1", list[2].Spec.ClusterIP, "the input is not modified")
 
 	full := Allocate(list[4:5], nil, Ranges{ClusterIPs: netip.MustParsePrefix("10.96.0.0/29"), Networks: []netip.Prefix{netip.MustParsePrefix("10.96.0.0/24")}})
 	require.Equal(t, []string{"no address is free in 10.96.0.0/29; set a larger services.clusterIPRange in the configuration"}, full[0].Problems)
 }
 
-// TestAllocationsStay: whatever comes and goes, a Service keeps its address and its node ports, and no
-// two have the same.
+// TestAllocationsStay checks that allocations are stable and unique as Services are added and removed.
 func TestAllocationsStay(t *testing.T) {
 	r := rand.New(rand.NewPCG(1, 2))
 	few := Ranges{ClusterIPs: netip.MustParsePrefix("10.96.0.0/26")}
@@ -89,7 +88,7 @@ func TestAllocationsStay(t *testing.T) {
 				list = append(list, newService(t, fmt.Sprint("s", i), `{type: NodePort, ports: [{port: 1}, {port: 1, protocol: UDP}]}`))
 			}
 		}
-		if r.IntN(2) == 0 && len(list) > 0 { // somebody asks for what another one has
+		if r.IntN(2) == 0 && len(list) > 0 { // request another Service's allocation
 			list[0].Spec.ClusterIP = stored[types.NamespacedName{Namespace: "shop", Name: "s20"}].ClusterIP
 		}
 		next, used := map[types.NamespacedName]Allocation{}, map[string]bool{}
@@ -137,7 +136,7 @@ func TestEndpoints(t *testing.T) {
 		{name: "not ready, and wanted all the same", spec: `{selector: {app: web}, publishNotReadyAddresses: true, ports: [{port: 80, targetPort: 1}]}`, pods: []Pod{with(a, sick)}, want: "10.1.0.1:1"},
 		{name: "one stops", pods: []Pod{with(a, stopping), b}, want: "10.1.0.2:8080"},
 		{name: "all stop", pods: []Pod{with(a, stopping), with(b, stopping)}, want: "10.1.0.1:8080 10.1.0.2:8080"},
-		{name: "the only one has its stop signal", pods: []Pod{with(a, func(p *Pod) { p.Stopping, p.Ending = true, true })}, why: "1 pods match, and none is ready"},
+		{name: "the only one has its stop signal", pods: []Pod{with(a, func(p *Pod) { p.Stopping, p.Terminating = true, true })}, why: "1 pods match, and none is ready"},
 		{name: "all stop, and one is not ready", pods: []Pod{with(with(a, stopping), sick), with(b, stopping)}, want: "10.1.0.2:8080"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
@@ -161,15 +160,15 @@ func TestEndpoints(t *testing.T) {
 	require.Equal(t, "no ready endpoint", s.Why())
 }
 
-// TestMachinePorts: a Service takes no port of the machine that somebody else has.
-func TestMachinePorts(t *testing.T) {
+// TestHostPortsInUse checks that a Service never takes a host port that is in use.
+func TestHostPortsInUse(t *testing.T) {
 	const spec = `{type: LoadBalancer, selector: {app: web}, allocateLoadBalancerNodePorts: false, ports: [{port: 22, targetPort: 22}]}`
 	a := newPod(t, "a", "10.1.0.1", `{}`)
 	require.Equal(t, []int32{22}, resolveOne(t, spec, nil, a).Ports[0].Local)
 	ssh := map[LocalPort]bool{{corev1.ProtocolTCP, 22}: true}
 	s := resolveOne(t, spec, ssh, a)
 	require.Empty(t, s.Ports[0].Local)
-	require.Equal(t, []string{"a program of the machine listens on port 22, which stays its own; use another port"}, s.Problems)
+	require.Equal(t, []string{"a host process listens on port 22; use another port"}, s.Problems)
 	onHost := newPod(t, "a", "192.0.2.1", `{hostNetwork: true}`)
 	s = resolveOne(t, spec, ssh, onHost)
 	require.Empty(t, s.Ports[0].Local)
@@ -177,11 +176,11 @@ func TestMachinePorts(t *testing.T) {
 	holder := newPod(t, "h", "10.1.0.2", `{containers: [{name: a, ports: [{containerPort: 1, hostPort: 22}]}]}`)
 	holder.Labels = nil
 	s = resolveOne(t, spec, nil, a, holder)
-	require.Equal(t, []string{"port 22 of the machine is a host port of pod shop/h; use another port"}, s.Problems)
+	require.Equal(t, []string{"host port 22 is used by pod shop/h; use another port"}, s.Problems)
 
 	two := Allocate([]*corev1.Service{newService(t, "a", spec), newService(t, "b", spec)}, nil, ranges)
 	states := Resolve(two, []Pod{a}, nil)
-	require.Equal(t, []string{"port 22 of the machine leads to Service shop/a; use another port"}, states[1].Problems)
+	require.Equal(t, []string{"host port 22 is used by Service shop/a; use another port"}, states[1].Problems)
 }
 
 func TestNames(t *testing.T) {
@@ -230,7 +229,7 @@ func TestEnv(t *testing.T) {
 
 func TestTerminatingPodsStayPublished(t *testing.T) {
 	running, terminating := newPod(t, "a", "10.1.0.1", `{}`), newPod(t, "b", "10.1.0.2", `{}`)
-	terminating.Stopping, terminating.Ending = true, true
+	terminating.Stopping, terminating.Terminating = true, true
 	const spec = `{clusterIP: None, selector: {app: web}, ports: [{port: 80, targetPort: 80}], publishNotReadyAddresses: `
 	s := resolveOne(t, spec+"false}", nil, running, terminating)
 	require.Len(t, s.Published(), 1)
