@@ -41,7 +41,7 @@ func TestImageVolumes(t *testing.T) {
 		waiting := s.shown("web").Status.ContainerStatuses[0].State.Waiting
 		require.Equal(s, "ImagePullBackOff", waiting.Reason)
 		require.Contains(s, waiting.Message, `cannot mount volume "files" in container "main": cannot pull image "registry.example.com/files:1"`)
-		names, known := s.a.components.Images.Wanted(s.Context())
+		names, known := s.a.components.Images.NeededImages(s.Context())
 		require.True(s, known)
 		require.Contains(s, names, "registry.example.com/files:1", "it is not collected")
 

@@ -136,7 +136,7 @@ func storedType(kind string) any {
 	return map[string]any{
 		"Event": new(corev1.Event), "Stopped": new(podmanager.Stopped), "Evicted": new(podmanager.Eviction),
 		"WorkloadState": new(workload.State), "SidecarSetRevision": new(sidecarset.Revision), "ServiceAllocation": new(services.Allocation),
-		"ImageUse": new(map[string]images.ImageUse), "ImageMarks": new(local.Marks), "ImagePullRecord": new(pullrecords.Record),
+		"ImageUse": new(map[string]images.ImageUse), "ImageMarks": new(local.SavedLabels), "ImagePullRecord": new(pullrecords.Record),
 		"user.pressure": new(eviction.History), "user.userns": new(map[string]pod.IDRange),
 	}[kind]
 }

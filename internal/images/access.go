@@ -12,33 +12,32 @@ import (
 
 var _ runtime.ImageAccess = &Sources{}
 
-// MayUse implements runtime.ImageAccess: by the configuration that is in force, and by who pulled
-// the image.
+// MayUse implements runtime.ImageAccess, using the verification policy and the pull records.
 func (s *Sources) MayUse(ctx context.Context, image, ref string, own []runtime.Auth) bool {
 	c := s.Config.Load()
-	q := pullrecords.Question{
+	q := pullrecords.Request{
 		Image: image, Policy: pullrecords.Policy(c.ImagePullCredentialsVerificationPolicy), Allowlist: c.PreloadedImagesVerificationAllowlist,
 	}
 	for _, auth := range own {
-		q.Have = append(q.Have, s.credential(auth))
+		q.Credentials = append(q.Credentials, s.credential(auth))
 	}
 	if s.records.MayUse(ref, q) {
 		return true
 	}
-	// An archive that an administrator imports is for all pods, whoever pulled the
-	// same image before. It is asked for last, since the answer takes a connection.
+	// An imported image is available to all pods, even if it was once pulled with credentials. This check is last
+	// because it needs a connection.
 	return q.Policy != pullrecords.AlwaysVerify && s.imported(ctx, image)
 }
 
 func (s *Sources) imported(ctx context.Context, image string) bool {
 	client, err := s.connect(ctx)
 	if err != nil {
-		klog.V(2).InfoS("Cannot ask whether an image was imported", "image", image, "err", err)
+		klog.V(2).InfoS("Cannot check whether an image was imported", "image", image, "err", err)
 		return false
 	}
 	imported, err := client.WasImported(ctx, image)
 	if err = errors.Join(err, client.Close()); err != nil {
-		klog.V(2).InfoS("Cannot ask whether an image was imported", "image", image, "err", err)
+		klog.V(2).InfoS("Cannot check whether an image was imported", "image", image, "err", err)
 	}
 	return imported
 }
@@ -50,8 +49,7 @@ func (s *Sources) credential(auth runtime.Auth) pullrecords.Credential {
 	}
 }
 
-// Pulling implements runtime.ImageAccess. A pin that cannot be noted does not
-// hold up the pull: the image comes, and is collected one day.
+// Pulling implements runtime.ImageAccess. A failure to save the pin does not block the pull.
 func (s *Sources) Pulling(ctx context.Context, image, before string) error {
 	if before != "" {
 		s.pins.save(ctx, image)
@@ -59,8 +57,8 @@ func (s *Sources) Pulling(ctx context.Context, image, before string) error {
 	return s.records.Begin(image, before)
 }
 
-// Pulled implements runtime.ImageAccess. Without a record the intent stays, so
-// the next pod pulls again: that costs time and lets nobody in.
+// Pulled implements runtime.ImageAccess. If the record cannot be stored, the intent remains and the next pod must pull
+// again, which is safe.
 func (s *Sources) Pulled(ctx context.Context, image, ref string, by runtime.Auth) {
 	s.pins.restore(ctx, image)
 	var credential *pullrecords.Credential
@@ -69,7 +67,7 @@ func (s *Sources) Pulled(ctx context.Context, image, ref string, by runtime.Auth
 		credential = &c
 	}
 	if err := s.records.Done(image, ref, credential); err != nil {
-		klog.ErrorS(err, "Cannot record who pulled an image", "image", image)
+		klog.ErrorS(err, "Cannot store an image pull record", "image", image)
 	}
 }
 

@@ -22,7 +22,7 @@ import (
 	"nodelet.dev/nodelet/runtime"
 )
 
-// accessRig is what of an agent decides who may use images, on a containerd.
+// accessRig is an agent's image access control on a real containerd.
 type accessRig struct {
 	t    *testing.T
 	c    *testenv.Containerd
@@ -33,7 +33,7 @@ type accessRig struct {
 	runtime *runtime.Client
 }
 
-// begin starts the next agent.
+// begin simulates an agent restart.
 func (r *accessRig) begin() {
 	r.t.Helper()
 	db, err := store.Open(r.path)
@@ -48,7 +48,7 @@ func (r *accessRig) begin() {
 	ended := make(chan error, 1)
 	go func() { ended <- r.runtime.Run(ctx) }()
 	require.NoError(r.t, r.runtime.Connect(r.t.Context()))
-	(&Manager{Sources: r.s, runtime: r.runtime}).settle(r.t.Context())
+	(&Manager{Sources: r.s, runtime: r.runtime}).recoverPulls(r.t.Context())
 	r.end = func() {
 		cancel()
 		require.NoError(r.t, <-ended)
@@ -63,8 +63,8 @@ func (r *accessRig) pull(ctx context.Context, image string, policy corev1.PullPo
 	return r.runtime.PullImage(ctx, runtime.ImageRequest{Pod: p, Container: &p.Spec.Containers[0], Auths: auths})
 }
 
-// TestRealImageAccess: INV-18 on containerd. What one pod pulled with its secret
-// is not for a pod without, also for the next agent and after a crash.
+// TestRealImageAccess checks INV-18: an image pulled with a secret is denied to pods without it, even after a restart
+// or a crash.
 func TestRealImageAccess(t *testing.T) {
 	for _, flavor := range testenv.Flavors(t) {
 		t.Run(string(flavor), func(t *testing.T) {
@@ -112,7 +112,7 @@ func TestRealImageAccess(t *testing.T) {
 			check(t, private)
 
 			t.Run("a crash in the middle of a pull", func(t *testing.T) {
-				// The agent dies when the intent is written; containerd goes on.
+				// The agent dies after writing the intent, and containerd completes the pull.
 				require.NoError(t, r.s.Pulling(t.Context(), crashed, ""))
 				r.end()
 				raw := runtime.New(runtime.Options{RuntimeEndpoint: c.Endpoint()})
@@ -126,12 +126,12 @@ func TestRealImageAccess(t *testing.T) {
 				cancel()
 				require.NoError(t, <-ended)
 				r.begin()
-				require.Empty(t, r.s.records.Leftover())
+				require.Empty(t, r.s.records.Interrupted())
 				_, err = r.pull(t.Context(), crashed, corev1.PullIfNotPresent)
 				require.Equal(t, pod.ClassUnauthorized, pod.ClassOf(err), "%v", err)
 				again, err := r.pull(t.Context(), crashed, corev1.PullIfNotPresent, secret)
 				require.NoError(t, err)
-				require.False(t, again.Present, "who can pull may use it, by pulling")
+				require.False(t, again.Present, "a pod with credentials must pull again")
 				check(t, crashed)
 			})
 			t.Run("an import is for all pods", func(t *testing.T) {

@@ -7,17 +7,18 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/runtime"
 )
 
 func TestImageUseUnderOldClock(t *testing.T) {
-	list := []gcImage{{ID: "sha256:a"}}
+	list := []runtime.StoredImage{{ID: "sha256:a"}}
 	right := pod.Timestamp{Wall: time.Unix(1e9, 0), BootID: "a"}
 	seen, _ := updateUse(nil, list, refSet{"sha256:a": true}, right)
 
 	now := pod.Timestamp{Wall: time.Unix(3600, 0), Boot: time.Hour, BootID: "b"}
 	seen, _ = updateUse(seen, list, nil, now)
 	require.Equal(t, right.Wall, seen["sha256:a"].LastUsed.Wall)
-	require.Equal(t, list, gcSnapshot{Images: list, Seen: seen, Limits: gcLimits{MinAge: time.Minute}, Now: now}.Spare())
+	require.Equal(t, list, gcSnapshot{Images: list, History: seen, Limits: gcLimits{MinAge: time.Minute}, Now: now}.Removable())
 
 	now.Wall = right.Wall.Add(24 * time.Hour)
 	seen, changed := updateUse(seen, list, nil, now)

@@ -4,13 +4,18 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"time"
 
+	"k8s.io/klog/v2"
+
 	"nodelet.dev/nodelet/internal/host"
 	"nodelet.dev/nodelet/internal/host/printable"
 	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/store"
+	"nodelet.dev/nodelet/runtime"
 )
 
 // GCPeriod is the interval of image garbage collection. gcRetry applies instead while the pods are unknown or the
@@ -26,32 +31,24 @@ const (
 	removedForAge   = "age"
 )
 
-// gcRuntime is the part of the runtime that the collector calls.
-type gcRuntime interface {
-	Images(ctx context.Context) ([]gcImage, error)
-	// ImagesInUse returns the image names and IDs of all containers, regardless of owner and state.
-	ImagesInUse(ctx context.Context) ([]string, error)
-	RemoveImage(ctx context.Context, id string) error
-	// ImageUsage returns the usage of the image file system.
-	ImageUsage(ctx context.Context) (host.FileSystem, error)
-	// Held returns the names of sandbox images, and of pinned images that Images does not mark as such. known reports
-	// whether the list of sandbox images is complete.
-	Held(ctx context.Context) (names []string, known bool, err error)
-}
-
-// gcStore persists image usage.
-type gcStore interface {
-	LoadImageUse() (map[string]ImageUse, error)
-	SaveImageUse(map[string]ImageUse) error
-}
+// The usage history of all images is small, so it is stored as one note.
+const (
+	kindImageUse = "ImageUse"
+	keyImageUse  = "all"
+)
 
 // garbageCollector removes unused images periodically. Run owns its unexported fields.
 type garbageCollector struct {
-	Runtime gcRuntime
-	Store   gcStore
-	// Wanted returns the images that are needed or configured. It is called again before each removal. known
+	Runtime *runtime.Client
+	Store   *store.Store
+	// DiskUsage returns the usage of the image file system.
+	DiskUsage func(context.Context) (host.FileSystem, error)
+	// Protected returns the pinned and sandbox images that CRI may not mark as pinned. known reports whether the
+	// sandbox image is among them.
+	Protected func(context.Context) (names []string, known bool, err error)
+	// Needed returns the images that are needed or configured. It is called again before each removal. known
 	// is false until all pods are known, and nothing is removed until then.
-	Wanted func(context.Context) (names []string, known bool)
+	Needed func(context.Context) (names []string, known bool)
 	// Limits returns the current limits.
 	Limits func() gcLimits
 	// RemoveDead removes as many dead containers as possible. It is called first when the disk is full.
@@ -62,13 +59,13 @@ type garbageCollector struct {
 	// Event records a node event; Removed counts a removed image.
 	Event   func(kind, reason, message string)
 	Removed func(reason string)
-	// Kick triggers a round.
-	Kick <-chan struct{}
+	// Trigger triggers a round.
+	Trigger <-chan struct{}
 	// Purge requests the removal of all unused images, regardless of the disk thresholds. Each request receives a
 	// result, so its channel must be buffered.
 	Purge <-chan chan<- error
 
-	seen     map[string]ImageUse // nil until loaded
+	history  map[string]ImageUse // nil until loaded
 	began    pod.Timestamp       // of the first round
 	failures int                 // consecutive
 }
@@ -80,10 +77,10 @@ func (c *garbageCollector) Run(ctx context.Context) error {
 		select {
 		case <-ctx.Done():
 			return nil
-		case answer := <-c.Purge:
-			answer <- c.purge(ctx)
+		case result := <-c.Purge:
+			result <- c.purge(ctx)
 			continue
-		case <-c.Kick:
+		case <-c.Trigger:
 		case <-time.After(wait):
 		}
 		wait = GCPeriod
@@ -111,40 +108,40 @@ func (c *garbageCollector) recordResult(err error) {
 var (
 	errUnknownPods    = errors.New("cannot collect images: not all pods are known yet")
 	errUnknownSandbox = errors.New(
-		"cannot collect images: the runtime does not tell which image its sandboxes need, so none is removed; pin that image in the runtime's " +
+		"cannot collect images: the runtime does not report its sandbox image, so none is removed; pin that image in the runtime's " +
 			"configuration")
 )
 
 // Round removes images by age and then by disk usage.
 func (c *garbageCollector) Round(ctx context.Context) error {
-	choice, err := c.snapshot(ctx)
-	if err != nil || choice.Limits.Off() {
+	snapshot, err := c.snapshot(ctx)
+	if err != nil || snapshot.Limits.Off() {
 		return err
 	}
 	removed := &removal{c: c}
 	var aged error
-	if len(choice.Aged()) > 0 {
-		if aged = c.protect(ctx, &choice); aged == nil {
-			aged = removed.all(ctx, choice.Aged(), removedForAge, func() bool { return true })
+	if len(snapshot.Expired()) > 0 {
+		if aged = c.protect(ctx, &snapshot); aged == nil {
+			aged = removed.remove(ctx, snapshot.Expired(), removedForAge, func() bool { return true })
 		}
 	}
-	space := c.makeRoom(ctx, removed)
+	space := c.freeSpace(ctx, removed)
 	removed.recordEvent()
 	return errors.Join(aged, space)
 }
 
 func (c *garbageCollector) load() error {
-	if c.seen != nil {
+	if c.history != nil {
 		return nil
 	}
-	seen, err := c.Store.LoadImageUse()
-	if err != nil {
+	notes, err := store.Notes[map[string]ImageUse](kindImageUse).Load(c.Store)
+	if notes == nil {
 		return fmt.Errorf("cannot collect images: %w", err)
+	} else if err != nil {
+		klog.ErrorS(err, "Cannot decode the image usage history; treating all images as new")
 	}
-	if seen == nil {
-		seen = map[string]ImageUse{}
-	}
-	c.seen = seen
+	c.history = map[string]ImageUse{}
+	maps.Copy(c.history, notes[keyImageUse])
 	return nil
 }
 
@@ -165,18 +162,18 @@ func (c *garbageCollector) snapshot(ctx context.Context) (gcSnapshot, error) {
 	if err != nil {
 		return gcSnapshot{}, err
 	}
-	wanted, known := c.Wanted(ctx)
+	wanted, known := c.Needed(ctx)
 	if !known {
 		return gcSnapshot{}, errUnknownPods
 	}
 	needed := newRefSet(used, wanted)
-	next, changed := updateUse(c.seen, images, needed, now)
+	next, changed := updateUse(c.history, images, needed, now)
 	if changed {
-		if err := c.Store.SaveImageUse(next); err != nil {
+		if err := c.Store.PutNote(kindImageUse, keyImageUse, next); err != nil {
 			return gcSnapshot{}, fmt.Errorf("cannot collect images: %w", err)
 		}
 	}
-	c.seen = next
+	c.history = next
 	present := make(map[string]bool, len(images))
 	for _, i := range images {
 		present[i.ID] = true
@@ -185,28 +182,28 @@ func (c *garbageCollector) snapshot(ctx context.Context) (gcSnapshot, error) {
 	if c.Prune != nil {
 		c.Prune(present, now.Add(-limits.MinAge))
 	}
-	return gcSnapshot{Images: images, Seen: next, Needed: needed, Limits: limits, Now: now, Uptime: c.began.Since(now)}, nil
+	return gcSnapshot{Images: images, History: next, Needed: needed, Limits: limits, Now: now, Uptime: c.began.Since(now)}, nil
 }
 
 // protect marks pinned and sandbox images as needed. It takes several calls, so it runs only before a removal.
-func (c *garbageCollector) protect(ctx context.Context, choice *gcSnapshot) error {
-	held, known, err := c.Runtime.Held(ctx)
+func (c *garbageCollector) protect(ctx context.Context, snapshot *gcSnapshot) error {
+	held, known, err := c.Protected(ctx)
 	if err != nil {
 		return err
 	}
 	for name := range newRefSet(held) {
-		choice.Needed[name] = true
+		snapshot.Needed[name] = true
 	}
 	// A runtime that pins any image pins its sandbox image.
-	if !known && !slices.ContainsFunc(choice.Images, func(i gcImage) bool { return i.Pinned }) {
+	if !known && !slices.ContainsFunc(snapshot.Images, func(i runtime.StoredImage) bool { return i.Pinned }) {
 		return errUnknownSandbox
 	}
 	return nil
 }
 
-// makeRoom frees disk space. It removes dead containers first, because they use space and keep images in use.
-func (c *garbageCollector) makeRoom(ctx context.Context, removed *removal) error {
-	usage, err := c.Runtime.ImageUsage(ctx)
+// freeSpace frees disk space. It removes dead containers first, because they use space and keep images in use.
+func (c *garbageCollector) freeSpace(ctx context.Context, removed *removal) error {
+	usage, err := c.DiskUsage(ctx)
 	if err != nil {
 		return err
 	}
@@ -217,15 +214,15 @@ func (c *garbageCollector) makeRoom(ctx context.Context, removed *removal) error
 	}
 	removed.before = usage
 	dead := c.RemoveDead(ctx)
-	choice, err := c.snapshot(ctx)
+	snapshot, err := c.snapshot(ctx)
 	if err == nil {
-		err = c.protect(ctx, &choice)
+		err = c.protect(ctx, &snapshot)
 	}
 	if err != nil {
 		return errors.Join(dead, err)
 	}
 	short := func() bool {
-		now, failure := c.Runtime.ImageUsage(ctx)
+		now, failure := c.DiskUsage(ctx)
 		if failure != nil {
 			err = failure
 			return false
@@ -233,12 +230,12 @@ func (c *garbageCollector) makeRoom(ctx context.Context, removed *removal) error
 		usage = now
 		return limits.missing(now) > 0
 	}
-	failed := removed.all(ctx, choice.Spare(), removedForSpace, short)
+	failed := removed.remove(ctx, snapshot.Removable(), removedForSpace, short)
 	if err == nil && ctx.Err() == nil && short() {
 		missing := limits.missing(usage)
-		err = fmt.Errorf("cannot free enough space for images: %s of %s are still to be freed to come down to %d%% of the image file system, "+
-			"and no image is left that nothing needs; "+
-			"remove what else fills the disk, or pods that are not needed", printable.Bytes(uint64(missing)), printable.Bytes(uint64(goal)), limits.LowPercent)
+		err = fmt.Errorf("cannot free enough space for images: %s of %s remain to be freed to reach %d%% usage of the image file system, "+
+			"and all remaining images are in use; delete other files or pods",
+			printable.Bytes(missing), printable.Bytes(goal), limits.LowPercent)
 		c.Event("Warning", "FreeDiskSpaceFailed", err.Error())
 	}
 	return errors.Join(dead, failed, err)
@@ -246,15 +243,15 @@ func (c *garbageCollector) makeRoom(ctx context.Context, removed *removal) error
 
 // purge removes all unused images.
 func (c *garbageCollector) purge(ctx context.Context) error {
-	choice, err := c.snapshot(ctx)
-	if err != nil || len(choice.Spare()) == 0 {
+	snapshot, err := c.snapshot(ctx)
+	if err != nil || len(snapshot.Removable()) == 0 {
 		return err
 	}
-	if err := c.protect(ctx, &choice); err != nil {
+	if err := c.protect(ctx, &snapshot); err != nil {
 		return err
 	}
 	removed := &removal{c: c}
-	err = removed.all(ctx, choice.Spare(), removedForSpace, func() bool { return true })
+	err = removed.remove(ctx, snapshot.Removable(), removedForSpace, func() bool { return true })
 	removed.recordEvent()
 	return err
 }
@@ -267,14 +264,14 @@ type removal struct {
 	names  []string
 }
 
-// all removes images in order while more returns true. It skips images that have become needed, and continues after a failure.
-func (r *removal) all(ctx context.Context, images []gcImage, reason string, more func() bool) error {
+// remove removes images in order while more returns true. It skips images that have become needed, and continues after a failure.
+func (r *removal) remove(ctx context.Context, images []runtime.StoredImage, reason string, more func() bool) error {
 	var failed []error
 	for _, i := range images {
 		if ctx.Err() != nil || !more() {
 			break
 		}
-		if wanted, known := r.c.Wanted(ctx); !known || newRefSet(wanted).contains(i) {
+		if wanted, known := r.c.Needed(ctx); !known || newRefSet(wanted).contains(i) {
 			continue
 		}
 		if err := r.c.Runtime.RemoveImage(ctx, i.ID); err != nil {
@@ -299,7 +296,7 @@ func (r *removal) recordEvent() {
 		return
 	}
 	names := r.names[:min(len(r.names), maxNamed)]
-	text := fmt.Sprintf("Removed %d images that nothing needed: %s", r.count, strings.Join(names, ", "))
+	text := fmt.Sprintf("Removed %s: %s", printable.Count(r.count, "unused image"), strings.Join(names, ", "))
 	if more := r.count - len(names); more > 0 {
 		text += fmt.Sprintf(" and %d more", more)
 	}

@@ -11,15 +11,8 @@ import (
 
 	"nodelet.dev/nodelet/internal/host"
 	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/runtime"
 )
-
-// gcImage is a local image.
-type gcImage struct {
-	ID        string
-	Names     []string // tags and digests
-	SizeBytes int64    // as reported; a removal may free less, because images share layers
-	Pinned    bool
-}
 
 // usedPercent returns the usage of a file system. Blocks reserved for root count as used.
 func usedPercent(fs host.FileSystem) int {
@@ -90,7 +83,7 @@ func newRefSet(lists ...[]string) refSet {
 }
 
 // contains reports whether the set has the ID or any name of an image.
-func (n refSet) contains(i gcImage) bool {
+func (n refSet) contains(i runtime.StoredImage) bool {
 	return n[i.ID] || slices.ContainsFunc(i.Names, func(name string) bool { return n[fullName(name)] })
 }
 
@@ -108,7 +101,9 @@ func fullName(name string) string {
 
 // updateUse returns the usage history updated from a listing, and whether it must be saved. It drops images that
 // no longer exist.
-func updateUse(seen map[string]ImageUse, images []gcImage, needed refSet, now pod.Timestamp) (next map[string]ImageUse, changed bool) {
+func updateUse(
+	seen map[string]ImageUse, images []runtime.StoredImage, needed refSet, now pod.Timestamp,
+) (next map[string]ImageUse, changed bool) {
 	next = make(map[string]ImageUse, len(images))
 	for _, i := range images {
 		before, known := seen[i.ID]
@@ -130,8 +125,8 @@ func updateUse(seen map[string]ImageUse, images []gcImage, needed refSet, now po
 
 // gcSnapshot is the input for selecting images to remove.
 type gcSnapshot struct {
-	Images []gcImage
-	Seen   map[string]ImageUse
+	Images  []runtime.StoredImage
+	History map[string]ImageUse
 	// Needed are the images required by containers, pods, pins, the pre-pull list and the runtime itself.
 	Needed refSet
 	Limits gcLimits
@@ -140,18 +135,18 @@ type gcSnapshot struct {
 	Uptime time.Duration
 }
 
-// Spare returns the removable images, least recently used first, and then oldest first.
-func (c gcSnapshot) Spare() []gcImage {
-	var out []gcImage
+// Removable returns the removable images, least recently used first, and then oldest first.
+func (c gcSnapshot) Removable() []runtime.StoredImage {
+	var out []runtime.StoredImage
 	for _, i := range c.Images {
-		seen, known := c.Seen[i.ID]
+		seen, known := c.History[i.ID]
 		if known && !i.Pinned && !c.Needed.contains(i) && seen.Detected.Age(c.Now) >= c.Limits.MinAge {
 			out = append(out, i)
 		}
 	}
 	sort.Slice(out, func(i, j int) bool {
 		a, b := out[i], out[j]
-		x, y := c.Seen[a.ID], c.Seen[b.ID]
+		x, y := c.History[a.ID], c.History[b.ID]
 		return cmp.Or(cmp.Compare(y.lastUsedAgo(c.Now), x.lastUsedAgo(c.Now)),
 			cmp.Compare(y.Detected.Age(c.Now), x.Detected.Age(c.Now)), cmp.Compare(a.ID, b.ID)) < 0
 	})
@@ -168,11 +163,11 @@ func (u ImageUse) lastUsedAgo(now pod.Timestamp) time.Duration {
 	return u.LastUsed.Age(now)
 }
 
-// Aged returns the images that have been unused for longer than MaxAge. It returns none until the agent has run
+// Expired returns the images that have been unused for longer than MaxAge. It returns none until the agent has run
 // for that long, because usage during its downtime is unknown.
-func (c gcSnapshot) Aged() []gcImage {
+func (c gcSnapshot) Expired() []runtime.StoredImage {
 	if c.Limits.MaxAge <= 0 || c.Uptime < c.Limits.MaxAge {
 		return nil
 	}
-	return slices.DeleteFunc(c.Spare(), func(i gcImage) bool { return c.Seen[i.ID].idle(c.Now) <= c.Limits.MaxAge })
+	return slices.DeleteFunc(c.Removable(), func(i runtime.StoredImage) bool { return c.History[i.ID].idle(c.Now) <= c.Limits.MaxAge })
 }

@@ -11,17 +11,20 @@ import (
 
 	"nodelet.dev/nodelet/internal/host"
 	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/runtime"
 )
 
-// at is a moment of one boot, in minutes.
+// at returns a timestamp in minutes since boot.
 func at(minutes int) pod.Timestamp {
 	d := time.Duration(minutes) * time.Minute
 	return pod.Timestamp{Wall: time.Unix(1_700_000_000, 0).Add(d), Boot: time.Hour + d, BootID: "boot"}
 }
 
-func img(id string, names ...string) gcImage { return gcImage{ID: "sha256:" + id, Names: names} }
+func img(id string, names ...string) runtime.StoredImage {
+	return runtime.StoredImage{ID: "sha256:" + id, Names: names}
+}
 
-func ids(images []gcImage) []string {
+func ids(images []runtime.StoredImage) []string {
 	out := []string{}
 	for _, i := range images {
 		out = append(out, i.ID[len("sha256:"):])
@@ -37,57 +40,57 @@ func uses(list map[string]ImageUse) map[string]ImageUse {
 	return out
 }
 
-func TestSpare(t *testing.T) {
+func TestRemovable(t *testing.T) {
 	const digest = "@sha256:aaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaaa"
 	old := ImageUse{Detected: at(0)}
 	pinned := img("a", "x/a:1")
 	pinned.Pinned = true
 	limits := gcLimits{HighPercent: 85, LowPercent: 80, MinAge: 2 * time.Minute}
 	for name, tc := range map[string]struct {
-		images []gcImage
+		images []runtime.StoredImage
 		seen   map[string]ImageUse
 		needed []string
 		expect []string
 	}{
-		"nothing is there":                   {expect: []string{}},
-		"nobody needs it":                    {images: []gcImage{img("a", "x/a:1")}, seen: uses(map[string]ImageUse{"a": old}), expect: []string{"a"}},
-		"one without a name":                 {images: []gcImage{img("a")}, seen: uses(map[string]ImageUse{"a": old}), expect: []string{"a"}},
-		"a container uses its ID":            {images: []gcImage{img("a", "x/a:1")}, seen: uses(map[string]ImageUse{"a": old}), needed: []string{"sha256:a"}, expect: []string{}},
-		"a pod names its tag":                {images: []gcImage{img("a", "docker.io/library/a:1")}, seen: uses(map[string]ImageUse{"a": old}), needed: []string{"a:1"}, expect: []string{}},
-		"a pod names it without tag":         {images: []gcImage{img("a", "docker.io/library/a:latest")}, seen: uses(map[string]ImageUse{"a": old}), needed: []string{"a"}, expect: []string{}},
-		"another tag does not hold it":       {images: []gcImage{img("a", "docker.io/library/a:1")}, seen: uses(map[string]ImageUse{"a": old}), needed: []string{"a:2"}, expect: []string{"a"}},
-		"a digest holds it":                  {images: []gcImage{img("a", "x.io/a"+digest)}, seen: uses(map[string]ImageUse{"a": old}), needed: []string{"x.io/a" + digest}, expect: []string{}},
-		"of tag and digest the digest holds": {images: []gcImage{img("a", "x.io/a"+digest)}, seen: uses(map[string]ImageUse{"a": old}), needed: []string{"x.io/a:7" + digest}, expect: []string{}},
-		"one of several names is enough":     {images: []gcImage{img("a", "x.io/a:1", "x.io/a:2")}, seen: uses(map[string]ImageUse{"a": old}), needed: []string{"x.io/a:2"}, expect: []string{}},
-		"a name that is no name holds what is called so": {
-			images: []gcImage{img("a", "<none>:<none>")}, seen: uses(map[string]ImageUse{"a": old}), needed: []string{"<none>:<none>"}, expect: []string{},
+		"nothing is there":                {expect: []string{}},
+		"nobody needs it":                 {images: []runtime.StoredImage{img("a", "x/a:1")}, seen: uses(map[string]ImageUse{"a": old}), expect: []string{"a"}},
+		"one without a name":              {images: []runtime.StoredImage{img("a")}, seen: uses(map[string]ImageUse{"a": old}), expect: []string{"a"}},
+		"a container uses its ID":         {images: []runtime.StoredImage{img("a", "x/a:1")}, seen: uses(map[string]ImageUse{"a": old}), needed: []string{"sha256:a"}, expect: []string{}},
+		"a pod names its tag":             {images: []runtime.StoredImage{img("a", "docker.io/library/a:1")}, seen: uses(map[string]ImageUse{"a": old}), needed: []string{"a:1"}, expect: []string{}},
+		"a pod names it without tag":      {images: []runtime.StoredImage{img("a", "docker.io/library/a:latest")}, seen: uses(map[string]ImageUse{"a": old}), needed: []string{"a"}, expect: []string{}},
+		"another tag does not protect it": {images: []runtime.StoredImage{img("a", "docker.io/library/a:1")}, seen: uses(map[string]ImageUse{"a": old}), needed: []string{"a:2"}, expect: []string{"a"}},
+		"a digest holds it":               {images: []runtime.StoredImage{img("a", "x.io/a"+digest)}, seen: uses(map[string]ImageUse{"a": old}), needed: []string{"x.io/a" + digest}, expect: []string{}},
+		"the digest overrides the tag":    {images: []runtime.StoredImage{img("a", "x.io/a"+digest)}, seen: uses(map[string]ImageUse{"a": old}), needed: []string{"x.io/a:7" + digest}, expect: []string{}},
+		"one of several names is enough":  {images: []runtime.StoredImage{img("a", "x.io/a:1", "x.io/a:2")}, seen: uses(map[string]ImageUse{"a": old}), needed: []string{"x.io/a:2"}, expect: []string{}},
+		"an invalid name matches literally": {
+			images: []runtime.StoredImage{img("a", "<none>:<none>")}, seen: uses(map[string]ImageUse{"a": old}), needed: []string{"<none>:<none>"}, expect: []string{},
 		},
-		"it is pinned":             {images: []gcImage{pinned}, seen: uses(map[string]ImageUse{"a": old}), expect: []string{}},
-		"it came a moment ago":     {images: []gcImage{img("a")}, seen: uses(map[string]ImageUse{"a": {Detected: at(9)}}), expect: []string{}},
-		"it is just old enough":    {images: []gcImage{img("a")}, seen: uses(map[string]ImageUse{"a": {Detected: at(8)}}), expect: []string{"a"}},
-		"it was not seen yet":      {images: []gcImage{img("a")}, expect: []string{}},
-		"the clock went backwards": {images: []gcImage{img("a")}, seen: uses(map[string]ImageUse{"a": {Detected: at(60)}}), expect: []string{}},
+		"it is pinned":             {images: []runtime.StoredImage{pinned}, seen: uses(map[string]ImageUse{"a": old}), expect: []string{}},
+		"younger than MinAge":      {images: []runtime.StoredImage{img("a")}, seen: uses(map[string]ImageUse{"a": {Detected: at(9)}}), expect: []string{}},
+		"it is just old enough":    {images: []runtime.StoredImage{img("a")}, seen: uses(map[string]ImageUse{"a": {Detected: at(8)}}), expect: []string{"a"}},
+		"it was not seen yet":      {images: []runtime.StoredImage{img("a")}, expect: []string{}},
+		"the clock went backwards": {images: []runtime.StoredImage{img("a")}, seen: uses(map[string]ImageUse{"a": {Detected: at(60)}}), expect: []string{}},
 		"never used goes before used": {
-			images: []gcImage{img("a"), img("b")}, expect: []string{"b", "a"},
+			images: []runtime.StoredImage{img("a"), img("b")}, expect: []string{"b", "a"},
 			seen: uses(map[string]ImageUse{"a": {Detected: at(0), LastUsed: at(1)}, "b": {Detected: at(5)}}),
 		},
 		"used longest ago goes first": {
-			images: []gcImage{img("a"), img("b"), img("c")}, expect: []string{"c", "a", "b"},
+			images: []runtime.StoredImage{img("a"), img("b"), img("c")}, expect: []string{"c", "a", "b"},
 			seen: uses(map[string]ImageUse{"a": {Detected: at(0), LastUsed: at(4)}, "b": {Detected: at(0), LastUsed: at(7)}, "c": {Detected: at(3), LastUsed: at(3)}}),
 		},
 		"used at one time, the one that came first goes first": {
-			images: []gcImage{img("a"), img("b")}, expect: []string{"b", "a"},
+			images: []runtime.StoredImage{img("a"), img("b")}, expect: []string{"b", "a"},
 			seen: uses(map[string]ImageUse{"a": {Detected: at(2), LastUsed: at(4)}, "b": {Detected: at(1), LastUsed: at(4)}}),
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			c := gcSnapshot{Images: tc.images, Seen: tc.seen, Needed: newRefSet(tc.needed), Limits: limits, Now: at(10)}
-			require.Equal(t, tc.expect, ids(c.Spare()))
+			c := gcSnapshot{Images: tc.images, History: tc.seen, Needed: newRefSet(tc.needed), Limits: limits, Now: at(10)}
+			require.Equal(t, tc.expect, ids(c.Removable()))
 		})
 	}
 }
 
-func TestAged(t *testing.T) {
+func TestExpired(t *testing.T) {
 	seen := uses(map[string]ImageUse{"a": {Detected: at(0), LastUsed: at(10)}, "b": {Detected: at(0)}, "c": {Detected: at(50)}})
 	for name, tc := range map[string]struct {
 		maxAge, uptime time.Duration
@@ -95,18 +98,18 @@ func TestAged(t *testing.T) {
 		needed         []string
 		expect         []string
 	}{
-		"no age is too much":             {uptime: 100 * time.Hour, now: 600},
-		"the agent is younger than that": {maxAge: time.Hour, uptime: 59 * time.Minute, now: 600},
-		"unused and never used":          {maxAge: time.Hour, uptime: time.Hour, now: 71, expect: []string{"b", "a"}},
-		"just not yet":                   {maxAge: time.Hour, uptime: time.Hour, now: 70, expect: []string{"b"}},
-		"needed":                         {maxAge: time.Hour, uptime: time.Hour, now: 600, needed: []string{"sha256:a", "sha256:b"}, expect: []string{"c"}},
+		"MaxAge disabled":       {uptime: 100 * time.Hour, now: 600},
+		"uptime below MaxAge":   {maxAge: time.Hour, uptime: 59 * time.Minute, now: 600},
+		"unused and never used": {maxAge: time.Hour, uptime: time.Hour, now: 71, expect: []string{"b", "a"}},
+		"just not yet":          {maxAge: time.Hour, uptime: time.Hour, now: 70, expect: []string{"b"}},
+		"needed":                {maxAge: time.Hour, uptime: time.Hour, now: 600, needed: []string{"sha256:a", "sha256:b"}, expect: []string{"c"}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			c := gcSnapshot{
-				Images: []gcImage{img("a"), img("b"), img("c")}, Seen: seen, Needed: newRefSet(tc.needed),
+				Images: []runtime.StoredImage{img("a"), img("b"), img("c")}, History: seen, Needed: newRefSet(tc.needed),
 				Limits: gcLimits{HighPercent: 100, MaxAge: tc.maxAge, MinAge: 2 * time.Minute}, Now: at(tc.now), Uptime: tc.uptime,
 			}
-			require.Equal(t, append([]string{}, tc.expect...), ids(c.Aged()))
+			require.Equal(t, append([]string{}, tc.expect...), ids(c.Expired()))
 		})
 	}
 }
@@ -134,19 +137,17 @@ func TestImageLimits(t *testing.T) {
 	}
 }
 
-// TestSight: what is written down, and when.
-func TestSight(t *testing.T) {
-	images := []gcImage{img("a", "x.io/a:1"), img("b")}
+func TestUpdateUse(t *testing.T) {
+	images := []runtime.StoredImage{img("a", "x.io/a:1"), img("b")}
 	seen, changed := updateUse(nil, images, newRefSet([]string{"x.io/a:1"}), at(0))
 	require.True(t, changed)
 	require.Equal(t, uses(map[string]ImageUse{"a": {Detected: at(0), LastUsed: at(0), InUse: true}, "b": {Detected: at(0)}}), seen)
 
 	seen, changed = updateUse(seen, images, newRefSet([]string{"sha256:a"}), at(5))
-	require.False(t, changed, "a disk is not woken while nothing changes")
+	require.False(t, changed, "nothing is written without a change")
 	require.Equal(t, at(5), seen["sha256:a"].LastUsed)
 
-	// An agent that comes back reads what was written, and finds the image unused:
-	// until when it was used nobody knows.
+	// After a restart the image is unused, and the end of its use is unknown.
 	stored := uses(map[string]ImageUse{"a": {Detected: at(0), LastUsed: at(0), InUse: true}, "b": {Detected: at(0)}})
 	seen, changed = updateUse(stored, images, newRefSet(), at(60))
 	require.True(t, changed)
@@ -154,35 +155,35 @@ func TestSight(t *testing.T) {
 
 	seen, changed = updateUse(seen, images[1:], newRefSet(), at(65))
 	require.True(t, changed)
-	require.Len(t, seen, 1, "what is gone is forgotten")
+	require.Len(t, seen, 1, "removed images are dropped")
 	seen, _ = updateUse(seen, images, newRefSet(), at(70))
-	require.Equal(t, ImageUse{Detected: at(70)}, seen["sha256:a"], "what comes back is new")
+	require.Equal(t, ImageUse{Detected: at(70)}, seen["sha256:a"], "a re-pulled image is new")
 }
 
-// TestSpareNeverTakesWhatIsNeeded tries choices at random.
-func TestSpareNeverTakesWhatIsNeeded(t *testing.T) {
+// TestNeededImagesAreNeverRemovable checks random snapshots.
+func TestNeededImagesAreNeverRemovable(t *testing.T) {
 	r := rand.New(rand.NewPCG(1, 2)) //nolint:gosec // a test
 	for range 2000 {
 		var c gcSnapshot
 		c.Now, c.Uptime = at(100), time.Duration(r.IntN(200))*time.Minute
 		c.Limits = gcLimits{HighPercent: r.IntN(101), MinAge: time.Duration(r.IntN(50)) * time.Minute, MaxAge: time.Duration(r.IntN(90)) * time.Minute}
-		c.Seen = map[string]ImageUse{}
+		c.History = map[string]ImageUse{}
 		var needed []string
 		for n := range r.IntN(8) {
-			i := gcImage{ID: fmt.Sprintf("sha256:%d", n), Names: []string{fmt.Sprintf("r.io/x:%d", n)}, Pinned: r.IntN(4) == 0}
+			i := runtime.StoredImage{ID: fmt.Sprintf("sha256:%d", n), Names: []string{fmt.Sprintf("r.io/x:%d", n)}, Pinned: r.IntN(4) == 0}
 			c.Images = append(c.Images, i)
-			c.Seen[i.ID] = ImageUse{Detected: at(r.IntN(100)), LastUsed: at(r.IntN(100))}
+			c.History[i.ID] = ImageUse{Detected: at(r.IntN(100)), LastUsed: at(r.IntN(100))}
 			needed = append(needed, [][]string{{i.ID}, i.Names, nil, nil}[r.IntN(4)]...)
 		}
 		c.Needed = newRefSet(needed)
-		spare := c.Spare()
-		for _, i := range append(c.Aged(), spare...) {
+		spare := c.Removable()
+		for _, i := range append(c.Expired(), spare...) {
 			require.False(t, i.Pinned)
 			require.False(t, slices.Contains(needed, i.ID) || slices.Contains(needed, i.Names[0]))
-			require.GreaterOrEqual(t, c.Seen[i.ID].Detected.Since(c.Now), c.Limits.MinAge)
+			require.GreaterOrEqual(t, c.History[i.ID].Detected.Since(c.Now), c.Limits.MinAge)
 		}
-		require.True(t, slices.IsSortedFunc(spare, func(a, b gcImage) int {
-			return int(c.Seen[b.ID].LastUsed.Since(c.Now) - c.Seen[a.ID].LastUsed.Since(c.Now))
+		require.True(t, slices.IsSortedFunc(spare, func(a, b runtime.StoredImage) int {
+			return int(c.History[b.ID].LastUsed.Since(c.Now) - c.History[a.ID].LastUsed.Since(c.Now))
 		}))
 	}
 }

@@ -2,7 +2,6 @@ package images
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"time"
 
@@ -12,66 +11,57 @@ import (
 	"nodelet.dev/nodelet/internal/store"
 )
 
-// kindMarks is the kind under which the store keeps what is noted at the names of
-// images that are being pulled.
-const kindMarks = "ImageMarks"
+// kindSavedLabels is the kind of the notes that hold an image's labels during a pull.
+const kindSavedLabels = "ImageMarks"
 
-// pinsTimeout bounds each look at what is noted at a name.
 const pinsTimeout = 10 * time.Second
 
-// pins keep what is noted at the name of an image, such as its pin, over the pulls of that
-// name, which take it away. It is in the store before a pull begins, so that a crash in the
-// middle of one loses nothing.
+// pins preserves an image's labels, such as its pin, which containerd drops on each pull. They are stored before the
+// pull, so a crash cannot lose them.
 type pins struct {
 	store   *store.Store
 	connect func(context.Context) (*local.Client, error)
 }
 
-// save notes what the name has before a pull, and what it has not got back since
-// the last one.
+// save stores the labels before a pull, after restoring any that an earlier pull left pending.
 func (p pins) save(ctx context.Context, name string) {
 	p.restore(ctx, name)
-	var marks local.Marks
-	err := p.with(ctx, func(ctx context.Context, c *local.Client) (err error) {
-		marks, err = c.Marks(ctx, name)
+	var labels local.SavedLabels
+	err := p.withClient(ctx, func(ctx context.Context, c *local.Client) (err error) {
+		labels, err = c.SavedLabels(ctx, name)
 		return err
 	})
-	if err == nil && len(marks) > 0 {
-		err = p.store.PutNote(kindMarks, name, marks)
+	if err == nil && len(labels) > 0 {
+		err = p.store.PutNote(kindSavedLabels, name, labels)
 	}
 	p.log(name, err)
 }
 
-// restore gives the name after a pull what it had before. What fails is done by
-// the next pull of the name, or by the next agent.
+// restore reapplies the stored labels. After a failure, the next pull or restart tries again.
 func (p pins) restore(ctx context.Context, name string) {
-	notes, err := p.store.LoadNotes(kindMarks)
-	raw := notes[name]
-	if err != nil || raw == nil {
+	notes, err := store.Notes[local.SavedLabels](kindSavedLabels).Load(p.store)
+	if notes[name] == nil {
 		p.log(name, err)
 		return
 	}
-	var marks local.Marks
-	if err = json.Unmarshal(raw, &marks); err == nil {
-		err = p.with(ctx, func(ctx context.Context, c *local.Client) error { return c.Restore(ctx, name, marks) })
-	}
+	err = p.withClient(ctx, func(ctx context.Context, c *local.Client) error { return c.Restore(ctx, name, notes[name]) })
 	if err == nil {
-		err = p.store.SaveNotes(kindMarks, nil, []string{name})
+		err = p.store.SaveNotes(kindSavedLabels, nil, []string{name})
 	}
 	p.log(name, err)
 }
 
 func (pins) log(name string, err error) {
 	if err != nil {
-		klog.ErrorS(err, "Cannot keep the pin of an image over its pull yet", "image", name)
+		klog.ErrorS(err, "Cannot preserve an image's pin across a pull; retrying at the next pull or restart", "image", name)
 	}
 }
 
-// leftover are the names whose pulls did not come to an end.
-func (p pins) leftover() []string {
-	notes, err := p.store.LoadNotes(kindMarks)
+// pending returns the images whose labels have not been restored.
+func (p pins) pending() []string {
+	notes, err := p.store.LoadNotes(kindSavedLabels)
 	if err != nil {
-		klog.ErrorS(err, "Cannot look for pins that a pull took away")
+		klog.ErrorS(err, "Cannot load the saved image pins")
 	}
 	var names []string
 	for name := range notes {
@@ -80,13 +70,13 @@ func (p pins) leftover() []string {
 	return names
 }
 
-// with runs f with containerd, if that is what the runtime is.
-func (p pins) with(ctx context.Context, f func(context.Context, *local.Client) error) error {
+// withClient calls f with a containerd client. It does nothing for other runtimes.
+func (p pins) withClient(ctx context.Context, f func(context.Context, *local.Client) error) error {
 	ctx, cancel := context.WithTimeout(ctx, pinsTimeout)
 	defer cancel()
 	c, err := p.connect(ctx)
 	if unsupported(ctx, err) {
-		klog.V(2).InfoS("The runtime has no pins", "err", err)
+		klog.V(2).InfoS("The runtime does not support image pins", "err", err)
 		return nil
 	}
 	if err != nil {

@@ -15,9 +15,8 @@ import (
 	"nodelet.dev/nodelet/internal/test/testenv"
 )
 
-// TestRealRepull: what is noted at the name of an image outlives pulls of that
-// name: its pin, that it was imported for all pods, and the archive that brought
-// it, which would be imported over what was pulled. A crash changes nothing.
+// TestRealRepull checks that an image's pin, import label and archive label survive a pull, even with a crash. Without
+// the last, the archive would be imported over the pulled image.
 func TestRealRepull(t *testing.T) {
 	for _, flavor := range testenv.Flavors(t) {
 		t.Run(string(flavor), func(t *testing.T) {
@@ -54,7 +53,7 @@ func TestRealRepull(t *testing.T) {
 				at := slices.IndexFunc(list, func(i local.Image) bool { return slices.Contains(i.Names, web) })
 				require.True(t, list[at].Pinned, why)
 				require.Equal(t, []string{"web.tar"}, list[at].Archives, why)
-				held, _, err := client.Held(t.Context())
+				held, _, err := client.ProtectedImages(t.Context())
 				require.NoError(t, err)
 				require.Contains(t, held, web, why)
 				was, err := client.WasImported(t.Context(), web)
@@ -73,7 +72,7 @@ func TestRealRepull(t *testing.T) {
 			}
 			push("a")
 			pull()
-			has(false, "the digest of an archive is another one than that of a registry")
+			has(false, "the archive's digest differs from the registry's")
 			push("b")
 			pull()
 			has(false, "another content")
@@ -85,14 +84,14 @@ func TestRealRepull(t *testing.T) {
 			_, err = client.Unpin(t.Context(), web)
 			require.NoError(t, err)
 			r.begin()
-			has(false, "the next agent finds what the last one noted")
+			has(false, "the labels are restored after a restart")
 			_, err = client.Unpin(t.Context(), web)
 			require.NoError(t, err)
 			pull()
-			held, _, err := client.Held(t.Context())
+			held, _, err := client.ProtectedImages(t.Context())
 			require.NoError(t, err)
-			require.NotContains(t, held, web, "a pin that was taken away does not come back")
-			require.Empty(t, r.s.pins.leftover())
+			require.NotContains(t, held, web, "a removed pin is not restored")
+			require.Empty(t, r.s.pins.pending())
 			r.end()
 		})
 	}

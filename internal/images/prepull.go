@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"nodelet.dev/nodelet/internal/apis/agentapi"
+	"nodelet.dev/nodelet/internal/host/backoff"
 )
 
 // Intervals of the prepuller.
@@ -25,8 +26,8 @@ const (
 	prepullFailed  = "failed"
 )
 
-// prepullOptions configures a prepuller. All fields are required.
-type prepullOptions struct {
+// prepuller pulls images before pods need them. All exported fields are required. Run owns the others, except states.
+type prepuller struct {
 	// Images returns the current list.
 	Images func() []string
 	// Changed signals a change of the list.
@@ -38,18 +39,14 @@ type prepullOptions struct {
 	// Pull ensures that an image is present, and reports whether it pulled. fresh is true until the first success
 	// since the agent started or the image was listed; after that, only a missing image is pulled.
 	Pull func(ctx context.Context, image string, fresh bool) (pulled bool, err error)
-	// Done and Missed are called after a successful and a failed pull.
-	Done   func(image string)
-	Missed func(image string, err error)
-	// Shown is called when the result of States may have changed.
-	Shown func()
-}
+	// OnPulled and OnFailed are called after a successful and a failed pull.
+	OnPulled func(image string)
+	OnFailed func(image string, err error)
+	// OnStateChange is called when the result of States may have changed.
+	OnStateChange func()
 
-// prepuller pulls images before pods need them. Run owns all fields except states.
-type prepuller struct {
-	o    prepullOptions
 	list []*prepullEntry
-	// results has one value for each of the running pulls. serial says that one of them is not concurrent.
+	// results receives one value per running pull. serial means that a non-concurrent pull is running.
 	results chan prepullResult
 	running int
 	serial  bool
@@ -60,23 +57,19 @@ type prepuller struct {
 
 // prepullEntry is one image of the list.
 type prepullEntry struct {
-	image   string
-	known   bool // Pull has succeeded before
-	due     time.Time
-	wait    time.Duration
-	state   string
-	failure string
-	cancel  context.CancelFunc // nil unless a pull is running
+	image    string
+	known    bool // Pull has succeeded before
+	due      time.Time
+	failures int
+	state    string
+	failure  string
+	cancel   context.CancelFunc // nil unless a pull is running
 }
 
 type prepullResult struct {
 	entry          *prepullEntry
 	serial, pulled bool
 	err            error
-}
-
-func newPrepuller(o prepullOptions) *prepuller {
-	return &prepuller{o: o, results: make(chan prepullResult)}
 }
 
 // States returns the state of each image, in list order.
@@ -88,7 +81,8 @@ func (p *prepuller) States() []agentapi.PrepullState {
 
 // Run pulls images until ctx is done.
 func (p *prepuller) Run(ctx context.Context) error {
-	p.adopt(time.Now())
+	p.results = make(chan prepullResult)
+	p.reload(time.Now())
 	for ctx.Err() == nil {
 		next, wait := p.next(time.Now())
 		if next != nil {
@@ -100,8 +94,8 @@ func (p *prepuller) Run(ctx context.Context) error {
 		case <-ctx.Done():
 		case r := <-p.results:
 			p.finish(ctx, r)
-		case <-p.o.Changed:
-			p.adopt(time.Now())
+		case <-p.Changed:
+			p.reload(time.Now())
 		case <-timer.C:
 		}
 		timer.Stop()
@@ -112,11 +106,11 @@ func (p *prepuller) Run(ctx context.Context) error {
 	return nil
 }
 
-// adopt loads the current list. Existing entries keep their state, but failed ones are retried immediately,
+// reload loads the current list. Existing entries keep their state, but failed ones are retried immediately,
 // because the credentials may have changed too.
-func (p *prepuller) adopt(now time.Time) {
+func (p *prepuller) reload(now time.Time) {
 	var list []*prepullEntry
-	for _, image := range p.o.Images() {
+	for _, image := range p.Images() {
 		at := slices.IndexFunc(p.list, func(e *prepullEntry) bool { return e.image == image })
 		if at < 0 {
 			list = append(list, &prepullEntry{image: image, due: now, state: prepullWaiting})
@@ -124,7 +118,7 @@ func (p *prepuller) adopt(now time.Time) {
 		}
 		old := p.list[at]
 		if old.state == prepullFailed {
-			old.due, old.wait = now, 0
+			old.due, old.failures = now, 0
 		}
 		list = append(list, old)
 	}
@@ -134,7 +128,7 @@ func (p *prepuller) adopt(now time.Time) {
 		}
 	}
 	p.list = list
-	p.show()
+	p.publish()
 }
 
 // next returns the most overdue image that may be pulled, or else how long to wait.
@@ -146,10 +140,10 @@ func (p *prepuller) next(now time.Time) (*prepullEntry, time.Duration) {
 		case e.cancel != nil:
 		case e.due.After(now):
 			wait = min(wait, e.due.Sub(now))
-		case p.o.Concurrent(e.image):
+		case p.Concurrent(e.image):
 			return e, 0
 		case p.serial:
-		case !p.o.MayPull():
+		case !p.MayPull():
 			wait = min(wait, prepullYield)
 		case first == nil || e.due.Before(first.due):
 			first = e
@@ -161,14 +155,14 @@ func (p *prepuller) next(now time.Time) (*prepullEntry, time.Duration) {
 func (p *prepuller) start(ctx context.Context, e *prepullEntry) {
 	if e.state == prepullWaiting {
 		e.state = prepullPulling
-		p.show()
+		p.publish()
 	}
-	r, fresh := prepullResult{entry: e, serial: !p.o.Concurrent(e.image)}, !e.known
+	r, fresh := prepullResult{entry: e, serial: !p.Concurrent(e.image)}, !e.known
 	ctx, e.cancel = context.WithCancel(ctx)
 	p.running++
 	p.serial = p.serial || r.serial
 	go func() {
-		r.pulled, r.err = p.o.Pull(ctx, e.image, fresh)
+		r.pulled, r.err = p.Pull(ctx, e.image, fresh)
 		p.results <- r
 	}()
 }
@@ -184,20 +178,20 @@ func (p *prepuller) finish(ctx context.Context, r prepullResult) {
 	now := time.Now()
 	switch {
 	case err != nil:
-		e.wait = min(max(2*e.wait, prepullBackoffMin), prepullBackoffMax)
-		e.state, e.failure, e.due = prepullFailed, err.Error(), now.Add(e.wait)
-		p.o.Missed(e.image, err)
+		e.failures++
+		e.state, e.failure, e.due = prepullFailed, err.Error(), now.Add(backoff.Delay(e.failures, prepullBackoffMin, prepullBackoffMax))
+		p.OnFailed(e.image, err)
 	default:
 		if r.pulled {
-			p.o.Done(e.image)
+			p.OnPulled(e.image)
 		}
-		e.known, e.wait, e.state, e.failure, e.due = true, 0, prepullPulled, "", now.Add(prepullRecheck)
+		e.known, e.failures, e.state, e.failure, e.due = true, 0, prepullPulled, "", now.Add(prepullRecheck)
 	}
-	p.show()
+	p.publish()
 }
 
-// show publishes the states.
-func (p *prepuller) show() {
+// publish publishes the states.
+func (p *prepuller) publish() {
 	states := make([]agentapi.PrepullState, 0, len(p.list))
 	for _, e := range p.list {
 		s := agentapi.PrepullState{Image: e.image, State: e.state, Message: e.failure}
@@ -209,5 +203,5 @@ func (p *prepuller) show() {
 	p.mu.Lock()
 	p.states = states
 	p.mu.Unlock()
-	p.o.Shown()
+	p.OnStateChange()
 }

@@ -14,7 +14,7 @@ import (
 	"nodelet.dev/nodelet/internal/apis/agentapi"
 )
 
-// registry is what a Puller pulls from, in a bubble.
+// registry is a fake image source for a prepuller.
 type registry struct {
 	t     *testing.T
 	began time.Time
@@ -40,8 +40,8 @@ func (r *registry) note(format string, args ...any) {
 	r.log = append(r.log, fmt.Sprintf("%v ", time.Since(r.began))+fmt.Sprintf(format, args...))
 }
 
-// told returns what happened since the last time.
-func (r *registry) told() (out []string) {
+// takeLog returns and clears the log.
+func (r *registry) takeLog() (out []string) {
 	synctest.Wait()
 	r.do(func() { out, r.log = r.log, nil })
 	return out
@@ -80,16 +80,16 @@ func inBubble(t *testing.T, r *registry, test func(p *prepuller, change func(...
 		changed := make(chan struct{}, 1)
 		var shown []agentapi.PrepullState
 		var p *prepuller
-		p = newPrepuller(prepullOptions{
-			Images:     func() (list []string) { r.do(func() { list = r.list }); return list },
-			Changed:    changed,
-			MayPull:    func() (may bool) { r.do(func() { may = !r.busy }); return may },
-			Concurrent: func(image string) bool { return image == r.update },
-			Pull:       r.pull,
-			Done:       func(image string) { r.do(func() { r.note("done %s", image) }) },
-			Missed:     func(image string, err error) { r.do(func() { r.note("missed %s: %v", image, err) }) },
-			Shown:      func() { r.do(func() { shown = p.States() }) },
-		})
+		p = &prepuller{
+			Images:        func() (list []string) { r.do(func() { list = r.list }); return list },
+			Changed:       changed,
+			MayPull:       func() (may bool) { r.do(func() { may = !r.busy }); return may },
+			Concurrent:    func(image string) bool { return image == r.update },
+			Pull:          r.pull,
+			OnPulled:      func(image string) { r.do(func() { r.note("done %s", image) }) },
+			OnFailed:      func(image string, err error) { r.do(func() { r.note("missed %s: %v", image, err) }) },
+			OnStateChange: func() { r.do(func() { shown = p.States() }) },
+		}
 		ctx, cancel := context.WithCancel(t.Context())
 		ended := make(chan error, 1)
 		go func() { ended <- p.Run(ctx) }()
@@ -100,45 +100,44 @@ func inBubble(t *testing.T, r *registry, test func(p *prepuller, change func(...
 		})
 		cancel()
 		require.NoError(t, <-ended)
-		require.Equal(t, p.States(), shown, "who follows the states misses none")
+		require.Equal(t, p.States(), shown, "every state change is signaled")
 	})
 }
 
-// TestPuller: in order, one at a time, and again only when it may be gone.
+// TestPuller checks that images are pulled serially in order, and rechecked periodically.
 func TestPuller(t *testing.T) {
 	r := &registry{list: []string{"a", "b"}, took: 3 * time.Second}
 	inBubble(t, r, func(p *prepuller, change func(...string)) {
 		synctest.Wait()
 		require.Equal(t, []agentapi.PrepullState{{Image: "a", State: prepullPulling}, {Image: "b", State: prepullWaiting}}, p.States())
 		time.Sleep(10 * time.Second)
-		require.Equal(t, []string{"0s a true", "3s done a", "3s b true", "6s done b"}, r.told())
+		require.Equal(t, []string{"0s a true", "3s done a", "3s b true", "6s done b"}, r.takeLog())
 		require.Equal(t, []agentapi.PrepullState{{Image: "a", State: prepullPulled}, {Image: "b", State: prepullPulled}}, p.States())
 		r.do(func() { r.here["b"] = false })
 		time.Sleep(10 * time.Minute)
-		require.Equal(t, []string{"10m3s a false", "10m6s b false", "10m9s done b"}, r.told())
+		require.Equal(t, []string{"10m3s a false", "10m6s b false", "10m9s done b"}, r.takeLog())
 		change("c", "b")
 		require.Equal(t, []agentapi.PrepullState{{Image: "c", State: prepullPulling}, {Image: "b", State: prepullPulled}}, p.States())
 		time.Sleep(3 * time.Second)
-		require.Equal(t, []string{"10m10s c true", "10m13s done c"}, r.told())
+		require.Equal(t, []string{"10m10s c true", "10m13s done c"}, r.takeLog())
 		change()
 		time.Sleep(time.Hour)
-		require.Empty(t, r.told())
+		require.Empty(t, r.takeLog())
 		require.Empty(t, p.States())
 	})
 }
 
-// TestPullerBackoff: each image has a back-off of its own, which holds up no
-// other and ends with a new configuration.
+// TestPullerBackoff checks that back-off is per image, and that a configuration change resets it.
 func TestPullerBackoff(t *testing.T) {
 	r := &registry{list: []string{"a", "b"}, missing: map[string]error{"a": errors.New("no network")}}
 	inBubble(t, r, func(p *prepuller, change func(...string)) {
 		change("a", "b")
 		time.Sleep(time.Second)
-		r.told()
+		r.takeLog()
 		began := time.Now()
 		time.Sleep(20 * time.Minute)
 		var tries []string
-		for _, line := range r.told() {
+		for _, line := range r.takeLog() {
 			if len(line) > 7 && line[len(line)-6:] == "a true" {
 				tries = append(tries, line)
 			}
@@ -153,27 +152,27 @@ func TestPullerBackoff(t *testing.T) {
 	})
 }
 
-// TestPullerStandsBack: nothing begins while pods wait.
-func TestPullerStandsBack(t *testing.T) {
+// TestPullerYieldsToPods checks that no pre-pull starts while pods wait for pulls.
+func TestPullerYieldsToPods(t *testing.T) {
 	r := &registry{list: []string{"a"}, busy: true}
 	inBubble(t, r, func(p *prepuller, _ func(...string)) {
 		time.Sleep(time.Hour)
-		require.Empty(t, r.told())
+		require.Empty(t, r.takeLog())
 		require.Equal(t, []agentapi.PrepullState{{Image: "a", State: prepullWaiting}}, p.States())
 		r.do(func() { r.busy = false })
 		time.Sleep(time.Second)
-		require.Len(t, r.told(), 2)
+		require.Len(t, r.takeLog(), 2)
 	})
 }
 
-// TestPullerPassesOver: an image that may not be pulled yet holds up no other.
-func TestPullerPassesOver(t *testing.T) {
+// TestPullerSkipsDeferredImage checks that a deferred image does not block others.
+func TestPullerSkipsDeferredImage(t *testing.T) {
 	r := &registry{list: []string{"a", "b"}, busy: true, update: "b"}
 	inBubble(t, r, func(_ *prepuller, _ func(...string)) {
 		time.Sleep(time.Hour)
-		require.Equal(t, []string{"0s b true", "0s done b"}, r.told()[:2])
+		require.Equal(t, []string{"0s b true", "0s done b"}, r.takeLog()[:2])
 		r.do(func() { r.busy = false })
 		time.Sleep(time.Second)
-		require.Contains(t, r.told()[0], "a true")
+		require.Contains(t, r.takeLog()[0], "a true")
 	})
 }

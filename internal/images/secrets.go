@@ -13,14 +13,13 @@ import (
 	"nodelet.dev/nodelet/runtime"
 )
 
-// podAuths returns the credentials that a pod brings along for an image, in the
-// order of its imagePullSecrets. What is missing or cannot be used is told
-// and holds up nothing: the image may need no credentials.
+// podAuths returns a pod's credentials for an image, in the order of its imagePullSecrets. An unusable Secret only
+// causes an event, because the image may be public.
 func (m *Manager) podAuths(p *corev1.Pod, image string) []runtime.Auth {
 	auths, problems := m.secretAuths(append(pod.PullSecrets(p), m.AccountSecrets(p)...), image)
 	if len(problems) > 0 {
 		m.Events.Pod(p, "", corev1.EventTypeWarning, "FailedToRetrieveImagePullSecret",
-			fmt.Sprintf("Cannot use all imagePullSecrets: %s; the pull is tried without", strings.Join(problems, "; ")))
+			fmt.Sprintf("Cannot use all imagePullSecrets: %s; pulling without them", strings.Join(problems, "; ")))
 	}
 	return auths
 }
@@ -42,7 +41,7 @@ func (m *Manager) AccountSecrets(p *corev1.Pod) (keys []pod.ObjectKey) {
 	return keys
 }
 
-// secretAuths returns what Secrets have for an image, and what is wrong with them.
+// secretAuths returns the credentials that Secrets hold for an image, and the problems with them.
 func (m *Manager) secretAuths(keys []pod.ObjectKey, image string) (auths []runtime.Auth, problems []string) {
 	for _, key := range keys {
 		secret, ok := m.Objects.Secret(key)

@@ -26,30 +26,29 @@ import (
 // archivesDir is the name of the directory of image archives in the root directory.
 const archivesDir = "images"
 
-// Options are the same for Sources and Manager.
+// Options are shared by Sources and Manager.
 type Options struct {
 	Config  *config.Current
 	Store   *store.Store
 	Objects *objects.Holder
 	Events  *events.Log
 	Now     func() pod.Timestamp
-	// NoSocket says that the runtime is in this process: there is no containerd to ask for
-	// more than CRI has.
+	// NoSocket means that the runtime is an in-process fake without containerd's own API.
 	NoSocket bool
 }
 
-// Sources are where images come from, and who may use them. It implements runtime.ImageAccess.
+// Sources provides registry credentials, image archives and pull records to the CRI client. It implements
+// runtime.ImageAccess.
 type Sources struct {
 	Options
 	keyring  *credentials.Keyring
 	archives *local.Directory // nil without a socket
-	records  *pullrecords.Keeper
+	records  *pullrecords.Manager
 	pins     pins
 	progress *pullprogress.Watcher
 }
 
-// NewSources reads the credentials and the records of pulls. What is wrong with them is an event
-// of the node.
+// NewSources loads the credentials and the pull records. Invalid credentials are reported as node events.
 func NewSources(o Options) *Sources {
 	s := &Sources{Options: o}
 	c := o.Config.Load()
@@ -60,7 +59,7 @@ func NewSources(o Options) *Sources {
 	})
 	records, err := pullrecords.Open(o.Store, o.Store.Soon(), o.Now)
 	if err != nil {
-		klog.ErrorS(err, "Cannot read all records of pulls; pods pull again what they could have used")
+		klog.ErrorS(err, "Cannot load all image pull records; the affected images will be pulled again")
 	}
 	s.records, s.pins = records, pins{o.Store, s.connect}
 	s.progress = pullprogress.New(s.watchPulls)
@@ -70,7 +69,7 @@ func NewSources(o Options) *Sources {
 	return s
 }
 
-// registryFiles are the files with credentials, by default where the kubelet looks, too.
+// registryFiles returns the docker config files. The defaults are the kubelet's.
 func registryFiles(c *config.Configuration) []string {
 	if len(c.RegistryConfigFiles) > 0 {
 		return c.RegistryConfigFiles
@@ -97,10 +96,9 @@ func (s *Sources) newArchives(dir string) *local.Directory {
 		})
 }
 
-// errNoSocket is why there is nobody to ask for more than CRI has.
-var errNoSocket = errors.New("no socket leads to the container runtime")
+var errNoSocket = errors.New("the container runtime has no socket")
 
-// connect connects to containerd itself.
+// connect connects to containerd's own API.
 func (s *Sources) connect(ctx context.Context) (*local.Client, error) {
 	if s.NoSocket {
 		return nil, errNoSocket
@@ -109,13 +107,13 @@ func (s *Sources) connect(ctx context.Context) (*local.Client, error) {
 	return local.Connect(ctx, cmp.Or(c.ImageServiceEndpoint, c.ContainerRuntimeEndpoint))
 }
 
-// unsupported reports whether an error of connect is there to stay: the runtime is not containerd.
+// unsupported reports whether an error from connect is permanent, because the runtime is not containerd.
 func unsupported(ctx context.Context, err error) bool {
-	_, away := errors.AsType[*local.UnavailableError](err)
-	return err != nil && !away && ctx.Err() == nil
+	_, unavailable := errors.AsType[*local.UnavailableError](err)
+	return err != nil && !unavailable && ctx.Err() == nil
 }
 
-// Credentials returns those of the node for an image.
+// Credentials returns the node's credentials for an image.
 func (s *Sources) Credentials(ctx context.Context, image string) ([]runtime.Auth, error) {
 	found, err := s.keyring.Lookup(ctx, image)
 	return runtimeAuths(found, runtime.SecretID{}), err
@@ -136,16 +134,15 @@ func (s *Sources) Arriving(ctx context.Context) bool {
 	return s.archives != nil && s.archives.Await(ctx)
 }
 
-// PullBegins has the progress of a pull followed. stalled is called when the registry sends
-// nothing any more.
+// PullBegins starts tracking a pull. stalled is called if the registry stops sending data.
 func (s *Sources) PullBegins(image string, stalled func()) (end func()) {
 	return s.progress.Begin(image, stalled)
 }
 
-// Progress returns how far the pulls are that are under way, by image.
+// Progress returns the progress of the running pulls, by image.
 func (s *Sources) Progress() map[string]pullprogress.Sample { return s.progress.Samples() }
 
-// watchPulls connects to who can tell how far pulls are: containerd, and nobody else.
+// watchPulls connects to containerd, the only runtime that exposes pull progress.
 func (s *Sources) watchPulls(ctx context.Context) (pullprogress.Source, error) {
 	client, err := s.connect(ctx)
 	if unsupported(ctx, err) {

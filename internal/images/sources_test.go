@@ -15,7 +15,7 @@ import (
 	"nodelet.dev/nodelet/runtime"
 )
 
-// newOptions returns those of a node whose root directory is empty.
+// newOptions returns Options with an empty root directory.
 func newOptions(t *testing.T, c config.Configuration) Options {
 	t.Helper()
 	db, err := store.Open(filepath.Join(t.TempDir(), "state.db"))
@@ -27,7 +27,7 @@ func newOptions(t *testing.T, c config.Configuration) Options {
 	}
 }
 
-// TestRegistryFiles: where credentials are looked for when nobody says so.
+// TestRegistryFiles checks the default credential files.
 func TestRegistryFiles(t *testing.T) {
 	c := config.Default()
 	require.Equal(t, []string{"/var/lib/nodelet/config.json", "/root/.docker/config.json"}, registryFiles(&c))
@@ -35,8 +35,8 @@ func TestRegistryFiles(t *testing.T) {
 	require.Equal(t, c.RegistryConfigFiles, registryFiles(&c))
 }
 
-// TestImageSources: each part of a credential reaches the runtime, what is wrong
-// is told, and without a socket nothing is imported or waited for.
+// TestImageSources checks that all credential fields reach the runtime, that invalid files cause events, and that
+// NoSocket disables imports.
 func TestImageSources(t *testing.T) {
 	c := config.Default()
 	c.RootDirectory = t.TempDir()

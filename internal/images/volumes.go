@@ -15,9 +15,8 @@ import (
 	"nodelet.dev/nodelet/runtime"
 )
 
-// PullImage pulls what a container is made from: its own image and those of the volumes that it
-// mounts. It has its image when all of them are there, so a swap, a back-off and the reasons
-// for both hold for them too, and a failure is that of this container alone.
+// PullImage pulls a container's image and those of the image volumes that it mounts. They succeed or fail together, so
+// image swaps and back-off cover the volumes too, and a failure affects only this container.
 func (m *Manager) PullImage(ctx context.Context, p *corev1.Pod, c *corev1.Container, pulling func()) (runtime.Image, error) {
 	volumes := imageVolumes(p, c)
 	if len(volumes) == 0 {
@@ -28,13 +27,12 @@ func (m *Manager) PullImage(ctx context.Context, p *corev1.Pod, c *corev1.Contai
 		err = m.pullVolumes(ctx, p, c, volumes)
 	}
 	if err == nil {
-		m.answered.forget(p.UID, c.Name)
+		m.completed.forget(p.UID, c.Name)
 	}
 	return image, err
 }
 
-// imageVolumes returns the volumes of a pod that are images and that a container
-// mounts, in the order of the spec.
+// imageVolumes returns the image volumes that a container mounts, in spec order.
 func imageVolumes(p *corev1.Pod, c *corev1.Container) []*corev1.Volume {
 	var out []*corev1.Volume
 	for i := range p.Spec.Volumes {
@@ -46,8 +44,7 @@ func imageVolumes(p *corev1.Pod, c *corev1.Container) []*corev1.Volume {
 	return out
 }
 
-// pullVolumes makes the images of volumes present, side by side. Of several failures the first
-// in the order of the spec counts.
+// pullVolumes pulls concurrently, and returns the first error in spec order.
 func (m *Manager) pullVolumes(ctx context.Context, p *corev1.Pod, c *corev1.Container, volumes []*corev1.Volume) error {
 	failures := make([]error, len(volumes))
 	var all sync.WaitGroup
@@ -71,7 +68,7 @@ func (m *Manager) pullVolume(ctx context.Context, p *corev1.Pod, c *corev1.Conta
 		return pod.Errorf(pod.ClassOf(err), pod.ReasonOf(err, ""), "cannot mount volume %q in container %q: %w", v.Name, c.Name, err)
 	case image.Instead != nil:
 		m.Events.Pod(p, c.Name, corev1.EventTypeWarning, "PullFallback", fmt.Sprintf(
-			"Using the copy of image %q of volume %q that is on this machine, which may be old: %v", v.Image.Reference, v.Name, image.Instead))
+			"Using the local copy of image %q for volume %q, which may be outdated: %v", v.Image.Reference, v.Name, image.Instead))
 	case !image.Present:
 		event("Pulled", fmt.Sprintf("Successfully pulled image %q for volume %q in %v. Image size: %d bytes.",
 			v.Image.Reference, v.Name, image.Took.Round(1e6), image.SizeBytes))
@@ -79,26 +76,23 @@ func (m *Manager) pullVolume(ctx context.Context, p *corev1.Pod, c *corev1.Conta
 	return nil
 }
 
-// pullOnce is pull for one of several images: what the registry was asked for during this start
-// is only looked for on the machine.
+// pullOnce is pull, but skips the registry if an earlier attempt at this container start already pulled the image.
 func (m *Manager) pullOnce(ctx context.Context, p *corev1.Pod, c *corev1.Container, pulling func()) (runtime.Image, error) {
-	i := answeredPull{c.Name, c.Image}
-	if c.ImagePullPolicy == corev1.PullAlways && m.answered.has(p.UID, i) {
+	i := completedPull{c.Name, c.Image}
+	if c.ImagePullPolicy == corev1.PullAlways && m.completed.has(p.UID, i) {
 		local := *c
 		local.ImagePullPolicy = corev1.PullIfNotPresent
 		c = &local
 	}
 	image, err := m.pull(ctx, p, c, pulling)
 	if err == nil {
-		m.answered.add(p.UID, i)
+		m.completed.add(p.UID, i)
 	}
 	return image, err
 }
 
-// ResolveMounts returns mounts with what their images mean now. Since they were
-// pulled another pod may have pulled the same name with credentials that this one
-// does not have, or somebody removed it: then the image counts as gone, and is
-// pulled again.
+// ResolveMounts sets the current image IDs of image mounts. It returns a not-found error, which causes another pull, if
+// an image was removed or was replaced by a pull with credentials that this pod lacks.
 func (m *Manager) ResolveMounts(ctx context.Context, p *corev1.Pod, container string, mounts []pod.Mount) ([]pod.Mount, error) {
 	mounts = slices.Clone(mounts)
 	for i := range mounts {
@@ -122,47 +116,46 @@ func (m *Manager) ResolveMounts(ctx context.Context, p *corev1.Pod, container st
 	return mounts, nil
 }
 
-// Forget drops what is remembered of a pod that has ended.
-func (m *Manager) Forget(uid types.UID) { m.answered.forgetPod(uid) }
+// Forget drops the state of a terminated pod.
+func (m *Manager) Forget(uid types.UID) { m.completed.forgetPod(uid) }
 
-// answeredPulls are images of containers that need several, for which a registry has
-// answered while another one of them failed. Policy Always means to ask once for each
-// start, and a start is tried again until all are there. It is safe for concurrent use.
-type answeredPulls struct {
-	mu sync.Mutex // guards the map for a few lines at a time
-	of map[types.UID]map[answeredPull]bool
+// completedPulls records the successful pulls of containers that need several images. The policy Always means one pull
+// per start, not one per retry of another image. It is safe for concurrent use.
+type completedPulls struct {
+	mu    sync.Mutex
+	byPod map[types.UID]map[completedPull]bool
 }
 
-type answeredPull struct{ container, image string }
+type completedPull struct{ container, image string }
 
-func newAnsweredPulls() answeredPulls {
-	return answeredPulls{of: map[types.UID]map[answeredPull]bool{}}
+func newCompletedPulls() completedPulls {
+	return completedPulls{byPod: map[types.UID]map[completedPull]bool{}}
 }
 
-func (a *answeredPulls) has(uid types.UID, i answeredPull) bool {
+func (a *completedPulls) has(uid types.UID, i completedPull) bool {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	return a.of[uid][i]
+	return a.byPod[uid][i]
 }
 
-func (a *answeredPulls) add(uid types.UID, i answeredPull) {
+func (a *completedPulls) add(uid types.UID, i completedPull) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if a.of[uid] == nil {
-		a.of[uid] = map[answeredPull]bool{}
+	if a.byPod[uid] == nil {
+		a.byPod[uid] = map[completedPull]bool{}
 	}
-	a.of[uid][i] = true
+	a.byPod[uid][i] = true
 }
 
-// forget is for a container that has all that it needs: its next start asks again.
-func (a *answeredPulls) forget(uid types.UID, container string) {
+// forget is called once a container has all its images, so that its next start pulls again.
+func (a *completedPulls) forget(uid types.UID, container string) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	maps.DeleteFunc(a.of[uid], func(i answeredPull, _ bool) bool { return i.container == container })
+	maps.DeleteFunc(a.byPod[uid], func(i completedPull, _ bool) bool { return i.container == container })
 }
 
-func (a *answeredPulls) forgetPod(uid types.UID) {
+func (a *completedPulls) forgetPod(uid types.UID) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	delete(a.of, uid)
+	delete(a.byPod, uid)
 }

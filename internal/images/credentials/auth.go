@@ -11,7 +11,7 @@ type Auth struct {
 	Password      string
 	IdentityToken string
 	RegistryToken string
-	// Source says where it was found: the file or the plugin, and the entry.
+	// Source names the file or plugin, and the entry.
 	Source string
 }
 

@@ -1,10 +1,6 @@
-// Package credentials answers which credentials a registry may accept for an
-// image: those of docker config files and of credential-provider plugins of the
-// kubelet's kind. Matching is upstream's own, so that a file that works for a
-// kubelet works here; that is why this package, besides internal/apis, imports
-// k8s.io/kubernetes.
+// Package credentials finds registry credentials for an image in docker config files and through kubelet credential
+// provider plugins. It uses the kubelet's matching code, so the same files work with both.
 //
-// Files are looked at again for each image, so a change needs no restart. What
-// cannot be used is told once per version of its file and takes nothing else
-// away. Secrets never appear in errors, warnings or printed values.
+// Files are checked for changes on each lookup. An invalid entry is reported once per file version and does not affect
+// the others. Secrets never appear in errors, warnings or formatted values.
 package credentials

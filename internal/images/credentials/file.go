@@ -11,36 +11,27 @@ import (
 	"os"
 	"slices"
 	"strings"
-	"time"
 
+	"nodelet.dev/nodelet/internal/host"
 	"nodelet.dev/nodelet/internal/host/readlimit"
 )
 
 // maxFile bounds a file of credentials.
 const maxFile = 10 << 20
 
-// stamp tells one version of a file from the next.
+// stamp identifies a version of a file that may be missing or inaccessible.
 type stamp struct {
+	host.FileStamp
+
 	exists bool
-	size   int64
-	mtime  time.Time
-	mode   fs.FileMode
-	// problem is why the file cannot be looked at.
-	problem string
 }
 
 func stampOf(path string) stamp {
 	info, err := os.Stat(path)
-	switch {
-	case errors.Is(err, fs.ErrNotExist):
-		return stamp{}
-	case err != nil:
-		return stamp{exists: true, problem: err.Error()}
-	}
-	return stamp{exists: true, size: info.Size(), mtime: info.ModTime(), mode: info.Mode()}
+	return stamp{host.NewFileStamp(info), !errors.Is(err, fs.ErrNotExist)}
 }
 
-// dockerConfig is what docker login writes, as far as it is of use.
+// dockerConfig is the relevant part of the file that docker login writes.
 type dockerConfig struct {
 	Auths       map[string]json.RawMessage `json:"auths"`
 	CredsStore  string                     `json:"credsStore"`
@@ -56,8 +47,8 @@ type dockerEntry struct {
 	RegistryToken string `json:"registrytoken"`
 }
 
-// readDocker returns the entries of a docker config file in the order of their
-// keys. Problems are about single entries; with err nothing could be read.
+// readDocker returns the entries of a docker config file, sorted by key. problems concern single entries, and err the
+// whole file.
 func readDocker(path string) (entries []entry, problems []string, err error) {
 	text, err := readlimit.File(path, maxFile)
 	if err != nil {
@@ -66,7 +57,7 @@ func readDocker(path string) (entries []entry, problems []string, err error) {
 	return parseDocker(path, text)
 }
 
-// parseDocker is readDocker for the text of a file, or of what is like one.
+// parseDocker is readDocker for the content of a file or Secret.
 func parseDocker(path string, text []byte) (entries []entry, problems []string, err error) {
 	var c dockerConfig
 	if err := json.Unmarshal(text, &c); err != nil {
@@ -83,7 +74,7 @@ func parseDocker(path string, text []byte) (entries []entry, problems []string, 
 			problems = append(problems, fmt.Sprintf("cannot use auths[%q] of %s: %v", key, path, err))
 			continue
 		}
-		// With a helper docker leaves entries that say nothing.
+		// docker leaves empty entries when it uses a credential helper.
 		if e.auth.Source = fmt.Sprintf("%s (entry %q)", path, key); !e.auth.empty() {
 			entries = append(entries, e)
 		}

@@ -8,7 +8,7 @@ import (
 	"sync/atomic"
 )
 
-// Reasons of warnings, as event reasons.
+// Event reasons of warnings.
 const (
 	ReasonCredentials = "RegistryCredentialsInvalid"
 	ReasonMode        = "RegistryCredentialsExposed"
@@ -17,14 +17,13 @@ const (
 
 // Options configure a Keyring. The zero value knows no credentials.
 type Options struct {
-	// Files are docker config files. One that does not exist is fine.
+	// Files are docker config files. Missing ones are ignored.
 	Files []string
 	// ProviderConfigFile is a CredentialProviderConfig of kubelet.config.k8s.io/v1,
 	// and ProviderBinDir holds the programs that it names.
 	ProviderConfigFile string
 	ProviderBinDir     string
-	// Warn is told of what cannot be used, once per version of its file. It must
-	// be quick and safe for concurrent use.
+	// Warn is called once per file version for each problem. It must not block, and must be safe for concurrent use.
 	Warn func(reason, message string)
 }
 
@@ -34,10 +33,10 @@ type Keyring struct {
 	latest atomic.Pointer[snapshot]
 }
 
-// snapshot is what the files said at one time. It is never changed.
+// snapshot is an immutable view of the files.
 type snapshot struct {
 	files     []fileState
-	ring      *ring
+	matcher   *matcher
 	providers providerState
 }
 
@@ -47,18 +46,16 @@ type fileState struct {
 	entries []entry
 }
 
-// providerState is one version of the configuration of plugins.
+// providerState is one version of the CredentialProviderConfig.
 type providerState struct {
 	stamp stamp
 	list  []*provider
 	err   error
 }
 
-// warning is something to tell.
 type warning struct{ reason, message string }
 
-// New returns a keyring that has read its files once, so that what is wrong
-// with them is told at the start.
+// New reads the files at once, so that problems are reported at startup.
 func New(o Options) *Keyring {
 	if o.Warn == nil {
 		o.Warn = func(string, string) {}
@@ -68,16 +65,15 @@ func New(o Options) *Keyring {
 	return k
 }
 
-// Lookup returns the credentials for an image, in the order in which to try
-// them: those of files, most specific first, then those of plugins. The error
-// tells of plugins that failed; what else was found is returned with it.
+// Lookup returns the credentials to try for an image: those from files, most specific first, then those from plugins.
+// If a plugin fails, the other credentials are returned with the error.
 func (k *Keyring) Lookup(ctx context.Context, image string) ([]Auth, error) {
 	repository, err := repositoryOf(image)
 	if err != nil {
 		return nil, err
 	}
 	s := k.current()
-	found := s.ring.lookup(repository)
+	found := s.matcher.lookup(repository)
 	failures := []error{s.providers.err}
 	for _, p := range s.providers.list {
 		if !p.matches(repository) {
@@ -90,8 +86,7 @@ func (k *Keyring) Lookup(ctx context.Context, image string) ([]Auth, error) {
 	return found, errors.Join(failures...)
 }
 
-// current returns what the files say now. Of two lookups that find a change at
-// the same time one tells of it.
+// current reloads changed files. Only one of several concurrent callers reports the warnings.
 func (k *Keyring) current() *snapshot {
 	old := k.latest.Load()
 	next, warnings := k.refresh(old)
@@ -110,9 +105,9 @@ func (k *Keyring) refresh(old *snapshot) (*snapshot, []warning) {
 	if old == nil {
 		old = &snapshot{files: make([]fileState, len(k.o.Files))}
 	}
-	next := &snapshot{files: slices.Clone(old.files), ring: old.ring, providers: old.providers}
+	next := &snapshot{files: slices.Clone(old.files), matcher: old.matcher, providers: old.providers}
 	var warnings []warning
-	changed := old.ring == nil
+	changed := old.matcher == nil
 	for i, path := range k.o.Files {
 		at := stampOf(path)
 		if at == old.files[i].stamp {
@@ -127,17 +122,17 @@ func (k *Keyring) refresh(old *snapshot) (*snapshot, []warning) {
 		for _, f := range next.files {
 			all = append(all, f.entries...)
 		}
-		next.ring = newRing(all)
+		next.matcher = newMatcher(all)
 	}
 	if path := k.o.ProviderConfigFile; path != "" {
-		if at := stampOf(path); at != old.providers.stamp || old.ring == nil {
+		if at := stampOf(path); at != old.providers.stamp || old.matcher == nil {
 			changed = true
 			next.providers = readProviders(path, k.o.ProviderBinDir, at, old.providers)
 			if err := next.providers.err; err != nil {
 				warnings = append(warnings, warning{ReasonProviders, err.Error()})
 			}
 			for _, p := range next.providers.list {
-				if err := p.executable(); err != nil {
+				if err := p.checkExecutable(); err != nil {
 					warnings = append(warnings, warning{ReasonProviders, err.Error()})
 				}
 			}
@@ -149,17 +144,16 @@ func (k *Keyring) refresh(old *snapshot) (*snapshot, []warning) {
 	return next, warnings
 }
 
-// readFile reads one version of a file. Of one that cannot be read the last good
-// version goes on to be used, since somebody may be writing it.
+// readFile keeps the previous entries if the file is unreadable, because it may be half written.
 func readFile(path string, at stamp, old fileState) (fileState, []warning) {
 	state := fileState{stamp: at}
 	if !at.exists {
 		return state, nil
 	}
 	var warnings []warning
-	if at.mode.Perm()&0o077 != 0 {
+	if at.Mode.Perm()&0o077 != 0 {
 		warnings = append(warnings, warning{ReasonMode, fmt.Sprintf(
-			"the registry credentials of %s can be read by others (mode %04o): chmod 600 %s", path, at.mode.Perm(), path)})
+			"the registry credentials of %s can be read by others (mode %04o): chmod 600 %s", path, at.Mode.Perm(), path)})
 	}
 	var problems []string
 	var err error

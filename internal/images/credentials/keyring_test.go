@@ -14,19 +14,19 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// told collects warnings.
-type told struct {
+// warningLog collects warnings.
+type warningLog struct {
 	mu   sync.Mutex
 	list []string
 }
 
-func (w *told) warn(reason, message string) {
+func (w *warningLog) warn(reason, message string) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.list = append(w.list, reason+": "+message)
 }
 
-func (w *told) take() []string {
+func (w *warningLog) take() []string {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	list := w.list
@@ -34,8 +34,7 @@ func (w *told) take() []string {
 	return list
 }
 
-// version makes each write of a file a version of its own, whatever the clock
-// of the file system.
+// version gives each write a distinct mtime, regardless of the file system's granularity.
 var version = time.Now()
 
 func write(t *testing.T, path, text string) {
@@ -73,7 +72,7 @@ func passwords(t *testing.T, k *Keyring, image string) []string {
 	return out
 }
 
-// TestMatching: which entries count for an image, and in which order.
+// TestMatching checks which entries match an image, and their order.
 func TestMatching(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "config.json")
 	write(t, file, auths(t, map[string]string{
@@ -96,7 +95,7 @@ func TestMatching(t *testing.T) {
 		{"registry.example.com/web:1", []string{"u:host"}},
 		{"registry.example.com/team/web@sha256:" + strings.Repeat("a", 64), []string{"u:team", "u:host"}},
 		{"registry.example.com/team/shop", []string{"u:shop", "u:team", "u:host"}},
-		{"registry.example.com/teams/x", []string{"u:team", "u:host"}}, // a prefix of the text, as upstream
+		{"registry.example.com/teams/x", []string{"u:team", "u:host"}}, // a string prefix, as in the kubelet
 		{"registry.example.com:5000/web", []string{"u:port"}},
 		{"registry.example.com:5001/web", nil},
 		{"a.example.org/web", []string{"u:exact", "u:glob"}},
@@ -114,7 +113,7 @@ func TestMatching(t *testing.T) {
 	require.ErrorContains(t, err, `image "Not//valid"`)
 }
 
-// TestFields: the ways to write an entry.
+// TestFields covers the forms of an entry.
 func TestFields(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "config.json")
 	write(t, file, fmt.Sprintf(`{"auths": {
@@ -146,14 +145,14 @@ func TestFields(t *testing.T) {
 	}
 }
 
-// TestFilesChange: several files count in their order, each is looked at again,
-// and what is wrong with one is told once and harms no other.
+// TestFilesChange checks that files are used in order and reloaded, and that an invalid one is reported once and
+// affects no other.
 func TestFilesChange(t *testing.T) {
 	dir := t.TempDir()
 	first, second, third := filepath.Join(dir, "1.json"), filepath.Join(dir, "2.json"), filepath.Join(dir, "3.json")
 	write(t, first, auths(t, map[string]string{"r.io": "u:one"}))
 	write(t, second, `{"auths": {`)
-	var w told
+	var w warningLog
 	k := New(Options{Files: []string{first, second, third}, Warn: w.warn})
 	problems := w.take()
 	require.Len(t, problems, 1)
@@ -169,7 +168,7 @@ func TestFilesChange(t *testing.T) {
 	require.Empty(t, w.take())
 
 	write(t, second, "{")
-	require.Equal(t, []string{"u:three", "u:one", "u:two"}, passwords(t, k, "r.io/a"), "somebody may be writing it")
+	require.Equal(t, []string{"u:three", "u:one", "u:two"}, passwords(t, k, "r.io/a"), "the file may be half written")
 	require.Contains(t, w.take()[0], "stay in use")
 	require.NoError(t, os.Remove(second))
 	require.Equal(t, []string{"u:three", "u:one"}, passwords(t, k, "r.io/a"))
@@ -182,8 +181,7 @@ func TestFilesChange(t *testing.T) {
 	require.Empty(t, w.take())
 }
 
-// TestBadEntries: an entry that cannot be used takes no other away, and its
-// secret is not told.
+// TestBadEntries checks that an invalid entry affects no other, and that its secret is not leaked.
 func TestBadEntries(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "config.json")
 	write(t, file, fmt.Sprintf(`{"credsStore": "desktop", "credHelpers": {"h.io": "x"}, "auths": {
@@ -192,7 +190,7 @@ func TestBadEntries(t *testing.T) {
 		"base.io": {"auth": "hunter2!"},
 		"colon.io": {"auth": %q},
 		"ho st.io": {"auth": %q}}}`, basic("u", "p"), base64.StdEncoding.EncodeToString([]byte("hunter2")), basic("u", "hunter2")))
-	var w told
+	var w warningLog
 	k := New(Options{Files: []string{file}, Warn: w.warn})
 	text := strings.Join(w.take(), "\n")
 	require.Contains(t, text, "cannot use credsStore and credHelpers of "+file)
@@ -215,12 +213,11 @@ func TestSecretsDoNotPrint(t *testing.T) {
 	require.Contains(t, string(text), "a file")
 }
 
-// TestConcurrentLookups is for the race detector: files change while they are
-// looked up, and each version is told of once.
+// TestConcurrentLookups changes files during lookups. Each version must be reported once.
 func TestConcurrentLookups(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "config.json")
 	write(t, file, "{")
-	var w told
+	var w warningLog
 	k := New(Options{Files: []string{file}, Warn: w.warn})
 	require.Len(t, w.take(), 1)
 	write(t, file, "[")

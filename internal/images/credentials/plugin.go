@@ -12,24 +12,25 @@ import (
 
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 	credentialprovider "k8s.io/kubelet/pkg/apis/credentialprovider/v1"
+
+	"nodelet.dev/nodelet/internal/host/printable"
 )
 
-// Bounds of one run of a plugin: the time is upstream's.
+// Limits of one plugin invocation. The timeout is the kubelet's.
 const (
-	pluginTimeout = time.Minute
-	pluginGrace   = 2 * time.Second // for children that hold the output open
-	maxAnswer     = 1 << 20
-	maxComplaint  = 2 << 10
+	pluginTimeout    = time.Minute
+	pluginGrace      = 2 * time.Second // for children that hold the output open
+	maxResponseBytes = 1 << 20
+	maxStderrBytes   = 2 << 10
 )
 
-// run asks the plugin once: the request on its standard input, the response on
-// its standard output.
+// run executes the plugin, with the request on stdin and the response on stdout.
 func (p *provider) run(ctx context.Context, repository string) (*credentialprovider.CredentialProviderResponse, error) {
 	request, err := json.Marshal(&credentialprovider.CredentialProviderRequest{
 		TypeMeta: metav1.TypeMeta{APIVersion: p.config.APIVersion, Kind: "CredentialProviderRequest"}, Image: repository,
 	})
 	if err != nil {
-		return nil, fmt.Errorf("cannot ask credential provider %s: %w", p.config.Name, err)
+		return nil, fmt.Errorf("cannot run credential provider %s: %w", p.config.Name, err)
 	}
 	limited, cancel := context.WithTimeout(ctx, p.timeout)
 	defer cancel()
@@ -39,56 +40,57 @@ func (p *provider) run(ctx context.Context, repository string) (*credentialprovi
 	for _, v := range p.config.Env {
 		cmd.Env = append(cmd.Env, v.Name+"="+v.Value)
 	}
-	answer, complaint := capped{max: maxAnswer}, capped{max: maxComplaint}
-	cmd.Stdin, cmd.Stdout, cmd.Stderr = bytes.NewReader(request), &answer, &complaint
+	stdout, stderr := limitedBuffer{max: maxResponseBytes}, limitedBuffer{max: maxStderrBytes}
+	cmd.Stdin, cmd.Stdout, cmd.Stderr = bytes.NewReader(request), &stdout, &stderr
 	err = cmd.Run()
 	switch {
 	case ctx.Err() != nil:
-		return nil, fmt.Errorf("cannot ask credential provider %s: %w", p.config.Name, ctx.Err())
+		return nil, fmt.Errorf("cannot run credential provider %s: %w", p.config.Name, ctx.Err())
 	case limited.Err() != nil:
-		return nil, fmt.Errorf("cannot ask credential provider %s for %s: it did not answer within %s%s",
-			p.config.Name, repository, p.timeout, complaint.said())
+		return nil, fmt.Errorf("cannot run credential provider %s for %s: it timed out after %s%s",
+			p.config.Name, repository, p.timeout, stderr.errorSuffix())
 	case err != nil:
-		return nil, fmt.Errorf("cannot ask credential provider %s for %s: %w%s", p.config.Name, repository, err, complaint.said())
-	case answer.over:
-		return nil, fmt.Errorf("cannot use the answer of credential provider %s: it is larger than %d bytes", p.config.Name, maxAnswer)
+		return nil, fmt.Errorf("cannot run credential provider %s for %s: %w%s", p.config.Name, repository, err, stderr.errorSuffix())
+	case stdout.truncated:
+		return nil, fmt.Errorf("invalid response from credential provider %s: it is larger than %s",
+			p.config.Name, printable.Bytes(maxResponseBytes))
 	}
-	return p.decode(answer.text.Bytes())
+	return p.decode(stdout.text.Bytes())
 }
 
 func (p *provider) decode(text []byte) (*credentialprovider.CredentialProviderResponse, error) {
 	var response credentialprovider.CredentialProviderResponse
 	if err := json.Unmarshal(text, &response); err != nil {
 		// The error could quote a secret.
-		return nil, fmt.Errorf("cannot use the answer of credential provider %s: it is not a CredentialProviderResponse in JSON", p.config.Name)
+		return nil, fmt.Errorf("invalid response from credential provider %s: it is not a CredentialProviderResponse in JSON", p.config.Name)
 	}
 	if response.APIVersion != p.config.APIVersion || response.Kind != "CredentialProviderResponse" {
-		return nil, fmt.Errorf("cannot use the answer of credential provider %s: it must be a CredentialProviderResponse "+
+		return nil, fmt.Errorf("invalid response from credential provider %s: it must be a CredentialProviderResponse "+
 			"of %s, and it is a %q of %q",
 			p.config.Name, p.config.APIVersion, response.Kind, response.APIVersion)
 	}
 	return &response, nil
 }
 
-// capped keeps the beginning of what is written to it.
-type capped struct {
-	text bytes.Buffer
-	max  int
-	over bool
+// limitedBuffer is a buffer that discards input beyond max.
+type limitedBuffer struct {
+	text      bytes.Buffer
+	max       int
+	truncated bool
 }
 
-// Write takes everything, so that the writer is not ended by a closed pipe.
-func (c *capped) Write(b []byte) (int, error) {
+// Write never fails, so that the plugin gets no SIGPIPE.
+func (c *limitedBuffer) Write(b []byte) (int, error) {
 	if room := c.max - c.text.Len(); room < len(b) {
-		c.over = true
+		c.truncated = true
 		c.text.Write(b[:max(room, 0)])
 		return len(b), nil
 	}
 	return c.text.Write(b)
 }
 
-// said is what a program wrote, to be put after an error.
-func (c *capped) said() string {
+// errorSuffix formats the output as a suffix for an error message.
+func (c *limitedBuffer) errorSuffix() string {
 	if text := strings.TrimSpace(c.text.String()); text != "" {
 		return ": " + text
 	}

@@ -21,14 +21,13 @@ import (
 	"nodelet.dev/nodelet/internal/host/readlimit"
 )
 
-// maxCached bounds the answers that one plugin's cache holds.
+// maxCached limits the cached responses per plugin.
 const maxCached = 1000
 
-// globalKey is the cache key of answers that are good for all images. No image
-// has that name.
+// globalKey is the cache key of responses that apply to all images. It is not a valid image name.
 const globalKey = "*"
 
-// provider is one plugin and what it answered.
+// provider is a plugin with its response cache.
 type provider struct {
 	config  kubeletconfig.CredentialProvider
 	path    string // of the program
@@ -40,12 +39,12 @@ type provider struct {
 }
 
 type cached struct {
-	ring *ring
-	ends time.Time
+	matcher *matcher
+	expires time.Time
 }
 
-// readProviders reads one version of the configuration of plugins. Of one that
-// cannot be used the last good version stays in use, and pulls tell of it.
+// readProviders loads the plugin configuration. If it is invalid, the previous plugins remain and lookups return the
+// error.
 func readProviders(path, binDir string, at stamp, old providerState) providerState {
 	state := providerState{stamp: at}
 	config, err := readProviderConfig(path)
@@ -93,57 +92,57 @@ func decodeStrict(text []byte, into any) error {
 }
 
 func validate(providers []kubeletconfig.CredentialProvider) field.ErrorList {
-	var faults field.ErrorList
+	var errs field.ErrorList
 	root := field.NewPath("providers")
 	if len(providers) == 0 {
-		faults = append(faults, field.Required(root, "at least one provider"))
+		errs = append(errs, field.Required(root, "at least one provider"))
 	}
 	seen := map[string]bool{}
 	for i := range providers {
 		p, at := &providers[i], root.Index(i)
 		switch {
 		case p.Name == "":
-			faults = append(faults, field.Required(at.Child("name"), "the name of the program"))
+			errs = append(errs, field.Required(at.Child("name"), "the name of the program"))
 		case p.Name == ".", p.Name == "..", strings.ContainsAny(p.Name, "/ "):
-			faults = append(faults, field.Invalid(at.Child("name"), p.Name, "it must be the name of a program, without / and spaces"))
+			errs = append(errs, field.Invalid(at.Child("name"), p.Name, "it must be the name of a program, without / and spaces"))
 		case seen[p.Name]:
-			faults = append(faults, field.Duplicate(at.Child("name"), p.Name))
+			errs = append(errs, field.Duplicate(at.Child("name"), p.Name))
 		}
 		seen[p.Name] = true
-		faults = append(faults, validateProvider(p, at)...)
+		errs = append(errs, validateProvider(p, at)...)
 	}
-	return faults
+	return errs
 }
 
 func validateProvider(p *kubeletconfig.CredentialProvider, at *field.Path) field.ErrorList {
-	var faults field.ErrorList
+	var errs field.ErrorList
 	if want := credentialprovider.SchemeGroupVersion.String(); p.APIVersion != want {
-		faults = append(faults, field.NotSupported(at.Child("apiVersion"), p.APIVersion, []string{want}))
+		errs = append(errs, field.NotSupported(at.Child("apiVersion"), p.APIVersion, []string{want}))
 	}
 	if len(p.MatchImages) == 0 {
-		faults = append(faults, field.Required(at.Child("matchImages"), "at least one pattern"))
+		errs = append(errs, field.Required(at.Child("matchImages"), "at least one pattern"))
 	}
 	for i, m := range p.MatchImages {
 		_, err := matching.URLsMatchStr(m, m)
 		if err != nil {
-			faults = append(faults, field.Invalid(at.Child("matchImages").Index(i), m, err.Error()))
+			errs = append(errs, field.Invalid(at.Child("matchImages").Index(i), m, err.Error()))
 		}
 	}
 	switch d := p.DefaultCacheDuration; {
 	case d == nil:
-		faults = append(faults, field.Required(at.Child("defaultCacheDuration"),
-			"how long an answer is kept that does not say so; 0s is allowed"))
+		errs = append(errs, field.Required(at.Child("defaultCacheDuration"),
+			"the cache duration for responses that specify none; 0s disables caching"))
 	case d.Duration < 0:
-		faults = append(faults, field.Invalid(at.Child("defaultCacheDuration"), d.Duration.String(), "it must not be negative"))
+		errs = append(errs, field.Invalid(at.Child("defaultCacheDuration"), d.Duration.String(), "it must not be negative"))
 	}
 	if p.TokenAttributes != nil {
-		faults = append(faults, field.Forbidden(at.Child("tokenAttributes"), "this node has no service accounts"))
+		errs = append(errs, field.Forbidden(at.Child("tokenAttributes"), "this node has no service accounts"))
 	}
-	return faults
+	return errs
 }
 
-// executable tells why the program cannot be run.
-func (p *provider) executable() error {
+// checkExecutable returns an error if the plugin cannot be executed.
+func (p *provider) checkExecutable() error {
 	info, err := os.Stat(p.path)
 	if err == nil && (info.IsDir() || info.Mode().Perm()&0o111 == 0) {
 		err = errors.New("it is not an executable file")
@@ -163,22 +162,21 @@ func (p *provider) matches(repository string) bool {
 	return false
 }
 
-// lookup answers from the cache, else from the plugin, which runs once for all
-// who ask the same at the same time.
+// lookup uses the cache, or runs the plugin once for all concurrent callers.
 func (p *provider) lookup(ctx context.Context, repository string) ([]Auth, error) {
 	if r, ok := p.cached(repository, time.Now()); ok {
 		return r.lookup(repository), nil
 	}
 	for {
-		flight := p.flights.DoChan(repository, func() (any, error) { return p.ask(ctx, repository) })
+		flight := p.flights.DoChan(repository, func() (any, error) { return p.fetch(ctx, repository) })
 		select {
 		case <-ctx.Done():
-			return nil, fmt.Errorf("cannot ask credential provider %s: %w", p.config.Name, ctx.Err())
+			return nil, fmt.Errorf("cannot run credential provider %s: %w", p.config.Name, ctx.Err())
 		case result := <-flight:
 			if errors.Is(result.Err, context.Canceled) && ctx.Err() == nil {
-				continue // whoever asked first gave up; we did not
+				continue // the caller that started the plugin was canceled
 			}
-			if r, ok := result.Val.(*ring); ok && result.Err == nil {
+			if r, ok := result.Val.(*matcher); ok && result.Err == nil {
 				return r.lookup(repository), nil
 			}
 			return nil, result.Err
@@ -186,8 +184,8 @@ func (p *provider) lookup(ctx context.Context, repository string) ([]Auth, error
 	}
 }
 
-// ask runs the plugin and keeps what it answered as long as the answer says.
-func (p *provider) ask(ctx context.Context, repository string) (*ring, error) {
+// fetch runs the plugin and caches its response.
+func (p *provider) fetch(ctx context.Context, repository string) (*matcher, error) {
 	response, err := p.run(ctx, repository)
 	if err != nil {
 		return nil, err
@@ -201,25 +199,24 @@ func (p *provider) ask(ctx context.Context, repository string) (*ring, error) {
 	case credentialprovider.GlobalPluginCacheKeyType:
 		key = globalKey
 	default:
-		return nil, fmt.Errorf("cannot use the answer of credential provider %s: cacheKeyType: %q is not Image, Registry or Global",
+		return nil, fmt.Errorf("invalid response from credential provider %s: cacheKeyType: %q is not Image, Registry or Global",
 			p.config.Name, response.CacheKeyType)
 	}
-	keep := p.config.DefaultCacheDuration.Duration
+	ttl := p.config.DefaultCacheDuration.Duration
 	if d := response.CacheDuration; d != nil {
-		keep = d.Duration
+		ttl = d.Duration
 	}
-	if keep < 0 {
-		return nil, fmt.Errorf("cannot use the answer of credential provider %s: cacheDuration: %s is negative", p.config.Name, keep)
+	if ttl < 0 {
+		return nil, fmt.Errorf("invalid response from credential provider %s: cacheDuration: %s is negative", p.config.Name, ttl)
 	}
-	r := newRing(p.entries(response))
-	if keep > 0 {
-		p.keep(key, r, time.Now(), keep)
+	r := newMatcher(p.entries(response))
+	if ttl > 0 {
+		p.store(key, r, time.Now(), ttl)
 	}
 	return r, nil
 }
 
-// entries returns the credentials of an answer; the order of equal keys does
-// not matter, since a map has none.
+// entries returns the credentials of a response.
 func (p *provider) entries(response *credentialprovider.CredentialProviderResponse) []entry {
 	var entries []entry
 	for key, a := range response.Auth {
@@ -230,29 +227,29 @@ func (p *provider) entries(response *credentialprovider.CredentialProviderRespon
 	return entries
 }
 
-func (p *provider) cached(repository string, now time.Time) (*ring, bool) {
+func (p *provider) cached(repository string, now time.Time) (*matcher, bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for _, key := range []string{repository, registryOf(repository), globalKey} {
-		if c, ok := p.cache[key]; ok && now.Before(c.ends) {
-			return c.ring, true
+		if c, ok := p.cache[key]; ok && now.Before(c.expires) {
+			return c.matcher, true
 		}
 	}
 	return nil, false
 }
 
-func (p *provider) keep(key string, r *ring, now time.Time, d time.Duration) {
+func (p *provider) store(key string, r *matcher, now time.Time, d time.Duration) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for k, c := range p.cache {
-		if !now.Before(c.ends) {
+		if !now.Before(c.expires) {
 			delete(p.cache, k)
 		}
 	}
 	if len(p.cache) >= maxCached {
-		clear(p.cache) // asking again is cheap
+		clear(p.cache) // running the plugin again is cheap
 	}
-	p.cache[key] = cached{ring: r, ends: now.Add(d)}
+	p.cache[key] = cached{matcher: r, expires: now.Add(d)}
 }
 
 func registryOf(repository string) string {

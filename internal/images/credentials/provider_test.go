@@ -26,7 +26,7 @@ func newPlugins(t *testing.T) plugins {
 	return plugins{T: t, dir: dir, config: filepath.Join(dir, "providers.yaml")}
 }
 
-// program writes a shell script that notes each of its runs.
+// program writes a plugin script that logs its invocations.
 func (p plugins) program(name, script string) {
 	p.Helper()
 	text := fmt.Sprintf("#!/bin/sh\necho run >> %s/%s.runs\n%s\n", p.dir, name, script)
@@ -41,8 +41,8 @@ func (p plugins) runs(name string) int {
 	return strings.Count(string(text), "run")
 }
 
-// answer is a script that prints a response with one entry.
-func answer(cacheKeyType, cacheDuration, key, password string) string {
+// responseScript is a script that prints a response with one entry.
+func responseScript(cacheKeyType, cacheDuration, key, password string) string {
 	if cacheDuration != "" {
 		cacheDuration = fmt.Sprintf(`"cacheDuration": %q,`, cacheDuration)
 	}
@@ -64,16 +64,15 @@ const oneProvider = `
   defaultCacheDuration: 10m
 `
 
-func (p plugins) keyring(files ...string) (*Keyring, *told) {
-	w := &told{}
+func (p plugins) keyring(files ...string) (*Keyring, *warningLog) {
+	w := &warningLog{}
 	return New(Options{Files: files, ProviderConfigFile: p.config, ProviderBinDir: p.dir, Warn: w.warn}), w
 }
 
-// TestPluginProtocol: the plugin gets the request, its arguments and its
-// environment, and its answer counts after the files.
+// TestPluginProtocol checks the plugin's request, arguments and environment, and that files take precedence.
 func TestPluginProtocol(t *testing.T) {
 	p := newPlugins(t)
-	p.program("helper", `cat > "$OUT"; echo "$@" >> "$OUT"`+"\n"+answer("Image", "", "*.example.com", "plugin"))
+	p.program("helper", `cat > "$OUT"; echo "$@" >> "$OUT"`+"\n"+responseScript("Image", "", "*.example.com", "plugin"))
 	p.configure(oneProvider + fmt.Sprintf("  args: [get, now]\n  env: [{name: OUT, value: %s/request}]\n", p.dir))
 	file := filepath.Join(p.dir, "config.json")
 	write(t, file, auths(t, map[string]string{"a.example.com": "u:file"}))
@@ -93,7 +92,7 @@ func TestPluginProtocol(t *testing.T) {
 	require.Equal(t, `credentials of credential provider helper (entry "*.example.com")`, found[0].String())
 }
 
-// TestPluginCache: how long an answer is kept, and for what.
+// TestPluginCache checks cache durations and key types.
 func TestPluginCache(t *testing.T) {
 	for _, test := range []struct {
 		name, keyType, duration, fallback string
@@ -109,7 +108,7 @@ func TestPluginCache(t *testing.T) {
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			p := newPlugins(t)
-			p.program("helper", answer(test.keyType, test.duration, "*.example.com", "plugin"))
+			p.program("helper", responseScript(test.keyType, test.duration, "*.example.com", "plugin"))
 			p.configure(strings.ReplaceAll(oneProvider, "10m", test.fallback))
 			k, _ := p.keyring()
 			for _, image := range []string{"a.example.com/x", "a.example.com/x", "a.example.com/y", "b.example.com/x"} {
@@ -120,26 +119,24 @@ func TestPluginCache(t *testing.T) {
 	}
 }
 
-// TestPluginCacheIsBounded keeps a node that meets many images from growing.
 func TestPluginCacheIsBounded(t *testing.T) {
 	p := &provider{cache: map[string]cached{}}
 	now := time.Now()
 	for i := range maxCached + 5 {
-		p.keep(strconv.Itoa(i), newRing(nil), now, time.Hour)
+		p.store(strconv.Itoa(i), newMatcher(nil), now, time.Hour)
 	}
 	require.LessOrEqual(t, len(p.cache), maxCached)
 	_, ok := p.cached(strconv.Itoa(maxCached+4), now)
 	require.True(t, ok)
-	p.keep("last", newRing(nil), now.Add(2*time.Hour), time.Hour)
+	p.store("last", newMatcher(nil), now.Add(2*time.Hour), time.Hour)
 	require.Len(t, p.cache, 1, "what is over goes")
 }
 
-// TestPluginRunsOnce: many want the same credentials at one time. The first one
-// gives up and harms nobody.
+// TestPluginRunsOnce checks that concurrent lookups share an invocation, and survive the first caller's cancellation.
 func TestPluginRunsOnce(t *testing.T) {
 	p := newPlugins(t)
 	gate := filepath.Join(p.dir, "gate")
-	p.program("helper", fmt.Sprintf("while [ ! -e %s ]; do sleep 0.02; done\n", gate)+answer("Image", "1h", "a.example.com", "plugin"))
+	p.program("helper", fmt.Sprintf("while [ ! -e %s ]; do sleep 0.02; done\n", gate)+responseScript("Image", "1h", "a.example.com", "plugin"))
 	p.configure(oneProvider)
 	k, _ := p.keyring()
 	impatient, giveUp := context.WithCancel(t.Context())
@@ -166,24 +163,23 @@ func TestPluginRunsOnce(t *testing.T) {
 	require.LessOrEqual(t, p.runs("helper"), 2)
 }
 
-// TestPluginFailures: each says which plugin failed and how, and no secret. What
-// files and other plugins have is returned all the same.
+// TestPluginFailures checks that errors name the plugin, leak no secret, and do not hide other credentials.
 func TestPluginFailures(t *testing.T) {
 	for _, test := range []struct{ name, script, want string }{
 		{"exit", "echo the vault is sealed >&2; exit 3", "for a.example.com/x: exit status 3: the vault is sealed"},
 		{"no JSON", "echo hunter2", "it is not a CredentialProviderResponse in JSON"},
 		{"wrong type", `echo '{"auth": "hunter2"}'`, "it is not a CredentialProviderResponse in JSON"},
 		{"wrong version", `echo '{"apiVersion": "credentialprovider.kubelet.k8s.io/v1beta1", "kind": "CredentialProviderResponse", "auth": {"a": {"password": "hunter2"}}}'`, "must be a CredentialProviderResponse of credentialprovider.kubelet.k8s.io/v1, and it is"},
-		{"wrong key type", answer("Planet", "1h", "a.example.com", "hunter2"), `cacheKeyType: "Planet" is not Image, Registry or Global`},
-		{"negative", answer("Image", "-1h", "a.example.com", "hunter2"), "cacheDuration: -1h0m0s is negative"},
-		{"flood", "head -c 2000000 /dev/zero", "it is larger than 1048576 bytes"},
-		{"too slow", "echo thinking >&2; exec sleep 1000", "it did not answer within 300ms: thinking"},
+		{"wrong key type", responseScript("Planet", "1h", "a.example.com", "hunter2"), `cacheKeyType: "Planet" is not Image, Registry or Global`},
+		{"negative", responseScript("Image", "-1h", "a.example.com", "hunter2"), "cacheDuration: -1h0m0s is negative"},
+		{"flood", "head -c 2000000 /dev/zero", "it is larger than 1.0 MiB"},
+		{"too slow", "echo thinking >&2; exec sleep 1000", "it timed out after 300ms: thinking"},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			t.Parallel()
 			p := newPlugins(t)
 			p.program("helper", test.script)
-			p.program("other", answer("Image", "", "a.example.com", "other"))
+			p.program("other", responseScript("Image", "", "a.example.com", "other"))
 			require.NoError(t, os.WriteFile(p.config, []byte("apiVersion: kubelet.config.k8s.io/v1\nkind: CredentialProviderConfig\nproviders:\n"+
 				oneProvider+strings.ReplaceAll(oneProvider, "helper", "other")), 0o600))
 			k, _ := p.keyring()
@@ -201,7 +197,7 @@ func TestPluginFailures(t *testing.T) {
 	}
 }
 
-// TestProviderConfig: every fault is named with its field, at the start.
+// TestProviderConfig checks that each error is reported at startup with its field.
 func TestProviderConfig(t *testing.T) {
 	head := "apiVersion: kubelet.config.k8s.io/v1\nkind: CredentialProviderConfig\n"
 	for _, test := range []struct{ name, text, want string }{
@@ -229,24 +225,23 @@ func TestProviderConfig(t *testing.T) {
 			require.Contains(t, warnings[0], ReasonProviders+": cannot use the configuration of credential providers "+p.config)
 			require.Contains(t, warnings[0], test.want)
 			_, err := k.Lookup(t.Context(), "a.example.com/x")
-			require.ErrorContains(t, err, test.want, "pulls tell of it too")
+			require.ErrorContains(t, err, test.want, "lookups return the error too")
 		})
 	}
 }
 
-// TestProvidersChange: a mistake is told, the last good version stays in use,
-// and a correction needs no restart.
+// TestProvidersChange checks that an invalid edit keeps the last good version, and that a fix needs no restart.
 func TestProvidersChange(t *testing.T) {
 	p := newPlugins(t)
 	k, w := p.keyring()
 	require.Contains(t, w.take()[0], "cannot read the configuration of credential providers")
 	p.configure(oneProvider)
 	_, err := k.Lookup(t.Context(), "a.example.com/x")
-	require.ErrorContains(t, err, "cannot ask credential provider helper")
+	require.ErrorContains(t, err, "cannot run credential provider helper")
 	warnings := w.take()
 	require.Len(t, warnings, 1)
 	require.Contains(t, warnings[0], "cannot run credential provider helper at "+p.dir+"/helper: ")
-	p.program("helper", answer("Image", "", "a.example.com", "plugin"))
+	p.program("helper", responseScript("Image", "", "a.example.com", "plugin"))
 	require.Equal(t, []string{"u:plugin"}, passwords(t, k, "a.example.com/x"))
 	p.configure("- {}\n")
 	found, err := k.Lookup(t.Context(), "a.example.com/x")

@@ -5,18 +5,17 @@ import (
 	"fmt"
 )
 
-// Document is a docker config that is no file.
+// Document is a docker config from a Secret.
 type Document struct {
-	// Source says what it is, for messages.
+	// Source names it in messages.
 	Source string
 	Text   []byte
-	// Legacy says that it has the entries alone, as .dockercfg files do.
+	// Legacy selects the .dockercfg format, which has no "auths" wrapper.
 	Legacy bool
 }
 
-// Lookup returns the credentials that documents hold for an image: those of one
-// document together, most specific first. Problems are about documents and
-// entries that cannot be used.
+// Lookup returns the credentials for an image, ordered by document and then most specific first. problems describes
+// invalid documents and entries.
 func Lookup(image string, documents []Document) (auths []Auth, problems []string) {
 	repository, err := repositoryOf(image)
 	if err != nil {
@@ -25,7 +24,6 @@ func Lookup(image string, documents []Document) (auths []Auth, problems []string
 	for _, d := range documents {
 		text := d.Text
 		if d.Legacy {
-			// The newer form holds the older one.
 			wrapped, err := json.Marshal(map[string]json.RawMessage{"auths": text})
 			if err != nil {
 				problems = append(problems, fmt.Sprintf("cannot read the registry credentials of %s: %v", d.Source, err))
@@ -39,7 +37,7 @@ func Lookup(image string, documents []Document) (auths []Auth, problems []string
 			problems = append(problems, err.Error())
 			continue
 		}
-		auths = append(auths, newRing(entries).lookup(repository)...)
+		auths = append(auths, newMatcher(entries).lookup(repository)...)
 	}
 	return auths, problems
 }

@@ -8,8 +8,7 @@ import (
 	"nodelet.dev/nodelet/internal/images/credentials"
 )
 
-// TestLookup: what a pod brings along is matched as the files of the node
-// are, document by document.
+// TestLookup checks that Secrets are matched like files, one document at a time.
 func TestLookup(t *testing.T) {
 	newer := credentials.Document{Source: "Secret a", Text: []byte(`{"auths": {
 		"registry.example.com": {"username": "wide", "password": "1"},

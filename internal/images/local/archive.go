@@ -16,25 +16,22 @@ type Archive struct {
 	ModTime time.Time
 }
 
-// Each image of an archive carries the archive's version and how many images it
-// gave. That cannot lie: it goes with the images, and it is written with the name
-// of an image that is unpacked. A note in a file of our own could outlive them.
-// The label's key has a hash of the name, so that an image that two archives
-// bring has the labels of both.
+// label returns the key of the image label that records the archive's version and image count. Unlike a separate
+// record, a label cannot outlive its image. The key has a hash of the file name, so an image can belong to several
+// archives.
 func (a Archive) label() string {
 	sum := sha256.Sum256([]byte(a.Name))
 	return labelArchive + hex.EncodeToString(sum[:8])
 }
 
-// A name of a file has at most 255 bytes, and containerd allows labels of 4096.
+// value fits containerd's limit of 4096 bytes, because a file name has at most 255.
 func (a Archive) value(images int) string {
 	return fmt.Sprintf("%d,%d,%d,%s", images, a.Size, a.ModTime.UnixNano(), a.Name)
 }
 
-// in reports whether all images of the archive are there, by what Archives
-// returned.
-func (a Archive) in(held map[string]int) bool {
-	for value, images := range held {
+// isImported reports whether all images of the archive are present, given the result of Client.Archives.
+func (a Archive) isImported(counts map[string]int) bool {
+	for value, images := range counts {
 		var count int
 		if n, err := fmt.Sscanf(value, "%d,", &count); err == nil && n == 1 && value == a.value(count) {
 			return images >= count
@@ -43,29 +40,29 @@ func (a Archive) in(held map[string]int) bool {
 	return false
 }
 
-// Archives returns how many images carry the mark of each version of an archive.
+// Archives counts the images by archive label value.
 func (c *Client) Archives(ctx context.Context) (map[string]int, error) {
 	list, err := c.client.ImageService().List(ctx)
 	if err != nil {
 		return nil, fmt.Errorf("cannot list the images of containerd: %w", err)
 	}
-	held := map[string]int{}
+	counts := map[string]int{}
 	for i := range list {
 		for key, value := range list[i].Labels {
 			if strings.HasPrefix(key, labelArchive) {
-				held[value]++
+				counts[value]++
 			}
 		}
 	}
-	return held, nil
+	return counts, nil
 }
 
-// archiveNames returns the names of the archives that brought an image.
+// archiveNames returns the archives from which an image was imported.
 func archiveNames(labels map[string]string) []string {
 	var names []string
 	for key, value := range labels {
-		if parts := strings.SplitN(value, ",", 4); strings.HasPrefix(key, labelArchive) && len(parts) == 4 {
-			names = append(names, parts[3])
+		if blobs := strings.SplitN(value, ",", 4); strings.HasPrefix(key, labelArchive) && len(blobs) == 4 {
+			names = append(names, blobs[3])
 		}
 	}
 	return names

@@ -10,18 +10,17 @@ import (
 	"github.com/containerd/errdefs"
 )
 
-// Changed tells what became of an image.
+// Changed is the result of Pin, Unpin or Remove.
 type Changed struct {
-	// Names are those that changed, in full.
+	// Names are the affected names, normalized.
 	Names []string
-	// Image is how it was before.
+	// Image is the state before the change.
 	Image Image
-	// Gone says that the image has no name left and is off the machine.
+	// Gone means that the last name was removed, and with it the image.
 	Gone bool
 }
 
-// Pin keeps an image from being collected: under the name that is given, or
-// under all its names when an ID is given.
+// Pin protects an image from garbage collection. It pins the given name, or all names if given an ID.
 func (c *Client) Pin(ctx context.Context, given string) (Changed, error) {
 	image, name, err := c.find(ctx, given)
 	if err != nil {
@@ -29,8 +28,7 @@ func (c *Client) Pin(ctx context.Context, given string) (Changed, error) {
 	}
 	changed := Changed{Image: *image}
 	for _, r := range image.records {
-		// The name that is the ID stays behind when a tag moves on: pinned, it
-		// would keep the old content for ever.
+		// Do not pin the ID record: it would keep the old content forever after the tag moves.
 		if named := r.Name != image.ID || len(image.records) == 1; named && (name == "" || r.Name == name) {
 			if err := c.label(ctx, r, valuePinned); err != nil {
 				return changed, fmt.Errorf("cannot pin image %s: %w", r.Name, err)
@@ -41,7 +39,7 @@ func (c *Client) Pin(ctx context.Context, given string) (Changed, error) {
 	return changed, nil
 }
 
-// Unpin takes the pins of an image away, whichever name they are at.
+// Unpin removes the pins from all names of an image.
 func (c *Client) Unpin(ctx context.Context, given string) (Changed, error) {
 	image, _, err := c.find(ctx, given)
 	if err != nil {
@@ -59,16 +57,15 @@ func (c *Client) Unpin(ctx context.Context, given string) (Changed, error) {
 	return changed, nil
 }
 
-// label sets the pin of one name; an empty value takes it away.
+// label sets the pin label of one name. An empty value removes it.
 func (c *Client) label(ctx context.Context, r images.Image, value string) error {
 	r.Labels = map[string]string{labelPinned: value}
 	_, err := c.client.ImageService().Update(ctx, r, "labels."+labelPinned)
 	return err
 }
 
-// Remove takes a name from an image, and the image from the machine when that
-// was its last name; an ID means all names. One that is pinned or that a
-// container uses is only removed with force.
+// Remove removes a name, or all names if given an ID, and the image with its last name. A pinned or used image requires
+// force.
 func (c *Client) Remove(ctx context.Context, given string, force bool) (Changed, error) {
 	image, name, err := c.find(ctx, given)
 	if err != nil {
@@ -79,11 +76,11 @@ func (c *Client) Remove(ctx context.Context, given string, force bool) (Changed,
 			return Changed{}, err
 		}
 	}
-	doomed, gone := image.without(name)
+	toDelete, gone := image.recordsToDelete(name)
 	changed := Changed{Image: *image, Gone: gone}
-	for i, r := range doomed {
+	for i, r := range toDelete {
 		var options []images.DeleteOpt
-		if i == len(doomed)-1 {
+		if i == len(toDelete)-1 {
 			options = append(options, images.SynchronousDelete())
 		}
 		if err := c.client.ImageService().Delete(ctx, r, options...); err != nil && !errdefs.IsNotFound(err) {
@@ -103,28 +100,27 @@ func (i *Image) removable(given string) error {
 	}
 	switch pods = slices.Compact(pods); {
 	case len(pods) > 0:
-		return fmt.Errorf("cannot remove image %q: it is used by %s; stop it first, or use --force", given, strings.Join(pods, ", "))
+		return fmt.Errorf("cannot remove image %q: it is used by %s; delete the pod first, or use --force", given, strings.Join(pods, ", "))
 	case i.Pinned:
 		return fmt.Errorf("cannot remove image %q: it is pinned; unpin it first (nodelet images unpin %s), or use --force", given, given)
 	}
 	return nil
 }
 
-// without returns the names that go when one goes, the last of them last, and
-// whether none is left. Pulls leave a name with the digest beside each tag, and
-// CRI one that is the ID: they go with the last name that people gave.
-func (i *Image) without(name string) (doomed []string, gone bool) {
+// recordsToDelete returns the records to delete for a name, in order, and whether none remains. The digest and ID records that
+// pulls create are deleted with the last tag.
+func (i *Image) recordsToDelete(name string) (toDelete []string, gone bool) {
 	var rest []string
 	for _, r := range i.records {
 		switch {
 		case name == "" || r.Name == name:
-			doomed = append(doomed, r.Name)
+			toDelete = append(toDelete, r.Name)
 		case r.Name != i.ID:
 			rest = append(rest, r.Name)
 		}
 	}
 	if name == "" {
-		return doomed, true
+		return toDelete, true
 	}
 	tagged := func(repo string) bool {
 		return slices.ContainsFunc(rest, func(n string) bool { return !strings.Contains(n, "@") && repository(n) == repo })
@@ -132,15 +128,15 @@ func (i *Image) without(name string) (doomed []string, gone bool) {
 	var left []string
 	for _, n := range rest {
 		if strings.Contains(n, "@") && repository(n) == repository(name) && !tagged(repository(n)) {
-			doomed = append(doomed, n)
+			toDelete = append(toDelete, n)
 		} else {
 			left = append(left, n)
 		}
 	}
 	if len(left) == 0 && slices.ContainsFunc(i.records, func(r images.Image) bool { return r.Name == i.ID }) {
-		doomed = append(doomed, i.ID)
+		toDelete = append(toDelete, i.ID)
 	}
-	return doomed, len(left) == 0
+	return toDelete, len(left) == 0
 }
 
 func (c *Client) find(ctx context.Context, given string) (*Image, string, error) {

@@ -18,28 +18,28 @@ import (
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
 )
 
-// namespace is where CRI keeps its images.
+// namespace is the containerd namespace of CRI.
 const namespace = "k8s.io"
 
 // Labels of images.
 const (
-	labelPinned   = "io.cri-containerd.pinned"
-	valuePinned   = "pinned"
-	labelImported = "nodelet.dev/imported" // with the digest, since a pull may keep labels
-	labelArchive  = "nodelet.dev/archive." // and a hash of the archive's name
-	labelSandbox  = `labels."io.cri-containerd.kind"==sandbox`
-	mediaUnknown  = "vnd.docker.reference.type"
-	snapshotterID = "io.containerd.snapshotter.v1."
+	labelPinned           = "io.cri-containerd.pinned"
+	valuePinned           = "pinned"
+	labelImported         = "nodelet.dev/imported" // with the digest, since a pull may keep labels
+	labelArchive          = "nodelet.dev/archive." // and a hash of the archive's name
+	labelSandbox          = `labels."io.cri-containerd.kind"==sandbox`
+	annotationAttestation = "vnd.docker.reference.type"
+	snapshotterID         = "io.containerd.snapshotter.v1."
 )
 
-// Bounds of single calls. Imports have none but their context.
+// Timeouts of single calls. Imports are limited only by their context.
 const (
 	connectTimeout = 10 * time.Second
-	showTimeout    = 10 * time.Second // until CRI shows what was imported
-	showPeriod     = 20 * time.Millisecond
+	criSyncTimeout = 10 * time.Second // until CRI lists an imported image
+	criSyncPeriod  = 20 * time.Millisecond
 )
 
-// Client speaks to one containerd. Its methods are safe for concurrent use.
+// Client is a containerd client. It is safe for concurrent use.
 type Client struct {
 	endpoint    string
 	client      *containerd.Client
@@ -49,9 +49,8 @@ type Client struct {
 	snapshotter string // CRI's
 }
 
-// Connect connects to the containerd of a CRI endpoint, a path or a unix:// URL.
-// The error is an *UnavailableError when nobody answers, and tells permissions
-// and runtimes other than containerd apart from that.
+// Connect connects to containerd at a socket path or unix:// URL. It returns an *UnavailableError if containerd is
+// down, and other errors for missing permissions or a different runtime.
 func Connect(ctx context.Context, endpoint string) (*Client, error) {
 	address := strings.TrimPrefix(endpoint, "unix://")
 	if strings.Contains(address, "://") || address == "" {
@@ -68,13 +67,13 @@ func Connect(ctx context.Context, endpoint string) (*Client, error) {
 		return nil, &UnavailableError{Endpoint: address, Err: err}
 	}
 	c := &Client{endpoint: address, client: client, platform: platforms.Default()}
-	if err := c.meet(ctx); err != nil {
+	if err := c.handshake(ctx); err != nil {
 		return nil, errors.Join(err, client.Close())
 	}
 	return c, nil
 }
 
-// dial finds out what the library would only try again and again.
+// dial fails fast where the containerd client would keep retrying.
 func dial(ctx context.Context, address string) error {
 	ctx, cancel := context.WithTimeout(ctx, connectTimeout)
 	defer cancel()
@@ -86,12 +85,12 @@ func dial(ctx context.Context, address string) error {
 	return conn.Close()
 }
 
-// meet checks that this is containerd with its CRI service, and asks which
-// snapshotter CRI uses: the file system that it reports is named after it.
-func (c *Client) meet(ctx context.Context) error {
+// handshake verifies that the peer is containerd with CRI enabled. It derives CRI's snapshotter from the name of the image
+// file system.
+func (c *Client) handshake(ctx context.Context) error {
 	conn, ok := c.client.Conn().(*grpc.ClientConn)
 	if !ok {
-		return fmt.Errorf("cannot speak CRI to containerd at %s: the connection is no gRPC", c.endpoint)
+		return fmt.Errorf("cannot use CRI on containerd at %s: not a gRPC connection", c.endpoint)
 	}
 	c.runtime, c.images = runtimeapi.NewRuntimeServiceClient(conn), runtimeapi.NewImageServiceClient(conn)
 	ctx, cancel := context.WithTimeout(ctx, connectTimeout)
@@ -104,12 +103,12 @@ func (c *Client) meet(ctx context.Context) error {
 	case err != nil:
 		return &UnavailableError{Endpoint: c.endpoint, Err: err}
 	case version.GetRuntimeName() != "containerd":
-		return fmt.Errorf("cannot manage images at %s: the runtime is %s, and images can be imported and pinned with containerd alone",
+		return fmt.Errorf("cannot manage images at %s: the runtime is %s, but importing and pinning require containerd",
 			c.endpoint, version.GetRuntimeName())
 	}
 	info, err := c.images.ImageFsInfo(ctx, &runtimeapi.ImageFsInfoRequest{})
 	if err != nil {
-		return fmt.Errorf("cannot ask containerd at %s for its image file system: %w", c.endpoint, err)
+		return fmt.Errorf("cannot get the image file system of containerd at %s: %w", c.endpoint, err)
 	}
 	for _, f := range info.GetImageFilesystems() {
 		if name, ok := strings.CutPrefix(path.Base(f.GetFsId().GetMountpoint()), snapshotterID); ok {
@@ -120,5 +119,5 @@ func (c *Client) meet(ctx context.Context) error {
 	return nil // an empty name means containerd's default
 }
 
-// Close ends the connection.
+// Close closes the connection.
 func (c *Client) Close() error { return c.client.Close() }

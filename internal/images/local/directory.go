@@ -15,58 +15,55 @@ import (
 	"k8s.io/klog/v2"
 
 	"nodelet.dev/nodelet/internal/host"
+	"nodelet.dev/nodelet/internal/host/backoff"
 )
 
-// Times of a Directory.
 const (
-	settleTime    = time.Second // a file that changed since may be half-written
-	rescanPeriod  = time.Minute
-	connectMin    = 500 * time.Millisecond
-	connectMax    = 5 * time.Second
-	retryMin      = time.Minute // after a failure that is not the archive's
-	retryMax      = 30 * time.Minute
-	archivesInDir = 1000
+	settleTime   = time.Second // a file modified more recently may be half written
+	rescanPeriod = time.Minute
+	connectMin   = 500 * time.Millisecond
+	connectMax   = 5 * time.Second
+	retryMin     = time.Minute // after a failure that the archive did not cause
+	retryMax     = 30 * time.Minute
+	maxArchives  = 1000
 )
 
-// noStore stands for the runtime among the archives: it is there, and it can
-// import nothing. No file has that name.
+// noStore is the key in attempts for a runtime that does not support imports.
 const noStore = ""
 
-// Store is what a Directory needs of a Client.
+// Store is the subset of Client that a Directory uses.
 type Store interface {
 	Archives(ctx context.Context) (map[string]int, error)
 	Import(ctx context.Context, r io.Reader, o ImportOptions) ([]Imported, error)
 	Close() error
 }
 
-// Directory imports the archives of a directory, in the order of their names,
-// and pins their images. It follows changes: a new or changed archive is
-// imported, and so is one whose images are gone. When an archive is removed its
-// images stay. Run owns all fields but those under mu.
+// Directory imports the archives in a directory in name order, and pins their images. An archive is imported again if
+// it changes or its images are removed. Removing an archive keeps its images. Run owns the fields that mu does not
+// guard.
 type Directory struct {
 	path    string
 	connect func(context.Context) (Store, error)
 	done    func(archive string, imported []Imported)
 	failed  func(archive string, err error)
 
-	attempts map[string]attempt // what failed, by name
+	attempts map[string]attempt // by archive name
 
 	mu      sync.Mutex
-	arrival chan struct{} // closed when an archive was imported or a pass ended
-	busy    bool          // something may be about to arrive
+	arrival chan struct{} // closed after each import and each scan
+	busy    bool          // an import may be pending
 }
 
 // attempt is a failure to import one version of an archive.
 type attempt struct {
-	archive Archive
-	final   bool // the archive is at fault
-	wait    time.Duration
-	again   time.Time
+	archive   Archive
+	permanent bool // the archive is invalid, so it is not retried
+	failures  int
+	retryAt   time.Time
 }
 
-// NewDirectory returns a Directory of a path, which is made if need be. connect
-// is called for each pass that has something to import or to check. done and
-// failed are told of each archive; they must be quick.
+// NewDirectory returns a Directory whose Run creates path if needed. connect is called for each scan that finds
+// archives. done and failed report each archive and must not block.
 func NewDirectory(
 	path string, connect func(context.Context) (Store, error), done func(string, []Imported), failed func(string, error),
 ) *Directory {
@@ -76,8 +73,8 @@ func NewDirectory(
 	}
 }
 
-// Await waits for the next archive to be imported, and reports whether there was
-// anything to wait for. An image that is missing may be there then.
+// Await waits for the next import or scan, after which a missing image may be present. It returns false if none is
+// pending.
 func (d *Directory) Await(ctx context.Context) bool {
 	d.mu.Lock()
 	arrival, busy := d.arrival, d.busy
@@ -93,57 +90,56 @@ func (d *Directory) Await(ctx context.Context) bool {
 	}
 }
 
-func (d *Directory) state(busy bool) {
+func (d *Directory) setBusy(busy bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.busy = busy
 }
 
-func (d *Directory) arrived() {
+func (d *Directory) notifyWaiters() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	close(d.arrival)
 	d.arrival = make(chan struct{})
 }
 
-// Run works until ctx ends. That the directory cannot be watched costs time
-// only: it is also looked at once a minute.
+// Run imports archives until ctx is done. It also rescans periodically, in case the directory cannot be watched.
 func (d *Directory) Run(ctx context.Context) error {
 	if err := os.MkdirAll(d.path, 0o755); err != nil {
-		d.failed(d.path, fmt.Errorf("cannot make the directory of image archives: %w", err))
+		d.failed(d.path, fmt.Errorf("cannot create the image archive directory: %w", err))
 	}
 	events, stop, err := host.WatchDir(d.path)
 	if err != nil {
-		klog.InfoS("Cannot watch the image archives; they are looked at once a minute", "dir", d.path, "err", err)
+		klog.InfoS("Cannot watch the image archives; polling once a minute", "dir", d.path, "err", err)
 	}
 	defer stop()
-	wait := connectMin
+	failures := 0
 	for {
-		next, err := d.pass(ctx)
+		next, err := d.scan(ctx)
 		switch {
 		case ctx.Err() != nil:
 			return nil
 		case err != nil:
-			klog.V(2).InfoS("Cannot import image archives yet", "dir", d.path, "err", err, "retry", wait)
-			next, wait = wait, min(2*wait, connectMax)
+			failures++
+			next = backoff.Delay(failures, connectMin, connectMax)
+			klog.V(2).InfoS("Cannot import image archives yet", "dir", d.path, "err", err, "retry", next)
 		default:
-			wait = connectMin
-			d.state(next <= settleTime) // a file is about to settle
-			d.arrived()
+			failures = 0
+			d.setBusy(next <= settleTime) // a file is about to settle
+			d.notifyWaiters()
 		}
 		select {
 		case <-ctx.Done():
 			return nil
 		case <-events:
-			d.state(true)
+			d.setBusy(true)
 		case <-time.After(next):
 		}
 	}
 }
 
-// pass imports what is missing. It returns when to look again, or an error when
-// containerd cannot be asked.
-func (d *Directory) pass(ctx context.Context) (time.Duration, error) {
+// scan imports the missing archives and returns the delay until the next scan. It fails if containerd is unavailable.
+func (d *Directory) scan(ctx context.Context) (time.Duration, error) {
 	archives, err := d.list()
 	if err != nil {
 		d.fail(Archive{Name: d.path}, fmt.Errorf("cannot list the image archives: %w", err), time.Now())
@@ -154,7 +150,7 @@ func (d *Directory) pass(ctx context.Context) (time.Duration, error) {
 		return next, nil
 	}
 	store, err := d.connect(ctx)
-	if err != nil && !isAway(err) {
+	if err != nil && !isUnavailable(err) {
 		d.fail(Archive{Name: noStore}, err, time.Now())
 		return next, nil
 	}
@@ -163,13 +159,13 @@ func (d *Directory) pass(ctx context.Context) (time.Duration, error) {
 	}
 	delete(d.attempts, noStore)
 	defer func() { _ = store.Close() }()
-	held, err := store.Archives(ctx)
+	counts, err := store.Archives(ctx)
 	if err != nil {
 		return 0, err
 	}
 	for _, a := range archives {
 		now := time.Now()
-		if a.in(held) {
+		if a.isImported(counts) {
 			delete(d.attempts, a.Name)
 			continue
 		}
@@ -178,7 +174,7 @@ func (d *Directory) pass(ctx context.Context) (time.Duration, error) {
 			continue
 		}
 		if old, ok := d.attempts[a.Name]; ok && old.archive == a {
-			if old.final || now.Before(old.again) {
+			if old.permanent || now.Before(old.retryAt) {
 				continue
 			}
 		}
@@ -189,28 +185,27 @@ func (d *Directory) pass(ctx context.Context) (time.Duration, error) {
 	return max(next, time.Millisecond), nil
 }
 
-// list returns the archives in their order, and forgets failures of those that
-// are gone, and that the directory could not be read.
+// list returns the sorted archives, and drops the recorded failures that no longer apply.
 func (d *Directory) list() ([]Archive, error) {
 	entries, err := os.ReadDir(d.path) // sorted
 	if err != nil {
 		return nil, err
 	}
 	var archives []Archive
-	there := map[string]bool{noStore: true}
+	present := map[string]bool{noStore: true}
 	for _, e := range entries {
-		if !isArchive(e.Name()) || len(archives) >= archivesInDir {
+		if !isArchive(e.Name()) || len(archives) >= maxArchives {
 			continue
 		}
 		info, err := os.Stat(filepath.Join(d.path, e.Name()))
 		if err != nil || !info.Mode().IsRegular() {
-			continue // it went away, or it is none of ours
+			continue // removed meanwhile, or not a regular file
 		}
-		there[e.Name()] = true
+		present[e.Name()] = true
 		archives = append(archives, Archive{Name: e.Name(), Size: info.Size(), ModTime: info.ModTime()})
 	}
 	for name := range d.attempts {
-		if !there[name] {
+		if !present[name] {
 			delete(d.attempts, name)
 		}
 	}
@@ -219,7 +214,7 @@ func (d *Directory) list() ([]Archive, error) {
 
 func isArchive(name string) bool {
 	if strings.HasPrefix(name, ".") {
-		return false // what rsync and editors leave
+		return false // temporary files of rsync and editors
 	}
 	for _, suffix := range []string{".tar", ".tar.gz", ".tgz", ".tar.zst"} {
 		if strings.HasSuffix(name, suffix) {
@@ -229,7 +224,7 @@ func isArchive(name string) bool {
 	return false
 }
 
-// load imports one archive. The error is that containerd went away.
+// load imports one archive. It returns an error only if containerd is unavailable or ctx is done.
 func (d *Directory) load(ctx context.Context, store Store, a Archive) error {
 	file, err := os.Open(filepath.Join(d.path, a.Name))
 	if err != nil {
@@ -241,7 +236,7 @@ func (d *Directory) load(ctx context.Context, store Store, a Archive) error {
 	switch {
 	case ctx.Err() != nil:
 		return ctx.Err()
-	case isAway(err):
+	case isUnavailable(err):
 		return err
 	case err != nil:
 		d.fail(a, err, time.Now())
@@ -249,19 +244,19 @@ func (d *Directory) load(ctx context.Context, store Store, a Archive) error {
 	}
 	delete(d.attempts, a.Name)
 	d.done(a.Name, imported)
-	d.arrived()
+	d.notifyWaiters()
 	return nil
 }
 
-// fail remembers a failure and tells of it, once per version of an archive.
+// fail records a failure, and reports it once per version of an archive.
 func (d *Directory) fail(a Archive, err error, now time.Time) {
-	_, final := errors.AsType[*ArchiveError](err)
-	next := attempt{archive: a, final: final, wait: retryMin}
+	_, permanent := errors.AsType[*ArchiveError](err)
+	next := attempt{archive: a, permanent: permanent, failures: 1}
 	old, again := d.attempts[a.Name]
 	if again = again && old.archive == a; again {
-		next.wait = min(2*old.wait, retryMax)
+		next.failures += old.failures
 	}
-	next.again = now.Add(next.wait)
+	next.retryAt = now.Add(backoff.Delay(next.failures, retryMin, retryMax))
 	d.attempts[a.Name] = next
 	if !again {
 		d.failed(cmp.Or(a.Name, d.path), err)

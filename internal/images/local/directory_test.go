@@ -16,24 +16,23 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-const patience = 30 * time.Second
+const testTimeout = 30 * time.Second
 
-// shelf is a containerd in memory: an archive's text is "NAME NAME…", or starts
-// with "bad" or "full".
-type shelf struct {
-	mu       sync.Mutex
-	away     bool
-	other    error             // of a runtime that can import nothing
-	labels   map[string]string // of images, by name
-	imported []string          // names of archives, in order
-	tries    map[string]int
-	gate     chan struct{} // if set, imports wait for it
+// fakeStore is an in-memory Store. An archive is a list of image names, or starts with "bad" or "full" to fail.
+type fakeStore struct {
+	mu          sync.Mutex
+	unavailable bool
+	other       error             // simulates a runtime that cannot import
+	labels      map[string]string // of images, by name
+	imported    []string          // names of archives, in order
+	tries       map[string]int
+	gate        chan struct{} // if set, imports wait for it
 }
 
-func (s *shelf) connect(context.Context) (Store, error) {
+func (s *fakeStore) connect(context.Context) (Store, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.away {
+	if s.unavailable {
 		return nil, &UnavailableError{Endpoint: "here", Err: errors.New("away")}
 	}
 	if s.other != nil {
@@ -42,19 +41,19 @@ func (s *shelf) connect(context.Context) (Store, error) {
 	return s, nil
 }
 
-func (s *shelf) Close() error { return nil }
+func (s *fakeStore) Close() error { return nil }
 
-func (s *shelf) Archives(context.Context) (map[string]int, error) {
+func (s *fakeStore) Archives(context.Context) (map[string]int, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	held := map[string]int{}
+	counts := map[string]int{}
 	for _, l := range s.labels {
-		held[l]++
+		counts[l]++
 	}
-	return held, nil
+	return counts, nil
 }
 
-func (s *shelf) Import(ctx context.Context, r io.Reader, o ImportOptions) ([]Imported, error) {
+func (s *fakeStore) Import(ctx context.Context, r io.Reader, o ImportOptions) ([]Imported, error) {
 	if s.gate != nil {
 		select {
 		case <-s.gate:
@@ -85,49 +84,49 @@ func (s *shelf) Import(ctx context.Context, r io.Reader, o ImportOptions) ([]Imp
 	return out, nil
 }
 
-func (s *shelf) order() []string {
+func (s *fakeStore) order() []string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return append([]string{}, s.imported...)
 }
 
-// drawer is a Directory with what it said.
-type drawer struct {
+// testDirectory is a Directory that records its callbacks.
+type testDirectory struct {
 	*Directory
 	t     *testing.T
-	shelf *shelf
+	store *fakeStore
 
-	mu   sync.Mutex
-	said []string
+	mu      sync.Mutex
+	reports []string
 }
 
-func newDrawer(t *testing.T) *drawer {
+func newTestDirectory(t *testing.T) *testDirectory {
 	t.Helper()
-	d := &drawer{t: t, shelf: &shelf{labels: map[string]string{}, tries: map[string]int{}}}
-	d.Directory = NewDirectory(filepath.Join(t.TempDir(), "images"), d.shelf.connect,
+	d := &testDirectory{t: t, store: &fakeStore{labels: map[string]string{}, tries: map[string]int{}}}
+	d.Directory = NewDirectory(filepath.Join(t.TempDir(), "images"), d.store.connect,
 		func(archive string, list []Imported) {
 			for _, i := range list {
-				d.say(fmt.Sprintf("%s: %s pinned=%v", archive, i.Name, i.Pinned))
+				d.record(fmt.Sprintf("%s: %s pinned=%v", archive, i.Name, i.Pinned))
 			}
 		},
-		func(archive string, err error) { d.say(fmt.Sprintf("%s: %v", filepath.Base(archive), err)) })
+		func(archive string, err error) { d.record(fmt.Sprintf("%s: %v", filepath.Base(archive), err)) })
 	return d
 }
 
-func (d *drawer) say(text string) {
+func (d *testDirectory) record(text string) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.said = append(d.said, text)
+	d.reports = append(d.reports, text)
 }
 
-func (d *drawer) words() []string {
+func (d *testDirectory) recorded() []string {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	return append([]string{}, d.said...)
+	return append([]string{}, d.reports...)
 }
 
-// put writes an archive that is settled.
-func (d *drawer) put(name, text string) {
+// put writes an archive with an old mtime.
+func (d *testDirectory) put(name, text string) {
 	d.t.Helper()
 	require.NoError(d.t, os.MkdirAll(d.path, 0o755))
 	temp := filepath.Join(d.path, ".new")
@@ -137,7 +136,7 @@ func (d *drawer) put(name, text string) {
 	require.NoError(d.t, os.Rename(temp, filepath.Join(d.path, name)))
 }
 
-func (d *drawer) run() (stop func()) {
+func (d *testDirectory) run() (stop func()) {
 	ctx, cancel := context.WithCancel(context.Background())
 	ended := make(chan error, 1)
 	go func() { ended <- d.Run(ctx) }()
@@ -147,15 +146,14 @@ func (d *drawer) run() (stop func()) {
 	})
 }
 
-func (d *drawer) await(what string, holds func() bool) {
+func (d *testDirectory) await(what string, holds func() bool) {
 	d.t.Helper()
-	require.Eventually(d.t, holds, patience, 5*time.Millisecond, what)
+	require.Eventually(d.t, holds, testTimeout, 5*time.Millisecond, what)
 }
 
-// TestDirectoryOrder: at the start archives come in the order of their names,
-// and nothing else is touched.
+// TestDirectoryOrder checks that archives are imported in name order, and other files ignored.
 func TestDirectoryOrder(t *testing.T) {
-	d := newDrawer(t)
+	d := newTestDirectory(t)
 	d.put("20.tar", "b:1")
 	d.put("10.tar.gz", "a:1 a:2")
 	d.put("30.tar.zst", "c:1")
@@ -165,86 +163,84 @@ func TestDirectoryOrder(t *testing.T) {
 	require.NoError(t, os.Mkdir(filepath.Join(d.path, "dir.tar"), 0o755))
 	stop := d.run()
 	defer stop()
-	d.await("all four", func() bool { return len(d.shelf.order()) == 4 })
-	require.Equal(t, []string{"10.tar.gz", "20.tar", "30.tar.zst", "40.tgz"}, d.shelf.order())
-	require.Equal(t, []string{"10.tar.gz: a:1 pinned=true", "10.tar.gz: a:2 pinned=true", "20.tar: b:1 pinned=true", "30.tar.zst: c:1 pinned=true", "40.tgz: d:1 pinned=true"}, d.words())
+	d.await("all four", func() bool { return len(d.store.order()) == 4 })
+	require.Equal(t, []string{"10.tar.gz", "20.tar", "30.tar.zst", "40.tgz"}, d.store.order())
+	require.Equal(t, []string{"10.tar.gz: a:1 pinned=true", "10.tar.gz: a:2 pinned=true", "20.tar: b:1 pinned=true", "30.tar.zst: c:1 pinned=true", "40.tgz: d:1 pinned=true"}, d.recorded())
 }
 
-// TestDirectoryRemembers: what is there already is not imported again, also not
-// by the next agent; what is new, changed or lost is.
+// TestDirectoryRemembers checks that only new or changed archives and removed images cause an import, even after a
+// restart.
 func TestDirectoryRemembers(t *testing.T) {
-	d := newDrawer(t)
+	d := newTestDirectory(t)
 	d.put("a.tar", "a:1 a:2")
 	stop := d.run()
-	d.await("a", func() bool { return len(d.shelf.order()) == 1 })
+	d.await("a", func() bool { return len(d.store.order()) == 1 })
 	d.put("b.tar", "b:1")
-	d.await("b, which appeared", func() bool { return len(d.shelf.order()) == 2 })
+	d.await("b, which appeared", func() bool { return len(d.store.order()) == 2 })
 	stop()
 
 	stop = d.run()
 	d.put("c.tar", "c:1")
-	d.await("c", func() bool { return len(d.shelf.order()) == 3 })
-	require.Equal(t, []string{"a.tar", "b.tar", "c.tar"}, d.shelf.order())
+	d.await("c", func() bool { return len(d.store.order()) == 3 })
+	require.Equal(t, []string{"a.tar", "b.tar", "c.tar"}, d.store.order())
 	d.put("b.tar", "b:1 b:2")
-	d.await("the new b", func() bool { return len(d.shelf.order()) == 4 })
+	d.await("the new b", func() bool { return len(d.store.order()) == 4 })
 	stop()
 
-	d.shelf.mu.Lock()
-	maps.DeleteFunc(d.shelf.labels, func(name, _ string) bool { return name == "a:2" })
-	d.shelf.mu.Unlock()
+	d.store.mu.Lock()
+	maps.DeleteFunc(d.store.labels, func(name, _ string) bool { return name == "a:2" })
+	d.store.mu.Unlock()
 	stop = d.run()
 	defer stop()
-	d.await("a, which lost an image", func() bool { return len(d.shelf.order()) == 5 })
-	require.Equal(t, "a.tar", d.shelf.order()[4])
+	d.await("a, which lost an image", func() bool { return len(d.store.order()) == 5 })
+	require.Equal(t, "a.tar", d.store.order()[4])
 }
 
-// TestDirectoryFailures: a bad archive is told once and harms no other; it is
-// tried again when it changes.
+// TestDirectoryFailures checks that an invalid archive is reported once, blocks no other, and is retried when it
+// changes.
 func TestDirectoryFailures(t *testing.T) {
-	d := newDrawer(t)
+	d := newTestDirectory(t)
 	d.put("1.tar", "bad")
 	d.put("2.tar", "full")
 	d.put("3.tar", "c:1")
 	stop := d.run()
 	defer stop()
-	d.await("the good one", func() bool { return len(d.words()) == 3 })
+	d.await("the good one", func() bool { return len(d.recorded()) == 3 })
 	for range 3 {
-		d.put("again.txt", "") // makes it look
+		d.put("again.txt", "") // triggers a scan
 	}
 	d.put("4.tar", "d:1")
-	d.await("the next", func() bool { return len(d.shelf.order()) == 2 })
-	require.Equal(t, []string{"1.tar: cannot import: it is bad", "2.tar: cannot import: the disk is full", "3.tar: c:1 pinned=true", "4.tar: d:1 pinned=true"}, d.words())
-	d.shelf.mu.Lock()
-	require.Equal(t, map[string]int{"1.tar": 1, "2.tar": 1, "3.tar": 1, "4.tar": 1}, d.shelf.tries)
-	d.shelf.mu.Unlock()
+	d.await("the next", func() bool { return len(d.store.order()) == 2 })
+	require.Equal(t, []string{"1.tar: cannot import: it is bad", "2.tar: cannot import: the disk is full", "3.tar: c:1 pinned=true", "4.tar: d:1 pinned=true"}, d.recorded())
+	d.store.mu.Lock()
+	require.Equal(t, map[string]int{"1.tar": 1, "2.tar": 1, "3.tar": 1, "4.tar": 1}, d.store.tries)
+	d.store.mu.Unlock()
 	d.put("1.tar", "a:1")
-	d.await("the corrected one", func() bool { return len(d.shelf.order()) == 3 })
+	d.await("the corrected one", func() bool { return len(d.store.order()) == 3 })
 }
 
-// TestDirectoryRetries: a failure that is not the archive's is tried again, at
-// growing intervals; one of the archive is not.
+// TestDirectoryRetries checks that only transient failures are retried, with back-off.
 func TestDirectoryRetries(t *testing.T) {
-	d := newDrawer(t)
+	d := newTestDirectory(t)
 	a := Archive{Name: "a.tar", Size: 1, ModTime: time.Unix(1, 0)}
 	now := time.Now()
 	full := errors.New("full")
 	for _, wait := range []time.Duration{time.Minute, 2 * time.Minute, 4 * time.Minute, 8 * time.Minute, 16 * time.Minute, 30 * time.Minute, 30 * time.Minute} {
 		d.fail(a, full, now)
-		require.Equal(t, wait, d.attempts["a.tar"].wait)
-		require.False(t, d.attempts["a.tar"].final)
+		require.Equal(t, wait, d.attempts["a.tar"].retryAt.Sub(now))
+		require.False(t, d.attempts["a.tar"].permanent)
 	}
-	require.Len(t, d.words(), 1)
+	require.Len(t, d.recorded(), 1)
 	a.Size = 2
 	d.fail(a, badArchive("bad"), now)
-	require.True(t, d.attempts["a.tar"].final)
-	require.Equal(t, time.Minute, d.attempts["a.tar"].wait)
-	require.Len(t, d.words(), 2)
+	require.True(t, d.attempts["a.tar"].permanent)
+	require.Equal(t, time.Minute, d.attempts["a.tar"].retryAt.Sub(now))
+	require.Len(t, d.recorded(), 2)
 }
 
-// TestDirectoryHalfWritten: a file that somebody is writing is left alone until
-// it rests.
+// TestDirectoryHalfWritten checks that a file is not imported while it is changing.
 func TestDirectoryHalfWritten(t *testing.T) {
-	d := newDrawer(t)
+	d := newTestDirectory(t)
 	stop := d.run()
 	defer stop()
 	d.await("the directory", func() bool { _, err := os.Stat(d.path); return err == nil })
@@ -255,50 +251,48 @@ func TestDirectoryHalfWritten(t *testing.T) {
 		require.NoError(t, err)
 		time.Sleep(100 * time.Millisecond) // writers are slow
 	}
-	require.Empty(t, d.words())
+	require.Empty(t, d.recorded())
 	require.NoError(t, file.Close())
-	d.await("the whole of it", func() bool { return len(d.words()) > 0 })
-	require.Equal(t, 1, d.shelf.tries["a.tar"])
+	d.await("the whole of it", func() bool { return len(d.recorded()) > 0 })
+	require.Equal(t, 1, d.store.tries["a.tar"])
 }
 
-// TestDirectoryWithoutContainerd waits for it.
+// TestDirectoryWithoutContainerd checks that imports wait for containerd.
 func TestDirectoryWithoutContainerd(t *testing.T) {
-	d := newDrawer(t)
-	d.shelf.away = true
+	d := newTestDirectory(t)
+	d.store.unavailable = true
 	d.put("a.tar", "a:1")
 	stop := d.run()
 	defer stop()
 	ctx, cancel := context.WithTimeout(t.Context(), 1500*time.Millisecond)
 	defer cancel()
 	require.False(t, d.Await(ctx), "something may come, and did not")
-	require.Empty(t, d.words())
-	d.shelf.mu.Lock()
-	d.shelf.away = false
-	d.shelf.mu.Unlock()
-	d.await("the import", func() bool { return len(d.words()) == 1 })
+	require.Empty(t, d.recorded())
+	d.store.mu.Lock()
+	d.store.unavailable = false
+	d.store.mu.Unlock()
+	d.await("the import", func() bool { return len(d.recorded()) == 1 })
 }
 
-// TestDirectoryWithOtherRuntime: that nothing can be imported is told once, and
-// nobody waits for it.
+// TestDirectoryWithOtherRuntime checks that an unsupported runtime is reported once and does not block Await.
 func TestDirectoryWithOtherRuntime(t *testing.T) {
-	d := newDrawer(t)
-	d.shelf.other = errors.New("cannot manage images: the runtime is cri-o")
+	d := newTestDirectory(t)
+	d.store.other = errors.New("cannot manage images: the runtime is cri-o")
 	d.put("a.tar", "a:1")
 	stop := d.run()
 	defer stop()
-	d.await("the fault", func() bool { return len(d.words()) == 1 })
-	require.Equal(t, []string{"images: cannot manage images: the runtime is cri-o"}, d.words())
+	d.await("the fault", func() bool { return len(d.recorded()) == 1 })
+	require.Equal(t, []string{"images: cannot manage images: the runtime is cri-o"}, d.recorded())
 	d.await("idle", func() bool { return !d.Await(t.Context()) })
 	d.put("b.tar", "b:1")
 	d.await("idle again", func() bool { return !d.Await(t.Context()) })
-	require.Len(t, d.words(), 1)
+	require.Len(t, d.recorded(), 1)
 }
 
-// TestDirectoryAwait: who misses an image waits for archive after archive, and
-// for nothing when there is nothing to come.
+// TestDirectoryAwait checks that Await returns after each import, and at once if none is pending.
 func TestDirectoryAwait(t *testing.T) {
-	d := newDrawer(t)
-	d.shelf.gate = make(chan struct{})
+	d := newTestDirectory(t)
+	d.store.gate = make(chan struct{})
 	d.put("1.tar", "a:1")
 	d.put("2.tar", "b:1")
 	stop := d.run()
@@ -312,37 +306,36 @@ func TestDirectoryAwait(t *testing.T) {
 			}
 		}
 	}()
-	d.shelf.gate <- struct{}{}
+	d.store.gate <- struct{}{}
 	select {
 	case <-came:
-	case <-time.After(2 * time.Second): // it came too late for the first one, and waits for the second
+	case <-time.After(2 * time.Second): // it missed the first import and waits for the second
 	}
-	d.shelf.gate <- struct{}{}
+	d.store.gate <- struct{}{}
 	<-over
 	require.Positive(t, waited)
-	require.Len(t, d.shelf.order(), 2)
+	require.Len(t, d.store.order(), 2)
 	require.False(t, d.Await(t.Context()))
 }
 
-// TestDirectoryStopsInImport: leaving does not wait for a long import, and tells
-// of no failure.
+// TestDirectoryStopsInImport checks that cancellation interrupts an import without reporting a failure.
 func TestDirectoryStopsInImport(t *testing.T) {
-	d := newDrawer(t)
-	d.shelf.gate = make(chan struct{})
+	d := newTestDirectory(t)
+	d.store.gate = make(chan struct{})
 	d.put("1.tar", "a:1")
 	stop := d.run()
 	d.await("busy", func() bool { d.mu.Lock(); defer d.mu.Unlock(); return d.busy })
 	stop()
-	require.Empty(t, d.words())
+	require.Empty(t, d.recorded())
 }
 
-// TestDirectoryCannotBeRead tells it once.
+// TestDirectoryCannotBeRead checks that the error is reported once.
 func TestDirectoryCannotBeRead(t *testing.T) {
-	d := newDrawer(t)
+	d := newTestDirectory(t)
 	require.NoError(t, os.WriteFile(d.path, nil, 0o600))
 	stop := d.run()
-	d.await("both faults", func() bool { return len(d.words()) == 2 })
+	d.await("both faults", func() bool { return len(d.recorded()) == 2 })
 	stop()
-	require.Contains(t, d.words()[0], "images: cannot make the directory of image archives")
-	require.Contains(t, d.words()[1], "images: cannot list the image archives")
+	require.Contains(t, d.recorded()[0], "images: cannot make the directory of image archives")
+	require.Contains(t, d.recorded()[1], "images: cannot list the image archives")
 }

@@ -15,7 +15,7 @@ import (
 	"google.golang.org/grpc/status"
 )
 
-// UnavailableError says that there is no containerd to speak to.
+// UnavailableError means that containerd is unreachable.
 type UnavailableError struct {
 	Endpoint string
 	Err      error
@@ -27,15 +27,14 @@ func (e *UnavailableError) Error() string {
 		return fmt.Sprintf("cannot reach containerd: no socket at %s; start it: systemctl start containerd, or name the socket with "+
 			"--runtime-endpoint", e.Endpoint)
 	case errors.Is(e.Err, syscall.ECONNREFUSED):
-		return fmt.Sprintf("cannot reach containerd: nobody answers at %s; start it: systemctl start containerd", e.Endpoint)
+		return fmt.Sprintf("cannot reach containerd: connection refused at %s; start it: systemctl start containerd", e.Endpoint)
 	}
 	return fmt.Sprintf("cannot reach containerd at %s: %v", e.Endpoint, e.Err)
 }
 
 func (e *UnavailableError) Unwrap() error { return e.Err }
 
-// ArchiveError says that an archive cannot be used as it is. Trying again gives
-// the same.
+// ArchiveError means that an archive is invalid, so a retry cannot succeed.
 type ArchiveError struct{ Err error }
 
 func (e *ArchiveError) Error() string { return e.Err.Error() }
@@ -46,55 +45,52 @@ func badArchive(format string, args ...any) error {
 	return &ArchiveError{fmt.Errorf(format, args...)}
 }
 
-// source remembers why the reader of an archive failed, since what is made of it
-// on the way does not always keep it.
-type source struct {
+// trackedReader records a reader's error, which the containerd client does not always preserve.
+type trackedReader struct {
 	reader io.Reader
 	err    error
-	ended  bool
+	sawEOF bool
 }
 
 // Read implements [io.Reader].
-func (s *source) Read(b []byte) (int, error) {
+func (s *trackedReader) Read(b []byte) (int, error) {
 	n, err := s.reader.Read(b)
 	if errors.Is(err, io.EOF) {
-		s.ended = true
+		s.sawEOF = true
 	} else if err != nil {
 		s.err = err
 	}
 	return n, err
 }
 
-// cut reports whether an import failed because the archive is too short. A
-// connection that breaks can say the same, before the archive has ended.
-func (s *source) cut(err error) bool {
-	return errors.Is(s.err, io.ErrUnexpectedEOF) || s.ended && errors.Is(err, io.ErrUnexpectedEOF)
+// truncated reports whether the archive is truncated. A broken connection also yields ErrUnexpectedEOF, but before the reader
+// reaches EOF.
+func (s *trackedReader) truncated(err error) bool {
+	return errors.Is(s.err, io.ErrUnexpectedEOF) || s.sawEOF && errors.Is(err, io.ErrUnexpectedEOF)
 }
 
-// importFailed says what a failure to import means. Some of it reaches us as
-// text alone: what the library and the daemon say of the disk, of formats and of
-// layers. A text that is not recognised is passed on as it is.
-func importFailed(err error, from *source) error {
+// importFailed explains an import error. Some of containerd's errors can be recognized only by their text.
+func importFailed(err error, from *trackedReader) error {
 	text := err.Error()
-	if isAway(err) {
-		return fmt.Errorf("cannot import: containerd went away: %w", err)
+	if isUnavailable(err) {
+		return fmt.Errorf("cannot import: containerd became unavailable: %w", err)
 	}
 	if strings.HasSuffix(text, "failed to send write: EOF") { // the stream to containerd
-		return fmt.Errorf("cannot import: containerd went away: %w: %w", errdefs.ErrUnavailable, err)
+		return fmt.Errorf("cannot import: containerd became unavailable: %w: %w", errdefs.ErrUnavailable, err)
 	}
 	switch {
-	case from.err != nil && !from.cut(err) && !damaged(from.err):
+	case from.err != nil && !from.truncated(err) && !damaged(from.err):
 		return fmt.Errorf("cannot read the archive: %w", from.err)
 	case strings.Contains(text, "no space left on device"), strings.Contains(text, "disk quota exceeded"):
-		return fmt.Errorf("cannot import: the disk of containerd is full; make room, such as with nodelet images rm, and import again: %w", err)
-	case from.cut(err):
-		return badArchive("cannot import: the archive is cut short; copy it again: %w", err)
+		return fmt.Errorf("cannot import: containerd's disk is full; free some space, such as with nodelet images rm, and import again: %w", err)
+	case from.truncated(err):
+		return badArchive("cannot import: the archive is truncated; copy it again: %w", err)
 	case damaged(err), strings.Contains(text, "wrong diff id"), strings.Contains(text, "invalid diff"):
 		return badArchive("cannot import: the archive is damaged; copy it again: %w", err)
 	case errors.Is(err, tar.ErrHeader), strings.Contains(text, "unrecognized image format"):
-		return badArchive("cannot import: this is not an image archive, neither an OCI layout nor what docker save writes: %w", err)
+		return badArchive("cannot import: this is not an image archive; use an OCI layout or the output of docker save: %w", err)
 	case errdefs.IsNotFound(err):
-		return badArchive("cannot import: the archive is damaged or incomplete, something that it names is not in it: %w", err)
+		return badArchive("cannot import: the archive is damaged or incomplete (a referenced blob is missing): %w", err)
 	case strings.Contains(text, "untar"), strings.Contains(text, "unsupported OCI version"), strings.Contains(text, "missing index.json"),
 		strings.Contains(text, "normalize image ref"):
 		return badArchive("cannot import: the archive is not valid: %w", err)
@@ -102,8 +98,8 @@ func importFailed(err error, from *source) error {
 	return fmt.Errorf("cannot import: %w", err)
 }
 
-// isAway reports whether an error says that containerd cannot be asked now.
-func isAway(err error) bool {
+// isUnavailable reports whether an error means that containerd is unreachable.
+func isUnavailable(err error) bool {
 	if _, ok := errors.AsType[*UnavailableError](err); ok {
 		return true
 	}

@@ -23,14 +23,13 @@ import (
 	"nodelet.dev/nodelet/internal/host"
 )
 
-// ImportOptions say how to import an archive.
+// ImportOptions configures Import.
 type ImportOptions struct {
-	// Name is for an image that has no name in the archive, or only a tag: a
-	// repository, with a tag or not.
+	// Name is the repository, with an optional tag, for an image that has no name or only a tag in the archive.
 	Name string
-	// Pin keeps the images from being collected.
+	// Pin protects the images from garbage collection.
 	Pin bool
-	// Archive, if set, is remembered in the images: see Client.Archives.
+	// Archive, if set, is recorded in the images' labels.
 	Archive *Archive
 }
 
@@ -42,10 +41,8 @@ type Imported struct {
 	Pinned    bool   `json:"pinned"`
 }
 
-// Import imports an archive that is an OCI layout or what docker save writes, as
-// a tar, plain or compressed with gzip or zstd, and unpacks its images for this
-// platform. When it returns, CRI shows them. The error is an *ArchiveError when
-// the archive is at fault; then nothing has changed.
+// Import imports an OCI layout or a docker save archive (tar, optionally with gzip or zstd), unpacks the images for
+// this platform, and waits until CRI lists them. An invalid archive yields an *ArchiveError and changes nothing.
 func (c *Client) Import(ctx context.Context, r io.Reader, o ImportOptions) (imported []Imported, err error) {
 	if o.Name != "" {
 		if _, err := reference.ParseNormalizedNamed(o.Name); err != nil {
@@ -57,12 +54,12 @@ func (c *Client) Import(ctx context.Context, r io.Reader, o ImportOptions) (impo
 		return nil, fmt.Errorf("cannot import: no lease from containerd: %w", err)
 	}
 	defer func() {
-		// The lease ends by itself; when ctx is over it cannot be given back.
+		// If ctx is done, the release fails and the lease expires later.
 		if failure := release(ctx); failure != nil && err == nil {
-			err = fmt.Errorf("cannot give the lease of the import back: %w", failure)
+			err = fmt.Errorf("cannot release the import's lease: %w", failure)
 		}
 	}()
-	from := &source{reader: r}
+	from := &trackedReader{reader: r}
 	named, err := c.load(ctx, from, o.Name)
 	if err != nil {
 		return nil, err
@@ -73,24 +70,23 @@ func (c *Client) Import(ctx context.Context, r io.Reader, o ImportOptions) (impo
 		}
 	}
 	for i := range named {
-		done, err := c.name(ctx, named[i], o, len(named))
+		done, err := c.register(ctx, named[i], o, len(named))
 		if err != nil {
 			return imported, err
 		}
 		imported = append(imported, done)
 	}
-	return imported, c.awaitShown(ctx, named)
+	return imported, c.waitForCRI(ctx, named)
 }
 
-// load writes the content of an archive into the store and returns its images
-// with their names. Nothing but the lease holds the content yet.
-func (c *Client) load(ctx context.Context, from *source, name string) ([]images.Image, error) {
+// load writes an archive to the content store and returns its images. Only the lease references the content so far.
+func (c *Client) load(ctx context.Context, from *trackedReader, name string) ([]images.Image, error) {
 	plain, err := compression.DecompressStream(from)
 	if err != nil {
 		return nil, importFailed(err, from)
 	}
 	defer func() { _ = plain.Close() }()
-	decompressed := &source{reader: plain}
+	decompressed := &trackedReader{reader: plain}
 	store := c.client.ContentStore()
 	index, err := archive.ImportIndex(ctx, store, decompressed)
 	if err == nil {
@@ -115,7 +111,7 @@ func (c *Client) load(ctx context.Context, from *source, name string) ([]images.
 	if err != nil {
 		return nil, err
 	}
-	// Blobs hold their children from here on: what has a name holds all of it.
+	// Set the GC labels, so that a named image keeps all its blobs.
 	handler := images.FilterPlatforms(images.ChildrenHandler(store), c.platform)
 	handler = images.SetChildrenLabels(store, handler)
 	for i := range named {
@@ -126,18 +122,18 @@ func (c *Client) load(ctx context.Context, from *source, name string) ([]images.
 	return named, nil
 }
 
-// choose names the images of an archive that this machine can run.
+// choose names the images that match this platform.
 func (c *Client) choose(ctx context.Context, manifests []ocispec.Descriptor, base string) ([]images.Image, error) {
 	store := c.client.ContentStore()
 	var out []images.Image
 	var others []string
 	for _, m := range manifests {
-		if m.Annotations[mediaUnknown] != "" {
+		if m.Annotations[annotationAttestation] != "" {
 			continue // an attestation
 		}
 		has, err := images.Platforms(ctx, store, m)
 		if err != nil {
-			return nil, importFailed(fmt.Errorf("image %s: %w", m.Digest, err), &source{})
+			return nil, importFailed(fmt.Errorf("image %s: %w", m.Digest, err), &trackedReader{})
 		}
 		if !slices.ContainsFunc(has, c.platform.Match) && len(has) > 0 {
 			for _, p := range has {
@@ -149,7 +145,7 @@ func (c *Client) choose(ctx context.Context, manifests []ocispec.Descriptor, bas
 		if err != nil {
 			return nil, err
 		}
-		// A name that stands there twice means the better platform.
+		// For a repeated name, the first entry has the preferred platform.
 		if !slices.ContainsFunc(out, func(i images.Image) bool { return i.Name == name }) {
 			m.Annotations = nil
 			out = append(out, images.Image{Name: name, Target: m})
@@ -160,14 +156,14 @@ func (c *Client) choose(ctx context.Context, manifests []ocispec.Descriptor, bas
 	}
 	if len(out) == 0 {
 		slices.Sort(others)
-		return nil, badArchive("cannot import: this machine is %s, and the archive has images for %s alone",
+		return nil, badArchive("cannot import: this machine is %s, and the archive has only images for %s",
 			platforms.Format(platforms.DefaultSpec()), strings.Join(slices.Compact(others), ", "))
 	}
 	return out, nil
 }
 
-// nameOf returns the full name of an image of an archive. OCI layouts carry a
-// whole name, only a tag, or nothing, depending on who wrote them.
+// nameOf returns the normalized name of an image. Depending on the tool, an OCI layout has a full name, a tag or
+// neither.
 func nameOf(m ocispec.Descriptor, base string) (string, error) {
 	name := m.Annotations[images.AnnotationImageName]
 	if name == "" {
@@ -201,16 +197,14 @@ func nameOf(m ocispec.Descriptor, base string) (string, error) {
 	return reference.TagNameOnly(named).String(), nil
 }
 
-// unpack makes the image's root file system for CRI's snapshotter, which also
-// checks its layers.
+// unpack unpacks the image for CRI's snapshotter, which also verifies its layers.
 func (c *Client) unpack(ctx context.Context, i images.Image) error {
 	return containerd.NewImageWithPlatform(c.client, i, c.platform).Unpack(ctx, c.snapshotter)
 }
 
-// name gives an image its name, which makes it exist for everybody. Labels of an
-// image that has the name already are kept: a pin belongs to the name. CRI's own
-// label is left to CRI, which does what else it needs when the label is missing.
-func (c *Client) name(ctx context.Context, i images.Image, o ImportOptions, count int) (Imported, error) {
+// register creates or updates the image record, keeping existing labels such as a pin. It must not set CRI's own label,
+// because CRI registers only images that lack it.
+func (c *Client) register(ctx context.Context, i images.Image, o ImportOptions, count int) (Imported, error) {
 	fields := []string{"target"}
 	i.Labels = map[string]string{labelImported: i.Target.Digest.String()}
 	if o.Pin {
@@ -232,14 +226,14 @@ func (c *Client) name(ctx context.Context, i images.Image, o ImportOptions, coun
 	}
 	size, err := containerd.NewImageWithPlatform(c.client, stored, c.platform).Size(ctx)
 	if err != nil {
-		return Imported{}, fmt.Errorf("cannot measure the imported image %s: %w", i.Name, err)
+		return Imported{}, fmt.Errorf("cannot get the size of the imported image %s: %w", i.Name, err)
 	}
 	return Imported{Name: i.Name, Digest: i.Target.Digest.String(), SizeBytes: size, Pinned: stored.Labels[labelPinned] == valuePinned}, nil
 }
 
-// awaitShown waits until CRI, which learns of images from events, shows them.
-func (c *Client) awaitShown(ctx context.Context, named []images.Image) error {
-	ctx, cancel := context.WithTimeout(ctx, showTimeout)
+// waitForCRI waits until CRI, which learns of images through events, lists them.
+func (c *Client) waitForCRI(ctx context.Context, named []images.Image) error {
+	ctx, cancel := context.WithTimeout(ctx, criSyncTimeout)
 	defer cancel()
 	for i := range named {
 		for {
@@ -247,7 +241,7 @@ func (c *Client) awaitShown(ctx context.Context, named []images.Image) error {
 			if err == nil && shown.GetImage() != nil {
 				break
 			}
-			if !host.Sleep(ctx, showPeriod) {
+			if !host.Sleep(ctx, criSyncPeriod) {
 				return errors.Join(fmt.Errorf("cannot use image %s yet: containerd has it, and its CRI service does not show it", named[i].Name), err)
 			}
 		}

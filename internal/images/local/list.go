@@ -14,19 +14,19 @@ import (
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
 )
 
-// Image is an image that is on the machine, with all its names.
+// Image is a local image with all its names.
 type Image struct {
-	// ID is the digest of its configuration, as CRI has it.
+	// ID is the digest of the image configuration, as in CRI.
 	ID string `json:"id"`
-	// Digest is of the manifest or the index that its first name means.
+	// Digest is that of the manifest or index of the first name.
 	Digest string `json:"digest"`
-	// Names are with a tag, RepoDigests with a digest.
+	// Names are references by tag, and RepoDigests by digest.
 	Names       []string `json:"names"`
 	RepoDigests []string `json:"repoDigests"`
-	// SizeBytes is what a registry would send.
+	// SizeBytes is the compressed size.
 	SizeBytes int64 `json:"sizeBytes"`
 	Pinned    bool  `json:"pinned"`
-	// Archives are the files of the images directory that brought it.
+	// Archives are the files in the images directory from which it was imported.
 	Archives []string `json:"archives"`
 	UsedBy   []User   `json:"usedBy"`
 
@@ -44,12 +44,12 @@ type User struct {
 // String is the pod, as namespace/name.
 func (u User) String() string {
 	if u.Pod == "" {
-		return "a container of no pod"
+		return "a container outside any pod"
 	}
 	return u.Namespace + "/" + u.Pod
 }
 
-// List returns the images of the machine, sorted by name.
+// List returns the local images, sorted by name.
 func (c *Client) List(ctx context.Context) ([]Image, error) {
 	records, err := c.client.ImageService().List(ctx)
 	if err != nil {
@@ -125,7 +125,7 @@ func (i *Image) sort() {
 	}
 }
 
-// name is the first name of an image, or what it has instead.
+// name returns the first tag, or else a digest or the ID.
 func (i *Image) name() string {
 	switch {
 	case len(i.Names) > 0:
@@ -136,8 +136,7 @@ func (i *Image) name() string {
 	return i.ID
 }
 
-// addUsers adds who uses images: containers by what CRI says of them, sandboxes
-// by what containerd has, since CRI does not tell the image of a sandbox.
+// addUsers sets UsedBy. Sandboxes are listed through containerd, because CRI does not report their image.
 func (c *Client) addUsers(ctx context.Context, byID map[string]*Image, idOf map[string]string) error {
 	list, err := c.runtime.ListContainers(ctx, &runtimeapi.ListContainersRequest{})
 	if err != nil {

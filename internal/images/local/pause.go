@@ -3,8 +3,8 @@ package local
 import (
 	"archive/tar"
 	"bytes"
+	"embed"
 	"encoding/binary"
-	"encoding/hex"
 	"encoding/json"
 	"fmt"
 	"strings"
@@ -15,43 +15,19 @@ import (
 	ocispec "github.com/opencontainers/image-spec/specs-go/v1"
 )
 
-// pauseCode returns the program that holds the namespaces of a pod, for an architecture of
-// Go: it waits for signals, reaps the processes that are left to it, and ends on TERM and INT.
-// All three signals are blocked first, since the kernel drops those that the first process of
-// a PID namespace neither blocks nor handles.
-func pauseCode(arch string) (code string, machine uint16) {
-	const (
-		machineAMD64 = 62
-		machineARM64 = 183
-	)
-	switch arch {
-	case "amd64":
-		return "6802400100" + // push INT|CHLD|TERM
-			"31ff4889e631d26a08415ab80e0000000f05" + // rt_sigprocmask(SIG_BLOCK, rsp, 0, 8)
-			"6aff5f31f66a015a4531d2b83d0000000f05" + // reap: wait4(-1, 0, WNOHANG, 0)
-			"85c07fea" + // test eax, eax; jg reap
-			"4889e731f631d26a08415ab8800000000f05" + // wait: rt_sigtimedwait(rsp, 0, 0, 8)
-			"83f81174d3" + // cmp eax, CHLD; je reap
-			"85c078e5" + // test eax, eax; js wait
-			"31ffb83c0000000f05", machineAMD64 // exit(0)
-	case "arm64":
-		return "490088d2" + "2900a0f2" + "e90f1ff8" + // push INT|CHLD|TERM
-			"000080d2" + "e1030091" + "020080d2" + "030180d2" + "e81080d2" + "010000d4" + // rt_sigprocmask
-			"00008092" + "010080d2" + "220080d2" + "030080d2" + "882080d2" + "010000d4" + // reap: wait4
-			"1f0000f1" + "2cffff54" + // cmp x0, 0; b.gt reap
-			"e0030091" + "010080d2" + "020080d2" + "030180d2" + "281180d2" + "010000d4" + // wait: rt_sigtimedwait
-			"1f4400f1" + "20feff54" + // cmp x0, CHLD; b.eq reap
-			"00ffffb7" + // tbnz x0, 63, wait
-			"000080d2" + "a80b80d2" + "010000d4", machineARM64 // exit(0)
-	}
-	return "", 0
-}
+// pauseCode holds the text sections of pause/ARCH.s. They are checked in so that go install needs no assembler.
+// TestRealPauseSource verifies them. To regenerate one:
+//
+//	as -o pause.o ARCH.s && objcopy -O binary -j .text pause.o ARCH.bin
+//
+//go:embed pause/*.bin
+var pauseCode embed.FS
 
-// pauseProgram makes an executable file: its header, one segment, and the code.
+// pauseProgram returns the pause program as an ELF executable with one segment.
 func pauseProgram(arch string) ([]byte, error) {
-	text, machine := pauseCode(arch)
-	code, err := hex.DecodeString(text)
-	if err != nil || len(code) == 0 {
+	machine := map[string]uint16{"amd64": 62, "arm64": 183}[arch] // EM_X86_64, EM_AARCH64
+	code, err := pauseCode.ReadFile("pause/" + arch + ".bin")
+	if err != nil {
 		return nil, fmt.Errorf("cannot build the sandbox image for %s: import one with nodelet images import", arch)
 	}
 	const header, base = 64 + 56, 0x400000
@@ -72,7 +48,7 @@ func pauseProgram(arch string) ([]byte, error) {
 	return b.Bytes(), nil
 }
 
-// layout is an OCI layout in a tar.
+// layout builds a tar archive of an OCI layout.
 type layout struct {
 	tar  *tar.Writer
 	text bytes.Buffer
@@ -86,7 +62,7 @@ func (l *layout) add(name string, mode int64, data []byte) error {
 	return err
 }
 
-// blob adds what others refer to by its digest. What is no text becomes JSON.
+// blob adds a blob. Content other than []byte is encoded as JSON.
 func (l *layout) blob(mediaType string, content any) (ocispec.Descriptor, error) {
 	data, is := content.([]byte)
 	if !is {

@@ -2,6 +2,8 @@ package local
 
 import (
 	"bufio"
+	"debug/elf"
+	"errors"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -14,13 +16,13 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// TestPause: the program of a sandbox reaps what is left to it, goes on, and ends on TERM.
+// TestPause checks that the pause program reaps children, keeps running, and exits on SIGTERM.
 func TestPause(t *testing.T) {
 	program, err := pauseProgram(goruntime.GOARCH)
 	require.NoError(t, err)
 	path := filepath.Join(t.TempDir(), "pause")
 	require.NoError(t, os.WriteFile(path, program, 0o700)) //nolint:gosec // it is a program
-	// The shell leaves a child behind, and becomes the program in the same process.
+	// The program inherits the shell's child through exec.
 	cmd := exec.CommandContext(t.Context(), "/bin/sh", "-c", `sleep 0.1 & echo $!; exec "$0" >&-`, path)
 	out, err := cmd.StdoutPipe()
 	require.NoError(t, err)
@@ -30,13 +32,13 @@ func TestPause(t *testing.T) {
 	require.Eventually(t, func() bool {
 		_, err := os.Stat("/proc/" + strings.TrimSpace(child))
 		return os.IsNotExist(err)
-	}, patience, 5*time.Millisecond, "a process that has ended is reaped")
+	}, testTimeout, 5*time.Millisecond, "a process that has ended is reaped")
 	require.NoError(t, cmd.Process.Signal(syscall.Signal(0)), "it is there")
 	require.NoError(t, cmd.Process.Signal(syscall.SIGTERM))
 	require.NoError(t, cmd.Wait(), "it ends with 0")
 }
 
-// TestPauseArchive: it is the same each time, and small.
+// TestPauseArchive checks that the archive is reproducible and small.
 func TestPauseArchive(t *testing.T) {
 	for _, arch := range []string{"amd64", "arm64"} {
 		first, err := pauseArchive("registry.k8s.io/pause:3.8", arch)
@@ -48,4 +50,19 @@ func TestPauseArchive(t *testing.T) {
 	}
 	_, err := pauseArchive("x", "mips")
 	require.EqualError(t, err, "cannot build the sandbox image for mips: import one with nodelet images import")
+}
+
+func TestRealPauseSource(t *testing.T) {
+	for arch, assembler := range map[string]string{"amd64": "x86_64-linux-gnu-as", "arm64": "aarch64-linux-gnu-as"} {
+		path := filepath.Join(t.TempDir(), "pause.o")
+		out, err := exec.CommandContext(t.Context(), assembler, "-o", path, "pause/"+arch+".s").CombinedOutput()
+		require.NoError(t, err, "make deps installs the assemblers\n%s", out)
+		object, err := elf.Open(path)
+		require.NoError(t, err)
+		assembled, err := object.Section(".text").Data()
+		require.NoError(t, errors.Join(err, object.Close()))
+		embedded, err := pauseCode.ReadFile("pause/" + arch + ".bin")
+		require.NoError(t, err)
+		require.Equal(t, assembled, embedded, arch)
+	}
 }

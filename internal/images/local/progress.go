@@ -21,45 +21,41 @@ import (
 	"nodelet.dev/nodelet/internal/images/pullprogress"
 )
 
-// Labels by which containerd ties blobs to where they came from and to what they
-// name.
+// containerd's labels for a blob's source repository and its children.
 const (
 	labelSource   = "containerd.io/distribution.source."
 	labelChildren = "containerd.io/gc.ref.content"
 	labelConfig   = labelChildren + ".config"
 )
 
-// borrowAfter is when a pull without a manifest of its own is taken for one of an
-// image that another pull brings: manifests are small and come first.
-const borrowAfter = 10 * time.Second
+// sharedManifestDelay is how long a pull may lack its own manifest before it is assumed to share another pull's. Manifests are
+// small and are downloaded first.
+const sharedManifestDelay = 10 * time.Second
 
-// Pulls looks at pulls on their way: it is a pullprogress.Source. It belongs to one goroutine.
+// Pulls implements pullprogress.Source on containerd's content store. It is not safe for concurrent use.
 type Pulls struct {
 	c *Client
-	// known are the images whose manifests have arrived, by name.
-	known map[string]*arriving
+	// known are the pulls whose manifest has been downloaded, by image name.
+	known map[string]*download
 }
 
-// arriving is an image of which the manifest is known.
-type arriving struct {
+// download is a pull whose manifest is known.
+type download struct {
 	manifest digest.Digest
 	began    time.Time
-	parts    []ocispec.Descriptor
-	here     map[digest.Digest]bool // parts that have arrived
-	borrowed bool                   // it is that of another pull; a better one may come
+	blobs    []ocispec.Descriptor
+	complete map[digest.Digest]bool // complete blobs
+	shared   bool                   // the manifest is another pull's, so the search is repeated
 }
 
-// Pulls returns who looks at pulls on their way.
-func (c *Client) Pulls() *Pulls { return &Pulls{c: c, known: map[string]*arriving{}} }
+// Pulls returns a progress source that owns the client.
+func (c *Client) Pulls() *Pulls { return &Pulls{c: c, known: map[string]*download{}} }
 
-// Look returns how far the pulls of images are, by name; since is when each began.
-// A look lists what arrives now, and asks for the parts that have not arrived. As
-// long as the manifest of an image is not known it looks at the manifests of its
-// repository, too.
-func (p *Pulls) Look(ctx context.Context, since map[string]time.Time) (map[string]pullprogress.Sample, error) {
+// Poll returns the progress of pulls by image name, given their start times.
+func (p *Pulls) Poll(ctx context.Context, since map[string]time.Time) (map[string]pullprogress.Sample, error) {
 	list, err := p.c.client.ContentStore().ListStatuses(ctx)
 	if err != nil {
-		return nil, fmt.Errorf("cannot list what arrives in the content store of containerd: %w", err)
+		return nil, fmt.Errorf("cannot list containerd's active downloads: %w", err)
 	}
 	active := map[digest.Digest]int64{}
 	for _, s := range list {
@@ -86,7 +82,7 @@ func (p *Pulls) Look(ctx context.Context, since map[string]time.Time) (map[strin
 		if out[name], err = p.measure(ctx, known, active); err != nil {
 			return nil, err
 		}
-		if known.borrowed {
+		if known.shared {
 			delete(p.known, name)
 		}
 	}
@@ -98,7 +94,7 @@ func (p *Pulls) Look(ctx context.Context, since map[string]time.Time) (map[strin
 	return out, nil
 }
 
-// Close ends the connection of the client.
+// Close closes the client.
 func (p *Pulls) Close() error { return p.c.Close() }
 
 // digestIn returns the digest that the reference of an ingest ends with, such as
@@ -112,12 +108,10 @@ func digestIn(ref string) (digest.Digest, bool) {
 	return d, err == nil
 }
 
-// find looks for the manifest of an image that is being pulled. Nothing in
-// containerd ties a pull to the manifest that its tag was resolved to; but the
-// manifest came with the pull or was touched by it, and its labels name the
-// repository and the parts. So two tags of one repository whose pulls begin at the
-// same moment may be taken for each other; other pulls are told apart.
-func (p *Pulls) find(ctx context.Context, name string, began time.Time, active map[digest.Digest]int64) (*arriving, error) {
+// find guesses the manifest of a running pull, because containerd does not link the two. A pull creates or updates its
+// manifest, whose labels name the repository and the blobs. Only two tags of one repository whose pulls start together
+// can be confused.
+func (p *Pulls) find(ctx context.Context, name string, began time.Time, active map[digest.Digest]int64) (*download, error) {
 	named, err := reference.ParseDockerRef(name)
 	if err != nil {
 		return nil, nil //nolint:nilerr,nilnil // such a name is never pulled
@@ -127,49 +121,49 @@ func (p *Pulls) find(ctx context.Context, name string, began time.Time, active m
 	var candidates []content.Info
 	err = store.Walk(ctx, func(i content.Info) error {
 		ours := i.Labels[labelConfig] != "" && slices.Contains(strings.Split(i.Labels[label], ","), reference.Path(named))
-		if ours && (touched(i).After(began) || arrives(i, active) > 0) {
+		if ours && (modTime(i).After(began) || activeBlobs(i, active) > 0) {
 			candidates = append(candidates, i)
 		}
 		return nil
 	}, fmt.Sprintf("labels.%q", label))
 	if err != nil {
-		return nil, fmt.Errorf("cannot look for the manifest of image %s in the content store of containerd: %w", name, err)
+		return nil, fmt.Errorf("cannot find the manifest of image %s in the content store of containerd: %w", name, err)
 	}
 	sort.Slice(candidates, func(i, j int) bool {
 		a, b := candidates[i], candidates[j]
-		return cmp.Or(cmp.Compare(min(1, arrives(b, active)), min(1, arrives(a, active))), touched(a).Compare(touched(b))) < 0
+		return cmp.Or(cmp.Compare(min(1, activeBlobs(b, active)), min(1, activeBlobs(a, active))), modTime(a).Compare(modTime(b))) < 0
 	})
 	at := slices.IndexFunc(candidates, func(i content.Info) bool { return !p.taken(name, i.Digest) })
-	borrowed := at < 0
-	if borrowed { // two tags may mean one image
-		at = slices.IndexFunc(candidates, func(i content.Info) bool { return touched(i).After(began) || time.Since(began) > borrowAfter })
+	shared := at < 0
+	if shared { // two tags may refer to one image
+		at = slices.IndexFunc(candidates, func(i content.Info) bool { return modTime(i).After(began) || time.Since(began) > sharedManifestDelay })
 	}
 	if at < 0 {
 		return nil, nil //nolint:nilnil // none yet
 	}
 	found, err := p.read(ctx, candidates[at], began)
 	if found != nil {
-		found.borrowed = borrowed
+		found.shared = shared
 	}
 	return found, err
 }
 
-// touched is when a blob was changed last. containerd 1.6 tells only when it came.
-func touched(i content.Info) time.Time {
+// modTime returns a blob's modification time. containerd 1.6 reports only its creation.
+func modTime(i content.Info) time.Time {
 	if i.UpdatedAt.After(i.CreatedAt) {
 		return i.UpdatedAt
 	}
 	return i.CreatedAt
 }
 
-// arrives counts the parts of a manifest that arrive now.
-func arrives(i content.Info, active map[digest.Digest]int64) (parts int) {
+// activeBlobs counts the blobs of a manifest that are being downloaded.
+func activeBlobs(i content.Info, active map[digest.Digest]int64) (blobs int) {
 	for key, value := range i.Labels {
 		if _, ok := active[digest.Digest(value)]; ok && strings.HasPrefix(key, labelChildren) {
-			parts++
+			blobs++
 		}
 	}
-	return parts
+	return blobs
 }
 
 // taken reports whether a manifest is that of another pull.
@@ -182,7 +176,7 @@ func (p *Pulls) taken(name string, manifest digest.Digest) bool {
 	return false
 }
 
-func (p *Pulls) read(ctx context.Context, i content.Info, began time.Time) (*arriving, error) {
+func (p *Pulls) read(ctx context.Context, i content.Info, began time.Time) (*download, error) {
 	text, err := content.ReadBlob(ctx, p.c.client.ContentStore(), ocispec.Descriptor{Digest: i.Digest, Size: i.Size})
 	if errdefs.IsNotFound(err) {
 		return nil, nil //nolint:nilnil // it was collected meanwhile
@@ -194,34 +188,34 @@ func (p *Pulls) read(ctx context.Context, i content.Info, began time.Time) (*arr
 	if err := json.Unmarshal(text, &m); err != nil {
 		return nil, fmt.Errorf("cannot read manifest %s in the content store of containerd: %w", i.Digest, err)
 	}
-	found := &arriving{manifest: i.Digest, began: began, here: map[digest.Digest]bool{}}
+	found := &download{manifest: i.Digest, began: began, complete: map[digest.Digest]bool{}}
 	for _, part := range append([]ocispec.Descriptor{m.Config}, m.Layers...) {
-		if !slices.ContainsFunc(found.parts, func(d ocispec.Descriptor) bool { return d.Digest == part.Digest }) {
-			found.parts = append(found.parts, part) // a layer may be there twice, and comes once
+		if !slices.ContainsFunc(found.blobs, func(d ocispec.Descriptor) bool { return d.Digest == part.Digest }) {
+			found.blobs = append(found.blobs, part) // a repeated layer is downloaded once
 		}
 	}
 	return found, nil
 }
 
-func (p *Pulls) measure(ctx context.Context, a *arriving, active map[digest.Digest]int64) (pullprogress.Sample, error) {
+func (p *Pulls) measure(ctx context.Context, a *download, active map[digest.Digest]int64) (pullprogress.Sample, error) {
 	var s pullprogress.Sample
-	for _, part := range a.parts {
+	for _, part := range a.blobs {
 		s.TotalBytes += part.Size
-		offset, arrives := active[part.Digest]
+		offset, downloading := active[part.Digest]
 		switch {
-		case a.here[part.Digest]:
+		case a.complete[part.Digest]:
 			s.DoneBytes += part.Size
 			continue
-		case arrives:
+		case downloading:
 			s.DoneBytes += min(offset, part.Size)
 			s.Receiving = true
 			continue
 		}
 		_, err := p.c.client.ContentStore().Info(ctx, part.Digest)
 		if err != nil && !errdefs.IsNotFound(err) {
-			return pullprogress.Sample{}, fmt.Errorf("cannot look for %s in the content store of containerd: %w", part.Digest, err)
+			return pullprogress.Sample{}, fmt.Errorf("cannot look up %s in the content store of containerd: %w", part.Digest, err)
 		}
-		if a.here[part.Digest] = err == nil; a.here[part.Digest] {
+		if a.complete[part.Digest] = err == nil; a.complete[part.Digest] {
 			s.DoneBytes += part.Size
 		}
 	}

@@ -19,31 +19,30 @@ func rigCtr(ctx context.Context, c *testenv.Containerd, args ...string) (string,
 	return string(out), err
 }
 
-func (r *onRig) load(list map[string]v1.Image) {
+func (r *fixture) load(list map[string]v1.Image) {
 	r.t.Helper()
 	_, err := r.Import(r.t.Context(), bytes.NewReader(docker(r.t, list)), local.ImportOptions{})
 	require.NoError(r.t, err)
 }
 
-func (r *onRig) awaitPinned(name string, want bool) {
+func (r *fixture) awaitPinned(name string, want bool) {
 	r.t.Helper()
 	require.Equal(r.t, want, r.image(name).Pinned)
 	if r.hasPins() {
-		require.Eventually(r.t, func() bool { return r.shown(name).GetPinned() == want }, patience, showPause)
+		require.Eventually(r.t, func() bool { return r.criImage(name).GetPinned() == want }, testTimeout, showPause)
 	}
 }
 
-func (r *onRig) awaitGone(name string) {
+func (r *fixture) awaitGone(name string) {
 	r.t.Helper()
-	require.Eventually(r.t, func() bool { return r.shown(name) == nil }, patience, showPause)
+	require.Eventually(r.t, func() bool { return r.criImage(name) == nil }, testTimeout, showPause)
 }
 
 const showPause = 1e7 // 10 ms
 
-// TestRealPins: a pin is at a name, CRI shows it where it can, and it is no
-// hindrance to a pull.
+// TestRealPins checks that pins belong to names, appear in CRI where supported, and do not block pulls.
 func TestRealPins(t *testing.T) {
-	flavors(t, func(t *testing.T, r *onRig) {
+	flavors(t, func(t *testing.T, r *fixture) {
 		t.Helper()
 		same := build(t, "one")
 		r.load(map[string]v1.Image{"site.local/a:1": same, "site.local/b:1": same, "short:1": build(t, "two")})
@@ -57,7 +56,7 @@ func TestRealPins(t *testing.T) {
 		require.Equal(t, []string{"docker.io/library/short:1"}, changed.Names)
 		changed, err = r.Unpin(t.Context(), "site.local/b:1")
 		require.NoError(t, err)
-		require.Equal(t, []string{"site.local/a:1"}, changed.Names, "the pin of the image, whichever name it is at")
+		require.Equal(t, []string{"site.local/a:1"}, changed.Names, "any name of the image removes the pin")
 		r.awaitPinned("site.local/a:1", false)
 		id := r.image("site.local/a:1").ID
 		changed, err = r.Pin(t.Context(), id[len("sha256:"):len("sha256:")+12])
@@ -72,10 +71,9 @@ func TestRealPins(t *testing.T) {
 	})
 }
 
-// TestRealRemove: names go one by one, and the image with the last; what is
-// pinned or used stays unless it is forced.
+// TestRealRemove checks that an image is removed with its last name, and that a pinned or used one requires force.
 func TestRealRemove(t *testing.T) {
-	flavors(t, func(t *testing.T, r *onRig) {
+	flavors(t, func(t *testing.T, r *fixture) {
 		t.Helper()
 		ctx := t.Context()
 		same := build(t, "one")
@@ -96,7 +94,7 @@ func TestRealRemove(t *testing.T) {
 		r.awaitGone("site.local/b:1")
 		r.awaitGone(changed.Image.ID)
 		require.NotContains(t, ctr(t, r.containerd, "images", "ls", "-q"), changed.Image.ID)
-		require.NotContains(t, ctr(t, r.containerd, "content", "ls", "-q"), changed.Image.Digest, "its content went with it")
+		require.NotContains(t, ctr(t, r.containerd, "content", "ls", "-q"), changed.Image.Digest, "its content is removed too")
 
 		_, err = r.Pin(ctx, "site.local/pinned:1")
 		require.NoError(t, err)
@@ -117,9 +115,9 @@ func TestRealRemove(t *testing.T) {
 	})
 }
 
-// TestRealRemovePulled: a pull leaves three names behind, and rm takes all.
+// TestRealRemovePulled checks that the tag, digest and ID records of a pull are all removed.
 func TestRealRemovePulled(t *testing.T) {
-	flavors(t, func(t *testing.T, r *onRig) {
+	flavors(t, func(t *testing.T, r *fixture) {
 		t.Helper()
 		registry, err := testenv.NewRegistry(t.Context())
 		require.NoError(t, err)

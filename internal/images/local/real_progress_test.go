@@ -13,10 +13,10 @@ import (
 	"nodelet.dev/nodelet/internal/test/testenv"
 )
 
-// TestRealPullProgress looks at slow pulls: what is seen of them never falls, it
-// stands still while the registry does, and it comes to the whole image.
+// TestRealPullProgress checks that progress never decreases, stops while the registry stalls, and reaches the image
+// size.
 func TestRealPullProgress(t *testing.T) {
-	flavors(t, func(t *testing.T, r *onRig) {
+	flavors(t, func(t *testing.T, r *fixture) {
 		t.Helper()
 		registry, err := testenv.NewRegistry(t.Context())
 		require.NoError(t, err)
@@ -50,12 +50,12 @@ func TestRealPullProgress(t *testing.T) {
 			}()
 		}
 		seen := map[string]pullprogress.Sample{}
-		partly := map[string]int{} // how often it was seen in the middle
-		again := false             // the runtime may begin a part anew
+		partly := map[string]int{} // samples with partial progress
+		again := false             // the runtime may restart a blob
 		watch := func(until func() bool) {
-			for deadline := time.Now().Add(patience); !until(); time.Sleep(20 * time.Millisecond) {
+			for deadline := time.Now().Add(testTimeout); !until(); time.Sleep(20 * time.Millisecond) {
 				require.True(t, time.Now().Before(deadline), "%+v", seen)
-				states, err := look.Look(t.Context(), since)
+				states, err := look.Poll(t.Context(), since)
 				require.NoError(t, err)
 				for name, s := range states {
 					require.Equal(t, sizes[name], s.TotalBytes)
@@ -75,11 +75,11 @@ func TestRealPullProgress(t *testing.T) {
 		pull(names[1])
 		watch(func() bool { return partly[names[0]] > 2 && partly[names[1]] > 1 })
 		registry.Stall("shop/big")
-		time.Sleep(time.Second) // what is on its way arrives
+		time.Sleep(time.Second) // for data in flight
 		watch(func() bool { return true })
 		var before map[string]pullprogress.Sample
 		for range 3 {
-			states, err := look.Look(t.Context(), since)
+			states, err := look.Poll(t.Context(), since)
 			require.NoError(t, err)
 			if before != nil {
 				require.Equal(t, before, states)
@@ -94,12 +94,12 @@ func TestRealPullProgress(t *testing.T) {
 		for range names {
 			require.NoError(t, <-ended)
 		}
-		states, err := look.Look(t.Context(), since)
+		states, err := look.Poll(t.Context(), since)
 		require.NoError(t, err)
 		for _, name := range names {
 			require.Equal(t, pullprogress.Sample{DoneBytes: sizes[name], TotalBytes: sizes[name]}, states[name])
 		}
-		states, err = look.Look(t.Context(), nil)
+		states, err = look.Poll(t.Context(), nil)
 		require.NoError(t, err)
 		require.Empty(t, states)
 	})

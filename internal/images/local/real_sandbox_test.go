@@ -9,9 +9,9 @@ import (
 	"nodelet.dev/nodelet/internal/test/testenv"
 )
 
-// TestRealSandboxImage: where no registry answers a pod runs on the sandbox image that is built here.
+// TestRealSandboxImage runs a pod on the built-in pause image.
 func TestRealSandboxImage(t *testing.T) {
-	flavors(t, func(t *testing.T, r *onRig) {
+	flavors(t, func(t *testing.T, r *fixture) {
 		t.Helper()
 		theirs := r.image(testenv.PauseImage).ID
 		built, err := r.AddSandboxImage(t.Context(), testenv.PauseImage)
@@ -28,7 +28,7 @@ func TestRealSandboxImage(t *testing.T) {
 		r.awaitGone(testenv.PauseImage)
 		o, err = r.runtime.Inspect(t.Context(), p.UID)
 		require.NoError(t, err)
-		require.True(t, o.Sandboxes[0].Ready, "a pod runs on without its image")
+		require.True(t, o.Sandboxes[0].Ready, "the sandbox keeps running without its image")
 		require.NoError(t, r.RemoveSandboxImage(t.Context(), "site.local/none:1"))
 	})
 }

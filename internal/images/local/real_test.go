@@ -34,17 +34,17 @@ import (
 	"nodelet.dev/nodelet/runtime/convert"
 )
 
-const patience = time.Minute
+const testTimeout = time.Minute
 
-func flavors(t *testing.T, test func(t *testing.T, r *onRig)) {
+func flavors(t *testing.T, test func(t *testing.T, r *fixture)) {
 	t.Helper()
 	for _, f := range testenv.Flavors(t) {
 		t.Run(string(f), func(t *testing.T) { test(t, newRig(t, f)) })
 	}
 }
 
-// onRig is a private containerd with a client of images and one of CRI.
-type onRig struct {
+// fixture is a private containerd with an image client and a CRI client.
+type fixture struct {
 	*local.Client
 	t          *testing.T
 	containerd *testenv.Containerd
@@ -52,9 +52,9 @@ type onRig struct {
 	runtime    *runtime.Client
 }
 
-func newRig(t *testing.T, flavor testenv.Flavor) *onRig {
+func newRig(t *testing.T, flavor testenv.Flavor) *fixture {
 	t.Helper()
-	r := &onRig{t: t, containerd: testenv.ForTest(t, flavor)}
+	r := &fixture{t: t, containerd: testenv.ForTest(t, flavor)}
 	var err error
 	r.Client, err = local.Connect(t.Context(), r.containerd.Endpoint())
 	require.NoError(t, err)
@@ -77,8 +77,8 @@ func newRig(t *testing.T, flavor testenv.Flavor) *onRig {
 	return r
 }
 
-// shown returns what CRI says of an image, nil if it has none.
-func (r *onRig) shown(name string) *runtimeapi.Image {
+// criImage returns CRI's status of an image, or nil.
+func (r *fixture) criImage(name string) *runtimeapi.Image {
 	r.t.Helper()
 	s, err := r.cri.ImageStatus(r.t.Context(), &runtimeapi.ImageStatusRequest{Image: &runtimeapi.ImageSpec{Image: name}})
 	require.NoError(r.t, err)
@@ -86,9 +86,9 @@ func (r *onRig) shown(name string) *runtimeapi.Image {
 }
 
 // hasPins reports whether CRI shows pins: 1.6 does not.
-func (r *onRig) hasPins() bool { return r.containerd.Flavor() == testenv.V2 }
+func (r *fixture) hasPins() bool { return r.containerd.Flavor() == testenv.V2 }
 
-func (r *onRig) image(name string) local.Image {
+func (r *fixture) image(name string) local.Image {
 	r.t.Helper()
 	list, err := r.List(r.t.Context())
 	require.NoError(r.t, err)
@@ -102,7 +102,7 @@ func (r *onRig) image(name string) local.Image {
 }
 
 // use looks an image up as a container with pull policy Never does.
-func (r *onRig) use(name string) error {
+func (r *fixture) use(name string) error {
 	c := corev1.Container{Name: "main", Image: name, ImagePullPolicy: corev1.PullNever}
 	p := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Name: "p", Namespace: "default"}, Spec: corev1.PodSpec{Containers: []corev1.Container{c}}}
 	_, err := r.runtime.PullImage(r.t.Context(), runtime.ImageRequest{Pod: p, Container: &c})
@@ -110,7 +110,7 @@ func (r *onRig) use(name string) error {
 }
 
 // run starts a pod of an image.
-func (r *onRig) run(podName, image string) *corev1.Pod {
+func (r *fixture) run(podName, image string) *corev1.Pod {
 	r.t.Helper()
 	ctx := r.t.Context()
 	p := &corev1.Pod{
@@ -138,7 +138,7 @@ func build(t *testing.T, version string) v1.Image {
 	return i
 }
 
-// docker writes what docker save writes.
+// docker returns an archive in the format of docker save.
 func docker(t *testing.T, list map[string]v1.Image) []byte {
 	t.Helper()
 	tagged := map[name.Reference]v1.Image{}
@@ -194,9 +194,9 @@ func zstded(t *testing.T, text []byte) []byte {
 
 const refName = "org.opencontainers.image.ref.name"
 
-// TestRealImport: every kind of archive, and the names that its images get.
+// TestRealImport covers all archive formats and the resulting names.
 func TestRealImport(t *testing.T) {
-	flavors(t, func(t *testing.T, r *onRig) {
+	flavors(t, func(t *testing.T, r *fixture) {
 		t.Helper()
 		for _, test := range []struct {
 			name    string
@@ -226,8 +226,8 @@ func TestRealImport(t *testing.T) {
 			require.Equal(t, test.want, names, test.name)
 			for _, n := range names {
 				require.NoError(t, r.use(n), "CRI has it when Import returns")
-				require.Equal(t, r.shown(n).GetId(), r.image(n).ID)
-				require.EqualValues(t, r.shown(n).GetSize(), r.image(n).SizeBytes)
+				require.Equal(t, r.criImage(n).GetId(), r.image(n).ID)
+				require.EqualValues(t, r.criImage(n).GetSize(), r.image(n).SizeBytes)
 			}
 		}
 		r.run("web", "site.local/docker:2")
@@ -235,21 +235,20 @@ func TestRealImport(t *testing.T) {
 		require.Empty(t, r.image("site.local/docker:1").UsedBy)
 		require.Equal(t, []local.User{{Namespace: "shop", Pod: "web"}}, r.image(testenv.PauseImage).UsedBy, "the sandbox")
 		// containerd 2 keeps a lease for each sandbox.
-		require.LessOrEqual(t, len(strings.Fields(ctr(t, r.containerd, "leases", "ls", "-q"))), 1, "leases are given back")
+		require.LessOrEqual(t, len(strings.Fields(ctr(t, r.containerd, "leases", "ls", "-q"))), 1, "leases are released")
 	})
 }
 
-// TestRealImportKeeps: a second import replaces what a name means and keeps its
-// pin.
+// TestRealImportKeeps checks that a second import replaces the content and keeps the pin.
 func TestRealImportKeeps(t *testing.T) {
-	flavors(t, func(t *testing.T, r *onRig) {
+	flavors(t, func(t *testing.T, r *fixture) {
 		t.Helper()
 		first := docker(t, map[string]v1.Image{"site.local/app:1": build(t, "one")})
 		imported, err := r.Import(t.Context(), bytes.NewReader(first), local.ImportOptions{Pin: true})
 		require.NoError(t, err)
 		require.True(t, imported[0].Pinned)
 		if r.hasPins() {
-			require.True(t, r.shown("site.local/app:1").GetPinned())
+			require.True(t, r.criImage("site.local/app:1").GetPinned())
 		}
 		second := docker(t, map[string]v1.Image{"site.local/app:1": build(t, "two")})
 		imported2, err := r.Import(t.Context(), bytes.NewReader(second), local.ImportOptions{})
@@ -260,9 +259,9 @@ func TestRealImportKeeps(t *testing.T) {
 	})
 }
 
-// TestRealImportFaults: each bad archive has its words, and changes nothing.
+// TestRealImportFaults checks that each invalid archive gets a specific error and changes nothing.
 func TestRealImportFaults(t *testing.T) {
-	flavors(t, func(t *testing.T, r *onRig) {
+	flavors(t, func(t *testing.T, r *fixture) {
 		t.Helper()
 		good := docker(t, map[string]v1.Image{"site.local/app:1": build(t, "one")})
 		_, err := r.Import(t.Context(), bytes.NewReader(good), local.ImportOptions{})
@@ -272,8 +271,7 @@ func TestRealImportFaults(t *testing.T) {
 
 		next := build(t, "two")
 		whole := docker(t, map[string]v1.Image{"site.local/app:1": next})
-		// Each has a layer of its own: what an earlier archive brought stays in
-		// containerd for a while, and would make a later one whole.
+		// Each needs a unique layer, or blobs left by an earlier import would complete it.
 		versions := 0
 		layoutOf := func(change func(dir, blob string)) []byte {
 			versions++
@@ -307,8 +305,8 @@ func TestRealImportFaults(t *testing.T) {
 			{"text", []byte("hello\n"), "cannot import: "},
 			{"other file", bytes.Repeat([]byte("hello world\n"), 1000), "this is not an image archive"},
 			{"other tar", pack(t, textDir(t)), "this is not an image archive"},
-			{"cut", whole[:len(whole)/2], "the archive is cut short"},
-			{"cut gzip", packed[:len(packed)/2], "the archive is cut short"},
+			{"cut", whole[:len(whole)/2], "the archive is truncated"},
+			{"cut gzip", packed[:len(packed)/2], "the archive is truncated"},
 			{"flipped gzip", flipped(packed), "the archive is"},
 			{"blob changed", layoutOf(func(_, blob string) { require.NoError(t, os.WriteFile(blob, []byte("other"), 0o600)) }), "the archive is damaged or incomplete"},
 			{"blob missing", layoutOf(func(_, blob string) { require.NoError(t, os.Remove(blob)) }), "the archive is damaged or incomplete"},
@@ -319,7 +317,7 @@ func TestRealImportFaults(t *testing.T) {
 			{"docker layer changed", swapLayer(t, build(t, "swapped"), build(t, "three")), "the archive is damaged"},
 			{"no name", oci(t, next, nil), "of the archive has no name; name it with --name REPOSITORY:TAG"},
 			{"tag only", oci(t, next, map[string]string{refName: "7"}), `has a tag, "7", and no repository`},
-			{"platform", docker(t, map[string]v1.Image{"site.local/app:1": foreign}), "the archive has images for linux/s390x alone"},
+			{"platform", docker(t, map[string]v1.Image{"site.local/app:1": foreign}), "the archive has only images for linux/s390x"},
 			{"nothing in it", oci(t, next, map[string]string{"vnd.docker.reference.type": "attestation-manifest"}), "there is no image in the archive"},
 		} {
 			imported, err := r.Import(t.Context(), bytes.NewReader(test.archive), local.ImportOptions{})
@@ -341,10 +339,9 @@ func TestRealImportFaults(t *testing.T) {
 	})
 }
 
-// TestRealImportWithoutContainerd: that containerd goes away in the middle is no
-// fault of the archive.
+// TestRealImportWithoutContainerd checks that losing containerd during an import is not an ArchiveError.
 func TestRealImportWithoutContainerd(t *testing.T) {
-	flavors(t, func(t *testing.T, r *onRig) {
+	flavors(t, func(t *testing.T, r *fixture) {
 		t.Helper()
 		whole := docker(t, map[string]v1.Image{"site.local/app:1": build(t, "away")})
 		in, out := io.Pipe()
@@ -389,8 +386,7 @@ func textDir(t *testing.T) string {
 	return dir
 }
 
-// swapLayer writes what docker save writes, with a layer of another image in the
-// place of one of the first: names and checksums of files agree, content not.
+// swapLayer returns a docker save archive in which one layer has another image's content.
 func swapLayer(t *testing.T, i, other v1.Image) []byte {
 	t.Helper()
 	layers, err := i.Layers()

@@ -13,10 +13,10 @@ import (
 	"nodelet.dev/nodelet/internal/apis/spelling"
 )
 
-// NotFoundError says that no image has a name.
+// NotFoundError means that no image has the name.
 type NotFoundError struct {
 	Name string
-	// Near are names of images that may be meant.
+	// Near are similar names.
 	Near []string
 }
 
@@ -28,13 +28,12 @@ func (e *NotFoundError) Error() string {
 	return text
 }
 
-// minID is how much of an ID must be given.
+// minID is the minimum length of an ID prefix.
 const minID = 12
 
 var isID = regexp.MustCompile(`^(sha256:)?[0-9a-f]+$`)
 
-// resolve finds the image that a user means: a name, as CRI completes it, or an
-// ID or the beginning of one. name is empty when it was an ID.
+// resolve finds an image by name, ID or ID prefix. For an ID, name is empty.
 func resolve(list []Image, given string) (image *Image, name string, err error) {
 	if image, name := byName(list, given); image != nil {
 		return image, name, nil
@@ -49,7 +48,7 @@ func resolve(list []Image, given string) (image *Image, name string, err error) 
 	if image, name := byName(list, full.String()); image != nil {
 		return image, name, nil
 	}
-	return nil, "", &NotFoundError{Name: given, Near: near(list, full.String())}
+	return nil, "", &NotFoundError{Name: given, Near: suggest(list, full.String())}
 }
 
 func byName(list []Image, name string) (*Image, string) {
@@ -61,7 +60,7 @@ func byName(list []Image, name string) (*Image, string) {
 	return nil, ""
 }
 
-// byPrefix also takes what looks like an ID and is a short name, such as cafe.
+// byPrefix prefers a name that resembles an ID, such as cafe.
 func byPrefix(list []Image, prefix, given string) (*Image, string, error) {
 	var found []*Image
 	for i := range list {
@@ -87,21 +86,20 @@ func byPrefix(list []Image, prefix, given string) (*Image, string, error) {
 	return found[0], "", nil
 }
 
-// shortID is an ID as tables have it.
+// shortID abbreviates an ID as in the image list.
 func shortID(id string) string {
 	digest := strings.TrimPrefix(id, "sha256:")
 	return digest[:min(len(digest), minID)]
 }
 
-// Bounds of the names that are proposed: how many, and how many letters off.
+// Limits on the number of suggestions and their edit distance.
 const (
-	maxNear     = 3
-	maxDistance = 3
+	maxSuggestions = 3
+	maxDistance    = 3
 )
 
-// near returns names that a user may have meant: the same repository, the same
-// last part of it, or a few letters apart.
-func near(list []Image, want string) []string {
+// suggest suggests names with the same repository, the same last path element, or a small edit distance.
+func suggest(list []Image, want string) []string {
 	type candidate struct {
 		name string
 		rank int
@@ -113,7 +111,7 @@ func near(list []Image, want string) []string {
 			switch {
 			case repository(name) == repository(want):
 			case base(name) == base(want):
-				rank += 1000 // behind all of the same repository
+				rank += 1000 // after those of the same repository
 			case rank <= maxDistance:
 				rank += 2000
 			default:
@@ -124,7 +122,7 @@ func near(list []Image, want string) []string {
 	}
 	sort.SliceStable(found, func(i, j int) bool { return found[i].rank < found[j].rank })
 	var out []string
-	for _, c := range found[:min(len(found), maxNear)] {
+	for _, c := range found[:min(len(found), maxSuggestions)] {
 		out = append(out, familiar(c.name))
 	}
 	return out
@@ -143,7 +141,7 @@ func base(name string) string {
 	return name[strings.LastIndex(name, "/")+1:]
 }
 
-// familiar is the shortest name that means the same.
+// familiar returns the short form of a name.
 func familiar(name string) string {
 	named, err := reference.ParseNormalizedNamed(name)
 	if err != nil {
@@ -152,7 +150,7 @@ func familiar(name string) string {
 	return reference.FamiliarString(named)
 }
 
-// IsNotFound reports whether an error says that there is no such image.
+// IsNotFound reports whether err is a NotFoundError.
 func IsNotFound(err error) bool {
 	_, ok := errors.AsType[*NotFoundError](err)
 	return ok

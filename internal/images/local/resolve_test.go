@@ -15,7 +15,6 @@ import (
 
 func digestOf(c string) string { return "sha256:" + strings.Repeat(c, 64) }
 
-// TestResolve: what users write for an image.
 func TestResolve(t *testing.T) {
 	list := []Image{
 		{ID: digestOf("a"), Names: []string{"docker.io/library/busybox:latest", "docker.io/library/busybox:1.36"}},
@@ -61,8 +60,7 @@ func TestResolve(t *testing.T) {
 	require.NotContains(t, err.Error(), "did you mean")
 }
 
-// TestWithout: which names go when one goes.
-func TestWithout(t *testing.T) {
+func TestRecordsToDelete(t *testing.T) {
 	image := func(names ...string) *Image {
 		i := &Image{ID: digestOf("a")}
 		for _, n := range names {
@@ -73,10 +71,10 @@ func TestWithout(t *testing.T) {
 	web := "r.io/web@" + digestOf("b")
 	other := "r.io/other@" + digestOf("b")
 	for _, test := range []struct {
-		image  *Image
-		name   string
-		doomed []string
-		gone   bool
+		image    *Image
+		name     string
+		toDelete []string
+		gone     bool
 	}{
 		{image("r.io/web:1", web, digestOf("a")), "r.io/web:1", []string{"r.io/web:1", web, digestOf("a")}, true},
 		{image("r.io/web:1", "r.io/web:2", web, digestOf("a")), "r.io/web:1", []string{"r.io/web:1"}, false},
@@ -86,20 +84,20 @@ func TestWithout(t *testing.T) {
 		{image("r.io/web:1", other, digestOf("a")), "", []string{"r.io/web:1", other, digestOf("a")}, true},
 		{image("r.io/web:1"), "r.io/web:1", []string{"r.io/web:1"}, true},
 	} {
-		doomed, gone := test.image.without(test.name)
-		require.Equal(t, test.doomed, doomed)
+		toDelete, gone := test.image.recordsToDelete(test.name)
+		require.Equal(t, test.toDelete, toDelete)
 		require.Equal(t, test.gone, gone)
 	}
 }
 
-// TestConnectFaults: each says what to do.
+// TestConnectFaults checks that each error includes advice.
 func TestConnectFaults(t *testing.T) {
 	dir := t.TempDir()
 	_, err := Connect(t.Context(), "unix://"+dir+"/none.sock")
 	require.ErrorIs(t, err, fs.ErrNotExist)
 	require.EqualError(t, err, "cannot reach containerd: no socket at "+dir+"/none.sock; start it: systemctl start containerd, or name the socket with --runtime-endpoint")
-	var away *UnavailableError
-	require.ErrorAs(t, err, &away)
+	var unavailable *UnavailableError
+	require.ErrorAs(t, err, &unavailable)
 
 	left := filepath.Join(dir, "left.sock")
 	listener, err := new(net.ListenConfig).Listen(t.Context(), "unix", left)
@@ -114,15 +112,15 @@ func TestConnectFaults(t *testing.T) {
 	require.EqualError(t, err, `cannot reach containerd at "tcp://127.0.0.1:1": only unix sockets are supported`)
 }
 
-// TestImportFailed: texts that only a machine in trouble gives.
+// TestImportFailed covers errors that are hard to provoke on a real containerd.
 func TestImportFailed(t *testing.T) {
-	full := importFailed(errors.New("failed to ingest x: write /var/lib: no space left on device"), &source{})
-	require.ErrorContains(t, full, "the disk of containerd is full; make room, such as with nodelet images rm")
+	full := importFailed(errors.New("failed to ingest x: write /var/lib: no space left on device"), &trackedReader{})
+	require.ErrorContains(t, full, "containerd's disk is full; free some space, such as with nodelet images rm")
 	var bad *ArchiveError
-	require.False(t, errors.As(full, &bad), "it is to be tried again")
-	away := importFailed(&UnavailableError{Endpoint: "x", Err: errors.New("gone")}, &source{})
-	require.ErrorContains(t, away, "containerd went away")
-	require.True(t, isAway(away))
-	other := importFailed(errors.New("boom"), &source{})
+	require.False(t, errors.As(full, &bad), "it must be retried")
+	unavailable := importFailed(&UnavailableError{Endpoint: "x", Err: errors.New("gone")}, &trackedReader{})
+	require.ErrorContains(t, unavailable, "containerd went away")
+	require.True(t, isUnavailable(unavailable))
+	other := importFailed(errors.New("boom"), &trackedReader{})
 	require.EqualError(t, other, "cannot import: boom")
 }

@@ -10,11 +10,10 @@ import (
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
 )
 
-// sandboxPullTimeout is how long a registry has to give the sandbox image, which is small.
+// sandboxPullTimeout is short, because the sandbox image is small.
 const sandboxPullTimeout = 30 * time.Second
 
-// AddSandboxImage gets the image of the process that holds the namespaces of a pod: from its
-// registry, or from this program if that does not answer. It is pinned, as all pods need it.
+// AddSandboxImage pulls and pins the pause image. If the pull fails, it imports the built-in one.
 func (c *Client) AddSandboxImage(ctx context.Context, name string) (built bool, err error) {
 	pulling, cancel := context.WithTimeout(ctx, sandboxPullTimeout)
 	defer cancel()
@@ -30,13 +29,13 @@ func (c *Client) AddSandboxImage(ctx context.Context, name string) (built bool, 
 	return true, err
 }
 
-// RemoveSandboxImage removes it again. Pods that use it run on. It is no error if it is not there.
+// RemoveSandboxImage removes the pause image, if it exists. Running pods are unaffected.
 func (c *Client) RemoveSandboxImage(ctx context.Context, name string) error {
-	there, err := c.images.ImageStatus(ctx, &runtimeapi.ImageStatusRequest{Image: &runtimeapi.ImageSpec{Image: name}})
+	present, err := c.images.ImageStatus(ctx, &runtimeapi.ImageStatusRequest{Image: &runtimeapi.ImageSpec{Image: name}})
 	if err != nil {
 		return fmt.Errorf("cannot look up %s: %w", name, err)
 	}
-	if there.GetImage() == nil {
+	if present.GetImage() == nil {
 		return nil
 	}
 	_, err = c.Remove(ctx, name, true)

@@ -1,6 +1,6 @@
-// Package pullprogress tells how far the pulls of images are: Course is the pure
-// part, which says what is worth telling; Watcher looks at the pulls that run.
+// Package pullprogress reports the progress of image pulls. Tracker is pure and decides what to report; Watcher polls
+// the running pulls.
 //
-// CRI has no word for the progress of a pull, so the numbers come from whoever
-// can look into the store of the runtime. Where nobody can, nothing is told.
+// CRI has no progress API, so the figures come from the runtime's content store. Without access to it, nothing is
+// reported.
 package pullprogress

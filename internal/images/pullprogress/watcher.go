@@ -14,59 +14,54 @@ import (
 	"nodelet.dev/nodelet/internal/host"
 )
 
-// LookEvery is the time between two looks while a pull runs.
-const LookEvery = 2 * time.Second
+// PollPeriod is the polling period while a pull runs.
+const PollPeriod = 2 * time.Second
 
-// lookTimeout bounds one look, so that a runtime that hangs costs one.
-const lookTimeout = 10 * time.Second
+const pollTimeout = 10 * time.Second
 
-// ErrUnsupported is what Connect returns when nobody can tell the progress of
-// pulls, now or later.
-var ErrUnsupported = errors.New("the runtime does not show how far its pulls are")
+// ErrUnsupported is returned by the connect function if the runtime can never report progress.
+var ErrUnsupported = errors.New("the runtime does not report pull progress")
 
-// Source looks into the store of a runtime.
+// Source reads a runtime's content store.
 type Source interface {
-	// Look returns how far pulls are, by the name of the image. since is when
-	// each began.
-	Look(ctx context.Context, since map[string]time.Time) (map[string]Sample, error)
+	// Poll returns the progress of pulls by image name, given their start times.
+	Poll(ctx context.Context, since map[string]time.Time) (map[string]Sample, error)
 	Close() error
 }
 
-// Tell is told of a pull: its kind and the message.
-type Tell func(kind Kind, message string)
+// NotifyFunc receives the notices of a pull.
+type NotifyFunc func(kind Kind, message string)
 
-// Watcher looks at pulls while they run, and does nothing otherwise. Its methods
-// are safe for concurrent use; the mutex guards the fields for a few lines.
+// Watcher polls while any pull runs. It is safe for concurrent use.
 type Watcher struct {
 	connect func(context.Context) (Source, error)
-	wake    chan struct{} // one token: a pull began
+	wake    chan struct{} // signals the start of a pull
 
-	mu      sync.Mutex
-	pulls   map[string]*flying
-	waiters map[string]map[*follower]bool
+	mu          sync.Mutex
+	pulls       map[string]*activePull
+	subscribers map[string]map[*subscriber]bool
 }
 
-// flying is a pull that has its turn. Run owns the course.
-type flying struct {
+// activePull is the running pulls of one image.
+type activePull struct {
 	began   time.Time
-	flights int
-	stalled []func() // to be called when nothing has arrived for a while
-	course  Course
+	refs    int
+	stalled []func() // called after StallAfter without data
+	tracker Tracker
 }
 
-type follower struct {
-	image string // as its author wrote it
-	tell  Tell
+type subscriber struct {
+	image  string // as written in the spec
+	notify NotifyFunc
 }
 
-// New returns a Watcher. connect is called when a pull has run for a while, and
-// may be nil when nobody can tell.
+// New returns a Watcher. connect is called at the first poll; nil disables polling.
 func New(connect func(context.Context) (Source, error)) *Watcher {
-	return &Watcher{connect: connect, wake: make(chan struct{}, 1), pulls: map[string]*flying{}, waiters: map[string]map[*follower]bool{}}
+	return &Watcher{connect: connect, wake: make(chan struct{}, 1), pulls: map[string]*activePull{},
+		subscribers: map[string]map[*subscriber]bool{}}
 }
 
-// Begin says that the runtime pulls an image from now on, until end is called. When
-// nothing has arrived for StallAfter, stalled is called, once.
+// Begin tracks a pull until end is called. stalled is called once if no data arrives for StallAfter.
 func (w *Watcher) Begin(image string, stalled func()) (end func()) {
 	name := fullName(image)
 	w.mu.Lock()
@@ -74,65 +69,64 @@ func (w *Watcher) Begin(image string, stalled func()) (end func()) {
 	f := w.pulls[name]
 	if f == nil {
 		now := time.Now()
-		f = &flying{began: now, course: Begin(now)}
+		f = &activePull{began: now, tracker: Begin(now)}
 		w.pulls[name] = f
 	}
-	f.flights++
+	f.refs++
 	f.stalled = append(f.stalled, stalled)
 	host.Notify(w.wake)
 	return func() {
 		w.mu.Lock()
 		defer w.mu.Unlock()
-		if f.flights--; f.flights == 0 {
+		if f.refs--; f.refs == 0 {
 			delete(w.pulls, name)
 		}
 	}
 }
 
-// Await has tell told of the pull of an image until end is called.
-func (w *Watcher) Await(image string, tell Tell) (end func()) {
-	name, own := fullName(image), &follower{image, tell}
+// Subscribe subscribes to the notices for an image until end is called.
+func (w *Watcher) Subscribe(image string, notify NotifyFunc) (end func()) {
+	name, own := fullName(image), &subscriber{image, notify}
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if w.waiters[name] == nil {
-		w.waiters[name] = map[*follower]bool{}
+	if w.subscribers[name] == nil {
+		w.subscribers[name] = map[*subscriber]bool{}
 	}
-	w.waiters[name][own] = true
+	w.subscribers[name][own] = true
 	return func() {
 		w.mu.Lock()
 		defer w.mu.Unlock()
-		delete(w.waiters[name], own)
-		if len(w.waiters[name]) == 0 {
-			delete(w.waiters, name)
+		delete(w.subscribers[name], own)
+		if len(w.subscribers[name]) == 0 {
+			delete(w.subscribers, name)
 		}
 	}
 }
 
-// Samples returns how far the pulls are, by image, as far as it is known.
+// Samples returns the progress of the pulls whose size is known, by image.
 func (w *Watcher) Samples() map[string]Sample {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	out := map[string]Sample{}
 	for name, f := range w.pulls {
-		if f.course.Seen.TotalBytes > 0 {
-			out[name] = f.course.Seen
+		if f.tracker.Latest.TotalBytes > 0 {
+			out[name] = f.tracker.Latest
 		}
 	}
 	return out
 }
 
-// Waiting returns what a container says that waits for an image; empty when
-// nothing is known.
+// Waiting returns the message for a container that waits for an image, or "".
 func (w *Watcher) Waiting(image string) string {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if f := w.pulls[fullName(image)]; f != nil {
-		return f.course.Waiting()
+		return f.tracker.Waiting()
 	}
 	return ""
 }
 
-// Run works until ctx ends.
+// Run polls until ctx is done.
 func (w *Watcher) Run(ctx context.Context) error {
 	for {
 		select {
@@ -143,27 +137,26 @@ func (w *Watcher) Run(ctx context.Context) error {
 		if w.connect == nil {
 			continue
 		}
-		if err := w.follow(ctx); err != nil {
+		if err := w.pollWhileActive(ctx); err != nil {
 			if errors.Is(err, ErrUnsupported) {
-				klog.V(2).InfoS("The progress of pulls is not told", "err", err)
+				klog.V(2).InfoS("Pull progress is unavailable", "err", err)
 				<-ctx.Done()
 				return nil
 			}
-			klog.V(2).InfoS("Cannot see how far the pulls are", "err", err)
+			klog.V(2).InfoS("Cannot get pull progress", "err", err)
 		}
 	}
 }
 
-// follow looks until no pull runs any more. A pull that is over before the first
-// look costs nothing.
-func (w *Watcher) follow(ctx context.Context) (err error) {
+// pollWhileActive polls until no pull is running. A pull that finishes before the first poll costs no call.
+func (w *Watcher) pollWhileActive(ctx context.Context) (err error) {
 	var source Source
 	defer func() {
 		if source != nil {
 			err = errors.Join(err, source.Close())
 		}
 	}()
-	ticker := time.NewTicker(LookEvery)
+	ticker := time.NewTicker(PollPeriod)
 	defer ticker.Stop()
 	for {
 		select {
@@ -175,20 +168,20 @@ func (w *Watcher) follow(ctx context.Context) (err error) {
 		if len(since) == 0 {
 			return nil
 		}
-		switch samples, err := w.look(ctx, &source, since); {
+		switch samples, err := w.poll(ctx, &source, since); {
 		case errors.Is(err, ErrUnsupported):
 			return err
-		case err != nil: // it is absent; the pulls are going to fail, too
-			klog.V(2).InfoS("Cannot see how far the pulls are", "err", err)
+		case err != nil: // the runtime is down, so the pulls will fail too
+			klog.V(2).InfoS("Cannot get pull progress", "err", err)
 		default:
-			w.take(samples, time.Now())
+			w.apply(samples, time.Now())
 		}
 	}
 }
 
-// look connects to the source first, unless there is one.
-func (w *Watcher) look(ctx context.Context, source *Source, since map[string]time.Time) (map[string]Sample, error) {
-	ctx, cancel := context.WithTimeout(ctx, lookTimeout)
+// poll connects to the source on first use.
+func (w *Watcher) poll(ctx context.Context, source *Source, since map[string]time.Time) (map[string]Sample, error) {
+	ctx, cancel := context.WithTimeout(ctx, pollTimeout)
 	defer cancel()
 	if *source == nil {
 		connected, err := w.connect(ctx)
@@ -197,7 +190,7 @@ func (w *Watcher) look(ctx context.Context, source *Source, since map[string]tim
 		}
 		*source = connected
 	}
-	return (*source).Look(ctx, since)
+	return (*source).Poll(ctx, since)
 }
 
 func (w *Watcher) since() map[string]time.Time {
@@ -210,46 +203,46 @@ func (w *Watcher) since() map[string]time.Time {
 	return out
 }
 
-// told is a notice and who is to hear of it.
-type told struct {
-	waiter *follower
+// delivery is a notice for one subscriber.
+type delivery struct {
+	waiter *subscriber
 	notice Notice
 	name   string
 }
 
-// take brings the courses up to date and tells those who wait.
-func (w *Watcher) take(samples map[string]Sample, now time.Time) {
+// apply applies the samples and notifies the subscribers.
+func (w *Watcher) apply(samples map[string]Sample, now time.Time) {
 	for _, t := range w.advance(samples, now) {
 		text := fmt.Sprintf("Pulling image %q: %s", t.waiter.image, t.notice.Text)
 		if t.notice.Kind == Stalled {
 			text += fmt.Sprintf("; check the network, and the registry %s", registryOf(t.name))
 		}
-		t.waiter.tell(t.notice.Kind, text)
+		t.waiter.notify(t.notice.Kind, text)
 	}
 }
 
-func (w *Watcher) advance(samples map[string]Sample, now time.Time) (out []told) {
+func (w *Watcher) advance(samples map[string]Sample, now time.Time) (out []delivery) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for name, f := range w.pulls {
 		var notices []Notice
-		f.course, notices = f.course.Next(samples[name], now)
-		if f.course.stalled {
-			for _, tell := range f.stalled {
-				tell()
+		f.tracker, notices = f.tracker.Next(samples[name], now)
+		if f.tracker.stalled {
+			for _, notify := range f.stalled {
+				notify()
 			}
 			f.stalled = nil
 		}
 		for _, n := range notices {
-			for own := range maps.Keys(w.waiters[name]) {
-				out = append(out, told{own, n, name})
+			for own := range maps.Keys(w.subscribers[name]) {
+				out = append(out, delivery{own, n, name})
 			}
 		}
 	}
 	return out
 }
 
-// fullName completes a name as the runtime does.
+// fullName normalizes a name as the runtime does.
 func fullName(name string) string {
 	full, err := reference.ParseDockerRef(name)
 	if err != nil {

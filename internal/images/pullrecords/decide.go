@@ -10,8 +10,7 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// Policy says when the credentials of a pod are checked for an image that is
-// present. The values are the kubelet's.
+// Policy is the kubelet's imagePullCredentialsVerificationPolicy.
 type Policy string
 
 // The policies.
@@ -22,93 +21,88 @@ const (
 	AlwaysVerify                 Policy = "AlwaysVerify"
 )
 
-// KindSecret is the one kind of what holds a credential.
+// KindSecret is the only kind of object that holds a credential.
 const KindSecret = "Secret"
 
-// Credential is what an image was pulled with, or what a pod has to pull it.
+// Credential identifies a pull secret.
 type Credential struct {
 	Kind      string `json:"kind"`
 	Namespace string `json:"namespace"`
 	Name      string `json:"name"`
 	UID       string `json:"uid"`
-	// Hash is of the content.
+	// Hash is a keyed hash of its content.
 	Hash string `json:"hash,omitempty"`
 }
 
-func (c Credential) sameHolder(o Credential) bool {
+func (c Credential) sameSecret(o Credential) bool {
 	return c.Kind == o.Kind && c.Namespace == o.Namespace && c.Name == o.Name && c.UID == o.UID
 }
 
-// Access is who may use an image under one name.
+// Access lists the credentials that grant access to an image in one repository.
 type Access struct {
-	// NodeAccessible says that it was pulled without credentials or with those of
-	// the node, so that every pod may use it.
+	// NodeAccessible means that it was pulled anonymously or with the node's credentials, so every pod may use it.
 	NodeAccessible bool         `json:"nodeAccessible,omitempty"`
 	Credentials    []Credential `json:"credentials,omitempty"`
 }
 
-// Record is what is known of one image that was pulled.
+// Record is the pull record of one image.
 type Record struct {
 	Updated pod.Timestamp `json:"updated"`
-	// Names are the names without tag and digest under which it was pulled.
+	// Names are the repositories from which it was pulled.
 	Names map[string]Access `json:"names"`
 }
 
-// Question is whether a pod may use an image that is present.
-type Question struct {
-	// Image is the name as the pod has it.
+// Request is a pod's request to use a local image.
+type Request struct {
+	// Image is the name in the pod's spec.
 	Image     string
 	Policy    Policy
 	Allowlist []string
 	// Record is nil when there is none.
 	Record *Record
-	// Intent says that a pull of that name began, and that nobody knows how it
-	// ended.
+	// Intent means that a pull of the name has started and its result is unknown.
 	Intent bool
-	// Have are the pod's own credentials for the registry.
-	Have []Credential
+	// Credentials are the pod's own credentials for the registry.
+	Credentials []Credential
 }
 
-// Answer is what Decide says.
-type Answer struct {
-	// Use says that the image may be used; else it is to be pulled with what the
-	// pod has.
+// Decision is the result of Decide.
+type Decision struct {
+	// Use means that the local image may be used. Otherwise the pod must pull it.
 	Use bool
-	// Learn are credentials to be recorded, since they match by one half.
+	// Learn are credentials to add to the record, because either their Secret or their hash matched.
 	Learn []Credential
 }
 
-// maxCredentials is how many credentials of one image and name are recorded; a
-// match by the holder alone counts no more then.
+// maxCredentials limits the credentials per image and repository. At the limit, only the hash can match.
 const maxCredentials = 100
 
-// Decide says whether an image may be used without a pull.
-func Decide(q Question) Answer {
-	if !q.checked() {
-		return Answer{Use: true}
+// Decide reports whether an image may be used without a pull.
+func Decide(q Request) Decision {
+	if !q.requiresVerification() {
+		return Decision{Use: true}
 	}
 	if q.Record == nil {
-		return Answer{}
+		return Decision{}
 	}
 	access, known := q.Record.Names[Repository(q.Image)]
 	if !known {
-		return Answer{}
+		return Decision{}
 	}
 	if access.NodeAccessible {
-		return Answer{Use: true}
+		return Decision{Use: true}
 	}
-	for _, have := range q.Have {
+	for _, have := range q.Credentials {
 		if use, learn := access.admits(have); use {
-			return Answer{Use: true, Learn: learn}
+			return Decision{Use: true, Learn: learn}
 		}
 	}
-	return Answer{}
+	return Decision{}
 }
 
-// checked reports whether the policy wants the credentials to be checked. An
-// image of which nothing is recorded was there before, or was imported. A policy
-// that is not known counts as the strictest.
-func (q Question) checked() bool {
+// requiresVerification reports whether the policy requires verification. An image without a record is preloaded. An unknown policy
+// is treated as AlwaysVerify.
+func (q Request) requiresVerification() bool {
 	switch q.Policy {
 	case NeverVerify:
 		return false
@@ -125,7 +119,7 @@ func (a Access) admits(have Credential) (use bool, learn []Credential) {
 	full := len(a.Credentials) >= maxCredentials
 	var holder, content bool
 	for _, c := range a.Credentials {
-		same, hash := c.sameHolder(have), c.Hash != "" && c.Hash == have.Hash
+		same, hash := c.sameSecret(have), c.Hash != "" && c.Hash == have.Hash
 		if same && hash {
 			return true, nil
 		}
@@ -134,14 +128,13 @@ func (a Access) admits(have Credential) (use bool, learn []Credential) {
 	switch {
 	case content && full:
 		return true, nil
-	case content || holder && !full: // a copy of it, or one whose content was rotated
+	case content || holder && !full: // a copied or rotated Secret
 		return true, []Credential{have}
 	}
 	return false, nil
 }
 
-// With returns the record after a pull by a credential, nil for one of the node
-// or none, or after one was learned.
+// With returns the record with a credential added. A nil credential makes the image accessible to all pods.
 func (r Record) With(image string, by *Credential, now pod.Timestamp) Record {
 	next := Record{Updated: now, Names: map[string]Access{}}
 	maps.Copy(next.Names, r.Names)
@@ -150,8 +143,8 @@ func (r Record) With(image string, by *Credential, now pod.Timestamp) Record {
 	switch {
 	case by == nil:
 		access = Access{NodeAccessible: true}
-	case !access.NodeAccessible: // who may use it at all needs no list
-		kept := slices.DeleteFunc(slices.Clone(access.Credentials), by.sameHolder)
+	case !access.NodeAccessible:
+		kept := slices.DeleteFunc(slices.Clone(access.Credentials), by.sameSecret)
 		access.Credentials = slices.Concat(kept[max(0, len(kept)-maxCredentials+1):], []Credential{*by})
 	}
 	next.Names[name] = access
@@ -167,10 +160,9 @@ func Repository(image string) string {
 	return named.Name()
 }
 
-// mayBring reports whether a pull of one name may bring the image that another name
-// means: they differ only in what one may leave out, or one of them is a digest, which may
-// be that of the other's tag.
-func mayBring(pulled, asked string) bool {
+// mayResolveToSame reports whether pulling one name can yield the image of another: they are equal after normalization, or one
+// is a digest in the same repository.
+func mayResolveToSame(pulled, asked string) bool {
 	a, errA := reference.ParseNormalizedNamed(pulled)
 	b, errB := reference.ParseNormalizedNamed(asked)
 	if errA != nil || errB != nil {
@@ -187,8 +179,7 @@ func mayBring(pulled, asked string) bool {
 	return isA || isB || reference.TagNameOnly(a).String() == reference.TagNameOnly(b).String()
 }
 
-// Allowlisted reports whether a list has an image: by its name without tag and
-// digest, or by a prefix that ends in /*.
+// Allowlisted reports whether an image matches a repository or a prefix that ends in /*.
 func Allowlisted(list []string, image string) bool {
 	name := Repository(image)
 	return slices.ContainsFunc(list, func(pattern string) bool {

@@ -43,7 +43,7 @@ func TestDecide(t *testing.T) {
 		"one of several records":                {record: recorded(secret("x", "2", "x"), mine), have: []Credential{mine}, use: true},
 		"a pod without secrets":                 {record: recorded(mine)},
 		"another secret":                        {record: recorded(mine), have: []Credential{secret("other", "2", "other")}},
-		"a secret of that name made anew":       {record: recorded(mine), have: []Credential{secret("mine", "2", "other")}},
+		"a recreated secret":                    {record: recorded(mine), have: []Credential{secret("mine", "2", "other")}},
 		"a secret of that name elsewhere":       {record: recorded(mine), have: []Credential{{Kind: KindSecret, Namespace: "bank", Name: "mine", UID: "1", Hash: "other"}}},
 		"a copy of the secret":                  {record: recorded(mine), have: []Credential{secret("copy", "2", "hash")}, use: true, learn: []Credential{secret("copy", "2", "hash")}},
 		"the secret, rotated":                   {record: recorded(mine), have: []Credential{secret("mine", "1", "new")}, use: true, learn: []Credential{secret("mine", "1", "new")}},
@@ -60,26 +60,26 @@ func TestDecide(t *testing.T) {
 		"not on the list":                       {policy: NeverVerifyAllowlistedImages, list: []string{"r.io/bank/*"}},
 		"on the list":                           {policy: NeverVerifyAllowlistedImages, list: []string{"r.io/shop/web"}, use: true},
 		"on the list, and pulled with a secret": {policy: NeverVerifyAllowlistedImages, list: []string{"r.io/shop/web"}, record: recorded(mine), use: true},
-		"a pull that nobody saw end":            {intent: true, have: []Credential{mine}},
+		"an interrupted pull":                   {intent: true, have: []Credential{mine}},
 		"such a pull, and a record":             {intent: true, record: recorded(mine), have: []Credential{mine}, use: true},
 		"such a pull, and nobody verifies":      {policy: NeverVerify, intent: true, use: true},
 		"another's, and nobody verifies":        {policy: NeverVerify, record: recorded(mine), use: true},
 		"mine, verified always":                 {policy: AlwaysVerify, record: recorded(mine), have: []Credential{mine}, use: true},
-		"a policy that nobody knows":            {policy: "Sometimes"},
+		"an unknown policy":                     {policy: "Sometimes"},
 		"room for one more":                     {record: many(98, mine), have: []Credential{secret("mine", "1", "new")}, use: true, learn: []Credential{secret("mine", "1", "new")}},
 		"full: a rotated secret pulls":          {record: many(99, mine), have: []Credential{secret("mine", "1", "new")}},
 		"full: a copy is used, and not learned": {record: many(99, mine), have: []Credential{secret("copy", "2", "hash")}, use: true},
 		"full: the very secret":                 {record: many(99, mine), have: []Credential{mine}, use: true},
 	} {
 		t.Run(name, func(t *testing.T) {
-			q := Question{Image: "r.io/shop/web:1", Policy: NeverVerifyPreloadedImages, Allowlist: tc.list, Record: tc.record, Intent: tc.intent, Have: tc.have}
+			q := Request{Image: "r.io/shop/web:1", Policy: NeverVerifyPreloadedImages, Allowlist: tc.list, Record: tc.record, Intent: tc.intent, Credentials: tc.have}
 			if tc.image != "" {
 				q.Image = tc.image
 			}
 			if tc.policy != "" {
 				q.Policy = tc.policy
 			}
-			require.Equal(t, Answer{Use: tc.use, Learn: tc.learn}, Decide(q))
+			require.Equal(t, Decision{Use: tc.use, Learn: tc.learn}, Decide(q))
 		})
 	}
 }
@@ -105,17 +105,17 @@ func TestWith(t *testing.T) {
 	require.Equal(t, []Credential{mine, other}, r.Names["r.io/shop/web"].Credentials)
 	rotated := secret("mine", "1", "new")
 	r = r.With("r.io/shop/web:1", &rotated, pod.Timestamp{})
-	require.Equal(t, []Credential{other, rotated}, r.Names["r.io/shop/web"].Credentials, "a holder is there once")
+	require.Equal(t, []Credential{other, rotated}, r.Names["r.io/shop/web"].Credentials, "a Secret is listed once")
 	r = r.With("r.io/bank/web:1", nil, pod.Timestamp{})
 	require.Len(t, r.Names, 2)
 	require.True(t, r.Names["r.io/bank/web"].NodeAccessible)
 	r = r.With("r.io/shop/web:1", nil, pod.Timestamp{})
 	require.Equal(t, Access{NodeAccessible: true}, r.Names["r.io/shop/web"])
 	r = r.With("r.io/shop/web:1", &mine, pod.Timestamp{})
-	require.Equal(t, Access{NodeAccessible: true}, r.Names["r.io/shop/web"], "what all may use stays so")
+	require.Equal(t, Access{NodeAccessible: true}, r.Names["r.io/shop/web"], "node access is not revoked")
 
 	full := *many(maxCredentials)
 	full = full.With("r.io/shop/web:1", &mine, pod.Timestamp{})
 	require.Len(t, full.Names["r.io/shop/web"].Credentials, maxCredentials)
-	require.Contains(t, full.Names["r.io/shop/web"].Credentials, mine, "who has just pulled counts")
+	require.Contains(t, full.Names["r.io/shop/web"].Credentials, mine, "the latest credential is kept")
 }

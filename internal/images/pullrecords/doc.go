@@ -1,5 +1,4 @@
-// Package pullrecords remembers with which credentials images were pulled, so
-// that a pod does not start from an image that only somebody else may pull
-// (INV-18). [Decide] is pure; [Keeper] keeps the records in the store: an intent
-// before each pull, a record after it. Secrets are kept as keyed hashes alone.
+// Package pullrecords records the credentials with which images were pulled, so that a pod cannot use a local image
+// that it could not pull (INV-18). [Decide] is pure. [Manager] stores an intent before each pull and a record after it.
+// Only keyed hashes of secrets are stored.
 package pullrecords

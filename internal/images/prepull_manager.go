@@ -15,23 +15,22 @@ import (
 )
 
 func (m *Manager) newPrepuller() *prepuller {
-	return newPrepuller(prepullOptions{
-		Images: m.ahead, Changed: m.Config.Notify(m.aheadChanged), MayPull: m.mayPullAhead, Pull: m.pullAhead,
-		Concurrent: func(image string) bool { return (*m.updates.Load())[image].Pod != nil },
-		Shown:      func() { host.Notify(m.pulled); m.PrepullsChanged.Notify() },
-		Done: func(image string) {
-			m.Events.Node(corev1.EventTypeNormal, "ImagePrepulled", fmt.Sprintf("Pulled image %q before it is needed", image))
+	return &prepuller{
+		Images: m.prepullImages, Changed: m.Config.Notify(m.prepullListChanged), MayPull: m.mayPrepull, Pull: m.prepull,
+		Concurrent:    func(image string) bool { return (*m.updates.Load())[image].Pod != nil },
+		OnStateChange: func() { host.Notify(m.pulled); m.PrepullsChanged.Notify() },
+		OnPulled: func(image string) {
+			m.Events.Node(corev1.EventTypeNormal, "ImagePrepulled", fmt.Sprintf("Pre-pulled image %q", image))
 		},
-		Missed: func(image string, err error) {
+		OnFailed: func(image string, err error) {
 			m.Events.Node(corev1.EventTypeWarning, "FailedImagePrepull",
-				fmt.Sprintf("Image %q, which is to be here before it is needed: %v; it is tried again, after 5 minutes at most", image, err))
+				fmt.Sprintf("Failed to pre-pull image %q: %v; retrying within 5 minutes", image, err))
 		},
-	})
+	}
 }
 
-// ahead are the images that are pulled before they are needed: as configured, and for
-// the pods that are brought to another version.
-func (m *Manager) ahead() []string {
+// prepullImages returns the images to pre-pull: the configured ones, and those of pending pod updates.
+func (m *Manager) prepullImages() []string {
 	out := slices.Clone(m.Config.Load().PrepullImages)
 	for _, image := range slices.Sorted(maps.Keys(*m.updates.Load())) {
 		if !slices.Contains(out, image) {
@@ -41,13 +40,13 @@ func (m *Manager) ahead() []string {
 	return out
 }
 
-// mayPullAhead reports whether all pods are known, and none of their pulls is queued.
-func (m *Manager) mayPullAhead() bool {
+// mayPrepull reports whether all pods are known, and none of their pulls is queued.
+func (m *Manager) mayPrepull() bool {
 	return m.pods.Sources().Complete() && m.runtime.PullsWaiting() == 0
 }
 
-// pullAhead pulls one image. The pull for a pod's update is queued and reported like the pod's own.
-func (m *Manager) pullAhead(ctx context.Context, image string, fresh bool) (pulled bool, err error) {
+// prepull pulls one image. The pull for a pod's update is queued and reported like the pod's own.
+func (m *Manager) prepull(ctx context.Context, image string, fresh bool) (pulled bool, err error) {
 	need := (*m.updates.Load())[image]
 	if need.Never {
 		if ref, err := m.runtime.ImageRef(ctx, image); err != nil || ref != "" {
@@ -66,7 +65,7 @@ func (m *Manager) pullAhead(ctx context.Context, image string, fresh bool) (pull
 		})
 		return err == nil && !found.Present, err
 	}
-	defer m.progress.Await(image, func(kind pullprogress.Kind, message string) {
+	defer m.progress.Subscribe(image, func(kind pullprogress.Kind, message string) {
 		eventType, reason := eventOf(kind)
 		m.Events.Node(eventType, reason, message)
 	})()
@@ -78,12 +77,12 @@ func (m *Manager) pullAhead(ctx context.Context, image string, fresh bool) (pull
 func (m *Manager) RetryUpdates(appeared func(image string, need pod.ImageNeed) bool) {
 	for _, s := range m.Prepulls() {
 		if need, waits := (*m.updates.Load())[s.Image]; waits && s.State == prepullFailed && appeared(s.Image, need) {
-			host.Notify(m.aheadChanged)
+			host.Notify(m.prepullListChanged)
 		}
 	}
 }
 
-// PullAhead makes the images those that are pulled before pods are brought to them.
+// PullAhead sets the images that pending pod updates need.
 func (m *Manager) PullAhead(images map[string]pod.ImageNeed) {
 	same := func(a, b pod.ImageNeed) bool {
 		return a.Never == b.Never && a.Always == b.Always && slices.Equal(a.Secrets, b.Secrets) &&
@@ -92,14 +91,14 @@ func (m *Manager) PullAhead(images map[string]pod.ImageNeed) {
 	if !maps.EqualFunc(images, *m.updates.Load(), same) {
 		m.updates.Store(&images)
 		m.PrepullsChanged.Notify()
-		host.Notify(m.aheadChanged)
+		host.Notify(m.prepullListChanged)
 	}
 }
 
-// PulledAhead has a token when States may return something else than before.
+// PulledAhead signals that the result of States may have changed.
 func (m *Manager) PulledAhead() <-chan struct{} { return m.pulled }
 
-// Prepulls returns how far the images are that are pulled ahead.
+// Prepulls returns the state of each pre-pulled image.
 func (m *Manager) Prepulls() []agentapi.PrepullState { return m.prepuller.States() }
 
 // States is Prepulls for the pod manager.

@@ -19,7 +19,7 @@ const (
 	ref   = "sha256:one"
 )
 
-// disk is a store that may fail; the process that uses it can die.
+// disk is a store that can fail and be reopened.
 type disk struct {
 	*store.Store
 
@@ -49,19 +49,19 @@ func (d *disk) SaveNotes(kind string, put map[string][]byte, drop []string) erro
 	return d.Store.SaveNotes(kind, put, drop)
 }
 
-func (d *disk) keeper(t *testing.T) *Keeper {
+func (d *disk) manager(t *testing.T) *Manager {
 	t.Helper()
 	k, err := Open(d, d, now(0))
 	require.NoError(t, err)
 	return k
 }
 
-// restart is the end of the agent and the next one.
-func (d *disk) restart(t *testing.T) *Keeper {
+// restart simulates an agent restart.
+func (d *disk) restart(t *testing.T) *Manager {
 	t.Helper()
 	require.NoError(t, d.Close())
 	d.open(t)
-	return d.keeper(t)
+	return d.manager(t)
 }
 
 func now(minutes int) func() pod.Timestamp {
@@ -71,68 +71,67 @@ func now(minutes int) func() pod.Timestamp {
 	}
 }
 
-func ask(k *Keeper, have ...Credential) bool {
-	return k.MayUse(ref, Question{Image: image, Policy: NeverVerifyPreloadedImages, Have: have})
+func mayUse(k *Manager, have ...Credential) bool {
+	return k.MayUse(ref, Request{Image: image, Policy: NeverVerifyPreloadedImages, Credentials: have})
 }
 
-func TestKeeperRemembersAcrossAgents(t *testing.T) {
+func TestRecordsSurviveRestart(t *testing.T) {
 	d := newDisk(t)
-	k := d.keeper(t)
-	require.True(t, ask(k), "it was there before")
+	k := d.manager(t)
+	require.True(t, mayUse(k), "it was there before")
 	mine := secret("mine", "1", k.Hash("user", "password"))
 	require.NoError(t, k.Begin(image, ""))
-	require.False(t, ask(k), "it is being pulled with something")
+	require.False(t, mayUse(k), "a pull is in progress")
 	require.NoError(t, k.Done(image, ref, &mine))
 	for range 2 {
-		require.Empty(t, k.Leftover())
-		require.False(t, ask(k))
-		require.False(t, ask(k, secret("other", "2", k.Hash("user", "guess"))))
-		require.True(t, ask(k, mine))
+		require.Empty(t, k.Interrupted())
+		require.False(t, mayUse(k))
+		require.False(t, mayUse(k, secret("other", "2", k.Hash("user", "guess"))))
+		require.True(t, mayUse(k, mine))
 		require.Equal(t, mine.Hash, k.Hash("user", "password"), "hashes outlive the agent")
 		k = d.restart(t)
 	}
 	copied := secret("copy", "3", mine.Hash)
-	require.True(t, ask(k, copied), "and is learned")
+	require.True(t, mayUse(k, copied), "and is learned")
 	k = d.restart(t)
-	require.True(t, ask(k, secret("copy", "3", "rotated")))
+	require.True(t, mayUse(k, secret("copy", "3", "rotated")))
 
 	require.NotEqual(t, k.Hash("ab", "c"), k.Hash("a", "bc"))
-	require.NotEqual(t, mine.Hash, newDisk(t).keeper(t).Hash("user", "password"), "a hash says nothing elsewhere")
+	require.NotEqual(t, mine.Hash, newDisk(t).manager(t).Hash("user", "password"), "hashes are specific to a store")
 }
 
-// TestKeeperAfterCrash: INV-18.
-func TestKeeperAfterCrash(t *testing.T) {
+// TestInterruptedPull: INV-18.
+func TestInterruptedPull(t *testing.T) {
 	d := newDisk(t)
 	mine := secret("mine", "1", "hash")
 	for name, tc := range map[string]struct {
 		before, after string
 		use           bool
 	}{
-		"nothing came of the pull":          {after: "", use: true}, // nothing to use; what comes later is preloaded
-		"the image came":                    {after: ref},
-		"the tag moved":                     {before: "sha256:old", after: ref},
-		"what was preloaded is what it was": {before: ref, after: ref, use: true},
+		"the pull had no effect":           {after: "", use: true}, // an image that appears later counts as preloaded
+		"the image came":                   {after: ref},
+		"the tag moved":                    {before: "sha256:old", after: ref},
+		"the preloaded image is unchanged": {before: ref, after: ref, use: true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			k := d.restart(t)
 			require.NoError(t, k.Begin(image, tc.before))
 			k = d.restart(t)
-			require.Equal(t, []string{image}, k.Leftover())
-			require.Equal(t, tc.before == ref, ask(k, mine), "until that is found out")
+			require.Equal(t, []string{image}, k.Interrupted())
+			require.Equal(t, tc.before == ref, mayUse(k, mine), "while the result is unknown")
 			require.NoError(t, k.Failed(image, tc.after))
-			require.Empty(t, k.Leftover())
+			require.Empty(t, k.Interrupted())
 			k = d.restart(t)
-			require.Empty(t, k.Leftover())
-			require.Equal(t, tc.use, ask(k, mine))
+			require.Empty(t, k.Interrupted())
+			require.Equal(t, tc.use, mayUse(k, mine))
 			require.NoError(t, k.Prune(nil, now(1)()))
-			require.True(t, ask(k), "what was removed is forgotten")
+			require.True(t, mayUse(k), "the record was pruned")
 		})
 	}
 }
 
-// TestKeeperKnowsOtherNames: INV-18. What is being pulled cannot be used under another
-// spelling of its name either, and what has another name is not held up.
-func TestKeeperKnowsOtherNames(t *testing.T) {
+// TestIntentCoversOtherSpellings checks INV-18: an intent covers all spellings of its name, and no other name.
+func TestIntentCoversOtherSpellings(t *testing.T) {
 	const digest, other = "sha256:1111111111111111111111111111111111111111111111111111111111111111", "sha256:2222222222222222222222222222222222222222222222222222222222222222"
 	for _, c := range []struct {
 		pulled, asked string
@@ -148,46 +147,46 @@ func TestKeeperKnowsOtherNames(t *testing.T) {
 		{"shop/web:1", "r.io/shop/web:1", true},
 	} {
 		d := newDisk(t)
-		k := d.keeper(t)
+		k := d.manager(t)
 		require.NoError(t, k.Begin(c.pulled, ""))
 		for range 2 {
-			require.Equal(t, c.use, k.MayUse(ref, Question{Image: c.asked, Policy: NeverVerifyPreloadedImages}), "%s while %s is pulled", c.asked, c.pulled)
+			require.Equal(t, c.use, k.MayUse(ref, Request{Image: c.asked, Policy: NeverVerifyPreloadedImages}), "%s while %s is pulled", c.asked, c.pulled)
 			k = d.restart(t)
 		}
 	}
 }
 
-// TestKeeperCountsPulls: an intent lasts as long as one pull of the name does.
-func TestKeeperCountsPulls(t *testing.T) {
-	k := newDisk(t).keeper(t)
+// TestIntentCountsPulls: an intent lasts as long as one pull of the name does.
+func TestIntentCountsPulls(t *testing.T) {
+	k := newDisk(t).manager(t)
 	mine := secret("mine", "1", "hash")
 	require.NoError(t, k.Begin(image, ""))
 	require.NoError(t, k.Begin(image, ""))
 	require.NoError(t, k.Failed(image, ""))
-	require.False(t, ask(k), "one goes on")
+	require.False(t, mayUse(k), "one goes on")
 	require.NoError(t, k.Done(image, ref, &mine))
 	require.Empty(t, k.intents)
-	require.True(t, ask(k, mine))
+	require.True(t, mayUse(k, mine))
 	require.NoError(t, k.Failed("r.io/never:1", ref), "one that did not begin")
 }
 
-func TestKeeperOnFullDisk(t *testing.T) {
+func TestFullDisk(t *testing.T) {
 	d := newDisk(t)
-	k := d.keeper(t)
+	k := d.manager(t)
 	d.full = true
 	require.ErrorContains(t, k.Begin(image, ""), "no space left")
 	d.full = false
 	require.NoError(t, k.Begin(image, ""))
 	d.full = true
 	require.ErrorContains(t, k.Done(image, ref, nil), "no space left")
-	require.False(t, ask(k), "without a record the intent stays")
+	require.False(t, mayUse(k), "without a record the intent stays")
 	d.full = false
-	require.False(t, ask(d.restart(t)))
+	require.False(t, mayUse(d.restart(t)))
 }
 
-func TestKeeperPrunes(t *testing.T) {
+func TestPrune(t *testing.T) {
 	d := newDisk(t)
-	k := d.keeper(t)
+	k := d.manager(t)
 	mine := secret("mine", "1", "hash")
 	for i, name := range []string{"a", "b", "c"} {
 		k.now = now(i)
@@ -199,26 +198,26 @@ func TestKeeperPrunes(t *testing.T) {
 	require.Len(t, d.restart(t).records, 2)
 }
 
-// TestKeeperBlind: what cannot be read lets nobody in.
-func TestKeeperBlind(t *testing.T) {
+// TestUnreadableRecords checks that an unreadable record denies access.
+func TestUnreadableRecords(t *testing.T) {
 	d := newDisk(t)
 	require.NoError(t, d.Store.SaveNotes(kindRecord, map[string][]byte{ref: []byte("?")}, nil))
 	k, err := Open(d, d, now(0))
-	require.ErrorContains(t, err, "cannot read who pulled image "+ref)
-	require.False(t, ask(k))
+	require.ErrorContains(t, err, `cannot load ImagePullRecord "`+ref)
+	require.False(t, mayUse(k))
 	k, err = Open(unreadable{d}, d, now(0))
 	require.ErrorContains(t, err, "cannot load")
-	require.False(t, k.MayUse("sha256:other", Question{Image: "r.io/x:1", Policy: NeverVerifyPreloadedImages}))
+	require.False(t, k.MayUse("sha256:other", Request{Image: "r.io/x:1", Policy: NeverVerifyPreloadedImages}))
 }
 
 type unreadable struct{ *disk }
 
 func (unreadable) LoadNotes(string) (map[string][]byte, error) { return nil, errors.New("bad sector") }
 
-// TestKeeperWithManyPulls: all at once, and none is lost.
-func TestKeeperWithManyPulls(t *testing.T) {
+// TestConcurrentPulls checks that concurrent pulls lose no record.
+func TestConcurrentPulls(t *testing.T) {
 	d := newDisk(t)
-	k := d.keeper(t)
+	k := d.manager(t)
 	var all sync.WaitGroup
 	for i := range 20 {
 		all.Go(func() {
@@ -228,13 +227,13 @@ func TestKeeperWithManyPulls(t *testing.T) {
 					t.Error(err)
 				}
 			}
-			ask(k, c)
+			mayUse(k, c)
 		})
 	}
 	all.Wait()
 	k = d.restart(t)
-	require.Empty(t, k.Leftover())
+	require.Empty(t, k.Interrupted())
 	for i := range 20 {
-		require.True(t, ask(k, secret(strconv.Itoa(i), "u", strconv.Itoa(i))))
+		require.True(t, mayUse(k, secret(strconv.Itoa(i), "u", strconv.Itoa(i))))
 	}
 }

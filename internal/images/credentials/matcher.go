@@ -8,23 +8,22 @@ import (
 	"k8s.io/kubernetes/pkg/credentialprovider"
 )
 
-// entry is a credential under the registry, and maybe path, that it is for.
+// entry is a credential keyed by registry and optional path.
 type entry struct {
 	key  string
 	auth Auth
 }
 
-// ring finds the entries for an image. Upstream's keyring does the matching and
-// the order, most specific first. It holds no more than user names and
-// passwords, so it is given the number of an entry as the user name.
-type ring struct {
+// matcher matches entries to images with the kubelet's keyring, most specific first. That keyring cannot store tokens, so
+// it gets each entry's index as the user name.
+type matcher struct {
 	auths []Auth
 	keys  credentialprovider.BasicDockerKeyring
 }
 
-// newRing keeps the order of entries with the same key.
-func newRing(entries []entry) *ring {
-	r := &ring{}
+// newMatcher keeps the order of entries with the same key.
+func newMatcher(entries []entry) *matcher {
+	r := &matcher{}
 	for i, e := range entries {
 		r.auths = append(r.auths, e.auth)
 		r.keys.Add(nil, credentialprovider.DockerConfig{e.key: {Username: strconv.Itoa(i)}})
@@ -32,7 +31,7 @@ func newRing(entries []entry) *ring {
 	return r
 }
 
-func (r *ring) lookup(repository string) []Auth {
+func (r *matcher) lookup(repository string) []Auth {
 	found, _ := r.keys.Lookup(repository)
 	var out []Auth
 	for _, f := range found {
@@ -43,12 +42,11 @@ func (r *ring) lookup(repository string) []Auth {
 	return out
 }
 
-// repositoryOf returns the full name of an image without tag and digest, which
-// is what credentials are matched with.
+// repositoryOf returns the normalized image name without tag and digest.
 func repositoryOf(image string) (string, error) {
 	named, err := reference.ParseNormalizedNamed(image)
 	if err != nil {
-		return "", fmt.Errorf("cannot look for credentials of image %q: the name is not valid: %w", image, err)
+		return "", fmt.Errorf("cannot look up credentials for image %q: the name is not valid: %w", image, err)
 	}
 	return named.Name(), nil
 }

@@ -1,0 +1,97 @@
+package images
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+
+	"k8s.io/klog/v2"
+
+	"nodelet.dev/nodelet/internal/apis/config"
+	"nodelet.dev/nodelet/internal/host"
+	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/telemetry/metrics"
+)
+
+// newCollector returns the image garbage collector. A configuration change triggers it at once.
+func (m *Manager) newCollector(counts *metrics.Metrics, removeDead func(context.Context) error) *garbageCollector {
+	return &garbageCollector{
+		Runtime: m.runtime, Store: m.Store.Soon(), DiskUsage: m.diskUsage, Protected: m.protectedImages,
+		Needed: m.NeededImages, RemoveDead: removeDead,
+		Now: m.Now, Trigger: m.Config.Notify(make(chan struct{}, 1)), Purge: m.purges,
+		Limits: func() gcLimits { return limits(m.Config.Load()) },
+		Event:  m.Events.Node, Removed: counts.ImageRemoved,
+		Prune: func(present map[string]bool, before pod.Timestamp) {
+			if err := m.records.Prune(present, before); err != nil {
+				klog.ErrorS(err, "Cannot prune the image pull records")
+			}
+		},
+	}
+}
+
+func limits(c *config.Configuration) gcLimits {
+	high, low := c.ImageThresholds()
+	return gcLimits{HighPercent: high, LowPercent: low, MinAge: c.ImageMinimumGCAge.Duration, MaxAge: c.ImageMaximumGCAge.Duration}
+}
+
+// Purge removes all unused images.
+func (m *Manager) Purge(ctx context.Context) error {
+	result := make(chan error, 1)
+	select {
+	case m.purges <- result:
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+	select {
+	case err := <-result:
+		return err
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}
+
+// NeededImages returns the images that pods need or that are pre-pulled. known is false while that list is incomplete.
+func (m *Manager) NeededImages(ctx context.Context) (names []string, known bool) {
+	needed, err := m.Needed(ctx)
+	if err != nil || !needed.ImagesComplete() {
+		return nil, false
+	}
+	return slices.AppendSeq(m.prepullImages(), maps.Keys(needed.Images)), true
+}
+
+func (m *Manager) diskUsage(ctx context.Context) (host.FileSystem, error) {
+	dir, err := m.runtime.ImageFilesystem(ctx)
+	if err != nil {
+		return host.FileSystem{}, err
+	}
+	fs, err := host.FileSystemOf(dir)
+	if err == nil && fs.Total == 0 {
+		err = fmt.Errorf("cannot get the usage of the image file system: %s reports a size of zero", dir)
+	}
+	return fs, err
+}
+
+// protectedImages returns the pinned images and the sandbox image. containerd 1.6 and 1.7 name the latter in their
+// verbose status; later versions pin it.
+func (m *Manager) protectedImages(ctx context.Context) (names []string, known bool, err error) {
+	st, err := m.runtime.Status(ctx)
+	if err != nil {
+		return nil, false, err
+	}
+	if st.SandboxImage != "" {
+		names = append(names, st.SandboxImage)
+	}
+	if st.Name != "containerd" || m.NoSocket {
+		return names, st.SandboxImage != "", nil
+	}
+	client, err := m.connect(ctx)
+	if err != nil {
+		return nil, false, err
+	}
+	defer func() { err = errors.Join(err, client.Close()) }()
+	pinned, sandboxes, err := client.ProtectedImages(ctx)
+	names = append(append(names, pinned...), sandboxes...)
+	return names, st.SandboxImage != "" || len(sandboxes) > 0, err
+}

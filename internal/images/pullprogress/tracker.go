@@ -1,0 +1,151 @@
+package pullprogress
+
+import (
+	"fmt"
+	"time"
+
+	"nodelet.dev/nodelet/internal/host/backoff"
+	"nodelet.dev/nodelet/internal/host/printable"
+)
+
+// The interval between progress events doubles, and their number is limited, so that a long pull cannot fill the event
+// log.
+const (
+	firstReportDelay  = 30 * time.Second
+	StallAfter        = time.Minute
+	maxReports        = 8
+	maxStalls         = 4
+	maxReportInterval = 24 * time.Hour
+)
+
+// Sample is the progress of a pull at one time.
+type Sample struct {
+	// Sizes are compressed. TotalBytes is zero while unknown.
+	DoneBytes, TotalBytes int64
+	// Receiving means that a blob is partly downloaded.
+	Receiving bool
+}
+
+// complete reports whether only unpacking remains.
+func (s Sample) complete() bool { return s.TotalBytes > 0 && s.DoneBytes >= s.TotalBytes }
+
+// expectsData reports whether data should be arriving. With a known size and no active download, the runtime is unpacking.
+func (s Sample) expectsData() bool { return s.TotalBytes == 0 || (s.Receiving && !s.complete()) }
+
+// text formats the progress, such as "412.0 MiB of 980.0 MiB (42%)".
+func (s Sample) text() string {
+	return fmt.Sprintf("%s of %s (%d%%)", printable.Bytes(s.DoneBytes), printable.Bytes(s.TotalBytes), s.percent())
+}
+
+func (s Sample) percent() int64 {
+	if s.TotalBytes == 0 {
+		return 0
+	}
+	return int64(float64(s.DoneBytes) / float64(s.TotalBytes) * 100)
+}
+
+// Kind is the type of a notice.
+type Kind int
+
+// The kinds of notices.
+const (
+	Progress Kind = iota
+	Stalled
+)
+
+// Notice is a message about a pull.
+type Notice struct {
+	Kind Kind
+	Text string // follows the image name
+}
+
+// Tracker tracks the progress of one pull. Create it with Begin.
+type Tracker struct {
+	// Latest is the latest sample. Its DoneBytes never decreases, even if the runtime restarts a download.
+	Latest Sample
+
+	raw           Sample
+	lastData      time.Time // when data last arrived
+	nextReport    time.Time
+	intervals     int       // report intervals so far
+	reportedAt    time.Time // with reportedBytes, the baseline for the speed
+	reportedBytes int64
+	reports       int
+	stalls        int
+	stalled       bool
+}
+
+// Begin returns the tracker of a pull that starts now.
+func Begin(now time.Time) Tracker {
+	return Tracker{lastData: now, reportedAt: now, intervals: 1, nextReport: now.Add(firstReportDelay), reportedBytes: -1}
+}
+
+// Next applies a sample, and returns the new state and the notices to report.
+func (c Tracker) Next(s Sample, now time.Time) (Tracker, []Notice) {
+	if s.DoneBytes != c.raw.DoneBytes || s.TotalBytes != c.raw.TotalBytes {
+		c.lastData, c.stalled = now, false
+	}
+	c.raw = s
+	if s.TotalBytes == c.Latest.TotalBytes {
+		s.DoneBytes = max(s.DoneBytes, c.Latest.DoneBytes)
+	}
+	if s.TotalBytes > 0 {
+		s.DoneBytes = min(s.DoneBytes, s.TotalBytes)
+	}
+	if s.TotalBytes != c.Latest.TotalBytes || c.reportedBytes < 0 { // blobs that were already present do not count towards the speed
+		c.reportedBytes, c.reportedAt = s.DoneBytes, now
+	}
+	c.Latest = s
+	var out []Notice
+	if !s.expectsData() {
+		c.lastData = now
+	}
+	if idle := now.Sub(c.lastData); idle >= StallAfter && !c.stalled {
+		c.stalled = true
+		if c.stalls++; c.stalls <= maxStalls {
+			out = append(out, Notice{Stalled, c.stallText(idle)})
+		}
+	}
+	if now.Before(c.nextReport) || c.reports >= maxReports {
+		return c, out
+	}
+	if s.TotalBytes > 0 && !c.stalled {
+		out = append(out, Notice{Progress, c.progressText(now)})
+		c.reports++
+		c.reportedAt, c.reportedBytes = now, s.DoneBytes
+	}
+	c.intervals++
+	c.nextReport = now.Add(backoff.Delay(c.intervals, firstReportDelay, maxReportInterval))
+	return c, out
+}
+
+func (c Tracker) stallText(idle time.Duration) string {
+	text := fmt.Sprintf("no data received for %v", idle.Truncate(time.Second))
+	if c.Latest.TotalBytes > 0 {
+		text += "; " + c.Latest.text() + " downloaded"
+	}
+	return text
+}
+
+func (c Tracker) progressText(now time.Time) string {
+	if c.Latest.complete() {
+		return "downloaded " + printable.Bytes(c.Latest.TotalBytes) + ", unpacking"
+	}
+	text := c.Latest.text()
+	if took := now.Sub(c.reportedAt).Seconds(); took > 0 {
+		text += ", " + printable.Bytes(int64(float64(c.Latest.DoneBytes-c.reportedBytes)/took)) + "/s"
+	}
+	return text
+}
+
+// Waiting returns the message for a waiting container, or "" while the size is unknown.
+func (c Tracker) Waiting() string {
+	if c.Latest.TotalBytes == 0 {
+		return ""
+	}
+	total := printable.Bytes(c.Latest.TotalBytes)
+	if c.Latest.complete() {
+		return "pulling image: unpacking " + total
+	}
+	return fmt.Sprintf("pulling image: %d%% of %s", c.Latest.percent(), total)
+}

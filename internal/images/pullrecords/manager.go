@@ -1,0 +1,252 @@
+package pullrecords
+
+import (
+	"crypto/hmac"
+	"crypto/sha256"
+	"encoding/hex"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"sync"
+
+	"k8s.io/klog/v2"
+
+	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/store"
+)
+
+// Store is the subset of store.Store that tests replace.
+type Store interface {
+	LoadNotes(kind string) (map[string][]byte, error)
+	SaveNotes(kind string, put map[string][]byte, drop []string) error
+	RandomKey(name string) ([]byte, error)
+}
+
+// Keys in the state file.
+const (
+	kindIntent = "ImagePullIntent" // by image name
+	kindRecord = "ImagePullRecord" // by image ID
+	metaSalt   = "pullRecordSalt"
+)
+
+// intent marks a started pull. pulls counts the running pulls of the name, and is zero after a restart.
+type intent struct {
+	// Before is the name's image ID before the pull, or "". If that is unchanged, the pull had no effect.
+	Before string `json:"before,omitempty"`
+
+	pulls int
+}
+
+// Manager stores and caches the pull records. It is safe for concurrent use.
+type Manager struct {
+	store      Store // synchronous
+	async      Store
+	now        func() pod.Timestamp
+	salt       []byte
+	writeLock  chan struct{} // serializes changes, including their writes
+	loadFailed bool          // the store was unreadable
+
+	mu      sync.Mutex // guards the maps
+	intents map[string]intent
+	records map[string]Record
+}
+
+// Open loads the records. A crash may lose the most recent writes to async, but must not reorder them. Open always
+// returns a usable Manager. It fails closed: an image whose record is unreadable must be pulled again.
+func Open(s, async Store, now func() pod.Timestamp) (*Manager, error) {
+	k := &Manager{store: s, async: async, now: now, writeLock: make(chan struct{}, 1), intents: map[string]intent{},
+		records: map[string]Record{}}
+	var failed error
+	if k.salt, failed = s.RandomKey(metaSalt); failed != nil {
+		failed = fmt.Errorf("cannot store the key for credential hashes: %w", failed)
+	}
+	intents, intentsErr := store.Notes[intent](kindIntent).Load(s)
+	records, recordsErr := store.Notes[Record](kindRecord).Load(s)
+	k.loadFailed = intents == nil || records == nil
+	maps.Copy(k.intents, intents)
+	for ref, r := range records {
+		if r.Updated.IsZero() { // undecodable
+			r.Updated = now()
+		}
+		k.records[ref] = r
+	}
+	return k, errors.Join(failed, intentsErr, recordsErr)
+}
+
+// Hash returns the hash of the parts of a credential.
+func (k *Manager) Hash(parts ...string) string {
+	h := hmac.New(sha256.New, k.salt)
+	for _, p := range parts {
+		_, _ = fmt.Fprintf(h, "%d:%s", len(p), p) // it never fails
+	}
+	return hex.EncodeToString(h.Sum(nil))
+}
+
+// MayUse reports whether a pod may use the local image ref. It fills in q's Record and Intent, and records newly
+// matched credentials.
+func (k *Manager) MayUse(ref string, q Request) bool {
+	k.mu.Lock()
+	if r, ok := k.records[ref]; ok {
+		q.Record = &r
+	}
+	q.Intent = k.loadFailed
+	for name, i := range k.intents {
+		q.Intent = q.Intent || i.Before != ref && mayResolveToSame(name, q.Image)
+	}
+	k.mu.Unlock()
+	a := Decide(q)
+	for _, c := range a.Learn {
+		if err := k.put(ref, q.Image, &c); err != nil {
+			klog.ErrorS(err, "Cannot record that a pod may use an image", "image", q.Image)
+		}
+	}
+	return a.Use
+}
+
+// Begin stores the intent to pull. before is the name's current image ID.
+func (k *Manager) Begin(image, before string) error {
+	defer k.lockWrites()()
+	k.mu.Lock()
+	i, begun := k.intents[image]
+	k.mu.Unlock()
+	if !begun {
+		i.Before = before
+		if err := k.write(k.store, kindIntent, image, i); err != nil {
+			return err
+		}
+	}
+	i.pulls++
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	k.intents[image] = i
+	return nil
+}
+
+// Done records a successful pull. by is nil for an anonymous pull or the node's credentials. If the write fails, the
+// intent remains.
+func (k *Manager) Done(image, ref string, by *Credential) error {
+	if err := k.put(ref, image, by); err != nil {
+		return err
+	}
+	return k.end(image)
+}
+
+// Failed records a failed or interrupted pull. ref is the name's current image ID, or "". If it has changed, the image
+// was pulled with unknown credentials.
+func (k *Manager) Failed(image, ref string) error {
+	k.mu.Lock()
+	i, begun := k.intents[image]
+	_, recorded := k.records[ref]
+	k.mu.Unlock()
+	if !begun {
+		return nil
+	}
+	if ref != "" && ref != i.Before && !recorded {
+		defer k.lockWrites()()
+		r := Record{Updated: k.now(), Names: map[string]Access{Repository(image): {}}}
+		if err := k.write(k.async, kindRecord, ref, r); err != nil {
+			return err
+		}
+		k.mu.Lock()
+		k.records[ref] = r
+		k.mu.Unlock()
+		return k.endLocked(image)
+	}
+	return k.end(image)
+}
+
+// Interrupted returns the images whose pull was interrupted by a restart.
+func (k *Manager) Interrupted() []string {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	var out []string
+	for image, i := range k.intents {
+		if i.pulls == 0 {
+			out = append(out, image)
+		}
+	}
+	return out
+}
+
+// Prune deletes the records of removed images that are older than before.
+func (k *Manager) Prune(present map[string]bool, before pod.Timestamp) error {
+	defer k.lockWrites()()
+	k.mu.Lock()
+	var gone []string
+	for ref, r := range k.records {
+		if !present[ref] && r.Updated.Before(before) {
+			gone = append(gone, ref)
+		}
+	}
+	k.mu.Unlock()
+	if len(gone) == 0 {
+		return nil
+	}
+	if err := k.async.SaveNotes(kindRecord, nil, gone); err != nil {
+		return fmt.Errorf("cannot delete the pull records of removed images: %w", err)
+	}
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	maps.DeleteFunc(k.records, func(ref string, _ Record) bool {
+		return !present[ref] && k.records[ref].Updated.Before(before)
+	})
+	return nil
+}
+
+// lockWrites acquires the write lock and returns its release function.
+func (k *Manager) lockWrites() func() {
+	k.writeLock <- struct{}{}
+	return func() { <-k.writeLock }
+}
+
+func (k *Manager) put(ref, image string, by *Credential) error {
+	defer k.lockWrites()()
+	k.mu.Lock()
+	r := k.records[ref].With(image, by, k.now())
+	k.mu.Unlock()
+	if err := k.write(k.async, kindRecord, ref, r); err != nil {
+		return err
+	}
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	k.records[ref] = r
+	return nil
+}
+
+func (k *Manager) end(image string) error {
+	defer k.lockWrites()()
+	return k.endLocked(image)
+}
+
+// endLocked finishes one pull of a name. The last one deletes the intent.
+func (k *Manager) endLocked(image string) error {
+	k.mu.Lock()
+	i, begun := k.intents[image]
+	i.pulls--
+	if begun && i.pulls > 0 {
+		k.intents[image] = i
+	}
+	k.mu.Unlock()
+	if !begun || i.pulls > 0 {
+		return nil
+	}
+	if err := k.async.SaveNotes(kindIntent, nil, []string{image}); err != nil {
+		return fmt.Errorf("cannot delete the pull intent of image %q: %w", image, err)
+	}
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	delete(k.intents, image)
+	return nil
+}
+
+func (k *Manager) write(to Store, kind, key string, value any) error {
+	raw, err := json.Marshal(value)
+	if err == nil {
+		err = to.SaveNotes(kind, map[string][]byte{key: raw}, nil)
+	}
+	if err != nil {
+		return fmt.Errorf("cannot store the pull record of image %q: %w", key, err)
+	}
+	return nil
+}
