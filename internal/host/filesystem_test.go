@@ -39,5 +39,5 @@ func TestSameFileSystem(t *testing.T) {
 	require.NoError(t, err)
 	require.False(t, same)
 	_, err = SameFileSystem("/proc", "/nowhere/at/all")
-	require.ErrorContains(t, err, "cannot look at /nowhere/at/all")
+	require.ErrorContains(t, err, "cannot stat /nowhere/at/all")
 }

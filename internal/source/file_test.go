@@ -124,7 +124,7 @@ func TestDirectory(t *testing.T) {
 	s := <-out
 	require.Equal(t, "b=i c=i etcd=i plain=i upper=i a=i"+strings.Repeat(" !Ignored", len(copies)), summary(s))
 	for i, name := range copies {
-		require.Equal(t, "ignoring "+filepath.Join(dir, name)+": its name is that of a copy", s.Problems[i].Message)
+		require.Equal(t, "ignoring "+filepath.Join(dir, name)+": its name indicates a backup", s.Problems[i].Message)
 		require.True(t, s.Problems[i].Note())
 	}
 	require.Equal(t, "file", s.Source)
@@ -219,7 +219,7 @@ func TestDuplicates(t *testing.T) {
 	waitForSet(t, out, "p=m")
 	write(t, filepath.Join(dir, "a.yaml"), manifest("p", "a"))
 	s := waitForSet(t, out, "p=m !Duplicate")
-	require.Equal(t, fmt.Sprintf("cannot use Pod default/p of %s/a.yaml: %s/m.yaml already holds one of this name", dir, dir), s.Problems[0].Message)
+	require.Equal(t, fmt.Sprintf("cannot use Pod default/p of %s/a.yaml: %s/m.yaml already defines it; remove or rename one of them", dir, dir), s.Problems[0].Message)
 	require.NoError(t, os.Remove(filepath.Join(dir, "m.yaml")))
 	waitForSet(t, out, "p=a")
 	write(t, filepath.Join(dir, "a.yaml"), manifest("p", "a")+"---\n"+manifest("p", "b"))

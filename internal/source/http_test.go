@@ -98,5 +98,5 @@ func TestHTTPRedirect(t *testing.T) {
 	f := fetcher{url: secure.URL, origin: secure.URL, client: secure.Client()}
 	f.client.CheckRedirect = f.redirect
 	_, err := f.fetch(t.Context())
-	require.EqualError(t, err, "cannot fetch "+secure.URL+": it redirects to "+other+", which is without TLS")
+	require.EqualError(t, err, "cannot fetch "+secure.URL+": it redirects to "+other+", which does not use TLS")
 }

@@ -87,7 +87,7 @@ func TestFullDisk(t *testing.T) {
 	var full *FullError
 	require.ErrorAs(t, err, &full)
 	require.ErrorIs(t, err, syscall.ENOSPC)
-	require.Regexp(t, "^cannot write "+path+": the disk is full: the file system at "+dir+` has \d+ bytes free of 512\.0 KiB: .*no space left on device; make room there$`, err.Error())
+	require.Regexp(t, "^cannot write "+path+": the disk is full: the file system at "+dir+` has [\d.]+ (Ki)?B free of 512\.0 KiB: .*no space left on device; free some space$`, err.Error())
 	require.ErrorIs(t, s.Check(), syscall.ENOSPC)
 	require.NoError(t, os.Remove(filler))
 	require.NoError(t, s.Put(instance("after")))

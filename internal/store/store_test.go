@@ -131,7 +131,7 @@ func TestNotes(t *testing.T) {
 	found, err = s.LoadNotes("Mark")
 	require.NoError(t, err)
 	require.Equal(t, map[string][]byte{"c": []byte("3")}, found)
-	require.ErrorContains(t, s.SaveNotes("Mark", map[string][]byte{"": nil}, nil), `by the name ""`)
+	require.ErrorContains(t, s.SaveNotes("Mark", map[string][]byte{"": nil}, nil), `invalid key ""`)
 }
 
 // Replacing one source's objects leaves those of other sources.

@@ -54,7 +54,7 @@ func TestFile(t *testing.T) {
 	require.Equal(t, "abc", string(got))
 	require.NoError(t, os.Truncate(sparse, 1<<40))
 	got, err = readlimit.File(sparse, 3)
-	require.EqualError(t, err, "read "+sparse+": it is larger than 3 bytes")
+	require.EqualError(t, err, "read "+sparse+": it is larger than 3 B")
 	require.Equal(t, "abc", string(got))
 
 	require.NoError(t, unix.Mkfifo(pipe, 0o600))

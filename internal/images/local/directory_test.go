@@ -336,6 +336,6 @@ func TestDirectoryCannotBeRead(t *testing.T) {
 	stop := d.run()
 	d.await("both faults", func() bool { return len(d.recorded()) == 2 })
 	stop()
-	require.Contains(t, d.recorded()[0], "images: cannot make the directory of image archives")
+	require.Contains(t, d.recorded()[0], "images: cannot create the image archive directory")
 	require.Contains(t, d.recorded()[1], "images: cannot list the image archives")
 }

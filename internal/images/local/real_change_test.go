@@ -106,7 +106,7 @@ func TestRealRemove(t *testing.T) {
 
 		r.run("web", "site.local/used:1")
 		_, err = r.Remove(ctx, "site.local/used:1", false)
-		require.ErrorContains(t, err, `cannot remove image "site.local/used:1": it is used by shop/web; stop it first, or use --force`)
+		require.ErrorContains(t, err, `cannot remove image "site.local/used:1": it is used by shop/web; delete the pod first, or use --force`)
 		_, err = r.Remove(ctx, testenv.PauseImage, false)
 		require.ErrorContains(t, err, "it is used by shop/web")
 		_, err = r.Remove(ctx, "site.local/used:1", true)

@@ -358,7 +358,7 @@ func TestRealImportWithoutContainerd(t *testing.T) {
 		require.Error(t, err)
 		var bad *local.ArchiveError
 		require.NotErrorAs(t, err, &bad)
-		require.ErrorContains(t, err, "cannot import: containerd went away")
+		require.ErrorContains(t, err, "cannot import: containerd became unavailable")
 		require.NoError(t, r.containerd.Restart(t.Context()))
 		_, err = r.Import(t.Context(), bytes.NewReader(whole), local.ImportOptions{})
 		require.NoError(t, err)

@@ -106,7 +106,7 @@ func TestConnectFaults(t *testing.T) {
 	require.NoError(t, listener.Close())
 	_, err = Connect(t.Context(), left)
 	require.ErrorIs(t, err, syscall.ECONNREFUSED)
-	require.ErrorContains(t, err, "nobody answers at "+left)
+	require.ErrorContains(t, err, "connection refused at "+left)
 
 	_, err = Connect(t.Context(), "tcp://127.0.0.1:1")
 	require.EqualError(t, err, `cannot reach containerd at "tcp://127.0.0.1:1": only unix sockets are supported`)
@@ -119,7 +119,7 @@ func TestImportFailed(t *testing.T) {
 	var bad *ArchiveError
 	require.False(t, errors.As(full, &bad), "it must be retried")
 	unavailable := importFailed(&UnavailableError{Endpoint: "x", Err: errors.New("gone")}, &trackedReader{})
-	require.ErrorContains(t, unavailable, "containerd went away")
+	require.ErrorContains(t, unavailable, "containerd became unavailable")
 	require.True(t, isUnavailable(unavailable))
 	other := importFailed(errors.New("boom"), &trackedReader{})
 	require.EqualError(t, other, "cannot import: boom")

@@ -103,5 +103,5 @@ func TestWaiting(t *testing.T) {
 	require.Equal(t, "pulling image: 42% of 980.0 MiB", Tracker{Latest: Sample{DoneBytes: 412 * mib, TotalBytes: 980 * mib}}.Waiting())
 	require.Equal(t, "pulling image: unpacking 2.5 GiB", Tracker{Latest: Sample{DoneBytes: 2560 * mib, TotalBytes: 2560 * mib}}.Waiting())
 	require.Equal(t, "pulling image: 0% of 12.0 KiB", Tracker{Latest: Sample{TotalBytes: 12 << 10}}.Waiting())
-	require.Equal(t, "pulling image: 50% of 12.0 B", Tracker{Latest: Sample{DoneBytes: 6, TotalBytes: 12}}.Waiting())
+	require.Equal(t, "pulling image: 50% of 12 B", Tracker{Latest: Sample{DoneBytes: 6, TotalBytes: 12}}.Waiting())
 }

@@ -194,7 +194,7 @@ func TestPrune(t *testing.T) {
 		require.NoError(t, k.Done(name, "sha256:"+name, &mine))
 	}
 	require.NoError(t, k.Prune(map[string]bool{"sha256:a": true}, now(2)()))
-	require.Len(t, k.records, 2, "b is gone; c came later than the look at the images")
+	require.Len(t, k.records, 2, "b is gone; c is newer than the listing")
 	require.Len(t, d.restart(t).records, 2)
 }
 

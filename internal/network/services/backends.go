@@ -135,6 +135,6 @@ func (s *State) targetBackends(p *Port, pods []Pod) {
 	slices.SortFunc(p.Targets, netip.AddrPort.Compare)
 	p.Targets = slices.Compact(p.Targets)
 	if len(p.Targets) == 0 && s.hasIP() {
-		s.problem("port %d has no endpoints: no ready endpoint has a %s port with the name %q", p.Port, p.Protocol, p.Name)
+		s.problem("port %d has no target: no ready endpoint has a %s port with the name %q", p.Port, p.Protocol, p.Name)
 	}
 }

@@ -34,8 +34,8 @@ func TestBackends(t *testing.T) {
 		{port, "db", ready + "{addresses: ['2001:db8::1']}", "[192.0.2.1:81] [IPv6"},
 		{port, "other", ready, "[] [it has no spec.selector and no endpoints"},
 		{port + ", selector: {a: b}", "db", ready, "[] [EndpointSlice x is ignored"},
-		{"ports: [{port: 80, protocol: TCP, name: sql}]", "db", ready, `[] [port 80 leads nowhere: no ready endpoint has a TCP port with the name "sql"`},
-		{"ports: [{port: 80, protocol: UDP}]", "db", ready, "[] [port 80 leads nowhere"},
+		{"ports: [{port: 80, protocol: TCP, name: sql}]", "db", ready, `[] [port 80 has no target: no ready endpoint has a TCP port with the name "sql"`},
+		{"ports: [{port: 80, protocol: UDP}]", "db", ready, "[] [port 80 has no target"},
 	} {
 		s := resolve("{"+c.spec+"}", c.owner, c.endpoints)[0]
 		require.Contains(t, fmt.Sprint(s.Ports[0].Targets, s.Problems), c.want)

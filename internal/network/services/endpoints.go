@@ -67,7 +67,7 @@ func Resolve(list []Service, pods []Pod, listening map[LocalPort]bool) []State {
 				}
 			}
 			if len(p.Targets) == 0 && len(st.Endpoints) > 0 {
-				st.problem("port %d has no endpoints: no ready pod has a port named %s", p.Port, p.TargetPort.String())
+				st.problem("port %d has no target: no ready pod has a port named %s", p.Port, p.TargetPort.String())
 			}
 			if len(st.Backends) > 0 {
 				st.targetBackends(&p, pods)

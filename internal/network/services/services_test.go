@@ -132,11 +132,11 @@ func TestEndpoints(t *testing.T) {
 	}{
 		{name: "two", pods: []Pod{a, b, other, none}, want: "10.1.0.1:8080 10.1.0.2:8080"},
 		{name: "nobody", pods: []Pod{other}, why: "no pod in namespace shop has the labels app=web"},
-		{name: "not ready", pods: []Pod{with(a, sick), none}, why: "2 pods match, and none is ready"},
+		{name: "not ready", pods: []Pod{with(a, sick), none}, why: "the selector matches 2 pods, but none is ready"},
 		{name: "not ready, and wanted all the same", spec: `{selector: {app: web}, publishNotReadyAddresses: true, ports: [{port: 80, targetPort: 1}]}`, pods: []Pod{with(a, sick)}, want: "10.1.0.1:1"},
 		{name: "one stops", pods: []Pod{with(a, stopping), b}, want: "10.1.0.2:8080"},
 		{name: "all stop", pods: []Pod{with(a, stopping), with(b, stopping)}, want: "10.1.0.1:8080 10.1.0.2:8080"},
-		{name: "the only one has its stop signal", pods: []Pod{with(a, func(p *Pod) { p.Stopping, p.Terminating = true, true })}, why: "1 pods match, and none is ready"},
+		{name: "the only one has its stop signal", pods: []Pod{with(a, func(p *Pod) { p.Stopping, p.Terminating = true, true })}, why: "the selector matches 1 pod, but none is ready"},
 		{name: "all stop, and one is not ready", pods: []Pod{with(with(a, stopping), sick), with(b, stopping)}, want: "10.1.0.2:8080"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
@@ -155,7 +155,7 @@ func TestEndpoints(t *testing.T) {
 		})
 	}
 	s := resolveOne(t, `{selector: {app: web}, ports: [{port: 80, targetPort: web}]}`, nil, a)
-	require.Equal(t, []string{"port 80 leads nowhere: no ready pod has a port named web"}, s.Problems)
+	require.Equal(t, []string{"port 80 has no target: no ready pod has a port named web"}, s.Problems)
 	s = resolveOne(t, `{ports: [{port: 80}]}`, nil, a)
 	require.Equal(t, "no ready endpoint", s.Why())
 }

@@ -61,7 +61,7 @@ func TestJournal(t *testing.T) {
 	out := setup(t, Options{Format: Text, Verbosity: 1, Destination: Destination{Journal: true, JournalSocket: socket}})
 	logAll()
 	entry := receive(t, conn)
-	require.True(t, strings.HasSuffix(entry["CODE_FILE"], "logs_test.go"))
+	require.True(t, strings.HasSuffix(entry["CODE_FILE"], "setup_test.go"))
 	require.True(t, strings.HasSuffix(entry["CODE_FUNC"], "logging.logAll"))
 	require.NotEmpty(t, entry["CODE_LINE"])
 	delete(entry, "CODE_FILE")

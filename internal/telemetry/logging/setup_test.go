@@ -50,11 +50,11 @@ func TestText(t *testing.T) {
 	logAll()
 	lines := strings.Split(strings.TrimSpace(out.String()), "\n")
 	require.GreaterOrEqual(t, len(lines), 5, out.String())
-	require.Regexp(t, `^E\d{4} [\d:.]+ +\d+ logs_test.go:\d+\] "Cannot store" err="disk full" pod="dock/web" podUID="1-2"$`, lines[0])
-	require.Regexp(t, `^I.* logs_test.go:\d+\] "Ready" node="edge" count=2$`, lines[1])
+	require.Regexp(t, `^E\d{4} [\d:.]+ +\d+ setup_test.go:\d+\] "Cannot store" err="disk full" pod="dock/web" podUID="1-2"$`, lines[0])
+	require.Regexp(t, `^I.* setup_test.go:\d+\] "Ready" node="edge" count=2$`, lines[1])
 	require.Contains(t, out.String(), `W`)
 	require.Regexp(t, `(?m)^W.*\] "old way"$`, out.String())
-	require.Regexp(t, `(?m)^W.* logs_test.go:\d+\] "Event" pod="dock/web"`, out.String())
+	require.Regexp(t, `(?m)^W.* setup_test.go:\d+\] "Event" pod="dock/web"`, out.String())
 	require.NotContains(t, out.String(), "hidden")
 }
 
@@ -112,7 +112,7 @@ func TestVerbosityWhileRunning(t *testing.T) {
 	require.NotContains(t, out.String(), "four")
 	require.ErrorContains(t, SetVerbosity(11), "cannot set the log verbosity to 11: must be from 0 to 10")
 	_, err := Setup(t.Context(), Options{Format: "xml"})
-	require.ErrorContains(t, err, `cannot log in the format "xml": it is text or json`)
+	require.ErrorContains(t, err, `cannot log in the format "xml": must be text or json`)
 	_, err = Setup(t.Context(), Options{Format: Text, Verbosity: -1})
 	require.ErrorContains(t, err, "cannot set the log verbosity")
 }
