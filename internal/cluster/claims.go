@@ -18,15 +18,15 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// claimRetry is how soon a claim is looked at again that has no volume yet. One that has a volume keeps it.
+// claimRetry is the polling period for an unbound claim. A bound claim is not read again.
 const claimRetry = 3 * time.Second
 
-// volumeRetry is how soon a PersistentVolume is read again that an administrator has to correct.
+// volumeRetry is the polling period for an invalid PersistentVolume, which an administrator may correct.
 const volumeRetry = 30 * time.Second
 
 // claimsOf returns the requests for the claims of a pod, by pod.ResolvedClaimName.
-func claimsOf(client *kubeclient.Client, p *corev1.Pod) asks[*corev1.PersistentVolumeClaim] {
-	out := asks[*corev1.PersistentVolumeClaim]{}
+func claimsOf(client *kubeclient.Client, p *corev1.Pod) fetchFuncs[*corev1.PersistentVolumeClaim] {
+	out := fetchFuncs[*corev1.PersistentVolumeClaim]{}
 	for i := range p.Spec.Volumes {
 		v := &p.Spec.Volumes[i]
 		name, _, ok := pod.ClaimOf(p, v)
@@ -45,10 +45,10 @@ func claimsOf(client *kubeclient.Client, p *corev1.Pod) asks[*corev1.PersistentV
 // resolveClaim returns a claim whose annotations describe its volume, or why it cannot be mounted, and when to read it again.
 func resolveClaim(
 	ctx context.Context, client *kubeclient.Client, p *corev1.Pod, name string, mustOwn bool,
-) (out *corev1.PersistentVolumeClaim, again time.Time, _ error) {
-	marks := map[string]string{pod.SourceAnnotation: pod.ClusterSource}
+) (out *corev1.PersistentVolumeClaim, refreshAt time.Time, _ error) {
+	annotations := map[string]string{pod.SourceAnnotation: pod.ClusterSource}
 	out = &corev1.PersistentVolumeClaim{
-		ObjectMeta: metav1.ObjectMeta{Namespace: p.Namespace, Name: pod.ResolvedClaimName(p, name), Annotations: marks},
+		ObjectMeta: metav1.ObjectMeta{Namespace: p.Namespace, Name: pod.ResolvedClaimName(p, name), Annotations: annotations},
 	}
 	claim, volume, err := readClaim(ctx, client, types.NamespacedName{Namespace: p.Namespace, Name: name})
 	if err == nil && mustOwn {
@@ -57,11 +57,11 @@ func resolveClaim(
 		}
 	}
 	if unbound, is := errors.AsType[unboundError](err); is {
-		marks[pod.VolumeProblemAnnotation] = string(unbound)
+		annotations[pod.VolumeProblemAnnotation] = string(unbound)
 		return out, time.Now().Add(claimRetry), nil
 	}
 	if err != nil {
-		return nil, again, err
+		return nil, refreshAt, err
 	}
 	v := claims.VolumeOf(volume)
 	out.Spec.VolumeName = volume.Name
@@ -70,14 +70,14 @@ func resolveClaim(
 		pod.VolumeProblemAnnotation: unusable(volume),
 	} {
 		if value != "" {
-			marks[annotation] = value
+			annotations[annotation] = value
 		}
 	}
-	marks[pod.VolumeTypeAnnotation] = v.Type
-	if _, err := v.GroupID(); err != nil || v.Path != "" && marks[pod.VolumeProblemAnnotation] != "" {
-		again = time.Now().Add(volumeRetry)
+	annotations[pod.VolumeTypeAnnotation] = v.Type
+	if _, err := v.GroupID(); err != nil || v.Path != "" && annotations[pod.VolumeProblemAnnotation] != "" {
+		refreshAt = time.Now().Add(volumeRetry)
 	}
-	return out, again, nil
+	return out, refreshAt, nil
 }
 
 // unusable returns why a PersistentVolume cannot be mounted, or "".
@@ -105,11 +105,11 @@ func readClaim(
 	claim, volume := &corev1.PersistentVolumeClaim{}, &corev1.PersistentVolume{}
 	switch err := client.Core.Get().Namespace(key.Namespace).Resource("persistentvolumeclaims").Name(key.Name).Do(ctx).Into(claim); {
 	case apierrors.IsNotFound(err):
-		return nil, nil, unboundError(fmt.Sprintf("PersistentVolumeClaim %s is not there", key))
+		return nil, nil, unboundError(fmt.Sprintf("PersistentVolumeClaim %s not found", key))
 	case err != nil:
 		return nil, nil, fmt.Errorf("cannot read PersistentVolumeClaim %s: %w", key, err)
 	case claim.Status.Phase != corev1.ClaimBound || claim.Spec.VolumeName == "":
-		return nil, nil, unboundError(fmt.Sprintf("PersistentVolumeClaim %s has no volume yet", key))
+		return nil, nil, unboundError(fmt.Sprintf("PersistentVolumeClaim %s is not bound yet", key))
 	}
 	if err := client.Core.Get().Resource("persistentvolumes").Name(claim.Spec.VolumeName).Do(ctx).Into(volume); err != nil {
 		return nil, nil, fmt.Errorf("cannot read PersistentVolume %s of claim %s: %w", claim.Spec.VolumeName, key, err)

@@ -21,12 +21,12 @@ func TestClaimCarriesGroupAndRefusesMountOptions(t *testing.T) {
 		},
 	}
 	claim := &corev1.PersistentVolumeClaim{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "data"}}
-	onStage(t, func(s *stage) {
+	withFixture(t, func(s *fixture) {
 		s.api.Create(volume)
 		s.api.Create(claim)
 		s.api.Update(claim, func() { claim.Spec.VolumeName, claim.Status.Phase = volume.Name, corev1.ClaimBound })
-		s.api.Create(with("db", fromClaim("data")))
-	}, func(s *stage) {
+		s.api.Create(podWithVolume("db", fromClaim("data")))
+	}, func(s *fixture) {
 		delivered := func() map[string]string {
 			return objects.Of[*corev1.PersistentVolumeClaim](s.set().Objects)[0].Annotations
 		}
@@ -42,7 +42,7 @@ func TestClaimCarriesGroupAndRefusesMountOptions(t *testing.T) {
 }
 
 // claim returns the annotations of a claim as it is delivered to a pod.
-func (s *stage) claim(podName, name string) map[string]string {
+func (s *fixture) claim(podName, name string) map[string]string {
 	s.Helper()
 	for _, c := range objects.Of[*corev1.PersistentVolumeClaim](s.set().Objects) {
 		if c.Name == pod.ResolvedClaimName(s.pod(podName), name) {
@@ -54,7 +54,7 @@ func (s *stage) claim(podName, name string) map[string]string {
 }
 
 // bind creates a claim that is bound to a new hostPath volume at /VOLUME.
-func (s *stage) bind(name, volume string, owners ...metav1.OwnerReference) *corev1.PersistentVolumeClaim {
+func (s *fixture) bind(name, volume string, owners ...metav1.OwnerReference) *corev1.PersistentVolumeClaim {
 	claim := &corev1.PersistentVolumeClaim{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: name, OwnerReferences: owners}}
 	s.api.Create(claim)
 	s.api.Create(&corev1.PersistentVolume{ObjectMeta: metav1.ObjectMeta{Name: volume}, Spec: corev1.PersistentVolumeSpec{
@@ -66,26 +66,26 @@ func (s *stage) bind(name, volume string, owners ...metav1.OwnerReference) *core
 }
 
 func TestRecreatedClaimHasItsNewVolume(t *testing.T) {
-	onStage(t, nil, func(s *stage) {
+	withFixture(t, nil, func(s *fixture) {
 		claim := s.bind("data", "old")
-		s.api.Create(with("first", fromClaim("data")))
+		s.api.Create(podWithVolume("first", fromClaim("data")))
 		s.settle()
 		s.api.DeleteNow(claim)
 		claim = s.bind("data", "new")
-		s.api.Create(with("second", fromClaim("data")))
+		s.api.Create(podWithVolume("second", fromClaim("data")))
 		s.settle()
 		require.Equal(s, "/old", s.claim("first", "data")[pod.VolumePathAnnotation])
 		require.Equal(s, "/new", s.claim("second", "data")[pod.VolumePathAnnotation])
 
 		s.api.Update(claim, func() { claim.Spec.VolumeName = "old" })
-		s.api.Create(with("third", fromClaim("data")))
+		s.api.Create(podWithVolume("third", fromClaim("data")))
 		s.settle()
 		require.Contains(s, s.claim("third", "data")[pod.VolumeProblemAnnotation], "PersistentVolume old of claim shop/data is bound to another claim")
 	})
 }
 
 func TestEphemeralClaimMustBelongToItsPod(t *testing.T) {
-	onStage(t, nil, func(s *stage) {
+	withFixture(t, nil, func(s *fixture) {
 		foreign := s.bind("web-scratch", "foreign")
 		p := newPod("web")
 		p.Spec.Volumes = []corev1.Volume{{Name: "scratch", VolumeSource: corev1.VolumeSource{Ephemeral: &corev1.EphemeralVolumeSource{}}}}

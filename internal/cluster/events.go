@@ -17,15 +17,14 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// EventLog has the events of the node.
+// EventLog is the node's event log.
 type EventLog interface {
 	// Since returns the events that changed after a revision, the revision of the newest change, and a channel that
 	// is closed at the next one.
 	Since(revision uint64) (changed []corev1.Event, newest uint64, next <-chan struct{})
 }
 
-// sendEvents sends the events of pods and of the node until ctx ends. Those that happen while the API server is away are
-// sent later, in their order.
+// sendEvents sends pod and node events in order until ctx is done. They queue up while the API server is unreachable.
 func (r *Reporter) sendEvents(ctx context.Context, log EventLog, from uint64, sent func(revision uint64)) {
 	for {
 		changed, newest, next := log.Since(from)
@@ -46,29 +45,29 @@ func (r *Reporter) sendEvents(ctx context.Context, log EventLog, from uint64, se
 	}
 }
 
-// sendEvent tries until the API server has taken or refused an event. It returns false when ctx ended first.
+// sendEvent retries until the API server accepts or rejects an event. It returns false if ctx is done first.
 func (r *Reporter) sendEvent(ctx context.Context, e *corev1.Event) bool {
-	if !r.involve(e) {
+	if !r.toClusterEvent(e) {
 		return true
 	}
-	retry := wait.Backoff{Duration: retryFirst, Cap: retryLast, Factor: 2, Steps: math.MaxInt}
+	retry := wait.Backoff{Duration: initialRetryDelay, Cap: maxRetryDelay, Factor: 2, Steps: math.MaxInt}
 	var logged sync.Once
 	_ = retry.DelayFunc().Until(ctx, true, true, func(ctx context.Context) (bool, error) { // fails only with ctx
 		err := r.putEvent(ctx, e)
-		if err != nil && !refused(err) {
+		if err != nil && !isPermanent(err) {
 			logged.Do(func() { klog.ErrorS(err, "Cannot send events to the API server; trying again") })
 			return false, nil
 		}
-		if err != nil { // such as for a namespace that is gone
-			klog.V(3).InfoS("The API server does not take an event", "event", e.Name, "reason", e.Reason, "err", err)
+		if err != nil { // for example, the namespace was deleted
+			klog.V(3).InfoS("The API server rejected an event", "event", e.Name, "reason", e.Reason, "err", err)
 		}
 		return true, nil
 	})
 	return ctx.Err() == nil
 }
 
-// refused reports whether the API server answered, and will say the same if it is asked again.
-func refused(err error) bool {
+// isPermanent reports whether an API error is permanent.
+func isPermanent(err error) bool {
 	switch apierrors.ReasonForError(err) {
 	case metav1.StatusReasonUnknown, metav1.StatusReasonServerTimeout, metav1.StatusReasonTooManyRequests,
 		metav1.StatusReasonInternalError, metav1.StatusReasonServiceUnavailable, metav1.StatusReasonTimeout:
@@ -80,15 +79,15 @@ func refused(err error) bool {
 	}
 }
 
-// involve makes an event one of the cluster, and reports whether it is about something that the cluster knows.
-func (r *Reporter) involve(e *corev1.Event) bool {
-	about := &e.InvolvedObject
-	switch about.Kind {
+// toClusterEvent rewrites an event's object reference for the cluster. It returns false if the cluster has no such object.
+func (r *Reporter) toClusterEvent(e *corev1.Event) bool {
+	ref := &e.InvolvedObject
+	switch ref.Kind {
 	case "Node":
-		e.Namespace, about.UID = corev1.NamespaceDefault, types.UID(about.Name) // by which kubectl looks for them
+		e.Namespace, ref.UID = corev1.NamespaceDefault, types.UID(ref.Name) // as kubectl describe expects
 	case "Pod":
-		if r.local(about.UID) { // kubectl looks for the name of the mirror pod, and for the UID of the one that it shows
-			about.Name = pod.MirrorName(about.Name, r.source.node)
+		if r.isStatic(ref.UID) { // kubectl selects by the mirror pod's name and the static pod's UID
+			ref.Name = pod.MirrorName(ref.Name, r.source.node)
 		}
 	default:
 		return false
@@ -97,15 +96,15 @@ func (r *Reporter) involve(e *corev1.Event) bool {
 	return true
 }
 
-// local reports whether a pod is one of the machine itself.
-func (r *Reporter) local(uid types.UID) bool {
+// isStatic reports whether a UID is that of a static pod.
+func (r *Reporter) isStatic(uid types.UID) bool {
 	r.mu.Lock()
 	t, known := r.pods[uid]
 	r.mu.Unlock()
 	return known && !pod.FromCluster(t.pod) || r.source.Mirror(uid) != nil
 }
 
-// putEvent makes an event, or says that it happened again.
+// putEvent creates an event, or patches the count of a repeated one.
 func (r *Reporter) putEvent(ctx context.Context, e *corev1.Event) error {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
@@ -120,7 +119,7 @@ func (r *Reporter) putEvent(ctx context.Context, e *corev1.Event) error {
 		}
 	}
 	err := r.client.Core.Post().Namespace(e.Namespace).Resource("events").Body(e).Do(ctx).Error()
-	if apierrors.IsAlreadyExists(err) { // the answer to the last try was lost
+	if apierrors.IsAlreadyExists(err) { // the previous response was lost
 		return nil
 	}
 	return err

@@ -12,8 +12,8 @@ import (
 	"nodelet.dev/nodelet/internal/test/fakeapi"
 )
 
-// told returns the events that the API server has, as "reason object", the newest last.
-func (s *stage) told() []string {
+// apiEvents returns the events that the API server has, as "reason object", the newest last.
+func (s *fixture) apiEvents() []string {
 	s.Helper()
 	var list corev1.EventList
 	s.api.List(&list)
@@ -25,14 +25,14 @@ func (s *stage) told() []string {
 	return out
 }
 
-// TestEvents: events come in their order, also after an outage, and one that happens again is counted.
+// TestEvents checks that events are sent in order, even after an outage, and that repeats are counted.
 func TestEvents(t *testing.T) {
-	onStage(t, func(s *stage) { s.api.Create(newPod("web")) }, func(s *stage) {
+	withFixture(t, func(s *fixture) { s.api.Create(newPod("web")) }, func(s *fixture) {
 		web := s.pod("web")
 		s.events.Pod(web, "main", corev1.EventTypeNormal, "Started", "Started container main")
 		s.events.Node(corev1.EventTypeNormal, "Starting", "The agent starts")
 		s.settle()
-		require.ElementsMatch(s, []string{"Started web", "Starting edge"}, s.told())
+		require.ElementsMatch(s, []string{"Started web", "Starting edge"}, s.apiEvents())
 
 		s.api.Stop()
 		for _, reason := range []string{"Pulling", "Failed", "BackOff", "Failed", "Failed"} {
@@ -42,7 +42,7 @@ func TestEvents(t *testing.T) {
 		before := len(s.api.Requests())
 		s.api.Start()
 		s.settle()
-		require.Equal(s, []string{"Pulling web", "Failed web", "BackOff web"}, s.told()[2:])
+		require.Equal(s, []string{"Pulling web", "Failed web", "BackOff web"}, s.apiEvents()[2:])
 		require.Len(s, s.requests(before, "events", http.MethodPost), 3, "each of them once")
 
 		before = len(s.api.Requests())
@@ -58,9 +58,9 @@ func TestEvents(t *testing.T) {
 	})
 }
 
-// TestRefusedEvent: an event that the API server does not take holds up no other, and a lost reply doubles none.
+// TestRefusedEvent checks that a rejected event blocks no other, and that a lost response causes no duplicate.
 func TestRefusedEvent(t *testing.T) {
-	onStage(t, func(s *stage) { s.api.Create(newPod("web")) }, func(s *stage) {
+	withFixture(t, func(s *fixture) { s.api.Create(newPod("web")) }, func(s *fixture) {
 		web := s.pod("web")
 		s.api.Fail(fakeapi.Fault{Method: http.MethodPost, Path: "/events$", Code: http.StatusForbidden, Times: 1})
 		s.events.Pod(web, "", corev1.EventTypeNormal, "Refused", "Its namespace ends")
@@ -68,22 +68,22 @@ func TestRefusedEvent(t *testing.T) {
 		s.api.Fail(fakeapi.Fault{Method: http.MethodPost, Path: "/events$", DropAfter: true, Times: 1})
 		s.events.Pod(web, "", corev1.EventTypeNormal, "Taken", "The reply is lost")
 		s.settle()
-		require.Equal(s, []string{"Taken web"}, s.told())
+		require.Equal(s, []string{"Taken web"}, s.apiEvents())
 		_, newest, _ := s.events.Since(0)
 		require.Equal(s, newest, s.sent.Load())
 	})
 }
 
-// TestLocalEvents: kubectl looks for the events of a mirror pod by the name of that, and by the UID of the local pod.
+// TestLocalEvents checks that a static pod's events have the mirror pod's name and the static pod's UID.
 func TestLocalEvents(t *testing.T) {
-	onStage(t, nil, func(s *stage) {
-		proxy := local("proxy")
+	withFixture(t, nil, func(s *fixture) {
+		proxy := staticPod("proxy")
 		s.put(proxy, corev1.PodRunning)
 		s.events.Add(events.Pod(proxy, ""), corev1.EventTypeNormal, "Started", "Before the cluster has a pod for it")
 		s.settle()
 		s.events.Add(events.Pod(proxy, ""), corev1.EventTypeNormal, "Killing", "With one")
 		s.settle()
-		require.Equal(s, []string{"Started proxy-edge", "Killing proxy-edge"}, s.told())
+		require.Equal(s, []string{"Started proxy-edge", "Killing proxy-edge"}, s.apiEvents())
 		var list corev1.EventList
 		s.api.List(&list)
 		for _, e := range list.Items {
@@ -93,10 +93,10 @@ func TestLocalEvents(t *testing.T) {
 }
 
 func TestUnauthorizedEventIsRetried(t *testing.T) {
-	onStage(t, func(s *stage) { s.api.Create(newPod("web")) }, func(s *stage) {
+	withFixture(t, func(s *fixture) { s.api.Create(newPod("web")) }, func(s *fixture) {
 		s.api.Fail(fakeapi.Fault{Method: http.MethodPost, Path: "/events$", Code: http.StatusUnauthorized, Times: 3})
 		s.events.Pod(s.pod("web"), "", corev1.EventTypeNormal, "Started", "The certificate has expired")
 		s.settle()
-		require.Equal(s, []string{"Started web"}, s.told())
+		require.Equal(s, []string{"Started web"}, s.apiEvents())
 	})
 }

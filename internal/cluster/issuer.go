@@ -24,18 +24,18 @@ type issuer struct {
 // issued is the content of one volume source.
 type issued struct {
 	data map[string][]byte
-	// problem says why data is nil. The volume reports it.
-	problem string
-	again   time.Time
+	// problem explains why data is nil. The volume reports it.
+	problem   string
+	refreshAt time.Time
 }
 
 func unavailable(retry time.Duration, format string, args ...any) issued {
-	return issued{problem: fmt.Sprintf(format, args...), again: time.Now().Add(retry)}
+	return issued{problem: fmt.Sprintf(format, args...), refreshAt: time.Now().Add(retry)}
 }
 
-// asks returns the requests for the volumes of a pod.
-func (i *issuer) asks(p *corev1.Pod) asks[*corev1.Secret] {
-	out := asks[*corev1.Secret]{}
+// fetchFuncs returns the fetch functions for a pod's projected volumes.
+func (i *issuer) fetchFuncs(p *corev1.Pod) fetchFuncs[*corev1.Secret] {
+	out := fetchFuncs[*corev1.Secret]{}
 	for name, source := range pod.IssuedSources(p) {
 		key := types.NamespacedName{Namespace: p.Namespace, Name: name}
 		if source.PodCertificate != nil && i.certificates[key] == nil {
@@ -52,18 +52,18 @@ func (i *issuer) asks(p *corev1.Pod) asks[*corev1.Secret] {
 			default:
 				got, err = i.token(ctx, p, source.ServiceAccountToken)
 			}
-			marks := map[string]string{pod.SourceAnnotation: pod.ClusterSource}
+			annotations := map[string]string{pod.SourceAnnotation: pod.ClusterSource}
 			if got.data == nil {
-				marks[pod.VolumeProblemAnnotation] = got.problem
+				annotations[pod.VolumeProblemAnnotation] = got.problem
 			}
-			return &corev1.Secret{ObjectMeta: metav1.ObjectMeta{Namespace: key.Namespace, Name: name, Annotations: marks}, Data: got.data},
-				got.again, err
+			return &corev1.Secret{ObjectMeta: metav1.ObjectMeta{Namespace: key.Namespace, Name: name, Annotations: annotations}, Data: got.data},
+				got.refreshAt, err
 		}
 	}
 	return out
 }
 
 // keepOnly forgets the certificates that no pod needs any more.
-func (i *issuer) keepOnly(wanted asks[*corev1.Secret]) {
-	maps.DeleteFunc(i.certificates, func(key types.NamespacedName, _ *podCertificate) bool { return wanted[key] == nil })
+func (i *issuer) keepOnly(desired fetchFuncs[*corev1.Secret]) {
+	maps.DeleteFunc(i.certificates, func(key types.NamespacedName, _ *podCertificate) bool { return desired[key] == nil })
 }

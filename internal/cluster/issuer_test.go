@@ -17,7 +17,7 @@ import (
 )
 
 func projecting(s corev1.VolumeProjection) *corev1.Pod {
-	return with("web", corev1.VolumeSource{Projected: &corev1.ProjectedVolumeSource{Sources: []corev1.VolumeProjection{s}}})
+	return podWithVolume("web", corev1.VolumeSource{Projected: &corev1.ProjectedVolumeSource{Sources: []corev1.VolumeProjection{s}}})
 }
 
 func pemOf(contents ...string) string {
@@ -30,7 +30,7 @@ func pemOf(contents ...string) string {
 
 // issued returns the certificates and the problem of the only issued source. The pod is delivered in either case, so
 // that it gets a status and an event.
-func (s *stage) issued() (certificates, problem string) {
+func (s *fixture) issued() (certificates, problem string) {
 	s.Helper()
 	require.Equal(s, "web", names(s.set()))
 	secrets := objects.Of[*corev1.Secret](s.set().Objects)
@@ -60,12 +60,12 @@ func TestTrustBundleSelection(t *testing.T) {
 		"missing":          {selection{Name: new("none")}, "", `no ClusterTrustBundle has the name "none"`},
 	} {
 		t.Run(name, func(t *testing.T) {
-			onStage(t, func(s *stage) {
+			withFixture(t, func(s *fixture) {
 				s.api.Create(bundle("one", "a/b", "live", "a comment\n"+pemOf("b", "a")))
 				s.api.Create(bundle("two", "a/b", "next", pemOf("b", "c")))
 				s.api.Create(bundle("foreign", "c/d", "live", pemOf("d")))
 				s.api.Create(projecting(corev1.VolumeProjection{ClusterTrustBundle: &c.selection}))
-			}, func(s *stage) {
+			}, func(s *fixture) {
 				got, problem := s.issued()
 				require.Equal(s, []string{c.want, c.problem}, []string{got, problem})
 			})
@@ -75,9 +75,9 @@ func TestTrustBundleSelection(t *testing.T) {
 
 func TestTrustBundleFollowsChangesAndSurvivesOutages(t *testing.T) {
 	b := bundle("one", "", "", pemOf("a"))
-	onStage(t, func(s *stage) {
+	withFixture(t, func(s *fixture) {
 		s.api.Create(projecting(corev1.VolumeProjection{ClusterTrustBundle: &corev1.ClusterTrustBundleProjection{Name: &b.Name}}))
-	}, func(s *stage) {
+	}, func(s *fixture) {
 		is := func(want string) {
 			s.settle()
 			got, _ := s.issued()
@@ -97,7 +97,7 @@ func TestTrustBundleFollowsChangesAndSurvivesOutages(t *testing.T) {
 }
 
 // pendingRequest returns the only PodCertificateRequest that no signer has answered.
-func (s *stage) pendingRequest() *certificatesv1.PodCertificateRequest {
+func (s *fixture) pendingRequest() *certificatesv1.PodCertificateRequest {
 	s.Helper()
 	var all certificatesv1.PodCertificateRequestList
 	s.api.List(&all)
@@ -113,12 +113,12 @@ func (s *stage) pendingRequest() *certificatesv1.PodCertificateRequest {
 
 func TestPodCertificateIsIssuedRenewedAndRefused(t *testing.T) {
 	account := &corev1.ServiceAccount{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "default"}}
-	onStage(t, func(s *stage) {
+	withFixture(t, func(s *fixture) {
 		s.api.Create(account)
 		s.api.Create(projecting(corev1.VolumeProjection{PodCertificate: &corev1.PodCertificateProjection{
 			SignerName: "a/b", KeyType: "ECDSAP256", CredentialBundlePath: "bundle", UserAnnotations: map[string]string{"a/c": "d"},
 		}}))
-	}, func(s *stage) {
+	}, func(s *fixture) {
 		answer := func(condition, chain string) {
 			r := s.pendingRequest()
 			s.api.Update(r, func() {
@@ -148,7 +148,7 @@ func TestPodCertificateIsIssuedRenewedAndRefused(t *testing.T) {
 		is(pemOf("leaf", "ca"), "^$")
 		answer(certificatesv1.PodCertificateRequestConditionTypeDenied, "")
 		is("", "signer a/b refused .*: Policy: no")
-		time.Sleep(refusedEvery)
+		time.Sleep(deniedRetry)
 		answer(certificatesv1.PodCertificateRequestConditionTypeIssued, pemOf("next"))
 		is(pemOf("next"), "^$")
 	})

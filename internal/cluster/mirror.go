@@ -16,9 +16,9 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// mirror returns the pod by which a cluster sees one of the machine itself. A node may create none that refers to
-// objects of the cluster, and those of the machine are not there: what refers to them is left out.
-func mirror(p *corev1.Pod, node *corev1.Node) *corev1.Pod {
+// newMirrorPod returns the mirror pod of a static pod. References to API objects are removed, because NodeRestriction forbids
+// them and the local objects do not exist in the cluster.
+func newMirrorPod(p *corev1.Pod, node *corev1.Node) *corev1.Pod {
 	out := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{
 		Namespace: p.Namespace, Name: pod.MirrorName(p.Name, node.Name), Labels: p.Labels,
 		Annotations: map[string]string{corev1.MirrorPodAnnotationKey: string(p.UID), pod.SourceAnnotation: pod.Source(p)},
@@ -98,68 +98,68 @@ func hashOf(p *corev1.Pod) string {
 	return strconv.FormatUint(h.Sum64(), 16)
 }
 
-// hashAnnotation says on a mirror pod what it was made of: the API server adds to it.
+// hashAnnotation identifies the version of a mirror pod, whose spec the API server modifies.
 const hashAnnotation = "kubernetes.io/config.hash"
 
-// shows reports whether a pod of the cluster is the wanted mirror, and stays. During an image swap any version does:
-// kubeadm takes a new hash with the phase Running as proof that the new image runs.
-func shows(there, want *corev1.Pod, swapping bool) bool {
-	return there != nil && there.DeletionTimestamp == nil &&
-		there.Annotations[corev1.MirrorPodAnnotationKey] == want.Annotations[corev1.MirrorPodAnnotationKey] &&
-		(swapping || there.Annotations[hashAnnotation] == want.Annotations[hashAnnotation])
+// isCurrentMirror reports whether an existing pod is the desired mirror pod and is not being deleted. During an image swap any
+// version matches, because kubeadm takes a new hash with the phase Running as proof that the new image runs.
+func isCurrentMirror(existing, want *corev1.Pod, swapping bool) bool {
+	return existing != nil && existing.DeletionTimestamp == nil &&
+		existing.Annotations[corev1.MirrorPodAnnotationKey] == want.Annotations[corev1.MirrorPodAnnotationKey] &&
+		(swapping || existing.Annotations[hashAnnotation] == want.Annotations[hashAnnotation])
 }
 
-// mirrored returns the pod by which the cluster sees a local one, and makes it if there is none. One of another version
-// of that pod, or that somebody deletes, is replaced: a node may not change it.
-func (r *Reporter) mirrored(ctx context.Context, p *corev1.Pod) (*corev1.Pod, error) {
+// ensureMirror returns a static pod's mirror pod, creating it if needed. An outdated or terminating one is recreated,
+// because a node may not update it.
+func (r *Reporter) ensureMirror(ctx context.Context, p *corev1.Pod) (*corev1.Pod, error) {
 	node := r.node.Load()
 	if node == nil {
-		return nil, fmt.Errorf("cannot show pod %s in the cluster: the node is not registered yet", pod.KeyOf(p))
+		return nil, fmt.Errorf("cannot create the mirror pod of %s: the node is not registered yet", pod.KeyOf(p))
 	}
 	r.mu.Lock()
 	status := r.pods[p.UID].status
 	r.mu.Unlock()
 	current, swapping := withCurrentImages(p, status)
-	want := mirror(current, node)
-	if m := r.source.Mirror(p.UID); shows(m, want, swapping) {
+	want := newMirrorPod(current, node)
+	if m := r.source.Mirror(p.UID); isCurrentMirror(m, want, swapping) {
 		return m, nil
 	}
-	made, err := r.create(ctx, want)
+	created, err := r.create(ctx, want)
 	if apierrors.IsAlreadyExists(err) {
-		there := &corev1.Pod{}
-		err = r.client.Core.Get().Namespace(want.Namespace).Resource("pods").Name(want.Name).Do(ctx).Into(there)
+		existing := &corev1.Pod{}
+		err = r.client.Core.Get().Namespace(want.Namespace).Resource("pods").Name(want.Name).Do(ctx).Into(existing)
 		switch {
 		case err != nil:
-		case shows(there, want, swapping): // the answer to the last try was lost
-			return there, nil
-		case there.Annotations[corev1.MirrorPodAnnotationKey] == "":
+		case isCurrentMirror(existing, want, swapping): // the previous response was lost
+			return existing, nil
+		case existing.Annotations[corev1.MirrorPodAnnotationKey] == "":
 			err = fmt.Errorf("the cluster has another pod %s", want.Name)
 		default:
-			if err = r.remove(ctx, there); err == nil {
-				made, err = r.create(ctx, want)
+			if err = r.remove(ctx, existing); err == nil {
+				created, err = r.create(ctx, want)
 			}
 		}
 	}
 	if err != nil {
-		return nil, fmt.Errorf("cannot show pod %s in the cluster: %w", pod.KeyOf(p), err)
+		return nil, fmt.Errorf("cannot create the mirror pod of %s: %w", pod.KeyOf(p), err)
 	}
-	return made, nil
+	return created, nil
 }
 
 // create creates a mirror pod, without its priority class if only this machine defines that class.
 func (r *Reporter) create(ctx context.Context, want *corev1.Pod) (*corev1.Pod, error) {
-	made := &corev1.Pod{}
-	err := r.client.Core.Post().Namespace(want.Namespace).Resource("pods").Body(want).Do(ctx).Into(made)
+	created := &corev1.Pod{}
+	err := r.client.Core.Post().Namespace(want.Namespace).Resource("pods").Body(want).Do(ctx).Into(created)
 	class := want.Spec.PriorityClassName
 	if _, system := pod.SystemPriority(class); apierrors.IsForbidden(err) && class != "" && !system {
 		want = want.DeepCopy()
 		want.Spec.PriorityClassName = ""
 		return r.create(ctx, want)
 	}
-	return made, err
+	return created, err
 }
 
-// Mirror returns the pod by which the cluster sees a local one of a UID, nil when it has none.
+// Mirror returns the mirror pod of a static pod, or nil.
 func (s *Source) Mirror(uid types.UID) *corev1.Pod {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -171,7 +171,7 @@ func (s *Source) Mirror(uid types.UID) *corev1.Pod {
 	return nil
 }
 
-// mirrors returns the pods by which the cluster sees local ones.
+// mirrors returns the node's mirror pods.
 func (s *Source) mirrors() []*corev1.Pod {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -13,8 +13,8 @@ import (
 	"nodelet.dev/nodelet/internal/test/fakeapi"
 )
 
-// showsLocal checks that the cluster sees the local pod "proxy", and returns how.
-func (s *stage) showsLocal() *corev1.Pod {
+// requireMirror returns the mirror pod of the static pod "proxy".
+func (s *fixture) requireMirror() *corev1.Pod {
 	s.Helper()
 	m := s.stored("proxy-edge")
 	require.Equal(s, "uid-of-proxy", m.Annotations[corev1.MirrorPodAnnotationKey])
@@ -24,93 +24,93 @@ func (s *stage) showsLocal() *corev1.Pod {
 	return m
 }
 
-// TestMirror: a pod of the machine itself is shown by another one, as long as it is there and whatever is done to that.
+// TestMirror checks that a mirror pod exists for as long as its static pod, even if it is deleted.
 func TestMirror(t *testing.T) {
-	onStage(t, nil, func(s *stage) {
+	withFixture(t, nil, func(s *fixture) {
 		s.complete.Store(true)
-		proxy := local("proxy")
+		proxy := staticPod("proxy")
 		s.put(proxy, corev1.PodRunning)
 		s.settle()
-		first := s.showsLocal()
+		first := s.requireMirror()
 		require.Empty(s, names(s.set()), "the node does not run it twice")
 
 		s.api.DeleteNow(first)
 		s.settle()
-		second := s.showsLocal()
+		second := s.requireMirror()
 		require.NotEqual(s, first.UID, second.UID)
 
 		s.api.DeleteNow(second)
 		synctest.Wait()
 		s.put(proxy, corev1.PodRunning)
 		s.settle()
-		third := s.showsLocal()
+		third := s.requireMirror()
 
 		s.api.Delete(third)
 		s.settle()
-		require.NotEqual(s, third.UID, s.showsLocal().UID)
-		s.rests()
+		require.NotEqual(s, third.UID, s.requireMirror().UID)
+		s.requireIdle()
 
-		fourth, next := s.showsLocal(), s.another()
+		fourth, next := s.requireMirror(), s.restartedReporter()
 		next.SetNode(s.reporter.node.Load())
 		next.Put(&podsync.Report{Pod: proxy, Status: &corev1.PodStatus{Phase: corev1.PodRunning}})
-		require.NoError(s, next.report(s.Context(), proxy.UID))
+		require.NoError(s, next.syncPod(s.Context(), proxy.UID))
 		next.queue.ShutDown()
-		require.Equal(s, fourth.UID, s.showsLocal().UID, "another agent goes on with it")
+		require.Equal(s, fourth.UID, s.requireMirror().UID, "a restarted agent reuses it")
 
 		s.reporter.Forget(proxy.UID)
 		s.settle()
 		require.False(s, s.api.Get(newPod("proxy-edge")))
-		s.rests()
+		s.requireIdle()
 	})
 }
 
-// TestMirrorChanges: what the cluster sees of a local pod follows its manifest, also where that changes in place.
+// TestMirrorChanges checks that a mirror pod follows its manifest, including in-place updates.
 func TestMirrorChanges(t *testing.T) {
-	onStage(t, nil, func(s *stage) {
-		s.put(local("proxy"), corev1.PodRunning)
+	withFixture(t, nil, func(s *fixture) {
+		s.put(staticPod("proxy"), corev1.PodRunning)
 		s.settle()
-		require.Equal(s, "app:1", s.showsLocal().Spec.Containers[0].Image)
-		next := local("proxy")
+		require.Equal(s, "app:1", s.requireMirror().Spec.Containers[0].Image)
+		next := staticPod("proxy")
 		next.Spec.Containers[0].Image = "app:2"
 		s.put(next, corev1.PodRunning)
 		s.settle()
-		require.Equal(s, "app:2", s.showsLocal().Spec.Containers[0].Image)
-		s.rests()
+		require.Equal(s, "app:2", s.requireMirror().Spec.Containers[0].Image)
+		s.requireIdle()
 	})
 }
 
-// TestOrphanedMirrors: mirrors of pods that went while the agent was away are removed, once all pods are known.
+// TestOrphanedMirrors checks that orphans are deleted once all static pods are known.
 func TestOrphanedMirrors(t *testing.T) {
 	mirrorOf := func(name string) *corev1.Pod {
 		p := newPod(name + "-edge")
 		p.Annotations = map[string]string{corev1.MirrorPodAnnotationKey: "uid-of-" + name}
 		return p
 	}
-	onStage(t, func(s *stage) {
+	withFixture(t, func(s *fixture) {
 		s.api.Create(mirrorOf("proxy"))
 		s.api.Create(mirrorOf("gone"))
-	}, func(s *stage) {
+	}, func(s *fixture) {
 		s.stored("gone-edge")
-		s.put(local("proxy"), corev1.PodRunning)
+		s.put(staticPod("proxy"), corev1.PodRunning)
 		s.complete.Store(true)
 		s.settle()
 		require.False(s, s.api.Get(newPod("gone-edge")))
-		s.showsLocal()
-		s.rests()
+		s.requireMirror()
+		s.requireIdle()
 	})
 }
 
-// TestLateLocalPod: a pod that becomes known while mirrors are looked through is not taken for one that is gone.
+// TestLateLocalPod checks that a pod added during the orphan check keeps its mirror pod.
 func TestLateLocalPod(t *testing.T) {
-	onStage(t, nil, func(s *stage) {
+	withFixture(t, nil, func(s *fixture) {
 		m := newPod("proxy-edge")
 		m.Annotations = map[string]string{corev1.MirrorPodAnnotationKey: "uid-of-proxy"}
 		s.api.Create(m)
 		s.settle()
-		late := s.another()
+		late := s.restartedReporter()
 		defer late.queue.ShutDown()
 		late.complete = func() bool {
-			late.Put(&podsync.Report{Pod: local("proxy"), Status: &corev1.PodStatus{}})
+			late.Put(&podsync.Report{Pod: staticPod("proxy"), Status: &corev1.PodStatus{}})
 			return true
 		}
 		late.checkMirrors(s.Context())
@@ -120,7 +120,7 @@ func TestLateLocalPod(t *testing.T) {
 
 // TestMirrorHashWaitsForSwap: kubeadm takes a new hash with the phase Running as proof of an upgrade.
 func TestMirrorHashWaitsForSwap(t *testing.T) {
-	onStage(t, nil, func(s *stage) {
+	withFixture(t, nil, func(s *fixture) {
 		report := func(p *corev1.Pod, main corev1.ContainerStatus) *corev1.Pod {
 			main.Name = "main"
 			s.reporter.Put(&podsync.Report{Pod: p, Status: &corev1.PodStatus{
@@ -128,9 +128,9 @@ func TestMirrorHashWaitsForSwap(t *testing.T) {
 				InitContainerStatuses: []corev1.ContainerStatus{{Name: "init", Image: "app:1"}},
 			}})
 			s.settle()
-			return s.showsLocal()
+			return s.requireMirror()
 		}
-		proxy := local("proxy")
+		proxy := staticPod("proxy")
 		proxy.Spec.InitContainers = []corev1.Container{{Name: "init", Image: "app:1"}}
 		old := corev1.ContainerStatus{Image: "app:1", ContainerID: "containerd://1"}
 		first := report(proxy, old)
@@ -143,12 +143,12 @@ func TestMirrorHashWaitsForSwap(t *testing.T) {
 
 		s.api.DeleteNow(report(next, old))
 		s.settle()
-		require.Equal(s, "app:1", s.showsLocal().Spec.Containers[0].Image, "a recreated mirror has the image that runs")
+		require.Equal(s, "app:1", s.requireMirror().Spec.Containers[0].Image, "a recreated mirror has the image that runs")
 
 		last := report(next, corev1.ContainerStatus{Image: "app:2", ContainerID: "containerd://2"})
 		require.Equal(s, "app:2", last.Spec.Containers[0].Image)
 		require.NotEqual(s, first.Annotations[hashAnnotation], last.Annotations[hashAnnotation])
-		s.rests()
+		s.requireIdle()
 	})
 }
 
@@ -166,17 +166,17 @@ func TestMirrorPriority(t *testing.T) {
 		"forbidden for some time": {class: "system-node-critical", want: "system-node-critical", forbidden: true},
 	} {
 		t.Run(name, func(t *testing.T) {
-			onStage(t, nil, func(s *stage) {
+			withFixture(t, nil, func(s *fixture) {
 				if c.forbidden {
 					s.api.Fail(fakeapi.Fault{Method: http.MethodPost, Path: "/pods$", Code: http.StatusForbidden, Times: 1})
 				}
-				proxy := local("proxy")
+				proxy := staticPod("proxy")
 				proxy.Spec.PriorityClassName, proxy.Spec.Priority = c.class, c.priority
 				s.put(proxy, corev1.PodRunning)
 				s.settle()
-				require.Equal(s, c.want, s.showsLocal().Spec.PriorityClassName)
-				require.Nil(s, s.showsLocal().Spec.Priority, "the API server rejects a value that differs from the class")
-				s.rests()
+				require.Equal(s, c.want, s.requireMirror().Spec.PriorityClassName)
+				require.Nil(s, s.requireMirror().Spec.Priority, "the API server rejects a value that differs from the class")
+				s.requireIdle()
 			})
 		})
 	}

@@ -22,7 +22,7 @@ import (
 type nodeReader struct {
 	client *kubeclient.Client
 	name   string
-	reads  inquiries[*corev1.Node]
+	reads  fetchCache[*corev1.Node]
 	serial int // distinguishes the reads
 
 	reading map[types.UID]bool // the pods of the read in flight, or nil
@@ -30,10 +30,10 @@ type nodeReader struct {
 	node    *corev1.Node       // nil if it does not exist
 }
 
-// follow takes in a finished read, and starts another one if a pod needs it. It returns the time of the next retry, or zero.
-func (n *nodeReader) follow(ctx context.Context, pods map[types.UID]bool, now time.Time) (next time.Time) {
+// sync applies a finished read, and starts another if a pod needs it. It returns the time of the next retry, or zero.
+func (n *nodeReader) sync(ctx context.Context, pods map[types.UID]bool, now time.Time) (next time.Time) {
 	if n.reading != nil {
-		next = n.reads.follow(ctx, n.request(), now)
+		next = n.reads.sync(ctx, n.request(), now)
 		values := n.reads.values()
 		if len(values) == 0 {
 			return next
@@ -47,43 +47,43 @@ func (n *nodeReader) follow(ctx context.Context, pods map[types.UID]bool, now ti
 		if !n.covered[uid] {
 			n.serial++
 			n.reading = maps.Clone(pods)
-			return n.reads.follow(ctx, n.request(), now)
+			return n.reads.sync(ctx, n.request(), now)
 		}
 	}
 	return time.Time{}
 }
 
-// settled reports whether the Node was read after a pod arrived. If not, why is the error of the last attempt.
-func (n *nodeReader) settled(uid types.UID) (settled bool, why error) {
+// resolved reports whether the Node was read after a pod arrived. If not, why is the error of the last attempt.
+func (n *nodeReader) resolved(uid types.UID) (resolved bool, why error) {
 	if n.covered[uid] {
 		return true, nil
 	}
-	_, why = n.reads.settled(n.request())
+	_, why = n.reads.resolved(n.request())
 	return false, why
 }
 
 // starting reports whether the first read is in flight and has not failed.
 func (n *nodeReader) starting() bool {
-	_, why := n.reads.settled(n.request())
+	_, why := n.reads.resolved(n.request())
 	return n.covered == nil && n.reading != nil && why == nil
 }
 
-func (n *nodeReader) request() asks[*corev1.Node] {
-	return asks[*corev1.Node]{{Name: strconv.Itoa(n.serial)}: n.read}
+func (n *nodeReader) request() fetchFuncs[*corev1.Node] {
+	return fetchFuncs[*corev1.Node]{{Name: strconv.Itoa(n.serial)}: n.read}
 }
 
 // read returns the fields of the Node that admission uses. Without a resourceVersion, the read is consistent.
-func (n *nodeReader) read(ctx context.Context) (_ *corev1.Node, again time.Time, _ error) {
+func (n *nodeReader) read(ctx context.Context) (_ *corev1.Node, refreshAt time.Time, _ error) {
 	var node corev1.Node
 	switch err := n.client.Core.Get().Resource("nodes").Name(n.name).Do(ctx).Into(&node); {
 	case apierrors.IsNotFound(err):
-		return nil, again, nil
+		return nil, refreshAt, nil
 	case err != nil:
-		return nil, again, fmt.Errorf("cannot read Node %s: %w", n.name, err)
+		return nil, refreshAt, fmt.Errorf("cannot read Node %s: %w", n.name, err)
 	}
 	return &corev1.Node{
 		ObjectMeta: metav1.ObjectMeta{Name: node.Name, Labels: node.Labels},
 		Spec:       corev1.NodeSpec{Taints: node.Spec.Taints},
 		Status:     corev1.NodeStatus{Allocatable: node.Status.Allocatable},
-	}, again, nil
+	}, refreshAt, nil
 }

@@ -31,8 +31,8 @@ const (
 	// A new request is polled signerPolls times at signerPoll intervals, because most signers answer at once.
 	signerPolls = 10
 	signerPoll  = 300 * time.Millisecond
-	// refusedEvery is how soon a request that a signer refused is followed by another. The kubelet never tries again.
-	refusedEvery = 10 * time.Minute
+	// deniedRetry is the retry delay after a signer denies a request. The kubelet never retries.
+	deniedRetry = 10 * time.Minute
 	// minRenewal keeps a wrong clock from flooding the signer.
 	minRenewal = time.Minute
 )
@@ -70,25 +70,25 @@ func (c *podCertificate) advance(ctx context.Context, i *issuer, p *corev1.Pod, 
 	}
 }
 
-// observe takes the state of the pending request, and clears it once the signer has decided.
+// observe applies the status of the pending request, and clears it once the signer has decided.
 func (c *podCertificate) observe(r *certificatesv1.PodCertificateRequest) issued {
 	for _, condition := range r.Status.Conditions {
 		switch condition.Type {
 		case certificatesv1.PodCertificateRequestConditionTypeIssued:
 			chain := strings.Join(certificateBlocks(r.Status.CertificateChain), "")
 			c.request, c.current = "", map[string][]byte{pod.PrivateKeyKey: c.key, pod.CertificatesKey: []byte(chain)}
-			again := time.Now().Add(minRenewal)
-			if at := r.Status.BeginRefreshAt; at != nil && at.After(again) {
-				again = at.Time
+			refreshAt := time.Now().Add(minRenewal)
+			if at := r.Status.BeginRefreshAt; at != nil && at.After(refreshAt) {
+				refreshAt = at.Time
 			}
-			return issued{again: again}
+			return issued{refreshAt: refreshAt}
 		case certificatesv1.PodCertificateRequestConditionTypeDenied, certificatesv1.PodCertificateRequestConditionTypeFailed:
 			c.request, c.current = "", nil // a running pod keeps its files, and gets a warning
-			return unavailable(refusedEvery, "signer %s refused PodCertificateRequest %s: %s: %s",
+			return unavailable(deniedRetry, "signer %s refused PodCertificateRequest %s: %s: %s",
 				r.Spec.SignerName, pod.KeyOf(r), condition.Reason, condition.Message)
 		}
 	}
-	return unavailable(missingEvery, "signer %s has not answered PodCertificateRequest %s yet", r.Spec.SignerName, pod.KeyOf(r))
+	return unavailable(missingRetry, "signer %s has not answered PodCertificateRequest %s yet", r.Spec.SignerName, pod.KeyOf(r))
 }
 
 // create generates a key and submits a PodCertificateRequest for it.

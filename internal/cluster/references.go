@@ -14,11 +14,11 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// references follows the ConfigMaps and Secrets that pods refer to, each by a watch of its own: a node may read no
-// others. It belongs to one goroutine.
+// references watches each ConfigMap and Secret that pods refer to individually, because a node may read no others. It
+// is not safe for concurrent use.
 type references struct {
 	client  *kubeclient.Client
-	parts   *sync.WaitGroup
+	wg      *sync.WaitGroup
 	wake    func()
 	watches map[objects.Ref]*watch
 }
@@ -45,15 +45,15 @@ func refTo(kind objects.Kind, namespace, name string) objects.Ref {
 	return ref
 }
 
-// follow begins to follow what is wanted now, and ends the rest.
-func (r *references) follow(ctx context.Context, wanted map[objects.Ref]bool) {
+// sync starts and stops watches to match the given references.
+func (r *references) sync(ctx context.Context, desired map[objects.Ref]bool) {
 	for ref, w := range r.watches {
-		if !wanted[ref] {
+		if !desired[ref] {
 			w.stop()
 			delete(r.watches, ref)
 		}
 	}
-	for ref := range wanted {
+	for ref := range desired {
 		if r.watches[ref] != nil {
 			continue
 		}
@@ -64,23 +64,22 @@ func (r *references) follow(ctx context.Context, wanted map[objects.Ref]bool) {
 		if ref.Kind == objects.Secret {
 			q.resource, q.example = "secrets", &corev1.Secret{}
 		}
-		r.watches[ref] = startWatch(ctx, r.parts, q, r.wake)
+		r.watches[ref] = startWatch(ctx, r.wg, q, r.wake)
 	}
 }
 
-// settled reports whether it is known of all whether they are there. Of one that is not, why says why, unless the
-// failure may still be transient.
-func (r *references) settled(refs map[objects.Ref]bool) (settled bool, why error) {
-	settled = true
+// resolved reports whether all the watches have synced. If not, it also returns any persistent error.
+func (r *references) resolved(refs map[objects.Ref]bool) (resolved bool, why error) {
+	resolved = true
 	for ref := range refs {
 		w := r.watches[ref]
 		_, synced, failure := w.get()
-		settled = settled && synced
-		if !synced && failure != nil && w.failing() && (why == nil || failure.Error() < why.Error()) { // the same one each time
+		resolved = resolved && synced
+		if !synced && failure != nil && w.failing() && (why == nil || failure.Error() < why.Error()) { // pick deterministically
 			why = failure
 		}
 	}
-	return settled, why
+	return resolved, why
 }
 
 // found returns the referenced objects that exist, in a stable order.

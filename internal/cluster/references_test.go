@@ -15,8 +15,8 @@ import (
 	"nodelet.dev/nodelet/internal/test/fakeapi"
 )
 
-// with returns a pod with one volume.
-func with(name string, v corev1.VolumeSource) *corev1.Pod {
+// podWithVolume returns a pod with one volume.
+func podWithVolume(name string, v corev1.VolumeSource) *corev1.Pod {
 	p := newPod(name)
 	p.Spec.ServiceAccountName = "default"
 	p.Spec.Volumes = []corev1.Volume{{Name: "data", VolumeSource: v}}
@@ -37,9 +37,9 @@ func fromClaim(name string) corev1.VolumeSource {
 	return corev1.VolumeSource{PersistentVolumeClaim: &corev1.PersistentVolumeClaimVolumeSource{ClaimName: name}}
 }
 
-// TestHeldBack: a pod waits until it is known of all that it refers to whether it is there. Meanwhile it is not
-// taken for one that is gone, and others do not wait.
-func TestHeldBack(t *testing.T) {
+// TestUnresolvedReferences checks that a pod with unresolved references is neither delivered nor treated as deleted, and blocks no
+// other.
+func TestUnresolvedReferences(t *testing.T) {
 	for _, c := range []struct {
 		resource string
 		volume   corev1.VolumeSource
@@ -51,23 +51,23 @@ func TestHeldBack(t *testing.T) {
 	} {
 		t.Run(strings.ReplaceAll(c.resource, "/", " "), func(t *testing.T) {
 			var heal func()
-			onStage(t, func(s *stage) {
+			withFixture(t, func(s *fixture) {
 				heal = s.api.Fail(fakeapi.Fault{Path: "/" + c.resource + "$", Code: http.StatusForbidden})
-				s.api.Create(with("web", c.volume))
+				s.api.Create(podWithVolume("web", c.volume))
 				s.api.Create(newPod("db"))
-			}, func(s *stage) {
+			}, func(s *fixture) {
 				require.Equal(s, "db ?web", names(s.set()))
 				require.Len(s, s.source.Problems(), 1)
-				require.Contains(s, s.source.Problems()[0].Message, "Pod shop/web waits: ")
+				require.Contains(s, s.source.Problems()[0].Message, "Pod shop/web is waiting: ")
 				require.Contains(s, s.source.Problems()[0].Message, "as the test wants it")
 				heal()
 				s.settle()
 				require.Equal(s, "db web", names(s.set()))
 				require.Empty(s, s.source.Problems())
 
-				// One that is on its way out needs nothing.
+				// A terminating pod does not wait.
 				s.api.Fail(fakeapi.Fault{Path: "/" + c.resource + "$", Code: http.StatusForbidden})
-				leaving := with("leaving", c.volume)
+				leaving := podWithVolume("leaving", c.volume)
 				s.api.Create(leaving)
 				s.api.Delete(leaving)
 				s.settle()
@@ -77,16 +77,16 @@ func TestHeldBack(t *testing.T) {
 	}
 }
 
-// TestReferences: an object that pods refer to comes with each set as it is then, and is followed no longer than that.
+// TestReferences checks that an object is watched and delivered for as long as a pod refers to it.
 func TestReferences(t *testing.T) {
 	settings := &corev1.ConfigMap{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "settings"}, Data: map[string]string{"color": "red"}}
-	again := settings.DeepCopy()
-	onStage(t, func(s *stage) {
+	refreshAt := settings.DeepCopy()
+	withFixture(t, func(s *fixture) {
 		s.api.Create(settings)
 		s.api.Create(&corev1.ConfigMap{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "other"}})
-		s.api.Create(with("web", fromConfigMap("settings")))
+		s.api.Create(podWithVolume("web", fromConfigMap("settings")))
 		s.api.Create(newPod("db"))
-	}, func(s *stage) {
+	}, func(s *fixture) {
 		web := s.pod("web")
 		require.Len(s, objects.Of[*corev1.ConfigMap](s.set().Objects), 1)
 		require.Equal(s, "red", objects.Of[*corev1.ConfigMap](s.set().Objects)[0].Data["color"])
@@ -99,7 +99,7 @@ func TestReferences(t *testing.T) {
 		require.Empty(s, objects.Of[*corev1.ConfigMap](s.set().Objects))
 		require.Equal(s, "db web", names(s.set()))
 
-		s.api.Create(again)
+		s.api.Create(refreshAt)
 		s.api.DeleteNow(newPod("web"))
 		s.settle()
 		require.Empty(s, objects.Of[*corev1.ConfigMap](s.set().Objects))
@@ -111,9 +111,9 @@ func TestReferences(t *testing.T) {
 	})
 }
 
-// TestTokens: a token is replaced before it expires. One that cannot be had stays the last one meanwhile.
+// TestTokens checks that a token is refreshed before it expires, and kept if the refresh fails.
 func TestTokens(t *testing.T) {
-	onStage(t, func(s *stage) { s.api.Create(with("web", fromToken(3600))) }, func(s *stage) {
+	withFixture(t, func(s *fixture) { s.api.Create(podWithVolume("web", fromToken(3600))) }, func(s *fixture) {
 		web := s.pod("web")
 		is := func(number string) {
 			s.Helper()
@@ -143,11 +143,11 @@ func TestTokens(t *testing.T) {
 	})
 }
 
-// TestClockAhead: a token is replaced at its age, also where the clock of the machine says that it expired long ago.
+// TestClockAhead checks that the refresh time ignores clock skew.
 func TestClockAhead(t *testing.T) {
-	onStage(t, func(s *stage) { time.Sleep(3 * time.Hour) }, func(s *stage) {
+	withFixture(t, func(s *fixture) { time.Sleep(3 * time.Hour) }, func(s *fixture) {
 		s.api.SetClock(func() time.Time { return time.Now().Add(-2 * time.Hour) })
-		s.api.Create(with("web", fromToken(3600)))
+		s.api.Create(podWithVolume("web", fromToken(3600)))
 		s.settle()
 		before := len(s.api.Requests())
 		time.Sleep(30 * time.Minute)
@@ -157,7 +157,7 @@ func TestClockAhead(t *testing.T) {
 	})
 }
 
-// TestClaims: a claim says where its volume is, or why it cannot be mounted.
+// TestClaims checks that a claim is annotated with its volume's path or problem.
 func TestClaims(t *testing.T) {
 	volumes := map[string]corev1.PersistentVolumeSource{
 		"host":  {HostPath: &corev1.HostPathVolumeSource{Path: "/data/host"}},
@@ -166,21 +166,21 @@ func TestClaims(t *testing.T) {
 		"nfs":   {NFS: &corev1.NFSVolumeSource{Server: "files", Path: "/a"}},
 		"rbd":   {RBD: &corev1.RBDPersistentVolumeSource{}},
 	}
-	onStage(t, func(s *stage) {
+	withFixture(t, func(s *fixture) {
 		for name, from := range volumes {
 			s.api.Create(&corev1.PersistentVolume{
 				ObjectMeta: metav1.ObjectMeta{Name: "volume-" + name}, Spec: corev1.PersistentVolumeSpec{PersistentVolumeSource: from},
 			})
 			s.api.Create(&corev1.PersistentVolumeClaim{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: name}})
-			s.api.Create(with(name, fromClaim(name)))
+			s.api.Create(podWithVolume(name, fromClaim(name)))
 		}
-	}, func(s *stage) {
+	}, func(s *fixture) {
 		require.Equal(s, "csi host local nfs rbd", names(s.set()))
 		require.Len(s, objects.Of[*corev1.PersistentVolumeClaim](s.set().Objects), len(volumes))
-		require.Equal(s, "PersistentVolumeClaim shop/csi has no volume yet", s.claim("csi", "csi")[pod.VolumeProblemAnnotation])
+		require.Equal(s, "PersistentVolumeClaim shop/csi is not bound yet", s.claim("csi", "csi")[pod.VolumeProblemAnnotation])
 		count := len(s.sets())
 		s.settle()
-		require.Equal(s, count, len(s.sets()), "a claim that waits on is no news")
+		require.Equal(s, count, len(s.sets()), "a claim that stays unbound causes no new set")
 		for name := range volumes {
 			c := &corev1.PersistentVolumeClaim{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: name}}
 			s.api.Update(c, func() { c.Spec.VolumeName, c.Status.Phase = "volume-"+name, corev1.ClaimBound })

@@ -20,61 +20,61 @@ import (
 )
 
 const (
-	// reporters is how many pods are reported at one time.
-	reporters = 8
-	// callTimeout is how long the API server may take for one request.
+	// statusWorkers is the number of concurrent status updates.
+	statusWorkers = 8
+	// callTimeout limits one API request.
 	callTimeout = 10 * time.Second
-	// checkEvery is how often it is looked for what others did to the pods.
-	checkEvery = 10 * time.Second
+	// resyncPeriod is the period of the check for changes that other clients made to pods.
+	resyncPeriod = 10 * time.Second
 )
 
-// Reporter tells the API server what became of the pods of this node: of each the newest status, and that nothing is
-// left of one that was to be deleted. Pods of the machine itself are shown by mirror pods. While the API server is
-// away all of that waits. Its methods are safe for concurrent use.
+// Reporter is the equivalent of the kubelet's status manager. It writes each pod's latest status, deletes terminated
+// pods from the API server, and maintains the mirror pods of static pods. Failures are retried. It is safe for
+// concurrent use.
 type Reporter struct {
-	client *kubeclient.Client // of Run
+	client *kubeclient.Client // set by Run
 	source *Source
 	queue  workqueue.TypedRateLimitingInterface[types.UID]
 	node   atomic.Pointer[corev1.Node] // nil until it is registered
 
 	complete func() bool
 
-	mu   sync.Mutex // guards pods, and not what they point to
-	pods map[types.UID]reported
+	mu   sync.Mutex // guards pods
+	pods map[types.UID]podState
 }
 
-// reported is what there is to tell of a pod. It is replaced, and never changed.
-type reported struct {
+// podState is the state of one pod. The objects that it points to are immutable.
+type podState struct {
 	pod     *corev1.Pod
 	status  *corev1.PodStatus // nil while there is none
 	waiting bool              // the pod has not started, and status has only a phase, reason and message
-	gone    bool              // nothing is left of the pod
-	sent    *corev1.PodStatus // the last one that the API server took
-	sentTo  types.UID         // the pod that the API server has it for
-	// version is the resource version of that pod then.
+	gone    bool              // the pod has terminated and been cleaned up
+	sent    *corev1.PodStatus // the last status written
+	sentTo  types.UID         // the API pod to which it was written
+	// version is that pod's resourceVersion after the write.
 	version string
 }
 
-// NewReporter returns a Reporter. complete reports whether all pods of the machine are known.
+// NewReporter returns a Reporter. complete reports whether all static pods are known.
 func NewReporter(s *Source, complete func() bool) *Reporter {
-	limiter := workqueue.NewTypedItemExponentialFailureRateLimiter[types.UID](retryFirst, retryLast)
-	return &Reporter{source: s, complete: complete, queue: workqueue.NewTypedRateLimitingQueue(limiter), pods: map[types.UID]reported{}}
+	limiter := workqueue.NewTypedItemExponentialFailureRateLimiter[types.UID](initialRetryDelay, maxRetryDelay)
+	return &Reporter{source: s, complete: complete, queue: workqueue.NewTypedRateLimitingQueue(limiter), pods: map[types.UID]podState{}}
 }
 
-// Put takes the newest report of a pod. It does not block.
+// Put queues a pod's latest status.
 func (r *Reporter) Put(report *podsync.Report) {
 	if report.Status != nil {
-		r.change(report.Pod, func(t *reported) { t.status, t.waiting = report.Status, false })
+		r.enqueue(report.Pod, func(t *podState) { t.status, t.waiting = report.Status, false })
 	}
 }
 
-// Waiting takes why a pod of the cluster has not started. It does not block.
+// Waiting queues a Pending status with the reason why a cluster pod has not started.
 func (r *Reporter) Waiting(p *corev1.Pod, why pod.Wait) {
 	status := &corev1.PodStatus{Phase: corev1.PodPending, Reason: why.Reason, Message: why.Message}
-	r.change(p, func(t *reported) { t.status, t.waiting = status, true })
+	r.enqueue(p, func(t *podState) { t.status, t.waiting = status, true })
 }
 
-// SetNode takes the current Node, which owns the mirror pods. They are recreated if its UID has changed.
+// SetNode sets the Node that owns the mirror pods. They are recreated if its UID has changed.
 func (r *Reporter) SetNode(n *corev1.Node) {
 	if before := r.node.Swap(n); before != nil && before.UID == n.UID {
 		return
@@ -91,7 +91,7 @@ func (r *Reporter) SetNode(n *corev1.Node) {
 // Node returns the argument of the last SetNode, or nil.
 func (r *Reporter) Node() *corev1.Node { return r.node.Load() }
 
-// Forget takes that the agent has no pod of that UID any more. It does not block.
+// Forget queues the deletion of a removed static pod's mirror pod.
 func (r *Reporter) Forget(uid types.UID) {
 	r.mu.Lock()
 	t, known := r.pods[uid]
@@ -101,9 +101,9 @@ func (r *Reporter) Forget(uid types.UID) {
 	}
 }
 
-// Deleted takes that nothing is left of a pod that is to be deleted. It does not block.
+// Deleted queues the final deletion of a pod that has been cleaned up.
 func (r *Reporter) Deleted(p *corev1.Pod) {
-	r.change(p, func(t *reported) {
+	r.enqueue(p, func(t *podState) {
 		t.gone = true
 		if t.waiting { // a Job's finalizer may keep the pod until it has a terminal phase
 			t.status = &corev1.PodStatus{Phase: corev1.PodFailed, Reason: t.status.Reason, Message: t.status.Message}
@@ -111,7 +111,7 @@ func (r *Reporter) Deleted(p *corev1.Pod) {
 	})
 }
 
-func (r *Reporter) change(p *corev1.Pod, f func(*reported)) {
+func (r *Reporter) enqueue(p *corev1.Pod, f func(*podState)) {
 	r.mu.Lock()
 	t := r.pods[p.UID]
 	t.pod = p
@@ -121,17 +121,17 @@ func (r *Reporter) change(p *corev1.Pod, f func(*reported)) {
 	r.queue.Add(p.UID)
 }
 
-// Run tells the API server of pods, and of the events of a log that are newer than a revision, until ctx ends. sent
-// is told of the newest revision that the API server has.
+// Run writes pod statuses, and the events after revision from, until ctx is done. It calls sent with the revision of
+// the last event written.
 func (r *Reporter) Run(ctx context.Context, client *kubeclient.Client, log EventLog, from uint64, sent func(revision uint64)) error {
 	r.client = client
-	var parts sync.WaitGroup
-	defer parts.Wait()
-	parts.Go(func() { r.sendEvents(ctx, log, from, sent) })
-	for range reporters {
-		parts.Go(func() { r.work(ctx) })
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	wg.Go(func() { r.sendEvents(ctx, log, from, sent) })
+	for range statusWorkers {
+		wg.Go(func() { r.work(ctx) })
 	}
-	tick := time.NewTicker(checkEvery)
+	tick := time.NewTicker(resyncPeriod)
 	defer tick.Stop()
 	for {
 		select {
@@ -145,13 +145,13 @@ func (r *Reporter) Run(ctx context.Context, client *kubeclient.Client, log Event
 	}
 }
 
-// checkStatus has the status of those pods compared again that somebody changed. The cluster says of all pods of a node
-// that they are not ready when it hears nothing of the node for a while.
+// checkStatus requeues the pods that another client modified. For example, the node controller marks all pods of an
+// unreachable node as not ready.
 func (r *Reporter) checkStatus() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for uid, t := range r.pods {
-		if there := r.source.Pod(t.sentTo); t.sent != nil && there != nil && there.ResourceVersion != t.version {
+		if existing := r.source.Pod(t.sentTo); t.sent != nil && existing != nil && existing.ResourceVersion != t.version {
 			t.sent = nil
 			r.pods[uid] = t
 			r.queue.Add(uid)
@@ -161,13 +161,13 @@ func (r *Reporter) checkStatus() {
 	}
 }
 
-// checkMirrors has mirror pods made anew that somebody deleted, and removes those of pods that are gone.
+// checkMirrors recreates deleted mirror pods and removes orphaned ones.
 func (r *Reporter) checkMirrors(ctx context.Context) {
 	if r.source.Waiting() {
 		return
 	}
 	var mirrors []*corev1.Pod
-	if r.complete() { // asked first: a pod that becomes known after that is not taken for one that is gone
+	if r.complete() { // first, so that the mirror of a pod added meanwhile is not taken for an orphan
 		mirrors = r.source.mirrors()
 	}
 	r.mu.Lock()
@@ -184,7 +184,7 @@ func (r *Reporter) checkMirrors(ctx context.Context) {
 	for _, m := range mirrors {
 		if !local[m.Annotations[corev1.MirrorPodAnnotationKey]] {
 			if err := r.remove(ctx, m); err != nil && !apierrors.IsNotFound(err) {
-				klog.V(2).ErrorS(err, "Trying again")
+				klog.V(2).ErrorS(err, "Cannot delete an orphaned mirror pod; retrying")
 			}
 		}
 	}
@@ -196,13 +196,13 @@ func (r *Reporter) work(ctx context.Context) {
 		if ended {
 			return
 		}
-		err := r.report(ctx, uid)
+		err := r.syncPod(ctx, uid)
 		switch {
 		case err == nil:
 			r.queue.Forget(uid)
 		case ctx.Err() == nil:
-			if r.queue.NumRequeues(uid) == failuresTold-1 {
-				klog.ErrorS(err, "Trying again")
+			if r.queue.NumRequeues(uid) == failureThreshold-1 {
+				klog.ErrorS(err, "Cannot sync a pod to the API server; retrying")
 			}
 			r.queue.AddRateLimited(uid)
 		}
@@ -210,8 +210,8 @@ func (r *Reporter) work(ctx context.Context) {
 	}
 }
 
-// report tells the API server what is new of a pod.
-func (r *Reporter) report(ctx context.Context, uid types.UID) error {
+// syncPod syncs one pod to the API server.
+func (r *Reporter) syncPod(ctx context.Context, uid types.UID) error {
 	r.mu.Lock()
 	t, known := r.pods[uid]
 	r.mu.Unlock()
@@ -219,17 +219,17 @@ func (r *Reporter) report(ctx context.Context, uid types.UID) error {
 		return nil
 	}
 	if pod.FromCluster(t.pod) && !r.source.Waiting() && r.source.Pod(uid) == nil {
-		r.drop(uid) // the API server has it no more, and lets no node ask for it
+		r.drop(uid) // already deleted, so the Node authorizer would forbid any request
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
-	as, err := r.shownAs(ctx, t)
-	if err == nil && as != nil {
-		err = r.tell(ctx, t, as)
+	apiPod, err := r.apiPodOf(ctx, t)
+	if err == nil && apiPod != nil {
+		err = r.updateStatus(ctx, t, apiPod)
 	}
-	if err == nil && as != nil && t.gone {
-		err = r.remove(ctx, as)
+	if err == nil && apiPod != nil && t.gone {
+		err = r.remove(ctx, apiPod)
 	}
 	if err == nil && t.gone {
 		r.drop(uid)
@@ -243,19 +243,20 @@ func (r *Reporter) drop(uid types.UID) {
 	delete(r.pods, uid)
 }
 
-// shownAs returns the pod by which the API server knows one, nil when it is gone and was never shown.
-func (r *Reporter) shownAs(ctx context.Context, t reported) (*corev1.Pod, error) {
+// apiPodOf returns the API object of a pod: itself or its mirror pod. It is nil for a removed static pod without a
+// mirror.
+func (r *Reporter) apiPodOf(ctx context.Context, t podState) (*corev1.Pod, error) {
 	switch {
 	case pod.FromCluster(t.pod):
 		return t.pod, nil
 	case t.gone:
 		return r.source.Mirror(t.pod.UID), nil
 	default:
-		return r.mirrored(ctx, t.pod)
+		return r.ensureMirror(ctx, t.pod)
 	}
 }
 
-// remove removes a pod of which nothing is left.
+// remove deletes a pod without a grace period.
 func (r *Reporter) remove(ctx context.Context, p *corev1.Pod) error {
 	zero := int64(0)
 	err := r.client.Core.Delete().Namespace(p.Namespace).Resource("pods").Name(p.Name).

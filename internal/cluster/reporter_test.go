@@ -13,14 +13,14 @@ import (
 	"nodelet.dev/nodelet/internal/test/fakeapi"
 )
 
-// TestNewestStatus: what happens while the API server is away is told when it is back, the newest of each pod and once.
+// TestNewestStatus checks that only each pod's latest status is sent after an outage.
 func TestNewestStatus(t *testing.T) {
 	gate := corev1.PodCondition{Type: "example.com/traffic", Status: corev1.ConditionTrue}
-	onStage(t, func(s *stage) {
+	withFixture(t, func(s *fixture) {
 		s.api.Create(newPod("web"))
 		p := newPod("web")
 		s.api.Update(p, func() { p.Status.Conditions = append(p.Status.Conditions, gate) })
-	}, func(s *stage) {
+	}, func(s *fixture) {
 		web := s.pod("web")
 		s.api.Stop()
 		for _, phase := range []corev1.PodPhase{corev1.PodPending, corev1.PodRunning, corev1.PodPending, corev1.PodRunning} {
@@ -40,16 +40,17 @@ func TestNewestStatus(t *testing.T) {
 		s.put(web, corev1.PodRunning)
 		s.settle()
 		require.Equal(s, version, s.stored("web").ResourceVersion)
-		require.Len(s, s.requests(before, "", http.MethodPatch), 1, "the API server knows it")
+		require.Len(s, s.requests(before, "", http.MethodPatch), 1, "an unchanged status is not sent again")
 	})
 }
 
-// TestStatusPatch: a status replaces what this node said before, also before it was started again, and nothing of others.
+// TestStatusPatch checks that a patch replaces the node's own fields, even after a restart, and keeps those of other
+// controllers.
 func TestStatusPatch(t *testing.T) {
 	condition := func(of corev1.PodConditionType) corev1.PodCondition {
 		return corev1.PodCondition{Type: of, Status: corev1.ConditionTrue}
 	}
-	onStage(t, func(s *stage) { s.api.Create(newPod("web")) }, func(s *stage) {
+	withFixture(t, func(s *fixture) { s.api.Create(newPod("web")) }, func(s *fixture) {
 		web := s.pod("web")
 		p := newPod("web")
 		s.api.Update(p, func() {
@@ -77,23 +78,22 @@ func TestStatusPatch(t *testing.T) {
 	})
 }
 
-// TestOverwritten: the cluster says that the pods of a node are not ready of which it hears nothing. It is told again that
-// they are.
+// TestOverwritten checks that readiness is restored after the node controller has cleared it.
 func TestOverwritten(t *testing.T) {
-	onStage(t, func(s *stage) { s.api.Create(newPod("web")) }, func(s *stage) {
+	withFixture(t, func(s *fixture) { s.api.Create(newPod("web")) }, func(s *fixture) {
 		s.put(s.pod("web"), corev1.PodRunning)
 		s.settle()
 		p := s.stored("web")
 		s.api.Update(p, func() { p.Status.Conditions[0].Status = corev1.ConditionFalse })
 		s.settle()
 		require.Equal(s, corev1.ConditionTrue, s.stored("web").Status.Conditions[0].Status)
-		s.rests()
+		s.requireIdle()
 	})
 }
 
-// TestDeleted: the API server is told how a pod ended before it is told that nothing is left of it.
+// TestDeleted checks that the final status is written before the pod is deleted.
 func TestDeleted(t *testing.T) {
-	onStage(t, func(s *stage) { s.api.Create(newPod("web")) }, func(s *stage) {
+	withFixture(t, func(s *fixture) { s.api.Create(newPod("web")) }, func(s *fixture) {
 		web := s.pod("web")
 		s.api.Delete(newPod("web"))
 		s.settle()
@@ -112,28 +112,28 @@ func TestDeleted(t *testing.T) {
 	})
 }
 
-// TestLostReplies: what the API server did without an answer is done again, and harms nothing.
+// TestLostReplies checks that a retry after a lost response is harmless.
 func TestLostReplies(t *testing.T) {
-	onStage(t, func(s *stage) { s.api.Create(newPod("web")) }, func(s *stage) {
+	withFixture(t, func(s *fixture) { s.api.Create(newPod("web")) }, func(s *fixture) {
 		web := s.pod("web")
 		before := len(s.api.Requests())
 		s.api.Fail(fakeapi.Fault{Method: http.MethodPatch, DropAfter: true, Times: 2})
 		s.put(web, corev1.PodRunning)
 		s.settle()
 		require.Equal(s, corev1.PodRunning, s.stored("web").Status.Phase)
-		require.Len(s, s.requests(before, "pods/web/status", http.MethodPatch), 1, "it sees that it was heard")
+		require.Len(s, s.requests(before, "pods/web/status", http.MethodPatch), 1, "the retry finds the status up to date")
 
 		s.api.Fail(fakeapi.Fault{Method: http.MethodDelete, DropAfter: true, Times: 1})
 		s.api.Delete(newPod("web"))
 		s.reporter.Deleted(web)
 		s.settle()
 		require.False(s, s.api.Get(newPod("web")))
-		s.rests()
+		s.requireIdle()
 	})
 }
 
-// rests checks that there is nothing left to tell the API server.
-func (s *stage) rests() {
+// requireIdle checks that the Reporter sends no more requests.
+func (s *fixture) requireIdle() {
 	s.Helper()
 	before := len(s.api.Requests())
 	time.Sleep(time.Hour)
@@ -141,9 +141,9 @@ func (s *stage) rests() {
 	require.Empty(s, s.requests(before, "pods/web", http.MethodGet))
 }
 
-// TestReplaced: a pod is left alone that only has the name of the one that was here.
+// TestReplaced checks that a new pod with the same name is not touched.
 func TestReplaced(t *testing.T) {
-	onStage(t, func(s *stage) { s.api.Create(newPod("web")) }, func(s *stage) {
+	withFixture(t, func(s *fixture) { s.api.Create(newPod("web")) }, func(s *fixture) {
 		old := s.pod("web")
 		s.api.DeleteNow(newPod("web"))
 		s.api.Create(newPod("web"))
@@ -153,20 +153,20 @@ func TestReplaced(t *testing.T) {
 		s.reporter.Deleted(old)
 		s.settle()
 		require.Equal(s, corev1.PodPending, s.stored("web").Status.Phase)
-		s.rests()
+		s.requireIdle()
 
 		gone := s.pod("web")
 		s.api.DeleteNow(newPod("web"))
 		s.put(gone, corev1.PodFailed)
 		s.reporter.Deleted(gone)
 		s.settle()
-		s.rests()
+		s.requireIdle()
 	})
 }
 
-// TestForgotten: nothing is told of a pod that the API server has no more. It refuses a node all that is about it.
+// TestForgotten checks that no request is sent for a pod that is already deleted.
 func TestForgotten(t *testing.T) {
-	onStage(t, func(s *stage) { s.api.Create(newPod("web")) }, func(s *stage) {
+	withFixture(t, func(s *fixture) { s.api.Create(newPod("web")) }, func(s *fixture) {
 		web := s.pod("web")
 		s.put(web, corev1.PodRunning)
 		s.settle()
@@ -175,13 +175,13 @@ func TestForgotten(t *testing.T) {
 		s.put(web, corev1.PodFailed)
 		s.reporter.Deleted(web)
 		s.settle()
-		s.rests()
+		s.requireIdle()
 	})
 }
 
-// TestSlowReply: a status that comes while another one is on its way is told, too.
+// TestSlowReply checks that a status queued during a request is sent too.
 func TestSlowReply(t *testing.T) {
-	onStage(t, func(s *stage) { s.api.Create(newPod("web")) }, func(s *stage) {
+	withFixture(t, func(s *fixture) { s.api.Create(newPod("web")) }, func(s *fixture) {
 		web := s.pod("web")
 		s.api.Fail(fakeapi.Fault{Method: http.MethodPatch, Delay: 5 * time.Second, Times: 1})
 		s.put(web, corev1.PodPending)
@@ -189,12 +189,12 @@ func TestSlowReply(t *testing.T) {
 		s.put(web, corev1.PodRunning)
 		s.settle()
 		require.Equal(s, corev1.PodRunning, s.stored("web").Status.Phase)
-		s.rests()
+		s.requireIdle()
 	})
 }
 
 func TestWaitingPodIsPendingUntilDeleted(t *testing.T) {
-	onStage(t, func(s *stage) {
+	withFixture(t, func(s *fixture) {
 		p := newPod("web")
 		s.api.Create(p)
 		s.api.Update(p, func() {
@@ -203,7 +203,7 @@ func TestWaitingPodIsPendingUntilDeleted(t *testing.T) {
 				ContainerStatuses: []corev1.ContainerStatus{{Name: "main", RestartCount: 2}},
 			}
 		})
-	}, func(s *stage) {
+	}, func(s *fixture) {
 		s.reporter.Waiting(s.pod("web"), pod.Wait{Reason: "Unsupported", Message: "no nfs"})
 		s.settle()
 		status := s.stored("web").Status
@@ -219,8 +219,8 @@ func TestWaitingPodIsPendingUntilDeleted(t *testing.T) {
 }
 
 func TestMirrorPodsFollowTheNode(t *testing.T) {
-	onStage(t, nil, func(s *stage) {
-		s.put(local("proxy"), corev1.PodRunning)
+	withFixture(t, nil, func(s *fixture) {
+		s.put(staticPod("proxy"), corev1.PodRunning)
 		s.settle()
 		node := s.reporter.Node().DeepCopy()
 		node.UID = "recreated"

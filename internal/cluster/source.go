@@ -20,28 +20,28 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// Source delivers the pods that the API server has for a node.
+// Source delivers the pods that are bound to a node.
 type Source struct {
-	client *kubeclient.Client // of Run
+	client *kubeclient.Client // set by Run
 	node   string
-	wake   chan struct{} // one token
+	wake   chan struct{}
 
-	mu       sync.Mutex // guards the fields below for a few lines at a time
+	mu       sync.Mutex // guards the fields below
 	problems []objects.Problem
-	pods     map[types.UID]*corev1.Pod // as the API server has them, mirrors of local pods too
+	pods     map[types.UID]*corev1.Pod // the API objects, including mirror pods
 }
 
 // NewSource returns the Source of a node.
 func NewSource(node string) *Source { return &Source{node: node, wake: make(chan struct{}, 1)} }
 
-// Problems returns what is wrong at the moment.
+// Problems returns the current problems.
 func (s *Source) Problems() []objects.Problem {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return slices.Clone(s.problems)
 }
 
-// Pod returns a pod as the API server has it, nil when it has none of that UID.
+// Pod returns the API object of a pod, or nil.
 func (s *Source) Pod(uid types.UID) *corev1.Pod {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -60,7 +60,7 @@ func (s *Source) HasPod(key types.NamespacedName) bool {
 	return false
 }
 
-// Waiting reports whether the API server has not said yet which pods there are.
+// Waiting reports whether the pod watch has yet to sync.
 func (s *Source) Waiting() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -71,29 +71,29 @@ func (s *Source) wakeUp() {
 	host.Notify(s.wake)
 }
 
-// Run delivers the set whenever it has changed, until ctx ends. Nothing is delivered before the API server has
-// answered: what runs goes on without it.
+// Run sends the set after each change until ctx is done. It sends nothing before the watches have synced, so running
+// pods are unaffected by an unreachable API server.
 func (s *Source) Run(ctx context.Context, client *kubeclient.Client, out chan<- objects.Set) error {
 	s.client = client
 	ctx, cancel := context.WithCancel(ctx)
-	var parts sync.WaitGroup
-	defer parts.Wait()
+	var wg sync.WaitGroup
+	defer wg.Wait()
 	defer cancel()
-	start := func(q query) *watch { return startWatch(ctx, &parts, q, s.wakeUp) }
-	r := round{
+	start := func(q query) *watch { return startWatch(ctx, &wg, q, s.wakeUp) }
+	r := setBuilder{
 		Source: s,
-		watched: start(query{
+		podWatch: start(query{
 			client: s.client.Core, resource: "pods", example: &corev1.Pod{}, selector: fields.OneTermEqualSelector("spec.nodeName", s.node),
 		}),
 		services: start(query{client: s.client.Core, resource: "services", example: &corev1.Service{}, selector: fields.Everything()}),
 		classes:  start(query{client: s.client.Node, resource: "runtimeclasses", example: &nodev1.RuntimeClass{}, selector: fields.Everything()}),
 		references: references{
-			client: s.client, parts: &parts, wake: s.wakeUp, watches: map[objects.Ref]*watch{},
+			client: s.client, wg: &wg, wake: s.wakeUp, watches: map[objects.Ref]*watch{},
 		},
-		nodes:  nodeReader{client: client, name: s.node, reads: inquiries[*corev1.Node]{parts: &parts, wake: s.wakeUp}},
+		nodes:  nodeReader{client: client, name: s.node, reads: fetchCache[*corev1.Node]{wg: &wg, wake: s.wakeUp}},
 		issuer: &issuer{client: s.client, certificates: map[types.NamespacedName]*podCertificate{}},
-		tokens: inquiries[*corev1.Secret]{parts: &parts, wake: s.wakeUp},
-		claims: inquiries[*corev1.PersistentVolumeClaim]{parts: &parts, wake: s.wakeUp},
+		tokens: fetchCache[*corev1.Secret]{wg: &wg, wake: s.wakeUp},
+		claims: fetchCache[*corev1.PersistentVolumeClaim]{wg: &wg, wake: s.wakeUp},
 	}
 	timer := time.NewTimer(0)
 	defer timer.Stop()
@@ -110,7 +110,7 @@ func (s *Source) Run(ctx context.Context, client *kubeclient.Client, out chan<- 
 		case <-s.wake:
 		case <-timer.C:
 		}
-		set, complete, next := r.do(ctx, time.Now())
+		set, complete, next := r.build(ctx, time.Now())
 		if !next.IsZero() {
 			timer.Reset(time.Until(next))
 		}
@@ -120,35 +120,35 @@ func (s *Source) Run(ctx context.Context, client *kubeclient.Client, out chan<- 
 	}
 }
 
-// round makes a set of what the API server has. It belongs to the goroutine of Run.
-type round struct {
+// setBuilder builds sets from the API objects. It is owned by Run's goroutine.
+type setBuilder struct {
 	*Source
-	watched, services, classes *watch
-	references                 references
-	issuer                     *issuer
-	tokens                     inquiries[*corev1.Secret]
-	claims                     inquiries[*corev1.PersistentVolumeClaim]
-	nodes                      nodeReader
-	known                      map[types.UID]known
+	podWatch, services, classes *watch
+	references                  references
+	issuer                      *issuer
+	tokens                      fetchCache[*corev1.Secret]
+	claims                      fetchCache[*corev1.PersistentVolumeClaim]
+	nodes                       nodeReader
+	known                       map[types.UID]deliveredPod
 }
 
-// known is a pod as the API server has it, and as it was delivered.
-type known struct {
+// deliveredPod is a pod's API object and its delivered form.
+type deliveredPod struct {
 	from, pod *corev1.Pod
 	started   bool // a container had started when the pod was first seen
 }
 
-// needs are what pods refer to.
-type needs struct {
+// dependencies are the objects that pods refer to.
+type dependencies struct {
 	references map[objects.Ref]bool
-	tokens     asks[*corev1.Secret]
-	claims     asks[*corev1.PersistentVolumeClaim]
+	tokens     fetchFuncs[*corev1.Secret]
+	claims     fetchFuncs[*corev1.PersistentVolumeClaim]
 }
 
-// do looks once. complete is false until the API server has said which pods there are, and next is when to look
-// again at the latest.
-func (r *round) do(ctx context.Context, now time.Time) (set objects.Set, complete bool, next time.Time) {
-	list, synced, failure := r.watched.get()
+// build builds the current set. complete is false until the watches have synced. next is the time of the next fetch, or
+// zero.
+func (r *setBuilder) build(ctx context.Context, now time.Time) (set objects.Set, complete bool, next time.Time) {
+	list, synced, failure := r.podWatch.get()
 	services, servicesSynced, servicesFailure := r.services.get()
 	_, classesSynced, classesFailure := r.classes.get()
 	switch {
@@ -159,35 +159,35 @@ func (r *round) do(ctx context.Context, now time.Time) (set objects.Set, complet
 	case classesFailure != nil:
 		failure = fmt.Errorf("cannot watch the RuntimeClasses of the API server %s: %w", r.client.Host, classesFailure)
 	}
-	r.show(list, synced, failure)
+	r.publish(list, synced, failure)
 	if !synced || !servicesSynced || !classesSynced {
 		return set, false, next
 	}
 	set.Source = pod.ClusterSource
-	pods := r.take(list)
-	all := needs{map[objects.Ref]bool{}, asks[*corev1.Secret]{}, asks[*corev1.PersistentVolumeClaim]{}}
-	active, uids := map[*corev1.Pod]needs{}, map[types.UID]bool{}
+	pods := r.convertPods(list)
+	all := dependencies{map[objects.Ref]bool{}, fetchFuncs[*corev1.Secret]{}, fetchFuncs[*corev1.PersistentVolumeClaim]{}}
+	active, uids := map[*corev1.Pod]dependencies{}, map[types.UID]bool{}
 	for _, p := range pods {
 		if p.Status.Phase == corev1.PodSucceeded || p.Status.Phase == corev1.PodFailed {
 			continue
 		}
-		n := needs{referencesOf(p), r.issuer.asks(p), claimsOf(r.client, p)}
+		n := dependencies{referencesOf(p), r.issuer.fetchFuncs(p), claimsOf(r.client, p)}
 		maps.Copy(all.references, n.references)
 		maps.Copy(all.tokens, n.tokens)
 		maps.Copy(all.claims, n.claims)
 		active[p], uids[p.UID] = n, true
 	}
-	r.references.follow(ctx, all.references)
+	r.references.sync(ctx, all.references)
 	r.issuer.keepOnly(all.tokens)
-	next = earliest(r.tokens.follow(ctx, all.tokens, now), r.claims.follow(ctx, all.claims, now))
-	next = earliest(next, r.nodes.follow(ctx, uids, now))
+	next = earliest(r.tokens.sync(ctx, all.tokens, now), r.claims.sync(ctx, all.claims, now))
+	next = earliest(next, r.nodes.sync(ctx, uids, now))
 	if r.nodes.starting() {
 		return set, false, next
 	}
 	set.Node = r.nodes.node
 	for _, p := range pods {
-		if n, is := active[p]; is && p.DeletionTimestamp == nil && !r.settled(p, n, &set) {
-			set.Unknown = append(set.Unknown, pod.Origin(p)) // it is wanted, and may run already
+		if n, is := active[p]; is && p.DeletionTimestamp == nil && !r.resolved(p, n, &set) {
+			set.Unknown = append(set.Unknown, pod.Origin(p)) // so that it is not killed if it already runs
 			continue
 		}
 		set.Pods = append(set.Pods, p)
@@ -208,23 +208,23 @@ func headless(o object) bool {
 // reasonBlocked is the reason of a pod that waits for a token or another object of the API server.
 const reasonBlocked = "ObjectUnavailable"
 
-// settled reports whether all is known that a pod refers to, and records in set why not.
-func (r *round) settled(p *corev1.Pod, n needs, set *objects.Set) bool {
+// resolved reports whether all dependencies of a pod are resolved, and records a persistent failure in set.
+func (r *setBuilder) resolved(p *corev1.Pod, n dependencies, set *objects.Set) bool {
 	all := true
 	for _, check := range []func() (bool, error){
-		func() (bool, error) { return r.references.settled(n.references) },
-		func() (bool, error) { return r.tokens.settled(n.tokens) },
-		func() (bool, error) { return r.claims.settled(n.claims) },
-		func() (bool, error) { return r.nodes.settled(p.UID) },
+		func() (bool, error) { return r.references.resolved(n.references) },
+		func() (bool, error) { return r.tokens.resolved(n.tokens) },
+		func() (bool, error) { return r.claims.resolved(n.claims) },
+		func() (bool, error) { return r.nodes.resolved(p.UID) },
 	} {
-		settled, why := check()
-		all = all && settled
+		resolved, why := check()
+		all = all && resolved
 		if why != nil {
 			set.Blocked = append(set.Blocked, objects.Blocked{Pod: p, Why: pod.Wait{Reason: reasonBlocked, Message: why.Error()}})
 			r.mu.Lock()
 			r.problems = append(r.problems, objects.Problem{
 				Origin: pod.Origin(p), Object: pod.KeyOf(p), Kind: "Pod", Reason: "Unreachable",
-				Message: "Pod " + pod.KeyOf(p).String() + " waits: " + why.Error(),
+				Message: "Pod " + pod.KeyOf(p).String() + " is waiting: " + why.Error(),
 			})
 			r.mu.Unlock()
 			return false
@@ -233,8 +233,8 @@ func (r *round) settled(p *corev1.Pod, n needs, set *objects.Set) bool {
 	return all
 }
 
-// show shows the pods of the API server to others, and whether it answers.
-func (r *round) show(list []object, synced bool, failure error) {
+// publish publishes the API pods and the watch error for the methods of Source.
+func (r *setBuilder) publish(list []object, synced bool, failure error) {
 	pods := make(map[types.UID]*corev1.Pod, len(list))
 	for _, o := range list {
 		if p, ok := o.(*corev1.Pod); ok {
@@ -252,9 +252,9 @@ func (r *round) show(list []object, synced bool, failure error) {
 	}
 }
 
-// take returns the pods that are to run, as they are delivered. One that did not change stays the same object.
-func (r *round) take(list []object) []*corev1.Pod {
-	next := map[types.UID]known{}
+// convertPods converts the API pods, except mirror pods, to their delivered form. Unchanged pods keep their pointer.
+func (r *setBuilder) convertPods(list []object) []*corev1.Pod {
+	next := map[types.UID]deliveredPod{}
 	var out []*corev1.Pod
 	for _, o := range list {
 		p, ok := o.(*corev1.Pod)
@@ -265,9 +265,9 @@ func (r *round) take(list []object) []*corev1.Pod {
 		if !seen { // later, the status is this agent's own
 			k.started = started(p)
 		}
-		if k.from != p || p.Spec.RuntimeClassName != nil { // whose class may have come
-			if made := r.deliverable(p, k.started); k.pod == nil || !apiequality.Semantic.DeepEqual(k.pod, made) {
-				k.pod = made
+		if k.from != p || p.Spec.RuntimeClassName != nil { // its RuntimeClass may have been created since
+			if created := r.deliverable(p, k.started); k.pod == nil || !apiequality.Semantic.DeepEqual(k.pod, created) {
+				k.pod = created
 			}
 			k.from = p
 		}
@@ -285,9 +285,9 @@ func started(p *corev1.Pod) bool {
 	})
 }
 
-// deliverable returns a pod with the marks of its source, and of its status what this node did not write. The
-// phase of a pod that an earlier agent started is Running.
-func (r *round) deliverable(p *corev1.Pod, started bool) *corev1.Pod {
+// deliverable returns a copy with source annotations. Its status has only the readiness gate conditions, and the phase
+// if it is terminal or an earlier agent started the pod.
+func (r *setBuilder) deliverable(p *corev1.Pod, started bool) *corev1.Pod {
 	out := *p
 	out.ResourceVersion = ""
 	out.Status = corev1.PodStatus{}
@@ -316,7 +316,7 @@ func (r *round) deliverable(p *corev1.Pod, started bool) *corev1.Pod {
 	return &out
 }
 
-// earliest returns the earlier of two times, of which one that is zero never comes.
+// earliest returns the earlier of two times. Zero means never.
 func earliest(a, b time.Time) time.Time {
 	if a.IsZero() || !b.IsZero() && b.Before(a) {
 		return b

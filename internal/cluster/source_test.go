@@ -15,12 +15,12 @@ import (
 	"nodelet.dev/nodelet/internal/test/fakeapi"
 )
 
-// TestFirstSet: nothing is said of the pods before the API server has said which there are, and why is shown.
+// TestFirstSet checks that no set is sent before the watches sync, and that the cause is reported.
 func TestFirstSet(t *testing.T) {
-	onStage(t, func(s *stage) {
+	withFixture(t, func(s *fixture) {
 		s.api.Create(newPod("web"))
 		s.api.Stop()
-	}, func(s *stage) {
+	}, func(s *fixture) {
 		require.Empty(s, s.sets())
 		require.True(s, s.source.Waiting())
 		require.Len(s, s.source.Problems(), 1)
@@ -40,9 +40,10 @@ func TestFirstSet(t *testing.T) {
 	})
 }
 
-// TestOnlyWhatChanged: a pod that did not change stays the same object, and what the node wrote itself is no news.
+// TestOnlyWhatChanged checks that unchanged pods keep their pointer, and that the node's own status updates cause no
+// new set.
 func TestOnlyWhatChanged(t *testing.T) {
-	onStage(t, func(s *stage) {
+	withFixture(t, func(s *fixture) {
 		s.api.Create(newPod("web"))
 		s.api.Create(newPod("db"))
 		elsewhere := newPod("elsewhere")
@@ -51,7 +52,7 @@ func TestOnlyWhatChanged(t *testing.T) {
 		mirror := newPod("proxy-edge")
 		mirror.Annotations = map[string]string{corev1.MirrorPodAnnotationKey: "uid-of-proxy"}
 		s.api.Create(mirror)
-	}, func(s *stage) {
+	}, func(s *fixture) {
 		require.Equal(s, "db web", names(s.set()))
 		require.Equal(s, "proxy-edge", s.source.Mirror("uid-of-proxy").Name)
 		web, db := s.pod("web"), s.pod("db")
@@ -70,17 +71,17 @@ func TestOnlyWhatChanged(t *testing.T) {
 		require.Len(s, s.sets(), count+1)
 		require.Same(s, db, s.pod("db"))
 		require.Equal(s, "web", s.pod("web").Labels["app"])
-		require.Empty(s, web.Labels, "what was delivered does not change")
+		require.Empty(s, web.Labels, "delivered objects are immutable")
 	})
 }
 
-// TestOfOthers: what others write into the status of a pod is delivered, as far as the node goes by it.
-func TestOfOthers(t *testing.T) {
-	onStage(t, func(s *stage) {
+// TestForeignStatusFields checks that the relevant status fields of other controllers are delivered.
+func TestForeignStatusFields(t *testing.T) {
+	withFixture(t, func(s *fixture) {
 		p := newPod("web")
 		p.Spec.ReadinessGates = []corev1.PodReadinessGate{{ConditionType: "example.com/traffic"}}
 		s.api.Create(p)
-	}, func(s *stage) {
+	}, func(s *fixture) {
 		p := s.stored("web")
 		gate := corev1.PodCondition{Type: "example.com/traffic", Status: corev1.ConditionTrue}
 		s.api.Update(p, func() { p.Status.Conditions = append(p.Status.Conditions, gate) })
@@ -92,16 +93,16 @@ func TestOfOthers(t *testing.T) {
 	})
 }
 
-// TestLostWatches: whatever happens to the API server, no change is lost, and no set lacks a pod that is there.
+// TestLostWatches checks that broken watches lose no change and drop no pod.
 func TestLostWatches(t *testing.T) {
-	onStage(t, func(s *stage) {
+	withFixture(t, func(s *fixture) {
 		steady := newPod("steady")
 		steady.Spec.Containers[0].EnvFrom = []corev1.EnvFromSource{{ConfigMapRef: &corev1.ConfigMapEnvSource{
 			LocalObjectReference: corev1.LocalObjectReference{Name: "settings"},
 		}}}
 		s.api.Create(steady)
 		s.api.Create(&corev1.ConfigMap{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "settings"}})
-	}, func(s *stage) {
+	}, func(s *fixture) {
 		steady, before := s.pod("steady"), len(s.sets())
 		for _, fault := range []struct {
 			name        string
@@ -130,9 +131,9 @@ func TestLostWatches(t *testing.T) {
 	})
 }
 
-// TestOutage: how long the API server is away is shown, also to an agent that had reached it.
+// TestOutage checks that an outage after the first sync is reported while it lasts.
 func TestOutage(t *testing.T) {
-	onStage(t, nil, func(s *stage) {
+	withFixture(t, nil, func(s *fixture) {
 		require.Empty(s, s.source.Problems())
 		s.api.Stop()
 		s.settle()
@@ -144,10 +145,10 @@ func TestOutage(t *testing.T) {
 	})
 }
 
-// TestShortWatches: an API server, or a proxy before it, that ends each watch at once is not asked all the time.
+// TestShortWatches checks the back-off when the server closes each watch at once.
 func TestShortWatches(t *testing.T) {
-	onStage(t, nil, func(s *stage) {
-		heal := s.api.Fail(fakeapi.Fault{Path: "/pods$", Code: http.StatusOK}) // which is no event
+	withFixture(t, nil, func(s *fixture) {
+		heal := s.api.Fail(fakeapi.Fault{Path: "/pods$", Code: http.StatusOK}) // an empty watch
 		before := len(s.api.Requests())
 		s.api.DropWatches()
 		s.settle()
@@ -159,18 +160,18 @@ func TestShortWatches(t *testing.T) {
 	})
 }
 
-// TestNeverThere: an agent can leave that never reached the API server.
-func TestNeverThere(t *testing.T) {
-	onStage(t, func(s *stage) { s.api.Stop() }, func(s *stage) { require.Empty(s, s.sets()) })
+// TestStopWithoutAPIServer checks that shutdown does not need the API server.
+func TestStopWithoutAPIServer(t *testing.T) {
+	withFixture(t, func(s *fixture) { s.api.Stop() }, func(s *fixture) { require.Empty(s, s.sets()) })
 }
 
-// TestRuntimeClass: a pod says which handler its class has, also if the class comes after it.
+// TestRuntimeClass checks the handler annotation, including for a class created after the pod.
 func TestRuntimeClass(t *testing.T) {
-	onStage(t, func(s *stage) {
+	withFixture(t, func(s *fixture) {
 		p := newPod("web")
 		p.Spec.RuntimeClassName = new("gvisor")
 		s.api.Create(p)
-	}, func(s *stage) {
+	}, func(s *fixture) {
 		require.NotContains(s, s.pod("web").Annotations, pod.RuntimeHandlerAnnotation)
 		s.api.Create(&nodev1.RuntimeClass{ObjectMeta: metav1.ObjectMeta{Name: "gvisor"}, Handler: "runsc"})
 		s.settle()
@@ -183,7 +184,7 @@ func TestRuntimeClass(t *testing.T) {
 }
 
 func TestNodeIsReadAfterPodsArrive(t *testing.T) {
-	onStage(t, func(s *stage) { s.api.Create(newPod("old")) }, func(s *stage) {
+	withFixture(t, func(s *fixture) { s.api.Create(newPod("old")) }, func(s *fixture) {
 		node := &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: "edge"}}
 		require.True(s, s.api.Get(node))
 		s.api.Update(node, func() { node.Labels = map[string]string{"disk": "ssd"} })
@@ -213,7 +214,7 @@ func TestNodeIsReadAfterPodsArrive(t *testing.T) {
 
 func TestFailingWatchIsAProblem(t *testing.T) {
 	for path, kind := range map[string]string{"/services$": "Services", "/runtimeclasses$": "RuntimeClasses"} {
-		onStage(t, func(s *stage) { s.api.Fail(fakeapi.Fault{Path: path, Code: http.StatusForbidden}) }, func(s *stage) {
+		withFixture(t, func(s *fixture) { s.api.Fail(fakeapi.Fault{Path: path, Code: http.StatusForbidden}) }, func(s *fixture) {
 			require.Len(s, s.source.Problems(), 1)
 			require.Contains(s, s.source.Problems()[0].Message, "cannot watch the "+kind)
 		})
@@ -221,17 +222,17 @@ func TestFailingWatchIsAProblem(t *testing.T) {
 }
 
 func TestPodStartedByEarlierAgentIsMarked(t *testing.T) {
-	start := func(s *stage, name string) {
+	start := func(s *fixture, name string) {
 		p := s.stored(name)
 		s.api.Update(p, func() {
 			p.Status.InitContainerStatuses = []corev1.ContainerStatus{{State: corev1.ContainerState{Running: &corev1.ContainerStateRunning{}}}}
 		})
 	}
-	onStage(t, func(s *stage) {
+	withFixture(t, func(s *fixture) {
 		s.api.Create(newPod("theirs"))
 		s.api.Create(newPod("ours"))
 		start(s, "theirs")
-	}, func(s *stage) {
+	}, func(s *fixture) {
 		start(s, "ours")
 		s.settle()
 		require.Equal(s, corev1.PodRunning, s.pod("theirs").Status.Phase)
@@ -240,7 +241,7 @@ func TestPodStartedByEarlierAgentIsMarked(t *testing.T) {
 }
 
 func TestHeadlessServicesAreNotDelivered(t *testing.T) {
-	onStage(t, nil, func(s *stage) {
+	withFixture(t, nil, func(s *fixture) {
 		for name, ip := range map[string]string{"db": corev1.ClusterIPNone, "web": "10.96.0.5"} {
 			s.api.Create(&corev1.Service{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: name}, Spec: corev1.ServiceSpec{ClusterIP: ip}})
 		}

@@ -17,36 +17,36 @@ import (
 	"nodelet.dev/nodelet/internal/podsync/status"
 )
 
-// tell sends the status of a pod to the one that the API server has for it, unless it knows.
-func (r *Reporter) tell(ctx context.Context, t reported, as *corev1.Pod) error {
-	if t.status == nil || t.sent == t.status && t.sentTo == as.UID {
+// updateStatus patches the status of the API pod, unless it is up to date.
+func (r *Reporter) updateStatus(ctx context.Context, t podState, apiPod *corev1.Pod) error {
+	if t.status == nil || t.sent == t.status && t.sentTo == apiPod.UID {
 		return nil
 	}
-	there := &corev1.Pod{}
-	of := func(request *rest.Request) *rest.Request {
-		return request.Namespace(as.Namespace).Resource("pods").Name(as.Name)
+	existing := &corev1.Pod{}
+	forPod := func(request *rest.Request) *rest.Request {
+		return request.Namespace(apiPod.Namespace).Resource("pods").Name(apiPod.Name)
 	}
-	err := of(r.client.Core.Get()).Do(ctx).Into(there)
+	err := forPod(r.client.Core.Get()).Do(ctx).Into(existing)
 	switch {
-	case err == nil && there.UID != as.UID:
-		err = apierrors.NewNotFound(corev1.Resource("pods"), as.Name)
+	case err == nil && existing.UID != apiPod.UID:
+		err = apierrors.NewNotFound(corev1.Resource("pods"), apiPod.Name)
 	case err == nil:
-		wanted := ownStatus(t.pod, t.status)
+		desired := ownStatus(t.pod, t.status)
 		if t.waiting {
-			wanted = waitingStatus(there, t.status)
+			desired = waitingStatus(existing, t.status)
 		}
 		var patch []byte
-		if patch, err = statusPatch(there, wanted); patch != nil {
-			there = &corev1.Pod{}
-			err = of(r.client.Core.Patch(types.StrategicMergePatchType)).SubResource("status").Body(patch).Do(ctx).Into(there)
+		if patch, err = statusPatch(existing, desired); patch != nil {
+			existing = &corev1.Pod{}
+			err = forPod(r.client.Core.Patch(types.StrategicMergePatchType)).SubResource("status").Body(patch).Do(ctx).Into(existing)
 		}
 	}
 	if err != nil {
-		return fmt.Errorf("cannot tell the API server the status of pod %s: %w", pod.KeyOf(t.pod), err)
+		return fmt.Errorf("cannot update the status of pod %s: %w", pod.KeyOf(t.pod), err)
 	}
 	r.mu.Lock()
 	if now, known := r.pods[t.pod.UID]; known {
-		now.sent, now.sentTo, now.version = t.status, as.UID, there.ResourceVersion
+		now.sent, now.sentTo, now.version = t.status, apiPod.UID, existing.ResourceVersion
 		r.pods[t.pod.UID] = now
 	}
 	r.mu.Unlock()
@@ -55,8 +55,8 @@ func (r *Reporter) tell(ctx context.Context, t reported, as *corev1.Pod) error {
 
 // waitingStatus returns the current status of a pod, not ready and with the phase and reason of why. It keeps the
 // container statuses, which may be the only evidence that an earlier agent started the pod.
-func waitingStatus(there *corev1.Pod, why *corev1.PodStatus) corev1.PodStatus {
-	out := *there.Status.DeepCopy()
+func waitingStatus(existing *corev1.Pod, why *corev1.PodStatus) corev1.PodStatus {
+	out := *existing.Status.DeepCopy()
 	if status.Terminal(out.Phase) {
 		return out
 	}
@@ -69,7 +69,7 @@ func waitingStatus(there *corev1.Pod, why *corev1.PodStatus) corev1.PodStatus {
 	return out
 }
 
-// ownStatus returns a status without what others say of the pod.
+// ownStatus returns a status without the conditions that other controllers own.
 func ownStatus(p *corev1.Pod, s *corev1.PodStatus) corev1.PodStatus {
 	out := *s
 	out.Conditions = slices.DeleteFunc(slices.Clone(s.Conditions), func(c corev1.PodCondition) bool {
@@ -78,19 +78,19 @@ func ownStatus(p *corev1.Pod, s *corev1.PodStatus) corev1.PodStatus {
 	return out
 }
 
-// statusPatch returns the strategic merge patch that gives a pod of the API server the wanted status, nil when it has
-// that. What others write stays: the patch has only those conditions that differ, and an API server merges them by type.
-// One that is older than a field ignores it, which it does not do with an apply.
-func statusPatch(there *corev1.Pod, wanted corev1.PodStatus) ([]byte, error) {
-	has := there.Status
-	conditions, err := changedConditions(has.Conditions, wanted.Conditions)
+// statusPatch returns the strategic merge patch to the desired status, or nil. It lists only changed conditions, so
+// those of other controllers are kept. Server-side apply is not used, because an older API server would reject unknown
+// fields.
+func statusPatch(existing *corev1.Pod, desired corev1.PodStatus) ([]byte, error) {
+	has := existing.Status
+	conditions, err := changedConditions(has.Conditions, desired.Conditions)
 	if err != nil {
 		return nil, err
 	}
-	wanted.NominatedNodeName, wanted.ResourceClaimStatuses = has.NominatedNodeName, has.ResourceClaimStatuses
-	wanted.ExtendedResourceClaimStatus = has.ExtendedResourceClaimStatus
-	has.Conditions, wanted.Conditions = nil, nil
-	fields, err := kubeclient.Difference(has, wanted)
+	desired.NominatedNodeName, desired.ResourceClaimStatuses = has.NominatedNodeName, has.ResourceClaimStatuses
+	desired.ExtendedResourceClaimStatus = has.ExtendedResourceClaimStatus
+	has.Conditions, desired.Conditions = nil, nil
+	fields, err := kubeclient.Difference(has, desired)
 	if err != nil {
 		return nil, err
 	}
@@ -102,13 +102,13 @@ func statusPatch(there *corev1.Pod, wanted corev1.PodStatus) ([]byte, error) {
 	if len(conditions) > 0 {
 		fields["conditions"] = conditions
 	}
-	// With the UID, it fails for a pod that took the place of this one meanwhile.
-	return json.Marshal(map[string]any{"metadata": map[string]any{"uid": there.UID}, "status": fields})
+	// The UID makes the patch fail if the pod has been recreated.
+	return json.Marshal(map[string]any{"metadata": map[string]any{"uid": existing.UID}, "status": fields})
 }
 
-// changedConditions returns the items of a patch that makes the conditions of a pod the wanted ones.
-func changedConditions(has, wanted []corev1.PodCondition) (items []any, err error) {
-	for _, c := range wanted {
+// changedConditions returns the patch items for the conditions.
+func changedConditions(has, desired []corev1.PodCondition) (items []any, err error) {
+	for _, c := range desired {
 		var before corev1.PodCondition
 		if i := slices.IndexFunc(has, ofType(c.Type)); i >= 0 {
 			before = has[i]
@@ -123,8 +123,8 @@ func changedConditions(has, wanted []corev1.PodCondition) (items []any, err erro
 		}
 	}
 	for _, c := range has {
-		// Who evicts a pod through the API says so by the same condition as the node.
-		if status.OwnedByNode(c.Type) && c.Type != corev1.DisruptionTarget && !slices.ContainsFunc(wanted, ofType(c.Type)) {
+		// The eviction API also sets DisruptionTarget.
+		if status.OwnedByNode(c.Type) && c.Type != corev1.DisruptionTarget && !slices.ContainsFunc(desired, ofType(c.Type)) {
 			items = append(items, map[string]any{"$patch": "delete", "type": c.Type})
 		}
 	}

@@ -48,15 +48,15 @@ func (s *Storage) SetNode(node *corev1.Node) { s.node.Store(node) }
 // Node returns the argument of the last SetNode, or nil.
 func (s *Storage) Node() *corev1.Node { return s.node.Load() }
 
-// call runs requests with a timeout, and wraps csi.ErrOffline around a failure that says nothing about the object.
+// call runs requests with a timeout, and wraps connectivity errors in csi.ErrOffline.
 func (s *Storage) call(ctx context.Context, requests func(context.Context) error) (err error) {
-	bound, cancel := context.WithTimeout(ctx, callTimeout)
+	callCtx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 	select {
 	case <-s.connected:
-		err = requests(bound)
-	case <-bound.Done():
-		err = fmt.Errorf("the node has no credentials yet: %w", bound.Err())
+		err = requests(callCtx)
+	case <-callCtx.Done():
+		err = fmt.Errorf("the node has no credentials yet: %w", callCtx.Err())
 	}
 	if err != nil && ctx.Err() == nil && unreachable(err) {
 		return fmt.Errorf("%w: %w", csi.ErrOffline, err)

@@ -18,14 +18,14 @@ import (
 )
 
 func TestStorageDistinguishesOutagesFromAnswers(t *testing.T) {
-	onStage(t, nil, func(s *stage) {
+	withFixture(t, nil, func(s *fixture) {
 		storage, key := NewStorage("edge"), types.NamespacedName{Namespace: "shop", Name: "data"}
 		_, err := storage.Driver(s.Context(), "disks")
 		require.ErrorIs(s, err, csi.ErrOffline)
 
 		storage.Connect(s.source.client)
 		_, _, err = storage.Claim(s.Context(), key)
-		require.EqualError(s, err, "PersistentVolumeClaim shop/data is not there")
+		require.EqualError(s, err, "PersistentVolumeClaim shop/data not found")
 		for fault, offline := range map[fakeapi.Fault]bool{
 			{Hang: true}: true, {Drop: true}: true, {Code: http.StatusServiceUnavailable}: true, {Code: http.StatusUnauthorized}: true,
 			{Code: http.StatusForbidden}: false,
@@ -41,7 +41,7 @@ func TestStorageDistinguishesOutagesFromAnswers(t *testing.T) {
 }
 
 func TestAwaitInUseIgnoresEarlierUpdates(t *testing.T) {
-	onStage(t, nil, func(s *stage) {
+	withFixture(t, nil, func(s *fixture) {
 		storage := NewStorage("edge")
 		storage.Connect(s.source.client)
 		listed := &corev1.Node{Status: corev1.NodeStatus{VolumesInUse: []corev1.UniqueVolumeName{"v"}}}
@@ -73,7 +73,7 @@ func TestExpansionAddsNoPhaseForOldResizer(t *testing.T) {
 }
 
 func TestCSITokensAreCachedUntilTheyNearExpiry(t *testing.T) {
-	onStage(t, nil, func(s *stage) {
+	withFixture(t, nil, func(s *fixture) {
 		storage := NewStorage("edge")
 		storage.Connect(s.source.client)
 		token := func(uid types.UID, audience string) string {

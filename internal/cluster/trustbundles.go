@@ -19,24 +19,24 @@ import (
 )
 
 const (
-	// trustEvery is how often trust bundles are listed again. The kubelet refreshes its volumes about as often.
-	trustEvery = time.Minute
-	// missingEvery is how often content that a pod waits for is requested again.
-	missingEvery = 5 * time.Second
+	// trustBundleRefresh is how often trust bundles are listed again. The kubelet refreshes its volumes about as often.
+	trustBundleRefresh = time.Minute
+	// missingRetry is how often content that a pod waits for is requested again.
+	missingRetry = 5 * time.Second
 	// maxTrustBytes limits the file of one projection. A store of all public roots has about 0.2 MiB.
 	maxTrustBytes = 4 << 20
 )
 
 // trustBundle returns the trust anchors that a projection selects.
 func (i *issuer) trustBundle(ctx context.Context, s *corev1.ClusterTrustBundleProjection) (issued, error) {
-	bundles, what, err := i.listBundles(ctx, s)
+	bundles, selection, err := i.listBundles(ctx, s)
 	switch {
 	case apierrors.IsNotFound(err):
-		return unavailable(trustEvery, "the API server does not serve ClusterTrustBundles of certificates.k8s.io/v1"), nil
+		return unavailable(trustBundleRefresh, "the API server does not serve ClusterTrustBundles of certificates.k8s.io/v1"), nil
 	case err != nil:
 		return issued{}, fmt.Errorf("cannot list ClusterTrustBundles: %w", err)
 	case len(bundles) == 0 && (s.Optional == nil || !*s.Optional):
-		return unavailable(missingEvery, "no ClusterTrustBundle has %s", what), nil
+		return unavailable(missingRetry, "no ClusterTrustBundle has %s", selection), nil
 	}
 	anchors := sets.New[string]()
 	for _, b := range bundles {
@@ -47,19 +47,19 @@ func (i *issuer) trustBundle(ctx context.Context, s *corev1.ClusterTrustBundlePr
 		file.WriteString(anchor)
 	}
 	if file.Len() > maxTrustBytes {
-		return unavailable(trustEvery, "the ClusterTrustBundles with %s have more than %d MiB", what, maxTrustBytes>>20), nil
+		return unavailable(trustBundleRefresh, "the ClusterTrustBundles with %s have more than %d MiB", selection, maxTrustBytes>>20), nil
 	}
-	return issued{data: map[string][]byte{pod.CertificatesKey: file.Bytes()}, again: time.Now().Add(trustEvery)}, nil
+	return issued{data: map[string][]byte{pod.CertificatesKey: file.Bytes()}, refreshAt: time.Now().Add(trustBundleRefresh)}, nil
 }
 
 // listBundles also describes the selection. It lists even a single name, so that NotFound means that the API is missing.
 func (i *issuer) listBundles(
 	ctx context.Context, s *corev1.ClusterTrustBundleProjection,
-) (bundles []certificatesv1.ClusterTrustBundle, what string, err error) {
+) (bundles []certificatesv1.ClusterTrustBundle, selection string, err error) {
 	request := i.client.Certificates.Get().Resource("clustertrustbundles")
 	switch {
 	case s.Name != nil:
-		what = fmt.Sprintf("the name %q", *s.Name)
+		selection = fmt.Sprintf("the name %q", *s.Name)
 		request.Param("fieldSelector", fields.OneTermEqualSelector("metadata.name", *s.Name).String())
 	case s.SignerName == nil || s.LabelSelector == nil:
 		return nil, "been selected: without a labelSelector, a signerName matches nothing", nil
@@ -68,13 +68,13 @@ func (i *issuer) listBundles(
 		if err != nil {
 			return nil, "", err
 		}
-		what = fmt.Sprintf("the signer %q and the labels %q", *s.SignerName, selector)
+		selection = fmt.Sprintf("the signer %q and the labels %q", *s.SignerName, selector)
 		request.Param("fieldSelector", fields.OneTermEqualSelector("spec.signerName", *s.SignerName).String())
 		request.Param("labelSelector", selector.String())
 	}
 	var list certificatesv1.ClusterTrustBundleList
 	err = request.Do(ctx).Into(&list)
-	return list.Items, what, err
+	return list.Items, selection, err
 }
 
 // certificateBlocks returns the PEM blocks of a text, without headers and the text between them.

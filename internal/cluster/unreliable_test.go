@@ -16,30 +16,30 @@ import (
 	"nodelet.dev/nodelet/internal/test/fakeapi"
 )
 
-// spoil makes something go wrong with the API server.
-func (s *stage) spoil(random *rand.Rand) {
-	if random.IntN(9) == 0 { // a watch may be silent for minutes, and is not to hang
+// injectFault injects a random API server fault.
+func (s *fixture) injectFault(random *rand.Rand) {
+	if random.IntN(9) == 0 { // a hung watch would be indistinguishable from an idle one
 		s.api.Fail(fakeapi.Fault{Hang: true, Method: http.MethodPatch, Times: 1 + random.IntN(5)})
 		return
 	}
 	s.api.Spoil(random, 5*time.Second, "", "/pods", "/status$", "/configmaps", "/token$")
 }
 
-// TestUnreliable: whatever the API server does, in the end the node knows its pods, and the API server how they are.
+// TestUnreliable checks that pods and statuses converge under random faults.
 func TestUnreliable(t *testing.T) {
 	first := rand.Uint64()
 	for seed := first; seed < first+10; seed++ {
 		random := rand.New(rand.NewPCG(seed, 0))
-		onStage(t, func(s *stage) {
+		withFixture(t, func(s *fixture) {
 			s.api.Create(&corev1.ConfigMap{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "settings"}})
-		}, func(s *stage) {
+		}, func(s *fixture) {
 			for i := range 20 {
 				volume := fromConfigMap("settings")
 				if random.IntN(2) == 0 {
 					volume = fromToken(600)
 				}
-				s.api.Create(with(fmt.Sprint("pod-", i), volume))
-				s.spoil(random)
+				s.api.Create(podWithVolume(fmt.Sprint("pod-", i), volume))
+				s.injectFault(random)
 				time.Sleep(time.Duration(random.IntN(2000)) * time.Millisecond)
 				synctest.Wait()
 				for _, p := range s.set().Pods {

@@ -26,20 +26,19 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// How soon a watch is tried again that failed: the times double, and begin anew after a while without a failure.
+// The back-off of failed requests. It is reset after retryReset.
 const (
-	retryFirst = 100 * time.Millisecond // the API server may learn a moment later that a node may read an object
-	retryLast  = 30 * time.Second
-	retryReset = 2 * time.Minute
+	initialRetryDelay = 100 * time.Millisecond // short, because the Node authorizer may lag briefly
+	maxRetryDelay     = 30 * time.Second
+	retryReset        = 2 * time.Minute
 )
 
-// object is one of the API.
 type object interface {
 	runtime.Object
 	metav1.Object
 }
 
-// query names the objects that a watch follows.
+// query selects the objects of a watch.
 type query struct {
 	client    rest.Interface
 	resource  string // such as pods
@@ -52,64 +51,63 @@ func (q query) String() string {
 	return fmt.Sprintf("%s %s %s", q.resource, q.namespace, q.selector)
 }
 
-// watch keeps the newest objects of a query. Its methods are safe for concurrent use.
+// watch caches the objects of a query. It is safe for concurrent use.
 type watch struct {
 	kind   reflect.Type
 	cancel context.CancelFunc
 	wake   func() // called when something has changed
 
-	mu      sync.Mutex // guards the fields below for a few lines at a time
+	mu      sync.Mutex // guards the fields below
 	objects map[types.NamespacedName]object
-	synced  bool  // the API server has answered once
-	failure error // why it does not answer now, nil when it does
-	// failures is how many tries in a row have failed.
+	synced  bool  // the first list has succeeded
+	failure error // of the last attempt
+	// failures counts consecutive failed attempts.
 	failures int
 }
 
 var _ cache.ReflectorStore = (*watch)(nil)
 
-// startWatch follows a query until ctx ends, or stop is called. Its goroutine is one of parts.
-func startWatch(ctx context.Context, parts *sync.WaitGroup, q query, wake func()) *watch {
+// startWatch watches in a goroutine of wg until ctx is done or stop is called.
+func startWatch(ctx context.Context, wg *sync.WaitGroup, q query, wake func()) *watch {
 	w := &watch{kind: reflect.TypeOf(q.example), wake: wake, objects: map[types.NamespacedName]object{}}
 	ctx, w.cancel = context.WithCancel(ctx)
-	parts.Go(func() { w.run(ctx, q) })
+	wg.Go(func() { w.run(ctx, q) })
 	return w
 }
 
 func (w *watch) stop() { w.cancel() }
 
-// run lists and watches again whenever that ends.
+// run repeats list and watch with back-off.
 func (w *watch) run(ctx context.Context, q query) {
-	backoff := wait.Backoff{Duration: retryFirst, Cap: retryLast, Steps: 10, Factor: 2, Jitter: 0.5}
+	backoff := wait.Backoff{Duration: initialRetryDelay, Cap: maxRetryDelay, Steps: 10, Factor: 2, Jitter: 0.5}
 	delay := backoff.DelayWithReset(clock.RealClock{}, retryReset)
 	pause := func() {
 		host.Sleep(ctx, delay())
 	}
 	from := cache.NewListWatchFromClient(q.client, q.resource, q.namespace, q.selector)
 	open := from.WatchFuncWithContext
-	// The reflector would try again by itself where nobody listens: without a word, and without an end when ctx has one.
+	// The reflector's own retry of these errors is silent and ignores ctx.
 	from.WatchFuncWithContext = func(ctx context.Context, o metav1.ListOptions) (apiwatch.Interface, error) {
 		for {
 			opened, err := open(ctx, o)
-			w.note(ctx, q, err)
+			w.recordAttempt(ctx, q, err)
 			if ctx.Err() != nil || !utilnet.IsConnectionRefused(err) && !apierrors.IsTooManyRequests(err) {
 				return opened, err
 			}
 			pause()
 		}
 	}
-	discard := klog.Logger{} // it has a line for each watch that breaks
+	discard := klog.Logger{} // the reflector logs every broken watch
 	reflector := cache.NewReflectorWithOptions(from, q.example, w, cache.ReflectorOptions{Name: q.String(), Logger: &discard})
 	for ctx.Err() == nil {
-		// Without an error the API server ended the watch. It does that after some minutes; one that does it at once is
-		// to be asked no more often than one that fails.
-		w.note(ctx, q, reflector.ListAndWatchWithContext(klog.NewContext(ctx, discard)))
+		// Back off even without an error, in case the server closes each watch at once.
+		w.recordAttempt(ctx, q, reflector.ListAndWatchWithContext(klog.NewContext(ctx, discard)))
 		pause()
 	}
 }
 
-// note takes in how the newest try ended.
-func (w *watch) note(ctx context.Context, q query, err error) {
+// recordAttempt records the result of an attempt.
+func (w *watch) recordAttempt(ctx context.Context, q query, err error) {
 	if ctx.Err() != nil {
 		return
 	}
@@ -119,15 +117,15 @@ func (w *watch) note(ctx context.Context, q query, err error) {
 	if err == nil {
 		w.failures = 0
 	}
-	tell := w.failures == failuresTold
+	shouldLog := w.failures == failureThreshold
 	w.mu.Unlock()
 	w.wake()
-	if tell {
-		klog.ErrorS(err, "Cannot follow objects of the API server; trying again", "what", q.String())
+	if shouldLog {
+		klog.ErrorS(err, "Cannot watch the API server; retrying", "query", q.String())
 	}
 }
 
-// get returns the objects, ordered by namespace and name, and whether the API server has answered once.
+// get returns the objects ordered by namespace and name, whether the watch has synced, and the last error.
 func (w *watch) get() (list []object, synced bool, failure error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -141,10 +139,10 @@ func (w *watch) get() (list []object, synced bool, failure error) {
 func (w *watch) failing() bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	return w.failures >= failuresTold
+	return w.failures >= failureThreshold
 }
 
-// change changes the objects, and tells.
+// change runs f under the lock and wakes the consumer.
 func (w *watch) change(f func()) error {
 	w.mu.Lock()
 	f()
@@ -161,16 +159,16 @@ func (w *watch) Add(o any) error {
 // Update implements cache.ReflectorStore.
 func (w *watch) Update(o any) error { return w.Add(o) }
 
-// put takes in one object. The caller holds mu.
+// put stores an object. The caller must hold mu.
 func (w *watch) put(o any) {
 	if o, ok := o.(object); ok {
-		o.SetManagedFields(nil) // which are often larger than the rest
-		marks := maps.Clone(o.GetAnnotations())
-		if marks == nil {
-			marks = map[string]string{}
+		o.SetManagedFields(nil) // often larger than the rest of the object
+		annotations := maps.Clone(o.GetAnnotations())
+		if annotations == nil {
+			annotations = map[string]string{}
 		}
-		marks[pod.SourceAnnotation] = pod.ClusterSource
-		o.SetAnnotations(marks)
+		annotations[pod.SourceAnnotation] = pod.ClusterSource
+		o.SetAnnotations(annotations)
 		w.objects[pod.KeyOf(o)] = o
 		w.failure = nil
 	}
@@ -185,7 +183,7 @@ func (w *watch) Delete(o any) error {
 	})
 }
 
-// Replace implements cache.ReflectorStore. It is called with each answer to a list.
+// Replace implements cache.ReflectorStore.
 func (w *watch) Replace(list []any, _ string) error {
 	return w.change(func() {
 		before := w.objects
@@ -195,7 +193,7 @@ func (w *watch) Replace(list []any, _ string) error {
 				w.put(o)
 			}
 		}
-		for key, o := range w.objects { // one that did not change stays the same
+		for key, o := range w.objects { // keep the pointers of unchanged objects
 			if old := before[key]; old != nil && old.GetUID() == o.GetUID() && old.GetResourceVersion() == o.GetResourceVersion() {
 				w.objects[key] = old
 			}

@@ -14,12 +14,12 @@ import (
 	"nodelet.dev/nodelet/internal/host/atomicfile"
 )
 
-// Obtain returns the node's access to its cluster. If the kubeconfig is missing or its certificate has expired, it first
-// requests a certificate with the bootstrap kubeconfig, waits until the cluster signs it, and writes the kubeconfig.
+// Obtain returns the node's client configuration. If the kubeconfig is missing or its certificate has expired, it first
+// performs TLS bootstrapping and writes the kubeconfig.
 func (c Credentials) Obtain(ctx context.Context) (*rest.Config, error) {
-	access, missing := c.load()
+	restConfig, missing := c.load()
 	if !errors.Is(missing, fs.ErrNotExist) && !errors.Is(missing, errExpired) {
-		return access, missing
+		return restConfig, missing
 	}
 	if c.Bootstrap == "" {
 		return nil, fmt.Errorf("%w; a bootstrap kubeconfig is needed to get a certificate", missing)
@@ -43,7 +43,7 @@ func (c Credentials) Obtain(ctx context.Context) (*rest.Config, error) {
 	return c.load()
 }
 
-// writeKubeconfig writes a kubeconfig for the cluster of another one, with a file that has a certificate and its key.
+// writeKubeconfig writes a kubeconfig with the bootstrap kubeconfig's cluster and the given certificate file.
 func writeKubeconfig(path, bootstrapPath, certificate string) error {
 	config, err := clientcmd.LoadFromFile(bootstrapPath)
 	if err == nil {

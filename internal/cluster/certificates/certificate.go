@@ -23,48 +23,45 @@ import (
 )
 
 const (
-	// checkEvery is how often Run looks whether a certificate is due: hosts change, and so does the clock. It is also
-	// the least time between two requests, should the clock be wrong and each new certificate look old.
-	checkEvery = time.Minute
-	// retryAfter is how long Run waits after it got no certificate.
-	retryAfter = 10 * time.Minute
-	// maxFileBytes is far more than a key and a chain of certificates have.
+	// checkPeriod is how often Run checks whether renewal is due, since addresses and the clock can change. It also
+	// limits the request rate under a wrong clock.
+	checkPeriod = time.Minute
+	// retryAfter is the delay after a failed renewal.
+	retryAfter   = 10 * time.Minute
 	maxFileBytes = 1 << 20
 )
 
-// Certificate is one that the cluster signs for the node. It is kept with its key in one file, which others may read
-// again when it changes, as client-go does.
+// Certificate is a node certificate that the cluster signs. It is stored with its key in one file, so that readers such
+// as client-go can reload both atomically.
 type Certificate struct {
 	// Failed, if set before Run, is called for each failed renewal.
 	Failed func()
 
-	node       string
-	file       string // the certificate and its key, in PEM
-	nextKey    string // a file with the key of a certificate that is asked for
-	signer     string
-	usage      certificatesv1.KeyUsage
-	hosts      func() []string // nil for a certificate of a client
-	checkEvery time.Duration
-	current    atomic.Pointer[pair]
+	node        string
+	file        string // the certificate and its key, in PEM
+	nextKey     string // the key file of the pending request
+	signer      string
+	usage       certificatesv1.KeyUsage
+	hosts       func() []string // nil for a client certificate
+	checkPeriod time.Duration
+	current     atomic.Pointer[pair]
 }
 
-// pair is a certificate with its key, and when it is replaced.
+// pair is a key pair with its renewal time.
 type pair struct {
 	tls.Certificate
 	renewAt time.Time
 }
 
-// currentSuffix ends the names of the files that have a certificate and its key.
+// currentSuffix is the file name suffix of the current key pair.
 const currentSuffix = "-current.pem"
 
-// clientName begins the names of the files of the client certificate.
 const clientName = "kubelet-client"
 
-// servingName begins the names of the files of the serving certificate.
 const servingName = "kubelet-server"
 
-// clientDir returns the directory of the client certificate that a kubeconfig names, "" when it names none that this
-// package could have written: only such a one can be replaced.
+// clientDir returns the directory of a kubeconfig's client certificate, or "" if that is not a file which this package
+// can rotate.
 func clientDir(config *rest.Config) string {
 	if config.CertFile != config.KeyFile || filepath.Base(config.CertFile) != clientName+currentSuffix {
 		return ""
@@ -72,14 +69,14 @@ func clientDir(config *rest.Config) string {
 	return filepath.Dir(config.CertFile)
 }
 
-// NewClient returns the certificate by which the API server knows the node, <dir>/kubelet-client-current.pem.
+// NewClient returns the node's client certificate, <dir>/kubelet-client-current.pem.
 func NewClient(dir, nodeName string) *Certificate {
 	return newCertificate(dir, nodeName, clientName, certificatesv1.KubeAPIServerClientKubeletSignerName,
 		certificatesv1.UsageClientAuth, nil)
 }
 
-// NewServing returns the certificate of the node's own server, <dir>/kubelet-server-current.pem. Hosts returns the host
-// names and IP addresses of the node; when they change there is a new certificate.
+// NewServing returns the node's serving certificate, <dir>/kubelet-server-current.pem. It is renewed when the names and
+// addresses from hosts change.
 func NewServing(dir, nodeName string, hosts func() []string) *Certificate {
 	return newCertificate(dir, nodeName, servingName, certificatesv1.KubeletServingSignerName, certificatesv1.UsageServerAuth, hosts)
 }
@@ -87,38 +84,38 @@ func NewServing(dir, nodeName string, hosts func() []string) *Certificate {
 func newCertificate(dir, node, name, signer string, usage certificatesv1.KeyUsage, hosts func() []string) *Certificate {
 	c := &Certificate{
 		node: node, file: filepath.Join(dir, name+currentSuffix), nextKey: filepath.Join(dir, name+"-next.key"),
-		signer: signer, usage: usage, hosts: hosts, checkEvery: checkEvery,
+		signer: signer, usage: usage, hosts: hosts, checkPeriod: checkPeriod,
 	}
 	data, err := readlimit.File(c.file, maxFileBytes)
 	if err == nil {
 		err = c.use(data)
 	}
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		klog.ErrorS(err, "Cannot use the certificate of the node; a new one is requested", "path", c.file)
+		klog.ErrorS(err, "Cannot load the node's certificate; requesting a new one", "path", c.file)
 	}
 	return c
 }
 
-// use makes a certificate with its key, in PEM, the current one.
+// use activates a PEM key pair.
 func (c *Certificate) use(data []byte) error {
 	loaded, err := tls.X509KeyPair(data, data)
 	if err != nil {
 		return err
 	}
-	// Nodes that joined at the same time do not all come back at the same time.
+	// Jitter keeps nodes that joined together from renewing together.
 	life := loaded.Leaf.NotAfter.Sub(loaded.Leaf.NotBefore)
-	part := time.Duration((0.7 + 0.2*rand.Float64()) * float64(life)) //nolint:gosec // it spreads load, and guards nothing
+	part := time.Duration((0.7 + 0.2*rand.Float64()) * float64(life)) //nolint:gosec // jitter needs no secure source
 	c.current.Store(&pair{Certificate: loaded, renewAt: loaded.Leaf.NotBefore.Add(part)})
 	return nil
 }
 
-// due reports whether it is time for another certificate.
+// due reports whether the certificate must be renewed.
 func (c *Certificate) due() bool {
 	p := c.current.Load()
 	if c.hosts != nil {
 		hosts := sorted(c.hosts())
 		if len(hosts) == 0 {
-			return false // no cluster signs a serving certificate for nobody
+			return false // a serving certificate needs at least one name
 		}
 		if p != nil && !slices.Equal(hostsOf(p.Leaf), hosts) {
 			return true
@@ -135,7 +132,7 @@ func (c *Certificate) NotAfter() time.Time {
 	return time.Time{}
 }
 
-// GetCertificate returns the current certificate, for the field of this name in a tls.Config.
+// GetCertificate implements tls.Config.GetCertificate.
 func (c *Certificate) GetCertificate(*tls.ClientHelloInfo) (*tls.Certificate, error) {
 	if p := c.current.Load(); p != nil {
 		return &p.Certificate, nil
@@ -143,11 +140,10 @@ func (c *Certificate) GetCertificate(*tls.ClientHelloInfo) (*tls.Certificate, er
 	return nil, fmt.Errorf("the cluster has not signed the certificate %s of node %s yet", filepath.Base(c.file), c.node)
 }
 
-// Run asks for another certificate when 70 to 90 % of the life of the current one are over, until ctx ends. The
-// client is that of the group certificates.k8s.io.
+// Run renews the certificate at 70 to 90% of its lifetime until ctx is done. client is for certificates.k8s.io.
 func (c *Certificate) Run(ctx context.Context, client rest.Interface) {
 	for {
-		wait := c.checkEvery
+		wait := c.checkPeriod
 		if c.due() {
 			if err := c.request(ctx, client); err != nil && ctx.Err() == nil {
 				klog.ErrorS(err, "Cannot renew a certificate of the node", "path", c.file, "nextTryIn", retryAfter)

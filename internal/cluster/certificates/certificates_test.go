@@ -47,8 +47,8 @@ func requireIssued(t *testing.T, err error) {
 	}
 }
 
-// joining runs Obtain until it ends or the returned function is called.
-func joining(t *testing.T, kubeconfig, bootstrap, dir string) (ended <-chan error, stop func()) {
+// startObtain runs Obtain in the background.
+func startObtain(t *testing.T, kubeconfig, bootstrap, dir string) (ended <-chan error, stop func()) {
 	t.Helper()
 	ctx, cancel := context.WithCancel(t.Context())
 	t.Cleanup(cancel)
@@ -57,18 +57,17 @@ func joining(t *testing.T, kubeconfig, bootstrap, dir string) (ended <-chan erro
 	return done, cancel
 }
 
-// TestBootstrap: a node joins by a certificate that the cluster signs, also if the agent restarts while it waits, and
-// again when that has expired.
+// TestBootstrap covers TLS bootstrapping, a restart while the request is pending, and an expired certificate.
 func TestBootstrap(t *testing.T) {
 	s := fakeapi.New(t)
 	dir := t.TempDir()
 	kubeconfig, bootstrap := filepath.Join(dir, "kubeconfig"), s.Kubeconfig()
-	ended, stop := joining(t, kubeconfig, bootstrap, dir)
+	ended, stop := startObtain(t, kubeconfig, bootstrap, dir)
 	s.WaitFor(func() bool { return len(requests(s)) == 1 })
 	stop()
 	require.ErrorIs(t, <-ended, context.Canceled)
 
-	ended, _ = joining(t, kubeconfig, bootstrap, dir)
+	ended, _ = startObtain(t, kubeconfig, bootstrap, dir)
 	require.Equal(t, 1, s.Sign(time.Second))
 	requireIssued(t, <-ended)
 	require.Len(t, requests(s), 1, "the second agent waited for the same one")
@@ -79,7 +78,7 @@ func TestBootstrap(t *testing.T) {
 	s.WaitFor(func() bool { return obtain(t.Context(), kubeconfig, "", dir) != nil })
 	require.EqualError(t, obtain(t.Context(), kubeconfig, "", dir), "cannot use kubeconfig "+kubeconfig+
 		": its client certificate has expired; a bootstrap kubeconfig is needed to get a certificate")
-	ended, _ = joining(t, kubeconfig, bootstrap, dir)
+	ended, _ = startObtain(t, kubeconfig, bootstrap, dir)
 	s.WaitFor(func() bool { return s.Sign(time.Hour) == 1 })
 	require.NoError(t, <-ended)
 
@@ -89,16 +88,16 @@ func TestBootstrap(t *testing.T) {
 	require.NoError(t, obtain(t.Context(), kubeconfig, "/nowhere", dir))
 	require.Len(t, s.Requests(), len(all), "there is nothing to do")
 	require.NoError(t, os.Remove(filepath.Join(dir, "kubelet-client-current.pem")))
-	ended, _ = joining(t, kubeconfig, bootstrap, dir)
+	ended, _ = startObtain(t, kubeconfig, bootstrap, dir)
 	s.WaitFor(func() bool { return s.Sign(time.Hour) == 1 })
 	require.NoError(t, <-ended)
 }
 
-// TestRefused: the node says that the cluster refused it, and asks with another key the next time.
+// TestRefused checks that a denial is reported, and that the next request uses a new key.
 func TestRefused(t *testing.T) {
 	s := fakeapi.New(t)
 	dir := t.TempDir()
-	ended, _ := joining(t, filepath.Join(dir, "kubeconfig"), s.Kubeconfig(), dir)
+	ended, _ := startObtain(t, filepath.Join(dir, "kubeconfig"), s.Kubeconfig(), dir)
 	s.WaitFor(func() bool { return len(requests(s)) == 1 })
 	r := requests(s)[0]
 	s.Update(&r, func() {
@@ -111,14 +110,14 @@ func TestRefused(t *testing.T) {
 	require.NoFileExists(t, filepath.Join(dir, "kubelet-client-next.key"))
 }
 
-// TestRun: there is a new serving certificate before the last one expires, and when the addresses of the node change.
+// TestRun checks that the serving certificate is renewed before it expires, and when the node's addresses change.
 func TestRun(t *testing.T) {
 	s := fakeapi.New(t)
 	var address atomic.Value
 	address.Store("10.0.0.1")
 	dir := t.TempDir()
 	c := NewServing(dir, "edge", func() []string { return []string{"edge.lan", address.Load().(string)} })
-	c.checkEvery = 10 * time.Millisecond
+	c.checkPeriod = 10 * time.Millisecond
 	_, err := c.GetCertificate(nil)
 	require.EqualError(t, err, "the cluster has not signed the certificate kubelet-server-current.pem of node edge yet")
 
@@ -142,6 +141,6 @@ func TestRun(t *testing.T) {
 	require.Len(t, requests(s), 3)
 
 	kept, err := NewServing(dir, "edge", c.hosts).GetCertificate(nil)
-	require.NoError(t, err, "the next agent has it at once")
+	require.NoError(t, err, "it is loaded after a restart")
 	require.Equal(t, []string{"edge.lan", "fd00::1"}, hostsOf(kept.Leaf))
 }

@@ -17,50 +17,50 @@ import (
 )
 
 const (
-	// reloadEvery is how often the kubeconfig and the client certificate are checked for changes and expiry.
-	reloadEvery = 15 * time.Second
+	// reloadPeriod is how often the kubeconfig and the client certificate are checked for changes and expiry.
+	reloadPeriod = 15 * time.Second
 	// dialTimeout is also the TCP keep-alive period, as in client-go.
 	dialTimeout = 30 * time.Second
 )
 
 // Connection is an [http.RoundTripper] to the API server that always uses the node's current credentials.
 type Connection struct {
-	credentials Credentials
-	server      string
-	reloadEvery time.Duration
-	link        atomic.Pointer[link]
+	credentials  Credentials
+	server       string
+	reloadPeriod time.Duration
+	link         atomic.Pointer[link]
 }
 
 // link is a transport with one set of credentials.
 type link struct {
-	access    *rest.Config
-	transport http.RoundTripper
-	dialer    *connrotation.Dialer
+	restConfig *rest.Config
+	transport  http.RoundTripper
+	dialer     *connrotation.Dialer
 }
 
 // Connect obtains the credentials and returns a Connection that uses them.
 func (c Credentials) Connect(ctx context.Context) (*Connection, error) {
-	access, err := c.Obtain(ctx)
+	restConfig, err := c.Obtain(ctx)
 	if err != nil {
 		return nil, err
 	}
-	server, _, err := rest.DefaultServerUrlFor(access)
+	server, _, err := rest.DefaultServerUrlFor(restConfig)
 	if err != nil {
 		return nil, fmt.Errorf("cannot use kubeconfig %s: %w", c.Kubeconfig, err)
 	}
-	conn := &Connection{credentials: c, server: server.String(), reloadEvery: reloadEvery}
-	return conn, conn.use(access)
+	conn := &Connection{credentials: c, server: server.String(), reloadPeriod: reloadPeriod}
+	return conn, conn.use(restConfig)
 }
 
 // Config returns the configuration for clients that use the Connection.
 func (c *Connection) Config() *rest.Config { return &rest.Config{Host: c.server, Transport: c} }
 
 // Cluster returns the identity of the cluster.
-func (c *Connection) Cluster() Identity { return identityOf(c.link.Load().access) }
+func (c *Connection) Cluster() Identity { return identityOf(c.link.Load().restConfig) }
 
 // Renewable returns the client certificate, or nil if the credentials are not a certificate that the node can renew.
 func (c *Connection) Renewable() *Certificate {
-	dir := clientDir(c.link.Load().access)
+	dir := clientDir(c.link.Load().restConfig)
 	if dir == "" {
 		return nil
 	}
@@ -73,9 +73,10 @@ func (c *Connection) RoundTrip(r *http.Request) (*http.Response, error) {
 }
 
 // use switches to other credentials. It closes the open connections, which would keep presenting the old certificate.
-func (c *Connection) use(access *rest.Config) error {
-	next := &link{access: access, dialer: connrotation.NewDialer((&net.Dialer{Timeout: dialTimeout, KeepAlive: dialTimeout}).DialContext)}
-	fixed := rest.CopyConfig(access)
+func (c *Connection) use(restConfig *rest.Config) error {
+	next := &link{restConfig: restConfig, dialer: connrotation.NewDialer((&net.Dialer{Timeout: dialTimeout,
+		KeepAlive: dialTimeout}).DialContext)}
+	fixed := rest.CopyConfig(restConfig)
 	fixed.CAFile, fixed.CertFile, fixed.KeyFile, fixed.Dial = "", "", "", next.dialer.DialContext // Run reloads the files
 	var err error
 	if next.transport, err = rest.TransportFor(fixed); err != nil {
@@ -92,8 +93,8 @@ func (c *Connection) use(access *rest.Config) error {
 // expires. It passes the result of each check to report; after an error the previous credentials stay in use.
 // It returns an error only if the kubeconfig names another server or cluster, which takes a restart.
 func (c *Connection) Run(ctx context.Context, report func(error)) error {
-	for host.Sleep(ctx, c.reloadEvery) {
-		current := c.link.Load().access
+	for host.Sleep(ctx, c.reloadPeriod) {
+		current := c.link.Load().restConfig
 		next, err := c.credentials.Obtain(ctx)
 		switch {
 		case ctx.Err() != nil:

@@ -22,7 +22,7 @@ func embed(t *testing.T, s *fakeapi.Server, kubeconfig string, lifetime time.Dur
 	t.Helper()
 	dir := t.TempDir()
 	issued := filepath.Join(dir, "kubeconfig")
-	ended, _ := joining(t, issued, s.Kubeconfig(), dir)
+	ended, _ := startObtain(t, issued, s.Kubeconfig(), dir)
 	s.WaitFor(func() bool { return s.Sign(lifetime) == 1 })
 	requireIssued(t, <-ended)
 	c, err := clientcmd.LoadFromFile(issued)
@@ -38,7 +38,7 @@ func follow(t *testing.T, s *fakeapi.Server, c Credentials) (conn *Connection, u
 	t.Helper()
 	conn, err := c.Connect(t.Context())
 	require.NoError(t, err)
-	conn.reloadEvery = 20 * time.Millisecond
+	conn.reloadPeriod = 20 * time.Millisecond
 	client, err := kubeclient.New(conn.Config(), "test")
 	require.NoError(t, err)
 	result := make(chan error, 1)
@@ -107,7 +107,7 @@ func TestReplacedKubeconfigIsFollowed(t *testing.T) {
 	require.Nil(t, conn.Renewable())
 
 	require.NoError(t, os.WriteFile(c.Kubeconfig, []byte("half: ["), 0o600))
-	time.Sleep(5 * conn.reloadEvery)
+	time.Sleep(5 * conn.reloadPeriod)
 	require.Equal(t, "test", user(), "the previous credentials stay in use")
 
 	embed(t, s, c.Kubeconfig, time.Hour)

@@ -24,8 +24,8 @@ func (i Identity) Differs(other Identity) bool {
 	return len(i) > 0 && len(other) > 0 && !slices.ContainsFunc(i, func(key string) bool { return slices.Contains(other, key) })
 }
 
-func identityOf(access *rest.Config) (out Identity) {
-	authorities, _ := cert.ParseCertsPEM(access.CAData) // without any, the identity is unknown
+func identityOf(restConfig *rest.Config) (out Identity) {
+	authorities, _ := cert.ParseCertsPEM(restConfig.CAData) // without any, the identity is unknown
 	for _, ca := range authorities {
 		sum := sha256.Sum256(ca.RawSubjectPublicKeyInfo)
 		out = append(out, hex.EncodeToString(sum[:]))
@@ -35,25 +35,25 @@ func identityOf(access *rest.Config) (out Identity) {
 
 // Cluster returns the identity of the cluster that the node belongs to, or is about to join. It sends no request.
 func (c Credentials) Cluster() Identity {
-	access, err := kubeclient.Load(c.Kubeconfig)
+	restConfig, err := kubeclient.Load(c.Kubeconfig)
 	if errors.Is(err, fs.ErrNotExist) && c.Bootstrap != "" {
-		access, err = kubeclient.Load(c.Bootstrap)
+		restConfig, err = kubeclient.Load(c.Bootstrap)
 	}
 	if err != nil {
 		return nil
 	}
-	access.CertFile, access.KeyFile = "", "" // they may be missing
-	if rest.LoadTLSFiles(access) != nil {
+	restConfig.CertFile, restConfig.KeyFile = "", "" // they may be missing
+	if rest.LoadTLSFiles(restConfig) != nil {
 		return nil
 	}
-	return identityOf(access)
+	return identityOf(restConfig)
 }
 
 // RemoveIssued deletes the certificates and keys of a previous cluster. A client certificate that the kubeconfig names
 // is kept, because it already belongs to the new cluster.
 func (c Credentials) RemoveIssued() error {
 	names := []string{servingName, clientName}
-	if access, err := kubeclient.Load(c.Kubeconfig); err == nil && clientDir(access) == filepath.Clean(c.Dir) {
+	if restConfig, err := kubeclient.Load(c.Kubeconfig); err == nil && clientDir(restConfig) == filepath.Clean(c.Dir) {
 		names = names[:1]
 	}
 	var failures []error

@@ -13,7 +13,7 @@ import (
 	"nodelet.dev/nodelet/internal/test/controlplane"
 )
 
-// TestRealCertificates: a real control plane signs the first certificate of a node, and then the next with the one before.
+// TestRealCertificates bootstraps and rotates a certificate against a real control plane.
 func TestRealCertificates(t *testing.T) {
 	tools := controlplane.FindForTest(t, "../../..")
 	dir := t.TempDir()
@@ -28,7 +28,7 @@ func TestRealCertificates(t *testing.T) {
 		client, err := kubeclient.New(config, "test")
 		require.NoError(t, err)
 		err = client.Core.Get().Resource("nodes").Name("edge").Do(t.Context()).Error()
-		require.True(t, apierrors.IsNotFound(err), "it may ask for its Node, and has none yet: %v", err)
+		require.True(t, apierrors.IsNotFound(err), "the node is authorized but not registered: %v", err)
 		return clientDir(config), client
 	}
 	certificateDir, client := own()
@@ -41,7 +41,7 @@ func TestRealCertificates(t *testing.T) {
 	go func() { c.Run(ctx, client.Certificates); close(ended) }()
 	defer func() { cancel(); <-ended }()
 	for deadline := time.Now().Add(time.Minute); c.current.Load().Leaf.Equal(first.Leaf); time.Sleep(100 * time.Millisecond) {
-		require.True(t, time.Now().Before(deadline), "there is no other certificate")
+		require.True(t, time.Now().Before(deadline), "the certificate was not rotated")
 	}
 	own()
 }

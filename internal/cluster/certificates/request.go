@@ -28,38 +28,37 @@ import (
 )
 
 const (
-	resource = "certificatesigningrequests"
-	// submitTimeout is for an API server that takes a request and does not answer.
+	resource      = "certificatesigningrequests"
 	submitTimeout = 30 * time.Second
 )
 
-// request gets a new certificate, and waits for as long as the cluster takes to sign it. It returns an error if that
-// is refused, or ctx ends; the next call goes on with the same key and CertificateSigningRequest then.
+// request obtains a new certificate, waiting until it is signed or denied. If ctx is done first, the next call resumes
+// the same CertificateSigningRequest.
 func (c *Certificate) request(ctx context.Context, client rest.Interface) error {
 	var reported string // the last error or message; each is logged once
-	// From one second to half a minute: somebody may have to approve it by hand.
+	// Back off to about 30 seconds, because approval may be manual.
 	return wait.Backoff{Duration: time.Second, Factor: 1.5, Jitter: 0.1, Steps: 9}.DelayFunc().Until(ctx, true, false,
 		func(ctx context.Context) (bool, error) {
 			key, _, err := keyutil.LoadOrGenerateKeyFile(c.nextKey)
 			if err != nil {
-				return false, fmt.Errorf("cannot make a key for node %s: %w", c.node, err)
+				return false, fmt.Errorf("cannot generate a key for node %s: %w", c.node, err)
 			}
-			wanted, err := c.signingRequest(key)
+			csr, err := c.signingRequest(key)
 			if err != nil {
 				return false, err
 			}
-			signed, err := submit(ctx, client, wanted)
+			signed, err := submit(ctx, client, csr)
 			if refused, ok := errors.AsType[*refusedError](err); ok {
-				return false, errors.Join(refused, os.Remove(c.nextKey)) // another key makes another request
+				return false, errors.Join(refused, os.Remove(c.nextKey)) // a new key yields a new request name
 			}
 			switch {
 			case err != nil && ctx.Err() == nil && err.Error() != reported:
 				reported = err.Error()
 				klog.ErrorS(err, "Cannot request a certificate for the node; trying again", "node", c.node)
-			case err == nil && signed == nil && reported != wanted.Name:
-				reported = wanted.Name
+			case err == nil && signed == nil && reported != csr.Name:
+				reported = csr.Name
 				klog.InfoS("Waiting until a certificate for the node is approved. If the cluster does not do that by itself, run: "+
-					"kubectl certificate approve "+wanted.Name, "node", c.node, "signer", c.signer)
+					"kubectl certificate approve "+csr.Name, "node", c.node, "signer", c.signer)
 			}
 			if err != nil || signed == nil {
 				return false, nil //nolint:nilerr // it is logged, and tried again
@@ -68,22 +67,22 @@ func (c *Certificate) request(ctx context.Context, client rest.Interface) error 
 		})
 }
 
-// refusedError says that the cluster does not sign a certificate.
+// refusedError means that a request was denied or failed.
 type refusedError struct{ name, reason, message string }
 
 func (e *refusedError) Error() string {
 	return fmt.Sprintf("CertificateSigningRequest %s was refused: %s: %s", e.name, e.reason, e.message)
 }
 
-// submit creates a CertificateSigningRequest unless it is there, and returns the certificate in PEM: nil if it is not
-// signed yet.
-func submit(ctx context.Context, client rest.Interface, wanted *certificatesv1.CertificateSigningRequest) ([]byte, error) {
+// submit ensures that a CertificateSigningRequest exists, and returns the PEM certificate, or nil if it is not signed
+// yet.
+func submit(ctx context.Context, client rest.Interface, csr *certificatesv1.CertificateSigningRequest) ([]byte, error) {
 	ctx, cancel := context.WithTimeout(ctx, submitTimeout)
 	defer cancel()
 	var r certificatesv1.CertificateSigningRequest
-	err := client.Get().Resource(resource).Name(wanted.Name).Do(ctx).Into(&r)
-	if apierrors.IsNotFound(err) { // it is new, or was not approved for a day and removed
-		err = client.Post().Resource(resource).Body(wanted).Do(ctx).Into(&r)
+	err := client.Get().Resource(resource).Name(csr.Name).Do(ctx).Into(&r)
+	if apierrors.IsNotFound(err) { // new, or garbage collected after a day without approval
+		err = client.Post().Resource(resource).Body(csr).Do(ctx).Into(&r)
 	}
 	if err != nil {
 		return nil, err
@@ -96,8 +95,8 @@ func submit(ctx context.Context, client rest.Interface, wanted *certificatesv1.C
 	return r.Status.Certificate, nil
 }
 
-// signingRequest says what certificate the node wants. The same key and hosts give the same name, so that it is found
-// again after a restart.
+// signingRequest builds the request. Its name is derived from the key and the hosts, so a restarted agent finds it
+// again.
 func (c *Certificate) signingRequest(keyPEM []byte) (*certificatesv1.CertificateSigningRequest, error) {
 	var names []string
 	var ips []net.IP
@@ -117,12 +116,12 @@ func (c *Certificate) signingRequest(keyPEM []byte) (*certificatesv1.Certificate
 	subject := &pkix.Name{CommonName: nodeUser + c.node, Organization: []string{"system:nodes"}}
 	text, err := cert.MakeCSR(key, subject, names, ips)
 	if err != nil {
-		return nil, fmt.Errorf("cannot make a certificate signing request for node %s: %w", c.node, err)
+		return nil, fmt.Errorf("cannot create a certificate signing request for node %s: %w", c.node, err)
 	}
 	block, _ := pem.Decode(text)
 	parsed, err := x509.ParseCertificateRequest(block.Bytes)
 	if err != nil {
-		return nil, fmt.Errorf("cannot make a certificate signing request for node %s: %w", c.node, err)
+		return nil, fmt.Errorf("cannot create a certificate signing request for node %s: %w", c.node, err)
 	}
 	digest := sha256.Sum256(parsed.RawTBSCertificateRequest) // the signature differs each time
 	return &certificatesv1.CertificateSigningRequest{
@@ -133,7 +132,7 @@ func (c *Certificate) signingRequest(keyPEM []byte) (*certificatesv1.Certificate
 	}, nil
 }
 
-// save puts a new certificate into its file, and uses it.
+// save stores and activates a new certificate.
 func (c *Certificate) save(signed, key []byte) error {
 	data := slices.Concat(signed, []byte("\n"), key)
 	_, err := tls.X509KeyPair(data, data)
@@ -144,7 +143,7 @@ func (c *Certificate) save(signed, key []byte) error {
 		err = c.use(data)
 	}
 	if err != nil {
-		return fmt.Errorf("cannot keep the certificate that the cluster signed for node %s: %w", c.node, err)
+		return fmt.Errorf("cannot store the new certificate of node %s: %w", c.node, err)
 	}
 	klog.InfoS("The node has a new certificate", "path", c.file, "expires", c.current.Load().Leaf.NotAfter)
 	return os.Remove(c.nextKey)

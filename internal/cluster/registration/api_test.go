@@ -39,21 +39,19 @@ const (
 	updateLease = "PUT /apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases/edge"
 )
 
-// apiServer is one in memory, with the Node edge and its Lease. It answers requests without a network, so that it
-// works in a bubble.
+// apiServer is a fake API server for the Node "edge" and its Lease. It uses no network, so it works under synctest.
 type apiServer struct {
 	t       *testing.T
 	decoder runtime.Decoder
 
-	mu       sync.Mutex // guards what follows
+	mu       sync.Mutex // guards the fields below
 	revision int
 	node     *corev1.Node
 	lease    *coordinationv1.Lease
 	calls    []string
 	// old drops status.declaredFeatures, as Kubernetes 1.34 does.
 	old bool
-	// fault is asked before each request. An error with a status is the answer, and any other one breaks the
-	// connection.
+	// fault is called before each request. A status error becomes the response; any other breaks the connection.
 	fault func(call string, r *http.Request) error
 }
 
@@ -139,7 +137,7 @@ func (a *apiServer) serve(call string, r *http.Request, body []byte) (any, error
 		a.stamp(&a.lease.ObjectMeta)
 		return a.lease, nil
 	}
-	require.Fail(a.t, "nobody may ask for this", call)
+	require.Fail(a.t, "unexpected request", call)
 	return nil, nil
 }
 
@@ -151,7 +149,7 @@ func decode[T runtime.Object](a *apiServer, body []byte) T {
 	return typed
 }
 
-// stamp gives an object what the API server does.
+// stamp sets the server-managed metadata.
 func (a *apiServer) stamp(m *metav1.ObjectMeta) {
 	if a.old && a.node != nil {
 		a.node.Status.DeclaredFeatures = nil
@@ -163,8 +161,7 @@ func (a *apiServer) stamp(m *metav1.ObjectMeta) {
 	}
 }
 
-// patch applies a patch as the API server does: of the main resource it leaves out the status, and of the status the
-// spec.
+// patch applies a patch to the Node or its status subresource.
 func (a *apiServer) patch(call, kind string, body []byte) {
 	old, err := json.Marshal(a.node)
 	require.NoError(a.t, err)
@@ -191,8 +188,8 @@ func (a *apiServer) patch(call, kind string, body []byte) {
 	a.stamp(&a.node.ObjectMeta)
 }
 
-// strategicMerge applies a patch to a Node as the API server does: as a merge patch, but for two lists that it merges
-// by type. The package of Kubernetes for it would bring 15 modules.
+// strategicMerge is a merge patch in which two lists are merged by type. The strategicpatch package would add 15
+// modules.
 func strategicMerge(old, patch []byte) ([]byte, error) {
 	type object struct {
 		Status map[string]any `json:"status"`
@@ -235,7 +232,7 @@ func mergeByType(has, items []any) []any {
 	return has
 }
 
-// change does something that others do to the objects.
+// change modifies the objects as another client would.
 func (a *apiServer) change(f func()) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -248,15 +245,15 @@ func (a *apiServer) change(f func()) {
 	}
 }
 
-// now returns copies of what there is, nil for what is not.
-func (a *apiServer) now() (*corev1.Node, *coordinationv1.Lease) {
+// snapshot returns copies of the Node and the Lease, or nil.
+func (a *apiServer) snapshot() (*corev1.Node, *coordinationv1.Lease) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	return a.node.DeepCopy(), a.lease.DeepCopy()
 }
 
-// take returns how often each request was made since the last time.
-func (a *apiServer) take() map[string]int {
+// takeCounts returns and resets the request counts.
+func (a *apiServer) takeCounts() map[string]int {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	out := map[string]int{}
@@ -267,7 +264,7 @@ func (a *apiServer) take() map[string]int {
 	return out
 }
 
-// breakFor has requests fail for a while.
+// breakFor injects a fault for a duration.
 func (a *apiServer) breakFor(d time.Duration, fault func(call string, r *http.Request) error) {
 	until := time.Now().Add(d)
 	a.mu.Lock()

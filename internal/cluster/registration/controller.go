@@ -15,24 +15,24 @@ import (
 )
 
 const (
-	// computeEvery is how often the node is looked at. It is written only when something changed.
-	computeEvery = 10 * time.Second
-	// startupPeriod is for how long a node that has not been ready yet is looked at more often: pods wait for it.
+	// updatePeriod is how often the status is computed. It is written only if it has changed.
+	updatePeriod = 10 * time.Second
+	// startupPeriod is how long a node that has never been ready is checked more often, so that pods start sooner.
 	startupPeriod = 2 * time.Minute
 	// reportJitter spreads the reports of nodes that started together, as a share of Options.ReportEvery.
 	reportJitter = 0.1
-	// callTimeout limits one request, and the look at the node before it.
+	// callTimeout limits each request and each callback.
 	callTimeout = 10 * time.Second
 )
 
-// Options say which Node is kept, and where.
+// Options configures a Controller.
 type Options struct {
 	Client *kubeclient.Client
 	Events *events.Log
 	Name   string // of the Node
-	// Taints are given to the Node when it is created. Later the API server lets no node change its own.
+	// Taints are set only at registration, because a node may not change its own.
 	Taints []corev1.Taint
-	// ProviderID is set where the Node has none; it may be empty.
+	// ProviderID is optional, and is set only if the Node has none.
 	ProviderID string
 	// AwaitNode leaves the creation of the Node to an administrator.
 	AwaitNode bool
@@ -40,12 +40,11 @@ type Options struct {
 	// configured addresses, if any, which are passed to it.
 	ExternalCloud bool
 	NodeIPs       []string
-	// LeaseSeconds is for how long the cluster believes in the node without a sign of life. The Lease is renewed
-	// four times in it. It is positive.
+	// LeaseSeconds is the Lease duration, and must be positive.
 	LeaseSeconds int32
-	// ReportEvery is when the status is written although nothing changed.
+	// ReportEvery is how often an unchanged status is written.
 	ReportEvery time.Duration
-	// Describe returns what the node is now. It may take some seconds, and has to return when ctx ends.
+	// Describe returns the node's current state. It may block, but must return when ctx is done.
 	Describe func(ctx context.Context) Description
 	// Observe receives the Node after each update. It must return when ctx is done.
 	Observe func(ctx context.Context, node *corev1.Node)
@@ -55,46 +54,45 @@ type Options struct {
 	Flush <-chan chan<- error
 }
 
-// Description is what a node says about itself.
+// Description is the state that a node reports.
 type Description struct {
-	// Labels are those of the configuration. The name of the host, the operating system and the architecture are
-	// added to them.
+	// Labels are the configured labels. The hostname, OS and architecture labels are added.
 	Labels map[string]string
-	// Status is as Status returns it. Its conditions have a reason and a message each, and need no times.
+	// Status is the result of [Status]. The Controller sets the conditions' timestamps.
 	Status corev1.NodeStatus
 	// Drivers are the registered CSI drivers.
 	Drivers []csi.Registered
 }
 
-// Controller keeps a Node and its Lease. Its methods are safe for concurrent use; Run is called once.
+// Controller maintains a Node and its Lease. It is safe for concurrent use; call Run once.
 type Controller struct {
 	o          Options
-	node       atomic.Pointer[corev1.Node] // the newest that is known
-	registered chan struct{}               // closed by Run when there is one
+	node       atomic.Pointer[corev1.Node] // the latest known version
+	registered chan struct{}               // closed once node is set
 	deleted    atomic.Bool                 // the last read did not find the Node
 
-	// What follows belongs to the goroutine of Run.
+	// The remaining fields are owned by Run's goroutine.
 
-	fresh    bool              // the newest Node can be compared with; else the next one is read anew
-	reportAt time.Time         // when the status is written although nothing changed
-	labels   map[string]string // those that we gave the Node
+	fresh    bool              // node's resourceVersion is valid for a cached read
+	reportAt time.Time         // when to write even an unchanged status
+	labels   map[string]string // the labels that this agent has set
 	ignored  map[string]any    // the status fields that the API server did not accept in the last write
-	refused  []string          // names of labels that a node may not have by itself, as last told
-	status   problem
-	metadata problem
+	refused  []string          // the restricted labels last reported
+	status   failureReporter
+	metadata failureReporter
 	csiNode  csiNode
 }
 
-// New returns a Controller that does nothing yet.
+// New returns a Controller.
 func New(o Options) *Controller {
 	on := target{events: o.Events, host: o.Client.Host, name: o.Name}
 	return &Controller{
 		o: o, registered: make(chan struct{}),
-		status:   problem{target: on, reason: "NodeStatusUpdateFailed", action: "update the status of Node"},
-		metadata: problem{target: on, reason: "NodeLabelsUpdateFailed", action: "update the labels of Node"},
+		status:   failureReporter{target: on, reason: "NodeStatusUpdateFailed", action: "update the status of Node"},
+		metadata: failureReporter{target: on, reason: "NodeLabelsUpdateFailed", action: "update the labels of Node"},
 		csiNode: csiNode{
-			problem: problem{target: on, reason: "CSINodeUpdateFailed", action: "publish the CSI drivers of Node"},
-			started: time.Now(), seen: map[string]bool{},
+			failureReporter: failureReporter{target: on, reason: "CSINodeUpdateFailed", action: "publish the CSI drivers of Node"},
+			started:         time.Now(), seen: map[string]bool{},
 		},
 	}
 }
@@ -107,8 +105,7 @@ func (c *Controller) Node() *corev1.Node {
 	return c.node.Load()
 }
 
-// Run keeps the Node and its Lease until ctx ends. Whatever fails is tried again and told as an event, so it
-// returns nil.
+// Run maintains the Node and its Lease until ctx is done. Failures are recorded as events and retried.
 func (c *Controller) Run(ctx context.Context) error {
 	var renewals sync.WaitGroup
 	defer renewals.Wait()
@@ -120,20 +117,20 @@ func (c *Controller) Run(ctx context.Context) error {
 		}
 	})
 	began, wasReady := time.Now(), false
-	failing, starting := retries(), wait.Backoff{Duration: 100 * time.Millisecond, Factor: 1.5, Steps: 10, Cap: time.Second}
+	failing, starting := newBackoff(), wait.Backoff{Duration: 100 * time.Millisecond, Factor: 1.5, Steps: 10, Cap: time.Second}
 	var flushes []chan<- error
 	for {
-		bound, cancel := context.WithTimeout(ctx, callTimeout)
-		now := c.o.Describe(bound)
+		callCtx, cancel := context.WithTimeout(ctx, callTimeout)
+		desc := c.o.Describe(callCtx)
 		cancel()
-		ready, err := c.update(ctx, now)
+		ready, err := c.update(ctx, desc)
 		if ctx.Err() != nil {
 			return nil
 		}
 		c.status.observe(err)
 		if node := c.Node(); node != nil {
-			bound, cancel := context.WithTimeout(ctx, callTimeout)
-			c.o.Observe(bound, node)
+			callCtx, cancel := context.WithTimeout(ctx, callTimeout)
+			c.o.Observe(callCtx, node)
 			cancel()
 		}
 		for _, result := range flushes {
@@ -141,10 +138,10 @@ func (c *Controller) Run(ctx context.Context) error {
 		}
 		c.fresh = err == nil
 		if err == nil {
-			err = c.updateDrivers(ctx, now.Drivers)
+			err = c.updateDrivers(ctx, desc.Drivers)
 		}
 		wasReady = wasReady || ready
-		pause := computeEvery
+		pause := updatePeriod
 		switch {
 		case err != nil:
 			pause = failing.Step()
@@ -152,7 +149,7 @@ func (c *Controller) Run(ctx context.Context) error {
 			pause = starting.Step()
 		}
 		if err == nil {
-			failing = retries()
+			failing = newBackoff()
 		}
 		if flushes = c.wait(ctx, pause); ctx.Err() != nil {
 			return nil
@@ -179,13 +176,12 @@ func (c *Controller) wait(ctx context.Context, pause time.Duration) (flushes []c
 	}
 }
 
-// retries returns how long to wait after each failure.
-func retries() wait.Backoff {
+func newBackoff() wait.Backoff {
 	return wait.Backoff{Duration: 200 * time.Millisecond, Factor: 2, Jitter: 0.1, Steps: 10, Cap: 7 * time.Second}
 }
 
-// remember takes a Node that the API server has returned.
-func (c *Controller) remember(node *corev1.Node) {
+// setNode caches a Node from the API server.
+func (c *Controller) setNode(node *corev1.Node) {
 	first := c.node.Swap(node) == nil
 	c.deleted.Store(false)
 	if first {

@@ -21,7 +21,7 @@ import (
 	"nodelet.dev/nodelet/internal/telemetry/events"
 )
 
-// cluster is a bubble with an API server and a Controller that runs.
+// cluster is a running Controller and a fake API server under synctest.
 type cluster struct {
 	*testing.T
 	*apiServer
@@ -48,7 +48,7 @@ func described(labels map[string]string, problems ...string) *Description {
 	}}
 }
 
-// inCluster runs a test beside a Controller. Prepare sets up what is there before it starts.
+// inCluster calls prepare, starts the Controller and runs the test.
 func inCluster(t *testing.T, prepare func(c *cluster), test func(c *cluster)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
@@ -109,12 +109,11 @@ func condition(t *testing.T, node *corev1.Node, kind corev1.NodeConditionType) c
 	return corev1.NodeCondition{}
 }
 
-// TestNewNode: one request makes a Node with all that is known. Then the Lease tells that it is alive, and the status
-// is not written again before it is time.
+// TestNewNode checks that one request registers the Node, after which only the Lease is renewed until a report is due.
 func TestNewNode(t *testing.T) {
 	inCluster(t, nil, func(c *cluster) {
 		began := time.Now()
-		node, lease := c.now()
+		node, lease := c.snapshot()
 		require.Equal(c, "north", node.Labels["site"])
 		require.Equal(c, "edge", node.Labels[corev1.LabelHostname])
 		require.Equal(c, "linux", node.Labels[corev1.LabelOSStable])
@@ -131,16 +130,16 @@ func TestNewNode(t *testing.T) {
 		require.Equal(c, "edge", *lease.Spec.HolderIdentity)
 		require.Equal(c, int32(40), *lease.Spec.LeaseDurationSeconds)
 		require.Equal(c, []metav1.OwnerReference{{APIVersion: "v1", Kind: "Node", Name: "edge", UID: node.UID}}, lease.OwnerReferences)
-		require.Equal(c, map[string]int{getNode: 1, createNode: 1, getLease: 1, createLease: 1}, c.take())
+		require.Equal(c, map[string]int{getNode: 1, createNode: 1, getLease: 1, createLease: 1}, c.takeCounts())
 
 		time.Sleep(4*time.Minute + 55*time.Second)
-		require.Equal(c, map[string]int{getNode: 29, updateLease: 29}, c.take())
-		_, lease = c.now()
+		require.Equal(c, map[string]int{getNode: 29, updateLease: 29}, c.takeCounts())
+		_, lease = c.snapshot()
 		require.Equal(c, began.Add(290*time.Second).UTC(), lease.Spec.RenewTime.UTC())
 
 		time.Sleep(time.Minute)
-		require.Equal(c, 1, c.take()[patchStatus])
-		node, _ = c.now()
+		require.Equal(c, 1, c.takeCounts()[patchStatus])
+		node, _ = c.snapshot()
 		ready = condition(c.T, node, corev1.NodeReady)
 		require.Greater(c, ready.LastHeartbeatTime.Sub(began), 4*time.Minute)
 		require.True(c, ready.LastTransitionTime.Time.Equal(began))
@@ -148,7 +147,7 @@ func TestNewNode(t *testing.T) {
 	})
 }
 
-// TestExistingNode: what belongs to others stays as it is.
+// TestExistingNode checks that the fields of other clients are preserved.
 func TestExistingNode(t *testing.T) {
 	earlier := metav1.NewTime(time.Date(1999, 1, 1, 0, 0, 0, 0, time.UTC))
 	inCluster(t, func(c *cluster) {
@@ -168,14 +167,14 @@ func TestExistingNode(t *testing.T) {
 			}
 		})
 	}, func(c *cluster) {
-		node, _ := c.now()
+		node, _ := c.snapshot()
 		require.Equal(c, "north", node.Labels["site"])
 		require.Equal(c, "4", node.Labels["rack"])
 		require.Equal(c, "true", node.Annotations[attachDetach])
 		require.Equal(c, "metal://1", node.Spec.ProviderID)
 		require.Empty(c, node.Spec.Taints, "a node may not change them")
 		require.Len(c, node.Status.VolumesAttached, 1)
-		require.Len(c, node.Status.Capacity, 3, "others add resources by hand, and huge pages are ours: %v", node.Status.Capacity)
+		require.Len(c, node.Status.Capacity, 3, "extended resources are kept, and stale huge pages removed: %v", node.Status.Capacity)
 		require.True(c, node.Status.Allocatable["example.com/dongle"].Equal(resource.MustParse("3")))
 		require.Len(c, node.Status.Conditions, 5)
 		network := condition(c.T, node, corev1.NodeNetworkUnavailable)
@@ -189,7 +188,7 @@ func TestExistingNode(t *testing.T) {
 	})
 }
 
-// TestChanges: what the node no longer has disappears, and a change that matters is written at once when asked.
+// TestChanges checks that removed values are deleted, and that Changed triggers an immediate update.
 func TestChanges(t *testing.T) {
 	inCluster(t, nil, func(c *cluster) {
 		now := described(nil, "node is shutting down")
@@ -202,7 +201,7 @@ func TestChanges(t *testing.T) {
 		before := time.Now()
 		c.changed <- struct{}{}
 		synctest.Wait()
-		node, _ := c.now()
+		node, _ := c.snapshot()
 		require.Equal(c, now.Status.Addresses, node.Status.Addresses)
 		require.Empty(c, node.Status.Images)
 		require.Nil(c, node.Status.Features)
@@ -213,51 +212,51 @@ func TestChanges(t *testing.T) {
 		require.Equal(c, corev1.ConditionFalse, ready.Status)
 		require.True(c, ready.LastTransitionTime.Time.Equal(before))
 		require.Equal(c, "Node edge is not ready, the cluster sends no pods: node is shutting down", c.message("NodeNotReady"))
-		c.take()
+		c.takeCounts()
 
 		c.self.Store(described(nil))
-		time.Sleep(computeEvery + time.Second)
-		node, _ = c.now()
+		time.Sleep(updatePeriod + time.Second)
+		node, _ = c.snapshot()
 		require.Equal(c, described(nil).Status.Addresses, node.Status.Addresses)
 		require.Len(c, node.Status.Images, 1)
-		require.Equal(c, 1, c.take()[patchStatus])
+		require.Equal(c, 1, c.takeCounts()[patchStatus])
 	})
 }
 
-// TestStart: pods wait for a node that starts, so it does not wait for the next full look.
+// TestStart checks that a starting node is polled more often.
 func TestStart(t *testing.T) {
 	inCluster(t, func(c *cluster) { c.self.Store(described(nil, "the network is not ready")) }, func(c *cluster) {
 		time.Sleep(20 * time.Second)
 		c.self.Store(described(nil))
 		time.Sleep(time.Second)
-		node, _ := c.now()
+		node, _ := c.snapshot()
 		require.Equal(c, corev1.ConditionTrue, condition(c.T, node, corev1.NodeReady).Status)
-		require.Equal(c, 1, c.take()[patchStatus])
+		require.Equal(c, 1, c.takeCounts()[patchStatus])
 	})
 	inCluster(t, func(c *cluster) { c.self.Store(described(nil, "the network is not ready")) }, func(c *cluster) {
-		time.Sleep(startupPeriod + computeEvery)
-		c.take()
+		time.Sleep(startupPeriod + updatePeriod)
+		c.takeCounts()
 		time.Sleep(time.Minute)
-		require.Equal(c, 6, c.take()[getNode], "there is something wrong, and it takes longer")
+		require.Equal(c, 6, c.takeCounts()[getNode], "there is something wrong, and it takes longer")
 	})
 }
 
-// TestConflict: others write to the Lease too, and nobody needs to know.
+// TestConflict checks that a Lease conflict is retried without an event.
 func TestConflict(t *testing.T) {
 	inCluster(t, nil, func(c *cluster) {
 		time.Sleep(time.Second)
-		c.take()
+		c.takeCounts()
 		c.change(func() { c.lease.Labels = map[string]string{"seen": "yes"} })
-		time.Sleep(computeEvery)
-		_, lease := c.now()
+		time.Sleep(updatePeriod)
+		_, lease := c.snapshot()
 		require.Equal(c, "yes", lease.Labels["seen"])
 		require.Less(c, time.Since(lease.Spec.RenewTime.Time), 2*time.Second)
-		require.Equal(c, map[string]int{getNode: 1, getLease: 1, updateLease: 2}, c.take())
+		require.Equal(c, map[string]int{getNode: 1, getLease: 1, updateLease: 2}, c.takeCounts())
 		require.Equal(c, map[string]int{"NodeReady": 1}, c.reasons())
 	})
 }
 
-// TestFaults: whatever the API server does for a while, the node is there soon after, and each cause was told once.
+// TestFaults checks that the node recovers promptly from each fault, and reports its cause once.
 func TestFaults(t *testing.T) {
 	nodes := schema.GroupResource{Resource: "nodes"}
 	for name, test := range map[string]struct {
@@ -279,11 +278,11 @@ func TestFaults(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			inCluster(t, func(c *cluster) { c.breakFor(time.Minute, test.fault) }, func(c *cluster) {
 				time.Sleep(time.Minute)
-				require.Less(c, c.take()[getNode], 20)
+				require.Less(c, c.takeCounts()[getNode], 20)
 				require.Equal(c, "Cannot update the status of Node edge"+test.says, c.message("NodeStatusUpdateFailed"))
 				require.Equal(c, 1, c.reasons()["NodeStatusUpdateFailed"])
 				time.Sleep(20 * time.Second)
-				node, lease := c.now()
+				node, lease := c.snapshot()
 				require.NotNil(c, node)
 				require.NotNil(c, lease)
 
@@ -292,7 +291,7 @@ func TestFaults(t *testing.T) {
 				require.Equal(c, 2, c.reasons()["NodeStatusUpdateFailed"])
 				require.Equal(c, 1, c.reasons()["NodeLeaseRenewalFailed"])
 				time.Sleep(20 * time.Second)
-				_, lease = c.now()
+				_, lease = c.snapshot()
 				require.Less(c, time.Since(lease.Spec.RenewTime.Time), 20*time.Second)
 			})
 		})
@@ -311,12 +310,12 @@ func TestLabelsForbidden(t *testing.T) {
 		})
 	}, func(c *cluster) {
 		time.Sleep(30 * time.Second)
-		node, _ := c.now()
+		node, _ := c.snapshot()
 		require.Equal(c, corev1.ConditionTrue, condition(c.T, node, corev1.NodeReady).Status)
 		require.Contains(c, c.message("NodeLabelsUpdateFailed"), "Cannot update the labels of Node edge: ")
 		require.Equal(c, 1, c.reasons()["NodeLabelsUpdateFailed"])
 		time.Sleep(time.Minute)
-		node, _ = c.now()
+		node, _ = c.snapshot()
 		require.Equal(c, "north", node.Labels["site"])
 	})
 }
@@ -330,7 +329,7 @@ func TestReservedLabels(t *testing.T) {
 		}))
 	}, func(c *cluster) {
 		time.Sleep(time.Minute)
-		node, _ := c.now()
+		node, _ := c.snapshot()
 		require.Len(c, node.Labels, 10)
 		require.Equal(c, "pi", node.Labels["node.kubernetes.io/instance-type"])
 		require.Equal(c, "y", node.Labels["notkubernetes.io/x"])
@@ -340,8 +339,8 @@ func TestReservedLabels(t *testing.T) {
 	})
 }
 
-// TestEnd: Run returns although the machine and the API server hang.
-func TestEnd(t *testing.T) {
+// TestShutdown checks that Run returns even if the runtime and the API server hang.
+func TestShutdown(t *testing.T) {
 	hang := func(_ string, r *http.Request) error {
 		<-r.Context().Done()
 		return r.Context().Err()
@@ -362,7 +361,7 @@ func TestEnd(t *testing.T) {
 	})
 }
 
-// TestForeignLabelValue: a label that somebody changed after us is theirs when it is no longer configured.
+// TestForeignLabelValue checks that a label which another client changed is not removed.
 func TestForeignLabelValue(t *testing.T) {
 	node := &corev1.Node{ObjectMeta: metav1.ObjectMeta{Labels: map[string]string{"site": "west", "rack": "4"}, Annotations: map[string]string{attachDetach: "true"}}}
 	require.Empty(t, metadataPatch(node, map[string]string{"site": "north"}, nil, nil, ""))

@@ -21,13 +21,13 @@ const (
 	// driverGrace is how long the drivers of the previous agent stay in the CSINode, so that a restart does not
 	// interrupt attachments or lift their volume limits.
 	driverGrace = 2 * time.Minute
-	// csiNodeMaxAge is how soon a CSINode is repaired that another client changed or deleted.
+	// csiNodeMaxAge bounds the time to repair a CSINode that another client changed or deleted.
 	csiNodeMaxAge = time.Minute
 )
 
 // csiNode is the state of updateDrivers.
 type csiNode struct {
-	problem
+	failureReporter
 	started time.Time
 	seen    map[string]bool   // the drivers that registered during the grace period
 	refused map[string]string // as last reported
@@ -93,7 +93,7 @@ func (c *Controller) patchDrivers(ctx context.Context, labels map[string]string,
 	return err
 }
 
-func (c *Controller) writeCSINode(ctx context.Context, wanted []storagev1.CSINodeDriver, keep func(name string) bool) error {
+func (c *Controller) writeCSINode(ctx context.Context, desired []storagev1.CSINodeDriver, keep func(name string) bool) error {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 	s := &c.csiNode
@@ -106,7 +106,7 @@ func (c *Controller) writeCSINode(ctx context.Context, wanted []storagev1.CSINod
 	}
 	for final := false; !final; {
 		next := s.object.DeepCopy()
-		next.Spec.Drivers, final = nextEntries(next.Spec.Drivers, wanted, keep)
+		next.Spec.Drivers, final = nextEntries(next.Spec.Drivers, desired, keep)
 		if apiequality.Semantic.DeepEqual(next.Spec, s.object.Spec) {
 			return nil
 		}

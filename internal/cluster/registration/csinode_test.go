@@ -111,14 +111,14 @@ func TestDriverIsPublishedAndRemoved(t *testing.T) {
 		require.EqualValues(r, 1<<31-1, *csiNode.Spec.Drivers[0].Allocatable.Count)
 
 		r.api.DeleteNow(csiNode)
-		time.Sleep(csiNodeMaxAge + computeEvery)
+		time.Sleep(csiNodeMaxAge + updatePeriod)
 		r.requireIDs(`{"disks":"i-1"}`)
 
 		heal := r.api.Fail(fakeapi.Fault{Path: "csinodes", Code: http.StatusInternalServerError})
 		r.register()
 		time.Sleep(time.Minute)
 		heal()
-		time.Sleep(computeEvery)
+		time.Sleep(updatePeriod)
 		r.requireIDs("")
 		before := r.csiNodeRequests()
 		time.Sleep(time.Hour)
@@ -134,7 +134,7 @@ func TestRestartKeepsDriversForGracePeriod(t *testing.T) {
 		r.register(disks(), files)
 		r.register(disks())
 		r.requireIDs(`{"disks":"i-1","tapes":"t"}`)
-		time.Sleep(driverGrace + computeEvery)
+		time.Sleep(driverGrace + updatePeriod)
 		r.requireIDs(`{"disks":"i-1"}`)
 	})
 }
@@ -145,7 +145,7 @@ func TestRecreatedNodeGetsNewCSINode(t *testing.T) {
 		old, _ := r.objects()
 		r.api.DeleteNow(old)
 		r.api.Create(&corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: "edge"}})
-		time.Sleep(2 * computeEvery)
+		time.Sleep(2 * updatePeriod)
 		r.requireIDs(`{"disks":"i-1"}`)
 		node, csiNode := r.objects()
 		require.True(r, ownedBy(csiNode, node))
@@ -183,7 +183,7 @@ func TestVolumesInUseSurviveOtherUpdates(t *testing.T) {
 		heal := r.api.Fail(fakeapi.Fault{Path: "status", Code: http.StatusInternalServerError})
 		require.Error(r, r.change(func(d *Description) { d.Status.VolumesInUse = nil }))
 		heal()
-		time.Sleep(computeEvery)
+		time.Sleep(updatePeriod)
 		node, _ = r.objects()
 		require.Empty(r, node.Status.VolumesInUse)
 		require.Len(r, node.Status.VolumesAttached, 1)
@@ -192,14 +192,14 @@ func TestVolumesInUseSurviveOtherUpdates(t *testing.T) {
 
 func TestChangedEntryIsRemovedFirst(t *testing.T) {
 	has := []storagev1.CSINodeDriver{{Name: "a", NodeID: "1"}, {Name: "b", NodeID: "1"}}
-	wanted := []storagev1.CSINodeDriver{{Name: "a", NodeID: "2"}, {Name: "b", NodeID: "1"}}
+	desired := []storagev1.CSINodeDriver{{Name: "a", NodeID: "2"}, {Name: "b", NodeID: "1"}}
 	keep := func(string) bool { return true }
-	next, final := nextEntries(has, wanted, keep)
+	next, final := nextEntries(has, desired, keep)
 	require.False(t, final)
 	require.Equal(t, has[1:], next)
-	next, final = nextEntries(next, wanted, keep)
+	next, final = nextEntries(next, desired, keep)
 	require.True(t, final)
-	require.ElementsMatch(t, wanted, next)
+	require.ElementsMatch(t, desired, next)
 }
 
 func TestCheckDriver(t *testing.T) {

@@ -1,6 +1,4 @@
-// Package registration keeps the Node object and the Lease of this machine in a cluster, as the kubelet does, and
-// puts together what the Node says: addresses, capacity, conditions, versions, images.
+// Package registration registers the Node and maintains its status and Lease, as the kubelet does.
 //
-// What belongs to others stays theirs: labels that nobody configured here, conditions of other agents, and extended
-// resources that an administrator added by hand.
+// It preserves the labels, conditions and extended resources that other clients have added.
 package registration

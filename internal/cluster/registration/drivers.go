@@ -59,7 +59,7 @@ func CheckDriver(d csi.Registered, node *corev1.Node) error {
 	return nil
 }
 
-// driverPlan is what the Node and the CSINode must say about the registered drivers.
+// driverPlan is the desired state of the Node and the CSINode for the registered drivers.
 type driverPlan struct {
 	entries []storagev1.CSINodeDriver
 	labels  map[string]string // those that the Node lacks; as with the kubelet, none is ever removed
@@ -93,8 +93,8 @@ func planDrivers(node *corev1.Node, drivers []csi.Registered) driverPlan {
 
 // nextEntries returns the drivers of the next write to a CSINode. Entries are immutable, so a changed one is first
 // removed and final is false. keep selects the entries that stay although they are not wanted.
-func nextEntries(has, wanted []storagev1.CSINodeDriver, keep func(name string) bool) (next []storagev1.CSINodeDriver, final bool) {
-	missing := slices.Clone(wanted)
+func nextEntries(has, desired []storagev1.CSINodeDriver, keep func(name string) bool) (next []storagev1.CSINodeDriver, final bool) {
+	missing := slices.Clone(desired)
 	final = true
 	for _, entry := range has {
 		i := slices.IndexFunc(missing, func(d storagev1.CSINodeDriver) bool { return d.Name == entry.Name })

@@ -13,24 +13,23 @@ import (
 	"nodelet.dev/nodelet/internal/host"
 )
 
-// renewals is how often a Lease is renewed while it lasts.
+// renewals is the number of renewals per Lease duration.
 const renewals = 4
 
-// lease renews the Lease of a node, by which the cluster knows that the node is alive. It belongs to the goroutine of
-// run.
+// lease renews the node's heartbeat Lease. It is owned by run's goroutine.
 type lease struct {
-	client  rest.Interface
-	name    string
-	seconds int32
-	node    func() *corev1.Node
-	held    *coordinationv1.Lease // as it was last written; nil when it is to be read
-	problem problem
+	client   rest.Interface
+	name     string
+	seconds  int32
+	node     func() *corev1.Node
+	latest   *coordinationv1.Lease // as last written; nil forces a read
+	failures failureReporter
 }
 
 func newLease(o Options, node func() *corev1.Node) *lease {
 	return &lease{
 		client: o.Client.Coordination, name: o.Name, seconds: o.LeaseSeconds, node: node,
-		problem: problem{
+		failures: failureReporter{
 			target: target{events: o.Events, host: o.Client.Host, name: o.Name},
 			reason: "NodeLeaseRenewalFailed", action: "renew the Lease of Node",
 		},
@@ -40,22 +39,22 @@ func newLease(o Options, node func() *corev1.Node) *lease {
 // run renews the Lease until ctx ends. After a failure the Lease is read again, since it may have been changed or
 // deleted.
 func (l *lease) run(ctx context.Context) {
-	every := time.Duration(l.seconds) * time.Second / renewals
-	failing := retries()
+	period := time.Duration(l.seconds) * time.Second / renewals
+	failing := newBackoff()
 	for {
-		bound, cancel := context.WithTimeout(ctx, every)
-		held, err := l.renew(bound)
+		callCtx, cancel := context.WithTimeout(ctx, period)
+		latest, err := l.renew(callCtx)
 		cancel()
 		if ctx.Err() != nil {
 			return
 		}
-		l.held = held
-		l.problem.observe(err)
-		pause := every
+		l.latest = latest
+		l.failures.observe(err)
+		pause := period
 		if err != nil {
-			pause = min(failing.Step(), every)
+			pause = min(failing.Step(), period)
 		} else {
-			failing = retries()
+			failing = newBackoff()
 		}
 		if !host.Sleep(ctx, pause) {
 			return
@@ -63,14 +62,14 @@ func (l *lease) run(ctx context.Context) {
 	}
 }
 
-// renew writes the Lease, and returns it as it is then. It does nothing while the Node is deleted.
+// renew creates or updates the Lease. It does nothing while the Node is deleted.
 func (l *lease) renew(ctx context.Context) (*coordinationv1.Lease, error) {
 	node := l.node()
 	if node == nil {
 		return nil, nil // the garbage collector would delete a Lease without its owner
 	}
 	request := func(r *rest.Request) *rest.Request { return r.Namespace(corev1.NamespaceNodeLease).Resource("leases") }
-	next := l.held.DeepCopy()
+	next := l.latest.DeepCopy()
 	if next == nil {
 		next = &coordinationv1.Lease{}
 		err := request(l.client.Get()).Name(l.name).Do(ctx).Into(next)
@@ -92,7 +91,7 @@ func (l *lease) renew(ctx context.Context) (*coordinationv1.Lease, error) {
 	return written, nil
 }
 
-// fill says that the node is alive now. The Lease belongs to the Node, and is deleted with it.
+// fill sets the renew time and the owner reference.
 func (l *lease) fill(next *coordinationv1.Lease, node *corev1.Node) {
 	now := metav1.NowMicro()
 	next.Spec.HolderIdentity, next.Spec.LeaseDurationSeconds, next.Spec.RenewTime = &l.name, &l.seconds, &now

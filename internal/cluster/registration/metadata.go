@@ -14,7 +14,7 @@ import (
 	kubeletapis "k8s.io/kubelet/pkg/apis"
 )
 
-// attachDetach says that the control plane attaches volumes to this node, and not the node itself.
+// attachDetach delegates volume attachment to the attach/detach controller.
 const attachDetach = "volumes.kubernetes.io/controller-managed-attach-detach"
 
 // annotations returns the annotations that the node sets on itself.
@@ -26,8 +26,7 @@ func (c *Controller) annotations() map[string]string {
 	return out
 }
 
-// updateMetadata changes labels that are ours, and what a Node lacks that somebody else created. It returns the Node
-// as it is then.
+// updateMetadata reconciles the node's own labels, annotations and provider ID, and returns the updated Node.
 func (c *Controller) updateMetadata(ctx context.Context, node *corev1.Node, labels map[string]string) (*corev1.Node, error) {
 	patch := metadataPatch(node, c.labels, labels, c.annotations(), c.o.ProviderID)
 	if len(patch) == 0 {
@@ -46,18 +45,18 @@ func (c *Controller) updateMetadata(ctx context.Context, node *corev1.Node, labe
 	return after, nil
 }
 
-// metadataPatch returns the merge patch for all but the status of a Node, empty when it is as it should be. Of the
-// labels that we gave it before, those are removed that are not wanted any more.
-func metadataPatch(node *corev1.Node, given, labels, annotations map[string]string, providerID string) map[string]any {
+// metadataPatch returns the merge patch for a Node's metadata and spec, which may be empty. It removes previously
+// applied labels that are no longer configured.
+func metadataPatch(node *corev1.Node, applied, labels, annotations map[string]string, providerID string) map[string]any {
 	changed := map[string]any{}
 	for name, value := range labels {
 		if has, ok := node.Labels[name]; !ok || has != value {
 			changed[name] = value
 		}
 	}
-	for name, value := range given {
-		_, wanted := labels[name]
-		if has, ok := node.Labels[name]; !wanted && ok && has == value {
+	for name, value := range applied {
+		_, desired := labels[name]
+		if has, ok := node.Labels[name]; !desired && ok && has == value {
 			changed[name] = nil
 		}
 	}
@@ -91,8 +90,7 @@ func annotationChanges(node *corev1.Node, annotations map[string]string) map[str
 	return annotated
 }
 
-// ownLabels returns the labels that the node gives itself. Some names are for administrators alone: a node that
-// could choose them would draw pods that are not meant for it.
+// ownLabels returns the node's labels, without those that NodeRestriction reserves for administrators.
 func (c *Controller) ownLabels(configured map[string]string) map[string]string {
 	labels := map[string]string{
 		corev1.LabelHostname: c.o.Name, corev1.LabelOSStable: goruntime.GOOS, corev1.LabelArchStable: goruntime.GOARCH,
@@ -108,14 +106,14 @@ func (c *Controller) ownLabels(configured map[string]string) map[string]string {
 	}
 	if len(refused) > 0 && !slices.Equal(refused, c.refused) {
 		c.o.Events.Node(corev1.EventTypeWarning, "NodeLabelsNotAllowed", fmt.Sprintf(
-			"Kubernetes does not let a node give itself some of its nodeLabels; an administrator can: kubectl label node %s %s",
+			"A node may not set some of the labels in nodeLabels; as an administrator, run: kubectl label node %s %s",
 			c.o.Name, strings.Join(refused, " ")))
 	}
 	c.refused = refused
 	return labels
 }
 
-// reserved reports whether the API server refuses a label that a node gives itself.
+// reserved reports whether NodeRestriction forbids a node to set a label.
 func reserved(name string) bool {
 	domain, _, found := strings.Cut(name, "/")
 	if !found {

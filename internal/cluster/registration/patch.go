@@ -14,39 +14,38 @@ import (
 )
 
 // statusChanges returns the status fields that differ from the wanted ones, except the conditions.
-func statusChanges(has, wanted corev1.NodeStatus) (map[string]any, error) {
-	wanted = withForeign(has, wanted)
-	has.Conditions, wanted.Conditions = nil, nil
-	fields, err := kubeclient.Difference(has, wanted)
+func statusChanges(has, desired corev1.NodeStatus) (map[string]any, error) {
+	desired = withForeign(has, desired)
+	has.Conditions, desired.Conditions = nil, nil
+	fields, err := kubeclient.Difference(has, desired)
 	if err != nil {
 		return nil, fmt.Errorf("cannot compare the status of the Node: %w", err)
 	}
 	return fields, nil
 }
 
-// statusPatch adds the conditions to the changed fields and returns them as a strategic merge patch.
+// statusPatch returns a strategic merge patch of the changed fields and the node's conditions.
 //
-// The API server merges conditions by their type, so the patch has ours alone and those of others stay. It would
-// merge addresses by their type too, and mix up two of one type; so the patch says that the list is a whole. All
-// other fields are values, or lists that are replaced.
+// Conditions are merged by type, so those of other agents are kept. Addresses are replaced as a whole, because merging
+// by type would confuse two of the same type.
 func statusPatch(fields map[string]any, conditions []corev1.NodeCondition) ([]byte, error) {
 	kubeclient.ReplaceList(fields, "addresses")
 	fields["conditions"] = conditions
 	return json.Marshal(map[string]any{"status": fields})
 }
 
-// withForeign returns the wanted status with what others write into it: the control plane, and administrators who
-// add extended resources by hand. What the machine has of these is for pods.
-func withForeign(has, wanted corev1.NodeStatus) corev1.NodeStatus {
-	wanted.Phase, wanted.Config, wanted.VolumesAttached = has.Phase, has.Config, has.VolumesAttached
+// withForeign adds the fields that the control plane owns, and manually added extended resources, which are fully
+// allocatable.
+func withForeign(has, desired corev1.NodeStatus) corev1.NodeStatus {
+	desired.Phase, desired.Config, desired.VolumesAttached = has.Phase, has.Config, has.VolumesAttached
 	foreign := corev1.ResourceList{}
 	for name, quantity := range has.Capacity {
-		if _, ours := wanted.Capacity[name]; !ours && pod.ExtendedResource(name) {
+		if _, ours := desired.Capacity[name]; !ours && pod.ExtendedResource(name) {
 			foreign[name] = quantity
 		}
 	}
-	wanted.Capacity, wanted.Allocatable = joined(foreign, wanted.Capacity), joined(foreign, wanted.Allocatable)
-	return wanted
+	desired.Capacity, desired.Allocatable = joined(foreign, desired.Capacity), joined(foreign, desired.Allocatable)
+	return desired
 }
 
 func joined(a, b corev1.ResourceList) corev1.ResourceList {
@@ -55,9 +54,9 @@ func joined(a, b corev1.ResourceList) corev1.ResourceList {
 	return out
 }
 
-// mergeConditions returns the wanted conditions with their times, and whether any differs from what there is.
-func mergeConditions(has, wanted []corev1.NodeCondition, now metav1.Time) (merged []corev1.NodeCondition, changed bool) {
-	for _, c := range wanted {
+// mergeConditions sets the timestamps of the desired conditions, and reports whether any has changed.
+func mergeConditions(has, desired []corev1.NodeCondition, now metav1.Time) (merged []corev1.NodeCondition, changed bool) {
+	for _, c := range desired {
 		c.LastHeartbeatTime, c.LastTransitionTime = now, now
 		var old corev1.NodeCondition
 		if i := slices.IndexFunc(has, ofType(c.Type)); i >= 0 {

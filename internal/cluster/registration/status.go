@@ -14,38 +14,35 @@ import (
 	"nodelet.dev/nodelet/runtime"
 )
 
-// Limits of the list of images: it is for the scheduler, which prefers nodes that have a large image already, and
-// every write of the status would carry all of it.
+// Limits of status.images, which the scheduler uses for image locality.
 const (
 	maxImages     = 50
 	maxImageNames = 5 // of one image
 )
 
-// Input is what is known of a node.
+// Input is the input of Status.
 type Input struct {
 	Facts   node.Facts
 	HostIPs []string
 	System  corev1.NodeSystemInfo // as SystemInfo returns it
-	// MaxPods is how many pods may run at one time.
 	MaxPods int32
-	// Port is where the API server asks for logs and runs commands.
+	// Port is the port of the kubelet API.
 	Port int32
-	// Runtime is what the container runtime said last. It is kept while the runtime does not answer, since the cluster
-	// would take the node for one that can do less.
+	// Runtime is the last known runtime status. It is kept during an outage, so that the node does not appear to lose
+	// features.
 	Runtime runtime.Status
 	Images  []runtime.StoredImage
-	// Pressures are the conditions that hold.
+	// Pressures are the active pressure conditions.
 	Pressures []eviction.Pressure
-	// Problems are why the node can run no new pods, a sentence each. A node without is ready.
+	// Problems are the reasons why the node is not ready.
 	Problems []string
-	// DeclaredFeatures are names of feature gates of Kubernetes. The scheduler sends pods that need one only to nodes
-	// that declare it.
+	// DeclaredFeatures are the Kubernetes feature gates that the node declares to the scheduler.
 	DeclaredFeatures []string
 	// VolumesInUse are the attachable volumes that may be mounted. The cluster does not detach them.
 	VolumesInUse []corev1.UniqueVolumeName
 }
 
-// Status returns what the Node says. The times of its conditions are left to Controller.
+// Status returns the Node's status, without condition timestamps.
 func Status(in Input) corev1.NodeStatus {
 	pods := *resource.NewQuantity(int64(in.MaxPods), resource.DecimalSI)
 	out := corev1.NodeStatus{
@@ -55,7 +52,7 @@ func Status(in Input) corev1.NodeStatus {
 		NodeInfo:         in.System,
 		Images:           images(in.Images),
 		Features:         &corev1.NodeFeatures{SupplementalGroupsPolicy: &in.Runtime.SupplementalGroupsPolicy},
-		DeclaredFeatures: slices.Compact(slices.Sorted(slices.Values(in.DeclaredFeatures))), // the API server takes no others
+		DeclaredFeatures: slices.Compact(slices.Sorted(slices.Values(in.DeclaredFeatures))), // must be sorted and unique
 	}
 	out.Capacity[corev1.ResourcePods], out.Allocatable[corev1.ResourcePods] = pods, pods
 	out.VolumesInUse = slices.Sorted(slices.Values(in.VolumesInUse))
@@ -74,7 +71,7 @@ func Status(in Input) corev1.NodeStatus {
 	return out
 }
 
-// conditions returns all conditions that a node has of itself, with the reasons of the kubelet: tools go by them.
+// conditions returns the node's conditions. They use the kubelet's reasons, on which tools depend.
 func conditions(pressures []eviction.Pressure, problems []string) []corev1.NodeCondition {
 	out := []corev1.NodeCondition{
 		{Type: corev1.NodeMemoryPressure, Reason: "KubeletHasSufficientMemory", Message: "The node has enough memory"},
@@ -98,7 +95,7 @@ func conditions(pressures []eviction.Pressure, problems []string) []corev1.NodeC
 	return append(out, ready)
 }
 
-// images returns the largest images, in an order that stays.
+// images returns the largest images in a stable order.
 func images(stored []runtime.StoredImage) []corev1.ContainerImage {
 	stored = slices.Clone(stored)
 	sort.Slice(stored, func(i, j int) bool {
@@ -108,7 +105,7 @@ func images(stored []runtime.StoredImage) []corev1.ContainerImage {
 	var out []corev1.ContainerImage
 	for _, i := range stored {
 		if len(i.Names) == 0 {
-			continue // no pod can mean it
+			continue // no pod can refer to it
 		}
 		names := slices.Sorted(slices.Values(i.Names))
 		out = append(out, corev1.ContainerImage{Names: names[:min(len(names), maxImageNames)], SizeBytes: i.SizeBytes})

@@ -83,7 +83,7 @@ func TestImages(t *testing.T) {
 	require.Len(t, got, maxImages)
 	require.Equal(t, corev1.ContainerImage{Names: []string{"b:1", "b:2", "b:3", "b:4", "b:5"}, SizeBytes: 5000}, got[0])
 	require.Equal(t, []string{"a:59"}, got[1].Names)
-	require.Equal(t, "untagged", stored[0].ID, "the list belongs to others")
+	require.Equal(t, "untagged", stored[0].ID, "the input is not modified")
 }
 
 func TestSystemInfo(t *testing.T) {

@@ -12,14 +12,13 @@ import (
 	"nodelet.dev/nodelet/internal/node"
 )
 
-// SystemInfo returns what does not change while the agent runs: the names of the machine, of its boot and of its
-// software. Root is where the files of the machine are, "/" but for tests; what is not there stays empty, as in many
-// containers and virtual machines. kubeletVersion is that of [Version].
+// SystemInfo returns the static part of status.nodeInfo. root is "/" except in tests. Missing files, as in many
+// containers and VMs, leave their fields empty.
 func SystemInfo(root string, facts node.Facts, kubeletVersion string) corev1.NodeSystemInfo {
-	machineID := line(root, "etc/machine-id")
+	machineID := readLine(root, "etc/machine-id")
 	info := corev1.NodeSystemInfo{
 		MachineID:       machineID,
-		SystemUUID:      cmp.Or(line(root, "sys/class/dmi/id/product_uuid"), machineID),
+		SystemUUID:      cmp.Or(readLine(root, "sys/class/dmi/id/product_uuid"), machineID),
 		BootID:          facts.BootID,
 		KernelVersion:   facts.Kernel,
 		OSImage:         cmp.Or(prettyName(root, "etc/os-release"), prettyName(root, "usr/lib/os-release"), "Linux"),
@@ -33,7 +32,7 @@ func SystemInfo(root string, facts node.Facts, kubeletVersion string) corev1.Nod
 	return info
 }
 
-// prettyName returns how a distribution calls itself, from its os-release file.
+// prettyName returns PRETTY_NAME from an os-release file.
 func prettyName(root, file string) string {
 	text, err := readlimit.File(filepath.Join(root, file), readlimit.System)
 	if err != nil {
@@ -47,8 +46,8 @@ func prettyName(root, file string) string {
 	return ""
 }
 
-// line returns the content of a file that has one line.
-func line(root, file string) string {
+// readLine returns the content of a file that has one line.
+func readLine(root, file string) string {
 	text, err := readlimit.File(filepath.Join(root, file), readlimit.System)
 	if err != nil {
 		return ""

@@ -15,8 +15,8 @@ import (
 )
 
 // update writes a description to the Node, and reports whether the Node is ready.
-func (c *Controller) update(ctx context.Context, now Description) (ready bool, err error) {
-	labels := c.ownLabels(now.Labels)
+func (c *Controller) update(ctx context.Context, desc Description) (ready bool, err error) {
+	labels := c.ownLabels(desc.Labels)
 	before, err := c.read(ctx)
 	switch {
 	case apierrors.IsNotFound(err) && c.o.AwaitNode:
@@ -26,7 +26,7 @@ func (c *Controller) update(ctx context.Context, now Description) (ready bool, e
 		c.deleted.Store(true)
 		return false, missingError("the Node was deleted; restart nodelet to register it again")
 	case apierrors.IsNotFound(err):
-		return c.create(ctx, labels, c.withCloudAddresses(now.Status, nil))
+		return c.create(ctx, labels, c.withCloudAddresses(desc.Status, nil))
 	case err != nil:
 		return false, err
 	}
@@ -34,12 +34,12 @@ func (c *Controller) update(ctx context.Context, now Description) (ready bool, e
 	if ctx.Err() != nil {
 		return false, ctx.Err()
 	}
-	c.metadata.observe(err) // the status is written all the same
-	return c.updateStatus(ctx, before, c.withCloudAddresses(now.Status, before.Status.Addresses))
+	c.metadata.observe(err) // a failure must not block the status
+	return c.updateStatus(ctx, before, c.withCloudAddresses(desc.Status, before.Status.Addresses))
 }
 
-// read gets the Node. One that is not older than what we know may come from the cache of the API server, which costs
-// it next to nothing. After a failure we know nothing: the API server may have been restored from a backup.
+// read gets the Node from the API server's cache, at least at the known resourceVersion. After a failure it does a
+// consistent read, because etcd may have been restored from a backup.
 func (c *Controller) read(ctx context.Context) (*corev1.Node, error) {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
@@ -51,11 +51,11 @@ func (c *Controller) read(ctx context.Context) (*corev1.Node, error) {
 	if err := request.Do(ctx).Into(node); err != nil {
 		return nil, err
 	}
-	c.remember(node)
+	c.setNode(node)
 	return node, nil
 }
 
-// create registers the node with all that is known of it.
+// create registers the Node.
 func (c *Controller) create(ctx context.Context, labels map[string]string, status corev1.NodeStatus) (ready bool, err error) {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
@@ -70,14 +70,14 @@ func (c *Controller) create(ctx context.Context, labels map[string]string, statu
 		return false, err
 	}
 	c.labels = labels
-	c.remember(created)
+	c.setNode(created)
 	if c.ignored, err = statusChanges(created.Status, status); err != nil {
 		return false, err
 	}
-	return c.wrote(&corev1.Node{}, created), nil
+	return c.afterWrite(&corev1.Node{}, created), nil
 }
 
-// updateStatus writes the status when it changed, or when it is time.
+// updateStatus writes the status if it has changed or a report is due.
 func (c *Controller) updateStatus(ctx context.Context, before *corev1.Node, status corev1.NodeStatus) (ready bool, err error) {
 	fields, err := statusChanges(before.Status, status)
 	if err != nil {
@@ -100,26 +100,26 @@ func (c *Controller) updateStatus(ctx context.Context, before *corev1.Node, stat
 	if c.ignored, err = statusChanges(after.Status, status); err != nil {
 		return false, err
 	}
-	return c.wrote(before, after), nil
+	return c.afterWrite(before, after), nil
 }
 
-// wrote notes that the status was written, and records when the cluster changes its mind about the node.
-func (c *Controller) wrote(before, after *corev1.Node) (ready bool) {
+// afterWrite schedules the next report, and records an event if readiness has changed.
+func (c *Controller) afterWrite(before, after *corev1.Node) (ready bool) {
 	c.reportAt = time.Now().Add(wait.Jitter(c.o.ReportEvery, reportJitter))
 	was, is := readiness(before), readiness(after)
 	switch {
 	case was == is:
 	case is == corev1.ConditionTrue:
-		c.o.Events.Node(corev1.EventTypeNormal, "NodeReady", fmt.Sprintf("Node %s is ready: the cluster may send pods", c.o.Name))
+		c.o.Events.Node(corev1.EventTypeNormal, "NodeReady", fmt.Sprintf("Node %s is ready", c.o.Name))
 	default:
 		i := slices.IndexFunc(after.Status.Conditions, ofType(corev1.NodeReady))
 		c.o.Events.Node(corev1.EventTypeWarning, "NodeNotReady",
-			fmt.Sprintf("Node %s is not ready, the cluster sends no pods: %s", c.o.Name, after.Status.Conditions[i].Message))
+			fmt.Sprintf("Node %s is not ready: %s", c.o.Name, after.Status.Conditions[i].Message))
 	}
 	return is == corev1.ConditionTrue
 }
 
-// readiness returns the status of the condition Ready, which is empty for a Node without.
+// readiness returns the status of the Ready condition, or "".
 func readiness(node *corev1.Node) corev1.ConditionStatus {
 	if i := slices.IndexFunc(node.Status.Conditions, ofType(corev1.NodeReady)); i >= 0 {
 		return node.Status.Conditions[i].Status
@@ -135,6 +135,6 @@ func (c *Controller) patch(ctx context.Context, kind types.PatchType, patch []by
 	if err != nil {
 		return nil, err
 	}
-	c.remember(node)
+	c.setNode(node)
 	return node, nil
 }

@@ -14,7 +14,7 @@ func (c *cluster) createByHand() {
 	c.Helper()
 	c.change(func() { c.node = &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: "edge"}} })
 	time.Sleep(25 * time.Second)
-	node, lease := c.now()
+	node, lease := c.snapshot()
 	require.Equal(c, corev1.ConditionTrue, readiness(node))
 	require.Equal(c, node.UID, c.observed.Load().UID)
 	require.Equal(c, node.UID, lease.OwnerReferences[0].UID)
@@ -26,7 +26,7 @@ func TestDeletedNodeStaysDeleted(t *testing.T) {
 		time.Sleep(25 * time.Second)
 		c.change(func() { c.lease = nil }) // the garbage collector
 		time.Sleep(10 * time.Minute)
-		node, lease := c.now()
+		node, lease := c.snapshot()
 		require.Nil(c, node)
 		require.Nil(c, lease)
 		require.Contains(c, c.message("NodeStatusUpdateFailed"), "the Node was deleted; restart nodelet to register it again")
@@ -39,7 +39,7 @@ func TestDeletedLeaseIsRecreated(t *testing.T) {
 	inCluster(t, nil, func(c *cluster) {
 		c.change(func() { c.lease = nil })
 		time.Sleep(25 * time.Second)
-		_, lease := c.now()
+		_, lease := c.snapshot()
 		require.NotNil(c, lease)
 	})
 }
@@ -47,7 +47,7 @@ func TestDeletedLeaseIsRecreated(t *testing.T) {
 func TestAwaitNodeCreatesNothing(t *testing.T) {
 	inCluster(t, func(c *cluster) { c.controller.o.AwaitNode = true }, func(c *cluster) {
 		time.Sleep(time.Minute)
-		require.Zero(c, c.take()[createNode])
+		require.Zero(c, c.takeCounts()[createNode])
 		require.Contains(c, c.message("NodeStatusUpdateFailed"), "registerNode is false")
 		c.createByHand()
 	})
@@ -61,15 +61,15 @@ func TestDroppedFieldsAreNoChange(t *testing.T) {
 	}
 	inCluster(t, func(c *cluster) { c.old = true; declare(c, "A") }, func(c *cluster) {
 		time.Sleep(4 * time.Minute)
-		require.Zero(c, c.take()[patchStatus])
+		require.Zero(c, c.takeCounts()[patchStatus])
 
 		c.change(func() { c.node.Status.Images = nil })
 		time.Sleep(time.Minute)
-		require.Equal(c, 1, c.take()[patchStatus], "other fields are still corrected")
+		require.Equal(c, 1, c.takeCounts()[patchStatus], "other fields are still corrected")
 
 		c.change(func() { c.old = false })
 		time.Sleep(6 * time.Minute)
-		node, _ := c.now()
+		node, _ := c.snapshot()
 		require.Equal(c, []string{"A"}, node.Status.DeclaredFeatures, "an upgraded API server gets the field with the next report")
 	})
 }
@@ -85,7 +85,7 @@ func TestCloudProviderOwnsAddresses(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			inCluster(t, func(c *cluster) { c.controller.o.ExternalCloud, c.controller.o.NodeIPs = true, tt.nodeIPs }, func(c *cluster) {
-				node, _ := c.now()
+				node, _ := c.snapshot()
 				require.Equal(c, tt.initial, node.Status.Addresses)
 				require.Equal(c, tt.annotation, node.Annotations[providedIPs])
 				require.Equal(c, "node.cloudprovider.kubernetes.io/uninitialized=true:NoSchedule", node.Spec.Taints[1].ToString())
@@ -93,7 +93,7 @@ func TestCloudProviderOwnsAddresses(t *testing.T) {
 				provided := []corev1.NodeAddress{{Type: corev1.NodeExternalIP, Address: "203.0.113.7"}}
 				c.change(func() { c.node.Status.Addresses, c.node.Spec.Taints = provided, nil })
 				time.Sleep(10 * time.Minute)
-				node, _ = c.now()
+				node, _ = c.snapshot()
 				require.Equal(c, provided, node.Status.Addresses)
 				require.Empty(c, node.Spec.Taints)
 			})
@@ -105,7 +105,7 @@ func TestStaleProvidedIPsAreRemoved(t *testing.T) {
 	inCluster(t, nil, func(c *cluster) {
 		c.change(func() { c.node.Annotations[providedIPs] = "10.0.0.9" })
 		time.Sleep(time.Minute)
-		node, _ := c.now()
+		node, _ := c.snapshot()
 		require.NotContains(c, node.Annotations, providedIPs)
 	})
 }

@@ -26,8 +26,8 @@ const (
 	VersionFile = "cluster-version"
 	// versionTimeout limits one query of kubeadm or the API server.
 	versionTimeout = 5 * time.Second
-	// versionEvery is how soon an upgrade of the control plane is noticed.
-	versionEvery = 5 * time.Minute
+	// versionPeriod is the polling period for control plane upgrades.
+	versionPeriod = 5 * time.Minute
 )
 
 // Version is the kubelet version that the node reports. The skew policy allows no kubelet that is newer than its API
@@ -40,7 +40,7 @@ type Version struct {
 // LoadVersion starts with the cluster's version as last stored in a root directory, or else that of the installed kubeadm.
 func LoadVersion(ctx context.Context, rootDir, nodelet string) *Version {
 	v := &Version{file: filepath.Join(rootDir, VersionFile), nodelet: nodelet}
-	known := line(rootDir, VersionFile)
+	known := readLine(rootDir, VersionFile)
 	if known == "" {
 		ctx, cancel := context.WithTimeout(ctx, versionTimeout)
 		defer cancel()
@@ -88,7 +88,7 @@ func (v *Version) Refresh(ctx context.Context, client rest.Interface) bool {
 		return false
 	}
 	v.cluster.Store(&info.GitVersion)
-	if line("/", v.file) != info.GitVersion {
+	if readLine("/", v.file) != info.GitVersion {
 		if err := atomicfile.Replace(v.file, []byte(info.GitVersion+"\n"), 0o644); err != nil {
 			klog.ErrorS(err, "Cannot store the version of the cluster")
 		}
@@ -99,9 +99,9 @@ func (v *Version) Refresh(ctx context.Context, client rest.Interface) bool {
 // Run repeats Refresh until ctx is done. answered is the result of the previous call.
 func (v *Version) Run(ctx context.Context, client rest.Interface, answered bool) {
 	for {
-		pause := computeEvery
+		pause := updatePeriod
 		if answered {
-			pause = versionEvery
+			pause = versionPeriod
 		}
 		if !host.Sleep(ctx, pause) {
 			return

@@ -23,26 +23,26 @@ import (
 	"nodelet.dev/nodelet/internal/test/fakeapi"
 )
 
-// stage is a node of a cluster in a bubble: its Source and its Reporter, and an API server in memory.
-type stage struct {
+// fixture is a Source, a Reporter and a fake API server under synctest.
+type fixture struct {
 	testing.TB
 	api      *fakeapi.Server
 	source   *Source
 	reporter *Reporter
 	events   *events.Log
 	sent     atomic.Uint64 // the revision of the newest event that the API server has
-	complete atomic.Bool   // all pods of the machine are known
+	complete atomic.Bool   // all static pods are known
 
 	mu        sync.Mutex // guards the rest
 	delivered []objects.Set
 }
 
-// onStage runs a test with the Source and the Reporter at work. The node is registered.
-func onStage(t *testing.T, prepare, test func(s *stage)) {
+// withFixture runs a test on a registered node.
+func withFixture(t *testing.T, prepare, test func(s *fixture)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
 		t.Helper()
-		s := &stage{TB: t, api: fakeapi.InMemory(t), events: events.NewLog("nodelet", "edge")}
+		s := &fixture{TB: t, api: fakeapi.InMemory(t), events: events.NewLog("nodelet", "edge")}
 		client, err := kubeclient.New(s.api.Config(), "nodelet/test")
 		require.NoError(t, err)
 		s.source = NewSource("edge")
@@ -72,23 +72,23 @@ func onStage(t *testing.T, prepare, test func(s *stage)) {
 			for range 2 {
 				require.NoError(t, <-ended)
 			}
-			require.Less(t, time.Since(began), time.Second, "nothing holds up the end of the agent")
+			require.Less(t, time.Since(began), time.Second, "shutdown is prompt")
 			close(out)
-			s.settle() // timers of the client run out
+			s.settle() // for the client's timers
 		}()
 		s.settle()
 		test(s)
 	})
 }
 
-// settle lets everything happen that can, also what is tried again after an outage.
-func (s *stage) settle() {
+// settle waits for all pending work, including retries.
+func (s *fixture) settle() {
 	time.Sleep(3 * time.Minute)
 	synctest.Wait()
 }
 
-// sets returns what was delivered until now.
-func (s *stage) sets() []objects.Set {
+// sets returns all sets delivered so far.
+func (s *fixture) sets() []objects.Set {
 	synctest.Wait()
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -96,24 +96,24 @@ func (s *stage) sets() []objects.Set {
 }
 
 // set returns the newest set that was delivered.
-func (s *stage) set() objects.Set {
+func (s *fixture) set() objects.Set {
 	s.Helper()
 	all := s.sets()
 	require.NotEmpty(s, all)
 	newest := all[len(all)-1]
-	marked(s, newest.Objects)
+	requireSource(s, newest.Objects)
 	return newest
 }
 
-// marked checks that objects say where they come from: the machine may have others of these names.
-func marked[T metav1.Object](s *stage, objects []T) {
+// requireSource checks the source annotation, which distinguishes these objects from local ones.
+func requireSource[T metav1.Object](s *fixture, objects []T) {
 	s.Helper()
 	for _, o := range objects {
 		require.Equal(s, pod.ClusterSource, o.GetAnnotations()[pod.SourceAnnotation], o.GetName())
 	}
 }
 
-// names returns the pods of a set, and the origins that are unknown with a question mark.
+// names lists the pods of a set, and its unknown origins with a question mark.
 func names(set objects.Set) string {
 	var out []string
 	for _, p := range set.Pods {
@@ -126,15 +126,15 @@ func names(set objects.Set) string {
 }
 
 // pod returns a pod of the newest set.
-func (s *stage) pod(name string) *corev1.Pod {
+func (s *fixture) pod(name string) *corev1.Pod {
 	s.Helper()
 	i := slices.IndexFunc(s.set().Pods, func(p *corev1.Pod) bool { return p.Name == name })
 	require.GreaterOrEqual(s, i, 0, "pod %s is not delivered", name)
 	return s.set().Pods[i]
 }
 
-// requests returns the requests with a method about paths with an end, as "METHOD path", that came after the first so many.
-func (s *stage) requests(after int, suffix string, methods ...string) []string {
+// requests returns the requests after an index that match a path suffix and a method, as "METHOD path".
+func (s *fixture) requests(after int, suffix string, methods ...string) []string {
 	var out []string
 	for _, r := range s.api.Requests()[after:] {
 		if slices.Contains(methods, r.Method) && strings.HasSuffix(r.Path, suffix) {
@@ -152,16 +152,16 @@ func newPod(name string) *corev1.Pod {
 	}
 }
 
-// local is a pod of the machine itself.
-func local(name string) *corev1.Pod {
+// staticPod returns a static pod.
+func staticPod(name string) *corev1.Pod {
 	p := newPod(name)
 	p.UID = types.UID("uid-of-" + name)
 	p.Annotations = map[string]string{pod.SourceAnnotation: "file"}
 	return p
 }
 
-// put reports a phase of a pod, and a condition that says whether it is ready.
-func (s *stage) put(p *corev1.Pod, phase corev1.PodPhase) {
+// put reports a pod's phase and Ready condition.
+func (s *fixture) put(p *corev1.Pod, phase corev1.PodPhase) {
 	ready := corev1.ConditionFalse
 	if phase == corev1.PodRunning {
 		ready = corev1.ConditionTrue
@@ -172,15 +172,15 @@ func (s *stage) put(p *corev1.Pod, phase corev1.PodPhase) {
 }
 
 // stored returns a pod as the API server has it.
-func (s *stage) stored(name string) *corev1.Pod {
+func (s *fixture) stored(name string) *corev1.Pod {
 	s.Helper()
 	p := newPod(name)
 	require.True(s, s.api.Get(p), "the API server has no pod %s", name)
 	return p
 }
 
-// another returns the Reporter of an agent that was started again, which does not run.
-func (s *stage) another() *Reporter {
+// restartedReporter returns a new Reporter, as after a restart, without running it.
+func (s *fixture) restartedReporter() *Reporter {
 	r := NewReporter(s.source, s.complete.Load)
 	r.client = s.source.client
 	return r

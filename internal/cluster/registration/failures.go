@@ -17,50 +17,49 @@ type missingError string
 
 func (e missingError) Error() string { return string(e) }
 
-// target is what is written to: an object with the name of the node, at an API server.
+// target identifies the node and the API server in messages.
 type target struct {
 	events *events.Log
 	host   string
 	name   string
 }
 
-// problem records why something cannot be done: once for each cause, and not for each try. It belongs to one
-// goroutine.
-type problem struct {
+// failureReporter records one event per cause of a repeated failure. It is not safe for concurrent use.
+type failureReporter struct {
 	target
 	reason string // of the event
 	action string // as in "cannot ..."
 
-	failures int    // in a row
-	told     string // the cause that was recorded last, empty when all is well
+	failures int    // consecutive
+	reported string // the last reported cause, or ""
 }
 
-// observe takes the result of a try. One failure alone says nothing: somebody else wrote at the same time, or the API
-// server restarts.
-func (p *problem) observe(err error) {
+// observe records the result of an attempt. A single failure is ignored, because conflicts and API server restarts are
+// normal.
+func (p *failureReporter) observe(err error) {
 	if err == nil {
-		if p.told != "" {
-			klog.InfoS("The API server accepts it again", "action", p.action, "node", p.name)
+		if p.reported != "" {
+			klog.InfoS("API request succeeded after earlier failures", "action", p.action, "node", p.name)
 		}
-		p.failures, p.told = 0, ""
+		p.failures, p.reported = 0, ""
 		return
 	}
 	p.failures++
 	cause, advice := p.explain(err)
-	if p.failures == 1 || cause == p.told {
+	if p.failures == 1 || cause == p.reported {
 		return
 	}
-	p.told = cause
+	p.reported = cause
 	p.events.Node(corev1.EventTypeWarning, p.reason, fmt.Sprintf("Cannot %s %s: %v%s", p.action, p.name, err, advice))
 }
 
-// explain returns the cause of an error, which stays the same while its text may change, and what to do about it.
-func (p *problem) explain(err error) (cause, advice string) {
+// explain returns a stable key for an error's cause, and advice for the user.
+func (p *failureReporter) explain(err error) (cause, advice string) {
 	if missing, ok := errors.AsType[missingError](err); ok {
 		return string(missing), ""
 	}
 	reason := apierrors.ReasonForError(err)
-	if reason == metav1.StatusReasonUnknown { // there was no answer
+	if reason == metav1.StatusReasonUnknown { // no response
 		return "unreachable", fmt.Sprintf("; check the network and the API server at %s", p.host)
 	}
 	if reason == metav1.StatusReasonForbidden {
