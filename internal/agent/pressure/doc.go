@@ -1,4 +1,3 @@
-// Package pressure keeps the node from running out of memory, disk and processes: it measures what is
-// left, frees what nobody needs, and evicts pods. What counts as short, and which pod is evicted, is
-// decided by package eviction.
+// Package pressure relieves memory, disk and PID pressure: it measures the node, reclaims unused resources and evicts
+// pods. Package eviction evaluates the thresholds and selects the victims.
 package pressure

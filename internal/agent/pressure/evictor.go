@@ -2,7 +2,6 @@ package pressure
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"slices"
@@ -22,27 +21,23 @@ import (
 	"nodelet.dev/nodelet/internal/telemetry/metrics"
 )
 
-// Periods of evictions.
 const (
 	period = 10 * time.Second
-	// glancePeriod is how often the memory alone is looked at. The kernel could tell of
-	// it, but with cgroup v1 only, and it counts what it would give up first. calmPeriod is for a
-	// node that has plenty: a process that takes so much in that time is out of reach anyway.
-	glancePeriod, calmPeriod = time.Second, 4 * time.Second
-	// evictionTimeout is how long one pod that gives way may take before the next one
-	// is looked for, and lookPeriod how often it is looked at meanwhile.
+	// memoryPollPeriod is how often memory is polled between rounds. Kernel threshold notifications need cgroup v1 and
+	// count reclaimable cache. slowPollPeriod applies while memory is plentiful: a process that exhausts it faster
+	// could not be evicted in time anyway.
+	memoryPollPeriod, slowPollPeriod = time.Second, 4 * time.Second
+	// evictionTimeout limits the wait for an evicted pod to terminate, which is polled every exitPollPeriod.
 	evictionTimeout = 30 * time.Second
-	lookPeriod      = time.Second
+	exitPollPeriod  = time.Second
 	// exitRetryTimeout exceeds containerd's longest delay between two attempts to record an exit.
 	exitRetryTimeout = 6 * time.Minute
-	// limitsShare bounds what it costs to look at the limits of pods: the time between
-	// two looks is at least so many times what one takes.
-	limitsShare = 50
+	// limitCheckFactor is the minimum ratio of the interval between storage limit checks to their duration.
+	limitCheckFactor = 50
 )
 
-// metaPressure is the key in the state file under which the history of the thresholds
-// is.
-const metaPressure = "pressure"
+// metaPressure is the store key of the threshold history.
+const metaPressure store.Value[eviction.History] = "pressure"
 
 // Pods is the subset of the queries of [podmanager.Manager] that evictions need.
 type Pods interface {
@@ -60,7 +55,7 @@ type Loop interface {
 	Do(ctx context.Context, f func(Pods) (podmanager.Event, error)) error
 }
 
-// Options are what an Evictor works with. All of them are needed but Gauge and Disk.
+// Options are the dependencies of an Evictor. Only Gauge and Disk are optional.
 type Options struct {
 	Config  *config.Current
 	Store   *store.Store
@@ -69,12 +64,11 @@ type Options struct {
 	Volumes *volumes.Manager
 	Now     func() pod.Timestamp
 	Loop    Loop
-	// Show is told which conditions of the node hold.
+	// Show publishes the node's active pressure conditions.
 	Show func([]eviction.Pressure)
-	// Gauge measures the node; nil where nothing runs for real.
+	// Gauge measures the node. It is nil with a fake runtime.
 	Gauge Gauge
-	// RemoveDead removes dead containers, as many as possible, and PurgeImages all images that
-	// nothing needs.
+	// RemoveDead removes as many dead containers as possible, and PurgeImages all unused images.
 	RemoveDead, PurgeImages func(ctx context.Context) error
 	// ReclaimLogs removes the large logs of exited containers from the file system of a directory.
 	ReclaimLogs func(dir string) (removed bool, err error)
@@ -82,13 +76,13 @@ type Options struct {
 	Disk *DiskRecovery
 }
 
-// Evictor belongs to the goroutine of Run.
+// Evictor is the eviction manager. Only the goroutine of Run may use it.
 type Evictor struct {
 	Options
 	history eviction.History
-	// limitsAt is when the limits of pods are looked at next.
-	limitsAt  time.Time
-	pressures []eviction.Pressure
+	// nextLimitCheck is when the pods' storage limits are next checked.
+	nextLimitCheck time.Time
+	pressures      []eviction.Pressure
 	// deferred means that an eviction for a full disk is waiting for fresh measurements.
 	deferred bool
 	// victims are the pods that were evicted for a full disk, and victimsUntil limits the wait for their exits.
@@ -96,35 +90,29 @@ type Evictor struct {
 	victimsUntil time.Time
 }
 
-// New returns an Evictor that knows which pressures there were before the agent started.
+// New returns an Evictor with the pressure conditions stored by the previous agent.
 func New(o Options) *Evictor {
 	e := &Evictor{Options: o}
-	raw, err := o.Store.Meta(metaPressure)
-	if err == nil && len(raw) > 0 {
-		err = json.Unmarshal(raw, &e.history)
+	var err error
+	if e.history, err = metaPressure.Load(o.Store); err != nil {
+		klog.ErrorS(err, "Cannot load the node pressure history")
 	}
-	if err != nil {
-		klog.ErrorS(err, "Cannot load which pressures the node was under")
-		e.history = nil
-	}
-	v := e.verdict(nil)
+	v := e.evaluate(nil)
 	e.history = v.History
 	e.pressures = v.Pressures
 	o.Show(v.Pressures)
 	return e
 }
 
-// verdict judges readings by the configuration that is in force.
-func (e *Evictor) verdict(readings eviction.Readings) eviction.Verdict {
+// evaluate compares readings with the configured thresholds.
+func (e *Evictor) evaluate(readings eviction.Readings) eviction.Verdict {
 	c := e.Config.Load()
 	return eviction.Judge(e.history, thresholdsOf(c), readings, e.Now(), c.EvictionPressureTransitionPeriod.Duration)
 }
 
-// Pressures are the conditions of the node that held before the agent started. It is called before
-// Run.
+// Pressures returns the conditions restored at startup. It must be called before Run.
 func (e *Evictor) Pressures() []eviction.Pressure { return e.pressures }
 
-// thresholdsOf returns the thresholds that are in force.
 func thresholdsOf(c *config.Configuration) []eviction.Threshold {
 	var out []eviction.Threshold
 	for _, t := range c.EvictionThresholds() {
@@ -135,49 +123,48 @@ func thresholdsOf(c *config.Configuration) []eviction.Threshold {
 	return eviction.WithAllocatable(out)
 }
 
-// Run works until ctx ends.
+// Run monitors the node until ctx is done.
 func (e *Evictor) Run(ctx context.Context) error {
 	if e.Gauge == nil {
 		return nil
 	}
-	ticker, glance := time.NewTicker(period), time.NewTicker(glancePeriod)
+	ticker, memoryPoll := time.NewTicker(period), time.NewTicker(memoryPollPeriod)
 	defer ticker.Stop()
-	defer glance.Stop()
+	defer memoryPoll.Stop()
 	for {
 		select {
 		case <-ctx.Done():
 			return nil
 		case <-ticker.C:
-		case <-glance.C:
+		case <-memoryPoll.C:
 			readings := e.Gauge.Memory(ctx)
-			next := glancePeriod
+			next := memoryPollPeriod
 			if eviction.Plenty(readings) {
-				next = calmPeriod
+				next = slowPollPeriod
 			}
-			glance.Reset(next)
-			if !e.sudden(readings) {
+			memoryPoll.Reset(next)
+			if !e.memoryCritical(readings) {
 				continue
 			}
 			ticker.Reset(period)
 		}
-		if err := e.round(ctx); err != nil && ctx.Err() == nil && !errors.Is(err, errSudden) {
-			klog.ErrorS(err, "Cannot keep the node from running short")
+		if err := e.round(ctx); err != nil && ctx.Err() == nil && !errors.Is(err, errLowMemory) {
+			klog.ErrorS(err, "Cannot relieve node pressure")
 		}
 	}
 }
 
-// sudden reports whether the next round is to be now.
-func (e *Evictor) sudden(readings eviction.Readings) bool {
+// memoryCritical reports whether a hard memory threshold was just crossed, which starts a round immediately.
+func (e *Evictor) memoryCritical(readings eviction.Readings) bool {
 	return eviction.Sudden(e.history, thresholdsOf(e.Config.Load()), readings)
 }
 
-// errSudden is why something was given up: the node runs short of memory.
-var errSudden = errors.New("the node runs short of memory")
+// errLowMemory means that slow work was canceled to handle memory pressure.
+var errLowMemory = errors.New("the node is low on memory")
 
-// unlessSudden does what may take long, since pods decide how many files they have. The
-// memory is looked at meanwhile, and the work is given up when that runs short: the next
-// round is about it.
-func (e *Evictor) unlessSudden(ctx context.Context, work func(ctx context.Context)) error {
+// runInterruptible runs work whose duration depends on the number of files in pods. It keeps polling memory, and
+// cancels the work if memory becomes critical.
+func (e *Evictor) runInterruptible(ctx context.Context, work func(ctx context.Context)) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	done := make(chan struct{})
@@ -185,37 +172,36 @@ func (e *Evictor) unlessSudden(ctx context.Context, work func(ctx context.Contex
 		defer close(done)
 		work(ctx)
 	}()
-	glance := time.NewTicker(glancePeriod)
-	defer glance.Stop()
+	memoryPoll := time.NewTicker(memoryPollPeriod)
+	defer memoryPoll.Stop()
 	for {
 		select {
 		case <-done:
 			return ctx.Err()
-		case <-glance.C:
-			if e.sudden(e.Gauge.Memory(ctx)) {
+		case <-memoryPoll.C:
+			if e.memoryCritical(e.Gauge.Memory(ctx)) {
 				cancel()
 				<-done
-				return errSudden
+				return errLowMemory
 			}
 		}
 	}
 }
 
-// measure measures pods.
 func (e *Evictor) measure(ctx context.Context, pods []*corev1.Pod, s eviction.Signal) (out []eviction.Pod, err error) {
-	err = e.unlessSudden(ctx, func(ctx context.Context) { out = e.Gauge.Measure(ctx, pods, s) })
+	err = e.runInterruptible(ctx, func(ctx context.Context) { out = e.Gauge.Measure(ctx, pods, s) })
 	return out, err
 }
 
-// round looks once and does one thing about what it sees: pods that passed limits of
-// their own give way, or one that the node cannot carry, or one of those goes on.
+// round measures the node and takes at most one action: it evicts pods that exceed their storage limits, relieves node
+// pressure, or restores an evicted pod.
 func (e *Evictor) round(ctx context.Context) error {
-	v, _, err := e.judge(ctx)
+	v, _, err := e.updateConditions(ctx)
 	if err != nil {
 		return err
 	}
 	if e.Config.Load().IsolatesLocalStorage() {
-		if some, err := e.keepLimits(ctx); some || err != nil {
+		if changed, err := e.enforceLimits(ctx); changed || err != nil {
 			return err
 		}
 	}
@@ -226,20 +212,16 @@ func (e *Evictor) round(ctx context.Context) error {
 	return e.resume(ctx)
 }
 
-// judge measures the node and tells what has changed.
-func (e *Evictor) judge(ctx context.Context) (eviction.Verdict, sample, error) {
+// updateConditions measures the node, and stores and publishes changes of its pressure conditions.
+func (e *Evictor) updateConditions(ctx context.Context) (eviction.Verdict, sample, error) {
 	m := sample{at: time.Now()}
 	if len(thresholdsOf(e.Config.Load())) > 0 {
 		m.Readings = e.Gauge.Readings(ctx)
 	}
-	v := e.verdict(m.Readings)
+	v := e.evaluate(m.Readings)
 	if v.Changed {
-		raw, err := json.Marshal(v.History)
-		if err != nil {
-			return v, m, fmt.Errorf("cannot encode the pressures of the node: %w", err)
-		}
-		if err := e.Store.Soon().PutMeta(metaPressure, raw); err != nil {
-			klog.ErrorS(err, "Cannot store which pressures the node is under")
+		if err := metaPressure.Save(e.Store.Soon(), v.History); err != nil {
+			klog.ErrorS(err, "Cannot store the node pressure history")
 		}
 	}
 	e.history = v.History
@@ -254,16 +236,15 @@ func (e *Evictor) judge(ctx context.Context) (eviction.Verdict, sample, error) {
 	return v, m, nil
 }
 
-// sample is readings, and when they were begun.
+// sample holds readings and the start time of their measurement.
 type sample struct {
 	eviction.Readings
 	at time.Time
 }
 
-// recordChanges records which conditions began and ended, in the kubelet's words, and reports
-// whether any did.
+// recordChanges records the kubelet's event for each condition transition, and reports whether there was any.
 func (e *Evictor) recordChanges(before, after []eviction.Pressure) bool {
-	words := []struct {
+	reasons := []struct {
 		condition    corev1.NodeConditionType
 		begins, ends string
 	}{
@@ -271,75 +252,75 @@ func (e *Evictor) recordChanges(before, after []eviction.Pressure) bool {
 		{corev1.NodeDiskPressure, "NodeHasDiskPressure", "NodeHasNoDiskPressure"},
 		{corev1.NodePIDPressure, "NodeHasInsufficientPID", "NodeHasSufficientPID"},
 	}
-	some := false
-	for _, w := range words {
+	changed := false
+	for _, w := range reasons {
 		is := func(p eviction.Pressure) bool { return p.Condition == w.condition }
 		was, now := slices.ContainsFunc(before, is), slices.IndexFunc(after, is)
 		switch {
 		case !was && now >= 0:
-			some = true
+			changed = true
 			e.Events.Node(corev1.EventTypeWarning, w.begins, fmt.Sprintf("The node has %s: %s", w.condition, after[now].Message))
 		case was && now < 0:
-			some = true
+			changed = true
 			e.Events.Node(corev1.EventTypeNormal, w.ends, fmt.Sprintf("The node has no %s any more; evicted pods restart one at a time",
 				w.condition))
 		}
 	}
-	return some
+	return changed
 }
 
-// candidates are the pods that could give way.
+// candidates returns the evictable pods.
 func (e *Evictor) candidates(ctx context.Context) (pods []*corev1.Pod, err error) {
-	err = e.ask(ctx, func(m Pods) { pods = m.Evictable() })
+	err = e.query(ctx, func(m Pods) { pods = m.Evictable() })
 	return pods, err
 }
 
-// ask runs a query on the loop.
-func (e *Evictor) ask(ctx context.Context, question func(Pods)) error {
+// query runs a read-only function on the sync loop.
+func (e *Evictor) query(ctx context.Context, read func(Pods)) error {
 	return e.Loop.Do(ctx, func(m Pods) (podmanager.Event, error) {
-		question(m)
+		read(m)
 		return nil, nil
 	})
 }
 
-// evict has a pod give way. It reports whether it does.
-func (e *Evictor) evict(ctx context.Context, p *corev1.Pod, why podmanager.Eviction, measuredAt time.Time) (does bool, err error) {
-	why.UID, why.At = p.UID, e.Now()
+// evict evicts a pod if it is still evictable, and reports whether it did.
+func (e *Evictor) evict(ctx context.Context, p *corev1.Pod, record podmanager.Eviction, measuredAt time.Time) (evicted bool, err error) {
+	record.UID, record.At = p.UID, e.Now()
 	err = e.Loop.Do(ctx, func(m Pods) (podmanager.Event, error) {
 		if !m.MayEvict(p) {
 			return nil, nil
 		}
 		key := pod.KeyOf(p)
-		if err := e.storeEviction(key, why); err != nil {
+		if err := e.storeEviction(key, record); err != nil {
 			return nil, err
 		}
-		does = true
-		return podmanager.Evict{Key: key, Eviction: why}, nil
+		evicted = true
+		return podmanager.Evict{Key: key, Eviction: record}, nil
 	})
-	if does {
-		klog.InfoS("Evicting a pod", "pod", klog.KObj(p), "podUID", p.UID, "signal", why.Signal, "message", why.Message)
-		e.Metrics.Evicted(string(why.Signal), time.Since(measuredAt))
+	if evicted {
+		klog.InfoS("Evicting a pod", "pod", klog.KObj(p), "podUID", p.UID, "signal", record.Signal, "message", record.Message)
+		e.Metrics.Evicted(string(record.Signal), time.Since(measuredAt))
 	}
-	return does, err
+	return evicted, err
 }
 
 // storeEviction flushes an eviction. A full disk must not block it, so the store then retries in the background (INV-42).
-func (e *Evictor) storeEviction(key types.NamespacedName, why podmanager.Eviction) error {
-	err := e.Store.PutNote(podmanager.ReasonEvicted, key.String(), why)
+func (e *Evictor) storeEviction(key types.NamespacedName, record podmanager.Eviction) error {
+	err := e.Store.PutNote(podmanager.ReasonEvicted, key.String(), record)
 	if errors.As(err, new(*store.FullError)) {
-		return e.Store.Soon().PutNote(podmanager.ReasonEvicted, key.String(), why)
+		return e.Store.Soon().PutNote(podmanager.ReasonEvicted, key.String(), record)
 	}
 	return err
 }
 
-// await waits until nothing runs of pods that give way, within a bound.
+// await waits up to evictionTimeout for evicted pods to terminate.
 func (e *Evictor) await(ctx context.Context, pods ...*corev1.Pod) error {
 	deadline := time.Now().Add(evictionTimeout)
-	ticker := time.NewTicker(lookPeriod)
+	ticker := time.NewTicker(exitPollPeriod)
 	defer ticker.Stop()
 	for {
 		down := false
-		err := e.ask(ctx, func(m Pods) { down = m.Down(pods) })
+		err := e.query(ctx, func(m Pods) { down = m.Down(pods) })
 		if err != nil || down {
 			return err
 		}
@@ -355,10 +336,10 @@ func (e *Evictor) await(ctx context.Context, pods ...*corev1.Pod) error {
 	}
 }
 
-// keepLimits has pods give way that passed limits of their own.
-func (e *Evictor) keepLimits(ctx context.Context) (some bool, err error) {
+// enforceLimits evicts pods that exceed their ephemeral storage limits.
+func (e *Evictor) enforceLimits(ctx context.Context) (changed bool, err error) {
 	began := time.Now()
-	if began.Before(e.limitsAt) {
+	if began.Before(e.nextLimitCheck) {
 		return false, nil
 	}
 	pods, err := e.candidates(ctx)
@@ -367,7 +348,7 @@ func (e *Evictor) keepLimits(ctx context.Context) (some bool, err error) {
 		return false, err
 	}
 	all, err := e.measure(ctx, pods, "")
-	e.limitsAt = began.Add(limitsShare * time.Since(began))
+	e.nextLimitCheck = began.Add(limitCheckFactor * time.Since(began))
 	if err != nil {
 		return false, err
 	}
@@ -377,12 +358,12 @@ func (e *Evictor) keepLimits(ctx context.Context) (some bool, err error) {
 		if over == nil {
 			continue
 		}
-		does, err := e.evict(ctx, m.Pod, podmanager.Eviction{Signal: over.Signal, Message: over.Message, Volumes: over.Volumes, GraceSeconds: 1},
-			began)
+		record := podmanager.Eviction{Signal: over.Signal, Message: over.Message, Volumes: over.Volumes, GraceSeconds: 1}
+		evicted, err := e.evict(ctx, m.Pod, record, began)
 		if err != nil {
 			return len(out) > 0, err
 		}
-		if does {
+		if evicted {
 			out = append(out, m.Pod)
 		}
 	}
@@ -395,17 +376,15 @@ func (e *Evictor) keepLimits(ctx context.Context) (some bool, err error) {
 	return true, e.RemoveDead(ctx)
 }
 
-// Gauge measures what the node has left and what its pods use.
+// Gauge measures available node resources and pod usage.
 type Gauge interface {
 	// Readings measures the signals of the node; it is cheap.
 	Readings(ctx context.Context) eviction.Readings
-	// Memory measures the signals that are about memory; it is cheaper still.
+	// Memory measures only the memory signals, which is cheaper.
 	Memory(ctx context.Context) eviction.Readings
-	// Split reports whether images and what containers write are on another file
-	// system than the directories of pods.
+	// Split reports whether imagefs is separate from nodefs.
 	Split(ctx context.Context) bool
-	// Measure measures pods, as far as it is needed to choose one for a signal; for
-	// none, what their limits on disk are about. It may take long, and Memory may be
-	// called meanwhile.
+	// Measure returns the usage needed to rank pods for a signal or, with an empty signal, to check their storage
+	// limits. It may be slow, and Memory may be called concurrently.
 	Measure(ctx context.Context, pods []*corev1.Pod, s eviction.Signal) []eviction.Pod
 }

@@ -32,7 +32,7 @@ type fakeNode struct {
 	memory, disk int64 // available bytes, of 10 GiB each
 	running      []*corev1.Pod
 	evicted      *corev1.Pod
-	why          podmanager.Eviction
+	record       podmanager.Eviction
 	raced        bool // pods change between two queries
 	stuck        bool // evicted pods never stop
 	handled      []string
@@ -57,13 +57,15 @@ func (n *fakeNode) Down([]*corev1.Pod) bool               { return !n.stuck }
 func (n *fakeNode) Holding(eviction.Signal) []*corev1.Pod { return nil }
 func (n *fakeNode) Split(context.Context) bool            { return false }
 
-func (n *fakeNode) Eviction(types.NamespacedName) (podmanager.Eviction, bool) { return n.why, !n.raced }
+func (n *fakeNode) Eviction(types.NamespacedName) (podmanager.Eviction, bool) {
+	return n.record, !n.raced
+}
 
 func (n *fakeNode) NextRestored(pod.Timestamp, time.Duration) (types.NamespacedName, podmanager.Eviction, *corev1.Pod, bool) {
 	if n.evicted == nil {
-		return types.NamespacedName{}, n.why, nil, false
+		return types.NamespacedName{}, n.record, nil, false
 	}
-	return pod.KeyOf(n.evicted), n.why, n.evicted, true
+	return pod.KeyOf(n.evicted), n.record, n.evicted, true
 }
 
 func (n *fakeNode) Memory(context.Context) eviction.Readings {
@@ -124,7 +126,7 @@ func TestRoundTakesOneAction(t *testing.T) {
 		"leaves a healthy node alone":         {func(*fakeNode) {}, "", 0},
 		"evicts only the largest pod":         {func(n *fakeNode) { n.memory = 0 }, "pressures 1, evict large", 0},
 		"spares a pod that stopped meanwhile": {func(n *fakeNode) { n.memory, n.raced = 0, true }, "pressures 1", 0},
-		"stops waiting for a stuck pod":       {func(n *fakeNode) { n.memory, n.stuck = 0, true }, "pressures 1, evict large", evictionTimeout + lookPeriod},
+		"stops waiting for a stuck pod":       {func(n *fakeNode) { n.memory, n.stuck = 0, true }, "pressures 1, evict large", evictionTimeout + exitPollPeriod},
 		"purges images instead of evicting":   {func(n *fakeNode) { n.disk = 0 }, "pressures 1", 0},
 		"evicts a pod over its own limit":     {limit, "evict small", 0},
 		"restores an evicted pod":             {func(n *fakeNode) { n.evicted = testPod("web") }, "restore web", 0},
@@ -166,7 +168,7 @@ func TestMemoryShortageStartsRoundEarly(t *testing.T) {
 	withEvictor(t, func(t *testing.T, e *Evictor, n *fakeNode) {
 		t.Helper()
 		n.memory = 0
-		ctx, cancel := context.WithTimeout(t.Context(), glancePeriod*3/2)
+		ctx, cancel := context.WithTimeout(t.Context(), memoryPollPeriod*3/2)
 		defer cancel()
 		require.NoError(t, e.Run(ctx))
 		require.Contains(t, n.handled, "evict large")
@@ -177,7 +179,7 @@ func TestMemoryShortageCancelsSlowWork(t *testing.T) {
 	withEvictor(t, func(t *testing.T, e *Evictor, n *fakeNode) {
 		t.Helper()
 		n.memory = 0
-		require.ErrorIs(t, e.unlessSudden(t.Context(), func(ctx context.Context) { <-ctx.Done() }), errSudden)
+		require.ErrorIs(t, e.runInterruptible(t.Context(), func(ctx context.Context) { <-ctx.Done() }), errLowMemory)
 	})
 }
 
@@ -185,7 +187,7 @@ func TestEvictionNoteIsDeletedBeforeRestore(t *testing.T) {
 	withEvictor(t, func(t *testing.T, e *Evictor, n *fakeNode) {
 		t.Helper()
 		n.evicted = testPod("web")
-		require.NoError(t, e.Store.PutNote(podmanager.ReasonEvicted, "default/web", n.why))
+		require.NoError(t, e.Store.PutNote(podmanager.ReasonEvicted, "default/web", n.record))
 		require.NoError(t, e.round(t.Context()))
 		stored, err := e.Store.LoadNotes(podmanager.ReasonEvicted)
 		require.NoError(t, err)

@@ -16,8 +16,7 @@ import (
 	"nodelet.dev/nodelet/internal/podmanager"
 )
 
-// relieve does something about a threshold that is met: what nobody needs goes first,
-// and if that is not enough one pod gives way (INV-30).
+// relieve reclaims unused resources for a met threshold, and evicts one pod if that is not enough (INV-30).
 func (e *Evictor) relieve(ctx context.Context, t eviction.Threshold) error {
 	e.Events.Node(corev1.EventTypeWarning, "EvictionThresholdMet",
 		"Attempting to reclaim "+t.Signal.Resource())
@@ -38,18 +37,18 @@ func (e *Evictor) relieve(ctx context.Context, t eviction.Threshold) error {
 	}
 	victim, found := eviction.Victim(t.Signal, split, measured)
 	if !found {
-		klog.InfoS("The node is short of something, and there is no pod to evict", "signal", t.Signal)
+		klog.InfoS("An eviction threshold is met, but no pod can be evicted", "signal", t.Signal)
 		return nil
 	}
-	why := podmanager.Eviction{
+	record := podmanager.Eviction{
 		Signal: t.Signal, Message: eviction.Message(t, reading, victim), GraceSeconds: 1,
 		Annotations: eviction.Annotations(t.Signal, victim),
 	}
 	if !t.Hard {
-		why.GraceSeconds = min(int64(e.Config.Load().EvictionMaxPodGracePeriod), pod.GracePeriod(victim.Pod))
+		record.GraceSeconds = min(int64(e.Config.Load().EvictionMaxPodGracePeriod), pod.GracePeriod(victim.Pod))
 	}
-	does, err := e.evict(ctx, victim.Pod, why, now.at)
-	if err != nil || !does {
+	evicted, err := e.evict(ctx, victim.Pod, record, now.at)
+	if err != nil || !evicted {
 		return err
 	}
 	if full {
@@ -61,7 +60,7 @@ func (e *Evictor) relieve(ctx context.Context, t eviction.Threshold) error {
 	if err := e.RemoveDead(ctx); err != nil {
 		klog.InfoS("Cannot remove all dead containers", "err", err)
 	}
-	return e.emptyHeld(ctx, t, split)
+	return e.reclaimEmptyDirs(ctx, t, split)
 }
 
 // deferEviction reports whether to skip this round, because a full disk would make it evict the wrong pod.
@@ -76,33 +75,32 @@ func (e *Evictor) deferEviction(ctx context.Context, full bool) bool {
 	}
 	// Released space has stayed free, so the writers have exited. Their files are removed once the runtime records that.
 	down := false
-	if err := e.ask(ctx, func(m Pods) { down = m.Down(e.victims) }); err != nil || down || time.Now().After(e.victimsUntil) {
+	if err := e.query(ctx, func(m Pods) { down = m.Down(e.victims) }); err != nil || down || time.Now().After(e.victimsUntil) {
 		e.victims = nil
 	}
 	return true
 }
 
-// met measures again and reports whether a threshold is met still.
+// met measures again and reports whether a threshold is still met.
 func (e *Evictor) met(ctx context.Context, t eviction.Threshold) (bool, sample, error) {
-	v, m, err := e.judge(ctx)
+	v, m, err := e.updateConditions(ctx)
 	return slices.Contains(v.Met, t), m, err
 }
 
-// reclaim frees what nobody needs: dead containers and images, where a disk is full,
-// and in the end what pods that gave way before hold by their emptyDirs, and large logs of exited containers.
-// It reports whether that is enough, or else the newest measurement.
+// reclaim frees, in order, dead containers and unused images (under disk pressure), the emptyDirs of evicted pods, and
+// large logs of exited containers. It reports whether that was enough, and the latest measurement.
 func (e *Evictor) reclaim(ctx context.Context, t eviction.Threshold) (enough bool, newest sample, err error) {
 	split := e.Gauge.Split(ctx)
 	if images := t.Signal == eviction.ImageFS || t.Signal == eviction.ImageFSInodes; images || (t.Signal.OnDisk() && !split) {
 		err := errors.Join(e.RemoveDead(ctx), e.PurgeImages(ctx))
 		if err != nil {
-			klog.InfoS("Cannot remove all that nobody needs", "err", err)
+			klog.InfoS("Cannot remove all dead containers and unused images", "err", err)
 		}
 		if e.Disk != nil {
 			e.Disk.gcFailed.Store(err != nil)
 		}
 	}
-	if err := e.emptyHeld(ctx, t, split); err != nil {
+	if err := e.reclaimEmptyDirs(ctx, t, split); err != nil {
 		return false, newest, err
 	}
 	still, newest, err := e.met(ctx, t)
@@ -110,7 +108,7 @@ func (e *Evictor) reclaim(ctx context.Context, t eviction.Threshold) (enough boo
 		still, newest, err = e.met(ctx, t)
 	}
 	if err == nil && !still {
-		klog.InfoS("The node has enough again without an eviction", "signal", t.Signal)
+		klog.InfoS("Relieved node pressure without an eviction", "signal", t.Signal)
 	}
 	return !still, newest, err
 }
@@ -127,15 +125,14 @@ func (e *Evictor) reclaimLogs(s eviction.Signal, split bool) bool {
 	return removed
 }
 
-// emptyHeld empties the emptyDirs of pods that gave way, as long as that was not
-// enough: with the kubelet they would be gone. Else they are as they were when the pod
-// goes on.
-func (e *Evictor) emptyHeld(ctx context.Context, t eviction.Threshold, split bool) error {
+// reclaimEmptyDirs clears the emptyDirs of evicted pods while the threshold is met. The kubelet always deletes them;
+// here a restored pod keeps its data if possible.
+func (e *Evictor) reclaimEmptyDirs(ctx context.Context, t eviction.Threshold, split bool) error {
 	if images := t.Signal == eviction.ImageFS || t.Signal == eviction.ImageFSInodes; images && split {
-		return nil // they are elsewhere
+		return nil // emptyDirs are on nodefs
 	}
 	var pods []*corev1.Pod
-	if err := e.ask(ctx, func(m Pods) { pods = m.Holding(t.Signal) }); err != nil {
+	if err := e.query(ctx, func(m Pods) { pods = m.Holding(t.Signal) }); err != nil {
 		return err
 	}
 	for _, p := range pods {
@@ -155,13 +152,13 @@ func (e *Evictor) emptyHeld(ctx context.Context, t eviction.Threshold, split boo
 
 func (e *Evictor) empty(ctx context.Context, p *corev1.Pod, volumes []string) error {
 	var failed []error
-	sudden := e.unlessSudden(ctx, func(ctx context.Context) {
+	interrupted := e.runInterruptible(ctx, func(ctx context.Context) {
 		for _, name := range volumes {
 			failed = append(failed, e.Volumes.Empty(ctx, p.UID, name))
 		}
 	})
-	if sudden != nil {
-		return sudden // what is left goes the next time
+	if interrupted != nil {
+		return interrupted // a later round removes the rest
 	}
 	return errors.Join(failed...)
 }
@@ -170,9 +167,9 @@ func (e *Evictor) empty(ctx context.Context, p *corev1.Pod, volumes []string) er
 func (e *Evictor) recordEmptied(ctx context.Context, p *corev1.Pod, volumes []string) error {
 	key := pod.KeyOf(p)
 	return e.Loop.Do(ctx, func(m Pods) (podmanager.Event, error) {
-		if why, evicted := m.Eviction(key); evicted && why.UID == p.UID {
-			why.Emptied = true
-			if err := e.storeEviction(key, why); err != nil {
+		if record, evicted := m.Eviction(key); evicted && record.UID == p.UID {
+			record.Emptied = true
+			if err := e.storeEviction(key, record); err != nil {
 				return nil, err
 			}
 		}
@@ -180,20 +177,20 @@ func (e *Evictor) recordEmptied(ctx context.Context, p *corev1.Pod, volumes []st
 	})
 }
 
-// resume lets one of the pods go on that were evicted, if one may.
+// resume restores at most one eligible evicted pod.
 func (e *Evictor) resume(ctx context.Context) error {
 	var key types.NamespacedName
-	var why podmanager.Eviction
+	var record podmanager.Eviction
 	var current *corev1.Pod
 	var found bool
 	hold := e.Config.Load().EvictionPressureTransitionPeriod.Duration
-	err := e.ask(ctx, func(m Pods) { key, why, current, found = m.NextRestored(e.Now(), hold) })
+	err := e.query(ctx, func(m Pods) { key, record, current, found = m.NextRestored(e.Now(), hold) })
 	if err != nil || !found {
 		return err
 	}
-	empties := current != nil && len(why.Volumes) > 0
-	if empties { // nothing runs of the pod, and nobody else lets it
-		if err := e.empty(ctx, current, why.Volumes); errors.Is(err, errSudden) {
+	empties := current != nil && len(record.Volumes) > 0
+	if empties { // safe: the pod is stopped, and only the evictor restores it
+		if err := e.empty(ctx, current, record.Volumes); errors.Is(err, errLowMemory) {
 			return err
 		} else if err != nil {
 			e.Events.Pod(current, "", corev1.EventTypeWarning, "FailedEmptyVolumes", err.Error())
@@ -201,7 +198,7 @@ func (e *Evictor) resume(ctx context.Context) error {
 		}
 	}
 	return e.Loop.Do(ctx, func(m Pods) (podmanager.Event, error) {
-		if now, evicted := m.Eviction(key); !evicted || now.At != why.At {
+		if now, evicted := m.Eviction(key); !evicted || now.At != record.At {
 			return nil, nil // it was evicted again meanwhile, or is gone
 		}
 		// A note that outlived the eviction would evict the pod again when the agent restarts.
@@ -210,7 +207,7 @@ func (e *Evictor) resume(ctx context.Context) error {
 		}
 		if empties {
 			e.Events.Pod(current, "", corev1.EventTypeWarning, "VolumesEmptied",
-				"The pod exceeded its limits and restarts with empty volumes: "+strings.Join(why.Volumes, ", "))
+				"The pod exceeded its limits and restarts with empty volumes: "+strings.Join(record.Volumes, ", "))
 		}
 		return podmanager.Restore{Key: key}, nil
 	})
