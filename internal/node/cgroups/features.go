@@ -12,17 +12,13 @@ import (
 	"nodelet.dev/nodelet/runtime/convert"
 )
 
-// Features are what the control groups of the machine can do with the memory of
-// containers, beside a limit.
+// Features are the optional memory controls that the host supports.
 type Features struct {
-	// OOMGroup says that all processes of a group can be killed as one, and Swap that
-	// its swap can be limited; High that it can be slowed down before its limit, and
-	// Reserve that some of its memory can be left to it when the machine runs short.
+	// These stand for memory.oom.group, memory.swap.max, memory.high, and memory.min with memory.low.
 	OOMGroup, Swap, High, Reserve bool
 }
 
-// ReadFeatures looks at the control groups of this machine. Only version 2 has them;
-// a machine with both has them where containers are not.
+// ReadFeatures detects the host's features. They need cgroup v2; in hybrid mode, containers use v1.
 func ReadFeatures() Features {
 	if !cgroups.IsCgroup2UnifiedMode() {
 		return Features{}
@@ -30,9 +26,8 @@ func ReadFeatures() Features {
 	return featuresBelow(mountPoint)
 }
 
-// featuresBelow looks for the files by which they are used. The root itself does not
-// have them, and a kernel may be built or started without one of them: writing it
-// would fail each container.
+// featuresBelow checks for the control files in child cgroups, because the root has none. A kernel may lack any of
+// them, and writing a missing file would fail every container.
 func featuresBelow(top string) Features {
 	entries, err := os.ReadDir(top)
 	if err != nil {
@@ -50,8 +45,7 @@ func featuresBelow(top string) Features {
 	}
 }
 
-// HugepageSizes returns the sizes of the machine's huge pages as the kernel writes them,
-// such as 2MB: none where control groups do not limit them.
+// HugepageSizes returns the huge page sizes in the kernel's format, such as 2MB, or nil without the hugetlb controller.
 func HugepageSizes() []string {
 	if !cgroups.IsCgroup2UnifiedMode() {
 		if _, err := os.Stat(filepath.Join(mountPoint, "hugetlb")); err != nil {

@@ -8,8 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// TestFeatures: what the tree of a machine with cgroup v2 shows, whatever groups are in
-// it; the files of the root say nothing.
+// TestFeatures checks that features are detected in any child cgroup, but not in the root.
 func TestFeatures(t *testing.T) {
 	for name, tc := range map[string]struct {
 		files []string

@@ -21,22 +21,21 @@ const mountPoint = "/sys/fs/cgroup"
 // kernelCPUPeriod is the CPU period of a new cgroup, in microseconds.
 const kernelCPUPeriod = 100_000
 
-// kernel changes groups.
+// kernel abstracts the cgroup file system.
 type kernel interface {
 	machine() Machine
-	// apply makes a group with all above it, if it is not there, and sets it.
+	// apply creates a cgroup and its parents if needed, and sets its limits.
 	apply(n Name, d Driver, v Values) error
-	// set sets a group that is there.
+	// set updates an existing cgroup.
 	set(n Name, d Driver, v Values) error
 	exists(n Name, d Driver) bool
-	// claim holds a group that is there until this process ends, or the holder is
-	// closed. The error is errClaimed when somebody else holds it.
+	// claim locks a cgroup until the process exits or holder is closed. It returns errClaimed if it is already locked.
 	claim(n Name, d Driver) (holder io.Closer, err error)
 	// below lists the directories in a group.
 	below(n Name, d Driver) ([]string, error)
 	// pids lists the processes in a group and below it.
 	pids(n Name, d Driver) ([]int, error)
-	// usage measures a group that is there.
+	// usage measures an existing cgroup.
 	usage(n Name, d Driver) (Usage, error)
 	// stats reads the counters of the group at a path.
 	stats(group string) (Stats, error)
@@ -46,14 +45,13 @@ type kernel interface {
 	removeEmpty(n Name, d Driver) bool
 }
 
-// linux is the kernel of this machine, through the library of runc.
+// linux implements kernel with runc's cgroups library.
 type linux struct {
 	known Machine
-	// tops are the hierarchies: the one, or those of the controllers. Beside the
-	// ones that limit something the runtime uses others too, and leaves directories
-	// of the pod in all of them.
-	tops []string
-	// groupOf is the library's way to change one group.
+	// mounts has the v2 hierarchy or all v1 hierarchies. The runtime leaves pod directories even in those without
+	// limits.
+	mounts []string
+	// groupOf returns the library's manager for a cgroup.
 	groupOf func(*cgroups.Cgroup) (cgroups.Manager, error)
 }
 
@@ -63,27 +61,26 @@ func newLinux() *linux {
 		groupOf: manager.New,
 	}
 	if l.known.V2 {
-		l.tops = []string{mountPoint}
+		l.mounts = []string{mountPoint}
 	} else {
-		l.tops = hierarchies()
+		l.mounts = hierarchies()
 	}
 	return l
 }
 
-// hierarchies lists the directories of the first version's controllers. Those
-// that share one are linked to it.
+// hierarchies lists the cgroup v1 mounts, skipping the symlinks of co-mounted controllers.
 func hierarchies() []string {
 	entries, err := os.ReadDir(mountPoint)
 	if err != nil {
-		return nil // apply tells
+		return nil // apply reports the error
 	}
-	var tops []string
+	var mounts []string
 	for _, e := range entries {
 		if e.IsDir() {
-			tops = append(tops, filepath.Join(mountPoint, e.Name()))
+			mounts = append(mounts, filepath.Join(mountPoint, e.Name()))
 		}
 	}
-	return tops
+	return mounts
 }
 
 func (l *linux) machine() Machine { return l.known }
@@ -123,9 +120,9 @@ func (l *linux) apply(n Name, d Driver, v Values) error {
 		}
 	}
 	if err := m.Apply(-1); err != nil {
-		return asked(n, d, err)
+		return systemdError(n, d, err)
 	}
-	return asked(n, d, m.Set(r))
+	return systemdError(n, d, m.Set(r))
 }
 
 func (l *linux) set(n Name, d Driver, v Values) error {
@@ -134,13 +131,13 @@ func (l *linux) set(n Name, d Driver, v Values) error {
 	if err != nil {
 		return err
 	}
-	return asked(n, d, m.Set(r))
+	return systemdError(n, d, m.Set(r))
 }
 
-// dirs are the directories of a group that are there.
+// dirs returns the existing directories of a cgroup.
 func (l *linux) dirs(n Name, d Driver) []string {
 	var found []string
-	for _, top := range l.tops {
+	for _, top := range l.mounts {
 		dir := filepath.Join(top, n.Path(d))
 		if _, err := os.Stat(dir); err == nil {
 			found = append(found, dir)
@@ -151,12 +148,12 @@ func (l *linux) dirs(n Name, d Driver) []string {
 
 func (l *linux) exists(n Name, d Driver) bool {
 	path := n.Path(d)
-	return slices.ContainsFunc(l.tops, func(top string) bool { return unix.Access(filepath.Join(top, path), unix.F_OK) == nil })
+	return slices.ContainsFunc(l.mounts, func(top string) bool { return unix.Access(filepath.Join(top, path), unix.F_OK) == nil })
 }
 
-var errClaimed = errors.New("another agent that runs has its pods in it: each needs a cgroupRoot of its own")
+var errClaimed = errors.New("another agent is using it; give each agent its own cgroupRoot")
 
-// claim locks the directory. Nothing is left behind for the next one to wonder about.
+// claim uses flock on the directory, which leaves no stale lock file.
 func (l *linux) claim(n Name, d Driver) (io.Closer, error) {
 	dirs := l.dirs(n, d)
 	if len(dirs) == 0 {
@@ -213,7 +210,7 @@ func (l *linux) remove(n Name, d Driver) error {
 			return err
 		}
 		if err := m.Destroy(); err != nil {
-			return asked(n, d, err)
+			return systemdError(n, d, err)
 		}
 	}
 	var failures []error
@@ -227,7 +224,7 @@ func (l *linux) remove(n Name, d Driver) error {
 
 func (l *linux) removeEmpty(n Name, d Driver) bool {
 	path, gone := n.Path(d), true
-	for _, top := range l.tops {
+	for _, top := range l.mounts {
 		err := unix.Rmdir(filepath.Join(top, path))
 		gone = gone && (err == nil || errors.Is(err, unix.ENOENT))
 	}

@@ -28,7 +28,7 @@ func ownRoot(t *testing.T, l *linux) string {
 	return root
 }
 
-// read returns a file of a group by the names that it has in either version.
+// read returns a cgroup file, given its v1 and v2 names.
 func read(t *testing.T, l *linux, group, v1, v2 string) string {
 	t.Helper()
 	path := filepath.Join(mountPoint, filepath.Dir(v1), group, filepath.Base(v1))
@@ -40,7 +40,7 @@ func read(t *testing.T, l *linux, group, v1, v2 string) string {
 	return strings.TrimSpace(string(text))
 }
 
-// TestKernel makes, changes, empties and removes the groups of pods for real.
+// TestKernel creates, updates and removes real pod cgroups.
 func TestKernel(t *testing.T) {
 	l := newLinux()
 	root := ownRoot(t, l)
@@ -74,7 +74,7 @@ func TestKernel(t *testing.T) {
 		require.Equal(t, "67108864", read(t, l, group, "memory/memory.limit_in_bytes", ""))
 		require.Equal(t, "50000", read(t, l, group, "cpu/cpu.cfs_quota_us", ""))
 		require.Equal(t, "256", read(t, l, group, "cpu/cpu.shares", ""))
-		require.Equal(t, "256", read(t, l, root+"/burstable", "cpu/cpu.shares", ""), "the class weighs what is in it")
+		require.Equal(t, "256", read(t, l, root+"/burstable", "cpu/cpu.shares", ""), "QoS shares are the sum of pod requests")
 		require.Equal(t, "2", read(t, l, root+"/besteffort", "cpu/cpu.shares", ""))
 	}
 	require.Equal(t, "50", read(t, l, group, "pids/pids.max", "pids.max"))
@@ -91,11 +91,11 @@ func TestKernel(t *testing.T) {
 		require.Equal(t, "614", read(t, l, root+"/burstable", "cpu/cpu.shares", ""))
 	}
 
-	// A process that does not want to die, in a group that the runtime made below.
+	// A process in a container cgroup that ignores SIGTERM.
 	stuck := exec.CommandContext(t.Context(), "sh", "-c", "trap '' TERM; while :; do sleep 60; done")
 	require.NoError(t, stuck.Start())
 	require.NoError(t, l.apply(RootName(group+"/container"), Cgroupfs, Values{}))
-	for _, top := range l.tops {
+	for _, top := range l.mounts {
 		if dir := filepath.Join(top, group, "container"); slices.Contains(l.dirs(RootName(group+"/container"), Cgroupfs), dir) {
 			require.NoError(t, os.WriteFile(filepath.Join(dir, "cgroup.procs"), fmt.Append(nil, stuck.Process.Pid), 0o600))
 		}
@@ -119,7 +119,7 @@ func TestKernel(t *testing.T) {
 	require.NoError(t, next.Remove(t.Context(), "33"))
 	require.NoError(t, next.Remove(t.Context(), "33"), "one that is gone is removed")
 	next.Close()
-	require.False(t, l.exists(RootName(root), Cgroupfs), "empty groups go with the agent")
+	require.False(t, l.exists(RootName(root), Cgroupfs), "Close removes empty cgroups")
 }
 
 func sized(uid string, r corev1.ResourceRequirements) *corev1.Pod {

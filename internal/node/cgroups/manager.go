@@ -17,7 +17,7 @@ import (
 	"nodelet.dev/nodelet/runtime/convert"
 )
 
-// Reason is the reason of a pod that has to wait for its control group.
+// Reason is the waiting reason of a pod whose cgroup cannot be set up.
 const Reason = "FailedCreatePodContainer"
 
 // Options configure a Manager.
@@ -26,105 +26,101 @@ type Options struct {
 	Root string
 	// KeepRoot leaves an empty root in place at Close: the administrator may have created it.
 	KeepRoot bool
-	// Off says that there are to be no groups.
+	// Off disables pod cgroups.
 	Off bool
-	// Required says that pods wait when there can be no groups. Else they run in
-	// groups of the runtime's choice then, and Without is told why.
+	// Required makes pods wait if cgroups cannot be created. Otherwise they run in the runtime's default cgroup, and
+	// Without receives the cause.
 	Required bool
 	Without  func(why error)
-	// Driver asks who manages the groups of the runtime's containers. It is asked
-	// until it knows.
+	// Driver returns the runtime's cgroup driver. It is retried until it succeeds.
 	Driver func(ctx context.Context) (Driver, error)
 	// PodPidsLimit bounds the processes of each pod; none when it is not positive.
 	PodPidsLimit int64
-	// CPU says how limits of CPU time are kept.
+	// CPU configures CFS quota enforcement.
 	CPU convert.CPUPolicy
-	// Memory is what the pods get of the memory beside their limits.
+	// Memory configures memory QoS.
 	Memory convert.MemoryPolicy
 	// Node limits all pods together.
 	Node Values
 }
 
-// Manager keeps the control groups of pods. Its methods may be called by several
-// goroutines.
+// Manager manages pod cgroups. It is safe for concurrent use.
 type Manager struct {
 	o      Options
 	root   Name
 	kernel kernel
-	// turn is held by the one that opens the groups or weighs the classes.
-	turn     chan struct{}
+	// qosLock serializes creation and updates of the root and QoS cgroups.
+	qosLock  chan struct{}
 	observer atomic.Pointer[Observer]
 
-	mu     sync.Mutex // guards the fields below for a few lines at a time
-	holder io.Closer  // of the root, once it is ours
-	driver Driver     // empty until the groups are open
-	off    error      // why there are none
-	pods   map[types.UID]member
-	sum    requested // by all of pods
-	told   requested // the sum as last written to the groups of the classes
+	mu      sync.Mutex // guards the fields below for a few lines at a time
+	holder  io.Closer  // lock on the root cgroup
+	driver  Driver     // empty until initialized
+	off     error      // why cgroups are unavailable
+	pods    map[types.UID]podCgroup
+	sum     requested // total requests of pods
+	applied requested // sum as last written to the QoS cgroups
 }
 
-// member is a pod that has its group.
-type member struct {
+type podCgroup struct {
 	name     Name
 	requests requested
 }
 
-// New returns a Manager for this machine. It does nothing until a pod comes.
+// New returns a Manager, which creates no cgroups until the first pod needs one.
 func New(o Options) *Manager { return newManager(o, newLinux()) }
 
 func newManager(o Options, k kernel) *Manager {
 	if o.Without == nil {
 		o.Without = func(error) {}
 	}
-	m := &Manager{o: o, root: RootName(o.Root), turn: make(chan struct{}, 1), pods: map[types.UID]member{}}
+	m := &Manager{o: o, root: RootName(o.Root), qosLock: make(chan struct{}, 1), pods: map[types.UID]podCgroup{}}
 	m.kernel = timed{k, &m.observer}
 	return m
 }
 
-// Parent returns the group of a pod as the runtime is to be told it, empty when
-// the runtime chooses. It is known once Ensure has succeeded for any pod.
+// Parent returns a pod's cgroup parent for the runtime, or "" for the runtime's default. It is valid once Ensure has
+// succeeded for any pod.
 func (m *Manager) Parent(p *corev1.Pod) string {
-	d := m.using()
+	d := m.activeDriver()
 	if d == "" {
 		return ""
 	}
 	return PodName(m.root, p).Path(d)
 }
 
-// using returns the driver, empty while there are no groups.
-func (m *Manager) using() Driver {
+// activeDriver returns the driver, empty while there are no groups.
+func (m *Manager) activeDriver() Driver {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.driver
 }
 
-// Without returns why there are no groups, nil when there are or none are wanted.
+// Without returns why cgroups are unavailable, or nil if they work or are disabled.
 func (m *Manager) Without() error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.off
 }
 
-// State is what is known of the groups.
+// State describes the cgroup setup.
 type State struct {
-	Root   string // as the driver writes it, once that is known
-	Driver Driver // empty until the groups are open
+	Root   string // in the driver's format, once the driver is known
+	Driver Driver // empty until initialized
 	V2     bool
-	Off    bool  // there are to be none
-	Why    error // why there are none though they are wanted
+	Off    bool  // disabled by configuration
+	Why    error // set if enabled but unavailable
 }
 
-// State returns how things are.
+// State returns the current setup.
 func (m *Manager) State() State {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return State{Root: m.root.Path(m.driver), Driver: m.driver, V2: m.kernel.machine().V2, Off: m.o.Off, Why: m.off}
 }
 
-// Ensure makes the group of a pod, unless the pod has it already. A pod that was
-// adopted may have lost it with the last boot, and Parent is known only when the
-// groups are open.
+// Ensure creates a pod's cgroup if it is missing. Adopted pods need it too: a reboot removes cgroups, and Parent
+// requires initialization.
 func (m *Manager) Ensure(ctx context.Context, p *corev1.Pod) error {
 	d, err := m.open(ctx)
 	if err != nil || d == "" {
@@ -139,76 +135,73 @@ func (m *Manager) Ensure(ctx context.Context, p *corev1.Pod) error {
 	return m.Set(ctx, p, pod.ResourcesOfPod(p))
 }
 
-// Set makes the group of a pod if it is not there, and gives it these sizes.
-func (m *Manager) Set(ctx context.Context, p *corev1.Pod, sizes pod.Resources) error {
+// Set creates a pod's cgroup if needed and applies the resources.
+func (m *Manager) Set(ctx context.Context, p *corev1.Pod, resources pod.Resources) error {
 	d, err := m.open(ctx)
 	if err != nil || d == "" {
 		return err
 	}
 	name := PodName(m.root, p)
-	if err := m.kernel.apply(name, d, PodValues(p, sizes, m.o, m.kernel.machine())); err != nil {
-		return failed("cannot set up the control group %s of pod %s", err, name.Path(d), pod.KeyOf(p))
+	if err := m.kernel.apply(name, d, PodValues(p, resources, m.o, m.kernel.machine())); err != nil {
+		return wrapError("cannot set up the control group %s of pod %s", err, name.Path(d), pod.KeyOf(p))
 	}
 	m.remember(p)
-	return m.weigh(ctx, d)
+	return m.updateQoS(ctx, d)
 }
 
-// Adopt tells of a pod that has its group from before, so that its class weighs
-// what it should.
+// Adopt adds the requests of a pod with an existing cgroup to its QoS class.
 func (m *Manager) Adopt(p *corev1.Pod) {
-	if d := m.using(); d == "" || m.kernel.exists(PodName(m.root, p), d) {
+	if d := m.activeDriver(); d == "" || m.kernel.exists(PodName(m.root, p), d) {
 		m.remember(p)
 	}
 }
 
-// open makes the groups that all pods need, once. It returns no driver where there
-// are to be no groups.
+// open creates the root and QoS cgroups once. It returns no driver if cgroups are disabled or unavailable.
 func (m *Manager) open(ctx context.Context) (Driver, error) {
 	if m.o.Off {
 		return "", nil
 	}
-	if d := m.using(); d != "" || m.Without() != nil {
+	if d := m.activeDriver(); d != "" || m.Without() != nil {
 		return d, nil
 	}
-	if err := m.take(ctx); err != nil {
+	if err := m.lockQoS(ctx); err != nil {
 		return "", err
 	}
-	defer m.give()
-	if d := m.using(); d != "" || m.Without() != nil {
-		return d, nil // somebody else did it meanwhile
+	defer m.unlockQoS()
+	if d := m.activeDriver(); d != "" || m.Without() != nil {
+		return d, nil // initialized concurrently
 	}
 	d, err := m.o.Driver(ctx)
 	if err != nil {
 		return "", err
 	}
-	m.believe(d)
-	if err := m.makeClasses(d); err != nil {
+	m.pruneAdopted(d)
+	if err := m.createQoSCgroups(d); err != nil {
 		if errors.Is(err, errClaimed) {
-			return "", failed("cannot use the control group %s", err, m.root.Path(d))
+			return "", wrapError("cannot use the control group %s", err, m.root.Path(d))
 		}
 		if pod.ClassOf(err) == pod.ClassUnavailable {
-			// Who makes the groups is away, which is no reason to do without them for good.
-			return "", failed("cannot make the control groups of pods below %s", err, m.root.Path(d))
+			// A systemd outage must not disable cgroups permanently.
+			return "", wrapError("cannot create the control groups of pods below %s", err, m.root.Path(d))
 		}
 		if m.o.Required {
-			return "", failed("cannot make the control groups of pods below %s, and cgroupsPerQOS is true", err, m.root.Path(d))
+			return "", wrapError("cannot create the control groups of pods below %s, and cgroupsPerQOS is true", err, m.root.Path(d))
 		}
-		why := fmt.Errorf("cannot make the control groups of pods below %s: %w", m.root.Path(d), err)
+		why := fmt.Errorf("cannot create the control groups of pods below %s: %w", m.root.Path(d), err)
 		m.mu.Lock()
 		m.off = why
 		m.mu.Unlock()
 		m.o.Without(why)
 		return "", nil
 	}
-	klog.V(1).InfoS("The control groups of pods are open", "root", m.root.Path(d), "driver", d, "v2", m.kernel.machine().V2)
+	klog.V(1).InfoS("Initialized pod cgroups", "root", m.root.Path(d), "driver", d, "v2", m.kernel.machine().V2)
 	m.mu.Lock()
 	m.driver = d
 	m.mu.Unlock()
 	return d, nil
 }
 
-// claim sees that no other agent has the same root: each would end the other's pods, as
-// nobody's. A root that is not there is nobody's yet.
+// claim locks the root cgroup, if it exists. Two agents sharing a root would kill each other's pods as orphans.
 func (m *Manager) claim(d Driver) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -220,13 +213,12 @@ func (m *Manager) claim(d Driver) error {
 	return err
 }
 
-// makeClasses makes the groups above those of the pods.
-func (m *Manager) makeClasses(d Driver) error {
+func (m *Manager) createQoSCgroups(d Driver) error {
 	if err := m.claim(d); err != nil {
 		return err
 	}
 	m.mu.Lock()
-	m.told = m.sum
+	m.applied = m.sum
 	sum := m.sum
 	m.mu.Unlock()
 	if err := m.kernel.apply(m.root, d, sum.root(m.o.Node)); err != nil {
@@ -241,9 +233,8 @@ func (m *Manager) makeClasses(d Driver) error {
 	return m.kernel.apply(m.root.Below(burstable), d, sum.burstable())
 }
 
-// believe forgets the pods that were adopted and have no group: they ran before
-// there were any, or before the machine was booted.
-func (m *Manager) believe(d Driver) {
+// pruneAdopted drops adopted pods without a cgroup, which ran before a reboot or before cgroups were enabled.
+func (m *Manager) pruneAdopted(d Driver) {
 	m.mu.Lock()
 	pods := maps.Clone(m.pods)
 	m.mu.Unlock()
@@ -254,57 +245,56 @@ func (m *Manager) believe(d Driver) {
 	}
 }
 
-// weigh gives the class of burstable pods the weight of those that are in it,
-// and the groups above the pods the memory that is left to them.
-func (m *Manager) weigh(ctx context.Context, d Driver) error {
+// updateQoS writes the Burstable CPU shares, and the memory protection of the root and Burstable cgroups.
+func (m *Manager) updateQoS(ctx context.Context, d Driver) error {
 	m.mu.Lock()
-	same := m.sum == m.told
+	same := m.sum == m.applied
 	m.mu.Unlock()
 	if same {
 		return nil
 	}
-	if err := m.take(ctx); err != nil {
+	if err := m.lockQoS(ctx); err != nil {
 		return err
 	}
-	defer m.give()
+	defer m.unlockQoS()
 	m.mu.Lock()
-	before, sum := m.told, m.sum
+	before, sum := m.applied, m.sum
 	m.mu.Unlock()
 	if before.min != sum.min || before.low != sum.low {
 		if err := m.kernel.set(m.root, d, sum.root(m.o.Node)); err != nil {
-			return failed("cannot reserve the memory of pods in the control group %s", err, m.root.Path(d))
+			return wrapError("cannot reserve the memory of pods in the control group %s", err, m.root.Path(d))
 		}
 	}
 	if err := m.kernel.set(m.root.Below(burstable), d, sum.burstable()); err != nil {
-		return failed("cannot weigh the control group of burstable pods", err)
+		return wrapError("cannot update the control group of burstable pods", err)
 	}
 	m.mu.Lock()
-	m.told = sum
+	m.applied = sum
 	m.mu.Unlock()
 	return nil
 }
 
-func (m *Manager) take(ctx context.Context) error {
+func (m *Manager) lockQoS(ctx context.Context) error {
 	select {
-	case m.turn <- struct{}{}:
+	case m.qosLock <- struct{}{}:
 		return nil
 	case <-ctx.Done():
 		return ctx.Err()
 	}
 }
 
-func (m *Manager) give() { <-m.turn }
+func (m *Manager) unlockQoS() { <-m.qosLock }
 
-// remember counts a pod that has its group, as it is now.
+// remember adds a pod's current requests to the total.
 func (m *Manager) remember(p *corev1.Pod) {
-	now := member{name: PodName(m.root, p), requests: requestedBy(p, m.o.Memory)}
+	now := podCgroup{name: PodName(m.root, p), requests: requestedBy(p, m.o.Memory)}
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.sum = m.sum.swap(m.pods[p.UID].requests, now.requests)
 	m.pods[p.UID] = now
 }
 
-// forget drops a pod of which nothing is left.
+// forget subtracts a removed pod's requests from the total.
 func (m *Manager) forget(uid types.UID) {
 	m.mu.Lock()
 	defer m.mu.Unlock()

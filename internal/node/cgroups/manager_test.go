@@ -18,8 +18,7 @@ import (
 	"nodelet.dev/nodelet/runtime/convert"
 )
 
-// memory is a kernel in memory.
-type memory struct {
+type fakeKernel struct {
 	mu     sync.Mutex // guards the fields below
 	groups map[string]Values
 	procs  map[string][]int
@@ -29,13 +28,13 @@ type memory struct {
 	claimed bool // by another agent
 }
 
-func newMemory() *memory {
-	return &memory{groups: map[string]Values{}, procs: map[string][]int{}, fails: func(string) error { return nil }}
+func newFakeKernel() *fakeKernel {
+	return &fakeKernel{groups: map[string]Values{}, procs: map[string][]int{}, fails: func(string) error { return nil }}
 }
 
-func (k *memory) machine() Machine { return Machine{} }
+func (k *fakeKernel) machine() Machine { return Machine{} }
 
-func (k *memory) apply(n Name, d Driver, v Values) error {
+func (k *fakeKernel) apply(n Name, d Driver, v Values) error {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	if err := k.fails(n.Path(d)); err != nil {
@@ -44,23 +43,23 @@ func (k *memory) apply(n Name, d Driver, v Values) error {
 	k.groups[n.Path(d)] = v
 	return nil
 }
-func (k *memory) set(n Name, d Driver, v Values) error { return k.apply(n, d, v) }
+func (k *fakeKernel) set(n Name, d Driver, v Values) error { return k.apply(n, d, v) }
 
-func (k *memory) exists(n Name, d Driver) bool {
+func (k *fakeKernel) exists(n Name, d Driver) bool {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	_, is := k.groups[n.Path(d)]
 	return is
 }
 
-func (k *memory) claim(Name, Driver) (io.Closer, error) {
+func (k *fakeKernel) claim(Name, Driver) (io.Closer, error) {
 	if k.claimed {
 		return nil, errClaimed
 	}
 	return io.NopCloser(nil), nil
 }
 
-func (k *memory) below(n Name, d Driver) ([]string, error) {
+func (k *fakeKernel) below(n Name, d Driver) ([]string, error) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	var dirs []string
@@ -72,13 +71,13 @@ func (k *memory) below(n Name, d Driver) ([]string, error) {
 	return dirs, nil
 }
 
-func (k *memory) pids(n Name, d Driver) ([]int, error) { return k.procs[n.Path(d)], nil }
+func (k *fakeKernel) pids(n Name, d Driver) ([]int, error) { return k.procs[n.Path(d)], nil }
 
-func (k *memory) usage(Name, Driver) (Usage, error) { return Usage{}, nil }
+func (k *fakeKernel) usage(Name, Driver) (Usage, error) { return Usage{}, nil }
 
-func (k *memory) stats(string) (Stats, error) { return Stats{}, nil }
+func (k *fakeKernel) stats(string) (Stats, error) { return Stats{}, nil }
 
-func (k *memory) remove(n Name, d Driver) error {
+func (k *fakeKernel) remove(n Name, d Driver) error {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	if k.stuck != nil {
@@ -88,13 +87,13 @@ func (k *memory) remove(n Name, d Driver) error {
 	return nil
 }
 
-func (k *memory) removeEmpty(n Name, d Driver) bool {
+func (k *fakeKernel) removeEmpty(n Name, d Driver) bool {
 	below, _ := k.below(n, d)
 	pids, _ := k.pids(n, d)
 	return len(below)+len(pids) == 0 && k.remove(n, d) == nil
 }
 
-func (k *memory) all() []string {
+func (k *fakeKernel) all() []string {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	return slices.Sorted(maps.Keys(k.groups))
@@ -105,7 +104,7 @@ func always(d Driver) func(context.Context) (Driver, error) {
 }
 
 func TestSystemd(t *testing.T) {
-	k := newMemory()
+	k := newFakeKernel()
 	m := newManager(Options{Root: "/nodelet", Driver: always(Systemd)}, k)
 	require.NoError(t, m.Sweep(t.Context(), func(func(types.UID) bool) {}))
 	require.Empty(t, k.all(), "an agent without pods makes nothing")
@@ -124,39 +123,38 @@ func TestSystemd(t *testing.T) {
 	require.Equal(t, []string{"/nodelet.slice", "/nodelet.slice/nodelet-besteffort.slice", "/nodelet.slice/nodelet-besteffort.slice/nodelet-besteffort-podb_2.slice", "/nodelet.slice/nodelet-burstable.slice"}, k.all())
 }
 
-// TestImpossible: groups that cannot be made are told of once, or hold up the pods.
+// Unavailable cgroups are reported once, or block pods if they are required.
 func TestImpossible(t *testing.T) {
 	for _, required := range []bool{false, true} {
-		k := newMemory()
+		k := newFakeKernel()
 		k.fails = func(string) error { return errors.New("read-only file system") }
-		var told []string
+		var applied []string
 		m := newManager(Options{
 			Root: "/nodelet", Driver: always(Cgroupfs), Required: required,
-			Without: func(err error) { told = append(told, err.Error()) },
+			Without: func(err error) { applied = append(applied, err.Error()) },
 		}, k)
 		p := sized("a", requirements("1", "", "", ""))
 		first, second := m.Ensure(t.Context(), p), m.Ensure(t.Context(), p)
 		require.Empty(t, m.Parent(p))
 		if !required {
 			require.NoError(t, errors.Join(first, second))
-			require.Equal(t, []string{"cannot make the control groups of pods below /nodelet: read-only file system"}, told)
-			require.EqualError(t, m.Without(), told[0])
+			require.Equal(t, []string{"cannot create the control groups of pods below /nodelet: read-only file system"}, applied)
+			require.EqualError(t, m.Without(), applied[0])
 			require.Equal(t, State{Root: "/nodelet", Why: m.Without()}, m.State())
 			continue
 		}
-		require.EqualError(t, first, "cannot make the control groups of pods below /nodelet, and cgroupsPerQOS is true: read-only file system")
+		require.EqualError(t, first, "cannot create the control groups of pods below /nodelet, and cgroupsPerQOS is true: read-only file system")
 		require.Error(t, second)
-		require.Empty(t, told)
+		require.Empty(t, applied)
 		require.Equal(t, State{Root: "/nodelet"}, m.State())
 		k.fails = func(string) error { return nil }
 		require.NoError(t, m.Ensure(t.Context(), p), "it is tried again")
 	}
 }
 
-// TestOnePod: what fails for one pod is that pod's failure, however groups are
-// wanted.
+// A failure affects only its own pod, whether or not cgroups are required.
 func TestOnePod(t *testing.T) {
-	k := newMemory()
+	k := newFakeKernel()
 	k.fails = func(path string) error {
 		if strings.HasSuffix(path, "poda") {
 			return errors.New("no space left on device")
@@ -174,16 +172,16 @@ func TestOnePod(t *testing.T) {
 	require.NoError(t, m.Ensure(t.Context(), sized("d", requirements("", "", "", ""))))
 	k.procs["/nodelet/burstable/podc"] = []int{1}
 	m.Close()
-	require.Equal(t, []string{"/nodelet", "/nodelet/burstable", "/nodelet/burstable/podc"}, k.all(), "what runs stays where it is")
+	require.Equal(t, []string{"/nodelet", "/nodelet/burstable", "/nodelet/burstable/podc"}, k.all(), "cgroups in use remain")
 	delete(k.procs, "/nodelet/burstable/podc")
 	require.NoError(t, m.Remove(t.Context(), "c"))
-	require.EqualValues(t, 2, k.groups["/nodelet/burstable"].Shares, "nobody is in it any more")
+	require.EqualValues(t, 2, k.groups["/nodelet/burstable"].Shares, "the QoS class is empty")
 	m.Close()
 	require.Empty(t, k.all())
 }
 
 func TestConfiguredRootOutlivesTheAgent(t *testing.T) {
-	k := newMemory()
+	k := newFakeKernel()
 	m := newManager(Options{Root: "/admin", KeepRoot: true, Driver: always(Cgroupfs)}, k)
 	require.NoError(t, m.Ensure(t.Context(), sized("a", requirements("1", "", "", ""))))
 	require.NoError(t, m.Remove(t.Context(), "a"))
@@ -191,9 +189,9 @@ func TestConfiguredRootOutlivesTheAgent(t *testing.T) {
 	require.Equal(t, []string{"/admin"}, k.all())
 }
 
-// TestDriver: nothing is decided before the runtime says who manages the groups.
+// Setup waits until the runtime reports its cgroup driver.
 func TestDriver(t *testing.T) {
-	k := newMemory()
+	k := newFakeKernel()
 	answer := errors.New("cannot ask")
 	m := newManager(Options{Root: "/nodelet", Driver: func(context.Context) (Driver, error) { return Cgroupfs, answer }}, k)
 	p := sized("a", requirements("1", "", "", ""))
@@ -203,16 +201,16 @@ func TestDriver(t *testing.T) {
 	require.NoError(t, m.Ensure(t.Context(), p))
 	require.Equal(t, "/nodelet/burstable/poda", m.Parent(p))
 
-	off := newManager(Options{Root: "/nodelet", Off: true}, newMemory())
+	off := newManager(Options{Root: "/nodelet", Off: true}, newFakeKernel())
 	require.NoError(t, off.Ensure(t.Context(), p))
 	require.NoError(t, off.Remove(t.Context(), "a"))
 	require.NoError(t, off.Sweep(t.Context(), func(func(types.UID) bool) {}))
 	require.Empty(t, off.Parent(p))
 }
 
-// TestAdopted: an agent that comes after another one weighs the pods that it finds.
+// Adopted pods count toward the QoS shares.
 func TestAdopted(t *testing.T) {
-	k := newMemory()
+	k := newFakeKernel()
 	a, b := sized("a", requirements("1", "", "", "")), sized("b", requirements("500m", "", "", ""))
 	require.NoError(t, newManager(Options{Root: "/nodelet", Driver: always(Cgroupfs)}, k).Ensure(t.Context(), a))
 	m := newManager(Options{Root: "/nodelet", Driver: always(Cgroupfs)}, k)
@@ -225,11 +223,10 @@ func TestAdopted(t *testing.T) {
 	require.Equal(t, Values{Shares: 1024}, k.groups["/nodelet/burstable/poda"], "one that runs stays as it is")
 }
 
-// TestAdoptedFirst: the first sandbox after a restart of the agent, and after a boot
-// that took the groups away, is in the group of its pod.
+// The first sandbox after an agent restart or a reboot gets its pod's cgroup.
 func TestAdoptedFirst(t *testing.T) {
 	for _, booted := range []bool{false, true} {
-		k := newMemory()
+		k := newFakeKernel()
 		o := Options{Root: "/nodelet", Driver: always(Cgroupfs)}
 		a := sized("a", requirements("1", "1", "100Mi", "100Mi"))
 		require.NoError(t, newManager(o, k).Ensure(t.Context(), a))
@@ -246,10 +243,9 @@ func TestAdoptedFirst(t *testing.T) {
 	}
 }
 
-// TestAdoptedMeanwhile: a pod may be adopted while the worker of another one opens the
-// groups.
+// A pod may be adopted while another worker initializes cgroups.
 func TestAdoptedMeanwhile(t *testing.T) {
-	k := newMemory()
+	k := newFakeKernel()
 	m := newManager(Options{Root: "/nodelet", Driver: always(Cgroupfs)}, k)
 	a, b := sized("a", requirements("1", "", "", "")), sized("b", requirements("1", "", "", ""))
 	k.fails = func(path string) error {
@@ -263,11 +259,10 @@ func TestAdoptedMeanwhile(t *testing.T) {
 	require.Contains(t, k.all(), "/nodelet/burstable/podb")
 }
 
-// TestReserved: the groups above the pods have what their pods have, as they
-// come and go; without the policy nothing is kept.
+// The parent cgroups track their pods' memory protection, if the policy is enabled.
 func TestReserved(t *testing.T) {
 	const mi = 1 << 20
-	k := newMemory()
+	k := newFakeKernel()
 	o := Options{Root: "/nodelet", Driver: always(Cgroupfs), Node: Values{MemoryBytes: 512 * mi}, Memory: convert.MemoryPolicy{TieredReservation: true}}
 	m := newManager(o, k)
 	reserved := func(group string) [2]int64 {
@@ -303,10 +298,9 @@ func TestReserved(t *testing.T) {
 	require.EqualError(t, m.Ensure(t.Context(), sized("e", requirements("", "", "10Mi", ""))), "cannot reserve the memory of pods in the control group /nodelet: no space left on device")
 }
 
-// TestWeight: the class of burstable pods weighs what they ask for together, however
-// often one of them is set, changed or removed.
+// Burstable shares equal the total requests after any sequence of updates.
 func TestWeight(t *testing.T) {
-	k := newMemory()
+	k := newFakeKernel()
 	m := newManager(Options{Root: "/nodelet", Driver: always(Cgroupfs)}, k)
 	weighs := func(shares int64) {
 		t.Helper()
@@ -329,15 +323,15 @@ func TestWeight(t *testing.T) {
 	weighs(2)
 }
 
-// TestTwoAgents: what another agent has in the root is not touched, and pods wait.
+// If another agent owns the root, pods wait and its cgroups are untouched.
 func TestTwoAgents(t *testing.T) {
-	k := newMemory()
+	k := newFakeKernel()
 	a := sized("a", requirements("1", "", "", ""))
 	require.NoError(t, newManager(Options{Root: "/nodelet", Driver: always(Cgroupfs)}, k).Ensure(t.Context(), a))
 	before := k.all()
 	k.claimed = true
 	m := newManager(Options{Root: "/nodelet", Driver: always(Cgroupfs)}, k)
-	const why = "cannot use the control group /nodelet: another agent that runs has its pods in it: each needs a cgroupRoot of its own"
+	const why = "cannot use the control group /nodelet: another agent is using it; give each agent its own cgroupRoot"
 	require.EqualError(t, m.Sweep(t.Context(), func(func(types.UID) bool) {}), why)
 	require.EqualError(t, m.Remove(t.Context(), a.UID), why)
 	require.EqualError(t, m.Ensure(t.Context(), sized("b", requirements("1", "", "", ""))), why)

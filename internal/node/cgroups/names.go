@@ -12,8 +12,7 @@ import (
 	"k8s.io/kubectl/pkg/util/qos"
 )
 
-// Driver is who manages the groups: the files of the kernel are written by the
-// agent and the runtime themselves, or systemd is asked to.
+// Driver is a cgroup driver.
 type Driver string
 
 // The drivers.
@@ -22,18 +21,17 @@ const (
 	Systemd  Driver = "systemd"
 )
 
-// The groups of the classes. Guaranteed pods are in the root of all.
+// The QoS cgroups. Guaranteed pods are directly under the root.
 const (
 	burstable  = "burstable"
 	bestEffort = "besteffort"
 )
 
-// podPrefix begins the name of a pod's group.
 const podPrefix = "pod"
 
 const sliceSuffix = ".slice"
 
-// Name is the way to a group from the top of a hierarchy.
+// Name is the path components of a cgroup.
 type Name []string
 
 // RootName reads a path such as /nodelet.
@@ -41,9 +39,8 @@ func RootName(root string) Name {
 	return Name(strings.FieldsFunc(root, func(r rune) bool { return r == '/' }))
 }
 
-// DefaultRoot returns the root for an agent with this root directory. The usual
-// one gets a name that people recognise. Another one gets a name of its own: two
-// agents on one machine would take each other's pods for leftovers.
+// DefaultRoot returns the root cgroup for a root directory. A non-default directory gets a hash suffix, so that two
+// agents on a host do not treat each other's pods as orphans.
 func DefaultRoot(rootDirectory, usual string) string {
 	rootDirectory = path.Clean(rootDirectory)
 	if rootDirectory == usual {
@@ -53,11 +50,10 @@ func DefaultRoot(rootDirectory, usual string) string {
 	return "/nodelet_" + hex.EncodeToString(sum[:4])
 }
 
-// Below returns the name of a group in this one.
+// Below returns the name of a child cgroup.
 func (n Name) Below(last string) Name { return append(slices.Clip(n), last) }
 
-// Path returns the way to the group as the runtime is told it, and as it is in the
-// file system. The names of slices tell their parents too.
+// Path returns the cgroupfs path, which is also passed to the runtime. Slice names include their parents.
 func (n Name) Path(d Driver) string {
 	if d != Systemd {
 		return "/" + path.Join(n...)
@@ -78,7 +74,7 @@ func (n Name) unit() string {
 	return strings.Join(parts, "-") + sliceSuffix
 }
 
-// escape keeps systemd from taking a name for that of a group below another.
+// escape replaces dashes, which systemd treats as hierarchy separators.
 func escape(part string) string { return strings.ReplaceAll(part, "-", "_") }
 
 // last returns the name of the group's directory.
@@ -89,8 +85,7 @@ func PodName(root Name, p *corev1.Pod) Name {
 	return classNames(root)[qos.GetPodQOS(p)].Below(podPrefix + string(p.UID))
 }
 
-// podNames returns where the group of a pod can be: of one that is known by its
-// UID alone it is not known which class it had.
+// podNames returns a pod's possible cgroups, since a UID does not identify the QoS class.
 func podNames(root Name, uid types.UID) []Name {
 	var names []Name
 	for _, class := range classNames(root) {

@@ -9,7 +9,7 @@ import (
 	"nodelet.dev/nodelet/runtime/convert"
 )
 
-// TestNameRows: the kubelet's lists on the names of groups, by driver.
+// TestNameRows covers the kubelet's cgroup naming cases for each driver.
 func TestNameRows(t *testing.T) {
 	const uid = "6c1a4e95-6bb6-11e6-bc26-28d2444e470d"
 	for _, tt := range []struct {
@@ -30,7 +30,7 @@ func TestNameRows(t *testing.T) {
 	}
 }
 
-// TestIsPodRows: the kubelet's list on which groups are those of pods.
+// TestIsPodRows covers the kubelet's cases for recognizing pod cgroups.
 func TestIsPodRows(t *testing.T) {
 	root := RootName("/nodelet")
 	for _, uid := range []string{"123", "1-2", "pod", "this-uid-has-pod-in-it", "pod-1"} {
@@ -54,8 +54,7 @@ func TestIsPodRows(t *testing.T) {
 	require.True(t, isPod(root.Below(burstable), "nodelet-burstable-pod1.slice", Systemd))
 }
 
-// TestPodValueRows: the kubelet's list on the values of pods: requests and
-// limits, of one container and of several, of each class.
+// TestPodValueRows covers the kubelet's cases for pod limits in each QoS class.
 func TestPodValueRows(t *testing.T) {
 	r := requirements
 	many := func(list ...corev1.ResourceRequirements) []corev1.Container {
@@ -73,7 +72,7 @@ func TestPodValueRows(t *testing.T) {
 		{"best effort", many(r("", "", "", "")), Values{Shares: 2}},
 		{"burstable, without limits", many(r("100m", "", "100Mi", "")), Values{Shares: 102}},
 		{"burstable, with limits", many(r("100m", "200m", "100Mi", "200Mi")), Values{Shares: 102, QuotaMicros: 20_000, MemoryBytes: 200 << 20}},
-		{"a limit of the processor alone", many(r("100m", "200m", "100Mi", "")), Values{Shares: 102, QuotaMicros: 20_000}},
+		{"CPU limit only", many(r("100m", "200m", "100Mi", "")), Values{Shares: 102, QuotaMicros: 20_000}},
 		{"a limit of memory alone", many(r("100m", "", "100Mi", "200Mi")), Values{Shares: 102, MemoryBytes: 200 << 20}},
 		{"several, one without limits", many(r("100m", "", "100Mi", ""), r("100m", "200m", "100Mi", "200Mi")), Values{Shares: 204}},
 		{"several, each without another one", many(r("100m", "200m", "100Mi", ""), r("100m", "", "100Mi", "200Mi")), Values{Shares: 204}},

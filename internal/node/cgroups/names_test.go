@@ -32,8 +32,7 @@ func TestNames(t *testing.T) {
 	require.NotEqual(t, DefaultRoot("/srv/b", "/x"), DefaultRoot("/srv/a", "/x"))
 }
 
-// What systemd makes of the name of a slice is where we look for it, and the name
-// of a pod can be read back from its directory.
+// Slice paths match systemd's expansion, and can be parsed back to pod names.
 func TestSlices(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		part := rapid.StringMatching(`[a-z0-9][a-z0-9-]{0,8}[a-z0-9]`)

@@ -14,15 +14,13 @@ import (
 	"nodelet.dev/nodelet/internal/host"
 )
 
-// How often processes of a pod that is gone are killed, and how long it takes a
-// dead one to leave its group.
+// The attempts to kill a pod's leftover processes, and the delay for them to exit.
 const (
 	killTries = 5
 	killWait  = 20 * time.Millisecond
 )
 
-// Remove removes the group of a pod. Processes that are left in it are killed
-// first: its containers have ended, so nobody waits for them.
+// Remove kills the leftover processes of a pod whose containers have exited, and removes its cgroup.
 func (m *Manager) Remove(ctx context.Context, uid types.UID) error {
 	d, err := m.existing(ctx)
 	if err != nil || d == "" {
@@ -38,16 +36,15 @@ func (m *Manager) Remove(ctx context.Context, uid types.UID) error {
 		return err
 	}
 	m.forget(uid)
-	return m.weigh(ctx, d)
+	return m.updateQoS(ctx, d)
 }
 
-// existing returns the driver of groups that may be there, empty when there are
-// none. It makes none: an agent without pods leaves the machine as it is.
+// existing returns the driver, or "" if the root cgroup is missing, so that an agent without pods creates nothing.
 func (m *Manager) existing(ctx context.Context) (Driver, error) {
 	if m.o.Off || len(m.root) == 0 {
 		return "", nil
 	}
-	if d := m.using(); d != "" {
+	if d := m.activeDriver(); d != "" {
 		return d, nil
 	}
 	if !m.kernel.exists(m.root, Cgroupfs) && !m.kernel.exists(m.root, Systemd) {
@@ -81,13 +78,12 @@ func (m *Manager) removeOne(ctx context.Context, name Name, d Driver) error {
 		}
 	}
 	if err == nil {
-		err = errors.New("processes in it do not die")
+		err = errors.New("its processes are still running after SIGKILL")
 	}
 	return err
 }
 
-// Sweep removes the groups of pods that nobody knows, and processes in them. What
-// it finds below its root is its own: no other agent has the same root.
+// Sweep removes orphaned pod cgroups and kills their processes. No other agent shares the root.
 func (m *Manager) Sweep(ctx context.Context, known func(yield func(types.UID) bool)) error {
 	d, err := m.existing(ctx)
 	if err != nil || d == "" {
@@ -116,7 +112,7 @@ func (m *Manager) Sweep(ctx context.Context, known func(yield func(types.UID) bo
 	return errors.Join(failures...)
 }
 
-// release lets another agent have the root.
+// release unlocks the root cgroup.
 func (m *Manager) release() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -126,7 +122,7 @@ func (m *Manager) release() {
 	}
 }
 
-// podOf returns the last part of the name whose directory this is.
+// podOf converts a directory name to the last component of a Name.
 func podOf(class Name, dir string, d Driver) string {
 	if d != Systemd {
 		return dir
@@ -135,19 +131,18 @@ func podOf(class Name, dir string, d Driver) string {
 	return dir[len(prefix)-len(sliceSuffix)+1 : len(dir)-len(sliceSuffix)]
 }
 
-// Close removes the groups that nothing runs in: an agent whose pods are gone leaves
-// nothing behind. A pod that is between two sandboxes gets its group again from the
-// next agent, which may have the root from now on. Slices are left to systemd.
+// Close removes empty cgroups and unlocks the root. The next agent recreates the cgroup of a pod that is between
+// sandboxes. Slices are left to systemd.
 func (m *Manager) Close() {
 	defer m.release()
-	d := m.using()
+	d := m.activeDriver()
 	if d != Cgroupfs {
 		return
 	}
 	for _, class := range classNames(m.root) {
 		dirs, err := m.kernel.below(class, d)
 		if err != nil {
-			continue // what stays is found by the next agent
+			continue // the next agent cleans up
 		}
 		for _, dir := range dirs {
 			if name := class.Below(dir); isPod(class, dir, d) {

@@ -11,14 +11,13 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// asked gives what comes back from systemd, or from the way to it, a class, and says it
-// without the properties of the unit that the library puts into its texts.
-func asked(n Name, d Driver, err error) error {
+// systemdError classifies a systemd or D-Bus error, and strips the unit properties that the library adds to it.
+func systemdError(n Name, d Driver, err error) error {
 	if err == nil || d != Systemd {
 		return err
 	}
 	if refused, is := errors.AsType[dbus.Error](err); is {
-		return pod.Errorf(classOfBus(refused.Name), "", "systemd refuses it for the unit %s: %w (%s)", n.unit(), refused, refused.Name)
+		return pod.Errorf(classOfBus(refused.Name), "", "systemd rejected the request for unit %s: %w (%s)", n.unit(), refused, refused.Name)
 	}
 	if _, is := errors.AsType[*net.OpError](err); is || errors.Is(err, dbus.ErrClosed) {
 		return pod.Errorf(pod.ClassUnavailable, "", "systemd cannot be reached over the system bus: %w", err)
@@ -26,7 +25,7 @@ func asked(n Name, d Driver, err error) error {
 	return err
 }
 
-// classOfBus returns what the name of an error on the bus means.
+// classOfBus classifies a D-Bus error name.
 func classOfBus(name string) pod.Class {
 	_, last, _ := strings.Cut(name, "Error.")
 	switch last {
@@ -41,7 +40,7 @@ func classOfBus(name string) pod.Class {
 	}
 }
 
-// failed tells what could not be done, with the class of the cause.
-func failed(format string, err error, args ...any) error {
+// wrapError adds context to err and preserves its class.
+func wrapError(format string, err error, args ...any) error {
 	return pod.Errorf(pod.ClassOf(err), Reason, "%w", fmt.Errorf(format+": %w", append(args, err)...))
 }

@@ -19,8 +19,7 @@ import (
 	"nodelet.dev/nodelet/runtime/convert"
 )
 
-// bus is a system bus with a systemd on it. The library has one connection for the whole
-// process: it is on this bus when bus returns, and no longer on that of the last test.
+// bus starts a fake systemd on a private bus, and moves the library's process-wide connection to it.
 func bus(t *testing.T) *testenv.Logind {
 	t.Helper()
 	dir, err := os.MkdirTemp("/tmp", "sd") //nolint:usetesting // t.TempDir is too long for a unix socket
@@ -41,9 +40,8 @@ func bus(t *testing.T) *testenv.Logind {
 	return b
 }
 
-// sliced is the kernel of this machine, as if its groups were systemd's. What the
-// library looks for to tell that systemd runs is not there.
-func sliced(t *testing.T) *linux {
+// systemdKernel returns a kernel that uses the systemd driver without checking that systemd is running.
+func systemdKernel(t *testing.T) *linux {
 	t.Helper()
 	l := newLinux()
 	l.groupOf = func(c *cgroups.Cgroup) (cgroups.Manager, error) {
@@ -63,10 +61,9 @@ func methods(calls []testenv.UnitCall) []string {
 	return out
 }
 
-// TestSlicesOverTheBus: slices are made, set and stopped by
-// messages, and one that is there already is taken as it is.
+// Slices are created, updated and stopped over D-Bus, and existing ones are reused.
 func TestSlicesOverTheBus(t *testing.T) {
-	b, l := bus(t), sliced(t)
+	b, l := bus(t), systemdKernel(t)
 	root := fmt.Sprintf("nodelettest%d", os.Getpid())
 	t.Cleanup(func() {
 		for _, dir := range l.dirs(RootName(root), Systemd) {
@@ -109,9 +106,9 @@ func TestSlicesOverTheBus(t *testing.T) {
 	require.Empty(t, b.UnitCalls(), "slices are left to systemd")
 }
 
-// TestSystemdSaysNo: what comes back has a class, and a text that one can read.
-func TestSystemdSaysNo(t *testing.T) {
-	b, l := bus(t), sliced(t)
+// Errors from systemd are classified and readable.
+func TestSystemdErrors(t *testing.T) {
+	b, l := bus(t), systemdKernel(t)
 	root := fmt.Sprintf("nodelettest%d", os.Getpid())
 	t.Cleanup(func() {
 		for _, dir := range l.dirs(RootName(root), Systemd) {
@@ -122,7 +119,7 @@ func TestSystemdSaysNo(t *testing.T) {
 	m := newManager(Options{Root: root, Required: true, Driver: always(Systemd)}, l)
 	b.RefuseUnits("org.freedesktop.DBus.Error.AccessDenied", "Permission denied")
 	err := m.Ensure(t.Context(), p)
-	require.EqualError(t, err, fmt.Sprintf("cannot make the control groups of pods below /%[1]s.slice, and cgroupsPerQOS is true: systemd refuses it for the unit %[1]s.slice: Permission denied (org.freedesktop.DBus.Error.AccessDenied)", root))
+	require.EqualError(t, err, fmt.Sprintf("cannot create the control groups of pods below /%[1]s.slice, and cgroupsPerQOS is true: systemd rejected the request for unit %[1]s.slice: Permission denied (org.freedesktop.DBus.Error.AccessDenied)", root))
 	require.Equal(t, []any{pod.ClassUnknown, Reason}, []any{pod.ClassOf(err), pod.ReasonOf(err, "")})
 	for name, class := range map[string]pod.Class{
 		"org.freedesktop.DBus.Error.NoReply":          pod.ClassDeadline,
@@ -150,24 +147,22 @@ func TestSystemdSaysNo(t *testing.T) {
 	}, 30*time.Second, 10*time.Millisecond)
 }
 
-// TestNoBus: while nobody answers pods wait, whether groups are required or not: the
-// machine may be booting.
+// Pods wait for D-Bus even if cgroups are optional, because the host may be booting.
 func TestNoBus(t *testing.T) {
-	b, l := bus(t), sliced(t)
+	b, l := bus(t), systemdKernel(t)
 	b.Drop()
 	t.Setenv("DBUS_SYSTEM_BUS_ADDRESS", "unix:path=/nonexistent/bus")
 	m := newManager(Options{Root: "/nodelettest", Driver: always(Systemd), Without: func(err error) { require.NoError(t, err) }}, l)
 	err := m.Ensure(t.Context(), sized("1", requirements("1", "", "", "")))
-	require.ErrorContains(t, err, "cannot make the control groups of pods below /nodelettest.slice: systemd cannot be reached over the system bus: ")
+	require.ErrorContains(t, err, "cannot create the control groups of pods below /nodelettest.slice: systemd cannot be reached over the system bus: ")
 	require.Equal(t, pod.ClassUnavailable, pod.ClassOf(err))
 	require.NoError(t, m.Without())
 }
 
-// TestUnifiedOverTheBus: the properties of a slice on a machine with cgroup v2,
-// whose files are recorded ones.
+// TestUnifiedOverTheBus checks slice properties against a cgroup v2 fixture.
 func TestUnifiedOverTheBus(t *testing.T) {
 	b := bus(t)
-	cgroups.TestMode = true // the files are no kernel's
+	cgroups.TestMode = true // allow regular files
 	t.Cleanup(func() { cgroups.TestMode = false })
 	dir := t.TempDir()
 	for file, text := range map[string]string{"cgroup.controllers": "cpu memory pids\n", "memory.current": "4096\n"} {

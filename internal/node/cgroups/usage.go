@@ -12,10 +12,9 @@ import (
 	corev1 "k8s.io/api/core/v1"
 )
 
-// Usage is what the processes of a group and of those below it use.
+// Usage is the resource usage of a cgroup and its descendants.
 type Usage struct {
-	// WorkingSetBytes is the memory in use without the file pages that the kernel gives
-	// up first; LimitBytes is zero for no limit.
+	// WorkingSetBytes excludes inactive file pages. LimitBytes is zero if unlimited.
 	WorkingSetBytes, LimitBytes int64
 	Processes                   int64
 }
@@ -30,7 +29,7 @@ func (m *Manager) UsageOfPod(ctx context.Context, p *corev1.Pod) (u Usage, known
 	return measure(ctx, m, PodName(m.root, p), m.kernel.usage)
 }
 
-// measure reads something of a group. known is false when it is not there.
+// measure calls read for a cgroup. known is false if it does not exist.
 func measure[T any](ctx context.Context, m *Manager, n Name, read func(Name, Driver) (T, error)) (out T, known bool, err error) {
 	m.mu.Lock()
 	some := len(m.pods) > 0
@@ -38,14 +37,14 @@ func measure[T any](ctx context.Context, m *Manager, n Name, read func(Name, Dri
 	if !some {
 		return out, false, nil
 	}
-	// An agent that came after its pods has made no group yet.
+	// A restarted agent may not have initialized cgroups yet.
 	d, err := m.open(ctx)
 	if err != nil || d == "" || !m.kernel.exists(n, d) {
 		return out, false, err
 	}
 	got, err := read(n, d)
 	if errors.Is(err, fs.ErrNotExist) {
-		return out, false, nil // it went meanwhile
+		return out, false, nil // removed concurrently
 	}
 	if err != nil {
 		return out, false, fmt.Errorf("cannot measure the control group %s: %w", n.Path(d), err)
@@ -53,7 +52,7 @@ func measure[T any](ctx context.Context, m *Manager, n Name, read func(Name, Dri
 	return got, true, nil
 }
 
-// usageFiles are the files that tell, by the version of control groups.
+// usageFiles names the usage files of one cgroup version.
 type usageFiles struct {
 	memory, pids                  string // directories
 	usage, limit, inactive, count string
@@ -88,7 +87,7 @@ func (f usageFiles) read() (Usage, error) {
 	if err != nil {
 		return Usage{}, err
 	}
-	const none = math.MaxInt64 / 2 // the first version writes the last page that there could be
+	const none = math.MaxInt64 / 2 // cgroup v1 reports no limit as MaxInt64 rounded down to a page
 	if limit > none {
 		limit = 0
 	}

@@ -14,16 +14,14 @@ import (
 	"nodelet.dev/nodelet/runtime/convert"
 )
 
-// Values are the limits of a group. Zero means none, unless it says otherwise.
+// Values are the limits of a cgroup. Zero means unlimited unless noted.
 type Values struct {
 	Shares      int64 // of CPU time, as in cpu.shares; zero leaves them as they are
 	QuotaMicros int64 // of CPU time in each period
 	// PeriodMicros is the time that the quota is for; zero means 100 ms.
 	PeriodMicros int64
 	MemoryBytes  int64
-	// MinBytes of the memory are never taken from the group when the machine runs short,
-	// and LowBytes only when nothing else is left; from HighBytes on it is slowed down.
-	// Machines that cannot do it do without.
+	// These are memory.min, memory.low and memory.high. They are ignored if unsupported.
 	MinBytes, LowBytes, HighBytes int64
 	Pids                          int64
 	// Hugepages are bytes by the size of a page, such as 2MB. A size that is not
@@ -31,30 +29,26 @@ type Values struct {
 	Hugepages map[string]int64
 }
 
-// Machine is what the values depend on beside the pod.
+// Machine describes the host's cgroup support.
 type Machine struct {
-	// V2 says that there is one hierarchy for all controllers.
 	V2 bool
 	// HugepageSizes are the sizes that can be limited, as 2MB.
 	HugepageSizes []string
-	// Features are what can be done with memory beside a limit.
-	Features Features
+	Features      Features
 }
 
-// PodValues returns the limits of a pod's group: what its containers may
-// use together, and what its runtime class takes beside that.
-func PodValues(p *corev1.Pod, sizes pod.Resources, o Options, m Machine) Values {
+// PodValues returns the limits of a pod's cgroup, including the RuntimeClass overhead.
+func PodValues(p *corev1.Pod, resources pod.Resources, o Options, m Machine) Values {
 	overhead := pod.ResourcesOf(&corev1.ResourceRequirements{Requests: p.Spec.Overhead})
-	v := Values{Shares: convert.Shares(sizes.CPURequest + overhead.CPURequest), Pids: max(o.PodPidsLimit, 0)}
-	if sizes.CPULimit > 0 {
-		v.QuotaMicros, v.PeriodMicros = o.CPU.Quota(sizes.CPULimit+overhead.CPURequest), o.CPU.PeriodMicros
+	v := Values{Shares: convert.Shares(resources.CPURequest + overhead.CPURequest), Pids: max(o.PodPidsLimit, 0)}
+	if resources.CPULimit > 0 {
+		v.QuotaMicros, v.PeriodMicros = o.CPU.Quota(resources.CPULimit+overhead.CPURequest), o.CPU.PeriodMicros
 	}
-	if sizes.MemoryLimit > 0 {
-		v.MemoryBytes = sizes.MemoryLimit + overhead.MemoryRequest
+	if resources.MemoryLimit > 0 {
+		v.MemoryBytes = resources.MemoryLimit + overhead.MemoryRequest
 	}
-	// A pod that is limited as a whole is slowed down as a whole. Else each of
-	// its containers is.
-	request := sizes.MemoryRequest + overhead.MemoryRequest
+	// memory.high is set on the pod only with pod-level resources, and otherwise on each container.
+	request := resources.MemoryRequest + overhead.MemoryRequest
 	if resourcehelper.IsPodLevelResourcesSet(p) {
 		v.HighBytes = o.Memory.High(request, v.MemoryBytes)
 	}
@@ -63,8 +57,7 @@ func PodValues(p *corev1.Pod, sizes pod.Resources, o Options, m Machine) Values 
 	return v
 }
 
-// hugepages returns the limit of each size that the machine has: none of those
-// that the pod did not ask for.
+// hugepages returns a limit for each supported page size, zero for those that the pod did not request.
 func hugepages(p *corev1.Pod, sizes []string) map[string]int64 {
 	if len(sizes) == 0 {
 		return nil
@@ -83,11 +76,10 @@ func hugepages(p *corev1.Pod, sizes []string) map[string]int64 {
 	return out
 }
 
-// requested is what pods ask for as a class.
+// requested is the total requests that determine the QoS cgroups' settings.
 type requested struct {
 	milliCPU int64 // of the burstable ones
-	// Bytes of memory that are never taken from the guaranteed ones, and from the
-	// burstable ones only when nothing else is left.
+	// memory.min of Guaranteed pods and memory.low of Burstable pods, in bytes.
 	min, low int64
 }
 
@@ -115,20 +107,19 @@ func (r requested) burstable() Values {
 	return Values{Shares: convert.Shares(r.milliCPU), LowBytes: r.low}
 }
 
-// root returns the values of the group of all pods. The kernel leaves no group more than
-// is left to the ones above it.
+// root returns the root cgroup's values. A cgroup's memory protection is capped by its ancestors'.
 func (r requested) root(node Values) Values {
 	node.MinBytes, node.LowBytes = r.min+r.low, r.low
 	return node
 }
 
-// resources writes values as the library takes them.
+// resources converts v to the library's type.
 func (v Values) resources(m Machine) *cgroups.Resources {
 	r := &cgroups.Resources{
-		// The rules for devices are for the runtime to make, container by container.
+		// The runtime sets device rules per container.
 		SkipDevices: true, SkipFreezeOnSet: true,
 		CpuQuota: v.QuotaMicros, CpuPeriod: uint64(convert.CPUPolicy{PeriodMicros: v.PeriodMicros}.Period()), Memory: v.MemoryBytes,
-		MemoryCheckBeforeUpdate: m.V2 && v.MemoryBytes > 0, // the kernel would kill
+		MemoryCheckBeforeUpdate: m.V2 && v.MemoryBytes > 0, // a limit below the usage would cause an OOM kill
 	}
 	if v.QuotaMicros == 0 {
 		r.CpuQuota = -1
@@ -151,8 +142,8 @@ func (v Values) resources(m Machine) *cgroups.Resources {
 	return r
 }
 
-// unified returns the files that the library has no field for, nil for none. What is not
-// wanted is written too: the policy may have been another one.
+// unified returns the v2 files that the library has no field for, or nil. Defaults are written too, to undo an earlier
+// policy.
 func (v Values) unified(can Features) map[string]string {
 	files := map[string]string{}
 	if can.Reserve {

@@ -76,7 +76,7 @@ func TestPodValues(t *testing.T) {
 			Values{Shares: 512, QuotaMicros: 200_000, MemoryBytes: 1 << 30, Hugepages: none},
 		},
 		{
-			"what its runtime class takes",
+			"RuntimeClass overhead",
 			corev1.PodSpec{
 				Overhead:   corev1.ResourceList{corev1.ResourceCPU: resource.MustParse("100m"), corev1.ResourceMemory: resource.MustParse("16Mi")},
 				Containers: []corev1.Container{container("a", limits)},
@@ -138,8 +138,7 @@ func TestHugepageSize(t *testing.T) {
 	}
 }
 
-// TestMemoryOfPods: a pod is left what it asks for, by its class, and slowed
-// down as a whole only when it is limited as a whole.
+// Memory protection follows the QoS class, and memory.high needs pod-level resources.
 func TestMemoryOfPods(t *testing.T) {
 	tiered := convert.MemoryPolicy{TieredReservation: true, ThrottlingFactor: 0.5}
 	whole := func(p *corev1.Pod) *corev1.Pod {
@@ -167,7 +166,7 @@ func TestMemoryOfPods(t *testing.T) {
 
 // TestRecordedTree: what is written to the files of a machine with cgroup v2.
 func TestRecordedTree(t *testing.T) {
-	cgroups.TestMode = true // the files are no kernel's
+	cgroups.TestMode = true // allow regular files
 	t.Cleanup(func() { cgroups.TestMode = false })
 	v := Values{Shares: 1024, MemoryBytes: 64 << 20, Pids: 9, MinBytes: 8192, LowBytes: 4096, HighBytes: 12288}
 	for name, tc := range map[string]struct {
