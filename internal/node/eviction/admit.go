@@ -15,7 +15,7 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// Refuses returns why no pod like this may start now, empty when it may.
+// Refuses returns why node pressure blocks a pod's admission, or "" if it does not.
 func Refuses(pressures []Pressure, p *corev1.Pod) string {
 	if len(pressures) == 0 || pod.Critical(p) {
 		return ""
@@ -32,34 +32,31 @@ func Refuses(pressures []Pressure, p *corev1.Pod) string {
 	return fmt.Sprintf("The node had condition: [%s].", strings.Join(names, ", "))
 }
 
-// toleratesMemoryPressure reports whether a pod says that it starts under memory
-// pressure all the same. Nothing is logged.
 func toleratesMemoryPressure(p *corev1.Pod) bool {
 	taint := corev1.Taint{Key: corev1.TaintNodeMemoryPressure, Effect: corev1.TaintEffectNoSchedule}
 	return schedulinghelper.TolerationsTolerateTaint(klog.Logger{}, p.Spec.Tolerations, &taint, false)
 }
 
-// Evicted is a pod that gave way, and waits.
+// Evicted is an evicted pod that is waiting to be restored.
 type Evicted struct {
 	Pod    *corev1.Pod
 	Signal Signal // empty when it is not known
 	At     pod.Timestamp
 }
 
-// Next returns which of the pods that gave way goes on, if any does: it has waited for
-// hold, what it gave way to is over, and a pod like it could start. The most important
-// goes first, then the one that waits for longest.
+// Next selects the pod to restore, by priority and then by longest wait. A pod is eligible once it has waited for hold,
+// the pressure that evicted it has cleared, and it would be admitted.
 func Next(waiting []Evicted, pressures []Pressure, now pod.Timestamp, hold time.Duration) (Evicted, bool) {
-	may := slices.DeleteFunc(slices.Clone(waiting), func(e Evicted) bool {
+	eligible := slices.DeleteFunc(slices.Clone(waiting), func(e Evicted) bool {
 		if e.At.Age(now) < hold || Refuses(pressures, e.Pod) != "" {
 			return true
 		}
 		return slices.ContainsFunc(pressures, func(p Pressure) bool { return e.Signal == "" || p.Condition == e.Signal.Condition() })
 	})
-	if len(may) == 0 {
+	if len(eligible) == 0 {
 		return Evicted{}, false
 	}
-	return slices.MinFunc(may, func(a, b Evicted) int {
+	return slices.MinFunc(eligible, func(a, b Evicted) int {
 		return cmp.Or(cmp.Compare(pod.Priority(b.Pod), pod.Priority(a.Pod)), cmp.Compare(b.At.Since(now), a.At.Since(now)),
 			pod.CompareKeys(pod.KeyOf(a.Pod), pod.KeyOf(b.Pod)))
 	}), true

@@ -9,25 +9,25 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// Excess is a limit of a pod that it has passed.
+// Excess describes a storage limit that a pod has exceeded.
 type Excess struct {
 	Signal  Signal
 	Message string
-	// Volumes are the emptyDirs that have to be emptied before the pod can go on.
+	// Volumes are the emptyDirs to clear before the pod is restored.
 	Volumes []string
 }
 
-// Limited reports whether a pod has limits of what it takes on disk.
+// Limited reports whether a pod has an emptyDir or ephemeral storage limit.
 func Limited(p *corev1.Pod) bool {
 	for i := range p.Spec.Volumes {
-		if sized(&p.Spec.Volumes[i]) {
+		if hasSizeLimit(&p.Spec.Volumes[i]) {
 			return true
 		}
 	}
 	return ContainersLimited(p)
 }
 
-// ContainersLimited reports whether what containers write is limited.
+// ContainersLimited reports whether any container has an ephemeral storage limit.
 func ContainersLimited(p *corev1.Pod) bool {
 	for _, list := range [][]corev1.Container{p.Spec.InitContainers, p.Spec.Containers} {
 		for i := range list {
@@ -39,9 +39,8 @@ func ContainersLimited(p *corev1.Pod) bool {
 	return false
 }
 
-// sized reports whether a volume is an emptyDir on disk with a size. One in memory
-// cannot grow beyond its size.
-func sized(v *corev1.Volume) bool {
+// hasSizeLimit reports whether a volume is a disk-backed emptyDir with a sizeLimit. A tmpfs enforces its own.
+func hasSizeLimit(v *corev1.Volume) bool {
 	return OnDisk(v) && v.EmptyDir.SizeLimit != nil && v.EmptyDir.SizeLimit.Sign() > 0
 }
 
@@ -50,8 +49,7 @@ func OnDisk(v *corev1.Volume) bool {
 	return v.EmptyDir != nil && v.EmptyDir.Medium == corev1.StorageMediumDefault
 }
 
-// Holds returns the emptyDirs of a pod that go on taking what a signal is about when
-// nothing runs of the pod: the space of a disk, or memory.
+// Holds returns the emptyDirs that still consume a signal's resource after the pod has stopped.
 func Holds(p *corev1.Pod, s Signal) []string {
 	var names []string
 	for i := range p.Spec.Volumes {
@@ -64,8 +62,7 @@ func Holds(p *corev1.Pod, s Signal) []string {
 	return names
 }
 
-// Over returns which limit of its own a pod has passed, nil for none: the size
-// of an emptyDir, the sum of what its containers may take, or what one of them may.
+// Over returns the emptyDir, pod or container storage limit that a pod exceeds, or nil.
 func Over(p Pod) *Excess {
 	var onDisk []string
 	for i := range p.Pod.Spec.Volumes {
@@ -73,7 +70,7 @@ func Over(p Pod) *Excess {
 		if OnDisk(v) {
 			onDisk = append(onDisk, v.Name)
 		}
-		if sized(v) && p.Volumes[v.Name].Bytes > v.EmptyDir.SizeLimit.Value() {
+		if hasSizeLimit(v) && p.Volumes[v.Name].Bytes > v.EmptyDir.SizeLimit.Value() {
 			return &Excess{
 				Signal: EmptyDirLimit, Volumes: []string{v.Name},
 				Message: fmt.Sprintf("Usage of EmptyDir volume %q exceeds the limit %q.", v.Name, v.EmptyDir.SizeLimit.String()),
@@ -81,7 +78,7 @@ func Over(p Pod) *Excess {
 		}
 	}
 	limits := resourcehelper.PodLimits(p.Pod, resourcehelper.PodResourcesOptions{})
-	if limit, has := limits[corev1.ResourceEphemeralStorage]; has && p.on(NodeFS, false).Bytes > limit.Value() {
+	if limit, has := limits[corev1.ResourceEphemeralStorage]; has && p.diskUsage(NodeFS, false).Bytes > limit.Value() {
 		return &Excess{
 			Signal: PodLimit, Volumes: onDisk,
 			Message: fmt.Sprintf("Pod ephemeral local storage usage exceeds the total limit of containers %s.", limit.String()),

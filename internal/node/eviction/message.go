@@ -11,7 +11,7 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// The annotations of the event that tells of an eviction, as the kubelet names them.
+// The kubelet's annotations on eviction events.
 const (
 	annotationStarved        = "starved_resource"
 	annotationContainers     = "offending_containers"
@@ -20,62 +20,62 @@ const (
 	annotationPodUsed        = "offending_pod_usage"
 )
 
-// Message says why a pod gives way, in the kubelet's words.
+// Message returns the kubelet's eviction message.
 func Message(t Threshold, r Reading, p Pod) string {
-	s, what := t.Signal, t.Signal.Resource()
+	s, starved := t.Signal, t.Signal.Resource()
 	var b strings.Builder
 	fmt.Fprintf(&b, "The node was low on resource: %s. Threshold quantity: %s, available: %s.",
-		what, s.text(t.Below.of(r.Capacity)), s.text(r.Available))
-	if o, is := p.offends(what); is {
-		fmt.Fprintf(&b, " Pod %s was using %s, request is %s, has larger consumption of %s.", o.name, o.used, o.asked, what)
+		starved, s.text(t.Below.of(r.Capacity)), s.text(r.Available))
+	if o, is := p.offends(starved); is {
+		fmt.Fprintf(&b, " Pod %s was using %s, request is %s, has larger consumption of %s.", o.name, o.used, o.requested, starved)
 	}
-	for _, o := range p.offenders(what) {
-		fmt.Fprintf(&b, " Container %s was using %s, request is %s, has larger consumption of %s.", o.name, o.used, o.asked, what)
+	for _, o := range p.offenders(starved) {
+		fmt.Fprintf(&b, " Container %s was using %s, request is %s, has larger consumption of %s.", o.name, o.used, o.requested, starved)
 	}
 	return b.String()
 }
 
-// Annotations tell programs what Message tells people.
+// Annotations returns the machine-readable form of Message.
 func Annotations(s Signal, p Pod) map[string]string {
-	what := s.Resource()
+	starved := s.Resource()
 	var names, used []string
-	for _, o := range p.offenders(what) {
+	for _, o := range p.offenders(starved) {
 		names, used = append(names, o.name), append(used, o.used)
 	}
 	out := map[string]string{
-		annotationStarved: what, annotationContainers: strings.Join(names, ","), annotationContainersUsed: strings.Join(used, ","),
+		annotationStarved: starved, annotationContainers: strings.Join(names, ","), annotationContainersUsed: strings.Join(used, ","),
 	}
-	if o, is := p.offends(what); is {
+	if o, is := p.offends(starved); is {
 		out[annotationPod], out[annotationPodUsed] = o.name, o.used
 	}
 	return out
 }
 
-// offender is who uses more than it asked for.
-type offender struct{ name, used, asked string }
+// offender is a pod or container whose usage exceeds its request.
+type offender struct{ name, used, requested string }
 
-func offenderOf(name string, used int64, asked resource.Quantity) (offender, bool) {
-	return offender{name, resource.NewQuantity(used, resource.BinarySI).String(), asked.String()}, used > asked.Value()
+func offenderOf(name string, used int64, requested resource.Quantity) (offender, bool) {
+	return offender{name, resource.NewQuantity(used, resource.BinarySI).String(), requested.String()}, used > requested.Value()
 }
 
-// offends tells of a pod that asks for memory as a whole.
-func (p *Pod) offends(what string) (offender, bool) {
-	if what != string(corev1.ResourceMemory) || !resourcehelper.IsPodLevelResourcesSet(p.Pod) {
+// offends reports whether a pod exceeds its pod-level memory request.
+func (p *Pod) offends(starved string) (offender, bool) {
+	if starved != string(corev1.ResourceMemory) || !resourcehelper.IsPodLevelResourcesSet(p.Pod) {
 		return offender{}, false
 	}
-	asked, has := p.Pod.Spec.Resources.Requests[corev1.ResourceMemory]
-	o, more := offenderOf(p.Pod.Name, p.MemoryBytes, asked)
+	requested, has := p.Pod.Spec.Resources.Requests[corev1.ResourceMemory]
+	o, more := offenderOf(p.Pod.Name, p.MemoryBytes, requested)
 	return o, has && more
 }
 
-// offenders are the containers that use more of a resource than they asked for. Those for
-// a look into the pod can ask for nothing, and are not blamed for it.
-func (p *Pod) offenders(what string) []offender {
+// offenders returns the containers that exceed their requests. Ephemeral containers cannot have requests and are
+// skipped.
+func (p *Pod) offenders(starved string) []offender {
 	var out []offender
 	for i := range p.Containers {
 		c := &p.Containers[i]
 		var used int64
-		switch what {
+		switch starved {
 		case string(corev1.ResourceMemory):
 			used = c.MemoryBytes
 		case string(corev1.ResourceEphemeralStorage):
@@ -87,7 +87,7 @@ func (p *Pod) offenders(what string) []offender {
 		if spec == nil || kind == pod.KindEphemeral {
 			continue
 		}
-		if o, more := offenderOf(c.Name, used, spec.Resources.Requests[corev1.ResourceName(what)]); more {
+		if o, more := offenderOf(c.Name, used, spec.Resources.Requests[corev1.ResourceName(starved)]); more {
 			out = append(out, o)
 		}
 	}

@@ -34,10 +34,9 @@ func TestMessage(t *testing.T) {
 	looked.Pod.Spec.EphemeralContainers = []corev1.EphemeralContainer{{EphemeralContainerCommon: corev1.EphemeralContainerCommon(looked.Pod.Spec.Containers[0])}}
 	looked.Pod.Spec.Containers = nil
 	require.Equal(t, "The node was low on resource: memory. Threshold quantity: 100Mi, available: 50Mi.",
-		eviction.Message(soft(eviction.Memory, bytes(100*mi)), left(50*mi, 10*gi), looked), "nobody could have asked for more")
+		eviction.Message(soft(eviction.Memory, bytes(100*mi)), left(50*mi, 10*gi), looked), "ephemeral containers are not blamed")
 }
 
-// TestAnnotations: what the event tells programs.
 func TestAnnotations(t *testing.T) {
 	p := uses(ofPriority("a", 0, "1Gi", ""), 2*gi, 7, 3*mi, mi, 0)
 	p.Pod.Spec.Containers = append(p.Pod.Spec.Containers, corev1.Container{Name: "d"})

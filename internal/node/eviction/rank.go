@@ -10,7 +10,7 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// Usage is what something takes of a file system.
+// Usage is file system usage.
 type Usage struct{ Bytes, Inodes int64 }
 
 func (u *Usage) add(other Usage) {
@@ -18,14 +18,14 @@ func (u *Usage) add(other Usage) {
 	u.Inodes += other.Inodes
 }
 
-// Container is what a container uses. RootFS is what it wrote over its image.
+// Container is a container's usage. RootFS is its writable layer.
 type Container struct {
 	Name         string
 	MemoryBytes  int64
 	RootFS, Logs Usage
 }
 
-// Pod is a pod that runs, and what it uses.
+// Pod is a running pod and its usage.
 type Pod struct {
 	Pod         *corev1.Pod
 	MemoryBytes int64
@@ -37,10 +37,8 @@ type Pod struct {
 	Files Usage
 }
 
-// on returns what a pod takes of the file system that a signal is about. split says
-// that the images, and with them what containers write, are on another one than the
-// directories and the logs of pods.
-func (p *Pod) on(s Signal, split bool) Usage {
+// diskUsage returns a pod's usage of a signal's file system. split means that imagefs is separate from nodefs.
+func (p *Pod) diskUsage(s Signal, split bool) Usage {
 	var u Usage
 	images := s == ImageFS || s == ImageFSInodes
 	for i := range p.Containers {
@@ -65,33 +63,31 @@ func request(p *corev1.Pod, name corev1.ResourceName) int64 {
 	return q.Value()
 }
 
-// weight is what pods are compared by.
-type weight struct {
+type rankKey struct {
 	exceeds  bool
 	priority int32
 	amount   int64
 }
 
-func (p *Pod) weigh(s Signal, split bool) weight {
-	w := weight{priority: pod.Priority(p.Pod)}
+func (p *Pod) rank(s Signal, split bool) rankKey {
+	w := rankKey{priority: pod.Priority(p.Pod)}
 	switch s {
 	case Memory, AllocatableMemory:
 		w.amount = p.MemoryBytes - request(p.Pod, corev1.ResourceMemory)
 		w.exceeds = w.amount > 0
 	case PIDs:
 		w.amount = p.Processes
-	case NodeFSInodes, ImageFSInodes: // nobody asks for inodes
-		w.amount = p.on(s, split).Inodes
+	case NodeFSInodes, ImageFSInodes: // inodes cannot be requested
+		w.amount = p.diskUsage(s, split).Inodes
 		w.exceeds = w.amount > 0
 	case NodeFS, ImageFS, EmptyDirLimit, PodLimit, ContainerLimit:
-		w.amount = p.on(s, split).Bytes - request(p.Pod, corev1.ResourceEphemeralStorage)
+		w.amount = p.diskUsage(s, split).Bytes - request(p.Pod, corev1.ResourceEphemeralStorage)
 		w.exceeds = w.amount > 0
 	}
 	return w
 }
 
-// Victim returns the pod that has to give way. Those that the node cannot do without
-// never do.
+// Victim returns the pod to evict, which is never a critical pod.
 func Victim(s Signal, split bool, pods []Pod) (Pod, bool) {
 	pods = slices.DeleteFunc(slices.Clone(pods), func(p Pod) bool { return pod.Critical(p.Pod) })
 	if len(pods) == 0 {
@@ -100,9 +96,9 @@ func Victim(s Signal, split bool, pods []Pod) (Pod, bool) {
 	return slices.MinFunc(pods, func(a, b Pod) int { return compare(&a, &b, s, split) }), true
 }
 
-// compare orders pods, the one that gives way first in front.
+// compare sorts pods in eviction order.
 func compare(a, b *Pod, s Signal, split bool) int {
-	x, y := a.weigh(s, split), b.weigh(s, split)
+	x, y := a.rank(s, split), b.rank(s, split)
 	if x.exceeds != y.exceeds {
 		if x.exceeds {
 			return -1

@@ -10,17 +10,16 @@ import (
 	"nodelet.dev/nodelet/internal/node/eviction"
 )
 
-// TestRankRows: the kubelet's lists on the order in which pods give
-// way: what they use beyond what they asked for, and what counts before it.
+// TestRankRows covers the kubelet's ranking cases.
 func TestRankRows(t *testing.T) {
-	memory := func(name string, priority int32, asked string, used int64) eviction.Pod {
-		return uses(ofPriority(name, priority, asked, ""), used*mi, 0, 0, 0, 0)
+	memory := func(name string, priority int32, requested string, used int64) eviction.Pod {
+		return uses(ofPriority(name, priority, requested, ""), used*mi, 0, 0, 0, 0)
 	}
-	disk := func(name string, priority int32, asked string, rootfs, logs, volume int64) eviction.Pod {
-		return uses(ofPriority(name, priority, "", asked), 0, 0, rootfs*mi, logs*mi, volume*mi)
+	disk := func(name string, priority int32, requested string, rootfs, logs, volume int64) eviction.Pod {
+		return uses(ofPriority(name, priority, "", requested), 0, 0, rootfs*mi, logs*mi, volume*mi)
 	}
-	inodes := func(name string, priority int32, asked string, n int64) eviction.Pod {
-		return disk(name, priority, asked, 0, 0, n)
+	inodes := func(name string, priority int32, requested string, n int64) eviction.Pod {
+		return disk(name, priority, requested, 0, 0, n)
 	}
 	processes := func(name string, priority int32, n int64) eviction.Pod {
 		return uses(ofPriority(name, priority, "", ""), 0, n, 0, 0, 0)
@@ -28,7 +27,7 @@ func TestRankRows(t *testing.T) {
 	for _, tt := range []struct {
 		name  string
 		s     eviction.Signal
-		first []eviction.Pod // in the order in which they give way
+		first []eviction.Pod // in eviction order
 	}{
 		{"memory beyond requests", eviction.Memory, []eviction.Pod{
 			memory("best-effort-high", 0, "", 500), memory("best-effort-low", 0, "", 300), memory("burstable-high", 0, "600Mi", 800),
@@ -38,7 +37,7 @@ func TestRankRows(t *testing.T) {
 			memory("above-low-high", 1, "", 500), memory("above-low-low", 1, "", 50), memory("above-high-high", 9, "100Mi", 600), memory("above-high-low", 9, "100Mi", 150),
 			memory("below-low-high", 1, "1Gi", 800), memory("below-low-low", 1, "1Gi", 200), memory("below-high-high", 9, "1Gi", 800), memory("below-high-low", 9, "1Gi", 200),
 		}},
-		{"exactly what was asked for is not beyond it", eviction.Memory, []eviction.Pod{memory("over", 9, "", 1), memory("at", 1, "100Mi", 100)}},
+		{"usage equal to the request does not exceed it", eviction.Memory, []eviction.Pod{memory("over", 9, "", 1), memory("at", 1, "100Mi", 100)}},
 		{"disk beyond requests, not disk", eviction.NodeFS, []eviction.Pod{
 			disk("best-effort-high", 0, "", 50, 100, 150), disk("burstable-high", 0, "100Mi", 150, 150, 50), disk("best-effort-low", 0, "", 25, 25, 50),
 			disk("burstable-low", 0, "100Mi", 25, 35, 50), disk("guaranteed-high", 0, "400Mi", 225, 100, 50), disk("guaranteed-low", 0, "400Mi", 25, 45, 50),
@@ -65,8 +64,7 @@ func TestRankRows(t *testing.T) {
 	}
 }
 
-// TestThresholdRows: the kubelet's lists on thresholds that are met: by
-// amounts and by shares, at first and while more is to be reclaimed.
+// TestThresholdRows covers the kubelet's cases for quantities, percentages and minimum reclaim.
 func TestThresholdRows(t *testing.T) {
 	const minute = time.Minute
 	amount := eviction.Threshold{Signal: eviction.Memory, Hard: true, Below: bytes(gi), Reclaim: bytes(500 * mi)}
@@ -81,7 +79,7 @@ func TestThresholdRows(t *testing.T) {
 	for _, tt := range []struct {
 		name       string
 		thresholds []eviction.Threshold
-		looks      []readings // a minute apart
+		samples    []readings // a minute apart
 		want       []eviction.Signal
 	}{
 		{"nothing is watched", nil, []readings{memory(1)}, nil},
@@ -105,8 +103,8 @@ func TestThresholdRows(t *testing.T) {
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			w := &watch{thresholds: tt.thresholds}
-			for i, r := range tt.looks {
-				w.look(time.Duration(i)*minute, r)
+			for i, r := range tt.samples {
+				w.observe(time.Duration(i)*minute, r)
 			}
 			require.Equal(t, tt.want, signals(w.last))
 		})

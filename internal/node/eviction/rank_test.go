@@ -28,7 +28,7 @@ func ofPriority(name string, priority int32, memory, disk string) *corev1.Pod {
 	return p
 }
 
-// uses is what a pod uses: of the image file system, of its logs and of a volume.
+// uses returns a pod with the given usage.
 func uses(p *corev1.Pod, memory, processes, rootfs, logs, volume int64) eviction.Pod {
 	return eviction.Pod{
 		Pod: p, MemoryBytes: memory, Processes: processes,
@@ -37,7 +37,7 @@ func uses(p *corev1.Pod, memory, processes, rootfs, logs, volume int64) eviction
 	}
 }
 
-// order is the order in which pods give way.
+// order returns the pod names in eviction order.
 func order(s eviction.Signal, split bool, pods []eviction.Pod) []string {
 	var names []string
 	for {
@@ -103,8 +103,7 @@ func TestVictims(t *testing.T) {
 	}
 }
 
-// TestVictimProperty: whatever is used, nothing critical gives way while pods come in
-// any order, and the choice does not depend on that order (INV-30).
+// The victim is never critical, and does not depend on the input order (INV-30).
 func TestVictimProperty(t *testing.T) {
 	for seed := range uint64(200) {
 		rnd := rand.New(rand.NewPCG(seed, 7))
@@ -187,7 +186,6 @@ func TestOver(t *testing.T) {
 	}
 }
 
-// TestHolds: what a paused pod holds on to.
 func TestHolds(t *testing.T) {
 	p := ofPriority("a", 0, "", "")
 	p.Spec.Volumes = []corev1.Volume{
@@ -227,7 +225,7 @@ func TestRefuses(t *testing.T) {
 	require.Equal(t, "The node had condition: [MemoryPressure, PIDPressure].", eviction.Refuses(under(corev1.NodeMemoryPressure, corev1.NodePIDPressure), burstable))
 }
 
-// TestNext: pods go on one by one, and none before it may.
+// Pods are restored one at a time, and only when eligible.
 func TestNext(t *testing.T) {
 	wait := func(name string, priority int32, memory string, s eviction.Signal, since time.Duration) eviction.Evicted {
 		return eviction.Evicted{Pod: ofPriority(name, priority, memory, ""), Signal: s, At: at(since)}
@@ -246,10 +244,10 @@ func TestNext(t *testing.T) {
 	require.Equal(t, "b", next(nil, wait("a", 0, "", eviction.Memory, 0), wait("b", 5, "", eviction.PIDs, time.Minute)))
 	require.Equal(t, "b", next(nil, wait("a", 0, "", eviction.Memory, time.Minute), wait("b", 0, "", eviction.Memory, 0)))
 	require.Empty(t, next(nil, wait("a", 0, "", eviction.Memory, time.Hour-hold+1)), "it has not waited long enough")
-	require.Empty(t, next(memory, wait("a", 0, "1Mi", eviction.Memory, 0)), "what it gave way to is not over")
-	require.Equal(t, "a", next(memory, wait("a", 0, "1Mi", eviction.EmptyDirLimit, 0)), "that is none of the node's")
+	require.Empty(t, next(memory, wait("a", 0, "1Mi", eviction.Memory, 0)), "the pressure persists")
+	require.Equal(t, "a", next(memory, wait("a", 0, "1Mi", eviction.EmptyDirLimit, 0)), "a pod limit is independent of node pressure")
 	require.Empty(t, next(memory, wait("a", 0, "", eviction.EmptyDirLimit, 0)), "it could not start now")
 	require.Empty(t, next(disk, wait("a", 0, "1Mi", eviction.Memory, 0)))
-	require.Empty(t, next(memory, wait("a", 0, "1Mi", "", 0)), "for what is not known")
+	require.Empty(t, next(memory, wait("a", 0, "1Mi", "", 0)), "an unknown signal waits for all conditions")
 	require.Equal(t, "a", next(nil, wait("a", 0, "1Mi", "", 0)))
 }

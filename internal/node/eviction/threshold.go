@@ -9,7 +9,7 @@ import (
 	"k8s.io/apimachinery/pkg/api/resource"
 )
 
-// Signal is what may run short.
+// Signal is an eviction signal.
 type Signal string
 
 // The signals of the node. AllocatableMemory is the memory that all pods together may
@@ -24,21 +24,19 @@ const (
 	PIDs              Signal = "pid.available"
 )
 
-// What a pod may run into by itself, in the kubelet's words for its metrics.
+// The signals for a pod's own limits, named as in the kubelet's metrics.
 const (
 	EmptyDirLimit  Signal = "emptydirfs.limit"
 	PodLimit       Signal = "ephemeralpodfs.limit"
 	ContainerLimit Signal = "ephemeralcontainerfs.limit"
 )
 
-// Signals returns the signals of the node in the order in which they are dealt with:
-// memory first, since the kernel does not wait there.
+// Signals returns the node signals by urgency. Memory is first, to preempt the OOM killer.
 func Signals() []Signal {
 	return []Signal{Memory, AllocatableMemory, NodeFS, NodeFSInodes, ImageFS, ImageFSInodes, PIDs}
 }
 
-// Condition returns the condition of the node that a signal makes hold, empty for a
-// limit of a pod.
+// Condition returns the node condition for a signal, or "" for a pod limit.
 func (s Signal) Condition() corev1.NodeConditionType {
 	switch s {
 	case Memory, AllocatableMemory:
@@ -52,13 +50,13 @@ func (s Signal) Condition() corev1.NodeConditionType {
 	return ""
 }
 
-// OnDisk reports whether files that are removed may help.
+// OnDisk reports whether s is a disk pressure signal.
 func (s Signal) OnDisk() bool { return s.Condition() == corev1.NodeDiskPressure }
 
-// Own reports whether it is a limit of the pod itself, and nothing the node lacks.
+// Own reports whether s is a pod limit rather than a node signal.
 func (s Signal) Own() bool { return s == EmptyDirLimit || s == PodLimit || s == ContainerLimit }
 
-// Resource returns what is short, in the kubelet's words.
+// Resource returns the kubelet's name for the starved resource.
 func (s Signal) Resource() string {
 	switch s {
 	case Memory, AllocatableMemory:
@@ -72,7 +70,7 @@ func (s Signal) Resource() string {
 	return string(corev1.ResourceEphemeralStorage)
 }
 
-// text writes an amount of what a signal counts.
+// text formats a quantity in the signal's unit.
 func (s Signal) text(n int64) string {
 	if r := s.Resource(); r == "inodes" || r == "pids" {
 		return resource.NewQuantity(n, resource.DecimalSI).String()
@@ -95,7 +93,7 @@ func (a Amount) of(capacity int64) int64 {
 	return a.Quantity
 }
 
-// Threshold is when a signal is too low. A soft one counts after Grace.
+// Threshold is an eviction threshold. A soft one takes effect after Grace.
 type Threshold struct {
 	Signal  Signal
 	Hard    bool
@@ -104,7 +102,7 @@ type Threshold struct {
 	Reclaim Amount
 }
 
-// id names a threshold among those that are remembered.
+// id returns the threshold's key in History.
 func (t Threshold) id() string {
 	if t.Hard {
 		return string(t.Signal)
@@ -112,8 +110,7 @@ func (t Threshold) id() string {
 	return string(t.Signal) + "/soft"
 }
 
-// WithAllocatable adds to thresholds of the memory of the node the same ones of the
-// memory that all pods together may use. A share is of that then.
+// WithAllocatable adds an AllocatableMemory copy of each Memory threshold. Its percentages refer to allocatable memory.
 func WithAllocatable(thresholds []Threshold) []Threshold {
 	out := slices.Clone(thresholds)
 	for _, t := range thresholds {
@@ -125,7 +122,7 @@ func WithAllocatable(thresholds []Threshold) []Threshold {
 	return out
 }
 
-// sorted returns thresholds in the order in which they are dealt with.
+// sorted orders thresholds by signal urgency, hard before soft.
 func sorted(thresholds []Threshold) []Threshold {
 	order := Signals()
 	rank := func(t Threshold) int {

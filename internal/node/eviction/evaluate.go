@@ -13,43 +13,42 @@ import (
 // Reading is one measurement of a signal.
 type Reading struct{ Available, Capacity int64 }
 
-// Readings are the measurements of one moment. A signal that could not be measured is
-// missing: what was known of it stays.
+// Readings are simultaneous measurements. A signal that could not be measured is absent and keeps its previous state.
 type Readings map[Signal]Reading
 
-// Mark is what is remembered of a threshold.
+// Mark is the stored state of a threshold.
 type Mark struct {
-	// On says that it is met, Since when that began.
+	// On is true while the threshold is met, and Since is when that began.
 	On    bool          `json:"on,omitempty"`
 	Since pod.Timestamp `json:"since"`
-	// Last is when it was met last, as far as was looked.
+	// Last is when it was last observed to be met.
 	Last pod.Timestamp `json:"last"`
-	// Text is what was measured then.
+	// Text describes that measurement.
 	Text string `json:"text,omitempty"`
 }
 
-// History is what is remembered of the thresholds.
+// History is the state of each threshold by ID.
 type History map[string]Mark
 
-// Pressure is a condition of the node that holds, and why.
+// Pressure is an active node condition and its cause.
 type Pressure struct {
 	Condition corev1.NodeConditionType
 	Message   string
 }
 
-// Verdict is what readings come to.
+// Verdict is the result of evaluating the thresholds.
 type Verdict struct {
 	History History
-	// Changed says that the history is to be written down: something began or ended.
+	// Changed means that History has a transition and must be stored.
 	Changed bool
-	// Met are the thresholds that ask for something to be done, in order.
+	// Met lists the thresholds that require action, most urgent first.
 	Met []Threshold
-	// Pressures are the conditions that hold: memory, disk, processes.
+	// Pressures are the active conditions.
 	Pressures []Pressure
 }
 
-// Judge compares readings with thresholds. A condition holds for hold after the last
-// time that one of its thresholds was met.
+// Judge compares readings with thresholds. A condition stays active for the duration hold after a threshold was last
+// met.
 func Judge(before History, thresholds []Threshold, readings Readings, now pod.Timestamp, hold time.Duration) Verdict {
 	v := Verdict{History: History{}}
 	why := map[corev1.NodeConditionType]string{}
@@ -72,11 +71,11 @@ func Judge(before History, thresholds []Threshold, readings Readings, now pod.Ti
 		if c := t.Signal.Condition(); why[c] == "" {
 			why[c] = mark.Text
 			if !mark.On {
-				why[c] += "; that is over"
+				why[c] += "; now recovered, waiting for the transition period"
 			}
 		}
 	}
-	for id := range before { // what has no threshold any more
+	for id := range before { // detect thresholds that are no longer configured
 		if _, kept := v.History[id]; !kept {
 			v.Changed = true
 		}
@@ -85,8 +84,7 @@ func Judge(before History, thresholds []Threshold, readings Readings, now pod.Ti
 	return v
 }
 
-// Sudden reports whether the node has just run short of memory by a hard threshold: the
-// kernel does not wait for the next look. One that is known is no news.
+// Sudden reports whether a hard memory threshold is newly met. The OOM killer would not wait for the next round.
 func Sudden(before History, thresholds []Threshold, readings Readings) bool {
 	return slices.ContainsFunc(thresholds, func(t Threshold) bool {
 		r, measured := readings[t.Signal]
@@ -95,7 +93,7 @@ func Sudden(before History, thresholds []Threshold, readings Readings) bool {
 	})
 }
 
-// Plenty reports whether more than a quarter of what was measured is left, whatever the thresholds say.
+// Plenty reports whether every signal has more than a quarter of its capacity available.
 func Plenty(readings Readings) bool {
 	const parts = 4
 	for _, r := range readings {
@@ -106,8 +104,7 @@ func Plenty(readings Readings) bool {
 	return true
 }
 
-// pressures returns the conditions that hold for a reason, in the order in which they
-// are told.
+// pressures returns the conditions that have a message, in reporting order.
 func pressures(why map[corev1.NodeConditionType]string) []Pressure {
 	var out []Pressure
 	for _, c := range []corev1.NodeConditionType{corev1.NodeMemoryPressure, corev1.NodeDiskPressure, corev1.NodePIDPressure} {
@@ -118,7 +115,7 @@ func pressures(why map[corev1.NodeConditionType]string) []Pressure {
 	return out
 }
 
-// mark returns what is remembered of a threshold after a reading.
+// mark returns the threshold's state after a reading.
 func (t Threshold) mark(old Mark, r Reading, now pod.Timestamp) Mark {
 	goal := t.Below.of(r.Capacity)
 	if old.On {
@@ -126,12 +123,12 @@ func (t Threshold) mark(old Mark, r Reading, now pod.Timestamp) Mark {
 	}
 	if r.Available >= goal {
 		if old.On {
-			old.Last = now // it ended since the last look
+			old.Last = now // it cleared since the previous reading
 		}
 		old.On = false
 		return old
 	}
-	m := Mark{On: true, Since: now, Last: now, Text: fmt.Sprintf("%s is %s of %s, and the threshold %s",
+	m := Mark{On: true, Since: now, Last: now, Text: fmt.Sprintf("%s is %s of %s, below the threshold of %s",
 		t.Signal, t.Signal.text(r.Available), t.Signal.text(r.Capacity), t.Signal.text(goal))}
 	if old.On {
 		m.Since = old.Since

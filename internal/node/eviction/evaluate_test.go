@@ -26,19 +26,19 @@ func bytes(n int64) eviction.Amount     { return eviction.Amount{Quantity: n} }
 func share(p float64) eviction.Amount   { return eviction.Amount{Percent: p} }
 func left(n, of int64) eviction.Reading { return eviction.Reading{Available: n, Capacity: of} }
 
-// watch judges one reading after the other.
+// watch evaluates successive readings.
 type watch struct {
 	thresholds []eviction.Threshold
 	last       eviction.Verdict
 }
 
-func (w *watch) look(d time.Duration, r eviction.Readings) eviction.Verdict {
+func (w *watch) observe(d time.Duration, r eviction.Readings) eviction.Verdict {
 	w.last = eviction.Judge(w.last.History, w.thresholds, r, at(d), hold)
 	return w.last
 }
 
 func (w *watch) memory(d time.Duration, available int64) eviction.Verdict {
-	return w.look(d, eviction.Readings{eviction.Memory: left(available, 10*gi)})
+	return w.observe(d, eviction.Readings{eviction.Memory: left(available, 10*gi)})
 }
 
 func conditions(v eviction.Verdict) []corev1.NodeConditionType {
@@ -68,7 +68,7 @@ func TestHard(t *testing.T) {
 	v = w.memory(10*time.Second, 100*mi-1)
 	require.Len(t, v.Met, 1)
 	require.Equal(t, []eviction.Pressure{{
-		Condition: corev1.NodeMemoryPressure, Message: "memory.available is 104857599 of 10Gi, and the threshold 100Mi",
+		Condition: corev1.NodeMemoryPressure, Message: "memory.available is 104857599 of 10Gi, below the threshold of 100Mi",
 	}}, v.Pressures)
 	require.True(t, v.Changed)
 	require.False(t, w.memory(20*time.Second, mi).Changed, "it lasts")
@@ -76,7 +76,7 @@ func TestHard(t *testing.T) {
 	v = w.memory(30*time.Second, gi)
 	require.Empty(t, v.Met)
 	require.True(t, v.Changed)
-	require.Equal(t, "memory.available is 1Mi of 10Gi, and the threshold 100Mi; that is over", v.Pressures[0].Message)
+	require.Equal(t, "memory.available is 1Mi of 10Gi, below the threshold of 100Mi; now recovered, waiting for the transition period", v.Pressures[0].Message)
 	require.NotEmpty(t, w.memory(30*time.Second+hold-1, gi).Pressures)
 	v = w.memory(30*time.Second+hold, gi)
 	require.Empty(t, v.Pressures)
@@ -84,7 +84,7 @@ func TestHard(t *testing.T) {
 	require.Empty(t, v.History)
 }
 
-// TestFlapping: each time that it is met begins the wait anew.
+// Each crossing restarts the transition period.
 func TestFlapping(t *testing.T) {
 	w := &watch{thresholds: []eviction.Threshold{{Signal: eviction.Memory, Hard: true, Below: share(10)}}}
 	require.Len(t, w.memory(0, gi-1).Met, 1)
@@ -95,8 +95,7 @@ func TestFlapping(t *testing.T) {
 	require.Empty(t, w.memory(10*time.Minute, gi).Pressures)
 }
 
-// TestSoft: a soft threshold has to be met for all of its time, and the condition
-// holds meanwhile.
+// A soft threshold sets the condition at once, but evicts only after its whole grace period.
 func TestSoft(t *testing.T) {
 	w := &watch{thresholds: []eviction.Threshold{
 		{Signal: eviction.Memory, Hard: true, Below: bytes(mi)},
@@ -116,7 +115,7 @@ func TestSoft(t *testing.T) {
 	require.True(t, v.Met[0].Hard, "the hard one first")
 }
 
-// TestReclaim: once met, more is needed.
+// A met threshold clears only after the minimum reclaim.
 func TestReclaim(t *testing.T) {
 	w := &watch{thresholds: []eviction.Threshold{{Signal: eviction.Memory, Hard: true, Below: bytes(gi), Reclaim: share(10)}}}
 	require.Empty(t, w.memory(0, gi).Met)
@@ -127,7 +126,7 @@ func TestReclaim(t *testing.T) {
 	require.Empty(t, w.memory(5*time.Second, gi).Met)
 }
 
-// TestOrder: memory comes first, and each condition is told once.
+// Memory comes first, and each condition is reported once.
 func TestOrder(t *testing.T) {
 	w := &watch{}
 	for _, s := range []eviction.Signal{eviction.PIDs, eviction.ImageFSInodes, eviction.ImageFS, eviction.NodeFSInodes, eviction.NodeFS, eviction.Memory} {
@@ -138,24 +137,23 @@ func TestOrder(t *testing.T) {
 	for _, s := range eviction.Signals() {
 		all[s] = left(9, 100)
 	}
-	v := w.look(0, all)
+	v := w.observe(0, all)
 	require.Equal(t, eviction.Signals(), signals(v))
 	require.Equal(t, []corev1.NodeConditionType{corev1.NodeMemoryPressure, corev1.NodeDiskPressure, corev1.NodePIDPressure}, conditions(v))
 }
 
-// TestUnmeasured: what cannot be measured asks for nothing, and ends nothing.
+// A missing reading neither evicts nor clears a condition.
 func TestUnmeasured(t *testing.T) {
 	w := &watch{thresholds: []eviction.Threshold{{Signal: eviction.Memory, Hard: true, Below: bytes(gi)}}}
-	require.Empty(t, w.look(0, nil).History)
+	require.Empty(t, w.observe(0, nil).History)
 	w.memory(time.Second, 1)
-	v := w.look(time.Hour, nil)
+	v := w.observe(time.Hour, nil)
 	require.Empty(t, v.Met)
 	require.NotEmpty(t, v.Pressures)
 	require.False(t, v.Changed)
 }
 
-// TestRemembered: what is written down is enough to go on after a restart of the
-// agent, on the wall clock after one of the machine.
+// The stored history survives an agent restart, and a reboot by using the wall clock.
 func TestRemembered(t *testing.T) {
 	w := &watch{thresholds: []eviction.Threshold{{Signal: eviction.Memory, Hard: true, Below: bytes(gi)}}}
 	w.memory(0, 1)
@@ -177,8 +175,7 @@ func TestForgotten(t *testing.T) {
 	require.True(t, v.Changed)
 }
 
-// TestSudden: only a hard threshold of memory that is not known to be met is worth
-// a round of its own.
+// Only a newly met hard memory threshold starts an early round.
 func TestSudden(t *testing.T) {
 	hard := []eviction.Threshold{{Signal: eviction.Memory, Hard: true, Below: bytes(100 * mi)}, {Signal: eviction.NodeFS, Hard: true, Below: bytes(100 * mi)}}
 	all := eviction.WithAllocatable(hard)
@@ -208,7 +205,6 @@ func TestSudden(t *testing.T) {
 	}
 }
 
-// TestPlenty: all that was measured counts.
 func TestPlenty(t *testing.T) {
 	require.True(t, eviction.Plenty(eviction.Readings{eviction.Memory: left(gi, 3*gi)}))
 	require.False(t, eviction.Plenty(eviction.Readings{eviction.Memory: left(gi, 3*gi), eviction.AllocatableMemory: left(gi, 4*gi)}))
