@@ -18,7 +18,7 @@ import (
 // Period is the time between two rounds.
 const Period = time.Minute
 
-// Runtime is what the collector asks of the runtime.
+// Runtime is the subset of the runtime client that the collector uses.
 type Runtime interface {
 	ListPods(ctx context.Context) (map[types.UID]pod.Observation, error)
 	RemoveContainer(ctx context.Context, id string) error
@@ -32,13 +32,13 @@ type Collector struct {
 	Worked func(types.UID) bool
 	// Reports returns the latest reports of the workers. With it, Run lists the runtime only if they show garbage.
 	Reports func() []*podsync.Report
-	// Ended reports whether a pod ran to its end and needs its dead containers no
-	// more; nil, as usual, keeps the last ones for people to look at.
+	// Ended reports whether a pod has completed, so that all its dead containers can be removed. If nil, the newest are
+	// kept for debugging.
 	Ended func(types.UID) bool
 	// PodLogsDir holds the logs, LinksDir the links to them; empty for none.
 	PodLogsDir string
 	LinksDir   string
-	// Failed is told of a round that failed.
+	// Failed receives the error of a failed round.
 	Failed func(error)
 }
 
@@ -96,8 +96,7 @@ func (c *Collector) Round(ctx context.Context) error {
 	return errors.Join(failed...)
 }
 
-// removeDeadLinks removes links to logs that are gone: those that lead
-// into our log directory and nowhere else.
+// removeDeadLinks removes dangling symlinks that point into the log directory.
 func removeDeadLinks(dir, logs string) error {
 	if dir == "" {
 		return nil

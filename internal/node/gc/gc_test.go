@@ -38,7 +38,7 @@ func TestVictims(t *testing.T) {
 			},
 			expect: Choice{Containers: []string{"a0"}},
 		},
-		"nothing that may run goes": {
+		"possibly running containers are kept": {
 			pod: pod.Observation{
 				Sandboxes: []pod.Sandbox{box("s", 0, true)},
 				Containers: []pod.Container{
@@ -46,7 +46,7 @@ func TestVictims(t *testing.T) {
 				},
 			},
 		},
-		"a leftover that was created and passed over goes": {
+		"a superseded created container is removed": {
 			pod: pod.Observation{
 				Sandboxes:  []pod.Sandbox{box("s", 0, true)},
 				Containers: []pod.Container{ctr("a0", "a", "s", 0, pod.StateCreated), ctr("a1", "a", "s", 1, pod.StateRunning)},
@@ -93,7 +93,7 @@ func TestVictims(t *testing.T) {
 			},
 			expect: Choice{Containers: []string{"a0", "a1", "a2"}},
 		},
-		"each name has its own": {
+		"the limit is per container name": {
 			pod: pod.Observation{
 				Sandboxes: []pod.Sandbox{box("s", 0, true)},
 				Containers: []pod.Container{
@@ -120,11 +120,11 @@ func TestVictims(t *testing.T) {
 		"the only sandbox stays, dead and empty": {
 			pod: pod.Observation{Sandboxes: []pod.Sandbox{box("s0", 0, false)}},
 		},
-		"of two sandboxes with one number one is the newest": {
+		"sandboxes with the same attempt": {
 			pod:    pod.Observation{Sandboxes: []pod.Sandbox{box("s0", 1, false), box("s1", 1, false)}},
 			expect: Choice{Sandboxes: []string{"s0"}},
 		},
-		"a sandbox whose last container keeps a place stays": {
+		"the sandbox of a retained container is kept": {
 			pod: pod.Observation{
 				Sandboxes:  []pod.Sandbox{box("s0", 0, false), box("s1", 1, true)},
 				Containers: []pod.Container{ctr("a0", "a", "s0", 0, pod.StateExited), ctr("b1", "b", "s1", 0, pod.StateRunning)},
@@ -140,8 +140,7 @@ func TestVictims(t *testing.T) {
 	}
 }
 
-// TestVictimsOfEnded: of a pod that ran to its end all dead instances go while
-// the disk is full, and what is not dead does not.
+// Under disk pressure, all dead instances of a completed pod are removed, and no others.
 func TestVictimsOfEnded(t *testing.T) {
 	o := pod.Observation{
 		Sandboxes: []pod.Sandbox{box("s0", 0, false), box("s1", 1, false)},

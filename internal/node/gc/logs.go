@@ -13,13 +13,10 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// keepLogs is how many logs of each container stay, whatever the runtime still
-// knows: that of the newest instance, and the one that --previous shows.
+// keepLogs is the number of logs always kept per container: the current one and the one for --previous.
 const keepLogs = 2
 
-// LogVictims chooses among the logs of one container, by the numbers of their
-// instances. Those of instances that the runtime has stay, and so do the newest;
-// the others belong to instances that were removed, by us or by anybody else.
+// LogVictims returns the attempts whose logs can be removed: all except the newest and those present in the runtime.
 func LogVictims(logs, present []uint32) []uint32 {
 	logs = slices.Sorted(slices.Values(logs))
 	var out []uint32
@@ -31,9 +28,7 @@ func LogVictims(logs, present []uint32) []uint32 {
 	return out
 }
 
-// removeLogs removes the logs of instances that are gone: those that were just
-// removed, and those of which an agent before this one, or anybody else, removed
-// only the container.
+// removeLogs removes the logs of removed containers, including those removed externally or by a previous agent.
 func (c *Collector) removeLogs(pods map[types.UID]pod.Observation, removed map[string]bool) error {
 	dirs, err := logfile.ListPodDirs(c.PodLogsDir)
 	failed := []error{err}

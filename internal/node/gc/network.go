@@ -34,26 +34,22 @@ const (
 	lockPause   = 20 * time.Millisecond
 )
 
-// NetworkState is what the CNI library has on disk. No network outlives its machine, but
-// these files do. After a power failure they may be empty: then a runtime fails to take the
-// network of a sandbox down, and an address is never free again.
+// NetworkState is the CNI state on disk, which survives a reboot. A power failure can leave its files empty, which
+// makes sandbox teardown fail and leaks addresses.
 type NetworkState struct {
-	// Dir is CNIDir, but for tests.
+	// Dir is CNIDir except in tests.
 	Dir string
 	// AddressDirs hold the reservations of networks with a dataDir.
 	AddressDirs []string
-	// Live are the sandboxes that may have a network, whoever made them, and Dead those of
-	// an earlier boot.
+	// Live are the sandboxes of any owner that may have a network. Dead are those of an earlier boot.
 	Live, Dead map[string]bool
-	// Networks are the names of the runtime's networks: in others nothing is touched. A
-	// runtime that does not tell them has those in which there is a sandbox that it knows.
+	// Networks are the runtime's networks. Others are cleaned only if they contain a known sandbox.
 	Networks []string
-	// BootedAt is when the machine booted. It decides for the sandboxes that the runtime
-	// does not know, as it happens when the power fails while one is made.
+	// BootedAt identifies stale files of sandboxes unknown to the runtime, as after a power failure during creation.
 	BootedAt time.Time
 }
 
-// NetworkStateOf returns what is to be judged at a moment, by what the runtime lists.
+// NetworkStateOf builds a NetworkState from the runtime's listing.
 func NetworkStateOf(pods map[types.UID]pod.Observation, foreign, networks []string, now pod.Timestamp) NetworkState {
 	n := NetworkState{Dir: CNIDir, Networks: networks, Live: map[string]bool{}, Dead: map[string]bool{}, BootedAt: now.Wall.Add(-now.Boot)}
 	for _, id := range foreign {
@@ -83,7 +79,7 @@ func (n NetworkState) Clear() (removed, empty int, err error) {
 	}
 	var failed []error
 	for _, f := range files {
-		if !ours[f.network] || !n.left(f) {
+		if !ours[f.network] || !n.isStale(f) {
 			continue
 		}
 		gone, err := n.remove(f)
@@ -101,16 +97,16 @@ func (n NetworkState) Clear() (removed, empty int, err error) {
 // networkFile is one file of the CNI library: a cached result, or the reservation of an address.
 type networkFile struct {
 	path, network string
-	sandbox       string // empty where the file is
-	address       bool   // it reserves one
+	sandbox       string // empty if the file is empty
+	address       bool   // an address reservation
 	damaged       bool   // a cached result that is not JSON
 	size          int64
 	modified      time.Time
 }
 
-// left reports whether a file of an earlier boot is damaged or belongs to no known sandbox. CNI DEL
+// isStale reports whether a file of an earlier boot is damaged or belongs to no known sandbox. CNI DEL
 // needs the others.
-func (n NetworkState) left(f networkFile) bool {
+func (n NetworkState) isStale(f networkFile) bool {
 	if n.Dead[f.sandbox] {
 		return f.damaged
 	}
@@ -175,8 +171,8 @@ func readNetworkFile(path string) (f networkFile, ok bool, err error) {
 	return f, true, errors.Join(err, file.Close())
 }
 
-// remove removes a file and reports whether that was done. The plugin may have given an
-// address to somebody else since it was looked at, so that is looked at again under its lock.
+// remove reports whether it removed a file. A reservation is rechecked under the plugin's lock, because the address may
+// have been reassigned.
 func (n NetworkState) remove(f networkFile) (bool, error) {
 	if f.address {
 		unlock, err := lockNetwork(filepath.Dir(f.path))
@@ -185,7 +181,7 @@ func (n NetworkState) remove(f networkFile) (bool, error) {
 		}
 		defer unlock()
 		now, ok, err := readNetworkFile(f.path)
-		if err != nil || !ok || !n.left(now) {
+		if err != nil || !ok || !n.isStale(now) {
 			return false, ignoreMissing(err)
 		}
 	}

@@ -20,16 +20,13 @@ type Choice struct {
 	Sandboxes  []string
 }
 
-// Victims chooses among the pods that have a worker. Nothing
-// that runs, may run or is about to start is chosen, and the newest instance of
-// each container and the newest sandbox of each pod stay: the status is made
-// from them. Pods without a worker are not garbage but strays, which end first.
-// Of pods that ended, for which ended holds, no dead instance stays; nil
-// means that there are none.
-func Victims(pods map[types.UID]pod.Observation, worked, ended func(types.UID) bool) Choice {
+// Victims selects dead containers and sandboxes. It keeps anything that may run or start, and the newest instance and
+// sandbox, which the pod status needs. Pods without a worker are skipped, because orphans must be terminated first.
+// Pods for which the optional ended returns true keep no dead instances.
+func Victims(pods map[types.UID]pod.Observation, hasWorker, ended func(types.UID) bool) Choice {
 	var c Choice
 	for _, uid := range slices.Sorted(maps.Keys(pods)) {
-		if !worked(uid) {
+		if !hasWorker(uid) {
 			continue
 		}
 		keep := keepDead
