@@ -111,7 +111,7 @@ func (h *Housekeeper) recordReadiness(now time.Time) {
 		}
 		h.ready = readinessNo
 		h.Events.Node(corev1.EventTypeWarning, "NodeNotReady",
-			fmt.Sprintf("The container runtime at %s cannot be looked at: %v; running pods run on, nothing is started", h.Endpoint, err))
+			fmt.Sprintf("The container runtime at %s is unavailable: %v; running pods continue, but none can start", h.Endpoint, err))
 	case err == nil && h.ready != readinessYes:
 		h.ready = readinessYes
 		h.Events.Node(corev1.EventTypeNormal, "NodeReady", "The container runtime at "+h.Endpoint+" answers")

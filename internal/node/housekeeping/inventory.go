@@ -10,6 +10,7 @@ import (
 	"k8s.io/klog/v2"
 
 	"nodelet.dev/nodelet/internal/host"
+	"nodelet.dev/nodelet/internal/host/backoff"
 	"nodelet.dev/nodelet/internal/pod"
 )
 
@@ -21,7 +22,7 @@ const (
 
 // Inventory returns the runtime's pods, retrying until it responds. It returns nil if ctx is done first.
 func (h *Housekeeper) Inventory(ctx context.Context) map[types.UID]pod.Observation {
-	for delay := 100 * time.Millisecond; ; delay = min(2*delay, 5*time.Second) {
+	for attempt := 1; ; attempt++ {
 		err := h.Runtime.Connect(ctx)
 		var pods map[types.UID]pod.Observation
 		if err == nil {
@@ -30,6 +31,7 @@ func (h *Housekeeper) Inventory(ctx context.Context) map[types.UID]pod.Observati
 		if err == nil {
 			return pods
 		}
+		delay := backoff.Delay(attempt, 100*time.Millisecond, 5*time.Second)
 		klog.V(2).InfoS("Cannot take the inventory of the runtime", "err", err, "retry", delay)
 		if !host.Sleep(ctx, delay) {
 			return nil
@@ -52,7 +54,7 @@ func (h *Housekeeper) inspectAll(ctx context.Context) (out map[types.UID]pod.Obs
 	}
 	h.Adoption.steps.Add(1)
 	if len(listing.Foreign) > 0 {
-		klog.InfoS("The runtime runs sandboxes of others, which are left alone", "count", len(listing.Foreign))
+		klog.InfoS("Ignoring sandboxes that belong to other runtime clients", "count", len(listing.Foreign))
 	}
 	h.clearNetworks(status, listing)
 	ctx, cancel := context.WithTimeout(ctx, inventoryTimeout)

@@ -29,7 +29,7 @@ func (h *Housekeeper) clearNetworks(status runtime.Status, listing runtime.Listi
 	state.AddressDirs = status.AddressDirs
 	removed, empty, err := state.Clear()
 	if err != nil {
-		klog.ErrorS(err, "Cannot remove all files of networks from before the machine was restarted")
+		klog.ErrorS(err, "Cannot remove all CNI state from before the reboot")
 	}
 	if removed > 0 {
 		h.Events.Node(corev1.EventTypeNormal, "NetworkStateCleared",
