@@ -1,4 +1,3 @@
-// Package logs looks after the logs of pods: it rotates them while their containers run, sends
-// them to those who ask, reads last words from them, and removes them with their pods. What a log
-// file is, and how it is read, is the subject of package logfile.
+// Package logs rotates, streams and removes container logs, and reads termination messages from them. Package logfile
+// implements the file format.
 package logs

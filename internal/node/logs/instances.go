@@ -31,9 +31,8 @@ func statusOf(r podsync.Report, name string) corev1.ContainerStatus {
 	return corev1.ContainerStatus{}
 }
 
-// newestInstance returns the number of the newest instance of a container that
-// ran, by what the runtime shows and by what is remembered. logs are the numbers
-// of the instances that left a log: they say what nobody remembers.
+// newestInstance returns the latest attempt that ran, according to the runtime and the pod's record. It falls back to
+// logs, the attempts that have a log file.
 func newestInstance(r podsync.Report, name string, logs []uint32) (attempt uint32, ran bool) {
 	cr := r.Record.Container(name)
 	inst, seen := r.Observed.Latest(name)
@@ -41,7 +40,7 @@ func newestInstance(r podsync.Report, name string, logs []uint32) (attempt uint3
 	case seen && (cr.Exit == nil || inst.Attempt > cr.Exit.Attempt) && (inst.State == pod.StateRunning || inst.State == pod.StateExited):
 		return inst.Attempt, true
 	case !seen && cr.Running != "" && cr.Attempts > 0:
-		return cr.Attempts - 1, true // the agent has not looked yet
+		return cr.Attempts - 1, true // not inspected yet
 	case cr.Exit != nil:
 		return cr.Exit.Attempt, true
 	case len(logs) > 0:
@@ -50,7 +49,7 @@ func newestInstance(r podsync.Report, name string, logs []uint32) (attempt uint3
 	return 0, false
 }
 
-// instanceOf returns which instance of a container a request for its log means.
+// instanceOf returns the attempt that a log request refers to.
 func instanceOf(r podsync.Report, name string, previous bool, logs []uint32) (uint32, error) {
 	key := pod.KeyOf(r.Pod)
 	st := statusOf(r, name)
@@ -69,7 +68,7 @@ func instanceOf(r podsync.Report, name string, previous bool, logs []uint32) (ui
 			}
 		}
 	}
-	// Of what nobody remembers the log may be left.
+	// An instance that is no longer recorded may still have a log.
 	older := slices.DeleteFunc(slices.Clone(logs), func(n uint32) bool { return ran && n >= newest })
 	if len(older) == 0 {
 		return 0, agentapi.Refuse(http.StatusBadRequest, "previous terminated container %q in pod %q not found", name, key.Name)
@@ -92,21 +91,21 @@ func waitingToStart(r podsync.Report, name string) error {
 	return agentapi.Refuse(http.StatusBadRequest, "container %q in pod %q is waiting to start: %s", name, r.Pod.Name, reason)
 }
 
-// instanceOver reports whether an instance has ended, as far as is known.
-func instanceOver(r podsync.Report, name string, attempt uint32) bool {
+// instanceExited reports whether an instance has ended, as far as is known.
+func instanceExited(r podsync.Report, name string, attempt uint32) bool {
 	cr := r.Record.Container(name)
 	if cr.Exit != nil && cr.Exit.Attempt >= attempt {
 		return true
 	}
 	inst, seen := r.Observed.Latest(name)
 	if !seen {
-		return cr.Running == "" // else the agent has not looked yet
+		return cr.Running == "" // otherwise it was not inspected yet
 	}
 	return inst.Attempt > attempt || (inst.Attempt == attempt && inst.State == pod.StateExited)
 }
 
-// containerOver reports whether no other instance of a container is to come.
-func containerOver(r podsync.Report, name string) bool {
+// containerFinished reports whether a container will not be restarted.
+func containerFinished(r podsync.Report, name string) bool {
 	if r.Status == nil {
 		return false
 	}

@@ -30,28 +30,26 @@ type Manager struct {
 	dir     string
 	pods    *cache.Cache
 	volumes *volumes.Manager
-	// watch tells of changes in a directory.
+	// watch subscribes to changes in a directory.
 	watch func(dir string) (changes <-chan struct{}, stop func(), err error)
 
 	mu sync.Mutex // guards the fields below
 	// inherited are the directories that existed at first use, possibly under an earlier node name. It is nil until then.
 	inherited map[types.UID][]string
-	// left are the pods that are gone and whose logs could not be removed.
-	left map[types.UID]types.NamespacedName
+	// pendingRemoval are the pods that are gone and whose logs could not be removed.
+	pendingRemoval map[types.UID]types.NamespacedName
 }
 
-// New returns a Manager of the logs below dir. With poll it looks at logs from time to time, and
-// does not watch them: in a test that has a clock of its own, nobody would notice a change.
+// New returns a Manager for the logs in dir. poll replaces inotify with polling, for tests in virtual time.
 func New(dir string, pods *cache.Cache, messages *volumes.Manager, poll bool) *Manager {
-	m := &Manager{dir: dir, pods: pods, volumes: messages, watch: host.WatchDir, left: map[types.UID]types.NamespacedName{}}
+	m := &Manager{dir: dir, pods: pods, volumes: messages, watch: host.WatchDir, pendingRemoval: map[types.UID]types.NamespacedName{}}
 	if poll {
 		m.watch = func(string) (<-chan struct{}, func(), error) { return nil, func() {}, nil }
 	}
 	return m
 }
 
-// path returns where the log of an instance is: where the runtime says, since
-// the directory may have been another one when the instance was made.
+// path returns an instance's log path. It prefers the runtime's, because the log directory may have changed.
 func (m *Manager) path(p *corev1.Pod, c pod.Container) string {
 	if c.LogPath != "" {
 		return c.LogPath
@@ -62,9 +60,8 @@ func (m *Manager) path(p *corev1.Pod, c pod.Container) string {
 	return filepath.Join(convert.LogDir(m.dir, p), convert.LogPath(c.Name, c.Attempt))
 }
 
-// CountAttempts raises the numbers of the next instances above those of which there is a log:
-// where the state and the runtime's records are lost together, or are older than the logs, no log
-// is written twice.
+// CountAttempts raises the attempt counters above those of existing logs, so that no log is reused after both the state
+// file and the runtime's records were lost or rolled back.
 func (m *Manager) CountAttempts(p *corev1.Pod, rec pod.Record) pod.Record {
 	rec = rec.Clone()
 	logs, err := m.find(p)
@@ -97,15 +94,14 @@ func containerNames(spec *corev1.PodSpec) []string {
 	return names
 }
 
-// TerminationMessage returns what a container said at its end: what it wrote into its message file
-// or, if that is wanted, the end of its log.
+// TerminationMessage returns a container's termination message file or, with FallbackToLogsOnError, its log tail.
 func (m *Manager) TerminationMessage(p *corev1.Pod, c pod.Container) string {
 	message := m.volumes.TerminationMessage(p.UID, c.Name, c.Attempt)
 	// An instance that never ran has no log, and its runtime says why it did not.
 	if message != "" || !c.LogTells || c.ExitCode == 0 || c.StartedAt.IsZero() {
 		return message
 	}
-	// A byte more than is wanted tells that there is more.
+	// The extra byte detects truncation.
 	text, err := logfile.Last(m.path(p, c), pod.MessageLogLines, pod.MessageLogBytes+1)
 	if err != nil {
 		return fmt.Sprintf("cannot read the termination message from the log: %v", err)
@@ -122,20 +118,20 @@ func (m *Manager) Remove(uid types.UID, key types.NamespacedName) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if err == nil {
-		delete(m.left, uid)
+		delete(m.pendingRemoval, uid)
 		delete(m.inherited, uid)
 		return
 	}
-	if _, known := m.left[uid]; !known {
+	if _, known := m.pendingRemoval[uid]; !known {
 		klog.ErrorS(err, "Cannot remove the logs of a pod, trying again", "pod", key, "podUID", uid)
 	}
-	m.left[uid] = key
+	m.pendingRemoval[uid] = key
 }
 
 // RetryRemovals removes what could not be removed before.
 func (m *Manager) RetryRemovals() {
 	m.mu.Lock()
-	left := maps.Clone(m.left)
+	left := maps.Clone(m.pendingRemoval)
 	m.mu.Unlock()
 	for uid, key := range left {
 		m.Remove(uid, key)

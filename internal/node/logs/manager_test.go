@@ -20,7 +20,6 @@ import (
 	"nodelet.dev/nodelet/runtime/convert"
 )
 
-// What a container says at its end, by policy, exit code, file and log.
 func TestTerminationMessages(t *testing.T) {
 	dir := t.TempDir()
 	p := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "a", UID: "u"}}
@@ -85,5 +84,5 @@ func TestLeftLogs(t *testing.T) {
 	require.NoError(t, unix.Unmount(busy, 0))
 	m.RetryRemovals()
 	require.NoDirExists(t, filepath.Join(m.dir, "shop_web_u1"))
-	require.Empty(t, m.left)
+	require.Empty(t, m.pendingRemoval)
 }

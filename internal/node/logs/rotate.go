@@ -18,8 +18,8 @@ import (
 	"nodelet.dev/nodelet/internal/telemetry/events"
 )
 
-// failuresToReport is how many times in a row a log cannot be rotated before there is an event: a
-// container that has just ended, which is not known yet, cannot reopen its log either.
+// failuresToReport is the number of consecutive failures before an event. A single one may only mean that the container
+// has just exited.
 const failuresToReport = 2
 
 // Rotator rotates the logs of the containers that run.
@@ -29,19 +29,16 @@ type Rotator struct {
 	events *events.Log
 	reopen func(ctx context.Context, containerID string) error
 
-	// known is what is remembered of the instances that run, by ID. It belongs to the goroutine
-	// of Run.
+	// known is keyed by container ID, and owned by the goroutine of Run.
 	known map[string]logState
 }
 
-// logState is what is remembered of the log of an instance.
 type logState struct {
-	// tidied says that it was brought in order since the agent started.
+	// tidied means that Tidy has succeeded since the agent started.
 	tidied bool
-	// absent says that the runtime was asked to reopen it and there is no file all
-	// the same: some write their logs elsewhere, and are not asked again.
+	// absent means that reopening created no file. Some runtimes log elsewhere, so it is not retried.
 	absent bool
-	// failures is how often in a row it could not be rotated.
+	// failures counts consecutive rotation failures.
 	failures int
 }
 
@@ -75,7 +72,7 @@ func (r *Rotator) Run(ctx context.Context) error {
 	}
 }
 
-// round looks at every log once.
+// round checks every log once.
 func (r *Rotator) round(ctx context.Context, cfg *config.Configuration) {
 	size, rotated := cfg.ContainerLogMaxBytes()
 	logs := r.running()
@@ -101,8 +98,7 @@ func (r *Rotator) round(ctx context.Context, cfg *config.Configuration) {
 	r.known = next
 }
 
-// check rotates one log if that is due. One that is looked at for the first time
-// is brought in order, whatever an agent before this one left.
+// check rotates a log if needed. The first check also finishes any rotation that a previous agent interrupted.
 func (r *Rotator) check(ctx context.Context, l runningLog, policy logfile.Policy, st logState) logState {
 	if st.absent && missing(l.path) {
 		return st
@@ -124,11 +120,11 @@ func (r *Rotator) check(ctx context.Context, l runningLog, policy logfile.Policy
 	return logState{tidied: true, absent: acted && missing(l.path)}
 }
 
-// recordFailure makes an event of what goes on failing.
+// recordFailure records an event for a repeated failure.
 func (r *Rotator) recordFailure(ctx context.Context, l runningLog, st logState, err error) logState {
 	switch pod.ClassOf(err) {
 	case pod.ClassUnavailable, pod.ClassDeadline:
-		return st // that the runtime does not answer is told once, on the node
+		return st // a runtime outage is reported once, as a node event
 	case pod.ClassNotFound:
 		return st // the container is gone, which its worker is about to learn
 	default:
@@ -148,7 +144,7 @@ func missing(path string) bool {
 	return errors.Is(err, fs.ErrNotExist)
 }
 
-// running returns the logs of the containers that run, by what is known of them.
+// running returns the logs of the containers last observed running.
 func (r *Rotator) running() []runningLog {
 	var out []runningLog
 	for _, report := range r.logs.pods.Started() {

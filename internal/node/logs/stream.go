@@ -20,10 +20,10 @@ import (
 	"nodelet.dev/nodelet/internal/podsync"
 )
 
-// nextInstancePoll is how often the next instance of a container is looked for.
+// nextInstancePoll is the polling interval while waiting for a container restart.
 const nextInstancePoll = 250 * time.Millisecond
 
-// Logs finds the log that is meant. An error of the request is a *server.StatusError.
+// Logs resolves a request to a log stream. An invalid request returns an error with an HTTP status.
 func (m *Manager) Logs(q agentapi.LogRequest) (agentapi.LogStream, error) {
 	r, err := m.podOf(q.Namespace, q.Pod, q.Container)
 	if err != nil {
@@ -39,17 +39,16 @@ func (m *Manager) Logs(q agentapi.LogRequest) (agentapi.LogStream, error) {
 	if err != nil {
 		return nil, err
 	}
-	goesOn := q.Options.Follow && q.Restarts
-	if !goesOn && !slices.Contains(logs, attempt) && instanceOver(r, q.Container, attempt) {
+	followRestarts := q.Options.Follow && q.Restarts
+	if !followRestarts && !slices.Contains(logs, attempt) && instanceExited(r, q.Container, attempt) {
 		return nil, agentapi.Refuse(http.StatusBadRequest, "the log of container %q in pod %q is not there any more", q.Container, q.Pod)
 	}
 	return func(ctx context.Context, w io.Writer, flush func() error) error {
-		return l.send(ctx, logfile.NewOutput(w, flush, shownOf(&q.Options, time.Now())), q, attempt, l.file(index, attempt))
+		return l.send(ctx, logfile.NewOutput(w, flush, outputOptions(&q.Options, time.Now())), q, attempt, l.file(index, attempt))
 	}, nil
 }
 
-// podOf returns what is known of a pod that is asked for by name, and of which a
-// container is. The texts are the kubelet's.
+// podOf finds a started pod that has the container. The errors match the kubelet's.
 func (m *Manager) podOf(namespace, name, container string) (podsync.Report, error) {
 	r, started, found := m.pods.Find(types.NamespacedName{Namespace: namespace, Name: name})
 	if !found {
@@ -64,8 +63,7 @@ func (m *Manager) podOf(namespace, name, container string) (podsync.Report, erro
 	return r, nil
 }
 
-// shownOf translates what is wanted of a log.
-func shownOf(o *corev1.PodLogOptions, now time.Time) logfile.Options {
+func outputOptions(o *corev1.PodLogOptions, now time.Time) logfile.Options {
 	out := logfile.Options{Timestamps: o.Timestamps, LimitBytes: -1}
 	if o.LimitBytes != nil {
 		out.LimitBytes = *o.LimitBytes
@@ -124,7 +122,7 @@ func (l podLog) file(index logfile.Index, attempt uint32) string {
 	return l.path(l.pod, pod.Container{Name: l.container, Attempt: attempt})
 }
 
-// send passes on the log of an instance and, if that is wanted, those that follow.
+// send streams the log of an instance and, if requested, those of later restarts.
 func (l podLog) send(ctx context.Context, out *logfile.Output, q agentapi.LogRequest, attempt uint32, file string) error {
 	tail := int64(-1)
 	if q.Options.TailLines != nil {
@@ -153,7 +151,7 @@ func (l podLog) send(ctx context.Context, out *logfile.Output, q agentapi.LogReq
 
 func (l podLog) over(attempt uint32) bool {
 	r, ok := l.pods.Get(l.pod.UID)
-	return !ok || instanceOver(r, l.container, attempt)
+	return !ok || instanceExited(r, l.container, attempt)
 }
 
 // next waits for the log of the next instance; file is empty if there will be none.
@@ -162,8 +160,8 @@ func (l podLog) next(ctx context.Context, attempt uint32) (next uint32, file str
 	defer ticker.Stop()
 	for {
 		r, there := l.pods.Get(l.pod.UID)
-		over := !there || containerOver(r, l.container)
-		// After the look at the pod: an instance that came and went is not missed.
+		over := !there || containerFinished(r, l.container)
+		// List the logs after reading the pod, so that a short-lived instance is not missed.
 		index, err := l.index()
 		if err != nil {
 			return 0, "", err

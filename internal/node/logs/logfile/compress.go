@@ -12,12 +12,11 @@ import (
 	"github.com/klauspost/compress/gzip"
 )
 
-// copyBytes is how much is compressed between two looks at whether to stop.
+// copyBytes is the amount compressed between cancellation checks.
 const copyBytes = 256 << 10
 
-// compress puts the compressed form of a segment in its place. The file gets its
-// name when it is whole and on disk, and only then the segment goes: at no moment
-// is there less than one of them.
+// compress replaces a segment with its gzip file. The original is removed only after that is synced and renamed, so a
+// complete copy always exists.
 func (r *Rotator) compress(ctx context.Context, path string) error {
 	temp, final := path+tempSuffix, path+gzipSuffix
 	err := compressTo(ctx, path, temp)
@@ -40,8 +39,7 @@ func (r *Rotator) compress(ctx context.Context, path string) error {
 	return r.done("removed")
 }
 
-// compressTo writes the compressed form of a file. It keeps mode and time,
-// by which log collectors go.
+// compressTo preserves the mode and mtime, which log collectors rely on.
 func compressTo(ctx context.Context, path, temp string) (err error) {
 	in, err := open(path)
 	if err != nil {
@@ -67,15 +65,14 @@ func compressTo(ctx context.Context, path, temp string) (err error) {
 			return err
 		}
 	}
-	if err := errors.Join(z.Close(), likeness(out, info)); err != nil {
+	if err := errors.Join(z.Close(), copyModeAndTime(out, info)); err != nil {
 		return err
 	}
 	return out.Sync()
 }
 
-// likeness gives a file mode and time of another one.
-func likeness(f *os.File, info os.FileInfo) error {
-	open := "/proc/self/fd/" + strconv.FormatUint(uint64(f.Fd()), 10) // whatever its name leads to by now
+func copyModeAndTime(f *os.File, info os.FileInfo) error {
+	open := "/proc/self/fd/" + strconv.FormatUint(uint64(f.Fd()), 10) // unaffected by renames
 	return errors.Join(f.Chmod(info.Mode().Perm()), os.Chtimes(open, info.ModTime(), info.ModTime()))
 }
 

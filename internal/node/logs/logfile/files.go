@@ -32,7 +32,7 @@ func openDir(dir string) (*os.File, error) {
 	return at, err
 }
 
-// makeDir is openDir that makes what is missing. Log collectors need not be root.
+// makeDir creates a container's log directory, readable by non-root log collectors.
 func makeDir(dir string) error {
 	ofPod := filepath.Dir(dir)
 	top := filepath.Dir(ofPod)
@@ -52,8 +52,8 @@ func makeDir(dir string) error {
 	return at.Close()
 }
 
-// in calls f with the open directory of a file and the name of the file there.
-func in(op, path string, f func(dir int, name string) error) error {
+// withParentDir calls f with the open directory of a file and the name of the file there.
+func withParentDir(op, path string, f func(dir int, name string) error) error {
 	dir, err := openDir(filepath.Dir(path))
 	if err != nil {
 		return err
@@ -85,13 +85,13 @@ func open(path string) (*os.File, error) {
 	return f, nil
 }
 
-// create makes a file that is not there.
+// create fails if the file exists.
 func create(path string, mode fs.FileMode) (*os.File, error) {
 	return openFile(path, unix.O_CREAT|unix.O_EXCL|unix.O_WRONLY, uint32(mode.Perm()))
 }
 
 func openFile(path string, flags int, mode uint32) (f *os.File, err error) {
-	err = in("open", path, func(dir int, name string) error {
+	err = withParentDir("open", path, func(dir int, name string) error {
 		fd, err := unix.Openat(dir, name, flags|unix.O_NOFOLLOW|unix.O_CLOEXEC, mode)
 		if err == nil {
 			f = os.NewFile(uintptr(fd), path)
@@ -101,8 +101,7 @@ func openFile(path string, flags int, mode uint32) (f *os.File, err error) {
 	return f, err
 }
 
-// look tells of a file, or of the link that is in its place.
-func look(path string) (fs.FileInfo, error) {
+func lstat(path string) (fs.FileInfo, error) {
 	f, err := openFile(path, unix.O_PATH, 0)
 	if err != nil {
 		return nil, err
@@ -113,7 +112,7 @@ func look(path string) (fs.FileInfo, error) {
 
 // remove removes a file. One that is gone is no error.
 func remove(path string) error {
-	err := in("remove", path, func(dir int, name string) error { return unix.Unlinkat(dir, name, 0) })
+	err := withParentDir("remove", path, func(dir int, name string) error { return unix.Unlinkat(dir, name, 0) })
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
@@ -122,7 +121,7 @@ func remove(path string) error {
 
 // rename gives a file another name in its directory.
 func rename(from, to string, flags uint) error {
-	return in("rename", from, func(dir int, name string) error {
+	return withParentDir("rename", from, func(dir int, name string) error {
 		return unix.Renameat2(dir, name, dir, filepath.Base(to), flags)
 	})
 }

@@ -10,8 +10,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// TestLinksInPlaceOfLogs: a pod that can write to the directory of logs leads the agent, which
-// is root, to no other file: neither to show one nor to write it.
+// Symlinks created by a pod must not make the agent read or write other files.
 func TestLinksInPlaceOfLogs(t *testing.T) {
 	secret := filepath.Join(t.TempDir(), "secret")
 	require.NoError(t, os.WriteFile(secret, []byte(strings.Repeat("x", 200)), 0o600))
@@ -44,7 +43,7 @@ func TestLinksInPlaceOfLogs(t *testing.T) {
 		for i := range 2 {
 			c.write(10)
 			r := c.rotator(at(i))
-			r.reached = func(step string) error {
+			r.afterStep = func(step string) error {
 				if temp := c.path + ".20260203-040500" + tempSuffix; i == 1 && step == "expired" {
 					return os.Symlink(secret, temp)
 				}

@@ -8,36 +8,33 @@ import (
 	"time"
 )
 
-// pollTime is how often a log is looked at when nothing told of a change: file
-// systems need not tell, and the end of an instance does not show in its files.
+// pollTime is the fallback polling interval. Not all file systems support inotify, and a container exit changes no
+// file.
 const pollTime = 500 * time.Millisecond
 
-// Read passes on the last lines of the log whose current file is path, as it is
-// now. A negative tail means all. A log of which nothing is left is an error that
-// is fs.ErrNotExist.
+// Read writes the last tail lines of the log at path, or all if tail is negative. It returns fs.ErrNotExist if there is
+// no segment.
 func Read(out *Output, path string, tail int64) error {
-	out.instance()
+	out.beginInstance()
 	r := &reader{path: path}
 	defer r.close()
 	if err := r.open(tail, out); err != nil {
 		return err
 	}
-	return finished(errors.Join(r.finish(out, time.Now()), out.Flush()))
+	return ignoreLimit(errors.Join(r.finish(out, time.Now()), out.Flush()))
 }
 
-// Follow is Read that goes on as the log grows, until ended reports that the
-// instance has written all that it will write. It is asked often. A log that is
-// not there yet is waited for. changes tells when to look again, beside every
-// half second.
+// Follow is like Read, but waits for the log to appear and streams it until ended, which is polled, returns true. It
+// reads on each signal from changes, and every pollTime.
 func Follow(ctx context.Context, out *Output, path string, tail int64, changes <-chan struct{}, ended func() bool) error {
-	out.instance()
+	out.beginInstance()
 	r := &reader{path: path}
 	defer r.close()
 	if err := r.open(tail, out); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
 	for {
-		// In this order: what was written before the end is there then.
+		// Check before reading, so that the final read sees all output.
 		over := ended()
 		var err error
 		if over {
@@ -46,7 +43,7 @@ func Follow(ctx context.Context, out *Output, path string, tail int64, changes <
 			err = r.copy(out, true, time.Now())
 		}
 		if err != nil || over {
-			return finished(errors.Join(err, out.Flush()))
+			return ignoreLimit(errors.Join(err, out.Flush()))
 		}
 		if err := out.Flush(); err != nil {
 			return err
@@ -64,7 +61,7 @@ func Follow(ctx context.Context, out *Output, path string, tail int64, changes <
 	}
 }
 
-// open puts the reader where the wanted part begins.
+// open seeks to the start of the requested range.
 func (r *reader) open(tail int64, out *Output) error {
 	all, err := segments(r.path)
 	if err != nil {
@@ -76,7 +73,7 @@ func (r *reader) open(tail int64, out *Output) error {
 	return r.seek(tail, out.o)
 }
 
-// finish passes on what is left.
+// finish writes the remaining lines.
 func (r *reader) finish(out *Output, now time.Time) error {
 	if err := r.copy(out, false, now); err != nil {
 		return err
@@ -84,8 +81,8 @@ func (r *reader) finish(out *Output, now time.Time) error {
 	return r.end(out)
 }
 
-// finished turns the end that was asked for into none.
-func finished(err error) error {
+// ignoreLimit treats reaching LimitBytes as success.
+func ignoreLimit(err error) error {
 	if errors.Is(err, errLimit) {
 		return nil
 	}

@@ -15,8 +15,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// container is a runtime that writes the log of one container: it holds its file
-// open, whatever that is called, until it is told to open the log anew.
+// container fakes a runtime that keeps its log file open until Reopen.
 type container struct {
 	testing.TB
 	path string
@@ -24,8 +23,8 @@ type container struct {
 	mu   sync.Mutex // guards what follows
 	file *os.File
 	next int
-	deny error // what Reopen answers
-	late bool  // Reopen answers with deny and opens the log all the same
+	deny error // returned by Reopen
+	late bool  // Reopen takes effect despite returning deny
 }
 
 func newContainer(t *testing.T) *container {
@@ -89,7 +88,7 @@ func raw(n int) string {
 	return fmt.Sprintf("%s %s F line %d\n", stamp, stream, n)
 }
 
-// lines is what a reader shows of the lines from one number to before another.
+// lines returns the expected output for a half-open range of line numbers.
 func lines(from, to int) string {
 	var b strings.Builder
 	for n := from; n < to; n++ {

@@ -1,9 +1,7 @@
 package logfile
 
-// Last returns the end of the log whose current file is path: what it shows of
-// its last lines, and at most limit bytes of that. Of a line that is longer than
-// that no more is held in memory. A log of which nothing is left is an error that
-// is fs.ErrNotExist.
+// Last returns at most the final limit bytes of a log's last lines, using bounded memory. It returns fs.ErrNotExist if
+// there is no segment.
 func Last(path string, lines int64, limit int) (string, error) {
 	keep := &lastBytes{limit: limit}
 	err := Read(NewOutput(keep, nil, Options{LimitBytes: -1}), path, lines)
@@ -13,7 +11,7 @@ func Last(path string, lines int64, limit int) (string, error) {
 // lastBytes keeps the end of what is written to it.
 type lastBytes struct {
 	limit int
-	held  []byte // the end of it is what counts
+	held  []byte // only the last limit bytes are used
 }
 
 func (l *lastBytes) Write(p []byte) (int, error) {

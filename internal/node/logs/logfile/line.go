@@ -11,24 +11,20 @@ const (
 	Stderr = "stderr"
 )
 
-// chunkBytes is the longest piece of a line that is held in memory; the rest of a
-// longer line is passed on as it comes. The runtimes cut lines at 16 KiB unless
-// they are told otherwise.
+// chunkBytes limits the buffering of a line; longer ones are streamed in chunks. Runtimes split lines at 16 KiB by
+// default.
 const chunkBytes = 64 << 10
 
 // line is one line of a log file, or a piece of one that is too long.
 type line struct {
 	stamp  []byte // as written
 	stream []byte
-	// partial says that the container's line goes on in the file's next line, or
-	// that the file's line goes on in the next piece.
+	// partial means that the line continues in the next CRI record or chunk.
 	partial bool
 	content []byte
 }
 
-// parse takes a line of a log file apart. What is not one, such as what a
-// power cut left, comes out as it is, without a time: it is better shown than
-// hidden.
+// parse decodes a CRI log line. A malformed one, as after a power failure, is returned verbatim without a timestamp.
 func parse(raw []byte) line {
 	raw = bytes.TrimLeft(raw, "\x00") // of blocks that never reached the disk
 	stamp, rest, ok := bytes.Cut(raw, []byte{' '})
@@ -47,7 +43,7 @@ func parse(raw []byte) line {
 	return line{stamp: stamp, stream: stream, partial: part, content: content}
 }
 
-// looksLikeTime is a quick look: most readers never need the time itself.
+// looksLikeTime avoids parsing the timestamp, which most readers do not need.
 func looksLikeTime(stamp []byte) bool {
 	return len(stamp) >= len("2006-01-02T15:04:05Z") && stamp[4] == '-' && stamp[10] == 'T'
 }
@@ -59,12 +55,11 @@ func (l *line) time() (time.Time, bool) {
 
 // splitter cuts what is read from one segment into lines. The zero value is ready.
 type splitter struct {
-	held []byte // the beginning of a line that is not all there yet
-	// inside says that a piece of a line that is too long was passed on, and of
-	// which it is a piece.
-	inside bool
-	long   line
-	buffer []byte // of copy
+	held []byte // an incomplete line
+	// midLine means that part of an oversized line was emitted; long holds its header.
+	midLine bool
+	long    line
+	buffer  []byte // of copy
 }
 
 // feed cuts data into lines, which are valid during the call only.
@@ -85,7 +80,7 @@ func (s *splitter) feed(data []byte, each func(line) error) error {
 		}
 		data = data[end+1:]
 		err := each(s.parse(raw))
-		s.held, s.inside = s.held[:0], false
+		s.held, s.midLine = s.held[:0], false
 		if err != nil {
 			return err
 		}
@@ -93,9 +88,9 @@ func (s *splitter) feed(data []byte, each func(line) error) error {
 	return nil
 }
 
-// parse takes apart a line, or the last piece of one.
+// parse decodes a line or its final chunk.
 func (s *splitter) parse(raw []byte) line {
-	if !s.inside {
+	if !s.midLine {
 		return parse(raw)
 	}
 	last := s.long
@@ -103,11 +98,11 @@ func (s *splitter) parse(raw []byte) line {
 	return last
 }
 
-// piece passes on what is held of a line that is too long.
+// piece emits the buffered chunk of an oversized line.
 func (s *splitter) piece(each func(line) error) error {
 	l := s.parse(s.held)
-	if !s.inside {
-		s.inside = true
+	if !s.midLine {
+		s.midLine = true
 		s.long = line{stamp: bytes.Clone(l.stamp), stream: bytes.Clone(l.stream), partial: l.partial}
 	}
 	l.partial = true
@@ -116,7 +111,7 @@ func (s *splitter) piece(each func(line) error) error {
 	return err
 }
 
-// end passes on a last line that was cut off: nothing more will come.
+// end emits an unterminated final line.
 func (s *splitter) end(each func(line) error) error {
 	if len(s.held) == 0 {
 		return nil

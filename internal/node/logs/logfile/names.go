@@ -13,8 +13,7 @@ import (
 	"time"
 )
 
-// How files are called. The layout is the kubelet's, so that what one of the two
-// left is understood by the other.
+// File names are compatible with the kubelet's.
 const (
 	currentSuffix = ".log"
 	gzipSuffix    = ".gz"
@@ -69,17 +68,14 @@ func Remove(dir string, attempt uint32) error {
 // segment is one file of a log.
 type segment struct {
 	path string
-	// timestamp is when it was rotated away, empty for the current file. Segments are
-	// ordered by it.
+	// stamp is the rotation time and sort key. It is empty for the current file.
 	stamp string
 	gzip  bool
 }
 
 func (s segment) current() bool { return s.stamp == "" }
 
-// segments returns the segments of the log whose current file is path, the oldest
-// first. A segment of which the compressed form is there too is listed as it was
-// before.
+// segments lists a log's segments, oldest first. If one exists in both forms, the uncompressed file is listed.
 func segments(path string) ([]segment, error) {
 	dir, base := filepath.Split(path)
 	names, err := list(dir)
@@ -114,8 +110,7 @@ func parseRotated(base, name string) (stamp string, compressed, ok bool) {
 	return stamp, compressed, err == nil
 }
 
-// belongs reports whether a file was rotated away from the log called base, or is
-// what a rotation left unfinished.
+// belongs reports whether name is a rotated segment or temporary file of the log base.
 func belongs(base, name string) bool {
 	_, _, ok := parseRotated(base, name)
 	return ok || unfinished(base, name)
@@ -125,9 +120,7 @@ func unfinished(base, name string) bool {
 	return strings.HasPrefix(name, base+".") && strings.HasSuffix(name, tempSuffix)
 }
 
-// nextStamp returns the timestamp of a rotation: the present second, or a later one
-// so that it comes after all that are there. Two rotations in one second get two
-// names, and a clock that was put back does not turn the order round.
+// nextStamp returns a timestamp later than all existing ones, even within one second or after a backward clock step.
 func nextStamp(rotated []segment, now time.Time) string {
 	stamp := now.UTC().Format(stampLayout)
 	if len(rotated) == 0 || rotated[len(rotated)-1].stamp < stamp {
@@ -135,7 +128,7 @@ func nextStamp(rotated []segment, now time.Time) string {
 	}
 	newest, err := time.Parse(stampLayout, rotated[len(rotated)-1].stamp)
 	if err != nil {
-		return stamp // parseRotated let none through that is not one
+		return stamp // unreachable: parseRotated validated it
 	}
 	return newest.Add(time.Second).Format(stampLayout)
 }

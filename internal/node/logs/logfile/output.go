@@ -8,10 +8,10 @@ import (
 	"time"
 )
 
-// stampOut is how times are shown: all of one width.
+// stampOut is the fixed-width output timestamp format.
 const stampOut = "2006-01-02T15:04:05.000000000Z07:00"
 
-// Options say what is shown of a log.
+// Options filter and format log output.
 type Options struct {
 	// Since leaves out what is older.
 	Since time.Time
@@ -23,24 +23,23 @@ type Options struct {
 	LimitBytes int64
 }
 
-// errLimit says that as much was written as was asked for.
+// errLimit means that LimitBytes was reached.
 var errLimit = errors.New("the limit is reached")
 
-// Output is where lines go. It belongs to one goroutine.
+// Output filters and writes log lines. It is not safe for concurrent use.
 type Output struct {
 	o     Options
 	w     *bufio.Writer
 	flush func() error
 	left  int64 // bytes, if there is a limit
-	// inside says that the last thing written did not end a line.
-	inside bool
-	newest time.Time // of the lines seen, for lines without a time
-	// broken says that this was the last line of an instance, which none will end.
-	broken bool
+	// midLine means that the last write did not end a line.
+	midLine bool
+	newest  time.Time // of the lines seen, for lines without a time
+	// needsNewline means that the previous instance left its last line unterminated.
+	needsNewline bool
 }
 
-// NewOutput returns an output to w. flush, if given, is called when all that
-// there is was written to w.
+// NewOutput returns an Output that writes to w. The optional flush is called by Flush.
 func NewOutput(w io.Writer, flush func() error, o Options) *Output {
 	return &Output{o: o, w: bufio.NewWriterSize(w, chunkBytes), flush: flush, left: o.LimitBytes}
 }
@@ -48,11 +47,10 @@ func NewOutput(w io.Writer, flush func() error, o Options) *Output {
 // Full reports whether the limit is reached.
 func (o *Output) Full() bool { return o.o.LimitBytes >= 0 && o.left <= 0 }
 
-// instance says that what follows is the log of another instance.
-func (o *Output) instance() { o.broken, o.inside = o.broken || o.inside, false }
+// beginInstance marks the start of another instance's log.
+func (o *Output) beginInstance() { o.needsNewline, o.midLine = o.needsNewline || o.midLine, false }
 
-// line writes what is wanted of a line. Pieces of a line are joined as they come,
-// as `kubectl logs` does.
+// line filters and writes a line. Partial lines are joined, as by `kubectl logs`.
 func (o *Output) line(l line) error {
 	if o.o.Stream != "" && string(l.stream) != o.o.Stream {
 		return nil
@@ -69,18 +67,18 @@ func (o *Output) line(l line) error {
 			return nil
 		}
 	}
-	if o.broken {
-		o.broken = false
+	if o.needsNewline {
+		o.needsNewline = false
 		if err := o.write([]byte{'\n'}); err != nil {
 			return err
 		}
 	}
-	if o.o.Timestamps && !o.inside && !at.IsZero() {
+	if o.o.Timestamps && !o.midLine && !at.IsZero() {
 		if err := o.write([]byte(at.Format(stampOut) + " ")); err != nil {
 			return err
 		}
 	}
-	o.inside = l.partial
+	o.midLine = l.partial
 	if err := o.write(l.content); err != nil || l.partial {
 		return err
 	}
@@ -95,7 +93,7 @@ func (o *Output) write(p []byte) error {
 		o.left -= int64(len(p))
 	}
 	if _, err := o.w.Write(p); err != nil {
-		return fmt.Errorf("cannot pass on the log: %w", err)
+		return fmt.Errorf("cannot send the log: %w", err)
 	}
 	if o.Full() {
 		return errLimit
@@ -103,14 +101,14 @@ func (o *Output) write(p []byte) error {
 	return nil
 }
 
-// Flush passes on what was written so far.
+// Flush sends the buffered output.
 func (o *Output) Flush() error {
 	err := o.w.Flush()
 	if err == nil && o.flush != nil {
 		err = o.flush()
 	}
 	if err != nil {
-		return fmt.Errorf("cannot pass on the log: %w", err)
+		return fmt.Errorf("cannot send the log: %w", err)
 	}
 	return nil
 }

@@ -18,7 +18,7 @@ import (
 	"nodelet.dev/nodelet/internal/host"
 )
 
-// naive is what is to be shown of the first total numbered lines.
+// naive is the reference implementation.
 func naive(total int, tail int64, o Options) string {
 	var all []string
 	for n := range total {
@@ -53,9 +53,8 @@ func naive(total int, tail int64, o Options) string {
 	return text
 }
 
-// TestReadAsTold compares what is shown of logs of several segments with what a
-// simple program would show that has all lines in memory.
-func TestReadAsTold(t *testing.T) {
+// Reads across segments match an in-memory reference implementation.
+func TestReadMatchesReference(t *testing.T) {
 	for seed := range uint64(300) {
 		random := rand.New(rand.NewPCG(seed, 7)) //nolint:gosec // a seed that can be replayed
 		c := newContainer(t)
@@ -116,19 +115,19 @@ func TestOddLines(t *testing.T) {
 		raw, want string
 		o         Options
 	}{
-		"no content":                       {stamp + "stdout F \n" + stamp + "stderr F\n", "\n\n", Options{}},
-		"content with spaces":              {stamp + "stdout F  a  b \n", " a  b \n", Options{}},
-		"tags of the future":               {stamp + "stdout P:x a\n" + stamp + "stdout F:y:z b\n", "ab\n", Options{}},
-		"one time for one line":            {stamp + "stdout P a\n" + stamp + "stdout F b\n", "2026-01-02T03:04:05.500000000Z ab\n", Options{Timestamps: true}},
-		"a line that is not one":           {"hello\n", "hello\n", Options{}},
-		"zeros of a power cut":             {stamp + "stdout F a\n" + strings.Repeat("\x00", 500) + stamp + "stdout F b\n", "a\nb\n", Options{}},
-		"cut off in the middle":            {stamp + "stdout F a\n" + stamp + "stdout F b", "a\nb\n", Options{}},
-		"longer than the memory for it":    {stamp + "stdout F " + long + "\n" + stamp + "stdout F b\n", long + "\nb\n", Options{}},
-		"longer, of the other stream":      {stamp + "stderr F " + long + "\n" + stamp + "stdout F b\n", "b\n", Options{Stream: Stdout}},
-		"longer, in parts":                 {stamp + "stdout P " + long + "\n" + stamp + "stdout F b\n", long + "b\n", Options{}},
-		"a limit in the middle of a line":  {stamp + "stdout F abcdef\n", "abc", Options{LimitBytes: 3}},
-		"a limit at the end of a line":     {stamp + "stdout F ab\n" + stamp + "stdout F cd\n", "ab\n", Options{LimitBytes: 3}},
-		"without time it is as old as the": {stamp + "stdout F a\nhello\n", "a\nhello\n", Options{Since: time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)}},
+		"no content":                      {stamp + "stdout F \n" + stamp + "stderr F\n", "\n\n", Options{}},
+		"content with spaces":             {stamp + "stdout F  a  b \n", " a  b \n", Options{}},
+		"tags of the future":              {stamp + "stdout P:x a\n" + stamp + "stdout F:y:z b\n", "ab\n", Options{}},
+		"one time for one line":           {stamp + "stdout P a\n" + stamp + "stdout F b\n", "2026-01-02T03:04:05.500000000Z ab\n", Options{Timestamps: true}},
+		"malformed line":                  {"hello\n", "hello\n", Options{}},
+		"zeros of a power cut":            {stamp + "stdout F a\n" + strings.Repeat("\x00", 500) + stamp + "stdout F b\n", "a\nb\n", Options{}},
+		"cut off in the middle":           {stamp + "stdout F a\n" + stamp + "stdout F b", "a\nb\n", Options{}},
+		"longer than the buffer":          {stamp + "stdout F " + long + "\n" + stamp + "stdout F b\n", long + "\nb\n", Options{}},
+		"longer, of the other stream":     {stamp + "stderr F " + long + "\n" + stamp + "stdout F b\n", "b\n", Options{Stream: Stdout}},
+		"longer, in parts":                {stamp + "stdout P " + long + "\n" + stamp + "stdout F b\n", long + "b\n", Options{}},
+		"a limit in the middle of a line": {stamp + "stdout F abcdef\n", "abc", Options{LimitBytes: 3}},
+		"a limit at the end of a line":    {stamp + "stdout F ab\n" + stamp + "stdout F cd\n", "ab\n", Options{LimitBytes: 3}},
+		"inherits the previous timestamp": {stamp + "stdout F a\nhello\n", "a\nhello\n", Options{Since: time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			c := newContainer(t)
@@ -139,8 +138,7 @@ func TestOddLines(t *testing.T) {
 	}
 }
 
-// TestUnfinishedLine: a container may end without ending its last line. That is a line all
-// the same, and no other instance goes on with it.
+// An unterminated last line counts as a line, and is not joined with the next instance's output.
 func TestUnfinishedLine(t *testing.T) {
 	const stamp = "2026-01-02T03:04:05.5Z "
 	c := newContainer(t)
@@ -235,7 +233,7 @@ func TestFollowAcrossRotations(t *testing.T) {
 		r := c.rotator(time.Now())
 		r.Policy = Policy{MaxBytes: 1000, MaxFiles: 10_000}
 		if rotations%3 == 0 {
-			r.reached = func(string) error { c.write(7); return nil }
+			r.afterStep = func(string) error { c.write(7); return nil }
 		}
 		_, err := r.Check(t.Context(), c.path)
 		require.NoError(t, err)
@@ -245,8 +243,7 @@ func TestFollowAcrossRotations(t *testing.T) {
 	require.Equal(t, lines(0, c.next), shown.String())
 }
 
-// TestFollowSlowly: a reader that stands still while its segment is renamed,
-// compressed and followed by others takes up where it was.
+// A stalled reader resumes after its segment was rotated and compressed.
 func TestFollowSlowly(t *testing.T) {
 	c := newContainer(t)
 	c.write(10)
@@ -280,7 +277,7 @@ func TestFollowSlowlyFromTheStart(t *testing.T) {
 		require.NoError(t, err)
 		if i == 0 {
 			require.NoError(t, r.copy(out, true, time.Now()))
-			require.Equal(t, c.path, r.at.seg.path)
+			require.Equal(t, c.path, r.current.seg.path)
 		}
 	}
 	c.write(1)
@@ -307,7 +304,7 @@ func TestFollowTooSlowly(t *testing.T) {
 	c.write(1)
 	require.NoError(t, r.finish(out, time.Now()))
 	require.NoError(t, out.Flush())
-	require.Equal(t, lines(0, 20)+lines(50, 91), b.String(), "what it had open and what is left")
+	require.Equal(t, lines(0, 20)+lines(50, 91), b.String(), "the open segment and the remaining ones")
 }
 
 // TestLateLines: the runtime goes on writing to the old file for a moment after
@@ -348,7 +345,7 @@ func TestFollow(t *testing.T) {
 		eventually(t, "the lines", func() bool { return shown.String() == lines(0, 5) })
 		end()
 	})
-	t.Run("a name that goes back", func(t *testing.T) {
+	t.Run("a reverted rotation", func(t *testing.T) {
 		c := newContainer(t)
 		shown, end := followed(t, c, -1)
 		c.write(5)
@@ -359,7 +356,7 @@ func TestFollow(t *testing.T) {
 		eventually(t, "the others", func() bool { return shown.String() == lines(0, 10) })
 		end()
 	})
-	t.Run("a file that somebody empties", func(t *testing.T) {
+	t.Run("a truncated file", func(t *testing.T) {
 		c := newContainer(t)
 		shown, end := followed(t, c, -1)
 		c.write(5)
@@ -369,7 +366,7 @@ func TestFollow(t *testing.T) {
 		eventually(t, "the others", func() bool { return shown.String() == lines(0, 7) })
 		end()
 	})
-	t.Run("it ends with its reader", func(t *testing.T) {
+	t.Run("cancellation", func(t *testing.T) {
 		c := newContainer(t)
 		ctx, cancel := context.WithCancel(t.Context())
 		ended := make(chan error, 1)

@@ -16,14 +16,11 @@ import (
 
 // Bounds of the changeover from one segment to the next.
 const (
-	// settlePoll is how often to look whether a renamed segment is still written
-	// to, and settleTime how long to wait for that at most: the runtime makes the
-	// new file before it has emptied its buffers into the old one, and the last line
-	// of that may go on in the new one.
+	// A rotated segment is polled for writers every settlePoll, for up to settleTime. The runtime creates the new file
+	// before flushing the old one, and a line may span both.
 	settlePoll = 50 * time.Millisecond
 	settleTime = 5 * time.Second
-	// lingerTime is how long the old one is looked at all the same: nothing is lost
-	// where the runtime took longer than that.
+	// lingerTime is how long the old segment is still read after that, in case the runtime is slower.
 	lingerTime = 5 * time.Second
 	// openTries is how often to look for a segment that was renamed in between.
 	openTries = 20
@@ -32,11 +29,10 @@ const (
 // reader reads the log of one instance, in order, from segment to segment. It
 // belongs to one goroutine.
 type reader struct {
-	path string         // of the current file
-	at   *segmentReader // nil before the first segment is there
-	old  *segmentReader // a segment that is read to its end, which may still grow
-	// oldUntil is until when old is looked at, and settled since when the end of at
-	// has been reached while there is a next segment.
+	path    string         // of the current file
+	current *segmentReader // nil before the first segment is there
+	old     *segmentReader // a segment that is read to its end, which may still grow
+	// oldUntil is when old is closed. settled is when the reader first reached EOF with a next segment available.
 	oldUntil time.Time
 	settled  time.Time
 }
@@ -46,7 +42,7 @@ type segmentReader struct {
 	file *os.File
 	in   io.Reader
 	info os.FileInfo
-	// seg is what the segment was called when it was opened or last looked for.
+	// seg is the segment's last known name.
 	seg    segment
 	offset int64 // of what was read, in a plain segment
 	skip   int64 // how many lines are left out first
@@ -55,7 +51,7 @@ type segmentReader struct {
 	stream string
 }
 
-func openTape(s segment) (*segmentReader, error) {
+func openSegment(s segment) (*segmentReader, error) {
 	f, err := open(s.path)
 	if err != nil {
 		return nil, err
@@ -70,9 +66,8 @@ func openTape(s segment) (*segmentReader, error) {
 	return t, nil
 }
 
-// beginning returns how a plain segment begins: the time of its first line, to
-// the nanosecond, is in it.
-func beginning(f io.ReaderAt) ([]byte, error) {
+// readHead returns the first bytes of an uncompressed segment, whose nanosecond timestamp identifies it.
+func readHead(f io.ReaderAt) ([]byte, error) {
 	head := make([]byte, headBytes)
 	n, err := f.ReadAt(head, 0)
 	if errors.Is(err, io.EOF) {
@@ -81,7 +76,7 @@ func beginning(f io.ReaderAt) ([]byte, error) {
 	return head[:n], err
 }
 
-// copy passes on what there is now.
+// copy writes the lines up to EOF.
 func (t *segmentReader) copy(out *Output) error {
 	return t.split.copy(countedReader{t}, func(l line) error {
 		if t.skip > 0 {
@@ -94,7 +89,7 @@ func (t *segmentReader) copy(out *Output) error {
 	})
 }
 
-// countedReader keeps the offset of a tape.
+// countedReader tracks the offset of a segmentReader.
 type countedReader struct{ t *segmentReader }
 
 func (c countedReader) Read(p []byte) (int, error) {
@@ -103,7 +98,7 @@ func (c countedReader) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// rewind starts over with a file that became shorter: somebody emptied it.
+// rewind restarts from the beginning of a truncated file.
 func (t *segmentReader) rewind() error {
 	info, err := t.file.Stat()
 	if err != nil || t.seg.gzip || info.Size() >= t.offset {
@@ -115,30 +110,29 @@ func (t *segmentReader) rewind() error {
 }
 
 func (r *reader) close() {
-	for _, t := range []*segmentReader{r.at, r.old} {
+	for _, t := range []*segmentReader{r.current, r.old} {
 		if t != nil {
 			_ = t.file.Close() // it was only read
 		}
 	}
-	r.at, r.old = nil, nil
+	r.current, r.old = nil, nil
 }
 
-// copy passes on all that there is now, through all segments. live says that the
-// instance may still write: then the newest segment is not left for good before
-// its end is certain.
+// copy writes the available lines of all segments. If live, it waits for writes to a just-rotated segment before
+// advancing.
 func (r *reader) copy(out *Output, live bool, now time.Time) error {
 	for {
 		if err := r.copyOld(out, now); err != nil {
 			return err
 		}
-		if r.at == nil {
+		if r.current == nil {
 			next, err := r.next("")
 			if err != nil || next == nil {
 				return err
 			}
-			r.at = next
+			r.current = next
 		}
-		if err := r.at.copy(out); err != nil {
+		if err := r.current.copy(out); err != nil {
 			return err
 		}
 		moved, err := r.move(out, live, now)
@@ -148,9 +142,9 @@ func (r *reader) copy(out *Output, live bool, now time.Time) error {
 	}
 }
 
-// end passes on what is left when nothing more will be written.
+// end flushes unterminated lines.
 func (r *reader) end(out *Output) error {
-	for _, t := range []*segmentReader{r.old, r.at} {
+	for _, t := range []*segmentReader{r.old, r.current} {
 		if t == nil {
 			continue
 		}
@@ -189,20 +183,20 @@ func (r *reader) dropOld(out *Output) error {
 func (r *reader) move(out *Output, live bool, now time.Time) (bool, error) {
 	renamed, err := r.locate()
 	if err != nil || !renamed {
-		return false, errors.Join(err, r.at.rewind())
+		return false, errors.Join(err, r.current.rewind())
 	}
-	next, err := r.next(r.at.seg.stamp)
+	next, err := r.next(r.current.seg.stamp)
 	if err != nil || next == nil {
 		return false, err
 	}
 	if r.settled.IsZero() {
 		r.settled = now
 	}
-	// A segment that is not followed by the current file was done with long ago.
-	writing, _ := readlimit.BeingWritten(r.at.file)
-	writing = writing && live && next.seg.current() && !r.at.seg.gzip
-	// What was written since the last look; when nobody writes, that is all.
-	if err := r.at.copy(out); err != nil {
+	// Only the newest rotated segment can still have a writer.
+	writing, _ := readlimit.BeingWritten(r.current.file)
+	writing = writing && live && next.seg.current() && !r.current.seg.gzip
+	// Read any new data, which is final if there is no writer.
+	if err := r.current.copy(out); err != nil {
 		return false, errors.Join(err, next.file.Close())
 	}
 	if writing && now.Sub(r.settled) < settleTime {
@@ -211,15 +205,14 @@ func (r *reader) move(out *Output, live bool, now time.Time) (bool, error) {
 	if err := r.dropOld(out); err != nil {
 		return false, errors.Join(err, next.file.Close())
 	}
-	r.old, r.oldUntil = r.at, now.Add(lingerTime)
-	r.at, r.settled = next, time.Time{}
+	r.old, r.oldUntil = r.current, now.Add(lingerTime)
+	r.current, r.settled = next, time.Time{}
 	return true, nil
 }
 
-// locate finds out what the segment that is being read is called now, and reports
-// whether it is one that was rotated away.
+// locate updates the open segment's name, and reports whether it was rotated.
 func (r *reader) locate() (renamed bool, err error) {
-	t := r.at
+	t := r.current
 	if t.seg.gzip {
 		return true, nil
 	}
@@ -236,7 +229,7 @@ func (r *reader) locate() (renamed bool, err error) {
 			}
 		}
 		// It may have been empty when it was opened, so how it begins is read now.
-		first, err := beginning(t.file)
+		first, err := readHead(t.file)
 		if err != nil {
 			return false, fmt.Errorf("cannot read the log %s: %w", t.seg.path, err)
 		}
@@ -247,17 +240,16 @@ func (r *reader) locate() (renamed bool, err error) {
 			}
 		}
 	}
-	return true, r.pass(t)
+	return true, r.placeRemoved(t)
 }
 
-// pass gives a segment that is gone, since too many came after it, the place that
-// it had: before those that begin later.
-func (r *reader) pass(t *segmentReader) error {
+// placeRemoved infers the position of a deleted segment from its first timestamp.
+func (r *reader) placeRemoved(t *segmentReader) error {
 	all, err := segments(r.path)
 	if err != nil {
 		return err
 	}
-	head, err := beginning(t.file)
+	head, err := readHead(t.file)
 	if err != nil {
 		return fmt.Errorf("cannot read the log %s: %w", t.seg.path, err)
 	}
@@ -286,15 +278,14 @@ func (r *reader) next(after string) (*segmentReader, error) {
 		if !ok {
 			return nil, nil //nolint:nilnil // none is a result
 		}
-		t, err := openTape(s)
+		t, err := openSegment(s)
 		if errors.Is(err, fs.ErrNotExist) {
 			continue // it was renamed or compressed
 		}
 		if err != nil || !s.current() {
 			return t, err
 		}
-		// Was it rotated between the listing and the opening, then another one is
-		// called so now, and there is one in between.
+		// A rotation between listing and opening would skip a segment.
 		again, err := segments(r.path)
 		if err != nil {
 			return nil, errors.Join(err, t.file.Close())

@@ -25,30 +25,26 @@ type Policy struct {
 // Rotator rotates logs. Each log has one rotator at a time.
 type Rotator struct {
 	Policy Policy
-	// Now is when it is.
-	Now time.Time
-	// Reopen makes the runtime write to the current file's name again, which it
-	// makes if there is none.
+	Now    time.Time
+	// Reopen asks the runtime to reopen the log path, creating the file if needed.
 	Reopen func(context.Context) error
 
-	// reached is told of each step that is done; an error ends everything right
-	// there, as a crash would. For tests.
-	reached func(step string) error
+	// afterStep is a test hook. An error aborts the rotation like a crash.
+	afterStep func(step string) error
 }
 
-// Check rotates the log if it is too big, and brings it back if it is missing.
-// It reports whether it did either.
+// Check rotates an oversized log or recreates a missing one, and reports whether it did either.
 func (r *Rotator) Check(ctx context.Context, path string) (acted bool, err error) {
-	// Nearly all logs are small, and one call tells so.
+	// Fast path: most logs are small.
 	if info, err := os.Lstat(path); err == nil && info.Mode().IsRegular() && info.Size() <= r.Policy.MaxBytes {
 		return false, nil
 	}
-	info, err := look(path)
+	info, err := lstat(path)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
-		return true, r.bringBack(ctx, path)
+		return true, r.recreate(ctx, path)
 	case err != nil:
-		return false, fmt.Errorf("cannot look at the log %s: %w", path, err)
+		return false, fmt.Errorf("cannot stat the log %s: %w", path, err)
 	case !info.Mode().IsRegular():
 		return false, fmt.Errorf("cannot rotate the log %s: it is not a regular file", path)
 	case info.Size() <= r.Policy.MaxBytes:
@@ -60,17 +56,16 @@ func (r *Rotator) Check(ctx context.Context, path string) (acted bool, err error
 	return true, r.Tidy(ctx, path)
 }
 
-// bringBack makes the runtime open the log anew: an agent that died after the
-// rename, or somebody who removed the file, left the runtime writing to a file
-// without that name. What it wrote there is a segment like any other.
-func (r *Rotator) bringBack(ctx context.Context, path string) error {
+// recreate reopens a log that was deleted, or renamed just before an agent crash. A renamed file is an ordinary
+// segment.
+func (r *Rotator) recreate(ctx context.Context, path string) error {
 	dir := filepath.Dir(path)
 	if err := makeDir(dir); err != nil {
-		return fmt.Errorf("cannot make the directory of the log %s: %w", path, err)
+		return fmt.Errorf("cannot create the directory of the log %s: %w", path, err)
 	}
 	if err := r.Reopen(ctx); err != nil {
-		_ = os.Remove(dir) // if it is empty, it is not wanted
-		return fmt.Errorf("cannot bring back the log %s: %w", path, err)
+		_ = os.Remove(dir) // succeeds only if empty
+		return fmt.Errorf("cannot recreate the log %s: %w", path, err)
 	}
 	return r.done("brought back")
 }
@@ -97,23 +92,19 @@ func (r *Rotator) rotate(ctx context.Context, path string) error {
 	return r.done("reopened")
 }
 
-// undo gives the file its name back. When there is a new file already, the
-// runtime did what it said it did not, or is still about to: the rotation stands,
-// and the new file is not overwritten.
+// undo reverts the rename, unless the runtime created a new file despite reporting an error.
 func (r *Rotator) undo(path, to string, why error) error {
 	if err := r.done("refused"); err != nil {
 		return err
 	}
 	if err := renameNew(to, path); err != nil && !errors.Is(err, fs.ErrExist) {
-		return errors.Join(why, fmt.Errorf("cannot give the log %s its name back: %w", path, err))
+		return errors.Join(why, fmt.Errorf("cannot undo the rename of the log %s: %w", path, err))
 	}
 	return why
 }
 
-// Tidy brings what was rotated in order, whatever an earlier attempt left
-// unfinished: no more segments than wanted, and all but the newest compressed.
-// The newest may still be written to, by a runtime that has not reopened
-// the log yet, or that empties its buffers.
+// Tidy cleans up interrupted rotations, removes excess segments and compresses all but the newest, to which the runtime
+// may still be writing.
 func (r *Rotator) Tidy(ctx context.Context, path string) error {
 	if err := removeUnfinished(path); err != nil {
 		return err
@@ -123,7 +114,7 @@ func (r *Rotator) Tidy(ctx context.Context, path string) error {
 		return err
 	}
 	rotated := withoutCurrent(all)
-	// First what makes room: the disk may be full.
+	// Delete first, because the disk may be full.
 	for len(rotated) > max(r.Policy.MaxFiles-1, 1) {
 		oldest := rotated[0]
 		rotated = rotated[1:]
@@ -170,7 +161,7 @@ func removeUnfinished(path string) error {
 			failed = append(failed, remove(file))
 		case rotated && !compressed:
 			// The compressed form is whole: it got its name last.
-			if _, err := look(file + gzipSuffix); err == nil {
+			if _, err := lstat(file + gzipSuffix); err == nil {
 				failed = append(failed, remove(file))
 			}
 		}
@@ -182,10 +173,10 @@ func removeUnfinished(path string) error {
 }
 
 func (r *Rotator) done(step string) error {
-	if r.reached == nil {
+	if r.afterStep == nil {
 		return nil
 	}
-	return r.reached(step)
+	return r.afterStep(step)
 }
 
 // withoutCurrent leaves the current file out, which is the last one if it is there.
@@ -196,15 +187,14 @@ func withoutCurrent(all []segment) []segment {
 	return all
 }
 
-// renameNew renames a file unless the new name is taken. File systems that cannot
-// do both at once are those of the network; there the one agent that renames logs
-// looks first.
+// renameNew renames without overwriting. On network file systems without RENAME_NOREPLACE it checks first, which is
+// safe because only this agent renames logs.
 func renameNew(from, to string) error {
 	err := rename(from, to, unix.RENAME_NOREPLACE)
 	if !errors.Is(err, unix.EINVAL) && !errors.Is(err, unix.ENOSYS) {
 		return err
 	}
-	if _, err := look(to); !errors.Is(err, fs.ErrNotExist) {
+	if _, err := lstat(to); !errors.Is(err, fs.ErrNotExist) {
 		return &os.LinkError{Op: "rename", Old: from, New: to, Err: errors.Join(fs.ErrExist, err)}
 	}
 	return rename(from, to, 0)

@@ -42,8 +42,7 @@ func TestRotate(t *testing.T) {
 	require.Equal(t, lines(10, 51), c.read(-1, Options{}), "the oldest went")
 }
 
-// TestNoNameIsUsedTwice: neither two rotations in one second nor a clock that is
-// put back overwrite a segment or turn the order round.
+// Segment names stay unique and ordered within one second and after a backward clock step.
 func TestNoNameIsUsedTwice(t *testing.T) {
 	c := newContainer(t)
 	for _, now := range []time.Time{at(5), at(5), at(5), at(0)} {
@@ -57,8 +56,8 @@ func TestNoNameIsUsedTwice(t *testing.T) {
 	require.Equal(t, lines(0, 40), c.read(-1, Options{}))
 }
 
-// TestCompressedKeepsItsLooks: log collectors go by time and mode.
-func TestCompressedKeepsItsLooks(t *testing.T) {
+// Log collectors rely on the mtime and mode.
+func TestCompressionKeepsModeAndTime(t *testing.T) {
 	c := newContainer(t)
 	old := time.Date(2020, 1, 1, 0, 0, 0, 0, time.UTC)
 	for i := range 2 {
@@ -118,8 +117,7 @@ func TestMissing(t *testing.T) {
 	require.NoDirExists(t, filepath.Dir(c.path), "nothing is left of the attempt")
 }
 
-// TestCrashAtEveryStep: whatever step of a rotation is the last one of an agent,
-// the next agent carries on, and no line is lost or doubled at any time (INV-27).
+// A crash at any rotation step loses or duplicates no line (INV-27).
 func TestCrashAtEveryStep(t *testing.T) {
 	crash := errors.New("crash")
 	for at0 := 1; ; at0++ {
@@ -135,7 +133,7 @@ func TestCrashAtEveryStep(t *testing.T) {
 				c.write(10)
 				r := c.rotator(at(i))
 				r.Policy.MaxFiles = 10
-				r.reached = func(step string) error {
+				r.afterStep = func(step string) error {
 					steps++
 					c.write(1)
 					whole()
@@ -182,13 +180,13 @@ func TestCrashAtEveryStep(t *testing.T) {
 	}
 }
 
-// TestCrashBeforeTheNameGoesBack: the runtime has refused, and the agent dies.
-func TestCrashBeforeTheNameGoesBack(t *testing.T) {
+// TestCrashBeforeUndo: the runtime has refused, and the agent dies.
+func TestCrashBeforeUndo(t *testing.T) {
 	c := newContainer(t)
 	c.write(10)
 	crash := errors.New("crash")
 	r := c.rotator(at(0))
-	c.deny, r.reached = errors.New("the runtime is busy"), func(step string) error {
+	c.deny, r.afterStep = errors.New("the runtime is busy"), func(step string) error {
 		if step == "refused" {
 			return crash
 		}

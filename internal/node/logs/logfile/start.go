@@ -10,8 +10,7 @@ import (
 	"time"
 )
 
-// seek puts the reader where the wanted part of the log begins. tail is how many
-// lines are wanted from its end; negative means all.
+// seek moves to the start of the requested range. A negative tail means all lines.
 func (r *reader) seek(tail int64, o Options) error {
 	switch {
 	case tail >= 0:
@@ -22,9 +21,7 @@ func (r *reader) seek(tail int64, o Options) error {
 	return nil
 }
 
-// seekTail goes back from the newest segment, one at a time, until there are
-// enough lines. What is read forward from there is at most one segment more than
-// what is wanted.
+// seekTail scans segments backward until it has enough lines. At most one extra segment is read.
 func (r *reader) seekTail(tail int64, stream string) error {
 	wanted := tail
 	before := "" // the stamp of the segment looked at last
@@ -33,10 +30,10 @@ func (r *reader) seekTail(tail int64, stream string) error {
 		if err != nil || t == nil {
 			return err // the log begins where we are
 		}
-		if r.at != nil {
-			_ = r.at.file.Close()
+		if r.current != nil {
+			_ = r.current.file.Close()
 		}
-		r.at, before = t, t.seg.stamp
+		r.current, before = t, t.seg.stamp
 		t.stream = stream
 		found, err := t.back(wanted, wanted == tail)
 		if err != nil {
@@ -49,8 +46,7 @@ func (r *reader) seekTail(tail int64, stream string) error {
 	}
 }
 
-// back puts a segment where its last n lines begin, and returns how many of them
-// it has. newest says that no line comes after it.
+// back seeks to a segment's last n lines and returns how many it found. newest means that no line follows the segment.
 func (t *segmentReader) back(n int64, newest bool) (found int64, err error) {
 	if !t.seg.gzip {
 		info, err := t.file.Stat()
@@ -70,7 +66,7 @@ func (t *segmentReader) back(n int64, newest bool) (found int64, err error) {
 	if err != nil {
 		return 0, err
 	}
-	again, err := openTape(t.seg)
+	again, err := openSegment(t.seg)
 	if err != nil {
 		return 0, err
 	}
@@ -92,7 +88,7 @@ func (r *reader) previous(before string) (*segmentReader, error) {
 		if !found {
 			return nil, nil //nolint:nilnil // none is a result
 		}
-		t, err := openTape(s)
+		t, err := openSegment(s)
 		if !errors.Is(err, fs.ErrNotExist) {
 			return t, err
 		}
@@ -103,8 +99,8 @@ func (r *reader) previous(before string) (*segmentReader, error) {
 // choose returns the segment that previous opens.
 func (r *reader) choose(all []segment, before string) (s segment, found bool) {
 	switch {
-	case before == "" && r.at != nil:
-		return beforeOpen(all, r.at.info)
+	case before == "" && r.current != nil:
+		return beforeOpen(all, r.current.info)
 	case before == "" && len(all) > 0:
 		return all[len(all)-1], true
 	}
@@ -117,8 +113,7 @@ func (r *reader) choose(all []segment, before string) (s segment, found bool) {
 	return s, found
 }
 
-// beforeOpen returns the segment before one that was opened as the current file,
-// whatever that is called now.
+// beforeOpen returns the predecessor of an open segment that may have been rotated since.
 func beforeOpen(all []segment, open os.FileInfo) (segment, bool) {
 	rotated := withoutCurrent(all)
 	for i, s := range slices.Backward(rotated) {
@@ -136,8 +131,7 @@ func beforeOpen(all []segment, open os.FileInfo) (segment, bool) {
 	return rotated[len(rotated)-1], true
 }
 
-// seekSince skips the segments that are older than a moment as a whole: those
-// whose successor begins before it.
+// seekSince skips the segments whose successor starts before the given time.
 func (r *reader) seekSince(since time.Time) error {
 	all, err := segments(r.path)
 	if err != nil {
@@ -156,7 +150,7 @@ func (r *reader) seekSince(since time.Time) error {
 	if start == "" {
 		return nil
 	}
-	r.at, err = r.next(start)
+	r.current, err = r.next(start)
 	return err
 }
 
@@ -166,9 +160,9 @@ func firstTime(s segment) (time.Time, bool) {
 	return l.time()
 }
 
-// headOf returns how a segment begins, nothing for one that cannot be read.
+// headOf returns the first bytes of a segment, or none if it is unreadable.
 func headOf(s segment) []byte {
-	t, err := openTape(s)
+	t, err := openSegment(s)
 	if err != nil {
 		return nil
 	}

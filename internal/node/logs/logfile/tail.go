@@ -11,12 +11,10 @@ import (
 // tailBlock is how much is read at a time, from the end to the beginning.
 const tailBlock = 64 << 10
 
-// headBytes is more than time, stream and tag of a line take.
+// headBytes is enough for a line's timestamp, stream and tag.
 const headBytes = 96
 
-// counts reports whether a line of a file, given its beginning, ends a line of
-// the container that is asked for. The newest one does in any case: a container may leave
-// its last line unfinished.
+// counts reports whether a record ends a line of the requested stream. The newest record counts even if it is partial.
 func counts(head []byte, stream string, newest bool) bool {
 	if end := bytes.IndexByte(head, '\n'); end >= 0 {
 		head = head[:end]
@@ -25,9 +23,8 @@ func counts(head []byte, stream string, newest bool) bool {
 	return (newest || !l.partial) && (stream == "" || string(l.stream) == stream)
 }
 
-// tailOf returns where the last n lines of a plain segment begin, reading it from
-// its end. When it has fewer, all of it is wanted, and found is how many. newest says that
-// no line comes after the segment.
+// tailOf scans an uncompressed segment backward for the offset of its last n lines. found is less than n if it has
+// fewer. newest means that no line follows the segment.
 func tailOf(f io.ReaderAt, size, n int64, stream string, newest bool) (offset, found int64, err error) {
 	if n <= 0 {
 		return endOfLines(f, size)
@@ -71,8 +68,7 @@ func joined(b, after []byte) []byte {
 	return out[:min(len(out), headBytes)]
 }
 
-// endOfLines returns where the last whole line ends: what is after it belongs to
-// a line that is yet to come.
+// endOfLines returns the offset after the last complete line.
 func endOfLines(f io.ReaderAt, size int64) (offset, found int64, err error) {
 	block := make([]byte, tailBlock)
 	for at := size; at > 0; {
@@ -110,7 +106,7 @@ func countLines(r io.Reader, stream string, newest bool) (lines int64, err error
 	return lines, nil
 }
 
-// copy feeds all that there is now.
+// copy feeds the splitter until EOF.
 func (s *splitter) copy(r io.Reader, each func(line) error) error {
 	if s.buffer == nil {
 		s.buffer = make([]byte, tailBlock)
@@ -131,6 +127,6 @@ func (s *splitter) copy(r io.Reader, each func(line) error) error {
 
 // sameFile reports whether a name leads to a file that is open.
 func sameFile(path string, open os.FileInfo) bool {
-	info, err := look(path)
+	info, err := lstat(path)
 	return err == nil && os.SameFile(info, open)
 }

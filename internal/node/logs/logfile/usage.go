@@ -7,8 +7,7 @@ import (
 	"syscall"
 )
 
-// Usage returns what the log of an instance takes on disk, with all its segments. What
-// vanishes meanwhile is left out.
+// Usage returns the disk usage of an instance's log segments, ignoring concurrently removed files.
 func Usage(dir string, attempt uint32) (bytes, files int64, err error) {
 	names, err := list(dir)
 	if err != nil {
@@ -19,7 +18,7 @@ func Usage(dir string, attempt uint32) (bytes, files int64, err error) {
 		if name != base && !belongs(base, name) {
 			continue
 		}
-		info, err := look(filepath.Join(dir, name))
+		info, err := lstat(filepath.Join(dir, name))
 		if errors.Is(err, fs.ErrNotExist) {
 			continue
 		}
