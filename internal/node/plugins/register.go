@@ -19,6 +19,7 @@ import (
 	registerapi "k8s.io/kubelet/pkg/apis/pluginregistration/v1"
 
 	"nodelet.dev/nodelet/internal/host"
+	"nodelet.dev/nodelet/internal/host/backoff"
 )
 
 const (
@@ -36,7 +37,7 @@ var errNotListening = errors.New("no process accepts connections")
 // serve keeps the plug-in of one socket registered until ctx is done.
 func (w Watcher) serve(ctx context.Context, path string) {
 	report := host.OnNewError(w.Failed)
-	for delay := firstRetry; ; delay = min(2*delay, lastRetry) {
+	for attempt := 1; ; attempt++ {
 		began := time.Now()
 		switch err := w.session(ctx, path); {
 		case ctx.Err() != nil:
@@ -46,10 +47,10 @@ func (w Watcher) serve(ctx context.Context, path string) {
 		case err != nil:
 			report(fmt.Errorf("cannot register the plug-in at %s: %w", path, err))
 		case time.Since(began) > lastRetry:
-			delay = firstRetry
+			attempt = 1
 			report(nil)
 		}
-		if !host.Sleep(ctx, delay) {
+		if !host.Sleep(ctx, backoff.Delay(attempt, firstRetry, lastRetry)) {
 			return
 		}
 	}
