@@ -15,13 +15,13 @@ import (
 )
 
 const (
-	// diskFreshFor is how long it holds what a pod takes on disk: all its files are looked at for that.
+	// diskFreshFor is how long a pod's disk usage is cached, since measuring walks all its files.
 	diskFreshFor = time.Minute
-	// diskPatience is how long one request looks at files. The pods that are left come first at the next one.
-	diskPatience = 5 * time.Second
+	// diskTimeout limits the walks of one request. Skipped pods go first in the next.
+	diskTimeout = 5 * time.Second
 )
 
-// diskUsage is what a pod took on disk at some time.
+// diskUsage is a cached measurement of one pod.
 type diskUsage struct {
 	at time.Time
 	eviction.Pod
@@ -62,7 +62,7 @@ func (p *Provider) Summary(ctx context.Context, pods []corev1.Pod) (*statsapi.Su
 	return &out, err
 }
 
-// fileSystem returns what is left of a file system, and nothing where it could not be measured.
+// fileSystem returns a file system's statistics, if it could be measured.
 func fileSystem(r eviction.Readings, bytes, inodes eviction.Signal, at metav1.Time) statsapi.FsStats {
 	out := statsapi.FsStats{Time: at}
 	if of, known := r[bytes]; known {
@@ -74,8 +74,7 @@ func fileSystem(r eviction.Readings, bytes, inodes eviction.Signal, at metav1.Ti
 	return out
 }
 
-// measureDisks looks at the files of pods that were not looked at for long. One that has so many files that
-// time runs out takes what was counted until then, at least.
+// measureDisks refreshes stale disk usage. After a timeout, the partial count serves as a lower bound.
 func (p *Provider) measureDisks(ctx context.Context, pods []corev1.Pod) {
 	known := map[types.UID]bool{}
 	var due []*corev1.Pod
@@ -90,14 +89,14 @@ func (p *Provider) measureDisks(ctx context.Context, pods []corev1.Pod) {
 		return
 	}
 	slices.SortStableFunc(due, func(a, b *corev1.Pod) int { return p.disks[a.UID].at.Compare(p.disks[b.UID].at) })
-	ctx, cancel := context.WithTimeout(ctx, diskPatience)
+	ctx, cancel := context.WithTimeout(ctx, diskTimeout)
 	defer cancel()
 	for _, m := range p.Gauge.Measure(ctx, due, eviction.NodeFS) {
 		p.disks[m.Pod.UID] = diskUsage{time.Now(), m}
 	}
 }
 
-// addDisk adds what a pod takes on disk. What its containers write is on the file system of the images.
+// addDisk adds a pod's disk usage. Writable layers are on imagefs.
 func addDisk(to *statsapi.PodStats, disk diskUsage, nodeFS, imageFS statsapi.FsStats) {
 	at := metav1.NewTime(disk.at)
 	on := func(fs statsapi.FsStats, u eviction.Usage) *statsapi.FsStats {

@@ -1,3 +1,2 @@
-// Package stats measures what the node and its pods use, in the types of the kubelet's /stats/summary. It
-// measures when somebody asks, and never else.
+// Package stats measures node and pod usage on demand, in the types of the kubelet's /stats/summary.
 package stats

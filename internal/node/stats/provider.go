@@ -20,16 +20,16 @@ import (
 )
 
 const (
-	// freshFor is how long a measurement answers those who ask.
+	// freshFor is how long a measurement is cached.
 	freshFor = 5 * time.Second
-	// How much time lies between the two measurements from which the use of processors is computed. When
-	// the last one is too old, another one is made first.
+	// The interval between the two samples of a CPU rate. If the previous sample is too old, an extra one is taken
+	// first.
 	shortestWindow, longestWindow = time.Second, 2 * time.Minute
 )
 
-// Runtime tells what containers use: a *runtime.Client.
+// Runtime reports container usage. *runtime.Client implements it.
 type Runtime interface {
-	// Usage returns that by the UID of the pod; beside an error it has all but those that cannot be told.
+	// Usage is keyed by pod UID. It may return partial results with an error.
 	Usage(ctx context.Context, uids []types.UID) (map[types.UID][]runtime.ContainerUsage, error)
 }
 
@@ -45,7 +45,7 @@ type Gauge interface {
 	Measure(ctx context.Context, pods []*corev1.Pod, s eviction.Signal) []eviction.Pod
 }
 
-// Options are what a Provider works with. All of them are needed.
+// Options are the required dependencies of a Provider.
 type Options struct {
 	// Node is the name of the node.
 	Node    string
@@ -60,21 +60,19 @@ type Provider struct {
 	Options
 	proc  procfs.FS
 	meter *claimMeter
-	// turn is held by the one that measures, and guards the fields below.
+	// turn serializes measurements and guards the fields below.
 	turn chan struct{}
 	last measurement
-	// disks are what pods take on disk, as last measured.
+	// disks caches the disk usage of pods.
 	disks map[types.UID]diskUsage
 }
 
-// measurement is what was found at one time.
 type measurement struct {
 	at      time.Time
 	summary *statsapi.Summary
 	extra   Counters
 	err     error // why something is missing
-	// counters are the times on processors, by the ID of a container, the UID of a pod, the name of a system
-	// container, or nothing for the node.
+	// counters are cumulative CPU times, keyed by container ID, pod UID, system container name, or "" for the node.
 	counters map[string]counter
 }
 
@@ -94,9 +92,8 @@ func (m *Machine) NewProvider(node string) (*Provider, error) {
 	return New(Options{Node: node, Runtime: m.Runtime, Cgroups: cgroups.NewMeter(m.Cgroups), Gauge: m, Volumes: m.Volumes})
 }
 
-// Usage returns what the node and its pods use of processors, memory and network, and what containers have
-// written; it is a few seconds old at most. Beside an error it has all that could be measured, and is nil only
-// when ctx ended. It is not to be changed.
+// Usage returns CPU, memory, network and writable layer usage, at most a few seconds old. The result is read-only, is
+// partial after an error, and is nil only if ctx is done.
 func (p *Provider) Usage(ctx context.Context, pods []corev1.Pod) (*statsapi.Summary, error) {
 	if err := p.take(ctx); err != nil {
 		return nil, err
@@ -126,7 +123,7 @@ func (p *Provider) usage(ctx context.Context, pods []corev1.Pod) (*statsapi.Summ
 		host.Sleep(ctx, shortestWindow)
 	}
 	next := p.measure(ctx, pods)
-	if ctx.Err() != nil { // what is missing now is there for the next one who asks
+	if ctx.Err() != nil { // do not cache a canceled measurement
 		p.last = measurement{}
 		return nil, ctx.Err()
 	}
@@ -164,13 +161,13 @@ func (p *Provider) measure(ctx context.Context, pods []corev1.Pod) measurement {
 	return m
 }
 
-// counter is the time on processors until a moment.
+// counter is a sample of cumulative CPU time.
 type counter struct {
 	at          time.Time
 	nanoseconds uint64
 }
 
-// cpu returns what a counter says, and how much was used since the last measurement.
+// cpu returns the cumulative usage and the rate since the previous sample.
 func (p *Provider) cpu(m *measurement, id string, now counter) *statsapi.CPUStats {
 	m.counters[id] = now
 	out := &statsapi.CPUStats{Time: metav1.NewTime(now.at), UsageCoreNanoSeconds: &now.nanoseconds}

@@ -22,7 +22,6 @@ import (
 	"nodelet.dev/nodelet/runtime"
 )
 
-// What a Provider is to work with.
 var (
 	_ stats.Runtime = (*runtime.Client)(nil)
 	_ stats.Cgroups = cgroups.Meter{}
@@ -119,7 +118,7 @@ func inBubble(t *testing.T, f func(t *testing.T, m *machine, p *stats.Provider))
 	})
 }
 
-// TestUsage: the first answer has two measurements behind it, and later ones are a few seconds old at most.
+// The first request takes two samples, and later results are at most a few seconds old.
 func TestUsage(t *testing.T) {
 	inBubble(t, func(t *testing.T, m *machine, p *stats.Provider) {
 		t.Helper()
@@ -130,7 +129,7 @@ func TestUsage(t *testing.T) {
 		require.Positive(t, *s.Node.CPU.UsageCoreNanoSeconds)
 		require.NotNil(t, s.Node.CPU.UsageNanoCores)
 		require.Positive(t, *s.Node.Memory.WorkingSetBytes)
-		require.Len(t, s.Pods, 1, "one that does not run uses nothing")
+		require.Len(t, s.Pods, 1, "stopped pods are omitted")
 		web := s.Pods[0]
 		require.Equal(t, "web", web.PodRef.Name)
 		require.EqualValues(t, 1e9, *web.CPU.UsageNanoCores)
@@ -157,12 +156,12 @@ func TestUsage(t *testing.T) {
 		require.Equal(t, 3, m.asked, "nobody asks")
 		s, err = p.Usage(t.Context(), pods())
 		require.NoError(t, err)
-		require.Equal(t, 5, m.asked, "an average of an hour says nothing of now")
+		require.Equal(t, 5, m.asked, "a stale sample is not used for the rate")
 		require.EqualValues(t, 5e8, *s.Pods[0].Containers[0].CPU.UsageNanoCores)
 	})
 }
 
-// TestUsageInPart: what cannot be measured hides nothing else, and a client that goes leaves nothing behind.
+// A failure yields partial results, and a canceled request is not cached.
 func TestUsageInPart(t *testing.T) {
 	inBubble(t, func(t *testing.T, m *machine, p *stats.Provider) {
 		t.Helper()
@@ -203,11 +202,11 @@ func TestSummary(t *testing.T) {
 
 		_, err = p.Summary(t.Context(), pods())
 		require.NoError(t, err)
-		require.Equal(t, []string{"1", "2"}, m.measured, "files are looked at once a minute")
+		require.Equal(t, []string{"1", "2"}, m.measured, "disk usage is cached for a minute")
 	})
 }
 
-// TestSummaryOfManyFiles: who has to wait comes first the next time.
+// Pods skipped after a timeout are measured first next time.
 func TestSummaryOfManyFiles(t *testing.T) {
 	inBubble(t, func(t *testing.T, m *machine, p *stats.Provider) {
 		t.Helper()

@@ -19,15 +19,15 @@ import (
 	"nodelet.dev/nodelet/runtime"
 )
 
-// usualInterface is the one of pods, and that of which totals are shown.
-const usualInterface = "eth0"
+// defaultInterface is the pod interface whose totals are reported.
+const defaultInterface = "eth0"
 
 func (p *Provider) measureNode(m *measurement) error {
 	n := &m.summary.Node
 	n.NodeName = p.Node
 	stat, err := p.proc.Stat()
 	if err != nil {
-		return fmt.Errorf("cannot measure the processors: %w", err)
+		return fmt.Errorf("cannot measure CPU usage: %w", err)
 	}
 	n.StartTime = metav1.Unix(int64(stat.BootTime), 0) //nolint:gosec // seconds since 1970
 	c := stat.CPUTotal
@@ -51,8 +51,7 @@ func (p *Provider) measureNode(m *measurement) error {
 	return nil
 }
 
-// memoryOf goes by what the kernel says of the machine: the second version of control groups tells
-// nothing of the top.
+// memoryOf uses host-wide figures, because cgroup v2 has none for the root.
 func memoryOf(info procfs.Meminfo, at time.Time) *statsapi.MemoryStats {
 	value := func(v *uint64) uint64 {
 		if v == nil {
@@ -85,7 +84,7 @@ func networkOf(lines []procfs.NetDevLine, at time.Time) *statsapi.NetworkStats {
 	var busiest procfs.NetDevLine
 	for _, line := range lines {
 		out.Interfaces = append(out.Interfaces, interfaceOf(line))
-		if line.Name == usualInterface || busiest.Name != usualInterface && line.RxBytes >= busiest.RxBytes {
+		if line.Name == defaultInterface || busiest.Name != defaultInterface && line.RxBytes >= busiest.RxBytes {
 			busiest = line
 		}
 	}
@@ -100,7 +99,7 @@ func interfaceOf(l procfs.NetDevLine) statsapi.InterfaceStats {
 	return statsapi.InterfaceStats{Name: l.Name, RxBytes: &l.RxBytes, RxErrors: &l.RxErrors, TxBytes: &l.TxBytes, TxErrors: &l.TxErrors}
 }
 
-// running returns the containers that run, by name. The runtime tells of those before them too, as long as it has them.
+// running returns the running containers by name. The runtime also reports exited instances.
 func running(all []runtime.ContainerUsage) []runtime.ContainerUsage {
 	all = slices.DeleteFunc(all, func(c runtime.ContainerUsage) bool { return c.MeasuredAt.IsZero() })
 	sort.Slice(all, func(i, j int) bool {
@@ -110,7 +109,7 @@ func running(all []runtime.ContainerUsage) []runtime.ContainerUsage {
 	return slices.CompactFunc(all, func(a, b runtime.ContainerUsage) bool { return a.Name == b.Name })
 }
 
-// podStats joins what is known of a pod. One without a group of its own uses what its containers use.
+// podStats assembles a pod's statistics. Without a pod cgroup, it sums the containers.
 func (p *Provider) podStats(
 	m *measurement, of *corev1.Pod, used []runtime.ContainerUsage, group cgroups.PodStats, grouped bool,
 ) statsapi.PodStats {
@@ -155,7 +154,7 @@ func (p *Provider) podStats(
 	return out
 }
 
-// podNetwork looks at the network of a process. It returns nil when that has just ended.
+// podNetwork reads the network counters of a process, or returns nil if it has exited.
 func (p *Provider) podNetwork(pid int) []procfs.NetDevLine {
 	process, err := p.proc.Proc(pid)
 	if err != nil {
