@@ -13,8 +13,7 @@ import (
 	"time"
 )
 
-// The names that programs know which wait for new content: dataLink leads to the
-// directory with the newest, and is exchanged by a rename.
+// Applications watch these names for updates. dataLink points to the current content and is replaced by a rename.
 const (
 	dataLink    = "..data"
 	newDataLink = "..data_tmp"
@@ -27,8 +26,7 @@ const (
 	contentTimeFmt = "2006_01_02_15_04_05.000000000"
 )
 
-// disk is what a writer does to a volume, step by step, all of it below one
-// directory whatever links are in there.
+// disk is the writer's file operations, confined to one directory despite symlinks.
 type disk interface {
 	fs.ReadLinkFS
 	Mkdir(name string, perm fs.FileMode) error
@@ -65,10 +63,8 @@ func (d rootDisk) RemoveTree(ctx context.Context, name string) error {
 	return removeTree(ctx, filepath.Join(d.Name(), name))
 }
 
-// writer brings the content of a volume to a payload, so that a reader who opens
-// files by their names finds all of the old payload or all of the new one, with
-// the owner and the modes that they are to have (INV-16). It can be interrupted
-// after any step: the next write goes on from there.
+// writer updates a volume atomically: readers see the whole old or new payload, with its final owners and modes
+// (INV-16). The next write recovers from an interruption at any step.
 type writer struct {
 	disk disk
 	// group owns everything, if it is not nil.
@@ -84,13 +80,12 @@ func (w writer) write(ctx context.Context, want payload) (changed bool, err erro
 	}
 	changed = current == "" || !w.holds(current, want)
 	if changed {
-		if current, err = w.lay(want); err != nil {
+		if current, err = w.stage(want); err != nil {
 			return false, err
 		}
 	}
-	// The names come before the switch: until then they lead nowhere, and a file
-	// that is new appears in the same moment as the others change. The kubelet makes
-	// them afterwards.
+	// Unlike the kubelet, create the symlinks before the switch, so that new files appear together with the other
+	// changes.
 	if err := w.link(want); err != nil {
 		return false, err
 	}
@@ -143,7 +138,7 @@ func (w writer) holds(dir string, want payload) bool {
 	return err == nil && found == len(want)
 }
 
-// owned reports whether a file belongs to whom it should.
+// owned reports whether a file has the desired owner.
 func (w writer) owned(info fs.FileInfo, f file) bool {
 	user, group := ownerOf(info)
 	return user == f.user && (w.group == nil || group == *w.group)
@@ -157,8 +152,8 @@ func (w writer) fileMode(f file) fs.FileMode {
 	return f.mode
 }
 
-// lay writes a payload to a directory of its own, which nobody sees yet.
-func (w writer) lay(want payload) (string, error) {
+// stage writes a payload to a new, unpublished directory.
+func (w writer) stage(want payload) (string, error) {
 	dir := ownPrefix + w.now().UTC().Format(contentTimeFmt)
 	for n := 0; ; n++ {
 		err := w.mkdir(dir)
@@ -166,14 +161,14 @@ func (w writer) lay(want payload) (string, error) {
 			break
 		}
 		if !errors.Is(err, fs.ErrExist) || n > 100 {
-			return "", fmt.Errorf("cannot make a directory for new content: %w", err)
+			return "", fmt.Errorf("cannot create a directory for new content: %w", err)
 		}
 		dir += "x" // left over from an interrupted write in the same moment
 	}
 	made := map[string]bool{".": true}
 	for _, name := range want.names() {
 		if err := w.parents(dir, filepath.Dir(name), made); err != nil {
-			return "", fmt.Errorf("cannot make a directory for new content: %w", err)
+			return "", fmt.Errorf("cannot create a directory for new content: %w", err)
 		}
 		f, path := want[name], filepath.Join(dir, name)
 		err := w.disk.WriteFile(path, f.data, 0o600)
@@ -216,9 +211,8 @@ func (w writer) mkdir(name string) error {
 	return w.disk.Chmod(name, mode)
 }
 
-// link makes the names by which containers know the files. What is there and is
-// no link was made by the runtime to mount something on, and what is mounted there
-// is what the container sees.
+// link creates the user-visible symlinks. An existing entry that is not a symlink is the runtime's mount point, and is
+// kept.
 func (w writer) link(want payload) error {
 	for _, name := range want.visible() {
 		_, err := w.disk.Lstat(name)
@@ -232,10 +226,10 @@ func (w writer) link(want payload) error {
 	return nil
 }
 
-// exchange makes a directory the content, in one step.
+// exchange atomically points dataLink to a directory.
 func (w writer) exchange(dir string) error {
 	if err := w.disk.Remove(newDataLink); err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return fmt.Errorf("cannot remove what an interrupted write left: %w", err)
+		return fmt.Errorf("cannot remove the leftovers of an interrupted write: %w", err)
 	}
 	if err := w.disk.Symlink(dir, newDataLink); err != nil {
 		return fmt.Errorf("cannot link to new content: %w", err)
@@ -246,9 +240,8 @@ func (w writer) exchange(dir string) error {
 	return nil
 }
 
-// clean removes names that lead nowhere, old content and what interrupted writes
-// left. Only what a writer makes is touched: to remove a directory that something
-// is mounted on in a container would take the mount away there.
+// clean removes dangling links, old content and leftovers of interrupted writes. It keeps other entries, because
+// removing a mount point would unmount it in the container.
 func (w writer) clean(ctx context.Context, current string, want payload) error {
 	entries, err := fs.ReadDir(w.disk, ".")
 	if err != nil {

@@ -10,7 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// TestPathRows: the kubelet's list on the paths that a volume may have.
+// TestPathRows covers the kubelet's path validation cases.
 func TestPathRows(t *testing.T) {
 	long := strings.Repeat("a", nameMax)
 	for path, fails := range map[string]string{
@@ -46,8 +46,7 @@ func TestPathRows(t *testing.T) {
 	}
 }
 
-// TestUpdateRows: INV-16. The kubelet's lists on what an update adds, changes
-// and removes: what is seen, by name and by mode, after each.
+// TestUpdateRows covers the kubelet's update cases, checking visible names and modes (INV-16).
 func TestUpdateRows(t *testing.T) {
 	f := func(data string) file { return file{data: []byte(data), mode: 0o644} }
 	mode := func(data string, m os.FileMode) file { return file{data: []byte(data), mode: m} }
@@ -111,8 +110,7 @@ func TestUpdateRows(t *testing.T) {
 	}
 }
 
-// TestNamesBeforeLink: an agent that ended before it made the names makes them
-// later, though the content is right already.
+// Symlinks missing after a crash are created even if the content is current.
 func TestNamesBeforeLink(t *testing.T) {
 	dir := t.TempDir()
 	d, err := openDisk(dir)

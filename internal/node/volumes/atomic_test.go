@@ -19,11 +19,10 @@ import (
 // errCrash stands for the end of the agent between two steps.
 var errCrash = errors.New("crash")
 
-// crashingDisk dies at a step: that one is done by half where it can be, and none
-// after it. After each step a reader looks.
+// crashingDisk half-completes one step and fails all later ones. A reader checks the volume after each step.
 type crashingDisk struct {
 	rootDisk
-	left  int // steps until the crash, less than nothing for none
+	left  int // steps until the crash; negative disables it
 	after func()
 }
 
@@ -134,9 +133,8 @@ func payloads() *rapid.Generator[payload] {
 	})
 }
 
-// TestWriterIsAtomic: whatever step an update dies at, readers see all of the old
-// payload or all of the new one with the final owners and modes, at that moment and
-// before; and the next write mends what is left (INV-16).
+// After a crash at any step, readers see one complete payload with its final owners and modes, and the next write
+// recovers (INV-16).
 func TestWriterIsAtomic(t *testing.T) {
 	base := t.TempDir()
 	var group *int64
@@ -206,8 +204,7 @@ func requireTidy(t require.TestingT, dir string, want payload) {
 	require.Equal(t, want.visible(), got)
 }
 
-// What the runtime made in a volume to mount something on stays: to remove it would
-// take the mount away in the container.
+// The runtime's mount points are kept, because removing one would unmount it in the container.
 func TestWriterLeavesMountPoints(t *testing.T) {
 	dir := t.TempDir()
 	d, err := openDisk(dir)

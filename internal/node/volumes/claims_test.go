@@ -15,8 +15,7 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// TestClaims: a claim has one directory, which outlives its pods, and goes when
-// somebody says so.
+// A claim's directory outlives its pods until it is explicitly deleted.
 func TestClaims(t *testing.T) {
 	m := contentManager(t, newHeld())
 	key := types.NamespacedName{Namespace: "n", Name: "data"}
@@ -46,7 +45,7 @@ func TestClaims(t *testing.T) {
 	file := filepath.Join(m.Claims.dir(key), "file")
 	require.NoError(t, os.WriteFile(file, []byte("x"), 0o600))
 	declare(m.Claims, claims.Manifests{})
-	require.NoError(t, m.SetUp(t.Context(), p), "who has it keeps it")
+	require.NoError(t, m.SetUp(t.Context(), p), "its current pod keeps the claim")
 	require.NoError(t, m.TearDown(t.Context(), uid))
 	require.FileExists(t, file, "it outlives its pods")
 	require.Equal(t, pod.ClassMissing, pod.ClassOf(m.SetUp(t.Context(), p)), "another pod does not get it")
@@ -71,9 +70,8 @@ func TestClaims(t *testing.T) {
 	require.DirExists(t, m.Claims.dir(key))
 }
 
-// A pod gives a claim to its group once. What its containers do to the modes
-// then is theirs, also when the agent is started anew.
-func TestClaimGivenOnce(t *testing.T) {
+// fsGroup is applied once per pod, so later mode changes survive an agent restart.
+func TestFSGroupAppliesOncePerPod(t *testing.T) {
 	m := contentManager(t, newHeld())
 	declare(m.Claims, dataClaim())
 	p := testPod([]corev1.Volume{volumeOf(t, `persistentVolumeClaim: {claimName: data}`)})
@@ -90,7 +88,7 @@ func TestClaimGivenOnce(t *testing.T) {
 
 	require.NoError(t, os.RemoveAll(dir))
 	require.NoError(t, m.SetUp(t.Context(), p))
-	require.Equal(t, fs.ModeDir|fs.ModeSetgid|0o777, modeOf(t, dir), "a new directory is given away too")
+	require.Equal(t, fs.ModeDir|fs.ModeSetgid|0o777, modeOf(t, dir), "fsGroup also applies to a new directory")
 
 	another := p.DeepCopy()
 	another.UID = "another"
@@ -99,9 +97,8 @@ func TestClaimGivenOnce(t *testing.T) {
 	require.Equal(t, fs.FileMode(0o660), modeOf(t, key), "the next pod needs it")
 }
 
-// The group gets what is there, follows no links, and by OnRootMismatch looks
-// at the directory alone once it has all.
-func TestGiveToGroup(t *testing.T) {
+// fsGroup applies to existing files without following symlinks. OnRootMismatch checks only the root.
+func TestApplyFSGroup(t *testing.T) {
 	dir, outside := t.TempDir(), filepath.Join(t.TempDir(), "outside")
 	require.NoError(t, os.WriteFile(outside, nil, 0o600))
 	require.NoError(t, os.MkdirAll(filepath.Join(dir, "d/e"), 0o700))

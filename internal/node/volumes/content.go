@@ -51,24 +51,22 @@ func (c contentPlugin) contentDir(uid types.UID, v *corev1.Volume) string {
 	return filepath.Join(c.PodDir(uid), volumesDir, kind, v.Name)
 }
 
-// write brings the content of a volume up to date. All such volumes are
-// on a tmpfs, those of ConfigMaps too, which the kubelet writes to the disk: what
-// power loss left half written there could not be told from what is whole.
+// write updates a volume's content. Unlike in the kubelet, ConfigMaps also use a tmpfs, because a partial write to disk
+// could not be detected after a power loss.
 //
-// kept says that what the volume is to have is not there, and that it has
-// something of before, which stays: an object that is deleted takes nothing away
-// from pods that run.
+// kept means that the payload is unavailable and the previous content remains, so deleting an object does not affect
+// running pods.
 func (c contentPlugin) write(ctx context.Context, p *corev1.Pod, v *corev1.Volume) (kept bool, err error) {
 	want, err := c.payload(p, v)
 	if err != nil {
-		return hasSome(c.contentDir(p.UID, v)), err
+		return isPopulated(c.contentDir(p.UID, v)), err
 	}
 	return false, c.writePayload(ctx, p, v, want)
 }
 
 func (c contentPlugin) writePayload(ctx context.Context, p *corev1.Pod, v *corev1.Volume, want payload) error {
 	dir := c.contentDir(p.UID, v)
-	if !hasSome(dir) {
+	if !isPopulated(dir) {
 		if err := c.mountContent(p, v, dir); err != nil {
 			return err
 		}
@@ -84,16 +82,15 @@ func (c contentPlugin) writePayload(ctx context.Context, p *corev1.Pod, v *corev
 	return nil
 }
 
-// hasSome reports whether content was written to a volume before. After the
-// machine was started anew nothing is mounted, so there is none.
-func hasSome(dir string) bool {
+// isPopulated reports whether a volume has content. A reboot clears it.
+func isPopulated(dir string) bool {
 	_, err := os.Lstat(filepath.Join(dir, dataLink))
 	return err == nil
 }
 
 func (c contentPlugin) mountContent(p *corev1.Pod, v *corev1.Volume, dir string) error {
 	if err := os.MkdirAll(dir, dirMode); err != nil {
-		return failed(v.Name, "cannot make its directory: %w", err)
+		return failed(v.Name, "cannot create its directory: %w", err)
 	}
 	mounted, err := isMounted(dir)
 	if err != nil || mounted {
@@ -106,10 +103,8 @@ func (c contentPlugin) mountContent(p *corev1.Pod, v *corev1.Volume, dir string)
 	return mountTmpfs(v.Name, dir, 0, accessOptions(mode, fsGroup(p)), c.memoryBytes)
 }
 
-// Refresh brings the content of a running pod's volumes up to date with the pod
-// and the objects that it refers to. What cannot be had leaves the volume as it
-// is, and is an error; that of an object that is gone has pod.ClassMissing. A token
-// that is not there comes yet, so it is none.
+// Refresh updates the content of a running pod's volumes. If a source is unavailable, the volume is unchanged and an
+// error is returned, with pod.ClassMissing for a deleted object. A pending token is not an error.
 func (m *Manager) Refresh(ctx context.Context, p *corev1.Pod) error {
 	if err := checkUID(p.UID); err != nil {
 		return err
@@ -119,8 +114,8 @@ func (m *Manager) Refresh(ctx context.Context, p *corev1.Pod) error {
 	for i := range p.Spec.Volumes {
 		v := &p.Spec.Volumes[i]
 		errs = append(errs, emptyDirPlugin(c).grow(p, v), claimPlugin(c).adoptLocal(ctx, p, v))
-		if !hasContent(v) || !hasSome(c.contentDir(p.UID, v)) {
-			continue // to make it is up to SetUp
+		if !hasContent(v) || !isPopulated(c.contentDir(p.UID, v)) {
+			continue // SetUp creates it
 		}
 		if err := ctx.Err(); err != nil {
 			return pod.Errorf(pod.ClassCancelled, ReasonFailedMount, "cannot refresh the volumes of pod %s: %w", pod.KeyOf(p), err)

@@ -138,8 +138,7 @@ name "p" -r--r----- 0:0`},
 	}
 }
 
-// TestContent: volumes with content are set up, follow what they are made from,
-// keep what they have when that is gone, and are taken away.
+// Content volumes track their sources, survive their deletion, and are torn down.
 func TestContent(t *testing.T) {
 	objects := newHeld()
 	m := contentManager(t, objects)
@@ -203,7 +202,7 @@ func TestContent(t *testing.T) {
 	require.Equal(t, pod.ClassMissing, pod.ClassOf(err), "the key may come")
 	require.NoFileExists(t, at("kubernetes.io~configmap/cm/none"))
 
-	// What changes is followed; what is gone stays.
+	// Updates propagate, and deletions do not.
 	objects.configMaps["n/settings"] = &corev1.ConfigMap{Data: map[string]string{"a": "2"}}
 	delete(objects.configMaps, "n/late")
 	delete(objects.secrets, "n/login")
@@ -277,7 +276,7 @@ func TestOptionalSubPaths(t *testing.T) {
 	}
 }
 
-// TestTokenLater: an agent that was started again has no tokens before the cluster answers. Those in the volumes hold.
+// After an agent restart, mounted tokens are kept until the API server responds.
 func TestTokenLater(t *testing.T) {
 	objects := newHeld()
 	m := contentManager(t, objects)

@@ -25,8 +25,7 @@ func subPod(t *testing.T, m *Manager, subPaths ...string) (*corev1.Pod, string) 
 	return p, m.emptyDir(uid, "e")
 }
 
-// What is missing is made with the mode of the volume, and each start
-// resolves anew.
+// Missing directories get the volume's mode, and each start resolves the subPath again.
 func TestSubPath(t *testing.T) {
 	m := newManager(t)
 	p, dir := subPod(t, m, "a/b", "file", "link", "socket")
@@ -65,7 +64,7 @@ func TestSubPath(t *testing.T) {
 	require.NoError(t, m.TearDown(t.Context(), uid))
 }
 
-// What is made for a subPath belongs to the group of the pod at any depth.
+// All directories created for a subPath belong to the fsGroup.
 func TestSubPathGroup(t *testing.T) {
 	m := newManager(t)
 	p := testPod([]corev1.Volume{emptyDirVolume("e")}, corev1.VolumeMount{Name: "e", MountPath: "/m", SubPath: "a/b/c"})
@@ -83,8 +82,7 @@ func TestSubPathGroup(t *testing.T) {
 	require.NoError(t, m.TearDown(t.Context(), uid))
 }
 
-// No link leads out of the volume, wherever it is in the path, and nothing is
-// made outside.
+// No symlink in the path can escape the volume or create files outside it.
 func TestSubPathEscape(t *testing.T) {
 	outside := t.TempDir()
 	require.NoError(t, os.WriteFile(filepath.Join(outside, "secret"), nil, 0o600))
@@ -108,8 +106,7 @@ func TestSubPathEscape(t *testing.T) {
 	}
 }
 
-// What a link leads to is mounted without being opened: a pipe would wait, and some devices
-// act when somebody opens them.
+// A symlink target is mounted without opening it, which could block on a FIFO or activate a device.
 func TestSubPathLinkToSpecialFile(t *testing.T) {
 	m := newManager(t)
 	p, dir := subPod(t, m, "pipe-link", "in/chain", "device-link")
@@ -128,7 +125,7 @@ func TestSubPathLinkToSpecialFile(t *testing.T) {
 	require.NoError(t, m.TearDown(t.Context(), uid))
 }
 
-// What variables add to a path may be a Secret, so no error has it.
+// Errors omit an expanded subPathExpr, which may contain a Secret.
 func TestSubPathOfSecrets(t *testing.T) {
 	m := newManager(t)
 	p, dir := subPod(t, m, "")

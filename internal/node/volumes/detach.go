@@ -7,8 +7,8 @@ import (
 	"time"
 )
 
-// jobPatience is how long a caller waits for a job. It exceeds the wait for a CSI driver, whose message says more.
-const jobPatience = 20 * time.Second
+// jobWaitTimeout is how long a caller waits for a job. It exceeds the wait for a CSI driver, whose message says more.
+const jobWaitTimeout = 20 * time.Second
 
 // ErrPending means that an operation on a network or CSI volume continues in the background.
 var ErrPending = errors.New("the volume's file system or driver has not answered yet")
@@ -26,10 +26,10 @@ type job struct {
 }
 
 // run starts fn, unless a job with the key is running or has a failure that nobody has received, and waits for the result.
-// It returns ErrPending if ctx ends or jobPatience passes first.
+// It returns ErrPending if ctx ends or jobWaitTimeout passes first.
 func (js *jobs) run(ctx context.Context, key string, fn func() error) error {
 	j := js.start(key, fn)
-	ctx, cancel := context.WithTimeout(ctx, jobPatience)
+	ctx, cancel := context.WithTimeout(ctx, jobWaitTimeout)
 	defer cancel()
 	select {
 	case <-j.done:

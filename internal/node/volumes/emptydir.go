@@ -37,7 +37,7 @@ func (e emptyDirPlugin) setUp(_ context.Context, p *corev1.Pod, v *corev1.Volume
 	dir := e.emptyDir(p.UID, v.Name)
 	if _, err := os.Lstat(dir); errors.Is(err, fs.ErrNotExist) {
 		if err := os.MkdirAll(filepath.Dir(dir), dirMode); err != nil {
-			return failed(v.Name, "cannot make its directory: %w", err)
+			return failed(v.Name, "cannot create its directory: %w", err)
 		}
 		fresh := filepath.Join(filepath.Dir(dir), "."+v.Name+".new")
 		err := os.Mkdir(fresh, 0o700)
@@ -49,13 +49,13 @@ func (e emptyDirPlugin) setUp(_ context.Context, p *corev1.Pod, v *corev1.Volume
 			err = errors.Join(err, os.Lchown(fresh, -1, int(*group)))
 		}
 		if err = errors.Join(err, unix.Chmod(fresh, mode)); err != nil {
-			return failed(v.Name, "cannot make its directory: %w", err)
+			return failed(v.Name, "cannot create its directory: %w", err)
 		}
 		if err := os.Rename(fresh, dir); err != nil {
-			return failed(v.Name, "cannot make its directory: %w", err)
+			return failed(v.Name, "cannot create its directory: %w", err)
 		}
 	} else if err != nil {
-		return failed(v.Name, "cannot look at its directory: %w", err)
+		return failed(v.Name, "cannot stat its directory: %w", err)
 	}
 	if !pod.InMemory(v) && !pod.OnHugePages(v) {
 		return nil
@@ -161,14 +161,13 @@ func mountHugePages(p *corev1.Pod, v *corev1.Volume, dir string) error {
 func KeepsFromSwap() bool {
 	fd, err := unix.Fsopen("tmpfs", unix.FSOPEN_CLOEXEC)
 	if err != nil {
-		return false // it is older than both
+		return false // a kernel without fsopen also lacks noswap
 	}
 	err = unix.FsconfigSetFlag(fd, "noswap")
 	return errors.Join(err, unix.Close(fd)) == nil
 }
 
-// Empty removes what is in an emptyDir, and keeps the directory. It stops at what is
-// mounted below it, as TearDown does. Nothing may use the volume meanwhile.
+// Empty removes the contents of an unused emptyDir. Like TearDown, it stops at mount points.
 func (m *Manager) Empty(ctx context.Context, uid types.UID, volume string) error {
 	if err := checkUID(uid); err != nil {
 		return err

@@ -13,7 +13,6 @@ import (
 	"k8s.io/apimachinery/pkg/api/resource"
 )
 
-// TestEmpty: what is in an emptyDir goes, and the directory stays as it was.
 func TestEmpty(t *testing.T) {
 	m := newManager(t)
 	p := testPod([]corev1.Volume{emptyDirVolume("e")})
@@ -48,7 +47,7 @@ func TestEmpty(t *testing.T) {
 	require.NoError(t, m.Empty(t.Context(), inMemory.UID, "m"))
 	require.NoFileExists(t, filepath.Join(m.emptyDir(inMemory.UID, "m"), "f"))
 
-	// What somebody mounted in it is not touched.
+	// Nested mounts are untouched.
 	inside := filepath.Join(dir, "mnt")
 	require.NoError(t, os.Mkdir(inside, 0o700))
 	require.NoError(t, unix.Mount("tmpfs", inside, "tmpfs", 0, ""))

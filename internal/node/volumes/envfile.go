@@ -15,20 +15,18 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// envFileMax is the size from which on a file of variables is refused: the agent
-// reads it, and a container can write what it likes.
+// envFileMax limits the size of an env file, which a container controls.
 const envFileMax = 1 << 20
 
-// EnvValue returns the value of a variable in a file of an emptyDir, and whether the
-// file is there and has it. An empty value is none, as for the kubelet. The
-// file is opened inside the volume, wherever its links lead.
+// EnvValue reads a variable from an env file in an emptyDir. As in the kubelet, an empty value counts as not found.
+// Symlinks cannot escape the volume.
 func (m *Manager) EnvValue(p *corev1.Pod, ref *corev1.FileKeySelector) (value string, found bool, err error) {
 	if err := checkUID(p.UID); err != nil {
 		return "", false, err
 	}
 	v, ok := findVolume(&p.Spec, ref.VolumeName)
 	if !ok || !pod.IsEmptyDir(v) {
-		return "", false, pod.Errorf(pod.ClassInvalid, "", "volume %q is no emptyDir of the pod", ref.VolumeName)
+		return "", false, pod.Errorf(pod.ClassInvalid, "", "volume %q is not an emptyDir of the pod", ref.VolumeName)
 	}
 	root, err := os.OpenRoot(m.emptyDir(p.UID, v.Name))
 	if err != nil {
@@ -60,8 +58,7 @@ func parseEnv(file *os.File, key string) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	// The parser wants a name, and reads to the end: of a copy, which no container makes
-	// longer meanwhile.
+	// The parser takes a path and reads to EOF, so give it a copy that no container can extend.
 	fd, err := unix.MemfdCreate("env", unix.MFD_CLOEXEC)
 	if err != nil {
 		return "", err

@@ -9,40 +9,39 @@ import (
 	corev1 "k8s.io/api/core/v1"
 )
 
-// TestEnvFileRows: what a file of variables may look like, by what a variable of
-// it comes to: everything between two single quotes, as it is.
+// TestEnvFileRows covers env file syntax. Single-quoted values are literal.
 func TestEnvFileRows(t *testing.T) {
 	m := newManager(t)
 	p := testPod([]corev1.Volume{emptyDirVolume("e")})
 	require.NoError(t, m.SetUp(t.Context(), p))
 	for name, c := range map[string]struct{ text, want, fails string }{
-		"spaces and tabs before a name":         {"X='1'\n \t V='2'\n", "2", ""},
-		"empty lines and comments around":       {"# V='no'\n\n  # more\nV='yes'\n\n", "yes", ""},
-		"no line end at the end":                {"V='1'", "1", ""},
-		"a comment after it":                    {"V='1' # why\n", "1", ""},
-		"no comment in it":                      {"V='1 # 2'\n", "1 # 2", ""},
-		"spaces in it":                          {"V='  1  '\n", "  1  ", ""},
-		"nothing but spaces":                    {"V='   '\n", "   ", ""},
-		"an equals sign in it":                  {"V='a=b=c'\n", "a=b=c", ""},
-		"double quotes in it":                   {`V='{"a": "b"}'` + "\n", `{"a": "b"}`, ""},
-		"backslashes in it":                     {`V='C:\new\t'` + "\n", `C:\new\t`, ""},
-		"other variables in it":                 {"HOME='/root'\nV='$HOME ${HOME} $(HOME) `id`'\n", "$HOME ${HOME} $(HOME) `id`", ""},
-		"other alphabets":                       {"V='жук 甲虫 🪲'\n", "жук 甲虫 🪲", ""},
-		"several lines":                         {"V='one\n  two\n\nthree \n'\nX='4'\n", "one\n  two\n\nthree \n", ""},
-		"lines like variables in it":            {"V='a:\nX='\nX='1'\n", "a:\nX=", ""},
-		"a certificate":                         {"V='-----BEGIN X-----\nAb+/=\n-----END X-----'\n", "-----BEGIN X-----\nAb+/=\n-----END X-----", ""},
-		"it is not there":                       {"X='1'\n", "", ""},
-		"it is empty":                           {"V=''\n", "", ""},
-		"a space before the equals sign":        {"V ='1'\n", "", "line 1"},
-		"the same of another one before it":     {"X = '1'\nV='1'\n", "", "line 1"},
-		"no name":                               {"='1'\nV='1'\n", "", "line 1"},
-		"no equals sign":                        {"X='1'\nnonsense\nV='1'\n", "", "line 2"},
-		"no quotes":                             {"V=1\n", "", "line 1"},
-		"double quotes":                         {"V=\"1\"\n", "", "line 1"},
-		"two quoted parts":                      {"V='a''b'\n", "", "line 1"},
-		"more after the quotes":                 {"V='a'b\n", "", "line 1"},
-		"quotes that nobody closes":             {"V='a\nX=1\n", "", "quote"},
-		"a fault after it is nobody's business": {"V='1'\nnonsense\n", "1", ""},
+		"spaces and tabs before a name":     {"X='1'\n \t V='2'\n", "2", ""},
+		"empty lines and comments around":   {"# V='no'\n\n  # more\nV='yes'\n\n", "yes", ""},
+		"no trailing newline":               {"V='1'", "1", ""},
+		"a comment after it":                {"V='1' # why\n", "1", ""},
+		"no comment in it":                  {"V='1 # 2'\n", "1 # 2", ""},
+		"spaces in it":                      {"V='  1  '\n", "  1  ", ""},
+		"nothing but spaces":                {"V='   '\n", "   ", ""},
+		"an equals sign in it":              {"V='a=b=c'\n", "a=b=c", ""},
+		"double quotes in it":               {`V='{"a": "b"}'` + "\n", `{"a": "b"}`, ""},
+		"backslashes in it":                 {`V='C:\new\t'` + "\n", `C:\new\t`, ""},
+		"other variables in it":             {"HOME='/root'\nV='$HOME ${HOME} $(HOME) `id`'\n", "$HOME ${HOME} $(HOME) `id`", ""},
+		"other alphabets":                   {"V='жук 甲虫 🪲'\n", "жук 甲虫 🪲", ""},
+		"several lines":                     {"V='one\n  two\n\nthree \n'\nX='4'\n", "one\n  two\n\nthree \n", ""},
+		"lines like variables in it":        {"V='a:\nX='\nX='1'\n", "a:\nX=", ""},
+		"a certificate":                     {"V='-----BEGIN X-----\nAb+/=\n-----END X-----'\n", "-----BEGIN X-----\nAb+/=\n-----END X-----", ""},
+		"it is not there":                   {"X='1'\n", "", ""},
+		"it is empty":                       {"V=''\n", "", ""},
+		"a space before the equals sign":    {"V ='1'\n", "", "line 1"},
+		"a syntax error on an earlier line": {"X = '1'\nV='1'\n", "", "line 1"},
+		"no name":                           {"='1'\nV='1'\n", "", "line 1"},
+		"no equals sign":                    {"X='1'\nnonsense\nV='1'\n", "", "line 2"},
+		"no quotes":                         {"V=1\n", "", "line 1"},
+		"double quotes":                     {"V=\"1\"\n", "", "line 1"},
+		"two quoted parts":                  {"V='a''b'\n", "", "line 1"},
+		"more after the quotes":             {"V='a'b\n", "", "line 1"},
+		"quotes that nobody closes":         {"V='a\nX=1\n", "", "quote"},
+		"later syntax errors are ignored":   {"V='1'\nnonsense\n", "1", ""},
 	} {
 		t.Run(name, func(t *testing.T) {
 			require.NoError(t, os.WriteFile(filepath.Join(m.emptyDir(uid, "e"), "env"), []byte(c.text), 0o600))

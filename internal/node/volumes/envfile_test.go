@@ -47,8 +47,8 @@ func TestEnvValue(t *testing.T) {
 		{"e", "pipe", "A", "", false, "it is a pipe"},
 		{"e", "out", "A", "", false, "cannot open file out"},
 		{"e", "up", "A", "", false, "cannot open file up"},
-		{"h", "passwd", "A", "", false, `volume "h" is no emptyDir`},
-		{"gone", "env", "A", "", false, `volume "gone" is no emptyDir`},
+		{"h", "passwd", "A", "", false, `volume "h" is not an emptyDir`},
+		{"gone", "env", "A", "", false, `volume "gone" is not an emptyDir`},
 	}
 	for _, tt := range tests {
 		got, found, err := m.EnvValue(p, &corev1.FileKeySelector{VolumeName: tt.volume, Path: tt.path, Key: tt.key})
@@ -96,7 +96,7 @@ func TestUsage(t *testing.T) {
 	cancel()
 	some, err := m.Usage(ended, uid, "e")
 	require.ErrorIs(t, err, context.Canceled)
-	require.Equal(t, int64(1), some.Inodes, "what it saw until then")
+	require.Equal(t, int64(1), some.Inodes, "the partial count is returned")
 	own, err := m.OwnUsage(t.Context(), uid)
 	require.NoError(t, err)
 	require.Less(t, own.Bytes, int64(1<<20), "volumes are not in it")
@@ -116,7 +116,7 @@ func TestUsage(t *testing.T) {
 	require.NoError(t, err)
 	own, err = m.OwnUsage(t.Context(), uid)
 	require.NoError(t, err)
-	require.Less(t, own.Bytes, int64(1<<20), "the next instance begins with little")
+	require.Less(t, own.Bytes, int64(1<<20), "the previous message is truncated")
 	_, err = m.Usage(t.Context(), uid, "gone")
 	require.ErrorContains(t, err, `cannot measure volume "gone"`)
 }

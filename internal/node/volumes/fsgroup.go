@@ -16,7 +16,6 @@ import (
 	"nodelet.dev/nodelet/internal/telemetry/events"
 )
 
-// setgidBit is the bit in a mode of the system.
 const setgidBit = 0o2000
 
 // fsGroup returns the group that owns the volumes of a pod, nil for none.
@@ -129,7 +128,7 @@ func (c *groupChange) changeEntries(ctx context.Context, dir *os.File, device ui
 	return below, err
 }
 
-// inRoot calls f with an open directory as a root, out of which no link leads.
+// inRoot calls f with dir as an os.Root, which symlinks cannot escape.
 func inRoot(dir *os.File, f func(*os.Root) error) error {
 	root, err := os.OpenRoot("/proc/self/fd/" + strconv.FormatUint(uint64(dir.Fd()), 10))
 	if err != nil {
@@ -151,7 +150,7 @@ func changeGroup(root *os.Root, path string, info fs.FileInfo, group int64) erro
 	case mode.IsRegular():
 		mode |= groupFileBits
 	default:
-		return nil // links have no mode, and to open a device could do something
+		return nil // symlinks have no mode, and opening a device may have side effects
 	}
 	if mode == info.Mode() {
 		return nil

@@ -31,7 +31,7 @@ func checkHostPath(volume string, h *corev1.HostPathVolumeSource) error {
 		switch *h.Type {
 		case corev1.HostPathDirectoryOrCreate:
 			if err := os.MkdirAll(h.Path, 0o755); err != nil {
-				return failed(volume, "cannot make the host directory %s: %w", h.Path, err)
+				return failed(volume, "cannot create the host directory %s: %w", h.Path, err)
 			}
 			return nil
 		case corev1.HostPathFileOrCreate:
@@ -41,7 +41,7 @@ func checkHostPath(volume string, h *corev1.HostPathVolumeSource) error {
 		}
 	}
 	if err != nil {
-		return failed(volume, "cannot look at host path %s: %w", h.Path, err)
+		return failed(volume, "cannot stat host path %s: %w", h.Path, err)
 	}
 	if want, got := nameOfType(*h.Type), nameOfMode(info.Mode()); want != got {
 		return failed(volume, "host path %s must be %s, but is %s", h.Path, want, got)
@@ -53,10 +53,10 @@ func checkHostPath(volume string, h *corev1.HostPathVolumeSource) error {
 func createFile(volume, path string) error {
 	f, err := os.OpenFile(path, os.O_CREATE|os.O_WRONLY, 0o644)
 	if err != nil {
-		return failed(volume, "cannot make the host file %s: %w", path, err)
+		return failed(volume, "cannot create the host file %s: %w", path, err)
 	}
 	if err := f.Close(); err != nil {
-		return failed(volume, "cannot make the host file %s: %w", path, err)
+		return failed(volume, "cannot create the host file %s: %w", path, err)
 	}
 	return nil
 }

@@ -14,11 +14,10 @@ import (
 	"nodelet.dev/nodelet/internal/host/readlimit"
 )
 
-// hostsEnd stands below what nodelet writes into a hosts file. What containers add below it stays.
+// hostsEnd ends the managed part of a hosts file. Lines that containers append are preserved.
 const hostsEnd = "# End of what nodelet keeps up to date. Lines below this one stay.\n"
 
-// What is read of a hosts file, and what stays of the lines that containers added. A container can make
-// the file as long as it likes.
+// Size limits for the file and its preserved lines, which containers control.
 const (
 	hostsMax  = 1 << 20
 	hostsKept = 64 << 10
@@ -26,8 +25,7 @@ const (
 
 func (m *Manager) hostsFile(uid types.UID) string { return filepath.Join(m.PodDir(uid), "etc-hosts") }
 
-// UpdateHosts writes the text of a pod's hosts file, if it has one: containers may have brought their
-// own.
+// UpdateHosts rewrites a pod's managed hosts file, if it has one.
 func (m *Manager) UpdateHosts(uid types.UID, text string) error {
 	if err := checkUID(uid); err != nil {
 		return err
@@ -48,8 +46,7 @@ func (m *Manager) setUpHosts(uid types.UID, text string) error {
 	return err
 }
 
-// updateHosts writes in place, since containers have the very file mounted. Nobody who reads meanwhile
-// sees an empty file, or lines that were cut.
+// updateHosts writes in place, because the file is bind-mounted. Readers never see an empty file or truncated lines.
 func updateHosts(file, text string) error {
 	f, err := os.OpenFile(file, os.O_RDWR|unix.O_NOFOLLOW|unix.O_NONBLOCK, 0)
 	if err != nil {

@@ -14,7 +14,7 @@ import (
 var errUndelivered = errors.New("waiting for the API server")
 
 // issued adds a source whose content the cluster issued: a token, a trust bundle or a pod certificate.
-func (f *filler) issued(s *corev1.VolumeProjection) error {
+func (f *payloadBuilder) issued(s *corev1.VolumeProjection) error {
 	o, ok := f.plugin.objects.Secret(pod.RefKey(f.pod, pod.IssuedName(f.pod, s)))
 	switch {
 	case !ok && s.ServiceAccountToken != nil:
@@ -40,7 +40,7 @@ func (f *filler) issued(s *corev1.VolumeProjection) error {
 }
 
 // putPrivate adds a file, unless its path is empty. If its user or group is known, no other may read it.
-func (f *filler) putPrivate(path string, data []byte, user *int64) {
+func (f *payloadBuilder) putPrivate(path string, data []byte, user *int64) {
 	if path == "" {
 		return
 	}

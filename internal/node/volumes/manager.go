@@ -139,10 +139,9 @@ func (m *Manager) SetUp(ctx context.Context, p *corev1.Pod) error {
 	if m.jobs.running(m.PodDir(p.UID)) {
 		return pod.Errorf(pod.ClassConflict, ReasonFailedMount, "the earlier volumes of pod %s are still being torn down", pod.KeyOf(p))
 	}
-	// The rest is made when something is put there: in a burst of pods, making
-	// directories is what the agent itself spends most on.
+	// Subdirectories are created lazily, because mkdir dominates the agent's cost in a burst of pods.
 	if err := os.MkdirAll(m.PodDir(p.UID), dirMode); err != nil {
-		return pod.Errorf(pod.ClassUnknown, ReasonFailedMount, "cannot make the directory of pod %s: %w", pod.KeyOf(p), err)
+		return pod.Errorf(pod.ClassUnknown, ReasonFailedMount, "cannot create the directory of pod %s: %w", pod.KeyOf(p), err)
 	}
 	var errs []error
 	for i := range p.Spec.Volumes {
@@ -151,9 +150,9 @@ func (m *Manager) SetUp(ctx context.Context, p *corev1.Pod) error {
 		}
 		errs = append(errs, m.setUpVolume(ctx, p, &p.Spec.Volumes[i]))
 	}
-	// The class of the first counts, and what is missing may come at any time.
+	// The first error determines the class. Missing objects go first, since they may appear at any time.
 	slices.SortStableFunc(errs, func(a, b error) int {
-		return cmp.Compare(isOther(a), isOther(b))
+		return cmp.Compare(errorRank(a), errorRank(b))
 	})
 	return errors.Join(errs...)
 }
@@ -190,8 +189,8 @@ func (m *Manager) checkSource(p *corev1.Pod, v *corev1.Volume) (err error) {
 	return checkVolume(v.Name, volume)
 }
 
-// isOther is 0 for an error about an object that is not there.
-func isOther(err error) int {
+// errorRank sorts errors about missing objects first.
+func errorRank(err error) int {
 	if pod.ClassOf(err) == pod.ClassMissing {
 		return 0
 	}

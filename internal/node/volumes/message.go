@@ -14,8 +14,7 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// TerminationMessage returns the end of what an instance wrote into its message
-// file, "" when it wrote none. That the file cannot be read becomes the message.
+// TerminationMessage returns the tail of an instance's message file, "" if there is none, or the text of a read error.
 func (m *Manager) TerminationMessage(uid types.UID, container string, attempt uint32) string {
 	if err := checkUID(uid); err != nil {
 		return err.Error()
@@ -30,8 +29,7 @@ func (m *Manager) TerminationMessage(uid types.UID, container string, attempt ui
 	return pod.LastBytes(text, pod.MessageFileBytes)
 }
 
-// readEnd returns what counts of the end of a file, and a byte more where there
-// is more: it tells that there is.
+// readEnd returns the tail of a file, with one extra byte to detect truncation.
 func readEnd(path string) (string, error) {
 	f, err := os.OpenFile(path, os.O_RDONLY|unix.O_NOFOLLOW|unix.O_NONBLOCK, 0)
 	if err != nil {

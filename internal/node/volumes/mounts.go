@@ -27,8 +27,7 @@ type Request struct {
 	Attempt   uint32
 	// HostsText is the text of the pod's hosts file; "" mounts none.
 	HostsText string
-	// SubPaths are the paths inside the volumes, by volume mount; nil for those that
-	// the spec has. One that comes from variables is not in the spec.
+	// SubPaths has the expanded subPath of each volume mount. If nil, the spec's are used.
 	SubPaths []string
 }
 
@@ -44,7 +43,7 @@ func (m *Manager) Mounts(ctx context.Context, r Request) ([]pod.Mount, error) {
 	}
 	c, kind := pod.Find(&r.Pod.Spec, r.Container)
 	if kind == pod.KindUnknown {
-		return nil, pod.Errorf(pod.ClassInvalid, ReasonFailedMount, "cannot mount for container %q: pod %s has none of this name",
+		return nil, pod.Errorf(pod.ClassInvalid, ReasonFailedMount, "cannot mount for container %q: pod %s has no such container",
 			r.Container, pod.KeyOf(r.Pod))
 	}
 	var mounts []pod.Mount
@@ -76,7 +75,7 @@ func (m *Manager) Mounts(ctx context.Context, r Request) ([]pod.Mount, error) {
 	if target := c.TerminationMessagePath; target != "" && !taken[filepath.Clean(target)] {
 		file, err := m.prepareMessage(r.Pod.UID, r.Container, r.Attempt)
 		if err != nil {
-			return nil, pod.Errorf(pod.ClassUnknown, ReasonFailedMount, "cannot make the termination message file of container %q: %w",
+			return nil, pod.Errorf(pod.ClassUnknown, ReasonFailedMount, "cannot create the termination message file of container %q: %w",
 				r.Container, err)
 		}
 		mounts = append(mounts, pod.Mount{HostPath: file, ContainerPath: target, Propagation: corev1.MountPropagationNone})
@@ -95,7 +94,7 @@ func (m *Manager) volumeMount(ctx context.Context, r Request, c *corev1.Containe
 	v, ok := findVolume(&p.Spec, vm.Name)
 	if !ok {
 		return pod.Mount{}, pod.Errorf(pod.ClassInvalid, ReasonFailedMount,
-			"cannot mount volume %q in container %q: pod %s has none of this name", vm.Name, c.Name, pod.KeyOf(p))
+			"cannot mount volume %q in container %q: pod %s has no such volume", vm.Name, c.Name, pod.KeyOf(p))
 	}
 	from, err := m.sourceFor(ctx, p, v, c.Name)
 	if err != nil {
@@ -128,7 +127,7 @@ func (m *Manager) volumeMount(ctx context.Context, r Request, c *corev1.Containe
 				reason = convert.ReasonContainerConfig // as the kubelet reports it
 			}
 			if from.generated && errors.Is(err, fs.ErrNotExist) {
-				class = pod.ClassMissing // it may come with an object
+				class = pod.ClassMissing // an update of the object may add it
 			}
 			return pod.Mount{}, pod.Errorf(class, reason, "cannot mount subPath %q of volume %q in container %q: %w",
 				shown, v.Name, c.Name, err)
@@ -146,7 +145,7 @@ func (h *host) bindSubPathOf(ctx context.Context, from source, subPath, target s
 	return bind()
 }
 
-// withoutPath returns what is wrong with a path, and not the path.
+// withoutPath strips the path from a PathError.
 func withoutPath(err error) error {
 	if e, ok := errors.AsType[*fs.PathError](err); ok {
 		return e.Err
@@ -154,9 +153,8 @@ func withoutPath(err error) error {
 	return err
 }
 
-// replaceFile writes a file by a rename, so that containers which are started
-// side by side never see a part of it. The same text is not written again. What is there
-// may be as long as a container liked to make it.
+// replaceFile atomically replaces a file if it differs, since containers start concurrently. The read is bounded,
+// because a container may have enlarged the file.
 func replaceFile(path string, data []byte, mode fs.FileMode) error {
 	if old, err := readlimit.File(path, len(data)); err == nil && bytes.Equal(old, data) {
 		return nil
@@ -179,15 +177,13 @@ func replaceFile(path string, data []byte, mode fs.FileMode) error {
 // messagesKept is how many message files of earlier instances stay.
 const messagesKept = 5
 
-// TerminationMessagePath returns the file on the host into which an instance
-// writes its last words.
+// TerminationMessagePath returns the host path of an instance's termination message file.
 func (m *Manager) TerminationMessagePath(uid types.UID, container string, attempt uint32) string {
 	return filepath.Join(m.PodDir(uid), "containers", container, strconv.FormatUint(uint64(attempt), 10))
 }
 
-// prepareMessage makes the file of an instance, empty unless the instance was
-// prepared before, and drops that of an old one. What the one before left is cut: it is known
-// by now, and as long as that container made it.
+// prepareMessage creates an instance's message file if needed and removes the oldest. It truncates the previous one,
+// which has been read and may be arbitrarily large.
 func (m *Manager) prepareMessage(uid types.UID, container string, attempt uint32) (string, error) {
 	file := m.TerminationMessagePath(uid, container, attempt)
 	if err := os.MkdirAll(filepath.Dir(file), dirMode); err != nil {
@@ -211,7 +207,7 @@ func (m *Manager) prepareMessage(uid types.UID, container string, attempt uint32
 	if attempt >= messagesKept {
 		old := m.TerminationMessagePath(uid, container, attempt-messagesKept)
 		if err := os.Remove(old); err != nil && !errors.Is(err, fs.ErrNotExist) {
-			return "", fmt.Errorf("cannot remove an old one: %w", err)
+			return "", fmt.Errorf("cannot remove an old termination message: %w", err)
 		}
 	}
 	return file, nil

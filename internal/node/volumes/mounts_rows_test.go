@@ -12,7 +12,7 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// TestTmpfsRows: the kubelet's list on how big an emptyDir in memory is.
+// TestTmpfsRows covers the kubelet's cases for the size of a tmpfs emptyDir.
 func TestTmpfsRows(t *testing.T) {
 	const node = 64 << 20
 	for _, tt := range []struct {
@@ -29,7 +29,7 @@ func TestTmpfsRows(t *testing.T) {
 		{"the container's over the node's", "{containers: [{name: a, resources: {limits: {memory: 1Gi}}}]}", "", node},
 		{"two containers", "{containers: [{name: a, resources: {limits: {memory: 8Mi}}}, {name: b, resources: {limits: {memory: 2Mi}}}]}", "", 10 << 20},
 		{"one of two is limited", "{containers: [{name: a, resources: {limits: {memory: 8Mi}}}, {name: b, resources: {limits: {cpu: 1}}}]}", "", node},
-		{"an init container that is more", "{initContainers: [{name: i, resources: {limits: {memory: 16Mi}}}], containers: [{name: a, resources: {limits: {memory: 8Mi}}}]}", "", 16 << 20},
+		{"a larger init container limit", "{initContainers: [{name: i, resources: {limits: {memory: 16Mi}}}], containers: [{name: a, resources: {limits: {memory: 8Mi}}}]}", "", 16 << 20},
 		{"an init container without", "{initContainers: [{name: i}], containers: [{name: a, resources: {limits: {memory: 8Mi}}}]}", "", node},
 		{"a sidecar", "{initContainers: [{name: s, restartPolicy: Always, resources: {limits: {memory: 2Mi}}}], containers: [{name: a, resources: {limits: {memory: 8Mi}}}]}", "", 10 << 20},
 		{"the pod's", "{resources: {limits: {memory: 4Mi}}, containers: [{name: a}]}", "", 4 << 20},
@@ -47,7 +47,7 @@ func TestTmpfsRows(t *testing.T) {
 	}
 }
 
-// TestMountRows: the list on what a container finds where.
+// TestMountRows checks the mounts generated for a container.
 func TestMountRows(t *testing.T) {
 	const none, slave, both = corev1.MountPropagationNone, corev1.MountPropagationHostToContainer, corev1.MountPropagationBidirectional
 	dir := t.TempDir()
@@ -72,7 +72,7 @@ func TestMountRows(t *testing.T) {
 		{name: "a path inside that is to be made", spec: one("{name: v, mountPath: /a, subPath: new/deep}"), want: []pod.Mount{{ContainerPath: "/a", Propagation: none}}},
 		{name: "a path out of it", spec: one("{name: v, mountPath: /a, subPath: ../x}"), why: `cannot mount subPath "../x" of volume "v" in container "c"`},
 		{name: "a path out of it on a detour", spec: one("{name: v, mountPath: /a, subPath: sub/../../x}"), why: `cannot mount subPath "sub/../../x" of volume "v" in container "c"`},
-		{name: "a volume that is not there", spec: one("{name: v, mountPath: /a}, {name: w, mountPath: /b}"), why: `cannot mount volume "w" in container "c": pod n/p has none of this name`},
+		{name: "a volume that is not there", spec: one("{name: v, mountPath: /a}, {name: w, mountPath: /b}"), why: `cannot mount volume "w" in container "c": pod n/p has no such volume`},
 		{name: "of an init container", spec: host + "initContainers: [{name: c, volumeMounts: [{name: v, mountPath: /a}]}]\ncontainers: [{name: d}]", want: []pod.Mount{{ContainerPath: "/a", Propagation: none}}},
 		{name: "of a sidecar", spec: host + "initContainers: [{name: c, restartPolicy: Always, volumeMounts: [{name: v, mountPath: /a}]}]\ncontainers: [{name: d}]", want: []pod.Mount{{ContainerPath: "/a", Propagation: none}}},
 		{name: "of an ephemeral container", spec: host + "containers: [{name: d}]\nephemeralContainers: [{name: c, volumeMounts: [{name: v, mountPath: /a}]}]", want: []pod.Mount{{ContainerPath: "/a", Propagation: none}}},

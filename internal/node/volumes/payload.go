@@ -35,7 +35,7 @@ type payload map[string]file
 // names returns the paths in order.
 func (c payload) names() []string { return slices.Sorted(maps.Keys(c)) }
 
-// visible returns the first steps of all paths, in order and each once.
+// visible returns the sorted, unique top-level names.
 func (c payload) visible() []string {
 	var out []string
 	for _, name := range c.names() {
@@ -52,8 +52,7 @@ const (
 	nameMax = 255
 )
 
-// check refuses a payload that cannot be laid out below one directory. Validation
-// sees no keys of objects, so it cannot find all of this.
+// check rejects invalid or conflicting paths. Pod validation cannot, because it does not see the objects' keys.
 func (c payload) check() error {
 	for _, name := range c.names() {
 		steps := strings.Split(name, "/")
@@ -77,7 +76,7 @@ func hasContent(v *corev1.Volume) bool {
 	return v.ConfigMap != nil || v.Secret != nil || v.DownwardAPI != nil || v.Projected != nil
 }
 
-// isOptional reports whether a volume may lack what it is filled from, or a part of that.
+// isOptional reports whether any source of a volume is optional.
 func isOptional(v *corev1.Volume) bool {
 	is := func(optional *bool) bool { return optional != nil && *optional }
 	switch {
@@ -95,7 +94,7 @@ func isOptional(v *corev1.Volume) bool {
 
 // payload returns what a volume is to contain now.
 func (c contentPlugin) payload(p *corev1.Pod, v *corev1.Volume) (payload, error) {
-	in := filler{plugin: c, pod: p, volume: v.Name, out: payload{}}
+	in := payloadBuilder{plugin: c, pod: p, volume: v.Name, out: payload{}}
 	var err error
 	switch {
 	case v.ConfigMap != nil:
@@ -120,8 +119,8 @@ func (c contentPlugin) payload(p *corev1.Pod, v *corev1.Volume) (payload, error)
 	return in.out, nil
 }
 
-// filler collects the payload of one volume.
-type filler struct {
+// payloadBuilder collects the payload of one volume.
+type payloadBuilder struct {
 	plugin contentPlugin
 	pod    *corev1.Pod
 	volume string
@@ -130,12 +129,12 @@ type filler struct {
 	out    payload
 }
 
-func (f *filler) fail(class pod.Class, format string, args ...any) error {
+func (f *payloadBuilder) fail(class pod.Class, format string, args ...any) error {
 	return pod.Errorf(class, ReasonFailedMount, "cannot set up volume %q: %w", f.volume, fmt.Errorf(format, args...))
 }
 
-// put adds a file; of two at one path the later counts.
-func (f *filler) put(path string, data []byte, mode *int32, user *int64) {
+// put adds a file, replacing any at the same path.
+func (f *payloadBuilder) put(path string, data []byte, mode *int32, user *int64) {
 	f.out[filepath.Clean(path)] = file{
 		data: data,
 		mode: fs.FileMode(firstOf(0o644, mode, f.mode)).Perm(),
@@ -152,7 +151,7 @@ func firstOf[T any](fallback T, values ...*T) T {
 	return fallback
 }
 
-func (f *filler) configMap(name string, items []corev1.KeyToPath, optional *bool) error {
+func (f *payloadBuilder) configMap(name string, items []corev1.KeyToPath, optional *bool) error {
 	o, ok := f.plugin.objects.ConfigMap(pod.RefKey(f.pod, name))
 	if !ok {
 		return f.missing("ConfigMap", name, optional)
@@ -167,7 +166,7 @@ func (f *filler) configMap(name string, items []corev1.KeyToPath, optional *bool
 	return f.keys("ConfigMap", name, data, items, optional)
 }
 
-func (f *filler) secret(name string, items []corev1.KeyToPath, optional *bool) error {
+func (f *payloadBuilder) secret(name string, items []corev1.KeyToPath, optional *bool) error {
 	o, ok := f.plugin.objects.Secret(pod.RefKey(f.pod, name))
 	if !ok {
 		if _, withheld := f.plugin.objects.Secret(pod.Withheld(pod.RefKey(f.pod, name))); withheld {
@@ -178,8 +177,8 @@ func (f *filler) secret(name string, items []corev1.KeyToPath, optional *bool) e
 	return f.keys("Secret", name, o.Data, items, optional)
 }
 
-// missing is about an object that is not there; an optional one is empty.
-func (f *filler) missing(kind, name string, optional *bool) error {
+// missing returns the error for a missing object, or nil if it is optional.
+func (f *payloadBuilder) missing(kind, name string, optional *bool) error {
 	if optional != nil && *optional {
 		return nil
 	}
@@ -187,7 +186,7 @@ func (f *filler) missing(kind, name string, optional *bool) error {
 }
 
 // keys adds the keys that are asked for, or all of an object.
-func (f *filler) keys(kind, name string, data map[string][]byte, items []corev1.KeyToPath, optional *bool) error {
+func (f *payloadBuilder) keys(kind, name string, data map[string][]byte, items []corev1.KeyToPath, optional *bool) error {
 	if len(items) == 0 {
 		for key, value := range data {
 			f.put(key, value, nil, nil)
@@ -208,7 +207,7 @@ func (f *filler) keys(kind, name string, data map[string][]byte, items []corev1.
 }
 
 // downward adds fields of the pod itself.
-func (f *filler) downward(items []corev1.DownwardAPIVolumeFile) error {
+func (f *payloadBuilder) downward(items []corev1.DownwardAPIVolumeFile) error {
 	for _, item := range items {
 		var value string
 		var err error
@@ -229,7 +228,7 @@ func (f *filler) downward(items []corev1.DownwardAPIVolumeFile) error {
 }
 
 // projected adds all that the sources give.
-func (f *filler) projected(sources []corev1.VolumeProjection) error {
+func (f *payloadBuilder) projected(sources []corev1.VolumeProjection) error {
 	for i := range sources {
 		var err error
 		switch s := &sources[i]; {
@@ -251,7 +250,7 @@ func (f *filler) projected(sources []corev1.VolumeProjection) error {
 	return nil
 }
 
-// onlyUser returns the user that all containers of a pod run as, nil when they do not say one, or have several.
+// onlyUser returns the runAsUser shared by all containers, or nil.
 func onlyUser(p *corev1.Pod) *int64 {
 	var users []int64
 	for _, list := range [][]corev1.Container{p.Spec.InitContainers, p.Spec.Containers} {

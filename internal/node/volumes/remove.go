@@ -11,11 +11,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// removeTree removes a directory with all that is in it, on one mount: it asks
-// of each directory that it has opened which mount it is on, and stops at
-// another one. The mount table was read before, but a container's helper or an
-// administrator may mount at any time, and a bind mount of the same file system
-// shows in nothing else. os.RemoveAll does not look.
+// removeTree is like os.RemoveAll, but stops at mount boundaries. It checks each open directory's mount ID, because
+// mounts can appear after the table was read, and a bind mount may have the same device.
 func removeTree(ctx context.Context, dir string) error {
 	parent, err := os.Open(filepath.Dir(dir))
 	if err != nil {
@@ -38,8 +35,7 @@ func removeFrom(ctx context.Context, parent *os.File, name string) error {
 	return r.descend(ctx, []string{name})
 }
 
-// mountOf names the mount that a file is on. Before Linux 5.8 the kernel tells
-// the device alone.
+// mountOf identifies a file's mount. Before Linux 5.8 only the device is available.
 type mountOf struct {
 	id           uint64
 	major, minor uint32
@@ -74,7 +70,7 @@ func mountAt(dir *os.File) (mountOf, error) {
 		return mountOf{}, err
 	}
 	if stx.Mask&unix.STATX_MNT_ID != 0 {
-		// The device says less: subvolumes of one mount may have their own.
+		// The device is less precise: subvolumes of one mount may have their own.
 		return mountOf{id: stx.Mnt_id}, nil
 	}
 	return mountOf{major: stx.Dev_major, minor: stx.Dev_minor}, nil

@@ -14,11 +14,8 @@ import (
 
 const subPathsDir = "volume-subpaths"
 
-// bindSubPath mounts a path inside a volume on target. The containers that
-// share the volume may exchange directories for links at any time, so the path
-// is resolved inside the volume, and what was found is mounted by file
-// descriptor and not by name. It is resolved anew at each start. What is
-// not there is made, if it may be.
+// bindSubPath mounts a subPath on target, creating it if allowed. Containers can replace directories with symlinks at
+// any time, so each start resolves the path within the volume and mounts it by file descriptor.
 func bindSubPath(volume, subPath, target string, mayMake bool) error {
 	root, err := os.OpenRoot(volume)
 	if err != nil {
@@ -34,9 +31,7 @@ func bindSubPath(volume, subPath, target string, mayMake bool) error {
 	return errors.Join(bind(file, target), file.Close())
 }
 
-// openSubPath opens what is at a path inside a volume, and makes directories,
-// with the mode of the volume, where nothing is. Links are followed as long as
-// they stay inside.
+// openSubPath opens a subPath, creating missing directories with the volume's mode. Symlinks cannot escape the volume.
 func openSubPath(root *os.Root, path string, mayMake bool) (*os.File, error) {
 	info, err := root.Stat(".")
 	if err != nil {
@@ -52,14 +47,13 @@ func openSubPath(root *os.Root, path string, mayMake bool) (*os.File, error) {
 		}
 		err := root.Mkdir(done, 0o700)
 		if errors.Is(err, fs.ErrExist) {
-			// Another container's start made it, or it is a link to nowhere,
-			// which the next step or the opening reports.
+			// Created concurrently, or a dangling symlink, which a later step reports.
 			continue
 		}
 		if err != nil {
 			return nil, err
 		}
-		// With the bit that gives the group on to what is made inside.
+		// Include the setgid bit.
 		if err := root.Chmod(done, info.Mode()&(fs.ModePerm|fs.ModeSetgid|fs.ModeSticky)); err != nil {
 			return nil, err
 		}
@@ -70,8 +64,8 @@ func openSubPath(root *os.Root, path string, mayMake bool) (*os.File, error) {
 // linksMax is how many links in a row are followed, as by the kernel.
 const linksMax = 40
 
-// openPath opens what is at a path, wherever its links lead inside. It does not open the
-// file itself: that can wake a device, or wait for whoever writes to a pipe.
+// openPath resolves a path within the volume to an O_PATH descriptor. A real open could activate a device or block on a
+// FIFO.
 func openPath(root *os.Root, path string) (*os.File, error) {
 	for range linksMax {
 		file, err := root.OpenFile(path, unix.O_PATH, 0)
@@ -107,12 +101,10 @@ func mountNothing(target string) error {
 	if err := makeTarget(target, true); err != nil {
 		return err
 	}
-	return os.Chmod(target, contentDirMode) // every user of the container may look
+	return os.Chmod(target, contentDirMode) // readable by all container users
 }
 
-// bind mounts an open file on target in place of what an earlier instance had
-// there. The old mount is only the host's name for it: containers that have it
-// keep it.
+// bind mounts an open file on target, replacing an earlier mount. Containers that use the old mount keep it.
 func bind(file *os.File, target string) error {
 	if err := unmountAll(target); err != nil {
 		return err

@@ -162,7 +162,7 @@ func unmountAll(path string) error {
 		case errors.Is(err, unix.EINVAL), errors.Is(err, unix.ENOENT):
 			return nil // not a mount point, or not there at all
 		case errors.Is(err, unix.EBUSY):
-			// Someone on the host stands in it. Their view stays; ours goes.
+			// A host process is using it, so detach it lazily.
 			err = unix.Unmount(path, unix.UMOUNT_NOFOLLOW|unix.MNT_DETACH)
 		}
 		if err != nil {

@@ -11,13 +11,11 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 )
 
-// Usage is what files take of their file system.
+// Usage is file system usage.
 type Usage struct{ Bytes, Inodes int64 }
 
-// Usage measures an emptyDir. It follows no links, counts a file with several names
-// once, and leaves out what vanishes while it looks. What is mounted inside is on
-// another file system, and left out. What was counted comes with an error too: when ctx
-// ends, the volume takes that at least.
+// Usage measures an emptyDir. It follows no symlinks, counts hard links once, and skips mounts and concurrently removed
+// files. With an error, the result is a lower bound.
 func (m *Manager) Usage(ctx context.Context, uid types.UID, volume string) (Usage, error) {
 	if err := checkUID(uid); err != nil {
 		return Usage{}, err
@@ -29,8 +27,7 @@ func (m *Manager) Usage(ctx context.Context, uid types.UID, volume string) (Usag
 	return used, nil
 }
 
-// OwnUsage measures what the directory of a pod has beside its volumes: the hosts file and the
-// termination messages, which containers can make as long as they like.
+// OwnUsage measures a pod's hosts file and termination messages, whose size containers control.
 func (m *Manager) OwnUsage(ctx context.Context, uid types.UID) (Usage, error) {
 	if err := checkUID(uid); err != nil {
 		return Usage{}, err
@@ -42,26 +39,25 @@ func (m *Manager) OwnUsage(ctx context.Context, uid types.UID) (Usage, error) {
 	return used, nil
 }
 
-// usageOf measures a directory, but for some names in it.
-func usageOf(ctx context.Context, dir string, but ...string) (Usage, error) {
+// usageOf measures a directory, excluding the given names.
+func usageOf(ctx context.Context, dir string, exclude ...string) (Usage, error) {
 	top, err := openTop(dir)
 	if err != nil {
 		return Usage{}, err
 	}
-	t := tally{linked: map[inode]bool{}, but: but}
+	t := usageCounter{linked: map[inode]bool{}, exclude: exclude}
 	err = t.measure(ctx, top)
 	return t.Usage, errors.Join(err, top.Close())
 }
 
-// tally adds up what files take.
-type tally struct {
+type usageCounter struct {
 	Usage
 
-	but    []string       // what is not counted at the top
-	linked map[inode]bool // files with several names that are counted
+	exclude []string       // top-level names
+	linked  map[inode]bool // hard-linked files already counted
 }
 
-func (t *tally) measure(ctx context.Context, top *os.File) error {
+func (t *usageCounter) measure(ctx context.Context, top *os.File) error {
 	var of unix.Stat_t
 	if err := unix.Fstat(int(top.Fd()), &of); err != nil {
 		return err
@@ -69,7 +65,7 @@ func (t *tally) measure(ctx context.Context, top *os.File) error {
 	t.add(&of)
 	w := walker{enter: func(dir *os.File) (below []string, err error) {
 		err = eachName(ctx, dir, func(name string) error {
-			if dir == top && slices.Contains(t.but, name) {
+			if dir == top && slices.Contains(t.exclude, name) {
 				return nil
 			}
 			var st unix.Stat_t
@@ -91,7 +87,7 @@ func (t *tally) measure(ctx context.Context, top *os.File) error {
 	return w.walk(ctx, top)
 }
 
-func (t *tally) add(st *unix.Stat_t) {
+func (t *usageCounter) add(st *unix.Stat_t) {
 	if st.Nlink > 1 && st.Mode&unix.S_IFMT != unix.S_IFDIR {
 		id := inode{st.Dev, st.Ino}
 		if t.linked[id] {

@@ -188,7 +188,7 @@ func TestHostPath(t *testing.T) {
 		{at("file"), corev1.HostPathDirectoryOrCreate, "must be a directory, but is a file"},
 		{at("made/deep"), corev1.HostPathDirectoryOrCreate, ""},
 		{at("made/file"), corev1.HostPathFileOrCreate, ""},
-		{at("no/parent"), corev1.HostPathFileOrCreate, "cannot make the host file"},
+		{at("no/parent"), corev1.HostPathFileOrCreate, "cannot create the host file"},
 		{at("file"), corev1.HostPathFile, ""},
 		{at("dir"), corev1.HostPathFile, "must be a file, but is a directory"},
 		{at("dir"), corev1.HostPathFileOrCreate, "must be a file, but is a directory"},
@@ -215,7 +215,7 @@ func TestHostPath(t *testing.T) {
 	require.Equal(t, fs.ModeDir|0o755, modeOf(t, at("made/deep")))
 	require.Equal(t, fs.FileMode(0o644), modeOf(t, at("made/file")))
 
-	// All that fails is named at once.
+	// The error names every failed volume.
 	err = newManager(t).SetUp(t.Context(), testPod([]corev1.Volume{
 		hostPathVolume("one", at("gone"), corev1.HostPathFile), hostPathVolume("two", at("gone"), corev1.HostPathSocket),
 	}))
@@ -269,7 +269,7 @@ func TestMounts(t *testing.T) {
 
 	p.Spec.Containers[0].VolumeMounts[0].Name = "gone"
 	_, err = m.Mounts(t.Context(), Request{Pod: p, Container: "c"})
-	require.ErrorContains(t, err, `cannot mount volume "gone" in container "c": pod n/p has none of this name`)
+	require.ErrorContains(t, err, `cannot mount volume "gone" in container "c": pod n/p has no such volume`)
 	_, err = m.Mounts(t.Context(), Request{Pod: p, Container: "d"})
 	require.ErrorContains(t, err, `container "d"`)
 }
@@ -348,7 +348,7 @@ func TestImageMount(t *testing.T) {
 	require.NoError(t, m.TearDown(t.Context(), p.UID))
 }
 
-// TestKeepsFromSwap: what the kernel says it can do is what a mount shows.
+// TestKeepsFromSwap: the detected noswap support matches a real mount.
 func TestKeepsFromSwap(t *testing.T) {
 	m := newManager(t)
 	p := testPod([]corev1.Volume{memoryVolume("e", "1Mi")})

@@ -11,31 +11,27 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// walker goes through the directories of a tree, one after the other. Containers decide
-// how deep it is, so it costs the same at any depth: it goes down by name from the
-// directory that is open and back by "..", and never by a path, of which the kernel
-// resolves each part and takes 4096 bytes. No more than three directories are open.
-// Somebody may move directories meanwhile: where "..", then, is not the way back, it
-// goes down again from the top.
+// walker traverses a tree of any depth with at most three open directories. It moves by relative name and "..", because
+// full paths are slow to resolve and limited to 4096 bytes. If a directory is moved concurrently, it descends again
+// from the root.
 type walker struct {
-	// enter looks at a directory, and returns the ones in it to go on with.
+	// enter visits a directory and returns the subdirectories to descend into.
 	enter func(dir *os.File) (below []string, err error)
-	// leave is told of a directory that all is done below; nil for nobody.
+	// leave, if set, is called after a directory's subtree is done.
 	leave func(parent *os.File, name string) error
 	// skip, if set, reports whether to continue without a directory that cannot be opened.
 	skip func(error) bool
 
 	top, at *os.File
-	way     []place // from the top to where it is
+	stack   []frame // from the root to the current directory
 }
 
-type place struct {
+type frame struct {
 	name  string
 	id    inode
-	below []string // the directories in it that are still to come
+	below []string // unvisited subdirectories
 }
 
-// inode tells files apart.
 type inode struct{ device, number uint64 }
 
 // walk goes through an open directory and all below it.
@@ -52,15 +48,15 @@ func (w *walker) walk(ctx context.Context, top *os.File) error {
 
 func (w *walker) begin(top *os.File) error {
 	id, err := inodeOf(top)
-	w.top, w.at, w.way = top, top, []place{{name: top.Name(), id: id}}
+	w.top, w.at, w.stack = top, top, []frame{{name: top.Name(), id: id}}
 	return err
 }
 
-// descend goes through some directories in the one that it began with.
+// descend walks the given subdirectories of the root.
 func (w *walker) descend(ctx context.Context, below []string) (err error) {
-	w.way[0].below = below
+	w.stack[0].below = below
 	for err == nil {
-		here := &w.way[len(w.way)-1]
+		here := &w.stack[len(w.stack)-1]
 		left := len(here.below)
 		switch {
 		case ctx.Err() != nil:
@@ -69,19 +65,19 @@ func (w *walker) descend(ctx context.Context, below []string) (err error) {
 			name := here.below[left-1]
 			here.below = here.below[:left-1]
 			err = w.down(name)
-		case len(w.way) > 1:
+		case len(w.stack) > 1:
 			err = w.up()
 		default:
-			return w.to(w.top)
+			return w.setCurrent(w.top)
 		}
 	}
-	return errors.Join(err, w.to(w.top))
+	return errors.Join(err, w.setCurrent(w.top))
 }
 
 // path returns the path of a file in the directory that it is in.
 func (w *walker) path(name string) string {
 	var parts []string
-	for _, p := range w.way {
+	for _, p := range w.stack {
 		parts = append(parts, p.name)
 	}
 	return filepath.Join(append(parts, name)...)
@@ -95,49 +91,49 @@ func (w *walker) down(name string) error {
 	if err != nil {
 		return fmt.Errorf("cannot open %s: %w", w.path(name), err)
 	}
-	if err := w.to(dir); err != nil {
+	if err := w.setCurrent(dir); err != nil {
 		return err
 	}
-	w.way = append(w.way, place{name: name, id: id})
-	w.way[len(w.way)-1].below, err = w.enter(dir)
+	w.stack = append(w.stack, frame{name: name, id: id})
+	w.stack[len(w.stack)-1].below, err = w.enter(dir)
 	return err
 }
 
 func (w *walker) up() error {
-	above := len(w.way) - 1
-	name := w.way[above].name
-	w.way = w.way[:above]
+	above := len(w.stack) - 1
+	name := w.stack[above].name
+	w.stack = w.stack[:above]
 	dir, id, err := openDir(w.at, "..")
 	switch {
-	case err == nil && id == w.way[above-1].id:
-		err = w.to(dir)
+	case err == nil && id == w.stack[above-1].id:
+		err = w.setCurrent(dir)
 	case err == nil:
-		err = errors.Join(dir.Close(), w.again())
+		err = errors.Join(dir.Close(), w.reopen())
 	case vanished(err):
-		err = w.again()
+		err = w.reopen()
 	}
-	if err != nil || w.leave == nil || len(w.way) < above {
+	if err != nil || w.leave == nil || len(w.stack) < above {
 		return err
 	}
 	return w.leave(w.at, name)
 }
 
-// again goes down from the top to where it should be, as far as that is there.
-func (w *walker) again() error {
-	if err := w.to(w.top); err != nil {
+// reopen descends from the root to the deepest directory of the stack that still exists.
+func (w *walker) reopen() error {
+	if err := w.setCurrent(w.top); err != nil {
 		return err
 	}
-	for i := 1; i < len(w.way); i++ {
-		dir, id, err := openDir(w.at, w.way[i].name)
-		if err == nil && id != w.way[i].id {
+	for i := 1; i < len(w.stack); i++ {
+		dir, id, err := openDir(w.at, w.stack[i].name)
+		if err == nil && id != w.stack[i].id {
 			err = errors.Join(unix.ENOENT, dir.Close())
 		}
 		if vanished(err) {
-			w.way = w.way[:i]
+			w.stack = w.stack[:i]
 			return nil
 		}
 		if err == nil {
-			err = w.to(dir)
+			err = w.setCurrent(dir)
 		}
 		if err != nil {
 			return err
@@ -146,8 +142,8 @@ func (w *walker) again() error {
 	return nil
 }
 
-// to makes another directory the one that is open beside the top.
-func (w *walker) to(dir *os.File) error {
+// setCurrent replaces the current directory.
+func (w *walker) setCurrent(dir *os.File) error {
 	old := w.at
 	w.at = dir
 	if old == w.top {
@@ -181,14 +177,12 @@ func inodeOf(dir *os.File) (inode, error) {
 	return inode{st.Dev, st.Ino}, err
 }
 
-// vanished reports whether an error is about something that is gone, or something else
-// than it was.
+// vanished reports whether an error means that a file was removed or changed type.
 func vanished(err error) bool {
 	return errors.Is(err, unix.ENOENT) || errors.Is(err, unix.ENOTDIR) || errors.Is(err, unix.ELOOP)
 }
 
-// eachName calls f with the names in a directory. They come in parts: there may be
-// millions.
+// eachName calls f for each directory entry. It reads in batches, since there may be millions.
 func eachName(ctx context.Context, dir *os.File, f func(name string) error) error {
 	const batch = 1024
 	for {

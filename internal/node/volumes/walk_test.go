@@ -39,8 +39,7 @@ func openFiles(t *testing.T) int {
 	return len(entries)
 }
 
-// TestDeep: a container can nest directories as deep as it likes. What that costs grows
-// with their number alone, in time and in open files.
+// Deep nesting costs linear time and few file descriptors.
 func TestDeep(t *testing.T) {
 	const levels = 4000 // the path of the last is twice as long as the kernel takes
 	m := newManager(t)
@@ -67,7 +66,7 @@ func TestDeep(t *testing.T) {
 	require.Equal(t, before, openFiles(t))
 }
 
-// TestWalkMoved: what moves away while it is looked at is left, and the rest is not.
+// Directories moved during a walk are skipped, and the rest are visited.
 func TestWalkMoved(t *testing.T) {
 	for _, tt := range []struct {
 		name  string

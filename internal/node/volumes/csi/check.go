@@ -15,14 +15,14 @@ import (
 	"nodelet.dev/nodelet/internal/node/volumes/csi/lifecycle"
 )
 
-// expand grows the volume if its claim asks for that. A failure does not hold the pod: the next check retries.
-func (o *operation) expand(ctx, wanted context.Context) {
+// expand grows the volume if its claim asks for that. A failure does not block the pod: the next check retries.
+func (o *operation) expand(ctx, podCtx context.Context) {
 	if !o.driver.Expand || o.use.Inline || o.use.Spec.ReadOnly {
 		return
 	}
-	claim, pv, err := o.m.o.claim(wanted, &o.use)
+	claim, pv, err := o.m.o.claim(podCtx, &o.use)
 	if err != nil || pv.Spec.CSI.Driver != o.volume.Driver || pv.Spec.CSI.VolumeHandle != o.volume.Handle {
-		return // nothing says that an expansion is wanted
+		return // no expansion is known to be requested
 	}
 	size, report := lifecycle.Expansion(claim, pv, o.volume.Size)
 	if size.IsZero() {

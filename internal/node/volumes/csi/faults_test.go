@@ -91,7 +91,7 @@ func TestRefusedFirstPublishIsNotUndone(t *testing.T) {
 		n.called("Stage", "Publish", "Publish", "Unstage")
 
 		n.handle("Publish", func(context.Context, func() (any, error)) (any, error) {
-			time.Sleep(patience + time.Second) // the pod is deleted meanwhile
+			time.Sleep(waitTimeout + time.Second) // the pod is deleted meanwhile
 			return nil, status.Error(codes.Unknown, "injected")
 		})
 		n.refused(claimOf("a", "1"), "still waiting")
@@ -197,7 +197,7 @@ func TestHungCallDelaysOnlyItsVolume(t *testing.T) {
 		n.refused(claimOf("a", "1"), "still waiting for CSI driver mock.example.com (NodePublishVolume)")
 		n.handle("Publish", nil)
 		n.publish(claimOf("b", "2"))
-		require.Equal(n.t, patience, time.Since(began))
+		require.Equal(n.t, waitTimeout, time.Since(began))
 		require.NoError(n.t, n.Unpublish(n.t.Context(), "b"))
 		n.called("Stage", "Publish", "Stage", "Publish", "Unpublish", "Unstage")
 

@@ -20,8 +20,8 @@ const (
 	// callTimeout limits a call to a driver, as in the kubelet. statsTimeout is shorter, since other calls wait behind it.
 	callTimeout  = 2 * time.Minute
 	statsTimeout = 30 * time.Second
-	// patience is how long Publish and Unpublish wait before they report what they wait for. The call continues.
-	patience = 15 * time.Second
+	// waitTimeout is how long Publish and Unpublish wait before they report what they wait for. The call continues.
+	waitTimeout = 15 * time.Second
 	// attachPoll is the interval of requests for a VolumeAttachment while a pod waits for it.
 	attachPoll = 500 * time.Millisecond
 	// stopTimeout limits the wait at shutdown: a system call on a hung mount cannot be interrupted.

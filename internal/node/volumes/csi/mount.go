@@ -19,8 +19,8 @@ import (
 
 const dirMode = 0o750
 
-func (o *operation) stage(ctx, wanted context.Context) error {
-	r, err := o.stageRequest(wanted)
+func (o *operation) stage(ctx, podCtx context.Context) error {
+	r, err := o.stageRequest(podCtx)
 	if err != nil {
 		return err
 	}
@@ -72,8 +72,8 @@ func (o *operation) mount(at lifecycle.Mount, prepare, callDriver func() error) 
 	return err
 }
 
-func (o *operation) publish(ctx, wanted context.Context) error {
-	r, err := o.publishRequest(wanted)
+func (o *operation) publish(ctx, podCtx context.Context) error {
+	r, err := o.publishRequest(podCtx)
 	if err != nil {
 		return err
 	}
@@ -90,12 +90,12 @@ func (o *operation) publish(ctx, wanted context.Context) error {
 			"with mountPropagation Bidirectional", o.volume.Driver, path, o.m.o.Root)
 	}
 	if !o.volume.Block && o.use.ChangesGroup(o.driver.Capabilities) {
-		if err := o.m.o.ApplyFSGroup(wanted, o.pod(), path); err != nil {
+		if err := o.m.o.ApplyFSGroup(podCtx, o.pod(), path); err != nil {
 			return err
 		}
 	}
 	if o.step.Op == lifecycle.Publish {
-		o.expand(ctx, wanted) // before the first container starts
+		o.expand(ctx, podCtx) // before the first container starts
 	}
 	return nil
 }

@@ -123,7 +123,7 @@ func (m *Manager) addUse(record lifecycle.Volume, u *lifecycle.Use) (*volume, er
 }
 
 func (m *Manager) publishAndWait(ctx context.Context, v *volume, u *lifecycle.Use) error {
-	ctx, cancel := context.WithTimeout(ctx, patience)
+	ctx, cancel := context.WithTimeout(ctx, waitTimeout)
 	defer cancel()
 	for {
 		m.mu.Lock()
@@ -150,7 +150,7 @@ func (m *Manager) Unpublish(ctx context.Context, uid types.UID) error {
 		host.Notify(v.wake)
 	}
 	m.mu.Unlock()
-	ctx, cancel := context.WithTimeout(ctx, patience)
+	ctx, cancel := context.WithTimeout(ctx, waitTimeout)
 	defer cancel()
 	var errs []error
 	for u, v := range uses {

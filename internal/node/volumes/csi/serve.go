@@ -25,13 +25,13 @@ type operation struct {
 	mounted bool // the result of a stage or publish
 }
 
-// errObsolete ends a step that is no longer wanted before the driver is called.
+// errObsolete ends an unneeded step before the driver is called.
 var errObsolete = errors.New("the step is no longer wanted")
 
 // serve runs the steps of a volume until it is forgotten or ctx is done.
 func (m *Manager) serve(ctx context.Context, v *volume) {
 	for ctx.Err() == nil {
-		wanted, interrupt := context.WithCancel(ctx)
+		podCtx, interrupt := context.WithCancel(ctx)
 		o, wake := m.next(v, interrupt)
 		if o.step.Op == lifecycle.None {
 			interrupt()
@@ -46,8 +46,8 @@ func (m *Manager) serve(ctx context.Context, v *volume) {
 			}
 			continue
 		}
-		err := o.run(ctx, wanted)
-		if wanted.Err() == nil {
+		err := o.run(ctx, podCtx)
+		if podCtx.Err() == nil {
 			o.report(err)
 		}
 		interrupt()
@@ -77,24 +77,24 @@ func (m *Manager) next(v *volume, interrupt context.CancelFunc) (o *operation, w
 	return o, wake
 }
 
-// run performs the step. wanted also ends when the step's pod is deleted. Calls that change a mount use ctx: the
+// run performs the step. podCtx is also canceled when the step's pod is deleted. Calls that change a mount use ctx: the
 // driver could complete a cancelled call after the call that undoes it.
-func (o *operation) run(ctx, wanted context.Context) error {
+func (o *operation) run(ctx, podCtx context.Context) error {
 	if !o.driver.Registered && o.step.Op != lifecycle.Forget {
 		return fmt.Errorf("CSI driver %s %w", o.volume.Driver, errNoDriver)
 	}
 	switch o.step.Op {
 	case lifecycle.Stage:
-		return o.stage(ctx, wanted)
+		return o.stage(ctx, podCtx)
 	case lifecycle.Publish, lifecycle.Republish:
-		return o.publish(ctx, wanted)
+		return o.publish(ctx, podCtx)
 	case lifecycle.Unpublish:
 		return o.unpublish(ctx)
 	case lifecycle.Unstage:
 		return o.unstage(ctx)
 	case lifecycle.Check:
-		o.expand(ctx, wanted)
-		return o.measure(wanted)
+		o.expand(ctx, podCtx)
+		return o.measure(podCtx)
 	default:
 		return o.m.removeRecord(o.of)
 	}
@@ -103,9 +103,9 @@ func (o *operation) run(ctx, wanted context.Context) error {
 // begin stores the intent to call the driver.
 func (o *operation) begin() error {
 	o.m.mu.Lock()
-	wanted := o.of.Begin(o.step)
+	podCtx := o.of.Begin(o.step)
 	o.m.mu.Unlock()
-	if !wanted {
+	if !podCtx {
 		return errObsolete
 	}
 	o.began = true

@@ -4,6 +4,8 @@ import (
 	"time"
 
 	"k8s.io/utils/ptr"
+
+	"nodelet.dev/nodelet/internal/host/backoff"
 )
 
 // Period is the interval of republishing, of statistics and of checks for an expansion.
@@ -33,7 +35,7 @@ type Step struct {
 // Capabilities are the node capabilities of a driver. The zero value is a driver that is not registered.
 type Capabilities struct{ Registered, Stage, Stats, Expand, MultiWriter, MountGroup bool }
 
-// Next returns the next step. If there is none, wake is when to ask again, or zero if only a request can cause one.
+// Next returns the next step. If there is none, wake is when to call again, or zero if only a request can cause one.
 func (v *Volume) Next(now time.Time, driver Capabilities) (step Step, wake time.Time) {
 	var first *Use
 	for _, u := range v.Uses {
@@ -87,7 +89,7 @@ func (v *Volume) periodic(now time.Time, driver Capabilities) (step Step, wake t
 	return step, wake
 }
 
-// Begin records the intent to call the driver (INV-33). It returns false if the step is no longer wanted; End is then not called.
+// Begin records the intent to call the driver (INV-33). It returns false if the step is obsolete; End is then not called.
 func (v *Volume) Begin(s Step) (wanted bool) {
 	switch s.Op {
 	case Stage, Publish:
@@ -123,7 +125,7 @@ func (v *Volume) Answered(s Step, final bool) {
 	}
 }
 
-// Withdraw reverts Begin for a first Stage or Publish that failed for good and left nothing at its path. As with the
+// Withdraw reverts Begin for a first Stage or Publish that failed permanently and left nothing at its path. As with the
 // kubelet, the driver is then not asked to undo it.
 func (v *Volume) Withdraw(s Step) {
 	v.changedBy(s).State = Absent
@@ -142,7 +144,7 @@ func (v *Volume) End(now time.Time, s Step, mounted bool, err error) {
 	case s.Op == Republish:
 		u.republishAt = now.Add(Period)
 	case u == nil && err != nil:
-		v.retryAt = now.Add(min(time.Second<<min(v.failures, 6), Period))
+		v.retryAt = now.Add(backoff.Delay(v.failures+1, time.Second, Period))
 		v.failures++
 	case err != nil:
 		if (u.request == Unpublish) == (s.Op == Unpublish) { // otherwise the request has changed and is still open
