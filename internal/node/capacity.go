@@ -14,8 +14,7 @@ import (
 	"nodelet.dev/nodelet/internal/host/readlimit"
 )
 
-// hugepages returns the memory that the machine keeps for huge pages, by their
-// size. Nothing is returned where there are none.
+// hugepages returns the preallocated huge page memory by page size, omitting sizes without pages.
 func hugepages(dir string) corev1.ResourceList {
 	paths, err := filepath.Glob(filepath.Join(dir, "hugepages-*kB", "nr_hugepages"))
 	if err != nil {
@@ -36,11 +35,10 @@ func hugepages(dir string) corev1.ResourceList {
 	return out
 }
 
-// WithStorage adds the size of the file system of the root directory to what the
-// machine has.
+// WithStorage adds the size of the root directory's file system as ephemeral storage capacity.
 func (f Facts) WithStorage(rootDirectory string) (Facts, error) {
 	if err := os.MkdirAll(rootDirectory, 0o700); err != nil {
-		return f, fmt.Errorf("cannot make the root directory: %w", err)
+		return f, fmt.Errorf("cannot create the root directory: %w", err)
 	}
 	disk, err := host.FileSystemOf(rootDirectory)
 	if err != nil {
@@ -52,8 +50,7 @@ func (f Facts) WithStorage(rootDirectory string) (Facts, error) {
 	return f, nil
 }
 
-// Allocatable returns what pods may use of the capacity: what nobody reserved. Huge
-// pages are memory that nothing else can have.
+// Allocatable returns the capacity minus the reservations. Huge pages are also subtracted from memory.
 func Allocatable(capacity corev1.ResourceList, reserved ...corev1.ResourceList) corev1.ResourceList {
 	out := capacity.DeepCopy()
 	for name, q := range capacity {

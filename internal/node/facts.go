@@ -15,18 +15,17 @@ import (
 	"nodelet.dev/nodelet/internal/host/readlimit"
 )
 
-// Facts are what does not change while the agent runs.
+// Facts are the node properties that are constant while the agent runs.
 type Facts struct {
 	Name   string // of the node, in lower case
 	BootID string
 	Kernel string // the release of Linux, such as 6.1.0-18-amd64
-	// Capacity is what the machine has, and Allocatable what pods may use of it: all
-	// of it, as long as nothing is reserved.
+	// Allocatable equals Capacity until reservations are subtracted.
 	Capacity    corev1.ResourceList
 	Allocatable corev1.ResourceList
 	MemoryBytes int64
 	SwapBytes   int64
-	// MinOOMScoreAdj is the lowest oom_score_adj that a process of ours may give.
+	// MinOOMScoreAdj is the lowest oom_score_adj that the agent can set.
 	MinOOMScoreAdj int64
 }
 
@@ -47,12 +46,12 @@ func Read(name string) (Facts, error) {
 	f.BootID = strings.TrimSpace(string(id))
 	var uname unix.Utsname
 	if err := unix.Uname(&uname); err != nil {
-		return f, fmt.Errorf("cannot read the release of the kernel: %w", err)
+		return f, fmt.Errorf("cannot read the kernel release: %w", err)
 	}
 	f.Kernel = unix.ByteSliceToString(uname.Release[:])
 	var info unix.Sysinfo_t
 	if err := unix.Sysinfo(&info); err != nil {
-		return f, fmt.Errorf("cannot read the size of the memory: %w", err)
+		return f, fmt.Errorf("cannot read the memory size: %w", err)
 	}
 	f.MemoryBytes = int64(info.Totalram) * int64(info.Unit) //nolint:gosec // a machine's memory fits
 	f.SwapBytes = int64(info.Totalswap) * int64(info.Unit)  //nolint:gosec // and so does its swap
@@ -66,24 +65,23 @@ func Read(name string) (Facts, error) {
 	return f, err
 }
 
-// minOOMScoreAdj returns how low an oom_score_adj may be set: as low as there is
-// with CAP_SYS_RESOURCE, else not below our own.
+// minOOMScoreAdj returns -1000 with CAP_SYS_RESOURCE, and otherwise the agent's own oom_score_adj.
 func minOOMScoreAdj() (int64, error) {
 	header := unix.CapUserHeader{Version: unix.LINUX_CAPABILITY_VERSION_3}
 	var data [2]unix.CapUserData
 	if err := unix.Capget(&header, &data[0]); err != nil {
-		return 0, fmt.Errorf("cannot read our capabilities: %w", err)
+		return 0, fmt.Errorf("cannot read the agent's capabilities: %w", err)
 	}
 	if data[unix.CAP_SYS_RESOURCE/32].Effective&(1<<(unix.CAP_SYS_RESOURCE%32)) != 0 {
 		return -1000, nil
 	}
 	text, err := readlimit.File("/proc/self/oom_score_adj", readlimit.System)
 	if err != nil {
-		return 0, fmt.Errorf("cannot read our oom_score_adj: %w", err)
+		return 0, fmt.Errorf("cannot read the agent's oom_score_adj: %w", err)
 	}
 	score, err := strconv.ParseInt(strings.TrimSpace(string(text)), 10, 64)
 	if err != nil {
-		return 0, fmt.Errorf("cannot read our oom_score_adj: %w", err)
+		return 0, fmt.Errorf("cannot read the agent's oom_score_adj: %w", err)
 	}
 	return score, nil
 }

@@ -11,35 +11,32 @@ import (
 	"nodelet.dev/nodelet/internal/host/readlimit"
 )
 
-// Level is how much is left of what there is.
+// Level is the available and total amount of a resource.
 type Level struct{ Available, Capacity int64 }
 
-// MemoryLevel tells how much memory is left, by the more careful of two measures. One is what a
-// kubelet measures: all but the working set. It counts memory that the kernel keeps for itself. A
-// machine whose limit is reached by that measure alone has given up all file pages, reads its own
-// programs from the disk again and again, and is too slow to evict a pod. So what the kernel calls
-// available counts too.
+// MemoryLevel returns the lower of MemAvailable and the kubelet's measure, capacity minus working set. The latter
+// counts kernel reserves as available, so by the time it reaches a threshold the node may be thrashing and too slow to
+// evict a pod.
 func MemoryLevel(capacity int64) (Level, error) {
 	return memoryLevel("/proc/meminfo", "/sys/fs/cgroup/memory", capacity)
 }
 
-// memoryLevel takes the working set from the top group of the first version of control groups. The
-// second one tells nothing of the top, but the same is in meminfo.
+// memoryLevel reads the working set from the root cgroup on v1, and from meminfo on v2, whose root has no usage file.
 func memoryLevel(meminfo, group string, capacity int64) (Level, error) {
 	const kibibyte = 1024
 	fields, err := readFields(meminfo)
 	if err != nil {
-		return Level{}, fmt.Errorf("cannot tell how much memory is in use: %w", err)
+		return Level{}, fmt.Errorf("cannot read the memory usage: %w", err)
 	}
 	used, idle := (fields["MemTotal:"]-fields["MemFree:"])*kibibyte, fields["Inactive(file):"]*kibibyte
 	if inGroup, err := readNumber(filepath.Join(group, "memory.usage_in_bytes")); err == nil {
 		stat, err := readFields(filepath.Join(group, "memory.stat"))
 		if err != nil {
-			return Level{}, fmt.Errorf("cannot tell how much memory is in use: %w", err)
+			return Level{}, fmt.Errorf("cannot read the memory usage: %w", err)
 		}
 		used, idle = inGroup, stat["total_inactive_file"]
 	} else if !errors.Is(err, fs.ErrNotExist) {
-		return Level{}, fmt.Errorf("cannot tell how much memory is in use: %w", err)
+		return Level{}, fmt.Errorf("cannot read the memory usage: %w", err)
 	}
 	available := capacity - max(0, used-idle)
 	if kernel, known := fields["MemAvailable:"]; known {
@@ -48,31 +45,31 @@ func memoryLevel(meminfo, group string, capacity int64) (Level, error) {
 	return Level{Available: max(0, available), Capacity: capacity}, nil
 }
 
-// ProcessLevel tells how many more processes and threads there can be.
+// ProcessLevel returns the available and total number of PIDs.
 func ProcessLevel() (Level, error) { return processLevel("/proc") }
 
 func processLevel(proc string) (Level, error) {
 	limit, err := readNumber(filepath.Join(proc, "sys/kernel/pid_max"))
 	if err != nil {
-		return Level{}, fmt.Errorf("cannot tell how many processes there can be: %w", err)
+		return Level{}, fmt.Errorf("cannot read the PID limit: %w", err)
 	}
 	if threads, err := readNumber(filepath.Join(proc, "sys/kernel/threads-max")); err == nil {
 		limit = min(limit, threads)
 	}
-	// The fourth word is how many of how many there are run.
+	// The fourth field is RUNNABLE/TOTAL.
 	text, err := readlimit.File(filepath.Join(proc, "loadavg"), readlimit.System)
 	if err != nil {
-		return Level{}, fmt.Errorf("cannot tell how many processes there are: %w", err)
+		return Level{}, fmt.Errorf("cannot count processes: %w", err)
 	}
 	const runningOf = 3
 	words := strings.Fields(string(text))
 	if len(words) <= runningOf {
-		return Level{}, fmt.Errorf("cannot tell how many processes there are: %q has no count", text)
+		return Level{}, fmt.Errorf("cannot count processes: unexpected loadavg content %q", text)
 	}
 	_, count, _ := strings.Cut(words[runningOf], "/")
 	n, err := strconv.ParseInt(count, 10, 64)
 	if err != nil {
-		return Level{}, fmt.Errorf("cannot tell how many processes there are: %w", err)
+		return Level{}, fmt.Errorf("cannot count processes: %w", err)
 	}
 	return Level{Available: max(0, limit-n), Capacity: limit}, nil
 }

@@ -18,7 +18,7 @@ func write(t *testing.T, dir string, files map[string]string) string {
 	return dir
 }
 
-// TestMemoryLevel: both versions of control groups, and what the kernel calls available.
+// TestMemoryLevel covers both cgroup versions and MemAvailable.
 func TestMemoryLevel(t *testing.T) {
 	const kibibyte = 1024
 	const meminfo = "MemTotal:   1000 kB\nMemFree:   300 kB\nInactive(file):  100 kB\nHugePages_Total:  0\n"
@@ -30,11 +30,11 @@ func TestMemoryLevel(t *testing.T) {
 		group           map[string]string
 		capacity, level int64
 	}{
-		"the first version":                        {meminfo, first, 1000_000, 500_000},
-		"the second version":                       {meminfo, nil, 1000 * kibibyte, 400 * kibibyte},
-		"the kernel keeps a part for itself":       {meminfo + "MemAvailable: 150 kB\n", nil, 1000 * kibibyte, 150 * kibibyte},
-		"the kernel would give up more than idles": {meminfo + "MemAvailable: 900 kB\n", nil, 1000 * kibibyte, 400 * kibibyte},
-		"more in use than there is":                {meminfo, first, 100, 0},
+		"the first version":      {meminfo, first, 1000_000, 500_000},
+		"the second version":     {meminfo, nil, 1000 * kibibyte, 400 * kibibyte},
+		"MemAvailable is lower":  {meminfo + "MemAvailable: 150 kB\n", nil, 1000 * kibibyte, 150 * kibibyte},
+		"MemAvailable is higher": {meminfo + "MemAvailable: 900 kB\n", nil, 1000 * kibibyte, 400 * kibibyte},
+		"usage exceeds capacity": {meminfo, first, 100, 0},
 	} {
 		t.Run(name, func(t *testing.T) {
 			dir, group := write(t, t.TempDir(), map[string]string{"meminfo": c.meminfo}), write(t, t.TempDir(), c.group)
@@ -44,7 +44,7 @@ func TestMemoryLevel(t *testing.T) {
 		})
 	}
 	_, err := memoryLevel("/nowhere", "/nowhere", 1000)
-	require.ErrorContains(t, err, "cannot tell how much memory is in use")
+	require.ErrorContains(t, err, "cannot read the memory usage")
 }
 
 // TestProcessLevel: the lower of the two limits counts.
@@ -55,10 +55,10 @@ func TestProcessLevel(t *testing.T) {
 	require.Equal(t, Level{Available: 750, Capacity: 1000}, l)
 	write(t, dir, map[string]string{"loadavg": "0.1\n"})
 	_, err = processLevel(dir)
-	require.ErrorContains(t, err, "has no count")
+	require.ErrorContains(t, err, "unexpected loadavg content")
 }
 
-// TestLevelsHere: the machine of the test has both.
+// TestLevelsHere reads the real host.
 func TestLevelsHere(t *testing.T) {
 	f, err := Read("")
 	require.NoError(t, err)

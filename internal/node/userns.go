@@ -1,8 +1,6 @@
 package node
 
 import (
-	"encoding/json"
-	"errors"
 	"fmt"
 	"maps"
 	"sync"
@@ -12,47 +10,38 @@ import (
 	"k8s.io/klog/v2"
 
 	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/store"
 )
 
 // reasonUserNamespace is the waiting reason of a pod for which no range can be allocated.
 const reasonUserNamespace = "UserNamespacesNotSupported"
 
 // metaUserRanges is the store key for the allocated ranges.
-const metaUserRanges = "userns"
-
-// UserRangeStore persists the allocated ranges.
-type UserRangeStore interface {
-	Meta(key string) ([]byte, error)
-	PutMeta(key string, value []byte) error
-}
+const metaUserRanges store.Value[map[types.UID]pod.IDRange] = "userns"
 
 // UserRanges allocates host ID ranges to pods with user namespaces. It is safe for concurrent use.
 type UserRanges struct {
-	store          UserRangeStore
+	store          store.MetaStore
 	subUID, subGID string
 
 	// mu guards held and orders the writes to the store. It is held during a write so that no range is allocated
 	// twice; few pods need one, so contention is low.
 	mu   sync.Mutex
 	held map[types.UID]pod.IDRange
-	// unread is the error from loading the stored ranges. While it is set, allocation fails.
-	unread error
+	// loadErr is the error from loading the stored ranges. While it is set, allocation fails.
+	loadErr error
 }
 
 // NewUserRanges loads the stored ranges.
-func NewUserRanges(store UserRangeStore) *UserRanges {
-	return loadUserRanges(store, "/etc/subuid", "/etc/subgid")
+func NewUserRanges(db store.MetaStore) *UserRanges {
+	return loadUserRanges(db, "/etc/subuid", "/etc/subgid")
 }
 
-func loadUserRanges(store UserRangeStore, subUID, subGID string) *UserRanges {
-	r := &UserRanges{store: store, subUID: subUID, subGID: subGID, held: map[types.UID]pod.IDRange{}}
-	text, err := store.Meta(metaUserRanges)
-	if err == nil && text != nil {
-		err = json.Unmarshal(text, &r.held)
-	}
-	if err != nil {
-		r.held, r.unread = map[types.UID]pod.IDRange{}, fmt.Errorf("the ranges that pods have cannot be read: %w", err)
-	}
+func loadUserRanges(db store.MetaStore, subUID, subGID string) *UserRanges {
+	r := &UserRanges{store: db, subUID: subUID, subGID: subGID, held: map[types.UID]pod.IDRange{}}
+	stored, err := metaUserRanges.Load(db)
+	maps.Copy(r.held, stored)
+	r.loadErr = err
 	return r
 }
 
@@ -66,8 +55,8 @@ func (r *UserRanges) Range(p *corev1.Pod) (pod.IDRange, error) {
 	refuse := func(err error) (pod.IDRange, error) {
 		return pod.IDRange{}, pod.Errorf(pod.ClassInvalid, reasonUserNamespace, "cannot map the users of pod %s: %w", pod.KeyOf(p), err)
 	}
-	if r.unread != nil {
-		return refuse(r.unread)
+	if r.loadErr != nil {
+		return refuse(r.loadErr)
 	}
 	pool, err := readIDPool(r.subUID, r.subGID)
 	if err != nil {
@@ -75,7 +64,7 @@ func (r *UserRanges) Range(p *corev1.Pod) (pod.IDRange, error) {
 	}
 	own, ok := pool.free(r.taken)
 	if !ok {
-		return refuse(fmt.Errorf("all of the users %s are given to other pods or to users of the machine", pool.whole))
+		return refuse(fmt.Errorf("all IDs in %s are allocated to other pods or host users", pool.whole))
 	}
 	next := maps.Clone(r.held)
 	next[p.UID] = own
@@ -126,7 +115,7 @@ func (r *UserRanges) Inventory(pods map[types.UID]pod.Observation, known func(ty
 			}
 		}
 	}
-	if r.unread != nil || !maps.Equal(next, r.held) {
+	if r.loadErr != nil || !maps.Equal(next, r.held) {
 		r.settle(next)
 	}
 }
@@ -138,16 +127,12 @@ func (r *UserRanges) settle(next map[types.UID]pod.IDRange) {
 		klog.ErrorS(err, "Cannot store the user ranges of pods")
 		return
 	}
-	r.unread = nil
+	r.loadErr = nil
 }
 
 func (r *UserRanges) write(held map[types.UID]pod.IDRange) error {
 	if len(held) == 0 {
-		return r.store.PutMeta(metaUserRanges, nil)
+		return metaUserRanges.Delete(r.store)
 	}
-	text, err := json.Marshal(held)
-	if err != nil {
-		return errors.Join(errors.New("cannot encode the user ranges of pods"), err)
-	}
-	return r.store.PutMeta(metaUserRanges, text)
+	return metaUserRanges.Save(r.store, held)
 }

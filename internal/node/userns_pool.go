@@ -50,12 +50,12 @@ func readIDPool(subUID, subGID string) (idPool, error) {
 		return p, nil
 	}
 	if len(own[0]) != 1 || !slices.Equal(own[0], own[1]) {
-		return p, fmt.Errorf("user %s must have one and the same range in %s and %s", subIDUser, subUID, subGID)
+		return p, fmt.Errorf("user %s must have a single, identical range in %s and %s", subIDUser, subUID, subGID)
 	}
 	p.whole, p.others = own[0][0], nil
 	if p.whole.First < idsPerPod || p.whole.First%idsPerPod != 0 || p.whole.Length%idsPerPod != 0 {
-		return p, fmt.Errorf("the range of user %s in %s must begin at a multiple of %d, which is not zero, and have a length that is "+
-			"one: it is %s", subIDUser, subUID, idsPerPod, p.whole)
+		return p, fmt.Errorf("the range of user %s in %s must have a start and length that are nonzero multiples of %d, "+
+			"but is %s", subIDUser, subUID, idsPerPod, p.whole)
 	}
 	return p, nil
 }

@@ -18,13 +18,13 @@ import (
 
 // disk is a store that may be full.
 type disk struct {
-	value []byte
-	full  bool
-	sick  bool
+	value   []byte
+	full    bool
+	corrupt bool
 }
 
 func (d *disk) Meta(string) ([]byte, error) {
-	if d.sick {
+	if d.corrupt {
 		return nil, errors.New("it is damaged")
 	}
 	return d.value, nil
@@ -42,8 +42,8 @@ func podOf(uid string) *corev1.Pod {
 	return &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: "n", Name: uid, UID: types.UID(uid)}}
 }
 
-// machine writes the files that delegate ranges, and opens what is on a disk.
-func machine(t *testing.T, d *disk, subUID, subGID string) *UserRanges {
+// openRanges writes the subuid and subgid files and loads the stored ranges.
+func openRanges(t *testing.T, d *disk, subUID, subGID string) *UserRanges {
 	t.Helper()
 	dir := t.TempDir()
 	require.NoError(t, os.WriteFile(filepath.Join(dir, "subuid"), []byte(subUID), 0o600))
@@ -51,7 +51,7 @@ func machine(t *testing.T, d *disk, subUID, subGID string) *UserRanges {
 	return loadUserRanges(d, filepath.Join(dir, "subuid"), filepath.Join(dir, "subgid"))
 }
 
-func given(t *testing.T, r *UserRanges, uid string) uint32 {
+func allocate(t *testing.T, r *UserRanges, uid string) uint32 {
 	t.Helper()
 	own, err := r.Range(podOf(uid))
 	require.NoError(t, err)
@@ -61,24 +61,24 @@ func given(t *testing.T, r *UserRanges, uid string) uint32 {
 
 func TestRangesStay(t *testing.T) {
 	d := &disk{}
-	r := machine(t, d, "", "")
-	require.Equal(t, uint32(1<<16), given(t, r, "a"))
-	require.Equal(t, uint32(2<<16), given(t, r, "b"))
-	require.Equal(t, uint32(1<<16), given(t, r, "a"), "it is the same one each time")
+	r := openRanges(t, d, "", "")
+	require.Equal(t, uint32(1<<16), allocate(t, r, "a"))
+	require.Equal(t, uint32(2<<16), allocate(t, r, "b"))
+	require.Equal(t, uint32(1<<16), allocate(t, r, "a"), "it is the same one each time")
 
-	r = machine(t, d, "", "") // another agent
-	require.Equal(t, uint32(2<<16), given(t, r, "b"))
-	require.Equal(t, uint32(3<<16), given(t, r, "c"))
+	r = openRanges(t, d, "", "") // another agent
+	require.Equal(t, uint32(2<<16), allocate(t, r, "b"))
+	require.Equal(t, uint32(3<<16), allocate(t, r, "c"))
 	r.Release("a")
 	r.Release("nobody")
-	require.Equal(t, uint32(1<<16), given(t, r, "d"), "what was given back is free")
+	require.Equal(t, uint32(1<<16), allocate(t, r, "d"), "a released range is reused")
 
 	d.full = true
 	_, err := r.Range(podOf("e"))
 	require.EqualError(t, err, "cannot map the users of pod n/e: no space left on device")
 	require.Equal(t, reasonUserNamespace, pod.ReasonOf(err, ""))
 	d.full = false
-	require.Equal(t, uint32(4<<16), given(t, r, "e"), "what could not be stored was not given")
+	require.Equal(t, uint32(4<<16), allocate(t, r, "e"), "a failed write allocates nothing")
 	for _, uid := range []types.UID{"b", "c", "d", "e"} {
 		r.Release(uid)
 	}
@@ -87,24 +87,24 @@ func TestRangesStay(t *testing.T) {
 
 func TestInventory(t *testing.T) {
 	d := &disk{}
-	r := machine(t, d, "", "")
-	given(t, r, "gone")
-	given(t, r, "recorded")
+	r := openRanges(t, d, "", "")
+	allocate(t, r, "gone")
+	allocate(t, r, "recorded")
 	sandbox := func(first uint32) pod.Observation {
 		return pod.Observation{Sandboxes: []pod.Sandbox{{Users: pod.IDRange{First: first, Length: 1 << 16}}}}
 	}
 	r.Inventory(map[types.UID]pod.Observation{"runs": sandbox(7 << 16), "plain": {Sandboxes: []pod.Sandbox{{}}}},
 		func(uid types.UID) bool { return uid == "recorded" })
-	require.Equal(t, uint32(7<<16), given(t, r, "runs"), "a sandbox says what its pod has")
-	require.Equal(t, uint32(1<<16), given(t, r, "new"), "of a pod that is nowhere nothing is kept")
-	require.Equal(t, uint32(2<<16), given(t, r, "recorded"))
+	require.Equal(t, uint32(7<<16), allocate(t, r, "runs"), "the sandbox's range takes precedence")
+	require.Equal(t, uint32(1<<16), allocate(t, r, "new"), "the range of a removed pod is freed")
+	require.Equal(t, uint32(2<<16), allocate(t, r, "recorded"))
 
-	d.sick = true
-	r = machine(t, d, "", "")
+	d.corrupt = true
+	r = openRanges(t, d, "", "")
 	_, err := r.Range(podOf("runs"))
-	require.EqualError(t, err, "cannot map the users of pod n/runs: the ranges that pods have cannot be read: it is damaged")
+	require.EqualError(t, err, "cannot map the users of pod n/runs: cannot load userns from the state file: it is damaged")
 	r.Inventory(map[types.UID]pod.Observation{"runs": sandbox(1 << 16)}, func(types.UID) bool { return false })
-	require.Equal(t, uint32(2<<16), given(t, r, "new"), "what the runtime has is enough to go on")
+	require.Equal(t, uint32(2<<16), allocate(t, r, "new"), "ranges are recovered from the runtime")
 }
 
 func TestDelegated(t *testing.T) {
@@ -113,17 +113,17 @@ func TestDelegated(t *testing.T) {
 		first          uint32
 		fault          string
 	}{
-		"nobody has any":      {first: 1 << 16},
-		"users have some":     {subUID: "alice:100000:65536\nbob:165536:65536\n", subGID: "alice:100000:65536\n", first: 4 << 16},
-		"groups have some":    {subGID: "alice:65536:1\n", first: 2 << 16},
-		"ours":                {subUID: "alice:524288:65536\nnodelet:524288:131072\n", subGID: "nodelet:524288:131072\n", first: 524288},
-		"ours are not one":    {subUID: "nodelet:65536:65536\nnodelet:524288:65536\n", subGID: "nodelet:65536:65536\n", fault: "user nodelet must have one and the same range in "},
-		"ours differ":         {subUID: "nodelet:65536:65536\n", fault: "user nodelet must have one and the same range in "},
-		"ours is not aligned": {subUID: "nodelet:100000:65536\n", subGID: "nodelet:100000:65536\n", fault: "which is not zero, and have a length that is one: it is 100000-165535"},
-		"ours is short":       {subUID: "nodelet:65536:1000\n", subGID: "nodelet:65536:1000\n", fault: "have a length that is one: it is 65536-66535"},
+		"nobody has any":       {first: 1 << 16},
+		"users have some":      {subUID: "alice:100000:65536\nbob:165536:65536\n", subGID: "alice:100000:65536\n", first: 4 << 16},
+		"groups have some":     {subGID: "alice:65536:1\n", first: 2 << 16},
+		"ours":                 {subUID: "alice:524288:65536\nnodelet:524288:131072\n", subGID: "nodelet:524288:131072\n", first: 524288},
+		"two nodelet ranges":   {subUID: "nodelet:65536:65536\nnodelet:524288:65536\n", subGID: "nodelet:65536:65536\n", fault: "user nodelet must have a single, identical range in "},
+		"UID and GID mismatch": {subUID: "nodelet:65536:65536\n", fault: "user nodelet must have a single, identical range in "},
+		"unaligned start":      {subUID: "nodelet:100000:65536\n", subGID: "nodelet:100000:65536\n", fault: "nonzero multiples of 65536, but is 100000-165535"},
+		"unaligned length":     {subUID: "nodelet:65536:1000\n", subGID: "nodelet:65536:1000\n", fault: "nonzero multiples of 65536, but is 65536-66535"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			own, err := machine(t, &disk{}, tc.subUID, tc.subGID).Range(podOf("a"))
+			own, err := openRanges(t, &disk{}, tc.subUID, tc.subGID).Range(podOf("a"))
 			if tc.fault != "" {
 				require.ErrorContains(t, err, tc.fault)
 				return
@@ -132,15 +132,14 @@ func TestDelegated(t *testing.T) {
 			require.Equal(t, tc.first, own.First)
 		})
 	}
-	r := machine(t, &disk{}, "nodelet:524288:131072\n", "nodelet:524288:131072\n")
-	given(t, r, "a")
-	given(t, r, "b")
+	r := openRanges(t, &disk{}, "nodelet:524288:131072\n", "nodelet:524288:131072\n")
+	allocate(t, r, "a")
+	allocate(t, r, "b")
 	_, err := r.Range(podOf("c"))
-	require.EqualError(t, err, "cannot map the users of pod n/c: all of the users 524288-655359 are given to other pods or to users of the machine")
+	require.EqualError(t, err, "cannot map the users of pod n/c: all IDs in 524288-655359 are allocated to other pods or host users")
 }
 
-// TestNeverShared: whatever comes and goes, and however often the agent starts
-// anew, no two pods have a user in common.
+// TestNeverShared checks that ranges never overlap across pod churn and agent restarts.
 func TestNeverShared(t *testing.T) {
 	dir := t.TempDir()
 	rapid.Check(t, func(t *rapid.T) {
