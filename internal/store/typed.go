@@ -6,6 +6,9 @@ import (
 	"fmt"
 )
 
+// ErrUndecodable distinguishes a damaged value from an unreadable store.
+var ErrUndecodable = errors.New("the value is damaged")
+
 // MetaStore is the part of a Store that holds single values.
 type MetaStore interface {
 	Meta(key string) ([]byte, error)
@@ -67,7 +70,7 @@ func (n Notes[T]) Load(db NoteLoader) (map[string]T, error) {
 func decodeValue[T any](raw []byte) (T, error) {
 	var value, zero T
 	if err := json.Unmarshal(raw, &value); err != nil {
-		return zero, err
+		return zero, fmt.Errorf("%w: %w", ErrUndecodable, err)
 	}
 	return value, nil
 }

@@ -13,6 +13,7 @@ import (
 	"k8s.io/klog/v2"
 
 	"nodelet.dev/nodelet/internal/host"
+	"nodelet.dev/nodelet/internal/host/backoff"
 	"nodelet.dev/nodelet/internal/host/reserve"
 	"nodelet.dev/nodelet/internal/node/eviction"
 	"nodelet.dev/nodelet/internal/node/volumes"
@@ -33,6 +34,7 @@ const (
 	runtimeTimeout = 5 * time.Second
 	// initialReleaseDelay is the first delay before more of a reserve is released for the same cause.
 	initialReleaseDelay = 15 * time.Second
+	maxReleaseDelay     = 365 * 24 * time.Hour
 	// maxCauses limits how many causes are remembered.
 	maxCauses = 1024
 )
@@ -220,7 +222,7 @@ func discardDeadline(r *podsync.Report) (deadline pod.Timestamp, discarded bool)
 // releaseBackoff keeps a writer that the agent cannot stop from draining the reserve.
 type releaseBackoff struct {
 	causes sets.Set[string] // of earlier releases
-	delay  time.Duration
+	count  int              // releases since the last new cause
 	last   time.Time
 }
 
@@ -228,11 +230,11 @@ type releaseBackoff struct {
 func (b *releaseBackoff) allow(causes sets.Set[string], now time.Time) bool {
 	switch {
 	case !b.causes.IsSuperset(causes):
-		b.delay = initialReleaseDelay
-	case len(causes) == 0 || now.Sub(b.last) < b.delay:
+		b.count = 1
+	case len(causes) == 0 || now.Sub(b.last) < backoff.Delay(b.count, initialReleaseDelay, maxReleaseDelay):
 		return false
 	default:
-		b.delay *= 2
+		b.count++
 	}
 	if len(b.causes) > maxCauses {
 		b.causes = nil

@@ -11,6 +11,7 @@ import (
 	"k8s.io/klog/v2"
 
 	"nodelet.dev/nodelet/internal/host"
+	"nodelet.dev/nodelet/internal/host/backoff"
 	"nodelet.dev/nodelet/internal/node/gc"
 	"nodelet.dev/nodelet/runtime"
 )
@@ -82,9 +83,10 @@ func (h *Housekeeper) ReleaseNetworks(ctx context.Context) {
 	case <-ctx.Done():
 	case left = <-h.unreleased:
 	}
-	for wait := time.Duration(0); len(left) > 0 && host.Sleep(ctx, wait); wait = min(2*wait+time.Second, releaseRetryMax) {
+	for attempt, wait := 1, time.Duration(0); len(left) > 0 && host.Sleep(ctx, wait); attempt++ {
+		wait = backoff.Delay(attempt, time.Second, releaseRetryMax)
 		var err error
-		if left, err = h.release(ctx, left); err != nil && wait > 0 && ctx.Err() == nil {
+		if left, err = h.release(ctx, left); err != nil && attempt > 1 && ctx.Err() == nil {
 			h.Events.Node(corev1.EventTypeWarning, "NetworkReleaseFailed",
 				fmt.Sprintf("Sandboxes from before the reboot may still hold addresses (%d left, retrying): %v", len(left), err))
 		}

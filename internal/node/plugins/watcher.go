@@ -81,8 +81,9 @@ func (w Watcher) Run(ctx context.Context) {
 // dropStale stops serving the sockets that were removed or replaced. An entry stays until its goroutine has returned.
 func dropStale(sockets map[string]*socket, files map[string]fs.FileInfo) {
 	for path, s := range sockets {
-		// File systems reuse inode numbers at once.
-		if file := files[path]; file != nil && s.file != nil && os.SameFile(file, s.file) && file.ModTime().Equal(s.file.ModTime()) {
+		served, current := host.NewFileStamp(s.file), host.NewFileStamp(files[path])
+		current.Mode = served.Mode // a chmod does not replace the socket
+		if s.file != nil && current == served {
 			continue
 		}
 		s.file = nil

@@ -158,6 +158,11 @@ func adviceFor(q request, o objects.Object) string {
 		return fmt.Sprintf("%s; run `nodelet debug %s%s --image IMAGE`", from, name, flag)
 	case q.subresource == "eviction":
 		return fmt.Sprintf("%s; run `nodelet stop %s%s`, or `nodelet drain` for all pods", from, name, flag)
+	case q.Method == http.MethodDelete && o.GetAnnotations()[pod.SourceAnnotation] == "StatefulSet": // from a volumeClaimTemplate
+		return fmt.Sprintf("%s belongs to a StatefulSet in %s; once no pod uses it, run `nodelet claims delete %s/%s`",
+			name, origin, q.namespace, q.name)
+	case strings.Contains(origin, "://"):
+		return from + "; change the manifest at that URL"
 	case q.Method == http.MethodDelete && q.kind.name == "Pod":
 		return fmt.Sprintf("%s; run `nodelet delete %s%s`, or `nodelet restart %[2]s%[3]s`", from, name, flag)
 	case q.Method == http.MethodDelete:

@@ -32,7 +32,7 @@ type kind struct {
 	clusterScoped, custom bool
 	// all puts the kind into `kubectl get all`.
 	all bool
-	// verbs are what is served, by subresource; "" is the resource itself.
+	// verbs are the supported verbs by subresource; "" is the resource itself.
 	verbs map[string][]string
 	// columns are the Table's columns. Those after "|" are for -o wide. cells returns all except Name and Age.
 	columns string

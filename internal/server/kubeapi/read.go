@@ -23,7 +23,7 @@ import (
 )
 
 const (
-	// watchPause lies between two snapshots for watches, so that a burst of changes costs one.
+	// watchPause is the minimum interval between snapshots for watches, which batches bursts of changes.
 	watchPause = 100 * time.Millisecond
 	// bookmarkPeriod is also how late a watch reports a change that came without notification.
 	bookmarkPeriod = 30 * time.Second

@@ -32,8 +32,8 @@ const (
 
 // Snapshot is the agent's state at one time.
 type Snapshot struct {
-	// Objects have a kind and a UID. The API takes them over and sets their resource version; it modifies nothing
-	// that they point to.
+	// Objects have a kind and a UID. The API owns them and sets their resourceVersion, but does not modify shared
+	// fields.
 	Objects []objects.Object
 	// StateChanged or EventsChanged is closed when the snapshot is outdated.
 	StateChanged, EventsChanged <-chan struct{}
@@ -48,7 +48,7 @@ func keyOf(o objects.Object) key {
 	return key{o.GetObjectKind().GroupVersionKind().Kind, o.GetNamespace(), o.GetName()}
 }
 
-// change is a step of one object. before is nil for a creation, and after for a deletion.
+// change is one event of an object. before is nil for a creation, and after for a deletion.
 type change struct {
 	kind          string
 	version       uint64
@@ -72,7 +72,7 @@ type state struct {
 
 type store struct {
 	snapshot func(context.Context) (Snapshot, error)
-	// current holds one state. Receiving it is the right to replace it.
+	// current is a one-element channel that also serves as the lock for replacing the state.
 	current chan *state
 }
 

@@ -69,7 +69,7 @@ func containerOf(p *corev1.Pod, name string) (string, error) {
 	return name, nil
 }
 
-// textErrors holds back a plain-text error, because clients show the message only of a Status.
+// textErrors captures a plain-text error, because clients display only the message of a Status.
 type textErrors struct {
 	*response
 	code    int

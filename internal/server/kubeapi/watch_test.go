@@ -25,7 +25,7 @@ import (
 	"nodelet.dev/nodelet/internal/apis/objects"
 )
 
-// serveInMemory returns a client of a server that works in a bubble.
+// serveInMemory returns a client of an in-memory server, for synctest.
 func serveInMemory(t *testing.T, h http.Handler, http2 bool) *http.Client {
 	t.Helper()
 	l, protocols := bufconn.Listen(64<<10), &http.Protocols{}

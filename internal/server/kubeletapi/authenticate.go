@@ -16,45 +16,44 @@ import (
 	"nodelet.dev/nodelet/internal/apis/agentapi"
 )
 
-// How long answers about tokens hold: those that are known for tokenFor, unless the configuration says else.
+// Default cache periods of accepted and rejected tokens.
 const (
-	tokenFor        = 2 * time.Minute
-	unknownTokenFor = 10 * time.Second
+	defaultTokenTTL = 2 * time.Minute
+	invalidTokenTTL = 10 * time.Second
 )
 
-// authenticatedGroup has all users that have proved who they are.
 const authenticatedGroup = "system:authenticated"
 
-// authenticator finds out who a client is, by its certificate or its token.
+// authenticator authenticates clients by certificate or bearer token.
 type authenticator struct {
-	// clientCAs are those who sign certificates of clients; nil when none is taken.
-	clientCAs *fromFiles[*x509.CertPool]
-	tokens    bool // are taken
-	reviews[string, authenticationv1.TokenReviewStatus]
+	// clientCAs is nil if client certificates are disabled.
+	clientCAs *reloadable[*x509.CertPool]
+	tokens    bool // bearer tokens are enabled
+	reviewCache[string, authenticationv1.TokenReviewStatus]
 }
 
 func newAuthenticator(o Options) *authenticator {
 	c := o.Config.Load().Authentication
 	a := &authenticator{tokens: c.Webhook.Enabled == nil || *c.Webhook.Enabled}
 	if file := c.X509.ClientCAFile; file != "" {
-		a.clientCAs = newFromFiles(func() (*x509.CertPool, error) { return cert.NewPool(file) }, file)
+		a.clientCAs = newReloadable(func() (*x509.CertPool, error) { return cert.NewPool(file) }, file)
 	}
-	holds := durationOr(c.Webhook.CacheTTL, tokenFor)
-	a.reviews = newReviews(func(ctx context.Context, token string) (authenticationv1.TokenReviewStatus, time.Duration, error) {
+	ttl := durationOr(c.Webhook.CacheTTL, defaultTokenTTL)
+	a.reviewCache = newReviewCache(func(ctx context.Context, token string) (authenticationv1.TokenReviewStatus, time.Duration, error) {
 		review := &authenticationv1.TokenReview{Spec: authenticationv1.TokenReviewSpec{Token: token}}
 		err := o.Cluster.Authentication.Post().Resource("tokenreviews").Body(review).Do(ctx).Into(review)
 		if err != nil {
-			return review.Status, 0, fmt.Errorf("cannot ask the cluster whose token this is: %w", err)
+			return review.Status, 0, fmt.Errorf("cannot create a TokenReview: %w", err)
 		}
 		if review.Status.Authenticated {
-			return review.Status, holds, nil
+			return review.Status, ttl, nil
 		}
-		return review.Status, unknownTokenFor, nil
+		return review.Status, invalidTokenTTL, nil
 	})
 	return a
 }
 
-// authenticate returns who makes a request. There are no anonymous users.
+// authenticate returns the user of a request. Anonymous requests are rejected.
 func (a *authenticator) authenticate(r *http.Request) (authenticationv1.UserInfo, error) {
 	var why error
 	if r.TLS != nil && len(r.TLS.PeerCertificates) > 0 {
@@ -66,14 +65,14 @@ func (a *authenticator) authenticate(r *http.Request) (authenticationv1.UserInfo
 	}
 	scheme, token, _ := strings.Cut(r.Header.Get("Authorization"), " ")
 	if token = strings.TrimSpace(token); a.tokens && strings.EqualFold(scheme, "Bearer") && token != "" {
-		status, err := a.ask(r.Context(), token)
+		status, err := a.get(r.Context(), token)
 		switch {
 		case err != nil:
 			return authenticationv1.UserInfo{}, err
 		case status.Authenticated:
 			return status.User, nil
 		}
-		why = errors.Join(why, errors.New("the cluster does not know the token"))
+		why = errors.Join(why, errors.New("the bearer token is invalid"))
 	}
 	if why == nil {
 		why = errors.New("a client certificate or a bearer token is needed")
@@ -81,15 +80,15 @@ func (a *authenticator) authenticate(r *http.Request) (authenticationv1.UserInfo
 	return authenticationv1.UserInfo{}, agentapi.Refuse(http.StatusUnauthorized, "Unauthorized: %v", why)
 }
 
-// userOf returns whom a certificate names: the common name is the user, the organizations are the groups.
+// userOf verifies a client certificate. Its common name is the user, and its organizations are the groups.
 func (a *authenticator) userOf(chain []*x509.Certificate) (authenticationv1.UserInfo, error) {
 	var none authenticationv1.UserInfo
 	if a.clientCAs == nil {
-		return none, errors.New("client certificates are not taken, since authentication.x509.clientCAFile is not set")
+		return none, errors.New("client certificates are not accepted, because authentication.x509.clientCAFile is not set")
 	}
 	roots, err := a.clientCAs.get()
 	if err != nil {
-		return none, errors.New("client certificates are not taken, since authentication.x509.clientCAFile cannot be read")
+		return none, errors.New("client certificates are not accepted, because authentication.x509.clientCAFile cannot be read")
 	}
 	o := x509.VerifyOptions{Roots: roots, Intermediates: x509.NewCertPool(), KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth}}
 	for _, c := range chain[1:] {

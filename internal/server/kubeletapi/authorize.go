@@ -20,22 +20,22 @@ import (
 
 // The default cache periods of decisions, as in the kubelet.
 const (
-	allowedFor = 5 * time.Minute
-	refusedFor = 30 * time.Second
+	defaultAllowTTL = 5 * time.Minute
+	defaultDenyTTL  = 30 * time.Second
 )
 
-// mastersGroup may do everything, in every cluster.
+// mastersGroup bypasses authorization, as in the API server.
 const mastersGroup = "system:masters"
 
-// guard lets only those through whom the cluster knows and allows what they ask for.
-type guard struct {
+// authFilter authenticates and authorizes each request.
+type authFilter struct {
 	next          http.Handler
 	authenticator *authenticator
 	authorizer    *authorizer
 }
 
 // ServeHTTP implements [http.Handler].
-func (g *guard) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+func (g *authFilter) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	user, err := g.authenticator.authenticate(r)
 	if err == nil {
 		err = g.authorizer.authorize(r.Context(), user, r)
@@ -44,7 +44,7 @@ func (g *guard) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		g.next.ServeHTTP(w, r.WithContext(server.WithUser(r.Context(), user.Username)))
 		return
 	}
-	code := http.StatusServiceUnavailable // the cluster did not answer
+	code := http.StatusServiceUnavailable // the API server is unreachable
 	if refusal, ok := errors.AsType[*agentapi.StatusError](err); ok {
 		code = refusal.Code
 	}
@@ -52,22 +52,22 @@ func (g *guard) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	http.Error(w, err.Error(), code)
 }
 
-// authorizer asks the cluster what users may do with this node.
+// authorizer authorizes requests with SubjectAccessReviews.
 type authorizer struct {
 	node string
-	reviews[authorizationv1.SubjectAccessReviewSpec, bool]
+	reviewCache[authorizationv1.SubjectAccessReviewSpec, bool]
 }
 
 func newAuthorizer(o Options) *authorizer {
 	a := &authorizer{node: o.Facts.Name}
 	c := o.Config.Load().Authorization.Webhook
-	allowed, refused := durationOr(c.CacheAuthorizedTTL, allowedFor), durationOr(c.CacheUnauthorizedTTL, refusedFor)
-	a.reviews = newReviews(func(ctx context.Context, spec authorizationv1.SubjectAccessReviewSpec) (bool, time.Duration, error) {
+	allowed, refused := durationOr(c.CacheAuthorizedTTL, defaultAllowTTL), durationOr(c.CacheUnauthorizedTTL, defaultDenyTTL)
+	a.reviewCache = newReviewCache(func(ctx context.Context, spec authorizationv1.SubjectAccessReviewSpec) (bool, time.Duration, error) {
 		var review authorizationv1.SubjectAccessReview // decoding into the request would write to the cached user's groups
 		err := o.Cluster.Authorization.Post().Resource("subjectaccessreviews").
 			Body(&authorizationv1.SubjectAccessReview{Spec: spec}).Do(ctx).Into(&review)
 		if err != nil {
-			return false, 0, fmt.Errorf("cannot ask the cluster whether user %q is allowed this: %w", spec.User, err)
+			return false, 0, fmt.Errorf("cannot create a SubjectAccessReview for user %q: %w", spec.User, err)
 		}
 		if review.Status.Allowed {
 			return true, allowed, nil
@@ -109,7 +109,7 @@ func (a *authorizer) authorize(ctx context.Context, user authenticationv1.UserIn
 		for key, values := range user.Extra {
 			spec.Extra[key] = authorizationv1.ExtraValue(values)
 		}
-		allowed, err := a.ask(ctx, spec)
+		allowed, err := a.get(ctx, spec)
 		if allowed {
 			return nil
 		}
@@ -123,22 +123,22 @@ func (a *authorizer) authorize(ctx context.Context, user authenticationv1.UserIn
 		user.Username, verb, subresources[0], a.node)
 }
 
-// attributesOf returns the verb of a request in the words of the API, empty for one that is not served, and the
-// subresources of the node that it is about: one of them has to be allowed.
+// attributesOf returns a request's API verb, or "" for an unsupported method, and the node subresources of which the
+// user needs any one.
 func attributesOf(r *http.Request) (verb string, subresources []string) {
 	verb = map[string]string{
 		http.MethodGet: "get", http.MethodPost: "create", http.MethodPut: "update", http.MethodPatch: "patch", http.MethodDelete: "delete",
 	}[r.Method]
-	const anything = "proxy"
+	const proxy = "proxy"
 	switch first := firstSegment(r); first {
 	case "stats", "metrics":
 		return verb, []string{first}
 	case "logs":
 		return verb, []string{"log"}
 	case "pods", "runningpods":
-		return verb, []string{"pods", anything}
+		return verb, []string{"pods", proxy}
 	case "healthz", "configz":
-		return verb, []string{first, anything}
+		return verb, []string{first, proxy}
 	}
-	return verb, []string{anything}
+	return verb, []string{proxy}
 }

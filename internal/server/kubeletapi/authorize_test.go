@@ -16,8 +16,7 @@ import (
 	"nodelet.dev/nodelet/internal/apis/config"
 )
 
-// TestAttributes: the cluster is asked about each endpoint in the words of the kubelet, and who may do nothing
-// gets nothing.
+// TestAttributes checks that each route is authorized with the kubelet's attributes, and denied without a grant.
 func TestAttributes(t *testing.T) {
 	for _, c := range []struct {
 		method, path string
@@ -46,7 +45,7 @@ func TestAttributes(t *testing.T) {
 	} {
 		t.Run(c.method+" "+c.path, func(t *testing.T) {
 			api, client := newCluster(t)
-			code, body := ask(t, newHandler(options(&agent{}, client, config.Configuration{})), "alice's", c.method, c.path)
+			code, body := doRequest(t, newHandler(options(&agent{}, client, config.Configuration{})), "alice's", c.method, c.path)
 			require.Equal(t, http.StatusForbidden, code)
 			require.Contains(t, body, `user "alice" cannot `)
 			var asked []string
@@ -64,57 +63,56 @@ func TestAttributes(t *testing.T) {
 	}
 }
 
-// TestAllowed: one of the subresources is enough, and answers are kept while the cluster is away; then nobody
-// else is let in.
+// TestAllowed checks that any one subresource suffices, and that only cached decisions apply during an outage.
 func TestAllowed(t *testing.T) {
 	api, client := newCluster(t, "get proxy")
 	h := newHandler(options(&agent{}, client, config.Configuration{}))
 	for range 3 {
-		code, body := ask(t, h, "alice's", http.MethodGet, "/healthz")
+		code, body := doRequest(t, h, "alice's", http.MethodGet, "/healthz")
 		require.Equal(t, http.StatusOK, code)
 		require.Equal(t, "ok", body)
 	}
 	require.Equal(t, 1, api.tokens)
 	require.Len(t, api.asked, 2)
-	code, body := ask(t, h, "alice's", http.MethodGet, "/metrics")
+	code, body := doRequest(t, h, "alice's", http.MethodGet, "/metrics")
 	require.Equal(t, http.StatusForbidden, code)
 	require.Equal(t, "user \"alice\" cannot get nodes/metrics of node \"edge\": grant it by a ClusterRole with verb get on nodes/metrics\n", body)
 
-	api.setAway(true)
-	code, _ = ask(t, h, "alice's", http.MethodGet, "/healthz")
+	api.setDown(true)
+	code, _ = doRequest(t, h, "alice's", http.MethodGet, "/healthz")
 	require.Equal(t, http.StatusOK, code)
-	code, body = ask(t, h, "alice's", http.MethodPost, "/exec/shop/web/app?command=sh&output=1")
+	code, body = doRequest(t, h, "alice's", http.MethodPost, "/exec/shop/web/app?command=sh&output=1")
 	require.Equal(t, http.StatusServiceUnavailable, code)
-	require.Contains(t, body, `cannot ask the cluster whether user "alice" is allowed this: `)
-	code, body = ask(t, h, "bob's", http.MethodGet, "/healthz")
+	require.Contains(t, body, `cannot create a SubjectAccessReview for user "alice": `)
+	code, body = doRequest(t, h, "bob's", http.MethodGet, "/healthz")
 	require.Equal(t, http.StatusServiceUnavailable, code)
-	require.Contains(t, body, "cannot ask the cluster whose token this is: ")
-	api.setAway(false)
-	code, _ = ask(t, h, "bob's", http.MethodGet, "/healthz")
-	require.Equal(t, http.StatusUnauthorized, code, "a failure is not kept")
+	require.Contains(t, body, "cannot create a TokenReview: ")
+	api.setDown(false)
+	code, _ = doRequest(t, h, "bob's", http.MethodGet, "/healthz")
+	require.Equal(t, http.StatusUnauthorized, code, "an error is not cached")
 }
 
-// TestUnauthorized: nobody is anonymous.
+// TestUnauthorized checks that anonymous requests are rejected.
 func TestUnauthorized(t *testing.T) {
 	api, client := newCluster(t, "get proxy")
 	h := newHandler(options(&agent{}, client, config.Configuration{}))
-	code, body := ask(t, h, "", http.MethodGet, "/healthz")
+	code, body := doRequest(t, h, "", http.MethodGet, "/healthz")
 	require.Equal(t, http.StatusUnauthorized, code)
 	require.Equal(t, "Unauthorized: a client certificate or a bearer token is needed\n", body)
 	for range 2 {
-		code, body = ask(t, h, "bob's", http.MethodGet, "/healthz")
+		code, body = doRequest(t, h, "bob's", http.MethodGet, "/healthz")
 		require.Equal(t, http.StatusUnauthorized, code)
-		require.Equal(t, "Unauthorized: the cluster does not know the token\n", body)
+		require.Equal(t, "Unauthorized: the bearer token is invalid\n", body)
 	}
 	require.Equal(t, 1, api.tokens)
 	off := config.Configuration{Authentication: config.Authentication{Webhook: config.WebhookAuthentication{Enabled: new(false)}}}
-	code, _ = ask(t, newHandler(options(&agent{}, client, off)), "alice's", http.MethodGet, "/healthz")
+	code, _ = doRequest(t, newHandler(options(&agent{}, client, off)), "alice's", http.MethodGet, "/healthz")
 	require.Equal(t, http.StatusUnauthorized, code)
 	require.Equal(t, 1, api.tokens)
 	require.Empty(t, api.asked)
 }
 
-// TestClientCertificates: they are judged by the file as it is now.
+// TestClientCertificates checks that the CA file is reloaded.
 func TestClientCertificates(t *testing.T) {
 	api, client := newCluster(t, "get healthz")
 	good, bad := newAuthority(t), newAuthority(t)
@@ -153,12 +151,12 @@ func TestClientCertificates(t *testing.T) {
 	require.Equal(t, http.StatusUnauthorized, code)
 	require.Contains(t, body, "names no user")
 	code, _ = request(good.sign(&x509.Certificate{ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth}}), "/metrics")
-	require.Equal(t, http.StatusUnauthorized, code, "it is one of a server")
+	require.Equal(t, http.StatusUnauthorized, code, "a serving certificate cannot authenticate a client")
 
 	require.NoError(t, os.WriteFile(file, []byte("half"), 0o600))
 	code, _ = request(admin, "/metrics")
-	require.Equal(t, http.StatusOK, code, "what was there holds on")
-	text, err := cert.EncodeCertificates(bad.cert, bad.cert) // of another size, whatever the clock of the disk is
+	require.Equal(t, http.StatusOK, code, "the previous CA stays in use")
+	text, err := cert.EncodeCertificates(bad.cert, bad.cert) // a different size, in case the mtime is equal
 	require.NoError(t, err)
 	require.NoError(t, os.WriteFile(file, text, 0o600))
 	code, _ = request(admin, "/metrics")

@@ -15,22 +15,22 @@ import (
 	"k8s.io/client-go/util/cert"
 	"k8s.io/klog/v2"
 
+	"nodelet.dev/nodelet/internal/host"
 	"nodelet.dev/nodelet/internal/host/atomicfile"
 )
 
-// selfSignedFor is how long a certificate holds that the node made for itself. Nobody trusts it by its
-// signature, so nothing is gained by another one.
-const selfSignedFor = 10 * 365 * 24 * time.Hour
+// selfSignedValidity is long, because no client verifies a self-signed certificate.
+const selfSignedValidity = 10 * 365 * 24 * time.Hour
 
-// certificate returns how to get the certificate to serve with. It can be used beside an error too: the
-// certificate may be there later.
+// certificate returns the function for tls.Config.GetCertificate. It is usable even with an error, because the files
+// may appear later.
 func (o Options) certificate() (func(*tls.ClientHelloInfo) (*tls.Certificate, error), error) {
 	if o.GetCertificate != nil {
 		return o.GetCertificate, nil
 	}
 	c := o.Config.Load()
 	if c.TLSCertFile != "" {
-		pair := newFromFiles(func() (*tls.Certificate, error) {
+		pair := newReloadable(func() (*tls.Certificate, error) {
 			pair, err := tls.LoadX509KeyPair(c.TLSCertFile, c.TLSPrivateKeyFile)
 			return &pair, err
 		}, c.TLSCertFile, c.TLSPrivateKeyFile)
@@ -68,67 +68,57 @@ func selfSigned(path, nodeName string, ips []string) (tls.Certificate, error) {
 	if err == nil && usable(&pair, ips) {
 		return pair, nil
 	}
-	o := cert.SelfSignedCertKeyOptions{Host: nodeName, MaxAge: selfSignedFor}
+	o := cert.SelfSignedCertKeyOptions{Host: nodeName, MaxAge: selfSignedValidity}
 	for _, ip := range ips {
 		o.AlternateIPs = append(o.AlternateIPs, net.ParseIP(ip))
 	}
 	certificate, key, err := cert.GenerateSelfSignedCertKeyWithOptions(o)
 	if err != nil {
-		return pair, fmt.Errorf("cannot make a certificate to serve with: %w", err)
+		return pair, fmt.Errorf("cannot generate a serving certificate: %w", err)
 	}
 	const mode = 0o600
 	if err := atomicfile.Replace(path, append(certificate, key...), mode); err != nil {
-		klog.ErrorS(err, "Cannot keep the certificate of the node; there will be another one after a restart")
+		klog.ErrorS(err, "Cannot store the serving certificate; it will change after a restart")
 	}
 	return tls.X509KeyPair(certificate, key)
 }
 
-// fromFiles is a value that is made from files, and again when one of them has changed. One that cannot be read
-// then leaves the value as it was.
-type fromFiles[T any] struct {
+// reloadable is a value that is reloaded when its files change. A failed reload keeps the previous value.
+type reloadable[T any] struct {
 	load  func() (T, error)
 	paths []string
 	last  atomic.Pointer[loaded[T]]
 }
 
-// loaded is what came of one attempt.
+// loaded is the result of one load.
 type loaded[T any] struct {
-	stamp string // of the files
-	value T
-	err   error
+	stamps []host.FileStamp
+	value  T
+	err    error
 }
 
-func newFromFiles[T any](load func() (T, error), paths ...string) *fromFiles[T] {
-	return &fromFiles[T]{load: load, paths: paths}
+func newReloadable[T any](load func() (T, error), paths ...string) *reloadable[T] {
+	return &reloadable[T]{load: load, paths: paths}
 }
 
-// get returns the value. It looks at the files each time, and reads them when they have changed.
-func (f *fromFiles[T]) get() (T, error) {
-	stamp := stampOf(f.paths)
+func (f *reloadable[T]) get() (T, error) {
+	var stamps []host.FileStamp
+	for _, path := range f.paths {
+		info, _ := os.Stat(path) // load reports the error
+		stamps = append(stamps, host.NewFileStamp(info))
+	}
 	last := f.last.Load()
-	if last != nil && last.stamp == stamp {
+	if last != nil && slices.Equal(last.stamps, stamps) {
 		return last.value, last.err
 	}
-	next := &loaded[T]{stamp: stamp}
+	next := &loaded[T]{stamps: stamps}
 	if next.value, next.err = f.load(); next.err != nil {
 		next.err = fmt.Errorf("cannot use the certificates of %s: %w", strings.Join(f.paths, " and "), next.err)
-		klog.ErrorS(next.err, "Cannot serve clients as configured", "keepsPrevious", last != nil && last.err == nil)
+		klog.ErrorS(next.err, "Cannot load TLS files", "keepsPrevious", last != nil && last.err == nil)
 		if last != nil && last.err == nil {
 			next.value, next.err = last.value, nil
 		}
 	}
 	f.last.Store(next)
 	return next.value, next.err
-}
-
-// stampOf returns something else when one of the files has changed, come or gone.
-func stampOf(paths []string) string {
-	var out strings.Builder
-	for _, path := range paths {
-		if info, err := os.Stat(path); err == nil {
-			fmt.Fprintf(&out, "%d/%d", info.ModTime().UnixNano(), info.Size())
-		}
-		out.WriteByte(' ')
-	}
-	return out.String()
 }

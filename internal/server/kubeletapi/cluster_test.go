@@ -37,14 +37,14 @@ import (
 	"nodelet.dev/nodelet/internal/telemetry/events"
 )
 
-// cluster is an API server that knows the token of alice, and lets her do what is granted.
+// cluster is a fake API server that authenticates one token and allows the granted requests.
 type cluster struct {
 	t       *testing.T
 	codecs  serializer.CodecFactory
 	granted map[string]bool // as in "get metrics"
 
 	mu     sync.Mutex // guards the fields below
-	away   bool
+	down   bool
 	tokens int // reviewed
 	asked  []authorizationv1.SubjectAccessReviewSpec
 }
@@ -65,16 +65,16 @@ func newCluster(t *testing.T, granted ...string) (*cluster, *kubeclient.Client) 
 	return c, client
 }
 
-func (c *cluster) setAway(away bool) {
+func (c *cluster) setDown(down bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.away = away
+	c.down = down
 }
 
 func (c *cluster) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.away {
+	if c.down {
 		http.Error(w, "shutting down", http.StatusInternalServerError)
 		return
 	}
@@ -105,7 +105,7 @@ func (c *cluster) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// agent has a pod of the cluster, one of a manifest, and two whose names look alike.
+// agent has a cluster pod, a static pod, and two pods with similar names.
 type agent struct {
 	server.Agent
 	runtime *url.URL
@@ -158,12 +158,12 @@ func (*agent) ProbeMetrics() http.Handler { return answering("a_probe 1\n") }
 func options(a server.Agent, client *kubeclient.Client, c config.Configuration) Options {
 	return Options{
 		Config: config.NewCurrent(c), Facts: node.Facts{Name: "edge"}, HostIPs: func() []string { return []string{"127.0.0.1"} }, Agent: a, Cluster: client,
-		Events: events.NewLog("nodelet", "edge"), Stats: used{}, Bound: bound,
+		Events: events.NewLog("nodelet", "edge"), Stats: fakeStats{}, Bound: bound,
 	}
 }
 
-// ask makes a request with a token.
-func ask(t *testing.T, h http.Handler, token, method, path string) (code int, body string) {
+// doRequest sends a request with a bearer token.
+func doRequest(t *testing.T, h http.Handler, token, method, path string) (code int, body string) {
 	t.Helper()
 	r := httptest.NewRequestWithContext(t.Context(), method, path, http.NoBody)
 	if token != "" {

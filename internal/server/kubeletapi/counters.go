@@ -10,7 +10,7 @@ import (
 	"nodelet.dev/nodelet/internal/node/cgroups"
 )
 
-// series adds a sample to a metric. One without a time is as of the scrape.
+// series adds a sample to a metric. A zero time omits the timestamp.
 type series = func(at metav1.Time, value float64, labels ...string)
 
 // groupSeries are the cAdvisor metrics that come from a container's cgroup.
@@ -46,11 +46,11 @@ func (g groupSeries) add(at metav1.Time, s cgroups.Stats, values []string) {
 	g.cache(at, float64(s.CacheBytes), values...)
 	g.swap(at, float64(s.SwapBytes), values...)
 	for device, disk := range s.Disks {
-		of := append(slices.Clip(values), g.devices[device])
-		g.reads(at, float64(disk.Reads), of...)
-		g.writes(at, float64(disk.Writes), of...)
-		g.readBytes(at, float64(disk.ReadBytes), of...)
-		g.writtenBytes(at, float64(disk.WrittenBytes), of...)
+		withName := append(slices.Clip(values), g.devices[device])
+		g.reads(at, float64(disk.Reads), withName...)
+		g.writes(at, float64(disk.Writes), withName...)
+		g.readBytes(at, float64(disk.ReadBytes), withName...)
+		g.writtenBytes(at, float64(disk.WrittenBytes), withName...)
 	}
 }
 
@@ -76,14 +76,14 @@ func newNetworkSeries(s *samples, labels []string) networkSeries {
 
 func (n networkSeries) add(at metav1.Time, interfaces []procfs.NetDevLine, values ...string) {
 	for _, i := range interfaces {
-		of := append(slices.Clip(values), i.Name)
-		n.rxBytes(at, float64(i.RxBytes), of...)
-		n.rxPackets(at, float64(i.RxPackets), of...)
-		n.rxDropped(at, float64(i.RxDropped), of...)
-		n.rxErrors(at, float64(i.RxErrors), of...)
-		n.txBytes(at, float64(i.TxBytes), of...)
-		n.txPackets(at, float64(i.TxPackets), of...)
-		n.txDropped(at, float64(i.TxDropped), of...)
-		n.txErrors(at, float64(i.TxErrors), of...)
+		withName := append(slices.Clip(values), i.Name)
+		n.rxBytes(at, float64(i.RxBytes), withName...)
+		n.rxPackets(at, float64(i.RxPackets), withName...)
+		n.rxDropped(at, float64(i.RxDropped), withName...)
+		n.rxErrors(at, float64(i.RxErrors), withName...)
+		n.txBytes(at, float64(i.TxBytes), withName...)
+		n.txPackets(at, float64(i.TxPackets), withName...)
+		n.txDropped(at, float64(i.TxDropped), withName...)
+		n.txErrors(at, float64(i.TxErrors), withName...)
 	}
 }

@@ -17,7 +17,7 @@ import (
 	"nodelet.dev/nodelet/internal/node/stats"
 )
 
-func (u used) UsageWithCounters(ctx context.Context, pods []corev1.Pod) (*statsapi.Summary, stats.Counters, error) {
+func (u fakeStats) UsageWithCounters(ctx context.Context, pods []corev1.Pod) (*statsapi.Summary, stats.Counters, error) {
 	out, err := u.Usage(ctx, pods)
 	disk := cgroups.Device{Major: 8}
 	return out, stats.Counters{
@@ -59,10 +59,10 @@ func TestCadvisorCounters(t *testing.T) {
 func TestSLIs(t *testing.T) {
 	var failure error
 	h := sliHandler(func() error { return failure })
-	_, body := ask(t, h, "", http.MethodGet, "/metrics/slis")
+	_, body := doRequest(t, h, "", http.MethodGet, "/metrics/slis")
 	require.Contains(t, body, `kubernetes_healthcheck{name="syncloop",type="healthz"} 1`)
 	failure = errors.New("stuck")
-	_, body = ask(t, h, "", http.MethodGet, "/metrics/slis")
+	_, body = doRequest(t, h, "", http.MethodGet, "/metrics/slis")
 	require.Contains(t, body, `kubernetes_healthcheck{name="syncloop",type="healthz"} 0`)
 	require.Contains(t, body, `kubernetes_healthchecks_total{name="syncloop",status="error",type="healthz"} 1`)
 	require.Contains(t, body, `kubernetes_healthchecks_total{name="ping",status="success",type="healthz"} 2`)

@@ -1,3 +1,3 @@
-// Package kubeletapi serves what a node of a cluster has for its API server, for Prometheus and for
-// metrics-server: over HTTPS, at the kubelet's paths, to those whom the cluster allows it.
+// Package kubeletapi serves the kubelet's HTTPS API to the API server, Prometheus and metrics-server, with delegated
+// authentication and authorization.
 package kubeletapi

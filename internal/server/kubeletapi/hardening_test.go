@@ -42,7 +42,7 @@ func TestAuthorizationCachePeriodsAreConfigurable(t *testing.T) {
 		c.mu.Lock()
 		c.granted["get proxy"] = granted
 		c.mu.Unlock()
-		code, _ := ask(t, h, "alice's", http.MethodGet, "/containerLogs/shop/web/app")
+		code, _ := doRequest(t, h, "alice's", http.MethodGet, "/containerLogs/shop/web/app")
 		require.Equal(t, granted, code == http.StatusOK, code)
 	}
 }

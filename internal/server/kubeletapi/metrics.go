@@ -16,10 +16,10 @@ import (
 	"nodelet.dev/nodelet/internal/node/stats"
 )
 
-// samples are metrics of one scrape. They are made from what was measured, so no series outlives its pod.
+// samples are the metrics of one scrape. They are rebuilt each time, so no series outlives its pod.
 type samples []prometheus.Metric
 
-// Describe implements [prometheus.Collector]: what there is depends on the pods.
+// Describe implements [prometheus.Collector] as an unchecked collector.
 func (samples) Describe(chan<- *prometheus.Desc) {}
 
 // Collect implements [prometheus.Collector].
@@ -29,17 +29,16 @@ func (s samples) Collect(to chan<- prometheus.Metric) {
 	}
 }
 
-func gathered(s samples) prometheus.Gatherer {
+func gathererFor(s samples) prometheus.Gatherer {
 	r := prometheus.NewRegistry()
 	r.MustRegister(s)
 	return r
 }
 
-// metric returns what adds a sample to a metric. One without a time is as of the scrape.
-func (s *samples) metric(kind prometheus.ValueType, name, help string, labels ...string) func(at metav1.Time, value float64, of ...string) {
+func (s *samples) metric(kind prometheus.ValueType, name, help string, labels ...string) series {
 	desc := prometheus.NewDesc(name, help, labels, nil)
-	return func(at metav1.Time, value float64, of ...string) {
-		m := prometheus.MustNewConstMetric(desc, kind, value, of...)
+	return func(at metav1.Time, value float64, values ...string) {
+		m := prometheus.MustNewConstMetric(desc, kind, value, values...)
 		if !at.IsZero() {
 			m = prometheus.NewMetricWithTimestamp(at.Time, m)
 		}
@@ -47,11 +46,11 @@ func (s *samples) metric(kind prometheus.ValueType, name, help string, labels ..
 	}
 }
 
-func (s *samples) counter(name, help string, labels ...string) func(metav1.Time, float64, ...string) {
+func (s *samples) counter(name, help string, labels ...string) series {
 	return s.metric(prometheus.CounterValue, name, help, labels...)
 }
 
-func (s *samples) gauge(name, help string, labels ...string) func(metav1.Time, float64, ...string) {
+func (s *samples) gauge(name, help string, labels ...string) series {
 	return s.metric(prometheus.GaugeValue, name, help, labels...)
 }
 
@@ -67,19 +66,19 @@ func seconds(c *statsapi.CPUStats) float64 {
 	return value(c.UsageCoreNanoSeconds) / float64(time.Second)
 }
 
-// resourceMetrics are those that metrics-server reads, with the kubelet's names. failure says that some are missing.
+// resourceMetrics returns the metrics of /metrics/resource. failure means that some are missing.
 func resourceMetrics(used *statsapi.Summary, failure error) samples {
 	var s samples
 	if n := used.Node; n.CPU != nil && n.Memory != nil {
-		s.counter("node_cpu_usage_seconds_total", "Time of all processors that was used.")(n.CPU.Time, seconds(n.CPU))
+		s.counter("node_cpu_usage_seconds_total", "Cumulative CPU time of the node.")(n.CPU.Time, seconds(n.CPU))
 		s.gauge("node_memory_working_set_bytes", "Working set of the node.")(n.Memory.Time, value(n.Memory.WorkingSetBytes))
 	}
 	ofPod, ofContainer := []string{"pod", "namespace"}, []string{"container", "pod", "namespace"}
-	podCPU := s.counter("pod_cpu_usage_seconds_total", "Processor time that a pod has used.", ofPod...)
+	podCPU := s.counter("pod_cpu_usage_seconds_total", "Cumulative CPU time of a pod.", ofPod...)
 	podMemory := s.gauge("pod_memory_working_set_bytes", "Working set of a pod.", ofPod...)
-	cpu := s.counter("container_cpu_usage_seconds_total", "Processor time that a container has used.", ofContainer...)
+	cpu := s.counter("container_cpu_usage_seconds_total", "Cumulative CPU time of a container.", ofContainer...)
 	memory := s.gauge("container_memory_working_set_bytes", "Working set of a container.", ofContainer...)
-	start := s.gauge("container_start_time_seconds", "When a container started, in seconds since 1970.", ofContainer...)
+	start := s.gauge("container_start_time_seconds", "Unix time at which a container started.", ofContainer...)
 	for _, p := range used.Pods {
 		name, namespace := p.PodRef.Name, p.PodRef.Namespace
 		podCPU(p.CPU.Time, seconds(p.CPU), name, namespace)
@@ -96,24 +95,24 @@ func resourceMetrics(used *statsapi.Summary, failure error) samples {
 	if failure != nil {
 		failed = 1
 	}
-	s.gauge("resource_scrape_error", "1 if something could not be measured, else 0.")(metav1.Time{}, failed)
+	s.gauge("resource_scrape_error", "1 if some stats are missing, otherwise 0.")(metav1.Time{}, failed)
 	return s
 }
 
-// cadvisorMetrics are those of cAdvisor that dashboards use.
+// cadvisorMetrics returns the cAdvisor metrics that common dashboards use.
 func cadvisorMetrics(
-	used *statsapi.Summary, counters stats.Counters, pods map[types.UID]*corev1.Pod, of node.Facts, c *config.Configuration,
+	used *statsapi.Summary, counters stats.Counters, pods map[types.UID]*corev1.Pod, facts node.Facts, c *config.Configuration,
 ) samples {
 	var s samples
 	now := metav1.Time{}
-	s.gauge("machine_cpu_cores", "Processors of the machine.")(now, of.Capacity.Cpu().AsApproximateFloat64())
-	s.gauge("machine_memory_bytes", "Memory of the machine.")(now, float64(of.MemoryBytes))
+	s.gauge("machine_cpu_cores", "Number of logical CPUs.")(now, facts.Capacity.Cpu().AsApproximateFloat64())
+	s.gauge("machine_memory_bytes", "Memory of the machine.")(now, float64(facts.MemoryBytes))
 	labels := []string{"container", "id", "image", "name", "namespace", "pod"}
-	cpu := s.counter("container_cpu_usage_seconds_total", "Processor time that was used.", labels...)
+	cpu := s.counter("container_cpu_usage_seconds_total", "Cumulative CPU time.", labels...)
 	working := s.gauge("container_memory_working_set_bytes", "Working set.", labels...)
-	rss := s.gauge("container_memory_rss", "Memory that is not of files.", labels...)
-	memory := s.gauge("container_memory_usage_bytes", "Memory in use, with file pages.", labels...)
-	written := s.gauge("container_fs_usage_bytes", "What a container has written over its image.", labels...)
+	rss := s.gauge("container_memory_rss", "Anonymous memory.", labels...)
+	memory := s.gauge("container_memory_usage_bytes", "Memory in use, including the page cache.", labels...)
+	written := s.gauge("container_fs_usage_bytes", "Size of a container's writable layer.", labels...)
 	add := func(c *statsapi.CPUStats, m *statsapi.MemoryStats, values ...string) {
 		cpu(c.Time, seconds(c), values...)
 		working(m.Time, value(m.WorkingSetBytes), values...)
@@ -128,7 +127,7 @@ func cadvisorMetrics(
 	for _, stats := range used.Pods {
 		p := pods[types.UID(stats.PodRef.UID)]
 		extra := counters.Pods[p.UID]
-		// A path as on a node with a kubelet: queries select by its beginning.
+		// Queries select by the kubelet's cgroup path prefix.
 		id, namespace, name := "/kubepods/pod"+stats.PodRef.UID, stats.PodRef.Namespace, stats.PodRef.Name
 		for _, c := range stats.Containers {
 			image, container := imageOf(p, c.Name)
@@ -147,7 +146,7 @@ func cadvisorMetrics(
 	return s
 }
 
-// imageOf returns the image of a container, and the ID that it has at the runtime.
+// imageOf returns a container's image and runtime ID.
 func imageOf(p *corev1.Pod, name string) (image, id string) {
 	for _, list := range [][]corev1.ContainerStatus{
 		p.Status.InitContainerStatuses, p.Status.ContainerStatuses, p.Status.EphemeralContainerStatuses,
@@ -162,7 +161,7 @@ func imageOf(p *corev1.Pod, name string) (image, id string) {
 	return "", ""
 }
 
-// limits are the metrics of what containers are allowed.
+// limits are the container_spec metrics.
 type limits struct {
 	memory, quota, period func(metav1.Time, float64, ...string)
 	periodMicroseconds    float64
@@ -178,7 +177,7 @@ func newLimits(s *samples, c *config.Configuration, labels []string) limits {
 	return limits{
 		memory:             s.gauge("container_spec_memory_limit_bytes", "Memory limit, 0 for none.", labels...),
 		quota:              s.gauge("container_spec_cpu_quota", "CPU limit, in microseconds of each period.", labels...),
-		period:             s.gauge("container_spec_cpu_period", "Microseconds in which the quota holds.", labels...),
+		period:             s.gauge("container_spec_cpu_period", "CFS period, in microseconds.", labels...),
 		periodMicroseconds: float64(period.Microseconds()),
 		unlimitedCPU:       c.CPUCFSQuota != nil && !*c.CPUCFSQuota,
 	}

@@ -14,8 +14,7 @@ import (
 	"nodelet.dev/nodelet/internal/server"
 )
 
-// clusterAgent is the agent as the cluster sees it. A pod of a local manifest is shown there by a mirror pod,
-// whose name ends with that of the node; so it has that name here, and requests may use it.
+// clusterAgent presents static pods under the names of their mirror pods.
 type clusterAgent struct {
 	server.Kubelet
 	node  string
@@ -41,7 +40,7 @@ func (a clusterAgent) Pods(ctx context.Context) *corev1.PodList {
 
 // Logs implements server.Kubelet.
 func (a clusterAgent) Logs(q agentapi.LogRequest) (_ agentapi.LogStream, err error) {
-	if q.Pod, err = a.resolve(context.Background(), q.Namespace, q.Pod); err != nil { // the agent bounds how long it takes
+	if q.Pod, err = a.resolve(context.Background(), q.Namespace, q.Pod); err != nil { // the agent applies its own timeout
 		return nil, err
 	}
 	return a.Kubelet.Logs(q)

@@ -13,10 +13,10 @@ import (
 	"nodelet.dev/nodelet/internal/server"
 )
 
-// namesakes has local and cluster pods with similar names.
-type namesakes struct{ server.Kubelet }
+// similarNames has local and cluster pods with similar names.
+type similarNames struct{ server.Kubelet }
 
-func (namesakes) Pods(context.Context) *corev1.PodList {
+func (similarNames) Pods(context.Context) *corev1.PodList {
 	list := &corev1.PodList{}
 	for source, names := range map[string][]string{"file": {"etcd", "db", "late"}, "api": {"etcd", "web"}} {
 		for _, name := range names {
@@ -31,7 +31,7 @@ func (namesakes) Pods(context.Context) *corev1.PodList {
 func bound(key types.NamespacedName) bool { return key.Name == "late-edge" }
 
 func TestRequestsDoNotCrossBetweenLocalAndClusterPods(t *testing.T) {
-	a := clusterAgent{Kubelet: namesakes{}, node: "edge", bound: bound}
+	a := clusterAgent{Kubelet: similarNames{}, node: "edge", bound: bound}
 	for asked, want := range map[string]string{
 		"etcd": "api-uid", "etcd-edge": "etcd", "web": "web", "db-edge": "db", "db": "", "web-edge": "", "late-edge": "",
 	} {

@@ -11,41 +11,40 @@ import (
 )
 
 const (
-	// maxReviews is how many answers are kept; those that were not used for longest go first.
-	maxReviews = 4096
-	// reviewTimeout is how long the cluster has for an answer.
+	// maxReviews is the size of the LRU cache.
+	maxReviews    = 4096
 	reviewTimeout = 10 * time.Second
 )
 
-// reviews asks the cluster questions, and keeps its answers for a while. So what it allowed goes on while it
-// is away, and nothing else does.
-type reviews[Q, A any] struct {
-	answers *cache.LRUExpireCache
-	// review asks, and says for how long the answer holds.
-	review func(ctx context.Context, question Q) (answer A, holds time.Duration, err error)
+// reviewCache caches TokenReviews or SubjectAccessReviews. During an API server outage, only cached decisions allow a
+// request.
+type reviewCache[Q, A any] struct {
+	results *cache.LRUExpireCache
+	// review calls the API server, and returns the result with its TTL.
+	review func(ctx context.Context, request Q) (result A, ttl time.Duration, err error)
 }
 
-func newReviews[Q, A any](review func(context.Context, Q) (A, time.Duration, error)) reviews[Q, A] {
-	return reviews[Q, A]{cache.NewLRUExpireCache(maxReviews), review}
+func newReviewCache[Q, A any](review func(context.Context, Q) (A, time.Duration, error)) reviewCache[Q, A] {
+	return reviewCache[Q, A]{cache.NewLRUExpireCache(maxReviews), review}
 }
 
-// ask returns the answer to a question, which has to have a JSON form.
-func (r reviews[Q, A]) ask(ctx context.Context, question Q) (answer A, err error) {
-	text, err := json.Marshal(question)
+// get returns the result for a request, which must be encodable as JSON.
+func (r reviewCache[Q, A]) get(ctx context.Context, request Q) (result A, err error) {
+	text, err := json.Marshal(request)
 	if err != nil {
-		return answer, fmt.Errorf("cannot encode a question to the cluster: %w", err)
+		return result, fmt.Errorf("cannot encode a review request: %w", err)
 	}
-	key := sha256.Sum256(text) // no token stays in memory, however long it is
-	if kept, _ := r.answers.Get(key); kept != nil {
-		if answer, ok := kept.(A); ok {
-			return answer, nil
+	key := sha256.Sum256(text) // keeps tokens out of the cache, and bounds the key size
+	if cached, _ := r.results.Get(key); cached != nil {
+		if result, ok := cached.(A); ok {
+			return result, nil
 		}
 	}
 	ctx, cancel := context.WithTimeout(ctx, reviewTimeout)
 	defer cancel()
-	answer, holds, err := r.review(ctx, question)
+	result, ttl, err := r.review(ctx, request)
 	if err == nil {
-		r.answers.Add(key, answer, holds)
+		r.results.Add(key, result, ttl)
 	}
-	return answer, err
+	return result, err
 }

@@ -24,25 +24,24 @@ import (
 const (
 	// maxConnections is how many clients are served at once. More wait.
 	maxConnections = 1000
-	// maxBodyBytes bounds what a client sends before its connection is upgraded.
+	// maxBodyBytes limits a request body. Upgraded streams are not limited.
 	maxBodyBytes = 64 << 10
 )
 
-// Stats measures what the node and its pods use: a *stats.Provider. What it returns is not changed. Beside an
-// error it has all that could be measured.
+// Stats is implemented by *stats.Provider. Results are read-only, and may be partial if there is an error.
 type Stats interface {
-	// Usage is about processors, memory, network, and what containers wrote; Summary has disks too.
+	// Usage covers CPU, memory, network and writable layers. Summary adds the other disk usage.
 	Usage(ctx context.Context, pods []corev1.Pod) (*statsapi.Summary, error)
 	Summary(ctx context.Context, pods []corev1.Pod) (*statsapi.Summary, error)
 	// UsageWithCounters adds the counters of cgroups and network interfaces to Usage.
 	UsageWithCounters(ctx context.Context, pods []corev1.Pod) (*statsapi.Summary, stats.Counters, error)
 }
 
-// Options are what Run serves. All of them are needed but GetCertificate.
+// Options configures Run. Only GetCertificate is optional.
 type Options struct {
-	// Config says where and with which certificates, as it is when Run begins, and is shown at /configz.
+	// Config is served at /configz. The address and TLS settings are read once, at startup.
 	Config *config.Current
-	// Facts are those of the node, with its name in the cluster.
+	// Facts describes the node.
 	Facts node.Facts
 	// HostIPs returns the node's current addresses.
 	HostIPs func() []string
@@ -50,42 +49,42 @@ type Options struct {
 	Stats   Stats
 	// Bound reports whether the cluster has bound a pod to the node, even if the agent has not admitted it yet.
 	Bound func(types.NamespacedName) bool
-	// Cluster judges clients.
+	// Cluster authenticates and authorizes clients.
 	Cluster *kubeclient.Client
 	Events  *events.Log
-	// GetCertificate returns the certificate to serve with, for one that the cluster signed. When it is nil, those
-	// of tlsCertFile and tlsPrivateKeyFile are served, or one that is made here.
+	// GetCertificate returns a cluster-signed serving certificate. If nil, tlsCertFile or a self-signed certificate is
+	// used.
 	GetCertificate func(*tls.ClientHelloInfo) (*tls.Certificate, error)
 }
 
-// Run serves until ctx ends. While that is impossible it tries again, and an event says why.
+// Run serves until ctx is done. A failure to listen is recorded as an event and retried.
 func Run(ctx context.Context, o Options) error {
 	c := o.Config.Load()
 	if config.IsOff(c.EnableServer) {
 		return nil
 	}
 	address := net.JoinHostPort(c.Address, strconv.Itoa(int(c.Port)))
-	tell := func(err error) {
+	report := func(err error) {
 		if err != nil {
 			o.Events.Node(corev1.EventTypeWarning, "KubeletAPIUnavailable", err.Error())
 			return
 		}
-		o.Events.Node(corev1.EventTypeNormal, "KubeletAPIAvailable", "The API of the node is served on "+address)
+		o.Events.Node(corev1.EventTypeNormal, "KubeletAPIAvailable", "The kubelet API is served on "+address)
 	}
 	certificate, err := o.certificate()
-	if err != nil { // clients are refused until it is there
-		tell(err)
+	if err != nil { // handshakes fail until the certificate is available
+		report(err)
 	}
 	settings := c.TLS()
 	// Client certificates are verified for each request, because a client may have a token instead.
 	settings.ClientAuth, settings.GetCertificate = tls.RequestClientCert, certificate
 	return server.Endpoint{
-		Name: "the API of the node", Setting: "address and port", Address: address, Handler: newHandler(o), MaxConnections: maxConnections,
+		Name: "the kubelet API", Setting: "address and port", Address: address, Handler: newHandler(o), MaxConnections: maxConnections,
 		TLS: settings,
-	}.Serve(ctx, tell)
+	}.Serve(ctx, report)
 }
 
-// newHandler returns the endpoints, for those who may use them.
+// newHandler returns the routes behind authentication and authorization.
 func newHandler(o Options) http.Handler {
 	mux := http.NewServeMux()
 	agent := clusterAgent{o.Agent, o.Facts.Name, o.Bound}
@@ -99,18 +98,18 @@ func newHandler(o Options) http.Handler {
 		server.WriteJSON(w, map[string]any{"kubeletconfig": o.Config.Load().Redacted()})
 	})
 	mux.HandleFunc("/logs/", func(w http.ResponseWriter, _ *http.Request) {
-		http.Error(w, "this node does not serve the logs of the machine: use journalctl there", http.StatusNotFound)
+		http.Error(w, "this node does not serve system logs; use journalctl on the node", http.StatusNotFound)
 	})
 	usage{agent.nameOf, o}.routes(mux)
-	guard := &guard{next: mux, authenticator: newAuthenticator(o), authorizer: newAuthorizer(o)}
+	filter := &authFilter{next: mux, authenticator: newAuthenticator(o), authorizer: newAuthorizer(o)}
 	if config.IsOff(o.Config.Load().EnableDebuggingHandlers) {
-		guard.next = withoutDebugging(mux)
+		filter.next = withoutDebugging(mux)
 	}
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if r.ContentLength != 0 { // an empty body stays as it is, since that of a stream is sent on to the runtime
+		if r.ContentLength != 0 { // an empty body must stay unwrapped, because stream requests are proxied to the runtime
 			r.Body = http.MaxBytesReader(w, r.Body, maxBodyBytes)
 		}
-		guard.ServeHTTP(w, r)
+		filter.ServeHTTP(w, r)
 	})
 }
 

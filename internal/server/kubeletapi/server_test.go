@@ -28,10 +28,10 @@ import (
 
 var _ Stats = (*stats.Provider)(nil)
 
-// used is what the pods db and one that has gone use.
-type used struct{ err error }
+// fakeStats is fake stats for the pod db and for a removed pod.
+type fakeStats struct{ err error }
 
-func (u used) Usage(context.Context, []corev1.Pod) (*statsapi.Summary, error) {
+func (u fakeStats) Usage(context.Context, []corev1.Pod) (*statsapi.Summary, error) {
 	at := metav1.Unix(1000, 0)
 	cpu := &statsapi.CPUStats{Time: at, UsageCoreNanoSeconds: new(uint64(15e8))}
 	memory := &statsapi.MemoryStats{Time: at, WorkingSetBytes: new(uint64(60)), UsageBytes: new(uint64(70)), RSSBytes: new(uint64(50))}
@@ -50,20 +50,20 @@ func (u used) Usage(context.Context, []corev1.Pod) (*statsapi.Summary, error) {
 	}, u.err
 }
 
-func (u used) Summary(ctx context.Context, pods []corev1.Pod) (*statsapi.Summary, error) {
+func (u fakeStats) Summary(ctx context.Context, pods []corev1.Pod) (*statsapi.Summary, error) {
 	out, err := u.Usage(ctx, pods)
 	out.Node.Fs = &statsapi.FsStats{UsedBytes: new(uint64(9))}
 	return out, err
 }
 
-// open returns the endpoints for alice, who may do everything.
+// open returns a client with all permissions.
 func open(t *testing.T, change func(*Options)) func(path string) (code int, body string) {
 	t.Helper()
 	_, client := newCluster(t, "get proxy", "get stats", "get metrics", "get log", "create proxy")
 	o := options(&agent{}, client, config.Configuration{StaticPodURL: "http://a:b@c", Port: 10250})
 	change(&o)
 	h := newHandler(o)
-	return func(path string) (int, string) { return ask(t, h, "alice's", http.MethodGet, path) }
+	return func(path string) (int, string) { return doRequest(t, h, "alice's", http.MethodGet, path) }
 }
 
 func TestPods(t *testing.T) {
@@ -81,7 +81,7 @@ func TestPods(t *testing.T) {
 	}
 }
 
-// TestMirrorPods: requests may use the name that a local pod has in the cluster.
+// TestMirrorPods checks that a static pod is addressed by its mirror pod's name.
 func TestMirrorPods(t *testing.T) {
 	a := &agent{}
 	get := open(t, func(o *Options) { o.Agent = a })
@@ -98,27 +98,27 @@ func TestMirrorPods(t *testing.T) {
 func TestConfigz(t *testing.T) {
 	code, body := open(t, func(*Options) {})("/configz")
 	require.Equal(t, http.StatusOK, code)
-	var answer struct {
+	var result struct {
 		KubeletConfig config.Configuration `json:"kubeletconfig"`
 	}
-	require.NoError(t, json.Unmarshal([]byte(body), &answer))
-	require.EqualValues(t, 10250, answer.KubeletConfig.Port)
-	require.Equal(t, "http://a:xxxxx@c", answer.KubeletConfig.StaticPodURL)
+	require.NoError(t, json.Unmarshal([]byte(body), &result))
+	require.EqualValues(t, 10250, result.KubeletConfig.Port)
+	require.Equal(t, "http://a:xxxxx@c", result.KubeletConfig.StaticPodURL)
 }
 
-// TestNothingElse: what changes the node is for its socket alone.
-func TestNothingElse(t *testing.T) {
+// TestSocketRoutesAreNotServed checks that the mutating routes of the local socket are not served.
+func TestSocketRoutesAreNotServed(t *testing.T) {
 	_, client := newCluster(t, "create proxy", "get proxy", "get log")
 	h := newHandler(options(&agent{}, client, config.Configuration{}))
 	for _, path := range []string{"/stop/shop/web", "/start/shop/web", "/restart/shop/web", "/drain", "/undrain", "/status", "/events", "/debug/state", "/run/shop/web/app"} {
 		for _, method := range []string{http.MethodGet, http.MethodPost} {
-			code, _ := ask(t, h, "alice's", method, path)
+			code, _ := doRequest(t, h, "alice's", method, path)
 			require.Equal(t, http.StatusNotFound, code, path)
 		}
 	}
-	code, body := ask(t, h, "alice's", http.MethodGet, "/logs/")
+	code, body := doRequest(t, h, "alice's", http.MethodGet, "/logs/")
 	require.Equal(t, http.StatusNotFound, code)
-	require.Equal(t, "this node does not serve the logs of the machine: use journalctl there\n", body)
+	require.Equal(t, "this node does not serve system logs; use journalctl on the node\n", body)
 }
 
 func TestStatsSummary(t *testing.T) {
@@ -128,7 +128,7 @@ func TestStatsSummary(t *testing.T) {
 		require.Equal(t, http.StatusOK, code)
 		var s statsapi.Summary
 		require.NoError(t, json.Unmarshal([]byte(body), &s))
-		require.Len(t, s.Pods, 1, "one that has gone has no name any more")
+		require.Len(t, s.Pods, 1, "a removed pod is omitted")
 		require.Equal(t, "db-edge", s.Pods[0].PodRef.Name)
 		require.Equal(t, only, s.Node.Fs == nil)
 		require.Equal(t, only, s.Pods[0].Network == nil)
@@ -138,7 +138,7 @@ func TestStatsSummary(t *testing.T) {
 }
 
 func TestMetrics(t *testing.T) {
-	get := open(t, func(o *Options) { o.Stats = used{errors.New("a shim hangs")} })
+	get := open(t, func(o *Options) { o.Stats = fakeStats{errors.New("a shim hangs")} })
 	_, body := get("/metrics/resource")
 	for _, line := range []string{
 		"node_cpu_usage_seconds_total 1.5 1000000",
@@ -169,7 +169,7 @@ func TestMetrics(t *testing.T) {
 	require.NotContains(t, body, "container_spec_cpu_quota{")
 }
 
-// echo is the stream server of a runtime that sends back what it gets.
+// echo is a fake streaming server that echoes its input.
 func echo(t *testing.T) *url.URL {
 	t.Helper()
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
@@ -188,8 +188,7 @@ func echo(t *testing.T) *url.URL {
 	return at
 }
 
-// TestRun: an address that is taken is waited for, and then a client with a certificate reads a log and talks to
-// a container.
+// TestRun checks that Run waits for a busy address, and then serves logs and streams to a client with a certificate.
 func TestRun(t *testing.T) {
 	taken, err := net.Listen("tcp", "127.0.0.1:0")
 	require.NoError(t, err)
@@ -218,7 +217,7 @@ func TestRun(t *testing.T) {
 	require.Eventually(t, told("KubeletAPIAvailable"), time.Minute, 10*time.Millisecond)
 
 	admin := ca.client("admin", "system:masters")
-	trust := &tls.Config{Certificates: []tls.Certificate{admin}, InsecureSkipVerify: true} //nolint:gosec // the node made its own
+	trust := &tls.Config{Certificates: []tls.Certificate{admin}, InsecureSkipVerify: true} //nolint:gosec // the certificate is self-signed
 	conn, err := (&tls.Dialer{Config: trust}).DialContext(ctx, "tcp", at.String())
 	require.NoError(t, err)
 	in := bufio.NewReader(conn)
@@ -249,7 +248,7 @@ func TestRun(t *testing.T) {
 	require.NoError(t, conn.Close())
 }
 
-// TestCertificate: the node keeps the one that it made, and serves one of files as it is now.
+// TestCertificate checks that a self-signed certificate is reused, and that configured files are reloaded.
 func TestCertificate(t *testing.T) {
 	dir := t.TempDir()
 	path := filepath.Join(dir, "pki", "kubelet-server.pem")

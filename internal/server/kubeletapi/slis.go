@@ -31,6 +31,6 @@ func sliHandler(live func() error) http.Handler {
 		result(now, healthy, "syncloop", "healthz")
 		total(now, good, "syncloop", "success", "healthz")
 		total(now, bad, "syncloop", "error", "healthz")
-		return gathered(s).Gather()
+		return gathererFor(s).Gather()
 	}))
 }

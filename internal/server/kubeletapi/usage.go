@@ -15,7 +15,7 @@ import (
 	"nodelet.dev/nodelet/internal/telemetry/metrics"
 )
 
-// usage serves what the node and its pods use.
+// usage serves the stats and the resource metrics.
 type usage struct {
 	nameOf func(*corev1.Pod) string
 	o      Options
@@ -33,7 +33,7 @@ func (u usage) routes(mux *http.ServeMux) {
 	mux.HandleFunc("GET /stats/summary", u.summary)
 	mux.HandleFunc("GET /metrics/resource", func(w http.ResponseWriter, r *http.Request) {
 		used, _, err := u.measure(r.Context(), u.o.Stats.Usage)
-		metrics.HandlerFor(gathered(resourceMetrics(used, err))).ServeHTTP(w, r)
+		metrics.HandlerFor(gathererFor(resourceMetrics(used, err))).ServeHTTP(w, r)
 	})
 	mux.HandleFunc("GET /metrics/cadvisor", u.cadvisor)
 	mux.Handle("GET /metrics/slis", sliHandler(u.o.Agent.Live))
@@ -45,10 +45,10 @@ func (u usage) cadvisor(w http.ResponseWriter, r *http.Request) {
 		used, counters, err = u.o.Stats.UsageWithCounters(ctx, pods)
 		return used, err
 	})
-	metrics.HandlerFor(gathered(cadvisorMetrics(used, counters, pods, u.o.Facts, u.o.Config.Load()))).ServeHTTP(w, r)
+	metrics.HandlerFor(gathererFor(cadvisorMetrics(used, counters, pods, u.o.Facts, u.o.Config.Load()))).ServeHTTP(w, r)
 }
 
-// summary answers with what could be measured. As at the kubelet, only_cpu_and_memory=true leaves the rest out.
+// summary serves /stats/summary, even if the stats are partial.
 func (u usage) summary(w http.ResponseWriter, r *http.Request) {
 	measure := u.o.Stats.Summary
 	only := r.URL.Query().Get("only_cpu_and_memory") == "true"
@@ -69,15 +69,15 @@ func (u usage) summary(w http.ResponseWriter, r *http.Request) {
 	server.WriteJSON(w, used)
 }
 
-// measure returns what is used, with the names that the pods have in the cluster, and the pods by their UID. Its
-// list of pods is the caller's.
+// measure returns the stats under the pods' API names, and the pods by UID. The caller may modify the summary's Pods
+// slice.
 func (u usage) measure(
 	ctx context.Context, by func(context.Context, []corev1.Pod) (*statsapi.Summary, error),
 ) (*statsapi.Summary, map[types.UID]*corev1.Pod, error) {
-	list := u.o.Agent.Pods(ctx).Items // their logs are found by their own names
+	list := u.o.Agent.Pods(ctx).Items // with their local names, by which their logs are found
 	used, err := by(ctx, list)
 	if err != nil {
-		klog.V(2).InfoS("Cannot measure all that is used", "err", err)
+		klog.V(2).InfoS("Cannot collect all stats", "err", err)
 	}
 	if used == nil {
 		used = &statsapi.Summary{}
@@ -88,7 +88,7 @@ func (u usage) measure(
 	}
 	out := statsapi.Summary{Node: used.Node, Pods: []statsapi.PodStats{}}
 	for _, stats := range used.Pods {
-		if p := pods[types.UID(stats.PodRef.UID)]; p != nil { // it may have gone since
+		if p := pods[types.UID(stats.PodRef.UID)]; p != nil { // it may have been removed since
 			stats.PodRef.Name = u.nameOf(p)
 			out.Pods = append(out.Pods, stats)
 		}

@@ -86,7 +86,7 @@ func mutualTLS(ca keyPair, ip func() string) (*tls.Config, error) {
 	return config, err
 }
 
-// sign makes a key and its certificate, which is self-signed if ca is nil. The certificate is valid at any time,
+// sign generates a key and its certificate, which is self-signed if ca is nil. The certificate is valid at any time,
 // because a machine without a battery boots with a wrong clock. It is revoked by discarding the authority.
 func sign(ca *keyPair, template *x509.Certificate) (keyPair, error) {
 	template.NotBefore, template.NotAfter = time.Unix(0, 0), time.Date(9999, time.December, 31, 23, 59, 59, 0, time.UTC) // RFC 5280, 4.1.2.5

@@ -37,7 +37,7 @@ type connection struct {
 	user   *User
 }
 
-// localAddr leads from a request to its connection, through [http.LocalAddrContextKey].
+// localAddr links a request to its connection, through [http.LocalAddrContextKey].
 type localAddr struct {
 	net.Addr
 	conn *connection

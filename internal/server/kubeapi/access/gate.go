@@ -3,7 +3,6 @@ package access
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"net"
@@ -25,9 +24,8 @@ const (
 	// defaultAddress has the usual port of an API server.
 	defaultAddress = "127.0.0.1:6443"
 	// maxConnections applies separately to administrators and to view credentials.
-	maxConnections = 128
-	// metaKey names the stored settings.
-	metaKey = "kubeAPI"
+	maxConnections                        = 128
+	storedSettings store.Value[*settings] = "kubeAPI"
 )
 
 // settings are stored while the API is enabled.
@@ -114,7 +112,7 @@ func (g *Gate) Disable() error {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	g.stop()
-	if err := g.o.Store.PutMeta(metaKey, nil); err != nil {
+	if err := storedSettings.Delete(g.o.Store); err != nil {
 		return fmt.Errorf("the listener is closed, but the credentials are not revoked: %w", err)
 	}
 	g.last.Store(nil)
@@ -129,15 +127,11 @@ func (g *Gate) Address() string {
 
 // load returns nil if the API is disabled.
 func (g *Gate) load() (*settings, error) {
-	text, err := g.o.Store.Meta(metaKey)
-	if err != nil || text == nil {
-		return nil, err
-	}
-	var s settings
-	if err := json.Unmarshal(text, &s); err != nil {
+	s, err := storedSettings.Load(g.o.Store)
+	if errors.Is(err, store.ErrUndecodable) {
 		return nil, fmt.Errorf("cannot read the stored credentials of the Kubernetes API: %w; reset them with nodelet kubeconfig --disable", err)
 	}
-	return &s, nil
+	return s, err
 }
 
 // listen binds the address of s, stores s with the actual port, and serves.
@@ -147,11 +141,7 @@ func (g *Gate) listen(s *settings) error {
 		return agentapi.Refuse(http.StatusConflict, "%v; choose another address with --address", err)
 	}
 	s.Address = netip.AddrPortFrom(s.Address.Addr(), netip.MustParseAddrPort(l.Addr().String()).Port())
-	text, err := json.Marshal(s)
-	if err == nil {
-		err = g.o.Store.PutMeta(metaKey, text)
-	}
-	if err != nil {
+	if err := storedSettings.Save(g.o.Store, s); err != nil {
 		return errors.Join(err, l.Close())
 	}
 	g.start(*s, l)

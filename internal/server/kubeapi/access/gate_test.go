@@ -23,23 +23,23 @@ import (
 
 const anyPort = "127.0.0.1:0"
 
-// machine outlives the agents, each of which opens a gate.
-type machine struct {
+// fixture is the state that survives agent restarts.
+type fixture struct {
 	t       *testing.T
 	store   *store.Store
 	reports chan error
 }
 
-func newMachine(t *testing.T) *machine {
+func newMachine(t *testing.T) *fixture {
 	t.Helper()
 	db, err := store.Open(filepath.Join(t.TempDir(), "state.db"))
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, db.Close()) })
-	return &machine{t: t, store: db, reports: make(chan error, 10)}
+	return &fixture{t: t, store: db, reports: make(chan error, 10)}
 }
 
 // open serves the user of each request. The response to /watch never ends.
-func (m *machine) open() *Gate {
+func (m *fixture) open() *Gate {
 	g := Open(m.t.Context(), Options{
 		Store: m.store, NodeName: "edge", HostIPs: func() []string { return []string{"192.0.2.7"} },
 		Report: func(err error) { m.reports <- err },
@@ -59,7 +59,7 @@ func (m *machine) open() *Gate {
 }
 
 // enable reads the issued file as kubectl does.
-func (m *machine) enable(g *Gate, address string, view bool) *rest.Config {
+func (m *fixture) enable(g *Gate, address string, view bool) *rest.Config {
 	m.t.Helper()
 	file, err := g.Enable(address, view)
 	require.NoError(m.t, err)
@@ -77,7 +77,7 @@ func restConfig(t *testing.T, file *clientcmdv1.Config) *rest.Config {
 
 func addressOf(c *rest.Config) string { return strings.TrimPrefix(c.Host, "https://") }
 
-func (m *machine) request(c *rest.Config, path string) (io.ReadCloser, error) {
+func (m *fixture) request(c *rest.Config, path string) (io.ReadCloser, error) {
 	m.t.Helper()
 	config, err := rest.TLSConfigFor(c)
 	require.NoError(m.t, err)
@@ -91,7 +91,7 @@ func (m *machine) request(c *rest.Config, path string) (io.ReadCloser, error) {
 }
 
 // whoami returns the user that the handler sees, or the error.
-func (m *machine) whoami(c *rest.Config) string {
+func (m *fixture) whoami(c *rest.Config) string {
 	m.t.Helper()
 	body, err := m.request(c, "/")
 	if err != nil {
@@ -103,7 +103,7 @@ func (m *machine) whoami(c *rest.Config) string {
 	return string(text)
 }
 
-func (m *machine) awaitServed(c *rest.Config) {
+func (m *fixture) awaitServed(c *rest.Config) {
 	m.t.Helper()
 	require.Eventually(m.t, func() bool { return m.whoami(c) == "{nodelet-admin false}" }, time.Minute, 10*time.Millisecond)
 }
@@ -228,7 +228,7 @@ func TestWildcardAddressNamesTheHost(t *testing.T) {
 
 func TestDamagedSettingsAreReported(t *testing.T) {
 	m := newMachine(t)
-	require.NoError(t, m.store.PutMeta(metaKey, []byte("{")))
+	require.NoError(t, m.store.PutMeta(string(storedSettings), []byte("{")))
 	g := m.open()
 	require.ErrorContains(t, <-m.reports, "nodelet kubeconfig --disable")
 	_, err := g.Enable(anyPort, false)

@@ -22,7 +22,7 @@ import (
 func TestTokenEndsWithItsPod(t *testing.T) {
 	m, pods := newMachine(t), cache.New()
 	p := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "web", UID: "1"}}
-	tokenOf := func(m *machine) string { return string(NewPodGate(m.store, pods, nil).keys.token(podUser(p))) }
+	tokenOf := func(m *fixture) string { return string(NewPodGate(m.store, pods, nil).keys.token(podUser(p))) }
 	token := tokenOf(m)
 	require.NoError(t, m.open().Disable())
 	g := NewPodGate(m.store, pods, objects.NewHolder()) // the next agent

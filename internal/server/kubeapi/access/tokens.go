@@ -16,8 +16,7 @@ import (
 	"nodelet.dev/nodelet/internal/store"
 )
 
-// podMetaKey names the stored podKeys.
-const podMetaKey = "podAPI"
+const storedPodKeys store.Value[podKeys] = "podAPI"
 
 // podKeys are separate from the authority of kubeconfigs, so that revoking those does not affect pods.
 type podKeys struct {
@@ -27,18 +26,15 @@ type podKeys struct {
 
 // loadPodKeys creates the keys if they are missing or damaged. After an error of the store they work until a restart.
 func loadPodKeys(db *store.Store) (k podKeys, err error) {
-	text, readErr := db.Meta(podMetaKey)
-	if readErr == nil && json.Unmarshal(text, &k) == nil && k.TokenKey != "" {
+	k, readErr := storedPodKeys.Load(db)
+	if k.TokenKey != "" {
 		return k, nil
 	}
 	k.TokenKey = rand.Text() + rand.Text()
-	if k.Authority, err = newAuthority(); err != nil || readErr != nil {
+	if k.Authority, err = newAuthority(); err != nil || readErr != nil && !errors.Is(readErr, store.ErrUndecodable) {
 		return k, errors.Join(err, readErr)
 	}
-	if text, err = json.Marshal(k); err != nil {
-		return k, err
-	}
-	return k, db.PutMeta(podMetaKey, text)
+	return k, storedPodKeys.Save(db, k)
 }
 
 // claims have no times, because the node's clock may be wrong. A token is valid while its pod runs.
