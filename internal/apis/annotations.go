@@ -10,23 +10,22 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// AnnotationPullFallback says what a pod does when its pull policy is Always and
-// the registry cannot be reached: PullFallbackLocal or PullFallbackNever. Without
-// it the configuration of the node says so.
+// AnnotationPullFallback overrides the node's imagePullFallback for a pod. It applies when the pull policy is Always
+// and the registry is unreachable.
 const AnnotationPullFallback = "nodelet.dev/pull-fallback"
 
-// The values of AnnotationPullFallback; capitals do not matter.
+// The values of AnnotationPullFallback, which are case-insensitive.
 const (
-	PullFallbackLocal = "local" // it starts from the copy that is on the machine
-	PullFallbackNever = "never" // it waits
+	PullFallbackLocal = "local" // use the local image
+	PullFallbackNever = "never" // wait for the registry
 )
 
-// PullFallback returns what the annotation of a pod says, empty for nothing.
+// PullFallback returns the pod's AnnotationPullFallback in lower case, or "" if it is unset.
 func PullFallback(p *corev1.Pod) string {
 	return strings.ToLower(p.Annotations[AnnotationPullFallback])
 }
 
-// validateAnnotations checks the annotations by which a pod asks something of nodelet.
+// validateAnnotations validates the pod annotations that nodelet interprets.
 func validateAnnotations(p *corev1.Pod) field.ErrorList {
 	var all field.ErrorList
 	path := field.NewPath("metadata", "annotations")

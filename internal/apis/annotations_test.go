@@ -27,7 +27,7 @@ func TestPullFallback(t *testing.T) {
 	}
 }
 
-// TestVariables: so is what a container asks for by a variable.
+// Environment variables that nodelet interprets are validated like fields.
 func TestVariables(t *testing.T) {
 	env := func(name, value string) corev1.EnvVar { return corev1.EnvVar{Name: name, Value: value} }
 	from := corev1.EnvVar{Name: "KRUISE_CONTAINER_PRIORITY", ValueFrom: &corev1.EnvVarSource{FieldRef: &corev1.ObjectFieldSelector{FieldPath: "metadata.name"}}}
@@ -57,7 +57,6 @@ func TestVariables(t *testing.T) {
 	}
 }
 
-// TestVariablesWithoutEffect: one that makes no difference is told of.
 func TestVariablesWithoutEffect(t *testing.T) {
 	with := func(name string, names ...string) corev1.Container {
 		c := corev1.Container{Name: name, Image: "web:1"}
@@ -78,17 +77,17 @@ func TestVariablesWithoutEffect(t *testing.T) {
 	}{
 		"a job": {"Never", nil, []corev1.Container{with("log", sidecar, mute), with("main")}, nil},
 		"no job": {"Always", nil, []corev1.Container{with("log", sidecar), with("main")}, []string{
-			"spec.containers[0].env[" + sidecar + "] has no effect: with the restart policy Always the other containers are never done",
+			"spec.containers[0].env[" + sidecar + "] has no effect: with the restart policy Always the other containers never complete",
 		}},
-		"nothing else": {"Never", nil, []corev1.Container{with("log", sidecar, mute)}, []string{
-			"spec.containers[0].env[" + sidecar + "] has no effect: the pod has no other containers that could be done",
-			"spec.containers[0].env[" + mute + "] has no effect: it says something only of a container that ends with a job by " + sidecar,
+		"only sidecars": {"Never", nil, []corev1.Container{with("log", sidecar, mute)}, []string{
+			"spec.containers[0].env[" + sidecar + "] has no effect: the pod has no other containers to wait for",
+			"spec.containers[0].env[" + mute + "] has no effect: it applies only to a job sidecar, marked with " + sidecar,
 		}},
-		"an image to end with": {"Never", nil, []corev1.Container{with("main"), with("log", image)}, []string{
-			"spec.containers[1].env[" + image + "] has no effect: containers are stopped here, so none needs another image to end",
+		"exit image": {"Never", nil, []corev1.Container{with("main"), with("log", image)}, []string{
+			"spec.containers[1].env[" + image + "] has no effect: nodelet stops sidecars directly and needs no exit image",
 		}},
 		"an init container": {"Never", []corev1.Container{with("seed", "KRUISE_CONTAINER_PRIORITY")}, []corev1.Container{with("main")}, []string{
-			"spec.initContainers[0].env[KRUISE_CONTAINER_PRIORITY] has no effect: it is for normal containers",
+			"spec.initContainers[0].env[KRUISE_CONTAINER_PRIORITY] has no effect: it applies only to regular containers",
 		}},
 	} {
 		p := &corev1.Pod{Spec: corev1.PodSpec{RestartPolicy: c.policy, InitContainers: c.inits, Containers: c.containers}}
@@ -96,7 +95,7 @@ func TestVariablesWithoutEffect(t *testing.T) {
 	}
 }
 
-// TestOwnAnnotations: what a pod asks for by an annotation is checked like a field.
+// Annotations that nodelet interprets are validated like fields.
 func TestOwnAnnotations(t *testing.T) {
 	for _, tc := range []struct{ name, value, want string }{
 		{"nodelet.dev/swap-order", "serial", ""},

@@ -8,7 +8,7 @@ const ClaimClass = "nodelet.dev/local"
 // claimTable is the part of the support table about claims.
 func claimTable() map[string]rules {
 	return map[string]rules{
-		"PersistentVolumeClaim":      merge(honours("apiVersion", "kind", "metadata", "spec"), quiet("the node reports it", "status")),
+		"PersistentVolumeClaim":      merge(supports("apiVersion", "kind", "metadata", "spec"), ignoresSilently("the node reports it", "status")),
 		"PersistentVolumeClaimSpec":  claimRules(),
 		"VolumeResourceRequirements": ignores("the size is not enforced, and only selects a PersistentVolume", "requests", "limits"),
 	}
@@ -17,13 +17,13 @@ func claimTable() map[string]rules {
 // claimRules is the support table for the spec of a claim.
 func claimRules() rules {
 	return merge(
-		honours("resources", "volumeName", "selector", "storageClassName"),
+		supports("resources", "volumeName", "selector", "storageClassName"),
 		rules{
-			"accessModes": {support: pointless, reason: "ReadWriteOncePod is not enforced", warns: always, accepts: eachOf(
+			"accessModes": {support: fieldIgnored, reason: "ReadWriteOncePod is not enforced", warns: always, accepts: eachOf(
 				string(corev1.ReadWriteOnce), string(corev1.ReadOnlyMany), string(corev1.ReadWriteMany))},
-			"volumeMode": {support: refused, reason: "block volumes", accepts: only(string(corev1.PersistentVolumeFilesystem))},
+			"volumeMode": {support: fieldRejected, reason: "block volumes", accepts: only(string(corev1.PersistentVolumeFilesystem))},
 		},
-		refuses("claims that are filled from elsewhere", "dataSource", "dataSourceRef"),
-		refuses("classes of attributes", "volumeAttributesClassName"),
+		rejects("volume cloning, snapshots and populators", "dataSource", "dataSourceRef"),
+		rejects("VolumeAttributesClasses", "volumeAttributesClassName"),
 	)
 }

@@ -7,7 +7,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 )
 
-// TestClaimsOfAnyClass: what a claim asks for and a directory cannot give is told.
+// Requests that a local directory cannot satisfy are reported.
 func TestClaimsOfAnyClass(t *testing.T) {
 	notes := func(spec string) []string {
 		documents, errs := decodeAll([]byte("apiVersion: v1\nkind: PersistentVolumeClaim\nmetadata: {name: data}\nspec: {" + spec + "}\n"))
@@ -22,8 +22,7 @@ func TestClaimsOfAnyClass(t *testing.T) {
 	}, notes("accessModes: [ReadWriteOncePod], resources: {requests: {storage: 1Gi}}, storageClassName: longhorn"))
 }
 
-// TestClaims: claims are checked as the API server does, get the class of this node,
-// and are refused by field for what it does not have.
+// Claims are validated as by the API server and get the local storage class. Unsupported fields are rejected.
 func TestClaims(t *testing.T) {
 	const plain = "accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}}"
 	tests := []struct {
@@ -31,13 +30,13 @@ func TestClaims(t *testing.T) {
 		want       []string
 	}{
 		{name: "plain", spec: plain},
-		{name: "its class", spec: plain + ", storageClassName: nodelet.dev/local, volumeMode: Filesystem"},
+		{name: "local class", spec: plain + ", storageClassName: nodelet.dev/local, volumeMode: Filesystem"},
 		{name: "another class", spec: plain + ", storageClassName: fast"},
 		{name: "no class at all", spec: plain + `, storageClassName: ""`},
 		{name: "a volume", spec: plain + ", volumeName: pv1, selector: {matchLabels: {a: b}}"},
-		{name: "a source", spec: plain + ", dataSource: {kind: PersistentVolumeClaim, name: x}", want: []string{"spec.dataSource"}},
+		{name: "data source", spec: plain + ", dataSource: {kind: PersistentVolumeClaim, name: x}", want: []string{"spec.dataSource"}},
 		{name: "block", spec: plain + ", volumeMode: Block", want: []string{"spec.volumeMode"}},
-		{name: "one pod", spec: "accessModes: [ReadWriteOncePod], resources: {requests: {storage: 1Gi}}"},
+		{name: "ReadWriteOncePod", spec: "accessModes: [ReadWriteOncePod], resources: {requests: {storage: 1Gi}}"},
 		{name: "no size", spec: "accessModes: [ReadWriteOnce]", want: []string{"spec.resources[storage]"}},
 		{name: "no mode", spec: "resources: {requests: {storage: 1Gi}}", want: []string{"spec.accessModes"}},
 	}

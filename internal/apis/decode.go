@@ -12,6 +12,7 @@ import (
 	"k8s.io/apimachinery/pkg/runtime/schema"
 
 	"nodelet.dev/nodelet/internal/apis/kruise"
+	"nodelet.dev/nodelet/internal/apis/yamldoc"
 )
 
 // Document is one decoded object of a file.
@@ -25,17 +26,15 @@ type Document struct {
 	// Index is the position among the objects of the file, from 0.
 	Index int
 
-	node  *yaml3.Node
-	first int // line of the file on which those of the nodes begin to count
+	node      *yaml3.Node
+	firstLine int // file line that corresponds to line 1 of the nodes
 }
 
-// LineOf returns the line of the file on which the field with the given path
-// is, or that of its nearest parent that is written down.
-func (d Document) LineOf(path string) int { return d.first + lineOf(d.node, path) - 1 }
+// LineOf returns the line of a field, or of its nearest ancestor if the file omits the field.
+func (d Document) LineOf(path string) int { return d.firstLine + lineOf(d.node, path) - 1 }
 
-// Decode reads all objects of one file or body, in their order: YAML or JSON, several
-// documents, and List kinds. A broken object is one or more errors, the others still
-// come. Objects are as written: not defaulted, not validated.
+// Decode yields the objects of a manifest in order. It accepts YAML, JSON, multiple documents and List kinds. An
+// invalid object yields one or more errors, and decoding continues. Objects are neither defaulted nor validated.
 func Decode(data []byte) iter.Seq2[Document, *Error] {
 	return func(yield func(Document, *Error) bool) {
 		d := decoder{yield: yield, bytes: len(data)}
@@ -44,13 +43,13 @@ func Decode(data []byte) iter.Seq2[Document, *Error] {
 				return
 			}
 		}
-		if !d.any {
-			d.fail(Error{Line: 1, Reason: ReasonEmpty, Detail: "there is none"})
+		if !d.sawDocument {
+			d.fail(Error{Line: 1, Reason: ReasonEmpty, Detail: "the file contains no objects"})
 		}
 	}
 }
 
-// header is what every object and every list starts with.
+// header holds the fields that identify an object or a list.
 type header struct {
 	apiVersion, kind, namespace, name, generateName string
 
@@ -59,24 +58,24 @@ type header struct {
 }
 
 type decoder struct {
-	yield func(Document, *Error) bool
-	done  bool // nobody wants more
-	any   bool // there was a document
-	tree  tree
-	index int
-	bytes int   // size of the file with the aliases expanded so far
-	sizes sizer // of the current document
+	yield       func(Document, *Error) bool
+	done        bool // the consumer has stopped iterating
+	sawDocument bool
+	tree        tree
+	index       int
+	bytes       int   // size of the file with the aliases expanded so far
+	sizes       sizer // of the current document
 }
 
 func (d *decoder) fail(e Error) {
-	e.Index, d.any = d.index, true
+	e.Index, d.sawDocument = d.index, true
 	d.done = d.done || !d.yield(Document{}, &e)
 }
 
 // chunk decodes the documents of a chunk, each of which is an object or a list of them.
 func (d *decoder) chunk(c chunk) {
-	roots, fault := c.roots()
-	d.tree.first, d.tree.merged = c.line, nil
+	roots, syntaxErr := c.roots()
+	d.tree.firstLine, d.tree.merged = c.line, nil
 	for _, root := range roots {
 		if d.done {
 			return
@@ -85,14 +84,13 @@ func (d *decoder) chunk(c chunk) {
 			d.document(root, d.header(root))
 		}
 	}
-	if fault != nil && !d.done {
-		d.fail(*fault)
+	if syntaxErr != nil && !d.done {
+		d.fail(*syntaxErr)
 		d.index++
 	}
 }
 
-// header reads what an object says of itself. What has a wrong type is left out; the
-// strict decoding that follows tells of it.
+// header reads the identifying fields. It skips values of the wrong type, which strict decoding reports later.
 func (d *decoder) header(n *yaml3.Node) header {
 	var h header
 	text := func(into *string, n *yaml3.Node) {
@@ -196,7 +194,7 @@ func (d *decoder) items(root *yaml3.Node, h header) []*yaml3.Node {
 		c.add(root, "items", "Type", "must be set; an empty list has items: []")
 	}
 	// A file that ends after "items:" is truncated, not an explicit empty list.
-	d.any = d.any || items != nil && (items.Kind == yaml3.SequenceNode || items.Value != "")
+	d.sawDocument = d.sawDocument || items != nil && (items.Kind == yaml3.SequenceNode || items.Value != "")
 	h.name = "" // a broken list may have held any object
 	if d.report(h, c.found) {
 		d.index++
@@ -207,11 +205,11 @@ func (d *decoder) items(root *yaml3.Node, h header) []*yaml3.Node {
 	return items.Content
 }
 
-// report tells what is wrong with an object, and whether anything is.
+// report yields the errors of an object, and returns whether there were any.
 func (d *decoder) report(h header, found []Error) bool {
-	if d.tree.fault != nil {
-		found = append(found, *d.tree.fault)
-		d.tree.fault = nil
+	if d.tree.syntaxErr != nil {
+		found = append(found, *d.tree.syntaxErr)
+		d.tree.syntaxErr = nil
 	}
 	for _, e := range found {
 		e.Kind, e.Namespace, e.Name = h.kind, h.namespace, h.name
@@ -223,21 +221,21 @@ func (d *decoder) report(h header, found []Error) bool {
 // object decodes one object of a known kind.
 func (d *decoder) object(n *yaml3.Node, h header) {
 	defer func() { d.index++ }()
-	d.any = true
+	d.sawDocument = true
 	if n.Kind == yaml3.AliasNode {
 		n = n.Alias
 	}
 	switch {
-	case d.tree.fault != nil:
+	case d.tree.syntaxErr != nil:
 		d.report(h, nil)
 		return
 	case n.Kind != yaml3.MappingNode:
-		detail := cmp.Or(invisibleCharacter(n.Value), "the document is not an object with apiVersion and kind")
+		detail := cmp.Or(yamldoc.InvisibleCharacter(n.Value), "the document is not an object with apiVersion and kind")
 		d.report(h, []Error{{Line: d.tree.line(n), Reason: "Syntax", Detail: detail}})
 		return
 	}
 	if field, reason, detail := checkKind(h); detail != "" {
-		e := Error{Line: d.tree.first + lineOf(n, field) - 1, Field: field, Reason: reason, Detail: detail}
+		e := Error{Line: d.tree.firstLine + lineOf(n, field) - 1, Field: field, Reason: reason, Detail: detail}
 		if e.Skipped() && reason != ReasonSkipped {
 			e = d.passive(n, h, e)
 		}
@@ -262,13 +260,13 @@ func (d *decoder) object(n *yaml3.Node, h header) {
 		if a.Spec.CustomVersion != "" {
 			const field = "spec.customVersion"
 			d.report(h, []Error{{
-				Line: d.tree.first + lineOf(n, field) - 1, Field: field, Reason: "UnknownField",
+				Line: d.tree.firstLine + lineOf(n, field) - 1, Field: field, Reason: "UnknownField",
 				Detail: "unknown field in " + kruise.V1Alpha1 + ": there it is the label " + kruise.CustomVersionLabel,
 			}})
 			return
 		}
 		object = a.Convert()
 	}
-	document := Document{Kind: h.kind, Object: object, Line: d.tree.line(n), Index: d.index, node: n, first: d.tree.first}
+	document := Document{Kind: h.kind, Object: object, Line: d.tree.line(n), Index: d.index, node: n, firstLine: d.tree.firstLine}
 	d.done = d.done || !d.yield(document, nil)
 }

@@ -107,7 +107,7 @@ func TestDecodeJSONStream(t *testing.T) {
 	require.Equal(t, 3, documents[1].Line)
 }
 
-// What is refused says which object, which field, on which line, and why.
+// Errors name the object, field, line and reason.
 func TestDecodeErrors(t *testing.T) {
 	tests := []struct{ name, text, want string }{
 		{"syntax", "apiVersion: v1\nkind: Pod\nmetadata: {name: a\nspec: x: y\n", "cannot decode object 1 of the file at line 4: did not find expected ',' or '}'"},
@@ -116,17 +116,17 @@ func TestDecodeErrors(t *testing.T) {
 		{"text", "hello", "the document is not an object"},
 		{"no kind", "apiVersion: v1\nmetadata: {name: a}", "kind: must be set, for example to Pod"},
 		{"a kind without effect", "apiVersion: v1\nkind: PodTemplate\nmetadata: {name: a}", `PodTemplate "a" at line 1: has no effect on a single node`},
-		{"a kind of nothing", "kind: Thing\nmetadata: {name: a}", "apiVersion: must be set"},
+		{"unknown kind", "kind: Thing\nmetadata: {name: a}", "apiVersion: must be set"},
 		{"misspelt kind", "apiVersion: v1\nkind: pod\nmetadata: {name: a}", `did you mean "Pod"?`},
 		{"version", "apiVersion: v2\nkind: Pod\nmetadata: {name: a}", `cannot decode Pod "a" at line 1: apiVersion: Pod has no version "v2" here; use v1`},
 		{"no version", "kind: Pod\nmetadata: {name: a}", "apiVersion: must be set to v1"},
 		{"unknown", "apiVersion: v1\nkind: Pod\nmetadata: {name: a, namespace: ns}\nspec:\n  containrs: []\n", `cannot decode Pod ns/a at line 5: spec.containrs: unknown field; did you mean "containers"?`},
-		{"unknown, nothing near", "apiVersion: v1\nkind: Pod\nspec:\n  zzz: []\n", "spec.zzz: unknown field"},
-		{"duplicate", "apiVersion: v1\nkind: Pod\nkind: Pod\n", `cannot decode Pod 1 of the file at line 3: kind: is set twice, first at line 2; take one away`},
+		{"unknown field without suggestion", "apiVersion: v1\nkind: Pod\nspec:\n  zzz: []\n", "spec.zzz: unknown field"},
+		{"duplicate", "apiVersion: v1\nkind: Pod\nkind: Pod\n", `cannot decode Pod 1 of the file at line 3: kind: is set twice, first at line 2; remove one`},
 		{"duplicate in json", `{"apiVersion":"v1","kind":"Pod","metadata":{"name":"a","name":"b"}}`, "metadata.name: is set twice"},
 		{"type", "apiVersion: v1\nkind: Pod\nmetadata: {name: a}\nspec:\n  containers:\n  - name: x\n    ports:\n    - containerPort: 1\n    - containerPort: http\n", `cannot decode Pod "a" at line 9: spec.containers[0].ports[1].containerPort: must be a whole number, got string`},
 		{"quantity", "apiVersion: v1\nkind: Pod\nmetadata: {name: a}\nspec:\n  containers:\n  - name: x\n    resources:\n      limits:\n        memory: lots\n", `at line 9: spec.containers[0].resources.limits[memory]: cannot use "lots" as a quantity such as "500m" or "64Mi"`},
-		{"list of what", "apiVersion: v1\nkind: List\nitems: 3\n", "cannot decode List 1 of the file at line 3: items: must be a list of objects"},
+		{"items is not a list", "apiVersion: v1\nkind: List\nitems: 3\n", "cannot decode List 1 of the file at line 3: items: must be a list of objects"},
 		{"bad name", "apiVersion: v1\nkind: Pod\nmetadata: {name: 3}\n", "metadata.name: must be a string, got number; put it in quotes"},
 	}
 	for _, tt := range tests {
@@ -139,7 +139,7 @@ func TestDecodeErrors(t *testing.T) {
 	}
 }
 
-// One broken document does not take the others with it.
+// An invalid document does not affect the others.
 func TestDecodeKeepsTheRest(t *testing.T) {
 	documents, errs := decodeAll([]byte(fmt.Sprintf(plain, "a") + "---\n: : :\n\tx\n---\n" + fmt.Sprintf(plain, "b")))
 	require.Len(t, errs, 1)
@@ -152,7 +152,7 @@ func TestDecodeEmpty(t *testing.T) {
 	for _, text := range []string{"", "\n\n", "# x\n---\n...\n", "null", "---\n---\n"} {
 		documents, errs := decodeAll([]byte(text))
 		require.Empty(t, documents)
-		require.Len(t, errs, 1, "whoever wants no objects says so by an empty list")
+		require.Len(t, errs, 1, "only an explicit empty list means no objects")
 		require.Equal(t, ReasonEmpty, errs[0].Reason)
 	}
 	documents, errs := decodeAll([]byte("apiVersion: v1\nkind: List\nitems: []\n"))
@@ -176,7 +176,7 @@ func TestValidate(t *testing.T) {
 	require.Equal(t, "metadata.name", Validate(Default(nameless))[0].Field)
 }
 
-// Whatever the support table honours passes the validation of the API server,
+// Every supported field passes the validation of the API server,
 // ephemeral containers and restart rules included.
 func TestValidateWide(t *testing.T) {
 	text, err := os.ReadFile("testdata/wide.yaml")
@@ -214,8 +214,7 @@ func TestObjects(t *testing.T) {
 	require.Equal(t, "data[bad/key]", ValidateObject(DefaultObject(documents[1].Object))[0].Field)
 }
 
-// Whatever the bytes, decoding ends without a panic, every error has words, and
-// defaulting, validation and the support check take whatever came out.
+// Decoding, defaulting and validation never panic, and every error has a message and a line.
 func FuzzDecode(f *testing.F) {
 	f.Add([]byte(fmt.Sprintf(plain, "a")))
 	f.Add([]byte(`{"apiVersion":"apiextensions.k8s.io/v1","kind":"CustomResourceDefinitionList","items":[{"metadata":{"name":"a"},"spec":{}}]}`))
@@ -228,7 +227,7 @@ func FuzzDecode(f *testing.F) {
 		documents, errs := decodeAll(data)
 		for _, e := range errs {
 			if e.Detail == "" || e.Line < 1 {
-				t.Fatalf("error without words or line: %#v", e)
+				t.Fatalf("error without message or line: %#v", e)
 			}
 		}
 		for _, d := range documents {

@@ -10,5 +10,5 @@
 //   - kubeclient has the REST clients for an API server.
 //   - rbac evaluates Roles and bindings.
 //   - specdiff decides whether a change applies in place or replaces the pod.
-//   - spelling suggests corrections for mistyped names.
+//   - spelling suggests corrections for mistyped names, and yamldoc parses YAML for manifests and configuration files.
 package apis

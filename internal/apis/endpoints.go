@@ -19,19 +19,19 @@ const (
 )
 
 func defaultEndpoints(e *corev1.Endpoints) *corev1.Endpoints {
-	out := copyOf(e)
+	out := copyWithNamespace(e)
 	corev1api.SetObjectDefaults_Endpoints(out)
 	return out
 }
 
 func defaultEndpointSlice(s *discoveryv1.EndpointSlice) *discoveryv1.EndpointSlice {
-	out := copyOf(s)
+	out := copyWithNamespace(s)
 	discoveryapi.SetObjectDefaults_EndpointSlice(out)
 	return out
 }
 
 func validateEndpoints(e *corev1.Endpoints) field.ErrorList {
-	errs := judge(e, corev1api.Convert_v1_Endpoints_To_core_Endpoints, validation.ValidateEndpointsCreate)
+	errs := validateAs(e, corev1api.Convert_v1_Endpoints_To_core_Endpoints, validation.ValidateEndpointsCreate)
 	for i, subset := range e.Subsets {
 		path := field.NewPath("subsets").Index(i)
 		if n := len(subset.Addresses); n > endpointAddressesMax {
@@ -45,7 +45,7 @@ func validateEndpoints(e *corev1.Endpoints) field.ErrorList {
 }
 
 func validateEndpointSlice(s *discoveryv1.EndpointSlice) field.ErrorList {
-	errs := judge(s, discoveryapi.Convert_v1_EndpointSlice_To_discovery_EndpointSlice, discoveryvalidation.ValidateEndpointSliceCreate)
+	errs := validateAs(s, discoveryapi.Convert_v1_EndpointSlice_To_discovery_EndpointSlice, discoveryvalidation.ValidateEndpointSliceCreate)
 	path := field.NewPath("ports")
 	if len(s.Ports) > endpointPortsMax {
 		return append(errs, field.TooMany(path, len(s.Ports), endpointPortsMax))
@@ -60,15 +60,15 @@ func validateEndpointSlice(s *discoveryv1.EndpointSlice) field.ErrorList {
 
 // endpointsTable is the part of the support table about Endpoints and EndpointSlices.
 func endpointsTable() map[string]rules {
-	const note, topology = "it is a note for other programs", "a single node has no topology"
+	const note, topology = "it is informational", "a single node has no topology"
 	return map[string]rules{
-		"Endpoints":       honours("apiVersion", "kind", "metadata", "subsets"),
-		"EndpointSubset":  honours("addresses", "notReadyAddresses", "ports"),
-		"EndpointAddress": merge(honours("ip", "hostname"), quiet(note, "targetRef"), quiet(topology, "nodeName")),
-		"EndpointPort":    merge(honours("name", "port", "protocol"), quiet(note, "appProtocol")),
-		"EndpointSlice":   honours("apiVersion", "kind", "metadata", "addressType", "endpoints", "ports"),
-		"Endpoint": merge(honours("addresses", "conditions", "hostname"), quiet(note, "targetRef"),
-			quiet(topology, "nodeName", "zone", "hints", "deprecatedTopology")),
-		"EndpointConditions": honours("ready", "serving", "terminating"),
+		"Endpoints":       supports("apiVersion", "kind", "metadata", "subsets"),
+		"EndpointSubset":  supports("addresses", "notReadyAddresses", "ports"),
+		"EndpointAddress": merge(supports("ip", "hostname"), ignoresSilently(note, "targetRef"), ignoresSilently(topology, "nodeName")),
+		"EndpointPort":    merge(supports("name", "port", "protocol"), ignoresSilently(note, "appProtocol")),
+		"EndpointSlice":   supports("apiVersion", "kind", "metadata", "addressType", "endpoints", "ports"),
+		"Endpoint": merge(supports("addresses", "conditions", "hostname"), ignoresSilently(note, "targetRef"),
+			ignoresSilently(topology, "nodeName", "zone", "hints", "deprecatedTopology")),
+		"EndpointConditions": supports("ready", "serving", "terminating"),
 	}
 }

@@ -6,11 +6,11 @@ import (
 	"strings"
 )
 
-// Reasons of errors that are not about the form of an object.
+// Reasons other than syntax and schema errors.
 const (
-	// ReasonEmpty is that of the one error of a file without any document.
+	// ReasonEmpty marks a file without any document.
 	ReasonEmpty = "Empty"
-	// ReasonWithoutEffect is that of an object which is of no use on a single node.
+	// ReasonWithoutEffect marks an object that has no effect on a single node.
 	ReasonWithoutEffect = "WithoutEffect"
 	// ReasonNeedsCluster marks an ignored object or field that would have changed behaviour in a cluster.
 	ReasonNeedsCluster = "NeedsCluster"
@@ -22,21 +22,21 @@ const (
 	ReasonMalformed = "Malformed"
 )
 
-// Error is one thing that is wrong with one object of a file.
+// Error is a problem with one object of a manifest.
 type Error struct {
 	Line      int    // line of the file, 0 when unknown
-	Index     int    // which object of the file, from 0
-	Kind      string // kind of the object, "" when it cannot be told
+	Index     int    // position of the object in the file, from 0
+	Kind      string // empty if unknown
 	Namespace string // namespace as written
-	Name      string // name as written, "" when it cannot be told
-	Field     string // path of the field, "" when the whole object is meant
+	Name      string // empty if unknown
+	Field     string // field path; empty for the whole object
 	Reason    string // one word: Syntax, Kind, UnknownField, DuplicateField, Type, or one of the above
-	Detail    string // what is wrong, in words
+	Detail    string // human-readable description
 	// Passive is the object, if it is skipped but to be stored.
 	Passive *Passive
 }
 
-// Skipped reports whether the object is not run, which is no error of its file.
+// Skipped reports whether the object is only skipped, which does not make its file invalid.
 func (e *Error) Skipped() bool {
 	return slices.Contains([]string{ReasonWithoutEffect, ReasonNeedsCluster, ReasonSkipped, ReasonPassive, ReasonMalformed}, e.Reason)
 }
@@ -60,8 +60,7 @@ func (e *Error) Error() string {
 	return b.String()
 }
 
-// Object names the object in words: kind, namespace and name as far as they
-// are known, else its position in the file.
+// Object identifies the object by kind, namespace and name, or by its position if it has no name.
 func (e *Error) Object() string {
 	kind := e.Kind
 	if kind == "" {

@@ -10,31 +10,28 @@ import (
 	"nodelet.dev/nodelet/internal/apis/spelling"
 )
 
-// How a field is supported, in the words of Explain.
+// Values of FieldSupport.Support.
 const (
 	SupportHonoured = "honoured"
 	SupportRejected = "rejected"
 	SupportNone     = "without meaning"
 )
 
-// FieldSupport is what nodelet does with one field.
+// FieldSupport describes the support for one field.
 type FieldSupport struct {
 	Kind string `json:"kind"`
-	// Field is its path below the kind, with [] behind what is a list.
+	// Field is the field path. Lists have the suffix [].
 	Field string `json:"field"`
 	// Support is one of the Support constants.
 	Support string `json:"support"`
-	// Reason says why a field is rejected or without meaning, or of one that is
-	// honoured what of it is not, or differs from Kubernetes.
+	// Reason explains why the field is rejected or ignored, or how a supported field differs from Kubernetes.
 	Reason string `json:"reason,omitempty"`
-	// Accepts are the values that pass although the field is rejected, or that are
-	// not told of although it is without meaning.
+	// Accepts describes the values of a rejected or ignored field that are accepted silently.
 	Accepts string `json:"accepts,omitempty"`
 }
 
-// Explain returns what nodelet does with the fields of a kind, or with one field
-// and those below it: KIND or KIND.field.field, as kubectl explain takes it.
-// Without a path it is all fields of all kinds. The order is that of the API.
+// Explain returns the support for a field and its descendants, in API order. path is KIND[.field...], as for kubectl
+// explain. An empty path selects all kinds.
 func Explain(path string) ([]FieldSupport, error) {
 	var all []FieldSupport
 	if path == "" {
@@ -44,7 +41,7 @@ func Explain(path string) ([]FieldSupport, error) {
 		return all, nil
 	}
 	name, rest, _ := strings.Cut(path, ".")
-	k, err := kindCalled(name)
+	k, err := resolveKind(name)
 	if err != nil {
 		return nil, err
 	}
@@ -59,7 +56,7 @@ func Explain(path string) ([]FieldSupport, error) {
 	return k.at(all, rest)
 }
 
-func kindCalled(name string) (kind, error) {
+func resolveKind(name string) (kind, error) {
 	if k := findKind(name); k.name != "" {
 		return k, nil
 	}
@@ -77,16 +74,16 @@ func (k kind) typ() reflect.Type { return reflect.TypeOf(k.object).Elem() }
 func (k kind) explain() []FieldSupport {
 	var all []FieldSupport
 	table := supportTable()
-	var elsewhere rules // what is otherwise than the table says of a type that other kinds have, too
-	if k.ofNode {
-		elsewhere = ignores("a "+k.name+" is for the whole node", "metadata.namespace")
+	var overrides rules // kind-specific exceptions to the rules of shared types
+	if k.clusterScoped {
+		overrides = ignores("a "+k.name+" is for the whole node", "metadata.namespace")
 	}
 	var visit func(t reflect.Type, path string)
 	visit = func(t reflect.Type, path string) {
 		for _, f := range fieldsOf(t) {
 			r, inner := table[tableName(t)][f.name], f.t
 			at := strings.TrimPrefix(path+"."+f.name, ".")
-			if other, is := elsewhere[at]; is {
+			if other, is := overrides[at]; is {
 				r = other
 			}
 			if inner.Kind() == reflect.Slice && inner.Elem().Kind() != reflect.Uint8 {
@@ -100,8 +97,8 @@ func (k kind) explain() []FieldSupport {
 				continue
 			}
 			all = append(all, k.row(at, f.t, r))
-			if _, known := table[tableName(inner)]; known && r.support == honoured {
-				visit(inner, at) // what is not in the table is a leaf, such as a quantity
+			if _, known := table[tableName(inner)]; known && r.support == fieldSupported {
+				visit(inner, at) // types without rules, such as quantities, are leaves
 			}
 		}
 	}
@@ -118,24 +115,23 @@ func (k kind) templateRow(r rule) FieldSupport {
 	return row
 }
 
-// row is what the table says of one field.
+// row converts the rule of one field.
 func (k kind) row(path string, t reflect.Type, r rule) FieldSupport {
-	row := FieldSupport{Kind: k.name, Field: path, Support: SupportHonoured, Reason: r.reason, Accepts: r.accepts.what}
+	row := FieldSupport{Kind: k.name, Field: path, Support: SupportHonoured, Reason: r.reason, Accepts: r.accepts.description}
 	switch r.support {
-	case honoured:
+	case fieldSupported:
 		if t == reflect.TypeFor[corev1.ResourceList]() && k.name != KindPersistentVolume {
 			row.Reason = otherResources + " are rejected"
 		}
-	case refused:
+	case fieldRejected:
 		row.Support, row.Reason = SupportRejected, "not supported yet: "+r.reason
-	case pointless:
+	case fieldIgnored:
 		row.Support = SupportNone
 	}
 	return row
 }
 
-// at returns the field at a path and those below it. What is below a field that
-// is not honoured shares its lot.
+// at returns the rows of a field and its descendants. Descendants of a rejected or ignored field inherit its row.
 func (k kind) at(all []FieldSupport, path string) ([]FieldSupport, error) {
 	var found []FieldSupport
 	for _, row := range all {
@@ -143,7 +139,7 @@ func (k kind) at(all []FieldSupport, path string) ([]FieldSupport, error) {
 		switch {
 		case field == path || strings.HasPrefix(field, path+"."):
 			found = append(found, row)
-		case row.Support != SupportHonoured && strings.HasPrefix(path, field+".") && existing(k.typ(), path) != nil:
+		case row.Support != SupportHonoured && strings.HasPrefix(path, field+".") && fieldType(k.typ(), path) != nil:
 			return []FieldSupport{row}, nil
 		}
 	}
@@ -153,32 +149,31 @@ func (k kind) at(all []FieldSupport, path string) ([]FieldSupport, error) {
 	return nil, k.unknown(path)
 }
 
-// unknown says which step of a path is wrong.
+// unknown returns an error that names the first unknown segment of a path.
 func (k kind) unknown(path string) error {
 	parent, missing := "", path
 	for {
 		step, rest, more := strings.Cut(missing, ".")
 		next := strings.TrimPrefix(parent+"."+step, ".")
-		if !more || step == "" || existing(k.typ(), next) == nil {
+		if !more || step == "" || fieldType(k.typ(), next) == nil {
 			missing = step
 			break
 		}
 		parent, missing = next, rest
 	}
-	whose := k.name
+	parentPath := k.name
 	if parent != "" {
-		whose += "." + parent
+		parentPath += "." + parent
 	}
-	err := fmt.Errorf("cannot explain %s.%s: %s has no field %q", k.name, path, whose, missing)
-	if near := spelling.Nearest(missing, jsonNames(existing(k.typ(), parent))); near != "" {
+	err := fmt.Errorf("cannot explain %s.%s: %s has no field %q", k.name, path, parentPath, missing)
+	if near := spelling.Nearest(missing, jsonNames(fieldType(k.typ(), parent))); near != "" {
 		err = fmt.Errorf("%w; did you mean %s?", err, near)
 	}
 	return err
 }
 
-// existing returns the type of the field at a path without indices, nil when there
-// is none. Lists and pointers are seen through.
-func existing(t reflect.Type, path string) reflect.Type {
+// fieldType returns the type of the field at a path without indices, or nil. It dereferences slices and pointers.
+func fieldType(t reflect.Type, path string) reflect.Type {
 	for path != "" {
 		step, rest, _ := strings.Cut(path, ".")
 		if t.Kind() != reflect.Struct || step == "" {

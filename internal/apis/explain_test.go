@@ -13,8 +13,7 @@ import (
 	"nodelet.dev/nodelet/internal/apis/kruise"
 )
 
-// TestExplainIsComplete: every field of the API's own types has its one line,
-// down to what is not honoured.
+// Every API field has exactly one row, except for descendants of rejected and ignored fields.
 func TestExplainIsComplete(t *testing.T) {
 	all, err := Explain("")
 	require.NoError(t, err)
@@ -81,7 +80,7 @@ func TestExplain(t *testing.T) {
 	require.Equal(t, one("Pod.spec.containers.image"), one("po.spec.containers[].image"))
 	require.Equal(t, FieldSupport{Kind: "Pod", Field: "spec.os", Support: SupportRejected, Reason: "not supported yet: operating systems other than linux", Accepts: "name: linux"}, one("pods.spec.os"))
 	require.Equal(t, FieldSupport{Kind: "Pod", Field: "spec.affinity.podAffinity", Support: SupportNone, Reason: one("pod.spec.affinity.podAffinity").Reason}, one("pod.spec.affinity.podAffinity.requiredDuringSchedulingIgnoredDuringExecution"),
-		"what is below shares its lot")
+		"descendants inherit the row")
 	require.Equal(t, FieldSupport{Kind: "ConfigMap", Field: "data", Support: SupportHonoured}, one("cm.data"))
 	require.Equal(t, FieldSupport{
 		Kind: "PersistentVolumeClaim", Field: "spec.accessModes[]", Support: SupportNone, Reason: "ReadWriteOncePod is not enforced", Accepts: "ReadWriteOnce, ReadOnlyMany, ReadWriteMany",
@@ -117,15 +116,14 @@ func TestExplain(t *testing.T) {
 	}
 }
 
-// TestExplainSaysWhatIsDone: the words come from the table that validation uses,
-// so a field that is rejected is one that a pod is refused for.
-func TestExplainSaysWhatIsDone(t *testing.T) {
+// Explain and validation agree on which fields are rejected.
+func TestExplainMatchesValidation(t *testing.T) {
 	rejected, err := Explain("pod.spec.schedulingGroup")
 	require.NoError(t, err)
 	p := &corev1.Pod{}
 	p.Spec.SchedulingGroup = &corev1.PodSchedulingGroup{PodGroupName: new("group")}
-	refusals := Unsupported(p)
-	require.Len(t, refusals, 1)
-	require.Equal(t, refusals[0].Field, rejected[0].Field)
-	require.Equal(t, refusals[0].Detail, rejected[0].Reason)
+	rejectedFields := Unsupported(p)
+	require.Len(t, rejectedFields, 1)
+	require.Equal(t, rejectedFields[0].Field, rejected[0].Field)
+	require.Equal(t, rejectedFields[0].Detail, rejected[0].Reason)
 }

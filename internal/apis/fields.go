@@ -83,7 +83,7 @@ func join(prefix, path string) string {
 	return prefix + "." + path
 }
 
-// unknownField words the error for a field that does not exist.
+// unknownField returns the error message for an unknown field, with a suggestion if possible.
 func unknownField(name string, names []string) string {
 	if near := spelling.Nearest(name, names); near != "" {
 		return fmt.Sprintf("unknown field; did you mean %q?", near)

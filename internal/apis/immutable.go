@@ -20,7 +20,7 @@ func ValidateUpdate(before, after runtime.Object) field.ErrorList {
 	var errs field.ErrorList
 	fixed := func(name string, a, b any) {
 		if !apiequality.Semantic.DeepEqual(a, b) {
-			errs = append(errs, field.Forbidden(field.NewPath(name), "the object is immutable; remove it before it is made anew with other content"))
+			errs = append(errs, field.Forbidden(field.NewPath(name), "the object is immutable; delete and recreate it to change its content"))
 		}
 	}
 	switch a := before.(type) {

@@ -33,7 +33,7 @@ func TestValidateUpdate(t *testing.T) {
 		{name: "both", before: configMap(new(true), "1"), after: configMap(nil, "2"), want: []string{"immutable", "data"}},
 		{name: "binary data", before: configMap(new(true), "1"), after: &corev1.ConfigMap{Immutable: new(true), Data: map[string]string{"k": "1"}, BinaryData: map[string][]byte{"b": {1}}}, want: []string{"binaryData"}},
 		{name: "secret", before: secret(new(true), "a/b"), after: secret(new(true), "a/c"), want: []string{"type"}},
-		{name: "secret that is not", before: secret(nil, "a/b"), after: secret(nil, "a/c")},
+		{name: "mutable secret", before: secret(nil, "a/b"), after: secret(nil, "a/c")},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {

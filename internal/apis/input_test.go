@@ -64,11 +64,11 @@ func TestErrorsNameTheCharacter(t *testing.T) {
 		{"```yaml\n" + good + "```\n", "line 1: found a Markdown code fence"},
 		{good + "---\n" + good + "```\n", "line 16: found a Markdown code fence"},
 	} {
-		t.Run(tt.want, func(t *testing.T) { require.Contains(t, described([]byte(tt.text)), tt.want) })
+		t.Run(tt.want, func(t *testing.T) { require.Contains(t, summarize([]byte(tt.text)), tt.want) })
 	}
 	const legal = "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: c}\ndata:\n  a: |\n    ```\n    \tx\u00a0y\n"
-	require.Equal(t, "c:1", described([]byte(legal)))
-	require.Contains(t, described([]byte(legal+"  b: x\n  c: x\n  d: x: x\n")), "line 10: mapping values")
+	require.Equal(t, "c:1", summarize([]byte(legal)))
+	require.Contains(t, summarize([]byte(legal+"  b: x\n  c: x\n  d: x: x\n")), "line 10: mapping values")
 }
 
 func TestAliasesCountAgainstTheSizeLimit(t *testing.T) {
@@ -76,10 +76,10 @@ func TestAliasesCountAgainstTheSizeLimit(t *testing.T) {
 		return "---\n" + fmt.Sprintf(plain, "a") + "    args: &a [" + strings.Repeat("x,", 1000) + "]\n" + strings.Repeat("  - {args: *a}\n", copies)
 	}
 	var got string
-	allocations := testing.AllocsPerRun(1, func() { got = described([]byte(pod(1000))) })
+	allocations := testing.AllocsPerRun(1, func() { got = summarize([]byte(pod(1000))) })
 	require.Contains(t, got, "the file is larger than 10 MiB")
 	require.Less(t, allocations, 100_000.0, "a million values are refused without being expanded")
-	require.Contains(t, described([]byte(pod(300))), "the object is larger than 3 MiB")
+	require.Contains(t, summarize([]byte(pod(300))), "the object is larger than 3 MiB")
 	documents, errs := decodeAll([]byte(strings.Repeat(pod(100), 7)))
 	require.Len(t, documents, 6, "documents share the limit")
 	require.Len(t, errs, 1)

@@ -13,7 +13,7 @@ import (
 	"nodelet.dev/nodelet/internal/apis/kruise"
 )
 
-// The kinds that nodelet takes.
+// The supported kinds, other than workloads.
 const (
 	KindPod                   = "Pod"
 	KindConfigMap             = "ConfigMap"
@@ -28,14 +28,14 @@ const (
 	KindSidecarSet            = kruise.Kind
 )
 
-// kind is what there is to know of one of them.
+// kind describes a supported kind.
 type kind struct {
-	name     string
-	others   []string       // other names of it, as kubectl takes them
-	versions []string       // of its API
-	object   runtime.Object // one with nothing in it
-	ofNode   bool           // its objects have no namespace
-	template string         // path of the template of its pods, empty for none
+	name          string
+	aliases       []string       // plural and short names, as in kubectl
+	versions      []string       // accepted apiVersions
+	object        runtime.Object // empty prototype
+	clusterScoped bool
+	template      string // field path of the pod template, if any
 }
 
 var kinds = newKinds() //nolint:gochecknoglobals // read-only, and consulted several times for each object
@@ -43,36 +43,36 @@ var kinds = newKinds() //nolint:gochecknoglobals // read-only, and consulted sev
 func newKinds() []kind {
 	core := []string{"v1"}
 	return append([]kind{
-		{name: KindPod, others: []string{"pods", "po"}, versions: core, object: &corev1.Pod{}},
-		{name: KindConfigMap, others: []string{"configmaps", "cm"}, versions: core, object: &corev1.ConfigMap{}},
-		{name: KindSecret, others: []string{"secrets"}, versions: core, object: &corev1.Secret{}},
-		{name: KindService, others: []string{"services", "svc"}, versions: core, object: &corev1.Service{}},
-		{name: KindEndpoints, others: []string{"ep"}, versions: core, object: &corev1.Endpoints{}},
+		{name: KindPod, aliases: []string{"pods", "po"}, versions: core, object: &corev1.Pod{}},
+		{name: KindConfigMap, aliases: []string{"configmaps", "cm"}, versions: core, object: &corev1.ConfigMap{}},
+		{name: KindSecret, aliases: []string{"secrets"}, versions: core, object: &corev1.Secret{}},
+		{name: KindService, aliases: []string{"services", "svc"}, versions: core, object: &corev1.Service{}},
+		{name: KindEndpoints, aliases: []string{"ep"}, versions: core, object: &corev1.Endpoints{}},
 		{
-			name: KindEndpointSlice, others: []string{"endpointslices"}, versions: []string{discoveryv1.SchemeGroupVersion.String()},
+			name: KindEndpointSlice, aliases: []string{"endpointslices"}, versions: []string{discoveryv1.SchemeGroupVersion.String()},
 			object: &discoveryv1.EndpointSlice{},
 		},
 		{
-			name: KindPersistentVolumeClaim, others: []string{"persistentvolumeclaims", "pvc"}, versions: core,
+			name: KindPersistentVolumeClaim, aliases: []string{"persistentvolumeclaims", "pvc"}, versions: core,
 			object: &corev1.PersistentVolumeClaim{},
 		},
 		{
-			name: KindPersistentVolume, others: []string{"persistentvolumes", "pv"}, versions: core,
-			object: &corev1.PersistentVolume{}, ofNode: true,
+			name: KindPersistentVolume, aliases: []string{"persistentvolumes", "pv"}, versions: core,
+			object: &corev1.PersistentVolume{}, clusterScoped: true,
 		},
-		{name: KindNamespace, others: []string{"namespaces", "ns"}, versions: core, object: &corev1.Namespace{}, ofNode: true},
+		{name: KindNamespace, aliases: []string{"namespaces", "ns"}, versions: core, object: &corev1.Namespace{}, clusterScoped: true},
 		{
-			name: KindPriorityClass, others: []string{"priorityclasses", "pc"}, versions: []string{schedulingv1.SchemeGroupVersion.String()},
-			object: &schedulingv1.PriorityClass{}, ofNode: true,
+			name: KindPriorityClass, aliases: []string{"priorityclasses", "pc"}, versions: []string{schedulingv1.SchemeGroupVersion.String()},
+			object: &schedulingv1.PriorityClass{}, clusterScoped: true,
 		},
 		{
-			name: KindSidecarSet, others: []string{"sidecarsets"}, versions: []string{kruise.V1Alpha1, kruise.V1Beta1},
-			object: &kruise.SidecarSet{}, ofNode: true,
+			name: KindSidecarSet, aliases: []string{"sidecarsets"}, versions: []string{kruise.V1Alpha1, kruise.V1Beta1},
+			object: &kruise.SidecarSet{}, clusterScoped: true,
 		},
 	}, workloadKinds()...)
 }
 
-// Kinds returns all kinds that this node takes.
+// Kinds returns all supported kinds.
 func Kinds() []string {
 	var names []string
 	for _, k := range kinds {
@@ -81,10 +81,10 @@ func Kinds() []string {
 	return names
 }
 
-// New returns an object of a kind with nothing in it. Kinds has the kind.
+// New returns an empty object of a kind, which must be one of Kinds.
 func New(kind string) runtime.Object { return kindNamed(kind).object.DeepCopyObject() }
 
-// kindNamed returns the kind of a name, nothing for one that is not taken.
+// kindNamed returns the kind with exactly this name, or the zero value.
 func kindNamed(name string) kind {
 	for _, k := range kinds {
 		if k.name == name {
@@ -94,13 +94,13 @@ func kindNamed(name string) kind {
 	return kind{}
 }
 
-// KindCalled returns the kind that a name stands for, as kubectl takes it, empty for none.
+// KindCalled resolves a kind, plural or short name as kubectl does. It returns "" for an unknown name.
 func KindCalled(name string) string { return findKind(name).name }
 
-// findKind returns the kind that a name stands for, nothing for none.
+// findKind looks up a kind by name or alias, ignoring case. It returns the zero value for an unknown name.
 func findKind(name string) kind {
 	for _, k := range kinds {
-		if strings.EqualFold(k.name, name) || slices.Contains(k.others, strings.ToLower(name)) {
+		if strings.EqualFold(k.name, name) || slices.Contains(k.aliases, strings.ToLower(name)) {
 			return k
 		}
 	}
@@ -116,11 +116,11 @@ func KindOf(o runtime.Object) string {
 	return reflect.TypeOf(o).Elem().Name()
 }
 
-// VersionOf returns the newest API version of an object that Decode makes.
+// VersionOf returns the newest API version of an object from Decode.
 func VersionOf(o runtime.Object) string {
 	versions := kindNamed(KindOf(o)).versions
 	return versions[len(versions)-1]
 }
 
 // OfNode reports whether the objects of a kind have no namespace.
-func OfNode(kind string) bool { return kindNamed(kind).ofNode }
+func OfNode(kind string) bool { return kindNamed(kind).clusterScoped }

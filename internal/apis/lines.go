@@ -7,22 +7,20 @@ import (
 	yaml3 "go.yaml.in/yaml/v3"
 )
 
-// lineOf returns the line on which the field at a path below a node is written: that of
-// its key, or of its nearest written parent.
+// lineOf returns the line of a field's key, or of its nearest ancestor if the field is absent.
 func lineOf(node *yaml3.Node, path string) int {
 	line := node.Line
 	for path != "" {
 		next, rest, found := descend(node, path)
 		if next == nil || len(rest) >= len(path) {
-			break // not written down, or an empty key that uses up nothing
+			break // the field is absent, or an empty key made no progress
 		}
 		node, path, line = next, rest, found
 	}
 	return line
 }
 
-// descend takes one step of path below node. Map keys may hold dots, so the
-// longest key that fits wins.
+// descend follows the first segment of path. Map keys may contain dots, so the longest matching key wins.
 func descend(node *yaml3.Node, path string) (next *yaml3.Node, rest string, line int) {
 	if node.Kind == yaml3.AliasNode {
 		node = node.Alias
@@ -46,7 +44,7 @@ func descend(node *yaml3.Node, path string) (next *yaml3.Node, rest string, line
 		if n, err := strconv.Atoi(index); ok && err == nil && n >= 0 && n < len(node.Content) {
 			return node.Content[n], tail, node.Content[n].Line
 		}
-	default: // a scalar has nothing below it
+	default: // scalars have no children
 	}
 	return next, rest, line
 }

@@ -45,7 +45,7 @@ func checkOtherKind(h header) (field, reason, detail string) {
 	case h.kind == "Status" && group == "":
 		return "kind", "Kind", "a Status is an API server's response, not a manifest"
 	case reason == "" && !builtin && near != "" && mayMean(h.apiVersion, near):
-		return "kind", "Kind", fmt.Sprintf("%s is not a kind that this node takes; did you mean %q?", h.kind, near)
+		return "kind", "Kind", fmt.Sprintf("%s is not a supported kind; did you mean %q?", h.kind, near)
 	case reason == "" && !mayExist(group, h.kind):
 		return "kind", "Kind", fmt.Sprintf("%s has no kind %+q", h.apiVersion, h.kind)
 	case h.apiVersion == "":

@@ -35,8 +35,8 @@ func Parts(data []byte) (parts []Part, err error) {
 		return true
 	}}
 	for c := range split(data) {
-		roots, fault := c.roots()
-		d.tree.first, d.tree.merged = c.line, nil
+		roots, syntaxErr := c.roots()
+		d.tree.firstLine, d.tree.merged = c.line, nil
 		text := c.text
 		if len(roots) > 1 {
 			text = nil
@@ -46,8 +46,8 @@ func Parts(data []byte) (parts []Part, err error) {
 				parts = append(parts, d.parts(root, header{}, text)...)
 			}
 		}
-		if fault != nil {
-			d.fail(*fault)
+		if syntaxErr != nil {
+			d.fail(*syntaxErr)
 		} else if len(roots) == 0 {
 			parts = append(parts, Part{text: text})
 		}
@@ -67,7 +67,7 @@ func (d *decoder) parts(n *yaml3.Node, defaults header, text []byte) (parts []Pa
 		}
 		return parts
 	}
-	defer func() { d.index, d.tree.fault = d.index+1, nil }()
+	defer func() { d.index, d.tree.syntaxErr = d.index+1, nil }()
 	if d.report(h, nil) {
 		return nil
 	}
@@ -81,7 +81,7 @@ func (d *decoder) parts(n *yaml3.Node, defaults header, text []byte) (parts []Pa
 	}
 	var raw bytes.Buffer
 	var value map[string]any
-	if d.tree.json(&raw, n, 0); d.tree.fault == nil && utiljson.Unmarshal(raw.Bytes(), &value) == nil && value != nil {
+	if d.tree.json(&raw, n, 0); d.tree.syntaxErr == nil && utiljson.Unmarshal(raw.Bytes(), &value) == nil && value != nil {
 		value["kind"], value["apiVersion"] = h.kind, h.apiVersion
 		p.value = value
 	}
@@ -177,7 +177,7 @@ func (p *Part) document() ([]byte, bool) {
 
 // verified returns text as a document that can stand between others, if it reads as the part.
 func (p *Part) verified(text []byte) ([]byte, bool) {
-	if !isBorder(text, "---") {
+	if !isMarker(text, "---") {
 		text = slices.Concat([]byte("---\n"), text)
 	}
 	if !bytes.HasSuffix(text, []byte("\n")) {

@@ -123,8 +123,8 @@ func (d *decoder) passive(n *yaml3.Node, h header, report Error) Error {
 	if len(problems) == 0 {
 		problems = d.decodePassive(n, kind, p)
 	}
-	if d.tree.fault != nil {
-		problems, d.tree.fault = []Error{*d.tree.fault}, nil
+	if d.tree.syntaxErr != nil {
+		problems, d.tree.syntaxErr = []Error{*d.tree.syntaxErr}, nil
 	}
 	if len(problems) > 0 {
 		first := problems[0]
@@ -136,7 +136,7 @@ func (d *decoder) passive(n *yaml3.Node, h header, report Error) Error {
 
 func (d *decoder) decodePassive(n *yaml3.Node, kind schema.GroupVersionKind, p *Passive) []Error {
 	var raw bytes.Buffer
-	if d.tree.json(&raw, n, 0); d.tree.fault != nil {
+	if d.tree.json(&raw, n, 0); d.tree.syntaxErr != nil {
 		return nil
 	}
 	// The items of a typed list have no kind of their own.

@@ -7,8 +7,8 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// References returns the names of the ConfigMaps, Secrets and claims that a pod refers to:
-// in variables, volumes and for the pull of images, and the Secrets in which its tokens are kept. They are in its namespace.
+// References returns the names of the ConfigMaps, Secrets and claims that a pod uses in its environment, volumes and
+// imagePullSecrets, including the Secrets that store its tokens. All are in the pod's namespace.
 func References(p *corev1.Pod) (configMaps, secrets, claims map[string]bool) {
 	configMaps, secrets, claims = map[string]bool{}, map[string]bool{}, map[string]bool{}
 	for i := range p.Spec.Volumes {

@@ -9,10 +9,9 @@ import (
 	"k8s.io/kubernetes/pkg/apis/core/validation"
 )
 
-// defaultService returns a copy of a Service with the defaults of the API server, and with what that
-// derives from spec.clusterIP.
+// defaultService returns a defaulted copy of a Service, with clusterIP and clusterIPs filled in from each other.
 func defaultService(s *corev1.Service) *corev1.Service {
-	out := copyOf(s)
+	out := copyWithNamespace(s)
 	corev1api.SetObjectDefaults_Service(out)
 	switch spec := &out.Spec; {
 	case spec.ClusterIP == "" && len(spec.ClusterIPs) > 0:
@@ -24,7 +23,7 @@ func defaultService(s *corev1.Service) *corev1.Service {
 }
 
 func validateService(s *corev1.Service) field.ErrorList {
-	errs := judge(s, corev1api.Convert_v1_Service_To_core_Service, validation.ValidateServiceCreate)
+	errs := validateAs(s, corev1api.Convert_v1_Service_To_core_Service, validation.ValidateServiceCreate)
 	return append(errs, unsupported(reflect.ValueOf(s))...)
 }
 
@@ -35,32 +34,32 @@ func serviceTable() map[string]rules {
 	const oneNode = "all pods of a Service are on this node"
 	const machine = "a Service of type LoadBalancer has every address of the machine"
 	return map[string]rules{
-		"Service": merge(honours("apiVersion", "kind", "metadata", "spec"), quiet("the node reports it", "status")),
+		"Service": merge(supports("apiVersion", "kind", "metadata", "spec"), ignoresSilently("the node reports it", "status")),
 		"ServiceSpec": merge(
-			honours("ports", "selector", "clusterIP", "clusterIPs", "type", "sessionAffinity", "externalName",
+			supports("ports", "selector", "clusterIP", "clusterIPs", "type", "sessionAffinity", "externalName",
 				"sessionAffinityConfig", "publishNotReadyAddresses", "allocateLoadBalancerNodePorts"),
 			warns(machine, "externalIPs", "loadBalancerIP"),
-			quiet(machine, "loadBalancerClass"),
-			quiet(oneNode, "externalTrafficPolicy", "internalTrafficPolicy", "trafficDistribution", "healthCheckNodePort"),
+			ignoresSilently(machine, "loadBalancerClass"),
+			ignoresSilently(oneNode, "externalTrafficPolicy", "internalTrafficPolicy", "trafficDistribution", "healthCheckNodePort"),
 			rules{
 				"ipFamilyPolicy": {
-					support: pointless, reason: ipv4Only, warns: always,
+					support: fieldIgnored, reason: ipv4Only, warns: always,
 					accepts: only(string(corev1.IPFamilyPolicySingleStack), string(corev1.IPFamilyPolicyPreferDualStack)),
 				},
-				"ipFamilies":               {support: refused, reason: "Services without an IPv4 address", accepts: withIPv4()},
-				"loadBalancerSourceRanges": {support: refused, reason: "source ranges; use the firewall of the machine", accepts: eachOf("0.0.0.0/0")},
+				"ipFamilies":               {support: fieldRejected, reason: "Services without an IPv4 address", accepts: withIPv4()},
+				"loadBalancerSourceRanges": {support: fieldRejected, reason: "source ranges; use the host's firewall", accepts: eachOf("0.0.0.0/0")},
 			},
 		),
-		"SessionAffinityConfig": honours("clientIP"),
-		"ClientIPConfig":        honours("timeoutSeconds"),
-		"ServicePort": merge(honours("name", "protocol", "port", "targetPort", "nodePort"),
-			quiet("it is a note for other programs", "appProtocol")),
+		"SessionAffinityConfig": supports("clientIP"),
+		"ClientIPConfig":        supports("timeoutSeconds"),
+		"ServicePort": merge(supports("name", "protocol", "port", "targetPort", "nodePort"),
+			ignoresSilently("it is informational", "appProtocol")),
 	}
 }
 
 // withIPv4 accepts lists of address families that have IPv4.
-func withIPv4() acceptance {
-	return acceptance{"lists with " + string(corev1.IPv4Protocol), func(_, v reflect.Value) bool {
+func withIPv4() valueFilter {
+	return valueFilter{"lists with " + string(corev1.IPv4Protocol), func(_, v reflect.Value) bool {
 		for i := range v.Len() {
 			if v.Index(i).String() == string(corev1.IPv4Protocol) {
 				return true

@@ -16,9 +16,8 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// setAsPod returns a pod that consists of what a set would inject. What is said of a
-// field of it holds for the field of the set at the same path: what a pod needs and a
-// set need not have is filled in.
+// setAsPod wraps a set's containers, volumes and pull secrets in a minimal pod, so that pod defaulting and validation
+// apply. Field paths are the same in both.
 func setAsPod(s *kruise.SidecarSet) *corev1.Pod {
 	p := &corev1.Pod{
 		ObjectMeta: metav1.ObjectMeta{Name: "sidecars", Namespace: corev1.NamespaceDefault},
@@ -43,9 +42,8 @@ func setAsPod(s *kruise.SidecarSet) *corev1.Pod {
 	return p
 }
 
-// defaultSet returns a copy of a set with the defaults of the API server in its
-// containers and volumes, and with those of its own fields. The hash of a version
-// of the set is of the result.
+// defaultSet returns a copy of a set with both the pod and the SidecarSet defaults. Revision hashes are computed from
+// the result.
 func defaultSet(s *kruise.SidecarSet) *kruise.SidecarSet {
 	out := s.DeepCopy()
 	out.APIVersion, out.Kind = kruise.V1Beta1, kruise.Kind
@@ -60,24 +58,23 @@ func defaultSet(s *kruise.SidecarSet) *kruise.SidecarSet {
 	return kruise.WithDefaults(out)
 }
 
-// validateSet applies to a defaulted set the rules of its own, and to its containers,
-// volumes and pull secrets those for pods. The name of a set may have capitals.
+// validateSet validates a defaulted set, applying the pod rules to its containers, volumes and pull secrets. Its name
+// may contain upper-case letters.
 func validateSet(s *kruise.SidecarSet) field.ErrorList {
 	meta := s.ObjectMeta
-	meta.Name = cmp.Or(meta.Name, "none") // Validate says that it is missing
+	meta.Name = cmp.Or(meta.Name, "none") // kruise.Validate reports a missing name
 	anyName := func(string, bool) []string { return nil }
 	errs := apivalidation.ValidateObjectMeta(&meta, false, anyName, field.NewPath("metadata"))
 	errs = append(errs, kruise.Validate(s)...)
 	errs = append(errs, Validate(Default(setAsPod(s)))...)
 	if len(errs) == 0 {
-		errs = emptySlots(s)
+		errs = validateEmptySlots(s)
 	}
 	return append(errs, unsupported(reflect.ValueOf(s))...)
 }
 
-// emptySlots checks what a set has for the slots that run the empty image: as containers
-// of a pod, too.
-func emptySlots(s *kruise.SidecarSet) field.ErrorList {
+// validateEmptySlots applies the pod rules to the containers with their empty-slot overrides.
+func validateEmptySlots(s *kruise.SidecarSet) field.ErrorList {
 	var all field.ErrorList
 	path := field.NewPath("metadata", "annotations").Key(kruise.AnnotationEmptySlot)
 	for _, e := range Validate(Default(setAsPod(kruise.WithEmptySlots(s)))) {

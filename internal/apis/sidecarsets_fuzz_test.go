@@ -30,8 +30,7 @@ func seeds(f *testing.F) []string {
 	return out
 }
 
-// FuzzSidecarSet: no manifest makes a panic; what is accepted has its defaults for good,
-// and is the same version when it was stored and read again.
+// No manifest causes a panic. Defaulting is idempotent, and the revision hash survives a round trip through storage.
 func FuzzSidecarSet(f *testing.F) {
 	for _, text := range seeds(f) {
 		f.Add([]byte(text))
@@ -59,8 +58,7 @@ func FuzzSidecarSet(f *testing.F) {
 	})
 }
 
-// FuzzSidecarSetShapes: no set of any shape makes a panic where it is copied, defaulted,
-// checked, hashed, settled and injected.
+// Copying, defaulting, validating, hashing and injecting a random set never panics.
 func FuzzSidecarSetShapes(f *testing.F) {
 	f.Add([]byte{})
 	f.Add([]byte(strings.Repeat("seed\x00\xff7", 100)))
@@ -100,9 +98,8 @@ spec:
   volumes: [{name: data, emptyDir: {}}, {name: logs, emptyDir: {}}]
 `
 
-// FuzzInject: a valid set in a valid pod gives a pod that has all containers of both, or
-// an error that names the set. Where the two together are no valid pod, each fault has
-// the path of a field.
+// Injection yields a pod with the containers of both inputs, or an error that names the set. If the result is invalid,
+// each error has a field path.
 func FuzzInject(f *testing.F) {
 	for _, text := range seeds(f) {
 		f.Add([]byte(text), []byte(fuzzedPod))
@@ -120,7 +117,7 @@ func FuzzInject(f *testing.F) {
 		}
 		before := p.DeepCopy()
 		out, err := sidecarset.Inject(p, sidecarset.Begin([]sidecarset.Version{{Set: set, Revision: "r"}}, pod.Timestamp{}), sidecarset.Library{"r": set})
-		require.Equal(t, before, p, "what the author wrote stays as it is")
+		require.Equal(t, before, p, "the input must not be modified")
 		if err != nil {
 			require.ErrorContains(t, err, "cannot inject SidecarSet "+set.Name+": ")
 			return

@@ -27,20 +27,20 @@ func setsIn(t *testing.T, file string) (written, full *kruise.SidecarSet) {
 	require.Equal(t, kruise.V1Beta1, written.APIVersion)
 	before := written.DeepCopy()
 	full = as[*kruise.SidecarSet](t, DefaultObject(written))
-	require.Equal(t, before, written, "what is written stays as it is")
+	require.Equal(t, before, written, "the input must not be modified")
 	require.Empty(t, ValidateObject(full))
 	require.Equal(t, full, DefaultObject(full), "defaults once given stay")
 	return written, full
 }
 
-// TestSidecarSets: manifests as people have them, in both versions, are taken whole.
+// Realistic manifests are accepted in both API versions.
 func TestSidecarSets(t *testing.T) {
 	_, cold := setsIn(t, "cold-v1beta1.yaml")
 	require.Equal(t, "2024-05", cold.Spec.CustomVersion)
 	shipper := cold.Spec.Containers[0]
 	require.Equal(t, []string{"SERVICE_NAME", "SERVICE_ZONE"}, shipper.TransferEnv[0].EnvNames)
 	require.Equal(t, kruise.ShareEnabled, shipper.ShareVolumePolicy.Type)
-	// The defaults of the API server come before the hash.
+	// Pod defaults are applied before hashing.
 	require.Equal(t, corev1.PullIfNotPresent, shipper.ImagePullPolicy)
 	require.Equal(t, corev1.ProtocolTCP, shipper.Ports[0].Protocol)
 	require.Equal(t, int32(10), shipper.ReadinessProbe.PeriodSeconds)
@@ -63,7 +63,7 @@ func TestSidecarSets(t *testing.T) {
 	require.Equal(t, corev1.ContainerRestartPolicyAlways, *native.Spec.InitContainers[0].RestartPolicy)
 }
 
-// TestDefaultsBeforeTheHash: what says the same in other words is the same version.
+// Making a default explicit does not change the revision.
 func TestDefaultsBeforeTheHash(t *testing.T) {
 	_, a := setsIn(t, "cold-v1beta1.yaml")
 	text, err := os.ReadFile(filepath.Join("testdata", "sidecarsets", "cold-v1beta1.yaml"))
@@ -74,14 +74,14 @@ func TestDefaultsBeforeTheHash(t *testing.T) {
 	require.Equal(t, sidecarset.Hash(a), sidecarset.Hash(b))
 }
 
-// Unknown fields are told of as those of other kinds are, in either version.
+// Unknown fields are reported in both API versions.
 func TestDecodeSidecarSetErrors(t *testing.T) {
 	for name, c := range map[string]struct{ version, spec, want string }{
 		"unknown":                    {"v1beta1", "\n  selektor: {}", `cannot decode SidecarSet "mesh" at line 5: spec.selektor: unknown field; did you mean "selector"?`},
 		"unknown in a container":     {"v1alpha1", "\n  containers:\n  - name: a\n    imagePulPolicy: Always", `at line 7: spec.containers[0].imagePulPolicy: unknown field; did you mean "imagePullPolicy"?`},
 		"unknown beside a container": {"v1beta1", "\n  containers:\n  - name: a\n    shareVolumePolicy: {kind: enabled}", `at line 7: spec.containers[0].shareVolumePolicy.kind: unknown field`},
-		"of the other version":       {"v1beta1", "\n  namespace: shop", `at line 5: spec.namespace: unknown field`},
-		"of the newer version":       {"v1alpha1", "\n  customVersion: seven", `at line 5: spec.customVersion: unknown field in apps.kruise.io/v1alpha1: there it is the label apps.kruise.io/sidecarset-custom-version`},
+		"v1alpha1 field in v1beta1":  {"v1beta1", "\n  namespace: shop", `at line 5: spec.namespace: unknown field`},
+		"v1beta1 field in v1alpha1":  {"v1alpha1", "\n  customVersion: seven", `at line 5: spec.customVersion: unknown field in apps.kruise.io/v1alpha1: there it is the label apps.kruise.io/sidecarset-custom-version`},
 		"type":                       {"v1alpha1", "\n  updateStrategy:\n    paused: perhaps", `at line 6: spec.updateStrategy.paused: must be true or false, got string`},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -93,32 +93,31 @@ func TestDecodeSidecarSetErrors(t *testing.T) {
 	}
 }
 
-// TestValidateSidecarSet: the rules of pods hold for what a set has of them,
-// and errors name the fields of the set.
+// Pod validation applies to a set's containers and volumes, with the set's field paths.
 func TestValidateSidecarSet(t *testing.T) {
 	one := "containers: [{name: c, image: x}]\n"
 	for name, c := range map[string]struct{ spec, want string }{
-		"right":                         {one, ""},
-		"init containers alone":         {"initContainers: [{name: app, image: x}]", ""},
-		"no image":                      {"containers: [{name: c}]", "spec.containers[0].image: Required value"},
-		"an image with a space":         {"containers: [{name: c, image: ' x'}]", `spec.containers[0].image: Invalid value: " x"`},
-		"a name":                        {"initContainers: [{name: C_1, image: x}]", `spec.initContainers[0].name: Invalid value: "C_1"`},
-		"two of one name":               {"containers: [{name: c, image: x}, {name: c, image: z}]", `spec.containers[1].name: Duplicate value: "c"`},
-		"an init container of its name": {"initContainers: [{name: c, image: x}]\n" + one, `spec.initContainers[0].name: Duplicate value: "c"`},
-		"a volume that is not there":    {"containers: [{name: c, image: x, volumeMounts: [{name: v, mountPath: /v}]}]", `spec.containers[0].volumeMounts[0].name: Not found: "v"`},
-		"two mounts at one path":        {"containers: [{name: c, image: x, volumeMounts: [{name: v, mountPath: /v}, {name: v, mountPath: /v}]}]\nvolumes: [{name: v, emptyDir: {}}]", `spec.containers[0].volumeMounts[1].mountPath: Invalid value: "/v": must be unique`},
+		"right":                    {one, ""},
+		"init containers alone":    {"initContainers: [{name: app, image: x}]", ""},
+		"no image":                 {"containers: [{name: c}]", "spec.containers[0].image: Required value"},
+		"an image with a space":    {"containers: [{name: c, image: ' x'}]", `spec.containers[0].image: Invalid value: " x"`},
+		"invalid name":             {"initContainers: [{name: C_1, image: x}]", `spec.initContainers[0].name: Invalid value: "C_1"`},
+		"duplicate sidecars":       {"containers: [{name: c, image: x}, {name: c, image: z}]", `spec.containers[1].name: Duplicate value: "c"`},
+		"duplicate container name": {"initContainers: [{name: c, image: x}]\n" + one, `spec.initContainers[0].name: Duplicate value: "c"`},
+		"missing volume":           {"containers: [{name: c, image: x, volumeMounts: [{name: v, mountPath: /v}]}]", `spec.containers[0].volumeMounts[0].name: Not found: "v"`},
+		"two mounts at one path":   {"containers: [{name: c, image: x, volumeMounts: [{name: v, mountPath: /v}, {name: v, mountPath: /v}]}]\nvolumes: [{name: v, emptyDir: {}}]", `spec.containers[0].volumeMounts[1].mountPath: Invalid value: "/v": must be unique`},
 		"a mount where a device is": {
 			"containers: [{name: c, image: x, volumeMounts: [{name: v, mountPath: /v}], volumeDevices: [{name: w, devicePath: /v}]}]\nvolumes: [{name: v, emptyDir: {}}, {name: w, persistentVolumeClaim: {claimName: w}}]",
 			`spec.containers[0].volumeMounts[0].mountPath: Invalid value: "/v": must not already exist as a path in volumeDevices`,
 		},
-		"volumes of one name":         {one + "volumes: [{name: v, emptyDir: {}}, {name: v, emptyDir: {}}]", `spec.volumes[1].name: Duplicate value: "v"`},
-		"a volume of nothing known":   {one + "volumes: [{name: v, hostPath: {path: ../x}}]", "spec.volumes[0].hostPath.path"},
+		"duplicate volumes":           {one + "volumes: [{name: v, emptyDir: {}}, {name: v, emptyDir: {}}]", `spec.volumes[1].name: Duplicate value: "v"`},
+		"relative hostPath":           {one + "volumes: [{name: v, hostPath: {path: ../x}}]", "spec.volumes[0].hostPath.path"},
 		"a downward volume":           {one + "volumes: [{name: v, downwardAPI: {items: [{path: labels, fieldRef: {fieldPath: metadata.labels}}]}}]", ""},
 		"a probe":                     {"containers: [{name: c, image: x, livenessProbe: {tcpSocket: {port: 0}}}]", "spec.containers[0].livenessProbe.tcpSocket.port: Invalid value: 0"},
-		"a probe of what ends":        {"initContainers: [{name: c, image: x, livenessProbe: {tcpSocket: {port: 1}}}]", "spec.initContainers[0].livenessProbe: Forbidden"},
-		"what this node does not do":  {"containers: [{name: c, image: x, volumeDevices: [{name: w, devicePath: /v}]}]\nvolumes: [{name: w, persistentVolumeClaim: {claimName: w}}]", "spec.containers[0].volumeDevices: Forbidden: not supported yet: block volumes"},
+		"probe on an init container":  {"initContainers: [{name: c, image: x, livenessProbe: {tcpSocket: {port: 1}}}]", "spec.initContainers[0].livenessProbe: Forbidden"},
+		"unsupported field":           {"containers: [{name: c, image: x, volumeDevices: [{name: w, devicePath: /v}]}]\nvolumes: [{name: w, persistentVolumeClaim: {claimName: w}}]", "spec.containers[0].volumeDevices: Forbidden: not supported yet: block volumes"},
 		"a volume of a storage class": {one + "volumes: [{name: v, fc: {wwids: [a]}}]", "spec.volumes[0].fc: Forbidden: not supported yet: storage plug-ins"},
-		"a rule of its own":           {"containers: [{name: c, image: x, podInjectPolicy: Middle}]", `spec.containers[0].podInjectPolicy: Unsupported value: "Middle"`},
+		"SidecarSet-specific rule":    {"containers: [{name: c, image: x, podInjectPolicy: Middle}]", `spec.containers[0].podInjectPolicy: Unsupported value: "Middle"`},
 	} {
 		t.Run(name, func(t *testing.T) {
 			text := "apiVersion: apps.kruise.io/v1beta1\nkind: SidecarSet\nmetadata: {name: Mesh}\nspec:\n" + indent("selector: {matchLabels: {app: web}}\n"+c.spec)

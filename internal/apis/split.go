@@ -9,20 +9,21 @@ import (
 	"iter"
 	"regexp"
 	"unicode/utf16"
+
+	"nodelet.dev/nodelet/internal/apis/yamldoc"
 )
 
-// chunk is a part of a file that is read by itself, so that what is broken in it does
-// not take the rest of the file with it. It holds one document as a rule.
+// chunk is a part of a file, usually one document. Each is parsed separately, so that a syntax error does not affect
+// the rest of the file.
 type chunk struct {
 	text []byte
 	line int // line of the file that the text starts on, from 1
 }
 
-// split cuts a file at the lines that YAML keeps for the borders of documents: "---"
-// and "..." are never text in the first column, not even in quotes. JSON values may
-// follow each other without a border.
+// split splits a file at the document markers "---" and "...", which YAML reserves in the first column even inside
+// quotes. Consecutive JSON values need no marker.
 func split(data []byte) iter.Seq[chunk] {
-	data = utf8Of(data)
+	data = toUTF8(data)
 	return func(yield func(chunk) bool) {
 		start, startLine, line := 0, 1, 0
 		open := false // the chunk has more than comments and directives
@@ -39,7 +40,7 @@ func split(data []byte) iter.Seq[chunk] {
 			}
 			next := offset + len(text)
 			switch {
-			case isBorder(text, "---"):
+			case isMarker(text, "---"):
 				if open {
 					if !flush(offset) {
 						return
@@ -47,13 +48,13 @@ func split(data []byte) iter.Seq[chunk] {
 					startLine = line
 				}
 				open = true
-			case isBorder(text, "..."):
+			case isMarker(text, "..."):
 				if !flush(next) {
 					return
 				}
 				startLine = line + 1
 			default:
-				open = open || !isPreamble(text)
+				open = open || !yamldoc.IsPreamble(text)
 			}
 			offset = next
 		}
@@ -61,18 +62,12 @@ func split(data []byte) iter.Seq[chunk] {
 	}
 }
 
-func isBorder(line []byte, border string) bool {
-	rest, ok := bytes.CutPrefix(line, []byte(border))
+func isMarker(line []byte, marker string) bool {
+	rest, ok := bytes.CutPrefix(line, []byte(marker))
 	return ok && (len(rest) == 0 || bytes.IndexByte([]byte(" \t\r\n"), rest[0]) >= 0)
 }
 
-// isPreamble reports whether a line may stand before the "---" of its document.
-func isPreamble(line []byte) bool {
-	line = bytes.TrimSpace(line)
-	return len(line) == 0 || line[0] == '#' || line[0] == '%'
-}
-
-// splitJSON yields the JSON values of a chunk one by one, and what is no JSON as it is.
+// splitJSON yields each JSON value of a chunk, and any other text unchanged.
 func splitJSON(c chunk, yield func(chunk) bool) bool {
 	const space = " \t\r\n"
 	rest := bytes.TrimLeft(bytes.TrimPrefix(bytes.TrimLeft(c.text, space), []byte("---")), space)
@@ -102,10 +97,10 @@ func splitJSON(c chunk, yield func(chunk) bool) bool {
 	}
 }
 
-// escapes matches each escape of a JSON text; two that stand for one character are one.
+// escapes matches a JSON escape sequence. A surrogate pair is one match.
 var escapes = regexp.MustCompile(`\\(u[dD][89abAB][0-9a-fA-F]{2}\\u[dD][c-fC-F][0-9a-fA-F]{2}|.)`)
 
-// asYAML writes out what JSON can escape and YAML cannot.
+// asYAML expands the JSON escapes that the YAML parser rejects.
 func asYAML(raw []byte) []byte {
 	if !bytes.ContainsRune(raw, '\\') {
 		return raw
@@ -119,9 +114,8 @@ func asYAML(raw []byte) []byte {
 	})
 }
 
-// utf8Of returns a text without its byte order mark, and one in UTF-16, which must have
-// such a mark, in UTF-8.
-func utf8Of(data []byte) []byte {
+// toUTF8 strips the byte order mark, and converts the text to UTF-8 if the mark indicates UTF-16.
+func toUTF8(data []byte) []byte {
 	var order binary.ByteOrder
 	switch {
 	case bytes.HasPrefix(data, []byte("\xff\xfe")):

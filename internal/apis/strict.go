@@ -11,34 +11,35 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/runtime"
 	kjson "sigs.k8s.io/json"
+
+	"nodelet.dev/nodelet/internal/apis/yamldoc"
 )
 
-// strict decodes a node into an object. It returns the fields that the object does not have,
-// has twice, or has in another form, in the order of the file.
+// strict decodes a node into an object. It returns unknown, duplicate and mistyped fields in file order.
 func (t *tree) strict(n *yaml3.Node, object runtime.Object) []Error {
 	var raw bytes.Buffer
 	t.json(&raw, n, 0)
-	if t.fault != nil {
+	if t.syntaxErr != nil {
 		return nil
 	}
 	problems, err := kjson.UnmarshalStrict(raw.Bytes(), object)
 	if err == nil && len(problems) == 0 {
 		return nil
 	}
-	// That tells one problem of a type, or all unknown fields, and no lines.
+	// UnmarshalStrict stops at the first type error and has no line numbers, so walk the nodes for details.
 	_, secret := object.(*corev1.Secret)
 	c := checker{tree: t, secret: secret}
 	c.check(n, n, reflect.TypeOf(object).Elem(), "", 0)
-	if len(c.found) == 0 && t.fault == nil {
-		c.add(n, "", "Type", "the object does not have the form of its kind")
+	if len(c.found) == 0 && t.syntaxErr == nil {
+		c.add(n, "", "Type", "the object does not match the schema of its kind")
 	}
 	return c.found
 }
 
-// checker compares nodes with the Go types that they are for.
+// checker validates YAML nodes against Go types.
 type checker struct {
 	tree   *tree
-	secret bool // no value may show
+	secret bool // errors must not contain values
 	found  []Error
 }
 
@@ -46,8 +47,7 @@ func (c *checker) add(at *yaml3.Node, path, reason, detail string) {
 	c.found = append(c.found, Error{Line: c.tree.line(at), Field: path, Reason: reason, Detail: detail})
 }
 
-// check compares a node, and all below it, with a type. What is wrong with the node
-// itself is told of the line of another one, such as its key.
+// check validates n and its descendants against a type. Errors in n itself get the line of at, usually its key.
 func (c *checker) check(at, n *yaml3.Node, t reflect.Type, path string, depth int) {
 	for t.Kind() == reflect.Pointer {
 		t = t.Elem()
@@ -56,7 +56,7 @@ func (c *checker) check(at, n *yaml3.Node, t reflect.Type, path string, depth in
 		return
 	}
 	switch {
-	case decodesItself(t):
+	case hasUnmarshaler(t):
 		c.leaf(at, n, t, path, depth)
 	case t.Kind() == reflect.Struct && n.Kind == yaml3.MappingNode:
 		c.object(n, t, path, depth)
@@ -73,8 +73,8 @@ func (c *checker) check(at, n *yaml3.Node, t reflect.Type, path string, depth in
 	}
 }
 
-// decodesItself reports whether a type has a form of its own in JSON, as a quantity has.
-func decodesItself(t reflect.Type) bool {
+// hasUnmarshaler reports whether a type has custom JSON decoding, as Quantity does.
+func hasUnmarshaler(t reflect.Type) bool {
 	p := reflect.PointerTo(t)
 	return p.Implements(reflect.TypeFor[json.Unmarshaler]()) || p.Implements(reflect.TypeFor[encoding.TextUnmarshaler]())
 }
@@ -91,13 +91,12 @@ func (c *checker) object(n *yaml3.Node, t reflect.Type, path string, depth int) 
 	})
 }
 
-// fields calls a function for each field of a mapping, and tells of those that are there
-// again.
+// fields visits each field of a mapping, and reports duplicates.
 func (c *checker) fields(n *yaml3.Node, path string, depth int, do func(f member)) {
 	first := map[string]*yaml3.Node{}
 	for _, f := range c.tree.fields(n, depth) {
 		if before := first[f.name]; before != nil {
-			c.add(f.key, join(path, f.name), "DuplicateField", fmt.Sprintf("is set twice, first at line %d; take one away", c.tree.line(before)))
+			c.add(f.key, join(path, f.name), "DuplicateField", fmt.Sprintf("is set twice, first at line %d; remove one", c.tree.line(before)))
 			continue
 		}
 		first[f.name] = f.key
@@ -105,23 +104,23 @@ func (c *checker) fields(n *yaml3.Node, path string, depth int, do func(f member
 	}
 }
 
-// leaf checks a value that is not looked into.
+// leaf validates a value by unmarshaling it.
 func (c *checker) leaf(at, n *yaml3.Node, t reflect.Type, path string, depth int) {
 	var raw bytes.Buffer
 	c.tree.json(&raw, n, depth)
-	if c.tree.fault != nil {
+	if c.tree.syntaxErr != nil {
 		return
 	}
 	if kjson.UnmarshalCaseSensitivePreserveInts(raw.Bytes(), reflect.New(t).Interface()) != nil {
 		detail := c.detail(t, raw.Bytes())
-		if found := invisibleCharacter(n.Value); found != "" {
+		if found := yamldoc.InvisibleCharacter(n.Value); found != "" {
 			at, detail = n, found+" ("+detail+")"
 		}
 		c.add(at, path, "Type", detail)
 	}
 }
 
-// detail says what a value must be. It shows what the value is, unless that is a secret.
+// detail describes a type mismatch. It never quotes a value of a Secret.
 func (c *checker) detail(t reflect.Type, raw []byte) string {
 	got := map[byte]string{'{': "object", '[': "list", '"': "string", 't': "bool", 'f': "bool"}[raw[0]]
 	if got == "" {
@@ -134,7 +133,7 @@ func (c *checker) detail(t reflect.Type, raw []byte) string {
 		return "must be base64; text goes into data"
 	case t.Kind() == reflect.String && (got == "bool" || got == "number"):
 		return "must be a string, got " + got + "; put it in quotes" // YAML reads yes, on, y and 1.20 as something else
-	case decodesItself(t) && !c.secret:
+	case hasUnmarshaler(t) && !c.secret:
 		return fmt.Sprintf("cannot use %s as %s", shorten(raw), jsonTypeOf(t))
 	}
 	return fmt.Sprintf("must be %s, got %s", jsonTypeOf(t), got)
@@ -163,7 +162,7 @@ func shorten(raw []byte) string {
 	return string(raw)
 }
 
-// jsonTypeOf names a Go type as the author of a manifest knows it.
+// jsonTypeOf describes a Go type in JSON terms.
 func jsonTypeOf(t reflect.Type) string {
 	switch {
 	case t == nil:

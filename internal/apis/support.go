@@ -14,71 +14,68 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// support says what nodelet does with a field of a pod.
+// support is the level of support for a field.
 type support uint8
 
 const (
-	honoured  support = iota // done as Kubernetes documents it
-	refused                  // not done; a pod that sets it is refused
-	pointless                // has nothing to decide on a single node
+	fieldSupported support = iota // implemented as Kubernetes documents it
+	fieldRejected                 // not implemented; an object that sets it is invalid
+	fieldIgnored                  // has no effect on a single node
 )
 
-// rule is what the table says about one field.
+// rule is the support table's entry for one field.
 type rule struct {
 	support support
-	// reason says why a field is refused or pointless.
+	// reason explains why a field is rejected or ignored.
 	reason string
-	// accepts lets single values of a refused or pointless field pass, such as
-	// those that the API server fills in.
-	accepts acceptance
-	// ofCluster says that the field is refused only without a cluster, which has what it takes.
-	ofCluster bool
-	// warns selects the values of a pointless field that would have changed behaviour in a cluster; nil for none.
+	// accepts exempts certain values of a rejected or ignored field, such as the API server's defaults.
+	accepts valueFilter
+	// clusterOnly is set if the field is supported in cluster pods and rejected in others.
+	clusterOnly bool
+	// warns, if set, selects the values of an ignored field that would have changed behavior in a cluster.
 	warns func(parent, value reflect.Value) bool
 }
 
-// acceptance is a choice of values. The zero value chooses none.
-type acceptance struct {
-	// what says in words which values pass.
-	what string
-	// passes gets the struct that holds the field, and the value.
-	passes func(parent, value reflect.Value) bool
+// valueFilter selects field values. The zero value selects none.
+type valueFilter struct {
+	// description describes the values for users.
+	description string
+	// matches receives the enclosing struct and the field's value.
+	matches func(parent, value reflect.Value) bool
 }
 
 // rules is keyed by JSON field name.
 type rules map[string]rule
 
-// Unsupported returns, by field path, everything that the pod asks for and
-// that nodelet does not do. Values that mean the same as leaving the field out
-// pass, so it makes no difference whether the pod is defaulted.
+// Unsupported returns an error for each unsupported field that a pod sets. Default values are accepted, so the pod may
+// or may not be defaulted.
 func Unsupported(p *corev1.Pod) field.ErrorList {
 	if pod.FromCluster(p) {
-		return refusals(reflect.ValueOf(p), func(r rule) bool { return !r.ofCluster })
+		return rejectedFields(reflect.ValueOf(p), func(r rule) bool { return !r.clusterOnly })
 	}
 	return unsupported(reflect.ValueOf(p))
 }
 
 func unsupported(object reflect.Value) field.ErrorList {
-	return refusals(object, func(rule) bool { return true })
+	return rejectedFields(object, func(rule) bool { return true })
 }
 
-// refusals returns the fields that are refused by rules that count.
-func refusals(object reflect.Value, counts func(rule) bool) field.ErrorList {
+// rejectedFields returns an error for each rejected field whose rule applies.
+func rejectedFields(object reflect.Value, applies func(rule) bool) field.ErrorList {
 	var errs field.ErrorList
 	walk(supportTable(), object, nil, func(path *field.Path, r rule) {
-		if r.support == refused && counts(r) {
+		if r.support == fieldRejected && applies(r) {
 			errs = append(errs, field.Forbidden(path, "not supported yet: "+r.reason))
 		}
 	})
 	return errs
 }
 
-// WithoutEffect returns, by field path, what a pod or another object sets and what
-// cannot make a difference on a single node, each with the reason.
+// WithoutEffect returns a message for each field that is set but has no effect on a single node.
 func WithoutEffect(object runtime.Object) []string {
 	var notes []string
 	walk(supportTable(), reflect.ValueOf(object), nil, func(path *field.Path, r rule) {
-		if r.support == pointless {
+		if r.support == fieldIgnored {
 			notes = append(notes, fmt.Sprintf("%s has no effect: %s", path, r.reason))
 		}
 	})
@@ -108,7 +105,7 @@ func IgnoredFields(object runtime.Object) []IgnoredField {
 	k := kindNamed(KindOf(object))
 	walk(supportTable(), reflect.ValueOf(object), nil, func(path *field.Path, r rule) {
 		switch at := path.String(); {
-		case r.support != pointless:
+		case r.support != fieldIgnored:
 		case r.warns != nil:
 			out = append(out, IgnoredField{at, ReasonNeedsCluster, at + " is ignored and needs a cluster: " + r.reason})
 		case k.name != KindPod && k.name != KindSidecarSet && !strings.HasPrefix(at, k.template+"."):
@@ -127,12 +124,10 @@ func IgnoredFields(object runtime.Object) []IgnoredField {
 	return out
 }
 
-// otherResources is why a resource is refused that is not in the list of those that
-// are done.
+// otherResources describes the unsupported resource names.
 const otherResources = "resources other than cpu, memory, ephemeral-storage, hugepages and extended resources"
 
-// walk visits every field that is set, and reports those whose rule is not
-// honoured.
+// walk visits every field that is set, and reports the rejected and ignored ones.
 func walk(table map[string]rules, v reflect.Value, path *field.Path, report func(*field.Path, rule)) {
 	switch v.Kind() {
 	case reflect.Pointer:
@@ -151,7 +146,7 @@ func walk(table map[string]rules, v reflect.Value, path *field.Path, report func
 		for _, f := range fieldsOf(v.Type()) {
 			walkField(table, v, f, of[f.name], path.Child(f.name), report)
 		}
-	default: // scalars were judged with the field that holds them
+	default: // walkField has already checked scalars
 	}
 }
 
@@ -160,22 +155,22 @@ func walkField(table map[string]rules, parent reflect.Value, f jsonField, r rule
 	if unset(value) {
 		return
 	}
-	if list, ok := reflect.TypeAssert[corev1.ResourceList](value); ok && r.support == honoured && f.name != "capacity" {
+	if list, ok := reflect.TypeAssert[corev1.ResourceList](value); ok && r.support == fieldSupported && f.name != "capacity" {
 		for name := range list {
 			switch _, huge := pod.HugePageSize(name); {
 			case huge, pod.ExtendedResource(name):
 			case name == corev1.ResourceCPU, name == corev1.ResourceMemory, name == corev1.ResourceEphemeralStorage:
 			default:
-				report(path.Key(string(name)), rule{support: refused, reason: otherResources})
+				report(path.Key(string(name)), rule{support: fieldRejected, reason: otherResources})
 			}
 		}
 		return
 	}
-	if r.support == honoured {
+	if r.support == fieldSupported {
 		walk(table, value, path, report)
 		return
 	}
-	if r.accepts.passes != nil && r.accepts.passes(parent, value) {
+	if r.accepts.matches != nil && r.accepts.matches(parent, value) {
 		return
 	}
 	if r.warns != nil && !r.warns(parent, value) {
@@ -184,8 +179,8 @@ func walkField(table map[string]rules, parent reflect.Value, f jsonField, r rule
 	report(path, r)
 }
 
-// tableName returns the name of a type in the table. A SidecarSet has types whose names
-// those of pods have too.
+// tableName returns a type's key in the support table. SidecarSet types get a prefix, because their names collide with
+// core types.
 func tableName(t reflect.Type) string {
 	if t.PkgPath() == reflect.TypeFor[kruise.SidecarSet]().PkgPath() {
 		return "kruise." + t.Name()
@@ -193,7 +188,7 @@ func tableName(t reflect.Type) string {
 	return t.Name()
 }
 
-// unset reports whether a field says nothing.
+// unset reports whether a field is zero or empty.
 func unset(v reflect.Value) bool {
 	if v.Kind() == reflect.Slice || v.Kind() == reflect.Map {
 		return v.Len() == 0
@@ -202,8 +197,8 @@ func unset(v reflect.Value) bool {
 }
 
 // only accepts the given values of a string, a pointer to one, or a bool.
-func only(values ...string) acceptance {
-	return acceptance{strings.Join(values, ", "), func(_, v reflect.Value) bool {
+func only(values ...string) valueFilter {
+	return valueFilter{strings.Join(values, ", "), func(_, v reflect.Value) bool {
 		if v.Kind() == reflect.Pointer {
 			v = v.Elem()
 		}
@@ -212,8 +207,8 @@ func only(values ...string) acceptance {
 }
 
 // eachOf accepts lists that hold nothing but the given values.
-func eachOf(values ...string) acceptance {
-	return acceptance{strings.Join(values, ", "), func(_, v reflect.Value) bool {
+func eachOf(values ...string) valueFilter {
+	return valueFilter{strings.Join(values, ", "), func(_, v reflect.Value) bool {
 		for i := range v.Len() {
 			if !slices.Contains(values, fmt.Sprint(v.Index(i).Interface())) {
 				return false

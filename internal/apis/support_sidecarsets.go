@@ -9,39 +9,39 @@ import (
 // sidecarSetTable is the part of the support table about SidecarSets of version v1beta1.
 func sidecarSetTable() map[string]rules {
 	return map[string]rules{
-		"kruise.SidecarSet": merge(honours("apiVersion", "kind", "metadata", "spec"), ignores("the node reports it", "status")),
-		"kruise.Spec": honours("selector", "namespaceSelector", "initContainers", "containers", "volumes", "updateStrategy",
+		"kruise.SidecarSet": merge(supports("apiVersion", "kind", "metadata", "spec"), ignores("the node reports it", "status")),
+		"kruise.Spec": supports("selector", "namespaceSelector", "initContainers", "containers", "volumes", "updateStrategy",
 			"injectionStrategy", "imagePullSecrets", "revisionHistoryLimit", "patchPodMetadata", "customVersion"),
 		"kruise.Container": merge(containerRules(),
-			honours("podInjectPolicy", "upgradeStrategy", "shareVolumePolicy", "transferEnv", "resourcesPolicy"),
+			supports("podInjectPolicy", "upgradeStrategy", "shareVolumePolicy", "transferEnv", "resourcesPolicy"),
 			rules{"shareVolumeDevicePolicy": {
-				support: pointless, reason: "pods of this node have no block devices that could be shared",
+				support: fieldIgnored, reason: "pods of this node have no block devices that could be shared",
 				accepts: unshared(),
 			}}),
-		"kruise.UpgradeStrategy":      honours("upgradeType", "hotUpgradeEmptyImage"),
-		"kruise.SharePolicy":          honours("type"),
-		"kruise.TransferEnv":          honours("sourceContainerName", "sourceContainerNameFrom", "envName", "envNames"),
-		"kruise.ContainerNameSource":  honours("fieldRef"),
-		"kruise.ResourcesPolicy":      honours("targetContainersMode", "targetContainersNameRegex", "resourcesExpr"),
-		"kruise.ResourcesExpressions": honours("limits", "requests"),
-		"kruise.Expressions":          honours("cpu", "memory"),
-		"kruise.UpdateStrategy": honours("type", "paused", "selector", "partition", "maxUnavailable", "priorityStrategy",
+		"kruise.UpgradeStrategy":      supports("upgradeType", "hotUpgradeEmptyImage"),
+		"kruise.SharePolicy":          supports("type"),
+		"kruise.TransferEnv":          supports("sourceContainerName", "sourceContainerNameFrom", "envName", "envNames"),
+		"kruise.ContainerNameSource":  supports("fieldRef"),
+		"kruise.ResourcesPolicy":      supports("targetContainersMode", "targetContainersNameRegex", "resourcesExpr"),
+		"kruise.ResourcesExpressions": supports("limits", "requests"),
+		"kruise.Expressions":          supports("cpu", "memory"),
+		"kruise.UpdateStrategy": supports("type", "paused", "selector", "partition", "maxUnavailable", "priorityStrategy",
 			"scatterStrategy"),
-		"kruise.PriorityStrategy":  honours("weightPriority", "orderPriority"),
-		"kruise.WeightTerm":        honours("weight", "matchSelector"),
-		"kruise.OrderTerm":         honours("orderedKey"),
-		"kruise.ScatterTerm":       honours("key", "value"),
-		"kruise.InjectionStrategy": honours("paused", "revision"),
-		"kruise.InjectionRevision": honours("customVersion", "revisionName", "policy"),
-		"kruise.MetadataPatch":     honours("annotations", "patchPolicy"),
-		"LabelSelector":            honours("matchLabels", "matchExpressions"),
-		"LabelSelectorRequirement": honours("key", "operator", "values"),
+		"kruise.PriorityStrategy":  supports("weightPriority", "orderPriority"),
+		"kruise.WeightTerm":        supports("weight", "matchSelector"),
+		"kruise.OrderTerm":         supports("orderedKey"),
+		"kruise.ScatterTerm":       supports("key", "value"),
+		"kruise.InjectionStrategy": supports("paused", "revision"),
+		"kruise.InjectionRevision": supports("customVersion", "revisionName", "policy"),
+		"kruise.MetadataPatch":     supports("annotations", "patchPolicy"),
+		"LabelSelector":            supports("matchLabels", "matchExpressions"),
+		"LabelSelectorRequirement": supports("key", "operator", "values"),
 	}
 }
 
-// unshared accepts a policy that says what happens anyway.
-func unshared() acceptance {
-	return acceptance{"type: disabled", func(_, v reflect.Value) bool {
+// unshared accepts a disabled policy, which is the default.
+func unshared() valueFilter {
+	return valueFilter{"type: disabled", func(_, v reflect.Value) bool {
 		policy, ok := reflect.TypeAssert[*kruise.SharePolicy](v)
 		return ok && policy.Type != kruise.ShareEnabled
 	}}

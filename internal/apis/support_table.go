@@ -8,10 +8,9 @@ import (
 	corev1 "k8s.io/api/core/v1"
 )
 
-// supportTable says, for each type that an object is made of and for each of its
-// fields, what nodelet does with it. A type that is reached only
-// through refused or pointless fields needs no entry. A test fails for a field
-// that is missing here, so a new release of the API cannot slip one past us.
+// supportTable has a rule for each field of each API type. A type that is reached only
+// through rejected or ignored fields needs no entry. A test fails for a missing field,
+// so that fields added by a new Kubernetes release are noticed.
 //
 //nolint:gochecknoglobals // read-only; building it costs more than decoding a pod
 var supportTable = sync.OnceValue(func() map[string]rules {
@@ -26,122 +25,123 @@ var supportTable = sync.OnceValue(func() map[string]rules {
 	return table
 })
 
-// affinityTable is the part of where a pod may run.
+// affinityTable has the rules for node and pod affinity.
 func affinityTable() map[string]rules {
 	return map[string]rules{
-		"Affinity": merge(honours("nodeAffinity"), each(
-			rule{support: pointless, reason: "a single node has no other place for a pod", warns: hasRequiredTerms},
+		"Affinity": merge(supports("nodeAffinity"), each(
+			rule{support: fieldIgnored, reason: "there is only one node", warns: hasRequiredTerms},
 			[]string{"podAffinity", "podAntiAffinity"})),
-		"NodeAffinity": merge(honours("requiredDuringSchedulingIgnoredDuringExecution"),
-			ignores("a single node has no other place for a pod", "preferredDuringSchedulingIgnoredDuringExecution")),
-		"NodeSelector":            honours("nodeSelectorTerms"),
-		"NodeSelectorTerm":        honours("matchExpressions", "matchFields"),
-		"NodeSelectorRequirement": honours("key", "operator", "values"),
+		"NodeAffinity": merge(supports("requiredDuringSchedulingIgnoredDuringExecution"),
+			ignores("there is only one node", "preferredDuringSchedulingIgnoredDuringExecution")),
+		"NodeSelector":            supports("nodeSelectorTerms"),
+		"NodeSelectorTerm":        supports("matchExpressions", "matchFields"),
+		"NodeSelectorRequirement": supports("key", "operator", "values"),
 	}
 }
 
-// podTable is the part of pods and of what they refer to.
+// podTable has the rules for pods and the objects that they reference.
 func podTable() map[string]rules {
 	return map[string]rules{
-		"Pod":       merge(honours("apiVersion", "kind", "metadata", "spec"), ignores("the node reports it", "status")),
-		"ConfigMap": honours("apiVersion", "kind", "metadata", "data", "binaryData", "immutable"),
-		"Secret":    honours("apiVersion", "kind", "metadata", "data", "stringData", "type", "immutable"),
-		"Namespace": merge(honours("apiVersion", "kind", "metadata"), ignores("only the labels are used", "spec", "status")),
-		"PriorityClass": honours("apiVersion", "kind", "metadata", "value", "globalDefault", "description",
+		"Pod":       merge(supports("apiVersion", "kind", "metadata", "spec"), ignores("the node reports it", "status")),
+		"ConfigMap": supports("apiVersion", "kind", "metadata", "data", "binaryData", "immutable"),
+		"Secret":    supports("apiVersion", "kind", "metadata", "data", "stringData", "type", "immutable"),
+		"Namespace": merge(supports("apiVersion", "kind", "metadata"), ignores("only the labels are used", "spec", "status")),
+		"PriorityClass": supports("apiVersion", "kind", "metadata", "value", "globalDefault", "description",
 			"preemptionPolicy"),
 		"ObjectMeta":                        metaRules(),
 		"PodSpec":                           podSpecRules(),
 		"PodSecurityContext":                podSecurityRules(),
 		"Container":                         containerRules(),
-		"EphemeralContainer":                merge(containerRules(), honours("targetContainerName")),
+		"EphemeralContainer":                merge(containerRules(), supports("targetContainerName")),
 		"SecurityContext":                   securityRules(),
 		"Volume":                            volumeRules(),
 		"EmptyDirVolumeSource":              emptyDirRules(),
-		"HostPathVolumeSource":              honours("path", "type"),
-		"NFSVolumeSource":                   honours("server", "path", "readOnly"),
-		"ImageVolumeSource":                 honours("reference", "pullPolicy"),
-		"PersistentVolumeClaimVolumeSource": honours("claimName", "readOnly"),
-		"ConfigMapVolumeSource":             honours("name", "items", "defaultMode", "defaultUser", "optional"),
-		"SecretVolumeSource":                honours("secretName", "items", "defaultMode", "defaultUser", "optional"),
-		"KeyToPath":                         honours("key", "path", "mode", "user"),
-		"DownwardAPIVolumeSource":           honours("items", "defaultMode", "defaultUser"),
-		"DownwardAPIVolumeFile":             honours("path", "fieldRef", "resourceFieldRef", "mode", "user"),
-		"ProjectedVolumeSource":             honours("sources", "defaultMode", "defaultUser"),
+		"HostPathVolumeSource":              supports("path", "type"),
+		"NFSVolumeSource":                   supports("server", "path", "readOnly"),
+		"ImageVolumeSource":                 supports("reference", "pullPolicy"),
+		"PersistentVolumeClaimVolumeSource": supports("claimName", "readOnly"),
+		"ConfigMapVolumeSource":             supports("name", "items", "defaultMode", "defaultUser", "optional"),
+		"SecretVolumeSource":                supports("secretName", "items", "defaultMode", "defaultUser", "optional"),
+		"KeyToPath":                         supports("key", "path", "mode", "user"),
+		"DownwardAPIVolumeSource":           supports("items", "defaultMode", "defaultUser"),
+		"DownwardAPIVolumeFile":             supports("path", "fieldRef", "resourceFieldRef", "mode", "user"),
+		"ProjectedVolumeSource":             supports("sources", "defaultMode", "defaultUser"),
 		"VolumeProjection":                  projectionRules(),
-		"ConfigMapProjection":               honours("name", "items", "optional"),
-		"SecretProjection":                  honours("name", "items", "optional"),
-		"DownwardAPIProjection":             honours("items"),
+		"ConfigMapProjection":               supports("name", "items", "optional"),
+		"SecretProjection":                  supports("name", "items", "optional"),
+		"DownwardAPIProjection":             supports("items"),
 		"VolumeMount":                       volumeMountRules(),
-		"ResourceRequirements":              merge(honours("limits", "requests"), refuses("dynamic resource allocation", "claims")),
-		"EnvVar":                            honours("name", "value", "valueFrom"),
-		"EnvVarSource":                      honours("fieldRef", "resourceFieldRef", "configMapKeyRef", "secretKeyRef", "fileKeyRef"),
-		"EnvFromSource":                     honours("prefix", "configMapRef", "secretRef"),
-		"PodReadinessGate":                  honours("conditionType"),
-		"LocalObjectReference":              honours("name"),
-		"ConfigMapEnvSource":                honours("name", "optional"),
-		"SecretEnvSource":                   honours("name", "optional"),
-		"ConfigMapKeySelector":              honours("name", "key", "optional"),
-		"SecretKeySelector":                 honours("name", "key", "optional"),
-		"FileKeySelector":                   honours("volumeName", "path", "key", "optional"),
-		"ObjectFieldSelector":               honours("apiVersion", "fieldPath"),
-		"ContainerResizePolicy":             honours("resourceName", "restartPolicy"),
-		"ResourceFieldSelector":             honours("containerName", "resource", "divisor"),
-		"ContainerPort":                     honours("name", "hostPort", "containerPort", "protocol", "hostIP"),
-		"ContainerRestartRule":              honours("action", "exitCodes"),
-		"Probe": honours("exec", "httpGet", "tcpSocket", "grpc", "initialDelaySeconds", "timeoutSeconds", "periodSeconds",
+		"ResourceRequirements":              merge(supports("limits", "requests"), rejects("dynamic resource allocation", "claims")),
+		"EnvVar":                            supports("name", "value", "valueFrom"),
+		"EnvVarSource":                      supports("fieldRef", "resourceFieldRef", "configMapKeyRef", "secretKeyRef", "fileKeyRef"),
+		"EnvFromSource":                     supports("prefix", "configMapRef", "secretRef"),
+		"PodReadinessGate":                  supports("conditionType"),
+		"LocalObjectReference":              supports("name"),
+		"ConfigMapEnvSource":                supports("name", "optional"),
+		"SecretEnvSource":                   supports("name", "optional"),
+		"ConfigMapKeySelector":              supports("name", "key", "optional"),
+		"SecretKeySelector":                 supports("name", "key", "optional"),
+		"FileKeySelector":                   supports("volumeName", "path", "key", "optional"),
+		"ObjectFieldSelector":               supports("apiVersion", "fieldPath"),
+		"ContainerResizePolicy":             supports("resourceName", "restartPolicy"),
+		"ResourceFieldSelector":             supports("containerName", "resource", "divisor"),
+		"ContainerPort":                     supports("name", "hostPort", "containerPort", "protocol", "hostIP"),
+		"ContainerRestartRule":              supports("action", "exitCodes"),
+		"Probe": supports("exec", "httpGet", "tcpSocket", "grpc", "initialDelaySeconds", "timeoutSeconds", "periodSeconds",
 			"successThreshold", "failureThreshold", "terminationGracePeriodSeconds"),
-		"Lifecycle":        honours("postStart", "preStop", "stopSignal"),
-		"LifecycleHandler": honours("exec", "httpGet", "tcpSocket", "sleep"),
-		"SleepAction":      honours("seconds"),
-		"ExecAction":       honours("command"),
-		"HTTPGetAction": merge(honours("path", "port", "host", "scheme", "httpHeaders"),
-			rules{"protocol": {support: refused, reason: "HTTP/2 without TLS in probes", accepts: only("HTTP1")}}),
-		"HTTPHeader":      honours("name", "value"),
-		"TCPSocketAction": honours("port", "host"),
-		"GRPCAction": merge(honours("port", "service"),
-			rules{"mode": {support: refused, reason: "TLS in gRPC probes", accepts: only("Plaintext")}}),
-		"PodDNSConfig":                    honours("nameservers", "searches", "options"),
-		"PodDNSConfigOption":              honours("name", "value"),
-		"HostAlias":                       honours("ip", "hostnames"),
-		"Capabilities":                    honours("add", "drop"),
-		"SeccompProfile":                  honours("type", "localhostProfile"),
-		"AppArmorProfile":                 honours("type", "localhostProfile"),
-		"SELinuxOptions":                  honours("user", "role", "type", "level"),
-		"Sysctl":                          honours("name", "value"),
-		"ContainerRestartRuleOnExitCodes": honours("operator", "values"),
+		"Lifecycle":        supports("postStart", "preStop", "stopSignal"),
+		"LifecycleHandler": supports("exec", "httpGet", "tcpSocket", "sleep"),
+		"SleepAction":      supports("seconds"),
+		"ExecAction":       supports("command"),
+		"HTTPGetAction": merge(supports("path", "port", "host", "scheme", "httpHeaders"),
+			rules{"protocol": {support: fieldRejected, reason: "HTTP/2 without TLS in probes", accepts: only("HTTP1")}}),
+		"HTTPHeader":      supports("name", "value"),
+		"TCPSocketAction": supports("port", "host"),
+		"GRPCAction": merge(supports("port", "service"),
+			rules{"mode": {support: fieldRejected, reason: "TLS in gRPC probes", accepts: only("Plaintext")}}),
+		"PodDNSConfig":                    supports("nameservers", "searches", "options"),
+		"PodDNSConfigOption":              supports("name", "value"),
+		"HostAlias":                       supports("ip", "hostnames"),
+		"Capabilities":                    supports("add", "drop"),
+		"SeccompProfile":                  supports("type", "localhostProfile"),
+		"AppArmorProfile":                 supports("type", "localhostProfile"),
+		"SELinuxOptions":                  supports("user", "role", "type", "level"),
+		"Sysctl":                          supports("name", "value"),
+		"ContainerRestartRuleOnExitCodes": supports("operator", "values"),
 	}
 }
 
 func metaRules() rules {
 	return merge(
-		honours("name", "namespace", "uid", "labels", "annotations"),
-		ignores("names are made up by an API server alone, so name must be there", "generateName"),
-		ignores("the node keeps its own", "creationTimestamp", "deletionTimestamp", "deletionGracePeriodSeconds"),
-		ignores("it counts the writes to an API server", "resourceVersion", "generation"),
-		ignores("Kubernetes itself does not use it any more", "selfLink"),
-		ignores("an object goes when its manifest does", "finalizers"), quiet("an object goes when its manifest does", "ownerReferences"),
-		ignores("a manifest has one author", "managedFields"),
+		supports("name", "namespace", "uid", "labels", "annotations"),
+		ignores("only an API server generates names; set metadata.name", "generateName"),
+		ignores("the node sets it", "creationTimestamp", "deletionTimestamp", "deletionGracePeriodSeconds"),
+		ignores("only an API server maintains it", "resourceVersion", "generation"),
+		ignores("it is deprecated", "selfLink"),
+		ignores("an object is deleted with its manifest", "finalizers"),
+		ignoresSilently("an object is deleted with its manifest", "ownerReferences"),
+		ignores("field ownership is not tracked", "managedFields"),
 	)
 }
 
 func podSpecRules() rules {
-	const placed = "the pod is on this node because its manifest is"
+	const placed = "local pods are not scheduled"
 	return merge(
-		honours("volumes", "initContainers", "containers", "ephemeralContainers", "restartPolicy",
+		supports("volumes", "initContainers", "containers", "ephemeralContainers", "restartPolicy",
 			"terminationGracePeriodSeconds", "activeDeadlineSeconds", "dnsPolicy", "dnsConfig", "hostNetwork",
 			"hostPID", "hostIPC", "shareProcessNamespace", "securityContext", "hostname", "subdomain",
 			"hostUsers", "setHostnameAsFQDN", "hostnameOverride", "hostAliases", "imagePullSecrets", "readinessGates", "enableServiceLinks"),
-		honours("nodeSelector", "affinity", "priority", "priorityClassName", "preemptionPolicy", "resources", "runtimeClassName"),
-		honours("serviceAccountName", "serviceAccount", "automountServiceAccountToken"),
+		supports("nodeSelector", "affinity", "priority", "priorityClassName", "preemptionPolicy", "resources", "runtimeClassName"),
+		supports("serviceAccountName", "serviceAccount", "automountServiceAccountToken"),
 		ignores(placed, "nodeName", "topologySpreadConstraints"),
-		rules{"schedulerName": {support: pointless, reason: placed, accepts: only(corev1.DefaultSchedulerName)}},
+		rules{"schedulerName": {support: fieldIgnored, reason: placed, accepts: only(corev1.DefaultSchedulerName)}},
 		ignores("a single node has no taints", "tolerations"),
 		rules{
-			"os": {support: refused, reason: "operating systems other than linux", accepts: linux()},
+			"os": {support: fieldRejected, reason: "operating systems other than linux", accepts: linux()},
 		},
-		needsCluster("overhead that is not that of a runtime class, which runtimeClasses of the configuration says", "overhead"),
+		needsCluster("explicit overhead; set it in runtimeClasses in the configuration", "overhead"),
 		needsCluster("scheduling gates, which would never be lifted here", "schedulingGates"),
-		refuses("dynamic resource allocation", "resourceClaims"),
+		rejects("dynamic resource allocation", "resourceClaims"),
 		needsCluster("scheduling groups", "schedulingGroup"),
 		needsCluster("eviction responders", "evictionResponders"),
 	)
@@ -149,16 +149,16 @@ func podSpecRules() rules {
 
 func podSecurityRules() rules {
 	return merge(
-		honours("runAsUser", "runAsGroup", "runAsNonRoot", "supplementalGroups", "supplementalGroupsPolicy", "seccompProfile",
+		supports("runAsUser", "runAsGroup", "runAsNonRoot", "supplementalGroups", "supplementalGroupsPolicy", "seccompProfile",
 			"seLinuxOptions", "sysctls", "appArmorProfile", "fsGroup", "fsGroupChangePolicy"),
-		ignores("volumes of one machine cannot be mounted with a label, so their files always get it", "seLinuxChangePolicy"),
+		ignores("local volumes are always relabeled recursively", "seLinuxChangePolicy"),
 		needsCluster("Windows", "windowsOptions"),
 	)
 }
 
 func containerRules() rules {
 	return merge(
-		honours("name", "image", "command", "args", "workingDir", "ports", "env", "resources", "restartPolicy",
+		supports("name", "image", "command", "args", "workingDir", "ports", "env", "resources", "restartPolicy",
 			"restartPolicyRules", "volumeMounts", "terminationMessagePath", "terminationMessagePolicy",
 			"imagePullPolicy", "securityContext", "stdin", "stdinOnce", "tty",
 			"livenessProbe", "readinessProbe", "startupProbe", "resizePolicy", "lifecycle", "envFrom"),
@@ -168,7 +168,7 @@ func containerRules() rules {
 
 func securityRules() rules {
 	return merge(
-		honours("capabilities", "privileged", "runAsUser", "runAsGroup", "runAsNonRoot", "readOnlyRootFilesystem",
+		supports("capabilities", "privileged", "runAsUser", "runAsGroup", "runAsNonRoot", "readOnlyRootFilesystem",
 			"allowPrivilegeEscalation", "seccompProfile", "procMount", "seLinuxOptions", "appArmorProfile"),
 		needsCluster("Windows", "windowsOptions"),
 	)
@@ -176,10 +176,10 @@ func securityRules() rules {
 
 func volumeRules() rules {
 	return merge(
-		honours("name", "emptyDir", "hostPath", "configMap", "secret", "downwardAPI", "projected", "persistentVolumeClaim", "image", "nfs"),
+		supports("name", "emptyDir", "hostPath", "configMap", "secret", "downwardAPI", "projected", "persistentVolumeClaim", "image", "nfs"),
 		needsCluster("generic ephemeral volumes, whose claims only a cluster creates", "ephemeral"),
 		needsCluster("CSI volumes without a cluster", "csi"),
-		refuses("storage plug-ins", "iscsi", "fc", "flexVolume", "gcePersistentDisk", "awsElasticBlockStore",
+		rejects("storage plug-ins", "iscsi", "fc", "flexVolume", "gcePersistentDisk", "awsElasticBlockStore",
 			"gitRepo", "glusterfs", "rbd", "cinder", "cephfs", "flocker", "azureFile", "vsphereVolume", "quobyte",
 			"azureDisk", "photonPersistentDisk", "portworxVolume", "scaleIO", "storageos"),
 	)
@@ -187,7 +187,7 @@ func volumeRules() rules {
 
 func projectionRules() rules {
 	return merge(
-		honours("configMap", "secret", "downwardAPI"),
+		supports("configMap", "secret", "downwardAPI"),
 		needsCluster("service account tokens, which only an API server issues", "serviceAccountToken"),
 		needsCluster("cluster trust bundles, which only an API server has", "clusterTrustBundle"),
 		needsCluster("pod certificates, which only an API server signs", "podCertificate"),
@@ -196,37 +196,37 @@ func projectionRules() rules {
 
 func emptyDirRules() rules {
 	return rules{
-		"medium":    {support: honoured},
-		"sizeLimit": {support: honoured},
-		"mode":      {support: honoured},
+		"medium":    {support: fieldSupported},
+		"sizeLimit": {support: fieldSupported},
+		"mode":      {support: fieldSupported},
 	}
 }
 
 func volumeMountRules() rules {
 	return merge(
-		honours("name", "readOnly", "mountPath", "subPath", "subPathExpr", "mountPropagation", "recursiveReadOnly"),
-		refuses("options of bind mounts", "bindMountOptions"),
+		supports("name", "readOnly", "mountPath", "subPath", "subPathExpr", "mountPropagation", "recursiveReadOnly"),
+		rejects("options of bind mounts", "bindMountOptions"),
 	)
 }
 
-func honours(names ...string) rules { return each(rule{support: honoured}, names) }
+func supports(names ...string) rules { return each(rule{support: fieldSupported}, names) }
 
-func refuses(reason string, names ...string) rules {
-	return each(rule{support: refused, reason: reason}, names)
+func rejects(reason string, names ...string) rules {
+	return each(rule{support: fieldRejected, reason: reason}, names)
 }
 
-// needsCluster is refuses for a machine on its own; a cluster has what it takes.
+// needsCluster rejects fields except in cluster pods.
 func needsCluster(reason string, names ...string) rules {
-	return each(rule{support: refused, reason: reason, ofCluster: true}, names)
+	return each(rule{support: fieldRejected, reason: reason, clusterOnly: true}, names)
 }
 
 func ignores(reason string, names ...string) rules {
-	return each(rule{support: pointless, reason: reason}, names)
+	return each(rule{support: fieldIgnored, reason: reason}, names)
 }
 
-// warns is ignores for fields that would have changed behaviour in a cluster.
+// warns ignores fields with a warning, because they would have changed behavior in a cluster.
 func warns(reason string, names ...string) rules {
-	return each(rule{support: pointless, reason: reason, warns: always}, names)
+	return each(rule{support: fieldIgnored, reason: reason, warns: always}, names)
 }
 
 func always(_, _ reflect.Value) bool { return true }
@@ -252,9 +252,9 @@ func merge(parts ...rules) rules {
 	return out
 }
 
-// linux accepts a pod that says what it would get anyway.
-func linux() acceptance {
-	return acceptance{"name: linux", func(_, v reflect.Value) bool {
+// linux accepts an explicit spec.os of linux.
+func linux() valueFilter {
+	return valueFilter{"name: linux", func(_, v reflect.Value) bool {
 		os, ok := reflect.TypeAssert[*corev1.PodOS](v)
 		return ok && os.Name == corev1.Linux
 	}}

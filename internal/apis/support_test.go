@@ -43,10 +43,10 @@ func TestSupportTableIsComplete(t *testing.T) {
 					t.Errorf("%s.%s is not classified", typ.Name(), f.name)
 					continue
 				}
-				if r.support != honoured && r.reason == "" {
+				if r.support != fieldSupported && r.reason == "" {
 					t.Errorf("%s.%s has no reason", typ.Name(), f.name)
 				}
-				if r.support == honoured {
+				if r.support == fieldSupported {
 					visit(f.t)
 				}
 			}
@@ -98,14 +98,14 @@ containers:
 - name: a
   image: b
   resources: {limits: {cpu: 1, memory: 1Gi, ephemeral-storage: 1Gi, example.com/thing: 1, kubernetes.io/thing: 1}, requests: {kubernetes.io/thing: 1}}`, want: []string{"spec.containers[0].resources.limits[kubernetes.io/thing]", "spec.containers[0].resources.requests[kubernetes.io/thing]"}},
-		{name: "values that mean nothing", spec: `
+		{name: "default values", spec: `
 containers: [{name: a, image: b, resizePolicy: [{resourceName: cpu, restartPolicy: NotRequired}], securityContext: {procMount: Default}}]
 hostUsers: true
 automountServiceAccountToken: false
 os: {name: linux}
 schedulerName: default-scheduler
 enableServiceLinks: false`},
-		{name: "values that mean something", spec: `
+		{name: "non-default values", spec: `
 containers: [{name: a, image: b, securityContext: {windowsOptions: {hostProcess: true}}}]
 securityContext: {windowsOptions: {hostProcess: true}}
 os: {name: windows}
@@ -155,7 +155,7 @@ ephemeralContainers: [{name: d, image: e, targetContainerName: a, volumeMounts: 
 				for _, e := range Unsupported(p) {
 					got = append(got, e.Field)
 					require.Contains(t, e.Detail, "not supported yet: ")
-					require.NotContains(t, e.Detail, ": this ", "it says what")
+					require.NotContains(t, e.Detail, ": this ", "the error names the feature")
 				}
 				require.ElementsMatch(t, tt.want, got)
 			}
@@ -166,7 +166,7 @@ ephemeralContainers: [{name: d, image: e, targetContainerName: a, volumeMounts: 
 func TestWithoutEffect(t *testing.T) {
 	pod := decodePod(t, `{apiVersion: v1, kind: Pod, metadata: {name: p}, spec: {nodeName: other, serviceAccountName: robot, priorityClassName: gold, nodeSelector: {a: b}, priority: 3, containers: [{name: a, image: b}]}}`)
 	require.Equal(t, []string{
-		"spec.nodeName has no effect: the pod is on this node because its manifest is",
+		"spec.nodeName has no effect: local pods are not scheduled",
 	}, WithoutEffect(Default(pod)))
 }
 

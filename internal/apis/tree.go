@@ -4,104 +4,36 @@ import (
 	"bytes"
 	"cmp"
 	"encoding/json"
-	"errors"
 	"fmt"
-	"io"
-	"regexp"
-	"strings"
 
 	yaml3 "go.yaml.in/yaml/v3"
 
-	"nodelet.dev/nodelet/internal/apis/spelling"
+	"nodelet.dev/nodelet/internal/apis/yamldoc"
 )
 
-// Limits of what a file can grow to by references: a few lines of them can stand for
-// more than a machine can hold.
+// Limits on alias expansion, with which a few lines could otherwise exhaust memory.
 const (
 	visitsMax = 4 * BytesMax // a node is visited several times; sizer enforces the exact limit
 	depthMax  = 100
 )
 
-// tree reads the nodes of a file as Kubernetes does, which takes YAML for a way to write
-// JSON. Its first fault ends the reading of the object at hand.
+// tree converts YAML nodes to JSON as Kubernetes does. The first error aborts the current object.
 type tree struct {
-	first  int // line of the file on which the nodes begin to count
-	visits int // nodes and bytes so far, those behind a reference each time
-	fault  *Error
-	merged map[*yaml3.Node][]member // fields of mappings with merge keys, which may nest
+	firstLine int // file line that corresponds to line 1 of the nodes
+	visits    int // nodes and bytes visited, counting every expansion of an alias
+	syntaxErr *Error
+	merged    map[*yaml3.Node][]member // fields of mappings with merge keys, which may nest
 }
 
-func (t *tree) line(n *yaml3.Node) int { return t.first + n.Line - 1 }
+func (t *tree) line(n *yaml3.Node) int { return t.firstLine + n.Line - 1 }
 
-// roots returns the documents of a chunk, without those that say nothing.
+// roots returns the non-empty documents of a chunk up to the first syntax error.
 func (c chunk) roots() ([]*yaml3.Node, *Error) {
-	var all []*yaml3.Node
-	decoder := yaml3.NewDecoder(bytes.NewReader(withoutVersion(c.text)))
-	for {
-		var document yaml3.Node
-		err := decoder.Decode(&document)
-		if errors.Is(err, io.EOF) {
-			return all, nil
-		}
-		if err != nil {
-			return all, c.syntaxFault(err)
-		}
-		if root := document.Content[0]; root.Kind != yaml3.ScalarNode || root.Tag != "!!null" {
-			all = append(all, root)
-		}
+	roots, err := yamldoc.Parse(c.text)
+	if err != nil {
+		return roots, &Error{Line: c.line + err.Line - 1, Reason: "Syntax", Detail: err.Detail}
 	}
-}
-
-// version matches the lines before a document up to the one that names a version of YAML.
-var version = regexp.MustCompile(`\A(?:[ \t\r]*(?:[#%].*)?\n)*?%YAML`)
-
-// withoutVersion makes a comment of a line such as "%YAML 1.2": the parser refuses all
-// versions but one, though they differ in nothing that a manifest has.
-func withoutVersion(text []byte) []byte {
-	return version.ReplaceAllFunc(text, func(head []byte) []byte {
-		return append(bytes.Clone(head[:len(head)-len("%YAML")]), "#YAML"...)
-	})
-}
-
-// syntaxFault says where the parser stopped, and why. Its own words can quote the text,
-// which may be that of a Secret.
-func (c chunk) syntaxFault(err error) *Error {
-	_, text := spelling.YAMLError(err)
-	if name, ok := strings.CutPrefix(text, "unknown anchor '"); ok {
-		before, _, _ := bytes.Cut(c.text, []byte("*"+strings.TrimSuffix(name, "' referenced")))
-		return &Error{
-			Line: c.line + bytes.Count(before, []byte("\n")), Reason: "Syntax",
-			Detail: "a value that begins with * refers to an anchor, and there is none of its name; put it in quotes if it is text",
-		}
-	}
-	reader := &lineReader{rest: withoutVersion(c.text)}
-	for decoder := yaml3.NewDecoder(reader); ; {
-		var ignored yaml3.Node
-		if decoder.Decode(&ignored) != nil {
-			return c.blameCharacter(&Error{Line: c.line + max(reader.lines, 1) - 1, Reason: "Syntax", Detail: text})
-		}
-	}
-}
-
-// lineReader gives a line at a time, so that it can tell how far somebody has read.
-type lineReader struct {
-	rest  []byte
-	lines int
-}
-
-func (r *lineReader) Read(p []byte) (int, error) {
-	if len(r.rest) == 0 {
-		return 0, io.EOF
-	}
-	end := bytes.IndexByte(r.rest, '\n') + 1
-	if end == 0 {
-		end = len(r.rest)
-	}
-	n := copy(p, r.rest[:end])
-	if r.rest = r.rest[n:]; n == end {
-		r.lines++
-	}
-	return n, nil
+	return roots, nil
 }
 
 // member is one field of a mapping.
@@ -111,12 +43,12 @@ type member struct {
 }
 
 func (t *tree) fail(n *yaml3.Node, format string, args ...any) {
-	if t.fault == nil {
-		t.fault = &Error{Line: t.line(n), Reason: "Syntax", Detail: fmt.Sprintf(format, args...)}
+	if t.syntaxErr == nil {
+		t.syntaxErr = &Error{Line: t.line(n), Reason: "Syntax", Detail: fmt.Sprintf(format, args...)}
 	}
 }
 
-// enter follows a reference and counts the visit. It returns nil once there is a fault.
+// enter resolves an alias and enforces the limits. It returns nil after an error.
 func (t *tree) enter(n *yaml3.Node, depth int) *yaml3.Node {
 	if n.Kind == yaml3.AliasNode {
 		n = n.Alias
@@ -124,19 +56,18 @@ func (t *tree) enter(n *yaml3.Node, depth int) *yaml3.Node {
 	t.visits += 1 + len(n.Value)
 	switch {
 	case depth > depthMax:
-		t.fail(n, "the fields are nested more than %d deep, or a reference (*) is part of what it refers to", depthMax)
+		t.fail(n, "the fields are nested more than %d deep, or an alias (*) refers to itself", depthMax)
 	case t.visits > visitsMax:
 		t.fail(n, "%s", expansionTooLarge())
 	}
-	if t.fault != nil {
+	if t.syntaxErr != nil {
 		return nil
 	}
 	return n
 }
 
-// fields returns the fields of a mapping in their order, also those that are there twice.
-// What a merge key (<<) brings comes last, and only where the mapping itself, or what is
-// merged before, says nothing.
+// fields returns the fields of a mapping in order, including duplicates. Fields from merge keys (<<) come last, and
+// never override an earlier field.
 func (t *tree) fields(n *yaml3.Node, depth int) []member {
 	if n = t.enter(n, depth); n == nil || n.Kind != yaml3.MappingNode {
 		return nil
@@ -176,7 +107,7 @@ func (t *tree) fields(n *yaml3.Node, depth int) []member {
 	return all
 }
 
-// merges returns the mappings that merge keys name: one, or a list of them.
+// merges returns the mappings that merge keys refer to.
 func (t *tree) merges(values []*yaml3.Node, depth int) []*yaml3.Node {
 	var all []*yaml3.Node
 	for _, value := range values {
@@ -194,17 +125,17 @@ func (t *tree) merges(values []*yaml3.Node, depth int) []*yaml3.Node {
 	return all
 }
 
-// name returns the name that a key has in JSON, where all names are text.
+// name converts a key to a JSON string key.
 func (t *tree) name(key *yaml3.Node, depth int) string {
 	n := t.enter(key, depth)
 	if n == nil {
 		return ""
 	}
 	if n.Kind != yaml3.ScalarNode || n.Tag == "!!null" {
-		t.fail(key, "the name of a field must be text; a template that is not filled in looks like this")
+		t.fail(key, "a field name must be a string; is this an unrendered template?")
 		return ""
 	}
-	if found := invisibleCharacter(n.Value); found != "" && n.Style == 0 { // YAML reads such indentation as part of the key
+	if found := yamldoc.InvisibleCharacter(n.Value); found != "" && n.Style == 0 { // YAML reads such indentation as part of the key
 		t.fail(key, "%s", found)
 	}
 	return cmp.Or(string(t.literal(n)), n.Value)
@@ -244,8 +175,8 @@ func (t *tree) json(out *bytes.Buffer, n *yaml3.Node, depth int) {
 	}
 }
 
-// literal returns the JSON of a scalar that is not text, else nil. Kubernetes reads YAML
-// 1.1, where more words than true and false are truth values; dates are text.
+// literal returns the JSON of a scalar, or nil for a string. Kubernetes reads YAML 1.1, in which yes, no, on and off
+// are booleans. Dates are strings.
 func (t *tree) literal(n *yaml3.Node) []byte {
 	switch n.Tag {
 	case "!!null":
@@ -266,7 +197,7 @@ func (t *tree) literal(n *yaml3.Node) []byte {
 		if raw, errJSON := json.Marshal(value); err == nil && errJSON == nil {
 			return raw
 		}
-		t.fail(n, "the value is not what its tag %s says, or a number that JSON does not have", n.Tag)
+		t.fail(n, "the value does not match its tag %s, or is not a finite number", n.Tag)
 		return []byte("null")
 	}
 	return nil
@@ -275,7 +206,7 @@ func (t *tree) literal(n *yaml3.Node) []byte {
 func quoted(text string) []byte {
 	raw, err := json.Marshal(text)
 	if err != nil {
-		panic(err) // every string has a form in JSON
+		panic(err) // strings always marshal
 	}
 	return raw
 }

@@ -15,8 +15,8 @@ import (
 	corev1 "k8s.io/api/core/v1"
 )
 
-// described returns the names of all objects of a file, and its errors.
-func described(data []byte) string {
+// summarize returns the names of all objects of a file, and its errors.
+func summarize(data []byte) string {
 	var all []string
 	for d, err := range Decode(data) {
 		if err != nil {
@@ -40,33 +40,32 @@ func utf16Of(text string, order binary.AppendByteOrder) []byte {
 	return out
 }
 
-// TestBorders: each document of a file is seen, however its author ends one.
-func TestBorders(t *testing.T) {
+// Every document is found, whichever markers separate them.
+func TestDocumentMarkers(t *testing.T) {
 	one, two := fmt.Sprintf(plain, "one"), fmt.Sprintf(plain, "two")
 	for name, text := range map[string]string{
-		"dashes":                one + "---\n" + two,
-		"an end without one":    one + "...\n" + two,
-		"an end and a start":    one + "...\n# note\n---\n" + two,
-		"a version":             "%YAML 1.2\n---\n" + one + "...\n%YAML 1.1\n---\n" + two,
-		"a version at last":     one + "---\n" + two + "...\n",
-		"carriage returns":      strings.ReplaceAll(one+"---\n"+two, "\n", "\r\n"),
-		"nothing but returns":   strings.ReplaceAll(one+"---\n"+two, "\n", "\r"),
-		"other line breaks":     strings.ReplaceAll(one+"---\n"+two, "\n", "\u2028"),
-		"text on the border":    one + "--- # two\n" + two,
-		"a mark":                "\ufeff" + one + "---\n" + two,
-		"JSON":                  `{"apiVersion":"v1","kind":"ConfigMap","metadata":{"name":"one"}}` + "\n---\n" + `{"apiVersion":"v1","kind":"ConfigMap","metadata":{"name":"two"}}`,
-		"JSON without a border": `{"apiVersion":"v1","kind":"ConfigMap","metadata":{"name":"one"}} {"apiVersion":"v1","kind":"ConfigMap","metadata":{"name":"two"}}`,
+		"dashes":                          one + "---\n" + two,
+		"end marker without start marker": one + "...\n" + two,
+		"end and start markers":           one + "...\n# note\n---\n" + two,
+		"YAML directive":                  "%YAML 1.2\n---\n" + one + "...\n%YAML 1.1\n---\n" + two,
+		"later YAML directive":            one + "---\n" + two + "...\n",
+		"carriage returns":                strings.ReplaceAll(one+"---\n"+two, "\n", "\r\n"),
+		"CR only":                         strings.ReplaceAll(one+"---\n"+two, "\n", "\r"),
+		"other line breaks":               strings.ReplaceAll(one+"---\n"+two, "\n", "\u2028"),
+		"text after a marker":             one + "--- # two\n" + two,
+		"byte order mark":                 "\ufeff" + one + "---\n" + two,
+		"JSON":                            `{"apiVersion":"v1","kind":"ConfigMap","metadata":{"name":"one"}}` + "\n---\n" + `{"apiVersion":"v1","kind":"ConfigMap","metadata":{"name":"two"}}`,
+		"JSON without a border":           `{"apiVersion":"v1","kind":"ConfigMap","metadata":{"name":"one"}} {"apiVersion":"v1","kind":"ConfigMap","metadata":{"name":"two"}}`,
 	} {
 		t.Run(name, func(t *testing.T) {
-			require.Regexp(t, `^one:\d+ two:\d+$`, described([]byte(text)))
-			require.Regexp(t, `^one:\d+ two:\d+$`, described(utf16Of(text, binary.LittleEndian)))
-			require.Regexp(t, `^one:\d+ two:\d+$`, described(utf16Of(text, binary.BigEndian)))
+			require.Regexp(t, `^one:\d+ two:\d+$`, summarize([]byte(text)))
+			require.Regexp(t, `^one:\d+ two:\d+$`, summarize(utf16Of(text, binary.LittleEndian)))
+			require.Regexp(t, `^one:\d+ two:\d+$`, summarize(utf16Of(text, binary.BigEndian)))
 		})
 	}
 }
 
-// TestMergeKeys: what an object says itself wins over what it takes from another,
-// wherever it stands, and only a key that is written twice is an error.
+// Explicit keys override merged ones in any position. Only a repeated explicit key is an error.
 func TestMergeKeys(t *testing.T) {
 	const text = `apiVersion: v1
 kind: Pod
@@ -89,10 +88,10 @@ spec:
 		got = append(got, c.Name+"="+c.Image+" "+c.Env[0].Value)
 	}
 	require.Equal(t, []string{"one=busybox a", "two=busybox a", "three=other a"}, got)
-	require.Contains(t, described([]byte(text+"    image: x\n    image: y\n")), "line 16: spec.containers[2].image: is set twice, first at line 15; take one away")
+	require.Contains(t, summarize([]byte(text+"    image: x\n    image: y\n")), "line 16: spec.containers[2].image: is set twice, first at line 15; remove one")
 }
 
-// TestScalars: words are read as kubectl reads them.
+// Scalars get the same types as in kubectl.
 func TestScalars(t *testing.T) {
 	documents, errs := decodeAll([]byte("apiVersion: v1\nkind: ConfigMap\nmetadata: {name: c}\nimmutable: yes\ndata: {8080: a, on: b, date: 2026-01-02, octal: '0o7', hex: !!str 0x10, smile: \"\\U0001F600\"}\n"))
 	require.Empty(t, errs)
@@ -105,8 +104,8 @@ func TestScalars(t *testing.T) {
 	require.Equal(t, `😀\ud83d\ude00/`, as[*corev1.ConfigMap](t, documents[0].Object).Data["smile"])
 }
 
-// TestAllAtOnce: whoever mends a file wants to know all of it, in its order.
-func TestAllAtOnce(t *testing.T) {
+// All errors are reported at once, in file order.
+func TestAllErrorsAreReported(t *testing.T) {
 	text := "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: c}\ndta: {}\ndata:\n  PORT: 8080\n  NAME: web\n  DEBUG: true\n  MORE: {a: b}\nbinaryData: {x: '%'}\n"
 	require.Equal(t, []string{
 		`cannot decode ConfigMap "c" at line 4: dta: unknown field; did you mean "data"?`,
@@ -114,10 +113,10 @@ func TestAllAtOnce(t *testing.T) {
 		`cannot decode ConfigMap "c" at line 8: data[DEBUG]: must be a string, got bool; put it in quotes`,
 		`cannot decode ConfigMap "c" at line 9: data[MORE]: must be a string, got object`,
 		`cannot decode ConfigMap "c" at line 10: binaryData[x]: must be base64; text goes into data`,
-	}, strings.Split(strings.ReplaceAll(described([]byte(text)), " cannot", "\ncannot"), "\n"))
+	}, strings.Split(strings.ReplaceAll(summarize([]byte(text)), " cannot", "\ncannot"), "\n"))
 }
 
-// TestSecretsStaySecret: no error shows a value of a Secret, however broken it is.
+// No error quotes a value of a Secret.
 func TestSecretsStaySecret(t *testing.T) {
 	const head = "apiVersion: v1\nkind: Secret\nmetadata: {name: s}\n"
 	for text, want := range map[string]string{
@@ -130,20 +129,20 @@ func TestSecretsStaySecret(t *testing.T) {
 		head + "stringData:\n  password: *Hunter2":                                  `at line 5: a value that begins with * refers to an anchor`,
 		head + "stringData:\n  password: %Hunter2!":                                 "found character that cannot start any token",
 		head + "stringData:\n  password: 'Hunter2!\n":                               "found unexpected end of stream",
-		head + "stringData:\n  password: !!int Hunter2!\n":                          "the value is not what its tag !!int says",
-		head + "stringData:\n  password: !!float Hunter2!":                          "the value is not what its tag !!float says",
+		head + "stringData:\n  password: !!int Hunter2!\n":                          "the value does not match its tag !!int",
+		head + "stringData:\n  password: !!float Hunter2!":                          "the value does not match its tag !!float",
 		head + "stringData:\n  password: a: Hunter2!":                               "mapping values are not allowed in this context",
 		head + "metadata: {creationTimestamp: Hunter2!}":                            "metadata: is set twice",
 		strings.Replace(head, "name: s", "name: s, creationTimestamp: Hunter2!", 1): "must be a time",
 	} {
-		got := described([]byte(text))
+		got := summarize([]byte(text))
 		require.Contains(t, got, want)
 		require.NotContains(t, got, "unter2")
 		require.NotContains(t, got, "702702")
 	}
 }
 
-// TestReferencesAreBounded: a few lines that refer to each other cannot fill the memory.
+// Nested aliases cannot exhaust memory.
 func TestReferencesAreBounded(t *testing.T) {
 	laughs := func(line string) string {
 		var b strings.Builder
@@ -154,16 +153,15 @@ func TestReferencesAreBounded(t *testing.T) {
 		return b.String()
 	}
 	const tooLarge = "with its aliases (*) expanded, the file is larger than 10 MiB"
-	require.Contains(t, described([]byte(laughs("NEXT: &NEXT [*LAST, *LAST, *LAST]\n"))), tooLarge)
-	require.Contains(t, described([]byte(laughs("NEXT: &NEXT {<<: [*LAST, *LAST, *LAST]}\n"))), tooLarge)
-	const nested = "the fields are nested more than 100 deep, or a reference (*) is part of what it refers to"
-	require.Contains(t, described([]byte("apiVersion: v1\nkind: Pod\na: &a [*a]\n")), tooLarge)
-	require.Contains(t, described([]byte("apiVersion: v1\nkind: Pod\na: &a {<<: *a}\n")), tooLarge)
-	require.Contains(t, described([]byte("apiVersion: v1\nkind: Pod\na: "+strings.Repeat("[", 9000)+strings.Repeat("]", 9000))), nested)
+	require.Contains(t, summarize([]byte(laughs("NEXT: &NEXT [*LAST, *LAST, *LAST]\n"))), tooLarge)
+	require.Contains(t, summarize([]byte(laughs("NEXT: &NEXT {<<: [*LAST, *LAST, *LAST]}\n"))), tooLarge)
+	const nested = "the fields are nested more than 100 deep, or an alias (*) refers to itself"
+	require.Contains(t, summarize([]byte("apiVersion: v1\nkind: Pod\na: &a [*a]\n")), tooLarge)
+	require.Contains(t, summarize([]byte("apiVersion: v1\nkind: Pod\na: &a {<<: *a}\n")), tooLarge)
+	require.Contains(t, summarize([]byte("apiVersion: v1\nkind: Pod\na: "+strings.Repeat("[", 9000)+strings.Repeat("]", 9000))), nested)
 }
 
-// readDocuments counts the documents that a YAML reader finds in a stream up to the
-// first that is broken, which counts as well. Such that say nothing do not.
+// readDocuments counts the non-empty documents of a stream, up to and including the first invalid one.
 func readDocuments(data []byte) int {
 	decoder := yaml3.NewDecoder(bytes.NewReader(data))
 	for n := 0; ; {
@@ -180,8 +178,7 @@ func readDocuments(data []byte) int {
 	}
 }
 
-// Whatever the bytes: objects and errors are at least as many as a YAML reader finds
-// documents, since a pod that is missing without a word is a pod that ends.
+// Every document yields an object or an error. Dropping one silently would terminate its pod.
 func FuzzDocuments(f *testing.F) {
 	one := fmt.Sprintf(plain, "one")
 	f.Add([]byte(one + "---\n" + one))

@@ -24,13 +24,13 @@ import (
 
 // Default returns a copy of the pod with the defaults of the API server.
 func Default(p *corev1.Pod) *corev1.Pod {
-	out := copyOf(p)
+	out := copyWithNamespace(p)
 	corev1api.SetObjectDefaults_Pod(out)
 	return out
 }
 
-// Validate applies the rules of the API server for a new pod to a defaulted
-// pod. The node itself makes up no names, so generateName is not enough.
+// Validate applies the API server's creation rules to a defaulted pod. It requires a name, because nodelet does not
+// implement generateName.
 func Validate(p *corev1.Pod) field.ErrorList {
 	allowPrivileged()
 	var internal core.Pod
@@ -41,20 +41,19 @@ func Validate(p *corev1.Pod) field.ErrorList {
 	var errs field.ErrorList
 	if p.Name == "" {
 		errs = append(errs, field.Required(field.NewPath("metadata", "name"), "give it a name; generateName works only through an API server"))
-		internal.Name = "none" // once is enough
+		internal.Name = "none" // avoid a second error for the name
 	}
 	options := podapi.GetValidationOptionsFromPodSpecAndMeta(&internal.Spec, nil, &internal.ObjectMeta, nil)
 	options.ResourceIsPod = true
-	return slices.Concat(errs, validateCreate(&internal, options), validateMeant(p), validateAnnotations(p))
+	return slices.Concat(errs, validateCreate(&internal, options), validateRunnable(p), validateAnnotations(p))
 }
 
 // allowPrivileged must precede all upstream validation: the policy is a global that its first reader
 // fixes for the life of the process, by default to "disallowed".
 func allowPrivileged() { capabilities.Setup(true, 0) }
 
-// validateCreate lets a new pod have ephemeral containers, which the API server
-// takes only through a subresource of a pod that exists: in a manifest there is
-// no other place for them.
+// validateCreate allows ephemeral containers in a new pod. The API server accepts them only through a subresource,
+// which manifests cannot use.
 func validateCreate(p *core.Pod, options validation.PodValidationOptions) field.ErrorList {
 	if len(p.Spec.EphemeralContainers) == 0 {
 		return validation.ValidatePodCreate(p, options)
@@ -67,7 +66,7 @@ func validateCreate(p *core.Pod, options validation.PodValidationOptions) field.
 	for _, e := range errs {
 		seen[e.Error()] = true
 	}
-	// The second check repeats what is wrong with the rest of the pod.
+	// Update validation repeats the errors in the rest of the pod.
 	for _, e := range validation.ValidatePodEphemeralContainersUpdate(after, before, options) {
 		if !seen[e.Error()] {
 			errs = append(errs, e)
@@ -76,8 +75,8 @@ func validateCreate(p *core.Pod, options validation.PodValidationOptions) field.
 	return errs
 }
 
-// copyOf returns a copy that has a namespace.
-func copyOf[T interface {
+// copyWithNamespace returns a deep copy with the namespace defaulted.
+func copyWithNamespace[T interface {
 	metav1.Object
 	DeepCopy() T
 }](o T) T {
@@ -93,11 +92,11 @@ func copyOf[T interface {
 func DefaultObject(object runtime.Object) runtime.Object {
 	switch o := object.(type) {
 	case *corev1.ConfigMap:
-		out := copyOf(o)
+		out := copyWithNamespace(o)
 		corev1api.SetObjectDefaults_ConfigMap(out)
 		return out
 	case *corev1.Secret:
-		out := copyOf(o)
+		out := copyWithNamespace(o)
 		for key, value := range out.StringData {
 			if out.Data == nil {
 				out.Data = map[string][]byte{}
@@ -108,7 +107,7 @@ func DefaultObject(object runtime.Object) runtime.Object {
 		corev1api.SetObjectDefaults_Secret(out)
 		return out
 	case *corev1.PersistentVolumeClaim:
-		out := copyOf(o)
+		out := copyWithNamespace(o)
 		corev1api.SetObjectDefaults_PersistentVolumeClaim(out)
 		if out.Spec.StorageClassName == nil {
 			out.Spec.StorageClassName = new(ClaimClass)
@@ -141,18 +140,18 @@ func DefaultObject(object runtime.Object) runtime.Object {
 func ValidateObject(object runtime.Object) field.ErrorList {
 	switch o := object.(type) {
 	case *corev1.ConfigMap:
-		return judge(o, corev1api.Convert_v1_ConfigMap_To_core_ConfigMap, validation.ValidateConfigMap)
+		return validateAs(o, corev1api.Convert_v1_ConfigMap_To_core_ConfigMap, validation.ValidateConfigMap)
 	case *corev1.Secret:
-		return judge(o, corev1api.Convert_v1_Secret_To_core_Secret, validation.ValidateSecret)
+		return validateAs(o, corev1api.Convert_v1_Secret_To_core_Secret, validation.ValidateSecret)
 	case *corev1.PersistentVolumeClaim:
-		errs := judge(o, corev1api.Convert_v1_PersistentVolumeClaim_To_core_PersistentVolumeClaim, validateClaim)
+		errs := validateAs(o, corev1api.Convert_v1_PersistentVolumeClaim_To_core_PersistentVolumeClaim, validateClaim)
 		return append(errs, unsupported(reflect.ValueOf(o))...)
 	case *corev1.PersistentVolume:
 		return validateVolume(o)
 	case *schedulingv1.PriorityClass:
-		return judge(o, schedulingapi.Convert_v1_PriorityClass_To_scheduling_PriorityClass, schedulingvalidation.ValidatePriorityClass)
+		return validateAs(o, schedulingapi.Convert_v1_PriorityClass_To_scheduling_PriorityClass, schedulingvalidation.ValidatePriorityClass)
 	case *corev1.Namespace:
-		return judge(o, corev1api.Convert_v1_Namespace_To_core_Namespace, validation.ValidateNamespace)
+		return validateAs(o, corev1api.Convert_v1_Namespace_To_core_Namespace, validation.ValidateNamespace)
 	case *corev1.Service:
 		return validateService(o)
 	case *corev1.Endpoints:
@@ -180,8 +179,8 @@ func validateClaim(c *core.PersistentVolumeClaim) field.ErrorList {
 	return validation.ValidatePersistentVolumeClaim(c, validation.ValidationOptionsForPersistentVolumeClaim(c, nil))
 }
 
-// judge validates an object in the form that the API server has of it inside.
-func judge[T interface{ DeepCopy() T }, Internal any](
+// validateAs converts an object to its internal API type and validates it.
+func validateAs[T interface{ DeepCopy() T }, Internal any](
 	o T, convert func(T, *Internal, conversion.Scope) error, validate func(*Internal) field.ErrorList,
 ) field.ErrorList {
 	allowPrivileged()

@@ -13,7 +13,7 @@ import (
 
 // validateVolume applies the API server's rules and the support table to a defaulted PersistentVolume.
 func validateVolume(v *corev1.PersistentVolume) field.ErrorList {
-	errs := judge(v, corev1api.Convert_v1_PersistentVolume_To_core_PersistentVolume, func(v *core.PersistentVolume) field.ErrorList {
+	errs := validateAs(v, corev1api.Convert_v1_PersistentVolume_To_core_PersistentVolume, func(v *core.PersistentVolume) field.ErrorList {
 		if v.Spec.StorageClassName == ClaimClass {
 			v.Spec.StorageClassName = "" // upstream refuses the slash
 		}
@@ -36,30 +36,30 @@ func validateVolume(v *corev1.PersistentVolume) field.ErrorList {
 // volumeTable is the part of the support table about PersistentVolumes.
 func volumeTable() map[string]rules {
 	spec := merge(
-		honours("capacity", "hostPath", "local", "nfs", "accessModes", "claimRef", "storageClassName", "nodeAffinity"),
-		refuses("classes of attributes", "volumeAttributesClassName"),
+		supports("capacity", "hostPath", "local", "nfs", "accessModes", "claimRef", "storageClassName", "nodeAffinity"),
+		rejects("VolumeAttributesClasses", "volumeAttributesClassName"),
 		rules{
 			"mountOptions": {
-				support: pointless, reason: "mount the file system with these options on the machine", warns: always,
-				accepts: acceptance{"those of an nfs volume", func(spec, _ reflect.Value) bool { return !spec.FieldByName("NFS").IsNil() }},
+				support: fieldIgnored, reason: "mount the file system with these options on the machine", warns: always,
+				accepts: valueFilter{"those of an nfs volume", func(spec, _ reflect.Value) bool { return !spec.FieldByName("NFS").IsNil() }},
 			},
-			"volumeMode": {support: refused, reason: "block volumes", accepts: only(string(corev1.PersistentVolumeFilesystem))},
+			"volumeMode": {support: fieldRejected, reason: "block volumes", accepts: only(string(corev1.PersistentVolumeFilesystem))},
 			"persistentVolumeReclaimPolicy": {
-				support: pointless, reason: "the data of a volume is always retained", accepts: only(string(corev1.PersistentVolumeReclaimRetain)),
+				support: fieldIgnored, reason: "the data of a volume is always retained", accepts: only(string(corev1.PersistentVolumeReclaimRetain)),
 			},
 		},
 	)
 	for _, name := range jsonNames(reflect.TypeFor[corev1.PersistentVolumeSource]()) {
 		if _, supported := spec[name]; !supported {
-			spec[name] = rule{support: refused, reason: name + " volumes; mount the storage on the machine and use hostPath or local"}
+			spec[name] = rule{support: fieldRejected, reason: name + " volumes; mount the storage on the machine and use hostPath or local"}
 		}
 	}
 	return map[string]rules{
-		"PersistentVolume":     merge(honours("apiVersion", "kind", "metadata", "spec"), quiet("the node reports it", "status")),
+		"PersistentVolume":     merge(supports("apiVersion", "kind", "metadata", "spec"), ignoresSilently("the node reports it", "status")),
 		"PersistentVolumeSpec": spec,
-		"LocalVolumeSource":    merge(honours("path"), ignores("the path must be a directory; devices are not formatted or mounted", "fsType")),
-		"VolumeNodeAffinity":   honours("required"),
-		"ObjectReference": merge(honours("namespace", "name"),
-			quiet("a claim is identified by namespace and name", "apiVersion", "kind", "uid", "resourceVersion", "fieldPath")),
+		"LocalVolumeSource":    merge(supports("path"), ignores("the path must be a directory; devices are not formatted or mounted", "fsType")),
+		"VolumeNodeAffinity":   supports("required"),
+		"ObjectReference": merge(supports("namespace", "name"),
+			ignoresSilently("a claim is identified by namespace and name", "apiVersion", "kind", "uid", "resourceVersion", "fieldPath")),
 	}
 }

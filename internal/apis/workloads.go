@@ -23,28 +23,27 @@ import (
 	"k8s.io/kubernetes/pkg/apis/core/validation"
 )
 
-// workloadKinds are those from which pods are made.
+// workloadKinds returns the kinds that have a pod template.
 func workloadKinds() []kind {
 	apps, batch := []string{appsv1.SchemeGroupVersion.String()}, []string{batchv1.SchemeGroupVersion.String()}
 	return []kind{
-		{name: "Deployment", others: []string{"deployments", "deploy"}, versions: apps, object: &appsv1.Deployment{}, template: "spec.template"},
-		{name: "ReplicaSet", others: []string{"replicasets", "rs"}, versions: apps, object: &appsv1.ReplicaSet{}, template: "spec.template"},
-		{name: "StatefulSet", others: []string{"statefulsets", "sts"}, versions: apps, object: &appsv1.StatefulSet{}, template: "spec.template"},
-		{name: "DaemonSet", others: []string{"daemonsets", "ds"}, versions: apps, object: &appsv1.DaemonSet{}, template: "spec.template"},
-		{name: "Job", others: []string{"jobs"}, versions: batch, object: &batchv1.Job{}, template: "spec.template"},
+		{name: "Deployment", aliases: []string{"deployments", "deploy"}, versions: apps, object: &appsv1.Deployment{}, template: "spec.template"},
+		{name: "ReplicaSet", aliases: []string{"replicasets", "rs"}, versions: apps, object: &appsv1.ReplicaSet{}, template: "spec.template"},
+		{name: "StatefulSet", aliases: []string{"statefulsets", "sts"}, versions: apps, object: &appsv1.StatefulSet{}, template: "spec.template"},
+		{name: "DaemonSet", aliases: []string{"daemonsets", "ds"}, versions: apps, object: &appsv1.DaemonSet{}, template: "spec.template"},
+		{name: "Job", aliases: []string{"jobs"}, versions: batch, object: &batchv1.Job{}, template: "spec.template"},
 		{
-			name: "CronJob", others: []string{"cronjobs", "cj"}, versions: batch, object: &batchv1.CronJob{},
+			name: "CronJob", aliases: []string{"cronjobs", "cj"}, versions: batch, object: &batchv1.CronJob{},
 			template: "spec.jobTemplate.spec.template",
 		},
 		{
-			name: "ReplicationController", others: []string{"replicationcontrollers", "rc"}, versions: []string{"v1"},
+			name: "ReplicationController", aliases: []string{"replicationcontrollers", "rc"}, versions: []string{"v1"},
 			object: &corev1.ReplicationController{}, template: "spec.template",
 		},
 	}
 }
 
-// WorkloadKind returns the kind of workload that a name stands for, as kubectl takes it, such as
-// Deployment for deploy; empty for none.
+// WorkloadKind resolves a kubectl name such as deploy to a workload kind, or returns "".
 func WorkloadKind(name string) string {
 	if k := findKind(name); k.template != "" {
 		return k.name
@@ -52,7 +51,7 @@ func WorkloadKind(name string) string {
 	return ""
 }
 
-// TemplateOf returns the template of the pods of a workload; nil for another object.
+// TemplateOf returns a workload's pod template, or nil for other objects.
 func TemplateOf(object runtime.Object) *corev1.PodTemplateSpec {
 	switch o := object.(type) {
 	case *appsv1.Deployment:
@@ -76,11 +75,10 @@ func TemplateOf(object runtime.Object) *corev1.PodTemplateSpec {
 	return nil
 }
 
-// DefaultWorkload returns a copy of a workload with the defaults of the API server. Its template
-// stays as its author wrote it, as pods do: a default that follows from an image is no change of
-// its own.
+// DefaultWorkload returns a defaulted copy of a workload. Its template is not defaulted, so that a pull policy derived
+// from the image tag does not count as a separate change.
 func DefaultWorkload[T runtime.Object](object T) T {
-	out, ok := defaultWhole(object).(T)
+	out, ok := defaultWithTemplate(object).(T)
 	if !ok {
 		panic("a copy has another type")
 	}
@@ -88,8 +86,8 @@ func DefaultWorkload[T runtime.Object](object T) T {
 	return out
 }
 
-// defaultWhole is DefaultWorkload with the template.
-func defaultWhole(object runtime.Object) runtime.Object {
+// defaultWithTemplate returns a copy in which the template is defaulted too.
+func defaultWithTemplate(object runtime.Object) runtime.Object {
 	whole := object.DeepCopyObject()
 	if o, ok := whole.(metav1.Object); ok && o.GetNamespace() == "" {
 		o.SetNamespace(corev1.NamespaceDefault)
@@ -109,7 +107,7 @@ func defaultWhole(object runtime.Object) runtime.Object {
 		batchapi.SetObjectDefaults_Job(o)
 	case *batchv1.CronJob:
 		batchapi.SetObjectDefaults_CronJob(o)
-		job := &batchv1.Job{Spec: o.Spec.JobTemplate.Spec} // which an API server gives its defaults when it is made
+		job := &batchv1.Job{Spec: o.Spec.JobTemplate.Spec} // an API server would default each Job on creation
 		batchapi.SetObjectDefaults_Job(job)
 		o.Spec.JobTemplate.Spec = job.Spec
 	}
@@ -120,19 +118,19 @@ func defaultWhole(object runtime.Object) runtime.Object {
 // for pods.
 func validateWorkload(object runtime.Object) field.ErrorList {
 	var errs field.ErrorList
-	switch o := defaultWhole(object).(type) {
+	switch o := defaultWithTemplate(object).(type) {
 	case *appsv1.Deployment:
-		errs = judge(o, appsapi.Convert_v1_Deployment_To_apps_Deployment, func(d *apps.Deployment) field.ErrorList {
+		errs = validateAs(o, appsapi.Convert_v1_Deployment_To_apps_Deployment, func(d *apps.Deployment) field.ErrorList {
 			return appsvalidation.ValidateDeployment(d, podapi.GetValidationOptionsFromPodTemplate(&d.Spec.Template, nil))
 		})
 	case *appsv1.ReplicaSet:
-		errs = judge(o, appsapi.Convert_v1_ReplicaSet_To_apps_ReplicaSet, func(s *apps.ReplicaSet) field.ErrorList {
+		errs = validateAs(o, appsapi.Convert_v1_ReplicaSet_To_apps_ReplicaSet, func(s *apps.ReplicaSet) field.ErrorList {
 			return appsvalidation.ValidateReplicaSet(s, podapi.GetValidationOptionsFromPodTemplate(&s.Spec.Template, nil))
 		})
 	case *corev1.ReplicationController:
-		errs = judge(o, corev1api.Convert_v1_ReplicationController_To_core_ReplicationController, validateReplicationController)
+		errs = validateAs(o, corev1api.Convert_v1_ReplicationController_To_core_ReplicationController, validateReplicationController)
 	case *appsv1.StatefulSet:
-		errs = judge(o, appsapi.Convert_v1_StatefulSet_To_apps_StatefulSet, func(s *apps.StatefulSet) field.ErrorList {
+		errs = validateAs(o, appsapi.Convert_v1_StatefulSet_To_apps_StatefulSet, func(s *apps.StatefulSet) field.ErrorList {
 			for i := range s.Spec.VolumeClaimTemplates {
 				dropClaimClass(&s.Spec.VolumeClaimTemplates[i])
 			}
@@ -141,24 +139,24 @@ func validateWorkload(object runtime.Object) field.ErrorList {
 		})
 		errs = append(errs, validateClaimTemplateNames(o)...)
 	case *appsv1.DaemonSet:
-		errs = judge(o, appsapi.Convert_v1_DaemonSet_To_apps_DaemonSet, func(s *apps.DaemonSet) field.ErrorList {
+		errs = validateAs(o, appsapi.Convert_v1_DaemonSet_To_apps_DaemonSet, func(s *apps.DaemonSet) field.ErrorList {
 			return appsvalidation.ValidateDaemonSet(s, podapi.GetValidationOptionsFromPodTemplate(&s.Spec.Template, nil))
 		})
 	case *batchv1.Job:
-		errs = judge(o, batchapi.Convert_v1_Job_To_batch_Job, func(j *batch.Job) field.ErrorList {
-			j.Spec.Selector, j.Spec.ManualSelector = nil, nil // one from a cluster has that of its own there
+		errs = validateAs(o, batchapi.Convert_v1_Job_To_batch_Job, func(j *batch.Job) field.ErrorList {
+			j.Spec.Selector, j.Spec.ManualSelector = nil, nil // a Job exported from a cluster has a generated selector
 			return batchvalidation.ValidateJobTemplateSpec(&batch.JobTemplateSpec{Spec: j.Spec}, nil, nil,
 				podapi.GetValidationOptionsFromPodTemplate(&j.Spec.Template, nil))
 		})
 		errs = append(errs, validateJobMetadata(o)...)
 	case *batchv1.CronJob:
-		errs = judge(o, batchapi.Convert_v1_CronJob_To_batch_CronJob, func(j *batch.CronJob) field.ErrorList {
+		errs = validateAs(o, batchapi.Convert_v1_CronJob_To_batch_CronJob, func(j *batch.CronJob) field.ErrorList {
 			return batchvalidation.ValidateCronJobCreate(j, podapi.GetValidationOptionsFromPodTemplate(&j.Spec.JobTemplate.Spec.Template, nil))
 		})
 	}
 	template, path := TemplateOf(object), kindNamed(KindOf(object)).template
 	p := &corev1.Pod{ObjectMeta: template.ObjectMeta, Spec: template.Spec}
-	for _, e := range append(validateMeant(p), validateAnnotations(p)...) {
+	for _, e := range append(validateRunnable(p), validateAnnotations(p)...) {
 		e.Field = path + "." + e.Field
 		errs = append(errs, e)
 	}
@@ -195,8 +193,8 @@ func validateClaimTemplateNames(s *appsv1.StatefulSet) field.ErrorList {
 
 // workloadTable is the part of the support table about workloads.
 func workloadTable() map[string]rules {
-	history := quiet("to revert, apply the previous manifest", "revisionHistoryLimit")
-	replicaSet := merge(honours("replicas", "selector", "minReadySeconds"), differs("a change updates the pods one by one", "template"))
+	history := ignoresSilently("to revert, apply the previous manifest", "revisionHistoryLimit")
+	replicaSet := merge(supports("replicas", "selector", "minReadySeconds"), differs("a change updates the pods one by one", "template"))
 	return map[string]rules{
 		"Deployment":      workloadRules(),
 		"ReplicaSet":      workloadRules(),
@@ -204,66 +202,66 @@ func workloadTable() map[string]rules {
 		"DaemonSet":       workloadRules(),
 		"Job":             workloadRules(),
 		"CronJob":         workloadRules(),
-		"PodTemplateSpec": honours("metadata", "spec"),
-		"DeploymentSpec": merge(honours("selector", "template", "strategy", "minReadySeconds"), history,
+		"PodTemplateSpec": supports("metadata", "spec"),
+		"DeploymentSpec": merge(supports("selector", "template", "strategy", "minReadySeconds"), history,
 			differs("a stuck rollout grows or keeps the old pods", "replicas"),
 			differs("starts its pods even if created paused", "paused"),
 			differs("rolls back if the surge was skipped", "progressDeadlineSeconds")),
-		"DeploymentStrategy": honours("type", "rollingUpdate"),
-		"RollingUpdateDeployment": merge(honours("maxUnavailable"),
+		"DeploymentStrategy": supports("type", "rollingUpdate"),
+		"RollingUpdateDeployment": merge(supports("maxUnavailable"),
 			differs("one temporary pod, then updates in place; surges only if maxUnavailable is 0; "+
 				"skips a surge that is unsafe or too big", "maxSurge")),
 		"ReplicationController":     workloadRules(),
 		"ReplicationControllerSpec": replicaSet,
 		"ReplicaSetSpec":            replicaSet,
 		"StatefulSetSpec": merge(history,
-			honours("replicas", "selector", "template", "volumeClaimTemplates", "serviceName", "minReadySeconds", "ordinals"),
+			supports("replicas", "selector", "template", "volumeClaimTemplates", "serviceName", "minReadySeconds", "ordinals"),
 			differs("can be changed", "podManagementPolicy"),
 			differs("a revert replaces failing pods at once; a deleted pod avoids a stuck revision", "updateStrategy"),
 			rules{"persistentVolumeClaimRetentionPolicy": {
-				support: pointless, reason: "claims are always retained; only `nodelet claims delete` deletes their data",
+				support: fieldIgnored, reason: "claims are always retained; only `nodelet claims delete` deletes their data",
 				accepts: retained(),
 			}}),
-		"StatefulSetUpdateStrategy":        honours("type", "rollingUpdate"),
-		"RollingUpdateStatefulSetStrategy": merge(honours("partition"), differs("starts the pods of a batch together", "maxUnavailable")),
-		"StatefulSetOrdinals":              honours("start"),
-		"DaemonSetSpec":                    merge(honours("selector", "template", "updateStrategy", "minReadySeconds"), history),
-		"DaemonSetUpdateStrategy":          honours("type", "rollingUpdate"),
-		"RollingUpdateDaemonSet": merge(honours("maxUnavailable"),
+		"StatefulSetUpdateStrategy":        supports("type", "rollingUpdate"),
+		"RollingUpdateStatefulSetStrategy": merge(supports("partition"), differs("starts the pods of a batch together", "maxUnavailable")),
+		"StatefulSetOrdinals":              supports("start"),
+		"DaemonSetSpec":                    merge(supports("selector", "template", "updateStrategy", "minReadySeconds"), history),
+		"DaemonSetUpdateStrategy":          supports("type", "rollingUpdate"),
+		"RollingUpdateDaemonSet": merge(supports("maxUnavailable"),
 			differs("one temporary pod, then updates in place; skips a surge that is unsafe or too big", "maxSurge")),
-		"JobSpec": merge(honours("parallelism", "completions", "completionMode", "suspend", "podReplacementPolicy"),
+		"JobSpec": merge(supports("parallelism", "completions", "completionMode", "suspend", "podReplacementPolicy"),
 			differs("a change runs the Job again", "template"),
 			differs("failure stops pods and keeps their logs; a deleted pod is replaced, not counted", "backoffLimit"),
 			differs("failure stops pods and keeps their logs", "activeDeadlineSeconds"),
 			differs("deletes the pods and keeps the result", "ttlSecondsAfterFinished"),
-			quiet("pods are found by the Job that made them", "selector", "manualSelector"),
-			refuses("policies for the failures of a Job", "podFailurePolicy", "backoffLimitPerIndex", "maxFailedIndexes"),
-			refuses("policies for the success of a Job", "successPolicy"),
-			refuses("Jobs of other controllers", "managedBy"), refuses("scheduling groups", "scheduling")),
-		"CronJobSpec": honours("schedule", "timeZone", "startingDeadlineSeconds", "concurrencyPolicy", "suspend", "jobTemplate",
+			ignoresSilently("pods are tracked by owner, not by label", "selector", "manualSelector"),
+			rejects("Job failure policies", "podFailurePolicy", "backoffLimitPerIndex", "maxFailedIndexes"),
+			rejects("Job success policies", "successPolicy"),
+			rejects("Jobs of other controllers", "managedBy"), rejects("scheduling groups", "scheduling")),
+		"CronJobSpec": supports("schedule", "timeZone", "startingDeadlineSeconds", "concurrencyPolicy", "suspend", "jobTemplate",
 			"successfulJobsHistoryLimit", "failedJobsHistoryLimit"),
-		"JobTemplateSpec": honours("metadata", "spec"),
+		"JobTemplateSpec": supports("metadata", "spec"),
 	}
 }
 
 func workloadRules() rules {
-	return merge(honours("apiVersion", "kind", "metadata", "spec"), quiet("the node reports it", "status"))
+	return merge(supports("apiVersion", "kind", "metadata", "spec"), ignoresSilently("the node reports it", "status"))
 }
 
-// differs is honours for a field that works differently in a cluster. The workloads guide lists the same text.
+// differs marks a supported field that works differently in a cluster. The workloads guide lists the same text.
 func differs(how, name string) rules {
-	return rules{name: {support: honoured, reason: "unlike Kubernetes: " + how}}
+	return rules{name: {support: fieldSupported, reason: "unlike Kubernetes: " + how}}
 }
 
-// quiet is ignores for fields that every manifest from a cluster has: nobody is told of them.
-func quiet(reason string, names ...string) rules {
-	r := rule{support: pointless, reason: reason, accepts: acceptance{"any value", always}}
+// ignoresSilently ignores fields without a message, because every manifest exported from a cluster has them.
+func ignoresSilently(reason string, names ...string) rules {
+	r := rule{support: fieldIgnored, reason: reason, accepts: valueFilter{"any value", always}}
 	return each(r, names)
 }
 
-// retained accepts claims that stay.
-func retained() acceptance {
-	return acceptance{"Retain", func(_, v reflect.Value) bool {
+// retained accepts a policy that never deletes claims.
+func retained() valueFilter {
+	return valueFilter{"Retain", func(_, v reflect.Value) bool {
 		p, ok := reflect.TypeAssert[*appsv1.StatefulSetPersistentVolumeClaimRetentionPolicy](v)
 		stays := func(t appsv1.PersistentVolumeClaimRetentionPolicyType) bool {
 			return t == "" || t == appsv1.RetainPersistentVolumeClaimRetentionPolicyType

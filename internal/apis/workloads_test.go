@@ -8,7 +8,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 )
 
-// TestDefaultCronJob: its Jobs have their defaults, and the template of their pods is as written.
+// The Job spec is defaulted, but its pod template is not.
 func TestDefaultCronJob(t *testing.T) {
 	o := &batchv1.CronJob{Spec: batchv1.CronJobSpec{Schedule: "0 3 * * *"}}
 	o.Spec.JobTemplate.Spec.Template.Spec.Containers = []corev1.Container{{Name: "main", Image: "app:1"}}
@@ -17,5 +17,5 @@ func TestDefaultCronJob(t *testing.T) {
 	require.EqualValues(t, 6, *out.JobTemplate.Spec.BackoffLimit)
 	require.EqualValues(t, 1, *out.JobTemplate.Spec.Completions)
 	require.Equal(t, o.Spec.JobTemplate.Spec.Template, out.JobTemplate.Spec.Template)
-	require.Nil(t, o.Spec.JobTemplate.Spec.BackoffLimit, "the one that was given stays as it was")
+	require.Nil(t, o.Spec.JobTemplate.Spec.BackoffLimit, "the input must not be modified")
 }

@@ -11,36 +11,36 @@ import (
 	"k8s.io/apimachinery/pkg/api/resource"
 )
 
-// The drivers of control groups.
+// Values of cgroupDriver.
 const (
 	CgroupDriverFS      = "cgroupfs"
 	CgroupDriverSystemd = "systemd"
 )
 
-// What containers may use of the swap.
+// Values of memorySwap.swapBehavior.
 const (
 	SwapNone    = "NoSwap"
 	SwapLimited = "LimitedSwap"
 )
 
-// What the kernel keeps of the memory for those who asked for it.
+// Values of memoryReservationPolicy.
 const (
 	ReservationNone   = "None"
 	ReservationTiered = "TieredReservation"
 )
 
-// MemorySwap is about the swap of the machine.
+// MemorySwap configures swap for containers.
 type MemorySwap struct {
 	// SwapBehavior is NoSwap (the default) or LimitedSwap, which gives non-critical Burstable pods swap in
 	// proportion to their memory request.
 	SwapBehavior string `json:"swapBehavior,omitempty"`
 }
 
-func (c *Configuration) checkCgroups(l *faultList) {
+func (c *Configuration) checkCgroups(l *errorList) {
 	root := c.CgroupRoot
 	l.check(root == "" || (strings.HasPrefix(root, "/") && strings.Trim(root, "/") != "" && !strings.Contains(root, "..") &&
 		!strings.Contains(root, "//")),
-		"cgroupRoot", "%q is not the path of a control group below the top, such as /nodelet", root)
+		"cgroupRoot", "%q is not an absolute cgroup path below the root, such as /nodelet", root)
 	driver := c.CgroupDriver
 	l.check(driver == "" || driver == CgroupDriverFS || driver == CgroupDriverSystemd, "cgroupDriver", "%q is neither %s nor %s",
 		driver, CgroupDriverFS, CgroupDriverSystemd)
@@ -51,26 +51,26 @@ func (c *Configuration) checkCgroups(l *faultList) {
 	l.check(swap == "" || swap == SwapNone || swap == SwapLimited, "memorySwap.swapBehavior", "%q is neither %s nor %s",
 		swap, SwapNone, SwapLimited)
 	factor := c.MemoryThrottlingFactor
-	l.check(factor == nil || *factor > 0 && *factor <= 1, "memoryThrottlingFactor", "it is not more than 0 and at most 1")
+	l.check(factor == nil || *factor > 0 && *factor <= 1, "memoryThrottlingFactor", "must be greater than 0 and at most 1")
 	reservation := c.MemoryReservationPolicy
 	l.check(reservation == "" || reservation == ReservationNone || reservation == ReservationTiered, "memoryReservationPolicy",
 		"%q is neither %s nor %s", reservation, ReservationNone, ReservationTiered)
 	l.check(c.PodPidsLimit == -1 || c.PodPidsLimit > 0, "podPidsLimit", "%d is neither -1 nor more than zero", c.PodPidsLimit)
 }
 
-// enforcePods and enforceNothing are what can be enforced of the allocatable.
+// Values of enforceNodeAllocatable.
 const (
 	enforcePods    = "pods"
 	enforceNothing = "none"
 )
 
-// Reserved returns what pods do not get.
+// Reserved returns kubeReserved and systemReserved.
 func (c *Configuration) Reserved() []corev1.ResourceList {
-	return []corev1.ResourceList{amounts(c.KubeReserved), amounts(c.SystemReserved)}
+	return []corev1.ResourceList{parseQuantities(c.KubeReserved), parseQuantities(c.SystemReserved)}
 }
 
-// amounts reads quantities; Validate lets nothing else through.
-func amounts(texts map[string]string) corev1.ResourceList {
+// parseQuantities parses quantities. It skips invalid ones, which Validate rejects.
+func parseQuantities(texts map[string]string) corev1.ResourceList {
 	list := corev1.ResourceList{}
 	for name, text := range texts {
 		if q, err := resource.ParseQuantity(text); err == nil {
@@ -80,12 +80,12 @@ func amounts(texts map[string]string) corev1.ResourceList {
 	return list
 }
 
-// EnforcesPods reports whether all pods together are limited.
+// EnforcesPods reports whether node allocatable is enforced on the parent cgroup of all pods.
 func (c *Configuration) EnforcesPods() bool {
 	return slices.Contains(c.EnforceNodeAllocatable, enforcePods)
 }
 
-func (c *Configuration) checkNode(l *faultList) {
+func (c *Configuration) checkNode(l *errorList) {
 	for _, of := range []struct {
 		field    string
 		reserved map[string]string
@@ -93,14 +93,14 @@ func (c *Configuration) checkNode(l *faultList) {
 		for _, name := range slices.Sorted(maps.Keys(of.reserved)) {
 			field := of.field + "." + name
 			known := name == string(corev1.ResourceCPU) || name == string(corev1.ResourceMemory) || name == string(corev1.ResourceEphemeralStorage)
-			l.check(known, field, "it is not cpu, memory or ephemeral-storage")
+			l.check(known, field, "must be cpu, memory or ephemeral-storage")
 			q, err := resource.ParseQuantity(of.reserved[name])
-			l.check(!known || (err == nil && q.Sign() >= 0), field, "%q is not an amount, such as 500m or 1Gi", of.reserved[name])
+			l.check(!known || (err == nil && q.Sign() >= 0), field, "%q is not a quantity, such as 500m or 1Gi", of.reserved[name])
 		}
 	}
 	for i, what := range c.EnforceNodeAllocatable {
 		l.check(what == enforcePods || what == enforceNothing, fmt.Sprintf("enforceNodeAllocatable[%d]", i),
-			"%q is neither %s nor %s: nodelet does not limit what is not a pod", what, enforcePods, enforceNothing)
+			"%q is neither %s nor %s: nodelet enforces limits only on pods", what, enforcePods, enforceNothing)
 	}
 	l.check(!c.EnforcesPods() || c.CgroupsPerQOS == nil || *c.CgroupsPerQOS, "enforceNodeAllocatable",
 		"pods cannot be limited while cgroupsPerQOS is false")

@@ -6,14 +6,13 @@ import (
 	"slices"
 )
 
-// Change is a field that two configurations have different values of.
+// Change is a field that differs between two configurations.
 type Change struct {
 	// Field is the path of a leaf.
 	Field string
-	// Old and New are the values as JSON, empty for one that is not set. Those of
-	// secrets are hidden.
+	// Old and New are the values as JSON, or empty if unset. Secrets are redacted.
 	Old, New string
-	// Live says that a running agent can apply it; else it takes a restart.
+	// Live is set if the change applies without a restart.
 	Live bool
 }
 
@@ -37,18 +36,18 @@ func Changes(before, after Configuration) ([]Change, error) {
 		}
 		c := Change{Field: field, Old: a[field], New: b[field], Live: own.at(field).live}
 		if field == "staticPodURLHeader" || field == "staticPodURL" {
-			c.Old, c.New = hide(c.Old), hide(c.New)
+			c.Old, c.New = redact(c.Old), redact(c.New)
 		}
 		out = append(out, c)
 	}
 	return out, nil
 }
 
-func hide(text string) string {
+func redact(text string) string {
 	if text == "" {
 		return ""
 	}
-	return hidden
+	return redactedValue
 }
 
 // leaves returns the values of a configuration as JSON. A mapping is one value.

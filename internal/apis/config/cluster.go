@@ -14,7 +14,7 @@ import (
 	"k8s.io/apimachinery/pkg/util/validation"
 )
 
-// Taint keeps pods away from the node that do not tolerate it.
+// Taint is a taint with which the node registers.
 type Taint struct {
 	Key   string `json:"key"`
 	Value string `json:"value,omitempty"`
@@ -22,7 +22,7 @@ type Taint struct {
 	Effect string `json:"effect"`
 }
 
-// Authentication says who may ask the node something over the network.
+// Authentication configures how clients of the kubelet API authenticate.
 type Authentication struct {
 	X509 X509 `json:"x509,omitzero"`
 	// Webhook configures token authentication by the API server.
@@ -57,7 +57,7 @@ func (c *Configuration) CertDir() string {
 // IsOff reports whether a switch that is on by default was turned off.
 func IsOff(setting *bool) bool { return setting != nil && !*setting }
 
-// NodeIPs returns the addresses of nodeIP, none when it does not say.
+// NodeIPs returns the addresses in nodeIP, or nil if it is unset.
 func (c *Configuration) NodeIPs() []string {
 	if c.NodeIP == "" {
 		return nil
@@ -65,10 +65,10 @@ func (c *Configuration) NodeIPs() []string {
 	return strings.Split(c.NodeIP, ",")
 }
 
-func (c *Configuration) checkCluster(l *faultList) {
+func (c *Configuration) checkCluster(l *errorList) {
 	l.check(c.BootstrapKubeconfig == "" || c.Kubeconfig != "", "bootstrapKubeconfig",
-		"it needs kubeconfig too, which says where to write the result")
-	l.check((c.TLSCertFile == "") == (c.TLSPrivateKeyFile == ""), "tlsCertFile", "it needs tlsPrivateKeyFile, and the other way round")
+		"requires kubeconfig, the path to write the credentials to")
+	l.check((c.TLSCertFile == "") == (c.TLSPrivateKeyFile == ""), "tlsCertFile", "must be set together with tlsPrivateKeyFile")
 	l.check(c.CloudProvider == "" || c.CloudProvider == CloudExternal, "cloudProvider", "%q is neither empty nor external", c.CloudProvider)
 	families := map[bool]int{}
 	for _, text := range c.NodeIPs() {
@@ -86,11 +86,11 @@ func (c *Configuration) checkCluster(l *faultList) {
 	effects := []string{string(corev1.TaintEffectNoSchedule), string(corev1.TaintEffectPreferNoSchedule), string(corev1.TaintEffectNoExecute)}
 	for i, t := range c.RegisterWithTaints {
 		field := fmt.Sprintf("registerWithTaints[%d]", i)
-		for _, fault := range validation.IsQualifiedName(t.Key) {
-			l.check(false, field+".key", "%s", fault)
+		for _, message := range validation.IsQualifiedName(t.Key) {
+			l.check(false, field+".key", "%s", message)
 		}
-		for _, fault := range validation.IsValidLabelValue(t.Value) {
-			l.check(false, field+".value", "%s", fault)
+		for _, message := range validation.IsValidLabelValue(t.Value) {
+			l.check(false, field+".value", "%s", message)
 		}
 		l.check(slices.Contains(effects, t.Effect), field+".effect", "%q is not one of %s", t.Effect, strings.Join(effects, ", "))
 	}

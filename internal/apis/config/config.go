@@ -6,14 +6,13 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
-// APIVersion and Kind are what a configuration file must say that it is.
+// APIVersion and Kind identify a configuration file.
 const (
 	APIVersion = "config.nodelet.dev/v1alpha1"
 	Kind       = "NodeletConfiguration"
 )
 
-// Configuration is a NodeletConfiguration.
-// A running agent applies those with the tag live; the others take a restart.
+// Configuration is a NodeletConfiguration. Fields tagged live are applied on reload; the others require a restart.
 type Configuration struct {
 	metav1.TypeMeta `json:",inline"`
 
@@ -265,8 +264,7 @@ type Configuration struct {
 	EnableStateDump bool `json:"enableStateDump,omitempty"`
 }
 
-// What a pod does when the registry of an image that is always to be pulled does
-// not answer.
+// Values of imagePullFallback.
 const (
 	PullFallbackNever = "Never"
 	PullFallbackLocal = "Local"
@@ -280,7 +278,7 @@ type Logging struct {
 	Verbosity int32 `json:"verbosity,omitempty" live:"true"`
 }
 
-// The formats of the log.
+// Values of logging.format.
 const (
 	LogText = "text"
 	LogJSON = "json"
@@ -303,7 +301,7 @@ const (
 	SecurityRestricted = "restricted"
 )
 
-// PodSecurity configures which pods are let in.
+// PodSecurity configures Pod Security admission.
 type PodSecurity struct {
 	// Enforce is the level that new pods must meet: privileged (the default), baseline or restricted. A
 	// pod that violates it waits. Running pods are not affected.
@@ -322,7 +320,7 @@ type CrashLoopBackOff struct {
 // defaultHigh is the default of ImageGCHighThresholdPercent.
 const defaultHigh = 85
 
-// Default returns the configuration of an agent that was told nothing.
+// Default returns the default configuration.
 func Default() Configuration {
 	resolvConf := "/etc/resolv.conf"
 	pulls, qps := int32(4), int32(5)

@@ -6,17 +6,16 @@ import (
 	"k8s.io/apimachinery/pkg/api/resource"
 )
 
-// ContainerLogMaxBytes returns the size at which logs of containers are rotated;
-// rotated is false when they never are.
+// ContainerLogMaxBytes returns the size at which container logs are rotated, and whether rotation is enabled.
 func (c *Configuration) ContainerLogMaxBytes() (bytes int64, rotated bool) {
 	q, err := resource.ParseQuantity(c.ContainerLogMaxSize)
 	if err != nil {
-		return 0, false // Validate lets none through that is not one
+		return 0, false // Validate rejects this
 	}
 	return q.Value(), q.Sign() > 0
 }
 
-func (c *Configuration) checkContainerLogs(l *faultList) {
+func (c *Configuration) checkContainerLogs(l *errorList) {
 	q, err := resource.ParseQuantity(c.ContainerLogMaxSize)
 	l.check(err == nil && !q.IsZero(), "containerLogMaxSize", "%q is not a size, such as 10Mi, or a negative one for no rotation",
 		c.ContainerLogMaxSize)

@@ -7,12 +7,12 @@ import (
 	"nodelet.dev/nodelet/internal/host"
 )
 
-// Current is the configuration that is in force. It is safe for concurrent use.
+// Current holds the active configuration. It is safe for concurrent use.
 type Current struct {
 	value atomic.Pointer[Configuration]
 
-	mu       sync.Mutex // guards notified for a few lines at a time
-	notified []chan<- struct{}
+	mu          sync.Mutex // guards subscribers
+	subscribers []chan<- struct{}
 }
 
 // NewCurrent returns a Current that holds c.
@@ -22,23 +22,23 @@ func NewCurrent(c Configuration) *Current {
 	return out
 }
 
-// Load returns the configuration. It is not to be changed.
+// Load returns the configuration. Callers must not modify it.
 func (c *Current) Load() *Configuration { return c.value.Load() }
 
-// Store puts another configuration in force.
+// Store replaces the configuration and notifies the subscribers.
 func (c *Current) Store(next Configuration) {
 	c.value.Store(&next)
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	for _, to := range c.notified {
+	for _, to := range c.subscribers {
 		host.Notify(to)
 	}
 }
 
-// Notify has Store put a token into a channel, which has to have a buffer. It returns the channel.
+// Notify subscribes a buffered channel to changes, and returns it.
 func (c *Current) Notify(to chan struct{}) chan struct{} {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.notified = append(c.notified, to)
+	c.subscribers = append(c.subscribers, to)
 	return to
 }

@@ -12,39 +12,36 @@ import (
 	"k8s.io/apimachinery/pkg/api/resource"
 )
 
-// EvictionAmount is an amount of what a signal counts: Percent of all there is when
-// that is above zero, else Quantity.
+// EvictionAmount is a percentage of capacity if Percent is positive, and otherwise an absolute Quantity.
 type EvictionAmount struct {
 	Quantity int64
 	Percent  float64
 }
 
-// EvictionThreshold is when a signal is too low.
+// EvictionThreshold is the value of a signal below which pods are evicted.
 type EvictionThreshold struct {
 	Signal string
 	Hard   bool
 	Below  EvictionAmount
-	// Grace is how long it must be too low; zero for hard ones.
+	// Grace is the grace period of a soft threshold.
 	Grace time.Duration
-	// Reclaim is how much more there must be before it is over.
+	// Reclaim is the signal's evictionMinimumReclaim.
 	Reclaim EvictionAmount
 }
 
-// evictionSignals are those that thresholds may name.
 func evictionSignals() []string {
 	return []string{
 		"memory.available", "nodefs.available", "nodefs.inodesFree", "imagefs.available", "imagefs.inodesFree", "pid.available",
 	}
 }
 
-// defaultEvictionHard are the thresholds of an agent that was told none.
 func defaultEvictionHard() map[string]string {
 	return map[string]string{
 		"memory.available": "100Mi", "nodefs.available": "10%", "nodefs.inodesFree": "5%", "imagefs.available": "15%", "imagefs.inodesFree": "5%",
 	}
 }
 
-// hardSignals returns the hard thresholds that are in force.
+// hardSignals returns the effective hard thresholds.
 func (c *Configuration) hardSignals() map[string]string {
 	switch {
 	case c.EvictionHard == nil:
@@ -57,31 +54,30 @@ func (c *Configuration) hardSignals() map[string]string {
 	return c.EvictionHard
 }
 
-// EvictionThresholds returns the thresholds that are in force, by signal, the hard
-// one of a signal first. What Validate refuses is left out, and so is what says that a
-// signal does not count: zero, and all of it.
+// EvictionThresholds returns the effective thresholds by signal, hard before soft. It omits invalid ones, and those
+// disabled with 0 or 100%.
 func (c *Configuration) EvictionThresholds() []EvictionThreshold {
 	var out []EvictionThreshold
 	hard := c.hardSignals()
 	for _, signal := range evictionSignals() {
 		reclaim, _ := parseEvictionAmount(c.EvictionMinimumReclaim[signal])
-		if below, err := parseEvictionAmount(hard[signal]); err == nil && below.counts() {
+		if below, err := parseEvictionAmount(hard[signal]); err == nil && below.enabled() {
 			out = append(out, EvictionThreshold{Signal: signal, Hard: true, Below: below, Reclaim: reclaim})
 		}
 		grace, graceErr := time.ParseDuration(c.EvictionSoftGracePeriod[signal])
-		if below, err := parseEvictionAmount(c.EvictionSoft[signal]); err == nil && graceErr == nil && below.counts() {
+		if below, err := parseEvictionAmount(c.EvictionSoft[signal]); err == nil && graceErr == nil && below.enabled() {
 			out = append(out, EvictionThreshold{Signal: signal, Below: below, Grace: grace, Reclaim: reclaim})
 		}
 	}
 	return out
 }
 
-// IsolatesLocalStorage reports whether limits of local storage are kept.
+// IsolatesLocalStorage reports whether ephemeral storage limits are enforced.
 func (c *Configuration) IsolatesLocalStorage() bool {
 	return c.LocalStorageCapacityIsolation == nil || *c.LocalStorageCapacityIsolation
 }
 
-// EvictionReserve is what hard thresholds keep from pods of what a node has.
+// EvictionReserve returns the resources that hard thresholds subtract from node allocatable.
 func (c *Configuration) EvictionReserve(capacity corev1.ResourceList) corev1.ResourceList {
 	out := corev1.ResourceList{}
 	for _, t := range c.EvictionThresholds() {
@@ -96,7 +92,7 @@ func (c *Configuration) EvictionReserve(capacity corev1.ResourceList) corev1.Res
 	return out
 }
 
-// Of returns the amount of a capacity.
+// Of returns the absolute amount for a capacity.
 func (a EvictionAmount) Of(capacity int64) int64 {
 	const all = 100
 	if a.Percent > 0 {
@@ -105,31 +101,31 @@ func (a EvictionAmount) Of(capacity int64) int64 {
 	return a.Quantity
 }
 
-func (a EvictionAmount) counts() bool { return a.Quantity > 0 || (a.Percent > 0 && a.Percent < 100) }
+func (a EvictionAmount) enabled() bool { return a.Quantity > 0 || (a.Percent > 0 && a.Percent < 100) }
 
 // parseEvictionAmount reads a quantity such as 1Gi, or a percentage such as 10%.
 func parseEvictionAmount(text string) (EvictionAmount, error) {
 	if number, percent := strings.CutSuffix(text, "%"); percent {
 		p, err := strconv.ParseFloat(number, 64)
-		if err != nil || !(p >= 0 && p <= 100) { // what is not a number is neither
+		if err != nil || !(p >= 0 && p <= 100) { // also rejects NaN
 			return EvictionAmount{}, fmt.Errorf("%q is not a percentage between 0%% and 100%%", text)
 		}
 		return EvictionAmount{Percent: p}, nil
 	}
 	q, err := resource.ParseQuantity(text)
 	if err != nil || q.Sign() < 0 {
-		return EvictionAmount{}, fmt.Errorf("%q is neither an amount, such as 500Mi, nor a percentage, such as 10%%", text)
+		return EvictionAmount{}, fmt.Errorf("%q is neither a quantity, such as 500Mi, nor a percentage, such as 10%%", text)
 	}
 	return EvictionAmount{Quantity: q.Value()}, nil
 }
 
-func (c *Configuration) checkEviction(l *faultList) {
+func (c *Configuration) checkEviction(l *errorList) {
 	checkSignals(l, "evictionHard", c.EvictionHard)
 	checkSignals(l, "evictionSoft", c.EvictionSoft)
 	checkSignals(l, "evictionMinimumReclaim", c.EvictionMinimumReclaim)
 	for _, signal := range slices.Sorted(maps.Keys(c.EvictionSoft)) {
 		_, has := c.EvictionSoftGracePeriod[signal]
-		l.check(has, join("evictionSoft", signal), "evictionSoftGracePeriod says nothing for it, and a soft threshold needs that")
+		l.check(has, join("evictionSoft", signal), "requires an entry in evictionSoftGracePeriod")
 	}
 	for _, signal := range slices.Sorted(maps.Keys(c.EvictionSoftGracePeriod)) {
 		field, text := join("evictionSoftGracePeriod", signal), c.EvictionSoftGracePeriod[signal]
@@ -144,7 +140,7 @@ func (c *Configuration) checkEviction(l *faultList) {
 		c.EvictionPressureTransitionPeriod.Duration)
 }
 
-func checkSignals(l *faultList, name string, of map[string]string) {
+func checkSignals(l *errorList, name string, of map[string]string) {
 	for _, signal := range slices.Sorted(maps.Keys(of)) {
 		field := join(name, signal)
 		if !checkSignal(l, field, signal) {
@@ -155,9 +151,8 @@ func checkSignals(l *faultList, name string, of map[string]string) {
 	}
 }
 
-// checkSignal refuses a signal that there is not. Those of containerfs are nodefs or
-// imagefs by another name, as with the kubelet.
-func checkSignal(l *faultList, field, signal string) bool {
+// checkSignal rejects unknown signals. As in the kubelet, containerfs thresholds are derived and cannot be set.
+func checkSignal(l *errorList, field, signal string) bool {
 	known := slices.Contains(evictionSignals(), signal)
 	if strings.HasPrefix(signal, "containerfs.") {
 		l.check(known, field, "thresholds of containerfs are taken from imagefs, and cannot be set")

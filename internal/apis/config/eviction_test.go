@@ -18,7 +18,6 @@ func hard(signal string, below config.EvictionAmount) config.EvictionThreshold {
 	return config.EvictionThreshold{Signal: signal, Hard: true, Below: below}
 }
 
-// TestEvictionThresholds: what is written, and what it means.
 func TestEvictionThresholds(t *testing.T) {
 	standard := []config.EvictionThreshold{
 		hard("memory.available", quantity(100<<20)), hard("nodefs.available", percent(10)), hard("nodefs.inodesFree", percent(5)),
@@ -28,13 +27,13 @@ func TestEvictionThresholds(t *testing.T) {
 		name, text string
 		want       []config.EvictionThreshold
 	}{
-		{"nothing said", "", standard},
+		{"defaults", "", standard},
 		{"none", "evictionHard: {}\n", nil},
-		{"one is given, the others do not count", "evictionHard: {memory.available: 1Gi}\n", []config.EvictionThreshold{hard("memory.available", quantity(1<<30))}},
-		{"or count", "evictionHard: {memory.available: 1Gi}\nmergeDefaultEvictionSettings: true\n", append([]config.EvictionThreshold{hard("memory.available", quantity(1<<30))}, standard[1:]...)},
+		{"one signal disables the defaults", "evictionHard: {memory.available: 1Gi}\n", []config.EvictionThreshold{hard("memory.available", quantity(1<<30))}},
+		{"merged with the defaults", "evictionHard: {memory.available: 1Gi}\nmergeDefaultEvictionSettings: true\n", append([]config.EvictionThreshold{hard("memory.available", quantity(1<<30))}, standard[1:]...)},
 		{"zero", "evictionHard: {memory.available: \"0\", nodefs.available: 0%, imagefs.available: 100%}\n", nil},
-		{"a part of one percent", "evictionHard: {pid.available: 0.5%}\n", []config.EvictionThreshold{hard("pid.available", percent(0.5))}},
-		{"inodes, by number and by share", "evictionHard: {nodefs.inodesFree: 150Ki, imagefs.inodesFree: 10%}\n", []config.EvictionThreshold{
+		{"fractional percentage", "evictionHard: {pid.available: 0.5%}\n", []config.EvictionThreshold{hard("pid.available", percent(0.5))}},
+		{"inode count and percentage", "evictionHard: {nodefs.inodesFree: 150Ki, imagefs.inodesFree: 10%}\n", []config.EvictionThreshold{
 			hard("nodefs.inodesFree", quantity(150<<10)), hard("imagefs.inodesFree", percent(10)),
 		}},
 		{"decimal units", "evictionHard: {nodefs.available: 5G}\n", []config.EvictionThreshold{hard("nodefs.available", quantity(5e9))}},
@@ -59,30 +58,30 @@ func TestEvictionThresholds(t *testing.T) {
 	}
 }
 
-// TestEvictionRefused: each fault names the field and says what would do.
+// Each error names the field and the valid values.
 func TestEvictionRefused(t *testing.T) {
 	for _, c := range []struct{ text, want string }{
 		{"evictionHard: {memory.availble: 1Gi}\n", `evictionHard["memory.availble"]: "memory.availble" is not one of memory.available, nodefs.available`},
 		{"evictionHard: {containerfs.available: 1Gi}\n", `evictionHard["containerfs.available"]: thresholds of containerfs are taken from imagefs`},
 		{"evictionHard: {allocatableMemory.available: 1Gi}\n", `is not one of memory.available`},
-		{"evictionHard: {memory.available: much}\n", `evictionHard["memory.available"]: "much" is neither an amount, such as 500Mi, nor a percentage, such as 10%`},
-		{"evictionHard: {memory.available: -1Gi}\n", `"-1Gi" is neither an amount`},
-		{"evictionHard: {memory.available: \"\"}\n", `"" is neither an amount`},
+		{"evictionHard: {memory.available: much}\n", `evictionHard["memory.available"]: "much" is neither a quantity, such as 500Mi, nor a percentage, such as 10%`},
+		{"evictionHard: {memory.available: -1Gi}\n", `"-1Gi" is neither a quantity`},
+		{"evictionHard: {memory.available: \"\"}\n", `"" is neither a quantity`},
 		{"evictionHard: {memory.available: 101%}\n", `"101%" is not a percentage between 0% and 100%`},
 		{"evictionHard: {memory.available: -1%}\n", `"-1%" is not a percentage`},
 		{"evictionHard: {memory.available: NaN%}\n", `"NaN%" is not a percentage`},
 		{"evictionHard: {memory.available: abc%}\n", `"abc%" is not a percentage`},
-		{"evictionSoft: {memory.available: 1Gi}\n", `evictionSoft["memory.available"]: evictionSoftGracePeriod says nothing for it, and a soft threshold needs that`},
+		{"evictionSoft: {memory.available: 1Gi}\n", `evictionSoft["memory.available"]: requires an entry in evictionSoftGracePeriod`},
 		{"evictionSoftGracePeriod: {memory.available: soon}\n", `evictionSoftGracePeriod["memory.available"]: "soon" is not a duration, such as 1m30s`},
 		{"evictionSoftGracePeriod: {memory.available: -1m}\n", `"-1m" is not a duration`},
 		{"evictionSoftGracePeriod: {memory: 1m}\n", `evictionSoftGracePeriod.memory: "memory" is not one of`},
 		{"evictionMinimumReclaim: {memory.available: \"-1\"}\n", `evictionMinimumReclaim["memory.available"]: `},
 		{"evictionMinimumReclaim: {memory.available: x}\n", `evictionMinimumReclaim["memory.available"]: "x" is neither`},
 		{"evictionMinimumReclaim: {memory: 1Gi}\n", `evictionMinimumReclaim.memory: "memory" is not one of`},
-		{"evictionMinimumReclaim: {memory.available: \"\"}\n", `evictionMinimumReclaim["memory.available"]: "" is neither an amount`},
+		{"evictionMinimumReclaim: {memory.available: \"\"}\n", `evictionMinimumReclaim["memory.available"]: "" is neither a quantity`},
 		{"evictionMinimumReclaim: {memory.available: -15%}\n", `"-15%" is not a percentage`},
 		{"evictionMinimumReclaim: {memory.available: 10..5%}\n", `"10..5%" is not a percentage`},
-		{"evictionSoft: {memory.available: -1Mi}\nevictionSoftGracePeriod: {memory.available: 1m}\n", `evictionSoft["memory.available"]: "-1Mi" is neither an amount`},
+		{"evictionSoft: {memory.available: -1Mi}\nevictionSoftGracePeriod: {memory.available: 1m}\n", `evictionSoft["memory.available"]: "-1Mi" is neither a quantity`},
 		{"evictionHard: {memory.available: 1Gi, mem.available: 1Gi}\n", `evictionHard["mem.available"]`},
 		{"evictionMaxPodGracePeriod: -1\n", `evictionMaxPodGracePeriod: -1 is less than zero`},
 		{"evictionPressureTransitionPeriod: -1s\n", `evictionPressureTransitionPeriod: -1s is less than zero`},
@@ -94,7 +93,7 @@ func TestEvictionRefused(t *testing.T) {
 	}
 }
 
-// TestEvictionReserve: what hard thresholds keep free is not for pods to ask for.
+// Hard thresholds reduce node allocatable.
 func TestEvictionReserve(t *testing.T) {
 	c, err := load(t, head+"evictionHard: {memory.available: 10%, nodefs.available: 1Gi, imagefs.available: 1Gi}\nevictionSoft: {memory.available: 50%}\nevictionSoftGracePeriod: {memory.available: 1m}\n")
 	require.NoError(t, err)

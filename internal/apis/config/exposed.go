@@ -7,21 +7,22 @@ import (
 	"slices"
 )
 
-// exposed names the files that hold secrets and that every user of the machine can read.
-func (l *Loaded) exposed() []string {
+// exposedSecretWarnings returns a warning for each world-readable file that contains a secret.
+func (l *Loaded) exposedSecretWarnings() []string {
 	plain := map[string]any{}
 	for _, f := range l.Fields(true) {
 		plain[f.Field] = f.Value
 	}
-	var out, told []string
+	var out, reported []string
 	for _, f := range l.Fields(false) {
 		from := l.Origins[f.Field]
-		if reflect.DeepEqual(f.Value, plain[f.Field]) || from.Kind != FromFile && from.Kind != FromDropIn || slices.Contains(told, from.Name) {
+		if reflect.DeepEqual(f.Value, plain[f.Field]) || from.Kind != FromFile && from.Kind != FromDropIn ||
+			slices.Contains(reported, from.Name) {
 			continue
 		}
 		const others = 0o004
 		if info, err := os.Stat(from.Name); err == nil && info.Mode()&others != 0 {
-			told = append(told, from.Name)
+			reported = append(reported, from.Name)
 			out = append(out, fmt.Sprintf("%s: every user can read the secret in %s: chmod 640 %s", from, f.Field, from.Name))
 		}
 	}

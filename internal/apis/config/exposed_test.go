@@ -10,7 +10,7 @@ import (
 	"nodelet.dev/nodelet/internal/apis/config"
 )
 
-// TestExposedSecrets: a file with tokens that everybody can read is told of, once.
+// A world-readable file with secrets causes exactly one warning.
 func TestExposedSecrets(t *testing.T) {
 	const head = "apiVersion: config.nodelet.dev/v1alpha1\nkind: NodeletConfiguration\n"
 	const token = "staticPodURL: https://u:pass@example.com/pods\nstaticPodURLHeader: {Authorization: [Bearer x]}\n"

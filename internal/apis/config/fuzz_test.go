@@ -13,8 +13,7 @@ import (
 	"nodelet.dev/nodelet/internal/apis/config"
 )
 
-// FuzzLoad: no text makes the decoder panic; what it accepts means the same when
-// it is written out and read again; what it refuses lies within the text.
+// Load never panics, accepted input survives a round trip, and errors point into the input.
 func FuzzLoad(f *testing.F) {
 	for _, text := range []string{
 		"", head, kubeletHead, viewed, head + "nodeName: null\nstaticPodURLHeader: {\"a.b\": [c], \"\": []}\n",
@@ -29,7 +28,7 @@ func FuzzLoad(f *testing.F) {
 		s := config.Sources{File: path, FileRequired: true}
 		l, err := config.Load(s)
 		if err != nil {
-			requirePlaces(t, text, err)
+			requirePositions(t, text, err)
 			return
 		}
 		asJSON, err := json.Marshal(l.Values(true))
@@ -45,16 +44,16 @@ func FuzzLoad(f *testing.F) {
 	})
 }
 
-// requirePlaces checks that all faults lie within a text.
-func requirePlaces(t *testing.T, text string, err error) {
+// requirePositions checks that all error positions are within the text.
+func requirePositions(t *testing.T, text string, err error) {
 	t.Helper()
-	faults, ok := errors.AsType[config.Errors](err)
+	errs, ok := errors.AsType[config.Errors](err)
 	require.True(t, ok, "%v", err)
-	require.NotEmpty(t, faults)
-	// YAML has more line breaks than others.
+	require.NotEmpty(t, errs)
+	// YAML also treats NEL, LS and PS as line breaks.
 	lines := strings.FieldsFunc(strings.NewReplacer("\n", "x\n", "\r", "x\n", "\u0085", "x\n", "\u2028", "x\n", "\u2029", "x\n").Replace(text+"\n"),
 		func(r rune) bool { return r == '\n' })
-	for _, one := range faults {
+	for _, one := range errs {
 		require.Equal(t, config.FromFile, one.Origin.Kind)
 		require.Positive(t, one.Origin.Line)
 		require.LessOrEqual(t, one.Origin.Line, len(lines), "%v", one)

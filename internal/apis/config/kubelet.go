@@ -19,9 +19,9 @@ type Ignored struct {
 
 const noField = "nodelet does not have this field of KubeletConfiguration"
 
-// withEffect returns the part of a value of a KubeletConfiguration that means something to
-// nodelet, and reports the rest. It returns nil when the default holds.
-func (d *decoder) withEffect(key, n *yaml3.Node, s *schema, path string) *yaml3.Node {
+// supportedPart returns the supported part of a KubeletConfiguration value, and records the rest as ignored. It returns
+// nil if the default applies.
+func (d *decoder) supportedPart(key, n *yaml3.Node, s *schema, path string) *yaml3.Node {
 	if s.kind == kindBool {
 		n = kubeletBool(n)
 	}
@@ -36,7 +36,7 @@ func (d *decoder) withEffect(key, n *yaml3.Node, s *schema, path string) *yaml3.
 	switch path {
 	case "cgroupRoot":
 		if n.Value == "/" && !d.asKubelet {
-			ignore(key, path, "the control groups of pods are never at the top")
+			ignore(key, path, "pod cgroups cannot be created directly in the root cgroup")
 			return nil
 		}
 	case "kubeReserved", "systemReserved":
@@ -51,7 +51,7 @@ func (d *decoder) withEffect(key, n *yaml3.Node, s *schema, path string) *yaml3.
 	case "enforceNodeAllocatable":
 		for i, item := range n.Content {
 			if strings.HasPrefix(item.Value, "kube-reserved") || strings.HasPrefix(item.Value, "system-reserved") {
-				ignore(item, fmt.Sprintf("%s[%d]", path, i), "nodelet does not limit what is not a pod")
+				ignore(item, fmt.Sprintf("%s[%d]", path, i), "nodelet enforces limits only on pods")
 				continue
 			}
 			rest.Content = append(rest.Content, item)
@@ -61,9 +61,8 @@ func (d *decoder) withEffect(key, n *yaml3.Node, s *schema, path string) *yaml3.
 	return n
 }
 
-// unset reports whether a KubeletConfiguration leaves a field to its default:
-// tools that write the whole object write zeros for what nobody chose, and the
-// kubelet takes its default for those.
+// unset reports whether a KubeletConfiguration value selects the default. Tools such as kubeadm write zero values for
+// unset fields, and the kubelet defaults them.
 func unset(path string, n *yaml3.Node) bool {
 	switch path {
 	case "fileCheckFrequency", "httpCheckFrequency", "runtimeRequestTimeout", "containerRuntimeEndpoint",
@@ -89,8 +88,7 @@ func kubeletBool(n *yaml3.Node) *yaml3.Node {
 	return &canonical
 }
 
-// isZero reports whether a value says nothing: null, zero, no time, no text, no
-// items.
+// isZero reports whether a value is null, 0, a zero duration or empty.
 func isZero(n *yaml3.Node) bool {
 	if n.Kind != yaml3.ScalarNode {
 		return n.Kind != yaml3.AliasNode && len(n.Content) == 0
@@ -107,9 +105,8 @@ func isZero(n *yaml3.Node) bool {
 	return false
 }
 
-// ignore reports a field that nodelet does not have, and refuses what the
-// kubelet would not know either. What says nothing is not reported, except for
-// numbers: zero may turn something off.
+// ignore records an unsupported kubelet field, and rejects subfields that the kubelet does not have either. Zero values
+// are not recorded, except for the number 0, which may disable a feature.
 func (d *decoder) ignore(key, n *yaml3.Node, s *schema, path string) {
 	switch {
 	case s.kind == kindObject && n.Kind == yaml3.MappingNode:
@@ -122,57 +119,57 @@ func (d *decoder) ignore(key, n *yaml3.Node, s *schema, path string) {
 			}
 		}
 	}
-	v := verdictOn(path)
+	v := policyFor(path)
 	switch {
-	case isZero(n) && n.Tag != "!!int", n.Kind == yaml3.ScalarNode && kubeletBool(n).Value == v.met:
-	case v.refused && d.asKubelet:
-		d.fault(key, "%s: %s; remove the setting", path, v.reason)
+	case isZero(n) && n.Tag != "!!int", n.Kind == yaml3.ScalarNode && kubeletBool(n).Value == v.equivalent:
+	case v.rejected && d.asKubelet:
+		d.message(key, "%s: %s; remove the setting", path, v.reason)
 	default:
 		d.ignored = append(d.ignored, Ignored{Field: path, Origin: d.origin(key), Reason: cmp.Or(v.reason, noField)})
 	}
 }
 
-// verdict is how nodelet treats a kubelet setting that it does not have.
-type verdict struct {
-	// met is the value that describes what nodelet does anyway.
-	met    string
-	reason string
-	// refused is set for security settings, and for those whose absence would do harm.
-	refused bool
+// settingPolicy is how nodelet treats a kubelet setting that it does not have.
+type settingPolicy struct {
+	// equivalent is the value that matches nodelet's behavior, and needs no warning.
+	equivalent string
+	reason     string
+	// rejected is set for security settings, and for those whose absence would do harm.
+	rejected bool
 }
 
-func verdictOn(path string) verdict {
+func policyFor(path string) settingPolicy {
 	switch path {
 	case "authentication.anonymous.enabled":
-		return verdict{"false", "nodelet serves no anonymous clients", true}
+		return settingPolicy{"false", "nodelet serves no anonymous clients", true}
 	case "authorization.mode":
-		return verdict{"Webhook", "nodelet always asks the cluster to authorize a request", true}
+		return settingPolicy{"Webhook", "nodelet always asks the cluster to authorize a request", true}
 	case "readOnlyPort":
-		return verdict{"0", "nodelet has no unauthenticated read-only port", true}
+		return settingPolicy{"0", "nodelet has no unauthenticated read-only port", true}
 	case "defaultPodSysctls":
-		return verdict{"", "nodelet sets only the sysctls in the spec of a pod", true}
+		return settingPolicy{"", "nodelet sets only the sysctls in the spec of a pod", true}
 	case "userNamespaces.idsPerPod":
-		return verdict{"65536", "nodelet maps 65536 IDs per pod", true}
+		return settingPolicy{"65536", "nodelet maps 65536 IDs per pod", true}
 	case "runOnce":
-		return verdict{"false", "nodelet does not exit after starting the static pods", true}
+		return settingPolicy{"false", "nodelet does not exit after starting the static pods", true}
 	case "protectKernelDefaults":
-		return verdict{met: "true", reason: "nodelet never changes the kernel's memory and panic settings"}
+		return settingPolicy{equivalent: "true", reason: "nodelet never changes the kernel's memory and panic settings"}
 	case "enableSystemLogHandler", "enableSystemLogQuery", "enableDebugFlagsHandler", "enableContentionProfiling":
-		return verdict{met: "false", reason: "nodelet does not serve this endpoint"}
+		return settingPolicy{equivalent: "false", reason: "nodelet does not serve this endpoint"}
 	case "makeIPTablesUtilChains":
-		return verdict{met: "false", reason: "nodelet creates no iptables chains; kube-proxy creates those that it needs"}
+		return settingPolicy{equivalent: "false", reason: "nodelet creates no iptables chains; kube-proxy creates those that it needs"}
 	case "failSwapOn", "failCgroupV1":
-		return verdict{met: "false", reason: "nodelet runs with swap and with cgroup v1"}
+		return settingPolicy{equivalent: "false", reason: "nodelet runs with swap and with cgroup v1"}
 	case "cpuManagerPolicy", "topologyManagerPolicy":
-		return verdict{met: "none", reason: "nodelet does not pin containers to CPUs or NUMA nodes"}
+		return settingPolicy{equivalent: "none", reason: "nodelet does not pin containers to CPUs or NUMA nodes"}
 	case "memoryManagerPolicy":
-		return verdict{met: "None", reason: "nodelet does not pin containers to NUMA nodes"}
+		return settingPolicy{equivalent: "None", reason: "nodelet does not pin containers to NUMA nodes"}
 	case "oomScoreAdj":
-		return verdict{reason: "set OOMScoreAdjust in the systemd unit"}
+		return settingPolicy{reason: "set OOMScoreAdjust in the systemd unit"}
 	case "logging.flushFrequency":
-		return verdict{met: "0"}
+		return settingPolicy{equivalent: "0"}
 	}
-	return verdict{}
+	return settingPolicy{}
 }
 
 func (d *decoder) ignoreObject(n *yaml3.Node, s *schema, path string) {
@@ -185,8 +182,7 @@ func (d *decoder) ignoreObject(n *yaml3.Node, s *schema, path string) {
 	})
 }
 
-// check looks for fields that the kubelet would not know, in what is reported as
-// a whole.
+// check rejects unknown fields in a list item. It records no ignored fields, because the whole list is reported.
 func (d *decoder) check(n *yaml3.Node, s *schema, path string) {
 	before := len(d.ignored)
 	d.ignoreObject(n, s, path)

@@ -41,9 +41,9 @@ func (f KubeletFlag) HasEffect() bool {
 	return f.Name == FlagConfig || f.Name == FlagConfigDir || f.Field != "" && ownSchema().at(f.Field) != nil
 }
 
-// kubeletFlags applies flags to the tree of the files. Each is decoded like the same field in a file, so both get the
-// same verdict.
-func (d *decoder) kubeletFlags(said *value, given map[string]string) *value {
+// kubeletFlags applies flags on top of the merged files. Each flag is decoded like its field in a file, so the same
+// rules apply.
+func (d *decoder) kubeletFlags(explicit *value, given map[string]string) *value {
 	for _, f := range KubeletFlags() {
 		text, isGiven := given[f.Name]
 		if !isGiven || f.Name == FlagConfig || f.Name == FlagConfigDir {
@@ -56,23 +56,23 @@ func (d *decoder) kubeletFlags(said *value, given map[string]string) *value {
 		}
 		n, err := flagNode(f, d.own.at(f.Field), text)
 		if err != nil {
-			d.fault(&yaml3.Node{}, "%v", err)
+			d.message(&yaml3.Node{}, "%v", err)
 			continue
 		}
 		for _, name := range slices.Backward(strings.Split(f.Field, ".")) {
 			n = mappingNode(textNode(name), n)
 		}
-		theirs := d.theirs
-		if theirs.at(f.Field) == nil {
-			theirs = nil
+		upstream := d.upstream
+		if upstream.at(f.Field) == nil {
+			upstream = nil
 		}
 		reset := object(Origin{}) // a flag replaces a whole mapping, while a drop-in is merged into it
 		if d.own.at(f.Field) != nil {
 			reset.set(f.Field, &value{null: true})
 		}
-		said = merge(merge(said, reset), d.object(n, d.own, theirs, ""))
+		explicit = merge(merge(explicit, reset), d.object(n, d.own, upstream, ""))
 	}
-	return said
+	return explicit
 }
 
 // flagNode returns the YAML form of a flag's value. s is nil for a field that nodelet does not have.
@@ -81,15 +81,15 @@ func flagNode(f KubeletFlag, s *schema, text string) (*yaml3.Node, error) {
 	case f.Bool:
 		is, err := strconv.ParseBool(text)
 		if err != nil {
-			return nil, fmt.Errorf("%q is not %s", text, kindBool.wants())
+			return nil, fmt.Errorf("%q is not %s", text, kindBool.description())
 		}
 		return &yaml3.Node{Kind: yaml3.ScalarNode, Tag: "!!bool", Value: strconv.FormatBool(is)}, nil
 	case s == nil:
 		return textNode(text), nil
 	case f.List:
 		return collectionNode(f.Field, s, strings.FieldsFunc(text, func(r rune) bool { return r == ',' }))
-	case s.kind == kindNumber:
-		if _, reason := textOf(text, kindNumber); reason != "" {
+	case s.kind == kindInt:
+		if _, reason := parseText(text, kindInt); reason != "" {
 			return nil, errors.New(reason)
 		}
 		return &yaml3.Node{Kind: yaml3.ScalarNode, Tag: "!!int", Value: text}, nil

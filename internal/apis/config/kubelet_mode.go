@@ -8,7 +8,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
-// The directories of a program that is called as kubelet.
+// Directories used when nodelet is invoked as kubelet.
 const (
 	// KubeletRoot is emptied by kubeadm reset.
 	KubeletRoot = "/var/lib/kubelet"
@@ -52,8 +52,8 @@ func kubeletDefault() Configuration {
 const kubepods = "kubepods"
 
 // nestCgroupRoot turns the kubelet's cgroupRoot into nodelet's, which is the parent of the pods itself.
-func nestCgroupRoot(said *value) {
-	if v := said.fields["cgroupRoot"]; v != nil {
+func nestCgroupRoot(explicit *value) {
+	if v := explicit.fields["cgroupRoot"]; v != nil {
 		root, _ := v.scalar.(string)
 		v.scalar = strings.TrimSuffix(root, "/") + "/" + kubepods
 	}

@@ -38,7 +38,7 @@ func TestKubeadmConfigurationIsHonouredWhole(t *testing.T) {
 }
 
 func TestKubeletFlagsOverrideDropInsAndFile(t *testing.T) {
-	dir := place(t, map[string]string{
+	dir := writeFiles(t, map[string]string{
 		"config.yaml":       kubeletHead + "maxPods: 1\ncgroupRoot: /a\nevictionHard: {nodefs.available: 5%}\nclusterDomain: a\n",
 		"conf.d/10.conf":    kubeletHead + "maxPods: 2\nclusterDomain: b\n",
 		"conf.d/z/20.conf":  kubeletHead + "clusterDomain: c\n",
@@ -98,14 +98,14 @@ func TestKubeletFlagErrorsNameTheFlag(t *testing.T) {
 
 // Released versions started with these settings, so only the new mode may refuse them.
 func TestOnlyKubeletModeRefusesPermissiveSettings(t *testing.T) {
-	file := filepath.Join(place(t, map[string]string{
+	file := filepath.Join(writeFiles(t, map[string]string{
 		"k.yaml": kubeletHead + "readOnlyPort: 10255\ndefaultPodSysctls: {a: b}\nprotectKernelDefaults: true\n",
 	}), "k.yaml")
 	l, err := config.Load(config.Sources{File: file})
 	require.NoError(t, err)
 	require.Len(t, l.Ignored, 2)
 	_, err = asKubelet(map[string]string{"config": file})
-	require.ErrorContains(t, err, "it has 2 faults")
+	require.ErrorContains(t, err, "it has 2 errors")
 	_, err = asKubelet(map[string]string{"config": file + ".missing"})
 	require.ErrorIs(t, err, os.ErrNotExist)
 }
@@ -113,7 +113,7 @@ func TestOnlyKubeletModeRefusesPermissiveSettings(t *testing.T) {
 // Templates write booleans as Python or YAML 1.1 does, and the kubelet accepts them.
 func TestKubeletConfigurationTakesEveryBooleanSpelling(t *testing.T) {
 	load := func(no, yes string) (config.Loaded, error) {
-		return asKubelet(map[string]string{"config": filepath.Join(place(t, map[string]string{
+		return asKubelet(map[string]string{"config": filepath.Join(writeFiles(t, map[string]string{
 			"k.yaml": kubeletHead + fmt.Sprintf("authentication: {anonymous: {enabled: %[1]s}}\nfailSwapOn: %[1]s\nregisterNode: %[1]s\n"+
 				"protectKernelDefaults: %[2]s\nenableProfilingHandler: %[2]s\n", no, yes),
 		}), "k.yaml")})
@@ -134,8 +134,8 @@ func TestKubeletConfigurationTakesEveryBooleanSpelling(t *testing.T) {
 
 func TestKubeletAsksForItsOwnKind(t *testing.T) {
 	for _, text := range []string{"", "maxPods: 1\n", "apiVersion: kubelet.config.k8s.io/v1\nkind: KubeletConfiguration\n"} {
-		_, err := asKubelet(map[string]string{"config-dir": place(t, map[string]string{"10.conf": text})})
-		require.ErrorContains(t, err, "it must say apiVersion: kubelet.config.k8s.io/v1beta1 and kind: KubeletConfiguration")
+		_, err := asKubelet(map[string]string{"config-dir": writeFiles(t, map[string]string{"10.conf": text})})
+		require.ErrorContains(t, err, "it must have apiVersion: kubelet.config.k8s.io/v1beta1 and kind: KubeletConfiguration")
 	}
 }
 

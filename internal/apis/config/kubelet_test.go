@@ -15,7 +15,7 @@ import (
 
 var update = flag.Bool("update", false, "write the files that tests compare with")
 
-// TestKubeletFields holds the list of fields against the type.
+// kubelet_fields.txt must match the upstream type.
 func TestKubeletFields(t *testing.T) {
 	var b strings.Builder
 	writeFields(&b, "", reflect.TypeFor[kubelet.KubeletConfiguration]())
@@ -54,8 +54,7 @@ func isObject(t reflect.Type) bool {
 	return t.Kind() == reflect.Struct && !reflect.PointerTo(t).Implements(reflect.TypeFor[json.Unmarshaler]())
 }
 
-// TestKubeletValues: a configuration that the kubelet starts with starts nodelet, which
-// lists what of it has no effect.
+// Values that are valid for the kubelet are accepted, and the unsupported ones are listed as ignored.
 func TestKubeletValues(t *testing.T) {
 	dir := t.TempDir()
 	file := filepath.Join(dir, "kubelet.yaml")
@@ -77,10 +76,10 @@ enforceNodeAllocatable: [pods, system-reserved, kube-reserved]
 		ignored = append(ignored, i.Field+": "+i.Reason)
 	}
 	require.Equal(t, []string{
-		"cgroupRoot: the control groups of pods are never at the top",
+		"cgroupRoot: pod cgroups cannot be created directly in the root cgroup",
 		"systemReserved.pid: nodelet reserves no process IDs",
 		"kubeReserved.pid: nodelet reserves no process IDs",
-		"enforceNodeAllocatable[1]: nodelet does not limit what is not a pod",
-		"enforceNodeAllocatable[2]: nodelet does not limit what is not a pod",
+		"enforceNodeAllocatable[1]: nodelet enforces limits only on pods",
+		"enforceNodeAllocatable[2]: nodelet enforces limits only on pods",
 	}, ignored)
 }

@@ -9,22 +9,22 @@ import (
 )
 
 // checkLabels checks the names and the values of labels.
-func (l *faultList) checkLabels(field string, labels map[string]string) {
+func (l *errorList) checkLabels(field string, labels map[string]string) {
 	for _, key := range slices.Sorted(maps.Keys(labels)) {
-		for _, fault := range validation.IsQualifiedName(key) {
-			l.check(false, field+"."+key, "the name of the label: %s", fault)
+		for _, message := range validation.IsQualifiedName(key) {
+			l.check(false, field+"."+key, "the name of the label: %s", message)
 		}
-		for _, fault := range validation.IsValidLabelValue(labels[key]) {
-			l.check(false, field+"."+key, "its value: %s", fault)
+		for _, message := range validation.IsValidLabelValue(labels[key]) {
+			l.check(false, field+"."+key, "its value: %s", message)
 		}
 	}
 }
 
-func (c *Configuration) checkNamespaces(l *faultList) {
+func (c *Configuration) checkNamespaces(l *errorList) {
 	for _, name := range slices.Sorted(maps.Keys(c.NamespaceLabels)) {
 		field := "namespaceLabels." + name
-		for _, fault := range validation.IsDNS1123Label(name) {
-			l.check(false, field, "the name of the namespace: %s", fault)
+		for _, message := range validation.IsDNS1123Label(name) {
+			l.check(false, field, "the name of the namespace: %s", message)
 		}
 		labels := c.NamespaceLabels[name]
 		l.checkLabels(field, labels)

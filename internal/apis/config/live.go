@@ -2,8 +2,7 @@ package config
 
 import "reflect"
 
-// Applied returns the configuration of a running agent after it was told another
-// one: the fields that can be applied live are new, the others wait for a
+// Applied returns the configuration after a reload: live fields come from next, and the others keep their value until a
 // restart.
 func Applied(running, next Configuration) Configuration {
 	applyLive(reflect.ValueOf(&running).Elem(), reflect.ValueOf(next))

@@ -6,6 +6,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 
 	"nodelet.dev/nodelet/internal/host/readlimit"
@@ -14,28 +15,24 @@ import (
 // Loaded is a configuration with its origins.
 type Loaded struct {
 	Config Configuration
-	// Origins tells of each field where its value was said, by its path, such as
-	// logging.format or staticPodURLHeader.Authorization. A list has one origin.
-	// Fields that nobody set and that have no default are missing.
+	// Origins maps field paths, such as logging.format or staticPodURLHeader.Authorization, to where they were set. A
+	// list has one origin. Unset fields without a default are absent.
 	Origins map[string]Origin
 	// Ignored are the fields of KubeletConfigurations that nodelet does not have,
 	// in the order of the files.
 	Ignored []Ignored
-	// Warnings tell what is probably a mistake and stops nothing.
+	// Warnings describe probable mistakes that do not prevent loading.
 	Warnings []string
 
 	tree *value
 }
 
-// Load merges what the sources say: a flag goes over a variable, that over a
-// drop-in, that over the file, and that over the defaults. Objects and mappings
-// are merged field by field and lists are replaced, as in a JSON merge patch;
-// null takes back what was said before, so that the default holds again. Files
-// hold a NodeletConfiguration or a KubeletConfiguration. The error is Errors,
-// with everything that is wrong.
+// Load merges the sources in increasing precedence: defaults, the main file, drop-ins, environment variables, flags. As
+// in a JSON merge patch, mappings are merged and lists are replaced; null restores the default. Each file is a
+// NodeletConfiguration or a KubeletConfiguration. The error is an Errors with all problems.
 func Load(s Sources) (Loaded, error) {
 	own := ownSchema()
-	out := Loaded{Warnings: s.strange()}
+	out := Loaded{Warnings: s.unknownVariableWarnings()}
 	standard := Default()
 	if s.Kubelet != nil {
 		standard = kubeletDefault()
@@ -44,48 +41,48 @@ func Load(s Sources) (Loaded, error) {
 	if err != nil {
 		return out, err
 	}
-	var faults Errors
-	said := object(Origin{})
+	var errs Errors
+	explicit := object(Origin{})
 	files, bad := s.files()
-	faults = append(faults, bad...)
-	theirs := kubeletSchema()
+	errs = append(errs, bad...)
+	out.Warnings = append(out.Warnings, s.misnamedFileWarnings(files)...)
+	upstream := kubeletSchema()
 	for _, file := range files {
-		d := decoder{kind: file.kind, path: file.path, own: own, theirs: theirs, asKubelet: s.Kubelet != nil}
-		said = merge(said, d.document(file.text))
-		faults = append(faults, d.faults...)
+		d := decoder{kind: file.kind, path: file.path, own: own, upstream: upstream, asKubelet: s.Kubelet != nil}
+		explicit = merge(explicit, d.document(file.text))
+		errs = append(errs, d.errs...)
 		out.Ignored = append(out.Ignored, d.ignored...)
 	}
 	if s.Kubelet != nil {
-		d := decoder{kind: FromFlag, own: own, theirs: theirs, asKubelet: true}
-		said = d.kubeletFlags(said, s.Flags)
-		bad, out.Ignored = d.faults, append(out.Ignored, d.ignored...)
-		nestCgroupRoot(said)
+		d := decoder{kind: FromFlag, own: own, upstream: upstream, asKubelet: true}
+		explicit = d.kubeletFlags(explicit, s.Flags)
+		bad, out.Ignored = d.errs, append(out.Ignored, d.ignored...)
+		nestCgroupRoot(explicit)
 	} else {
 		var env, flags *value
 		env, flags, bad = s.overrides(own)
-		said = merge(merge(said, env), flags)
+		explicit = merge(merge(explicit, env), flags)
 	}
-	faults = append(faults, bad...)
-	out.tree = merge(base, said)
-	if len(faults) > 0 {
-		return out, faults
+	errs = append(errs, bad...)
+	out.tree = merge(base, explicit)
+	if len(errs) > 0 {
+		return out, errs
 	}
 	if out.Config, err = out.tree.configuration(); err != nil {
 		return out, err
 	}
-	for _, f := range out.Config.faults() {
-		faults = append(faults, &Error{Origin: out.tree.find(f.Field).origin, Reason: f.Error()})
+	for _, f := range out.Config.errs() {
+		errs = append(errs, &Error{Origin: out.tree.find(f.Field).origin, Reason: f.Error()})
 	}
-	if len(faults) > 0 {
-		return out, faults
+	if len(errs) > 0 {
+		return out, errs
 	}
 	out.Origins = map[string]Origin{}
 	out.tree.each(own, "", func(path string, leaf *value) { out.Origins[path] = leaf.origin })
-	out.Warnings = append(out.Warnings, out.exposed()...)
+	out.Warnings = append(out.Warnings, out.exposedSecretWarnings()...)
 	return out, nil
 }
 
-// file is the text of a file.
 type file struct {
 	kind OriginKind
 	path string
@@ -93,13 +90,13 @@ type file struct {
 }
 
 // files reads the main file and the drop-ins.
-func (s Sources) files() (list []file, faults []*Error) {
+func (s Sources) files() (list []file, errs []*Error) {
 	add := func(kind OriginKind, path string, required bool) {
 		text, err := read(path)
 		switch {
 		case errors.Is(err, fs.ErrNotExist) && !required:
 		case err != nil:
-			faults = append(faults, &Error{Origin: Origin{Kind: kind, Name: path}, Reason: fmt.Sprintf("cannot read it: %v", err), cause: err})
+			errs = append(errs, &Error{Origin: Origin{Kind: kind, Name: path}, Reason: fmt.Sprintf("cannot read it: %v", err), cause: err})
 		default:
 			list = append(list, file{kind, path, text})
 		}
@@ -113,7 +110,7 @@ func (s Sources) files() (list []file, faults []*Error) {
 		}
 		paths, err := find(dir)
 		if err != nil && (required || !errors.Is(err, fs.ErrNotExist)) {
-			faults = append(faults, &Error{
+			errs = append(errs, &Error{
 				Origin: Origin{Kind: FromDropIn, Name: dir},
 				Reason: fmt.Sprintf("cannot read the drop-ins: %v", readlimit.Cause(err)), cause: err,
 			})
@@ -126,7 +123,7 @@ func (s Sources) files() (list []file, faults []*Error) {
 		addAll(s.Kubelet.Dir, true, kubeletDropIns)
 	}
 	addAll(s.Dir, s.DirRequired, dropIns)
-	return list, faults
+	return list, errs
 }
 
 // dropIns returns the *.yaml files of a directory in lexical order.
@@ -140,11 +137,38 @@ func dropIns(dir string) (paths []string, err error) {
 	return paths, err
 }
 
-// read reads a file, of which it takes a little more than is allowed: decoding it tells.
+// read truncates a file just above the size limit, so that the decoder reports it as too large.
 func read(path string) ([]byte, error) {
 	text, err := readlimit.File(path, bytesMax+4)
 	if _, tooLarge := errors.AsType[*readlimit.TooLargeError](err); tooLarge {
 		return text, nil
 	}
 	return text, readlimit.Cause(err)
+}
+
+// misnamedFileWarnings reports files that look like configuration but were skipped because of their extension. Loading
+// them instead would change the configuration of existing nodes on upgrade. Hidden files and backups are not reported.
+func (s Sources) misnamedFileWarnings(loaded []file) (warnings []string) {
+	scan := func(dir, onlyStem, required string) {
+		entries, _ := os.ReadDir(dir) // files reports unreadable sources
+		for _, e := range entries {
+			path, name := filepath.Join(dir, e.Name()), strings.TrimSuffix(e.Name(), ".txt") // Notepad appends .txt
+			ext := filepath.Ext(name)
+			stem := strings.TrimSuffix(name, ext)
+			switch {
+			case e.IsDir(), strings.HasPrefix(name, "."), onlyStem != "" && stem != onlyStem:
+			case slices.ContainsFunc(loaded, func(f file) bool { return filepath.Clean(f.path) == path }):
+			case e.Name() != stem+required && slices.Contains([]string{".yaml", ".yml", ".json", ".conf"}, strings.ToLower(ext)):
+				warnings = append(warnings, fmt.Sprintf("%s is ignored because of its extension; move its settings to %s", path, stem+required))
+			}
+		}
+	}
+	if s.File != "" && !s.FileRequired {
+		scan(filepath.Dir(s.File), strings.TrimSuffix(filepath.Base(s.File), ".yaml"), ".yaml")
+	}
+	if s.Kubelet != nil {
+		scan(s.Kubelet.Dir, "", ".conf")
+	}
+	scan(s.Dir, "", ".yaml")
+	return warnings
 }

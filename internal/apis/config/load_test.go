@@ -14,8 +14,8 @@ import (
 
 const kubeletHead = "apiVersion: kubelet.config.k8s.io/v1beta1\nkind: KubeletConfiguration\n"
 
-// place writes files below a directory.
-func place(t *testing.T, files map[string]string) string {
+// writeFiles writes files below a directory.
+func writeFiles(t *testing.T, files map[string]string) string {
 	t.Helper()
 	dir := t.TempDir()
 	for name, text := range files {
@@ -26,10 +26,10 @@ func place(t *testing.T, files map[string]string) string {
 	return dir
 }
 
-// shorten makes a text independent of where its files are.
+// shorten strips the temporary directory from paths.
 func shorten(text, dir string) string { return strings.ReplaceAll(text, dir+"/", "") }
 
-// TestOrigins: of each layer the stronger one counts, and is named.
+// The source with the highest precedence wins, and is reported as the origin.
 func TestOrigins(t *testing.T) {
 	layers := []struct {
 		origin string
@@ -51,10 +51,9 @@ func TestOrigins(t *testing.T) {
 	}
 	values := []string{"unix:///run/containerd/containerd.sock", "unix:///file", "unix:///ten", "unix:///twenty", "unix:///crictl", "unix:///env", "unix:///flag"}
 	ten := head + "# of the ten\ncontainerRuntimeEndpoint: unix:///ten\n"
-	dir := place(t, map[string]string{
+	dir := writeFiles(t, map[string]string{
 		"config.yaml":     head + "containerRuntimeEndpoint: unix:///file\n",
 		"one.d/10.yaml":   ten,
-		"one.d/20.yml":    "neither read nor minded",
 		"one.d/.30.yaml":  "neither",
 		"one.d/40.yaml.~": "neither",
 		"two.d/10.yaml":   ten,
@@ -72,8 +71,7 @@ func TestOrigins(t *testing.T) {
 	}
 }
 
-// TestEverySetting: each flag and its variable set their field, the flag over
-// the variable.
+// Each flag and environment variable sets its field, and the flag wins.
 func TestEverySetting(t *testing.T) {
 	texts := map[string][2]string{"logging.format": {"json", "text"}, "logging.verbosity": {"3", "4"}, "staticPodURL": {"http://a/", "http://b/"}, "nodeIP": {"10.0.0.1", "10.0.0.2"}}
 	for _, set := range config.Settings() {
@@ -90,7 +88,7 @@ func TestEverySetting(t *testing.T) {
 			return nil
 		}
 		s := config.Sources{Environ: []string{config.Variable(set.Flag) + "=" + pair[0]}}
-		if set.Field == "bootstrapKubeconfig" { // it needs the other one
+		if set.Field == "bootstrapKubeconfig" { // requires kubeconfig
 			s.Environ = append(s.Environ, "NODELET_KUBECONFIG=/kubeconfig")
 		}
 		l, err := config.Load(s)
@@ -112,10 +110,9 @@ func toText(v any) string {
 	return v.(string)
 }
 
-// TestMerge: objects and mappings field by field, lists as a whole, and null
-// takes back.
+// Mappings are merged, lists are replaced, and null restores the default.
 func TestMerge(t *testing.T) {
-	dir := place(t, map[string]string{
+	dir := writeFiles(t, map[string]string{
 		"config.yaml": head + `nodeName: a
 clusterDNS: [10.0.0.1, 10.0.0.2]
 staticPodURLHeader: {A: [a], B: [b]}
@@ -157,9 +154,9 @@ tracing: null
 	}, got)
 }
 
-// TestAllFaults: each one is told, with its place, of all layers.
-func TestAllFaults(t *testing.T) {
-	dir := place(t, map[string]string{
+// The errors of all sources are reported together, with their positions.
+func TestAllErrorsAreReported(t *testing.T) {
+	dir := writeFiles(t, map[string]string{
 		"config.yaml": head + `staticPodPth: /a
 logging: {formt: json, verbosity: "3", format: [text]}
 clusterDNS: 10.0.0.1
@@ -186,48 +183,52 @@ crashLoopBackOff: {maxContainerRestartPeriod: soon}
 		Environ: []string{"NODELET_V=much"}, Flags: map[string]string{"v": "-"},
 	})
 	require.Error(t, err)
-	require.Equal(t, `cannot use the configuration, it has 23 faults:
+	require.Equal(t, `cannot use the configuration, it has 23 errors:
 config.yaml:3:1: unknown field "staticPodPth" (did you mean staticPodPath?)
 config.yaml:4:11: unknown field "logging.formt" (did you mean logging.format?)
-config.yaml:4:35: logging.verbosity: "3" is text and a whole number is expected; take the quotes away
-config.yaml:4:48: logging.format: text is expected here
+config.yaml:4:35: logging.verbosity: must be a whole number; remove the quotes
+config.yaml:4:48: logging.format: a string is expected here
 config.yaml:5:13: clusterDNS: "10.0.0.1" is not a list
 config.yaml:6:37: staticPodURLHeader.Authorization: "Bearer x" is not a list
-config.yaml:7:11: nodeName: 7 is not text; put it into quotes: "7"
+config.yaml:7:11: nodeName: 7 is not a string; put it in quotes: "7"
 config.yaml:8:22: serializeImagePulls: "yes" is not true or false
 config.yaml:9:10: maxPods: 3000000000 is too large
 config.yaml:10:1: unknown field "evictionHrad" (did you mean evictionHard?)
-config.yaml:11:16: rootDirectory: anchors and references to them are not allowed; write the value out
-config.yaml:12:15: runDirectory: anchors and references to them are not allowed; write the value out
-config.yaml:13:27: registryConfigFiles[1]: text is expected here
-config.yaml:14:1: anchors and references to them are not allowed; write the value out
+config.yaml:11:16: rootDirectory: anchors and aliases are not allowed; write the value out
+config.yaml:12:15: runDirectory: anchors and aliases are not allowed; write the value out
+config.yaml:13:27: registryConfigFiles[1]: a string is expected here
+config.yaml:14:1: anchors and aliases are not allowed; write the value out
 config.yaml:15:3: the name of a field is expected here
 config.yaml:17:16: registryBurst: "1.5" is not a whole number
 config.yaml:18:47: crashLoopBackOff.maxContainerRestartPeriod: "soon" is not a duration, such as 20s
-config.d/a.yaml:1:1: apiVersion or kind is missing; it must say apiVersion: config.nodelet.dev/v1alpha1 and kind: NodeletConfiguration
+config.d/a.yaml:1:1: apiVersion or kind is missing; it must have apiVersion: config.nodelet.dev/v1alpha1 and kind: NodeletConfiguration
 config.d/b.yaml:3:10: logging: "5" is not a mapping
 config.d/b.yaml:4:1: unknown field "zzz"
-config.d/c.yaml:1:13: unknown apiVersion "config.nodelet.dev/v2" of NodeletConfiguration; it must say apiVersion: config.nodelet.dev/v1alpha1 and kind: NodeletConfiguration
+config.d/c.yaml:1:13: unknown apiVersion "config.nodelet.dev/v2" of NodeletConfiguration; it must have apiVersion: config.nodelet.dev/v1alpha1 and kind: NodeletConfiguration
 environment NODELET_V: "much" is not a whole number
 flag --v: "-" is not a whole number`, shorten(err.Error(), dir))
 }
 
-// TestNoDocument: what is not one YAML mapping has a clear answer too.
+// Input that is not a single YAML mapping gets a specific error.
 func TestNoDocument(t *testing.T) {
 	for _, c := range []struct{ name, text, want string }{
-		{"only a comment", "# later\n", ":1:1: the file is empty; it must say"},
+		{"only a comment", "# later\n", ":1:1: the file is empty; it must have"},
 		{"only a separator", "---\n", ":1:1: the file is empty"},
-		{"two documents", head + "---\n" + head, ":4:1: a second document begins here, and a file holds one"},
-		{"a list", "- a\n", ":1:1: the file does not hold fields"},
-		{"text", "configuration", ":1:1: the file does not hold fields"},
+		{"two documents", head + "---\n" + head, ":4:1: a second document begins here; move it to a separate drop-in"},
+		{"a list", "- a\n", ":1:1: the file is not a YAML mapping"},
+		{"text", "configuration", ":1:1: the file is not a YAML mapping"},
 		{"a broken line", head + "nodeName: a\nlogging\nmaxPods: 3\n", ":4: the file is not YAML: "},
-		{"a tab", head + "logging:\n\tformat: text\n", ":4: the file is not YAML: the line is indented with a tab; use spaces"},
-		{"a list that does not end", head + "clusterDNS: [\nnodeName: a\n", ":3: the file is not YAML: "},
-		{"no text", "\xff\xfe\x00", ":1:1: the file is not UTF-8 text"},
-		{"too much", head + "# " + strings.Repeat("x", 1<<20), ":1:1: the file is larger than 1048576 bytes"},
+		{"a tab", head + "logging:\n\tformat: text\n", ":4: the file is not YAML: found a tab in the indentation; use spaces"},
+		{"unclosed list", head + "clusterDNS: [\nnodeName: a\n", ":3: the file is not YAML: "},
+		{"a code fence", "```yaml\n" + head + "```\n", ":1: the file is not YAML: found a Markdown code fence"},
+		{"no-break space as indentation", head + "logging:\n\u00a0\u00a0format: text\n", ":4:1: found a no-break space U+00A0"},
+		{"no-break space after a colon", head + "maxPods:\u00a07\n", ":3: the file is not YAML: found a no-break space U+00A0"},
+		{"no-break space after a value", head + "maxPods: 7\u00a0\n", ":3:10: found a no-break space U+00A0"},
+		{"not UTF-8", "\xff\xfe\x00", ":1:1: the file is not UTF-8 text"},
+		{"too large", head + "# " + strings.Repeat("x", 1<<20), ":1:1: the file is larger than 1.0 MiB"},
 		{"another case", head + "NodeName: a\n", `:3:1: unknown field "NodeName" (did you mean nodeName?)`},
-		{"a beginning", head + "crash: {}\n", `:3:1: unknown field "crash" (did you mean crashLoopBackOff?)`},
-		{"nothing like it", head + "swap: {}\n", `:3:1: unknown field "swap"`},
+		{"prefix of a field", head + "crash: {}\n", `:3:1: unknown field "crash" (did you mean crashLoopBackOff?)`},
+		{"no similar field", head + "swap: {}\n", `:3:1: unknown field "swap"`},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			_, err := load(t, c.text)
@@ -241,15 +242,15 @@ func TestNoDocument(t *testing.T) {
 	}
 }
 
-// TestFaultOfAValue is at the place where the value was said.
-func TestFaultOfAValue(t *testing.T) {
-	dir := place(t, map[string]string{"config.yaml": head + "staticPodPath: a\nclusterDNS:\n- 10.0.0.1\n- dns\nmaxPods: 0\n", "config.d/a.yaml": head + "logging:\n  format: xml\n"})
+// A validation error points to the source that set the value.
+func TestValidationErrorOrigin(t *testing.T) {
+	dir := writeFiles(t, map[string]string{"config.yaml": head + "staticPodPath: a\nclusterDNS:\n- 10.0.0.1\n- dns\nmaxPods: 0\n", "config.d/a.yaml": head + "logging:\n  format: xml\n"})
 	_, err := config.Load(config.Sources{
 		File: filepath.Join(dir, "config.yaml"), Dir: filepath.Join(dir, "config.d"),
 		Environ: []string{"NODELET_STATIC_POD_URL=ftp://x"}, Flags: map[string]string{"runtime-endpoint": ""},
 	})
 	require.Error(t, err)
-	require.Equal(t, `cannot use the configuration, it has 6 faults:
+	require.Equal(t, `cannot use the configuration, it has 6 errors:
 config.yaml:6:3: clusterDNS[1]: "dns" is not an IP address
 flag --runtime-endpoint: containerRuntimeEndpoint: it must not be empty
 config.d/a.yaml:4:3: logging.format: "xml" is neither text nor json
@@ -258,7 +259,7 @@ config.yaml:3:1: staticPodPath: "a" is not an absolute path
 environment NODELET_STATIC_POD_URL: staticPodURL: it is not an http:// or https:// URL with a host`, shorten(err.Error(), dir))
 }
 
-// TestFind: the drop-ins belong to the file.
+// The drop-in directory defaults to config.d next to the main file.
 func TestFind(t *testing.T) {
 	for _, c := range []struct {
 		name    string
@@ -266,7 +267,7 @@ func TestFind(t *testing.T) {
 		flags   map[string]string
 		want    config.Sources
 	}{
-		{"nothing said", nil, nil, config.Sources{File: config.DefaultFile, Dir: config.DefaultDir}},
+		{"defaults", nil, nil, config.Sources{File: config.DefaultFile, Dir: config.DefaultDir}},
 		{"an empty variable", []string{"NODELET_CONFIG="}, nil, config.Sources{File: config.DefaultFile, Dir: config.DefaultDir}},
 		{"a variable", []string{"NODELET_CONFIG=/x/c.yaml"}, nil, config.Sources{File: "/x/c.yaml", FileRequired: true, Dir: "/x/config.d"}},
 		{"a flag", []string{"NODELET_CONFIG=/x/c.yaml"}, map[string]string{"config": "/y/c.yaml"}, config.Sources{File: "/y/c.yaml", FileRequired: true, Dir: "/y/config.d"}},
@@ -279,8 +280,7 @@ func TestFind(t *testing.T) {
 	}
 }
 
-// TestStrangeVariables are told and stop nothing.
-func TestStrangeVariables(t *testing.T) {
+func TestUnknownVariablesCauseWarnings(t *testing.T) {
 	l, err := config.Load(config.Sources{Environ: []string{"NODELET_ROOTDIR=/a", "NODELET_ZZZ=1", "NODELET_CONFIG=/c", "OTHER=2", "NODELET_YYY="}})
 	require.NoError(t, err)
 	require.Equal(t, []string{
@@ -289,8 +289,7 @@ func TestStrangeVariables(t *testing.T) {
 	}, l.Warnings)
 }
 
-// TestRelativePaths are those of the working directory in flags and variables,
-// and refused in files.
+// Relative paths are resolved in flags and environment variables, and rejected in files.
 func TestRelativePaths(t *testing.T) {
 	dir := t.TempDir()
 	t.Chdir(dir)
@@ -304,10 +303,9 @@ func TestRelativePaths(t *testing.T) {
 	require.Empty(t, l.Config.StaticPodPath)
 }
 
-// TestKubelet: what both have counts, what only the kubelet has is listed, and
-// what neither has is refused.
+// Shared fields apply, kubelet-only fields are listed as ignored, and unknown fields are rejected.
 func TestKubelet(t *testing.T) {
-	dir := place(t, map[string]string{
+	dir := writeFiles(t, map[string]string{
 		"config.yaml": kubeletHead + `address: 0.0.0.0
 authentication:
   anonymous: {enabled: false}
@@ -361,5 +359,29 @@ maxPods: many
 		`:7:10: maxPods: "many" is not a whole number`,
 	} {
 		require.Contains(t, strings.Split(err.Error(), "\n")[i+1], want)
+	}
+}
+
+func TestMisnamedFilesCauseWarnings(t *testing.T) {
+	for name, want := range map[string]string{
+		"config.d/pods.yml": "pods.yaml", "config.d/pods.YAML": "pods.yaml", "config.d/pods.json": "pods.yaml",
+		"config.d/pods.conf": "pods.yaml", "config.d/pods.yaml.txt": "pods.yaml", "config.yml": "config.yaml",
+		"kubelet.d/pods.yaml": "pods.conf",
+		"config.d/.pods.yml":  "", "config.d/pods.yaml.bak": "", "config.d/README.txt": "", "other.yml": "",
+	} {
+		t.Run(name, func(t *testing.T) {
+			dir := writeFiles(t, map[string]string{name: head + "maxPods: 7\n", "config.d/ok.yaml": head})
+			s := config.Sources{File: dir + "/config.yaml", Dir: dir + "/config.d"}
+			if filepath.Dir(name) == "kubelet.d" {
+				s.Kubelet = &config.KubeletSources{Dir: dir + "/kubelet.d"}
+			}
+			l, err := config.Load(s)
+			require.NoError(t, err)
+			require.EqualValues(t, 110, l.Config.MaxPods)
+			if want != "" {
+				want = name + " is ignored because of its extension; move its settings to " + want
+			}
+			require.Equal(t, want, shorten(strings.Join(l.Warnings, "\n"), dir))
+		})
 	}
 }

@@ -5,11 +5,10 @@ import (
 	"strings"
 )
 
-// OriginKind says what kind of place a value comes from. A later kind goes over
-// an earlier one.
+// OriginKind is the type of source that set a value.
 type OriginKind uint8
 
-// The kinds of origins, from weak to strong.
+// Origin kinds, in increasing precedence.
 const (
 	FromDefault OriginKind = iota
 	FromFile
@@ -18,7 +17,7 @@ const (
 	FromFlag
 )
 
-// Origin is where a value was said.
+// Origin is where a value was set.
 type Origin struct {
 	Kind OriginKind
 	// Name is the path of a file, or the name of a variable, or of a flag without
@@ -30,7 +29,7 @@ type Origin struct {
 	Column int
 }
 
-// String names the origin as people read it: default, PATH:LINE, drop-in
+// String formats the origin for users: default, PATH:LINE, drop-in
 // PATH:LINE, environment NAME or flag --NAME.
 func (o Origin) String() string {
 	switch o.Kind {
@@ -48,8 +47,8 @@ func (o Origin) String() string {
 	return "unknown"
 }
 
-// place names the origin as compilers do, so that editors find it.
-func (o Origin) place() string {
+// position formats a file origin as PATH:LINE:COLUMN, which editors recognize.
+func (o Origin) position() string {
 	switch {
 	case o.Kind != FromFile && o.Kind != FromDropIn:
 		return o.String()
@@ -61,38 +60,37 @@ func (o Origin) place() string {
 	return fmt.Sprintf("%s:%d:%d", o.Name, o.Line, o.Column)
 }
 
-// Error is one thing that is wrong with a configuration.
+// Error is one configuration error.
 type Error struct {
 	Origin Origin
-	// Reason says what is wrong, with the field, and what would do.
+	// Reason names the field, the problem and the fix.
 	Reason string
 	cause  error
 }
 
-// Error returns PATH:LINE:COLUMN: REASON, or the like for what is not a file.
-func (e *Error) Error() string { return e.Origin.place() + ": " + e.Reason }
+// Error returns the position and the reason.
+func (e *Error) Error() string { return e.Origin.position() + ": " + e.Reason }
 
-// Unwrap returns what the system said, if it did.
+// Unwrap returns the underlying I/O error, if any.
 func (e *Error) Unwrap() error { return e.cause }
 
-// Errors is all that is wrong with a configuration, in the order in which it is
-// read. It is never empty.
+// Errors lists all configuration errors in source order. It is never empty.
 type Errors []*Error
 
-// Error returns one line for each fault.
+// Error returns one line for each error.
 func (e Errors) Error() string {
 	if len(e) == 1 {
 		return "cannot use the configuration: " + e[0].Error()
 	}
 	var b strings.Builder
-	fmt.Fprintf(&b, "cannot use the configuration, it has %d faults:", len(e))
+	fmt.Fprintf(&b, "cannot use the configuration, it has %d errors:", len(e))
 	for _, one := range e {
 		b.WriteString("\n" + one.Error())
 	}
 	return b.String()
 }
 
-// Unwrap returns the faults.
+// Unwrap returns the individual errors.
 func (e Errors) Unwrap() []error {
 	list := make([]error, 0, len(e))
 	for _, one := range e {

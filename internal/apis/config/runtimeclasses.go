@@ -10,7 +10,7 @@ import (
 	"k8s.io/apimachinery/pkg/util/validation"
 )
 
-// RuntimeClass is what the object of that name is in a cluster.
+// RuntimeClass is the standalone equivalent of a cluster's RuntimeClass object.
 type RuntimeClass struct {
 	// Name is the value of spec.runtimeClassName.
 	Name string `json:"name"`
@@ -20,13 +20,13 @@ type RuntimeClass struct {
 	Overhead RuntimeOverhead `json:"overhead,omitzero"`
 }
 
-// RuntimeOverhead is what a pod takes beside what its containers use.
+// RuntimeOverhead is the resource overhead of a pod sandbox.
 type RuntimeOverhead struct {
 	// PodFixed are amounts of cpu and memory.
 	PodFixed map[string]string `json:"podFixed,omitempty"`
 }
 
-// RuntimeClass returns the class of a name.
+// RuntimeClass looks up a class by name.
 func (c *Configuration) RuntimeClass(name string) (RuntimeClass, bool) {
 	i := slices.IndexFunc(c.RuntimeClasses, func(r RuntimeClass) bool { return r.Name == name })
 	if i < 0 {
@@ -35,30 +35,30 @@ func (c *Configuration) RuntimeClass(name string) (RuntimeClass, bool) {
 	return c.RuntimeClasses[i], true
 }
 
-// Amounts returns the overhead as pods have it, nil for none.
+// Amounts returns the value for spec.overhead, or nil if there is no overhead.
 func (o RuntimeOverhead) Amounts() corev1.ResourceList {
 	if len(o.PodFixed) == 0 {
 		return nil
 	}
-	return amounts(o.PodFixed)
+	return parseQuantities(o.PodFixed)
 }
 
-func (c *Configuration) checkRuntimeClasses(l *faultList) {
+func (c *Configuration) checkRuntimeClasses(l *errorList) {
 	for i, r := range c.RuntimeClasses {
 		field := fmt.Sprintf("runtimeClasses[%d]", i)
-		for _, fault := range validation.IsDNS1123Subdomain(r.Name) {
-			l.check(false, field+".name", "%s", fault)
+		for _, message := range validation.IsDNS1123Subdomain(r.Name) {
+			l.check(false, field+".name", "%s", message)
 		}
-		for _, fault := range validation.IsDNS1123Label(r.Handler) {
-			l.check(false, field+".handler", "%s", fault)
+		for _, message := range validation.IsDNS1123Label(r.Handler) {
+			l.check(false, field+".handler", "%s", message)
 		}
 		first := slices.IndexFunc(c.RuntimeClasses, func(other RuntimeClass) bool { return other.Name == r.Name })
 		l.check(first == i, field+".name", "%q is the name of runtimeClasses[%d] too", r.Name, first)
 		for _, name := range slices.Sorted(maps.Keys(r.Overhead.PodFixed)) {
 			q, err := resource.ParseQuantity(r.Overhead.PodFixed[name])
 			known := name == string(corev1.ResourceCPU) || name == string(corev1.ResourceMemory)
-			l.check(known, field+".overhead.podFixed."+name, "it is neither cpu nor memory")
-			l.check(!known || (err == nil && q.Sign() >= 0), field+".overhead.podFixed."+name, "%q is not an amount, such as 100m or 64Mi",
+			l.check(known, field+".overhead.podFixed."+name, "must be cpu or memory")
+			l.check(!known || (err == nil && q.Sign() >= 0), field+".overhead.podFixed."+name, "%q is not a quantity, such as 100m or 64Mi",
 				r.Overhead.PodFixed[name])
 		}
 	}

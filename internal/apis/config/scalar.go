@@ -9,55 +9,53 @@ import (
 	yaml3 "go.yaml.in/yaml/v3"
 )
 
-// scalarOf returns the value of a scalar in a file, or why it is none of its
-// kind.
-func scalarOf(n *yaml3.Node, k kind) (value any, reason string) {
+// decodeScalar decodes a YAML scalar as the given kind, or returns why it is invalid.
+func decodeScalar(n *yaml3.Node, k kind) (value any, reason string) {
 	switch {
 	case n.Tag == "!!str":
-		return quotedOf(n.Value, k)
-	case k == kindText:
-		return nil, fmt.Sprintf("%s is not text; put it into quotes: %q", n.Value, n.Value)
+		return decodeString(n.Value, k)
+	case k == kindString:
+		return nil, fmt.Sprintf("%s is not a string; put it in quotes: %q", n.Value, n.Value)
 	case k == kindDuration && n.Tag == "!!int":
 		return nil, fmt.Sprintf("%s has no unit; a duration is expected, such as %ss", n.Value, n.Value)
-	case k == kindNumber && n.Tag == "!!int":
+	case k == kindInt && n.Tag == "!!int":
 		var number int64
 		if err := n.Decode(&number); err != nil || number < math.MinInt32 || number > math.MaxInt32 {
 			return nil, n.Value + " is too large"
 		}
 		return int32(number), ""
-	case k == kindFraction && (n.Tag == "!!float" || n.Tag == "!!int"):
-		return textOf(n.Value, k)
+	case k == kindFloat && (n.Tag == "!!float" || n.Tag == "!!int"):
+		return parseText(n.Value, k)
 	case k == kindBool && n.Tag == "!!bool":
 		var is bool
 		if err := n.Decode(&is); err == nil {
 			return is, ""
 		}
 	}
-	return nil, fmt.Sprintf("%q is not %s", n.Value, k.wants())
+	return nil, fmt.Sprintf("%q is not %s", n.Value, k.description())
 }
 
-// quotedOf returns the value of what YAML takes for text.
-func quotedOf(text string, k kind) (value any, reason string) {
-	value, reason = textOf(text, k)
-	if reason == "" && (k == kindNumber || k == kindFraction || k == kindBool) {
-		return nil, fmt.Sprintf("%q is text and %s is expected; take the quotes away", text, k.wants())
+// decodeString decodes a YAML string. It rejects quoted numbers and booleans.
+func decodeString(text string, k kind) (value any, reason string) {
+	value, reason = parseText(text, k)
+	if reason == "" && (k == kindInt || k == kindFloat || k == kindBool) {
+		return nil, "must be " + k.description() + "; remove the quotes"
 	}
 	return value, reason
 }
 
-// textOf returns the value that a text stands for, as flags and variables give
-// it, or why it is none of its kind.
-func textOf(text string, k kind) (value any, reason string) {
+// parseText parses text, such as a flag value, as the given kind, or returns why it is invalid.
+func parseText(text string, k kind) (value any, reason string) {
 	var err error
 	switch k {
-	case kindText:
+	case kindString:
 		return text, ""
-	case kindNumber:
+	case kindInt:
 		var number int64
 		if number, err = strconv.ParseInt(text, 10, 32); err == nil {
 			return int32(number), ""
 		}
-	case kindFraction:
+	case kindFloat:
 		var number float64
 		if number, err = strconv.ParseFloat(text, 64); err == nil && !math.IsInf(number, 0) && !math.IsNaN(number) {
 			return number, ""
@@ -72,5 +70,5 @@ func textOf(text string, k kind) (value any, reason string) {
 		}
 	case kindList, kindObject, kindMapping, kindAny:
 	}
-	return nil, fmt.Sprintf("%q is not %s", text, k.wants())
+	return nil, fmt.Sprintf("%q is not %s", text, k.description())
 }

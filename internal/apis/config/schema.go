@@ -8,30 +8,30 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
-// kind is what a field takes.
+// kind is the type of a field.
 type kind uint8
 
 const (
-	kindText     kind = iota
-	kindNumber        // a whole number of 32 bits
-	kindFraction      // a number such as 0.9
+	kindString   kind = iota
+	kindInt           // 32 bits
+	kindFloat         // a number such as 0.9
 	kindBool          // true or false
 	kindDuration      // such as 1m30s
 	kindList
-	kindObject  // the fields of its schema
-	kindMapping // keys of the user's choice
-	kindAny     // what nodelet does not look into
+	kindObject  // fixed field names
+	kindMapping // arbitrary keys
+	kindAny     // not validated
 )
 
-// wants says what to write for a kind.
-func (k kind) wants() string {
+// description describes the kind for error messages.
+func (k kind) description() string {
 	switch k {
-	case kindText:
-		return "text"
-	case kindNumber:
+	case kindString:
+		return "a string"
+	case kindInt:
 		return "a whole number"
-	case kindFraction:
-		return "a number, such as 0.9"
+	case kindFloat:
+		return "a number"
 	case kindBool:
 		return "true or false"
 	case kindDuration:
@@ -45,13 +45,13 @@ func (k kind) wants() string {
 	return "anything"
 }
 
-// schema is the shape of a field and of what is below it.
+// schema describes the type of a field and its children.
 type schema struct {
 	kind   kind
-	names  []string // of fields, in the order of the type
+	names  []string // field names in declaration order
 	fields map[string]*schema
 	item   *schema // of a list or mapping
-	live   bool    // a running agent applies it
+	live   bool    // applies without a restart
 }
 
 func (s *schema) add(name string, field *schema) {
@@ -78,12 +78,12 @@ func (s *schema) at(path string) *schema {
 	return s
 }
 
-// ownSchema returns the shape of a NodeletConfiguration without its type.
+// ownSchema returns the schema of a NodeletConfiguration without apiVersion and kind.
 func ownSchema() *schema {
 	return schemaOf(reflect.TypeFor[Configuration]())
 }
 
-// schemaOf reads the shape of a type from its JSON tags.
+// schemaOf derives a schema from a type's JSON tags.
 func schemaOf(t reflect.Type) *schema {
 	if t.Kind() == reflect.Pointer {
 		t = t.Elem()
@@ -93,11 +93,11 @@ func schemaOf(t reflect.Type) *schema {
 	}
 	switch t.Kind() {
 	case reflect.String:
-		return &schema{kind: kindText}
+		return &schema{kind: kindString}
 	case reflect.Int32:
-		return &schema{kind: kindNumber}
+		return &schema{kind: kindInt}
 	case reflect.Float64:
-		return &schema{kind: kindFraction}
+		return &schema{kind: kindFloat}
 	case reflect.Bool:
 		return &schema{kind: kindBool}
 	case reflect.Slice:
@@ -119,15 +119,14 @@ func schemaOf(t reflect.Type) *schema {
 	}
 }
 
-// kubeletFields lists the fields of KubeletConfiguration, one a line; those of
-// the objects in a list stand behind []. A test holds it against the type,
-// which would bring the packages of a whole cluster into the binary.
+// kubeletFields lists the field paths of KubeletConfiguration, one per line; [] marks a list.
+// A test compares it with the upstream type, which is not imported here because
+// its dependencies would enlarge the binary.
 //
 //go:embed kubelet_fields.txt
 var kubeletFields string
 
-// kubeletSchema returns the shape of a KubeletConfiguration. Its leaves are not
-// looked into.
+// kubeletSchema returns the schema of a KubeletConfiguration. Its leaves are untyped.
 func kubeletSchema() *schema {
 	root := &schema{kind: kindObject}
 	for path := range strings.Lines(kubeletFields) {

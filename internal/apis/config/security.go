@@ -9,21 +9,20 @@ import (
 	"k8s.io/component-helpers/node/util/sysctl"
 )
 
-// sysctlPattern is a name of a sysctl, with dots or slashes, and perhaps a star at
-// its end.
+// sysctlPattern matches a sysctl name with dots or slashes and an optional trailing *.
 var sysctlPattern = regexp.MustCompile(`^[a-z0-9]([-_a-z0-9]*[a-z0-9])?([./][a-z0-9]([-_a-z0-9]*[a-z0-9])?)*([./]?\*)?$`)
 
-func (c *Configuration) checkSecurity(l *faultList) {
+func (c *Configuration) checkSecurity(l *errorList) {
 	for i, given := range c.AllowedUnsafeSysctls {
 		field := fmt.Sprintf("allowedUnsafeSysctls[%d]", i)
 		name := sysctl.NormalizeName(given)
 		if !sysctlPattern.MatchString(name) {
-			l.check(false, field, "%q is neither a sysctl, such as net.core.somaxconn, nor the beginning of one and *", given)
+			l.check(false, field, "%q is neither a sysctl, such as net.core.somaxconn, nor a prefix followed by *", given)
 			continue
 		}
 		ns, _, _ := sysctl.GetNamespace(name)
 		l.check(ns != sysctl.UnknownNamespace && ns != sysctl.UserNamespace, field,
-			"%q belongs to no namespace of a pod: it would change the whole machine", given)
+			"%q is not namespaced per pod: it would change the whole machine", given)
 		first := slices.IndexFunc(c.AllowedUnsafeSysctls, func(other string) bool { return sysctl.NormalizeName(other) == name })
 		l.check(first == i, field, "%q is the same as allowedUnsafeSysctls[%d]", given, first)
 	}

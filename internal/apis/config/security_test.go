@@ -14,26 +14,26 @@ import (
 func TestSecurity(t *testing.T) {
 	const own = "apiVersion: config.nodelet.dev/v1alpha1\nkind: NodeletConfiguration\n"
 	const kubelet = kubeletHead
-	for name, tc := range map[string]struct{ text, fault string }{
-		"nothing":             {own, ""},
-		"a kubelet's":         {kubelet + "seccompDefault: true\nallowedUnsafeSysctls: [net.core.somaxconn, \"kernel.msg*\", net/ipv4/route/min_pmtu, \"net.ipv4.*\"]\n", ""},
-		"levels":              {own + "podSecurity: {enforce: baseline, warn: restricted}\n", ""},
-		"of the machine":      {own + "allowedUnsafeSysctls: [vm.swappiness]\n", `allowedUnsafeSysctls[0]: "vm.swappiness" belongs to no namespace of a pod: it would change the whole machine`},
-		"everything":          {own + "allowedUnsafeSysctls: [\"*\"]\n", `allowedUnsafeSysctls[0]: "*" is neither a sysctl, such as net.core.somaxconn, nor the beginning of one and *`},
-		"kernel and a star":   {own + "allowedUnsafeSysctls: [\"kernel.*\"]\n", `allowedUnsafeSysctls[0]: "kernel.*" belongs to no namespace of a pod: it would change the whole machine`},
-		"of users":            {own + "allowedUnsafeSysctls: [user.max_user_namespaces]\n", `"user.max_user_namespaces" belongs to no namespace of a pod`},
-		"a star in the midst": {own + "allowedUnsafeSysctls: [\"net.*.x\"]\n", `"net.*.x" is neither a sysctl`},
-		"one thing twice":     {own + "allowedUnsafeSysctls: [net.core.somaxconn, net/core/somaxconn]\n", `allowedUnsafeSysctls[1]: "net/core/somaxconn" is the same as allowedUnsafeSysctls[0]`},
-		"no such level":       {own + "podSecurity: {enforce: strict}\n", `podSecurity.enforce: "strict" is not one of privileged, baseline, restricted`},
-		"no such warning":     {own + "podSecurity: {warn: Baseline}\n", `podSecurity.warn: "Baseline" is not one of privileged, baseline, restricted`},
+	for name, tc := range map[string]struct{ text, message string }{
+		"nothing":                {own, ""},
+		"a kubelet's":            {kubelet + "seccompDefault: true\nallowedUnsafeSysctls: [net.core.somaxconn, \"kernel.msg*\", net/ipv4/route/min_pmtu, \"net.ipv4.*\"]\n", ""},
+		"levels":                 {own + "podSecurity: {enforce: baseline, warn: restricted}\n", ""},
+		"not namespaced":         {own + "allowedUnsafeSysctls: [vm.swappiness]\n", `allowedUnsafeSysctls[0]: "vm.swappiness" is not namespaced per pod: it would change the whole machine`},
+		"everything":             {own + "allowedUnsafeSysctls: [\"*\"]\n", `allowedUnsafeSysctls[0]: "*" is neither a sysctl, such as net.core.somaxconn, nor a prefix followed by *`},
+		"kernel wildcard":        {own + "allowedUnsafeSysctls: [\"kernel.*\"]\n", `allowedUnsafeSysctls[0]: "kernel.*" is not namespaced per pod: it would change the whole machine`},
+		"user namespace":         {own + "allowedUnsafeSysctls: [user.max_user_namespaces]\n", `"user.max_user_namespaces" is not namespaced per pod`},
+		"wildcard in the middle": {own + "allowedUnsafeSysctls: [\"net.*.x\"]\n", `"net.*.x" is neither a sysctl`},
+		"duplicate":              {own + "allowedUnsafeSysctls: [net.core.somaxconn, net/core/somaxconn]\n", `allowedUnsafeSysctls[1]: "net/core/somaxconn" is the same as allowedUnsafeSysctls[0]`},
+		"no such level":          {own + "podSecurity: {enforce: strict}\n", `podSecurity.enforce: "strict" is not one of privileged, baseline, restricted`},
+		"unknown warn level":     {own + "podSecurity: {warn: Baseline}\n", `podSecurity.warn: "Baseline" is not one of privileged, baseline, restricted`},
 	} {
 		t.Run(name, func(t *testing.T) {
-			dir := place(t, map[string]string{"config.yaml": tc.text})
+			dir := writeFiles(t, map[string]string{"config.yaml": tc.text})
 			_, err := config.Load(config.Sources{File: filepath.Join(dir, "config.yaml"), FileRequired: true})
-			if tc.fault == "" {
+			if tc.message == "" {
 				require.NoError(t, err)
 			} else {
-				require.ErrorContains(t, err, tc.fault)
+				require.ErrorContains(t, err, tc.message)
 			}
 		})
 	}

@@ -25,7 +25,7 @@ const (
 // Off reports whether Services are switched off.
 func (s Services) Off() bool { return IsOff(s.Enabled) }
 
-func (c *Configuration) checkServices(l *faultList) {
+func (c *Configuration) checkServices(l *errorList) {
 	l.check(slices.Contains([]string{RoutedNone, RoutedPods, RoutedAll}, c.RoutedAccess), "routedAccess",
 		"%q is not %s, %s or %s", c.RoutedAccess, RoutedNone, RoutedPods, RoutedAll)
 	p, err := netip.ParsePrefix(c.Services.ClusterIPRange)

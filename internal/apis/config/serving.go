@@ -68,7 +68,7 @@ func cipherSuite(name string) uint16 {
 	return 0
 }
 
-func (c *Configuration) checkServing(l *faultList) {
+func (c *Configuration) checkServing(l *errorList) {
 	l.check(tlsVersion(c.TLSMinVersion) != 0, "tlsMinVersion", "%q is not a TLS version, such as VersionTLS13", c.TLSMinVersion)
 	for i, name := range c.TLSCipherSuites {
 		l.check(cipherSuite(name) != 0, fmt.Sprintf("tlsCipherSuites[%d]", i),

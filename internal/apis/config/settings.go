@@ -15,18 +15,17 @@ type Setting struct {
 	Flag string
 	// Field is the path of the field.
 	Field string
-	// Short is the one letter of the flag, if it has one.
+	// Short is the flag's shorthand, if any.
 	Short string
-	// Number says that it is a number.
+	// Number is set for integer flags.
 	Number bool
-	// Usage says what it is, for help.
+	// Usage is the help text.
 	Usage string
-	// Path says that it is a path, which may be relative to the working directory
-	// when it comes from a flag or a variable.
+	// Path is set if a relative value is resolved against the working directory.
 	Path bool
 }
 
-// Settings returns the flags of the fields, in the order of help.
+// Settings returns all settings in help order.
 func Settings() []Setting {
 	return []Setting{
 		{Flag: "root-dir", Field: "rootDirectory", Usage: "directory for durable state and pod data", Path: true},
@@ -44,19 +43,18 @@ func Settings() []Setting {
 	}
 }
 
-// The flags that say where the configuration is.
+// The flags that locate the configuration.
 const (
 	FlagConfig    = "config"
 	FlagConfigDir = "config-dir"
 )
 
-// Where the configuration is when nobody says so.
+// The default locations of the configuration.
 const (
 	DefaultFile = "/etc/nodelet/config.yaml"
 	DefaultDir  = "/etc/nodelet/config.d"
 )
 
-// envPrefix begins the variables that are ours.
 const envPrefix = "NODELET_"
 
 // Variable returns the environment variable of a flag: NODELET_ROOT_DIR for
@@ -65,7 +63,7 @@ func Variable(flag string) string {
 	return envPrefix + strings.ToUpper(strings.ReplaceAll(flag, "-", "_"))
 }
 
-// endpointVariable is what crictl reads; our own variable is stronger.
+// endpointVariable is crictl's variable. NODELET_RUNTIME_ENDPOINT overrides it.
 const endpointVariable = "CONTAINER_RUNTIME_ENDPOINT"
 
 // Sources says where a configuration is read from.
@@ -85,9 +83,8 @@ type Sources struct {
 	Kubelet *KubeletSources
 }
 
-// Find returns the sources that flags and environment name: the file of --config
-// and the drop-ins of --config-dir. Drop-ins of a file that was named are looked
-// for in config.d beside it.
+// Find returns the sources selected by --config, --config-dir or their environment variables. With only --config,
+// drop-ins are read from config.d next to that file.
 func Find(environ []string, flags map[string]string) Sources {
 	s := Sources{File: DefaultFile, Dir: DefaultDir, Environ: environ, Flags: flags}
 	env := variables(environ)
@@ -109,7 +106,7 @@ func named(flag string, env, flags map[string]string) (string, bool) {
 	return path, path != ""
 }
 
-// variables returns the variables that are set to something.
+// variables returns the non-empty environment variables.
 func variables(environ []string) map[string]string {
 	out := map[string]string{}
 	for _, pair := range environ {
@@ -120,13 +117,12 @@ func variables(environ []string) map[string]string {
 	return out
 }
 
-// overrides returns the trees of environment and flags, and what is wrong with
-// them.
-func (s Sources) overrides(own *schema) (env, flags *value, faults []*Error) {
+// overrides parses the environment and the flags into value trees.
+func (s Sources) overrides(own *schema) (env, flags *value, errs []*Error) {
 	variables := variables(s.Environ)
 	env, flags = object(Origin{Kind: FromEnvironment}), object(Origin{Kind: FromFlag})
 	put := func(tree *value, set Setting, origin Origin, text string) {
-		v, reason := textOf(text, own.at(set.Field).kind)
+		v, reason := parseText(text, own.at(set.Field).kind)
 		if set.Path && text != "" && reason == "" {
 			path, err := filepath.Abs(text)
 			if err != nil {
@@ -135,7 +131,7 @@ func (s Sources) overrides(own *schema) (env, flags *value, faults []*Error) {
 			v = path
 		}
 		if reason != "" {
-			faults = append(faults, &Error{Origin: origin, Reason: reason})
+			errs = append(errs, &Error{Origin: origin, Reason: reason})
 			return
 		}
 		tree.set(set.Field, &value{origin: origin, scalar: v})
@@ -152,11 +148,11 @@ func (s Sources) overrides(own *schema) (env, flags *value, faults []*Error) {
 			put(flags, set, Origin{Kind: FromFlag, Name: set.Flag}, text)
 		}
 	}
-	return env, flags, faults
+	return env, flags, errs
 }
 
-// strange names the variables that look like ours and mean nothing.
-func (s Sources) strange() []string {
+// unknownVariableWarnings returns a warning for each unknown NODELET_ variable.
+func (s Sources) unknownVariableWarnings() []string {
 	known := []string{Variable(FlagConfig), Variable(FlagConfigDir)}
 	for _, set := range Settings() {
 		known = append(known, Variable(set.Flag))

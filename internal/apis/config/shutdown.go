@@ -81,21 +81,21 @@ func graceOf(d time.Duration) time.Duration {
 	return max(d.Truncate(time.Second), time.Second)
 }
 
-func (c *Configuration) checkShutdown(l *faultList) {
+func (c *Configuration) checkShutdown(l *errorList) {
 	const total, critical, list = "shutdownGracePeriod", "shutdownGracePeriodCriticalPods", "shutdownGracePeriodByPodPriority"
 	whole := c.shutdownTotal()
-	l.check(whole == 0 || whole >= time.Second, total, "%s is neither 0s nor a second at least", whole)
+	l.check(whole == 0 || whole >= time.Second, total, "%s is neither 0s nor at least 1s", whole)
 	if d := c.ShutdownGracePeriodCriticalPods; d != nil {
-		l.check(d.Duration == 0 || d.Duration >= time.Second, critical, "%s is neither 0s nor a second at least", d.Duration)
+		l.check(d.Duration == 0 || d.Duration >= time.Second, critical, "%s is neither 0s nor at least 1s", d.Duration)
 		l.check(d.Duration <= whole, critical, "%s is more than shutdownGracePeriod, which is %s and includes it", d.Duration, whole)
 	}
 	if len(c.ShutdownGracePeriodByPodPriority) == 0 {
 		return
 	}
 	l.check(c.ShutdownGracePeriod == nil || c.ShutdownGracePeriod.Duration == 0, list,
-		"it takes the place of shutdownGracePeriod: give one of them")
+		"cannot be combined with shutdownGracePeriod; set only one")
 	l.check(c.ShutdownGracePeriodCriticalPods == nil || c.ShutdownGracePeriodCriticalPods.Duration == 0, list,
-		"it takes the place of shutdownGracePeriodCriticalPods: give one of them")
+		"cannot be combined with shutdownGracePeriodCriticalPods; set only one")
 	for i, entry := range c.ShutdownGracePeriodByPodPriority {
 		same := func(other ShutdownPriority) bool { return other.Priority == entry.Priority }
 		first := slices.IndexFunc(c.ShutdownGracePeriodByPodPriority, same)

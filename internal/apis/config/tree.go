@@ -17,24 +17,23 @@ type value struct {
 	list   []*value
 	isList bool
 	fields map[string]*value
-	null   bool // takes back what was said before
+	null   bool // resets the field to its default
 }
 
 func object(origin Origin) *value { return &value{origin: origin, fields: map[string]*value{}} }
 
-// merge lays over on base as a JSON merge patch does (RFC 7386): objects and
-// mappings field by field, everything else, lists too, as a whole; null takes
-// away what base says.
-func merge(base, over *value) *value {
-	if base == nil || base.fields == nil || over.fields == nil {
-		if over.fields == nil {
-			return over
+// merge applies patch to base as a JSON merge patch (RFC 7386): mappings are merged, other values are replaced, and
+// null deletes a field.
+func merge(base, patch *value) *value {
+	if base == nil || base.fields == nil || patch.fields == nil {
+		if patch.fields == nil {
+			return patch
 		}
-		base = object(over.origin) // so that nulls go away here too
+		base = object(patch.origin) // merging into an empty object drops the nulls
 	}
-	out := object(over.origin)
+	out := object(patch.origin)
 	maps.Copy(out.fields, base.fields)
-	for name, field := range over.fields {
+	for name, field := range patch.fields {
 		if field.null {
 			delete(out.fields, name)
 			continue
@@ -44,7 +43,7 @@ func merge(base, over *value) *value {
 	return out
 }
 
-// plain returns the value as encoding/json has it.
+// plain converts the tree to maps, slices and scalars.
 func (v *value) plain() any {
 	switch {
 	case v.fields != nil:
@@ -76,8 +75,7 @@ func (v *value) set(path string, to *value) {
 	v.fields[name].set(rest, to)
 }
 
-// find returns the value at a path as faults name it, such as clusterDNS[1], or
-// the nearest above it.
+// find returns the value at a field path such as clusterDNS[1], or its nearest existing ancestor.
 func (v *value) find(path string) *value {
 	for _, name := range strings.FieldsFunc(path, func(r rune) bool { return strings.ContainsRune(".[]", r) }) {
 		next := v.fields[name]
@@ -92,8 +90,7 @@ func (v *value) find(path string) *value {
 	return v
 }
 
-// each calls f for every leaf in the order of the schema: scalars, lists, the
-// values of mappings, and objects that hold nothing.
+// each calls f for every scalar, list and empty mapping, in schema order.
 func (v *value) each(s *schema, path string, f func(path string, leaf *value)) {
 	if len(v.fields) == 0 {
 		f(path, v)
@@ -116,7 +113,7 @@ func names(v *value, s *schema) []string {
 	return slices.DeleteFunc(slices.Clone(s.names), func(name string) bool { return v.fields[name] == nil })
 }
 
-// join puts a name behind a path. One that would not be clear is quoted.
+// join appends a name to a field path, quoting it if it would be ambiguous.
 func join(path, name string) string {
 	if name == "" || strings.ContainsAny(name, ".[]\" \n") {
 		return fmt.Sprintf("%s[%q]", path, name)
@@ -135,13 +132,13 @@ func defaults(s *schema, c Configuration) (*value, error) {
 	}
 	d := decoder{kind: FromDefault, own: s}
 	v := d.document(text)
-	if len(d.faults) > 0 {
-		return nil, Errors(d.faults)
+	if len(d.errs) > 0 {
+		return nil, Errors(d.errs)
 	}
 	return v, nil
 }
 
-// configuration returns the value that a tree stands for.
+// configuration converts the tree to a Configuration.
 func (v *value) configuration() (Configuration, error) {
 	var c Configuration
 	text, err := json.Marshal(v.plain())

@@ -16,30 +16,29 @@ import (
 	"github.com/distribution/reference"
 )
 
-// Fault is a value that an agent could not work with.
-type Fault struct {
+// FieldError is a validation error in one field.
+type FieldError struct {
 	// Field is the path of the field, such as logging.format.
 	Field string
-	// Reason says what is wrong and what would do.
+	// Reason describes the problem and the valid values.
 	Reason string
 }
 
 // Error implements error.
-func (f *Fault) Error() string { return f.Field + ": " + f.Reason }
+func (f *FieldError) Error() string { return f.Field + ": " + f.Reason }
 
-// Validate checks the values that an agent could not work with. The error joins
-// one *Fault for each, ordered by field.
+// Validate returns the joined errors of all invalid fields, sorted by field.
 func (c *Configuration) Validate() error {
-	faults := c.faults()
-	list := make([]error, 0, len(faults))
-	for _, f := range faults {
+	errs := c.errs()
+	list := make([]error, 0, len(errs))
+	for _, f := range errs {
 		list = append(list, f)
 	}
 	return errors.Join(list...)
 }
 
-func (c *Configuration) faults() []*Fault {
-	var all faultList
+func (c *Configuration) errs() []*FieldError {
+	var all errorList
 	c.checkPaths(&all)
 	c.checkEndpoints(&all)
 	c.checkNumbers(&all)
@@ -58,17 +57,16 @@ func (c *Configuration) faults() []*Fault {
 	c.checkCluster(&all)
 	c.checkServing(&all)
 	c.checkEviction(&all)
-	slices.SortStableFunc(all, func(a, b *Fault) int { return cmp.Compare(a.Field, b.Field) })
+	slices.SortStableFunc(all, func(a, b *FieldError) int { return cmp.Compare(a.Field, b.Field) })
 	return all
 }
 
-// faultList collects faults.
-type faultList []*Fault
+type errorList []*FieldError
 
-// check adds a fault when what is wanted does not hold.
-func (l *faultList) check(holds bool, field, reason string, args ...any) {
-	if !holds {
-		*l = append(*l, &Fault{Field: field, Reason: fmt.Sprintf(reason, args...)})
+// check adds an error unless the condition is true.
+func (l *errorList) check(valid bool, field, reason string, args ...any) {
+	if !valid {
+		*l = append(*l, &FieldError{Field: field, Reason: fmt.Sprintf(reason, args...)})
 	}
 }
 
@@ -96,7 +94,7 @@ func (c *Configuration) paths() []pathField {
 	}
 }
 
-func (c *Configuration) checkPaths(l *faultList) {
+func (c *Configuration) checkPaths(l *errorList) {
 	for i, path := range c.RegistryConfigFiles {
 		l.check(filepath.IsAbs(path), fmt.Sprintf("registryConfigFiles[%d]", i), "%q is not an absolute path", path)
 	}
@@ -108,7 +106,7 @@ func (c *Configuration) checkPaths(l *faultList) {
 	}
 }
 
-func (c *Configuration) checkEndpoints(l *faultList) {
+func (c *Configuration) checkEndpoints(l *errorList) {
 	l.check(c.ContainerRuntimeEndpoint != "", "containerRuntimeEndpoint", "it must not be empty")
 	if c.StaticPodURL != "" {
 		u, err := url.Parse(c.StaticPodURL)
@@ -134,7 +132,7 @@ func (c *Configuration) checkEndpoints(l *faultList) {
 	}
 }
 
-// loopback reports whether nobody but this machine reaches an address.
+// loopback reports whether a host:port is a loopback address.
 func loopback(address string) bool {
 	host, port, err := net.SplitHostPort(address)
 	if err != nil || !isPort(port) {
@@ -149,7 +147,7 @@ func isPort(s string) bool {
 	return err == nil && n > 0
 }
 
-func (c *Configuration) checkNumbers(l *faultList) {
+func (c *Configuration) checkNumbers(l *errorList) {
 	for _, f := range []struct {
 		field string
 		d     time.Duration
@@ -169,7 +167,7 @@ func (c *Configuration) checkNumbers(l *faultList) {
 	l.check(c.Logging.Verbosity >= 0 && c.Logging.Verbosity <= 10, "logging.verbosity", "%d is not between 0 and 10", c.Logging.Verbosity)
 }
 
-func (c *Configuration) checkPulls(l *faultList) {
+func (c *Configuration) checkPulls(l *errorList) {
 	if n := c.MaxParallelImagePulls; n != nil {
 		l.check(*n >= 1, "maxParallelImagePulls", "%d is less than one", *n)
 	}
@@ -182,7 +180,7 @@ func (c *Configuration) checkPulls(l *faultList) {
 	l.check(dir == "" || file != "", "imageCredentialProviderBinDir", "it needs imageCredentialProviderConfigFile too")
 }
 
-func (c *Configuration) checkImageAccess(l *faultList) {
+func (c *Configuration) checkImageAccess(l *errorList) {
 	fallback := c.ImagePullFallback
 	l.check(fallback == PullFallbackNever || fallback == PullFallbackLocal, "imagePullFallback", "%q is neither %s nor %s",
 		fallback, PullFallbackNever, PullFallbackLocal)
@@ -199,11 +197,11 @@ func (c *Configuration) checkImageAccess(l *faultList) {
 		name := strings.TrimSuffix(pattern, "/*")
 		named, err := reference.ParseNormalizedNamed(name)
 		l.check(err == nil && reference.IsNameOnly(named), fmt.Sprintf("preloadedImagesVerificationAllowlist[%d]", i),
-			"%q is not the name of an image without tag and digest, nor the beginning of one and /*", pattern)
+			"%q is not the name of an image without tag and digest, nor a prefix followed by /*", pattern)
 	}
 }
 
-func (c *Configuration) checkPrepull(l *faultList) {
+func (c *Configuration) checkPrepull(l *errorList) {
 	first := map[string]int{}
 	for i, name := range c.PrepullImages {
 		field := fmt.Sprintf("prepullImages[%d]", i)
@@ -220,11 +218,11 @@ func (c *Configuration) checkPrepull(l *faultList) {
 	}
 }
 
-func (c *Configuration) checkImageCollection(l *faultList) {
+func (c *Configuration) checkImageCollection(l *errorList) {
 	high, low := c.ImageThresholds()
 	l.check(high >= 0 && high <= 100, "imageGCHighThresholdPercent", "%d is not between 0 and 100", high)
 	l.check(low >= 0 && low <= 100, "imageGCLowThresholdPercent", "%d is not between 0 and 100", low)
-	if high == defaultHigh { // so the other one is what was chosen
+	if high == defaultHigh { // blame the field that the user set
 		l.check(low < high, "imageGCLowThresholdPercent", "%d is not less than imageGCHighThresholdPercent, which is %d", low, high)
 	} else {
 		l.check(low < high, "imageGCHighThresholdPercent", "%d is not more than imageGCLowThresholdPercent, which is %d", high, low)
@@ -235,9 +233,9 @@ func (c *Configuration) checkImageCollection(l *faultList) {
 	l.check(maxAge == 0 || maxAge > minAge, "imageMaximumGCAge", "%s is not longer than imageMinimumGCAge, which is %s", maxAge, minAge)
 }
 
-// ImageThresholds returns between which percentages images are removed.
+// ImageThresholds returns the disk usage percentages at which image garbage collection starts and stops.
 func (c *Configuration) ImageThresholds() (high, low int) {
-	high, low = 100, 0 // nothing was said: nothing is removed
+	high, low = 100, 0 // unset thresholds disable garbage collection
 	if p := c.ImageGCHighThresholdPercent; p != nil {
 		high = int(*p)
 	}
@@ -247,8 +245,7 @@ func (c *Configuration) ImageThresholds() (high, low int) {
 	return high, low
 }
 
-// Pulls returns how many pulls may run at one time, or zero when the
-// configuration does not say.
+// Pulls returns the limit on parallel image pulls, or zero if it is unset.
 func (c *Configuration) Pulls() int {
 	switch {
 	case c.SerializeImagePulls:

@@ -12,8 +12,8 @@ import (
 	"nodelet.dev/nodelet/internal/host/printable"
 )
 
-// hidden stands for a value that is not to be shown.
-const hidden = "REDACTED"
+// redactedValue replaces secret values.
+const redactedValue = "REDACTED"
 
 // Field is one value of a merged configuration.
 type Field struct {
@@ -22,21 +22,20 @@ type Field struct {
 	Origin string `json:"origin"`
 }
 
-// Fields returns the values in the order of the type. Secrets, which are the
-// headers and the credentials of the URL of manifests, are shown when raw is set.
+// Fields returns the values in declaration order. The headers and credentials of staticPodURL are redacted unless raw
+// is set.
 func (l *Loaded) Fields(raw bool) []Field {
 	var out []Field
-	l.shown(raw).each(ownSchema(), "", func(path string, leaf *value) {
+	l.redactedTree(raw).each(ownSchema(), "", func(path string, leaf *value) {
 		out = append(out, Field{Field: path, Value: leaf.plain(), Origin: leaf.origin.String()})
 	})
 	return out
 }
 
-// Values returns the merged configuration as encoding/json has it. It is a
-// NodeletConfiguration that can be loaded, when raw is set.
+// Values returns the merged configuration for JSON encoding. If raw is set, the result can be loaded again.
 func (l *Loaded) Values(raw bool) map[string]any {
 	out := map[string]any{"apiVersion": APIVersion, "kind": Kind}
-	for name, field := range l.shown(raw).fields {
+	for name, field := range l.redactedTree(raw).fields {
 		out[name] = field.plain()
 	}
 	return out
@@ -45,7 +44,7 @@ func (l *Loaded) Values(raw bool) map[string]any {
 // YAML returns the merged configuration as YAML. With origins, each line ends
 // with a comment that says where its value comes from.
 func (l *Loaded) YAML(raw, origins bool) ([]byte, error) {
-	n := nodeOf(l.shown(raw), ownSchema(), origins)
+	n := nodeOf(l.redactedTree(raw), ownSchema(), origins)
 	head := []*yaml3.Node{text("apiVersion"), text(APIVersion), text("kind"), text(Kind)}
 	n.Content = append(head, n.Content...)
 	var b bytes.Buffer
@@ -100,12 +99,12 @@ func nodeOf(v *value, s *schema, origins bool) *yaml3.Node {
 		return n
 	}
 	n := &yaml3.Node{}
-	_ = n.Encode(v.scalar) // it always can be
+	_ = n.Encode(v.scalar) // scalars always encode
 	return n
 }
 
-// shown returns the tree without what is secret.
-func (l *Loaded) shown(raw bool) *value {
+// redactedTree returns the tree, with secrets redacted unless raw is set.
+func (l *Loaded) redactedTree(raw bool) *value {
 	if raw {
 		return l.tree
 	}
@@ -113,7 +112,7 @@ func (l *Loaded) shown(raw bool) *value {
 	if headers := l.tree.fields["staticPodURLHeader"]; headers != nil {
 		names := object(headers.origin)
 		for name, v := range headers.fields {
-			names.fields[name] = &value{origin: v.origin, isList: true, list: []*value{{origin: v.origin, scalar: hidden}}}
+			names.fields[name] = &value{origin: v.origin, isList: true, list: []*value{{origin: v.origin, scalar: redactedValue}}}
 		}
 		patch.fields["staticPodURLHeader"] = names
 	}
@@ -128,7 +127,7 @@ func (l *Loaded) shown(raw bool) *value {
 func redactURL(text string) string {
 	u, err := url.Parse(text)
 	if err != nil {
-		return hidden
+		return redactedValue
 	}
 	masked := printable.URL(text)
 	if password, _ := u.User.Password(); slices.Contains([]string{"", "x", "x-oauth-basic"}, strings.ToLower(password)) {
@@ -145,7 +144,7 @@ func (c *Configuration) Redacted() Configuration {
 	}
 	out.StaticPodURLHeader = map[string][]string{}
 	for name := range c.StaticPodURLHeader {
-		out.StaticPodURLHeader[name] = []string{hidden}
+		out.StaticPodURLHeader[name] = []string{redactedValue}
 	}
 	return out
 }

@@ -28,7 +28,7 @@ enableStateDump: true
 // TestView: the merged result is a configuration, with an origin in each line,
 // and without secrets unless they are asked for.
 func TestView(t *testing.T) {
-	dir := place(t, map[string]string{"c.yaml": viewed + "memoryThrottlingFactor: 0.9\n"})
+	dir := writeFiles(t, map[string]string{"c.yaml": viewed + "memoryThrottlingFactor: 0.9\n"})
 	l, err := config.Load(config.Sources{File: filepath.Join(dir, "c.yaml"), Flags: map[string]string{"v": "3"}})
 	require.NoError(t, err)
 	text, err := l.YAML(false, true)
@@ -103,8 +103,7 @@ enableStateDump: true # c.yaml:10
 	require.Contains(t, fields, config.Field{Field: "staticPodURLHeader.Authorization", Value: []any{"REDACTED"}, Origin: dir + "/c.yaml:8"})
 }
 
-// TestChanges: what differs is named by field, secrets are not shown, and it is
-// said what takes a restart.
+// Changes names each changed field, redacts secrets, and marks the fields that apply without a restart.
 func TestChanges(t *testing.T) {
 	before, err := load(t, viewed)
 	require.NoError(t, err)
@@ -133,7 +132,7 @@ crashLoopBackOff: {maxContainerRestartPeriod: 10s}
 	require.Empty(t, changes)
 }
 
-// TestApplied has the fields that are called live, and no other.
+// A reload applies exactly the fields tagged live.
 func TestApplied(t *testing.T) {
 	before, after := config.Default(), config.Default()
 	after.RootDirectory, after.RunDirectory, after.NodeName, after.StaticPodPath, after.StaticPodURL = "/a", "/b", "c", "/d", "http://e/"
@@ -210,7 +209,6 @@ func TestApplied(t *testing.T) {
 	require.Len(t, rest, len(all)-len(applied))
 }
 
-// TestRedacted: a configuration in force has the same secrets.
 func TestRedacted(t *testing.T) {
 	c := config.Configuration{
 		NodeName: "edge", StaticPodURL: "https://user:secret@example.com/pods", StaticPodURLHeader: map[string][]string{"Authorization": {"Bearer x"}},

@@ -28,7 +28,7 @@ spec:
 	require.Equal(t, "7", b.Spec.CustomVersion)
 	require.Equal(t, map[string]string{"a": "b"}, b.Labels)
 	require.Equal(t, kruise.AfterApp, b.Spec.Containers[0].PodInjectPolicy)
-	require.Contains(t, a.Labels, kruise.CustomVersionLabel, "what is converted stays as it is")
+	require.Contains(t, a.Labels, kruise.CustomVersionLabel, "the input must not be modified")
 
 	a.Spec.Namespace, a.Labels = "", nil
 	b = a.Convert()

@@ -17,10 +17,10 @@ func WithDefaults(s *SidecarSet) *SidecarSet {
 	spec := &out.Spec
 	spec.Containers, spec.InitContainers = slices.Clone(spec.Containers), slices.Clone(spec.InitContainers)
 	for i := range spec.Containers {
-		spec.Containers[i].fill(BeforeApp)
+		spec.Containers[i].setDefaults(BeforeApp)
 	}
 	for i := range spec.InitContainers {
-		spec.InitContainers[i].fill(AfterApp)
+		spec.InitContainers[i].setDefaults(AfterApp)
 	}
 	u := &spec.UpdateStrategy
 	u.Type = cmp.Or(u.Type, RollingUpdate)
@@ -48,7 +48,7 @@ func WithDefaults(s *SidecarSet) *SidecarSet {
 	return &out
 }
 
-func (c *Container) fill(policy InjectPolicy) {
+func (c *Container) setDefaults(policy InjectPolicy) {
 	c.PodInjectPolicy = cmp.Or(c.PodInjectPolicy, policy)
 	c.UpgradeStrategy.UpgradeType = cmp.Or(c.UpgradeStrategy.UpgradeType, ColdUpgrade)
 	c.ShareVolumePolicy.Type = cmp.Or(c.ShareVolumePolicy.Type, ShareDisabled)

@@ -23,7 +23,7 @@ func TestDefaults(t *testing.T) {
 	require.Equal(t, kruise.PatchRetain, s.Spec.PatchPodMetadata[0].PatchPolicy)
 	require.Equal(t, kruise.RevisionAlways, s.Spec.InjectionStrategy.Revision.Policy)
 	require.Equal(t, s, kruise.WithDefaults(s))
-	require.Empty(t, given.Spec.Containers[0].PodInjectPolicy, "what was given stays as it is")
+	require.Empty(t, given.Spec.Containers[0].PodInjectPolicy, "the input must not be modified")
 	require.Empty(t, given.Spec.Containers[0].ResourcesPolicy.TargetContainersNameRegex)
 	require.Empty(t, given.Spec.InjectionStrategy.Revision.Policy)
 	require.Empty(t, given.Spec.PatchPodMetadata[0].PatchPolicy)

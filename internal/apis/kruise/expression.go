@@ -32,8 +32,8 @@ func Evaluate(expression, variable string, value resource.Quantity) (resource.Qu
 
 // number is an exact value; sized distinguishes a quantity from a plain number.
 type number struct {
-	value *big.Rat
-	sized bool
+	value      *big.Rat
+	isQuantity bool
 }
 
 // quantity rounds up to millicores or bytes.
@@ -76,7 +76,7 @@ func parseExpression(expression, variable string, value resource.Quantity) (numb
 	if err != nil {
 		return number{}, err
 	}
-	if p.blank(); p.rest != "" {
+	if p.skipSpace(); p.rest != "" {
 		return number{}, fmt.Errorf("%q is not expected", p.rest)
 	}
 	return n, nil
@@ -97,11 +97,11 @@ func ratOf(q resource.Quantity) (*big.Rat, error) {
 	return out.Mul(out, power), nil
 }
 
-func (p *parser) blank() { p.rest = strings.TrimLeft(p.rest, " \t") }
+func (p *parser) skipSpace() { p.rest = strings.TrimLeft(p.rest, " \t") }
 
-// takes consumes the next character if it is one of letters.
-func (p *parser) takes(letters string) (byte, bool) {
-	p.blank()
+// accept consumes the next character if it is one of letters.
+func (p *parser) accept(letters string) (byte, bool) {
+	p.skipSpace()
 	if p.rest == "" || !strings.Contains(letters, p.rest[:1]) {
 		return 0, false
 	}
@@ -117,7 +117,7 @@ func (p *parser) product() (number, error) { return p.chain("*/", p.signed) }
 func (p *parser) chain(operators string, operand func() (number, error)) (number, error) {
 	left, err := operand()
 	for err == nil {
-		op, ok := p.takes(operators)
+		op, ok := p.accept(operators)
 		if !ok {
 			break
 		}
@@ -130,19 +130,19 @@ func (p *parser) chain(operators string, operand func() (number, error)) (number
 }
 
 func combine(op byte, a, b number) (number, error) {
-	out := number{value: new(big.Rat), sized: a.sized || b.sized}
+	out := number{value: new(big.Rat), isQuantity: a.isQuantity || b.isQuantity}
 	switch op {
 	case '+':
 		out.value.Add(a.value, b.value)
 	case '-':
 		out.value.Sub(a.value, b.value)
 	case '*':
-		if a.sized && b.sized {
-			return out, errors.New("a quantity times a quantity means nothing")
+		if a.isQuantity && b.isQuantity {
+			return out, errors.New("cannot multiply two quantities")
 		}
 		out.value.Mul(a.value, b.value)
 	case '/':
-		if b.sized {
+		if b.isQuantity {
 			return out, errors.New("it divides by a quantity")
 		}
 		if b.value.Sign() == 0 {
@@ -154,7 +154,7 @@ func combine(op byte, a, b number) (number, error) {
 }
 
 func (p *parser) signed() (number, error) {
-	if op, ok := p.takes("+-"); ok {
+	if op, ok := p.accept("+-"); ok {
 		p.depth++
 		defer func() { p.depth-- }()
 		if p.depth > depthMax {
@@ -176,7 +176,7 @@ func (p *parser) atom() (number, error) {
 	if p.depth > depthMax {
 		return number{}, errors.New("it is nested too deeply")
 	}
-	if _, ok := p.takes("("); ok {
+	if _, ok := p.accept("("); ok {
 		n, err := p.sum()
 		if err == nil {
 			err = p.expect(")")
@@ -191,7 +191,7 @@ func (p *parser) atom() (number, error) {
 		}
 		return number{}, fmt.Errorf("%q is not expected", p.rest)
 	case p.variable:
-		return number{value: p.value, sized: true}, nil
+		return number{value: p.value, isQuantity: true}, nil
 	case "max", "min":
 		return p.function(word)
 	}
@@ -199,7 +199,7 @@ func (p *parser) atom() (number, error) {
 }
 
 func (p *parser) expect(letter string) error {
-	if _, ok := p.takes(letter); !ok {
+	if _, ok := p.accept(letter); !ok {
 		return fmt.Errorf("there is no %q before %q", letter, p.rest)
 	}
 	return nil
@@ -212,17 +212,17 @@ func (p *parser) function(name string) (number, error) {
 	}
 	best, err := p.sum()
 	for err == nil {
-		if _, ok := p.takes(","); !ok {
+		if _, ok := p.accept(","); !ok {
 			break
 		}
 		var next number
 		if next, err = p.sum(); err == nil {
 			larger := next.value.Cmp(best.value) > 0
-			sized := best.sized || next.sized
+			isQuantity := best.isQuantity || next.isQuantity
 			if larger == (name == "max") {
 				best = next
 			}
-			best.sized = sized
+			best.isQuantity = isQuantity
 		}
 	}
 	if err != nil {
@@ -233,7 +233,7 @@ func (p *parser) function(name string) (number, error) {
 
 // word consumes letters, digits, dots and percent signs.
 func (p *parser) word() string {
-	p.blank()
+	p.skipSpace()
 	end := strings.IndexFunc(p.rest, func(r rune) bool {
 		return (r < '0' || r > '9') && (r < 'a' || r > 'z') && (r < 'A' || r > 'Z') && r != '.' && r != '%'
 	})
@@ -251,7 +251,7 @@ func (p *parser) literal(word string) (number, error) {
 	if strings.Trim(text, "0123456789.") == "" {
 		n, ok := new(big.Rat).SetString(text)
 		if !ok {
-			return number{}, fmt.Errorf("%q is no number", word)
+			return number{}, fmt.Errorf("%q is not a number", word)
 		}
 		if percent {
 			n.Quo(n, big.NewRat(100, 1))
@@ -267,5 +267,5 @@ func (p *parser) literal(word string) (number, error) {
 		return number{}, fmt.Errorf("%q is neither a number nor a quantity nor the variable %s", word, p.variable)
 	}
 	amount, err := ratOf(q)
-	return number{value: amount, sized: true}, err
+	return number{value: amount, isQuantity: true}, err
 }

@@ -31,8 +31,8 @@ func TestEvaluate(t *testing.T) {
 		{expression: "12345678901234567890E10000000", variable: "cpu", value: "0", err: "is out of range"},
 		{expression: "cpu", variable: "cpu", value: "1e10000000", err: "an amount is out of range"},
 		{expression: "cpu - 1", variable: "cpu", value: "500m", err: "the result is negative"},
-		{expression: "cpu*cpu", variable: "cpu", value: "1", err: "a quantity times a quantity means nothing"},
-		{expression: "cpu*100m", variable: "cpu", value: "1", err: "a quantity times a quantity"},
+		{expression: "cpu*cpu", variable: "cpu", value: "1", err: "cannot multiply two quantities"},
+		{expression: "cpu*100m", variable: "cpu", value: "1", err: "cannot multiply two quantities"},
 		{expression: "1/cpu", variable: "cpu", value: "1", err: "it divides by a quantity"},
 		{expression: "cpu/0", variable: "cpu", value: "1", err: "it divides by zero"},
 		{expression: "memory", variable: "cpu", value: "1", err: `"memory" is neither a number nor a quantity nor the variable cpu`},
@@ -40,7 +40,7 @@ func TestEvaluate(t *testing.T) {
 		{expression: "cpu 2", variable: "cpu", value: "1", err: `"2" is not expected`},
 		{expression: "(cpu", variable: "cpu", value: "1", err: `there is no ")" before ""`},
 		{expression: "max cpu", variable: "cpu", value: "1", err: `there is no "("`},
-		{expression: "1..2", variable: "cpu", value: "1", err: `"1..2" is no number`},
+		{expression: "1..2", variable: "cpu", value: "1", err: `"1..2" is not a number`},
 		{expression: "cpu ^ 2", variable: "cpu", value: "1", err: `"^ 2" is not expected`},
 		{expression: strings.Repeat("(", 40) + "1" + strings.Repeat(")", 40), variable: "cpu", value: "1", err: "it is nested too deeply"},
 		{expression: strings.Repeat("-", 40) + "1", variable: "cpu", value: "1", err: "it is nested too deeply"},
@@ -57,15 +57,14 @@ func TestEvaluate(t *testing.T) {
 	}
 }
 
-// FuzzEvaluate: whatever is written, it ends with a result that is not negative or with
-// an error.
+// Any expression yields a non-negative result or an error.
 func FuzzEvaluate(f *testing.F) {
 	for _, seed := range []string{"cpu*50%", "max(cpu, 1) - min(2, 3m)", "((1))", "1e9", "1e10000000", "9Ei*9", "--1", "%", "1%%", ".", "cpu/3/3"} {
 		f.Add(seed, "1500m")
 	}
 	f.Fuzz(func(t *testing.T, expression, value string) {
 		if len(value) > 12 {
-			return // the library itself may take for ever to read a long one
+			return // ParseQuantity can be very slow on long input
 		}
 		q, err := resource.ParseQuantity(value)
 		if err != nil {

@@ -82,10 +82,10 @@ func ExtensionOf(s *SidecarSet) Extension {
 func readExtension(s *SidecarSet) (Extension, field.ErrorList) {
 	r := reader{values: s.Annotations, path: field.NewPath("metadata", "annotations")}
 	out := Extension{
-		Scope:     r.word(AnnotationUpdateScope, ScopeImage, ScopeContainer),
-		Existing:  r.word(AnnotationExistingPods, PodsIgnore, PodsInject),
-		OnDelete:  r.word(AnnotationOnDelete, DeleteKeep, DeleteRemove),
-		OnFailure: r.word(AnnotationOnFailure, FailHold, FailRollback),
+		Scope:     r.enum(AnnotationUpdateScope, ScopeImage, ScopeContainer),
+		Existing:  r.enum(AnnotationExistingPods, PodsIgnore, PodsInject),
+		OnDelete:  r.enum(AnnotationOnDelete, DeleteKeep, DeleteRemove),
+		OnFailure: r.enum(AnnotationOnFailure, FailHold, FailRollback),
 		MinReady:  r.seconds(AnnotationMinReady, 0),
 		Deadline:  r.seconds(AnnotationDeadline, deadlineDefault),
 		PreGate:   r.selector(AnnotationPreGate),
@@ -93,7 +93,7 @@ func readExtension(s *SidecarSet) (Extension, field.ErrorList) {
 	}
 	out.emptySlots, out.DrainSeconds = r.slots(s), r.drain(s)
 	if out.Deadline <= out.MinReady {
-		r.refuse(AnnotationDeadline, "must be more than "+AnnotationMinReady+", or no pod could become ready in time")
+		r.invalid(AnnotationDeadline, "must be more than "+AnnotationMinReady+", or no pod could become ready in time")
 	}
 	return out, r.errs
 }
@@ -116,30 +116,30 @@ type reader struct {
 	errs   field.ErrorList
 }
 
-func (r *reader) refuse(key, why string) {
+func (r *reader) invalid(key, why string) {
 	r.errs = append(r.errs, field.Invalid(r.path.Key(key), r.values[key], why))
 }
 
-func (r *reader) word(key, otherwise, other string) string {
+func (r *reader) enum(key, fallback, other string) string {
 	switch value, given := r.values[key]; {
-	case !given, value == otherwise:
-		return otherwise
+	case !given, value == fallback:
+		return fallback
 	case value == other:
 		return other
 	}
-	r.refuse(key, fmt.Sprintf("must be %s or %s", otherwise, other))
-	return otherwise
+	r.invalid(key, fmt.Sprintf("must be %s or %s", fallback, other))
+	return fallback
 }
 
-func (r *reader) seconds(key string, otherwise time.Duration) time.Duration {
+func (r *reader) seconds(key string, fallback time.Duration) time.Duration {
 	value, given := r.values[key]
 	if !given {
-		return otherwise
+		return fallback
 	}
 	n, err := strconv.ParseInt(value, 10, 32)
 	if err != nil || n < 0 {
-		r.refuse(key, "must be a number of seconds")
-		return otherwise
+		r.invalid(key, "must be a number of seconds")
+		return fallback
 	}
 	return time.Duration(n) * time.Second
 }
@@ -152,9 +152,9 @@ func (r *reader) drain(s *SidecarSet) *int64 {
 	switch drain := r.seconds(AnnotationDrain, -1); {
 	case drain < 0:
 	case drain > drainMax:
-		r.refuse(AnnotationDrain, fmt.Sprintf("must be at most %d", drainMax/time.Second))
+		r.invalid(AnnotationDrain, fmt.Sprintf("must be at most %d", drainMax/time.Second))
 	case !slices.ContainsFunc(s.Spec.Containers, hot) && !slices.ContainsFunc(s.Spec.InitContainers, hot):
-		r.refuse(AnnotationDrain, "the set has no container with upgradeType HotUpgrade")
+		r.invalid(AnnotationDrain, "the set has no container with upgradeType HotUpgrade")
 	default:
 		return new(int64(drain / time.Second))
 	}
@@ -169,10 +169,10 @@ func (r *reader) selector(key string) labels.Selector {
 	parsed, err := labels.Parse(value)
 	switch {
 	case err != nil:
-		r.refuse(key, err.Error())
+		r.invalid(key, err.Error())
 		return nil
 	case parsed.Empty():
-		r.refuse(key, "must select something, such as ready=true")
+		r.invalid(key, "must select something, such as ready=true")
 		return nil
 	}
 	return parsed
@@ -187,12 +187,12 @@ func (r *reader) slots(s *SidecarSet) map[string]EmptySlot {
 	decoder := json.NewDecoder(strings.NewReader(value))
 	decoder.DisallowUnknownFields()
 	if err := decoder.Decode(&out); err != nil {
-		r.refuse(AnnotationEmptySlot, "must have resources and probes by the name of a container: "+err.Error())
+		r.invalid(AnnotationEmptySlot, "must map container names to resources and probes: "+err.Error())
 		return nil
 	}
 	for _, name := range slices.Sorted(maps.Keys(out)) {
 		if c := FindContainer(s, name); c == nil || c.UpgradeStrategy.UpgradeType != HotUpgrade {
-			r.refuse(AnnotationEmptySlot, fmt.Sprintf("the set has no container %q with upgradeType HotUpgrade", name))
+			r.invalid(AnnotationEmptySlot, fmt.Sprintf("the set has no container %q with upgradeType HotUpgrade", name))
 		}
 	}
 	return out

@@ -17,7 +17,7 @@ const (
 )
 
 // A set whose CanaryAnnotation is "true" is a canary of the set that BaseAnnotation names. A pod that matches both
-// gets only the canary (1.7).
+// gets only the canary.
 const (
 	CanaryAnnotation = Group + "/sidecarset-canary"
 	BaseAnnotation   = Group + "/sidecarset-base"

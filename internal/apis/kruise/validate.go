@@ -27,34 +27,34 @@ func Validate(s *SidecarSet) field.ErrorList {
 	}
 	spec := field.NewPath("spec")
 	if s.Spec.Selector == nil {
-		all = append(all, field.Required(spec.Child("selector"), "a set is for the pods that it selects"))
+		all = append(all, field.Required(spec.Child("selector"), "must select the pods to inject into"))
 	}
-	all = append(all, selector(s.Spec.Selector, spec.Child("selector"))...)
-	all = append(all, selector(s.Spec.NamespaceSelector, spec.Child("namespaceSelector"))...)
+	all = append(all, validateSelector(s.Spec.Selector, spec.Child("selector"))...)
+	all = append(all, validateSelector(s.Spec.NamespaceSelector, spec.Child("namespaceSelector"))...)
 	if len(s.Spec.Containers)+len(s.Spec.InitContainers) == 0 {
-		all = append(all, field.Required(spec.Child("containers"), "a set has one container at least"))
+		all = append(all, field.Required(spec.Child("containers"), "must have at least one container"))
 	}
 	for i := range s.Spec.Containers {
-		all = append(all, container(&s.Spec.Containers[i], spec.Child("containers").Index(i), true)...)
+		all = append(all, validateContainer(&s.Spec.Containers[i], spec.Child("containers").Index(i), true)...)
 	}
 	for i := range s.Spec.InitContainers {
-		all = append(all, container(&s.Spec.InitContainers[i], spec.Child("initContainers").Index(i), false)...)
+		all = append(all, validateContainer(&s.Spec.InitContainers[i], spec.Child("initContainers").Index(i), false)...)
 	}
 	all = append(all, slotClashes(&s.Spec, spec)...)
-	all = append(all, canary(s)...)
+	all = append(all, validateCanary(s)...)
 	extension, errs := readExtension(s)
 	all = append(all, errs...)
-	all = append(all, updateStrategy(&s.Spec, extension.Scope, spec.Child("updateStrategy"))...)
-	all = append(all, injectionRevision(s.Spec.InjectionStrategy.Revision, spec.Child("injectionStrategy", "revision"))...)
-	all = append(all, patches(s.Spec.PatchPodMetadata, spec.Child("patchPodMetadata"))...)
+	all = append(all, validateUpdateStrategy(&s.Spec, extension.Scope, spec.Child("updateStrategy"))...)
+	all = append(all, validateRevision(s.Spec.InjectionStrategy.Revision, spec.Child("injectionStrategy", "revision"))...)
+	all = append(all, validatePatches(s.Spec.PatchPodMetadata, spec.Child("patchPodMetadata"))...)
 	if n := s.Spec.RevisionHistoryLimit; n != nil && *n < 0 {
 		all = append(all, field.Invalid(spec.Child("revisionHistoryLimit"), *n, "must not be negative"))
 	}
 	return all
 }
 
-// selector validates an optional selector, which must not be empty.
-func selector(s *metav1.LabelSelector, path *field.Path) field.ErrorList {
+// validateSelector validates an optional selector, which must not be empty.
+func validateSelector(s *metav1.LabelSelector, path *field.Path) field.ErrorList {
 	if s == nil {
 		return nil
 	}
@@ -65,38 +65,38 @@ func selector(s *metav1.LabelSelector, path *field.Path) field.ErrorList {
 	return all
 }
 
-func container(c *Container, path *field.Path, main bool) field.ErrorList {
+func validateContainer(c *Container, path *field.Path, main bool) field.ErrorList {
 	var all field.ErrorList
 	all = append(all, oneOf(path.Child("podInjectPolicy"), c.PodInjectPolicy, BeforeApp, AfterApp)...)
 	upgrade := path.Child("upgradeStrategy")
 	all = append(all, oneOf(upgrade.Child("upgradeType"), c.UpgradeStrategy.UpgradeType, ColdUpgrade, HotUpgrade)...)
 	if c.UpgradeStrategy.UpgradeType == HotUpgrade && c.UpgradeStrategy.HotUpgradeEmptyImage == "" {
-		all = append(all, field.Required(upgrade.Child("hotUpgradeEmptyImage"), "the slot that does not serve needs an image"))
+		all = append(all, field.Required(upgrade.Child("hotUpgradeEmptyImage"), "the standby slot needs an image"))
 	}
 	all = append(all, oneOf(path.Child("shareVolumePolicy", "type"), c.ShareVolumePolicy.Type, ShareEnabled, ShareDisabled)...)
 	if d := c.ShareVolumeDevicePolicy; d != nil {
 		all = append(all, oneOf(path.Child("shareVolumeDevicePolicy", "type"), d.Type, ShareEnabled, ShareDisabled)...)
 	}
 	for i := range c.TransferEnv {
-		all = append(all, transferEnv(&c.TransferEnv[i], path.Child("transferEnv").Index(i))...)
+		all = append(all, validateTransferEnv(&c.TransferEnv[i], path.Child("transferEnv").Index(i))...)
 	}
 	if c.ResourcesPolicy != nil {
 		if !main && !IsNative(*c) {
-			all = append(all, field.Forbidden(path.Child("resourcesPolicy"), "an init container that ends has no use for it"))
+			all = append(all, field.Forbidden(path.Child("resourcesPolicy"), "may not be set on a regular init container"))
 		}
 		if len(c.Resources.Limits)+len(c.Resources.Requests) > 0 {
 			all = append(all, field.Forbidden(path.Child("resourcesPolicy"), "may not be used together with resources"))
 		}
-		all = append(all, resourcesPolicy(c.ResourcesPolicy, path.Child("resourcesPolicy"))...)
+		all = append(all, validateResourcesPolicy(c.ResourcesPolicy, path.Child("resourcesPolicy"))...)
 	}
 	return all
 }
 
-func transferEnv(t *TransferEnv, path *field.Path) field.ErrorList {
+func validateTransferEnv(t *TransferEnv, path *field.Path) field.ErrorList {
 	var all field.ErrorList
 	switch from := t.SourceContainerNameFrom; {
 	case t.SourceContainerName == "" && from == nil:
-		all = append(all, field.Required(path.Child("sourceContainerName"), "variables come from a container"))
+		all = append(all, field.Required(path.Child("sourceContainerName"), "must name the container to copy from"))
 	case t.SourceContainerName != "" && from != nil:
 		all = append(all, field.Forbidden(path.Child("sourceContainerNameFrom"), "may not be used together with sourceContainerName"))
 	case from != nil && (from.FieldRef == nil || !PodField().MatchString(from.FieldRef.FieldPath)):
@@ -104,19 +104,19 @@ func transferEnv(t *TransferEnv, path *field.Path) field.ErrorList {
 			"must be metadata.labels['KEY'] or metadata.annotations['KEY']"))
 	}
 	if t.EnvName == "" && len(t.EnvNames) == 0 {
-		all = append(all, field.Required(path.Child("envName"), "one variable at least"))
+		all = append(all, field.Required(path.Child("envName"), "must name at least one variable"))
 	}
 	return all
 }
 
-func resourcesPolicy(r *ResourcesPolicy, path *field.Path) field.ErrorList {
+func validateResourcesPolicy(r *ResourcesPolicy, path *field.Path) field.ErrorList {
 	all := oneOf(path.Child("targetContainersMode"), r.TargetContainersMode, ModeSum, ModeMax)
 	if _, err := regexp.Compile(r.TargetContainersNameRegex); err != nil {
 		all = append(all, field.Invalid(path.Child("targetContainersNameRegex"), r.TargetContainersNameRegex, err.Error()))
 	}
 	formulas := path.Child("resourcesExpr")
 	if r.ResourcesExpr.Limits == nil && r.ResourcesExpr.Requests == nil {
-		all = append(all, field.Required(formulas, "one of limits and requests at least"))
+		all = append(all, field.Required(formulas, "must have limits or requests"))
 	}
 	for _, of := range []struct {
 		name string
@@ -125,14 +125,14 @@ func resourcesPolicy(r *ResourcesPolicy, path *field.Path) field.ErrorList {
 		if of.Expressions == nil {
 			continue
 		}
-		all = append(all, formula(formulas.Child(of.name, "cpu"), of.CPU, "cpu")...)
-		all = append(all, formula(formulas.Child(of.name, "memory"), of.Memory, "memory")...)
+		all = append(all, validateExpression(formulas.Child(of.name, "cpu"), of.CPU, "cpu")...)
+		all = append(all, validateExpression(formulas.Child(of.name, "memory"), of.Memory, "memory")...)
 	}
 	return all
 }
 
-// formula validates an expression by evaluating it with a value at which no sensible expression fails.
-func formula(path *field.Path, expression, variable string) field.ErrorList {
+// validateExpression validates an expression by evaluating it with a value at which no sensible expression fails.
+func validateExpression(path *field.Path, expression, variable string) field.ErrorList {
 	if expression == "" {
 		return nil
 	}
@@ -173,7 +173,7 @@ func clashesOf(list []Container, taken map[string]bool, path *field.Path) field.
 	return all
 }
 
-func injectionRevision(r *InjectionRevision, path *field.Path) field.ErrorList {
+func validateRevision(r *InjectionRevision, path *field.Path) field.ErrorList {
 	if r == nil {
 		return nil
 	}
@@ -184,13 +184,13 @@ func injectionRevision(r *InjectionRevision, path *field.Path) field.ErrorList {
 	return append(all, oneOf(path.Child("policy"), r.Policy, RevisionAlways, RevisionPartial)...)
 }
 
-func patches(list []MetadataPatch, path *field.Path) field.ErrorList {
+func validatePatches(list []MetadataPatch, path *field.Path) field.ErrorList {
 	var all field.ErrorList
 	seen := map[string]bool{}
 	for i := range list {
 		at := path.Index(i)
 		if len(list[i].Annotations) == 0 {
-			all = append(all, field.Required(at.Child("annotations"), "one annotation at least"))
+			all = append(all, field.Required(at.Child("annotations"), "must have at least one annotation"))
 		}
 		all = append(all, oneOf(at.Child("patchPolicy"), list[i].PatchPolicy, PatchRetain, PatchOverwrite, PatchMergeJSON)...)
 		for key := range list[i].Annotations {
@@ -211,8 +211,8 @@ func oneOf[T ~string](path *field.Path, value T, values ...T) field.ErrorList {
 	return field.ErrorList{field.NotSupported(path, value, values)}
 }
 
-// canary validates the canary annotations, except for rules that involve other sets.
-func canary(s *SidecarSet) field.ErrorList {
+// validateCanary validates the canary annotations, except for rules that involve other sets.
+func validateCanary(s *SidecarSet) field.ErrorList {
 	path := field.NewPath("metadata", "annotations")
 	switch value := s.Annotations[CanaryAnnotation]; value {
 	case "", "false":
@@ -224,7 +224,7 @@ func canary(s *SidecarSet) field.ErrorList {
 	var all field.ErrorList
 	switch base := s.Annotations[BaseAnnotation]; base {
 	case "":
-		all = append(all, field.Required(path.Key(BaseAnnotation), "a canary has a base"))
+		all = append(all, field.Required(path.Key(BaseAnnotation), "must name the canary's base SidecarSet"))
 	case s.Name:
 		all = append(all, field.Invalid(path.Key(BaseAnnotation), base, "a set cannot be its own canary"))
 	}

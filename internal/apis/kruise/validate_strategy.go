@@ -8,8 +8,8 @@ import (
 	"k8s.io/apimachinery/pkg/util/validation/field"
 )
 
-// updateStrategy validates the update strategy. Fields other than the type are checked only for RollingUpdate.
-func updateStrategy(spec *Spec, scope string, path *field.Path) field.ErrorList {
+// validateUpdateStrategy validates the update strategy. Fields other than the type are checked only for RollingUpdate.
+func validateUpdateStrategy(spec *Spec, scope string, path *field.Path) field.ErrorList {
 	u := &spec.UpdateStrategy
 	all := oneOf(path.Child("type"), u.Type, RollingUpdate, NotUpdate)
 	if u.Type != RollingUpdate {
@@ -19,18 +19,18 @@ func updateStrategy(spec *Spec, scope string, path *field.Path) field.ErrorList 
 		all = append(all, field.Invalid(path.Child("type"), u.Type,
 			"native sidecars are updated in place only with the annotation "+AnnotationUpdateScope+": "+ScopeContainer+"; else use NotUpdate"))
 	}
-	all = append(all, selector(u.Selector, path.Child("selector"))...)
-	all = append(all, amount(u.Partition, path.Child("partition"))...)
-	all = append(all, amount(u.MaxUnavailable, path.Child("maxUnavailable"))...)
+	all = append(all, validateSelector(u.Selector, path.Child("selector"))...)
+	all = append(all, validateIntOrPercent(u.Partition, path.Child("partition"))...)
+	all = append(all, validateIntOrPercent(u.MaxUnavailable, path.Child("maxUnavailable"))...)
 	if u.Selector != nil && u.Partition != nil && u.Partition.String() != "0" && u.Partition.String() != "0%" {
 		all = append(all, field.Forbidden(path.Child("partition"), "may not be used together with selector"))
 	}
-	all = append(all, priorities(u.PriorityStrategy, path.Child("priorityStrategy"))...)
-	return append(all, scatterTerms(u.ScatterStrategy, path.Child("scatterStrategy"))...)
+	all = append(all, validatePriorities(u.PriorityStrategy, path.Child("priorityStrategy"))...)
+	return append(all, validateScatterTerms(u.ScatterStrategy, path.Child("scatterStrategy"))...)
 }
 
-// amount validates a number or a percentage.
-func amount(v *intstr.IntOrString, path *field.Path) field.ErrorList {
+// validateIntOrPercent validates a number or a percentage.
+func validateIntOrPercent(v *intstr.IntOrString, path *field.Path) field.ErrorList {
 	if v == nil {
 		return nil
 	}
@@ -46,7 +46,7 @@ func amount(v *intstr.IntOrString, path *field.Path) field.ErrorList {
 	return nil
 }
 
-func priorities(p *PriorityStrategy, path *field.Path) field.ErrorList {
+func validatePriorities(p *PriorityStrategy, path *field.Path) field.ErrorList {
 	if p == nil {
 		return nil
 	}
@@ -60,7 +60,7 @@ func priorities(p *PriorityStrategy, path *field.Path) field.ErrorList {
 		if t.Weight < 0 || t.Weight > 100 {
 			all = append(all, field.Invalid(at.Child("weight"), t.Weight, "must be from 0 to 100"))
 		}
-		all = append(all, selector(&t.MatchSelector, at.Child("matchSelector"))...)
+		all = append(all, validateSelector(&t.MatchSelector, at.Child("matchSelector"))...)
 	}
 	for i, t := range p.OrderPriority {
 		if t.OrderedKey == "" {
@@ -70,7 +70,7 @@ func priorities(p *PriorityStrategy, path *field.Path) field.ErrorList {
 	return all
 }
 
-func scatterTerms(terms []ScatterTerm, path *field.Path) field.ErrorList {
+func validateScatterTerms(terms []ScatterTerm, path *field.Path) field.ErrorList {
 	var all field.ErrorList
 	seen := map[ScatterTerm]bool{}
 	for i, t := range terms {

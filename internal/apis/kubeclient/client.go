@@ -20,7 +20,7 @@ import (
 	"k8s.io/client-go/tools/clientcmd"
 )
 
-// How many requests a client makes in a second, and at once: as many as the kubelet.
+// The kubelet's default kubeAPIQPS and kubeAPIBurst.
 const (
 	requestsPerSecond = 50
 	requestsBurst     = 100
@@ -64,9 +64,9 @@ func New(config *rest.Config, userAgent string) (*Client, error) {
 	c.NegotiatedSerializer = serializer.NewCodecFactory(scheme).WithoutConversion()
 	out := &Client{Host: c.Host}
 	c.Wrap(func(next http.RoundTripper) http.RoundTripper { return observedTransport{next, &out.observer} })
-	transport, err := rest.HTTPClientFor(c) // of all groups: they share its connections
+	transport, err := rest.HTTPClientFor(c) // all groups share its connections
 	if err != nil {
-		return nil, fmt.Errorf("cannot make a client of %s: %w", c.Host, err)
+		return nil, fmt.Errorf("cannot create a client for %s: %w", c.Host, err)
 	}
 	for _, group := range []struct {
 		version schema.GroupVersion
@@ -80,13 +80,13 @@ func New(config *rest.Config, userAgent string) (*Client, error) {
 		{nodev1.SchemeGroupVersion, &out.Node},
 		{storagev1.SchemeGroupVersion, &out.Storage},
 	} {
-		of := rest.CopyConfig(c)
-		of.GroupVersion, of.APIPath = &group.version, "/apis"
+		groupConfig := rest.CopyConfig(c)
+		groupConfig.GroupVersion, groupConfig.APIPath = &group.version, "/apis"
 		if group.version.Group == corev1.GroupName {
-			of.APIPath = "/api"
+			groupConfig.APIPath = "/api"
 		}
-		if *group.client, err = rest.RESTClientForConfigAndClient(of, transport); err != nil {
-			return nil, fmt.Errorf("cannot make a client of %s: %w", c.Host, err)
+		if *group.client, err = rest.RESTClientForConfigAndClient(groupConfig, transport); err != nil {
+			return nil, fmt.Errorf("cannot create a client for %s: %w", c.Host, err)
 		}
 	}
 	return out, nil
@@ -98,7 +98,7 @@ func newScheme() (*runtime.Scheme, error) {
 	all := runtime.NewSchemeBuilder(corev1.AddToScheme, coordinationv1.AddToScheme, certificatesv1.AddToScheme,
 		authenticationv1.AddToScheme, authorizationv1.AddToScheme, nodev1.AddToScheme, storagev1.AddToScheme)
 	if err := all.AddToScheme(scheme); err != nil {
-		return nil, fmt.Errorf("cannot make the scheme of the API: %w", err)
+		return nil, fmt.Errorf("cannot build the API scheme: %w", err)
 	}
 	return scheme, nil
 }

@@ -13,7 +13,7 @@ import (
 	"k8s.io/client-go/rest"
 )
 
-// TestPaths: each group is asked at its own path, and answers in JSON are understood too.
+// Each group uses its own API path, and JSON responses are accepted too.
 func TestPaths(t *testing.T) {
 	var asked []string
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

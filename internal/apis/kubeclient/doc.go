@@ -1,4 +1,3 @@
-// Package kubeclient speaks to the API server of a cluster, as a kubeconfig says. There is a REST client for each
-// group of the API that a node needs, and no clientset of all groups: that would add 25 MB to the program, and
-// 2 MB to the memory of every agent, joined to a cluster or not.
+// Package kubeclient provides a REST client for each API group that a node needs. The full clientset would add 25 MB to
+// the binary and 2 MB to the memory of every agent, even a standalone one.
 package kubeclient

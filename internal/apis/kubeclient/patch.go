@@ -7,16 +7,15 @@ import (
 	jsonpatch "gopkg.in/evanphx/json-patch.v4"
 )
 
-// Difference returns the fields by which a wanted value differs from the one that there is, as a merge patch has them:
-// lists as a whole, and nil for what is to go. Both are of the same type.
-func Difference[T any](has, wanted T) (map[string]any, error) {
-	from, err := json.Marshal(has)
+// Difference returns the JSON merge patch from current to desired: lists are replaced, and removed fields are nil.
+func Difference[T any](current, desired T) (map[string]any, error) {
+	from, err := json.Marshal(current)
 	if err != nil {
-		return nil, fmt.Errorf("cannot encode what there is: %w", err)
+		return nil, fmt.Errorf("cannot encode the current object: %w", err)
 	}
-	to, err := json.Marshal(wanted)
+	to, err := json.Marshal(desired)
 	if err != nil {
-		return nil, fmt.Errorf("cannot encode what is wanted: %w", err)
+		return nil, fmt.Errorf("cannot encode the desired object: %w", err)
 	}
 	patch, err := jsonpatch.CreateMergePatch(from, to)
 	if err != nil {
@@ -26,8 +25,8 @@ func Difference[T any](has, wanted T) (map[string]any, error) {
 	return fields, json.Unmarshal(patch, &fields)
 }
 
-// ReplaceList has a strategic merge patch replace a list that is among its fields. The API server would merge the items
-// with those that it has, by a key that two of them can have in common, or that one has changed.
+// ReplaceList marks a list in a strategic merge patch for replacement. The API server would otherwise merge items by a
+// key that may be duplicated or may have changed.
 func ReplaceList(fields map[string]any, name string) {
 	if list, ok := fields[name].([]any); ok {
 		fields[name] = append(list, map[string]any{"$patch": "replace"})

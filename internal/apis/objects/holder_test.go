@@ -21,8 +21,7 @@ func secret(name, value string) *corev1.Secret {
 	return &corev1.Secret{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: name}, Data: map[string][]byte{"k": []byte(value)}}
 }
 
-// TestReplace: the newest set of a source counts as a whole, and what differs is
-// named.
+// Replace swaps all objects of a source and returns the changed ones.
 func TestReplace(t *testing.T) {
 	h := objects.NewHolder()
 	key := func(name string) types.NamespacedName { return types.NamespacedName{Namespace: "shop", Name: name} }
@@ -50,7 +49,7 @@ func TestReplace(t *testing.T) {
 	require.Equal(t, "3", a.Data["k"])
 }
 
-// TestCluster: a pod of a cluster refers to the objects of that, and one of the machine to those of the machine.
+// Cluster pods see only cluster objects, and local pods only local ones.
 func TestCluster(t *testing.T) {
 	ofMachine, ofCluster := &corev1.Pod{}, &corev1.Pod{}
 	ofMachine.Namespace, ofCluster.Namespace = "shop", "shop"
@@ -76,7 +75,7 @@ func TestCluster(t *testing.T) {
 	require.Empty(t, value(ofCluster))
 }
 
-// TestPriorityClasses: the newest of each name, of the first source by name that has one.
+// If several sources declare a class, the first source by name wins.
 func TestPriorityClasses(t *testing.T) {
 	h := objects.NewHolder()
 	class := func(name string, value int32) *schedulingv1.PriorityClass {

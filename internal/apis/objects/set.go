@@ -16,13 +16,13 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// Object is what a manifest can hold.
+// Object is any Kubernetes object of a manifest.
 type Object interface {
 	metav1.Object
 	runtime.Object
 }
 
-// FileName is what pods of a file source carry in pod.SourceAnnotation.
+// FileName is the name of the file source in pod.SourceAnnotation.
 const FileName = "file"
 
 // Set is the complete desired state of one source. It is immutable once sent, and shares its unchanged objects with the
@@ -107,16 +107,16 @@ func Compare[T Object](a, b T) int {
 	return cmp.Compare(apis.KindOf(a), apis.KindOf(b))
 }
 
-// Problem is something that a source could not accept, or a note.
+// Problem is an error, a warning or an informational message about a source's input.
 type Problem struct {
 	Origin  string               // file path or URL
-	Line    int                  // 0 when it is not about a line
-	Object  types.NamespacedName // zero when it is not about an object with a name
+	Line    int                  // 0 if not applicable
+	Object  types.NamespacedName // zero if not applicable
 	Kind    string               // kind of the object
-	Field   string               // path of the field, "" when it is not about one
+	Field   string               // field path, if applicable
 	Reason  string               // one word in camel case
 	Message string               // a sentence with all of the above
-	// KeptLastGood says that the last good version stays in force.
+	// KeptLastGood is set if the last valid version remains active.
 	KeptLastGood bool
 }
 
@@ -130,11 +130,11 @@ func (p Problem) Warning() bool {
 	return slices.Contains([]string{apis.ReasonNeedsCluster, apis.ReasonMalformed, apis.ReasonUnknownAnnotation, ReasonOverridden}, p.Reason)
 }
 
-// ReasonMissing is the reason of the problem that the path does not exist.
+// ReasonMissing means that the path does not exist.
 const ReasonMissing = "Missing"
 
-// ReasonDuplicate is the reason of the problem that another object holds the name.
+// ReasonDuplicate means that another object has the same name.
 const ReasonDuplicate = "Duplicate"
 
-// ReasonIgnored is the reason of the note that a file is not read for its name.
+// ReasonIgnored means that a file is skipped because of its name.
 const ReasonIgnored = "Ignored"

@@ -39,7 +39,7 @@ func Classify(before, after *corev1.Pod) Class {
 		class = Metadata
 	}
 	if !apiequality.Semantic.DeepEqual(a.Labels, b.Labels) ||
-		!apiequality.Semantic.DeepEqual(authored(a.Annotations), authored(b.Annotations)) {
+		!apiequality.Semantic.DeepEqual(userAnnotations(a.Annotations), userAnnotations(b.Annotations)) {
 		class = Metadata
 	}
 	if !apiequality.Semantic.DeepEqual(a.Spec.Tolerations, b.Spec.Tolerations) ||
@@ -48,7 +48,7 @@ func Classify(before, after *corev1.Pod) Class {
 		a.Spec.Tolerations, a.Spec.ActiveDeadlineSeconds = b.Spec.Tolerations, b.Spec.ActiveDeadlineSeconds
 	}
 	if !apiequality.Semantic.DeepEqual(a.Spec.EphemeralContainers, b.Spec.EphemeralContainers) &&
-		sameWhereBoth(a.Spec.EphemeralContainers, b.Spec.EphemeralContainers) {
+		commonContainersEqual(a.Spec.EphemeralContainers, b.Spec.EphemeralContainers) {
 		class = Metadata
 		a.Spec.EphemeralContainers = b.Spec.EphemeralContainers
 	}
@@ -62,18 +62,18 @@ func Classify(before, after *corev1.Pod) Class {
 		a.Spec.Resources = b.Spec.Resources
 	}
 	class = max(class,
-		level(a.Spec.Containers, b.Spec.Containers, before.Spec.Containers, after.Spec.Containers, false),
-		level(a.Spec.InitContainers, b.Spec.InitContainers, before.Spec.InitContainers, after.Spec.InitContainers, true))
+		applyInPlace(a.Spec.Containers, b.Spec.Containers, before.Spec.Containers, after.Spec.Containers, false),
+		applyInPlace(a.Spec.InitContainers, b.Spec.InitContainers, before.Spec.InitContainers, after.Spec.InitContainers, true))
 	if !apiequality.Semantic.DeepEqual(a.Spec, b.Spec) {
 		return Replace
 	}
 	return class
 }
 
-// level copies the in-place changes from b to a and returns their class. A defaulted pull policy depends on the
+// applyInPlace copies the in-place changes from b to a and returns their class. A defaulted pull policy depends on the
 // tag, so it may change with the image. A regular init container is not swapped: its new image must run before the
 // app, for example to migrate a database.
-func level(a, b, writtenA, writtenB []corev1.Container, initial bool) Class {
+func applyInPlace(a, b, writtenA, writtenB []corev1.Container, isInit bool) Class {
 	class := None
 	if len(a) != len(b) {
 		return class // Classify detects this when it compares the specs
@@ -82,7 +82,7 @@ func level(a, b, writtenA, writtenB []corev1.Container, initial bool) Class {
 		if a[i].Name != b[i].Name {
 			continue
 		}
-		if a[i].Image != b[i].Image && (!initial || pod.IsSidecar(&a[i])) {
+		if a[i].Image != b[i].Image && (!isInit || pod.IsSidecar(&a[i])) {
 			class = max(class, Swap)
 			a[i].Image = b[i].Image
 			if writtenA[i].ImagePullPolicy == writtenB[i].ImagePullPolicy {
@@ -100,14 +100,14 @@ func level(a, b, writtenA, writtenB []corev1.Container, initial bool) Class {
 // resizable reports whether resources differ in a way that can be applied in place: only in cpu and memory, and
 // without removing a value, which no runtime supports.
 func resizable(a, b *corev1.ResourceRequirements) bool {
-	if apiequality.Semantic.DeepEqual(a, b) || !apiequality.Semantic.DeepEqual(fixed(a), fixed(b)) {
+	if apiequality.Semantic.DeepEqual(a, b) || !apiequality.Semantic.DeepEqual(nonResizable(a), nonResizable(b)) {
 		return false
 	}
-	return !takenAway(a.Limits, b.Limits) && !takenAway(a.Requests, b.Requests)
+	return !removesValue(a.Limits, b.Limits) && !removesValue(a.Requests, b.Requests)
 }
 
-// takenAway reports whether b removes a value that a sets. Zero counts as unset.
-func takenAway(a, b corev1.ResourceList) bool {
+// removesValue reports whether b removes a value that a sets. Zero counts as unset.
+func removesValue(a, b corev1.ResourceList) bool {
 	for name, q := range a {
 		if after := b[name]; !q.IsZero() && after.IsZero() {
 			return true
@@ -116,8 +116,8 @@ func takenAway(a, b corev1.ResourceList) bool {
 	return false
 }
 
-// fixed returns the resources that cannot change in a running container.
-func fixed(r *corev1.ResourceRequirements) *corev1.ResourceRequirements {
+// nonResizable returns the resources that cannot change in a running container.
+func nonResizable(r *corev1.ResourceRequirements) *corev1.ResourceRequirements {
 	out := r.DeepCopy()
 	for _, list := range []corev1.ResourceList{out.Limits, out.Requests} {
 		delete(list, corev1.ResourceCPU)
@@ -126,9 +126,9 @@ func fixed(r *corev1.ResourceRequirements) *corev1.ResourceRequirements {
 	return out
 }
 
-// sameWhereBoth reports whether the ephemeral containers present in both versions are equal. Adding or removing
+// commonContainersEqual reports whether the ephemeral containers present in both versions are equal. Adding or removing
 // one does not affect other containers.
-func sameWhereBoth(a, b []corev1.EphemeralContainer) bool {
+func commonContainersEqual(a, b []corev1.EphemeralContainer) bool {
 	return !slices.ContainsFunc(a, func(x corev1.EphemeralContainer) bool {
 		return slices.ContainsFunc(b, func(y corev1.EphemeralContainer) bool {
 			return x.Name == y.Name && !apiequality.Semantic.DeepEqual(x, y)
@@ -154,8 +154,8 @@ func Apply(old, user *corev1.Pod, uid types.UID) *corev1.Pod {
 	return out
 }
 
-// authored returns the annotations without the ones that sources write.
-func authored(annotations map[string]string) map[string]string {
+// userAnnotations returns the annotations without the ones that sources write.
+func userAnnotations(annotations map[string]string) map[string]string {
 	out := maps.Clone(annotations)
 	for _, k := range []string{pod.SourceAnnotation, pod.OriginAnnotation, "kubernetes.io/config.mirror", "kubernetes.io/config.seen"} {
 		delete(out, k)
@@ -164,13 +164,13 @@ func authored(annotations map[string]string) map[string]string {
 }
 
 // ValidateUpdate returns an error if an in-place update of containers would require a change to the sandbox.
-func ValidateUpdate(running, wanted *corev1.Pod) error {
-	if before, after := qos.GetPodQOS(running), qos.GetPodQOS(wanted); before != after {
+func ValidateUpdate(running, desired *corev1.Pod) error {
+	if before, after := qos.GetPodQOS(running), qos.GetPodQOS(desired); before != after {
 		return fmt.Errorf("cannot change the pod while it runs: its QoS class would change from %s to %s, by the resources of its containers",
 			before, after)
 	}
 	held := pod.HostPorts(&running.Spec)
-	for _, port := range pod.HostPorts(&wanted.Spec) {
+	for _, port := range pod.HostPorts(&desired.Spec) {
 		if !slices.Contains(held, port) {
 			return fmt.Errorf("cannot change the pod while it runs: it would need port %d of the node, which is opened with its sandbox", port.Port)
 		}

@@ -96,7 +96,7 @@ func TestClassifyChoosesWeakestSufficientClass(t *testing.T) {
 		{"a limit set to zero", nil, func(p *corev1.Pod) {
 			p.Spec.Containers[0].Resources.Limits[corev1.ResourceCPU] = resource.MustParse("0")
 		}, Replace},
-		{"a request taken away beside a limit, which it then is", nil, func(p *corev1.Pod) {
+		{"a removed request defaults to the limit", nil, func(p *corev1.Pod) {
 			delete(p.Spec.Containers[0].Resources.Requests, corev1.ResourceCPU)
 		}, Resize},
 		{"a request taken away", userPod(func(p *corev1.Pod) {
@@ -150,17 +150,17 @@ func podLevel(cpu string) func(*corev1.Pod) {
 
 func TestWithResourcesReplacesOnlyResources(t *testing.T) {
 	granted := userPod(podLevel("2"))
-	wanted := userPod(podLevel("3"), func(p *corev1.Pod) {
+	desired := userPod(podLevel("3"), func(p *corev1.Pod) {
 		p.Spec.Containers[0].Image = "busybox:2"
 		p.Spec.Containers[0].Resources.Limits[corev1.ResourceCPU] = resource.MustParse("7")
 	})
-	require.False(t, pod.SameResources(granted, wanted))
-	require.False(t, pod.SameImages(granted, wanted))
-	kept := wanted.DeepCopy()
-	got := pod.WithResources(wanted, granted)
-	require.Equal(t, kept, wanted, "the inputs are not changed")
+	require.False(t, pod.SameResources(granted, desired))
+	require.False(t, pod.SameImages(granted, desired))
+	kept := desired.DeepCopy()
+	got := pod.WithResources(desired, granted)
+	require.Equal(t, kept, desired, "the inputs are not changed")
 	require.True(t, pod.SameResources(granted, got))
-	require.True(t, pod.SameImages(wanted, got))
+	require.True(t, pod.SameImages(desired, got))
 	require.Same(t, got, pod.WithResources(got, granted), "nothing to do")
 }
 

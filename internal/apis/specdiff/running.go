@@ -16,7 +16,7 @@ import (
 type Running struct {
 	Pod      *corev1.Pod
 	Observed pod.Observation
-	// Uses reads today's ConfigMaps and Secrets.
+	// Uses hashes the current ConfigMaps and Secrets of a container.
 	Uses pod.ConfigHashFunc
 }
 
@@ -105,17 +105,17 @@ func (r Running) containerLeftover(next *corev1.Pod, c *corev1.Container) string
 		}
 		return ""
 	}
-	initial := pod.KindOf(&next.Spec, c.Name) == pod.KindInit
+	isInit := pod.KindOf(&next.Spec, c.Name) == pod.KindInit
 	switch {
-	case (initial || !inst.TracksStartValues()) && !slices.Equal(pod.StartValues(r.Pod, old), pod.StartValues(next, c)):
+	case (isInit || !inst.TracksStartValues()) && !slices.Equal(pod.StartValues(r.Pod, old), pod.StartValues(next, c)):
 		return fmt.Sprintf("container %s reads a changed label or resource when it starts", c.Name)
-	case initial && pod.ProvesLimits(next) && pod.ResourcesOf(&c.Resources).Shrinks(pod.ResourcesOf(&old.Resources)):
+	case isInit && pod.ProvesLimits(next) && pod.ResourcesOf(&c.Resources).Shrinks(pod.ResourcesOf(&old.Resources)):
 		return fmt.Sprintf("container %s must run with its lower memory limit", c.Name)
 	}
 	return r.valuesLeftover(next, inst)
 }
 
-// valuesLeftover compares an instance that outlives the update with today's ConfigMaps and Secrets.
+// valuesLeftover compares an instance that outlives the update with the current ConfigMaps and Secrets.
 func (r Running) valuesLeftover(next *corev1.Pod, inst pod.Container) string {
 	if inst.Uses == "" || slices.Contains(pod.RestartsOnChange(next), inst.Name) || pod.SameHash(inst.Uses, r.Uses(next, inst.Name)) {
 		return ""

@@ -1,13 +1,12 @@
-// Package spelling helps to explain typos: it suggests the intended word and parses YAML syntax errors.
+// Package spelling suggests corrections for mistyped names.
 package spelling
 
 import (
-	"fmt"
 	"strings"
 )
 
-// Nearest returns the name that was most likely meant, or nothing. Names that
-// differ by few letters come first, then those that begin alike.
+// Nearest returns the name with the smallest edit distance, or else one that has the input as its prefix, or "" if none
+// is close.
 func Nearest(given string, names []string) string {
 	best, least := "", max(2, len(given)/4)+1
 	for _, name := range names {
@@ -26,10 +25,9 @@ func Nearest(given string, names []string) string {
 	return ""
 }
 
-// Distance counts the letters to insert, remove or replace, and the neighbours
-// to swap, between two words.
+// Distance returns the edit distance, counting insertions, deletions, substitutions and adjacent transpositions.
 func Distance(a, b string) int {
-	const longest = 500 // nobody means a word that is longer
+	const longest = 500 // bounds the quadratic cost
 	a, b = a[:min(len(a), longest)], b[:min(len(b), longest)]
 	older, last := make([]int, len(b)+1), make([]int, len(b)+1)
 	for j := range last {
@@ -51,14 +49,4 @@ func Distance(a, b string) int {
 		older, last = last, row
 	}
 	return last[len(b)]
-}
-
-// YAMLError splits a syntax error of the YAML parser into its line, which is 0 if it has none, and its reason.
-// The line is often where the enclosing structure begins, not where the mistake is.
-func YAMLError(err error) (line int, reason string) {
-	reason = strings.TrimPrefix(err.Error(), "yaml: ")
-	if _, err := fmt.Sscanf(reason, "line %d:", &line); err == nil {
-		_, reason, _ = strings.Cut(reason, ": ")
-	}
-	return line, reason
 }

@@ -1,4 +1,4 @@
-package apis
+package yamldoc
 
 import (
 	"bytes"
@@ -8,24 +8,24 @@ import (
 	"unicode/utf8"
 )
 
-// parserLookahead is how many lines with content the parser may have read from the cause of an error on.
+// parserLookahead is how many non-empty lines the parser may read, starting at a mistake, before it fails.
 const parserLookahead = 3
 
-// blameCharacter rewrites a syntax error whose likely cause is a character from a web page or an editor.
+// addHint rewrites a syntax error whose likely cause is a character from a web page or an editor.
 // The parser's text stays, because the same characters are legal in a block scalar.
-func (c chunk) blameCharacter(e *Error) *Error {
-	line, distance := c.line, 0
-	var cause Error
-	for text := range bytes.Lines(c.text) {
+func addHint(input []byte, e *Problem) *Problem {
+	line, distance := 1, 0
+	var cause Problem
+	for text := range bytes.Lines(input) {
 		if line > e.Line {
 			break
 		}
-		if !isPreamble(text) {
+		if !IsPreamble(text) {
 			distance++
 		}
 		if found := suspectCharacter(string(text)); found != "" {
 			if cause.Line == 0 || distance >= parserLookahead { // report the first of adjacent lines
-				cause = Error{Line: line, Reason: e.Reason, Detail: found + " (" + e.Detail + ")"}
+				cause = Problem{Line: line, Detail: found + " (" + e.Detail + ")"}
 			}
 			distance = 0
 		}
@@ -50,11 +50,11 @@ func suspectCharacter(line string) string {
 	case !utf8.ValidString(line):
 		return "found a byte that is not UTF-8; save the file as UTF-8"
 	}
-	return invisibleCharacter(line)
+	return InvisibleCharacter(line)
 }
 
-// invisibleCharacter describes the first character of a text that looks like a space or like nothing, or returns "".
-func invisibleCharacter(text string) string {
+// InvisibleCharacter describes the first character of a text that looks like a space or like nothing, or returns "".
+func InvisibleCharacter(text string) string {
 	for _, r := range text {
 		switch {
 		case r == ' ', r == '\t', r == '\r', r == '\n':

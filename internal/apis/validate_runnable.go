@@ -9,22 +9,23 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/util/validation/field"
 
+	"nodelet.dev/nodelet/internal/host/printable"
 	"nodelet.dev/nodelet/internal/pod"
 )
 
 // memoryMin is less than any container can start with.
 const memoryMin = 1 << 20
 
-// validateMeant finds values that the API server lets pass and with which no container
-// can start: they are slips, and the runtime does not say which.
-func validateMeant(p *corev1.Pod) field.ErrorList {
+// validateRunnable rejects values that the API server accepts but with which no container can start. The runtime's error
+// would not name the field.
+func validateRunnable(p *corev1.Pod) field.ErrorList {
 	all := validateDNSOptions(p.Spec.DNSConfig)
 	spec := field.NewPath("spec")
 	for i := range p.Spec.Volumes {
 		v, path := &p.Spec.Volumes[i], spec.Child("volumes").Index(i)
 		if v.HostPath != nil && v.HostPath.Path != "" && !filepath.IsAbs(v.HostPath.Path) {
 			all = append(all, field.Invalid(path.Child("hostPath", "path"), v.HostPath.Path,
-				"must be an absolute path: a manifest has no directory of its own"))
+				"must be an absolute path"))
 		}
 		all = append(all, validateMedium(p, v, path.Child("emptyDir", "medium"))...)
 	}
@@ -34,7 +35,8 @@ func validateMeant(p *corev1.Pod) field.ErrorList {
 			return
 		}
 		all = append(all, field.Invalid(path.Child("resources", "limits").Key("memory"), limit.String(), fmt.Sprintf(
-			"%d bytes of memory are too few for any container; did you mean %sMi?", limit.Value(), strings.TrimRight(limit.String(), "mkKi"))))
+			"%s of memory is too little for any container; did you mean %sMi?",
+			printable.Count(limit.Value(), "byte"), strings.TrimRight(limit.String(), "mkKi"))))
 	}
 	for i := range p.Spec.InitContainers {
 		limits(spec.Child("initContainers").Index(i), &p.Spec.InitContainers[i].Resources)
