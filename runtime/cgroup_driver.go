@@ -2,9 +2,10 @@ package runtime
 
 import (
 	"context"
-	"encoding/json"
 
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
+
+	"nodelet.dev/nodelet/internal/host/criinfo"
 )
 
 // CgroupDriver returns "systemd" or "cgroupfs", or "" if the runtime does not report its driver. containerd before 2.0
@@ -24,28 +25,5 @@ func (c *Client) CgroupDriver(ctx context.Context) (string, error) {
 	if err != nil {
 		return "", wrapError(err, "", "get the configuration of the container runtime")
 	}
-	return configuredDriver(response.GetInfo()["config"]), nil
-}
-
-// configuredDriver finds the driver in the verbose status of containerd.
-func configuredDriver(config string) string {
-	var parsed struct {
-		Containerd struct {
-			DefaultRuntimeName string `json:"defaultRuntimeName"`
-			Runtimes           map[string]struct {
-				Options map[string]any `json:"options"`
-			} `json:"runtimes"`
-		} `json:"containerd"`
-	}
-	if err := json.Unmarshal([]byte(config), &parsed); err != nil {
-		return "" // unknown format
-	}
-	handler, known := parsed.Containerd.Runtimes[parsed.Containerd.DefaultRuntimeName]
-	switch on, set := handler.Options["SystemdCgroup"].(bool); {
-	case !known:
-		return ""
-	case set && on:
-		return "systemd"
-	}
-	return "cgroupfs"
+	return criinfo.Parse(response.GetInfo()).CgroupDriver(), nil
 }

@@ -46,16 +46,6 @@ func explainDialError(endpoint string, err error) error {
 	return trimRPCPrefix(err)
 }
 
-// networkProblem explains why the network is not ready. It prefers containerd's verbose status, which names the CNI
-// directory.
-func networkProblem(message string, info map[string]string) string {
-	load := strings.Trim(info["lastCNILoadStatus"], `"`)
-	if load == "" || load == "OK" {
-		return message
-	}
-	return load
-}
-
 // nameReserved reports whether a sandbox or container with that name and attempt exists or is being created. containerd
 // 1.6 returns Unknown for this, and 2.4 FailedPrecondition.
 func nameReserved(err error) bool {

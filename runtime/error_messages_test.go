@@ -10,6 +10,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"nodelet.dev/nodelet/internal/host/criinfo"
 	"nodelet.dev/nodelet/internal/pod"
 )
 
@@ -39,10 +40,10 @@ func TestUnreachable(t *testing.T) {
 }
 
 func TestNetworkProblem(t *testing.T) {
-	require.Equal(t, "cni plugin not initialized", networkProblem("cni plugin not initialized", nil))
-	require.Equal(t, "cni plugin not initialized", networkProblem("cni plugin not initialized", map[string]string{"lastCNILoadStatus": "OK"}))
+	require.Equal(t, "cni plugin not initialized", criinfo.NetworkProblem("cni plugin not initialized", nil))
+	require.Equal(t, "cni plugin not initialized", criinfo.NetworkProblem("cni plugin not initialized", map[string]string{"lastCNILoadStatus": "OK"}))
 	require.Equal(t, "no network config found in /etc/cni/net.d",
-		networkProblem("cni plugin not initialized", map[string]string{"lastCNILoadStatus": `"no network config found in /etc/cni/net.d"`}))
+		criinfo.NetworkProblem("cni plugin not initialized", map[string]string{"lastCNILoadStatus": `"no network config found in /etc/cni/net.d"`}))
 }
 
 // TestPullProblem: different words for what needs different hands.

@@ -2,10 +2,11 @@ package runtime
 
 import (
 	"context"
-	"encoding/json"
 	"sort"
 
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
+
+	"nodelet.dev/nodelet/internal/host/criinfo"
 )
 
 // Status describes the runtime's version, conditions and features.
@@ -64,7 +65,7 @@ func (c *Client) conditions(ctx context.Context) (Status, error) {
 		return Status{}, wrapError(err, "", "get the status of the container runtime")
 	}
 	out := Status{
-		SandboxImage: sandboxImage(response.GetInfo()["config"]),
+		SandboxImage: criinfo.Parse(response.GetInfo()).SandboxImage,
 		Handlers:     handlers(response.GetRuntimeHandlers()), SupplementalGroupsPolicy: response.GetFeatures().GetSupplementalGroupsPolicy(),
 	}
 	out.setNetworks(response.GetInfo()["cniconfig"])
@@ -80,7 +81,7 @@ func (c *Client) conditions(ctx context.Context) (Status, error) {
 		case runtimeapi.RuntimeReady:
 			out.RuntimeReady, out.RuntimeMessage = condition.GetStatus(), message
 		case runtimeapi.NetworkReady:
-			out.NetworkReady, out.NetworkMessage = condition.GetStatus(), networkProblem(message, response.GetInfo())
+			out.NetworkReady, out.NetworkMessage = condition.GetStatus(), criinfo.NetworkProblem(message, response.GetInfo())
 		}
 	}
 	return out, nil
@@ -97,15 +98,4 @@ func handlers(list []*runtimeapi.RuntimeHandler) (out []Handler) {
 	}
 	sort.Slice(out, func(i, j int) bool { return out[i].Name < out[j].Name })
 	return out
-}
-
-// sandboxImage finds the image of the pause process in the verbose status.
-func sandboxImage(config string) string {
-	var parsed struct {
-		SandboxImage string `json:"sandboxImage"`
-	}
-	if err := json.Unmarshal([]byte(config), &parsed); err != nil {
-		return "" // unknown format
-	}
-	return parsed.SandboxImage
 }

@@ -3,6 +3,7 @@
 //
 //   - atomicfile replaces files atomically.
 //   - backoff computes exponential delays.
+//   - criinfo parses containerd's verbose CRI status.
 //   - hostnet follows the host's addresses and resolv.conf.
 //   - readlimit reads files and streams with a size limit.
 //   - reserve sets aside disk space for cleaning up a full file system.

@@ -1,4 +1,4 @@
-package runtime
+package criinfo
 
 import (
 	"testing"
@@ -6,7 +6,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// The keys are those of containerd 1.6 and 1.7, which lack the call.
+// The keys are those of containerd 1.6 and 1.7, which lack the RuntimeConfig call.
 func TestConfiguredDriver(t *testing.T) {
 	of := func(options string) string {
 		return `{"containerd":{"defaultRuntimeName":"runc","runtimes":{"other":{"options":{"SystemdCgroup":true}},"runc":{"options":` + options + `}}}}`
@@ -14,6 +14,6 @@ func TestConfiguredDriver(t *testing.T) {
 	for config, want := range map[string]string{
 		"": "", "{}": "", of(`{"SystemdCgroup":true}`): "systemd", of(`{"SystemdCgroup":false}`): "cgroupfs", of(`null`): "cgroupfs", of(`{}`): "cgroupfs",
 	} {
-		require.Equal(t, want, configuredDriver(config), config)
+		require.Equal(t, want, Parse(map[string]string{"config": config}).CgroupDriver(), config)
 	}
 }
