@@ -106,6 +106,8 @@ linters:
             - "**/internal/apis/objects/*.go"
             - "**/internal/apis/rbac/*.go"
             - "**/internal/apis/spelling/*.go"
+            - "**/internal/apis/yamldoc/*.go"
+            - "**/internal/host/criinfo/*.go"
             - "**/internal/host/printable/*.go"
             - "**/internal/network/services/*.go"
             - "**/internal/node/devices/ledger/*.go"
@@ -184,7 +186,7 @@ linters:
       - linters: [lll]
         source: //nolint
       # Only the pure packages are denied the clock.
-      - path-except: ^(internal/(agent/apiview|apis(/(apps|claims|kruise|objects|rbac|specdiff|spelling))?|host/printable|network/services|node/(devices/ledger|eviction|volumes/csi/lifecycle)|pod|podmanager(/[a-z]+)?|podsync(/(plan|status))?)|runtime/convert|cmd/nodelet/internal/top)/[^/]+$
+      - path-except: ^(internal/(agent/apiview|apis(/(apps|claims|kruise|objects|rbac|specdiff|spelling|yamldoc))?|host/(criinfo|printable)|network/services|node/(devices/ledger|eviction|volumes/csi/lifecycle)|pod|podmanager(/[a-z]+)?|podsync(/(plan|status))?)|runtime/convert|cmd/nodelet/internal/top)/[^/]+$
         linters: [forbidigo]
         text: the decision core takes now
 
