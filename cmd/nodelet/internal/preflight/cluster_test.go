@@ -39,15 +39,15 @@ func TestClientCertificate(t *testing.T) {
 		message     string
 	}{
 		{"system:node:edge", "system:nodes", -day, 100 * day, OK, "system:node:edge until 2026-08-09, for https://api"},
-		{"system:node:edge", "system:nodes", -day, 3 * day, Warn, "its certificate expires on 2026-05-04"},
-		{"system:node:edge", "system:nodes", -2 * day, -day, Fail, "its certificate has expired on 2026-04-30"},
-		{"system:node:edge", "system:nodes", day, 2 * day, Fail, "its certificate is valid only from 2026-05-02 00:00:00 on"},
-		{"system:node:other", "system:nodes", -day, 100 * day, Fail, "it is that of node other, and this is edge"},
+		{"system:node:edge", "system:nodes", -day, 3 * day, Warn, "the client certificate expires on 2026-05-04"},
+		{"system:node:edge", "system:nodes", -2 * day, -day, Fail, "the client certificate expired on 2026-04-30"},
+		{"system:node:edge", "system:nodes", day, 2 * day, Fail, "the client certificate is valid only from 2026-05-02 00:00:00 on"},
+		{"system:node:other", "system:nodes", -day, 100 * day, Fail, "the client certificate is for node other, but this node is edge"},
 		{"system:node:edge", "people", -day, 100 * day, Fail, "its user system:node:edge is not in group system:nodes"},
 	} {
-		access := &rest.Config{Host: "https://api"}
-		access.CertData = certificate(t, c.user, c.group, now.Add(c.from), now.Add(c.until))
-		r := clientCertificate(now, access, "edge")
+		restConfig := &rest.Config{Host: "https://api"}
+		restConfig.CertData = certificate(t, c.user, c.group, now.Add(c.from), now.Add(c.until))
+		r := checkClientCertificate(now, restConfig, "edge")
 		require.Equal(t, c.status, r.Status)
 		require.Equal(t, c.message, r.Message)
 		require.Equal(t, c.status == OK, r.Fix == "")
@@ -61,15 +61,15 @@ func TestAPIServer(t *testing.T) {
 		w.WriteHeader(code)
 	}))
 	defer server.Close()
-	access := &rest.Config{Host: server.URL}
-	ask := func(now time.Time) []Result { return apiServer(t.Context(), now, access, "edge") }
+	restConfig := &rest.Config{Host: server.URL}
+	ask := func(now time.Time) []Result { return checkAPIServer(t.Context(), now, restConfig, "edge") }
 
 	list := ask(time.Now())
 	require.Len(t, list, 1)
 	require.Contains(t, list[0].Message, "certificate signed by unknown authority")
 	require.Equal(t, "correct certificate-authority in the kubeconfig", list[0].Fix)
 
-	access.CAData = pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: server.Certificate().Raw})
+	restConfig.CAData = pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: server.Certificate().Raw})
 	for c, status := range map[int]Status{200: OK, 404: OK, 401: Fail, 403: Fail, 500: Fail} {
 		code = c
 		list = ask(time.Now())
@@ -78,9 +78,9 @@ func TestAPIServer(t *testing.T) {
 	}
 	list = ask(time.Now().Add(-time.Hour))
 	require.Len(t, list, 2)
-	// The API server tells whole seconds.
+	// The Date header has a resolution of one second.
 	require.Regexp(t, "^the clock of this machine is -(1h0m0s|59m59s) from that of the API server", list[1].Message)
 
 	server.Close()
-	require.Contains(t, ask(time.Now())[0].Message, "cannot reach "+access.Host)
+	require.Contains(t, ask(time.Now())[0].Message, "cannot reach "+restConfig.Host)
 }

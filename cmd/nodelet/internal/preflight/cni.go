@@ -14,10 +14,10 @@ import (
 
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
 
+	"nodelet.dev/nodelet/internal/host/criinfo"
 	"nodelet.dev/nodelet/internal/host/readlimit"
 )
 
-// cniPlugin is one plug-in of a network.
 type cniPlugin struct {
 	Type             string `json:"type"`
 	Bridge           string `json:"bridge"`
@@ -36,14 +36,13 @@ type cniNetwork struct {
 	Plugins []cniPlugin `json:"plugins"`
 }
 
-// network looks at the network of pods: its configuration, the plug-ins that it
-// names, and what the runtime says about it, which is told only where the first
-// two do not show the cause.
-func (r *found) network(m Machine) []Result {
-	conf, network := cniConfig(m, r.config.confDir())
+// checkNetwork checks the CNI configuration and plugins. The runtime's NetworkReady condition is less specific, so it is
+// reported only if both pass.
+func (r *runtimeInfo) checkNetwork(m Machine) []Result {
+	conf, network := checkCNIConfig(m, r.config.CNIConfDir())
 	results := []Result{conf}
 	if conf.Status != Fail || conf.Changes != nil {
-		results = append(results, r.cniPlugins(m, network))
+		results = append(results, r.checkCNIPlugins(m, network))
 	}
 	if slices.ContainsFunc(results, func(r Result) bool { return r.Status == Fail }) {
 		return results
@@ -52,15 +51,13 @@ func (r *found) network(m Machine) []Result {
 	if ready {
 		return append(results, ok("network", "ready"))
 	}
-	if load := strings.Trim(r.status.GetInfo()["lastCNILoadStatus"], `"`); load != "" && load != "OK" {
-		message = load
-	}
-	return append(results, fail("network", "look at its log, and start it again: journalctl -u containerd; systemctl restart containerd",
-		"%s says that the network is not ready: %s", r.name, message))
+	message = criinfo.NetworkProblem(message, r.status.GetInfo())
+	return append(results, fail("network", "check the runtime's log and restart it: journalctl -u containerd; systemctl restart containerd",
+		"%s reports that the network is not ready: %s", r.name, message))
 }
 
-// cniConfig finds the network that the runtime takes: the first file, by name.
-func cniConfig(m Machine, dir string) (Result, cniNetwork) {
+// checkCNIConfig checks the network configuration that the runtime uses: the first file by name.
+func checkCNIConfig(m Machine, dir string) (Result, cniNetwork) {
 	const name = "cni config"
 	write := fmt.Sprintf("write one: %s/10-bridge.conflist with the plugins bridge and portmap, or install a network add-on", dir)
 	entries, err := os.ReadDir(m.path(dir))
@@ -83,24 +80,24 @@ func cniConfig(m Machine, dir string) (Result, cniNetwork) {
 	}
 	var network cniNetwork
 	err = json.Unmarshal(text, &network)
-	correct := "correct the file; the runtime takes the first one, by name, and no other"
+	correct := "correct the file; the runtime uses only the first file by name"
 	switch {
 	case err != nil:
-		return fail(name, correct, "cannot use %s: %v", place(file, text, err), err), network
+		return fail(name, correct, "cannot use %s: %v", errorPosition(file, text, err), err), network
 	case filepath.Ext(file) == ".conflist" && len(network.Plugins) == 0:
 		return fail(name, correct, "cannot use %s: it has no plugins", file), network
 	case filepath.Ext(file) != ".conflist" && network.Type == "":
-		return fail(name, correct, "cannot use %s: it names no plugin as its type", file), network
+		return fail(name, correct, "cannot use %s: the type field is missing", file), network
 	}
 	message := fmt.Sprintf("network %s from %s", cmp.Or(network.Name, "without a name"), file)
 	if more := len(files) - 1; more > 0 {
-		message += fmt.Sprintf(", and not from %d more", more)
+		message += fmt.Sprintf(" (%d more ignored)", more)
 	}
 	return ok(name, "%s", message), network
 }
 
-// place names where in a file JSON is wrong.
-func place(file string, text []byte, err error) string {
+// errorPosition returns the position of a JSON error as file:line:column.
+func errorPosition(file string, text []byte, err error) string {
 	offset := int64(-1)
 	if e, is := errors.AsType[*json.SyntaxError](err); is {
 		offset = e.Offset
@@ -110,46 +107,45 @@ func place(file string, text []byte, err error) string {
 	if offset < 1 || offset > int64(len(text)) {
 		return file
 	}
-	before := text[:offset-1] // the offset is of what follows the fault
+	before := text[:offset-1] // the offset points past the error
 	return fmt.Sprintf("%s:%d:%d", file, bytes.Count(before, []byte("\n"))+1, len(before)-bytes.LastIndexByte(before, '\n'))
 }
 
-// cniPlugins looks for the programs that a network needs. Each pod has a
-// loopback too, which containerd's own network brings.
-func (r *found) cniPlugins(m Machine, network cniNetwork) Result {
+// checkCNIPlugins checks that a network's plugins are installed, including loopback, which containerd adds to every pod.
+func (r *runtimeInfo) checkCNIPlugins(m Machine, network cniNetwork) Result {
 	const name = "cni plugins"
-	dirs, file := r.config.binDirs(), r.file
+	dirs, file := r.config.CNIBinDirs(), r.file
 	list := network.Plugins
 	if len(list) == 0 {
 		list = []cniPlugin{network.cniPlugin}
 	}
-	wanted := []string{"loopback"}
+	required := []string{"loopback"}
 	for _, p := range list {
 		for _, kind := range []string{p.Type, p.IPAM.Type} {
-			if kind != "" && !slices.Contains(wanted, kind) {
-				wanted = append(wanted, kind)
+			if kind != "" && !slices.Contains(required, kind) {
+				required = append(required, kind)
 			}
 		}
 	}
-	slices.Sort(wanted)
-	missing := absent(m, wanted, dirs)
+	slices.Sort(required)
+	missing := missingPlugins(m, required, dirs)
 	if len(missing) == 0 {
-		return ok(name, "%s in %s", strings.Join(wanted, ", "), strings.Join(dirs, ", "))
+		return ok(name, "%s in %s", strings.Join(required, ", "), strings.Join(dirs, ", "))
 	}
-	fix := "install the package containernetworking-plugins, and name its directory as bin_dir of CNI in " + file
+	fix := "install the package containernetworking-plugins, and set the CNI bin_dir to its directory in " + file
 	var changes []Change
 	for _, other := range []string{"/usr/lib/cni", "/opt/cni/bin", "/usr/libexec/cni"} {
-		if len(absent(m, wanted, []string{other})) == 0 {
-			fix = fmt.Sprintf("they are in %s: name it as bin_dir of CNI in %s, then: systemctl restart containerd", other, file)
-			changes = r.findPlugins(other)
+		if len(missingPlugins(m, required, []string{other})) == 0 {
+			fix = fmt.Sprintf("they are in %s: set the CNI bin_dir to that directory in %s, then: systemctl restart containerd", other, file)
+			changes = r.setPluginDir(other)
 			break
 		}
 	}
-	return fail(name, fix, "%s not found in %s", strings.Join(missing, ", "), strings.Join(dirs, ", ")).by(changes...)
+	return fail(name, fix, "%s not found in %s", strings.Join(missing, ", "), strings.Join(dirs, ", ")).withChanges(changes...)
 }
 
-// absent returns the plug-ins that none of the directories has as a program.
-func absent(m Machine, plugins, dirs []string) []string {
+// missingPlugins returns the plugins that have no executable in any of the directories.
+func missingPlugins(m Machine, plugins, dirs []string) []string {
 	return slices.DeleteFunc(slices.Clone(plugins), func(plugin string) bool {
 		return slices.ContainsFunc(dirs, func(dir string) bool {
 			info, err := os.Stat(m.path(filepath.Join(dir, plugin)))

@@ -9,16 +9,15 @@ import (
 	"nodelet.dev/nodelet/internal/host/printable"
 )
 
-// Below these a disk is nearly full. The shares are those at which a kubelet
-// begins to evict by default.
+// Free space thresholds. The percentages are the kubelet's default eviction thresholds.
 const (
 	freeMinBytes     = 100 << 20
 	freeMinPercent   = 10
 	inodesMinPercent = 5
 )
 
-// disk looks at the file systems that hold the paths; an empty path is none.
-func disk(m Machine, paths []string) Result {
+// checkDisk checks the free space on the file systems that hold the paths. It skips empty paths.
+func checkDisk(m Machine, paths []string) Result {
 	const name = "disk"
 	var systems []host.FileSystem
 	users := map[string][]string{} // by mount
@@ -26,9 +25,9 @@ func disk(m Machine, paths []string) Result {
 		if path == "" {
 			continue
 		}
-		fs, err := m.FileSystem(existing(m, path))
+		fs, err := m.FileSystem(existingAncestor(m, path))
 		if err != nil {
-			return fail(name, "make sure that its file system is mounted and answers", "%v", err)
+			return fail(name, "make sure that its file system is mounted and responding", "%v", err)
 		}
 		if users[fs.Mount] == nil {
 			systems = append(systems, fs)
@@ -38,7 +37,7 @@ func disk(m Machine, paths []string) Result {
 	worst := OK
 	var texts, full []string
 	for _, fs := range systems {
-		status, text := rate(fs)
+		status, text := evaluateFreeSpace(fs)
 		if status != OK {
 			full = append(full, fs.Mount)
 		}
@@ -49,22 +48,21 @@ func disk(m Machine, paths []string) Result {
 	}
 	r := Result{Name: name, Status: worst, Message: strings.Join(texts, "; ")}
 	if worst != OK {
-		r.Fix = "make room on " + strings.Join(full, " and ") +
-			": remove what nobody needs (nodelet images ls, journalctl --vacuum-size=100M), or enlarge it"
+		r.Fix = "free up space on " + strings.Join(full, " and ") +
+			": remove unused images and logs (nodelet images ls, journalctl --vacuum-size=100M), or enlarge it"
 	}
 	return r
 }
 
-// existing returns the path, or the nearest directory above it that exists: an
-// agent makes its own.
-func existing(m Machine, path string) string {
+// existingAncestor returns the path or its nearest existing ancestor, because the agent may not have created it yet.
+func existingAncestor(m Machine, path string) string {
 	for path != "/" && !m.exists(path) {
 		path = filepath.Dir(path)
 	}
 	return path
 }
 
-func rate(fs host.FileSystem) (Status, string) {
+func evaluateFreeSpace(fs host.FileSystem) (Status, string) {
 	text := fmt.Sprintf("%s of %s free", printable.Bytes(fs.Free), printable.Bytes(fs.Total))
 	lowInodes := fs.Inodes > 0 && fs.InodesFree*100 < fs.Inodes*inodesMinPercent
 	if lowInodes {

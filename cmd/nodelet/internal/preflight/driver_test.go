@@ -7,23 +7,23 @@ import (
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
 )
 
-// TestConfiguredDriver: what cgroupDriver says against what the runtime does.
+// The cgroupDriver setting applies only if the runtime does not report its driver.
 func TestConfiguredDriver(t *testing.T) {
 	for name, c := range map[string]struct {
 		configured string
 		silent     bool
 		want       []string
 	}{
-		"the same": {"systemd", false, nil},
-		"another one": {
+		"matching driver": {"systemd", false, nil},
+		"different driver": {
 			"cgroupfs", false,
 			[]string{"warn cgroup driver: containerd uses systemd (SystemdCgroup = true in /etc/containerd/config.toml), but cgroupDriver is cgroupfs: the runtime's is used | " +
-				"remove cgroupDriver from the configuration: it is for runtimes that do not tell"},
+				"remove cgroupDriver from the configuration: it is only for runtimes that do not report their driver"},
 		},
-		"for one that does not tell": {"systemd", true, nil},
+		"runtime reports no driver": {"systemd", true, nil},
 	} {
 		t.Run(name, func(t *testing.T) {
-			m, f, s := well().machine(t), newRuntime(), settings()
+			m, f, s := healthyHost().machine(t), newRuntime(), defaultConfig()
 			if c.silent {
 				f.driver, f.info["config"] = nil, "{}"
 			}
@@ -32,7 +32,7 @@ func TestConfiguredDriver(t *testing.T) {
 			results := Run(t.Context(), m, s)
 			require.Equal(t, c.want, problems(results))
 			if c.silent {
-				require.Contains(t, lines(results...), "ok cgroup driver: systemd, as cgroupDriver says; containerd does not tell")
+				require.Contains(t, lines(results...), "ok cgroup driver: systemd, from cgroupDriver; containerd does not report its driver")
 			}
 		})
 	}

@@ -35,12 +35,12 @@ RemainAfterExit=yes
 WantedBy=multi-user.target
 `
 
-// firewall checks the packet filter. It returns nothing if that does not affect pods, or cannot be read.
-func (r *found) firewall(ctx context.Context, m Machine) []Result {
+// checkFirewall checks the packet filter. It returns nothing if that does not affect pods, or cannot be read.
+func (r *runtimeInfo) checkFirewall(ctx context.Context, m Machine) []Result {
 	if m.Root != "" {
 		return nil // the running kernel belongs to another machine
 	}
-	_, network := cniConfig(m, r.config.confDir())
+	_, network := checkCNIConfig(m, r.config.CNIConfDir())
 	return slices.Concat(forwardPolicy(ctx, m, network.bridge()), nftablesPolicy(), r.podRules(ctx))
 }
 
@@ -124,7 +124,7 @@ func forwardPolicy(ctx context.Context, m Machine, bridge string) []Result {
 	const name = "firewall"
 	const problem = "the iptables FORWARD policy is DROP: other machines cannot reach node ports and host ports"
 	programs := []string{"iptables"}
-	if strings.Contains(m.text("/proc/net/ip_tables_names"), "filter") { // listing would otherwise create the table
+	if strings.Contains(m.readFile("/proc/net/ip_tables_names"), "filter") { // listing would otherwise create the table
 		programs = append(programs, "iptables-legacy")
 	}
 	var commands []string
@@ -149,7 +149,7 @@ func forwardPolicy(ctx context.Context, m Machine, bridge string) []Result {
 		return []Result{fail(name, forwardByHand, problem)}
 	}
 	unit := fmt.Sprintf(forwardUnitText, strings.Join(commands, ""))
-	return []Result{fail(name, forwardByHand, problem).by(Change{File: forwardUnit, Edit: holds(unit)})}
+	return []Result{fail(name, forwardByHand, problem).withChanges(Change{File: forwardUnit, Edit: replaceWith(unit)})}
 }
 
 // nftablesPolicy finds native forward chains that drop by default. Their rules are the administrator's.
@@ -166,7 +166,7 @@ func nftablesPolicy() (results []Result) {
 }
 
 // podRules finds running pods whose NAT rules were removed.
-func (r *found) podRules(ctx context.Context) []Result {
+func (r *runtimeInfo) podRules(ctx context.Context) []Result {
 	lost, _ := network.LostRules(ctx, "/var/lib/cni") // no iptables, or not root
 	var pods []string
 	for _, s := range r.sandboxes {

@@ -19,33 +19,30 @@ import (
 	"nodelet.dev/nodelet/internal/host/systemd"
 )
 
-// Machine is what the checks look at. Paths given to its functions are those of
-// the machine, without Root.
+// Machine gives the checks access to the host. Its functions take paths without the Root prefix.
 type Machine struct {
-	// Root is where the machine's file system begins; empty for this machine.
+	// Root is the prefix of all paths, normally empty.
 	Root string
 	UID  int
-	PID  int // our own
+	PID  int // of the current process
 	// Kernel is the release, such as 6.1.0-18-amd64.
 	Kernel string
 	Now    time.Time
-	// Synchronised reports whether something keeps the clock right.
+	// Synchronised reports whether the clock is synchronized, for example by NTP.
 	Synchronised func() (bool, error)
-	// FileSystem tells of the file system that holds a path.
+	// FileSystem returns the usage of the file system that holds a path.
 	FileSystem func(path string) (host.FileSystem, error)
-	// Dial connects to a unix socket and tells which process listens; zero if that
-	// cannot be told.
+	// Dial connects to a unix socket and returns the listener's PID, or zero if it is unknown.
 	Dial func(ctx context.Context, path string) (pid int, err error)
-	// ShutdownDelay asks who shuts the machine down how long that waits.
+	// ShutdownDelay returns the InhibitDelayMaxSec of systemd-logind.
 	ShutdownDelay func(ctx context.Context) (time.Duration, error)
-	// Runtime speaks to the runtime behind two sockets.
+	// Runtime connects to the runtime and image services.
 	Runtime func(runtime, images string) (Runtime, error)
-	// Config returns the configuration of a containerd that runs, with its defaults, given
-	// its process and its file; empty when it cannot be had.
+	// Config returns the effective configuration of a running containerd, or "" if it is unavailable.
 	Config func(ctx context.Context, pid int, file string) string
 }
 
-// This returns the machine that the program runs on, or one whose file system begins at root.
+// This returns the local host, with root as the prefix of all paths.
 func This(root string) (Machine, error) {
 	var name unix.Utsname
 	if err := unix.Uname(&name); err != nil {
@@ -53,7 +50,7 @@ func This(root string) (Machine, error) {
 	}
 	m := Machine{
 		Root: root, UID: os.Geteuid(), PID: os.Getpid(), Kernel: unix.ByteSliceToString(name.Release[:]), Now: time.Now(),
-		Synchronised: synchronised, ShutdownDelay: systemd.MaxShutdownDelay, Config: dumpConfig,
+		Synchronised: clockSynchronized, ShutdownDelay: systemd.MaxShutdownDelay, Config: dumpConfig,
 	}
 	m.FileSystem = func(path string) (host.FileSystem, error) { return host.FileSystemOf(m.path(path)) }
 	m.Dial = func(ctx context.Context, path string) (int, error) { return dial(ctx, m.path(path)) }
@@ -61,8 +58,8 @@ func This(root string) (Machine, error) {
 	return m, nil
 }
 
-// dumpConfig has the program that runs write down its configuration: CRI does not tell all
-// of it, and a file has neither the defaults nor what it imports.
+// dumpConfig runs "config dump" with the running containerd's binary. CRI reports only part of the configuration, and
+// the file lacks defaults and imports.
 func dumpConfig(ctx context.Context, pid int, file string) string {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
@@ -73,7 +70,7 @@ func dumpConfig(ctx context.Context, pid int, file string) string {
 	return string(text)
 }
 
-func synchronised() (bool, error) {
+func clockSynchronized() (bool, error) {
 	var t unix.Timex
 	state, err := unix.Adjtimex(&t) // without a mode it only reads
 	if err != nil {
@@ -88,12 +85,12 @@ func dial(ctx context.Context, path string) (int, error) {
 	if err != nil {
 		return 0, err
 	}
-	pid := peer(conn)
+	pid := peerPID(conn)
 	return pid, conn.Close()
 }
 
-// peer returns the process that listens at the other end of a connection.
-func peer(conn net.Conn) (pid int) {
+// peerPID returns the process that listens at the other end of a connection.
+func peerPID(conn net.Conn) (pid int) {
 	socket, isUnix := conn.(*net.UnixConn)
 	if !isUnix {
 		return 0
@@ -120,8 +117,8 @@ func (m Machine) path(path string) string {
 	return filepath.Join(m.Root, path)
 }
 
-// text returns what a file holds, without white space around it, or nothing.
-func (m Machine) text(path string) string {
+// readFile returns the trimmed content of a file, or "" if it cannot be read.
+func (m Machine) readFile(path string) string {
 	text, err := readlimit.File(m.path(path), readlimit.System)
 	if err != nil {
 		return ""
@@ -134,9 +131,9 @@ func (m Machine) exists(path string) bool {
 	return err == nil
 }
 
-// init names the first process.
-func (m Machine) init() string {
-	if name := m.text("/proc/1/comm"); name != "" {
+// initName returns the name of PID 1.
+func (m Machine) initName() string {
+	if name := m.readFile("/proc/1/comm"); name != "" {
 		return name
 	}
 	return "unknown"
@@ -145,14 +142,13 @@ func (m Machine) init() string {
 // systemd reports whether the machine was booted with systemd, as sd_booted does.
 func (m Machine) systemd() bool { return m.exists("/run/systemd/system") }
 
-// process is one that runs.
 type process struct {
 	pid  int
 	args []string
 }
 
-// command returns the arguments of a process, none if it is not there.
-func (m Machine) command(pid int) []string {
+// commandLine returns the arguments of a process, or nil if it does not exist.
+func (m Machine) commandLine(pid int) []string {
 	text := strings.TrimRight(readlimit.CommandLine(m.path("/proc"), pid), "\x00")
 	if text == "" {
 		return nil
@@ -160,7 +156,7 @@ func (m Machine) command(pid int) []string {
 	return strings.Split(text, "\x00")
 }
 
-// processes finds those of a name, in the order of their IDs.
+// processes returns the processes with a name, sorted by PID.
 func (m Machine) processes(name string) []process {
 	entries, err := os.ReadDir(m.path("/proc"))
 	if err != nil {
@@ -169,8 +165,8 @@ func (m Machine) processes(name string) []process {
 	var list []process
 	for _, e := range entries {
 		pid, err := strconv.Atoi(e.Name())
-		if err == nil && m.text(fmt.Sprintf("/proc/%d/comm", pid)) == name {
-			list = append(list, process{pid, m.command(pid)})
+		if err == nil && m.readFile(fmt.Sprintf("/proc/%d/comm", pid)) == name {
+			list = append(list, process{pid, m.commandLine(pid)})
 		}
 	}
 	sort.Slice(list, func(i, j int) bool { return list[i].pid < list[j].pid })

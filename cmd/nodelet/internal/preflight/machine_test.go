@@ -24,11 +24,11 @@ import (
 	"nodelet.dev/nodelet/runtime/convert"
 )
 
-// files are a recorded machine: what its files hold, by path. A path that ends
-// with a slash is a directory, and one in a directory of plug-ins a program.
+// files maps the paths of a fake host to their content. A trailing slash marks a directory. Files in a plugin directory
+// are executable.
 type files map[string]string
 
-// The cgroups of machines, as their mountinfo shows them.
+// Recorded mountinfo for each cgroup mode.
 var (
 	//go:embed testdata/mountinfo-v2
 	mountsV2 string
@@ -42,8 +42,8 @@ var (
 
 const controllersV1 = "#subsys_name\thierarchy\tnum_cgroups\tenabled\ncpu\t1\t6\t1\nmemory\t4\t679\t1\npids\t8\t6\t1\nnet_cls\t0\t6\t1\n"
 
-// well is a machine of today where nothing is wrong.
-func well() files {
+// healthyHost returns a host that passes all checks.
+func healthyHost() files {
 	return files{
 		"/proc/self/mountinfo":               mountsV2,
 		"/sys/fs/cgroup/cgroup.controllers":  "cpuset cpu io memory hugetlb pids rdma misc\n",
@@ -75,7 +75,7 @@ func (f files) with(changes files) files {
 	return f
 }
 
-// machine writes the files down.
+// machine writes the files to a temporary root.
 func (f files) machine(t *testing.T) Machine {
 	t.Helper()
 	root, err := os.MkdirTemp("/tmp", "pf") //nolint:usetesting // t.TempDir is too long for a unix socket
@@ -112,14 +112,14 @@ func (f files) machine(t *testing.T) Machine {
 	}
 }
 
-// fakeRuntime answers as it is told to.
+// fakeRuntime returns canned responses.
 type fakeRuntime struct {
-	Runtime // what the checks do not ask for
+	Runtime // nil: other methods must not be called
 
 	version    *runtimeapi.VersionResponse
 	conditions []*runtimeapi.RuntimeCondition
 	info       map[string]string
-	driver     *runtimeapi.CgroupDriver // nil when it does not tell
+	driver     *runtimeapi.CgroupDriver // nil if RuntimeConfig is unimplemented
 	images     []*runtimeapi.Image
 	sandboxes  []*runtimeapi.PodSandbox
 	fails      map[string]error
@@ -132,7 +132,7 @@ const infoV2 = `{"containerd":{"defaultRuntimeName":"runc","runtimes":{"runc":{"
 const infoV1 = `{"containerd":{"defaultRuntimeName":"runc","runtimes":{"runc":{"options":{"SystemdCgroup":true}}}},` +
 	`"cni":{"binDir":"/opt/cni/bin","confDir":"/etc/cni/net.d"},"sandboxImage":"registry.k8s.io/pause:3.8","containerdRootDir":"/var/lib/containerd"}`
 
-// newRuntime is a containerd of today with which nothing is wrong.
+// newRuntime returns a healthy containerd 2.
 func newRuntime() *fakeRuntime {
 	driver := runtimeapi.CgroupDriver_SYSTEMD
 	return &fakeRuntime{
@@ -143,8 +143,8 @@ func newRuntime() *fakeRuntime {
 	}
 }
 
-// old makes it containerd 1.6, which tells other things about itself.
-func (f *fakeRuntime) old() *fakeRuntime {
+// asContainerd16 switches to the version and status format of containerd 1.6.
+func (f *fakeRuntime) asContainerd16() *fakeRuntime {
 	f.version.RuntimeVersion, f.driver = "1.6.20~ds1", nil
 	f.info["config"] = infoV1
 	f.images[1].Pinned = false
@@ -190,13 +190,12 @@ func (f *fakeRuntime) ImageStatus(ctx context.Context, r *runtimeapi.ImageStatus
 
 func (f *fakeRuntime) Close() error { return nil }
 
-// settings are those of an agent that was told nothing.
-func settings() *config.Configuration {
+func defaultConfig() *config.Configuration {
 	c := config.Default()
 	return &c
 }
 
-// lines writes results as the tests compare them.
+// lines formats each result as one line.
 func lines(results ...Result) []string {
 	var list []string
 	for _, r := range results {
@@ -209,7 +208,7 @@ func lines(results ...Result) []string {
 	return list
 }
 
-// problems leaves out what is well.
+// problems formats the warnings and failures.
 func problems(results []Result) []string {
 	var list []string
 	for _, r := range results {
@@ -220,7 +219,7 @@ func problems(results []Result) []string {
 	return list
 }
 
-// sandbox is one of a pod, of nodelet or of another agent.
+// sandbox returns a sandbox owned by nodelet or by another agent.
 func sandbox(namespace, name string, ours bool) *runtimeapi.PodSandbox {
 	labels := map[string]string{convert.LabelPodUID: "uid-" + name}
 	if ours {

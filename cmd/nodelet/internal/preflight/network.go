@@ -14,11 +14,11 @@ import (
 // NetworkFile is the name of the CNI configuration that setup writes.
 const NetworkFile = "10-nodelet.conflist"
 
-// bridgeName is the bridge of the network that newNetwork makes.
+// bridgeName is the bridge of the network that setup creates.
 const bridgeName = "nodelet0"
 
-// bridgeNetwork is a network for the pods of one machine, but for its subnet and for more plug-ins. Hairpin mode lets a
-// pod reach itself by a port of the host. Its version is one that also old plug-ins know.
+// bridgeNetwork is the CNI configuration template; its arguments are the subnet and additional plugins. Hairpin mode
+// lets a pod reach its own host port. Old plugins support this cniVersion too.
 const bridgeNetwork = `{
   "cniVersion": "0.4.0",
   "name": "nodelet",
@@ -44,14 +44,13 @@ const bridgeNetwork = `{
 }
 `
 
-// besideDocker lets packets of pods through: Docker has the kernel forward none but those of its own
-// containers.
-const besideDocker = `,
+// firewallPlugin allows pod traffic on hosts where Docker has set the FORWARD policy to DROP.
+const firewallPlugin = `,
     {
       "type": "firewall"
     }`
 
-// newNetwork completes the result for a machine without a network for pods by one that it can have.
+// newNetwork attaches a change that creates a bridge network to the result for a missing CNI configuration.
 func newNetwork(m Machine, dir string, none Result) (Result, cniNetwork) {
 	subnet, free := podSubnet(m)
 	if !free {
@@ -60,27 +59,26 @@ func newNetwork(m Machine, dir string, none Result) (Result, cniNetwork) {
 	}
 	more := ""
 	if m.exists("/sys/class/net/docker0") {
-		more = besideDocker
+		more = firewallPlugin
 	}
 	text := fmt.Sprintf(bridgeNetwork, subnet, more)
 	var network cniNetwork
 	if err := json.Unmarshal([]byte(text), &network); err != nil {
 		return none, cniNetwork{}
 	}
-	return none.by(Change{File: dir + "/" + NetworkFile, Edit: holds(text)}), network
+	return none.withChanges(Change{File: dir + "/" + NetworkFile, Edit: replaceWith(text)}), network
 }
 
-// route is a destination that the machine has a way to.
 type route struct {
 	device string
 	to     netip.Prefix
 }
 
-// routes returns those of the main table, without default ones: a VPN may have split that in two.
+// routes returns the main routing table without default routes, including the halves that VPNs install.
 func routes(m Machine) []route {
 	const shortest = 3
 	var list []route
-	for line := range strings.Lines(m.text("/proc/net/route")) {
+	for line := range strings.Lines(m.readFile("/proc/net/route")) {
 		// Iface Destination Gateway Flags RefCnt Use Metric Mask MTU Window IRTT
 		f := strings.Fields(line)
 		if len(f) < 8 {
@@ -99,8 +97,8 @@ func routes(m Machine) []route {
 	return list
 }
 
-// podSubnet finds private addresses to which the machine has no route. A bridge that is there keeps
-// those that it has: the plug-in refuses to give it others.
+// podSubnet returns a private subnet that overlaps no route. An existing bridge keeps its subnet, because the bridge
+// plugin refuses to change it.
 func podSubnet(m Machine) (subnet netip.Prefix, free bool) {
 	taken := routes(m)
 	for _, r := range taken {

@@ -18,13 +18,12 @@ import (
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
 
 	"nodelet.dev/nodelet/internal/apis/config"
+	"nodelet.dev/nodelet/internal/host/criinfo"
 )
 
 const (
 	// runcShim is the runtime type that runs runc and compatible binaries.
 	runcShim = "io.containerd.runc.v2"
-	// binaryOption is the shim's option that names the binary.
-	binaryOption = "BinaryName"
 	// trialName names the trial sandbox and its temporary runtime handler.
 	trialName = "nodelet-trial"
 	// trialTimeout bounds each step of a trial: containerd's startup, and the sandbox's start and removal.
@@ -39,7 +38,7 @@ type RuntimeSwitch struct {
 
 	machine Machine
 	socket  string
-	runtime found
+	runtime runtimeInfo
 }
 
 // NewRuntimeSwitch prepares the switch to a binary, given by path or by a name in PATH. It changes nothing.
@@ -51,7 +50,7 @@ func NewRuntimeSwitch(ctx context.Context, m Machine, c *config.Configuration, b
 	if err != nil {
 		return nil, fmt.Errorf("%w; install it, or give the path of its binary", err)
 	}
-	r := look(ctx, m, c)
+	r := checkRuntime(ctx, m, c)
 	for _, result := range r.results {
 		switch {
 		case slices.ContainsFunc(result.Changes, func(c Change) bool { return result.Status == Fail || c.Image != "" }):
@@ -64,7 +63,7 @@ func NewRuntimeSwitch(ctx context.Context, m Machine, c *config.Configuration, b
 	if r.config.Containerd.Runtimes[name].Type != runcShim {
 		return nil, fmt.Errorf("the default runtime handler of %s is not of type %s; change its configuration by hand", r.name, runcShim)
 	}
-	current := cmp.Or(r.config.binary(name), "runc")
+	current := cmp.Or(r.config.Binary(name), "runc")
 	resolved, _ := exec.LookPath(current) // a binary that is missing can be replaced too
 	return &RuntimeSwitch{
 		From: cmp.Or(resolved, current), To: path, machine: m, socket: socketPath(c.ContainerRuntimeEndpoint), runtime: r,
@@ -81,7 +80,7 @@ func (s *RuntimeSwitch) Changes() (trial, final Change) {
 	name := s.defaultHandler()
 	// A handler in the file replaces containerd's built-in one, so the default handler needs its type in both.
 	keepDefault := handlerSetting(name, runcShim, "runtime_type")
-	settings := []set{keepDefault, handlerSetting(trialName, runcShim, "runtime_type")}
+	settings := []setting{keepDefault, handlerSetting(trialName, runcShim, "runtime_type")}
 	options := s.runtime.config.Containerd.Runtimes[name].Options
 	for _, key := range slices.Sorted(maps.Keys(options)) {
 		value := options[key]
@@ -90,9 +89,11 @@ func (s *RuntimeSwitch) Changes() (trial, final Change) {
 		}
 		settings = append(settings, handlerSetting(trialName, value, "options", key))
 	}
-	settings = append(settings, handlerSetting(trialName, s.To, "options", binaryOption))
-	trial = s.runtime.configure(func(int) []set { return settings })
-	final = s.runtime.configure(func(int) []set { return []set{keepDefault, handlerSetting(name, s.To, "options", binaryOption)} })
+	settings = append(settings, handlerSetting(trialName, s.To, "options", criinfo.BinaryOption))
+	trial = s.runtime.configure(func(int) []setting { return settings })
+	final = s.runtime.configure(func(int) []setting {
+		return []setting{keepDefault, handlerSetting(name, s.To, "options", criinfo.BinaryOption)}
+	})
 	return trial, final
 }
 
@@ -133,9 +134,9 @@ func (s *RuntimeSwitch) awaitHandler(ctx context.Context, name string) error {
 	}) != nil {
 		return fmt.Errorf("containerd is not ready after its restart: %w; see journalctl -u containerd", err)
 	}
-	if parseConfig(response.GetInfo()).binary(name) != s.To {
+	if criinfo.Parse(response.GetInfo()).Binary(name) != s.To {
 		return fmt.Errorf("containerd did not apply the change to %s; if an imported file overrides it, set %s there by hand",
-			s.runtime.file, binaryOption)
+			s.runtime.file, criinfo.BinaryOption)
 	}
 	return nil
 }
@@ -147,7 +148,7 @@ func (s *RuntimeSwitch) runSandbox(ctx context.Context, cri Runtime) error {
 	defer cancel()
 	// An existing parent cgroup and the host network leave nothing to clean up but the sandbox.
 	parent := "/"
-	if s.runtime.config.systemdCgroup() {
+	if s.runtime.config.CgroupDriver() == config.CgroupDriverSystemd {
 		parent = "/system.slice"
 	}
 	_, err := cri.RunPodSandbox(ctx, &runtimeapi.RunPodSandboxRequest{RuntimeHandler: trialName, Config: &runtimeapi.PodSandboxConfig{

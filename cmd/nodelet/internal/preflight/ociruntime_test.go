@@ -6,10 +6,12 @@ import (
 
 	"github.com/pelletier/go-toml/v2"
 	"github.com/stretchr/testify/require"
+
+	"nodelet.dev/nodelet/internal/host/criinfo"
 )
 
 func TestRuntimeSwitchKeepsOptions(t *testing.T) {
-	s := RuntimeSwitch{To: "/bin/crun", runtime: found{config: parseConfig(map[string]string{
+	s := RuntimeSwitch{To: "/bin/crun", runtime: runtimeInfo{config: criinfo.Parse(map[string]string{
 		"config": `{"containerd":{"defaultRuntimeName":"mine","runtimes":{"mine":{"options":{"SystemdCgroup":true,"IoUid":100000000}}}}}`,
 	})}}
 	trial, final := s.Changes()

@@ -18,59 +18,55 @@ const (
 	Fail Status = "fail"
 )
 
-// Result is what a check found.
+// Result is the outcome of one check.
 type Result struct {
 	Name    string `json:"name"`
 	Status  Status `json:"status"`
 	Message string `json:"message"`
 	// Fix says what to do about a warning or failure.
 	Fix string `json:"fix,omitempty"`
-	// Changes do it, where a program can.
+	// Changes apply the fix, if it can be automated.
 	Changes []Change `json:"-"`
 }
 
-// Change is one step that mends what a check found. It is a file that changes, or an
-// image that the runtime gets.
+// Change is one step of a fix: a file to edit or an image to pull.
 type Change struct {
 	File string
-	// Edit returns what the file is to hold, given what it holds: nothing if there is none.
+	// Edit maps the file's current content, empty if it is missing, to its new content.
 	Edit func(text string) (string, error)
-	// Restart says that the runtime reads the file at its start alone.
+	// Restart is set if the change requires a restart of the runtime.
 	Restart bool
 
 	Image string
 }
 
-// by gives a result the changes that mend what it found.
-func (r Result) by(changes ...Change) Result {
+func (r Result) withChanges(changes ...Change) Result {
 	r.Changes = changes
 	return r
 }
 
-// holds is the edit that replaces all of a file.
-func holds(text string) func(string) (string, error) {
+// replaceWith returns an edit that replaces the whole file.
+func replaceWith(text string) func(string) (string, error) {
 	return func(string) (string, error) { return text, nil }
 }
 
-// callTimeout bounds each question to the runtime.
+// callTimeout bounds each remote call.
 const callTimeout = 5 * time.Second
 
-// Run makes the checks, one after the other. It takes no longer than callTimeout
-// for each question that the runtime leaves unanswered. c is nil when there is no
-// usable configuration: what depends on it is then not looked at.
+// Run runs the checks sequentially. If c is nil, it skips those that need a configuration.
 func Run(ctx context.Context, m Machine, c *config.Configuration) []Result {
-	list := []Result{root(m), kernel(m), clock(m), cgroups(m), forwarding(m)}
+	list := []Result{checkRoot(m), checkKernel(m), checkClock(m), checkCgroups(m), checkForwarding(m)}
 	if c == nil {
 		return list
 	}
-	held := lock(m, c.RootDirectory)
-	list = append(list, services(m, c.Services.Off()), held.result)
-	r := look(ctx, m, c)
+	held := checkRootDir(m, c.RootDirectory)
+	list = append(list, checkServices(m, c.Services.Off()), held.result)
+	r := checkRuntime(ctx, m, c)
 	list = append(list, r.results...)
-	list = append(list, shuttingDown(ctx, m, config.ShutdownDelay(c.ShutdownLevels())))
-	list = append(list, disk(m, []string{c.RootDirectory, c.PodLogsDir, r.config.ContainerdRootDir}))
-	list = append(list, membership(ctx, m, c)...)
-	return append(list, others(m, c.ContainerRuntimeEndpoint, held.pid, r.sandboxes))
+	list = append(list, checkShutdown(ctx, m, config.ShutdownDelay(c.ShutdownLevels())))
+	list = append(list, checkDisk(m, []string{c.RootDirectory, c.PodLogsDir, r.config.ContainerdRootDir}))
+	list = append(list, checkCluster(ctx, m, c)...)
+	return append(list, checkOtherAgents(m, c.ContainerRuntimeEndpoint, held.pid, r.sandboxes))
 }
 
 func ok(name, format string, args ...any) Result {

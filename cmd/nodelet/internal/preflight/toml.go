@@ -17,7 +17,7 @@ import (
 func setTOML(text string, value any, key ...string) (string, error) {
 	var before map[string]any
 	if err := toml.Unmarshal([]byte(text), &before); err != nil {
-		return "", fmt.Errorf("it is not valid: %w", err)
+		return "", fmt.Errorf("invalid TOML: %w", err)
 	}
 	literal := formatTOML(value)
 	var as map[string]any

@@ -22,8 +22,8 @@ func TestSet(t *testing.T) {
 		key   []string
 		want  string
 	}{
-		"nothing there":    {"", true, []string{"a", "b.c", "on"}, "[a.\"b.c\"]\n  on = true\n"},
-		"a key of the top": {"# mine\n[a]\n", 2, []string{"version"}, "version = 2\n# mine\n[a]\n"},
+		"empty file":    {"", true, []string{"a", "b.c", "on"}, "[a.\"b.c\"]\n  on = true\n"},
+		"top-level key": {"# mine\n[a]\n", 2, []string{"version"}, "version = 2\n# mine\n[a]\n"},
 		"a value": {
 			debian, "/opt/cni/bin", append(cni, "bin_dir"),
 			"version = 2\n\n[plugins]\n  [plugins.\"io.containerd.grpc.v1.cri\"]\n    [plugins.\"io.containerd.grpc.v1.cri\".cni]\n" +
@@ -35,14 +35,14 @@ func TestSet(t *testing.T) {
 			"[a]\n  [a.b] # here", true, []string{"a", "b", "on"}, "[a]\n  [a.b] # here\n    on = true\n",
 		},
 		"a table with keys": {"[a]\nx = 1\n[b]\ny = 1\n", true, []string{"a", "on"}, "[a]\non = true\nx = 1\n[b]\ny = 1\n"},
-		"a list over lines": {
+		"multi-line list": {
 			"off = [\n  \"cri\", # why\n  \"x\",\n] # end\nz = 1\n", []string{"x"}, []string{"off"}, "off = ['x'] # end\nz = 1\n",
 		},
-		"special characters":   {"", []string{"it's", "a\nb", `c\"`}, []string{"x"}, `x = ["it's", "a\nb", 'c\"']` + "\n"},
-		"an empty list":        {"off = [\"cri\"]\n", []string{}, []string{"off"}, "off = []\n"},
-		"dotted":               {"[a]\nb.on = false\n", true, []string{"a", "b", "on"}, "[a]\nb.on = true\n"},
-		"one of many":          {"[[a]]\non = false\n[b]\n", true, []string{"b", "on"}, "[[a]]\non = false\n[b]\n  on = true\n"},
-		"ends of lines of DOS": {"[a]\r\nx = 1\r\n", 2, []string{"a", "x"}, "[a]\r\nx = 2\r\n"},
+		"special characters": {"", []string{"it's", "a\nb", `c\"`}, []string{"x"}, `x = ["it's", "a\nb", 'c\"']` + "\n"},
+		"an empty list":      {"off = [\"cri\"]\n", []string{}, []string{"off"}, "off = []\n"},
+		"dotted":             {"[a]\nb.on = false\n", true, []string{"a", "b", "on"}, "[a]\nb.on = true\n"},
+		"one of many":        {"[[a]]\non = false\n[b]\n", true, []string{"b", "on"}, "[[a]]\non = false\n[b]\n  on = true\n"},
+		"CRLF":               {"[a]\r\nx = 1\r\n", 2, []string{"a", "x"}, "[a]\r\nx = 2\r\n"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			got, err := setTOML(c.text, c.value, c.key...)
@@ -58,5 +58,5 @@ func TestSet(t *testing.T) {
 		require.EqualError(t, err, "cannot set a.b.on to true: set it by hand", text)
 	}
 	_, err := setTOML("x", true, "on")
-	require.ErrorContains(t, err, "it is not valid: ")
+	require.ErrorContains(t, err, "invalid TOML: ")
 }

@@ -15,15 +15,14 @@ func parseVersion(version string) (major, minor int, known bool) {
 	return major, minor, err == nil
 }
 
-// supportEnds returns the month in which upstream ends a release of containerd,
-// from its table of releases.
-func supportEnds(major, minor int) (end time.Time, known bool) {
+// endOfLife returns the month in which a containerd release reaches its upstream end of life.
+func endOfLife(major, minor int) (end time.Time, known bool) {
 	ends := map[[2]int]string{
 		{1, 6}: "2025-08", {1, 7}: "2026-09", {2, 0}: "2027-03", {2, 1}: "2026-07", {2, 2}: "2026-11", {2, 3}: "2028-04", {2, 4}: "2027-05",
 	}
 	month, known := ends[[2]int{major, minor}]
 	if major < 1 || (major == 1 && minor < 6) {
-		month, known = "2023-02", true // the last of them
+		month, known = "2023-02", true // end of life of 1.5
 	}
 	if !known {
 		return time.Time{}, false // newer than this program
@@ -32,20 +31,20 @@ func supportEnds(major, minor int) (end time.Time, known bool) {
 	return end, err == nil
 }
 
-func rateVersion(now time.Time, v *runtimeapi.VersionResponse) Result {
+func checkVersion(now time.Time, v *runtimeapi.VersionResponse) Result {
 	const name = "runtime"
-	who := fmt.Sprintf("%s %s, CRI %s", v.GetRuntimeName(), v.GetRuntimeVersion(), v.GetRuntimeApiVersion())
+	runtimeName := fmt.Sprintf("%s %s, CRI %s", v.GetRuntimeName(), v.GetRuntimeVersion(), v.GetRuntimeApiVersion())
 	if v.GetRuntimeApiVersion() != "v1" {
-		return fail(name, "install containerd 1.6 or newer, or another runtime with CRI v1", "%s: nodelet needs CRI v1", who)
+		return fail(name, "install containerd 1.6 or newer, or another runtime with CRI v1", "%s: nodelet needs CRI v1", runtimeName)
 	}
 	major, minor, known := parseVersion(v.GetRuntimeVersion())
 	if v.GetRuntimeName() != "containerd" || !known {
-		return ok(name, "%s", who)
+		return ok(name, "%s", runtimeName)
 	}
-	end, known := supportEnds(major, minor)
+	end, known := endOfLife(major, minor)
 	if known && now.After(end.AddDate(0, 1, 0)) {
-		return warn(name, "let the distribution give security fixes, or install a newer containerd",
-			"%s; containerd %d.%d has had no fixes from its authors since %s", who, major, minor, end.Format("January 2006"))
+		return warn(name, "check that your distribution provides security fixes, or install a newer containerd",
+			"%s; containerd %d.%d has had no upstream fixes since %s", runtimeName, major, minor, end.Format("January 2006"))
 	}
-	return ok(name, "%s", who)
+	return ok(name, "%s", runtimeName)
 }
