@@ -13,18 +13,18 @@ import (
 	"nodelet.dev/nodelet/internal/host/readlimit"
 )
 
-// Apply does what a plan says, and tells of each step that takes time.
-func (m Machine) Apply(ctx context.Context, p *Plan, say func(string)) error {
+// Apply executes a plan and reports the progress of slow steps.
+func (m Machine) Apply(ctx context.Context, p *Plan, progress func(string)) error {
 	if p.runtimeSwitch != nil {
-		return m.applySwitch(ctx, p, say)
+		return m.applySwitch(ctx, p, progress)
 	}
-	notes, err := m.read()
+	notes, err := m.readJournal()
 	if err != nil {
 		return err
 	}
 	for _, f := range p.Files {
 		if !p.undo {
-			if err := m.write(notes.with(f)); err != nil {
+			if err := m.writeJournal(notes.record(f)); err != nil {
 				return err
 			}
 		}
@@ -33,7 +33,7 @@ func (m Machine) Apply(ctx context.Context, p *Plan, say func(string)) error {
 		}
 	}
 	if p.Restarts() {
-		say("restarting containerd")
+		progress("restarting containerd")
 		if err := m.Restart(ctx); err != nil {
 			return err
 		}
@@ -45,25 +45,24 @@ func (m Machine) Apply(ctx context.Context, p *Plan, say func(string)) error {
 			}
 			continue
 		}
-		say("getting the image " + image)
+		progress("getting the image " + image)
 		source, err := m.Images.Add(ctx, image)
 		if err != nil {
 			return fmt.Errorf("cannot get the image %s: %w", image, err)
 		}
-		say(image + ": " + source)
-		if err := m.write(notes.withImage(image)); err != nil {
+		progress(image + ": " + source)
+		if err := m.writeJournal(notes.recordImage(image)); err != nil {
 			return err
 		}
 	}
 	if p.undo {
-		return m.write(notes.without(p))
+		return m.writeJournal(notes.afterUndo(p))
 	}
 	return nil
 }
 
-// put writes a file as a whole or not at all, and removes one that is to hold nothing. A
-// file keeps its mode and owner.
-func (m Machine) put(path string, text *string) error {
+// writeFile replaces a file atomically, preserving its mode and owner. It removes the file if text is nil.
+func (m Machine) writeFile(path string, text *string) error {
 	full := filepath.Join(m.Root, path)
 	var err error
 	switch {
@@ -76,7 +75,7 @@ func (m Machine) put(path string, text *string) error {
 		err = os.WriteFile(full, []byte(*text), 0o644) //nolint:gosec // the kernel has its own modes
 	default:
 		if target, errLink := filepath.EvalSymlinks(full); errLink == nil {
-			full = target // the link stays
+			full = target // preserve the symlink
 		}
 		err = atomicfile.Replace(full, []byte(*text), 0o644)
 	}

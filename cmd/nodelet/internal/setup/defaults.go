@@ -41,7 +41,7 @@ func (m Machine) AddDefaults(p *Plan, l *config.Loaded, dropInDir string) error 
 
 // isNew reports whether the machine has never been set up, and has no pods or no network for them.
 func (m Machine) isNew(p *Plan) bool {
-	if notes, err := m.content(m.notesPath()); err != nil || notes != nil {
+	if notes, err := m.content(m.journalPath()); err != nil || notes != nil {
 		return false
 	}
 	pods, _ := os.ReadDir(filepath.Join(m.Root, m.Dir, "pods")) // missing before the first pod

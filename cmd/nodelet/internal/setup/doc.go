@@ -1,8 +1,5 @@
-// Package setup makes a machine ready for pods: it carries out the changes that the
-// checks of package preflight propose, and takes them back.
+// Package setup prepares a host for pods by applying the changes that package preflight proposes, and can undo them.
 //
-// A Plan says what would be done, and nothing happens before it is applied. What a file
-// held before is noted before the file changes, so a setup that was interrupted can be
-// taken back too. A file that somebody else has changed since is theirs: it is not
-// taken back.
+// Computing a Plan changes nothing. A file's previous content is written to a journal before the file is modified, so
+// an interrupted setup can be undone too. Undo skips files that were modified after the setup.
 package setup

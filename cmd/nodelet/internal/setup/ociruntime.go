@@ -38,43 +38,44 @@ func (m Machine) PlanSwitch(s RuntimeSwitch) (Plan, error) {
 	return p, nil
 }
 
-// applySwitch applies a plan of PlanSwitch. After a failure or an interrupt, it restores the file and the notes.
-func (m Machine) applySwitch(ctx context.Context, p *Plan, say func(string)) error {
+// applySwitch applies a plan of PlanSwitch. After a failure or an interrupt, it restores the file and the journal.
+func (m Machine) applySwitch(ctx context.Context, p *Plan, progress func(string)) error {
 	original := p.Files[0]
-	saved, err := m.read()
+	saved, err := m.readJournal()
 	if err != nil {
 		return err
 	}
-	if err = m.tryAndSwitch(ctx, p, say); err == nil {
+	if err = m.tryAndSwitch(ctx, p, progress); err == nil {
 		return nil
 	}
 	if ctx.Err() != nil {
 		err = errors.New("interrupted")
 	}
-	if now, errRead := m.content(original.Path); errRead == nil && same(now, original.Before) && !same(now, original.After) {
-		return errors.Join(err, m.write(saved)) // the first write failed
+	if current, errRead := m.content(original.Path); errRead == nil &&
+		equalContent(current, original.Before) && !equalContent(current, original.After) {
+		return errors.Join(err, m.writeJournal(saved)) // the first write failed
 	}
-	say("restoring " + original.Path + " and restarting containerd")
-	if errPut := m.put(original.Path, original.Before); errPut != nil {
+	progress("restoring " + original.Path + " and restarting containerd")
+	if errPut := m.writeFile(original.Path, original.Before); errPut != nil {
 		return fmt.Errorf("%w\n%w; restore it with nodelet setup --undo", err, errPut)
 	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), rollbackTimeout) //nolint:forbidigo // also after an interrupt
 	defer cancel()
-	return errors.Join(err, m.write(saved), m.Restart(ctx))
+	return errors.Join(err, m.writeJournal(saved), m.Restart(ctx))
 }
 
-// tryAndSwitch records both steps in the notes, so that an undo also works after a crash between them.
-func (m Machine) tryAndSwitch(ctx context.Context, p *Plan, say func(string)) error {
+// tryAndSwitch records both steps in the journal, so that an undo also works after a crash between them.
+func (m Machine) tryAndSwitch(ctx context.Context, p *Plan, progress func(string)) error {
 	trial, final := p.Files[0], p.Files[0]
 	trial.After, final.Before = p.trialConfig, p.trialConfig
-	if err := m.Apply(ctx, &Plan{Files: []File{trial}}, say); err != nil {
+	if err := m.Apply(ctx, &Plan{Files: []File{trial}}, progress); err != nil {
 		return err
 	}
-	say("starting a trial sandbox")
+	progress("starting a trial sandbox")
 	if err := errors.Join(p.runtimeSwitch.Try(ctx), ctx.Err()); err != nil {
 		return err
 	}
-	if err := m.Apply(ctx, &Plan{Files: []File{final}}, say); err != nil {
+	if err := m.Apply(ctx, &Plan{Files: []File{final}}, progress); err != nil {
 		return err
 	}
 	return p.runtimeSwitch.Verify(ctx)

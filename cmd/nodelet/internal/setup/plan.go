@@ -15,11 +15,11 @@ import (
 	"nodelet.dev/nodelet/internal/host/readlimit"
 )
 
-// Machine is what setup changes.
+// Machine is the host to set up.
 type Machine struct {
-	// Root is where the file system of the machine begins; empty for this machine.
+	// Root is the prefix of all paths, normally empty.
 	Root string
-	// Dir is where setup notes what it replaced, without Root.
+	// Dir is the directory of the undo journal, without the Root prefix.
 	Dir string
 	// Restart restarts the container runtime, and the agent if it runs.
 	Restart func(ctx context.Context) error
@@ -28,21 +28,21 @@ type Machine struct {
 	Images Images
 }
 
-// Images are those of the container runtime.
+// Images manages the images of the container runtime.
 type Images interface {
-	// Add gets an image, and tells from where.
+	// Add pulls or builds an image, and returns its source.
 	Add(ctx context.Context, name string) (source string, err error)
-	// Remove removes one that Add has got. It is no error if it is not there.
+	// Remove removes an image. A missing image is not an error.
 	Remove(ctx context.Context, name string) error
 }
 
-// File is a file that changes.
+// File is a change to one file.
 type File struct {
 	Path string `json:"path"`
-	// Before and After are what it holds; nil where it does not exist.
+	// Before and After are the content, or nil if the file does not exist.
 	Before *string `json:"before"`
 	After  *string `json:"after"`
-	// Restart says that the runtime reads it at its start alone.
+	// Restart is set if the change requires a restart of the runtime.
 	Restart bool `json:"restart,omitempty"`
 	// Reload is set for the agent's configuration.
 	Reload bool `json:"reload,omitempty"`
@@ -50,14 +50,14 @@ type File struct {
 	OnlyOCIRuntime bool `json:"onlyOCIRuntime,omitempty"`
 }
 
-// Plan is what is to be done, in this order: files, a restart of the runtime if one of them
-// asks for it, images.
+// Plan lists the steps of a setup or an undo. Files are written first, then the runtime is restarted if necessary, then
+// images are added or removed.
 type Plan struct {
 	Files  []File
 	Images []string
-	// Notes are what the user has to know about it.
+	// Notes are warnings for the user.
 	Notes []string
-	// undo says that the plan takes back an earlier one.
+	// undo is set if the plan reverts a setup.
 	undo bool
 	// kept are files that an undo leaves alone.
 	kept []string
@@ -79,11 +79,11 @@ func (p *Plan) Restarts() bool {
 	return slices.ContainsFunc(p.Files, func(f File) bool { return f.Restart })
 }
 
-// Plan returns what mends the faults that checks found. A change that a file has already is left out,
-// except for a unit, which needs a restart then.
+// Plan collects the changes that the checks propose. It omits files that are up to date, except for systemd units,
+// which then need a restart.
 func (m Machine) Plan(results []preflight.Result) (Plan, error) {
 	var p Plan
-	notes, err := m.read()
+	notes, err := m.readJournal()
 	if err != nil {
 		return p, err
 	}
@@ -98,25 +98,25 @@ func (m Machine) Plan(results []preflight.Result) (Plan, error) {
 			}
 		}
 	}
-	p.Files = slices.DeleteFunc(p.Files, func(f File) bool { return same(f.Before, f.After) && !f.isUnit() })
+	p.Files = slices.DeleteFunc(p.Files, func(f File) bool { return equalContent(f.Before, f.After) && !f.isUnit() })
 	for _, f := range p.Files {
-		if i := notes.file(f.Path); i >= 0 && !same(f.Before, notes.Files[i].After) {
-			p.Notes = append(p.Notes, f.Path+" was changed by somebody else after the last setup")
+		if i := notes.file(f.Path); i >= 0 && !equalContent(f.Before, notes.Files[i].After) {
+			p.Notes = append(p.Notes, f.Path+" was modified after the last setup")
 		}
 	}
 	return p, nil
 }
 
-// edit adds a change to a plan, on top of what the plan does to the same file.
+// edit adds a change to a plan, on top of earlier changes to the same file.
 func (m Machine) edit(p *Plan, c preflight.Change) error {
 	i := slices.IndexFunc(p.Files, func(f File) bool { return f.Path == c.File })
 	if i < 0 {
-		now, err := m.content(c.File)
+		current, err := m.content(c.File)
 		if err != nil {
 			return err
 		}
 		i = len(p.Files)
-		p.Files = append(p.Files, File{Path: c.File, Before: now, After: now})
+		p.Files = append(p.Files, File{Path: c.File, Before: current, After: current})
 	}
 	f := &p.Files[i]
 	text := ""
@@ -131,21 +131,21 @@ func (m Machine) edit(p *Plan, c preflight.Change) error {
 	return nil
 }
 
-// content returns what a file holds, nil if there is none.
+// content returns the content of a file, or nil if it does not exist.
 func (m Machine) content(path string) (*string, error) {
 	text, err := readlimit.File(filepath.Join(m.Root, path), readlimit.System)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
-		return nil, nil //nolint:nilnil // no file is an answer
+		return nil, nil //nolint:nilnil // a missing file is not an error
 	case err != nil:
 		return nil, err
 	}
 	return new(string(text)), nil
 }
 
-func same(a, b *string) bool { return a == b || a != nil && b != nil && *a == *b }
+func equalContent(a, b *string) bool { return a == b || a != nil && b != nil && *a == *b }
 
-// String shows a plan as people read it: each file with what is new in it, or what changes.
+// String formats the plan for users, with the content of new files and a diff of changed ones.
 func (p *Plan) String() string {
 	var b strings.Builder
 	if p.runtimeSwitch != nil {
@@ -157,7 +157,7 @@ func (p *Plan) String() string {
 			fmt.Fprintf(&b, "remove %s\n", f.Path)
 		case f.Before == nil:
 			fmt.Fprintf(&b, "create %s\n%s", f.Path, indented(*f.After))
-		case !same(f.Before, f.After):
+		case !equalContent(f.Before, f.After):
 			fmt.Fprintf(&b, "change %s\n%s", f.Path, indented(difference(*f.Before, *f.After)))
 		}
 		if f.isUnit() && f.After != nil {
@@ -165,13 +165,13 @@ func (p *Plan) String() string {
 		}
 	}
 	if p.Restarts() {
-		b.WriteString("restart containerd, and nodelet if it runs; containers run on\n")
+		b.WriteString("restart containerd, and nodelet if it runs; containers keep running\n")
 	}
 	for _, image := range p.Images {
 		if p.undo {
 			fmt.Fprintf(&b, "remove the image %s\n", image)
 		} else {
-			fmt.Fprintf(&b, "pull the image %s, or build it here if no registry answers\n", image)
+			fmt.Fprintf(&b, "pull the image %s, or build it locally if the registry is unreachable\n", image)
 		}
 	}
 	for _, note := range p.Notes {

@@ -15,32 +15,32 @@ import (
 	"nodelet.dev/nodelet/cmd/nodelet/internal/setup"
 )
 
-// machine is one below a directory. It notes what was asked of its runtime.
+// machine is a fake host in a temporary directory. It records runtime calls.
 type machine struct {
 	setup.Machine
-	t      *testing.T
-	asked  []string
-	breaks error
+	t       *testing.T
+	calls   []string
+	failure error
 }
 
 func newMachine(t *testing.T, root string) *machine {
 	t.Helper()
 	m := &machine{t: t}
 	m.Machine = setup.Machine{Root: root, Dir: "/var/lib/nodelet", Images: m, Restart: func(context.Context) error {
-		m.asked = append(m.asked, "restart")
-		return m.breaks
+		m.calls = append(m.calls, "restart")
+		return m.failure
 	}}
 	return m
 }
 
 func (m *machine) Add(_ context.Context, name string) (string, error) {
-	m.asked = append(m.asked, "add "+name)
-	return "pulled", m.breaks
+	m.calls = append(m.calls, "add "+name)
+	return "pulled", m.failure
 }
 
 func (m *machine) Remove(_ context.Context, name string) error {
-	m.asked = append(m.asked, "remove "+name)
-	return m.breaks
+	m.calls = append(m.calls, "remove "+name)
+	return m.failure
 }
 
 func (m *machine) put(path, text string) {
@@ -50,7 +50,7 @@ func (m *machine) put(path, text string) {
 	require.NoError(m.t, os.WriteFile(full, []byte(text), 0o600))
 }
 
-// files returns what the files of the machine hold, but for setup's own.
+// files returns the content of all files except the journal.
 func (m *machine) files() map[string]string {
 	m.t.Helper()
 	all := map[string]string{}
@@ -65,7 +65,7 @@ func (m *machine) files() map[string]string {
 	return all
 }
 
-// results are those of checks with changes: each sets a file to a text.
+// results wraps changes in check results.
 func results(changes ...preflight.Change) []preflight.Result {
 	return []preflight.Result{{Name: "fine"}, {Name: "bad", Changes: changes}}
 }
@@ -84,8 +84,7 @@ func (m *machine) apply(plan setup.Plan, err error) error {
 	return m.Apply(m.t.Context(), &plan, func(string) {})
 }
 
-// TestThereAndBack: what setup changes is shown before, done once, and taken back exactly.
-func TestThereAndBack(t *testing.T) {
+func TestApplyAndUndo(t *testing.T) {
 	m := newMachine(t, t.TempDir())
 	m.put("/etc/containerd/config.toml", "a\nb\n")
 	m.put("/proc/ip_forward", "0\n")
@@ -106,24 +105,24 @@ change /proc/ip_forward
     @@ -1 +1 @@
     -0
     +1
-restart containerd, and nodelet if it runs; containers run on
-pull the image pause, or build it here if no registry answers
+restart containerd, and nodelet if it runs; containers keep running
+pull the image pause, or build it locally if the registry is unreachable
 `, plan.String())
 	require.Equal(t, before, m.files(), "a plan changes nothing")
 	require.NoError(t, m.apply(plan, nil))
 	require.Equal(t, map[string]string{"/etc/cni/new": "{}\n", "/etc/containerd/config.toml": "a\nb\nc\nd\n", "/proc/ip_forward": "1\n"}, m.files())
-	require.Equal(t, []string{"restart", "add pause"}, m.asked)
+	require.Equal(t, []string{"restart", "add pause"}, m.calls)
 	info, err := os.Stat(filepath.Join(m.Root, "/etc/containerd/config.toml"))
 	require.NoError(t, err)
 	require.Equal(t, os.FileMode(0o600), info.Mode(), "a file keeps its mode")
 
-	// What is there already is no change. A later change knows what was there at first.
+	// Setup is idempotent, and a second change keeps the original content for undo.
 	again, err := m.Plan(results(sets("/etc/cni/new", "{}\n")))
 	require.NoError(t, err)
 	require.True(t, again.Empty())
 	require.NoError(t, m.apply(m.Plan(results(sets("/etc/cni/new", "{x}\n")))))
 
-	m.asked = nil
+	m.calls = nil
 	plan, err = m.Undo()
 	require.NoError(t, err)
 	require.Equal(t, `change /proc/ip_forward
@@ -136,53 +135,52 @@ change /etc/containerd/config.toml
     -c
     -d
 remove /etc/cni/new
-restart containerd, and nodelet if it runs; containers run on
+restart containerd, and nodelet if it runs; containers keep running
 remove the image pause
 `, plan.String())
 	require.NoError(t, m.apply(plan, nil))
 	require.Equal(t, before, m.files())
-	require.Equal(t, []string{"restart", "remove pause"}, m.asked)
+	require.Equal(t, []string{"restart", "remove pause"}, m.calls)
 	plan, err = m.Undo()
 	require.NoError(t, err)
 	require.True(t, plan.Empty())
 	require.NoFileExists(t, filepath.Join(m.Root, "/var/lib/nodelet/setup.json"))
 }
 
-// TestChangedByOthers: a file that somebody else has changed after setup is theirs.
-func TestChangedByOthers(t *testing.T) {
+func TestUndoSkipsModifiedFiles(t *testing.T) {
 	m := newMachine(t, t.TempDir())
 	require.NoError(t, m.apply(m.Plan(results(sets("/a", "1"), sets("/b", "1")))))
 	m.put("/a", "mine")
 	plan, err := m.Undo()
 	require.NoError(t, err)
-	require.Equal(t, "remove /b\nnote: /a stays: somebody else has changed it since. What it held before is in /var/lib/nodelet/setup.json\n", plan.String())
+	require.Equal(t, "remove /b\nnote: /a is not restored because it was modified after setup. Its original content is in /var/lib/nodelet/setup.json\n", plan.String())
 	require.NoError(t, m.apply(plan, nil))
 	require.Equal(t, map[string]string{"/a": "mine"}, m.files())
 
-	// Setup says so before it changes the file again, and then an undo gives it back to them.
+	// Setup warns before it overwrites the file, and undo then restores the external edit.
 	plan, err = m.Plan(results(sets("/a", "2")))
 	require.NoError(t, err)
-	require.Contains(t, plan.String(), "note: /a was changed by somebody else after the last setup\n")
+	require.Contains(t, plan.String(), "note: /a was modified after the last setup\n")
 	require.NoError(t, m.apply(plan, nil))
 	require.NoError(t, m.apply(m.Undo()))
 	require.Equal(t, map[string]string{"/a": "mine"}, m.files())
 }
 
-// TestInterrupted: what was done before a failure can be taken back.
+// The steps before a failure can be undone.
 func TestInterrupted(t *testing.T) {
 	m := newMachine(t, t.TempDir())
 	m.put("/a", "0")
-	m.breaks = errors.New("it broke")
+	m.failure = errors.New("it broke")
 	require.EqualError(t, m.apply(m.Plan(results(appends("/a", "1"), preflight.Change{Image: "pause"}))), "it broke")
 	require.Equal(t, "01", m.files()["/a"])
-	m.breaks = nil
+	m.failure = nil
 	require.NoError(t, m.apply(m.Undo()))
 	require.Equal(t, map[string]string{"/a": "0"}, m.files())
-	require.NotContains(t, m.asked, "remove pause", "it never came")
+	require.NotContains(t, m.calls, "remove pause", "it never came")
 }
 
-// TestUnfit: what cannot be changed is said, and the rest is planned.
-func TestUnfit(t *testing.T) {
+// A file that cannot be edited is reported, and the other changes are still planned.
+func TestUneditableFile(t *testing.T) {
 	m := newMachine(t, t.TempDir())
 	bad := preflight.Change{File: "/a", Edit: func(string) (string, error) { return "", errors.New("it has version 1") }}
 	plan, err := m.Plan(results(bad, sets("/b", "1")))
@@ -190,10 +188,10 @@ func TestUnfit(t *testing.T) {
 	require.Equal(t, "create /b\n    1\nnote: cannot change /a: it has version 1\n", plan.String())
 	m.put("/var/lib/nodelet/setup.json", "x")
 	_, err = m.Plan(nil)
-	require.EqualError(t, err, "cannot read what the last setup did, in /var/lib/nodelet/setup.json: invalid character 'x' looking for beginning of value")
+	require.EqualError(t, err, "cannot parse the setup journal /var/lib/nodelet/setup.json: invalid character 'x' looking for beginning of value")
 }
 
-// TestDisks: a disk that is full or cannot be written is named, and no file is lost.
+// A full or read-only disk is reported, and no file is lost.
 func TestDisks(t *testing.T) {
 	root := t.TempDir()
 	if err := unix.Mount("none", root, "tmpfs", 0, "size=64k"); err != nil {

@@ -16,7 +16,7 @@ func (f File) isUnit() bool {
 // install writes or removes a file. A unit is stopped first, while its old stop commands still exist.
 func (m Machine) install(ctx context.Context, f File) error {
 	if !f.isUnit() || m.Root != "" {
-		if err := m.put(f.Path, f.After); err != nil || !f.Reload {
+		if err := m.writeFile(f.Path, f.After); err != nil || !f.Reload {
 			return err
 		}
 		return m.Reload()
@@ -27,7 +27,7 @@ func (m Machine) install(ctx context.Context, f File) error {
 			return err
 		}
 	}
-	if err := m.put(f.Path, f.After); err != nil {
+	if err := m.writeFile(f.Path, f.After); err != nil {
 		return err
 	}
 	if err := systemctl(ctx, "daemon-reload"); err != nil || f.After == nil {

@@ -1,0 +1,106 @@
+package setup
+
+import (
+	"encoding/json"
+	"fmt"
+	"path"
+	"slices"
+	"strings"
+
+	"k8s.io/utils/ptr"
+)
+
+// journal records the changes of setup so that they can be undone.
+type journal struct {
+	Files  []File   `json:"files,omitempty"`
+	Images []string `json:"images,omitempty"`
+}
+
+func (m Machine) journalPath() string { return path.Join(m.Dir, "setup.json") }
+
+func (m Machine) readJournal() (journal, error) {
+	var n journal
+	text, err := m.content(m.journalPath())
+	if err != nil {
+		return n, fmt.Errorf("cannot read the setup journal: %w", err)
+	}
+	if text == nil {
+		return n, nil
+	}
+	if err := json.Unmarshal([]byte(*text), &n); err != nil {
+		return n, fmt.Errorf("cannot parse the setup journal %s: %w", m.journalPath(), err)
+	}
+	return n, nil
+}
+
+// writeJournal stores the journal, or removes its file if it is empty.
+func (m Machine) writeJournal(n journal) error {
+	if len(n.Files) == 0 && len(n.Images) == 0 {
+		return m.writeFile(m.journalPath(), nil)
+	}
+	text, err := json.MarshalIndent(n, "", "  ")
+	if err != nil {
+		return fmt.Errorf("cannot encode the setup journal: %w", err)
+	}
+	return m.writeFile(m.journalPath(), new(string(text)+"\n"))
+}
+
+func (n *journal) file(path string) int {
+	return slices.IndexFunc(n.Files, func(f File) bool { return f.Path == path })
+}
+
+// record records a change. If setup changes a file twice, the original content is kept, unless the file was modified
+// externally in between.
+func (n *journal) record(f File) journal {
+	if i := n.file(f.Path); i < 0 {
+		n.Files = append(n.Files, f)
+	} else {
+		if equalContent(f.Before, n.Files[i].After) {
+			f.Before = n.Files[i].Before
+			f.OnlyOCIRuntime = f.OnlyOCIRuntime && n.Files[i].OnlyOCIRuntime
+		}
+		f.Restart = f.Restart || n.Files[i].Restart
+		n.Files[i] = f
+	}
+	return *n
+}
+
+func (n *journal) recordImage(name string) journal {
+	if !slices.Contains(n.Images, name) {
+		n.Images = append(n.Images, name)
+	}
+	return *n
+}
+
+// afterUndo returns the entries that remain after an undo: the externally modified files.
+func (n *journal) afterUndo(p *Plan) journal {
+	return journal{Files: slices.DeleteFunc(slices.Clone(n.Files), func(f File) bool { return !slices.Contains(p.kept, f.Path) })}
+}
+
+// Undo returns the plan that reverts setup. Externally modified files are skipped and listed in the plan's Notes.
+func (m Machine) Undo() (Plan, error) {
+	p := Plan{undo: true}
+	done, err := m.readJournal()
+	if err != nil {
+		return p, err
+	}
+	p.Images = done.Images
+	for _, f := range slices.Backward(done.Files) {
+		current, err := m.content(f.Path)
+		switch {
+		case err != nil:
+			return p, fmt.Errorf("cannot undo the change to %s: %w", f.Path, err)
+		case equalContent(current, f.After):
+			f.Before, f.After = f.After, f.Before
+			p.Files = append(p.Files, f)
+		case !equalContent(current, f.Before):
+			p.kept = append(p.kept, f.Path)
+			p.Notes = append(p.Notes, fmt.Sprintf("%s is not restored because it was modified after setup. Its original content is in %s",
+				f.Path, m.journalPath()))
+			if strings.Contains(ptr.Deref(f.After, ""), "BinaryName") {
+				p.Notes = append(p.Notes, "The OCI runtime stays too; to return to runc, run nodelet setup --oci-runtime runc")
+			}
+		}
+	}
+	return p, nil
+}
