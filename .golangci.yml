@@ -108,6 +108,7 @@ linters:
             - "**/internal/apis/spelling/*.go"
             - "**/internal/apis/yamldoc/*.go"
             - "**/internal/host/criinfo/*.go"
+            - "**/internal/host/backoff/*.go"
             - "**/internal/host/printable/*.go"
             - "**/internal/network/services/*.go"
             - "**/internal/node/devices/ledger/*.go"
@@ -186,7 +187,7 @@ linters:
       - linters: [lll]
         source: //nolint
       # Only the pure packages are denied the clock.
-      - path-except: ^(internal/(agent/apiview|apis(/(apps|claims|kruise|objects|rbac|specdiff|spelling|yamldoc))?|host/(criinfo|printable)|network/services|node/(devices/ledger|eviction|volumes/csi/lifecycle)|pod|podmanager(/[a-z]+)?|podsync(/(plan|status))?)|runtime/convert|cmd/nodelet/internal/top)/[^/]+$
+      - path-except: ^(internal/(agent/apiview|apis(/(apps|claims|kruise|objects|rbac|specdiff|spelling|yamldoc))?|host/(backoff|criinfo|printable)|network/services|node/(devices/ledger|eviction|volumes/csi/lifecycle)|pod|podmanager(/[a-z]+)?|podsync(/(plan|status))?)|runtime/convert|cmd/nodelet/internal/top)/[^/]+$
         linters: [forbidigo]
         text: the decision core takes now
 
