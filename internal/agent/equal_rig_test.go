@@ -6,11 +6,9 @@ import (
 	"fmt"
 	"maps"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
-	"syscall"
 	"testing"
 	"time"
 
@@ -28,6 +26,7 @@ import (
 	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/apis/config"
 	"nodelet.dev/nodelet/internal/apis/objects"
+	"nodelet.dev/nodelet/internal/test/unshare"
 	"nodelet.dev/nodelet/runtime/convert"
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
@@ -41,20 +40,7 @@ func inMountNamespace(t *testing.T) bool {
 		t.Setenv("TMPDIR", dir)
 		return true
 	}
-	args := []string{"-test.run=^" + t.Name() + "$"}
-	for _, arg := range os.Args[1:] {
-		if _, subtests, found := strings.Cut(arg, "/"); found && strings.HasPrefix(arg, "-test.run=") {
-			args[0] += "/" + subtests
-		} else if strings.HasPrefix(arg, "-equal.") || strings.HasPrefix(arg, "-test.timeout=") || strings.HasPrefix(arg, "-test.cpu=") {
-			args = append(args, arg) // the race detector needs -cpu 1 for synctest
-		}
-	}
-	cmd := exec.CommandContext(t.Context(), os.Args[0], args...)
-	cmd.Env, cmd.SysProcAttr = append(os.Environ(), inside+"="+t.TempDir()), &syscall.SysProcAttr{Unshareflags: syscall.CLONE_NEWNS}
-	if out, err := cmd.CombinedOutput(); err != nil {
-		t.Fatalf("%v\n%s", err, out)
-	}
-	return false
+	return unshare.Test(t, unshare.Mounts, inside+"="+t.TempDir())
 }
 
 // webApp is the manifests of the workload web and of what it refers to.

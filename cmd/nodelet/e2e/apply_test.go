@@ -24,6 +24,7 @@ import (
 	"nodelet.dev/nodelet/internal/source"
 	"nodelet.dev/nodelet/internal/source/manifests"
 	"nodelet.dev/nodelet/internal/test/controlplane"
+	"nodelet.dev/nodelet/internal/test/unshare"
 )
 
 // shellIn returns a shell command in dir, where nodelet uses the manifest directory m.
@@ -223,7 +224,7 @@ func TestRealApplyOnFullDisk(t *testing.T) {
 	cmd := shellIn(t, dir, `mkdir m && mount -t tmpfs -o size=256k tmpfs m && nodelet apply -f a.yaml &&
 		! nodelet apply -f new && cmp a.yaml m/a.yaml && test "$(ls -A m)" = a.yaml &&
 		! cp new/b.yaml m/.filler && nodelet delete -f a.yaml`)
-	cmd.SysProcAttr = &syscall.SysProcAttr{Unshareflags: syscall.CLONE_NEWNS}
+	unshare.Command(cmd, unshare.Mounts)
 	out, err := cmd.CombinedOutput()
 	require.NoError(t, err, "%s", out)
 	require.Contains(t, string(out), "nothing was changed: cannot write "+dir+"/m/b.yaml: no space left on device")

@@ -3,7 +3,6 @@ package e2e
 import (
 	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
 	"syscall"
@@ -18,6 +17,7 @@ import (
 
 	"nodelet.dev/nodelet/internal/node/cgroups"
 	"nodelet.dev/nodelet/internal/test/testenv"
+	"nodelet.dev/nodelet/internal/test/unshare"
 )
 
 const samplePluginImage = "nodelet.local/sample-device-plugin:1"
@@ -79,13 +79,7 @@ func withPrivateDirectories(t *testing.T) bool {
 	shellOutput(t, ".", `mkdir "$DIR/lib"; cp "$NODELET" "$DIR/nodelet"
 		CGO_ENABLED=0 go build -tags grpcnotrace -trimpath -ldflags '-s -w' -o "$DIR" k8s.io/kubernetes/test/images/sample-device-plugin`,
 		"DIR="+dir, "NODELET="+binary(t))
-	cmd := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^"+t.Name()+"$", "-test.v", "-test.timeout="+(2*patience).String())
-	cmd.Env = append(os.Environ(), variable+"="+dir, binaryVariable+"=/tmp/nodelet", "TMPDIR=/tmp")
-	cmd.SysProcAttr = &syscall.SysProcAttr{Unshareflags: syscall.CLONE_NEWNS | syscall.CLONE_NEWNET}
-	out, err := cmd.CombinedOutput()
-	t.Logf("%s", out)
-	require.NoError(t, err)
-	return false
+	return unshare.Test(t, unshare.Mounts|unshare.Network, variable+"="+dir, binaryVariable+"=/tmp/nodelet", "TMPDIR=/tmp")
 }
 
 // TestRealDevicePlugin runs Kubernetes' sample device plug-in as a pod of a standalone agent with the default root directory.

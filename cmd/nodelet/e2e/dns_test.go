@@ -7,7 +7,6 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
-	goruntime "runtime"
 	"strings"
 	"testing"
 	"time"
@@ -19,6 +18,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 
 	"nodelet.dev/nodelet/internal/test/testenv"
+	"nodelet.dev/nodelet/internal/test/unshare"
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
 
@@ -79,16 +79,10 @@ func importResolvers(t *testing.T, c *testenv.Containerd) {
 // inNetwork runs f in the network namespace at path.
 func inNetwork(t *testing.T, path string, f func()) {
 	t.Helper()
-	goruntime.LockOSThread()
-	own, err := netns.Get()
+	ns, err := netns.GetFromPath(path)
 	require.NoError(t, err)
-	other, err := netns.GetFromPath(path)
-	require.NoError(t, err)
-	require.NoError(t, netns.Set(other))
-	f()
-	require.NoError(t, netns.Set(own))
-	goruntime.UnlockOSThread()
-	_, _ = own.Close(), other.Close()
+	unshare.InNetwork(t, ns, f)
+	require.NoError(t, ns.Close())
 }
 
 // serveUpstream resolves www.example.test to address, on port 53 of every address of a network namespace.

@@ -6,7 +6,6 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
-	"syscall"
 	"testing"
 	"time"
 
@@ -16,6 +15,7 @@ import (
 	"nodelet.dev/nodelet/cmd/nodelet/internal/preflight"
 	"nodelet.dev/nodelet/internal/apis/config"
 	"nodelet.dev/nodelet/internal/test/testenv"
+	"nodelet.dev/nodelet/internal/test/unshare"
 )
 
 // onLAN runs a test on each containerd, in a child process with its own network and mount
@@ -23,17 +23,10 @@ import (
 func onLAN(t *testing.T, test func(t *testing.T, c *testenv.Containerd, n *node)) {
 	t.Helper()
 	t.Parallel()
-	_, child := os.LookupEnv(binaryVariable)
 	bin := binary(t)
 	for _, f := range testenv.Flavors(t) {
 		t.Run(string(f), func(t *testing.T) {
-			if !child {
-				cmd := exec.Command(os.Args[0], "-test.v", "-test.timeout=10m", "-test.run=^"+strings.ReplaceAll(t.Name(), "/", "$/^")+"$")
-				cmd.Env = append(os.Environ(), binaryVariable+"="+bin)
-				cmd.SysProcAttr = &syscall.SysProcAttr{Unshareflags: syscall.CLONE_NEWNET | syscall.CLONE_NEWNS}
-				out, err := cmd.CombinedOutput()
-				require.NoError(t, err, "%s", out)
-				require.Contains(t, string(out), "--- PASS: "+t.Name())
+			if !unshare.Test(t, unshare.Mounts|unshare.Network, binaryVariable+"="+bin) {
 				return
 			}
 			runShell(t, `[ -z "$(ip -o address)" ] # refuse to run in the host's namespace

@@ -9,7 +9,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	goruntime "runtime"
 	"strings"
 	"testing"
 	"time"
@@ -21,12 +20,10 @@ import (
 
 	"nodelet.dev/nodelet/internal/test/controlplane"
 	"nodelet.dev/nodelet/internal/test/testenv"
+	"nodelet.dev/nodelet/internal/test/unshare"
 )
 
 var withPrometheus = flag.Bool("prometheus", false, "run TestPrometheus, which needs Debian's package unpacked in bin/prometheus")
-
-// prometheusVariable passes the flag to the child process in which the test runs.
-const prometheusVariable = "E2E_PROMETHEUS"
 
 // prometheusAddress is in the test's own network namespace.
 const prometheusAddress = "127.0.0.1:9090"
@@ -89,20 +86,15 @@ spec:
 // TestPrometheus: a real Prometheus scrapes the node as kube-prometheus does, and finds the series that its kubelet
 // dashboards, recording rules and alerts read.
 func TestPrometheus(t *testing.T) {
-	if !*withPrometheus && os.Getenv(prometheusVariable) == "" {
+	if !*withPrometheus {
 		t.Skip("run it with make test-prometheus")
-	}
-	if *withPrometheus { // the child process inherits the mount namespace of this thread, which ends with the test
-		t.Setenv(prometheusVariable, "yes")
-		goruntime.LockOSThread()
-		require.NoError(t, unix.Unshare(unix.CLONE_NEWNS))
-		require.NoError(t, unix.Mount("", "/", "", unix.MS_REC|unix.MS_PRIVATE, ""))
 	}
 	tools, err := controlplane.Find(checkout)
 	require.NoError(t, err)
-	if !inOwnNetwork(t) {
+	if !unshare.Test(t, unshare.Mounts|unshare.Network, binaryVariable+"="+binary(t)) {
 		return
 	}
+	require.NoError(t, testenv.SetUpOwnNetwork(t.Context()))
 	disk, device := mountDisk(t)
 	all := joined(t, tools)
 	all.node.stop()

@@ -1,46 +1,30 @@
 package e2e
 
 import (
-	"flag"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
-	"syscall"
 	"testing"
-	"time"
 
 	"github.com/stretchr/testify/require"
 	corev1 "k8s.io/api/core/v1"
 
 	"nodelet.dev/nodelet/internal/test/testenv"
+	"nodelet.dev/nodelet/internal/test/unshare"
 )
 
 // inOwnNetwork plays a test once more in a network namespace of its own, so that the rules of Services
 // meet nobody else's traffic. It reports whether this is that second time.
 func inOwnNetwork(t *testing.T) bool {
 	t.Helper()
-	const variable = "NODELET_TEST_OWN_NETWORK"
-	if os.Getenv(variable) != "" {
-		require.NoError(t, testenv.SetUpOwnNetwork(t.Context()))
-		return true
+	if !unshare.Test(t, unshare.Network, binaryVariable+"="+binary(t)) {
+		return false
 	}
-	args := []string{"-test.run=^" + t.Name() + "$", "-test.count=1", "-test.parallel=" + flag.Lookup("test.parallel").Value.String()}
-	if deadline, limited := t.Deadline(); limited {
-		args = append(args, "-test.timeout="+time.Until(deadline).String())
-	}
-	if testing.Verbose() {
-		args = append(args, "-test.v")
-	}
-	cmd := exec.CommandContext(t.Context(), os.Args[0], args...)
-	cmd.Env = append(os.Environ(), variable+"=yes", binaryVariable+"="+binary(t))
-	cmd.SysProcAttr = &syscall.SysProcAttr{Cloneflags: syscall.CLONE_NEWNET}
-	out, err := cmd.CombinedOutput()
-	t.Logf("%s", out)
-	require.NoError(t, err)
-	return false
+	require.NoError(t, testenv.SetUpOwnNetwork(t.Context()))
+	return true
 }
 
 // webService is a Service, and webServers are its servers, which say who they are. They end at once when

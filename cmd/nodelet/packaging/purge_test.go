@@ -2,10 +2,11 @@ package packaging_test
 
 import (
 	"os/exec"
-	"syscall"
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"nodelet.dev/nodelet/internal/test/unshare"
 )
 
 // TestRealPurgeKeepsClaims has dpkg purge a package with our removal scripts, in private namespaces.
@@ -24,7 +25,7 @@ func TestRealKubeletPackageTakesOverTheUnit(t *testing.T) {
 func isolated(t *testing.T, args ...string) {
 	t.Helper()
 	cmd := exec.CommandContext(t.Context(), "bash", args...)
-	cmd.SysProcAttr = &syscall.SysProcAttr{Unshareflags: syscall.CLONE_NEWNS | syscall.CLONE_NEWNET}
+	unshare.Command(cmd, unshare.Mounts|unshare.Network)
 	out, err := cmd.CombinedOutput()
 	require.NoError(t, err, "%s", out)
 }

@@ -15,6 +15,8 @@ import (
 	"github.com/stretchr/testify/require"
 	"github.com/vishvananda/netlink"
 	"github.com/vishvananda/netns"
+
+	"nodelet.dev/nodelet/internal/test/unshare"
 )
 
 // peer is a network namespace and its address.
@@ -82,7 +84,7 @@ func (l *lan) join(name, ip, gateway string, bridge *netlink.Bridge) peer {
 	l.t.Helper()
 	p := peer{ns: l.namespace(), ip: ip}
 	l.up("lo")
-	l.in(l.node, func() {
+	unshare.InNetwork(l.t, l.node, func() {
 		cable := &netlink.Veth{LinkAttrs: netlink.LinkAttrs{Name: name}, PeerName: "eth0", PeerNamespace: netlink.NsFd(p.ns)}
 		require.NoError(l.t, netlink.LinkAdd(cable))
 		l.up(name)
@@ -97,21 +99,10 @@ func (l *lan) join(name, ip, gateway string, bridge *netlink.Bridge) peer {
 	return p
 }
 
-// in runs f in a namespace.
-func (l *lan) in(ns netns.NsHandle, f func()) {
-	l.t.Helper()
-	before, err := netns.Get()
-	require.NoError(l.t, err)
-	require.NoError(l.t, netns.Set(ns))
-	f()
-	require.NoError(l.t, netns.Set(before))
-	require.NoError(l.t, before.Close())
-}
-
 // serve answers on a port with the name of the server and the address of the client.
 func (l *lan) serve(ns netns.NsHandle, name, network string, port int) {
 	l.t.Helper()
-	l.in(ns, func() {
+	unshare.InNetwork(l.t, ns, func() {
 		if network == "udp" {
 			conn, err := net.ListenPacket(network, fmt.Sprintf("0.0.0.0:%d", port))
 			require.NoError(l.t, err)
@@ -154,7 +145,7 @@ func (r replyTo) Write(b []byte) (int, error) { return r.WriteTo(b, r.to) }
 // request returns the server's reply, or the error text.
 func (l *lan) request(ns netns.NsHandle, address string) (answer string) {
 	l.t.Helper()
-	l.in(ns, func() {
+	unshare.InNetwork(l.t, ns, func() {
 		conn, err := net.DialTimeout("tcp", address, 2*time.Second)
 		if err != nil {
 			answer = err.Error()
@@ -187,7 +178,7 @@ func (l *lan) servers(ns netns.NsHandle, address string) map[string]int {
 func (l *lan) sender(ns netns.NsHandle, address string) func() string {
 	l.t.Helper()
 	var conn net.Conn
-	l.in(ns, func() {
+	unshare.InNetwork(l.t, ns, func() {
 		var err error
 		conn, err = net.Dial("udp", address)
 		require.NoError(l.t, err)

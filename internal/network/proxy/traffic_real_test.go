@@ -16,6 +16,7 @@ import (
 	"k8s.io/apimachinery/pkg/util/intstr"
 
 	"nodelet.dev/nodelet/internal/network/services"
+	"nodelet.dev/nodelet/internal/test/unshare"
 )
 
 // nft runs a script in the machine's namespace.
@@ -73,14 +74,14 @@ func affinityLAN(t *testing.T) (l *lan, pods []services.Pod, ask func(first byte
 		pods = append(pods, podAt("abc"[i:i+1], p.ip))
 		l.serve(p.ns, pods[i].Name, "tcp", 8080)
 	}
-	l.in(l.client.ns, func() {
+	unshare.InNetwork(l.t, l.client.ns, func() {
 		for i := 10; i < 100; i++ {
 			l.address("eth0", fmt.Sprintf("192.0.2.%d/24", i))
 		}
 	})
 	return l, pods, func(first byte) string {
 		var names strings.Builder
-		l.in(l.client.ns, func() {
+		unshare.InNetwork(l.t, l.client.ns, func() {
 			for i := range byte(30) {
 				d := net.Dialer{LocalAddr: &net.TCPAddr{IP: net.IPv4(192, 0, 2, first+i)}, Timeout: 10 * time.Second}
 				conn, err := d.Dial("tcp", "192.0.2.1:30080")

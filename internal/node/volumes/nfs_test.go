@@ -3,10 +3,8 @@ package volumes
 import (
 	"context"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
-	"syscall"
 	"testing"
 	"time"
 
@@ -16,6 +14,7 @@ import (
 
 	"nodelet.dev/nodelet/internal/apis/claims"
 	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/test/unshare"
 )
 
 // standIn replaces mount.nfs, so that the tests need no NFS in the kernel. mount(8) is the real one. An export is a
@@ -33,12 +32,7 @@ exec mount --bind "/${1#*:/}" "$2"
 // withStandIn runs the test again in a private mount namespace, and returns true there.
 func withStandIn(t *testing.T) bool {
 	t.Helper()
-	const inside = "NODELET_TEST_NFS"
-	if os.Getenv(inside) == "" {
-		cmd := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^"+t.Name()+"$")
-		cmd.Env, cmd.SysProcAttr = append(os.Environ(), inside+"=1"), &syscall.SysProcAttr{Unshareflags: syscall.CLONE_NEWNS}
-		out, err := cmd.CombinedOutput()
-		require.NoError(t, err, "%s", out)
+	if !unshare.Test(t, unshare.Mounts) {
 		return false
 	}
 	require.NoError(t, unix.Mount("tmpfs", "/sbin", "tmpfs", 0, "size=1m"))

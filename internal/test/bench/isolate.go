@@ -6,11 +6,11 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
-	goruntime "runtime"
 	"strings"
 	"syscall"
 
 	"nodelet.dev/nodelet/internal/test/testenv"
+	"nodelet.dev/nodelet/internal/test/unshare"
 )
 
 // isolate restarts the program in its own network and mount namespaces. The agents change the firewall, and a kubelet
@@ -18,15 +18,7 @@ import (
 func isolate(ctx context.Context) error {
 	const variable = "NODELET_BENCH_ISOLATED"
 	if os.Getenv(variable) == "" {
-		goruntime.LockOSThread() // the new process has the namespaces of this thread
-		err := syscall.Unshare(syscall.CLONE_NEWNET | syscall.CLONE_NEWNS)
-		if err == nil {
-			err = syscall.Exec("/proc/self/exe", os.Args, append(os.Environ(), variable+"=1")) //nolint:gosec // this program
-		}
-		return fmt.Errorf("cannot create namespaces, which needs root: %w", err)
-	}
-	if err := syscall.Mount("", "/", "", syscall.MS_REC|syscall.MS_PRIVATE, ""); err != nil {
-		return fmt.Errorf("cannot make the mounts private: %w", err)
+		return unshare.Exec(unshare.Mounts|unshare.Network, variable+"=1")
 	}
 	errs := []error{testenv.SetUpOwnNetwork(ctx)}
 	for _, dir := range []string{"/var/lib", "/var/log", "/dev/shm"} { // podman keeps its locks in /dev/shm

@@ -18,6 +18,7 @@ import (
 	"github.com/vishvananda/netns"
 
 	"nodelet.dev/nodelet/internal/test/testenv"
+	"nodelet.dev/nodelet/internal/test/unshare"
 )
 
 const (
@@ -87,15 +88,7 @@ func (s *scenario) serveIn(n *Node, handler http.Handler) string {
 	require.NoError(s, err)
 	defer func() { _ = namespace.Close() }()
 	var listener net.Listener
-	done := make(chan struct{})
-	go func() {
-		defer close(done)
-		runtime.LockOSThread() // never unlocked, so the thread exits with the goroutine
-		if err = netns.Set(namespace); err == nil {
-			listener, err = new(net.ListenConfig).Listen(s.ctx, "tcp", "127.0.0.1:0")
-		}
-	}()
-	<-done
+	unshare.InNetwork(s, namespace, func() { listener, err = new(net.ListenConfig).Listen(s.ctx, "tcp", "127.0.0.1:0") })
 	require.NoError(s, err)
 	server := &http.Server{Handler: handler, ReadHeaderTimeout: time.Minute}
 	go func() { _ = server.Serve(listener) }()

@@ -2,10 +2,11 @@ package testenv_test
 
 import (
 	"os/exec"
-	"syscall"
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"nodelet.dev/nodelet/internal/test/unshare"
 )
 
 // TestRealIsolation runs isolate.sh on a simulated host that has run a kubelet and uses systemd-resolved.
@@ -23,7 +24,7 @@ func TestRealIsolation(t *testing.T) {
 			[ -z "$(nft list tables)" ]; [ -e /sys/fs/cgroup/kept ]; grep nameserver /etc/resolv.conf
 			ip link add docker0 type bridge; nft add table ip test; mkdir /var/lib/kubelet/plugins; mount -t tmpfs test /etc'
 		[ "$(state)" = "$before" ]`, t.TempDir())
-	cmd.SysProcAttr = &syscall.SysProcAttr{Unshareflags: syscall.CLONE_NEWNS | syscall.CLONE_NEWNET}
+	unshare.Command(cmd, unshare.Mounts|unshare.Network)
 	out, err := cmd.CombinedOutput()
 	require.NoError(t, err, "%s", out)
 }

@@ -5,9 +5,9 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
-	goruntime "runtime"
 	"strings"
-	"syscall"
+
+	"nodelet.dev/nodelet/internal/test/unshare"
 )
 
 // SetUpOwnNetwork turns an empty network namespace into a machine with the address 192.0.2.1 and a router that
@@ -40,10 +40,7 @@ func EnterOwnNetwork() {
 			err = os.Setenv(variable, "ready")
 		}
 	default:
-		goruntime.LockOSThread() // the new process has the namespace of this thread
-		if err = syscall.Unshare(syscall.CLONE_NEWNET); err == nil {
-			err = syscall.Exec("/proc/self/exe", os.Args, append(os.Environ(), variable+"=empty")) //nolint:gosec // this program
-		}
+		err = unshare.Exec(unshare.Network, variable+"=empty")
 	}
 	if err != nil {
 		panic("cannot enter a network namespace: " + err.Error())
