@@ -169,7 +169,7 @@ func (a *Agent) buildLoop(m machine, guard *admission.Guard) error {
 	a.loop = a.newSyncLoop(manager, workers, host, kept, power)
 	r.Images.Needed = a.loop.needed
 	a.evictor = pressure.New(pressure.Options{
-		Config: r.Current, Store: a.store, Events: a.events, Metrics: r.Metrics, Volumes: r.Volumes, Now: r.Now, Loop: evictionLoop{a.loop},
+		Config: r.Current, Store: a.store, Events: a.events, Metrics: r.Metrics, Volumes: r.Volumes, Now: r.Now, Loop: a.loop,
 		Show: host.showPressures, Gauge: m.gauge, RemoveDead: r.RemoveDead, PurgeImages: r.Images.Purge, ReclaimLogs: r.Logs.Reclaim, Disk: disk,
 	})
 	a.api = api{View: view, loop: a.loop, client: r.Client, services: r.Services, gauge: gauge, logs: r.Logs}

@@ -11,7 +11,6 @@ import (
 
 	"nodelet.dev/nodelet/internal/agent/executor"
 	"nodelet.dev/nodelet/internal/agent/introspection"
-	"nodelet.dev/nodelet/internal/agent/pressure"
 	"nodelet.dev/nodelet/internal/apis/objects"
 	"nodelet.dev/nodelet/internal/host"
 	"nodelet.dev/nodelet/internal/images"
@@ -227,13 +226,6 @@ func (l *syncLoop) retry(ctx context.Context, pods []types.UID) {
 		}
 		return nil
 	})
-}
-
-// evictionLoop implements [pressure.Loop].
-type evictionLoop struct{ loop *syncLoop }
-
-func (l evictionLoop) Do(ctx context.Context, f func(pressure.Pods) (podmanager.Event, error)) error {
-	return l.loop.Do(ctx, func(m *podmanager.Manager) (podmanager.Event, error) { return f(m) })
 }
 
 // Do runs f on the sync loop, and handles the event that f returns unless f fails.

@@ -39,20 +39,10 @@ const (
 // metaPressure is the store key of the threshold history.
 const metaPressure store.Value[eviction.History] = "pressure"
 
-// Pods is the subset of the queries of [podmanager.Manager] that evictions need.
-type Pods interface {
-	Evictable() []*corev1.Pod
-	MayEvict(*corev1.Pod) bool
-	Down([]*corev1.Pod) bool
-	Holding(eviction.Signal) []*corev1.Pod
-	Eviction(types.NamespacedName) (podmanager.Eviction, bool)
-	NextRestored(now pod.Timestamp, hold time.Duration) (types.NamespacedName, podmanager.Eviction, *corev1.Pod, bool)
-}
-
 // Loop is the goroutine that owns the pod manager.
 type Loop interface {
 	// Do runs f on the loop, and handles the event that f returns unless it is nil or f fails.
-	Do(ctx context.Context, f func(Pods) (podmanager.Event, error)) error
+	Do(ctx context.Context, f func(*podmanager.Manager) (podmanager.Event, error)) error
 }
 
 // Options are the dependencies of an Evictor. Only Gauge and Disk are optional.
@@ -229,7 +219,7 @@ func (e *Evictor) updateConditions(ctx context.Context) (eviction.Verdict, sampl
 	e.pressures = v.Pressures
 	e.Show(v.Pressures)
 	if e.recordChanges(before, v.Pressures) {
-		return v, m, e.Loop.Do(ctx, func(Pods) (podmanager.Event, error) {
+		return v, m, e.Loop.Do(ctx, func(*podmanager.Manager) (podmanager.Event, error) {
 			return podmanager.Pressured{Pressures: v.Pressures}, nil
 		})
 	}
@@ -271,13 +261,13 @@ func (e *Evictor) recordChanges(before, after []eviction.Pressure) bool {
 
 // candidates returns the evictable pods.
 func (e *Evictor) candidates(ctx context.Context) (pods []*corev1.Pod, err error) {
-	err = e.query(ctx, func(m Pods) { pods = m.Evictable() })
+	err = e.query(ctx, func(m *podmanager.Manager) { pods = m.Evictable() })
 	return pods, err
 }
 
 // query runs a read-only function on the sync loop.
-func (e *Evictor) query(ctx context.Context, read func(Pods)) error {
-	return e.Loop.Do(ctx, func(m Pods) (podmanager.Event, error) {
+func (e *Evictor) query(ctx context.Context, read func(*podmanager.Manager)) error {
+	return e.Loop.Do(ctx, func(m *podmanager.Manager) (podmanager.Event, error) {
 		read(m)
 		return nil, nil
 	})
@@ -286,7 +276,7 @@ func (e *Evictor) query(ctx context.Context, read func(Pods)) error {
 // evict evicts a pod if it is still evictable, and reports whether it did.
 func (e *Evictor) evict(ctx context.Context, p *corev1.Pod, record podmanager.Eviction, measuredAt time.Time) (evicted bool, err error) {
 	record.UID, record.At = p.UID, e.Now()
-	err = e.Loop.Do(ctx, func(m Pods) (podmanager.Event, error) {
+	err = e.Loop.Do(ctx, func(m *podmanager.Manager) (podmanager.Event, error) {
 		if !m.MayEvict(p) {
 			return nil, nil
 		}
@@ -320,7 +310,7 @@ func (e *Evictor) await(ctx context.Context, pods ...*corev1.Pod) error {
 	defer ticker.Stop()
 	for {
 		down := false
-		err := e.query(ctx, func(m Pods) { down = m.Down(pods) })
+		err := e.query(ctx, func(m *podmanager.Manager) { down = m.Down(pods) })
 		if err != nil || down {
 			return err
 		}

@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"path/filepath"
-	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -17,9 +16,12 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 
 	"nodelet.dev/nodelet/internal/apis/config"
+	"nodelet.dev/nodelet/internal/apis/objects"
 	"nodelet.dev/nodelet/internal/node/eviction"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podmanager"
+	"nodelet.dev/nodelet/internal/podmanager/admission"
+	"nodelet.dev/nodelet/internal/podsync"
 	"nodelet.dev/nodelet/internal/store"
 	"nodelet.dev/nodelet/internal/telemetry/events"
 	"nodelet.dev/nodelet/internal/telemetry/metrics"
@@ -27,46 +29,51 @@ import (
 
 const gi = 1 << 30
 
-// fakeNode is the Loop, Pods and Gauge of an Evictor. Each pod uses more memory than the one before it.
+// fakeNode is the Loop and the Gauge of an Evictor, around a real pod manager.
 type fakeNode struct {
+	manager      *podmanager.Manager
+	now          func() pod.Timestamp
 	memory, disk int64 // available bytes, of 10 GiB each
 	running      []*corev1.Pod
-	evicted      *corev1.Pod
-	record       podmanager.Eviction
-	raced        bool // pods change between two queries
 	stuck        bool // evicted pods never stop
-	handled      []string
+	// removeAt simulates a race: all pods are removed just before this call of Do.
+	removeAt, calls int
+	handled         []string
 }
 
-func (n *fakeNode) Do(_ context.Context, f func(Pods) (podmanager.Event, error)) error {
-	event, err := f(n)
+func (n *fakeNode) Do(_ context.Context, f func(*podmanager.Manager) (podmanager.Event, error)) error {
+	if n.calls++; n.calls == n.removeAt {
+		n.manager.Handle(n.now(), podmanager.Delivered{Set: objects.Set{Source: objects.FileName}})
+		for _, p := range n.running {
+			n.manager.Handle(n.now(), podmanager.Finished{UID: p.UID})
+		}
+	}
+	event, err := f(n.manager)
 	switch e := event.(type) {
 	case podmanager.Pressured:
 		n.handled = append(n.handled, fmt.Sprint("pressures ", len(e.Pressures)))
+		n.manager.Handle(n.now(), e)
 	case podmanager.Evict:
 		n.handled = append(n.handled, "evict "+e.Key.Name)
+		n.evict(e.Key.Name, n.now())
 	case podmanager.Restore:
 		n.handled = append(n.handled, "restore "+e.Key.Name)
 	}
 	return err
 }
 
-func (n *fakeNode) Evictable() []*corev1.Pod              { return slices.Clone(n.running) }
-func (n *fakeNode) MayEvict(*corev1.Pod) bool             { return !n.raced }
-func (n *fakeNode) Down([]*corev1.Pod) bool               { return !n.stuck }
-func (n *fakeNode) Holding(eviction.Signal) []*corev1.Pod { return nil }
-func (n *fakeNode) Split(context.Context) bool            { return false }
-
-func (n *fakeNode) Eviction(types.NamespacedName) (podmanager.Eviction, bool) {
-	return n.record, !n.raced
-}
-
-func (n *fakeNode) NextRestored(pod.Timestamp, time.Duration) (types.NamespacedName, podmanager.Eviction, *corev1.Pod, bool) {
-	if n.evicted == nil {
-		return types.NamespacedName{}, n.record, nil, false
+// evict evicts a pod, and reports for its worker that it has stopped.
+func (n *fakeNode) evict(name string, at pod.Timestamp) {
+	p := testPod(name)
+	n.manager.Handle(n.now(), podmanager.Evict{Key: pod.KeyOf(p), Eviction: podmanager.Eviction{UID: p.UID, Signal: eviction.Memory, At: at}})
+	if !n.stuck {
+		n.manager.Handle(n.now(), podmanager.Reported{Report: podsync.Stored(p, pod.Record{Suspension: &pod.Suspension{}})})
 	}
-	return pod.KeyOf(n.evicted), n.record, n.evicted, true
 }
+
+func evictedLongAgo(n *fakeNode) { n.evict("large", n.now().Add(-30*time.Minute)) }
+
+func (n *fakeNode) Split(context.Context) bool { return false }
 
 func (n *fakeNode) Memory(context.Context) eviction.Readings {
 	return eviction.Readings{eviction.Memory: {Available: n.memory, Capacity: 10 * gi}}
@@ -79,14 +86,16 @@ func (n *fakeNode) Readings(ctx context.Context) eviction.Readings {
 }
 
 func (n *fakeNode) Measure(_ context.Context, pods []*corev1.Pod, _ eviction.Signal) (out []eviction.Pod) {
-	for i, p := range pods {
-		out = append(out, eviction.Pod{Pod: p, MemoryBytes: int64(i+1) * gi, Volumes: map[string]eviction.Usage{"scratch": {Bytes: gi}}})
+	for _, p := range pods {
+		out = append(out, eviction.Pod{Pod: p, MemoryBytes: map[string]int64{"small": gi, "large": 2 * gi}[p.Name], Volumes: map[string]eviction.Usage{"scratch": {Bytes: gi}}})
 	}
 	return out
 }
 
 func testPod(name string) *corev1.Pod {
-	return &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: "default", Name: name, UID: types.UID(name)}}
+	return &corev1.Pod{ObjectMeta: metav1.ObjectMeta{
+		Namespace: "default", Name: name, UID: types.UID(name), Annotations: map[string]string{pod.SourceAnnotation: objects.FileName},
+	}}
 }
 
 // withEvictor runs test in virtual time, on a healthy node with two pods. Purging images frees the disk.
@@ -97,12 +106,23 @@ func withEvictor(t *testing.T, test func(*testing.T, *Evictor, *fakeNode)) {
 		require.NoError(t, err)
 		defer func() { require.NoError(t, db.Close()) }()
 		n, boot := &fakeNode{memory: 9 * gi, disk: 9 * gi, running: []*corev1.Pod{testPod("small"), testPod("large")}}, time.Now()
+		n.now = func() pod.Timestamp {
+			return pod.Timestamp{Wall: time.Now(), Boot: time.Hour + time.Since(boot), BootID: "boot"}
+		}
+		guard, err := admission.NewGuard()
+		require.NoError(t, err)
+		n.manager = podmanager.New(podmanager.Settings{Guard: guard, Sources: []string{objects.FileName}})
+		var stored podmanager.Recovered
+		for _, p := range n.running {
+			stored.Pods = append(stored.Pods, pod.Instance{User: p, Pod: p})
+		}
+		n.manager.Handle(n.now(), stored)
+		n.manager.Handle(n.now(), podmanager.Listed{})
+		n.manager.Handle(n.now(), podmanager.Delivered{Set: objects.Set{Source: objects.FileName, Pods: n.running}})
 		test(t, New(Options{
 			Config: config.NewCurrent(config.Default()), Store: db, Events: events.NewLog("nodelet", "node"), Metrics: metrics.New(metrics.Options{}),
 			Loop: n, Gauge: n, Show: func([]eviction.Pressure) {},
-			Now: func() pod.Timestamp {
-				return pod.Timestamp{Wall: time.Now(), Boot: time.Hour + time.Since(boot), BootID: "boot"}
-			},
+			Now:        n.now,
 			RemoveDead: func(context.Context) error { return nil },
 			PurgeImages: func(context.Context) error {
 				n.disk = 9 * gi
@@ -125,12 +145,12 @@ func TestRoundTakesOneAction(t *testing.T) {
 	}{
 		"leaves a healthy node alone":         {func(*fakeNode) {}, "", 0},
 		"evicts only the largest pod":         {func(n *fakeNode) { n.memory = 0 }, "pressures 1, evict large", 0},
-		"spares a pod that stopped meanwhile": {func(n *fakeNode) { n.memory, n.raced = 0, true }, "pressures 1", 0},
+		"spares a pod that stopped meanwhile": {func(n *fakeNode) { n.memory, n.removeAt = 0, 6 }, "pressures 1", 0},
 		"stops waiting for a stuck pod":       {func(n *fakeNode) { n.memory, n.stuck = 0, true }, "pressures 1, evict large", evictionTimeout + exitPollPeriod},
 		"purges images instead of evicting":   {func(n *fakeNode) { n.disk = 0 }, "pressures 1", 0},
 		"evicts a pod over its own limit":     {limit, "evict small", 0},
-		"restores an evicted pod":             {func(n *fakeNode) { n.evicted = testPod("web") }, "restore web", 0},
-		"restores no pod removed meanwhile":   {func(n *fakeNode) { n.evicted, n.raced = testPod("web"), true }, "", 0},
+		"restores an evicted pod":             {evictedLongAgo, "restore large", 0},
+		"restores no pod removed meanwhile":   {func(n *fakeNode) { evictedLongAgo(n); n.removeAt = 3 }, "", 0},
 	} {
 		t.Run(name, func(t *testing.T) {
 			withEvictor(t, func(t *testing.T, e *Evictor, n *fakeNode) {
@@ -139,6 +159,7 @@ func TestRoundTakesOneAction(t *testing.T) {
 				start := time.Now()
 				require.NoError(t, e.round(t.Context()))
 				require.Equal(t, tt.handled, strings.Join(n.handled, ", "))
+				require.GreaterOrEqual(t, n.calls, n.removeAt)
 				require.Equal(t, tt.takes, time.Since(start))
 				stored, err := e.Store.LoadNotes(podmanager.ReasonEvicted)
 				require.NoError(t, err)
@@ -160,7 +181,7 @@ func TestPressureSurvivesRestartUntilTransitionPeriodEnds(t *testing.T) {
 		require.Empty(t, n.handled)
 		time.Sleep(e.Config.Load().EvictionPressureTransitionPeriod.Duration + period)
 		require.NoError(t, e.round(t.Context()))
-		require.Equal(t, []string{"pressures 0"}, n.handled)
+		require.Equal(t, []string{"pressures 0", "restore large"}, n.handled)
 	})
 }
 
@@ -186,8 +207,8 @@ func TestMemoryShortageCancelsSlowWork(t *testing.T) {
 func TestEvictionNoteIsDeletedBeforeRestore(t *testing.T) {
 	withEvictor(t, func(t *testing.T, e *Evictor, n *fakeNode) {
 		t.Helper()
-		n.evicted = testPod("web")
-		require.NoError(t, e.Store.PutNote(podmanager.ReasonEvicted, "default/web", n.record))
+		evictedLongAgo(n)
+		require.NoError(t, e.Store.PutNote(podmanager.ReasonEvicted, "default/large", podmanager.Eviction{}))
 		require.NoError(t, e.round(t.Context()))
 		stored, err := e.Store.LoadNotes(podmanager.ReasonEvicted)
 		require.NoError(t, err)

@@ -75,7 +75,7 @@ func (e *Evictor) deferEviction(ctx context.Context, full bool) bool {
 	}
 	// Released space has stayed free, so the writers have exited. Their files are removed once the runtime records that.
 	down := false
-	if err := e.query(ctx, func(m Pods) { down = m.Down(e.victims) }); err != nil || down || time.Now().After(e.victimsUntil) {
+	if err := e.query(ctx, func(m *podmanager.Manager) { down = m.Down(e.victims) }); err != nil || down || time.Now().After(e.victimsUntil) {
 		e.victims = nil
 	}
 	return true
@@ -132,7 +132,7 @@ func (e *Evictor) reclaimEmptyDirs(ctx context.Context, t eviction.Threshold, sp
 		return nil // emptyDirs are on nodefs
 	}
 	var pods []*corev1.Pod
-	if err := e.query(ctx, func(m Pods) { pods = m.Holding(t.Signal) }); err != nil {
+	if err := e.query(ctx, func(m *podmanager.Manager) { pods = m.Holding(t.Signal) }); err != nil {
 		return err
 	}
 	for _, p := range pods {
@@ -166,7 +166,7 @@ func (e *Evictor) empty(ctx context.Context, p *corev1.Pod, volumes []string) er
 // recordEmptied notes that the emptyDir volumes of an evicted pod are empty.
 func (e *Evictor) recordEmptied(ctx context.Context, p *corev1.Pod, volumes []string) error {
 	key := pod.KeyOf(p)
-	return e.Loop.Do(ctx, func(m Pods) (podmanager.Event, error) {
+	return e.Loop.Do(ctx, func(m *podmanager.Manager) (podmanager.Event, error) {
 		if record, evicted := m.Eviction(key); evicted && record.UID == p.UID {
 			record.Emptied = true
 			if err := e.storeEviction(key, record); err != nil {
@@ -184,7 +184,7 @@ func (e *Evictor) resume(ctx context.Context) error {
 	var current *corev1.Pod
 	var found bool
 	hold := e.Config.Load().EvictionPressureTransitionPeriod.Duration
-	err := e.query(ctx, func(m Pods) { key, record, current, found = m.NextRestored(e.Now(), hold) })
+	err := e.query(ctx, func(m *podmanager.Manager) { key, record, current, found = m.NextRestored(e.Now(), hold) })
 	if err != nil || !found {
 		return err
 	}
@@ -197,7 +197,7 @@ func (e *Evictor) resume(ctx context.Context) error {
 			return err
 		}
 	}
-	return e.Loop.Do(ctx, func(m Pods) (podmanager.Event, error) {
+	return e.Loop.Do(ctx, func(m *podmanager.Manager) (podmanager.Event, error) {
 		if now, evicted := m.Eviction(key); !evicted || now.At != record.At {
 			return nil, nil // it was evicted again meanwhile, or is gone
 		}
