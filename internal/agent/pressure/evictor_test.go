@@ -37,8 +37,9 @@ type fakeNode struct {
 	running      []*corev1.Pod
 	stuck        bool // evicted pods never stop
 	// removeAt simulates a race: all pods are removed just before this call of Do.
-	removeAt, calls int
-	handled         []string
+	removeAt, calls    int
+	removeWhenMeasured bool
+	handled            []string
 }
 
 func (n *fakeNode) Do(_ context.Context, f func(*podmanager.Manager) (podmanager.Event, error)) error {
@@ -86,6 +87,9 @@ func (n *fakeNode) Readings(ctx context.Context) eviction.Readings {
 }
 
 func (n *fakeNode) Measure(_ context.Context, pods []*corev1.Pod, _ eviction.Signal) (out []eviction.Pod) {
+	if n.removeWhenMeasured {
+		n.removeAt = n.calls + 1
+	}
 	for _, p := range pods {
 		out = append(out, eviction.Pod{Pod: p, MemoryBytes: map[string]int64{"small": gi, "large": 2 * gi}[p.Name], Volumes: map[string]eviction.Usage{"scratch": {Bytes: gi}}})
 	}
@@ -145,7 +149,7 @@ func TestRoundTakesOneAction(t *testing.T) {
 	}{
 		"leaves a healthy node alone":         {func(*fakeNode) {}, "", 0},
 		"evicts only the largest pod":         {func(n *fakeNode) { n.memory = 0 }, "pressures 1, evict large", 0},
-		"spares a pod that stopped meanwhile": {func(n *fakeNode) { n.memory, n.removeAt = 0, 6 }, "pressures 1", 0},
+		"spares a pod that stopped meanwhile": {func(n *fakeNode) { n.memory, n.removeWhenMeasured = 0, true }, "pressures 1", 0},
 		"stops waiting for a stuck pod":       {func(n *fakeNode) { n.memory, n.stuck = 0, true }, "pressures 1, evict large", evictionTimeout + exitPollPeriod},
 		"purges images instead of evicting":   {func(n *fakeNode) { n.disk = 0 }, "pressures 1", 0},
 		"evicts a pod over its own limit":     {limit, "evict small", 0},
