@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	corev1 "k8s.io/api/core/v1"
+	podutil "k8s.io/kubernetes/pkg/api/v1/pod"
 )
 
 // Kind is the role of a container in the lifecycle of its pod.
@@ -154,11 +155,9 @@ func HasRunningContainer(p *corev1.Pod) bool {
 // Containers iterates over the init containers and then the normal containers of a pod.
 func Containers(spec *corev1.PodSpec) iter.Seq[*corev1.Container] {
 	return func(yield func(*corev1.Container) bool) {
-		for _, list := range [][]corev1.Container{spec.InitContainers, spec.Containers} {
-			for i := range list {
-				if !yield(&list[i]) {
-					return
-				}
+		for c := range podutil.ContainerIter(spec, podutil.InitContainers|podutil.Containers) {
+			if !yield(c) {
+				return
 			}
 		}
 	}
