@@ -16,11 +16,9 @@ const RestartOnChangeAnnotation = "nodelet.dev/restart-on-change"
 // ParseRestartOnChange parses the value of RestartOnChangeAnnotation.
 func ParseRestartOnChange(spec *corev1.PodSpec, text string) ([]string, error) {
 	var all []string
-	for _, list := range [][]corev1.Container{spec.InitContainers, spec.Containers} {
-		for i := range list {
-			if kind := KindOf(spec, list[i].Name); kind == KindNormal || kind == KindSidecar {
-				all = append(all, list[i].Name)
-			}
+	for c := range Containers(spec) {
+		if kind := KindOf(spec, c.Name); kind == KindNormal || kind == KindSidecar {
+			all = append(all, c.Name)
 		}
 	}
 	switch text {
@@ -32,8 +30,8 @@ func ParseRestartOnChange(spec *corev1.PodSpec, text string) ([]string, error) {
 	names := strings.Split(text, ",")
 	for i, name := range names {
 		if !slices.Contains(all, name) || slices.Contains(names[:i], name) {
-			return nil, errors.New(`want "true", "false", or names of containers that run for long, ` +
-				"each once, separated by commas and without spaces: " + strings.Join(all, ","))
+			return nil, errors.New(`must be "true", "false", or a comma-separated list, ` +
+				"without spaces or duplicates, of these long-running containers: " + strings.Join(all, ","))
 		}
 	}
 	return names, nil

@@ -27,7 +27,7 @@ const (
 	notIn      = corev1.ContainerRestartRuleOnExitCodesOpNotIn
 )
 
-// TestRestartsAfter: by policy, by rules, and by exit code.
+// TestRestartsAfter checks ShouldRestart for combinations of policy, rules and exit code.
 func TestRestartsAfter(t *testing.T) {
 	for _, c := range []struct {
 		name      string
@@ -59,17 +59,17 @@ func TestRestartsAfter(t *testing.T) {
 			map[int32]bool{0: true, 1: true},
 		},
 		{
-			"a restart of all is a restart", "Never", "Never",
+			"RestartAllContainers counts as a restart", "Never", "Never",
 			[]corev1.ContainerRestartRule{rule(restartAll, in, 42)},
 			map[int32]bool{42: true, 41: false},
 		},
 		{
-			"rules without an own policy do not count", "Never", "",
+			"rules are ignored without a container-level policy", "Never", "",
 			[]corev1.ContainerRestartRule{rule(restart, in, 3)},
 			map[int32]bool{3: false},
 		},
 		{
-			"an action of a later version is no restart", "Always", "Always",
+			"an unknown action does not restart", "Always", "Always",
 			[]corev1.ContainerRestartRule{rule("Hibernate", in, 3)},
 			map[int32]bool{3: false, 4: true},
 		},
@@ -89,7 +89,7 @@ func TestRestartsAfter(t *testing.T) {
 	}
 }
 
-// TestMatchRule holds that the first match decides.
+// The first matching rule wins.
 func TestMatchRule(t *testing.T) {
 	c := &corev1.Container{RestartPolicy: policy("Never"), RestartPolicyRules: []corev1.ContainerRestartRule{
 		rule(restart, in, 1, 2), rule(restartAll, in, 2, 3), rule(restart, notIn, 0, 1, 2, 3),
@@ -142,8 +142,7 @@ func TestGracePeriod(t *testing.T) {
 	require.EqualValues(t, 4, pod.GracePeriod(p))
 }
 
-// TestHostPorts: all containers count, each port once, however its address
-// is written.
+// The ports of all containers count once each, regardless of the notation of their addresses.
 func TestHostPorts(t *testing.T) {
 	spec := &corev1.PodSpec{
 		InitContainers: []corev1.Container{{Ports: []corev1.ContainerPort{{HostPort: 53, Protocol: corev1.ProtocolUDP}}}},

@@ -40,7 +40,7 @@ func DeviceAmounts(resources map[corev1.ResourceName]DeviceResource) (capacity, 
 // DeviceIDs are the devices of one container.
 type DeviceIDs map[corev1.ResourceName][]string
 
-// DeviceEdits are what device plug-ins add to a container.
+// DeviceEdits are the additions of device plug-ins to a container.
 type DeviceEdits struct {
 	Env         map[string]string `json:"env,omitempty"`
 	Mounts      []Mount           `json:"mounts,omitempty"` // includes device nodes

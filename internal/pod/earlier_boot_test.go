@@ -8,8 +8,8 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// TestEndEarlierBoots: what ran when the machine was restarted ended with that, whatever the
-// runtime wrote down when it was up again; what had ended before keeps its own end.
+// A container that was running at a reboot counts as lost, whatever the runtime reports afterwards. Earlier exits are
+// preserved.
 func TestEndEarlierBoots(t *testing.T) {
 	o := pod.Observation{
 		Sandboxes: []pod.Sandbox{{ID: "old", Ready: true, EarlierBoot: true}, {ID: "new", Ready: true}},
@@ -26,6 +26,6 @@ func TestEndEarlierBoots(t *testing.T) {
 	for i, reason := range []string{pod.ReasonStatusUnknown, pod.ReasonStatusUnknown, "Completed", ""} {
 		require.Equal(t, reason, o.Containers[i].Reason, o.Containers[i].ID)
 	}
-	require.Equal(t, "The machine was restarted while the container ran", o.Containers[1].Message)
+	require.Equal(t, "The node rebooted while the container was running", o.Containers[1].Message)
 	require.Equal(t, pod.StateRunning, o.Containers[3].State)
 }

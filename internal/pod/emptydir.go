@@ -28,7 +28,7 @@ func OnHugePages(v *corev1.Volume) bool {
 // HugePageBytes returns the page size of an emptyDir on huge pages. The pod must have a limit for that size.
 func HugePageBytes(p *corev1.Pod, v *corev1.Volume) (int64, error) {
 	bytesOf := func(text string) int64 {
-		size, _ := resource.ParseQuantity(text) // zero is no page size
+		size, _ := resource.ParseQuantity(text) // an invalid size yields 0, which is skipped
 		return size.Value()
 	}
 	named, hasSize := strings.CutPrefix(string(v.EmptyDir.Medium), string(corev1.StorageMediumHugePagesPrefix))

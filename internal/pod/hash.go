@@ -42,7 +42,7 @@ func DefinitionHash(p *corev1.Pod, c *corev1.Container) string {
 	return ContainerHash(c)
 }
 
-// Definition is what an instance of a container was created from.
+// Definition identifies the spec and image that an instance was created from.
 type Definition struct {
 	Hash    string `json:"hash,omitempty"` // DefinitionHash
 	Image   string `json:"image,omitempty"`
@@ -98,11 +98,9 @@ func SpecHash(user *corev1.Pod) string {
 	spec.Tolerations = nil
 	spec.ActiveDeadlineSeconds = nil
 	spec.Resources = nil
-	for _, list := range [][]corev1.Container{spec.InitContainers, spec.Containers} {
-		for i := range list {
-			list[i].Image = ""
-			list[i].Resources = corev1.ResourceRequirements{}
-		}
+	for c := range Containers(spec) {
+		c.Image = ""
+		c.Resources = corev1.ResourceRequirements{}
 	}
 	spec.EphemeralContainers = nil
 	return hashOf(spec)

@@ -11,8 +11,8 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// TestContainerHashNeverChanges holds INV-21. A value here may not be changed:
-// it is written on containers that run. New rules get a new version instead.
+// Running containers carry these hashes, so the expected values must never change (INV-21). A new algorithm needs a new
+// hash version.
 func TestContainerHashNeverChanges(t *testing.T) {
 	for _, c := range []struct{ name, image, hash string }{
 		{"web", "nginx:1.27", "v1-6fe2fc857c56a20f"},
@@ -25,7 +25,7 @@ func TestContainerHashNeverChanges(t *testing.T) {
 	}
 }
 
-// injected is a container that a SidecarSet put into its pod, with a bit of all.
+// injected returns an injected container with many fields set.
 func injected() *corev1.Container {
 	return &corev1.Container{
 		Name: "mesh", Image: "mesh:1", ImagePullPolicy: corev1.PullIfNotPresent, Command: []string{"run"},
@@ -41,8 +41,7 @@ func injected() *corev1.Container {
 	}
 }
 
-// TestInjectedHash holds what counts of a container that a SidecarSet put into its pod,
-// and INV-21 for it: see TestContainerHashNeverChanges.
+// TestInjectedHash checks which fields of an injected container are hashed, and that the hash never changes (INV-21).
 func TestInjectedHash(t *testing.T) {
 	before := pod.ContainerHash(injected())
 	require.Equal(t, "v1-f3042b59e52c98ac", before)
@@ -81,12 +80,12 @@ func TestInjectedHash(t *testing.T) {
 			require.NoError(t, err)
 			var read corev1.Container
 			require.NoError(t, json.Unmarshal(text, &read))
-			require.Equal(t, pod.ContainerHash(changed), pod.ContainerHash(&read), "from disk it is the same")
+			require.Equal(t, pod.ContainerHash(changed), pod.ContainerHash(&read), "the hash survives a JSON round trip")
 		})
 	}
 }
 
-// TestContainerHashCovers holds that nothing but name and image counts.
+// Only the name and the image are hashed.
 func TestContainerHashCovers(t *testing.T) {
 	plain := corev1.Container{Name: "web", Image: "nginx:1.27"}
 	full := plain
@@ -106,9 +105,9 @@ func userPod() *corev1.Pod {
 	return p
 }
 
-// TestSpecHash holds which fields mean another pod (DESIGN section 6).
+// TestSpecHash checks which fields require replacing the pod.
 func TestSpecHash(t *testing.T) {
-	require.Equal(t, "v1-0f85e4626ba37756", pod.SpecHash(userPod()), "it is written on sandboxes: see TestContainerHashNeverChanges")
+	require.Equal(t, "v1-0f85e4626ba37756", pod.SpecHash(userPod()), "running sandboxes carry this hash: see TestContainerHashNeverChanges")
 	grace := int64(3)
 	for name, c := range map[string]struct {
 		change func(*corev1.Pod)
@@ -142,7 +141,7 @@ func TestSpecHash(t *testing.T) {
 	}
 }
 
-// TestSameHash holds that a hash of other rules, or none, is no difference.
+// A missing hash, or one of another version, matches any hash.
 func TestSameHash(t *testing.T) {
 	for _, c := range []struct {
 		a, b string
@@ -155,7 +154,7 @@ func TestSameHash(t *testing.T) {
 		{"", "v1-aa", true},
 		{"v1-aa", "", true},
 		{"", "", true},
-		{"1f2e3d4c", "v1-aa", true}, // another agent's
+		{"1f2e3d4c", "v1-aa", true}, // written by another agent
 		{"v1-a-b", "v1-a-c", false},
 		{"v1", "v1-aa", true},
 		{"v1-aa", "v1", true},

@@ -58,9 +58,9 @@ func (s HookStage) String() string {
 	case HookNone:
 		return "none"
 	case HookPending:
-		return "owed"
+		return "pending"
 	case HookStarted:
-		return "begun"
+		return "started"
 	case HookDone:
 		return "done"
 	case HookFailed:

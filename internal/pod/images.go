@@ -28,10 +28,8 @@ func NeededImages(p *corev1.Pod) map[string]ImageNeed {
 			Always: policy == corev1.PullAlways || previous.Always, Pod: p,
 		}
 	}
-	for _, list := range [][]corev1.Container{p.Spec.InitContainers, p.Spec.Containers} {
-		for i := range list {
-			add(list[i].Image, list[i].ImagePullPolicy)
-		}
+	for c := range Containers(&p.Spec) {
+		add(c.Image, c.ImagePullPolicy)
 	}
 	for i := range p.Spec.Volumes {
 		if v := p.Spec.Volumes[i].Image; v != nil {

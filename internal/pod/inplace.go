@@ -27,9 +27,9 @@ func ParseInPlaceGrace(p *corev1.Pod, text string) (time.Duration, error) {
 	n, err := strconv.ParseInt(text, 10, 32)
 	switch {
 	case err != nil || n < 0:
-		return 0, errors.New("want a whole number of seconds, such as 10")
+		return 0, errors.New("must be a non-negative number of seconds, such as 10")
 	case !HasInPlaceGate(p):
-		return 0, errors.New("the pod goes out of service only with the readiness gate " + string(InPlaceGate))
+		return 0, errors.New("requires the readiness gate " + string(InPlaceGate))
 	}
 	return time.Duration(n) * time.Second, nil
 }

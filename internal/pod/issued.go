@@ -9,7 +9,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 )
 
-// The keys of the Secrets that hold what a cluster issued for a projected volume.
+// Keys of the Secrets that hold the credentials which a cluster issued for a projected volume.
 const (
 	TokenKey        = "token"
 	CertificatesKey = "certificates"
@@ -55,7 +55,7 @@ func digest(values ...any) string {
 }
 
 // WithheldPrefix begins the name of an empty Secret that is stored instead of one that must not be cached. Until the
-// API server answers, it tells an optional reference that the Secret is unknown rather than absent.
+// API server responds, optional references treat the Secret as unknown rather than absent.
 const WithheldPrefix = "withheld:"
 
 // Withheld returns the key of that marker.

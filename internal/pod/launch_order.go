@@ -34,7 +34,7 @@ func launchPriority(c *corev1.Container) (int, error) {
 	}
 	n, err := strconv.Atoi(text)
 	if err != nil {
-		return 0, fmt.Errorf("want a whole number in the variable %s, such as 10", LaunchEnv)
+		return 0, fmt.Errorf("the environment variable %s must be an integer, such as 10", LaunchEnv)
 	}
 	return n, nil
 }

@@ -38,17 +38,15 @@ type HostPort struct {
 func HostPorts(spec *corev1.PodSpec) []HostPort {
 	var ports []HostPort
 	seen := map[HostPort]bool{}
-	for _, list := range [][]corev1.Container{spec.InitContainers, spec.Containers} {
-		for i := range list {
-			for _, p := range list[i].Ports {
-				hp := HostPort{IP: normalizeHostIP(p.HostIP), Protocol: p.Protocol, Port: p.HostPort}
-				if hp.Protocol == "" {
-					hp.Protocol = corev1.ProtocolTCP
-				}
-				if hp.Port > 0 && !seen[hp] {
-					seen[hp] = true
-					ports = append(ports, hp)
-				}
+	for c := range Containers(spec) {
+		for _, p := range c.Ports {
+			hp := HostPort{IP: normalizeHostIP(p.HostIP), Protocol: p.Protocol, Port: p.HostPort}
+			if hp.Protocol == "" {
+				hp.Protocol = corev1.ProtocolTCP
+			}
+			if hp.Port > 0 && !seen[hp] {
+				seen[hp] = true
+				ports = append(ports, hp)
 			}
 		}
 	}

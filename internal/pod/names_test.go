@@ -11,7 +11,7 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// TestEnumText names every value of every enum (R29), and one beyond.
+// TestEnumText checks String for every enum value and for one out of range.
 func TestEnumText(t *testing.T) {
 	texts := func(n int, of func(int) fmt.Stringer) []string {
 		var out []string
@@ -41,7 +41,6 @@ func TestParseKind(t *testing.T) {
 	require.Equal(t, pod.KindUnknown, pod.ParseKind("main"))
 }
 
-// TestPhaseMovesOneWay: what ends does not come back.
 func TestPhaseMovesOneWay(t *testing.T) {
 	phases := []pod.Phase{pod.PhaseSyncing, pod.PhaseTerminating, pod.PhaseTerminated, pod.PhaseFinished}
 	for i, from := range phases {
@@ -70,7 +69,7 @@ func TestKey(t *testing.T) {
 	require.EqualValues(t, "u", pod.Instance{Pod: p}.UID())
 }
 
-// TestErrorClass holds that a class and a reason are found through wrapping.
+// The class and the reason survive error wrapping.
 func TestErrorClass(t *testing.T) {
 	cause := errors.New("no such image")
 	err := fmt.Errorf("cannot start web: %w", pod.Errorf(pod.ClassNotFound, "ErrImagePull", "cannot pull %q: %w", "web:1", cause))

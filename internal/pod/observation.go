@@ -184,7 +184,7 @@ func (o *Observation) EndEarlierBoots() {
 		if c.Live() {
 			c.State, c.ExitCode = StateExited, ExitCodeLost
 		}
-		c.Reason, c.Message = ReasonStatusUnknown, "The machine was restarted while the container ran"
+		c.Reason, c.Message = ReasonStatusUnknown, "The node rebooted while the container was running"
 	}
 }
 

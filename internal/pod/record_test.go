@@ -11,10 +11,10 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// TestStopRequestMerge: the stricter one counts, whichever comes first.
+// The stricter request wins, in either order.
 func TestStopRequestMerge(t *testing.T) {
 	for name, c := range map[string]struct{ a, b, want pod.StopRequest }{
-		"nothing asked":         {pod.StopRequest{}, pod.StopRequest{}, pod.StopRequest{}},
+		"empty requests":        {pod.StopRequest{}, pod.StopRequest{}, pod.StopRequest{}},
 		"the smaller grace":     {pod.StopRequest{GraceSeconds: new(int64(9))}, pod.StopRequest{GraceSeconds: new(int64(4))}, pod.StopRequest{GraceSeconds: new(int64(4))}},
 		"a given grace":         {pod.StopRequest{}, pod.StopRequest{GraceSeconds: new(int64(90))}, pod.StopRequest{GraceSeconds: new(int64(90))}},
 		"deletion":              {pod.StopRequest{GraceSeconds: new(int64(3))}, pod.StopRequest{Delete: true}, pod.StopRequest{GraceSeconds: new(int64(3)), Delete: true}},
@@ -31,7 +31,7 @@ func TestStopRequestMerge(t *testing.T) {
 	require.Equal(t, "Evicted disk", first.Reason+" "+first.Message, "the first reason stays")
 }
 
-// TestRecordClone holds that a record is a value.
+// Modifying a clone does not affect the original.
 func TestRecordClone(t *testing.T) {
 	var r pod.Record
 	require.Zero(t, r.Container("web"))
@@ -44,8 +44,8 @@ func TestRecordClone(t *testing.T) {
 	require.EqualValues(t, 2, c.Container("web").Attempts)
 }
 
-// TestRecordText holds which fields are durable and how they are spelled: a
-// file of an older version must be read for ever (R37).
+// TestRecordText pins the stored fields and their JSON names, because the state files of all earlier releases must stay
+// readable.
 func TestRecordText(t *testing.T) {
 	at := stamp("a", 0, time.Second)
 	fail := &pod.Failure{Class: pod.ClassNotFound, Reason: "ErrImagePull", Message: "no", Key: "pull web:1", Count: 2, Since: at, Until: at}

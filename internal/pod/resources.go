@@ -68,11 +68,9 @@ func hasPodLimit(p *corev1.Pod, name corev1.ResourceName) bool {
 			return true
 		}
 	}
-	for _, list := range [][]corev1.Container{p.Spec.InitContainers, p.Spec.Containers} {
-		for i := range list {
-			if _, ok := list[i].Resources.Limits[name]; !ok {
-				return false
-			}
+	for c := range Containers(&p.Spec) {
+		if _, ok := c.Resources.Limits[name]; !ok {
+			return false
 		}
 	}
 	return true
@@ -142,7 +140,7 @@ func (s Resources) String() string {
 func (s Resources) Encode() string {
 	text, err := json.Marshal(s)
 	if err != nil {
-		panic(fmt.Sprintf("cannot encode sizes: %v", err)) // unreachable: integers always marshal
+		panic(fmt.Sprintf("cannot encode resources: %v", err)) // unreachable: integers always marshal
 	}
 	return string(text)
 }

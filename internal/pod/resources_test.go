@@ -30,10 +30,10 @@ func TestResourcesOf(t *testing.T) {
 	}
 	require.Equal(t, Resources{}, of("", "", "", ""))
 	require.Equal(t, Resources{100, 1000, 64 << 20, 1 << 30}, of("100m", "1", "64Mi", "1024Mi"))
-	require.Equal(t, of("100m", "1", "64Mi", "1Gi"), of("0.1", "1000m", "65536Ki", "1073741824"), "notation is no size")
+	require.Equal(t, of("100m", "1", "64Mi", "1Gi"), of("0.1", "1000m", "65536Ki", "1073741824"), "the notation does not matter")
 	require.Equal(t, Resources{CPURequest: 500, CPULimit: 500}, of("", "500m", "", ""), "a missing request is the limit")
-	require.Equal(t, Resources{CPULimit: 500}, of("0", "500m", "", ""), "one of zero is not")
-	require.Equal(t, Resources{CPURequest: 1}, of("100u", "", "", ""), "a part of a thousandth is one")
+	require.Equal(t, Resources{CPULimit: 500}, of("0", "500m", "", ""), "an explicit zero request is kept")
+	require.Equal(t, Resources{CPURequest: 1}, of("100u", "", "", ""), "fractions of a millicore are rounded up")
 }
 
 func TestResourcesText(t *testing.T) {
@@ -64,12 +64,12 @@ func TestResourcesOfPod(t *testing.T) {
 		},
 		Containers: []corev1.Container{{Name: "a", Resources: requirements("100m", "1", "64Mi", "64Mi")}},
 	}}
-	require.Equal(t, Resources{3000, 3000, 74 << 20, 0}, ResourcesOfPod(p), "no limit of memory holds for one without")
+	require.Equal(t, Resources{3000, 3000, 74 << 20, 0}, ResourcesOfPod(p), "one container without a memory limit makes the pod unlimited")
 	p.Spec.Resources = &corev1.ResourceRequirements{Limits: corev1.ResourceList{corev1.ResourceMemory: resource.MustParse("1Gi")}}
 	require.EqualValues(t, 1<<30, ResourcesOfPod(p).MemoryLimit)
 }
 
-func TestGiven(t *testing.T) {
+func TestAppliedResources(t *testing.T) {
 	a, b := Resources{100, 100, 10, 10}, Resources{200, 200, 20, 20}
 	g := AppliedResources{ID: "x", Resources: a}
 	require.True(t, g.Holds("", a))
@@ -78,7 +78,7 @@ func TestGiven(t *testing.T) {
 	asked := g.Asked(corev1.ResourceMemory, b)
 	require.Nil(t, g.Intent, "it is not changed in place")
 	require.Equal(t, Resources{100, 100, 20, 20}, *asked.Intent)
-	require.False(t, asked.Holds(corev1.ResourceMemory, a), "the one or the other may hold")
+	require.False(t, asked.Holds(corev1.ResourceMemory, a), "either value may be in effect")
 	require.False(t, asked.Holds(corev1.ResourceMemory, b))
 	require.True(t, asked.Holds(corev1.ResourceCPU, a))
 

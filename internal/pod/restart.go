@@ -31,7 +31,7 @@ type RestartRequest struct {
 func ParseRestart(text string) (RestartRequest, error) {
 	fields := strings.Fields(text)
 	if len(fields) != 2 {
-		return RestartRequest{}, errors.New(`want a token and the names of containers, such as "2 web,db", or "2 *" for all`)
+		return RestartRequest{}, errors.New(`must be a token followed by container names, such as "2 web,db", or "2 *" for all`)
 	}
 	r := RestartRequest{Token: fields[0]}
 	if fields[1] == "*" {
@@ -40,7 +40,7 @@ func ParseRestart(text string) (RestartRequest, error) {
 	seen := map[string]bool{}
 	for name := range strings.SplitSeq(fields[1], ",") {
 		if name == "" || seen[name] {
-			return RestartRequest{}, errors.New("each container is named once, separated by commas and without spaces")
+			return RestartRequest{}, errors.New("container names must be separated by commas, without spaces or duplicates")
 		}
 		seen[name] = true
 		r.Containers = append(r.Containers, name)

@@ -23,12 +23,12 @@ type SlotOverride struct {
 
 // OverrideFor returns the overrides for a container. Only slots have any.
 func OverrideFor(p *corev1.Pod, c *corev1.Container) SlotOverride {
-	var orders map[string]SlotOverride
+	var overrides map[string]SlotOverride
 	text := p.Annotations[HandoverAnnotation]
-	if text == "" || FromCluster(p) || !Injected(c) || json.Unmarshal([]byte(text), &orders) != nil {
+	if text == "" || FromCluster(p) || !Injected(c) || json.Unmarshal([]byte(text), &overrides) != nil {
 		return SlotOverride{}
 	}
-	return orders[c.Name]
+	return overrides[c.Name]
 }
 
 // SwapGrace returns how long an instance has to stop when its definition is replaced by c.

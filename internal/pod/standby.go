@@ -18,7 +18,7 @@ func ParseStandby(text string) (map[string]bool, error) {
 	names := map[string]bool{}
 	for name := range strings.SplitSeq(text, ",") {
 		if len(validation.IsDNS1123Label(name)) > 0 || names[name] {
-			return nil, errors.New(`want names of containers, each once, separated by commas and without spaces, such as "web,db"`)
+			return nil, errors.New(`must be a comma-separated list of container names without spaces or duplicates, such as "web,db"`)
 		}
 		names[name] = true
 	}

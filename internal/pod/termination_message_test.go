@@ -8,24 +8,24 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// A message is cut between runes, and is UTF-8 whatever a program wrote.
+// A message is truncated at a rune boundary, and is valid UTF-8 for any input.
 func TestLastBytes(t *testing.T) {
 	tests := map[string]struct {
 		text  string
 		limit int
 		want  string
 	}{
-		"short":                    {"bye", 3, "bye"},
-		"nothing":                  {"", 3, ""},
-		"none wanted":              {"bye", 0, ""},
-		"less than none":           {"bye", -1, ""},
-		"the end counts":           {"oh, bye", 3, "bye"},
-		"between runes":            {"aüü", 4, "üü"},
-		"not inside a rune":        {"aüü", 3, "ü"},
-		"a long rune":              {"a😀b", 4, "b"},
-		"no UTF-8":                 {"a\xff\xfeb", 9, "a\uFFFDb"},
-		"only the rest of runes":   {strings.Repeat("\xbf", 9), 6, "\uFFFD"},
-		"it does not grow by that": {strings.Repeat("\xffa", 9), 8, "\uFFFDa\uFFFDa"},
+		"short":                               {"bye", 3, "bye"},
+		"nothing":                             {"", 3, ""},
+		"zero limit":                          {"bye", 0, ""},
+		"negative limit":                      {"bye", -1, ""},
+		"keeps the tail":                      {"oh, bye", 3, "bye"},
+		"between runes":                       {"aüü", 4, "üü"},
+		"not inside a rune":                   {"aüü", 3, "ü"},
+		"a long rune":                         {"a😀b", 4, "b"},
+		"no UTF-8":                            {"a\xff\xfeb", 9, "a\uFFFDb"},
+		"only continuation bytes":             {strings.Repeat("\xbf", 9), 6, "\uFFFD"},
+		"replacement runes respect the limit": {strings.Repeat("\xffa", 9), 8, "\uFFFDa\uFFFDa"},
 	}
 	for name, tt := range tests {
 		t.Run(name, func(t *testing.T) { require.Equal(t, tt.want, LastBytes(tt.text, tt.limit)) })

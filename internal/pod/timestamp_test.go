@@ -17,8 +17,7 @@ func stamp(boot string, wall, up time.Duration) pod.Timestamp {
 	return pod.Timestamp{Wall: noon().Add(wall), Boot: up, BootID: boot}
 }
 
-// TestStampDistance holds INV-14: within one boot only the time since boot
-// counts, across boots the wall clock does, and nothing is ever negative.
+// Durations use the boot clock within one boot and the wall clock across boots, and are never negative (INV-14).
 func TestStampDistance(t *testing.T) {
 	now := stamp("a", 0, time.Hour)
 	for _, c := range []struct {
@@ -29,8 +28,8 @@ func TestStampDistance(t *testing.T) {
 		{"now", now, 0, 0},
 		{"earlier in this boot", now.Add(-time.Minute), time.Minute, 0},
 		{"later in this boot", now.Add(time.Minute), 0, time.Minute},
-		{"the wall clock went back since", stamp("a", 2*time.Hour, 59*time.Minute), time.Minute, 0},
-		{"the wall clock went forth since", stamp("a", -2*time.Hour, 59*time.Minute), time.Minute, 0},
+		{"the wall clock was stepped back", stamp("a", 2*time.Hour, 59*time.Minute), time.Minute, 0},
+		{"the wall clock was stepped forward", stamp("a", -2*time.Hour, 59*time.Minute), time.Minute, 0},
 		{"before a reboot", stamp("b", -10*time.Minute, 400*time.Hour), 10 * time.Minute, 0},
 		{"a deadline from before the reboot", stamp("b", 10*time.Minute, 400*time.Hour), 0, 10 * time.Minute},
 	} {
@@ -62,18 +61,17 @@ func TestEarliest(t *testing.T) {
 	require.Equal(t, never, pod.Earliest(never, never))
 }
 
-// TestCarry holds that a reboot moves timestamps to the new clock, and that nothing
-// else does.
-func TestCarry(t *testing.T) {
+// Rebasing changes only the timestamps of an earlier boot.
+func TestRebase(t *testing.T) {
 	now := stamp("b", 10*time.Minute, time.Minute)
 	past, ahead := stamp("a", 0, time.Hour), stamp("a", 15*time.Minute, 2*time.Hour)
 	require.Equal(t, stamp("b", 0, -9*time.Minute), past.Rebase(now))
 	require.Equal(t, 10*time.Minute, past.Rebase(now).Since(now))
-	require.Equal(t, stamp("b", 15*time.Minute, time.Minute), ahead.Rebase(now), "what should be past is at most now")
+	require.Equal(t, stamp("b", 15*time.Minute, time.Minute), ahead.Rebase(now), "a past event is never after now")
 
 	require.Equal(t, now.Add(5*time.Minute), ahead.RebaseAhead(now, time.Hour))
-	require.Equal(t, now.Add(time.Second), ahead.RebaseAhead(now, time.Second), "no longer than it can be")
-	require.Equal(t, now, past.RebaseAhead(now, time.Hour), "what has passed is now")
+	require.Equal(t, now.Add(time.Second), ahead.RebaseAhead(now, time.Second), "the delay is capped")
+	require.Equal(t, now, past.RebaseAhead(now, time.Hour), "an expired deadline becomes now")
 
 	for _, s := range []pod.Timestamp{{}, stamp("b", 0, time.Hour), stamp("b", 0, 0)} {
 		require.Equal(t, s, s.Rebase(now))
@@ -81,7 +79,7 @@ func TestCarry(t *testing.T) {
 	}
 }
 
-// TestRecordNext holds which number comes next.
+// TestRecordNext checks the next attempt number.
 func TestRecordNext(t *testing.T) {
 	for _, c := range []struct {
 		rec  pod.ContainerRecord
@@ -96,13 +94,12 @@ func TestRecordNext(t *testing.T) {
 	}
 }
 
-// TestBack translates what the runtime says about the past.
-func TestBack(t *testing.T) {
+func TestFromWallTime(t *testing.T) {
 	now := stamp("a", 0, time.Hour)
 	require.Equal(t, now.Add(-time.Minute), pod.FromWallTime(noon().Add(-time.Minute), now))
 	require.Equal(t, now, pod.FromWallTime(noon(), now))
-	require.Equal(t, now, pod.FromWallTime(noon().Add(time.Minute), now), "the future is now")
-	require.Equal(t, now, pod.FromWallTime(time.Time{}, now), "never is now")
+	require.Equal(t, now, pod.FromWallTime(noon().Add(time.Minute), now), "a future time becomes now")
+	require.Equal(t, now, pod.FromWallTime(time.Time{}, now), "the zero time becomes now")
 }
 
 func TestStampSurvivesJSON(t *testing.T) {
@@ -118,8 +115,7 @@ func TestStampSurvivesJSON(t *testing.T) {
 	})
 }
 
-// TestStampOrder holds that Since and Until never both say something, whatever
-// the clocks did.
+// Since and Until are never both positive, for any clock readings.
 func TestStampOrder(t *testing.T) {
 	draw := func(t *rapid.T, label string) pod.Timestamp {
 		return stamp(rapid.SampledFrom([]string{"a", "b"}).Draw(t, label), time.Duration(rapid.Int64Range(-1e12, 1e12).Draw(t, label)),

@@ -18,7 +18,7 @@ func Address(c *corev1.Container, ip, host string, port intstr.IntOrString) (str
 		host = ip
 	}
 	if host == "" {
-		return "", pod.Errorf(pod.ClassInvalid, "", "the pod has no address to go to")
+		return "", pod.Errorf(pod.ClassInvalid, "", "the pod has no IP address")
 	}
 	number, err := resolvePort(c, port)
 	if err != nil {
@@ -36,11 +36,11 @@ func resolvePort(c *corev1.Container, port intstr.IntOrString) (int, error) {
 			}
 		}
 		if number == 0 {
-			return 0, pod.Errorf(pod.ClassInvalid, "", "container %s has no port that is called %q", c.Name, port.StrVal)
+			return 0, pod.Errorf(pod.ClassInvalid, "", "container %s has no port named %q", c.Name, port.StrVal)
 		}
 	}
 	if number < 1 || number > 65535 {
-		return 0, pod.Errorf(pod.ClassInvalid, "", "%s is not a port", port.String())
+		return 0, pod.Errorf(pod.ClassInvalid, "", "invalid port %s: must be between 1 and 65535", port.String())
 	}
 	return number, nil
 }

@@ -31,7 +31,7 @@ func Request(c *corev1.Container, ip string, get *corev1.HTTPGetAction, userAgen
 	}
 	r, err := http.NewRequest(http.MethodGet, target.String(), http.NoBody) //nolint:noctx // the caller sets the context
 	if err != nil {
-		return nil, pod.Errorf(pod.ClassInvalid, "", "the request cannot be made: %w", err)
+		return nil, pod.Errorf(pod.ClassInvalid, "", "cannot build the HTTP request: %w", err)
 	}
 	setHeaders(r, get.HTTPHeaders, userAgent)
 	return r, nil

@@ -11,7 +11,7 @@ import (
 	"nodelet.dev/nodelet/internal/pod/reach"
 )
 
-// TestCommand: only what the pod itself gives is known.
+// Only variables with literal values in the pod spec are expanded.
 func TestCommand(t *testing.T) {
 	env := []corev1.EnvVar{
 		{Name: "PORT", Value: "80"},
@@ -33,10 +33,10 @@ func TestAddress(t *testing.T) {
 		{ip: "10.0.0.1", port: intstr.FromInt32(80), want: "10.0.0.1:80"},
 		{ip: "10.0.0.1", host: "db", port: intstr.FromString("http"), want: "db:8080"},
 		{ip: "fd00::1", port: intstr.FromString("81"), want: "[fd00::1]:81"},
-		{port: intstr.FromInt32(80), err: "the pod has no address to go to"},
-		{ip: "10.0.0.1", port: intstr.FromString("grpc"), err: `container web has no port that is called "grpc"`},
-		{ip: "10.0.0.1", port: intstr.FromInt32(70000), err: "70000 is not a port"},
-		{ip: "10.0.0.1", port: intstr.FromInt32(-1), err: "-1 is not a port"},
+		{port: intstr.FromInt32(80), err: "the pod has no IP address"},
+		{ip: "10.0.0.1", port: intstr.FromString("grpc"), err: `container web has no port named "grpc"`},
+		{ip: "10.0.0.1", port: intstr.FromInt32(70000), err: "invalid port 70000: must be between 1 and 65535"},
+		{ip: "10.0.0.1", port: intstr.FromInt32(-1), err: "invalid port -1: must be between 1 and 65535"},
 	} {
 		got, err := reach.Address(c, tc.ip, tc.host, tc.port)
 		if tc.err != "" {
