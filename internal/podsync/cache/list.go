@@ -81,7 +81,7 @@ func withGoodImages(annotations map[string]string, rec pod.Record) map[string]st
 	}
 	text, err := json.Marshal(good)
 	if err != nil {
-		panic(fmt.Sprintf("cannot encode names of images: %v", err)) // unreachable for a map of strings
+		panic(fmt.Sprintf("cannot encode image names: %v", err)) // unreachable for a map of strings
 	}
 	out := maps.Clone(annotations)
 	if out == nil {

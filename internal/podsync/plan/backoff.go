@@ -2,7 +2,6 @@ package plan
 
 import (
 	"fmt"
-	"time"
 
 	corev1 "k8s.io/api/core/v1"
 
@@ -91,16 +90,4 @@ func (b *builder) reportPullBackoff(c *corev1.Container, cr pod.ContainerRecord)
 	cr.Failure = &f
 	b.rec.SetContainer(c.Name, cr)
 	b.recordEvent(c.Name, corev1.EventTypeNormal, "BackOff", backoff)
-}
-
-// retryDelay returns the delay after n consecutive failures, for n >= 1.
-func retryDelay(n int, initial, maxDelay time.Duration) time.Duration {
-	d := initial
-	for range n - 1 {
-		if d > maxDelay {
-			break // further doubling would overflow
-		}
-		d *= 2
-	}
-	return min(d, maxDelay)
 }

@@ -39,7 +39,7 @@ func (b *builder) restartOnChange() bool {
 	}
 	b.rec = RequestRestart(b.rec, b.Pod, pod.RestartRequest{Token: token, Containers: names}, b.Now)
 	b.recordEvent("", corev1.EventTypeNormal, "ObjectsChanged",
-		"What these containers use of ConfigMaps and Secrets changed, so they are restarted in place: "+strings.Join(names, ", "))
+		"Restarting containers in place, because a ConfigMap or Secret that they use has changed: "+strings.Join(names, ", "))
 	return true
 }
 

@@ -176,7 +176,7 @@ func (b *builder) startCreated(c *corev1.Container, inst pod.Container) {
 		return
 	}
 	if b.postStartBlocker != "" {
-		b.setWaiting(c.Name, "ContainerCreating", fmt.Sprintf("the postStart hook of container %s has not ended yet", b.postStartBlocker))
+		b.setWaiting(c.Name, "ContainerCreating", fmt.Sprintf("the postStart hook of container %s has not finished yet", b.postStartBlocker))
 		return
 	}
 	b.markPostStartPending(c, inst)
@@ -281,7 +281,7 @@ func (b *builder) killRemovedContainer(c pod.Container, grace time.Duration) {
 	cr := b.rec.Container(c.Name)
 	cr.Replacing = c.ID
 	b.rec.SetContainer(c.Name, cr)
-	b.stopContainer(c, grace, fmt.Sprintf("Container %s is not part of the pod any more", c.Name))
+	b.stopContainer(c, grace, fmt.Sprintf("Container %s was removed from the pod", c.Name))
 }
 
 // pruneContainerRecords resets the records of containers that are gone from both the spec and the runtime, so that a

@@ -86,7 +86,7 @@ func drawProbes(t *rapid.T, c *corev1.Container) {
 	}
 }
 
-// drawEdit draws a change that a running pod takes in place.
+// drawEdit draws a change that can be applied in place.
 func drawEdit(t *rapid.T, old *corev1.Pod) *corev1.Pod {
 	p := old.DeepCopy()
 	switch rapid.IntRange(0, 4).Draw(t, "edit") {
@@ -120,8 +120,7 @@ func drawEdit(t *rapid.T, old *corev1.Pod) *corev1.Pod {
 	return p
 }
 
-// editInjected adds an injected container in front or behind, or changes or removes the
-// one that is there.
+// editInjected prepends or appends an injected container, or changes or removes the existing one.
 func editInjected(t *rapid.T, list []corev1.Container, name string) []corev1.Container {
 	i := slices.IndexFunc(list, func(c corev1.Container) bool { return c.Name == name })
 	c := corev1.Container{Name: name, Image: name + ":1", Env: []corev1.EnvVar{{Name: pod.InjectedEnv, Value: pod.VariableTrue}}}
@@ -145,7 +144,7 @@ func pointers(list []corev1.Container) []*corev1.Container {
 	return out
 }
 
-// drawFaults draws what goes wrong in the wave and the pulls of the last plan.
+// drawFaults draws failures for the actions of the last plan.
 func (w *world) drawFaults(t *rapid.T) map[string]fault {
 	faults := map[string]fault{}
 	for _, a := range append(append([]string{}, names(w.last.Background)...), names(w.last.Wave)...) {
@@ -162,10 +161,10 @@ func (w *world) drawFaults(t *rapid.T) map[string]fault {
 	return faults
 }
 
-// disturb changes the runtime behind the planner's back.
+// disturb makes an external change to the runtime.
 func (w *world) disturb(t *rapid.T) {
 	if oneIn(t, 6, "lands") {
-		w.land(t)
+		w.addStray(t)
 		return
 	}
 	if len(w.runtime.Containers) > 0 && oneIn(t, 2, "container") {
@@ -180,7 +179,7 @@ func (w *world) disturb(t *rapid.T) {
 			}
 		default:
 			if c.State == pod.StateRunning || c.State == pod.StateUnknown {
-				w.end(c, rapid.SampledFrom([]int32{0, 1, 42}).Draw(t, "code"))
+				w.exitContainer(c, rapid.SampledFrom([]int32{0, 1, 42}).Draw(t, "code"))
 				c.Reason = rapid.SampledFrom([]string{"Completed", "Error", "OOMKilled"}).Draw(t, "reason")
 			}
 		}
@@ -203,9 +202,9 @@ func (w *world) disturb(t *rapid.T) {
 	}
 }
 
-// land makes something appear that nobody asked for just now: a call of an
-// earlier agent that was still in flight, or a container that left the spec.
-func (w *world) land(t *rapid.T) {
+// addStray adds an unrequested sandbox or container: the result of a previous agent's in-flight call, or a container
+// that was removed from the spec.
+func (w *world) addStray(t *rapid.T) {
 	attempt := uint32(rapid.IntRange(0, 5).Draw(t, "attempt")) //nolint:gosec // a small number
 	if len(w.runtime.Sandboxes) == 0 || oneIn(t, 3, "sandbox") {
 		if s := w.sandbox(attempt); !slices.ContainsFunc(w.runtime.Sandboxes, func(o pod.Sandbox) bool { return o.ID == s.ID }) {
@@ -226,10 +225,10 @@ func (w *world) land(t *rapid.T) {
 	case 1:
 		c.State, c.StartedAt = pod.StateRunning, w.now.Wall
 	case 2:
-		w.end(&c, 0)
+		w.exitContainer(&c, 0)
 		c.StartedAt = c.FinishedAt
 	case 3:
-		w.end(&c, 128)
+		w.exitContainer(&c, 128)
 		c.Reason = "StartError"
 	}
 	w.runtime.Containers = append(w.runtime.Containers, c)

@@ -38,11 +38,11 @@ func (b *builder) runPostStart(c *corev1.Container, inst pod.Container) {
 		h.Stage = pod.HookDone
 		b.rec.SetContainer(c.Name, cr)
 		b.recordEvent(c.Name, corev1.EventTypeWarning, ReasonPostStartFailed,
-			"PostStart hook was cut off when nodelet ended; it is not run again")
+			"PostStart hook was interrupted when nodelet exited, and is not run again")
 		return
 	}
 	b.postStartBlocker = c.Name
-	b.setWaiting(c.Name, "PostStartHook", "its postStart hook has not ended yet")
+	b.setWaiting(c.Name, "PostStartHook", "its postStart hook has not finished yet")
 	if b.tryStartHook(h) {
 		b.rec.SetContainer(c.Name, cr)
 		b.addBackground(Action{Op: OpPostStart, Container: c.Name, ID: inst.ID})
@@ -79,10 +79,12 @@ func (b *builder) runPreStop(c pod.Container, grace time.Duration, message strin
 	case h.Stage >= pod.HookDone:
 	case h.Stage == pod.HookStarted && !h.Mine:
 		h.Stage = pod.HookDone
-		b.recordEvent(c.Name, corev1.EventTypeWarning, ReasonPreStopFailed, "PreStop hook was cut off when nodelet ended; it is not run again")
+		b.recordEvent(c.Name, corev1.EventTypeWarning, ReasonPreStopFailed,
+			"PreStop hook was interrupted when nodelet exited, and is not run again")
 	case remaining <= 0:
 		h.Stage = pod.HookDone
-		b.recordEvent(c.Name, corev1.EventTypeWarning, ReasonPreStopFailed, "PreStop hook did not end within the grace period and was ended")
+		b.recordEvent(c.Name, corev1.EventTypeWarning, ReasonPreStopFailed,
+			"PreStop hook did not finish within the grace period and was canceled")
 	default:
 		pending = true
 		b.requeueAt(h.Until)

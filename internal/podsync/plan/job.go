@@ -14,7 +14,7 @@ import (
 // exit codes may count, so the terminal phase is decided only after they have stopped.
 func (b *builder) finishJob(sidecars map[string]bool) {
 	b.recordEvent("", corev1.EventTypeNormal, "JobDone",
-		"The main containers are done; the pod ends with its sidecars: "+strings.Join(slices.Sorted(maps.Keys(sidecars)), ", "))
+		"The main containers have completed; stopping the sidecars: "+strings.Join(slices.Sorted(maps.Keys(sidecars)), ", "))
 	b.rec = RequestStop(b.rec, b.Pod, pod.StopRequest{}, b.Now)
 	b.rec.Stop.JobDone = true // safe to modify: RequestStop allocated it
 	b.beginTermination()

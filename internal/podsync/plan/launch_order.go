@@ -37,10 +37,10 @@ func (b *builder) checkLaunchOrder(index int) launchState {
 		otherRecord := b.rec.Container(other.Name)
 		if e := otherRecord.Exit; e != nil && !b.shouldStart(other, otherRecord) && !b.hasLiveInstance(other.Name) {
 			b.setWaiting(c.Name, reasonLaunch, fmt.Sprintf(
-				"it does not start, since container %s of a higher priority ended with code %d and does not run again", other.Name, e.ExitCode))
+				"cannot start: container %s has a higher launch priority, exited with code %d and will not be restarted", other.Name, e.ExitCode))
 			return launchFailed
 		}
-		b.setWaiting(c.Name, reasonLaunch, fmt.Sprintf("container %s of a higher priority is not ready yet", other.Name))
+		b.setWaiting(c.Name, reasonLaunch, fmt.Sprintf("container %s has a higher launch priority and is not ready yet", other.Name))
 		if _, created := b.Observed.LatestIn(b.sandbox.ID, c.Name); !created {
 			b.ensureImage(c)
 		}

@@ -134,7 +134,7 @@ func (a Action) String() string {
 	case OpCreateSandbox, OpCreateContainer:
 		fmt.Fprintf(&b, " attempt=%d", a.Attempt)
 		if a.PreviousImage != "" {
-			b.WriteString(" with " + a.PreviousImage + " as before")
+			b.WriteString(" with previous image " + a.PreviousImage)
 		}
 	case OpStopContainer:
 		fmt.Fprintf(&b, " grace=%ds", a.GraceSeconds)
@@ -149,7 +149,7 @@ func (a Action) String() string {
 			fmt.Fprintf(&b, " (%s)", a.Resource)
 		}
 		if a.Shrinks {
-			b.WriteString(" if its use of memory allows it")
+			b.WriteString(" if its memory usage allows")
 		}
 	default:
 	}

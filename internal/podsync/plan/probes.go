@@ -45,11 +45,9 @@ func Probes(in ProbeInput) []pod.ProbeTarget {
 		return nil
 	}
 	var targets []pod.ProbeTarget
-	for _, list := range [][]corev1.Container{in.Pod.Spec.InitContainers, in.Pod.Spec.Containers} {
-		for i := range list {
-			if c := &list[i]; pod.HasProbes(c) {
-				targets = slices.Concat(targets, in.containerTargets(c), in.handoverTargets(c))
-			}
+	for c := range pod.Containers(&in.Pod.Spec) {
+		if pod.HasProbes(c) {
+			targets = slices.Concat(targets, in.containerTargets(c), in.handoverTargets(c))
 		}
 	}
 	return targets

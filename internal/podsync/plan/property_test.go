@@ -16,13 +16,11 @@ import (
 	"nodelet.dev/nodelet/internal/podsync/plan"
 )
 
-// TestComputeHolds plays random histories of one pod, with faults, and holds
-// every plan against the invariants. At the end the pod is deleted, and nothing
-// of it may stay.
+// TestComputeHolds runs random histories of one pod, with faults, and checks every plan against the invariants. Finally
+// it deletes the pod, which must leave nothing behind.
 func TestComputeHolds(t *testing.T) { rapid.Check(t, history) }
 
-// FuzzCompute lets the fuzzer choose the histories. Its seeds are long enough
-// for whole ones.
+// FuzzCompute lets the fuzzer choose the histories. Its seeds are long enough for complete histories.
 func FuzzCompute(f *testing.F) {
 	for seed := range byte(20) {
 		bytes := make([]byte, 16<<10)
@@ -37,7 +35,7 @@ func history(t *rapid.T) {
 	for range rapid.IntRange(5, 60).Draw(t, "steps") {
 		w.step(t)
 		if w.rec.Phase == pod.PhaseFinished {
-			return // what lands after this belongs to nobody; orphans are found elsewhere
+			return // later containers are orphans, which the pod manager handles
 		}
 	}
 	w.rec = plan.RequestStop(w.rec, w.pod, pod.StopRequest{Delete: true}, w.now)
@@ -51,10 +49,10 @@ func history(t *rapid.T) {
 		w.execute(t, nil)
 		w.now, w.mono = w.now.Add(5*time.Second), w.mono.Add(5*time.Second)
 	}
-	t.Fatalf("the pod does not end:\n%v", w.last)
+	t.Fatalf("the pod does not terminate:\n%v", w.last)
 }
 
-// step is one thing that happens, and the plan after it.
+// step applies one random event and computes the next plan.
 func (w *world) step(t *rapid.T) {
 	switch rapid.IntRange(0, 16).Draw(t, "step") {
 	case 0:
@@ -73,7 +71,7 @@ func (w *world) step(t *rapid.T) {
 	case 5, 16:
 		w.pod = drawEdit(t, w.pod)
 	case 6:
-		w.drawVerdict(t)
+		w.drawProbeResult(t)
 	case 7:
 		if oneIn(t, 6, "stop") {
 			n := rapid.Int64Range(-1, 60).Draw(t, "grace")
@@ -90,7 +88,7 @@ func (w *world) step(t *rapid.T) {
 	w.checkedPlan(t)
 }
 
-func (w *world) drawVerdict(t *rapid.T) {
+func (w *world) drawProbeResult(t *rapid.T) {
 	if len(w.runtime.Containers) == 0 {
 		return
 	}
@@ -122,13 +120,13 @@ func (w *world) checkedPlan(t *rapid.T) {
 	again := in
 	again.Record = p.Record
 	same := plan.Compute(again)
-	require.Empty(t, same.Events, "nothing new, no new event")
-	require.Equal(t, p.Wave, same.Wave, "nothing new, the same wave")
-	require.Equal(t, p.Background, same.Background, "nothing new, the same beside the wave")
+	require.Empty(t, same.Events, "replanning records no new event")
+	require.Equal(t, p.Wave, same.Wave, "replanning yields the same batch")
+	require.Equal(t, p.Background, same.Background, "replanning yields the same background actions")
 
-	checkWave(t, in, p)
+	checkBatch(t, in, p)
 	checkLaunch(t, in, p)
-	checkEnd(t, in, p)
+	checkStopOrder(t, in, p)
 	checkGate(t, in, p)
 	checkRecord(t, in.Record, p.Record, in.Now)
 	if !p.WakeAt.IsZero() {
@@ -143,15 +141,15 @@ func text(t *rapid.T, in plan.Input) string {
 	return string(out)
 }
 
-// checkWave holds the actions against what was observed.
-func checkWave(t *rapid.T, in plan.Input, p plan.Plan) {
+// checkBatch checks the actions against the observed state.
+func checkBatch(t *rapid.T, in plan.Input, p plan.Plan) {
 	newest, _ := in.Observed.Newest()
 	seen := map[string]bool{}
 	for _, a := range append(slices.Clone(p.Background), p.Wave...) {
 		begins := a.Op == plan.OpPostStart || a.Op == plan.OpCreateSandbox || a.Op == plan.OpCreateContainer || a.Op == plan.OpStartContainer ||
 			a.Op == plan.OpPullImage || a.Op == plan.OpSetUpVolumes || a.Op == plan.OpRefreshVolumes
 		require.False(t, begins && in.Record.Stop != nil, "INV-3: %v after the stop", a)
-		key := a.ID // of what is done to an instance, one thing at a time
+		key := a.ID // at most one action per instance
 		switch a.Op {
 		case plan.OpCreateContainer, plan.OpPullImage:
 			key = a.Op.String() + " " + a.Container
@@ -178,8 +176,8 @@ func checkWave(t *rapid.T, in plan.Input, p plan.Plan) {
 	}
 }
 
-// checkLaunch holds that what waits for others by its priority starts first when they
-// are ready, or done.
+// checkLaunch checks that a container first starts only after those of a higher launch priority are ready or have
+// completed.
 func checkLaunch(t *rapid.T, in plan.Input, p plan.Plan) {
 	sandbox, _ := in.Observed.Newest()
 	for _, a := range p.Wave {
@@ -208,9 +206,8 @@ func ranIn(in plan.Input, name, sandbox string) bool {
 	return inst.ID != "" && inst.State != pod.StateCreated || e != nil && e.SandboxID == sandbox
 }
 
-// checkEnd holds that containers that were injected end after those of the pod itself,
-// as long as there is grace left.
-func checkEnd(t *rapid.T, in plan.Input, p plan.Plan) {
+// checkStopOrder checks that injected containers stop after the pod's own, until the grace period expires.
+func checkStopOrder(t *rapid.T, in plan.Input, p plan.Plan) {
 	if p.Record.Stop == nil || p.Record.Stop.Deadline.Until(in.Now) <= 0 || p.Record.Phase != pod.PhaseTerminating {
 		return
 	}
@@ -222,13 +219,13 @@ func checkEnd(t *rapid.T, in plan.Input, p plan.Plan) {
 		for _, other := range in.Observed.Containers {
 			spec, kind := pod.Find(&in.Pod.Spec, other.Name)
 			alive := other.State == pod.StateRunning || other.State == pod.StateUnknown
-			require.False(t, alive && kind == pod.KindNormal && !pod.Injected(spec), "%v before %s ended", a, other.ID)
+			require.False(t, alive && kind == pod.KindNormal && !pod.Injected(spec), "%v before %s exited", a, other.ID)
 		}
 	}
 }
 
-// checkGate holds that a pod with the gate for it is out of service for its time before
-// an instance is swapped that nothing else has ended.
+// checkGate checks that the readiness gate is closed for its grace period before a swap stops an otherwise healthy
+// instance.
 func checkGate(t *rapid.T, in plan.Input, p plan.Plan) {
 	if !pod.HasInPlaceGate(in.Pod) {
 		return
@@ -242,19 +239,19 @@ func checkGate(t *rapid.T, in plan.Input, p plan.Plan) {
 	}
 }
 
-// checkTarget holds that an action names something that was observed.
+// checkTarget checks that an action targets an observed sandbox or container.
 func checkTarget(t *rapid.T, o pod.Observation, newest string, a plan.Action) {
 	switch a.Op {
 	case plan.OpCreateContainer:
 		require.Equal(t, newest, a.ID, "%v in an old sandbox", a)
 	case plan.OpStopSandbox, plan.OpRemoveSandbox:
-		require.True(t, slices.ContainsFunc(o.Sandboxes, func(s pod.Sandbox) bool { return s.ID == a.ID }), "%v names nothing", a)
+		require.True(t, slices.ContainsFunc(o.Sandboxes, func(s pod.Sandbox) bool { return s.ID == a.ID }), "%v has no target", a)
 	case plan.OpKillShim:
 		_, found := o.ByID(a.ID)
-		require.True(t, found || slices.ContainsFunc(o.Sandboxes, func(s pod.Sandbox) bool { return s.ID == a.ID }), "%v names nothing", a)
+		require.True(t, found || slices.ContainsFunc(o.Sandboxes, func(s pod.Sandbox) bool { return s.ID == a.ID }), "%v has no target", a)
 	case plan.OpStartContainer, plan.OpStopContainer, plan.OpKillContainer, plan.OpRemoveContainer:
 		c, found := o.ByID(a.ID)
-		require.True(t, found, "%v names nothing", a)
+		require.True(t, found, "%v has no target", a)
 		require.Equal(t, c.Name, a.Container)
 		if a.Op == plan.OpStartContainer {
 			require.Equal(t, pod.StateCreated, c.State)
@@ -267,7 +264,7 @@ func checkTarget(t *rapid.T, o pod.Observation, newest string, a plan.Action) {
 	}
 }
 
-// checkRecord holds that what is remembered is not taken back.
+// checkRecord checks that the record never moves backwards.
 func checkRecord(t *rapid.T, before, after pod.Record, now pod.Timestamp) {
 	require.GreaterOrEqual(t, after.Phase, before.Phase)
 	require.GreaterOrEqual(t, after.Sandbox.Attempts, before.Sandbox.Attempts, "INV-11")

@@ -17,8 +17,8 @@ func hashFor(name, image string) string {
 	return pod.ContainerHash(&corev1.Container{Name: name, Image: image})
 }
 
-// flatten turns the durable part of a record into lines "path" to "value". Ends
-// of containers, failures and timestamps take one line each.
+// flatten maps the paths of a record's stored fields to their values. Exits, failures and timestamps are one value
+// each.
 func flatten(rec pod.Record) map[string]string {
 	rec.Status = nil
 	text, err := json.Marshal(rec)
@@ -49,7 +49,7 @@ func flattenInto(out map[string]string, path string, node any) {
 		out[path] = stampText(m)
 		return
 	case m["id"] != nil && m["sizes"] != nil:
-		out[path] = givenText(m)
+		out[path] = appliedText(m)
 		return
 	case m["updated"] != nil:
 		if m["key"] != nil {
@@ -60,7 +60,7 @@ func flattenInto(out map[string]string, path string, node any) {
 		out[path] = hookText(m)
 		return
 	case m["containerID"] != nil && m["attempt"] == nil:
-		out[path] = verdictsText(m)
+		out[path] = probeResultsText(m)
 		return
 	case m["containerID"] != nil:
 		out[path] = exitText(m)
@@ -134,7 +134,7 @@ func hookText(m map[string]any) string {
 	return text + ")"
 }
 
-func verdictsText(m map[string]any) string {
+func probeResultsText(m map[string]any) string {
 	words := []string{fmt.Sprint(m["containerID"])}
 	for _, kind := range []string{"startup", "liveness", "readiness"} {
 		if v, ok := m[kind].(float64); ok {
@@ -144,8 +144,7 @@ func verdictsText(m map[string]any) string {
 	return "(" + strings.Join(words, " ") + ")"
 }
 
-// changes lists what differs, one line for each part of the record. A zero value
-// that nobody set is left out.
+// changes lists the differences, one line per part of the record. It omits unset zero values.
 func changes(before, after map[string]string) []string {
 	paths := slices.Sorted(maps.Keys(after))
 	for p := range before {

@@ -66,11 +66,9 @@ func (b *builder) describeResources() string {
 	if r := b.Pod.Spec.Resources; r != nil {
 		parts = append(parts, fmt.Sprintf("the pod %v", pod.ResourcesOf(r)))
 	}
-	for _, list := range [][]corev1.Container{b.Pod.Spec.InitContainers, b.Pod.Spec.Containers} {
-		for i := range list {
-			if s := pod.ResourcesOf(&list[i].Resources); s != (pod.Resources{}) {
-				parts = append(parts, fmt.Sprintf("%s %v", list[i].Name, s))
-			}
+	for c := range pod.Containers(&b.Pod.Spec) {
+		if s := pod.ResourcesOf(&c.Resources); s != (pod.Resources{}) {
+			parts = append(parts, fmt.Sprintf("%s %v", c.Name, s))
 		}
 	}
 	if len(parts) == 0 {
@@ -91,19 +89,16 @@ func (b *builder) appliedSandboxResources() pod.AppliedResources {
 // containersResizing reports whether a running container needs a resize, or one that was stopped for a resize has not
 // restarted yet.
 func (b *builder) containersResizing() bool {
-	for _, list := range [][]corev1.Container{b.Pod.Spec.InitContainers, b.Pod.Spec.Containers} {
-		for i := range list {
-			c := &list[i]
-			inst, found := b.Observed.LatestIn(b.sandbox.ID, c.Name)
-			cr := b.rec.Container(c.Name)
-			switch {
-			case found && inst.State == pod.StateRunning:
-				if needsResize(&b.Pod.Spec, c, cr, inst, "") {
-					return true
-				}
-			case b.rec.Resizing != nil && cr.Exit != nil && cr.Replacing == cr.Exit.ContainerID:
+	for c := range pod.Containers(&b.Pod.Spec) {
+		inst, found := b.Observed.LatestIn(b.sandbox.ID, c.Name)
+		cr := b.rec.Container(c.Name)
+		switch {
+		case found && inst.State == pod.StateRunning:
+			if needsResize(&b.Pod.Spec, c, cr, inst, "") {
 				return true
 			}
+		case b.rec.Resizing != nil && cr.Exit != nil && cr.Replacing == cr.Exit.ContainerID:
+			return true
 		}
 	}
 	return false

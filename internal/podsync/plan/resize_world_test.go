@@ -16,9 +16,8 @@ import (
 	"nodelet.dev/nodelet/internal/podsync/plan"
 )
 
-// reported reads what a runtime says of a container's resources: "cpu=100m/1
-// memory=-/64Mi" without the spaces, as in cpu=100m/1,memory=-/64Mi.
-func reported(t *testing.T, text string) *corev1.ResourceRequirements {
+// parseResources parses the resources that the runtime reports for a container, such as cpu=100m/1,memory=-/64Mi.
+func parseResources(t *testing.T, text string) *corev1.ResourceRequirements {
 	t.Helper()
 	if text == "nothing" {
 		return nil
@@ -37,8 +36,8 @@ func reported(t *testing.T, text string) *corev1.ResourceRequirements {
 	return r
 }
 
-// resized is what a resize does to a runtime that reports resources.
-func (w *world) resized(t rapid.TB, a plan.Action) {
+// applyResize updates the resources that the fake runtime reports.
+func (w *world) applyResize(t rapid.TB, a plan.Action) {
 	t.Helper()
 	i := slices.IndexFunc(w.runtime.Containers, func(c pod.Container) bool { return c.ID == a.ID })
 	require.GreaterOrEqual(t, i, 0, "%v names no container", a)
@@ -56,8 +55,8 @@ func (w *world) resized(t rapid.TB, a plan.Action) {
 	}
 }
 
-// givenText prints a pod.AppliedResources in one line.
-func givenText(node any) string {
+// appliedText prints a pod.AppliedResources in one line.
+func appliedText(node any) string {
 	text, err := json.Marshal(node)
 	if err != nil {
 		panic(err)

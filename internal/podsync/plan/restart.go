@@ -71,7 +71,7 @@ func CannotRestart(spec *corev1.PodSpec, name string) string {
 }
 
 // messagePodTerminating explains why the restart of a terminating pod was skipped.
-const messagePodTerminating = "the pod is being ended"
+const messagePodTerminating = "the pod is terminating"
 
 // mutableRestart replaces the record's restart request with a copy and returns it, so that the input is not modified.
 func (b *builder) mutableRestart() *pod.Restart {
@@ -144,7 +144,7 @@ func (b *builder) restartOnRequest() {
 func (b *builder) beginRestart(s *pod.RestartStep) {
 	c, _ := pod.Find(&b.Pod.Spec, s.Container)
 	if c == nil {
-		s.State, s.Message, s.At = pod.RestartFailed, "the pod does not have it any more", b.Now
+		s.State, s.Message, s.At = pod.RestartFailed, "it was removed from the pod", b.Now
 		return
 	}
 	cr := b.rec.Container(c.Name)
@@ -157,7 +157,7 @@ func (b *builder) beginRestart(s *pod.RestartStep) {
 		s.From = inst.Attempt // it is about to start
 	case cr.Exit != nil && !b.shouldStart(c, cr):
 		s.State, s.At = pod.RestartFailed, b.Now
-		s.Message = fmt.Sprintf("it ended with code %d and its restart policy is %s", cr.Exit.ExitCode, pod.RestartPolicy(&b.Pod.Spec, c))
+		s.Message = fmt.Sprintf("it exited with code %d and its restart policy is %s", cr.Exit.ExitCode, pod.RestartPolicy(&b.Pod.Spec, c))
 		return
 	}
 	s.State = pod.RestartInProgress
@@ -171,14 +171,14 @@ func (b *builder) advanceRestart(s *pod.RestartStep) {
 	inst, _ := b.Observed.LatestIn(b.sandbox.ID, s.Container)
 	switch e := b.rec.Container(s.Container).Exit; {
 	case c == nil:
-		s.State, s.Message, s.At = pod.RestartFailed, "the pod does not have it any more", b.Now
+		s.State, s.Message, s.At = pod.RestartFailed, "it was removed from the pod", b.Now
 	case inst.State == pod.StateRunning && inst.Attempt >= s.From && b.isReady(c, inst):
 		s.State, s.At = pod.RestartDone, b.Now
 	case inst.State == pod.StateRunning && inst.Attempt < s.From:
 		b.markForReplacement(c, inst)
 	case e != nil && e.Attempt >= s.From:
 		s.State, s.At = pod.RestartFailed, b.Now
-		s.Message = strings.TrimSpace(fmt.Sprintf("the new instance ended with code %d %s", e.ExitCode, e.Reason))
+		s.Message = strings.TrimSpace(fmt.Sprintf("the new instance exited with code %d %s", e.ExitCode, e.Reason))
 	}
 }
 

@@ -5,6 +5,7 @@ import (
 	"strings"
 	"time"
 
+	"nodelet.dev/nodelet/internal/host/backoff"
 	"nodelet.dev/nodelet/internal/pod"
 )
 
@@ -61,7 +62,7 @@ func applyResult(rec *pod.Record, r Result, limits Limits, now pod.Timestamp) {
 // applyShim records that a shim was killed. This counts as a failed stop until an inspection shows the exit.
 func applyShim(rec *pod.Record, r Result, limits Limits, now pod.Timestamp) {
 	if r.Err == nil {
-		r.Err = pod.Errorf(pod.ClassDeadline, "", "the runtime's shim was ended, and the runtime has not seen that yet")
+		r.Err = pod.Errorf(pod.ClassDeadline, "", "the shim was killed, but the runtime has not reported the exit yet")
 	}
 	if name := r.Action.Container; name != "" {
 		rec.SetContainer(name, applyContainer(rec.Container(name), r, limits, now))
@@ -123,7 +124,7 @@ func applyContainer(cr pod.ContainerRecord, r Result, limits Limits, now pod.Tim
 	case OpStopContainer, OpKillContainer, OpKillShim, OpRemoveContainer:
 		if r.Action.Op == OpKillContainer && r.Err == nil {
 			// The kill counts as failed until an inspection shows the exit.
-			r.Err = pod.Errorf(pod.ClassDeadline, "", "container %s was killed and has not ended yet", r.Action.Container)
+			r.Err = pod.Errorf(pod.ClassDeadline, "", "container %s was killed and has not exited yet", r.Action.Container)
 		}
 		cr.StopFailure = nextFailure(cr.StopFailure, r, "KillContainerError", stopKey(r.Action.Op, cr.StopFailure), now)
 	default:
@@ -165,7 +166,7 @@ func applyPull(cr pod.ContainerRecord, r Result, limits Limits, now pod.Timestam
 		return cr
 	}
 	cr.Failure = nextFailure(cr.Failure, r, "ErrImagePull", key, now)
-	cr.Failure.Until = now.Add(retryDelay(cr.Failure.Count, limits.PullInitial, limits.PullMax))
+	cr.Failure.Until = now.Add(backoff.Delay(cr.Failure.Count, limits.PullInitial, limits.PullMax))
 	return cr
 }
 
@@ -211,7 +212,7 @@ func nextFailure(old *pod.Failure, r Result, reason, key string, now pod.Timesta
 	if f.Class == pod.ClassConflict {
 		maxDelay = conflictMax
 	}
-	f.Until = now.Add(retryDelay(f.Count, retryInitial, maxDelay))
+	f.Until = now.Add(backoff.Delay(f.Count, retryInitial, maxDelay))
 	return &f
 }
 

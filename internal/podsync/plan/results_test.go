@@ -9,14 +9,14 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// TestWaitAfterFailures: what another pod holds is asked for every two seconds
-// at the latest, since nobody tells when it is free; other failures wait longer.
+// A conflict with another pod is retried at least every two seconds, because no event signals the release. Other
+// failures back off further.
 func TestWaitAfterFailures(t *testing.T) {
 	now := pod.Timestamp{Wall: time.Unix(1000, 0), Boot: time.Hour, BootID: "b"}
 	for class, longest := range map[pod.Class]time.Duration{
 		pod.ClassConflict:    2 * time.Second,
 		pod.ClassUnknown:     10 * time.Second,
-		pod.ClassUnavailable: time.Second, // it does not add up
+		pod.ClassUnavailable: time.Second, // the delay does not grow
 	} {
 		var rec pod.Record
 		result := Result{Action: Action{Op: OpCreateSandbox}, Err: pod.Errorf(class, "", "cannot")}
@@ -27,9 +27,9 @@ func TestWaitAfterFailures(t *testing.T) {
 	}
 }
 
-// TestFormerGivesUpName: a number that the runtime never lets go is given up, also for a
-// container that is made as it was, and its new image is asked for no sooner.
-func TestFormerGivesUpName(t *testing.T) {
+// An attempt number that stays reserved is skipped for a container with its previous image too. The pull back-off of
+// the new image is unaffected.
+func TestPreviousImageSkipsReservedName(t *testing.T) {
 	now := pod.Timestamp{Boot: time.Hour, BootID: "b"}
 	missing := &pod.Failure{Key: pullKey("web:2"), Count: 5}
 	rec := pod.Record{Containers: map[string]pod.ContainerRecord{"web": {Attempts: 3, Failure: missing}}}
@@ -42,8 +42,7 @@ func TestFormerGivesUpName(t *testing.T) {
 	require.Equal(t, missing, rec.Containers["web"].Failure)
 }
 
-// TestRetryNow: when something came or changed, what waited is tried at once, and its failures
-// are counted on.
+// RetryNow expires the back-off but keeps the failure counts.
 func TestRetryNow(t *testing.T) {
 	now := pod.Timestamp{Boot: time.Hour, BootID: "b"}
 	later := now.Add(time.Minute)
@@ -61,5 +60,5 @@ func TestRetryNow(t *testing.T) {
 	require.Equal(t, 4, out.Containers["a"].Failure.Count)
 	require.Equal(t, now, out.Containers["b"].Failure.Until)
 	require.Equal(t, now, out.Sandbox.Failure.Until)
-	require.Equal(t, later, rec.Containers["a"].Failure.Until, "the record that was given is not changed")
+	require.Equal(t, later, rec.Containers["a"].Failure.Until, "the input is not modified")
 }

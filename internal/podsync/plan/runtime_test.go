@@ -14,7 +14,7 @@ import (
 	"nodelet.dev/nodelet/internal/podsync/plan"
 )
 
-// change reads lines about sandboxes and containers of the runtime:
+// change modifies the fake runtime, one sandbox or container per line:
 //
 //	s1 [notready|ready] [ip=none] [hostnetwork] [age=5m] [made=?]
 //	web-2 running|created|exited|unknown [in=s1] [code=1] [reason=Error] [ended=5s] [image=web:1] [hash=…]
@@ -22,7 +22,7 @@ import (
 //	web-2 gone
 //
 // The number in an ID is the attempt. A container is in the newest sandbox and
-// made from the desired pod's image unless the line says otherwise.
+// has the desired pod's image by default.
 func (w *world) change(t *testing.T, text string) {
 	t.Helper()
 	for line := range strings.Lines(text) {
@@ -107,11 +107,11 @@ func (w *world) changeContainer(t *testing.T, id string, words []string) {
 		case "unknown":
 			c.State = pod.StateUnknown
 		case "exited":
-			w.end(c, 0)
+			w.exitContainer(c, 0)
 		case "code":
 			n, err := strconv.ParseInt(value, 10, 32)
 			require.NoError(t, err)
-			w.end(c, int32(n))
+			w.exitContainer(c, int32(n))
 		case "reason":
 			c.Reason = value
 		case "ended":
@@ -123,7 +123,7 @@ func (w *world) changeContainer(t *testing.T, id string, words []string) {
 		case "made":
 			c.Made = strings.TrimPrefix(value, "?")
 		case "says":
-			c.Resources = reported(t, value)
+			c.Resources = parseResources(t, value)
 		case "image":
 			c.Image = value
 			c.Hash = hashFor(c.Name, value)
@@ -142,20 +142,20 @@ func (w *world) container(name, id, sandbox string, attempt uint32) pod.Containe
 	return c
 }
 
-func (w *world) end(c *pod.Container, code int32) {
+func (w *world) exitContainer(c *pod.Container, code int32) {
 	c.State, c.ExitCode, c.FinishedAt, c.Reason = pod.StateExited, code, w.now.Wall, "Completed"
 	if code != 0 {
 		c.Reason = "Error"
 	}
 }
 
-// fault is how an action of a transcript goes wrong:
+// fault is a failure that a transcript injects into an action:
 //
 //	create-container web: exists [reason] [landed]
 //	pull-image web: pending
 //
-// With "landed" the runtime did it all the same, with "idle" it says that it did
-// and did nothing.
+// With "landed" the action takes effect despite the error. With "idle" it reports
+// success and has no effect.
 type fault struct {
 	class   pod.Class
 	reason  string
@@ -199,13 +199,13 @@ func classNamed(word string) pod.Class {
 	return pod.ClassNone
 }
 
-// act runs the pulls and the wave of the last plan against the runtime.
+// act parses the faults and executes the last plan.
 func (w *world) act(t *testing.T, text string) {
 	t.Helper()
 	w.execute(t, parseFaults(t, text))
 }
 
-// execute runs the pulls and the wave of the last plan, with faults by action.
+// execute runs the actions of the last plan against the fake runtime, with the given faults.
 func (w *world) execute(t rapid.TB, faults map[string]fault) {
 	t.Helper()
 	var results []plan.Result
@@ -231,7 +231,7 @@ func (w *world) execute(t rapid.TB, faults map[string]fault) {
 	w.actedAt = w.mono
 }
 
-// effect is what an action does to the runtime.
+// effect applies a successful action to the fake runtime.
 func (w *world) effect(t rapid.TB, a plan.Action) {
 	t.Helper()
 	at := slices.IndexFunc(w.runtime.Containers, func(c pod.Container) bool { return c.ID == a.ID })
@@ -250,9 +250,9 @@ func (w *world) effect(t rapid.TB, a plan.Action) {
 		w.runtime.Containers[at].State = pod.StateRunning
 		w.runtime.Containers[at].StartedAt = w.now.Wall
 	case plan.OpStopContainer:
-		w.end(&w.runtime.Containers[at], w.stopCode)
+		w.exitContainer(&w.runtime.Containers[at], w.stopCode)
 	case plan.OpKillContainer:
-		w.end(&w.runtime.Containers[at], 137)
+		w.exitContainer(&w.runtime.Containers[at], 137)
 	case plan.OpKillShim:
 		w.killShim(a.ID)
 	case plan.OpRemoveContainer:
@@ -265,19 +265,19 @@ func (w *world) effect(t rapid.TB, a plan.Action) {
 			w.runtime.Sandboxes = slices.Delete(w.runtime.Sandboxes, i, i+1)
 		}
 	case plan.OpResizeContainer:
-		w.resized(t, a)
+		w.applyResize(t, a)
 	case plan.OpSetUpVolumes, plan.OpRefreshVolumes, plan.OpTearDownVolumes, plan.OpPullImage, plan.OpResizeSandbox, plan.OpPostStart, plan.OpPreStop:
 	}
 }
 
-// killShim ends all of a sandbox, which is named by itself or by one of its containers.
+// killShim stops a sandbox and its containers. id is that of the sandbox or one of the containers.
 func (w *world) killShim(id string) {
 	if c, is := w.runtime.ByID(id); is {
 		id = c.SandboxID
 	}
 	for i := range w.runtime.Containers {
 		if c := &w.runtime.Containers[i]; c.SandboxID == id && c.State == pod.StateRunning {
-			w.end(c, 137)
+			w.exitContainer(c, 137)
 		}
 	}
 	for i := range w.runtime.Sandboxes {

@@ -20,15 +20,15 @@ func (b *builder) sandboxChangeReason(newest pod.Sandbox) string {
 	}
 	switch {
 	case newest.EarlierBoot:
-		return "the machine was restarted"
+		return "the node rebooted"
 	case !newest.Ready:
-		return "it is not ready any more"
+		return "it is no longer ready"
 	case ready > 1:
 		return fmt.Sprintf("the pod has %d ready sandboxes", ready)
 	case newest.HostNetwork != b.Pod.Spec.HostNetwork:
-		return "its network namespace is not what the pod asks for"
+		return "its network namespace does not match spec.hostNetwork"
 	case !newest.HostNetwork && len(newest.IPs) == 0:
-		return "it has no address"
+		return "it has no IP address"
 	}
 	return ""
 }
@@ -46,7 +46,7 @@ func (b *builder) killForNewSandbox(newest pod.Sandbox, changeReason string) boo
 	}
 	b.markAllForReplacement()
 	b.rec.Sandbox.Until = pod.Earliest(b.rec.Sandbox.Until, b.Now.Add(seconds(pod.GracePeriod(b.Pod))))
-	return b.stopContainers(b.rec.Sandbox.Until, "The sandbox of the pod is replaced")
+	return b.stopContainers(b.rec.Sandbox.Until, "The pod sandbox is being replaced")
 }
 
 // stopSandboxes stops every sandbox that needs it, and returns false if there is none.
@@ -62,7 +62,7 @@ func (b *builder) stopSandboxes() bool {
 		case b.inBackoff(f):
 			b.setWaiting("", f.Reason, f.Message)
 		case f != nil && f.Class == pod.ClassDeadline && f.Count >= stopsBeforeKill && f.Key != shimKey:
-			b.addAction(Action{Op: OpKillShim, ID: s.ID, Message: "The container runtime does not stop the sandbox, ending its shim"})
+			b.addAction(Action{Op: OpKillShim, ID: s.ID, Message: "The container runtime failed to stop the sandbox, killing its shim"})
 		default:
 			b.addAction(Action{Op: OpStopSandbox, ID: s.ID})
 		}

@@ -10,8 +10,8 @@ import (
 	"nodelet.dev/nodelet/internal/podsync/status"
 )
 
-// status publishes as the worker does, and prints: the row of a table, the pod,
-// the conditions with their times, and each container.
+// status computes the status as the worker does, and prints the table row, the pod, the conditions with their times,
+// and each container.
 func (w *world) status() string {
 	st := status.Compute(status.Input{
 		Pod: w.pod, Observed: w.snapshot(), Record: w.rec, Waits: w.last.Why, Now: w.now,

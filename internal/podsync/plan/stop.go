@@ -93,7 +93,7 @@ func (b *builder) escalateStop(f *pod.Failure, grace time.Duration) (op Op, form
 	case f.Key == "", f.Key == killKey && f.Since.Since(b.Now) < killTimeout:
 		return OpKillContainer, "Stopping container %s failed, killing it"
 	case f.Key == killKey, f.Count%2 == 0:
-		return OpKillShim, "The container runtime does not see that container %s was killed, ending its shim"
+		return OpKillShim, "The container runtime has not reported the exit of killed container %s, killing its shim"
 	default:
 		return OpRemoveContainer, "Stopping and killing container %s failed, removing it"
 	}

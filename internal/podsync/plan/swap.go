@@ -30,7 +30,7 @@ func (b swap) advance() (stopped bool) {
 		return false
 	}
 	if blocker := b.swapBlocker(c); blocker != "" && !stopping {
-		b.setWaiting(c.Name, pod.ReasonSwapBlocked, fmt.Sprintf("its image is swapped when container %s is ready with its new one", blocker))
+		b.setWaiting(c.Name, pod.ReasonSwapBlocked, fmt.Sprintf("waiting for container %s to become ready with its new image", blocker))
 		return false
 	}
 	if !stopping && !precreated && (exists || !b.precreate()) { // killOrphans first removes an obsolete successor

@@ -6,9 +6,8 @@ import (
 	"github.com/cockroachdb/datadriven"
 )
 
-// TestTranscripts holds Compute against the scenarios in testdata. "pod" begins
-// a new one; what the other commands do stands at world.command. Run the test
-// with -rewrite to write down what it does now, and review the difference.
+// TestTranscripts checks Compute against the scenarios in testdata. "pod" starts a scenario; see world.command for the
+// other directives. Run it with -rewrite to update the expected output, and review the diff.
 func TestTranscripts(t *testing.T) {
 	datadriven.Walk(t, "testdata", func(t *testing.T, path string) {
 		t.Helper()

@@ -18,9 +18,8 @@ import (
 	"nodelet.dev/nodelet/internal/podsync/plan"
 )
 
-// world is one pod, one runtime and one clock, moved by the commands of a
-// transcript. It plays the worker: it keeps the record from one plan to the
-// next, runs waves against its model of the runtime, and settles the results.
+// world is a pod, a fake runtime and a clock, driven by a transcript. Like the worker, it carries the record from plan
+// to plan, executes the actions and applies their results.
 type world struct {
 	pod      *corev1.Pod
 	runtime  pod.Observation
@@ -30,9 +29,9 @@ type world struct {
 	actedAt  time.Time
 	last     plan.Plan
 	shown    map[string]string // the durable record as printed last
-	stopCode int32             // what stopped containers exit with
+	stopCode int32             // exit code of stopped containers
 	uses     map[string]string
-	adopting bool // the next plan learns what "runtime" laid down
+	adopting bool // the next plan is the first after a "runtime" directive
 }
 
 func start() time.Time { return time.Date(2030, 1, 2, 12, 0, 0, 0, time.UTC) }
@@ -45,8 +44,7 @@ func newWorld(p *corev1.Pod) *world {
 	}
 }
 
-// parsePod makes a pod called default/shop from the YAML of a spec, with the
-// few defaults that decisions depend on.
+// parsePod builds the pod default/shop from a YAML spec, with the few defaults that the planner depends on.
 func parsePod(t *testing.T, spec string) *corev1.Pod {
 	t.Helper()
 	p := &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: "default", Name: "shop", UID: "uid-1"}}
@@ -82,8 +80,8 @@ func (w *world) command(t *testing.T, d *datadriven.TestData) string {
 			d.ScanArgs(t, "deletion-grace", &n)
 			w.pod.DeletionGracePeriodSeconds = &n
 		}
-	case "runtime": // what the runtime has, in full, of a pod whose volumes are set up;
-		// what the first plan learns about its sandboxes is printed with "full" only
+	case "runtime": // replaces the runtime state of a pod whose volumes are set up
+		// The first plan's changes to the sandbox record are printed only with "full".
 		w.runtime = pod.Observation{}
 		w.rec.VolumesReady = !d.HasArg("volumes-missing")
 		var volumes []string
@@ -93,13 +91,13 @@ func (w *world) command(t *testing.T, d *datadriven.TestData) string {
 		w.rec.VolumesOf = strings.Join(volumes, ",")
 		w.adopting = !d.HasArg("full")
 		w.change(t, d.Input)
-	case "change": // what became different in the runtime
+	case "change": // modifies the runtime state
 		w.change(t, d.Input)
-	case "record": // YAML laid over the durable record
+	case "record": // merges YAML into the stored record
 		require.NoError(t, yaml.UnmarshalStrict([]byte(d.Input), &w.rec))
 	case "now":
 		w.advance(t, d)
-	case "step": // the wall clock jumps, time itself does not
+	case "step": // steps the wall clock, but not the boot clock
 		w.now.Wall = w.now.Wall.Add(duration(t, d.CmdArgs[0].Key))
 	case "restart-agent":
 		w.restartAgent(t)
@@ -108,7 +106,7 @@ func (w *world) command(t *testing.T, d *datadriven.TestData) string {
 	case "reboot":
 		w.reboot(t)
 	case "verdict":
-		w.verdict(d)
+		w.setProbeResult(d)
 	case "stop":
 		w.rec = plan.RequestStop(w.rec, w.pod, stopRequest(t, d), w.now)
 	case "pause":
@@ -122,7 +120,7 @@ func (w *world) command(t *testing.T, d *datadriven.TestData) string {
 		w.rec = plan.RequestSuspend(w.rec, w.pod, &req, w.now)
 	case "resume":
 		w.rec = plan.RequestSuspend(w.rec, w.pod, nil, w.now)
-	case "request-restart": // somebody asks for it on the socket
+	case "request-restart": // as by nodelet restart
 		req, err := pod.ParseRestart(d.CmdArgs[0].Key + " " + d.CmdArgs[1].Key)
 		require.NoError(t, err)
 		w.rec = plan.RequestRestart(w.rec, w.pod, req, w.now)
@@ -130,25 +128,25 @@ func (w *world) command(t *testing.T, d *datadriven.TestData) string {
 		w.pod = w.pod.DeepCopy()
 		w.pod.Annotations = map[string]string{}
 		require.NoError(t, yaml.UnmarshalStrict([]byte(d.Input), &w.pod.Annotations))
-	case "objects": // some that the pod refers to changed
+	case "objects": // a referenced object has changed
 		w.rec = plan.RetryNow(w.rec, w.now)
-	case "uses": // what containers that are made now use of objects
+	case "uses": // sets the current configuration hashes
 		w.uses = map[string]string{}
 		for _, a := range d.CmdArgs {
 			w.uses[a.Key] = a.Vals[0]
 		}
 	case "stop-code":
 		d.ScanArgs(t, "code", &w.stopCode)
-	case "observe": // plan without printing; what it taught is remembered
+	case "observe": // plan without printing, and keep the record
 		w.plan(false, false)
 	case "plan":
 		return w.plan(d.HasArg("stale"), d.HasArg("unseen"))
-	case "act": // run the last plan's pulls and wave, then plan again
+	case "act": // execute the last plan, then plan again
 		w.act(t, d.Input)
 		return w.plan(false, false)
-	case "status": // what the user sees after the last plan
+	case "status": // print the status after the last plan
 		return w.status()
-	case "probes": // which are to run now
+	case "probes": // print the probes that should be running
 		return w.probes()
 	case "run": // plan and act until there is nothing to do
 		return w.run(t, d.Input)
@@ -171,7 +169,7 @@ func (w *world) advance(t *testing.T, d *datadriven.TestData) {
 	w.now, w.mono = w.now.Add(v), w.mono.Add(v)
 }
 
-// restartAgent loses what is not durable.
+// restartAgent drops the fields that are not stored.
 func (w *world) restartAgent(t rapid.TB) {
 	t.Helper()
 	text, err := json.Marshal(w.rec)
@@ -181,7 +179,7 @@ func (w *world) restartAgent(t rapid.TB) {
 	w.actedAt = time.Time{}
 }
 
-// reboot ends everything that ran; the machine is back a minute later.
+// reboot stops all containers and sandboxes. The node is back a minute later.
 func (w *world) reboot(t rapid.TB) {
 	t.Helper()
 	w.restartAgent(t)
@@ -197,7 +195,7 @@ func (w *world) reboot(t rapid.TB) {
 	}
 }
 
-func (w *world) verdict(d *datadriven.TestData) {
+func (w *world) setProbeResult(d *datadriven.TestData) {
 	name := d.CmdArgs[0].Key
 	inst, _ := w.snapshot().Latest(name)
 	v := pod.ProbeResults{ContainerID: inst.ID}
@@ -269,7 +267,7 @@ func (w *world) snapshot() pod.Observation {
 	return o
 }
 
-// run plans and acts until nothing is left to do, at most so many times.
+// run plans and acts until no action is left, for a bounded number of rounds.
 func (w *world) run(t *testing.T, faults string) string {
 	t.Helper()
 	out := w.plan(false, false)
@@ -280,14 +278,14 @@ func (w *world) run(t *testing.T, faults string) string {
 		w.act(t, faults)
 		before, now := w.last.String(), w.plan(false, false)
 		if before == w.last.String() && !strings.Contains(now, "record ") {
-			return out // what is left is pending
+			return out // only pending actions remain
 		}
 		out += "--\n" + now
 	}
 	return out + "does not settle\n"
 }
 
-// render prints what the plan says and what changed in the durable record.
+// render prints the plan and the changes to the stored record.
 func (w *world) render(before pod.Phase) string {
 	var b strings.Builder
 	b.WriteString(w.last.String())

@@ -132,7 +132,7 @@ func (g *generator) sidecarTerminatedCondition(out corev1.PodStatus) []corev1.Po
 	}
 	return []corev1.PodCondition{{
 		Type: SidecarTerminated, Status: corev1.ConditionTrue, Reason: "JobDone",
-		Message: "ended with the job, and without a say in how it ended: " + strings.Join(names, ", "),
+		Message: "sidecars terminated with the job, and their exit codes ignored: " + strings.Join(names, ", "),
 	}}
 }
 

@@ -13,7 +13,7 @@ import (
 	"nodelet.dev/nodelet/internal/podsync/status"
 )
 
-// conditionLines writes each condition as "Type=Status Reason: Message".
+// conditionLines formats each condition as "Type=Status Reason: Message".
 func conditionLines(st corev1.PodStatus) []string {
 	var lines []string
 	for _, c := range st.Conditions {
@@ -23,7 +23,7 @@ func conditionLines(st corev1.PodStatus) []string {
 	return lines
 }
 
-// TestConditions: all conditions over the life of a pod.
+// TestConditions checks all conditions over the lifecycle of a pod.
 func TestConditions(t *testing.T) {
 	all := func(in *status.Input) {
 		in.Record.Initialized = pod.Initialization{SandboxID: "s0"}
@@ -48,7 +48,7 @@ func TestConditions(t *testing.T) {
 			func(in *status.Input) { all(in); in.Observed.Sandboxes[0].IPs = nil },
 			[]string{"PodReadyToStartContainers=False", "Initialized=True", "Ready=True", "ContainersReady=True", "PodScheduled=True"},
 		},
-		"on the host's network it needs none": {
+		"a host network pod needs no address": {
 			func(in *status.Input) {
 				all(in)
 				in.Observed.Sandboxes[0].IPs, in.Pod.Spec.HostNetwork = nil, true
@@ -59,7 +59,7 @@ func TestConditions(t *testing.T) {
 			func(in *status.Input) { all(in); in.Observed.Sandboxes[0].Ready = false },
 			[]string{"PodReadyToStartContainers=False", "Initialized=True", "Ready=True", "ContainersReady=True", "PodScheduled=True"},
 		},
-		"the sidecar has started, the migration is done, the rest is not there": {
+		"initialized, before the normal container is created": {
 			func(in *status.Input) {
 				all(in)
 				in.Observed.Containers = in.Observed.Containers[:1]
@@ -71,7 +71,7 @@ func TestConditions(t *testing.T) {
 				"PodScheduled=True",
 			},
 		},
-		"the migration runs": {
+		"the init container is running": {
 			func(in *status.Input) { in.Observed.Containers = []pod.Container{running("seed-0", "seed", 0)} },
 			[]string{
 				"PodReadyToStartContainers=True",
@@ -94,7 +94,7 @@ func TestConditions(t *testing.T) {
 				"PodScheduled=True",
 			},
 		},
-		"a closed gate is no matter before the containers are ready": {
+		"a closed gate is not reported until the containers are ready": {
 			func(in *status.Input) {
 				all(in)
 				in.Observed.Containers = in.Observed.Containers[:1]
@@ -107,7 +107,7 @@ func TestConditions(t *testing.T) {
 				"PodScheduled=True",
 			},
 		},
-		"all is well": {
+		"ready": {
 			all,
 			[]string{"PodReadyToStartContainers=True", "Initialized=True", "Ready=True", "ContainersReady=True", "PodScheduled=True"},
 		},
@@ -163,7 +163,7 @@ func TestConditions(t *testing.T) {
 				"ContainersReady=True", "PodScheduled=True",
 			},
 		},
-		"a restart of all": {
+		"RestartAllContainers": {
 			func(in *status.Input) {
 				all(in)
 				in.Record.RestartAll = &pod.RestartAll{Trigger: "web"}
@@ -211,7 +211,7 @@ func TestConditions(t *testing.T) {
 	}
 }
 
-// TestTransitionTimes: a time moves only with its status.
+// A transition time changes only with the condition's status.
 func TestTransitionTimes(t *testing.T) {
 	times := func(st corev1.PodStatus) map[corev1.PodConditionType]string {
 		out := map[corev1.PodConditionType]string{}
@@ -239,7 +239,7 @@ func TestTransitionTimes(t *testing.T) {
 	require.Equal(t, times(next), times(status.Compute(in)), "nothing changed")
 
 	next.Conditions[0].LastTransitionTime = metav1.Time{}
-	require.Equal(t, "30", times(status.Compute(in))["PodReadyToStartContainers"], "a time that nobody knew is now")
+	require.Equal(t, "30", times(status.Compute(in))["PodReadyToStartContainers"], "a missing time defaults to now")
 }
 
 func TestTerminal(t *testing.T) {

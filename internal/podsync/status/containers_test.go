@@ -22,7 +22,7 @@ func at(seconds int) pod.Timestamp {
 	return pod.Timestamp{Wall: clock(seconds), Boot: time.Duration(seconds) * time.Second, BootID: "boot"}
 }
 
-func shown(seconds int) metav1.Time { return metav1.NewTime(clock(seconds).Truncate(time.Second)) }
+func statusTime(seconds int) metav1.Time { return metav1.NewTime(clock(seconds).Truncate(time.Second)) }
 
 func podOf(t *testing.T, spec string) *corev1.Pod {
 	t.Helper()
@@ -31,8 +31,7 @@ func podOf(t *testing.T, spec string) *corev1.Pod {
 	return p
 }
 
-// inputOf is a pod with a migration, a sidecar and a normal container in one
-// ready sandbox of which nothing has been made yet.
+// inputOf returns a pod with one container of each kind, in a ready sandbox. No container has been created yet.
 func inputOf(t *testing.T) status.Input {
 	t.Helper()
 	return status.Input{
@@ -51,19 +50,18 @@ func running(id, name string, attempt uint32) pod.Container {
 	return pod.Container{ID: id, Name: name, SandboxID: "s0", Attempt: attempt, State: pod.StateRunning, StartedAt: clock(5), Image: name + ":1", ImageID: "sha256:" + name}
 }
 
-func exit(id string, code int32) *pod.Exit { // the ID ends with the number of the attempt
+func exit(id string, code int32) *pod.Exit { // the ID ends with the attempt number
 	return &pod.Exit{ContainerID: id, Attempt: uint32(id[len(id)-1] - '0'), SandboxID: "s0", ExitCode: code, Reason: "Error", Message: "why", StartedAt: clock(1), FinishedAt: clock(2), Image: "old:1", ImageID: "sha256:old"}
 }
 
-func ended(id string, code int32) *corev1.ContainerStateTerminated {
-	return &corev1.ContainerStateTerminated{ExitCode: code, Reason: "Error", Message: "why", StartedAt: shown(1), FinishedAt: shown(2), ContainerID: "containerd://" + id}
+func terminatedWith(id string, code int32) *corev1.ContainerStateTerminated {
+	return &corev1.ContainerStateTerminated{ExitCode: code, Reason: "Error", Message: "why", StartedAt: statusTime(1), FinishedAt: statusTime(2), ContainerID: "containerd://" + id}
 }
 
 func waits(reason string) corev1.ContainerState {
 	return corev1.ContainerState{Waiting: &corev1.ContainerStateWaiting{Reason: reason}}
 }
 
-// TestContainerStatus: the status of one container at a time.
 func TestContainerStatus(t *testing.T) {
 	done := pod.Initialization{SandboxID: "s0", BootID: "boot"}
 	for name, c := range map[string]struct {
@@ -71,15 +69,15 @@ func TestContainerStatus(t *testing.T) {
 		change    func(*status.Input)
 		want      corev1.ContainerStatus
 	}{
-		"nothing made, init containers first": {
+		"not created, waiting for init containers": {
 			"web", func(*status.Input) {},
 			corev1.ContainerStatus{Image: "web:1", State: waits("PodInitializing")},
 		},
-		"nothing made, initialised": {
+		"not created, initialized": {
 			"web", func(in *status.Input) { in.Record.Initialized = done },
 			corev1.ContainerStatus{Image: "web:1", State: waits("ContainerCreating")},
 		},
-		"nothing made, no init containers": {
+		"not created, no init containers": {
 			"web", func(in *status.Input) { in.Pod.Spec.InitContainers = nil },
 			corev1.ContainerStatus{Image: "web:1", State: waits("ContainerCreating")},
 		},
@@ -94,18 +92,18 @@ func TestContainerStatus(t *testing.T) {
 			},
 			corev1.ContainerStatus{
 				Image: "web:1", ImageID: "sha256:web", ContainerID: "containerd://web-0", Ready: true, Started: new(true),
-				State: corev1.ContainerState{Running: &corev1.ContainerStateRunning{StartedAt: shown(5)}},
+				State: corev1.ContainerState{Running: &corev1.ContainerStateRunning{StartedAt: statusTime(5)}},
 			},
 		},
-		"running again, the end before is the last state": {
+		"restarted, with the previous exit as the last state": {
 			"web", func(in *status.Input) {
 				in.Observed.Containers = []pod.Container{running("web-2", "web", 2)}
 				in.Record.Containers["web"] = pod.ContainerRecord{Attempts: 3, Running: "web-2", Exit: exit("web-1", 3), Previous: exit("web-0", 2)}
 			},
 			corev1.ContainerStatus{
 				Image: "web:1", ImageID: "sha256:web", ContainerID: "containerd://web-2", RestartCount: 2, Ready: true, Started: new(true),
-				State:                corev1.ContainerState{Running: &corev1.ContainerStateRunning{StartedAt: shown(5)}},
-				LastTerminationState: corev1.ContainerState{Terminated: ended("web-1", 3)},
+				State:                corev1.ContainerState{Running: &corev1.ContainerStateRunning{StartedAt: statusTime(5)}},
+				LastTerminationState: corev1.ContainerState{Terminated: terminatedWith("web-1", 3)},
 			},
 		},
 		"created": {
@@ -117,9 +115,9 @@ func TestContainerStatus(t *testing.T) {
 				in.Record.Containers["web"] = pod.ContainerRecord{Attempts: 2, Exit: exit("web-0", 3)}
 			},
 			corev1.ContainerStatus{
-				Image: "web:1", ImageID: "sha256:web", ContainerID: "containerd://web-1", // it counts when it starts
+				Image: "web:1", ImageID: "sha256:web", ContainerID: "containerd://web-1", // the restart counts once it has started
 				State:                waits("ContainerCreating"),
-				LastTerminationState: corev1.ContainerState{Terminated: ended("web-0", 3)},
+				LastTerminationState: corev1.ContainerState{Terminated: terminatedWith("web-0", 3)},
 			},
 		},
 		"unknown after it ran": {
@@ -137,7 +135,7 @@ func TestContainerStatus(t *testing.T) {
 				}},
 			},
 		},
-		"unknown, and nobody saw it run": {
+		"unknown, and never seen running": {
 			"web", func(in *status.Input) {
 				c := running("web-1", "web", 1)
 				c.State = pod.StateUnknown
@@ -148,7 +146,7 @@ func TestContainerStatus(t *testing.T) {
 			corev1.ContainerStatus{
 				Image: "web:1", ImageID: "sha256:web", ContainerID: "containerd://web-1", RestartCount: 1,
 				State:                waits("ContainerCreating"),
-				LastTerminationState: corev1.ContainerState{Terminated: ended("web-0", 3)},
+				LastTerminationState: corev1.ContainerState{Terminated: terminatedWith("web-0", 3)},
 			},
 		},
 		"created, and the start failed": {
@@ -163,17 +161,17 @@ func TestContainerStatus(t *testing.T) {
 				State: corev1.ContainerState{Waiting: &corev1.ContainerStateWaiting{Reason: "RunContainerError", Message: "no such file"}},
 			},
 		},
-		"the image of the instance while the spec has another": {
+		"the running image is reported while the spec differs": {
 			"web", func(in *status.Input) {
 				in.Pod.Spec.Containers[0].Image = "web:2"
 				in.Observed.Containers = []pod.Container{running("web-0", "web", 0)}
 			},
 			corev1.ContainerStatus{
 				Image: "web:1", ImageID: "sha256:web", ContainerID: "containerd://web-0", Ready: true, Started: new(true),
-				State: corev1.ContainerState{Running: &corev1.ContainerStateRunning{StartedAt: shown(5)}},
+				State: corev1.ContainerState{Running: &corev1.ContainerStateRunning{StartedAt: statusTime(5)}},
 			},
 		},
-		"ended, and still listed": {
+		"exited, and still in the runtime": {
 			"web", func(in *status.Input) {
 				c := running("web-0", "web", 0)
 				c.State, c.User = pod.StateExited, &corev1.ContainerUser{}
@@ -182,20 +180,20 @@ func TestContainerStatus(t *testing.T) {
 			},
 			corev1.ContainerStatus{
 				Image: "old:1", ImageID: "sha256:old", ContainerID: "containerd://web-0", User: &corev1.ContainerUser{},
-				State: corev1.ContainerState{Terminated: ended("web-0", 3)},
+				State: corev1.ContainerState{Terminated: terminatedWith("web-0", 3)},
 			},
 		},
-		"a normal container ended in an older sandbox: that stands": {
+		"a normal container's exit in an older sandbox is kept": {
 			"web", func(in *status.Input) {
 				in.Observed.Sandboxes[0].ID = "s1"
 				in.Record.Containers["web"] = pod.ContainerRecord{Attempts: 1, Exit: exit("web-0", 0)}
 			},
 			corev1.ContainerStatus{
 				Image: "old:1", ImageID: "sha256:old", ContainerID: "containerd://web-0",
-				State: corev1.ContainerState{Terminated: ended("web-0", 0)},
+				State: corev1.ContainerState{Terminated: terminatedWith("web-0", 0)},
 			},
 		},
-		"so does one of an init container when this sandbox is initialised": {
+		"an init container's exit in an older sandbox is kept after initialization": {
 			"seed", func(in *status.Input) {
 				in.Observed.Sandboxes[0].ID = "s1"
 				in.Record.Initialized = pod.Initialization{SandboxID: "s1"}
@@ -203,10 +201,10 @@ func TestContainerStatus(t *testing.T) {
 			},
 			corev1.ContainerStatus{
 				Image: "old:1", ImageID: "sha256:old", ContainerID: "containerd://seed-0", Ready: true,
-				State: corev1.ContainerState{Terminated: ended("seed-0", 0)},
+				State: corev1.ContainerState{Terminated: terminatedWith("seed-0", 0)},
 			},
 		},
-		"ended and due to restart: it waits, the end is the last state": {
+		"waiting for a restart, with the exit as the last state": {
 			"web", func(in *status.Input) {
 				in.Waits = []pod.Wait{{Container: "web", Reason: "CrashLoopBackOff", Message: "10s"}, {Container: "web", Reason: "Other"}}
 				in.Record.Containers["web"] = pod.ContainerRecord{Attempts: 1, Exit: exit("web-0", 3)}
@@ -214,20 +212,20 @@ func TestContainerStatus(t *testing.T) {
 			corev1.ContainerStatus{
 				Image:                "web:1",
 				State:                corev1.ContainerState{Waiting: &corev1.ContainerStateWaiting{Reason: "CrashLoopBackOff", Message: "10s"}},
-				LastTerminationState: corev1.ContainerState{Terminated: ended("web-0", 3)},
+				LastTerminationState: corev1.ContainerState{Terminated: terminatedWith("web-0", 3)},
 			},
 		},
-		"ended for good": {
+		"exited permanently": {
 			"web", func(in *status.Input) {
 				in.Record.Containers["web"] = pod.ContainerRecord{Attempts: 2, Exit: exit("web-1", 3), Previous: exit("web-0", 2)}
 			},
 			corev1.ContainerStatus{
 				Image: "old:1", ImageID: "sha256:old", ContainerID: "containerd://web-1", RestartCount: 1,
-				State:                corev1.ContainerState{Terminated: ended("web-1", 3)},
-				LastTerminationState: corev1.ContainerState{Terminated: ended("web-0", 2)},
+				State:                corev1.ContainerState{Terminated: terminatedWith("web-1", 3)},
+				LastTerminationState: corev1.ContainerState{Terminated: terminatedWith("web-0", 2)},
 			},
 		},
-		"a wait of a pod that ends is no wait": {
+		"a terminating pod has no waiting containers": {
 			"web", func(in *status.Input) {
 				in.Waits = []pod.Wait{{Container: "web", Reason: "KillContainerError"}}
 				in.Record.Phase = pod.PhaseTerminating
@@ -235,10 +233,10 @@ func TestContainerStatus(t *testing.T) {
 			},
 			corev1.ContainerStatus{
 				Image: "old:1", ImageID: "sha256:old", ContainerID: "containerd://web-0",
-				State: corev1.ContainerState{Terminated: ended("web-0", 0)},
+				State: corev1.ContainerState{Terminated: terminatedWith("web-0", 0)},
 			},
 		},
-		"lost is never a success (INV-12)": {
+		"a lost container never counts as succeeded (INV-12)": {
 			"web", func(in *status.Input) {
 				e := exit("web-0", 137)
 				e.Reason = "ContainerStatusUnknown"
@@ -247,13 +245,13 @@ func TestContainerStatus(t *testing.T) {
 			corev1.ContainerStatus{
 				Image: "old:1", ImageID: "sha256:old", ContainerID: "containerd://web-0",
 				State: func() corev1.ContainerState {
-					e := ended("web-0", 137)
+					e := terminatedWith("web-0", 137)
 					e.Reason = "ContainerStatusUnknown"
 					return corev1.ContainerState{Terminated: e}
 				}(),
 			},
 		},
-		"a listed instance older than the remembered end says nothing": {
+		"an instance older than the recorded exit is ignored": {
 			"web", func(in *status.Input) {
 				in.Observed.Containers = []pod.Container{running("web-0", "web", 0)}
 				e := exit("web-1", 3)
@@ -262,66 +260,66 @@ func TestContainerStatus(t *testing.T) {
 			},
 			corev1.ContainerStatus{
 				Image: "old:1", ImageID: "sha256:old", ContainerID: "containerd://web-1", RestartCount: 1,
-				State: corev1.ContainerState{Terminated: ended("web-1", 3)},
+				State: corev1.ContainerState{Terminated: terminatedWith("web-1", 3)},
 			},
 		},
-		"an init container that is done is ready": {
+		"a completed init container is ready": {
 			"seed", func(in *status.Input) {
 				in.Record.Containers["seed"] = pod.ContainerRecord{Attempts: 1, Exit: exit("seed-0", 0)}
 			},
 			corev1.ContainerStatus{
 				Image: "old:1", ImageID: "sha256:old", ContainerID: "containerd://seed-0", Ready: true,
-				State: corev1.ContainerState{Terminated: ended("seed-0", 0)},
+				State: corev1.ContainerState{Terminated: terminatedWith("seed-0", 0)},
 			},
 		},
-		"one that failed is not": {
+		"a failed init container is not ready": {
 			"seed", func(in *status.Input) {
 				in.Record.Containers["seed"] = pod.ContainerRecord{Attempts: 1, Exit: exit("seed-0", 1)}
 			},
 			corev1.ContainerStatus{
 				Image: "old:1", ImageID: "sha256:old", ContainerID: "containerd://seed-0",
-				State: corev1.ContainerState{Terminated: ended("seed-0", 1)},
+				State: corev1.ContainerState{Terminated: terminatedWith("seed-0", 1)},
 			},
 		},
-		"done, although nobody remembers": {
+		"completed without a recorded exit": {
 			"seed", func(in *status.Input) { in.Record.Initialized = done },
 			corev1.ContainerStatus{
 				Image: "seed:1", Ready: true,
 				State: corev1.ContainerState{Terminated: &corev1.ContainerStateTerminated{Reason: "Completed"}},
 			},
 		},
-		"a sidecar that nobody remembers waits": {
+		"a sidecar without a record is waiting": {
 			"proxy", func(in *status.Input) { in.Record.Initialized = done },
 			corev1.ContainerStatus{Image: "proxy:1", State: waits("ContainerCreating")},
 		},
-		"done in an older sandbox: it is to run again, the end is the last state": {
+		"an init container of an older sandbox runs again, with the exit as the last state": {
 			"seed", func(in *status.Input) {
 				in.Observed.Sandboxes[0].ID = "s1"
 				in.Record.Containers["seed"] = pod.ContainerRecord{Attempts: 1, Exit: exit("seed-0", 0)}
 			},
 			corev1.ContainerStatus{
 				Image: "seed:1", State: waits("PodInitializing"),
-				LastTerminationState: corev1.ContainerState{Terminated: ended("seed-0", 0)},
+				LastTerminationState: corev1.ContainerState{Terminated: terminatedWith("seed-0", 0)},
 			},
 		},
-		"the same for a sidecar": {
+		"a sidecar of an older sandbox runs again": {
 			"proxy", func(in *status.Input) {
 				in.Observed.Sandboxes[0].ID = "s1"
 				in.Record.Containers["proxy"] = pod.ContainerRecord{Attempts: 1, Exit: exit("proxy-0", 0)}
 			},
 			corev1.ContainerStatus{
 				Image: "proxy:1", State: waits("PodInitializing"),
-				LastTerminationState: corev1.ContainerState{Terminated: ended("proxy-0", 0)},
+				LastTerminationState: corev1.ContainerState{Terminated: terminatedWith("proxy-0", 0)},
 			},
 		},
-		"without any sandbox the last end stands": {
+		"without a sandbox the last exit is kept": {
 			"seed", func(in *status.Input) {
 				in.Observed.Sandboxes = nil
 				in.Record.Containers["seed"] = pod.ContainerRecord{Attempts: 1, Exit: exit("seed-0", 0)}
 			},
 			corev1.ContainerStatus{
 				Image: "old:1", ImageID: "sha256:old", ContainerID: "containerd://seed-0", Ready: true,
-				State: corev1.ContainerState{Terminated: ended("seed-0", 0)},
+				State: corev1.ContainerState{Terminated: terminatedWith("seed-0", 0)},
 			},
 		},
 		"while all containers restart": {
@@ -331,17 +329,17 @@ func TestContainerStatus(t *testing.T) {
 			},
 			corev1.ContainerStatus{
 				Image: "web:1", State: waits("RestartingAllContainers"),
-				LastTerminationState: corev1.ContainerState{Terminated: ended("web-0", 42)},
+				LastTerminationState: corev1.ContainerState{Terminated: terminatedWith("web-0", 42)},
 			},
 		},
-		"after a restart of all an init container waits with its last end": {
+		"after RestartAllContainers an init container waits, with the exit as the last state": {
 			"seed", func(in *status.Input) {
 				in.Record.Initialized = done
 				in.Record.Containers["seed"] = pod.ContainerRecord{Attempts: 1, Previous: exit("seed-0", 0)}
 			},
 			corev1.ContainerStatus{
 				Image: "seed:1", State: waits("ContainerCreating"),
-				LastTerminationState: corev1.ContainerState{Terminated: ended("seed-0", 0)},
+				LastTerminationState: corev1.ContainerState{Terminated: terminatedWith("seed-0", 0)},
 			},
 		},
 		"an ephemeral container is never ready": {
@@ -350,10 +348,10 @@ func TestContainerStatus(t *testing.T) {
 			},
 			corev1.ContainerStatus{
 				Image: "debug:1", ImageID: "sha256:debug", ContainerID: "containerd://debug-0",
-				State: corev1.ContainerState{Running: &corev1.ContainerStateRunning{StartedAt: shown(5)}},
+				State: corev1.ContainerState{Running: &corev1.ContainerStateRunning{StartedAt: statusTime(5)}},
 			},
 		},
-		"no name of the runtime: plain IDs, and no image from it: the spec's": {
+		"without a runtime name or image: plain IDs and the spec's image": {
 			"web", func(in *status.Input) {
 				c := running("web-0", "web", 0)
 				c.Image = ""
@@ -361,7 +359,7 @@ func TestContainerStatus(t *testing.T) {
 			},
 			corev1.ContainerStatus{
 				Image: "web:1", ImageID: "sha256:web", ContainerID: "web-0", Ready: true, Started: new(true),
-				State: corev1.ContainerState{Running: &corev1.ContainerStateRunning{StartedAt: shown(5)}},
+				State: corev1.ContainerState{Running: &corev1.ContainerStateRunning{StartedAt: statusTime(5)}},
 			},
 		},
 	} {

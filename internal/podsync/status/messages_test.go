@@ -11,20 +11,20 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// All messages of a pod together take 12 KiB at most, in equal parts.
+// The termination messages of a pod share 12 KiB equally.
 func TestMessagesTogether(t *testing.T) {
 	long := func(n int) string { return strings.Repeat("ü", n) + "." }
 	tests := map[string]struct {
 		kinds           [3]int // init, normal and ephemeral containers
-		message, before string // of the newest end and of the one before it
-		want, wantLast  int    // how much of them is left
+		message, before string // of the latest and the previous exit
+		want, wantLast  int    // their lengths after truncation
 	}{
-		"short ones stay":                   {[3]int{1, 1, 1}, "bye", "hello", 3, 5},
-		"one container has all":             {[3]int{0, 1, 0}, long(2047), long(2047), 4095, 4095},
-		"each its part":                     {[3]int{1, 2, 1}, long(2047), "", 3071, 0},
-		"all kinds count":                   {[3]int{4, 4, 4}, long(600), "", 1023, 0},
-		"cut between runes":                 {[3]int{0, 12, 0}, long(512) + ".", "", 1024, 0},
-		"the newest end of a container has": {[3]int{0, 12, 0}, long(450), long(450), 901, 123},
+		"short ones stay":                         {[3]int{1, 1, 1}, "bye", "hello", 3, 5},
+		"a single container gets the whole limit": {[3]int{0, 1, 0}, long(2047), long(2047), 4095, 4095},
+		"equal shares":                            {[3]int{1, 2, 1}, long(2047), "", 3071, 0},
+		"all kinds count":                         {[3]int{4, 4, 4}, long(600), "", 1023, 0},
+		"cut between runes":                       {[3]int{0, 12, 0}, long(512) + ".", "", 1024, 0},
+		"the latest exit takes precedence":        {[3]int{0, 12, 0}, long(450), long(450), 901, 123},
 	}
 	for name, tt := range tests {
 		t.Run(name, func(t *testing.T) {
@@ -58,13 +58,13 @@ func TestMessagesTogether(t *testing.T) {
 					require.NotNil(t, last, s.Name)
 					require.Len(t, end.Message, tt.want, s.Name)
 					require.Len(t, last.Message, tt.wantLast, s.Name)
-					require.True(t, strings.HasSuffix(tt.message, end.Message), "the end of a message counts")
+					require.True(t, strings.HasSuffix(tt.message, end.Message), "the tail of a message is kept")
 					require.True(t, strings.HasSuffix(tt.before, last.Message))
 					total += len(end.Message) + len(last.Message)
 				}
 			}
 			require.LessOrEqual(t, total, pod.PodMessageBytes)
-			require.Equal(t, tt.message, in.Record.Containers["main0"].Exit.Message, "the record is left alone")
+			require.Equal(t, tt.message, in.Record.Containers["main0"].Exit.Message, "the record is not modified")
 		})
 	}
 }

@@ -10,7 +10,7 @@ import (
 	"nodelet.dev/nodelet/internal/podsync/status"
 )
 
-// TestVolumeMounts: what the spec leaves open is told as the instance has it.
+// IfPossible is reported as the mode that the instance actually has.
 func TestVolumeMounts(t *testing.T) {
 	in := inputOf(t)
 	in.Pod.Spec.Containers = podOf(t, `
@@ -36,7 +36,7 @@ containers:
 	require.Equal(t, want, mounts(), "before there is an instance")
 	c := running("web-0", "web", 0)
 	in.Observed.Containers = []pod.Container{c}
-	require.Equal(t, want, mounts(), "the runtime cannot do it")
+	require.Equal(t, want, mounts(), "the runtime does not support recursive read-only mounts")
 	in.Observed.Containers[0].ReadOnlyTrees = []string{"/c", "/d"}
 	can := append([]corev1.VolumeMountStatus(nil), want...)
 	can[2].RecursiveReadOnly = &enabled
@@ -45,5 +45,5 @@ containers:
 	e := exit("web-1", 3)
 	e.Attempt = 1
 	in.Record.Containers["web"] = pod.ContainerRecord{Attempts: 2, Exit: e}
-	require.Equal(t, want, mounts(), "an older instance says nothing")
+	require.Equal(t, want, mounts(), "an older instance is ignored")
 }

@@ -12,14 +12,14 @@ import (
 	"nodelet.dev/nodelet/internal/podsync/status"
 )
 
-// parse reads containers and their statuses, in words such as
+// parse reads containers and their statuses from a list such as
 //
 //	init:x0, side:r, main/Never:x1
 //
 // The part after a slash is the container's own policy; "*" adds a rule that
 // restarts all on exit code 42. The state is r (running), s (running and
-// started), q (running, and started is not told), again (running after an end
-// with 0), w (waiting), xN (ended with N), bN (waits after an end with N), e (an
+// started), q (running, and started is unset), again (running after an exit
+// with 0), w (waiting), xN (exited with N), bN (waiting after an exit with N), e (an
 // empty state) or - (no status).
 func parse(t *testing.T, policy corev1.RestartPolicy, text string) (spec *corev1.PodSpec, inits, mains []corev1.ContainerStatus) {
 	t.Helper()
@@ -41,23 +41,23 @@ func parse(t *testing.T, policy corev1.RestartPolicy, text string) (spec *corev1
 				ExitCodes: &corev1.ContainerRestartRuleOnExitCodes{Operator: corev1.ContainerRestartRuleOnExitCodesOpIn, Values: []int32{42}},
 			}}
 		}
-		s, there := parseState(t, c.Name, state)
+		s, found := parseState(t, c.Name, state)
 		if kind == "main" {
 			spec.Containers = append(spec.Containers, c)
-			if there {
+			if found {
 				mains = append(mains, s)
 			}
 			continue
 		}
 		spec.InitContainers = append(spec.InitContainers, c)
-		if there {
+		if found {
 			inits = append(inits, s)
 		}
 	}
 	return spec, inits, mains
 }
 
-func parseState(t *testing.T, name, state string) (s corev1.ContainerStatus, there bool) {
+func parseState(t *testing.T, name, state string) (s corev1.ContainerStatus, found bool) {
 	t.Helper()
 	s.Name = name
 	end := func() *corev1.ContainerStateTerminated {
@@ -94,8 +94,8 @@ type phaseCase struct {
 	want corev1.PodPhase
 }
 
-// TestPhase: by policy and by what the pod has. "initialised"
-// pods had all init containers done before.
+// TestPhase checks the phase for each restart policy and combination of container states. An initialized pod has
+// completed its init containers before.
 func TestPhase(t *testing.T) {
 	const pending, running, succeeded, failed = corev1.PodPending, corev1.PodRunning, corev1.PodSucceeded, corev1.PodFailed
 	for name, group := range map[string]struct {
@@ -118,7 +118,7 @@ func TestPhase(t *testing.T) {
 			{"main:r, main:b1", running},
 			{"main:b1, main:b0", running},
 			{"main:x0, main:b1", running},
-			{"side:x0", pending}, // nothing that counts
+			{"side:x0", pending}, // a sidecar's exit does not affect the phase
 		}},
 		"Always with init": {"Always", false, []phaseCase{
 			{"init:-, main:-", pending},
@@ -131,8 +131,8 @@ func TestPhase(t *testing.T) {
 			{"init:x0, main:w", pending},
 			{"init:x0, init:r, main:w", pending},
 			{"init:x0, init/OnFailure:x0, main:r", running},
-			{"init:b0, main:b143", pending}, // to be done again in a new sandbox
-			{"init:x1, main:b1", pending},   // it is tried again first
+			{"init:b0, main:b143", pending}, // must run again in a new sandbox
+			{"init:x1, main:b1", pending},   // the init container is retried first
 			{"init:again, main:b1", pending},
 			{"init/Never:x1, main:w", failed},
 			{"init/Never:b1, main:w", failed},
@@ -154,7 +154,7 @@ func TestPhase(t *testing.T) {
 			{"side:w, main:r", pending},
 			{"side:s, main:x0", running},
 			{"side:s, main:b1", running},
-			// Both ran in the sandbox before, and start once more.
+			// Both ran in the previous sandbox, and start again.
 			{"side:x0, main:x0", pending},
 			{"side:b1, main:b1", pending},
 			{"init:x0, side:b0, main:b1", pending},
@@ -233,7 +233,7 @@ func TestPhase(t *testing.T) {
 			{"main/OnFailure:x0, main/Never:x0", succeeded},
 			{"main/Never:r, main/Never:x1", running},
 		}},
-		"own policies in a pod with Never": {"Never", true, []phaseCase{
+		"container-level policies in a pod with Never": {"Never", true, []phaseCase{
 			{"main/Always:x0, main:x0", running},
 			{"main/OnFailure:x1, main:x1", running},
 			{"main/OnFailure:x0, main:x1", failed},
@@ -241,7 +241,7 @@ func TestPhase(t *testing.T) {
 			{"init/OnFailure:x1, main:w", pending},
 			{"init/Never:x1, main:w", failed},
 		}},
-		"restart of all": {"Never", false, []phaseCase{
+		"RestartAllContainers": {"Never", false, []phaseCase{
 			{"main/Never*:x42, main:x0", running},
 			{"main/Never*:x41, main:x0", failed},
 			{"main/Never*:b42, main:b143", running},

@@ -11,23 +11,23 @@ import (
 	"nodelet.dev/nodelet/internal/podsync/status"
 )
 
-// TestReadiness: of probed containers, by result.
+// TestReadiness checks Started and Ready for each probe result.
 func TestReadiness(t *testing.T) {
 	for name, c := range map[string]struct {
 		startup, readiness bool // probes that the container has
 		verdict            pod.ProbeResults
 		started, ready     bool
 	}{
-		"no probes":                       {false, false, pod.ProbeResults{}, true, true},
-		"startup undecided":               {true, false, pod.ProbeResults{ContainerID: "web-0"}, false, false},
-		"startup passed":                  {true, false, pod.ProbeResults{ContainerID: "web-0", Startup: pod.Passed}, true, true},
-		"startup failed":                  {true, false, pod.ProbeResults{ContainerID: "web-0", Startup: pod.Failed}, false, false},
-		"startup passed, not this one":    {true, false, pod.ProbeResults{ContainerID: "web-9", Startup: pod.Passed}, false, false},
-		"readiness undecided":             {false, true, pod.ProbeResults{}, true, false},
-		"readiness passed":                {false, true, pod.ProbeResults{ContainerID: "web-0", Readiness: pod.Passed}, true, true},
-		"readiness failed":                {false, true, pod.ProbeResults{ContainerID: "web-0", Readiness: pod.Failed}, true, false},
-		"readiness passed, not this one":  {false, true, pod.ProbeResults{ContainerID: "web-9", Readiness: pod.Passed}, true, false},
-		"readiness passed before startup": {true, true, pod.ProbeResults{ContainerID: "web-0", Readiness: pod.Passed}, false, false},
+		"no probes":                             {false, false, pod.ProbeResults{}, true, true},
+		"startup undecided":                     {true, false, pod.ProbeResults{ContainerID: "web-0"}, false, false},
+		"startup passed":                        {true, false, pod.ProbeResults{ContainerID: "web-0", Startup: pod.Passed}, true, true},
+		"startup failed":                        {true, false, pod.ProbeResults{ContainerID: "web-0", Startup: pod.Failed}, false, false},
+		"startup passed for another instance":   {true, false, pod.ProbeResults{ContainerID: "web-9", Startup: pod.Passed}, false, false},
+		"readiness undecided":                   {false, true, pod.ProbeResults{}, true, false},
+		"readiness passed":                      {false, true, pod.ProbeResults{ContainerID: "web-0", Readiness: pod.Passed}, true, true},
+		"readiness failed":                      {false, true, pod.ProbeResults{ContainerID: "web-0", Readiness: pod.Failed}, true, false},
+		"readiness passed for another instance": {false, true, pod.ProbeResults{ContainerID: "web-9", Readiness: pod.Passed}, true, false},
+		"readiness passed before startup":       {true, true, pod.ProbeResults{ContainerID: "web-0", Readiness: pod.Passed}, false, false},
 	} {
 		t.Run(name, func(t *testing.T) {
 			in := inputOf(t)
@@ -49,12 +49,12 @@ func TestReadiness(t *testing.T) {
 
 			in.Observed.Containers[0].State = pod.StateExited
 			s = status.Compute(in).ContainerStatuses[0]
-			require.False(t, *s.Started || s.Ready, "what does not run is neither")
+			require.False(t, *s.Started || s.Ready, "a container that is not running is neither started nor ready")
 		})
 	}
 }
 
-// TestPlainInitRuns holds that an init container counts as started while it runs.
+// An init container counts as started while it runs.
 func TestPlainInitRuns(t *testing.T) {
 	in := inputOf(t)
 	in.Observed.Containers = []pod.Container{running("seed-0", "seed", 0)}
@@ -63,15 +63,15 @@ func TestPlainInitRuns(t *testing.T) {
 	require.False(t, s.Ready)
 }
 
-// TestWholeStatus holds what does not belong to one container.
-func TestWholeStatus(t *testing.T) {
+// TestPodLevelStatus checks the fields that belong to no container.
+func TestPodLevelStatus(t *testing.T) {
 	in := inputOf(t)
 	in.Pod.Spec.Containers = append(in.Pod.Spec.Containers, corev1.Container{Name: "api"})
 	in.Pod.Spec.EphemeralContainers = append(in.Pod.Spec.EphemeralContainers, corev1.EphemeralContainer{EphemeralContainerCommon: corev1.EphemeralContainerCommon{Name: "ask"}})
 	in.HostIPs = []string{"192.0.2.1", "2001:db8::1"}
 	in.Record.Sandbox.IPs = []string{"10.1.0.1", "fd00::1"}
 	st := status.Compute(in)
-	require.Equal(t, shown(0), *st.StartTime)
+	require.Equal(t, statusTime(0), *st.StartTime)
 	require.EqualValues(t, 7, st.ObservedGeneration)
 	require.Equal(t, corev1.PodQOSBestEffort, st.QOSClass)
 	require.Equal(t, "192.0.2.1", st.HostIP)
@@ -97,7 +97,7 @@ func TestWholeStatus(t *testing.T) {
 	require.Nil(t, st.StartTime)
 }
 
-// TestResourcesAndUser: they are the runtime's.
+// The resources and the user come from the runtime.
 func TestResourcesAndUser(t *testing.T) {
 	in := inputOf(t)
 	c := running("web-0", "web", 0)
@@ -109,7 +109,7 @@ func TestResourcesAndUser(t *testing.T) {
 	require.Equal(t, c.User, s.User)
 }
 
-// TestPublishedPhase holds when a phase is told (INV-2).
+// A terminal phase is published only after all containers have stopped (INV-2).
 func TestPublishedPhase(t *testing.T) {
 	over := func(in *status.Input) {
 		in.Pod.Spec.RestartPolicy = corev1.RestartPolicyNever
@@ -121,43 +121,43 @@ func TestPublishedPhase(t *testing.T) {
 		phase           corev1.PodPhase
 		reason, message string
 	}{
-		"ended, and not yet torn down: not terminal": {over, corev1.PodRunning, "", ""},
-		"ended before it was ever seen to run: still not": {func(in *status.Input) {
+		"exited but not torn down: not terminal": {over, corev1.PodRunning, "", ""},
+		"exited before it was seen running: not terminal yet": {func(in *status.Input) {
 			over(in)
 			in.Record.Status = &corev1.PodStatus{Phase: corev1.PodPending}
 		}, corev1.PodPending, "", ""},
-		"decided, while something may run": {func(in *status.Input) {
+		"outcome recorded while containers may run": {func(in *status.Input) {
 			over(in)
 			in.Record.Phase, in.Record.Outcome = pod.PhaseTerminating, &pod.Outcome{Phase: corev1.PodFailed, Reason: "DeadlineExceeded"}
 		}, corev1.PodRunning, "", ""},
-		"decided and down": {func(in *status.Input) {
+		"outcome recorded and terminated": {func(in *status.Input) {
 			over(in)
 			in.Record.Phase, in.Record.Outcome = pod.PhaseTerminated, &pod.Outcome{Phase: corev1.PodFailed, Reason: "DeadlineExceeded", Message: "late"}
 		}, corev1.PodFailed, "DeadlineExceeded", "late"},
-		"decided stays, whatever is seen later": {func(in *status.Input) {
+		"the outcome overrides later observations": {func(in *status.Input) {
 			in.Observed.Containers = []pod.Container{running("web-0", "web", 0)}
 			in.Record.Phase, in.Record.Outcome = pod.PhaseFinished, &pod.Outcome{Phase: corev1.PodSucceeded}
 		}, corev1.PodSucceeded, "", ""},
-		"a restart of all under Never is not an end": {func(in *status.Input) {
+		"RestartAllContainers with Never is not terminal": {func(in *status.Input) {
 			over(in)
 			in.Record.Status = &corev1.PodStatus{Phase: corev1.PodPending}
 			in.Record.RestartAll = &pod.RestartAll{Trigger: "web"}
 		}, corev1.PodRunning, "", ""},
-		"a restart of all that begins with init containers: pending": {func(in *status.Input) {
+		"RestartAllContainers with init containers is pending": {func(in *status.Input) {
 			in.Record.RestartAll = &pod.RestartAll{Trigger: "web"}
 		}, corev1.PodPending, "", ""},
-		"ended after it was seen to run": {func(in *status.Input) {
+		"exited after it was seen running": {func(in *status.Input) {
 			over(in)
 			in.Record.Status = &corev1.PodStatus{Phase: corev1.PodRunning}
 		}, corev1.PodRunning, "", ""},
-		"down, by a record that decided nothing": {func(in *status.Input) {
+		"terminated without an outcome": {func(in *status.Input) {
 			over(in)
 			in.Record.Phase = pod.PhaseTerminated
 		}, corev1.PodRunning, "", ""},
-		"the pod waits, and says why": {func(in *status.Input) {
+		"a pod-level waiting reason": {func(in *status.Input) {
 			in.Waits = []pod.Wait{{Reason: "FailedMount", Message: "cannot mount data"}}
 		}, corev1.PodPending, "FailedMount", "cannot mount data"},
-		"a container goes on while its swap is held up": {func(in *status.Input) {
+		"a container keeps running while its swap is blocked": {func(in *status.Input) {
 			in.Observed.Containers = []pod.Container{running("proxy-0", "proxy", 0), running("web-0", "web", 0)}
 			in.Record.Initialized = pod.Initialization{SandboxID: "s0"}
 			in.Waits = []pod.Wait{
@@ -170,10 +170,10 @@ func TestPublishedPhase(t *testing.T) {
 			in.Observed.Containers = []pod.Container{running("proxy-0", "proxy", 0)}
 			in.Waits = []pod.Wait{{Container: "proxy", Reason: "ErrImagePull", Message: "no such image"}}
 		}, corev1.PodPending, "", "container proxy keeps running unchanged: ErrImagePull: no such image"},
-		"to be under way is no reason": {func(in *status.Input) {
+		"ContainerCreating is not a pod reason": {func(in *status.Input) {
 			in.Waits = []pod.Wait{{Reason: "ContainerCreating"}}
 		}, corev1.PodPending, "", ""},
-		"to initialise is none either": {func(in *status.Input) {
+		"PodInitializing is not a pod reason": {func(in *status.Input) {
 			in.Waits = []pod.Wait{{Reason: "PodInitializing", Message: "seed"}}
 		}, corev1.PodPending, "", ""},
 	} {
@@ -198,13 +198,12 @@ func TestInitializedBelongsToItsSandbox(t *testing.T) {
 	in.Observed.Sandboxes[0].ID = "s1"
 	require.Equal(t, corev1.PodPending, status.Compute(in).Phase)
 	in.Observed.Sandboxes = nil
-	require.Equal(t, corev1.PodRunning, status.Compute(in).Phase, "without any, what was done last counts")
+	require.Equal(t, corev1.PodRunning, status.Compute(in).Phase, "without a sandbox, the last initialization counts")
 	in.Record.Initialized = pod.Initialization{}
 	require.Equal(t, corev1.PodPending, status.Compute(in).Phase)
 }
 
-// TestPhaseAcrossSandboxes holds that it is so for the third sandbox as for the
-// second, though ends of init containers are remembered.
+// The pod is pending in a third sandbox too, although the exits of its init containers are recorded.
 func TestPhaseAcrossSandboxes(t *testing.T) {
 	in := inputOf(t)
 	in.Observed.Sandboxes[0].ID = "s2"

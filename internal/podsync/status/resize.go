@@ -39,13 +39,11 @@ func (g *generator) resizeFailure() string {
 	if f := g.Record.Sandbox.ResizeFailure; f != nil {
 		return f.Message
 	}
-	for _, list := range [][]corev1.Container{g.Pod.Spec.InitContainers, g.Pod.Spec.Containers} {
-		for i := range list {
-			cr := g.Record.Container(list[i].Name)
-			for _, f := range []*pod.Failure{cr.MemoryFailure, cr.CPUFailure} {
-				if f != nil {
-					return f.Message
-				}
+	for c := range pod.Containers(&g.Pod.Spec) {
+		cr := g.Record.Container(c.Name)
+		for _, f := range []*pod.Failure{cr.MemoryFailure, cr.CPUFailure} {
+			if f != nil {
+				return f.Message
 			}
 		}
 	}
@@ -55,7 +53,7 @@ func (g *generator) resizeFailure() string {
 // pendingResizeMessage explains why a pod does not have its desired resources, or returns "".
 func (g *generator) pendingResizeMessage() string {
 	if w := g.waits[""]; w.Reason == reasonResizeError {
-		return "the resize does not work yet: " + w.Message
+		return "the resize failed and will be retried: " + w.Message
 	}
 	if p := g.Record.PendingResize; p != nil {
 		return fmt.Sprintf("the resize is %s: %s", map[string]string{

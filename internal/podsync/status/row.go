@@ -19,7 +19,7 @@ type Row struct {
 	Why      string // why the pod is not in its desired state, or ""
 }
 
-// RowOf summarises a pod with its status.
+// RowOf summarizes a pod with its status.
 func RowOf(p *corev1.Pod) Row {
 	r := Row{Status: string(p.Status.Phase), Total: len(p.Spec.Containers)}
 	if p.Status.Reason != "" {

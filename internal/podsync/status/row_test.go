@@ -11,7 +11,7 @@ import (
 	"nodelet.dev/nodelet/internal/podsync/status"
 )
 
-// TestRow holds the words of kubectl's table.
+// TestRow checks that the columns match those of kubectl get pods.
 func TestRow(t *testing.T) {
 	reason := func(s *corev1.ContainerStatus, reason, message string) {
 		switch {
@@ -42,18 +42,18 @@ func TestRow(t *testing.T) {
 			},
 			status.Row{Ready: 2, Total: 2, Status: "Running", Restarts: 3},
 		},
-		"a sidecar that died is no init container to wait for": {
+		"an exited sidecar does not show as initializing": {
 			"side:b1, main:r", corev1.PodRunning, nil, status.Row{Total: 2, Status: "Running"},
 		},
 		"no statuses yet": {
 			"main:-", corev1.PodPending, nil, status.Row{Total: 1, Status: "Pending"},
 		},
-		"being made": {
+		"being created": {
 			"main:w", corev1.PodPending,
 			func(p *corev1.Pod) { reason(&p.Status.ContainerStatuses[0], "ContainerCreating", "") },
 			status.Row{Total: 1, Status: "ContainerCreating"},
 		},
-		"a reason that is empty says nothing": {
+		"an empty reason is ignored": {
 			"main:w", corev1.PodPending, nil, status.Row{Total: 1, Status: "Pending"},
 		},
 		"in back-off": {
@@ -61,7 +61,7 @@ func TestRow(t *testing.T) {
 			func(p *corev1.Pod) { reason(&p.Status.ContainerStatuses[0], "CrashLoopBackOff", "back-off 10s") },
 			status.Row{Total: 1, Status: "CrashLoopBackOff", Why: "main0: back-off 10s"},
 		},
-		"the first one has the last word": {
+		"the first container takes precedence": {
 			"main:w, main:w", corev1.PodPending,
 			func(p *corev1.Pod) {
 				reason(&p.Status.ContainerStatuses[0], "ErrImagePull", "no such image")
@@ -74,7 +74,7 @@ func TestRow(t *testing.T) {
 			func(p *corev1.Pod) { reason(&p.Status.ContainerStatuses[0], "Error", "disk is full\n") },
 			status.Row{Total: 1, Status: "Error", Why: "main0: exit code 3 disk is full"},
 		},
-		"a job is judged without those that have no say": {
+		"job sidecars with ignored exit codes are skipped": {
 			"main:x3, main:x0", corev1.PodSucceeded,
 			func(p *corev1.Pod) {
 				p.Spec.RestartPolicy = corev1.RestartPolicyNever
@@ -96,7 +96,7 @@ func TestRow(t *testing.T) {
 		"one done, one running": {
 			"main:x0, main:r", corev1.PodRunning, nil, status.Row{Total: 2, Status: "Running"},
 		},
-		"a reason of the pod": {
+		"a pod-level reason": {
 			"main:-", corev1.PodFailed,
 			func(p *corev1.Pod) { p.Status.Reason, p.Status.Message = "Evicted", "the node was low on memory" },
 			status.Row{Total: 1, Status: "Evicted", Why: "the node was low on memory"},
@@ -122,10 +122,10 @@ func TestRow(t *testing.T) {
 		"a sidecar that has not started": {
 			"side:r, main:w", corev1.PodPending, nil, status.Row{Total: 2, Status: "Init:0/1"},
 		},
-		"a sidecar that starts again after an end": {
+		"a sidecar that restarts after an exit": {
 			"side:again, main:w", corev1.PodPending, nil, status.Row{Total: 2, Status: "Init:0/1"},
 		},
-		"a sidecar without that field": {
+		"a sidecar without the started field": {
 			"side:w, main:w", corev1.PodPending,
 			func(p *corev1.Pod) { reason(&p.Status.InitContainerStatuses[0], "PodInitializing", "") },
 			status.Row{Total: 2, Status: "Init:0/1"},
@@ -143,12 +143,12 @@ func TestRow(t *testing.T) {
 		"an init container failed without a reason": {
 			"init:x4, main:w", corev1.PodPending, nil, status.Row{Total: 1, Status: "Init:ExitCode:4"},
 		},
-		"an init container failed for good": {
+		"an init container failed permanently": {
 			"init:x4, main:w", corev1.PodFailed,
 			func(p *corev1.Pod) { reason(&p.Status.ContainerStatuses[0], "PodInitializing", "") },
 			status.Row{Total: 1, Status: "Init:ExitCode:4"},
 		},
-		"the pod was ended while it initialised": {
+		"the pod was terminated during initialization": {
 			"init:w, main:w", corev1.PodFailed,
 			func(p *corev1.Pod) {
 				p.Status.Reason = "DeadlineExceeded"
@@ -156,7 +156,7 @@ func TestRow(t *testing.T) {
 			},
 			status.Row{Total: 1, Status: "DeadlineExceeded"},
 		},
-		"the pod was ended while it ran": {
+		"the pod was terminated while running": {
 			"main:x143", corev1.PodFailed,
 			func(p *corev1.Pod) { p.Status.Reason, p.Status.Message = "DeadlineExceeded", "too late" },
 			status.Row{Total: 1, Status: "DeadlineExceeded", Why: "too late"},

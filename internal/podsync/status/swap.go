@@ -27,17 +27,15 @@ func (g *generator) swapCondition() []corev1.PodCondition {
 	}
 	c := corev1.PodCondition{Type: SwapPending, Status: corev1.ConditionTrue}
 	var parts []string
-	for _, list := range [][]corev1.Container{g.Pod.Spec.InitContainers, g.Pod.Spec.Containers} {
-		for i := range list {
-			reason, message := g.swapPending(&list[i])
-			if reason == "" {
-				continue
-			}
-			if c.Reason == "" {
-				c.Reason = reason
-			}
-			parts = append(parts, message)
+	for spec := range pod.Containers(&g.Pod.Spec) {
+		reason, message := g.swapPending(spec)
+		if reason == "" {
+			continue
 		}
+		if c.Reason == "" {
+			c.Reason = reason
+		}
+		parts = append(parts, message)
 	}
 	if len(parts) == 0 {
 		return nil
@@ -60,9 +58,9 @@ func (g *generator) swapPending(spec *corev1.Container) (reason, message string)
 		}
 	}
 	if inst.Image == spec.Image {
-		return reason, "container " + spec.Name + " runs as it was defined before: " + detail
+		return reason, "container " + spec.Name + " still runs its previous definition: " + detail
 	}
-	return reason, "container " + spec.Name + " runs " + inst.Image + " and not yet " + spec.Image + ": " + detail
+	return reason, "container " + spec.Name + " runs " + inst.Image + " instead of " + spec.Image + ": " + detail
 }
 
 // markBlockedSidecars reports the outdated sidecars of a cluster pod as not ready while one of them cannot be swapped,
@@ -100,7 +98,7 @@ func (g *generator) inPlaceCondition() []corev1.PodCondition {
 	c := corev1.PodCondition{Type: pod.InPlaceGate, Status: corev1.ConditionTrue}
 	if u := g.Record.InPlace; u != nil {
 		c.Status, c.Reason = corev1.ConditionFalse, "InPlaceUpdate"
-		c.Message = "these containers are swapped in place: " + strings.Join(slices.Sorted(maps.Keys(u.Containers)), ", ")
+		c.Message = "swapping containers in place: " + strings.Join(slices.Sorted(maps.Keys(u.Containers)), ", ")
 	}
 	return []corev1.PodCondition{c}
 }

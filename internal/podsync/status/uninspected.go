@@ -31,11 +31,11 @@ func (u Uninspected) Status(rec *pod.Record) corev1.PodStatus {
 		return out
 	}
 	state := corev1.ConditionUnknown
-	out.Phase, out.Reason, out.Message = corev1.PodUnknown, reasonRuntimeNotReady, "not known whether the pod runs: "+u.Message
+	out.Phase, out.Reason, out.Message = corev1.PodUnknown, reasonRuntimeNotReady, "the state of the pod is unknown: "+u.Message
 	// The first sync after a reboot rebases the record to the new boot ID.
 	if rec.Started.BootID != u.BootID {
 		state = corev1.ConditionFalse
-		out.Phase, out.Message = corev1.PodPending, "not started since the machine restarted: "+u.Message
+		out.Phase, out.Message = corev1.PodPending, "not started since the node rebooted: "+u.Message
 	}
 	for _, list := range [][]corev1.ContainerStatus{out.InitContainerStatuses, out.ContainerStatuses, out.EphemeralContainerStatuses} {
 		for i := range list {

@@ -10,8 +10,8 @@ import (
 	"nodelet.dev/nodelet/internal/podsync/status"
 )
 
-// unseenPod is a pod that ran and was ready when its status was stored.
-func unseenPod(t *testing.T) (*corev1.Pod, pod.Record) {
+// storedPod returns a pod that was running and ready when its status was stored.
+func storedPod(t *testing.T) (*corev1.Pod, pod.Record) {
 	t.Helper()
 	in := inputOf(t)
 	in.Pod.Spec.EphemeralContainers = nil
@@ -24,8 +24,8 @@ func unseenPod(t *testing.T) (*corev1.Pod, pod.Record) {
 	return in.Pod, in.Record
 }
 
-// TestUnseen: a stored status is not shown as the present.
-func TestUnseen(t *testing.T) {
+// A stored status is not presented as current.
+func TestUninspected(t *testing.T) {
 	const why = "the container runtime has not answered"
 	for name, c := range map[string]struct {
 		boot      string
@@ -33,14 +33,14 @@ func TestUnseen(t *testing.T) {
 		message   string
 		condition string
 	}{
-		"in the same boot": {"boot", corev1.PodUnknown, "not known whether the pod runs: " + why, "Unknown RuntimeNotReady: " + why},
-		"after a reboot":   {"next", corev1.PodPending, "not started since the machine restarted: " + why, "False RuntimeNotReady: " + why},
+		"in the same boot": {"boot", corev1.PodUnknown, "the state of the pod is unknown: " + why, "Unknown RuntimeNotReady: " + why},
+		"after a reboot":   {"next", corev1.PodPending, "not started since the node rebooted: " + why, "False RuntimeNotReady: " + why},
 	} {
 		t.Run(name, func(t *testing.T) {
-			p, rec := unseenPod(t)
+			p, rec := storedPod(t)
 			before := rec.Status.DeepCopy()
 			p.Status = status.Uninspected{Since: clock(90), BootID: c.boot, Message: why}.Status(&rec)
-			require.Equal(t, *before, *rec.Status, "it is kept for the next look")
+			require.Equal(t, *before, *rec.Status, "the stored status is not modified")
 			require.Equal(t, c.phase, p.Status.Phase)
 			for _, kind := range []corev1.PodConditionType{corev1.PodReady, corev1.ContainersReady, corev1.PodInitialized, corev1.PodReadyToStartContainers} {
 				require.Equal(t, c.condition, conditionOf(p.Status, kind), kind)
@@ -50,11 +50,11 @@ func TestUnseen(t *testing.T) {
 			require.Equal(t, "ContainerStatusUnknown", web.State.Waiting.Reason)
 			require.EqualValues(t, 2, web.RestartCount)
 			require.EqualValues(t, 1, web.LastTerminationState.Terminated.ExitCode)
-			require.NotNil(t, p.Status.InitContainerStatuses[0].State.Terminated, "what has ended stays so")
+			require.NotNil(t, p.Status.InitContainerStatuses[0].State.Terminated, "terminated states are kept")
 			require.Equal(t, status.Row{Ready: 0, Total: 2, Status: "RuntimeNotReady", Restarts: 2, Why: c.message}, status.RowOf(p))
 		})
 	}
-	_, rec := unseenPod(t)
+	_, rec := storedPod(t)
 	rec.Status.Phase = corev1.PodSucceeded
-	require.Equal(t, *rec.Status, status.Uninspected{BootID: "next"}.Status(&rec), "an end is final")
+	require.Equal(t, *rec.Status, status.Uninspected{BootID: "next"}.Status(&rec), "a terminal phase is kept")
 }

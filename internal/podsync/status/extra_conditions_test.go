@@ -21,7 +21,7 @@ func conditionOf(st corev1.PodStatus, kind corev1.PodConditionType) string {
 	return ""
 }
 
-// TestDisruption: that the node ended a pod is told with its terminal phase.
+// A termination by the node is reported together with the terminal phase.
 func TestDisruption(t *testing.T) {
 	in := inputOf(t)
 	in.Record.Stop = &pod.Stop{Disrupts: true, Reason: "Evicted", Message: "The node was low on memory"}
@@ -35,17 +35,16 @@ func TestDisruption(t *testing.T) {
 	require.Equal(t, "Evicted", st.Reason)
 }
 
-// TestSwapPending: while a container runs what is not wanted any more, a
-// condition says what for.
+// While a container runs an outdated image, a condition explains the delay.
 func TestSwapPending(t *testing.T) {
 	for name, c := range map[string]struct {
 		waits []pod.Wait
 		want  string
 	}{
-		"stopping":      {nil, "True Stopping: container web runs web:1 and not yet web:2: the old instance is being stopped"},
-		"pulling":       {[]pod.Wait{{Container: "web", Reason: "ContainerCreating"}}, "True Pulling: container web runs web:1 and not yet web:2: the new image is being pulled"},
-		"a failed pull": {[]pod.Wait{{Container: "web", Reason: "ErrImagePull", Message: "no such image"}}, "True ErrImagePull: container web runs web:1 and not yet web:2: no such image"},
-		"another waits": {[]pod.Wait{{Container: "proxy", Reason: "ErrImagePull"}}, "True Stopping: container web runs web:1 and not yet web:2: the old instance is being stopped"},
+		"stopping":      {nil, "True Stopping: container web runs web:1 instead of web:2: the old instance is being stopped"},
+		"pulling":       {[]pod.Wait{{Container: "web", Reason: "ContainerCreating"}}, "True Pulling: container web runs web:1 instead of web:2: the new image is being pulled"},
+		"a failed pull": {[]pod.Wait{{Container: "web", Reason: "ErrImagePull", Message: "no such image"}}, "True ErrImagePull: container web runs web:1 instead of web:2: no such image"},
+		"another waits": {[]pod.Wait{{Container: "proxy", Reason: "ErrImagePull"}}, "True Stopping: container web runs web:1 instead of web:2: the old instance is being stopped"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			in := inputOf(t)
@@ -127,8 +126,7 @@ containers:
 	}
 }
 
-// TestInPlaceGate: the gate of swaps in place needs nobody else, and what somebody else
-// says of it does not count.
+// The agent manages the in-place update gate itself, and ignores external values for it.
 func TestInPlaceGate(t *testing.T) {
 	in := inputOf(t)
 	foreign := []corev1.PodCondition{{Type: pod.InPlaceGate, Status: corev1.ConditionFalse, Reason: "Foreign"}}
@@ -144,11 +142,11 @@ func TestInPlaceGate(t *testing.T) {
 
 	in.Record.InPlace = &pod.InPlace{Containers: map[string]string{"web": "", "proxy": ""}}
 	st = status.Compute(in)
-	require.Equal(t, "False InPlaceUpdate: these containers are swapped in place: proxy, web", conditionOf(st, pod.InPlaceGate))
+	require.Equal(t, "False InPlaceUpdate: swapping containers in place: proxy, web", conditionOf(st, pod.InPlaceGate))
 	require.Equal(t, `False ReadinessGatesNotReady: corresponding condition of pod readiness gate "InPlaceUpdateReady" is not "True"`, conditionOf(st, corev1.PodReady))
 }
 
-// TestRestartCondition: what became of the newest request.
+// The condition reports the state of the latest restart request.
 func TestRestartCondition(t *testing.T) {
 	steps := func(states ...pod.RestartState) *pod.Restart {
 		r := &pod.Restart{Token: "7"}
@@ -169,8 +167,7 @@ func TestRestartCondition(t *testing.T) {
 	}
 }
 
-// TestPostStartHolds: until its postStart hook has ended a container has not
-// started, and is not ready.
+// A container is neither started nor ready until its postStart hook has finished.
 func TestPostStartHolds(t *testing.T) {
 	in := inputOf(t)
 	in.Pod.Spec.Containers[0].Lifecycle = &corev1.Lifecycle{PostStart: &corev1.LifecycleHandler{Sleep: &corev1.SleepAction{Seconds: 1}}}
