@@ -22,7 +22,7 @@ func (m *Manager) admit() {
 	holders := m.pods.holders()
 	for _, c := range all {
 		if e := m.pods.entries[c.key]; e.reserved != nil && !m.queue.awaitsOldPods(e.desired) {
-			e.reserved = nil // the successor takes the room now, or cannot use it
+			e.reserved = nil // the successor takes the reserved resources now, or cannot use them
 			holders = m.pods.holders()
 		}
 		admitted, effects := m.queue.admit(c, holders, m.now)

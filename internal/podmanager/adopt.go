@@ -42,7 +42,7 @@ func (e Recovered) apply(m *Manager) {
 			at.desired, in.Record.Held = in.User, true
 			m.pods.held[in.Pod.UID] = in
 			in.Record = m.workloads.recoverFailedJob(in, m.now)
-			in.Sidecars = sidecarset.Keep(in.User, in.Sidecars, m.sidecars.library) // older records lack this
+			in.Sidecars = sidecarset.DeriveValues(in.User, in.Sidecars, m.sidecars.library) // older records lack this
 		}
 		if c := m.run(Start{Instance: in, Stored: true}, asActive); !c.deleting {
 			m.do(m.queue.recoverResize(c, in.Record)...)
@@ -120,7 +120,7 @@ func (m *Manager) adopt(key pod.ObjectKey, e *entry) bool {
 	c.resize.wanted = pod.WithResources(c.pod, p)
 	m.due.resources = m.due.resources || c.resizes()
 	m.do(ClaimPorts{c.pod})
-	m.do(podEvent(c.pod, corev1.EventTypeNormal, "Adopted", "The pod was running already; its record was lost"))
+	m.do(podEvent(c.pod, corev1.EventTypeNormal, "Adopted", "Adopted the running pod, whose record was lost"))
 	return true
 }
 
@@ -132,7 +132,7 @@ func (m *Manager) deleteOrphans() {
 	for _, uid := range slices.Sorted(maps.Keys(m.pods.orphans)) {
 		id, ok := m.pods.orphans[uid].Identity()
 		p := identityPod(id)
-		if m.sources.decided(p) && (!ok || !m.pods.adoptable(pod.ScopedKey(p), m.sources.wants(p))) {
+		if m.sources.decided(p) && (!ok || !m.pods.adoptable(pod.ScopedKey(p), m.sources.declares(p))) {
 			m.deleteOrphan(uid)
 		}
 	}

@@ -11,8 +11,7 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// TestReconstruct: an orphan is ended as its newest instances want it,
-// sidecars in the order in which they came.
+// A reconstructed orphan has the stop settings of its newest instances, and its sidecars in start order.
 func TestReconstruct(t *testing.T) {
 	hook, err := pod.EncodeHandler(&corev1.LifecycleHandler{Sleep: &corev1.SleepAction{Seconds: 3}})
 	require.NoError(t, err)

@@ -62,11 +62,12 @@ func (w *workloads) checkCaches() error {
 }
 
 func (s *sidecars) checkCaches(now pod.Timestamp) error {
-	s.wakeChanged()
-	for name, rest := range s.resting {
+	s.invalidateChanged()
+	for name, steady := range s.steady {
 		d := sidecarset.Decide(s.rolloutInput(name, s.find(name), now))
-		if !atRest(d) || d.Progress != rest.Progress || !reflect.DeepEqual(d.Status, rest.Status) || !reflect.DeepEqual(d.Rows, rest.Rows) {
-			return fmt.Errorf("SidecarSet %s: stale decision %+v, want %+v", name, rest.Decision, d)
+		if !isSteady(d) || d.Progress != steady.Progress ||
+			!reflect.DeepEqual(d.Status, steady.Status) || !reflect.DeepEqual(d.Rows, steady.Rows) {
+			return fmt.Errorf("SidecarSet %s: stale decision %+v, want %+v", name, steady.Decision, d)
 		}
 	}
 	return nil

@@ -35,27 +35,27 @@ func (c *instance) describe() Describe {
 }
 
 // upgradable returns the condition SidecarSetUpgradable of a pod.
-func upgradable(has pod.Sidecars) corev1.PodCondition {
-	can := map[string]bool{}
+func upgradable(injections pod.Sidecars) corev1.PodCondition {
+	upgradableSets := map[string]bool{}
 	cond := corev1.PodCondition{Type: pod.ConditionSidecarSetUpgradable, Status: corev1.ConditionTrue, Reason: "AllSidecarsetUpgradable"}
 	var since time.Time
-	for name, of := range has {
-		can[name] = len(of.ImmutableChanges) == 0
-		if !can[name] {
+	for name, inj := range injections {
+		upgradableSets[name] = len(inj.ImmutableChanges) == 0
+		if !upgradableSets[name] {
 			cond.Status, cond.Reason = corev1.ConditionFalse, "UpdateImmutableField"
 		}
 	}
-	for of := range maps.Values(has) {
-		times := []time.Time{of.ImmutableSince.Wall}
+	for inj := range maps.Values(injections) {
+		times := []time.Time{inj.ImmutableSince.Wall}
 		if cond.Status == corev1.ConditionTrue { // a later version or a revert made it upgradable
-			times = append(times, of.Updated.Wall)
-		} else if len(of.ImmutableChanges) == 0 {
+			times = append(times, inj.Updated.Wall)
+		} else if len(inj.ImmutableChanges) == 0 {
 			continue
 		}
 		since = slices.MaxFunc(append(times, since), time.Time.Compare)
 	}
 	cond.LastTransitionTime = metav1.NewTime(since)
-	if text, err := json.Marshal(can); err == nil {
+	if text, err := json.Marshal(upgradableSets); err == nil {
 		cond.Message = string(text)
 	}
 	return cond
@@ -63,13 +63,13 @@ func upgradable(has pod.Sidecars) corev1.PodCondition {
 
 // outdated returns a condition that lists the immutable fields which block an update, if there are any. The message
 // format of SidecarSetUpgradable cannot hold them.
-func outdated(has pod.Sidecars) []corev1.PodCondition {
+func outdated(injections pod.Sidecars) []corev1.PodCondition {
 	cond := corev1.PodCondition{Type: pod.ConditionSidecarSetOutdated, Status: corev1.ConditionTrue, Reason: "UpdateImmutableField"}
 	var why []string
-	for _, name := range slices.Sorted(maps.Keys(has)) {
-		if of := has[name]; len(of.ImmutableChanges) > 0 {
-			why = append(why, "SidecarSet "+name+" cannot change "+strings.Join(of.ImmutableChanges, ", "))
-			if at := metav1.NewTime(of.ImmutableSince.Wall); cond.LastTransitionTime.IsZero() || at.Before(&cond.LastTransitionTime) {
+	for _, name := range slices.Sorted(maps.Keys(injections)) {
+		if inj := injections[name]; len(inj.ImmutableChanges) > 0 {
+			why = append(why, "SidecarSet "+name+" cannot change "+strings.Join(inj.ImmutableChanges, ", "))
+			if at := metav1.NewTime(inj.ImmutableSince.Wall); cond.LastTransitionTime.IsZero() || at.Before(&cond.LastTransitionTime) {
 				cond.LastTransitionTime = at
 			}
 		}

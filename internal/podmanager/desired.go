@@ -38,7 +38,7 @@ func (e Delivered) apply(m *Manager) {
 		m.workloads.invalidateAll()
 	}
 	m.invalidateUsers(e.Changed)
-	m.warnOfViolations(m.pods.liveAt(m.wantPods()))
+	m.warnOfViolations(m.pods.liveAt(m.syncDesiredPods()))
 	m.retryUsers(e.Changed)
 	if newClasses {
 		m.do(m.problems.report("PriorityClasses", m.node.duplicateDefaults())...)
@@ -73,9 +73,9 @@ func (m *Manager) retryUsers(changed []objects.Ref) {
 	}
 }
 
-// wantPods updates the desired pods from the sources and their workloads, and returns the names that it visited: those
+// syncDesiredPods updates the desired pods from the sources and their workloads, and returns the names that it visited: those
 // that changed or still wait. Deletions come last, so that a pod keeps running when it moves between sources.
-func (m *Manager) wantPods() []pod.ObjectKey {
+func (m *Manager) syncDesiredPods() []pod.ObjectKey {
 	m.due.publish = true
 	m.do(m.workloads.plan(workload.Input{
 		Node: m.node.object(), Now: m.now, Uses: m.node.Uses,
@@ -92,7 +92,7 @@ func (m *Manager) wantPods() []pod.ObjectKey {
 	var duplicates []objects.Problem
 	for _, set := range m.sources.sorted() {
 		for _, key := range keys {
-			duplicates = append(duplicates, m.want(set, key)...)
+			duplicates = append(duplicates, m.setDesired(set, key)...)
 		}
 	}
 	m.do(m.problems.report(topicDuplicates, duplicates)...)
@@ -108,8 +108,8 @@ func (m *Manager) wantPods() []pod.ObjectKey {
 
 const topicDuplicates = "duplicates"
 
-// want marks the pod that a set declares under a name as desired, and returns a problem for each pod that cannot have the name.
-func (m *Manager) want(set *delivery, key pod.ObjectKey) (duplicates []objects.Problem) {
+// setDesired marks the pod that a set declares under a name as desired, and returns a problem for each pod that cannot have the name.
+func (m *Manager) setDesired(set *delivery, key pod.ObjectKey) (duplicates []objects.Problem) {
 	pods := set.pods[key]
 	if len(pods) == 0 {
 		return nil
@@ -120,7 +120,7 @@ func (m *Manager) want(set *delivery, key pod.ObjectKey) (duplicates []objects.P
 	p, e := pods[0], m.pods.entry(key)
 	if e.desired != nil && pod.Source(e.desired) != set.Source {
 		switch {
-		case m.sources.wants(e.desired):
+		case m.sources.declares(e.desired):
 			return append(duplicates, duplicate(p, pod.Origin(e.desired)))
 		case m.sources.pending(pod.Source(e.desired)):
 			return duplicates // that source may still declare the pod
@@ -191,7 +191,7 @@ func (m *Manager) finish(key pod.ObjectKey, e *entry) {
 	}
 }
 
-// apply notes what a pod has become, and does what waited for that.
+// apply stores a worker's report and triggers the steps that were waiting for it.
 func (e Reported) apply(m *Manager) {
 	c := m.pods.instances[e.Pod.UID]
 	if c == nil {

@@ -1,5 +1,5 @@
 // Package podmanager decides which pods a node runs. [Manager.Handle] takes an event, such as a new desired set
-// or a worker's report, and returns the effects to apply in order. Package agent applies them to a machine,
+// or a worker's report, and returns the effects to apply in order. Package agent applies them to the node,
 // and the simulator to a model. The whole folder is pure: no goroutine, clock, I/O or logger.
 //
 //   - admission decides which pods and resizes the node accepts.

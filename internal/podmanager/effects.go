@@ -92,7 +92,7 @@ type (
 	Failure struct{ Err error }
 	// Rejected counts a pod that has to wait.
 	Rejected struct{ Reason string }
-	// ResizeRequested counts a pod whose user wants other resources.
+	// ResizeRequested counts a pod whose desired resources have changed.
 	ResizeRequested struct{ Before, After *corev1.Pod }
 )
 
@@ -108,7 +108,7 @@ type (
 		Pod *corev1.Pod
 		Why pod.Wait
 	}
-	// Reject shows a pod that failed since the node does not take it, until NotPending.
+	// Reject shows a pod that failed admission, until NotPending.
 	Reject struct {
 		Pod *corev1.Pod
 		Why pod.Wait
@@ -117,7 +117,7 @@ type (
 	Deleted struct{ Pod *corev1.Pod }
 	// NotPending cancels Pending.
 	NotPending struct{ Key pod.ObjectKey }
-	// Describe shows what the worker of a pod does not know.
+	// Describe publishes the parts of a pod's status that its worker does not know.
 	Describe struct {
 		UID types.UID
 		pod.Description

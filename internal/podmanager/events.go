@@ -69,7 +69,7 @@ type (
 	Drain struct{ Since string }
 	// Undrain cancels Drain.
 	Undrain struct{}
-	// Shutdown suspends all pods because the machine is shutting down.
+	// Shutdown suspends all pods because the node is shutting down.
 	Shutdown struct{ Levels []Level }
 	// ShutdownCancelled cancels Shutdown.
 	ShutdownCancelled struct{}
@@ -108,7 +108,7 @@ type (
 
 // SavedSidecarSets is the stored state of the SidecarSets.
 type SavedSidecarSets struct {
-	// Wanted are those that sources delivered.
+	// Wanted holds the sets that sources delivered.
 	Wanted []*kruise.SidecarSet
 	// Revisions are encoded, by name.
 	Revisions map[string][]byte
@@ -161,7 +161,7 @@ func (m *Manager) reconsider() {
 
 func (e ImagesPulled) apply(m *Manager) {
 	m.node.images = e.States
-	clear(m.sidecars.resting)
+	clear(m.sidecars.steady)
 	m.due.rollout = true
 }
 
@@ -218,7 +218,7 @@ func (e WorkloadsSaved) apply(m *Manager) { m.workloads.finishSave(e, m.now) }
 
 func (e RestartWorkload) apply(m *Manager) {
 	m.workloads.restart(e.Key, e.Token)
-	m.wantPods()
+	m.syncDesiredPods()
 }
 
 // RestartSidecarSet rolls out a restart that CheckSidecarSetRestart allowed. Token names the request.
@@ -248,5 +248,5 @@ func (e DeletePod) apply(m *Manager) {
 	}
 	at.desired = nil
 	m.settle(key, at)
-	m.wantPods()
+	m.syncDesiredPods()
 }

@@ -30,7 +30,7 @@ type instance struct {
 	released     bool                // frees its resources once it is down, and needs admission to resume
 
 	report              podsync.Report // the worker's latest
-	readySince, endedAt statusTime     // zero unless the pod is ready or has ended, respectively
+	readySince, endedAt statusTime     // zero unless the pod is ready or has terminated, respectively
 	compared            comparison
 	since               pod.Timestamp // when this agent started the worker
 	inspecting          pod.Timestamp // when an outstanding inspection was requested
@@ -58,7 +58,7 @@ func (c *instance) asHolder(leaving bool) admission.Holder {
 	if c.holderOf != c.pod {
 		c.holder, c.holderOf = admission.NewHolder(c.pod, false), c.pod
 	}
-	c.holder.Leaving = leaving
+	c.holder.Terminating = leaving
 	return c.holder
 }
 
@@ -157,21 +157,21 @@ func (c *instance) setSuspended(why *pod.SuspendRequest) (out []Effect) {
 
 // owned reports whether the pod belongs to a workload.
 func (c *instance) owned() bool {
-	_, made := apps.OwnerOf(c.desired)
-	return made
+	_, owned := apps.OwnerOf(c.desired)
+	return owned
 }
 
 // startLatency returns the longest time that a running container took to start, not counting the wait for its predecessor.
 func (c *instance) startLatency() (longest time.Duration) {
-	for _, one := range c.report.Observed.Containers {
-		if one.State != pod.StateRunning {
+	for _, inst := range c.report.Observed.Containers {
+		if inst.State != pod.StateRunning {
 			continue
 		}
-		since := one.CreatedAt
-		if exit := c.report.Record.Containers[one.Name].Exit; exit != nil && exit.FinishedAt.After(since) {
+		since := inst.CreatedAt
+		if exit := c.report.Record.Containers[inst.Name].Exit; exit != nil && exit.FinishedAt.After(since) {
 			since = exit.FinishedAt
 		}
-		longest = max(longest, one.StartedAt.Sub(since))
+		longest = max(longest, inst.StartedAt.Sub(since))
 	}
 	return longest
 }
@@ -233,8 +233,8 @@ func (c *instance) hasStaleValues(uses pod.ConfigHashFunc) bool {
 	}
 	return slices.ContainsFunc(pod.RestartsOnChange(p), func(name string) bool {
 		running, _ := c.report.Observed.Latest(name)
-		if sum, paced := pod.RolloutConfigHash(p, name); owned || paced { // restarts only when the rollout reaches the pod
-			return !pod.SameHash(running.Uses, sum) && sum == uses(p, name)
+		if hash, paced := pod.RolloutConfigHash(p, name); owned || paced { // restarts only when the rollout reaches the pod
+			return !pod.SameHash(running.Uses, hash) && hash == uses(p, name)
 		}
 		return !pod.SameHash(running.Uses, uses(p, name))
 	})
@@ -270,8 +270,8 @@ func (c *instance) runsVersion() bool {
 		if pod.KindOf(&c.pod.Spec, spec.Name) == pod.KindInit {
 			continue
 		}
-		inst, there := c.report.Observed.Latest(spec.Name)
-		if !there || inst.State == pod.StateCreated || !inst.Matches(c.pod, spec) {
+		inst, found := c.report.Observed.Latest(spec.Name)
+		if !found || inst.State == pod.StateCreated || !inst.Matches(c.pod, spec) {
 			return false
 		}
 		if inst.State == pod.StateRunning && !plan.Resized(c.pod, spec, &c.report.Record, inst) {

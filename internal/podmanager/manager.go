@@ -117,7 +117,7 @@ func (m *Manager) WakeAt() pod.Timestamp {
 
 func (e Tick) apply(m *Manager) {
 	if m.workloads.due(m.now, m.due.rollout) {
-		m.wantPods()
+		m.syncDesiredPods()
 	}
 	if m.due.rollout || m.sidecars.next.Reached(m.now) {
 		m.rollOut(e.DiskErr)

@@ -19,8 +19,8 @@ import (
 	"nodelet.dev/nodelet/internal/podmanager/sidecarset"
 )
 
-// Needed returns what any manifest names, what any pod uses, and what any revision needs that could be restored. It
-// visits all pods, so callers must not ask on every event.
+// Needed returns the images and objects that manifests, pods and restorable revisions reference. It visits all pods, so
+// it must not be called on every event.
 func (m *Manager) Needed() objects.Needed {
 	return collectNeeded(m.sources, m.pods, m.workloads, m.sidecars)
 }

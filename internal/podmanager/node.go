@@ -53,8 +53,8 @@ func (n *node) labelNamespaces(declared sidecarset.Namespaces) {
 // rejection is the reason why a pod cannot start now.
 type rejection struct {
 	pod.Wait
-	cause   string // deduplicates events
-	forRoom bool   // the pod may fit after others terminate
+	cause       string // deduplicates events
+	mayFitLater bool   // the pod may fit after others terminate
 }
 
 // rejected returns a rejection that does not depend on other pods.
@@ -78,7 +78,7 @@ func (n *node) check(composed *corev1.Pod, holders []admission.Holder) (*corev1.
 	}
 	if name, known := n.runtimeClass(p); !known {
 		return p, rejected(reasonNoRuntimeClass, fmt.Sprintf(
-			"cannot start Pod %s: spec.runtimeClassName asks for %q, which runtimeClasses of the configuration does not have", pod.KeyOf(p), name))
+			"cannot start Pod %s: spec.runtimeClassName %q is unknown; add it to runtimeClasses in the configuration", pod.KeyOf(p), name))
 	}
 	if noClass != nil {
 		return p, rejected(noClass.Reason, noClass.Message)
@@ -87,8 +87,8 @@ func (n *node) check(composed *corev1.Pod, holders []admission.Holder) (*corev1.
 	if why := n.checkPlugins(defaulted); why != nil {
 		return p, why
 	}
-	if r := admission.Judge(n.forAdmission(p), holders, defaulted); r != nil {
-		return p, &rejection{Wait: pod.Wait{Reason: r.Reason, Message: r.Message}, cause: r.Reason, forRoom: r.ForRoom}
+	if r := admission.Admit(n.forAdmission(p), holders, defaulted); r != nil {
+		return p, &rejection{Wait: pod.Wait{Reason: r.Reason, Message: r.Message}, cause: r.Reason, mayFitLater: r.MayFitLater}
 	}
 	return p, nil
 }
@@ -141,7 +141,7 @@ func (n *node) withClasses(p *corev1.Pod) *corev1.Pod {
 }
 
 // resolveClasses returns the pod with the priority and overhead of its classes. Running pods keep their initial values.
-func (n *node) resolveClasses(p *corev1.Pod) (_ *corev1.Pod, refusal *admission.Refusal) {
+func (n *node) resolveClasses(p *corev1.Pod) (_ *corev1.Pod, refusal *admission.Rejection) {
 	if !pod.FromCluster(p) { // the API server sets the priority of its pods
 		p, refusal = admission.Prioritize(p, n.classes)
 	}
@@ -188,7 +188,7 @@ func (n *node) duplicateDefaults() (out []objects.Problem) {
 		out = append(out, objects.Problem{
 			Origin: origin, Object: types.NamespacedName{Name: c.Name}, Kind: apis.KindPriorityClass, Field: "globalDefault",
 			Reason: objects.ReasonDuplicate,
-			Message: fmt.Sprintf("%s: PriorityClass %s is not the default: globalDefault of %s is set as well, and its value is the least",
+			Message: fmt.Sprintf("%s: PriorityClass %s is not the default: %s also sets globalDefault and has the lowest value",
 				origin, c.Name, first.Name),
 		})
 	}

@@ -9,14 +9,14 @@ import (
 
 func TestNodeRejectsPodsThatItCannotRun(t *testing.T) {
 	for name, tt := range map[string]struct {
-		edit    func(*corev1.Pod)
-		reason  string
-		forRoom bool
+		edit        func(*corev1.Pod)
+		reason      string
+		mayFitLater bool
 	}{
-		"larger than the node":        {withCPU("3"), "OutOfcpu", false},
-		"larger than the free room":   {withCPU("2"), "OutOfcpu", true},
-		"too large with its overhead": {func(p *corev1.Pod) { p.Spec.RuntimeClassName = new("vm") }, "OutOfcpu", true},
-		"unknown runtime class":       {func(p *corev1.Pod) { p.Spec.RuntimeClassName = new("other") }, reasonNoRuntimeClass, false},
+		"larger than the node":           {withCPU("3"), "OutOfcpu", false},
+		"larger than the free resources": {withCPU("2"), "OutOfcpu", true},
+		"too large with its overhead":    {func(p *corev1.Pod) { p.Spec.RuntimeClassName = new("vm") }, "OutOfcpu", true},
+		"unknown runtime class":          {func(p *corev1.Pod) { p.Spec.RuntimeClassName = new("other") }, reasonNoRuntimeClass, false},
 	} {
 		t.Run(name, func(t *testing.T) {
 			n := testNode(t)
@@ -24,7 +24,7 @@ func TestNodeRejectsPodsThatItCannotRun(t *testing.T) {
 			_, why := n.check(testPod("web", tt.edit), tableOf(testPod("other")).holders())
 			require.NotNil(t, why)
 			require.Equal(t, tt.reason, why.Reason)
-			require.Equal(t, tt.forRoom, why.forRoom)
+			require.Equal(t, tt.mayFitLater, why.mayFitLater)
 		})
 	}
 }

@@ -23,7 +23,7 @@ type podIndex struct {
 	toPlan                         map[apps.Key]bool
 }
 
-// indexed is what the index holds of an entry.
+// indexed holds the values under which an entry is currently indexed.
 type indexed struct {
 	owner apps.Key // zero for a bare pod
 	pod   *corev1.Pod

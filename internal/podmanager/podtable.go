@@ -36,12 +36,12 @@ type entry struct {
 	active      *instance   // may be nil
 	terminating []*instance // no longer affected by sources
 	rejected    types.UID   // of the cluster pod that admission rejected
-	// reserved is the room that is kept for the successor of a replaced instance until its admission, or nil.
+	// reserved holds resources for the successor of a replaced instance until its admission. It may be nil.
 	reserved *admission.Holder
 	indexed  indexed
 }
 
-// reserve keeps other pods from taking the room of the active instance, and whatever more its successor needs.
+// reserve keeps other pods from taking the resources of the active instance, and any more that its successor needs.
 func (e *entry) reserve(successor *corev1.Pod) {
 	if e.active.holds() {
 		e.reserved = new(admission.Reservation(e.active.pod, successor))

@@ -39,7 +39,7 @@ func TestTableKeepsEntryUntilLastInstanceIsRemoved(t *testing.T) {
 	table.prune(c.key)
 	require.Equal(t, []types.NamespacedName{c.key.NamespacedName}, table.running())
 	require.Empty(t, table.live())
-	require.True(t, table.holders()[0].Leaving)
+	require.True(t, table.holders()[0].Terminating)
 
 	table.remove(c)
 	table.prune(c.key)

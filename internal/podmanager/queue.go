@@ -89,8 +89,8 @@ func (q *queue) nextRound() (out []candidate) {
 	return out
 }
 
-// admit returns the candidate's pod if it acquires resources, or nil. The caller starts a new pod; the effects resume
-// a suspended one. Preempted holders are marked as leaving.
+// admit returns the candidate's pod if it acquires resources, or nil. The caller starts a new pod; the effects resume a
+// suspended one. Preempted holders are marked as terminating.
 func (q *queue) admit(c candidate, holders []admission.Holder, now pod.Timestamp) (*pod.Instance, []Effect) {
 	if c.suspended != nil {
 		return q.readmit(c.suspended, holders)
@@ -112,7 +112,7 @@ func (q *queue) admit(c candidate, holders []admission.Holder, now pod.Timestamp
 		return nil, q.rejectOrHold(e, in.Pod, why, holders)
 	}
 	out := q.hold(in.Pod, corev1.EventTypeWarning, why.Wait, why.cause)
-	if why.forRoom {
+	if why.mayFitLater {
 		out = append(out, q.preempt(holders, in.Pod)...)
 	}
 	return nil, out
@@ -131,8 +131,8 @@ func (q *queue) readmit(c *instance, holders []admission.Holder) (admitted *pod.
 		c.released = false // it still holds its resources
 		return nil, c.setSuspended(why)
 	}
-	r := admission.Judge(q.node.forAdmission(c.pod), holders, c.pod)
-	if r == nil || !r.ForRoom {
+	r := admission.Admit(q.node.forAdmission(c.pod), holders, c.pod)
+	if r == nil || !r.MayFitLater {
 		c.released = false
 		return new(c.spec()), c.setSuspended(why)
 	}
@@ -155,20 +155,20 @@ func (q *queue) check(desired *corev1.Pod, holders []admission.Holder, now pod.T
 	return pod.Instance{User: desired, Pod: p, Sidecars: has}, why
 }
 
-// preempt suspends pods to make room for a critical one. They resume when there is room again.
+// preempt suspends pods to free resources for a critical one. They resume when they fit again.
 func (q *queue) preempt(holders []admission.Holder, critical *corev1.Pod) (out []Effect) {
 	victims := admission.Victims(q.node.forAdmission(critical), holders, apis.Default(critical))
 	for i := range holders {
 		if !slices.Contains(victims, holders[i].UID) {
 			continue
 		}
-		holders[i].Leaving = true
+		holders[i].Terminating = true
 		c := q.pods.instances[holders[i].UID]
 		c.released = true
 		out = append(out, c.setSuspended(&pod.SuspendRequest{
 			Reason: ReasonPreempting, Disrupts: true,
-			Message: "The pod ends to make room for the critical Pod " + pod.KeyOf(critical).String() +
-				"; it starts again when there is room for both",
+			Message: "Preempted to free resources for the critical Pod " + pod.KeyOf(critical).String() +
+				"; the pod resumes when both fit",
 		})...)
 		q.pods.reindex(c.key)
 	}
@@ -182,10 +182,10 @@ func (q *queue) rejectOrHold(e *entry, p *corev1.Pod, why *rejection, holders []
 	if why.Reason == reasonUnsupported || why.Reason == pod.ReasonNoDevicePlugin {
 		return q.hold(p, corev1.EventTypeWarning, why.Wait, why.cause)
 	}
-	if why.forRoom {
+	if why.mayFitLater {
 		out = q.preempt(holders, p)
-		staying := slices.DeleteFunc(slices.Clone(holders), func(h admission.Holder) bool { return h.Leaving })
-		if admission.Judge(q.node.forAdmission(p), staying, p) == nil {
+		staying := slices.DeleteFunc(slices.Clone(holders), func(h admission.Holder) bool { return h.Terminating })
+		if admission.Admit(q.node.forAdmission(p), staying, p) == nil {
 			return append(out, q.hold(p, corev1.EventTypeWarning, why.Wait, why.cause)...)
 		}
 	}
@@ -245,10 +245,10 @@ func (q *queue) cannotSurge(surge *corev1.Pod, replicas int, now pod.Timestamp) 
 	if why := exclusive(&composed.Pod.Spec); why != "" || rejected != nil {
 		return why // a pod that an empty node rejects would fail in place too
 	}
-	// The pod must fit now, and when all replicas have its size.
+	// The pod must fit now, and when all replicas have its requests.
 	var before, after []admission.Holder
 	for _, h := range q.pods.holders() {
-		if !h.Leaving && h.Key != pod.KeyOf(surge) {
+		if !h.Terminating && h.Key != pod.KeyOf(surge) {
 			before = append(before, h)
 			if !q.pods.sibling(h, surge) {
 				after = append(after, h)
@@ -264,7 +264,7 @@ func (q *queue) cannotSurge(surge *corev1.Pod, replicas int, now pod.Timestamp) 
 	return ""
 }
 
-// exclusive returns what keeps two copies of a pod from running side by side, or "".
+// exclusive returns why two copies of a pod cannot run side by side, or "".
 func exclusive(spec *corev1.PodSpec) string {
 	if spec.HostNetwork {
 		return "the pod uses the host network"

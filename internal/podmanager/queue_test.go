@@ -112,7 +112,7 @@ func TestQueueWaitsForPreemptedClusterPod(t *testing.T) {
 		_, effects := admitRound(q)
 		require.Equal(t, "Pending", effects)
 	})
-	t.Run("after the critical pod took its room", func(t *testing.T) {
+	t.Run("after the critical pod took its resources", func(t *testing.T) {
 		reportFailed(q.pods.instances["victim"])
 		q.pods.add(pod.Instance{User: dns, Pod: dns}, asActive, t0)
 		admitted, effects := admitRound(q)

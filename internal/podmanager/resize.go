@@ -25,7 +25,7 @@ func (c *instance) resizes() bool {
 func (q *queue) recoverResize(c *instance, rec pod.Record) []Effect {
 	wanted, err := q.sidecars.render(c, c.desired, c.sidecars)
 	if err != nil {
-		return []Effect{podEvent(c.pod, corev1.EventTypeWarning, reasonInjection, "The pod stays as it is: "+err.Error())}
+		return []Effect{podEvent(c.pod, corev1.EventTypeWarning, reasonInjection, "The pod is left unchanged: "+err.Error())}
 	}
 	if !pod.SameResources(wanted, c.pod) {
 		c.resize.wanted = wanted
@@ -60,8 +60,8 @@ func (q *queue) grantResizes() (out []Effect) {
 	return out
 }
 
-// grant applies the verdict on a resize.
-func (q *queue) grant(v admission.Verdict) (out []Effect) {
+// grant applies the decision on a resize.
+func (q *queue) grant(v admission.ResizeResult) (out []Effect) {
 	c := q.pods.instances[v.UID]
 	old := c.resize.pending
 	switch {
@@ -72,7 +72,7 @@ func (q *queue) grant(v admission.Verdict) (out []Effect) {
 	case old != nil && old.Reason == v.Reason && old.Message == v.Message && old.Generation == c.desired.Generation:
 		return nil
 	case old == nil || old.Reason != v.Reason:
-		out = append(out, podEvent(c.pod, corev1.EventTypeWarning, "Resize"+v.Reason, v.Message+"; the pod runs on with what it has"))
+		out = append(out, podEvent(c.pod, corev1.EventTypeWarning, "Resize"+v.Reason, v.Message+"; the pod keeps its current resources"))
 	}
 	c.resize.pending = &pod.PendingResize{Reason: v.Reason, Message: v.Message, Since: c.resize.since, Generation: c.desired.Generation}
 	return append(out, Resize{c.pod, c.resize.pending}, c.describe())

@@ -30,7 +30,7 @@ type sidecars struct {
 	sources *sources
 	pods    *podTable
 
-	inForce   []*kruise.SidecarSet          // sorted by name
+	active    []*kruise.SidecarSet          // sorted by name
 	recovered []*kruise.SidecarSet          // from the state file; each applies until its source delivers
 	histories map[string]sidecarset.History // by set, including deleted sets that pods still use
 	library   sidecarset.Library            // all revisions in histories
@@ -40,13 +40,13 @@ type sidecars struct {
 	dirty   bool              // the state file may be outdated
 	failure error             // of the last save
 
-	slots   slotVersions
-	blocked map[memberKey]blocked
-	barred  map[string]pod.Timestamp   // by newest revision: since when some pod cannot get it
-	values  map[memberKey]cachedValues // cleared when objects or sets change
-	rolling map[string]string          // by set: the revision whose rollout was announced
-	resting map[string]*restingSet
-	next    pod.Timestamp // deadline for the next rollout step
+	slots        slotVersions
+	blocked      map[memberKey]blocked
+	blockedSince map[string]pod.Timestamp   // by newest revision: since when some pod cannot get it
+	values       map[memberKey]cachedValues // cleared when objects or sets change
+	rolling      map[string]string          // by set: the revision whose rollout was announced
+	steady       map[string]*steadySet
+	next         pod.Timestamp // deadline for the next rollout step
 
 	// These caches make views cheap. Deliveries and commands clear them.
 	decisions  map[string]sidecarset.Decision // by set, from the last rollout step
@@ -54,7 +54,7 @@ type sidecars struct {
 }
 
 // slotVersions issues unique numbers for hot-upgrade slots. Each number is stored before it is used.
-type slotVersions struct{ used, reserved, wanted int64 }
+type slotVersions struct{ used, reserved, requested int64 }
 
 // next returns an unused number. Deriving it from the clock keeps it unique if the state file is lost.
 func (v *slotVersions) next(now pod.Timestamp) int64 {
@@ -67,8 +67,8 @@ func (v *slotVersions) next(now pod.Timestamp) int64 {
 func newSidecars(n *node, from *sources, pods *podTable) *sidecars {
 	return &sidecars{
 		histories: map[string]sidecarset.History{}, library: sidecarset.Library{}, saved: map[string][]byte{},
-		blocked: map[memberKey]blocked{}, barred: map[string]pod.Timestamp{}, node: n, sources: from, pods: pods,
-		values: map[memberKey]cachedValues{}, rolling: map[string]string{}, resting: map[string]*restingSet{},
+		blocked: map[memberKey]blocked{}, blockedSince: map[string]pod.Timestamp{}, node: n, sources: from, pods: pods,
+		values: map[memberKey]cachedValues{}, rolling: map[string]string{}, steady: map[string]*steadySet{},
 		decisions: map[string]sidecarset.Decision{}, injectable: map[*corev1.Pod]bool{},
 	}
 }
@@ -90,39 +90,39 @@ func (s *sidecars) recover(from SavedSidecarSets) error {
 		sidecarset.SortHistory(h)
 	}
 	s.library = sidecarset.LibraryOf(s.histories)
-	// A declared set may have been refused. Only those with a revision were in force.
+	// A declared set may have been rejected. Only those with a revision were active.
 	for _, set := range s.recovered {
 		if latest, ok := s.histories[set.Name].Latest(); ok && s.find(set.Name) == nil {
-			s.inForce = append(s.inForce, latest.Set)
+			s.active = append(s.active, latest.Set)
 		}
 	}
 	return errors.Join(failed...)
 }
 
-// find returns the named set if it is in force, or nil.
+// find returns the named set if it is active, or nil.
 func (s *sidecars) find(name string) *kruise.SidecarSet {
-	at := slices.IndexFunc(s.inForce, func(o *kruise.SidecarSet) bool { return o.Name == name })
+	at := slices.IndexFunc(s.active, func(o *kruise.SidecarSet) bool { return o.Name == name })
 	if at < 0 {
 		return nil
 	}
-	return s.inForce[at]
+	return s.active[at]
 }
 
-// settle puts the declared sets into force and records their revisions. It returns problems for those that it refuses.
+// settle activates the declared sets and records their revisions. It returns problems for those that it rejects.
 func (s *sidecars) settle(whitelist *corev1.ConfigMap, now pod.Timestamp) (out []Effect, refused []objects.Problem) {
-	var wanted []*kruise.SidecarSet
+	var desired []*kruise.SidecarSet
 	for _, set := range s.sources.sorted() {
-		wanted = append(wanted, set.SidecarSets...)
+		desired = append(desired, set.SidecarSets...)
 	}
 	for _, set := range s.recovered {
 		if s.sources.pending(set.Annotations[pod.SourceAnnotation]) {
-			wanted = append(wanted, set)
+			desired = append(desired, set)
 		}
 	}
-	accepted, refusals := sidecarset.Settle(s.inForce, wanted, whitelist)
+	accepted, refusals := sidecarset.Settle(s.active, desired, whitelist)
 	for i, set := range accepted {
 		before, known := s.histories[set.Name].Latest()
-		accepted[i] = succeed(set, before.Set)
+		accepted[i] = inheritGeneration(set, before.Set)
 		h := s.histories[set.Name].Revise(accepted[i], now.Wall)
 		s.histories[set.Name] = h
 		if latest, _ := h.Latest(); !known || before.Number != latest.Number {
@@ -131,9 +131,9 @@ func (s *sidecars) settle(whitelist *corev1.ConfigMap, now pod.Timestamp) (out [
 			}
 		}
 	}
-	s.inForce = accepted
+	s.active = accepted
 	clear(s.values)
-	clear(s.resting)
+	clear(s.steady)
 	maps.DeleteFunc(s.rolling, func(name, _ string) bool { return s.find(name) == nil })
 	s.trimRevisions()
 	return out, s.problems(refusals)
@@ -141,15 +141,15 @@ func (s *sidecars) settle(whitelist *corev1.ConfigMap, now pod.Timestamp) (out [
 
 // restart gives a set a revision that recreates all its sidecars. This also retries a failed revision.
 func (s *sidecars) restart(name, token string, now pod.Timestamp) {
-	if at := slices.Index(s.inForce, s.find(name)); at >= 0 {
-		s.inForce[at] = sidecarset.WithRestartToken(s.inForce[at], token)
-		s.histories[name] = s.histories[name].Revise(s.inForce[at], now.Wall)
+	if at := slices.Index(s.active, s.find(name)); at >= 0 {
+		s.active[at] = sidecarset.WithRestartToken(s.active[at], token)
+		s.histories[name] = s.histories[name].Revise(s.active[at], now.Wall)
 		s.trimRevisions()
 	}
 }
 
-// succeed returns set with the restart token and the generation of before, incremented if the spec changed. before may be nil.
-func succeed(set, before *kruise.SidecarSet) *kruise.SidecarSet {
+// inheritGeneration returns set with the restart token and the generation of before, incremented if the spec changed. before may be nil.
+func inheritGeneration(set, before *kruise.SidecarSet) *kruise.SidecarSet {
 	out := *set
 	out.Generation = 1
 	if before != nil {
@@ -163,7 +163,7 @@ func succeed(set, before *kruise.SidecarSet) *kruise.SidecarSet {
 }
 
 // hasDeleted reports whether revisions of a deleted set remain.
-func (s *sidecars) hasDeleted() bool { return len(s.histories) > len(s.inForce) }
+func (s *sidecars) hasDeleted() bool { return len(s.histories) > len(s.active) }
 
 // trimRevisions drops unused revisions.
 func (s *sidecars) trimRevisions() {
@@ -190,7 +190,7 @@ func (s *sidecars) trimRevisions() {
 		}
 	}
 	s.library, s.dirty = sidecarset.LibraryOf(s.histories), true
-	maps.DeleteFunc(s.barred, func(revision string, _ pod.Timestamp) bool {
+	maps.DeleteFunc(s.blockedSince, func(revision string, _ pod.Timestamp) bool {
 		set := s.library[revision]
 		return set == nil || s.newest(set.Name) != revision
 	})
@@ -225,8 +225,8 @@ func (s *sidecars) save() *SaveSidecarSets {
 			save.Drop = append(save.Drop, name)
 		}
 	}
-	if s.slots.wanted > s.slots.reserved {
-		save.SlotVersion = s.slots.wanted
+	if s.slots.requested > s.slots.reserved {
+		save.SlotVersion = s.slots.requested
 	}
 	if len(save.Put)+len(save.Drop) == 0 && save.SlotVersion == 0 {
 		s.dirty, s.failure = false, nil
@@ -239,17 +239,17 @@ func (s *sidecars) save() *SaveSidecarSets {
 // finishSave records the result of save.
 func (s *sidecars) finishSave(err error) {
 	if s.failure = err; err == nil {
-		s.saved, s.dirty, s.slots.reserved = s.saving, false, max(s.slots.reserved, s.slots.wanted)
+		s.saved, s.dirty, s.slots.reserved = s.saving, false, max(s.slots.reserved, s.slots.requested)
 	}
 	s.saving = nil
 }
 
-// problems explains why sets are not in force as declared.
+// problems explains why sets are not active as declared.
 func (s *sidecars) problems(refusals []sidecarset.Refusal) (out []objects.Problem) {
 	for _, r := range refusals {
 		stays := ""
 		if r.Kept {
-			stays = "; the version before stays in force"
+			stays = "; the previous version remains active"
 		}
 		for _, e := range r.Errors {
 			origin := r.Set.Annotations[pod.OriginAnnotation]
@@ -260,7 +260,7 @@ func (s *sidecars) problems(refusals []sidecarset.Refusal) (out []objects.Proble
 			})
 		}
 	}
-	for _, set := range s.inForce {
+	for _, set := range s.active {
 		if err := s.histories[set.Name].CheckPinned(); err != nil {
 			origin := set.Annotations[pod.OriginAnnotation]
 			out = append(out, objects.Problem{
@@ -274,21 +274,21 @@ func (s *sidecars) problems(refusals []sidecarset.Refusal) (out []objects.Proble
 
 // compose injects the matching sets into a new pod, and also returns the versions that it chose.
 func (s *sidecars) compose(desired *corev1.Pod, now pod.Timestamp) (*corev1.Pod, pod.Sidecars, error) {
-	has, err := s.choose(desired, now)
+	injections, err := s.choose(desired, now)
 	if err != nil {
 		return nil, nil, err
 	}
-	if len(has) > 0 && s.failure != nil {
+	if len(injections) > 0 && s.failure != nil {
 		return nil, nil, errors.New("the revisions of the SidecarSets cannot be stored")
 	}
-	out, err := s.inject(desired, has)
-	return out, has, err
+	out, err := s.inject(desired, injections)
+	return out, injections, err
 }
 
 // choose returns the sidecars that a new pod would get.
 func (s *sidecars) choose(desired *corev1.Pod, now pod.Timestamp) (pod.Sidecars, error) {
 	var matching []*kruise.SidecarSet
-	for _, set := range s.inForce {
+	for _, set := range s.active {
 		if sidecarset.Matches(set, desired, s.node.Namespaces) && !set.Spec.InjectionStrategy.Paused {
 			matching = append(matching, set)
 		}
@@ -301,14 +301,14 @@ func (s *sidecars) choose(desired *corev1.Pod, now pod.Timestamp) (pod.Sidecars,
 		}
 		versions = append(versions, v)
 	}
-	return sidecarset.Keep(desired, sidecarset.Begin(versions, now), s.library), nil
+	return sidecarset.DeriveValues(desired, sidecarset.Begin(versions, now), s.library), nil
 }
 
-// leftover returns how the sidecars of a running pod differ from those of a new one, or "". It ignores what a set's own
+// diffFromNewPod returns how the sidecars of a running pod differ from those of a new one, or "". It ignores what a set's own
 // rollout is going to change.
-func (s *sidecars) leftover(desired *corev1.Pod, has, fresh pod.Sidecars) string {
-	for _, name := range sets.List(sets.KeySet(has).Union(sets.KeySet(fresh))) {
-		running, had := has[name]
+func (s *sidecars) diffFromNewPod(desired *corev1.Pod, injections, fresh pod.Sidecars) string {
+	for _, name := range sets.List(sets.KeySet(injections).Union(sets.KeySet(fresh))) {
+		running, had := injections[name]
 		injected, gets := fresh[name]
 		switch {
 		case !had:
@@ -323,11 +323,11 @@ func (s *sidecars) leftover(desired *corev1.Pod, has, fresh pod.Sidecars) string
 }
 
 // inject returns the pod with the given sidecars, and validates the result.
-func (s *sidecars) inject(desired *corev1.Pod, has pod.Sidecars) (*corev1.Pod, error) {
-	if len(has) == 0 {
+func (s *sidecars) inject(desired *corev1.Pod, injections pod.Sidecars) (*corev1.Pod, error) {
+	if len(injections) == 0 {
 		return desired, nil
 	}
-	out, err := sidecarset.Inject(desired, has, s.library)
+	out, err := sidecarset.Inject(desired, injections, s.library)
 	if err != nil {
 		return nil, err
 	}
@@ -337,9 +337,9 @@ func (s *sidecars) inject(desired *corev1.Pod, has pod.Sidecars) (*corev1.Pod, e
 	return out, nil
 }
 
-// render returns the pod that an instance would have after an in-place update to desired and has.
-func (s *sidecars) render(c *instance, desired *corev1.Pod, has pod.Sidecars) (*corev1.Pod, error) {
-	composed, err := s.inject(desired, has)
+// render returns the pod that an instance would have after an in-place update to the given spec and sidecars.
+func (s *sidecars) render(c *instance, desired *corev1.Pod, injections pod.Sidecars) (*corev1.Pod, error) {
+	composed, err := s.inject(desired, injections)
 	if err != nil {
 		return nil, err
 	}
@@ -351,29 +351,29 @@ func (s *sidecars) render(c *instance, desired *corev1.Pod, has pod.Sidecars) (*
 // adopt is compose for an orphan: it injects only the matching sets whose containers exist.
 func (s *sidecars) adopt(desired *corev1.Pod, o pod.Observation, now pod.Timestamp) (*corev1.Pod, pod.Sidecars, []Effect) {
 	running := sidecarset.Running(func(name string) (pod.Container, bool) {
-		c, there := o.Latest(name)
+		c, present := o.Latest(name)
 		own, _ := pod.Find(&desired.Spec, name)
-		return c, there && (own == nil || !pod.SameHash(c.Hash, pod.ContainerHash(own)))
+		return c, present && (own == nil || !pod.SameHash(c.Hash, pod.ContainerHash(own)))
 	})
-	var there []*kruise.SidecarSet
-	for _, set := range s.inForce {
+	var present []*kruise.SidecarSet
+	for _, set := range s.active {
 		if sidecarset.Matches(set, desired, s.node.Namespaces) && running.Has(set) {
-			there = append(there, set)
+			present = append(present, set)
 		}
 	}
-	if len(there) == 0 {
+	if len(present) == 0 {
 		return desired, nil, nil
 	}
-	has := pod.Sidecars{}
-	for _, set := range sidecarset.WithoutBases(there) {
-		s.histories[set.Name], has[set.Name] = s.histories[set.Name].Adopt(running, now)
+	injections := pod.Sidecars{}
+	for _, set := range sidecarset.WithoutBases(present) {
+		s.histories[set.Name], injections[set.Name] = s.histories[set.Name].Adopt(running, now)
 	}
 	s.library, s.dirty = sidecarset.LibraryOf(s.histories), true
-	has = sidecarset.Keep(desired, has, s.library)
-	out, err := s.inject(desired, has)
+	injections = sidecarset.DeriveValues(desired, injections, s.library)
+	out, err := s.inject(desired, injections)
 	if err != nil {
-		message := "The running pod is taken up without its sidecars: " + err.Error()
+		message := "Adopted the running pod without its sidecars: " + err.Error()
 		return desired, nil, []Effect{podEvent(desired, corev1.EventTypeWarning, reasonInjection, message)}
 	}
-	return out, has, nil
+	return out, injections, nil
 }

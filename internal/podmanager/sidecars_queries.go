@@ -14,7 +14,7 @@ import (
 // topicSidecarSets is the topic of the problems that sidecars.settle returns.
 const topicSidecarSets = "SidecarSets"
 
-// RefusedSidecarSets returns why valid SidecarSets of a delivery are not in force as declared.
+// RefusedSidecarSets returns why valid SidecarSets of a delivery are not active as declared.
 func (m *Manager) RefusedSidecarSets(of objects.Set) (messages []string) {
 	for p := range m.problems[topicSidecarSets] {
 		if slices.ContainsFunc(of.SidecarSets, func(s *kruise.SidecarSet) bool { return s.Annotations[pod.OriginAnnotation] == p.Origin }) {
@@ -45,19 +45,19 @@ func (m *Manager) CheckSidecarSetRestart(name string) (found bool, err error) {
 
 // views returns the status of the active sets, which is unknown until the runtime is listed.
 func (s *sidecars) views(now pod.Timestamp) (out []SidecarSetView) {
-	if s.wakeChanged(); !s.pods.listed {
+	if s.invalidateChanged(); !s.pods.listed {
 		return nil
 	}
-	for _, set := range s.inForce {
-		rest := s.resting[set.Name]
-		if rest == nil {
+	for _, set := range s.active {
+		steady := s.steady[set.Name]
+		if steady == nil {
 			out = append(out, s.view(set, now))
 			continue
 		}
-		if rest.view == nil {
-			rest.view = new(s.view(set, now))
+		if steady.view == nil {
+			steady.view = new(s.view(set, now))
 		}
-		out = append(out, *rest.view)
+		out = append(out, *steady.view)
 	}
 	return out
 }
@@ -67,7 +67,7 @@ func (s *sidecars) view(set *kruise.SidecarSet, now pod.Timestamp) SidecarSetVie
 	if !cached {
 		d = sidecarset.Decide(s.rolloutInput(set.Name, set, now))
 	}
-	if d.Progress.State == sidecarset.StateUpdated || !s.barred[d.Status.LatestRevision].IsZero() {
+	if d.Progress.State == sidecarset.StateUpdated || !s.blockedSince[d.Status.LatestRevision].IsZero() {
 		d.Progress = cmp.Or(s.injectionFailure(set, now), d.Progress)
 	}
 	d.Status.ObservedGeneration = set.Generation

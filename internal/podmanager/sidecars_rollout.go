@@ -38,19 +38,19 @@ func (s *sidecars) beginRollout(diskErr error, now pod.Timestamp) (names []strin
 
 // step returns the decision for a set, and adds the images that it needs to images.
 func (s *sidecars) step(name string, images map[string]pod.ImageNeed, now pod.Timestamp) sidecarset.Decision {
-	if s.wakeChanged(); s.resting[name] != nil {
-		s.decisions[name] = s.resting[name].Decision
+	if s.invalidateChanged(); s.steady[name] != nil {
+		s.decisions[name] = s.steady[name].Decision
 		return s.decisions[name]
 	}
 	set := s.find(name)
 	in := s.rolloutInput(name, set, now)
 	decision := sidecarset.Decide(in)
 	s.next = pod.Earliest(s.next, decision.WakeAt)
-	if decision.Numbered && in.Version > s.slots.reserved {
-		s.slots.wanted, s.dirty = in.Version, true
+	if decision.UsedSlotVersion && in.SlotVersion > s.slots.reserved {
+		s.slots.requested, s.dirty = in.SlotVersion, true
 		decision.Moves = nil // decided again once the slot version is stored
-	} else if decision.Numbered {
-		s.slots.used = in.Version
+	} else if decision.UsedSlotVersion {
+		s.slots.used = in.SlotVersion
 	}
 	if set == nil {
 		return decision
@@ -58,14 +58,14 @@ func (s *sidecars) step(name string, images map[string]pod.ImageNeed, now pod.Ti
 	if h := s.histories[name]; !apiequality.Semantic.DeepEqual(h[len(h)-1].Failure, decision.Failure) {
 		h[len(h)-1].Failure, s.dirty = decision.Failure, true
 	}
-	if !slices.ContainsFunc(in.Members, func(m sidecarset.Member) bool { return m.Barred != "" }) {
-		delete(s.barred, s.newest(name))
-		if atRest(decision) {
-			s.rest(name, decision)
+	if !slices.ContainsFunc(in.Members, func(m sidecarset.Member) bool { return m.BlockReason != "" }) {
+		delete(s.blockedSince, s.newest(name))
+		if isSteady(decision) {
+			s.markSteady(name, decision)
 		}
 	} else {
-		since := cmp.Or(in.BarredSince, now)
-		s.barred[s.newest(name)] = since
+		since := cmp.Or(in.BlockedSince, now)
+		s.blockedSince[s.newest(name)] = since
 		if deadline := since.Add(kruise.ExtensionOf(set).Deadline); !deadline.Reached(now) {
 			s.next = pod.Earliest(s.next, deadline) // to publish that the rollout has failed
 		}
@@ -79,10 +79,10 @@ func (s *sidecars) step(name string, images map[string]pod.ImageNeed, now pod.Ti
 
 func (s *sidecars) rolloutInput(name string, set *kruise.SidecarSet, now pod.Timestamp) sidecarset.Input {
 	in := sidecarset.Input{
-		Name: name, History: s.histories[name], Gone: set == nil, Library: s.library, Namespaces: s.node.Namespaces,
-		Version: s.slots.next(now), Now: now, BarredSince: s.barred[s.newest(name)],
+		Name: name, History: s.histories[name], Deleted: set == nil, Library: s.library, Namespaces: s.node.Namespaces,
+		SlotVersion: s.slots.next(now), Now: now, BlockedSince: s.blockedSince[s.newest(name)],
 		// Wait for pulls in progress. A failed pull holds only the pods that need the image.
-		Held: set != nil && slices.ContainsFunc(sidecarset.Images(set), func(image string) bool {
+		PullingImages: set != nil && slices.ContainsFunc(sidecarset.Images(set), func(image string) bool {
 			state := s.node.images[image]
 			return !state.Present && state.Failure == ""
 		}),
@@ -92,11 +92,11 @@ func (s *sidecars) rolloutInput(name string, set *kruise.SidecarSet, now pod.Tim
 			continue
 		}
 		member := s.member(name, c, now)
-		if member.Has == nil && set != nil && sidecarset.Yields(set, s.inForce, c.desired, in.Namespaces) {
+		if member.Injection == nil && set != nil && sidecarset.Yields(set, s.active, c.desired, in.Namespaces) {
 			continue
 		}
-		if member.Barred == "" && set != nil {
-			member.Barred = s.cannotStart(name, c, now)
+		if member.BlockReason == "" && set != nil {
+			member.BlockReason = s.cannotStart(name, c, now)
 		}
 		in.ProofTime = max(in.ProofTime, proof.Time(c.startLatency()))
 		in.Members = append(in.Members, member)
@@ -134,14 +134,14 @@ func (s *sidecars) cannotStart(name string, c *instance, now pod.Timestamp) stri
 func (s *sidecars) member(name string, c *instance, now pod.Timestamp) sidecarset.Member {
 	r := &c.report
 	out := sidecarset.Member{
-		Pod: c.desired, Ended: c.ended() || r.Record.Stop != nil, Idle: c.suspended != nil, Created: c.pod.CreationTimestamp.Time,
+		Pod: c.desired, Terminated: c.ended() || r.Record.Stop != nil, Suspended: c.suspended != nil, Created: c.pod.CreationTimestamp.Time,
 		// A report is stale if it is for another version or precedes the first observation.
-		Barred: s.blockReason(name, c, now), UpToDate: r.Pod == c.pod && !r.Observed.TakenAt.IsZero(), InspectedAt: c.inspectedAt(),
+		BlockReason: s.blockReason(name, c, now), UpToDate: r.Pod == c.pod && !r.Observed.TakenAt.IsZero(), InspectedAt: c.inspectedAt(),
 	}
 	if has, ok := c.sidecars[name]; ok {
-		out.Has = &has
+		out.Injection = &has
 	}
-	out.See(sidecarset.PodView{
+	out.Observe(sidecarset.PodView{
 		Pod: c.pod, Observed: r.Observed, Status: r.Status, Waits: r.Waits, Record: r.Record, Uses: s.node.Uses, Now: now,
 	})
 	out.Values = s.newestValues(name, c)
@@ -177,7 +177,7 @@ func (s *sidecars) prepareMove(name string, c *instance, move sidecarset.Move, n
 	if move.To != nil {
 		has[name] = *move.To
 	}
-	has = sidecarset.Keep(c.desired, has, s.library)
+	has = sidecarset.DeriveValues(c.desired, has, s.library)
 	_, had := c.sidecars[name]
 	if _, gets := has[name]; had || !gets {
 		return has, nil
@@ -186,20 +186,20 @@ func (s *sidecars) prepareMove(name string, c *instance, move sidecarset.Move, n
 	if err != nil {
 		return nil, err
 	}
-	return has, s.checkRoom(c, pod.WithResources(next, c.pod), now)
+	return has, s.checkResources(c, pod.WithResources(next, c.pod), now)
 }
 
 // finishMove unblocks the pod and returns the events of a successful move.
 func (s *sidecars) finishMove(name string, c *instance, move sidecarset.Move) (out []Effect) {
 	delete(s.blocked, memberKey{name, c.pod.UID})
 	for _, e := range move.Events {
-		out = append(out, podEvent(c.pod, eventType(e.Warning), e.Reason, e.Message))
+		out = append(out, podEvent(c.pod, e.Type, e.Reason, e.Message))
 		if newest := s.newest(name); s.rolling[name] != newest && (e.Reason == sidecarset.ReasonUpdate || e.Reason == sidecarset.ReasonInjected) {
 			s.rolling[name] = newest
 			out = append(out, sidecarSetEvent(name, corev1.EventTypeNormal, "RolloutStarted", "Updating pods to revision "+newest))
 		}
-		if e.Warning {
-			out = append(out, sidecarSetEvent(name, eventType(e.Warning), e.Reason, "Pod "+move.Key.String()+": "+e.Message))
+		if e.Type == corev1.EventTypeWarning {
+			out = append(out, sidecarSetEvent(name, e.Type, e.Reason, "Pod "+move.Key.String()+": "+e.Message))
 		}
 	}
 	return out
@@ -214,23 +214,25 @@ func (s *sidecars) finishRollout(name string, p sidecarset.Progress) []Effect {
 	return []Effect{sidecarSetEvent(name, corev1.EventTypeNormal, "RolloutComplete", "Revision "+s.newest(name)+": "+p.Message)}
 }
 
-// checkRoom returns noRoom if the node lacks the resources for an instance to grow into next.
-func (s *sidecars) checkRoom(c *instance, next *corev1.Pod, now pod.Timestamp) error {
+// checkResources returns insufficientResources if an instance cannot grow into next.
+func (s *sidecars) checkResources(c *instance, next *corev1.Pod, now pod.Timestamp) error {
 	request := []admission.Resize{admission.NewResize(c.pod, next, now)}
 	v := admission.GrantResizes(admission.AmountsOf(s.node.Allocatable), s.pods.holders(), request)[0]
 	if v.Reason == "" {
 		return nil
 	}
-	return noRoom{next, v.Message}
+	return insufficientResources{next, v.Message}
 }
 
-// noRoom means that the additional containers of next do not fit on the node now.
-type noRoom struct {
+// insufficientResources means that the additional containers of next do not fit on the node now.
+type insufficientResources struct {
 	next *corev1.Pod
 	why  string
 }
 
-func (e noRoom) Error() string { return "cannot add containers to the running pod: " + e.why }
+func (e insufficientResources) Error() string {
+	return "cannot add containers to the running pod: " + e.why
+}
 
 // memberKey identifies a set and a pod.
 type memberKey struct {
@@ -254,7 +256,7 @@ func (s *sidecars) blockReason(name string, c *instance, now pod.Timestamp) stri
 		return ""
 	}
 	if b.next != nil {
-		if s.checkRoom(c, b.next, now) == nil {
+		if s.checkResources(c, b.next, now) == nil {
 			return ""
 		}
 		s.next = pod.Earliest(s.next, now.Add(rolloutRetry))
@@ -265,7 +267,7 @@ func (s *sidecars) blockReason(name string, c *instance, now pod.Timestamp) stri
 // block records a failed move and reports it once. replan means that the rollout may now choose another pod.
 func (s *sidecars) block(name string, c *instance, err error, now pod.Timestamp) (out []Effect, replan bool) {
 	b := blocked{desired: c.desired, revision: s.newest(name), why: err.Error()}
-	if full, ok := errors.AsType[noRoom](err); ok {
+	if full, ok := errors.AsType[insufficientResources](err); ok {
 		b.next = full.next
 		s.next = pod.Earliest(s.next, now.Add(rolloutRetry))
 	}
@@ -287,7 +289,7 @@ func (s *sidecars) unblock() {
 	}
 }
 
-// forget drops what is known of a removed pod.
+// forget drops the cached state of a removed pod.
 func (s *sidecars) forget(uid types.UID) {
 	maps.DeleteFunc(s.blocked, func(k memberKey, _ blocked) bool { return k.uid == uid })
 	maps.DeleteFunc(s.values, func(k memberKey, _ cachedValues) bool { return k.uid == uid })

@@ -100,7 +100,7 @@ func TestSidecarsRetryBlockedMove(t *testing.T) {
 			_, has, err := s.compose(c.desired, t0)
 			require.NoError(t, err)
 			_, err = s.prepareMove("proxy", c, sidecarset.Move{Key: c.key.NamespacedName, To: new(has["proxy"])}, t0)
-			require.ErrorAs(t, err, &noRoom{})
+			require.ErrorAs(t, err, &insufficientResources{})
 			for _, want := range []string{"event InjectionFailed", ""} {
 				effects, replan := s.block("proxy", c, err, t0)
 				require.Equal(t, want, summary(effects))

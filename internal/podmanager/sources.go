@@ -99,7 +99,7 @@ func duplicate(p *corev1.Pod, holder string) objects.Problem {
 	key := pod.KeyOf(p)
 	return objects.Problem{
 		Origin: pod.Origin(p), Object: key, Kind: "Pod", Field: "metadata.name", Reason: objects.ReasonDuplicate,
-		Message: fmt.Sprintf("cannot use Pod %s of %s: %s already holds one of this name", key, pod.Origin(p), holder),
+		Message: fmt.Sprintf("cannot use Pod %s of %s: %s already defines a pod with this name", key, pod.Origin(p), holder),
 	}
 }
 
@@ -111,13 +111,13 @@ func (s *sources) pending(name string) bool {
 // complete reports whether every source has delivered.
 func (s *sources) complete() bool { return len(s.latest) >= len(s.names) }
 
-// wants reports whether the pod's source declares it, or may do so in an unreadable origin (INV-25).
-func (s *sources) wants(p *corev1.Pod) bool {
+// declares reports whether the pod's source declares it, or may do so in an unreadable origin (INV-25).
+func (s *sources) declares(p *corev1.Pod) bool {
 	set := s.latest[pod.Source(p)]
 	return set != nil && (len(set.pods[pod.ScopedKey(p)]) > 0 || slices.Contains(set.Unknown, pod.Origin(p)))
 }
 
-// decided reports whether the result of wants is reliable (INV-6). A pod from an unknown source waits for all sources.
+// decided reports whether the result of declares is reliable (INV-6). A pod from an unknown source waits for all sources.
 func (s *sources) decided(p *corev1.Pod) bool {
 	if name := pod.Source(p); slices.Contains(s.names, name) {
 		return s.latest[name] != nil
@@ -126,7 +126,7 @@ func (s *sources) decided(p *corev1.Pod) bool {
 }
 
 // dropped reports whether the pod's source is known not to declare it.
-func (s *sources) dropped(p *corev1.Pod) bool { return s.decided(p) && !s.wants(p) }
+func (s *sources) dropped(p *corev1.Pod) bool { return s.decided(p) && !s.declares(p) }
 
 // sidecarSetsKnown reports whether the local manifests were read, so that no pod starts without its sidecars. Remote
 // sources can be unreachable for days, so their stored sets apply instead.

@@ -28,9 +28,9 @@ func TestSourcesDecideWhetherPodIsWanted(t *testing.T) {
 			s := m.sources
 			s.put(tt.set)
 			s.replacePods(s.latest[tt.set.Source], nil, tt.generated)
-			require.Len(t, m.want(s.latest[tt.set.Source], named("web")), tt.duplicates)
+			require.Len(t, m.setDesired(s.latest[tt.set.Source], named("web")), tt.duplicates)
 			require.Equal(t, tt.decided, s.decided(web))
-			require.Equal(t, tt.wanted, s.wants(web))
+			require.Equal(t, tt.wanted, s.declares(web))
 			require.False(t, s.decided(testPod("web", fromCluster)), "a pod of an unknown source waits for all sources")
 		})
 	}

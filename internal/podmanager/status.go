@@ -89,13 +89,13 @@ func (m *Manager) publish(event Event) {
 			m.do(PublishPod{key, at.progress(m.node.Uses)})
 		}
 	case Tick, Observed, Finished, ImagesPulled, WorkloadsSaved, SidecarSetsSaved:
-		// These are frequent, and change the status only through wantPods, rollOut or a later report.
+		// These are frequent, and change the status only through syncDesiredPods, rollOut or a later report.
 	default:
 		m.due.publish = true
 		clear(m.sidecars.decisions)
 		clear(m.sidecars.injectable)
 		if _, is := e.(Delivered); !is { // a delivery knows what it has changed
-			clear(m.sidecars.resting)
+			clear(m.sidecars.steady)
 		}
 	}
 	if m.due.publish && m.sidecars.saving == nil { // otherwise admission is still to come, with SidecarSetsSaved

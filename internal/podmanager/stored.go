@@ -15,14 +15,14 @@ import (
 // therefore held: it creates no sandbox and swaps no container until its record has been compared with the runtime, and no
 // other instance of it can be writing to its claims (INV-4).
 
-// release lets the held pods start that have no rival.
+// release lets the held pods start unless another instance of them is running.
 func (t *podTable) release(from *sources) (out []Effect) {
 	if !t.listed {
 		return nil
 	}
 	for _, uid := range slices.Sorted(maps.Keys(t.held)) {
 		c := t.instances[uid]
-		if c != nil && t.hasRival(c, from.decided(c.desired)) {
+		if c != nil && t.hasOtherInstance(c, from.decided(c.desired)) {
 			continue
 		}
 		delete(t.held, uid)
@@ -33,9 +33,9 @@ func (t *podTable) release(from *sources) (out []Effect) {
 	return out
 }
 
-// hasRival reports whether another instance of a name is running. Until the source has confirmed the name, any unknown
+// hasOtherInstance reports whether another instance of a name is running. Until the source has confirmed the name, any unknown
 // pod may be its renamed successor.
-func (t *podTable) hasRival(c *instance, confirmed bool) bool {
+func (t *podTable) hasOtherInstance(c *instance, confirmed bool) bool {
 	for _, o := range t.orphans {
 		if id, known := o.Identity(); o.Live() && (!confirmed || known && pod.ScopedKey(identityPod(id)) == c.key) {
 			return true
@@ -60,11 +60,12 @@ func (m *Manager) correctRecords(listing map[types.UID]pod.Observation) {
 	m.pods.reindexAll()
 	if corrected {
 		m.workloads.invalidateAll()
-		m.wantPods()
+		m.syncDesiredPods()
 	}
 }
 
-// correctRecord reports whether a stored pod was replaced or swapped after its record was written, and follows that.
+// correctRecord updates a stored pod that was replaced or swapped after its record was written, and reports whether it
+// did.
 func (m *Manager) correctRecord(c *instance, listing map[types.UID]pod.Observation) bool {
 	e, stored := m.pods.entries[c.key], m.pods.held[c.pod.UID]
 	runs := func(uid types.UID) bool { return slices.ContainsFunc(listing[uid].Containers, pod.Container.Live) }

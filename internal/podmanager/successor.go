@@ -72,7 +72,7 @@ func (s *successors) compareWithNew(u *updatePlan, c *instance, desired *corev1.
 		u.why = "it was evicted"
 		return
 	}
-	u.sidecars = sidecarset.Remake(desired, c.sidecars, s.sidecars.library)
+	u.sidecars = sidecarset.RederiveValues(desired, c.sidecars, s.sidecars.library)
 	var fresh *corev1.Pod
 	injected, err := s.sidecars.choose(desired, now)
 	if err == nil {
@@ -87,7 +87,7 @@ func (s *successors) compareWithNew(u *updatePlan, c *instance, desired *corev1.
 	}
 	running := specdiff.Running{Pod: c.resize.wanted, Observed: c.report.Observed, Uses: s.node.Uses}
 	u.swaps = running.Swaps(u.next)
-	u.why = cmp.Or(s.sidecars.leftover(desired, c.sidecars, injected), running.Leftover(u.next, apis.Default(s.node.withClasses(fresh))))
+	u.why = cmp.Or(s.sidecars.diffFromNewPod(desired, c.sidecars, injected), running.Leftover(u.next, apis.Default(s.node.withClasses(fresh))))
 }
 
 // disruptionCheck adapts plan to [workload.Input].
@@ -98,14 +98,14 @@ func (s *successors) disruptionCheck(now pod.Timestamp) func(*corev1.Pod) bool {
 	}
 }
 
-// Reasons for postponing an update that are a matter of time, and get no event.
+// Transient reasons for postponing an update, which get no event.
 const (
 	reasonPulling    = "Pulling"
 	reasonUnobserved = "RuntimeNotReady"
 )
 
-// check returns why the instance of an entry must keep its version, or nil. It records the images to pull in the instance.
-// For a replacement, it sets u.next to the pod whose room must be reserved.
+// check returns why the instance of an entry must keep its version, or nil. It records the images to pull in the
+// instance. For a replacement, it sets u.next to the pod whose resources must be reserved.
 func (s *successors) check(e *entry, u *updatePlan, now pod.Timestamp) *rejection {
 	c := e.active
 	switch {
@@ -121,12 +121,12 @@ func (s *successors) check(e *entry, u *updatePlan, now pod.Timestamp) *rejectio
 		return nil
 	}
 	keep := s.worthKeeping(e)
-	if why := cmp.Or(s.checkRoom(e, u, now), s.checkPorts(c, u.next)); why != nil && !c.released {
+	if why := cmp.Or(s.checkResources(e, u, now), s.checkPorts(c, u.next)); why != nil && !c.released {
 		if keep {
 			return why
 		}
 		// In place, the new version would run with the old resources.
-		u.class, u.next, u.why = specdiff.Replace, c.pod, "it does not serve, and its next version must wait for room"
+		u.class, u.next, u.why = specdiff.Replace, c.pod, "it is not serving, and its next version must wait for resources"
 	}
 	if !keep || !u.disrupts() {
 		return nil
@@ -145,7 +145,7 @@ func (s *successors) checkInputs(c *instance, u *updatePlan) *rejection {
 }
 
 // worthKeeping reports whether an instance serves, or could serve again. Otherwise its update does not wait, so that a
-// fix or a revert heals at once.
+// fix or a revert applies at once.
 func (s *successors) worthKeeping(e *entry) bool {
 	c := e.active
 	if c.ended() || pod.Stopped(c.desired) || pod.Stopped(e.desired) {
@@ -160,8 +160,8 @@ func (s *successors) worthKeeping(e *entry) bool {
 	return !failing && c.hasRun()
 }
 
-// checkRoom rejects a successor that does not fit beside the other pods.
-func (s *successors) checkRoom(e *entry, u *updatePlan, now pod.Timestamp) *rejection {
+// checkResources rejects a successor that does not fit beside the other pods.
+func (s *successors) checkResources(e *entry, u *updatePlan, now pod.Timestamp) *rejection {
 	c, next := e.active, u.next
 	if u.class != specdiff.Replace {
 		request := []admission.Resize{admission.NewResize(c.pod, next, now)}
@@ -182,7 +182,7 @@ func (s *successors) checkRoom(e *entry, u *updatePlan, now pod.Timestamp) *reje
 		}
 	}
 	_, why := s.queue.check(e.desired, others, now)
-	if why != nil && why.forRoom && len(admission.Victims(s.node.forAdmission(next), others, next)) > 0 {
+	if why != nil && why.mayFitLater && len(admission.Victims(s.node.forAdmission(next), others, next)) > 0 {
 		return nil // it preempts
 	}
 	return why

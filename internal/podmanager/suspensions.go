@@ -38,7 +38,7 @@ func newSuspensions(pods *podTable) *suspensions {
 	return &suspensions{pods: pods, stopped: map[pod.ObjectKey]Stopped{}, evicted: map[pod.ObjectKey]Eviction{}}
 }
 
-// recover restores the stops and evictions. They are stored by name, so the stored pods show whose they are.
+// recover restores the stops and evictions. They are stored by name, so their scope comes from the stored pods.
 func (s *suspensions) recover(e Recovered) {
 	names, cluster := map[pod.ObjectKey]bool{}, map[types.UID]bool{}
 	for _, in := range e.Pods {
@@ -90,7 +90,7 @@ func (e Eviction) request() *pod.SuspendRequest {
 // but a node-wide suspension can shorten the grace period.
 func (s *suspensions) reason(p *corev1.Pod, c *instance) (why *pod.SuspendRequest) {
 	if key := pod.ScopedKey(p); pod.Stopped(p) {
-		why = &pod.SuspendRequest{Reason: ReasonStopped, Message: "Annotation " + pod.StoppedAnnotation + " says so"}
+		why = &pod.SuspendRequest{Reason: ReasonStopped, Message: "Pod is stopped by the annotation " + pod.StoppedAnnotation}
 	} else if stopped, ok := s.stopped[key]; ok {
 		why = stopped.request(key)
 	} else if evicted, ok := s.evicted[key]; ok {
@@ -181,7 +181,7 @@ func (s *suspensions) forgetEviction(key pod.ObjectKey) []Effect {
 	return nil
 }
 
-// podDown drops the eviction of a pod that has ended, because there is nothing to restore.
+// podDown drops the eviction of a pod that has terminated, because there is nothing to restore.
 func (s *suspensions) podDown(c *instance) (out []Effect) {
 	why, evicted := s.evicted[c.key]
 	applies := s.pods.activeAt(c.key) == c || c.key.Cluster && why.UID == c.pod.UID // a cluster pod's successor does not inherit it
@@ -241,7 +241,7 @@ func (e Shutdown) suspension() *nodeSuspension {
 	return &nodeSuspension{
 		waiting: pod.SuspendRequest{
 			Reason:  ReasonShutdown,
-			Message: "The machine is shutting down; pods resume after it restarts, or when the shutdown is cancelled",
+			Message: "The node is shutting down; pods resume after it restarts, or when the shutdown is cancelled",
 		},
 		ending: pod.SuspendRequest{
 			Reason: ReasonTerminated, Message: "Pod was terminated in response to imminent node shutdown.",

@@ -45,7 +45,7 @@ func (m *Manager) change(e *entry) {
 		e.reserve(u.next)
 		m.do(m.suspensions.forgetEviction(c.key)...) // admission rejects the successor if the pressure lasts
 		m.do(podEvent(c.pod, corev1.EventTypeNormal, "Replacing",
-			"Replacing the pod, because "+cmp.Or(u.why, "the change cannot be applied in place")))
+			"Replacing the pod: "+cmp.Or(u.why, describeChange(c.desired, e.desired))))
 		m.do(c.delete("Replaced")...)
 		return
 	}
@@ -68,24 +68,24 @@ func (m *Manager) change(e *entry) {
 }
 
 // updateTo validates a new version and applies it in place. Resource changes wait until the node grants them.
-func (m *Manager) updateTo(c *instance, desired *corev1.Pod, has pod.Sidecars) error {
-	wanted, err := m.sidecars.render(c, desired, has)
+func (m *Manager) updateTo(c *instance, desired *corev1.Pod, injections pod.Sidecars) error {
+	next, err := m.sidecars.render(c, desired, injections)
 	if err != nil {
 		return err
 	}
-	if err := specdiff.ValidateUpdate(c.resize.wanted, wanted); err != nil {
+	if err := specdiff.ValidateUpdate(c.resize.wanted, next); err != nil {
 		return err
 	}
-	if why := m.node.Guard.ForbidsChange(c.resize.wanted, wanted, m.node.policyFor(c.pod)); why != nil {
+	if why := m.node.Guard.ForbidsChange(c.resize.wanted, next, m.node.policyFor(c.pod)); why != nil {
 		return pod.Errorf(pod.ClassInvalid, why.Reason, "%s", why.Message)
 	}
-	c.desired, c.sidecars = desired, has
-	if apiequality.Semantic.DeepEqual(wanted, c.resize.wanted) {
+	c.desired, c.sidecars = desired, injections
+	if apiequality.Semantic.DeepEqual(next, c.resize.wanted) {
 		m.do(Save{c.spec()}, c.describe())
 		m.pods.reindex(c.key)
 		return nil
 	}
-	m.do(c.setVersion(wanted, m.now)...)
+	m.do(c.setVersion(next, m.now)...)
 	m.pods.reindex(c.key)
 	m.grantResources()
 	return nil
@@ -143,9 +143,9 @@ func (m *Manager) rollOut(diskErr error) {
 // move applies one step of a SidecarSet's rollout to one pod.
 func (m *Manager) move(set string, move sidecarset.Move) {
 	c := m.pods.activeAt(pod.ObjectKey{NamespacedName: move.Key})
-	has, err := m.sidecars.prepareMove(set, c, move, m.now)
+	injections, err := m.sidecars.prepareMove(set, c, move, m.now)
 	if err == nil {
-		err = m.updateTo(c, c.desired, has)
+		err = m.updateTo(c, c.desired, injections)
 	}
 	if err != nil {
 		effects, replan := m.sidecars.block(set, c, err, m.now)
@@ -157,18 +157,18 @@ func (m *Manager) move(set string, move sidecarset.Move) {
 	m.due.rollout = true
 }
 
-// setVersion applies wanted, except for its resources, which become a resize request.
-func (c *instance) setVersion(wanted *corev1.Pod, now pod.Timestamp) (out []Effect) {
-	resized := !pod.SameResources(c.resize.wanted, wanted)
+// setVersion applies next, except for its resources, which become a resize request.
+func (c *instance) setVersion(next *corev1.Pod, now pod.Timestamp) (out []Effect) {
+	resized := !pod.SameResources(c.resize.wanted, next)
 	if resized {
-		out = append(out, ResizeRequested{c.resize.wanted, wanted})
+		out = append(out, ResizeRequested{c.resize.wanted, next})
 		c.resize = resize{since: now}
 	}
-	c.resize.wanted = wanted
-	c.pod = pod.WithResources(wanted, c.pod)
+	c.resize.wanted = next
+	c.pod = pod.WithResources(next, c.pod)
 	out = append(out, Save{c.spec()})
 	switch {
-	case pod.SameResources(wanted, c.pod):
+	case pod.SameResources(next, c.pod):
 		out = append(out, Resize{c.pod, nil}) // cancels any pending resize
 	case !resized: // otherwise Resize delivers the version, so that the old resources are not mistaken for the new
 		out = append(out, Update{c.pod})
@@ -186,11 +186,11 @@ func (c *instance) clearPendingUpdate() []Effect {
 
 // addNeed merges a need into images. An image is pulled if any of its users allows that.
 func addNeed(images map[string]pod.ImageNeed, image string, need pod.ImageNeed) {
-	before, there := images[image]
+	before, found := images[image]
 	secrets := slices.Concat(before.Secrets, need.Secrets)
 	slices.SortFunc(secrets, pod.ObjectKey.Compare)
 	images[image] = pod.ImageNeed{
 		Secrets: slices.Compact(secrets), Always: need.Always || before.Always, Pod: cmp.Or(before.Pod, need.Pod),
-		Never: need.Never && (before.Never || !there),
+		Never: need.Never && (before.Never || !found),
 	}
 }

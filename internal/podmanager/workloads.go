@@ -180,7 +180,7 @@ func (w *workloads) decide(p *workloadPlan, in workload.Input) (out []Effect) {
 		w.timers[p.key] = d.WakeAt
 	}
 	for _, e := range d.Events {
-		out = append(out, RecordEvent{Object: workloadReference(p.object), Type: eventType(e.Warning), Reason: e.Reason, Message: e.Message})
+		out = append(out, RecordEvent{Object: workloadReference(p.object), Type: e.Type, Reason: e.Reason, Message: e.Message})
 	}
 	return out
 }

@@ -26,8 +26,7 @@ import (
 	"nodelet.dev/nodelet/internal/podsync"
 )
 
-// world is a Manager and what it is told. The pods do nothing by themselves: a transcript says
-// what became of them.
+// world drives a Manager from a transcript, which also supplies all changes of pod state.
 type world struct {
 	m       *podmanager.Manager
 	now     pod.Timestamp
@@ -53,7 +52,7 @@ func newWorld(t *testing.T, sources ...string) *world {
 	return w
 }
 
-// command does one thing, and returns the effects.
+// command runs one directive and returns the effects.
 func (w *world) command(t *testing.T, d *datadriven.TestData) string {
 	t.Helper()
 	name := ""
@@ -62,33 +61,33 @@ func (w *world) command(t *testing.T, d *datadriven.TestData) string {
 	}
 	key := types.NamespacedName{Namespace: "default", Name: name}
 	switch d.Cmd {
-	case "node": // what it has for pods; the first one starts the agent
+	case "node": // sets the allocatable resources; the first use starts the agent
 		w.config = podmanager.Config{Allocatable: amounts(t, d.CmdArgs), MaxPods: 100}
 		out := w.handle(podmanager.Configured{Config: w.config})
 		if w.uids == 0 && len(w.wanted) == 0 {
 			out += w.handle(podmanager.Recovered{})
 		}
 		return out
-	case "want": // all pods that the file source has, a line each
+	case "want": // delivers the file source's pods, one per line
 		return w.deliver(t, objects.FileName, d.Input)
-	case "cluster": // all pods that the API server of a cluster has for this node
+	case "cluster": // delivers the cluster's pods
 		return w.deliver(t, pod.ClusterSource, d.Input)
 	case "object": // the Node object, for the next deliveries of the cluster
 		w.object = parseNode(d.CmdArgs)
 		return ""
-	case "listed": // the runtime was listed: nothing runs but what the lines name
+	case "listed": // the first runtime listing, with one running pod per line
 		return w.handle(podmanager.Listed{Pods: w.orphans(t, d.Input)})
-	case "seen": // the runtime shows the sandbox of a pod, or did some time ago
+	case "seen": // an observation of a pod's sandbox, possibly stale
 		return w.see(t, name, d)
 	case "runs":
 		return w.report(name, corev1.PodRunning, pod.PhaseSyncing)
-	case "down": // its containers have ended, and it would start them again
+	case "down": // the pod is fully suspended
 		return w.report(name, corev1.PodPending, pod.PhaseSyncing)
 	case "succeeded":
 		return w.report(name, corev1.PodSucceeded, pod.PhaseTerminated)
-	case "terminated": // it was deleted, and nothing of it runs
+	case "terminated": // the deleted pod has no running containers
 		return w.report(name, corev1.PodFailed, pod.PhaseTerminated)
-	case "gone": // nothing is left of the instance with this UID
+	case "gone": // the instance with this UID is cleaned up
 		return w.handle(podmanager.Finished{UID: types.UID(name)})
 	case "stop":
 		return w.handle(podmanager.Stop{Key: key, Stopped: podmanager.Stopped{Since: w.now.Wall}})
@@ -133,7 +132,7 @@ func (w *world) handle(e podmanager.Event) string {
 	return out.String()
 }
 
-// wait lets time pass, with a Tick whenever the Manager asks for one.
+// wait advances the clock, and sends a Tick at each WakeAt.
 func (w *world) wait(t *testing.T, period string) string {
 	t.Helper()
 	left, err := time.ParseDuration(period)
@@ -147,8 +146,7 @@ func (w *world) wait(t *testing.T, period string) string {
 	return out.String()
 }
 
-// deliver sends a set. A pod whose line is as it was is the same object: its file was not read
-// again.
+// deliver sends a set. An unchanged line yields the same pod pointer, as an unchanged file does.
 func (w *world) deliver(t *testing.T, from, lines string) string {
 	t.Helper()
 	before, now := w.wanted[from], map[string]*corev1.Pod{}
@@ -169,8 +167,7 @@ func (w *world) deliver(t *testing.T, from, lines string) string {
 	return w.handle(podmanager.Delivered{Set: set})
 }
 
-// report is what the worker of a pod says of it. Where it is asked to suspend or to end the
-// pod, its record says so.
+// report sends a worker's report. Its record includes any requested suspension or termination.
 func (w *world) report(name string, phase corev1.PodPhase, at pod.Phase) string {
 	r, started := w.reports[name]
 	if !started {
@@ -214,8 +211,8 @@ func (w *world) see(t *testing.T, name string, d *datadriven.TestData) string {
 	return w.handle(podmanager.Observed{UID: p.UID, Observed: seen})
 }
 
-// render writes an effect down as a line, and does to the reports what a worker would. What only
-// others see is left out.
+// render formats an effect as one line, and updates the reports as a worker would. It omits effects that only publish
+// state.
 func (w *world) render(effect podmanager.Effect) string {
 	switch e := effect.(type) {
 	case podmanager.Start:
@@ -330,7 +327,7 @@ func parsePod(t *testing.T, line string) *corev1.Pod {
 			main.Command = []string{value}
 		case "uid":
 			p.UID = types.UID(value)
-		case "deleted": // with a grace in seconds
+		case "deleted": // with a grace period in seconds
 			seconds, err := strconv.ParseInt(value, 10, 64)
 			require.NoError(t, err)
 			p.DeletionTimestamp, p.DeletionGracePeriodSeconds = &metav1.Time{}, &seconds
@@ -392,9 +389,8 @@ func amounts(t *testing.T, args []datadriven.CmdArg) corev1.ResourceList {
 	return out
 }
 
-// TestTranscripts holds the Manager against the scenarios in testdata. "begin" makes a new one;
-// what the other commands do stands at world.command. Run the test with -rewrite to write down
-// what it does now, and review the difference.
+// TestTranscripts checks the Manager against the scenarios in testdata. "begin" starts a scenario; see world.command
+// for the other directives. Run it with -rewrite to update the expected output, and review the diff.
 func TestTranscripts(t *testing.T) {
 	datadriven.Walk(t, "testdata", func(t *testing.T, path string) {
 		t.Helper()
@@ -403,7 +399,7 @@ func TestTranscripts(t *testing.T) {
 			t.Helper()
 			if d.Cmd == "begin" {
 				w = newWorld(t, objects.FileName)
-				if d.HasArg("cluster") { // the machine is a node of one
+				if d.HasArg("cluster") { // the node belongs to a cluster
 					w = newWorld(t, pod.ClusterSource, objects.FileName)
 				}
 				return ""

@@ -15,11 +15,11 @@ import (
 	"k8s.io/component-helpers/scheduling/corev1/nodeaffinity"
 	"k8s.io/kubectl/pkg/util/qos"
 
+	"nodelet.dev/nodelet/internal/host/printable"
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// Reasons of the kubelet for pods that do not fit. Those of resources are OutOf and
-// the name of the resource.
+// The kubelet's reasons for rejecting a pod. An insufficient resource is reported as OutOf followed by its name.
 const (
 	ReasonOutOfPods = "OutOfpods"
 	ReasonAffinity  = "NodeAffinity"
@@ -27,7 +27,7 @@ const (
 	outOf           = "OutOf"
 )
 
-// Node is what pods are placed on.
+// Node holds the labels and capacity that pods are checked against.
 type Node struct {
 	Name        string
 	Labels      map[string]string
@@ -35,7 +35,7 @@ type Node struct {
 	MaxPods     int
 }
 
-// Holder is a pod that holds something, until it has ended.
+// Holder is a pod that holds node resources until it has terminated.
 type Holder struct {
 	Key      types.NamespacedName
 	UID      types.UID
@@ -43,60 +43,60 @@ type Holder struct {
 	Priority int32
 	QoS      corev1.PodQOSClass
 	Ports    []pod.HostPort
-	// Leaving says that it is on its way out: soon there is more room.
-	Leaving bool
+	// Terminating means that the pod is about to release its resources.
+	Terminating bool
 }
 
-// NewHolder describes a pod.
-func NewHolder(p *corev1.Pod, leaving bool) Holder {
+// NewHolder returns the resources and ports that a pod holds.
+func NewHolder(p *corev1.Pod, terminating bool) Holder {
 	return Holder{
-		Key: pod.KeyOf(p), UID: p.UID, Requests: Requests(p), Priority: pod.Priority(p), QoS: qos.GetPodQOS(p), Leaving: leaving,
+		Key: pod.KeyOf(p), UID: p.UID, Requests: Requests(p), Priority: pod.Priority(p), QoS: qos.GetPodQOS(p), Terminating: terminating,
 		Ports: scheduledPorts(p),
 	}
 }
 
-// Requests returns what a pod asks for, with its overhead.
+// Requests returns the total requests of a pod, including its overhead.
 func Requests(p *corev1.Pod) corev1.ResourceList {
 	return resourcehelper.PodRequests(p, resourcehelper.PodResourcesOptions{})
 }
 
-// Refusal says why a pod does not fit.
-type Refusal struct {
+// Rejection explains why a pod is not admitted.
+type Rejection struct {
 	Reason  string
 	Message string
-	// ForRoom says that there may be room when other pods have ended.
-	ForRoom bool
+	// MayFitLater means that the pod may fit after other pods have terminated.
+	MayFitLater bool
 }
 
-// OutOf reports whether a reason is one of room: that of a Refusal with ForRoom.
+// OutOf reports whether a reason denotes an insufficient resource.
 func OutOf(reason string) bool { return strings.HasPrefix(reason, outOf) }
 
-// Judge returns why a pod may not start beside the holders, nil when it may.
-func Judge(node Node, holders []Holder, p *corev1.Pod) *Refusal {
-	if r := affinity(node, p); r != nil {
+// Admit returns why a pod cannot start next to the holders, or nil if it can.
+func Admit(node Node, holders []Holder, p *corev1.Pod) *Rejection {
+	if r := checkAffinity(node, p); r != nil {
 		return r
 	}
-	return room(node, holders, p)
+	return checkResources(node, holders, p)
 }
 
-// affinity compares the pod with the labels of the node.
-func affinity(node Node, p *corev1.Pod) *Refusal {
-	of := &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: node.Name, Labels: node.Labels}}
-	match, err := nodeaffinity.GetRequiredNodeAffinity(p).Match(of)
+// checkAffinity matches the pod's node selector and affinity against the node's labels.
+func checkAffinity(node Node, p *corev1.Pod) *Rejection {
+	object := &corev1.Node{ObjectMeta: metav1.ObjectMeta{Name: node.Name, Labels: node.Labels}}
+	match, err := nodeaffinity.GetRequiredNodeAffinity(p).Match(object)
 	if match && err == nil {
 		return nil
 	}
 	message := fmt.Sprintf("cannot start Pod %s: ", pod.KeyOf(p))
-	r := &Refusal{Reason: ReasonAffinity}
+	r := &Rejection{Reason: ReasonAffinity}
 	var missing []string
-	hint := "; nodeLabels of the configuration sets them"
+	hint := "; add labels with nodeLabels in the configuration"
 	for _, key := range slices.Sorted(maps.Keys(p.Spec.NodeSelector)) {
-		if have, is := node.Labels[key]; is && have == p.Spec.NodeSelector[key] {
+		if have, found := node.Labels[key]; found && have == p.Spec.NodeSelector[key] {
 			continue
 		}
 		missing = append(missing, key+"="+p.Spec.NodeSelector[key])
-		if ofMachine(key) {
-			hint = "" // nobody can mend that
+		if isBuiltinLabel(key) {
+			hint = "" // these labels cannot be configured
 		}
 		if key == corev1.LabelOSStable {
 			r.Reason = ReasonOS
@@ -104,12 +104,12 @@ func affinity(node Node, p *corev1.Pod) *Refusal {
 	}
 	switch {
 	case err != nil:
-		message += "spec.affinity.nodeAffinity cannot be read: " + err.Error()
+		message += "spec.affinity.nodeAffinity is invalid: " + err.Error()
 		hint = ""
 	case len(missing) > 0:
-		message += fmt.Sprintf("spec.nodeSelector asks for %s, which node %s is not labelled with", strings.Join(missing, ", "), node.Name)
+		message += fmt.Sprintf("spec.nodeSelector requires %s, which node %s does not have", strings.Join(missing, ", "), node.Name)
 	default:
-		message += fmt.Sprintf("spec.affinity.nodeAffinity asks for other labels than node %s has", node.Name)
+		message += fmt.Sprintf("spec.affinity.nodeAffinity does not match the labels of node %s", node.Name)
 	}
 	if pod.FromCluster(p) {
 		hint = "" // its labels come from the Node object
@@ -118,63 +118,65 @@ func affinity(node Node, p *corev1.Pod) *Refusal {
 	return r
 }
 
-// ofMachine reports whether a label says what the machine is: no configuration sets
-// those.
-func ofMachine(label string) bool {
+// isBuiltinLabel reports whether a label is derived from the host and cannot be configured.
+func isBuiltinLabel(label string) bool {
 	return label == corev1.LabelOSStable || label == corev1.LabelArchStable || label == corev1.LabelHostname
 }
 
-// room compares what is left with what the pod asks for. The first resource that
-// lacks, by name, is the reason; the message names all of them.
-func room(node Node, holders []Holder, p *corev1.Pod) *Refusal {
+// checkResources compares the pod's requests with the free resources. The reason names the first insufficient resource
+// in alphabetical order, and the message all of them.
+func checkResources(node Node, holders []Holder, p *corev1.Pod) *Rejection {
 	key := pod.KeyOf(p)
-	lacks := missing(node, holders, Requests(p))
-	if len(lacks) == 0 {
+	insufficient := shortfall(node, holders, Requests(p))
+	if len(insufficient) == 0 {
 		return nil
 	}
-	if _, full := lacks[corev1.ResourcePods]; full {
-		return &Refusal{
-			Reason: ReasonOutOfPods, ForRoom: true,
-			Message: fmt.Sprintf("cannot start Pod %s: maxPods is %d, and as many are there; it starts when one of them has ended",
+	if _, full := insufficient[corev1.ResourcePods]; full {
+		return &Rejection{
+			Reason: ReasonOutOfPods, MayFitLater: true,
+			Message: fmt.Sprintf("cannot start Pod %s: the node has reached maxPods (%d); it starts when another pod terminates",
 				key, node.MaxPods),
 		}
 	}
-	requests, forRoom := Requests(p), true
+	requests, mayFitLater := Requests(p), true
 	var parts []string
-	names := slices.Sorted(maps.Keys(lacks))
+	names := slices.Sorted(maps.Keys(insufficient))
 	for _, name := range names {
-		want, has := requests[name], node.Allocatable[name]
-		if want.Cmp(has) > 0 {
-			forRoom = false
-			parts = append(parts, fmt.Sprintf("%s: requested %s, the node has %s for pods", name, want.String(), amount(name, has)))
+		want, allocatable := requests[name], node.Allocatable[name]
+		if want.Cmp(allocatable) > 0 {
+			mayFitLater = false
+			parts = append(parts, fmt.Sprintf("%s: requested %s, the node has %s for pods", name, want.String(), formatAmount(name, allocatable)))
 			continue
 		}
 		used := sum(holders, name)
 		parts = append(parts, fmt.Sprintf("%s: requested %s, other pods hold %s of %s",
-			name, want.String(), amount(name, used), amount(name, has)))
+			name, want.String(), formatAmount(name, used), formatAmount(name, allocatable)))
 	}
-	r := &Refusal{
-		Reason: outOf + string(names[0]), ForRoom: forRoom,
+	r := &Rejection{
+		Reason: outOf + string(names[0]), MayFitLater: mayFitLater,
 		Message: fmt.Sprintf("cannot start Pod %s: %s", key, strings.Join(parts, "; ")),
 	}
-	if forRoom && !pod.FromCluster(p) {
-		r.Message += "; it starts when there is room"
+	if mayFitLater && !pod.FromCluster(p) {
+		r.Message += "; it starts when enough resources are free"
 	}
 	return r
 }
 
-// amount writes a quantity in the notation that people use for the resource.
-func amount(name corev1.ResourceName, q resource.Quantity) string {
+// formatAmount formats a capacity or a total, rounding sizes to a readable unit. Requests are printed exactly instead, so that
+// one that is slightly too large does not look equal to the capacity.
+func formatAmount(name corev1.ResourceName, q resource.Quantity) string {
+	if _, huge := pod.HugePageSize(name); huge || name == corev1.ResourceMemory || name == corev1.ResourceEphemeralStorage {
+		return printable.Bytes(q.Value())
+	}
 	if name == corev1.ResourceCPU {
 		return resource.NewMilliQuantity(q.MilliValue(), resource.DecimalSI).String()
 	}
-	return resource.NewQuantity(q.Value(), resource.BinarySI).String()
+	return q.String()
 }
 
-// missing returns how much of each resource lacks for a pod with these requests,
-// nothing when it fits. A resource that the pod does not ask for may be overcommitted
-// by others.
-func missing(node Node, holders []Holder, requests corev1.ResourceList) corev1.ResourceList {
+// shortfall returns the missing amount of each resource for the given requests. It ignores resources that are not
+// requested, which may be overcommitted.
+func shortfall(node Node, holders []Holder, requests corev1.ResourceList) corev1.ResourceList {
 	out := corev1.ResourceList{}
 	if more := len(holders) + 1 - node.MaxPods; more > 0 {
 		out[corev1.ResourcePods] = *resource.NewQuantity(int64(more), resource.DecimalSI)

@@ -52,7 +52,7 @@ var four = Node{
 	Allocatable: list("cpu", "4", "memory", "8Gi", "ephemeral-storage", "10Gi"),
 }
 
-func TestJudge(t *testing.T) {
+func TestAdmit(t *testing.T) {
 	selects := func(pairs map[string]string) func(*corev1.Pod) {
 		return func(p *corev1.Pod) { p.Spec.NodeSelector = pairs }
 	}
@@ -66,61 +66,61 @@ func TestJudge(t *testing.T) {
 	half := newPod("half", list("cpu", "2", "memory", "4Gi"))
 	always := corev1.ContainerRestartPolicyAlways
 	tests := []struct {
-		name    string
-		holders []Holder
-		p       *corev1.Pod
-		reason  string
-		message string
-		forRoom bool
+		name        string
+		holders     []Holder
+		p           *corev1.Pod
+		reason      string
+		message     string
+		mayFitLater bool
 	}{
-		{"nothing is asked for", held(half, half), newPod("p", nil), "", "", false},
+		{"no requests", held(half, half), newPod("p", nil), "", "", false},
 		{"it fits to the last byte", held(half), newPod("p", list("cpu", "2", "memory", "4Gi", "ephemeral-storage", "10Gi")), "", "", false},
-		{"too much cpu beside the other", held(half), newPod("p", list("cpu", "2001m")), "OutOfcpu", "cannot start Pod n/p: cpu: requested 2001m, other pods hold 2 of 4; it starts when there is room", true},
+		{"too much cpu beside the other", held(half), newPod("p", list("cpu", "2001m")), "OutOfcpu", "cannot start Pod n/p: cpu: requested 2001m, other pods hold 2 of 4; it starts when enough resources are free", true},
 		{
-			"too much of two", held(half), newPod("p", list("memory", "5Gi", "cpu", "3")), "OutOfcpu",
-			"cannot start Pod n/p: cpu: requested 3, other pods hold 2 of 4; memory: requested 5Gi, other pods hold 4Gi of 8Gi; it starts when there is room", true,
+			"two insufficient resources", held(half), newPod("p", list("memory", "5Gi", "cpu", "3")), "OutOfcpu",
+			"cannot start Pod n/p: cpu: requested 3, other pods hold 2 of 4; memory: requested 5Gi, other pods hold 4.0 GiB of 8.0 GiB; it starts when enough resources are free", true,
 		},
-		{"more than there is", nil, newPod("p", list("memory", "9Gi")), "OutOfmemory", "cannot start Pod n/p: memory: requested 9Gi, the node has 8Gi for pods", false},
-		{"the disk", nil, newPod("p", list("ephemeral-storage", "11Gi")), "OutOfephemeral-storage", "cannot start Pod n/p: ephemeral-storage: requested 11Gi, the node has 10Gi for pods", false},
-		{"huge pages on a node without", nil, newPod("p", list("hugepages-2Mi", "4Mi")), "OutOfhugepages-2Mi", "cannot start Pod n/p: hugepages-2Mi: requested 4Mi, the node has 0 for pods", false},
-		{"one too many", held(half, newPod("b", nil), newPod("c", nil)), newPod("p", nil), "OutOfpods", "cannot start Pod n/p: maxPods is 3, and as many are there; it starts when one of them has ended", true},
-		{"others hold more than there is, of what it does not want", held(newPod("a", list("memory", "20Gi"))), newPod("p", list("cpu", "1")), "", "", false},
+		{"more than allocatable", nil, newPod("p", list("memory", "9Gi")), "OutOfmemory", "cannot start Pod n/p: memory: requested 9Gi, the node has 8.0 GiB for pods", false},
+		{"the disk", nil, newPod("p", list("ephemeral-storage", "11Gi")), "OutOfephemeral-storage", "cannot start Pod n/p: ephemeral-storage: requested 11Gi, the node has 10.0 GiB for pods", false},
+		{"a node without huge pages", nil, newPod("p", list("hugepages-2Mi", "4Mi")), "OutOfhugepages-2Mi", "cannot start Pod n/p: hugepages-2Mi: requested 4Mi, the node has 0 B for pods", false},
+		{"exceeds maxPods", held(half, newPod("b", nil), newPod("c", nil)), newPod("p", nil), "OutOfpods", "cannot start Pod n/p: the node has reached maxPods (3); it starts when another pod terminates", true},
+		{"a resource that it does not request is overcommitted", held(newPod("a", list("memory", "20Gi"))), newPod("p", list("cpu", "1")), "", "", false},
 		{
 			"init containers count when they run", held(half), newPod("p", list("cpu", "1"), func(p *corev1.Pod) {
 				p.Spec.InitContainers = []corev1.Container{
 					{Name: "s", RestartPolicy: &always, Resources: corev1.ResourceRequirements{Requests: list("cpu", "500m")}},
 					{Name: "i", Resources: corev1.ResourceRequirements{Requests: list("cpu", "1600m")}},
 				}
-			}), "OutOfcpu", "cannot start Pod n/p: cpu: requested 2100m, other pods hold 2 of 4; it starts when there is room", true,
+			}), "OutOfcpu", "cannot start Pod n/p: cpu: requested 2100m, other pods hold 2 of 4; it starts when enough resources are free", true,
 		},
 		{
-			"what its runtime class takes", held(half), newPod("p", list("cpu", "2"), func(p *corev1.Pod) { p.Spec.Overhead = list("cpu", "1m") }), "OutOfcpu",
-			"cannot start Pod n/p: cpu: requested 2001m, other pods hold 2 of 4; it starts when there is room", true,
+			"RuntimeClass overhead", held(half), newPod("p", list("cpu", "2"), func(p *corev1.Pod) { p.Spec.Overhead = list("cpu", "1m") }), "OutOfcpu",
+			"cannot start Pod n/p: cpu: requested 2001m, other pods hold 2 of 4; it starts when enough resources are free", true,
 		},
 		{
 			"the pod's own request over those of its containers", held(half), newPod("p", list("cpu", "1"), func(p *corev1.Pod) {
 				p.Spec.Resources = &corev1.ResourceRequirements{Requests: list("cpu", "3")}
-			}), "OutOfcpu", "cannot start Pod n/p: cpu: requested 3, other pods hold 2 of 4; it starts when there is room", true,
+			}), "OutOfcpu", "cannot start Pod n/p: cpu: requested 3, other pods hold 2 of 4; it starts when enough resources are free", true,
 		},
 		{"a label that the node has", nil, newPod("p", nil, selects(map[string]string{"disk": "ssd"})), "", "", false},
 		{
-			"labels that it has not, before any resource", nil, newPod("p", list("cpu", "9"), selects(map[string]string{"disk": "hdd", "gpu": "yes", "cores": "4"})), "NodeAffinity",
-			"cannot start Pod n/p: spec.nodeSelector asks for disk=hdd, gpu=yes, which node edge is not labelled with; nodeLabels of the configuration sets them", false,
+			"missing labels are reported before resources", nil, newPod("p", list("cpu", "9"), selects(map[string]string{"disk": "hdd", "gpu": "yes", "cores": "4"})), "NodeAffinity",
+			"cannot start Pod n/p: spec.nodeSelector requires disk=hdd, gpu=yes, which node edge does not have; add labels with nodeLabels in the configuration", false,
 		},
-		{"an affinity that holds", nil, newPod("p", nil, requires(corev1.NodeSelectorRequirement{Key: "cores", Operator: corev1.NodeSelectorOpGt, Values: []string{"3"}})), "", "", false},
+		{"a matching affinity", nil, newPod("p", nil, requires(corev1.NodeSelectorRequirement{Key: "cores", Operator: corev1.NodeSelectorOpGt, Values: []string{"3"}})), "", "", false},
 		{
-			"one that does not", nil, newPod("p", nil, requires(corev1.NodeSelectorRequirement{Key: "disk", Operator: corev1.NodeSelectorOpNotIn, Values: []string{"ssd"}})), "NodeAffinity",
-			"cannot start Pod n/p: spec.affinity.nodeAffinity asks for other labels than node edge has; nodeLabels of the configuration sets them", false,
+			"a mismatched affinity", nil, newPod("p", nil, requires(corev1.NodeSelectorRequirement{Key: "disk", Operator: corev1.NodeSelectorOpNotIn, Values: []string{"ssd"}})), "NodeAffinity",
+			"cannot start Pod n/p: spec.affinity.nodeAffinity does not match the labels of node edge; add labels with nodeLabels in the configuration", false,
 		},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
-			r := Judge(four, tt.holders, tt.p)
+			r := Admit(four, tt.holders, tt.p)
 			if tt.reason == "" {
 				require.Nil(t, r)
 				return
 			}
-			require.Equal(t, &Refusal{Reason: tt.reason, Message: tt.message, ForRoom: tt.forRoom}, r)
+			require.Equal(t, &Rejection{Reason: tt.reason, Message: tt.message, MayFitLater: tt.mayFitLater}, r)
 		})
 	}
 }
@@ -139,19 +139,19 @@ func TestVictims(t *testing.T) {
 		p       *corev1.Pod
 		want    []types.UID
 	}{
-		{"the cheapest class that is enough, and not the one that gives nothing", node, held(free, guaranteed, more), critical, []types.UID{"more"}},
+		{"the lowest QoS class that suffices, but no pod without requests", node, held(free, guaranteed, more), critical, []types.UID{"more"}},
 		{"one big one rather than two", node, held(some, newPod("other", list("cpu", "1")), more), critical, []types.UID{"more"}},
-		{"two small ones, when they are of the cheaper class", node, held(some, newPod("other", list("cpu", "1")), guaranteed), critical, []types.UID{"other", "some"}},
+		{"two small pods of a lower QoS class", node, held(some, newPod("other", list("cpu", "1")), guaranteed), critical, []types.UID{"other", "some"}},
 		{"a pod that is not critical", node, held(more, guaranteed), newPod("p", list("cpu", "2"), priority(1_999_999_999)), nil},
-		{"one that does not want to", node, held(more, guaranteed), newPod("p", list("cpu", "2"), priority(2_000_000_000), func(p *corev1.Pod) {
+		{"preemptionPolicy Never", node, held(more, guaranteed), newPod("p", list("cpu", "2"), priority(2_000_000_000), func(p *corev1.Pod) {
 			p.Spec.PreemptionPolicy = new(corev1.PreemptNever)
 		}), nil},
-		{"critical ones do not end for each other", node, held(newPod("a", list("cpu", "3"), priority(2_000_000_000))), newPod("p", list("cpu", "2"), priority(2_000_001_000)), nil},
-		{"nobody ends in vain", node, held(newPod("a", list("cpu", "3"), priority(2_000_000_000)), some), critical, nil},
-		{"who is leaving makes the room", node, with(held(more), NewHolder(guaranteed, true)), critical, nil},
-		{"who is leaving makes a part of it", node, with(held(more, newPod("x", list("cpu", "500m"))), NewHolder(newPod("l", list("cpu", "1500m")), true)), critical, []types.UID{"x"}},
-		{"the least important of equals", node, held(newPod("a", list("cpu", "2"), priority(5)), newPod("b", list("cpu", "2"), priority(4))), critical, []types.UID{"b"}},
-		{"a place among the pods", four, held(free, more, newPod("cheap", nil)), newPod("critical", nil, priority(2_000_000_000)), []types.UID{"free"}},
+		{"critical pods do not preempt each other", node, held(newPod("a", list("cpu", "3"), priority(2_000_000_000))), newPod("p", list("cpu", "2"), priority(2_000_001_000)), nil},
+		{"no victims if preemption cannot help", node, held(newPod("a", list("cpu", "3"), priority(2_000_000_000)), some), critical, nil},
+		{"a terminating pod frees enough", node, with(held(more), NewHolder(guaranteed, true)), critical, nil},
+		{"a terminating pod frees a part", node, with(held(more, newPod("x", list("cpu", "500m"))), NewHolder(newPod("l", list("cpu", "1500m")), true)), critical, []types.UID{"x"}},
+		{"the lowest priority within a class", node, held(newPod("a", list("cpu", "2"), priority(5)), newPod("b", list("cpu", "2"), priority(4))), critical, []types.UID{"b"}},
+		{"maxPods is reached", four, held(free, more, newPod("cheap", nil)), newPod("critical", nil, priority(2_000_000_000)), []types.UID{"free"}},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
@@ -161,8 +161,7 @@ func TestVictims(t *testing.T) {
 	}
 }
 
-// Victims are enough and none of them goes for nothing; and no pod fits that comes to
-// more than the node has (INV-19).
+// The victims are sufficient and each is necessary. No admitted pod overcommits the node (INV-19).
 func TestVictimsProperty(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		amounts := func(label string) corev1.ResourceList {
@@ -182,19 +181,19 @@ func TestVictimsProperty(t *testing.T) {
 		victims := Victims(node, holders, critical)
 		without := func(spared types.UID) []Holder {
 			return slices.DeleteFunc(slices.Clone(holders), func(h Holder) bool {
-				return h.Leaving || (h.UID != spared && slices.Contains(victims, h.UID))
+				return h.Terminating || (h.UID != spared && slices.Contains(victims, h.UID))
 			})
 		}
 		for _, uid := range victims {
 			i := slices.IndexFunc(holders, func(h Holder) bool { return h.UID == uid })
-			require.False(t, holders[i].Leaving)
+			require.False(t, holders[i].Terminating)
 			require.Less(t, holders[i].Priority, int32(2_000_000_000))
-			require.NotNil(t, room(node, without(uid), critical), "%s need not have gone", uid)
+			require.NotNil(t, checkResources(node, without(uid), critical), "%s was preempted needlessly", uid)
 		}
 		if len(victims) > 0 {
-			require.Nil(t, room(node, without(""), critical))
+			require.Nil(t, checkResources(node, without(""), critical))
 		}
-		if room(node, holders, critical) == nil {
+		if checkResources(node, holders, critical) == nil {
 			require.LessOrEqual(t, len(holders)+1, node.MaxPods)
 			require.Empty(t, victims)
 		}

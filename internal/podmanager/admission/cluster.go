@@ -44,7 +44,7 @@ func (n Node) InCluster(object *corev1.Node, p *corev1.Pod) Node {
 }
 
 // Taints rejects a pod that does not tolerate a NoExecute taint. The other effects concern only the scheduler.
-func Taints(object *corev1.Node, p *corev1.Pod) *Refusal {
+func Taints(object *corev1.Node, p *corev1.Pod) *Rejection {
 	if object == nil {
 		return nil
 	}
@@ -53,18 +53,19 @@ func Taints(object *corev1.Node, p *corev1.Pod) *Refusal {
 	if !found {
 		return nil
 	}
-	return &Refusal{
+	return &Rejection{
 		Reason:  ReasonTaint,
 		Message: fmt.Sprintf("cannot start Pod %s: spec.tolerations does not tolerate the node's taint %s", pod.KeyOf(p), taint.ToString()),
 	}
 }
 
-// Ports rejects a pod whose host port another pod holds. A leaving holder does not count: the new pod's worker waits for it.
-func Ports(holders []Holder, p *corev1.Pod) *Refusal {
+// Ports rejects a pod whose host port another pod holds. A terminating holder does not count: the new pod's worker waits for it.
+func Ports(holders []Holder, p *corev1.Pod) *Rejection {
 	for _, port := range scheduledPorts(p) {
 		for _, h := range holders {
-			if !h.Leaving && slices.ContainsFunc(h.Ports, port.Conflicts) {
-				return &Refusal{Reason: ReasonPorts, Message: fmt.Sprintf("cannot start Pod %s: pod %s holds host port %s", pod.KeyOf(p), h.Key, port)}
+			if !h.Terminating && slices.ContainsFunc(h.Ports, port.Conflicts) {
+				message := fmt.Sprintf("cannot start Pod %s: pod %s holds host port %s", pod.KeyOf(p), h.Key, port)
+				return &Rejection{Reason: ReasonPorts, Message: message}
 			}
 		}
 	}

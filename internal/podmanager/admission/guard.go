@@ -12,10 +12,10 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// reasonStandard is the reason for a pod below the level that the node asks for.
-const reasonStandard = "PodSecurity"
+// reasonPodSecurity is the reason for a pod that violates the enforced Pod Security level.
+const reasonPodSecurity = "PodSecurity"
 
-// Policy is what a node asks of its pods.
+// Policy is the node's security policy for pods.
 type Policy struct {
 	// AllowedUnsafeSysctls are allowed besides the safe ones; see matches.
 	AllowedUnsafeSysctls []string
@@ -23,73 +23,73 @@ type Policy struct {
 	Enforce, Warn string
 	// NamespaceLabels are those of the pod's Namespace. Their levels apply in addition to Enforce and Warn.
 	NamespaceLabels map[string]string
-	// Kernel is the release of the machine's Linux.
+	// Kernel is the host's kernel release.
 	Kernel string
 }
 
-// Guard judges pods. It may be used from any goroutine.
+// Guard checks pods against a Policy. It is safe for concurrent use.
 type Guard struct {
 	standards policy.Evaluator
 }
 
-// NewGuard returns a guard that knows the newest Pod Security Standards.
+// NewGuard returns a Guard with the default Pod Security checks.
 func NewGuard() (*Guard, error) {
 	standards, err := policy.NewEvaluator(policy.DefaultChecks(), nil)
 	if err != nil {
-		return nil, fmt.Errorf("cannot read the Pod Security Standards: %w", err)
+		return nil, fmt.Errorf("cannot load the Pod Security Standards: %w", err)
 	}
 	return &Guard{standards: standards}, nil
 }
 
-// Forbids returns why a pod is not let in, nil when it is.
-func (g *Guard) Forbids(p *corev1.Pod, by Policy) *pod.Wait {
-	if faults := forbiddenSysctls(p, by.AllowedUnsafeSysctls, by.Kernel); len(faults) > 0 {
-		return refuse(p, reasonSysctl, strings.Join(faults, "; "))
+// Forbids returns why the policy rejects a pod, or nil.
+func (g *Guard) Forbids(p *corev1.Pod, rules Policy) *pod.Wait {
+	if violations := forbiddenSysctls(p, rules.AllowedUnsafeSysctls, rules.Kernel); len(violations) > 0 {
+		return refuse(p, reasonSysctl, strings.Join(violations, "; "))
 	}
-	if detail := g.below(p, latest(by.Enforce)); detail != "" {
-		return refuse(p, reasonStandard,
-			fmt.Sprintf("it violates the Pod Security Standard %s, which podSecurity.enforce of the node asks for: %s", by.Enforce, detail))
+	if detail := g.violationDetail(p, latest(rules.Enforce)); detail != "" {
+		return refuse(p, reasonPodSecurity,
+			fmt.Sprintf("it violates the Pod Security Standard %s, which the node's podSecurity.enforce requires: %s", rules.Enforce, detail))
 	}
-	if violation := g.NamespaceViolation(p, by.NamespaceLabels); violation != "" {
-		return refuse(p, reasonStandard, "it "+violation)
+	if violation := g.NamespaceViolation(p, rules.NamespaceLabels); violation != "" {
+		return refuse(p, reasonPodSecurity, "it "+violation)
 	}
 	return nil
 }
 
-// ForbidsChange returns why a pod that runs may not become another version of itself, nil
-// when it may: it may break the rules that it breaks already, and no other.
-func (g *Guard) ForbidsChange(before, after *corev1.Pod, by Policy) *pod.Wait {
-	why := g.Forbids(after, by)
+// ForbidsChange returns why the policy rejects an update of a running pod, or nil. Existing violations are tolerated,
+// but new ones are not.
+func (g *Guard) ForbidsChange(before, after *corev1.Pod, rules Policy) *pod.Wait {
+	why := g.Forbids(after, rules)
 	if why == nil {
 		return nil
 	}
-	known := g.faults(before, by)
-	if slices.ContainsFunc(g.faults(after, by), func(fault string) bool { return !slices.Contains(known, fault) }) {
+	known := g.violations(before, rules)
+	if slices.ContainsFunc(g.violations(after, rules), func(violation string) bool { return !slices.Contains(known, violation) }) {
 		return why
 	}
 	return nil
 }
 
-// faults returns each rule that a pod breaks, with where it does.
-func (g *Guard) faults(p *corev1.Pod, by Policy) []string {
-	faults := forbiddenSysctls(p, by.AllowedUnsafeSysctls, by.Kernel)
-	namespace, _ := NamespacePolicy(by.NamespaceLabels)
-	for _, level := range []api.LevelVersion{latest(by.Enforce), namespace.Enforce} {
+// violations returns each rule that a pod violates, with its details.
+func (g *Guard) violations(p *corev1.Pod, rules Policy) []string {
+	violations := forbiddenSysctls(p, rules.AllowedUnsafeSysctls, rules.Kernel)
+	namespace, _ := NamespacePolicy(rules.NamespaceLabels)
+	for _, level := range []api.LevelVersion{latest(rules.Enforce), namespace.Enforce} {
 		all := g.evaluate(p, level)
 		for i, reason := range all.ForbiddenReasons {
-			faults = append(faults, reason+" "+all.ForbiddenDetails[i])
+			violations = append(violations, reason+" "+all.ForbiddenDetails[i])
 		}
 	}
-	return faults
+	return violations
 }
 
-// Warns returns what is to be told of a pod that is let in, empty for nothing.
-func (g *Guard) Warns(p *corev1.Pod, by Policy) string {
-	if detail := g.below(p, latest(by.Warn)); detail != "" {
-		return fmt.Sprintf("The pod would violate the Pod Security Standard %s: %s", by.Warn, detail)
+// Warns returns the Pod Security warning for an admitted pod, or "".
+func (g *Guard) Warns(p *corev1.Pod, rules Policy) string {
+	if detail := g.violationDetail(p, latest(rules.Warn)); detail != "" {
+		return fmt.Sprintf("The pod would violate the Pod Security Standard %s: %s", rules.Warn, detail)
 	}
-	namespace, _ := NamespacePolicy(by.NamespaceLabels)
-	if detail := g.below(p, namespace.Warn); detail != "" {
+	namespace, _ := NamespacePolicy(rules.NamespaceLabels)
+	if detail := g.violationDetail(p, namespace.Warn); detail != "" {
 		return fmt.Sprintf("The pod would violate PodSecurity %q of Namespace %s: %s", namespace.Warn, p.Namespace, detail)
 	}
 	return ""
@@ -99,9 +99,8 @@ func refuse(p *corev1.Pod, reason, why string) *pod.Wait {
 	return &pod.Wait{Reason: reason, Message: fmt.Sprintf("cannot start pod %s: %s", pod.KeyOf(p), why)}
 }
 
-// below returns in which ways a pod is below a level, in the words of the
-// standards.
-func (g *Guard) below(p *corev1.Pod, level api.LevelVersion) string {
+// violationDetail returns the Pod Security library's description of how a pod violates a level, or "".
+func (g *Guard) violationDetail(p *corev1.Pod, level api.LevelVersion) string {
 	all := g.evaluate(p, level)
 	if all.Allowed {
 		return ""
@@ -131,7 +130,7 @@ func NamespacePolicy(labels map[string]string) (api.Policy, error) {
 // NamespaceViolation describes how a pod violates the level that the labels of its Namespace enforce, or returns "".
 func (g *Guard) NamespaceViolation(p *corev1.Pod, labels map[string]string) string {
 	namespace, err := NamespacePolicy(labels)
-	detail := g.below(p, namespace.Enforce)
+	detail := g.violationDetail(p, namespace.Enforce)
 	if detail == "" {
 		return ""
 	}

@@ -25,41 +25,41 @@ func TestSysctls(t *testing.T) {
 	require.NoError(t, err)
 	hostNetwork := func(s *corev1.PodSpec) { s.HostNetwork = true }
 	hostIPC := func(s *corev1.PodSpec) { s.HostIPC = true }
-	const unsafe = "is not one of the safe ones, and allowedUnsafeSysctls of the node does not allow it"
-	const whole = "belongs to no namespace of a pod: it would change the machine"
+	const unsafe = "is unsafe; add it to allowedUnsafeSysctls in the configuration to allow it"
+	const whole = "is not namespaced, so it would affect the host"
 	for name, tc := range map[string]struct {
 		pod     *corev1.Pod
 		allowed []string
 		kernel  string
-		want    string // what follows the beginning of the message
+		want    string // the message without its prefix
 	}{
-		"none":                      {pod: sysctlPod(nil)},
-		"no security context":       {pod: &corev1.Pod{}},
-		"safe":                      {pod: sysctlPod(nil, "net.ipv4.tcp_syncookies", "kernel.shm_rmid_forced")},
-		"safe with slashes":         {pod: sysctlPod(nil, "net/ipv4/tcp_syncookies")},
-		"unsafe":                    {pod: sysctlPod(nil, "net.core.somaxconn"), want: "net.core.somaxconn " + unsafe},
-		"unsafe, written otherwise": {pod: sysctlPod(nil, "net/core/somaxconn"), allowed: []string{"net.core.somaxconn"}},
-		"allowed":                   {pod: sysctlPod(nil, "net.core.somaxconn"), allowed: []string{"net/core/somaxconn"}},
-		"allowed by its beginning":  {pod: sysctlPod(nil, "kernel.msgmax"), allowed: []string{"kernel.msg*"}},
-		"near what is allowed":      {pod: sysctlPod(nil, "kernel.shmall"), allowed: []string{"kernel.msg*"}, want: "kernel.shmall " + unsafe},
-		"a beginning is not a name": {pod: sysctlPod(nil, "kernel.msgmax"), allowed: []string{"kernel.msg"}, want: "kernel.msgmax " + unsafe},
-		"of the machine":            {pod: sysctlPod(nil, "vm.swappiness"), want: "vm.swappiness " + whole},
-		"of the machine, allowed":   {pod: sysctlPod(nil, "vm.swappiness"), allowed: []string{"vm.*", "*"}, want: "vm.swappiness " + whole},
-		"of users":                  {pod: sysctlPod(nil, "user.max_user_namespaces"), allowed: []string{"user.*"}, want: "user.max_user_namespaces " + whole},
-		"network of the machine":    {pod: sysctlPod(hostNetwork, "net.ipv4.tcp_syncookies"), want: "net.ipv4.tcp_syncookies would change the machine: the pod has hostNetwork"},
-		"host network, other":       {pod: sysctlPod(hostNetwork, "kernel.shm_rmid_forced")},
-		"IPC of the machine":        {pod: sysctlPod(hostIPC, "kernel.shm_rmid_forced"), want: "kernel.shm_rmid_forced would change the machine: the pod has hostIPC"},
-		"mqueue of the machine":     {pod: sysctlPod(hostIPC, "fs.mqueue.msg_max"), allowed: []string{"fs.mqueue.*"}, want: "fs.mqueue.msg_max would change the machine: the pod has hostIPC"},
-		"host IPC, other":           {pod: sysctlPod(hostIPC, "net.ipv4.tcp_syncookies")},
+		"none":                        {pod: sysctlPod(nil)},
+		"no security context":         {pod: &corev1.Pod{}},
+		"safe":                        {pod: sysctlPod(nil, "net.ipv4.tcp_syncookies", "kernel.shm_rmid_forced")},
+		"safe with slashes":           {pod: sysctlPod(nil, "net/ipv4/tcp_syncookies")},
+		"unsafe":                      {pod: sysctlPod(nil, "net.core.somaxconn"), want: "net.core.somaxconn " + unsafe},
+		"unsafe, in another notation": {pod: sysctlPod(nil, "net/core/somaxconn"), allowed: []string{"net.core.somaxconn"}},
+		"allowed":                     {pod: sysctlPod(nil, "net.core.somaxconn"), allowed: []string{"net/core/somaxconn"}},
+		"allowed by a prefix":         {pod: sysctlPod(nil, "kernel.msgmax"), allowed: []string{"kernel.msg*"}},
+		"similar to an allowed name":  {pod: sysctlPod(nil, "kernel.shmall"), allowed: []string{"kernel.msg*"}, want: "kernel.shmall " + unsafe},
+		"a prefix needs a wildcard":   {pod: sysctlPod(nil, "kernel.msgmax"), allowed: []string{"kernel.msg"}, want: "kernel.msgmax " + unsafe},
+		"not namespaced":              {pod: sysctlPod(nil, "vm.swappiness"), want: "vm.swappiness " + whole},
+		"not namespaced, but listed":  {pod: sysctlPod(nil, "vm.swappiness"), allowed: []string{"vm.*", "*"}, want: "vm.swappiness " + whole},
+		"user namespace":              {pod: sysctlPod(nil, "user.max_user_namespaces"), allowed: []string{"user.*"}, want: "user.max_user_namespaces " + whole},
+		"host network":                {pod: sysctlPod(hostNetwork, "net.ipv4.tcp_syncookies"), want: "net.ipv4.tcp_syncookies is not allowed with hostNetwork, because it would affect the host"},
+		"host network, other":         {pod: sysctlPod(hostNetwork, "kernel.shm_rmid_forced")},
+		"host IPC":                    {pod: sysctlPod(hostIPC, "kernel.shm_rmid_forced"), want: "kernel.shm_rmid_forced is not allowed with hostIPC, because it would affect the host"},
+		"mqueue with host IPC":        {pod: sysctlPod(hostIPC, "fs.mqueue.msg_max"), allowed: []string{"fs.mqueue.*"}, want: "fs.mqueue.msg_max is not allowed with hostIPC, because it would affect the host"},
+		"host IPC, other":             {pod: sysctlPod(hostIPC, "net.ipv4.tcp_syncookies")},
 		"old kernel": {
 			pod: sysctlPod(nil, "net.ipv4.tcp_rmem"), kernel: "4.14.336-amd64",
-			want: "net.ipv4.tcp_rmem is safe from Linux 4.15 on, and this is 4.14.336-amd64; allowedUnsafeSysctls of the node may allow it",
+			want: "net.ipv4.tcp_rmem is safe only since Linux 4.15, and the node runs 4.14.336-amd64; add it to allowedUnsafeSysctls to allow it",
 		},
 		"old kernel, allowed": {pod: sysctlPod(nil, "net.ipv4.tcp_rmem"), kernel: "4.14.0", allowed: []string{"net.ipv4.tcp_rmem"}},
 		"new enough":          {pod: sysctlPod(nil, "net.ipv4.tcp_rmem"), kernel: "4.15.0-rc1"},
-		"strange kernel": {
+		"unparsable kernel version": {
 			pod: sysctlPod(nil, "net.ipv4.tcp_rmem", "net.ipv4.tcp_syncookies"), kernel: "x",
-			want: "net.ipv4.tcp_rmem is safe from Linux 4.15 on, and this is x; allowedUnsafeSysctls of the node may allow it",
+			want: "net.ipv4.tcp_rmem is safe only since Linux 4.15, and the node runs x; add it to allowedUnsafeSysctls to allow it",
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -80,8 +80,7 @@ func TestSysctls(t *testing.T) {
 	require.Equal(t, "cannot start pod shop/p: spec.securityContext.sysctls[0]: net.core.a "+unsafe+"; spec.securityContext.sysctls[2]: vm.b "+whole, both.Message)
 }
 
-// TestStandards: the levels are those of the library; what is tested is that they
-// are asked, and what is said.
+// The library implements the Pod Security levels, so this test covers only their use and the messages.
 func TestStandards(t *testing.T) {
 	guard, err := NewGuard()
 	require.NoError(t, err)
@@ -91,7 +90,7 @@ func TestStandards(t *testing.T) {
 	tight := plain.DeepCopy()
 	tight.Spec.SecurityContext = &corev1.PodSecurityContext{RunAsNonRoot: new(true), SeccompProfile: &corev1.SeccompProfile{Type: corev1.SeccompProfileTypeRuntimeDefault}}
 	tight.Spec.Containers[0].SecurityContext = &corev1.SecurityContext{AllowPrivilegeEscalation: new(false), Capabilities: &corev1.Capabilities{Drop: []corev1.Capability{"ALL"}}}
-	for level, want := range map[string][3]bool{ // whether plain, host and tight are let in
+	for level, want := range map[string][3]bool{ // whether plain, host and tight are admitted
 		"": {true, true, true}, "privileged": {true, true, true}, "baseline": {true, false, true}, "restricted": {false, false, true},
 	} {
 		for i, p := range []*corev1.Pod{plain, host, tight} {
@@ -102,7 +101,7 @@ func TestStandards(t *testing.T) {
 		}
 	}
 	require.Equal(t, "PodSecurity", guard.Forbids(host, Policy{Enforce: "baseline"}).Reason)
-	require.Equal(t, "cannot start pod shop/p: it violates the Pod Security Standard baseline, which podSecurity.enforce of the node asks for: host namespaces (hostNetwork=true)",
+	require.Equal(t, "cannot start pod shop/p: it violates the Pod Security Standard baseline, which the node's podSecurity.enforce requires: host namespaces (hostNetwork=true)",
 		guard.Forbids(host, Policy{Enforce: "baseline"}).Message)
 	require.Equal(t, "The pod would violate the Pod Security Standard baseline: host namespaces (hostNetwork=true)", guard.Warns(host, Policy{Warn: "baseline"}))
 }

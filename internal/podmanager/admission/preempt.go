@@ -10,30 +10,29 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// Victims returns the pods that have to go for one that does not fit for want of
-// room: none when it may not preempt, when those that are leaving already
-// make enough room, or when all that it may take would not be enough. They are of the
-// cheapest classes that do, and as few as possible.
+// Victims returns the pods to preempt so that p fits, preferring lower QoS classes and then fewer pods. It returns none
+// if p may not preempt, if terminating pods will free enough resources, or if preempting all candidates would not
+// suffice.
 func Victims(node Node, holders []Holder, p *corev1.Pod) []types.UID {
 	if !pod.Critical(p) || (p.Spec.PreemptionPolicy != nil && *p.Spec.PreemptionPolicy == corev1.PreemptNever) {
 		return nil
 	}
 	requests := Requests(p)
-	var kept, may []Holder
+	var kept, candidates []Holder
 	for _, h := range holders {
 		switch {
-		case h.Leaving:
+		case h.Terminating:
 		case h.Priority < pod.Priority(p) && h.Priority < pod.CriticalPriority:
-			may = append(may, h)
+			candidates = append(candidates, h)
 		default:
 			kept = append(kept, h)
 		}
 	}
-	if len(missing(node, kept, requests)) > 0 {
+	if len(shortfall(node, kept, requests)) > 0 {
 		return nil
 	}
-	small := spare(node, kept, may, requests, 1)
-	if big := spare(node, kept, may, requests, -1); compareVictims(big, small) < 0 {
+	small := selectVictims(node, kept, candidates, requests, 1)
+	if big := selectVictims(node, kept, candidates, requests, -1); compareVictims(big, small) < 0 {
 		small = big
 	}
 	out := make([]types.UID, 0, len(small))
@@ -44,17 +43,17 @@ func Victims(node Node, holders []Holder, p *corev1.Pod) []types.UID {
 	return out
 }
 
-// spare lets all go who may, and then stay who need not go: the dearest first, and of
-// equals the small ones or, with a negative sign, the big ones. The small ones leave
-// few to go, the big ones leave little to go. It returns the others.
-func spare(node Node, kept, may []Holder, requests corev1.ResourceList, sign int) (victims []Holder) {
-	slices.SortFunc(may, func(a, b Holder) int {
+// selectVictims starts with all candidates preempted, and reprieves as many as fit, highest QoS class and priority
+// first. Among equals, a positive sign reprieves small pods first, which minimizes the number of victims. A negative
+// sign reprieves large pods first, which minimizes the preempted resources.
+func selectVictims(node Node, kept, candidates []Holder, requests corev1.ResourceList, sign int) (victims []Holder) {
+	slices.SortFunc(candidates, func(a, b Holder) int {
 		return cmp.Or(
-			cmp.Compare(cost(b.QoS), cost(a.QoS)), cmp.Compare(b.Priority, a.Priority),
+			cmp.Compare(qosRank(b.QoS), qosRank(a.QoS)), cmp.Compare(b.Priority, a.Priority),
 			sign*compareRequests(a.Requests, b.Requests), pod.CompareKeys(a.Key, b.Key), cmp.Compare(a.UID, b.UID))
 	})
-	for _, h := range may {
-		if with := append(slices.Clip(kept), h); len(missing(node, with, requests)) == 0 {
+	for _, h := range candidates {
+		if with := append(slices.Clip(kept), h); len(shortfall(node, with, requests)) == 0 {
 			kept = with
 		} else {
 			victims = append(victims, h)
@@ -67,18 +66,18 @@ func compareRequests(a, b corev1.ResourceList) int {
 	return cmp.Or(cmp.Compare(a.Memory().Value(), b.Memory().Value()), cmp.Compare(a.Cpu().MilliValue(), b.Cpu().MilliValue()))
 }
 
-// compareVictims is negative when a is the smaller harm: fewer pods of the dearer
-// classes, then fewer pods, then smaller ones.
+// compareVictims is negative if a is less disruptive than b: it has fewer pods per QoS class, starting with the
+// highest, or else smaller requests.
 func compareVictims(a, b []Holder) int {
 	count := func(list []Holder, class int) (n int) {
 		for _, h := range list {
-			if cost(h.QoS) == class {
+			if qosRank(h.QoS) == class {
 				n++
 			}
 		}
 		return n
 	}
-	for class := cost(corev1.PodQOSGuaranteed); class >= 0; class-- {
+	for class := qosRank(corev1.PodQOSGuaranteed); class >= 0; class-- {
 		if d := cmp.Compare(count(a, class), count(b, class)); d != 0 {
 			return d
 		}
@@ -86,8 +85,8 @@ func compareVictims(a, b []Holder) int {
 	return compareRequests(totalRequests(a), totalRequests(b))
 }
 
-// cost orders classes by how bad it is to end one of their pods.
-func cost(class corev1.PodQOSClass) int {
+// qosRank orders QoS classes from BestEffort to Guaranteed.
+func qosRank(class corev1.PodQOSClass) int {
 	return slices.Index([]corev1.PodQOSClass{corev1.PodQOSBestEffort, corev1.PodQOSBurstable, corev1.PodQOSGuaranteed}, class)
 }
 

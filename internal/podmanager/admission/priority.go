@@ -12,26 +12,24 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// Reasons of pods whose class does not give them a priority.
+// Reasons for pods whose priority cannot be resolved.
 const (
-	ReasonNoClass       = "PriorityClassNotFound"
-	ReasonOtherPriority = "PriorityMismatch"
+	ReasonNoClass          = "PriorityClassNotFound"
+	ReasonPriorityMismatch = "PriorityMismatch"
 )
 
-// Prioritize returns a pod with the priority and the preemption policy of its class, or
-// why it cannot have them. What a pod says itself has to be what the class says that it
-// names. Where it names none it counts, and the default class gives the rest: its name
-// only to a pod that is in all like the others of the class. A pod that has nothing to get
-// is returned as it is, and so is one that was given all of it before.
-func Prioritize(p *corev1.Pod, classes []*schedulingv1.PriorityClass) (*corev1.Pod, *Refusal) {
+// Prioritize sets a pod's priority and preemption policy from its PriorityClass, like the Priority admission plug-in.
+// Explicit values must match a named class. Without a class name they take precedence over the default class, whose
+// name is set only if both values match it. The function is idempotent, and returns p itself if no class applies.
+func Prioritize(p *corev1.Pod, classes []*schedulingv1.PriorityClass) (*corev1.Pod, *Rejection) {
 	name := p.Spec.PriorityClassName
-	class := named(name, classes)
+	class := findClass(name, classes)
 	switch {
 	case name != "" && class == nil:
-		return p, &Refusal{Reason: ReasonNoClass, Message: fmt.Sprintf(
-			"cannot start Pod %s: spec.priorityClassName names PriorityClass %q, which is not there; the pod starts when it is", pod.KeyOf(p), name)}
+		return p, &Rejection{Reason: ReasonNoClass, Message: fmt.Sprintf(
+			"cannot start Pod %s: spec.priorityClassName: PriorityClass %q not found; the pod starts when it is created", pod.KeyOf(p), name)}
 	case name != "":
-		if r := disagrees(p, class); r != nil {
+		if r := checkMismatch(p, class); r != nil {
 			return p, r
 		}
 	case p.Spec.Priority == nil:
@@ -48,25 +46,24 @@ func Prioritize(p *corev1.Pod, classes []*schedulingv1.PriorityClass) (*corev1.P
 	return p, nil
 }
 
-// named returns the class of a name, nil when there is none. Those of the system are
-// there without a document.
-func named(name string, classes []*schedulingv1.PriorityClass) *schedulingv1.PriorityClass {
+// findClass returns the named PriorityClass, or nil. The system classes need no manifest.
+func findClass(name string, classes []*schedulingv1.PriorityClass) *schedulingv1.PriorityClass {
 	if at := slices.IndexFunc(classes, func(c *schedulingv1.PriorityClass) bool { return c.Name == name }); at >= 0 {
 		return classes[at]
 	}
-	value, is := pod.SystemPriority(name)
-	if !is {
+	value, builtin := pod.SystemPriority(name)
+	if !builtin {
 		return nil
 	}
 	return &schedulingv1.PriorityClass{ObjectMeta: metav1.ObjectMeta{Name: name}, Value: value}
 }
 
-// disagrees returns what a pod says otherwise than the class that it names, nil for
-// nothing.
-func disagrees(p *corev1.Pod, class *schedulingv1.PriorityClass) *Refusal {
-	refuse := func(field string, has, wants any) *Refusal {
-		return &Refusal{Reason: ReasonOtherPriority, Message: fmt.Sprintf(
-			"cannot start Pod %s: %s is %v, and PriorityClass %q says %v; leave it out of the pod", pod.KeyOf(p), field, has, class.Name, wants)}
+// checkMismatch rejects a pod whose priority or preemption policy differs from that of its class.
+func checkMismatch(p *corev1.Pod, class *schedulingv1.PriorityClass) *Rejection {
+	refuse := func(field string, has, wants any) *Rejection {
+		return &Rejection{Reason: ReasonPriorityMismatch, Message: fmt.Sprintf(
+			"cannot start Pod %s: %s is %v, but PriorityClass %q has %v; remove the field from the pod",
+			pod.KeyOf(p), field, has, class.Name, wants)}
 	}
 	if n := p.Spec.Priority; n != nil && *n != class.Value {
 		return refuse("spec.priority", *n, class.Value)
@@ -84,8 +81,8 @@ func preemptionPolicy(class *schedulingv1.PriorityClass) corev1.PreemptionPolicy
 	return *class.PreemptionPolicy
 }
 
-// Default returns the class of pods that name none, nil when there is none: of several
-// the one with the least value, and the others.
+// Default returns the global default PriorityClass, or nil. If there are several, the lowest value wins and the rest
+// are returned as others.
 func Default(classes []*schedulingv1.PriorityClass) (class *schedulingv1.PriorityClass, others []*schedulingv1.PriorityClass) {
 	all := slices.DeleteFunc(slices.Clone(classes), func(c *schedulingv1.PriorityClass) bool { return !c.GlobalDefault })
 	if len(all) == 0 {

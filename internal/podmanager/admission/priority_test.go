@@ -22,8 +22,7 @@ func byDefault(c *schedulingv1.PriorityClass) { c.GlobalDefault = true }
 
 func never(c *schedulingv1.PriorityClass) { c.PreemptionPolicy = new(corev1.PreemptNever) }
 
-// TestPrioritize: a pod gets what its class says, and waits where that is not known or
-// not what it says itself.
+// A pod gets the values of its PriorityClass. It waits if the class is missing or contradicts its spec.
 func TestPrioritize(t *testing.T) {
 	gold, polite, zero := priorityClass("gold", 1000), priorityClass("polite", -5, never), priorityClass("zero", 0)
 	usual := priorityClass("usual", 7, byDefault, never)
@@ -32,27 +31,27 @@ func TestPrioritize(t *testing.T) {
 	for _, tt := range []struct {
 		name, spec string
 		classes    []*schedulingv1.PriorityClass
-		want       string // the spec that comes of it
+		want       string // the resulting spec
 		reason     string
-		why        string // what follows the beginning of the message
+		why        string // the message without its prefix
 	}{
 		{name: "no class and no default", spec: "{}", classes: all, want: "{}"},
-		{name: "a number alone", spec: "{priority: 9}", classes: all, want: "{priority: 9}"},
+		{name: "only spec.priority", spec: "{priority: 9}", classes: all, want: "{priority: 9}"},
 		{name: "a class", spec: "{priorityClassName: gold}", classes: all, want: "{priorityClassName: gold, priority: 1000, preemptionPolicy: PreemptLowerPriority}"},
-		{name: "one that ends nobody", spec: "{priorityClassName: polite}", classes: all, want: "{priorityClassName: polite, priority: -5, preemptionPolicy: Never}"},
-		{name: "one of nothing", spec: "{priorityClassName: zero}", classes: withDefault, want: "{priorityClassName: zero, priority: 0, preemptionPolicy: PreemptLowerPriority}"},
+		{name: "a non-preempting class", spec: "{priorityClassName: polite}", classes: all, want: "{priorityClassName: polite, priority: -5, preemptionPolicy: Never}"},
+		{name: "a class with the value 0", spec: "{priorityClassName: zero}", classes: withDefault, want: "{priorityClassName: zero, priority: 0, preemptionPolicy: PreemptLowerPriority}"},
 		{name: "the default", spec: "{}", classes: withDefault, want: "{priorityClassName: usual, priority: 7, preemptionPolicy: Never}"},
-		{name: "a number counts before the default", spec: "{priority: 9}", classes: withDefault, want: "{priority: 9}"},
-		{name: "a policy counts before the default", spec: "{preemptionPolicy: PreemptLowerPriority}", classes: withDefault, want: "{priority: 7, preemptionPolicy: PreemptLowerPriority}"},
-		{name: "a class of the system", spec: "{priorityClassName: system-node-critical}", want: "{priorityClassName: system-node-critical, priority: 2000001000, preemptionPolicy: PreemptLowerPriority}"},
-		{name: "the other one, with a document", spec: "{priorityClassName: system-cluster-critical}", classes: []*schedulingv1.PriorityClass{priorityClass("system-cluster-critical", 2_000_000_000, never)}, want: "{priorityClassName: system-cluster-critical, priority: 2000000000, preemptionPolicy: Never}"},
-		{name: "what a server has filled in", spec: "{priorityClassName: gold, priority: 1000, preemptionPolicy: PreemptLowerPriority}", classes: all, want: "{priorityClassName: gold, priority: 1000, preemptionPolicy: PreemptLowerPriority}"},
-		{name: "no such class", spec: "{priorityClassName: silver}", classes: withDefault, reason: "PriorityClassNotFound", why: `spec.priorityClassName names PriorityClass "silver", which is not there; the pod starts when it is`},
-		{name: "no such class, and a number", spec: "{priorityClassName: silver, priority: 3}", classes: all, reason: "PriorityClassNotFound", why: `spec.priorityClassName names PriorityClass "silver", which is not there; the pod starts when it is`},
-		{name: "another number", spec: "{priorityClassName: gold, priority: 3}", classes: all, reason: "PriorityMismatch", why: `spec.priority is 3, and PriorityClass "gold" says 1000; leave it out of the pod`},
-		{name: "zero is another number", spec: "{priorityClassName: gold, priority: 0}", classes: all, reason: "PriorityMismatch", why: `spec.priority is 0, and PriorityClass "gold" says 1000; leave it out of the pod`},
-		{name: "another number than that of the system", spec: "{priorityClassName: system-node-critical, priority: 3}", reason: "PriorityMismatch", why: `spec.priority is 3, and PriorityClass "system-node-critical" says 2000001000; leave it out of the pod`},
-		{name: "another policy", spec: "{priorityClassName: gold, preemptionPolicy: Never}", classes: all, reason: "PriorityMismatch", why: `spec.preemptionPolicy is Never, and PriorityClass "gold" says PreemptLowerPriority; leave it out of the pod`},
+		{name: "spec.priority overrides the default", spec: "{priority: 9}", classes: withDefault, want: "{priority: 9}"},
+		{name: "spec.preemptionPolicy overrides the default", spec: "{preemptionPolicy: PreemptLowerPriority}", classes: withDefault, want: "{priority: 7, preemptionPolicy: PreemptLowerPriority}"},
+		{name: "a system class", spec: "{priorityClassName: system-node-critical}", want: "{priorityClassName: system-node-critical, priority: 2000001000, preemptionPolicy: PreemptLowerPriority}"},
+		{name: "a system class with a manifest", spec: "{priorityClassName: system-cluster-critical}", classes: []*schedulingv1.PriorityClass{priorityClass("system-cluster-critical", 2_000_000_000, never)}, want: "{priorityClassName: system-cluster-critical, priority: 2000000000, preemptionPolicy: Never}"},
+		{name: "already resolved by an API server", spec: "{priorityClassName: gold, priority: 1000, preemptionPolicy: PreemptLowerPriority}", classes: all, want: "{priorityClassName: gold, priority: 1000, preemptionPolicy: PreemptLowerPriority}"},
+		{name: "no such class", spec: "{priorityClassName: silver}", classes: withDefault, reason: "PriorityClassNotFound", why: `spec.priorityClassName: PriorityClass "silver" not found; the pod starts when it is created`},
+		{name: "no such class, with spec.priority", spec: "{priorityClassName: silver, priority: 3}", classes: all, reason: "PriorityClassNotFound", why: `spec.priorityClassName: PriorityClass "silver" not found; the pod starts when it is created`},
+		{name: "priority mismatch", spec: "{priorityClassName: gold, priority: 3}", classes: all, reason: "PriorityMismatch", why: `spec.priority is 3, but PriorityClass "gold" has 1000; remove the field from the pod`},
+		{name: "an explicit zero is a mismatch", spec: "{priorityClassName: gold, priority: 0}", classes: all, reason: "PriorityMismatch", why: `spec.priority is 0, but PriorityClass "gold" has 1000; remove the field from the pod`},
+		{name: "mismatch with a system class", spec: "{priorityClassName: system-node-critical, priority: 3}", reason: "PriorityMismatch", why: `spec.priority is 3, but PriorityClass "system-node-critical" has 2000001000; remove the field from the pod`},
+		{name: "another policy", spec: "{priorityClassName: gold, preemptionPolicy: Never}", classes: all, reason: "PriorityMismatch", why: `spec.preemptionPolicy is Never, but PriorityClass "gold" has PreemptLowerPriority; remove the field from the pod`},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			p := newPod("p", nil)
@@ -61,7 +60,7 @@ func TestPrioritize(t *testing.T) {
 			got, r := Prioritize(p, tt.classes)
 			require.Equal(t, before, p, "it is not changed")
 			if tt.reason != "" {
-				require.Equal(t, &Refusal{Reason: tt.reason, Message: "cannot start Pod n/p: " + tt.why}, r)
+				require.Equal(t, &Rejection{Reason: tt.reason, Message: "cannot start Pod n/p: " + tt.why}, r)
 				require.Same(t, p, got)
 				return
 			}
@@ -76,8 +75,7 @@ func TestPrioritize(t *testing.T) {
 	}
 }
 
-// TestDefault: of several classes that are to be the default the least one is, and names
-// break ties.
+// Among several default classes, the lowest value wins, and names break ties.
 func TestDefault(t *testing.T) {
 	a, b, c, d := priorityClass("a", 5, byDefault), priorityClass("b", 3, byDefault), priorityClass("c", 3, byDefault), priorityClass("d", 1)
 	first, others := Default([]*schedulingv1.PriorityClass{d, c, a, b})

@@ -16,11 +16,11 @@ import (
 
 // Amounts holds the resources that can be resized.
 type Amounts struct {
-	MilliCPU int64 // thousandths of a core
+	MilliCPU int64 // millicores
 	Memory   int64 // bytes
 }
 
-// AmountsOf reads a list of resources.
+// AmountsOf extracts CPU and memory from a resource list.
 func AmountsOf(list corev1.ResourceList) Amounts {
 	return Amounts{MilliCPU: list.Cpu().MilliValue(), Memory: list.Memory().Value()}
 }
@@ -29,88 +29,89 @@ func AmountsOf(list corev1.ResourceList) Amounts {
 type Resize struct {
 	UID      types.UID
 	Key      types.NamespacedName
-	Granted  Amounts // what it holds
-	Wanted   Amounts
+	Granted  Amounts // currently allocated
+	Desired  Amounts
 	Priority int32
 	QoS      corev1.PodQOSClass
-	// Since is when it was first asked for.
+	// Since is when the resize was first requested.
 	Since pod.Timestamp
 }
 
-// NewResize asks for the sizes of wanted in place of those of granted.
-func NewResize(granted, wanted *corev1.Pod, since pod.Timestamp) Resize {
+// NewResize returns a request to resize a pod from its granted to its desired resources.
+func NewResize(granted, desired *corev1.Pod, since pod.Timestamp) Resize {
 	return Resize{
 		UID: granted.UID, Key: pod.KeyOf(granted), QoS: qos.GetPodQOS(granted), Since: since,
-		Granted: AmountsOf(Requests(granted)), Wanted: AmountsOf(Requests(wanted)), Priority: pod.Priority(wanted),
+		Granted: AmountsOf(Requests(granted)), Desired: AmountsOf(Requests(desired)), Priority: pod.Priority(desired),
 	}
 }
 
-// Verdict is the answer to a request. An empty reason means that it is granted.
-type Verdict struct {
+// ResizeResult is the decision on a resize. An empty Reason means that it is granted.
+type ResizeResult struct {
 	UID     types.UID
 	Reason  string // pod.ResizeDeferred or pod.ResizeInfeasible
 	Message string
 }
 
-// GrantResizes grants each request entirely or not at all, and returns the verdicts in the order of granting. Only growth
-// needs room, so a pod can shrink on an overcommitted node.
-func GrantResizes(node Amounts, holders []Holder, requests []Resize) []Verdict {
+// GrantResizes grants each request entirely or not at all, and returns the results in the order of evaluation. Only
+// growth needs free resources, so a pod can shrink on an overcommitted node.
+func GrantResizes(node Amounts, holders []Holder, requests []Resize) []ResizeResult {
 	var used Amounts
 	for _, h := range holders {
 		used.MilliCPU += h.Requests.Cpu().MilliValue()
 		used.Memory += h.Requests.Memory().Value()
 	}
-	verdicts := make([]Verdict, 0, len(requests))
+	results := make([]ResizeResult, 0, len(requests))
 	for _, r := range slices.SortedStableFunc(slices.Values(requests), compareResizes) {
 		v := decideResize(node, used, r)
 		if v.Reason == "" {
-			used.MilliCPU += r.Wanted.MilliCPU - r.Granted.MilliCPU
-			used.Memory += r.Wanted.Memory - r.Granted.Memory
+			used.MilliCPU += r.Desired.MilliCPU - r.Granted.MilliCPU
+			used.Memory += r.Desired.Memory - r.Granted.Memory
 		}
-		verdicts = append(verdicts, v)
+		results = append(results, v)
 	}
-	return verdicts
+	return results
 }
 
-// decideResize answers one request beside what is used, its own pod included.
-func decideResize(node, used Amounts, r Resize) Verdict {
-	var never, notNow []string
-	look := func(name corev1.ResourceName, text func(int64) string, node, used, granted, wanted int64) {
+// decideResize evaluates one request. used includes the resources of the pod itself.
+func decideResize(node, used Amounts, r Resize) ResizeResult {
+	var infeasible, deferred []string
+	check := func(name corev1.ResourceName, quantity func(int64) *resource.Quantity, node, used, granted, desired int64) {
+		capacity, held := formatAmount(name, *quantity(node)), formatAmount(name, *quantity(used - granted))
 		switch free := node - (used - granted); {
-		case wanted <= granted:
-		case wanted > node:
-			never = append(never, fmt.Sprintf("%s: requested %s, the node has %s", name, text(wanted), text(node)))
-		case wanted > free:
-			notNow = append(notNow, fmt.Sprintf("%s: requested %s, other pods hold %s of %s", name, text(wanted), text(used-granted), text(node)))
+		case desired <= granted:
+		case desired > node:
+			infeasible = append(infeasible, fmt.Sprintf("%s: requested %s, the node has %s", name, quantity(desired), capacity))
+		case desired > free:
+			deferred = append(deferred, fmt.Sprintf("%s: requested %s, other pods hold %s of %s", name, quantity(desired), held, capacity))
 		}
 	}
-	look(corev1.ResourceCPU, cpuText, node.MilliCPU, used.MilliCPU, r.Granted.MilliCPU, r.Wanted.MilliCPU)
-	look(corev1.ResourceMemory, memoryText, node.Memory, used.Memory, r.Granted.Memory, r.Wanted.Memory)
+	check(corev1.ResourceCPU, cpuQuantity, node.MilliCPU, used.MilliCPU, r.Granted.MilliCPU, r.Desired.MilliCPU)
+	check(corev1.ResourceMemory, memoryQuantity, node.Memory, used.Memory, r.Granted.Memory, r.Desired.Memory)
 	switch {
-	case len(never) > 0:
-		return Verdict{UID: r.UID, Reason: pod.ResizeInfeasible, Message: "The node is too small: " + strings.Join(never, "; ")}
-	case len(notNow) > 0:
-		return Verdict{UID: r.UID, Reason: pod.ResizeDeferred, Message: "The node has no room now: " + strings.Join(notNow, "; ")}
+	case len(infeasible) > 0:
+		return ResizeResult{UID: r.UID, Reason: pod.ResizeInfeasible, Message: "The node is too small: " + strings.Join(infeasible, "; ")}
+	case len(deferred) > 0:
+		message := "Not enough free resources on the node: " + strings.Join(deferred, "; ")
+		return ResizeResult{UID: r.UID, Reason: pod.ResizeDeferred, Message: message}
 	}
-	return Verdict{UID: r.UID}
+	return ResizeResult{UID: r.UID}
 }
 
-func cpuText(n int64) string    { return resource.NewMilliQuantity(n, resource.DecimalSI).String() }
-func memoryText(n int64) string { return resource.NewQuantity(n, resource.BinarySI).String() }
+func cpuQuantity(n int64) *resource.Quantity    { return resource.NewMilliQuantity(n, resource.DecimalSI) }
+func memoryQuantity(n int64) *resource.Quantity { return resource.NewQuantity(n, resource.BinarySI) }
 
-// grows reports whether a request asks for more of anything.
+// grows reports whether a resize increases any resource.
 func (r Resize) grows() bool {
-	return r.Wanted.MilliCPU > r.Granted.MilliCPU || r.Wanted.Memory > r.Granted.Memory
+	return r.Desired.MilliCPU > r.Granted.MilliCPU || r.Desired.Memory > r.Granted.Memory
 }
 
-// compareResizes orders requests: those that only give up something come first, then
-// those of pods with a higher priority, of a better class, and that have waited
-// for longer. Names break ties, so that no two are equal.
+// compareResizes puts requests that only shrink first, and then orders by priority, QoS class and age. Names and UIDs
+// break ties.
 func compareResizes(a, b Resize) int {
 	return cmp.Or(
 		compareBool(a.grows(), b.grows()),
 		cmp.Compare(b.Priority, a.Priority),
-		cmp.Compare(cost(b.QoS), cost(a.QoS)),
+		cmp.Compare(qosRank(b.QoS), qosRank(a.QoS)),
 		a.Since.Wall.Compare(b.Since.Wall), // only wall times are totally ordered across boots
 		pod.CompareKeys(a.Key, b.Key),
 		cmp.Compare(a.UID, b.UID),

@@ -19,11 +19,11 @@ import (
 const gi = int64(1) << 30
 
 func holding(uid types.UID, a Amounts) Holder {
-	return Holder{UID: uid, Requests: list("cpu", cpuText(a.MilliCPU), "memory", memoryText(a.Memory))}
+	return Holder{UID: uid, Requests: list("cpu", cpuQuantity(a.MilliCPU).String(), "memory", memoryQuantity(a.Memory).String())}
 }
 
-func request(name string, granted, wanted Amounts, edits ...func(*Resize)) Resize {
-	r := Resize{UID: types.UID(name), Key: types.NamespacedName{Namespace: "n", Name: name}, Granted: granted, Wanted: wanted, QoS: corev1.PodQOSBurstable}
+func request(name string, granted, desired Amounts, edits ...func(*Resize)) Resize {
+	r := Resize{UID: types.UID(name), Key: types.NamespacedName{Namespace: "n", Name: name}, Granted: granted, Desired: desired, QoS: corev1.PodQOSBurstable}
 	for _, edit := range edits {
 		edit(&r)
 	}
@@ -38,7 +38,7 @@ func TestResizeIsGrantedIfItFits(t *testing.T) {
 		name    string
 		holders []Holder
 		granted Amounts
-		wanted  Amounts
+		desired Amounts
 		reason  string
 		message string
 	}{
@@ -50,7 +50,7 @@ func TestResizeIsGrantedIfItFits(t *testing.T) {
 			small,
 			Amounts{2001, gi},
 			pod.ResizeDeferred,
-			"The node has no room now: cpu: requested 2001m, other pods hold 2 of 4",
+			"Not enough free resources on the node: cpu: requested 2001m, other pods hold 2 of 4",
 		},
 		{
 			"too much memory beside the other",
@@ -58,7 +58,7 @@ func TestResizeIsGrantedIfItFits(t *testing.T) {
 			small,
 			Amounts{1000, 4*gi + 1},
 			pod.ResizeDeferred,
-			"The node has no room now: memory: requested 4294967297, other pods hold 4Gi of 8Gi",
+			"Not enough free resources on the node: memory: requested 4294967297, other pods hold 4.0 GiB of 8.0 GiB",
 		},
 		{
 			"too much of both",
@@ -66,33 +66,33 @@ func TestResizeIsGrantedIfItFits(t *testing.T) {
 			small,
 			Amounts{3000, 5 * gi},
 			pod.ResizeDeferred,
-			"The node has no room now: cpu: requested 3, other pods hold 2 of 4; memory: requested 5Gi, other pods hold 4Gi of 8Gi",
+			"Not enough free resources on the node: cpu: requested 3, other pods hold 2 of 4; memory: requested 5Gi, other pods hold 4.0 GiB of 8.0 GiB",
 		},
 		{
-			"more CPU than there is", nil, small,
+			"more CPU than the node has", nil, small,
 			Amounts{4001, gi},
 			pod.ResizeInfeasible,
 			"The node is too small: cpu: requested 4001m, the node has 4",
 		},
 		{
-			"more memory than there is, and CPU that is taken",
+			"infeasible memory and deferred CPU",
 			[]Holder{other},
 			small,
 			Amounts{3000, 9 * gi},
 			pod.ResizeInfeasible,
-			"The node is too small: memory: requested 9Gi, the node has 8Gi",
+			"The node is too small: memory: requested 9Gi, the node has 8.0 GiB",
 		},
-		{"less of it all", []Holder{other}, small, Amounts{500, gi / 2}, "", ""},
-		{"less, on a node that promised too much", []Holder{holding("big", Amounts{9000, 20 * gi})}, small, Amounts{999, gi}, "", ""},
-		{"less CPU and more memory on it", []Holder{holding("big", Amounts{9000, gi})}, small, Amounts{999, 2 * gi}, "", ""},
-		{"less than too much: a pod that started bigger than the node", nil, Amounts{9000, gi}, Amounts{8000, gi}, "", ""},
+		{"shrinks both", []Holder{other}, small, Amounts{500, gi / 2}, "", ""},
+		{"shrinks on an overcommitted node", []Holder{holding("big", Amounts{9000, 20 * gi})}, small, Amounts{999, gi}, "", ""},
+		{"less CPU and more memory with overcommitted CPU", []Holder{holding("big", Amounts{9000, gi})}, small, Amounts{999, 2 * gi}, "", ""},
+		{"shrinks a pod that exceeds the node", nil, Amounts{9000, gi}, Amounts{8000, gi}, "", ""},
 		{"only limits change", []Holder{holding("big", Amounts{9000, 20 * gi})}, small, small, "", ""},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
-			r := request("a", tt.granted, tt.wanted)
+			r := request("a", tt.granted, tt.desired)
 			got := GrantResizes(node, append(tt.holders, holding("a", tt.granted)), []Resize{r})
-			require.Equal(t, []Verdict{{UID: "a", Reason: tt.reason, Message: tt.message}}, got)
+			require.Equal(t, []ResizeResult{{UID: "a", Reason: tt.reason, Message: tt.message}}, got)
 		})
 	}
 }
@@ -122,8 +122,7 @@ func TestResizeOrder(t *testing.T) {
 	require.Equal(t, want, got)
 }
 
-// What one gives up, another one gets in the same round, and nobody gets what
-// was given away already.
+// Resources that one resize frees are available in the same round, and none are granted twice.
 func TestResizeRound(t *testing.T) {
 	node := Amounts{4000, 8 * gi}
 	holders := []Holder{holding("a", Amounts{2000, gi}), holding("b", Amounts{1000, gi}), holding("c", Amounts{1000, gi})}
@@ -139,8 +138,7 @@ func TestResizeRound(t *testing.T) {
 	require.Equal(t, map[types.UID]string{"a": "", "b": "", "c": pod.ResizeDeferred}, reasons)
 }
 
-// TestNoOvercommit: INV-19. Whatever is asked for, the order is one order, and a
-// node that held no more than it has does not come to.
+// For any requests, the order is deterministic and the node does not become overcommitted (INV-19).
 func TestNoOvercommit(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		amounts := rapid.Custom(func(t *rapid.T) Amounts {
@@ -172,8 +170,8 @@ func TestNoOvercommit(t *testing.T) {
 		for _, v := range GrantResizes(node, holders, requests) {
 			i := slices.IndexFunc(requests, func(r Resize) bool { return r.UID == v.UID })
 			if v.Reason == "" {
-				after.MilliCPU += requests[i].Wanted.MilliCPU - requests[i].Granted.MilliCPU
-				after.Memory += requests[i].Wanted.Memory - requests[i].Granted.Memory
+				after.MilliCPU += requests[i].Desired.MilliCPU - requests[i].Granted.MilliCPU
+				after.Memory += requests[i].Desired.Memory - requests[i].Granted.Memory
 			}
 		}
 		require.LessOrEqual(t, after.MilliCPU, max(node.MilliCPU, before.MilliCPU))
@@ -195,7 +193,7 @@ func TestNewResize(t *testing.T) {
 	}
 	got := NewResize(of("1"), of("2"), pod.Timestamp{BootID: "b"})
 	require.Equal(t, Resize{
-		UID: "u", Key: types.NamespacedName{Namespace: "n", Name: "p"}, Granted: Amounts{MilliCPU: 1010}, Wanted: Amounts{MilliCPU: 2010},
+		UID: "u", Key: types.NamespacedName{Namespace: "n", Name: "p"}, Granted: Amounts{MilliCPU: 1010}, Desired: Amounts{MilliCPU: 2010},
 		Priority: 7, QoS: corev1.PodQOSBurstable, Since: pod.Timestamp{BootID: "b"},
 	}, got)
 }

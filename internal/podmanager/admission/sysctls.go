@@ -12,10 +12,8 @@ import (
 // reasonSysctl is the kubelet's reason for a pod whose sysctls are not allowed.
 const reasonSysctl = "SysctlForbidden"
 
-// safeSysctls are those that every pod may set: each is of a namespace of
-// its pod, harms no other pod and takes no more of the machine than a limit
-// allows. The value is the kernel from which on the first of these holds, empty
-// when all do.
+// safeSysctls returns the sysctls that any pod may set: they are namespaced, do not affect other pods and cannot bypass
+// resource limits. Each value is the first kernel release in which the sysctl is namespaced, or "" for all releases.
 func safeSysctls() map[string]string {
 	return map[string]string{
 		"kernel.shm_rmid_forced":              "",
@@ -35,59 +33,57 @@ func safeSysctls() map[string]string {
 	}
 }
 
-// forbiddenSysctls returns what is wrong with the sysctls of a pod, by field path.
+// forbiddenSysctls returns an error message with the field path for each forbidden sysctl.
 func forbiddenSysctls(p *corev1.Pod, allowed []string, kernel string) []string {
 	if p.Spec.SecurityContext == nil {
 		return nil
 	}
-	var faults []string
+	var violations []string
 	for i, s := range p.Spec.SecurityContext.Sysctls {
 		if why := forbiddenSysctl(sysctl.NormalizeName(s.Name), p, allowed, kernel); why != "" {
-			faults = append(faults, fmt.Sprintf("spec.securityContext.sysctls[%d]: %s %s", i, s.Name, why))
+			violations = append(violations, fmt.Sprintf("spec.securityContext.sysctls[%d]: %s %s", i, s.Name, why))
 		}
 	}
-	return faults
+	return violations
 }
 
 func forbiddenSysctl(name string, p *corev1.Pod, allowed []string, kernel string) string {
 	ns, _, _ := sysctl.GetNamespace(name)
 	switch {
 	case ns == sysctl.NetNamespace && p.Spec.HostNetwork:
-		return "would change the machine: the pod has hostNetwork"
+		return "is not allowed with hostNetwork, because it would affect the host"
 	case ns == sysctl.IPCNamespace && p.Spec.HostIPC:
-		return "would change the machine: the pod has hostIPC"
+		return "is not allowed with hostIPC, because it would affect the host"
 	}
 	if needs, safe := safeSysctls()[name]; safe && atLeast(kernel, needs) {
 		return ""
 	} else if safe && !matches(allowed, name) {
-		return fmt.Sprintf("is safe from Linux %s on, and this is %s; allowedUnsafeSysctls of the node may allow it", needs, kernel)
+		return fmt.Sprintf("is safe only since Linux %s, and the node runs %s; add it to allowedUnsafeSysctls to allow it", needs, kernel)
 	}
 	if ns == sysctl.UnknownNamespace || ns == sysctl.UserNamespace {
-		return "belongs to no namespace of a pod: it would change the machine"
+		return "is not namespaced, so it would affect the host"
 	}
 	if !matches(allowed, name) {
-		return "is not one of the safe ones, and allowedUnsafeSysctls of the node does not allow it"
+		return "is unsafe; add it to allowedUnsafeSysctls in the configuration to allow it"
 	}
 	return ""
 }
 
-// atLeast reports whether a kernel is not older than a release. One whose release
-// cannot be read is taken for old.
+// atLeast reports whether a kernel is at least the given release. An unparsable version counts as older.
 func atLeast(kernel, release string) bool {
 	if release == "" {
 		return true
 	}
-	is, err := version.ParseGeneric(kernel)
+	actual, err := version.ParseGeneric(kernel)
 	needs, err2 := version.ParseGeneric(release)
-	return err == nil && err2 == nil && is.AtLeast(needs)
+	return err == nil && err2 == nil && actual.AtLeast(needs)
 }
 
-// matches reports whether a name is one of a list in which a star stands for any
-// end of a name.
+// matches reports whether a sysctl matches one of the patterns. A trailing * matches any suffix.
 func matches(list []string, name string) bool {
 	for _, given := range list {
 		pattern := sysctl.NormalizeName(given)
-		if prefix, open := strings.CutSuffix(pattern, "*"); pattern == name || open && strings.HasPrefix(name, prefix) {
+		if prefix, wildcard := strings.CutSuffix(pattern, "*"); pattern == name || wildcard && strings.HasPrefix(name, prefix) {
 			return true
 		}
 	}

@@ -11,14 +11,14 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// Time returns how long the first pod of a new revision must stay ready, unless minReadySeconds is longer. Without
-// a readiness probe, a program that crashes at startup is ready until the runtime reports its exit. On an overloaded
-// machine that takes seconds, about as long as the start did.
+// Time returns how long the first pod of a new revision must stay ready, unless minReadySeconds is longer. Without a
+// readiness probe, a program that crashes at startup is ready until the runtime reports its exit. On an overloaded node
+// that takes seconds, about as long as the start did.
 func Time(startLatency time.Duration) time.Duration {
 	return min(3*time.Second+3*startLatency, 30*time.Second)
 }
 
-// Evidence is what is known about a ready pod.
+// Evidence is the observed readiness of a pod.
 type Evidence struct {
 	Pod        types.NamespacedName
 	ReadySince pod.Timestamp
@@ -26,7 +26,7 @@ type Evidence struct {
 	InspectedAt pod.Timestamp
 }
 
-// Waits collects what a decision waits for.
+// Waits collects the timers and inspections that a decision depends on.
 type Waits struct {
 	// WakeAt is when to decide again if nothing happens before, zero for never.
 	WakeAt pod.Timestamp

@@ -8,67 +8,65 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// Running returns the newest container that a pod has under a name.
+// Running looks up the newest instance of a pod's container by name.
 type Running func(name string) (pod.Container, bool)
 
-// Has reports whether containers of a set are there. One is enough: another may never
-// have come, for want of its image.
+// Has reports whether the pod has any container of a set. One is enough, because the others may be waiting for their
+// images.
 func (r Running) Has(s *kruise.SidecarSet) bool {
-	there := func(name string) bool { _, ok := r(name); return ok }
+	exists := func(name string) bool { _, ok := r(name); return ok }
 	return slices.ContainsFunc(slices.Concat(s.Spec.Containers, s.Spec.InitContainers), func(c kruise.Container) bool {
 		if c.UpgradeStrategy.UpgradeType != kruise.HotUpgrade {
-			return there(c.Name)
+			return exists(c.Name)
 		}
 		slots := kruise.SlotNames(c.Name)
-		return slices.ContainsFunc(slots[:], there)
+		return slices.ContainsFunc(slots[:], exists)
 	})
 }
 
-// seat returns the images of the two slots of a container, and which of them works and
-// which serves. They differ in the middle of a hot upgrade, where the newest image is the
-// one that takes over. A container without slots has the first one alone.
-func (r Running) seat(c *kruise.Container) (images [2]string, working, serving int) {
+// slotRoles returns the images of a container's two slots, and the indexes of the working and the serving slot. These
+// differ during a hot upgrade, when the working slot has the newest image. A cold-upgrade container uses only index 0.
+func (r Running) slotRoles(c *kruise.Container) (images [2]string, working, serving int) {
 	if c.UpgradeStrategy.UpgradeType != kruise.HotUpgrade {
-		one, _ := r(c.Name)
-		return [2]string{cmp.Or(one.Image, c.Image)}, 0, 0
+		inst, _ := r(c.Name)
+		return [2]string{cmp.Or(inst.Image, c.Image)}, 0, 0
 	}
-	var full [2]bool
+	var occupied [2]bool
 	for i, name := range kruise.SlotNames(c.Name) {
-		one, there := r(name)
-		images[i], full[i] = one.Image, there && one.Image != c.UpgradeStrategy.HotUpgradeEmptyImage
+		inst, exists := r(name)
+		images[i], occupied[i] = inst.Image, exists && inst.Image != c.UpgradeStrategy.HotUpgradeEmptyImage
 	}
 	switch {
-	case full[0] && full[1] && images[1] == c.Image:
+	case occupied[0] && occupied[1] && images[1] == c.Image:
 		return images, 1, 0
-	case full[0] && full[1]:
+	case occupied[0] && occupied[1]:
 		return images, 0, 1
-	case full[1]:
+	case occupied[1]:
 		return images, 1, 1
-	case !full[0]:
+	case !occupied[0]:
 		images[0] = c.Image
 	}
 	return images, 0, 0
 }
 
-// restarts are those of the slots of a container.
+// restarts returns the restart counts of a container's slots.
 func (r Running) restarts(base string) (out [2]int32) {
 	for i, name := range kruise.SlotNames(base) {
-		one, _ := r(name)
-		out[i] = int32(one.Attempt) //nolint:gosec // nobody restarts it that often
+		inst, _ := r(name)
+		out[i] = int32(inst.Attempt) //nolint:gosec // attempts stay far below 2^31
 	}
 	return out
 }
 
-// Adopt returns what a running pod has of the set when nothing of it was written down:
-// the newest version, but with the images that run. That is an older version in the
-// history then, so that the strategy of the set decides what becomes of the pod. Other
-// fields are not known: a container that was made from others is made again.
+// Adopt reconstructs the injection state of a running pod whose record is lost. It assumes the latest revision with the
+// running images, and adds that to the history as an older revision, so that the update strategy decides when to update
+// the pod. Other fields cannot be recovered: a container that differs in them is recreated.
 func (h History) Adopt(running Running, now pod.Timestamp) (History, pod.Injection) {
 	latest, _ := h.Latest()
 	version, served := latest.Set.DeepCopy(), latest.Set.DeepCopy()
-	version.Spec.CustomVersion, served.Spec.CustomVersion = "", "" // it is the newest one's
+	version.Spec.CustomVersion, served.Spec.CustomVersion = "", "" // it names the latest revision
 	for _, base := range upgradable(latest.Set) {
-		images, working, serving := running.seat(kruise.FindContainer(latest.Set, base))
+		images, working, serving := running.slotRoles(kruise.FindContainer(latest.Set, base))
 		kruise.FindContainer(version, base).Image, kruise.FindContainer(served, base).Image = images[working], images[serving]
 	}
 	for _, s := range []*kruise.SidecarSet{served, version} {
@@ -76,17 +74,17 @@ func (h History) Adopt(running Running, now pod.Timestamp) (History, pod.Injecti
 			h = h.Revise(s, now.Wall).Revise(latest.Set, now.Wall)
 		}
 	}
-	has := Begin([]Version{{Set: version, Revision: revisionName(version)}}, now)[version.Name]
-	for base, s := range has.Hot {
-		_, working, serving := running.seat(kruise.FindContainer(latest.Set, base))
+	inj := Begin([]Version{{Set: version, Revision: revisionName(version)}}, now)[version.Name]
+	for base, s := range inj.Hot {
+		_, working, serving := running.slotRoles(kruise.FindContainer(latest.Set, base))
 		if serving == 1 {
 			s.Slot[0], s.Slot[1] = s.Slot[1], s.Slot[0]
 		}
 		if s.Working, s.Serving = working, serving; working != serving {
 			s.Slot[serving].Revision = revisionName(served)
-			s = begin(s, has.Revision, s.Slot[serving].Version+1, running.restarts(base), now)
+			s = startUpgrade(s, inj.Revision, s.Slot[serving].Version+1, running.restarts(base), now)
 		}
-		has.Hot[base] = s
+		inj.Hot[base] = s
 	}
-	return h, has
+	return h, inj
 }

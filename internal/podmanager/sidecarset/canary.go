@@ -9,7 +9,7 @@ import (
 	"nodelet.dev/nodelet/internal/apis/kruise"
 )
 
-// baseOf returns the name of the set that a set is a canary of; empty for none.
+// baseOf returns the name of a canary's base set, or "" if s is not a canary.
 func baseOf(s *kruise.SidecarSet) string {
 	if s.Annotations[kruise.CanaryAnnotation] != "true" {
 		return ""
@@ -17,8 +17,7 @@ func baseOf(s *kruise.SidecarSet) string {
 	return s.Annotations[kruise.BaseAnnotation]
 }
 
-// WithoutBases returns the sets, all of which match one pod, without those whose canary
-// is among them.
+// WithoutBases filters the sets that match one pod: it drops each base whose canary matches too.
 func WithoutBases(matching []*kruise.SidecarSet) []*kruise.SidecarSet {
 	return slices.DeleteFunc(slices.Clone(matching), func(s *kruise.SidecarSet) bool {
 		return slices.ContainsFunc(matching, func(o *kruise.SidecarSet) bool { return baseOf(o) == s.Name })
@@ -26,15 +25,15 @@ func WithoutBases(matching []*kruise.SidecarSet) []*kruise.SidecarSet {
 }
 
 // Yields reports whether a pod gets a canary of the set in place of the set itself.
-func Yields(s *kruise.SidecarSet, inForce []*kruise.SidecarSet, p *corev1.Pod, namespaces Namespaces) bool {
-	return slices.ContainsFunc(inForce, func(o *kruise.SidecarSet) bool {
+func Yields(s *kruise.SidecarSet, active []*kruise.SidecarSet, p *corev1.Pod, namespaces Namespaces) bool {
+	return slices.ContainsFunc(active, func(o *kruise.SidecarSet) bool {
 		return baseOf(o) == s.Name && !o.Spec.InjectionStrategy.Paused && Matches(o, p, namespaces)
 	})
 }
 
-// pair checks a set beside the others as a canary and as a base. A canary whose base
-// went away may still be edited.
-func pair(s, before *kruise.SidecarSet, others map[string]*kruise.SidecarSet) field.ErrorList {
+// validateCanary checks the canary and base relationships between a set and the others. A canary can still be edited
+// after its base was deleted.
+func validateCanary(s, before *kruise.SidecarSet, others map[string]*kruise.SidecarSet) field.ErrorList {
 	base := baseOf(s)
 	if base == "" {
 		return nil
@@ -43,13 +42,13 @@ func pair(s, before *kruise.SidecarSet, others map[string]*kruise.SidecarSet) fi
 	var all field.ErrorList
 	switch other := others[base]; {
 	case other == nil && (before == nil || baseOf(before) != base):
-		all = append(all, field.Invalid(path, base, "there is no SidecarSet of this name"))
+		all = append(all, field.Invalid(path, base, "SidecarSet not found; apply the base set first"))
 	case other != nil && baseOf(other) != "":
-		all = append(all, field.Invalid(path, base, "that SidecarSet is a canary itself"))
+		all = append(all, field.Invalid(path, base, "the base SidecarSet must not be a canary itself"))
 	}
 	for _, name := range sortedNames(others) {
 		if baseOf(others[name]) == s.Name {
-			all = append(all, field.Forbidden(path, "SidecarSet "+name+" is a canary of this one, which cannot be a canary then"))
+			all = append(all, field.Forbidden(path, "SidecarSet "+name+" uses this set as its base, and a base must not be a canary"))
 		}
 	}
 	return all

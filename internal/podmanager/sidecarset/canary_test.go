@@ -9,10 +9,10 @@ import (
 	"nodelet.dev/nodelet/internal/podmanager/sidecarset"
 )
 
-// TestCanary: 1.7. Of a canary and its base, a pod that both match gets the canary.
+// A pod that matches both a canary and its base gets only the canary.
 func TestCanary(t *testing.T) {
-	base, other := of(t, "f", "base", "web", "x", "1"), of(t, "f", "other", "web", "z", "1")
-	canary := of(t, "f", "canary", "web", "x", "2", "base")
+	base, other := sourceSet(t, "f", "base", "web", "x", "1"), sourceSet(t, "f", "other", "web", "z", "1")
+	canary := sourceSet(t, "f", "canary", "web", "x", "2", "base")
 	type sets = []*kruise.SidecarSet
 	require.Equal(t, sets{other, canary}, sidecarset.WithoutBases(sets{base, other, canary}))
 	require.Equal(t, sets{base, other}, sidecarset.WithoutBases(sets{base, other}))
@@ -31,13 +31,13 @@ func TestValidateCanary(t *testing.T) {
 		strategy kruise.UpdateType
 		want     string
 	}{
-		"a canary":              {"true", "base", kruise.NotUpdate, ""},
-		"none":                  {"", "", kruise.RollingUpdate, ""},
-		"none, in words":        {"false", "mesh", kruise.RollingUpdate, ""},
-		"neither":               {"yes", "base", kruise.NotUpdate, path + `canary]: Unsupported value: "yes": supported values: "true", "false"`},
-		"without a base":        {"true", "", kruise.NotUpdate, path + "base]: Required value: a canary has a base"},
-		"of itself":             {"true", "mesh", kruise.NotUpdate, path + `base]: Invalid value: "mesh": a set cannot be its own canary`},
-		"that updates the pods": {"true", "base", kruise.RollingUpdate, `spec.updateStrategy.type: Invalid value: "RollingUpdate": a canary is injected and never updates pods that run: use NotUpdate`},
+		"a canary":                {"true", "base", kruise.NotUpdate, ""},
+		"none":                    {"", "", kruise.RollingUpdate, ""},
+		"explicitly not a canary": {"false", "mesh", kruise.RollingUpdate, ""},
+		"neither":                 {"yes", "base", kruise.NotUpdate, path + `canary]: Unsupported value: "yes": supported values: "true", "false"`},
+		"without a base":          {"true", "", kruise.NotUpdate, path + "base]: Required value: a canary has a base"},
+		"its own base":            {"true", "mesh", kruise.NotUpdate, path + `base]: Invalid value: "mesh": a set cannot be its own canary`},
+		"with a rolling update":   {"true", "base", kruise.RollingUpdate, `spec.updateStrategy.type: Invalid value: "RollingUpdate": a canary is injected and never updates pods that run: use NotUpdate`},
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := defaulted(t, "mesh", app+"containers: [{name: c, image: x}]")
@@ -46,7 +46,7 @@ func TestValidateCanary(t *testing.T) {
 			if c.is != "" {
 				s.Annotations[kruise.CanaryAnnotation] = c.is
 			}
-			require.Equal(t, c.want, said(kruise.Validate(s)))
+			require.Equal(t, c.want, errorLines(kruise.Validate(s)))
 		})
 	}
 }

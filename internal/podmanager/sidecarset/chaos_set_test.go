@@ -12,31 +12,31 @@ import (
 	"nodelet.dev/nodelet/internal/podmanager/sidecarset"
 )
 
-// want puts the set in force as it is wished now, if that is a valid edit.
-func (h *havoc) want(next wish) {
+// applySet updates the set, unless the edit is invalid.
+func (h *chaosWorld) applySet(next desiredSet) {
 	s := decodeSet(h.t, next.spec())
-	s.Name, s.Annotations = setName, maps.Clone(next.notes)
+	s.Name, s.Annotations = setName, maps.Clone(next.annotations)
 	s = kruise.WithDefaults(s)
 	require.Empty(h.t, kruise.Validate(s), next.spec())
 	if !h.deleted && len(sidecarset.ValidateEdit(h.set, s)) > 0 {
 		return
 	}
 	before, _ := h.history.Latest()
-	h.wish, h.deleted = next, false
+	h.desired, h.deleted = next, false
 	h.put(s)
 	h.trim()
 	latest, _ := h.history.Latest()
 	if before.Name != latest.Name {
-		h.charged = map[string]bool{}
+		h.unavailable = map[string]bool{}
 	}
-	h.logf("the set is %s: %v {%s} %v", latest.Name, next.containers, next.strategy, next.notes)
+	h.logf("the set is %s: %v {%s} %v", latest.Name, next.containers, next.strategy, next.annotations)
 }
 
-// trim forgets what nobody needs, as the agent does.
-func (h *havoc) trim() {
+// trim drops unused revisions, as the agent does.
+func (h *chaosWorld) trim() {
 	var all []pod.Sidecars
 	for _, p := range h.pods {
-		all = append(all, p.has)
+		all = append(all, p.sidecars)
 	}
 	used := sidecarset.Used(all)
 	if !h.deleted {
@@ -46,47 +46,46 @@ func (h *havoc) trim() {
 	h.history = slices.DeleteFunc(slices.Clone(h.history), func(r sidecarset.Revision) bool { return !used[r.Name] })
 }
 
-func (h *havoc) editImages() {
-	next := h.wish.clone()
+func (h *chaosWorld) editImages() {
+	next := h.desired.clone()
 	for i := range next.containers {
 		if c := &next.containers[i]; h.chance(0.7) {
-			c.image = c.name + ":" + among(h, "1", "1", "2", "2", "3", "bad", "gone")
+			c.image = c.name + ":" + oneOf(h, "1", "1", "2", "2", "3", "bad", "gone")
 		}
 	}
 	if h.deleted && h.chance(0.3) {
 		c := &next.containers[0]
 		c.hot = !c.hot
 	}
-	h.want(next)
+	h.applySet(next)
 }
 
-func (h *havoc) editStrategy() {
-	next := h.wish.clone()
-	next.strategy = among(h, "", "", "maxUnavailable: 2", `maxUnavailable: "50%"`, "paused: true", `partition: "50%"`, "partition: 1",
+func (h *chaosWorld) editStrategy() {
+	next := h.desired.clone()
+	next.strategy = oneOf(h, "", "", "maxUnavailable: 2", `maxUnavailable: "50%"`, "paused: true", `partition: "50%"`, "partition: 1",
 		"selector: {matchLabels: {drained: 'yes'}}", "type: NotUpdate")
-	h.want(next)
+	h.applySet(next)
 }
 
-// editArgs changes what is not an image.
-func (h *havoc) editArgs() {
-	next := h.wish.clone()
-	next.containers[h.rng.IntN(len(next.containers))].args = among(h, "", "x")
-	h.want(next)
+// editArgs changes a field other than the image.
+func (h *chaosWorld) editArgs() {
+	next := h.desired.clone()
+	next.containers[h.rng.IntN(len(next.containers))].args = oneOf(h, "", "x")
+	h.applySet(next)
 }
 
-// takeAway takes a container out of the set.
-func (h *havoc) takeAway() {
-	if next := h.wish.clone(); len(next.containers) > 1 && h.chance(0.5) {
+func (h *chaosWorld) removeContainer() {
+	if next := h.desired.clone(); len(next.containers) > 1 && h.chance(0.5) {
 		at := h.rng.IntN(len(next.containers))
 		next.containers = slices.Delete(next.containers, at, at+1)
-		h.want(next)
+		h.applySet(next)
 	}
 }
 
-// extend draws what the set asks for beyond OpenKruise.
-func (h *havoc) extend() {
-	next := h.wish.clone()
-	next.notes = map[string]string{}
+// editExtensions randomizes the annotations that extend OpenKruise.
+func (h *chaosWorld) editExtensions() {
+	next := h.desired.clone()
+	next.annotations = map[string]string{}
 	for _, n := range []struct{ key, value string }{
 		{kruise.AnnotationUpdateScope, kruise.ScopeContainer},
 		{kruise.AnnotationExistingPods, kruise.PodsInject},
@@ -96,27 +95,27 @@ func (h *havoc) extend() {
 		{kruise.AnnotationDeadline, "120"},
 	} {
 		if h.chance(0.3) {
-			next.notes[n.key] = n.value
+			next.annotations[n.key] = n.value
 		}
 	}
 	if h.chance(0.15) {
-		next.notes[among(h, kruise.AnnotationPreGate, kruise.AnnotationPostGate)] = "drained=yes"
+		next.annotations[oneOf(h, kruise.AnnotationPreGate, kruise.AnnotationPostGate)] = "drained=yes"
 	}
 	if !h.deleted {
-		h.want(next)
+		h.applySet(next)
 	}
 }
 
-func (h *havoc) delete() {
+func (h *chaosWorld) delete() {
 	if !h.deleted {
 		h.logf("the set is deleted")
-		h.set, h.deleted, h.charged = nil, true, map[string]bool{}
+		h.set, h.deleted, h.unavailable = nil, true, map[string]bool{}
 		h.trim()
 	}
 }
 
-// restartAgent has everything read from the disk, and nothing seen yet.
-func (h *havoc) restartAgent() {
+// restartAgent reloads the stored state and discards all reports.
+func (h *chaosWorld) restartAgent() {
 	h.logf("the agent starts")
 	h.reports = map[string]*report{}
 	text, err := json.Marshal(h.history)
@@ -128,59 +127,59 @@ func (h *havoc) restartAgent() {
 		h.set = latest.Set
 	}
 	for _, p := range h.pods {
-		text, err := json.Marshal(p.has)
+		text, err := json.Marshal(p.sidecars)
 		require.NoError(h.t, err)
-		p.has = nil
-		require.NoError(h.t, json.Unmarshal(text, &p.has))
+		p.sidecars = nil
+		require.NoError(h.t, json.Unmarshal(text, &p.sidecars))
 		h.compose(p)
 	}
 }
 
-// look has a pod reported as it is now.
-func (h *havoc) look() {
-	if name, ok := h.somebody(); ok {
-		h.see(name)
+// reportRandomPod refreshes the report of one pod.
+func (h *chaosWorld) reportRandomPod() {
+	if name, ok := h.randomPod(); ok {
+		h.reportPod(name)
 	}
 }
 
-func (h *havoc) see(name string) {
+func (h *chaosWorld) reportPod(name string) {
 	m := h.member(h.pods[name])
-	h.reports[name] = &report{member: m, caught: true}
-	// What took over has what the other one served.
-	if m.Has == nil {
+	h.reports[name] = &report{member: m, upToDate: true}
+	// A slot that took over now has the traffic of its peer.
+	if m.Injection == nil {
 		return
 	}
-	for base, s := range m.Has.Hot {
-		if s.Phase == pod.SlotReverting { // what was handed over then does not come back
+	for base, s := range m.Injection.Hot {
+		if s.Phase == pod.SlotReverting { // the traffic does not return to a slot that has handed over
 			continue
 		}
 		for i, slot := range slotsOf(base) {
 			r := h.pods[name].running[slot]
 			other := h.pods[name].running[slotsOf(base)[1-i]]
 			if m.Containers[slot].Ready && number(r.version) > number(r.alt) && other.version == r.alt && r.alt != "0" {
-				h.left[name+"/"+slotsOf(base)[1-i]] = true
+				h.handedOver[name+"/"+slotsOf(base)[1-i]] = true
 			}
 		}
 	}
 }
 
-// pass decides by what was reported, and takes what was decided.
-func (h *havoc) pass() { h.step() }
+// reconcile runs Decide on the reported state and applies the result.
+func (h *chaosWorld) reconcile() { h.step() }
 
-// reported is a pod as the agent knows it: what it has now, and what was seen last.
-func (h *havoc) reported(name string) sidecarset.Member {
+// reported returns the agent's view of a pod: its current injection state and its last report.
+func (h *chaosWorld) reported(name string) sidecarset.Member {
 	p := h.pods[name]
 	r := h.reports[name]
 	if r == nil {
 		r = &report{}
 	}
 	m := r.member
-	m.Pod, m.Ended, m.Idle, m.UpToDate, m.Has = p.user, p.ended, p.idle, r.caught, nil
-	if has, ok := p.has[setName]; ok {
-		m.Has = &has
+	m.Pod, m.Terminated, m.Suspended, m.UpToDate, m.Injection = p.user, p.terminated, p.suspended, r.upToDate, nil
+	if has, ok := p.sidecars[setName]; ok {
+		m.Injection = &has
 	}
 	if m.Containers == nil {
-		m.Containers = map[string]sidecarset.Seen{}
+		m.Containers = map[string]sidecarset.ContainerState{}
 	}
 	return m
 }

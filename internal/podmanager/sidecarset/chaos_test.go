@@ -23,13 +23,12 @@ import (
 var (
 	chaosCount = flag.Int("chaos.n", 120, "number of histories of TestChaos")
 	chaosLines = flag.Int("chaos.lines", 60, "how many lines of its history a failure prints")
-	chaosSeed  = flag.Uint64("chaos.seed", 0, "seed of the first history; 0 means those that are always run")
+	chaosSeed  = flag.Uint64("chaos.seed", 0, "seed of the first history; 0 selects the default seeds")
 )
 
-// TestChaos: edits, deletions, failing images, crashes, reboots, restarts of the
-// agent and stale views in any order. After every event the invariants of the slots and the
-// budget of the rollout hold, and after the last fault everything comes to rest where it belongs.
-// On a failure the first line says how to run the same history again.
+// TestChaos applies edits, deletions, bad images, crashes, reboots, agent restarts and stale reports in random order.
+// The slot invariants and maxUnavailable must hold after every event, and the rollout must converge after the last
+// fault. The first line of a failure shows how to reproduce it.
 func TestChaos(t *testing.T) {
 	var seeds []uint64
 	first := *chaosSeed
@@ -41,19 +40,19 @@ func TestChaos(t *testing.T) {
 	}
 	failed := 0
 	for _, seed := range seeds {
-		text, lines := playChaos(seed)
+		text, lines := runChaos(seed)
 		if text == "" {
 			continue
 		}
 		t.Errorf("seed %d fails: go test ./internal/podmanager/sidecarset -run '^TestChaos$' -chaos.n=1 -chaos.seed=%d\n%s\n%s",
 			seed, seed, strings.Join(lines[max(0, len(lines)-*chaosLines):], "\n"), text)
 		if failed++; failed == 3 {
-			return // the next ones are likely to say the same
+			return // further histories would probably repeat the failure
 		}
 	}
 }
 
-// chaosSeeds are those that found something once.
+// chaosSeeds returns the seeds that have found bugs.
 func chaosSeeds(t *testing.T) []uint64 {
 	t.Helper()
 	f, err := os.Open("testdata/chaos-seeds.txt")
@@ -72,79 +71,78 @@ func chaosSeeds(t *testing.T) []uint64 {
 	return seeds
 }
 
-// wrong is what a history ends with that fails.
-type wrong struct{ text string }
+// historyFailure is the panic value that aborts a failed history.
+type historyFailure struct{ text string }
 
-// referee fails a history.
-type referee struct{ text string }
+// failureRecorder collects assertion failures in place of a testing.T.
+type failureRecorder struct{ text string }
 
-func (r *referee) Helper()                           {}
-func (r *referee) Errorf(format string, args ...any) { r.text += fmt.Sprintf(format, args...) }
-func (r *referee) FailNow()                          { panic(wrong{r.text}) }
+func (r *failureRecorder) Helper()                           {}
+func (r *failureRecorder) Errorf(format string, args ...any) { r.text += fmt.Sprintf(format, args...) }
+func (r *failureRecorder) FailNow()                          { panic(historyFailure{r.text}) }
 
-func playChaos(seed uint64) (failure string, lines []string) {
-	h := &havoc{rng: rand.New(rand.NewPCG(seed, 1)), probed: seed%3 == 0} //nolint:gosec // a history has to be repeatable
+func runChaos(seed uint64) (failure string, lines []string) {
+	h := &chaosWorld{rng: rand.New(rand.NewPCG(seed, 1)), probed: seed%3 == 0} //nolint:gosec // a history has to be repeatable
 	defer func() {
 		lines = h.lines
 		switch r := recover().(type) {
 		case nil:
-		case wrong:
+		case historyFailure:
 			failure = r.text
 		default:
 			failure = fmt.Sprintf("panic: %v\n%s", r, debug.Stack())
 		}
 	}()
-	h.begin()
+	h.setUp()
 	for range 30 + h.rng.IntN(120) {
-		h.strike()
-		h.holds()
+		h.randomEvent()
+		h.checkInvariants()
 	}
-	h.calm()
+	h.converge()
 	return "", nil
 }
 
-// havoc is a ward to which things happen.
-type havoc struct {
-	*ward
+// chaosWorld is a world with random events.
+type chaosWorld struct {
+	*world
 
-	rng   *rand.Rand
-	lines []string // what happened
-	made  int      // pods so far
+	rng     *rand.Rand
+	lines   []string // the event log
+	created int      // number of pods created
 
-	wish    wish
-	probed  bool // hot sidecars have a probe, which version 3 passes only beside another one
-	deleted bool
-	quiet   bool // nothing goes wrong any more
-	// reports are what the agent last saw of each pod; there is none from before it was
-	// started.
+	desired       desiredSet
+	probed        bool // hot sidecars have a probe, which version 3 passes only beside another one
+	deleted       bool
+	faultsStopped bool // fault injection has stopped
+	// reports holds the last report of each pod since the agent started.
 	reports map[string]*report
-	// charged are the pods that the newest version made unavailable, and given the newest
-	// number that a slot of a pod was given.
-	charged map[string]bool
-	given   map[string]int64
-	// left are the containers that handed over what they served.
-	left map[string]bool
+	// unavailable holds the pods that the latest revision made unavailable, and lastVersion the highest slot version of
+	// each pod.
+	unavailable map[string]bool
+	lastVersion map[string]int64
+	// handedOver holds the containers that have handed over their traffic.
+	handedOver map[string]bool
 }
 
-// report is a pod as it was seen, and whether that was after its newest change.
+// report is the observed state of a pod. upToDate means that it reflects the pod's latest change.
 type report struct {
-	member sidecarset.Member
-	caught bool
+	member   sidecarset.Member
+	upToDate bool
 }
 
-// wish is the set as somebody wants it.
-type wish struct {
-	containers []wanted
-	strategy   string
-	notes      map[string]string
+// desiredSet is the model from which the SidecarSet is generated.
+type desiredSet struct {
+	containers  []desiredContainer
+	strategy    string
+	annotations map[string]string
 }
 
-type wanted struct {
+type desiredContainer struct {
 	name, image, args string
 	hot, probed       bool
 }
 
-func (s wish) spec() string {
+func (s desiredSet) spec() string {
 	var b strings.Builder
 	b.WriteString("selector: {matchLabels: {app: web}}\ncontainers:\n")
 	for _, c := range s.containers {
@@ -160,79 +158,80 @@ func (s wish) spec() string {
 	return b.String() + "updateStrategy: {" + s.strategy + "}\n"
 }
 
-func (s wish) clone() wish {
-	s.containers, s.notes = slices.Clone(s.containers), maps.Clone(s.notes)
+func (s desiredSet) clone() desiredSet {
+	s.containers, s.annotations = slices.Clone(s.containers), maps.Clone(s.annotations)
 	return s
 }
 
-func (h *havoc) logf(format string, args ...any) {
-	h.lines = append(h.lines, fmt.Sprintf("%6.0fs ", h.now.Wall.Sub(began).Seconds())+fmt.Sprintf(format, args...))
+func (h *chaosWorld) logf(format string, args ...any) {
+	h.lines = append(h.lines, fmt.Sprintf("%6.0fs ", h.now.Wall.Sub(startTime).Seconds())+fmt.Sprintf(format, args...))
 }
 
-func (h *havoc) chance(p float64) bool { return h.rng.Float64() < p }
+func (h *chaosWorld) chance(p float64) bool { return h.rng.Float64() < p }
 
-func among[T any](h *havoc, list ...T) T { return list[h.rng.IntN(len(list))] }
+func oneOf[T any](h *chaosWorld, list ...T) T { return list[h.rng.IntN(len(list))] }
 
-// somebody returns the name of a pod, if there is one.
-func (h *havoc) somebody() (string, bool) {
+// randomPod returns the name of a pod, if there is one.
+func (h *chaosWorld) randomPod() (string, bool) {
 	if len(h.pods) == 0 {
 		return "", false
 	}
-	return among(h, slices.Sorted(maps.Keys(h.pods))...), true
+	return oneOf(h, slices.Sorted(maps.Keys(h.pods))...), true
 }
 
-// begin draws what the set has, and how many pods there are.
-func (h *havoc) begin() {
-	h.reports, h.charged, h.given, h.left = map[string]*report{}, map[string]bool{}, map[string]int64{}, map[string]bool{}
-	hot := func(name string) wanted { return wanted{name: name, image: name + ":1", hot: true, probed: h.probed} }
-	cold := func(name string) wanted { return wanted{name: name, image: name + ":1"} }
-	h.wish = among(h,
-		wish{containers: []wanted{hot("mesh")}},
-		wish{containers: []wanted{hot("mesh"), hot("log")}},
-		wish{containers: []wanted{hot("mesh"), cold("log")}},
-		wish{containers: []wanted{cold("mesh"), cold("log")}},
+// setUp generates the initial set and pods.
+func (h *chaosWorld) setUp() {
+	h.reports, h.unavailable, h.lastVersion, h.handedOver = map[string]*report{}, map[string]bool{}, map[string]int64{}, map[string]bool{}
+	hot := func(name string) desiredContainer {
+		return desiredContainer{name: name, image: name + ":1", hot: true, probed: h.probed}
+	}
+	cold := func(name string) desiredContainer { return desiredContainer{name: name, image: name + ":1"} }
+	h.desired = oneOf(h,
+		desiredSet{containers: []desiredContainer{hot("mesh")}},
+		desiredSet{containers: []desiredContainer{hot("mesh"), hot("log")}},
+		desiredSet{containers: []desiredContainer{hot("mesh"), cold("log")}},
+		desiredSet{containers: []desiredContainer{cold("mesh"), cold("log")}},
 	)
-	h.wish.notes = map[string]string{}
-	h.ward = newWard(&referee{}, 0, h.wish.spec())
-	h.deaf = map[string]bool{"mesh:3": true, "log:3": true}
-	h.extend()
-	h.bad["mesh:bad"], h.bad["log:bad"], h.gone["mesh:gone"], h.gone["log:gone"] = true, true, true, true
+	h.desired.annotations = map[string]string{}
+	h.world = newWorld(&failureRecorder{}, 0, h.desired.spec())
+	h.notListening = map[string]bool{"mesh:3": true, "log:3": true}
+	h.editExtensions()
+	h.bad["mesh:bad"], h.bad["log:bad"], h.unpullable["mesh:gone"], h.unpullable["log:gone"] = true, true, true, true
 	for range 1 + h.rng.IntN(4) {
-		h.arrive()
+		h.addPod()
 	}
 	for name := range h.pods {
 		h.runPod(name)
 	}
 }
 
-// strike lets one thing happen.
-func (h *havoc) strike() {
+func (h *chaosWorld) randomEvent() {
 	type blow struct {
 		weight int
 		do     func()
 	}
 	blows := []blow{
-		{10, h.proceed},
-		{8, h.look},
-		{8, h.pass},
+		{10, h.syncRandomContainer},
+		{8, h.reportRandomPod},
+		{8, h.reconcile},
 		{25, h.advance},
 		{6, h.editImages},
 		{2, h.editStrategy},
 		{1, h.editArgs},
-		{1, h.takeAway},
-		{1, h.extend},
+		{1, h.removeContainer},
+		{1, h.editExtensions},
 		{1, h.delete},
-		{1, h.arrive},
-		{1, h.depart},
-		{3, h.fall},
-		{5, h.rise},
+		{1, h.addPod},
+		{1, h.deletePod},
+		{3, h.crashRandomContainer},
+		{5, h.restartRandomContainer},
 		{1, h.boot},
 		{2, h.restartAgent},
 		{5, h.tick},
 		{1, h.stop},
 		{2, h.resume},
 		{1, h.relabel},
-		{3, h.turnImage},
+		{3, h.toggleImage},
 	}
 	total := 0
 	for _, b := range blows {
@@ -247,136 +246,135 @@ func (h *havoc) strike() {
 	}
 }
 
-// arrive admits a pod: with what the set gives to new ones, if there is one.
-func (h *havoc) arrive() {
+// addPod admits a pod and injects the set, if it exists.
+func (h *chaosWorld) addPod() {
 	if len(h.pods) >= 6 {
 		return
 	}
-	h.made++
-	name := fmt.Sprintf("p%d", h.made)
-	h.logf("pod %s comes", name)
+	h.created++
+	name := fmt.Sprintf("p%d", h.created)
+	h.logf("pod %s is created", name)
 	p := h.admit(name)
-	if !h.deleted && h.chance(0.8) { // or else it ran before the set came
+	if !h.deleted && h.chance(0.8) { // otherwise the pod predates the set
 		version, err := h.history.Choose(p.user)
 		require.NoError(h.t, err)
-		p.has = sidecarset.Begin([]sidecarset.Version{version}, h.now)
+		p.sidecars = sidecarset.Begin([]sidecarset.Version{version}, h.now)
 		h.compose(p)
 	}
 	if h.chance(0.2) {
 		p.user.Labels["drained"] = "yes"
 	}
-	h.given[name] = 1
+	h.lastVersion[name] = 1
 }
 
-func (h *havoc) depart() {
-	if name, ok := h.somebody(); ok && len(h.pods) > 1 {
-		h.logf("pod %s goes", name)
+func (h *chaosWorld) deletePod() {
+	if name, ok := h.randomPod(); ok && len(h.pods) > 1 {
+		h.logf("pod %s is deleted", name)
 		if h.chance(0.3) {
-			h.pods[name].ended = true
+			h.pods[name].terminated = true
 			return
 		}
 		delete(h.pods, name)
 		delete(h.reports, name)
-		delete(h.charged, name)
+		delete(h.unavailable, name)
 	}
 }
 
-// proceed brings one container to what its pod says.
-func (h *havoc) proceed() {
-	name, ok := h.somebody()
-	if !ok || h.pods[name].idle {
+// syncRandomContainer brings one container in line with its spec.
+func (h *chaosWorld) syncRandomContainer() {
+	name, ok := h.randomPod()
+	if !ok || h.pods[name].suspended {
 		return
 	}
 	p := h.pods[name]
 	c := &p.effective.Spec.Containers[h.rng.IntN(len(p.effective.Spec.Containers))]
-	h.bring(name, c.Name)
+	h.syncContainer(name, c.Name)
 }
 
-// advance lets one pod do what it can, and decides by what is seen of it then.
-func (h *havoc) advance() {
-	if name, ok := h.somebody(); ok {
-		h.bringAll(name)
-		h.see(name)
+// advance syncs one pod, reports it and runs Decide.
+func (h *chaosWorld) advance() {
+	if name, ok := h.randomPod(); ok {
+		h.syncContainers(name)
+		h.reportPod(name)
 		h.step()
 	}
 }
 
-func (h *havoc) bring(name, container string) {
+func (h *chaosWorld) syncContainer(name, container string) {
 	p := h.pods[name]
 	before := p.running[container]
 	h.run(name, container)
 	if after := p.running[container]; after != before {
-		delete(h.left, name+"/"+container)
+		delete(h.handedOver, name+"/"+container)
 		h.logf("%s/%s runs %s, %s/%s", name, container, after.image, after.version, after.alt)
 	}
 }
 
-// fall ends a container, and rise starts one again that has ended.
-func (h *havoc) fall() {
-	if name, ok := h.somebody(); ok && len(h.pods[name].running) > 0 {
-		container := among(h, slices.Sorted(maps.Keys(h.pods[name].running))...)
+func (h *chaosWorld) crashRandomContainer() {
+	if name, ok := h.randomPod(); ok && len(h.pods[name].running) > 0 {
+		container := oneOf(h, slices.Sorted(maps.Keys(h.pods[name].running))...)
 		h.logf("%s/%s crashes", name, container)
 		h.crash(name, container)
 	}
 }
 
-func (h *havoc) rise() {
-	if name, ok := h.somebody(); ok {
+func (h *chaosWorld) restartRandomContainer() {
+	if name, ok := h.randomPod(); ok {
 		for container := range h.pods[name].running {
-			h.again(name, container)
+			h.restartExited(name, container)
 		}
 	}
 }
 
-// again starts a container that has ended: it reads anew what it is told.
-func (h *havoc) again(name, container string) {
+// restartExited restarts an exited container, which reads its slot versions again.
+func (h *chaosWorld) restartExited(name, container string) {
 	p := h.pods[name]
 	c, _ := pod.Find(&p.effective.Spec, container)
-	if r := p.running[container]; r.crashed && c != nil && !h.gone[c.Image] && !p.idle {
+	if r := p.running[container]; r.crashed && c != nil && !h.unpullable[c.Image] && !p.suspended {
 		h.restart(name, container)
-		delete(h.left, name+"/"+container)
+		delete(h.handedOver, name+"/"+container)
 		h.logf("%s/%s starts again, %s/%s", name, container, p.running[container].version, p.running[container].alt)
 	}
 }
 
-func (h *havoc) boot() {
-	h.logf("the machine boots")
+func (h *chaosWorld) boot() {
+	h.logf("the node reboots")
 	for _, p := range h.pods {
-		p.running, p.begun = map[string]process{}, h.now
+		p.running, p.started = map[string]process{}, h.now
 	}
-	h.left = map[string]bool{}
+	h.handedOver = map[string]bool{}
 	h.restartAgent()
 }
 
-func (h *havoc) tick() {
-	d := among(h, time.Second, 10*time.Second, time.Minute, 15*time.Minute)
+func (h *chaosWorld) tick() {
+	d := oneOf(h, time.Second, 10*time.Second, time.Minute, 15*time.Minute)
 	h.wait(d)
 	h.logf("%s pass", d)
 }
 
-// stop stops a pod, and resume starts all again that are stopped.
-func (h *havoc) stop() {
-	if name, ok := h.somebody(); ok {
+// stop suspends one pod, and resume resumes all of them.
+func (h *chaosWorld) stop() {
+	if name, ok := h.randomPod(); ok {
 		h.logf("pod %s is stopped", name)
-		h.pods[name].idle, h.pods[name].running = true, map[string]process{}
-		delete(h.charged, name)
+		h.pods[name].suspended, h.pods[name].running = true, map[string]process{}
+		delete(h.unavailable, name)
 		h.reports[name] = nil
 	}
 }
 
-func (h *havoc) resume() {
+func (h *chaosWorld) resume() {
 	for _, name := range slices.Sorted(maps.Keys(h.pods)) {
-		if p := h.pods[name]; p.idle {
+		if p := h.pods[name]; p.suspended {
 			h.logf("pod %s is resumed", name)
-			p.idle, p.begun, h.reports[name] = false, h.now, nil
+			p.suspended, p.started, h.reports[name] = false, h.now, nil
 		}
 	}
 }
 
-func (h *havoc) relabel() {
-	if name, ok := h.somebody(); ok {
+func (h *chaosWorld) relabel() {
+	if name, ok := h.randomPod(); ok {
 		labels := h.pods[name].user.Labels
-		key, value := among(h, "drained", "drained", "app"), among(h, "yes", "web", "web")
+		key, value := oneOf(h, "drained", "drained", "app"), oneOf(h, "yes", "web", "web")
 		h.logf("label of %s: %s=%s", name, key, value)
 		labels[key] = value
 		h.compose(h.pods[name])
@@ -384,19 +382,19 @@ func (h *havoc) relabel() {
 	}
 }
 
-// turnImage makes an image fail, or mends it.
-func (h *havoc) turnImage() {
-	image := among(h, "mesh:1", "mesh:2", "mesh:3", "log:1", "log:2", "log:3", "empty", "empty")
+// toggleImage breaks or repairs an image.
+func (h *chaosWorld) toggleImage() {
+	image := oneOf(h, "mesh:1", "mesh:2", "mesh:3", "log:1", "log:2", "log:3", "empty", "empty")
 	switch {
-	case h.bad[image] || h.gone[image]:
+	case h.bad[image] || h.unpullable[image]:
 		h.logf("image %s works again", image)
 		delete(h.bad, image)
-		delete(h.gone, image)
+		delete(h.unpullable, image)
 	case h.chance(0.5) && image != "empty":
 		h.logf("image %s never becomes ready", image)
 		h.bad[image] = true
 	default:
 		h.logf("image %s cannot be pulled", image)
-		h.gone[image] = true
+		h.unpullable[image] = true
 	}
 }

@@ -13,35 +13,35 @@ import (
 	"nodelet.dev/nodelet/internal/apis/kruise"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podmanager/proof"
+	"nodelet.dev/nodelet/internal/podsync/plan"
 )
 
-// Input is what is known when the next steps of a set are decided.
+// Input is the desired and observed state of one SidecarSet.
 type Input struct {
 	Name string
-	// History is the revisions of the set, the newest last. Gone says that nobody wants
-	// the set any more.
+	// History holds the set's revisions, newest last. Deleted means that no source declares the set.
 	History    History
-	Gone       bool
+	Deleted    bool
 	Library    Library
 	Members    []Member
 	Namespaces Namespaces
-	// Held says that nothing new is to be begun yet: images are still being pulled.
-	Held bool
-	// BarredSince is since when some member has been barred from the newest revision, or zero.
-	BarredSince pod.Timestamp
+	// PullingImages postpones new updates until the set's images are pulled.
+	PullingImages bool
+	// BlockedSince is when the latest revision became blocked for some pod, or zero.
+	BlockedSince pod.Timestamp
 	// ProofTime is how long the first pod of a new revision must stay ready if a sidecar has no readiness probe.
 	// It applies to the new slot of a hot upgrade in every pod, with or without a probe.
 	ProofTime time.Duration
-	// Version is the number that slots get that take over: one that none had before.
-	Version int64
-	Now     pod.Timestamp
+	// SlotVersion is an unused version number for the slots that start in this step.
+	SlotVersion int64
+	Now         pod.Timestamp
 }
 
-// Decision is what is to be done now, and what to tell.
+// Decision holds the pod updates to apply and the status to publish.
 type Decision struct {
 	Moves []Move
-	// Numbered says that Version was given to a slot.
-	Numbered bool
+	// UsedSlotVersion means that Input.SlotVersion was assigned to a slot.
+	UsedSlotVersion bool
 	proof.Waits
 	// Failure is the new value of the newest revision's field of that name.
 	Failure
@@ -50,11 +50,10 @@ type Decision struct {
 	Progress Progress
 }
 
-// Decide returns the next steps of one set, in all pods of the node: what is under way
-// goes on first, and then those are chosen that are updated next. At most one step
-// is taken in a pod; the next one is decided by what is seen after it.
+// Decide reconciles one set with all pods of the node. It first advances the updates in progress, and then selects the
+// next pods to update. Each pod takes at most one step, because the next one depends on the observed result.
 func Decide(in Input) Decision {
-	d := decider{Input: in, taken: map[types.NamespacedName]bool{}, hashes: map[*kruise.SidecarSet]string{}}
+	d := decider{Input: in, moved: map[types.NamespacedName]bool{}, hashes: map[*kruise.SidecarSet]string{}}
 	latest, ok := in.History.Latest()
 	if !ok {
 		return d.out
@@ -63,7 +62,7 @@ func Decide(in Input) Decision {
 	d.out.Status.LatestRevision = latest.Name
 	var matched []Matched
 	for i := range in.Members {
-		if m, counts := d.look(&in.Members[i]); counts {
+		if m, counts := d.syncPod(&in.Members[i]); counts {
 			matched = append(matched, m)
 		}
 	}
@@ -79,7 +78,7 @@ func Decide(in Input) Decision {
 			}
 		}
 	}
-	if !in.Gone {
+	if !in.Deleted {
 		d.out.Failure = d.failure()
 		d.pick(matched)
 		d.out.Progress = d.progress(matched)
@@ -89,13 +88,13 @@ func Decide(in Input) Decision {
 	return d.out
 }
 
-// decider is one decision on its way.
+// decider holds the state of one call of Decide.
 type decider struct {
 	Input
 
 	latest Revision
 	ext    kruise.Extension
-	taken  map[types.NamespacedName]bool // pods that a step is taken in
+	moved  map[types.NamespacedName]bool // pods that already have a step in this decision
 	hashes map[*kruise.SidecarSet]string
 	proven map[version]bool // cached
 	out    Decision
@@ -131,8 +130,9 @@ func (d *decider) provenVersions() map[version]bool {
 	}
 	d.proven = map[version]bool{}
 	for i := range d.Members {
-		if m := &d.Members[i]; m.Has != nil && d.Library.Of(m.Has.Good) != nil && (d.passed(m) || !d.isNewest(m, m.Has.Good)) {
-			v := d.versionOf(m.Has.Good)
+		if m := &d.Members[i]; m.Injection != nil && d.Library.Of(m.Injection.Good) != nil &&
+			(d.postGateOpen(m) || !d.isNewest(m, m.Injection.Good)) {
+			v := d.versionOf(m.Injection.Good)
 			d.proven[v], d.proven[version{hash: v.hash}] = true, true
 		}
 	}
@@ -141,80 +141,79 @@ func (d *decider) provenVersions() map[version]bool {
 
 func (d *decider) isProven(revision string) bool { return d.provenVersions()[d.versionOf(revision)] }
 
-// isUpdated reports whether a pod has the newest version, or is on its way there.
-func (d *decider) isUpdated(m *Member, has pod.Injection) bool {
-	return d.isNewest(m, has.Revision) && d.whole(has) && len(has.ImmutableChanges) == 0
+// isUpdated reports whether a pod has the latest revision or is being updated to it.
+func (d *decider) isUpdated(m *Member, inj pod.Injection) bool {
+	return d.isNewest(m, inj.Revision) && d.consistent(inj) && len(inj.ImmutableChanges) == 0
 }
 
-func (d *decider) move(key types.NamespacedName, to *pod.Injection, events ...Event) {
+func (d *decider) move(key types.NamespacedName, to *pod.Injection, events ...plan.Event) {
 	d.out.Moves = append(d.out.Moves, Move{Key: key, To: to, Events: events})
-	d.taken[key] = true
+	d.moved[key] = true
 }
 
-// look takes the next step of what is under way in a pod, and returns the pod as one to
-// choose from. counts is false for one that the set is not for.
-func (d *decider) look(m *Member) (out Matched, counts bool) {
+// syncPod advances a pod's update in progress and returns its rollout state. counts is false if the pod takes no part
+// in the rollout.
+func (d *decider) syncPod(m *Member) (out Matched, counts bool) {
 	key := pod.KeyOf(m.Pod)
-	matches := !d.Gone && !m.Ended && Matches(d.latest.Set, m.Pod, d.Namespaces)
-	if m.Has == nil {
+	matches := !d.Deleted && !m.Terminated && Matches(d.latest.Set, m.Pod, d.Namespaces)
+	if m.Injection == nil {
 		if !matches {
 			return Matched{}, false
 		}
-		return d.lookUninjected(m, key)
+		return d.syncUninjected(m, key)
 	}
-	if m.Ended {
+	if m.Terminated {
 		return Matched{}, false
 	}
-	now := d.Library.Of(m.Has.Revision)
-	if now == nil {
+	current := d.Library.Of(m.Injection.Revision)
+	if current == nil {
 		d.out.Rows = append(d.out.Rows, Row{
 			Key: key, State: StateNotUpgradable,
-			Error: "its revision " + m.Has.Revision + " is not known any more",
+			Error: "its revision " + m.Injection.Revision + " is no longer in the history",
 		})
 		return Matched{}, false
 	}
-	has := d.advance(m, key, now, matches)
+	inj := d.advance(m, key, current, matches)
 	if !matches {
-		d.leave(m, key, now)
+		d.removeSidecars(m, key, current)
 		return Matched{}, false
 	}
-	d.row(m, key, has)
-	return d.matched(m, key, has), true
+	d.addRow(m, key, inj)
+	return d.matched(m, key, inj), true
 }
 
-// lookUninjected looks at a pod that ran before the set came.
-func (d *decider) lookUninjected(m *Member, key types.NamespacedName) (out Matched, counts bool) {
+// syncUninjected handles a pod that was running before the set was created.
+func (d *decider) syncUninjected(m *Member, key types.NamespacedName) (out Matched, counts bool) {
 	if d.ext.Existing != kruise.PodsInject || d.latest.Set.Spec.InjectionStrategy.Paused {
 		d.out.Rows = append(d.out.Rows, Row{Key: key, State: StateNotInjected})
 		return Matched{}, false
 	}
-	row := Row{Key: key, State: StateOld, To: d.latest.Name, Error: m.Barred}
+	row := Row{Key: key, State: StateOld, To: d.latest.Name, Error: m.BlockReason}
 	if fields := newInitContainers(nil, d.latest.Set); len(fields) > 0 {
 		row.State, row.Error = StateNotUpgradable, strings.Join(fields, ", ")
 	}
 	d.out.Rows = append(d.out.Rows, row)
 	return Matched{
-		Key: key, Labels: m.Pod.Labels, Settled: true, Idle: m.Idle, Fits: m.UpToDate && row.Error == "" && d.open(m),
+		Key: key, Labels: m.Pod.Labels, Settled: true, Suspended: m.Suspended, Updatable: m.UpToDate && row.Error == "" && d.preGateOpen(m),
 		Ready: m.Ready, ReadySince: m.Since, Phase: m.Phase, Restarts: m.Restarts, Created: m.Created,
 	}, true
 }
 
-// leave takes the sidecars away from a pod that the set is no longer for, where the set
-// says so.
-func (d *decider) leave(m *Member, key types.NamespacedName, now *kruise.SidecarSet) {
+// removeSidecars removes the sidecars from a pod that the set no longer selects, if its delete policy requires that.
+func (d *decider) removeSidecars(m *Member, key types.NamespacedName, current *kruise.SidecarSet) {
 	ext := d.ext
-	if d.Gone {
-		ext = kruise.ExtensionOf(now)
+	if d.Deleted {
+		ext = kruise.ExtensionOf(current)
 	}
-	if ext.OnDelete == kruise.DeleteRemove && !d.taken[key] && !underWay(*m.Has) {
-		d.move(key, nil, Event{Reason: "SidecarsRemoved", Message: "The containers of SidecarSet " + d.Name +
-			" are taken away: it is no longer for the pod"})
+	if ext.OnDelete == kruise.DeleteRemove && !d.moved[key] && !hotUpgrading(*m.Injection) {
+		message := "Removing the containers of SidecarSet " + d.Name + ", which no longer selects the pod"
+		d.move(key, nil, plan.Event{Type: corev1.EventTypeNormal, Reason: "SidecarsRemoved", Message: message})
 	}
 }
 
-// underWay reports whether a hot upgrade is.
-func underWay(has pod.Injection) bool {
-	for _, s := range has.Hot {
+// hotUpgrading reports whether a hot upgrade is in progress.
+func hotUpgrading(inj pod.Injection) bool {
+	for _, s := range inj.Hot {
 		if s.Phase != pod.SlotStable {
 			return true
 		}
@@ -222,67 +221,69 @@ func underWay(has pod.Injection) bool {
 	return false
 }
 
-// advance takes the next step of what is under way, and returns what the pod has then.
-func (d *decider) advance(m *Member, key types.NamespacedName, now *kruise.SidecarSet, matches bool) pod.Injection {
+// advance takes the next step of an update in progress, and returns the pod's new injection state.
+func (d *decider) advance(m *Member, key types.NamespacedName, current *kruise.SidecarSet, matches bool) pod.Injection {
 	step := hotStep{
-		member: m, extension: d.ext, gone: !matches, now: d.Now, has: *m.Has, waits: &d.out.Waits, proofTime: d.ProofTime, version: d.Version,
+		member: m, extension: d.ext, unmanaged: !matches, now: d.Now, injection: *m.Injection,
+		waits: &d.out.Waits, proofTime: d.ProofTime, version: d.SlotVersion,
 	}
-	if underWay(*m.Has) && !d.isProven(m.Has.Revision) {
+	if hotUpgrading(*m.Injection) && !d.isProven(m.Injection.Revision) {
 		step.aloneTime = d.ProofTime
 	}
-	if d.Gone {
-		step.extension = kruise.ExtensionOf(now)
+	if d.Deleted {
+		step.extension = kruise.ExtensionOf(current)
 	}
-	changed := step.trackValues(now) || step.run()
-	d.out.Numbered = d.out.Numbered || step.numbered
-	if step.back {
-		d.takeBack(&step)
+	changed := step.trackValues(current) || step.run()
+	d.out.UsedSlotVersion = d.out.UsedSlotVersion || step.usedVersion
+	if step.needsRollback {
+		d.rollbackHot(&step)
 		changed = true
 	}
 	if matches {
-		changed = d.judge(&step) || changed
+		changed = d.evaluate(&step) || changed
 	}
 	if changed {
-		to := step.has
+		to := step.injection
 		d.move(key, &to, step.events...)
 	}
-	return step.has
+	return step.injection
 }
 
-// judge notes whether the pod is ready with what it has, whether that took too long, and
-// which fields keep it from the newest version.
-func (d *decider) judge(h *hotStep) (changed bool) {
-	has := &h.has
-	if has.Good != has.Revision && !h.member.Idle && d.whole(*has) {
-		changed = d.prove(h) || !h.back && d.fallBack(h)
+// evaluate records whether the pod is ready with its revision or has missed the deadline, and which immutable fields
+// block the latest revision.
+func (d *decider) evaluate(h *hotStep) (changed bool) {
+	inj := &h.injection
+	if inj.Good != inj.Revision && !h.member.Suspended && d.consistent(*inj) {
+		changed = d.prove(h) || !h.needsRollback && d.fallBack(h)
 	}
-	fields := d.obstacles(h.member, *has, d.latest.Set)
-	if !slices.Equal(fields, has.ImmutableChanges) {
-		has.ImmutableChanges, has.ImmutableSince, changed = fields, d.Now, true
+	fields := d.blockingFields(h.member, *inj, d.latest.Set)
+	if !slices.Equal(fields, inj.ImmutableChanges) {
+		inj.ImmutableChanges, inj.ImmutableSince, changed = fields, d.Now, true
 		if len(fields) > 0 {
-			h.tell(true, ReasonNotUpgradable, "SidecarSet %s cannot update the running pod to its newest revision: %s cannot change",
+			h.eventf(corev1.EventTypeWarning, ReasonNotUpgradable,
+				"SidecarSet %s cannot update the running pod to its newest revision: %s cannot change",
 				d.Name, strings.Join(fields, ", "))
 		}
 	}
 	return changed
 }
 
-// prove notes that the pod is ready with its revision, or that it did not become so in
-// time.
+// prove marks the pod's revision as good once it has been ready for long enough, or as failed after the progress
+// deadline.
 func (d *decider) prove(h *hotStep) (changed bool) {
-	has := &h.has
-	ready := h.member.UpToDate && h.member.Ready && d.settled(h.member, *has) && !underWay(*has)
+	inj := &h.injection
+	ready := h.member.UpToDate && h.member.Ready && d.settled(h.member, *inj) && !hotUpgrading(*inj)
 	switch {
-	case ready && (has.ReadySince.IsZero() || has.ReadyRestarts != h.member.Restarts):
-		has.ReadySince, has.ReadyRestarts, changed = d.Now, h.member.Restarts, true
-	case !ready && !has.ReadySince.IsZero():
-		has.ReadySince, changed = pod.Timestamp{}, true
+	case ready && (inj.ReadySince.IsZero() || inj.ReadyRestarts != h.member.Restarts):
+		inj.ReadySince, inj.ReadyRestarts, changed = d.Now, h.member.Restarts, true
+	case !ready && !inj.ReadySince.IsZero():
+		inj.ReadySince, changed = pod.Timestamp{}, true
 	}
-	if ready && h.lasted(has.ReadySince, max(h.extension.MinReady, d.proofTime(*has))) {
-		has.Good, has.Failed, has.ReadySince = has.Revision, false, pod.Timestamp{}
+	if ready && h.lasted(inj.ReadySince, max(h.extension.MinReady, d.proofTime(*inj))) {
+		inj.Good, inj.Failed, inj.ReadySince = inj.Revision, false, pod.Timestamp{}
 		return true
 	}
-	if ready || has.Failed || underWay(*has) || !h.isOld(h.since(has.Updated), h.extension.Deadline) {
+	if ready || inj.Failed || hotUpgrading(*inj) || !h.elapsed(h.since(inj.Updated), h.extension.Deadline) {
 		return changed
 	}
 	d.missDeadline(h)
@@ -291,33 +292,33 @@ func (d *decider) prove(h *hotStep) (changed bool) {
 
 // missDeadline fails the pod's revision, and rolls it back if the set asks for that.
 func (d *decider) missDeadline(h *hotStep) {
-	has := &h.has
-	has.Failed = true
-	h.tell(true, reasonFailed, "The pod is not ready with revision %s of SidecarSet %s in time", describe(has.Revision), d.Name)
-	if h.extension.OnFailure == kruise.FailRollback && has.Good != "" {
+	inj := &h.injection
+	inj.Failed = true
+	h.eventf(corev1.EventTypeWarning, reasonFailed,
+		"The pod did not become ready with revision %s of SidecarSet %s within the progress deadline", describe(inj.Revision), d.Name)
+	if h.extension.OnFailure == kruise.FailRollback && inj.Good != "" {
 		d.rollback(h)
 	}
 }
 
 // proofTime returns how long a pod must stay ready to prove its revision. A crashing container without a readiness
 // probe is ready for a moment, which must not let the rollout continue. AnnotationMinReady overrides this.
-func (d *decider) proofTime(has pod.Injection) time.Duration {
+func (d *decider) proofTime(inj pod.Injection) time.Duration {
 	if d.latest.Set.Annotations[kruise.AnnotationMinReady] != "" {
 		return 0
 	}
-	set := d.Library.Of(has.Revision)
+	set := d.Library.Of(inj.Revision)
 	unprobed := slices.ContainsFunc(upgradable(set), func(name string) bool { return kruise.FindContainer(set, name).ReadinessProbe == nil })
-	first := len(d.provenVersions()) == 0 && !has.Live // it replaces nothing
-	if first || !unprobed || d.isProven(has.Revision) {
+	first := len(d.provenVersions()) == 0 && !inj.Live // it replaces nothing
+	if first || !unprobed || d.isProven(inj.Revision) {
 		return 0
 	}
 	return d.ProofTime
 }
 
-// settled reports whether the containers of the set were started from what the pod says
-// now.
-func (d *decider) settled(m *Member, has pod.Injection) bool {
-	for name := range d.names(has) {
+// settled reports whether all of the set's containers were started from the current pod spec.
+func (d *decider) settled(m *Member, inj pod.Injection) bool {
+	for name := range d.containerNames(inj) {
 		if !m.Containers[name].Settled {
 			return false
 		}
@@ -325,15 +326,15 @@ func (d *decider) settled(m *Member, has pod.Injection) bool {
 	return true
 }
 
-// names are those of the containers that stay, in the pod.
-func (d *decider) names(has pod.Injection) map[string]bool {
+// containerNames returns the names that the set's long-running containers have in the pod.
+func (d *decider) containerNames(inj pod.Injection) map[string]bool {
 	out := map[string]bool{}
-	now := d.Library.Of(has.Revision)
-	if now == nil {
+	current := d.Library.Of(inj.Revision)
+	if current == nil {
 		return out
 	}
-	for _, name := range upgradable(now) {
-		if _, hot := has.Hot[name]; !hot {
+	for _, name := range upgradable(current) {
+		if _, hot := inj.Hot[name]; !hot {
 			out[name] = true
 			continue
 		}
@@ -344,30 +345,32 @@ func (d *decider) names(has pod.Injection) map[string]bool {
 	return out
 }
 
-// matched returns a pod as one to choose from.
-func (d *decider) matched(m *Member, key types.NamespacedName, has pod.Injection) Matched {
-	updated := d.isUpdated(m, has)
-	settled := m.UpToDate && d.settled(m, has) && !d.taken[key]
-	ready := m.Ready && m.Phase == corev1.PodRunning && settled && !underWay(has) && (!updated || has.Good == has.Revision && d.passed(m))
+// matched returns the rollout state of an injected pod.
+func (d *decider) matched(m *Member, key types.NamespacedName, inj pod.Injection) Matched {
+	updated := d.isUpdated(m, inj)
+	settled := m.UpToDate && d.settled(m, inj) && !d.moved[key]
+	ready := m.Ready && m.Phase == corev1.PodRunning && settled && !hotUpgrading(inj) &&
+		(!updated || inj.Good == inj.Revision && d.postGateOpen(m))
 	return Matched{
-		Key: key, Labels: m.Pod.Labels, Updated: updated, Refused: has.Refused == d.target(m), Idle: m.Idle, Settled: settled,
-		Fits: m.UpToDate && m.Barred == "" && len(has.ImmutableChanges) == 0 && !d.taken[key] && !d.busy(m, has) && d.open(m), Ready: ready,
+		Key: key, Labels: m.Pod.Labels, Updated: updated, RolledBack: inj.Refused == d.target(m), Suspended: m.Suspended, Settled: settled,
+		Updatable:  m.UpToDate && m.BlockReason == "" && len(inj.ImmutableChanges) == 0 && !d.moved[key] && !d.busy(m, inj) && d.preGateOpen(m),
+		Ready:      ready,
 		ReadySince: m.Since, Phase: m.Phase, Restarts: m.Restarts, Created: m.Created,
 	}
 }
 
-// busy reports whether a step of a hot upgrade must end before another version is begun:
-// one whose new side is up already, or one that empties a slot and is not stuck.
-func (d *decider) busy(m *Member, has pod.Injection) bool {
+// busy reports whether a hot upgrade must finish before another revision starts: its new slot is already ready, or a
+// slot is being emptied and is not stuck.
+func (d *decider) busy(m *Member, inj pod.Injection) bool {
 	ready, starting := false, false
-	for base, s := range has.Hot {
+	for base, s := range inj.Hot {
 		switch s.Phase {
 		case pod.SlotReady:
 			ready = true
 		case pod.SlotResetting, pod.SlotReverting:
 			names := kruise.SlotNames(base)
 			awaitsValues := s.Taken != 0 && m.Containers[names[s.Serving]].Outdated // see resume
-			if c := m.Containers[names[1-s.Serving]]; c.Problem == "" && !c.Behind && (!c.Settled || !awaitsValues) {
+			if c := m.Containers[names[1-s.Serving]]; c.Problem == "" && !c.SwapBlocked && (!c.Settled || !awaitsValues) {
 				return true
 			}
 		case pod.SlotStarting, pod.SlotFailed:
@@ -375,15 +378,15 @@ func (d *decider) busy(m *Member, has pod.Injection) bool {
 		case pod.SlotStable:
 		}
 	}
-	return ready && !starting // or else it waits for one that may need another version
+	return ready && !starting // a slot that is still starting may need a fixed revision
 }
 
-// open reports whether the pod may be touched now, by the gate of the set.
-func (d *decider) open(m *Member) bool {
+// preGateOpen reports whether the set's pre-update gate allows the pod to be updated now.
+func (d *decider) preGateOpen(m *Member) bool {
 	return d.ext.PreGate == nil || d.ext.PreGate.Matches(labels.Set(m.Pod.Labels))
 }
 
-// passed reports whether an updated pod counts as available, by the gate of the set.
-func (d *decider) passed(m *Member) bool {
+// postGateOpen reports whether the set's post-update gate lets an updated pod count as available.
+func (d *decider) postGateOpen(m *Member) bool {
 	return d.ext.PostGate == nil || d.ext.PostGate.Matches(labels.Set(m.Pod.Labels))
 }

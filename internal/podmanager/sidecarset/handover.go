@@ -3,6 +3,8 @@ package sidecarset
 import (
 	"time"
 
+	corev1 "k8s.io/api/core/v1"
+
 	"nodelet.dev/nodelet/internal/apis/kruise"
 	"nodelet.dev/nodelet/internal/pod"
 )
@@ -10,28 +12,29 @@ import (
 // Both slots share the pod's network, so either may answer the other's probe. When one slot is emptied, the remaining
 // one must therefore pass again, alone (INV-41).
 
-// verify advances a SlotResetting upgrade: seen is the new slot, and other the old one, which drains.
-func (h *hotStep) verify(names [2]string, s *pod.Slots, seen, other Seen) {
-	if s.Previous == "" { // begun by a release that kept no way back
+// verify advances a SlotResetting upgrade: state is the new slot, and other the old one, which drains.
+func (h *hotStep) verify(names [2]string, s *pod.Slots, state, other ContainerState) {
+	if s.Previous == "" { // started by a release that stored no rollback target
 		if other.Settled {
-			*s = stable(*s, h.now)
+			*s = finishUpgrade(*s, h.now)
 		}
 		return
 	}
-	if why := h.handoverFailure(s, seen); why != "" {
-		h.tell(true, reasonFailed, "Container %s %s after it took over with revision %s; starting revision %s again",
+	if why := h.handoverFailure(s, state); why != "" {
+		h.eventf(corev1.EventTypeWarning, reasonFailed, "Container %s %s after it took over with revision %s; starting revision %s again",
 			names[s.Serving], why, describe(s.Slot[s.Serving].Revision), SetRevision(s.Previous))
-		h.has.Cause = why + " after it took over"
-		*s, h.back, h.numbered = restore(*s, h.version, h.now), true, true
+		h.injection.Cause = why + " after it took over"
+		*s, h.needsRollback, h.usedVersion = restore(*s, h.version, h.now), true, true
 		return
 	}
-	works := seen.Settled && seen.Ready
-	if works && seen.Restarts != s.ReadyRestarts { // as after a reboot: failures during its startup do not count
-		s.Since, s.ReadyRestarts, s.ProbeRound = h.now, seen.Restarts, s.ProbeRound+1
+	healthy := state.Settled && state.Ready
+	if healthy && state.Restarts != s.ReadyRestarts { // as after a reboot: failures during its startup do not count
+		s.Since, s.ReadyRestarts, s.ProbeRound = h.now, state.Restarts, s.ProbeRound+1
 	}
-	if other.Settled && h.probeAlone(s, seen) == pod.Passed && works && h.lasted(s.Since, h.aloneTime) {
-		*s = stable(*s, h.now)
-		h.tell(false, "ResetContainerSucceed", "Container %s serves, and %s runs the empty image", names[s.Serving], names[1-s.Serving])
+	if other.Settled && h.probeAlone(s, state) == pod.Passed && healthy && h.lasted(s.Since, h.aloneTime) {
+		*s = finishUpgrade(*s, h.now)
+		h.eventf(corev1.EventTypeNormal, "ResetContainerSucceed", "Container %s serves, and %s runs the empty image",
+			names[s.Serving], names[1-s.Serving])
 	}
 }
 
@@ -39,29 +42,29 @@ func (h *hotStep) verify(names [2]string, s *pod.Slots, seen, other Seen) {
 const startupAllowance = 30 * time.Second
 
 // handoverFailure returns how the slot that took over has failed, or "".
-func (h *hotStep) handoverFailure(s *pod.Slots, seen Seen) string {
-	restarted := seen.Down || seen.Restarts != s.ReadyRestarts
+func (h *hotStep) handoverFailure(s *pod.Slots, state ContainerState) string {
+	restarted := state.Exited || state.Restarts != s.ReadyRestarts
 	switch {
-	case restarted && seen.Crashed:
+	case restarted && state.Crashed:
 		return "exited"
-	case seen.handover(s.ProbeRound) == pod.Failed && (!restarted || h.isOld(seen.Started, max(startupAllowance, h.extension.MinReady))):
+	case state.handover(s.ProbeRound) == pod.Failed && (!restarted || h.elapsed(state.Started, max(startupAllowance, h.extension.MinReady))):
 		return "failed its probe"
-	case s.Alone && (!seen.Ready || seen.handover(s.ProbeRound) != pod.Passed) && h.isOld(h.since(s.Since), h.extension.Deadline):
+	case s.Alone && (!state.Ready || state.handover(s.ProbeRound) != pod.Passed) && h.elapsed(h.since(s.Since), h.extension.Deadline):
 		return "missed the progress deadline"
 	}
 	return ""
 }
 
 // probeAlone returns the result of probes that began after the other slot was emptied. The first call requests them.
-func (h *hotStep) probeAlone(s *pod.Slots, seen Seen) pod.ProbeResult {
+func (h *hotStep) probeAlone(s *pod.Slots, state ContainerState) pod.ProbeResult {
 	if !s.Alone {
 		s.Alone, s.Since, s.ProbeRound = true, h.now, s.ProbeRound+1
 	}
-	return seen.handover(s.ProbeRound)
+	return state.handover(s.ProbeRound)
 }
 
 // handover returns the result of a round of the Handover probe. A container without probes passes.
-func (c Seen) handover(round int32) pod.ProbeResult {
+func (c ContainerState) handover(round int32) pod.ProbeResult {
 	switch {
 	case c.Probe == nil:
 		return pod.Passed
@@ -80,29 +83,29 @@ func restore(s pod.Slots, version int64, now pod.Timestamp) pod.Slots {
 	return s
 }
 
-// advanceBack advances a SlotReverting upgrade: seen is the serving slot, and other the one that is emptied.
-func (h *hotStep) advanceBack(names [2]string, s *pod.Slots, seen, other Seen) {
-	if !other.Settled { // a restart must wait, because the other slot may hold what the serving one needs
+// advanceRevert advances a SlotReverting upgrade: state is the serving slot, and other the one that is emptied.
+func (h *hotStep) advanceRevert(names [2]string, s *pod.Slots, state, other ContainerState) {
+	if !other.Settled { // a restart must wait, because the other slot may hold resources that the serving one needs
 		return
 	}
-	if s.Taken != 0 && (s.Stood == notStarted || seen.Restarts == s.Stood) && !h.resume(s, seen) {
+	if s.Taken != 0 && (s.Stood == notStarted || state.Restarts == s.Stood) && !h.resume(s, state) {
 		return
 	}
-	if s.Slot[s.Serving].Again != 0 && !seen.Settled && seen.Problem == "" {
+	if s.Slot[s.Serving].Again != 0 && !state.Settled && state.Problem == "" {
 		return
 	}
-	*s = stable(*s, h.now)
-	h.tell(false, "SidecarReverted", "The upgrade was rolled back; container %s serves", names[s.Serving])
+	*s = finishUpgrade(*s, h.now)
+	h.eventf(corev1.EventTypeNormal, "SidecarReverted", "The upgrade was rolled back; container %s serves", names[s.Serving])
 }
 
 // resume restarts a slot that may have handed over its work, unless a network probe shows that it still serves.
-func (h *hotStep) resume(s *pod.Slots, seen Seen) (serves bool) {
-	if seen.Ready && seen.Probe != nil && seen.Probe.Exec == nil {
-		if result := h.probeAlone(s, seen); result != pod.Failed {
+func (h *hotStep) resume(s *pod.Slots, state ContainerState) (serves bool) {
+	if state.Ready && state.Probe != nil && state.Probe.Exec == nil {
+		if result := h.probeAlone(s, state); result != pod.Failed {
 			return result == pod.Passed
 		}
 	}
-	if !seen.Outdated { // otherwise it would restart with the configuration that has just failed
+	if !state.Outdated { // otherwise it would restart with the configuration that has just failed
 		s.Slot[s.Serving].Again, s.Taken = s.Taken, 0
 	}
 	return false
@@ -116,8 +119,8 @@ func (l Library) drainSeconds(s pod.Slots) *int64 {
 	return nil
 }
 
-// orders returns what the pod's worker must do differently for the slots of a container.
-func orders(base string, s pod.Slots, drainSeconds *int64) map[string]pod.SlotOverride {
+// slotOverrides returns the pod worker's overrides for the slots of a container.
+func slotOverrides(base string, s pod.Slots, drainSeconds *int64) map[string]pod.SlotOverride {
 	var serving, other pod.SlotOverride
 	switch {
 	case s.Phase == pod.SlotResetting:

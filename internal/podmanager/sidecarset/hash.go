@@ -13,32 +13,30 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// Hash returns the hash of the version of a set: what its containers are, after
-// defaulting. Plain init containers are part of it only beside native sidecars, and
-// volumes, secrets, patches and strategies are not, as in OpenKruise.
+// Hash hashes the defaulted containers of a set. As in OpenKruise, it covers init containers only if one is a native
+// sidecar, and omits volumes, secrets, patches and strategies.
 func Hash(s *kruise.SidecarSet) string {
 	return hash(s.Spec.Containers, s.Spec.InitContainers, RestartToken(s))
 }
 
-// HashWithoutImage is Hash for everything but the images: what can be changed in pods
-// that run is what leaves it as it is.
+// HashWithoutImage is Hash without the images. An edit that preserves it can be applied to running pods.
 func HashWithoutImage(s *kruise.SidecarSet) string {
 	return hash(withoutImages(s.Spec.Containers), withoutImages(s.Spec.InitContainers), "")
 }
 
 func hash(containers, inits []kruise.Container, restart string) string {
-	what := struct {
+	hashed := struct {
 		Containers     []kruise.Container `json:"containers"`
 		InitContainers []kruise.Container `json:"initContainers,omitempty"`
 		Restart        string             `json:"restart,omitempty"`
 	}{Restart: restart}
-	if len(containers) > 0 { // an empty list is none, whoever wrote the set down last
-		what.Containers = containers
+	if len(containers) > 0 { // empty and nil lists must have the same hash
+		hashed.Containers = containers
 	}
 	if slices.ContainsFunc(inits, kruise.IsNative) {
-		what.InitContainers = inits
+		hashed.InitContainers = inits
 	}
-	sum := sha256.Sum256(kruise.Encode(what))
+	sum := sha256.Sum256(kruise.Encode(hashed))
 	return rand.SafeEncodeString(hex.EncodeToString(sum[:]))
 }
 

@@ -6,28 +6,29 @@ import (
 	"slices"
 	"time"
 
+	corev1 "k8s.io/api/core/v1"
+
 	"nodelet.dev/nodelet/internal/apis/kruise"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podmanager/proof"
+	"nodelet.dev/nodelet/internal/podsync/plan"
 )
 
-// crashesMax is how often the container of a slot that takes over may end before its
-// upgrade has failed.
-const crashesMax = 3
+// maxCrashes is the number of restarts of a new slot at which its upgrade fails.
+const maxCrashes = 3
 
-// notStarted stands for the restarts of a container that was not started yet: it is going
-// to be, beside a newer one.
+// notStarted is the restart count of a serving container that has yet to start, and will start next to a newer version.
 const notStarted = -1
 
-// What holds of the slots of a container, whatever happens:
+// The slots of a container have these invariants:
 //
 //   - The serving slot never has the empty image.
-//   - The serving slot changes only from a slot to one that is ready.
-//   - One change at most is under way in a container.
-//   - The version that a slot is told of itself and of the other come from one write.
+//   - Only a ready slot becomes the serving slot.
+//   - At most one change is in progress.
+//   - A slot's own version and that of its peer are written atomically.
 
-// checkSlots panics if one of these does not hold: it would be a bug in this package,
-// and the next step could end what serves.
+// checkSlots panics if an invariant is violated. That is a bug in this package, and the next step could stop the
+// serving container.
 func checkSlots(base string, s pod.Slots) {
 	serving, other := s.Slot[s.Serving], s.Slot[1-s.Serving]
 	switch {
@@ -40,23 +41,23 @@ func checkSlots(base string, s pod.Slots) {
 	}
 }
 
-// hotStep moves the slots of one pod by what is seen of them, up to the next change of
-// their containers: what follows is decided by what is seen then.
+// hotStep advances the slots of one pod from their observed state. It stops at the first change to their containers,
+// because the next step depends on the result.
 type hotStep struct {
 	member    *Member
 	extension kruise.Extension
-	// gone says that the set is: nobody can bring a better version.
-	gone bool
-	now  pod.Timestamp
+	// unmanaged means that the set was deleted or no longer selects the pod, so no fixed revision will arrive.
+	unmanaged bool
+	now       pod.Timestamp
 	// proofTime is how long a new slot must be ready beside the old one, and aloneTime how long without it.
 	proofTime, aloneTime time.Duration
 	version              int64 // a slot version that no slot has yet
 
-	has      pod.Injection // the new value
-	back     bool          // the newest version is to be taken back
-	numbered bool          // version was used
-	events   []Event
-	waits    *proof.Waits
+	injection     pod.Injection // the new value
+	needsRollback bool          // the latest revision must be rolled back
+	usedVersion   bool          // version was assigned to a slot
+	events        []plan.Event
+	waits         *proof.Waits
 }
 
 // lasted reports whether the pod is confirmed to have been ready for the given time.
@@ -64,22 +65,22 @@ func (h *hotStep) lasted(readySince pod.Timestamp, wait time.Duration) bool {
 	return h.waits.Lasted(proof.Evidence{Pod: pod.KeyOf(h.member.Pod), ReadySince: readySince, InspectedAt: h.member.InspectedAt}, wait, h.now)
 }
 
-func (h *hotStep) tell(warning bool, reason, format string, args ...any) {
-	h.events = append(h.events, Event{Warning: warning, Reason: reason, Message: fmt.Sprintf(format, args...)})
+func (h *hotStep) eventf(eventType, reason, format string, args ...any) {
+	h.events = append(h.events, plan.Event{Type: eventType, Reason: reason, Message: fmt.Sprintf(format, args...)})
 }
 
 // run returns whether anything changed.
 func (h *hotStep) run() (changed bool) {
-	if !h.member.UpToDate || h.member.Idle {
-		return false // what is seen is of an older version of the pod, or nothing
+	if !h.member.UpToDate || h.member.Suspended {
+		return false // the pod's status is stale or missing
 	}
-	before := h.has.Hot
-	h.has.Hot = maps.Clone(before)
-	all := true // that are to take over have been ready for long enough
+	before := h.injection.Hot
+	h.injection.Hot = maps.Clone(before)
+	all := true // every new slot has been ready for long enough
 	for _, base := range slices.Sorted(maps.Keys(before)) {
 		s := before[base]
 		h.advance(base, &s)
-		h.has.Hot[base] = s
+		h.injection.Hot[base] = s
 		switch s.Phase {
 		case pod.SlotStarting, pod.SlotFailed:
 			all = false
@@ -88,29 +89,27 @@ func (h *hotStep) run() (changed bool) {
 		case pod.SlotStable, pod.SlotResetting, pod.SlotReverting:
 		}
 	}
-	for base, s := range h.has.Hot {
-		if s.Phase == pod.SlotReady && all && !h.back {
-			s = reset(s, h.now) // all of the set together: the pod has one version of it
+	for base, s := range h.injection.Hot {
+		if s.Phase == pod.SlotReady && all && !h.needsRollback {
+			s = reset(s, h.now) // all sidecars switch together, so that the pod has one revision of the set
 		}
 		checkSlots(base, s)
-		h.has.Hot[base] = s
+		h.injection.Hot[base] = s
 	}
-	return !maps.Equal(before, h.has.Hot)
+	return !maps.Equal(before, h.injection.Hot)
 }
 
-// since returns the later of a time and the moment at which the pod began to run: while
-// it does not, nothing can become ready. What was before a reboot is earlier, though the
-// clock may have been set back since.
+// since returns the later of at and the start of the pod's sandbox, because a stopped pod cannot become ready. A time
+// from an earlier boot counts as earlier even if the clock was set back.
 func (h *hotStep) since(at pod.Timestamp) pod.Timestamp {
-	if begun := h.member.Begun; !begun.IsZero() && (at.BootID != begun.BootID || at.Before(begun)) {
+	if begun := h.member.SandboxCreated; !begun.IsZero() && (at.BootID != begun.BootID || at.Before(begun)) {
 		return begun
 	}
 	return at
 }
 
-// isOld reports whether a time has passed, and sees to it that somebody looks when it
-// has.
-func (h *hotStep) isOld(since pod.Timestamp, age time.Duration) bool {
+// elapsed reports whether age has passed, and otherwise schedules a decision for that time.
+func (h *hotStep) elapsed(since pod.Timestamp, age time.Duration) bool {
 	if since.Since(h.now) >= age {
 		return true
 	}
@@ -120,33 +119,33 @@ func (h *hotStep) isOld(since pod.Timestamp, age time.Duration) bool {
 
 func (h *hotStep) advance(base string, s *pod.Slots) {
 	names := kruise.SlotNames(base)
-	seen := h.member.Containers[names[s.Working]]
+	state := h.member.Containers[names[s.Working]]
 	other := h.member.Containers[names[1-s.Working]]
-	works := seen.Settled && seen.Ready
+	healthy := state.Settled && state.Ready
 	switch s.Phase {
 	case pod.SlotStarting, pod.SlotFailed:
-		followFormer(s, seen)
-		if works {
-			s.Phase, s.Since, s.Taken, s.ReadyRestarts = pod.SlotReady, h.now, s.Slot[s.Working].Version, seen.Restarts
+		trackSuperseded(s, state)
+		if healthy {
+			s.Phase, s.Since, s.Taken, s.ReadyRestarts = pod.SlotReady, h.now, s.Slot[s.Working].Version, state.Restarts
 			return
 		}
-		h.fail(names, s, seen, other)
+		h.checkFailure(names, s, state, other)
 	case pod.SlotReady:
-		if !works {
+		if !healthy {
 			s.Phase, s.Since = pod.SlotStarting, h.now
-		} else if seen.Restarts != s.ReadyRestarts {
-			s.Since, s.ReadyRestarts = h.now, seen.Restarts
+		} else if state.Restarts != s.ReadyRestarts {
+			s.Since, s.ReadyRestarts = h.now, state.Restarts
 		}
 	case pod.SlotResetting:
-		h.verify(names, s, seen, other)
+		h.verify(names, s, state, other)
 	case pod.SlotReverting:
-		h.advanceBack(names, s, seen, other)
+		h.advanceRevert(names, s, state, other)
 	case pod.SlotStable:
 	}
 }
 
-// followFormer notes that a version took over though another one was begun in its slot.
-func followFormer(s *pod.Slots, working Seen) {
+// trackSuperseded records a takeover by a version that was already superseded in its slot.
+func trackSuperseded(s *pod.Slots, working ContainerState) {
 	switch {
 	case working.Settled:
 		s.Former = 0
@@ -155,32 +154,32 @@ func followFormer(s *pod.Slots, working Seen) {
 	}
 }
 
-// fail notes that a slot does not take over. It requests a rollback if the set asks for one or is gone, or if the serving
-// slot has handed over to the failed one.
-func (h *hotStep) fail(names [2]string, s *pod.Slots, seen, serving Seen) {
-	outage := s.Taken != 0 && !serving.Ready && seen.Crashed
+// checkFailure detects that a new slot has failed to take over. It requests a rollback if the failure policy requires
+// one, if the pod is unmanaged, or if the serving slot has handed over to the failed one.
+func (h *hotStep) checkFailure(names [2]string, s *pod.Slots, state, serving ContainerState) {
+	outage := s.Taken != 0 && !serving.Ready && state.Crashed
 	if s.Phase != pod.SlotFailed {
-		crashed := seen.Settled && seen.Restarts-s.Restarts >= crashesMax
-		if !h.isOld(h.since(h.has.Updated), h.extension.Deadline) && !crashed && !outage && (!h.gone || seen.Problem == "") {
+		crashed := state.Settled && state.Restarts-s.Restarts >= maxCrashes
+		if !h.elapsed(h.since(h.injection.Updated), h.extension.Deadline) && !crashed && !outage && (!h.unmanaged || state.Problem == "") {
 			return
 		}
 		s.Phase = pod.SlotFailed
-		h.tell(true, reasonFailed, "Container %s did not become ready with revision %s; %s keeps serving%s",
-			names[s.Working], describe(s.Slot[s.Working].Revision), names[s.Serving], colon(seen.Problem))
+		h.eventf(corev1.EventTypeWarning, reasonFailed, "Container %s did not become ready with revision %s; %s keeps serving%s",
+			names[s.Working], describe(s.Slot[s.Working].Revision), names[s.Serving], colonPrefixed(state.Problem))
 	}
-	h.back = h.back || h.extension.OnFailure == kruise.FailRollback || h.gone || outage
+	h.needsRollback = h.needsRollback || h.extension.OnFailure == kruise.FailRollback || h.unmanaged || outage
 }
 
-func colon(text string) string {
+func colonPrefixed(text string) string {
 	if text == "" {
 		return ""
 	}
 	return ": " + text
 }
 
-// former returns the version whose container runs on in the working slot when another one
-// is begun there; zero for none that was to take over.
-func former(s pod.Slots, working Seen) int64 {
+// supersededVersion returns the version that keeps running in the working slot when a newer one is assigned to it, or 0
+// if no takeover was pending.
+func supersededVersion(s pod.Slots, working ContainerState) int64 {
 	switch {
 	case s.Phase != pod.SlotStarting && s.Phase != pod.SlotFailed:
 		return 0
@@ -190,11 +189,11 @@ func former(s pod.Slots, working Seen) int64 {
 	return s.Former
 }
 
-// begin starts a version in the slot that does not serve.
-func begin(s pod.Slots, revision string, version int64, restarts [2]int32, now pod.Timestamp) pod.Slots {
+// startUpgrade starts a revision in the standby slot.
+func startUpgrade(s pod.Slots, revision string, version int64, restarts [2]int32, now pod.Timestamp) pod.Slots {
 	to := 1 - s.Serving
 	next := pod.Slot{Revision: revision, Version: version, Alt: s.Slot[s.Serving].Version}
-	if s.Phase == pod.SlotResetting || s.Slot[to].Again != 0 { // what served there may still be there
+	if s.Phase == pod.SlotResetting || s.Slot[to].Again != 0 { // the container that served in this slot may still be running
 		next.Again = version
 	}
 	if s.Phase == pod.SlotStable || s.Phase == pod.SlotResetting || s.Phase == pod.SlotReverting {
@@ -212,13 +211,13 @@ func enter(s pod.Slots, phase pod.SlotPhase, now pod.Timestamp) pod.Slots {
 	return s
 }
 
-// stable ends an upgrade.
-func stable(s pod.Slots, now pod.Timestamp) pod.Slots {
+// finishUpgrade returns the slots to SlotStable.
+func finishUpgrade(s pod.Slots, now pod.Timestamp) pod.Slots {
 	s.Slot[1-s.Serving].Again, s.Taken = 0, 0
 	return enter(s, pod.SlotStable, now)
 }
 
-// reset lets the working slot serve, and sends the other one to the empty image.
+// reset makes the working slot the serving one, and returns the other to the empty image.
 func reset(s pod.Slots, now pod.Timestamp) pod.Slots {
 	s = enter(s, pod.SlotResetting, now)
 	s.Previous, s.Serving, s.Taken, s.ProbeRound = s.Slot[s.Serving].Revision, s.Working, 0, s.ProbeRound+1
@@ -228,16 +227,15 @@ func reset(s pod.Slots, now pod.Timestamp) pod.Slots {
 	return s
 }
 
-// promote lets the working slot serve, which has taken over, and leaves the other one to
-// the version that is begun next.
+// promote makes the working slot, which has taken over, the serving one, and frees the other for the next revision.
 func promote(s pod.Slots) pod.Slots {
 	s.Serving, s.Taken, s.Phase = s.Working, 0, pod.SlotResetting
 	return s
 }
 
-// revert sends the slot that was to take over to the empty image.
+// revert returns the new slot to the empty image.
 func revert(s pod.Slots, revision string, restarts [2]int32, now pod.Timestamp) pod.Slots {
-	// It was started again, as the older side, or may have been made so and is yet to start.
+	// A serving container that restarted or was created during the upgrade sees a newer peer, and stays idle.
 	if restarts[s.Serving] != s.Stood || restarts[s.Serving] == notStarted {
 		s.Taken = s.Slot[1-s.Serving].Version
 	}
@@ -249,17 +247,17 @@ func revert(s pod.Slots, revision string, restarts [2]int32, now pod.Timestamp) 
 	return enter(s, pod.SlotReverting, now)
 }
 
-// upgradeHot brings the slots of a container to a revision. took says that the working
-// slot is ready, so that what serves may have handed over to it.
+// upgradeHot updates the slots of a container to a revision. tookOver means that the working slot is ready, so the
+// serving one may have handed over to it.
 func upgradeHot(
-	base string, s pod.Slots, library Library, to string, version int64, restarts [2]int32, took bool, now pod.Timestamp,
+	base string, s pod.Slots, library Library, to string, version int64, restarts [2]int32, tookOver bool, now pod.Timestamp,
 ) pod.Slots {
 	same := func(slot pod.Slot) bool { return library.keeps(base, slot.Revision, to) }
 	idle := &s.Slot[1-s.Serving]
 	switch {
-	case same(s.Slot[s.Serving]) && !took:
+	case same(s.Slot[s.Serving]) && !tookOver:
 		s.Slot[s.Serving].Revision = to
-		if !idle.Empty { // another version was on its way there
+		if !idle.Empty { // an upgrade to another revision was in progress
 			s = revert(s, to, restarts, now)
 		}
 	case !idle.Empty && same(*idle):
@@ -269,10 +267,10 @@ func upgradeHot(
 		}
 	case s.Slot[s.Serving].Version == version: // restored in this step, so it has nothing to hand over yet
 	default:
-		if took {
+		if tookOver {
 			s = promote(s)
 		}
-		s = begin(s, to, version, restarts, now)
+		s = startUpgrade(s, to, version, restarts, now)
 	}
 	checkSlots(base, s)
 	return s

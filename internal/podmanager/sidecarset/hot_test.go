@@ -22,8 +22,8 @@ containers:
   upgradeStrategy: {upgradeType: HotUpgrade, hotUpgradeEmptyImage: empty}`, image)
 }
 
-// slotsOf writes both slots: image, version/alt, and * at the one that works.
-func (w *ward) slotsOf(name string) string {
+// slotsOf formats both slots as "image version/alt", and marks the working slot with *.
+func (w *world) slotsOf(name string) string {
 	p := w.pods[name]
 	var out []string
 	for _, slot := range []string{"mesh-1", "mesh-2"} {
@@ -38,9 +38,9 @@ func (w *ward) slotsOf(name string) string {
 	return strings.Join(out, "") + "standby=" + p.effective.Annotations[pod.StandbyAnnotation]
 }
 
-// TestHotUpgrade: image, working slot and versions after each step.
+// TestHotUpgrade checks the images, the working slot and the versions after each step.
 func TestHotUpgrade(t *testing.T) {
-	w := newWard(t, 1, hotSpec("v1"))
+	w := newWorld(t, 1, hotSpec("v1"))
 	w.settle()
 	require.Equal(t, "v1* 1/0  empty 0/1  standby=mesh-2", w.slotsOf("p0"))
 	w.edit(hotSpec("v2"))
@@ -49,14 +49,14 @@ func TestHotUpgrade(t *testing.T) {
 	require.Equal(t, "v1 1/2  v2* 2/1  standby=mesh-2", w.slotsOf("p0"))
 	upgraded := w.pods["p0"].effective.Annotations[sidecarset.AnnotationHash]
 	require.NotEqual(t, hash, upgraded)
-	require.Empty(t, w.decide().Moves, "the new side is not up")
+	require.Empty(t, w.decide().Moves, "the new slot is not ready")
 	w.run("p0", "mesh-2")
-	require.Equal(t, process{image: "v2", version: "2", alt: "1"}, w.pods["p0"].running["mesh-2"].told())
+	require.Equal(t, process{image: "v2", version: "2", alt: "1"}, w.pods["p0"].running["mesh-2"].withoutHash())
 	w.decide()
 	require.Equal(t, "empty 0/2  v2* 2/0  standby=mesh-1", w.slotsOf("p0"))
-	require.Equal(t, upgraded, w.pods["p0"].effective.Annotations[sidecarset.AnnotationHash], "the hash is the upgrade's")
+	require.Equal(t, upgraded, w.pods["p0"].effective.Annotations[sidecarset.AnnotationHash], "the hash is that of the new revision")
 	w.edit(hotSpec("v3"))
-	require.Empty(t, w.decide().Moves, "the old side has not gone")
+	require.Empty(t, w.decide().Moves, "the old slot is still running")
 	w.run("p0", "mesh-1")
 	w.decide()
 	w.decide()
@@ -69,9 +69,9 @@ func TestHotUpgrade(t *testing.T) {
 	require.Equal(t, "app=app:1 mesh-1=v3 mesh-2=empty", w.images("p0"))
 }
 
-// TestHotRollback: back to the old version while the new one fails.
+// TestHotRollback reverts the set while the new revision is failing.
 func TestHotRollback(t *testing.T) {
-	w := newWard(t, 1, hotSpec("v1"))
+	w := newWorld(t, 1, hotSpec("v1"))
 	w.settle()
 	w.bad["v2"] = true
 	w.edit(hotSpec("v2"))
@@ -80,24 +80,23 @@ func TestHotRollback(t *testing.T) {
 	w.edit(hotSpec("v1"))
 	w.decide()
 	require.Equal(t, "v1* 1/0  empty 0/1  standby=mesh-2", w.slotsOf("p0"))
-	require.Contains(t, w.pods["p0"].has[setName].Hot["mesh"].Phase, pod.SlotReverting)
+	require.Contains(t, w.pods["p0"].sidecars[setName].Hot["mesh"].Phase, pod.SlotReverting)
 	w.settle()
 	require.Equal(t, "1/1/1/1 p0:Updated", w.states())
 	require.Equal(t, "app=app:1 mesh-1=v1 mesh-2=empty", w.images("p0"))
 }
 
-// TestHotHeals: a bad version stops at maxUnavailable, and a better one goes into the
-// same slot.
+// A bad revision stops at maxUnavailable, and its fix reuses the same slot.
 func TestHotHeals(t *testing.T) {
 	for _, fault := range []string{"never ready", "no such image"} {
 		t.Run(fault, func(t *testing.T) {
-			w := newWard(t, 2, hotSpec("v1"))
+			w := newWorld(t, 2, hotSpec("v1"))
 			w.settle()
-			w.bad["bad"], w.gone["bad"] = fault == "never ready", fault == "no such image"
+			w.bad["bad"], w.unpullable["bad"] = fault == "never ready", fault == "no such image"
 			w.edit(hotSpec("bad"))
 			w.settle()
 			require.Equal(t, "2/1/1/0 p0:Updating p1:Old", w.states())
-			require.Equal(t, "v1 1/2  bad* 2/1  standby=mesh-2", w.slotsOf("p0"), "the old side serves, and the pod stays ready")
+			require.Equal(t, "v1 1/2  bad* 2/1  standby=mesh-2", w.slotsOf("p0"), "the old slot serves, and the pod stays ready")
 			require.True(t, w.member(w.pods["p0"]).Ready)
 			w.wait(time.Hour)
 			w.settle()
@@ -110,9 +109,9 @@ func TestHotHeals(t *testing.T) {
 	}
 }
 
-// TestHotFailures: what becomes of an upgrade that fails, by crash or in time.
+// TestHotFailures covers upgrades that crash or miss the progress deadline.
 func TestHotFailures(t *testing.T) {
-	w := newWard(t, 1, hotSpec("v1"))
+	w := newWorld(t, 1, hotSpec("v1"))
 	w.annotate(kruise.AnnotationOnFailure, kruise.FailRollback)
 	w.settle()
 	w.bad["v2"] = true
@@ -130,24 +129,23 @@ func TestHotFailures(t *testing.T) {
 	require.Equal(t, "1/0/1/0 p0:RolledBack", w.states())
 	w.wait(time.Hour)
 	w.settle()
-	require.Equal(t, "1/0/1/0 p0:RolledBack", w.states(), "it does not come again")
+	require.Equal(t, "1/0/1/0 p0:RolledBack", w.states(), "the revision is not retried")
 	w.edit(hotSpec("v3"))
 	w.settle()
 	require.Equal(t, "1/1/1/1 p0:Updated", w.states())
 }
 
-// TestHotDeleted: when nobody wants the set any more, what is under way comes to an end
-// with one version, whichever works.
+// If the set is deleted during an upgrade, the pod ends up with whichever revision works.
 func TestHotDeleted(t *testing.T) {
 	for name, c := range map[string]struct {
 		bad  bool
 		want string
 	}{
-		"the new side works": {false, "app=app:1 mesh-1=empty mesh-2=v2"},
-		"it does not":        {true, "app=app:1 mesh-1=v1 mesh-2=empty"},
+		"the new slot works": {false, "app=app:1 mesh-1=empty mesh-2=v2"},
+		"the new slot fails": {true, "app=app:1 mesh-1=v1 mesh-2=empty"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			w := newWard(t, 1, hotSpec("v1"))
+			w := newWorld(t, 1, hotSpec("v1"))
 			w.settle()
 			w.bad["v2"] = c.bad
 			w.edit(hotSpec("v2"))
@@ -157,11 +155,11 @@ func TestHotDeleted(t *testing.T) {
 			w.wait(time.Hour)
 			w.settle()
 			require.Equal(t, c.want, w.images("p0"))
-			require.False(t, underWay(w.pods["p0"].has[setName]))
+			require.False(t, hotUpgrading(w.pods["p0"].sidecars[setName]))
 		})
 	}
-	t.Run("and they are to be removed", func(t *testing.T) {
-		w := newWard(t, 1, hotSpec("v1"))
+	t.Run("with the policy Remove", func(t *testing.T) {
+		w := newWorld(t, 1, hotSpec("v1"))
 		w.annotate(kruise.AnnotationOnDelete, kruise.DeleteRemove)
 		w.settle()
 		w.edit(hotSpec("v2"))
@@ -169,11 +167,11 @@ func TestHotDeleted(t *testing.T) {
 		w.set = nil
 		w.settle()
 		require.Equal(t, "app=app:1", w.images("p0"))
-		require.Empty(t, w.pods["p0"].effective.Annotations, "nothing is left of it")
+		require.Empty(t, w.pods["p0"].effective.Annotations, "the set's annotations are removed")
 	})
 }
 
-func underWay(has pod.Injection) bool {
+func hotUpgrading(has pod.Injection) bool {
 	for _, s := range has.Hot {
 		if s.Phase != pod.SlotStable {
 			return true
@@ -182,9 +180,9 @@ func underWay(has pod.Injection) bool {
 	return false
 }
 
-// TestHotPausedMidway: a pause stops what has not begun, and not what is half done.
+// A pause prevents new upgrades, but lets those in progress finish.
 func TestHotPausedMidway(t *testing.T) {
-	w := newWard(t, 2, hotSpec("v1"))
+	w := newWorld(t, 2, hotSpec("v1"))
 	w.settle()
 	w.edit(hotSpec("v2"))
 	w.decide()
@@ -195,15 +193,15 @@ func TestHotPausedMidway(t *testing.T) {
 	require.Equal(t, "2/1/2/1 p0:Updated p1:Old", w.states())
 }
 
-// TestHotCrashes: either side may crash, and the machine be rebooted, in the middle.
+// An upgrade survives a crash of either slot, and a reboot.
 func TestHotCrashes(t *testing.T) {
-	w := newWard(t, 1, hotSpec("v1"))
+	w := newWorld(t, 1, hotSpec("v1"))
 	w.settle()
 	w.edit(hotSpec("v2"))
 	w.decide()
 	w.crash("p0", "mesh-1")
 	w.restart("p0", "mesh-1")
-	require.Equal(t, process{image: "v1", version: "1", alt: "2", restarts: 1}, w.pods["p0"].running["mesh-1"].told(), "the old side is told to be idle")
+	require.Equal(t, process{image: "v1", version: "1", alt: "2", restarts: 1}, w.pods["p0"].running["mesh-1"].withoutHash(), "the old slot sees a newer peer and stays idle")
 	w.reboot()
 	w.settle()
 	require.Equal(t, "app=app:1 mesh-1=empty mesh-2=v2", w.images("p0"))
@@ -218,25 +216,25 @@ containers:
 - {name: mesh, image: %q, upgradeStrategy: {upgradeType: HotUpgrade, hotUpgradeEmptyImage: empty}}
 - {name: log, image: %q, upgradeStrategy: {upgradeType: HotUpgrade, hotUpgradeEmptyImage: empty}}`, a, b)
 	}
-	w := newWard(t, 1, two("m1", "l1"))
+	w := newWorld(t, 1, two("m1", "l1"))
 	w.settle()
 	w.edit(two("m2", "l2"))
 	w.decide()
 	w.run("p0", "mesh-2")
 	w.decide()
-	require.Equal(t, "m1 1/2  m2* 2/1  standby=log-2,mesh-2", w.slotsOf("p0"), "the other one is not up")
+	require.Equal(t, "m1 1/2  m2* 2/1  standby=log-2,mesh-2", w.slotsOf("p0"), "the other sidecar is not ready")
 	w.run("p0", "log-2")
 	w.decide()
 	require.Equal(t, "empty 0/2  m2* 2/0  standby=log-1,mesh-1", w.slotsOf("p0"))
 	w.settle()
 	w.edit(two("m2", "l3"))
 	w.settle()
-	require.Equal(t, "app=app:1 log-1=l3 log-2=empty mesh-1=empty mesh-2=m2", w.images("p0"), "what did not change is not touched")
+	require.Equal(t, "app=app:1 log-1=l3 log-2=empty mesh-1=empty mesh-2=m2", w.images("p0"), "the unchanged sidecar is not upgraded")
 }
 
-// TestMinReady: the old side goes when the new one was ready for as long as is asked for.
+// The old slot is emptied only after the new one has been ready for the minimum time.
 func TestMinReady(t *testing.T) {
-	w := newWard(t, 1, hotSpec("v1"))
+	w := newWorld(t, 1, hotSpec("v1"))
 	w.annotate(kruise.AnnotationMinReady, "30")
 	w.wait(time.Minute)
 	w.settle()
@@ -252,7 +250,7 @@ func TestMinReady(t *testing.T) {
 	w.restart("p0", "mesh-2")
 	w.wait(20 * time.Second)
 	w.settle()
-	require.Equal(t, "v1 1/2  v2* 2/1  standby=mesh-2", w.slotsOf("p0"), "it counts from the start")
+	require.Equal(t, "v1 1/2  v2* 2/1  standby=mesh-2", w.slotsOf("p0"), "the minimum time starts over")
 	w.wait(30 * time.Second)
 	w.settle()
 	require.Equal(t, "empty 0/2  v2* 2/0  standby=mesh-1", w.slotsOf("p0"))
@@ -263,7 +261,7 @@ func TestEmptySlot(t *testing.T) {
 	spec := hotSpec("v1") + `
   resources: {requests: {cpu: "1"}}
   livenessProbe: {exec: {command: [check]}}`
-	w := newWard(t, 0, spec)
+	w := newWorld(t, 0, spec)
 	w.annotate(kruise.AnnotationEmptySlot, `{"mesh": {"resources": {"requests": {"cpu": "1m"}}}}`)
 	p := w.add("p0")
 	serving, _ := pod.Find(&p.effective.Spec, "mesh-1")
@@ -276,13 +274,13 @@ func TestEmptySlot(t *testing.T) {
 	w.edit(hotSpec("v2") + "\n  resources: {requests: {cpu: \"1\"}}\n  livenessProbe: {exec: {command: [check]}}")
 	w.decide()
 	next, _ := pod.Find(&p.effective.Spec, "mesh-2")
-	require.Equal(t, "1", next.Resources.Requests.Cpu().String(), "it gets what it needs with the image")
+	require.Equal(t, "1", next.Resources.Requests.Cpu().String(), "the resources change together with the image")
 }
 
-// TestEmptySlotEdited: running pods get another empty slot with the next image, and not
-// when something else has them composed again.
+// An edit of the empty slot reaches running pods with the next image, and not when they are injected again for another
+// reason.
 func TestEmptySlotEdited(t *testing.T) {
-	w := newWard(t, 0, hotSpec("v1"))
+	w := newWorld(t, 0, hotSpec("v1"))
 	w.annotate(kruise.AnnotationEmptySlot, `{"mesh": {"resources": {"requests": {"cpu": "1m"}}}}`)
 	p := w.add("p0")
 	w.settle()
@@ -305,7 +303,7 @@ func TestHotVolumes(t *testing.T) {
 	version := func(n int) string {
 		return hotSpec("v1") + fmt.Sprintf("\n  volumeMounts: [{name: v%d, mountPath: /x}]\nvolumes: [{name: v%d, emptyDir: {}}]\nimagePullSecrets: [{name: s%d}]", n, n, n)
 	}
-	w := proven(t, version(1), kruise.AnnotationUpdateScope, kruise.ScopeContainer)
+	w := provenWorld(t, version(1), kruise.AnnotationUpdateScope, kruise.ScopeContainer)
 	for n := 2; n < 5; n++ {
 		w.edit(version(n))
 		w.decide()

@@ -14,16 +14,16 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// obstacles returns the fields that keep a running pod from another version of its set. An update is whole or does not happen.
-func (d *decider) obstacles(m *Member, has pod.Injection, next *kruise.SidecarSet) []string {
-	p := part{has: has, base: d.Library.Of(has.Base), now: d.Library.Of(has.Revision), library: d.Library}
-	if p.base == nil || p.base == next && p.now == next || d.latest.Set.Spec.UpdateStrategy.Type == kruise.NotUpdate {
+// blockingFields returns the fields that prevent updating a running pod to next. An update is never applied in part.
+func (d *decider) blockingFields(m *Member, inj pod.Injection, next *kruise.SidecarSet) []string {
+	p := injectedSet{state: inj, initial: d.Library.Of(inj.Base), current: d.Library.Of(inj.Revision), library: d.Library}
+	if p.initial == nil || p.initial == next && p.current == next || d.latest.Set.Spec.UpdateStrategy.Type == kruise.NotUpdate {
 		return nil
 	}
 	var fields []string
-	if p.now != next && d.hash(p.now) != d.hash(next) {
-		if fields = immutableChanges(p.now, next, d.ext.Scope); len(fields) == 0 {
-			fields = newInitContainers(slices.Concat(p.base.Spec.InitContainers, p.now.Spec.InitContainers), next)
+	if p.current != next && d.hash(p.current) != d.hash(next) {
+		if fields = immutableChanges(p.current, next, d.ext.Scope); len(fields) == 0 {
+			fields = newInitContainers(slices.Concat(p.initial.Spec.InitContainers, p.current.Spec.InitContainers), next)
 		}
 	}
 	return append(fields, p.changedVolumes(m.Pod, next)...)
@@ -40,7 +40,7 @@ func newInitContainers(known []kruise.Container, next *kruise.SidecarSet) (out [
 }
 
 // changedVolumes names the volumes that the sidecars of next use, and that the pod got with another source.
-func (p part) changedVolumes(own *corev1.Pod, next *kruise.SidecarSet) (out []string) {
+func (p injectedSet) changedVolumes(own *corev1.Pod, next *kruise.SidecarSet) (out []string) {
 	var had []corev1.Volume
 	for _, s := range p.versions() {
 		had = append(had, s.Spec.Volumes...)
@@ -59,41 +59,41 @@ func (p part) changedVolumes(own *corev1.Pod, next *kruise.SidecarSet) (out []st
 	return out
 }
 
-// immutableChanges returns the fields by which a pod cannot come to a newer version of its set
-// while it runs, in their order; none when it can.
-func immutableChanges(now, next *kruise.SidecarSet, scope string) []string {
+// immutableChanges returns the changed fields that cannot be applied to a running pod, in spec order. The texts are
+// stored and compared, so rewording one repeats its event.
+func immutableChanges(current, next *kruise.SidecarSet, scope string) []string {
 	if scope == kruise.ScopeContainer {
-		return unfitWhole(now, next)
+		return changedUpgradeTypes(current, next)
 	}
-	if HashWithoutImage(now) == HashWithoutImage(next) {
+	if HashWithoutImage(current) == HashWithoutImage(next) {
 		return nil
 	}
-	out := differing("spec.containers", now.Spec.Containers, next.Spec.Containers)
-	out = append(out, differing("spec.initContainers", now.Spec.InitContainers, next.Spec.InitContainers)...)
+	out := diffContainers("spec.containers", current.Spec.Containers, next.Spec.Containers)
+	out = append(out, diffContainers("spec.initContainers", current.Spec.InitContainers, next.Spec.InitContainers)...)
 	if len(out) == 0 {
-		out = []string{"spec.containers: their order"} // all that is left
+		out = []string{"spec.containers: their order"} // the only remaining difference
 	}
 	return out
 }
 
-// differing names what differs between two lists of containers, but for the images.
-func differing(list string, now, next []kruise.Container) []string {
+// diffContainers lists the differences between two lists of containers, ignoring images.
+func diffContainers(list string, current, next []kruise.Container) []string {
 	var out []string
 	byName := func(name string) func(kruise.Container) bool {
 		return func(c kruise.Container) bool { return c.Name == name }
 	}
-	for i := range now {
-		if !slices.ContainsFunc(next, byName(now[i].Name)) {
-			out = append(out, fmt.Sprintf("%s[%s]: taken away", list, now[i].Name))
+	for i := range current {
+		if !slices.ContainsFunc(next, byName(current[i].Name)) {
+			out = append(out, fmt.Sprintf("%s[%s]: taken away", list, current[i].Name))
 		}
 	}
 	for i := range next {
-		at := slices.IndexFunc(now, byName(next[i].Name))
+		at := slices.IndexFunc(current, byName(next[i].Name))
 		if at < 0 {
 			out = append(out, fmt.Sprintf("%s[%s]: new", list, next[i].Name))
 			continue
 		}
-		before, after := fields(now[at]), fields(next[i])
+		before, after := fieldMap(current[at]), fieldMap(next[i])
 		for _, name := range sets.List(sets.KeySet(before).Union(sets.KeySet(after))) {
 			if name != "image" && !reflect.DeepEqual(before[name], after[name]) {
 				out = append(out, fmt.Sprintf("%s[%s].%s", list, next[i].Name, name))
@@ -103,8 +103,8 @@ func differing(list string, now, next []kruise.Container) []string {
 	return out
 }
 
-// fields returns a container by the names of its fields.
-func fields(c kruise.Container) map[string]any {
+// fieldMap returns the fields of a container by JSON name.
+func fieldMap(c kruise.Container) map[string]any {
 	out := map[string]any{}
 	if err := json.Unmarshal(kruise.Encode(c), &out); err != nil {
 		panic(fmt.Sprintf("cannot decode container %s: %v", c.Name, err)) // a bug in the types
@@ -112,12 +112,11 @@ func fields(c kruise.Container) map[string]any {
 	return out
 }
 
-// unfitWhole is unfit where all of a container can change: what remains is its way to
-// change.
-func unfitWhole(now, next *kruise.SidecarSet) []string {
+// changedUpgradeTypes is immutableChanges for the scope Container, in which only the upgrade type is immutable.
+func changedUpgradeTypes(current, next *kruise.SidecarSet) []string {
 	var out []string
 	for _, c := range slices.Concat(next.Spec.Containers, next.Spec.InitContainers) {
-		before := kruise.FindContainer(now, c.Name)
+		before := kruise.FindContainer(current, c.Name)
 		if before != nil && before.UpgradeStrategy.UpgradeType != c.UpgradeStrategy.UpgradeType {
 			out = append(out, fmt.Sprintf("spec.containers[%s].upgradeStrategy.upgradeType", c.Name))
 		}

@@ -12,14 +12,14 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// Version is a set in the version that a pod gets.
+// Version is the revision of a set to inject into a pod.
 type Version struct {
 	Set *kruise.SidecarSet
-	// Revision is the name of that version.
+	// Revision is the name of the revision.
 	Revision string
 }
 
-// Library is the sets as their revisions have them, by the name of the revision.
+// Library maps revision names to their SidecarSets.
 type Library map[string]*kruise.SidecarSet
 
 // Of returns the set of a pod's revision, or nil.
@@ -31,7 +31,7 @@ func (l Library) keeps(base, from, to string) bool {
 	return l.Of(from) != nil && sameContainer(base, l.Of(from), l.Of(to)) && (sum == "" || sum == valuesOf(from)[base])
 }
 
-// Begin returns what a pod has of sets that are injected into it as it comes.
+// Begin returns the initial injection state of a new pod.
 func Begin(versions []Version, now pod.Timestamp) pod.Sidecars {
 	if len(versions) == 0 {
 		return nil
@@ -43,8 +43,8 @@ func Begin(versions []Version, now pod.Timestamp) pod.Sidecars {
 	return out
 }
 
-// newSlots returns the slots of the hot containers of a revision: as they are where
-// there are some, and else new ones, of which the first serves (2.8).
+// newSlots returns the slots of a revision's hot-upgrade containers. It reuses those in old; in new ones, the first
+// slot serves.
 func newSlots(s *kruise.SidecarSet, revision string, old map[string]pod.Slots) map[string]pod.Slots {
 	var out map[string]pod.Slots
 	for _, list := range [][]kruise.Container{s.Spec.Containers, s.Spec.InitContainers} {
@@ -55,8 +55,8 @@ func newSlots(s *kruise.SidecarSet, revision string, old map[string]pod.Slots) m
 			if out == nil {
 				out = map[string]pod.Slots{}
 			}
-			slots, there := old[list[i].Name]
-			if !there {
+			slots, exists := old[list[i].Name]
+			if !exists {
 				slots = pod.Slots{Slot: [2]pod.Slot{{Revision: revision, Version: 1}, {Revision: revision, Empty: true, Bare: true, Alt: 1}}}
 			}
 			out[list[i].Name] = slots
@@ -65,16 +65,14 @@ func newSlots(s *kruise.SidecarSet, revision string, old map[string]pod.Slots) m
 	return out
 }
 
-// Inject returns a pod with what it has of the sets of the node, each in the revision
-// that it has it in. The pod is as its author wrote it: what is injected is never the
-// ground for injecting more. Sets come in the order of their names, and their containers
-// in that of their lists. An error says which set and which field of the pod stand in
-// the way; the pod is not to start then.
-func Inject(p *corev1.Pod, has pod.Sidecars, library Library) (*corev1.Pod, error) {
-	if len(has) == 0 {
+// Inject returns the pod with the SidecarSet revisions that its injection state lists. p must be the pod as declared,
+// so that injected fields never affect further injection. Sets are applied by name, and their containers in spec order.
+// An error names the set and the conflicting field; the pod must not start then.
+func Inject(p *corev1.Pod, state pod.Sidecars, library Library) (*corev1.Pod, error) {
+	if len(state) == 0 {
 		return p, nil
 	}
-	in, err := newInjection(p, has, library)
+	in, err := newInjector(p, state, library)
 	if err != nil {
 		return nil, err
 	}
@@ -82,89 +80,88 @@ func Inject(p *corev1.Pod, has pod.Sidecars, library Library) (*corev1.Pod, erro
 	if err := in.patchAll(); err != nil {
 		return nil, err
 	}
-	if err := in.containers(); err != nil {
+	if err := in.addContainers(); err != nil {
 		return nil, err
 	}
-	in.volumes()
-	in.pullSecrets()
-	in.record()
+	in.addVolumes()
+	in.addPullSecrets()
+	in.annotateState()
 	in.paceRestarts()
 	return in.out, nil
 }
 
-// injection is one pod on its way.
-type injection struct {
+// injector holds the state of one call of Inject.
+type injector struct {
 	from, out *corev1.Pod
-	parts     []part
+	sets      []injectedSet
 }
 
-func newInjection(p *corev1.Pod, has pod.Sidecars, library Library) (injection, error) {
-	in := injection{from: p}
-	for name, of := range has {
-		part := part{name: name, has: of, library: library}
+func newInjector(p *corev1.Pod, state pod.Sidecars, library Library) (injector, error) {
+	in := injector{from: p}
+	for name, inj := range state {
+		set := injectedSet{name: name, state: inj, library: library}
 		var err error
-		if part.base, err = part.find(of.Base); err == nil {
-			part.now, err = part.find(of.Revision)
+		if set.initial, err = set.find(inj.Base); err == nil {
+			set.current, err = set.find(inj.Revision)
 		}
 		if err != nil {
 			return in, err
 		}
-		in.parts = append(in.parts, part)
+		in.sets = append(in.sets, set)
 	}
-	sort.Slice(in.parts, func(i, j int) bool { return in.parts[i].name < in.parts[j].name })
+	sort.Slice(in.sets, func(i, j int) bool { return in.sets[i].name < in.sets[j].name })
 	return in, nil
 }
 
-// part is what one set does to the pod: base is as it was when it was injected, and now
-// as its containers are.
-type part struct {
-	name      string
-	has       pod.Injection
-	base, now *kruise.SidecarSet
-	library   Library
+// injectedSet is one set in a pod. initial is the revision first injected, and current that of its containers.
+type injectedSet struct {
+	name             string
+	state            pod.Injection
+	initial, current *kruise.SidecarSet
+	library          Library
 }
 
-func (p part) find(revision string) (*kruise.SidecarSet, error) {
+func (p injectedSet) find(revision string) (*kruise.SidecarSet, error) {
 	s := p.library.Of(revision)
 	if s == nil {
-		return nil, fmt.Errorf("cannot inject SidecarSet %s: its revision %q is not known any more", p.name, revision)
+		return nil, fmt.Errorf("cannot inject SidecarSet %s: its revision %q is no longer in the history", p.name, revision)
 	}
 	return s, nil
 }
 
-// placed is a container of a set, as it goes into the pod.
-type placed struct {
+// sidecar is a container that is ready for injection.
+type sidecar struct {
 	corev1.Container
 
 	policy kruise.InjectPolicy
 	set    string
 }
 
-// containers merges the containers of all sets into the pod's. Init containers that end
-// are those of the first revision: they have run.
-func (in *injection) containers() error {
-	var inits, mains []placed
+// addContainers merges the containers of all sets into the pod. Regular init containers come from the initial revision,
+// because they have already run.
+func (in *injector) addContainers() error {
+	var inits, mains []sidecar
 	var err error
-	add := func(to *[]placed, p part, c *kruise.Container) {
+	add := func(to *[]sidecar, p injectedSet, c *kruise.Container) {
 		if err == nil {
-			var built []placed
+			var built []sidecar
 			built, err = in.build(p, c)
 			*to = append(*to, built...)
 		}
 	}
-	for _, p := range in.parts {
-		for i := range p.base.Spec.InitContainers {
-			if c := &p.base.Spec.InitContainers[i]; !kruise.IsNative(*c) && !p.has.Live {
+	for _, p := range in.sets {
+		for i := range p.initial.Spec.InitContainers {
+			if c := &p.initial.Spec.InitContainers[i]; !kruise.IsNative(*c) && !p.state.Live {
 				add(&inits, p, c)
 			}
 		}
-		for i := range p.now.Spec.InitContainers {
-			if c := &p.now.Spec.InitContainers[i]; kruise.IsNative(*c) {
+		for i := range p.current.Spec.InitContainers {
+			if c := &p.current.Spec.InitContainers[i]; kruise.IsNative(*c) {
 				add(&inits, p, c)
 			}
 		}
-		for i := range p.now.Spec.Containers {
-			add(&mains, p, &p.now.Spec.Containers[i])
+		for i := range p.current.Spec.Containers {
+			add(&mains, p, &p.current.Spec.Containers[i])
 		}
 	}
 	if err != nil {
@@ -178,76 +175,75 @@ func (in *injection) containers() error {
 	return err
 }
 
-// build returns what a container of a set becomes in the pod: itself, or the two slots
-// of a hot upgrade, each of the revision that it has.
-func (in *injection) build(p part, c *kruise.Container) ([]placed, error) {
+// build converts a set's container to one pod container or, for a hot upgrade, to two slots, each at its own revision.
+func (in *injector) build(p injectedSet, c *kruise.Container) ([]sidecar, error) {
 	if c.UpgradeStrategy.UpgradeType != kruise.HotUpgrade {
-		one, err := in.one(p, c)
-		if slices.Contains(upgradable(p.now), c.Name) {
-			one.markRestart(p.now)
+		built, err := in.newSidecar(p, c)
+		if slices.Contains(upgradable(p.current), c.Name) {
+			built.markRestart(p.current)
 		}
-		return []placed{one}, err
+		return []sidecar{built}, err
 	}
-	hot, there := p.has.Hot[c.Name]
-	if !there {
-		return nil, fmt.Errorf("cannot inject SidecarSet %s: the pod has no slots of container %s", p.name, c.Name)
+	hot, exists := p.state.Hot[c.Name]
+	if !exists {
+		return nil, fmt.Errorf("cannot inject SidecarSet %s: the pod has no slots for container %s", p.name, c.Name)
 	}
-	var out []placed
+	var out []sidecar
 	for i, name := range kruise.SlotNames(c.Name) {
-		of, err := p.find(hot.Slot[i].Revision)
+		revision, err := p.find(hot.Slot[i].Revision)
 		if err != nil {
 			return nil, err
 		}
-		definition := kruise.FindContainer(of, c.Name)
+		definition := kruise.FindContainer(revision, c.Name)
 		if definition == nil {
 			return nil, fmt.Errorf("cannot inject SidecarSet %s: revision %q has no container %s", p.name, hot.Slot[i].Revision, c.Name)
 		}
-		one, err := in.one(p, definition)
+		built, err := in.newSidecar(p, definition)
 		if err != nil {
 			return nil, err
 		}
-		out = append(out, one.slot(name, of, definition, hot.Slot[i]))
+		out = append(out, built.slot(name, revision, definition, hot.Slot[i]))
 	}
 	return out, nil
 }
 
-// one returns a container of a set as it goes into the pod.
-func (in *injection) one(p part, c *kruise.Container) (placed, error) {
-	one := placed{Container: *c.DeepCopy(), policy: c.PodInjectPolicy, set: p.name}
-	in.share(c, &one.Container)
-	one.Env = append(one.Env, corev1.EnvVar{Name: EnvInjected, Value: "true"})
-	made, err := in.made(p, c)
-	for i := range made.Env {
-		copyVariable(made.Env, made.Env[i].Name, &one.Container)
+// newSidecar adds the mounts, environment and resources that a container gets from the pod.
+func (in *injector) newSidecar(p injectedSet, c *kruise.Container) (sidecar, error) {
+	built := sidecar{Container: *c.DeepCopy(), policy: c.PodInjectPolicy, set: p.name}
+	in.share(c, &built.Container)
+	built.Env = append(built.Env, corev1.EnvVar{Name: EnvInjected, Value: "true"})
+	derived, err := in.derived(p, c)
+	for i := range derived.Env {
+		copyVariable(derived.Env, derived.Env[i].Name, &built.Container)
 	}
-	if made.Resources != nil {
-		one.Resources = *made.Resources.DeepCopy()
+	if derived.Resources != nil {
+		built.Resources = *derived.Resources.DeepCopy()
 	}
-	return one, err
+	return built, err
 }
 
 // markRestart changes the container's definition with each restart of its set.
-func (p *placed) markRestart(set *kruise.SidecarSet) {
+func (p *sidecar) markRestart(set *kruise.SidecarSet) {
 	if token := RestartToken(set); token != "" {
 		p.Env = append(p.Env, corev1.EnvVar{Name: EnvRestart, Value: token})
 	}
 }
 
-// slot makes one of the two containers of a hot upgrade. Its variables are references,
-// so that to change the version changes no container, unless it has to be another one.
-func (p *placed) slot(name string, set *kruise.SidecarSet, of *kruise.Container, has pod.Slot) placed {
+// slot returns one of the two containers of a hot upgrade. It reads the versions through the downward API, so that
+// changing them does not restart the container.
+func (p *sidecar) slot(name string, set *kruise.SidecarSet, definition *kruise.Container, state pod.Slot) sidecar {
 	p.Name = name
 	p.markRestart(set)
 	switch {
-	case has.Empty:
-		p.Image = of.UpgradeStrategy.HotUpgradeEmptyImage
-		if has.Bare {
+	case state.Empty:
+		p.Image = definition.UpgradeStrategy.HotUpgradeEmptyImage
+		if state.Bare {
 			p.Lifecycle, p.StartupProbe, p.LivenessProbe, p.ReadinessProbe = nil, nil, nil, nil
 			p.Env = append(p.Env, corev1.EnvVar{Name: pod.IdleEnv, Value: "true"})
 		}
-		kruise.ApplyEmptySlot(set, of.Name, &p.Container)
-	case has.Again != 0:
-		p.Env = append(p.Env, corev1.EnvVar{Name: EnvAgain, Value: strconv.FormatInt(has.Again, 10)})
+		kruise.ApplyEmptySlot(set, definition.Name, &p.Container)
+	case state.Again != 0:
+		p.Env = append(p.Env, corev1.EnvVar{Name: EnvAgain, Value: strconv.FormatInt(state.Again, 10)})
 	}
 	from := func(key string) *corev1.EnvVarSource {
 		return &corev1.EnvVarSource{FieldRef: &corev1.ObjectFieldSelector{
@@ -261,17 +257,17 @@ func (p *placed) slot(name string, set *kruise.SidecarSet, of *kruise.Container,
 	return *p
 }
 
-// merge puts sidecars before and after a pod's own containers. One that has the name of
-// the pod's own takes its place where the pod allows that.
-func (in *injection) merge(field string, own []corev1.Container, sidecars []placed) ([]corev1.Container, error) {
+// merge inserts sidecars before and after a pod's own containers. A sidecar replaces a container of the same name if
+// the pod allows that.
+func (in *injector) merge(field string, own []corev1.Container, sidecars []sidecar) ([]corev1.Container, error) {
 	var before, after []corev1.Container
 	out := slices.Clone(own)
 	for _, s := range sidecars {
 		at := slices.IndexFunc(own, func(c corev1.Container) bool { return c.Name == s.Name })
 		switch {
 		case at >= 0 && !allows(in.from.Annotations[AllowReplaceAnnotation], s.Name):
-			return nil, fmt.Errorf("cannot inject SidecarSet %s: spec.%s[%d] of the pod has the name %q of a sidecar; rename it, or allow that "+
-				"it is replaced by the annotation %s",
+			return nil, fmt.Errorf("cannot inject SidecarSet %s: spec.%s[%d] of the pod has the same name as sidecar %q; rename it, or "+
+				"list it in the annotation %s to let the sidecar replace it",
 				s.set, field, at, s.Name, AllowReplaceAnnotation)
 		case at >= 0:
 			out[at] = s.Container

@@ -50,11 +50,11 @@ func inject(t *testing.T, p *corev1.Pod, versions ...sidecarset.Version) *corev1
 	before := p.DeepCopy()
 	out, err := injectNew(p, versions...)
 	require.NoError(t, err)
-	require.Equal(t, before, p, "what the author wrote stays as it is")
+	require.Equal(t, before, p, "the input is not modified")
 	return out
 }
 
-// injectNew injects versions of sets into a pod that has nothing yet.
+// injectNew injects sets into a new pod.
 func injectNew(p *corev1.Pod, versions ...sidecarset.Version) (*corev1.Pod, error) {
 	library := sidecarset.Library{}
 	versions = slices.Clone(versions)
@@ -62,7 +62,7 @@ func injectNew(p *corev1.Pod, versions ...sidecarset.Version) (*corev1.Pod, erro
 		versions[i].Revision = cmp.Or(versions[i].Revision, versions[i].Set.Name)
 		library[versions[i].Revision] = versions[i].Set
 	}
-	return sidecarset.Inject(p, sidecarset.Begin(versions, pod.Timestamp{Wall: began}), library)
+	return sidecarset.Inject(p, sidecarset.Begin(versions, pod.Timestamp{Wall: startTime}), library)
 }
 
 func containerNames(list []corev1.Container) string {
@@ -85,8 +85,8 @@ func env(c *corev1.Container) string {
 	return strings.Join(out, " ")
 }
 
-// TestPlaces: 2.3. Where containers go, whatever order the sets come in.
-func TestPlaces(t *testing.T) {
+// The position of injected containers does not depend on the order of the sets.
+func TestContainerOrder(t *testing.T) {
 	b := named(t, "b", `
 containers: [{name: b2, image: x}, {name: b1, image: x, podInjectPolicy: AfterAppContainer}]
 initContainers: [{name: z, image: x}, {name: first, image: x, podInjectPolicy: BeforeAppContainer}]`)
@@ -98,15 +98,14 @@ initContainers: [{name: z, image: x}, {name: first, image: x, podInjectPolicy: B
 		require.Equal(t, "a,b", out.Annotations[sidecarset.AnnotationInjected])
 	}
 	none := inject(t, podFrom(t, shopPod))
-	require.Equal(t, podFrom(t, shopPod), none, "a pod that no set is for is left alone")
+	require.Equal(t, podFrom(t, shopPod), none, "a pod without matching sets is unchanged")
 }
 
-// TestReplace: a sidecar takes the place of the pod's own container only where the pod
-// allows that.
+// A sidecar replaces a container of the same name only if the pod allows that.
 func TestReplace(t *testing.T) {
 	set := named(t, "mesh", `containers: [{name: late, image: "mesh:1"}]`)
 	_, err := injectNew(podFrom(t, shopPod), set)
-	require.EqualError(t, err, `cannot inject SidecarSet mesh: spec.containers[1] of the pod has the name "late" of a sidecar; rename it, or allow that it is replaced by the annotation nodelet.dev/allow-replace`)
+	require.EqualError(t, err, `cannot inject SidecarSet mesh: spec.containers[1] of the pod has the same name as sidecar "late"; rename it, or list it in the annotation nodelet.dev/allow-replace to let the sidecar replace it`)
 	init := named(t, "mesh", `initContainers: [{name: seed, image: "mesh:1"}]`)
 	_, err = injectNew(podFrom(t, shopPod), init)
 	require.ErrorContains(t, err, "spec.initContainers[0] of the pod")
@@ -123,7 +122,7 @@ func TestReplace(t *testing.T) {
 	require.Error(t, err)
 }
 
-// TestShares: 2.4 and 2.5. Mounts, devices and variables of the pod's own containers.
+// TestShares covers the mounts, devices and variables that sidecars share with the pod's containers.
 func TestShares(t *testing.T) {
 	out := inject(t, podFrom(t, shopPod), named(t, "mesh", `
 containers:
@@ -136,9 +135,9 @@ containers:
 	all := out.Spec.Containers[0]
 	require.Equal(t, []corev1.VolumeMount{
 		{Name: "cfg", MountPath: "/own"}, {Name: "data", MountPath: "/data", SubPathExpr: "$(POD)"}, {Name: "data", MountPath: "/late"},
-	}, all.VolumeMounts, "its own stays, and of two the first")
+	}, all.VolumeMounts, "the sidecar's own mount wins, and then the first for a path")
 	require.Equal(t, "/dev/a", all.VolumeDevices[0].DevicePath)
-	require.Equal(t, "POD=<metadata.name> IS_INJECTED=true", env(&all), "what the path is made from comes along")
+	require.Equal(t, "POD=<metadata.name> IS_INJECTED=true", env(&all), "variables in subPathExpr are copied")
 	require.Empty(t, out.Spec.Containers[1].VolumeMounts)
 	require.Equal(t, "IS_INJECTED=true", env(&out.Spec.Containers[1]))
 }
@@ -159,7 +158,7 @@ func TestTransferEnv(t *testing.T) {
 	}
 }
 
-// TestVolumesAndSecrets: only what is used is added, and the pod's own stays.
+// Only used volumes are added, and the pod's own take precedence.
 func TestVolumesAndSecrets(t *testing.T) {
 	out := inject(t, podFrom(t, shopPod),
 		named(t, "a", `
@@ -181,16 +180,15 @@ imagePullSecrets: [{name: two}, {name: three}]`))
 	require.Equal(t, []corev1.LocalObjectReference{{Name: "one"}, {Name: "two"}, {Name: "three"}}, out.Spec.ImagePullSecrets)
 }
 
-// TestPatches: 2.9.
 func TestPatches(t *testing.T) {
 	for name, c := range map[string]struct{ patch, key, want, err string }{
-		"kept":                        {"{patchPolicy: Retain, annotations: {kept: two}}", "kept", "1", ""},
-		"kept by default":             {"{annotations: {kept: two}}", "kept", "1", ""},
-		"added":                       {"{patchPolicy: Retain, annotations: {fresh: two}}", "fresh", "two", ""},
-		"overwritten":                 {"{patchPolicy: Overwrite, annotations: {kept: two}}", "kept", "two", ""},
-		"merged":                      {`{patchPolicy: MergePatchJson, annotations: {json: '{"b": 2}'}}`, "json", `{"a":1,"b":2}`, ""},
-		"merged into nothing":         {`{patchPolicy: MergePatchJson, annotations: {fresh: '{"b": 2}'}}`, "fresh", `{"b": 2}`, ""},
-		"merged into what is no JSON": {`{patchPolicy: MergePatchJson, annotations: {json: '{'}}`, "", "", "cannot inject SidecarSet mesh: spec.patchPodMetadata[0]: cannot merge annotation json into"},
+		"kept":                             {"{patchPolicy: Retain, annotations: {kept: two}}", "kept", "1", ""},
+		"kept by default":                  {"{annotations: {kept: two}}", "kept", "1", ""},
+		"added":                            {"{patchPolicy: Retain, annotations: {fresh: two}}", "fresh", "two", ""},
+		"overwritten":                      {"{patchPolicy: Overwrite, annotations: {kept: two}}", "kept", "two", ""},
+		"merged":                           {`{patchPolicy: MergePatchJson, annotations: {json: '{"b": 2}'}}`, "json", `{"a":1,"b":2}`, ""},
+		"merged into a missing annotation": {`{patchPolicy: MergePatchJson, annotations: {fresh: '{"b": 2}'}}`, "fresh", `{"b": 2}`, ""},
+		"merge with invalid JSON":          {`{patchPolicy: MergePatchJson, annotations: {json: '{'}}`, "", "", "cannot inject SidecarSet mesh: spec.patchPodMetadata[0]: cannot merge annotation json into"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			set := named(t, "mesh", "containers: [{name: c, image: x}]\npatchPodMetadata: ["+c.patch+"]")
@@ -205,7 +203,7 @@ func TestPatches(t *testing.T) {
 	}
 }
 
-// TestRecords: the annotations of OpenKruise, to the letter.
+// The annotations match OpenKruise's format exactly.
 func TestRecords(t *testing.T) {
 	mesh := named(t, "mesh", `
 containers: [{name: b, image: "x:1"}, {name: a, image: "x:1"}]
@@ -218,7 +216,6 @@ initContainers: [{name: nat, image: "x:1", restartPolicy: Always}, {name: plain,
 	require.NotContains(t, out.Annotations, "kruise.io/sidecarset-working-hotupgrade-container")
 }
 
-// TestHotUpgradeSlots: 2.8.
 func TestHotUpgradeSlots(t *testing.T) {
 	out := inject(t, podFrom(t, shopPod), named(t, "mesh", `
 containers: [{name: mesh, image: "mesh:1", command: [run], upgradeStrategy: {upgradeType: HotUpgrade, hotUpgradeEmptyImage: "empty:1"}}, {name: other, image: x}]`))
@@ -238,8 +235,7 @@ containers: [{name: mesh, image: "mesh:1", command: [run], upgradeStrategy: {upg
 	require.Contains(t, out.Annotations["kruise.io/sidecarset-hash"], `"sidecarList":["mesh","other"]`)
 }
 
-// TestInjectProperties: the pod's own containers keep their order, every sidecar is
-// there once, and to inject twice into what the author wrote is the same.
+// Injection is deterministic, preserves the order of the pod's containers, and adds each sidecar once.
 func TestInjectProperties(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		p := podFrom(t, shopPod)

@@ -11,11 +11,10 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// Namespaces are the labels of the namespaces of the node, by name. A namespace that
-// is not in it has the label kubernetes.io/metadata.name alone, which none can lack.
+// Namespaces maps namespace names to labels. Every namespace, listed or not, also has the label
+// kubernetes.io/metadata.name.
 type Namespaces map[string]map[string]string
 
-// labelsOf returns the labels of a namespace.
 func (n Namespaces) labelsOf(namespace string) labels.Set {
 	if namespace == "" {
 		namespace = metav1.NamespaceDefault
@@ -26,9 +25,8 @@ func (n Namespaces) labelsOf(namespace string) labels.Set {
 	return out
 }
 
-// Matches reports whether a set is for a pod, by the namespace and the labels of the
-// pod. A selector that selects nothing in particular, or that cannot be read, matches
-// no pod: validation has refused it. Pods of a cluster get their sidecars there.
+// Matches reports whether a set selects a pod by namespace and labels. An empty or invalid selector, which validation
+// rejects, matches nothing. Cluster pods never match, because the cluster injects their sidecars.
 func Matches(s *kruise.SidecarSet, p *corev1.Pod, namespaces Namespaces) bool {
 	if pod.FromCluster(p) {
 		return false

@@ -34,13 +34,13 @@ func TestMatches(t *testing.T) {
 		"by label":                             {app, web("shop"), true},
 		"another label":                        {"selector: {matchLabels: {app: db}}", web("shop"), false},
 		"by expression":                        {"selector: {matchExpressions: [{key: app, operator: In, values: [db, web]}]}", web("shop"), true},
-		"an empty selector is for none":        {"selector: {}", web("shop"), false},
-		"no selector is for none":              {"", web("shop"), false},
+		"empty selector":                       {"selector: {}", web("shop"), false},
+		"no selector":                          {"", web("shop"), false},
 		"by a label of the namespace":          {app + "namespaceSelector: {matchLabels: {team: a}}", web("shop"), true},
 		"a namespace without it":               {app + "namespaceSelector: {matchLabels: {team: a}}", web("bar"), false},
 		"by the name of the namespace":         {app + "namespaceSelector: {matchLabels: {kubernetes.io/metadata.name: bar}}", web("bar"), true},
 		"no namespace is the default one":      {app + "namespaceSelector: {matchLabels: {kubernetes.io/metadata.name: default}}", web(""), true},
-		"the label of the name is what it is":  {app + "namespaceSelector: {matchLabels: {kubernetes.io/metadata.name: other}}", web("own"), false},
+		"the name label cannot be overridden":  {app + "namespaceSelector: {matchLabels: {kubernetes.io/metadata.name: other}}", web("own"), false},
 		"an empty namespace selector, no pods": {app + "namespaceSelector: {}", web("shop"), false},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -49,42 +49,42 @@ func TestMatches(t *testing.T) {
 	}
 }
 
-// TestOverlap: only what is proven apart is.
+// Selectors overlap unless they are provably disjoint.
 func TestOverlap(t *testing.T) {
 	for name, c := range map[string]struct {
 		a, b string
 		want bool
 	}{
-		"equal":                           {"{matchLabels: {a: b}}", "{matchLabels: {a: b}}", true},
-		"another value":                   {"{matchLabels: {a: b}}", "{matchLabels: {a: c}}", false},
-		"another key":                     {"{matchLabels: {a: b}}", "{matchLabels: {c: d}}", true},
-		"one of two keys differs":         {"{matchLabels: {a: b, c: d}}", "{matchLabels: {a: b, c: e}}", false},
-		"lists with a value in common":    {"{matchExpressions: [{key: a, operator: In, values: [b, c]}]}", "{matchExpressions: [{key: a, operator: In, values: [c, d]}]}", true},
-		"lists with none":                 {"{matchExpressions: [{key: a, operator: In, values: [b]}]}", "{matchExpressions: [{key: a, operator: In, values: [c, d]}]}", false},
-		"all values forbidden":            {"{matchLabels: {a: b}}", "{matchExpressions: [{key: a, operator: NotIn, values: [b, c]}]}", false},
-		"one value left":                  {"{matchExpressions: [{key: a, operator: In, values: [b, d]}]}", "{matchExpressions: [{key: a, operator: NotIn, values: [b, c]}]}", true},
-		"must be missing, must have one":  {"{matchExpressions: [{key: a, operator: DoesNotExist}]}", "{matchLabels: {a: b}}", false},
-		"must be missing, must be there":  {"{matchExpressions: [{key: a, operator: DoesNotExist}]}", "{matchExpressions: [{key: a, operator: Exists}]}", false},
-		"must be missing, must not be b":  {"{matchExpressions: [{key: a, operator: DoesNotExist}]}", "{matchExpressions: [{key: a, operator: NotIn, values: [b]}]}", true},
-		"must be there, must have one":    {"{matchExpressions: [{key: a, operator: Exists}]}", "{matchLabels: {a: b}}", true},
-		"both forbid":                     {"{matchExpressions: [{key: a, operator: NotIn, values: [b]}]}", "{matchExpressions: [{key: a, operator: NotIn, values: [c]}]}", true},
-		"both must be missing":            {"{matchExpressions: [{key: a, operator: DoesNotExist}]}", "{matchExpressions: [{key: a, operator: DoesNotExist}]}", true},
-		"what cannot be read is anything": {"{matchExpressions: [{key: a, operator: Never}]}", "{matchLabels: {a: b}}", true},
+		"equal":                        {"{matchLabels: {a: b}}", "{matchLabels: {a: b}}", true},
+		"another value":                {"{matchLabels: {a: b}}", "{matchLabels: {a: c}}", false},
+		"another key":                  {"{matchLabels: {a: b}}", "{matchLabels: {c: d}}", true},
+		"one of two keys differs":      {"{matchLabels: {a: b, c: d}}", "{matchLabels: {a: b, c: e}}", false},
+		"lists with a value in common": {"{matchExpressions: [{key: a, operator: In, values: [b, c]}]}", "{matchExpressions: [{key: a, operator: In, values: [c, d]}]}", true},
+		"disjoint lists":               {"{matchExpressions: [{key: a, operator: In, values: [b]}]}", "{matchExpressions: [{key: a, operator: In, values: [c, d]}]}", false},
+		"all values forbidden":         {"{matchLabels: {a: b}}", "{matchExpressions: [{key: a, operator: NotIn, values: [b, c]}]}", false},
+		"one value left":               {"{matchExpressions: [{key: a, operator: In, values: [b, d]}]}", "{matchExpressions: [{key: a, operator: NotIn, values: [b, c]}]}", true},
+		"DoesNotExist and a value":     {"{matchExpressions: [{key: a, operator: DoesNotExist}]}", "{matchLabels: {a: b}}", false},
+		"DoesNotExist and Exists":      {"{matchExpressions: [{key: a, operator: DoesNotExist}]}", "{matchExpressions: [{key: a, operator: Exists}]}", false},
+		"DoesNotExist and NotIn":       {"{matchExpressions: [{key: a, operator: DoesNotExist}]}", "{matchExpressions: [{key: a, operator: NotIn, values: [b]}]}", true},
+		"Exists and a value":           {"{matchExpressions: [{key: a, operator: Exists}]}", "{matchLabels: {a: b}}", true},
+		"both forbid":                  {"{matchExpressions: [{key: a, operator: NotIn, values: [b]}]}", "{matchExpressions: [{key: a, operator: NotIn, values: [c]}]}", true},
+		"both must be missing":         {"{matchExpressions: [{key: a, operator: DoesNotExist}]}", "{matchExpressions: [{key: a, operator: DoesNotExist}]}", true},
+		"an invalid selector overlaps": {"{matchExpressions: [{key: a, operator: Never}]}", "{matchLabels: {a: b}}", true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			a, b := setOf(t, "selector: "+c.a), setOf(t, "selector: "+c.b)
 			require.Equal(t, c.want, sidecarset.Overlap(a, b))
 			require.Equal(t, c.want, sidecarset.Overlap(b, a))
 			everywhere := setOf(t, "selector: {matchLabels: {x: y}}\nnamespaceSelector: "+c.a)
-			there := setOf(t, "selector: {matchLabels: {x: y}}\nnamespaceSelector: "+c.b)
-			require.Equal(t, c.want, sidecarset.Overlap(everywhere, there))
-			there.Spec.NamespaceSelector = nil
-			require.True(t, sidecarset.Overlap(everywhere, there))
+			exists := setOf(t, "selector: {matchLabels: {x: y}}\nnamespaceSelector: "+c.b)
+			require.Equal(t, c.want, sidecarset.Overlap(everywhere, exists))
+			exists.Spec.NamespaceSelector = nil
+			require.True(t, sidecarset.Overlap(everywhere, exists))
 		})
 	}
 }
 
-// TestHash: what is part of a version, and what is not.
+// TestHash checks which fields each hash covers.
 func TestHash(t *testing.T) {
 	const base = `
 selector: {matchLabels: {app: web}}
@@ -96,19 +96,19 @@ initContainers: [{name: seed, image: "seed:1"}]
 	require.Regexp(t, "^[bcdfghjklmnpqrstvwxz2456789]{64}$", sidecarset.Hash(first))
 	for name, c := range map[string]struct {
 		change         func(s *kruise.Spec)
-		whole, without bool // is another one
+		whole, without bool // whether Hash and HashWithoutImage change
 	}{
 		"nothing":               {func(*kruise.Spec) {}, false, false},
 		"an image":              {func(s *kruise.Spec) { s.Containers[0].Image = "mesh:2" }, true, false},
 		"a variable":            {func(s *kruise.Spec) { s.Containers[0].Env[0].Value = "c" }, true, true},
-		"the place":             {func(s *kruise.Spec) { s.Containers[0].PodInjectPolicy = kruise.AfterApp }, true, true},
+		"podInjectPolicy":       {func(s *kruise.Spec) { s.Containers[0].PodInjectPolicy = kruise.AfterApp }, true, true},
 		"the empty image":       {func(s *kruise.Spec) { s.Containers[0].UpgradeStrategy.HotUpgradeEmptyImage = "empty:1" }, true, true},
 		"shared volumes":        {func(s *kruise.Spec) { s.Containers[0].ShareVolumePolicy.Type = kruise.ShareEnabled }, true, true},
-		"a formula":             {func(s *kruise.Spec) { s.Containers[0].ResourcesPolicy = &kruise.ResourcesPolicy{} }, true, true},
+		"resourcesPolicy":       {func(s *kruise.Spec) { s.Containers[0].ResourcesPolicy = &kruise.ResourcesPolicy{} }, true, true},
 		"a plain init image":    {func(s *kruise.Spec) { s.InitContainers[0].Image = "seed:2" }, false, false},
 		"a volume":              {func(s *kruise.Spec) { s.Volumes = nil }, false, false},
 		"the strategy":          {func(s *kruise.Spec) { s.UpdateStrategy.Paused = true }, false, false},
-		"the author's version":  {func(s *kruise.Spec) { s.CustomVersion = "2" }, false, false},
+		"customVersion":         {func(s *kruise.Spec) { s.CustomVersion = "2" }, false, false},
 		"annotations of pods":   {func(s *kruise.Spec) { s.PatchPodMetadata = []kruise.MetadataPatch{{}} }, false, false},
 		"another container":     {func(s *kruise.Spec) { s.Containers = append(s.Containers, kruise.Container{}) }, true, true},
 		"a native init sidecar": {func(s *kruise.Spec) { s.InitContainers[0].RestartPolicy = new(corev1.ContainerRestartPolicyAlways) }, true, true},
@@ -129,8 +129,8 @@ initContainers: [{name: seed, image: "seed:1"}]
 	require.Equal(t, sidecarset.HashWithoutImage(native), sidecarset.HashWithoutImage(other))
 	native.Spec.Containers, other = nil, setOf(t, base)
 	other.Spec.Containers, other.Spec.InitContainers = []kruise.Container{}, native.Spec.InitContainers
-	require.Equal(t, sidecarset.Hash(native), sidecarset.Hash(other), "an empty list is none")
+	require.Equal(t, sidecarset.Hash(native), sidecarset.Hash(other), "an empty list equals nil")
 	text, err := json.Marshal(first.Spec.Containers)
 	require.NoError(t, err)
-	require.NotContains(t, string(text), "shareVolume", "what is not given is not written, or new fields would change old hashes")
+	require.NotContains(t, string(text), "shareVolume", "unset fields must be omitted, or new fields would change old hashes")
 }

@@ -6,41 +6,40 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// What is written to pods, under OpenKruise's names.
+// OpenKruise's pod annotations.
 const (
-	// AnnotationHash has a record of the version of each set, and
-	// AnnotationHashWithoutImage the same without the images, as of the injection.
+	// AnnotationHash holds a [Record] for each injected set, and AnnotationHashWithoutImage the same with hashes that
+	// omit the images.
 	AnnotationHash             = "kruise.io/sidecarset-hash"
 	AnnotationHashWithoutImage = "kruise.io/sidecarset-hash-without-image"
-	// AnnotationInjected lists the sets, by name, with commas.
+	// AnnotationInjected is a comma-separated list of the injected sets.
 	AnnotationInjected = "kruise.io/sidecarset-injected-list"
-	// AnnotationInPlace has the images that containers had before the newest change.
+	// AnnotationInPlace holds the containers' image IDs from before the latest update.
 	AnnotationInPlace = "kruise.io/sidecarset-inplace-update-state"
-	// AnnotationWorking says which slot serves of each container of hot upgrades.
+	// AnnotationWorking maps each hot-upgrade container to its working slot.
 	AnnotationWorking = "kruise.io/sidecarset-working-hotupgrade-container"
-	// versionPrefix and versionAltPrefix, with the name of a slot, are the keys of its
-	// version and of the other slot's.
+	// versionPrefix and versionAltPrefix, followed by a slot's name, hold its own version and that of its peer.
 	versionPrefix    = "version.sidecarset.kruise.io/"
 	versionAltPrefix = "versionalt.sidecarset.kruise.io/"
 )
 
-// The variables of injected containers.
+// Environment variables of injected containers.
 const (
 	EnvInjected   = pod.InjectedEnv
 	EnvVersion    = "SIDECARSET_VERSION"
 	EnvVersionAlt = "SIDECARSET_VERSION_ALT"
-	// EnvAgain tells a container from one that was made of the same image before, and is
-	// there only where that matters.
+	// EnvAgain distinguishes a slot's container from an earlier one with the same image. It is set only to force a new
+	// instance.
 	EnvAgain = "NODELET_SLOT_AGAIN"
 	// EnvRestart holds the token of the set's latest restart.
 	EnvRestart = "NODELET_RESTART"
 )
 
-// AllowReplaceAnnotation of a pod names, with commas, its own containers that a sidecar
-// of the same name may take the place of; * is all of them.
+// AllowReplaceAnnotation is a comma-separated list of a pod's containers that a sidecar of the same name may replace,
+// or * for all.
 const AllowReplaceAnnotation = "nodelet.dev/allow-replace"
 
-// allows reports whether a list of names with commas has a name, or all.
+// allows reports whether a comma-separated list contains name or *.
 func allows(list, name string) bool {
 	for entry := range strings.SplitSeq(list, ",") {
 		if entry = strings.TrimSpace(entry); entry == "*" || entry == name {

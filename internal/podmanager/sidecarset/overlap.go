@@ -10,18 +10,18 @@ import (
 	"nodelet.dev/nodelet/internal/apis/kruise"
 )
 
-// Overlap reports whether there may be a pod that both sets match. Only what is proven
-// to exclude each other is apart: two selectors about different labels overlap.
+// Overlap reports whether a pod could match both sets. Selectors overlap unless they are provably disjoint, so
+// selectors on different labels do.
 func Overlap(a, b *kruise.SidecarSet) bool {
 	return selectorsOverlap(a.Spec.NamespaceSelector, b.Spec.NamespaceSelector) && selectorsOverlap(a.Spec.Selector, b.Spec.Selector)
 }
 
-// selectorsOverlap is Overlap for two selectors, of which nil is everything.
+// selectorsOverlap is Overlap for two selectors. A nil selector matches everything.
 func selectorsOverlap(a, b *metav1.LabelSelector) bool {
 	left, right := requirements(a), requirements(b)
 	for _, l := range left {
 		for _, r := range right {
-			if l.Key() == r.Key() && exclude(&l, &r) {
+			if l.Key() == r.Key() && mutuallyExclusive(&l, &r) {
 				return false
 			}
 		}
@@ -35,34 +35,34 @@ func requirements(s *metav1.LabelSelector) labels.Requirements {
 	}
 	parsed, err := metav1.LabelSelectorAsSelector(s)
 	if err != nil {
-		return nil // validation has refused it
+		return nil // rejected by validation
 	}
 	list, _ := parsed.Requirements()
 	return list
 }
 
-// exclude reports whether no value of the one label can meet both requirements.
-func exclude(a, b *labels.Requirement) bool {
-	return absent(a, b) || absent(b, a) || apart(a, b) || covered(a, b) || covered(b, a)
+// mutuallyExclusive reports whether no value of a label satisfies both requirements.
+func mutuallyExclusive(a, b *labels.Requirement) bool {
+	return forbidsLabel(a, b) || forbidsLabel(b, a) || disjointValues(a, b) || valuesForbidden(a, b) || valuesForbidden(b, a)
 }
 
-// absent: the one asks for the label to be missing, and the other for it to be there.
-func absent(a, b *labels.Requirement) bool {
-	return a.Operator() == selection.DoesNotExist && (lists(b) || b.Operator() == selection.Exists)
+// forbidsLabel reports whether a forbids the label that b requires.
+func forbidsLabel(a, b *labels.Requirement) bool {
+	return a.Operator() == selection.DoesNotExist && (listsValues(b) || b.Operator() == selection.Exists)
 }
 
-// apart: both list values, and have none in common.
-func apart(a, b *labels.Requirement) bool {
-	return lists(a) && lists(b) && !a.Values().HasAny(b.ValuesUnsorted()...)
+// disjointValues reports whether both requirements list values, and have none in common.
+func disjointValues(a, b *labels.Requirement) bool {
+	return listsValues(a) && listsValues(b) && !a.Values().HasAny(b.ValuesUnsorted()...)
 }
 
-// covered: the one lists values, and the other forbids all of them.
-func covered(a, b *labels.Requirement) bool {
-	return lists(a) && b.Operator() == selection.NotIn && b.Values().HasAll(a.ValuesUnsorted()...)
+// valuesForbidden reports whether b forbids every value that a lists.
+func valuesForbidden(a, b *labels.Requirement) bool {
+	return listsValues(a) && b.Operator() == selection.NotIn && b.Values().HasAll(a.ValuesUnsorted()...)
 }
 
-// lists reports whether a requirement says which values there may be.
-func lists(r *labels.Requirement) bool {
+// listsValues reports whether a requirement enumerates the allowed values.
+func listsValues(r *labels.Requirement) bool {
 	return slices.Contains([]selection.Operator{selection.In, selection.Equals, selection.DoubleEquals}, r.Operator())
 }
 
@@ -76,7 +76,7 @@ func implies(a, b *kruise.SidecarSet) bool {
 func narrows(a, b *metav1.LabelSelector) bool {
 	for _, r := range requirements(b) {
 		if !slices.ContainsFunc(requirements(a), func(l labels.Requirement) bool {
-			return l.Equal(r) || l.Key() == r.Key() && lists(&l) &&
+			return l.Equal(r) || l.Key() == r.Key() && listsValues(&l) &&
 				!slices.ContainsFunc(l.ValuesUnsorted(), func(value string) bool { return !r.Matches(labels.Set{l.Key(): value}) })
 		}) {
 			return false

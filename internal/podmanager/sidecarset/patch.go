@@ -11,16 +11,16 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// patchAll changes the annotations of the pod as all sets say.
-func (in *injection) patchAll() error {
-	for _, p := range in.parts {
-		for key, value := range p.has.Retained {
-			if _, there := in.out.Annotations[key]; !there {
+// patchAll applies the patchPodMetadata of all sets.
+func (in *injector) patchAll() error {
+	for _, p := range in.sets {
+		for key, value := range p.state.Retained {
+			if _, exists := in.out.Annotations[key]; !exists {
 				in.annotate(key, value)
 			}
 		}
-		for i := range p.now.Spec.PatchPodMetadata {
-			if err := in.patch(&p.now.Spec.PatchPodMetadata[i]); err != nil {
+		for i := range p.current.Spec.PatchPodMetadata {
+			if err := in.patch(&p.current.Spec.PatchPodMetadata[i]); err != nil {
 				return fmt.Errorf("cannot inject SidecarSet %s: spec.patchPodMetadata[%d]: %w", p.name, i, err)
 			}
 		}
@@ -28,17 +28,17 @@ func (in *injection) patchAll() error {
 	return nil
 }
 
-func (in *injection) patch(m *kruise.MetadataPatch) error {
+func (in *injector) patch(m *kruise.MetadataPatch) error {
 	for _, key := range slices.Sorted(maps.Keys(m.Annotations)) {
 		value := m.Annotations[key]
-		old, there := in.out.Annotations[key]
+		old, exists := in.out.Annotations[key]
 		switch {
-		case m.PatchPolicy == kruise.PatchRetain && there, m.PatchPolicy == "" && there:
+		case m.PatchPolicy == kruise.PatchRetain && exists, m.PatchPolicy == "" && exists:
 			continue
 		case m.PatchPolicy == kruise.PatchMergeJSON && old != "":
 			merged, err := jsonpatch.MergePatch([]byte(old), []byte(value))
 			if err != nil {
-				return fmt.Errorf("cannot merge annotation %s into %q of the pod: %w", key, old, err)
+				return fmt.Errorf("cannot merge annotation %s into the pod's value %q: %w", key, old, err)
 			}
 			value = string(merged)
 		}
@@ -48,7 +48,7 @@ func (in *injection) patch(m *kruise.MetadataPatch) error {
 }
 
 // retained returns the annotations that keep their values in an update from one version of a set to another.
-func retained(has pod.Injection, from, to *kruise.SidecarSet) map[string]string {
+func retained(inj pod.Injection, from, to *kruise.SidecarSet) map[string]string {
 	out, policy := map[string]string{}, policies(to)
 	for _, m := range from.Spec.PatchPodMetadata {
 		for key, value := range m.Annotations {
@@ -57,7 +57,7 @@ func retained(has pod.Injection, from, to *kruise.SidecarSet) map[string]string 
 			}
 		}
 	}
-	maps.Copy(out, has.Retained)
+	maps.Copy(out, inj.Retained)
 	maps.DeleteFunc(out, func(key, _ string) bool { return policy[key] == kruise.PatchOverwrite })
 	delete(out, pod.RestartOnChangeAnnotation) // it names containers, so it must follow the set
 	if len(out) == 0 {
@@ -66,7 +66,7 @@ func retained(has pod.Injection, from, to *kruise.SidecarSet) map[string]string 
 	return out
 }
 
-func (in *injection) annotate(key, value string) {
+func (in *injector) annotate(key, value string) {
 	if in.out.Annotations == nil {
 		in.out.Annotations = map[string]string{}
 	}

@@ -11,9 +11,8 @@ import (
 	"nodelet.dev/nodelet/internal/podmanager/sidecarset"
 )
 
-// FuzzPatchPodMetadata: whatever a pod has and a set says, an annotation becomes what the
-// policy asks for, a merge says the same when it is done again, and what cannot be merged
-// is an error with the name of the annotation.
+// FuzzPatchPodMetadata checks that a patch follows its policy, that merges are idempotent, and that a merge error names
+// the annotation.
 func FuzzPatchPodMetadata(f *testing.F) {
 	for _, seed := range []struct{ old, value string }{
 		{"", "a"},
@@ -31,12 +30,12 @@ func FuzzPatchPodMetadata(f *testing.F) {
 		f.Add(seed.old, seed.value, true)
 		f.Add(seed.old, seed.value, false)
 	}
-	f.Fuzz(func(t *testing.T, old, value string, there bool) {
-		patched := func(policy kruise.PatchPolicy, old string, there bool) (string, error) {
+	f.Fuzz(func(t *testing.T, old, value string, exists bool) {
+		patched := func(policy kruise.PatchPolicy, old string, exists bool) (string, error) {
 			s := defaulted(t, "mesh", app+"containers: [{name: c, image: x}]")
 			s.Spec.PatchPodMetadata = []kruise.MetadataPatch{{PatchPolicy: policy, Annotations: map[string]string{"key": value}}}
 			p := &corev1.Pod{}
-			if there {
+			if exists {
 				p.Annotations = map[string]string{"key": old}
 			}
 			out, err := injectNew(p, sidecarset.Version{Set: s})
@@ -46,16 +45,16 @@ func FuzzPatchPodMetadata(f *testing.F) {
 			}
 			return out.Annotations["key"], nil
 		}
-		for policy, want := range map[kruise.PatchPolicy]string{kruise.PatchOverwrite: value, kruise.PatchRetain: map[bool]string{true: old, false: value}[there]} {
-			got, err := patched(policy, old, there)
+		for policy, want := range map[kruise.PatchPolicy]string{kruise.PatchOverwrite: value, kruise.PatchRetain: map[bool]string{true: old, false: value}[exists]} {
+			got, err := patched(policy, old, exists)
 			require.NoError(t, err)
 			require.Equal(t, want, got)
 		}
-		once, err := patched(kruise.PatchMergeJSON, old, there)
+		once, err := patched(kruise.PatchMergeJSON, old, exists)
 		if err != nil {
 			return
 		}
-		if !there || old == "" {
+		if !exists || old == "" {
 			require.Equal(t, value, once)
 			return
 		}

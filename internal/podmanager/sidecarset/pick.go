@@ -5,10 +5,12 @@ import (
 	"maps"
 	"slices"
 
+	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/types"
 
 	"nodelet.dev/nodelet/internal/apis/kruise"
 	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/podsync/plan"
 )
 
 // pick chooses the pods to update now.
@@ -17,8 +19,8 @@ func (d *decider) pick(matched []Matched) {
 	switch {
 	case u.Type == kruise.NotUpdate, u.Paused, d.out.Fallback != "":
 		return
-	case d.Held:
-		d.tellHeld()
+	case d.PullingImages:
+		d.reportPulling()
 		return
 	}
 	members := map[types.NamespacedName]*Member{}
@@ -30,57 +32,59 @@ func (d *decider) pick(matched []Matched) {
 	}
 	for i := range matched {
 		p, m := &matched[i], members[matched[i].Key]
-		p.Unproven, p.TargetProven = m.Has != nil && !d.isProven(m.Has.Revision), d.isProven(d.target(m))
-		p.Fits = p.Fits && !slices.Contains(d.out.FailedValues, d.target(m))
+		p.Unproven, p.TargetProven = m.Injection != nil && !d.isProven(m.Injection.Revision), d.isProven(d.target(m))
+		p.Updatable = p.Updatable && !slices.Contains(d.out.FailedValues, d.target(m))
 	}
 	for _, key := range Pick(u, matched) {
 		m := members[key]
-		if m.Has == nil {
-			has := Begin([]Version{{Set: d.latest.Set, Revision: d.target(m)}}, d.Now)[d.latest.Set.Name]
-			has.Live = true
-			d.move(key, &has, Event{Reason: ReasonInjected, Message: "The containers of SidecarSet " + d.Name + " are added to the running pod"})
+		if m.Injection == nil {
+			inj := Begin([]Version{{Set: d.latest.Set, Revision: d.target(m)}}, d.Now)[d.latest.Set.Name]
+			inj.Live = true
+			message := "Adding the containers of SidecarSet " + d.Name + " to the running pod"
+			d.move(key, &inj, plan.Event{Type: corev1.EventTypeNormal, Reason: ReasonInjected, Message: message})
 			continue
 		}
-		has := d.upgraded(m, *m.Has, d.target(m))
-		has.Refused, has.Cause = "", ""
-		message := fmt.Sprintf("SidecarSet %s updates the pod from revision %s to %s", d.Name, describe(m.Has.Revision), describe(has.Revision))
-		d.move(key, &has, Event{Reason: ReasonUpdate, Message: message})
+		inj := d.upgraded(m, *m.Injection, d.target(m))
+		inj.Refused, inj.Cause = "", ""
+		message := fmt.Sprintf("SidecarSet %s updates the pod from revision %s to %s",
+			d.Name, describe(m.Injection.Revision), describe(inj.Revision))
+		d.move(key, &inj, plan.Event{Type: corev1.EventTypeNormal, Reason: ReasonUpdate, Message: message})
 	}
 }
 
-// upgraded returns what a pod has when it is brought to a revision.
-func (d *decider) upgraded(m *Member, has pod.Injection, to string) pod.Injection {
-	before, after := d.Library.Of(has.Revision), d.Library.Of(to)
-	has.Retained = retained(has, before, after)
-	has.LastImages = maps.Clone(has.LastImages)
-	if has.LastImages == nil {
-		has.LastImages = map[string]string{}
+// upgraded returns a pod's injection state after an update to a revision.
+func (d *decider) upgraded(m *Member, inj pod.Injection, to string) pod.Injection {
+	before, after := d.Library.Of(inj.Revision), d.Library.Of(to)
+	inj.Retained = retained(inj, before, after)
+	inj.LastImages = maps.Clone(inj.LastImages)
+	if inj.LastImages == nil {
+		inj.LastImages = map[string]string{}
 	}
-	note := func(name string) {
+	recordImage := func(name string) {
 		if id := m.Containers[name].ImageID; id != "" {
-			has.LastImages[name] = id
+			inj.LastImages[name] = id
 		}
 	}
 	for _, name := range upgradable(after) {
 		c, old := kruise.FindContainer(after, name), kruise.FindContainer(before, name)
-		if _, hot := has.Hot[name]; !hot && old != nil && old.Image != c.Image {
-			note(name)
+		if _, hot := inj.Hot[name]; !hot && old != nil && old.Image != c.Image {
+			recordImage(name)
 		}
 	}
-	slots := newSlots(after, to, has.Hot)
+	slots := newSlots(after, to, inj.Hot)
 	for base, s := range slots {
 		names := kruise.SlotNames(base)
 		working := m.Containers[names[s.Working]]
-		s.Former = former(s, working)
-		took := s.Phase == pod.SlotReady && m.UpToDate && !m.Idle && working.Settled && working.Ready
-		next := upgradeHot(base, s, d.Library, to, d.Version, m.restarts(base, s), took, d.Now)
-		if next.Phase == pod.SlotStarting && next.Slot[next.Working].Version == d.Version {
-			d.out.Numbered = true
-			note(names[next.Working])
+		s.Former = supersededVersion(s, working)
+		tookOver := s.Phase == pod.SlotReady && m.UpToDate && !m.Suspended && working.Settled && working.Ready
+		next := upgradeHot(base, s, d.Library, to, d.SlotVersion, m.restarts(base, s), tookOver, d.Now)
+		if next.Phase == pod.SlotStarting && next.Slot[next.Working].Version == d.SlotVersion {
+			d.out.UsedSlotVersion = true
+			recordImage(names[next.Working])
 		}
 		slots[base] = next
 	}
-	has.Revision, has.Updated, has.ReadySince, has.Failed, has.Hot = to, d.Now, pod.Timestamp{}, false, slots
-	has.ImmutableChanges, has.ImmutableSince = nil, pod.Timestamp{}
-	return has
+	inj.Revision, inj.Updated, inj.ReadySince, inj.Failed, inj.Hot = to, d.Now, pod.Timestamp{}, false, slots
+	inj.ImmutableChanges, inj.ImmutableSince = nil, pod.Timestamp{}
+	return inj
 }

@@ -10,8 +10,7 @@ import (
 	"nodelet.dev/nodelet/internal/apis/kruise"
 )
 
-// byPriority sorts pods by the weights that they have together, the heaviest first, or
-// by keys. What was in order stays so among equals.
+// byPriority stably sorts pods by descending total weight, or by ordered keys.
 func byPriority(s *kruise.PriorityStrategy, list []Matched) {
 	slices.SortStableFunc(list, func(a, b Matched) int {
 		if len(s.WeightPriority) > 0 {
@@ -21,23 +20,23 @@ func byPriority(s *kruise.PriorityStrategy, list []Matched) {
 	})
 }
 
-func weight(terms []kruise.WeightTerm, of map[string]string) int64 {
+func weight(terms []kruise.WeightTerm, podLabels map[string]string) int64 {
 	sum := int64(0)
 	for i := range terms {
-		if selects(&terms[i].MatchSelector, labels.Set(of)) {
+		if selects(&terms[i].MatchSelector, labels.Set(podLabels)) {
 			sum += int64(terms[i].Weight)
 		}
 	}
 	return sum
 }
 
-// byKeys orders by the first key that a pod has, and for one key by the number at the
-// end of its value, the larger first. A pod with none of them comes before all others.
+// byKeys orders pods by the first of the keys that they have, and then by the descending numeric suffix of its value.
+// Pods with none of the keys come first.
 func byKeys(terms []kruise.OrderTerm, a, b map[string]string) int {
-	level := func(of map[string]string) (int, int64) {
+	level := func(podLabels map[string]string) (int, int64) {
 		for i, t := range terms {
-			if value, has := of[t.OrderedKey]; has {
-				return i, trailing(value)
+			if value, has := podLabels[t.OrderedKey]; has {
+				return i, trailingNumber(value)
 			}
 		}
 		return -1, 0
@@ -47,8 +46,8 @@ func byKeys(terms []kruise.OrderTerm, a, b map[string]string) int {
 	return cmp.Or(cmp.Compare(la, lb), cmp.Compare(nb, na))
 }
 
-// trailing returns the number that a text ends with, 0 for none.
-func trailing(text string) int64 {
+// trailingNumber returns the numeric suffix of text, or 0.
+func trailingNumber(text string) int64 {
 	from := len(text)
 	for from > 0 && text[from-1] >= '0' && text[from-1] <= '9' {
 		from--

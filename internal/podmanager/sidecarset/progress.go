@@ -11,7 +11,8 @@ import (
 
 // Progress summarizes the rollout of the newest revision.
 type Progress struct {
-	// State is a state of pods. StateUpdated includes a completed partition, and StateOld means that updates are off.
+	// State is one of the pod states. StateUpdated includes a completed partition, and StateOld means that updates are
+	// disabled.
 	State   string
 	Message string
 	// Pod is the pod that failed or that the rollout waits for.
@@ -60,7 +61,7 @@ func (d *decider) progressAt(state string, r Row, message string) Progress {
 	}
 	switch {
 	case state == StateOld && d.failedRevision() != "":
-		message += "; revision " + d.failedRevision() + " failed, and reaches no pod until it is changed or the set is restarted"
+		message += "; revision " + d.failedRevision() + " failed; edit or restart the set to continue the rollout"
 		return Progress{State: StateFailed, Message: message}
 	case state == StateOld && !u.Paused && u.Type != kruise.NotUpdate:
 		out.State = d.waitingState(r)
@@ -79,10 +80,10 @@ func (d *decider) failedRevision() string {
 	return ""
 }
 
-// waitingState returns the state of a rollout that has not reached a pod. Clients stop waiting after the progress deadline,
-// but the rollout continues when the pod is no longer barred.
+// waitingState returns the state of a rollout that has not reached a pod. Clients stop waiting after the progress
+// deadline, but the rollout continues when the pod is no longer blocked.
 func (d *decider) waitingState(r Row) string {
-	if r.Error != "" && !d.BarredSince.IsZero() && d.BarredSince.Since(d.Now) >= d.ext.Deadline {
+	if r.Error != "" && !d.BlockedSince.IsZero() && d.BlockedSince.Since(d.Now) >= d.ext.Deadline {
 		return StateFailed
 	}
 	return StateUpdating
@@ -92,9 +93,9 @@ func (d *decider) waitingState(r Row) string {
 // Its row may still show the failure of an earlier revision.
 func (p *Matched) rolloutState(u *kruise.UpdateStrategy, row string) string {
 	switch {
-	case p.Refused:
+	case p.RolledBack:
 		return StateRolledBack
-	case p.Updated && (p.Ready || p.Idle):
+	case p.Updated && (p.Ready || p.Suspended):
 		return ""
 	case p.Updated && row == StateFailed, row == StateNotUpgradable:
 		return row
@@ -102,7 +103,7 @@ func (p *Matched) rolloutState(u *kruise.UpdateStrategy, row string) string {
 		return StateUpdating
 	case u.Selector != nil && !selects(u.Selector, labels.Set(p.Labels)):
 		return ""
-	case p.Idle:
+	case p.Suspended:
 		return stateStopped
 	}
 	return StateOld

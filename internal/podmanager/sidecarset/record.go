@@ -11,45 +11,45 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// Record is what a pod says of the version of a set that it has.
+// Record is the entry for one set in AnnotationHash.
 type Record struct {
 	UpdateTimestamp string `json:"updateTimestamp"` // RFC 3339
 	Hash            string `json:"hash"`
 	SidecarSetName  string `json:"sidecarSetName"`
-	// SidecarList are the containers that can be upgraded, by the names in the set.
+	// SidecarList lists the upgradable containers, by their names in the set.
 	SidecarList []string `json:"sidecarList"`
-	// Revision is the name of the version; it is not part of the record without images.
+	// Revision is the revision name. AnnotationHashWithoutImage omits it.
 	Revision string `json:"controllerRevision,omitempty"`
 }
 
-// InPlaceState is what a pod says of the newest change of a set.
+// InPlaceState is the entry for one set in AnnotationInPlace.
 type InPlaceState struct {
 	Revision        string                    `json:"revision"`
 	UpdateTimestamp string                    `json:"updateTimestamp"` // RFC 3339
 	LastStatuses    map[string]InPlaceImageID `json:"lastContainerStatuses"`
 }
 
-// InPlaceImageID is the image that a container had before that change.
+// InPlaceImageID is a container's image before the latest update.
 type InPlaceImageID struct {
 	ImageID string `json:"imageID"`
 }
 
-// record writes to the pod what it has of the sets, under the names of OpenKruise.
-func (in *injection) record() {
+// annotateState writes the injection state to OpenKruise's pod annotations.
+func (in *injector) annotateState() {
 	with, without, working, inPlace := map[string]Record{}, map[string]Record{}, map[string]string{}, map[string]InPlaceState{}
 	var injected, standby []string
-	for _, p := range in.parts {
-		at := p.has.Updated.Wall.UTC().Format(time.RFC3339)
-		r := Record{UpdateTimestamp: at, Hash: Hash(p.now), SidecarSetName: p.name, SidecarList: upgradable(p.now)}
-		r.Revision = SetRevision(p.has.Revision)
+	for _, p := range in.sets {
+		at := p.state.Updated.Wall.UTC().Format(time.RFC3339)
+		r := Record{UpdateTimestamp: at, Hash: Hash(p.current), SidecarSetName: p.name, SidecarList: upgradable(p.current)}
+		r.Revision = SetRevision(p.state.Revision)
 		with[p.name] = r
-		r.Hash, r.Revision = HashWithoutImage(p.now), ""
+		r.Hash, r.Revision = HashWithoutImage(p.current), ""
 		without[p.name] = r
 		injected = append(injected, p.name)
-		if len(p.has.LastImages) > 0 {
-			inPlace[p.name] = inPlaceState(p.has, at)
+		if len(p.state.LastImages) > 0 {
+			inPlace[p.name] = inPlaceState(p.state, at)
 		}
-		standby = append(standby, in.slots(p.has.Hot, working)...)
+		standby = append(standby, in.annotateSlots(p.state.Hot, working)...)
 	}
 	values := map[string]any{AnnotationHash: with, AnnotationHashWithoutImage: without}
 	if len(working) > 0 {
@@ -63,16 +63,16 @@ func (in *injection) record() {
 	}
 	slices.Sort(injected)
 	in.annotate(AnnotationInjected, strings.Join(injected, ","))
-	in.stand(standby)
-	in.directHandover()
+	in.annotateStandby(standby)
+	in.annotateHandover()
 }
 
-// directHandover writes the orders for the pod's worker.
-func (in *injection) directHandover() {
+// annotateHandover writes the slot overrides for the pod's worker.
+func (in *injector) annotateHandover() {
 	all := map[string]pod.SlotOverride{}
-	for _, p := range in.parts {
-		for base, s := range p.has.Hot {
-			maps.Copy(all, orders(base, s, p.library.drainSeconds(s)))
+	for _, p := range in.sets {
+		for base, s := range p.state.Hot {
+			maps.Copy(all, slotOverrides(base, s, p.library.drainSeconds(s)))
 		}
 	}
 	delete(in.out.Annotations, pod.HandoverAnnotation)
@@ -81,15 +81,15 @@ func (in *injection) directHandover() {
 	}
 }
 
-func inPlaceState(has pod.Injection, at string) InPlaceState {
-	out := InPlaceState{Revision: SetRevision(has.Revision), UpdateTimestamp: at, LastStatuses: map[string]InPlaceImageID{}}
-	for name, id := range has.LastImages {
+func inPlaceState(inj pod.Injection, at string) InPlaceState {
+	out := InPlaceState{Revision: SetRevision(inj.Revision), UpdateTimestamp: at, LastStatuses: map[string]InPlaceImageID{}}
+	for name, id := range inj.LastImages {
 		out.LastStatuses[name] = InPlaceImageID{ImageID: id}
 	}
 	return out
 }
 
-// upgradable returns the names of the containers of a set that stay as long as the pod.
+// upgradable returns the sorted names of a set's long-running containers.
 func upgradable(s *kruise.SidecarSet) []string {
 	names := []string{}
 	for i := range s.Spec.Containers {
@@ -104,9 +104,8 @@ func upgradable(s *kruise.SidecarSet) []string {
 	return names
 }
 
-// slots writes what the programs in the slots are told of themselves, and returns the
-// containers that do not serve.
-func (in *injection) slots(hot map[string]pod.Slots, working map[string]string) (standby []string) {
+// annotateSlots writes the versions that the slots read, and returns the standby containers.
+func (in *injector) annotateSlots(hot map[string]pod.Slots, working map[string]string) (standby []string) {
 	for base, s := range hot {
 		names := kruise.SlotNames(base)
 		working[base] = names[s.Working]
@@ -119,9 +118,8 @@ func (in *injection) slots(hot map[string]pod.Slots, working map[string]string) 
 	return standby
 }
 
-// stand adds the containers that do not serve to those that the author of the pod says
-// do not count for its readiness.
-func (in *injection) stand(standby []string) {
+// annotateStandby adds the standby slots to the containers that the manifest excludes from pod readiness.
+func (in *injector) annotateStandby(standby []string) {
 	if len(standby) == 0 {
 		return
 	}

@@ -10,12 +10,12 @@ import (
 	"nodelet.dev/nodelet/internal/apis/kruise"
 )
 
-// resources returns what the policy of a sidecar makes of the resources of the pod's own
-// containers, in the place of any that it has (2.6); nil without a policy.
-func (in *injection) resources(p part, c *kruise.Container) (*corev1.ResourceRequirements, error) {
+// resources evaluates a sidecar's resourcesPolicy against the pod's containers. The result replaces the sidecar's own
+// resources, and is nil without a policy.
+func (in *injector) resources(p injectedSet, c *kruise.Container) (*corev1.ResourceRequirements, error) {
 	policy := c.ResourcesPolicy
 	if policy == nil {
-		return nil, nil //nolint:nilnil // there is none, and that is no error
+		return nil, nil //nolint:nilnil // the policy is optional
 	}
 	fail := func(err error) (*corev1.ResourceRequirements, error) {
 		return nil, fmt.Errorf("cannot inject SidecarSet %s: resourcesPolicy of container %s: %w", p.name, c.Name, err)
@@ -40,17 +40,16 @@ func (in *injection) resources(p part, c *kruise.Container) (*corev1.ResourceReq
 	return &out, nil
 }
 
-// targets returns the pod's own containers that a policy is about: those that stay, whose
-// names match, and that no sidecar takes the place of.
-func (in *injection) targets(pattern string) ([]*corev1.Container, error) {
+// targets returns the pod's long-running containers that match pattern and are not replaced by a sidecar.
+func (in *injector) targets(pattern string) ([]*corev1.Container, error) {
 	matcher, err := regexp.Compile(pattern)
 	if err != nil {
-		return nil, fmt.Errorf("cannot read targetContainersNameRegex: %w", err)
+		return nil, fmt.Errorf("invalid targetContainersNameRegex: %w", err)
 	}
 	sidecars := map[string]bool{}
-	for _, p := range in.parts {
+	for _, p := range in.sets {
 		for _, list := range [][]kruise.Container{
-			p.base.Spec.InitContainers, p.base.Spec.Containers, p.now.Spec.InitContainers, p.now.Spec.Containers,
+			p.initial.Spec.InitContainers, p.initial.Spec.Containers, p.current.Spec.InitContainers, p.current.Spec.Containers,
 		} {
 			for i := range list {
 				sidecars[list[i].Name] = true
@@ -75,37 +74,34 @@ func (in *injection) targets(pattern string) ([]*corev1.Container, error) {
 		}
 	}
 	if len(out) == 0 {
-		return nil, fmt.Errorf("no container of the pod has a name that targetContainersNameRegex %q matches", pattern)
+		return nil, fmt.Errorf("no container of the pod matches targetContainersNameRegex %q", pattern)
 	}
 	return out, nil
 }
 
-// amountOf returns what a container has of a resource; not there, there is no bound.
+// amountOf returns a container's request or limit, and false if it is unlimited.
 type amountOf func(c *corev1.Container, name corev1.ResourceName) (resource.Quantity, bool)
 
-// limitOf returns the limit of a container; not there, it has none.
 func limitOf(c *corev1.Container, name corev1.ResourceName) (resource.Quantity, bool) {
-	q, there := c.Resources.Limits[name]
-	return q, there
+	q, exists := c.Resources.Limits[name]
+	return q, exists
 }
 
-// requestOf returns the request of a container: its limit where it says nothing else, as
-// the API server has it, or else nothing.
+// requestOf returns a container's request. As in the API server, it defaults to the limit, and otherwise to zero.
 func requestOf(c *corev1.Container, name corev1.ResourceName) (resource.Quantity, bool) {
-	if q, there := c.Resources.Requests[name]; there {
+	if q, exists := c.Resources.Requests[name]; exists {
 		return q, true
 	}
 	return c.Resources.Limits[name], true
 }
 
-// combined returns the sum or the maximum of what containers have; there is none when one
-// of them has none, which means that it may use all.
-func combined(targets []*corev1.Container, mode string, name corev1.ResourceName, of amountOf) (resource.Quantity, bool) {
+// combined returns the sum or the maximum over the containers, and false if any of them is unlimited.
+func combined(targets []*corev1.Container, mode string, name corev1.ResourceName, amount amountOf) (resource.Quantity, bool) {
 	var total resource.Quantity
 	for _, c := range targets {
-		q, there := of(c, name)
+		q, exists := amount(c, name)
 		switch {
-		case !there:
+		case !exists:
 			return resource.Quantity{}, false
 		case mode == kruise.ModeSum:
 			total.Add(q)
@@ -116,26 +112,26 @@ func combined(targets []*corev1.Container, mode string, name corev1.ResourceName
 	return total, true
 }
 
-// evaluate computes the formulas, if there are any, for what the pod has. Of what the pod has no
-// bound for, the sidecar has none either, whatever the formula says.
-func evaluate(e *kruise.Expressions, kind string, targets []*corev1.Container, mode string, has amountOf) (corev1.ResourceList, error) {
+// evaluate computes the resource expressions, if any. A resource that is unlimited for the targets is unlimited for the
+// sidecar too, regardless of the expression.
+func evaluate(e *kruise.Expressions, kind string, targets []*corev1.Container, mode string, amount amountOf) (corev1.ResourceList, error) {
 	if e == nil {
 		return nil, nil
 	}
 	out := corev1.ResourceList{}
-	for _, one := range []struct {
+	for _, item := range []struct {
 		name       corev1.ResourceName
 		expression string
 	}{{corev1.ResourceCPU, e.CPU}, {corev1.ResourceMemory, e.Memory}} {
-		total, bound := combined(targets, mode, one.name, has)
-		if one.expression == "" || !bound {
+		total, bound := combined(targets, mode, item.name, amount)
+		if item.expression == "" || !bound {
 			continue
 		}
-		q, err := kruise.Evaluate(one.expression, string(one.name), total)
+		q, err := kruise.Evaluate(item.expression, string(item.name), total)
 		if err != nil {
-			return nil, fmt.Errorf("%s.%s: %w", kind, one.name, err)
+			return nil, fmt.Errorf("%s.%s: %w", kind, item.name, err)
 		}
-		out[one.name] = q
+		out[item.name] = q
 	}
 	return out, nil
 }

@@ -24,20 +24,20 @@ spec:
   - {name: taken, image: i, resources: {limits: {cpu: 32, memory: 32Gi}}}
 `
 
-// policy is a set with one sidecar that has formulas.
+// policy returns a set with one sidecar that has a resourcesPolicy.
 func policy(t *testing.T, where, regex, mode, formulas, more string) sidecarset.Version {
 	t.Helper()
 	return named(t, "mesh", fmt.Sprintf(`
 %s: [{name: side, image: x, %s resourcesPolicy: {targetContainersMode: %s, targetContainersNameRegex: %q, resourcesExpr: %s}}, {name: taken, image: x, resources: {limits: {cpu: 16}}}]`, where, more, mode, regex, formulas))
 }
 
-// amounts writes resources as limits and requests.
+// amounts formats the limits and then the requests.
 func amounts(r corev1.ResourceRequirements) string {
 	var out []string
 	for _, list := range []corev1.ResourceList{r.Limits, r.Requests} {
 		for _, name := range []corev1.ResourceName{corev1.ResourceCPU, corev1.ResourceMemory} {
 			text := "-"
-			if q, there := list[name]; there {
+			if q, exists := list[name]; exists {
 				text = q.String()
 			}
 			out = append(out, text)
@@ -46,21 +46,21 @@ func amounts(r corev1.ResourceRequirements) string {
 	return strings.Join(out, " ")
 }
 
-// TestResources: 2.6. Amounts are limits of cpu and memory and requests of them.
+// Expected amounts are the CPU limit, memory limit, CPU request and memory request.
 func TestResources(t *testing.T) {
 	const both = "{limits: {cpu: cpu, memory: memory}, requests: {cpu: cpu, memory: memory}}"
 	for name, c := range map[string]struct{ regex, mode, formulas, want string }{
-		"one by name":                         {"^app-a$", "sum", both, "1 1Gi 500m 512Mi"},
-		"requests that are missing":           {"^app-b$", "sum", both, "2 256Mi 2 256Mi"},
-		"the sum":                             {"^app-", "sum", both, "3 1280Mi 2500m 768Mi"},
-		"the maximum":                         {"^app-", "max", both, "2 1Gi 2 512Mi"},
-		"one without a limit":                 {"^(app-a|free)$", "sum", both, "- 1280Mi 500m 640Mi"},
-		"without a limit, whatever it says":   {"^(app-a|free)$", "max", "{limits: {cpu: 100m, memory: 100Mi}}", "- 100Mi - -"},
-		"native sidecars count, seeds do not": {"^(native|seed)$", "sum", both, "100m 64Mi 100m 64Mi"},
-		"those that are replaced do not":      {".*", "max", "{limits: {memory: memory}}", "- 1Gi - -"},
-		"limits alone":                        {"^app-a$", "sum", "{limits: {cpu: cpu*10%}}", "100m - - -"},
-		"requests alone":                      {"^app-a$", "sum", "{requests: {memory: 'max(memory/4, 16Mi)'}}", "- - - 128Mi"},
-		"a line in pieces":                    {"^app-", "sum", "{limits: {cpu: 'max(min(cpu, 1)*50%, 0) + max(min(cpu, 4)-1, 0)*25% + max(cpu-4, 0)*10%'}}", "1 - - -"},
+		"one by name":                            {"^app-a$", "sum", both, "1 1Gi 500m 512Mi"},
+		"requests that are missing":              {"^app-b$", "sum", both, "2 256Mi 2 256Mi"},
+		"the sum":                                {"^app-", "sum", both, "3 1280Mi 2500m 768Mi"},
+		"the maximum":                            {"^app-", "max", both, "2 1Gi 2 512Mi"},
+		"one without a limit":                    {"^(app-a|free)$", "sum", both, "- 1280Mi 500m 640Mi"},
+		"unlimited regardless of the expression": {"^(app-a|free)$", "max", "{limits: {cpu: 100m, memory: 100Mi}}", "- 100Mi - -"},
+		"native sidecars count, init containers do not": {"^(native|seed)$", "sum", both, "100m 64Mi 100m 64Mi"},
+		"replaced containers do not count":              {".*", "max", "{limits: {memory: memory}}", "- 1Gi - -"},
+		"limits alone":                                  {"^app-a$", "sum", "{limits: {cpu: cpu*10%}}", "100m - - -"},
+		"requests alone":                                {"^app-a$", "sum", "{requests: {memory: 'max(memory/4, 16Mi)'}}", "- - - 128Mi"},
+		"a piecewise linear expression":                 {"^app-", "sum", "{limits: {cpu: 'max(min(cpu, 1)*50%, 0) + max(min(cpu, 4)-1, 0)*25% + max(cpu-4, 0)*10%'}}", "1 - - -"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			for _, more := range []string{"", "resources: {limits: {cpu: 7}, requests: {memory: 7}},"} {
@@ -78,17 +78,16 @@ func TestResources(t *testing.T) {
 	require.Equal(t, hot.Spec.Containers[0].Resources, hot.Spec.Containers[1].Resources, "both slots")
 }
 
-// TestResourcesRefused: a pod for which a formula has no result does not start, and it is
-// said which it is.
+// If an expression cannot be evaluated, injection fails with an error that identifies it.
 func TestResourcesRefused(t *testing.T) {
 	for name, c := range map[string]struct{ regex, formulas, want string }{
-		"no targets":        {"^none$", "{limits: {cpu: cpu}}", `no container of the pod has a name that targetContainersNameRegex "^none$" matches`},
-		"sidecars alone":    {"^(side|taken)$", "{limits: {cpu: cpu}}", "no container of the pod has a name"},
-		"a seed alone":      {"^seed$", "{limits: {cpu: cpu}}", "no container of the pod has a name"},
-		"less than nothing": {"^app-a$", "{limits: {cpu: cpu, memory: memory - 2Gi}}", `limits.memory: cannot evaluate "memory - 2Gi": the result is negative`},
-		"by zero":           {"^app-a$", "{requests: {cpu: cpu/0}}", `requests.cpu: cannot evaluate "cpu/0": it divides by zero`},
-		"more than allowed": {"^app-a$", "{limits: {cpu: cpu/10}, requests: {cpu: cpu}}", "requests.cpu is 500m, which is more than limits.cpu, 100m"},
-		"no pattern":        {"(", "{limits: {cpu: cpu}}", "cannot read targetContainersNameRegex: "},
+		"no targets":                     {"^none$", "{limits: {cpu: cpu}}", `no container of the pod matches targetContainersNameRegex "^none$"`},
+		"only sidecars match":            {"^(side|taken)$", "{limits: {cpu: cpu}}", "no container of the pod matches"},
+		"only an init container matches": {"^seed$", "{limits: {cpu: cpu}}", "no container of the pod matches"},
+		"a negative result":              {"^app-a$", "{limits: {cpu: cpu, memory: memory - 2Gi}}", `limits.memory: cannot evaluate "memory - 2Gi": the result is negative`},
+		"division by zero":               {"^app-a$", "{requests: {cpu: cpu/0}}", `requests.cpu: cannot evaluate "cpu/0": it divides by zero`},
+		"request above limit":            {"^app-a$", "{limits: {cpu: cpu/10}, requests: {cpu: cpu}}", "requests.cpu is 500m, which is more than limits.cpu, 100m"},
+		"invalid regexp":                 {"(", "{limits: {cpu: cpu}}", "invalid targetContainersNameRegex: "},
 	} {
 		t.Run(name, func(t *testing.T) {
 			for _, where := range []string{"containers", "initContainers"} {

@@ -21,21 +21,20 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// Revision is a version of a set that is kept: what it puts into pods (2.12).
+// Revision is a stored version of the fields that a set injects, like a ControllerRevision.
 type Revision struct {
 	Failure
 
 	Name string `json:"name"`
-	// Number orders the revisions of a set, the newest last. One that is taken up again
-	// gets a new number.
+	// Number orders the revisions of a set. A reused revision gets a new, highest number.
 	Number        int64     `json:"number"`
 	CustomVersion string    `json:"customVersion,omitempty"`
 	Created       time.Time `json:"created"`
-	// Set is the set with its defaults, as it last was with this revision.
+	// Set is the last defaulted SidecarSet that had this revision.
 	Set *kruise.SidecarSet `json:"set"`
 }
 
-// Failure is what is remembered while the newest revision has failed and no pod has proven it.
+// Failure is stored while the latest revision has failed and no pod has proven it.
 type Failure struct {
 	// Fallback is the revision that new pods get instead.
 	Fallback string `json:"fallback,omitempty"`
@@ -54,22 +53,21 @@ func (h History) Latest() (Revision, bool) {
 	return h[len(h)-1], true
 }
 
-// nameHashLength is how much of the hash is in the name of a revision.
+// nameHashLength is the length of the hash suffix in a revision name.
 const nameHashLength = 10
 
-// revisionName is that of the version that a set is in.
+// revisionName derives a revision name from the fields that a set injects.
 func revisionName(s *kruise.SidecarSet) string {
 	text := kruise.Encode(kruise.Spec{
 		Volumes: s.Spec.Volumes, Containers: s.Spec.Containers, InitContainers: s.Spec.InitContainers,
 		ImagePullSecrets: s.Spec.ImagePullSecrets, PatchPodMetadata: s.Spec.PatchPodMetadata,
 	})
-	// What the empty slots have beside that is injected, too.
+	// The overrides for empty slots and the restart token are injected too.
 	sum := sha256.Sum256(append(text, s.Annotations[kruise.AnnotationEmptySlot]+RestartToken(s)...))
 	return s.Name + "-" + rand.SafeEncodeString(hex.EncodeToString(sum[:]))[:nameHashLength]
 }
 
-// Revise returns the history with the version that a set is in as the newest. An older
-// equal one is taken up again.
+// Revise returns the history with s as its latest revision. An equal older revision is reused.
 func (h History) Revise(s *kruise.SidecarSet, now time.Time) History {
 	name := revisionName(s)
 	next := Revision{Name: name, Number: 1, CustomVersion: s.Spec.CustomVersion, Created: now, Set: s}
@@ -89,8 +87,8 @@ func (h History) Revise(s *kruise.SidecarSet, now time.Time) History {
 	return append(out, next)
 }
 
-// Trim drops the oldest revisions beyond the limit of the set: never the newest one, nor
-// one that a pod has or that new pods are to get.
+// Trim drops the oldest revisions beyond revisionHistoryLimit, except the latest, those in use and those that new pods
+// can get.
 func (h History) Trim(used map[string]bool) History {
 	latest, ok := h.Latest()
 	if !ok {
@@ -114,25 +112,25 @@ func (h History) Trim(used map[string]bool) History {
 	})
 }
 
-// pinned returns the revision that an injection strategy names, nil when it names none.
+// pinned returns the revision that an injection strategy names, or nil.
 func (h History) pinned(r *kruise.InjectionRevision) (*Revision, error) {
 	switch {
 	case r == nil:
-		return nil, nil //nolint:nilnil // there is none, and that is no error
+		return nil, nil //nolint:nilnil // pinning is optional
 	case r.RevisionName != nil:
 		if at := slices.IndexFunc(h, func(v Revision) bool { return v.Name == *r.RevisionName }); at >= 0 {
 			return &h[at], nil
 		}
-		return nil, fmt.Errorf("spec.injectionStrategy.revision.revisionName: there is no revision %q; there are %s", *r.RevisionName, h.names())
+		return nil, fmt.Errorf("spec.injectionStrategy.revision.revisionName: revision %q not found; use one of %s", *r.RevisionName, h.names())
 	case r.CustomVersion != nil:
 		for i := range slices.Backward(h) {
 			if h[i].CustomVersion == *r.CustomVersion {
 				return &h[i], nil
 			}
 		}
-		return nil, fmt.Errorf("spec.injectionStrategy.revision.customVersion: there is no revision of version %q", *r.CustomVersion)
+		return nil, fmt.Errorf("spec.injectionStrategy.revision.customVersion: no revision has version %q", *r.CustomVersion)
 	}
-	return nil, nil //nolint:nilnil // validation has refused it
+	return nil, nil //nolint:nilnil // rejected by validation
 }
 
 func (h History) names() string {
@@ -156,8 +154,7 @@ func Images(s *kruise.SidecarSet) []string {
 	return out
 }
 
-// CheckPinned returns why new pods cannot get the revision that the newest version of
-// the set names, nil when they can.
+// CheckPinned returns an error if the injection strategy names a revision that does not exist.
 func (h History) CheckPinned() error {
 	latest, ok := h.Latest()
 	if !ok {
@@ -167,20 +164,19 @@ func (h History) CheckPinned() error {
 	return err
 }
 
-// Choose returns the version that a new pod gets (2.7). Which pods get the newest one
-// where a part of them is to is decided by their names, so that it is the same at each
-// try.
+// Choose returns the revision to inject into a new pod. A percentage partition splits pods by a hash of their names, so
+// that every attempt has the same result.
 func (h History) Choose(p *corev1.Pod) (Version, error) {
 	latest, ok := h.Latest()
 	if !ok {
-		return Version{}, fmt.Errorf("it has no revision")
+		return Version{}, fmt.Errorf("the SidecarSet has no revision")
 	}
 	newest := h.newestUsable()
 	pinned, err := h.pinned(latest.Set.Spec.InjectionStrategy.Revision)
 	switch {
 	case err != nil:
 		return Version{}, fmt.Errorf("cannot inject SidecarSet %s: %w", latest.Set.Name, err)
-	case pinned == nil, !staysBehind(&latest.Set.Spec, p):
+	case pinned == nil, !getsPinned(&latest.Set.Spec, p):
 		return Version{Set: newest.Set, Revision: newest.Name}, nil
 	}
 	return Version{Set: pinned.Set, Revision: pinned.Name}, nil
@@ -204,8 +200,8 @@ func (h History) Reaches(p *corev1.Pod, from *kruise.SidecarSet) bool {
 		len(immutableChanges(from, latest.Set, kruise.ExtensionOf(latest.Set).Scope)) == 0
 }
 
-// staysBehind reports whether a pod gets the revision that is named.
-func staysBehind(spec *kruise.Spec, p *corev1.Pod) bool {
+// getsPinned reports whether a new pod gets the pinned revision instead of the latest.
+func getsPinned(spec *kruise.Spec, p *corev1.Pod) bool {
 	u := &spec.UpdateStrategy
 	if u.Paused || spec.InjectionStrategy.Revision.Policy != kruise.RevisionPartial {
 		return true
@@ -217,11 +213,11 @@ func staysBehind(spec *kruise.Spec, p *corev1.Pod) bool {
 		return false
 	}
 	percent, _ := percentOf(*u.Partition)
-	return portion(pod.KeyOf(p)) < percent
+	return bucket(pod.KeyOf(p)) < percent
 }
 
-// portion is a number from 0 to 99 that depends on the name alone.
-func portion(key types.NamespacedName) int {
+// bucket hashes a pod name to a number from 0 to 99.
+func bucket(key types.NamespacedName) int {
 	h := fnv.New32a()
 	h.Write([]byte(key.String()))
 	return int(h.Sum32() % 100)
@@ -238,15 +234,15 @@ func LibraryOf(histories map[string]History) Library {
 	return out
 }
 
-// Used returns the revisions that pods have.
+// Used returns the revisions that pods run or can roll back to.
 func Used(all []pod.Sidecars) map[string]bool {
 	out := map[string]bool{}
-	for _, has := range all {
-		for of := range maps.Values(has) {
-			for _, name := range []string{of.Base, of.Revision, of.Good} {
+	for _, sidecars := range all {
+		for inj := range maps.Values(sidecars) {
+			for _, name := range []string{inj.Base, inj.Revision, inj.Good} {
 				out[SetRevision(name)] = true
 			}
-			for _, s := range of.Hot {
+			for _, s := range inj.Hot {
 				for _, name := range []string{s.Slot[0].Revision, s.Slot[1].Revision, s.Previous} {
 					out[SetRevision(name)] = true
 				}
@@ -257,7 +253,7 @@ func Used(all []pod.Sidecars) map[string]bool {
 	return out
 }
 
-// SortHistory orders revisions that were read from somewhere.
+// SortHistory sorts loaded revisions by number.
 func SortHistory(h History) {
 	sort.Slice(h, func(i, j int) bool { return h[i].Number < h[j].Number })
 }

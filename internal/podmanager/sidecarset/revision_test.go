@@ -18,7 +18,7 @@ func revised(t *testing.T, h sidecarset.History, spec string) sidecarset.History
 	t.Helper()
 	s := setOf(t, spec)
 	s.Name = setName
-	return h.Revise(kruise.WithDefaults(s), began)
+	return h.Revise(kruise.WithDefaults(s), startTime)
 }
 
 func numbers(h sidecarset.History) []int64 {
@@ -29,8 +29,7 @@ func numbers(h sidecarset.History) []int64 {
 	return out
 }
 
-// TestHistory: 2.12 and the checklist: 15 edits keep 6 to 15, and an older version that
-// is taken up again becomes 16.
+// After 15 edits, revisions 6 to 15 remain. A reused revision gets number 16.
 func TestHistory(t *testing.T) {
 	var h sidecarset.History
 	require.Equal(t, h, h.Trim(nil))
@@ -46,7 +45,7 @@ func TestHistory(t *testing.T) {
 	latest, _ := h.Latest()
 	require.Equal(t, seventh, latest.Name)
 	again := revised(t, h, coldSpec("v7", "customVersion: other\nupdateStrategy: {paused: true}"))
-	require.Equal(t, numbers(h), numbers(again), "what is no part of a version makes none")
+	require.Equal(t, numbers(h), numbers(again), "fields that are not injected create no revision")
 	require.Equal(t, "other", again[len(again)-1].CustomVersion)
 	require.True(t, again[len(again)-1].Set.Spec.UpdateStrategy.Paused)
 
@@ -56,7 +55,7 @@ func TestHistory(t *testing.T) {
 	require.Equal(t, h, shuffled)
 }
 
-// TestTrimKeeps: what pods have and what new pods are to get stays beyond the limit.
+// Revisions that are in use or pinned are kept beyond the history limit.
 func TestTrimKeeps(t *testing.T) {
 	h := revised(t, nil, coldSpec("v1", "customVersion: stable"))
 	for i := range 5 {
@@ -70,7 +69,7 @@ func TestTrimKeeps(t *testing.T) {
 	require.Equal(t, []int64{1, 7}, numbers(h.Trim(nil)))
 }
 
-// TestChoose: 2.7, which version a new pod gets.
+// TestChoose checks which revision a new pod gets.
 func TestChoose(t *testing.T) {
 	history := revised(t, nil, coldSpec("v1", "customVersion: one"))
 	history = revised(t, history, coldSpec("v2", "customVersion: one"))
@@ -79,17 +78,17 @@ func TestChoose(t *testing.T) {
 		spec string
 		want string // images of pods a and b, or part of the error
 	}{
-		"the newest":                  {"", "v3,v3"},
-		"though updates are paused":   {"updateStrategy: {paused: true}", "v3,v3"},
-		"by the newest of a version":  {"injectionStrategy: {revision: {customVersion: one}}", "v2,v2"},
-		"by name":                     {"injectionStrategy: {revision: {customVersion: two, revisionName: " + first + "}}", "v1,v1"},
-		"an unknown name":             {"injectionStrategy: {revision: {revisionName: gone}}", `there is no revision "gone"; there are ` + first},
-		"an unknown version":          {"injectionStrategy: {revision: {customVersion: gone}}", `there is no revision of version "gone"`},
-		"a part, by number":           {"injectionStrategy: {revision: {customVersion: one, policy: Partial}}\nupdateStrategy: {partition: 1}", "v3,v3"},
-		"a part, by selector":         {"injectionStrategy: {revision: {customVersion: one, policy: Partial}}\nupdateStrategy: {selector: {matchLabels: {name: a}}}", "v3,v2"},
-		"a part, by percent: all":     {"injectionStrategy: {revision: {customVersion: one, policy: Partial}}\nupdateStrategy: {partition: 100%}", "v2,v2"},
-		"a part, by percent: none":    {"injectionStrategy: {revision: {customVersion: one, policy: Partial}}\nupdateStrategy: {partition: 0%}", "v3,v3"},
-		"a part, while updates pause": {"injectionStrategy: {revision: {customVersion: one, policy: Partial}}\nupdateStrategy: {paused: true}", "v2,v2"},
+		"the newest":                      {"", "v3,v3"},
+		"though updates are paused":       {"updateStrategy: {paused: true}", "v3,v3"},
+		"latest with the customVersion":   {"injectionStrategy: {revision: {customVersion: one}}", "v2,v2"},
+		"by name":                         {"injectionStrategy: {revision: {customVersion: two, revisionName: " + first + "}}", "v1,v1"},
+		"an unknown name":                 {"injectionStrategy: {revision: {revisionName: gone}}", `revision "gone" not found; use one of ` + first},
+		"an unknown version":              {"injectionStrategy: {revision: {customVersion: gone}}", `no revision has version "gone"`},
+		"Partial with a number":           {"injectionStrategy: {revision: {customVersion: one, policy: Partial}}\nupdateStrategy: {partition: 1}", "v3,v3"},
+		"Partial with a selector":         {"injectionStrategy: {revision: {customVersion: one, policy: Partial}}\nupdateStrategy: {selector: {matchLabels: {name: a}}}", "v3,v2"},
+		"Partial with a percentage: all":  {"injectionStrategy: {revision: {customVersion: one, policy: Partial}}\nupdateStrategy: {partition: 100%}", "v2,v2"},
+		"Partial with a percentage: none": {"injectionStrategy: {revision: {customVersion: one, policy: Partial}}\nupdateStrategy: {partition: 0%}", "v3,v3"},
+		"Partial while paused":            {"injectionStrategy: {revision: {customVersion: one, policy: Partial}}\nupdateStrategy: {paused: true}", "v2,v2"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			h := revised(t, history, coldSpec("v3", c.spec))
@@ -110,8 +109,7 @@ func TestChoose(t *testing.T) {
 	}
 }
 
-// TestChoosePart: by percent the part is about as large as it is to be, and the same pods
-// each time.
+// A percentage partition selects about that share of the pods, and the same pods each time.
 func TestChoosePart(t *testing.T) {
 	h := revised(t, nil, coldSpec("v1", "customVersion: one"))
 	h = revised(t, h, coldSpec("v2", "injectionStrategy: {revision: {customVersion: one, policy: Partial}}\nupdateStrategy: {partition: 30%}"))

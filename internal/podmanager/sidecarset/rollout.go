@@ -14,26 +14,22 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// Matched is a pod that a set matches and that it was injected into, as far as the
-// choice of the next ones is concerned.
+// Matched is the rollout state of a pod that a set selects.
 type Matched struct {
 	Key    types.NamespacedName
 	Labels map[string]string
-	// Updated says that it has the newest version, and Settled that what it was told
-	// last has happened.
+	// Updated means that the pod has the latest revision, and Settled that its last update has been applied.
 	Updated, Settled bool
-	// Fits says that it can come to the newest version now, while it runs.
-	Fits bool
-	// Refused says that it was given back what it had before the newest version: it does
-	// not get that again, and stands for one that is unavailable with it. Idle says that
-	// it is not to run now, so that it stands for none.
-	Refused, Idle bool
+	// Updatable means that the pod can be updated in place now.
+	Updatable bool
+	// RolledBack means that the latest revision failed in this pod. The pod does not get it again, and counts as
+	// unavailable. Suspended means that the pod must not run now, which does not count as unavailable.
+	RolledBack, Suspended bool
 	// Unproven means that no pod has been available with the revision that this pod has.
 	Unproven bool
 	// TargetProven means that a pod has been available with the revision that this pod should get.
 	TargetProven bool
-	// Ready says that it runs, is ready, and has no hot upgrade under way; since when
-	// is what ReadySince says.
+	// Ready means that the pod is running and ready, with no hot upgrade in progress.
 	Ready      bool
 	ReadySince time.Time
 	Phase      corev1.PodPhase
@@ -43,8 +39,9 @@ type Matched struct {
 
 // Pick returns the pods to update now, in order.
 //
-// Updating an unready pod is free, so that a good revision heals at once what a bad one broke. The exception is a move
-// from a proven to an unproven revision: that pod may only be restarting, and would not come back (INV-32).
+// Updating an unready pod does not count against maxUnavailable, so that a fix reaches all broken pods at once. The
+// exception is an update from a proven to an unproven revision: that pod may only be restarting, and might never
+// recover (INV-32).
 func Pick(s *kruise.UpdateStrategy, pods []Matched) []types.NamespacedName {
 	next := candidates(s, pods)
 	order(s, next)
@@ -61,7 +58,7 @@ func Pick(s *kruise.UpdateStrategy, pods []Matched) []types.NamespacedName {
 		case len(out) >= limit:
 			return out
 		case !p.Ready && (p.TargetProven || p.Unproven):
-		case budget <= 0, p.Idle: // a stopped pod cannot prove a revision
+		case budget <= 0, p.Suspended: // a stopped pod cannot prove a revision
 			continue
 		default:
 			budget--
@@ -74,21 +71,21 @@ func Pick(s *kruise.UpdateStrategy, pods []Matched) []types.NamespacedName {
 // usesBudget reports whether a pod counts against maxUnavailable.
 func (p *Matched) usesBudget() bool {
 	if !p.TargetProven { // includes earlier failed revisions, or each new attempt would break more pods
-		return p.Refused || p.Updated || p.Unproven && !p.Ready
+		return p.RolledBack || p.Updated || p.Unproven && !p.Ready
 	}
-	return p.Refused || p.Updated && !p.Idle && (!p.Settled || !p.Ready)
+	return p.RolledBack || p.Updated && !p.Suspended && (!p.Settled || !p.Ready)
 }
 
 // candidates are the pods that could be updated now.
 func candidates(s *kruise.UpdateStrategy, pods []Matched) []Matched {
 	return slices.DeleteFunc(slices.Clone(pods), func(m Matched) bool {
 		waits := !m.Settled && m.Ready
-		return m.Updated || m.Refused || !m.Fits || waits || (s.Selector != nil && !selects(s.Selector, labels.Set(m.Labels)))
+		return m.Updated || m.RolledBack || !m.Updatable || waits || (s.Selector != nil && !selects(s.Selector, labels.Set(m.Labels)))
 	})
 }
 
-// Partition returns how many of n matched pods stay as they are. A percent is rounded
-// up; below 100 % one at least is updated, and above 0 % one at least stays.
+// Partition returns how many of n matched pods keep their revision. A percentage is rounded up. Below 100%, at least
+// one pod is updated; above 0%, at least one is not.
 func Partition(p *intstr.IntOrString, n int) int {
 	if p == nil {
 		return 0
@@ -105,8 +102,7 @@ func Partition(p *intstr.IntOrString, n int) int {
 	return keep
 }
 
-// MaxUnavailable returns how many of n matched pods may be on their way at once; one
-// unless it is given. A percent is rounded up.
+// MaxUnavailable returns how many of n matched pods may be updated at once, 1 by default. A percentage is rounded up.
 func MaxUnavailable(m *intstr.IntOrString, n int) int {
 	if m == nil {
 		return 1
@@ -114,8 +110,7 @@ func MaxUnavailable(m *intstr.IntOrString, n int) int {
 	return scaled(*m, n)
 }
 
-// scaled returns a number, or the part of n that a percent is, rounded up. What cannot
-// be read is nothing: validation has refused it.
+// scaled resolves an integer or a percentage of n, rounding up. An invalid value, which validation rejects, yields 0.
 func scaled(v intstr.IntOrString, n int) int {
 	out, err := intstr.GetScaledValueFromIntOrPercent(&v, n, true)
 	if err != nil {
@@ -124,7 +119,7 @@ func scaled(v intstr.IntOrString, n int) int {
 	return max(out, 0)
 }
 
-// percentOf returns the number of percents, if it is one of percents.
+// percentOf returns the value of v if it is a percentage.
 func percentOf(v intstr.IntOrString) (percent int, ok bool) {
 	if v.Type != intstr.String {
 		return 0, false
@@ -133,16 +128,15 @@ func percentOf(v intstr.IntOrString) (percent int, ok bool) {
 	return percent, err == nil
 }
 
-// order sorts the candidates: what is least of a loss comes first, then what the
-// strategy says, and names decide what is left open.
+// order sorts the candidates, least disruptive first and then by name, and applies the priority and scatter strategies.
 func order(s *kruise.UpdateStrategy, list []Matched) {
 	slices.SortFunc(list, func(a, b Matched) int {
 		return cmp.Or(
 			cmp.Compare(phaseRank(a.Phase), phaseRank(b.Phase)),
-			boolean(a.Ready, b.Ready),
-			b.ReadySince.Compare(a.ReadySince), // for a shorter time first
+			compareBool(a.Ready, b.Ready),
+			b.ReadySince.Compare(a.ReadySince), // most recently ready first
 			cmp.Compare(b.Restarts, a.Restarts),
-			b.Created.Compare(a.Created), // the newer first
+			b.Created.Compare(a.Created), // newest first
 			pod.CompareKeys(a.Key, b.Key),
 		)
 	})
@@ -165,8 +159,8 @@ func phaseRank(p corev1.PodPhase) int {
 	}
 }
 
-// boolean orders what is false before what is true.
-func boolean(a, b bool) int {
+// compareBool sorts false before true.
+func compareBool(a, b bool) int {
 	switch {
 	case a == b:
 		return 0

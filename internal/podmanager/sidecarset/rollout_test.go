@@ -17,22 +17,21 @@ import (
 	"nodelet.dev/nodelet/internal/podmanager/sidecarset"
 )
 
-var began = time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)
+var startTime = time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)
 
-// fleet is a number of pods in order of their names: ready, on the old version, and
-// able to come to the new one.
-func fleet(n int) []sidecarset.Matched {
+// outdatedPods returns n ready, updatable pods at the old revision, sorted by name.
+func outdatedPods(n int) []sidecarset.Matched {
 	out := make([]sidecarset.Matched, n)
 	for i := range out {
 		out[i] = sidecarset.Matched{
-			Key: types.NamespacedName{Namespace: "shop", Name: fmt.Sprintf("p%04d", i)}, Fits: true, TargetProven: true, Settled: true, Ready: true,
-			Phase: corev1.PodRunning, Created: began, ReadySince: began, Labels: map[string]string{},
+			Key: types.NamespacedName{Namespace: "shop", Name: fmt.Sprintf("p%04d", i)}, Updatable: true, TargetProven: true, Settled: true, Ready: true,
+			Phase: corev1.PodRunning, Created: startTime, ReadySince: startTime, Labels: map[string]string{},
 		}
 	}
 	return out
 }
 
-// names writes the pods that were picked as numbers.
+// names formats the picked pods by number.
 func names(keys []types.NamespacedName) string {
 	var out []string
 	for _, k := range keys {
@@ -49,8 +48,7 @@ func value(text string) *intstr.IntOrString {
 	return &v
 }
 
-// TestPartition and the next hold the rounding against tables that were worked out by
-// hand, for each number of pods.
+// TestPartition and TestMaxUnavailable check the rounding against fixed tables, for each number of pods.
 func TestPartition(t *testing.T) {
 	for form, want := range map[string]map[int]int{
 		"":     {1: 0, 2: 0, 3: 0, 4: 0, 5: 0, 100: 0},
@@ -86,9 +84,9 @@ func TestMaxUnavailable(t *testing.T) {
 	}
 }
 
-// TestPickOfMany: cases of a thousand pods, 800 of them updated and 760 of these ready.
+// TestPickOfMany uses 1000 pods, of which 800 are updated and 760 of those are ready.
 func TestPickOfMany(t *testing.T) {
-	pods := fleet(1000)
+	pods := outdatedPods(1000)
 	for i := range 800 {
 		pods[i].Updated, pods[i].Ready = true, i < 760
 	}
@@ -97,7 +95,7 @@ func TestPickOfMany(t *testing.T) {
 		require.Len(t, got, want, partition)
 	}
 	for partition, want := range map[string]int{"99%": 1, "1%": 4, "100%": 0} {
-		got := sidecarset.Pick(&kruise.UpdateStrategy{Partition: value(partition), MaxUnavailable: value("100%")}, fleet(5))
+		got := sidecarset.Pick(&kruise.UpdateStrategy{Partition: value(partition), MaxUnavailable: value("100%")}, outdatedPods(5))
 		require.Len(t, got, want, partition)
 	}
 }
@@ -110,36 +108,36 @@ func TestPick(t *testing.T) {
 		want     string
 	}{
 		"one at a time": {kruise.UpdateStrategy{}, func([]sidecarset.Matched) {}, "1"},
-		"none while one is on its way": {kruise.UpdateStrategy{}, func(p []sidecarset.Matched) {
+		"none while an update is in progress": {kruise.UpdateStrategy{}, func(p []sidecarset.Matched) {
 			p[2].Updated, p[2].Ready = true, false
 		}, ""},
-		"none while what it was told has not happened": {kruise.UpdateStrategy{}, func(p []sidecarset.Matched) {
+		"none until the last update is applied": {kruise.UpdateStrategy{}, func(p []sidecarset.Matched) {
 			p[2].Updated, p[2].Settled = true, false
 		}, ""},
-		"what is not ready costs nothing and comes first": {kruise.UpdateStrategy{MaxUnavailable: one}, func(p []sidecarset.Matched) {
+		"unready pods come first and use no budget": {kruise.UpdateStrategy{MaxUnavailable: one}, func(p []sidecarset.Matched) {
 			p[3].Ready, p[4].Ready = false, false
 		}, "4 5 1"},
-		"a bad image stops at the budget, and a better one heals": {kruise.UpdateStrategy{MaxUnavailable: value("2")}, func(p []sidecarset.Matched) {
+		"a bad image stops at the budget, and a fix repairs those pods": {kruise.UpdateStrategy{MaxUnavailable: value("2")}, func(p []sidecarset.Matched) {
 			p[0].Ready, p[1].Ready = false, false
 		}, "1 2 3 4"},
-		"nothing but what is not ready when none may be away": {kruise.UpdateStrategy{MaxUnavailable: value("0")}, func(p []sidecarset.Matched) {
+		"only unready pods with maxUnavailable 0": {kruise.UpdateStrategy{MaxUnavailable: value("0")}, func(p []sidecarset.Matched) {
 			p[3].Ready = false
 		}, "4"},
-		"those that fit": {kruise.UpdateStrategy{MaxUnavailable: value("9")}, func(p []sidecarset.Matched) {
-			p[0].Fits, p[3].Fits = false, false
+		"only updatable pods": {kruise.UpdateStrategy{MaxUnavailable: value("9")}, func(p []sidecarset.Matched) {
+			p[0].Updatable, p[3].Updatable = false, false
 		}, "2 3 5"},
-		"one that has yet to do what it was told waits while it is ready": {kruise.UpdateStrategy{MaxUnavailable: value("9")}, func(p []sidecarset.Matched) {
+		"a ready pod with an unapplied update waits": {kruise.UpdateStrategy{MaxUnavailable: value("9")}, func(p []sidecarset.Matched) {
 			p[0].Settled = false
 			p[1].Settled, p[1].Ready = false, false
 		}, "2 3 4 5"},
-		"those of the selector": {
+		"only selected pods": {
 			kruise.UpdateStrategy{MaxUnavailable: value("9"), Selector: &metav1.LabelSelector{MatchLabels: map[string]string{"canary": "yes"}}},
 			func(p []sidecarset.Matched) { p[3].Labels = map[string]string{"canary": "yes"} }, "4",
 		},
 		"pending, less time ready, more restarts, newer": {kruise.UpdateStrategy{MaxUnavailable: value("9")}, func(p []sidecarset.Matched) {
-			p[1].Created = began.Add(time.Second)
+			p[1].Created = startTime.Add(time.Second)
 			p[2].Restarts = 3
-			p[3].ReadySince = began.Add(time.Minute)
+			p[3].ReadySince = startTime.Add(time.Minute)
 			p[4].Phase, p[4].Ready = corev1.PodPending, false
 		}, "5 4 3 2 1"},
 		"by weight": {
@@ -153,7 +151,7 @@ func TestPick(t *testing.T) {
 				p[4].Labels = map[string]string{"tier": "test", "canary": "yes"}
 			}, "5 4 3 1 2",
 		},
-		"by key, the larger number first, and before them what has no key": {
+		"by key: pods without it first, then descending": {
 			kruise.UpdateStrategy{MaxUnavailable: value("9"), PriorityStrategy: &kruise.PriorityStrategy{OrderPriority: []kruise.OrderTerm{{OrderedKey: "first"}, {OrderedKey: "then"}}}},
 			func(p []sidecarset.Matched) {
 				p[0].Labels = map[string]string{"then": "b-9"}
@@ -178,23 +176,22 @@ func TestPick(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			pods := fleet(6)[1:]
+			pods := outdatedPods(6)[1:]
 			c.change(pods)
 			require.Equal(t, c.want, names(sidecarset.Pick(&c.strategy, pods)))
 		})
 	}
 }
 
-// TestPickProperties: whatever the pods and the strategy are, no pod is picked twice, or
-// beyond the budget, or that cannot be; and the order of the listing does not matter.
+// For any input, Pick returns only updatable pods, each once and within the budget, regardless of their order.
 func TestPickProperties(t *testing.T) {
 	forms := []string{"", "0", "1", "2", "7", "0%", "1%", "33%", "50%", "99%", "100%"}
 	rapid.Check(t, func(t *rapid.T) {
-		pods := fleet(rapid.IntRange(0, 12).Draw(t, "n"))
+		pods := outdatedPods(rapid.IntRange(0, 12).Draw(t, "n"))
 		for i := range pods {
 			p := &pods[i]
 			p.Updated, p.Settled = rapid.Bool().Draw(t, "updated"), rapid.Bool().Draw(t, "settled")
-			p.Fits, p.Ready = rapid.Bool().Draw(t, "fits"), rapid.Bool().Draw(t, "ready")
+			p.Updatable, p.Ready = rapid.Bool().Draw(t, "fits"), rapid.Bool().Draw(t, "ready")
 			p.Labels["rack"] = rapid.SampledFrom([]string{"a", "b", "c"}).Draw(t, "rack")
 		}
 		s := kruise.UpdateStrategy{
@@ -212,7 +209,7 @@ func TestPickProperties(t *testing.T) {
 			if p.Updated && (!p.Settled || !p.Ready) {
 				away++
 			}
-			if !p.Updated && p.Fits && (p.Settled || !p.Ready) {
+			if !p.Updated && p.Updatable && (p.Settled || !p.Ready) {
 				candidates++
 			}
 		}
@@ -221,7 +218,7 @@ func TestPickProperties(t *testing.T) {
 			seen[k] = true
 			for i := range pods {
 				if p := &pods[i]; p.Key == k {
-					require.True(t, !p.Updated && p.Fits)
+					require.True(t, !p.Updated && p.Updatable)
 					if p.Ready {
 						away++
 						require.LessOrEqual(t, away, sidecarset.MaxUnavailable(s.MaxUnavailable, len(pods)))

@@ -13,30 +13,30 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// row shows a pod in the status.
-func (d *decider) row(m *Member, key types.NamespacedName, has pod.Injection) {
-	r := Row{Key: key, State: StateUpdating, To: SetRevision(has.Revision), Since: has.Updated.Wall, Error: m.Barred}
-	if SetRevision(has.Good) != r.To {
-		r.From = SetRevision(has.Good)
+// addRow adds a pod to the set's status.
+func (d *decider) addRow(m *Member, key types.NamespacedName, inj pod.Injection) {
+	r := Row{Key: key, State: StateUpdating, To: SetRevision(inj.Revision), Since: inj.Updated.Wall, Error: m.BlockReason}
+	if SetRevision(inj.Good) != r.To {
+		r.From = SetRevision(inj.Good)
 	}
-	updated := d.isUpdated(m, has)
+	updated := d.isUpdated(m, inj)
 	switch {
-	case has.Refused == d.target(m):
-		r.State, r.Error = StateRolledBack, "revision "+describe(has.Refused)+" "+cmp.Or(has.Cause, "did not become ready")
-	case len(has.ImmutableChanges) > 0:
-		r.State, r.Error, r.Since = StateNotUpgradable, strings.Join(has.ImmutableChanges, ", "), has.ImmutableSince.Wall
-	case has.Failed || slices.ContainsFunc(slices.Collect(maps.Values(has.Hot)), func(s pod.Slots) bool { return s.Phase == pod.SlotFailed }):
+	case inj.Refused == d.target(m):
+		r.State, r.Error = StateRolledBack, "revision "+describe(inj.Refused)+" "+cmp.Or(inj.Cause, "did not become ready")
+	case len(inj.ImmutableChanges) > 0:
+		r.State, r.Error, r.Since = StateNotUpgradable, strings.Join(inj.ImmutableChanges, ", "), inj.ImmutableSince.Wall
+	case inj.Failed || slices.ContainsFunc(slices.Collect(maps.Values(inj.Hot)), func(s pod.Slots) bool { return s.Phase == pod.SlotFailed }):
 		r.State = StateFailed
 	case !updated:
 		r.State = StateOld
-	case has.Good == has.Revision && !underWay(has):
+	case inj.Good == inj.Revision && !hotUpgrading(inj):
 		r.State = StateUpdated
 	}
-	r.Error = cmp.Or(r.Error, d.waitsFor(m, has))
-	if r.State == StateRolledBack && !m.Ready && !maps.Equal(valuesOf(has.Refused), valuesOf(has.Revision)) {
+	r.Error = cmp.Or(r.Error, d.waitsFor(m, inj))
+	if r.State == StateRolledBack && !m.Ready && !maps.Equal(valuesOf(inj.Refused), valuesOf(inj.Revision)) {
 		r.Error += "; earlier values are not stored, so revert the ConfigMap or Secret"
 	}
-	for base, s := range has.Hot {
+	for base, s := range inj.Hot {
 		if r.Slots == nil {
 			r.Slots = map[string]string{}
 		}
@@ -46,14 +46,14 @@ func (d *decider) row(m *Member, key types.NamespacedName, has pod.Injection) {
 }
 
 // waitsFor returns the first problem of a pod's sidecars, or the slot that drains.
-func (d *decider) waitsFor(m *Member, has pod.Injection) string {
-	for _, name := range slices.Sorted(maps.Keys(d.names(has))) {
+func (d *decider) waitsFor(m *Member, inj pod.Injection) string {
+	for _, name := range slices.Sorted(maps.Keys(d.containerNames(inj))) {
 		if p := m.Containers[name].Problem; p != "" {
 			return name + ": " + p
 		}
 	}
-	for _, base := range slices.Sorted(maps.Keys(has.Hot)) {
-		if s := has.Hot[base]; s.Phase == pod.SlotResetting && !s.Alone || s.Restoring {
+	for _, base := range slices.Sorted(maps.Keys(inj.Hot)) {
+		if s := inj.Hot[base]; s.Phase == pod.SlotResetting && !s.Alone || s.Restoring {
 			limit := cmp.Or(d.Library.drainSeconds(s), new(pod.GracePeriod(m.Pod)))
 			return fmt.Sprintf("%s is draining, for at most %d s", kruise.SlotNames(base)[1-s.Serving], *limit)
 		}
@@ -61,11 +61,11 @@ func (d *decider) waitsFor(m *Member, has pod.Injection) string {
 	return ""
 }
 
-// tellHeld says what the pods wait for that are to be updated.
-func (d *decider) tellHeld() {
+// reportPulling marks the outdated pods as waiting for images.
+func (d *decider) reportPulling() {
 	for i := range d.out.Rows {
 		if r := &d.out.Rows[i]; r.State == StateOld && r.Error == "" {
-			r.Error = "the images of revision " + d.latest.Name + " are pulled first"
+			r.Error = "pulling the images of revision " + d.latest.Name
 		}
 	}
 }

@@ -6,11 +6,11 @@ import (
 	"nodelet.dev/nodelet/internal/apis/kruise"
 )
 
-// everyValue stands for each value that a label has.
+// everyValue is the wildcard value of a scatter term.
 const everyValue = "*"
 
-// scatter spreads the pods of each term evenly among the others, one term after the
-// other; what was in order stays so within a term and outside of it.
+// scatter spreads the pods of each term evenly among the others, term by term. It preserves the relative order within
+// both groups.
 func scatter(terms []kruise.ScatterTerm, list []Matched) {
 	for _, t := range expand(terms, list) {
 		spread(list, func(m Matched) bool {
@@ -20,7 +20,7 @@ func scatter(terms []kruise.ScatterTerm, list []Matched) {
 	}
 }
 
-// expand replaces the terms for every value by one for each, ordered by value.
+// expand replaces each wildcard term with one term per label value, sorted by value.
 func expand(terms []kruise.ScatterTerm, list []Matched) []kruise.ScatterTerm {
 	var out []kruise.ScatterTerm
 	add := func(t kruise.ScatterTerm) {
@@ -47,11 +47,11 @@ func expand(terms []kruise.ScatterTerm, list []Matched) []kruise.ScatterTerm {
 	return out
 }
 
-// spread puts the pods that are meant at even distances.
-func spread(list []Matched, meant func(Matched) bool) {
+// spread places the selected pods at even intervals.
+func spread(list []Matched, selected func(Matched) bool) {
 	var in, out []Matched
 	for _, m := range list {
-		if meant(m) {
+		if selected(m) {
 			in = append(in, m)
 		} else {
 			out = append(out, m)
@@ -60,7 +60,7 @@ func spread(list []Matched, meant func(Matched) bool) {
 	if len(in) == 0 || len(out) == 0 {
 		return
 	}
-	// The i-th of k among n is due when i/k of the places are taken.
+	// The i-th of k selected pods goes to position i*n/k, rounded up.
 	n, k := len(list), len(in)
 	placed := 0
 	for at := range list {

@@ -25,7 +25,7 @@ func ServingContainer(p *corev1.Pod, name string) string {
 	return cmp.Or(working[name], name)
 }
 
-// InjectedSidecars returns the long-running containers that a pod has of a set, by their names in the set.
+// InjectedSidecars returns the long-running containers that a set injected into a pod, by their names in the set.
 func InjectedSidecars(p *corev1.Pod, set string) (names []string, injected bool) {
 	var records map[string]Record
 	if json.Unmarshal([]byte(p.Annotations[AnnotationHash]), &records) != nil {

@@ -14,80 +14,77 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// Why a set does not come into force as it is wanted.
+// Reasons for rejecting a declared set.
 const (
-	RefusedDuplicate = "Duplicate" // another source wants another set of its name
-	RefusedEdit      = "Edit"      // the version in force cannot become this one
-	RefusedPatch     = "Patch"     // it gives pods annotations that it may not give
-	RefusedConflict  = "Conflict"  // it does not go with another set in force
+	RefusedDuplicate = "Duplicate" // another source declares a set of the same name
+	RefusedEdit      = "Edit"      // the update changes an immutable field
+	RefusedPatch     = "Patch"     // it patches a forbidden annotation
+	RefusedConflict  = "Conflict"  // it conflicts with another active set
 )
 
-// Refusal is a set that does not come into force as it is wanted.
+// Refusal explains why a declared set was rejected.
 type Refusal struct {
 	Set    *kruise.SidecarSet
-	Reason string          // one of those above
-	Errors field.ErrorList // with the paths of the set
-	// Kept says that a version of it that was in force before stays in force.
+	Reason string          // one of the constants above
+	Errors field.ErrorList // field paths are relative to the set
+	// Kept means that the previous version of the set remains active.
 	Kept bool
 }
 
-// Settle returns the sets that are in force from now on, ordered by name, given those
-// that are and those that are wanted: validated, with their defaults, and with the
-// annotation that says which source wants them. config is the ConfigMap with the
-// whitelist, if there is one; what is in force already stays when that changes. Refusals
-// are ordered by name, and hold until nothing is in the way: to settle again is to try
-// again.
+// Settle returns the new active sets and the rejected ones, both sorted by name. The desired sets must be validated,
+// defaulted and annotated with their source. config is the whitelist ConfigMap, or nil; changing it does not affect
+// active sets. Each call retries the rejected sets.
 //
-// A set in force goes over one that is not, and then the name decides. A change of
-// several sets at once is taken as a whole where only the whole is without conflicts.
-func Settle(inForce, wanted []*kruise.SidecarSet, config *corev1.ConfigMap) (now []*kruise.SidecarSet, refused []Refusal) {
-	s := settlement{before: map[string]*kruise.SidecarSet{}, next: map[string]*kruise.SidecarSet{}, now: map[string]*kruise.SidecarSet{}}
-	for _, set := range inForce {
+// In a conflict, an active set wins over a new one, and otherwise the first by name. Changes to several sets are
+// accepted together if their combined result has no conflict.
+func Settle(active, desired []*kruise.SidecarSet, config *corev1.ConfigMap) (accepted []*kruise.SidecarSet, refused []Refusal) {
+	s := resolver{before: map[string]*kruise.SidecarSet{}, next: map[string]*kruise.SidecarSet{}, active: map[string]*kruise.SidecarSet{}}
+	for _, set := range active {
 		s.before[set.Name] = set
 	}
-	s.choose(wanted)
+	s.deduplicate(desired)
 	for _, name := range sortedNames(s.next) {
-		s.edit(name, config)
+		s.validateUpdate(name, config)
 	}
-	if !s.whole() {
-		s.byParts()
+	if !s.acceptAll() {
+		s.acceptIndividually()
 	}
-	for _, name := range sortedNames(s.now) {
-		now = append(now, s.now[name])
+	for _, name := range sortedNames(s.active) {
+		accepted = append(accepted, s.active[name])
 	}
 	sort.SliceStable(s.refused, func(i, j int) bool { return s.refused[i].Set.Name < s.refused[j].Set.Name })
-	return now, s.refused
+	return accepted, s.refused
 }
 
-// settlement is one round of Settle. All maps are by the name of the set.
-type settlement struct {
-	before map[string]*kruise.SidecarSet // in force until now
-	next   map[string]*kruise.SidecarSet // what each may become by itself
-	now    map[string]*kruise.SidecarSet // in force from now on
+// resolver holds the state of one call of Settle. All maps are keyed by set name.
+type resolver struct {
+	before map[string]*kruise.SidecarSet // active before the call
+	next   map[string]*kruise.SidecarSet // valid in isolation
+	active map[string]*kruise.SidecarSet // active after the call
 
 	refused []Refusal
 }
 
-// choose picks one of several sets with a name: that of the source whose set is in
-// force, or else that of the first source by name.
-func (s *settlement) choose(wanted []*kruise.SidecarSet) {
-	wanted = slices.Clone(wanted)
-	slices.SortStableFunc(wanted, func(a, b *kruise.SidecarSet) int {
+// deduplicate picks one set per name: that from the source of the active set, or else from the first source by name.
+func (s *resolver) deduplicate(desired []*kruise.SidecarSet) {
+	desired = slices.Clone(desired)
+	slices.SortStableFunc(desired, func(a, b *kruise.SidecarSet) int {
 		return cmp.Or(cmp.Compare(a.Name, b.Name), s.rank(a)-s.rank(b), cmp.Compare(sourceOf(a), sourceOf(b)))
 	})
-	for _, set := range wanted {
+	for _, set := range desired {
 		holder := s.next[set.Name]
 		if holder == nil {
 			s.next[set.Name] = set
 			continue
 		}
 		s.refused = append(s.refused, Refusal{Set: set, Reason: RefusedDuplicate, Errors: field.ErrorList{
-			field.Forbidden(field.NewPath("metadata", "name"), holder.Annotations[pod.OriginAnnotation]+" already holds one of this name"),
+			field.Forbidden(field.NewPath("metadata", "name"),
+				holder.Annotations[pod.OriginAnnotation]+" already defines a SidecarSet with this name"),
 		}})
 	}
 }
 
-func (s *settlement) rank(set *kruise.SidecarSet) int {
+func (s *resolver) rank(set *kruise.SidecarSet) int {
 	if held := s.before[set.Name]; held != nil && sourceOf(held) == sourceOf(set) {
 		return 0
 	}
@@ -96,18 +93,17 @@ func (s *settlement) rank(set *kruise.SidecarSet) int {
 
 func sourceOf(s *kruise.SidecarSet) string { return s.Annotations[pod.SourceAnnotation] }
 
-// edit judges a set by itself and by the version in force, which stays where the other
-// one cannot come.
-func (s *settlement) edit(name string, config *corev1.ConfigMap) {
+// validateUpdate validates a set in isolation and against its active version, which remains if the update is rejected.
+func (s *resolver) validateUpdate(name string, config *corev1.ConfigMap) {
 	before, next := s.before[name], s.next[name]
 	r := Refusal{Set: next, Kept: before != nil}
 	if before != nil {
-		s.now[name] = before
+		s.active[name] = before
 		if r.Errors = ValidateEdit(before, next); len(r.Errors) > 0 {
 			r.Reason = RefusedEdit
 		}
 	}
-	if r.Reason == "" && !asBefore(before, next) {
+	if r.Reason == "" && !samePatches(before, next) {
 		if r.Errors = ValidatePatches(next, config); len(r.Errors) > 0 {
 			r.Reason = RefusedPatch
 		}
@@ -123,25 +119,26 @@ func (s *settlement) edit(name string, config *corev1.ConfigMap) {
 	s.refused = append(s.refused, r)
 }
 
-// asBefore reports whether a set gives pods nothing that the version in force does not.
-func asBefore(before, next *kruise.SidecarSet) bool {
+// samePatches reports whether an update leaves the labels and patches unchanged, which are all that the whitelist
+// checks.
+func samePatches(before, next *kruise.SidecarSet) bool {
 	return before != nil && maps.Equal(before.Labels, next.Labels) &&
 		apiequality.Semantic.DeepEqual(before.Spec.PatchPodMetadata, next.Spec.PatchPodMetadata)
 }
 
-// whole takes everything when nothing of it is in the way of anything.
-func (s *settlement) whole() bool {
+// acceptAll accepts all sets if none of them conflict, and reports whether it did.
+func (s *resolver) acceptAll() bool {
 	for _, set := range s.next {
-		if len(s.judge(set, s.next)) > 0 {
+		if len(s.conflicts(set, s.next)) > 0 {
 			return false
 		}
 	}
-	s.now = s.next
+	s.active = s.next
 	return true
 }
 
-// byParts takes what can be taken: new versions of what is in force, and then the rest.
-func (s *settlement) byParts() {
+// acceptIndividually accepts as many sets as possible: updates of active sets first, and then new sets.
+func (s *resolver) acceptIndividually() {
 	var edited, added []string
 	for _, name := range sortedNames(s.next) {
 		switch s.before[name] {
@@ -153,26 +150,26 @@ func (s *settlement) byParts() {
 		}
 	}
 	for _, names := range [][]string{edited, added} {
-		for _, name := range s.take(names) {
+		for _, name := range s.accept(names) {
 			s.refused = append(s.refused, Refusal{
-				Set: s.next[name], Reason: RefusedConflict, Errors: s.judge(s.next[name], s.now), Kept: s.before[name] != nil,
+				Set: s.next[name], Reason: RefusedConflict, Errors: s.conflicts(s.next[name], s.active), Kept: s.before[name] != nil,
 			})
 		}
 	}
 }
 
-// take brings sets into force for as long as one of them can be, as each may make way
-// for another, and returns the names of the others.
-func (s *settlement) take(names []string) (left []string) {
+// accept activates sets until no more can be, because each may resolve the conflict of another. It returns the names of
+// the rest.
+func (s *resolver) accept(names []string) (left []string) {
 	left = names
 	for {
 		rest := left[:0:0]
 		for _, name := range left {
-			if len(s.judge(s.next[name], s.now)) > 0 {
+			if len(s.conflicts(s.next[name], s.active)) > 0 {
 				rest = append(rest, name)
 				continue
 			}
-			s.now[name] = s.next[name]
+			s.active[name] = s.next[name]
 		}
 		if len(rest) == len(left) {
 			return left
@@ -181,9 +178,9 @@ func (s *settlement) take(names []string) (left []string) {
 	}
 }
 
-// judge checks a set beside others, of which one may be another version of it.
-func (s *settlement) judge(set *kruise.SidecarSet, others map[string]*kruise.SidecarSet) field.ErrorList {
-	all := pair(set, s.before[set.Name], others)
+// conflicts checks a set against the others, which may include another version of it.
+func (s *resolver) conflicts(set *kruise.SidecarSet, others map[string]*kruise.SidecarSet) field.ErrorList {
+	all := validateCanary(set, s.before[set.Name], others)
 	for _, name := range sortedNames(others) {
 		all = append(all, Conflicts(set, others[name])...)
 	}

@@ -16,9 +16,9 @@ import (
 	"nodelet.dev/nodelet/internal/podmanager/sidecarset"
 )
 
-// of makes a set of one source, whose containers are words, for pods with the label app.
-// The version is the image of the first container.
-func of(t *testing.T, source, name, app, containers, version string, canaryOf ...string) *kruise.SidecarSet {
+// sourceSet returns a set from a source that selects pods by the label app. containers is a space-separated list of
+// names, and version the first image.
+func sourceSet(t *testing.T, source, name, app, containers, version string, canaryOf ...string) *kruise.SidecarSet {
 	t.Helper()
 	var list []string
 	for c := range strings.FieldsSeq(containers) {
@@ -36,7 +36,7 @@ func of(t *testing.T, source, name, app, containers, version string, canaryOf ..
 	return s
 }
 
-// versions writes sets as name=image.
+// versions formats sets as name=image.
 func versions(sets []*kruise.SidecarSet) string {
 	var out []string
 	for _, s := range sets {
@@ -45,7 +45,7 @@ func versions(sets []*kruise.SidecarSet) string {
 	return strings.Join(out, " ")
 }
 
-// refusals writes what is refused as name:Reason, and how often a version is kept.
+// refusals formats rejected sets as name:Reason, with "(kept)" if the previous version remains active.
 func refusals(list []sidecarset.Refusal) string {
 	var out []string
 	for _, r := range list {
@@ -58,87 +58,86 @@ func refusals(list []sidecarset.Refusal) string {
 	return strings.Join(out, " ")
 }
 
-// TestSettle: 1.4, 1.5 and 1.7 between what is in force and what is wanted.
+// TestSettle covers conflicts, duplicates and canaries among active and desired sets.
 func TestSettle(t *testing.T) {
 	type sets = []*kruise.SidecarSet
 	for name, c := range map[string]struct {
-		inForce, wanted sets
-		now, refused    string
+		active, wanted sets
+		now, refused   string
 	}{
-		"all new":                      {nil, sets{of(t, "f", "b", "web", "y", "1"), of(t, "f", "a", "web", "x", "1")}, "a=1 b=1", ""},
-		"a new version":                {sets{of(t, "f", "a", "web", "x", "1")}, sets{of(t, "f", "a", "web", "x", "2")}, "a=2", ""},
-		"gone":                         {sets{of(t, "f", "a", "web", "x", "1")}, nil, "", ""},
-		"containers can be added":      {sets{of(t, "f", "a", "web", "x", "1")}, sets{of(t, "f", "a", "web", "x y", "2")}, "a=2", ""},
-		"the first by name":            {nil, sets{of(t, "f", "b", "web", "x", "1"), of(t, "f", "a", "web", "x", "1")}, "a=1", "b:Conflict"},
-		"what is in force stays":       {sets{of(t, "f", "b", "web", "x", "1")}, sets{of(t, "f", "b", "web", "x", "2"), of(t, "f", "a", "web", "x", "1")}, "b=2", "a:Conflict"},
-		"until the conflict is gone":   {sets{of(t, "f", "b", "web", "x", "1")}, sets{of(t, "f", "b", "db", "x", "2"), of(t, "f", "a", "web", "x", "1")}, "a=1 b=2", ""},
-		"an edit into a conflict":      {sets{of(t, "f", "a", "db", "x", "1"), of(t, "f", "b", "web", "x", "1")}, sets{of(t, "f", "a", "web", "x", "2"), of(t, "f", "b", "web", "x", "2")}, "a=1 b=2", "a:Conflict(kept)"},
-		"one makes way for the other":  {sets{of(t, "f", "a", "db", "x", "1"), of(t, "f", "b", "web", "x", "1")}, sets{of(t, "f", "a", "web", "x", "2"), of(t, "f", "b", "cache", "x", "2")}, "a=2 b=2", ""},
-		"two change places":            {sets{of(t, "f", "a", "db", "x", "1"), of(t, "f", "b", "web", "x", "1")}, sets{of(t, "f", "a", "web", "x", "2"), of(t, "f", "b", "db", "x", "2")}, "a=2 b=2", ""},
-		"way is made beside a refusal": {sets{of(t, "f", "a", "db", "x", "1"), of(t, "f", "b", "web", "x", "1")}, sets{of(t, "f", "a", "web", "x", "2"), of(t, "f", "b", "cache", "x", "2"), of(t, "f", "c", "cache", "x", "1")}, "a=2 b=2", "c:Conflict"},
-		"edits go before what is new":  {sets{of(t, "f", "b", "db", "x", "1")}, sets{of(t, "f", "b", "web", "x", "2"), of(t, "f", "a", "web", "x", "1")}, "b=2", "a:Conflict"},
-		"the first source by name":     {nil, sets{of(t, "http", "a", "web", "x", "2"), of(t, "file", "a", "web", "x", "1")}, "a=1", "a:Duplicate"},
-		"the source in force":          {sets{of(t, "http", "a", "web", "x", "1")}, sets{of(t, "file", "a", "web", "x", "2"), of(t, "http", "a", "web", "x", "3")}, "a=3", "a:Duplicate"},
-		"from one source to another":   {sets{of(t, "http", "a", "web", "x", "1")}, sets{of(t, "file", "a", "web", "x", "2")}, "a=2", ""},
-		"a canary beside its base":     {sets{of(t, "f", "z", "web", "x", "1")}, sets{of(t, "f", "z", "web", "x", "2"), of(t, "f", "a", "web", "x", "3", "z")}, "a=3 z=2", ""},
-		"both at once":                 {sets{of(t, "f", "q", "web", "y", "1")}, sets{of(t, "f", "a", "web", "x", "3", "z"), of(t, "f", "q", "web", "y w", "1"), of(t, "f", "z", "web", "x", "2")}, "a=3 q=1 z=2", ""},
-		"both at once, beside others":  {sets{of(t, "f", "q", "web", "y", "1")}, sets{of(t, "f", "a", "web", "x", "3", "z"), of(t, "f", "q", "web", "y", "1"), of(t, "f", "r", "web", "y", "1"), of(t, "f", "z", "web", "x", "2")}, "a=3 q=1 z=2", "r:Conflict"},
-		"a canary without a base":      {nil, sets{of(t, "f", "a", "web", "x", "3", "z")}, "", "a:Conflict"},
-		"a canary of a canary":         {sets{of(t, "f", "z", "web", "x", "1")}, sets{of(t, "f", "z", "web", "x", "1"), of(t, "f", "a", "web", "x", "3", "z"), of(t, "f", "b", "web", "x", "4", "a")}, "a=3 z=1", "b:Conflict"},
-		"a base becomes a canary":      {sets{of(t, "f", "a", "web", "x", "3", "z"), of(t, "f", "y", "web", "q", "1"), of(t, "f", "z", "web", "x", "1")}, sets{of(t, "f", "a", "web", "x", "3", "z"), of(t, "f", "y", "web", "q", "1"), of(t, "f", "z", "web", "x", "2", "y")}, "a=3 y=1 z=1", "z:Conflict(kept)"},
-		"the base is gone":             {sets{of(t, "f", "a", "web", "x", "3", "z"), of(t, "f", "z", "web", "x", "1")}, sets{of(t, "f", "a", "web", "x", "4", "z")}, "a=4", ""},
-		"another base":                 {sets{of(t, "f", "a", "web", "x", "3", "z"), of(t, "f", "z", "web", "x", "1")}, sets{of(t, "f", "a", "web", "x", "4", "y"), of(t, "f", "z", "web", "x", "1")}, "a=3 z=1", "a:Edit(kept)"},
+		"all new":                    {nil, sets{sourceSet(t, "f", "b", "web", "y", "1"), sourceSet(t, "f", "a", "web", "x", "1")}, "a=1 b=1", ""},
+		"a new version":              {sets{sourceSet(t, "f", "a", "web", "x", "1")}, sets{sourceSet(t, "f", "a", "web", "x", "2")}, "a=2", ""},
+		"gone":                       {sets{sourceSet(t, "f", "a", "web", "x", "1")}, nil, "", ""},
+		"containers can be added":    {sets{sourceSet(t, "f", "a", "web", "x", "1")}, sets{sourceSet(t, "f", "a", "web", "x y", "2")}, "a=2", ""},
+		"the first by name":          {nil, sets{sourceSet(t, "f", "b", "web", "x", "1"), sourceSet(t, "f", "a", "web", "x", "1")}, "a=1", "b:Conflict"},
+		"the active set wins":        {sets{sourceSet(t, "f", "b", "web", "x", "1")}, sets{sourceSet(t, "f", "b", "web", "x", "2"), sourceSet(t, "f", "a", "web", "x", "1")}, "b=2", "a:Conflict"},
+		"until the conflict is gone": {sets{sourceSet(t, "f", "b", "web", "x", "1")}, sets{sourceSet(t, "f", "b", "db", "x", "2"), sourceSet(t, "f", "a", "web", "x", "1")}, "a=1 b=2", ""},
+		"an edit into a conflict":    {sets{sourceSet(t, "f", "a", "db", "x", "1"), sourceSet(t, "f", "b", "web", "x", "1")}, sets{sourceSet(t, "f", "a", "web", "x", "2"), sourceSet(t, "f", "b", "web", "x", "2")}, "a=1 b=2", "a:Conflict(kept)"},
+		"one edit resolves the conflict of another": {sets{sourceSet(t, "f", "a", "db", "x", "1"), sourceSet(t, "f", "b", "web", "x", "1")}, sets{sourceSet(t, "f", "a", "web", "x", "2"), sourceSet(t, "f", "b", "cache", "x", "2")}, "a=2 b=2", ""},
+		"two sets swap selectors":                   {sets{sourceSet(t, "f", "a", "db", "x", "1"), sourceSet(t, "f", "b", "web", "x", "1")}, sets{sourceSet(t, "f", "a", "web", "x", "2"), sourceSet(t, "f", "b", "db", "x", "2")}, "a=2 b=2", ""},
+		"the same while a third set is rejected":    {sets{sourceSet(t, "f", "a", "db", "x", "1"), sourceSet(t, "f", "b", "web", "x", "1")}, sets{sourceSet(t, "f", "a", "web", "x", "2"), sourceSet(t, "f", "b", "cache", "x", "2"), sourceSet(t, "f", "c", "cache", "x", "1")}, "a=2 b=2", "c:Conflict"},
+		"edits take precedence over new sets":       {sets{sourceSet(t, "f", "b", "db", "x", "1")}, sets{sourceSet(t, "f", "b", "web", "x", "2"), sourceSet(t, "f", "a", "web", "x", "1")}, "b=2", "a:Conflict"},
+		"the first source by name":                  {nil, sets{sourceSet(t, "http", "a", "web", "x", "2"), sourceSet(t, "file", "a", "web", "x", "1")}, "a=1", "a:Duplicate"},
+		"the source of the active set wins":         {sets{sourceSet(t, "http", "a", "web", "x", "1")}, sets{sourceSet(t, "file", "a", "web", "x", "2"), sourceSet(t, "http", "a", "web", "x", "3")}, "a=3", "a:Duplicate"},
+		"from one source to another":                {sets{sourceSet(t, "http", "a", "web", "x", "1")}, sets{sourceSet(t, "file", "a", "web", "x", "2")}, "a=2", ""},
+		"a canary beside its base":                  {sets{sourceSet(t, "f", "z", "web", "x", "1")}, sets{sourceSet(t, "f", "z", "web", "x", "2"), sourceSet(t, "f", "a", "web", "x", "3", "z")}, "a=3 z=2", ""},
+		"both at once":                              {sets{sourceSet(t, "f", "q", "web", "y", "1")}, sets{sourceSet(t, "f", "a", "web", "x", "3", "z"), sourceSet(t, "f", "q", "web", "y w", "1"), sourceSet(t, "f", "z", "web", "x", "2")}, "a=3 q=1 z=2", ""},
+		"both at once, beside others":               {sets{sourceSet(t, "f", "q", "web", "y", "1")}, sets{sourceSet(t, "f", "a", "web", "x", "3", "z"), sourceSet(t, "f", "q", "web", "y", "1"), sourceSet(t, "f", "r", "web", "y", "1"), sourceSet(t, "f", "z", "web", "x", "2")}, "a=3 q=1 z=2", "r:Conflict"},
+		"a canary without a base":                   {nil, sets{sourceSet(t, "f", "a", "web", "x", "3", "z")}, "", "a:Conflict"},
+		"a canary of a canary":                      {sets{sourceSet(t, "f", "z", "web", "x", "1")}, sets{sourceSet(t, "f", "z", "web", "x", "1"), sourceSet(t, "f", "a", "web", "x", "3", "z"), sourceSet(t, "f", "b", "web", "x", "4", "a")}, "a=3 z=1", "b:Conflict"},
+		"a base becomes a canary":                   {sets{sourceSet(t, "f", "a", "web", "x", "3", "z"), sourceSet(t, "f", "y", "web", "q", "1"), sourceSet(t, "f", "z", "web", "x", "1")}, sets{sourceSet(t, "f", "a", "web", "x", "3", "z"), sourceSet(t, "f", "y", "web", "q", "1"), sourceSet(t, "f", "z", "web", "x", "2", "y")}, "a=3 y=1 z=1", "z:Conflict(kept)"},
+		"the base is gone":                          {sets{sourceSet(t, "f", "a", "web", "x", "3", "z"), sourceSet(t, "f", "z", "web", "x", "1")}, sets{sourceSet(t, "f", "a", "web", "x", "4", "z")}, "a=4", ""},
+		"another base":                              {sets{sourceSet(t, "f", "a", "web", "x", "3", "z"), sourceSet(t, "f", "z", "web", "x", "1")}, sets{sourceSet(t, "f", "a", "web", "x", "4", "y"), sourceSet(t, "f", "z", "web", "x", "1")}, "a=3 z=1", "a:Edit(kept)"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			now, refused := sidecarset.Settle(c.inForce, c.wanted, nil)
+			now, refused := sidecarset.Settle(c.active, c.wanted, nil)
 			require.Equal(t, c.now, versions(now))
 			require.Equal(t, c.refused, refusals(refused))
 			for _, r := range refused {
 				require.NotEmpty(t, r.Errors)
 			}
 			again, same := sidecarset.Settle(now, c.wanted, nil)
-			require.Equal(t, now, again, "nothing changes by settling again")
+			require.Equal(t, now, again, "a second call changes nothing")
 			require.Equal(t, refusals(refused), refusals(same))
 		})
 	}
-	_, refused := sidecarset.Settle(nil, []*kruise.SidecarSet{of(t, "http", "a", "web", "x", "2"), of(t, "file", "a", "web", "x", "1")}, nil)
-	require.Equal(t, "metadata.name: Forbidden: /file/a already holds one of this name", said(refused[0].Errors))
+	_, refused := sidecarset.Settle(nil, []*kruise.SidecarSet{sourceSet(t, "http", "a", "web", "x", "2"), sourceSet(t, "file", "a", "web", "x", "1")}, nil)
+	require.Equal(t, "metadata.name: Forbidden: /file/a already defines a SidecarSet with this name", errorLines(refused[0].Errors))
 	require.Equal(t, "/http/a", refused[0].Set.Annotations[pod.OriginAnnotation])
 }
 
-// TestSettleWhitelist: 1.6. What a set may not give to pods keeps a version out, but not
-// one that is in force when the whitelist comes.
+// A forbidden annotation rejects a new version, but not one that was active before the whitelist existed.
 func TestSettleWhitelist(t *testing.T) {
 	type sets = []*kruise.SidecarSet
-	giving := func(key, version string) *kruise.SidecarSet {
-		s := of(t, "f", "a", "web", "x", version)
+	patching := func(key, version string) *kruise.SidecarSet {
+		s := sourceSet(t, "f", "a", "web", "x", version)
 		s.Spec.PatchPodMetadata = []kruise.MetadataPatch{{PatchPolicy: kruise.PatchRetain, Annotations: map[string]string{key: "1"}}}
 		return s
 	}
 	list := &corev1.ConfigMap{Data: map[string]string{"SidecarSet_PatchPodMetadata_WhiteList": `{"rules": [{"allowedAnnotationKeyExprs": ["^good"]}]}`}}
 	for name, c := range map[string]struct {
-		inForce, wanted sets
-		now, refused    string
+		active, wanted sets
+		now, refused   string
 	}{
-		"allowed":                 {nil, sets{giving("good", "1")}, "a=1", ""},
-		"not allowed":             {nil, sets{giving("bad", "1"), of(t, "f", "b", "web", "x", "1")}, "b=1", "a:Patch"},
-		"an edit":                 {sets{giving("good", "1")}, sets{giving("bad", "2")}, "a=1", "a:Patch(kept)"},
-		"before there was a list": {sets{giving("bad", "1")}, sets{giving("bad", "2")}, "a=2", ""},
+		"allowed":                 {nil, sets{patching("good", "1")}, "a=1", ""},
+		"not allowed":             {nil, sets{patching("bad", "1"), sourceSet(t, "f", "b", "web", "x", "1")}, "b=1", "a:Patch"},
+		"an edit":                 {sets{patching("good", "1")}, sets{patching("bad", "2")}, "a=1", "a:Patch(kept)"},
+		"before there was a list": {sets{patching("bad", "1")}, sets{patching("bad", "2")}, "a=2", ""},
 	} {
 		t.Run(name, func(t *testing.T) {
-			now, refused := sidecarset.Settle(c.inForce, c.wanted, list)
+			now, refused := sidecarset.Settle(c.active, c.wanted, list)
 			require.Equal(t, c.now, versions(now))
 			require.Equal(t, c.refused, refusals(refused))
 		})
 	}
 }
 
-// TestSettleAlways: whatever comes when, no two sets in force conflict, each is as it is
-// wanted or as it was, and what is neither in force nor refused is not wanted.
+// After any sequence of changes, active sets do not conflict, each is at its desired or previous version, and every
+// desired set is active or rejected.
 func TestSettleAlways(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		word := func(label, of string) string { return rapid.SampledFrom(strings.Fields(of)).Draw(rt, label) }
-		var inForce []*kruise.SidecarSet
+		var active []*kruise.SidecarSet
 		for step := range rapid.IntRange(1, 6).Draw(rt, "steps") {
 			var wanted []*kruise.SidecarSet
 			for _, name := range []string{"a", "b", "c", "d"} {
@@ -147,12 +146,12 @@ func TestSettleAlways(t *testing.T) {
 					if rapid.IntRange(0, 3).Draw(rt, "canary") == 0 {
 						base = []string{word("base", strings.ReplaceAll("a b c d", name, "e"))}
 					}
-					wanted = append(wanted, of(t, word("source", "file http"), name, word("app", "web db"), word("containers", "x y z"), strconv.Itoa(step), base...))
+					wanted = append(wanted, sourceSet(t, word("source", "file http"), name, word("app", "web db"), word("containers", "x y z"), strconv.Itoa(step), base...))
 				}
 			}
-			now, refused := sidecarset.Settle(inForce, wanted, nil)
+			now, refused := sidecarset.Settle(active, wanted, nil)
 			was, is := map[string]*kruise.SidecarSet{}, map[string]*kruise.SidecarSet{}
-			for _, s := range inForce {
+			for _, s := range active {
 				was[s.Name] = s
 			}
 			for _, s := range now {
@@ -175,7 +174,7 @@ func TestSettleAlways(t *testing.T) {
 					require.True(rt, slices.ContainsFunc(refused, func(r sidecarset.Refusal) bool { return r.Set == s }), s.Name)
 				}
 			}
-			inForce = now
+			active = now
 		}
 	})
 }

@@ -9,9 +9,9 @@ import (
 	"nodelet.dev/nodelet/internal/apis/kruise"
 )
 
-// share gives a sidecar the mounts and devices of the pod's own containers, as its
-// policies say. What it has itself at a path stays.
-func (in *injection) share(c *kruise.Container, into *corev1.Container) {
+// share copies the mounts and devices of the pod's containers to a sidecar, according to its share policies. The
+// sidecar's own entry for a path takes precedence.
+func (in *injector) share(c *kruise.Container, into *corev1.Container) {
 	mounts := c.ShareVolumePolicy.Type == kruise.ShareEnabled
 	devices := c.ShareVolumeDevicePolicy != nil && c.ShareVolumeDevicePolicy.Type == kruise.ShareEnabled
 	for i := range in.from.Spec.Containers {
@@ -36,15 +36,14 @@ func uses(c *corev1.Container, path string) bool {
 		slices.ContainsFunc(c.VolumeDevices, func(d corev1.VolumeDevice) bool { return d.DevicePath == path })
 }
 
-// copyVariables copies the variables that a path is made from.
+// copyVariables copies the environment variables that a subPathExpr references.
 func copyVariables(from *corev1.Container, expression string, into *corev1.Container) {
 	for _, found := range regexp.MustCompile(`\$\(([^)]+)\)`).FindAllStringSubmatch(expression, -1) {
 		copyVariable(from.Env, found[1], into)
 	}
 }
 
-// copyVariable copies a variable as it is, unless there is one of its name, or none to
-// copy.
+// copyVariable copies an environment variable, if it exists and the target does not define it.
 func copyVariable(from []corev1.EnvVar, name string, into *corev1.Container) {
 	named := func(e corev1.EnvVar) bool { return e.Name == name }
 	if at := slices.IndexFunc(from, named); at >= 0 && !slices.ContainsFunc(into.Env, named) {
@@ -52,9 +51,9 @@ func copyVariable(from []corev1.EnvVar, name string, into *corev1.Container) {
 	}
 }
 
-// transferred returns the variables that a sidecar asks for, those of one entry ordered by
-// name. A container or a variable that the pod does not have is left out.
-func (in *injection) transferred(c *kruise.Container) []corev1.EnvVar {
+// transferred returns the variables that a sidecar's transferEnv selects, sorted by name within each entry. Missing
+// containers and variables are skipped.
+func (in *injector) transferred(c *kruise.Container) []corev1.EnvVar {
 	var out corev1.Container
 	for _, t := range c.TransferEnv {
 		source := t.SourceContainerName
@@ -77,9 +76,8 @@ func (in *injection) transferred(c *kruise.Container) []corev1.EnvVar {
 	return out.Env
 }
 
-// fieldOf reads a label or an annotation of the pod, by a path such as
-// metadata.labels['a']; empty for anything else.
-func (in *injection) fieldOf(path string) string {
+// fieldOf resolves a label or annotation path such as metadata.labels['a']. It returns "" for other paths.
+func (in *injector) fieldOf(path string) string {
 	found := kruise.PodField().FindStringSubmatch(path)
 	switch {
 	case found == nil:

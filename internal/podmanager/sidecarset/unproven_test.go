@@ -11,27 +11,27 @@ import (
 
 // TestUnprovenRevisionKeepsToBudget checks INV-32, and that a revert needs a single step.
 func TestUnprovenRevisionKeepsToBudget(t *testing.T) {
-	for name, disturb := range map[string]func(w *ward){
-		"readiness flap": func(w *ward) { w.crash("p2", "app"); w.decide() },
-		"reboot": func(w *ward) {
+	for name, disturb := range map[string]func(w *world){
+		"readiness flap": func(w *world) { w.crash("p2", "app"); w.decide() },
+		"reboot": func(w *world) {
 			for name := range w.pods {
 				w.crash(name, "app")
 			}
 			w.decide()
 			w.reboot()
 		},
-		"drain": func(w *ward) {
+		"drain": func(w *world) {
 			for _, idle := range []bool{true, false} {
 				for _, name := range []string{"p0", "p2", "p1"} {
-					w.pods[name].idle = idle
+					w.pods[name].suspended = idle
 					w.settle()
 				}
 			}
 		},
-		"second bad revision": func(w *ward) { w.edit(coldSpec("v3", "updateStrategy: {maxUnavailable: 2}")) },
+		"second bad revision": func(w *world) { w.edit(coldSpec("v3", "updateStrategy: {maxUnavailable: 2}")) },
 	} {
 		t.Run(name, func(t *testing.T) {
-			w := newWard(t, 3, coldSpec("v1", ""))
+			w := newWorld(t, 3, coldSpec("v1", ""))
 			w.bad["v2"], w.bad["v3"] = true, true
 			w.settle()
 			w.edit(coldSpec("v2", "updateStrategy: {maxUnavailable: 2}"))
@@ -49,7 +49,7 @@ func TestUnprovenRevisionKeepsToBudget(t *testing.T) {
 }
 
 func TestBrieflyReadyRevisionIsUnproven(t *testing.T) {
-	w := newWard(t, 3, coldSpec("v1", ""))
+	w := newWorld(t, 3, coldSpec("v1", ""))
 	w.proof = 3 * time.Second
 	w.settle()
 	w.edit(coldSpec("v2", ""))

@@ -19,8 +19,8 @@ func defaulted(t *testing.T, name, spec string) *kruise.SidecarSet {
 	return named(t, name, spec).Set
 }
 
-// said is a list of errors in lines.
-func said(list field.ErrorList) string {
+// errorLines formats one error per line.
+func errorLines(list field.ErrorList) string {
 	var out []string
 	for _, e := range list {
 		out = append(out, e.Error())
@@ -32,8 +32,8 @@ func TestEdit(t *testing.T) {
 	before := defaulted(t, "mesh", app+"containers: [{name: a, image: x}, {name: b, image: x}]")
 	require.Empty(t, sidecarset.ValidateEdit(before, defaulted(t, "mesh", app+"containers: [{name: b, image: z}]\ninitContainers: [{name: c, image: x}]")))
 	require.Empty(t, sidecarset.ValidateEdit(before, defaulted(t, "mesh", app+"containers: [{name: c, image: x}]")))
-	require.Equal(t, "spec.containers[0].upgradeStrategy.upgradeType: Forbidden: it was ColdUpgrade, which cannot change",
-		said(sidecarset.ValidateEdit(before, defaulted(t, "mesh", app+"containers: [{name: a, image: x, upgradeStrategy: {upgradeType: HotUpgrade, hotUpgradeEmptyImage: e}}]"))))
+	require.Equal(t, "spec.containers[0].upgradeStrategy.upgradeType: Forbidden: field is immutable, and must remain ColdUpgrade",
+		errorLines(sidecarset.ValidateEdit(before, defaulted(t, "mesh", app+"containers: [{name: a, image: x, upgradeStrategy: {upgradeType: HotUpgrade, hotUpgradeEmptyImage: e}}]"))))
 }
 
 func TestConflicts(t *testing.T) {
@@ -43,24 +43,24 @@ initContainers: [{name: i, image: x}]
 volumes: [{name: v, emptyDir: {}}]
 patchPodMetadata: [{patchPolicy: Overwrite, annotations: {over: a}}, {patchPolicy: MergePatchJson, annotations: {json: a}}, {annotations: {kept: a}}]`)
 	for name, c := range map[string]struct{ spec, want string }{
-		"a container of one name":       {app + "containers: [{name: c, image: z}]", `spec.containers[0].name: Invalid value: "c": SidecarSet mesh, which may be for the same pods, has a container of this name`},
-		"for other pods":                {"selector: {matchLabels: {app: db}}\ncontainers: [{name: c, image: z}]", ""},
-		"an init container of one name": {app + "initContainers: [{name: i, image: z}]", `spec.initContainers[0].name: Invalid value: "i"`},
-		"a container and an init one":   {app + "containers: [{name: i, image: z}]", "also uses the container name i"},
-		"that may never meet":           {"selector: {matchLabels: {team: a}}\ncontainers: [{name: i, image: z}]", ""},
-		"with a wider selector":         {"selector: {matchExpressions: [{key: app, operator: Exists}]}\ncontainers: [{name: i, image: z}]", "container name i"},
-		"a slot":                        {app + "containers: [{name: h, image: z, upgradeStrategy: {upgradeType: HotUpgrade, hotUpgradeEmptyImage: e}}]", "container name h-2"},
-		"a host port":                   {app + "containers: [{name: p, image: z, ports: [{containerPort: 2, hostPort: 80}]}]", "host port :80/"},
-		"an equal volume":               {app + "volumes: [{name: v, emptyDir: {}}]", ""},
-		"another volume":                {app + "volumes: [{name: v, hostPath: {path: /}}]", `spec.volumes[0]: Invalid value: "v": SidecarSet mesh, which may be for the same pods, has another volume of this name`},
-		"both overwrite":                {app + "patchPodMetadata: [{patchPolicy: Overwrite, annotations: {over: b}}]", "spec.patchPodMetadata[0].annotations[over]: Invalid value"},
-		"one overwrites, one merges":    {app + "patchPodMetadata: [{patchPolicy: MergePatchJson, annotations: {over: b}}]", "spec.patchPodMetadata[0].annotations[over]: Invalid value"},
-		"both merge":                    {app + "patchPodMetadata: [{patchPolicy: MergePatchJson, annotations: {json: b}}]", ""},
-		"one only adds what is missing": {app + "patchPodMetadata: [{annotations: {over: b}}]", ""},
-		"the other only adds":           {app + "patchPodMetadata: [{patchPolicy: Overwrite, annotations: {kept: b}}]", ""},
+		"same container name":              {app + "containers: [{name: c, image: z}]", `spec.containers[0].name: Invalid value: "c": SidecarSet mesh, which may select the same pods, has a container with this name`},
+		"for other pods":                   {"selector: {matchLabels: {app: db}}\ncontainers: [{name: c, image: z}]", ""},
+		"same init container name":         {app + "initContainers: [{name: i, image: z}]", `spec.initContainers[0].name: Invalid value: "i"`},
+		"a container and an init one":      {app + "containers: [{name: i, image: z}]", "also uses the container name i"},
+		"selectors that may not intersect": {"selector: {matchLabels: {team: a}}\ncontainers: [{name: i, image: z}]", ""},
+		"with a wider selector":            {"selector: {matchExpressions: [{key: app, operator: Exists}]}\ncontainers: [{name: i, image: z}]", "container name i"},
+		"a slot":                           {app + "containers: [{name: h, image: z, upgradeStrategy: {upgradeType: HotUpgrade, hotUpgradeEmptyImage: e}}]", "container name h-2"},
+		"a host port":                      {app + "containers: [{name: p, image: z, ports: [{containerPort: 2, hostPort: 80}]}]", "host port :80/"},
+		"an equal volume":                  {app + "volumes: [{name: v, emptyDir: {}}]", ""},
+		"another volume":                   {app + "volumes: [{name: v, hostPath: {path: /}}]", `spec.volumes[0]: Invalid value: "v": SidecarSet mesh, which may select the same pods, has a different volume with this name`},
+		"both overwrite":                   {app + "patchPodMetadata: [{patchPolicy: Overwrite, annotations: {over: b}}]", "spec.patchPodMetadata[0].annotations[over]: Invalid value"},
+		"one overwrites, one merges":       {app + "patchPodMetadata: [{patchPolicy: MergePatchJson, annotations: {over: b}}]", "spec.patchPodMetadata[0].annotations[over]: Invalid value"},
+		"both merge":                       {app + "patchPodMetadata: [{patchPolicy: MergePatchJson, annotations: {json: b}}]", ""},
+		"one only adds what is missing":    {app + "patchPodMetadata: [{annotations: {over: b}}]", ""},
+		"the other only adds":              {app + "patchPodMetadata: [{patchPolicy: Overwrite, annotations: {kept: b}}]", ""},
 	} {
 		t.Run(name, func(t *testing.T) {
-			got := said(sidecarset.Conflicts(defaulted(t, "other", c.spec), mesh))
+			got := errorLines(sidecarset.Conflicts(defaulted(t, "other", c.spec), mesh))
 			if c.want == "" {
 				require.Empty(t, got)
 				return
@@ -68,11 +68,10 @@ patchPodMetadata: [{patchPolicy: Overwrite, annotations: {over: a}}, {patchPolic
 			require.Contains(t, got, c.want)
 		})
 	}
-	require.Empty(t, sidecarset.Conflicts(defaulted(t, "mesh", app+"containers: [{name: c, image: z}]"), mesh), "the version before")
+	require.Empty(t, sidecarset.Conflicts(defaulted(t, "mesh", app+"containers: [{name: c, image: z}]"), mesh), "a set does not conflict with its previous version")
 }
 
-// TestNeverPanics: whatever a set looks like, it is judged, hashed and injected without
-// a panic.
+// Validation, hashing and injection must not panic for any set.
 func TestNeverPanics(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		word := rapid.SampledFrom([]string{"", "a", "b", "a-1", "HotUpgrade", "enabled", "-1", "50%", "metadata.labels['a']", "(", "cpu"})
@@ -107,6 +106,6 @@ func TestNeverPanics(t *testing.T) {
 		if err != nil {
 			require.ErrorContains(rt, err, "cannot inject SidecarSet ")
 		}
-		sidecarset.Pick(&s.Spec.UpdateStrategy, fleet(3))
+		sidecarset.Pick(&s.Spec.UpdateStrategy, outdatedPods(3))
 	})
 }

@@ -16,10 +16,10 @@ import (
 
 // With restart-on-change, the values that a sidecar reads from ConfigMaps and Secrets are part of its revision. They
 // differ between namespaces, so the set's history cannot hold them. A pod's revision is therefore named
-// "REVISION@CONTAINER=SUM,...", and a change of values is an update like any other.
+// "REVISION@CONTAINER=HASH,...", and a change of values is an update like any other.
 const valuesMark = "@"
 
-// Values maps containers of a set to sums of their configuration.
+// Values maps a set's containers to the hashes of their configuration.
 type Values map[string]string
 
 // SetRevision returns the revision in the set's history that a pod's revision is based on.
@@ -32,21 +32,21 @@ func valuesOf(name string) Values {
 	out := Values{}
 	_, list, _ := strings.Cut(name, valuesMark)
 	for item := range strings.SplitSeq(list, ",") {
-		if container, sum, ok := strings.Cut(item, "="); ok {
-			out[container] = sum
+		if container, configHash, ok := strings.Cut(item, "="); ok {
+			out[container] = configHash
 		}
 	}
 	return out
 }
 
-// withValues adds sums to the name of a revision. It ignores empty ones.
+// withValues adds configuration hashes to a revision name. It ignores empty ones.
 func withValues(name string, values Values) string {
 	if len(values) == 0 {
 		return name
 	}
 	all := valuesOf(name)
 	maps.Copy(all, values)
-	maps.DeleteFunc(all, func(_, sum string) bool { return sum == "" })
+	maps.DeleteFunc(all, func(_, configHash string) bool { return configHash == "" })
 	return strings.TrimSuffix(SetRevision(name)+valuesMark+all.String(), valuesMark)
 }
 
@@ -70,14 +70,14 @@ func describe(name string) string {
 	return fmt.Sprintf("%s (configuration %08x)", revision, h.Sum32())
 }
 
-// ValuesFor returns today's values of the containers of a revision that would restart on changes in a pod.
-func ValuesFor(p *corev1.Pod, has pod.Sidecars, to Revision, library Library, uses pod.ConfigHashFunc) Values {
+// ValuesFor returns the current configuration hashes of a revision's containers that would restart on changes in a pod.
+func ValuesFor(p *corev1.Pod, inj pod.Sidecars, to Revision, library Library, hashConfig pod.ConfigHashFunc) Values {
 	next := Begin([]Version{{Set: to.Set, Revision: to.Name}}, pod.Timestamp{})
-	for name, of := range has {
+	for name, existing := range inj {
 		if name == to.Set.Name {
-			of.Revision, of.Hot = to.Name, next[name].Hot
+			existing.Revision, existing.Hot = to.Name, next[name].Hot
 		}
-		next[name] = of
+		next[name] = existing
 	}
 	injected, err := Inject(p, next, library)
 	if err != nil {
@@ -86,7 +86,7 @@ func ValuesFor(p *corev1.Pod, has pod.Sidecars, to Revision, library Library, us
 	out, watched := Values{}, pod.RestartsOnChange(injected)
 	for _, base := range upgradable(to.Set) {
 		if name := servingName(next[to.Set.Name], base); slices.Contains(watched, name) {
-			out[base] = uses(injected, name)
+			out[base] = hashConfig(injected, name)
 		}
 	}
 	return out
@@ -98,8 +98,8 @@ func MayRestartOnChange(p *corev1.Pod, s *kruise.SidecarSet) bool {
 }
 
 // servingName returns the pod's name for a container of the set.
-func servingName(has pod.Injection, base string) string {
-	if s, hot := has.Hot[base]; hot {
+func servingName(inj pod.Injection, base string) string {
+	if s, hot := inj.Hot[base]; hot {
 		return kruise.SlotNames(base)[s.Serving]
 	}
 	return base
@@ -108,9 +108,9 @@ func servingName(has pod.Injection, base string) string {
 // target returns the newest revision with the values that a pod would get. A deleted object changes nothing.
 func (d *decider) target(m *Member) string {
 	values := maps.Clone(m.Values)
-	for base, sum := range values {
-		if sum == "" && m.Has != nil {
-			values[base] = valuesOf(m.Has.Revision)[base]
+	for base, configHash := range values {
+		if configHash == "" && m.Injection != nil {
+			values[base] = valuesOf(m.Injection.Revision)[base]
 		}
 	}
 	return withValues(d.latest.Name, values)
@@ -119,55 +119,55 @@ func (d *decider) target(m *Member) string {
 // trackValues records the values of containers that have none yet, without restarting them. If the set no longer
 // manages the pod, it drops all values, and the pod's worker follows changes by itself.
 func (h *hotStep) trackValues(set *kruise.SidecarSet) (changed bool) {
-	has := &h.has
-	if !h.member.UpToDate || underWay(*has) {
+	inj := &h.injection
+	if !h.member.UpToDate || hotUpgrading(*inj) {
 		return false
 	}
-	known, missing := valuesOf(has.Revision), Values{}
+	known, missing := valuesOf(inj.Revision), Values{}
 	for _, base := range upgradable(set) {
-		if sum := h.member.Containers[servingName(*has, base)].Values; sum != "" && known[base] == "" {
-			missing[base] = sum
+		if configHash := h.member.Containers[servingName(*inj, base)].Values; configHash != "" && known[base] == "" {
+			missing[base] = configHash
 		}
 	}
 	rename := func(name string) string { return withValues(name, missing) }
-	if h.gone {
+	if h.unmanaged {
 		rename = SetRevision
 	}
-	if rename(has.Revision) == has.Revision {
+	if rename(inj.Revision) == inj.Revision {
 		return false
 	}
-	if has.Good == has.Revision {
-		has.Good = rename(has.Good)
+	if inj.Good == inj.Revision {
+		inj.Good = rename(inj.Good)
 	}
-	has.Revision, has.Hot = rename(has.Revision), maps.Clone(has.Hot)
-	for base, s := range has.Hot {
+	inj.Revision, inj.Hot = rename(inj.Revision), maps.Clone(inj.Hot)
+	for base, s := range inj.Hot {
 		s.Slot[s.Serving].Revision = rename(s.Slot[s.Serving].Revision)
-		has.Hot[base] = s
+		inj.Hot[base] = s
 	}
 	return true
 }
 
 // paceRestarts tells the pod's worker which values the rollout has released to each sidecar. It also expands the name
 // of a hot sidecar in the restart-on-change annotation to both slots.
-func (in *injection) paceRestarts() {
+func (in *injector) paceRestarts() {
 	text, given := in.out.Annotations[pod.RestartOnChangeAnnotation]
 	if !given {
 		return
 	}
 	watched, released := strings.Split(text, ","), Values{}
-	for _, p := range in.parts {
-		maps.Copy(released, valuesOf(p.has.Revision))
-		for base, s := range p.has.Hot {
+	for _, p := range in.sets {
+		maps.Copy(released, valuesOf(p.state.Revision))
+		for base, s := range p.state.Hot {
 			names := kruise.SlotNames(base)
 			if at := slices.Index(watched, base); at >= 0 {
 				watched = slices.Replace(watched, at, at+1, names[:]...)
 			}
 			delete(released, base)
 			for i, slot := range s.Slot {
-				if sum := valuesOf(slot.Revision)[base]; slot.Empty {
+				if configHash := valuesOf(slot.Revision)[base]; slot.Empty {
 					released[names[i]] = "" // matches no values
-				} else if sum != "" || s.Phase != pod.SlotStable {
-					released[names[i]] = sum
+				} else if configHash != "" || s.Phase != pod.SlotStable {
+					released[names[i]] = configHash
 				}
 			}
 		}
@@ -178,18 +178,18 @@ func (in *injection) paceRestarts() {
 	}
 }
 
-// seeValues compares the configuration of an instance with today's.
-func (s PodView) seeValues(name string, inst pod.Container, out *Seen) {
+// observeValues compares the configuration of an instance with the current one.
+func (s PodView) observeValues(name string, inst pod.Container, out *ContainerState) {
 	if !slices.Contains(pod.RestartsOnChange(s.Pod), name) {
 		return
 	}
-	today := s.Uses(s.Pod, name)
-	if pod.SameHash(inst.Uses, today) {
-		out.Values = cmp.Or(today, inst.Uses)
+	current := s.Uses(s.Pod, name)
+	if pod.SameHash(inst.Uses, current) {
+		out.Values = cmp.Or(current, inst.Uses)
 		return
 	}
 	out.Values, out.Outdated = inst.Uses, true
-	if released, _ := pod.RolloutConfigHash(s.Pod, name); released == today {
+	if released, _ := pod.RolloutConfigHash(s.Pod, name); released == current {
 		out.Settled = false // the worker is about to restart it
 	}
 }

@@ -8,12 +8,12 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// PodView is what a pod does, as its worker last reported it.
+// PodView is the state of a pod as its worker last reported it.
 type PodView struct {
 	// Pod is the effective pod.
 	Pod      *corev1.Pod
 	Observed pod.Observation
-	// Status is nil while there is none.
+	// Status is nil before the first report.
 	Status *corev1.PodStatus
 	Waits  []pod.Wait
 	Record pod.Record
@@ -21,16 +21,16 @@ type PodView struct {
 	Now    pod.Timestamp
 }
 
-// See puts into m what is seen of its pod.
-func (m *Member) See(s PodView) {
-	m.Containers = map[string]Seen{}
+// Observe fills in the observed state of the member.
+func (m *Member) Observe(s PodView) {
+	m.Containers = map[string]ContainerState{}
 	if s.Status == nil {
 		return
 	}
 	m.Phase = s.Status.Phase
-	// One from the future was made before the clock was set back, and tells nothing.
-	if box, ok := s.Observed.Newest(); ok && !box.CreatedAt.After(s.Now.Wall) {
-		m.Begun = pod.FromWallTime(box.CreatedAt, s.Now)
+	// A creation time in the future predates a backward clock step, and is ignored.
+	if sandbox, ok := s.Observed.Newest(); ok && !sandbox.CreatedAt.After(s.Now.Wall) {
+		m.SandboxCreated = pod.FromWallTime(sandbox.CreatedAt, s.Now)
 	}
 	for _, cond := range s.Status.Conditions {
 		if cond.Type == corev1.PodReady {
@@ -45,45 +45,44 @@ func (m *Member) See(s PodView) {
 	}
 }
 
-// container returns what is seen of one container.
-func (s PodView) container(st *corev1.ContainerStatus) Seen {
+func (s PodView) container(st *corev1.ContainerStatus) ContainerState {
 	spec, _ := pod.Find(&s.Pod.Spec, st.Name)
-	inst, there := s.Observed.Latest(st.Name)
-	out := Seen{
-		Settled: there && spec != nil && inst.State != pod.StateCreated && pod.SameHash(inst.Hash, pod.ContainerHash(spec)),
-		Down:    inst.State == pod.StateExited,
+	inst, exists := s.Observed.Latest(st.Name)
+	out := ContainerState{
+		Settled: exists && spec != nil && inst.State != pod.StateCreated && pod.SameHash(inst.Hash, pod.ContainerHash(spec)),
+		Exited:  inst.State == pod.StateExited,
 		Ready:   st.Ready, Restarts: st.RestartCount, ImageID: st.ImageID,
 	}
 	if spec != nil && pod.Injected(spec) {
-		s.seeHealth(spec, inst, &out)
-		s.seeValues(st.Name, inst, &out)
+		s.observeHealth(spec, inst, &out)
+		s.observeValues(st.Name, inst, &out)
 	}
 	for _, w := range s.Waits {
 		if w.Container != st.Name {
 			continue
 		}
-		if !onItsWay(w.Reason) {
+		if !isProgressing(w.Reason) {
 			out.Problem = w.Reason + ": " + w.Message
 		}
 		out.CrashLoops = out.CrashLoops || w.Reason == "CrashLoopBackOff"
-		out.Behind = out.Behind || w.Reason == pod.ReasonSwapBlocked
+		out.SwapBlocked = out.SwapBlocked || w.Reason == pod.ReasonSwapBlocked
 	}
 	return out
 }
 
-// seeHealth adds what the worker remembers of a sidecar's exits and probes.
-func (s PodView) seeHealth(spec *corev1.Container, inst pod.Container, out *Seen) {
+// observeHealth adds a sidecar's exits and probe results from the worker's record.
+func (s PodView) observeHealth(spec *corev1.Container, inst pod.Container, out *ContainerState) {
 	cr := s.Record.Container(spec.Name)
-	box, _ := s.Observed.Newest()
-	out.Crashed = box.Ready && s.Record.Suspension == nil && cr.Exit != nil && cr.Exit.CrashOf(spec, box.ID)
+	sandbox, _ := s.Observed.Newest()
+	out.Crashed = sandbox.Ready && s.Record.Suspension == nil && cr.Exit != nil && cr.Exit.CrashOf(spec, sandbox.ID)
 	out.Probe = pod.ProbeOf(spec, pod.Handover)
 	if cr.Probed.ContainerID == inst.ID {
 		out.Probed, out.Started = cr.Probed, pod.FromWallTime(inst.StartedAt, s.Now)
 	}
 }
 
-// onItsWay reports whether a reason for waiting is that something takes its time.
-func onItsWay(reason string) bool {
+// isProgressing reports whether a waiting reason indicates normal progress rather than an error.
+func isProgressing(reason string) bool {
 	return slices.Contains([]string{
 		"ContainerCreating", "PodInitializing", "PostStartHook", pod.ReasonSwapBlocked, "RestartingAllContainers",
 		"Terminating",

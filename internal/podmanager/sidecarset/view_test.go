@@ -12,10 +12,8 @@ import (
 	"nodelet.dev/nodelet/internal/podmanager/sidecarset"
 )
 
-// TestSee: what a set learns of a pod is what its worker reported: settled are the
-// containers that were started from what the pod says now, a problem is what does not
-// merely take its time, and behind is what waits for its turn of a swap.
-func TestSee(t *testing.T) {
+// TestObserve checks how a worker's report maps to Settled, Problem and SwapBlocked.
+func TestObserve(t *testing.T) {
 	began := time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)
 	p := &corev1.Pod{Spec: corev1.PodSpec{
 		InitContainers: []corev1.Container{{Name: "native", Image: "native:1"}},
@@ -34,7 +32,7 @@ func TestSee(t *testing.T) {
 		return corev1.ContainerStatus{Name: name, Ready: ready, RestartCount: restarts, ImageID: "sha256:" + name}
 	}
 	now := pod.Timestamp{Wall: began.Add(time.Minute)}
-	sight := sidecarset.PodView{
+	view := sidecarset.PodView{
 		Pod: p, Now: now,
 		Observed: pod.Observation{
 			Sandboxes:  []pod.Sandbox{{ID: "box", Ready: true, CreatedAt: began}},
@@ -54,28 +52,28 @@ func TestSee(t *testing.T) {
 		},
 	}
 	var m sidecarset.Member
-	m.See(sight)
+	m.Observe(view)
 	require.Equal(t, corev1.PodRunning, m.Phase)
 	require.True(t, m.Ready)
 	require.True(t, began.Equal(m.Since))
 	require.EqualValues(t, 7, m.Restarts)
-	require.Equal(t, pod.FromWallTime(began, now), m.Begun)
-	require.Equal(t, map[string]sidecarset.Seen{
+	require.Equal(t, pod.FromWallTime(began, now), m.SandboxCreated)
+	require.Equal(t, map[string]sidecarset.ContainerState{
 		"native": {Settled: true, Ready: true, Restarts: 1, ImageID: "sha256:native"},
 		"main":   {Settled: true, Ready: true, Restarts: 2, ImageID: "sha256:main"},
 		"made":   {ImageID: "sha256:made"},
-		"old":    {Ready: true, ImageID: "sha256:old", Behind: true},
+		"old":    {Ready: true, ImageID: "sha256:old", SwapBlocked: true},
 		"none":   {Restarts: 4, ImageID: "sha256:none", Problem: "ErrImagePull: no such image"},
 		"gone":   {ImageID: "sha256:gone"},
 	}, m.Containers)
 
-	sight.Now.Wall = began.Add(-time.Hour) // the clock was set back
+	view.Now.Wall = began.Add(-time.Hour) // the clock was set back
 	m = sidecarset.Member{}
-	m.See(sight)
-	require.Zero(t, m.Begun)
+	m.Observe(view)
+	require.Zero(t, m.SandboxCreated)
 
 	m = sidecarset.Member{}
-	sight.Status = nil
-	m.See(sight)
-	require.Equal(t, sidecarset.Member{Containers: map[string]sidecarset.Seen{}}, m)
+	view.Status = nil
+	m.Observe(view)
+	require.Equal(t, sidecarset.Member{Containers: map[string]sidecarset.ContainerState{}}, m)
 }

@@ -17,24 +17,22 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// whitelist is what that key has, as JSON.
+// whitelist is the JSON value of kruise.WhitelistKey in OpenKruise's ConfigMap.
 type whitelist struct {
 	Rules []struct {
-		// Selector says for which sets, by their labels; nil is all.
+		// Selector selects SidecarSets by label. Nil selects all.
 		Selector *metav1.LabelSelector `json:"selector,omitempty"`
-		// AllowedAnnotationKeyExprs are patterns, each of which may match any part of a
-		// key.
+		// AllowedAnnotationKeyExprs are unanchored regular expressions.
 		AllowedAnnotationKeyExprs []string `json:"allowedAnnotationKeyExprs"`
 	} `json:"rules"`
 }
 
-// ValidatePatches checks the annotations that a set gives to pods: none is the agent's
-// own, and a rule of the whitelist allows each, if the node has that ConfigMap; nil is a
-// node without it.
+// ValidatePatches checks the annotations that a set patches. They must not be reserved and, unless config is nil, its
+// whitelist must allow them.
 //
-// OpenKruise allows nothing without a whitelist, since whoever may make a SidecarSet in a
-// cluster need not be one who may change the pods of others. On one machine there is no
-// such border: whoever writes the manifest of a set could write those of the pods.
+// OpenKruise allows nothing without a whitelist, because permission to create a SidecarSet does not imply permission to
+// change other users' pods. A single node has no such boundary: the author of a set's manifest can also edit those of
+// the pods.
 func ValidatePatches(s *kruise.SidecarSet, config *corev1.ConfigMap) field.ErrorList {
 	var all field.ErrorList
 	allowed, err := allowedKeys(s, config)
@@ -42,20 +40,20 @@ func ValidatePatches(s *kruise.SidecarSet, config *corev1.ConfigMap) field.Error
 		path := field.NewPath("spec", "patchPodMetadata").Index(i).Child("annotations")
 		for _, key := range slices.Sorted(maps.Keys(s.Spec.PatchPodMetadata[i].Annotations)) {
 			switch {
-			case owned(key):
-				all = append(all, field.Forbidden(path.Key(key), "the agent itself decides on this annotation"))
+			case isReserved(key):
+				all = append(all, field.Forbidden(path.Key(key), "this annotation is reserved for nodelet"))
 			case err != nil:
 				all = append(all, field.Forbidden(path.Key(key), err.Error()))
 			case !allowed(key):
 				all = append(all, field.Forbidden(path.Key(key),
-					fmt.Sprintf("ConfigMap %s/%s does not allow it", kruise.ConfigNamespace, kruise.ConfigName)))
+					fmt.Sprintf("not allowed by the whitelist in ConfigMap %s/%s", kruise.ConfigNamespace, kruise.ConfigName)))
 			}
 		}
 	}
 	return all
 }
 
-// allowedKeys returns what the whitelist says of a set.
+// allowedKeys returns a predicate for the annotation keys that the whitelist allows a set to patch.
 func allowedKeys(s *kruise.SidecarSet, config *corev1.ConfigMap) (func(key string) bool, error) {
 	if config == nil || config.Data[kruise.WhitelistKey] == "" {
 		return func(string) bool { return true }, nil
@@ -91,11 +89,10 @@ func allowedKeys(s *kruise.SidecarSet, config *corev1.ConfigMap) (func(key strin
 	}, nil
 }
 
-// owned reports whether an annotation of pods is the agent's: what it keeps about
-// sidecars, where a pod comes from, and what the author of a pod tells it about that pod.
-// A set may have no part in these; what only says how sidecars are to be treated is not
-// among them, and neither are keys under these domains that others read.
-func owned(key string) bool {
+// isReserved reports whether a set must not patch an annotation, because it holds injection state, the pod's source, or
+// a pod-level setting for nodelet. Settings for how sidecars are updated are not reserved, nor are other kubernetes.io
+// keys.
+func isReserved(key string) bool {
 	domain, name, _ := strings.Cut(key, "/")
 	switch {
 	case key == pod.SwapOrderAnnotation, key == pod.RestartOnChangeAnnotation, key == pod.InPlaceGraceAnnotation:

@@ -18,42 +18,42 @@ import (
 	"nodelet.dev/nodelet/internal/podmanager/sidecarset"
 )
 
-// check is what the tests of a world fail by: those of rapid fail, too.
-type check interface {
+// testingT is implemented by both testing.T and rapid.T.
+type testingT interface {
 	require.TestingT
 	Helper()
 }
 
-// ward is a node with pods and one SidecarSet, in which nothing happens by itself.
-type ward struct {
-	t       check
-	set     *kruise.SidecarSet // nil when it is deleted
-	history sidecarset.History
-	pods    map[string]*patient
-	now     pod.Timestamp
-	number  int64
-	bad     map[string]bool // images that never become ready
-	gone    map[string]bool // images that cannot be pulled
-	deaf    map[string]bool // images that pass a probe only while the other slot answers it
-	behind  string          // a container that waits for the swap of others
-	proof   time.Duration
-	last    sidecarset.Decision
-	events  []string
+// world models a node with pods and one SidecarSet. It changes only when the test drives it.
+type world struct {
+	t            testingT
+	set          *kruise.SidecarSet // nil when it is deleted
+	history      sidecarset.History
+	pods         map[string]*fakePod
+	now          pod.Timestamp
+	number       int64
+	bad          map[string]bool // images that never become ready
+	unpullable   map[string]bool // images that cannot be pulled
+	notListening map[string]bool // images that pass a probe only while the other slot answers it
+	swapBlocked  string          // a container that waits for the swap of others
+	proof        time.Duration
+	last         sidecarset.Decision
+	events       []string
 }
 
-// patient is a pod of it: what is wanted, and what runs.
-type patient struct {
-	user      *corev1.Pod
-	has       pod.Sidecars
-	effective *corev1.Pod
-	running   map[string]process
-	values    string // the sum of the configuration of mesh
-	ended     bool
-	idle      bool
-	begun     pod.Timestamp
+// fakePod holds the desired and actual state of a pod.
+type fakePod struct {
+	user       *corev1.Pod
+	sidecars   pod.Sidecars
+	effective  *corev1.Pod
+	running    map[string]process
+	values     string // the configuration hash of the container mesh
+	terminated bool
+	suspended  bool
+	started    pod.Timestamp
 }
 
-// process is a container that runs, with what it was told when it started.
+// process is a running container, with the slot versions that it read at startup.
 type process struct {
 	image, version, alt string
 	hash                string // of its container
@@ -61,16 +61,15 @@ type process struct {
 	crashed             bool
 }
 
-// told is the process but for the hash.
-func (r process) told() process {
+func (r process) withoutHash() process {
 	r.hash = ""
 	return r
 }
 
 const setName = "mesh"
 
-func newWard(t check, pods int, spec string) *ward {
-	w := &ward{t: t, pods: map[string]*patient{}, bad: map[string]bool{}, gone: map[string]bool{}, number: 1, now: pod.Timestamp{Wall: began, Boot: time.Hour, BootID: "b"}}
+func newWorld(t testingT, pods int, spec string) *world {
+	w := &world{t: t, pods: map[string]*fakePod{}, bad: map[string]bool{}, unpullable: map[string]bool{}, number: 1, now: pod.Timestamp{Wall: startTime, Boot: time.Hour, BootID: "b"}}
 	w.edit(spec)
 	for i := range pods {
 		w.add(fmt.Sprintf("p%d", i))
@@ -78,8 +77,8 @@ func newWard(t check, pods int, spec string) *ward {
 	return w
 }
 
-// edit puts another version of the set in force. It keeps the annotations.
-func (w *ward) edit(spec string) {
+// edit replaces the set's spec and keeps its annotations.
+func (w *world) edit(spec string) {
 	s := decodeSet(w.t, spec)
 	s.Name = setName
 	if w.set != nil {
@@ -88,14 +87,14 @@ func (w *ward) edit(spec string) {
 	w.put(s)
 }
 
-func (w *ward) put(s *kruise.SidecarSet) {
+func (w *world) put(s *kruise.SidecarSet) {
 	w.set = kruise.WithDefaults(s)
 	require.Empty(w.t, kruise.Validate(w.set))
 	w.history = w.history.Revise(w.set, w.now.Wall)
 }
 
 // annotate sets an annotation of the set.
-func (w *ward) annotate(key, value string) {
+func (w *world) annotate(key, value string) {
 	s := *w.set
 	s.Annotations = maps.Clone(s.Annotations)
 	if s.Annotations == nil {
@@ -106,19 +105,19 @@ func (w *ward) annotate(key, value string) {
 }
 
 // add admits a pod and starts it.
-func (w *ward) add(name string) *patient {
+func (w *world) add(name string) *fakePod {
 	p := w.admit(name)
 	version, err := w.history.Choose(p.user)
 	require.NoError(w.t, err)
-	p.has = sidecarset.Begin([]sidecarset.Version{version}, w.now)
+	p.sidecars = sidecarset.Begin([]sidecarset.Version{version}, w.now)
 	w.compose(p)
 	w.runPod(name)
 	return p
 }
 
 // admit adds a pod without sidecars.
-func (w *ward) admit(name string) *patient {
-	p := &patient{begun: w.now, running: map[string]process{}, user: &corev1.Pod{
+func (w *world) admit(name string) *fakePod {
+	p := &fakePod{started: w.now, running: map[string]process{}, user: &corev1.Pod{
 		ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: name, Labels: map[string]string{"app": "web", "name": name}},
 		Spec:       corev1.PodSpec{Containers: []corev1.Container{{Name: "app", Image: "app:1"}}},
 	}}
@@ -127,26 +126,26 @@ func (w *ward) admit(name string) *patient {
 	return p
 }
 
-func (w *ward) library() sidecarset.Library {
+func (w *world) library() sidecarset.Library {
 	return sidecarset.LibraryOf(map[string]sidecarset.History{setName: w.history})
 }
 
-func (w *ward) compose(p *patient) {
+func (w *world) compose(p *fakePod) {
 	var err error
-	p.effective, err = sidecarset.Inject(p.user, p.has, w.library())
+	p.effective, err = sidecarset.Inject(p.user, p.sidecars, w.library())
 	require.NoError(w.t, err)
 }
 
-// runPod brings all containers of a pod to what it says.
-func (w *ward) runPod(name string) {
+// runPod syncs all containers of a pod with its spec.
+func (w *world) runPod(name string) {
 	for _, c := range w.pods[name].effective.Spec.Containers {
 		w.run(name, c.Name)
 	}
-	w.sweep(name)
+	w.stopRemoved(name)
 }
 
-// sweep stops what the pod does not have any more.
-func (w *ward) sweep(name string) {
+// stopRemoved stops the containers that are no longer in the spec.
+func (w *world) stopRemoved(name string) {
 	p := w.pods[name]
 	maps.DeleteFunc(p.running, func(container string, _ process) bool {
 		c, _ := pod.Find(&p.effective.Spec, container)
@@ -154,17 +153,17 @@ func (w *ward) sweep(name string) {
 	})
 }
 
-// run brings one container to what the pod says, if its image can be pulled.
-func (w *ward) run(name, container string) {
+// run syncs one container with its spec, if its image can be pulled.
+func (w *world) run(name, container string) {
 	p := w.pods[name]
 	c, _ := pod.Find(&p.effective.Spec, container)
-	if c == nil || w.gone[c.Image] || p.running[container].hash == pod.ContainerHash(c) && !p.running[container].crashed {
+	if c == nil || w.unpullable[c.Image] || p.running[container].hash == pod.ContainerHash(c) && !p.running[container].crashed {
 		return
 	}
 	w.start(p, c, p.running[container].restarts)
 }
 
-func (w *ward) start(p *patient, c *corev1.Container, restarts int32) {
+func (w *world) start(p *fakePod, c *corev1.Container, restarts int32) {
 	p.running[c.Name] = process{
 		image: c.Image, hash: pod.ContainerHash(c), restarts: restarts,
 		version: p.effective.Annotations["version.sidecarset.kruise.io/"+c.Name],
@@ -172,8 +171,8 @@ func (w *ward) start(p *patient, c *corev1.Container, restarts int32) {
 	}
 }
 
-// crash ends a container, and restart starts it again.
-func (w *ward) crash(name, container string) {
+// crash makes a container exit, and restart starts it again.
+func (w *world) crash(name, container string) {
 	p := w.pods[name]
 	if r, runs := p.running[container]; runs {
 		r.crashed = true
@@ -181,7 +180,7 @@ func (w *ward) crash(name, container string) {
 	}
 }
 
-func (w *ward) restart(name, container string) {
+func (w *world) restart(name, container string) {
 	p := w.pods[name]
 	c, _ := pod.Find(&p.effective.Spec, container)
 	if r, runs := p.running[container]; runs && c != nil && r.crashed {
@@ -189,40 +188,40 @@ func (w *ward) restart(name, container string) {
 	}
 }
 
-// reboot ends everything and starts it again from what was stored.
-func (w *ward) reboot() {
+// reboot restarts all containers from the stored state.
+func (w *world) reboot() {
 	for _, p := range w.pods {
 		for i := range p.effective.Spec.Containers {
-			if c := &p.effective.Spec.Containers[i]; !w.gone[c.Image] {
+			if c := &p.effective.Spec.Containers[i]; !w.unpullable[c.Image] {
 				w.start(p, c, 0)
 			}
 		}
-		p.begun = w.now
+		p.started = w.now
 	}
 }
 
-// wait lets time pass.
-func (w *ward) wait(d time.Duration) {
+// wait advances the clock.
+func (w *world) wait(d time.Duration) {
 	w.now = w.now.Add(d)
 }
 
-func (w *ward) member(p *patient) sidecarset.Member {
+func (w *world) member(p *fakePod) sidecarset.Member {
 	m := sidecarset.Member{
 		InspectedAt: w.now,
-		Pod:         p.user, UpToDate: true, Ended: p.ended, Idle: p.idle, Begun: p.begun, Phase: corev1.PodRunning, Ready: !p.idle, Since: began, Created: began,
-		Containers: map[string]sidecarset.Seen{}, Values: sidecarset.Values{"mesh": p.values},
+		Pod:         p.user, UpToDate: true, Terminated: p.terminated, Suspended: p.suspended, SandboxCreated: p.started, Phase: corev1.PodRunning, Ready: !p.suspended, Since: startTime, Created: startTime,
+		Containers: map[string]sidecarset.ContainerState{}, Values: sidecarset.Values{"mesh": p.values},
 	}
-	if has, ok := p.has[setName]; ok {
-		m.Has = &has
+	if has, ok := p.sidecars[setName]; ok {
+		m.Injection = &has
 	}
 	standby := pod.Standby(p.effective)
 	for _, c := range p.effective.Spec.Containers {
 		r, runs := p.running[c.Name]
-		seen := sidecarset.Seen{
-			Settled: runs && r.hash == pod.ContainerHash(&c), Ready: runs && !r.crashed && !w.bad[r.image] && !p.idle, Restarts: r.restarts, ImageID: "sha256:" + r.image,
+		seen := sidecarset.ContainerState{
+			Settled: runs && r.hash == pod.ContainerHash(&c), Ready: runs && !r.crashed && !w.bad[r.image] && !p.suspended, Restarts: r.restarts, ImageID: "sha256:" + r.image,
 		}
-		seen.Behind, seen.Down = c.Name == w.behind, r.crashed
-		if w.gone[c.Image] {
+		seen.SwapBlocked, seen.Exited = c.Name == w.swapBlocked, r.crashed
+		if w.unpullable[c.Image] {
 			seen.Problem = "ErrImagePull: no such image"
 		}
 		seen.Values = p.values
@@ -235,21 +234,21 @@ func (w *ward) member(p *patient) sidecarset.Member {
 }
 
 // probe returns the result of a slot's Handover probe, which either slot answers.
-func (w *ward) probe(p *patient, c *corev1.Container) pod.ProbeResults {
+func (w *world) probe(p *fakePod, c *corev1.Container) pod.ProbeResults {
 	out := pod.ProbeResults{Round: pod.OverrideFor(p.effective, c).ProbeRound, Handover: pod.Failed}
 	base, _, _ := strings.Cut(c.Name, "-")
 	for _, slot := range slotsOf(base) {
-		if r, runs := p.running[slot]; runs && !r.crashed && r.image != "empty" && !w.bad[r.image] && !w.deaf[r.image] {
+		if r, runs := p.running[slot]; runs && !r.crashed && r.image != "empty" && !w.bad[r.image] && !w.notListening[r.image] {
 			out.Handover = pod.Passed
 		}
 	}
 	return out
 }
 
-// decide takes one pass, and stores and composes what it moves.
-func (w *ward) decide() sidecarset.Decision {
+// decide runs Decide once and applies its pod updates.
+func (w *world) decide() sidecarset.Decision {
 	in := sidecarset.Input{
-		Name: setName, History: w.history, Gone: w.set == nil, Library: w.library(), Version: w.number + 1, Now: w.now, ProofTime: w.proof,
+		Name: setName, History: w.history, Deleted: w.set == nil, Library: w.library(), SlotVersion: w.number + 1, Now: w.now, ProofTime: w.proof,
 	}
 	for _, name := range slices.Sorted(maps.Keys(w.pods)) {
 		in.Members = append(in.Members, w.member(w.pods[name]))
@@ -257,15 +256,15 @@ func (w *ward) decide() sidecarset.Decision {
 	return w.decideOn(in)
 }
 
-// decideOn is decide by what is known.
-func (w *ward) decideOn(in sidecarset.Input) sidecarset.Decision {
+// decideOn is decide with the given input.
+func (w *world) decideOn(in sidecarset.Input) sidecarset.Decision {
 	before, err := json.Marshal(in)
 	require.NoError(w.t, err)
 	d := sidecarset.Decide(in)
 	after, err := json.Marshal(in)
 	require.NoError(w.t, err)
 	require.Equal(w.t, string(before), string(after), "the inputs are not changed")
-	if d.Numbered {
+	if d.UsedSlotVersion {
 		w.number++
 	}
 	for _, m := range d.Moves {
@@ -278,32 +277,32 @@ func (w *ward) decideOn(in sidecarset.Input) sidecarset.Decision {
 	return d
 }
 
-func (w *ward) apply(m sidecarset.Move) {
+func (w *world) apply(m sidecarset.Move) {
 	p := w.pods[m.Key.Name]
 	for _, e := range m.Events {
 		w.events = append(w.events, m.Key.Name+" "+e.Reason)
 	}
-	p.has = maps.Clone(p.has)
+	p.sidecars = maps.Clone(p.sidecars)
 	if m.To == nil {
-		delete(p.has, setName)
+		delete(p.sidecars, setName)
 	} else {
 		text, err := json.Marshal(m.To)
 		require.NoError(w.t, err)
 		var stored pod.Injection
 		require.NoError(w.t, json.Unmarshal(text, &stored))
-		if p.has == nil {
-			p.has = pod.Sidecars{}
+		if p.sidecars == nil {
+			p.sidecars = pod.Sidecars{}
 		}
-		p.has[setName] = stored
+		p.sidecars[setName] = stored
 	}
 	w.compose(p)
 }
 
-// settle lets everything happen until nothing is left to do, and returns the passes.
-func (w *ward) settle() int {
+// settle syncs and decides until the state converges, and returns the number of passes.
+func (w *world) settle() int {
 	for n := range 200 {
 		for name := range w.pods {
-			if !w.pods[name].idle {
+			if !w.pods[name].suspended {
 				w.runPod(name)
 			}
 		}
@@ -311,12 +310,12 @@ func (w *ward) settle() int {
 			return n
 		}
 	}
-	require.Fail(w.t, "it does not come to rest", "%+v", w.last)
+	require.Fail(w.t, "the rollout does not converge", "%+v", w.last)
 	return 0
 }
 
-// images writes what runs in a pod.
-func (w *ward) images(name string) string {
+// images formats the running images of a pod.
+func (w *world) images(name string) string {
 	p := w.pods[name]
 	var out []string
 	for _, container := range slices.Sorted(maps.Keys(p.running)) {
@@ -325,8 +324,8 @@ func (w *ward) images(name string) string {
 	return strings.Join(out, " ")
 }
 
-// states writes the rows of the status, and the counts.
-func (w *ward) states() string {
+// states formats the status counts and the state of each pod.
+func (w *world) states() string {
 	out := []string{fmt.Sprintf("%d/%d/%d/%d", w.last.Status.MatchedPods, w.last.Status.UpdatedPods, w.last.Status.ReadyPods, w.last.Status.UpdatedReadyPods)}
 	for _, r := range w.last.Rows {
 		out = append(out, r.Key.Name+":"+r.State)
@@ -334,7 +333,7 @@ func (w *ward) states() string {
 	return strings.Join(out, " ")
 }
 
-func decodeSet(t check, spec string) *kruise.SidecarSet {
+func decodeSet(t testingT, spec string) *kruise.SidecarSet {
 	t.Helper()
 	s := &kruise.SidecarSet{}
 	require.NoError(t, yaml.UnmarshalStrict([]byte(spec), &s.Spec))

@@ -9,13 +9,15 @@ import (
 
 	"github.com/robfig/cron/v3"
 	batchv1 "k8s.io/api/batch/v1"
+	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/podsync/plan"
 )
 
-// decideCronJob returns the pods of all runs of a CronJob, and begins the next run when it is time.
+// decideCronJob returns the pods of all runs of a CronJob, and starts the next run when it is due.
 func decideCronJob(in Input, o *batchv1.CronJob) Decision {
 	d := Decision{State: in.State}
 	d.State.Runs = maps.Clone(in.State.Runs)
@@ -30,8 +32,8 @@ func decideCronJob(in Input, o *batchv1.CronJob) Decision {
 		created.Wall = pod.Latest(d.State.Since, created.Wall.Add(created.Stepped(in.Now)))
 	}
 	c := cronJob{in: &in, d: &d, o: o}
-	c.begin()
-	c.forgetOld()
+	c.startDueRun()
+	c.pruneHistory()
 	for _, name := range slices.Sorted(maps.Keys(d.State.Runs)) {
 		run := d.State.Runs[name]
 		j := newJob(&in, &d, jobOf(o, name, run.Spec), run)
@@ -52,13 +54,13 @@ type cronJob struct {
 	in *Input
 	d  *Decision
 	o  *batchv1.CronJob
-	// next is when it is to run again, zero for never.
+	// next is the next scheduled time, or zero.
 	next time.Time
 	// warning is set while the clock is behind.
 	warning string
 }
 
-// jobOf returns a run as the Job that Kubernetes would make of it.
+// jobOf returns the Job that Kubernetes would create for a run.
 func jobOf(o *batchv1.CronJob, name string, spec batchv1.JobSpec) *batchv1.Job {
 	j := &batchv1.Job{Spec: spec}
 	j.Namespace, j.Name, j.Annotations = o.Namespace, name, o.Annotations
@@ -66,7 +68,7 @@ func jobOf(o *batchv1.CronJob, name string, spec batchv1.JobSpec) *batchv1.Job {
 	return j
 }
 
-// ParseSchedule returns when a CronJob is to run. The time zone is the machine's where none is given.
+// ParseSchedule parses the schedule of a CronJob. The time zone defaults to the host's.
 func ParseSchedule(o *batchv1.CronJob) (cron.Schedule, error) {
 	text := o.Spec.Schedule
 	if zone := o.Spec.TimeZone; zone != nil {
@@ -75,12 +77,11 @@ func ParseSchedule(o *batchv1.CronJob) (cron.Schedule, error) {
 	return cron.ParseStandard(text)
 }
 
-// missed returns the newest time of the schedule that has come since the last run, zero for none, and
-// finds the next one.
-func (c *cronJob) missed() time.Time {
+// dueTime returns the most recent scheduled time since the last run, or zero. It also sets c.next.
+func (c *cronJob) dueTime() time.Time {
 	schedule, err := ParseSchedule(c.o)
 	if err != nil {
-		return time.Time{} // validation has refused it
+		return time.Time{} // rejected by validation
 	}
 	now := c.in.Now.Wall
 	created := pod.Latest(c.d.State.Since, c.d.State.Created.Wall)
@@ -88,30 +89,31 @@ func (c *cronJob) missed() time.Time {
 	if behind := last.Sub(now); behind > clockTolerance {
 		c.warning = fmt.Sprintf("no Job starts until the clock passes %s, when this CronJob was created or last scheduled; "+
 			"set the clock, or if it is right, delete the CronJob and apply it again", last.UTC().Format(time.RFC3339))
-		c.d.Events = append(c.d.Events, Event{Warning: true, Reason: "ClockBehind", Message: c.warning})
+		c.d.Events = append(c.d.Events, plan.Event{Type: corev1.EventTypeWarning, Reason: "ClockBehind", Message: c.warning})
 		c.d.wakeAt(c.in.Now.Add(behind))
 	}
 	if c.next = schedule.Next(pod.Latest(last, now)); !c.next.IsZero() {
 		c.d.wakeAt(c.in.Now.Add(c.next.Sub(now)))
 	}
-	return newest(schedule, last, now)
+	return mostRecentTime(schedule, last, now)
 }
 
-// begin begins the run whose time has come. Of several that were missed only the newest is made up
-// for.
-func (c *cronJob) begin() {
-	now, at := c.in.Now.Wall, c.missed()
+// startDueRun starts the run that is due. If several were missed, only the most recent one starts.
+func (c *cronJob) startDueRun() {
+	now, at := c.in.Now.Wall, c.dueTime()
 	if at.IsZero() || c.o.Spec.Suspend != nil && *c.o.Spec.Suspend {
 		return
 	}
 	if limit := c.o.Spec.StartingDeadlineSeconds; limit != nil && now.Sub(at) > time.Duration(*limit)*time.Second {
-		c.d.Events = append(c.d.Events, Event{true, "MissSchedule", fmt.Sprintf("Missed scheduled time to start a job: %s",
-			at.UTC().Format(time.RFC1123Z))})
+		c.d.Events = append(c.d.Events, plan.Event{
+			Type: corev1.EventTypeWarning, Reason: "MissSchedule",
+			Message: "Missed scheduled time to start a job: " + at.UTC().Format(time.RFC1123Z),
+		})
 		c.d.State.Scheduled = at
 		return
 	}
 	name := c.o.Name + "-" + strconv.FormatInt(at.Unix()/60, 10)
-	if _, there := c.d.State.Runs[name]; there {
+	if _, found := c.d.State.Runs[name]; found {
 		return
 	}
 	for other, run := range c.d.State.Runs {
@@ -120,7 +122,7 @@ func (c *cronJob) begin() {
 		}
 		switch c.o.Spec.ConcurrencyPolicy {
 		case batchv1.ForbidConcurrent:
-			return // it is begun when the other one has ended
+			return // starts when the active run has finished
 		case batchv1.ReplaceConcurrent:
 			delete(c.d.State.Runs, other)
 		case batchv1.AllowConcurrent:
@@ -128,12 +130,12 @@ func (c *cronJob) begin() {
 	}
 	c.d.State.Runs[name] = Run{Spec: c.o.Spec.JobTemplate.Spec, Started: c.in.Now}
 	c.d.State.Scheduled = at
-	c.d.Events = append(c.d.Events, Event{Reason: "SuccessfulCreate", Message: "Created job " + name})
+	c.d.Events = append(c.d.Events, plan.Event{Type: corev1.EventTypeNormal, Reason: "SuccessfulCreate", Message: "Created job " + name})
 }
 
-// newest returns the newest time of a schedule after one moment and not after another, zero for
-// none. It looks back twice as far each time, since there may be very many.
-func newest(schedule cron.Schedule, after, until time.Time) time.Time {
+// mostRecentTime returns the latest scheduled time in (after, until], or zero. It searches backwards with a doubling
+// window, because the interval may contain very many times.
+func mostRecentTime(schedule cron.Schedule, after, until time.Time) time.Time {
 	for back := time.Minute; ; back *= 2 {
 		from := until.Add(-back)
 		if from.Before(after) {
@@ -149,15 +151,15 @@ func newest(schedule cron.Schedule, after, until time.Time) time.Time {
 	}
 }
 
-// forgetOld forgets the oldest runs beyond those that are to be kept for people to look at.
-func (c *cronJob) forgetOld() {
+// pruneHistory drops the oldest finished runs beyond the history limits.
+func (c *cronJob) pruneHistory() {
 	for _, kind := range []struct {
 		complete bool
 		limit    *int32
 	}{{true, c.o.Spec.SuccessfulJobsHistoryLimit}, {false, c.o.Spec.FailedJobsHistoryLimit}} {
 		var ended []string
 		for name, run := range c.in.State.Runs {
-			if _, there := c.d.State.Runs[name]; there && c.in.Stored && run.Result != nil && run.Result.Complete == kind.complete {
+			if _, found := c.d.State.Runs[name]; found && c.in.Stored && run.Result != nil && run.Result.Complete == kind.complete {
 				ended = append(ended, name)
 			}
 		}

@@ -1,6 +1,4 @@
-// Package workload decides which pods the workloads of Kubernetes have on one node: Deployments,
-// ReplicaSets, StatefulSets, DaemonSets, Jobs and CronJobs. Their pods have steady names, web-0 and
-// web-1 for a Deployment web, so that a changed template reaches a pod in place where that is
-// possible. It is pure: what is wanted, the pods that are there and the time go in, the pods that
-// are wanted now come out.
+// Package workload implements Deployments, ReplicaSets, StatefulSets, DaemonSets, Jobs and CronJobs for one node. Their
+// pods have stable names, such as web-0 and web-1 for the Deployment web, so that a template change can be applied in
+// place. The package is pure: it computes the desired pods from a workload, its existing pods and the time.
 package workload

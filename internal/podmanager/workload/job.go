@@ -12,25 +12,27 @@ import (
 	apiequality "k8s.io/apimachinery/pkg/api/equality"
 
 	"nodelet.dev/nodelet/internal/apis/apps"
+	"nodelet.dev/nodelet/internal/host/backoff"
 	"nodelet.dev/nodelet/internal/pod"
+	"nodelet.dev/nodelet/internal/podsync/plan"
 )
 
-// How long a Job waits after a failed pod: twice as long after each further one.
+// The exponential back-off of a Job after failed pods.
 const (
 	retryDelay    = 10 * time.Second
 	retryDelayMax = 10 * time.Minute
 )
 
-// decideJob returns the pods of a Job. Its run is remembered, so that it never runs again.
-// One whose template was changed is another Job.
+// decideJob returns the pods of a Job. The run is stored so that it is never repeated. A changed template starts a new
+// run.
 func decideJob(in Input, o *batchv1.Job) Decision {
 	d := Decision{State: in.State}
 	d.State.Absent = pod.Timestamp{}
-	run, began := in.State.Runs[o.Name]
-	if !began || !apiequality.Semantic.DeepEqual(run.Spec.Template, o.Spec.Template) {
+	run, started := in.State.Runs[o.Name]
+	if !started || !apiequality.Semantic.DeepEqual(run.Spec.Template, o.Spec.Template) {
 		run = Run{Started: in.Now}
 		for _, m := range in.Members {
-			run.First = max(run.First, numberOf(m.Pod)+1)
+			run.First = max(run.First, ordinalOf(m.Pod)+1)
 		}
 	}
 	if was := run.Spec.Suspend; was != nil && *was {
@@ -43,14 +45,14 @@ func decideJob(in Input, o *batchv1.Job) Decision {
 	return d
 }
 
-// job is one run of a Job, while it is decided on.
+// job holds the state for reconciling one run of a Job.
 type job struct {
 	in   *Input
 	d    *Decision
 	o    *batchv1.Job
 	run  Run
-	pods []Member // of the run, by their numbers
-	next int      // number of the next pod
+	pods []Member // of this run, sorted by ordinal
+	next int      // ordinal of the next pod
 
 	active, succeeded, failed []Member
 	// awaited are terminating pods that podReplacementPolicy does not allow to replace yet.
@@ -60,9 +62,9 @@ type job struct {
 func newJob(in *Input, d *Decision, o *batchv1.Job, run Run) *job {
 	j := &job{in: in, d: d, o: o, run: run, next: run.First}
 	for _, m := range in.Members {
-		if number := numberOf(m.Pod); nameOfJob(m.Pod) == o.Name {
-			j.next = max(j.next, number+1)
-			if number >= run.First && !m.Leaving {
+		if ordinal := ordinalOf(m.Pod); nameOfJob(m.Pod) == o.Name {
+			j.next = max(j.next, ordinal+1)
+			if ordinal >= run.First && !m.Leaving {
 				j.pods = append(j.pods, m)
 			}
 			if j.awaits(m) {
@@ -70,7 +72,7 @@ func newJob(in *Input, d *Decision, o *batchv1.Job, run Run) *job {
 			}
 		}
 	}
-	sort.Slice(j.pods, func(i, k int) bool { return numberOf(j.pods[i].Pod) < numberOf(j.pods[k].Pod) })
+	sort.Slice(j.pods, func(i, k int) bool { return ordinalOf(j.pods[i].Pod) < ordinalOf(j.pods[k].Pod) })
 	for _, m := range j.pods {
 		switch m.Phase {
 		case corev1.PodSucceeded:
@@ -92,30 +94,36 @@ func (j *job) awaits(m Member) bool {
 }
 
 // surplus reports whether an Indexed Job has shrunk below the index of a pod.
-func (j *job) surplus(m Member) bool { return j.indexed() && j.slot(m) >= int(*j.o.Spec.Completions) }
+func (j *job) surplus(m Member) bool {
+	return j.indexed() && j.completionIndex(m) >= int(*j.o.Spec.Completions)
+}
 
 func (j *job) decide() {
 	if j.run.Result == nil {
-		j.finish()
+		j.checkFinished()
 	}
 	switch {
 	case j.run.Result != nil:
-		j.keepEnded()
+		j.keepFinished()
 	case j.suspended():
 		j.keep(slices.Concat(j.succeeded, j.failed))
 	default:
-		j.work()
+		j.scaleActive()
 	}
 }
 
-// finish sets the result of a run that has come to its end.
-func (j *job) finish() {
+// checkFinished sets the result of a run that has completed or failed.
+func (j *job) checkFinished() {
 	spec := &j.o.Spec
-	end := func(complete bool, reason, message string) {
+	setResult := func(complete bool, reason, message string) {
 		j.run.Result = &Result{Complete: complete, Reason: reason, Message: message, At: j.run.Started.Renew(j.in.Now)}
-		j.d.Events = append(j.d.Events, Event{Warning: !complete, Reason: reason, Message: message})
+		eventType := corev1.EventTypeWarning
+		if complete {
+			eventType = corev1.EventTypeNormal
+		}
+		j.d.Events = append(j.d.Events, plan.Event{Type: eventType, Reason: reason, Message: message})
 	}
-	restarts := int32(0) // of pods that restart their containers themselves
+	restarts := int32(0) // of pods with the restart policy OnFailure
 	for _, m := range j.active {
 		if m.Pod.Spec.RestartPolicy == corev1.RestartPolicyOnFailure {
 			restarts += m.Restarts
@@ -124,13 +132,13 @@ func (j *job) finish() {
 	limit := int(*spec.BackoffLimit)
 	switch {
 	case len(j.failed) > limit || int(restarts) >= max(limit, 1):
-		end(false, batchv1.JobReasonBackoffLimitExceeded, "Job has reached the specified backoff limit")
+		setResult(false, batchv1.JobReasonBackoffLimitExceeded, "Job has reached the specified backoff limit")
 	case j.isComplete():
-		end(true, apps.ReasonCompleted, "Job completed")
+		setResult(true, apps.ReasonCompleted, "Job completed")
 	case spec.ActiveDeadlineSeconds != nil && !j.suspended():
 		at := j.run.Started.Expiry(time.Duration(*spec.ActiveDeadlineSeconds)*time.Second, j.in.Now)
 		if j.d.reached(at, j.in.Now) {
-			end(false, batchv1.JobReasonDeadlineExceeded, "Job was active longer than specified deadline")
+			setResult(false, batchv1.JobReasonDeadlineExceeded, "Job was active longer than specified deadline")
 		}
 	}
 }
@@ -138,41 +146,41 @@ func (j *job) finish() {
 func (j *job) suspended() bool { return j.o.Spec.Suspend != nil && *j.o.Spec.Suspend }
 
 func (j *job) isComplete() bool {
-	if j.o.Spec.Completions == nil { // they share a queue: one that succeeds has found it empty
+	if j.o.Spec.Completions == nil { // a work queue Job: one success means that the queue is empty
 		return len(j.succeeded) > 0 && len(j.active) == 0
 	}
-	return len(j.done()) >= int(*j.o.Spec.Completions)
+	return len(j.completedIndexes()) >= int(*j.o.Spec.Completions)
 }
 
-// done are the pods that succeeded, or of an Indexed Job the indexes, each once.
-func (j *job) done() map[int]bool {
+// completedIndexes returns the distinct completion indexes of the succeeded pods.
+func (j *job) completedIndexes() map[int]bool {
 	out := map[int]bool{}
 	for _, m := range j.succeeded {
 		if !j.surplus(m) {
-			out[j.slot(m)] = true
+			out[j.completionIndex(m)] = true
 		}
 	}
 	return out
 }
 
-// slot is what a pod does: its index in an Indexed Job, else it does what any other could.
-func (j *job) slot(m Member) int {
+// completionIndex returns a pod's index in an Indexed Job, and otherwise its unique ordinal.
+func (j *job) completionIndex(m Member) int {
 	if j.indexed() {
 		index, err := strconv.Atoi(m.Pod.Annotations[batchv1.JobCompletionIndexAnnotation])
 		if err == nil {
 			return index
 		}
 	}
-	return numberOf(m.Pod)
+	return ordinalOf(m.Pod)
 }
 
 func (j *job) indexed() bool {
 	return j.o.Spec.CompletionMode != nil && *j.o.Spec.CompletionMode == batchv1.IndexedCompletion
 }
 
-// keepEnded keeps the pods of a finished run, for their logs, until its time to live is over. They
-// go when it is on disk that the run has ended.
-func (j *job) keepEnded() {
+// keepFinished keeps the pods of a finished run for their logs. They are deleted once ttlSecondsAfterFinished has
+// expired and the result is stored.
+func (j *job) keepFinished() {
 	if ttl := j.o.Spec.TTLSecondsAfterFinished; ttl != nil {
 		at := j.run.Result.At.Expiry(time.Duration(*ttl)*time.Second, j.in.Now)
 		stored := j.in.Stored && j.in.State.Runs[j.o.Name].Result != nil
@@ -204,26 +212,26 @@ func (j *job) keep(list []Member) {
 	}
 }
 
-// work keeps as many pods at work as there is work for.
-func (j *job) work() {
-	wanted := min(int(*j.o.Spec.Parallelism), apps.PodsMax) // a stored run of a CronJob may predate the limit
+// scaleActive creates or deletes active pods to match the parallelism and the remaining completions.
+func (j *job) scaleActive() {
+	desired := min(int(*j.o.Spec.Parallelism), apps.PodsMax) // a stored run of a CronJob may predate the limit
 	switch done := len(j.succeeded); {
 	case j.o.Spec.Completions != nil:
-		wanted = min(wanted, int(*j.o.Spec.Completions)-len(j.done()))
+		desired = min(desired, int(*j.o.Spec.Completions)-len(j.completedIndexes()))
 	case done > 0:
-		wanted = min(wanted, len(j.active))
+		desired = min(desired, len(j.active))
 	}
-	j.keep(slices.Concat(j.succeeded, j.failed, j.active[:min(wanted, len(j.active))]))
+	j.keep(slices.Concat(j.succeeded, j.failed, j.active[:min(desired, len(j.active))]))
 	busy := slices.Concat(j.active, j.awaited)
-	if len(busy) >= wanted || !j.rested() {
+	if len(busy) >= desired || !j.backoffExpired() {
 		return
 	}
-	taken := j.done()
+	taken := j.completedIndexes()
 	for _, m := range busy {
-		taken[j.slot(m)] = true
+		taken[j.completionIndex(m)] = true
 	}
 	t := j.in.template(j.o, &j.run.Spec.Template)
-	for range wanted - len(busy) {
+	for range desired - len(busy) {
 		p := t.pod(j.next)
 		if j.indexed() {
 			index := 0
@@ -238,8 +246,8 @@ func (j *job) work() {
 	}
 }
 
-// lastEnd returns when the last of the pods ended, zero for none.
-func lastEnd(pods []Member) (last pod.Timestamp) {
+// lastFinishTime returns when the last of the pods terminated, or zero.
+func lastFinishTime(pods []Member) (last pod.Timestamp) {
 	for _, m := range pods {
 		if last.IsZero() || last.Before(m.Ended) {
 			last = m.Ended
@@ -248,23 +256,20 @@ func lastEnd(pods []Member) (last pod.Timestamp) {
 	return last
 }
 
-// rested reports whether enough time has passed since the newest pod failed. A success resets the back-off.
-func (j *job) rested() bool {
-	success := lastEnd(j.succeeded)
+// backoffExpired reports whether a failed pod may be replaced. A success resets the back-off.
+func (j *job) backoffExpired() bool {
+	success := lastFinishTime(j.succeeded)
 	failed := slices.DeleteFunc(slices.Clone(j.failed), func(m Member) bool { return !success.IsZero() && m.Ended.Before(success) })
-	last := lastEnd(failed)
+	last := lastFinishTime(failed)
 	if last.IsZero() {
 		return true
 	}
-	delay := retryDelayMax
-	if n := len(failed); n < 7 {
-		delay = min(retryDelay<<(n-1), retryDelayMax)
-	}
+	delay := backoff.Delay(len(failed), retryDelay, retryDelayMax)
 	return j.d.reached(last.Add(delay), j.in.Now)
 }
 
-// jobPod gives a pod the labels that Kubernetes gives those of a Job.
-func jobPod(p *corev1.Pod, o *batchv1.Job) {
+// setJobLabels adds the labels that Kubernetes sets on a Job's pods.
+func setJobLabels(p *corev1.Pod, o *batchv1.Job) {
 	for _, label := range []string{batchv1.JobNameLabel, "job-name"} {
 		p.Labels[label] = o.Name
 	}
@@ -275,14 +280,12 @@ func jobPod(p *corev1.Pod, o *batchv1.Job) {
 
 func nameOfJob(p *corev1.Pod) string { return p.Labels[batchv1.JobNameLabel] }
 
-// setIndex tells a pod of an Indexed Job which part of the work is its own.
+// setIndex exposes the completion index to a pod of an Indexed Job.
 func setIndex(p *corev1.Pod, job string, index int) {
 	text := strconv.Itoa(index)
 	p.Annotations[batchv1.JobCompletionIndexAnnotation], p.Labels[batchv1.JobCompletionIndexAnnotation] = text, text
 	p.Spec.Hostname = fmt.Sprintf("%s-%d", job, index)
-	for _, list := range [][]corev1.Container{p.Spec.InitContainers, p.Spec.Containers} {
-		for i := range list {
-			list[i].Env = append(slices.Clone(list[i].Env), corev1.EnvVar{Name: "JOB_COMPLETION_INDEX", Value: text})
-		}
+	for c := range pod.Containers(&p.Spec) {
+		c.Env = append(slices.Clone(c.Env), corev1.EnvVar{Name: "JOB_COMPLETION_INDEX", Value: text})
 	}
 }

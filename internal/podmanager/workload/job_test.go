@@ -26,79 +26,79 @@ func job(completions, parallelism int, change ...func(*batchv1.JobSpec)) *batchv
 func jobWorld(t *testing.T, o *batchv1.Job) *world {
 	t.Helper()
 	w := newWorld(t, o)
-	w.runs = 5 * time.Second
+	w.jobDuration = 5 * time.Second
 	return w
 }
 
 func TestJob(t *testing.T) {
 	w := jobWorld(t, job(1, 1))
-	require.Equal(t, lines("   0  fill-0 starts with a:1", "   5  fill-0 Succeeded", "   5  Completed: Job completed"), w.play(100), "and it never runs again")
+	require.Equal(t, lines("   0  fill-0 starts with a:1", "   5  fill-0 Succeeded", "   5  Completed: Job completed"), w.run(100), "and it never runs again")
 	delete(w.pods, "fill-0")
-	require.Empty(t, w.play(100), "also not when nothing is left of its pod")
+	require.Empty(t, w.run(100), "not even after its pod is removed")
 	w.workload = job(1, 1, func(s *batchv1.JobSpec) { s.Template = templateOf("a:2") })
-	require.Equal(t, lines(" 200  fill-0 starts with a:2", " 205  fill-0 Succeeded", " 205  Completed: Job completed"), w.play(100), "another template is another Job")
+	require.Equal(t, lines(" 200  fill-0 starts with a:2", " 205  fill-0 Succeeded", " 205  Completed: Job completed"), w.run(100), "a changed template starts a new run")
 }
 
 func TestJobParallel(t *testing.T) {
 	w := jobWorld(t, job(5, 2))
 	require.Equal(t, lines("   0  fill-0 starts with a:1", "   0  fill-1 starts with a:1", "   5  fill-0 Succeeded", "   5  fill-1 Succeeded",
 		"   5  fill-2 starts with a:1", "   5  fill-3 starts with a:1", "  10  fill-2 Succeeded", "  10  fill-3 Succeeded",
-		"  10  fill-4 starts with a:1", "  15  fill-4 Succeeded", "  15  Completed: Job completed"), w.play(100))
+		"  10  fill-4 starts with a:1", "  15  fill-4 Succeeded", "  15  Completed: Job completed"), w.run(100))
 }
 
 func TestJobIndexed(t *testing.T) {
 	indexed := func(s *batchv1.JobSpec) { s.CompletionMode = new(batchv1.IndexedCompletion) }
 	w := jobWorld(t, job(3, 3, indexed))
 	w.fails = func(name string) bool { return name == "fill-1" }
-	w.play(60)
-	require.Equal(t, "1", w.pods["fill-3"].pod.Annotations[batchv1.JobCompletionIndexAnnotation], "the index that failed is done again")
+	w.run(60)
+	require.Equal(t, "1", w.pods["fill-3"].pod.Annotations[batchv1.JobCompletionIndexAnnotation], "the failed index is retried")
 	require.Equal(t, "fill-1", w.pods["fill-3"].pod.Spec.Hostname)
 	require.Equal(t, "1", w.pods["fill-3"].pod.Spec.Containers[0].Env[0].Value)
 	require.True(t, w.state.Runs["fill"].Result.Complete)
 }
 
-// TestJobRetries: each pod after a failed one comes after twice the time, until the limit.
+// The delay doubles after each failed pod, until the backoff limit is reached.
 func TestJobRetries(t *testing.T) {
 	w := jobWorld(t, job(1, 1, func(s *batchv1.JobSpec) { s.BackoffLimit = new(int32(2)) }))
 	w.fails = func(string) bool { return true }
 	require.Equal(t, lines("   0  fill-0 starts with a:1", "   5  fill-0 Failed", "  15  fill-1 starts with a:1", "  20  fill-1 Failed",
-		"  40  fill-2 starts with a:1", "  45  fill-2 Failed", "  45  BackoffLimitExceeded: Job has reached the specified backoff limit"), w.play(1000))
+		"  40  fill-2 starts with a:1", "  45  fill-2 Failed", "  45  BackoffLimitExceeded: Job has reached the specified backoff limit"), w.run(1000))
 }
 
 func TestJobDeadline(t *testing.T) {
 	w := jobWorld(t, job(1, 1, func(s *batchv1.JobSpec) { s.ActiveDeadlineSeconds = new(int64(3)) }))
-	require.Equal(t, lines("   0  fill-0 starts with a:1", "   3  DeadlineExceeded: Job was active longer than specified deadline"), w.play(4))
+	require.Equal(t, lines("   0  fill-0 starts with a:1", "   3  DeadlineExceeded: Job was active longer than specified deadline"), w.run(4))
 	require.Equal(t, "DeadlineExceeded", w.state.Failure(w.pods["fill-0"].pod).Reason)
 }
 
 func TestJobTimeToLive(t *testing.T) {
 	w := jobWorld(t, job(1, 1, func(s *batchv1.JobSpec) { s.TTLSecondsAfterFinished = new(int32(10)) }))
-	require.True(t, strings.HasSuffix(w.play(100), lines("  15  fill-0 ends", "  16  fill-0 is gone")))
+	require.True(t, strings.HasSuffix(w.run(100), lines("  15  fill-0 ends", "  16  fill-0 is gone")))
 }
 
 func TestJobSuspended(t *testing.T) {
 	suspended := func(s *batchv1.JobSpec) { s.Suspend = new(true) }
 	w := jobWorld(t, job(1, 1, suspended))
-	require.Empty(t, w.play(10))
+	require.Empty(t, w.run(10))
 	w.workload = job(1, 1)
-	require.Equal(t, "  10  fill-0 starts with a:1", w.play(3))
+	require.Equal(t, "  10  fill-0 starts with a:1", w.run(3))
 	w.workload = job(1, 1, suspended)
-	require.Equal(t, lines("  13  fill-0 ends", "  14  fill-0 is gone"), w.play(10))
+	require.Equal(t, lines("  13  fill-0 ends", "  14  fill-0 is gone"), w.run(10))
 }
 
 // The agent does not decide on a suspended Job again until it changes.
 func TestJobDeadlineCountsFromResumption(t *testing.T) {
 	deadline := func(s *batchv1.JobSpec) { s.ActiveDeadlineSeconds = new(int64(10)) }
 	w := jobWorld(t, job(1, 1, deadline, func(s *batchv1.JobSpec) { s.Suspend = new(true) }))
-	w.play(1)
+	w.run(1)
 	w.now, w.workload = time.Hour, job(1, 1, deadline)
-	require.Contains(t, w.play(20), "3605  Completed")
+	require.Contains(t, w.run(20), "3605  Completed")
 }
 
 func TestJobSuccessResetsBackOff(t *testing.T) {
 	w := jobWorld(t, job(2, 1))
 	w.fails = func(name string) bool { return name == "fill-0" || name == "fill-2" }
-	require.Contains(t, w.play(100), lines("  25  fill-2 Failed", "  35  fill-3 starts with a:1"))
+	require.Contains(t, w.run(100), lines("  25  fill-2 Failed", "  35  fill-3 starts with a:1"))
 }
 
 func cronJob(schedule string, change ...func(*batchv1.CronJobSpec)) *batchv1.CronJob {
@@ -114,13 +114,13 @@ func cronJob(schedule string, change ...func(*batchv1.CronJobSpec)) *batchv1.Cro
 
 func TestCronJob(t *testing.T) {
 	w := newWorld(t, cronJob("*/10 * * * *"))
-	w.runs = 5 * time.Second
-	require.Equal(t, lines(" 600  SuccessfulCreate: Created job backup-29538730", " 600  backup-29538730-0 starts with a:1", " 605  backup-29538730-0 Succeeded", " 605  Completed: Job completed"), w.play(700))
-	w.play(3600)
-	require.Len(t, w.pods, 3, "of three runs the pods are kept")
+	w.jobDuration = 5 * time.Second
+	require.Equal(t, lines(" 600  SuccessfulCreate: Created job backup-29538730", " 600  backup-29538730-0 starts with a:1", " 605  backup-29538730-0 Succeeded", " 605  Completed: Job completed"), w.run(700))
+	w.run(3600)
+	require.Len(t, w.pods, 3, "the pods of three runs are kept")
 }
 
-// TestCronJobMissed: while the machine is off nothing runs, and one run is made up for.
+// After downtime of the node, only one of the missed runs starts.
 func TestCronJobMissed(t *testing.T) {
 	late := func(s *batchv1.CronJobSpec) { s.StartingDeadlineSeconds = new(int64(120)) }
 	for name, c := range map[string]struct {
@@ -131,10 +131,10 @@ func TestCronJobMissed(t *testing.T) {
 		"too late":           {cronJob("0 * * * *", late), ""},
 	} {
 		w := newWorld(t, c.o)
-		w.runs = 5 * time.Second
-		w.play(10)
+		w.jobDuration = 5 * time.Second
+		w.run(10)
 		w.now += 6*time.Hour + 10*time.Minute
-		w.play(10)
+		w.run(10)
 		var names []string
 		for name := range w.pods {
 			names = append(names, name)
@@ -150,8 +150,8 @@ func TestCronJobConcurrency(t *testing.T) {
 		batchv1.ReplaceConcurrent: lines("  60  backup-29538721-0 starts with a:1", " 120  backup-29538722-0 starts with a:1", " 120  backup-29538721-0 ends", " 121  backup-29538721-0 is gone"),
 	} {
 		w := newWorld(t, cronJob("* * * * *", func(s *batchv1.CronJobSpec) { s.ConcurrencyPolicy = policy }))
-		w.runs = 90 * time.Second
-		w.play(155)
+		w.jobDuration = 90 * time.Second
+		w.run(155)
 		var about []string
 		for _, line := range w.lines {
 			if !strings.Contains(line, "Created") && !strings.Contains(line, "Completed") {
@@ -162,7 +162,7 @@ func TestCronJobConcurrency(t *testing.T) {
 	}
 }
 
-// TestZones: a schedule goes by the zone of the machine unless it names one, also when the clocks change.
+// A schedule uses the host's time zone unless it names one, including across daylight saving changes.
 func TestZones(t *testing.T) {
 	berlin, err := time.LoadLocation("Europe/Berlin")
 	require.NoError(t, err)

@@ -13,20 +13,20 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// numberOf returns the number in the name of a pod that a workload made.
-func numberOf(p *corev1.Pod) int {
-	number, err := strconv.Atoi(p.Name[strings.LastIndexByte(p.Name, '-')+1:])
+// ordinalOf returns the number at the end of a workload pod's name.
+func ordinalOf(p *corev1.Pod) int {
+	ordinal, err := strconv.Atoi(p.Name[strings.LastIndexByte(p.Name, '-')+1:])
 	if err != nil {
 		return 0
 	}
-	return number
+	return ordinal
 }
 
-func (t template) name(number int) string { return apps.PodName(t.owner.GetName()+t.suffix, number) }
+func (t template) name(ordinal int) string { return apps.PodName(t.owner.GetName()+t.suffix, ordinal) }
 
 func (t template) surgeName() string { return t.owner.GetName() + t.suffix + pod.SurgeSuffix }
 
-// Suffixes keeps the pod names of workloads apart that differ only in kind: beside app-0 of a Deployment, a Job gets
+// Suffixes disambiguates the pod names of workloads that differ only in kind: next to a Deployment's app-0, a Job gets
 // app-job-0. Existing pods keep their names.
 func Suffixes(declared []apps.Key, members map[apps.Key]map[string]Member) map[apps.Key]string {
 	out, taken := map[apps.Key]string{}, map[types.NamespacedName]bool{}

@@ -12,12 +12,12 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// replicas is one decision about a workload with long-running replicas.
+// replicas holds the state for reconciling a workload with long-running replicas.
 type replicas struct {
 	strategy
 	in    *Input
 	d     *Decision
-	state *Rollout // that of d
+	state *Rollout // points into d
 
 	// target is the revision that pods are updated to: the declared one, or the current one after a rollback.
 	declared, current, target revision
@@ -31,18 +31,18 @@ type replicas struct {
 // all returns the surge slot and the regular ones.
 func (r *replicas) all() []*slot { return slices.Concat([]*slot{r.surge}, r.slots) }
 
-// slot is the name of a pod, and the pod that has it.
+// slot is one replica position and its pod, if any.
 type slot struct {
 	Member
-	number    int
+	ordinal   int
 	revision  string
 	exists    bool
 	available bool
-	// waiting says that the pod is still available with its old version, because its update is postponed.
+	// waiting means that the pod is still available with its old version, because its update is postponed.
 	waiting bool
-	// held says that the strategy does not update the pod.
+	// held means that the strategy does not update the pod.
 	held bool
-	// queued says that the pod is not created until its predecessors are available, so it cannot try a revision.
+	// queued means that the pod is not created until its predecessors are available, so it cannot try a revision.
 	queued bool
 }
 
@@ -52,7 +52,7 @@ func decideReplicas(in Input) Decision {
 	r.declared = in.declared(r.spec)
 	for i := range r.replicas {
 		s := in.slot(r.declared.name(r.first + i))
-		s.number, s.held = r.first+i, r.paused || r.onDelete || i < r.partition
+		s.ordinal, s.held = r.first+i, r.paused || r.onDelete || i < r.partition
 		r.slots = append(r.slots, s)
 	}
 	r.surge = in.slot(r.declared.surgeName())
@@ -67,8 +67,8 @@ func decideReplicas(in Input) Decision {
 	r.fill()
 	r.checkSurge()
 	r.update()
-	r.wantRegular()
-	r.wantSurge()
+	r.addRegularPods()
+	r.addSurgePod()
 	d.Status = r.status()
 	r.recordEvents()
 	return d
@@ -79,7 +79,7 @@ func (in *Input) slot(name string) *slot {
 	if !exists || m.Leaving {
 		return &slot{}
 	}
-	m.Pod = in.kept(m.Pod)
+	m.Pod = in.atOwnRevision(m.Pod)
 	return &slot{Member: m, revision: RevisionOf(m.Pod), exists: true}
 }
 
@@ -113,11 +113,11 @@ func (r *replicas) fill() {
 			continue
 		}
 		from := r.target
-		runs, updated := r.in.Orphan(from.pod(s.number))
+		runs, updated := r.in.Orphan(from.pod(s.ordinal))
 		if r.startsAtCurrent(i) && !updated {
 			from = r.current
 		}
-		s.assign(from.pod(s.number), from.id)
+		s.assign(from.pod(s.ordinal), from.id)
 		s.queued = r.ordered && slices.ContainsFunc(r.slots[:i], unavailable) && !runs
 	}
 }
@@ -155,7 +155,7 @@ func (r *replicas) update() {
 	downtime, risk := r.budgets()
 	queue := slices.DeleteFunc(slices.Clone(r.slots), func(s *slot) bool { return s.held })
 	slices.SortFunc(queue, func(a, b *slot) int {
-		return cmp.Or(cmp.Compare(r.rank(a), r.rank(b)), cmp.Compare(b.number, a.number))
+		return cmp.Or(cmp.Compare(r.rank(a), r.rank(b)), cmp.Compare(b.ordinal, a.ordinal))
 	})
 	for _, s := range queue {
 		serves := s.ready() && !r.unproven(s.revision)
@@ -163,7 +163,7 @@ func (r *replicas) update() {
 		case r.updated(s): // at most its metadata changes
 		case r.state.Postponed && !s.Admitted && !r.unproven(s.revision):
 			continue // only the update of an admitted pod is checked
-		case r.free(s) || !serves && risk > 0:
+		case r.exemptFromBudget(s) || !serves && risk > 0:
 			risk--
 		case risk > 0 && downtime > 0:
 			risk, downtime = risk-1, downtime-1
@@ -178,7 +178,7 @@ func (r *replicas) update() {
 // targetFor returns the pod of the target revision for a slot. A running program can survive a memory limit that is too
 // low for its start, so a lower limit restarts containers until a pod has proven it.
 func (r *replicas) targetFor(s *slot) *corev1.Pod {
-	p := r.target.pod(s.number)
+	p := r.target.pod(s.ordinal)
 	if s.exists && r.unproven(r.target.id) && (pod.ProvesLimits(s.Pod) || pod.LowersMemoryLimit(s.Pod, p)) {
 		p.Annotations[pod.ProveLimitsAnnotation] = "true"
 	}
@@ -195,8 +195,9 @@ func (r *replicas) relabels(s *slot) bool {
 	return s.exists && withoutLabels(s.revision) == withoutLabels(r.target.id) && !r.in.Disrupts(r.targetFor(s))
 }
 
-// free reports whether a pod can be updated whatever the budget, which lets a fix or a revert heal at once.
-func (r *replicas) free(s *slot) bool {
+// exemptFromBudget reports whether a pod can be updated regardless of the budget, so that a fix or a revert applies at
+// once.
+func (r *replicas) exemptFromBudget(s *slot) bool {
 	if r.recreate || pod.Stopped(s.Pod) || r.target.spec.Annotations[pod.StoppedAnnotation] == pod.StoppedTrue {
 		return true // the manifest asks for downtime
 	}
@@ -224,9 +225,9 @@ func (r *replicas) rank(s *slot) int {
 	return 4
 }
 
-// wantRegular adds the regular pods to the decision. An ordered workload starts a pod when its predecessors are
+// addRegularPods adds the regular pods to the decision. An ordered workload starts a pod when its predecessors are
 // available, and stops surplus pods from the last one down.
-func (r *replicas) wantRegular() {
+func (r *replicas) addRegularPods() {
 	blocked := false
 	for _, s := range r.slots {
 		if !s.queued {
@@ -272,10 +273,10 @@ func (r *replicas) findStandIns() {
 func (r *replicas) surplus() []Member {
 	var out []Member
 	for _, m := range r.in.Members {
-		if n := numberOf(m.Pod); n < r.first || n >= r.first+r.replicas {
+		if n := ordinalOf(m.Pod); n < r.first || n >= r.first+r.replicas {
 			out = append(out, m)
 		}
 	}
-	sort.Slice(out, func(i, j int) bool { return numberOf(out[i].Pod) < numberOf(out[j].Pod) })
+	sort.Slice(out, func(i, j int) bool { return ordinalOf(out[i].Pod) < ordinalOf(out[j].Pod) })
 	return out
 }

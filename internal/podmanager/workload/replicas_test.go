@@ -38,29 +38,27 @@ func lines(text ...string) string { return strings.Join(text, "\n") }
 
 func TestDeployment(t *testing.T) {
 	w := newWorld(t, deployment(3, "a:1", "25%"))
-	require.Equal(t, lines("   0  web-0 starts with a:1", "   0  web-1 starts with a:1", "   0  web-2 starts with a:1"), w.play(5))
+	require.Equal(t, lines("   0  web-0 starts with a:1", "   0  web-1 starts with a:1", "   0  web-2 starts with a:1"), w.run(5))
 	w.workload = deployment(3, "a:2", "25%")
-	require.Equal(t, lines("   5  web-2 changes to a:2", "  10  web-1 changes to a:2", "  12  web-0 changes to a:2"), w.play(10), "one after the other, each when the one before is ready")
+	require.Equal(t, lines("   5  web-2 changes to a:2", "  10  web-1 changes to a:2", "  12  web-0 changes to a:2"), w.run(10), "one after the other, each when the one before is ready")
 	w.workload = deployment(1, "a:2", "25%")
-	require.Equal(t, lines("  15  web-1 ends", "  15  web-2 ends", "  16  web-1 is gone", "  16  web-2 is gone"), w.play(5))
+	require.Equal(t, lines("  15  web-1 ends", "  15  web-2 ends", "  16  web-1 is gone", "  16  web-2 is gone"), w.run(5))
 	w.workload = deployment(0, "a:2", "25%")
-	require.Equal(t, lines("  20  web-0 ends", "  21  web-0 is gone"), w.play(5))
+	require.Equal(t, lines("  20  web-0 ends", "  21  web-0 is gone"), w.run(5))
 }
 
-// TestBrokenVersion: a version that does not become ready stops at the pods that may be
-// unavailable, and the next one heals them first.
+// A revision that never becomes ready stops at maxUnavailable, and the next one updates the broken pods first.
 func TestBrokenVersion(t *testing.T) {
 	w := newWorld(t, deployment(4, "a:1", "1"))
 	w.broken = "a:2"
-	w.play(5)
+	w.run(5)
 	w.workload = deployment(4, "a:2", "1")
-	require.Equal(t, "   5  web-3 changes to a:2", w.play(60))
+	require.Equal(t, "   5  web-3 changes to a:2", w.run(60))
 	w.workload = deployment(4, "a:3", "1")
-	require.Equal(t, lines("  65  web-3 changes to a:3", "  70  web-2 changes to a:3", "  72  web-1 changes to a:3", "  74  web-0 changes to a:3"), w.play(20))
+	require.Equal(t, lines("  65  web-3 changes to a:3", "  70  web-2 changes to a:3", "  72  web-1 changes to a:3", "  74  web-0 changes to a:3"), w.run(20))
 }
 
-// TestMaxUnavailable holds how many pods change at once against what Kubernetes computes: a percent
-// is rounded down, and without maxSurge at least one pod may be unavailable.
+// As in Kubernetes, a percentage is rounded down, and without maxSurge at least one pod may be unavailable.
 func TestMaxUnavailable(t *testing.T) {
 	for form, want := range map[string]map[int]int{
 		"0":    {1: 1, 5: 1, 100: 1},
@@ -71,9 +69,9 @@ func TestMaxUnavailable(t *testing.T) {
 	} {
 		for n, together := range want {
 			w := newWorld(t, deployment(n, "a:1", form))
-			w.play(5)
+			w.run(5)
 			w.workload = deployment(n, "a:2", form)
-			require.Len(t, strings.Split(w.play(1), "\n"), together, "%s of %d", form, n)
+			require.Len(t, strings.Split(w.run(1), "\n"), together, "%s of %d", form, n)
 		}
 	}
 }
@@ -82,31 +80,31 @@ func TestRecreate(t *testing.T) {
 	o := deployment(3, "a:1", "1")
 	o.Spec.Strategy = appsv1.DeploymentStrategy{Type: appsv1.RecreateDeploymentStrategyType}
 	w := newWorld(t, o)
-	w.play(5)
+	w.run(5)
 	o = o.DeepCopy()
 	o.Spec.Template = templateOf("a:2")
 	w.workload = o
-	require.Equal(t, lines("   5  web-0 changes to a:2", "   5  web-1 changes to a:2", "   5  web-2 changes to a:2"), w.play(5))
+	require.Equal(t, lines("   5  web-0 changes to a:2", "   5  web-1 changes to a:2", "   5  web-2 changes to a:2"), w.run(5))
 }
 
 func TestPaused(t *testing.T) {
 	w := newWorld(t, deployment(2, "a:1", "1"))
-	w.play(5)
+	w.run(5)
 	o := deployment(2, "a:2", "1")
 	o.Spec.Paused = true
 	w.workload = o
-	require.Empty(t, w.play(10))
+	require.Empty(t, w.run(10))
 	w.workload = deployment(2, "a:2", "1")
-	require.NotEmpty(t, w.play(10))
+	require.NotEmpty(t, w.run(10))
 }
 
 func TestMinReadySeconds(t *testing.T) {
 	w := newWorld(t, deployment(2, "a:1", "1"))
-	w.play(5)
+	w.run(5)
 	o := deployment(2, "a:2", "1")
 	o.Spec.MinReadySeconds = 10
 	w.workload = o
-	require.Equal(t, lines("  12  web-1 changes to a:2", "  24  web-0 changes to a:2"), w.play(30))
+	require.Equal(t, lines("  12  web-1 changes to a:2", "  24  web-0 changes to a:2"), w.run(30))
 }
 
 func statefulSet(replicas int, image string) *appsv1.StatefulSet {
@@ -121,7 +119,7 @@ func statefulSet(replicas int, image string) *appsv1.StatefulSet {
 
 func TestStatefulSet(t *testing.T) {
 	w := newWorld(t, statefulSet(3, "a:1"))
-	require.Equal(t, lines("   0  db-0 starts with a:1", "   2  db-1 starts with a:1", "   4  db-2 starts with a:1"), w.play(10), "in order, each when the one before is ready")
+	require.Equal(t, lines("   0  db-0 starts with a:1", "   2  db-1 starts with a:1", "   4  db-2 starts with a:1"), w.run(10), "in order, each when the one before is ready")
 	p := w.pods["db-1"].pod
 	require.Equal(t, "db-1", p.Spec.Hostname)
 	require.Equal(t, "db", p.Spec.Subdomain)
@@ -129,9 +127,9 @@ func TestStatefulSet(t *testing.T) {
 	o := statefulSet(3, "a:2")
 	o.Spec.UpdateStrategy.RollingUpdate = &appsv1.RollingUpdateStatefulSetStrategy{Partition: new(int32(1))}
 	w.workload = o
-	require.Equal(t, lines("  10  db-2 changes to a:2", "  15  db-1 changes to a:2"), w.play(10))
+	require.Equal(t, lines("  10  db-2 changes to a:2", "  15  db-1 changes to a:2"), w.run(10))
 	w.workload = statefulSet(1, "a:1")
-	require.Equal(t, lines("  20  db-2 ends", "  21  db-2 is gone", "  21  db-1 ends", "  22  db-1 is gone"), w.play(10), "from the last one on")
+	require.Equal(t, lines("  20  db-2 ends", "  21  db-2 is gone", "  21  db-1 ends", "  22  db-1 is gone"), w.run(10), "highest ordinal first")
 }
 
 func TestClaims(t *testing.T) {
@@ -145,20 +143,20 @@ func TestClaims(t *testing.T) {
 func TestDaemonSet(t *testing.T) {
 	o := &appsv1.DaemonSet{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "agent"}, Spec: appsv1.DaemonSetSpec{Template: templateOf("a:1")}}
 	w := newWorld(t, o)
-	require.Equal(t, "   0  agent-0 starts with a:1", w.play(5))
+	require.Equal(t, "   0  agent-0 starts with a:1", w.run(5))
 	o = o.DeepCopy()
 	o.Spec.Template.Spec.NodeSelector = map[string]string{"disk": "ssd"}
 	w.workload = o
-	require.Equal(t, lines("   5  agent-0 ends", "   6  agent-0 is gone"), w.play(5))
+	require.Equal(t, lines("   5  agent-0 ends", "   6  agent-0 is gone"), w.run(5))
 	require.Contains(t, workload.Decide(workload.Input{Workload: o, Node: &corev1.Node{}}).Status.Message, "nodeSelector requires disk=ssd")
 	w.node.Labels = map[string]string{"disk": "ssd"}
-	require.Equal(t, "  10  agent-0 starts with a:1", w.play(5))
+	require.Equal(t, "  10  agent-0 starts with a:1", w.run(5))
 }
 
-// TestLabels: what selectors and users expect on pods.
+// Pods have the labels that Kubernetes' controllers set.
 func TestLabels(t *testing.T) {
 	w := newWorld(t, deployment(1, "a:1", "1"))
-	w.play(1)
+	w.run(1)
 	p := w.pods["web-0"].pod
 	require.Equal(t, "web", p.Labels["app"])
 	require.NotEmpty(t, p.Labels["pod-template-hash"])
@@ -169,19 +167,18 @@ func TestLabels(t *testing.T) {
 	require.Equal(t, apps.KeyOf(w.workload), owner)
 }
 
-// TestRestart: a request to restart reaches one pod after the other, and a new pod is not restarted
-// for it.
+// A restart request is rolled out one pod at a time, and does not restart new pods.
 func TestRestart(t *testing.T) {
 	w := newWorld(t, deployment(2, "a:1", "1"))
-	w.play(5)
+	w.run(5)
 	w.state.Restart = "abc"
-	require.Equal(t, lines("   5  web-1 changes to a:1", "  10  web-0 changes to a:1"), w.play(10))
+	require.Equal(t, lines("   5  web-1 changes to a:1", "  10  web-0 changes to a:1"), w.run(10))
 	require.Equal(t, "abc *", w.pods["web-0"].pod.Annotations[pod.RestartAnnotation])
 	o := deployment(2, "a:1", "1")
 	o.Spec.Template.Annotations = map[string]string{"kubectl.kubernetes.io/restartedAt": "2026-03-01T10:00:00Z"}
 	w = newWorld(t, deployment(2, "a:1", "1"))
-	w.play(5)
+	w.run(5)
 	w.workload = o
-	w.play(10)
-	require.NotEmpty(t, w.pods["web-0"].pod.Annotations[pod.RestartAnnotation], "as kubectl asks for it")
+	w.run(10)
+	require.NotEmpty(t, w.pods["web-0"].pod.Annotations[pod.RestartAnnotation], "kubectl rollout restart works too")
 }

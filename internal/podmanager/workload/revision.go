@@ -122,15 +122,16 @@ func (in *Input) revision(spec *corev1.PodTemplateSpec) revision {
 	return revision{template: t, id: RevisionOf(t.pod(0))}
 }
 
-// kept returns a pod that stays at its revision: p itself, unless its manifest has moved or it predates
+// atOwnRevision returns a pod without updating its revision: p itself, unless its manifest has moved or it predates
 // ConfigHashAnnotation.
-func (in *Input) kept(p *corev1.Pod) *corev1.Pod {
-	marks, uses := in.Workload.GetAnnotations(), p.Annotations[pod.ConfigHashAnnotation]
+func (in *Input) atOwnRevision(p *corev1.Pod) *corev1.Pod {
+	annotations, uses := in.Workload.GetAnnotations(), p.Annotations[pod.ConfigHashAnnotation]
 	if uses == "" {
 		uses = pod.FormatConfigHashes(p, in.Uses)
 	}
 	for key, value := range map[string]string{
-		pod.SourceAnnotation: marks[pod.SourceAnnotation], pod.OriginAnnotation: marks[pod.OriginAnnotation], pod.ConfigHashAnnotation: uses,
+		pod.SourceAnnotation: annotations[pod.SourceAnnotation], pod.OriginAnnotation: annotations[pod.OriginAnnotation],
+		pod.ConfigHashAnnotation: uses,
 	} {
 		if p.Annotations[key] != value {
 			p = p.DeepCopy()

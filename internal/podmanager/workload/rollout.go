@@ -10,6 +10,7 @@ import (
 	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podmanager/proof"
+	"nodelet.dev/nodelet/internal/podsync/plan"
 )
 
 // unprovenHistory is how many unproven revisions are remembered without a pod. A power failure can undo the latest
@@ -29,14 +30,14 @@ type Rollout struct {
 	Complete bool   `json:"complete,omitempty"`
 	// Started is the start of the progress deadline, zero while the deadline is not running.
 	Started pod.Timestamp `json:"started,omitzero"`
-	// Tried says that a regular pod has received the revision.
+	// Tried means that a regular pod has received the revision.
 	Tried bool `json:"tried,omitempty"`
-	// InPlace says that the rollout needed a surge pod and could not have one.
+	// InPlace means that the rollout needed a surge pod and could not have one.
 	InPlace bool `json:"inPlace,omitempty"`
-	// Failed says that the revision crashed or missed the progress deadline before any pod was available with it. It then
-	// reaches no further pod, even if the failed one is removed.
+	// Failed means that the revision crashed or missed the progress deadline before any pod was available with it. No
+	// further pod is then updated, even if the failed one is removed.
 	Failed bool `json:"failed,omitempty"`
-	// Postponed says that the revision could not start when it was last checked. A restarted agent checks again.
+	// Postponed means that the revision could not start when it was last checked. A restarted agent checks again.
 	Postponed bool `json:"-"`
 	// FailedPod is the pod that caused a rollback.
 	FailedPod string `json:"failedPod,omitempty"`
@@ -153,7 +154,7 @@ func (r *replicas) trackPostponement() {
 func (r *replicas) trackCompletion() {
 	state := r.state
 	everywhere := !slices.ContainsFunc(r.slots, func(s *slot) bool { return !r.updated(s) })
-	done := everywhere && !slices.ContainsFunc(r.slots, unavailable) && !state.Failed // no pod is no proof
+	done := everywhere && !slices.ContainsFunc(r.slots, unavailable) && !state.Failed // scaling to zero does not prove a failed revision
 	// A first revision is available without a proof time.
 	lasts := func(s *slot) bool { return r.lasted(s, proof.Time(s.StartLatency)) }
 	state.Complete = state.Complete && state.Replicas == r.replicas || done && (r.replicas == 0 || slices.ContainsFunc(r.slots, lasts))
@@ -168,7 +169,7 @@ func (r *replicas) trackDeadline() {
 	switch state := r.state; {
 	case state.Complete || r.paused || r.deadline == 0 || slices.ContainsFunc(r.slots, func(s *slot) bool { return s.Stopped }):
 		state.Started = pod.Timestamp{}
-	case state.Started.IsZero() || state.Started.BootID != r.in.Now.BootID: // downtime of the machine does not count
+	case state.Started.IsZero() || state.Started.BootID != r.in.Now.BootID: // downtime of the node does not count
 		state.Started = state.Started.Renew(r.in.Now)
 	case !state.Tried && r.target.id != r.current.id && slices.ContainsFunc(r.slots, r.updated): // nor does the wait for an input
 		state.Started, state.Tried = state.Started.Renew(r.in.Now), true
@@ -207,7 +208,7 @@ func (r *replicas) rollBack() {
 		return
 	}
 	r.state.FailedPod, r.target = r.slots[i].Pod.Name, r.current
-	r.d.Events = append(r.d.Events, Event{Warning: true, Reason: apps.ReasonRolledBack, Message: r.state.rolledBack()})
+	r.d.Events = append(r.d.Events, plan.Event{Type: corev1.EventTypeWarning, Reason: apps.ReasonRolledBack, Message: r.state.rolledBack()})
 }
 
 func (r *Rollout) rolledBack() string {

@@ -24,9 +24,9 @@ func surging(replicas int, image string) *appsv1.Deployment {
 func stuck(t *testing.T) *world {
 	t.Helper()
 	w := newWorld(t, deployment(2, "a:1", "1"))
-	w.play(5)
+	w.run(5)
 	w.workload, w.broken = deployment(2, "a:2", "1"), "a:2"
-	require.Equal(t, "   5  web-1 changes to a:2", w.play(5))
+	require.Equal(t, "   5  web-1 changes to a:2", w.run(5))
 	return w
 }
 
@@ -34,14 +34,14 @@ func stuck(t *testing.T) *world {
 func TestBadRevisionDoesNotSpread(t *testing.T) {
 	w := stuck(t)
 	w.pods["web-0"].changed = w.now
-	require.Empty(t, w.play(5), "a readiness flap")
+	require.Empty(t, w.run(5), "a readiness flap")
 	delete(w.pods, "web-0")
-	require.Equal(t, "  15  web-0 starts with a:1", w.play(5), "a deleted pod")
+	require.Equal(t, "  15  web-0 starts with a:1", w.run(5), "a deleted pod")
 	w.workload = deployment(3, "a:2", "1")
-	require.Equal(t, "  20  web-2 starts with a:1", w.play(5), "a scale-up")
+	require.Equal(t, "  20  web-2 starts with a:1", w.run(5), "a scale-up")
 	w.pods["web-2"].changed = w.now
 	w.workload, w.broken = deployment(3, "a:3", "1"), "a:2 a:3"
-	require.Equal(t, "  25  web-1 changes to a:3", w.play(5), "a second bad revision during a flap")
+	require.Equal(t, "  25  web-1 changes to a:3", w.run(5), "a second bad revision during a flap")
 	require.Equal(t, "web-1", w.status.Pod)
 }
 
@@ -49,9 +49,9 @@ func TestBadRevisionDoesNotSpread(t *testing.T) {
 func TestUpgradeDuringStuckRollout(t *testing.T) {
 	w := stuck(t)
 	w.state, w.pods["web-0"].changed, w.workload = workload.State{}, w.now, surging(2, "a:2")
-	require.Empty(t, w.play(5))
+	require.Empty(t, w.run(5))
 	w.workload = surging(2, "a:1")
-	require.Equal(t, "  15  web-1 changes to a:1", w.play(5))
+	require.Equal(t, "  15  web-1 changes to a:1", w.run(5))
 }
 
 func TestUpgradeWithRestartOnChange(t *testing.T) {
@@ -70,20 +70,20 @@ func TestUpgradeWithRestartOnChange(t *testing.T) {
 
 func TestHeldScaleUpUsesCurrentRevision(t *testing.T) {
 	w := newWorld(t, deployment(1, "a:1", "1"))
-	w.play(5)
+	w.run(5)
 	for _, replicas := range []int{0, 2} {
 		o := deployment(replicas, "a:2", "1")
 		o.Spec.Paused, w.workload = true, o
-		w.play(5)
+		w.run(5)
 	}
 	require.Equal(t, []string{"  10  web-0 starts with a:1", "  10  web-1 starts with a:1"}, w.lines)
 	require.Equal(t, apps.ReasonPaused, w.status.Reason)
 
 	w = newWorld(t, statefulSet(1, "a:1"))
-	w.play(5)
+	w.run(5)
 	o := statefulSet(3, "a:2")
 	o.Spec.UpdateStrategy.RollingUpdate, w.workload = &appsv1.RollingUpdateStatefulSetStrategy{Partition: new(int32(2))}, o
-	require.Equal(t, lines("   5  db-1 starts with a:1", "   7  db-2 starts with a:2"), w.play(10))
+	require.Equal(t, lines("   5  db-1 starts with a:1", "   7  db-2 starts with a:2"), w.run(10))
 	require.Equal(t, "data-db-1", w.pods["db-1"].pod.Spec.Volumes[0].PersistentVolumeClaim.ClaimName)
 	require.Equal(t, apps.ReasonPartitioned, w.status.Reason)
 }
@@ -91,44 +91,44 @@ func TestHeldScaleUpUsesCurrentRevision(t *testing.T) {
 // The surge pod is the only one that serves when a bad revision interrupts a good rollout.
 func TestServingSurgePodIsKept(t *testing.T) {
 	w := newWorld(t, surging(1, "a:1"))
-	w.play(5)
+	w.run(5)
 	w.workload = surging(1, "a:2")
-	require.Equal(t, lines("   5  web-surge starts with a:2", "  10  web-0 changes to a:2"), w.play(6))
+	require.Equal(t, lines("   5  web-surge starts with a:2", "  10  web-0 changes to a:2"), w.run(6))
 	w.workload, w.broken = surging(1, "a:3"), "a:3"
-	require.Equal(t, "  11  web-0 changes to a:3", w.play(9))
+	require.Equal(t, "  11  web-0 changes to a:3", w.run(9))
 	w.workload = surging(1, "a:2")
-	require.Equal(t, lines("  20  web-0 changes to a:2", "  22  web-surge ends", "  23  web-surge is gone"), w.play(10))
+	require.Equal(t, lines("  20  web-0 changes to a:2", "  22  web-surge ends", "  23  web-surge is gone"), w.run(10))
 }
 
 func TestFailedFirstRevision(t *testing.T) {
 	w := newWorld(t, surging(2, "a:1"))
 	w.broken, w.cannotSurge = "a:1", "of a host port"
-	w.play(30)
+	w.run(30)
 	require.Equal(t, apps.ReasonStuck, w.status.Reason, "there is nothing to roll back to")
 	w.workload = surging(2, "a:2")
-	require.Equal(t, lines("  30  web-0 changes to a:2", "  30  web-1 changes to a:2"), w.play(10))
+	require.Equal(t, lines("  30  web-0 changes to a:2", "  30  web-1 changes to a:2"), w.run(10))
 }
 
 func TestDeadlineCountsFromRollout(t *testing.T) {
 	w := newWorld(t, surging(1, "a:1"))
-	w.play(100)
+	w.run(100)
 	w.pods["web-0"].changed = w.now
-	w.play(1)
+	w.run(1)
 	require.Equal(t, apps.ReasonStarting, w.status.Reason, "a complete rollout cannot miss its deadline")
 	w.workload, w.broken = surging(1, "a:2"), "a:2"
-	w.play(20)
+	w.run(20)
 	require.Equal(t, apps.ReasonUpdating, w.status.Reason)
-	w.play(1)
+	w.run(1)
 	require.Equal(t, apps.ReasonStuck, w.status.Reason)
 }
 
 func TestReadyPodIsNotRolledBack(t *testing.T) {
 	w := newWorld(t, surging(1, "a:1"))
-	w.play(10)
+	w.run(10)
 	w.workload, w.cannotSurge = surging(1, "a:2"), "of a host port"
-	w.play(1)
-	w.starts = 19 * time.Second
-	require.Empty(t, w.play(30))
+	w.run(1)
+	w.startDelay = 19 * time.Second
+	require.Empty(t, w.run(30))
 	require.Equal(t, apps.ReasonAvailable, w.status.Reason)
 }
 
@@ -148,11 +148,11 @@ func TestRolloutEvents(t *testing.T) {
 	w.broken = "hangs crashes"
 	apply := func(replicas int, image string) []string {
 		w.workload, w.crashes, w.events = surging(replicas, image), image == "crashes", nil
-		w.play(40)
+		w.run(40)
 		return w.events
 	}
 	require.Equal(t, []string{"RolloutStarted", "RolloutComplete"}, apply(1, "a:1"))
-	require.Empty(t, apply(2, "a:1"), "scaling is no rollout")
+	require.Empty(t, apply(2, "a:1"), "scaling is not a rollout")
 	require.Equal(t, []string{"RolloutStarted", apps.ReasonStuck}, apply(2, "hangs"))
 	require.Equal(t, []string{"RolloutStarted", "RolloutFailed", apps.ReasonStuck}, apply(2, "crashes"))
 	require.Equal(t, []string{"RolloutStarted", "RolloutComplete"}, apply(2, "a:2"))

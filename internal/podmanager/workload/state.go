@@ -11,13 +11,13 @@ import (
 
 // State is the persistent state of a workload. It is stored before any pod is deleted because of it.
 type State struct {
-	// Restart names the newest request to restart all pods, empty for none.
+	// Restart is the token of the latest restart request, if any.
 	Restart string `json:"restart,omitempty"`
 	// Rollout is empty for Jobs and CronJobs.
 	Rollout Rollout `json:"rollout,omitzero"`
-	// Runs are those of a Job or of a CronJob, by the name of the Job.
+	// Runs holds the runs of a Job or CronJob by Job name.
 	Runs map[string]Run `json:"runs,omitempty"`
-	// Since is when a CronJob was first seen, and Scheduled the newest time for which it ran.
+	// Since is when a CronJob was first seen, and Scheduled its last schedule time.
 	Since     time.Time `json:"since,omitzero"`
 	Scheduled time.Time `json:"scheduled,omitzero"`
 	// Created is Since, corrected for the clock steps of its boot. It is zero in the states of older releases.
@@ -46,7 +46,7 @@ type Run struct {
 	// Spec is the Job as it was when the run began. A changed template starts a new run.
 	Spec    batchv1.JobSpec `json:"spec"`
 	Started pod.Timestamp   `json:"started"`
-	// First is the number of its first pod.
+	// First is the ordinal of the run's first pod.
 	First int `json:"first,omitempty"`
 	// Result is nil while the run is active.
 	Result *Result `json:"result,omitempty"`
@@ -58,10 +58,4 @@ type Result struct {
 	Reason   string        `json:"reason,omitempty"`
 	Message  string        `json:"message,omitempty"`
 	At       pod.Timestamp `json:"at"`
-}
-
-// Event is an event to record for a workload.
-type Event struct {
-	Warning         bool
-	Reason, Message string
 }

@@ -53,7 +53,7 @@ func (r *replicas) substitutes() int {
 	return len(r.standIns)
 }
 
-// describeWait says what an unfinished rollout waits for: preferably a pod of the target revision.
+// describeWait reports the pod that an unfinished rollout waits for, preferring one of the target revision.
 func (r *replicas) describeWait(s *apps.Status, updated string) {
 	s.Reason, s.Message = apps.ReasonStarting, fmt.Sprintf("%d of %d pods available", s.Available, s.Replicas)
 	if r.target.id != r.current.id || r.surge.exists || slices.ContainsFunc(r.slots, r.outdated) {

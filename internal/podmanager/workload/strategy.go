@@ -15,7 +15,7 @@ import (
 	"nodelet.dev/nodelet/internal/apis/apps"
 )
 
-// strategy is what the kinds with long-running replicas have in common.
+// strategy holds the replica and update settings that all long-running workload kinds share.
 type strategy struct {
 	spec *corev1.PodTemplateSpec
 	// first is the ordinal of the first pod.
@@ -55,7 +55,7 @@ func strategyOf(o apps.Object, node *corev1.Node) strategy {
 	case *appsv1.DaemonSet:
 		return daemonSet(o, node)
 	}
-	panic("a kind has no replicas: " + apps.KindOf(o))
+	panic("unexpected workload kind " + apps.KindOf(o))
 }
 
 // Recreates reports whether all old pods of a workload must stop before a new one starts.
@@ -137,8 +137,7 @@ func nodeMismatch(spec *corev1.PodSpec, node *corev1.Node) string {
 
 func seconds(n int32) time.Duration { return time.Duration(n) * time.Second }
 
-// scaled returns a number, or the part of n that a percent is. What cannot be read is nothing:
-// validation has refused it.
+// scaled resolves an integer or a percentage of n. An invalid value, which validation rejects, yields 0.
 func scaled(v *intstr.IntOrString, n int, up bool) int {
 	out, err := intstr.GetScaledValueFromIntOrPercent(v, n, up)
 	if err != nil {
@@ -147,12 +146,11 @@ func scaled(v *intstr.IntOrString, n int, up bool) int {
 	return out
 }
 
-// CannotRestart returns why the pods of a workload cannot be restarted one after another, empty
-// where they can.
+// CannotRestart returns why a workload does not support a rolling restart, or "".
 func CannotRestart(o apps.Object) string {
 	switch o := o.(type) {
 	case *batchv1.Job, *batchv1.CronJob:
-		return "its pods run to their end once; a Job runs again when its template changes"
+		return "its pods run to completion; to run a Job again, change its template"
 	case *appsv1.Deployment:
 		if o.Spec.Paused {
 			return "it is paused"

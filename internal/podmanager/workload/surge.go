@@ -6,9 +6,11 @@ import (
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
+
+	"nodelet.dev/nodelet/internal/podsync/plan"
 )
 
-// admissionCheck is how often a surge pod that has not started is checked again: another pod may have taken its room.
+// admissionCheck is how often a surge pod that has not started is checked again: another pod may have taken its resources.
 const admissionCheck = 5 * time.Second
 
 func (r *replicas) surges() bool { return r.maxUnavailable == 0 && !r.state.InPlace }
@@ -21,9 +23,9 @@ func (r *replicas) surgePod() *corev1.Pod {
 
 // checkSurge falls back to an update in place if the rollout needs a surge pod that cannot run.
 func (r *replicas) checkSurge() {
-	// A postponed update may need the room of the surge pod.
+	// A postponed update may need the resources of the surge pod.
 	started := r.updated(r.surge) && !r.surge.Created.IsZero() && !slices.ContainsFunc(r.slots, postponed)
-	if !r.surges() || started || !slices.ContainsFunc(r.slots, func(s *slot) bool { return r.outdated(s) && !r.free(s) }) {
+	if !r.surges() || started || !slices.ContainsFunc(r.slots, func(s *slot) bool { return r.outdated(s) && !r.exemptFromBudget(s) }) {
 		return
 	}
 	why := r.in.CannotSurge(r.surgePod(), r.replicas)
@@ -32,7 +34,7 @@ func (r *replicas) checkSurge() {
 		return
 	}
 	r.state.InPlace = true
-	r.d.Events = append(r.d.Events, Event{Warning: true, Reason: "SurgeSkipped", Message: fmt.Sprintf(
+	r.d.Events = append(r.d.Events, plan.Event{Type: corev1.EventTypeWarning, Reason: "SurgeSkipped", Message: fmt.Sprintf(
 		"Updating in place without a surge pod, because %s. The previous revision is restored if the new one is not available within %s",
 		why, r.deadline)})
 }
@@ -43,8 +45,8 @@ func (r *replicas) covering() bool {
 		slices.ContainsFunc(r.slots, func(s *slot) bool { return !s.available && (!s.waiting || r.surges()) })
 }
 
-// wantSurge adds the surge pod to the decision for as long as it is needed.
-func (r *replicas) wantSurge() {
+// addSurgePod adds the surge pod to the decision for as long as it is needed.
+func (r *replicas) addSurgePod() {
 	meantToRun := slices.ContainsFunc(r.slots, func(s *slot) bool { return !s.Stopped })
 	failing := r.state.Failed || slices.ContainsFunc(r.slots, r.trying) // a surge pod would only repeat the attempt
 	switch {

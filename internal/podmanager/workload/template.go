@@ -16,7 +16,7 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// template makes pods of one template, all of which are alike but for their names.
+// template generates the pods of one pod template.
 type template struct {
 	owner  apps.Object
 	spec   *corev1.PodTemplateSpec
@@ -28,7 +28,7 @@ func (in *Input) template(owner apps.Object, spec *corev1.PodTemplateSpec) templ
 	return template{owner: owner, spec: spec, hash: hashOf(spec), suffix: in.Suffix}
 }
 
-// hashOf returns a short text that differs where what is hashed does, fit for a label.
+// hashOf returns a short hash that is valid as a label value.
 func hashOf(v any) string {
 	text, err := json.Marshal(v)
 	if err != nil {
@@ -39,14 +39,14 @@ func hashOf(v any) string {
 	return rand.SafeEncodeString(strconv.FormatUint(uint64(h.Sum32()), 10))
 }
 
-// pod returns the pod with a number, as an author would have written it.
-func (t template) pod(number int) *corev1.Pod {
-	name := t.name(number)
+// pod returns the pod with the given ordinal, in the form of a declared pod.
+func (t template) pod(ordinal int) *corev1.Pod {
+	name := t.name(ordinal)
 	p := &corev1.Pod{ObjectMeta: *t.spec.ObjectMeta.DeepCopy(), Spec: *t.spec.Spec.DeepCopy()}
 	p.Namespace, p.Name, p.GenerateName = t.owner.GetNamespace(), name, ""
-	p.Labels, p.Annotations = apps.Merge(p.Labels, nil), apps.Merge(p.Annotations, map[string]string{apps.Annotation: t.marked()})
-	for _, mark := range []string{pod.SourceAnnotation, pod.OriginAnnotation} {
-		p.Annotations[mark] = t.owner.GetAnnotations()[mark]
+	p.Labels, p.Annotations = apps.Merge(p.Labels, nil), apps.Merge(p.Annotations, map[string]string{apps.Annotation: t.ownerAnnotation()})
+	for _, key := range []string{pod.SourceAnnotation, pod.OriginAnnotation} {
+		p.Annotations[key] = t.owner.GetAnnotations()[key]
 	}
 	p.OwnerReferences = []metav1.OwnerReference{{
 		APIVersion: VersionOf(t.owner), Kind: apps.KindOf(t.owner), Name: t.owner.GetName(), UID: apps.KeyOf(t.owner).UID(),
@@ -59,37 +59,37 @@ func (t template) pod(number int) *corev1.Pod {
 		p.Labels[appsv1.ControllerRevisionHashLabelKey] = t.hash
 	case *appsv1.StatefulSet:
 		p.Labels[appsv1.ControllerRevisionHashLabelKey] = t.hash
-		p.Labels[appsv1.StatefulSetPodNameLabel], p.Labels[appsv1.PodIndexLabel] = name, strconv.Itoa(number)
-		p.Spec.Hostname, p.Spec.Subdomain = apps.PodName(o.Name, number), o.Spec.ServiceName
-		claim(&p.Spec, o.Spec.VolumeClaimTemplates, p.Spec.Hostname) // a suffix must not change the claims
+		p.Labels[appsv1.StatefulSetPodNameLabel], p.Labels[appsv1.PodIndexLabel] = name, strconv.Itoa(ordinal)
+		p.Spec.Hostname, p.Spec.Subdomain = apps.PodName(o.Name, ordinal), o.Spec.ServiceName
+		addClaimVolumes(&p.Spec, o.Spec.VolumeClaimTemplates, p.Spec.Hostname) // a suffix must not change the claims
 	case *batchv1.Job:
-		jobPod(p, o)
+		setJobLabels(p, o)
 	}
 	return p
 }
 
-func (t template) marked() string {
+func (t template) ownerAnnotation() string {
 	if by := metav1.GetControllerOfNoCopy(t.owner); by != nil {
 		return by.Kind + "/" + by.Name
 	}
 	return apps.KindOf(t.owner) + "/" + t.owner.GetName()
 }
 
-// claim has the volumes of a pod that are named like a claim template use the claim of this very
-// pod.
-func claim(spec *corev1.PodSpec, templates []corev1.PersistentVolumeClaim, podName string) {
+// addClaimVolumes adds a volume with the pod's own claim for each volumeClaimTemplate, replacing any volume of the same
+// name.
+func addClaimVolumes(spec *corev1.PodSpec, templates []corev1.PersistentVolumeClaim, podName string) {
 	for i := range templates {
 		name := templates[i].Name
 		volume := corev1.Volume{Name: name, VolumeSource: corev1.VolumeSource{
 			PersistentVolumeClaim: &corev1.PersistentVolumeClaimVolumeSource{ClaimName: name + "-" + podName},
 		}}
-		there := false
+		found := false
 		for j := range spec.Volumes {
 			if spec.Volumes[j].Name == name {
-				spec.Volumes[j], there = volume, true
+				spec.Volumes[j], found = volume, true
 			}
 		}
-		if !there {
+		if !found {
 			spec.Volumes = append(spec.Volumes, volume)
 		}
 	}

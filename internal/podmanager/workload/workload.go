@@ -9,6 +9,7 @@ import (
 	"nodelet.dev/nodelet/internal/apis/apps"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podmanager/proof"
+	"nodelet.dev/nodelet/internal/podsync/plan"
 )
 
 // Member is an existing pod of a workload.
@@ -57,7 +58,7 @@ type Input struct {
 	Suffix string
 	// Uses hashes the values that a container would get from ConfigMaps and Secrets now.
 	Uses pod.ConfigHashFunc
-	// CannotSurge returns why a surge pod cannot run beside so many replicas, or "".
+	// CannotSurge returns why a surge pod cannot run next to the given number of replicas, or "".
 	CannotSurge func(surge *corev1.Pod, replicas int) string
 	// Disrupts reports whether updating the pod of this name to next would restart a container.
 	Disrupts func(next *corev1.Pod) bool
@@ -71,7 +72,7 @@ type Decision struct {
 	Pods  []*corev1.Pod
 	State State
 	proof.Waits
-	Events []Event
+	Events []plan.Event
 	Status apps.Status
 }
 

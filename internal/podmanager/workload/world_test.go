@@ -17,23 +17,23 @@ import (
 	"nodelet.dev/nodelet/internal/podmanager/workload"
 )
 
-// world plays the node for one workload: pods become ready a while after they started, or after
-// their version changed, and end when nobody wants them.
+// world models a node with one workload. Pods become ready some time after they start or change, and terminate when
+// they are no longer desired.
 type world struct {
 	t        *testing.T
 	now      time.Duration
 	workload apps.Object
 	state    workload.State
 	node     *corev1.Node
-	pods     map[string]*played
+	pods     map[string]*fakePod
 	lines    []string
-	events   []string // their reasons
+	events   []string // event reasons
 
-	// starts is how long a pod takes to become ready, and ends how long to go away.
-	starts, ends time.Duration
-	// runs is how long the program of a Job runs, and fails says whether a pod ends in failure.
-	runs  time.Duration
-	fails func(name string) bool
+	// startDelay is how long a pod takes to become ready, and stopDelay how long to terminate.
+	startDelay, stopDelay time.Duration
+	// jobDuration is how long a Job's pod runs, and fails decides whether it fails.
+	jobDuration time.Duration
+	fails       func(name string) bool
 	// broken lists the images that never become ready.
 	broken      string
 	crashes     bool // broken images keep exiting
@@ -41,7 +41,7 @@ type world struct {
 	status      apps.Status
 }
 
-type played struct {
+type fakePod struct {
 	pod                       *corev1.Pod
 	created, changed, leaving time.Duration
 	phase                     corev1.PodPhase
@@ -52,15 +52,15 @@ var epoch = time.Date(2026, 3, 1, 0, 0, 0, 0, time.UTC)
 
 func newWorld(t *testing.T, o apps.Object) *world {
 	t.Helper()
-	return &world{t: t, workload: o, pods: map[string]*played{}, starts: 2 * time.Second, ends: time.Second, node: &corev1.Node{}, fails: func(string) bool { return false }}
+	return &world{t: t, workload: o, pods: map[string]*fakePod{}, startDelay: 2 * time.Second, stopDelay: time.Second, node: &corev1.Node{}, fails: func(string) bool { return false }}
 }
 
 func (w *world) at(t time.Duration) pod.Timestamp {
 	return pod.Timestamp{Wall: epoch.Add(t), Boot: t, BootID: "a"}
 }
 
-func (w *world) ready(p *played) bool {
-	return p.phase == corev1.PodRunning && w.now >= p.changed+w.starts && !strings.Contains(w.broken, p.pod.Spec.Containers[0].Image)
+func (w *world) ready(p *fakePod) bool {
+	return p.phase == corev1.PodRunning && w.now >= p.changed+w.startDelay && !strings.Contains(w.broken, p.pod.Spec.Containers[0].Image)
 }
 
 func (w *world) members() map[string]workload.Member {
@@ -68,7 +68,7 @@ func (w *world) members() map[string]workload.Member {
 	for name, p := range w.pods {
 		m := workload.Member{Pod: p.pod, InspectedAt: w.at(w.now), Settled: true, Leaving: p.leaving > 0, Phase: p.phase, Created: w.at(p.created)}
 		if w.ready(p) {
-			m.ReadySince = w.at(p.changed + w.starts)
+			m.ReadySince = w.at(p.changed + w.startDelay)
 		}
 		m.CrashLoops = w.crashes && strings.Contains(w.broken, p.pod.Spec.Containers[0].Image)
 		if p.ended > 0 {
@@ -79,16 +79,16 @@ func (w *world) members() map[string]workload.Member {
 	return out
 }
 
-// step lets a second pass.
+// step advances the clock by one second.
 func (w *world) step() {
 	for _, name := range slices.Sorted(maps.Keys(w.pods)) {
 		p := w.pods[name]
-		if p.leaving > 0 && w.now >= p.leaving+w.ends {
+		if p.leaving > 0 && w.now >= p.leaving+w.stopDelay {
 			delete(w.pods, name)
 			w.log("%s is gone", name)
 			continue
 		}
-		if w.runs > 0 && p.phase == corev1.PodRunning && w.now >= p.created+w.runs {
+		if w.jobDuration > 0 && p.phase == corev1.PodRunning && w.now >= p.created+w.jobDuration {
 			p.phase, p.ended = corev1.PodSucceeded, w.now
 			if w.fails(name) {
 				p.phase = corev1.PodFailed
@@ -96,7 +96,7 @@ func (w *world) step() {
 			w.log("%s %s", name, p.phase)
 		}
 	}
-	text, err := json.Marshal(w.state) // what is not stored does not count
+	text, err := json.Marshal(w.state) // only the stored fields survive
 	require.NoError(w.t, err)
 	var state workload.State
 	require.NoError(w.t, json.Unmarshal(text, &state))
@@ -112,12 +112,12 @@ func (w *world) step() {
 			w.log("%s: %s", e.Reason, e.Message)
 		}
 	}
-	wanted := map[string]bool{}
+	desired := map[string]bool{}
 	for _, p := range d.Pods {
-		wanted[p.Name] = true
+		desired[p.Name] = true
 		switch old := w.pods[p.Name]; {
 		case old == nil:
-			w.pods[p.Name] = &played{pod: p, created: w.now, changed: w.now, phase: corev1.PodRunning}
+			w.pods[p.Name] = &fakePod{pod: p, created: w.now, changed: w.now, phase: corev1.PodRunning}
 			w.log("%s starts with %s", p.Name, p.Spec.Containers[0].Image)
 		case old.pod != p:
 			old.pod, old.changed = p, w.now
@@ -125,7 +125,7 @@ func (w *world) step() {
 		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(w.pods)) {
-		if p := w.pods[name]; !wanted[name] && p.leaving == 0 {
+		if p := w.pods[name]; !desired[name] && p.leaving == 0 {
 			p.leaving = w.now
 			w.log("%s ends", name)
 		}
@@ -137,8 +137,8 @@ func (w *world) log(format string, args ...any) {
 	w.lines = append(w.lines, fmt.Sprintf("%4d  ", int(w.now.Seconds()))+fmt.Sprintf(format, args...))
 }
 
-// play lets time pass and returns what happened meanwhile.
-func (w *world) play(seconds int) string {
+// run advances the clock and returns the log of that period.
+func (w *world) run(seconds int) string {
 	w.lines = nil
 	for range seconds {
 		w.step()

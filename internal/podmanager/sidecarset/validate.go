@@ -12,13 +12,13 @@ import (
 	"nodelet.dev/nodelet/internal/apis/kruise"
 )
 
-// ValidateEdit checks a new version of a set against the one before: each container keeps its upgrade type, and a
-// canary its base. Unlike in OpenKruise, containers can be added.
+// ValidateEdit validates an update of a set: a container's upgrade type and a canary's base are immutable. Unlike in
+// OpenKruise, containers can be added.
 func ValidateEdit(before, after *kruise.SidecarSet) field.ErrorList {
 	var all field.ErrorList
 	if base := baseOf(before); base != "" && baseOf(after) != base {
 		all = append(all, field.Forbidden(field.NewPath("metadata", "annotations").Key(kruise.BaseAnnotation),
-			fmt.Sprintf("it is a canary of %s, which cannot change", base)))
+			fmt.Sprintf("the base of a canary is immutable, and must remain %s", base)))
 	}
 	for i := range after.Spec.Containers {
 		c := &after.Spec.Containers[i]
@@ -28,16 +28,16 @@ func ValidateEdit(before, after *kruise.SidecarSet) field.ErrorList {
 			continue
 		}
 		if was := before.Spec.Containers[at].UpgradeStrategy.UpgradeType; was != c.UpgradeStrategy.UpgradeType {
-			all = append(all, field.Forbidden(path.Child("upgradeStrategy", "upgradeType"), fmt.Sprintf("it was %s, which cannot change", was)))
+			all = append(all, field.Forbidden(path.Child("upgradeStrategy", "upgradeType"),
+				fmt.Sprintf("field is immutable, and must remain %s", was)))
 		}
 	}
 	return all
 }
 
-// Conflicts checks a set against another one that may be for the same pods: they
-// may not have containers of one name, nor volumes of one name that differ, nor change
-// one annotation in ways that depend on the order. A canary and its base never get into
-// one pod, whichever of them is the one that changes.
+// Conflicts checks a set against another one that may select the same pods. They must not share a container name,
+// define a volume differently, or patch an annotation in an order-dependent way. A canary and its base never conflict,
+// because no pod gets both.
 func Conflicts(s, other *kruise.SidecarSet) field.ErrorList {
 	if s.Name == other.Name || baseOf(s) == other.Name || baseOf(other) == s.Name || !Overlap(s, other) {
 		return nil
@@ -49,16 +49,16 @@ func Conflicts(s, other *kruise.SidecarSet) field.ErrorList {
 		v := &s.Spec.Volumes[i]
 		if slices.ContainsFunc(other.Spec.Volumes, func(o corev1.Volume) bool { return o.Name == v.Name && !reflect.DeepEqual(o, *v) }) {
 			all = append(all, field.Invalid(spec.Child("volumes").Index(i), v.Name,
-				"SidecarSet "+other.Name+", which may be for the same pods, has another volume of this name"))
+				"SidecarSet "+other.Name+", which may select the same pods, has a different volume with this name"))
 		}
 	}
 	theirs := policies(other)
 	for i := range s.Spec.PatchPodMetadata {
 		p := &s.Spec.PatchPodMetadata[i]
 		for _, key := range slices.Sorted(maps.Keys(p.Annotations)) {
-			if clash(p.PatchPolicy, theirs[key]) {
+			if orderDependent(p.PatchPolicy, theirs[key]) {
 				all = append(all, field.Invalid(spec.Child("patchPodMetadata").Index(i).Child("annotations").Key(key), string(p.PatchPolicy),
-					"SidecarSet "+other.Name+", which may be for the same pods, changes it too"))
+					"SidecarSet "+other.Name+", which may select the same pods, also patches this annotation"))
 			}
 		}
 	}
@@ -73,7 +73,7 @@ func sameNames(ours, theirs []kruise.Container, path *field.Path, other string) 
 	for i := range ours {
 		if slices.ContainsFunc(theirs, func(o kruise.Container) bool { return o.Name == ours[i].Name }) {
 			all = append(all, field.Invalid(path.Index(i).Child("name"), ours[i].Name,
-				"SidecarSet "+other+", which may be for the same pods, has a container of this name"))
+				"SidecarSet "+other+", which may select the same pods, has a container with this name"))
 		}
 	}
 	return all
@@ -89,16 +89,16 @@ func policies(s *kruise.SidecarSet) map[string]kruise.PatchPolicy {
 	return out
 }
 
-// clash reports whether two policies for one annotation depend on who comes first.
-func clash(a, b kruise.PatchPolicy) bool {
+// orderDependent reports whether the result of two patches to one annotation depends on their order.
+func orderDependent(a, b kruise.PatchPolicy) bool {
 	if a == "" || b == "" || a == kruise.PatchRetain || b == kruise.PatchRetain {
 		return false
 	}
 	return a == kruise.PatchOverwrite || b == kruise.PatchOverwrite
 }
 
-// collisions returns why no pod can have both sets. OpenKruise accepts such sets, so this must be checked only if
-// they are certain to meet.
+// collisions returns why no pod can have both sets. OpenKruise accepts such sets, so this must be checked only if they
+// are certain to select the same pods.
 func collisions(s, other *kruise.SidecarSet) (all field.ErrorList) {
 	var taken []string
 	for _, c := range kruise.ContainerPaths(other) {
@@ -114,7 +114,7 @@ func collisions(s, other *kruise.SidecarSet) (all field.ErrorList) {
 	return all
 }
 
-// exclusiveClaims describes what a container of a set cannot share with another one in its pod.
+// exclusiveClaims lists the names and host ports of a sidecar, which must be unique in its pod.
 func exclusiveClaims(s *kruise.SidecarSet, c *kruise.Container) (claims []string) {
 	names := []string{c.Name}
 	if slots := kruise.SlotNames(c.Name); c.UpgradeStrategy.UpgradeType == kruise.HotUpgrade {

@@ -24,7 +24,7 @@ func TestUpdateIsWholeOrReported(t *testing.T) {
 		spec("v2", "other", "new", ""):                                        "",
 		spec("v2", "conf", "old", "initContainers: [{name: once, image: x}]"): "spec.initContainers[once]",
 	} {
-		w := proven(t, spec("v1", "conf", "old", ""), kruise.AnnotationUpdateScope, kruise.ScopeContainer)
+		w := provenWorld(t, spec("v1", "conf", "old", ""), kruise.AnnotationUpdateScope, kruise.ScopeContainer)
 		w.edit(next)
 		w.settle()
 		if obstacle == "" {
@@ -36,7 +36,7 @@ func TestUpdateIsWholeOrReported(t *testing.T) {
 		require.Contains(t, w.last.Progress.Message, obstacle)
 		require.Equal(t, "app=app:1 mesh-1=v1 mesh-2=empty", w.images("p0"))
 	}
-	w := proven(t, spec("v1", "conf", "old", ""))
+	w := provenWorld(t, spec("v1", "conf", "old", ""))
 	w.pods["p0"].user.Spec.Volumes = []corev1.Volume{{Name: "conf"}}
 	w.edit(spec("v2", "conf", "new", ""))
 	w.settle()
@@ -44,7 +44,7 @@ func TestUpdateIsWholeOrReported(t *testing.T) {
 }
 
 func TestRetainedAnnotations(t *testing.T) {
-	w := proven(t, coldSpec("v0", ""))
+	w := provenWorld(t, coldSpec("v0", ""))
 	for i, step := range []struct{ policy, key, want string }{
 		{"Retain", "k", "0"}, {"Retain", "k", "0"}, {"Retain", "other", "0"}, {"Overwrite", "k", "3"}, {"Retain", "k", "3"},
 	} {
@@ -55,7 +55,7 @@ func TestRetainedAnnotations(t *testing.T) {
 }
 
 func TestRestartRetriesAFailedRevision(t *testing.T) {
-	w := proven(t, hotSpec("v1")+"\n- {name: log, image: l1}", kruise.AnnotationOnFailure, kruise.FailRollback)
+	w := provenWorld(t, hotSpec("v1")+"\n- {name: log, image: l1}", kruise.AnnotationOnFailure, kruise.FailRollback)
 	w.bad["v2"] = true
 	w.edit(hotSpec("v2") + "\n- {name: log, image: l1}")
 	w.settle()
@@ -76,12 +76,12 @@ func TestRestartRetriesAFailedRevision(t *testing.T) {
 func TestRollbackRestartsOnlyASilentSlot(t *testing.T) {
 	const probe = "\n  readinessProbe: {tcpSocket: {port: 80}}"
 	for _, handedOver := range []bool{false, true} {
-		w := proven(t, hotSpec("v1")+probe, kruise.AnnotationOnFailure, kruise.FailRollback)
+		w := provenWorld(t, hotSpec("v1")+probe, kruise.AnnotationOnFailure, kruise.FailRollback)
 		before := w.pods["p0"].running["mesh-1"]
 		w.proof = time.Minute
 		w.edit(hotSpec("v2") + probe)
 		w.settle()
-		w.bad["v2"], w.deaf = true, map[string]bool{"v1": handedOver}
+		w.bad["v2"], w.notListening = true, map[string]bool{"v1": handedOver}
 		w.wait(time.Hour)
 		w.settle()
 		require.Equal(t, "1/0/1/0 p0:RolledBack", w.states())
@@ -90,7 +90,7 @@ func TestRollbackRestartsOnlyASilentSlot(t *testing.T) {
 }
 
 func TestOutageRollsBackWithoutBeingAsked(t *testing.T) {
-	w := proven(t, hotSpec("v1"))
+	w := provenWorld(t, hotSpec("v1"))
 	w.proof = time.Minute
 	w.edit(hotSpec("v2"))
 	w.settle()
@@ -105,7 +105,7 @@ func TestOutageRollsBackWithoutBeingAsked(t *testing.T) {
 
 // Each namespace has its own ConfigMaps.
 func TestValuesReachOnlyTheirPods(t *testing.T) {
-	w := newWard(t, 3, hotSpec("v1"))
+	w := newWorld(t, 3, hotSpec("v1"))
 	w.pods["p0"].values, w.pods["p1"].values, w.pods["p2"].values = "a", "b", "b"
 	w.settle()
 	require.Empty(t, w.events, "the values that pods run with are only recorded")
@@ -116,11 +116,11 @@ func TestValuesReachOnlyTheirPods(t *testing.T) {
 
 // An idle slot that an earlier release stored keeps its definition, so it is not restarted.
 func TestStoredIdleSlotIsUnchanged(t *testing.T) {
-	w := proven(t, hotSpec("v1")+"\n  command: [proxy]\n  livenessProbe: {exec: {command: [check]}}")
+	w := provenWorld(t, hotSpec("v1")+"\n  command: [proxy]\n  livenessProbe: {exec: {command: [check]}}")
 	p := w.pods["p0"]
-	slots := p.has[setName].Hot["mesh"]
+	slots := p.sidecars[setName].Hot["mesh"]
 	slots.Slot[1].Bare = false
-	p.has[setName].Hot["mesh"] = slots
+	p.sidecars[setName].Hot["mesh"] = slots
 	w.compose(p)
 	idle, _ := pod.Find(&p.effective.Spec, "mesh-2")
 	require.NotNil(t, idle.LivenessProbe)
@@ -129,8 +129,8 @@ func TestStoredIdleSlotIsUnchanged(t *testing.T) {
 }
 
 func TestStoppedPodsHoldTheRollout(t *testing.T) {
-	w := proven(t, hotSpec("v1"))
-	w.pods["p0"].idle = true
+	w := provenWorld(t, hotSpec("v1"))
+	w.pods["p0"].suspended = true
 	w.edit(hotSpec("v2"))
 	w.settle()
 	require.Equal(t, sidecarset.StateOld, w.last.Progress.State)

@@ -1,0 +1,74 @@
+package sidecarset
+
+import (
+	"fmt"
+	"hash/fnv"
+	"maps"
+	"slices"
+
+	corev1 "k8s.io/api/core/v1"
+
+	"nodelet.dev/nodelet/internal/apis/kruise"
+	"nodelet.dev/nodelet/internal/pod"
+)
+
+// DeriveValues returns the injection state with the resources and environment variables that sidecars derive from the
+// pod. Existing values are preserved: they do not follow later changes to the pod. Errors are left for Inject to
+// report.
+func DeriveValues(p *corev1.Pod, state pod.Sidecars, library Library) pod.Sidecars {
+	in, err := newInjector(p, state, library)
+	if err != nil {
+		return state
+	}
+	out := maps.Clone(state)
+	for _, set := range in.sets {
+		derived := map[string]pod.Made{}
+		for _, s := range set.versions() {
+			for _, c := range slices.Concat(s.Spec.Containers, s.Spec.InitContainers) {
+				if values, err := in.derived(set, &c); err == nil && derivesFromPod(&c) {
+					derived[derivedKey(&c)] = values
+				}
+			}
+		}
+		inj := out[set.name]
+		if inj.Made = derived; len(derived) == 0 {
+			inj.Made = nil
+		}
+		out[set.name] = inj
+	}
+	return out
+}
+
+// RederiveValues is DeriveValues for a pod that must equal a new one: it discards the existing values first.
+func RederiveValues(p *corev1.Pod, state pod.Sidecars, library Library) pod.Sidecars {
+	state = maps.Clone(state)
+	for name, inj := range state {
+		inj.Made, inj.Retained = nil, nil
+		state[name] = inj
+	}
+	return DeriveValues(p, state, library)
+}
+
+// derivesFromPod reports whether a sidecar's resources or environment depend on the pod's containers.
+func derivesFromPod(c *kruise.Container) bool {
+	return c.ResourcesPolicy != nil || len(c.TransferEnv) > 0
+}
+
+// derived returns the stored values of a sidecar, or computes them.
+func (in *injector) derived(p injectedSet, c *kruise.Container) (pod.Made, error) {
+	if !derivesFromPod(c) {
+		return pod.Made{}, nil
+	}
+	if kept, exists := p.state.Made[derivedKey(c)]; exists {
+		return kept, nil
+	}
+	resources, err := in.resources(p, c)
+	return pod.Made{Resources: resources, Env: in.transferred(c)}, err
+}
+
+// derivedKey is equal for all revisions of a container with the same resourcesPolicy and transferEnv.
+func derivedKey(c *kruise.Container) string {
+	h := fnv.New64a()
+	h.Write(kruise.Encode([]any{c.ResourcesPolicy, c.TransferEnv}))
+	return fmt.Sprintf("%s-%016x", c.Name, h.Sum64())
+}

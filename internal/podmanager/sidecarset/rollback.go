@@ -1,0 +1,163 @@
+package sidecarset
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+
+	corev1 "k8s.io/api/core/v1"
+
+	"nodelet.dev/nodelet/internal/apis/kruise"
+	"nodelet.dev/nodelet/internal/pod"
+)
+
+// rollback returns the pod to the last revision with which it was ready.
+func (d *decider) rollback(h *hotStep) {
+	good := d.Library.Of(h.injection.Good)
+	if good == nil || d.hash(good) == d.hash(d.Library.Of(h.injection.Revision)) { // earlier values are not stored
+		return
+	}
+	refused := h.injection.Revision
+	h.injection = d.upgraded(h.member, h.injection, h.injection.Good)
+	d.refuse(h, refused)
+	h.eventf(corev1.EventTypeWarning, "SidecarRolledBack", "Rolling the pod back to revision %s of SidecarSet %s",
+		SetRevision(h.injection.Good), d.Name)
+}
+
+// fallBack repairs a pod that was created with the newest revision before that failed. It has no revision of its own to
+// return to, so it gets the one that new pods get now.
+func (d *decider) fallBack(h *hotStep) (changed bool) {
+	m, to, failed := h.member, d.latest.Fallback, h.injection.Revision
+	unavailable := m.UpToDate && !m.Ready && h.injection.Good == "" && h.injection.Refused == "" && !hotUpgrading(*m.Injection)
+	if !unavailable || d.Library[to] == nil || failed != d.target(m) || d.latest.Set.Spec.UpdateStrategy.Type == kruise.NotUpdate ||
+		len(d.blockingFields(m, h.injection, d.Library[to])) > 0 {
+		return false
+	}
+	h.injection = d.upgraded(m, h.injection, to)
+	d.refuse(h, failed)
+	h.eventf(corev1.EventTypeWarning, "SidecarRolledBack", "Revision %s of SidecarSet %s has failed; the pod gets revision %s",
+		describe(failed), d.Name, to)
+	return true
+}
+
+// rollbackHot returns the pod to the revision of its serving slots after a failed hot upgrade. If one sidecar took over
+// and others did not, that sidecar is rolled back by another hot upgrade.
+func (d *decider) rollbackHot(h *hotStep) {
+	inj := &h.injection
+	refused, to := inj.Revision, d.servingRevision(*inj)
+	if refused == to {
+		d.abandonRollback(h)
+		return
+	}
+	switch {
+	case refused != inj.Good, refused == d.target(h.member) && h.usedVersion:
+		d.refuse(h, refused)
+	case inj.Refused == to:
+		inj.Refused = ""
+	}
+	immutable, since := inj.ImmutableChanges, inj.ImmutableSince
+	*inj = d.upgraded(h.member, *inj, to)
+	inj.Failed, inj.ImmutableChanges, inj.ImmutableSince = refused == inj.Good || !d.consistent(*inj), immutable, since
+}
+
+// failure returns the failure state of the latest revision. It outlives the pods that failed, but not the configuration
+// that they failed with.
+func (d *decider) failure() Failure {
+	out := d.latest.Failure
+	out.FailedValues = slices.DeleteFunc(slices.Clone(out.FailedValues), d.valuesChanged)
+	if len(out.FailedValues) == 0 && len(d.latest.FailedValues) > 0 {
+		out.Fallback = ""
+	}
+	for i := range d.Members {
+		m := &d.Members[i]
+		if target := d.target(m); m.Injection != nil && m.Injection.Good != target && d.failed(m, target) {
+			out.Fallback = cmp.Or(out.Fallback, SetRevision(m.Injection.Good))
+			if target != d.latest.Name && !slices.Contains(out.FailedValues, target) {
+				out.FailedValues = append(out.FailedValues, target)
+			}
+		}
+	}
+	out.FailedValues = slices.DeleteFunc(out.FailedValues, d.isProven)
+	if out.Fallback != "" && d.isProven(d.latest.Name) {
+		out.Fallback = ""
+	}
+	return out
+}
+
+// valuesChanged reports whether the set has pods, and none of them would get the given revision now.
+func (d *decider) valuesChanged(revision string) bool {
+	return slices.ContainsFunc(d.Members, func(m Member) bool { return m.Injection != nil }) &&
+		!slices.ContainsFunc(d.Members, func(m Member) bool { return d.target(&m) == revision })
+}
+
+// failed reports whether a revision has missed its deadline in a pod or, as for workloads, keeps crashing there.
+func (d *decider) failed(m *Member, revision string) bool {
+	inj := m.Injection
+	if inj.Revision != revision {
+		return inj.Refused == revision
+	}
+	return inj.Failed || inj.Refused == revision || slices.ContainsFunc(upgradable(d.latest.Set), func(name string) bool {
+		if s, hot := inj.Hot[name]; hot {
+			return s.Phase == pod.SlotFailed
+		}
+		return m.UpToDate && m.Containers[name].Settled && m.Containers[name].CrashLoops
+	})
+}
+
+// refuse records that a pod did not become ready with a revision. An entry for the latest revision is not overwritten
+// until the set changes, because a retry would fail again.
+func (d *decider) refuse(h *hotStep, revision string) {
+	if h.injection.Refused != d.target(h.member) {
+		h.injection.Refused = revision
+	}
+}
+
+// servingRevision returns the revision of a pod's serving slots: the last good one, unless a newer one has taken over
+// since.
+func (d *decider) servingRevision(inj pod.Injection) string {
+	names := []string{inj.Good, inj.Base}
+	for _, base := range slices.Sorted(maps.Keys(inj.Hot)) {
+		s := inj.Hot[base]
+		names = append(names, s.Slot[s.Serving].Revision)
+	}
+	for _, name := range names {
+		if d.slotsMatch(inj.Hot, name, func(s pod.Slots) int { return s.Serving }) {
+			return name
+		}
+	}
+	return cmp.Or(inj.Good, inj.Base)
+}
+
+// slotsMatch reports whether the selected slot of every hot-upgrade container matches a revision.
+func (d *decider) slotsMatch(hot map[string]pod.Slots, revision string, which func(pod.Slots) int) bool {
+	set := d.Library.Of(revision)
+	if set == nil {
+		return false
+	}
+	for base, s := range hot {
+		if kruise.FindContainer(set, base) != nil && !d.Library.keeps(base, s.Slot[which(s)].Revision, revision) {
+			return false
+		}
+	}
+	return true
+}
+
+// consistent reports whether all sidecars of a pod run its revision or are being updated to it. That is false after
+// abandonRollback.
+func (d *decider) consistent(inj pod.Injection) bool {
+	return d.slotsMatch(inj.Hot, inj.Revision, func(s pod.Slots) int { return s.Working })
+}
+
+// abandonRollback keeps the serving slots after the rollback has failed too, although they belong to different
+// revisions. The pod is not updated again until the set has a new revision.
+func (d *decider) abandonRollback(h *hotStep) {
+	d.refuse(h, h.injection.Revision)
+	h.injection.Failed = true
+	for base, s := range h.injection.Hot {
+		if s.Phase == pod.SlotFailed {
+			s = revert(s, s.Slot[s.Serving].Revision, h.member.restarts(base, s), h.now)
+			checkSlots(base, s)
+			h.injection.Hot[base] = s
+		}
+	}
+}

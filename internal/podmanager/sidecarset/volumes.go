@@ -1,0 +1,67 @@
+package sidecarset
+
+import (
+	"maps"
+	"slices"
+
+	corev1 "k8s.io/api/core/v1"
+
+	"nodelet.dev/nodelet/internal/apis/kruise"
+	"nodelet.dev/nodelet/internal/pod"
+)
+
+// versions returns every revision of the set that the pod uses, including those of its slots. The initial revision
+// comes first because its volumes already exist.
+func (p injectedSet) versions() []*kruise.SidecarSet {
+	out := []*kruise.SidecarSet{p.initial, p.current}
+	for _, base := range slices.Sorted(maps.Keys(p.state.Hot)) {
+		for _, slot := range p.state.Hot[base].Slot {
+			if s := p.library.Of(slot.Revision); s != nil && !slices.Contains(out, s) {
+				out = append(out, s)
+			}
+		}
+	}
+	return out
+}
+
+// addVolumes adds the volumes that injected containers use. The pod's own volume takes precedence over one of the same
+// name.
+func (in *injector) addVolumes() {
+	used := map[string]bool{}
+	for c := range pod.Containers(&in.out.Spec) {
+		addUsedVolumes(used, c)
+	}
+	for _, p := range in.sets {
+		for _, s := range p.versions() {
+			for i := range s.Spec.Volumes {
+				volume := &s.Spec.Volumes[i]
+				exists := slices.ContainsFunc(in.out.Spec.Volumes, func(o corev1.Volume) bool { return o.Name == volume.Name })
+				if used[volume.Name] && !exists {
+					in.out.Spec.Volumes = append(in.out.Spec.Volumes, *volume.DeepCopy())
+				}
+			}
+		}
+	}
+}
+
+func addUsedVolumes(used map[string]bool, c *corev1.Container) {
+	for _, m := range c.VolumeMounts {
+		used[m.Name] = true
+	}
+	for _, d := range c.VolumeDevices {
+		used[d.Name] = true
+	}
+}
+
+// addPullSecrets adds the sets' image pull secrets that the pod does not list yet.
+func (in *injector) addPullSecrets() {
+	for _, p := range in.sets {
+		for _, s := range p.versions() {
+			for _, secret := range s.Spec.ImagePullSecrets {
+				if !slices.Contains(in.out.Spec.ImagePullSecrets, secret) {
+					in.out.Spec.ImagePullSecrets = append(in.out.Spec.ImagePullSecrets, secret)
+				}
+			}
+		}
+	}
+}
