@@ -2,6 +2,7 @@ package podmanager
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -80,7 +81,7 @@ func (s *sidecars) recover(from SavedSidecarSets) error {
 	for _, name := range slices.Sorted(maps.Keys(from.Revisions)) {
 		var r sidecarset.Revision
 		if err := json.Unmarshal(from.Revisions[name], &r); err != nil || r.Set == nil {
-			failed = append(failed, fmt.Errorf("cannot read revision %s of a SidecarSet: %w", name, err))
+			failed = append(failed, fmt.Errorf("cannot read revision %s of a SidecarSet: %w", name, cmp.Or(err, errors.New("it has no spec"))))
 			continue
 		}
 		s.saved[name] = from.Revisions[name]

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -62,16 +63,18 @@ func newWorkloads(n *node, from *sources, pods *podTable, suspended *suspensions
 }
 
 func (w *workloads) recover(saved map[string][]byte) error {
+	var errs []error
 	for text, raw := range saved {
 		var s workload.State
 		if err := json.Unmarshal(raw, &s); err != nil {
-			return fmt.Errorf("cannot read the state of workload %s: %w", text, err)
+			errs = append(errs, fmt.Errorf("cannot read the state of workload %s: %w", text, err))
+			continue
 		}
 		w.saved[text] = raw
 		key := apps.ParseKey(text)
 		w.states[key], w.undeclared[key] = s, true
 	}
-	return nil
+	return errors.Join(errs...)
 }
 
 // due reports whether plan must run, because a pod changed, a deadline passed or the clock jumped.
