@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	corev1 "k8s.io/api/core/v1"
+	podutil "k8s.io/kubernetes/pkg/api/v1/pod"
 
 	"nodelet.dev/nodelet/internal/pod"
 )
@@ -34,36 +35,36 @@ type Abilities struct {
 
 // NeedsAbilities reports whether a pod needs any optional feature.
 func NeedsAbilities(p *corev1.Pod) bool {
-	return UserNamespace(p) || strictGroups(p) || imageVolume(p) != "" || len(appArmorNeeds(p)) > 0
+	return UserNamespace(p) || strictGroups(p) || imageVolume(p) != "" || len(appArmorRequirements(p)) > 0
 }
 
-// Unmet returns an error for the first feature that a pod needs and a lacks. Checking it before creating the sandbox
-// ensures that no pod runs with less isolation than it specifies.
+// Unmet returns an error for the first feature that the pod requires and that is not supported. Checking this before
+// creating the sandbox ensures that no pod runs with less isolation than it specifies.
 func Unmet(p *corev1.Pod, a Abilities) error {
 	reject := func(reason, field, detail string) error {
 		return pod.Errorf(pod.ClassInvalid, reason, "cannot run pod %s: %s %s", pod.KeyOf(p), field, detail)
 	}
 	if UserNamespace(p) && !a.UserNamespaces {
 		return reject(ReasonUserNamespaces, "spec.hostUsers is false,",
-			"and "+a.Runtime+" does not offer user namespaces (containerd 2.0 or newer and an OCI runtime with idmap mounts, such as runc 1.2, do)")
+			"but "+a.Runtime+" does not support user namespaces (requires containerd 2.0 and an OCI runtime with idmap mounts, such as runc 1.2)")
 	}
 	if strictGroups(p) && !a.StrictGroups {
 		return reject(ReasonStrictGroups, "spec.securityContext.supplementalGroupsPolicy is Strict,",
-			"and "+a.Runtime+" does not offer it (containerd 2.0 and newer do)")
+			"but "+a.Runtime+" does not support it (requires containerd 2.0 or newer)")
 	}
 	if field := imageVolume(p); field != "" && !a.ImageVolumes {
-		return reject(ReasonImageVolumes, field, "asks for an image volume, and "+a.Runtime+" does not offer them (containerd 2.1 and newer do)")
+		return reject(ReasonImageVolumes, field, "is set, but "+a.Runtime+" does not support image volumes (requires containerd 2.1 or newer)")
 	}
 	if field := imageSubPath(p); field != "" && !a.ImageSubPaths {
 		return reject(ReasonImageVolumes, field,
-			"asks for a path inside an image volume, and "+a.Runtime+" does not offer that (containerd 2.2 and newer do)")
+			"is set, but "+a.Runtime+" does not support subpaths of image volumes (requires containerd 2.2 or newer)")
 	}
-	for _, need := range appArmorNeeds(p) {
+	for _, need := range appArmorRequirements(p) {
 		switch {
 		case !a.AppArmor:
-			return reject(ReasonAppArmor, need.field, "asks for an AppArmor profile, and AppArmor is not enabled on this machine")
+			return reject(ReasonAppArmor, need.field, "requires an AppArmor profile, but AppArmor is not enabled on this node")
 		case need.profile != "" && a.Profiles != nil && !slices.Contains(a.Profiles, need.profile):
-			return reject(ReasonAppArmor, need.field, "asks for the AppArmor profile "+need.profile+", which is not loaded on this machine")
+			return reject(ReasonAppArmor, need.field, "requires the AppArmor profile "+need.profile+", which is not loaded on this node")
 		}
 	}
 	return nil
@@ -74,19 +75,19 @@ func strictGroups(p *corev1.Pod) bool {
 	return sc != nil && sc.SupplementalGroupsPolicy != nil && *sc.SupplementalGroupsPolicy == corev1.SupplementalGroupsPolicyStrict
 }
 
-// appArmorNeed is a required profile. An empty name means RuntimeDefault.
-type appArmorNeed struct {
+// appArmorRequirement is a required profile. An empty name means RuntimeDefault.
+type appArmorRequirement struct {
 	field, profile string
 }
 
-// appArmorNeeds returns the profiles that a pod requires. Unconfined and privileged containers require none.
-func appArmorNeeds(p *corev1.Pod) []appArmorNeed {
-	var needs []appArmorNeed
+// appArmorRequirements returns the profiles that a pod requires. Unconfined and privileged containers require none.
+func appArmorRequirements(p *corev1.Pod) []appArmorRequirement {
+	var needs []appArmorRequirement
 	add := func(field string, profile *corev1.AppArmorProfile) {
 		if profile == nil || profile.Type == corev1.AppArmorProfileTypeUnconfined {
 			return
 		}
-		need := appArmorNeed{field: field}
+		need := appArmorRequirement{field: field}
 		if profile.Type == corev1.AppArmorProfileTypeLocalhost {
 			need.profile = strings.TrimSpace(localProfile(profile))
 		}
@@ -95,32 +96,16 @@ func appArmorNeeds(p *corev1.Pod) []appArmorNeed {
 	if sc := p.Spec.SecurityContext; sc != nil {
 		add("spec.securityContext.appArmorProfile", sc.AppArmorProfile)
 	}
-	for c := range everyContainer(&p.Spec) {
+	for c := range podutil.ContainerIter(&p.Spec, podutil.AllContainers) {
 		if privileged(c) {
 			continue
 		}
 		switch value, annotated := p.Annotations[corev1.DeprecatedAppArmorBetaContainerAnnotationKeyPrefix+c.Name]; {
 		case c.SecurityContext != nil && c.SecurityContext.AppArmorProfile != nil:
-			add(fieldOf(&p.Spec, c.Name)+".securityContext.appArmorProfile", c.SecurityContext.AppArmorProfile)
+			add(containerFieldPath(&p.Spec, c.Name)+".securityContext.appArmorProfile", c.SecurityContext.AppArmorProfile)
 		case annotated:
 			add("metadata.annotations["+corev1.DeprecatedAppArmorBetaContainerAnnotationKeyPrefix+c.Name+"]", annotatedAppArmor(value))
 		}
 	}
 	return needs
-}
-
-// everyContainer yields all containers of a pod, the ephemeral ones last.
-func everyContainer(spec *corev1.PodSpec) func(yield func(*corev1.Container) bool) {
-	return func(yield func(*corev1.Container) bool) {
-		for c := range containers(spec) {
-			if !yield(c) {
-				return
-			}
-		}
-		for i := range spec.EphemeralContainers {
-			if !yield((*corev1.Container)(&spec.EphemeralContainers[i].EphemeralContainerCommon)) {
-				return
-			}
-		}
-	}
 }

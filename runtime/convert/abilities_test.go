@@ -20,13 +20,12 @@ func specOf(t *testing.T, text string) *corev1.Pod {
 	return p
 }
 
-// TestUnmet: a pod that asks for what is not there is refused by field and cause,
-// and none is that does not ask.
+// Only pods that require an unsupported feature are rejected, and the error names the field and the cause.
 func TestUnmet(t *testing.T) {
 	none := Abilities{Runtime: "containerd 1.6.20"}
 	loaded := Abilities{AppArmor: true, Profiles: []string{"tight"}}
-	const users = `cannot run pod shop/p: spec.hostUsers is false, and containerd 1.6.20 does not offer user namespaces (containerd 2.0 or newer and an OCI runtime with idmap mounts, such as runc 1.2, do)`
-	const noAppArmor = ` asks for an AppArmor profile, and AppArmor is not enabled on this machine`
+	const users = `cannot run pod shop/p: spec.hostUsers is false, but containerd 1.6.20 does not support user namespaces (requires containerd 2.0 and an OCI runtime with idmap mounts, such as runc 1.2)`
+	const noAppArmor = ` requires an AppArmor profile, but AppArmor is not enabled on this node`
 	const annotation = `container.apparmor.security.beta.kubernetes.io/`
 	for name, tc := range map[string]struct {
 		spec   string
@@ -34,28 +33,28 @@ func TestUnmet(t *testing.T) {
 		reason string
 		want   string
 	}{
-		"nothing":               {`{spec: {hostUsers: true, containers: [{name: a}]}}`, none, "", ""},
-		"users":                 {`{spec: {hostUsers: false}}`, none, "UserNamespacesNotSupported", users},
-		"users, there":          {`{spec: {hostUsers: false}}`, Abilities{UserNamespaces: true}, "", ""},
-		"merged groups":         {`{spec: {securityContext: {supplementalGroupsPolicy: Merge}}}`, none, "", ""},
-		"strict groups":         {`{spec: {securityContext: {supplementalGroupsPolicy: Strict}}}`, none, "SupplementalGroupsPolicyNotSupported", `cannot run pod shop/p: spec.securityContext.supplementalGroupsPolicy is Strict, and containerd 1.6.20 does not offer it (containerd 2.0 and newer do)`},
-		"strict groups, there":  {`{spec: {securityContext: {supplementalGroupsPolicy: Strict}}}`, Abilities{StrictGroups: true}, "", ""},
-		"image volume":          {`{spec: {volumes: [{name: e, emptyDir: {}}, {name: i, image: {reference: x}}]}}`, none, "ImageVolumesNotSupported", `cannot run pod shop/p: spec.volumes[1].image asks for an image volume, and containerd 1.6.20 does not offer them (containerd 2.1 and newer do)`},
-		"image volume, there":   {`{spec: {volumes: [{name: i, image: {reference: x}}], containers: [{name: a, volumeMounts: [{name: i}]}]}}`, Abilities{ImageVolumes: true}, "", ""},
-		"path in an image":      {`{spec: {volumes: [{name: e}, {name: i, image: {reference: x}}], containers: [{name: a, volumeMounts: [{name: e, subPath: x}, {name: i, subPath: bin}]}]}}`, Abilities{Runtime: "containerd 2.1.0", ImageVolumes: true}, "ImageVolumesNotSupported", `cannot run pod shop/p: spec.containers[0].volumeMounts[1].subPath asks for a path inside an image volume, and containerd 2.1.0 does not offer that (containerd 2.2 and newer do)`},
-		"expr in an image":      {`{spec: {volumes: [{name: i, image: {reference: x}}], initContainers: [{name: a, volumeMounts: [{name: i, subPathExpr: $(A)}]}]}}`, Abilities{Runtime: "containerd 2.1.0", ImageVolumes: true}, "ImageVolumesNotSupported", `cannot run pod shop/p: spec.initContainers[0].volumeMounts[0].subPathExpr asks for a path inside an image volume, and containerd 2.1.0 does not offer that (containerd 2.2 and newer do)`},
-		"path, there":           {`{spec: {volumes: [{name: i, image: {reference: x}}], containers: [{name: a, volumeMounts: [{name: i, subPath: bin}]}]}}`, Abilities{ImageVolumes: true, ImageSubPaths: true}, "", ""},
-		"pod's AppArmor":        {`{spec: {securityContext: {appArmorProfile: {type: RuntimeDefault}}}}`, none, "AppArmor", `cannot run pod shop/p: spec.securityContext.appArmorProfile` + noAppArmor},
-		"container's AppArmor":  {`{spec: {containers: [{name: a}, {name: b, securityContext: {appArmorProfile: {type: Localhost, localhostProfile: tight}}}]}}`, none, "AppArmor", `cannot run pod shop/p: spec.containers[1].securityContext.appArmorProfile` + noAppArmor},
-		"init container's":      {`{spec: {initContainers: [{name: a, securityContext: {appArmorProfile: {type: RuntimeDefault}}}]}}`, none, "AppArmor", `cannot run pod shop/p: spec.initContainers[0].securityContext.appArmorProfile` + noAppArmor},
-		"ephemeral one's":       {`{spec: {ephemeralContainers: [{name: a, securityContext: {appArmorProfile: {type: RuntimeDefault}}}]}}`, none, "AppArmor", `cannot run pod shop/p: spec.ephemeralContainers[0].securityContext.appArmorProfile` + noAppArmor},
-		"annotated":             {`{metadata: {annotations: {` + annotation + `a: runtime/default}}, spec: {containers: [{name: a}]}}`, none, "AppArmor", `cannot run pod shop/p: metadata.annotations[` + annotation + `a]` + noAppArmor},
-		"unconfined":            {`{metadata: {annotations: {` + annotation + `a: unconfined}}, spec: {containers: [{name: a}, {name: b, securityContext: {appArmorProfile: {type: Unconfined}}}]}}`, none, "", ""},
-		"privileged":            {`{spec: {containers: [{name: a, securityContext: {privileged: true, appArmorProfile: {type: RuntimeDefault}}}]}}`, none, "", ""},
-		"loaded":                {`{spec: {securityContext: {appArmorProfile: {type: Localhost, localhostProfile: tight}}}}`, loaded, "", ""},
-		"not loaded":            {`{spec: {securityContext: {appArmorProfile: {type: Localhost, localhostProfile: other}}}}`, loaded, "AppArmor", `cannot run pod shop/p: spec.securityContext.appArmorProfile asks for the AppArmor profile other, which is not loaded on this machine`},
-		"not known what is":     {`{spec: {securityContext: {appArmorProfile: {type: Localhost, localhostProfile: other}}}}`, Abilities{AppArmor: true}, "", ""},
-		"annotated, not loaded": {`{metadata: {annotations: {` + annotation + `a: localhost/other}}, spec: {containers: [{name: a}]}}`, loaded, "AppArmor", `cannot run pod shop/p: metadata.annotations[` + annotation + `a] asks for the AppArmor profile other, which is not loaded on this machine`},
+		"nothing":                  {`{spec: {hostUsers: true, containers: [{name: a}]}}`, none, "", ""},
+		"users":                    {`{spec: {hostUsers: false}}`, none, "UserNamespacesNotSupported", users},
+		"users, supported":         {`{spec: {hostUsers: false}}`, Abilities{UserNamespaces: true}, "", ""},
+		"merged groups":            {`{spec: {securityContext: {supplementalGroupsPolicy: Merge}}}`, none, "", ""},
+		"strict groups":            {`{spec: {securityContext: {supplementalGroupsPolicy: Strict}}}`, none, "SupplementalGroupsPolicyNotSupported", `cannot run pod shop/p: spec.securityContext.supplementalGroupsPolicy is Strict, but containerd 1.6.20 does not support it (requires containerd 2.0 or newer)`},
+		"strict groups, supported": {`{spec: {securityContext: {supplementalGroupsPolicy: Strict}}}`, Abilities{StrictGroups: true}, "", ""},
+		"image volume":             {`{spec: {volumes: [{name: e, emptyDir: {}}, {name: i, image: {reference: x}}]}}`, none, "ImageVolumesNotSupported", `cannot run pod shop/p: spec.volumes[1].image is set, but containerd 1.6.20 does not support image volumes (requires containerd 2.1 or newer)`},
+		"image volume, supported":  {`{spec: {volumes: [{name: i, image: {reference: x}}], containers: [{name: a, volumeMounts: [{name: i}]}]}}`, Abilities{ImageVolumes: true}, "", ""},
+		"image subPath":            {`{spec: {volumes: [{name: e}, {name: i, image: {reference: x}}], containers: [{name: a, volumeMounts: [{name: e, subPath: x}, {name: i, subPath: bin}]}]}}`, Abilities{Runtime: "containerd 2.1.0", ImageVolumes: true}, "ImageVolumesNotSupported", `cannot run pod shop/p: spec.containers[0].volumeMounts[1].subPath is set, but containerd 2.1.0 does not support subpaths of image volumes (requires containerd 2.2 or newer)`},
+		"image subPathExpr":        {`{spec: {volumes: [{name: i, image: {reference: x}}], initContainers: [{name: a, volumeMounts: [{name: i, subPathExpr: $(A)}]}]}}`, Abilities{Runtime: "containerd 2.1.0", ImageVolumes: true}, "ImageVolumesNotSupported", `cannot run pod shop/p: spec.initContainers[0].volumeMounts[0].subPathExpr is set, but containerd 2.1.0 does not support subpaths of image volumes (requires containerd 2.2 or newer)`},
+		"subPath, supported":       {`{spec: {volumes: [{name: i, image: {reference: x}}], containers: [{name: a, volumeMounts: [{name: i, subPath: bin}]}]}}`, Abilities{ImageVolumes: true, ImageSubPaths: true}, "", ""},
+		"pod's AppArmor":           {`{spec: {securityContext: {appArmorProfile: {type: RuntimeDefault}}}}`, none, "AppArmor", `cannot run pod shop/p: spec.securityContext.appArmorProfile` + noAppArmor},
+		"container's AppArmor":     {`{spec: {containers: [{name: a}, {name: b, securityContext: {appArmorProfile: {type: Localhost, localhostProfile: tight}}}]}}`, none, "AppArmor", `cannot run pod shop/p: spec.containers[1].securityContext.appArmorProfile` + noAppArmor},
+		"init container":           {`{spec: {initContainers: [{name: a, securityContext: {appArmorProfile: {type: RuntimeDefault}}}]}}`, none, "AppArmor", `cannot run pod shop/p: spec.initContainers[0].securityContext.appArmorProfile` + noAppArmor},
+		"ephemeral container":      {`{spec: {ephemeralContainers: [{name: a, securityContext: {appArmorProfile: {type: RuntimeDefault}}}]}}`, none, "AppArmor", `cannot run pod shop/p: spec.ephemeralContainers[0].securityContext.appArmorProfile` + noAppArmor},
+		"annotated":                {`{metadata: {annotations: {` + annotation + `a: runtime/default}}, spec: {containers: [{name: a}]}}`, none, "AppArmor", `cannot run pod shop/p: metadata.annotations[` + annotation + `a]` + noAppArmor},
+		"unconfined":               {`{metadata: {annotations: {` + annotation + `a: unconfined}}, spec: {containers: [{name: a}, {name: b, securityContext: {appArmorProfile: {type: Unconfined}}}]}}`, none, "", ""},
+		"privileged":               {`{spec: {containers: [{name: a, securityContext: {privileged: true, appArmorProfile: {type: RuntimeDefault}}}]}}`, none, "", ""},
+		"loaded":                   {`{spec: {securityContext: {appArmorProfile: {type: Localhost, localhostProfile: tight}}}}`, loaded, "", ""},
+		"not loaded":               {`{spec: {securityContext: {appArmorProfile: {type: Localhost, localhostProfile: other}}}}`, loaded, "AppArmor", `cannot run pod shop/p: spec.securityContext.appArmorProfile requires the AppArmor profile other, which is not loaded on this node`},
+		"profiles unreadable":      {`{spec: {securityContext: {appArmorProfile: {type: Localhost, localhostProfile: other}}}}`, Abilities{AppArmor: true}, "", ""},
+		"annotated, not loaded":    {`{metadata: {annotations: {` + annotation + `a: localhost/other}}, spec: {containers: [{name: a}]}}`, loaded, "AppArmor", `cannot run pod shop/p: metadata.annotations[` + annotation + `a] requires the AppArmor profile other, which is not loaded on this node`},
 	} {
 		t.Run(name, func(t *testing.T) {
 			p := specOf(t, tc.spec)
@@ -64,17 +63,16 @@ func TestUnmet(t *testing.T) {
 				require.NoError(t, err)
 			} else {
 				require.EqualError(t, err, tc.want)
-				require.True(t, NeedsAbilities(p), "what may be refused is asked for")
+				require.True(t, NeedsAbilities(p), "a pod that can be rejected needs the feature check")
 			}
 			require.Equal(t, tc.reason, pod.ReasonOf(err, ""))
 		})
 	}
-	require.False(t, NeedsAbilities(specOf(t, `{spec: {containers: [{name: a, securityContext: {procMount: Default}}]}}`)), "an ordinary pod costs no call")
+	require.False(t, NeedsAbilities(specOf(t, `{spec: {containers: [{name: a, securityContext: {procMount: Default}}]}}`)), "an ordinary pod skips the feature check")
 }
 
-// TestNoUsersNoContainer: a sandbox without a user namespace is not good enough
-// for a pod that asks for one, however it came to be.
-func TestNoUsersNoContainer(t *testing.T) {
+// A pod with hostUsers: false must never get a container in a sandbox without a user namespace.
+func TestContainerRequiresUserNamespace(t *testing.T) {
 	p := specOf(t, `{spec: {hostUsers: false, containers: [{name: a, image: b}]}}`)
 	in := ContainerInput{Pod: p, Container: &p.Spec.Containers[0], Node: testNode(), Objects: testObjects{}}
 	_, err := ContainerConfig(in)
@@ -84,11 +82,11 @@ func TestNoUsersNoContainer(t *testing.T) {
 	require.NoError(t, err)
 }
 
-// TestSELinuxOff: labels that nothing looks at are told of.
+// seLinuxOptions cause a warning on a node without SELinux.
 func TestSELinuxOff(t *testing.T) {
 	node := testNode()
 	labelled := specOf(t, `{spec: {containers: [{name: a, securityContext: {seLinuxOptions: {level: s0}}}]}}`)
-	want := []Warning{{Reason: "SELinuxNotEnabled", Message: "seLinuxOptions have no effect: SELinux is not enabled on this machine"}}
+	want := []Warning{{Reason: "SELinuxNotEnabled", Message: "seLinuxOptions have no effect: SELinux is not enabled on this node"}}
 	require.Equal(t, want, SandboxWarnings(labelled, node))
 	require.Empty(t, SandboxWarnings(specOf(t, `{spec: {containers: [{name: a}]}}`), node))
 	node.SELinux = true
@@ -99,7 +97,7 @@ func TestEveryCapability(t *testing.T) {
 	require.Len(t, linuxcap.Known(), unix.CAP_LAST_CAP+1)
 }
 
-// TestMountsImages: no runtime counts that is not known to mount images.
+// Only known runtime versions support image volumes.
 func TestMountsImages(t *testing.T) {
 	for runtime, want := range map[[2]string][2]bool{
 		{"containerd", "1.6.20~ds1"}:     {false, false},

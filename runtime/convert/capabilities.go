@@ -36,7 +36,7 @@ func capabilityNames(in ContainerInput, list string, names []corev1.Capability) 
 		name := capabilityName(given)
 		if name != allCapabilities && !slices.Contains(linuxcap.Known(), "CAP_"+name) {
 			return nil, in.invalid(fmt.Sprintf("securityContext.capabilities.%s[%d]", list, i),
-				"names no capability of Linux: %q", given)
+				"is not a Linux capability: %q", given)
 		}
 		out = append(out, name)
 	}

@@ -20,7 +20,7 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-var rewrite = flag.Bool("rewrite", false, "write the transcripts anew")
+var rewrite = flag.Bool("rewrite", false, "update the golden files")
 
 func testNode() Node {
 	return Node{
@@ -36,8 +36,7 @@ func testNode() Node {
 	}
 }
 
-// TestConfig holds what the runtime is asked for against transcripts: a pod in
-// NAME.yaml, everything made from it in NAME.golden.
+// TestConfig compares the CRI configs of the pod in NAME.yaml with NAME.golden.
 func TestConfig(t *testing.T) {
 	inputs, err := filepath.Glob("testdata/config/*.yaml")
 	require.NoError(t, err)
@@ -48,7 +47,7 @@ func TestConfig(t *testing.T) {
 			require.NoError(t, err)
 			p := &corev1.Pod{}
 			require.NoError(t, yaml.UnmarshalStrict(text, p))
-			got := transcript(t, p)
+			got := renderConfigs(t, p)
 			golden := strings.TrimSuffix(input, ".yaml") + ".golden"
 			if *rewrite {
 				require.NoError(t, os.WriteFile(golden, []byte(got), 0o644))
@@ -56,12 +55,12 @@ func TestConfig(t *testing.T) {
 			want, err := os.ReadFile(golden)
 			require.NoError(t, err)
 			require.Equal(t, string(want), got)
-			require.Equal(t, got, transcript(t, p), "the same input gives the same text")
+			require.Equal(t, got, renderConfigs(t, p), "the output must be deterministic")
 		})
 	}
 }
 
-func transcript(t *testing.T, p *corev1.Pod) string {
+func renderConfigs(t *testing.T, p *corev1.Pod) string {
 	t.Helper()
 	var b strings.Builder
 	node := testNode()

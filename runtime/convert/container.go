@@ -27,7 +27,7 @@ type ContainerInput struct {
 	SpecHash  string
 	// Devices are the additions of device plug-ins. The container's own variables and mounts take precedence.
 	Devices DeviceEdits
-	// ServiceEnv are variables that the container's own override.
+	// ServiceEnv holds the Service environment variables. The container's own take precedence.
 	ServiceEnv []corev1.EnvVar
 	Node       Node
 	// Objects resolves references to ConfigMaps and Secrets.
@@ -115,7 +115,7 @@ func mounts(in ContainerInput) ([]*runtimeapi.Mount, error) {
 		recursive := m.RecursiveReadOnly != "" && m.RecursiveReadOnly != corev1.RecursiveReadOnlyDisabled
 		if m.RecursiveReadOnly == corev1.RecursiveReadOnlyEnabled && !in.RecursiveReadOnly {
 			return nil, in.invalid("volumeMounts",
-				"has recursiveReadOnly Enabled at %s, which the container runtime does not offer (containerd 2.0 and newer do)", m.ContainerPath)
+				"has recursiveReadOnly Enabled at %s, which the container runtime does not support (requires containerd 2.0)", m.ContainerPath)
 		}
 		out = append(out, &runtimeapi.Mount{
 			Image:             mountedImage(m),

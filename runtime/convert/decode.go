@@ -16,7 +16,7 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// Owned returns the pod UID in labels, and whether nodelet owns the object. It owns none without a UID.
+// Owned returns the pod UID in labels, and whether nodelet owns the object. An object without a UID is never owned.
 func Owned(labels map[string]string) (types.UID, bool) {
 	uid := labels[LabelPodUID]
 	return types.UID(uid), labels[LabelOwned] == ownedValue && uid != ""

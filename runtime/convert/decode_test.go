@@ -14,9 +14,8 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// TestIdentityComesBack: whatever a pod is called, the labels and annotations
-// that it is given say it again.
-func TestIdentityComesBack(t *testing.T) {
+// Any pod identity survives a round trip through labels and annotations.
+func TestIdentityRoundTrip(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		name := rapid.StringMatching(`[a-z][a-z0-9.-]{0,80}[a-z]`)
 		want := pod.Identity{
@@ -99,8 +98,7 @@ func TestSandboxDetails(t *testing.T) {
 	require.Empty(t, got.IPs)
 }
 
-// TestPodIPs: the kubelet's list on the addresses of a pod: one of each family,
-// IPv4 first.
+// As in the kubelet's tests, a pod has at most one IP per family, IPv4 first.
 func TestPodIPs(t *testing.T) {
 	for _, tt := range []struct{ told, want []string }{
 		{nil, nil},
@@ -118,7 +116,7 @@ func TestPodIPs(t *testing.T) {
 	}
 }
 
-// TestQuickContainer: nothing ends before it started, whatever was noted first.
+// StartedAt is never after FinishedAt, even if the runtime recorded the exit first.
 func TestQuickContainer(t *testing.T) {
 	got := ContainerDetails(pod.Container{}, &runtimeapi.ContainerStatus{StartedAt: 20, FinishedAt: 10})
 	require.Equal(t, time.Unix(0, 10).UTC(), got.StartedAt)
@@ -128,7 +126,7 @@ func TestQuickContainer(t *testing.T) {
 	require.True(t, got.FinishedAt.IsZero())
 }
 
-// TestReadOnlyTrees: the runtime tells what it was asked for.
+// Recursive read-only mounts are decoded from the container status.
 func TestReadOnlyTrees(t *testing.T) {
 	got := ContainerDetails(pod.Container{}, &runtimeapi.ContainerStatus{Mounts: []*runtimeapi.Mount{
 		{ContainerPath: "/a", Readonly: true}, {ContainerPath: "/b", Readonly: true, RecursiveReadOnly: true},
@@ -137,7 +135,7 @@ func TestReadOnlyTrees(t *testing.T) {
 }
 
 func TestEffectiveResources(t *testing.T) {
-	// What a container was given comes back as what it asked for.
+	// CPU quantities survive a round trip through cgroup settings.
 	for _, milli := range []int64{10, 100, 250, 1000, 1500, 64000} {
 		given := linuxResources(pod.Resources{CPURequest: milli, CPULimit: 2 * milli, MemoryLimit: 64 << 20}, CPUPolicy{})
 		got := effectiveResources(given)
@@ -149,7 +147,7 @@ func TestEffectiveResources(t *testing.T) {
 	require.Equal(t, &corev1.ResourceRequirements{}, effectiveResources(&runtimeapi.LinuxContainerResources{CpuShares: 2, CpuQuota: -1}))
 }
 
-// FuzzDecode: decoding is total, whoever wrote the labels.
+// FuzzDecode checks that decoding accepts arbitrary labels.
 func FuzzDecode(f *testing.F) {
 	f.Add("true", "uid", "30", "normal", int32(1), int64(1), uint32(1), "10.0.0.1", int64(1024), int64(100000))
 	f.Add("", "", "-9223372036854775808", "x", int32(-1), int64(-1), uint32(0), "::%eth0", int64(1<<62), int64(-1))

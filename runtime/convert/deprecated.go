@@ -6,7 +6,7 @@ import corev1 "k8s.io/api/core/v1"
 //
 // Deprecated: Use [UsesKey.Uses]. A short Secret can be guessed from an unkeyed hash.
 func Uses(p *corev1.Pod, c *corev1.Container, objects Objects) string {
-	return UsesKey(nil).Uses(p, c, objects, plainUses)
+	return UsesKey(nil).Uses(p, c, objects, unkeyedPrefix)
 }
 
 // Tells reports whether a limit can be recovered from its quota.

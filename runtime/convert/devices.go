@@ -76,7 +76,7 @@ func formatDevices(ids pod.DeviceIDs) string {
 	return compressedPrefix + base64.StdEncoding.EncodeToString(compressed.Bytes())
 }
 
-// parseDevices reads AnnotationDevices. A value that nodelet did not write names no devices.
+// parseDevices decodes AnnotationDevices. A malformed value yields nil.
 func parseDevices(text string) (ids pod.DeviceIDs) {
 	if text == "" {
 		return nil

@@ -46,7 +46,7 @@ func DNS(p *corev1.Pod, node Node) (*runtimeapi.DNSConfig, []Warning, error) {
 		}
 		if len(node.ClusterDNS) == 0 {
 			warnings = append(warnings, Warning{ReasonMissingClusterDNS, fmt.Sprintf(
-				"pod %s asks for the cluster's DNS, and none is configured on this node; it gets the node's instead", pod.KeyOf(p))})
+				"pod %s uses ClusterFirst DNS, but clusterDNS is not configured; falling back to the node's nameservers", pod.KeyOf(p))})
 			break
 		}
 		config = clusterFirst(p.Namespace, config.Searches, node)
@@ -127,7 +127,7 @@ func enforceDNSLimits(p *corev1.Pod, config *runtimeapi.DNSConfig) (Warning, boo
 	if len(dropped) == 0 {
 		return Warning{}, false
 	}
-	return Warning{ReasonDNSConfigForming, fmt.Sprintf("DNS limits exceeded, left out of pod %s: %s",
+	return Warning{ReasonDNSConfigForming, fmt.Sprintf("DNS limits exceeded, omitted from pod %s: %s",
 		pod.KeyOf(p), strings.Join(dropped, "; "))}, true
 }
 

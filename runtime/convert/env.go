@@ -136,7 +136,7 @@ func mayBeAbsent(objects Objects, kind string, key pod.ObjectKey, optional *bool
 func (in ContainerInput) object(field, kind, name string, optional *bool) (map[string][]byte, error) {
 	data, _, found := dataOf(in.Objects, kind, pod.RefKey(in.Pod, name))
 	if !found && !mayBeAbsent(in.Objects, kind, pod.RefKey(in.Pod, name), optional) {
-		return nil, in.missing(field, "names %s %s/%s, which is not there; the container starts when it is", kind, in.Pod.Namespace, name)
+		return nil, in.missing(field, "refers to %s %s/%s, which does not exist; the container starts once it does", kind, in.Pod.Namespace, name)
 	}
 	return data, nil
 }
@@ -170,7 +170,7 @@ func envValue(in ContainerInput, i int, lookup func(string) string) (value strin
 	case from.FileKeyRef != nil:
 		return in.fromFile(field+".fileKeyRef", from.FileKeyRef)
 	}
-	return "", false, in.invalid(field, "names nothing that a value can come from")
+	return "", false, in.invalid(field, "must specify a source")
 }
 
 // fromFile resolves a fileKeyRef.
@@ -180,7 +180,8 @@ func (in ContainerInput) fromFile(field string, ref *corev1.FileKeySelector) (va
 	case err != nil:
 		return "", false, in.invalid(field, "cannot be read: %w", err)
 	case !found && (ref.Optional == nil || !*ref.Optional):
-		return "", false, in.invalid(field, "names variable %s of file %s in volume %s, which is not there", ref.Key, ref.Path, ref.VolumeName)
+		return "", false, in.invalid(field, "refers to variable %s of file %s in volume %s, which does not exist",
+			ref.Key, ref.Path, ref.VolumeName)
 	}
 	return value, found, nil
 }
@@ -197,7 +198,7 @@ func (in ContainerInput) key(field, kind, name, key string, optional *bool) (val
 	if optional != nil && *optional {
 		return "", false, nil
 	}
-	return "", false, in.missing(field, "names key %s of %s %s/%s, which is not there; the container starts when it is",
+	return "", false, in.missing(field, "refers to key %s of %s %s/%s, which does not exist; the container starts once it does",
 		key, kind, in.Pod.Namespace, name)
 }
 

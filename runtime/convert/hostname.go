@@ -66,6 +66,6 @@ func truncate(name string) string {
 }
 
 func invalidHostname(p *corev1.Pod, field, name string, problems []string) error {
-	return pod.Errorf(pod.ClassInvalid, ReasonSandboxConfig, "cannot name the host of pod %s: %s: %q: %s",
+	return pod.Errorf(pod.ClassInvalid, ReasonSandboxConfig, "cannot set the hostname of pod %s: %s: %q: %s",
 		pod.KeyOf(p), field, name, strings.Join(problems, "; "))
 }

@@ -31,7 +31,7 @@ func HostsFile(p *corev1.Pod, ips []string, nodeHosts, clusterDomain string) str
 	} else {
 		b.WriteString(podHostsHeader)
 		b.WriteString(localNames)
-		b.WriteString(ownNames(p, ips, clusterDomain))
+		b.WriteString(podHostEntries(p, ips, clusterDomain))
 	}
 	if len(p.Spec.HostAliases) > 0 {
 		b.WriteString("\n# Entries of spec.hostAliases.\n")
@@ -42,7 +42,7 @@ func HostsFile(p *corev1.Pod, ips []string, nodeHosts, clusterDomain string) str
 	return b.String()
 }
 
-func ownNames(p *corev1.Pod, ips []string, clusterDomain string) string {
+func podHostEntries(p *corev1.Pod, ips []string, clusterDomain string) string {
 	hostname, domain, err := Hostname(p, clusterDomain)
 	if err != nil {
 		return ""

@@ -5,6 +5,7 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/util/version"
+	podutil "k8s.io/kubernetes/pkg/api/v1/pod"
 )
 
 // imageVolume returns the field path of a pod's first image volume, or "".
@@ -23,9 +24,9 @@ func imageSubPath(p *corev1.Pod) string {
 	for i := range p.Spec.Volumes {
 		images[p.Spec.Volumes[i].Name] = p.Spec.Volumes[i].Image != nil
 	}
-	for c := range everyContainer(&p.Spec) {
+	for c := range podutil.ContainerIter(&p.Spec, podutil.AllContainers) {
 		for i, m := range c.VolumeMounts {
-			field := fmt.Sprintf("%s.volumeMounts[%d]", fieldOf(&p.Spec, c.Name), i)
+			field := fmt.Sprintf("%s.volumeMounts[%d]", containerFieldPath(&p.Spec, c.Name), i)
 			switch {
 			case !images[m.Name]:
 			case m.SubPath != "":

@@ -44,7 +44,7 @@ const (
 	AnnotationSpecHash            = "nodelet.dev/spec-hash"
 	AnnotationSource              = "nodelet.dev/source"
 	AnnotationOrigin              = "nodelet.dev/origin"
-	AnnotationUses                = "nodelet.dev/uses"  // see UsesKey
+	AnnotationUses                = "nodelet.dev/uses"  // hash of the ConfigMap and Secret data; see UsesKey
 	AnnotationSizes               = "nodelet.dev/sizes" // CPU and memory at creation
 	AnnotationUsers               = "nodelet.dev/users" // host ID range of the user namespace
 	AnnotationBootID              = "nodelet.dev/boot-id"

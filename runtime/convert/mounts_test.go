@@ -39,7 +39,7 @@ func TestSubPaths(t *testing.T) {
 	}{
 		{mounts: `{name: v, mountPath: /a}, {name: v, mountPath: /b, subPath: x}, {name: v, mountPath: /c, subPathExpr: "logs/$(POD)"}`, want: []string{"", "x", "logs/shop"}},
 		{mounts: `{name: v, mountPath: /a, subPathExpr: "$$(POD)"}`, want: []string{"$(POD)"}},
-		{mounts: `{name: v, mountPath: /a}, {name: v, mountPath: /a, subPathExpr: "$(GONE)"}`, fails: "spec.containers[0].volumeMounts[1].subPathExpr names variable GONE, which the container does not have"},
+		{mounts: `{name: v, mountPath: /a}, {name: v, mountPath: /a, subPathExpr: "$(GONE)"}`, fails: "spec.containers[0].volumeMounts[1].subPathExpr refers to the undefined variable GONE"},
 		{mounts: `{name: v, mountPath: /a, subPathExpr: "a/$(UP)/../../.."}`, fails: "is not a path inside the volume"},
 		{mounts: `{name: v, mountPath: /a, subPathExpr: "$(ROOT)"}`, fails: `volumeMounts[0].subPathExpr is not a path inside the volume with the value of ROOT`},
 		{mounts: `{name: v, mountPath: /a, subPathExpr: "$(NONE)"}`, fails: `is not a path inside the volume with the value of NONE`},
@@ -74,12 +74,12 @@ func TestEnvFromFile(t *testing.T) {
 	require.NoError(t, err)
 	require.Equal(t, []string{"Z=<$(X)>"}, got)
 	_, err = get("env", "B", "false")
-	require.ErrorContains(t, err, "spec.containers[0].env[0].valueFrom.fileKeyRef names variable B of file env in volume v, which is not there")
+	require.ErrorContains(t, err, "spec.containers[0].env[0].valueFrom.fileKeyRef refers to variable B of file env in volume v, which does not exist")
 	_, err = get("broken", "A", "true")
-	require.ErrorContains(t, err, "cannot be read: it is broken", "a file that is wrong is not one that is missing")
+	require.ErrorContains(t, err, "cannot be read: it is broken", "an invalid file must not count as missing")
 }
 
-// What the runtime cannot do is refused or left, as the author says.
+// Without runtime support, Enabled is rejected and IfPossible is ignored.
 func TestRecursiveReadOnly(t *testing.T) {
 	for _, tt := range []struct {
 		mode corev1.RecursiveReadOnlyMode
@@ -99,7 +99,7 @@ func TestRecursiveReadOnly(t *testing.T) {
 		in.Mounts = []pod.Mount{{ContainerPath: "/a", HostPath: "/a", ReadOnly: true, RecursiveReadOnly: tt.mode}}
 		got, err := ContainerConfig(in)
 		if !tt.ok {
-			require.ErrorContains(t, err, "has recursiveReadOnly Enabled at /a, which the container runtime does not offer")
+			require.ErrorContains(t, err, "has recursiveReadOnly Enabled at /a, which the container runtime does not support")
 			require.Equal(t, ReasonContainerConfig, pod.ReasonOf(err, ""))
 			continue
 		}

@@ -71,8 +71,8 @@ func LogLink(key types.NamespacedName, container, containerID string) string {
 	return key.Name + "_" + key.Namespace + "_" + container + "-" + containerID + ".log"
 }
 
-// fieldOf returns the field path of the container called name.
-func fieldOf(spec *corev1.PodSpec, name string) string {
+// containerFieldPath returns the field path of the container called name.
+func containerFieldPath(spec *corev1.PodSpec, name string) string {
 	for i := range spec.InitContainers {
 		if spec.InitContainers[i].Name == name {
 			return "spec.initContainers[" + strconv.Itoa(i) + "]"
@@ -89,17 +89,4 @@ func fieldOf(spec *corev1.PodSpec, name string) string {
 		}
 	}
 	return "spec"
-}
-
-// containers yields the init and normal containers in spec order.
-func containers(spec *corev1.PodSpec) func(yield func(*corev1.Container) bool) {
-	return func(yield func(*corev1.Container) bool) {
-		for _, list := range [][]corev1.Container{spec.InitContainers, spec.Containers} {
-			for i := range list {
-				if !yield(&list[i]) {
-					return
-				}
-			}
-		}
-	}
 }

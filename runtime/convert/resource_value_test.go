@@ -8,8 +8,7 @@ import (
 	"k8s.io/apimachinery/pkg/api/resource"
 )
 
-// TestResourceValue: what a container learns of its resources, in the unit that
-// it names and rounded up; a limit that it does not have is the pod's or the node's.
+// A resourceFieldRef is divided by its divisor and rounded up. An unset limit defaults to the pod's, then the node's.
 func TestResourceValue(t *testing.T) {
 	const spec = `{spec: {resources: {limits: {memory: 512Mi}}, containers: [
 {name: a, resources: {requests: {cpu: 250m, memory: 64Mi, ephemeral-storage: 1500Mi}, limits: {cpu: 1500m, ephemeral-storage: 3Gi, hugepages-2Mi: 4Mi}}},

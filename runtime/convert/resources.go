@@ -176,12 +176,12 @@ func shareOfPod(p *corev1.Pod) float64 {
 
 // PodResources returns a sandbox's resources and its RuntimeClass overhead, which is nil if it has none. Unlike the
 // pod's cgroup, the sandbox gets the sum of the limits even if a container has none: runtimes size a VM from it.
-func PodResources(p *corev1.Pod, sizes pod.Resources, cpu CPUPolicy) (resources, overhead *runtimeapi.LinuxContainerResources) {
+func PodResources(p *corev1.Pod, desired pod.Resources, cpu CPUPolicy) (resources, overhead *runtimeapi.LinuxContainerResources) {
 	if len(p.Spec.Overhead) > 0 {
 		overhead = linuxResources(pod.ResourcesOf(&corev1.ResourceRequirements{Requests: p.Spec.Overhead, Limits: p.Spec.Overhead}), cpu)
 	}
 	limits := resourcehelper.PodLimits(p, resourcehelper.PodResourcesOptions{ExcludeOverhead: true})
 	total := pod.ResourcesOf(&corev1.ResourceRequirements{Limits: limits})
-	sizes.CPULimit, sizes.MemoryLimit = cmp.Or(sizes.CPULimit, total.CPULimit), cmp.Or(sizes.MemoryLimit, total.MemoryLimit)
-	return linuxResources(sizes, cpu), overhead
+	desired.CPULimit, desired.MemoryLimit = cmp.Or(desired.CPULimit, total.CPULimit), cmp.Or(desired.MemoryLimit, total.MemoryLimit)
+	return linuxResources(desired, cpu), overhead
 }

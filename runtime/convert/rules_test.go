@@ -36,7 +36,7 @@ func TestHostname(t *testing.T) {
 		err              string
 	}{
 		{"pod name", podNamed("web", nil), "web", "", "web", ""},
-		{"cut and trimmed", podNamed(long, nil), strings.Repeat("a", 62), "", strings.Repeat("a", 62), ""},
+		{"truncated and trimmed", podNamed(long, nil), strings.Repeat("a", 62), "", strings.Repeat("a", 62), ""},
 		{"own", podNamed("web", func(s *corev1.PodSpec) { s.Hostname = "box" }), "box", "", "box", ""},
 		{"invalid", podNamed("web", func(s *corev1.PodSpec) { s.Hostname = "Box" }), "", "", "", "spec.hostname"},
 		{"override", podNamed("web", func(s *corev1.PodSpec) {
@@ -105,7 +105,7 @@ func TestDNS(t *testing.T) {
 		{"by default", policy("", false), testNode(), cluster, ""},
 		{"cluster first, and there is no cluster DNS", policy(corev1.DNSClusterFirst, false), none, host, ReasonMissingClusterDNS},
 		{"cluster first on the host network", policy(corev1.DNSClusterFirst, true), testNode(), host, ""},
-		{"says nothing of what it does not need", policy(corev1.DNSClusterFirst, true), none, host, ""},
+		{"no cluster DNS warning on the host network", policy(corev1.DNSClusterFirst, true), none, host, ""},
 		{"with host network", policy(corev1.DNSClusterFirstWithHostNet, true), testNode(), cluster, ""},
 		{"default", policy(corev1.DNSDefault, false), testNode(), host, ""},
 		{"no file", policy(corev1.DNSDefault, false), bare, &runtimeapi.DNSConfig{Servers: []string{"127.0.0.1"}, Searches: []string{"."}}, ""},
@@ -129,8 +129,7 @@ func TestDNS(t *testing.T) {
 	require.ErrorContains(t, err, "spec.dnsPolicy")
 }
 
-// TestDNSLimits: whatever is asked for, what is left obeys the limits, is
-// in the order that was asked for, and a cut is reported.
+// For any input, the result is within the limits, keeps its order, and has a warning if entries were dropped.
 func TestDNSLimits(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		searches := rapid.SliceOfNDistinct(rapid.StringMatching(`[a-z]{1,260}`), 0, 60, rapid.ID[string]).Draw(t, "searches")
@@ -205,12 +204,12 @@ func TestRunAsNonRoot(t *testing.T) {
 	}{
 		{"user wins", new(int64(7)), ImageUser{}, "", 7, ""},
 		{"user root", new(int64(0)), ImageUser{UID: new(int64(9))}, "runAsUser", 0, ""},
-		{"image number", nil, ImageUser{UID: new(int64(9))}, "", 9, ""},
+		{"image UID", nil, ImageUser{UID: new(int64(9))}, "", 9, ""},
 		{"image root", nil, ImageUser{UID: new(int64(0))}, "runs as root", 0, ""},
-		{"image beyond", nil, ImageUser{UID: new(int64(1 << 32))}, "names user 4294967296, and users go from 0 to 2147483647; set runAsUser", 0, ""},
-		{"image below", nil, ImageUser{UID: new(int64(-1))}, "names user -1", 0, ""},
-		{"image name", nil, ImageUser{Name: "web"}, "cannot be told from root", 0, ""},
-		{"image silent", nil, ImageUser{}, "runs as root", 0, ""},
+		{"image UID too large", nil, ImageUser{UID: new(int64(1 << 32))}, "has UID 4294967296, which is not between 0 and 2147483647; set runAsUser", 0, ""},
+		{"image UID negative", nil, ImageUser{UID: new(int64(-1))}, "has UID -1", 0, ""},
+		{"image name", nil, ImageUser{Name: "web"}, "could be root", 0, ""},
+		{"image without user", nil, ImageUser{}, "runs as root", 0, ""},
 	} {
 		t.Run(""+test.name, func(t *testing.T) {
 			p := podNamed("web", func(s *corev1.PodSpec) {
@@ -247,8 +246,7 @@ func TestShares(t *testing.T) {
 	require.Positive(t, CPUPolicy{PeriodMicros: 1_000_000}.Quota(1<<62))
 }
 
-// TestHugepageLimits: a container has the huge pages that it asks for, or that its
-// pod does as a whole, and none of its neighbours'.
+// A container gets its own hugepage limits or the pod-level ones, never those of another container.
 func TestHugepageLimits(t *testing.T) {
 	list := func(name corev1.ResourceName, q string) corev1.ResourceList {
 		return corev1.ResourceList{name: resource.MustParse(q)}
@@ -269,8 +267,7 @@ func TestHugepageLimits(t *testing.T) {
 	require.Equal(t, map[string]uint64{"2MB": 8 << 20, "1GB": 0}, limits(1))
 }
 
-// TestOOMScores: classes never overlap, and a sidecar never goes before
-// the containers that it serves.
+// The score ranges of the QoS classes do not overlap, and a sidecar is never killed before the regular containers.
 func TestOOMScores(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		request := func(label string) corev1.ResourceRequirements {
@@ -283,7 +280,7 @@ func TestOOMScores(t *testing.T) {
 			s.Containers = append(s.Containers, corev1.Container{Name: "other", Resources: request("other")})
 			s.InitContainers = []corev1.Container{{Name: "proxy", RestartPolicy: &always, Resources: request("proxy")}}
 		})
-		p.Spec.Containers[0].Resources.Limits = corev1.ResourceList{corev1.ResourceCPU: resource.MustParse("1")} // burstable for sure
+		p.Spec.Containers[0].Resources.Limits = corev1.ResourceList{corev1.ResourceCPU: resource.MustParse("1")} // forces the Burstable class
 		node := testNode()
 		score := func(name string) int64 {
 			c, kind := pod.Find(&p.Spec, name)
@@ -295,7 +292,7 @@ func TestOOMScores(t *testing.T) {
 		}
 		require.LessOrEqual(t, score("proxy"), min(score("main"), score("other")))
 		node.MinOOMScoreAdj = 500
-		require.GreaterOrEqual(t, score("main"), int64(500), "raised to what the machine allows")
+		require.GreaterOrEqual(t, score("main"), int64(500), "clamped to MinOOMScoreAdj")
 	})
 }
 
@@ -319,8 +316,8 @@ func TestBidirectionalNeedsPrivileged(t *testing.T) {
 	require.Equal(t, runtimeapi.MountPropagation_PROPAGATION_BIDIRECTIONAL, got.GetMounts()[1].GetPropagation())
 }
 
-// TestDNSRows: the limits to the entry, and what of two settings counts.
-func TestDNSRows(t *testing.T) {
+// TestDNSLimitsAndPrecedence covers the exact limits and the precedence of pod and node settings.
+func TestDNSLimitsAndPrecedence(t *testing.T) {
 	bare := testNode()
 	bare.ClusterDNS = nil
 	many := func(n, length int) []string {
@@ -330,7 +327,7 @@ func TestDNSRows(t *testing.T) {
 		}
 		return out
 	}
-	ask := func(policy corev1.DNSPolicy, config *corev1.PodDNSConfig) (*runtimeapi.DNSConfig, int) {
+	resolve := func(policy corev1.DNSPolicy, config *corev1.PodDNSConfig) (*runtimeapi.DNSConfig, int) {
 		got, warnings, err := DNS(podNamed("web", func(s *corev1.PodSpec) { s.DNSPolicy, s.DNSConfig = policy, config }), bare)
 		require.NoError(t, err)
 		return got, len(warnings)
@@ -339,25 +336,24 @@ func TestDNSRows(t *testing.T) {
 		asked, want, warnings int
 		searches              []string
 	}{
-		"as many as there may be": {32, 32, 0, many(32, 3)},
-		"one more":                {33, 32, 1, many(33, 3)},
-		"as long as they may be":  {9, 9, 0, append(many(8, 253), strings.Repeat("x", 16))}, // 8*253+16 and 8 spaces are 2048
-		"a byte more":             {9, 8, 1, append(many(8, 253), strings.Repeat("x", 17))},
-		"one that is no name":     {2, 1, 1, append(many(1, 253), strings.Repeat("x", 254))},
+		"maximum count":        {32, 32, 0, many(32, 3)},
+		"one too many":         {33, 32, 1, many(33, 3)},
+		"maximum total length": {9, 9, 0, append(many(8, 253), strings.Repeat("x", 16))}, // 8*253+16 and 8 spaces are 2048
+		"one byte too long":    {9, 8, 1, append(many(8, 253), strings.Repeat("x", 17))},
+		"domain too long":      {2, 1, 1, append(many(1, 253), strings.Repeat("x", 254))},
 	} {
-		got, warnings := ask(corev1.DNSNone, &corev1.PodDNSConfig{Searches: c.searches})
+		got, warnings := resolve(corev1.DNSNone, &corev1.PodDNSConfig{Searches: c.searches})
 		require.Len(t, c.searches, c.asked, name)
 		require.Equal(t, []int{c.want, c.warnings}, []int{len(got.Searches), warnings}, name)
 	}
-	got, warnings := ask(corev1.DNSNone, &corev1.PodDNSConfig{Nameservers: []string{"10.0.0.1", "10.0.0.2", "10.0.0.3"}})
+	got, warnings := resolve(corev1.DNSNone, &corev1.PodDNSConfig{Nameservers: []string{"10.0.0.1", "10.0.0.2", "10.0.0.3"}})
 	require.Equal(t, []int{3, 0}, []int{len(got.Servers), warnings})
-	got, warnings = ask(corev1.DNSNone, &corev1.PodDNSConfig{Nameservers: []string{"10.0.0.1", "10.0.0.2", "10.0.0.3", "10.0.0.4"}})
-	require.Equal(t, []string{"10.0.0.1", "10.0.0.2", "10.0.0.3"}, got.Servers, "the first ones")
+	got, warnings = resolve(corev1.DNSNone, &corev1.PodDNSConfig{Nameservers: []string{"10.0.0.1", "10.0.0.2", "10.0.0.3", "10.0.0.4"}})
+	require.Equal(t, []string{"10.0.0.1", "10.0.0.2", "10.0.0.3"}, got.Servers, "the first entries are kept")
 	require.Equal(t, 1, warnings)
 
-	// The pod's own come after the node's, one that is there already counts once, and of
-	// two options of one name the pod's.
-	got, _ = ask(corev1.DNSDefault, &corev1.PodDNSConfig{
+	// The pod's entries follow the node's, duplicates are dropped, and the pod's options override the node's.
+	got, _ = resolve(corev1.DNSDefault, &corev1.PodDNSConfig{
 		Nameservers: []string{"192.0.2.53", "192.0.2.54"}, Searches: []string{"example", "own.example"},
 		Options: []corev1.PodDNSConfigOption{{Name: "timeout", Value: new("5")}, {Name: "debug"}, {Name: "ndots", Value: new("3")}},
 	})

@@ -6,6 +6,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/component-helpers/node/util/sysctl"
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
+	podutil "k8s.io/kubernetes/pkg/api/v1/pod"
 
 	"nodelet.dev/nodelet/internal/pod"
 )
@@ -72,13 +73,13 @@ func seLinuxWarnings(p *corev1.Pod, node Node) []Warning {
 		return nil
 	}
 	labelled := p.Spec.SecurityContext != nil && p.Spec.SecurityContext.SELinuxOptions != nil
-	for c := range everyContainer(&p.Spec) {
+	for c := range podutil.ContainerIter(&p.Spec, podutil.AllContainers) {
 		labelled = labelled || c.SecurityContext != nil && c.SecurityContext.SELinuxOptions != nil
 	}
 	if !labelled {
 		return nil
 	}
-	return []Warning{{Reason: "SELinuxNotEnabled", Message: "seLinuxOptions have no effect: SELinux is not enabled on this machine"}}
+	return []Warning{{Reason: "SELinuxNotEnabled", Message: "seLinuxOptions have no effect: SELinux is not enabled on this node"}}
 }
 
 // portMappings maps the host ports of all containers; the kubelet leaves out
@@ -148,7 +149,7 @@ func sandboxSecurity(p *corev1.Pod, users IDRange) *runtimeapi.LinuxSandboxSecur
 		Seccomp: &runtimeapi.SecurityProfile{ProfileType: runtimeapi.SecurityProfile_RuntimeDefault},
 	}
 	out.NamespaceOptions.UsernsOptions = userNamespace(users)
-	for c := range everyContainer(&p.Spec) {
+	for c := range podutil.ContainerIter(&p.Spec, podutil.AllContainers) {
 		out.Privileged = out.Privileged || privileged(c)
 	}
 	sc := p.Spec.SecurityContext

@@ -7,6 +7,7 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
+	"k8s.io/kubernetes/pkg/securitycontext"
 
 	"nodelet.dev/nodelet/internal/pod"
 )
@@ -50,7 +51,7 @@ func containerSecurity(in ContainerInput) (*runtimeapi.LinuxContainerSecurityCon
 	}
 	if own.ProcMount == nil || *own.ProcMount == corev1.DefaultProcMount {
 		out.MaskedPaths = append(maskedPaths(), in.Node.MaskedPaths...)
-		out.ReadonlyPaths = readonlyPaths()
+		out.ReadonlyPaths = slices.Clone(securitycontext.ConvertToRuntimeReadonlyPaths(own.ProcMount))
 	}
 	return out, nil
 }
@@ -71,7 +72,7 @@ func setUser(out *runtimeapi.LinuxContainerSecurityContext, in ContainerInput, u
 	switch image := in.ImageUser; {
 	case image.UID != nil && (*image.UID < 0 || *image.UID > math.MaxInt32):
 		// Runtimes resolve an out-of-range UID as a name, which the image could map to root.
-		return in.invalid("image", "%q names user %d, and users go from 0 to %d; set runAsUser", in.Container.Image, *image.UID, math.MaxInt32)
+		return in.invalid("image", "%q has UID %d, which is not between 0 and %d; set runAsUser", in.Container.Image, *image.UID, math.MaxInt32)
 	case image.UID != nil:
 		if requireNonRoot && *image.UID == 0 {
 			return in.invalid("securityContext.runAsNonRoot", "is set, and image %q runs as root", in.Container.Image)
@@ -80,12 +81,12 @@ func setUser(out *runtimeapi.LinuxContainerSecurityContext, in ContainerInput, u
 	case image.Name != "":
 		if requireNonRoot {
 			return in.invalid("securityContext.runAsNonRoot",
-				"is set, and image %q names its user %q, which cannot be told from root; set runAsUser", in.Container.Image, image.Name)
+				"is set, and image %q has the non-numeric user %q, which could be root; set runAsUser", in.Container.Image, image.Name)
 		}
 		out.RunAsUsername = image.Name
 	default:
 		if requireNonRoot {
-			return in.invalid("securityContext.runAsNonRoot", "is set, and image %q names no user, so it runs as root", in.Container.Image)
+			return in.invalid("securityContext.runAsNonRoot", "is set, and image %q specifies no user, so it runs as root", in.Container.Image)
 		}
 		out.RunAsUser = &runtimeapi.Int64Value{}
 	}
@@ -94,7 +95,7 @@ func setUser(out *runtimeapi.LinuxContainerSecurityContext, in ContainerInput, u
 
 // noNewPrivs implements allowPrivilegeEscalation, which does not apply to privileged or SYS_ADMIN containers.
 func noNewPrivs(sc *corev1.SecurityContext) bool {
-	if sc.AllowPrivilegeEscalation == nil || *sc.AllowPrivilegeEscalation {
+	if !securitycontext.AddNoNewPrivileges(sc) {
 		return false
 	}
 	if sc.Privileged != nil && *sc.Privileged {
@@ -105,7 +106,9 @@ func noNewPrivs(sc *corev1.SecurityContext) bool {
 	})
 }
 
-// maskedPaths returns the standard paths in /proc and /sys that leak host information.
+// maskedPaths returns the standard paths in /proc and /sys that leak host information. Kubernetes'
+// securitycontext.ConvertToRuntimeMaskedPaths also reads the host's /sys, which this pure package must not do:
+// host-specific paths come from Node.MaskedPaths.
 func maskedPaths() []string {
 	return []string{
 		"/proc/asound", "/proc/acpi", "/proc/interrupts", "/proc/kcore", "/proc/keys", "/proc/latency_stats",
@@ -114,13 +117,8 @@ func maskedPaths() []string {
 	}
 }
 
-// readonlyPaths returns the paths in /proc through which a container could modify the host.
-func readonlyPaths() []string {
-	return []string{"/proc/bus", "/proc/fs", "/proc/irq", "/proc/sys", "/proc/sysrq-trigger"}
-}
-
 func (in ContainerInput) invalid(field, format string, args ...any) error {
-	args = append([]any{in.Container.Name, pod.KeyOf(in.Pod), fieldOf(&in.Pod.Spec, in.Container.Name), field}, args...)
+	args = append([]any{in.Container.Name, pod.KeyOf(in.Pod), containerFieldPath(&in.Pod.Spec, in.Container.Name), field}, args...)
 	return pod.Errorf(pod.ClassInvalid, ReasonContainerConfig, "cannot configure container %s of pod %s: %s.%s "+format, args...)
 }
 

@@ -37,7 +37,7 @@ func SubPaths(in ContainerInput) ([]string, error) {
 		})
 		field := "volumeMounts[" + strconv.Itoa(i) + "].subPathExpr"
 		if missing != "" {
-			return nil, in.invalid(field, "names variable %s, which the container does not have", missing)
+			return nil, in.invalid(field, "refers to the undefined variable %s", missing)
 		}
 		if path == "" || !filepath.IsLocal(path) {
 			// The values may come from a Secret.

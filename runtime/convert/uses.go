@@ -17,8 +17,8 @@ import (
 // an unkeyed hash.
 type UsesKey []byte
 
-// plainUses prefixes the unkeyed hashes of containers that older releases created.
-const plainUses = "v1-"
+// unkeyedPrefix prefixes the unkeyed hashes of containers that older releases created.
+const unkeyedPrefix = "v1-"
 
 // version returns the hash prefix, which changes with the key. Hashes with different prefixes are not comparable
 // (INV-21).
@@ -31,10 +31,10 @@ func (k UsesKey) sum(text []byte) []byte {
 }
 
 // Uses hashes the ConfigMap and Secret data that a container reads only once: through variables, subpaths and the
-// mounts of a regular init container. It returns "" if there is none or a required object is missing. like is the
-// existing hash to compare with, if any, and selects the format.
-func (k UsesKey) Uses(p *corev1.Pod, c *corev1.Container, objects Objects, like string) string {
-	u := usesCollector{pod: p, objects: objects, used: map[string][]byte{}}
+// mounts of a regular init container. It returns "" if there is none or a required object is missing. previous is the
+// hash to compare with, if any, and selects the format.
+func (k UsesKey) Uses(p *corev1.Pod, c *corev1.Container, objects Objects, previous string) string {
+	u := configCollector{pod: p, objects: objects, used: map[string][]byte{}}
 	u.env(c)
 	for i := range c.VolumeMounts {
 		if m := &c.VolumeMounts[i]; m.SubPath != "" {
@@ -50,22 +50,22 @@ func (k UsesKey) Uses(p *corev1.Pod, c *corev1.Container, objects Objects, like 
 	if err != nil {
 		panic("cannot encode bytes: " + err.Error()) // unreachable
 	}
-	if strings.HasPrefix(like, plainUses) {
+	if strings.HasPrefix(previous, unkeyedPrefix) {
 		sum := sha256.Sum256(text)
-		return plainUses + hex.EncodeToString(sum[:8])
+		return unkeyedPrefix + hex.EncodeToString(sum[:8])
 	}
 	return k.version() + hex.EncodeToString(k.sum(text)[:8])
 }
 
-// usesCollector collects the data to hash.
-type usesCollector struct {
+// configCollector collects the data to hash.
+type configCollector struct {
 	pod     *corev1.Pod
 	objects Objects
 	used    map[string][]byte
 	missing bool
 }
 
-func (u *usesCollector) env(c *corev1.Container) {
+func (u *configCollector) env(c *corev1.Container) {
 	for i := range c.EnvFrom {
 		switch e := &c.EnvFrom[i]; {
 		case e.ConfigMapRef != nil:
@@ -89,8 +89,8 @@ func (u *usesCollector) env(c *corev1.Container) {
 
 func keyEquals(key string) func(string) bool { return func(k string) bool { return k == key } }
 
-// volume adds the keys that a volume has at a path, or below it; all for "".
-func (u *usesCollector) volume(name, path string) {
+// volume adds the keys that a volume projects at or under path. An empty path selects all keys.
+func (u *configCollector) volume(name, path string) {
 	for i := range u.pod.Spec.Volumes {
 		v := &u.pod.Spec.Volumes[i]
 		switch {
@@ -131,7 +131,7 @@ func keysUnder(path string, items []corev1.KeyToPath) func(string) bool {
 }
 
 // object adds the keys of an object that match. A nil filter matches all.
-func (u *usesCollector) object(kind, name string, optional *bool, filter func(string) bool) {
+func (u *configCollector) object(kind, name string, optional *bool, filter func(string) bool) {
 	data, binary, found := dataOf(u.objects, kind, pod.RefKey(u.pod, name))
 	if !found {
 		u.used[kind+"/"+name] = nil

@@ -11,27 +11,26 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// heldObjects holds objects of the namespace default by name.
-type heldObjects struct {
+// fakeObjects holds objects of the namespace default by name.
+type fakeObjects struct {
 	configMaps map[string]*corev1.ConfigMap
 	secrets    map[string]*corev1.Secret
 }
 
-func (h heldObjects) ConfigMap(key pod.ObjectKey) (*corev1.ConfigMap, bool) {
+func (h fakeObjects) ConfigMap(key pod.ObjectKey) (*corev1.ConfigMap, bool) {
 	o, ok := h.configMaps[key.Name]
 	return o, ok
 }
 
-func (h heldObjects) Secret(key pod.ObjectKey) (*corev1.Secret, bool) {
+func (h fakeObjects) Secret(key pod.ObjectKey) (*corev1.Secret, bool) {
 	o, ok := h.secrets[key.Name]
 	return o, ok
 }
 
-// TestUses: the sum changes with what a container uses in ways that do not follow an
-// object, and with nothing else.
+// The hash changes only with data that a running container does not receive updates of.
 func TestUses(t *testing.T) {
-	objects := func(a, b string) heldObjects {
-		return heldObjects{
+	objects := func(a, b string) fakeObjects {
+		return fakeObjects{
 			configMaps: map[string]*corev1.ConfigMap{"cm": {Data: map[string]string{"a": a, "b": b}, BinaryData: map[string][]byte{"bin": []byte(b)}}},
 			secrets:    map[string]*corev1.Secret{"sec": {Data: map[string][]byte{"a": []byte(a), "b": []byte(b)}}},
 		}
@@ -39,20 +38,20 @@ func TestUses(t *testing.T) {
 	tests := []struct {
 		name      string
 		container string
-		a, b      bool // whether the sum changes with key a and b
-		none      bool // there is no sum at all
+		a, b      bool // whether the hash depends on the keys a and b
+		none      bool // the hash is empty
 	}{
 		{name: "nothing", container: `{name: c, env: [{name: X, value: x}]}`, none: true},
 		{name: "a key", container: `{name: c, env: [{name: X, valueFrom: {configMapKeyRef: {name: cm, key: a}}}]}`, a: true},
 		{name: "a key of a Secret", container: `{name: c, env: [{name: X, valueFrom: {secretKeyRef: {name: sec, key: b}}}]}`, b: true},
 		{name: "all keys", container: `{name: c, envFrom: [{configMapRef: {name: cm}}]}`, a: true, b: true},
 		{name: "all keys of a Secret", container: `{name: c, envFrom: [{secretRef: {name: sec}}]}`, a: true, b: true},
-		{name: "a volume as a whole follows", container: `{name: c, volumeMounts: [{name: cm, mountPath: /x}]}`, none: true},
+		{name: "a whole volume is updated live", container: `{name: c, volumeMounts: [{name: cm, mountPath: /x}]}`, none: true},
 		{name: "a file of a volume", container: `{name: c, volumeMounts: [{name: cm, mountPath: /x, subPath: a}]}`, a: true},
-		{name: "a file by a longer path", container: `{name: c, volumeMounts: [{name: cm, mountPath: /x, subPath: ./a}]}`, a: true},
-		{name: "a directory by a longer path", container: `{name: c, volumeMounts: [{name: items, mountPath: /x, subPath: d/}]}`, b: true},
-		{name: "an item by a longer path", container: `{name: c, volumeMounts: [{name: items, mountPath: /x, subPath: x}]}`, a: true},
-		{name: "a path that variables say", container: `{name: c, volumeMounts: [{name: cm, mountPath: /x, subPathExpr: $(Z)}]}`, a: true, b: true},
+		{name: "a file by an unclean path", container: `{name: c, volumeMounts: [{name: cm, mountPath: /x, subPath: ./a}]}`, a: true},
+		{name: "a directory by an unclean path", container: `{name: c, volumeMounts: [{name: items, mountPath: /x, subPath: d/}]}`, b: true},
+		{name: "an item by an unclean path", container: `{name: c, volumeMounts: [{name: items, mountPath: /x, subPath: x}]}`, a: true},
+		{name: "subPathExpr", container: `{name: c, volumeMounts: [{name: cm, mountPath: /x, subPathExpr: $(Z)}]}`, a: true, b: true},
 		{name: "a directory of a volume", container: `{name: c, volumeMounts: [{name: items, mountPath: /x, subPath: d}]}`, b: true},
 		{name: "a projected file", container: `{name: c, volumeMounts: [{name: all, mountPath: /x, subPath: s}]}`, a: true},
 		{name: "missing", container: `{name: c, envFrom: [{configMapRef: {name: cm}}], env: [{name: X, valueFrom: {secretKeyRef: {name: gone, key: b}}}]}`, none: true},
@@ -78,29 +77,30 @@ func TestUses(t *testing.T) {
 		})
 	}
 	in := mountInput(t, `{name: c, env: [{name: X, valueFrom: {configMapKeyRef: {name: cm, key: a, optional: true}}}]}`)
-	require.NotEqual(t, UsesKey("k").Uses(in.Pod, in.Container, heldObjects{}, ""), UsesKey("k").Uses(in.Pod, in.Container, objects("1", "1"), ""), "an optional object that comes")
+	require.NotEqual(t, UsesKey("k").Uses(in.Pod, in.Container, fakeObjects{}, ""), UsesKey("k").Uses(in.Pod, in.Container, objects("1", "1"), ""), "creating an optional object changes the hash")
 }
 
-// TestUsesKey: without the node's key nobody can find a Secret by trying, and a container is
-// compared by what it has, also when that has no key or another one.
+// The node's key prevents brute-forcing a Secret. Unkeyed hashes and those of another key must not cause a restart.
 func TestUsesKey(t *testing.T) {
 	in := mountInput(t, `{name: c, env: [{name: PIN, valueFrom: {secretKeyRef: {name: sec, key: pin}}}]}`)
-	pin := func(pin string) heldObjects {
-		return heldObjects{secrets: map[string]*corev1.Secret{"sec": {Data: map[string][]byte{"pin": []byte(pin)}}}}
+	pin := func(pin string) fakeObjects {
+		return fakeObjects{secrets: map[string]*corev1.Secret{"sec": {Data: map[string][]byte{"pin": []byte(pin)}}}}
 	}
-	uses := func(key, value, like string) string { return UsesKey(key).Uses(in.Pod, in.Container, pin(value), like) }
-	const made = "v1-d148d5e0c4fb8525" // by a version without a key
-	require.Equal(t, made, uses("k", "1234", made))
-	require.False(t, pod.SameHash(made, uses("k", "4321", made)), "it changed")
+	uses := func(key, value, previous string) string {
+		return UsesKey(key).Uses(in.Pod, in.Container, pin(value), previous)
+	}
+	const legacyHash = "v1-d148d5e0c4fb8525" // an unkeyed hash from an older release
+	require.Equal(t, legacyHash, uses("k", "1234", legacyHash))
+	require.False(t, pod.SameHash(legacyHash, uses("k", "4321", legacyHash)), "it changed")
 	now := uses("k", "1234", "")
 	require.Equal(t, now, uses("k", "1234", now))
 	require.False(t, pod.SameHash(now, uses("k", "4321", now)))
-	require.NotContains(t, now, made[len("v1-"):])
-	require.True(t, pod.SameHash(now, uses("another", "1234", now)), "a state file that is lost costs no container")
+	require.NotContains(t, now, legacyHash[len("v1-"):])
+	require.True(t, pod.SameHash(now, uses("another", "1234", now)), "losing the key must not restart containers")
 }
 
 func TestDeprecatedUsesReturnsTheUnkeyedSum(t *testing.T) {
 	c := &corev1.Container{EnvFrom: []corev1.EnvFromSource{{ConfigMapRef: &corev1.ConfigMapEnvSource{Optional: new(true)}}}}
 	sum := sha256.Sum256([]byte(`{"` + kindConfigMap + `/":null}`))
-	require.Equal(t, "v1-"+hex.EncodeToString(sum[:8]), Uses(&corev1.Pod{}, c, heldObjects{}))
+	require.Equal(t, "v1-"+hex.EncodeToString(sum[:8]), Uses(&corev1.Pod{}, c, fakeObjects{}))
 }
