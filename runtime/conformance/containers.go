@@ -16,7 +16,7 @@ const (
 	exited  = runtimeapi.ContainerState_CONTAINER_EXITED
 )
 
-// waitForTERM is a program that says when it can be asked to end, and then ends with code 3.
+// waitForTERM is a script that prints "armed" once it traps SIGTERM, and exits with code 3 on that signal.
 const waitForTERM = `trap "exit 3" TERM; echo armed; sleep 1000 & wait`
 
 func versionAndStatus(s *suite) {
@@ -30,10 +30,10 @@ func versionAndStatus(s *suite) {
 	}
 	require.True(s, strings.HasPrefix(version.GetRuntimeVersion(), want), version.GetRuntimeVersion())
 
-	answer, err := s.Status(s.ctx, &runtimeapi.StatusRequest{})
+	resp, err := s.Status(s.ctx, &runtimeapi.StatusRequest{})
 	require.NoError(s, err)
 	ready := map[string]bool{}
-	for _, condition := range answer.GetStatus().GetConditions() {
+	for _, condition := range resp.GetStatus().GetConditions() {
 		ready[condition.GetType()] = condition.GetStatus()
 	}
 	require.True(s, ready[runtimeapi.RuntimeReady])
@@ -115,7 +115,7 @@ func startError(s *suite) {
 }
 
 func outOfMemory(s *suite) {
-	p := s.runPod("hungry")
+	p := s.runPod("oom")
 	config := s.containerConfig("main", s.OOMCommand...)
 	config.Linux.Resources = &runtimeapi.LinuxContainerResources{MemoryLimitInBytes: 64 << 20, MemorySwapLimitInBytes: 64 << 20}
 	id := s.create(p, config)
@@ -128,29 +128,29 @@ func outOfMemory(s *suite) {
 func startsOnce(s *suite) {
 	p := s.runPod("once")
 	id := s.run(p, "main", "sleep", "1000")
-	require.Error(s, s.tryStart(id), "it runs")
-	require.Equal(s, running, s.status(id).GetState(), "a refused start changes nothing")
+	require.Error(s, s.tryStart(id), "the container is already running")
+	require.Equal(s, running, s.status(id).GetState(), "a rejected start must not change the state")
 	require.NoError(s, s.stop(s.ctx, id, 0))
-	require.Error(s, s.tryStart(id), "it has exited")
-	require.Equal(s, int32(137), s.status(id).GetExitCode(), "nor does it change how the container ended")
+	require.Error(s, s.tryStart(id), "the container has exited")
+	require.Equal(s, int32(137), s.status(id).GetExitCode(), "a rejected start must not change the exit code")
 }
 
-func stopAsksFirst(s *suite) {
-	p := s.runPod("polite")
+func stopGracefully(s *suite) {
+	p := s.runPod("graceful")
 	id := s.run(p, "main", "sh", "-c", waitForTERM)
 	s.waitLog(p, "main", "armed")
 	require.NoError(s, s.stop(s.ctx, id, 600))
 	require.Equal(s, int32(3), s.status(id).GetExitCode())
-	require.NoError(s, s.stop(s.ctx, id, 600), "once more")
+	require.NoError(s, s.stop(s.ctx, id, 600), "StopContainer is idempotent")
 }
 
 func stopKills(s *suite) {
-	p := s.runPod("stubborn")
-	// Nothing handles TERM in the first process of a process namespace.
+	p := s.runPod("ignores-term")
+	// PID 1 ignores a SIGTERM that it does not handle.
 	id := s.run(p, "main", "sleep", "1000")
-	began := time.Now()
+	start := time.Now()
 	require.NoError(s, s.stop(s.ctx, id, 2))
-	require.GreaterOrEqual(s, time.Since(began), time.Second)
+	require.GreaterOrEqual(s, time.Since(start), time.Second)
 	got := s.status(id)
 	require.Equal(s, int32(137), got.GetExitCode())
 	require.Equal(s, "Error", got.GetReason())
@@ -158,10 +158,10 @@ func stopKills(s *suite) {
 	id = s.run(p, "second", "sh", "-c", waitForTERM)
 	s.waitLog(p, "second", "armed")
 	require.NoError(s, s.stop(s.ctx, id, 0))
-	require.Equal(s, int32(137), s.status(id).GetExitCode(), "no grace, no question")
+	require.Equal(s, int32(137), s.status(id).GetExitCode(), "a zero grace period skips SIGTERM")
 }
 
-func stopAbandoned(s *suite) {
+func stopCanceled(s *suite) {
 	p := s.runPod("abandoned")
 	id := s.run(p, "main", "sh", "-c", `trap "sleep 3; exit 9" TERM; echo armed; sleep 1000 & wait`)
 	s.waitLog(p, "main", "armed")
@@ -172,7 +172,7 @@ func stopAbandoned(s *suite) {
 	require.Equal(s, int32(9), s.waitExited(id).GetExitCode())
 }
 
-func stopIdle(s *suite) {
+func stopNotRunning(s *suite) {
 	p := s.runPod("idle")
 	id := s.create(p, s.containerConfig("main", "true"))
 	require.NoError(s, s.stop(s.ctx, id, 1))
@@ -192,7 +192,7 @@ func sharedProcesses(s *suite) {
 	id := s.create(p, container)
 	require.NoError(s, s.tryStart(id))
 	require.NoError(s, s.stop(s.ctx, id, 600))
-	require.Equal(s, int32(143), s.status(id).GetExitCode(), "only a namespace's first process ignores TERM")
+	require.Equal(s, int32(143), s.status(id).GetExitCode(), "only PID 1 ignores SIGTERM")
 }
 
 func containerNames(s *suite) {
@@ -200,7 +200,7 @@ func containerNames(s *suite) {
 	config := s.containerConfig("main", "true")
 	id := s.create(p, config)
 	_, err := s.tryCreate(p, config)
-	s.requireInUse(err)
+	s.requireNameConflict(err)
 
 	config.Metadata.Attempt = 1
 	s.create(p, config)
@@ -209,18 +209,19 @@ func containerNames(s *suite) {
 	config.Metadata.Attempt = 0
 	s.create(p, config)
 
-	// The name holds the pod's UID, not the sandbox's id: a second sandbox of the pod shares the names.
+	// A container name includes the pod UID but not the sandbox ID, so it conflicts across a pod's sandboxes.
 	second := s.podConfig("container-names")
 	second.Metadata = &runtimeapi.PodSandboxMetadata{
 		Name: p.config.GetMetadata().GetName(), Namespace: p.config.GetMetadata().GetNamespace(),
 		Uid: p.config.GetMetadata().GetUid(), Attempt: 1,
 	}
 	_, err = s.tryCreate(s.runPodWith(second), config)
-	s.requireInUse(err)
+	s.requireNameConflict(err)
 }
 
-// requireInUse: no release answers AlreadyExists, and 1.6 gives this error no class at all. The text is the same.
-func (s *suite) requireInUse(err error) {
+// requireNameConflict checks for a name conflict. No version returns AlreadyExists, and 1.6 returns Unknown, but the message
+// is the same.
+func (s *suite) requireNameConflict(err error) {
 	s.Helper()
 	require.Error(s, err)
 	want := codes.FailedPrecondition
@@ -242,10 +243,10 @@ func removeRunning(s *suite) {
 	s.run(p, "second", "sleep", "1000")
 	_, err = s.RemovePodSandbox(s.ctx, &runtimeapi.RemovePodSandboxRequest{PodSandboxId: p.id})
 	require.NoError(s, err)
-	require.Empty(s, s.list(&runtimeapi.ContainerFilter{LabelSelector: map[string]string{markLabel: s.mark}}))
+	require.Empty(s, s.list(&runtimeapi.ContainerFilter{LabelSelector: map[string]string{caseLabel: s.caseID}}))
 }
 
-func metadataReturns(s *suite) {
+func metadataRoundTrip(s *suite) {
 	config := s.podConfig("labelled")
 	config.Metadata.Attempt = 4
 	config.Annotations = map[string]string{"note/sandbox": "a=b\nc"}

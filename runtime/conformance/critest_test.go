@@ -17,7 +17,7 @@ import (
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
 
-// spec is the part of a ginkgo report that matters here.
+// spec is a test case in a Ginkgo JSON report.
 type spec struct {
 	ContainerHierarchyTexts []string
 	LeafNodeType            string
@@ -30,8 +30,8 @@ func (s spec) name() string {
 	return strings.Join(append(s.ContainerHierarchyTexts, s.LeafNodeText), " ")
 }
 
-// TestRealCritestOnFake runs CRI's own validation suite against the fake: every spec passes but those that
-// testdata/critest.txt names with the reason. It is no unit test, since the suite's program takes minutes to build.
+// TestRealCritestOnFake runs the upstream CRI validation suite against the fake. Every spec must pass, except those
+// listed in testdata/critest.txt. It is not a unit test, because critest takes minutes to build.
 func TestRealCritestOnFake(t *testing.T) {
 	const program = "../../bin/tools/critest"
 	require.FileExists(t, program, "make test-real builds it")
@@ -96,13 +96,13 @@ func readCritestList(t *testing.T) map[string]string {
 	return reasons
 }
 
-// critestOptions holds the images that the suite knows something about; the others can be pulled and are like any.
+// critestOptions defines the images whose properties critest checks. Any other image can be pulled too.
 func critestOptions() fakecri.Options {
 	const images = "gcr.io/k8s-staging-cri-tools/"
 	o := fakecri.Options{
 		PullAny: true, LogFiles: true,
 		Images: []fakecri.Image{
-			{Ref: images + "test-image-tag:test", PullLatency: 50 * time.Millisecond}, // one spec wants a pull to time out
+			{Ref: images + "test-image-tag:test", PullLatency: 50 * time.Millisecond}, // one spec expects a pull to time out
 			{Ref: images + "test-image-user-uid", User: "1002"},
 			{Ref: images + "test-image-user-username", User: "www-data"},
 			{Ref: images + "test-image-user-uid-group", User: "1003:users"},

@@ -1,6 +1,6 @@
-// Package conformance is one suite of raw CRI calls that the fake runtime and every supported containerd must pass.
+// Package conformance is a suite of raw CRI calls that fakecri and every supported containerd version must pass.
 //
-// It pins what the engine relies on: what names stay in use, what is idempotent, which class an error has, what a stop
-// leaves behind. Where releases of containerd differ, [Target.Flavor] says which answer is right; a difference that is
-// not written down here is a bug of the fake.
+// It covers the behavior that nodelet relies on: name reservation, idempotency, error codes and the state after a stop.
+// Where containerd versions differ, [Target.Flavor] selects the expected response. Any other difference is a bug in the
+// fake.
 package conformance

@@ -7,15 +7,15 @@ import (
 )
 
 func (s *suite) pull(ref string, auth *runtimeapi.AuthConfig) (string, error) {
-	answer, err := s.images.PullImage(s.ctx, &runtimeapi.PullImageRequest{Image: &runtimeapi.ImageSpec{Image: ref}, Auth: auth})
-	return answer.GetImageRef(), err
+	resp, err := s.images.PullImage(s.ctx, &runtimeapi.PullImageRequest{Image: &runtimeapi.ImageSpec{Image: ref}, Auth: auth})
+	return resp.GetImageRef(), err
 }
 
 func (s *suite) image(ref string) *runtimeapi.Image {
 	s.Helper()
-	answer, err := s.images.ImageStatus(s.ctx, &runtimeapi.ImageStatusRequest{Image: &runtimeapi.ImageSpec{Image: ref}})
-	require.NoError(s, err, "an absent image is no error")
-	return answer.GetImage()
+	resp, err := s.images.ImageStatus(s.ctx, &runtimeapi.ImageStatusRequest{Image: &runtimeapi.ImageSpec{Image: ref}})
+	require.NoError(s, err, "a missing image is not an error")
+	return resp.GetImage()
 }
 
 func images(s *suite) {
@@ -37,8 +37,8 @@ func images(s *suite) {
 	require.Equal(s, id, got.GetId())
 	require.Equal(s, []string{s.PullImage}, got.GetRepoTags())
 	require.Len(s, got.GetRepoDigests(), 1)
-	require.Equal(s, id, s.image(id).GetId(), "an image is found by id")
-	require.Equal(s, id, s.image(got.GetRepoDigests()[0]).GetId(), "and by digest")
+	require.Equal(s, id, s.image(id).GetId(), "lookup by ID")
+	require.Equal(s, id, s.image(got.GetRepoDigests()[0]).GetId(), "lookup by digest")
 	again, err := s.pull(s.PullImage, nil)
 	require.NoError(s, err)
 	require.Equal(s, id, again)
@@ -62,7 +62,7 @@ func images(s *suite) {
 
 	for range 2 {
 		_, err = s.images.RemoveImage(s.ctx, &runtimeapi.RemoveImageRequest{Image: &runtimeapi.ImageSpec{Image: s.PullImage}})
-		require.NoError(s, err, "removing what is absent is no error")
+		require.NoError(s, err, "RemoveImage is idempotent")
 	}
 	require.Nil(s, s.image(s.PullImage))
 }
@@ -70,17 +70,17 @@ func images(s *suite) {
 func imageErrors(s *suite) {
 	_, err := s.pull(s.MissingImage, nil)
 	require.Equal(s, codes.NotFound, s.code(err), err)
-	// Refused credentials have no class on any release.
-	without, guessed := "401 Unauthorized", "401 Unauthorized"
+	// Every version returns Unknown for rejected credentials.
+	anonymousErr, wrongPasswordErr := "401 Unauthorized", "401 Unauthorized"
 	if s.Flavor == Containerd24 {
-		without, guessed = "authorization failed: no basic auth credentials", "401 Unauthorized"
+		anonymousErr, wrongPasswordErr = "authorization failed: no basic auth credentials", "401 Unauthorized"
 	}
 	_, err = s.pull(s.SecretImage, nil)
 	require.Equal(s, codes.Unknown, s.code(err), err)
-	require.Contains(s, err.Error(), without)
+	require.Contains(s, err.Error(), anonymousErr)
 	_, err = s.pull(s.SecretImage, &runtimeapi.AuthConfig{Username: s.User, Password: "guess"})
 	require.Equal(s, codes.Unknown, s.code(err), err)
-	require.Contains(s, err.Error(), guessed)
+	require.Contains(s, err.Error(), wrongPasswordErr)
 	_, err = s.pull(s.UnreachableImage, nil)
 	require.Error(s, err)
 	require.NotEqual(s, codes.NotFound, s.code(err), err)

@@ -9,7 +9,7 @@ import (
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
 )
 
-// mounts: what is mounted from the machine is the machine's, for every container that has it.
+// mounts checks that containers share the files of host path mounts, and that read-only mounts are enforced.
 func mounts(s *suite) {
 	dir := s.TempDir()
 	write := func(name, text string) {
@@ -21,34 +21,33 @@ func mounts(s *suite) {
 		return string(text)
 	}
 	require.NoError(s, os.Mkdir(filepath.Join(dir, "inner"), 0o700))
-	write("given", "given\n")
+	write("existing", "existing\n")
 	write("old", "old\n")
 	p := s.runPod("mounts")
-	runs := func(name, script string) int32 {
+	runScript := func(name, script string) int32 {
 		config := s.containerConfig(name, "sh", "-c", script)
 		config.Mounts = []*runtimeapi.Mount{
 			{ContainerPath: "/data", HostPath: dir},
-			{ContainerPath: "/look", HostPath: dir, Readonly: true},
-			{ContainerPath: "/data/inner", HostPath: dir}, // the innermost counts, whatever the order
+			{ContainerPath: "/ro", HostPath: dir, Readonly: true},
+			{ContainerPath: "/data/inner", HostPath: dir}, // the innermost mount wins, regardless of order
 		}
 		id := s.create(p, config)
 		require.NoError(s, s.tryStart(id))
 		return s.waitExited(id).GetExitCode()
 	}
-	require.Zero(s, runs("first", "cat /data/given && echo one > /data/made && echo two >> /data/made && touch "+
+	require.Zero(s, runScript("first", "cat /data/existing && echo one > /data/new && echo two >> /data/new && touch "+
 		"/data/inner/empty && rm /data/old"))
-	require.Equal(s, "one\ntwo\n", read("made"))
+	require.Equal(s, "one\ntwo\n", read("new"))
 	require.Empty(s, read("empty"))
 	require.NoFileExists(s, filepath.Join(dir, "old"))
-	require.Zero(s, runs("second", "test -e /look/made && test -e /look && test ! -e /data/old && ls /data/made && cat /data/inner/given"))
-	require.Equal(s, int32(1), runs("refused", "echo three > /look/made"))
-	require.Equal(s, int32(1), runs("removes", "rm /look/made"))
-	require.Equal(s, int32(1), runs("nowhere", "echo three > /data/no/such/directory"))
-	require.Equal(s, "one\ntwo\n", read("made"))
+	require.Zero(s, runScript("second", "test -e /ro/new && test -e /ro && test ! -e /data/old && ls /data/new && cat /data/inner/existing"))
+	require.Equal(s, int32(1), runScript("refused", "echo three > /ro/new"))
+	require.Equal(s, int32(1), runScript("removes", "rm /ro/new"))
+	require.Equal(s, int32(1), runScript("nowhere", "echo three > /data/no/such/directory"))
+	require.Equal(s, "one\ntwo\n", read("new"))
 }
 
-// imageMounts: an image is mounted to be read, where the runtime knows such mounts; one
-// that does not makes no container.
+// imageMounts checks that image volumes are read-only. A runtime that does not support them rejects the container.
 func imageMounts(s *suite) {
 	p := s.runPod("images")
 	names := 0
@@ -70,7 +69,7 @@ func imageMounts(s *suite) {
 	}
 	require.NoError(s, err)
 	require.NoError(s, s.tryStart(id))
-	require.Equal(s, int32(1), s.waitExited(id).GetExitCode(), "nobody writes there")
+	require.Equal(s, int32(1), s.waitExited(id).GetExitCode(), "the mount is read-only")
 	_, err = create("true", &runtimeapi.Mount{Image: image(s.Image), HostPath: s.TempDir(), Readonly: true})
 	require.Equal(s, codes.Unknown, s.code(err), "both: %v", err)
 	_, err = create("true", &runtimeapi.Mount{Image: image(s.MissingImage), Readonly: true})

@@ -19,36 +19,36 @@ import (
 	streamhttp "k8s.io/streaming/pkg/httpstream"
 )
 
-// forwarder forwards a local port to one of a pod, as kubectl does.
+// forwarder forwards a local port to a pod port, like kubectl port-forward.
 type forwarder struct {
 	local uint16
 	stop  chan struct{}
-	ended chan error
+	done  chan error
 }
 
 func (s *suite) portDialer(p pod) streamhttp.Dialer {
 	s.Helper()
-	answer, err := s.PortForward(s.ctx, &runtimeapi.PortForwardRequest{PodSandboxId: p.id})
+	resp, err := s.PortForward(s.ctx, &runtimeapi.PortForwardRequest{PodSandboxId: p.id})
 	require.NoError(s, err)
-	at, err := url.Parse(answer.GetUrl())
+	streamURL, err := url.Parse(resp.GetUrl())
 	require.NoError(s, err)
-	transport, upgrader, err := spdy.RoundTripperFor(&rest.Config{Host: at.Host})
+	transport, upgrader, err := spdy.RoundTripperFor(&rest.Config{Host: streamURL.Host})
 	require.NoError(s, err)
-	return spdy.NewDialerForStreaming(upgrader, &http.Client{Transport: transport}, http.MethodPost, at)
+	return spdy.NewDialerForStreaming(upgrader, &http.Client{Transport: transport}, http.MethodPost, streamURL)
 }
 
 func (s *suite) forward(p pod, port int) *forwarder {
 	s.Helper()
-	f := &forwarder{stop: make(chan struct{}), ended: make(chan error, 1)}
+	f := &forwarder{stop: make(chan struct{}), done: make(chan error, 1)}
 	ready := make(chan struct{})
 	forwards, err := portforward.NewOnAddressesForStreaming(s.portDialer(p), []string{"127.0.0.1"}, []string{fmt.Sprintf("0:%d", port)},
 		f.stop, ready, io.Discard, io.Discard)
 	require.NoError(s, err)
-	go func() { f.ended <- forwards.ForwardPorts() }()
+	go func() { f.done <- forwards.ForwardPorts() }()
 	select {
 	case <-ready:
-	case err := <-f.ended:
-		require.NoError(s, err, "it should be ready first")
+	case err := <-f.done:
+		require.NoError(s, err, "forwarding stopped before it was ready")
 	}
 	ports, err := forwards.GetPorts()
 	require.NoError(s, err)
@@ -66,34 +66,34 @@ func (f *forwarder) dial(s *suite) net.Conn {
 func portForwards(s *suite) {
 	p := s.runPod("ports")
 	s.run(p, "echo", "nc", "-ll", "-p", "7000", "-e", "cat")
-	s.eventually(func() bool { return s.forwardFails(p, 7000) == "" }, "the program should listen")
+	s.eventually(func() bool { return s.forwardError(p, 7000) == "" }, "the program should listen")
 	f := s.forward(p, 7000)
 	text := []byte(strings.Repeat("0123456789abcdef", 5000))
 	var conns []net.Conn
 	for range 3 {
 		conn := f.dial(s)
-		go func() { _, _ = conn.Write(text) }() // what does not arrive does not come back
+		go func() { _, _ = conn.Write(text) }() // a failed write fails the read below
 		got := make([]byte, len(text))
 		_, err := io.ReadFull(conn, got)
 		require.NoError(s, err)
-		require.True(s, bytes.Equal(text, got), "each connection has its own bytes")
+		require.True(s, bytes.Equal(text, got), "each connection echoes its own data")
 		conns = append(conns, conn)
 	}
 	for _, conn := range conns {
 		require.NoError(s, conn.Close())
 	}
 	close(f.stop)
-	require.NoError(s, <-f.ended)
+	require.NoError(s, <-f.done)
 
-	require.Contains(s, s.forwardFails(p, 7001), "refused", "nobody listens")
+	require.Contains(s, s.forwardError(p, 7001), "refused", "the port is closed")
 }
 
-// forwardFails returns what a client is told of a connection that cannot be made, and nothing of one that can.
-func (s *suite) forwardFails(p pod, port int) string {
+// forwardError connects to a pod port and returns the content of the error stream, which is empty on success.
+func (s *suite) forwardError(p pod, port int) string {
 	s.Helper()
 	conn, _, err := s.portDialer(p).Dial(portforward.PortForwardProtocolV1Name)
 	require.NoError(s, err)
-	defer func() { _ = conn.Close() }() // the other side may have done so
+	defer func() { _ = conn.Close() }() // the server may have closed it
 	headers := http.Header{}
 	headers.Set(corev1.StreamType, corev1.StreamTypeError)
 	headers.Set(corev1.PortHeader, strconv.Itoa(port))
@@ -101,7 +101,7 @@ func (s *suite) forwardFails(p pod, port int) string {
 	errs, err := conn.CreateStream(headers)
 	require.NoError(s, err)
 	headers.Set(corev1.StreamType, corev1.StreamTypeData)
-	if data, err := conn.CreateStream(headers); err == nil { // else it has failed already
+	if data, err := conn.CreateStream(headers); err == nil { // otherwise forwarding has already failed
 		_ = data.Close()
 	}
 	text, err := io.ReadAll(errs)

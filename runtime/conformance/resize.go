@@ -9,7 +9,7 @@ import (
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
 )
 
-// Where a container sees its own limits, with the first version of cgroups.
+// The cgroup v1 files in which a container sees its limits.
 const (
 	memoryLimitFile = "/sys/fs/cgroup/memory/memory.limit_in_bytes"
 	cpuSharesFile   = "/sys/fs/cgroup/cpu/cpu.shares"
@@ -17,8 +17,7 @@ const (
 	cpuPeriodFile   = "/sys/fs/cgroup/cpu/cpu.cfs_period_us"
 )
 
-// resizeRunning: what is given takes effect while the container runs, and what
-// is zero stays as it was.
+// resizeRunning checks that a resize takes effect without a restart, and that zero fields are left unchanged.
 func resizeRunning(s *suite) {
 	p := s.runPod("resize")
 	config := s.containerConfig("main", "sleep", "1000")
@@ -28,67 +27,65 @@ func resizeRunning(s *suite) {
 	id := s.create(p, config)
 	require.NoError(s, s.tryStart(id))
 	before := s.status(id)
-	holds := func(memory, quota, shares int64) {
+	requireLimits := func(memory, quota, shares int64) {
 		s.Helper()
 		for file, want := range map[string]int64{memoryLimitFile: memory, cpuQuotaFile: quota, cpuSharesFile: shares, cpuPeriodFile: 100_000} {
-			require.Equal(s, strconv.FormatInt(want, 10), s.inside(id, file), file)
+			require.Equal(s, strconv.FormatInt(want, 10), s.readFile(id, file), file)
 		}
 		got := s.status(id).GetResources().GetLinux()
 		require.Equal(s, []int64{memory, quota, shares, 100_000},
 			[]int64{got.GetMemoryLimitInBytes(), got.GetCpuQuota(), got.GetCpuShares(), got.GetCpuPeriod()})
 	}
-	holds(64<<20, 50_000, 256)
+	requireLimits(64<<20, 50_000, 256)
 	require.NoError(s, s.resize(id, &runtimeapi.LinuxContainerResources{MemoryLimitInBytes: 128 << 20, OomScoreAdj: 800}))
-	holds(128<<20, 50_000, 256)
+	requireLimits(128<<20, 50_000, 256)
 	require.NoError(s, s.resize(id, &runtimeapi.LinuxContainerResources{
 		CpuPeriod: 100_000, CpuQuota: 80_000, CpuShares: 512,
 		OomScoreAdj: 800,
 	}))
-	holds(128<<20, 80_000, 512)
+	requireLimits(128<<20, 80_000, 512)
 	require.NoError(s, s.resize(id, &runtimeapi.LinuxContainerResources{
 		CpuPeriod: 100_000, CpuQuota: 20_000, CpuShares: 2,
 		MemoryLimitInBytes: 32 << 20,
 	}))
-	holds(32<<20, 20_000, 2)
+	requireLimits(32<<20, 20_000, 2)
 	require.NoError(s, s.resize(id, &runtimeapi.LinuxContainerResources{
 		CpuPeriod: 100_000, CpuQuota: 20_000, CpuShares: 2,
 		MemoryLimitInBytes: 32 << 20,
 	}),
-		"it may be asked for again")
-	require.Equal(s, before.GetStartedAt(), s.status(id).GetStartedAt(), "it runs on")
+		"a resize is idempotent")
+	require.Equal(s, before.GetStartedAt(), s.status(id).GetStartedAt(), "the container must not restart")
 	require.Equal(s, running, s.status(id).GetState())
-	require.Equal(s, "900", s.inside(id, "/proc/1/oom_score_adj"), "the score of a process that runs does not follow")
+	require.Equal(s, "900", s.readFile(id, "/proc/1/oom_score_adj"), "a resize does not change oom_score_adj")
 }
 
-// resizeIdle: what does not run can be resized too, and a container that has yet
-// to start then starts with it.
-func resizeIdle(s *suite) {
+// resizeNotRunning checks that created and exited containers can be resized. A created one starts with the new limits.
+func resizeNotRunning(s *suite) {
 	p := s.runPod("resizeidle")
 	config := s.containerConfig("main", "sleep", "1000")
 	config.Linux.Resources = &runtimeapi.LinuxContainerResources{MemoryLimitInBytes: 64 << 20}
 	id := s.create(p, config)
 	require.NoError(s, s.resize(id, &runtimeapi.LinuxContainerResources{MemoryLimitInBytes: 128 << 20}))
 	require.NoError(s, s.tryStart(id))
-	require.Equal(s, strconv.Itoa(128<<20), s.inside(id, memoryLimitFile))
+	require.Equal(s, strconv.Itoa(128<<20), s.readFile(id, memoryLimitFile))
 	require.NoError(s, s.stop(s.ctx, id, 0))
 	require.NoError(s, s.resize(id, &runtimeapi.LinuxContainerResources{MemoryLimitInBytes: 256 << 20}))
 	require.Equal(s, exited, s.status(id).GetState())
 }
 
-// resizeLimits: a limit can come into being, and cannot be taken away.
+// resizeLimits checks that a resize can add a limit but not remove one.
 func resizeLimits(s *suite) {
 	p := s.runPod("resizelimits")
 	id := s.run(p, "main", "sleep", "1000")
 	require.NoError(s, s.resize(id, &runtimeapi.LinuxContainerResources{MemoryLimitInBytes: 64 << 20, CpuPeriod: 100_000, CpuQuota: 30_000}))
-	require.Equal(s, strconv.Itoa(64<<20), s.inside(id, memoryLimitFile))
-	require.Equal(s, "30000", s.inside(id, cpuQuotaFile))
+	require.Equal(s, strconv.Itoa(64<<20), s.readFile(id, memoryLimitFile))
+	require.Equal(s, "30000", s.readFile(id, cpuQuotaFile))
 	require.NoError(s, s.resize(id, &runtimeapi.LinuxContainerResources{CpuShares: 128}))
-	require.Equal(s, strconv.Itoa(64<<20), s.inside(id, memoryLimitFile))
-	require.Equal(s, "30000", s.inside(id, cpuQuotaFile))
+	require.Equal(s, strconv.Itoa(64<<20), s.readFile(id, memoryLimitFile))
+	require.Equal(s, "30000", s.readFile(id, cpuQuotaFile))
 }
 
-// resizeUsage: what a container uses can be asked for, and a limit below that is
-// refused where the first version of cgroups holds it.
+// resizeUsage checks that memory usage is reported, and that cgroup v1 rejects a limit below it.
 func resizeUsage(s *suite) {
 	p := s.runPod("resizeusage")
 	config := s.containerConfig("main", s.HoldCommand...)
@@ -99,36 +96,36 @@ func resizeUsage(s *suite) {
 		got, err := s.ContainerStats(s.ctx, &runtimeapi.ContainerStatsRequest{ContainerId: id})
 		require.NoError(s, err)
 		return got.GetStats().GetMemory().GetWorkingSetBytes().GetValue() >= 40<<20
-	}, "the use of memory should be told")
+	}, "memory usage should be reported")
 	err := s.resize(id, &runtimeapi.LinuxContainerResources{MemoryLimitInBytes: 16 << 20})
 	require.Equal(s, codes.Unknown, s.code(err), err)
 	require.Equal(s, running, s.status(id).GetState())
-	require.Equal(s, strconv.Itoa(128<<20), s.inside(id, memoryLimitFile))
+	require.Equal(s, strconv.Itoa(128<<20), s.readFile(id, memoryLimitFile))
 	require.Equal(s, int64(128<<20), s.status(id).GetResources().GetLinux().GetMemoryLimitInBytes())
 	require.NoError(s, s.resize(id, &runtimeapi.LinuxContainerResources{MemoryLimitInBytes: 96 << 20}))
-	require.Equal(s, strconv.Itoa(96<<20), s.inside(id, memoryLimitFile))
+	require.Equal(s, strconv.Itoa(96<<20), s.readFile(id, memoryLimitFile))
 }
 
-// resizeSandbox: containerd before 2.2 does not have the call.
+// resizeSandbox checks UpdatePodSandboxResources, which containerd before 2.2 lacks.
 func resizeSandbox(s *suite) {
 	p := s.runPod("resizesandbox")
-	ask := func(id string) error {
+	update := func(id string) error {
 		_, err := s.UpdatePodSandboxResources(s.ctx, &runtimeapi.UpdatePodSandboxResourcesRequest{
 			PodSandboxId: id, Resources: &runtimeapi.LinuxContainerResources{CpuShares: 512, MemoryLimitInBytes: 64 << 20},
 		})
 		return err
 	}
 	if s.Flavor == Containerd16 {
-		require.Equal(s, codes.Unimplemented, s.code(ask(p.id)))
+		require.Equal(s, codes.Unimplemented, s.code(update(p.id)))
 		return
 	}
-	require.NoError(s, ask(p.id))
-	require.NoError(s, ask(p.id))
-	require.Equal(s, codes.NotFound, s.code(ask(noSuchID)))
+	require.NoError(s, update(p.id))
+	require.NoError(s, update(p.id))
+	require.Equal(s, codes.NotFound, s.code(update(noSuchID)))
 }
 
-// inside returns what a file of a running container says.
-func (s *suite) inside(id, path string) string {
+// readFile returns the trimmed content of a file in a running container.
+func (s *suite) readFile(id, path string) string {
 	s.Helper()
 	got, err := s.ExecSync(s.ctx, &runtimeapi.ExecSyncRequest{ContainerId: id, Cmd: []string{"cat", path}, Timeout: 60})
 	require.NoError(s, err)

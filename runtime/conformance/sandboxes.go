@@ -12,12 +12,12 @@ func sandboxNames(s *suite) {
 	config := s.podConfig("names")
 	p := s.runPodWith(config)
 	_, err := s.RunPodSandbox(s.ctx, &runtimeapi.RunPodSandboxRequest{Config: config})
-	s.requireInUse(err)
+	s.requireNameConflict(err)
 
 	_, err = s.StopPodSandbox(s.ctx, &runtimeapi.StopPodSandboxRequest{PodSandboxId: p.id})
 	require.NoError(s, err)
 	_, err = s.RunPodSandbox(s.ctx, &runtimeapi.RunPodSandboxRequest{Config: config})
-	s.requireInUse(err)
+	s.requireNameConflict(err)
 
 	_, err = s.RemovePodSandbox(s.ctx, &runtimeapi.RemovePodSandboxRequest{PodSandboxId: p.id})
 	require.NoError(s, err)
@@ -31,9 +31,9 @@ func sandboxNames(s *suite) {
 
 func stopSandbox(s *suite) {
 	p := s.runPod("stopped")
-	ran := s.run(p, "ran", "sh", "-c", waitForTERM)
+	runningID := s.run(p, "ran", "sh", "-c", waitForTERM)
 	s.waitLog(p, "ran", "armed")
-	waits := s.create(p, s.containerConfig("waits", "true"))
+	createdID := s.create(p, s.containerConfig("waits", "true"))
 	for range 2 {
 		_, err := s.StopPodSandbox(s.ctx, &runtimeapi.StopPodSandboxRequest{PodSandboxId: p.id})
 		require.NoError(s, err)
@@ -41,31 +41,31 @@ func stopSandbox(s *suite) {
 	sandbox := s.podStatus(p.id)
 	require.Equal(s, runtimeapi.PodSandboxState_SANDBOX_NOTREADY, sandbox.GetState())
 	require.Empty(s, sandbox.GetNetwork().GetIp())
-	got := s.status(ran)
+	got := s.status(runningID)
 	require.Equal(s, exited, got.GetState())
-	require.Equal(s, int32(137), got.GetExitCode(), "containers get no grace from a sandbox")
-	require.Equal(s, created, s.status(waits).GetState())
+	require.Equal(s, int32(137), got.GetExitCode(), "StopPodSandbox kills containers without a grace period")
+	require.Equal(s, created, s.status(createdID).GetState())
 
-	require.Error(s, s.tryStart(waits), "nothing starts in a stopped sandbox")
-	require.Equal(s, exited, s.status(waits).GetState())
+	require.Error(s, s.tryStart(createdID), "nothing starts in a stopped sandbox")
+	require.Equal(s, exited, s.status(createdID).GetState())
 	_, err := s.tryCreate(p, s.containerConfig("late", "true"))
 	require.Error(s, err, "nothing is created in a stopped sandbox")
-	_, err = s.RemoveContainer(s.ctx, &runtimeapi.RemoveContainerRequest{ContainerId: ran})
+	_, err = s.RemoveContainer(s.ctx, &runtimeapi.RemoveContainerRequest{ContainerId: runningID})
 	require.NoError(s, err)
 }
 
 func notFound(s *suite) {
-	refused := map[string]error{}
-	_, refused["ContainerStatus"] = s.ContainerStatus(s.ctx, &runtimeapi.ContainerStatusRequest{ContainerId: noSuchID})
-	_, refused["PodSandboxStatus"] = s.PodSandboxStatus(s.ctx, &runtimeapi.PodSandboxStatusRequest{PodSandboxId: noSuchID})
-	_, refused["StartContainer"] = s.StartContainer(s.ctx, &runtimeapi.StartContainerRequest{ContainerId: noSuchID})
-	_, refused["ExecSync"] = s.ExecSync(s.ctx, &runtimeapi.ExecSyncRequest{ContainerId: noSuchID, Cmd: []string{"true"}})
-	_, refused["UpdateContainerResources"] = s.UpdateContainerResources(s.ctx,
+	errs := map[string]error{}
+	_, errs["ContainerStatus"] = s.ContainerStatus(s.ctx, &runtimeapi.ContainerStatusRequest{ContainerId: noSuchID})
+	_, errs["PodSandboxStatus"] = s.PodSandboxStatus(s.ctx, &runtimeapi.PodSandboxStatusRequest{PodSandboxId: noSuchID})
+	_, errs["StartContainer"] = s.StartContainer(s.ctx, &runtimeapi.StartContainerRequest{ContainerId: noSuchID})
+	_, errs["ExecSync"] = s.ExecSync(s.ctx, &runtimeapi.ExecSyncRequest{ContainerId: noSuchID, Cmd: []string{"true"}})
+	_, errs["UpdateContainerResources"] = s.UpdateContainerResources(s.ctx,
 		&runtimeapi.UpdateContainerResourcesRequest{ContainerId: noSuchID, Linux: &runtimeapi.LinuxContainerResources{CpuShares: 2}})
-	_, refused["ReopenContainerLog"] = s.ReopenContainerLog(s.ctx, &runtimeapi.ReopenContainerLogRequest{ContainerId: noSuchID})
-	_, refused["ContainerStats"] = s.ContainerStats(s.ctx, &runtimeapi.ContainerStatsRequest{ContainerId: noSuchID})
-	_, refused["CreateContainer"] = s.tryCreate(pod{id: noSuchID, config: s.podConfig("none")}, s.containerConfig("main", "true"))
-	for rpc, err := range refused {
+	_, errs["ReopenContainerLog"] = s.ReopenContainerLog(s.ctx, &runtimeapi.ReopenContainerLogRequest{ContainerId: noSuchID})
+	_, errs["ContainerStats"] = s.ContainerStats(s.ctx, &runtimeapi.ContainerStatsRequest{ContainerId: noSuchID})
+	_, errs["CreateContainer"] = s.tryCreate(pod{id: noSuchID, config: s.podConfig("none")}, s.containerConfig("main", "true"))
+	for rpc, err := range errs {
 		require.Equal(s, codes.NotFound, s.code(err), "%s: %v", rpc, err)
 	}
 
@@ -89,17 +89,17 @@ func notFound(s *suite) {
 
 func (s *suite) list(filter *runtimeapi.ContainerFilter) []*runtimeapi.Container {
 	s.Helper()
-	answer, err := s.ListContainers(s.ctx, &runtimeapi.ListContainersRequest{Filter: filter})
+	resp, err := s.ListContainers(s.ctx, &runtimeapi.ListContainersRequest{Filter: filter})
 	require.NoError(s, err)
-	return answer.GetContainers()
+	return resp.GetContainers()
 }
 
 func containerFilters(s *suite) {
 	p, other := s.runPod("filters"), s.runPod("other")
-	runs := s.run(p, "runs", "sleep", "1000")
-	ended := s.run(p, "ended", "true")
-	s.waitExited(ended)
-	waits := s.create(other, s.containerConfig("waits", "true"))
+	runningID := s.run(p, "runs", "sleep", "1000")
+	exitedID := s.run(p, "ended", "true")
+	s.waitExited(exitedID)
+	createdID := s.create(other, s.containerConfig("waits", "true"))
 
 	ids := func(filter *runtimeapi.ContainerFilter) (ids []string) {
 		for _, c := range s.list(filter) {
@@ -107,23 +107,23 @@ func containerFilters(s *suite) {
 		}
 		return ids
 	}
-	mine := func(more map[string]string) map[string]string {
-		selector := map[string]string{markLabel: s.mark}
+	caseLabels := func(more map[string]string) map[string]string {
+		selector := map[string]string{caseLabel: s.caseID}
 		maps.Copy(selector, more)
 		return selector
 	}
 	in := func(state runtimeapi.ContainerState) *runtimeapi.ContainerStateValue {
 		return &runtimeapi.ContainerStateValue{State: state}
 	}
-	require.ElementsMatch(s, []string{runs, ended, waits}, ids(&runtimeapi.ContainerFilter{LabelSelector: mine(nil)}))
-	require.ElementsMatch(s, []string{runs, ended}, ids(&runtimeapi.ContainerFilter{PodSandboxId: p.id}))
-	require.Equal(s, []string{waits}, ids(&runtimeapi.ContainerFilter{Id: waits}))
-	require.Equal(s, []string{waits}, ids(&runtimeapi.ContainerFilter{LabelSelector: mine(nil), State: in(created)}))
-	require.Equal(s, []string{runs}, ids(&runtimeapi.ContainerFilter{PodSandboxId: p.id, State: in(running)}))
-	require.Equal(s, []string{ended}, ids(&runtimeapi.ContainerFilter{LabelSelector: mine(map[string]string{"name": "ended"})}))
-	require.Empty(s, ids(&runtimeapi.ContainerFilter{Id: waits, PodSandboxId: p.id}))
-	require.Empty(s, ids(&runtimeapi.ContainerFilter{LabelSelector: mine(map[string]string{"no": "such"})}))
-	require.Subset(s, ids(nil), []string{runs, ended, waits})
+	require.ElementsMatch(s, []string{runningID, exitedID, createdID}, ids(&runtimeapi.ContainerFilter{LabelSelector: caseLabels(nil)}))
+	require.ElementsMatch(s, []string{runningID, exitedID}, ids(&runtimeapi.ContainerFilter{PodSandboxId: p.id}))
+	require.Equal(s, []string{createdID}, ids(&runtimeapi.ContainerFilter{Id: createdID}))
+	require.Equal(s, []string{createdID}, ids(&runtimeapi.ContainerFilter{LabelSelector: caseLabels(nil), State: in(created)}))
+	require.Equal(s, []string{runningID}, ids(&runtimeapi.ContainerFilter{PodSandboxId: p.id, State: in(running)}))
+	require.Equal(s, []string{exitedID}, ids(&runtimeapi.ContainerFilter{LabelSelector: caseLabels(map[string]string{"name": "ended"})}))
+	require.Empty(s, ids(&runtimeapi.ContainerFilter{Id: createdID, PodSandboxId: p.id}))
+	require.Empty(s, ids(&runtimeapi.ContainerFilter{LabelSelector: caseLabels(map[string]string{"no": "such"})}))
+	require.Subset(s, ids(nil), []string{runningID, exitedID, createdID})
 }
 
 func sandboxFilters(s *suite) {
@@ -131,25 +131,25 @@ func sandboxFilters(s *suite) {
 	_, err := s.StopPodSandbox(s.ctx, &runtimeapi.StopPodSandboxRequest{PodSandboxId: stopped.id})
 	require.NoError(s, err)
 	ids := func(filter *runtimeapi.PodSandboxFilter) (ids []string) {
-		answer, err := s.ListPodSandbox(s.ctx, &runtimeapi.ListPodSandboxRequest{Filter: filter})
+		resp, err := s.ListPodSandbox(s.ctx, &runtimeapi.ListPodSandboxRequest{Filter: filter})
 		require.NoError(s, err)
-		for _, b := range answer.GetItems() {
+		for _, b := range resp.GetItems() {
 			ids = append(ids, b.GetId())
 		}
 		return ids
 	}
-	mine := map[string]string{markLabel: s.mark}
+	caseLabels := map[string]string{caseLabel: s.caseID}
 	in := func(state runtimeapi.PodSandboxState) *runtimeapi.PodSandboxStateValue {
 		return &runtimeapi.PodSandboxStateValue{State: state}
 	}
-	require.ElementsMatch(s, []string{ready.id, stopped.id}, ids(&runtimeapi.PodSandboxFilter{LabelSelector: mine}))
+	require.ElementsMatch(s, []string{ready.id, stopped.id}, ids(&runtimeapi.PodSandboxFilter{LabelSelector: caseLabels}))
 	require.Equal(s, []string{ready.id}, ids(&runtimeapi.PodSandboxFilter{Id: ready.id}))
 	require.Equal(s, []string{ready.id}, ids(&runtimeapi.PodSandboxFilter{
-		LabelSelector: mine,
+		LabelSelector: caseLabels,
 		State:         in(runtimeapi.PodSandboxState_SANDBOX_READY),
 	}))
 	require.Equal(s, []string{stopped.id}, ids(&runtimeapi.PodSandboxFilter{
-		LabelSelector: mine,
+		LabelSelector: caseLabels,
 		State:         in(runtimeapi.PodSandboxState_SANDBOX_NOTREADY),
 	}))
 	require.Empty(s, ids(&runtimeapi.PodSandboxFilter{Id: noSuchID}))
@@ -162,7 +162,7 @@ func addresses(s *suite) {
 	require.NotEmpty(s, one)
 	require.NotEmpty(s, two)
 	require.NotEqual(s, one, two)
-	require.Equal(s, one, s.podStatus(first.id).GetNetwork().GetIp(), "an address stays")
+	require.Equal(s, one, s.podStatus(first.id).GetNetwork().GetIp(), "the pod IP is stable")
 }
 
 func hostNetwork(s *suite) {

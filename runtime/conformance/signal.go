@@ -5,7 +5,7 @@ import (
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
 )
 
-// stopSignal: containerd 2 sends the signal that a container was made with, and says so; 1.6 sends TERM.
+// stopSignal checks that containerd 2 reports and sends a custom stop signal, while 1.6 always sends SIGTERM.
 func stopSignal(s *suite) {
 	p := s.runPod("signal")
 	config := s.containerConfig("main", "sh", "-c", `trap "exit 9" INT; trap "exit 3" TERM; echo armed; while true; do sleep 0.1; done`)

@@ -18,15 +18,15 @@ import (
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
 )
 
-// executors are the protocols that clients connect with. Each call asks for an URL of its own.
-func (s *suite) executors(ask func() string) map[string]remotecommand.Executor {
+// executors returns one executor per streaming protocol. Each gets its own URL, because URLs are single-use.
+func (s *suite) executors(newURL func() string) map[string]remotecommand.Executor {
 	s.Helper()
 	cfg := &rest.Config{Host: "http://127.0.0.1"}
-	at, err := url.Parse(ask())
+	streamURL, err := url.Parse(newURL())
 	require.NoError(s, err)
-	overSPDY, err := remotecommand.NewSPDYExecutor(cfg, http.MethodPost, at)
+	overSPDY, err := remotecommand.NewSPDYExecutor(cfg, http.MethodPost, streamURL)
 	require.NoError(s, err)
-	overWebSocket, err := remotecommand.NewWebSocketExecutorForProtocols(cfg, http.MethodGet, ask(), "v4.channel.k8s.io")
+	overWebSocket, err := remotecommand.NewWebSocketExecutorForProtocols(cfg, http.MethodGet, newURL(), "v4.channel.k8s.io")
 	require.NoError(s, err)
 	return map[string]remotecommand.Executor{"SPDY": overSPDY, "WebSocket": overWebSocket}
 }
@@ -34,81 +34,81 @@ func (s *suite) executors(ask func() string) map[string]remotecommand.Executor {
 func (s *suite) execURL(r *runtimeapi.ExecRequest) func() string {
 	return func() string {
 		s.Helper()
-		answer, err := s.Exec(s.ctx, r)
+		resp, err := s.Exec(s.ctx, r)
 		require.NoError(s, err)
-		return answer.GetUrl()
+		return resp.GetUrl()
 	}
 }
 
 func (s *suite) attachURL(r *runtimeapi.AttachRequest) func() string {
 	return func() string {
 		s.Helper()
-		answer, err := s.Attach(s.ctx, r)
+		resp, err := s.Attach(s.ctx, r)
 		require.NoError(s, err)
-		return answer.GetUrl()
+		return resp.GetUrl()
 	}
 }
 
-// talk is a client in a goroutine.
-type talk struct {
-	say            *io.PipeWriter // its input
-	stdout, stderr heard
-	leave          context.CancelFunc
-	ended          chan error
+// session is a streaming client that runs in the background.
+type session struct {
+	stdin          *io.PipeWriter
+	stdout, stderr syncBuffer
+	disconnect     context.CancelFunc
+	done           chan error
 }
 
-// stream talks until the other side is done. The runtime waits for all streams that it was asked for.
+// stream runs a session to completion. It opens all three streams, because the runtime waits for each requested one.
 func (s *suite) stream(e remotecommand.Executor, in string) (stdout, stderr string, err error) {
-	ctx, cancel := context.WithTimeout(s.ctx, patience)
+	ctx, cancel := context.WithTimeout(s.ctx, waitTimeout)
 	defer cancel()
 	var out, errs bytes.Buffer
 	err = e.StreamWithContext(ctx, remotecommand.StreamOptions{Stdin: strings.NewReader(in), Stdout: &out, Stderr: &errs})
 	return out.String(), errs.String(), err
 }
 
-// connect begins to talk. Whoever wants no error output gives none to read.
-func (s *suite) connect(e remotecommand.Executor, tty bool, sizes remotecommand.TerminalSizeQueue) *talk {
+// connect starts a session in the background. A TTY session has no stderr.
+func (s *suite) connect(e remotecommand.Executor, tty bool, sizes remotecommand.TerminalSizeQueue) *session {
 	ctx, cancel := context.WithCancel(s.ctx)
-	in, say := io.Pipe()
-	t := &talk{say: say, leave: cancel, ended: make(chan error, 1)}
+	in, stdin := io.Pipe()
+	t := &session{stdin: stdin, disconnect: cancel, done: make(chan error, 1)}
 	o := remotecommand.StreamOptions{Stdin: in, Stdout: &t.stdout, Stderr: &t.stderr, Tty: tty, TerminalSizeQueue: sizes}
 	if tty {
 		o.Stderr = nil
 	}
-	go func() { t.ended <- e.StreamWithContext(ctx, o) }()
+	go func() { t.done <- e.StreamWithContext(ctx, o) }()
 	s.Cleanup(func() {
 		cancel()
-		_ = say.Close()
+		_ = stdin.Close()
 	})
 	return t
 }
 
-// heard is written to by one goroutine and read by another.
-type heard struct {
+// syncBuffer is a buffer that is safe for concurrent use.
+type syncBuffer struct {
 	mu sync.Mutex // guards b
 	b  bytes.Buffer
 }
 
 // Write implements io.Writer.
-func (h *heard) Write(p []byte) (int, error) {
+func (h *syncBuffer) Write(p []byte) (int, error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return h.b.Write(p)
 }
 
-// String returns all that was heard so far.
-func (h *heard) String() string {
+// String returns the content so far.
+func (h *syncBuffer) String() string {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return h.b.String()
 }
 
-func (s *suite) waitHeard(h *heard, text string) {
+func (s *suite) waitOutput(h *syncBuffer, text string) {
 	s.Helper()
-	s.eventually(func() bool { return strings.Contains(h.String(), text) }, "a client should hear %q", text)
+	s.eventually(func() bool { return strings.Contains(h.String(), text) }, "the client should receive %q", text)
 }
 
-// requireExit checks the exit code that a client was told.
+// requireExit checks the exit code that a client received.
 func (s *suite) requireExit(err error, code int) {
 	s.Helper()
 	if code == 0 {
@@ -123,43 +123,43 @@ func (s *suite) requireExit(err error, code int) {
 func execStreams(s *suite) {
 	p := s.runPod("streams")
 	id := s.run(p, "main", "sleep", "1000")
-	ask := func(command ...string) map[string]remotecommand.Executor {
+	newExecutors := func(command ...string) map[string]remotecommand.Executor {
 		return s.executors(s.execURL(&runtimeapi.ExecRequest{ContainerId: id, Cmd: command, Stdin: true, Stdout: true, Stderr: true}))
 	}
-	for name, e := range ask("sh", "-c", `read line; echo heard $line; echo oops >&2; exit 5`) {
+	for name, e := range newExecutors("sh", "-c", `read line; echo got $line; echo oops >&2; exit 5`) {
 		stdout, stderr, err := s.stream(e, "hello\n")
 		s.requireExit(err, 5)
-		require.Equal(s, "heard hello\n", stdout, name)
+		require.Equal(s, "got hello\n", stdout, name)
 		require.Equal(s, "oops\n", stderr, name)
 	}
-	for _, e := range ask("true") {
+	for _, e := range newExecutors("true") {
 		_, _, err := s.stream(e, "")
 		s.requireExit(err, 0)
 	}
-	for name, e := range ask("sh") {
+	for name, e := range newExecutors("sh") {
 		stdout, _, err := s.stream(e, "echo one; false || echo two\nexit 4\necho three\n")
 		s.requireExit(err, 4)
 		require.Equal(s, "one\ntwo\n", stdout, name)
 	}
-	for name, e := range ask("/no/such/program") {
+	for name, e := range newExecutors("/no/such/program") {
 		_, _, err := s.stream(e, "")
 		require.ErrorContains(s, err, "/no/such/program", name)
 		var exit clientexec.CodeExitError
-		require.NotErrorAs(s, err, &exit, "it has none")
+		require.NotErrorAs(s, err, &exit, "a command that cannot start has no exit code")
 	}
-	// The end of the input is told by SPDY only.
+	// Only SPDY can signal EOF on stdin.
 	long := strings.Repeat("0123456789abcde\n", 20_000)
-	stdout, _, err := s.stream(ask("cat")["SPDY"], long)
+	stdout, _, err := s.stream(newExecutors("cat")["SPDY"], long)
 	require.NoError(s, err)
 	require.Len(s, stdout, len(long))
 	require.Equal(s, long, stdout)
 }
 
-// window tells sizes of a terminal as they come.
-type window chan remotecommand.TerminalSize
+// sizeQueue is a queue of terminal resize events.
+type sizeQueue chan remotecommand.TerminalSize
 
 // Next implements remotecommand.TerminalSizeQueue.
-func (w window) Next() *remotecommand.TerminalSize {
+func (w sizeQueue) Next() *remotecommand.TerminalSize {
 	size, ok := <-w
 	if !ok {
 		return nil
@@ -173,7 +173,7 @@ func terminals(s *suite) {
 	for name, e := range s.executors(s.execURL(&runtimeapi.ExecRequest{
 		ContainerId: id, Cmd: []string{"sh", "-c", "while read line; do stty size; done; exit 6"}, Stdin: true, Stdout: true, Tty: true,
 	})) {
-		sizes := make(window, 1)
+		sizes := make(sizeQueue, 1)
 		t := s.connect(e, true, sizes)
 		for _, size := range []remotecommand.TerminalSize{{Width: 100, Height: 40}, {Width: 80, Height: 25}} {
 			sizes <- size
@@ -182,15 +182,15 @@ func terminals(s *suite) {
 				want = "25 80\r\n"
 			}
 			s.eventually(func() bool {
-				_, err := io.WriteString(t.say, "how big?\r")
+				_, err := io.WriteString(t.stdin, "how big?\r")
 				require.NoError(s, err)
 				return strings.Contains(t.stdout.String(), want)
 			}, "%s: the size should become %q", name, want)
 		}
-		require.Contains(s, t.stdout.String(), "how big?\r\n", "a terminal shows what is typed")
-		_, err := io.WriteString(t.say, "\x04")
+		require.Contains(s, t.stdout.String(), "how big?\r\n", "the terminal echoes input")
+		_, err := io.WriteString(t.stdin, "\x04")
 		require.NoError(s, err)
-		s.requireExit(<-t.ended, 6)
+		s.requireExit(<-t.done, 6)
 		close(sizes)
 	}
 	got, err := s.ExecSync(s.ctx, &runtimeapi.ExecSyncRequest{ContainerId: id, Cmd: []string{"stty", "size"}, Timeout: 60})
@@ -198,71 +198,73 @@ func terminals(s *suite) {
 	require.EqualValues(s, 1, got.GetExitCode(), "without a terminal")
 }
 
-// execEnds: what an exec runs ends with its container, and not with the client, but for the end of its input.
-func execEnds(s *suite) {
+// execTermination checks that an exec process is killed with its container, and that a client disconnect only closes its
+// stdin.
+func execTermination(s *suite) {
 	p := s.runPod("exec-ends")
 	id := s.run(p, "main", "sleep", "1000")
-	there := func(file string) func() bool {
+	fileExists := func(file string) func() bool {
 		return func() bool {
 			got, err := s.ExecSync(s.ctx, &runtimeapi.ExecSyncRequest{ContainerId: id, Cmd: []string{"test", "-e", file}, Timeout: 60})
 			require.NoError(s, err)
 			return got.GetExitCode() == 0
 		}
 	}
-	ask := func(command string) map[string]remotecommand.Executor {
+	newExecutors := func(command string) map[string]remotecommand.Executor {
 		return s.executors(s.execURL(&runtimeapi.ExecRequest{
 			ContainerId: id, Cmd: []string{"sh", "-c", command}, Stdin: true, Stdout: true,
 			Stderr: true,
 		}))
 	}
-	for name, e := range ask("echo here; cat; touch /tmp/ended") {
+	for name, e := range newExecutors("echo here; cat; touch /tmp/ended") {
 		if name == "WebSocket" && s.Flavor == Containerd24 {
 			continue // see below
 		}
 		t := s.connect(e, false, nil)
-		s.waitHeard(&t.stdout, "here\n")
-		t.leave()
-		require.ErrorIs(s, <-t.ended, context.Canceled)
-		s.eventually(there("/tmp/ended"), "%s: a client that is gone says nothing more", name)
+		s.waitOutput(&t.stdout, "here\n")
+		t.disconnect()
+		require.ErrorIs(s, <-t.done, context.Canceled)
+		s.eventually(fileExists("/tmp/ended"), "%s: a disconnect should close stdin", name)
 		_, err := s.ExecSync(s.ctx, &runtimeapi.ExecSyncRequest{ContainerId: id, Cmd: []string{"rm", "/tmp/ended"}, Timeout: 60})
 		require.NoError(s, err)
 	}
 	if s.Flavor == Containerd24 {
-		s.execKilled(id, ask("echo here; while true; do echo x >> /tmp/ticks; sleep 0.1; done")["WebSocket"])
+		s.execKilled(id, newExecutors("echo here; while true; do echo x >> /tmp/ticks; sleep 0.1; done")["WebSocket"])
 	}
-	for name, e := range ask("echo here; while test ! -e /tmp/go; do sleep 0.1; done; touch /tmp/after; sleep 1000") {
+	for name, e := range newExecutors("echo here; while test ! -e /tmp/go; do sleep 0.1; done; touch /tmp/after; sleep 1000") {
 		if name == "WebSocket" && s.Flavor == Containerd24 {
 			continue
 		}
 		t := s.connect(e, false, nil)
-		s.waitHeard(&t.stdout, "here\n")
-		t.leave()
-		require.ErrorIs(s, <-t.ended, context.Canceled)
+		s.waitOutput(&t.stdout, "here\n")
+		t.disconnect()
+		require.ErrorIs(s, <-t.done, context.Canceled)
 		_, err := s.ExecSync(s.ctx, &runtimeapi.ExecSyncRequest{ContainerId: id, Cmd: []string{"touch", "/tmp/go"}, Timeout: 60})
 		require.NoError(s, err)
-		s.eventually(there("/tmp/after"), "%s: what needs no input goes on", name)
+		s.eventually(fileExists("/tmp/after"), "%s: the process should survive a disconnect", name)
 		_, err = s.ExecSync(s.ctx, &runtimeapi.ExecSyncRequest{ContainerId: id, Cmd: []string{"rm", "/tmp/go", "/tmp/after"}, Timeout: 60})
 		require.NoError(s, err)
 	}
-	var talks []*talk
-	for _, e := range ask("echo here; sleep 1000") {
+	var sessions []*session
+	for _, e := range newExecutors("echo here; sleep 1000") {
 		t := s.connect(e, false, nil)
-		s.waitHeard(&t.stdout, "here\n")
-		talks = append(talks, t)
+		s.waitOutput(&t.stdout, "here\n")
+		sessions = append(sessions, t)
 	}
 	require.NoError(s, s.stop(s.ctx, id, 0))
-	for _, t := range talks {
-		s.requireExit(<-t.ended, 137)
+	for _, t := range sessions {
+		s.requireExit(<-t.done, 137)
 	}
 }
 
-// execKilled: 2.4 kills what an exec runs when its client breaks off, if it notices: by WebSocket it does.
+// execKilled checks that containerd 2.4 kills an exec process when it detects a client disconnect, as it does over
+// WebSocket.
 func (s *suite) execKilled(id string, e remotecommand.Executor) {
 	s.Helper()
 	t := s.connect(e, false, nil)
-	s.waitHeard(&t.stdout, "here\n")
-	t.leave()
-	require.ErrorIs(s, <-t.ended, context.Canceled)
+	s.waitOutput(&t.stdout, "here\n")
+	t.disconnect()
+	require.ErrorIs(s, <-t.done, context.Canceled)
 	ticks := func() string {
 		got, err := s.ExecSync(s.ctx, &runtimeapi.ExecSyncRequest{ContainerId: id, Cmd: []string{"cat", "/tmp/ticks"}, Timeout: 60})
 		require.NoError(s, err)
@@ -270,49 +272,49 @@ func (s *suite) execKilled(id string, e remotecommand.Executor) {
 	}
 	s.eventually(func() bool {
 		before := ticks()
-		time.Sleep(time.Second) // ten of its rounds
+		time.Sleep(time.Second) // ten iterations of the script
 		return before == ticks()
-	}, "it should do nothing more")
+	}, "the process should stop writing")
 }
 
 func attachStreams(s *suite) {
 	p := s.runPod("attach")
-	config := s.containerConfig("main", "sh", "-c", `echo before; while read line; do echo heard $line; echo mumbled >&2; done; exit 3`)
+	config := s.containerConfig("main", "sh", "-c", `echo before; while read line; do echo got $line; echo warning >&2; done; exit 3`)
 	config.Stdin = true
 	id := s.create(p, config)
 	require.NoError(s, s.tryStart(id))
 	s.waitLog(p, "main", "before")
-	var talks []*talk
+	var sessions []*session
 	for _, e := range s.executors(s.attachURL(&runtimeapi.AttachRequest{ContainerId: id, Stdin: true, Stdout: true, Stderr: true})) {
 		t := s.connect(e, false, nil)
-		talks = append(talks, t)
+		sessions = append(sessions, t)
 		s.eventually(func() bool {
-			_, err := io.WriteString(t.say, "hello\n")
+			_, err := io.WriteString(t.stdin, "hello\n")
 			require.NoError(s, err)
-			return strings.Contains(t.stdout.String(), "heard hello\n") && strings.Contains(t.stderr.String(), "mumbled\n")
-		}, "what is said should be heard")
+			return strings.Contains(t.stdout.String(), "got hello\n") && strings.Contains(t.stderr.String(), "warning\n")
+		}, "the container should respond to stdin")
 	}
-	_, err := io.WriteString(talks[0].say, "both\n")
+	_, err := io.WriteString(sessions[0].stdin, "both\n")
 	require.NoError(s, err)
-	for _, t := range talks {
-		s.waitHeard(&t.stdout, "heard both\n")
-		require.NotContains(s, t.stdout.String(), "before", "what was written earlier is in the log")
+	for _, t := range sessions {
+		s.waitOutput(&t.stdout, "got both\n")
+		require.NotContains(s, t.stdout.String(), "before", "attach does not replay earlier output")
 	}
-	s.waitLog(p, "main", "heard both")
-	talks[0].leave()
-	require.ErrorIs(s, <-talks[0].ended, context.Canceled)
-	_, err = io.WriteString(talks[1].say, "still here\n")
+	s.waitLog(p, "main", "got both")
+	sessions[0].disconnect()
+	require.ErrorIs(s, <-sessions[0].done, context.Canceled)
+	_, err = io.WriteString(sessions[1].stdin, "still here\n")
 	require.NoError(s, err)
-	s.waitHeard(&talks[1].stdout, "heard still here\n")
+	s.waitOutput(&sessions[1].stdout, "got still here\n")
 	require.NoError(s, s.stop(s.ctx, id, 0))
-	s.requireExit(<-talks[1].ended, 0)
+	s.requireExit(<-sessions[1].done, 0)
 }
 
-// attachOnce: with the client that says it, the input of the container ends, if its config wants that.
+// attachOnce checks that with StdinOnce, a container's stdin closes when the client closes its own.
 func attachOnce(s *suite) {
 	p := s.runPod("attach-once")
-	for name, tty := range map[string]bool{"plain": false, "screen": true} {
-		config := s.containerConfig(name, "sh", "-c", `while read line; do echo heard $line; done; exit 3`)
+	for name, tty := range map[string]bool{"plain": false, "tty": true} {
+		config := s.containerConfig(name, "sh", "-c", `while read line; do echo got $line; done; exit 3`)
 		config.Stdin, config.StdinOnce, config.Tty = true, true, tty
 		id := s.create(p, config)
 		require.NoError(s, s.tryStart(id))
@@ -320,30 +322,30 @@ func attachOnce(s *suite) {
 			ContainerId: id, Stdin: true, Stdout: true, Stderr: !tty,
 			Tty: tty,
 		}))["SPDY"], tty, nil)
-		want := "heard hello\n"
+		want := "got hello\n"
 		if tty {
-			want = "heard hello\r\n"
+			want = "got hello\r\n"
 		}
-		_, err := io.WriteString(t.say, "hello\n")
+		_, err := io.WriteString(t.stdin, "hello\n")
 		require.NoError(s, err)
-		s.waitHeard(&t.stdout, want)
+		s.waitOutput(&t.stdout, want)
 		if tty {
 			require.NoError(s, s.stop(s.ctx, id, 0))
-			s.requireExit(<-t.ended, 0)
+			s.requireExit(<-t.done, 0)
 			continue
 		}
-		require.NoError(s, t.say.Close())
+		require.NoError(s, t.stdin.Close())
 		require.Equal(s, int32(3), s.waitExited(id).GetExitCode())
-		s.requireExit(<-t.ended, 0)
+		s.requireExit(<-t.done, 0)
 	}
 }
 
 func streamsRefused(s *suite) {
 	p := s.runPod("refused")
-	ended := s.run(p, "ended", "true")
-	s.waitExited(ended)
-	runs := s.run(p, "runs", "sleep", "1000")
-	for _, id := range []string{ended, s.create(p, s.containerConfig("waits", "true"))} {
+	exitedID := s.run(p, "ended", "true")
+	s.waitExited(exitedID)
+	runningID := s.run(p, "runs", "sleep", "1000")
+	for _, id := range []string{exitedID, s.create(p, s.containerConfig("waits", "true"))} {
 		_, err := s.Exec(s.ctx, &runtimeapi.ExecRequest{ContainerId: id, Cmd: []string{"true"}, Stdout: true})
 		require.Equal(s, codes.Unknown, s.code(err), err)
 		_, err = s.Attach(s.ctx, &runtimeapi.AttachRequest{ContainerId: id, Stdout: true})
@@ -355,23 +357,23 @@ func streamsRefused(s *suite) {
 	require.Equal(s, codes.NotFound, s.code(err), err)
 	_, err = s.PortForward(s.ctx, &runtimeapi.PortForwardRequest{PodSandboxId: noSuchID})
 	require.Equal(s, codes.NotFound, s.code(err), err)
-	_, err = s.Exec(s.ctx, &runtimeapi.ExecRequest{ContainerId: runs, Cmd: []string{"true"}})
+	_, err = s.Exec(s.ctx, &runtimeapi.ExecRequest{ContainerId: runningID, Cmd: []string{"true"}})
 	require.Equal(s, codes.InvalidArgument, s.code(err), err)
-	_, err = s.Attach(s.ctx, &runtimeapi.AttachRequest{ContainerId: runs, Stdout: true, Stderr: true, Tty: true})
+	_, err = s.Attach(s.ctx, &runtimeapi.AttachRequest{ContainerId: runningID, Stdout: true, Stderr: true, Tty: true})
 	require.Equal(s, codes.InvalidArgument, s.code(err), err)
 
-	answer, err := s.Exec(s.ctx, &runtimeapi.ExecRequest{ContainerId: runs, Cmd: []string{"true"}, Stdout: true})
+	resp, err := s.Exec(s.ctx, &runtimeapi.ExecRequest{ContainerId: runningID, Cmd: []string{"true"}, Stdout: true})
 	require.NoError(s, err)
-	at, err := url.Parse(answer.GetUrl())
+	streamURL, err := url.Parse(resp.GetUrl())
 	require.NoError(s, err)
-	require.Equal(s, "127.0.0.1", at.Hostname())
+	require.Equal(s, "127.0.0.1", streamURL.Hostname())
 	for _, want := range []int{0, http.StatusNotFound} {
-		e, err := remotecommand.NewSPDYExecutor(&rest.Config{Host: at.Host}, http.MethodPost, at)
+		e, err := remotecommand.NewSPDYExecutor(&rest.Config{Host: streamURL.Host}, http.MethodPost, streamURL)
 		require.NoError(s, err)
-		ctx, cancel := context.WithTimeout(s.ctx, patience)
+		ctx, cancel := context.WithTimeout(s.ctx, waitTimeout)
 		err = e.StreamWithContext(ctx, remotecommand.StreamOptions{Stdout: io.Discard})
 		cancel()
-		require.Equal(s, want == 0, err == nil, "an URL is for one client: %v", err)
+		require.Equal(s, want == 0, err == nil, "a streaming URL is single-use: %v", err)
 	}
 	_, err = s.StopPodSandbox(s.ctx, &runtimeapi.StopPodSandboxRequest{PodSandboxId: p.id})
 	require.NoError(s, err)

@@ -16,36 +16,36 @@ import (
 )
 
 const (
-	// patience is for anything that should happen soon; a loaded machine is slow.
-	patience   = time.Minute
-	pollPeriod = 20 * time.Millisecond
-	// noSuchID has the form of an id.
+	// waitTimeout is generous, because the host may be under load.
+	waitTimeout = time.Minute
+	pollPeriod  = 20 * time.Millisecond
+	// noSuchID is a well-formed ID that does not exist.
 	noSuchID = "0123456789abcdef0123456789abcdef0123456789abcdef0123456789abcdef"
 )
 
-// suite is one case's view of the target, with its own pods.
+// suite is the fixture of one test case, which has its own pods.
 type suite struct {
 	*testing.T
 	Target
 	runtimeapi.RuntimeServiceClient
 	images runtimeapi.ImageServiceClient
-	ctx    context.Context //nolint:containedctx // a case is one call tree and this is the test's own
-	// mark is the value of a label of everything that the case makes.
-	mark string
+	ctx    context.Context //nolint:containedctx // the test's context
+	// caseID is a label value that identifies the sandboxes and containers of this case.
+	caseID string
 }
 
-// pod is a sandbox and the config that it was made with.
+// pod is a sandbox with its config.
 type pod struct {
 	id     string
 	config *runtimeapi.PodSandboxConfig
 }
 
-const markLabel = "conformance"
+const caseLabel = "conformance"
 
 func newSuite(t *testing.T, target Target) *suite {
 	t.Helper()
 	return &suite{
-		T: t, Target: target, ctx: t.Context(), mark: uuid.NewString(),
+		T: t, Target: target, ctx: t.Context(), caseID: uuid.NewString(),
 		RuntimeServiceClient: runtimeapi.NewRuntimeServiceClient(target.Conn),
 		images:               runtimeapi.NewImageServiceClient(target.Conn),
 	}
@@ -57,7 +57,7 @@ func (s *suite) podConfig(name string) *runtimeapi.PodSandboxConfig {
 	require.NoError(s, err)
 	return &runtimeapi.PodSandboxConfig{
 		Metadata:     &runtimeapi.PodSandboxMetadata{Name: name, Namespace: "conformance", Uid: uuid.NewString()},
-		Labels:       map[string]string{markLabel: s.mark},
+		Labels:       map[string]string{caseLabel: s.caseID},
 		LogDirectory: logs,
 		Linux: &runtimeapi.LinuxPodSandboxConfig{SecurityContext: &runtimeapi.LinuxSandboxSecurityContext{
 			NamespaceOptions: &runtimeapi.NamespaceOption{Pid: runtimeapi.NamespaceMode_CONTAINER},
@@ -72,11 +72,11 @@ func (s *suite) runPod(name string) pod {
 
 func (s *suite) runPodWith(config *runtimeapi.PodSandboxConfig) pod {
 	s.Helper()
-	answer, err := s.RunPodSandbox(s.ctx, &runtimeapi.RunPodSandboxRequest{Config: config})
+	resp, err := s.RunPodSandbox(s.ctx, &runtimeapi.RunPodSandboxRequest{Config: config})
 	require.NoError(s, err)
-	p := pod{id: answer.GetPodSandboxId(), config: config}
+	p := pod{id: resp.GetPodSandboxId(), config: config}
 	s.Cleanup(func() {
-		// The case's own context has ended. Removing twice is harmless.
+		// The test's context is already canceled. Removal is idempotent.
 		_, err := s.RemovePodSandbox(context.Background(), &runtimeapi.RemovePodSandboxRequest{PodSandboxId: p.id})
 		require.NoError(s, err)
 	})
@@ -88,7 +88,7 @@ func (s *suite) containerConfig(name string, command ...string) *runtimeapi.Cont
 		Metadata: &runtimeapi.ContainerMetadata{Name: name},
 		Image:    &runtimeapi.ImageSpec{Image: s.Image},
 		Command:  command,
-		Labels:   map[string]string{markLabel: s.mark, "name": name},
+		Labels:   map[string]string{caseLabel: s.caseID, "name": name},
 		LogPath:  name + ".log",
 		Linux: &runtimeapi.LinuxContainerConfig{SecurityContext: &runtimeapi.LinuxContainerSecurityContext{
 			NamespaceOptions: &runtimeapi.NamespaceOption{Pid: runtimeapi.NamespaceMode_CONTAINER},
@@ -97,8 +97,8 @@ func (s *suite) containerConfig(name string, command ...string) *runtimeapi.Cont
 }
 
 func (s *suite) tryCreate(p pod, config *runtimeapi.ContainerConfig) (string, error) {
-	answer, err := s.CreateContainer(s.ctx, &runtimeapi.CreateContainerRequest{PodSandboxId: p.id, Config: config, SandboxConfig: p.config})
-	return answer.GetContainerId(), err
+	resp, err := s.CreateContainer(s.ctx, &runtimeapi.CreateContainerRequest{PodSandboxId: p.id, Config: config, SandboxConfig: p.config})
+	return resp.GetContainerId(), err
 }
 
 func (s *suite) create(p pod, config *runtimeapi.ContainerConfig) string {
@@ -128,16 +128,16 @@ func (s *suite) stop(ctx context.Context, id string, graceSeconds int64) error {
 
 func (s *suite) status(id string) *runtimeapi.ContainerStatus {
 	s.Helper()
-	answer, err := s.ContainerStatus(s.ctx, &runtimeapi.ContainerStatusRequest{ContainerId: id})
+	resp, err := s.ContainerStatus(s.ctx, &runtimeapi.ContainerStatusRequest{ContainerId: id})
 	require.NoError(s, err)
-	return answer.GetStatus()
+	return resp.GetStatus()
 }
 
 func (s *suite) podStatus(id string) *runtimeapi.PodSandboxStatus {
 	s.Helper()
-	answer, err := s.PodSandboxStatus(s.ctx, &runtimeapi.PodSandboxStatusRequest{PodSandboxId: id})
+	resp, err := s.PodSandboxStatus(s.ctx, &runtimeapi.PodSandboxStatusRequest{PodSandboxId: id})
 	require.NoError(s, err)
-	return answer.GetStatus()
+	return resp.GetStatus()
 }
 
 func (s *suite) waitExited(id string) *runtimeapi.ContainerStatus {
@@ -150,24 +150,24 @@ func (s *suite) waitExited(id string) *runtimeapi.ContainerStatus {
 	return last
 }
 
-// eventually asks on the test's goroutine, so that a failing question ends the test.
-func (s *suite) eventually(ask func() bool, format string, args ...any) {
+// eventually polls on the test's goroutine, so that the condition can use require.
+func (s *suite) eventually(condition func() bool, format string, args ...any) {
 	s.Helper()
-	for deadline := time.Now().Add(patience); !ask(); time.Sleep(pollPeriod) {
+	for deadline := time.Now().Add(waitTimeout); !condition(); time.Sleep(pollPeriod) {
 		if time.Now().After(deadline) {
 			require.Failf(s, "timed out", format, args...)
 		}
 	}
 }
 
-// waitLog returns when a container's log holds the text, for example when a program has said that its trap is set.
+// waitLog waits until a container's log contains text.
 func (s *suite) waitLog(p pod, container, text string) {
 	s.Helper()
 	path := filepath.Join(p.config.GetLogDirectory(), container+".log")
 	s.eventually(func() bool {
 		data, err := os.ReadFile(path)
 		return err == nil && strings.Contains(string(data), text)
-	}, "log %s should hold %q", path, text)
+	}, "log %s should contain %q", path, text)
 }
 
 func (s *suite) code(err error) codes.Code { return status.Code(err) }

@@ -7,30 +7,30 @@ import (
 	"google.golang.org/grpc"
 )
 
-// Flavor is a release whose answers differ from others.
+// Flavor selects the expected behavior where containerd versions differ.
 type Flavor string
 
-// The releases that the suite knows.
+// The supported containerd versions.
 const (
 	Containerd16 Flavor = "containerd 1.6"
 	Containerd24 Flavor = "containerd 2.4"
 )
 
-// Target is a runtime under test, and what it has been prepared with.
+// Target is a runtime under test, with its test images and commands.
 type Target struct {
 	Conn   *grpc.ClientConn
 	Flavor Flavor
-	// Image is on the machine and runs a shell with the usual small tools.
+	// Image is already pulled, and has a shell and busybox-like tools.
 	Image string
-	// PullImage and SecretImage can be pulled, the latter with User and Password. MissingImage is unknown to its
-	// registry, and no registry answers at UnreachableImage's.
+	// PullImage and SecretImage can be pulled, the latter with User and Password. MissingImage does not exist in its
+	// registry, and the registry of UnreachableImage refuses connections.
 	PullImage, SecretImage, MissingImage, UnreachableImage string
 	User, Password                                         string
-	// OOMCommand uses memory until the container's limit of 64 MiB ends it.
+	// OOMCommand allocates memory until it is OOM-killed at a limit of 64 MiB.
 	OOMCommand []string
-	// HoldCommand uses 40 MiB of memory that cannot be given up, until it is killed.
+	// HoldCommand holds 40 MiB of unreclaimable memory until it is killed.
 	HoldCommand []string
-	// Restart ends the runtime's daemon without warning and starts it again.
+	// Restart kills the runtime's daemon and starts it again.
 	Restart func(context.Context) error
 }
 
@@ -56,43 +56,43 @@ func cases() []namedCase {
 		{"a command that does not exist", startError},
 		{"out of memory", outOfMemory},
 		{"a container starts once", startsOnce},
-		{"names of sandboxes stay in use", sandboxNames},
-		{"names of containers stay in use", containerNames},
-		{"stop asks before it kills", stopAsksFirst},
+		{"sandbox name reservation", sandboxNames},
+		{"container name reservation", containerNames},
+		{"graceful stop", stopGracefully},
 		{"stop kills after the grace period", stopKills},
-		{"a stop signal of its own", stopSignal},
-		{"a stop that its caller abandons", stopAbandoned},
-		{"stop of what does not run", stopIdle},
+		{"custom stop signal", stopSignal},
+		{"canceled stop", stopCanceled},
+		{"stopping a container that is not running", stopNotRunning},
 		{"a shared process namespace", sharedProcesses},
 		{"stopping a sandbox", stopSandbox},
-		{"removing what runs", removeRunning},
-		{"what is not there", notFound},
-		{"filters of sandboxes", sandboxFilters},
-		{"filters of containers", containerFilters},
-		{"labels, annotations and attempts return", metadataReturns},
-		{"addresses", addresses},
+		{"removing a running container", removeRunning},
+		{"unknown IDs", notFound},
+		{"sandbox filters", sandboxFilters},
+		{"container filters", containerFilters},
+		{"metadata round trip", metadataRoundTrip},
+		{"pod IPs", addresses},
 		{"host network", hostNetwork},
 		{"user namespaces", userNamespaces},
 		{"mounts", mounts},
-		{"mounts of images", imageMounts},
+		{"image volumes", imageMounts},
 		{"logs", logs},
 		{"exec", exec},
-		{"streams of an exec", execStreams},
+		{"exec streams", execStreams},
 		{"terminals", terminals},
-		{"the end of an exec", execEnds},
-		{"streams of a container", attachStreams},
-		{"streams of a container for one client", attachOnce},
-		{"streams that are refused", streamsRefused},
-		{"forwarded ports", portForwards},
+		{"exec termination", execTermination},
+		{"attach", attachStreams},
+		{"attach with stdinOnce", attachOnce},
+		{"invalid streaming requests", streamsRefused},
+		{"port forwarding", portForwards},
 		{"resources", resources},
-		{"a resize of what runs", resizeRunning},
-		{"a resize of what does not run", resizeIdle},
-		{"limits that come and stay", resizeLimits},
-		{"the use of memory", resizeUsage},
-		{"a resize of a sandbox", resizeSandbox},
+		{"resizing a running container", resizeRunning},
+		{"resizing a container that is not running", resizeNotRunning},
+		{"adding limits", resizeLimits},
+		{"resizing below memory usage", resizeUsage},
+		{"resizing a sandbox", resizeSandbox},
 		{"images", images},
 		{"image errors", imageErrors},
 		{"events", events},
-		{"a restart of the daemon", restart},
+		{"daemon restart", restart},
 	}
 }

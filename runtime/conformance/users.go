@@ -5,14 +5,14 @@ import (
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
 )
 
-// userNamespaces: a runtime says whether it offers them, and nothing but that tells:
-// it makes the sandbox in any case.
+// userNamespaces checks that Status reports user namespace support. There is no other way to detect it, because
+// RunPodSandbox succeeds either way.
 func userNamespaces(s *suite) {
 	status, err := s.Status(s.ctx, &runtimeapi.StatusRequest{})
 	require.NoError(s, err)
-	offered := false
+	supported := false
 	for _, h := range status.GetRuntimeHandlers() {
-		offered = offered || h.GetName() == "" && h.GetFeatures().GetUserNamespaces()
+		supported = supported || h.GetName() == "" && h.GetFeatures().GetUserNamespaces()
 	}
 	mapping := []*runtimeapi.IDMapping{{HostId: 9 << 16, Length: 1 << 16}}
 	mapped := func(o *runtimeapi.NamespaceOption) *runtimeapi.NamespaceOption {
@@ -26,13 +26,13 @@ func userNamespaces(s *suite) {
 	config.Linux.SecurityContext = &runtimeapi.LinuxSandboxSecurityContext{NamespaceOptions: mapped(&runtimeapi.NamespaceOption{})}
 	p := s.runPodWith(config)
 	if s.Flavor == Containerd16 {
-		require.False(s, offered)
+		require.False(s, supported)
 		return
 	}
 	main := s.containerConfig("main", "sh", "-c", "cat /proc/self/uid_map")
 	_, err = s.tryCreate(p, main)
-	require.Error(s, err, "the users of a container are those of its sandbox")
-	if !offered {
+	require.Error(s, err, "a container must use its sandbox's user namespace")
+	if !supported {
 		return // whether such a container can start depends on the OCI runtime
 	}
 	if main.GetLinux() == nil {

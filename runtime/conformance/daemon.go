@@ -37,7 +37,7 @@ func logs(s *suite) {
 
 	require.NoError(s, s.stop(s.ctx, id, 0))
 	_, err = s.ReopenContainerLog(s.ctx, &runtimeapi.ReopenContainerLogRequest{ContainerId: id})
-	require.Equal(s, codes.Unknown, s.code(err), "it does not run")
+	require.Equal(s, codes.Unknown, s.code(err), "the container is not running")
 }
 
 func exec(s *suite) {
@@ -47,13 +47,13 @@ func exec(s *suite) {
 		return s.ExecSync(s.ctx, &runtimeapi.ExecSyncRequest{ContainerId: id, Cmd: command, Timeout: timeoutSeconds})
 	}
 	got, err := call(60, "sh", "-c", "echo out; echo err >&2; exit 5")
-	require.NoError(s, err, "a command's own failure is no error of the call")
+	require.NoError(s, err, "a non-zero exit code is not an RPC error")
 	require.Equal(s, "out\n", string(got.GetStdout()))
 	require.Equal(s, "err\n", string(got.GetStderr()))
 	require.Equal(s, int32(5), got.GetExitCode())
 
 	_, err = call(0, "true")
-	require.NoError(s, err, "zero is no limit")
+	require.NoError(s, err, "zero disables the timeout")
 	_, err = call(1, "sleep", "1000")
 	require.Equal(s, codes.DeadlineExceeded, s.code(err), err)
 	_, err = call(60, "/no/such/program")
@@ -67,12 +67,12 @@ func exec(s *suite) {
 
 	require.NoError(s, s.stop(s.ctx, id, 0))
 	_, err = call(60, "true")
-	require.Equal(s, codes.Unknown, s.code(err), "it does not run")
+	require.Equal(s, codes.Unknown, s.code(err), "the container is not running")
 }
 
-// follow reads a stream of events until it ends. containerd holds up everything, the making of sandboxes too, once the
-// client of a stream does not take what is sent, and it begins with what happened before the stream was opened.
-func follow(stream grpc.ServerStreamingClient[runtimeapi.ContainerEventResponse]) <-chan *runtimeapi.ContainerEventResponse {
+// drainEvents drains an event stream into a channel, because a slow subscriber stalls containerd, including sandbox
+// creation. The stream starts with a replay of earlier events.
+func drainEvents(stream grpc.ServerStreamingClient[runtimeapi.ContainerEventResponse]) <-chan *runtimeapi.ContainerEventResponse {
 	events := make(chan *runtimeapi.ContainerEventResponse, 10_000)
 	go func() {
 		defer close(events)
@@ -87,18 +87,20 @@ func follow(stream grpc.ServerStreamingClient[runtimeapi.ContainerEventResponse]
 	return events
 }
 
-// gather collects events of one pod until the given number has come. Events of other pods are left out.
-func (s *suite) gather(events <-chan *runtimeapi.ContainerEventResponse, uid string, count int) []*runtimeapi.ContainerEventResponse {
+// collectEvents waits for count events of one pod and discards those of other pods.
+func (s *suite) collectEvents(
+	events <-chan *runtimeapi.ContainerEventResponse, uid string, count int,
+) []*runtimeapi.ContainerEventResponse {
 	s.Helper()
-	var mine []*runtimeapi.ContainerEventResponse
-	for len(mine) < count {
+	var matched []*runtimeapi.ContainerEventResponse
+	for len(matched) < count {
 		event, open := <-events
-		require.True(s, open, "the stream has ended after %d of %d events", len(mine), count)
+		require.True(s, open, "the stream closed after %d of %d events", len(matched), count)
 		if event.GetPodSandboxStatus().GetMetadata().GetUid() == uid {
-			mine = append(mine, event)
+			matched = append(matched, event)
 		}
 	}
-	return mine
+	return matched
 }
 
 func events(s *suite) {
@@ -109,7 +111,7 @@ func events(s *suite) {
 		require.Equal(s, codes.Unimplemented, s.code(err))
 		return
 	}
-	happened := follow(stream)
+	received := drainEvents(stream)
 	p := s.runPod("events")
 	id := s.run(p, "main", "sh", "-c", "exit 6")
 	s.waitExited(id)
@@ -125,16 +127,16 @@ func events(s *suite) {
 		deletedEvent = runtimeapi.ContainerEventType_CONTAINER_DELETED_EVENT
 	)
 	kinds := map[string][]runtimeapi.ContainerEventType{}
-	for _, event := range s.gather(happened, p.config.GetMetadata().GetUid(), 8) {
+	for _, event := range s.collectEvents(received, p.config.GetMetadata().GetUid(), 8) {
 		kinds[event.GetContainerId()] = append(kinds[event.GetContainerId()], event.GetContainerEventType())
 		require.NotZero(s, event.GetCreatedAt())
 		if event.GetContainerId() == id && event.GetContainerEventType() == stoppedEvent {
 			require.Equal(s, int32(6), event.GetContainersStatuses()[0].GetExitCode())
 		}
 	}
-	whole := []runtimeapi.ContainerEventType{createdEvent, startedEvent, stoppedEvent, deletedEvent}
-	require.Equal(s, whole, kinds[id])
-	require.Equal(s, whole, kinds[p.id], "a sandbox's events carry its own id")
+	want := []runtimeapi.ContainerEventType{createdEvent, startedEvent, stoppedEvent, deletedEvent}
+	require.Equal(s, want, kinds[id])
+	require.Equal(s, want, kinds[p.id], "a sandbox's events carry its own id")
 }
 
 func restart(s *suite) {
@@ -142,33 +144,33 @@ func restart(s *suite) {
 		s.Fatal("cannot test a restart: the target has no Restart")
 	}
 	p := s.runPod("survivor")
-	runs := s.run(p, "runs", "sh", "-c", waitForTERM)
+	runningID := s.run(p, "runs", "sh", "-c", waitForTERM)
 	s.waitLog(p, "runs", "armed")
-	ends := s.run(p, "ends", "sh", "-c", "exit 4")
-	s.waitExited(ends)
-	waits := s.create(p, s.containerConfig("waits", "true"))
-	before, ip := s.status(runs), s.podStatus(p.id).GetNetwork().GetIp()
+	exitedID := s.run(p, "ends", "sh", "-c", "exit 4")
+	s.waitExited(exitedID)
+	createdID := s.create(p, s.containerConfig("waits", "true"))
+	before, ip := s.status(runningID), s.podStatus(p.id).GetNetwork().GetIp()
 
 	require.NoError(s, s.Restart(s.ctx))
 	s.eventually(func() bool {
 		_, err := s.Version(s.ctx, &runtimeapi.VersionRequest{}, grpc.WaitForReady(true))
 		return err == nil
-	}, "the runtime should answer again")
+	}, "the runtime should respond again")
 
-	after := s.status(runs)
+	after := s.status(runningID)
 	require.Equal(s, running, after.GetState())
 	require.Equal(s, before.GetStartedAt(), after.GetStartedAt())
 	require.Equal(s, ip, s.podStatus(p.id).GetNetwork().GetIp())
-	got := s.status(ends)
+	got := s.status(exitedID)
 	require.Equal(s, exited, got.GetState())
 	require.Equal(s, int32(4), got.GetExitCode())
-	require.Equal(s, created, s.status(waits).GetState())
+	require.Equal(s, created, s.status(createdID).GetState())
 	_, err := s.tryCreate(p, s.containerConfig("runs", "true"))
-	s.requireInUse(err)
+	s.requireNameConflict(err)
 	_, err = s.RunPodSandbox(s.ctx, &runtimeapi.RunPodSandboxRequest{Config: p.config})
-	s.requireInUse(err)
-	require.NoError(s, s.tryStart(waits))
-	require.Equal(s, int32(0), s.waitExited(waits).GetExitCode())
-	require.NoError(s, s.stop(s.ctx, runs, 60))
-	require.Equal(s, int32(3), s.status(runs).GetExitCode())
+	s.requireNameConflict(err)
+	require.NoError(s, s.tryStart(createdID))
+	require.Equal(s, int32(0), s.waitExited(createdID).GetExitCode())
+	require.NoError(s, s.stop(s.ctx, runningID, 60))
+	require.Equal(s, int32(3), s.status(runningID).GetExitCode())
 }
