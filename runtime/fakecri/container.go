@@ -31,8 +31,8 @@ func (s *Server) CreateContainer(_ context.Context, r *runtimeapi.CreateContaine
 	if !b.ready {
 		return nil, status.Errorf(codes.Unknown, "cannot create a container: sandbox %q is not running", b.id)
 	}
-	if s.options.Flavor == Containerd24 && !proto.Equal(usersOf(b.config.GetLinux().GetSecurityContext().GetNamespaceOptions()),
-		usersOf(config.GetLinux().GetSecurityContext().GetNamespaceOptions())) {
+	if s.options.Flavor == Containerd24 && !proto.Equal(userNamespaceOf(b.config.GetLinux().GetSecurityContext().GetNamespaceOptions()),
+		userNamespaceOf(config.GetLinux().GetSecurityContext().GetNamespaceOptions())) {
 		return nil, status.Errorf(codes.Unknown, "cannot create a container: its user namespace is not that of sandbox %q", b.id)
 	}
 	id := s.newIDLocked(containerKind)
@@ -43,9 +43,9 @@ func (s *Server) CreateContainer(_ context.Context, r *runtimeapi.CreateContaine
 	i := s.resolveImageLocked(config.GetImage().GetImage())
 	if i == nil {
 		s.releaseLocked(containerKind, name)
-		return nil, status.Errorf(codes.NotFound, "cannot create a container: image %q is not on this machine", config.GetImage().GetImage())
+		return nil, status.Errorf(codes.NotFound, "cannot create a container: image %q is not present", config.GetImage().GetImage())
 	}
-	if err := s.mountImagesLocked(config.GetMounts()); err != nil {
+	if err := s.validateImageMountsLocked(config.GetMounts()); err != nil {
 		s.releaseLocked(containerKind, name)
 		return nil, err
 	}
@@ -121,14 +121,14 @@ func (s *Server) launchLocked(b *sandbox, c *container) error {
 			if p.oomKilled {
 				reason = "OOMKilled"
 			}
-			s.endLocked(c, int32(code&0xff), reason)
+			s.markExitedLocked(c, int32(code&0xff), reason)
 		}
 	})
 	return nil
 }
 
-// endLocked is the one place where a running container becomes an exited one.
-func (s *Server) endLocked(c *container, code int32, reason string) {
+// markExitedLocked moves a running container to the exited state. No other code makes that transition.
+func (s *Server) markExitedLocked(c *container, code int32, reason string) {
 	key := s.keyLocked(c)
 	s.journal.running[ContainerKey{UID: key.UID, Name: key.Name}]--
 	c.process.kill()
@@ -153,7 +153,7 @@ func (s *Server) RemoveContainer(_ context.Context, r *runtimeapi.RemoveContaine
 
 func (s *Server) removeContainerLocked(c *container) {
 	if c.state == runtimeapi.ContainerState_CONTAINER_RUNNING {
-		s.endLocked(c, killedCode, "")
+		s.markExitedLocked(c, killedCode, "")
 	}
 	delete(s.containers, c.id)
 	s.releaseLocked(containerKind, c.name)
@@ -168,7 +168,7 @@ func (s *Server) removeContainerLocked(c *container) {
 func (s *Server) ListContainers(_ context.Context, r *runtimeapi.ListContainersRequest) (*runtimeapi.ListContainersResponse, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	answer := &runtimeapi.ListContainersResponse{}
+	resp := &runtimeapi.ListContainersResponse{}
 	for _, c := range s.matchingLocked(r.GetFilter()) {
 		listed := &runtimeapi.Container{
 			Id:           c.id,
@@ -184,9 +184,9 @@ func (s *Server) ListContainers(_ context.Context, r *runtimeapi.ListContainersR
 		if s.options.Flavor == Containerd24 {
 			listed.ImageId = c.imageID
 		}
-		answer.Containers = append(answer.Containers, listed)
+		resp.Containers = append(resp.Containers, listed)
 	}
-	return answer, nil
+	return resp, nil
 }
 
 func (s *Server) matchingLocked(filter *runtimeapi.ContainerFilter) []*container {
@@ -202,7 +202,7 @@ func (s *Server) matchingLocked(filter *runtimeapi.ContainerFilter) []*container
 	for _, c := range candidates {
 		if id != "" && id != c.id || sandboxID != "" && sandboxID != c.sandboxID ||
 			filter.GetState() != nil && filter.GetState().GetState() != c.state ||
-			!selected(c.config.GetLabels(), filter.GetLabelSelector()) {
+			!matchesLabels(c.config.GetLabels(), filter.GetLabelSelector()) {
 			continue
 		}
 		matching[c.id] = c
@@ -218,11 +218,11 @@ func (s *Server) ContainerStatus(_ context.Context, r *runtimeapi.ContainerStatu
 	if err != nil {
 		return nil, err
 	}
-	answer := &runtimeapi.ContainerStatusResponse{Status: s.statusLocked(c)}
+	resp := &runtimeapi.ContainerStatusResponse{Status: s.statusLocked(c)}
 	if r.GetVerbose() {
-		answer.Info = map[string]string{"info": "{}"}
+		resp.Info = map[string]string{"info": "{}"}
 	}
-	return answer, nil
+	return resp, nil
 }
 
 func (s *Server) statusLocked(c *container) *runtimeapi.ContainerStatus {
@@ -230,7 +230,7 @@ func (s *Server) statusLocked(c *container) *runtimeapi.ContainerStatus {
 	if tags, digests := s.referencesLocked(c.imageID); len(tags) > 0 {
 		spec, imageRef = &runtimeapi.ImageSpec{Image: tags[0]}, digests[0]
 	}
-	answer := &runtimeapi.ContainerStatus{
+	resp := &runtimeapi.ContainerStatus{
 		Id:          c.id,
 		Metadata:    proto.CloneOf(c.config.GetMetadata()),
 		State:       c.state,
@@ -247,16 +247,16 @@ func (s *Server) statusLocked(c *container) *runtimeapi.ContainerStatus {
 		LogPath:     c.logPath,
 	}
 	for _, mount := range c.config.GetMounts() {
-		answer.Mounts = append(answer.Mounts, proto.CloneOf(mount))
+		resp.Mounts = append(resp.Mounts, proto.CloneOf(mount))
 	}
 	if c.resources != nil {
-		answer.Resources = &runtimeapi.ContainerResources{Linux: proto.CloneOf(c.resources)}
+		resp.Resources = &runtimeapi.ContainerResources{Linux: proto.CloneOf(c.resources)}
 	}
 	if s.options.Flavor == Containerd24 {
-		answer.ImageId = c.imageID
-		answer.StopSignal = s.stopSignalLocked(c)
+		resp.ImageId = c.imageID
+		resp.StopSignal = s.stopSignalLocked(c)
 	}
-	return answer
+	return resp
 }
 
 func (c *container) statusReason() string {

@@ -7,7 +7,7 @@ import (
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
 )
 
-// SandboxState is one line of a Snapshot.
+// SandboxState is a sandbox in a [Snapshot].
 type SandboxState struct {
 	ID, UID, Namespace, Pod string
 	Attempt                 uint32
@@ -16,7 +16,7 @@ type SandboxState struct {
 	Labels, Annotations     map[string]string
 }
 
-// ContainerState is one line of a Snapshot.
+// ContainerState is a container in a [Snapshot].
 type ContainerState struct {
 	ID, SandboxID, UID, Name, Image string
 	Attempt                         uint32
@@ -26,15 +26,15 @@ type ContainerState struct {
 	Labels, Annotations             map[string]string
 }
 
-// Snapshot is everything that the runtime has, oldest first.
+// Snapshot is the runtime's state. Sandboxes and containers are sorted by creation time.
 type Snapshot struct {
 	Sandboxes  []SandboxState
 	Containers []ContainerState
-	// Images are the complete names of those on the machine.
+	// Images are the fully qualified names of the pulled images.
 	Images []string
 }
 
-// Snapshot tells what the runtime has now. No call is recorded for it.
+// Snapshot returns the current state. It does not appear in [Server.Calls].
 func (s *Server) Snapshot() Snapshot {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -59,7 +59,7 @@ func (s *Server) Snapshot() Snapshot {
 	return snapshot
 }
 
-// String is the snapshot without ids and addresses, one object per line, for transcripts.
+// String formats one object per line. It omits IDs and IPs, so that it suits golden files.
 func (s Snapshot) String() string {
 	var text strings.Builder
 	for _, b := range s.Sandboxes {
@@ -83,7 +83,7 @@ func (s Snapshot) String() string {
 	return text.String()
 }
 
-// Exit ends a running container by itself, as its program could. An empty reason becomes Completed or Error.
+// Exit simulates the exit of a running container. An empty reason defaults to Completed or Error.
 func (s *Server) Exit(containerID string, code int32, reason string) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -92,13 +92,13 @@ func (s *Server) Exit(containerID string, code int32, reason string) error {
 		return err
 	}
 	if c.process == nil {
-		return fmt.Errorf("cannot end container %q: it is in state %s", c.id, c.state)
+		return fmt.Errorf("cannot terminate container %q: it is in state %s", c.id, c.state)
 	}
-	s.endLocked(c, code, reason)
+	s.markExitedLocked(c, code, reason)
 	return nil
 }
 
-// ExitNamed is Exit for the newest running attempt of a container of a pod.
+// ExitNamed is like [Server.Exit] for the latest running attempt of a container.
 func (s *Server) ExitNamed(key ContainerKey, code int32, reason string) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -109,14 +109,13 @@ func (s *Server) ExitNamed(key ContainerKey, code int32, reason string) error {
 		}
 	}
 	if newest == nil {
-		return fmt.Errorf("cannot end container %q of pod %q: none is running", key.Name, key.UID)
+		return fmt.Errorf("cannot terminate container %q of pod %q: none is running", key.Name, key.UID)
 	}
-	s.endLocked(newest, code, reason)
+	s.markExitedLocked(newest, code, reason)
 	return nil
 }
 
-// KillSandbox ends the sandbox's own process, as when someone kills it behind the runtime's back. Its containers go on
-// unless they share its process namespace.
+// KillSandbox simulates the death of the pause process. Containers keep running unless they share its PID namespace.
 func (s *Server) KillSandbox(id string) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -125,9 +124,9 @@ func (s *Server) KillSandbox(id string) error {
 		return err
 	}
 	for _, c := range s.containers {
-		// POD is also the zero value: a container whose config says nothing shares.
+		// POD is the zero value, so containers share the namespace by default.
 		if c.sandboxID == b.id && c.process != nil && c.pidMode() == runtimeapi.NamespaceMode_POD {
-			s.endLocked(c, killedCode, "")
+			s.markExitedLocked(c, killedCode, "")
 		}
 	}
 	if b.ready {
@@ -137,7 +136,7 @@ func (s *Server) KillSandbox(id string) error {
 	return nil
 }
 
-// WriteFile puts a file into a running or created container, for programs and probes that look at files.
+// WriteFile writes a file in a created or running container, for example to make an exec probe succeed.
 func (s *Server) WriteFile(containerID, path, content string) error {
 	s.mu.Lock()
 	c, err := s.findContainerLocked(containerID)
@@ -148,7 +147,7 @@ func (s *Server) WriteFile(containerID, path, content string) error {
 	return c.files.write(path, content, false)
 }
 
-// RemoveFile undoes WriteFile.
+// RemoveFile removes a file from a container.
 func (s *Server) RemoveFile(containerID, path string) error {
 	s.mu.Lock()
 	c, err := s.findContainerLocked(containerID)

@@ -1,22 +1,23 @@
-// Package fakecri is a CRI v1 server in memory, for tests and for cmd/fakecri.
+// Package fakecri is an in-memory CRI v1 server, for tests and for cmd/fakecri.
 //
-// It keeps what matters to an agent the way containerd does: names that stay in use, states, attempts, exit codes and
-// reasons, addresses, stop with a grace period, events, images. What a container runs is decided by a small interpreter
-// (see [Options.Programs] for hooks) that knows sleep, true, false, echo, cat, ls, touch, rm, test, date, env, hostname,
-// top, hold (memory), oom and `sh -c` with sequences, && and ||, exit, trap, wait, background sleep and endless loops.
-// Signals act as they do on a real PID 1: a program without a trap ignores TERM, unless the pod shares its process
-// namespace; a trap waits for a foreground sleep and interrupts `wait`. A command that it does not know cannot be
-// started (exit code 128, StartError).
+// It emulates containerd's name reservation, states, attempts, exit codes and reasons, pod IPs, graceful stops, events
+// and images. Unless [Options.Programs] overrides it, a container's command runs in a small interpreter. That supports
+// sleep, true, false, echo, cat, ls, touch, rm, test, date, env, hostname, top, hold (simulates memory usage), oom, and
+// `sh -c` with sequences, && and ||, exit, trap, wait, background sleep and loops. An unknown command fails to start,
+// with exit code 128 and the reason StartError.
 //
-// Time passes through package time alone and no mutex is held while anything blocks, so the server also runs in a
-// testing/synctest bubble, over [Server.Bufconn].
+// Signals behave as for a real PID 1: a program without a trap ignores SIGTERM, unless the pod shares its PID
+// namespace. A trap is deferred during a foreground sleep, and interrupts `wait`.
 //
-// Exec, Attach and PortForward lead to a stream server on the loopback interface, by the library that containerd uses.
-// Programs see what clients send (read, cat, stty size in a terminal) and may listen on ports of their pod (see
-// [Process.Listen], and nc -ll -p PORT -e cat); a bubble has no such clients.
+// The server uses only package time as its clock and never blocks while holding a mutex, so it works under
+// testing/synctest with [Server.Bufconn].
 //
-// Every call can be made to fail before its effect, after it, late or never: see [Fault]. [Server.Crash],
-// [Server.Resume], [Server.Reboot] and [Server.Wipe] model what happens to a runtime and its machine.
+// Exec, Attach and PortForward use containerd's streaming library on a loopback port, so they do not work under
+// synctest. Programs can read client input (read, cat, stty size) and listen on pod ports ([Process.Listen], or nc -ll
+// -p PORT -e cat).
 //
-// Where releases of containerd differ, [Options.Flavor] chooses; the conformance suite next door holds the fake to both.
+// A [Fault] makes calls fail, hang or take effect late. [Server.Crash], [Server.Resume], [Server.Reboot] and
+// [Server.Wipe] simulate runtime and node failures.
+//
+// [Options.Flavor] selects the containerd version. Package conformance tests the fake against both versions.
 package fakecri

@@ -12,7 +12,7 @@ import (
 )
 
 const (
-	// backlogAge is how long containerd 2 keeps events while nobody listens; the next listener gets them all at once.
+	// backlogAge is how long containerd 2 buffers events without a subscriber. They are replayed to the next one.
 	backlogAge  = 5 * time.Minute
 	backlogSize = 1000
 )
@@ -23,7 +23,7 @@ type eventQueue struct {
 	backlog     []*runtimeapi.ContainerEventResponse
 }
 
-// subscriber is one open stream. Its queue is guarded by Server.mu; wake holds one token.
+// subscriber is an open event stream. Server.mu guards queue, and wake signals that it is not empty.
 type subscriber struct {
 	queue []*runtimeapi.ContainerEventResponse
 	wake  chan struct{}
@@ -82,14 +82,14 @@ func (s *Server) stream(stream grpc.ServerStreamingServer[runtimeapi.ContainerEv
 	}
 }
 
-// publishLocked sends what happened to a container, or to a sandbox when id is the sandbox's own.
+// publishLocked publishes an event for the container or sandbox with the given ID.
 func (s *Server) publishLocked(b *sandbox, id string, kind runtimeapi.ContainerEventType) {
 	call := Call{RPC: eventCall, ID: id, Began: time.Now(), Request: kind}
-	call.ofPod(b.config.GetMetadata())
+	call.setPod(b.config.GetMetadata())
 	if c, found := s.containers[id]; found {
-		s.ofContainerLocked(&call, c)
+		s.setContainerLocked(&call, c)
 	}
-	if s.strikeLocked(call) != nil {
+	if s.nextFaultLocked(call) != nil {
 		return
 	}
 	event := &runtimeapi.ContainerEventResponse{

@@ -12,7 +12,7 @@ import (
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
 )
 
-// ExecSync implements CRI. A command that is not over when its timeout is ends with DeadlineExceeded.
+// ExecSync implements CRI. It returns DeadlineExceeded if the command times out.
 func (s *Server) ExecSync(ctx context.Context, r *runtimeapi.ExecSyncRequest) (*runtimeapi.ExecSyncResponse, error) {
 	s.mu.Lock()
 	c, err := s.findContainerLocked(r.GetContainerId())
@@ -34,34 +34,34 @@ func (s *Server) ExecSync(ctx context.Context, r *runtimeapi.ExecSyncRequest) (*
 	}
 	if s.options.Exec != nil {
 		if result, handled := s.options.Exec(ctx, name, slices.Clone(r.GetCmd())); handled {
-			return execAnswer(ctx, result)
+			return execResponse(ctx, result)
 		}
 	}
 	if len(r.GetCmd()) == 0 {
 		return nil, status.Errorf(codes.Unknown, "cannot exec in container %q: %v", r.GetContainerId(), errNoCommand)
 	}
-	if err := startable(r.GetCmd()); err != nil {
+	if err := checkExecutable(r.GetCmd()); err != nil {
 		return nil, status.Errorf(codes.Unknown, "cannot exec in container %q: %v", r.GetContainerId(), err)
 	}
-	return execAnswer(ctx, runExec(ctx, p, r.GetCmd()))
+	return execResponse(ctx, runExec(ctx, p, r.GetCmd()))
 }
 
-func execAnswer(ctx context.Context, result ExecResult) (*runtimeapi.ExecSyncResponse, error) {
+func execResponse(ctx context.Context, result ExecResult) (*runtimeapi.ExecSyncResponse, error) {
 	if ctx.Err() != nil {
 		return nil, contextError(ctx)
 	}
 	return &runtimeapi.ExecSyncResponse{Stdout: []byte(result.Stdout), Stderr: []byte(result.Stderr), ExitCode: result.ExitCode}, nil
 }
 
-// runExec ends with the command, with the context, or with the container.
+// runExec runs a command until it exits, ctx is done or the container exits.
 func runExec(ctx context.Context, p *Process, command []string) ExecResult {
 	var stdout, stderr strings.Builder
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	sh := &shell{
 		process: p,
-		ended:   ctx.Done(),
-		term:    nil,
+		killed:  ctx.Done(),
+		sigterm: nil,
 		stdout:  func(text string) { stdout.WriteString(text) },
 		stderr:  func(text string) { stderr.WriteString(text) },
 		stdin:   noInput(),

@@ -17,8 +17,8 @@ import (
 
 const shop = "uid-shop"
 
-// bench is a fake runtime in a bubble with one sandbox.
-type bench struct {
+// fixture is a fake runtime with one sandbox, under synctest.
+type fixture struct {
 	*fakecri.Server
 	t       *testing.T
 	cri     runtimeapi.RuntimeServiceClient
@@ -26,7 +26,7 @@ type bench struct {
 	config  *runtimeapi.PodSandboxConfig
 }
 
-func inBubble(t *testing.T, o fakecri.Options, test func(b *bench)) {
+func withFixture(t *testing.T, o fakecri.Options, test func(b *fixture)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
 		o.Images = append(o.Images, fakecri.Image{Ref: "till:1", Present: true})
@@ -35,7 +35,7 @@ func inBubble(t *testing.T, o fakecri.Options, test func(b *bench)) {
 		conn, err := s.Dial()
 		require.NoError(t, err)
 		defer func() { require.NoError(t, conn.Close()) }()
-		b := &bench{Server: s, t: t, cri: runtimeapi.NewRuntimeServiceClient(conn)}
+		b := &fixture{Server: s, t: t, cri: runtimeapi.NewRuntimeServiceClient(conn)}
 		b.config = &runtimeapi.PodSandboxConfig{Metadata: &runtimeapi.PodSandboxMetadata{Name: "shop", Namespace: "town", Uid: shop}}
 		run, err := b.cri.RunPodSandbox(t.Context(), &runtimeapi.RunPodSandboxRequest{Config: b.config})
 		require.NoError(t, err)
@@ -44,7 +44,7 @@ func inBubble(t *testing.T, o fakecri.Options, test func(b *bench)) {
 	})
 }
 
-func (b *bench) create(ctx context.Context, name string, attempt uint32, command ...string) (string, error) {
+func (b *fixture) create(ctx context.Context, name string, attempt uint32, command ...string) (string, error) {
 	made, err := b.cri.CreateContainer(ctx, &runtimeapi.CreateContainerRequest{
 		PodSandboxId: b.sandbox, SandboxConfig: b.config,
 		Config: &runtimeapi.ContainerConfig{
@@ -59,7 +59,7 @@ func (b *bench) create(ctx context.Context, name string, attempt uint32, command
 	return made.GetContainerId(), err
 }
 
-func (b *bench) start(t *testing.T, name string, attempt uint32, command ...string) string {
+func (b *fixture) start(t *testing.T, name string, attempt uint32, command ...string) string {
 	t.Helper()
 	id, err := b.create(t.Context(), name, attempt, command...)
 	require.NoError(t, err)
@@ -68,12 +68,12 @@ func (b *bench) start(t *testing.T, name string, attempt uint32, command ...stri
 	return id
 }
 
-func (b *bench) stop(ctx context.Context, id string, seconds int64) error {
+func (b *fixture) stop(ctx context.Context, id string, seconds int64) error {
 	_, err := b.cri.StopContainer(ctx, &runtimeapi.StopContainerRequest{ContainerId: id, Timeout: seconds})
 	return err
 }
 
-func TestProgramsDecideHowAStopEnds(t *testing.T) {
+func TestStopSignalHandling(t *testing.T) {
 	for name, c := range map[string]struct {
 		command []string
 		code    int
@@ -81,14 +81,14 @@ func TestProgramsDecideHowAStopEnds(t *testing.T) {
 	}{
 		"PID 1 without a trap ignores TERM":   {[]string{"sleep", "1000"}, 137, 20 * time.Second},
 		"a trap interrupts wait":              {[]string{"sh", "-c", `trap "exit 3" TERM; sleep 1000 & wait`}, 3, 0},
-		"a trap takes its time":               {[]string{"sh", "-c", `trap 'sleep 4; exit 0' TERM; sleep 1000 & wait`}, 0, 4 * time.Second},
+		"a slow trap delays the exit":         {[]string{"sh", "-c", `trap 'sleep 4; exit 0' TERM; sleep 1000 & wait`}, 0, 4 * time.Second},
 		"a trap waits for a foreground sleep": {[]string{"sh", "-c", `trap 'exit 3' TERM; sleep 12`}, 3, 12 * time.Second},
 		"an empty trap ignores TERM":          {[]string{"sh", "-c", `trap '' TERM; sleep 1000 & wait`}, 137, 20 * time.Second},
-		"a loop goes on after a trap":         {[]string{"sh", "-c", `trap 'echo no' TERM; while true; do sleep 1; done`}, 137, 20 * time.Second},
-		"an image's own program":              {nil, 0, 0},
+		"a loop continues after a trap":       {[]string{"sh", "-c", `trap 'echo no' TERM; while true; do sleep 1; done`}, 137, 20 * time.Second},
+		"the default program":                 {nil, 0, 0},
 	} {
 		t.Run(name, func(t *testing.T) {
-			inBubble(t, fakecri.Options{}, func(b *bench) {
+			withFixture(t, fakecri.Options{}, func(b *fixture) {
 				t := b.t
 				id := b.start(t, "c", 0, c.command...)
 				began := time.Now()
@@ -111,9 +111,9 @@ func TestCommandsOfTheShell(t *testing.T) {
 		`[ "$HOME" = / ] && echo same`:                             "same\n",
 	} {
 		t.Run(script, func(t *testing.T) {
-			inBubble(t, fakecri.Options{Programs: map[string]fakecri.Program{
+			withFixture(t, fakecri.Options{Programs: map[string]fakecri.Program{
 				"c": func(ctx context.Context, p *fakecri.Process) int { p.Env["HOME"] = "/"; <-ctx.Done(); return 0 },
-			}}, func(b *bench) {
+			}}, func(b *fixture) {
 				t := b.t
 				id := b.start(t, "c", 0)
 				synctest.Wait()
@@ -126,7 +126,7 @@ func TestCommandsOfTheShell(t *testing.T) {
 }
 
 func TestFaults(t *testing.T) {
-	start := func(b *bench, ctx context.Context, id string) error {
+	start := func(b *fixture, ctx context.Context, id string) error {
 		_, err := b.cri.StartContainer(ctx, &runtimeapi.StartContainerRequest{ContainerId: id})
 		return err
 	}
@@ -146,7 +146,7 @@ func TestFaults(t *testing.T) {
 		"second": {fakecri.Fault{Nth: 2}, codes.OK, 1, 1},
 	} {
 		t.Run(name, func(t *testing.T) {
-			inBubble(t, fakecri.Options{}, func(b *bench) {
+			withFixture(t, fakecri.Options{}, func(b *fixture) {
 				t := b.t
 				c.fault.RPC = "StartContainer"
 				b.Inject(c.fault)
@@ -165,8 +165,8 @@ func TestFaults(t *testing.T) {
 	}
 }
 
-func TestACallerThatGivesUpLeavesTheContainerAfterTERM(t *testing.T) {
-	inBubble(t, fakecri.Options{}, func(b *bench) {
+func TestCanceledStopDoesNotKill(t *testing.T) {
+	withFixture(t, fakecri.Options{}, func(b *fixture) {
 		t := b.t
 		id := b.start(t, "c", 0, "sh", "-c", `trap 'sleep 5; exit 9' TERM; sleep 1000 & wait`)
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
@@ -179,7 +179,7 @@ func TestACallerThatGivesUpLeavesTheContainerAfterTERM(t *testing.T) {
 }
 
 func TestCrashRebootWipe(t *testing.T) {
-	inBubble(t, fakecri.Options{}, func(b *bench) {
+	withFixture(t, fakecri.Options{}, func(b *fixture) {
 		t := b.t
 		b.start(t, "c", 0, "sleep", "1000")
 		list := func() error {
@@ -202,7 +202,7 @@ func TestCrashRebootWipe(t *testing.T) {
 }
 
 func TestEventsReachEverySubscriberAndLateOnes(t *testing.T) {
-	inBubble(t, fakecri.Options{}, func(b *bench) {
+	withFixture(t, fakecri.Options{}, func(b *fixture) {
 		t := b.t
 		receive := func(stream grpc.ServerStreamingClient[runtimeapi.ContainerEventResponse], count int) (kinds []runtimeapi.ContainerEventType) {
 			for range count {
@@ -215,7 +215,7 @@ func TestEventsReachEverySubscriberAndLateOnes(t *testing.T) {
 		const created, started = runtimeapi.ContainerEventType_CONTAINER_CREATED_EVENT, runtimeapi.ContainerEventType_CONTAINER_STARTED_EVENT
 		first, err := b.cri.GetContainerEvents(t.Context(), &runtimeapi.GetEventsRequest{})
 		require.NoError(t, err)
-		require.Equal(t, []runtimeapi.ContainerEventType{created, started}, receive(first, 2), "kept while nobody listened")
+		require.Equal(t, []runtimeapi.ContainerEventType{created, started}, receive(first, 2), "buffered without a subscriber")
 		second, err := b.cri.GetContainerEvents(t.Context(), &runtimeapi.GetEventsRequest{})
 		require.NoError(t, err)
 		synctest.Wait()
@@ -228,7 +228,7 @@ func TestEventsReachEverySubscriberAndLateOnes(t *testing.T) {
 }
 
 func TestCounters(t *testing.T) {
-	inBubble(t, fakecri.Options{}, func(b *bench) {
+	withFixture(t, fakecri.Options{}, func(b *fixture) {
 		t := b.t
 		b.start(t, "c", 0, "sleep", "10")
 		b.start(t, "c", 1, "sleep", "10")
@@ -248,8 +248,8 @@ func TestCounters(t *testing.T) {
 	})
 }
 
-func TestPullTakesItsTimeAndSeesChanges(t *testing.T) {
-	inBubble(t, fakecri.Options{Images: []fakecri.Image{{Ref: "slow:1", PullLatency: time.Minute}}}, func(b *bench) {
+func TestPullLatency(t *testing.T) {
+	withFixture(t, fakecri.Options{Images: []fakecri.Image{{Ref: "slow:1", PullLatency: time.Minute}}}, func(b *fixture) {
 		t := b.t
 		conn, err := b.Dial()
 		require.NoError(t, err)
@@ -270,8 +270,8 @@ func TestPullTakesItsTimeAndSeesChanges(t *testing.T) {
 	})
 }
 
-func TestWhatATestDoesBehindTheAgentsBack(t *testing.T) {
-	inBubble(t, fakecri.Options{}, func(b *bench) {
+func TestControlMethods(t *testing.T) {
+	withFixture(t, fakecri.Options{}, func(b *fixture) {
 		t := b.t
 		id := b.start(t, "c", 0, "sleep", "1000")
 		ready := func() int32 {
@@ -288,7 +288,7 @@ func TestWhatATestDoesBehindTheAgentsBack(t *testing.T) {
 		require.NoError(t, b.KillSandbox(b.sandbox))
 		require.Equal(t, "sandbox town/shop uid=uid-shop attempt=0 notready\n  container c attempt=0 running\n", b.Snapshot().String())
 		require.NoError(t, b.Exit(id, 77, ""))
-		require.Error(t, b.Exit(id, 77, ""), "it has ended")
+		require.Error(t, b.Exit(id, 77, ""), "the container has exited")
 		require.Equal(t, int32(77), b.Snapshot().Containers[0].ExitCode)
 
 		remove := b.Inject(fakecri.Fault{RPC: "Status", Times: -1})

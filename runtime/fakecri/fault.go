@@ -11,48 +11,48 @@ import (
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
 )
 
-// Mode says where in a call a fault strikes.
+// Mode is the way in which a [Fault] affects a call.
 type Mode int
 
 const (
-	// FailBefore answers with the error; the call has no effect.
+	// FailBefore returns the error without executing the call.
 	FailBefore Mode = iota
-	// FailAfter has the call's effect, then answers with the error: the reply is lost.
+	// FailAfter executes the call and then returns the error, which simulates a lost response.
 	FailAfter
-	// Late waits until the caller has given up and Delay has passed, then has the effect.
+	// Late executes the call only after the caller has canceled it and Delay has passed.
 	Late
-	// HangBefore never answers and has no effect. The call ends with its context.
+	// HangBefore blocks until the call is canceled, without executing it.
 	HangBefore
-	// HangAfter has the effect, then never answers.
+	// HangAfter executes the call and then blocks until it is canceled.
 	HangAfter
-	// Slow waits for Delay, then works as usual. If the caller gives up meanwhile there is no effect.
+	// Slow executes the call after Delay, unless it is canceled first.
 	Slow
 )
 
-// Fault makes chosen calls misbehave. All conditions must hold.
+// Fault describes a failure to inject into the calls that match all of its filters.
 type Fault struct {
-	// RPC is the call's name, such as "StartContainer"; empty for all. "Event" stands for the sending of one event:
-	// FailBefore loses it.
+	// RPC is a method name, such as "StartContainer". Empty matches all methods. "Event" matches the publishing of a
+	// container event, which is then dropped.
 	RPC string
-	// Container is a container's name, such as "web"; UID is a pod's; Image an image's name. Empty for all.
+	// Container, UID and Image filter by container name, pod UID and image name. Empty matches all.
 	Container, UID, Image string
-	// Match decides further, if set. It runs with the server's lock held and must not call the server.
+	// Match is an optional additional filter. It runs with the server's lock held and must not call the server.
 	Match func(Call) bool
-	// Nth is the first matching call that the fault strikes, counted from 1; zero means 1.
+	// Nth is the first matching call to affect, counted from 1. Zero means 1.
 	Nth int
-	// Times is how many calls it strikes; zero means one, a negative number all.
+	// Times is the number of calls to affect. Zero means one, and a negative number means all.
 	Times int
 	// Mode is FailBefore by default.
 	Mode Mode
-	// Err is the answer; Unavailable by default.
+	// Err is the error to return. It defaults to Unavailable.
 	Err error
 	// Delay is for Late and Slow.
 	Delay time.Duration
 
-	seen, struck int
+	seen, applied int
 }
 
-// Inject adds a fault. Of several that match a call the first one added strikes. The returned function removes it.
+// Inject adds a fault and returns a function that removes it. If several faults match a call, the oldest applies.
 func (s *Server) Inject(f Fault) (remove func()) {
 	if f.Err == nil {
 		f.Err = status.Error(codes.Unavailable, "injected fault")
@@ -71,21 +71,21 @@ func (s *Server) Inject(f Fault) (remove func()) {
 	}
 }
 
-// ClearFaults removes every fault. Calls that hang go on hanging.
+// ClearFaults removes all faults. It does not unblock hanging calls.
 func (s *Server) ClearFaults() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.faults = nil
 }
 
-func (s *Server) strikeLocked(call Call) *Fault {
+func (s *Server) nextFaultLocked(call Call) *Fault {
 	for _, f := range s.faults {
 		if !f.matches(call) {
 			continue
 		}
 		f.seen++
-		if f.seen >= f.Nth && (f.Times < 0 || f.struck < f.Times) {
-			f.struck++
+		if f.seen >= f.Nth && (f.Times < 0 || f.applied < f.Times) {
+			f.applied++
 			copied := *f
 			return &copied
 		}
@@ -102,18 +102,18 @@ func (f *Fault) matches(call Call) bool {
 		accepts(f.Image, call.Image) && (f.Match == nil || f.Match(call))
 }
 
-// serve is one unary call: journal, latency, fault, effect.
-func (s *Server) serve(ctx context.Context, req any, info *grpc.UnaryServerInfo, effect grpc.UnaryHandler) (any, error) {
+// serve intercepts a unary call to record it and to apply faults and latency.
+func (s *Server) serve(ctx context.Context, req any, info *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (any, error) {
 	rpc := path.Base(info.FullMethod)
 	index, fault := s.begin(rpc, req)
-	answer, err := s.withFault(ctx, fault, req, func(ctx context.Context, req any) (any, error) {
+	resp, err := s.withFault(ctx, fault, req, func(ctx context.Context, req any) (any, error) {
 		if err := s.sleep(ctx, s.latency(rpc)); err != nil {
 			return nil, err
 		}
-		return effect(ctx, req)
+		return handler(ctx, req)
 	})
-	s.finish(index, answer, err)
-	return answer, err
+	s.finish(index, resp, err)
+	return resp, err
 }
 
 func (s *Server) latency(rpc string) time.Duration {
@@ -123,30 +123,30 @@ func (s *Server) latency(rpc string) time.Duration {
 	return s.options.Latency[""]
 }
 
-func (s *Server) withFault(ctx context.Context, f *Fault, req any, effect grpc.UnaryHandler) (any, error) {
+func (s *Server) withFault(ctx context.Context, f *Fault, req any, handler grpc.UnaryHandler) (any, error) {
 	if f == nil {
-		return effect(ctx, req)
+		return handler(ctx, req)
 	}
 	switch f.Mode {
 	case FailBefore:
 		return nil, f.Err
 	case FailAfter:
-		if _, err := effect(ctx, req); err != nil {
+		if _, err := handler(ctx, req); err != nil {
 			return nil, err
 		}
 		return nil, f.Err
 	case Late:
 		s.hang(ctx)
-		own := lifetime{s.closed}
+		own := channelContext{s.closed}
 		if err := s.sleep(own, f.Delay); err != nil {
 			return nil, err
 		}
-		return effect(own, req)
+		return handler(own, req)
 	case HangBefore:
 		s.hang(ctx)
 		return nil, contextError(ctx)
 	case HangAfter:
-		_, err := effect(ctx, req)
+		_, err := handler(ctx, req)
 		s.hang(ctx)
 		if err == nil {
 			err = contextError(ctx)
@@ -156,9 +156,9 @@ func (s *Server) withFault(ctx context.Context, f *Fault, req any, effect grpc.U
 		if err := s.sleep(ctx, f.Delay); err != nil {
 			return nil, err
 		}
-		return effect(ctx, req)
+		return handler(ctx, req)
 	default:
-		panic("fakecri: a fault of unknown mode")
+		panic("fakecri: unknown fault mode")
 	}
 }
 

@@ -15,10 +15,10 @@ import (
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
 )
 
-// fileSystem is a container's own files: a set of paths with content, whose directories need not exist. What is below
-// a mount are files of the machine.
+// fileSystem is a container's file system: an in-memory map of paths without directories. Paths under a mount refer to
+// real host files.
 type fileSystem struct {
-	mounts []*runtimeapi.Mount // the innermost first; never changed
+	mounts []*runtimeapi.Mount // innermost first; immutable
 
 	mu    sync.Mutex // guards files
 	files map[string]string
@@ -30,8 +30,7 @@ func newFileSystem(mounts []*runtimeapi.Mount) *fileSystem {
 	return &fileSystem{mounts: mounts, files: map[string]string{}}
 }
 
-// imageMounted reports whether a path is in the files of a mounted image. Images here have no files, so all that
-// matters of them is that nobody writes there.
+// imageMounted reports whether path is inside an image volume. Fake image volumes are empty and read-only.
 func (f *fileSystem) imageMounted(path string) bool {
 	path = filepath.Clean(path)
 	for _, m := range f.mounts {
@@ -42,15 +41,15 @@ func (f *fileSystem) imageMounted(path string) bool {
 	return false
 }
 
-// isImage reports whether a path is where an image is mounted.
+// isImage reports whether path is the mount point of an image volume.
 func (f *fileSystem) isImage(path string) bool {
 	return slices.ContainsFunc(f.mounts, func(m *runtimeapi.Mount) bool {
 		return m.GetImage() != nil && filepath.Clean(m.GetContainerPath()) == filepath.Clean(path)
 	})
 }
 
-// mounted returns where a path is on the machine. Mounts of an image have no such place.
-func (f *fileSystem) mounted(path string) (host string, readonly, found bool) {
+// hostPath resolves a container path to a host path. Image volumes have none.
+func (f *fileSystem) hostPath(path string) (host string, readonly, found bool) {
 	path = filepath.Clean(path)
 	for _, m := range f.mounts {
 		rest, below := strings.CutPrefix(path, filepath.Clean(m.GetContainerPath()))
@@ -62,7 +61,7 @@ func (f *fileSystem) mounted(path string) (host string, readonly, found bool) {
 	return "", false, false
 }
 
-// sameMount reports whether nothing is mounted on the machine between a directory and a file below it.
+// sameMount reports whether file is on the same host device as dir, rather than in a submount.
 func sameMount(dir, file string) bool {
 	var a, b syscall.Stat_t
 	if syscall.Stat(dir, &a) != nil {
@@ -74,7 +73,7 @@ func sameMount(dir, file string) bool {
 	return a.Dev == b.Dev
 }
 
-// writeResolvConf is what a runtime makes of the pod's DNS settings.
+// writeResolvConf generates /etc/resolv.conf from the sandbox's DNS config.
 func (f *fileSystem) writeResolvConf(dns *runtimeapi.DNSConfig) {
 	var text strings.Builder
 	if len(dns.GetSearches()) > 0 {
@@ -90,7 +89,7 @@ func (f *fileSystem) writeResolvConf(dns *runtimeapi.DNSConfig) {
 }
 
 func (f *fileSystem) read(path string) (string, bool) {
-	if host, _, found := f.mounted(path); found {
+	if host, _, found := f.hostPath(path); found {
 		content, err := os.ReadFile(host)
 		return string(content), err == nil
 	}
@@ -100,9 +99,9 @@ func (f *fileSystem) read(path string) (string, bool) {
 	return content, found
 }
 
-// exists also finds directories of the machine.
+// exists reports whether path is a file or a mounted directory.
 func (f *fileSystem) exists(path string) bool {
-	if host, _, found := f.mounted(path); found {
+	if host, _, found := f.hostPath(path); found {
 		_, err := os.Stat(host)
 		return err == nil
 	}
@@ -113,10 +112,10 @@ func (f *fileSystem) exists(path string) bool {
 	return found
 }
 
-// under lists what a directory holds, or the path itself if it is a file.
-func (f *fileSystem) under(path string) []string {
-	if host, _, found := f.mounted(path); found {
-		return underHost(path, host)
+// list returns the entries of a directory, or path itself if it is a file.
+func (f *fileSystem) list(path string) []string {
+	if host, _, found := f.hostPath(path); found {
+		return listHost(path, host)
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -133,7 +132,7 @@ func (f *fileSystem) under(path string) []string {
 	return slices.Sorted(maps.Keys(names))
 }
 
-func underHost(path, host string) []string {
+func listHost(path, host string) []string {
 	if info, err := os.Stat(host); err != nil || !info.IsDir() {
 		if err != nil {
 			return nil
@@ -151,16 +150,16 @@ func underHost(path, host string) []string {
 	return names
 }
 
-// put makes one of the container's own files be so, whatever is mounted there.
+// put sets an in-memory file, ignoring mounts.
 func (f *fileSystem) put(path, content string) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.files[path] = content
 }
 
-// write writes as a program in the container does.
+// write writes a file, honoring mounts and their read-only flags.
 func (f *fileSystem) write(path, content string, appending bool) error {
-	if host, readonly, found := f.mounted(path); found {
+	if host, readonly, found := f.hostPath(path); found {
 		return writeHost(host, content, readonly, appending)
 	}
 	if f.imageMounted(path) {
@@ -179,11 +178,11 @@ func writeHost(host, content string, readonly, appending bool) error {
 	if readonly {
 		return syscall.EROFS
 	}
-	how := os.O_CREATE | os.O_WRONLY | os.O_TRUNC
+	flags := os.O_CREATE | os.O_WRONLY | os.O_TRUNC
 	if appending {
-		how = os.O_CREATE | os.O_WRONLY | os.O_APPEND
+		flags = os.O_CREATE | os.O_WRONLY | os.O_APPEND
 	}
-	file, err := os.OpenFile(host, how, 0o644) //nolint:gosec // what programs in containers make
+	file, err := os.OpenFile(host, flags, 0o644) //nolint:gosec // the usual mode with umask 022
 	if err != nil {
 		return err
 	}
@@ -195,7 +194,7 @@ func (f *fileSystem) remove(path string) error {
 	if f.imageMounted(path) {
 		return syscall.EROFS
 	}
-	if host, readonly, found := f.mounted(path); found {
+	if host, readonly, found := f.hostPath(path); found {
 		if readonly {
 			return syscall.EROFS
 		}
@@ -210,13 +209,13 @@ func (f *fileSystem) remove(path string) error {
 	return nil
 }
 
-// logFile is a container's log in the format of CRI. The zero value discards what is written.
+// logFile is a container log in CRI format. The zero value discards writes.
 type logFile struct {
 	mu   sync.Mutex // guards file, which a rotation replaces
 	file *os.File
 }
 
-// open also reopens: what follows goes to a new file if the old one was renamed.
+// open opens the log, or reopens it after a rotation.
 func (l *logFile) open(path string) error {
 	file, err := os.OpenFile(path, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o640)
 	if err != nil {

@@ -17,10 +17,10 @@ import (
 
 const defaultImageSize = 1 << 20
 
-// image is one name at the registry, guarded by Server.mu.
+// image is an image reference in the fake registry. It is guarded by Server.mu.
 type image struct {
-	ref      string   // complete
-	given    []string // as tests wrote it
+	ref      string   // fully qualified
+	aliases  []string // as passed in Image.Ref
 	id       string
 	size     uint64
 	present  bool
@@ -33,39 +33,39 @@ type image struct {
 	err      error
 }
 
-// SetImage adds an image or changes what a name stands for. A container keeps the image that it was made with.
+// SetImage adds or replaces an image. Existing containers keep the image that they were created from.
 func (s *Server) SetImage(i Image) {
-	made := newImage(i)
+	img := newImage(i)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.images[made.ref] = made
+	s.images[img.ref] = img
 }
 
 func newImage(i Image) *image {
-	full := completeRef(i.Ref)
-	made := &image{
-		ref: full, given: []string{i.Ref}, id: i.ID, size: i.Size, present: i.Present, pinned: i.Pinned,
+	full := normalizeRef(i.Ref)
+	img := &image{
+		ref: full, aliases: []string{i.Ref}, id: i.ID, size: i.Size, present: i.Present, pinned: i.Pinned,
 		command: slices.Clone(i.Command), user: i.User, username: i.Username, password: i.Password,
 		latency: i.PullLatency, err: i.PullError,
 	}
-	if made.id == "" {
-		made.id = digest("image " + full)
+	if img.id == "" {
+		img.id = digest("image " + full)
 	}
-	if made.size == 0 {
-		made.size = defaultImageSize
+	if img.size == 0 {
+		img.size = defaultImageSize
 	}
-	return made
+	return img
 }
 
-// ForgetImage makes a name unknown to the registry and takes it off the machine.
+// ForgetImage removes an image reference from both the registry and the node.
 func (s *Server) ForgetImage(ref string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	delete(s.images, completeRef(ref))
+	delete(s.images, normalizeRef(ref))
 }
 
-// completeRef adds what a short name leaves out: the registry, its library, the tag.
-func completeRef(ref string) string {
+// normalizeRef adds the default registry, namespace and tag to a short name.
+func normalizeRef(ref string) string {
 	name, digest, pinned := strings.Cut(ref, "@")
 	first, rest, slashes := strings.Cut(name, "/")
 	switch {
@@ -88,7 +88,7 @@ func digest(text string) string {
 	return "sha256:" + hex.EncodeToString(sum[:])
 }
 
-// repoDigest is the name by content, under which a present image is also found.
+// repoDigest returns the image's name@digest reference.
 func (i *image) repoDigest() string {
 	if strings.Contains(i.ref, "@") {
 		return i.ref
@@ -101,11 +101,11 @@ func (s *Server) resolveImageLocked(ref string) *image {
 	if ref == "" {
 		return nil
 	}
-	if i := s.images[completeRef(ref)]; i != nil && i.present {
+	if i := s.images[normalizeRef(ref)]; i != nil && i.present {
 		return i
 	}
 	for _, i := range s.presentLocked() {
-		if i.id == ref || strings.TrimPrefix(i.id, "sha256:") == ref || i.repoDigest() == completeRef(ref) {
+		if i.id == ref || strings.TrimPrefix(i.id, "sha256:") == ref || i.repoDigest() == normalizeRef(ref) {
 			return i
 		}
 	}
@@ -131,7 +131,7 @@ func (s *Server) imageByIDLocked(id string) *image {
 				copied := *i
 				names = &copied
 			} else {
-				names.given = append(slices.Clone(names.given), i.given...)
+				names.aliases = append(slices.Clone(names.aliases), i.aliases...)
 			}
 		}
 	}
@@ -169,35 +169,35 @@ func (s *Server) imageMessageLocked(i *image) *runtimeapi.Image {
 func (s *Server) ListImages(_ context.Context, r *runtimeapi.ListImagesRequest) (*runtimeapi.ListImagesResponse, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	answer := &runtimeapi.ListImagesResponse{}
+	resp := &runtimeapi.ListImagesResponse{}
 	if ref := r.GetFilter().GetImage().GetImage(); ref != "" {
 		if i := s.resolveImageLocked(ref); i != nil {
-			answer.Images = append(answer.Images, s.imageMessageLocked(i))
+			resp.Images = append(resp.Images, s.imageMessageLocked(i))
 		}
-		return answer, nil
+		return resp, nil
 	}
 	seen := map[string]bool{}
 	for _, i := range s.presentLocked() {
 		if !seen[i.id] {
 			seen[i.id] = true
-			answer.Images = append(answer.Images, s.imageMessageLocked(i))
+			resp.Images = append(resp.Images, s.imageMessageLocked(i))
 		}
 	}
-	return answer, nil
+	return resp, nil
 }
 
-// ImageStatus implements CRI: an absent image is an empty answer, not an error.
+// ImageStatus implements CRI. A missing image yields an empty response rather than an error.
 func (s *Server) ImageStatus(_ context.Context, r *runtimeapi.ImageStatusRequest) (*runtimeapi.ImageStatusResponse, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	answer := &runtimeapi.ImageStatusResponse{}
+	resp := &runtimeapi.ImageStatusResponse{}
 	if i := s.resolveImageLocked(r.GetImage().GetImage()); i != nil {
-		answer.Image = s.imageMessageLocked(i)
+		resp.Image = s.imageMessageLocked(i)
 		if r.GetVerbose() {
-			answer.Info = map[string]string{"info": "{}"}
+			resp.Info = map[string]string{"info": "{}"}
 		}
 	}
-	return answer, nil
+	return resp, nil
 }
 
 // PullImage implements CRI.
@@ -213,7 +213,7 @@ func (s *Server) PullImage(ctx context.Context, r *runtimeapi.PullImageRequest) 
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	// The registry may have changed while the pull took its time.
+	// The image may have changed during the delay.
 	i = s.pullableLocked(ref)
 	switch {
 	case i == nil && s.options.PullAny && ref != "":
@@ -222,7 +222,7 @@ func (s *Server) PullImage(ctx context.Context, r *runtimeapi.PullImageRequest) 
 	case i == nil:
 		return nil, status.Errorf(codes.NotFound, "cannot pull image %q: not found", ref)
 	case i.username != "" && (r.GetAuth().GetUsername() != i.username || r.GetAuth().GetPassword() != i.password):
-		// Refused credentials have no class on any release, and the texts are all that there is.
+		// containerd returns Unknown for rejected credentials, so clients depend on these messages.
 		if r.GetAuth().GetUsername() == "" && s.options.Flavor == Containerd24 {
 			return nil, status.Errorf(codes.Unknown, "cannot pull image %q: pull access denied, repository does not exist or may require "+
 				"authorization: authorization failed: no basic auth credentials", ref)
@@ -236,18 +236,18 @@ func (s *Server) PullImage(ctx context.Context, r *runtimeapi.PullImageRequest) 
 }
 
 func (s *Server) pullableLocked(ref string) *image {
-	if i := s.images[completeRef(ref)]; i != nil {
+	if i := s.images[normalizeRef(ref)]; i != nil {
 		return i
 	}
 	for _, i := range s.images {
-		if i.id == ref || i.repoDigest() == completeRef(ref) {
+		if i.id == ref || i.repoDigest() == normalizeRef(ref) {
 			return i
 		}
 	}
 	return nil
 }
 
-// RemoveImage implements CRI: all names of the image go, and an absent one is no error.
+// RemoveImage implements CRI. It removes all tags of the image. A missing image is not an error.
 func (s *Server) RemoveImage(_ context.Context, r *runtimeapi.RemoveImageRequest) (*runtimeapi.RemoveImageResponse, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -21,7 +21,7 @@ func (x podIndex[T]) remove(labels map[string]string, id string) {
 	}
 }
 
-// candidates returns the part of all that a label selector can match.
+// candidates narrows all to one pod if the selector has a pod UID.
 func (x podIndex[T]) candidates(all map[string]*T, selector map[string]string) map[string]*T {
 	if uid, found := selector[podUIDLabel]; found {
 		return x[uid]

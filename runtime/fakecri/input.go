@@ -7,45 +7,45 @@ import (
 	"sync"
 )
 
-// input is what a program reads from clients. Nothing is held in between: who writes waits until the program reads.
+// input is a program's stdin. It is unbuffered, so writers block until the program reads.
 type input struct {
-	chunks chan []byte
-	over   chan struct{} // closed when nothing more comes
-	once   sync.Once
+	chunks      chan []byte
+	interrupted chan struct{}
+	once        sync.Once
 
-	rest []byte // of a chunk; it belongs to the program's goroutine
+	rest []byte // unread part of the last chunk; used only by the program's goroutine
 }
 
-func newInput() *input { return &input{chunks: make(chan []byte), over: make(chan struct{})} }
+func newInput() *input { return &input{chunks: make(chan []byte), interrupted: make(chan struct{})} }
 
-// noInput is at its end from the beginning, like /dev/null.
+// noInput returns an input that is at EOF, like /dev/null.
 func noInput() *input {
 	i := newInput()
-	i.end()
+	i.close()
 	return i
 }
 
-func (i *input) end() { i.once.Do(func() { close(i.over) }) }
+func (i *input) close() { i.once.Do(func() { close(i.interrupted) }) }
 
-// feed passes on what a client says until the client, the program or the input has ended.
-func (i *input) feed(from io.Reader, screen *terminal, ended <-chan struct{}) {
+// feed copies a client's stream to the input until either is closed or the program exits.
+func (i *input) feed(from io.Reader, pty *terminal, done <-chan struct{}) {
 	buffer := make([]byte, 32<<10)
 	for {
 		n, err := from.Read(buffer)
 		chunk := bytes.Clone(buffer[:n])
-		if screen != nil {
-			var hungUp bool
-			if chunk, hungUp = screen.typed(chunk); hungUp {
-				defer i.end()
+		if pty != nil {
+			var eof bool
+			if chunk, eof = pty.handleKeys(chunk); eof {
+				defer i.close()
 				err = io.EOF
 			}
 		}
 		if len(chunk) > 0 {
 			select {
 			case i.chunks <- chunk:
-			case <-i.over:
+			case <-i.interrupted:
 				return
-			case <-ended:
+			case <-done:
 				return
 			}
 		}
@@ -55,7 +55,7 @@ func (i *input) feed(from io.Reader, screen *terminal, ended <-chan struct{}) {
 	}
 }
 
-// read waits for a part of the input; none is its end.
+// read blocks for the next chunk of stdin. It returns nil at EOF or when interrupted.
 func (sh *shell) read() []byte {
 	if rest := sh.stdin.rest; len(rest) > 0 {
 		sh.stdin.rest = nil
@@ -65,51 +65,51 @@ func (sh *shell) read() []byte {
 		select {
 		case chunk := <-sh.stdin.chunks:
 			return chunk
-		case <-sh.stdin.over:
+		case <-sh.stdin.interrupted:
 			return nil
-		case <-sh.ended:
+		case <-sh.killed:
 			sh.exit(killedCode)
 			return nil
-		case <-sh.term:
-			if _, over := sh.signalled(true); over || sh.exiting {
+		case <-sh.sigterm:
+			if _, interrupted := sh.handleTERM(true); interrupted || sh.exiting {
 				return nil
 			}
 		}
 	}
 }
 
-// line waits for the next line; the last one may not be whole.
-func (sh *shell) line() (text string, whole bool) {
+// line reads a line from stdin and reports whether it ended with a newline.
+func (sh *shell) line() (text string, complete bool) {
 	var line []byte
 	for {
 		chunk := sh.read()
-		head, rest, whole := bytes.Cut(chunk, []byte{'\n'})
+		head, rest, complete := bytes.Cut(chunk, []byte{'\n'})
 		line = append(line, head...)
-		if whole {
+		if complete {
 			sh.stdin.rest = rest
 		}
-		if whole || len(chunk) == 0 {
-			return string(line), whole
+		if complete || len(chunk) == 0 {
+			return string(line), complete
 		}
 	}
 }
 
-// setLine sets a variable to the next line.
-func (sh *shell) setLine(args []string) int {
-	text, whole := sh.line()
+// readBuiltin implements the read builtin.
+func (sh *shell) readBuiltin(args []string) int {
+	text, complete := sh.line()
 	for _, name := range args {
 		sh.vars[name] = strings.TrimSpace(text)
 	}
-	if !whole {
+	if !complete {
 		return 1
 	}
 	return 0
 }
 
-// runInput runs what it reads, line by line.
+// runInput executes stdin as a script, line by line.
 func (sh *shell) runInput() (code int) {
 	for {
-		text, whole := sh.line()
+		text, complete := sh.line()
 		if sh.exiting {
 			return sh.code
 		}
@@ -120,13 +120,13 @@ func (sh *shell) runInput() (code int) {
 		} else if len(steps) > 0 {
 			code = sh.runSteps(steps)
 		}
-		if !whole || sh.exiting {
+		if !complete || sh.exiting {
 			return code
 		}
 	}
 }
 
-// copyInput is cat without files.
+// copyInput implements cat without arguments.
 func (sh *shell) copyInput() int {
 	for {
 		chunk := sh.read()

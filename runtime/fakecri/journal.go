@@ -8,38 +8,38 @@ import (
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
 )
 
-// eventCall is the name under which the sending of an event meets faults.
+// eventCall is the pseudo-RPC that faults use to match the publishing of an event.
 const eventCall = "Event"
 
-// Call is one call as the server saw it.
+// Call is a recorded RPC.
 type Call struct {
 	RPC string
-	// UID, Pod and Container name what the call was about; Image is set for calls about images and for CreateContainer.
+	// UID, Pod and Container identify the call's target. Image is set for image calls and CreateContainer.
 	UID, Pod, Container, Image string
-	// ID is of the sandbox or container, also of one that the call made.
+	// ID is the sandbox or container that the call targeted or created.
 	ID      string
 	Attempt uint32
 	Began   time.Time
 	// Ended is zero while the call runs.
 	Ended time.Time
 	Err   error
-	// Request is the message; read it only.
+	// Request is the request message. It must not be modified.
 	Request any
 }
 
-// ContainerKey names a container of a pod over all its attempts.
+// ContainerKey identifies a pod's container across restarts.
 type ContainerKey struct{ UID, Name string }
 
-// AttemptKey names one attempt.
+// AttemptKey identifies one attempt of a container.
 type AttemptKey struct {
 	UID, Name string
 	Attempt   uint32
 }
 
-// journal is guarded by Server.mu.
+// journal records calls and container starts. It is guarded by Server.mu.
 type journal struct {
 	calls      []Call
-	first      int // the number of the oldest call kept
+	first      int // sequence number of calls[0]
 	starts     map[AttemptKey]int
 	running    map[ContainerKey]int
 	maxRunning map[ContainerKey]int
@@ -63,10 +63,10 @@ func (s *Server) begin(rpc string, req any) (int, *Fault) {
 		j.first += dropped
 	}
 	j.calls = append(j.calls, call)
-	return j.first + len(j.calls) - 1, s.strikeLocked(call)
+	return j.first + len(j.calls) - 1, s.nextFaultLocked(call)
 }
 
-func (s *Server) finish(index int, answer any, err error) {
+func (s *Server) finish(index int, resp any, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if index < s.journal.first {
@@ -74,11 +74,11 @@ func (s *Server) finish(index int, answer any, err error) {
 	}
 	call := &s.journal.calls[index-s.journal.first]
 	call.Ended, call.Err = time.Now(), err
-	switch made := answer.(type) {
+	switch created := resp.(type) {
 	case *runtimeapi.RunPodSandboxResponse:
-		call.ID = made.GetPodSandboxId()
+		call.ID = created.GetPodSandboxId()
 	case *runtimeapi.CreateContainerResponse:
-		call.ID = made.GetContainerId()
+		call.ID = created.GetContainerId()
 	}
 }
 
@@ -86,20 +86,20 @@ func (s *Server) describeLocked(rpc string, req any) Call {
 	call := Call{RPC: rpc, Began: time.Now(), Request: req}
 	switch r := req.(type) {
 	case *runtimeapi.RunPodSandboxRequest:
-		call.ofPod(r.GetConfig().GetMetadata())
+		call.setPod(r.GetConfig().GetMetadata())
 	case *runtimeapi.CreateContainerRequest:
-		call.ofPod(r.GetSandboxConfig().GetMetadata())
+		call.setPod(r.GetSandboxConfig().GetMetadata())
 		call.Container, call.Attempt = r.GetConfig().GetMetadata().GetName(), r.GetConfig().GetMetadata().GetAttempt()
 		call.Image = r.GetConfig().GetImage().GetImage()
 	case interface{ GetContainerId() string }:
 		call.ID = r.GetContainerId()
 		if c, err := s.findContainerLocked(call.ID); err == nil {
-			s.ofContainerLocked(&call, c)
+			s.setContainerLocked(&call, c)
 		}
 	case interface{ GetPodSandboxId() string }:
 		call.ID = r.GetPodSandboxId()
 		if b, err := s.findSandboxLocked(call.ID); err == nil {
-			call.ofPod(b.config.GetMetadata())
+			call.setPod(b.config.GetMetadata())
 		}
 	case interface {
 		GetImage() *runtimeapi.ImageSpec
@@ -109,13 +109,13 @@ func (s *Server) describeLocked(rpc string, req any) Call {
 	return call
 }
 
-func (c *Call) ofPod(m *runtimeapi.PodSandboxMetadata) {
+func (c *Call) setPod(m *runtimeapi.PodSandboxMetadata) {
 	c.UID, c.Pod, c.Attempt = m.GetUid(), m.GetName(), m.GetAttempt()
 }
 
-func (s *Server) ofContainerLocked(call *Call, c *container) {
+func (s *Server) setContainerLocked(call *Call, c *container) {
 	if b, found := s.sandboxes[c.sandboxID]; found {
-		call.ofPod(b.config.GetMetadata())
+		call.setPod(b.config.GetMetadata())
 	}
 	call.Container, call.Attempt = c.config.GetMetadata().GetName(), c.config.GetMetadata().GetAttempt()
 }
@@ -144,7 +144,7 @@ func (s *Server) Calls() []Call {
 	return slices.Clone(s.journal.calls)
 }
 
-// Starts counts how often an attempt of a container was started: more than once is a bug of the agent.
+// Starts returns how often a container attempt was started. More than once indicates a bug in the client.
 func (s *Server) Starts(key AttemptKey) int {
 	s.mu.Lock()
 	defer s.mu.Unlock()

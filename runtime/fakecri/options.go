@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// Flavor is the release of containerd whose behaviour the fake follows where releases differ.
+// Flavor is the containerd version to emulate.
 type Flavor string
 
 const (
@@ -15,53 +15,52 @@ const (
 	Containerd16 Flavor = "1.6"
 )
 
-// DefaultImageFilesystem is a file system in memory that nobody fills.
+// DefaultImageFilesystem is an in-memory file system that is nearly empty on every host.
 const DefaultImageFilesystem = "/dev"
 
-// Options of a server. The zero value is a useful server without images.
+// Options configure a [Server]. The zero value is valid and has no images.
 type Options struct {
 	// Flavor defaults to Containerd24.
 	Flavor Flavor
-	// NoEvents answers GetContainerEvents with Unimplemented, as Containerd16 does.
+	// NoEvents makes GetContainerEvents return Unimplemented, as with Containerd16.
 	NoEvents bool
-	// UserNamespaces makes Containerd24 say that it offers user namespaces, as it does with a newer runc. A sandbox
-	// that asks for one is made in any case.
+	// UserNamespaces makes Containerd24 report user namespace support, as with a recent runc. RunPodSandbox accepts a
+	// user namespace either way.
 	UserNamespaces bool
 	// Images that are present or can be pulled. Others are not found, unless PullAny is set.
 	Images []Image
 	// PullAny lets every well-formed image name be pulled.
 	PullAny bool
-	// ImageFilesystem is the directory that ImageFsInfo names. Clients look there how full the disk is, so the default is
-	// one that is next to empty on every machine, DefaultImageFilesystem: how a test ends must not depend on the disk.
+	// ImageFilesystem is the mount point that ImageFsInfo reports, where clients measure disk usage. It defaults to
+	// [DefaultImageFilesystem], so that tests do not depend on the host's free space.
 	ImageFilesystem string
-	// LogFiles makes containers write CRI log files where the log directory and path of their configuration say.
+	// LogFiles makes containers write CRI log files to their configured log paths.
 	LogFiles bool
-	// Latency of a call by its name, such as "RunPodSandbox", before its effect. The name "" is for all the others.
+	// Latency delays calls by method name, such as "RunPodSandbox". The key "" sets the default.
 	Latency map[string]time.Duration
-	// Programs replace the interpreter. A key is a container's name, an image's name as the container gives it, or the
-	// first word of its command, in this order of preference.
+	// Programs replace the interpreter. They are looked up by container name, then image name, then executable.
 	Programs map[string]Program
 	// Exec replaces the interpreter for ExecSync. It returns handled=false to leave a command to the interpreter.
 	Exec func(ctx context.Context, container string, command []string) (result ExecResult, handled bool)
-	// AddressPrefix is the first two numbers of pod addresses, "10.88" by default.
+	// AddressPrefix is the first two octets of pod IPs. It defaults to "10.88".
 	AddressPrefix string
-	// JournalSize is how many calls the journal holds; the oldest are dropped. 100,000 by default.
+	// JournalSize limits the calls that [Server.Calls] retains. It defaults to 100,000.
 	JournalSize int
 }
 
-// ExecResult is what a command leaves behind.
+// ExecResult is the output and exit code of a command.
 type ExecResult struct {
 	Stdout, Stderr string
 	ExitCode       int32
 }
 
-// Program is what a container runs. It returns the exit code. It must return soon after ctx ends (the container was
-// killed, its code is then 137 whatever is returned).
+// Program simulates a container's main process and returns its exit code. It must return promptly once ctx is done,
+// which means that the container was killed and has exit code 137.
 type Program func(ctx context.Context, p *Process) int
 
-// Image describes one image at the registry and on the machine.
+// Image describes an image in the fake registry.
 type Image struct {
-	// Ref is the name, such as "busybox:1". It is completed as containerd does (docker.io/library/busybox:1).
+	// Ref is the name, such as "busybox:1", which is normalized to docker.io/library/busybox:1.
 	Ref string
 	// ID is the config digest; derived from Ref by default. Names with the same ID are one image.
 	ID string
@@ -69,13 +68,13 @@ type Image struct {
 	Size uint64
 	// Present means that the image need not be pulled.
 	Present bool
-	// Pinned images are reported as such.
+	// Pinned exempts the image from a client's garbage collection.
 	Pinned bool
-	// Command is run by containers that give neither command nor args. By default a program that ends with 0 on TERM.
+	// Command runs in containers that set neither command nor args. The default waits for SIGTERM and exits with 0.
 	Command []string
-	// User is a number or a name.
+	// User is a UID or a user name.
 	User string
-	// Username and Password that a pull must bring, if set.
+	// Username and Password, if set, are required to pull the image.
 	Username, Password string
 	// PullLatency is how long a pull takes.
 	PullLatency time.Duration

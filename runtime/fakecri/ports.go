@@ -11,10 +11,10 @@ import (
 	"sync"
 )
 
-// Listen listens on a port of the pod, for clients that come by PortForward. It ends with the program.
+// Listen listens on a pod port for PortForward connections. The listener is closed when the container exits.
 func (p *Process) Listen(port int32) (net.Listener, error) { return p.listen(port) }
 
-// listen maps a port of a sandbox to one of the loopback interface.
+// listen backs a sandbox port with an ephemeral loopback port.
 func (s *Server) listen(b *sandbox, p *Process, port int32) (net.Listener, error) {
 	l, err := new(net.ListenConfig).Listen(p.ctx(), "tcp", "127.0.0.1:0")
 	if err != nil {
@@ -29,25 +29,25 @@ func (s *Server) listen(b *sandbox, p *Process, port int32) (net.Listener, error
 		b.ports = map[int32]string{}
 	}
 	b.ports[port] = l.Addr().String()
-	out := &podListener{Listener: l, leave: func() {
+	out := &podListener{Listener: l, release: func() {
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		delete(b.ports, port)
 	}}
-	context.AfterFunc(p.ctx(), func() { _ = out.Close() }) // the program may have done so
+	context.AfterFunc(p.ctx(), func() { _ = out.Close() }) // the program may have closed it
 	return out, nil
 }
 
-// podListener gives its port back.
+// podListener releases its sandbox port when it is closed.
 type podListener struct {
 	net.Listener
-	leave func()
-	once  sync.Once
+	release func()
+	once    sync.Once
 }
 
 // Close implements net.Listener.
 func (l *podListener) Close() error {
-	l.once.Do(l.leave)
+	l.once.Do(l.release)
 	return l.Listener.Close()
 }
 
@@ -70,11 +70,11 @@ func (s *Server) dial(ctx context.Context, sandboxID string, port int32) (*net.T
 	if err != nil {
 		return nil, fmt.Errorf("cannot connect to localhost:%d in sandbox %q: %w", port, sandboxID, err)
 	}
-	return conn.(*net.TCPConn), nil //nolint:forcetypeassert,errcheck // as was asked for
+	return conn.(*net.TCPConn), nil //nolint:forcetypeassert,errcheck // the network is tcp
 }
 
-// echo is `nc -ll -p PORT -e cat`: each connection gets back what it sends.
-func (sh *shell) echo(args []string) int {
+// runEchoServer implements `nc -ll -p PORT -e cat`, a TCP echo server.
+func (sh *shell) runEchoServer(args []string) int {
 	if len(args) != 5 || args[0] != "-ll" || args[1] != "-p" || args[3] != "-e" || path.Base(args[4]) != "cat" {
 		sh.stderr("nc: the fake shell takes only -ll -p PORT -e cat\n")
 		return 2
@@ -84,7 +84,7 @@ func (sh *shell) echo(args []string) int {
 		sh.stderr("nc: invalid port\n")
 		return 1
 	}
-	l, err := sh.process.Listen(int32(port)) //nolint:gosec // of 16 bits
+	l, err := sh.process.Listen(int32(port)) //nolint:gosec // parsed as 16 bits
 	if err != nil {
 		sh.stderr("nc: " + err.Error() + "\n")
 		return 1
@@ -100,13 +100,13 @@ func (sh *shell) echo(args []string) int {
 			stop := context.AfterFunc(ctx, func() { _ = conn.Close() })
 			echoes.Go(func() {
 				defer stop()
-				_, _ = io.Copy(conn, conn) // until one side has enough
+				_, _ = io.Copy(conn, conn) // until either side closes
 				_ = conn.Close()
 			})
 		}
 	})
 	code := sh.pause(forever, false)
-	cancel() // its connections end with it
+	cancel() // closes the open connections
 	_ = l.Close()
 	echoes.Wait()
 	return code

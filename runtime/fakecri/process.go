@@ -15,35 +15,35 @@ import (
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
 )
 
-// Process is a running container as its program sees it.
+// Process is the environment in which a [Program] runs.
 type Process struct {
-	// Name is the container's; Attempt its attempt; UID, Pod and Namespace are of its pod.
+	// Name and Attempt identify the container, and UID, Pod and Namespace its pod.
 	Name, UID, Pod, Namespace string
 	Attempt                   uint32
-	// Command is command and args of the container, or the image's own.
+	// Command is the container's command and args, or the image's default.
 	Command []string
 	// Env holds the container's variables.
 	Env map[string]string
-	// StopSignal is what it is asked to end with, such as TERM: what it knows of others is lost on it.
+	// StopSignal is the signal that StopContainer sends, such as TERM. Traps for other signals never run.
 	StopSignal string
-	// Init tells that the process is PID 1 of its namespace, which ignores a TERM that it does not handle.
+	// Init reports whether the process is PID 1 of its namespace, and so ignores an unhandled SIGTERM.
 	Init bool
 
-	terminated chan struct{} // closed by the first TERM
-	killed     chan struct{} // closed when the container has ended, for whatever reason
-	exited     chan struct{} // closed by endLocked
-	termOnce   sync.Once
-	killOnce   sync.Once
-	uses       atomic.Int64 // bytes of memory
-	oomKilled  bool         // set by the program's own goroutine, read after it returned
-	files      *fileSystem
-	log        *logFile
-	hostname   string
-	stdin      *input
-	screen     *terminal // nil without one
-	stdout     outlets
-	stderr     outlets
-	listen     func(port int32) (net.Listener, error)
+	terminated  chan struct{} // closed by the first TERM
+	killed      chan struct{} // closed when the container exits for any reason
+	exited      chan struct{} // closed by markExitedLocked
+	termOnce    sync.Once
+	killOnce    sync.Once
+	memoryBytes atomic.Int64
+	oomKilled   bool // set by the program's own goroutine, read after it returned
+	files       *fileSystem
+	log         *logFile
+	hostname    string
+	stdin       *input
+	pty         *terminal // nil without a TTY
+	stdout      broadcaster
+	stderr      broadcaster
+	listen      func(port int32) (net.Listener, error)
 }
 
 // Terminated is closed when the container has been sent TERM.
@@ -51,16 +51,16 @@ func (p *Process) Terminated() <-chan struct{} { return p.terminated }
 
 // Stdout writes to the container's log, line by line, and to the clients that are attached.
 func (p *Process) Stdout(text string) {
-	if p.screen != nil {
-		text = screenText(text)
+	if p.pty != nil {
+		text = toCRLF(text)
 	}
 	p.log.write("stdout", text)
 	p.stdout.write(text)
 }
 
-// Stderr is Stdout for the other stream. A terminal has one only.
+// Stderr is like [Process.Stdout] for stderr. With a TTY, it writes to stdout.
 func (p *Process) Stderr(text string) {
-	if p.screen != nil {
+	if p.pty != nil {
 		p.Stdout(text)
 		return
 	}
@@ -68,13 +68,13 @@ func (p *Process) Stderr(text string) {
 	p.stderr.write(text)
 }
 
-// OutOfMemory makes the exit count as a kill by the kernel for want of memory. The program should return 137 next.
+// OutOfMemory sets the exit reason to OOMKilled. The program should then return 137.
 func (p *Process) OutOfMemory() { p.oomKilled = true }
 
-// Uses makes the process use so many bytes of memory.
-func (p *Process) Uses(bytes int64) { p.uses.Store(bytes) }
+// Uses sets the reported memory usage.
+func (p *Process) Uses(bytes int64) { p.memoryBytes.Store(bytes) }
 
-// Sleep waits and tells whether the time passed; false means that the container was killed.
+// Sleep waits for d. It returns false if the container was killed first.
 func (p *Process) Sleep(d time.Duration) bool {
 	timer := time.NewTimer(d)
 	defer timer.Stop()
@@ -89,7 +89,7 @@ func (p *Process) Sleep(d time.Duration) bool {
 func (p *Process) terminate() { p.termOnce.Do(func() { close(p.terminated) }) }
 func (p *Process) kill()      { p.killOnce.Do(func() { close(p.killed) }) }
 
-func (p *Process) ctx() context.Context { return lifetime{p.killed} }
+func (p *Process) ctx() context.Context { return channelContext{p.killed} }
 
 func (s *Server) newProcessLocked(b *sandbox, c *container) (*Process, error) {
 	pod := b.config.GetMetadata()
@@ -114,7 +114,7 @@ func (s *Server) newProcessLocked(b *sandbox, c *container) (*Process, error) {
 		p.stdin = newInput()
 	}
 	if c.config.GetTty() {
-		p.screen = &terminal{show: p.Stdout}
+		p.pty = &terminal{echo: p.Stdout}
 	}
 	p.listen = func(port int32) (net.Listener, error) { return s.listen(b, p, port) }
 	for _, env := range c.config.GetEnvs() {
@@ -129,7 +129,7 @@ func (s *Server) newProcessLocked(b *sandbox, c *container) (*Process, error) {
 	return p, nil
 }
 
-// stopSignalLocked returns the signal that asks a container to end. containerd 1.6 does not know that there is a choice.
+// stopSignalLocked returns a container's stop signal. containerd 1.6 always uses SIGTERM.
 func (s *Server) stopSignalLocked(c *container) runtimeapi.Signal {
 	if signal := c.config.GetStopSignal(); s.options.Flavor == Containerd24 && signal != runtimeapi.Signal_SIGNAL_RUNTIME_DEFAULT {
 		return signal
@@ -137,7 +137,7 @@ func (s *Server) stopSignalLocked(c *container) runtimeapi.Signal {
 	return runtimeapi.Signal_SIGNAL_SIGTERM
 }
 
-// commandLocked joins command and args by the rules of images: a command replaces the image's own words altogether.
+// commandLocked returns the container's command and args, or the image's command if both are empty.
 func (s *Server) commandLocked(c *container) []string {
 	words := slices.Concat(c.config.GetCommand(), c.config.GetArgs())
 	if len(c.config.GetCommand()) > 0 {
@@ -153,7 +153,7 @@ func (s *Server) programLocked(c *container) (Program, error) {
 	command := s.commandLocked(c)
 	keys := []string{c.config.GetMetadata().GetName(), c.config.GetImage().GetImage()}
 	if i := s.imageByIDLocked(c.imageID); i != nil {
-		keys = append(keys, i.given...)
+		keys = append(keys, i.aliases...)
 	}
 	if len(command) > 0 {
 		keys = append(keys, command[0])
@@ -166,13 +166,13 @@ func (s *Server) programLocked(c *container) (Program, error) {
 	if len(command) == 0 {
 		return untilTerminated, nil
 	}
-	if err := startable(command); err != nil {
+	if err := checkExecutable(command); err != nil {
 		return nil, status.Errorf(codes.Unknown, "cannot start container %q: %v", c.id, err)
 	}
 	return interpret, nil
 }
 
-// untilTerminated is what images without a command run.
+// untilTerminated is the default program of an image without a command.
 func untilTerminated(ctx context.Context, p *Process) int {
 	select {
 	case <-p.Terminated():

@@ -22,8 +22,8 @@ func (s *Server) instrument(desc grpc.ServiceDesc) *grpc.ServiceDesc {
 			if outer == nil {
 				return method.Handler(srv, ctx, decode, s.serve)
 			}
-			both := func(ctx context.Context, req any, info *grpc.UnaryServerInfo, effect grpc.UnaryHandler) (any, error) {
-				return outer(ctx, req, info, func(ctx context.Context, req any) (any, error) { return s.serve(ctx, req, info, effect) })
+			both := func(ctx context.Context, req any, info *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (any, error) {
+				return outer(ctx, req, info, func(ctx context.Context, req any) (any, error) { return s.serve(ctx, req, info, handler) })
 			}
 			return method.Handler(srv, ctx, decode, both)
 		}

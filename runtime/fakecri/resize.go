@@ -10,12 +10,11 @@ import (
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
 )
 
-// unlimited is what the kernel says of a memory limit that nobody set, with pages of four kibibytes.
+// unlimited is the value of an unset memory.limit_in_bytes with 4 KiB pages.
 const unlimited = 9223372036854771712
 
-// UpdateContainerResources implements CRI. What is zero stays as it was; a container that does not run starts with it,
-// or never needs it. As runc does with the first version of cgroups, a memory limit below what is in use is refused, and
-// nothing of the call has an effect then.
+// UpdateContainerResources implements CRI. Zero fields are left unchanged, and the container need not be running. As
+// with runc on cgroup v1, a memory limit below the current usage fails the whole call.
 func (s *Server) UpdateContainerResources(
 	_ context.Context, r *runtimeapi.UpdateContainerResourcesRequest,
 ) (*runtimeapi.UpdateContainerResourcesResponse, error) {
@@ -26,7 +25,7 @@ func (s *Server) UpdateContainerResources(
 		return nil, err
 	}
 	given := r.GetLinux()
-	if limit := given.GetMemoryLimitInBytes(); c.process != nil && limit > 0 && limit < c.process.uses.Load() {
+	if limit := given.GetMemoryLimitInBytes(); c.process != nil && limit > 0 && limit < c.process.memoryBytes.Load() {
 		return nil, status.Errorf(codes.Unknown,
 			"cannot update the resources of container %q: unable to set memory limit to %d: device or resource busy", c.id, limit)
 	}
@@ -34,14 +33,14 @@ func (s *Server) UpdateContainerResources(
 		c.resources = &runtimeapi.LinuxContainerResources{}
 	}
 	score := c.resources.GetOomScoreAdj()
-	// A new map or list replaces the old one in proto.Merge's place: merging would keep entries that were taken out.
+	// proto.Merge appends to lists, which would keep removed entries.
 	if given.GetHugepageLimits() != nil {
 		c.resources.HugepageLimits = nil
 	}
 	if given != nil {
 		proto.Merge(c.resources, given)
 	}
-	c.resources.OomScoreAdj = score // containerd does not change that of a container that is there
+	c.resources.OomScoreAdj = score // containerd never updates it
 	if given.GetMemoryLimitInBytes() > 0 && given.GetMemorySwapLimitInBytes() == 0 {
 		c.resources.MemorySwapLimitInBytes = given.GetMemoryLimitInBytes()
 	}
@@ -49,7 +48,7 @@ func (s *Server) UpdateContainerResources(
 	return &runtimeapi.UpdateContainerResourcesResponse{}, nil
 }
 
-// writeLimits shows a running container its limits, as the first version of cgroups does.
+// writeLimits writes a running container's cgroup v1 files.
 func (c *container) writeLimits() {
 	if c.process == nil {
 		return
@@ -66,7 +65,7 @@ func (c *container) writeLimits() {
 	value("cpu/cpu.cfs_period_us", c.resources.GetCpuPeriod(), 100_000)
 }
 
-// UseMemory makes a running container use so many bytes.
+// UseMemory sets the reported memory usage of a running container.
 func (s *Server) UseMemory(containerID string, bytes int64) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -75,8 +74,8 @@ func (s *Server) UseMemory(containerID string, bytes int64) error {
 		return err
 	}
 	if c.process == nil {
-		return fmt.Errorf("cannot use memory in container %q: it is in state %s", c.id, c.state)
+		return fmt.Errorf("cannot set the memory usage of container %q: it is in state %s", c.id, c.state)
 	}
-	c.process.uses.Store(bytes)
+	c.process.memoryBytes.Store(bytes)
 	return nil
 }

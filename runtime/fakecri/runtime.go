@@ -14,14 +14,15 @@ type readiness struct {
 	message          string
 }
 
-// SetUserNamespaces changes whether the runtime offers user namespaces, as an update of it does.
+// SetUserNamespaces changes the reported user namespace support, to simulate a runtime upgrade or downgrade.
 func (s *Server) SetUserNamespaces(on bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.options.UserNamespaces = on
 }
 
-// SetReady changes what Status reports. While the network is not ready, sandboxes with a network of their own fail.
+// SetReady sets the conditions that Status reports. While the network is not ready, only host network sandboxes can be
+// created.
 func (s *Server) SetReady(runtime, network bool, message string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -48,20 +49,20 @@ func (s *Server) Status(_ context.Context, r *runtimeapi.StatusRequest) (*runtim
 		}
 		return c
 	}
-	answer := &runtimeapi.StatusResponse{Status: &runtimeapi.RuntimeStatus{Conditions: []*runtimeapi.RuntimeCondition{
+	resp := &runtimeapi.StatusResponse{Status: &runtimeapi.RuntimeStatus{Conditions: []*runtimeapi.RuntimeCondition{
 		condition(runtimeapi.RuntimeReady, s.ready.runtime),
 		condition(runtimeapi.NetworkReady, s.ready.network),
 	}}}
 	if s.options.Flavor == Containerd24 {
-		answer.RuntimeHandlers = []*runtimeapi.RuntimeHandler{{
+		resp.RuntimeHandlers = []*runtimeapi.RuntimeHandler{{
 			Features: &runtimeapi.RuntimeHandlerFeatures{UserNamespaces: s.options.UserNamespaces},
 		}}
-		answer.Features = &runtimeapi.RuntimeFeatures{SupplementalGroupsPolicy: true}
+		resp.Features = &runtimeapi.RuntimeFeatures{SupplementalGroupsPolicy: true}
 	}
 	if r.GetVerbose() {
-		answer.Info = map[string]string{"config": "{}"}
+		resp.Info = map[string]string{"config": "{}"}
 	}
-	return answer, nil
+	return resp, nil
 }
 
 // RuntimeConfig implements CRI.
@@ -72,7 +73,7 @@ func (s *Server) RuntimeConfig(context.Context, *runtimeapi.RuntimeConfigRequest
 	return &runtimeapi.RuntimeConfigResponse{Linux: &runtimeapi.LinuxRuntimeConfiguration{CgroupDriver: runtimeapi.CgroupDriver_CGROUPFS}}, nil
 }
 
-// UpdateRuntimeConfig implements CRI; containerd too only uses it for its own network template.
+// UpdateRuntimeConfig implements CRI as a no-op. containerd uses it only for its CNI config template.
 func (s *Server) UpdateRuntimeConfig(
 	context.Context, *runtimeapi.UpdateRuntimeConfigRequest,
 ) (*runtimeapi.UpdateRuntimeConfigResponse, error) {

@@ -42,8 +42,8 @@ func (s *Server) RunPodSandbox(_ context.Context, r *runtimeapi.RunPodSandboxReq
 	return &runtimeapi.RunPodSandboxResponse{PodSandboxId: b.id}, nil
 }
 
-// usersOf returns the mapping of a user namespace, nil when the users are those of the machine.
-func usersOf(o *runtimeapi.NamespaceOption) *runtimeapi.UserNamespace {
+// userNamespaceOf returns the user namespace options, or nil for the host's namespace.
+func userNamespaceOf(o *runtimeapi.NamespaceOption) *runtimeapi.UserNamespace {
 	if u := o.GetUsernsOptions(); u.GetMode() == runtimeapi.NamespaceMode_POD && u != nil {
 		return u
 	}
@@ -67,7 +67,7 @@ func (s *Server) StopPodSandbox(_ context.Context, r *runtimeapi.StopPodSandboxR
 func (s *Server) stopSandboxLocked(b *sandbox) {
 	for _, c := range b.containers {
 		if c.state == runtimeapi.ContainerState_CONTAINER_RUNNING {
-			s.endLocked(c, killedCode, "")
+			s.markExitedLocked(c, killedCode, "")
 		}
 	}
 	if b.ready {
@@ -88,7 +88,7 @@ func (s *Server) RemovePodSandbox(_ context.Context, r *runtimeapi.RemovePodSand
 	for _, c := range b.containers {
 		s.removeContainerLocked(c)
 	}
-	// The event still finds the sandbox, as containerd's does.
+	// Publish first, because containerd's event includes the sandbox status.
 	s.publishLocked(b, b.id, runtimeapi.ContainerEventType_CONTAINER_DELETED_EVENT)
 	delete(s.sandboxes, b.id)
 	s.podSandboxes.remove(b.config.GetLabels(), b.id)
@@ -104,11 +104,11 @@ func (s *Server) PodSandboxStatus(_ context.Context, r *runtimeapi.PodSandboxSta
 	if err != nil {
 		return nil, err
 	}
-	answer := &runtimeapi.PodSandboxStatusResponse{Status: b.status(), Timestamp: s.nowLocked()}
+	resp := &runtimeapi.PodSandboxStatusResponse{Status: b.status(), Timestamp: s.nowLocked()}
 	if r.GetVerbose() {
-		answer.Info = map[string]string{"info": "{}"}
+		resp.Info = map[string]string{"info": "{}"}
 	}
-	return answer, nil
+	return resp, nil
 }
 
 func (b *sandbox) state() runtimeapi.PodSandboxState {
@@ -145,14 +145,14 @@ func (s *Server) ListPodSandbox(_ context.Context, r *runtimeapi.ListPodSandboxR
 	if b, err := s.findSandboxLocked(id); err == nil {
 		id = b.id
 	}
-	answer := &runtimeapi.ListPodSandboxResponse{}
+	resp := &runtimeapi.ListPodSandboxResponse{}
 	candidates := s.podSandboxes.candidates(s.sandboxes, filter.GetLabelSelector())
 	for _, b := range sorted(candidates, func(b *sandbox) int64 { return b.createdAt }) {
 		if id != "" && id != b.id || filter.GetState() != nil && filter.GetState().GetState() != b.state() ||
-			!selected(b.config.GetLabels(), filter.GetLabelSelector()) {
+			!matchesLabels(b.config.GetLabels(), filter.GetLabelSelector()) {
 			continue
 		}
-		answer.Items = append(answer.Items, &runtimeapi.PodSandbox{
+		resp.Items = append(resp.Items, &runtimeapi.PodSandbox{
 			Id:             b.id,
 			Metadata:       proto.CloneOf(b.config.GetMetadata()),
 			State:          b.state(),
@@ -162,7 +162,7 @@ func (s *Server) ListPodSandbox(_ context.Context, r *runtimeapi.ListPodSandboxR
 			RuntimeHandler: b.handler,
 		})
 	}
-	return answer, nil
+	return resp, nil
 }
 
 // UpdatePodSandboxResources implements CRI: it only checks that the sandbox exists, as containerd 2.4 without plug-ins.

@@ -6,13 +6,13 @@ import (
 	"strings"
 )
 
-// A script is parsed into steps. Only what tests of an agent need of a shell is here; anything else is an error, so
-// that no test passes by misunderstanding.
+// step is a statement of a parsed script. Only a small subset of sh is supported. Other syntax is an error, so that a
+// test cannot pass because its script was misinterpreted.
 
 type step struct {
-	// connector is how the step hangs on the one before: ";", "&&" or "||".
+	// connector is the operator before the step: ";", "&&" or "||".
 	connector  string
-	words      []string // of a simple command, unless loop or branch is set
+	words      []string // the arguments of a simpleStep
 	background bool
 	redirect   string // file that standard output goes to, or "&2"
 	appending  bool
@@ -172,7 +172,7 @@ func tokenize(script string) ([]token, error) {
 		case strings.IndexByte(";&|>", c) >= 0:
 			op := operatorAt(script[i:])
 			if op == "" {
-				return nil, fmt.Errorf("the fake shell does not know %q", script[i:])
+				return nil, fmt.Errorf("the fake shell does not support %q", script[i:])
 			}
 			tokens = append(tokens, token{text: op})
 			i += len(op)

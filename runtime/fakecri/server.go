@@ -19,24 +19,24 @@ import (
 
 const (
 	bufconnSize = 1 << 20
-	// messageSize is what CRI clients and containerd use.
+	// messageSize is the gRPC message limit of containerd and its clients.
 	messageSize = 16 << 20
-	// greetingTimeout is how long a new connection may be silent.
-	greetingTimeout = 5 * time.Second
+	// handshakeTimeout limits the HTTP/2 handshake of a new connection.
+	handshakeTimeout = 5 * time.Second
 )
 
-// Server is a CRI runtime in memory. Its methods may be called from any goroutine.
+// Server is an in-memory CRI runtime. It is safe for concurrent use.
 type Server struct {
 	runtimeapi.UnimplementedRuntimeServiceServer
 	runtimeapi.UnimplementedImageServiceServer
 
 	options Options
 	closed  chan struct{}
-	tasks   sync.WaitGroup // containers' programs, servers' accept loops
-	clients sync.WaitGroup // those of the stream servers
+	tasks   sync.WaitGroup // container programs and accept loops
+	clients sync.WaitGroup // streaming sessions
 
 	mu         sync.Mutex // guards everything below and is never held while anything blocks
-	shut       bool
+	isClosed   bool
 	sandboxes  map[string]*sandbox
 	containers map[string]*container
 	names      map[string]string
@@ -49,14 +49,14 @@ type Server struct {
 	lastTime   int64
 	ready      readiness
 	endpoints  []*endpoint
-	streams    *streamServer // nil before its first client
-	memory     *endpoint     // the one that Bufconn uses, nil before its first call
+	streams    *streamServer // started on first use
+	memory     *endpoint     // created by the first call of Bufconn
 
 	podSandboxes  podIndex[sandbox]
 	podContainers podIndex[container]
 }
 
-// endpoint is one place where clients connect; it comes back after a crash.
+// endpoint is a listening address, which Resume reopens after a crash.
 type endpoint struct {
 	listen func() (net.Listener, error)
 	// memory is the listener of an endpoint without a socket.
@@ -64,7 +64,7 @@ type endpoint struct {
 	server *grpc.Server // nil while crashed
 }
 
-// New returns a server that clients cannot reach yet: see Listen and Bufconn.
+// New returns a server. Use [Server.Listen] or [Server.Bufconn] to accept connections.
 func New(o Options) *Server {
 	if o.Flavor == "" {
 		o.Flavor = Containerd24
@@ -92,13 +92,13 @@ func New(o Options) *Server {
 	return s
 }
 
-// Listen serves on a unix socket. A socket file of an earlier process is replaced.
+// Listen serves on a Unix socket, replacing a stale socket file.
 func (s *Server) Listen(path string) error {
 	return s.add(&endpoint{listen: func() (net.Listener, error) {
 		if err := os.Remove(path); err != nil && !errors.Is(err, os.ErrNotExist) {
 			return nil, fmt.Errorf("cannot replace the socket %s: %w", path, err)
 		}
-		listener, err := new(net.ListenConfig).Listen(lifetime{s.closed}, "unix", path)
+		listener, err := new(net.ListenConfig).Listen(channelContext{s.closed}, "unix", path)
 		if err != nil {
 			return nil, fmt.Errorf("cannot listen on %s: %w", path, err)
 		}
@@ -132,7 +132,7 @@ func (s *Server) Bufconn() func(context.Context, string) (net.Conn, error) {
 	}
 }
 
-// Dial connects in memory. The connection is the caller's to close.
+// Dial returns an in-memory connection, which the caller must close.
 func (s *Server) Dial() (*grpc.ClientConn, error) {
 	conn, err := grpc.NewClient("passthrough:///fakecri", grpc.WithContextDialer(s.Bufconn()),
 		grpc.WithTransportCredentials(insecure.NewCredentials()),
@@ -158,14 +158,14 @@ func (s *Server) open(e *endpoint) error {
 	if err != nil {
 		return err
 	}
-	// A client that was killed while it connected may leave a connection that
-	// somebody else holds open; Stop waits for its greeting.
+	// Stop waits for pending handshakes. If a client is killed while connecting, another process may hold its
+	// connection open.
 	server := grpc.NewServer(grpc.MaxRecvMsgSize(messageSize), grpc.MaxSendMsgSize(messageSize),
-		grpc.ConnectionTimeout(greetingTimeout))
+		grpc.ConnectionTimeout(handshakeTimeout))
 	s.Register(server)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.shut {
+	if s.isClosed {
 		return errors.Join(errors.New("cannot serve: the fake runtime is closed"), listener.Close())
 	}
 	e.server = server
@@ -173,13 +173,14 @@ func (s *Server) open(e *endpoint) error {
 		e.memory = memory
 	}
 	s.tasks.Go(func() {
-		// It ends when the server is stopped, which is no error worth telling.
+		// Serve returns only when the server is stopped.
 		_ = server.Serve(listener)
 	})
 	return nil
 }
 
-// Crash drops every connection, as when the runtime's daemon is killed. Containers go on running and state is kept.
+// Crash simulates killing the runtime's daemon. Connections are dropped, while containers keep running and state is
+// preserved.
 func (s *Server) Crash() {
 	s.mu.Lock()
 	var servers []*grpc.Server
@@ -218,15 +219,15 @@ func (s *Server) Resume() error {
 	return nil
 }
 
-// Reboot is a crash of the whole machine: connections drop, every process is gone, and nobody is told by an event. The
-// runtime's records stay, with running containers as exited (255, Unknown) and sandboxes as not ready. Call Resume next.
+// Reboot simulates a node crash: connections drop and all processes die, without events. Running containers become
+// exited (code 255, reason Unknown) and sandboxes not ready. Call [Server.Resume] next.
 func (s *Server) Reboot() {
 	s.Crash()
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, c := range s.containers {
 		if c.state == runtimeapi.ContainerState_CONTAINER_RUNNING {
-			s.endLocked(c, 255, "Unknown")
+			s.markExitedLocked(c, 255, "Unknown")
 		}
 		c.files = newFileSystem(c.config.GetMounts())
 	}
@@ -236,13 +237,13 @@ func (s *Server) Reboot() {
 	s.events = eventQueue{}
 }
 
-// Wipe ends and forgets every sandbox, container and present image, as when the runtime's root directory is lost.
+// Wipe removes all sandboxes, containers and pulled images, as if the runtime's root directory were lost.
 func (s *Server) Wipe() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, c := range s.containers {
 		if c.state == runtimeapi.ContainerState_CONTAINER_RUNNING {
-			s.endLocked(c, 255, "Unknown")
+			s.markExitedLocked(c, 255, "Unknown")
 		}
 	}
 	clear(s.sandboxes)
@@ -255,17 +256,17 @@ func (s *Server) Wipe() {
 	}
 }
 
-// Close ends the server and every program, and returns when no goroutine of the server is left.
+// Close stops the server and all programs, and waits for their goroutines.
 func (s *Server) Close() {
 	s.mu.Lock()
-	if s.shut {
+	if s.isClosed {
 		s.mu.Unlock()
 		return
 	}
-	s.shut = true
+	s.isClosed = true
 	close(s.closed)
 	s.mu.Unlock()
-	// Clients go first: one that lives would start again what ends.
+	// Disconnect clients first, or they would restart the killed containers.
 	s.Crash()
 	s.mu.Lock()
 	for _, c := range s.containers {
@@ -278,16 +279,15 @@ func (s *Server) Close() {
 	s.clients.Wait()
 }
 
-// lifetime is a context that ends when the server is closed: programs and late effects belong to the server, not to
-// the call that caused them.
-type lifetime struct{ closed <-chan struct{} }
+// channelContext adapts a channel to a context, for programs and delayed calls that outlive their RPC.
+type channelContext struct{ closed <-chan struct{} }
 
-func (lifetime) Deadline() (time.Time, bool) { return time.Time{}, false }
-func (l lifetime) Done() <-chan struct{}     { return l.closed }
-func (lifetime) Value(any) any               { return nil }
+func (channelContext) Deadline() (time.Time, bool) { return time.Time{}, false }
+func (l channelContext) Done() <-chan struct{}     { return l.closed }
+func (channelContext) Value(any) any               { return nil }
 
 // Err implements [context.Context].
-func (l lifetime) Err() error {
+func (l channelContext) Err() error {
 	select {
 	case <-l.closed:
 		return context.Canceled

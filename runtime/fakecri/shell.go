@@ -12,20 +12,20 @@ import (
 	"time"
 )
 
-// shell runs one command line, be it a container's own or one by ExecSync. It belongs to one goroutine.
+// shell interprets a container's command or an exec command. It is not safe for concurrent use.
 type shell struct {
 	process *Process
-	ended   <-chan struct{} // the program must stop: the container was killed, or the exec's time is over
-	term    <-chan struct{} // nil once a TERM has been dealt with, and for ExecSync
+	killed  <-chan struct{} // closed when the container is killed or the exec times out
+	sigterm <-chan struct{} // closed on SIGTERM; nil once handled, and for an exec
 	init    bool
 	stdout  func(string)
 	stderr  func(string)
 	stdin   *input
-	screen  *terminal         // nil without one
-	vars    map[string]string // that it set itself
+	pty     *terminal         // nil without a TTY
+	vars    map[string]string // shell variables
 
-	trap       *string // what a TERM runs; nil for the default, "" to ignore it
-	pending    bool    // a trap waits for a foreground command to end
+	trap       *string // the SIGTERM handler; nil for the default, "" to ignore the signal
+	pending    bool    // the trap is deferred until the foreground command exits
 	exiting    bool
 	code       int
 	background []time.Time // when background sleeps end
@@ -33,30 +33,30 @@ type shell struct {
 
 const forever = 100 * 365 * 24 * time.Hour
 
-// known are the commands of the interpreter, whatever directory they are called in.
-func known() []string {
+// supportedCommands returns the base names of the supported commands.
+func supportedCommands() []string {
 	return []string{
 		"sh", "hold", "sleep", "true", "false", ":", "echo", "cat", "touch", "rm", "test", "[", "exit", "trap", "wait", "date",
 		"hostname", "oom", "exec", "pause", "env", "top", "ls", "pgrep", "stty", "nc",
 	}
 }
 
-// startable tells why a runtime could not start a command at all.
-func startable(command []string) error {
+// checkExecutable returns the error that a runtime reports for an empty or unknown executable.
+func checkExecutable(command []string) error {
 	if command[0] == "" {
 		return errNoCommand
 	}
-	if !slices.Contains(known(), path.Base(command[0])) {
+	if !slices.Contains(supportedCommands(), path.Base(command[0])) {
 		return fmt.Errorf("exec: %q: executable file not found in $PATH", command[0])
 	}
 	return nil
 }
 
-// interpret is the program of containers without a hook.
+// interpret is the Program of containers that Options.Programs does not override.
 func interpret(_ context.Context, p *Process) int {
 	sh := &shell{
-		process: p, ended: p.killed, term: p.terminated, init: p.Init, stdout: p.Stdout, stderr: p.Stderr,
-		stdin: p.stdin, screen: p.screen, vars: map[string]string{},
+		process: p, killed: p.killed, sigterm: p.terminated, init: p.Init, stdout: p.Stdout, stderr: p.Stderr,
+		stdin: p.stdin, pty: p.pty, vars: map[string]string{},
 	}
 	code := sh.run(p.Command)
 	if sh.exiting {
@@ -82,7 +82,7 @@ func (sh *shell) run(words []string) int {
 		sh.exit(sh.run(args))
 		return sh.code
 	case "exit":
-		sh.exit(number(args))
+		sh.exit(parseExitCode(args))
 		return sh.code
 	case "sleep":
 		return sh.sleep(args)
@@ -93,10 +93,10 @@ func (sh *shell) run(words []string) int {
 	case "trap":
 		return sh.setTrap(args)
 	case "read":
-		return sh.setLine(args)
+		return sh.readBuiltin(args)
 	case "nc":
-		return sh.echo(args)
-	case "hold": // uses so many bytes of memory until it is asked to end
+		return sh.runEchoServer(args)
+	case "hold": // reports the given memory usage until SIGTERM
 		return sh.hold(args)
 	case "oom":
 		sh.process.OutOfMemory()
@@ -116,12 +116,12 @@ func (sh *shell) runTool(name string, args []string) int {
 		}
 		sh.stdout(strings.Join(args, " ") + "\n")
 		return 0
-	case "stty": // its only use here is `stty size`
-		if sh.screen == nil {
+	case "stty": // only `stty size` is supported
+		if sh.pty == nil {
 			sh.stderr("stty: standard input: Not a tty\n")
 			return 1
 		}
-		sh.stdout(sh.screen.rowsAndColumns())
+		sh.stdout(sh.pty.rowsAndColumns())
 		return 0
 	case "pgrep":
 		return 1 // an exec sees no processes but its own
@@ -159,7 +159,7 @@ func (sh *shell) runFileTool(name string, args []string) int {
 	}
 }
 
-// each does something with files, and tells of those with which it could not.
+// each applies do to each file, prints errors to stderr and returns the exit code.
 func (sh *shell) each(tool string, files []string, do func(string) error) int {
 	code := 0
 	for _, file := range files {
@@ -171,7 +171,7 @@ func (sh *shell) each(tool string, files []string, do func(string) error) int {
 	return code
 }
 
-// untilTERM is a program with a handler of its own: it ends with 0, also as the first process of a namespace.
+// untilTERM waits for SIGTERM and exits with 0, even as PID 1.
 func (sh *shell) untilTERM() int {
 	action := "exit 0"
 	sh.trap = &action
@@ -181,7 +181,7 @@ func (sh *shell) untilTERM() int {
 func (sh *shell) hold(args []string) int {
 	bytes, err := strconv.ParseInt(strings.Join(args, ""), 10, 64)
 	if err != nil {
-		sh.stderr("hold: how many bytes?\n")
+		sh.stderr("usage: hold BYTES\n")
 		return 2
 	}
 	sh.process.Uses(bytes)
@@ -191,7 +191,7 @@ func (sh *shell) hold(args []string) int {
 func (sh *shell) ls(args []string) int {
 	args = slices.DeleteFunc(slices.Clone(args), func(arg string) bool { return strings.HasPrefix(arg, "-") })
 	for _, file := range args {
-		under := sh.process.files.under(file)
+		under := sh.process.files.list(file)
 		for _, name := range under {
 			sh.stdout(name + "\n")
 		}
@@ -220,21 +220,21 @@ func (sh *shell) cat(args []string) int {
 
 func (sh *shell) test(args []string) int {
 	args = slices.DeleteFunc(slices.Clone(args), func(arg string) bool { return arg == "]" })
-	var holds bool
+	var ok bool
 	switch {
 	case len(args) == 2 && (args[0] == "-f" || args[0] == "-e"):
-		holds = sh.process.files.exists(args[1])
+		ok = sh.process.files.exists(args[1])
 	case len(args) == 3 && args[0] == "!" && (args[1] == "-f" || args[1] == "-e"):
-		holds = !sh.process.files.exists(args[2])
+		ok = !sh.process.files.exists(args[2])
 	case len(args) == 3 && args[1] == "=":
-		holds = args[0] == args[2]
+		ok = args[0] == args[2]
 	case len(args) == 3 && args[1] == "!=":
-		holds = args[0] != args[2]
+		ok = args[0] != args[2]
 	default:
-		sh.stderr("sh: test: the fake shell does not know these operands\n")
+		sh.stderr("sh: test: the fake shell does not support these operands\n")
 		return 2
 	}
-	if holds {
+	if ok {
 		return 0
 	}
 	return 1
@@ -373,7 +373,7 @@ func (sh *shell) sleep(args []string) int {
 	return sh.pause(d, false)
 }
 
-// pause lets time pass. A trap interrupts it if it is interruptible, and otherwise runs when it is over.
+// pause sleeps for d. A trap runs immediately if interruptible is set, and otherwise after the sleep.
 func (sh *shell) pause(d time.Duration, interruptible bool) int {
 	timer := time.NewTimer(d)
 	defer timer.Stop()
@@ -385,20 +385,20 @@ func (sh *shell) pause(d time.Duration, interruptible bool) int {
 				sh.runTrap()
 			}
 			return 0
-		case <-sh.ended:
+		case <-sh.killed:
 			sh.exit(killedCode)
 			return killedCode
-		case <-sh.term:
-			if code, over := sh.signalled(interruptible); over {
+		case <-sh.sigterm:
+			if code, over := sh.handleTERM(interruptible); over {
 				return code
 			}
 		}
 	}
 }
 
-// signalled deals with a TERM while the shell waits for something, which may be over by that.
-func (sh *shell) signalled(interruptible bool) (code int, over bool) {
-	sh.term = nil
+// handleTERM handles a SIGTERM that arrives while the shell is blocked, and reports whether it interrupts the wait.
+func (sh *shell) handleTERM(interruptible bool) (code int, over bool) {
+	sh.sigterm = nil
 	switch {
 	case sh.trap == nil && sh.init, sh.trap != nil && *sh.trap == "":
 		return 0, false
@@ -428,7 +428,7 @@ func (sh *shell) exit(code int) {
 	}
 }
 
-func number(args []string) int {
+func parseExitCode(args []string) int {
 	if len(args) == 0 {
 		return 0
 	}

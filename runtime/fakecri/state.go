@@ -21,7 +21,7 @@ type sandbox struct {
 	ready     bool
 	createdAt int64
 	ip        string
-	ports     map[int32]string // that programs listen on, and where that is
+	ports     map[int32]string // loopback address by listening pod port
 
 	containers map[string]*container
 }
@@ -30,7 +30,7 @@ func (b *sandbox) hostNetwork() bool {
 	return b.config.GetLinux().GetSecurityContext().GetNamespaceOptions().GetNetwork() == runtimeapi.NamespaceMode_NODE
 }
 
-// container is guarded by Server.mu, but for id, name, sandboxID, config and imageID, which never change.
+// container is guarded by Server.mu, except for the immutable id, name, sandboxID, config and imageID.
 type container struct {
 	id        string
 	name      string
@@ -55,14 +55,14 @@ func (c *container) pidMode() runtimeapi.NamespaceMode {
 	return c.config.GetLinux().GetSecurityContext().GetNamespaceOptions().GetPid()
 }
 
-// newIDLocked is deterministic per server, so that transcripts of a test stay the same.
+// newIDLocked returns a deterministic ID, so that test output is reproducible.
 func (s *Server) newIDLocked(kind string) string {
 	s.ids++
 	sum := sha256.Sum256(fmt.Appendf(nil, "%s %d", kind, s.ids))
 	return hex.EncodeToString(sum[:])
 }
 
-// nowLocked never returns the same instant twice: creation order must be visible also where the clock stands still.
+// nowLocked returns strictly increasing timestamps, which preserve creation order under a fake clock.
 func (s *Server) nowLocked() int64 {
 	s.lastTime = max(s.lastTime+1, time.Now().UnixNano())
 	return s.lastTime
@@ -70,7 +70,7 @@ func (s *Server) nowLocked() int64 {
 
 func (s *Server) newAddressLocked() string {
 	s.addresses++
-	// Two hosts of each 256 are not used: the network's own address and the gateway.
+	// Skip the network address and the gateway in each /24.
 	return fmt.Sprintf("%s.%d.%d", s.options.AddressPrefix, s.addresses/254%256, s.addresses%254+2)
 }
 
@@ -82,10 +82,10 @@ func containerName(c *runtimeapi.ContainerMetadata, p *runtimeapi.PodSandboxMeta
 	return fmt.Sprintf("%s_%s_%s_%s_%d", c.GetName(), p.GetName(), p.GetNamespace(), p.GetUid(), c.GetAttempt())
 }
 
-// reserveLocked holds a name for an id until releaseLocked.
+// reserveLocked reserves a name for an ID until releaseLocked.
 func (s *Server) reserveLocked(kind, name, id string) error {
 	if holder, taken := s.names[kind+name]; taken {
-		// Neither release answers AlreadyExists, which one would expect, and 1.6 has no class for it at all.
+		// containerd does not return AlreadyExists for this.
 		code := codes.FailedPrecondition
 		if s.options.Flavor == Containerd16 {
 			code = codes.Unknown
@@ -117,7 +117,7 @@ func (s *Server) findContainerLocked(id string) (*container, error) {
 	return nil, status.Errorf(codes.NotFound, "cannot find container %q", id)
 }
 
-// find takes a whole id or a beginning that is unique.
+// find looks up a full ID or a unique prefix.
 func find[T any](all map[string]*T, id string) (*T, error) {
 	if item, found := all[id]; found {
 		return item, nil
@@ -129,7 +129,7 @@ func find[T any](all map[string]*T, id string) (*T, error) {
 	for key, item := range all {
 		if strings.HasPrefix(key, id) {
 			if match != nil {
-				return nil, fmt.Errorf("cannot tell which of several is meant by %q", id)
+				return nil, fmt.Errorf("ID prefix %q is ambiguous", id)
 			}
 			match = item
 		}
@@ -140,7 +140,7 @@ func find[T any](all map[string]*T, id string) (*T, error) {
 	return match, nil
 }
 
-func selected(labels, selector map[string]string) bool {
+func matchesLabels(labels, selector map[string]string) bool {
 	for key, want := range selector {
 		if got, found := labels[key]; !found || got != want {
 			return false

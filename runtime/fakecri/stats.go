@@ -8,7 +8,7 @@ import (
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
 )
 
-// What a container uses is invented but plausible: a thousandth of a core and one mebibyte, or what it was told to use.
+// A running container reports one millicore, and 1 MiB of memory unless a higher usage was set.
 const (
 	nanoCoresUsed   = 1_000_000
 	workingSetBytes = 1 << 20
@@ -34,13 +34,13 @@ func (s *Server) ListContainerStats(
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	answer := &runtimeapi.ListContainerStatsResponse{}
+	resp := &runtimeapi.ListContainerStatsResponse{}
 	for _, c := range s.matchingLocked(filter) {
 		if c.process != nil {
-			answer.Stats = append(answer.Stats, c.stats())
+			resp.Stats = append(resp.Stats, c.stats())
 		}
 	}
-	return answer, nil
+	return resp, nil
 }
 
 func (c *container) stats() *runtimeapi.ContainerStats {
@@ -60,7 +60,7 @@ func (c *container) stats() *runtimeapi.ContainerStats {
 			UsageCoreNanoSeconds: &runtimeapi.UInt64Value{Value: ran},
 			UsageNanoCores:       &runtimeapi.UInt64Value{Value: nanoCoresUsed},
 		}
-		stats.Memory = &runtimeapi.MemoryUsage{Timestamp: now, WorkingSetBytes: &runtimeapi.UInt64Value{Value: uint64(max(c.process.uses.Load(), workingSetBytes))}} //nolint:gosec // above zero
+		stats.Memory = &runtimeapi.MemoryUsage{Timestamp: now, WorkingSetBytes: &runtimeapi.UInt64Value{Value: uint64(max(c.process.memoryBytes.Load(), workingSetBytes))}} //nolint:gosec // above zero
 	}
 	return stats
 }
@@ -82,13 +82,14 @@ func (s *Server) ListPodSandboxStats(
 ) (*runtimeapi.ListPodSandboxStatsResponse, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	answer := &runtimeapi.ListPodSandboxStatsResponse{}
+	resp := &runtimeapi.ListPodSandboxStatsResponse{}
 	for _, b := range sorted(s.sandboxes, func(b *sandbox) int64 { return b.createdAt }) {
-		if id := r.GetFilter().GetId(); b.ready && (id == "" || id == b.id) && selected(b.config.GetLabels(), r.GetFilter().GetLabelSelector()) {
-			answer.Stats = append(answer.Stats, s.sandboxStatsLocked(b))
+		id := r.GetFilter().GetId()
+		if b.ready && (id == "" || id == b.id) && matchesLabels(b.config.GetLabels(), r.GetFilter().GetLabelSelector()) {
+			resp.Stats = append(resp.Stats, s.sandboxStatsLocked(b))
 		}
 	}
-	return answer, nil
+	return resp, nil
 }
 
 func (s *Server) sandboxStatsLocked(b *sandbox) *runtimeapi.PodSandboxStats {

@@ -15,8 +15,8 @@ const (
 	startErrorCode = 128
 )
 
-// StopContainer implements CRI: TERM, then KILL when the timeout has passed. If the caller gives up in between, the
-// container has had its TERM and goes on.
+// StopContainer implements CRI. It sends the stop signal, and kills the container after the timeout. If the call is
+// canceled in between, the container is not killed.
 func (s *Server) StopContainer(ctx context.Context, r *runtimeapi.StopContainerRequest) (*runtimeapi.StopContainerResponse, error) {
 	s.mu.Lock()
 	c, err := s.findContainerLocked(r.GetContainerId())
@@ -51,7 +51,7 @@ func (s *Server) StopContainer(ctx context.Context, r *runtimeapi.StopContainerR
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if c.process == p {
-		s.endLocked(c, killedCode, "")
+		s.markExitedLocked(c, killedCode, "")
 	}
 	return &runtimeapi.StopContainerResponse{}, nil
 }

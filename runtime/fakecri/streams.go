@@ -14,8 +14,8 @@ import (
 	"k8s.io/utils/exec"
 )
 
-// streamsIntoLocked returns the stream server for a container that runs.
-func (s *Server) streamsIntoLocked(id string) (*streamServer, error) {
+// streamServerForLocked checks that a container is running and returns the streaming server.
+func (s *Server) streamServerForLocked(id string) (*streamServer, error) {
 	if _, err := s.runningLocked(id); err != nil {
 		return nil, err
 	}
@@ -26,11 +26,11 @@ func (s *Server) streamsIntoLocked(id string) (*streamServer, error) {
 	return server, nil
 }
 
-// Exec implements CRI: the command begins when a client comes to the URL.
+// Exec implements CRI. The command starts when a client connects to the URL.
 func (s *Server) Exec(_ context.Context, r *runtimeapi.ExecRequest) (*runtimeapi.ExecResponse, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	server, err := s.streamsIntoLocked(r.GetContainerId())
+	server, err := s.streamServerForLocked(r.GetContainerId())
 	if err != nil {
 		return nil, err
 	}
@@ -41,7 +41,7 @@ func (s *Server) Exec(_ context.Context, r *runtimeapi.ExecRequest) (*runtimeapi
 func (s *Server) Attach(_ context.Context, r *runtimeapi.AttachRequest) (*runtimeapi.AttachResponse, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	server, err := s.streamsIntoLocked(r.GetContainerId())
+	server, err := s.streamServerForLocked(r.GetContainerId())
 	if err != nil {
 		return nil, err
 	}
@@ -72,12 +72,12 @@ func (s *Server) runningLocked(id string) (*container, error) {
 		return nil, err
 	}
 	if c.process == nil {
-		return nil, status.Errorf(codes.Unknown, "cannot connect with container %q: it is in state %s", id, c.state)
+		return nil, status.Errorf(codes.Unknown, "cannot connect to container %q: it is in state %s", id, c.state)
 	}
 	return c, nil
 }
 
-// streamRuntime is the runtime as clients of the stream server reach it.
+// streamRuntime implements streaming.Runtime.
 type streamRuntime struct{ s *Server }
 
 func (r streamRuntime) running(id string) (*Process, *runtimeapi.ContainerConfig, error) {
@@ -90,8 +90,8 @@ func (r streamRuntime) running(id string) (*Process, *runtimeapi.ContainerConfig
 	return c.process, c.config, nil
 }
 
-// Exec runs a command between the streams of a client. It ends with its program or with the container. That the client is
-// gone shows to it as the end of its input only, but that 2.4 kills it when the connection is known to be broken.
+// Exec runs a command until it or its container exits. A client disconnect only closes stdin, except that containerd
+// 2.4 kills the command if it detects the broken connection.
 func (r streamRuntime) Exec(
 	ctx context.Context, id string, command []string, in io.Reader, out, errs io.WriteCloser, tty bool,
 	sizes <-chan remotecommand.TerminalSize,
@@ -102,36 +102,38 @@ func (r streamRuntime) Exec(
 	}
 	if r.s.options.Exec != nil {
 		if result, handled := r.s.options.Exec(ctx, config.GetMetadata().GetName(), slices.Clone(command)); handled {
-			tell(out)(result.Stdout)
-			tell(errs)(result.Stderr)
+			writerFunc(out)(result.Stdout)
+			writerFunc(errs)(result.Stderr)
 			return exitError(int(result.ExitCode))
 		}
 	}
 	if len(command) == 0 {
 		return errNoCommand
 	}
-	if err := startable(command); err != nil {
+	if err := checkExecutable(command); err != nil {
 		return err
 	}
-	life, cancel := context.WithCancel(p.ctx())
+	execCtx, cancel := context.WithCancel(p.ctx())
 	defer cancel()
 	if r.s.options.Flavor == Containerd24 {
 		defer context.AfterFunc(ctx, cancel)()
 	}
-	sh := &shell{process: p, ended: life.Done(), stdout: tell(out), stderr: tell(errs), stdin: noInput(), vars: map[string]string{}}
+	sh := &shell{
+		process: p, killed: execCtx.Done(), stdout: writerFunc(out), stderr: writerFunc(errs), stdin: noInput(), vars: map[string]string{},
+	}
 	if tty {
-		show := sh.stdout
-		sh.stdout = func(text string) { show(screenText(text)) }
+		echo := sh.stdout
+		sh.stdout = func(text string) { echo(toCRLF(text)) }
 		sh.stderr = sh.stdout
-		sh.screen = &terminal{show: sh.stdout}
-		r.s.clients.Go(func() { sh.screen.resize(sizes) })
+		sh.pty = &terminal{echo: sh.stdout}
+		r.s.clients.Go(func() { sh.pty.resize(sizes) })
 	}
 	if in != nil {
 		sh.stdin = newInput()
-		stdin, screen := sh.stdin, sh.screen
+		stdin, pty := sh.stdin, sh.pty
 		r.s.clients.Go(func() {
-			defer stdin.end()
-			stdin.feed(in, screen, life.Done())
+			defer stdin.close()
+			stdin.feed(in, pty, execCtx.Done())
 		})
 	}
 	code := sh.run(command)
@@ -141,12 +143,12 @@ func (r streamRuntime) Exec(
 	return exitError(code & 0xff)
 }
 
-// tell returns how to say something to a client that may not want to hear it, or be gone.
-func tell(to io.Writer) func(string) {
+// writerFunc returns a function that writes to a client's stream, which may be nil. Write errors are ignored.
+func writerFunc(to io.Writer) func(string) {
 	if to == nil {
 		return func(string) {}
 	}
-	var mu sync.Mutex // a terminal shows what is typed while its program writes
+	var mu sync.Mutex // terminal echo is concurrent with the program's output
 	return func(text string) {
 		mu.Lock()
 		defer mu.Unlock()
@@ -161,7 +163,7 @@ func exitError(code int) error {
 	return exec.CodeExitError{Err: fmt.Errorf("command terminated with exit code %d", code), Code: code}
 }
 
-// Attach joins a client with the streams of a container's own program until that has ended.
+// Attach connects a client to a container's main process until that exits.
 func (r streamRuntime) Attach(
 	_ context.Context, id string, in io.Reader, out, errs io.WriteCloser, _ bool, sizes <-chan remotecommand.TerminalSize,
 ) error {
@@ -175,14 +177,14 @@ func (r streamRuntime) Attach(
 	if errs != nil {
 		defer p.stderr.add(errs)()
 	}
-	if p.screen != nil && sizes != nil {
-		r.s.clients.Go(func() { p.screen.resize(sizes) })
+	if p.pty != nil && sizes != nil {
+		r.s.clients.Go(func() { p.pty.resize(sizes) })
 	}
 	if in != nil {
 		r.s.clients.Go(func() {
-			p.stdin.feed(in, p.screen, p.exited)
+			p.stdin.feed(in, p.pty, p.exited)
 			if config.GetStdinOnce() {
-				p.stdin.end()
+				p.stdin.close()
 			}
 		})
 	}
@@ -190,16 +192,16 @@ func (r streamRuntime) Attach(
 	return nil
 }
 
-// PortForward joins a client with a program that listens in the pod.
+// PortForward connects a client to a listening pod port.
 func (r streamRuntime) PortForward(ctx context.Context, sandboxID string, port int32, stream io.ReadWriteCloser) error {
 	conn, err := r.s.dial(ctx, sandboxID, port)
 	if err != nil {
 		return err
 	}
-	defer func() { _ = conn.Close() }() // both sides were read to their end, or failed
+	defer func() { _ = conn.Close() }() // copying has finished or failed
 	r.s.clients.Go(func() {
 		_, _ = io.Copy(conn, stream)
-		_ = conn.CloseWrite() // the program hears that the client is done
+		_ = conn.CloseWrite() // propagates the client's EOF
 	})
 	_, err = io.Copy(stream, conn)
 	if err != nil {

@@ -20,27 +20,26 @@ const (
 	requestTimeout  = 10 * time.Second
 )
 
-// streamServer serves the streams of exec, attach and port-forward on a port of the loopback interface, one client for
-// each URL. It is containerd's own, from the same module.
+// streamServer serves exec, attach and port-forward on a loopback port, with the same library as containerd.
 type streamServer struct {
 	streaming.Server
 	http    *http.Server
-	clients *sync.WaitGroup // of the fake runtime
+	clients *sync.WaitGroup // points to Server.clients
 
 	mu     sync.Mutex // guards the fields below
 	closed bool
 	conns  map[*streamConn]bool
 }
 
-// streamsLocked returns the stream server, which is started for the first client: most tests have none.
+// streamsLocked returns the streaming server. It is started lazily, because most tests do not need it.
 func (s *Server) streamsLocked() (*streamServer, error) {
-	if s.shut {
+	if s.isClosed {
 		return nil, errors.New("cannot serve streams: the fake runtime is closed")
 	}
 	if s.streams != nil {
 		return s.streams, nil
 	}
-	l, err := new(net.ListenConfig).Listen(lifetime{s.closed}, "tcp", "127.0.0.1:0")
+	l, err := new(net.ListenConfig).Listen(channelContext{s.closed}, "tcp", "127.0.0.1:0")
 	if err != nil {
 		return nil, fmt.Errorf("cannot listen for streams: %w", err)
 	}
@@ -54,14 +53,14 @@ func (s *Server) streamsLocked() (*streamServer, error) {
 	t := &streamServer{Server: handler, clients: &s.clients, conns: map[*streamConn]bool{}}
 	t.http = &http.Server{
 		Handler: http.HandlerFunc(t.serve), ReadHeaderTimeout: requestTimeout,
-		BaseContext: func(net.Listener) context.Context { return lifetime{s.closed} },
+		BaseContext: func(net.Listener) context.Context { return channelContext{s.closed} },
 	}
 	s.streams = t
-	s.tasks.Go(func() { _ = t.http.Serve(streamListener{l, t}) }) // until it is closed, which is no error worth telling
+	s.tasks.Go(func() { _ = t.http.Serve(streamListener{l, t}) }) // returns when the server is closed
 	return t, nil
 }
 
-// serve counts the clients that are there.
+// serve tracks a request, so that Server.Close can wait for it.
 func (t *streamServer) serve(w http.ResponseWriter, r *http.Request) {
 	t.mu.Lock()
 	if t.closed {
@@ -74,7 +73,7 @@ func (t *streamServer) serve(w http.ResponseWriter, r *http.Request) {
 	t.ServeHTTP(w, r)
 }
 
-// close drops every connection, also those that are not HTTP any more. What an exec runs goes on.
+// close drops all connections, including hijacked ones. Exec processes keep running.
 func (t *streamServer) close() {
 	t.mu.Lock()
 	t.closed = true
@@ -83,13 +82,13 @@ func (t *streamServer) close() {
 		conns = append(conns, conn)
 	}
 	t.mu.Unlock()
-	_ = t.http.Close() // of the listener, which was open
+	_ = t.http.Close() // closing an open listener does not fail
 	for _, conn := range conns {
-		_ = conn.Close() // somebody else may have been first
+		_ = conn.Close() // it may already be closed
 	}
 }
 
-// streamListener keeps account of the connections.
+// streamListener tracks accepted connections.
 type streamListener struct {
 	net.Listener
 	server *streamServer

@@ -9,17 +9,16 @@ import (
 	"k8s.io/cri-streaming/pkg/streaming/remotecommand"
 )
 
-// terminal does what the kernel does between a client and a program: it shows what is typed, passes it on by lines, and
-// knows how big it is.
+// terminal emulates a TTY with echo, line buffering and a window size.
 type terminal struct {
-	show func(text string)
+	echo func(text string)
 
 	mu   sync.Mutex // guards the fields below
 	size remotecommand.TerminalSize
-	line []byte // is not finished yet
+	line []byte // the incomplete line
 }
 
-// resize follows what clients say of their windows.
+// resize applies resize events until the channel is closed.
 func (t *terminal) resize(sizes <-chan remotecommand.TerminalSize) {
 	for size := range sizes {
 		t.mu.Lock()
@@ -37,22 +36,22 @@ func (t *terminal) rowsAndColumns() string {
 // endOfInput is what Ctrl-D sends.
 const endOfInput = 0x04
 
-// typed takes keys, and returns the lines that are finished by them and whether the input has ended.
-func (t *terminal) typed(keys []byte) (lines []byte, hungUp bool) {
+// handleKeys echoes and buffers keystrokes. It returns the completed lines, and whether Ctrl-D was pressed.
+func (t *terminal) handleKeys(keys []byte) (lines []byte, eof bool) {
 	keys = bytes.ReplaceAll(keys, []byte{'\r'}, []byte{'\n'})
-	if keys, _, hungUp = bytes.Cut(keys, []byte{endOfInput}); len(keys) > 0 {
-		t.show(string(keys))
+	if keys, _, eof = bytes.Cut(keys, []byte{endOfInput}); len(keys) > 0 {
+		t.echo(string(keys))
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.line = append(t.line, keys...)
 	end := bytes.LastIndexByte(t.line, '\n') + 1
-	if hungUp {
+	if eof {
 		end = len(t.line)
 	}
 	lines, t.line = t.line[:end:end], t.line[end:]
-	return lines, hungUp
+	return lines, eof
 }
 
-// screenText is how a terminal passes text on: a line feed alone would not return the carriage.
-func screenText(text string) string { return strings.ReplaceAll(text, "\n", "\r\n") }
+// toCRLF translates LF to CRLF, as a TTY does on output.
+func toCRLF(text string) string { return strings.ReplaceAll(text, "\n", "\r\n") }

@@ -24,7 +24,7 @@ func TestParseFault(t *testing.T) {
 	require.Equal(t, codes.Unavailable, status.Code(got.Err))
 
 	for line, reason := range map[string]string{
-		"":                             "must begin with the name of a call",
+		"":                             "must begin with an RPC name",
 		"StartContainers":              `no call "StartContainers"`,
 		"StopContainer mode=sometimes": `unknown mode "sometimes"`,
 		"StopContainer code=teapot":    `unknown gRPC code "teapot"`,
@@ -37,7 +37,7 @@ func TestParseFault(t *testing.T) {
 	}
 }
 
-func TestModesReadWhatTheyPrint(t *testing.T) {
+func TestModeRoundTrip(t *testing.T) {
 	for mode := fakecri.FailBefore; mode <= fakecri.Slow; mode++ {
 		got, err := fakecri.ParseFault("Version mode=" + mode.String())
 		require.NoError(t, err)

@@ -14,7 +14,7 @@ import (
 // modeNames are indexed by Mode.
 func modeNames() []string { return []string{"before", "after", "late", "hang", "hang-after", "slow"} }
 
-// String is the mode as ParseFault reads it.
+// String returns the mode's name, as accepted by [ParseFault].
 func (m Mode) String() string {
 	if names := modeNames(); int(m) < len(names) && m >= 0 {
 		return names[m]
@@ -22,34 +22,34 @@ func (m Mode) String() string {
 	return "mode " + strconv.Itoa(int(m))
 }
 
-// ParseFault reads a fault from one line: the name of a call, or * for all, then words of the form key=value.
+// ParseFault parses an RPC name, or * for all, followed by key=value pairs.
 //
 //	StartContainer container=web nth=2 times=3 mode=after code=Internal
 //	PullImage image=busybox:1 mode=slow delay=30s times=-1
 //
-// Keys: container, uid, image (which calls); nth, times (which of them); mode (before, after, late, hang, hang-after,
+// Keys: container, uid, image (filters); nth, times (see [Fault]); mode (before, after, late, hang, hang-after,
 // slow); code and message (the error); delay (for late and slow).
 func ParseFault(line string) (Fault, error) {
 	words := strings.Fields(line)
 	if len(words) == 0 {
-		return Fault{}, fmt.Errorf("cannot read fault %q: it must begin with the name of a call, or *", line)
+		return Fault{}, fmt.Errorf("invalid fault %q: it must begin with an RPC name or *", line)
 	}
 	var f Fault
 	if f.RPC = words[0]; f.RPC == "*" {
 		f.RPC = ""
 	} else if !knownCall(f.RPC) {
-		return Fault{}, fmt.Errorf("cannot read fault %q: CRI has no call %q", line, f.RPC)
+		return Fault{}, fmt.Errorf("invalid fault %q: CRI has no call %q", line, f.RPC)
 	}
 	code, message := codes.Unavailable, "injected fault"
 	for _, word := range words[1:] {
 		key, value, found := strings.Cut(word, "=")
 		if !found {
-			return Fault{}, fmt.Errorf("cannot read fault %q: %q is not of the form key=value", line, word)
+			return Fault{}, fmt.Errorf("invalid fault %q: %q is not of the form key=value", line, word)
 		}
 		var err error
 		switch key {
 		case "code":
-			// codes.Code reads its own names only as JSON in capitals with underscores; ours are those it prints.
+			// codes.Code unmarshals only names like NOT_FOUND, while faults use the printed form, NotFound.
 			code, err = parseCode(value)
 		case "message":
 			message = value
@@ -57,7 +57,7 @@ func ParseFault(line string) (Fault, error) {
 			err = f.set(key, value)
 		}
 		if err != nil {
-			return Fault{}, fmt.Errorf("cannot read fault %q: %w", line, err)
+			return Fault{}, fmt.Errorf("invalid fault %q: %w", line, err)
 		}
 	}
 	f.Err = status.Error(code, message)
