@@ -1,5 +1,5 @@
-// Command fakecri serves a CRI runtime in memory on a unix socket: for scale tests of an agent, and for the CI of
-// people whose tools speak CRI. No container ever runs; see package runtime/fakecri for what its programs can do.
+// Command fakecri serves an in-memory CRI runtime on a Unix socket, for scale tests and for testing CRI clients.
+// Containers are simulated; see package runtime/fakecri for the supported commands.
 package main
 
 import (

@@ -12,20 +12,21 @@ import (
 	"github.com/spf13/cobra"
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
 
+	"nodelet.dev/nodelet/internal/host/printable"
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
 
-const example = `  # 500 pods of three containers that somebody else made, and events as on containerd 2.4
+const example = `  # Start with 500 pods of three containers each, emulating containerd 2.4
   fakecri --socket /tmp/fakecri.sock --pods 500 --containers 3
 
-  # starting takes 300 ms, everything else 2 ms; the reply of every first start of "web" is lost
+  # Delay RunPodSandbox by 300 ms and other calls by 2 ms, and drop the response to the first start of "web"
   fakecri --socket /tmp/fakecri.sock --latency 2ms --latency RunPodSandbox=300ms \
     --fault 'StartContainer container=web mode=after'
 
-  # an agent on it
+  # Run nodelet against it
   nodelet run --runtime-endpoint unix:///tmp/fakecri.sock`
 
-// settings are what the flags say.
+// settings holds the flag values.
 type settings struct {
 	socket     string
 	flavor     string
@@ -38,19 +39,19 @@ type settings struct {
 	logFiles   bool
 }
 
-// madeImage is what containers of pre-made pods run.
-const madeImage = "nodelet.local/premade:1"
+// initialImage is the image of the pods that --pods creates.
+const initialImage = "nodelet.local/premade:1"
 
 func command() *cobra.Command {
 	var set settings
 	cmd := &cobra.Command{
 		Use:   "fakecri --socket PATH",
-		Short: "Serve a CRI runtime in memory",
-		Long: "fakecri serves CRI v1 on a unix socket and keeps pods and containers in memory, as containerd would.\n" +
-			"Containers run small programs in memory: sleep, true, false and sh -c with a few commands.\n\n" +
-			"A fault is one line: the name of a call or *, then key=value words. Keys: container, uid, image (which calls);\n" +
-			"nth, times (which of them, -1 for all); mode (before, after, late, hang, hang-after, slow); code, message (the\n" +
-			"error); delay (for late and slow).",
+		Short: "Serve an in-memory CRI runtime",
+		Long: "fakecri serves CRI v1 on a Unix socket and emulates containerd in memory.\n" +
+			"Containers are simulated, and support sleep, true, false and sh -c with a few commands.\n\n" +
+			"A fault is an RPC name or *, followed by key=value pairs. Keys: container, uid, image (filters); nth (first\n" +
+			"affected call); times (number of calls, -1 for all); mode (before, after, late, hang, hang-after, slow);\n" +
+			"code, message (the returned error); delay (for late and slow).",
 		Example:       example,
 		Args:          cobra.NoArgs,
 		SilenceUsage:  true,
@@ -61,14 +62,14 @@ func command() *cobra.Command {
 	}
 	flags := cmd.Flags()
 	flags.StringVar(&set.socket, "socket", "", "unix socket to serve on (required)")
-	flags.StringVar(&set.flavor, "flavor", string(fakecri.Containerd24), "release of containerd to follow: 1.6 or 2.4")
-	flags.IntVar(&set.pods, "pods", 0, "how many running pods to start with")
-	flags.IntVar(&set.containers, "containers", 1, "how many containers each of them has")
-	flags.StringArrayVar(&set.latencies, "latency", nil, "how long calls take: a duration for all, or CALL=DURATION; may be repeated")
-	flags.StringArrayVar(&set.faults, "fault", nil, "a fault, in one line; may be repeated")
-	flags.StringArrayVar(&set.images, "image", nil, "an image that is on the machine; every other one can be pulled; may be repeated")
+	flags.StringVar(&set.flavor, "flavor", string(fakecri.Containerd24), "containerd version to emulate: 1.6 or 2.4")
+	flags.IntVar(&set.pods, "pods", 0, "number of running pods to create at startup")
+	flags.IntVar(&set.containers, "containers", 1, "number of containers in each of those pods")
+	flags.StringArrayVar(&set.latencies, "latency", nil, "RPC latency: DURATION for all calls, or RPC=DURATION; may be repeated")
+	flags.StringArrayVar(&set.faults, "fault", nil, "fault to inject, in the format above; may be repeated")
+	flags.StringArrayVar(&set.images, "image", nil, "image that is already present (any other can be pulled); may be repeated")
 	flags.BoolVar(&set.events, "events", true, "serve GetContainerEvents")
-	flags.BoolVar(&set.logFiles, "log-files", false, "write container logs where pods ask for them")
+	flags.BoolVar(&set.logFiles, "log-files", false, "write container logs to each pod's log directory")
 	if err := cmd.MarkFlagRequired("socket"); err != nil {
 		panic(err) // the flag is defined above
 	}
@@ -82,7 +83,7 @@ func serve(ctx context.Context, set settings, out io.Writer) error {
 	}
 	server := fakecri.New(options)
 	defer server.Close()
-	if err := premake(ctx, server, set.pods, set.containers); err != nil {
+	if err := createInitialPods(ctx, server, set.pods, set.containers); err != nil {
 		return err
 	}
 	for _, line := range set.faults {
@@ -95,8 +96,8 @@ func serve(ctx context.Context, set settings, out io.Writer) error {
 	if err := server.Listen(set.socket); err != nil {
 		return err
 	}
-	if _, err := fmt.Fprintf(out, "fakecri: containerd %s on unix://%s, %d pods; end with Ctrl-C\n",
-		options.Flavor, set.socket, set.pods); err != nil {
+	if _, err := fmt.Fprintf(out, "fakecri: containerd %s on unix://%s, %s; press Ctrl-C to stop\n",
+		options.Flavor, set.socket, printable.Count(set.pods, "pod")); err != nil {
 		return fmt.Errorf("cannot write to standard output: %w", err)
 	}
 	<-ctx.Done()
@@ -106,14 +107,14 @@ func serve(ctx context.Context, set settings, out io.Writer) error {
 func (set settings) options() (fakecri.Options, error) {
 	o := fakecri.Options{
 		Flavor: fakecri.Flavor(set.flavor), NoEvents: !set.events, PullAny: true, LogFiles: set.logFiles,
-		Images:  []fakecri.Image{{Ref: madeImage, Present: true}},
+		Images:  []fakecri.Image{{Ref: initialImage, Present: true}},
 		Latency: map[string]time.Duration{},
 	}
 	if o.Flavor != fakecri.Containerd16 && o.Flavor != fakecri.Containerd24 {
-		return o, fmt.Errorf("cannot follow flavor %q: want %s or %s", set.flavor, fakecri.Containerd16, fakecri.Containerd24)
+		return o, fmt.Errorf("invalid --flavor %q: must be %s or %s", set.flavor, fakecri.Containerd16, fakecri.Containerd24)
 	}
 	if set.pods < 0 || set.containers < 0 {
-		return o, fmt.Errorf("cannot make %d pods of %d containers: the numbers must not be negative", set.pods, set.containers)
+		return o, fmt.Errorf("invalid --pods %d or --containers %d: the numbers must not be negative", set.pods, set.containers)
 	}
 	for _, image := range set.images {
 		o.Images = append(o.Images, fakecri.Image{Ref: image, Present: true})
@@ -125,15 +126,15 @@ func (set settings) options() (fakecri.Options, error) {
 		}
 		latency, err := time.ParseDuration(value)
 		if err != nil {
-			return o, fmt.Errorf("cannot read latency %q: %w", text, err)
+			return o, fmt.Errorf("invalid --latency %q: %w", text, err)
 		}
 		o.Latency[call] = latency
 	}
 	return o, nil
 }
 
-// premake calls the services directly, so that the pods are like any other, but cost no latency and count as no call.
-func premake(ctx context.Context, server *fakecri.Server, pods, containers int) error {
+// createInitialPods creates running pods. It calls the server directly, which bypasses latency and the call log.
+func createInitialPods(ctx context.Context, server *fakecri.Server, pods, containers int) error {
 	for i := range pods {
 		config := &runtimeapi.PodSandboxConfig{
 			Metadata: &runtimeapi.PodSandboxMetadata{
@@ -143,18 +144,18 @@ func premake(ctx context.Context, server *fakecri.Server, pods, containers int) 
 		}
 		sandbox, err := server.RunPodSandbox(ctx, &runtimeapi.RunPodSandboxRequest{Config: config})
 		if err != nil {
-			return fmt.Errorf("cannot make pod %s: %w", config.GetMetadata().GetName(), err)
+			return fmt.Errorf("cannot create pod %s: %w", config.GetMetadata().GetName(), err)
 		}
 		for j := range containers {
 			created, err := server.CreateContainer(ctx, &runtimeapi.CreateContainerRequest{
 				PodSandboxId: sandbox.GetPodSandboxId(), SandboxConfig: config,
 				Config: &runtimeapi.ContainerConfig{
 					Metadata: &runtimeapi.ContainerMetadata{Name: fmt.Sprintf("c%d", j)},
-					Image:    &runtimeapi.ImageSpec{Image: madeImage},
+					Image:    &runtimeapi.ImageSpec{Image: initialImage},
 				},
 			})
 			if err != nil {
-				return fmt.Errorf("cannot make a container of pod %s: %w", config.GetMetadata().GetName(), err)
+				return fmt.Errorf("cannot create a container of pod %s: %w", config.GetMetadata().GetName(), err)
 			}
 			if _, err := server.StartContainer(ctx, &runtimeapi.StartContainerRequest{ContainerId: created.GetContainerId()}); err != nil {
 				return fmt.Errorf("cannot start a container of pod %s: %w", config.GetMetadata().GetName(), err)
@@ -164,7 +165,7 @@ func premake(ctx context.Context, server *fakecri.Server, pods, containers int) 
 	return nil
 }
 
-// report prints how often each call was made, which is what a scale test wants to know.
+// report prints the number of calls per RPC.
 func report(out io.Writer, server *fakecri.Server) error {
 	counts := map[string]int{}
 	for _, call := range server.Calls() {

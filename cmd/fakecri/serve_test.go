@@ -44,7 +44,7 @@ func TestServesPodsFaultsAndAReport(t *testing.T) {
 	_, err = client.Status(t.Context(), &runtimeapi.StatusRequest{})
 	require.Equal(t, codes.Internal, status.Code(err))
 	_, err = client.Status(t.Context(), &runtimeapi.StatusRequest{})
-	require.NoError(t, err, "the fault strikes once")
+	require.NoError(t, err, "the fault applies once")
 	stream, err := client.GetContainerEvents(t.Context(), &runtimeapi.GetEventsRequest{})
 	require.NoError(t, err)
 	_, err = stream.Recv()
@@ -60,9 +60,9 @@ func TestRefusesBadFlags(t *testing.T) {
 	socket := filepath.Join(t.TempDir(), "s")
 	for reason, args := range map[string][]string{
 		`required flag(s) "socket" not set`:   nil,
-		"cannot follow flavor \"docker\"":     {"--socket", socket, "--flavor", "docker"},
-		"cannot read latency \"soon\"":        {"--socket", socket, "--latency", "soon"},
-		"cannot read fault \"Nothing\"":       {"--socket", socket, "--fault", "Nothing"},
+		"invalid --flavor \"docker\"":         {"--socket", socket, "--flavor", "docker"},
+		"invalid --latency \"soon\"":          {"--socket", socket, "--latency", "soon"},
+		"invalid fault \"Nothing\"":           {"--socket", socket, "--fault", "Nothing"},
 		"the numbers must not be negative":    {"--socket", socket, "--pods", "-1"},
 		"cannot listen on /no/such/directory": {"--socket", "/no/such/directory/s"},
 	} {
