@@ -19,7 +19,7 @@ func (c *Client) CgroupDriver(ctx context.Context) (string, error) {
 		return "cgroupfs", nil
 	}
 	if err != nil && !isUnimplemented(err) {
-		return "", wrapError(err, "", "ask the container runtime for its cgroup driver")
+		return "", wrapError(err, "", "get the cgroup driver of the container runtime")
 	}
 	response, err := c.cri.Status(ctx, &runtimeapi.StatusRequest{Verbose: true})
 	if err != nil {

@@ -35,7 +35,7 @@ type Client struct {
 func New(o Options) *Client {
 	o = o.withDefaults()
 	o.Node.MaskedPaths = throttlePaths()
-	o.Node.SELinux = o.MachineSecurity().SELinux // it takes a reboot to change that
+	o.Node.SELinux = o.MachineSecurity().SELinux // changes only with a reboot
 	t := newTransport(o)
 	cri := services{runtimeapi.NewRuntimeServiceClient(t), runtimeapi.NewImageServiceClient(t)}
 	c := &Client{
@@ -58,7 +58,7 @@ func New(o Options) *Client {
 // stopped. It can be called only once.
 func (c *Client) Run(ctx context.Context) error {
 	if c.options.RuntimeEndpoint == "" && c.options.Dialer == nil {
-		return pod.Errorf(pod.ClassInvalid, "", "cannot connect to the container runtime: no endpoint is given")
+		return pod.Errorf(pod.ClassInvalid, "", "cannot connect to the container runtime: no endpoint is configured")
 	}
 	if !c.runCtx.CompareAndSwap(nil, &ctx) {
 		return pod.Errorf(pod.ClassInvalid, "", "cannot run the runtime client twice")

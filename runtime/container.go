@@ -116,7 +116,7 @@ func (c *Client) targetContainerID(ctx context.Context, r ContainerRequest) (str
 	}
 	if len(list.GetContainers()) == 0 {
 		return "", pod.Errorf(pod.ClassNotFound, convert.ReasonContainerConfig,
-			"cannot create container %s of pod %s: its target container %s does not run", r.Name, pod.KeyOf(r.Pod), name)
+			"cannot create container %s of pod %s: its target container %s is not running", r.Name, pod.KeyOf(r.Pod), name)
 	}
 	return list.GetContainers()[0].GetId(), nil
 }

@@ -20,7 +20,7 @@ func TestDeprecatedPullHooks(t *testing.T) {
 			return func() { calls = append(calls, "done") }
 		},
 	}
-	inBubble(t, fakecri.Options{Images: []fakecri.Image{{Ref: "example/a:1"}}}, o, func(f fake) {
+	withFake(t, fakecri.Options{Images: []fakecri.Image{{Ref: "example/a:1"}}}, o, func(f fake) {
 		_, err := f.PullAhead(f.Context(), "example/a:1", nil, false)
 		require.NoError(f, err)
 		require.Equal(f, []string{"import", "example/a:1", "done"}, calls)
@@ -28,7 +28,7 @@ func TestDeprecatedPullHooks(t *testing.T) {
 }
 
 func TestDeprecatedNetwork(t *testing.T) {
-	inBubble(t, fakecri.Options{}, runtime.Options{}, func(f fake) {
+	withFake(t, fakecri.Options{}, runtime.Options{}, func(f fake) {
 		network := runtime.NewNetwork(f.Client)
 		require.NoError(f, network.SetPodCIDRs(f.Context(), []string{"192.0.2.0/24"}))
 		require.Equal(f, 1, f.count("UpdateRuntimeConfig"))

@@ -41,7 +41,8 @@ type droppedContainers struct {
 
 	// killed and removed are the epochs that need no further work.
 	killed, removed atomic.Int64
-	// busy serializes the work. Starts wait for kill, so one that is still in creation has no task to kill.
+	// busy serializes the work. StartContainer waits for kill, so a container that is still being created has no task
+	// to kill.
 	busy *semaphore.Weighted
 }
 

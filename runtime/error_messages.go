@@ -16,7 +16,7 @@ import (
 // unrecognised message is retried like any other failure, so different wording only costs precision.
 
 // noCRI is the advice for a containerd whose CRI plug-in is disabled, as some packages ship it.
-const noCRI = "containerd answers but has no CRI service; remove cri from disabled_plugins in /etc/containerd/config.toml"
+const noCRI = "containerd is running but has no CRI service; remove cri from disabled_plugins in /etc/containerd/config.toml"
 
 // isCRIDisabled reports whether the server lacks the CRI service. gRPC uses the same code for a missing method.
 func isCRIDisabled(err error) bool {
@@ -35,13 +35,13 @@ func explainDialError(endpoint string, err error) error {
 	case isCRIDisabled(err):
 		return errors.New(noCRI)
 	case messageContains(err, "no such file or directory"):
-		return fmt.Errorf("no socket at %s; is it started, and is containerRuntimeEndpoint right?", path)
+		return fmt.Errorf("no socket at %s; start the container runtime, or correct containerRuntimeEndpoint", path)
 	case messageContains(err, "connection refused"):
-		return fmt.Errorf("nobody answers at %s; is it started?", path)
+		return fmt.Errorf("connection refused at %s; start the container runtime", path)
 	case messageContains(err, "permission denied"):
 		return fmt.Errorf("cannot open %s: permission denied", path)
 	case classOf(err) == pod.ClassDeadline:
-		return fmt.Errorf("no answer at %s", path)
+		return fmt.Errorf("timed out connecting to %s", path)
 	}
 	return trimRPCPrefix(err)
 }
@@ -106,7 +106,7 @@ type registryUnreachableError struct {
 }
 
 func (e *registryUnreachableError) Error() string {
-	return fmt.Sprintf("registry unreachable: see that %s can be reached from this machine, or bring the image with nodelet images import: %v",
+	return fmt.Sprintf("registry unreachable: check that this node can reach %s, or load the image with nodelet images import: %v",
 		e.registry, e.cause)
 }
 
@@ -119,9 +119,9 @@ func pullProblem(class pod.Class, reason, image string, err error) error {
 	case reason == ReasonRegistry:
 		return &registryUnreachableError{registry, err}
 	case reason == ReasonPull && class == pod.ClassNotFound:
-		return fmt.Errorf("not found: see that the name is right and that %s has it: %w", registry, err)
+		return fmt.Errorf("not found: check the image name and that it exists in %s: %w", registry, err)
 	case reason == ReasonPull && class == pod.ClassUnauthorized:
-		return fmt.Errorf("unauthorized: give credentials for %s in one of registryConfigFiles: %w", registry, err)
+		return fmt.Errorf("unauthorized: add credentials for %s to one of registryConfigFiles: %w", registry, err)
 	}
 	return err
 }

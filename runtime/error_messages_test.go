@@ -14,9 +14,8 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// TestUnserved: a runtime without CRI is away, and a call that a runtime lacks is
-// not; both come with one code.
-func TestUnserved(t *testing.T) {
+// Both return Unimplemented, but a disabled CRI service counts as unavailable and a missing method does not.
+func TestCRIDisabled(t *testing.T) {
 	none := status.Error(codes.Unimplemented, "unknown service runtime.v1.RuntimeService")
 	lacks := status.Error(codes.Unimplemented, "unknown method RuntimeConfig for service runtime.v1.RuntimeService")
 	require.Equal(t, pod.ClassUnavailable, classOf(none))
@@ -25,14 +24,13 @@ func TestUnserved(t *testing.T) {
 	require.EqualError(t, wrapError(lacks, "", "list pods"), "cannot list pods: unknown method RuntimeConfig for service runtime.v1.RuntimeService")
 }
 
-// TestUnreachable: what people read about a runtime that cannot be connected to.
 func TestUnreachable(t *testing.T) {
 	for text, err := range map[string]error{
 		noCRI: fmt.Errorf("validate: %w", status.Error(codes.Unimplemented, "unknown service runtime.v1.RuntimeService")),
-		"no socket at /x; is it started, and is containerRuntimeEndpoint right?": status.Error(codes.Unavailable, "dial unix /x: connect: no such file or directory"),
-		"nobody answers at /x; is it started?":                                   status.Error(codes.Unavailable, "dial unix /x: connect: connection refused"),
-		"cannot open /x: permission denied":                                      status.Error(codes.Unavailable, "dial unix /x: connect: permission denied"),
-		"no answer at /x":                                                        context.DeadlineExceeded,
+		"no socket at /x; start the container runtime, or correct containerRuntimeEndpoint": status.Error(codes.Unavailable, "dial unix /x: connect: no such file or directory"),
+		"connection refused at /x; start the container runtime":                             status.Error(codes.Unavailable, "dial unix /x: connect: connection refused"),
+		"cannot open /x: permission denied":                                                 status.Error(codes.Unavailable, "dial unix /x: connect: permission denied"),
+		"timed out connecting to /x":                                                        context.DeadlineExceeded,
 	} {
 		require.EqualError(t, explainDialError("unix:///x", wrapError(err, "", "connect to the container runtime at /x")), explainDialError("unix:///x", err).Error(), "also when it is wrapped")
 		require.EqualError(t, explainDialError("unix:///x", err), text)
@@ -46,19 +44,19 @@ func TestNetworkProblem(t *testing.T) {
 		criinfo.NetworkProblem("cni plugin not initialized", map[string]string{"lastCNILoadStatus": `"no network config found in /etc/cni/net.d"`}))
 }
 
-// TestPullProblem: different words for what needs different hands.
+// Each kind of pull failure gets its own advice.
 func TestPullProblem(t *testing.T) {
-	cause := errors.New("it said so")
+	cause := errors.New("registry error")
 	for _, c := range []struct {
 		class  pod.Class
 		reason string
 		want   string
 	}{
-		{pod.ClassNotFound, ReasonPull, "not found: see that the name is right and that docker.io has it: it said so"},
-		{pod.ClassUnauthorized, ReasonPull, "unauthorized: give credentials for docker.io in one of registryConfigFiles: it said so"},
-		{pod.ClassUnavailable, ReasonRegistry, "registry unreachable: see that docker.io can be reached from this machine, or bring the image with nodelet images import: it said so"},
-		{pod.ClassUnavailable, ReasonPull, "it said so"},
-		{pod.ClassInvalid, ReasonSignature, "it said so"},
+		{pod.ClassNotFound, ReasonPull, "not found: check the image name and that it exists in docker.io: registry error"},
+		{pod.ClassUnauthorized, ReasonPull, "unauthorized: add credentials for docker.io to one of registryConfigFiles: registry error"},
+		{pod.ClassUnavailable, ReasonRegistry, "registry unreachable: check that this node can reach docker.io, or load the image with nodelet images import: registry error"},
+		{pod.ClassUnavailable, ReasonPull, "registry error"},
+		{pod.ClassInvalid, ReasonSignature, "registry error"},
 	} {
 		err := pullProblem(c.class, c.reason, "web:1", cause)
 		require.EqualError(t, err, c.want)

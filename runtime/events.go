@@ -60,9 +60,9 @@ func (c *Client) watch(ctx context.Context, handle func(streamEvent)) error {
 		err = ctx.Err()
 	}
 	if errors.Is(err, io.EOF) {
-		return pod.Errorf(pod.ClassUnavailable, "", "cannot follow events of the container runtime: it ended the stream")
+		return pod.Errorf(pod.ClassUnavailable, "", "cannot watch container runtime events: the runtime closed the stream")
 	}
-	return wrapError(err, "", "follow events of the container runtime")
+	return wrapError(err, "", "watch container runtime events")
 }
 
 func (c *Client) watchCRI(ctx context.Context, handle func(streamEvent)) error {

@@ -14,8 +14,7 @@ import (
 	"google.golang.org/protobuf/types/known/anypb"
 )
 
-// TestHintOverflow: a reader that does not read loses the oldest hints and is
-// told so first; the writer never waits.
+// A full queue drops the oldest events and reports the overflow first. The writer never blocks.
 func TestHintOverflow(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		queue := newHintQueue()
@@ -46,7 +45,7 @@ func TestContainerdHint(t *testing.T) {
 	}{
 		"start":             {"/tasks/start", &apievents.TaskStart{ContainerID: "c", Pid: 7}, Hint{ID: "c", What: HintStarted}, true},
 		"exit":              {"/tasks/exit", &apievents.TaskExit{ContainerID: "c", ID: "c"}, Hint{ID: "c", What: HintStopped}, true},
-		"the end of a exec": {"/tasks/exit", &apievents.TaskExit{ContainerID: "c", ID: "exec-1"}, Hint{}, false},
+		"exec process exit": {"/tasks/exit", &apievents.TaskExit{ContainerID: "c", ID: "exec-1"}, Hint{}, false},
 		"oom":               {"/tasks/oom", &apievents.TaskOOM{ContainerID: "c"}, Hint{ID: "c", What: HintOOM}, true},
 		"delete":            {"/containers/delete", &apievents.ContainerDelete{ID: "c"}, Hint{ID: "c", What: HintDeleted}, true},
 		"image":             {"/images/create", &apievents.ImageCreate{Name: "c"}, Hint{}, false},
@@ -61,10 +60,10 @@ func TestContainerdHint(t *testing.T) {
 		})
 	}
 	_, ok := decodeContainerdEvent(&apitypes.Envelope{Topic: "/tasks/exit", Event: &anypb.Any{Value: []byte("\xff\xff")}})
-	require.False(t, ok, "what cannot be read is no hint")
+	require.False(t, ok, "a malformed event is ignored")
 }
 
-// TestCriViews: a hint waits until CRI shows what happened.
+// An event is delayed until the CRI status reflects it.
 func TestCriViews(t *testing.T) {
 	running := criView{known: true, exists: true, running: true}
 	ended := criView{known: true, exists: true, ended: true}

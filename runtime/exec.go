@@ -115,7 +115,7 @@ func (s *execSession) killOverdue(
 	s.kill()
 	timer := time.NewTimer(execSlack)
 	defer timer.Stop()
-	timeoutErr := pod.Errorf(pod.ClassDeadline, "", "cannot wait longer for %q in container %s: it timed out after %v",
+	timeoutErr := pod.Errorf(pod.ClassDeadline, "", "command %q in container %s timed out after %v",
 		s.command, s.containerID, timeout)
 	var result execResult
 	select {
@@ -132,7 +132,7 @@ func (s *execSession) killOverdue(
 	statusCtx, done := context.WithTimeout(ctx, livenessTimeout)
 	defer done()
 	if _, err := containerStatus(statusCtx, s.cri, s.containerID); err != nil && !isNotFound(err) {
-		return "", 0, pod.Errorf(pod.ClassUnavailable, "", "cannot run %q in container %s: the container runtime does not answer: %w",
+		return "", 0, pod.Errorf(pod.ClassUnavailable, "", "cannot run %q in container %s: the container runtime is not responding: %w",
 			s.command, s.containerID, err)
 	}
 	return "", 0, timeoutErr
@@ -144,7 +144,7 @@ func (s *execSession) exec(ctx context.Context, timeout time.Duration, limit int
 	out := execResult{output: combineOutput(r.GetStdout(), r.GetStderr(), limit), code: int(r.GetExitCode())}
 	switch {
 	case status.Code(err) == codes.DeadlineExceeded:
-		out.err = pod.Errorf(pod.ClassDeadline, "", "cannot wait longer for %q in container %s: it timed out after %v", command, id, timeout)
+		out.err = pod.Errorf(pod.ClassDeadline, "", "command %q in container %s timed out after %v", command, id, timeout)
 	case err != nil:
 		out.err = wrapError(err, "", "run %q in container %s", command, id)
 	}

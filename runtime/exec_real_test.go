@@ -71,12 +71,11 @@ func daemonOf(t *testing.T, dir string) int {
 	return 0
 }
 
-// TestRealExec: what a command says and how it ends, and that one whose time is
-// over leaves neither a process nor a descriptor (INV-26), whatever it started.
+// TestRealExec checks output and exit codes, and that a timed-out command leaks no processes or descriptors (INV-26).
 func TestRealExec(t *testing.T) {
 	for _, flavor := range testenv.Flavors(t) {
 		t.Run(string(flavor), func(t *testing.T) {
-			r := newRig(t, flavor)
+			r := newRealClient(t, flavor)
 			_, ids := r.start(t, newPod("exec", shell("main", "while :; do sleep 0.5; done")))
 			id := ids["main"]
 			ctx := t.Context()
@@ -84,19 +83,18 @@ func TestRealExec(t *testing.T) {
 				return r.ExecSync(ctx, id, command, timeout, 100)
 			}
 
-			said, code, err := run(time.Minute, "sh", "-c", "echo out; echo err >&2; exit 7")
+			output, code, err := run(time.Minute, "sh", "-c", "echo out; echo err >&2; exit 7")
 			require.NoError(t, err)
-			require.Equal(t, "out\nerr\n", said)
+			require.Equal(t, "out\nerr\n", output)
 			require.Equal(t, 7, code)
-			said, code, err = run(time.Minute, "sh", "-c", "yes | head -c 5000; echo done >&2")
+			output, code, err = run(time.Minute, "sh", "-c", "yes | head -c 5000; echo done >&2")
 			require.NoError(t, err)
 			require.Zero(t, code)
-			require.Len(t, said, 100)
+			require.Len(t, output, 100)
 			_, _, err = run(time.Minute, "/no/such/program")
 			require.Equal(t, pod.ClassUnknown, pod.ClassOf(err), "it was not run: %v", err)
 
-			// left counts what runs in the container beside its own program and the
-			// sleep of that.
+			// left counts the container's processes, excluding the main shell and its sleep.
 			left := func() int {
 				n := 0
 				for _, words := range processesOf(t, id) {
@@ -130,8 +128,8 @@ func TestRealExec(t *testing.T) {
 				}
 				all.Wait()
 			}
-			// Of two equal commands one keeps its words and the other one changes them at once, as a
-			// shell does that becomes the last command of its script: what it left is ended too.
+			// Of two identical commands, one changes its command line immediately, as a shell does when it execs its
+			// last command. Its orphans must be killed too.
 			var both sync.WaitGroup
 			for range 2 {
 				both.Go(func() {
@@ -144,17 +142,17 @@ func TestRealExec(t *testing.T) {
 			}
 			both.Wait()
 			require.Zero(t, left(), "%v", processesOf(t, id))
-			// The first process has ended in time, so its exit code counts, whatever it left.
-			said, code, err = run(3*time.Second, "sh", "-c", "echo said; sleep 1006 & exit 7")
+			// The main process exits in time, so its exit code is returned despite the orphan.
+			output, code, err = run(3*time.Second, "sh", "-c", "echo said; sleep 1006 & exit 7")
 			require.NoError(t, err)
-			require.Equal(t, "said\n", said)
+			require.Equal(t, "said\n", output)
 			require.Equal(t, 7, code)
 			require.Zero(t, left(), "%v", processesOf(t, id))
 			require.Eventually(t, func() bool { return len(processesOf(t, id)) <= 2 }, time.Minute, 50*time.Millisecond, "not even the dead: %v", processesOf(t, id))
 			require.Eventually(t, func() bool { return openFiles(t, shim) <= shimFiles+2 && openFiles(t, daemon) <= daemonFiles+5 }, time.Minute, 50*time.Millisecond,
 				"descriptors of the shim %d and then %d, of containerd %d and then %d", shimFiles, openFiles(t, shim), daemonFiles, openFiles(t, daemon))
 
-			// What the container's own program started stays, whenever it did.
+			// Processes in other sessions survive, regardless of when they started.
 			_, code, err = run(time.Minute, "sh", "-c", "setsid sleep 2000 >/dev/null 2>&1 &")
 			require.NoError(t, err)
 			require.Zero(t, code)
@@ -162,19 +160,19 @@ func TestRealExec(t *testing.T) {
 			require.Equal(t, pod.ClassDeadline, pod.ClassOf(err))
 			require.Eventually(t, func() bool { return left() == 1 }, time.Minute, 50*time.Millisecond)
 
-			// One that is given up is ended too.
-			given, giveUp := context.WithCancel(ctx)
+			// A canceled command is killed too.
+			given, abort := context.WithCancel(ctx)
 			ended := make(chan error, 1)
 			go func() {
 				_, _, err := r.ExecSync(given, id, []string{"sleep", "3000"}, time.Hour, 100)
 				ended <- err
 			}()
 			require.Eventually(t, func() bool { return left() == 2 }, time.Minute, 50*time.Millisecond)
-			giveUp()
+			abort()
 			require.Equal(t, pod.ClassCancelled, pod.ClassOf(<-ended))
 			require.Eventually(t, func() bool { return left() == 1 }, time.Minute, 50*time.Millisecond)
 
-			// A runtime that is away is not the command's fault.
+			// A runtime outage is not a command failure.
 			require.NoError(t, r.containerd.Kill9(ctx))
 			_, _, err = run(time.Second, "true")
 			require.Equal(t, pod.ClassUnavailable, pod.ClassOf(err), "%v", err)

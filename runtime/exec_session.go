@@ -190,7 +190,7 @@ func (s *execSession) killSessions(all []process, leaders map[int]time.Duration)
 		}
 		killed++
 		if err := signalByPidfd(p.pid, s.containerID, unix.SIGKILL); err != nil {
-			klog.V(2).InfoS("Cannot end a process of a command whose time is over", "containerID", s.containerID, "pid", p.pid, "err", err)
+			klog.V(2).InfoS("Cannot kill a process of a timed-out or canceled exec", "containerID", s.containerID, "pid", p.pid, "err", err)
 		}
 	}
 	return killed

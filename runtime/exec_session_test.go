@@ -14,35 +14,34 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// place is a container as far as commands in it are looked for: the test is its shim, and
-// all that it starts leads a session of its own.
-type place struct {
+// fakeContainer simulates a container for execSession. The test process acts as the shim, and each child is a session leader.
+type fakeContainer struct {
 	t       *testing.T
 	id      string
 	initPID int
 	results chan execResult
 }
 
-func newPlace(t *testing.T) *place {
+func newFakeContainer(t *testing.T) *fakeContainer {
 	t.Helper()
 	text, err := os.ReadFile("/proc/self/cgroup")
 	require.NoError(t, err)
 	line, _, _ := bytes.Cut(text, []byte("\n"))
-	p := &place{t: t, id: string(line), results: make(chan execResult, 1)}
+	p := &fakeContainer{t: t, id: string(line), results: make(chan execResult, 1)}
 	initPID, _ := p.start("sleep", "1000")
 	p.initPID = initPID
 	return p
 }
 
-// start returns the process ID of a program, and what tells that it has ended.
-func (p *place) start(args ...string) (pid int, ended <-chan struct{}) {
+// start starts a process and returns its PID and a channel that is closed when it exits.
+func (p *fakeContainer) start(args ...string) (pid int, ended <-chan struct{}) {
 	p.t.Helper()
 	c := exec.Command(args[0], args[1:]...)
 	c.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
 	require.NoError(p.t, c.Start())
 	over := make(chan struct{})
 	go func() {
-		_ = c.Wait() // how it ended is not the subject
+		_ = c.Wait() // the exit status is irrelevant
 		close(over)
 	}()
 	p.t.Cleanup(func() {
@@ -52,12 +51,12 @@ func (p *place) start(args ...string) (pid int, ended <-chan struct{}) {
 	return c.Process.Pid, over
 }
 
-func (p *place) session(args ...string) *execSession {
+func (p *fakeContainer) session(args ...string) *execSession {
 	return &execSession{containerID: p.id, command: args, startedAt: time.Now(), initPID: p.initPID, leaders: map[int]time.Duration{}}
 }
 
-// runs reports whether a program goes on for a while.
-func runs(ended <-chan struct{}) bool {
+// keepsRunning reports whether a process is still running after a short wait.
+func keepsRunning(ended <-chan struct{}) bool {
 	select {
 	case <-ended:
 		return false
@@ -66,10 +65,10 @@ func runs(ended <-chan struct{}) bool {
 	}
 }
 
-// TestGiveUpOneCommand: INV-26. Until the runtime has answered for a command that was given
-// up, others begin in the container: hooks, and the next probe with the same words.
-func TestGiveUpOneCommand(t *testing.T) {
-	p := newPlace(t)
+// Aborting a command must spare those that start before the runtime responds, such as hooks or the next run of the same
+// probe (INV-26).
+func TestAbortSparesOtherCommands(t *testing.T) {
+	p := newFakeContainer(t)
 	s := p.session("sleep", "1001")
 	_, probe := p.start("sleep", "1001")
 	others := make(chan []<-chan struct{}, 1)
@@ -77,22 +76,22 @@ func TestGiveUpOneCommand(t *testing.T) {
 		<-probe
 		_, hook := p.start("sleep", "1002")
 		_, next := p.start("sleep", "1001")
-		time.Sleep(10 * execAbortInterval) // the runtime takes its time
+		time.Sleep(10 * execAbortInterval) // the runtime is slow to respond
 		others <- []<-chan struct{}{hook, next}
 		p.results <- execResult{}
 	}()
 	s.abort(t.Context(), p.results)
 	for _, ended := range <-others {
-		require.True(t, runs(ended))
+		require.True(t, keepsRunning(ended))
 	}
 }
 
-// TestGiveUpBeforeItBegan: the runtime begins a command that was given up already.
-func TestGiveUpBeforeItBegan(t *testing.T) {
-	p := newPlace(t)
+// A command that the runtime starts after its cancellation is still killed.
+func TestAbortBeforeStart(t *testing.T) {
+	p := newFakeContainer(t)
 	s := p.session("sleep", "1001")
 	s.abortedAt = sinceBoot()
-	time.Sleep(2 * clockTick) // by which processes tell when they began
+	time.Sleep(2 * clockTick) // the resolution of process start times
 	look := func() {
 		s.scan(t.Context())
 		s.kill()
@@ -102,14 +101,13 @@ func TestGiveUpBeforeItBegan(t *testing.T) {
 	_, probe := p.start("sleep", "1001")
 	look()
 	<-probe
-	require.True(t, runs(hook))
+	require.True(t, keepsRunning(hook))
 }
 
-// TestBreakWhatIsLeft: the first process of a command has ended, and what it started holds
-// up the runtime; another command with the same words runs on. Where nothing is left, the
-// runtime waits for the oldest one.
-func TestBreakWhatIsLeft(t *testing.T) {
-	p := newPlace(t)
+// If orphans block the runtime, kill targets them and spares an identical command. Without orphans, it kills the oldest
+// candidate.
+func TestKillPrefersOrphans(t *testing.T) {
+	p := newFakeContainer(t)
 	door := filepath.Join(t.TempDir(), "door")
 	t.Setenv("DOOR", door)
 	script := []string{"sh", "-c", `sleep 1001 & until [ -e "$DOOR" ]; do sleep 0.01; done; [ -z "$STAYS" ] || sleep 1002; true`}
@@ -126,16 +124,16 @@ func TestBreakWhatIsLeft(t *testing.T) {
 	s.kill()
 	require.Eventually(t, func() bool {
 		return !slices.ContainsFunc(processes(), func(q process) bool { return q.session == pid && !q.zombie })
-	}, time.Minute, time.Millisecond, "the sleep that it left")
-	require.True(t, runs(sibling))
+	}, time.Minute, time.Millisecond, "the orphaned sleep")
+	require.True(t, keepsRunning(sibling))
 	s.kill()
 	<-sibling
 }
 
-// TestOrphans: the first process of a command ended before anybody looked, and what it left
-// holds its output. What the container's own programs have in the background stays.
+// Orphans that hold a command's output pipe are killed even if their leader exited before the first scan. The
+// container's own background processes survive.
 func TestOrphans(t *testing.T) {
-	p := newPlace(t)
+	p := newFakeContainer(t)
 	script := []string{"sh", "-c", "sleep 1001 & exit 0"}
 	s := p.session(script...)
 	other, ended := p.start(script...) // its output goes to /dev/null
@@ -151,11 +149,11 @@ func TestOrphans(t *testing.T) {
 	require.Len(t, s.orphans, 1)
 	require.NotZero(t, s.killOrphans())
 	_, err = io.ReadAll(output)
-	require.NoError(t, err, "nobody holds it any more")
+	require.NoError(t, err, "all writers have closed the pipe")
 	require.True(t, slices.ContainsFunc(processes(), func(q process) bool { return q.session == other && !q.zombie }))
 }
 
-func TestWordsOfCommands(t *testing.T) {
+func TestCommandLineMatching(t *testing.T) {
 	s := &execSession{command: []string{"probe.sh", "-v"}}
 	for text, is := range map[string]bool{
 		"probe.sh\x00-v\x00": true, "/bin/sh\x00/usr/bin/probe.sh\x00-v\x00": true, "/bin/sh\x00probe.sh\x00-v\x00": true,

@@ -32,21 +32,21 @@ func (f fake) startOne(name string) string {
 	return id
 }
 
-// TestExec: how a command ended, and whose fault it is when it cannot be said.
+// TestExec checks exit codes, and that the error class distinguishes a hung command from a hung runtime.
 func TestExec(t *testing.T) {
-	inBubble(t, fakecri.Options{PullAny: true}, runtime.Options{}, func(f fake) {
+	withFake(t, fakecri.Options{PullAny: true}, runtime.Options{}, func(f fake) {
 		id := f.startOne("exec")
-		run := func(timeout time.Duration, command ...string) (said string, code int, class pod.Class, took time.Duration) {
+		run := func(timeout time.Duration, command ...string) (output string, code int, class pod.Class, took time.Duration) {
 			began := time.Now()
-			said, code, err := f.ExecSync(f.Context(), id, command, timeout, 10)
-			return said, code, pod.ClassOf(err), time.Since(began)
+			output, code, err := f.ExecSync(f.Context(), id, command, timeout, 10)
+			return output, code, pod.ClassOf(err), time.Since(began)
 		}
-		said, code, class, _ := run(time.Second, "sh", "-c", "echo out; echo err >&2; exit 5")
-		require.Equal(f, []any{"out\nerr\n", 5, pod.ClassNone}, []any{said, code, class})
-		said, _, _, _ = run(time.Second, "echo", strings.Repeat("x", 100))
-		require.Equal(f, strings.Repeat("x", 10), said)
-		said, _, _, _ = run(time.Second, "sh", "-c", "echo 123456; echo 7890 >&2")
-		require.Equal(f, "123456\n789", said)
+		output, code, class, _ := run(time.Second, "sh", "-c", "echo out; echo err >&2; exit 5")
+		require.Equal(f, []any{"out\nerr\n", 5, pod.ClassNone}, []any{output, code, class})
+		output, _, _, _ = run(time.Second, "echo", strings.Repeat("x", 100))
+		require.Equal(f, strings.Repeat("x", 10), output)
+		output, _, _, _ = run(time.Second, "sh", "-c", "echo 123456; echo 7890 >&2")
+		require.Equal(f, "123456\n789", output)
 		_, _, class, took := run(3*time.Second, "sleep", "1000")
 		require.Equal(f, pod.ClassDeadline, class)
 		require.Equal(f, 3*time.Second, took)
@@ -60,11 +60,11 @@ func TestExec(t *testing.T) {
 		_, _, class, _ = run(time.Second, "true")
 		require.Equal(f, pod.ClassNotFound, class)
 
-		// The command hangs, and not even the runtime can end it.
+		// The command hangs, and the runtime fails to kill it.
 		f.server.Inject(fakecri.Fault{RPC: "ExecSync", Mode: fakecri.HangBefore})
 		_, _, class, took = run(time.Second, "true")
 		require.Equal(f, pod.ClassDeadline, class)
-		require.Less(f, took, 10*time.Second, "nobody waits for it for ever")
+		require.Less(f, took, 10*time.Second, "the wait is bounded")
 		// The runtime as a whole hangs.
 		for _, rpc := range []string{"ExecSync", "ContainerStatus"} {
 			f.server.Inject(fakecri.Fault{RPC: rpc, Mode: fakecri.HangBefore, Times: -1})

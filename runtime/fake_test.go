@@ -19,15 +19,15 @@ import (
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
 
-// fake is a client of a runtime in memory.
+// fake is a client connected to fakecri.
 type fake struct {
-	testing.TB // of the bubble
+	testing.TB
 	*runtime.Client
 	server *fakecri.Server
 }
 
-// inBubble runs a test in a bubble, where time passes only when all wait.
-func inBubble(t *testing.T, server fakecri.Options, client runtime.Options, test func(f fake)) {
+// withFake runs a test against fakecri under synctest.
+func withFake(t *testing.T, server fakecri.Options, client runtime.Options, test func(f fake)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
 		t.Helper()
@@ -61,7 +61,7 @@ func (f fake) pull(ctx context.Context, image string) (runtime.Image, error) {
 	return f.PullImage(ctx, runtime.ImageRequest{Pod: p, Container: &p.Spec.Containers[0]})
 }
 
-// TestPullEndsWithRun: whoever waits when the agent leaves is told at once.
+// Pending pulls fail immediately when Run returns.
 func TestPullEndsWithRun(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := fakecri.New(fakecri.Options{Images: []fakecri.Image{{Ref: "example/a:1", PullLatency: time.Hour}}})
@@ -82,7 +82,7 @@ func TestPullEndsWithRun(t *testing.T) {
 }
 
 func TestPullFailures(t *testing.T) {
-	say := func(code codes.Code, text string) fakecri.Image {
+	rpcErr := func(code codes.Code, text string) fakecri.Image {
 		return fakecri.Image{PullError: status.Error(code, text)}
 	}
 	for name, test := range map[string]struct {
@@ -90,20 +90,20 @@ func TestPullFailures(t *testing.T) {
 		class  pod.Class
 		reason string
 	}{
-		"coded not found":     {say(codes.NotFound, "failed to resolve: x: not found"), pod.ClassNotFound, "ErrImagePull"},
-		"denied and absent":   {say(codes.NotFound, "pull access denied, repository does not exist or may require authorization: authorization failed"), pod.ClassUnauthorized, "ErrImagePull"},
-		"forbidden":           {say(codes.Unknown, "unexpected status from HEAD request: 403 Forbidden"), pod.ClassUnauthorized, "ErrImagePull"},
-		"refused":             {say(codes.Unknown, "dial tcp 192.0.2.1:443: connect: connection refused"), pod.ClassUnavailable, "RegistryUnavailable"},
-		"server error":        {say(codes.Unknown, "unexpected status: 503 Service Unavailable"), pod.ClassUnavailable, "RegistryUnavailable"},
-		"told by the runtime": {say(codes.Unknown, "RegistryUnavailable: pull of x failed"), pod.ClassUnavailable, "RegistryUnavailable"},
-		"signature":           {say(codes.Unknown, "SignatureValidationFailed: x"), pod.ClassInvalid, "SignatureValidationFailed"},
-		"runtime gone":        {say(codes.Unavailable, "error reading from server: EOF"), pod.ClassUnavailable, "ErrImagePull"},
-		"stalled":             {say(codes.Canceled, "context canceled"), pod.ClassUnavailable, "RegistryUnavailable"},
-		"anything else":       {say(codes.Unknown, "no space left on device"), pod.ClassUnknown, "ErrImagePull"},
+		"NotFound code":     {rpcErr(codes.NotFound, "failed to resolve: x: not found"), pod.ClassNotFound, "ErrImagePull"},
+		"denied and absent": {rpcErr(codes.NotFound, "pull access denied, repository does not exist or may require authorization: authorization failed"), pod.ClassUnauthorized, "ErrImagePull"},
+		"forbidden":         {rpcErr(codes.Unknown, "unexpected status from HEAD request: 403 Forbidden"), pod.ClassUnauthorized, "ErrImagePull"},
+		"refused":           {rpcErr(codes.Unknown, "dial tcp 192.0.2.1:443: connect: connection refused"), pod.ClassUnavailable, "RegistryUnavailable"},
+		"server error":      {rpcErr(codes.Unknown, "unexpected status: 503 Service Unavailable"), pod.ClassUnavailable, "RegistryUnavailable"},
+		"CRI error string":  {rpcErr(codes.Unknown, "RegistryUnavailable: pull of x failed"), pod.ClassUnavailable, "RegistryUnavailable"},
+		"signature":         {rpcErr(codes.Unknown, "SignatureValidationFailed: x"), pod.ClassInvalid, "SignatureValidationFailed"},
+		"runtime gone":      {rpcErr(codes.Unavailable, "error reading from server: EOF"), pod.ClassUnavailable, "ErrImagePull"},
+		"stalled":           {rpcErr(codes.Canceled, "context canceled"), pod.ClassUnavailable, "RegistryUnavailable"},
+		"anything else":     {rpcErr(codes.Unknown, "no space left on device"), pod.ClassUnknown, "ErrImagePull"},
 	} {
 		test.image.Ref = "example/a:1"
 		t.Run(name, func(t *testing.T) {
-			inBubble(t, fakecri.Options{Images: []fakecri.Image{test.image}}, runtime.Options{}, func(f fake) {
+			withFake(t, fakecri.Options{Images: []fakecri.Image{test.image}}, runtime.Options{}, func(f fake) {
 				_, err := f.pull(f.Context(), "example/a:1")
 				require.Equal(f, test.class, pod.ClassOf(err), "%v", err)
 				require.Equal(f, test.reason, pod.ReasonOf(err, ""), "%v", err)
@@ -113,7 +113,7 @@ func TestPullFailures(t *testing.T) {
 }
 
 func TestInspectImageFails(t *testing.T) {
-	inBubble(t, fakecri.Options{PullAny: true}, runtime.Options{}, func(f fake) {
+	withFake(t, fakecri.Options{PullAny: true}, runtime.Options{}, func(f fake) {
 		f.server.Inject(fakecri.Fault{RPC: "ImageStatus", Err: status.Error(codes.Internal, "metadata is broken")})
 		p := newPod("a", corev1.Container{Name: "main", Image: "example/a:1"})
 		_, err := f.PullImage(f.Context(), runtime.ImageRequest{Pod: p, Container: &p.Spec.Containers[0]})
@@ -122,10 +122,10 @@ func TestInspectImageFails(t *testing.T) {
 	})
 }
 
-// TestSandboxStarts: only so many sandboxes are in the making at one time.
+// MaxSandboxStarts limits concurrent sandbox creations.
 func TestSandboxStarts(t *testing.T) {
 	server := fakecri.Options{Latency: map[string]time.Duration{"RunPodSandbox": time.Second}}
-	inBubble(t, server, runtime.Options{MaxSandboxStarts: 3}, func(f fake) {
+	withFake(t, server, runtime.Options{MaxSandboxStarts: 3}, func(f fake) {
 		began := time.Now()
 		var making sync.WaitGroup
 		for i := range 9 {
@@ -139,9 +139,9 @@ func TestSandboxStarts(t *testing.T) {
 	})
 }
 
-// TestNetworkNotReady: the class comes from the runtime's condition.
+// The error class is derived from the NetworkReady condition.
 func TestNetworkNotReady(t *testing.T) {
-	inBubble(t, fakecri.Options{}, runtime.Options{}, func(f fake) {
+	withFake(t, fakecri.Options{}, runtime.Options{}, func(f fake) {
 		f.server.SetReady(true, false, "cni plugin not initialized")
 		_, err := f.CreateSandbox(f.Context(), runtime.SandboxRequest{Pod: newPod("a")})
 		require.Equal(f, pod.ClassNetwork, pod.ClassOf(err), "%v", err)
@@ -154,27 +154,27 @@ func TestNetworkNotReady(t *testing.T) {
 	})
 }
 
-// TestClasses: the class of an error is that of its code, whatever it says.
+// The error class depends on the gRPC code, not the message.
 func TestClasses(t *testing.T) {
 	for code, want := range map[codes.Code]pod.Class{
 		codes.NotFound: pod.ClassNotFound, codes.AlreadyExists: pod.ClassExists, codes.Unavailable: pod.ClassUnavailable,
 		codes.DeadlineExceeded: pod.ClassDeadline, codes.Canceled: pod.ClassCancelled, codes.InvalidArgument: pod.ClassInvalid,
 		codes.FailedPrecondition: pod.ClassInvalid, codes.Unknown: pod.ClassUnknown, codes.Internal: pod.ClassUnknown,
 	} {
-		inBubble(t, fakecri.Options{}, runtime.Options{}, func(f fake) {
+		withFake(t, fakecri.Options{}, runtime.Options{}, func(f fake) {
 			f.server.Inject(fakecri.Fault{RPC: "StartContainer", Err: status.Error(code, "connection refused: not found")})
 			err := f.StartContainer(f.Context(), "c-1")
 			require.Equal(f, want, pod.ClassOf(err), "%v", code)
 			require.Equal(f, runtime.ReasonRunContainer, pod.ReasonOf(err, ""))
 			require.EqualError(f, err, "cannot start container c-1: connection refused: not found")
-			require.Equal(f, code, status.Code(err), "the answer itself is still there for who looks")
+			require.Equal(f, code, status.Code(err), "the gRPC status is preserved")
 		})
 	}
 }
 
-// TestHungNetwork: pods that hang for the pod network do not hold up the one that brings it.
+// Sandboxes that hang in CNI must not block a host network pod, such as the CNI daemon.
 func TestHungNetwork(t *testing.T) {
-	inBubble(t, fakecri.Options{}, runtime.Options{MaxSandboxStarts: 2}, func(f fake) {
+	withFake(t, fakecri.Options{}, runtime.Options{MaxSandboxStarts: 2}, func(f fake) {
 		remove := f.server.Inject(fakecri.Fault{RPC: "RunPodSandbox", Match: func(c fakecri.Call) bool { return c.UID != "uid-agent" }, Mode: fakecri.HangBefore, Times: -1})
 		defer remove()
 		var others sync.WaitGroup
@@ -195,10 +195,9 @@ func TestHungNetwork(t *testing.T) {
 	})
 }
 
-// TestHungRuntime: a call ends with its timeout, a stop with its grace on
-// top, and either with its context at once.
+// Calls time out after RequestTimeout, plus the grace period for a stop. Cancellation takes effect immediately.
 func TestHungRuntime(t *testing.T) {
-	inBubble(t, fakecri.Options{}, runtime.Options{}, func(f fake) {
+	withFake(t, fakecri.Options{}, runtime.Options{}, func(f fake) {
 		f.server.Inject(fakecri.Fault{Mode: fakecri.HangBefore, Times: -1})
 		for name, test := range map[string]struct {
 			want time.Duration
@@ -222,11 +221,10 @@ func TestHungRuntime(t *testing.T) {
 	})
 }
 
-// TestVanishing: what is gone between listing and status is not in the
-// observation, and no error.
-func TestVanishing(t *testing.T) {
+// An object that is removed between the list and status calls is omitted without an error.
+func TestRemovedDuringInspect(t *testing.T) {
 	server := fakecri.Options{Images: []fakecri.Image{{Ref: "example/a:1", Present: true}}}
-	inBubble(t, server, runtime.Options{}, func(f fake) {
+	withFake(t, server, runtime.Options{}, func(f fake) {
 		p := newPod("a", corev1.Container{Name: "main", Image: "example/a:1"})
 		_, err := f.CreateSandbox(f.Context(), runtime.SandboxRequest{Pod: p})
 		require.NoError(f, err)
@@ -236,17 +234,16 @@ func TestVanishing(t *testing.T) {
 		require.Empty(f, o.Sandboxes)
 		f.server.Inject(fakecri.Fault{RPC: "PodSandboxStatus", Err: status.Error(codes.Internal, "broken")})
 		_, err = f.Inspect(f.Context(), p.UID)
-		require.Error(f, err, "an unknown part is no observation")
+		require.Error(f, err, "a partial status must not be returned")
 		o, err = f.Inspect(f.Context(), p.UID)
 		require.NoError(f, err)
 		require.Len(f, o.Sandboxes, 1)
 	})
 }
 
-// TestEarlierBoot: what ran when the power failed is down, even where the runtime's own notes
-// of it are damaged.
+// Containers from before a power failure count as stopped, even if the runtime's metadata is corrupt.
 func TestEarlierBoot(t *testing.T) {
-	inBubble(t, fakecri.Options{PullAny: true}, runtime.Options{Node: convert.Node{BootID: "first"}}, func(f fake) {
+	withFake(t, fakecri.Options{PullAny: true}, runtime.Options{Node: convert.Node{BootID: "first"}}, func(f fake) {
 		const uid = "uid-a"
 		f.startOne("a")
 		before, err := f.Inspect(f.Context(), uid)
@@ -274,9 +271,9 @@ func TestEarlierBoot(t *testing.T) {
 	})
 }
 
-// TestForeign: what others made is reported and is nobody's pod.
+// Another agent's sandboxes are listed as foreign and not as pods.
 func TestForeign(t *testing.T) {
-	inBubble(t, fakecri.Options{}, runtime.Options{}, func(f fake) {
+	withFake(t, fakecri.Options{}, runtime.Options{}, func(f fake) {
 		p := newPod("mine")
 		_, err := f.CreateSandbox(f.Context(), runtime.SandboxRequest{Pod: p})
 		require.NoError(f, err)
@@ -293,7 +290,7 @@ func TestForeign(t *testing.T) {
 
 func TestEphemeralTarget(t *testing.T) {
 	server := fakecri.Options{Images: []fakecri.Image{{Ref: "example/a:1", Present: true}}}
-	inBubble(t, server, runtime.Options{}, func(f fake) {
+	withFake(t, server, runtime.Options{}, func(f fake) {
 		p := newPod("a", corev1.Container{Name: "main", Image: "example/a:1"})
 		p.Spec.EphemeralContainers = []corev1.EphemeralContainer{{
 			EphemeralContainerCommon: corev1.EphemeralContainerCommon{Name: "debug", Image: "example/a:1"}, TargetContainerName: "main",
@@ -306,7 +303,7 @@ func TestEphemeralTarget(t *testing.T) {
 		require.NoError(f, err)
 		request := runtime.ContainerRequest{Pod: p, Name: "debug", Sandbox: o.Sandboxes[0], ImageRef: image.Ref}
 		_, err = f.CreateContainer(f.Context(), request)
-		require.ErrorContains(f, err, "target container main does not run")
+		require.ErrorContains(f, err, "target container main is not running")
 		request.Name = "main"
 		id, err := f.CreateContainer(f.Context(), request)
 		require.NoError(f, err)
@@ -317,10 +314,10 @@ func TestEphemeralTarget(t *testing.T) {
 	})
 }
 
-// TestEvents: hints of our pods only, and an error when the stream breaks.
+// Events delivers only those of nodelet's pods, and returns an error when the stream breaks.
 func TestEvents(t *testing.T) {
 	server := fakecri.Options{Images: []fakecri.Image{{Ref: "example/a:1", Present: true}}}
-	inBubble(t, server, runtime.Options{}, func(f fake) {
+	withFake(t, server, runtime.Options{}, func(f fake) {
 		out := make(chan runtime.Hint, 100)
 		broke := make(chan error, 1)
 		go func() { broke <- f.Events(f.Context(), out) }()
@@ -345,15 +342,15 @@ func TestEvents(t *testing.T) {
 		ctx, cancel := context.WithTimeout(f.Context(), time.Minute)
 		defer cancel()
 		for f.Events(ctx, out) != nil && ctx.Err() == nil {
-			time.Sleep(time.Second) // as its caller would
+			time.Sleep(time.Second) // a caller's retry delay
 		}
-		require.NotNil(f, ctx.Err(), "it follows again")
+		require.NotNil(f, ctx.Err(), "the stream reconnects")
 	})
 }
 
-// TestNoEvents: a runtime without any event service is an error at once.
+// Events fails immediately if the runtime has no event service.
 func TestNoEvents(t *testing.T) {
-	inBubble(t, fakecri.Options{NoEvents: true}, runtime.Options{}, func(f fake) {
+	withFake(t, fakecri.Options{NoEvents: true}, runtime.Options{}, func(f fake) {
 		err := f.Events(f.Context(), make(chan runtime.Hint))
 		require.Equal(f, pod.ClassInvalid, pod.ClassOf(err), "%v", err)
 		got, err := f.Status(f.Context())
@@ -362,7 +359,7 @@ func TestNoEvents(t *testing.T) {
 	})
 }
 
-// TestConnectWaits: the client tries for as long as it takes.
+// The client retries connecting indefinitely.
 func TestConnectWaits(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := fakecri.New(fakecri.Options{})
@@ -389,11 +386,10 @@ func TestConnectWaits(t *testing.T) {
 	})
 }
 
-// TestLostReply: whoever tries again after a lost reply is told that the attempt
-// is taken, and finds what was made by looking.
+// A retry after a lost response fails with a name conflict, and Inspect finds the created object.
 func TestLostReply(t *testing.T) {
 	server := fakecri.Options{Images: []fakecri.Image{{Ref: "example/a:1", Present: true}}}
-	inBubble(t, server, runtime.Options{}, func(f fake) {
+	withFake(t, server, runtime.Options{}, func(f fake) {
 		p := newPod("a", corev1.Container{Name: "main", Image: "example/a:1"})
 		for _, rpc := range []string{"RunPodSandbox", "CreateContainer"} {
 			f.server.Inject(fakecri.Fault{RPC: rpc, Mode: fakecri.FailAfter})
@@ -420,9 +416,9 @@ func TestLostReply(t *testing.T) {
 	})
 }
 
-// TestBadRequests: what can never succeed says so, and names it.
+// An invalid request fails with an error that names the object.
 func TestBadRequests(t *testing.T) {
-	inBubble(t, fakecri.Options{}, runtime.Options{ResolvConf: "/nonexistent/resolv.conf"}, func(f fake) {
+	withFake(t, fakecri.Options{}, runtime.Options{ResolvConf: "/nonexistent/resolv.conf"}, func(f fake) {
 		p := newPod("a", corev1.Container{Name: "main", Image: "example/a:1"})
 		_, err := f.CreateContainer(f.Context(), runtime.ContainerRequest{Pod: p, Name: "other"})
 		require.Equal(f, pod.ClassInvalid, pod.ClassOf(err))
@@ -432,7 +428,7 @@ func TestBadRequests(t *testing.T) {
 		require.NoError(f, err, "a missing resolv.conf is only a warning")
 		require.Contains(f, fmt.Sprint(f.CheckSandbox(runtime.SandboxRequest{Pod: p})), "pod shop/a has no nameserver")
 	})
-	inBubble(t, fakecri.Options{}, runtime.Options{}, func(f fake) {
+	withFake(t, fakecri.Options{}, runtime.Options{}, func(f fake) {
 		p := newPod("a", corev1.Container{Name: "main", Image: "example/a:1"})
 		_, err := f.CreateSandbox(f.Context(), runtime.SandboxRequest{Pod: p})
 		require.NoError(f, err)

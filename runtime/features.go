@@ -27,7 +27,7 @@ type noUsers struct{}
 
 func (noUsers) Range(p *corev1.Pod) (IDRange, error) {
 	return IDRange{}, pod.Errorf(pod.ClassInvalid, convert.ReasonUserNamespaces,
-		"cannot map the users of pod %s: there are no users to map to", pod.KeyOf(p))
+		"cannot create a user namespace for pod %s: no host ID ranges are configured", pod.KeyOf(p))
 }
 
 // MachineSecurity describes the security modules that the kernel has enabled.
@@ -89,7 +89,7 @@ func (c *Client) checkFeatures(ctx context.Context, p *corev1.Pod) error {
 		version, err = c.cri.Version(ctx, &runtimeapi.VersionRequest{Version: "v1"})
 	}
 	if err != nil {
-		return wrapError(err, ReasonCreateSandbox, "ask the container runtime what it can do for pod %s", pod.KeyOf(p))
+		return wrapError(err, ReasonCreateSandbox, "get the container runtime's features for pod %s", pod.KeyOf(p))
 	}
 	handler, err := c.options.RuntimeHandler(p)
 	if err != nil {

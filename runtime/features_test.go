@@ -15,17 +15,16 @@ import (
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
 
-// oneRange gives every pod the same users.
-type oneRange pod.IDRange
+// fixedRange allocates the same ID range to every pod.
+type fixedRange pod.IDRange
 
-func (r oneRange) Range(*corev1.Pod) (pod.IDRange, error) { return pod.IDRange(r), nil }
+func (r fixedRange) Range(*corev1.Pod) (pod.IDRange, error) { return pod.IDRange(r), nil }
 
-// TestUserNamespaces: the mapping goes into sandbox, containers and mounts, and
-// comes back from the runtime.
+// The ID mapping is applied to the sandbox, containers and mounts, and Inspect returns it.
 func TestUserNamespaces(t *testing.T) {
 	users := pod.IDRange{First: 3 << 16, Length: 1 << 16}
 	image := fakecri.Image{Ref: "app:1", Present: true}
-	inBubble(t, fakecri.Options{UserNamespaces: true, Images: []fakecri.Image{image}}, runtime.Options{Users: oneRange(users)}, func(f fake) {
+	withFake(t, fakecri.Options{UserNamespaces: true, Images: []fakecri.Image{image}}, runtime.Options{Users: fixedRange(users)}, func(f fake) {
 		p := newPod("mapped", corev1.Container{Name: "main", Image: "app:1"})
 		p.Spec.HostUsers = new(false)
 		_, err := f.CreateSandbox(f.Context(), runtime.SandboxRequest{Pod: p})
@@ -43,14 +42,13 @@ func TestUserNamespaces(t *testing.T) {
 				require.Equal(f, users.First, r.GetConfig().GetLinux().GetSecurityContext().GetNamespaceOptions().GetUsernsOptions().GetUids()[0].GetHostId())
 			}
 		}
-		f.server.SetUserNamespaces(false) // the runtime is another one now
+		f.server.SetUserNamespaces(false) // simulates a runtime downgrade
 		_, err = f.CreateContainer(f.Context(), runtime.ContainerRequest{Pod: p, Name: "main", Attempt: 1, Sandbox: o.Sandboxes[0], ImageRef: "app:1"})
 		require.Equal(f, convert.ReasonUserNamespaces, pod.ReasonOf(err, ""))
 	})
 }
 
-// TestAbilitiesMissing: a runtime that would pass over a field is not asked to make
-// the sandbox.
+// No sandbox is created if the runtime would silently ignore a required feature.
 func TestAbilitiesMissing(t *testing.T) {
 	strict := corev1.SupplementalGroupsPolicyStrict
 	for name, tc := range map[string]struct {
@@ -70,7 +68,7 @@ func TestAbilitiesMissing(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			off := func() runtime.MachineSecurity { return runtime.MachineSecurity{} }
-			inBubble(t, fakecri.Options{Flavor: tc.flavor}, runtime.Options{MachineSecurity: off}, func(f fake) {
+			withFake(t, fakecri.Options{Flavor: tc.flavor}, runtime.Options{MachineSecurity: off}, func(f fake) {
 				p := newPod("asks")
 				p.Spec = tc.spec
 				_, err := f.CreateSandbox(f.Context(), runtime.SandboxRequest{Pod: p})
@@ -85,12 +83,11 @@ func TestAbilitiesMissing(t *testing.T) {
 	}
 }
 
-// TestSeccompProfiles: a profile that is not on the machine holds the container up
-// until it is, and the default can change while we run.
+// A missing profile blocks container creation until it exists, and seccompDefault can change at run time.
 func TestSeccompProfiles(t *testing.T) {
 	dir := t.TempDir()
 	image := fakecri.Image{Ref: "app:1", Present: true}
-	inBubble(t, fakecri.Options{Images: []fakecri.Image{image}}, runtime.Options{Node: convert.Node{SeccompDir: dir}}, func(f fake) {
+	withFake(t, fakecri.Options{Images: []fakecri.Image{image}}, runtime.Options{Node: convert.Node{SeccompDir: dir}}, func(f fake) {
 		local := &corev1.SeccompProfile{Type: corev1.SeccompProfileTypeLocalhost, LocalhostProfile: new("tight.json")}
 		p := newPod("p", corev1.Container{Name: "own", Image: "app:1", SecurityContext: &corev1.SecurityContext{SeccompProfile: local}},
 			corev1.Container{Name: "none", Image: "app:1"})
@@ -120,16 +117,15 @@ func TestSeccompProfiles(t *testing.T) {
 	})
 }
 
-// TestAbilitiesOfHandlers: what counts is what the runtime says of the handler that
-// runs the pod.
+// Features are checked for the pod's runtime handler.
 func TestAbilitiesOfHandlers(t *testing.T) {
 	handler := ""
 	options := runtime.Options{
-		Users:          oneRange(pod.IDRange{First: 3 << 16, Length: 1 << 16}),
+		Users:          fixedRange(pod.IDRange{First: 3 << 16, Length: 1 << 16}),
 		RuntimeHandler: func(*corev1.Pod) (string, error) { return handler, nil },
 	}
 	image := fakecri.Image{Ref: "app:1", Present: true}
-	inBubble(t, fakecri.Options{UserNamespaces: true, Images: []fakecri.Image{image}}, options, func(f fake) {
+	withFake(t, fakecri.Options{UserNamespaces: true, Images: []fakecri.Image{image}}, options, func(f fake) {
 		p := newPod("mapped", corev1.Container{Name: "main", Image: "app:1"})
 		p.Spec.HostUsers = new(false)
 		_, err := f.CreateSandbox(f.Context(), runtime.SandboxRequest{Pod: p})
@@ -137,15 +133,14 @@ func TestAbilitiesOfHandlers(t *testing.T) {
 		handler = "vm"
 		_, err = f.CreateSandbox(f.Context(), runtime.SandboxRequest{Pod: p, Attempt: 1})
 		require.Equal(f, convert.ReasonUserNamespaces, pod.ReasonOf(err, ""))
-		require.ErrorContains(f, err, "containerd 2.4.2+fakecri with its runtime handler vm does not offer user namespaces")
+		require.ErrorContains(f, err, "containerd 2.4.2+fakecri with its runtime handler vm does not support user namespaces")
 	})
 }
 
-// TestImageMounts: the runtime is told which image to mount, by what it resolved the
-// name to.
+// An image volume is mounted by its resolved reference.
 func TestImageMounts(t *testing.T) {
 	image := fakecri.Image{Ref: "app:1", Present: true}
-	inBubble(t, fakecri.Options{Images: []fakecri.Image{image}}, runtime.Options{}, func(f fake) {
+	withFake(t, fakecri.Options{Images: []fakecri.Image{image}}, runtime.Options{}, func(f fake) {
 		p := newPod("p", corev1.Container{Name: "main", Image: "app:1"})
 		_, err := f.CreateSandbox(f.Context(), runtime.SandboxRequest{Pod: p})
 		require.NoError(f, err)
@@ -172,13 +167,13 @@ func TestImageMounts(t *testing.T) {
 	})
 }
 
-// TestStatusFeatures: a cluster is told what pods may ask of the node.
+// Status reports the runtime features that the Node object publishes.
 func TestStatusFeatures(t *testing.T) {
 	for flavor, want := range map[fakecri.Flavor]runtime.Status{
 		fakecri.Containerd16: {},
 		fakecri.Containerd24: {Handlers: []runtime.Handler{{UserNamespaces: true}}, SupplementalGroupsPolicy: true},
 	} {
-		inBubble(t, fakecri.Options{Flavor: flavor, UserNamespaces: true}, runtime.Options{}, func(f fake) {
+		withFake(t, fakecri.Options{Flavor: flavor, UserNamespaces: true}, runtime.Options{}, func(f fake) {
 			got, err := f.Status(f.Context())
 			require.NoError(f, err)
 			require.Equal(f, want.Handlers, got.Handlers, flavor)

@@ -10,8 +10,7 @@ import (
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
 
-// runForeign makes a sandbox as another agent does: with the usual labels and
-// without ours.
+// runForeign creates another agent's sandbox, with the standard labels but not the ownership label.
 func runForeign(tb testing.TB, server *fakecri.Server) string {
 	tb.Helper()
 	response, err := server.RunPodSandbox(tb.Context(), &runtimeapi.RunPodSandboxRequest{Config: &runtimeapi.PodSandboxConfig{

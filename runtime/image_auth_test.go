@@ -26,8 +26,7 @@ func wrong(source string) runtime.Auth {
 	return runtime.Auth{Username: "u", Password: "hunter2", Source: source}
 }
 
-// TestPullCredentials: the pod's credentials come first, then
-// the node's, until one works; what was refused is told without the secret.
+// The pod's credentials are tried before the node's. The error lists the rejected ones without their secrets.
 func TestPullCredentials(t *testing.T) {
 	const image = "r.example.com/shop/web:1"
 	plugin := errors.New("cannot ask credential provider helper: exit status 1")
@@ -40,16 +39,16 @@ func TestPullCredentials(t *testing.T) {
 		class pod.Class
 		want  string
 	}{
-		{name: "the pod's", pod: []runtime.Auth{good("a")}, node: []runtime.Auth{wrong("b")}, calls: 1},
-		{name: "the node's", node: []runtime.Auth{good("b")}, calls: 1},
-		{name: "the second", pod: []runtime.Auth{wrong("a")}, node: []runtime.Auth{good("b")}, calls: 2},
-		{name: "in spite of an error", node: []runtime.Auth{good("b")}, err: plugin, calls: 1},
+		{name: "pod credentials", pod: []runtime.Auth{good("a")}, node: []runtime.Auth{wrong("b")}, calls: 1},
+		{name: "node credentials", node: []runtime.Auth{good("b")}, calls: 1},
+		{name: "second credentials", pod: []runtime.Auth{wrong("a")}, node: []runtime.Auth{good("b")}, calls: 2},
+		{name: "partial lookup error", node: []runtime.Auth{good("b")}, err: plugin, calls: 1},
 		{
 			name: "none", calls: 1, class: pod.ClassUnauthorized,
 			want: "; no credentials for registry r.example.com are configured",
 		},
 		{
-			name: "none for an error", err: plugin, calls: 1, class: pod.ClassUnauthorized,
+			name: "lookup error", err: plugin, calls: 1, class: pod.ClassUnauthorized,
 			want: "; no credentials for registry r.example.com are configured; cannot ask credential provider helper: exit status 1",
 		},
 		{
@@ -59,7 +58,7 @@ func TestPullCredentials(t *testing.T) {
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			registry := fakecri.Options{Images: []fakecri.Image{{Ref: image, Username: "u", Password: "right"}}}
-			inBubble(t, registry, runtime.Options{
+			withFake(t, registry, runtime.Options{
 				Credentials: func(_ context.Context, name string) ([]runtime.Auth, error) {
 					require.Equal(t, image, name)
 					return test.node, test.err
@@ -80,10 +79,9 @@ func TestPullCredentials(t *testing.T) {
 	}
 }
 
-// TestPullCredentialsOfOthers: a failure that has nothing to do with credentials
-// is not tried again with others, but that an image is not found is: a registry
-// may hide it.
-func TestPullCredentialsOfOthers(t *testing.T) {
+// Errors unrelated to credentials are not retried with other credentials. "Not found" is, because registries hide
+// private images.
+func TestPullCredentialRetries(t *testing.T) {
 	for _, test := range []struct {
 		code  codes.Code
 		class pod.Class
@@ -93,7 +91,7 @@ func TestPullCredentialsOfOthers(t *testing.T) {
 		{codes.Unavailable, pod.ClassUnavailable, 1},
 	} {
 		image := fakecri.Image{Ref: "r.example.com/web:1", PullError: status.Error(test.code, "so it is")}
-		inBubble(t, fakecri.Options{Images: []fakecri.Image{image}}, runtime.Options{
+		withFake(t, fakecri.Options{Images: []fakecri.Image{image}}, runtime.Options{
 			Credentials: func(context.Context, string) ([]runtime.Auth, error) {
 				return []runtime.Auth{wrong("a"), wrong("b")}, nil
 			},
@@ -106,9 +104,9 @@ func TestPullCredentialsOfOthers(t *testing.T) {
 	}
 }
 
-// TestPullCredentialsGiveUp: whoever waits for credentials can leave.
-func TestPullCredentialsGiveUp(t *testing.T) {
-	inBubble(t, fakecri.Options{PullAny: true}, runtime.Options{
+// A credential lookup can be canceled.
+func TestPullCredentialsCanceled(t *testing.T) {
+	withFake(t, fakecri.Options{PullAny: true}, runtime.Options{
 		Credentials: func(ctx context.Context, _ string) ([]runtime.Auth, error) {
 			<-ctx.Done()
 			return nil, ctx.Err()
@@ -122,12 +120,11 @@ func TestPullCredentialsGiveUp(t *testing.T) {
 	})
 }
 
-// TestPullArriving: a missing image is waited for while images arrive, and no
-// longer than a minute; one that is there waits for nothing.
-func TestPullArriving(t *testing.T) {
+// A missing image waits up to a minute for pending imports. A present one does not wait.
+func TestPullWaitsForImport(t *testing.T) {
 	var server *fakecri.Server
 	rounds := 0
-	arriving := func(ctx context.Context) bool {
+	waitForImport := func(ctx context.Context) bool {
 		rounds++
 		select {
 		case <-time.After(10 * time.Second):
@@ -139,7 +136,7 @@ func TestPullArriving(t *testing.T) {
 		}
 		return true
 	}
-	inBubble(t, fakecri.Options{Images: []fakecri.Image{{Ref: "there:1", Present: true}}}, runtime.Options{Arriving: arriving}, func(f fake) {
+	withFake(t, fakecri.Options{Images: []fakecri.Image{{Ref: "there:1", Present: true}}}, runtime.Options{Arriving: waitForImport}, func(f fake) {
 		server = f.server
 		get := func(image string, policy corev1.PullPolicy) error {
 			p := newPod("pulls", corev1.Container{Name: "main", Image: image, ImagePullPolicy: policy})

@@ -57,11 +57,11 @@ func (m *imageManager) ensureImage(ctx context.Context, r ImageRequest) (Image, 
 			return image, nil
 		case policy == corev1.PullNever && found:
 			return Image{}, pod.Errorf(pod.ClassUnauthorized, ReasonNeverPull,
-				"cannot use image %q: it is on this machine, but it was pulled with credentials that this pod does not have, and "+
+				"cannot use image %q: it is on this node, but it was pulled with credentials that this pod does not have, and "+
 					"its pull policy is Never", name)
 		case policy == corev1.PullNever:
 			return Image{}, pod.Errorf(pod.ClassNotFound, ReasonNeverPull,
-				"cannot use image %q: it is not on this machine, and its pull policy is Never", name)
+				"cannot use image %q: it is not on this node, and its pull policy is Never", name)
 		}
 	}
 	if r.Pulling != nil {
@@ -232,7 +232,7 @@ func (m *imageManager) imageUser(ctx context.Context, ref string) (convert.Image
 		return convert.ImageUser{}, wrapError(err, ReasonInspectImage, "look up image %q", ref)
 	}
 	if !found {
-		return convert.ImageUser{}, pod.Errorf(pod.ClassNotFound, ReasonCreateContainer, "cannot use image %q: it is not on this machine", ref)
+		return convert.ImageUser{}, pod.Errorf(pod.ClassNotFound, ReasonCreateContainer, "cannot use image %q: it is not on this node", ref)
 	}
 	return convert.ImageUser{UID: image.UserUID, Name: image.Username}, nil
 }

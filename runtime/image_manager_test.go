@@ -17,7 +17,7 @@ func TestAdviceForAnUnreachableRegistry(t *testing.T) {
 	offline := status.Error(codes.Unknown, "dial tcp: no route to host")
 	images := []fakecri.Image{{Ref: "local:1", Present: true, PullError: offline}, {Ref: "remote:1", PullError: offline}}
 	images = append(images, fakecri.Image{Ref: "portal:1", Present: true, PullError: status.Error(codes.Unknown, "x509: certificate is valid for portal")})
-	inBubble(t, fakecri.Options{Images: images}, runtime.Options{}, func(f fake) {
+	withFake(t, fakecri.Options{Images: images}, runtime.Options{}, func(f fake) {
 		for image, advice := range map[string]string{"local:1": "imagePullFallback", "portal:1": "imagePullFallback", "remote:1": "images import"} {
 			p := newPod("a", corev1.Container{Name: "main", Image: image, ImagePullPolicy: corev1.PullAlways})
 			_, err := f.PullImage(f.Context(), runtime.ImageRequest{Pod: p, Container: &p.Spec.Containers[0]})

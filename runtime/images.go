@@ -121,12 +121,12 @@ func (c *Client) RemoveImage(ctx context.Context, id string) error {
 func (c *Client) ImageFilesystem(ctx context.Context) (string, error) {
 	info, err := c.cri.ImageFsInfo(ctx, &runtimeapi.ImageFsInfoRequest{})
 	if err != nil {
-		return "", wrapError(err, "", "ask for the file system of the images")
+		return "", wrapError(err, "", "get the image file system")
 	}
 	for _, f := range info.GetImageFilesystems() {
 		if dir := f.GetFsId().GetMountpoint(); dir != "" {
 			return dir, nil
 		}
 	}
-	return "", pod.Errorf(pod.ClassUnknown, "", "cannot tell the file system of the images: the runtime does not name one")
+	return "", pod.Errorf(pod.ClassUnknown, "", "cannot get the image file system: the runtime reports none")
 }

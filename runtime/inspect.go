@@ -118,7 +118,7 @@ func (c *Client) inspectSandbox(ctx context.Context, listed *runtimeapi.PodSandb
 		var err error
 		if status, err = c.cache.fetchSandbox(ctx, listed.GetId()); err != nil {
 			if isNotFound(err) {
-				return nil, nil //nolint:nilnil // gone is neither a sandbox nor an error
+				return nil, nil //nolint:nilnil // a removed sandbox is not an error
 			}
 			return nil, err
 		}
@@ -142,7 +142,7 @@ func (c *Client) inspectContainer(ctx context.Context, listed *runtimeapi.Contai
 		var err error
 		if status, err = c.cache.fetchContainer(ctx, listed.GetId()); err != nil {
 			if isNotFound(err) {
-				return nil, nil //nolint:nilnil // gone is neither a container nor an error
+				return nil, nil //nolint:nilnil // a removed container is not an error
 			}
 			return nil, err
 		}

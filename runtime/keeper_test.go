@@ -10,8 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// TestKeptConnection holds a connection open beyond its owner, and is ended with
-// it when it is closed in order.
+// The keeper process holds a connection open after its owner dies, and is killed by Close.
 func TestKeptConnection(t *testing.T) {
 	socket := filepath.Join(t.TempDir(), "s")
 	l, err := net.Listen("unix", socket)
@@ -24,15 +23,14 @@ func TestKeptConnection(t *testing.T) {
 	peer, err := l.Accept()
 	require.NoError(t, err)
 
-	// A reader in flight must not keep Close from returning: the socket would be
-	// in blocking mode.
+	// A pending read must not block Close, as it would if the socket were in blocking mode.
 	read := make(chan error, 1)
 	go func() {
 		_, err := conn.Read(make([]byte, 1))
 		read <- err
 	}()
 
-	// The owner's copy goes, as with a dead process: the peer sees nothing.
+	// Close only the owner's descriptor, as if it had died. The peer must not see EOF.
 	require.NoError(t, kept.Conn.Close())
 	require.Error(t, <-read)
 	require.NoError(t, peer.SetReadDeadline(time.Now().Add(200*time.Millisecond)))

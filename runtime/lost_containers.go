@@ -14,10 +14,10 @@ func explainLostContainers(o *PodStatus) {
 		switch {
 		case c.State != pod.StateExited || c.ExitCode != pod.ExitCodeUnknown || c.Reason == pod.ReasonStatusUnknown:
 		case c.Reason == reasonUnknown:
-			c.Reason, c.Message = pod.ReasonStatusUnknown, "The container ended while the container runtime was down; its exit code is not known"
+			c.Reason, c.Message = pod.ReasonStatusUnknown, "The container exited while the container runtime was down; its exit code is not known"
 		case shimExited(c.SandboxID, o):
 			c.Reason = pod.ReasonStatusUnknown
-			c.Message = "The containerd shim of the pod was killed or crashed, and the container ended with it; its exit code is not known"
+			c.Message = "The containerd shim of the pod was killed or crashed, and the container exited with it; its exit code is not known"
 		}
 	}
 }

@@ -16,7 +16,7 @@ func (c *Client) SubPaths(p *corev1.Pod, container string, podIPs []string) ([]s
 	spec, kind := pod.Find(&p.Spec, container)
 	if spec == nil {
 		return nil, pod.Errorf(pod.ClassInvalid, convert.ReasonContainerConfig,
-			"cannot mount for container %s of pod %s: the spec has no such container", container, pod.KeyOf(p))
+			"cannot resolve the mounts of container %s of pod %s: the spec has no such container", container, pod.KeyOf(p))
 	}
 	node := c.node()
 	return convert.SubPaths(convert.ContainerInput{
@@ -39,7 +39,7 @@ func (c *Client) recursiveReadOnly(ctx context.Context, p *corev1.Pod, container
 	}
 	status, err := c.cri.Status(ctx, &runtimeapi.StatusRequest{})
 	if err != nil {
-		return false, wrapError(err, ReasonCreateContainer, "ask the container runtime what it can do for container %s", container.Name)
+		return false, wrapError(err, ReasonCreateContainer, "get the container runtime's features for container %s", container.Name)
 	}
 	return handlerFeatures(status, handler).GetRecursiveReadOnlyMounts(), nil
 }

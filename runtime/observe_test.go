@@ -16,12 +16,12 @@ import (
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
 
-// spanKey is where the tests keep the name of what a call is made for.
+// spanKey is the context key of the parent span's name.
 type spanKey struct{}
 
-// tracer notes what calls are made for.
+// tracer records each call with its parent span.
 type tracer struct {
-	mu    sync.Mutex // guards what follows
+	mu    sync.Mutex // guards the fields below
 	calls []string   // as "PullImage for web: ok"
 	pulls []time.Duration
 	sizes []int64
@@ -46,7 +46,7 @@ func (r *tracer) pulled(took time.Duration, sizeBytes int64) {
 	r.pulls, r.sizes = append(r.pulls, took), append(r.sizes, sizeBytes)
 }
 
-func (r *tracer) told(call string) int {
+func (r *tracer) count(call string) int {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	n := 0
@@ -58,15 +58,14 @@ func (r *tracer) told(call string) int {
 	return n
 }
 
-// TestTrace: calls have the values of the context that they are made with, also
-// the pull that runs beyond its caller and is shared with another.
+// Calls inherit the caller's context values, including a shared pull that outlives its first caller.
 func TestTrace(t *testing.T) {
 	r := &tracer{}
 	server := fakecri.Options{Images: []fakecri.Image{
 		{Ref: "example/a:1", PullLatency: time.Minute, Size: 7 << 20},
 		{Ref: "example/b:1", PullError: status.Error(codes.NotFound, "not found")},
 	}}
-	inBubble(t, server, runtime.Options{Trace: r.trace, Pulled: r.pulled}, func(f fake) {
+	withFake(t, server, runtime.Options{Trace: r.trace, Pulled: r.pulled}, func(f fake) {
 		var wanting sync.WaitGroup
 		for _, who := range []string{"first", "second"} {
 			ctx := context.WithValue(f.Context(), spanKey{}, who)
@@ -77,32 +76,31 @@ func TestTrace(t *testing.T) {
 			synctest.Wait()
 		}
 		wanting.Wait()
-		require.Equal(f, 1, r.told("PullImage for first: ok"))
-		require.Zero(f, r.told("PullImage for second: ok"))
+		require.Equal(f, 1, r.count("PullImage for first: ok"))
+		require.Zero(f, r.count("PullImage for second: ok"))
 		_, err := f.pull(context.WithValue(f.Context(), spanKey{}, "third"), "example/b:1")
 		require.Error(f, err)
-		require.Equal(f, 1, r.told("PullImage for third: failed"))
+		require.Equal(f, 1, r.count("PullImage for third: failed"))
 		require.Equal(f, []time.Duration{time.Minute}, r.pulls, "one for two callers, none for a failure")
 		require.Equal(f, []int64{7 << 20}, r.sizes)
 	})
 }
 
-// TestTraceOfPullEnds: that a pull has the values of its first caller does not
-// make it end with them.
-func TestTraceOfPullEnds(t *testing.T) {
+// A shared pull inherits its first caller's context values, but not its cancellation.
+func TestPullOutlivesFirstCaller(t *testing.T) {
 	r := &tracer{}
 	server := fakecri.Options{Images: []fakecri.Image{{Ref: "example/a:1", PullLatency: time.Minute}}}
-	inBubble(t, server, runtime.Options{Trace: r.trace}, func(f fake) {
-		ctx, giveUp := context.WithCancel(context.WithValue(f.Context(), spanKey{}, "first"))
+	withFake(t, server, runtime.Options{Trace: r.trace}, func(f fake) {
+		ctx, abort := context.WithCancel(context.WithValue(f.Context(), spanKey{}, "first"))
 		first, second := make(chan error, 1), make(chan error, 1)
 		go func() { _, err := f.pull(ctx, "example/a:1"); first <- err }()
 		synctest.Wait()
 		go func() { _, err := f.pull(f.Context(), "example/a:1"); second <- err }()
 		synctest.Wait()
-		giveUp()
+		abort()
 		require.True(f, errors.Is(<-first, context.Canceled))
 		require.NoError(f, <-second)
-		require.Equal(f, 1, r.told("PullImage for first: ok"))
+		require.Equal(f, 1, r.count("PullImage for first: ok"))
 	})
 }
 
@@ -112,7 +110,7 @@ func TestPullsWaiting(t *testing.T) {
 	for _, ref := range []string{"example/a:1", "example/b:1", "example/c:1"} {
 		images = append(images, fakecri.Image{Ref: ref, PullLatency: time.Minute})
 	}
-	inBubble(t, fakecri.Options{Images: images}, runtime.Options{MaxParallelPulls: 1}, func(f fake) {
+	withFake(t, fakecri.Options{Images: images}, runtime.Options{MaxParallelPulls: 1}, func(f fake) {
 		require.Zero(f, f.PullsWaiting())
 		var wanting sync.WaitGroup
 		for _, image := range images {

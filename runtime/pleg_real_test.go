@@ -17,7 +17,7 @@ import (
 func TestRealPLEGReportsExit(t *testing.T) {
 	for _, flavor := range testenv.Flavors(t) {
 		t.Run(string(flavor), func(t *testing.T) {
-			r := newRig(t, flavor)
+			r := newRealClient(t, flavor)
 			p := newPod("pleg", shell("main", "sleep 1000"))
 			_, ids := r.start(t, p)
 			generator := pleg.NewEvented(r.Client, pleg.Options{RelistFast: time.Hour, RelistSlow: time.Hour})
@@ -30,7 +30,7 @@ func TestRealPLEGReportsExit(t *testing.T) {
 			require.Eventually(t, func() bool { // connecting triggers a last relist
 				health := generator.Health()
 				return health.Stream && health.Relisted.Sub(startedAt) >= 500*time.Millisecond
-			}, patience, time.Millisecond)
+			}, waitTimeout, time.Millisecond)
 
 			require.NoError(t, r.KillContainer(ctx, ids["main"]))
 			var main pod.Container
@@ -41,7 +41,7 @@ func TestRealPLEGReportsExit(t *testing.T) {
 					}
 				}
 				return main.State == pod.StateExited
-			}, patience, time.Millisecond)
+			}, waitTimeout, time.Millisecond)
 			require.EqualValues(t, 137, main.ExitCode)
 		})
 	}

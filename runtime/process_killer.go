@@ -54,7 +54,7 @@ func (k *processKiller) signalContainer(ctx context.Context, id, name string, wa
 	}
 	pid := containerPID(ctx, k.cri, id)
 	if pid == 0 {
-		return pod.Errorf(pod.ClassUnknown, ReasonKillContainer, "cannot send %s to container %s: its process cannot be seen", name, id)
+		return pod.Errorf(pod.ClassUnknown, ReasonKillContainer, "cannot send %s to container %s: its process is not visible", name, id)
 	}
 	if err := signalByPidfd(pid, id, number); err != nil {
 		return wrapError(err, ReasonKillContainer, "send %s to container %s", name, id)
@@ -72,7 +72,7 @@ func (k *processKiller) signalContainer(ctx context.Context, id, name string, wa
 		case <-deadline.C:
 			return nil
 		case <-ctx.Done():
-			return wrapError(ctx.Err(), ReasonKillContainer, "wait for the end of container %s", id)
+			return wrapError(ctx.Err(), ReasonKillContainer, "wait for container %s to exit", id)
 		case <-ticker.C:
 		}
 	}
@@ -103,7 +103,7 @@ func pidOf(info map[string]string) (int, error) {
 		return 0, fmt.Errorf("cannot read the runtime's verbose status: %w", err)
 	}
 	if parsed.Pid <= 1 {
-		return 0, pod.Errorf(pod.ClassUnknown, "", "the runtime's verbose status names no process")
+		return 0, pod.Errorf(pod.ClassUnknown, "", "the runtime's verbose status has no PID")
 	}
 	return parsed.Pid, nil
 }

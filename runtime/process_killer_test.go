@@ -8,15 +8,15 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// TestKillSparesStrangers: a process that is not in the container's cgroup is
-// left alone, whatever the runtime said; one that is gone counts as killed.
-func TestKillSparesStrangers(t *testing.T) {
-	stranger := exec.CommandContext(t.Context(), "sleep", "1000")
-	require.NoError(t, stranger.Start())
-	require.ErrorContains(t, signalByPidfd(stranger.Process.Pid, "0123456789abcdef", unix.SIGKILL), "does not belong to the container")
-	require.NoError(t, stranger.Process.Kill())
-	require.Error(t, stranger.Wait(), "it lived until now")
-	require.NoError(t, signalByPidfd(stranger.Process.Pid, "0123456789abcdef", unix.SIGKILL))
+// A process outside the container's cgroup is never signaled, even if the runtime reports its PID. An exited process
+// counts as killed.
+func TestKillSparesUnrelatedProcesses(t *testing.T) {
+	unrelated := exec.CommandContext(t.Context(), "sleep", "1000")
+	require.NoError(t, unrelated.Start())
+	require.ErrorContains(t, signalByPidfd(unrelated.Process.Pid, "0123456789abcdef", unix.SIGKILL), "does not belong to the container")
+	require.NoError(t, unrelated.Process.Kill())
+	require.Error(t, unrelated.Wait(), "the process must have survived")
+	require.NoError(t, signalByPidfd(unrelated.Process.Pid, "0123456789abcdef", unix.SIGKILL))
 }
 
 func TestPidOf(t *testing.T) {
@@ -24,12 +24,12 @@ func TestPidOf(t *testing.T) {
 		info map[string]string
 		pid  int
 	}{
-		"containerd":  {map[string]string{"info": `{"sandboxID":"s","pid":4711,"removing":false}`}, 4711},
-		"no process":  {map[string]string{"info": `{"pid":0}`}, 0},
-		"the machine": {map[string]string{"info": `{"pid":1}`}, 0},
-		"negative":    {map[string]string{"info": `{"pid":-1}`}, 0},
-		"not JSON":    {map[string]string{"info": `pid=4711`}, 0},
-		"nothing":     {nil, 0},
+		"containerd": {map[string]string{"info": `{"sandboxID":"s","pid":4711,"removing":false}`}, 4711},
+		"no process": {map[string]string{"info": `{"pid":0}`}, 0},
+		"host init":  {map[string]string{"info": `{"pid":1}`}, 0},
+		"negative":   {map[string]string{"info": `{"pid":-1}`}, 0},
+		"not JSON":   {map[string]string{"info": `pid=4711`}, 0},
+		"nothing":    {nil, 0},
 	} {
 		got, err := pidOf(test.info)
 		require.Equal(t, test.pid, got, name)

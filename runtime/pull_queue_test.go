@@ -17,14 +17,13 @@ import (
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
 
-// TestPullQueue: beyond the rate and the parallel limit pulls wait, and
-// none fails.
+// Pulls that exceed the rate or concurrency limit wait rather than fail.
 func TestPullQueue(t *testing.T) {
 	var images []fakecri.Image
 	for i := range 6 {
 		images = append(images, fakecri.Image{Ref: fmt.Sprintf("example/%d:1", i), PullLatency: 10 * time.Second})
 	}
-	inBubble(t, fakecri.Options{Images: images}, runtime.Options{MaxParallelPulls: 2, PullQPS: 1, PullBurst: 1}, func(f fake) {
+	withFake(t, fakecri.Options{Images: images}, runtime.Options{MaxParallelPulls: 2, PullQPS: 1, PullBurst: 1}, func(f fake) {
 		began := time.Now()
 		var wanting sync.WaitGroup
 		for i := range images {
@@ -36,7 +35,7 @@ func TestPullQueue(t *testing.T) {
 			})
 		}
 		wanting.Wait()
-		// Two at a time, ten seconds each, the second one second late.
+		// Two pulls of ten seconds run at a time, and the rate limit staggers them by one second.
 		require.Equal(f, 31*time.Second, time.Since(began))
 		var starts []time.Duration
 		for _, call := range f.server.Calls() {
@@ -49,14 +48,14 @@ func TestPullQueue(t *testing.T) {
 	})
 }
 
-// TestStalledPull: a registry that sends nothing any more does not hold up the others.
+// A stalled pull does not block other pulls.
 func TestStalledPull(t *testing.T) {
 	images := []fakecri.Image{{Ref: "example/a:1", PullLatency: time.Hour}, {Ref: "example/b:1", PullLatency: 10 * time.Second}}
-	flying := func(_ string, stalled func()) func() {
+	pullStarted := func(_ string, stalled func()) func() {
 		go func() { time.Sleep(time.Minute); stalled() }()
 		return func() {}
 	}
-	inBubble(t, fakecri.Options{Images: images}, runtime.Options{MaxParallelPulls: 1, Flying: flying}, func(f fake) {
+	withFake(t, fakecri.Options{Images: images}, runtime.Options{MaxParallelPulls: 1, Flying: pullStarted}, func(f fake) {
 		var first sync.WaitGroup
 		first.Go(func() {
 			_, err := f.pull(f.Context(), images[0].Ref)
@@ -64,7 +63,7 @@ func TestStalledPull(t *testing.T) {
 		})
 		time.Sleep(time.Second)
 		began := time.Now()
-		for range 2 { // it gives its turn away once
+		for range 2 { // releasing the slot is idempotent
 			_, err := f.pull(f.Context(), images[1].Ref)
 			require.NoError(f, err)
 		}
@@ -73,10 +72,10 @@ func TestStalledPull(t *testing.T) {
 	})
 }
 
-// TestPullShared: per image and credentials.
+// Requests with the same image and credentials share a pull.
 func TestPullShared(t *testing.T) {
 	server := fakecri.Options{Images: []fakecri.Image{{Ref: "example/a:1", PullLatency: time.Minute}}}
-	inBubble(t, server, runtime.Options{}, func(f fake) {
+	withFake(t, server, runtime.Options{}, func(f fake) {
 		p := newPod("pulls", corev1.Container{Name: "main", Image: "example/a:1", ImagePullPolicy: corev1.PullAlways})
 		var wanting sync.WaitGroup
 		results := make([]error, 6)
@@ -101,8 +100,7 @@ func TestPullShared(t *testing.T) {
 		}
 		require.Equal(f, 2, f.count("PullImage"), "one for each set of credentials")
 
-		// All give up: the runtime is told, and the next caller is not answered
-		// with the cancelled pull.
+		// Once all callers cancel, the RPC is canceled and the next caller starts a new pull.
 		ctx, cancel := context.WithTimeout(f.Context(), time.Second)
 		defer cancel()
 		began := time.Now()

@@ -19,8 +19,8 @@ import (
 	"nodelet.dev/nodelet/runtime"
 )
 
-// lines waits for a container's end and returns what it wrote.
-func (r onRig) lines(t *testing.T, p *corev1.Pod, name string) []string {
+// lines waits for a container to exit and returns its log lines.
+func (r realClient) lines(t *testing.T, p *corev1.Pod, name string) []string {
 	t.Helper()
 	o := r.eventually(t, p.UID, exited(name))
 	c, _ := o.Latest(name)
@@ -35,11 +35,11 @@ func (r onRig) lines(t *testing.T, p *corev1.Pod, name string) []string {
 	return out
 }
 
-// TestRealConfig: the containers see what their pods ask for.
+// TestRealConfig checks from inside containers that the pod spec takes effect.
 func TestRealConfig(t *testing.T) {
 	for _, flavor := range testenv.Flavors(t) {
 		t.Run(string(flavor), func(t *testing.T) {
-			r := newRig(t, flavor)
+			r := newRealClient(t, flavor)
 			t.Run("host namespaces", func(t *testing.T) { hostNamespaces(t, r) })
 			t.Run("shared processes", func(t *testing.T) { sharedProcesses(t, r) })
 			t.Run("target", func(t *testing.T) { targetProcesses(t, r) })
@@ -51,7 +51,7 @@ func TestRealConfig(t *testing.T) {
 	}
 }
 
-func hostNamespaces(t *testing.T, r onRig) {
+func hostNamespaces(t *testing.T, r realClient) {
 	t.Helper()
 	p := newPod("host", shell("main", `for n in net pid ipc mnt; do readlink /proc/self/ns/$n; done; grep CapEff /proc/self/status; echo $IP`))
 	p.Spec.HostNetwork, p.Spec.HostPID, p.Spec.HostIPC = true, true, true
@@ -74,17 +74,17 @@ func hostNamespaces(t *testing.T, r onRig) {
 	require.Equal(t, "192.0.2.1", got[5], "the node's address")
 }
 
-func sharedProcesses(t *testing.T, r onRig) {
+func sharedProcesses(t *testing.T, r realClient) {
 	t.Helper()
 	p := newPod("shared", shell("server", "sleep 4711"), shell("main", "ps -o args; echo first $(tr '\\0' ' ' </proc/1/cmdline)"))
 	p.Spec.ShareProcessNamespace = new(true)
 	r.start(t, p)
 	text := strings.Join(r.lines(t, p, "main"), "\n")
 	require.Contains(t, text, "sleep 4711")
-	require.Contains(t, text, "trap") // the sandbox's own process is the first
+	require.Contains(t, text, "trap") // the pause process is PID 1
 }
 
-func targetProcesses(t *testing.T, r onRig) {
+func targetProcesses(t *testing.T, r realClient) {
 	t.Helper()
 	p := newPod("target", shell("server", "sleep 4712"))
 	debug := shell("debug", "ps -o args")
@@ -102,7 +102,7 @@ func targetProcesses(t *testing.T, r onRig) {
 	require.Contains(t, strings.Join(r.lines(t, p, "debug"), "\n"), "sleep 4712")
 }
 
-func users(t *testing.T, r onRig) {
+func users(t *testing.T, r realClient) {
 	t.Helper()
 	p := newPod("users",
 		shell("main", `id -u; id -g; id -G; touch /x 2>/dev/null && echo writable || echo readonly; grep -E '^(NoNewPrivs|CapEff|Seccomp):' /proc/self/status | tr -d '\t'`),
@@ -122,7 +122,7 @@ func users(t *testing.T, r onRig) {
 	}
 	require.Equal(t, []string{"readonly", "CapEff:0000000000000000", "NoNewPrivs:1", "Seccomp:2"}, got[3:])
 	require.Equal(t, []string{"0", "NoNewPrivs:0", "Seccomp:0", "0"}, r.lines(t, p, "root"))
-	// An image that runs as root is refused before anything is made.
+	// A root image is rejected before the container is created.
 	p.Spec.SecurityContext.RunAsNonRoot = new(true)
 	o, err := r.Inspect(t.Context(), p.UID)
 	require.NoError(t, err)
@@ -132,7 +132,7 @@ func users(t *testing.T, r onRig) {
 	require.Equal(t, "CreateContainerConfigError", pod.ReasonOf(err, ""))
 }
 
-func limits(t *testing.T, r onRig) {
+func limits(t *testing.T, r realClient) {
 	t.Helper()
 	p := newPod("limits", shell("main", `cat /proc/self/oom_score_adj
 		cat /sys/fs/cgroup/memory/memory.limit_in_bytes 2>/dev/null || cat /sys/fs/cgroup/memory.max
@@ -144,7 +144,7 @@ func limits(t *testing.T, r onRig) {
 	require.Equal(t, []string{"1000", "67108864", "50000"}, r.lines(t, p, "main"))
 }
 
-func names(t *testing.T, r onRig) {
+func names(t *testing.T, r realClient) {
 	t.Helper()
 	p := newPod("names", shell("main", "hostname; cat /etc/resolv.conf"))
 	p.Spec.Hostname, p.Spec.Subdomain, p.Spec.SetHostnameAsFQDN = "box", "cellar", new(true)
@@ -159,8 +159,8 @@ func names(t *testing.T, r onRig) {
 	}, r.lines(t, p, "main"))
 }
 
-// hostPorts: a sidecar's port is reached through the node.
-func hostPorts(t *testing.T, r onRig) {
+// hostPorts checks that a sidecar's host port is reachable.
+func hostPorts(t *testing.T, r realClient) {
 	t.Helper()
 	var listen net.ListenConfig
 	free, err := listen.Listen(t.Context(), "tcp", "127.0.0.1:0")
@@ -190,7 +190,7 @@ func hostPorts(t *testing.T, r onRig) {
 		text, err := io.ReadAll(response.Body)
 		require.NoError(c, err)
 		require.Equal(c, "served\n", string(text))
-	}, patience, 20*time.Millisecond)
+	}, waitTimeout, 20*time.Millisecond)
 	o, err = r.Inspect(t.Context(), p.UID)
 	require.NoError(t, err)
 	got, _ := o.Latest("server")

@@ -29,7 +29,7 @@ func registryWith(t *testing.T, refs ...string) *testenv.Registry {
 	return registry
 }
 
-func (r onRig) pull(ctx context.Context, image string, policy corev1.PullPolicy, auths ...runtime.Auth) (runtime.Image, error) {
+func (r realClient) pull(ctx context.Context, image string, policy corev1.PullPolicy, auths ...runtime.Auth) (runtime.Image, error) {
 	p := newPod("pulls", corev1.Container{Name: "main", Image: image, ImagePullPolicy: policy})
 	return r.PullImage(ctx, runtime.ImageRequest{Pod: p, Container: &p.Spec.Containers[0], Auths: auths})
 }
@@ -37,7 +37,7 @@ func (r onRig) pull(ctx context.Context, image string, policy corev1.PullPolicy,
 func TestRealPullPolicies(t *testing.T) {
 	for _, flavor := range testenv.Flavors(t) {
 		t.Run(string(flavor), func(t *testing.T) {
-			r := newRig(t, flavor)
+			r := newRealClient(t, flavor)
 			ctx := t.Context()
 			registry := registryWith(t, "shop/web:1", "shop/web:latest")
 			web := registry.Address() + "/shop/web"
@@ -65,7 +65,7 @@ func TestRealPullPolicies(t *testing.T) {
 			require.NoError(t, err)
 			require.Equal(t, 2, registry.Pulls("shop/web:1"))
 
-			for range 2 { // no tag means latest, which is always asked for
+			for range 2 { // the implicit latest tag is always pulled
 				_, err = r.pull(ctx, web, "")
 				require.NoError(t, err)
 			}
@@ -74,11 +74,11 @@ func TestRealPullPolicies(t *testing.T) {
 	}
 }
 
-// TestRealPullErrors: what a user can do differs, so the classes do.
+// Failures that need different fixes have different error classes.
 func TestRealPullErrors(t *testing.T) {
 	for _, flavor := range testenv.Flavors(t) {
 		t.Run(string(flavor), func(t *testing.T) {
-			r := newRig(t, flavor)
+			r := newRealClient(t, flavor)
 			registry := registryWith(t, "shop/private:1", "shop/hidden:1")
 			registry.Protect("shop/private", "user", "secret")
 			registry.Hide("shop/hidden")
@@ -94,8 +94,8 @@ func TestRealPullErrors(t *testing.T) {
 			}{
 				{"no such repository", registry.Address() + "/shop/absent:1", runtime.ReasonPull, pod.ClassNotFound},
 				{"no such manifest", registry.Address() + "/shop/hidden:1", runtime.ReasonPull, pod.ClassNotFound},
-				{"credentials wanted", registry.Address() + "/shop/private:1", runtime.ReasonPull, pod.ClassUnauthorized},
-				{"nobody there", nobody + "/shop/web:1", runtime.ReasonRegistry, pod.ClassUnavailable},
+				{"credentials required", registry.Address() + "/shop/private:1", runtime.ReasonPull, pod.ClassUnauthorized},
+				{"unreachable", nobody + "/shop/web:1", runtime.ReasonRegistry, pod.ClassUnavailable},
 				{"no such host", "registry.invalid/shop/web:1", runtime.ReasonRegistry, pod.ClassUnavailable},
 				{"bad name", "Shop//web:1", runtime.ReasonInvalidImage, pod.ClassInvalid},
 			} {
@@ -112,20 +112,19 @@ func TestRealPullErrors(t *testing.T) {
 	}
 }
 
-// TestRealPullShared: many want one image; one of them gives up, and the
-// others get it from one pull.
+// Concurrent callers share one pull, which survives the cancellation of one of them.
 func TestRealPullShared(t *testing.T) {
 	for _, flavor := range testenv.Flavors(t) {
 		t.Run(string(flavor), func(t *testing.T) {
-			r := newRig(t, flavor)
+			r := newRealClient(t, flavor)
 			registry := registryWith(t, "shop/big:1")
 			registry.Stall("shop/big")
 			image := registry.Address() + "/shop/big:1"
-			impatient, giveUp := context.WithCancel(t.Context())
+			impatient, abort := context.WithCancel(t.Context())
 			const callers = 5
 			errs := make([]error, callers)
 			var wanting sync.WaitGroup
-			gaveUp := make(chan struct{})
+			canceled := make(chan struct{})
 			for i := range callers {
 				ctx := t.Context()
 				if i == 0 {
@@ -134,13 +133,13 @@ func TestRealPullShared(t *testing.T) {
 				wanting.Go(func() {
 					_, errs[i] = r.pull(ctx, image, corev1.PullIfNotPresent)
 					if i == 0 {
-						close(gaveUp)
+						close(canceled)
 					}
 				})
-				require.Eventually(t, func() bool { return r.Waiting(image) == i+1 }, patience, time.Millisecond)
+				require.Eventually(t, func() bool { return r.Waiting(image) == i+1 }, waitTimeout, time.Millisecond)
 			}
-			giveUp()
-			<-gaveUp
+			abort()
+			<-canceled
 			registry.Resume("shop/big")
 			wanting.Wait()
 			require.Equal(t, pod.ClassCancelled, pod.ClassOf(errs[0]), "%v", errs[0])
@@ -152,24 +151,23 @@ func TestRealPullShared(t *testing.T) {
 	}
 }
 
-// TestRealPullAbandoned: when nobody wants the image any more its pull ends, and
-// the next one starts anew.
+// A pull is canceled with its last caller, and the next caller starts a new one.
 func TestRealPullAbandoned(t *testing.T) {
 	for _, flavor := range testenv.Flavors(t) {
 		t.Run(string(flavor), func(t *testing.T) {
-			r := newRig(t, flavor)
+			r := newRealClient(t, flavor)
 			registry := registryWith(t, "shop/big:1")
 			registry.Stall("shop/big")
 			image := registry.Address() + "/shop/big:1"
-			ctx, giveUp := context.WithCancel(t.Context())
+			ctx, abort := context.WithCancel(t.Context())
 			ended := make(chan error, 1)
 			go func() {
 				_, err := r.pull(ctx, image, corev1.PullIfNotPresent)
 				ended <- err
 			}()
-			require.Eventually(t, func() bool { return registry.Pulls("shop/big:1") == 1 }, patience, time.Millisecond)
+			require.Eventually(t, func() bool { return registry.Pulls("shop/big:1") == 1 }, waitTimeout, time.Millisecond)
 			r.calls.take()
-			giveUp()
+			abort()
 			require.Equal(t, pod.ClassCancelled, pod.ClassOf(<-ended))
 			// The call to the runtime returns though the registry still stalls.
 			seen := map[string]int{}
@@ -178,7 +176,7 @@ func TestRealPullAbandoned(t *testing.T) {
 					seen[op] += n
 				}
 				return seen["PullImage"] == 1
-			}, patience, time.Millisecond)
+			}, waitTimeout, time.Millisecond)
 			registry.Resume("shop/big")
 			_, err := r.pull(t.Context(), image, corev1.PullIfNotPresent)
 			require.NoError(t, err)

@@ -21,8 +21,8 @@ import (
 	"nodelet.dev/nodelet/runtime/convert"
 )
 
-// patience bounds what a loaded machine may need; nothing asserts a shorter time.
-const patience = time.Minute
+// waitTimeout is generous, because the host may be under load.
+const waitTimeout = time.Minute
 
 // calls counts the calls of a client by name.
 type calls struct {
@@ -44,8 +44,8 @@ func (c *calls) take() map[string]int {
 	return out
 }
 
-// onRig is a client of a private containerd.
-type onRig struct {
+// realClient is a client of a private containerd.
+type realClient struct {
 	*runtime.Client
 	containerd *testenv.Containerd
 	calls      *calls
@@ -53,15 +53,15 @@ type onRig struct {
 	links      string
 }
 
-// newRig starts a containerd and connects to it.
-func newRig(t *testing.T, flavor testenv.Flavor) onRig {
+// newRealClient starts a containerd and connects to it.
+func newRealClient(t *testing.T, flavor testenv.Flavor) realClient {
 	t.Helper()
 	return connect(t, testenv.ForTest(t, flavor))
 }
 
-func connect(t *testing.T, containerd *testenv.Containerd) onRig {
+func connect(t *testing.T, containerd *testenv.Containerd) realClient {
 	t.Helper()
-	r := onRig{containerd: containerd, calls: &calls{counts: map[string]int{}}, logs: t.TempDir(), links: t.TempDir()}
+	r := realClient{containerd: containerd, calls: &calls{counts: map[string]int{}}, logs: t.TempDir(), links: t.TempDir()}
 	r.Client = runtime.New(runtime.Options{
 		RuntimeEndpoint: containerd.Address(), ContainerLogLinksDir: r.links,
 		Node: convert.Node{Name: "node-1", PodLogsDir: r.logs, HostIPs: []string{"192.0.2.1"}, MinOOMScoreAdj: 1000}, Observe: r.calls.observe,
@@ -80,7 +80,7 @@ func run(t *testing.T, c *runtime.Client) {
 		cancel()
 		require.NoError(t, <-ended)
 	})
-	wait, done := context.WithTimeout(t.Context(), patience)
+	wait, done := context.WithTimeout(t.Context(), waitTimeout)
 	defer done()
 	require.NoError(t, c.Connect(wait))
 }
@@ -101,8 +101,8 @@ func shell(name, script string) corev1.Container {
 	return corev1.Container{Name: name, Command: []string{"sh", "-c", script}, ImagePullPolicy: corev1.PullNever}
 }
 
-// start makes the sandbox of a pod and starts its containers.
-func (r onRig) start(t *testing.T, p *corev1.Pod) (sandbox pod.Sandbox, ids map[string]string) {
+// start creates a pod's sandbox and starts its containers.
+func (r realClient) start(t *testing.T, p *corev1.Pod) (sandbox pod.Sandbox, ids map[string]string) {
 	t.Helper()
 	ctx := t.Context()
 	_, err := r.CreateSandbox(ctx, runtime.SandboxRequest{Pod: p, SpecHash: pod.SpecHash(p)})
@@ -124,12 +124,12 @@ func (r onRig) start(t *testing.T, p *corev1.Pod) (sandbox pod.Sandbox, ids map[
 	return sandbox, ids
 }
 
-// eventually inspects a pod until it looks as wanted.
-func (r onRig) eventually(t *testing.T, uid types.UID, wanted func(pod.Observation) bool) pod.Observation {
+// eventually polls a pod until its status meets the condition.
+func (r realClient) eventually(t *testing.T, uid types.UID, condition func(pod.Observation) bool) pod.Observation {
 	t.Helper()
 	var o pod.Observation
 	var err error
-	if !testenv.Poll(patience, 10*time.Millisecond, func() bool { o, err = r.Inspect(t.Context(), uid); return err == nil && wanted(o) }) {
+	if !testenv.Poll(waitTimeout, 10*time.Millisecond, func() bool { o, err = r.Inspect(t.Context(), uid); return err == nil && condition(o) }) {
 		t.Fatalf("timed out waiting for pod %s: %+v, error %v", uid, o, err)
 	}
 	return o
@@ -145,7 +145,7 @@ func exited(name string) func(pod.Observation) bool {
 func TestRealPodLife(t *testing.T) {
 	for _, flavor := range testenv.Flavors(t) {
 		t.Run(string(flavor), func(t *testing.T) {
-			r := newRig(t, flavor)
+			r := newRealClient(t, flavor)
 			ctx := t.Context()
 			p := newPod("life", shell("main", `echo "hello $WHO from $IP"; exit 3`), shell("side", "sleep 1000"))
 			p.Annotations = map[string]string{pod.SourceAnnotation: "file", pod.OriginAnnotation: "/m/life.yaml"}
@@ -186,7 +186,7 @@ func TestRealPodLife(t *testing.T) {
 			again, err := r.Inspect(ctx, p.UID)
 			require.NoError(t, err)
 			require.Equal(t, map[string]int{"ListPodSandbox": 1, "ListContainers": 1}, r.calls.take())
-			require.Equal(t, o, takenWith(o, again))
+			require.Equal(t, o, withTimesOf(o, again))
 
 			// The attempt is the compare-and-swap token.
 			_, err = r.CreateSandbox(ctx, runtime.SandboxRequest{Pod: p})
@@ -194,14 +194,14 @@ func TestRealPodLife(t *testing.T) {
 			_, err = r.CreateContainer(ctx, runtime.ContainerRequest{Pod: p, Name: "main", Sandbox: sandbox, ImageRef: main.ImageID})
 			require.Equal(t, pod.ClassExists, pod.ClassOf(err), "%v", err)
 
-			// The escalation ends a container without the runtime's help.
+			// KillContainer bypasses the runtime.
 			require.NoError(t, r.KillContainer(ctx, ids["side"]))
 			o = r.eventually(t, p.UID, exited("side"))
 			side, _ := o.Latest("side")
 			require.EqualValues(t, 137, side.ExitCode)
-			require.NoError(t, r.KillContainer(ctx, ids["side"]), "what has ended counts as killed")
+			require.NoError(t, r.KillContainer(ctx, ids["side"]), "killing an exited container succeeds")
 
-			for range 2 { // the second time finds nothing, which is as good
+			for range 2 { // the calls are idempotent
 				require.NoError(t, r.RemoveContainer(ctx, main.ID))
 				require.NoError(t, r.StopSandbox(ctx, sandbox.ID))
 				require.NoError(t, r.RemoveSandbox(ctx, sandbox.ID))
@@ -220,7 +220,7 @@ func TestRealPodLife(t *testing.T) {
 func TestRealListing(t *testing.T) {
 	for _, flavor := range testenv.Flavors(t) {
 		t.Run(string(flavor), func(t *testing.T) {
-			r := newRig(t, flavor)
+			r := newRealClient(t, flavor)
 			ctx := t.Context()
 			a, b := newPod("a", shell("main", "sleep 1000")), newPod("b", shell("main", "sleep 1000"))
 			sandbox, _ := r.start(t, a)
@@ -233,7 +233,7 @@ func TestRealListing(t *testing.T) {
 				o := listing.Pods[p.UID]
 				inspected, err := r.Inspect(ctx, p.UID)
 				require.NoError(t, err)
-				require.Equal(t, o, takenWith(o, inspected), "the details are known by now")
+				require.Equal(t, o, withTimesOf(o, inspected), "the listing includes the cached details")
 			}
 			require.NoError(t, r.StopSandbox(ctx, sandbox.ID))
 			o := r.eventually(t, a.UID, func(o pod.Observation) bool { return !o.Live() })
@@ -256,7 +256,7 @@ func TestRealListing(t *testing.T) {
 	}
 }
 
-// hints follows events until the test ends and keeps them.
+// hints records the events from Client.Events.
 type hints struct {
 	mu   sync.Mutex
 	seen []runtime.Hint
@@ -296,13 +296,13 @@ func follow(t *testing.T, c *runtime.Client) (*hints, <-chan error) {
 func TestRealEvents(t *testing.T) {
 	for _, flavor := range testenv.Flavors(t) {
 		t.Run(string(flavor), func(t *testing.T) {
-			r := newRig(t, flavor)
+			r := newRealClient(t, flavor)
 			seen, broke := follow(t, r.Client)
 			source := map[testenv.Flavor]string{testenv.Debian: runtime.EventsContainerd, testenv.V2: runtime.EventsCRI}[r.containerd.Flavor()]
 			require.Eventually(t, func() bool {
 				status, err := r.Status(t.Context())
 				return err == nil && status.Events == source
-			}, patience, 10*time.Millisecond)
+			}, waitTimeout, 10*time.Millisecond)
 
 			p := newPod("events", shell("main", "sleep 0.3; exit 4"))
 			sandbox, ids := r.start(t, p)
@@ -310,9 +310,9 @@ func TestRealEvents(t *testing.T) {
 				{UID: p.UID, ID: ids["main"], What: runtime.HintStarted},
 				{UID: p.UID, ID: ids["main"], What: runtime.HintStopped},
 			} {
-				require.Eventually(t, func() bool { return seen.has(wanted) }, patience, time.Millisecond, "%+v in %+v", wanted, seen)
+				require.Eventually(t, func() bool { return seen.has(wanted) }, waitTimeout, time.Millisecond, "%+v in %+v", wanted, seen)
 			}
-			// A hint comes when the runtime already shows what happened.
+			// By the time an event is delivered, the status reflects it.
 			o, err := r.Inspect(t.Context(), p.UID)
 			require.NoError(t, err)
 			main, _ := o.Latest("main")
@@ -321,13 +321,13 @@ func TestRealEvents(t *testing.T) {
 
 			require.NoError(t, r.StopSandbox(t.Context(), sandbox.ID))
 			stopped := runtime.Hint{UID: p.UID, ID: sandbox.ID, What: runtime.HintStopped}
-			require.Eventually(t, func() bool { return seen.has(stopped) }, patience, time.Millisecond)
+			require.Eventually(t, func() bool { return seen.has(stopped) }, waitTimeout, time.Millisecond)
 
 			require.NoError(t, r.containerd.Kill9(t.Context()))
 			select {
 			case err := <-broke:
 				require.Equal(t, pod.ClassUnavailable, pod.ClassOf(err), "%v", err)
-			case <-time.After(patience):
+			case <-time.After(waitTimeout):
 				t.Fatal("the stream outlives the runtime")
 			}
 		})
@@ -337,7 +337,7 @@ func TestRealEvents(t *testing.T) {
 func TestRealReconnect(t *testing.T) {
 	for _, flavor := range testenv.Flavors(t) {
 		t.Run(string(flavor), func(t *testing.T) {
-			r := newRig(t, flavor)
+			r := newRealClient(t, flavor)
 			ctx := t.Context()
 			p := newPod("stays", shell("main", "sleep 1000"))
 			_, ids := r.start(t, p)
@@ -347,7 +347,7 @@ func TestRealReconnect(t *testing.T) {
 			require.Eventually(t, func() bool {
 				_, err := r.Inspect(ctx, p.UID)
 				return pod.ClassOf(err) == pod.ClassUnavailable
-			}, patience, 10*time.Millisecond)
+			}, waitTimeout, 10*time.Millisecond)
 			require.NoError(t, r.containerd.Restart(ctx))
 			after := r.eventually(t, p.UID, func(o pod.Observation) bool { return len(o.Containers) == 1 })
 			require.Equal(t, before.Containers, after.Containers)
@@ -358,7 +358,7 @@ func TestRealReconnect(t *testing.T) {
 			_, ids = r.start(t, other)
 			require.Eventually(t, func() bool {
 				return seen.has(runtime.Hint{UID: other.UID, ID: ids["main"], What: runtime.HintStopped})
-			}, patience, 10*time.Millisecond)
+			}, waitTimeout, 10*time.Millisecond)
 		})
 	}
 }
@@ -375,7 +375,7 @@ func TestRealLateRuntime(t *testing.T) {
 	require.Equal(t, pod.ClassUnavailable, pod.ClassOf(err))
 	require.True(t, strings.HasPrefix(err.Error(), "cannot "), err)
 	require.NoError(t, containerd.Restart(ctx))
-	wait, done := context.WithTimeout(ctx, patience)
+	wait, done := context.WithTimeout(ctx, waitTimeout)
 	defer done()
 	require.NoError(t, c.Connect(wait))
 	_, err = c.List(ctx)
@@ -386,8 +386,8 @@ func TestRealLateRuntime(t *testing.T) {
 	require.Equal(t, pod.ClassUnavailable, pod.ClassOf(err))
 }
 
-// takenWith gives what o shows the times of another look, for comparing what the two show.
-func takenWith(other, o pod.Observation) pod.Observation {
+// withTimesOf returns o with the timestamps of other, so that the two can be compared.
+func withTimesOf(other, o pod.Observation) pod.Observation {
 	o.TakenAt, o.DoneAt = other.TakenAt, other.DoneAt
 	return o
 }

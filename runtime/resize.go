@@ -64,16 +64,16 @@ func filterResources(r *runtimeapi.LinuxContainerResources, name corev1.Resource
 func (c *Client) checkMemoryUsage(ctx context.Context, r ResizeRequest, limit int64) error {
 	response, err := c.cri.ContainerStats(ctx, &runtimeapi.ContainerStatsRequest{ContainerId: r.ID})
 	if err != nil {
-		return wrapError(err, ReasonResize, "tell how much memory container %s of pod %s uses", r.Name, pod.KeyOf(r.Pod))
+		return wrapError(err, ReasonResize, "get the memory usage of container %s of pod %s", r.Name, pod.KeyOf(r.Pod))
 	}
 	used := response.GetStats().GetMemory().GetWorkingSetBytes()
 	if used == nil {
 		return pod.Errorf(pod.ClassUnknown, ReasonResize,
-			"cannot lower the memory limit of container %s of pod %s: the runtime does not say how much it uses", r.Name, pod.KeyOf(r.Pod))
+			"cannot lower the memory limit of container %s of pod %s: the runtime does not report its usage", r.Name, pod.KeyOf(r.Pod))
 	}
 	if n := used.GetValue(); n >= uint64(limit) { //nolint:gosec // it is above zero
 		return pod.Errorf(pod.ClassUnknown, ReasonResize, // tools match the kubelet's wording in the middle
-			"cannot lower the memory limit of container %s of pod %s to %s: memory limit (%d) below current usage (%d); it is tried again",
+			"cannot lower the memory limit of container %s of pod %s to %s: memory limit (%d) below current usage (%d); will retry",
 			r.Name, pod.KeyOf(r.Pod), resource.NewQuantity(limit, resource.BinarySI), limit, n)
 	}
 	return nil
@@ -89,5 +89,5 @@ func (c *Client) ResizeSandbox(ctx context.Context, p *corev1.Pod, id string, de
 	if isUnimplemented(err) {
 		return nil
 	}
-	return wrapError(err, ReasonResize, "tell the sandbox of pod %s its new size", pod.KeyOf(p))
+	return wrapError(err, ReasonResize, "resize the sandbox of pod %s", pod.KeyOf(p))
 }

@@ -21,21 +21,21 @@ import (
 func killShim(sandboxID, containerID string) error {
 	all := processes()
 	if containerID != "" && killAll(all, containerID) {
-		return pod.Errorf(pod.ClassDeadline, ReasonKillContainer, "cannot end container %s: it had processes that were not dead yet", containerID)
+		return pod.Errorf(pod.ClassDeadline, ReasonKillContainer, "cannot stop container %s: its processes were still running", containerID)
 	}
 	for _, p := range all {
 		if shimOf(p.pid) == sandboxID {
-			return wrapError(killShimProcess(p.pid, sandboxID), ReasonKillSandbox, "end the shim of sandbox %s", sandboxID)
+			return wrapError(killShimProcess(p.pid, sandboxID), ReasonKillSandbox, "kill the shim of sandbox %s", sandboxID)
 		}
 	}
-	return wrapError(errors.New("there is no such process"), ReasonKillSandbox, "end the shim of sandbox %s", sandboxID)
+	return wrapError(errors.New("there is no such process"), ReasonKillSandbox, "kill the shim of sandbox %s", sandboxID)
 }
 
 func (k *processKiller) killOrphanedShims() {
 	for pid, sandbox := range k.removed.shims() {
-		klog.InfoS("Ending the shim of a sandbox that is gone", "pid", pid, "sandbox", sandbox)
+		klog.InfoS("Killing the leaked shim of a removed sandbox", "pid", pid, "sandbox", sandbox)
 		if err := killShimProcess(pid, sandbox); err != nil {
-			klog.ErrorS(err, "Cannot end the shim of a sandbox that is gone", "sandbox", sandbox)
+			klog.ErrorS(err, "Cannot kill the leaked shim of a removed sandbox", "sandbox", sandbox)
 		}
 	}
 }

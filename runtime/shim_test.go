@@ -11,22 +11,21 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// start starts a shell that shows other words, and stays.
+// start starts a long-running shell with a fake command line.
 func start(t *testing.T, args ...string) *exec.Cmd {
 	t.Helper()
 	cmd := exec.CommandContext(t.Context(), "sh")
 	cmd.Args = args
 	require.NoError(t, cmd.Start())
-	require.Eventually(t, func() bool { // the kernel shows them a moment later
+	require.Eventually(t, func() bool { // /proc shows the command line after a short delay
 		text, err := os.ReadFile(fmt.Sprintf("/proc/%d/cmdline", cmd.Process.Pid))
 		return err == nil && len(text) > 0
 	}, time.Minute, time.Millisecond)
 	return cmd
 }
 
-// TestKillShimSparesStrangers: only the process that was started as the shim of this very
-// sandbox is ended.
-func TestKillShimSparesStrangers(t *testing.T) {
+// KillShim kills only the shim of the given sandbox.
+func TestKillShimSparesUnrelatedProcesses(t *testing.T) {
 	shim := start(t, "/opt/containerd-shim-runc-v2", "-c", "kill -STOP $$", "x", "-namespace", "k8s.io", "-id", "abc")
 	others := []*exec.Cmd{
 		start(t, "containerd-shim-runc-v2", "-c", "kill -STOP $$", "x", "-id", "abcd"),
@@ -35,15 +34,15 @@ func TestKillShimSparesStrangers(t *testing.T) {
 	c := New(Options{})
 	require.NoError(t, c.KillShim(t.Context(), "abc", ""))
 	require.ErrorContains(t, shim.Wait(), "killed")
-	require.EqualError(t, c.KillShim(t.Context(), "abc", ""), "cannot end the shim of sandbox abc: there is no such process")
+	require.EqualError(t, c.KillShim(t.Context(), "abc", ""), "cannot kill the shim of sandbox abc: there is no such process")
 	for _, other := range others {
-		require.NoError(t, other.Process.Kill(), "it lives")
+		require.NoError(t, other.Process.Kill(), "the process must survive")
 		require.Error(t, other.Wait())
 	}
 }
 
-// TestLeftShims: a shim has a while to end by itself when its sandbox is removed.
-func TestLeftShims(t *testing.T) {
+// A shim gets time to exit after its sandbox is removed, before it counts as leaked.
+func TestLeakedShims(t *testing.T) {
 	shim := start(t, "containerd-shim-runc-v2", "-c", "kill -STOP $$", "x", "-id", "gone")
 	c := New(Options{})
 	c.processes.removed.add("gone")

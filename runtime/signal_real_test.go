@@ -13,12 +13,11 @@ import (
 	"nodelet.dev/nodelet/internal/test/testenv"
 )
 
-// TestRealStopSignal: a container gets the stop signal that its pod asks
-// for, from a runtime that knows of it or from us.
+// A container receives its custom stop signal, either from the runtime or through SignalContainer.
 func TestRealStopSignal(t *testing.T) {
 	for _, flavor := range testenv.Flavors(t) {
 		t.Run(string(flavor), func(t *testing.T) {
-			r := newRig(t, flavor)
+			r := newRealClient(t, flavor)
 			p := newPod("signal", shell("main", `trap "exit 9" USR1; trap "exit 3" TERM; echo armed; while :; do sleep 0.05; done`))
 			signal := corev1.SIGUSR1
 			p.Spec.Containers[0].Lifecycle = &corev1.Lifecycle{StopSignal: &signal}
@@ -41,7 +40,7 @@ func TestRealStopSignal(t *testing.T) {
 			o = r.eventually(t, p.UID, exited("main"))
 			c, _ = o.Latest("main")
 			require.EqualValues(t, 9, c.ExitCode)
-			require.NoError(t, r.SignalContainer(t.Context(), "nobody", "SIGUSR1", time.Second), "what is gone has ended")
+			require.NoError(t, r.SignalContainer(t.Context(), "nobody", "SIGUSR1", time.Second), "a missing container is not an error")
 		})
 	}
 }

@@ -136,7 +136,7 @@ func (c *statusCache) fetchSandbox(ctx context.Context, id string) (*runtimeapi.
 		return nil, wrapError(err, "", "get the status of sandbox %s", id)
 	}
 	if response.GetStatus() == nil {
-		return nil, pod.Errorf(pod.ClassUnknown, "", "cannot get the status of sandbox %s: the answer is empty", id)
+		return nil, pod.Errorf(pod.ClassUnknown, "", "cannot get the status of sandbox %s: the response is empty", id)
 	}
 	c.storeSandbox(response.GetStatus())
 	return response.GetStatus(), nil
@@ -156,7 +156,7 @@ func containerStatus(ctx context.Context, cri statusClient, id string) (*runtime
 		return nil, wrapError(err, "", "get the status of container %s", id)
 	}
 	if response.GetStatus() == nil {
-		return nil, pod.Errorf(pod.ClassUnknown, "", "cannot get the status of container %s: the answer is empty", id)
+		return nil, pod.Errorf(pod.ClassUnknown, "", "cannot get the status of container %s: the response is empty", id)
 	}
 	return response.GetStatus(), nil
 }

@@ -17,8 +17,8 @@ import (
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
 
-// fresh inspects with a client that has seen nothing before.
-func (f fake) fresh(uid types.UID) pod.Observation {
+// inspectUncached inspects a pod with a new client, whose cache is empty.
+func (f fake) inspectUncached(uid types.UID) pod.Observation {
 	f.Helper()
 	c := runtime.New(runtime.Options{RuntimeEndpoint: "fake", Dialer: f.server.Bufconn()})
 	ctx, cancel := context.WithCancel(f.Context())
@@ -36,13 +36,12 @@ func (f fake) fresh(uid types.UID) pod.Observation {
 	return o
 }
 
-// TestCacheTellsTheTruth: whatever happened, a client that remembers sees what
-// one sees that remembers nothing.
-func TestCacheTellsTheTruth(t *testing.T) {
+// After any sequence of operations, cached and uncached inspections agree.
+func TestCacheMatchesRuntime(t *testing.T) {
 	for seed := range uint64(40) {
 		t.Run(fmt.Sprintf("seed %d", seed), func(t *testing.T) {
 			server := fakecri.Options{Images: []fakecri.Image{{Ref: "example/a:1", Present: true}}}
-			inBubble(t, server, runtime.Options{}, func(f fake) {
+			withFake(t, server, runtime.Options{}, func(f fake) {
 				random := rand.New(rand.NewPCG(seed, 1))
 				p := newPod("a", corev1.Container{Name: "main", Image: "example/a:1"}, corev1.Container{Name: "side", Image: "example/a:1"})
 				image, err := f.PullImage(f.Context(), runtime.ImageRequest{Pod: p, Container: &p.Spec.Containers[0]})
@@ -52,15 +51,15 @@ func TestCacheTellsTheTruth(t *testing.T) {
 					time.Sleep(time.Duration(random.IntN(3)) * time.Second)
 					got, err := f.Inspect(f.Context(), p.UID)
 					require.NoError(f, err)
-					want := f.fresh(p.UID)
-					require.Equal(f, want, takenWith(want, got))
+					want := f.inspectUncached(p.UID)
+					require.Equal(f, want, withTimesOf(want, got))
 				}
 			})
 		})
 	}
 }
 
-// change does one thing to a pod. Whether it succeeds does not matter.
+// change applies a random operation to a pod and ignores its error.
 func (f fake) change(p *corev1.Pod, ref string, random *rand.Rand, step uint32) {
 	ctx := f.Context()
 	o, err := f.Inspect(ctx, p.UID)
@@ -103,10 +102,10 @@ func (f fake) change(p *corev1.Pod, ref string, random *rand.Rand, step uint32) 
 	}
 }
 
-// TestManyAtOnce: all calls may be made from anywhere at once.
-func TestManyAtOnce(t *testing.T) {
+// The client is safe for concurrent use.
+func TestConcurrentUse(t *testing.T) {
 	server := fakecri.Options{Images: []fakecri.Image{{Ref: "example/a:1", PullLatency: time.Second}}, Latency: map[string]time.Duration{"": time.Millisecond}}
-	inBubble(t, server, runtime.Options{MaxSandboxStarts: 4}, func(f fake) {
+	withFake(t, server, runtime.Options{MaxSandboxStarts: 4}, func(f fake) {
 		var pods sync.WaitGroup
 		for i := range 20 {
 			pods.Go(func() {

@@ -7,7 +7,7 @@ import (
 	runtimeapi "k8s.io/cri-api/pkg/apis/runtime/v1"
 )
 
-// TestHandlers: they come in any order, and those of an old runtime without features.
+// Handlers are sorted, and may lack features on an old runtime.
 func TestHandlers(t *testing.T) {
 	require.Empty(t, handlers(nil))
 	require.Equal(t, []Handler{{UserNamespaces: true}, {Name: "kata", RecursiveReadOnlyMounts: true}, {Name: "runc"}}, handlers([]*runtimeapi.RuntimeHandler{

@@ -123,7 +123,7 @@ func (t *transport) Invoke(ctx context.Context, method string, request, reply an
 	err = conn.invoke(ctx, method, request, reply, options...)
 	outcome := err
 	if r, ok := reply.(*runtimeapi.ExecSyncResponse); ok && r.GetExitCode() != 0 {
-		outcome = fmt.Errorf("the command ended with %d", r.GetExitCode()) // the kubelet's metrics also count this as an error
+		outcome = fmt.Errorf("the command exited with code %d", r.GetExitCode()) // the kubelet's metrics also count this as an error
 	}
 	t.observe(op, time.Since(startedAt), outcome)
 	end(outcome)

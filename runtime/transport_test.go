@@ -16,16 +16,16 @@ import (
 	"nodelet.dev/nodelet/runtime"
 )
 
-// inParts is a runtime that sends its containers in parts, and breaks off the list of sandboxes.
-type inParts struct {
+// streamingRuntime streams its container list in several messages, and fails midway through the sandbox list.
+type streamingRuntime struct {
 	runtimeapi.UnimplementedRuntimeServiceServer
 }
 
-func (inParts) Version(context.Context, *runtimeapi.VersionRequest) (*runtimeapi.VersionResponse, error) {
+func (streamingRuntime) Version(context.Context, *runtimeapi.VersionRequest) (*runtimeapi.VersionResponse, error) {
 	return &runtimeapi.VersionResponse{}, nil
 }
 
-func (inParts) StreamContainers(_ *runtimeapi.StreamContainersRequest, s grpc.ServerStreamingServer[runtimeapi.StreamContainersResponse]) error {
+func (streamingRuntime) StreamContainers(_ *runtimeapi.StreamContainersRequest, s grpc.ServerStreamingServer[runtimeapi.StreamContainersResponse]) error {
 	for _, ids := range [][]string{{"a", "b"}, {"c"}} {
 		part := &runtimeapi.StreamContainersResponse{}
 		for _, id := range ids {
@@ -38,17 +38,17 @@ func (inParts) StreamContainers(_ *runtimeapi.StreamContainersRequest, s grpc.Se
 	return nil
 }
 
-func (inParts) StreamPodSandboxes(_ *runtimeapi.StreamPodSandboxesRequest, s grpc.ServerStreamingServer[runtimeapi.StreamPodSandboxesResponse]) error {
+func (streamingRuntime) StreamPodSandboxes(_ *runtimeapi.StreamPodSandboxesRequest, s grpc.ServerStreamingServer[runtimeapi.StreamPodSandboxesResponse]) error {
 	if err := s.Send(&runtimeapi.StreamPodSandboxesResponse{PodSandboxes: []*runtimeapi.PodSandbox{{Id: "a"}}}); err != nil {
 		return err
 	}
 	return status.Error(codes.Unavailable, "the runtime is stopping")
 }
 
-// TestListsInParts: a list is whole, or an error.
-func TestListsInParts(t *testing.T) {
+// A streamed list is either complete or an error.
+func TestStreamedLists(t *testing.T) {
 	l, server := bufconn.Listen(1<<16), grpc.NewServer()
-	runtimeapi.RegisterRuntimeServiceServer(server, inParts{})
+	runtimeapi.RegisterRuntimeServiceServer(server, streamingRuntime{})
 	go func() { _ = server.Serve(l) }() // until it is stopped
 	defer server.Stop()
 	c := runtime.New(runtime.Options{RuntimeEndpoint: "parts", Dialer: func(ctx context.Context, _ string) (net.Conn, error) { return l.DialContext(ctx) }})

@@ -66,7 +66,7 @@ func (c *Client) usage(ctx context.Context, selector map[string]string) (map[typ
 	filter := &runtimeapi.ContainerStatsFilter{LabelSelector: selector}
 	list, err := c.cri.ListContainerStats(ctx, &runtimeapi.ListContainerStatsRequest{Filter: filter})
 	if err != nil {
-		return nil, wrapError(err, "", "ask what containers use")
+		return nil, wrapError(err, "", "list container stats")
 	}
 	out := map[types.UID][]ContainerUsage{}
 	for _, s := range list.GetStats() {

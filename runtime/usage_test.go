@@ -14,10 +14,9 @@ import (
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
 
-// TestUsageBesideStuckShim: one pod whose containers cannot be measured keeps nobody from
-// knowing what the others use: which of them is to give way may depend on it.
+// One hung shim must not hide the usage of other pods, which eviction ranking depends on.
 func TestUsageBesideStuckShim(t *testing.T) {
-	inBubble(t, fakecri.Options{PullAny: true}, runtime.Options{}, func(f fake) {
+	withFake(t, fakecri.Options{PullAny: true}, runtime.Options{}, func(f fake) {
 		var uids []types.UID
 		for _, name := range []string{"a", "b", "stuck"} {
 			f.startOne(name)
