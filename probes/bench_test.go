@@ -22,18 +22,18 @@ import (
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
 
-// ignore is an inbox that nobody reads.
-type ignore struct{}
+// discardInbox discards probe results.
+type discardInbox struct{}
 
-func (ignore) PutProbeResults(pod.ProbeResults) {}
+func (discardInbox) PutProbeResults(pod.ProbeResults) {}
 
-// counted counts the commands that were run.
-type counted struct {
+// countingExecer counts the commands that were run.
+type countingExecer struct {
 	probes.Execer
 	n atomic.Int64
 }
 
-func (c *counted) ExecSync(ctx context.Context, id string, command []string, timeout time.Duration, limit int) (output string, code int, err error) {
+func (c *countingExecer) ExecSync(ctx context.Context, id string, command []string, timeout time.Duration, limit int) (output string, code int, err error) {
 	defer c.n.Add(1)
 	return c.Execer.ExecSync(ctx, id, command, timeout, limit)
 }
@@ -46,13 +46,12 @@ func cpu() time.Duration {
 	return time.Duration(u.Utime.Nano() + u.Stime.Nano())
 }
 
-// BenchmarkProbes measures 1,000 pods with three probes each over a CRI socket: the
-// processor time of a probe that the manager runs, against that of the bare call, as
-// often per second. The runtime in memory is part of both.
+// BenchmarkProbes runs three exec probes in each of 1,000 pods over a CRI socket. It compares the CPU time per probe
+// with that of a plain ExecSync at the same rate. Both include fakecri's time.
 func BenchmarkProbes(b *testing.B) {
 	const pods, kinds, period = 1000, 3, 10 * time.Second
 	client, ids := fakePods(b, pods)
-	execer := &counted{Execer: client}
+	execer := &countingExecer{Execer: client}
 	ctx := b.Context()
 	for b.Loop() {
 		began := cpu()
@@ -81,7 +80,7 @@ func BenchmarkProbes(b *testing.B) {
 				one.Inherited, one.Known = true, pod.Passed
 				targets = append(targets, one)
 			}
-			m.Set(p, targets, ignore{})
+			m.Set(p, targets, discardInbox{})
 		}
 		for execer.n.Load() < kinds*pods {
 			time.Sleep(20 * time.Millisecond)
@@ -94,7 +93,7 @@ func BenchmarkProbes(b *testing.B) {
 	}
 }
 
-// fakePods starts pods on a runtime in memory, with one container each.
+// fakePods starts n single-container pods on fakecri.
 func fakePods(b *testing.B, n int) (client *runtime.Client, ids []string) {
 	b.Helper()
 	server := fakecri.New(fakecri.Options{PullAny: true})

@@ -11,25 +11,25 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// TestCount: a letter is a result: s, f, t, w or ? for none; below it is the
-// result after it.
+// Each input letter is a run: success, failure, timeout, warning, or ? for none. Each output letter is the probe's
+// result after that run: passed, failed, or - for none.
 func TestCount(t *testing.T) {
 	for name, c := range map[string]struct {
 		success, failure int32
 		held             pod.ProbeResult
 		results, want    string
 	}{
-		"the first success counts":                {1, 3, pod.NoResult, "s", "p"},
-		"failures have to come in a row":          {1, 3, pod.Passed, "ffsff", "ppppp"},
-		"the third failure in a row":              {1, 3, pod.Passed, "ffff", "ppff"},
-		"nothing is known before a threshold":     {2, 2, pod.NoResult, "sfsfss", "-----p"},
-		"successes have to come in a row":         {3, 1, pod.Failed, "ssfsss", "fffffp"},
-		"a warning is a success":                  {2, 1, pod.Failed, "ws", "fp"},
-		"so is a timeout a failure":               {1, 3, pod.Passed, "ftf", "ppf"},
-		"what could not be asked counts for none": {1, 3, pod.Passed, "f?f?f", "ppppf"},
-		"nor does it make a first result":         {1, 1, pod.NoResult, "??s", "--p"},
-		"one failure is enough":                   {1, 1, pod.Passed, "fsf", "fpf"},
-		"thresholds that are not given":           {0, 0, pod.NoResult, "sf", "pf"},
+		"the first success counts":              {1, 3, pod.NoResult, "s", "p"},
+		"failures must be consecutive":          {1, 3, pod.Passed, "ffsff", "ppppp"},
+		"the third failure in a row":            {1, 3, pod.Passed, "ffff", "ppff"},
+		"no result before a threshold":          {2, 2, pod.NoResult, "sfsfss", "-----p"},
+		"successes must be consecutive":         {3, 1, pod.Failed, "ssfsss", "fffffp"},
+		"a warning is a success":                {2, 1, pod.Failed, "ws", "fp"},
+		"a timeout is a failure":                {1, 3, pod.Passed, "ftf", "ppf"},
+		"an errored run is not counted":         {1, 3, pod.Passed, "f?f?f", "ppppf"},
+		"an errored run yields no first result": {1, 1, pod.NoResult, "??s", "--p"},
+		"one failure is enough":                 {1, 1, pod.Passed, "fsf", "fpf"},
+		"unset thresholds":                      {0, 0, pod.NoResult, "sf", "pf"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			probe := &corev1.Probe{SuccessThreshold: c.success, FailureThreshold: c.failure}
@@ -46,8 +46,7 @@ func TestCount(t *testing.T) {
 	}
 }
 
-// A result changes to what a whole threshold of results in a row says, and not
-// before: held against the whole history.
+// TestCountAgainstHistory compares Count with a model that applies the thresholds to the full history of runs.
 func TestCountAgainstHistory(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		probe := &corev1.Probe{

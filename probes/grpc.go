@@ -15,7 +15,8 @@ import (
 	"nodelet.dev/nodelet/internal/pod/reach"
 )
 
-// grpcProber calls grpc.health.v1.Health/Check.
+// grpcProber calls grpc.health.v1.Health/Check. Kubernetes' pkg/probe/grpc cannot be canceled, has a fixed user agent,
+// and blocks until the timeout if the connection is refused.
 type grpcProber struct {
 	address, service, userAgent string
 	timeout                     time.Duration
@@ -31,7 +32,7 @@ func (p *grpcProber) probe(ctx context.Context) (r Result, output string, err er
 			return reach.Dialer().DialContext(ctx, "tcp", address)
 		}))
 	if err != nil {
-		return None, "", fmt.Errorf("cannot make a gRPC client for %s: %w", p.address, err)
+		return None, "", fmt.Errorf("cannot create a gRPC client for %s: %w", p.address, err)
 	}
 	defer func() { _ = conn.Close() }() // fails only if already closed
 	response, err := healthv1.NewHealthClient(conn).Check(ctx, &healthv1.HealthCheckRequest{Service: p.service})

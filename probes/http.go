@@ -15,7 +15,8 @@ import (
 	"nodelet.dev/nodelet/internal/pod/reach"
 )
 
-// httpProber sends a GET request.
+// httpProber sends a GET request. Kubernetes' pkg/probe/http does not distinguish timeouts from other failures, and at
+// -v=4 it logs request headers and response bodies, which may hold credentials.
 type httpProber struct {
 	client  *http.Client
 	request *http.Request
@@ -60,7 +61,7 @@ func (p *httpProber) probe(ctx context.Context) (r Result, output string, err er
 // describeHTTPError returns the event message for a failed request.
 func describeHTTPError(ctx context.Context, err error, timeout time.Duration) string {
 	if timedOut(ctx, err) {
-		return fmt.Sprintf("no answer within %v: %v", timeout, err)
+		return fmt.Sprintf("no response within %v: %v", timeout, err)
 	}
 	if e, ok := errors.AsType[*url.Error](err); ok {
 		return fmt.Sprintf("%s %q: %v", e.Op, e.URL, e.Err)

@@ -80,7 +80,7 @@ type probeKey struct {
 type workerHandle struct {
 	cancel context.CancelFunc
 	done   chan struct{}           // closed when the goroutine exits
-	ip     *atomic.Pointer[string] // of the worker
+	ip     *atomic.Pointer[string] // points to worker.ip
 }
 
 // New returns a Manager. Cancelling ctx cancels all of its probes.

@@ -21,41 +21,41 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// stage is a manager in a bubble, with containers that answer as told.
-type stage struct {
+// fixture is a Manager under synctest, with scripted exec results.
+type fixture struct {
 	testing.TB
 	*probes.Manager
 	pod   *corev1.Pod
 	began time.Time
 
-	mu       sync.Mutex // guards the fields below
-	answers  map[string]func(ctx context.Context) (int, error)
-	at       map[string][]time.Duration // when each command was run
-	inFlight map[string]int
-	most     int // in flight at one time
-	running  int
-	overlap  bool
-	verdicts []string
-	events   []string
-	results  []string
+	mu         sync.Mutex // guards the fields below
+	handlers   map[string]func(ctx context.Context) (int, error)
+	at         map[string][]time.Duration // when each command was run
+	inFlight   map[string]int
+	maxRunning int
+	running    int
+	overlap    bool
+	published  []string
+	events     []string
+	results    []string
 }
 
-func onStage(t *testing.T, test func(s *stage)) {
+func withManager(t *testing.T, test func(s *fixture)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
 		t.Helper()
-		s := &stage{
+		s := &fixture{
 			TB: t, began: time.Now(), at: map[string][]time.Duration{}, inFlight: map[string]int{},
-			answers: map[string]func(context.Context) (int, error){},
-			pod:     &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "web", UID: "uid-web"}},
+			handlers: map[string]func(context.Context) (int, error){},
+			pod:      &corev1.Pod{ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: "web", UID: "uid-web"}},
 		}
 		s.Manager = probes.New(context.Background(), probes.Options{
 			Execer: s,
 			Event: func(_ *corev1.Pod, e probes.Event) {
-				s.note(&s.events, fmt.Sprintf("%s %s: %s", e.Container, e.Reason, e.Message))
+				s.record(&s.events, fmt.Sprintf("%s %s: %s", e.Container, e.Reason, e.Message))
 			},
 			Observe: func(_ *corev1.Pod, container string, kind pod.ProbeKind, r probes.Result, _ time.Duration) {
-				s.note(&s.results, fmt.Sprintf("%s %s %s", container, kind, r))
+				s.record(&s.results, fmt.Sprintf("%s %s %s", container, kind, r))
 			},
 		})
 		test(s)
@@ -63,13 +63,13 @@ func onStage(t *testing.T, test func(s *stage)) {
 	})
 }
 
-func (s *stage) note(list *[]string, text string) {
+func (s *fixture) record(list *[]string, text string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	*list = append(*list, text)
 }
 
-func (s *stage) take(list *[]string) []string {
+func (s *fixture) take(list *[]string) []string {
 	synctest.Wait()
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -78,20 +78,20 @@ func (s *stage) take(list *[]string) []string {
 	return out
 }
 
-// PutProbeResults is the inbox.
-func (s *stage) PutProbeResults(v pod.ProbeResults) {
-	s.note(&s.verdicts, fmt.Sprintf("%v %s %v/%v/%v", time.Since(s.began), v.ContainerID, v.Startup, v.Liveness, v.Readiness))
+// PutProbeResults implements probes.Inbox.
+func (s *fixture) PutProbeResults(v pod.ProbeResults) {
+	s.record(&s.published, fmt.Sprintf("%v %s %v/%v/%v", time.Since(s.began), v.ContainerID, v.Startup, v.Liveness, v.Readiness))
 }
 
-func (s *stage) ExecSync(ctx context.Context, id string, command []string, timeout time.Duration, _ int) (output string, code int, err error) {
+func (s *fixture) ExecSync(ctx context.Context, id string, command []string, timeout time.Duration, _ int) (output string, code int, err error) {
 	name := id + " " + command[0]
 	s.mu.Lock()
 	s.at[name] = append(s.at[name], time.Since(s.began))
 	s.inFlight[name]++
 	s.running++
-	s.most = max(s.most, s.running)
+	s.maxRunning = max(s.maxRunning, s.running)
 	s.overlap = s.overlap || s.inFlight[name] > 1
-	answer := s.answers[command[0]]
+	answer := s.handlers[command[0]]
 	s.mu.Unlock()
 	defer func() {
 		s.mu.Lock()
@@ -108,20 +108,20 @@ func (s *stage) ExecSync(ctx context.Context, id string, command []string, timeo
 	if errors.Is(err, context.DeadlineExceeded) {
 		err = pod.Errorf(pod.ClassDeadline, "", "late")
 	}
-	return "it says\n", code, err
+	return "output\n", code, err
 }
 
-func (s *stage) answer(name string, f func(ctx context.Context) (int, error)) {
+func (s *fixture) setHandler(name string, f func(ctx context.Context) (int, error)) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.answers[name] = f
+	s.handlers[name] = f
 }
 
-func (s *stage) code(name string, code int) {
-	s.answer(name, func(context.Context) (int, error) { return code, nil })
+func (s *fixture) setExitCode(name string, code int) {
+	s.setHandler(name, func(context.Context) (int, error) { return code, nil })
 }
 
-func (s *stage) times(name string) []time.Duration {
+func (s *fixture) times(name string) []time.Duration {
 	synctest.Wait()
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -161,29 +161,27 @@ func secs(list ...float64) []time.Duration {
 	return out
 }
 
-// TestSchedule: a probe runs at once and then every period; its result is told
-// when it changes, and not before its threshold.
+// A probe runs immediately and then every period. A changed result is published once it reaches its threshold.
 func TestSchedule(t *testing.T) {
-	onStage(t, func(s *stage) {
+	withManager(t, func(s *fixture) {
 		s.Set(s.pod, []pod.ProbeTarget{target("c1", pod.Readiness)}, s)
 		time.Sleep(25 * time.Second)
 		require.Equal(s, secs(0, 10, 20), s.times("c1 readiness"))
-		require.Equal(s, []string{"0s c1 none/none/passed"}, s.take(&s.verdicts))
-		s.code("readiness", 1)
+		require.Equal(s, []string{"0s c1 none/none/passed"}, s.take(&s.published))
+		s.setExitCode("readiness", 1)
 		time.Sleep(30 * time.Second)
-		require.Equal(s, []string{"50s c1 none/none/failed"}, s.take(&s.verdicts))
-		require.Equal(s, []string{"main Unhealthy: Readiness probe failed: it says\n"}, s.take(&s.events)[:1])
-		s.code("readiness", 0)
+		require.Equal(s, []string{"50s c1 none/none/failed"}, s.take(&s.published))
+		require.Equal(s, []string{"main Unhealthy: Readiness probe failed: output\n"}, s.take(&s.events)[:1])
+		s.setExitCode("readiness", 0)
 		time.Sleep(10 * time.Second)
-		require.Equal(s, []string{"1m0s c1 none/none/passed"}, s.take(&s.verdicts))
+		require.Equal(s, []string{"1m0s c1 none/none/passed"}, s.take(&s.published))
 		require.Equal(s, []string{"main Readiness successful", "main Readiness successful", "main Readiness successful", "main Readiness failed"}, s.take(&s.results)[:4])
 	})
 }
 
-// TestInitialDelay: it counts from the start of the container, however
-// long ago the agent learned of it.
+// The initial delay counts from the container's start, not from when the probe was added.
 func TestInitialDelay(t *testing.T) {
-	onStage(t, func(s *stage) {
+	withManager(t, func(s *fixture) {
 		one := target("c1", pod.Liveness, func(p *corev1.Probe) { p.InitialDelaySeconds, p.PeriodSeconds = 15, 7 })
 		one.Age = 4 * time.Second
 		s.Set(s.pod, []pod.ProbeTarget{one}, s)
@@ -192,28 +190,27 @@ func TestInitialDelay(t *testing.T) {
 	})
 }
 
-// TestHold: a probe that has decided is not run again, not even when it is asked
-// for once more; the next instance is probed anew, with a count of its own.
-func TestHold(t *testing.T) {
-	onStage(t, func(s *stage) {
-		s.code("liveness", 1)
-		s.code("startup", 1)
+// A probe with a final result does not run again, even if Set repeats it. A restarted container gets a new counter.
+func TestFinalResult(t *testing.T) {
+	withManager(t, func(s *fixture) {
+		s.setExitCode("liveness", 1)
+		s.setExitCode("startup", 1)
 		first := []pod.ProbeTarget{target("c1", pod.Liveness), target("c1", pod.Startup)}
 		s.Set(s.pod, first, s)
 		time.Sleep(15 * time.Second)
-		require.Empty(s, s.take(&s.verdicts))
+		require.Empty(s, s.take(&s.published))
 		second := []pod.ProbeTarget{target("c2", pod.Liveness), target("c2", pod.Startup)}
 		s.Set(s.pod, second, s)
 		time.Sleep(15 * time.Second)
-		require.Empty(s, s.take(&s.verdicts), "two failures of the first one are not charged to the second")
+		require.Empty(s, s.take(&s.published), "failures do not carry over to the restarted container")
 		time.Sleep(time.Minute)
-		require.ElementsMatch(s, []string{"35s c2 none/failed/none", "35s c2 failed/none/none"}, s.take(&s.verdicts))
+		require.ElementsMatch(s, []string{"35s c2 none/failed/none", "35s c2 failed/none/none"}, s.take(&s.published))
 		s.Set(s.pod, second, s)
 		time.Sleep(time.Minute)
 		require.Equal(s, secs(15, 25, 35), s.times("c2 liveness"))
 		require.Equal(s, secs(0, 10), s.times("c1 liveness"))
 
-		s.code("startup", 0)
+		s.setExitCode("startup", 0)
 		s.Set(s.pod, []pod.ProbeTarget{target("c3", pod.Startup)}, s)
 		time.Sleep(time.Minute)
 		require.Len(s, s.times("c3 startup"), 1)
@@ -223,11 +220,10 @@ func TestHold(t *testing.T) {
 	})
 }
 
-// TestAgentRestart: INV-10. What was known holds until a threshold is
-// reached, and the first turns are spread over a period. What is waited for is
-// asked at once.
+// After an agent restart, stored results hold until a threshold is reached (INV-10). First runs are jittered over one
+// period, unless the pod is waiting for their result.
 func TestAgentRestart(t *testing.T) {
-	onStage(t, func(s *stage) {
+	withManager(t, func(s *fixture) {
 		inherited := func(id string, kind pod.ProbeKind, known pod.ProbeResult) pod.ProbeTarget {
 			one := target(id, kind)
 			one.Inherited, one.Known = true, known
@@ -237,7 +233,7 @@ func TestAgentRestart(t *testing.T) {
 		for i := range 200 {
 			targets = append(targets, inherited(fmt.Sprint("r", i), pod.Readiness, pod.Passed))
 		}
-		s.code("readiness", 1)
+		s.setExitCode("readiness", 1)
 		s.Set(s.pod, targets, s)
 		time.Sleep(10 * time.Second)
 		early := 0
@@ -251,65 +247,63 @@ func TestAgentRestart(t *testing.T) {
 		}
 		require.InDelta(s, 100, early, 50)
 		time.Sleep(9 * time.Second)
-		require.Empty(s, s.take(&s.verdicts), "two failures at most so far")
+		require.Empty(s, s.take(&s.published), "two failures at most so far")
 		time.Sleep(11 * time.Second)
-		require.Len(s, s.take(&s.verdicts), 200)
+		require.Len(s, s.take(&s.published), 200)
 		s.Set(s.pod, []pod.ProbeTarget{
 			inherited("a", pod.Readiness, pod.NoResult), inherited("b", pod.Startup, pod.NoResult), inherited("c", pod.Readiness, pod.Failed),
 		}, s)
 		require.Equal(s, secs(30), s.times("a readiness"))
 		require.Equal(s, secs(30), s.times("b startup"))
 		time.Sleep(10 * time.Second)
-		require.NotContains(s, strings.Join(s.take(&s.verdicts), "\n"), " c ", "what is known to be sick never flashes")
+		require.NotContains(s, strings.Join(s.take(&s.published), "\n"), " c ", "a failing probe must not flap")
 	})
 }
 
-// TestStuck: a command that hangs is a failure at its timeout; the same probe does
-// not run twice at a time, and turns that it overlaps are lost, not made up for.
+// A hung command fails at its timeout. Runs never overlap, and missed periods are skipped.
 func TestStuck(t *testing.T) {
-	onStage(t, func(s *stage) {
-		s.answer("readiness", func(ctx context.Context) (int, error) { <-ctx.Done(); return 0, ctx.Err() })
+	withManager(t, func(s *fixture) {
+		s.setHandler("readiness", func(ctx context.Context) (int, error) { <-ctx.Done(); return 0, ctx.Err() })
 		one := target("c1", pod.Readiness, func(p *corev1.Probe) { p.TimeoutSeconds, p.PeriodSeconds, p.FailureThreshold = 5, 2, 2 })
 		one.Known = pod.Passed
 		s.Set(s.pod, []pod.ProbeTarget{one}, s)
 		time.Sleep(14 * time.Second)
 		require.Equal(s, secs(0, 6, 12), s.times("c1 readiness"))
-		require.Equal(s, []string{"11s c1 none/none/failed"}, s.take(&s.verdicts))
+		require.Equal(s, []string{"11s c1 none/none/failed"}, s.take(&s.published))
 		require.Contains(s, s.take(&s.events)[0], `Readiness probe failed: command timed out: "readiness" timed out after 5s`)
 		require.False(s, s.overlap)
 	})
 }
 
-// TestOutage: a runtime that is away is no failure, whatever it lasts, and is not
-// told on each pod; a command that cannot be run is tried three times in a turn,
-// told, and does not count either.
+// A runtime outage causes no failures or pod events. Other exec errors are tried three times per period and recorded as
+// events, but do not count as failures either.
 func TestOutage(t *testing.T) {
-	onStage(t, func(s *stage) {
+	withManager(t, func(s *fixture) {
 		s.Set(s.pod, []pod.ProbeTarget{target("c1", pod.Readiness), target("c1", pod.Liveness)}, s)
 		synctest.Wait()
-		require.Equal(s, []string{"0s c1 none/none/passed", "0s c1 none/passed/none"}, sorted(s.take(&s.verdicts)))
+		require.Equal(s, []string{"0s c1 none/none/passed", "0s c1 none/passed/none"}, sorted(s.take(&s.published)))
 		away := func(context.Context) (int, error) { return 0, pod.Errorf(pod.ClassUnavailable, "", "away") }
-		s.answer("readiness", away)
-		s.answer("liveness", away)
+		s.setHandler("readiness", away)
+		s.setHandler("liveness", away)
 		before := len(s.times("c1 readiness"))
 		time.Sleep(time.Hour)
-		require.Empty(s, s.take(&s.verdicts))
+		require.Empty(s, s.take(&s.published))
 		require.Empty(s, s.take(&s.events))
-		require.Len(s, s.times("c1 readiness"), before+360, "one try in each turn")
+		require.Len(s, s.times("c1 readiness"), before+360, "one attempt per period")
 
-		s.answer("readiness", func(context.Context) (int, error) { return 0, errors.New("no such program") })
+		s.setHandler("readiness", func(context.Context) (int, error) { return 0, errors.New("no such program") })
 		before = len(s.times("c1 readiness"))
 		time.Sleep(time.Minute)
 		require.Len(s, s.times("c1 readiness"), before+18)
-		require.Empty(s, s.take(&s.verdicts))
+		require.Empty(s, s.take(&s.published))
 		events := s.take(&s.events)
 		require.Len(s, events, 6)
 		require.Equal(s, "main Unhealthy: Readiness probe errored and resulted in unknown state: no such program", events[0])
 
 		tries := 0
-		s.answer("readiness", func(context.Context) (int, error) {
+		s.setHandler("readiness", func(context.Context) (int, error) {
 			if tries++; tries%3 != 0 {
-				return 0, errors.New("a passing fault")
+				return 0, errors.New("a transient error")
 			}
 			return 0, nil
 		})
@@ -325,27 +319,26 @@ func sorted(list []string) []string {
 	return list
 }
 
-// TestCancel: what is not asked for any more ends at once and says nothing; asked
-// for again, it begins when the turn before has ended.
+// A removed probe is canceled without a result. If it is added again, it waits for the previous run to return.
 func TestCancel(t *testing.T) {
-	onStage(t, func(s *stage) {
-		s.answer("readiness", func(ctx context.Context) (int, error) {
+	withManager(t, func(s *fixture) {
+		s.setHandler("readiness", func(ctx context.Context) (int, error) {
 			<-ctx.Done()
-			time.Sleep(3 * time.Second) // the runtime takes its time
+			time.Sleep(3 * time.Second) // the runtime is slow to cancel
 			return 1, nil
 		})
 		one := []pod.ProbeTarget{target("c1", pod.Readiness, func(p *corev1.Probe) { p.TimeoutSeconds, p.FailureThreshold = 60, 1 })}
 		s.Set(s.pod, one, s)
 		time.Sleep(time.Second)
 		s.Set(s.pod, nil, s)
-		require.Equal(s, 1, s.Len(), "until its turn has ended")
+		require.Equal(s, 1, s.Len(), "it is tracked until its run returns")
 		time.Sleep(time.Second)
-		s.code("readiness", 0)
+		s.setExitCode("readiness", 0)
 		s.Set(s.pod, one, s)
 		time.Sleep(10 * time.Second)
 		require.Equal(s, secs(0, 4), s.times("c1 readiness"))
 		require.False(s, s.overlap)
-		require.Equal(s, []string{"4s c1 none/none/passed"}, s.take(&s.verdicts))
+		require.Equal(s, []string{"4s c1 none/none/passed"}, s.take(&s.published))
 		require.Empty(s, s.take(&s.events))
 		s.Set(s.pod, nil, s)
 		synctest.Wait()
@@ -353,10 +346,10 @@ func TestCancel(t *testing.T) {
 	})
 }
 
-// TestStop: the manager waits for what is in flight, and begins nothing any more.
+// Stop waits for the runs in flight and starts no more.
 func TestStop(t *testing.T) {
-	onStage(t, func(s *stage) {
-		s.answer("readiness", func(ctx context.Context) (int, error) { <-ctx.Done(); return 1, nil })
+	withManager(t, func(s *fixture) {
+		s.setHandler("readiness", func(ctx context.Context) (int, error) { <-ctx.Done(); return 1, nil })
 		one := []pod.ProbeTarget{target("c1", pod.Readiness, func(p *corev1.Probe) { p.TimeoutSeconds, p.FailureThreshold = 60, 1 })}
 		s.Set(s.pod, one, s)
 		ctx, cancel := context.WithCancel(context.Background())
@@ -365,32 +358,31 @@ func TestStop(t *testing.T) {
 		time.Sleep(time.Second)
 		cancel()
 		require.NoError(s, <-ended)
-		require.Empty(s, s.take(&s.verdicts), "one that was cut off says nothing")
+		require.Empty(s, s.take(&s.published), "a canceled run has no result")
 		s.Set(s.pod, []pod.ProbeTarget{target("c2", pod.Readiness)}, s)
 		time.Sleep(time.Minute)
 		require.Empty(s, s.times("c2 readiness"))
 	})
 }
 
-// TestLimit: DESIGN rule 9. Not everything at once, and no failure for waiting.
+// Concurrency is limited, and waiting for a slot is not a failure.
 func TestLimit(t *testing.T) {
-	onStage(t, func(s *stage) {
-		s.answer("readiness", func(context.Context) (int, error) { time.Sleep(100 * time.Millisecond); return 0, nil })
+	withManager(t, func(s *fixture) {
+		s.setHandler("readiness", func(context.Context) (int, error) { time.Sleep(100 * time.Millisecond); return 0, nil })
 		var targets []pod.ProbeTarget
 		for i := range 1000 {
 			targets = append(targets, target(fmt.Sprint("c", i), pod.Readiness))
 		}
 		s.Set(s.pod, targets, s)
 		time.Sleep(9 * time.Second)
-		require.Len(s, s.take(&s.verdicts), 1000)
-		require.Equal(s, 128, s.most)
+		require.Len(s, s.take(&s.published), 1000)
+		require.Equal(s, 128, s.maxRunning)
 	})
 }
 
-// TestLongWords: an event is bounded.
-func TestLongWords(t *testing.T) {
-	onStage(t, func(s *stage) {
-		s.answer("readiness", func(context.Context) (int, error) { return 0, errors.New(strings.Repeat("ä", 5000)) })
+func TestLongOutputIsTruncated(t *testing.T) {
+	withManager(t, func(s *fixture) {
+		s.setHandler("readiness", func(context.Context) (int, error) { return 0, errors.New(strings.Repeat("ä", 5000)) })
 		s.Set(s.pod, []pod.ProbeTarget{target("c1", pod.Readiness)}, s)
 		synctest.Wait()
 		events := s.take(&s.events)

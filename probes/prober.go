@@ -37,10 +37,11 @@ func (m *Manager) newProber(t *ProbeTarget, timeout time.Duration) (prober, erro
 		}
 		return &grpcProber{address: address, service: service, userAgent: m.opts.UserAgent, timeout: timeout}, err
 	}
-	return nil, pod.Errorf(pod.ClassInvalid, "", "the probe has no handler: give one of exec, httpGet, tcpSocket and grpc")
+	return nil, pod.Errorf(pod.ClassInvalid, "", "the probe has no handler: set one of exec, httpGet, tcpSocket and grpc")
 }
 
-// tcpProber succeeds if it can open a connection.
+// tcpProber succeeds if it can open a connection. Kubernetes' pkg/probe/tcp takes no context, so Manager.Stop would
+// have to wait for a hanging dial.
 type tcpProber struct {
 	address string
 	timeout time.Duration

@@ -23,7 +23,7 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// oneSecond is the shortest time that a probe can have.
+// oneSecond is the minimum probe timeout.
 const oneSecond = time.Second
 
 func target(probe corev1.ProbeHandler, change ...func(*pod.ProbeTarget)) *pod.ProbeTarget {
@@ -37,15 +37,15 @@ func target(probe corev1.ProbeHandler, change ...func(*pod.ProbeTarget)) *pod.Pr
 	return t
 }
 
-// ask makes a handler and asks once.
-func ask(t *testing.T, target *pod.ProbeTarget, timeout time.Duration) (Result, string) {
+// probeOnce creates a prober and runs it once.
+func probeOnce(t *testing.T, target *pod.ProbeTarget, timeout time.Duration) (Result, string) {
 	t.Helper()
 	m := New(t.Context(), Options{})
 	h, err := m.newProber(target, timeout)
 	require.NoError(t, err)
-	r, said, err := h.probe(t.Context())
+	r, message, err := h.probe(t.Context())
 	require.NoError(t, err)
-	return r, said
+	return r, message
 }
 
 func portOfURL(t *testing.T, address string) intstr.IntOrString {
@@ -57,24 +57,22 @@ func portOfURL(t *testing.T, address string) intstr.IntOrString {
 	return intstr.FromInt(n)
 }
 
-// TestHTTPStatus: which answers are good.
 func TestHTTPStatus(t *testing.T) {
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		code, _ := strconv.Atoi(strings.TrimPrefix(r.URL.Path, "/"))
 		w.WriteHeader(code)
-		fmt.Fprint(w, "secret words")
+		fmt.Fprint(w, "secret body")
 	}))
 	defer server.Close()
 	for code, want := range map[int]Result{200: Success, 204: Success, 299: Success, 304: Warning, 399: Warning, 400: Failure, 404: Failure, 500: Failure, 503: Failure} {
-		r, said := ask(t, target(corev1.ProbeHandler{HTTPGet: &corev1.HTTPGetAction{Path: fmt.Sprint("/", code), Port: portOfURL(t, server.URL)}}), oneSecond)
+		r, message := probeOnce(t, target(corev1.ProbeHandler{HTTPGet: &corev1.HTTPGetAction{Path: fmt.Sprint("/", code), Port: portOfURL(t, server.URL)}}), oneSecond)
 		require.Equal(t, want, r, "%d", code)
 		if want == Failure {
-			require.Equal(t, fmt.Sprintf("HTTP probe failed with statuscode: %d", code), said, "what the server says is nobody's business")
+			require.Equal(t, fmt.Sprintf("HTTP probe failed with statuscode: %d", code), message, "the response body must not leak")
 		}
 	}
 }
 
-// TestHTTPRequest: what a server is asked.
 func TestHTTPRequest(t *testing.T) {
 	var got *http.Request
 	server := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) { got = r.Clone(context.Background()) }))
@@ -91,7 +89,7 @@ func TestHTTPRequest(t *testing.T) {
 		headers []corev1.HTTPHeader
 		want    func(t *testing.T)
 	}{
-		"nothing given": {"", nil, func(t *testing.T) {
+		"defaults": {"", nil, func(t *testing.T) {
 			t.Helper()
 			require.Equal(t, "/", got.RequestURI)
 			require.Equal(t, http.Header{"User-Agent": {DefaultUserAgent}, "Accept": {"*/*"}, "Connection": {"close"}}, got.Header)
@@ -106,7 +104,7 @@ func TestHTTPRequest(t *testing.T) {
 			t.Helper()
 			require.Equal(t, "/healthz", got.RequestURI)
 		}},
-		"own headers": {"/", headers("X-Multi", "a", "X-Multi", "b", "user-agent", "mine", "Accept", "text/plain", "Host", "shop.example"), func(t *testing.T) {
+		"custom headers": {"/", headers("X-Multi", "a", "X-Multi", "b", "user-agent", "mine", "Accept", "text/plain", "Host", "shop.example"), func(t *testing.T) {
 			t.Helper()
 			require.Equal(t, []string{"a", "b"}, got.Header["X-Multi"])
 			require.Equal(t, "mine", got.UserAgent())
@@ -120,14 +118,14 @@ func TestHTTPRequest(t *testing.T) {
 		}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			r, said := ask(t, target(corev1.ProbeHandler{HTTPGet: &corev1.HTTPGetAction{Path: c.path, Port: portOfURL(t, server.URL), HTTPHeaders: c.headers}}), oneSecond)
-			require.Equal(t, Success, r, said)
+			r, message := probeOnce(t, target(corev1.ProbeHandler{HTTPGet: &corev1.HTTPGetAction{Path: c.path, Port: portOfURL(t, server.URL), HTTPHeaders: c.headers}}), oneSecond)
+			require.Equal(t, Success, r, message)
 			c.want(t)
 		})
 	}
 }
 
-// TestHTTPRedirects: they are followed on one host, ten times.
+// Redirects are followed only on the same host, up to ten times.
 func TestHTTPRedirects(t *testing.T) {
 	var asked atomic.Int32
 	mux := http.NewServeMux()
@@ -146,20 +144,19 @@ func TestHTTPRedirects(t *testing.T) {
 		"/to?url=/ok": Success, "/to?url=/bad": Failure, "/to?url=http://elsewhere.invalid/ok": Warning, "/loop": Failure,
 		"/to?url=" + server.URL + "/ok": Success,
 	} {
-		r, said := ask(t, target(corev1.ProbeHandler{HTTPGet: &corev1.HTTPGetAction{Path: path, Port: portOfURL(t, server.URL)}}), 10*oneSecond)
-		require.Equal(t, want, r, "%s: %s", path, said)
+		r, message := probeOnce(t, target(corev1.ProbeHandler{HTTPGet: &corev1.HTTPGetAction{Path: path, Port: portOfURL(t, server.URL)}}), 10*oneSecond)
+		require.Equal(t, want, r, "%s: %s", path, message)
 		switch {
 		case want == Warning:
-			require.Contains(t, said, "Probe terminated redirects")
+			require.Contains(t, message, "Probe terminated redirects")
 		case path == "/loop":
-			require.Contains(t, said, "stopped after 10 redirects")
+			require.Contains(t, message, "stopped after 10 redirects")
 			require.EqualValues(t, 10, asked.Load())
 		}
 	}
 }
 
-// TestHTTPSAndLimits: certificates are not checked, connections are not kept, and
-// an answer is neither read to its end nor waited for.
+// Certificates are not verified, connections are not reused, and responses are limited in size and time.
 func TestHTTPSAndLimits(t *testing.T) {
 	var protocol string
 	secure := httptest.NewUnstartedServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) { protocol = r.Proto }))
@@ -167,8 +164,8 @@ func TestHTTPSAndLimits(t *testing.T) {
 	secure.StartTLS()
 	defer secure.Close()
 	for _, scheme := range []corev1.URIScheme{"HTTPS", "https"} {
-		r, said := ask(t, target(corev1.ProbeHandler{HTTPGet: &corev1.HTTPGetAction{Path: "/", Scheme: scheme, Port: portOfURL(t, secure.URL)}}), 10*oneSecond)
-		require.Equal(t, Success, r, said)
+		r, message := probeOnce(t, target(corev1.ProbeHandler{HTTPGet: &corev1.HTTPGetAction{Path: "/", Scheme: scheme, Port: portOfURL(t, secure.URL)}}), 10*oneSecond)
+		require.Equal(t, Success, r, message)
 		require.Equal(t, "HTTP/1.1", protocol)
 	}
 
@@ -207,17 +204,17 @@ func TestHTTPSAndLimits(t *testing.T) {
 		return target(corev1.ProbeHandler{HTTPGet: &corev1.HTTPGetAction{Path: path, Port: portOfURL(t, plain.URL)}})
 	}
 	for range 5 {
-		r, said := ask(t, get("/"), 10*oneSecond)
-		require.Equal(t, Success, r, said)
+		r, message := probeOnce(t, get("/"), 10*oneSecond)
+		require.Equal(t, Success, r, message)
 	}
-	require.EqualValues(t, 5, connections.Load(), "each turn has its own")
+	require.EqualValues(t, 5, connections.Load(), "each run opens a new connection")
 	require.Eventually(t, func() bool { return closed.Load() == 5 }, 10*time.Second, 10*time.Millisecond)
-	r, said := ask(t, get("/endless"), 10*oneSecond)
-	require.Equal(t, Success, r, said)
+	r, message := probeOnce(t, get("/endless"), 10*oneSecond)
+	require.Equal(t, Success, r, message)
 	for _, path := range []string{"/hang", "/stall"} {
-		r, said = ask(t, get(path), oneSecond)
+		r, message = probeOnce(t, get(path), oneSecond)
 		require.Equal(t, Timeout, r, path)
-		require.Contains(t, said, "no answer within 1s")
+		require.Contains(t, message, "no response within 1s")
 	}
 }
 
@@ -230,17 +227,17 @@ func TestTCP(t *testing.T) {
 	}
 	for name, one := range map[string]*pod.ProbeTarget{
 		"number":            target(corev1.ProbeHandler{TCPSocket: &corev1.TCPSocketAction{Port: port}}),
-		"number as a text":  target(corev1.ProbeHandler{TCPSocket: &corev1.TCPSocketAction{Port: intstr.FromString(port.String())}}),
+		"numeric string":    target(corev1.ProbeHandler{TCPSocket: &corev1.TCPSocketAction{Port: intstr.FromString(port.String())}}),
 		"name":              target(corev1.ProbeHandler{TCPSocket: &corev1.TCPSocketAction{Port: intstr.FromString("web")}}, named),
 		"host of the probe": target(corev1.ProbeHandler{TCPSocket: &corev1.TCPSocketAction{Port: port, Host: "localhost"}}, func(t *pod.ProbeTarget) { t.IP = "" }),
 	} {
-		r, said := ask(t, one, 10*oneSecond)
-		require.Equal(t, Success, r, "%s: %s", name, said)
+		r, message := probeOnce(t, one, 10*oneSecond)
+		require.Equal(t, Success, r, "%s: %s", name, message)
 	}
 	require.NoError(t, listener.Close())
-	r, said := ask(t, target(corev1.ProbeHandler{TCPSocket: &corev1.TCPSocketAction{Port: port}}), oneSecond)
+	r, message := probeOnce(t, target(corev1.ProbeHandler{TCPSocket: &corev1.TCPSocketAction{Port: port}}), oneSecond)
 	require.Equal(t, Failure, r)
-	require.Contains(t, said, "connection refused")
+	require.Contains(t, message, "connection refused")
 }
 
 func TestGRPC(t *testing.T) {
@@ -258,16 +255,16 @@ func TestGRPC(t *testing.T) {
 	for name, c := range map[string]struct {
 		service *string
 		want    Result
-		said    string
+		message string
 	}{
 		"the server as a whole": {nil, Success, "service healthy"},
 		"no name":               {new(""), Success, "service healthy"},
 		"not serving":           {new("sick"), Failure, `responded with "NOT_SERVING"`},
 		"unknown":               {new("nobody"), Failure, "unknown service"},
 	} {
-		r, said := ask(t, probe(port, c.service), 10*oneSecond)
-		require.Equal(t, c.want, r, "%s: %s", name, said)
-		require.Contains(t, said, c.said, name)
+		r, message := probeOnce(t, probe(port, c.service), 10*oneSecond)
+		require.Equal(t, c.want, r, "%s: %s", name, message)
+		require.Contains(t, message, c.message, name)
 	}
 
 	bare, err := (&net.ListenConfig{}).Listen(t.Context(), "tcp", "127.0.0.1:0")
@@ -275,45 +272,45 @@ func TestGRPC(t *testing.T) {
 	without := grpc.NewServer()
 	go func() { _ = without.Serve(bare) }()
 	defer without.Stop()
-	r, said := ask(t, probe(int32(bare.Addr().(*net.TCPAddr).Port), nil), 10*oneSecond) //nolint:gosec // a port
+	r, message := probeOnce(t, probe(int32(bare.Addr().(*net.TCPAddr).Port), nil), 10*oneSecond) //nolint:gosec // a port
 	require.Equal(t, Failure, r)
-	require.Contains(t, said, "does not implement")
+	require.Contains(t, message, "does not implement")
 
 	silent, err := (&net.ListenConfig{}).Listen(t.Context(), "tcp", "127.0.0.1:0")
 	require.NoError(t, err)
 	defer func() { require.NoError(t, silent.Close()) }()
-	r, said = ask(t, probe(int32(silent.Addr().(*net.TCPAddr).Port), nil), oneSecond) //nolint:gosec // a port
+	r, message = probeOnce(t, probe(int32(silent.Addr().(*net.TCPAddr).Port), nil), oneSecond) //nolint:gosec // a port
 	require.Equal(t, Timeout, r)
-	require.Contains(t, said, "did not complete within 1s")
+	require.Contains(t, message, "did not complete within 1s")
 	server.Stop()
-	r, _ = ask(t, probe(port, nil), 10*oneSecond)
+	r, _ = probeOnce(t, probe(port, nil), 10*oneSecond)
 	require.Equal(t, Failure, r, "refused")
 }
 
-// execs answers commands.
-type execs func(ctx context.Context, id string, command []string, timeout time.Duration) (string, int, error)
+// execFunc adapts a function to Execer.
+type execFunc func(ctx context.Context, id string, command []string, timeout time.Duration) (string, int, error)
 
-func (e execs) ExecSync(ctx context.Context, id string, command []string, timeout time.Duration, _ int) (output string, code int, err error) {
+func (e execFunc) ExecSync(ctx context.Context, id string, command []string, timeout time.Duration, _ int) (output string, code int, err error) {
 	return e(ctx, id, command, timeout)
 }
 
 func TestExec(t *testing.T) {
 	for name, c := range map[string]struct {
-		code   int
-		err    error
-		want   Result
-		said   string
-		failed bool
+		code    int
+		err     error
+		want    Result
+		message string
+		failed  bool
 	}{
-		"zero":             {want: Success},
-		"not zero":         {code: 3, want: Failure, said: "the output"},
-		"too long":         {err: pod.Errorf(pod.ClassDeadline, "", "late"), want: Timeout, said: `command timed out: "check -x" timed out after 1s`},
-		"plain deadline":   {err: context.DeadlineExceeded, want: Timeout, said: `command timed out: "check -x" timed out after 1s`},
-		"no such command":  {err: errors.New("not found"), want: None, failed: true},
-		"runtime not here": {err: pod.Errorf(pod.ClassUnavailable, "", "away"), want: None, failed: true},
+		"zero":                {want: Success},
+		"non-zero exit":       {code: 3, want: Failure, message: "the output"},
+		"timeout":             {err: pod.Errorf(pod.ClassDeadline, "", "late"), want: Timeout, message: `command timed out: "check -x" timed out after 1s`},
+		"plain deadline":      {err: context.DeadlineExceeded, want: Timeout, message: `command timed out: "check -x" timed out after 1s`},
+		"no such command":     {err: errors.New("not found"), want: None, failed: true},
+		"runtime unavailable": {err: pod.Errorf(pod.ClassUnavailable, "", "away"), want: None, failed: true},
 	} {
 		t.Run(name, func(t *testing.T) {
-			m := New(t.Context(), Options{Execer: execs(func(_ context.Context, id string, command []string, timeout time.Duration) (string, int, error) {
+			m := New(t.Context(), Options{Execer: execFunc(func(_ context.Context, id string, command []string, timeout time.Duration) (string, int, error) {
 				require.Equal(t, "main-0", id)
 				require.Equal(t, []string{"check", "-x"}, command)
 				require.Equal(t, oneSecond, timeout)
@@ -321,17 +318,17 @@ func TestExec(t *testing.T) {
 			})})
 			h, err := m.newProber(target(corev1.ProbeHandler{Exec: &corev1.ExecAction{Command: []string{"check", "-x"}}}), oneSecond)
 			require.NoError(t, err)
-			r, said, err := h.probe(t.Context())
+			r, message, err := h.probe(t.Context())
 			require.Equal(t, c.want, r)
 			require.Equal(t, c.failed, err != nil)
-			if c.said != "" {
-				require.Equal(t, c.said, said)
+			if c.message != "" {
+				require.Equal(t, c.message, message)
 			}
 		})
 	}
 }
 
-// TestBadProbes: what cannot be asked at all says why.
+// An invalid probe returns a descriptive error.
 func TestBadProbes(t *testing.T) {
 	m := New(t.Context(), Options{})
 	for want, one := range map[string]*pod.ProbeTarget{
@@ -346,9 +343,9 @@ func TestBadProbes(t *testing.T) {
 	}
 }
 
-func TestCut(t *testing.T) {
+func TestTruncate(t *testing.T) {
 	require.Equal(t, "abc", truncate("abc", 3))
 	require.Equal(t, "ab", truncate("abc", 2))
-	require.Equal(t, "a", truncate("aé", 2), "no half of a character")
+	require.Equal(t, "a", truncate("aé", 2), "a rune must not be split")
 	require.Equal(t, "a\uFFFD", truncate("a\xff", 9))
 }

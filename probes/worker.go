@@ -119,7 +119,7 @@ func (w *worker) doProbe(ctx context.Context) Result {
 	switch {
 	case pod.ClassOf(err) == pod.ClassUnavailable:
 		// An unavailable runtime is reported once for the node, not for each pod.
-		klog.V(2).InfoS("Cannot probe a container while the runtime is away", "pod", klog.KObj(w.pod),
+		klog.V(2).InfoS("Cannot probe a container while the runtime is unavailable", "pod", klog.KObj(w.pod),
 			"container", w.target.Container.Name, "err", err)
 	case err != nil:
 		w.recordEvent(reasonUnhealthy, "probe errored and resulted in unknown state: "+err.Error())
