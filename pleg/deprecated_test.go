@@ -10,7 +10,7 @@ import (
 	"nodelet.dev/nodelet/pleg"
 )
 
-type lister struct{ *machine }
+type lister struct{ *testRuntime }
 
 func (l lister) List(ctx context.Context) (pleg.Listing, error) { return l.ListPods(ctx) }
 
@@ -20,13 +20,13 @@ func (l lister) Events(ctx context.Context, out chan<- pleg.Hint) error {
 
 func TestDeprecatedLister(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		m := newMachine()
-		g := generator{t, pleg.New(lister{m}, pleg.Defaults()), m}
-		g.set("a", "web=running")
+		m := newTestRuntime(t)
+		g := fixture{t, pleg.New(lister{m}, pleg.Defaults()), m}
+		g.set("a", "sandbox=running", "web=running")
 		go g.Run(t.Context())
 		g.settle()
-		g.set("a", "web=exited")
+		g.set("a", "sandbox=running", "web=exited")
 		g.events <- pleg.ContainerEvent{ID: "web", Exited: true}
-		require.Equal(t, changes{"a": {"web=exited"}}, g.take())
+		require.Equal(t, changes{"a": {"sandbox=running", "web=exited"}}, g.take())
 	})
 }

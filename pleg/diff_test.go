@@ -14,30 +14,25 @@ import (
 	"nodelet.dev/nodelet/pleg"
 )
 
-// observe makes an observation from short texts: "box+" is a ready sandbox,
-// "box-" one that is not, "web=running" a container. A container is called like
-// its ID without the part behind a dot.
-func observe(parts ...string) pod.Observation {
+// podStatus builds a pod status from descriptions such as "sandbox=running" and "web=exited". Names are also the IDs, and
+// those that start with "sandbox" are sandboxes.
+func podStatus(parts ...string) pod.Observation {
 	o := pod.Observation{TakenAt: time.Now()}
 	states := map[string]pod.State{
 		"created": pod.StateCreated, "running": pod.StateRunning, "exited": pod.StateExited, "unknown": pod.StateUnknown,
 	}
 	for _, part := range parts {
-		if last := len(part) - 1; part[last] == '+' || part[last] == '-' {
-			o.Sandboxes = append(o.Sandboxes, pod.Sandbox{ID: part[:last], Ready: part[last] == '+'})
-			continue
-		}
-		for word, state := range states {
-			if before, ok := strings.CutSuffix(part, "="+word); ok {
-				name, _, _ := strings.Cut(before, ".")
-				o.Containers = append(o.Containers, pod.Container{ID: before, Name: name, State: state})
-			}
+		name, state, _ := strings.Cut(part, "=")
+		if strings.HasPrefix(name, "sandbox") {
+			o.Sandboxes = append(o.Sandboxes, pod.Sandbox{ID: name, Ready: state == "running"})
+		} else {
+			o.Containers = append(o.Containers, pod.Container{ID: name, Name: name, State: states[state]})
 		}
 	}
 	return o
 }
 
-// states returns the state of each sandbox and container as a text, in order.
+// states returns the sorted descriptions of a pod's sandboxes and containers, in the format of podStatus.
 func states(o pod.Observation) []string {
 	list := []string{}
 	for id, state := range o.States() {
@@ -47,14 +42,14 @@ func states(o pod.Observation) []string {
 	return list
 }
 
-// TestDiff: pods whose states differ are in order of UID, whatever the maps say.
+// Diff returns the changed pods, sorted by UID.
 func TestDiff(t *testing.T) {
-	old := pleg.Listing{"b": observe("b1=running"), "d": observe("d1=running"), "gone": observe("g=exited")}
-	now := pleg.Listing{"c": observe("c1=running", "c0=exited"), "b": observe("b1=exited"), "d": observe("d1=running"), "a": observe("a1=running")}
+	old := pleg.Listing{"b": podStatus("b1=running"), "d": podStatus("d1=running"), "gone": podStatus("g=exited")}
+	now := pleg.Listing{"c": podStatus("c1=running", "c0=exited"), "b": podStatus("b1=exited"), "d": podStatus("d1=running"), "a": podStatus("a1=running")}
 	for range 20 {
 		require.Equal(t, []types.UID{"a", "b", "c", "gone"}, pleg.Diff(old, now))
 	}
 	require.Empty(t, pleg.Diff(nil, nil))
 	require.Empty(t, pleg.Diff(now, now))
-	require.Empty(t, pleg.Diff(nil, pleg.Listing{"nothing": observe()}))
+	require.Empty(t, pleg.Diff(nil, pleg.Listing{"nothing": podStatus()}))
 }

@@ -11,10 +11,11 @@ import (
 )
 
 func TestChangeAccumulatesEvents(t *testing.T) {
-	inBubble(t, nil, func(g generator) {
+	withPLEG(t, nil, func(g fixture) {
+		g.set("a", "sandbox=running")
 		g.settle()
 		for _, step := range [][]string{{"web=created"}, {"web=running"}, {"web=exited", "db=running"}, nil} {
-			g.set("a", step...)
+			g.set("a", append(step, "sandbox=running")...)
 			time.Sleep(2 * time.Minute)
 		}
 		list := g.Changes().Take()
@@ -28,22 +29,22 @@ func TestChangeAccumulatesEvents(t *testing.T) {
 }
 
 func TestLaterEventDoesNotDelayExit(t *testing.T) {
-	inBubble(t, func(m *machine, _ *pleg.Options) { m.took = 10 * time.Millisecond }, func(g generator) {
-		g.set("a", "web=running")
+	withPLEG(t, func(m *testRuntime, _ *pleg.Options) { m.inspectDelay = 10 * time.Millisecond }, func(g fixture) {
+		g.set("a", "sandbox=running", "web=running")
 		g.settle()
 		g.events <- pleg.ContainerEvent{UID: "a", ID: "web", Exited: true}
 		time.Sleep(time.Millisecond)
 		g.events <- pleg.ContainerEvent{UID: "a"}
-		g.set("a", "web=exited")
+		g.set("a", "sandbox=running", "web=exited")
 		time.Sleep(50 * time.Millisecond)
-		require.Equal(g, changes{"a": {"web=exited"}}, g.take())
+		require.Equal(g, changes{"a": {"sandbox=running", "web=exited"}}, g.take())
 	})
 }
 
 func TestTakeSortsByUID(t *testing.T) {
-	inBubble(t, noStream, func(g generator) {
+	withPLEG(t, noStream, func(g fixture) {
 		for _, uid := range "dbfaec" {
-			g.set(types.UID(uid), "box+")
+			g.set(types.UID(uid), "sandbox=running")
 			time.Sleep(2 * time.Second)
 		}
 		var order []types.UID

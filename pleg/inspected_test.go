@@ -20,16 +20,16 @@ func TestInspectedReplacesAnInspection(t *testing.T) {
 		"still starting":   {"web=created", 0, 1},
 	} {
 		t.Run(name, func(t *testing.T) {
-			inBubble(t, func(*machine, *pleg.Options) {}, func(g generator) {
+			withPLEG(t, func(*testRuntime, *pleg.Options) {}, func(g fixture) {
 				time.Sleep(10 * time.Minute)
-				g.set("a", "box+", "web=running")
+				g.set("a", "sandbox=running", "web=running")
 				g.events <- pleg.ContainerEvent{UID: "a", ID: "web"}
 				time.Sleep(time.Millisecond)
-				status := observe("box+", c.container)
+				status := podStatus("sandbox=running", c.container)
 				status.TakenAt = time.Now().Add(-c.age)
 				g.Inspected("a", status)
 				time.Sleep(2 * time.Minute)
-				require.Equal(g, c.inspections, g.inspected("a"))
+				require.Equal(g, c.inspections, g.inspectCount("a"))
 			})
 		})
 	}

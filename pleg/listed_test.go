@@ -9,26 +9,25 @@ import (
 	"k8s.io/apimachinery/pkg/types"
 )
 
-// TestListed: each listing says what it shows of every pod, for those who know more of one
-// than was ever reported; not of those that are about to be reported.
+// Each relist publishes the status of every pod, except that a pod with a pending inspection has the zero status.
 func TestListed(t *testing.T) {
-	inBubble(t, noStream, func(g generator) {
-		g.set("a", "box+", "web=running")
-		g.set("b", "bag+")
+	withPLEG(t, noStream, func(g fixture) {
+		g.set("a", "sandbox=running", "web=running")
+		g.set("b", "sandbox2=running")
 		time.Sleep(2100 * time.Millisecond)
 		g.take()
-		g.set("b", "bag-")
+		g.set("b", "sandbox2=exited")
 		time.Sleep(time.Second)
 		synctest.Wait()
 		listed := g.Changes().TakeListed()
-		require.Equal(g, observe("box+", "web=running").States(), listed.Pods["a"].States())
+		require.Equal(g, podStatus("sandbox=running", "web=running").States(), listed.Pods["a"].States())
 		require.False(g, listed.Pods["a"].TakenAt.Before(listed.TakenAt))
 		require.Contains(g, listed.Pods, types.UID("b"))
 		require.Zero(g, listed.Pods["b"])
 		require.Nil(g, g.Changes().TakeListed())
-		require.Equal(g, changes{"b": {"bag=exited"}}, g.take())
+		require.Equal(g, changes{"b": {"sandbox2=exited"}}, g.take())
 		time.Sleep(time.Second)
 		synctest.Wait()
-		require.Equal(g, observe("bag-").States(), g.Changes().TakeListed().Pods["b"].States())
+		require.Equal(g, podStatus("sandbox2=exited").States(), g.Changes().TakeListed().Pods["b"].States())
 	})
 }

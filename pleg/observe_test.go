@@ -11,7 +11,7 @@ import (
 	"nodelet.dev/nodelet/pleg"
 )
 
-// TestObserve: every relist is told, with the time since the last good one.
+// Observe receives every relist, with the interval since the last successful one.
 func TestObserve(t *testing.T) {
 	type relist struct{ took, interval time.Duration }
 	var mu sync.Mutex // guards seen
@@ -23,22 +23,22 @@ func TestObserve(t *testing.T) {
 		seen = nil
 		return out
 	}
-	inBubble(t, func(m *machine, o *pleg.Options) {
+	withPLEG(t, func(m *testRuntime, o *pleg.Options) {
 		m.noStream, m.listDelay = true, 500*time.Millisecond
 		o.Observe = func(took, interval time.Duration) {
 			mu.Lock()
 			defer mu.Unlock()
 			seen = append(seen, relist{took, interval})
 		}
-	}, func(g generator) {
+	}, func(g fixture) {
 		time.Sleep(3 * time.Second)
 		list := take()
-		require.Equal(g, relist{took: 500 * time.Millisecond}, list[0], "there was none before")
+		require.Equal(g, relist{took: 500 * time.Millisecond}, list[0], "the first relist has no interval")
 		require.Equal(g, relist{500 * time.Millisecond, 1500 * time.Millisecond}, list[1])
-		g.change(func() { g.listErr = errors.New("nobody answers") })
+		g.locked(func() { g.listErr = errors.New("connection refused") })
 		time.Sleep(6 * time.Second)
 		list = take()
 		require.Len(g, list, 4)
-		require.Equal(g, list[2].interval+1500*time.Millisecond, list[3].interval, "one that fails does not count as the last")
+		require.Equal(g, list[2].interval+1500*time.Millisecond, list[3].interval, "a failed relist does not reset the interval")
 	})
 }

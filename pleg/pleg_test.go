@@ -15,300 +15,288 @@ import (
 
 type changes = map[types.UID][]string
 
-func noStream(m *machine, _ *pleg.Options) { m.noStream = true }
+func noStream(m *testRuntime, _ *pleg.Options) { m.noStream = true }
 
-// TestFirstListing reports every pod that was there before, with all details.
+// The first relist inspects and reports every existing pod.
 func TestFirstListing(t *testing.T) {
-	inBubble(t, func(m *machine, _ *pleg.Options) {
-		m.pods["a"] = observe("box+", "web=running")
-		m.pods["b"] = observe("bag-")
-	}, func(g generator) {
-		require.Equal(g, changes{"a": {"box=running", "web=running"}, "b": {"bag=exited"}}, g.take())
-		require.Equal(g, 1, g.inspected("a"))
+	withPLEG(t, func(m *testRuntime, _ *pleg.Options) {
+		m.set("a", "sandbox=running", "web=running")
+		m.set("b", "sandbox2=exited")
+	}, func(g fixture) {
+		require.Equal(g, changes{"a": {"sandbox=running", "web=running"}, "b": {"sandbox2=exited"}}, g.take())
+		require.Equal(g, 1, g.inspectCount("a"))
 		require.NoError(g, g.Check(time.Now()))
 	})
 }
 
-// TestRelistWithoutStream: every second, never two at once, and
-// nothing is inspected while nothing changes.
+// Without an event stream, relists run every second and never overlap. Unchanged pods are not inspected.
 func TestRelistWithoutStream(t *testing.T) {
-	inBubble(t, noStream, func(g generator) {
-		g.set("a", "box+", "web=running")
+	withPLEG(t, noStream, func(g fixture) {
+		g.set("a", "sandbox=running", "web=running")
 		time.Sleep(1100 * time.Millisecond)
-		require.Equal(g, changes{"a": {"box=running", "web=running"}}, g.take())
-		lists := g.listed()
+		require.Equal(g, changes{"a": {"sandbox=running", "web=running"}}, g.take())
+		lists := g.listCount()
 		time.Sleep(time.Minute)
-		require.Equal(g, 60, g.listed()-lists)
-		require.Equal(g, 1, g.inspected("a"))
+		require.Equal(g, 60, g.listCount()-lists)
+		require.Equal(g, 1, g.inspectCount("a"))
 		require.Empty(g, g.take())
 		require.False(g, g.Health().Stream)
 
-		// A listing that takes three seconds is followed by the next a second after
-		// its end.
-		g.change(func() { g.listDelay = 3 * time.Second })
+		// The period counts from the end of the previous relist.
+		g.locked(func() { g.listDelay = 3 * time.Second })
 		time.Sleep(5 * time.Second)
-		lists = g.listed()
+		lists = g.listCount()
 		time.Sleep(40 * time.Second)
-		require.Equal(g, 10, g.listed()-lists)
+		require.Equal(g, 10, g.listCount()-lists)
 	})
 }
 
-// TestRelistWithStream: while the stream stands, the relist is a safety net; it
-// finds what no event told (INV-22).
+// With an event stream, a slow relist still catches lost events (INV-22).
 func TestRelistWithStream(t *testing.T) {
-	inBubble(t, nil, func(g generator) {
+	withPLEG(t, nil, func(g fixture) {
 		g.settle()
 		require.True(g, g.Health().Stream)
 		time.Sleep(2 * time.Minute)
-		lists := g.listed()
+		lists := g.listCount()
 		time.Sleep(10 * time.Minute)
-		require.Equal(g, 10, g.listed()-lists)
-		g.set("lost", "box+")
+		require.Equal(g, 10, g.listCount()-lists)
+		g.set("lost", "sandbox=running")
 		time.Sleep(time.Minute)
-		require.Equal(g, changes{"lost": {"box=running"}}, g.take())
+		require.Equal(g, changes{"lost": {"sandbox=running"}}, g.take())
 	})
 }
 
-// TestStreamTellsTooLate: an end that was told before the stream stood, and that the
-// runtime shows only after the first relist, is found soon all the same.
-func TestStreamTellsTooLate(t *testing.T) {
-	inBubble(t, func(m *machine, _ *pleg.Options) {
-		m.pods["a"] = observe("box+", "web=running")
-	}, func(g generator) {
-		time.Sleep(900 * time.Millisecond) // the relist after the stream came up is over
+// An exit that was published before the subscription, but appears in CRI only after the first relist, is still detected
+// quickly.
+func TestExitBeforeSubscription(t *testing.T) {
+	withPLEG(t, func(m *testRuntime, _ *pleg.Options) {
+		m.set("a", "sandbox=running", "web=running")
+	}, func(g fixture) {
+		time.Sleep(900 * time.Millisecond) // past the relist that follows the subscription
 		synctest.Wait()
 		g.Changes().Take()
-		g.set("a", "box+", "web=exited")
+		g.set("a", "sandbox=running", "web=exited")
 		time.Sleep(2 * time.Second)
-		require.Equal(g, changes{"a": {"box=running", "web=exited"}}, g.take())
-		lists := g.listed()
+		require.Equal(g, changes{"a": {"sandbox=running", "web=exited"}}, g.take())
+		lists := g.listCount()
 		time.Sleep(10 * time.Minute)
-		require.InDelta(g, 15, g.listed()-lists, 2)
+		require.InDelta(g, 15, g.listCount()-lists, 2)
 	})
 }
 
-// TestStreamUpAndDown: after each the pods are listed at once, and the period
-// follows.
+// Connecting or disconnecting the stream triggers a relist and adjusts the period.
 func TestStreamUpAndDown(t *testing.T) {
-	inBubble(t, nil, func(g generator) {
+	withPLEG(t, nil, func(g fixture) {
 		g.settle()
 		time.Sleep(3 * time.Second)
-		lists := g.listed()
-		g.set("a", "box+") // untold
-		g.change(func() { g.noStream = true })
-		g.breaks <- struct{}{}
+		lists := g.listCount()
+		g.set("a", "sandbox=running") // without an event
+		g.locked(func() { g.noStream = true })
+		g.breakStream <- struct{}{}
 		synctest.Wait()
-		require.Equal(g, lists+1, g.listed())
-		require.Equal(g, changes{"a": {"box=running"}}, g.take())
+		require.Equal(g, lists+1, g.listCount())
+		require.Equal(g, changes{"a": {"sandbox=running"}}, g.take())
 		require.False(g, g.Health().Stream)
 		time.Sleep(10500 * time.Millisecond)
-		require.Equal(g, lists+11, g.listed())
+		require.Equal(g, lists+11, g.listCount())
 
-		g.change(func() { g.noStream = false })
+		g.locked(func() { g.noStream = false })
 		time.Sleep(3 * time.Second)
 		require.True(g, g.Health().Stream)
 		time.Sleep(3 * time.Minute)
-		lists = g.listed()
+		lists = g.listCount()
 		time.Sleep(50 * time.Second)
-		require.InDelta(g, lists, g.listed(), 1)
+		require.InDelta(g, lists, g.listCount(), 1)
 	})
 }
 
-// TestShortStream: a stream that breaks right after it began does not count as
-// one, and does not make the PLEG hurry.
+// A stream that breaks immediately does not count as connected, and triggers no extra relists.
 func TestShortStream(t *testing.T) {
-	inBubble(t, nil, func(g generator) {
+	withPLEG(t, nil, func(g fixture) {
 		for range 20 {
-			g.breaks <- struct{}{} // accepted by the stream that just began
+			g.breakStream <- struct{}{} // blocks until the stream is reopened
 			require.False(g, g.Health().Stream)
 		}
-		require.InDelta(g, 20, g.listed(), 3)
+		require.InDelta(g, 20, g.listCount(), 3)
 	})
 }
 
-// TestHint: a hint makes the PLEG look at one pod, soon, and only once for many.
-func TestHint(t *testing.T) {
-	inBubble(t, nil, func(g generator) {
-		g.set("a", "box+")
-		g.set("b", "bag+")
+// Events for one pod are coalesced into one inspection.
+func TestEventTriggersInspection(t *testing.T) {
+	withPLEG(t, nil, func(g fixture) {
+		g.set("a", "sandbox=running")
+		g.set("b", "sandbox2=running")
 		time.Sleep(2 * time.Second)
 		g.settle()
-		lists, before := g.listed(), g.inspected("a")
-		g.set("a", "box+", "web=running")
+		lists, before := g.listCount(), g.inspectCount("a")
+		g.set("a", "sandbox=running", "web=running")
 		for range 10 {
 			g.events <- pleg.ContainerEvent{UID: "a"}
 		}
 		synctest.Wait()
-		require.Equal(g, before, g.inspected("a"), "it waits a moment for more")
+		require.Equal(g, before, g.inspectCount("a"), "the inspection is delayed to coalesce events")
 		time.Sleep(time.Second)
-		require.Equal(g, changes{"a": {"box=running", "web=running"}}, g.take())
-		require.Equal(g, before+1, g.inspected("a"))
-		require.Equal(g, lists, g.listed())
+		require.Equal(g, changes{"a": {"sandbox=running", "web=running"}}, g.take())
+		require.Equal(g, before+1, g.inspectCount("a"))
+		require.Equal(g, lists, g.listCount())
 
-		// A hint that tells only the ID finds its pod.
-		g.set("b", "bag-")
-		g.events <- pleg.ContainerEvent{ID: "bag", Exited: true}
-		require.Equal(g, changes{"b": {"bag=exited"}}, g.take())
+		// An event without a UID is matched by its ID.
+		g.set("b", "sandbox2=exited")
+		g.events <- pleg.ContainerEvent{ID: "sandbox2", Exited: true}
+		require.Equal(g, changes{"b": {"sandbox2=exited"}}, g.take())
 
-		// State comes from looking: a hint without a change reports nothing.
+		// State comes from inspections, so an event without a change reports nothing.
 		g.events <- pleg.ContainerEvent{UID: "b"}
 		time.Sleep(time.Second)
 		require.Empty(g, g.take())
 	})
 }
 
-// TestHintOfUnknown: an ID that belongs to nobody known is found by listing,
-// and many of them cost few listings.
-func TestHintOfUnknown(t *testing.T) {
-	inBubble(t, nil, func(g generator) {
+// Events with an unknown ID trigger rate-limited relists.
+func TestEventWithUnknownID(t *testing.T) {
+	withPLEG(t, nil, func(g fixture) {
 		g.settle()
-		lists := g.listed()
-		g.set("new", "box+")
+		lists := g.listCount()
+		g.set("new", "sandbox=running")
 		for range 50 {
-			g.events <- pleg.ContainerEvent{ID: "who", Exited: true}
+			g.events <- pleg.ContainerEvent{ID: "unknown", Exited: true}
 			time.Sleep(20 * time.Millisecond)
 		}
-		require.Equal(g, changes{"new": {"box=running"}}, g.take())
-		require.LessOrEqual(g, g.listed()-lists, 6)
+		require.Equal(g, changes{"new": {"sandbox=running"}}, g.take())
+		require.LessOrEqual(g, g.listCount()-lists, 6)
 	})
 }
 
-// TestEnd: a pod of which something is said to have ended is looked at until the
-// runtime shows it: its events can be faster than its answers.
-func TestEnd(t *testing.T) {
-	inBubble(t, nil, func(g generator) {
-		g.set("a", "box+", "web=running", "log=running")
+// After an exit event, the pod is polled until CRI shows the exit, which can lag behind the event.
+func TestExitPolling(t *testing.T) {
+	withPLEG(t, nil, func(g fixture) {
+		g.set("a", "sandbox=running", "web=running", "log=running")
 		time.Sleep(2 * time.Second)
 		g.events <- pleg.ContainerEvent{UID: "a"}
 		g.settle()
-		before := g.inspected("a")
+		before := g.inspectCount("a")
 		g.events <- pleg.ContainerEvent{UID: "a", ID: "web", Exited: true}
 		synctest.Wait()
-		require.Equal(g, before+1, g.inspected("a"), "at once")
+		require.Equal(g, before+1, g.inspectCount("a"), "at once")
 		time.Sleep(30 * time.Millisecond)
-		g.set("a", "box+", "web=exited", "log=running")
+		g.set("a", "sandbox=running", "web=exited", "log=running")
 		time.Sleep(50 * time.Millisecond)
-		require.Equal(g, changes{"a": {"box=running", "log=running", "web=exited"}}, g.take())
-		seen := g.inspected("a")
+		require.Equal(g, changes{"a": {"log=running", "sandbox=running", "web=exited"}}, g.take())
+		seen := g.inspectCount("a")
 		time.Sleep(10 * time.Second)
-		require.Equal(g, seen, g.inspected("a"), "no look once it shows")
+		require.Equal(g, seen, g.inspectCount("a"), "polling stops once the exit is visible")
 
-		// Something else that changes meanwhile is not what was told, and a machine can
-		// be slow.
+		// Polling continues through an unrelated change and a long lag.
 		g.events <- pleg.ContainerEvent{UID: "a", ID: "log", Exited: true}
 		time.Sleep(20 * time.Millisecond)
-		g.set("a", "box+", "log=running")
+		g.set("a", "sandbox=running", "log=running")
 		time.Sleep(20 * time.Second)
-		require.Equal(g, changes{"a": {"box=running", "log=running"}}, g.take())
-		g.set("a", "box+", "log=exited")
+		require.Equal(g, changes{"a": {"log=running", "sandbox=running"}}, g.take())
+		g.set("a", "sandbox=running", "log=exited")
 		time.Sleep(1100 * time.Millisecond)
-		require.Equal(g, changes{"a": {"box=running", "log=exited"}}, g.take())
-		require.Less(g, g.inspected("a")-seen, 40, "once a second at last")
+		require.Equal(g, changes{"a": {"log=exited", "sandbox=running"}}, g.take())
+		require.Less(g, g.inspectCount("a")-seen, 40, "polling backs off to once a second")
 	})
 }
 
-// TestFalseEnd: what does not end is left to the relist after a minute.
-func TestFalseEnd(t *testing.T) {
-	inBubble(t, nil, func(g generator) {
-		g.set("a", "box+", "web=running")
+// Polling for an exit that never appears stops after a minute.
+func TestSpuriousExit(t *testing.T) {
+	withPLEG(t, nil, func(g fixture) {
+		g.set("a", "sandbox=running", "web=running")
 		time.Sleep(2 * time.Second)
 		g.settle()
 		g.events <- pleg.ContainerEvent{UID: "a", ID: "web", Exited: true}
 		time.Sleep(61 * time.Second)
-		seen := g.inspected("a")
+		seen := g.inspectCount("a")
 		time.Sleep(time.Hour)
-		require.Equal(g, seen, g.inspected("a"))
+		require.Equal(g, seen, g.inspectCount("a"))
 		require.Empty(g, g.take())
 
-		// Of nobody, and of a pod that is gone by then.
-		lists := g.listed()
-		g.events <- pleg.ContainerEvent{ID: "who", Exited: true}
+		// Exit events for an unknown container and for a removed pod cause no polling.
+		lists := g.listCount()
+		g.events <- pleg.ContainerEvent{ID: "unknown", Exited: true}
 		time.Sleep(time.Second)
-		require.Equal(g, lists+1, g.listed())
+		require.Equal(g, lists+1, g.listCount())
 		g.set("a")
 		g.events <- pleg.ContainerEvent{ID: "web", Exited: true}
 		time.Sleep(10 * time.Second)
-		require.Equal(g, seen+1, g.inspected("a"))
+		require.Equal(g, seen+1, g.inspectCount("a"))
 		require.Len(g, g.take(), 1)
 	})
 }
 
-// TestEndOfUnknown: the end of a container that nobody knew yet is followed once a
-// listing has shown whose it is.
-func TestEndOfUnknown(t *testing.T) {
-	inBubble(t, nil, func(g generator) {
+// The exit of an unknown container is polled for once a relist has identified its pod.
+func TestExitOfUnknownContainer(t *testing.T) {
+	withPLEG(t, nil, func(g fixture) {
 		g.settle()
-		g.set("a", "box+", "web=running")
+		g.set("a", "sandbox=running", "web=running")
 		g.events <- pleg.ContainerEvent{ID: "web", Exited: true}
 		time.Sleep(5 * time.Second)
-		require.Equal(g, changes{"a": {"box=running", "web=running"}}, g.take())
-		g.set("a", "box+", "web=exited")
+		require.Equal(g, changes{"a": {"sandbox=running", "web=running"}}, g.take())
+		g.set("a", "sandbox=running", "web=exited")
 		time.Sleep(1100 * time.Millisecond)
-		require.Equal(g, changes{"a": {"box=running", "web=exited"}}, g.take())
+		require.Equal(g, changes{"a": {"sandbox=running", "web=exited"}}, g.take())
 	})
 }
 
-// TestFailedInspection: the pod is looked at again, and the same change is
-// reported when that works; pods beside it are not held up.
+// A failed inspection is retried without losing the change or delaying other pods.
 func TestFailedInspection(t *testing.T) {
-	inBubble(t, noStream, func(g generator) {
-		g.set("a", "box+", "web=running")
+	withPLEG(t, noStream, func(g fixture) {
+		g.set("a", "sandbox=running", "web=running")
 		g.settle()
-		g.change(func() { g.refuse["a"] = errors.New("cannot look") })
-		g.set("a", "box+", "web=exited")
-		g.set("b", "bag+")
+		g.locked(func() { g.inspectErr["a"] = errors.New("cannot inspect") })
+		g.set("a", "sandbox=running", "web=exited")
+		g.set("b", "sandbox2=running")
 		time.Sleep(10 * time.Second)
-		require.Equal(g, changes{"b": {"bag=running"}}, g.take())
-		require.InDelta(g, 12, g.inspected("a"), 2, "once a second")
-		g.change(func() { delete(g.refuse, "a") })
+		require.Equal(g, changes{"b": {"sandbox2=running"}}, g.take())
+		require.InDelta(g, 12, g.inspectCount("a"), 2, "once a second")
+		g.locked(func() { delete(g.inspectErr, "a") })
 		time.Sleep(1100 * time.Millisecond)
-		require.Equal(g, changes{"a": {"box=running", "web=exited"}}, g.take())
+		require.Equal(g, changes{"a": {"sandbox=running", "web=exited"}}, g.take())
 		time.Sleep(10 * time.Second)
-		require.Empty(g, g.take(), "told once")
+		require.Empty(g, g.take(), "reported once")
 	})
 }
 
-// TestChangeUndone: a pod that could not be inspected, and by then is as it was,
-// has nothing to report.
+// A change that is reverted before an inspection succeeds is not reported.
 func TestChangeUndone(t *testing.T) {
-	inBubble(t, noStream, func(g generator) {
-		g.set("a", "box+")
+	withPLEG(t, noStream, func(g fixture) {
+		g.set("a", "sandbox=running")
 		g.settle()
-		g.change(func() { g.refuse["a"] = errors.New("cannot look") })
-		g.set("a", "box-")
+		g.locked(func() { g.inspectErr["a"] = errors.New("cannot inspect") })
+		g.set("a", "sandbox=running", "web=running")
 		time.Sleep(2 * time.Second)
-		g.set("a", "box+")
-		g.change(func() { delete(g.refuse, "a") })
+		g.set("a", "sandbox=running")
+		g.locked(func() { delete(g.inspectErr, "a") })
 		time.Sleep(3 * time.Second)
 		require.Empty(g, g.take())
 	})
 }
 
-// TestFailedListing: listing goes on every second, and what is known stays.
+// A failed relist is retried every second and keeps the known statuses.
 func TestFailedListing(t *testing.T) {
-	inBubble(t, nil, func(g generator) {
-		g.set("a", "box+")
+	withPLEG(t, nil, func(g fixture) {
+		g.set("a", "sandbox=running")
 		g.settle()
-		g.change(func() { g.noStream, g.listErr = true, errors.New("cannot list") })
-		g.breaks <- struct{}{}
-		lists := g.listed()
+		g.locked(func() { g.noStream, g.listErr = true, errors.New("cannot list") })
+		g.breakStream <- struct{}{}
+		lists := g.listCount()
 		time.Sleep(30 * time.Second)
-		require.InDelta(g, 30, g.listed()-lists, 2)
+		require.InDelta(g, 30, g.listCount()-lists, 2)
 		require.EqualError(g, g.Health().Err, "cannot list")
 		require.Empty(g, g.take(), "a failed listing is not an empty one")
-		g.change(func() { g.listErr = nil })
+		g.locked(func() { g.listErr = nil })
 		time.Sleep(2 * time.Second)
 		require.NoError(g, g.Health().Err)
 		require.Empty(g, g.take())
 	})
 }
 
-// TestGonePod: a pod of which nothing is left is reported with an empty
-// observation, by hint and by listing, and once.
+// A removed pod is reported once with an empty status, whether an event or a relist detects it.
 func TestGonePod(t *testing.T) {
-	inBubble(t, nil, func(g generator) {
-		g.set("a", "box+", "web=running")
-		g.set("b", "bag-")
+	withPLEG(t, nil, func(g fixture) {
+		g.set("a", "sandbox=running", "web=running")
+		g.set("b", "sandbox2=exited")
 		time.Sleep(time.Minute)
 		g.settle()
 		g.set("a")
@@ -328,15 +316,14 @@ func TestGonePod(t *testing.T) {
 	})
 }
 
-// TestHungPod: INV-23. One pod that hangs delays nobody, and the health
-// names it.
+// A hung inspection delays no other pod, and Health names its pod (INV-23).
 func TestHungPod(t *testing.T) {
-	inBubble(t, noStream, func(g generator) {
-		g.change(func() { g.hang["stuck"] = true })
-		g.set("stuck", "box+")
+	withPLEG(t, noStream, func(g fixture) {
+		g.locked(func() { g.hang["stuck"] = true })
+		g.set("stuck", "sandbox=running")
 		time.Sleep(2 * time.Second)
 		for i := range 30 {
-			g.set(types.UID(fmt.Sprint("p", i)), "box+")
+			g.set(types.UID(fmt.Sprint("p", i)), "sandbox=running")
 		}
 		time.Sleep(1100 * time.Millisecond)
 		require.Len(g, g.take(), 30)
@@ -344,148 +331,142 @@ func TestHungPod(t *testing.T) {
 		require.Equal(g, types.UID("stuck"), h.Slow)
 		require.InDelta(g, 2, time.Since(h.SlowSince).Seconds(), 1.5)
 		time.Sleep(10 * time.Minute)
-		require.NoError(g, g.Check(time.Now()), "a hung pod is a fault of its own")
-		require.InDelta(g, 6, g.inspected("stuck"), 2, "one at a time")
+		require.NoError(g, g.Check(time.Now()), "one hung pod does not make the PLEG unhealthy")
+		require.InDelta(g, 6, g.inspectCount("stuck"), 2, "one at a time")
 		require.Equal(g, h.SlowSince, g.Health().SlowSince, "counted from the first try")
-		g.change(func() { g.hang["stuck"] = false })
+		g.locked(func() { g.hang["stuck"] = false })
 		time.Sleep(5 * time.Minute)
-		require.Equal(g, changes{"stuck": {"box=running"}}, g.take())
+		require.Equal(g, changes{"stuck": {"sandbox=running"}}, g.take())
 		require.Empty(g, g.Health().Slow)
 	})
 }
 
-// TestInspectionsAreBounded: many pods that change at once are looked at side by
-// side, but only so many.
+// Options.Inspections limits concurrent inspections.
 func TestInspectionsAreBounded(t *testing.T) {
-	inBubble(t, func(m *machine, o *pleg.Options) {
-		m.took, o.Inspections = time.Second, 4
+	withPLEG(t, func(m *testRuntime, o *pleg.Options) {
+		m.inspectDelay, o.Inspections = time.Second, 4
 		for i := range 20 {
-			m.pods[types.UID(fmt.Sprint("p", i))] = observe("box+")
+			m.set(types.UID(fmt.Sprint("p", i)), "sandbox=running")
 		}
-	}, func(g generator) {
+	}, func(g fixture) {
 		time.Sleep(4900 * time.Millisecond)
 		synctest.Wait()
 		require.Len(g, g.take(), 16)
 		time.Sleep(200 * time.Millisecond)
 		require.Len(g, g.take(), 4)
-		require.Equal(g, 4, g.atOnce)
+		require.Equal(g, 4, g.maxRunning)
 	})
 }
 
-// TestHintDuringInspection: the look may have come too early, so there is
-// another.
-func TestHintDuringInspection(t *testing.T) {
-	inBubble(t, nil, func(g generator) {
-		g.set("a", "box+", "web=running")
+// An event during an inspection triggers another one, because the first may be stale.
+func TestEventDuringInspection(t *testing.T) {
+	withPLEG(t, nil, func(g fixture) {
+		g.set("a", "sandbox=running", "web=running")
 		time.Sleep(time.Minute)
 		g.settle()
-		g.change(func() { g.took = time.Second })
+		g.locked(func() { g.inspectDelay = time.Second })
 		g.events <- pleg.ContainerEvent{UID: "a", ID: "web", Exited: true}
 		synctest.Wait()
-		g.set("a", "box+", "web=exited")
+		g.set("a", "sandbox=running", "web=exited")
 		g.events <- pleg.ContainerEvent{UID: "a", ID: "web", Exited: true}
 		time.Sleep(1500 * time.Millisecond)
 		require.Empty(g, g.take())
 		time.Sleep(time.Second)
-		require.Equal(g, changes{"a": {"box=running", "web=exited"}}, g.take())
+		require.Equal(g, changes{"a": {"sandbox=running", "web=exited"}}, g.take())
 	})
 }
 
-// TestEndDuringInspection: a look that began before a container was made says nothing
-// of its end.
-func TestEndDuringInspection(t *testing.T) {
-	inBubble(t, nil, func(g generator) {
-		g.set("a", "box+")
+// An inspection that started before a container was created does not confirm its exit.
+func TestExitDuringInspection(t *testing.T) {
+	withPLEG(t, nil, func(g fixture) {
+		g.set("a", "sandbox=running")
 		time.Sleep(2 * time.Second)
 		g.settle()
-		g.change(func() { g.took = 2 * time.Second })
+		g.locked(func() { g.inspectDelay = 2 * time.Second })
 		g.events <- pleg.ContainerEvent{UID: "a"}
-		time.Sleep(time.Second) // the look is under way
-		g.set("a", "box+", "web=running")
+		time.Sleep(time.Second) // the inspection is in flight
+		g.set("a", "sandbox=running", "web=running")
 		g.events <- pleg.ContainerEvent{UID: "a", ID: "web", Exited: true}
 		time.Sleep(4 * time.Second)
-		require.Equal(g, changes{"a": {"box=running", "web=running"}}, g.take())
-		g.set("a", "box+", "web=exited")
+		require.Equal(g, changes{"a": {"sandbox=running", "web=running"}}, g.take())
+		g.set("a", "sandbox=running", "web=exited")
 		time.Sleep(5 * time.Second)
-		require.Equal(g, changes{"a": {"box=running", "web=exited"}}, g.take())
+		require.Equal(g, changes{"a": {"sandbox=running", "web=exited"}}, g.take())
 	})
 }
 
-// TestListingIsOlder: what an inspection saw after a listing began is not
-// undone by that listing.
+// A slow relist does not overwrite the result of a newer inspection.
 func TestListingIsOlder(t *testing.T) {
-	inBubble(t, noStream, func(g generator) {
-		g.set("a", "box+", "web=running")
+	withPLEG(t, noStream, func(g fixture) {
+		g.set("a", "sandbox=running", "web=running")
 		g.settle()
-		g.change(func() { g.listDelay = 10 * time.Second })
-		time.Sleep(2 * time.Second) // a listing that saw it running is on its way
-		g.set("a", "box+", "web=exited")
-		g.change(func() { g.noStream = false })
+		g.locked(func() { g.listDelay = 10 * time.Second })
+		time.Sleep(2 * time.Second) // a relist that saw the container running is in flight
+		g.set("a", "sandbox=running", "web=exited")
+		g.locked(func() { g.noStream = false })
 		time.Sleep(2 * time.Second)
 		g.events <- pleg.ContainerEvent{UID: "a", ID: "web", Exited: true}
-		require.Equal(g, changes{"a": {"box=running", "web=exited"}}, g.take())
+		require.Equal(g, changes{"a": {"sandbox=running", "web=exited"}}, g.take())
 		time.Sleep(time.Minute)
 		require.Empty(g, g.take())
 	})
 }
 
-// TestRelistOnDemand comes at once, and many wishes cost one listing.
+// Relist requests take effect immediately and are coalesced.
 func TestRelistOnDemand(t *testing.T) {
-	inBubble(t, nil, func(g generator) {
+	withPLEG(t, nil, func(g fixture) {
 		g.settle()
-		lists := g.listed()
+		lists := g.listCount()
 		for range 10 {
 			g.Relist()
 		}
 		synctest.Wait()
-		require.Equal(g, lists+1, g.listed())
+		require.Equal(g, lists+1, g.listCount())
 	})
 }
 
-// TestChangesKeepTheNewest: nobody takes for a while: nothing blocks, and
-// what is taken then is the newest of each pod.
+// A slow consumer does not block the PLEG, and receives each pod's latest status.
 func TestChangesKeepTheNewest(t *testing.T) {
-	inBubble(t, noStream, func(g generator) {
-		g.set("a", "box+")
+	withPLEG(t, noStream, func(g fixture) {
+		g.set("a", "sandbox=running")
 		time.Sleep(2 * time.Second)
-		g.set("a", "box+", "web=running")
+		g.set("a", "sandbox=running", "web=running")
 		time.Sleep(2 * time.Second)
-		g.set("a", "box+", "web=exited")
+		g.set("a", "sandbox=running", "web=exited")
 		time.Sleep(2 * time.Second)
 		synctest.Wait()
 		<-g.Changes().Wait()
 		list := g.Changes().Take()
 		require.Len(g, list, 1)
-		require.Equal(g, observe("web=exited").Containers, list[0].Observed.Containers)
+		require.Equal(g, []string{"sandbox=running", "web=exited"}, states(list[0].Observed))
 		require.Empty(g, g.Changes().Take())
 		select {
 		case <-g.Changes().Wait():
-			require.Fail(g, "a token without a change")
+			require.Fail(g, "spurious wake-up")
 		default:
 		}
 	})
 }
 
-// TestCheck: what is wrong, as users read it.
 func TestCheck(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		p := pleg.NewEvented(newMachine(), pleg.Defaults())
+		p := pleg.NewEvented(newTestRuntime(t), pleg.Defaults())
 		require.EqualError(t, p.Check(time.Now()), "pleg has not listed the pods yet")
 	})
-	inBubble(t, func(m *machine, _ *pleg.Options) { m.noStream, m.listErr = true, errors.New("nobody answers") }, func(g generator) {
+	withPLEG(t, func(m *testRuntime, _ *pleg.Options) { m.noStream, m.listErr = true, errors.New("connection refused") }, func(g fixture) {
 		synctest.Wait()
-		require.EqualError(g, g.Check(time.Now()), "pleg has not listed the pods yet: nobody answers")
-		g.change(func() { g.listErr = nil; g.hang["stuck"] = true })
-		g.set("stuck", "box+")
+		require.EqualError(g, g.Check(time.Now()), "pleg has not listed the pods yet: connection refused")
+		g.locked(func() { g.listErr = nil; g.hang["stuck"] = true })
+		g.set("stuck", "sandbox=running")
 		time.Sleep(1100 * time.Millisecond)
 		require.NoError(g, g.Check(time.Now()))
-		g.change(func() { g.listErr = errors.New("nobody answers") })
+		g.locked(func() { g.listErr = errors.New("connection refused") })
 		time.Sleep(170 * time.Second)
 		require.NoError(g, g.Check(time.Now()))
 		time.Sleep(20 * time.Second)
 		require.ErrorContains(g, g.Check(time.Now()), "pleg was last seen active 3m1")
 		require.ErrorContains(g, g.Check(time.Now()), "the threshold is 3m0s; the inspection of pod stuck has been running for")
-		g.change(func() { g.listErr = nil })
+		g.locked(func() { g.listErr = nil })
 		time.Sleep(2 * time.Second)
 		require.NoError(g, g.Check(time.Now()))
 	})

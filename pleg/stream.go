@@ -40,7 +40,7 @@ func (p *PLEG) maintainStream(ctx context.Context, now time.Time) time.Time {
 }
 
 func (p *PLEG) handleStreamError(err error) {
-	klog.V(2).InfoS("The event stream of the runtime ended", "err", err)
+	klog.V(2).InfoS("The container runtime's event stream closed", "err", err)
 	wasConnected := p.stream.connected
 	p.stream = streamState{due: p.clock.Now().Add(streamRetryDelay)}
 	if wasConnected {
