@@ -106,7 +106,7 @@ func (w *podWorker) applyTaskResult(t *runningTask, finishedAt time.Time, err er
 	if interrupted {
 		if rec, restarts := plan.InterruptHook(w.record, w.pod, t.Action); restarts {
 			w.record = rec
-			w.recordEvent(hookWarning(t.Action, "was cut off since nodelet ends; the container is restarted by the next one"))
+			w.recordEvent(hookWarning(t.Action, "was interrupted because nodelet is shutting down; the container restarts when nodelet is back"))
 		}
 		return
 	}
@@ -125,7 +125,7 @@ func (b *backgroundState) countStop(id string) error {
 	if b.stops[id]++; b.stops[id] <= maxRepeats {
 		return nil
 	}
-	return pod.Errorf(pod.ClassDeadline, "", "the container runtime says that it stopped container %s, and that it runs", id)
+	return pod.Errorf(pod.ClassDeadline, "", "container %s is still running although the container runtime reported it stopped", id)
 }
 
 func (b *backgroundState) cancelPulls() {

@@ -9,6 +9,7 @@ import (
 
 	"k8s.io/klog/v2"
 
+	"nodelet.dev/nodelet/internal/host/backoff"
 	"nodelet.dev/nodelet/internal/host/sched"
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/internal/podsync/plan"
@@ -44,10 +45,6 @@ func (b *batchState) inFlight() bool { return b.cancel != nil }
 
 func (b *batchState) resetBackoff() { b.inspectFailures, b.notBefore = 0, Timestamp{} }
 
-func backoff(initial time.Duration, doublings int) time.Duration {
-	return min(initial<<min(doublings, 10), maxBackoff)
-}
-
 // backOffRepeatedBatch keeps the worker from spinning on a runtime that reports success without any effect.
 func (w *podWorker) backOffRepeatedBatch(p plan.Plan) {
 	switch b := &w.batch; {
@@ -55,7 +52,7 @@ func (w *podWorker) backOffRepeatedBatch(p plan.Plan) {
 	case !slices.Equal(p.Wave, b.last):
 		b.last, b.repeats, b.backedOff = p.Wave, 0, false
 	case b.repeats >= maxRepeats && !b.backedOff:
-		delay := backoff(repeatBackoff, b.repeats)
+		delay := backoff.Delay(b.repeats+1, repeatBackoff, maxBackoff)
 		b.notBefore, b.backedOff = w.now.Add(delay), true
 		klog.InfoS("Actions had no effect in the runtime, backing off", "pod", klog.KObj(w.pod), "actions", p.Wave, "delay", delay)
 	}
@@ -160,9 +157,9 @@ func (w *podWorker) applyInspection(startedAt Timestamp, observed PodStatus, err
 		return
 	}
 	klog.V(2).InfoS("Cannot inspect a pod", "pod", klog.KObj(w.pod), "err", err)
-	b.notBefore = w.now.Add(backoff(inspectBackoff, b.inspectFailures))
+	b.notBefore = w.now.Add(backoff.Delay(b.inspectFailures+1, inspectBackoff, maxBackoff))
 	b.inspectFailures++
 	if b.inspectFailures == inspectFailureThreshold && pod.ClassOf(err) != pod.ClassUnavailable { // the node reports an outage
-		w.recordEvent(warning("", "FailedSync", fmt.Sprintf("%v; it is tried again, and nothing is done to the pod before that works", err)))
+		w.recordEvent(warning("", "FailedSync", fmt.Sprintf("%v; the pod is not synced until a retry succeeds", err)))
 	}
 }

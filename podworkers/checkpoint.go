@@ -68,7 +68,7 @@ func (w *podWorker) applyFlush(p *corev1.Pod, rec Record, err error) {
 		return
 	}
 	if c.err == nil {
-		message := fmt.Sprintf("Cannot store the record of the pod: %v; nothing new is started for it until that works", err)
+		message := fmt.Sprintf("Cannot save the pod's state: %v; its containers are not started until a retry succeeds", err)
 		w.recordEvent(warning("", "FailedSync", message))
 	}
 	c.err, c.retryAt = err, w.now.Add(flushRetryPeriod)

@@ -10,20 +10,20 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// TestIntentChanged: what must be on disk before the runtime is asked to act on it.
+// TestIntentChanged lists the record changes that must be flushed before the worker acts.
 func TestIntentChanged(t *testing.T) {
 	container := func(c pod.ContainerRecord) pod.Record {
 		return pod.Record{Containers: map[string]pod.ContainerRecord{"a": c}}
 	}
 	for name, after := range map[string]pod.Record{
-		"the phase":                 {Phase: pod.PhaseTerminating},
-		"a stop":                    {Stop: &pod.Stop{}},
-		"the outcome":               {Outcome: &pod.Outcome{}},
-		"a restart of all":          {RestartAll: &pod.RestartAll{}},
-		"an end":                    container(pod.ContainerRecord{Exit: &pod.Exit{}}),
-		"a replacement":             container(pod.ContainerRecord{Replacing: "x"}),
-		"a number to be used again": container(pod.ContainerRecord{Retry: true}),
-		"a delay":                   container(pod.ContainerRecord{Backoff: pod.Backoff{Delay: time.Second}}),
+		"the phase":                   {Phase: pod.PhaseTerminating},
+		"a stop":                      {Stop: &pod.Stop{}},
+		"the outcome":                 {Outcome: &pod.Outcome{}},
+		"a restart of all containers": {RestartAll: &pod.RestartAll{}},
+		"an exit":                     container(pod.ContainerRecord{Exit: &pod.Exit{}}),
+		"a replacement":               container(pod.ContainerRecord{Replacing: "x"}),
+		"a reused attempt number":     container(pod.ContainerRecord{Retry: true}),
+		"a back-off":                  container(pod.ContainerRecord{Backoff: pod.Backoff{Delay: time.Second}}),
 	} {
 		require.True(t, intentChanged(pod.Record{}, after), name)
 		require.False(t, intentChanged(after, after), name)

@@ -29,8 +29,8 @@ type Config struct {
 	Volumes Volumes
 	// ResetEmptyDir empties an unused emptyDir volume. It belongs to Volumes, and is optional.
 	ResetEmptyDir func(ctx context.Context, p *corev1.Pod, volume string) error
-	// Messages defaults to the files of the default volumes and to container logs, which are then removed with their pod.
-	// Whoever replaces Volumes must mount and read the termination message files too.
+	// Messages defaults to the files of the default volumes and to container logs, which are then removed with their
+	// pod. A caller that replaces Volumes must also mount and read the termination message files.
 	Messages Messages
 	// Ports defaults to an in-memory table.
 	Ports HostPorts

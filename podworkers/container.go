@@ -149,12 +149,12 @@ func (s *podSync) runHook(ctx context.Context, a Action) error {
 	// An exec hook runs at most once, and its outcome is unknown if the runtime disconnects. The connection is checked
 	// first, so that ClassUnavailable, which is retried, means that the hook has not started.
 	if _, err := s.inspect(ctx); err != nil && ctx.Err() == nil {
-		return pod.Errorf(pod.ClassUnavailable, "", "cannot begin the hook: %w", err)
+		return pod.Errorf(pod.ClassUnavailable, "", "cannot start the hook: %w", err)
 	}
 	err := s.config.Hooks.Run(ctx, r)
 	if pod.ClassOf(err) != pod.ClassUnavailable {
 		return err
 	}
-	s.config.Sink.Event(s.pod, hookWarning(a, "was cut off when the container runtime went away; it is not run again"))
-	return pod.Errorf(pod.ClassCancelled, "", "cannot follow the hook: %w", err)
+	s.config.Sink.Event(s.pod, hookWarning(a, "was interrupted because the container runtime became unavailable; it is not retried"))
+	return pod.Errorf(pod.ClassCancelled, "", "lost the connection during the hook: %w", err)
 }

@@ -74,7 +74,7 @@ func (d *defaults) open(ctx context.Context, c *Config) error {
 func (d *defaults) openNode(ctx context.Context, c *Config) error {
 	client, ok := c.Runtime.(nodeRuntime)
 	if !ok {
-		return fmt.Errorf("Config.Runtime is a %T and no runtime.Client, so Now, Prober, Hooks, Volumes and Messages are required", c.Runtime)
+		return fmt.Errorf("Config.Runtime is a %T, not a runtime.Client, so Now, Prober, Hooks, Volumes and Messages are required", c.Runtime)
 	}
 	facts, err := node.Read("")
 	if err != nil {

@@ -146,7 +146,7 @@ func (rt releasedRuntime) ResizeContainer(ctx context.Context, r runtime.ResizeR
 //
 // Deprecated: Use [ProbeManager], which [probes.Manager] implements.
 type Prober interface {
-	Set(p *corev1.Pod, targets []ProbeTarget, box *Mailbox)
+	Set(p *corev1.Pod, targets []ProbeTarget, queue *Mailbox)
 }
 
 type releasedProber struct{ Prober }

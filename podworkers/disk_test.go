@@ -12,42 +12,40 @@ import (
 	"nodelet.dev/nodelet/podworkers"
 )
 
-// TestIntentIsWrittenFirst: DESIGN section 5. What the runtime cannot tell again
-// is on disk before the runtime is asked.
+// Decisions that cannot be recovered from the runtime are flushed before the worker acts on them.
 func TestIntentIsWrittenFirst(t *testing.T) {
-	inBubble(t, func(b *bench) {
+	withWorkers(t, func(b *fixture) {
 		p := newPod("p")
-		box := b.start(p)
+		queue := b.start(p)
 		b.settle()
 		b.disk.set(false, 3*time.Second)
-		began := time.Now()
-		box.Add(podworkers.Update{Stop: &pod.StopRequest{Delete: true}})
+		startedAt := time.Now()
+		queue.Add(podworkers.Update{Stop: &pod.StopRequest{Delete: true}})
 		time.Sleep(2 * time.Second)
-		require.Empty(b, b.graces())
+		require.Empty(b, b.stopCalls())
 		time.Sleep(2 * time.Second)
-		require.Equal(b, 3*time.Second, b.when("stop", "main 27s")[0].Sub(began))
+		require.Equal(b, 3*time.Second, b.callTimes("stop", "main 27s")[0].Sub(startedAt))
 		require.NotNil(b, b.disk.onDisk(p.UID).Stop)
 		require.Equal(b, pod.PhaseTerminating, b.disk.onDisk(p.UID).Phase)
 	})
-	inBubble(t, func(b *bench) { // an end is kept before the next instance starts; making it can be looked up
+	withWorkers(t, func(b *fixture) { // an exit is flushed before the replacement starts, but creating it need not wait
 		p := newPod("p")
-		box := b.start(p)
+		queue := b.start(p)
 		b.settle()
 		b.disk.set(false, 3*time.Second)
 		ended := time.Now()
 		b.exit(p.UID, "main", 4)
-		b.seen(box, p)
+		b.sendStatus(queue, p)
 		time.Sleep(5 * time.Second)
-		require.InDelta(b, 0, b.when("create")[1].Sub(ended).Seconds(), 0.1)
-		require.InDelta(b, 3, b.when("start")[1].Sub(ended).Seconds(), 0.1)
+		require.InDelta(b, 0, b.callTimes("create")[1].Sub(ended).Seconds(), 0.1)
+		require.InDelta(b, 3, b.callTimes("start")[1].Sub(ended).Seconds(), 0.1)
 		require.EqualValues(b, 4, b.disk.onDisk(p.UID).Containers["main"].Exit.ExitCode)
 	})
 }
 
-// TestStartWaitsForNoDisk: what can be told again is stored, but no start waits until the
-// disk has it, nor has the disk flush for it.
+// Recoverable state is staged, but starting a pod neither triggers nor waits for a flush.
 func TestStartWaitsForNoDisk(t *testing.T) {
-	inBubble(t, func(b *bench) {
+	withWorkers(t, func(b *fixture) {
 		b.disk.set(false, time.Minute)
 		p := newPod("p")
 		b.start(p)
@@ -59,116 +57,114 @@ func TestStartWaitsForNoDisk(t *testing.T) {
 	})
 }
 
-// TestOnlyStored: what only the store can tell again is on disk before anything of it starts. What makes it ready
-// to start does not wait.
-func TestOnlyStored(t *testing.T) {
+// A pod that exists only in the store is flushed before its containers start. The preceding steps do not wait.
+func TestCheckpointBeforeStart(t *testing.T) {
 	ofCluster := newPod("p")
 	ofCluster.Annotations = map[string]string{pod.SourceAnnotation: pod.ClusterSource}
 	withSidecar := newPod("p")
 	withSidecar.Spec.Containers = append(withSidecar.Spec.Containers, injected("mesh", "info"))
 	for _, p := range []*corev1.Pod{ofCluster, withSidecar} {
-		inBubble(t, func(b *bench) {
+		withWorkers(t, func(b *fixture) {
 			b.disk.set(false, 3*time.Second)
 			started := time.Now()
-			box := b.start(p)
+			queue := b.start(p)
 			time.Sleep(time.Minute)
-			require.InDelta(b, 0, b.when("create")[0].Sub(started).Seconds(), 0.1)
-			require.InDelta(b, 3, b.when("start")[0].Sub(started).Seconds(), 0.1)
+			require.InDelta(b, 0, b.callTimes("create")[0].Sub(started).Seconds(), 0.1)
+			require.InDelta(b, 3, b.callTimes("start")[0].Sub(started).Seconds(), 0.1)
 			written := b.disk.written()
 			for range 5 {
-				box.Add(podworkers.Update{})
+				queue.Add(podworkers.Update{})
 				b.settle()
 			}
-			require.Equal(b, written, b.disk.written(), "once is enough")
+			require.Equal(b, written, b.disk.written(), "reported once")
 
 			next := p.DeepCopy()
 			next.Spec.Containers[0].Image = "main:2"
 			changed := time.Now()
-			box.Add(podworkers.Update{Pod: next})
+			queue.Add(podworkers.Update{Pod: next})
 			time.Sleep(time.Minute)
-			require.GreaterOrEqual(b, b.when("stop")[0].Sub(changed), 3*time.Second)
+			require.GreaterOrEqual(b, b.callTimes("stop")[0].Sub(changed), 3*time.Second)
 		})
 	}
 }
 
-// TestIntentsInOrder: of two intents that wait for the disk at the same time each
-// holds up only what it is for.
+// With two flushes in flight, each blocks only its own action.
 func TestIntentsInOrder(t *testing.T) {
-	inBubble(t, func(b *bench) {
+	withWorkers(t, func(b *fixture) {
 		p := newPod("p")
-		box := b.start(p)
+		queue := b.start(p)
 		b.settle()
 		b.disk.set(false, 10*time.Second)
 		b.exit(p.UID, "main", 1)
-		b.seen(box, p)
-		b.settle() // its end is on the way to the disk
-		box.Add(podworkers.Update{Stop: &pod.StopRequest{Delete: true, GraceSeconds: new(int64(5))}})
+		b.sendStatus(queue, p)
+		b.settle() // the exit is being flushed
+		queue.Add(podworkers.Update{Stop: &pod.StopRequest{Delete: true, GraceSeconds: new(int64(5))}})
 		b.settle()
-		require.Equal(b, 1, b.did("start"))
+		require.Equal(b, 1, b.callCount("start"))
 		time.Sleep(time.Minute)
-		require.Len(b, b.paper.gone(), 1)
-		require.NotNil(b, b.disk.onDisk(p.UID).Stop, "the newest is what stays")
+		require.Len(b, b.sink.finishedPods(), 1)
+		require.NotNil(b, b.disk.onDisk(p.UID).Stop, "the latest record wins")
 	})
 }
 
-// TestFullDiskHoldsRestarts: what ended is not run again while that it ended
-// cannot be kept; it is tried every few seconds, and goes on when there is room.
+// A container is not restarted while its exit cannot be stored. The flush is retried every few seconds until there is
+// space.
 func TestFullDiskHoldsRestarts(t *testing.T) {
-	inBubble(t, func(b *bench) {
+	withWorkers(t, func(b *fixture) {
 		p := newPod("p")
-		box := b.start(p)
+		queue := b.start(p)
 		b.settle()
 		b.disk.set(true, 0)
 		b.exit(p.UID, "main", 1)
-		b.seen(box, p)
+		b.sendStatus(queue, p)
 		before := b.disk.written()
 		time.Sleep(10 * time.Minute)
-		require.Equal(b, 1, b.did("start"))
+		require.Equal(b, 1, b.callCount("start"))
 		require.InDelta(b, 120, b.disk.written()-before, 5, "every five seconds")
 		for range 50 {
-			box.Add(podworkers.Update{})
+			queue.Add(podworkers.Update{})
 			b.settle()
 		}
-		require.LessOrEqual(b, b.disk.written()-before, 126, "mail does not hurry it")
-		require.Equal(b, 1, b.did("start"))
-		require.LessOrEqual(b, b.did("create"), 2, "what is made once can be found again")
+		require.LessOrEqual(b, b.disk.written()-before, 126, "updates do not shorten the retry delay")
+		require.Equal(b, 1, b.callCount("start"))
+		require.LessOrEqual(b, b.callCount("create"), 2, "the replacement is created only once")
 		b.disk.set(false, 0)
 		time.Sleep(6 * time.Second)
-		require.Equal(b, 2, b.did("start"))
-		require.Equal(b, 2, b.did("create"))
+		require.Equal(b, 2, b.callCount("start"))
+		require.Equal(b, 2, b.callCount("create"))
 		require.Equal(b, "running", b.states(p.UID)["main"])
 		require.NotNil(b, b.disk.record(p.UID).Containers["main"].Exit)
 	})
 }
 
-// TestFullDiskLetsGo: a pod that is to end ends, disk or no disk.
-func TestFullDiskLetsGo(t *testing.T) {
-	inBubble(t, func(b *bench) {
+// A full disk does not block termination.
+func TestFullDiskAllowsTermination(t *testing.T) {
+	withWorkers(t, func(b *fixture) {
 		p := newPod("p")
-		box := b.start(p)
+		queue := b.start(p)
 		b.settle()
 		b.disk.set(true, 0)
-		box.Add(podworkers.Update{Stop: &pod.StopRequest{Delete: true}})
+		queue.Add(podworkers.Update{Stop: &pod.StopRequest{Delete: true}})
 		b.settle()
-		require.Equal(b, []string{"main 30s"}, b.graces())
-		require.Len(b, b.paper.gone(), 1)
+		require.Equal(b, []string{"main 30s"}, b.stopCalls())
+		require.Len(b, b.sink.finishedPods(), 1)
 	})
 }
 
-// TestFullDiskAtRest: a pod that only waits, with an intent to write, does not spin.
-func TestFullDiskAtRest(t *testing.T) {
-	inBubble(t, func(b *bench) {
+// An idle worker with an unflushed decision does not spin on a full disk.
+func TestFullDiskWhileIdle(t *testing.T) {
+	withWorkers(t, func(b *fixture) {
 		p := newPod("p")
 		p.Spec.RestartPolicy = "Never"
-		box := b.start(p)
+		queue := b.start(p)
 		b.settle()
 		b.disk.set(true, 0)
 		b.exit(p.UID, "main", 1)
-		b.seen(box, p)
+		b.sendStatus(queue, p)
 		b.settle()
-		calls, writes := b.count(), b.disk.written()
+		calls, writes := b.totalCalls(), b.disk.written()
 		time.Sleep(10 * time.Minute)
-		require.Equal(b, calls, b.count())
+		require.Equal(b, calls, b.totalCalls())
 		require.InDelta(b, 120, b.disk.written()-writes, 5)
 		b.disk.set(false, 0)
 		time.Sleep(10 * time.Second)
@@ -179,20 +175,19 @@ func TestFullDiskAtRest(t *testing.T) {
 	})
 }
 
-// TestFinishedWaitsForTheDisk: a worker has ended only when its last write has,
-// so that nothing is written of a pod that was forgotten.
+// A worker finishes only after its last flush, so that no write follows the pod's removal.
 func TestFinishedWaitsForTheDisk(t *testing.T) {
-	inBubble(t, func(b *bench) {
+	withWorkers(t, func(b *fixture) {
 		p := newPod("p")
-		box := b.start(p)
+		queue := b.start(p)
 		b.settle()
 		b.disk.set(false, 5*time.Second)
-		box.Add(podworkers.Update{Stop: &pod.StopRequest{Delete: true}})
+		queue.Add(podworkers.Update{Stop: &pod.StopRequest{Delete: true}})
 		deadline := time.Now().Add(5 * time.Minute)
-		for len(b.paper.gone()) == 0 && time.Now().Before(deadline) {
+		for len(b.sink.finishedPods()) == 0 && time.Now().Before(deadline) {
 			time.Sleep(100 * time.Millisecond)
 		}
-		require.Len(b, b.paper.gone(), 1)
+		require.Len(b, b.sink.finishedPods(), 1)
 		writes := slices.Clone(b.disk.writes)
 		for _, at := range writes {
 			require.GreaterOrEqual(b, time.Since(at), 4900*time.Millisecond)
@@ -202,57 +197,56 @@ func TestFinishedWaitsForTheDisk(t *testing.T) {
 	})
 }
 
-// TestLeavingKeepsWhatItLearnt: the last wave's results are on disk when the
-// agent has left.
-func TestLeavingKeepsWhatItLearnt(t *testing.T) {
-	inBubble(t, func(b *bench) {
-		b.takes["start"] = 4 * time.Second
+// Shutdown stores the results of the last batch.
+func TestShutdownStoresResults(t *testing.T) {
+	withWorkers(t, func(b *fixture) {
+		b.delay["start"] = 4 * time.Second
 		p := newPod("p")
 		p.Spec.RestartPolicy = "Never"
 		b.crashes["main"] = 5
 		b.start(p)
 		b.settle()
-		b.leave()
+		b.shutdown()
 		rec := b.disk.record(p.UID)
 		require.EqualValues(b, 1, rec.Containers["main"].Attempts)
 		b.restart()
 		b.resume(p, rec)
 		b.settle()
-		require.Equal(b, 1, b.did("start"), "INV-7")
+		require.Equal(b, 1, b.callCount("start"), "INV-7")
 	})
 }
 
 func TestStopStoresThePendingUpdate(t *testing.T) {
-	inBubble(t, func(b *bench) {
-		b.takes["start"] = 4 * time.Second
+	withWorkers(t, func(b *fixture) {
+		b.delay["start"] = 4 * time.Second
 		p := newPod("p")
-		box := b.start(p)
+		queue := b.start(p)
 		b.settle()
 		go func() {
 			time.Sleep(time.Second)
-			box.Add(podworkers.Update{Stop: &pod.StopRequest{Delete: true}})
+			queue.Add(podworkers.Update{Stop: &pod.StopRequest{Delete: true}})
 		}()
-		b.leave()
+		b.shutdown()
 		require.NotNil(b, b.disk.record(p.UID).Stop)
 	})
 }
 
 // INV-42: a flush writes the latest staged record, so a sync during the flush must not revert the decision.
 func TestSyncDuringAFlushKeepsTheIntent(t *testing.T) {
-	inBubble(t, func(b *bench) {
+	withWorkers(t, func(b *fixture) {
 		p := newPod("p")
-		box := b.start(p)
+		queue := b.start(p)
 		b.settle()
 		b.disk.set(false, 5*time.Second)
 		swapped := p.DeepCopy()
 		swapped.Spec.Containers[0].Image = "main:2"
-		box.Add(podworkers.Update{Pod: swapped})
+		queue.Add(podworkers.Update{Pod: swapped})
 		b.settle()
 		replacing := b.disk.record(p.UID).Containers["main"].Replacing
 		require.NotEmpty(b, replacing)
 
-		b.change(func() { b.takes["inspect"] = time.Second })
-		box.AddRelisted(pod.Observation{TakenAt: time.Now()}) // invalidates the cached status
+		b.locked(func() { b.delay["inspect"] = time.Second })
+		queue.AddRelisted(pod.Observation{TakenAt: time.Now()}) // invalidates the cached status
 		b.settle()
 		require.Equal(b, replacing, b.disk.record(p.UID).Containers["main"].Replacing)
 	})

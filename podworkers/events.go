@@ -86,7 +86,7 @@ func pulledEvent(a Action, image runtime.Image) Event {
 	switch {
 	case image.Instead != nil:
 		return warning(a.Container, "PullFallback",
-			fmt.Sprintf("Using the copy of image %q that is on this machine, which may be old: %v", a.Image, image.Instead))
+			fmt.Sprintf("Using the local copy of image %q, which may be outdated: %v", a.Image, image.Instead))
 	case image.Present:
 		return normal(a.Container, "Pulled", fmt.Sprintf("Container image %q already present on machine and can be accessed by the pod", a.Image))
 	}

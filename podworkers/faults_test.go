@@ -11,104 +11,101 @@ import (
 
 	"nodelet.dev/nodelet/internal/pod"
 	"nodelet.dev/nodelet/podworkers"
+	"nodelet.dev/nodelet/runtime/fakecri"
 )
 
-// TestRestartBackoff: 10 s, 20 s, 40 s … counted from the end of
-// the instance, exact, with no call while it waits.
+// Restarts back off by exactly 10 s, 20 s, 40 s and so on from the exit, without runtime calls in between.
 func TestRestartBackoff(t *testing.T) {
-	inBubble(t, func(b *bench) {
+	withWorkers(t, func(b *fixture) {
 		b.crashes["main"] = 1
 		p := newPod("p")
 		b.start(p)
 		time.Sleep(30 * time.Minute)
 		b.settle()
-		require.Equal(b, []int{0, 10, 20, 40, 80, 160, 300, 300, 300, 300}, gaps(b.when("start"))[:10])
-		calls := b.count()
-		started := b.when("start")
+		require.Equal(b, []int{0, 10, 20, 40, 80, 160, 300, 300, 300, 300}, gaps(b.callTimes("start"))[:10])
+		calls := b.totalCalls()
+		started := b.callTimes("start")
 		time.Sleep(time.Until(started[len(started)-1].Add(299 * time.Second)))
-		require.Equal(b, calls, b.count(), "no polling")
-		require.Equal(b, "CrashLoopBackOff", b.paper.report(p.UID).Waits[0].Reason)
+		require.Equal(b, calls, b.totalCalls(), "no polling")
+		require.Equal(b, "CrashLoopBackOff", b.sink.report(p.UID).Waits[0].Reason)
 		n := 0
-		for _, e := range b.paper.take() {
+		for _, e := range b.sink.take() {
 			if e == "Warning BackOff main: Back-off restarting failed container main in pod shop/p" {
 				n++
 			}
 		}
-		require.Equal(b, len(started)-1, n, "once for each end that waits")
+		require.Equal(b, len(started)-1, n, "one event per back-off")
 	})
 }
 
-// TestBackoffSurvives: the agent in between neither shortens nor lengthens it,
-// and mail does not either (INV-14).
+// Neither an agent restart nor an update changes a pending back-off (INV-14).
 func TestBackoffSurvives(t *testing.T) {
-	inBubble(t, func(b *bench) {
+	withWorkers(t, func(b *fixture) {
 		b.crashes["main"] = 1
 		p := newPod("p")
-		box := b.start(p)
-		time.Sleep(time.Minute + 15*time.Second) // the wait of 80 s has begun at 70 s
+		queue := b.start(p)
+		time.Sleep(time.Minute + 15*time.Second) // the 80 s back-off started at 70 s
 		for range 20 {
-			box.Add(podworkers.Update{})
-			b.seen(box, p)
+			queue.Add(podworkers.Update{})
+			b.sendStatus(queue, p)
 		}
-		require.Equal(b, 5, b.did("start"))
-		b.leave()
+		require.Equal(b, 5, b.callCount("start"))
+		b.shutdown()
 		time.Sleep(10 * time.Second)
 		b.restart()
 		b.resume(p, b.disk.record(p.UID))
 		time.Sleep(90 * time.Second)
-		require.Equal(b, []int{0, 10, 20, 40, 80}, gaps(b.when("start")))
+		require.Equal(b, []int{0, 10, 20, 40, 80}, gaps(b.callTimes("start")))
 	})
 }
 
-// TestRuntimeAway: no hot loop while the runtime is away, and a quick recovery.
-func TestRuntimeAway(t *testing.T) {
-	inBubble(t, func(b *bench) {
+// Workers do not spin during a runtime outage, and recover quickly.
+func TestRuntimeUnavailable(t *testing.T) {
+	withWorkers(t, func(b *fixture) {
 		p, q := newPod("runs"), newPod("begins")
-		box := b.start(p)
+		queue := b.start(p)
 		b.settle()
-		b.change(func() { b.down = true })
+		b.locked(func() { b.down = true })
 		b.exit(p.UID, "main", 1)
-		b.seen(box, p)
+		b.sendStatus(queue, p)
 		b.start(q)
-		before := b.count()
+		before := b.totalCalls()
 		time.Sleep(10 * time.Minute)
-		require.Less(b, b.count()-before, 200, "two pods, ten minutes")
-		b.change(func() { b.down = false })
+		require.Less(b, b.totalCalls()-before, 200, "two pods, ten minutes")
+		b.locked(func() { b.down = false })
 		back := time.Now()
 		time.Sleep(12 * time.Second)
 		b.settle()
 		require.Equal(b, "running", b.states(p.UID)["main"])
 		require.Equal(b, "running", b.states(q.UID)["main"])
-		require.Less(b, b.when("start")[1].Sub(back), 11*time.Second)
+		require.Less(b, b.callTimes("start")[1].Sub(back), 11*time.Second)
 	})
 }
 
-// TestObservationEndsTheWait: what the PLEG sees after the runtime is back ends
-// the wait at once.
+// A status from the PLEG resets the inspection back-off after an outage.
 func TestObservationEndsTheWait(t *testing.T) {
-	inBubble(t, func(b *bench) {
+	withWorkers(t, func(b *fixture) {
 		b.down = true
 		p := newPod("p")
-		box := b.start(p)
+		queue := b.start(p)
 		time.Sleep(5 * time.Minute)
-		b.change(func() { b.down = false })
-		calls := b.count()
-		b.seen(box, p)
-		require.Greater(b, b.count(), calls)
+		b.locked(func() { b.down = false })
+		calls := b.totalCalls()
+		b.sendStatus(queue, p)
+		require.Greater(b, b.totalCalls(), calls)
 		require.Equal(b, "running", b.states(p.UID)["main"])
 	})
 }
 
-// TestFailedInspections: retried at growing intervals, with the state left as it
-// was known.
+// Failed inspections are retried with exponential back-off.
 func TestFailedInspections(t *testing.T) {
-	inBubble(t, func(b *bench) {
+	withWorkers(t, func(b *fixture) {
 		b.fails["inspect"] = slices.Repeat([]error{errors.New("cannot list")}, 7)
 		p := newPod("p")
 		b.start(p)
 		time.Sleep(2 * time.Minute)
 		b.settle()
-		at := b.when("inspect")[:8]
+		at := b.callTimes("inspect")[:8]
 		var waits []time.Duration
 		for i := range at[1:] {
 			waits = append(waits, at[i+1].Sub(at[i]).Round(100*time.Millisecond))
@@ -118,108 +115,101 @@ func TestFailedInspections(t *testing.T) {
 	})
 }
 
-// TestHungInspection: it is bounded, and a pod beside it is not held up
-// (INV-23).
+// A hung inspection times out and does not delay other pods (INV-23).
 func TestHungInspection(t *testing.T) {
-	inBubble(t, func(b *bench) {
+	withWorkers(t, func(b *fixture) {
 		p, q := newPod("stuck"), newPod("fine")
-		b.takes["inspect uid-stuck"] = time.Hour
+		b.delay["inspect uid-stuck"] = time.Hour
 		b.start(p)
 		b.start(q)
 		b.settle()
 		require.Equal(b, map[string]string{"main": "running"}, b.states(q.UID))
 		time.Sleep(10 * time.Minute)
-		require.InDelta(b, 5, b.did("inspect", "uid-stuck"), 1)
-		b.change(func() { delete(b.takes, "inspect uid-stuck") })
+		require.InDelta(b, 5, b.callCount("inspect", "uid-stuck"), 1)
+		b.locked(func() { delete(b.delay, "inspect uid-stuck") })
 		time.Sleep(3 * time.Minute)
 		require.Equal(b, map[string]string{"main": "running"}, b.states(p.UID))
 	})
 }
 
-// TestNoEffect: a runtime that says it did what it did not is asked less and
-// less often, and soon after it works again all is well.
+// Calls that succeed without effect are retried with back-off, and the pod starts soon after the runtime recovers.
 func TestNoEffect(t *testing.T) {
 	for _, op := range []string{"create-sandbox", "create", "start"} {
-		inBubble(t, func(b *bench) {
-			b.inert[op] = true
+		withWorkers(t, func(b *fixture) {
+			b.noEffect[op] = true
 			p := newPod("p")
 			b.start(p)
 			time.Sleep(time.Minute)
-			first := b.did(op)
+			first := b.callCount(op)
 			require.Less(b, first, 20, op)
 			time.Sleep(time.Hour)
-			require.InDelta(b, 360, b.did(op)-first, 20, "every ten seconds")
-			b.change(func() { b.inert[op] = false })
+			require.InDelta(b, 360, b.callCount(op)-first, 20, "every ten seconds")
+			b.locked(func() { b.noEffect[op] = false })
 			time.Sleep(11 * time.Second)
 			require.Equal(b, map[string]string{"main": "running"}, b.states(p.UID))
 		})
 	}
 }
 
-// TestRetriesAreNotSlowed: failures have their own delays, and the guard against
-// waves without effect adds nothing to them.
+// The back-off for ineffective batches does not add to the back-off for failures.
 func TestRetriesAreNotSlowed(t *testing.T) {
-	inBubble(t, func(b *bench) {
+	withWorkers(t, func(b *fixture) {
 		b.fails["create-sandbox"] = slices.Repeat([]error{errors.New("no bridge")}, 8)
 		b.start(newPod("p"))
 		time.Sleep(5 * time.Minute)
-		require.Equal(b, []int{1, 2, 4, 8, 10, 10, 10, 10}, gaps(b.when("create-sandbox")))
+		require.Equal(b, []int{1, 2, 4, 8, 10, 10, 10, 10}, gaps(b.callTimes("create-sandbox")))
 	})
 }
 
-// TestLostReply: the call had its effect, the answer was lost: nothing is done
-// twice (INV-1).
+// A call that took effect is not repeated if its response is lost (INV-1).
 func TestLostReply(t *testing.T) {
-	for _, op := range []string{"create-sandbox", "create", "start"} {
-		inBubble(t, func(b *bench) {
+	for op, rpc := range map[string]string{"create-sandbox": "RunPodSandbox", "create": "CreateContainer", "start": "StartContainer"} {
+		withWorkers(t, func(b *fixture) {
 			p := newPod("p")
-			lossy := &lossy{machine: b.machine, op: op, lose: 1}
-			b.config.Runtime = lossy
-			b.restart()
+			b.cri.Inject(fakecri.Fault{RPC: rpc, Mode: fakecri.FailAfter})
 			b.start(p)
 			time.Sleep(time.Minute)
-			require.Equal(b, 1, b.did(op), op)
+			require.Equal(b, 1, b.callCount(op), op)
 			require.Equal(b, map[string]string{"main": "running"}, b.states(p.UID))
 		})
 	}
 }
 
-// TestVerdict: a failed liveness probe restarts the instance that it is about,
-// and no other (INV-10).
-func TestVerdict(t *testing.T) {
-	inBubble(t, func(b *bench) {
+// A liveness failure restarts only the container instance that was probed (INV-10).
+func TestLivenessFailure(t *testing.T) {
+	withWorkers(t, func(b *fixture) {
 		c := container("main")
 		c.LivenessProbe = newProbe(7)
 		p := newPod("p", c)
-		box := b.start(p)
+		queue := b.start(p)
 		b.settle()
-		id := b.look(p.UID).Containers[0].ID
-		box.PutProbeResults(pod.ProbeResults{ContainerID: "an-older-one", Liveness: pod.Failed})
+		id := b.podStatus(p.UID).Containers[0].ID
+		queue.PutProbeResults(pod.ProbeResults{ContainerID: "an-older-one", Liveness: pod.Failed})
 		b.settle()
-		require.Empty(b, b.graces())
-		box.PutProbeResults(pod.ProbeResults{ContainerID: id, Liveness: pod.Failed})
+		require.Empty(b, b.stopCalls())
+		queue.PutProbeResults(pod.ProbeResults{ContainerID: id, Liveness: pod.Failed})
 		b.settle()
-		require.Equal(b, []string{"main 7s"}, b.graces())
-		require.Equal(b, 2, b.did("start"))
-		require.Contains(b, b.paper.take(), "Normal Killing main: Container main failed liveness probe, will be restarted")
+		require.Equal(b, []string{"main 7s"}, b.stopCalls())
+		require.Equal(b, 2, b.callCount("start"))
+		require.Contains(b, b.sink.take(), "Normal Killing main: Container main failed liveness probe, will be restarted")
 	})
 }
 
-// TestSandboxGone: a sandbox that dies is replaced once, and told once.
+// A dead sandbox is replaced once, with one event.
 func TestSandboxGone(t *testing.T) {
-	inBubble(t, func(b *bench) {
+	withWorkers(t, func(b *fixture) {
 		p := newPod("p")
-		box := b.start(p)
+		queue := b.start(p)
 		b.settle()
-		b.paper.take()
-		b.change(func() { b.sandboxes[p.UID][0].Ready = false })
+		b.sink.take()
+		require.NoError(b, b.cri.KillSandbox(b.podStatus(p.UID).Sandboxes[0].ID))
 		b.exit(p.UID, "main", 137)
-		b.seen(box, p)
-		require.Equal(b, 2, b.did("create-sandbox"))
+		b.sendStatus(queue, p)
+		require.Equal(b, 2, b.callCount("create-sandbox"))
 		require.Equal(b, "running", b.states(p.UID)["main"])
-		require.Equal(b, 1, b.did("stop-sandbox", "box-1"))
+		require.Equal(b, 1, b.callCount("stop-sandbox", "sandbox-0"))
 		n := 0
-		for _, e := range b.paper.take() {
+		for _, e := range b.sink.take() {
 			if e == "Normal SandboxChanged : Pod sandbox changed, it will be killed and re-created: it is not ready any more." {
 				n++
 			}
@@ -228,10 +218,10 @@ func TestSandboxGone(t *testing.T) {
 	})
 }
 
-// TestManyPods: workers do not know of each other.
+// Pods start concurrently.
 func TestManyPods(t *testing.T) {
-	inBubble(t, func(b *bench) {
-		b.takes["pull"], b.takes["create-sandbox"], b.takes["start"] = 3*time.Second, 2*time.Second, time.Second
+	withWorkers(t, func(b *fixture) {
+		b.delay["pull"], b.delay["create-sandbox"], b.delay["start"] = 3*time.Second, 2*time.Second, time.Second
 		var uids []types.UID
 		for _, name := range []string{"a", "b", "c", "d", "e", "f", "g", "h"} {
 			p := newPod(name)

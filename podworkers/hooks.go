@@ -52,7 +52,7 @@ func (r *HookRunner) Run(ctx context.Context, q HookRequest) error {
 	case h.Sleep != nil:
 		return runSleepHook(ctx, time.Duration(h.Sleep.Seconds)*time.Second)
 	}
-	return pod.Errorf(pod.ClassInvalid, "", "cannot run the hook: it has no handler, give one of exec, httpGet, tcpSocket and sleep")
+	return pod.Errorf(pod.ClassInvalid, "", "cannot run the hook: it has no handler; set one of exec, httpGet, tcpSocket and sleep")
 }
 
 // exec runs a command verbatim; variable expansion is left to the container's shell.
@@ -62,7 +62,7 @@ func (r *HookRunner) exec(ctx context.Context, q HookRequest) error {
 	if err != nil {
 		return pod.Errorf(pod.ClassOf(err), "", "cannot run %q: %w", strings.Join(command, " "), err)
 	}
-	klog.V(2).InfoS("A hook ended", "pod", klog.KObj(q.Pod), "container", q.Container.Name, "command", command,
+	klog.V(2).InfoS("Exec hook finished", "pod", klog.KObj(q.Pod), "container", q.Container.Name, "command", command,
 		"exitCode", code, "output", output)
 	if code != 0 {
 		return pod.Errorf(pod.ClassUnknown, "", "command %q exited with %d", strings.Join(command, " "), code)
@@ -130,7 +130,6 @@ func runTCPHook(ctx context.Context, q HookRequest) error {
 	return nil
 }
 
-// runSleepHook runs a sleep hook.
 func runSleepHook(ctx context.Context, d time.Duration) error {
 	if !host.Sleep(ctx, d) {
 		return pod.Errorf(pod.ClassCancelled, "", "cannot sleep for %v: %w", d, ctx.Err())

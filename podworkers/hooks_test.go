@@ -32,18 +32,17 @@ func request(h corev1.LifecycleHandler) podworkers.HookRequest {
 	}
 }
 
-// TestHookExec: the command is run as it is written, and what it says stays out
-// of the error.
+// The command runs verbatim, and its output is not included in the error.
 func TestHookExec(t *testing.T) {
 	for name, c := range map[string]struct {
 		code int
 		err  error
 		want string
 	}{
-		"good":           {},
-		"bad":            {code: 7, want: `command "warm $(A)" exited with 7`},
-		"cannot be run":  {err: pod.Errorf(pod.ClassUnknown, "", "no such file"), want: `cannot run "warm $(A)": no such file`},
-		"runtime is off": {err: pod.Errorf(pod.ClassUnavailable, "", "gone"), want: `cannot run "warm $(A)": gone`},
+		"good":                {},
+		"bad":                 {code: 7, want: `command "warm $(A)" exited with 7`},
+		"cannot be run":       {err: pod.Errorf(pod.ClassUnknown, "", "no such file"), want: `cannot run "warm $(A)": no such file`},
+		"runtime unavailable": {err: pod.Errorf(pod.ClassUnavailable, "", "gone"), want: `cannot run "warm $(A)": gone`},
 	} {
 		t.Run(name, func(t *testing.T) {
 			r := podworkers.HookRunner{Execer: execer(func(_ context.Context, id string, command []string, timeout time.Duration, _ int) (string, int, error) {
@@ -76,8 +75,7 @@ func get(t *testing.T, address string, change func(*corev1.HTTPGetAction)) corev
 	return corev1.LifecycleHandler{HTTPGet: action}
 }
 
-// TestHookHTTP: the pod is asked, with the headers of the hook; any answer
-// will do, and certificates do not matter.
+// The request goes to the pod with the hook's headers. Any status is a success, and certificates are not verified.
 func TestHookHTTP(t *testing.T) {
 	var got *http.Request
 	answer := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -101,8 +99,7 @@ func TestHookHTTP(t *testing.T) {
 	require.Equal(t, pod.ClassUnknown, pod.ClassOf(err))
 }
 
-// TestHookRedirect: one to another host is the answer. It is not followed: the headers of the hook
-// are not for others, and nor is what the node can reach.
+// A redirect to another host is not followed, because that would leak the hook's headers and expose the node's network.
 func TestHookRedirect(t *testing.T) {
 	var asked []string
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -122,24 +119,23 @@ func TestHookRedirect(t *testing.T) {
 	require.Equal(t, []string{at + "/hook", at + "/hook", at + "/here"}, asked)
 }
 
-// TestHookFallback: a server that speaks no TLS gets the request without, and
-// without the credentials that TLS was to protect; that is told.
+// If the server does not support TLS, the request is resent over HTTP without credentials, and an event is recorded.
 func TestHookFallback(t *testing.T) {
 	var got *http.Request
 	plain := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) { got = r.Clone(context.Background()) }))
 	defer plain.Close()
-	told := ""
-	r := podworkers.HookRunner{Event: func(_ *corev1.Pod, e podworkers.Event) { told = e.Message }}
+	recorded := ""
+	r := podworkers.HookRunner{Event: func(_ *corev1.Pod, e podworkers.Event) { recorded = e.Message }}
 	require.NoError(t, r.Run(t.Context(), request(get(t, plain.URL, func(a *corev1.HTTPGetAction) {
 		a.Scheme = corev1.URISchemeHTTPS
 		a.HTTPHeaders = []corev1.HTTPHeader{{Name: "Authorization", Value: "Basic x"}, {Name: "X-Token", Value: "1"}}
 	}))))
 	require.Equal(t, "1", got.Header.Get("X-Token"))
 	require.NotContains(t, got.Header, "Authorization")
-	require.Contains(t, told, "sent again over HTTP")
+	require.Contains(t, recorded, "sent again over HTTP")
 }
 
-// TestHookCutOff: a hook ends with its context, whatever it is doing.
+// Every kind of hook stops when its context is canceled.
 func TestHookCutOff(t *testing.T) {
 	hang := make(chan struct{})
 	silent := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
@@ -157,7 +153,7 @@ func TestHookCutOff(t *testing.T) {
 	require.Equal(t, pod.ClassCancelled, pod.ClassOf(r.Run(ctx, request(corev1.LifecycleHandler{Sleep: &corev1.SleepAction{Seconds: 3600}}))))
 }
 
-// TestHookTCP: a connection that opens is all that is asked.
+// A TCP hook succeeds once the connection opens.
 func TestHookTCP(t *testing.T) {
 	l, err := (&net.ListenConfig{}).Listen(t.Context(), "tcp", "127.0.0.1:0")
 	require.NoError(t, err)
@@ -174,10 +170,10 @@ func TestHookTCP(t *testing.T) {
 
 func TestHookSleep(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		began := time.Now()
+		startedAt := time.Now()
 		r := podworkers.HookRunner{}
 		require.NoError(t, r.Run(t.Context(), request(corev1.LifecycleHandler{Sleep: &corev1.SleepAction{Seconds: 7}})))
-		require.Equal(t, 7*time.Second, time.Since(began))
+		require.Equal(t, 7*time.Second, time.Since(startedAt))
 		require.NoError(t, r.Run(t.Context(), request(corev1.LifecycleHandler{Sleep: &corev1.SleepAction{}})))
 		require.ErrorContains(t, r.Run(t.Context(), request(corev1.LifecycleHandler{})), "it has no handler")
 	})

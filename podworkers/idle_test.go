@@ -31,9 +31,9 @@ func (s *countingScheduler) Go(f func()) {
 
 func TestIdleWorkerHasNoGoroutine(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b, scheduler := newBench(t, newMachine()), &countingScheduler{}
-		b.config.Runtime, b.config.Scheduler = b.machine, scheduler
-		b.run(func(b *bench) {
+		b, scheduler := newFixture(t, newTestRuntime(t)), &countingScheduler{}
+		b.config.Runtime, b.config.Scheduler = b.testRuntime, scheduler
+		b.run(func(b *fixture) {
 			p := newPod("job")
 			p.Spec.RestartPolicy = corev1.RestartPolicyNever
 			queue := b.start(p)
@@ -48,30 +48,30 @@ func TestIdleWorkerHasNoGoroutine(t *testing.T) {
 			require.Positive(b, syncs(b.workers.ResyncActive))
 
 			b.exit(p.UID, "main", 0)
-			b.seen(queue, p)
-			require.Equal(b, corev1.PodSucceeded, b.paper.report(p.UID).Status.Phase)
+			b.sendStatus(queue, p)
+			require.Equal(b, corev1.PodSucceeded, b.sink.report(p.UID).Status.Phase)
 			require.Zero(b, syncs(b.workers.ResyncActive))
 			require.Positive(b, syncs(b.workers.Resync))
 
 			started := scheduler.started.Load()
-			queue.AddRelisted(b.look(p.UID))
+			queue.AddRelisted(b.podStatus(p.UID))
 			require.Equal(b, started, scheduler.started.Load(), "the relist shows nothing new")
 			require.Positive(b, syncs(func() { queue.AddRelisted(pod.Observation{TakenAt: time.Now()}) }))
 
 			labeled := p.DeepCopy()
 			labeled.Labels = map[string]string{"a": "b"}
 			syncs(func() { queue.Add(podworkers.Update{Pod: labeled}) })
-			require.Same(b, labeled, b.paper.report(p.UID).Pod)
+			require.Same(b, labeled, b.sink.report(p.UID).Pod)
 
 			syncs(func() { queue.Add(podworkers.Update{Stop: &pod.StopRequest{Delete: true}}) })
 			require.Zero(b, syncs(b.workers.Resync))
-			require.Equal(b, []types.UID{p.UID}, b.paper.gone())
+			require.Equal(b, []types.UID{p.UID}, b.sink.finishedPods())
 		})
 	})
 }
 
 func TestUpdateAfterStopIsIgnored(t *testing.T) {
-	inBubble(t, func(b *bench) {
+	withWorkers(t, func(b *fixture) {
 		p := newPod("web")
 		queue := b.start(p)
 		b.settle()

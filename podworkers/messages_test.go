@@ -10,32 +10,32 @@ import (
 	"nodelet.dev/nodelet/podworkers"
 )
 
-// TestLastWords: each end is asked for its message once, be it known from this
-// agent or from the one before, and what the runtime says comes first.
-func TestLastWords(t *testing.T) {
-	inBubble(t, func(b *bench) {
+// Each termination message is read once, even across an agent restart, and is appended to the runtime's message.
+func TestTerminationMessages(t *testing.T) {
+	withWorkers(t, func(b *fixture) {
 		p := newPod("web")
-		b.folders.messages = map[string]string{"main0": "first", "main1": "second"}
-		box := b.start(p)
+		b.volumes.messages = map[string]string{"main0": "first", "main1": "second"}
+		queue := b.start(p)
 		b.settle()
+		firstID := b.containerID(p.UID, "main")
 		b.exit(p.UID, "main", 1)
-		box.Add(podworkers.Update{Status: new(b.look(p.UID))})
+		queue.Add(podworkers.Update{Status: new(b.podStatus(p.UID))})
 		b.settle()
 		require.Equal(b, "first", b.disk.record(p.UID).Containers["main"].Exit.Message)
-		require.Equal(b, []string{"main-2"}, b.folders.asked)
+		require.Equal(b, []string{firstID}, b.volumes.messageReads)
 
-		// Both are listed now, and the agent starts anew.
-		b.change(func() {
-			list := b.containers[p.UID]
-			for i := range list {
-				if list[i].Attempt == 1 {
-					b.end(&list[i], 2)
-					list[i].Message = "killed"
+		// Restart the agent with both attempts exited.
+		secondID := b.containerID(p.UID, "main")
+		b.exit(p.UID, "main", 2)
+		b.locked(func() {
+			b.editStatus = func(c *pod.Container) {
+				if c.ID == secondID {
+					c.Message = "killed"
 				}
 			}
 		})
 		rec := b.disk.record(p.UID)
-		b.leave()
+		b.shutdown()
 		b.restart()
 		b.workers.StartWorker(p, pod.SpecHash(p), rec, pod.Observation{})
 		b.settle()
@@ -43,8 +43,8 @@ func TestLastWords(t *testing.T) {
 		cr := b.disk.record(p.UID).Containers["main"]
 		require.Equal(b, "killed: second", cr.Exit.Message)
 		require.Equal(b, "first", cr.Previous.Message)
-		require.Equal(b, []string{"main-2", "main-3"}, b.folders.asked)
-		st := b.paper.report(p.UID).Status.ContainerStatuses[0]
+		require.Equal(b, []string{firstID, secondID}, b.volumes.messageReads)
+		st := b.sink.report(p.UID).Status.ContainerStatuses[0]
 		require.NotNil(b, st.State.Running)
 		require.Equal(b, "killed: second", st.LastTerminationState.Terminated.Message)
 	})

@@ -18,35 +18,35 @@ import (
 	"nodelet.dev/nodelet/podworkers"
 )
 
-// traceKey is where the tests keep the number of a wave.
+// traceKey is the context key of the batch number.
 type traceKey struct{}
 
-// traced is a machine that notes the wave that inspections belong to.
+// traced records the batch number of each inspection.
 type traced struct {
-	*machine
+	*testRuntime
 
-	waves []any // belongs to the machine's lock
+	batches []any // guarded by mu
 }
 
 func (m *traced) Inspect(ctx context.Context, uid types.UID) (pod.Observation, error) {
 	m.mu.Lock()
-	m.waves = append(m.waves, ctx.Value(traceKey{}))
+	m.batches = append(m.batches, ctx.Value(traceKey{}))
 	m.mu.Unlock()
-	return m.machine.Inspect(ctx, uid)
+	return m.testRuntime.Inspect(ctx, uid)
 }
 
-// TestBegin: every wave is told with its actions, its phase and its end, and the
-// calls of a wave have its context. So is a stop, which runs beside the waves.
-func TestBegin(t *testing.T) {
-	var mu sync.Mutex // guards told
-	var told []string
+// OnBatch receives the actions, phase and results of every batch and background stop, and runtime calls use the context
+// that it returns.
+func TestOnBatch(t *testing.T) {
+	var mu sync.Mutex // guards recorded
+	var recorded []string
 	list := func() []string {
 		mu.Lock()
 		defer mu.Unlock()
-		return slices.Clone(told)
+		return slices.Clone(recorded)
 	}
-	inBubble(t, func(b *bench) {
-		m := &traced{machine: b.machine}
+	withWorkers(t, func(b *fixture) {
+		m := &traced{testRuntime: b.testRuntime}
 		b.config.Runtime = m
 		b.fails["start"] = []error{errors.New("no")}
 		n := 0
@@ -62,25 +62,25 @@ func TestBegin(t *testing.T) {
 				for i, r := range results {
 					text = append(text, fmt.Sprintf("%s=%v", w.Actions[i].Op, r.Err))
 				}
-				told = append(told, strings.Join(text, " "))
+				recorded = append(recorded, strings.Join(text, " "))
 			}
 		}
 		b.restart()
 		p := newPod("p")
-		box := b.start(p)
+		queue := b.start(p)
 		time.Sleep(time.Minute)
 		require.Equal(b, map[string]string{"main": "running"}, b.states(p.UID))
-		r := b.paper.report(p.UID)
+		r := b.sink.report(p.UID)
 		require.Equal(b, pod.StateRunning, r.Observed.Containers[0].State)
 		require.EqualValues(b, 1, r.Record.Containers["main"].Attempts)
 		require.NotNil(b, r.Record.Status)
 		zero := int64(0)
-		box.Add(podworkers.Update{Stop: &pod.StopRequest{Delete: true, GraceSeconds: &zero}})
+		queue.Add(podworkers.Update{Stop: &pod.StopRequest{Delete: true, GraceSeconds: &zero}})
 		time.Sleep(time.Minute)
 		m.mu.Lock()
 		defer m.mu.Unlock()
-		require.Equal(b, []any{1, 2, 3, 4, 5, 7, 8, 9, 10}, m.waves, "each wave ends with one inspection; the stop is none")
-		require.Len(b, list(), len(m.waves)+1)
+		require.Equal(b, []any{1, 2, 3, 4, 5, 7, 8, 9, 10}, m.batches, "each batch ends with one inspection, except the background stop")
+		require.Len(b, list(), len(m.batches)+1)
 	})
 	require.Equal(t, []string{
 		"1 p syncing",

@@ -75,7 +75,7 @@ func deletionOf(p *corev1.Pod) *StopRequest {
 	return &StopRequest{Delete: true, GraceSeconds: p.DeletionGracePeriodSeconds}
 }
 
-// validatePod also rejects what needs a wrapper around the runtime client, as the agent has, if there is none.
+// validatePod validates a pod. With a plain runtime.Client, it also rejects the features that need the agent's wrapper.
 func (w *Workers) validatePod(p *corev1.Pod) error {
 	if errs := append(apis.Validate(p), apis.Unsupported(p)...); len(errs) > 0 {
 		return errs.ToAggregate()

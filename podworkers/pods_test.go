@@ -22,7 +22,7 @@ import (
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
 
-// withDefaults runs a test in a bubble. Each call of open starts workers with all defaults.
+// withDefaults runs a test under synctest. Each call of open starts workers with the default dependencies.
 func withDefaults(t *testing.T, test func(t *testing.T, fake *fakecri.Server, open func(dir string) *podworkers.Workers)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
@@ -102,8 +102,8 @@ func TestUpdatePodRejectsWhatItCannotApply(t *testing.T) {
 func TestOpenNamesMissingFields(t *testing.T) {
 	for want, config := range map[string]podworkers.Config{
 		"Config.Runtime is required":              {},
-		"Config.RootDir must be an absolute path": {Runtime: newMachine()},
-		"Volumes and Messages are required":       {Runtime: newMachine(), RootDir: t.TempDir()},
+		"Config.RootDir must be an absolute path": {Runtime: newTestRuntime(t)},
+		"Volumes and Messages are required":       {Runtime: newTestRuntime(t), RootDir: t.TempDir()},
 	} {
 		_, err := podworkers.Open(t.Context(), config)
 		require.ErrorContains(t, err, want)
@@ -175,5 +175,5 @@ func TestDefaultsDescribeTheNode(t *testing.T) {
 }
 
 func TestUpdatePodNeedsTheDefaultStore(t *testing.T) {
-	inBubble(t, func(b *bench) { require.ErrorContains(b, b.workers.UpdatePod(newPod("p")), "use StartWorker") })
+	withWorkers(t, func(b *fixture) { require.ErrorContains(b, b.workers.UpdatePod(newPod("p")), "use StartWorker") })
 }

@@ -18,9 +18,9 @@ func probed(name string) corev1.Container {
 	return c
 }
 
-func ready(b *bench, p *corev1.Pod, name string) bool {
+func ready(b *fixture, p *corev1.Pod, name string) bool {
 	b.Helper()
-	for _, s := range b.paper.report(p.UID).Status.ContainerStatuses {
+	for _, s := range b.sink.report(p.UID).Status.ContainerStatuses {
 		if s.Name == name {
 			return s.Ready
 		}
@@ -29,71 +29,69 @@ func ready(b *bench, p *corev1.Pod, name string) bool {
 	return false
 }
 
-// TestProbesOfALife: which probes run from the start of a container to the end
-// of its pod.
-func TestProbesOfALife(t *testing.T) {
-	inBubble(t, func(b *bench) {
+// TestProbeLifecycle checks which probes run from container start to pod termination.
+func TestProbeLifecycle(t *testing.T) {
+	withWorkers(t, func(b *fixture) {
 		p := newPod("p", probed("main"))
-		box := b.start(p)
+		queue := b.start(p)
 		b.settle()
 		require.Equal(b, []string{"Startup main none"}, b.prober.take(p.UID))
-		first := b.look(p.UID).Containers[0].ID
-		box.PutProbeResults(pod.ProbeResults{ContainerID: first, Startup: pod.Passed})
+		first := b.podStatus(p.UID).Containers[0].ID
+		queue.PutProbeResults(pod.ProbeResults{ContainerID: first, Startup: pod.Passed})
 		b.settle()
 		require.Equal(b, []string{"Liveness main none, Readiness main none"}, b.prober.take(p.UID))
 		require.False(b, ready(b, p, "main"))
-		box.PutProbeResults(pod.ProbeResults{ContainerID: first, Readiness: pod.Passed})
+		queue.PutProbeResults(pod.ProbeResults{ContainerID: first, Readiness: pod.Passed})
 		b.settle()
 		require.True(b, ready(b, p, "main"))
-		require.Empty(b, b.prober.take(p.UID), "they go on")
+		require.Empty(b, b.prober.take(p.UID), "the probes keep running")
 
-		box.PutProbeResults(pod.ProbeResults{ContainerID: first, Liveness: pod.Failed})
+		queue.PutProbeResults(pod.ProbeResults{ContainerID: first, Liveness: pod.Failed})
 		b.settle()
 		require.Equal(b, []string{"Readiness main passed", "", "Startup main none"}, b.prober.take(p.UID),
-			"while it is stopped, when it is gone, and for the next instance, of which nothing is known")
-		second := b.look(p.UID).Containers[0].ID
+			"the targets during the stop, after the exit and after the restart")
+		second := b.podStatus(p.UID).Containers[0].ID
 		require.NotEqual(b, first, second)
-		box.PutProbeResults(pod.ProbeResults{ContainerID: first, Startup: pod.Passed, Readiness: pod.Passed})
+		queue.PutProbeResults(pod.ProbeResults{ContainerID: first, Startup: pod.Passed, Readiness: pod.Passed})
 		b.settle()
 		require.False(b, ready(b, p, "main"), "INV-10: that was about the instance before")
 
-		box.PutProbeResults(pod.ProbeResults{ContainerID: second, Startup: pod.Passed, Readiness: pod.Passed})
+		queue.PutProbeResults(pod.ProbeResults{ContainerID: second, Startup: pod.Passed, Readiness: pod.Passed})
 		b.settle()
 		b.prober.take(p.UID)
-		b.stopTakes["main"] = 20 * time.Second
-		box.Add(podworkers.Update{Stop: &pod.StopRequest{Delete: true}})
+		b.exitDelay["main"] = 20 * time.Second
+		queue.Add(podworkers.Update{Stop: &pod.StopRequest{Delete: true}})
 		b.settle()
 		require.Equal(b, []string{"Readiness main passed"}, b.prober.take(p.UID))
-		box.PutProbeResults(pod.ProbeResults{ContainerID: second, Readiness: pod.Failed})
+		queue.PutProbeResults(pod.ProbeResults{ContainerID: second, Readiness: pod.Failed})
 		b.settle()
-		require.False(b, ready(b, p, "main"), "told while the stop takes its time")
+		require.False(b, ready(b, p, "main"), "readiness is reported during the stop")
 		time.Sleep(time.Minute)
 		require.Equal(b, []string{""}, b.prober.take(p.UID))
 	})
 }
 
-// TestVerdictDuringAWave: a stop that takes long does not hide what the probes
-// of another container say.
-func TestVerdictDuringAWave(t *testing.T) {
-	inBubble(t, func(b *bench) {
+// A slow stop does not delay the probe results of another container.
+func TestProbeResultDuringStop(t *testing.T) {
+	withWorkers(t, func(b *fixture) {
 		p := newPod("p", probed("main"), container("side"))
-		box := b.start(p)
+		queue := b.start(p)
 		b.settle()
 		id := map[string]string{}
-		for _, c := range b.look(p.UID).Containers {
+		for _, c := range b.podStatus(p.UID).Containers {
 			id[c.Name] = c.ID
 		}
-		b.stopTakes["side"] = 25 * time.Second
+		b.exitDelay["side"] = 25 * time.Second
 		swap := p.DeepCopy()
 		swap.Spec.Containers[1].Image = "side:2"
-		box.Add(podworkers.Update{Pod: swap})
+		queue.Add(podworkers.Update{Pod: swap})
 		b.settle()
-		require.Equal(b, []string{"side 30s"}, b.graces())
+		require.Equal(b, []string{"side 30s"}, b.stopCalls())
 		b.prober.take(p.UID)
-		box.PutProbeResults(pod.ProbeResults{ContainerID: id["main"], Startup: pod.Passed})
+		queue.PutProbeResults(pod.ProbeResults{ContainerID: id["main"], Startup: pod.Passed})
 		b.settle()
 		require.Equal(b, []string{"Liveness main none, Readiness main none"}, b.prober.take(p.UID))
-		box.PutProbeResults(pod.ProbeResults{ContainerID: id["main"], Readiness: pod.Passed})
+		queue.PutProbeResults(pod.ProbeResults{ContainerID: id["main"], Readiness: pod.Passed})
 		b.settle()
 		require.True(b, ready(b, p, "main"))
 		require.Equal(b, pod.Passed, b.disk.record(p.UID).Containers["main"].Probed.Readiness, "on disk at once")
@@ -101,20 +99,19 @@ func TestVerdictDuringAWave(t *testing.T) {
 	})
 }
 
-// TestVerdictsSurvive: INV-10. The next agent knows what the probes concluded:
-// what is ready is told as ready from the first moment, what is not is not, and
-// the startup probe is not run again.
-func TestVerdictsSurvive(t *testing.T) {
+// Probe results survive an agent restart: readiness is unchanged from the first report, and the startup probe is not
+// repeated (INV-10).
+func TestProbeResultsSurviveRestart(t *testing.T) {
 	for _, readiness := range []pod.ProbeResult{pod.Passed, pod.Failed, pod.NoResult} {
 		t.Run(readiness.String(), func(t *testing.T) {
-			inBubble(t, func(b *bench) {
+			withWorkers(t, func(b *fixture) {
 				p := newPod("p", probed("main"))
-				box := b.start(p)
+				queue := b.start(p)
 				b.settle()
-				id := b.look(p.UID).Containers[0].ID
-				box.PutProbeResults(pod.ProbeResults{ContainerID: id, Startup: pod.Passed, Readiness: readiness})
+				id := b.podStatus(p.UID).Containers[0].ID
+				queue.PutProbeResults(pod.ProbeResults{ContainerID: id, Startup: pod.Passed, Readiness: readiness})
 				b.settle()
-				b.leave()
+				b.shutdown()
 				b.prober.take(p.UID)
 				rec := b.disk.record(p.UID)
 				b.restart()
@@ -122,41 +119,40 @@ func TestVerdictsSurvive(t *testing.T) {
 				b.settle()
 				require.Equal(b, []string{"Liveness main none inherited, Readiness main " + readiness.String() + " inherited"}, b.prober.take(p.UID))
 				require.Equal(b, readiness == pod.Passed, ready(b, p, "main"))
-				require.True(b, *b.paper.report(p.UID).Status.ContainerStatuses[0].Started)
+				require.True(b, *b.sink.report(p.UID).Status.ContainerStatuses[0].Started)
 			})
 		})
 	}
 }
 
-// TestToldOnceKept: INV-10. What the probes concluded is told when it is on disk,
-// so that an agent that is killed at any moment is followed by one that shows the
-// same; a disk that takes nothing holds up nothing.
-func TestToldOnceKept(t *testing.T) {
-	inBubble(t, func(b *bench) {
+// Probe results are published only once they are flushed, so that a crash cannot revert them (INV-10). A full disk does
+// not block publishing.
+func TestProbeResultsPublishedAfterFlush(t *testing.T) {
+	withWorkers(t, func(b *fixture) {
 		p := newPod("p", probed("main"), container("side"))
-		box := b.start(p)
+		queue := b.start(p)
 		b.settle()
 		id := map[string]string{}
-		for _, c := range b.look(p.UID).Containers {
+		for _, c := range b.podStatus(p.UID).Containers {
 			id[c.Name] = c.ID
 		}
-		box.PutProbeResults(pod.ProbeResults{ContainerID: id["main"], Startup: pod.Passed})
+		queue.PutProbeResults(pod.ProbeResults{ContainerID: id["main"], Startup: pod.Passed})
 		b.settle()
 		b.disk.set(false, time.Second)
-		box.PutProbeResults(pod.ProbeResults{ContainerID: id["main"], Readiness: pod.Passed})
+		queue.PutProbeResults(pod.ProbeResults{ContainerID: id["main"], Readiness: pod.Passed})
 		b.settle()
-		require.False(b, ready(b, p, "main"), "it is on its way to the disk")
+		require.False(b, ready(b, p, "main"), "the flush is in flight")
 		time.Sleep(time.Second)
 		b.settle()
 		require.True(b, ready(b, p, "main"))
 
-		// Also while a wave is in flight, be its own record on its way or not.
-		b.stopTakes["side"] = 25 * time.Second
+		// The same holds during a batch, whether or not the batch has its own flush in flight.
+		b.exitDelay["side"] = 25 * time.Second
 		swap := p.DeepCopy()
 		swap.Spec.Containers[1].Image = "side:2"
-		box.Add(podworkers.Update{Pod: swap})
+		queue.Add(podworkers.Update{Pod: swap})
 		time.Sleep(500 * time.Millisecond)
-		box.PutProbeResults(pod.ProbeResults{ContainerID: id["main"], Readiness: pod.Failed})
+		queue.PutProbeResults(pod.ProbeResults{ContainerID: id["main"], Readiness: pod.Failed})
 		time.Sleep(time.Second)
 		require.True(b, ready(b, p, "main"))
 		time.Sleep(2 * time.Second)
@@ -164,38 +160,38 @@ func TestToldOnceKept(t *testing.T) {
 		require.False(b, ready(b, p, "main"))
 		require.Equal(b, pod.Failed, b.disk.record(p.UID).Containers["main"].Probed.Readiness)
 		time.Sleep(time.Minute)
-		require.Equal(b, pod.Failed, b.disk.record(p.UID).Containers["main"].Probed.Readiness, "no older record came later")
+		require.Equal(b, pod.Failed, b.disk.record(p.UID).Containers["main"].Probed.Readiness, "an older record must not overwrite it")
 
 		b.disk.set(true, 0)
-		box.PutProbeResults(pod.ProbeResults{ContainerID: id["main"], Readiness: pod.Passed})
+		queue.PutProbeResults(pod.ProbeResults{ContainerID: id["main"], Readiness: pod.Passed})
 		b.settle()
-		require.True(b, ready(b, p, "main"), "a full disk makes nobody look sick")
+		require.True(b, ready(b, p, "main"), "a full disk must not block readiness")
 		b.disk.set(false, 0)
 		time.Sleep(time.Minute)
 	})
 }
 
 func TestProbesFollowTheNodeDuringASlowAction(t *testing.T) {
-	inBubble(t, func(b *bench) {
+	withWorkers(t, func(b *fixture) {
 		var ip atomic.Pointer[string]
 		ip.Store(new("192.0.2.1"))
-		b.leave()
+		b.shutdown()
 		b.config.CurrentHostIPs = func() []string { return []string{*ip.Load()} }
 		b.restart()
 		p := newPod("p", container("main"), container("db"))
 		p.Spec.HostNetwork, p.Spec.Containers[0].LivenessProbe = true, &corev1.Probe{}
-		box := b.start(p)
+		queue := b.start(p)
 		b.settle()
-		b.takes["start"] = 30 * time.Second
+		b.delay["start"] = 30 * time.Second
 		b.exit(p.UID, "db", 1)
-		b.seen(box, p)
+		b.sendStatus(queue, p)
 		require.Equal(b, "created", b.states(p.UID)["db"])
 
 		ip.Store(new("192.0.2.2"))
 		b.workers.Resync()
 		b.settle()
-		asked := b.prober.asked[p.UID]
-		require.Equal(b, "192.0.2.2", asked[len(asked)-1][0].IP)
-		require.Equal(b, "192.0.2.2", b.paper.report(p.UID).Status.PodIP)
+		calls := b.prober.calls[p.UID]
+		require.Equal(b, "192.0.2.2", calls[len(calls)-1][0].IP)
+		require.Equal(b, "192.0.2.2", b.sink.report(p.UID).Status.PodIP)
 	})
 }

@@ -11,52 +11,51 @@ import (
 	"nodelet.dev/nodelet/podworkers"
 )
 
-// TestPause: a pod that is suspended ends and stays; when the suspension is over it goes on.
+// A suspended pod is stopped but not removed, and starts again when it is resumed.
 func TestPause(t *testing.T) {
-	inBubble(t, func(b *bench) {
+	withWorkers(t, func(b *fixture) {
 		p := newPod("p")
-		box := b.start(p)
+		queue := b.start(p)
 		b.settle()
-		require.Equal(b, corev1.PodRunning, b.paper.report(p.UID).Status.Phase)
-		box.Add(podworkers.Update{Suspend: &pod.SuspendRequest{Reason: "Stopped", Message: "for a while", GraceSeconds: new(int64(7))}})
+		require.Equal(b, corev1.PodRunning, b.sink.report(p.UID).Status.Phase)
+		queue.Add(podworkers.Update{Suspend: &pod.SuspendRequest{Reason: "Stopped", Message: "for a while", GraceSeconds: new(int64(7))}})
 		b.settle()
-		require.Equal(b, []string{"main 7s"}, b.graces())
-		shown := b.paper.report(p.UID).Status
+		require.Equal(b, []string{"main 7s"}, b.stopCalls())
+		shown := b.sink.report(p.UID).Status
 		require.Equal(b, []string{"Pending", "Stopped", "for a while"}, []string{string(shown.Phase), shown.Reason, shown.Message})
-		require.Empty(b, b.paper.gone())
+		require.Empty(b, b.sink.finishedPods())
 		time.Sleep(time.Hour)
-		require.Equal(b, []string{"main 7s"}, b.graces(), "nothing happens while it lasts")
+		require.Equal(b, []string{"main 7s"}, b.stopCalls(), "nothing happens while the pod is suspended")
 
-		box.Add(podworkers.Update{Resume: true})
+		queue.Add(podworkers.Update{Resume: true})
 		b.settle()
-		shown = b.paper.report(p.UID).Status
+		shown = b.sink.report(p.UID).Status
 		require.Equal(b, corev1.PodRunning, shown.Phase)
 		require.Equal(b, int32(1), shown.ContainerStatuses[0].RestartCount)
 	})
 }
 
-// TestPauseCutsAStart: what is being started is given up, and
-// nothing is started after it.
-func TestPauseCutsAStart(t *testing.T) {
+// Suspending a pod cancels a start in flight, and nothing starts afterwards.
+func TestSuspendCancelsStart(t *testing.T) {
 	for _, op := range []string{"create-sandbox", "pull", "create", "start"} {
 		t.Run(op, func(t *testing.T) {
-			inBubble(t, func(b *bench) {
-				b.takes[op] = time.Hour
+			withWorkers(t, func(b *fixture) {
+				b.delay[op] = time.Hour
 				p := newPod("p")
-				box := b.start(p)
+				queue := b.start(p)
 				b.settle()
-				require.Equal(b, 1, b.did(op))
-				began, before := time.Now(), len(b.ops())
-				box.Add(podworkers.Update{Suspend: &pod.SuspendRequest{Reason: "Stopped"}})
+				require.Equal(b, 1, b.callCount(op))
+				startedAt, before := time.Now(), len(b.ops())
+				queue.Add(podworkers.Update{Suspend: &pod.SuspendRequest{Reason: "Stopped"}})
 				b.settle()
-				require.Less(b, time.Since(began), time.Second)
-				require.Equal(b, "Stopped", b.paper.report(p.UID).Status.Reason)
+				require.Less(b, time.Since(startedAt), time.Second)
+				require.Equal(b, "Stopped", b.sink.report(p.UID).Status.Reason)
 				require.NotContains(b, b.states(p.UID), "running")
 				for _, later := range b.ops()[before:] {
 					require.NotRegexp(b, "^(create|start|pull)", later)
 				}
-				b.takes[op] = 0
-				box.Add(podworkers.Update{Resume: true})
+				b.delay[op] = 0
+				queue.Add(podworkers.Update{Resume: true})
 				time.Sleep(time.Minute)
 				require.Equal(b, map[string]string{"main": "running"}, b.states(p.UID))
 			})

@@ -43,7 +43,7 @@ func (s *podSync) inParallel(a Action, f actionFunc) {
 	s.parallel = append(s.parallel, s.newTask(a, f))
 }
 
-// inSequence adds an action to the batch that waits for the ones that were added this way before.
+// inSequence adds an action to the batch that runs after the previous sequential actions.
 func (s *podSync) inSequence(a Action, f actionFunc) {
 	s.sequential = append(s.sequential, s.newTask(a, f))
 }
@@ -55,7 +55,7 @@ func (s *podSync) inBackground(a Action, f actionFunc) {
 
 func (s *podSync) newTask(a Action, f actionFunc) *task {
 	return &task{Action: a, run: func(ctx context.Context) error {
-		klog.V(4).InfoS("Acting", "pod", klog.KObj(s.pod), "action", a)
+		klog.V(4).InfoS("Running action", "pod", klog.KObj(s.pod), "action", a)
 		defer s.config.OnAction(s.pod, a)()
 		if a.Message != "" && a.Op != plan.OpRemoveContainer {
 			s.config.Sink.Event(s.pod, normal(a.Container, "Killing", a.Message))

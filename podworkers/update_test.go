@@ -13,7 +13,7 @@ import (
 
 func newQueue() *updateQueue { return &updateQueue{wakeup: sched.Real{}.NewSignal()} }
 
-// TestUpdateQueue: each slot keeps its newest, and the wake-up is one token.
+// The queue keeps the latest value of each field and coalesces wake-ups.
 func TestUpdateQueue(t *testing.T) {
 	m := newQueue()
 	require.Empty(t, m.wakeup)
@@ -39,8 +39,7 @@ func TestUpdateQueue(t *testing.T) {
 	require.Equal(t, pendingWork{}, m.take())
 }
 
-// TestUpdateQueueMergesStops: requests that the worker has not seen yet
-// are one, as strict as the strictest.
+// Pending stop requests are merged into the strictest one.
 func TestUpdateQueueMergesStops(t *testing.T) {
 	short, long := int64(3), int64(30)
 	m := newQueue()

@@ -23,85 +23,84 @@ import (
 	"nodelet.dev/nodelet/runtime"
 )
 
-// bench is a set of workers with everything that they ask for.
-type bench struct {
-	testing.TB // of the bubble
-	*machine
-	disk    *disk
-	paper   *paper
-	ports   *ports
-	folders *folders
-	prober  *prober
-	workers *podworkers.Workers
-	config  podworkers.Config
-	began   time.Time
-	// computed counts the plans that were made, by the limits that each asks for.
+// fixture is a set of workers with fake dependencies.
+type fixture struct {
+	testing.TB
+	*testRuntime
+	disk      *disk
+	sink      *sink
+	ports     *ports
+	volumes   *volumes
+	prober    *prober
+	workers   *podworkers.Workers
+	config    podworkers.Config
+	startedAt time.Time
+	// computed counts the calls of Limits, as a proxy for the number of syncs.
 	computed atomic.Int64
 }
 
-func (b *bench) limits() plan.Limits {
+func (b *fixture) limits() plan.Limits {
 	b.computed.Add(1)
 	return plan.DefaultLimits()
 }
 
-// inBubble runs a test in a bubble; that the bubble ends shows that no goroutine
-// of a worker is left.
-func inBubble(t *testing.T, test func(b *bench)) {
+// withWorkers runs a test under synctest, which also detects leaked goroutines.
+func withWorkers(t *testing.T, test func(b *fixture)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
 		t.Helper()
-		b := newBench(t, newMachine())
-		b.config.Runtime = b.machine
+		b := newFixture(t, newTestRuntime(t))
+		b.config.Runtime = b.testRuntime
 		b.run(test)
 	})
 }
 
-func newBench(t *testing.T, m *machine) *bench {
+func newFixture(t *testing.T, m *testRuntime) *fixture {
 	t.Helper()
-	b := &bench{
-		TB: t, machine: m, disk: &disk{staged: map[types.UID]pod.Record{}, records: map[types.UID]pod.Record{}}, paper: &paper{began: time.Now(), reports: map[types.UID]podworkers.Report{}},
-		ports: &ports{holders: map[int32]types.UID{}}, folders: &folders{}, prober: &prober{asked: map[types.UID][][]pod.ProbeTarget{}}, began: time.Now(),
+	b := &fixture{
+		TB: t, testRuntime: m, disk: &disk{staged: map[types.UID]pod.Record{}, records: map[types.UID]pod.Record{}}, sink: &sink{startedAt: time.Now(), reports: map[types.UID]podworkers.Report{}},
+		ports: &ports{holders: map[int32]types.UID{}}, volumes: &volumes{}, prober: &prober{calls: map[types.UID][][]pod.ProbeTarget{}}, startedAt: time.Now(),
 	}
 	b.config = podworkers.Config{
-		Volumes: b.folders, Messages: b.folders, Hooks: m, Ports: b.ports, Store: b.disk, Sink: b.paper, Now: b.now,
+		Volumes: b.volumes, Messages: b.volumes, Hooks: m, Ports: b.ports, Store: b.disk, Sink: b.sink, Now: b.now,
 		Settings: podworkers.Settings{Limits: b.limits, HostIPs: []string{"192.0.2.1"}, RuntimeName: "containerd"},
 		Prober:   b.prober,
 	}
 	return b
 }
 
-func (b *bench) run(test func(*bench)) {
+func (b *fixture) run(test func(*fixture)) {
 	b.restart()
 	defer func() {
-		bound, cancel := context.WithTimeout(context.Background(), time.Minute)
-		b.workers.Stop(bound)
+		timeoutCtx, cancel := context.WithTimeout(context.Background(), time.Minute)
+		b.workers.Stop(timeoutCtx)
 		cancel()
 	}()
 	test(b)
 }
 
-func (b *bench) now() pod.Timestamp {
-	up := time.Since(b.began)
+func (b *fixture) now() pod.Timestamp {
+	up := time.Since(b.startedAt)
 	return pod.Timestamp{Wall: time.Now().Round(0), Boot: up, BootID: "boot"}
 }
 
-// start starts the worker of a pod that nobody knew before.
-func (b *bench) start(p *corev1.Pod) *podworkers.UpdateQueue { return b.resume(p, pod.Record{}) }
+// start starts the worker of a new pod.
+func (b *fixture) start(p *corev1.Pod) *podworkers.UpdateQueue { return b.resume(p, pod.Record{}) }
 
-func (b *bench) resume(p *corev1.Pod, rec pod.Record) *podworkers.UpdateQueue {
+func (b *fixture) resume(p *corev1.Pod, rec pod.Record) *podworkers.UpdateQueue {
 	b.workers.StartWorker(p, pod.SpecHash(p), rec, pod.Observation{})
 	return b.workers.Queue(p.UID)
 }
 
-// seen hands the worker what a PLEG would see now.
-func (b *bench) seen(box *podworkers.UpdateQueue, p *corev1.Pod) {
+// sendStatus delivers the pod's current status to its worker, as the PLEG would.
+func (b *fixture) sendStatus(queue *podworkers.UpdateQueue, p *corev1.Pod) {
 	time.Sleep(time.Millisecond)
-	box.Add(podworkers.Update{Status: new(b.look(p.UID))})
+	queue.Add(podworkers.Update{Status: new(b.podStatus(p.UID))})
 	b.settle()
 }
 
-// settle waits until nothing moves without time passing, and then a moment more.
-func (b *bench) settle() {
+// settle advances the clock slightly and waits until all goroutines are blocked.
+func (b *fixture) settle() {
 	time.Sleep(10 * time.Millisecond)
 	synctest.Wait()
 }
@@ -126,9 +125,9 @@ type disk struct {
 	mu      sync.Mutex // guards the fields below
 	staged  map[types.UID]pod.Record
 	records map[types.UID]pod.Record
-	writes  []time.Time // when somebody began to wait for it
+	writes  []time.Time // the start of each Sync
 	full    bool
-	takes   time.Duration
+	delay   time.Duration
 }
 
 var errFull = errors.New("no space left")
@@ -144,9 +143,9 @@ func (d *disk) Sync(uid types.UID) error {
 	d.mu.Lock()
 	rec := d.staged[uid]
 	d.writes = append(d.writes, time.Now())
-	takes := d.takes
+	delay := d.delay
 	d.mu.Unlock()
-	time.Sleep(takes)
+	time.Sleep(delay)
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.full {
@@ -156,20 +155,20 @@ func (d *disk) Sync(uid types.UID) error {
 	return nil
 }
 
-func (d *disk) set(full bool, takes time.Duration) {
+func (d *disk) set(full bool, delay time.Duration) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.full, d.takes = full, takes
+	d.full, d.delay = full, delay
 }
 
-// record returns the newest record of a pod, as the next agent finds it when this one leaves.
+// record returns the latest staged record, which survives a clean shutdown.
 func (d *disk) record(uid types.UID) pod.Record {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return d.staged[uid]
 }
 
-// onDisk returns the record that no crash takes back.
+// onDisk returns the latest flushed record, which survives a crash.
 func (d *disk) onDisk(uid types.UID) pod.Record {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -182,9 +181,9 @@ func (d *disk) written() int {
 	return len(d.writes)
 }
 
-// paper is what the workers said.
-type paper struct {
-	began time.Time
+// sink records the workers' events and reports.
+type sink struct {
+	startedAt time.Time
 
 	mu       sync.Mutex // guards the fields below
 	events   []string
@@ -193,39 +192,39 @@ type paper struct {
 	finished []types.UID
 }
 
-func (s *paper) Publish(r podworkers.Report) {
+func (s *sink) Publish(r podworkers.Report) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.reports[r.Pod.UID] = r
 }
 
-func (s *paper) Event(_ *corev1.Pod, e plan.Event) {
+func (s *sink) Event(_ *corev1.Pod, e plan.Event) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.events = append(s.events, fmt.Sprintf("%s %s %s: %s", e.Type, e.Reason, e.Container, e.Message))
-	s.at = append(s.at, time.Since(s.began))
+	s.at = append(s.at, time.Since(s.startedAt))
 }
 
-func (s *paper) Finished(p *corev1.Pod) {
+func (s *sink) Finished(p *corev1.Pod) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.finished = append(s.finished, p.UID)
 }
 
-func (s *paper) report(uid types.UID) podworkers.Report {
+func (s *sink) report(uid types.UID) podworkers.Report {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.reports[uid]
 }
 
-func (s *paper) gone() []types.UID {
+func (s *sink) finishedPods() []types.UID {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.finished
 }
 
-// take returns the events since the last time.
-func (s *paper) take() []string {
+// take returns and clears the recorded events.
+func (s *sink) take() []string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	out := s.events
@@ -233,7 +232,7 @@ func (s *paper) take() []string {
 	return out
 }
 
-// ports arbitrates host ports.
+// ports implements podworkers.HostPorts.
 type ports struct {
 	mu      sync.Mutex // guards holders
 	holders map[int32]types.UID
@@ -261,17 +260,17 @@ func (h *ports) Release(uid types.UID) {
 	}
 }
 
-// folders are volumes.
-type folders struct {
-	mu       sync.Mutex // guards the fields below
-	fails    []error    // of the next calls
-	setUps   int
-	tornDown []types.UID
-	messages map[string]string
-	asked    []string // the instances whose messages were asked for
+// volumes implements podworkers.Volumes and podworkers.Messages.
+type volumes struct {
+	mu           sync.Mutex // guards the fields below
+	fails        []error    // returned by the next calls
+	setUps       int
+	tornDown     []types.UID
+	messages     map[string]string
+	messageReads []string // container IDs passed to TerminationMessage
 }
 
-func (f *folders) fail() error {
+func (f *volumes) fail() error {
 	if len(f.fails) == 0 {
 		return nil
 	}
@@ -280,54 +279,54 @@ func (f *folders) fail() error {
 	return err
 }
 
-func (f *folders) SetUp(context.Context, *corev1.Pod) error {
+func (f *volumes) SetUp(context.Context, *corev1.Pod) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.setUps++
 	return f.fail()
 }
 
-func (f *folders) Mounts(_ context.Context, _ *corev1.Pod, _ string, _ uint32, ips []string) ([]pod.Mount, error) {
-	if len(ips) == 0 {
+func (f *volumes) Mounts(_ context.Context, p *corev1.Pod, _ string, _ uint32, ips []string) ([]pod.Mount, error) {
+	if len(ips) == 0 && !p.Spec.HostNetwork {
 		return nil, errors.New("no addresses for the hosts file")
 	}
 	return nil, nil
 }
 
-func (f *folders) Refresh(context.Context, *corev1.Pod) error { return nil }
+func (f *volumes) Refresh(context.Context, *corev1.Pod) error { return nil }
 
-func (f *folders) TearDown(_ context.Context, uid types.UID) error {
+func (f *volumes) TearDown(_ context.Context, uid types.UID) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.tornDown = append(f.tornDown, uid)
 	return f.fail()
 }
 
-func (f *folders) TerminationMessage(_ *corev1.Pod, c pod.Container) string {
+func (f *volumes) TerminationMessage(_ *corev1.Pod, c pod.Container) string {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.asked = append(f.asked, c.ID)
+	f.messageReads = append(f.messageReads, c.ID)
 	return f.messages[fmt.Sprint(c.Name, c.Attempt)]
 }
 
-// prober notes what it is asked for.
+// prober records the calls of Set.
 type prober struct {
-	mu    sync.Mutex // guards asked
-	asked map[types.UID][][]pod.ProbeTarget
+	mu    sync.Mutex // guards calls
+	calls map[types.UID][][]pod.ProbeTarget
 }
 
 func (r *prober) Set(p *corev1.Pod, targets []pod.ProbeTarget, _ probes.Inbox) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.asked[p.UID] = append(r.asked[p.UID], targets)
+	r.calls[p.UID] = append(r.calls[p.UID], targets)
 }
 
-// take returns what was asked for since, each time as "kind container known" words.
+// take returns and clears a pod's calls. Each target is formatted as "kind container result".
 func (r *prober) take(uid types.UID) []string {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	var out []string
-	for _, targets := range r.asked[uid] {
+	for _, targets := range r.calls[uid] {
 		var words []string
 		for _, t := range targets {
 			word := fmt.Sprintf("%s %s %s", t.Kind, t.Container.Name, t.Known)
@@ -338,26 +337,26 @@ func (r *prober) take(uid types.UID) []string {
 		}
 		out = append(out, strings.Join(words, ", "))
 	}
-	r.asked[uid] = nil
+	r.calls[uid] = nil
 	return out
 }
 
-// leave ends all workers as an agent does that goes.
-func (b *bench) leave() {
-	bound, cancel := context.WithTimeout(context.Background(), 10*time.Second)
+// shutdown stops the workers as on agent shutdown, with a timeout of ten seconds.
+func (b *fixture) shutdown() {
+	timeoutCtx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
 	defer cancel()
-	b.workers.Stop(bound)
+	b.workers.Stop(timeoutCtx)
 }
 
-// restart is the next agent: it knows what is on disk.
-func (b *bench) restart() {
+// restart opens new workers with the same store and runtime.
+func (b *fixture) restart() {
 	var err error
 	b.workers, err = podworkers.Open(context.Background(), b.config)
 	require.NoError(b, err)
 }
 
-// make makes a pod run without a worker.
-func (b *bench) make(p *corev1.Pod) {
+// runUnmanaged runs a pod directly in the runtime, without a worker.
+func (b *fixture) runUnmanaged(p *corev1.Pod) {
 	ctx := context.Background()
 	must := func(_ string, err error) {
 		if err != nil {
@@ -365,10 +364,11 @@ func (b *bench) make(p *corev1.Pod) {
 		}
 	}
 	must(b.CreateSandbox(ctx, runtime.SandboxRequest{Pod: p, SpecHash: pod.SpecHash(p)}))
-	for i := range p.Spec.Containers {
-		must(b.CreateContainer(ctx, runtime.ContainerRequest{Pod: p, Name: p.Spec.Containers[i].Name, Sandbox: b.look(p.UID).Sandboxes[0]}))
+	for _, c := range p.Spec.Containers {
+		b.addImage(c.Image)
+		must(b.CreateContainer(ctx, runtime.ContainerRequest{Pod: p, Name: c.Name, ImageRef: c.Image, Sandbox: b.podStatus(p.UID).Sandboxes[0]}))
 	}
-	for _, c := range b.look(p.UID).Containers {
+	for _, c := range b.podStatus(p.UID).Containers {
 		must(c.ID, b.StartContainer(ctx, c.ID))
 	}
 }
