@@ -28,7 +28,7 @@ nodelet rollout undo has a manifest to restore. The agent need not be running.`,
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		readOnly := manifestFlags{dryRun: true}
 		return readOnly.withDir(cmd, func(dir *manifests.Dir) error {
-			if out.machine() {
+			if out.structured() {
 				return out.print(cmd.OutOrStdout(), map[string][]manifests.Application{"items": dir.Applications()})
 			}
 			return printApplications(cmd, dir.Applications())

@@ -44,7 +44,7 @@ func (f *applyFlags) withPlan(cmd *cobra.Command, fn func(*cobra.Command, *manif
 		return err
 	}
 	if len(f.files) == 0 && !f.undo {
-		return usageError(cmd, "which manifest? give -f FILE, -f URL or -f -")
+		return usageError(cmd, "no manifest specified: use -f FILE, -f URL or -f -")
 	}
 	load := manifests.Load
 	if f.app != "" {
@@ -80,7 +80,7 @@ func (f *applyFlags) withPlan(cmd *cobra.Command, fn func(*cobra.Command, *manif
 		printNotes(cmd, plan.Notes...)
 		printWarnings(cmd, plan.Warnings)
 		if n := len(warnings) + len(plan.Warnings); f.strict && n > 0 {
-			return fmt.Errorf("nothing was changed: %s, and --strict is set", count(n, "warning"))
+			return fmt.Errorf("nothing was changed: %s, and --strict is set", printable.Count(n, "warning"))
 		}
 		return fn(cmd, plan)
 	})

@@ -19,8 +19,8 @@ import (
 	"nodelet.dev/nodelet/internal/source/manifests"
 )
 
-// admitObjects returns why an API server would refuse the inputs of an apply, and adds its warnings to the plan. These
-// rules are not part of validation, so that installed files and stored objects stay valid.
+// admitObjects applies an API server's admission rules to the inputs, and adds warnings to the plan. These rules are
+// not part of validation, so that installed files and stored objects stay valid.
 func admitObjects(c *config.Configuration, inputs []*manifests.Manifest, plan *manifests.Plan) error {
 	errs := []error{admitPods(c, plan)}
 	for _, n := range objects.Of[*corev1.Namespace](plan.Inputs) {
@@ -35,7 +35,7 @@ func admitObjects(c *config.Configuration, inputs []*manifests.Manifest, plan *m
 			}
 		}
 	}
-	warnOfPullSecrets(inputs, plan)
+	warnMissingPullSecrets(inputs, plan)
 	return errors.Join(errs...)
 }
 
@@ -81,8 +81,8 @@ func podInstalled(plan *manifests.Plan, p *corev1.Pod) bool {
 	})
 }
 
-// warnOfPullSecrets warns if an applied ServiceAccount names a pull secret that no manifest has.
-func warnOfPullSecrets(inputs []*manifests.Manifest, plan *manifests.Plan) {
+// warnMissingPullSecrets warns if an applied ServiceAccount names a pull secret that no manifest has.
+func warnMissingPullSecrets(inputs []*manifests.Manifest, plan *manifests.Plan) {
 	declared := map[types.NamespacedName]bool{}
 	for _, s := range objects.Of[*corev1.Secret](slices.Concat(plan.Inputs, plan.Kept)) {
 		declared[pod.KeyOf(s)] = true

@@ -16,7 +16,7 @@ import (
 	"nodelet.dev/nodelet/internal/source/manifests"
 )
 
-// appNameMax is the length that --name may have.
+// appNameMax is the maximum length of --name.
 const appNameMax = 63
 
 // manifestFlags are the flags that apply, diff and delete share.
@@ -32,7 +32,8 @@ func addDirFlags(cmd *cobra.Command) {
 	cmd.PreRun = warnIfDiskFull
 	flags := cmd.Flags()
 	addConfigFlags(flags)
-	// All flags of the agent are accepted, so that one list serves every command. Few of them matter here.
+	// All agent flags are accepted, so that scripts can pass the same flags to every command. Irrelevant ones are
+	// hidden.
 	flags.VisitAll(func(flag *pflag.Flag) {
 		flag.Hidden = !slices.Contains([]string{config.FlagConfig, config.FlagConfigDir, "static-pod-path", "run-dir"}, flag.Name)
 	})
@@ -93,10 +94,10 @@ func (f *manifestFlags) validate(cmd *cobra.Command) error {
 
 // kustomizeError shows the pipeline that replaces -k. It repeats the other flags, since omitting --dry-run or -n does harm.
 func kustomizeError(cmd *cobra.Command, dir string) error {
-	words := []string{"kubectl kustomize", shellWord(dir), "|", cmd.CommandPath(), "-f -"}
+	words := []string{"kubectl kustomize", shellQuote(dir), "|", cmd.CommandPath(), "-f -"}
 	cmd.Flags().Visit(func(f *pflag.Flag) {
 		if !slices.Contains([]string{"kustomize", "filename", "recursive"}, f.Name) && f.Value.String() != "" {
-			words = append(words, "--"+f.Name+"="+shellWord(f.Value.String()))
+			words = append(words, "--"+f.Name+"="+shellQuote(f.Value.String()))
 		}
 	})
 	return &exitError{exitUsage, fmt.Errorf("kustomize is not built in; run:\n  %s", strings.Join(words, " "))}
@@ -104,7 +105,7 @@ func kustomizeError(cmd *cobra.Command, dir string) error {
 
 var plainWord = regexp.MustCompile(`^[\w@%+=:,./-]+$`)
 
-func shellWord(text string) string {
+func shellQuote(text string) string {
 	if plainWord.MatchString(text) {
 		return text
 	}
@@ -137,7 +138,7 @@ func (f *manifestFlags) withDir(cmd *cobra.Command, fn func(*manifests.Dir) erro
 	}
 	path := l.Config.StaticPodPath
 	if path == "" {
-		return errors.New("cannot change the manifests: the configuration names no directory for them, see staticPodPath")
+		return errors.New("no manifest directory is configured; set staticPodPath or use --static-pod-path")
 	}
 	if !f.dryRun {
 		unlock, err := manifests.Lock(cmd.Context(), path, func() {
@@ -157,7 +158,7 @@ func (f *manifestFlags) withDir(cmd *cobra.Command, fn func(*manifests.Dir) erro
 	return fn(dir)
 }
 
-// commit carries out a plan, unless this is a dry run, and prints its changes.
+// commit applies a plan, unless this is a dry run, and prints its changes.
 func (f *manifestFlags) commit(cmd *cobra.Command, plan *manifests.Plan) error {
 	var out strings.Builder
 	for _, c := range plan.Changes {

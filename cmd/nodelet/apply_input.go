@@ -177,7 +177,7 @@ func download(ctx context.Context, u *url.URL) (data []byte, err error) {
 	}
 	defer func() { err = errors.Join(err, resp.Body.Close()) }()
 	if resp.StatusCode != http.StatusOK {
-		return nil, fmt.Errorf("the server answers %s", resp.Status)
+		return nil, fmt.Errorf("the server returned %s", resp.Status)
 	}
 	return readlimit.All(resp.Body, source.BytesMax)
 }

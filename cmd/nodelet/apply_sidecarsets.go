@@ -22,15 +22,16 @@ import (
 // admitTimeout is how long apply waits for the agent's SidecarSets before it relies on the directory alone.
 const admitTimeout = 5 * time.Second
 
-// agentSets is what only the agent knows about SidecarSets. It is zero if no agent reads the manifest directory.
+// agentSets is the SidecarSet state that only the agent has. It is zero if no agent reads the manifest directory.
 type agentSets struct {
-	inForce []*kruise.SidecarSet
-	// elsewhere are in force without a valid manifest in the directory: from a URL, or as the last good version of a file.
-	elsewhere []*kruise.SidecarSet
+	active []*kruise.SidecarSet
+	// external are active sets without a valid manifest in the directory: from a URL, or the last valid version of a
+	// file.
+	external  []*kruise.SidecarSet
 	histories map[string]sidecarset.History
 }
 
-// admitSidecarSets returns why the agent would refuse the SidecarSets of an apply.
+// admitSidecarSets returns an error if the agent would reject a SidecarSet of the input.
 func admitSidecarSets(cmd *cobra.Command, plan *manifests.Plan) error {
 	inputs := objects.Of[*kruise.SidecarSet](plan.Inputs)
 	if len(inputs) == 0 {
@@ -40,8 +41,8 @@ func admitSidecarSets(cmd *cobra.Command, plan *manifests.Plan) error {
 	if err != nil {
 		return err
 	}
-	before, _ := known.settle(known.inForce, plan.Installed)
-	_, refusals := known.settle(before, slices.Concat(plan.Inputs, plan.Kept))
+	before, _ := known.admit(known.active, plan.Installed)
+	_, refusals := known.admit(before, slices.Concat(plan.Inputs, plan.Kept))
 	refuse := func(set *kruise.SidecarSet, why error) {
 		err = errors.Join(err, fmt.Errorf("%s: cannot accept SidecarSet %s: %w", set.Annotations[pod.OriginAnnotation], set.Name, why))
 	}
@@ -71,15 +72,15 @@ func sameName(set *kruise.SidecarSet) func(*kruise.SidecarSet) bool {
 	return func(other *kruise.SidecarSet) bool { return other.Name == set.Name }
 }
 
-// settle decides as the agent does when the manifest directory has the given objects.
-func (a agentSets) settle(inForce []*kruise.SidecarSet, dir []objects.Object) ([]*kruise.SidecarSet, []sidecarset.Refusal) {
+// admit returns the sets that the agent would accept and reject if the manifest directory held the given objects.
+func (a agentSets) admit(active []*kruise.SidecarSet, dir []objects.Object) ([]*kruise.SidecarSet, []sidecarset.Refusal) {
 	var whitelist *corev1.ConfigMap
 	for _, c := range slices.Backward(objects.Of[*corev1.ConfigMap](dir)) {
 		if c.Namespace == kruise.ConfigNamespace && c.Name == kruise.ConfigName {
 			whitelist = c
 		}
 	}
-	return sidecarset.Settle(inForce, slices.Concat(objects.Of[*kruise.SidecarSet](dir), a.elsewhere), whitelist)
+	return sidecarset.Settle(active, slices.Concat(objects.Of[*kruise.SidecarSet](dir), a.external), whitelist)
 }
 
 func fetchAgentSets(cmd *cobra.Command, plan *manifests.Plan) (known agentSets, err error) {
@@ -100,11 +101,11 @@ func fetchAgentSets(cmd *cobra.Command, plan *manifests.Plan) (known agentSets, 
 	for _, state := range states {
 		set := &kruise.SidecarSet{}
 		if err := json.Unmarshal(state.Object, set); err != nil {
-			return known, fmt.Errorf("cannot read SidecarSet %s of the agent: %w", state.Name, err)
+			return known, fmt.Errorf("cannot decode SidecarSet %s from the agent: %w", state.Name, err)
 		}
-		known.inForce = append(known.inForce, set)
+		known.active = append(known.active, set)
 		if state.Source != objects.FileName || !slices.ContainsFunc(objects.Of[*kruise.SidecarSet](plan.Installed), sameName(set)) {
-			known.elsewhere = append(known.elsewhere, set)
+			known.external = append(known.external, set)
 		}
 		for _, r := range state.Revisions {
 			known.histories[set.Name] = append(known.histories[set.Name],

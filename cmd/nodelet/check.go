@@ -15,6 +15,7 @@ import (
 
 	"nodelet.dev/nodelet/cmd/nodelet/internal/preflight"
 	"nodelet.dev/nodelet/internal/apis/config"
+	"nodelet.dev/nodelet/internal/host/printable"
 	"nodelet.dev/nodelet/internal/telemetry/logging"
 )
 
@@ -37,61 +38,60 @@ It exits with 1 if a check fails; warnings do not affect the exit code.`,
 			return err
 		}
 		results := check(cmd.Context(), cmd, machine)
-		if out.machine() {
+		if out.structured() {
 			err = out.print(cmd.OutOrStdout(), results)
 		} else {
-			err = printCheck(cmd.OutOrStdout(), results, colored(cmd.OutOrStdout()))
+			err = printCheck(cmd.OutOrStdout(), results, useColor(cmd.OutOrStdout()))
 		}
-		if failed := tally(results, preflight.Fail); failed > 0 && err == nil {
-			return fmt.Errorf("%s failed", count(failed, "check"))
+		if failed := countStatus(results, preflight.Fail); failed > 0 && err == nil {
+			return fmt.Errorf("%s failed", printable.Count(failed, "check"))
 		}
 		return err
 	}
 	return cmd
 }
 
-// check looks at the configuration first, since the rest depends on it.
+// check loads the configuration first, because most other checks depend on it.
 func check(ctx context.Context, cmd *cobra.Command, machine preflight.Machine) []preflight.Result {
 	l, err := loadConfig(cmd)
 	if err != nil {
-		return append(configFaults(err), preflight.Run(ctx, machine, nil)...)
+		return append(configFailures(err), preflight.Run(ctx, machine, nil)...)
 	}
 	return append([]preflight.Result{configResult(&l)}, preflight.Run(ctx, machine, &l.Config)...)
 }
 
 const checkConfig = "config"
 
-// configFaults is a failure for each fault of the configuration.
-func configFaults(err error) []preflight.Result {
-	const fix = "correct it, and run the check again: what depends on the configuration was not looked at"
-	faults, are := errors.AsType[config.Errors](err)
-	if !are {
+// configFailures returns a failed result for each configuration error.
+func configFailures(err error) []preflight.Result {
+	const fix = "fix this and run the check again; checks that need the configuration were skipped"
+	errs, ok := errors.AsType[config.Errors](err)
+	if !ok {
 		return []preflight.Result{{Name: checkConfig, Status: preflight.Fail, Message: err.Error(), Fix: fix}}
 	}
-	results := make([]preflight.Result, 0, len(faults))
-	for _, f := range faults {
+	results := make([]preflight.Result, 0, len(errs))
+	for _, f := range errs {
 		results = append(results, preflight.Result{Name: checkConfig, Status: preflight.Fail, Message: f.Error(), Fix: fix})
 	}
 	return results
 }
 
-// configResult tells which files made the configuration, and what in them has no
-// effect.
+// configResult lists the loaded configuration files, or warns about ignored settings.
 func configResult(l *config.Loaded) preflight.Result {
-	if list := notices(l); len(list) > 0 {
+	if list := configWarnings(l); len(list) > 0 {
 		return preflight.Result{
 			Name: checkConfig, Status: preflight.Warn, Message: strings.Join(list, "; "),
-			Fix: "remove it, or see what is in force: nodelet config view --origin",
+			Fix: "fix or remove it; nodelet config view --origin shows the effective configuration",
 		}
 	}
-	message := "the defaults: no file says anything else"
+	message := "using the defaults"
 	if files := configFiles(l); len(files) > 0 {
 		message = strings.Join(files, ", ")
 	}
 	return preflight.Result{Name: checkConfig, Status: preflight.OK, Message: message}
 }
 
-// printCheck writes the results as people read them.
+// printCheck prints the results as a table with a summary.
 func printCheck(w io.Writer, results []preflight.Result, color bool) error {
 	width := 0
 	for _, r := range results {
@@ -99,13 +99,13 @@ func printCheck(w io.Writer, results []preflight.Result, color bool) error {
 	}
 	var b strings.Builder
 	for _, r := range results {
-		fmt.Fprintf(&b, "%s  %-*s  %s\n", paint(r.Status, color), width, r.Name, strings.ReplaceAll(r.Message, "\n", " "))
+		fmt.Fprintf(&b, "%s  %-*s  %s\n", formatStatus(r.Status, color), width, r.Name, strings.ReplaceAll(r.Message, "\n", " "))
 		if r.Fix != "" {
 			fmt.Fprintf(&b, "      fix: %s\n", r.Fix)
 		}
 	}
-	fmt.Fprintf(&b, "\n%s: %d ok, %d warn, %d fail\n", count(len(results), "check"),
-		tally(results, preflight.OK), tally(results, preflight.Warn), tally(results, preflight.Fail))
+	fmt.Fprintf(&b, "\n%s: %d ok, %d warn, %d fail\n", printable.Count(len(results), "check"),
+		countStatus(results, preflight.OK), countStatus(results, preflight.Warn), countStatus(results, preflight.Fail))
 	if slices.ContainsFunc(results, func(r preflight.Result) bool { return r.Changes != nil }) {
 		b.WriteString("nodelet setup can fix this, and shows each change first\n")
 	}
@@ -113,8 +113,8 @@ func printCheck(w io.Writer, results []preflight.Result, color bool) error {
 	return err
 }
 
-// paint returns a status in four columns.
-func paint(s preflight.Status, color bool) string {
+// formatStatus pads a status to four columns and optionally colors it.
+func formatStatus(s preflight.Status, color bool) string {
 	text := fmt.Sprintf("%-4s", s)
 	if !color {
 		return text
@@ -123,7 +123,7 @@ func paint(s preflight.Status, color bool) string {
 	return "\x1b[" + code + "m" + text + "\x1b[0m"
 }
 
-func tally(results []preflight.Result, s preflight.Status) int {
+func countStatus(results []preflight.Result, s preflight.Status) int {
 	n := 0
 	for _, r := range results {
 		if r.Status == s {
@@ -133,13 +133,13 @@ func tally(results []preflight.Result, s preflight.Status) int {
 	return n
 }
 
-// colored reports whether what is written goes to a terminal that shows colours.
-func colored(w io.Writer) bool {
+// useColor reports whether w is a terminal with colors enabled.
+func useColor(w io.Writer) bool {
 	f, is := w.(*os.File)
 	return is && logging.IsTerminal(f) && logging.Color(os.Getenv)
 }
 
-// configFiles returns the files whose values count, drop-ins last.
+// configFiles returns the files that contribute a value, drop-ins last.
 func configFiles(l *config.Loaded) []string {
 	var origins []config.Origin
 	for _, o := range l.Origins {

@@ -38,11 +38,11 @@ fail  cni config  no network configuration in /etc/cni/net.d
 	require.Contains(t, out.String(), "1 fail\nnodelet setup can fix this, and shows each change first\n")
 }
 
-// TestColored: only a terminal shows colours.
+// Colors are enabled only on a terminal.
 func TestColored(t *testing.T) {
-	require.False(t, colored(&bytes.Buffer{}))
+	require.False(t, useColor(&bytes.Buffer{}))
 	file, err := os.Create(t.TempDir() + "/file")
 	require.NoError(t, err)
-	require.False(t, colored(file))
+	require.False(t, useColor(file))
 	require.NoError(t, file.Close())
 }

@@ -32,11 +32,11 @@ has no manifest; its data stays until you run nodelet claims delete.`,
 	out := addOutput(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		var list agentapi.ClaimList
-		if err := agentOf(cmd).get(cmd.Context(), "/claims", &list); err != nil {
+		if err := clientFor(cmd).get(cmd.Context(), "/claims", &list); err != nil {
 			return err
 		}
 		list.Items = slices.DeleteFunc(list.Items, func(c agentapi.ClaimState) bool { return namespace != "" && c.Namespace != namespace })
-		if out.machine() {
+		if out.structured() {
 			return out.print(cmd.OutOrStdout(), list)
 		}
 		return printClaims(cmd.OutOrStdout(), list)
@@ -71,7 +71,7 @@ func claimSize(c *agentapi.ClaimState) string {
 	if c.SizeBytes == nil {
 		return "<unknown>"
 	}
-	return size(*c.SizeBytes)
+	return printable.Bytes(*c.SizeBytes)
 }
 
 func claimsDeleteCommand() *cobra.Command {
@@ -91,10 +91,10 @@ PersistentVolume is only unbound: the files of the volume are never erased.`,
 	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "skip the confirmation prompt")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if len(args) == 0 {
-			return &exitError{exitUsage, fmt.Errorf("which claim? see %s --help", cmd.CommandPath())}
+			return usageError(cmd, "no claim specified")
 		}
 		var list agentapi.ClaimList
-		if err := agentOf(cmd).get(cmd.Context(), "/claims?size="+strconv.FormatBool(!yes), &list); err != nil {
+		if err := clientFor(cmd).get(cmd.Context(), "/claims?size="+strconv.FormatBool(!yes), &list); err != nil {
 			return err
 		}
 		selected, err := selectUnusedClaims(list.Items, args, namespace)
@@ -116,7 +116,7 @@ func selectUnusedClaims(all []agentapi.ClaimState, args []string, namespace stri
 		i := slices.IndexFunc(all, func(c agentapi.ClaimState) bool { return c.Namespace == in && c.Name == name })
 		switch {
 		case namespace != "" && namespace != in:
-			return nil, &exitError{exitUsage, fmt.Errorf("%s and --namespace %s are two namespaces", arg, namespace)}
+			return nil, &exitError{exitUsage, fmt.Errorf("the namespace of %s conflicts with --namespace %s", arg, namespace)}
 		case i < 0:
 			return nil, fmt.Errorf("claim %q does not exist in namespace %q; nodelet claims lists all", name, in)
 		case len(all[i].Users) > 0:
@@ -132,7 +132,7 @@ func selectUnusedClaims(all []agentapi.ClaimState, args []string, namespace stri
 }
 
 func deleteClaims(cmd *cobra.Command, selected []*agentapi.ClaimState, yes bool) error {
-	out, c := cmd.OutOrStdout(), agentOf(cmd)
+	out, c := cmd.OutOrStdout(), clientFor(cmd)
 	if !yes {
 		for _, s := range selected {
 			if s.Volume != "" {

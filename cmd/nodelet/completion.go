@@ -21,14 +21,13 @@ import (
 // completionTimeout is how long a shell waits for the agent.
 const completionTimeout = 2 * time.Second
 
-// noFiles keeps the shells from offering files where a command takes none. The commands
-// that take some, or know better, say so themselves.
-func noFiles(cmd *cobra.Command) {
+// disableFileCompletion disables file completion for every command that has no completion of its own.
+func disableFileCompletion(cmd *cobra.Command) {
 	if cmd.ValidArgsFunction == nil && len(cmd.ValidArgs) == 0 {
 		cmd.ValidArgsFunction = cobra.NoFileCompletions
 	}
 	for _, sub := range cmd.Commands() {
-		noFiles(sub)
+		disableFileCompletion(sub)
 	}
 }
 
@@ -44,7 +43,7 @@ func completeTarget(cmd *cobra.Command, args []string, _ string) ([]string, cobr
 	ctx, cancel := completionContext()
 	defer cancel()
 	var services agentapi.ServiceList
-	if agentOf(cmd).get(ctx, "/services", &services) == nil {
+	if clientFor(cmd).get(ctx, "/services", &services) == nil {
 		for _, s := range services.Items {
 			objects = append(objects, types.NamespacedName{Namespace: s.Namespace, Name: "service/" + s.Name})
 		}
@@ -62,11 +61,11 @@ func completeWorkload(cmd *cobra.Command, _ []string, _ string) ([]string, cobra
 }
 
 // completeTop also completes the kinds that top takes before a name.
-func completeTop(cmd *cobra.Command, args []string, begun string) ([]string, cobra.ShellCompDirective) {
+func completeTop(cmd *cobra.Command, args []string, prefix string) ([]string, cobra.ShellCompDirective) {
 	if len(args) > 0 && apis.KindCalled(args[0]) == apis.KindPod {
-		return completeTarget(cmd, args[1:], begun)
+		return completeTarget(cmd, args[1:], prefix)
 	}
-	names, directive := completeTarget(cmd, args, begun)
+	names, directive := completeTarget(cmd, args, prefix)
 	if len(args) == 0 {
 		names = append(names, "pod", "node")
 	}
@@ -97,14 +96,14 @@ func inNamespace(cmd *cobra.Command, objects []types.NamespacedName) (names []st
 }
 
 // completeTargetAndContainer completes a target and then one of its containers.
-func completeTargetAndContainer(cmd *cobra.Command, args []string, begun string) ([]string, cobra.ShellCompDirective) {
+func completeTargetAndContainer(cmd *cobra.Command, args []string, prefix string) ([]string, cobra.ShellCompDirective) {
 	if len(args) == 0 {
-		return completeTarget(cmd, args, begun)
+		return completeTarget(cmd, args, prefix)
 	}
 	if len(args) > 1 {
 		return nil, cobra.ShellCompDirectiveNoFileComp
 	}
-	return completeContainer(cmd, args, begun)
+	return completeContainer(cmd, args, prefix)
 }
 
 // completeContainer completes the containers of the pods that are already selected.
@@ -116,7 +115,7 @@ func completeContainer(cmd *cobra.Command, args []string, _ string) (names []str
 	}
 	ctx, cancel := completionContext()
 	defer cancel()
-	t, _ := agentOf(cmd).resolve(ctx, q) // without pods there is nothing to offer
+	t, _ := clientFor(cmd).resolve(ctx, q) // without pods there is nothing to offer
 	for i := range t.Pods {
 		names = append(names, target.Containers(&t.Pods[i])...)
 	}
@@ -134,11 +133,11 @@ func completeNamespace(cmd *cobra.Command, _ []string, _ string) ([]string, cobr
 	return slices.Compact(names), cobra.ShellCompDirectiveNoFileComp
 }
 
-// knownPods returns the pods of the agent; none when it does not answer.
+// knownPods returns the agent's pods, or nil if it is unreachable.
 func knownPods(cmd *cobra.Command) []corev1.Pod {
 	ctx, cancel := completionContext()
 	defer cancel()
-	pods, _ := agentOf(cmd).pods(ctx)
+	pods, _ := clientFor(cmd).pods(ctx)
 	return pods
 }
 
@@ -147,7 +146,7 @@ func completionContext() (context.Context, context.CancelFunc) {
 	return context.WithTimeout(context.Background(), completionTimeout)
 }
 
-// completeFlags registers what completes the flags of a command that names a pod.
+// completeFlags registers the completions for --namespace and --container.
 func completeFlags(cmd *cobra.Command) {
 	for name, with := range map[string]cobra.CompletionFunc{"namespace": completeNamespace, "container": completeContainer} {
 		if cmd.Flags().Lookup(name) != nil {

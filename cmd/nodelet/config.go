@@ -10,7 +10,7 @@ import (
 	"nodelet.dev/nodelet/internal/apis/config"
 )
 
-// addConfigFlags gives a command the flags of the configuration.
+// addConfigFlags adds the flags that locate and override the configuration.
 func addConfigFlags(flags *pflag.FlagSet) {
 	flags.String(config.FlagConfig, config.DefaultFile, "configuration file")
 	flags.String(config.FlagConfigDir, config.DefaultDir, "directory of drop-ins, *.yaml (with --config: config.d beside that file)")
@@ -28,8 +28,7 @@ func addConfigFlags(flags *pflag.FlagSet) {
 	}
 }
 
-// loadConfig loads the configuration that the flags of a command, the
-// environment and the files make.
+// loadConfig merges the command's flags, the environment and the configuration files.
 func loadConfig(cmd *cobra.Command) (config.Loaded, error) { return loadSources(configSources(cmd)) }
 
 func configSources(cmd *cobra.Command) config.Sources {
@@ -60,7 +59,7 @@ func configCommand() *cobra.Command {
 		Short:   "Show the configuration",
 		Example: "  nodelet config view --origin",
 		Args:    cobra.ArbitraryArgs,
-		RunE:    onlyHelp,
+		RunE:    runGroup,
 	}
 	cmd.AddCommand(configViewCommand())
 	return cmd
@@ -87,7 +86,7 @@ needed. Invalid values are errors; fields without effect are reported on standar
 		if err != nil {
 			return err
 		}
-		for _, w := range notices(&l) {
+		for _, w := range configWarnings(&l) {
 			fmt.Fprintln(cmd.ErrOrStderr(), w)
 		}
 		if out.format != outputJSON {
@@ -105,8 +104,8 @@ needed. Invalid values are errors; fields without effect are reported on standar
 	return cmd
 }
 
-// notices tells what in a configuration has no effect.
-func notices(l *config.Loaded) []string {
+// configWarnings returns the configuration's warnings and a message for each ignored field.
+func configWarnings(l *config.Loaded) []string {
 	list := append([]string(nil), l.Warnings...)
 	for _, i := range l.Ignored {
 		list = append(list, fmt.Sprintf("%s: %s is ignored: %s", i.Origin, i.Field, i.Reason))

@@ -75,7 +75,7 @@ The container runs once and is removed with the pod. A pod can have 20 of them.`
 		}
 		switch _, known := debugProfiles()[f.profile]; {
 		case f.image == "":
-			return usageError(cmd, "which image? give one with the tools that you need, such as --image busybox")
+			return usageError(cmd, "--image is required: choose one with the tools that you need, such as --image busybox")
 		case !known:
 			return usageError(cmd, "unknown --profile %q", f.profile)
 		case f.tty && !f.stdin:
@@ -99,7 +99,7 @@ func (f *debugFlags) run(cmd *cobra.Command, p *corev1.Pod, command []string) er
 		}
 	}
 	session := f.session(cmd)
-	d := debugContainer{agent: agentOf(cmd), pod: p, name: cmp.Or(f.container, "debugger-"+rand.String(5))}
+	d := debugContainer{agent: clientFor(cmd), pod: p, name: cmp.Or(f.container, "debugger-"+rand.String(5))}
 	spec := corev1.EphemeralContainer{TargetContainerName: f.target, EphemeralContainerCommon: corev1.EphemeralContainerCommon{
 		Name: d.name, Image: f.image, ImagePullPolicy: corev1.PullPolicy(f.pullPolicy), Command: command,
 		Stdin: f.stdin, StdinOnce: f.stdin, TTY: session.Terminal != nil, SecurityContext: debugProfiles()[f.profile],

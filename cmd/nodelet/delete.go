@@ -58,8 +58,8 @@ workload. If any object is not found, nothing changes. See nodelet help applying
 
 // podsByLabel returns the arguments that name the pods of a selector.
 func podsByLabel(cmd *cobra.Command, args []string, f targetFlags) (names []string, err error) {
-	if len(args) != 1 || f.KindCalled(args[0]) != apis.KindPod {
-		return nil, usageError(cmd, "--selector selects only pods: give nodelet delete pod -l SELECTOR")
+	if len(args) != 1 || f.KindFor(args[0]) != apis.KindPod {
+		return nil, usageError(cmd, "--selector selects only pods: use nodelet delete pod -l SELECTOR")
 	}
 	q, err := f.query(cmd, nil)
 	if err != nil {
@@ -113,11 +113,11 @@ func checkSelection(cmd *cobra.Command, f *manifestFlags, args []string) error {
 	byFile, byName, byApp := len(f.files) > 0 || f.kustomize != "", len(args) > 0, cmd.Flags().Changed("name")
 	switch {
 	case byFile && byName:
-		return usageError(cmd, "-f and the argument %q cannot be combined: give manifests or objects", args[0])
+		return usageError(cmd, "-f and the argument %q cannot be combined: specify either manifests or objects", args[0])
 	case byApp && (byFile || byName || f.namespace != ""):
 		return usageError(cmd, "--name deletes a whole application, and cannot be combined with -f, -n or objects")
 	case !byFile && !byName && !byApp && !cmd.Flags().Changed("selector"):
-		return usageError(cmd, "which objects? give -f FILE, KIND NAME or --name APP")
+		return usageError(cmd, "no objects specified: use -f FILE, KIND NAME or --name APP")
 	}
 	return f.validate(cmd)
 }

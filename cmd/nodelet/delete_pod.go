@@ -12,7 +12,7 @@ import (
 	"nodelet.dev/nodelet/internal/source/manifests"
 )
 
-// isWorkloadPod reports whether the agent has a pod of a workload under this name. It fails if the pod must stay.
+// isWorkloadPod reports whether the named pod belongs to a workload. It returns an error if the pod cannot be deleted.
 func isWorkloadPod(cmd *cobra.Command, key types.NamespacedName) (bool, error) {
 	err := requestDelete(cmd, key, "?dryRun=true")
 	if isNotFound(err) || isUnavailable(err) || errors.Is(err, fs.ErrPermission) { // bare Pods need no agent
@@ -45,5 +45,5 @@ func requestDelete(cmd *cobra.Command, key types.NamespacedName, query string) e
 }
 
 func deleteError(key types.NamespacedName, err error) error {
-	return cannot("delete pod "+key.String(), err)
+	return operationError("delete pod "+key.String(), err)
 }

@@ -26,7 +26,7 @@ import (
 // forgetTimeout is how long the agent has to notice that the manifest of a Job is gone.
 const forgetTimeout = 30 * time.Second
 
-// afterDelete handles what outlives deleted manifests: it prints which data is kept, and forgets the results of Jobs.
+// afterDelete drops the stored results of deleted Jobs, and prints which volume data is retained.
 func afterDelete(cmd *cobra.Command, deleted []objects.Object) error {
 	for _, o := range deleted {
 		if _, is := o.(*batchv1.Job); is {
@@ -35,11 +35,11 @@ func afterDelete(cmd *cobra.Command, deleted []objects.Object) error {
 			}
 		}
 	}
-	return printKept(cmd, deleted)
+	return printRetainedData(cmd, deleted)
 }
 
-// printKept prints where the data of deleted objects stays.
-func printKept(cmd *cobra.Command, deleted []objects.Object) error {
+// printRetainedData prints the paths of the data that deleted objects leave behind.
+func printRetainedData(cmd *cobra.Command, deleted []objects.Object) error {
 	out, hasClaims := cmd.OutOrStdout(), false
 	for _, o := range deleted {
 		switch o := o.(type) {
@@ -92,18 +92,18 @@ func forgetJob(cmd *cobra.Command, key types.NamespacedName) (remembered bool, e
 		return false, err
 	}
 	c := newClient(l.Config.RunDirectory)
-	var answer agentapi.ForgottenJob
+	var response agentapi.ForgottenJob
 	err = waitFor(cmd.Context(), forgetTimeout, func(ctx context.Context) (bool, error) {
-		err := c.post(ctx, "update the state", "/forget/job/"+pathOf(key), &answer)
-		return !answer.Declared, err
+		err := c.post(ctx, "update the state", "/forget/job/"+pathOf(key), &response)
+		return !response.Declared, err
 	})
 	if e, is := errors.AsType[*exitError](err); is && e.code == exitUnavailable {
-		answer.Forgotten, err = agent.ForgetStoredJob(l.Config.RootDirectory, key)
+		response.Forgotten, err = agent.ForgetStoredJob(l.Config.RootDirectory, key)
 		if err != nil {
 			err = fmt.Errorf("no agent at %s, and %w; check --run-dir", c.socket, err)
 		}
 	}
-	if errors.Is(err, errTimeout) && answer.Declared {
+	if errors.Is(err, errTimeout) && response.Declared {
 		err = errors.New("a source still declares it; see nodelet status")
 	}
 	if cmd.Context().Err() != nil {
@@ -113,5 +113,5 @@ func forgetJob(cmd *cobra.Command, key types.NamespacedName) (remembered bool, e
 		printWarnings(cmd, []string{fmt.Sprintf(
 			"cannot forget Job %s: %v; if it has finished, applying it again will not run it", key, err)})
 	}
-	return err == nil && answer.Forgotten, nil
+	return err == nil && response.Forgotten, nil
 }

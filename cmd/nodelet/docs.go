@@ -10,8 +10,8 @@ import (
 	"github.com/spf13/pflag"
 )
 
-// commandDoc is a command as cmd/nodelet/packaging/mkdocs reads it. What makes pages of it
-// stays out of this program: people who run it do not write manuals.
+// commandDoc describes a command for cmd/nodelet/packaging/mkdocs, which renders the manual pages. The renderer is a
+// separate program to keep this binary small.
 type commandDoc struct {
 	Path     string       `json:"path"`
 	Usage    string       `json:"usage"`
@@ -20,16 +20,16 @@ type commandDoc struct {
 	Example  string       `json:"example"`
 	Flags    []flagDoc    `json:"flags,omitempty"`
 	Commands []commandDoc `json:"commands,omitempty"`
-	// Exits are exit codes and what they mean, for the program as a whole.
+	// Exits lists the exit codes and their meanings. Only the root command has them.
 	Exits [][2]string `json:"exits,omitempty"`
-	// Guides are what nodelet help TOPIC shows.
+	// Guides are the texts of nodelet help TOPIC.
 	Guides []guide `json:"guides,omitempty"`
 }
 
 type flagDoc struct {
 	Name      string `json:"name"`
 	Shorthand string `json:"shorthand,omitempty"`
-	Value     string `json:"value,omitempty"` // what it takes; empty for a switch
+	Value     string `json:"value,omitempty"` // the value's placeholder; empty for a boolean flag
 	Usage     string `json:"usage"`
 	Default   string `json:"default,omitempty"`
 }

@@ -31,7 +31,7 @@ last. Each pod gets its normal termination order and grace period. Manifests and
 	cmd.PreRun = warnIfDiskFull
 	flags.DurationVar(&timeout, "timeout", 10*time.Minute, "how long to wait")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		c := agentOf(cmd)
+		c := clientFor(cmd)
 		if err := c.post(cmd.Context(), "drain", "/drain", &struct{}{}); err != nil || noWait {
 			return err
 		}
@@ -49,10 +49,10 @@ func undrainCommand() *cobra.Command {
 	}
 	addRunDir(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		if err := agentOf(cmd).post(cmd.Context(), "undrain", "/undrain", &struct{}{}); err != nil {
+		if err := clientFor(cmd).post(cmd.Context(), "undrain", "/undrain", &struct{}{}); err != nil {
 			return err
 		}
-		fmt.Fprintln(cmd.OutOrStdout(), "the pods start again")
+		fmt.Fprintln(cmd.OutOrStdout(), "the node is undrained; its pods are starting")
 		return nil
 	}
 	return cmd
@@ -66,12 +66,12 @@ func awaitDrained(ctx context.Context, w io.Writer, c *client, timeout time.Dura
 			return false, err
 		}
 		if !state.Drained {
-			return false, errors.New("cannot drain: somebody undrained the node meanwhile")
+			return false, errors.New("the drain was canceled by nodelet undrain")
 		}
 		return len(state.Left) == 0, nil
 	})
 	if errors.Is(err, errTimeout) {
-		return fmt.Errorf("cannot wait any longer for the pods, which go on stopping: %s", strings.Join(state.Left, ", "))
+		return fmt.Errorf("timed out waiting for the drain; these pods are still stopping: %s", strings.Join(state.Left, ", "))
 	}
 	if err != nil {
 		return err

@@ -55,7 +55,7 @@ its pods. Events survive agent restarts, and are also written to the journal.`,
 		case corev1.EventTypeNormal, corev1.EventTypeWarning:
 			query.Set("fieldSelector", "type="+f.types)
 		default:
-			return &exitError{exitUsage, fmt.Errorf("cannot select events of type %q: there are Normal and Warning", f.types)}
+			return &exitError{exitUsage, fmt.Errorf("invalid --type %q: must be Normal or Warning", f.types)}
 		}
 		q, err := f.query(cmd, args)
 		if err != nil {
@@ -71,7 +71,7 @@ its pods. Events survive agent restarts, and are also written to the journal.`,
 }
 
 func (f *eventFlags) run(cmd *cobra.Command, q target.Query, query url.Values) error {
-	ctx, w, c := cmd.Context(), cmd.OutOrStdout(), agentOf(cmd)
+	ctx, w, c := cmd.Context(), cmd.OutOrStdout(), clientFor(cmd)
 	var list corev1.EventList
 	if err := c.get(ctx, "/events?"+query.Encode(), &list); err != nil {
 		return err
@@ -85,7 +85,7 @@ func (f *eventFlags) run(cmd *cobra.Command, q target.Query, query url.Values) e
 		fmt.Fprintln(cmd.ErrOrStderr(), "Warning:", err)
 	}
 	switch {
-	case f.out.machine() && !f.watch:
+	case f.out.structured() && !f.watch:
 		return f.out.print(w, list)
 	case !f.watch && len(list.Items) == 0:
 		_, err := fmt.Fprintln(w, "no events in the last hour")
@@ -103,17 +103,17 @@ func (f *eventFlags) run(cmd *cobra.Command, q target.Query, query url.Values) e
 	return errors.Join(f.follow(ctx, w, c, t, body), body.Close())
 }
 
-// follow prints the target's events of a watch until ctx ends or the agent stops.
+// follow prints the target's events from a watch until ctx is canceled or the agent stops.
 func (f *eventFlags) follow(ctx context.Context, w io.Writer, c *client, t target.Target, watch io.Reader) error {
-	changes := json.NewDecoder(watch) //nolint:forbidigo // the agent writes it, and it has no end
+	changes := json.NewDecoder(watch) //nolint:forbidigo // an unbounded stream from the trusted agent
 	for {
 		var change agentapi.WatchEvent
 		err := changes.Decode(&change)
 		if err != nil {
-			return fmt.Errorf("the agent at %s has ended the watch: %w", c.socket, err)
+			return fmt.Errorf("lost the connection: the agent at %s has stopped: %w", c.socket, err)
 		}
 		object := change.Object.InvolvedObject
-		if t.Misses(object) {
+		if t.IsStaleFor(object) {
 			if t, err = c.resolve(ctx, t.Query); err != nil && !selectsNothing(err) {
 				return err
 			}
@@ -129,7 +129,7 @@ func (f *eventFlags) follow(ctx context.Context, w io.Writer, c *client, t targe
 
 // print prints events as table rows, or as one document each.
 func (f *eventFlags) print(w io.Writer, list []corev1.Event, header bool) error {
-	if !f.out.machine() {
+	if !f.out.structured() {
 		return printEvents(w, list, header, time.Now())
 	}
 	for i := range list {
@@ -140,8 +140,7 @@ func (f *eventFlags) print(w io.Writer, list []corev1.Event, header bool) error 
 	return nil
 }
 
-// printEvents writes events as people read them. Without a header it keeps to
-// columns of a fixed width, since later lines are not known yet.
+// printEvents prints events as a table. Columns have a minimum width, so that the later rows of a watch roughly align.
 func printEvents(w io.Writer, list []corev1.Event, header bool, now time.Time) error {
 	if len(list) == 0 && !header {
 		return nil
@@ -158,7 +157,7 @@ func printEvents(w io.Writer, list []corev1.Event, header bool, now time.Time) e
 	return table.Flush()
 }
 
-// lastSeen says how long ago an event happened, and how often.
+// lastSeen formats an event's age and count, as kubectl does.
 func lastSeen(e *corev1.Event, now time.Time) string {
 	age := func(t metav1.Time) string { return duration.HumanDuration(max(now.Sub(t.Time), 0)) }
 	if e.Count > 1 {
@@ -167,7 +166,7 @@ func lastSeen(e *corev1.Event, now time.Time) string {
 	return age(e.LastTimestamp)
 }
 
-// objectName names what an event is about, such as pod/web{app} or node/edge.
+// objectName formats an event's involved object, such as pod/web{app} or node/edge.
 func objectName(o corev1.ObjectReference) string {
 	name := strings.ToLower(o.Kind) + "/" + o.Name
 	if at := strings.IndexByte(o.FieldPath, '{'); at >= 0 {

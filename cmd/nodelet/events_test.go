@@ -10,7 +10,7 @@ import (
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
-// TestPrintEvents: an event names the kind of its object.
+// The OBJECT column includes the kind.
 func TestPrintEvents(t *testing.T) {
 	var out bytes.Buffer
 	now := metav1.Now()

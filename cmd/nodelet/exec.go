@@ -54,7 +54,7 @@ func (f *sessionFlags) note(cmd *cobra.Command, text string) {
 // session connects the command's streams without the filter for control characters.
 func (f *sessionFlags) session(cmd *cobra.Command) stream.Session {
 	s := stream.Session{
-		Agent: agentOf(cmd).transport, Stdout: logging.Unwrap(cmd.OutOrStdout()), Stderr: logging.Unwrap(cmd.ErrOrStderr()),
+		Agent: clientFor(cmd).transport, Stdout: logging.Unwrap(cmd.OutOrStdout()), Stderr: logging.Unwrap(cmd.ErrOrStderr()),
 	}
 	if f.stdin {
 		s.Stdin = cmd.InOrStdin()
@@ -67,7 +67,7 @@ func (f *sessionFlags) session(cmd *cobra.Command) stream.Session {
 	return s
 }
 
-// sessionError gives the error of a session its exit code.
+// sessionError maps a session error to this program's exit code.
 func sessionError(ctx context.Context, err error) error {
 	if exit, is := errors.AsType[exec.CodeExitError](err); is {
 		return &exitError{exit.Code, err}
@@ -93,7 +93,7 @@ For an image without a shell, use nodelet debug.`,
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		args, command := splitAtDash(cmd, args)
 		if len(command) == 0 {
-			return usageError(cmd, "which command? give it after --, such as: nodelet exec -it POD -- sh")
+			return usageError(cmd, "no command specified: put it after --, as in nodelet exec -it POD -- sh")
 		}
 		_, p, err := f.pick(cmd, args)
 		if err != nil {
@@ -135,7 +135,7 @@ connection cannot reach that pod, for example because the pod was replaced.`,
 			names = 0
 		}
 		if len(args) == names {
-			return usageError(cmd, "which pod and port? give both, such as: nodelet port-forward POD 8080:80")
+			return usageError(cmd, "a pod and a port are required, as in nodelet port-forward POD 8080:80")
 		}
 		for _, text := range args[names:] {
 			port, err := stream.ParsePort(text)
@@ -148,7 +148,7 @@ connection cannot reach that pod, for example because the pod was replaced.`,
 		if err != nil {
 			return sessionError(cmd.Context(), err)
 		}
-		forwarder.Agent, forwarder.Stdout, forwarder.Stderr = agentOf(cmd).transport, cmd.OutOrStdout(), cmd.ErrOrStderr()
+		forwarder.Agent, forwarder.Stdout, forwarder.Stderr = clientFor(cmd).transport, cmd.OutOrStdout(), cmd.ErrOrStderr()
 		return forwarder.Run(cmd.Context(), p, t.Service)
 	}
 	return cmd

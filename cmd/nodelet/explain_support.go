@@ -29,23 +29,23 @@ The list comes from the rules that validate manifests, so no agent is needed.`,
 			if err != nil {
 				return &exitError{exitUsage, err}
 			}
-			if out.machine() {
+			if out.structured() {
 				return out.print(cmd.OutOrStdout(), rows)
 			}
 			return printSupport(cmd.OutOrStdout(), rows)
 		},
-		ValidArgsFunction: func(_ *cobra.Command, args []string, begun string) ([]string, cobra.ShellCompDirective) {
+		ValidArgsFunction: func(_ *cobra.Command, args []string, prefix string) ([]string, cobra.ShellCompDirective) {
 			if len(args) > 0 {
 				return nil, cobra.ShellCompDirectiveNoFileComp
 			}
-			return supportPaths(begun), cobra.ShellCompDirectiveNoFileComp | cobra.ShellCompDirectiveNoSpace
+			return supportPaths(prefix), cobra.ShellCompDirectiveNoFileComp | cobra.ShellCompDirectiveNoSpace
 		},
 	}
 	out = addOutput(cmd)
 	return cmd
 }
 
-// printSupport writes the fields as people read them: each kind under its name.
+// printSupport prints a table with one row per field.
 func printSupport(w io.Writer, rows []apis.FieldSupport) error {
 	table := newTable(w)
 	fmt.Fprintln(table, "FIELD\tSUPPORT\tREASON")
@@ -63,8 +63,8 @@ func printSupport(w io.Writer, rows []apis.FieldSupport) error {
 	return table.Flush()
 }
 
-// supportPaths completes a path by one step.
-func supportPaths(begun string) []string {
+// supportPaths completes the next segment of a field path.
+func supportPaths(prefix string) []string {
 	rows, err := apis.Explain("")
 	if err != nil {
 		return nil // there is nothing to complete
@@ -73,11 +73,11 @@ func supportPaths(begun string) []string {
 	seen := map[string]bool{}
 	for _, row := range rows {
 		path := row.Kind + "." + strings.ReplaceAll(row.Field, "[]", "")
-		if len(path) < len(begun) || !strings.EqualFold(path[:len(begun)], begun) {
+		if len(path) < len(prefix) || !strings.EqualFold(path[:len(prefix)], prefix) {
 			continue
 		}
-		if step := strings.IndexByte(path[len(begun):], '.'); step >= 0 {
-			path = path[:len(begun)+step]
+		if step := strings.IndexByte(path[len(prefix):], '.'); step >= 0 {
+			path = path[:len(prefix)+step]
 		}
 		if !seen[path] {
 			seen[path] = true

@@ -10,11 +10,10 @@ import (
 	"github.com/spf13/pflag"
 )
 
-// flagError says that the usage is at fault, and names the flag that was likely
-// meant by one that does not exist.
+// flagError turns a flag parsing error into a usage error, and suggests a similar flag for an unknown one.
 func flagError(cmd *cobra.Command, err error) error {
 	if args := cmd.Flags().Args(); cmd.HasSubCommands() && len(args) > 0 {
-		return unknown(cmd, "command", args[0]) // whose flags nobody can know
+		return unknownError(cmd, "command", args[0]) // the real mistake is the unknown subcommand
 	}
 	if missing, ok := errors.AsType[*pflag.NotExistError](err); ok && missing.GetSpecifiedShortnames() == "" {
 		if near := nearestFlag(cmd, missing.GetSpecifiedName()); near != "" {
@@ -24,8 +23,8 @@ func flagError(cmd *cobra.Command, err error) error {
 	return &exitError{exitUsage, fmt.Errorf("%w; see %s --help", err, cmd.CommandPath())}
 }
 
-// nearestFlag returns the flag of a command that differs least from a name.
-// Cobra can find commands that are near, so the flags dress up as commands.
+// nearestFlag returns the flag most similar to a name, or "". Cobra only suggests commands, so each flag is wrapped in
+// one.
 func nearestFlag(cmd *cobra.Command, given string) string {
 	names := &cobra.Command{Use: "flags"}
 	cmd.Flags().VisitAll(func(f *pflag.Flag) {
@@ -42,8 +41,8 @@ func nearestFlag(cmd *cobra.Command, given string) string {
 	return ""
 }
 
-// columns is how wide a screen is taken to be.
-const columns = 100
+// helpWidth is the width at which help text wraps.
+const helpWidth = 100
 
 // showUsage writes the usage of a command. It avoids cobra's templates, which make the linker
 // keep every exported method of every type (see `make lean`).
@@ -73,7 +72,7 @@ func showUsage(cmd *cobra.Command) error {
 		set   *pflag.FlagSet
 	}{{"Flags", cmd.LocalFlags()}, {"Global Flags", cmd.InheritedFlags()}} {
 		if flags.set.HasAvailableFlags() {
-			b.WriteString("\n\n" + flags.title + ":\n" + strings.TrimRight(flags.set.FlagUsagesWrapped(columns), "\n"))
+			b.WriteString("\n\n" + flags.title + ":\n" + strings.TrimRight(flags.set.FlagUsagesWrapped(helpWidth), "\n"))
 		}
 	}
 	if cmd.HasAvailableSubCommands() {
@@ -108,7 +107,7 @@ var guideFiles embed.FS
 
 // guides returns all guides by topic.
 func guides() []guide {
-	files, _ := guideFiles.ReadDir("help") // it is part of the program
+	files, _ := guideFiles.ReadDir("help") // embedded, so it cannot fail
 	all := make([]guide, 0, len(files))
 	for _, f := range files {
 		text, _ := guideFiles.ReadFile("help/" + f.Name())
@@ -144,7 +143,7 @@ func helpCommand(root *cobra.Command) *cobra.Command {
 			}
 			found, rest, err := root.Find(args)
 			if err != nil || len(rest) > 0 {
-				return unknown(root, "command or topic", args[len(args)-max(len(rest), 1)])
+				return unknownError(root, "command or topic", args[len(args)-max(len(rest), 1)])
 			}
 			found.InitDefaultHelpFlag()
 			return found.Help()
@@ -155,7 +154,7 @@ func helpCommand(root *cobra.Command) *cobra.Command {
 	}
 }
 
-// helpTopics completes what there is help on.
+// helpTopics returns the completions for nodelet help: subcommands and guides.
 func helpTopics(root *cobra.Command, args []string) []string {
 	cmd, _, err := root.Find(args)
 	if err != nil {
@@ -175,7 +174,7 @@ func helpTopics(root *cobra.Command, args []string) []string {
 	return names
 }
 
-// completionCommand is cobra's four commands in one that fits a screen.
+// completionCommand replaces cobra's four subcommands with one command whose help fits on a screen.
 func completionCommand() *cobra.Command {
 	shells := []string{"bash", "zsh", "fish", "powershell"}
 	return &cobra.Command{
@@ -190,8 +189,7 @@ func completionCommand() *cobra.Command {
 			if len(args) == 1 {
 				return nil
 			}
-			return &exitError{exitUsage, fmt.Errorf("cannot write a completion script: %d shells are given instead of one, see %s --help",
-				len(args), cmd.CommandPath())}
+			return usageError(cmd, "specify exactly one shell: bash, zsh, fish or powershell")
 		},
 		RunE: func(cmd *cobra.Command, args []string) error {
 			out := cmd.OutOrStdout()
@@ -205,7 +203,7 @@ func completionCommand() *cobra.Command {
 			case "powershell":
 				return cmd.Root().GenPowerShellCompletionWithDesc(out)
 			}
-			return &exitError{exitUsage, fmt.Errorf("cannot write a completion script for %q: it is one of bash, zsh, fish and powershell", args[0])}
+			return &exitError{exitUsage, fmt.Errorf("unsupported shell %q: must be bash, zsh, fish or powershell", args[0])}
 		},
 	}
 }

@@ -17,7 +17,7 @@ import (
 	"nodelet.dev/nodelet/internal/source/manifests"
 )
 
-// visible returns all commands that people see, with their parents first.
+// visible returns all commands that are not hidden, parents first.
 func visible(cmd *cobra.Command) []*cobra.Command {
 	list := []*cobra.Command{cmd}
 	for _, sub := range cmd.Commands() {
@@ -28,8 +28,7 @@ func visible(cmd *cobra.Command) []*cobra.Command {
 	return list
 }
 
-// TestHelp: every command says in a line what it does, has an example, and its
-// help fits a screen of 40 lines and 100 columns.
+// Every command has a one-line summary and an example, and its help fits in 40 lines of 100 columns.
 func TestHelp(t *testing.T) {
 	top := root()
 	top.InitDefaultHelpCmd()
@@ -58,7 +57,7 @@ func TestHelp(t *testing.T) {
 	}
 }
 
-// TestGuides: each can be read on a screen, and names commands and topics that exist.
+// Guides fit the screen width, and mention only commands and topics that exist.
 func TestGuides(t *testing.T) {
 	all := guides()
 	require.Greater(t, len(all), 5)
@@ -160,8 +159,7 @@ func TestDocumentedYAMLLoads(t *testing.T) {
 	})
 }
 
-// TestNearestFlag: a flag that is nearly right is named, one that is nothing like
-// it is not.
+// Only a similar flag is suggested.
 func TestNearestFlag(t *testing.T) {
 	cmd := &cobra.Command{Use: "x"}
 	for _, name := range []string{"root-dir", "run-dir", "static-pod-path", "secret"} {

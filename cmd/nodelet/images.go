@@ -14,6 +14,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"nodelet.dev/nodelet/internal/apis/config"
+	"nodelet.dev/nodelet/internal/host/printable"
 	"nodelet.dev/nodelet/internal/images/local"
 )
 
@@ -30,7 +31,7 @@ subdirectory of its root directory, in name order, at startup and whenever one a
   nodelet images ls -o wide
   nodelet images rm busybox:1.36`,
 		Args: cobra.ArbitraryArgs,
-		RunE: onlyHelp,
+		RunE: runGroup,
 	}
 	cmd.AddCommand(imagesImportCommand(), imagesListCommand(), imagesPinCommand(), imagesUnpinCommand(), imagesRemoveCommand())
 	for _, c := range cmd.Commands() {
@@ -42,8 +43,8 @@ subdirectory of its root directory, in name order, at startup and whenever one a
 	return cmd
 }
 
-// someArgs asks for at least one argument.
-func someArgs(what string) cobra.PositionalArgs {
+// requireArgs requires at least one argument.
+func requireArgs(what string) cobra.PositionalArgs {
 	return func(cmd *cobra.Command, args []string) error {
 		if len(args) == 0 {
 			return &exitError{exitUsage, fmt.Errorf("%s needs %s, see %s --help", cmd.CommandPath(), what, cmd.CommandPath())}
@@ -52,14 +53,14 @@ func someArgs(what string) cobra.PositionalArgs {
 	}
 }
 
-// withImages runs f with the configuration, and a client of the containerd that it names.
+// withImages calls f with the configuration and a containerd client.
 func withImages(cmd *cobra.Command, f func(context.Context, config.Configuration, *local.Client) error) error {
 	l, err := loadConfig(cmd)
 	if err != nil {
 		return err
 	}
 	c, err := local.Connect(cmd.Context(), cmp.Or(l.Config.ImageServiceEndpoint, l.Config.ContainerRuntimeEndpoint))
-	if _, away := errors.AsType[*local.UnavailableError](err); away {
+	if _, unavailable := errors.AsType[*local.UnavailableError](err); unavailable {
 		return &exitError{exitUnavailable, err}
 	}
 	if err != nil {
@@ -68,8 +69,7 @@ func withImages(cmd *cobra.Command, f func(context.Context, config.Configuration
 	return errors.Join(f(cmd.Context(), l.Config, c), c.Close())
 }
 
-// forEach does the same for all arguments, also when some fail, and prints what came of each
-// in a line.
+// forEach calls do for every argument, continuing after failures, and prints one line per result.
 func forEach[T any](
 	cmd *cobra.Command, out *output, args []string, line func(T) string, do func(context.Context, *local.Client, string) ([]T, error),
 ) error {
@@ -79,13 +79,13 @@ func forEach[T any](
 		for _, arg := range args {
 			done, err := do(ctx, c, arg)
 			for _, d := range done {
-				if !out.machine() {
+				if !out.structured() {
 					fmt.Fprintln(cmd.OutOrStdout(), line(d))
 				}
 			}
 			all, failures = append(all, done...), append(failures, err)
 		}
-		if out.machine() {
+		if out.structured() {
 			failures = append(failures, out.print(cmd.OutOrStdout(), all))
 		}
 		return errors.Join(failures...)
@@ -104,7 +104,7 @@ The command prints the name, digest and size of each image.`,
 		Example: `  nodelet images import --pin web.tar
   docker save web:1 | nodelet images import -
   nodelet images import --name registry.example.com/web:1 layout.tar`,
-		Args: someArgs("an archive"),
+		Args: requireArgs("an archive"),
 		ValidArgsFunction: func(*cobra.Command, []string, string) ([]string, cobra.ShellCompDirective) {
 			return nil, cobra.ShellCompDirectiveDefault // files
 		},
@@ -146,21 +146,20 @@ func importedLine(i local.Imported) string {
 	if i.Pinned {
 		pinned = " pinned"
 	}
-	return fmt.Sprintf("%s %s %s%s", i.Name, i.Digest, size(i.SizeBytes), pinned)
+	return fmt.Sprintf("%s %s %s%s", i.Name, i.Digest, printable.Bytes(i.SizeBytes), pinned)
 }
 
-// imageChange is what a command did to one name of an image.
+// imageChange is the result of a command for one image name.
 type imageChange struct {
 	Name   string `json:"name"`
 	Change string `json:"change"`
 }
 
-// changesImages makes a command of one that changes images by name. change
-// returns what it did to one of them.
-func changesImages(
+// imageChangeCommand sets up cmd to call change for each image argument and print the results.
+func imageChangeCommand(
 	cmd *cobra.Command, change func(ctx context.Context, c *local.Client, name string) ([]imageChange, error),
 ) *cobra.Command {
-	cmd.Args = someArgs("the name of an image")
+	cmd.Args = requireArgs("the name of an image")
 	out := addOutput(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		return forEach(cmd, out, args, func(c imageChange) string { return c.Name + " " + c.Change }, change)
@@ -168,7 +167,7 @@ func changesImages(
 	return cmd
 }
 
-func changed(names []string, change string) []imageChange {
+func imageChanges(names []string, change string) []imageChange {
 	var list []imageChange
 	for _, n := range names {
 		list = append(list, imageChange{Name: n, Change: change})
@@ -177,7 +176,7 @@ func changed(names []string, change string) []imageChange {
 }
 
 func imagesPinCommand() *cobra.Command {
-	return changesImages(&cobra.Command{
+	return imageChangeCommand(&cobra.Command{
 		Use:   "pin NAME...",
 		Short: "Protect images from garbage collection",
 		Long: `Protect images from garbage collection. NAME is an image reference as in a pod spec,
@@ -185,12 +184,12 @@ or at least the first 12 characters of an image ID.`,
 		Example: "  nodelet images pin busybox:1.36",
 	}, func(ctx context.Context, c *local.Client, name string) ([]imageChange, error) {
 		done, err := c.Pin(ctx, name)
-		return changed(done.Names, "pinned"), err
+		return imageChanges(done.Names, "pinned"), err
 	})
 }
 
 func imagesUnpinCommand() *cobra.Command {
-	return changesImages(&cobra.Command{
+	return imageChangeCommand(&cobra.Command{
 		Use:     "unpin NAME...",
 		Short:   "Allow garbage collection of images",
 		Long:    "Allow garbage collection of images once they are unused. This unpins all names of each image.",
@@ -198,9 +197,9 @@ func imagesUnpinCommand() *cobra.Command {
 	}, func(ctx context.Context, c *local.Client, name string) ([]imageChange, error) {
 		done, err := c.Unpin(ctx, name)
 		if err == nil && len(done.Names) == 0 {
-			return changed([]string{name}, "was not pinned"), nil
+			return imageChanges([]string{name}, "was not pinned"), nil
 		}
-		return changed(done.Names, "unpinned"), err
+		return imageChanges(done.Names, "unpinned"), err
 	})
 }
 
@@ -218,18 +217,18 @@ An image from the agent's images directory is imported again until you remove it
 		Example: "  nodelet images rm busybox:1.36",
 	}
 	cmd.Flags().BoolVarP(&force, "force", "f", false, "also remove images that are pinned or in use")
-	return changesImages(cmd, func(ctx context.Context, c *local.Client, name string) ([]imageChange, error) {
+	return imageChangeCommand(cmd, func(ctx context.Context, c *local.Client, name string) ([]imageChange, error) {
 		done, err := c.Remove(ctx, name, force)
 		if err == nil && len(done.Image.Archives) > 0 {
-			fmt.Fprintf(cmd.ErrOrStderr(), "nodelet: %s came from %s in the images directory of the agent and comes back while that is there\n",
+			fmt.Fprintf(cmd.ErrOrStderr(), "Warning: %s will be imported again until you remove %s from the agent's images directory\n",
 				name, strings.Join(done.Image.Archives, ", "))
 		}
-		return changed(done.Names, "removed"), err
+		return imageChanges(done.Names, "removed"), err
 	})
 }
 
-// users are the pods that use an image, each once.
-func users(list []local.User) []string {
+// imageUsers returns the sorted, unique names of the pods that use an image.
+func imageUsers(list []local.User) []string {
 	var out []string
 	for _, u := range list {
 		out = append(out, u.String())

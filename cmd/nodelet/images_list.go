@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"nodelet.dev/nodelet/internal/apis/config"
+	"nodelet.dev/nodelet/internal/host/printable"
 	"nodelet.dev/nodelet/internal/images/local"
 )
 
@@ -33,7 +34,7 @@ listed below the table, with the reason if the agent is running.`,
 					return err
 				}
 				shown := withPrepulls(list, prepulls(ctx, cfg))
-				if out.machine() {
+				if out.structured() {
 					return out.print(cmd.OutOrStdout(), shown)
 				}
 				return printImages(cmd.OutOrStdout(), shown, out.format == outputWide)
@@ -44,19 +45,19 @@ listed below the table, with the reason if the agent is running.`,
 	return cmd
 }
 
-// maxShown is how many pods the narrow table names.
-const maxShown = 2
+// maxUsersShown limits the pods in the USED BY column, except with -o wide.
+const maxUsersShown = 2
 
-// printImages writes the images as people read them.
-func printImages(w io.Writer, list []shownImage, wide bool) error {
+// printImages prints the image table, followed by the missing prepull images.
+func printImages(w io.Writer, list []listedImage, wide bool) error {
 	if len(list) == 0 {
 		_, err := fmt.Fprintln(w, "no images")
 		return err
 	}
-	ahead := slices.ContainsFunc(list, func(i shownImage) bool { return i.Prepull != nil })
+	hasPrepulls := slices.ContainsFunc(list, func(i listedImage) bool { return i.Prepull != nil })
 	table := newTable(w)
 	header := "IMAGE\tTAG\tIMAGE ID\tSIZE\tPINNED\tUSED BY"
-	if ahead {
+	if hasPrepulls {
 		header += "\tPREPULLED"
 	}
 	if wide {
@@ -67,12 +68,12 @@ func printImages(w io.Writer, list []shownImage, wide bool) error {
 		if list[i].absent() {
 			continue
 		}
-		for _, name := range rowsOf(&list[i].Image) {
+		for _, name := range repoTags(&list[i].Image) {
 			row := []string{
-				name[0], name[1], shortID(list[i].ID, wide), size(list[i].SizeBytes), yesNo(list[i].Pinned),
+				name[0], name[1], shortID(list[i].ID, wide), printable.Bytes(list[i].SizeBytes), yesNo(list[i].Pinned),
 				usedBy(list[i].UsedBy, wide),
 			}
-			if ahead {
+			if hasPrepulls {
 				row = append(row, prepulled(list[i].Prepull))
 			}
 			if wide {
@@ -84,9 +85,8 @@ func printImages(w io.Writer, list []shownImage, wide bool) error {
 	return errors.Join(table.Flush(), printMissing(w, list))
 }
 
-// rowsOf returns repository and tag of each name of an image. One that was
-// pulled by its digest has no tag.
-func rowsOf(i *local.Image) [][2]string {
+// repoTags returns the repository and tag of each image name. An image pulled by digest has no tag.
+func repoTags(i *local.Image) [][2]string {
 	var rows [][2]string
 	for _, n := range i.Names {
 		at := strings.LastIndex(n, ":")
@@ -118,9 +118,9 @@ func shortID(id string, wide bool) string {
 }
 
 func usedBy(list []local.User, wide bool) string {
-	pods := users(list)
-	if !wide && len(pods) > maxShown {
-		return fmt.Sprintf("%s and %d more", strings.Join(pods[:maxShown], ", "), len(pods)-maxShown)
+	pods := imageUsers(list)
+	if !wide && len(pods) > maxUsersShown {
+		return fmt.Sprintf("%s and %d more", strings.Join(pods[:maxUsersShown], ", "), len(pods)-maxUsersShown)
 	}
 	return orNone(strings.Join(pods, ", "))
 }
@@ -137,16 +137,4 @@ func orNone(text string) string {
 		return "<none>"
 	}
 	return text
-}
-
-// size writes a number of bytes as registries do, in powers of ten.
-func size(bytes int64) string {
-	value, unit := float64(bytes), "B"
-	for _, next := range []string{"kB", "MB", "GB", "TB", "PB"} {
-		if value < 999.5 {
-			break
-		}
-		value, unit = value/1000, next
-	}
-	return fmt.Sprintf("%.3g%s", value, unit)
 }

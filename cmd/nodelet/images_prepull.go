@@ -15,26 +15,23 @@ import (
 	"nodelet.dev/nodelet/internal/images/local"
 )
 
-// shownImage is an image of the machine, or one that is to be pulled ahead and is
-// not there: that has a name and nothing else.
-type shownImage struct {
+// listedImage is a local image, or a prepull image that is still missing and has only a name.
+type listedImage struct {
 	local.Image `json:",inline"`
 
-	// Prepull is what is known of an image of prepullImages.
+	// Prepull is set for images listed in prepullImages.
 	Prepull *agentapi.PrepullState `json:"prepull,omitempty"`
 }
 
-func (i *shownImage) absent() bool { return i.ID == "" }
+func (i *listedImage) absent() bool { return i.ID == "" }
 
-// States of an image to be pulled ahead: that of one whose pull failed, and that
-// of any while no agent tells it.
+// Prepull states. The state is unknown while the agent is not running.
 const (
 	prepullFailed  = "failed"
 	prepullUnknown = "unknown"
 )
 
-// prepulls returns the images that are to be pulled ahead: as the agent says, if
-// it runs, else as the configuration has them.
+// prepulls returns the prepull states from the agent, or the configured images if the agent is not running.
 func prepulls(ctx context.Context, cfg config.Configuration) []agentapi.PrepullState {
 	var st agentapi.Status
 	if err := newClient(cfg.RunDirectory).get(ctx, "/status", &st); err == nil && st.Problem == "" {
@@ -47,21 +44,23 @@ func prepulls(ctx context.Context, cfg config.Configuration) []agentapi.PrepullS
 	return out
 }
 
-// withPrepulls joins the images with what is known of those to be pulled ahead.
-func withPrepulls(list []local.Image, states []agentapi.PrepullState) []shownImage {
-	out := make([]shownImage, 0, len(list))
+// withPrepulls joins the local images with their prepull states.
+func withPrepulls(list []local.Image, states []agentapi.PrepullState) []listedImage {
+	out := make([]listedImage, 0, len(list))
 	for i := range list {
-		out = append(out, shownImage{Image: list[i]})
+		out = append(out, listedImage{Image: list[i]})
 	}
 	for i := range states {
 		full := states[i].Image
 		if named, err := reference.ParseDockerRef(full); err == nil {
 			full = named.String()
 		}
-		at := slices.IndexFunc(out, func(i shownImage) bool { return slices.Contains(i.Names, full) || slices.Contains(i.RepoDigests, full) })
+		at := slices.IndexFunc(out, func(i listedImage) bool {
+			return slices.Contains(i.Names, full) || slices.Contains(i.RepoDigests, full)
+		})
 		if at < 0 {
 			absent := local.Image{Names: []string{full}, RepoDigests: []string{}, Archives: []string{}, UsedBy: []local.User{}}
-			out = append(out, shownImage{absent, &states[i]})
+			out = append(out, listedImage{absent, &states[i]})
 			continue
 		}
 		if out[at].Prepull == nil || out[at].Prepull.State != prepullFailed { // one of several names may have failed
@@ -71,7 +70,7 @@ func withPrepulls(list []local.Image, states []agentapi.PrepullState) []shownIma
 	return out
 }
 
-// prepulled is what the table says of an image that is here.
+// prepulled returns the PREPULLED cell of a local image.
 func prepulled(p *agentapi.PrepullState) string {
 	if p != nil && p.State == prepullFailed {
 		return prepullFailed
@@ -79,9 +78,8 @@ func prepulled(p *agentapi.PrepullState) string {
 	return yesNo(p != nil)
 }
 
-// printMissing says of what is to be pulled ahead why it is not here, or not as
-// new as it should be.
-func printMissing(w io.Writer, list []shownImage) error {
+// printMissing prints why prepull images are missing or could not be refreshed.
+func printMissing(w io.Writer, list []listedImage) error {
 	first := true
 	for i := range list {
 		p := list[i].Prepull
@@ -94,7 +92,7 @@ func printMissing(w io.Writer, list []shownImage) error {
 		first = false
 		line := fmt.Sprintf("not prepulled: %s: %s", p.Image, cmp.Or(p.Message, p.State))
 		if !p.NextTry.IsZero() {
-			line += fmt.Sprintf("; tried again in %s", max(0, time.Until(p.NextTry)).Round(time.Second))
+			line += fmt.Sprintf("; retrying in %s", max(0, time.Until(p.NextTry)).Round(time.Second))
 		}
 		if _, err := fmt.Fprintln(w, line); err != nil {
 			return err

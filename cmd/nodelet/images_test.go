@@ -11,7 +11,7 @@ import (
 	"nodelet.dev/nodelet/internal/images/local"
 )
 
-// TestPrintImages: the tables of images that scripts do not make.
+// TestPrintImages covers the image tables that the script tests cannot produce.
 func TestPrintImages(t *testing.T) {
 	id := "sha256:0123456789abcdef0123456789abcdef0123456789abcdef0123456789abcdef"
 	list := []local.Image{
@@ -48,13 +48,7 @@ r.io:5000/a/web   2        0123456789ab   12.3MB   yes      shop/db, shop/web an
 r.io/b            <none>   0123456789ab   999B     no       <none>                         failed
 
 not prepulled: r.io/b@sha256:e: it is withdrawn
-not prepulled: app:1: cannot pull image "app:1"; tried again in 40s
+not prepulled: app:1: cannot pull image "app:1"; retrying in 40s
 not prepulled: app:2: pulling
 `, out.String())
-}
-
-func TestSize(t *testing.T) {
-	for bytes, want := range map[int64]string{0: "0B", 999: "999B", 1000: "1kB", 999_499: "999kB", 999_500: "1MB", 1_234_567: "1.23MB", 5e12: "5TB", 5e15: "5PB"} {
-		require.Equal(t, want, size(bytes))
-	}
 }

@@ -24,7 +24,7 @@ The file can exec into containers and read Secrets, so protect it like a root pa
 	}
 	addRunDir(cmd)
 	flags := cmd.Flags()
-	flags.StringVar(&address, "address", "", "IP:PORT to listen on from now on (at first 127.0.0.1:6443)")
+	flags.StringVar(&address, "address", "", "IP:PORT to listen on; remembered (initially 127.0.0.1:6443)")
 	flags.BoolVar(&view, "view", false, "issue a credential without exec, attach, port-forward and Secrets")
 	flags.BoolVar(&disable, "disable", false, "stop the listener and revoke all issued credentials")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
@@ -32,7 +32,7 @@ The file can exec into containers and read Secrets, so protect it like a root pa
 			if view || address != "" {
 				return &exitError{exitUsage, errors.New("--disable revokes all credentials and cannot be combined with --view or --address")}
 			}
-			if err := agentOf(cmd).post(cmd.Context(), "disable the Kubernetes API", "/kubeconfig/disable", &struct{}{}); err != nil {
+			if err := clientFor(cmd).post(cmd.Context(), "disable the Kubernetes API", "/kubeconfig/disable", &struct{}{}); err != nil {
 				return err
 			}
 			fmt.Fprintln(cmd.OutOrStdout(), "the Kubernetes API is disabled, and its credentials are revoked")
@@ -44,7 +44,7 @@ The file can exec into containers and read Secrets, so protect it like a root pa
 		}
 		var config map[string]any
 		path := "/kubeconfig/" + role + "?address=" + url.QueryEscape(address)
-		if err := agentOf(cmd).post(cmd.Context(), "enable the Kubernetes API", path, &config); err != nil {
+		if err := clientFor(cmd).post(cmd.Context(), "enable the Kubernetes API", path, &config); err != nil {
 			return err
 		}
 		return (&output{format: outputYAML}).print(cmd.OutOrStdout(), config)

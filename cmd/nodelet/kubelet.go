@@ -11,7 +11,7 @@ import (
 	"nodelet.dev/nodelet/internal/cluster/registration"
 )
 
-// kubeletCommand is the whole program when it is called as kubelet.
+// kubeletCommand is the root command when the binary is invoked as kubelet.
 func kubeletCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "kubelet",

@@ -77,7 +77,7 @@ For a workload, a Service or a selector, it also follows pods that start later.`
 	return cmd
 }
 
-// takeContainer accepts the container as the second argument, and checks the flags that exclude each other.
+// takeContainer accepts the container as the second argument, and checks for mutually exclusive flags.
 func (f *logFlags) takeContainer(args []string) error {
 	p := &f.printer
 	if len(args) == 2 {
@@ -88,9 +88,9 @@ func (f *logFlags) takeContainer(args []string) error {
 	}
 	switch {
 	case p.AllContainers && p.Container != "":
-		return errors.New("cannot show logs: --all-containers and a container exclude each other")
+		return errors.New("cannot show logs: --all-containers and a container cannot be combined")
 	case f.follow && f.previous:
-		return errors.New("cannot show logs: --follow and --previous exclude each other: what has ended writes no more")
+		return errors.New("cannot show logs: --follow and --previous cannot be combined")
 	}
 	return nil
 }
@@ -107,21 +107,21 @@ func (f *logFlags) parameters() (url.Values, error) {
 	}
 	switch {
 	case f.tail < -1:
-		return nil, fmt.Errorf("cannot show logs: --tail %d is less than -1, which means all", f.tail)
+		return nil, fmt.Errorf("invalid --tail %d: must be a number of lines, or -1 for all", f.tail)
 	case f.tail >= 0:
 		q.Set("tailLines", strconv.FormatInt(f.tail, 10))
 	}
 	switch {
 	case f.limitBytes < 0:
-		return nil, fmt.Errorf("cannot show logs: --limit-bytes %d is less than 0", f.limitBytes)
+		return nil, fmt.Errorf("invalid --limit-bytes %d: must not be negative", f.limitBytes)
 	case f.limitBytes > 0:
 		q.Set("limitBytes", strconv.FormatInt(f.limitBytes, 10))
 	}
 	switch {
 	case f.since != 0 && f.sinceTime != "":
-		return nil, errors.New("cannot show logs: --since and --since-time exclude each other")
+		return nil, errors.New("cannot show logs: --since and --since-time cannot be combined")
 	case f.since < 0:
-		return nil, fmt.Errorf("cannot show logs: --since %s is not in the past", f.since)
+		return nil, fmt.Errorf("invalid --since %s: must not be negative", f.since)
 	case f.since > 0:
 		q.Set("sinceSeconds", strconv.FormatInt(int64((f.since+time.Second-1)/time.Second), 10))
 	case f.sinceTime != "":
@@ -134,7 +134,7 @@ func (f *logFlags) parameters() (url.Values, error) {
 }
 
 func (f *logFlags) run(cmd *cobra.Command, q target.Query) error {
-	ctx, c, p := cmd.Context(), agentOf(cmd), &f.printer
+	ctx, c, p := cmd.Context(), clientFor(cmd), &f.printer
 	t, err := c.resolve(ctx, q)
 	if err != nil {
 		return err
@@ -152,7 +152,7 @@ func (f *logFlags) run(cmd *cobra.Command, q target.Query) error {
 		return noPods
 	case !f.follow:
 		return p.Print(ctx, pods)
-	case t.IsPod() && sidecarset.ServingContainer(pods[0], p.Container) == p.Container: // else the slot can change
+	case t.IsPod() && sidecarset.ServingContainer(pods[0], p.Container) == p.Container: // a hot upgrade can change the slot
 		return p.FollowPod(ctx, pods[0])
 	case noPods != nil:
 		fmt.Fprintf(logging.Printable(p.Stderr), "%v; waiting\n", noPods)

@@ -15,13 +15,13 @@ import (
 	"nodelet.dev/nodelet/internal/telemetry/logging"
 )
 
-// Exit codes, as sysexits.h has them.
+// Exit codes. 69, 75 and 78 follow sysexits.h.
 const (
 	exitFailure     = 1
 	exitUsage       = 2
-	exitUnavailable = 69 // a one-shot command found no agent
-	exitTemporary   = 75 // another process holds the root directory or the manifest directory
-	exitConfig      = 78 // the configuration does not allow to start
+	exitUnavailable = 69 // the agent or the runtime is unreachable
+	exitTemporary   = 75 // another process has locked the root directory or the manifest directory
+	exitConfig      = 78 // the configuration is invalid
 
 	exitInterrupted = 130 // as shells report an interrupt
 )
@@ -51,8 +51,8 @@ const interruptGrace = time.Second
 
 var errInterrupted = errors.New("interrupted")
 
-// execute runs a command line. It abandons a command that is still blocked after an interrupt, as one is that reads or
-// writes a pipe, so the caller must exit.
+// execute runs a command line. After an interrupt it abandons a command that stays blocked, for example on a pipe, so
+// the caller must exit.
 func execute(ctx context.Context, args []string) error {
 	top := root()
 	top.SetArgs(args)
@@ -79,7 +79,7 @@ func execute(ctx context.Context, args []string) error {
 	}
 }
 
-// exitError is an error that decides how the program exits.
+// exitError is an error with an exit code.
 type exitError struct {
 	code int
 	err  error

@@ -17,20 +17,20 @@ import (
 	"nodelet.dev/nodelet/internal/telemetry/logging"
 )
 
-// Output formats beside the one for people.
+// Values of the -o flag.
 const (
 	outputJSON = "json"
 	outputYAML = "yaml"
 	outputWide = "wide"
 )
 
-// output is the -o flag of a command: empty means for people.
+// output is the -o flag. An empty format selects the default table.
 type output struct {
 	format  string
 	allowed []string
 }
 
-// addOutput gives a command its -o flag. JSON and YAML are always allowed.
+// addOutput adds the -o flag. JSON and YAML are always allowed.
 func addOutput(cmd *cobra.Command, more ...string) *output {
 	o := &output{allowed: append([]string{outputJSON, outputYAML}, more...)}
 	cmd.Flags().VarP(o, "output", "o", "output format: "+strings.Join(o.allowed, ", "))
@@ -53,10 +53,10 @@ func (o *output) Set(format string) error {
 	return nil
 }
 
-// machine reports whether the output is for programs.
-func (o *output) machine() bool { return o.format == outputJSON || o.format == outputYAML }
+// structured reports whether the format is JSON or YAML.
+func (o *output) structured() bool { return o.format == outputJSON || o.format == outputYAML }
 
-// print writes a value for programs. YAML has the keys of JSON.
+// print writes a value as JSON or YAML. Both use the JSON field names.
 func (o *output) print(w io.Writer, value any) error {
 	text, err := json.MarshalIndent(value, "", "  ")
 	if err != nil {

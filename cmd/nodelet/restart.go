@@ -44,7 +44,7 @@ restart one after another. A SidecarSet restarts only its sidecars, as it would 
 			return err
 		}
 		q.PreferWorkload = true
-		t, err := agentOf(cmd).resolve(cmd.Context(), q)
+		t, err := clientFor(cmd).resolve(cmd.Context(), q)
 		switch {
 		case t.IsWorkload() && len(containers) > 0:
 			return &exitError{exitUsage, errors.New("cannot restart: --container is for a pod, not for a workload")}
@@ -60,7 +60,7 @@ restart one after another. A SidecarSet restarts only its sidecars, as it would 
 		query := url.Values{"container": containers}
 		return requestEach(cmd, t, "restart", query, func(key types.NamespacedName, accepted agentapi.RestartAccepted) error {
 			if f.noWait {
-				fmt.Fprintf(cmd.OutOrStdout(), "restart of %s is asked for (request %s)\n", key, accepted.Token)
+				fmt.Fprintf(cmd.OutOrStdout(), "restart of %s requested (request %s)\n", key, accepted.Token)
 				return nil
 			}
 			return awaitRestart(cmd, key, accepted.Token, f.timeout)
@@ -71,13 +71,13 @@ restart one after another. A SidecarSet restarts only its sidecars, as it would 
 
 // restartSidecarSet restarts the sidecars of a set and waits for the rollout.
 func restartSidecarSet(cmd *cobra.Command, f *changeFlags, q target.Query) error {
-	w := rolloutWaiter{client: agentOf(cmd), out: cmd.OutOrStdout()}
+	w := rolloutWaiter{client: clientFor(cmd), out: cmd.OutOrStdout()}
 	var accepted agentapi.RestartAccepted
 	if err := w.client.post(cmd.Context(), "restart", "/sidecarsets/"+url.PathEscape(q.Name)+"/restart", &accepted); err != nil {
 		return err
 	}
 	if f.noWait {
-		fmt.Fprintf(w.out, "restart of %s is asked for (request %s)\n", q, accepted.Token)
+		fmt.Fprintf(w.out, "restart of %s requested (request %s)\n", q, accepted.Token)
 		return nil
 	}
 	if err := w.wait(cmd.Context(), []manifests.Ref{manifests.NewRef(q.Kind, "", q.Name)}, f.timeout); err != nil {
@@ -90,15 +90,15 @@ func restartSidecarSet(cmd *cobra.Command, f *changeFlags, q target.Query) error
 	return nil
 }
 
-// awaitRestart follows the pod's condition until the restart is over.
+// awaitRestart polls the pod's ContainersRestarted condition until the restart finishes.
 func awaitRestart(cmd *cobra.Command, key types.NamespacedName, token string, timeout time.Duration) error {
-	c, last := agentOf(cmd), ""
+	c, last := clientFor(cmd), ""
 	err := waitFor(cmd.Context(), timeout, func(ctx context.Context) (bool, error) {
 		pods, err := c.pods(ctx)
 		if err != nil {
 			return false, err
 		}
-		r := restartOf(pods, key)
+		r := restartCondition(pods, key)
 		if r == nil || !strings.HasPrefix(r.Message, "request "+token+":") {
 			return false, nil
 		}
@@ -117,7 +117,7 @@ func awaitRestart(cmd *cobra.Command, key types.NamespacedName, token string, ti
 	return err
 }
 
-func restartOf(pods []corev1.Pod, key types.NamespacedName) *corev1.PodCondition {
+func restartCondition(pods []corev1.Pod, key types.NamespacedName) *corev1.PodCondition {
 	p, err := target.FindPod(pods, key)
 	if err != nil {
 		return nil

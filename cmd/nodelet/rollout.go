@@ -19,7 +19,7 @@ func rolloutCommand() *cobra.Command {
 To pause or resume a rollout, apply a changed manifest. To restart the pods, use nodelet restart.`,
 		Example: "  nodelet rollout status deployment/web",
 		Args:    cobra.ArbitraryArgs,
-		RunE:    onlyHelp,
+		RunE:    runGroup,
 	}
 	cmd.AddCommand(rolloutStatusCommand(), rolloutUndoCommand())
 	return cmd
@@ -57,7 +57,7 @@ expires, print the reason and the last log lines of the failing container, and e
 		if err != nil {
 			return err
 		}
-		w := rolloutWaiter{client: agentOf(cmd), out: cmd.OutOrStdout(), once: !*watch}
+		w := rolloutWaiter{client: clientFor(cmd), out: cmd.OutOrStdout(), once: !*watch}
 		return w.wait(cmd.Context(), refs, *timeout)
 	}
 	return cmd
@@ -70,7 +70,7 @@ func rolloutArgs(cmd *cobra.Command, f *manifestFlags, args []string, selector s
 	case selector != "" && !byName && !byFile:
 		return rolloutsByLabel(cmd, targetFlags{Options: o})
 	case selector != "" || byName == byFile:
-		return nil, usageError(cmd, "which rollout? give one of KIND/NAME, -l SELECTOR and -f FILE")
+		return nil, usageError(cmd, "specify exactly one of KIND/NAME, -l SELECTOR and -f FILE")
 	}
 	objects, err := target.ParseObjects(args, o)
 	if err != nil {
@@ -78,7 +78,7 @@ func rolloutArgs(cmd *cobra.Command, f *manifestFlags, args []string, selector s
 	}
 	for _, q := range objects {
 		if !hasRollout(q.Kind) {
-			return nil, usageError(cmd, "%s has no rollout: give a workload, a SidecarSet or a Pod", q)
+			return nil, usageError(cmd, "%s has no rollout: specify a workload, a SidecarSet or a Pod", q)
 		}
 		refs = append(refs, manifests.NewRef(q.Kind, q.Namespace, q.Name))
 	}
@@ -108,7 +108,7 @@ func rolloutsByLabel(cmd *cobra.Command, f targetFlags) (refs []manifests.Ref, e
 	if err != nil {
 		return nil, err
 	}
-	_, pods, err := agentOf(cmd).resolvePods(cmd.Context(), q)
+	_, pods, err := clientFor(cmd).resolvePods(cmd.Context(), q)
 	for _, p := range pods {
 		ref := manifests.NewRef(apis.KindPod, p.Namespace, p.Name)
 		if owner, owned := apps.OwnerOf(p); owned {

@@ -25,20 +25,21 @@ const (
 	excerptPeriod    = time.Second
 )
 
-// watchedRollout is the state of one rollout and the evidence for its failure. The evidence is collected while waiting,
-// because a rollback removes the failed container.
+// watchedRollout is the state of one rollout and its failure diagnostics. They are collected while waiting, because a
+// rollback removes the failed container.
 type watchedRollout struct {
 	ref   manifests.Ref
 	state agentapi.Rollout
-	// latest may have been read just after a rollback. It is confirmed when the next state shows that it was not.
-	latest, confirmed evidence
+	// latest may have been read just after a rollback, from the wrong container. It becomes confirmed once the next
+	// poll shows no rollback.
+	latest, confirmed diagnostics
 	readAt            time.Time
 	// reported has the containers whose crash was printed, and whether that included a log.
 	reported map[string]bool
 }
 
-// evidence is a pod that blocks a rollout, and the formatted log excerpt of its failing container.
-type evidence struct {
+// diagnostics is a pod that blocks a rollout, and the formatted log excerpt of its failing container.
+type diagnostics struct {
 	pod agentapi.RolloutPod
 	log string
 }
@@ -51,7 +52,7 @@ func (r *watchedRollout) observe(ctx context.Context, c *client, state agentapi.
 		return
 	}
 	if state.Revision != before.Revision || state.Pod.Name != "" && state.Pod.Name != r.latest.pod.Name {
-		r.latest = evidence{}
+		r.latest = diagnostics{}
 	}
 	r.confirmed = r.latest
 	r.latest.pod = cmp.Or(state.Pod, r.latest.pod)
@@ -60,7 +61,7 @@ func (r *watchedRollout) observe(ctx context.Context, c *client, state agentapi.
 	}
 }
 
-// newCrash returns the evidence for the first crash of each container, and otherwise "". A crash does not fail the
+// newCrash returns the diagnostics for the first crash of each container, and otherwise "". A crash does not fail the
 // rollout, because many programs exit until their database is up.
 func (r *watchedRollout) newCrash() string {
 	p, hasLog := r.state.Pod, r.latest.log != ""
@@ -72,7 +73,7 @@ func (r *watchedRollout) newCrash() string {
 }
 
 // String returns the status of the pod, the exit reason and the log excerpt.
-func (e evidence) String() string {
+func (e diagnostics) String() string {
 	text := fmt.Sprintf("%s: %s", manifests.NewRef("Pod", e.pod.Namespace, e.pod.Name),
 		printable.Line(withDetail(e.pod.Status, status.WithCountdown(e.pod.Why, time.Now()))))
 	if e.pod.LastExit != "" {
@@ -82,8 +83,8 @@ func (e evidence) String() string {
 }
 
 // failure explains why the rollout has not succeeded.
-func (r *watchedRollout) failure(verdict string) error {
-	text := fmt.Sprintf("%s %s: %s", r.ref, verdict, printable.Line(withDetail(r.state.Reason, r.state.Message)))
+func (r *watchedRollout) failure(outcome string) error {
+	text := fmt.Sprintf("%s %s: %s", r.ref, outcome, printable.Line(withDetail(r.state.Reason, r.state.Message)))
 	if r.latest.pod.Name != "" {
 		text += "\n" + r.latest.String()
 	}

@@ -21,7 +21,7 @@ See nodelet help applying.`,
 			case named && len(args) == 0:
 				return nil
 			case named || len(args) != 1 || strings.Contains(args[0], "/"):
-				return usageError(cmd, "undo restores a whole application: give one name from nodelet applications")
+				return usageError(cmd, "undo restores a whole application: specify one name from nodelet applications")
 			}
 			return cmd.Flags().Set("name", args[0])
 		},

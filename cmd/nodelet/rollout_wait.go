@@ -75,7 +75,7 @@ func (w *rolloutWaiter) poll(ctx context.Context) (done bool, err error) {
 			done = done && state.Phase != apps.RolloutProgressing
 		case w.appliedTo != "" && r.state.Phase == "": // has no rollout, such as a ConfigMap or a Helm hook that is not due
 		case list.Partial:
-			return false, cmp.Or(err, w.postpone(r.ref.String()+" is not known, and a source has not delivered yet"))
+			return false, cmp.Or(err, w.postpone(r.ref.String()+" is not known yet: a source has not been read"))
 		default:
 			return false, fmt.Errorf("%s not found", r.ref)
 		}

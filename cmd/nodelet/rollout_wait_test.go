@@ -52,7 +52,7 @@ func waitOnScript(t *testing.T, steps ...agentStep) error {
 	s.Start()
 	defer s.Close()
 	w := rolloutWaiter{client: c, out: io.Discard, appliedTo: dir}
-	return w.wait(t.Context(), []manifests.Ref{manifests.NewRef("Deployment", "", "web")}, patience)
+	return w.wait(t.Context(), []manifests.Ref{manifests.NewRef("Deployment", "", "web")}, scriptTimeout)
 }
 
 func TestWaitKeepsLogOfRolledBackContainer(t *testing.T) {

@@ -17,11 +17,12 @@ func root() *cobra.Command {
 		Long:  "nodelet runs Kubernetes applications on one machine, standalone or as a node of a cluster.",
 		Example: `  sudo nodelet apply -f web.yaml
   sudo nodelet status`,
-		// Cobra's own check of names would not say that the usage is at fault.
+		// Cobra's own check for unknown commands would not exit with exitUsage.
 		Args: cobra.ArbitraryArgs,
-		RunE: onlyHelp,
+		RunE: runGroup,
 		PersistentPreRun: func(cmd *cobra.Command, _ []string) {
-			// A log is shown as it is, like by kubectl, and a check has colours of its own.
+			// Control characters are escaped, except by logs, which prints raw output like kubectl, and check, which
+			// uses colors.
 			if cmd.Name() != "logs" && cmd.Name() != "check" {
 				cmd.SetOut(logging.Printable(cmd.OutOrStdout()))
 				cmd.SetErr(logging.Printable(cmd.ErrOrStderr()))
@@ -32,7 +33,7 @@ func root() *cobra.Command {
 		Version:       versionText(),
 	}
 	cmd.SetFlagErrorFunc(flagError)
-	cmd.CompletionOptions.DisableDefaultCmd = true // ours fits a screen
+	cmd.CompletionOptions.DisableDefaultCmd = true // see completionCommand
 	cmd.SetHelpCommand(helpCommand(cmd))
 	cmd.SetUsageFunc(showUsage)
 	addGroup(cmd, "Deploy Commands", applyCommand(), diffCommand(), deleteCommand(), rolloutCommand(), applicationsCommand())
@@ -45,7 +46,7 @@ func root() *cobra.Command {
 	addGroup(cmd, "Other Commands", explainSupportCommand(), versionCommand(), completionCommand(), docsCommand())
 	cmd.AddCommand(redirects()...)
 	cmd.SetHelpCommandGroupID("Other Commands")
-	noFiles(cmd)
+	disableFileCompletion(cmd)
 	return cmd
 }
 
@@ -58,22 +59,22 @@ func addGroup(parent *cobra.Command, title string, commands ...*cobra.Command) {
 	parent.AddCommand(commands...)
 }
 
-// onlyHelp runs a command that only groups subcommands.
-func onlyHelp(cmd *cobra.Command, args []string) error {
+// runGroup runs a command that only groups subcommands.
+func runGroup(cmd *cobra.Command, args []string) error {
 	if len(args) > 0 {
-		return unknown(cmd, "command", args[0])
+		return unknownError(cmd, "command", args[0])
 	}
 	return cmd.Help()
 }
 
-// noArgs refuses arguments that a command does not have.
+// noArgs rejects all positional arguments.
 func noArgs(cmd *cobra.Command, args []string) error { return atMost(0)(cmd, args) }
 
-// atMost refuses more arguments than a command has.
+// atMost rejects more than n positional arguments.
 func atMost(n int) cobra.PositionalArgs {
 	return func(cmd *cobra.Command, args []string) error {
 		if len(args) > n {
-			return unknown(cmd, "argument", args[n])
+			return unknownError(cmd, "argument", args[n])
 		}
 		return nil
 	}
@@ -99,7 +100,7 @@ func redirects() (commands []*cobra.Command) {
 	return commands
 }
 
-func unknown(cmd *cobra.Command, what, given string) error {
+func unknownError(cmd *cobra.Command, what, given string) error {
 	err := fmt.Errorf("unknown %s %q for %q, see %s --help", what, given, cmd.CommandPath(), cmd.CommandPath())
 	cmd.SuggestionsMinimumDistance = 2
 	if near := cmd.SuggestionsFor(given); len(near) > 0 {

@@ -20,8 +20,8 @@ import (
 	"nodelet.dev/nodelet/internal/apis/agentapi"
 )
 
-// completed returns what a shell offers after some words, and whether files are among it.
-func completed(t *testing.T, words ...string) (offered []string, files bool) {
+// completions returns the completions for a command line, and whether the shell would also offer files.
+func completions(t *testing.T, words ...string) (offered []string, files bool) {
 	t.Helper()
 	cmd := root()
 	var out bytes.Buffer
@@ -33,8 +33,8 @@ func completed(t *testing.T, words ...string) (offered []string, files bool) {
 	return lines[:len(lines)-1], lines[len(lines)-1] == ":0"
 }
 
-// answers stands for an agent whose socket is in a directory.
-func answers(t *testing.T, dir string, with http.HandlerFunc) {
+// serveFakeAgent serves a fake agent on the socket in dir.
+func serveFakeAgent(t *testing.T, dir string, with http.HandlerFunc) {
 	t.Helper()
 	listener, err := (&net.ListenConfig{}).Listen(t.Context(), "unix", filepath.Join(dir, agent.SocketName))
 	require.NoError(t, err)
@@ -43,8 +43,7 @@ func answers(t *testing.T, dir string, with http.HandlerFunc) {
 	t.Cleanup(func() { _ = server.Close() })
 }
 
-// TestCompletion: where a pod is wanted the shells offer pods, and files only where a
-// command takes some.
+// Pod arguments complete to pods, and only commands that take files complete to files.
 func TestCompletion(t *testing.T) {
 	dir := t.TempDir()
 	pods := corev1.PodList{Items: []corev1.Pod{
@@ -55,7 +54,7 @@ func TestCompletion(t *testing.T) {
 	}}
 	pods.Items[1].Spec.Containers = []corev1.Container{{Name: "postgres"}}
 	byPath := map[string]any{"/pods": pods, "/services": agentapi.ServiceList{Items: []agentapi.ServiceState{{Namespace: "shop", Name: "db"}}}}
-	answers(t, dir, func(w http.ResponseWriter, r *http.Request) { _ = json.NewEncoder(w).Encode(byPath[r.URL.Path]) })
+	serveFakeAgent(t, dir, func(w http.ResponseWriter, r *http.Request) { _ = json.NewEncoder(w).Encode(byPath[r.URL.Path]) })
 	in := []string{"--run-dir", dir}
 	for _, c := range []struct {
 		words []string
@@ -73,17 +72,17 @@ func TestCompletion(t *testing.T) {
 		{[]string{"logs", "-n", ""}, []string{"default", "shop"}},
 		{[]string{"status", "-o", ""}, []string{"json", "yaml", "wide"}},
 	} {
-		offered, files := completed(t, append(append([]string{c.words[0]}, in...), c.words[1:]...)...)
+		offered, files := completions(t, append(append([]string{c.words[0]}, in...), c.words[1:]...)...)
 		require.False(t, files, c.words)
 		require.ElementsMatch(t, c.want, offered, c.words)
 	}
 	for _, words := range [][]string{{"check", ""}, {"drain", ""}, {"images", "rm", ""}, {"status", "--run-dir", "/no/such", ""}} {
-		offered, files := completed(t, words...)
+		offered, files := completions(t, words...)
 		require.False(t, files, words)
 		require.Empty(t, offered, words)
 	}
 	for _, words := range [][]string{{"images", "import", ""}, {"run", "--config", ""}} {
-		_, files := completed(t, words...)
+		_, files := completions(t, words...)
 		require.True(t, files, words)
 	}
 }
@@ -112,9 +111,8 @@ func TestNoCommandDropsAnArgument(t *testing.T) {
 	}
 }
 
-// TestContainersDoNotSteerTerminals: what a probe said is shown, not done. A log is passed on
-// as it is.
-func TestContainersDoNotSteerTerminals(t *testing.T) {
+// Control characters in probe output are escaped. Logs are printed unchanged.
+func TestControlCharactersAreEscaped(t *testing.T) {
 	const said = "Liveness probe failed: \x1b]0;owned\a\x1b[2J"
 	p := corev1.Pod{}
 	p.Name, p.Namespace = "web", "default"

@@ -41,12 +41,12 @@ Each flag has an environment variable, such as NODELET_ROOT_DIR for --root-dir.`
 	return cmd
 }
 
-// run runs the agent. load reads the configuration, again for each reload; prepare, unless nil, precedes the start.
+// run runs the agent. It calls load at startup and for each reload, and prepare, if set, before the agent starts.
 func run(cmd *cobra.Command, load func() (config.Loaded, error), prepare func(rootDir string) error) error {
 	go heap.Run(cmd.Context())
-	reloads, stop := requests(syscall.SIGHUP)
+	reloads, stop := notifySignal(syscall.SIGHUP)
 	defer stop()
-	dumps, stopDumps := requests(syscall.SIGUSR1)
+	dumps, stopDumps := notifySignal(syscall.SIGUSR1)
 	defer stopDumps()
 	l, err := load()
 	if err != nil {
@@ -64,8 +64,8 @@ func run(cmd *cobra.Command, load func() (config.Loaded, error), prepare func(ro
 		return err
 	}
 	defer flush()
-	for _, notice := range notices(&l) {
-		klog.InfoS("A part of the configuration has no effect", "what", notice)
+	for _, notice := range configWarnings(&l) {
+		klog.InfoS("Ignoring part of the configuration", "reason", notice)
 	}
 	if os.Geteuid() != 0 {
 		return errors.New("cannot run pods: nodelet run needs root")
@@ -89,39 +89,39 @@ func runAgent(cmd *cobra.Command, c config.Configuration, load func() (config.Lo
 			return &exitError{exitTemporary, err}
 		}
 		if _, newer := errors.AsType[*store.NewerFormatError](err); newer {
-			return refuse(cmd.Context(), notifier, c, err)
+			return runStubAgent(cmd.Context(), notifier, c, err)
 		}
 		return err
 	}
 	reload := func(context.Context) {
 		notifier.Reloading()
-		a.Reload(loadAgain(load))
+		a.Reload(reloadConfig(load))
 		notifier.Ready()
 	}
 	dump := func(ctx context.Context) {
 		if path, err := a.WriteState(ctx); err != nil {
-			klog.ErrorS(err, "The state was asked for by SIGUSR1")
+			klog.ErrorS(err, "Cannot write the state dump requested by SIGUSR1")
 		} else {
-			klog.InfoS("The state was written, as asked for by SIGUSR1", "path", path)
+			klog.InfoS("Wrote the state dump requested by SIGUSR1", "path", path)
 		}
 	}
 	return supervise(cmd.Context(), notifier, supervised{a.Stalled, a.NewStatusLine().Text}, func(ready func()) error {
-		ctx, end := context.WithCancel(cmd.Context())
+		ctx, cancel := context.WithCancel(cmd.Context())
 		var serving sync.WaitGroup
 		defer serving.Wait()
-		defer end()
+		defer cancel()
 		return a.Run(cmd.Context(), func() {
 			ready()
-			serving.Go(func() { serve(ctx, reloads, reload) })
-			serving.Go(func() { serve(ctx, dumps, dump) })
+			serving.Go(func() { handleSignals(ctx, reloads, reload) })
+			serving.Go(func() { handleSignals(ctx, dumps, dump) })
 			klog.InfoS("nodelet is running", "version", shortVersion(),
 				"root", c.RootDirectory, "manifests", c.StaticPodPath, "runtime", c.ContainerRuntimeEndpoint)
 		})
 	})
 }
 
-// loadAgain reloads the configuration and applies its log verbosity.
-func loadAgain(load func() (config.Loaded, error)) (config.Loaded, error) {
+// reloadConfig reloads the configuration and applies its log verbosity.
+func reloadConfig(load func() (config.Loaded, error)) (config.Loaded, error) {
 	l, err := load()
 	if err == nil {
 		err = logging.SetVerbosity(int(l.Config.Logging.Verbosity))
@@ -129,16 +129,15 @@ func loadAgain(load func() (config.Loaded, error)) (config.Loaded, error) {
 	return l, err
 }
 
-// requests returns the channel of a signal, which no longer ends the process,
-// and what gives that up.
-func requests(by os.Signal) (signals chan os.Signal, stop func()) {
-	signals = make(chan os.Signal, 1) // several mean one request
+// notifySignal relays a signal to a channel, instead of terminating the process, until stop is called.
+func notifySignal(by os.Signal) (signals chan os.Signal, stop func()) {
+	signals = make(chan os.Signal, 1) // pending signals are coalesced
 	signal.Notify(signals, by)
 	return signals, func() { signal.Stop(signals) }
 }
 
-// serve does what a signal asks for until ctx ends.
-func serve(ctx context.Context, signals <-chan os.Signal, do func(context.Context)) {
+// handleSignals calls do for each signal until ctx is canceled.
+func handleSignals(ctx context.Context, signals <-chan os.Signal, do func(context.Context)) {
 	for {
 		select {
 		case <-ctx.Done():

@@ -27,26 +27,26 @@ import (
 	"nodelet.dev/nodelet/runtime/fakecri"
 )
 
-// patience only decides how long a failing test takes.
-const patience = 5 * time.Minute
+// scriptTimeout is generous, because it only affects how long a failing test takes.
+const scriptTimeout = 5 * time.Minute
 
 func TestMain(m *testing.M) {
 	testenv.EnterOwnNetwork()
 	testscript.Main(m, map[string]func(){"nodelet": main, "kubelet": main, "ask": ask})
 }
 
-// TestScripts runs the commands as people do: see testdata/script. Beside the
-// usual commands a script has
+// TestScripts runs the command-line tests in testdata/script. In addition to the
+// standard commands, a script can use
 //
-//	exits CODE PROGRAM ARG...     the program ends with that code
+//	exits CODE PROGRAM ARG...     require that exit code
 //	fakecri                       a CRI runtime in memory at $CRI
-//	await REGEXP PROGRAM ARG...   the program's output comes to match
+//	await REGEXP PROGRAM ARG...   wait until the output matches
 //	replace FILE OLD NEW          edit a file
 //	ask WHERE PATH                GET from an agent's run directory or host:port
 //	address VARIABLE [held]       a free loopback address, or one that is in use
 //	                              until `release`; its port is in VARIABLE_PORT
 //	collector                     an OTLP collector at $OTLP
-//	spans REGEXP                  it comes to have a span that matches
+//	spans REGEXP                  wait for a matching span
 //
 // and $SHORT, a directory whose path is short enough for sockets.
 func TestScripts(t *testing.T) { runScripts(t, filepath.Join("testdata", "script")) }
@@ -68,7 +68,7 @@ func runScripts(t *testing.T, dir string) {
 				}
 			})
 			e.Setenv("SHORT", short)
-			e.Setenv("DBUS_SYSTEM_BUS_ADDRESS", testenv.NoBus(short)) // agents of tests leave the machine alone
+			e.Setenv("DBUS_SYSTEM_BUS_ADDRESS", testenv.NoBus(short)) // keeps test agents off the host's D-Bus
 			e.Values[heldKey{}], e.Values[tracesKey{}] = new(net.Listener), &traces{}
 			e.Setenv("CRI", "unix://"+filepath.Join(short, "cri.sock"))
 			return nil
@@ -96,14 +96,14 @@ func startFakeCRI(ts *testscript.TestScript, neg bool, args []string) {
 	ts.Defer(cri.Close)
 }
 
-// await runs a program again and again until its output matches.
+// await reruns a program until its output matches.
 func await(ts *testscript.TestScript, neg bool, args []string) {
 	if neg || len(args) < 2 {
 		ts.Fatalf("usage: await REGEXP PROGRAM ARG...")
 	}
 	want, err := regexp.Compile("(?m)" + args[0])
 	ts.Check(err)
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	ctx, cancel := context.WithTimeout(context.Background(), scriptTimeout)
 	defer cancel()
 	for {
 		err := ts.Exec(args[1], args[2:]...)
@@ -113,22 +113,21 @@ func await(ts *testscript.TestScript, neg bool, args []string) {
 		}
 		select {
 		case <-ctx.Done():
-			ts.Fatalf("no %q after %s, but %v and\n%s", args[0], patience, err, text)
+			ts.Fatalf("no %q after %s, but %v and\n%s", args[0], scriptTimeout, err, text)
 		case <-time.After(100 * time.Millisecond):
 		}
 	}
 }
 
-// ask is a program of the scripts: it prints the answer to a GET and ends with 1
-// when that is not 200. curl may be missing.
+// ask replaces curl in scripts. It prints the response to a GET request, and exits with 1 unless the status is 200.
 func ask() {
-	if err := askFor(context.Background(), os.Args[1], os.Args[2]); err != nil {
+	if err := httpGet(context.Background(), os.Args[1], os.Args[2]); err != nil {
 		fmt.Fprintln(os.Stderr, err)
 		os.Exit(1)
 	}
 }
 
-func askFor(ctx context.Context, where, path string) error {
+func httpGet(ctx context.Context, where, path string) error {
 	client := newClient(where).http
 	if strings.Contains(where, ":") {
 		client = http.DefaultClient
@@ -150,7 +149,7 @@ func askFor(ctx context.Context, where, path string) error {
 	return errors.Join(err, resp.Body.Close())
 }
 
-// heldKey names the listener of an address that is in use.
+// heldKey is the script value key of the listener that occupies an address.
 type heldKey struct{}
 
 // reserve sets a variable to a loopback address.
@@ -168,12 +167,12 @@ func reserve(ts *testscript.TestScript, neg bool, args []string) {
 	}
 	held, ok := ts.Value(heldKey{}).(*net.Listener)
 	if !ok {
-		ts.Fatalf("no place for a listener")
+		ts.Fatalf("cannot store the listener")
 	}
 	*held = l
 }
 
-// release gives the address up that is in use.
+// release closes the listener that occupies an address.
 func release(ts *testscript.TestScript, neg bool, args []string) {
 	held, ok := ts.Value(heldKey{}).(*net.Listener)
 	if neg || len(args) > 0 || !ok || *held == nil {
@@ -190,7 +189,7 @@ type traces struct {
 	lines []string
 }
 
-// tracesKey names it.
+// tracesKey is the script value key of the collector.
 type tracesKey struct{}
 
 func (c *traces) Export(_ context.Context, r *collector.ExportTraceServiceRequest) (*collector.ExportTraceServiceResponse, error) {
@@ -246,7 +245,7 @@ func awaitSpan(ts *testscript.TestScript, neg bool, args []string) {
 	}
 	want, err := regexp.Compile(args[0])
 	ts.Check(err)
-	for deadline := time.Now().Add(patience); ; time.Sleep(100 * time.Millisecond) {
+	for deadline := time.Now().Add(scriptTimeout); ; time.Sleep(100 * time.Millisecond) {
 		c.mu.Lock()
 		found, all := slices.ContainsFunc(c.lines, want.MatchString), strings.Join(c.lines, "\n")
 		c.mu.Unlock()

@@ -30,7 +30,7 @@ func servicesCommand() *cobra.Command {
 	out := addOutput(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		var list agentapi.ServiceList
-		if err := agentOf(cmd).get(cmd.Context(), "/services", &list); err != nil {
+		if err := clientFor(cmd).get(cmd.Context(), "/services", &list); err != nil {
 			return err
 		}
 		if len(args) > 0 {
@@ -43,7 +43,7 @@ func servicesCommand() *cobra.Command {
 				return fmt.Errorf("there is no Service %q; nodelet services shows all", args[0])
 			}
 		}
-		if out.machine() {
+		if out.structured() {
 			return out.print(cmd.OutOrStdout(), list)
 		}
 		return printServices(cmd.OutOrStdout(), list)
@@ -51,7 +51,7 @@ func servicesCommand() *cobra.Command {
 	return cmd
 }
 
-// printServices writes one line for each Service, with kubectl's columns, and what is wrong below.
+// printServices prints a table with kubectl's columns, followed by any problems.
 func printServices(w io.Writer, list agentapi.ServiceList) error {
 	if len(list.Items) == 0 {
 		_, err := fmt.Fprintln(w, cmp.Or(list.Problem, "there are no Services"))

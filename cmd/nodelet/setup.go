@@ -19,6 +19,7 @@ import (
 	"nodelet.dev/nodelet/cmd/nodelet/internal/preflight"
 	"nodelet.dev/nodelet/cmd/nodelet/internal/setup"
 	"nodelet.dev/nodelet/internal/apis/config"
+	"nodelet.dev/nodelet/internal/host/printable"
 	"nodelet.dev/nodelet/internal/images/local"
 	"nodelet.dev/nodelet/internal/telemetry/logging"
 )
@@ -52,7 +53,7 @@ Each change is shown first. --undo restores the files that setup changed.
 	cmd.Flags().StringVar(&o.ociRuntime, "oci-runtime", "", "OCI runtime for new pods: crun, runc or a path")
 	cmd.Flags().StringVar(&o.root, "machine-root", "", "root of the machine's file system")
 	if err := cmd.Flags().MarkHidden("machine-root"); err != nil {
-		panic(err) // the flag is there
+		panic(err) // the flag is defined above
 	}
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		selects := cmd.Flags().Changed("oci-runtime")
@@ -67,7 +68,7 @@ Each change is shown first. --undo restores the files that setup changed.
 		if err != nil {
 			return err
 		}
-		s := setupRun{cmd: cmd, options: o, loaded: &l, looks: machine, changes: setup.Machine{
+		s := setupRun{cmd: cmd, options: o, loaded: &l, host: machine, installer: setup.Machine{
 			Root: o.root, Dir: l.Config.RootDirectory, Restart: restartRuntime,
 			Reload: func() error { return reloadAgent(machine, l.Config.RootDirectory) },
 			Images: sandboxImages{cmp.Or(l.Config.ImageServiceEndpoint, l.Config.ContainerRuntimeEndpoint)},
@@ -76,7 +77,7 @@ Each change is shown first. --undo restores the files that setup changed.
 		case o.root == "" && machine.UID != 0:
 			return fmt.Errorf("cannot set up this machine as uid %d: run it with sudo", machine.UID)
 		case o.root != "":
-			s.changes.Restart = func(context.Context) error { return nil } // what runs here belongs to another machine
+			s.installer.Restart = func(context.Context) error { return nil } // this host's services do not belong to --machine-root
 		}
 		if o.undo {
 			return s.undo(cmd.Context())
@@ -91,36 +92,35 @@ Each change is shown first. --undo restores the files that setup changed.
 
 // setupRun is one run of the command.
 type setupRun struct {
-	cmd     *cobra.Command
-	options setupOptions
-	loaded  *config.Loaded
-	looks   preflight.Machine
-	changes setup.Machine
+	cmd       *cobra.Command
+	options   setupOptions
+	loaded    *config.Loaded
+	host      preflight.Machine
+	installer setup.Machine
 }
 
-// setupRounds bounds how often setup looks again. A runtime without CRI tells the rest only when
-// it has been given that.
+// setupRounds limits the check-and-fix iterations. Some problems only appear after containerd's CRI plugin is enabled.
 const setupRounds = 3
 
 func (s *setupRun) run(ctx context.Context) error {
-	results := preflight.Run(ctx, s.looks, &s.loaded.Config)
+	results := preflight.Run(ctx, s.host, &s.loaded.Config)
 	for round := range setupRounds {
-		plan, err := s.changes.Plan(results)
+		plan, err := s.installer.Plan(results)
 		if err == nil {
-			err = s.changes.AddDefaults(&plan, s.loaded, configSources(s.cmd).Dir)
+			err = s.installer.AddDefaults(&plan, s.loaded, configSources(s.cmd).Dir)
 		}
 		if err != nil {
 			return err
 		}
 		if plan.Empty() {
-			return s.conclude(&plan, results, round > 0)
+			return s.printSummary(&plan, results, round > 0)
 		}
-		if goOn, err := s.apply(ctx, &plan); err != nil || !goOn {
+		if applied, err := s.apply(ctx, &plan); err != nil || !applied {
 			return err
 		}
-		results = s.settled(ctx, results)
+		results = s.recheck(ctx, results)
 	}
-	return s.conclude(&setup.Plan{}, results, true)
+	return s.printSummary(&setup.Plan{}, results, true)
 }
 
 func (s *setupRun) selectOCIRuntime(ctx context.Context) (err error) {
@@ -129,32 +129,32 @@ func (s *setupRun) selectOCIRuntime(ctx context.Context) (err error) {
 			err = fmt.Errorf("cannot select the OCI runtime %q: %w", s.options.ociRuntime, err)
 		}
 	}()
-	change, err := preflight.NewRuntimeSwitch(ctx, s.looks, &s.loaded.Config, s.options.ociRuntime)
+	change, err := preflight.NewRuntimeSwitch(ctx, s.host, &s.loaded.Config, s.options.ociRuntime)
 	if err != nil {
 		return err
 	}
 	if change.From == change.To {
-		s.say("Nothing to do: containerd already uses " + change.To + ".")
+		s.println("Nothing to do: containerd already uses " + change.To + ".")
 		return nil
 	}
-	plan, err := s.changes.PlanSwitch(change)
+	plan, err := s.installer.PlanSwitch(change)
 	if err != nil {
 		return err
 	}
 	if done, err := s.apply(ctx, &plan); err != nil || !done {
 		return err
 	}
-	s.say("New pods use " + change.To + ". Keep " + change.From + " installed: existing pods use it until they are recreated.")
+	s.println("New pods use " + change.To + ". Keep " + change.From + " installed: existing pods use it until they are recreated.")
 	return nil
 }
 
 func (s *setupRun) undo(ctx context.Context) error {
-	plan, err := s.changes.Undo()
+	plan, err := s.installer.Undo()
 	if err != nil {
 		return err
 	}
 	if plan.Empty() {
-		s.say(plan.String() + "Nothing to undo.")
+		s.println(plan.String() + "Nothing to undo.")
 		return nil
 	}
 	if !s.options.dryRun && plan.NeedsDrain() {
@@ -165,33 +165,32 @@ func (s *setupRun) undo(ctx context.Context) error {
 	if done, err := s.apply(ctx, &plan); err != nil || !done {
 		return err
 	}
-	s.say("Undone.")
+	s.println("Undone.")
 	return nil
 }
 
-// awaitNoPods waits until the pods that are ending have ended. Without their network the runtime
-// could not remove them.
+// awaitNoPods waits for terminating pods, because the runtime cannot remove them once the network is gone.
 func (s *setupRun) awaitNoPods(ctx context.Context) error {
 	var pods []string
 	err := waitFor(ctx, settleTimeout, func(ctx context.Context) (bool, error) {
-		pods = preflight.Running(ctx, s.looks, &s.loaded.Config)
+		pods = preflight.Running(ctx, s.host, &s.loaded.Config)
 		return len(pods) == 0, nil
 	})
 	if err != nil && len(pods) > 0 {
 		return fmt.Errorf("cannot undo the setup while pods run: %s, such as %s; stop them first, with nodelet drain\n"+
 			"to revert only the OCI runtime and keep the pods, run nodelet setup --oci-runtime runc",
-			count(len(pods), "pod"), pods[0])
+			printable.Count(len(pods), "pod"), pods[0])
 	}
 	return err
 }
 
-func (s *setupRun) say(text string) { fmt.Fprintln(s.cmd.OutOrStdout(), text) }
+func (s *setupRun) println(text string) { fmt.Fprintln(s.cmd.OutOrStdout(), text) }
 
-// apply shows a plan, and carries it out if the user wants that.
+// apply prints a plan and applies it after confirmation.
 func (s *setupRun) apply(ctx context.Context, plan *setup.Plan) (done bool, err error) {
-	s.say(plan.String())
+	s.println(plan.String())
 	if s.options.dryRun {
-		s.say("Nothing was changed: this is a dry run.")
+		s.println("Nothing was changed: this is a dry run.")
 		return false, nil
 	}
 	if !s.options.yes {
@@ -200,18 +199,18 @@ func (s *setupRun) apply(ctx context.Context, plan *setup.Plan) (done bool, err 
 			return false, err
 		}
 	}
-	return true, s.changes.Apply(ctx, plan, s.say)
+	return true, s.installer.Apply(ctx, plan, s.println)
 }
 
-// confirm asks at a terminal.
+// confirm prompts for confirmation. It requires a terminal.
 func confirm(ctx context.Context, in io.Reader, out io.Writer) (bool, error) {
 	file, is := in.(*os.File)
 	if !is || !logging.IsTerminal(file) {
-		return false, errors.New("nothing was changed: there is no terminal to ask at; run it with --yes")
+		return false, errors.New("nothing was changed: cannot prompt for confirmation without a terminal; use --yes")
 	}
 	fmt.Fprint(out, "Make these changes? [y/N] ")
 	answers := make(chan string, 1)
-	go func() { // ends with the program: a terminal cannot be told to stop waiting
+	go func() { // may leak until exit, because a terminal read cannot be canceled
 		line, _ := bufio.NewReader(io.LimitReader(in, 100)).ReadString('\n')
 		answers <- line
 	}()
@@ -227,14 +226,14 @@ func confirm(ctx context.Context, in io.Reader, out io.Writer) (bool, error) {
 	}
 }
 
-// settleTimeout is how long a runtime has to come up again, and to see its new network.
+// settleTimeout is how long the runtime may take to restart and load its new network configuration.
 const settleTimeout = 20 * time.Second
 
-// settled looks at the machine until nothing fails that did not fail before.
-func (s *setupRun) settled(ctx context.Context, before []preflight.Result) (results []preflight.Result) {
-	// What still fails after that time is for conclude to tell.
+// recheck repeats the checks until the transient failures caused by a restart are gone.
+func (s *setupRun) recheck(ctx context.Context, before []preflight.Result) (results []preflight.Result) {
+	// conclude reports the checks that still fail after the timeout.
 	_ = waitFor(ctx, settleTimeout, func(ctx context.Context) (bool, error) {
-		results = preflight.Run(ctx, s.looks, &s.loaded.Config)
+		results = preflight.Run(ctx, s.host, &s.loaded.Config)
 		return !slices.ContainsFunc(results, func(r preflight.Result) bool {
 			return r.Status == preflight.Fail && r.Changes == nil &&
 				!slices.ContainsFunc(before, func(b preflight.Result) bool { return b.Name == r.Name && b.Message == r.Message })
@@ -243,33 +242,32 @@ func (s *setupRun) settled(ctx context.Context, before []preflight.Result) (resu
 	return results
 }
 
-// conclude says what is left to the user. Warnings keep no pod from running.
-func (s *setupRun) conclude(plan *setup.Plan, results []preflight.Result, changed bool) error {
+// printSummary prints the problems that the user must fix. Warnings do not prevent pods from running.
+func (s *setupRun) printSummary(plan *setup.Plan, results []preflight.Result, changed bool) error {
 	fmt.Fprint(s.cmd.OutOrStdout(), plan.String())
 	var failed []preflight.Result
 	for _, r := range results {
 		if r.Status == preflight.Fail {
-			r.Changes = nil // they did not help
+			r.Changes = nil // do not suggest setup again
 			failed = append(failed, r)
 		}
 	}
 	if len(failed) > 0 {
-		s.say("Setup cannot fix this:\n")
-		return errors.Join(printCheck(s.cmd.OutOrStdout(), failed, false), fmt.Errorf("%s failed", count(len(failed), "check")))
+		s.println("Setup cannot fix this:\n")
+		return errors.Join(printCheck(s.cmd.OutOrStdout(), failed, false), fmt.Errorf("%s failed", printable.Count(len(failed), "check")))
 	}
-	if warnings := tally(results, preflight.Warn); warnings > 0 {
-		s.say(count(warnings, "warning") + ": see nodelet check")
+	if warnings := countStatus(results, preflight.Warn); warnings > 0 {
+		s.println(printable.Count(warnings, "warning") + ": see nodelet check")
 	}
 	if !changed {
-		s.say("Nothing to do: this machine is ready.")
+		s.println("Nothing to do: this machine is ready.")
 		return nil
 	}
-	s.say("This machine is ready. Next: put a manifest into " + s.loaded.Config.StaticPodPath + " and run nodelet status")
+	s.println("This machine is ready. Next: put a manifest into " + s.loaded.Config.StaticPodPath + " and run nodelet status")
 	return nil
 }
 
-// restartRuntime restarts containerd, and then the agent, which learns the cgroup driver of the
-// runtime when it starts.
+// restartRuntime restarts containerd and then the agent, which reads the runtime's cgroup driver only at startup.
 func restartRuntime(ctx context.Context) error {
 	for _, args := range [][]string{{"restart", "containerd.service"}, {"try-restart", "nodelet.service"}} {
 		if out, err := exec.CommandContext(ctx, "systemctl", args...).CombinedOutput(); err != nil {
@@ -290,11 +288,11 @@ func reloadAgent(machine preflight.Machine, rootDir string) error {
 	return nil
 }
 
-// sandboxImages are those of the containerd behind an endpoint.
+// sandboxImages implements setup.Images for a containerd endpoint.
 type sandboxImages struct{ endpoint string }
 
-// with gives a containerd that was restarted the time to bring up its CRI service.
-func (i sandboxImages) with(ctx context.Context, f func(*local.Client) error) error {
+// withClient calls f with a client. It retries the connection, because containerd may have just restarted.
+func (i sandboxImages) withClient(ctx context.Context, f func(*local.Client) error) error {
 	var c *local.Client
 	var failure error
 	err := waitFor(ctx, settleTimeout, func(ctx context.Context) (bool, error) {
@@ -309,11 +307,11 @@ func (i sandboxImages) with(ctx context.Context, f func(*local.Client) error) er
 
 // Add implements setup.Images.
 func (i sandboxImages) Add(ctx context.Context, name string) (source string, err error) {
-	err = i.with(ctx, func(c *local.Client) error {
+	err = i.withClient(ctx, func(c *local.Client) error {
 		built, err := c.AddSandboxImage(ctx, name)
 		source = "pulled"
 		if built {
-			source = "built here, since its registry does not answer"
+			source = "built locally, because its registry is unreachable"
 		}
 		return err
 	})
@@ -322,5 +320,5 @@ func (i sandboxImages) Add(ctx context.Context, name string) (source string, err
 
 // Remove implements setup.Images.
 func (i sandboxImages) Remove(ctx context.Context, name string) error {
-	return i.with(ctx, func(c *local.Client) error { return c.RemoveSandboxImage(ctx, name) })
+	return i.withClient(ctx, func(c *local.Client) error { return c.RemoveSandboxImage(ctx, name) })
 }

@@ -2,7 +2,6 @@ package main
 
 import (
 	"cmp"
-	"errors"
 	"fmt"
 	"io"
 	"maps"
@@ -32,21 +31,21 @@ state, revision, active slots and error of each pod. nodelet status reports reje
 	out := addOutput(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		var sets []agentapi.SidecarSetState
-		if err := agentOf(cmd).get(cmd.Context(), "/sidecarsets", &sets); err != nil {
+		if err := clientFor(cmd).get(cmd.Context(), "/sidecarsets", &sets); err != nil {
 			return err
 		}
 		w := cmd.OutOrStdout()
 		if len(args) == 0 {
-			if out.machine() {
+			if out.structured() {
 				return out.print(w, sets)
 			}
 			return printSidecarSets(w, sets, time.Now())
 		}
-		set, err := setCalled(sets, args[0])
+		set, err := findSidecarSet(sets, args[0])
 		if err != nil {
 			return err
 		}
-		if out.machine() {
+		if out.structured() {
 			return out.print(w, set)
 		}
 		return printSidecarSet(w, set, nil, time.Now())
@@ -54,9 +53,8 @@ state, revision, active slots and error of each pod. nodelet status reports reje
 	return cmd
 }
 
-// setCalled returns the set of a name. A kind in front of it, as kubectl has it, is
-// taken off.
-func setCalled(sets []agentapi.SidecarSetState, name string) (agentapi.SidecarSetState, error) {
+// findSidecarSet finds a SidecarSet by NAME or KIND/NAME.
+func findSidecarSet(sets []agentapi.SidecarSetState, name string) (agentapi.SidecarSetState, error) {
 	_, short, found := strings.Cut(name, "/")
 	if !found {
 		short = name
@@ -69,15 +67,15 @@ func setCalled(sets []agentapi.SidecarSetState, name string) (agentapi.SidecarSe
 		names = append(names, s.Name)
 	}
 	if len(names) == 0 {
-		return agentapi.SidecarSetState{}, fmt.Errorf("there is no SidecarSet %q: none is in force", short)
+		return agentapi.SidecarSetState{}, fmt.Errorf("SidecarSet %q not found", short)
 	}
-	return agentapi.SidecarSetState{}, errors.New("there is no SidecarSet \"" + short + "\" in force; there are " + strings.Join(names, ", "))
+	return agentapi.SidecarSetState{}, fmt.Errorf("SidecarSet %q not found; choose one of: %s", short, strings.Join(names, ", "))
 }
 
 // printSidecarSets writes one line for each set, with OpenKruise's columns.
 func printSidecarSets(w io.Writer, sets []agentapi.SidecarSetState, now time.Time) error {
 	if len(sets) == 0 {
-		_, err := fmt.Fprintln(w, "no SidecarSet is in force")
+		_, err := fmt.Fprintln(w, "there are no SidecarSets")
 		return err
 	}
 	table := newTable(w)
@@ -96,7 +94,7 @@ func printSidecarSet(w io.Writer, s agentapi.SidecarSetState, rollouts []agentap
 	line := func(name, value string) { fmt.Fprintf(table, "%s:\t%s\n", name, value) }
 	line("name", s.Name)
 	line("from", s.Origin)
-	line("pods", fmt.Sprintf("%d matched, %d updated, %d ready, %d both",
+	line("pods", fmt.Sprintf("%d matched, %d updated, %d ready, %d updated and ready",
 		s.Status.MatchedPods, s.Status.UpdatedPods, s.Status.ReadyPods, s.Status.UpdatedReadyPods))
 	for _, r := range rollouts {
 		line("rollout", printable.Line(progressLine(r)))
@@ -110,21 +108,21 @@ func printSidecarSet(w io.Writer, s agentapi.SidecarSetState, rollouts []agentap
 		}
 		version := r.CustomVersion
 		if version != "" {
-			version = " " + version
+			version = ", version " + version
 		}
-		fmt.Fprintf(table, "%s\t%s (%d%s, %s ago)\n", name, r.Name, r.Number, version, age(r.Created, now))
+		fmt.Fprintf(table, "%s\t%s (revision %d%s, %s ago)\n", name, r.Name, r.Number, version, age(r.Created, now))
 	}
 	if err := table.Flush(); err != nil || len(s.Pods) == 0 {
 		return err
 	}
-	rows := []string{"", "POD\tSTATE\tREVISION\tSLOTS\tFOR\tERROR"}
+	rows := []string{"", "POD\tSTATE\tREVISION\tSLOTS\tSINCE\tERROR"}
 	for i := range s.Pods {
 		p := &s.Pods[i]
 		revision := cmp.Or(p.To, "-")
 		if p.From != "" {
 			revision = p.From + " -> " + p.To
 		}
-		rows = append(rows, fmt.Sprintf("%s/%s\t%s\t%s\t%s\t%s\t%s", p.Namespace, p.Name, p.State, revision, slotsOf(p.Slots),
+		rows = append(rows, fmt.Sprintf("%s/%s\t%s\t%s\t%s\t%s\t%s", p.Namespace, p.Name, p.State, revision, servingSlots(p.Slots),
 			age(p.Since, now), cmp.Or(printable.Line(p.Error), "-")))
 	}
 	return printFitted(w, rows, "nodelet sidecarsets "+s.Name+" -o yaml")
@@ -137,8 +135,8 @@ func paused(is bool) string {
 	return ""
 }
 
-// slotsOf writes which slot serves of each container that is upgraded hot.
-func slotsOf(slots map[string]string) string {
+// servingSlots lists the serving slot of each hot-upgrade sidecar.
+func servingSlots(slots map[string]string) string {
 	var out []string
 	for _, base := range slices.Sorted(maps.Keys(slots)) {
 		out = append(out, slots[base])

@@ -23,14 +23,14 @@ import (
 	"nodelet.dev/nodelet/internal/podsync/status"
 )
 
-// statusView is the answer of the status command for programs.
+// statusView is the output of status -o json and -o yaml.
 type statusView struct {
 	agentapi.Status `json:",inline"`
 
 	Pods []corev1.Pod `json:"pods"`
 }
 
-// watchPeriod is how often status --watch looks for changes.
+// watchPeriod is the polling interval of status --watch.
 const watchPeriod = 500 * time.Millisecond
 
 func statusCommand() *cobra.Command {
@@ -58,7 +58,7 @@ func statusCommand() *cobra.Command {
 			return err
 		}
 		q.PreferWorkload = true
-		c := agentOf(cmd)
+		c := clientFor(cmd)
 		s, err := c.snapshot(cmd.Context(), q)
 		switch {
 		case err != nil:
@@ -68,7 +68,7 @@ func statusCommand() *cobra.Command {
 				return err
 			}
 			return nil
-		case out.machine():
+		case out.structured():
 			return out.print(cmd.OutOrStdout(), s.document())
 		}
 		return s.print(cmd.OutOrStdout(), podTable{now: time.Now(), wide: out.format == outputWide})
@@ -76,7 +76,7 @@ func statusCommand() *cobra.Command {
 	return cmd
 }
 
-// snapshot is what the status command shows at one time.
+// snapshot is the data for one status output.
 type snapshot struct {
 	target.Target
 
@@ -153,9 +153,10 @@ func (s *snapshot) rows(table podTable) []string {
 	return slices.Insert(rows, 1, table.row(cells, "-\t-", printable.Line(rollout.Message)))
 }
 
-// watchStatus prints the table and then its changed rows, or a document for each change, until it fails or ctx ends.
+// watchStatus prints the table and then its changed rows, or a document for each change, until it fails or ctx is
+// canceled.
 func watchStatus(ctx context.Context, w io.Writer, c *client, out *output, s snapshot) error {
-	// Rows are compared at a fixed time, so that a growing age is no change.
+	// Rows are compared at a fixed time, so that a growing age does not count as a change.
 	fixed := podTable{now: time.Now(), wide: out.format == outputWide}
 	q := s.Query
 	var before []string
@@ -165,7 +166,7 @@ func watchStatus(ctx context.Context, w io.Writer, c *client, out *output, s sna
 		var err error
 		switch {
 		case slices.Equal(rows, before):
-		case !out.machine():
+		case !out.structured():
 			shown := s.rows(podTable{now: time.Now(), wide: fixed.wide})
 			_, err = io.WriteString(w, table.changedRows(before, rows, shown))
 		case len(s.Pods) == 0 && s.IsPod(): // a deleted pod has no document
@@ -198,7 +199,8 @@ func (t *growingTable) lines(rows []string) []string {
 	return slices.Collect(strings.Lines(aligned(append([]string{strings.Join(t.widest, "\t")}, rows...))))[1:]
 }
 
-// changedRows returns the aligned lines of shown whose counterparts in after are new, and one for each deleted object.
+// changedRows returns a line for each row that differs between before and after, and for each deleted object. shown has
+// the rows of after with their current ages.
 func (t *growingTable) changedRows(before, after, shown []string) string {
 	objectOf := func(row string) string {
 		cells := strings.SplitN(row, "\t", 3)
@@ -218,7 +220,7 @@ func (t *growingTable) changedRows(before, after, shown []string) string {
 	return text.String()
 }
 
-// printStatus writes the status as people read it.
+// printStatus prints the agent's summary and the pod table.
 func printStatus(w io.Writer, st agentapi.Status, pods []corev1.Pod, table podTable) error {
 	fmt.Fprintf(w, "nodelet %s on node %s, up %s\n", st.Version, st.Node, duration.HumanDuration(table.now.Sub(st.Started)))
 	if st.Suspended != "" {
@@ -246,7 +248,7 @@ func printStatus(w io.Writer, st agentapi.Status, pods []corev1.Pod, table podTa
 	printListener(w, "pods", st.PodAPI)
 	for _, s := range st.Sources {
 		if s.Delivered {
-			fmt.Fprintf(w, "source   %s %s: %s\n", s.Name, s.Origin, count(s.Pods, "pod"))
+			fmt.Fprintf(w, "source   %s %s: %s\n", s.Name, s.Origin, printable.Count(s.Pods, "pod"))
 		} else {
 			fmt.Fprintf(w, "source   %s %s: has not delivered yet\n", s.Name, s.Origin)
 		}
@@ -300,41 +302,41 @@ func (t podTable) rows(workloads []agentapi.WorkloadState, pods []corev1.Pod) (r
 	for i := range workloads {
 		key := target.KeyOf(&workloads[i])
 		shown[key] = true
-		add(workloadRow(&workloads[i]), "-\t-", whyOf(&workloads[i].Status, t.now))
+		add(workloadRow(&workloads[i]), "-\t-", workloadWhy(&workloads[i].Status, t.now))
 		for j := range pods {
-			if owner, made := apps.OwnerOf(&pods[j]); made && owner == key {
+			if owner, owned := apps.OwnerOf(&pods[j]); owned && owner == key {
 				podRow(&pods[j], "  ")
 			}
 		}
 	}
 	for i := range pods {
-		if owner, made := apps.OwnerOf(&pods[i]); !made || !shown[owner] {
+		if owner, owned := apps.OwnerOf(&pods[i]); !owned || !shown[owner] {
 			podRow(&pods[i], "")
 		}
 	}
 	return rows
 }
 
-// printConfig tells what of the configuration is not in force.
+// printConfig reports a rejected reload, and changes that require a restart.
 func printConfig(w io.Writer, st agentapi.Status) {
 	if st.ConfigProblem != "" {
-		fmt.Fprintf(w, "config   the last good one stays in force\n         ! %s\n", strings.ReplaceAll(st.ConfigProblem, "\n", "\n           "))
+		fmt.Fprintf(w, "config   reload failed; using the last valid configuration\n         ! %s\n", strings.ReplaceAll(st.ConfigProblem, "\n", "\n           "))
 	}
 	if len(st.NeedsRestart) > 0 {
-		fmt.Fprintf(w, "config   a restart applies: %s\n", strings.Join(st.NeedsRestart, ", "))
+		fmt.Fprintf(w, "config   restart the agent to apply: %s\n", strings.Join(st.NeedsRestart, ", "))
 	}
 }
 
-// printCgroups tells where the control groups of pods are.
+// printCgroups prints the cgroup root, version and driver.
 func printCgroups(w io.Writer, c agentapi.CgroupState) {
 	switch {
 	case c.Problem != "":
 		fmt.Fprintf(w, "cgroups  %s\n", c.Problem)
 	case c.Root == "": // an agent of an older version
 	case c.Driver == "":
-		fmt.Fprintf(w, "cgroups  %s, version %d, made with the first pod\n", c.Root, c.Version)
+		fmt.Fprintf(w, "cgroups  %s, version %d, created with the first pod\n", c.Root, c.Version)
 	default:
-		fmt.Fprintf(w, "cgroups  %s, version %d, by %s\n", c.Root, c.Version, c.Driver)
+		fmt.Fprintf(w, "cgroups  %s, version %d, driver %s\n", c.Root, c.Version, c.Driver)
 	}
 }
 
@@ -357,11 +359,4 @@ func printDevices(w io.Writer, st agentapi.Status) {
 			fmt.Fprintf(w, "devices  %s: %d of %d allocatable\n", name, allocatable.Value(), capacity.Value())
 		}
 	}
-}
-
-func count(n int, what string) string {
-	if n == 1 {
-		return "1 " + what
-	}
-	return fmt.Sprintf("%d %ss", n, what)
 }

@@ -15,7 +15,7 @@ import (
 	"nodelet.dev/nodelet/internal/podsync/status"
 )
 
-// printPod writes a pod as people read it.
+// printPod prints a pod's summary, containers and conditions.
 func printPod(w io.Writer, p *corev1.Pod, now time.Time) error {
 	row := status.RowOf(p)
 	fmt.Fprintf(w, "pod      %s/%s, %s", p.Namespace, p.Name, row.Status)
@@ -49,7 +49,7 @@ func printPod(w io.Writer, p *corev1.Pod, now time.Time) error {
 }
 
 func printContainers(w io.Writer, p *corev1.Pod, now time.Time) error {
-	good := goodImages(p)
+	good := rollbackImages(p)
 	table := newTable(w)
 	fmt.Fprint(table, "CONTAINER\tSTATE\tREADY\tRESTARTS\tSINCE\tIMAGE")
 	if len(good) > 0 {
@@ -80,8 +80,8 @@ func stateOf(s *corev1.ContainerStatus) (text string, since time.Time) {
 	return "Unknown", time.Time{}
 }
 
-// goodImages reads what the agent says of the images to go back to.
-func goodImages(p *corev1.Pod) map[string]string {
+// rollbackImages returns each container's rollback image from the pod's annotation.
+func rollbackImages(p *corev1.Pod) map[string]string {
 	var good map[string]string
 	if json.Unmarshal([]byte(p.Annotations[pod.GoodImagesAnnotation]), &good) != nil {
 		return nil
@@ -89,7 +89,7 @@ func goodImages(p *corev1.Pod) map[string]string {
 	return good
 }
 
-// age is how long ago a moment was; nothing for a moment that is not known.
+// age formats the time since t, or "-" if t is zero.
 func age(t, now time.Time) string {
 	if t.IsZero() {
 		return "-"

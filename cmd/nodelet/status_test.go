@@ -22,9 +22,9 @@ import (
 	"nodelet.dev/nodelet/internal/telemetry/logging"
 )
 
-var rewrite = flag.Bool("rewrite", false, "rewrite the transcripts under testdata")
+var rewrite = flag.Bool("rewrite", false, "rewrite the golden files under testdata")
 
-// TestPrintStatus compares what people read with the transcripts.
+// TestPrintStatus compares the status output with golden files.
 func TestPrintStatus(t *testing.T) {
 	now := time.Date(2026, 4, 1, 12, 0, 0, 0, time.UTC)
 	well := agentapi.Status{
@@ -58,14 +58,14 @@ func TestPrintStatus(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			var got bytes.Buffer
 			require.NoError(t, printStatus(&got, c.st, c.pods, podTable{now: now}))
-			compare(t, "status-"+c.name, got.String())
+			compareGolden(t, "status-"+c.name, got.String())
 		})
 	}
 }
 
-// statusPods are pods in states that people ask about.
+// statusPods returns pods in typical healthy and failing states.
 func statusPods(now time.Time) []corev1.Pod {
-	made := func(name string, age time.Duration, st corev1.PodStatus) corev1.Pod {
+	owned := func(name string, age time.Duration, st corev1.PodStatus) corev1.Pod {
 		return corev1.Pod{
 			ObjectMeta: metav1.ObjectMeta{Namespace: "shop", Name: name, CreationTimestamp: metav1.NewTime(now.Add(-age))},
 			Spec:       corev1.PodSpec{Containers: []corev1.Container{{Name: "main"}}},
@@ -73,37 +73,37 @@ func statusPods(now time.Time) []corev1.Pod {
 		}
 	}
 	running := corev1.ContainerState{Running: &corev1.ContainerStateRunning{}}
-	web := made("web", 26*time.Hour, corev1.PodStatus{Phase: corev1.PodRunning, ContainerStatuses: []corev1.ContainerStatus{
+	web := owned("web", 26*time.Hour, corev1.PodStatus{Phase: corev1.PodRunning, ContainerStatuses: []corev1.ContainerStatus{
 		{Name: "main", Ready: true, RestartCount: 2, State: running},
 	}})
-	crash := made("crash", 5*time.Minute, corev1.PodStatus{Phase: corev1.PodRunning, ContainerStatuses: []corev1.ContainerStatus{
+	crash := owned("crash", 5*time.Minute, corev1.PodStatus{Phase: corev1.PodRunning, ContainerStatuses: []corev1.ContainerStatus{
 		{Name: "main", RestartCount: 5, State: corev1.ContainerState{Waiting: &corev1.ContainerStateWaiting{
 			Reason: "CrashLoopBackOff", Message: "back-off 2m40s restarting failed container=main pod=crash_shop(u); restarts at 2026-04-01T12:00:25Z",
 		}}},
 	}})
-	job := made("job", time.Hour, corev1.PodStatus{Phase: corev1.PodSucceeded, ContainerStatuses: []corev1.ContainerStatus{
+	job := owned("job", time.Hour, corev1.PodStatus{Phase: corev1.PodSucceeded, ContainerStatuses: []corev1.ContainerStatus{
 		{Name: "main", State: corev1.ContainerState{Terminated: &corev1.ContainerStateTerminated{Reason: "Completed"}}},
 	}})
-	leaving := made("leaving", time.Minute, corev1.PodStatus{Phase: corev1.PodRunning, ContainerStatuses: []corev1.ContainerStatus{
+	leaving := owned("leaving", time.Minute, corev1.PodStatus{Phase: corev1.PodRunning, ContainerStatuses: []corev1.ContainerStatus{
 		{Name: "main", Ready: true, State: running},
 	}})
 	leaving.DeletionTimestamp = &metav1.Time{Time: now}
-	waiting := made("waiting", 0, corev1.PodStatus{
+	waiting := owned("waiting", 0, corev1.PodStatus{
 		Phase: corev1.PodPending, Reason: "RuntimeNotReady", Message: "the container runtime has not listed its pods yet",
 	})
 	waiting.CreationTimestamp = metav1.Time{}
 	return []corev1.Pod{web, crash, job, leaving, waiting}
 }
 
-// withWorkloads is a node with one workload of each sort.
+// withWorkloads adds one workload of each kind to st.
 func withWorkloads(st agentapi.Status, now time.Time) agentapi.Status {
-	made := func(kind, name string, s apps.Status) agentapi.WorkloadState {
+	owned := func(kind, name string, s apps.Status) agentapi.WorkloadState {
 		return agentapi.WorkloadState{Kind: kind, Namespace: "shop", Name: name, Source: "file", Origin: "/etc/nodelet/manifests/shop.yaml", Status: s}
 	}
 	st.Workloads = []agentapi.WorkloadState{
-		made("CronJob", "backup", apps.Status{Reason: apps.ReasonScheduled, Succeeded: 1, Last: now.Add(-9 * time.Hour), Next: now.Add(15 * time.Hour)}),
-		made("Deployment", "front", apps.Status{Replicas: 2, Updated: 1, Ready: 1, Available: 1, Reason: apps.ReasonUpdating, Message: "1 of 2 pods updated; waiting for front-1"}),
-		made("Job", "fill", apps.Status{Succeeded: 1, Completions: 1, Reason: "Completed", Message: "Job completed"}),
+		owned("CronJob", "backup", apps.Status{Reason: apps.ReasonScheduled, Succeeded: 1, Last: now.Add(-9 * time.Hour), Next: now.Add(15 * time.Hour)}),
+		owned("Deployment", "front", apps.Status{Replicas: 2, Updated: 1, Ready: 1, Available: 1, Reason: apps.ReasonUpdating, Message: "1 of 2 pods updated; waiting for front-1"}),
+		owned("Job", "fill", apps.Status{Succeeded: 1, Completions: 1, Reason: "Completed", Message: "Job completed"}),
 	}
 	return st
 }
@@ -117,7 +117,7 @@ func workloadPods(now time.Time) []corev1.Pod {
 	return pods
 }
 
-// TestPrintWorkload compares what people read of one workload with the transcripts.
+// TestPrintWorkload compares the details of each workload with golden files.
 func TestPrintWorkload(t *testing.T) {
 	now := time.Date(2026, 4, 1, 12, 0, 0, 0, time.UTC)
 	all := withWorkloads(agentapi.Status{}, now).Workloads
@@ -125,13 +125,13 @@ func TestPrintWorkload(t *testing.T) {
 		t.Run(all[i].Name, func(t *testing.T) {
 			var got bytes.Buffer
 			require.NoError(t, printWorkload(&got, &all[i], pods, podTable{now: now}))
-			compare(t, "workload-"+all[i].Name, got.String())
+			compareGolden(t, "workload-"+all[i].Name, got.String())
 		})
 	}
 }
 
-// compare holds what is printed against a transcript.
-func compare(t *testing.T, name, got string) {
+// compareGolden checks output against a golden file.
+func compareGolden(t *testing.T, name, got string) {
 	t.Helper()
 	path := filepath.Join("testdata", name+".txt")
 	if *rewrite {

@@ -18,7 +18,7 @@ import (
 	"nodelet.dev/nodelet/internal/podsync/status"
 )
 
-// changeFlags are what the commands that change a pod, and wait for it, have in common.
+// changeFlags are the flags that stop, start and restart share.
 type changeFlags struct {
 	targetFlags
 
@@ -33,27 +33,27 @@ func (f *changeFlags) add(cmd *cobra.Command, noWait string) {
 	f.targetFlags.add(cmd)
 }
 
-// requestEach asks the agent to change each pod of a target, and passes on its answers. Of a group, it skips the pods
-// whose state does not allow the change, unless that applies to all of them.
-func requestEach[Answer any](
-	cmd *cobra.Command, t target.Target, verb string, query url.Values, accepted func(types.NamespacedName, Answer) error,
+// requestEach sends a request for each pod of a target, and passes each response to accepted. Pods whose state
+// conflicts with the request are skipped with a warning; it is an error only if all of them do.
+func requestEach[Response any](
+	cmd *cobra.Command, t target.Target, verb string, query url.Values, accepted func(types.NamespacedName, Response) error,
 ) error {
 	pods, err := t.CurrentPods()
 	if err != nil {
 		return err
 	}
-	c, changed := agentOf(cmd), false
+	c, changed := clientFor(cmd), false
 	for i, p := range pods {
-		var answer Answer
-		err := c.do(cmd.Context(), http.MethodPost, "/"+verb+"/"+pathOf(pod.KeyOf(p))+"?"+query.Encode(), &answer)
+		var response Response
+		err := c.do(cmd.Context(), http.MethodPost, "/"+verb+"/"+pathOf(pod.KeyOf(p))+"?"+query.Encode(), &response)
 		switch {
 		case hasStatus(err, http.StatusConflict) && (changed || i < len(pods)-1):
-			fmt.Fprintln(cmd.ErrOrStderr(), "Warning:", cannot(verb, err))
+			fmt.Fprintln(cmd.ErrOrStderr(), "Warning:", operationError(verb, err))
 		case err != nil:
-			return cannot(verb, err)
+			return operationError(verb, err)
 		default:
 			changed = true
-			if err := accepted(pod.KeyOf(p), answer); err != nil {
+			if err := accepted(pod.KeyOf(p), response); err != nil {
 				return err
 			}
 		}
@@ -79,11 +79,11 @@ For a workload, a Service or a selector, this stops the pods that exist now.`,
 		query := url.Values{}
 		if cmd.Flags().Changed("grace-period") {
 			if grace < 0 {
-				return &exitError{exitUsage, fmt.Errorf("cannot stop: --grace-period is %d, which is no number of seconds", grace)}
+				return &exitError{exitUsage, fmt.Errorf("invalid --grace-period %d: must not be negative", grace)}
 			}
 			query.Set("graceSeconds", strconv.FormatInt(grace, 10))
 		}
-		return f.change(cmd, "stop", args, query, isDown, "stopped")
+		return f.change(cmd, "stop", args, query, isStopped, "stopped")
 	}
 	return cmd
 }
@@ -97,7 +97,7 @@ func startCommand() *cobra.Command {
 		Example: `  nodelet start web
   nodelet start deploy/web -n shop --no-wait`,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return f.change(cmd, "start", args, nil, isUp, "started")
+			return f.change(cmd, "start", args, nil, isReadyOrTerminal, "started")
 		},
 	}
 	f.add(cmd, "do not wait for the pod to become ready")
@@ -112,7 +112,7 @@ func (f *changeFlags) change(
 	if err != nil {
 		return err
 	}
-	t, err := agentOf(cmd).resolve(cmd.Context(), q)
+	t, err := clientFor(cmd).resolve(cmd.Context(), q)
 	if err != nil {
 		return err
 	}
@@ -136,7 +136,7 @@ func (f *changeFlags) change(
 }
 
 func (f *changeFlags) await(cmd *cobra.Command, key types.NamespacedName, reached func(*corev1.Pod) bool, done string) error {
-	c, why := agentOf(cmd), "asked for"
+	c, why := clientFor(cmd), "requested"
 	err := waitFor(cmd.Context(), f.timeout, func(ctx context.Context) (bool, error) {
 		p, err := c.pod(ctx, key)
 		if err != nil {
@@ -152,13 +152,12 @@ func (f *changeFlags) await(cmd *cobra.Command, key types.NamespacedName, reache
 	return err
 }
 
-// isDown reports whether nothing of a pod runs, and isUp whether it is as ready as
-// it gets.
-func isDown(p *corev1.Pod) bool {
+// isStopped reports whether a pod has stopped or terminated.
+func isStopped(p *corev1.Pod) bool {
 	return p.DeletionTimestamp == nil && (status.Terminal(p.Status.Phase) || p.Status.Phase == corev1.PodPending && p.Status.Reason != "")
 }
 
-func isUp(p *corev1.Pod) bool {
+func isReadyOrTerminal(p *corev1.Pod) bool {
 	row := status.RowOf(p)
 	return status.Terminal(p.Status.Phase) || row.Total > 0 && row.Ready == row.Total
 }

@@ -10,61 +10,58 @@ import (
 	"nodelet.dev/nodelet/internal/host/systemd"
 )
 
-// statusPeriod is how often the line for the service manager is made anew.
+// statusPeriod is how often the systemd status line is refreshed.
 const statusPeriod = 2 * time.Second
 
-// supervised is what the service manager is told about.
+// supervised provides the state that is reported to systemd.
 type supervised struct {
-	// stalled names a main loop that is stuck.
+	// stalled returns the name of a stuck main loop, or "".
 	stalled func() (loop string, since time.Duration)
-	// line says what goes on; it may take some seconds.
+	// line returns the status line. It may block for a few seconds.
 	line func(context.Context) string
 }
 
-// supervise runs the daemon, which calls ready once, and keeps the service
-// manager informed until it has ended. The watchdog is fed to the very end: to
-// leave takes time too, and has its own bound in the manager.
+// supervise calls run, which must call ready once, and sends systemd notifications until it returns. Watchdog pings
+// continue during shutdown, for which systemd has a separate timeout.
 func supervise(ctx context.Context, n *systemd.Notifier, s supervised, run func(ready func()) error) error {
-	life, end := context.WithCancel(context.Background())
-	var parts sync.WaitGroup
-	defer parts.Wait()
-	defer end()
+	running, cancel := context.WithCancel(context.Background())
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	defer cancel()
 	return run(func() {
 		n.Ready()
-		parts.Go(func() { n.Watchdog(life, s.stalled) })
-		parts.Go(func() { narrate(ctx, life, n, s.line) })
+		wg.Go(func() { n.Watchdog(running, s.stalled) })
+		wg.Go(func() { reportStatus(ctx, running, n, s.line) })
 	})
 }
 
-// narrate tells what goes on until the daemon leaves, and then that it does.
-func narrate(ctx, life context.Context, n *systemd.Notifier, line func(context.Context) string) {
+// reportStatus updates the systemd status line periodically, and reports STOPPING when ctx is canceled.
+func reportStatus(ctx, running context.Context, n *systemd.Notifier, line func(context.Context) string) {
 	tick := time.NewTicker(statusPeriod)
 	defer tick.Stop()
 	for {
-		// A line made while the daemon leaves may say that the runtime is absent,
-		// since nobody waits for its answer any more.
+		// During shutdown the runtime call is canceled, so the line could wrongly report the runtime as unavailable.
 		if text := line(ctx); ctx.Err() == nil {
 			n.Status(text)
 		}
 		select {
 		case <-ctx.Done():
 			n.Stopping()
-			n.Status("leaving; the pods run on")
+			n.Status("stopping; pods keep running")
 			return
-		case <-life.Done():
+		case <-running.Done():
 			return
 		case <-tick.C:
 		}
 	}
 }
 
-// refuse stands in for an agent that cannot understand its state. The service
-// manager sees a daemon that is up and says why it does nothing: one that ended
-// would be started again for ever.
-func refuse(ctx context.Context, n *systemd.Notifier, c config.Configuration, why error) error {
+// runStubAgent runs a stub in place of an agent that cannot read its state file. The stub stays up and reports the reason,
+// because systemd would restart an exiting process forever.
+func runStubAgent(ctx context.Context, n *systemd.Notifier, c config.Configuration, why error) error {
 	s := supervised{
 		stalled: func() (string, time.Duration) { return "", 0 }, // it has no loop
-		line:    func(context.Context) string { return "pods are left alone: " + why.Error() },
+		line:    func(context.Context) string { return "not managing pods: " + why.Error() },
 	}
 	return supervise(ctx, n, s, func(ready func()) error { return agent.Refuse(ctx, c, shortVersion(), why, ready) })
 }

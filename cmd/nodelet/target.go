@@ -19,7 +19,7 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// targetHelp ends the help of every command that takes a TARGET.
+// targetHelp is appended to the help of every command that takes a TARGET.
 const targetHelp = `
 
 TARGET is POD or KIND/NAME, such as deploy/web, job/migrate or svc/db, optionally after NAMESPACE/.
@@ -70,7 +70,7 @@ func (f *targetFlags) query(cmd *cobra.Command, args []string) (target.Query, er
 		return q, usageError(cmd, "%v", err)
 	case f.lists || len(args) > 0:
 	case q.Selector == nil:
-		return q, &exitError{exitUsage, fmt.Errorf("which pod? see %s --help", cmd.CommandPath())}
+		return q, usageError(cmd, "no pod specified")
 	default:
 		q.Namespace = cmp.Or(q.Namespace, metav1.NamespaceDefault)
 	}
@@ -104,7 +104,7 @@ func (c *client) resolve(ctx context.Context, q target.Query) (target.Target, er
 	}
 	t, err := q.Resolve(in)
 	if st := new(agentapi.Status); err != nil && len(in.Pods) == 0 && c.get(ctx, "/status", st) == nil && st.Problem != "" {
-		return t, fmt.Errorf("the agent does not know its pods: %s", st.Problem)
+		return t, fmt.Errorf("the agent is not managing pods: %s", st.Problem)
 	}
 	return t, err
 }
@@ -128,7 +128,7 @@ func (c *client) pods(ctx context.Context) ([]corev1.Pod, error) {
 	return list.Items, err
 }
 
-// pod returns the current pod of a name.
+// pod returns the current pod with the given name.
 func (c *client) pod(ctx context.Context, key types.NamespacedName) (*corev1.Pod, error) {
 	pods, err := c.pods(ctx)
 	if err != nil {
@@ -154,7 +154,8 @@ func (f *connectFlags) add(cmd *cobra.Command) {
 	f.targetFlags.add(cmd)
 }
 
-// pick returns the best pod of the selection. As with kubectl, it waits only if it may choose the pod.
+// pick returns the best pod of the selection. As with kubectl, it waits for a pod to start unless the user named that
+// pod.
 func (f *connectFlags) pick(cmd *cobra.Command, args []string) (t target.Target, best *corev1.Pod, err error) {
 	q, err := f.query(cmd, args)
 	if err != nil {
@@ -163,7 +164,7 @@ func (f *connectFlags) pick(cmd *cobra.Command, args []string) (t target.Target,
 	if f.runningTimeout <= 0 {
 		return t, nil, usageError(cmd, "--pod-running-timeout %s is not positive", f.runningTimeout)
 	}
-	c := agentOf(cmd)
+	c := clientFor(cmd)
 	usable := func(ctx context.Context) (bool, error) {
 		resolved, pods, err := c.resolvePods(ctx, q)
 		if err != nil {

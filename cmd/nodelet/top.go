@@ -63,7 +63,7 @@ Memory is the working set. The node's percentages refer to its capacity.`,
 // parse also accepts kubectl's "pod [NAME]" and "node [NAME]".
 func (f *topFlags) parse(cmd *cobra.Command, args []string) (q target.Query, err error) {
 	if len(args) > 0 {
-		q.Kind = f.KindCalled(args[0])
+		q.Kind = f.KindFor(args[0])
 	}
 	switch {
 	case q.IsNode():
@@ -71,7 +71,7 @@ func (f *topFlags) parse(cmd *cobra.Command, args []string) (q target.Query, err
 	case q.Kind == apis.KindPod:
 		q, err = f.query(cmd, args[1:])
 	case len(args) > 1:
-		err = unknown(cmd, "argument", args[1])
+		err = unknownError(cmd, "argument", args[1])
 	default:
 		q, err = f.query(cmd, args)
 	}
@@ -83,19 +83,19 @@ func (f *topFlags) parse(cmd *cobra.Command, args []string) (q target.Query, err
 
 func (f *topFlags) showNode(cmd *cobra.Command, name string) error {
 	var usage statsapi.Summary
-	switch err := agentOf(cmd).get(cmd.Context(), "/usage", &usage); {
+	switch err := clientFor(cmd).get(cmd.Context(), "/usage", &usage); {
 	case err != nil:
 		return err
 	case name != "" && name != usage.Node.NodeName:
 		return fmt.Errorf("node %q not found; this is node %s", name, usage.Node.NodeName)
-	case f.out.machine():
+	case f.out.structured():
 		return f.out.print(cmd.OutOrStdout(), top.Node(&usage))
 	}
 	return f.print(cmd.OutOrStdout(), top.NodeRows(&usage, runtime.NumCPU()))
 }
 
 func (f *topFlags) showPods(cmd *cobra.Command, q target.Query) error {
-	c := agentOf(cmd)
+	c := clientFor(cmd)
 	t, err := c.resolve(cmd.Context(), q)
 	if err != nil {
 		return err
@@ -107,7 +107,7 @@ func (f *topFlags) showPods(cmd *cobra.Command, q target.Query) error {
 	switch pods := top.Pods(&usage, t.Pods, f.sortBy); {
 	case len(pods) == 0 && t.IsPod():
 		return fmt.Errorf("pod %s has no running container", t.Key())
-	case f.out.machine():
+	case f.out.structured():
 		return f.out.print(cmd.OutOrStdout(), pods)
 	case len(pods) == 0:
 		fmt.Fprintln(cmd.ErrOrStderr(), "no running pods")

@@ -17,13 +17,13 @@ import (
 // version is set by the build.
 var version = ""
 
-// versionInfo is what the program knows of itself, in the words of Kubernetes.
+// versionInfo extends Kubernetes' version.Info with nodelet's format versions.
 type versionInfo struct {
 	apiversion.Info `json:",inline"`
 
-	// StateFormat is the newest format of the state file that it understands.
+	// StateFormat is the newest supported state file format.
 	StateFormat int `json:"stateFormat"`
-	// ConfigVersion is the apiVersion of its configuration.
+	// ConfigVersion is the apiVersion of the configuration file.
 	ConfigVersion string `json:"configVersion"`
 }
 
@@ -39,7 +39,7 @@ For the version of the running agent, use nodelet status.`,
 	}
 	out := addOutput(cmd)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		if out.machine() {
+		if out.structured() {
 			return out.print(cmd.OutOrStdout(), currentVersion())
 		}
 		v := currentVersion()

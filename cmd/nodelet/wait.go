@@ -8,17 +8,16 @@ import (
 	"k8s.io/apimachinery/pkg/util/wait"
 )
 
-// waitPoll is how often the agent is asked how far something has come.
+// waitPoll is the polling interval of waitFor.
 const waitPoll = 200 * time.Millisecond
 
-// errTimeout says that something did not come about in time.
 var errTimeout = errors.New("timed out")
 
-// waitFor looks again and again until what is looked for is so.
-func waitFor(ctx context.Context, timeout time.Duration, look wait.ConditionWithContextFunc) error {
+// waitFor polls a condition until it is true or fails. It returns errTimeout after the timeout, or if ctx is canceled.
+func waitFor(ctx context.Context, timeout time.Duration, condition wait.ConditionWithContextFunc) error {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	err := wait.PollUntilContextCancel(ctx, waitPoll, true, look)
+	err := wait.PollUntilContextCancel(ctx, waitPoll, true, condition)
 	if ctx.Err() != nil {
 		return errTimeout
 	}

@@ -22,7 +22,7 @@ import (
 func printWorkload(w io.Writer, state *agentapi.WorkloadState, pods []corev1.Pod, table podTable) error {
 	s := &state.Status
 	fmt.Fprintf(w, "%-8s %s/%s, %s\n", strings.ToLower(state.Kind), state.Namespace, state.Name, s.Reason)
-	if why := whyOf(s, table.now); why != "" {
+	if why := workloadWhy(s, table.now); why != "" {
 		fmt.Fprintf(w, "why      %s\n", why)
 	}
 	switch state.Kind {
@@ -32,7 +32,7 @@ func printWorkload(w io.Writer, state *agentapi.WorkloadState, pods []corev1.Pod
 			fmt.Fprintf(w, "last     %s\n", s.Last.Format(time.RFC3339))
 		}
 	default:
-		fmt.Fprintf(w, "pods     %d wanted, %d updated, %d ready, %d available\n", s.Replicas, s.Updated, s.Ready, s.Available)
+		fmt.Fprintf(w, "pods     %d desired, %d updated, %d ready, %d available\n", s.Replicas, s.Updated, s.Ready, s.Available)
 	}
 	fmt.Fprintf(w, "from     %s\n", state.Origin)
 	if len(pods) == 0 {
@@ -42,15 +42,15 @@ func printWorkload(w io.Writer, state *agentapi.WorkloadState, pods []corev1.Pod
 	return table.print(w, nil, pods)
 }
 
-// whyOf says what a workload waits for.
-func whyOf(s *apps.Status, now time.Time) string {
+// workloadWhy returns the WHY cell of a workload.
+func workloadWhy(s *apps.Status, now time.Time) string {
 	if s.Message == "" && !s.Next.IsZero() {
 		return "next run in " + duration.HumanDuration(s.Next.Sub(now))
 	}
 	return printable.Line(s.Message)
 }
 
-// workloadRow returns a workload's cells of the table of pods, up to AGE.
+// workloadRow returns a workload's cells in the pod table, up to AGE.
 func workloadRow(state *agentapi.WorkloadState) string {
 	s := &state.Status
 	ready := fmt.Sprintf("%d/%d", s.Ready, s.Replicas)
@@ -65,17 +65,17 @@ func workloadRow(state *agentapi.WorkloadState) string {
 
 // restartWorkload restarts the pods of a workload and waits until they are available again.
 func restartWorkload(cmd *cobra.Command, f *changeFlags, q target.Query) error {
-	c, name := agentOf(cmd), q.String()
+	c, name := clientFor(cmd), q.String()
 	path := "/restart/" + q.Kind + "/" + pathOf(q.Key())
 	var accepted agentapi.RestartAccepted
 	if err := c.post(cmd.Context(), "restart", path, &accepted); err != nil {
 		return err
 	}
 	if f.noWait {
-		fmt.Fprintf(cmd.OutOrStdout(), "restart of %s is asked for (request %s)\n", name, accepted.Token)
+		fmt.Fprintf(cmd.OutOrStdout(), "restart of %s requested (request %s)\n", name, accepted.Token)
 		return nil
 	}
-	last := "asked for"
+	last := "requested"
 	err := waitFor(cmd.Context(), f.timeout, func(ctx context.Context) (bool, error) {
 		var st agentapi.Status
 		if err := c.get(ctx, "/status", &st); err != nil {

@@ -35,7 +35,7 @@ type api struct {
 	client   *runtime.Client
 	services *proxy.Proxy
 	gauge    *stats.Machine
-	// stateLost is the warning of an agent that found claims but no state.
+	// stateLost is the warning to show if the agent found claim data but no state file.
 	stateLost string
 	logs      *logs.Manager
 }
@@ -70,7 +70,7 @@ func (a api) StopPod(ctx context.Context, namespace, name string, graceSeconds *
 		case p.Desired == nil:
 			return nil, agentapi.Refuse(http.StatusNotFound, "pod %q does not exist in namespace %q", name, namespace)
 		case p.Ended:
-			return nil, agentapi.Refuse(http.StatusConflict, "pod %q has ended", name)
+			return nil, agentapi.Refuse(http.StatusConflict, "pod %q has terminated", name)
 		}
 		stopped := podmanager.Stopped{Since: time.Now(), GraceSeconds: graceSeconds, Cluster: new(pod.FromCluster(p.Desired))}
 		if err := a.Store.PutNote(podmanager.ReasonStopped, key.String(), stopped); err != nil {
@@ -145,9 +145,9 @@ func (a api) Restart(ctx context.Context, namespace, name string, containers []s
 	case r.Deletion != nil:
 		return "", agentapi.Refuse(http.StatusConflict, "pod %q is being deleted", name)
 	case r.Record.Suspension != nil:
-		return "", agentapi.Refuse(http.StatusConflict, "pod %q does not run: %s", name, r.Record.Suspension.Message)
+		return "", agentapi.Refuse(http.StatusConflict, "pod %q is not running: %s", name, r.Record.Suspension.Message)
 	case status.Terminal(r.Status.Phase):
-		return "", agentapi.Refuse(http.StatusConflict, "pod %q has ended: it is %s", name, r.Status.Phase)
+		return "", agentapi.Refuse(http.StatusConflict, "pod %q has terminated with phase %s", name, r.Status.Phase)
 	}
 	containers = slices.Clone(containers)
 	for i, c := range containers {
@@ -159,7 +159,7 @@ func (a api) Restart(ctx context.Context, namespace, name string, containers []s
 	req := pod.RestartRequest{Token: newToken(), Containers: containers}
 	return req.Token, a.loop.call(ctx, func() error {
 		if !a.loop.workers.Dispatch(r.Pod.UID, podworkers.Update{Restart: &req}) {
-			return agentapi.Refuse(http.StatusConflict, "pod %q has just ended", name)
+			return agentapi.Refuse(http.StatusConflict, "pod %q has just terminated", name)
 		}
 		return nil
 	})

@@ -32,7 +32,7 @@ func (a api) Rollouts(ctx context.Context, sync bool) (agentapi.RolloutList, err
 	return agentapi.RolloutList{ManifestDir: a.Started.StaticPodPath, Partial: !snapshot.Complete, Items: a.RolloutsOf(snapshot)}, nil
 }
 
-// waitForLoop waits until the sync loop has handled, and thus published, the deliveries that it has received.
+// waitForLoop waits until the sync loop has handled and published the source updates that it has received.
 func (a api) waitForLoop(ctx context.Context) error {
 	return a.loop.call(ctx, func() error { return nil })
 }

@@ -20,7 +20,7 @@ func (a api) Stream(ctx context.Context, q agentapi.StreamRequest) (*url.URL, er
 		return nil, agentapi.Refuse(http.StatusNotFound, "pod %q does not exist in namespace %q", q.Pod, q.Namespace)
 	}
 	if !started {
-		return nil, agentapi.Refuse(http.StatusBadRequest, "pod %q does not run yet", q.Pod)
+		return nil, agentapi.Refuse(http.StatusBadRequest, "pod %q has not started yet", q.Pod)
 	}
 	text, err := a.streamURL(ctx, q, report)
 	if err != nil {
@@ -33,7 +33,7 @@ func (a api) streamURL(ctx context.Context, q agentapi.StreamRequest, report pod
 	if q.Kind == agentapi.StreamPortForward {
 		sandbox, _ := report.Observed.Newest()
 		if !sandbox.Ready {
-			return "", agentapi.Refuse(http.StatusBadRequest, "pod %q does not run", q.Pod)
+			return "", agentapi.Refuse(http.StatusBadRequest, "pod %q is not running", q.Pod)
 		}
 		return a.client.PortForward(ctx, sandbox.ID, q.Ports)
 	}

@@ -95,7 +95,7 @@ type syncLoop struct {
 	health         *introspection.Health
 	objects        *checkpoint.Store
 	claims         *volumes.ClaimStore
-	keepsClaims    bool // for superseded revisions, which any local delivery may end
+	keepsClaims    bool // claims are retained for superseded revisions; any local source update may release them
 	users          *node.UserRanges
 	devices        *devices.Manager
 	config         func() podmanager.Config
@@ -205,7 +205,7 @@ func (l *syncLoop) call(ctx context.Context, fn func() error) error {
 	}
 }
 
-// needed returns what the node needs, for callers outside the sync loop.
+// needed returns the objects and images that pods reference, for callers outside the sync loop.
 func (l *syncLoop) needed(ctx context.Context) (objects.Needed, error) {
 	var needed objects.Needed
 	err := l.call(ctx, func() error {
@@ -219,7 +219,7 @@ func (l *syncLoop) needed(ctx context.Context) (objects.Needed, error) {
 	return needed, nil
 }
 
-// retry ends the back-off of pods.
+// retry resets the back-off of pods.
 func (l *syncLoop) retry(ctx context.Context, pods []types.UID) {
 	_ = l.call(ctx, func() error { // fails only at shutdown
 		for _, uid := range pods {

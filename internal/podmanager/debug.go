@@ -38,7 +38,7 @@ func (e AddDebugContainer) Check(m *Manager) error {
 	case c.suspended != nil:
 		return fmt.Errorf("the pod is not running: %s", c.suspended.Message)
 	case c.ended():
-		return fmt.Errorf("the pod has ended: it is %s", c.report.Status.Phase)
+		return fmt.Errorf("the pod has terminated with phase %s", c.report.Status.Phase)
 	case len(c.debugContainers()) >= debugContainersMax:
 		return fmt.Errorf("the pod has %d debug containers, which is the limit; they are removed when the pod is replaced",
 			debugContainersMax)

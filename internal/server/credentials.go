@@ -15,11 +15,11 @@ type Credentials interface {
 }
 
 func credentialRoutes(mux *http.ServeMux, c Credentials) {
-	mux.HandleFunc("POST /kubeconfig/admin", answer(func(r *http.Request) (*clientcmdv1.Config, error) {
+	mux.HandleFunc("POST /kubeconfig/admin", jsonHandler(func(r *http.Request) (*clientcmdv1.Config, error) {
 		return c.EnableKubeAPI(r.URL.Query().Get("address"), false)
 	}))
-	mux.HandleFunc("POST /kubeconfig/view", answer(func(r *http.Request) (*clientcmdv1.Config, error) {
+	mux.HandleFunc("POST /kubeconfig/view", jsonHandler(func(r *http.Request) (*clientcmdv1.Config, error) {
 		return c.EnableKubeAPI(r.URL.Query().Get("address"), true)
 	}))
-	mux.HandleFunc("POST /kubeconfig/disable", answer(func(*http.Request) (done, error) { return done{}, c.DisableKubeAPI() }))
+	mux.HandleFunc("POST /kubeconfig/disable", jsonHandler(func(*http.Request) (emptyResponse, error) { return emptyResponse{}, c.DisableKubeAPI() }))
 }

@@ -14,7 +14,7 @@ import (
 	"nodelet.dev/nodelet/internal/server"
 )
 
-// TestDebugOff: what is not allowed says which field allows it.
+// A disabled endpoint names the configuration field that enables it.
 func TestDebugOff(t *testing.T) {
 	for path, want := range map[string]string{
 		"/debug/pprof/":        "cannot show profiles: set enableProfilingHandler: true in the configuration and restart nodelet\n",
@@ -22,14 +22,14 @@ func TestDebugOff(t *testing.T) {
 		"/debug/pprof/profile": "cannot show profiles: set enableProfilingHandler: true in the configuration and restart nodelet\n",
 		"/debug/state":         "cannot show the state: set enableStateDump: true in the configuration and restart nodelet\n",
 	} {
-		code, _, body := get(t, &agent{}, path)
+		code, _, body := get(t, &fakeAgent{}, path)
 		require.Equal(t, http.StatusNotFound, code, path)
 		require.Equal(t, want, body, path)
 	}
 }
 
 func TestDebugOn(t *testing.T) {
-	a := &agent{debug: server.Debug{Profiling: true, State: func(context.Context) any { return map[string]int{"pods": 3} }}}
+	a := &fakeAgent{debug: server.Debug{Profiling: true, State: func(context.Context) any { return map[string]int{"pods": 3} }}}
 	code, kind, body := get(t, a, "/debug/state")
 	require.Equal(t, http.StatusOK, code)
 	require.Equal(t, "application/json", kind)
@@ -49,15 +49,15 @@ func TestDebugOn(t *testing.T) {
 }
 
 func TestMetricsOnSocket(t *testing.T) {
-	code, _, body := get(t, &agent{}, "/metrics")
+	code, _, body := get(t, &fakeAgent{}, "/metrics")
 	require.Equal(t, http.StatusOK, code)
 	require.Equal(t, "a_metric 1\n", body)
-	code, _, body = get(t, &agent{}, "/metrics/probes")
+	code, _, body = get(t, &fakeAgent{}, "/metrics/probes")
 	require.Equal(t, http.StatusOK, code)
 	require.Equal(t, "a_probe 1\n", body)
 }
 
-// fetch gets a URL; a code of zero means that nobody answered.
+// fetch gets a URL. The code is zero if the connection failed.
 func fetch(t *testing.T, url string) (code int, body string) {
 	t.Helper()
 	req, err := http.NewRequestWithContext(t.Context(), http.MethodGet, url, http.NoBody)
@@ -72,8 +72,7 @@ func fetch(t *testing.T, url string) (code int, body string) {
 	return resp.StatusCode, string(text)
 }
 
-// TestServeMetrics: the TCP address has the metrics and nothing of the pods, and
-// one that is in use is waited for.
+// The TCP address serves metrics but no pod data, and a busy address is retried.
 func TestServeMetrics(t *testing.T) {
 	taken, err := net.Listen("tcp", "127.0.0.1:0")
 	require.NoError(t, err)
@@ -81,7 +80,7 @@ func TestServeMetrics(t *testing.T) {
 	ctx, leave := context.WithCancel(t.Context())
 	told := make(chan error, 10)
 	ended := make(chan error, 1)
-	a := &agent{debug: server.Debug{Profiling: true, State: func(context.Context) any { return 1 }}}
+	a := &fakeAgent{debug: server.Debug{Profiling: true, State: func(context.Context) any { return 1 }}}
 	go func() { ended <- server.ServeMetrics(ctx, address, a, func(err error) { told <- err }) }()
 	err = <-told
 	require.ErrorContains(t, err, "cannot serve the metrics on "+address+" (metricsBindAddress): ")
@@ -107,11 +106,11 @@ func TestServeMetrics(t *testing.T) {
 	require.NoError(t, <-ended)
 }
 
-// TestServeMetricsLeaves: an agent that leaves does not wait for an address.
-func TestServeMetricsLeaves(t *testing.T) {
+// Shutdown interrupts the retries for a busy address.
+func TestServeMetricsStopsRetrying(t *testing.T) {
 	taken, err := net.Listen("tcp", "127.0.0.1:0")
 	require.NoError(t, err)
 	defer func() { require.NoError(t, taken.Close()) }()
 	ctx, leave := context.WithCancel(t.Context())
-	require.NoError(t, server.ServeMetrics(ctx, taken.Addr().String(), &agent{}, func(error) { leave() }))
+	require.NoError(t, server.ServeMetrics(ctx, taken.Addr().String(), &fakeAgent{}, func(error) { leave() }))
 }

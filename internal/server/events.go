@@ -15,9 +15,8 @@ import (
 	"nodelet.dev/nodelet/internal/apis/agentapi"
 )
 
-// listEvents answers with the events that match ?fieldSelector=, as Kubernetes
-// does for a list, or with ?watch=true for a watch: one JSON document per change
-// that is newer than ?resourceVersion=.
+// listEvents lists the events that match ?fieldSelector=. With ?watch=true it streams one JSON document per change
+// after ?resourceVersion=, like a Kubernetes watch.
 func listEvents(a PodQueries) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		selector, revision, err := eventQuery(r)
@@ -41,7 +40,7 @@ func listEvents(a PodQueries) http.HandlerFunc {
 func eventQuery(r *http.Request) (selector fields.Selector, revision uint64, err error) {
 	q := r.URL.Query()
 	if selector, err = fields.ParseSelector(q.Get("fieldSelector")); err != nil {
-		return nil, 0, fmt.Errorf("cannot read the field selector: %w", err)
+		return nil, 0, fmt.Errorf("invalid field selector: %w", err)
 	}
 	known := eventFields(&corev1.Event{})
 	for _, requirement := range selector.Requirements() {
@@ -51,14 +50,13 @@ func eventQuery(r *http.Request) (selector fields.Selector, revision uint64, err
 	}
 	if text := q.Get("resourceVersion"); text != "" {
 		if revision, err = strconv.ParseUint(text, 10, 64); err != nil {
-			return nil, 0, fmt.Errorf("cannot read the resource version: %w", err)
+			return nil, 0, fmt.Errorf("invalid resource version: %w", err)
 		}
 	}
 	return selector, revision, nil
 }
 
-// eventFields are the fields that Kubernetes lets one select events by, as far
-// as events here have them.
+// eventFields returns the supported subset of Kubernetes' selectable event fields.
 func eventFields(e *corev1.Event) fields.Set {
 	return fields.Set{
 		"metadata.name": e.Name, "metadata.namespace": e.Namespace, "type": e.Type, "reason": e.Reason,
@@ -78,7 +76,7 @@ func matching(list []corev1.Event, selector fields.Selector) []corev1.Event {
 	return out
 }
 
-// watchEvents answers until the client goes or the server closes.
+// watchEvents streams events until the client disconnects or the server closes.
 func watchEvents(w http.ResponseWriter, r *http.Request, a PodQueries, selector fields.Selector, revision uint64) {
 	w.Header().Set("Content-Type", "application/json")
 	w.WriteHeader(http.StatusOK)
@@ -93,7 +91,7 @@ func watchEvents(w http.ResponseWriter, r *http.Request, a PodQueries, selector 
 				kind = watch.Added
 			}
 			if err := out.Encode(agentapi.WatchEvent{Type: kind, Object: e}); err != nil {
-				klog.V(4).InfoS("Cannot answer", "err", err)
+				klog.V(4).InfoS("Cannot write the response", "err", err)
 				return
 			}
 		}

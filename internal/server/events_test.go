@@ -17,13 +17,13 @@ import (
 	"nodelet.dev/nodelet/internal/telemetry/events"
 )
 
-// eventful is an agent with events.
-type eventful struct {
-	agent
+// eventAgent is a fake agent with an event log.
+type eventAgent struct {
+	fakeAgent
 	log *events.Log
 }
 
-func (a *eventful) EventsSince(revision uint64) (changed []corev1.Event, newest uint64, next <-chan struct{}) {
+func (a *eventAgent) EventsSince(revision uint64) (changed []corev1.Event, newest uint64, next <-chan struct{}) {
 	return a.log.Since(revision)
 }
 
@@ -31,9 +31,9 @@ func podRef(name string) corev1.ObjectReference {
 	return corev1.ObjectReference{Kind: "Pod", Namespace: "shop", Name: name}
 }
 
-// TestEventsSelected: a list knows the field selectors of Kubernetes.
+// Lists support Kubernetes' field selectors.
 func TestEventsSelected(t *testing.T) {
-	a := &eventful{log: events.NewLog("nodelet", "edge")}
+	a := &eventAgent{log: events.NewLog("nodelet", "edge")}
 	a.log.Add(podRef("web"), corev1.EventTypeNormal, "Started", "x")
 	a.log.Add(podRef("db"), corev1.EventTypeWarning, "BackOff", "x")
 	for selector, want := range map[string][]string{
@@ -66,10 +66,9 @@ func TestEventsSelected(t *testing.T) {
 	}
 }
 
-// TestEventsWatched: a watch tells what comes after a revision, and ends with
-// its client.
+// A watch streams the events after a revision, and stops when its client disconnects.
 func TestEventsWatched(t *testing.T) {
-	a := &eventful{log: events.NewLog("nodelet", "edge")}
+	a := &eventAgent{log: events.NewLog("nodelet", "edge")}
 	a.log.Add(podRef("old"), corev1.EventTypeNormal, "Started", "x")
 	s := httptest.NewServer(server.Handler(a))
 	t.Cleanup(s.Close)

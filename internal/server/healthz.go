@@ -10,7 +10,7 @@ import (
 func ServeHealth(ctx context.Context, address string, a Health, report func(error)) error {
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /healthz", live(a))
-	mux.HandleFunc("GET /healthz/ping", func(w http.ResponseWriter, _ *http.Request) { text(w, "ok") })
+	mux.HandleFunc("GET /healthz/ping", func(w http.ResponseWriter, _ *http.Request) { writeText(w, "ok") })
 	return Endpoint{
 		Name: "the health endpoint", Setting: "healthzBindAddress and healthzPort", Address: address, Handler: mux,
 		MaxConnections: maxScrapers, AnswerTimeout: idleTimeout,

@@ -15,13 +15,13 @@ import (
 	"nodelet.dev/nodelet/internal/server"
 )
 
-// pipes is a listener in memory.
-type pipes struct {
+// pipeListener is an in-memory listener.
+type pipeListener struct {
 	conns  chan net.Conn
 	closed chan struct{}
 }
 
-func (p pipes) Accept() (net.Conn, error) {
+func (p pipeListener) Accept() (net.Conn, error) {
 	select {
 	case c := <-p.conns:
 		return c, nil
@@ -30,18 +30,17 @@ func (p pipes) Accept() (net.Conn, error) {
 	}
 }
 
-func (p pipes) Close() error { close(p.closed); return nil }
+func (p pipeListener) Close() error { close(p.closed); return nil }
 
-func (pipes) Addr() net.Addr { return &net.UnixAddr{Name: "memory", Net: "unix"} }
+func (pipeListener) Addr() net.Addr { return &net.UnixAddr{Name: "memory", Net: "unix"} }
 
-// TestIdleConnections: a connection that nobody uses is closed, and there are not endlessly
-// many at once.
+// Idle connections are closed, and concurrent connections are limited.
 func TestIdleConnections(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		l := pipes{make(chan net.Conn), make(chan struct{})}
+		l := pipeListener{make(chan net.Conn), make(chan struct{})}
 		ctx, cancel := context.WithCancel(t.Context())
 		ended := make(chan error, 1)
-		go func() { ended <- server.Serve(ctx, l, &agent{}) }()
+		go func() { ended <- server.Serve(ctx, l, &fakeAgent{}) }()
 		var clients []net.Conn
 		connect := func() bool {
 			ours, theirs := net.Pipe()

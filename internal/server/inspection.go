@@ -16,7 +16,7 @@ import (
 // debugContainerBytesMax limits the JSON of a debug container, which is stored with its pod.
 const debugContainerBytesMax = 64 << 10
 
-// Inspection serves the commands that look into running pods.
+// Inspection serves the commands that inspect running pods.
 type Inspection interface {
 	// Usage measures the CPU and memory usage of the node and its pods.
 	Usage(ctx context.Context) (*statsapi.Summary, error)
@@ -27,19 +27,19 @@ type Inspection interface {
 }
 
 func inspectionRoutes(mux *http.ServeMux, a Inspection) {
-	mux.HandleFunc("GET /usage", answer(func(r *http.Request) (*statsapi.Summary, error) { return a.Usage(r.Context()) }))
-	mux.HandleFunc("GET /services/{namespace}/{name}", answer(func(r *http.Request) (*corev1.Service, error) {
+	mux.HandleFunc("GET /usage", jsonHandler(func(r *http.Request) (*statsapi.Summary, error) { return a.Usage(r.Context()) }))
+	mux.HandleFunc("GET /services/{namespace}/{name}", jsonHandler(func(r *http.Request) (*corev1.Service, error) {
 		return a.Service(r.Context(), types.NamespacedName{Namespace: r.PathValue("namespace"), Name: r.PathValue("name")})
 	}))
-	mux.HandleFunc("POST /debugContainers/{uid}", answer(func(r *http.Request) (done, error) {
+	mux.HandleFunc("POST /debugContainers/{uid}", jsonHandler(func(r *http.Request) (emptyResponse, error) {
 		var c corev1.EphemeralContainer
 		body, err := readlimit.All(r.Body, debugContainerBytesMax)
 		if err == nil {
 			err = json.Unmarshal(body, &c)
 		}
 		if err != nil {
-			return done{}, agentapi.Refuse(http.StatusBadRequest, "cannot read the container: %v", err)
+			return emptyResponse{}, agentapi.Refuse(http.StatusBadRequest, "cannot read the container: %v", err)
 		}
-		return done{}, a.AddDebugContainer(r.Context(), types.UID(r.PathValue("uid")), c)
+		return emptyResponse{}, a.AddDebugContainer(r.Context(), types.UID(r.PathValue("uid")), c)
 	}))
 }

@@ -19,18 +19,18 @@ func containerLogs(a Streams) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		q, err := logRequest(r)
 		if err != nil {
-			refused(w, err)
+			writeError(w, err)
 			return
 		}
 		stream, err := a.Logs(q)
 		if err != nil {
-			refused(w, err)
+			writeError(w, err)
 			return
 		}
 		w.Header().Set("Content-Type", "text/plain; charset=utf-8")
 		flush := http.NewResponseController(w).Flush
 		if q.Options.Follow {
-			if err := flush(); err != nil { // the client may wait long for the first line
+			if err := flush(); err != nil { // send the headers now, because the first line may take long
 				return
 			}
 		}
@@ -38,15 +38,14 @@ func containerLogs(a Streams) http.HandlerFunc {
 		if err == nil || r.Context().Err() != nil {
 			return
 		}
-		// The status is sent already. A connection that breaks tells the client that
-		// this is not all.
+		// The status code has been sent, so only aborting the connection can signal that the log is truncated.
 		klog.V(2).InfoS("Cannot send a log", "pod", q.Namespace+"/"+q.Pod, "container", q.Container, "err", err)
 		panic(http.ErrAbortHandler)
 	}
 }
 
-// refused answers with an error.
-func refused(w http.ResponseWriter, err error) {
+// writeError writes an error response, with the code of an agentapi.StatusError or else 500.
+func writeError(w http.ResponseWriter, err error) {
 	code := http.StatusInternalServerError
 	if e, ok := errors.AsType[*agentapi.StatusError](err); ok {
 		code = e.Code
@@ -60,7 +59,7 @@ func logRequest(r *http.Request) (agentapi.LogRequest, error) {
 	if err != nil {
 		return q, agentapi.Refuse(http.StatusBadRequest, "cannot decode the query: %v", err)
 	}
-	p := parameters{values: v}
+	p := queryParser{values: v}
 	o := &q.Options
 	o.Container = q.Container
 	o.Follow, o.Previous, o.Timestamps = p.flag("follow"), p.flag("previous"), p.flag("timestamps")
@@ -71,26 +70,25 @@ func logRequest(r *http.Request) (agentapi.LogRequest, error) {
 	o.SinceTime = p.time("sinceTime")
 	o.Stream = p.stream("stream")
 	if o.SinceSeconds != nil && o.SinceTime != nil {
-		p.refuse(http.StatusUnprocessableEntity, "sinceSeconds and sinceTime exclude each other")
+		p.fail(http.StatusUnprocessableEntity, "sinceSeconds and sinceTime cannot be combined")
 	}
 	return q, p.err
 }
 
-// parameters reads a query and keeps the first error.
-type parameters struct {
+// queryParser parses query parameters and records the first error.
+type queryParser struct {
 	values url.Values
 	err    error
 }
 
-func (p *parameters) refuse(code int, format string, args ...any) {
+func (p *queryParser) fail(code int, format string, args ...any) {
 	if p.err == nil {
-		p.err = agentapi.Refuse(code, "cannot use the query: "+format, args...)
+		p.err = agentapi.Refuse(code, "invalid query: "+format, args...)
 	}
 }
 
-// flag has the rules of Kubernetes: what is there counts as true unless it says
-// that it is not.
-func (p *parameters) flag(name string) bool {
+// flag parses a boolean as Kubernetes does: a present parameter is true unless it is "false" or "0".
+func (p *queryParser) flag(name string) bool {
 	if !p.values.Has(name) {
 		return false
 	}
@@ -98,33 +96,33 @@ func (p *parameters) flag(name string) bool {
 	return value != "false" && value != "0"
 }
 
-func (p *parameters) number(name string, least int64) *int64 {
+func (p *queryParser) number(name string, minimum int64) *int64 {
 	text := p.values.Get(name)
 	if text == "" {
 		return nil
 	}
 	n, err := strconv.ParseInt(text, 10, 64)
 	if err != nil {
-		p.refuse(http.StatusBadRequest, "%s: %q is not a whole number", name, text)
-	} else if n < least {
-		p.refuse(http.StatusUnprocessableEntity, "%s: %d is less than %d", name, n, least)
+		p.fail(http.StatusBadRequest, "%s: %q is not an integer", name, text)
+	} else if n < minimum {
+		p.fail(http.StatusUnprocessableEntity, "%s: %d is less than %d", name, n, minimum)
 	}
 	return &n
 }
 
-func (p *parameters) time(name string) *metav1.Time {
+func (p *queryParser) time(name string) *metav1.Time {
 	text := p.values.Get(name)
 	if text == "" {
 		return nil
 	}
 	t, err := time.Parse(time.RFC3339, text)
 	if err != nil {
-		p.refuse(http.StatusBadRequest, "%s: %q is not a time such as 2026-01-02T03:04:05Z", name, text)
+		p.fail(http.StatusBadRequest, "%s: %q is not a time such as 2026-01-02T03:04:05Z", name, text)
 	}
 	return &metav1.Time{Time: t}
 }
 
-func (p *parameters) stream(name string) *string {
+func (p *queryParser) stream(name string) *string {
 	text := p.values.Get(name)
 	switch text {
 	case "":
@@ -132,6 +130,6 @@ func (p *parameters) stream(name string) *string {
 	case corev1.LogStreamAll, corev1.LogStreamStdout, corev1.LogStreamStderr:
 		return &text
 	}
-	p.refuse(http.StatusUnprocessableEntity, "%s: %q is none of All, Stdout and Stderr", name, text)
+	p.fail(http.StatusUnprocessableEntity, "%s: %q must be All, Stdout or Stderr", name, text)
 	return nil
 }

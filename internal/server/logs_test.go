@@ -17,7 +17,7 @@ import (
 	"nodelet.dev/nodelet/internal/server"
 )
 
-func say(text string) agentapi.LogStream {
+func staticLog(text string) agentapi.LogStream {
 	return func(_ context.Context, w io.Writer, flush func() error) error {
 		_, err := io.WriteString(w, text)
 		return errors.Join(err, flush())
@@ -25,7 +25,7 @@ func say(text string) agentapi.LogStream {
 }
 
 func TestContainerLogs(t *testing.T) {
-	a := &agent{log: say("hello\n")}
+	a := &fakeAgent{log: staticLog("hello\n")}
 	code, kind, body := get(t, a, "/containerLogs/shop/web/app?follow=true&previous=false&timestamps&tailLines=0&limitBytes=5&sinceTime=2026-01-02T03:04:05Z&stream=Stderr&followRestarts=1")
 	require.Equal(t, http.StatusOK, code)
 	require.Equal(t, "text/plain; charset=utf-8", kind)
@@ -36,9 +36,9 @@ func TestContainerLogs(t *testing.T) {
 			Container: "app", Follow: true, Timestamps: true, TailLines: new(int64(0)), LimitBytes: new(int64(5)),
 			SinceTime: &metav1.Time{Time: time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)}, Stream: new("Stderr"),
 		},
-	}, a.asked)
+	}, a.logRequest)
 	_, _, _ = get(t, a, "/containerLogs/shop/web/app")
-	require.Equal(t, agentapi.LogRequest{Namespace: "shop", Pod: "web", Container: "app", Options: corev1.PodLogOptions{Container: "app"}}, a.asked)
+	require.Equal(t, agentapi.LogRequest{Namespace: "shop", Pod: "web", Container: "app", Options: corev1.PodLogOptions{Container: "app"}}, a.logRequest)
 }
 
 func TestContainerLogsRefused(t *testing.T) {
@@ -52,23 +52,22 @@ func TestContainerLogsRefused(t *testing.T) {
 		"sinceSeconds=0":      {422, "sinceSeconds: 0 is less than 1"},
 		"sinceTime=yesterday": {400, `sinceTime: "yesterday" is not a time such as 2026-01-02T03:04:05Z`},
 		"stream=stdout":       {422, `stream: "stdout" is none of All, Stdout and Stderr`},
-		"sinceSeconds=1&sinceTime=2026-01-02T03:04:05Z": {422, "sinceSeconds and sinceTime exclude each other"},
+		"sinceSeconds=1&sinceTime=2026-01-02T03:04:05Z": {422, "sinceSeconds and sinceTime cannot be combined"},
 	} {
-		code, _, body := get(t, &agent{log: say("")}, "/containerLogs/shop/web/app?"+query)
+		code, _, body := get(t, &fakeAgent{log: staticLog("")}, "/containerLogs/shop/web/app?"+query)
 		require.Equal(t, want.code, code, query)
 		require.Equal(t, "cannot use the query: "+want.text+"\n", body)
 	}
-	code, _, body := get(t, &agent{refusal: agentapi.Refuse(http.StatusNotFound, "pod %q does not exist", "web")}, "/containerLogs/shop/web/app")
+	code, _, body := get(t, &fakeAgent{err: agentapi.Refuse(http.StatusNotFound, "pod %q does not exist", "web")}, "/containerLogs/shop/web/app")
 	require.Equal(t, http.StatusNotFound, code)
 	require.Equal(t, "pod \"web\" does not exist\n", body)
-	code, _, _ = get(t, &agent{refusal: errors.New("the disk is gone")}, "/containerLogs/shop/web/app")
+	code, _, _ = get(t, &fakeAgent{err: errors.New("the disk is gone")}, "/containerLogs/shop/web/app")
 	require.Equal(t, http.StatusInternalServerError, code)
 }
 
-// TestContainerLogsThatBreak: a log that could not be sent to its end does not
-// look like a whole one.
-func TestContainerLogsThatBreak(t *testing.T) {
-	a := &agent{log: func(_ context.Context, w io.Writer, flush func() error) error {
+// A client can distinguish a truncated log from a complete one.
+func TestTruncatedContainerLogs(t *testing.T) {
+	a := &fakeAgent{log: func(_ context.Context, w io.Writer, flush func() error) error {
 		_, err := io.WriteString(w, "half")
 		return errors.Join(err, flush(), errors.New("the disk is gone"))
 	}}

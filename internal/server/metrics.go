@@ -5,9 +5,9 @@ import (
 	"net/http"
 )
 
-// ServeMetrics answers the metrics paths and /healthz, and nothing else, on a TCP address
-// until ctx ends. While the address cannot be had, tell hears why, as for [Endpoint.Serve].
-func ServeMetrics(ctx context.Context, address string, a Health, tell func(error)) error {
+// ServeMetrics serves only the metrics paths and /healthz on a TCP address until ctx is canceled. report receives
+// listen errors, as for [Endpoint.Serve].
+func ServeMetrics(ctx context.Context, address string, a Health, report func(error)) error {
 	mux := http.NewServeMux()
 	mux.Handle("GET /metrics", a.Metrics())
 	mux.Handle("GET /metrics/probes", a.ProbeMetrics())
@@ -16,10 +16,10 @@ func ServeMetrics(ctx context.Context, address string, a Health, tell func(error
 	return Endpoint{
 		Name: "the metrics", Setting: "metricsBindAddress", Address: address, Handler: mux,
 		MaxConnections: maxScrapers, AnswerTimeout: idleTimeout,
-	}.Serve(ctx, tell)
+	}.Serve(ctx, report)
 }
 
-// UsageReporter is an agent that measures its containers. One that has refused its state file does not.
+// UsageReporter is an agent that serves container usage. The stub for an unsupported state file does not implement it.
 type UsageReporter interface {
 	ServeUsage(w http.ResponseWriter, r *http.Request)
 }

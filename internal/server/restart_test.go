@@ -10,9 +10,9 @@ import (
 	"nodelet.dev/nodelet/internal/server"
 )
 
-// TestRestart: what is asked reaches the agent, and what it refuses comes back.
+// Restart requests reach the agent, and its errors reach the client.
 func TestRestart(t *testing.T) {
-	a := &agent{}
+	a := &fakeAgent{}
 	ask := func(method, path string) (code int, body string) {
 		w := httptest.NewRecorder()
 		server.Handler(a).ServeHTTP(w, httptest.NewRequestWithContext(t.Context(), method, path, http.NoBody))

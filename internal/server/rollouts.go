@@ -20,15 +20,15 @@ type Workloads interface {
 }
 
 func workloadRoutes(mux *http.ServeMux, w Workloads) {
-	mux.HandleFunc("GET /rollouts", answer(func(r *http.Request) (agentapi.RolloutList, error) {
+	mux.HandleFunc("GET /rollouts", jsonHandler(func(r *http.Request) (agentapi.RolloutList, error) {
 		return w.Rollouts(r.Context(), r.URL.Query().Get("sync") == "true")
 	}))
-	mux.HandleFunc("POST /sidecarsets/{name}/restart", answer(func(r *http.Request) (agentapi.RestartAccepted, error) {
+	mux.HandleFunc("POST /sidecarsets/{name}/restart", jsonHandler(func(r *http.Request) (agentapi.RestartAccepted, error) {
 		token, err := w.RestartSidecarSet(r.Context(), r.PathValue("name"))
 		return agentapi.RestartAccepted{Token: token}, err
 	}))
-	mux.HandleFunc("POST /delete/pod/{namespace}/{name}", answer(func(r *http.Request) (done, error) {
+	mux.HandleFunc("POST /delete/pod/{namespace}/{name}", jsonHandler(func(r *http.Request) (emptyResponse, error) {
 		key := types.NamespacedName{Namespace: r.PathValue("namespace"), Name: r.PathValue("name")}
-		return done{}, w.DeletePod(r.Context(), key, r.URL.Query().Has("dryRun"))
+		return emptyResponse{}, w.DeletePod(r.Context(), key, r.URL.Query().Has("dryRun"))
 	}))
 }

@@ -19,24 +19,23 @@ import (
 )
 
 const (
-	// headerTimeout is how long a client may take to say what it wants.
+	// headerTimeout limits the time to read request headers.
 	headerTimeout = 10 * time.Second
-	// idleTimeout is how long a connection stays open that nobody uses.
+	// idleTimeout is how long an idle connection stays open.
 	idleTimeout = 10 * time.Second
-	// stalledTimeout is how long an HTTP/2 client may leave its socket full.
+	// stalledTimeout is how long a write to an HTTP/2 client may block.
 	stalledTimeout = 10 * time.Second
-	// maxConnections is how many clients the socket serves at once, and maxScrapers the
-	// TCP address of the metrics. More wait.
+	// maxConnections limits concurrent connections to the socket, and maxScrapers those to the metrics address. Further
+	// clients wait.
 	maxConnections = 1000
 	maxScrapers    = 50
 )
 
-// Listen opens the agent's socket, mode 0660, and replaces one that was left
-// behind. It fails if an agent with another root directory still listens there, because two agents
-// would remove each other's pods. The members of group may use it, if there is such a group.
+// Listen creates the agent's socket with mode 0660, owned by group if that exists. It replaces a stale socket, but
+// fails if an agent with another root directory still listens there, because two agents would remove each other's pods.
 func Listen(path, group string) (net.Listener, error) {
 	if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
-		return nil, fmt.Errorf("cannot make the run directory: %w", err)
+		return nil, fmt.Errorf("cannot create the run directory: %w", err)
 	}
 	if conn, err := net.DialUnix("unix", nil, &net.UnixAddr{Name: path, Net: "unix"}); err == nil {
 		_ = conn.Close() // nothing was sent
@@ -49,15 +48,14 @@ func Listen(path, group string) (net.Listener, error) {
 	if err != nil {
 		return nil, fmt.Errorf("cannot listen on %s: %w", path, err)
 	}
-	if err := errors.Join(os.Chmod(path, 0o660), giveTo(path, group)); err != nil {
+	if err := errors.Join(os.Chmod(path, 0o660), chgrp(path, group)); err != nil {
 		return nil, fmt.Errorf("cannot set mode and group of %s: %w", path, errors.Join(err, l.Close()))
 	}
 	return l, nil
 }
 
-// giveTo makes a file the group's. One that does not exist changes nothing: only
-// root may use the file then.
-func giveTo(path, group string) error {
+// chgrp changes a file's group. If the group does not exist, the file stays accessible only to root.
+func chgrp(path, group string) error {
 	g, err := user.LookupGroup(group)
 	if _, unknown := errors.AsType[user.UnknownGroupError](err); unknown {
 		return nil
@@ -72,18 +70,18 @@ func giveTo(path, group string) error {
 	return os.Chown(path, -1, gid)
 }
 
-// Serve answers requests until ctx ends, and then waits, within a bound, for those
-// that are being answered: no client is served by an agent that has left.
+// Serve serves the API until ctx is canceled. It then waits briefly for in-flight requests, so that no handler runs
+// against a stopped agent.
 func Serve(ctx context.Context, l net.Listener, a Agent) error {
-	// Logs and streams take as long as they take.
+	// No write timeout, because logs and streams are long-running.
 	return serve(ctx, netutil.LimitListener(peerListener{l}, maxConnections), Handler(a), 0)
 }
 
-// serve is Serve for any endpoints. An answer may take as long as given; zero means for ever.
-func serve(ctx context.Context, l net.Listener, h http.Handler, answerTimeout time.Duration) error {
-	handlers := &counted{Handler: h}
+// serve is Serve for any handler. A zero timeout means no limit.
+func serve(ctx context.Context, l net.Listener, h http.Handler, writeTimeout time.Duration) error {
+	handlers := &inFlightHandler{Handler: h}
 	s := &http.Server{
-		Handler: handlers, ReadHeaderTimeout: headerTimeout, IdleTimeout: idleTimeout, WriteTimeout: answerTimeout, ErrorLog: newErrorLog(),
+		Handler: handlers, ReadHeaderTimeout: headerTimeout, IdleTimeout: idleTimeout, WriteTimeout: writeTimeout, ErrorLog: newErrorLog(),
 		BaseContext: func(net.Listener) context.Context { return ctx },
 		// A stream's write deadline cannot disconnect an HTTP/2 client that has stopped reading its socket.
 		HTTP2: &http.HTTP2Config{WriteByteTimeout: stalledTimeout},
@@ -95,10 +93,10 @@ func serve(ctx context.Context, l net.Listener, h http.Handler, answerTimeout ti
 		return fmt.Errorf("cannot serve on %s: %w", l.Addr(), err)
 	case <-ctx.Done():
 	}
-	// Followers of logs and streams end with ctx, and the rest is quick.
+	// Logs and streams stop with ctx, and other requests are short.
 	err := s.Close()
 	if !handlers.wait() {
-		klog.InfoS("Requests are still being answered, leaving all the same", "address", l.Addr())
+		klog.InfoS("Timed out waiting for in-flight requests; shutting down anyway", "address", l.Addr())
 	}
 	if served := <-ended; !errors.Is(served, http.ErrServerClosed) {
 		return errors.Join(served, err)
@@ -106,7 +104,7 @@ func serve(ctx context.Context, l net.Listener, h http.Handler, answerTimeout ti
 	return err
 }
 
-// Handler returns the endpoints.
+// Handler returns the handler for all endpoints of the socket.
 func Handler(a Agent) http.Handler {
 	mux := http.NewServeMux()
 	KubeletRoutes(mux, a)
@@ -117,7 +115,7 @@ func Handler(a Agent) http.Handler {
 	mux.HandleFunc("GET /status", func(w http.ResponseWriter, r *http.Request) { WriteJSON(w, a.Status(r.Context())) })
 	mux.HandleFunc("GET /sidecarsets", func(w http.ResponseWriter, _ *http.Request) { WriteJSON(w, a.SidecarSets()) })
 	mux.HandleFunc("GET /services", func(w http.ResponseWriter, _ *http.Request) { WriteJSON(w, a.Services()) })
-	changeRoutes(mux, a)
+	commandRoutes(mux, a)
 	storageRoutes(mux, a)
 	workloadRoutes(mux, a)
 	inspectionRoutes(mux, a.Inspection())
@@ -126,12 +124,12 @@ func Handler(a Agent) http.Handler {
 	return mux
 }
 
-// KubeletRoutes adds the endpoints that a kubelet has too, at its paths: health, pods, logs, metrics,
-// and streams into containers. None of them changes what the node runs.
+// KubeletRoutes registers the kubelet-compatible endpoints: health, pods, logs, metrics and streaming. None of them
+// changes the desired state.
 func KubeletRoutes(mux *http.ServeMux, a Kubelet) {
 	mux.HandleFunc("GET /healthz", live(a))
 	mux.HandleFunc("GET /healthz/syncloop", live(a))
-	mux.HandleFunc("GET /healthz/ping", func(w http.ResponseWriter, _ *http.Request) { text(w, "ok") })
+	mux.HandleFunc("GET /healthz/ping", func(w http.ResponseWriter, _ *http.Request) { writeText(w, "ok") })
 	mux.HandleFunc("GET /pods", func(w http.ResponseWriter, r *http.Request) { WriteJSON(w, a.Pods(r.Context())) })
 	mux.HandleFunc("GET /containerLogs/{namespace}/{pod}/{container}", containerLogs(a))
 	streamRoutes(mux, a)
@@ -145,12 +143,12 @@ func live(a Health) http.HandlerFunc {
 			http.Error(w, err.Error(), http.StatusInternalServerError)
 			return
 		}
-		text(w, "ok")
+		writeText(w, "ok")
 	}
 }
 
-// ready answers ok, or the checks that fail; all of them when asked verbosely.
-// ?exclude=NAME leaves a check out, as in Kubernetes.
+// ready serves /readyz as Kubernetes components do. It lists the checks on failure or with ?verbose, and ?exclude=NAME
+// skips one.
 func ready(a Health) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		excluded := map[string]bool{}
@@ -174,24 +172,24 @@ func ready(a Health) http.HandlerFunc {
 		case failed > 0:
 			http.Error(w, b.String()+"readyz check failed", http.StatusServiceUnavailable)
 		case r.URL.Query().Has("verbose"):
-			text(w, b.String()+"readyz check passed\n")
+			writeText(w, b.String()+"readyz check passed\n")
 		default:
-			text(w, "ok")
+			writeText(w, "ok")
 		}
 	}
 }
 
-func text(w http.ResponseWriter, s string) {
+func writeText(w http.ResponseWriter, s string) {
 	w.Header().Set("Content-Type", "text/plain; charset=utf-8")
 	if _, err := w.Write([]byte(s)); err != nil {
-		klog.V(4).InfoS("Cannot answer", "err", err)
+		klog.V(4).InfoS("Cannot write the response", "err", err)
 	}
 }
 
-// WriteJSON answers with a value.
+// WriteJSON writes v as a JSON response.
 func WriteJSON(w http.ResponseWriter, v any) {
 	w.Header().Set("Content-Type", "application/json")
 	if err := json.NewEncoder(w).Encode(v); err != nil {
-		klog.V(4).InfoS("Cannot answer", "err", err)
+		klog.V(4).InfoS("Cannot write the response", "err", err)
 	}
 }

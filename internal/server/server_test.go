@@ -29,8 +29,8 @@ import (
 	"nodelet.dev/nodelet/internal/server"
 )
 
-// agent is what a server shows.
-type agent struct {
+// fakeAgent is a fake server.Agent that records its requests.
+type fakeAgent struct {
 	server.Storage // tested with the commands
 	server.Workloads
 	server.Credentials
@@ -39,26 +39,26 @@ type agent struct {
 	checks []server.Check
 	debug  server.Debug
 
-	asked   agentapi.LogRequest
-	log     agentapi.LogStream
-	refusal error
-	wanted  agentapi.StreamRequest
-	runtime *url.URL
+	logRequest    agentapi.LogRequest
+	log           agentapi.LogStream
+	err           error
+	streamRequest agentapi.StreamRequest
+	runtime       *url.URL
 
 	restarted []string
-	done      []string
+	calls     []string
 }
 
-func (*agent) Inspection() server.Inspection { return nil } // tested with the commands
+func (*fakeAgent) Inspection() server.Inspection { return nil } // tested with the commands
 
-func (a *agent) RestartWorkload(_ context.Context, kind, namespace, name string) (token string, err error) {
+func (a *fakeAgent) RestartWorkload(_ context.Context, kind, namespace, name string) (token string, err error) {
 	if kind != "Deployment" {
 		return "", agentapi.Refuse(http.StatusConflict, "%s %s/%s cannot be restarted", kind, namespace, name)
 	}
 	return "abc", nil
 }
 
-func (a *agent) Restart(_ context.Context, namespace, name string, containers []string) (token string, err error) {
+func (a *fakeAgent) Restart(_ context.Context, namespace, name string, containers []string) (token string, err error) {
 	if name == "nope" {
 		return "", agentapi.Refuse(http.StatusNotFound, "no such pod")
 	}
@@ -66,79 +66,78 @@ func (a *agent) Restart(_ context.Context, namespace, name string, containers []
 	return "t1", nil
 }
 
-func (a *agent) StopPod(_ context.Context, namespace, name string, graceSeconds *int64) error {
-	a.done = append(a.done, "stop "+namespace+"/"+name)
+func (a *fakeAgent) StopPod(_ context.Context, namespace, name string, graceSeconds *int64) error {
+	a.calls = append(a.calls, "stop "+namespace+"/"+name)
 	if graceSeconds != nil {
-		a.done[len(a.done)-1] += fmt.Sprintf(" in %ds", *graceSeconds)
+		a.calls[len(a.calls)-1] += fmt.Sprintf(" in %ds", *graceSeconds)
 	}
 	return nil
 }
 
-func (a *agent) StartPod(_ context.Context, namespace, name string) error {
+func (a *fakeAgent) StartPod(_ context.Context, namespace, name string) error {
 	if name == "nope" {
 		return agentapi.Refuse(http.StatusConflict, "it is not stopped")
 	}
-	a.done = append(a.done, "start "+namespace+"/"+name)
+	a.calls = append(a.calls, "start "+namespace+"/"+name)
 	return nil
 }
 
-func (a *agent) Drain(context.Context) error {
-	a.done = append(a.done, "drain")
+func (a *fakeAgent) Drain(context.Context) error {
+	a.calls = append(a.calls, "drain")
 	return nil
 }
 
-func (a *agent) Undrain(context.Context) error {
-	a.done = append(a.done, "undrain")
+func (a *fakeAgent) Undrain(context.Context) error {
+	a.calls = append(a.calls, "undrain")
 	return nil
 }
 
-func (*agent) Drained(context.Context) (agentapi.DrainState, error) {
+func (*fakeAgent) Drained(context.Context) (agentapi.DrainState, error) {
 	return agentapi.DrainState{Drained: true, Left: []string{"shop/web"}}, nil
 }
 
-func (a *agent) Debug() server.Debug { return a.debug }
+func (a *fakeAgent) Debug() server.Debug { return a.debug }
 
-func (*agent) Metrics() http.Handler {
+func (*fakeAgent) Metrics() http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { _, _ = io.WriteString(w, "a_metric 1\n") })
 }
 
-func (*agent) ProbeMetrics() http.Handler {
+func (*fakeAgent) ProbeMetrics() http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { _, _ = io.WriteString(w, "a_probe 1\n") })
 }
 
-func (a *agent) Live() error                           { return a.live }
-func (a *agent) Checks(context.Context) []server.Check { return a.checks }
+func (a *fakeAgent) Live() error                           { return a.live }
+func (a *fakeAgent) Checks(context.Context) []server.Check { return a.checks }
 
-// SidecarSets implements server.Agent.
-func (*agent) Services() agentapi.ServiceList { return agentapi.ServiceList{} }
+func (*fakeAgent) Services() agentapi.ServiceList { return agentapi.ServiceList{} }
 
-func (*agent) SidecarSets() []agentapi.SidecarSetState {
+func (*fakeAgent) SidecarSets() []agentapi.SidecarSetState {
 	return []agentapi.SidecarSetState{{Name: "mesh", Status: kruise.Status{MatchedPods: 2}}}
 }
 
-func (*agent) Pods(context.Context) *corev1.PodList {
+func (*fakeAgent) Pods(context.Context) *corev1.PodList {
 	return &corev1.PodList{
 		TypeMeta: metav1.TypeMeta{APIVersion: "v1", Kind: "PodList"},
 		Items:    []corev1.Pod{{ObjectMeta: metav1.ObjectMeta{Name: "web"}, Status: corev1.PodStatus{Phase: corev1.PodRunning}}},
 	}
 }
 
-func (*agent) EventsSince(revision uint64) (changed []corev1.Event, newest uint64, next <-chan struct{}) {
+func (*fakeAgent) EventsSince(revision uint64) (changed []corev1.Event, newest uint64, next <-chan struct{}) {
 	return []corev1.Event{{Reason: "Started", Count: 2}}, 7, nil
 }
 
-func (*agent) Status(context.Context) agentapi.Status {
+func (*fakeAgent) Status(context.Context) agentapi.Status {
 	return agentapi.Status{Version: "v1", Node: "edge", Sources: []agentapi.SourceState{{Name: "file", Delivered: true, Pods: 3}}}
 }
 
-func (a *agent) Logs(q agentapi.LogRequest) (agentapi.LogStream, error) {
-	a.asked = q
-	return a.log, a.refusal
+func (a *fakeAgent) Logs(q agentapi.LogRequest) (agentapi.LogStream, error) {
+	a.logRequest = q
+	return a.log, a.err
 }
 
-func (a *agent) Stream(_ context.Context, q agentapi.StreamRequest) (*url.URL, error) {
-	a.wanted = q
-	return a.runtime, a.refusal
+func (a *fakeAgent) Stream(_ context.Context, q agentapi.StreamRequest) (*url.URL, error) {
+	a.streamRequest = q
+	return a.runtime, a.err
 }
 
 func get(t *testing.T, a server.Agent, path string) (code int, kind, body string) {
@@ -150,20 +149,19 @@ func get(t *testing.T, a server.Agent, path string) (code int, kind, body string
 
 func TestHealth(t *testing.T) {
 	for _, path := range []string{"/healthz", "/livez"} {
-		code, _, body := get(t, &agent{}, path)
+		code, _, body := get(t, &fakeAgent{}, path)
 		require.Equal(t, http.StatusOK, code)
 		require.Equal(t, "ok", body)
-		code, _, body = get(t, &agent{live: errors.New("syncLoop has been in one round for 6m0s")}, path)
+		code, _, body = get(t, &fakeAgent{live: errors.New("the sync loop has been blocked for 6m0s")}, path)
 		require.Equal(t, http.StatusInternalServerError, code)
-		require.Equal(t, "syncLoop has been in one round for 6m0s\n", body)
+		require.Equal(t, "the sync loop has been blocked for 6m0s\n", body)
 	}
 }
 
-// TestReadyz: the texts are those of Kubernetes' own components, so that scripts
-// which read them keep working.
+// The output matches that of Kubernetes components, so that existing scripts can parse it.
 func TestReadyz(t *testing.T) {
-	well := []server.Check{{Name: "ping"}, {Name: "runtime"}}
-	ill := []server.Check{{Name: "ping"}, {Name: "runtime", Err: errors.New("nobody answers")}, {Name: "pleg", Err: errors.New("not yet")}}
+	healthy := []server.Check{{Name: "ping"}, {Name: "runtime"}}
+	unhealthy := []server.Check{{Name: "ping"}, {Name: "runtime", Err: errors.New("connection refused")}, {Name: "pleg", Err: errors.New("not yet")}}
 	for _, c := range []struct {
 		name   string
 		checks []server.Check
@@ -171,17 +169,17 @@ func TestReadyz(t *testing.T) {
 		code   int
 		body   string
 	}{
-		{"all is well", well, "", 200, "ok"},
-		{"all is well, in detail", well, "?verbose", 200, "[+]ping ok\n[+]runtime ok\nreadyz check passed\n"},
-		{"something is wrong", ill, "", 503, "[+]ping ok\n[-]runtime failed: nobody answers\n[-]pleg failed: not yet\nreadyz check failed\n"},
-		{"in detail it is the same", ill, "?verbose", 503, "[+]ping ok\n[-]runtime failed: nobody answers\n[-]pleg failed: not yet\nreadyz check failed\n"},
-		{"one left out", ill, "?exclude=runtime", 503, "[+]ping ok\n[+]runtime excluded: ok\n[-]pleg failed: not yet\nreadyz check failed\n"},
-		{"all that fail left out", ill, "?exclude=runtime&exclude=pleg", 200, "ok"},
-		{"and told", ill, "?verbose=true&exclude=runtime&exclude=pleg", 200, "[+]ping ok\n[+]runtime excluded: ok\n[+]pleg excluded: ok\nreadyz check passed\n"},
-		{"one left out that does not exist", well, "?exclude=nothing&verbose", 200, "[+]ping ok\n[+]runtime ok\nreadyz check passed\n"},
+		{"all is well", healthy, "", 200, "ok"},
+		{"all is well, in detail", healthy, "?verbose", 200, "[+]ping ok\n[+]runtime ok\nreadyz check passed\n"},
+		{"something is wrong", unhealthy, "", 503, "[+]ping ok\n[-]runtime failed: connection refused\n[-]pleg failed: not yet\nreadyz check failed\n"},
+		{"verbose failure", unhealthy, "?verbose", 503, "[+]ping ok\n[-]runtime failed: connection refused\n[-]pleg failed: not yet\nreadyz check failed\n"},
+		{"one left out", unhealthy, "?exclude=runtime", 503, "[+]ping ok\n[+]runtime excluded: ok\n[-]pleg failed: not yet\nreadyz check failed\n"},
+		{"all failing checks excluded", unhealthy, "?exclude=runtime&exclude=pleg", 200, "ok"},
+		{"and told", unhealthy, "?verbose=true&exclude=runtime&exclude=pleg", 200, "[+]ping ok\n[+]runtime excluded: ok\n[+]pleg excluded: ok\nreadyz check passed\n"},
+		{"unknown check excluded", healthy, "?exclude=nothing&verbose", 200, "[+]ping ok\n[+]runtime ok\nreadyz check passed\n"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			code, kind, body := get(t, &agent{checks: c.checks}, "/readyz"+c.query)
+			code, kind, body := get(t, &fakeAgent{checks: c.checks}, "/readyz"+c.query)
 			require.Equal(t, c.code, code)
 			require.Equal(t, "text/plain; charset=utf-8", kind)
 			require.Equal(t, c.body, body)
@@ -191,7 +189,7 @@ func TestReadyz(t *testing.T) {
 
 func TestObjects(t *testing.T) {
 	var pods corev1.PodList
-	code, kind, body := get(t, &agent{}, "/pods")
+	code, kind, body := get(t, &fakeAgent{}, "/pods")
 	require.Equal(t, http.StatusOK, code)
 	require.Equal(t, "application/json", kind)
 	require.NoError(t, json.Unmarshal([]byte(body), &pods))
@@ -199,30 +197,30 @@ func TestObjects(t *testing.T) {
 	require.Equal(t, corev1.PodRunning, pods.Items[0].Status.Phase)
 
 	var events corev1.EventList
-	_, _, body = get(t, &agent{}, "/events")
+	_, _, body = get(t, &fakeAgent{}, "/events")
 	require.NoError(t, json.Unmarshal([]byte(body), &events))
 	require.Equal(t, "EventList", events.Kind)
 	require.EqualValues(t, 2, events.Items[0].Count)
 
 	var st agentapi.Status
-	_, _, body = get(t, &agent{}, "/status")
+	_, _, body = get(t, &fakeAgent{}, "/status")
 	require.NoError(t, json.Unmarshal([]byte(body), &st))
 	require.Equal(t, 3, st.Sources[0].Pods)
 }
 
-// TestOnlyReading: the socket changes nothing.
-func TestOnlyReading(t *testing.T) {
+// Query endpoints reject methods that write.
+func TestQueriesRejectWrites(t *testing.T) {
 	for _, path := range []string{"/pods", "/healthz", "/readyz", "/status", "/events"} {
 		w := httptest.NewRecorder()
-		server.Handler(&agent{}).ServeHTTP(w, httptest.NewRequestWithContext(t.Context(), http.MethodPost, path, http.NoBody))
+		server.Handler(&fakeAgent{}).ServeHTTP(w, httptest.NewRequestWithContext(t.Context(), http.MethodPost, path, http.NoBody))
 		require.Equal(t, http.StatusMethodNotAllowed, w.Code, path)
 	}
-	code, _, _ := get(t, &agent{}, "/metrics/unknown")
+	code, _, _ := get(t, &fakeAgent{}, "/metrics/unknown")
 	require.Equal(t, http.StatusNotFound, code)
 }
 
-// short returns a directory whose path is short enough for a socket.
-func short(t *testing.T) string {
+// shortTempDir returns a directory whose path is short enough for a socket.
+func shortTempDir(t *testing.T) string {
 	t.Helper()
 	dir, err := os.MkdirTemp("/tmp", "nl") //nolint:usetesting // t.TempDir is too long for a unix socket
 	require.NoError(t, err)
@@ -230,10 +228,9 @@ func short(t *testing.T) string {
 	return dir
 }
 
-// TestListen makes the directory, replaces what a dead agent left, and keeps
-// others out.
+// Listen creates the directory, replaces a stale socket, and denies access to other users.
 func TestListen(t *testing.T) {
-	path := filepath.Join(short(t), "run", "deep", "a.sock")
+	path := filepath.Join(shortTempDir(t), "run", "deep", "a.sock")
 	first, err := server.Listen(path, "nobody-has-this")
 	require.NoError(t, err)
 	info, err := os.Stat(path)
@@ -246,18 +243,18 @@ func TestListen(t *testing.T) {
 	require.NoError(t, err)
 	require.NoError(t, second.Close())
 
-	_, err = server.Listen(filepath.Join(short(t), strings.Repeat("long", 40), "a.sock"), "nobody-has-this")
+	_, err = server.Listen(filepath.Join(shortTempDir(t), strings.Repeat("long", 40), "a.sock"), "nobody-has-this")
 	require.ErrorContains(t, err, "cannot listen on ")
 
-	file := filepath.Join(short(t), "file")
+	file := filepath.Join(shortTempDir(t), "file")
 	require.NoError(t, os.WriteFile(file, nil, 0o600))
 	_, err = server.Listen(filepath.Join(file, "a.sock"), "nobody-has-this")
-	require.ErrorContains(t, err, "cannot make the run directory: ")
+	require.ErrorContains(t, err, "cannot create the run directory: ")
 }
 
-// TestSocketGroup: members of the group may use the socket.
+// Members of the group may use the socket.
 func TestSocketGroup(t *testing.T) {
-	path := filepath.Join(short(t), "a.sock")
+	path := filepath.Join(shortTempDir(t), "a.sock")
 	l, err := server.Listen(path, "daemon")
 	require.NoError(t, err)
 	info, err := os.Stat(path)
@@ -268,15 +265,14 @@ func TestSocketGroup(t *testing.T) {
 	require.NoError(t, l.Close())
 }
 
-// TestServe answers on the socket until its context ends, and then does not wait
-// for clients that stay connected.
+// Serve returns when its context is canceled, without waiting for idle clients.
 func TestServe(t *testing.T) {
-	path := filepath.Join(short(t), "a.sock")
+	path := filepath.Join(shortTempDir(t), "a.sock")
 	l, err := server.Listen(path, "nobody-has-this")
 	require.NoError(t, err)
 	ctx, cancel := context.WithCancel(t.Context())
 	ended := make(chan error, 1)
-	go func() { ended <- server.Serve(ctx, l, &agent{}) }()
+	go func() { ended <- server.Serve(ctx, l, &fakeAgent{}) }()
 	client := &http.Client{Transport: &http.Transport{DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
 		return new(net.Dialer).DialContext(ctx, "unix", path)
 	}}}
@@ -298,10 +294,10 @@ func TestServe(t *testing.T) {
 	require.NoFileExists(t, path)
 }
 
-// TestServeFails: a listener that breaks is an error, not the end of a wait.
+// Serve returns the error of a failing listener.
 func TestServeFails(t *testing.T) {
-	l, err := server.Listen(filepath.Join(short(t), "a.sock"), "nobody-has-this")
+	l, err := server.Listen(filepath.Join(shortTempDir(t), "a.sock"), "nobody-has-this")
 	require.NoError(t, err)
 	require.NoError(t, l.Close())
-	require.ErrorContains(t, server.Serve(t.Context(), l, &agent{}), "cannot serve on ")
+	require.ErrorContains(t, server.Serve(t.Context(), l, &fakeAgent{}), "cannot serve on ")
 }

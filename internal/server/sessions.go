@@ -20,7 +20,7 @@ func WithUser(ctx context.Context, name string) context.Context {
 	return context.WithValue(ctx, userKey{}, name)
 }
 
-// logSession records who enters which pod. It omits the command, whose arguments may be secret.
+// logSession logs the user and pod of a streaming session. It omits the command, whose arguments may be secret.
 func logSession(r *http.Request, q agentapi.StreamRequest) {
 	user, _ := r.Context().Value(userKey{}).(string)
 	klog.FromContext(r.Context()).Info("Starting a session in a pod",

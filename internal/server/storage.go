@@ -9,7 +9,7 @@ import (
 	"nodelet.dev/nodelet/internal/apis/agentapi"
 )
 
-// Storage serves what outlives its manifest: the data of claims and the results of Jobs.
+// Storage serves the state that outlives manifests: claim data and Job results.
 type Storage interface {
 	// Claims returns the standalone claims, ordered by namespace and name. measure adds their sizes.
 	Claims(ctx context.Context, measure bool) (agentapi.ClaimList, error)
@@ -23,13 +23,13 @@ func storageRoutes(mux *http.ServeMux, s Storage) {
 	key := func(r *http.Request) types.NamespacedName {
 		return types.NamespacedName{Namespace: r.PathValue("namespace"), Name: r.PathValue("name")}
 	}
-	mux.HandleFunc("GET /claims", answer(func(r *http.Request) (agentapi.ClaimList, error) {
+	mux.HandleFunc("GET /claims", jsonHandler(func(r *http.Request) (agentapi.ClaimList, error) {
 		return s.Claims(r.Context(), r.URL.Query().Get("size") != "false")
 	}))
-	mux.HandleFunc("POST /delete/claim/{namespace}/{name}", answer(func(r *http.Request) (done, error) {
-		return done{}, s.DeleteClaim(r.Context(), key(r))
+	mux.HandleFunc("POST /delete/claim/{namespace}/{name}", jsonHandler(func(r *http.Request) (emptyResponse, error) {
+		return emptyResponse{}, s.DeleteClaim(r.Context(), key(r))
 	}))
-	mux.HandleFunc("POST /forget/job/{namespace}/{name}", answer(func(r *http.Request) (agentapi.ForgottenJob, error) {
+	mux.HandleFunc("POST /forget/job/{namespace}/{name}", jsonHandler(func(r *http.Request) (agentapi.ForgottenJob, error) {
 		return s.ForgetJob(r.Context(), key(r))
 	}))
 }

@@ -9,7 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// TestStreamConn: a runtime that has sent everything and reads no more is still read to the end.
+// The runtime's output is read completely even after it has stopped reading input.
 func TestStreamConn(t *testing.T) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	require.NoError(t, err)
@@ -23,7 +23,7 @@ func TestStreamConn(t *testing.T) {
 	}()
 	conn, err := dialStream(t.Context(), "tcp", l.Addr().String())
 	require.NoError(t, err)
-	for range 3 { // the first one may find out
+	for range 3 { // the first write may succeed and only trigger the reset
 		n, err := conn.Write([]byte("input"))
 		require.NoError(t, err)
 		require.Equal(t, 5, n)

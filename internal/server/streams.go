@@ -34,33 +34,32 @@ func streamRoutes(mux *http.ServeMux, a Streams) {
 	}
 }
 
-// stream joins a client that upgrades its connection with the runtime's stream
-// server, by SPDY or WebSocket, whichever the client asked for.
+// stream proxies a SPDY or WebSocket upgrade request to the runtime's streaming server.
 func stream(a Streams, kind agentapi.StreamKind) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		q, err := streamRequest(kind, r)
 		if err != nil {
-			refused(w, err)
+			writeError(w, err)
 			return
 		}
-		at, err := a.Stream(r.Context(), q)
+		location, err := a.Stream(r.Context(), q)
 		if err != nil {
-			refused(w, err)
+			writeError(w, err)
 			return
 		}
 		logSession(r, q)
-		handler := proxy.NewUpgradeAwareHandler(at, &http.Transport{DialContext: dialStream}, false, true, responder{})
-		// The proxy calls it an error when a runtime that has sent everything closes the connection.
+		handler := proxy.NewUpgradeAwareHandler(location, &http.Transport{DialContext: dialStream}, false, true, responder{})
+		// The proxy logs an error even when the runtime closes the connection normally.
 		quiet := klog.NewContext(r.Context(), klog.Logger{})
-		handler.ServeHTTP(bounded{w, r.Context()}, r.WithContext(quiet))
+		handler.ServeHTTP(closingHijacker{w, r.Context()}, r.WithContext(quiet))
 	}
 }
 
-// streamConn is a connection to the runtime that takes all that is written to it. The proxy ends both directions as soon
-// as one fails: a runtime that has sent everything and reads no more would have its last output cut off.
+// streamConn is a runtime connection that ignores write errors. The proxy closes both directions as soon as one fails,
+// which would truncate the output of a runtime that has stopped reading.
 type streamConn struct{ net.Conn }
 
-// Write implements net.Conn. It never fails: that the connection has ended, a read tells.
+// Write implements net.Conn. It never fails; Read detects a closed connection.
 func (c streamConn) Write(b []byte) (int, error) {
 	_, _ = c.Conn.Write(b)
 	return len(b), nil
@@ -75,32 +74,31 @@ func dialStream(ctx context.Context, network, address string) (net.Conn, error) 
 	return streamConn{conn}, nil
 }
 
-// responder answers when the runtime cannot be reached.
+// responder writes the proxy's error responses.
 type responder struct{}
 
 // Error implements proxy.ErrorResponder.
 func (responder) Error(w http.ResponseWriter, _ *http.Request, err error) {
-	if apierrors.IsBadRequest(err) { // the proxy's own word about the client
+	if apierrors.IsBadRequest(err) { // the proxy rejected the client's request
 		http.Error(w, err.Error(), http.StatusBadRequest)
 		return
 	}
 	http.Error(w, fmt.Sprintf("cannot connect to the container runtime: %v", err), http.StatusInternalServerError)
 }
 
-// bounded is an answer whose connection, which the proxy takes over, ends with
-// the server.
-type bounded struct {
+// closingHijacker is a ResponseWriter whose hijacked connection is closed when the server stops.
+type closingHijacker struct {
 	http.ResponseWriter
 	ctx context.Context //nolint:containedctx // of the request
 }
 
 // Hijack implements http.Hijacker.
-func (b bounded) Hijack() (net.Conn, *bufio.ReadWriter, error) {
+func (b closingHijacker) Hijack() (net.Conn, *bufio.ReadWriter, error) {
 	conn, buffered, err := http.NewResponseController(b.ResponseWriter).Hijack()
 	if err != nil {
-		return nil, nil, fmt.Errorf("cannot take over the connection: %w", err)
+		return nil, nil, fmt.Errorf("cannot hijack the connection: %w", err)
 	}
-	context.AfterFunc(b.ctx, func() { _ = conn.Close() }) // whoever uses it sees that
+	context.AfterFunc(b.ctx, func() { _ = conn.Close() }) // unblocks the proxy
 	return conn, buffered, nil
 }
 
@@ -114,7 +112,7 @@ func streamRequest(kind agentapi.StreamKind, r *http.Request) (agentapi.StreamRe
 		return q, agentapi.Refuse(http.StatusBadRequest, "cannot decode the query: %v", err)
 	}
 	if kind == agentapi.StreamPortForward {
-		q.Ports, err = portsOf(v["port"])
+		q.Ports, err = parsePorts(v["port"])
 		return q, err
 	}
 	set := func(name string) bool { return v.Get(name) == "1" || v.Get(name) == "true" }
@@ -123,23 +121,23 @@ func streamRequest(kind agentapi.StreamKind, r *http.Request) (agentapi.StreamRe
 	q.Stderr, q.TTY = set(corev1.ExecStderrParam), set(corev1.ExecTTYParam)
 	switch {
 	case kind == agentapi.StreamExec && len(q.Command) == 0:
-		return q, agentapi.Refuse(http.StatusBadRequest, "cannot exec: no command is given")
+		return q, agentapi.Refuse(http.StatusBadRequest, "cannot exec: no command specified")
 	case !q.Stdin && !q.Stdout && !q.Stderr:
-		return q, agentapi.Refuse(http.StatusBadRequest, "cannot %s: one of input, output and error is needed at least", kind)
+		return q, agentapi.Refuse(http.StatusBadRequest, "cannot %s: at least one of input, output and error is required", kind)
 	case q.TTY && q.Stderr:
-		return q, agentapi.Refuse(http.StatusBadRequest, "cannot %s: tty and error exclude each other, since a terminal has one output", kind)
+		return q, agentapi.Refuse(http.StatusBadRequest, "cannot %s: tty and error cannot be combined, because a terminal has one output stream", kind)
 	}
 	return q, nil
 }
 
-func portsOf(texts []string) ([]int32, error) {
+func parsePorts(texts []string) ([]int32, error) {
 	var out []int32
 	for _, text := range texts {
 		n, err := strconv.ParseUint(text, 10, 16)
 		if err != nil || n == 0 {
 			return nil, agentapi.Refuse(http.StatusBadRequest, "cannot forward ports: %q is not a port", text)
 		}
-		out = append(out, int32(n)) //nolint:gosec // of 16 bits
+		out = append(out, int32(n)) //nolint:gosec // parsed as 16 bits
 	}
 	return out, nil
 }

@@ -19,11 +19,11 @@ func TestStreamRequest(t *testing.T) {
 		"/portForward/shop/web?port=80&port=65535": {Kind: agentapi.StreamPortForward, Namespace: "shop", Pod: "web", Ports: []int32{80, 65535}},
 		"/portForward/shop/web/0000":               {Kind: agentapi.StreamPortForward, Namespace: "shop", Pod: "web", UID: "0000"},
 	} {
-		a := &agent{refusal: refusal}
+		a := &fakeAgent{err: refusal}
 		code, _, body := get(t, a, path)
 		require.Equal(t, http.StatusNotFound, code)
 		require.Equal(t, "not there\n", body)
-		require.Equal(t, want, a.wanted, path)
+		require.Equal(t, want, a.streamRequest, path)
 	}
 }
 
@@ -36,7 +36,7 @@ func TestStreamRefused(t *testing.T) {
 		"/portForward/shop/web?port=0":                "cannot forward ports: \"0\" is not a port\n",
 		"/attach/shop/web/app?%zz":                    "cannot decode the query: invalid URL escape \"%zz\"\n",
 	} {
-		code, _, body := get(t, &agent{}, path)
+		code, _, body := get(t, &fakeAgent{}, path)
 		require.Equal(t, http.StatusBadRequest, code, path)
 		require.Equal(t, want, body)
 	}

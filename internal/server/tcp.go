@@ -16,13 +16,12 @@ import (
 	"k8s.io/klog/v2"
 )
 
-// listenAgain is how long to wait before an address that could not be had is
-// tried again.
-const listenAgain = 5 * time.Second
+// listenRetryPeriod is the retry interval after a failure to listen.
+const listenRetryPeriod = 5 * time.Second
 
 // Endpoint is a handler on a TCP address.
 type Endpoint struct {
-	// Name is what is served, and Setting where the address is configured, both for errors.
+	// Name describes the endpoint in errors, and Setting is the configuration field of its address.
 	Name, Setting string
 	Address       string
 	// Network is "tcp" if empty.
@@ -32,28 +31,27 @@ type Endpoint struct {
 	Handler  http.Handler
 	// TLS is nil for plain HTTP.
 	TLS *tls.Config
-	// MaxConnections is how many clients are served at once. More wait.
+	// MaxConnections limits concurrent connections. Further clients wait.
 	MaxConnections int
 	// Limit, if set, wraps the listener in place of MaxConnections.
 	Limit func(net.Listener) net.Listener
-	// AnswerTimeout is how long an answer may take; zero means for ever.
+	// AnswerTimeout limits the time to write a response. Zero means no limit.
 	AnswerTimeout time.Duration
 }
 
-// Serve answers until ctx ends. While the address cannot be had, it tries again and again: pods
-// do not wait for those who watch them. tell hears why when that begins, and nil
-// when the address is there after all.
-func (e Endpoint) Serve(ctx context.Context, tell func(error)) error {
+// Serve serves until ctx is canceled. It retries if it cannot listen, because a busy port must not keep pods from
+// running. report receives the first listen error, and nil once a retry succeeds.
+func (e Endpoint) Serve(ctx context.Context, report func(error)) error {
 	l, err := e.Listener, error(nil)
 	if l == nil {
 		l, err = e.listen(ctx)
 	}
 	if err != nil {
-		tell(fmt.Errorf("cannot serve %s on %s (%s): %w; it is tried again every %s", e.Name, e.Address, e.Setting, err, listenAgain))
-		if l = e.keepListening(ctx); l == nil {
+		report(fmt.Errorf("cannot serve %s on %s (%s): %w; retrying every %s", e.Name, e.Address, e.Setting, err, listenRetryPeriod))
+		if l = e.retryListen(ctx); l == nil {
 			return nil
 		}
-		tell(nil)
+		report(nil)
 	}
 	if e.Limit != nil {
 		l = e.Limit(l)
@@ -66,9 +64,9 @@ func (e Endpoint) Serve(ctx context.Context, tell func(error)) error {
 	return serve(ctx, l, e.Handler, e.AnswerTimeout)
 }
 
-// keepListening returns nil when ctx ended first.
-func (e Endpoint) keepListening(ctx context.Context) net.Listener {
-	tick := time.NewTicker(listenAgain)
+// retryListen retries until it can listen. It returns nil if ctx is canceled.
+func (e Endpoint) retryListen(ctx context.Context) net.Listener {
+	tick := time.NewTicker(listenRetryPeriod)
 	defer tick.Stop()
 	for {
 		select {
@@ -87,8 +85,8 @@ func (e Endpoint) listen(ctx context.Context) (net.Listener, error) {
 	return c.Listen(ctx, cmp.Or(e.Network, "tcp"), e.Address)
 }
 
-// errorLog takes what an [http.Server] has to say. A client that gives up while it connects, such as
-// a port scanner, is no fault of the node.
+// errorLog forwards the log of an [http.Server] to klog. TLS handshake errors, as caused by port scanners, are logged
+// only at V(2).
 type errorLog struct{}
 
 // Write implements [io.Writer].

@@ -1,3 +1,3 @@
-// Package introspection says how the node is doing: its health, its status and that of its pods, the
-// state of the agent for whoever looks for a fault, and one line for the service manager.
+// Package introspection reports the agent's state: health checks, node and pod status, metrics, the debug dump and the
+// systemd status line.
 package introspection

@@ -21,16 +21,15 @@ import (
 	"nodelet.dev/nodelet/internal/server"
 )
 
-// Dump is what the agent knows, for whoever looks for a fault. It has no
-// specs of pods, since values of variables may be secret.
+// Dump is the agent's internal state, for debugging. It omits pod specs, because environment values may be secret.
 type Dump struct {
 	TakenAt time.Time            `json:"takenAt"`
 	Agent   agentapi.Status      `json:"agent"`
 	Config  config.Configuration `json:"config"`
-	// InRound is for how long syncLoop has been in its round.
-	InRound string    `json:"syncLoopInRound,omitempty"`
-	PLEG    *plegDump `json:"pleg,omitempty"`
-	Pods    []podDump `json:"pods"`
+	// IterationTime is the duration of the sync loop's current iteration.
+	IterationTime string    `json:"syncLoopInRound,omitempty"`
+	PLEG          *plegDump `json:"pleg,omitempty"`
+	Pods          []podDump `json:"pods"`
 }
 
 type plegDump struct {
@@ -42,7 +41,6 @@ type plegDump struct {
 	SlowSince time.Time `json:"slowSince,omitzero"`
 }
 
-// podDump is one pod.
 type podDump struct {
 	Namespace string `json:"namespace"`
 	Name      string `json:"name"`
@@ -58,19 +56,19 @@ type podDump struct {
 	Plan      planDump          `json:"plan"`
 	Doing     activity.Doing    `json:"doing"`
 	Observed  observedDump      `json:"observed"`
-	// Record is what survives the agent, Memory what does not.
+	// Record is persisted. Memory is lost when the agent restarts.
 	Record pod.Record `json:"record"`
 	Memory memoryDump `json:"memory"`
 }
 
-// planDump is the newest plan.
+// planDump is the pod's latest plan.
 type planDump struct {
 	Wave   []string  `json:"wave,omitempty"`
 	Beside []string  `json:"beside,omitempty"`
 	WakeAt time.Time `json:"wakeAt,omitzero"`
 }
 
-// observedDump is what the runtime last said.
+// observedDump is the latest status from the runtime.
 type observedDump struct {
 	TakenAt    time.Time       `json:"takenAt,omitzero"`
 	Sandboxes  []sandboxDump   `json:"sandboxes,omitempty"`
@@ -97,7 +95,7 @@ type containerDump struct {
 	Hash     string `json:"hash,omitempty"`
 }
 
-// memoryDump is the part of a record that is lost with the agent.
+// memoryDump holds the fields of a pod.Record that are not persisted.
 type memoryDump struct {
 	VolumesReady   bool                  `json:"volumesReady"`
 	VolumesFailure *pod.Failure          `json:"volumesFailure,omitempty"`
@@ -119,9 +117,9 @@ func (v *View) dump(ctx context.Context) Dump {
 	h := v.PLEG.Health()
 	d := Dump{
 		TakenAt: time.Now(), Agent: v.Status(ctx), Config: v.Current.Load().Redacted(),
-		InRound: v.sinceBeat().Round(time.Millisecond).String(),
-		PLEG:    &plegDump{Looped: h.Looped, Relisted: h.Relisted, Stream: h.Stream, Slow: string(h.Slow), SlowSince: h.SlowSince},
-		Pods:    []podDump{},
+		IterationTime: v.sinceBeat().Round(time.Millisecond).String(),
+		PLEG:          &plegDump{Looped: h.Looped, Relisted: h.Relisted, Stream: h.Stream, Slow: string(h.Slow), SlowSince: h.SlowSince},
+		Pods:          []podDump{},
 	}
 	if h.Err != nil {
 		d.PLEG.Problem = h.Err.Error()
@@ -147,7 +145,7 @@ func dumpOf(r *podsync.Report) podDump {
 			StopFailure: r.Record.Sandbox.StopFailure, Stopped: r.Record.Sandbox.Stopped, Pulled: map[string]pod.Pulled{},
 		},
 	}
-	d.Record.Status = nil // the list of pods has it
+	d.Record.Status = nil // available from /pods
 	for name, c := range r.Record.Containers {
 		if c.Pulled.Image != "" {
 			d.Memory.Pulled[name] = c.Pulled
@@ -179,12 +177,11 @@ func imagesOf(spec *corev1.PodSpec) map[string]string {
 	return out
 }
 
-// keptDumps is how many files of WriteState stay.
-const keptDumps = 5
+// maxDumpFiles is the number of dump files to retain.
+const maxDumpFiles = 5
 
-// WriteState writes what the agent knows to a file in the run directory, and
-// returns its path. It works while Run runs. A file that only root reads is kinder
-// than the log: a dump of a hundred pods is long, and the log has other readers.
+// WriteState writes a Dump to a file in the run directory and returns its path. The agent must be running. The dump is
+// not logged, because it is large and only root should read it.
 func (v *View) WriteState(ctx context.Context) (path string, err error) {
 	if !v.Started.EnableStateDump {
 		return "", errors.New("cannot write the state: set enableStateDump: true in the configuration and restart nodelet")
@@ -199,12 +196,12 @@ func (v *View) WriteState(ctx context.Context) (path string, err error) {
 	}
 	all, err := filepath.Glob(filepath.Join(v.Started.RunDirectory, "state-*.json"))
 	if err != nil {
-		return path, fmt.Errorf("cannot look for older states: %w", err)
+		return path, fmt.Errorf("cannot list old state dumps: %w", err)
 	}
-	slices.Sort(all) // by age, as they are named
-	for _, old := range all[:max(0, len(all)-keptDumps)] {
+	slices.Sort(all) // the names sort by time
+	for _, old := range all[:max(0, len(all)-maxDumpFiles)] {
 		if err := os.Remove(old); err != nil {
-			return path, fmt.Errorf("cannot remove an older state: %w", err)
+			return path, fmt.Errorf("cannot remove an old state dump: %w", err)
 		}
 	}
 	return path, nil

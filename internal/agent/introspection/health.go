@@ -16,34 +16,32 @@ import (
 	"nodelet.dev/nodelet/runtime"
 )
 
-// How long a main loop may take for one round.
+// Time limits for one iteration of a main loop.
 const (
-	// loopStale is when livez fails, as the kubelet's does.
-	loopStale = 5 * time.Minute
-	// loopStuck is when a loop counts as stuck, so that the watchdog of the service manager ends
-	// the process. The loops go round every ten seconds at least. What they wait for is a disk
-	// that writes, or a directory that is removed: after two minutes of that the kernel itself
-	// calls a task hung. A bound of the order of the watchdog's interval would end agents on
-	// slow disks for nothing, since the next one has the same disk; loopStale would leave the
-	// pods alone for longer than needed.
-	loopStuck = 2 * time.Minute
+	// livenessThreshold is the threshold at which /livez fails, as in the kubelet.
+	livenessThreshold = 5 * time.Minute
+	// watchdogThreshold is the threshold at which watchdog pings stop, so that systemd restarts the agent. The loops iterate at
+	// least every ten seconds and block only on disk I/O, which the kernel reports as hung after two minutes. A limit
+	// near the watchdog interval would pointlessly restart agents on slow disks, and livenessThreshold would leave pods
+	// unmanaged for too long.
+	watchdogThreshold = 2 * time.Minute
 )
 
-// callTimeout bounds what is asked of the runtime for a status.
+// callTimeout limits the runtime's Status call.
 const callTimeout = 5 * time.Second
 
-// Source is one of the sources of pods.
+// Source describes a configured pod source.
 type Source struct {
 	Name, Origin string
-	// Problems are those that it has now.
+	// Problems returns the source's current problems.
 	Problems func() []objects.Problem
 	// Sync, if set, waits until all earlier changes are delivered.
 	Sync func(context.Context) error
 }
 
-// HealthOptions are what Health looks at.
+// HealthOptions are the dependencies of Health.
 type HealthOptions struct {
-	// Endpoint is where the runtime is, and CallTimeout bounds calls for pods.
+	// Endpoint is the runtime's address, and CallTimeout the timeout of per-pod runtime calls.
 	Endpoint    string
 	CallTimeout time.Duration
 	Runtime     *runtime.Client
@@ -53,56 +51,54 @@ type HealthOptions struct {
 	Sources     []Source
 }
 
-// Health knows whether the agent is able to work. Its methods are safe for concurrent use.
+// Health implements the liveness and readiness checks. Its methods are safe for concurrent use.
 type Health struct {
 	HealthOptions
-	began time.Time
-	// beat is when syncLoop last finished a round, in nanoseconds since began.
+	startedAt time.Time
+	// beat is when the sync loop last finished an iteration, in nanoseconds since startedAt.
 	beat         atomic.Int64
 	shuttingDown atomic.Bool
 }
 
-// NewHealth returns a Health. syncLoop counts as having finished a round.
-func NewHealth(o HealthOptions) *Health { return &Health{HealthOptions: o, began: time.Now()} }
+// NewHealth returns a Health whose first heartbeat is now.
+func NewHealth(o HealthOptions) *Health { return &Health{HealthOptions: o, startedAt: time.Now()} }
 
-// Uptime returns for how long the agent has been running.
-func (h *Health) Uptime() time.Duration { return time.Since(h.began) }
+// Uptime returns how long the agent has been running.
+func (h *Health) Uptime() time.Duration { return time.Since(h.startedAt) }
 
-// Beat notes that syncLoop has finished a round. The time is monotonic: neither a step of the
-// clock nor a suspended machine makes a loop look stuck.
-func (h *Health) Beat() { h.beat.Store(int64(time.Since(h.began))) }
+// Beat records a sync loop heartbeat. It uses the monotonic clock, so that a clock step or a host suspend is not
+// mistaken for a stuck loop.
+func (h *Health) Beat() { h.beat.Store(int64(time.Since(h.startedAt))) }
 
-// sinceBeat returns how long syncLoop has been in its round.
+// sinceBeat returns the time since the last heartbeat.
 func (h *Health) sinceBeat() time.Duration {
-	return time.Since(h.began) - time.Duration(h.beat.Load())
+	return time.Since(h.startedAt) - time.Duration(h.beat.Load())
 }
 
-// SetShuttingDown notes whether the machine is shutting down: the node takes no pods then.
-func (h *Health) SetShuttingDown(is bool) { h.shuttingDown.Store(is) }
+// SetShuttingDown records whether the host is shutting down, which fails readiness.
+func (h *Health) SetShuttingDown(shuttingDown bool) { h.shuttingDown.Store(shuttingDown) }
 
-// Live implements server.Agent: the process is able to work.
+// Live implements server.Agent.
 func (h *Health) Live() error {
-	if since := h.sinceBeat(); since > loopStale {
-		return fmt.Errorf("syncLoop has been in one round for %s", since.Round(time.Second))
+	if since := h.sinceBeat(); since > livenessThreshold {
+		return fmt.Errorf("the sync loop has been blocked for %s", since.Round(time.Second))
 	}
 	return nil
 }
 
-// Stalled names a main loop that is stuck, and for how long it has been; an empty
-// name means that all are alive. None of them calls the runtime, so one that
-// hangs or is absent does not count.
+// Stalled returns the name of a stuck main loop and how long it has been stuck, or "". The loops never call the
+// runtime, so a hung or unavailable runtime does not stall them.
 func (h *Health) Stalled() (loop string, since time.Duration) {
-	if since := h.sinceBeat(); since > loopStuck {
+	if since := h.sinceBeat(); since > watchdogThreshold {
 		return "syncLoop", since
 	}
-	if looped := h.PLEG.Health().Looped; !looped.IsZero() && time.Since(looped) > loopStuck {
+	if looped := h.PLEG.Health().Looped; !looped.IsZero() && time.Since(looped) > watchdogThreshold {
 		return "pleg", time.Since(looped)
 	}
 	return "", 0
 }
 
-// Checks implements server.Agent: what must hold for the node to be ready, each
-// by name.
+// Checks implements server.Agent.
 func (h *Health) Checks(ctx context.Context) []server.Check {
 	runtimeErr, networkErr := h.checkRuntime(ctx)
 	checks := []server.Check{
@@ -128,12 +124,12 @@ func (h *Health) checkRuntime(ctx context.Context) (runtimeErr, networkErr error
 	st, err := h.Runtime.Status(ctx)
 	switch {
 	case err != nil:
-		return fmt.Errorf("waiting for the container runtime at %s: %w", h.Endpoint, err), errors.New("unknown while the runtime does not answer")
+		return fmt.Errorf("waiting for the container runtime at %s: %w", h.Endpoint, err), errors.New("unknown while the runtime is unreachable")
 	case !st.RuntimeReady:
-		runtimeErr = fmt.Errorf("the container runtime says it is not ready: %s", st.RuntimeMessage)
+		runtimeErr = fmt.Errorf("the container runtime is not ready: %s", st.RuntimeMessage)
 	}
 	if !st.NetworkReady {
-		networkErr = fmt.Errorf("the container runtime says its network is not ready: %s", st.NetworkMessage)
+		networkErr = fmt.Errorf("the container runtime network is not ready: %s", st.NetworkMessage)
 	}
 	return runtimeErr, networkErr
 }
@@ -157,8 +153,7 @@ func (h *Health) checkSources() error {
 	return nil
 }
 
-// checkPods names the pod whose calls to the runtime hang: that is a fault of its
-// own, which holds up no other pod.
+// checkPods reports a pod whose runtime calls hang. It is a separate check, because other pods are unaffected.
 func (h *Health) checkPods() error {
 	p := h.PLEG.Health()
 	if p.Slow != "" && time.Since(p.SlowSince) > h.CallTimeout/2 {

@@ -15,14 +15,14 @@ import (
 	"nodelet.dev/nodelet/internal/telemetry/metrics"
 )
 
-// Refusal stands in for an agent that must not touch the pods, because it does
-// not understand the state that they were left in. It only says why.
+// Refusal is a stub server.Agent for when the state file has an unsupported format. It leaves the pods untouched and
+// only reports the reason.
 type Refusal struct {
 	refuser
-	config  config.Configuration
-	version string
-	began   time.Time
-	metrics *metrics.Metrics
+	config    config.Configuration
+	version   string
+	startedAt time.Time
+	metrics   *metrics.Metrics
 }
 
 var _ server.Agent = &Refusal{}
@@ -30,23 +30,23 @@ var _ server.Agent = &Refusal{}
 // NewRefusal returns a Refusal.
 func NewRefusal(c config.Configuration, version string, why error) *Refusal {
 	return &Refusal{
-		config: c, version: version, began: time.Now(), refuser: refuser{why},
+		config: c, version: version, startedAt: time.Now(), refuser: refuser{why},
 		metrics: metrics.New(metrics.Options{Node: c.NodeName, Version: version}),
 	}
 }
 
-// SidecarSets implements server.Agent: none is known.
+// SidecarSets implements server.Agent.
 func (*Refusal) SidecarSets() []agentapi.SidecarSetState { return []agentapi.SidecarSetState{} }
 
-// Services implements server.Agent: none is known.
+// Services implements server.Agent.
 func (*Refusal) Services() agentapi.ServiceList {
 	return agentapi.ServiceList{Items: []agentapi.ServiceState{}}
 }
 
-// Metrics implements server.Agent: those of the process.
+// Metrics implements server.Agent. It serves only process metrics.
 func (r *Refusal) Metrics() http.Handler { return r.metrics.Handler() }
 
-// ProbeMetrics implements server.Agent: nothing is probed.
+// ProbeMetrics implements server.Agent.
 func (*Refusal) ProbeMetrics() http.Handler {
 	return metrics.NewProbes(func(types.UID) bool { return false }).Handler()
 }
@@ -62,20 +62,20 @@ func (r *Refusal) Debug() server.Debug {
 	return d
 }
 
-// Live implements server.Agent: the process itself works.
+// Live implements server.Agent. It succeeds, because a restart would not help.
 func (*Refusal) Live() error { return nil }
 
 // Checks implements server.Agent.
 func (r *Refusal) Checks(context.Context) []server.Check {
-	return []server.Check{{Name: "ping"}, {Name: "state", Err: r.why}}
+	return []server.Check{{Name: "ping"}, {Name: "state", Err: r.cause}}
 }
 
-// Pods implements server.Agent: what runs is not known.
+// Pods implements server.Agent.
 func (*Refusal) Pods(context.Context) *corev1.PodList {
 	return &corev1.PodList{TypeMeta: metav1.TypeMeta{APIVersion: "v1", Kind: "PodList"}, Items: []corev1.Pod{}}
 }
 
-// EventsSince implements server.Agent: nothing happens.
+// EventsSince implements server.Agent.
 func (*Refusal) EventsSince(uint64) (changed []corev1.Event, newest uint64, next <-chan struct{}) {
 	return nil, 0, nil
 }
@@ -83,7 +83,7 @@ func (*Refusal) EventsSince(uint64) (changed []corev1.Event, newest uint64, next
 // Status implements server.Agent.
 func (r *Refusal) Status(context.Context) agentapi.Status {
 	return agentapi.Status{
-		Version: r.version, Node: r.config.NodeName, Started: r.began, RootDir: r.config.RootDirectory, Problem: r.why.Error(),
+		Version: r.version, Node: r.config.NodeName, Started: r.startedAt, RootDir: r.config.RootDirectory, Problem: r.cause.Error(),
 		Runtime: agentapi.RuntimeState{Endpoint: r.config.ContainerRuntimeEndpoint, Problem: "not used"}, Sources: []agentapi.SourceState{},
 	}
 }

@@ -14,92 +14,96 @@ import (
 	"nodelet.dev/nodelet/internal/server"
 )
 
-// refuser is the part of a Refusal that answers every request with the same error.
-type refuser struct{ why error }
+// refuser implements the methods of Refusal that always return the same error.
+type refuser struct{ cause error }
 
 // Logs implements server.Agent.
 func (r refuser) Logs(agentapi.LogRequest) (agentapi.LogStream, error) {
-	return nil, r.unknown()
+	return nil, r.unavailable()
 }
 
 // EnableKubeAPI implements server.Agent.
-func (r refuser) EnableKubeAPI(string, bool) (*clientcmdv1.Config, error) { return nil, r.unknown() }
+func (r refuser) EnableKubeAPI(string, bool) (*clientcmdv1.Config, error) {
+	return nil, r.unavailable()
+}
 
 // DisableKubeAPI implements server.Agent.
-func (r refuser) DisableKubeAPI() error { return r.unknown() }
+func (r refuser) DisableKubeAPI() error { return r.unavailable() }
 
 // Stream implements server.Agent.
 func (r refuser) Stream(context.Context, agentapi.StreamRequest) (*url.URL, error) {
-	return nil, r.unknown()
+	return nil, r.unavailable()
 }
 
-func (r refuser) unknown() error {
-	return agentapi.Refuse(http.StatusServiceUnavailable, "the pods are not known: %v", r.why)
+func (r refuser) unavailable() error {
+	return agentapi.Refuse(http.StatusServiceUnavailable, "the agent is not managing pods: %v", r.cause)
 }
 
 // StopPod implements server.Agent.
-func (r refuser) StopPod(context.Context, string, string, *int64) error { return r.unknown() }
+func (r refuser) StopPod(context.Context, string, string, *int64) error { return r.unavailable() }
 
 // StartPod implements server.Agent.
-func (r refuser) StartPod(context.Context, string, string) error { return r.unknown() }
+func (r refuser) StartPod(context.Context, string, string) error { return r.unavailable() }
 
 // Drain implements server.Agent.
-func (r refuser) Drain(context.Context) error { return r.unknown() }
+func (r refuser) Drain(context.Context) error { return r.unavailable() }
 
 // Undrain implements server.Agent.
-func (r refuser) Undrain(context.Context) error { return r.unknown() }
+func (r refuser) Undrain(context.Context) error { return r.unavailable() }
 
 // Drained implements server.Agent.
 func (r refuser) Drained(context.Context) (agentapi.DrainState, error) {
-	return agentapi.DrainState{}, r.unknown()
+	return agentapi.DrainState{}, r.unavailable()
 }
 
 // RestartWorkload implements server.Agent.
 func (r refuser) RestartWorkload(context.Context, string, string, string) (token string, err error) {
-	return "", r.unknown()
+	return "", r.unavailable()
 }
 
 // Restart implements server.Agent.
 func (r refuser) Restart(context.Context, string, string, []string) (token string, err error) {
-	return "", r.unknown()
+	return "", r.unavailable()
 }
 
 // Rollouts implements server.Workloads.
 func (r refuser) Rollouts(context.Context, bool) (agentapi.RolloutList, error) {
-	return agentapi.RolloutList{}, r.unknown()
+	return agentapi.RolloutList{}, r.unavailable()
 }
 
 // RestartSidecarSet implements server.Workloads.
-func (r refuser) RestartSidecarSet(context.Context, string) (string, error) { return "", r.unknown() }
+func (r refuser) RestartSidecarSet(context.Context, string) (string, error) {
+	return "", r.unavailable()
+}
 
 // DeletePod implements server.Workloads.
-func (r refuser) DeletePod(context.Context, types.NamespacedName, bool) error { return r.unknown() }
+func (r refuser) DeletePod(context.Context, types.NamespacedName, bool) error { return r.unavailable() }
 
 // Claims implements server.Storage.
 func (r refuser) Claims(context.Context, bool) (agentapi.ClaimList, error) {
-	return agentapi.ClaimList{}, r.unknown()
+	return agentapi.ClaimList{}, r.unavailable()
 }
 
 // DeleteClaim implements server.Storage.
-func (r refuser) DeleteClaim(context.Context, types.NamespacedName) error { return r.unknown() }
+func (r refuser) DeleteClaim(context.Context, types.NamespacedName) error { return r.unavailable() }
 
 // ForgetJob implements server.Storage.
 func (r refuser) ForgetJob(context.Context, types.NamespacedName) (agentapi.ForgottenJob, error) {
-	return agentapi.ForgottenJob{}, r.unknown()
+	return agentapi.ForgottenJob{}, r.unavailable()
 }
 
 // Inspection implements server.Agent.
 func (r refuser) Inspection() server.Inspection { return r }
 
 // Usage implements server.Inspection.
-func (r refuser) Usage(context.Context) (*statsapi.Summary, error) { return nil, r.unknown() }
+func (r refuser) Usage(context.Context) (*statsapi.Summary, error) { return nil, r.unavailable() }
 
 // Service implements server.Inspection.
 func (r refuser) Service(context.Context, types.NamespacedName) (*corev1.Service, error) {
-	return nil, r.unknown()
+	return nil, r.unavailable()
 }
 
 // AddDebugContainer implements server.Inspection.
 func (r refuser) AddDebugContainer(context.Context, types.UID, corev1.EphemeralContainer) error {
-	return r.unknown()
+	return r.unavailable()
 }

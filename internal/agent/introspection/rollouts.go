@@ -20,7 +20,7 @@ import (
 	"nodelet.dev/nodelet/internal/podsync/status"
 )
 
-// RolloutsOf describes the progress of all kinds of objects in the same terms.
+// RolloutsOf returns the rollout status of every workload, SidecarSet and bare Pod.
 func (v *View) RolloutsOf(snapshot *Snapshot) []agentapi.Rollout {
 	pods := v.PodList(snapshot).Items
 	var out []agentapi.Rollout
@@ -33,7 +33,7 @@ func (v *View) RolloutsOf(snapshot *Snapshot) []agentapi.Rollout {
 			out, listed[id] = append(out, r), true
 		}
 	}
-	for _, p := range snapshot.Problems { // first, because the progress of such an object is that of an earlier version
+	for _, p := range snapshot.Problems { // first, because a rejected object still has the progress of its previous version
 		r := agentapi.Rollout{Phase: apps.RolloutFailed, Reason: p.Reason, Message: p.Message}
 		if p.Object.Name != "" {
 			add(p.Kind, p.Object, p.Origin, r)

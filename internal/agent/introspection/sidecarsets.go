@@ -15,7 +15,7 @@ func (v *View) SidecarSets() []agentapi.SidecarSetState {
 	for _, s := range v.Snapshot().SidecarSets {
 		raw, err := json.Marshal(s.Object())
 		if err != nil {
-			klog.ErrorS(err, "Cannot show a SidecarSet", "sidecarSet", s.Set.Name)
+			klog.ErrorS(err, "Cannot encode a SidecarSet", "sidecarSet", s.Set.Name)
 			continue
 		}
 		state := agentapi.SidecarSetState{

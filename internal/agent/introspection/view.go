@@ -104,7 +104,7 @@ func (v *View) Holding() []eviction.Pressure { return *v.pressures.Load() }
 func (v *View) Status(ctx context.Context) agentapi.Status {
 	snapshot, reload, facts := v.Snapshot(), v.reload.Load(), v.NodeFacts()
 	out := agentapi.Status{
-		Version: v.Version, Node: v.Facts.Name, Started: v.began, RootDir: v.Started.RootDirectory,
+		Version: v.Version, Node: v.Facts.Name, Started: v.startedAt, RootDir: v.Started.RootDirectory,
 		ConfigProblem: reload.Problem, NeedsRestart: reload.NeedsRestart, Suspended: v.Suspended(),
 		Cgroups: v.cgroupState(), Capacity: facts.Capacity, Allocatable: facts.Allocatable,
 		Sources: v.sourceStates(snapshot),
@@ -146,7 +146,7 @@ func (v *View) runtimeState(ctx context.Context) agentapi.RuntimeState {
 func (v *View) cgroupState() agentapi.CgroupState {
 	s := v.Cgroups.State()
 	if s.Off {
-		return agentapi.CgroupState{Problem: "pods have none of their own: cgroupsPerQOS is false"}
+		return agentapi.CgroupState{Problem: "pod cgroups are disabled: cgroupsPerQOS is false"}
 	}
 	out := agentapi.CgroupState{Root: s.Root, Version: 1, Driver: string(s.Driver)}
 	if s.V2 {
@@ -186,18 +186,18 @@ func (v *View) Pods(ctx context.Context) *corev1.PodList {
 // WaitForSync briefly waits after startup until the recovered pods are inspected, so that a running pod is not
 // reported as unknown.
 func (v *View) WaitForSync(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, startupSyncTimeout-time.Since(v.began))
+	ctx, cancel := context.WithTimeout(ctx, startupSyncTimeout-time.Since(v.startedAt))
 	defer cancel()
 	v.Cache.WaitForSync(ctx)
 }
 
 // uninspected explains why recovered pods have not been inspected.
 func (v *View) uninspected() status.Uninspected {
-	why := "the container runtime has not answered since nodelet started at " + v.began.UTC().Format(time.RFC3339)
+	why := "the container runtime has not responded since nodelet started at " + v.startedAt.UTC().Format(time.RFC3339)
 	if err := v.PLEG.Health().Err; err != nil {
 		why += ": " + err.Error()
 	}
-	return status.Uninspected{Since: v.began, BootID: v.Now().BootID, Message: why}
+	return status.Uninspected{Since: v.startedAt, BootID: v.Now().BootID, Message: why}
 }
 
 // PodList returns the pods of a snapshot, with messages about image pulls and slow runtime calls. These change every
@@ -215,7 +215,7 @@ func (v *View) PodList(s *Snapshot) *corev1.PodList {
 	return list
 }
 
-// withProgress adds those messages to waiting containers. It copies statuses, which are shared, before changing them.
+// withProgress adds progress messages to waiting containers. It copies the shared statuses before changing them.
 func (v *View) withProgress(statuses []corev1.ContainerStatus, slow map[string]string) []corev1.ContainerStatus {
 	copied := false
 	for i, st := range statuses {

@@ -1,4 +1,4 @@
-// Package kubelet has what nodelet needs when it is called as kubelet: the kubelet's command line, and its directories.
+// Package kubelet provides the kubelet's command line and directories for when nodelet is invoked as kubelet.
 package kubelet
 
 import (
@@ -40,10 +40,10 @@ func usage(f config.KubeletFlag) string {
 	case f.HasEffect():
 		return "sets " + f.Field
 	}
-	return "has no effect, or is refused"
+	return "ignored or rejected"
 }
 
-// value collects the text of a flag. Package config parses it, and so reports all faults together.
+// value collects a flag's raw text. Package config parses it, so that all errors are reported together.
 type value struct {
 	flag  config.KubeletFlag
 	given Flags

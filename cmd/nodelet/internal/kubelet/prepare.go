@@ -27,12 +27,12 @@ func Prepare(root string) error {
 	return nil
 }
 
-// checkNoKubeletPods keeps housekeeping away from a real kubelet's pods. It would take their directories, with any
-// mounted volumes, and their cgroups for leftovers. Only the kubelet creates a plugins directory for each pod.
+// checkNoKubeletPods protects a real kubelet's pods from housekeeping, which would remove their directories, mounted
+// volumes and cgroups as orphans. Only the kubelet creates a plugins directory for each pod.
 func checkNoKubeletPods(pods string) error {
 	entries, err := os.ReadDir(pods)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return fmt.Errorf("cannot look for the pods of a previous kubelet: %w", err)
+		return fmt.Errorf("cannot check for the pods of a previous kubelet: %w", err)
 	}
 	for _, e := range entries {
 		if _, err := os.Lstat(filepath.Join(pods, e.Name(), "plugins")); err == nil {
@@ -58,7 +58,7 @@ func checkNoKubeletVolumes(root string) error {
 		mounts, err = mountinfo.GetMounts(mountinfo.PrefixFilter(dir))
 	}
 	if err != nil {
-		return fmt.Errorf("cannot look for the volumes of a previous kubelet: %w", err)
+		return fmt.Errorf("cannot check for the volumes of a previous kubelet: %w", err)
 	}
 	for _, m := range mounts {
 		if m.Mountpoint != dir {

@@ -13,10 +13,10 @@ import (
 type log struct {
 	open   func(ctx context.Context, path string) (io.ReadCloser, error)
 	path   string
-	prefix string // in front of each line
+	prefix string // prepended to each line
 }
 
-// copy shows one log.
+// copy writes the log to w.
 func (l log) copy(ctx context.Context, w io.Writer) error {
 	if l.prefix != "" {
 		return l.copyLines(ctx, w)
@@ -31,25 +31,24 @@ func (l log) copy(ctx context.Context, w io.Writer) error {
 	return body.Close()
 }
 
-// copyLines shows one log line by line. What is longer than a buffer is shown as
-// it comes.
+// copyLines writes the log with one Write per line. A line that exceeds the buffer is written in parts.
 func (l log) copyLines(ctx context.Context, w io.Writer) error {
 	body, err := l.open(ctx, l.path)
 	if err != nil {
 		return err
 	}
 	lines := bufio.NewReaderSize(body, 1<<20)
-	inside := false // a line whose beginning is shown
+	midLine := false // part of the current line has been written
 	for {
 		text, err := lines.ReadSlice('\n')
 		if len(text) > 0 {
 			line := append([]byte(nil), text...)
-			if !inside {
+			if !midLine {
 				line = append([]byte(l.prefix), text...)
 			}
-			inside = errors.Is(err, bufio.ErrBufferFull)
-			if err != nil && !inside {
-				line = append(line, '\n') // the last line, which has no end
+			midLine = errors.Is(err, bufio.ErrBufferFull)
+			if err != nil && !midLine {
+				line = append(line, '\n') // the last line lacks a newline
 			}
 			if _, err := w.Write(line); err != nil {
 				return errors.Join(err, body.Close())
@@ -65,7 +64,7 @@ func (l log) copyLines(ctx context.Context, w io.Writer) error {
 	}
 }
 
-// lineWriter lets several goroutines write, each its own lines.
+// lineWriter serializes writes, so that the lines of concurrent logs do not interleave.
 type lineWriter struct {
 	mu sync.Mutex // held while a line is written
 	w  io.Writer

@@ -24,7 +24,7 @@ type Printer struct {
 	Container             string
 	AllContainers, Prefix bool
 	// Sidecars, if set, chooses the containers unless Container is set.
-	Sidecars func(of *corev1.Pod, all bool) ([]string, error)
+	Sidecars func(pod *corev1.Pod, all bool) ([]string, error)
 	// MaxRequests limits the logs that are followed at once.
 	MaxRequests    int
 	Stdout, Stderr io.Writer
@@ -33,14 +33,14 @@ type Printer struct {
 }
 
 // containers returns the names of the selected containers of a pod.
-func (p *Printer) containers(of *corev1.Pod) ([]string, error) {
+func (p *Printer) containers(pod *corev1.Pod) ([]string, error) {
 	if p.Sidecars != nil && p.Container == "" {
-		return p.Sidecars(of, p.AllContainers)
+		return p.Sidecars(pod, p.AllContainers)
 	}
 	if p.AllContainers {
-		return target.Containers(of), nil
+		return target.Containers(pod), nil
 	}
-	name, note, err := target.Container(of, p.Container)
+	name, note, err := target.Container(pod, p.Container)
 	if err != nil {
 		return nil, err
 	}
@@ -51,11 +51,11 @@ func (p *Printer) containers(of *corev1.Pod) ([]string, error) {
 	return []string{name}, nil
 }
 
-func (p *Printer) log(of *corev1.Pod, container string, query url.Values) log {
+func (p *Printer) log(pod *corev1.Pod, container string, query url.Values) log {
 	l := log{open: p.Open, path: fmt.Sprintf("/containerLogs/%s/%s/%s?%s",
-		url.PathEscape(of.Namespace), url.PathEscape(of.Name), url.PathEscape(container), query.Encode())}
+		url.PathEscape(pod.Namespace), url.PathEscape(pod.Name), url.PathEscape(container), query.Encode())}
 	if p.Prefix {
-		l.prefix = fmt.Sprintf("[pod/%s/%s] ", of.Name, container)
+		l.prefix = fmt.Sprintf("[pod/%s/%s] ", pod.Name, container)
 	}
 	return l
 }
@@ -76,8 +76,8 @@ func (p *Printer) Print(ctx context.Context, pods []*corev1.Pod) error {
 }
 
 // FollowPod streams the logs of one pod until they end.
-func (p *Printer) FollowPod(ctx context.Context, of *corev1.Pod) error {
-	logs, err := p.logsOf([]*corev1.Pod{of})
+func (p *Printer) FollowPod(ctx context.Context, pod *corev1.Pod) error {
+	logs, err := p.logsOf([]*corev1.Pod{pod})
 	switch {
 	case err != nil:
 		return err
@@ -97,11 +97,11 @@ func (p *Printer) FollowPod(ctx context.Context, of *corev1.Pod) error {
 }
 
 func (p *Printer) logsOf(pods []*corev1.Pod) (logs []log, failed error) {
-	for _, of := range pods {
-		names, err := p.containers(of)
+	for _, pod := range pods {
+		names, err := p.containers(pod)
 		failed = errors.Join(failed, err)
 		for _, name := range names {
-			logs = append(logs, p.log(of, name, p.Query))
+			logs = append(logs, p.log(pod, name, p.Query))
 		}
 	}
 	return logs, failed

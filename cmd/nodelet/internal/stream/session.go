@@ -35,7 +35,7 @@ var (
 const (
 	// pipeBytes is how much input the runtime can always write to a process that does not read.
 	pipeBytes = 64 << 10
-	// statusTimeout is how long the final status may follow the output, if more input than that was sent.
+	// statusTimeout limits the wait for the final status after the output closes, if the input exceeded pipeBytes.
 	statusTimeout = 5 * time.Second
 )
 
@@ -126,7 +126,7 @@ func (s Session) run(ctx context.Context, kind agentapi.StreamKind, p *corev1.Po
 	switch err := executor.StreamWithContext(ctx, options); {
 	case ctx.Err() != nil:
 		return context.Cause(ctx)
-	case err == nil && u.report.Load() == nil: // client-go takes a closed connection for success
+	case err == nil && u.report.Load() == nil: // client-go treats a closed connection as success
 		return ErrLost
 	case err == nil && s.Terminal == nil && input.large() && !input.ended.Load(): // containerd closes the input with the output
 		return errInputCutOff
@@ -152,7 +152,7 @@ func (t *trackedInput) Read(p []byte) (int, error) {
 
 func (t *trackedInput) large() bool { return t.bytes.Load() > pipeBytes }
 
-// failIfStalled ends a session that would hang. Before containerd reports an exit code, it waits for its write to the
+// failIfStalled aborts a session that would hang. Before containerd reports an exit code, it waits for its write to the
 // process's input, which blocks forever if the process has exited and the pipe is full.
 func failIfStalled(ctx context.Context, u *upgrader, input *trackedInput, fail context.CancelCauseFunc) {
 	select {

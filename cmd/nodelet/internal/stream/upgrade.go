@@ -64,7 +64,7 @@ func (u *upgrader) NewConnection(resp *http.Response) (httpstream.Connection, er
 		if message := strings.TrimSpace(string(body)); message != "" {
 			return nil, errors.New(message)
 		}
-		return nil, fmt.Errorf("the agent answered %s", resp.Status)
+		return nil, fmt.Errorf("the agent returned %s", resp.Status)
 	}
 	conn, err := u.SpdyRoundTripper.NewConnection(resp)
 	return connection{conn, u}, err

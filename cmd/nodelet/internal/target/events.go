@@ -38,8 +38,8 @@ func (t *Target) couldOwn(name string) bool {
 	return matches
 }
 
-// Misses reports whether an event is about a pod that is newer than the target, and that a new resolution might select.
-func (t *Target) Misses(o corev1.ObjectReference) bool {
+// IsStaleFor reports whether an event is about a pod created after the target was resolved, which the query might select.
+func (t *Target) IsStaleFor(o corev1.ObjectReference) bool {
 	selectsPods := t.Selector != nil || t.IsWorkload() || t.IsSidecarSet() || t.Kind == apis.KindService
 	return selectsPods && o.Kind == apis.KindPod && !slices.ContainsFunc(t.allPods, func(p corev1.Pod) bool { return p.UID == o.UID })
 }

@@ -52,11 +52,11 @@ func Parse(args []string, o Options) (q Query, err error) {
 	q.Namespace = o.Namespace
 	switch {
 	case o.AllNamespaces && o.Namespace != "":
-		return q, errors.New("--all-namespaces and --namespace exclude each other")
+		return q, errors.New("--all-namespaces and --namespace cannot be combined")
 	case len(args) > 0 && o.AllNamespaces:
-		return q, fmt.Errorf("the name %q and --all-namespaces exclude each other", args[0])
+		return q, fmt.Errorf("the name %q and --all-namespaces cannot be combined", args[0])
 	case len(args) > 0 && o.Selector != "":
-		return q, fmt.Errorf("the name %q and --selector exclude each other", args[0])
+		return q, fmt.Errorf("the name %q and --selector cannot be combined", args[0])
 	case len(args) > 0:
 		return parseName(args[0], o)
 	case o.Selector != "":
@@ -75,7 +75,7 @@ func ParseObjects(args []string, o Options) (objects []Query, err error) {
 	if len(args) > 1 && !strings.Contains(strings.Join(args, ""), "/") {
 		var expanded []string
 		for resource := range strings.SplitSeq(args[0], ",") {
-			if o.KindCalled(resource) == "" {
+			if o.KindFor(resource) == "" {
 				return nil, fmt.Errorf("unknown kind %q", resource)
 			}
 			for _, name := range args[1:] {
@@ -85,8 +85,8 @@ func ParseObjects(args []string, o Options) (objects []Query, err error) {
 		args = expanded
 	}
 	for _, arg := range args {
-		if o.KindCalled(arg) != "" {
-			return nil, fmt.Errorf("%q is a kind: give KIND NAME or KIND/NAME", arg)
+		if o.KindFor(arg) != "" {
+			return nil, fmt.Errorf("%q is a kind: use KIND NAME or KIND/NAME", arg)
 		}
 		q, err := parseName(arg, o)
 		if err != nil {
@@ -100,11 +100,11 @@ func ParseObjects(args []string, o Options) (objects []Query, err error) {
 func parseName(text string, o Options) (Query, error) {
 	parts := strings.Split(text, "/")
 	if len(parts) > 3 || slices.Contains(parts, "") {
-		return Query{}, fmt.Errorf("%q is not a name: give POD or KIND/NAME, optionally after NAMESPACE/", text)
+		return Query{}, fmt.Errorf("%q is not a name: use POD or KIND/NAME, optionally after NAMESPACE/", text)
 	}
 	q := Query{Name: parts[len(parts)-1], Namespace: o.Namespace, sidecarSets: o.SidecarSets}
 	if len(parts) > 1 {
-		q.Kind = o.KindCalled(parts[len(parts)-2])
+		q.Kind = o.KindFor(parts[len(parts)-2])
 	}
 	switch {
 	case len(parts) == 3 && q.Kind == "":
@@ -115,7 +115,7 @@ func parseName(text string, o Options) (Query, error) {
 		}
 	case len(parts) > 1:
 		if q.Namespace = parts[0]; o.Namespace != "" && o.Namespace != q.Namespace {
-			return q, fmt.Errorf("%s and --namespace %s are two namespaces", text, o.Namespace)
+			return q, fmt.Errorf("the namespace of %s conflicts with --namespace %s", text, o.Namespace)
 		}
 	}
 	if q.Kind == "" {
@@ -124,8 +124,8 @@ func parseName(text string, o Options) (Query, error) {
 	return q, nil
 }
 
-// KindCalled returns the kind for one of kubectl's names of a resource, or "".
-func (o Options) KindCalled(resource string) string {
+// KindFor returns the kind for a resource name or short name, such as "deploy", or "" if it is unknown.
+func (o Options) KindFor(resource string) string {
 	kind := cmp.Or(o.Dir, new(manifests.Dir)).KindCalled(resource)
 	if kind == "" && slices.Contains([]string{"node", "nodes", "no"}, strings.ToLower(resource)) {
 		return kindNode

@@ -19,7 +19,7 @@ import (
 	"nodelet.dev/nodelet/internal/pod"
 )
 
-// Inventory is the agent's state, as far as a query needs it.
+// Inventory is the part of the agent's state that a query needs.
 type Inventory struct {
 	Pods      []corev1.Pod
 	Workloads []agentapi.WorkloadState
@@ -88,7 +88,7 @@ func (t *Target) selectFrom(in Inventory) error {
 			return nil
 		}
 	case !t.CanHavePods():
-		return notFound("%s has no pods: give a pod, a workload or a Service", t.Query)
+		return notFound("%s has no pods: specify a pod, a workload or a Service", t.Query)
 	case in.Service != nil:
 		t.Service = in.Service
 		selector := labels.SelectorFromSet(t.Service.Spec.Selector)
@@ -97,7 +97,7 @@ func (t *Target) selectFrom(in Inventory) error {
 		})
 		return nil
 	}
-	return notFound("%s %q not found in namespace %q%s", t.Kind, key.Name, key.Namespace, namesakes(in.Pods, key.Name))
+	return notFound("%s %q not found in namespace %q%s", t.Kind, key.Name, key.Namespace, sameNameHint(in.Pods, key.Name))
 }
 
 func filter[T any](all []T, keep func(*T) bool) []T {
@@ -136,7 +136,7 @@ func Owners(p *corev1.Pod) (owners []apps.Key) {
 	return owners
 }
 
-// FindPod returns the pod of a name. A replacement takes precedence over the pod that is terminating.
+// FindPod returns the named pod. A replacement takes precedence over a terminating pod.
 func FindPod(pods []corev1.Pod, key types.NamespacedName) (*corev1.Pod, error) {
 	var found *corev1.Pod
 	for i := range pods {
@@ -145,13 +145,13 @@ func FindPod(pods []corev1.Pod, key types.NamespacedName) (*corev1.Pod, error) {
 		}
 	}
 	if found == nil {
-		return nil, notFound("pod %q not found in namespace %q%s", key.Name, key.Namespace, namesakes(pods, key.Name))
+		return nil, notFound("pod %q not found in namespace %q%s", key.Name, key.Namespace, sameNameHint(pods, key.Name))
 	}
 	return found, nil
 }
 
-// namesakes returns a hint that lists the pods and workloads of a name, or "".
-func namesakes(pods []corev1.Pod, name string) string {
+// sameNameHint returns a hint that lists the pods and workloads with the same name, or "".
+func sameNameHint(pods []corev1.Pod, name string) string {
 	var names []string
 	for i := range pods {
 		p := &pods[i]
@@ -189,7 +189,7 @@ func (t *Target) CurrentPods() (pods []*corev1.Pod, err error) {
 	return nil, notFound("%s has no pods", t.Query)
 }
 
-// Finished reports whether the target is a pod that has ended, or a Job that will start no more pods.
+// Finished reports whether the target is a terminal pod, or a Job that will start no more pods.
 func (t *Target) Finished() bool {
 	if t.Kind != "Job" && !t.IsPod() {
 		return false

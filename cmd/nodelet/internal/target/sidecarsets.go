@@ -13,13 +13,13 @@ import (
 	"nodelet.dev/nodelet/internal/podmanager/sidecarset"
 )
 
-// selectSidecarSet selects a set and the pods that have it, in all namespaces unless one was given.
+// selectSidecarSet selects a SidecarSet and the pods that it is injected into, in all namespaces unless one was given.
 func (t *Target) selectSidecarSet(in Inventory) error {
 	t.SidecarSets = filter(in.SidecarSets, func(s *agentapi.SidecarSetState) bool { return s.Name == t.Name })
 	t.Rollouts = filter(in.Rollouts, func(r *agentapi.Rollout) bool { return r.Kind == t.Kind && r.Name == t.Name })
 	if len(t.SidecarSets) == 0 {
 		if len(t.Rollouts) > 0 {
-			return notFound("SidecarSet %q is not in force: %s", t.Name, t.Rollouts[0].Message)
+			return notFound("SidecarSet %q was rejected: %s", t.Name, t.Rollouts[0].Message)
 		}
 		return notFound("SidecarSet %q not found", t.Name)
 	}
@@ -33,8 +33,8 @@ func (t *Target) selectSidecarSet(in Inventory) error {
 	return nil
 }
 
-// Sidecars returns the serving containers that a pod has of the target's SidecarSet. It adds the init containers if
-// there are no others. all adds them in any case, and the idle slots too.
+// Sidecars returns the serving containers that the target's SidecarSet injected into a pod, or its init containers if
+// there are no others. With all, it returns both, and the idle slots too.
 func (t *Target) Sidecars(p *corev1.Pod, all bool) ([]string, error) {
 	sidecars, _ := sidecarset.InjectedSidecars(p, t.Name)
 	var names []string
@@ -47,7 +47,7 @@ func (t *Target) Sidecars(p *corev1.Pod, all bool) ([]string, error) {
 	if all || len(names) == 0 {
 		var set kruise.SidecarSet
 		if err := json.Unmarshal(t.SidecarSets[0].Object, &set); err != nil {
-			return nil, fmt.Errorf("cannot read SidecarSet %s of the agent: %w", t.Name, err)
+			return nil, fmt.Errorf("cannot decode SidecarSet %s from the agent: %w", t.Name, err)
 		}
 		for i := range set.Spec.InitContainers {
 			names = append(names, set.Spec.InitContainers[i].Name)

@@ -11,7 +11,7 @@ import (
 	statsapi "k8s.io/kubelet/pkg/apis/stats/v1alpha1"
 )
 
-// The orders of rows.
+// Sort orders.
 const (
 	ByCPU    = "cpu"
 	ByMemory = "memory"
@@ -107,10 +107,10 @@ func PodRows(pods []Usage, containers, total bool) []string {
 	return rows
 }
 
-// Node returns the usage of the machine.
+// Node returns the node's usage.
 func Node(s *statsapi.Summary) Usage { return usageOf(s.Node.NodeName, s.Node.CPU, s.Node.Memory) }
 
-// NodeRows returns a header and the row of the machine, with percentages of its capacity.
+// NodeRows returns a header and the node's row, with percentages of its capacity.
 func NodeRows(s *statsapi.Summary, cores int) []string {
 	u := Node(s)
 	capacity := u.MemoryBytes

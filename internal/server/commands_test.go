@@ -10,9 +10,9 @@ import (
 	"nodelet.dev/nodelet/internal/server"
 )
 
-// TestPauses: what is asked reaches the agent, and what it refuses comes back.
-func TestPauses(t *testing.T) {
-	a := &agent{}
+// Stop, start and drain requests reach the agent, and its errors reach the client.
+func TestStopStartAndDrain(t *testing.T) {
+	a := &fakeAgent{}
 	for _, c := range []struct {
 		method, path string
 		code         int
@@ -33,5 +33,5 @@ func TestPauses(t *testing.T) {
 		require.Equal(t, c.code, w.Code, c.path)
 		require.Contains(t, w.Body.String(), c.body, c.path)
 	}
-	require.Equal(t, []string{"stop shop/web", "stop shop/web in 5s", "start shop/web", "drain", "undrain"}, a.done)
+	require.Equal(t, []string{"stop shop/web", "stop shop/web in 5s", "start shop/web", "drain", "undrain"}, a.calls)
 }

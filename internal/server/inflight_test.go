@@ -13,8 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// TestServeWaits: the end of the server waits for a handler, also when its
-// connection is not the server's any more.
+// Shutdown waits for a handler even if its connection was hijacked.
 func TestServeWaits(t *testing.T) {
 	for name, takesOver := range map[string]bool{"an answer": false, "a connection taken over": true} {
 		t.Run(name, func(t *testing.T) {
@@ -33,9 +32,9 @@ func TestServeWaits(t *testing.T) {
 						<-r.Context().Done()
 						return
 					}
-					conn, _, err := bounded{w, r.Context()}.Hijack()
+					conn, _, err := closingHijacker{w, r.Context()}.Hijack()
 					if err == nil {
-						_, _ = io.Copy(io.Discard, conn) // until the client or the server leaves
+						_, _ = io.Copy(io.Discard, conn) // until either side closes
 					}
 				}), 0)
 			}()
@@ -49,29 +48,29 @@ func TestServeWaits(t *testing.T) {
 			select {
 			case <-ended:
 			default:
-				require.Fail(t, "the server has gone before its handler")
+				require.Fail(t, "the server returned before its handler")
 			}
 			_, err = io.Copy(io.Discard, client)
-			require.NoError(t, err, "the client hears of the end")
+			require.NoError(t, err, "the client sees the connection close")
 			require.NoError(t, client.Close())
 		})
 	}
 }
 
-// TestCountedBound: a handler that does not end holds nobody up for ever.
-func TestCountedBound(t *testing.T) {
+// A stuck handler delays shutdown only until the timeout.
+func TestShutdownWaitTimesOut(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		release := make(chan struct{})
-		c := &counted{Handler: http.HandlerFunc(func(http.ResponseWriter, *http.Request) { <-release })}
+		c := &inFlightHandler{Handler: http.HandlerFunc(func(http.ResponseWriter, *http.Request) { <-release })}
 		go c.ServeHTTP(nil, nil)
 		synctest.Wait()
 		began := time.Now()
 		require.False(t, c.wait())
-		require.Equal(t, leaveTimeout, time.Since(began))
+		require.Equal(t, shutdownTimeout, time.Since(began))
 		close(release)
 		synctest.Wait()
 		require.True(t, c.wait())
-		require.Equal(t, leaveTimeout, time.Since(began))
-		require.True(t, new(counted).wait(), "nobody is there")
+		require.Equal(t, shutdownTimeout, time.Since(began))
+		require.True(t, new(inFlightHandler).wait(), "nobody is there")
 	})
 }
