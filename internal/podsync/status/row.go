@@ -1,6 +1,7 @@
 package status
 
 import (
+	"cmp"
 	"fmt"
 	"strings"
 
@@ -38,10 +39,10 @@ func RowOf(p *corev1.Pod) Row {
 		}
 	}
 	if r.Why == "" {
-		r.Why = updatePending(p)
+		r.Why = cmp.Or(updatePending(p), unreadyMessage(p))
 	}
 	if p.Status.Phase == corev1.PodSucceeded && p.Status.Reason == "" {
-		r.Status = "Completed"
+		r.Status, r.Why = "Completed", cmp.Or(p.Status.Message, updatePending(p))
 	}
 	if p.DeletionTimestamp != nil && !Terminal(p.Status.Phase) {
 		r.Status = "Terminating"
@@ -80,9 +81,9 @@ func (r *Row) addInitContainers(p *corev1.Pod) bool {
 		r.Status = fmt.Sprintf("Init:%d/%d", i, len(p.Spec.InitContainers))
 		switch {
 		case s.State.Waiting != nil && s.State.Waiting.Reason != "PodInitializing" && s.State.Waiting.Reason != "ContainerCreating":
-			r.Status, r.Why = "Init:"+s.State.Waiting.Reason, containerMessage(s.Name, s.State.Waiting.Message)
+			r.Status, r.Why = "Init:"+s.State.Waiting.Reason, waitingMessage(s)
 		case s.State.Terminated != nil:
-			r.Status, r.Why = "Init:"+terminationReason(s.State.Terminated), containerMessage(s.Name, s.State.Terminated.Message)
+			r.Status, r.Why = "Init:"+terminationReason(s.State.Terminated), exitMessage(s.Name, s.State.Terminated)
 		}
 	}
 	return waiting
@@ -116,10 +117,10 @@ func (r *Row) setContainerState(s *corev1.ContainerStatus) {
 	switch {
 	case s.State.Waiting != nil && s.State.Waiting.Reason != "":
 		r.Status = s.State.Waiting.Reason
-		r.Why = containerMessage(s.Name, s.State.Waiting.Message)
+		r.Why = waitingMessage(s)
 	case s.State.Terminated != nil && s.State.Terminated.ExitCode != 0:
 		r.Status = terminationReason(s.State.Terminated)
-		r.Why = containerMessage(s.Name, fmt.Sprintf("exit code %d %s", s.State.Terminated.ExitCode, s.State.Terminated.Message))
+		r.Why = exitMessage(s.Name, s.State.Terminated)
 	}
 }
 

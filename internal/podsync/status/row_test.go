@@ -72,7 +72,7 @@ func TestRow(t *testing.T) {
 		"failed": {
 			"main:x3", corev1.PodFailed,
 			func(p *corev1.Pod) { reason(&p.Status.ContainerStatuses[0], "Error", "disk is full\n") },
-			status.Row{Total: 1, Status: "Error", Why: "main0: exit code 3 disk is full"},
+			status.Row{Total: 1, Status: "Error", Why: "main0 exited with code 3: disk is full"},
 		},
 		"a job is judged without those that have no say": {
 			"main:x3, main:x0", corev1.PodSucceeded,
@@ -85,7 +85,7 @@ func TestRow(t *testing.T) {
 			status.Row{Total: 2, Status: "Completed"},
 		},
 		"failed without a reason": {
-			"main:x3", corev1.PodFailed, nil, status.Row{Total: 1, Status: "ExitCode:3", Why: "main0: exit code 3"},
+			"main:x3", corev1.PodFailed, nil, status.Row{Total: 1, Status: "ExitCode:3", Why: "main0 exited with code 3"},
 		},
 		"completed": {
 			"main:x0", corev1.PodSucceeded, nil, status.Row{Total: 1, Status: "Completed"},
@@ -138,15 +138,15 @@ func TestRow(t *testing.T) {
 		"an init container failed": {
 			"init:x4, main:w", corev1.PodPending,
 			func(p *corev1.Pod) { reason(&p.Status.InitContainerStatuses[0], "Error", "bad") },
-			status.Row{Total: 1, Status: "Init:Error", Why: "init0: bad"},
+			status.Row{Total: 1, Status: "Init:Error", Why: "init0 exited with code 4: bad"},
 		},
 		"an init container failed without a reason": {
-			"init:x4, main:w", corev1.PodPending, nil, status.Row{Total: 1, Status: "Init:ExitCode:4"},
+			"init:x4, main:w", corev1.PodPending, nil, status.Row{Total: 1, Status: "Init:ExitCode:4", Why: "init0 exited with code 4"},
 		},
 		"an init container failed for good": {
 			"init:x4, main:w", corev1.PodFailed,
 			func(p *corev1.Pod) { reason(&p.Status.ContainerStatuses[0], "PodInitializing", "") },
-			status.Row{Total: 1, Status: "Init:ExitCode:4"},
+			status.Row{Total: 1, Status: "Init:ExitCode:4", Why: "init0 exited with code 4"},
 		},
 		"the pod was ended while it initialised": {
 			"init:w, main:w", corev1.PodFailed,
@@ -164,7 +164,7 @@ func TestRow(t *testing.T) {
 		"one never started, the other failed": {
 			"main:w, main:x1", corev1.PodFailed,
 			func(p *corev1.Pod) { reason(&p.Status.ContainerStatuses[0], "ContainerCreating", "") },
-			status.Row{Total: 2, Status: "ExitCode:1", Why: "main1: exit code 1"},
+			status.Row{Total: 2, Status: "ExitCode:1", Why: "main1 exited with code 1"},
 		},
 		"a status without a container in the spec": {
 			"init:w, main:r", corev1.PodRunning,
@@ -210,5 +210,5 @@ func TestTerminationMessageStaysOnOneRow(t *testing.T) {
 	p := &corev1.Pod{Status: corev1.PodStatus{ContainerStatuses: []corev1.ContainerStatus{{
 		Name: "c", State: corev1.ContainerState{Terminated: &corev1.ContainerStateTerminated{ExitCode: 1, Message: "a\n\tb\x1b[2J\n"}},
 	}}}}
-	require.Equal(t, `c: exit code 1 a\n\tb\x1b[2J`, status.RowOf(p).Why)
+	require.Equal(t, `c exited with code 1: a\n\tb\x1b[2J`, status.RowOf(p).Why)
 }
