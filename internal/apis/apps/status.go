@@ -37,6 +37,7 @@ const (
 	ReasonAvailable  = "Available"
 	ReasonUpdating   = "Updating"
 	ReasonStarting   = "Starting"
+	ReasonStopped    = "Stopped"
 	ReasonPaused     = "Paused"
 	ReasonStuck      = "ProgressDeadlineExceeded"
 	ReasonRunning    = "Running"

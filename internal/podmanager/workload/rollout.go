@@ -27,6 +27,8 @@ type Rollout struct {
 	// Declared is the revision of the latest rollout, which the remaining fields describe.
 	Declared string `json:"declared,omitempty"`
 	Complete bool   `json:"complete,omitempty"`
+	// Update means that the rollout replaces another revision. It only selects the reported reason.
+	Update bool `json:"-"`
 	// Started is the start of the progress deadline, zero while the deadline is not running.
 	Started pod.Timestamp `json:"started,omitzero"`
 	// Tried says that a regular pod has received the revision.
@@ -77,7 +79,7 @@ func (r *replicas) trackRevisions() {
 		unproven = append(unproven, r.declared.id)
 	}
 	if state.Declared != r.declared.id {
-		*state = Rollout{Current: state.Current, Replicas: state.Replicas, Declared: r.declared.id}
+		*state = Rollout{Current: state.Current, Replicas: state.Replicas, Declared: r.declared.id, Update: r.declared.id != r.current.id}
 	}
 	state.Unproven, r.target = unproven, r.declared
 	if state.FailedPod != "" {

@@ -56,7 +56,7 @@ func (r *replicas) substitutes() int {
 // describeWait says what an unfinished rollout waits for: preferably a pod of the target revision.
 func (r *replicas) describeWait(s *apps.Status, updated string) {
 	s.Reason, s.Message = apps.ReasonStarting, fmt.Sprintf("%d of %d pods available", s.Available, s.Replicas)
-	if r.target.id != r.current.id || r.surge.exists || slices.ContainsFunc(r.slots, r.outdated) {
+	if r.updating() {
 		s.Reason, s.Message = apps.ReasonUpdating, updated
 	}
 	waiting := slices.DeleteFunc(slices.Concat(r.slots, []*slot{r.surge}), func(s *slot) bool { return s.available || s.Pod == nil })
@@ -64,12 +64,22 @@ func (r *replicas) describeWait(s *apps.Status, updated string) {
 		s.Pod = waiting[max(0, slices.IndexFunc(waiting, func(s *slot) bool { return s.exists && r.updated(s) }))].Pod.Name
 		s.Message += "; waiting for " + s.Pod
 	}
+	if len(waiting) > 0 && !slices.ContainsFunc(waiting, func(s *slot) bool { return !s.Stopped }) {
+		s.Reason = apps.ReasonStopped
+		s.Message += ", which is stopped"
+	}
 	if r.overdue() {
 		s.Reason = apps.ReasonStuck
 	}
 	if r.state.Failed && !slices.ContainsFunc(r.all(), r.updated) {
 		s.Reason, s.Message = apps.ReasonStuck, updated+"; the revision failed, and is tried again after an edit or `nodelet restart`"
 	}
+}
+
+// updating reports whether an update is in progress. Its revision becomes current before the last pod is available.
+func (r *replicas) updating() bool {
+	return r.target.id != r.current.id || r.surge.exists || slices.ContainsFunc(r.slots, r.outdated) ||
+		r.state.Update && !slices.Contains(r.state.Recorded, eventComplete)
 }
 
 func (j *job) status() apps.Status {
