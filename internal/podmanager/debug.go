@@ -76,6 +76,31 @@ func (e AddDebugContainer) addTo(p *corev1.Pod) *corev1.Pod {
 	return apis.Default(out)
 }
 
+// ReasonDebugContainerFailed is the reason of the event for a debug container that was removed because it cannot start.
+const ReasonDebugContainerFailed = "DebugContainerFailed"
+
+// DebugFailurePrefix returns the text that precedes the cause in that event. nodelet debug matches it.
+func DebugFailurePrefix(container string) string {
+	return "Removed debug container " + container + ", which cannot start: "
+}
+
+// removeFailedDebugContainers removes the debug containers whose image pull or creation failed. They are in no manifest,
+// so the user could not stop the retries without replacing the pod.
+func (m *Manager) removeFailedDebugContainers(c *instance) {
+	for _, debug := range c.debugContainers() {
+		i := slices.IndexFunc(c.report.Waits, func(w pod.Wait) bool { return w.Container == debug.Name && w.Reason != "ContainerCreating" })
+		if i < 0 || c.deleting || pod.FromCluster(c.pod) {
+			continue
+		}
+		failure, next := c.report.Waits[i], c.resize.wanted.DeepCopy()
+		next.Spec.EphemeralContainers = slices.DeleteFunc(next.Spec.EphemeralContainers,
+			func(e corev1.EphemeralContainer) bool { return e.Name == debug.Name })
+		m.do(c.setVersion(next, m.now)...)
+		m.do(podEvent(c.pod, corev1.EventTypeWarning, ReasonDebugContainerFailed,
+			DebugFailurePrefix(debug.Name)+failure.Reason+": "+failure.Message))
+	}
+}
+
 // debugContainers returns the ephemeral containers that the manifest does not declare.
 func (c *instance) debugContainers() (out []corev1.EphemeralContainer) {
 	for _, one := range c.pod.Spec.EphemeralContainers {

@@ -199,6 +199,7 @@ func (e Reported) apply(m *Manager) {
 	}
 	before, wasDown := c.report, c.down()
 	c.report = e.Report
+	m.removeFailedDebugContainers(c)
 	c.recordTimes(m.now)
 	m.pods.reindex(c.key)
 	if len(m.sidecars.histories) > 0 || c.update.why != nil || c.owned() {
