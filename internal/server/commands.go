@@ -52,6 +52,8 @@ func commandRoutes(mux *http.ServeMux, a Commands) {
 		return emptyResponse{}, a.StartPod(r.Context(), r.PathValue("namespace"), r.PathValue("pod"))
 	}))
 	mux.HandleFunc("POST /drain", jsonHandler(func(r *http.Request) (emptyResponse, error) { return emptyResponse{}, a.Drain(r.Context()) }))
-	mux.HandleFunc("POST /undrain", jsonHandler(func(r *http.Request) (emptyResponse, error) { return emptyResponse{}, a.Undrain(r.Context()) }))
+	mux.HandleFunc("POST /undrain", jsonHandler(func(r *http.Request) (emptyResponse, error) {
+		return emptyResponse{}, a.Undrain(r.Context())
+	}))
 	mux.HandleFunc("GET /drain", jsonHandler(func(r *http.Request) (agentapi.DrainState, error) { return a.Drained(r.Context()) }))
 }

@@ -20,7 +20,7 @@ func TestStopStartAndDrain(t *testing.T) {
 	}{
 		{http.MethodPost, "/stop/shop/web", http.StatusOK, "{}"},
 		{http.MethodPost, "/stop/shop/web?graceSeconds=5", http.StatusOK, "{}"},
-		{http.MethodPost, "/stop/shop/web?graceSeconds=-1", http.StatusBadRequest, `the parameter graceSeconds is "-1", which is no number of seconds`},
+		{http.MethodPost, "/stop/shop/web?graceSeconds=-1", http.StatusBadRequest, `invalid graceSeconds "-1": must be a non-negative integer`},
 		{http.MethodGet, "/stop/shop/web", http.StatusMethodNotAllowed, "Method Not Allowed"},
 		{http.MethodPost, "/start/shop/web", http.StatusOK, "{}"},
 		{http.MethodPost, "/start/shop/nope", http.StatusConflict, "it is not stopped"},

@@ -21,5 +21,7 @@ func credentialRoutes(mux *http.ServeMux, c Credentials) {
 	mux.HandleFunc("POST /kubeconfig/view", jsonHandler(func(r *http.Request) (*clientcmdv1.Config, error) {
 		return c.EnableKubeAPI(r.URL.Query().Get("address"), true)
 	}))
-	mux.HandleFunc("POST /kubeconfig/disable", jsonHandler(func(*http.Request) (emptyResponse, error) { return emptyResponse{}, c.DisableKubeAPI() }))
+	mux.HandleFunc("POST /kubeconfig/disable", jsonHandler(func(*http.Request) (emptyResponse, error) {
+		return emptyResponse{}, c.DisableKubeAPI()
+	}))
 }

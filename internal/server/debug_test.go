@@ -84,7 +84,7 @@ func TestServeMetrics(t *testing.T) {
 	go func() { ended <- server.ServeMetrics(ctx, address, a, func(err error) { told <- err }) }()
 	err = <-told
 	require.ErrorContains(t, err, "cannot serve the metrics on "+address+" (metricsBindAddress): ")
-	require.ErrorContains(t, err, "address already in use; it is tried again every 5s")
+	require.ErrorContains(t, err, "address already in use; retrying every 5s")
 	require.NoError(t, taken.Close())
 	require.Eventually(t, func() bool {
 		code, _ := fetch(t, "http://"+address+"/healthz")

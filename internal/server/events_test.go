@@ -55,10 +55,10 @@ func TestEventsSelected(t *testing.T) {
 		require.Equal(t, want, names, selector)
 	}
 	for query, want := range map[string]string{
-		"fieldSelector=a%3D%3D%3Db": "cannot read the field selector: ",
+		"fieldSelector=a%3D%3D%3Db": "invalid field selector: ",
 		"fieldSelector=color%3Dred": "cannot select events by \"color\"",
-		"fieldSelector=nothing":     "cannot read the field selector: ",
-		"resourceVersion=new":       "cannot read the resource version: ",
+		"fieldSelector=nothing":     "invalid field selector: ",
+		"resourceVersion=new":       "invalid resource version: ",
 	} {
 		code, _, body := get(t, a, "/events?"+query)
 		require.Equal(t, http.StatusBadRequest, code)

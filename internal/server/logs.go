@@ -1,6 +1,7 @@
 package server
 
 import (
+	"context"
 	"errors"
 	"net/http"
 	"net/url"
@@ -46,6 +47,9 @@ func containerLogs(a Streams) http.HandlerFunc {
 
 // writeError writes an error response, with the code of an agentapi.StatusError or else 500.
 func writeError(w http.ResponseWriter, err error) {
+	if errors.Is(err, context.Canceled) { // the only other cause is a disconnected client, which reads no response
+		err = agentapi.Refuse(http.StatusServiceUnavailable, "the agent is stopping; try again when it is running")
+	}
 	code := http.StatusInternalServerError
 	if e, ok := errors.AsType[*agentapi.StatusError](err); ok {
 		code = e.Code

@@ -47,16 +47,16 @@ func TestContainerLogsRefused(t *testing.T) {
 		text string
 	}{
 		"tailLines=-1":        {422, "tailLines: -1 is less than 0"},
-		"tailLines=many":      {400, `tailLines: "many" is not a whole number`},
+		"tailLines=many":      {400, `tailLines: "many" is not an integer`},
 		"limitBytes=0":        {422, "limitBytes: 0 is less than 1"},
 		"sinceSeconds=0":      {422, "sinceSeconds: 0 is less than 1"},
 		"sinceTime=yesterday": {400, `sinceTime: "yesterday" is not a time such as 2026-01-02T03:04:05Z`},
-		"stream=stdout":       {422, `stream: "stdout" is none of All, Stdout and Stderr`},
+		"stream=stdout":       {422, `stream: "stdout" must be All, Stdout or Stderr`},
 		"sinceSeconds=1&sinceTime=2026-01-02T03:04:05Z": {422, "sinceSeconds and sinceTime cannot be combined"},
 	} {
 		code, _, body := get(t, &fakeAgent{log: staticLog("")}, "/containerLogs/shop/web/app?"+query)
 		require.Equal(t, want.code, code, query)
-		require.Equal(t, "cannot use the query: "+want.text+"\n", body)
+		require.Equal(t, "invalid query: "+want.text+"\n", body)
 	}
 	code, _, body := get(t, &fakeAgent{err: agentapi.Refuse(http.StatusNotFound, "pod %q does not exist", "web")}, "/containerLogs/shop/web/app")
 	require.Equal(t, http.StatusNotFound, code)
@@ -81,4 +81,10 @@ func TestTruncatedContainerLogs(t *testing.T) {
 	text, err := io.ReadAll(resp.Body)
 	require.ErrorIs(t, err, io.ErrUnexpectedEOF)
 	require.Equal(t, "half", string(text))
+}
+
+func TestCanceledRequestReportsShutdown(t *testing.T) {
+	code, _, body := get(t, &fakeAgent{err: context.Canceled}, "/containerLogs/shop/web/app")
+	require.Equal(t, http.StatusServiceUnavailable, code)
+	require.Contains(t, body, "the agent is stopping")
 }

@@ -125,7 +125,8 @@ func streamRequest(kind agentapi.StreamKind, r *http.Request) (agentapi.StreamRe
 	case !q.Stdin && !q.Stdout && !q.Stderr:
 		return q, agentapi.Refuse(http.StatusBadRequest, "cannot %s: at least one of input, output and error is required", kind)
 	case q.TTY && q.Stderr:
-		return q, agentapi.Refuse(http.StatusBadRequest, "cannot %s: tty and error cannot be combined, because a terminal has one output stream", kind)
+		return q, agentapi.Refuse(http.StatusBadRequest,
+			"cannot %s: tty and error cannot be combined, because a terminal has one output stream", kind)
 	}
 	return q, nil
 }

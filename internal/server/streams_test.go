@@ -29,9 +29,9 @@ func TestStreamRequest(t *testing.T) {
 
 func TestStreamRefused(t *testing.T) {
 	for path, want := range map[string]string{
-		"/exec/shop/web/app?output=1":                 "cannot exec: no command is given\n",
-		"/exec/shop/web/app?command=a":                "cannot exec: one of input, output and error is needed at least\n",
-		"/attach/shop/web/app?tty=1&error=1&output=1": "cannot attach: tty and error exclude each other, since a terminal has one output\n",
+		"/exec/shop/web/app?output=1":                 "cannot exec: no command specified\n",
+		"/exec/shop/web/app?command=a":                "cannot exec: at least one of input, output and error is required\n",
+		"/attach/shop/web/app?tty=1&error=1&output=1": "cannot attach: tty and error cannot be combined, because a terminal has one output stream\n",
 		"/portForward/shop/web?port=65536":            "cannot forward ports: \"65536\" is not a port\n",
 		"/portForward/shop/web?port=0":                "cannot forward ports: \"0\" is not a port\n",
 		"/attach/shop/web/app?%zz":                    "cannot decode the query: invalid URL escape \"%zz\"\n",
