@@ -105,7 +105,7 @@ func TestRealShellCommands(t *testing.T) {
 		require.Empty(t, replaced.Spec.EphemeralContainers)
 		require.Empty(t, readFrom(t, address))
 		require.Equal(t, exitFailure, forward.exitCode())
-		forward.await(`lost connection to pod site-0: \w`)
+		forward.await(`pod site-0 was replaced; run the command again`)
 	})
 }
 
